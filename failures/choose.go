@@ -39,7 +39,7 @@ func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
-	c := &chooser{recipe: recipe, db: ps.db, hash: sha256.New(), seed: maphash.MakeSeed(), lives: map[uint64]bool{}, targets: map[[2]string]int{}}
+	c := &chooser{recipe: recipe, db: ps.db, hash: sha256.New(), seed: maphash.MakeSeed(), met: map[uint64]bool{}, targets: map[[2]string]int{}}
 	if err := c.choose(ctx, by); err != nil {
 		return Plan{}, err
 	}
@@ -54,7 +54,7 @@ type chooser struct {
 	targets  map[[2]string]int
 	hash     hash.Hash
 	seed     maphash.Seed
-	lives    map[uint64]bool
+	met      map[uint64]bool
 	patience time.Duration
 }
 
@@ -128,7 +128,7 @@ func (c *chooser) change(ctx context.Context, do func(*tx)) error {
 func (c *chooser) add(t *tx, readings []*reading) {
 	bySeq, seqs := numbered(readings)
 	taken, messages := takenBy(t, seqs), standings(t, seqs)
-	roots, doubtful := c.noteGroups(t, messages), leftInDoubt(t, seqs)
+	roots, doubtful, edited := c.noteGroups(t, messages), leftInDoubt(t, seqs), sentEdited(t, messages)
 	var rows []list
 	for _, m := range messages {
 		r := bySeq[m.seq]
@@ -137,6 +137,8 @@ func (c *chooser) add(t *tx, readings []*reading) {
 			c.Beyond++
 		case !c.mayTake(m):
 			countText(&c.Refused, "its state is "+string(m.state))
+		case edited[m.seq] && c.Edit == nil:
+			countText(&c.Refused, "an edited copy was sent, and this plan would send the original: edit it again")
 		case taken[m.seq] != 0:
 			c.Taken[taken[m.seq]]++
 		default:
@@ -145,6 +147,23 @@ func (c *chooser) add(t *tx, readings []*reading) {
 		}
 	}
 	t.Insert("items", []string{"plan_id", "seq", "target", "weight", "mark", "note"}, rows)
+}
+
+// sentEdited returns those of the messages whose last plan has sent an edited copy.
+func sentEdited(t *tx, messages []standing) map[int64]bool {
+	edited := map[int64]bool{}
+	var plans []int64
+	for _, m := range messages {
+		if !oneOf(m.state, Waiting, Answered) {
+			plans = append(plans, m.plan)
+		}
+	}
+	if len(plans) > 0 { // an edit is a plan of one message, so it is the last plan of no other
+		for _, seq := range column[int64](t, `SELECT seq FROM {edits} WHERE plan_id = ANY($1)`, plans) {
+			edited[seq] = true
+		}
+	}
+	return edited
 }
 
 // noteGroups makes the plan part of the history of the messages' groups, and returns these by bin.
@@ -184,24 +203,31 @@ func (c *chooser) take(r *reading, group string, repeat bool) item {
 	return it
 }
 
-// meet remembers a message, and reports whether the plan has another copy of it.
+// meet remembers a message, and reports whether the plan has another copy of it. It does not matter
+// how often each was replayed: after a restore, an original waits beside its copy that failed again.
 func (c *chooser) meet(r *reading) (twin bool) {
-	// Without an id, only the mark of a give-back or an import shows a copy. That of a give-back has
-	// the number of the original, which waits again after a restore. Another message with that number
-	// and the same body also counts: a needless warning is better than a missing one.
-	var copyOf, own string
+	// Without an id, only the mark of a replay, a give-back or an import shows a copy. The first two
+	// have the number of the original. Another message with that number and the same body also
+	// counts: a needless warning is better than a missing one.
+	names := []string{r.id()}
 	if r.id() == "" {
-		own = fmt.Sprint("#", r.seq)
-		mark, _ := r.Message.Headers[broker.HeaderImported].(string)
-		if id, ours := parseReplayID(mark); ours {
-			mark = fmt.Sprint("#", id.seq)
-		}
-		copyOf = cmp.Or(mark, own)
+		imported, _ := r.Message.Headers[broker.HeaderImported].(string)
+		names = []string{fmt.Sprint("#", r.seq), imported, r.entry.ReplayID}
 	}
-	life := maphash.Comparable(c.seed, r.life()) ^ maphash.Bytes(c.seed, r.Message.Body)
-	key := func(name string) uint64 { return life ^ maphash.Comparable(c.seed, [1]string{name}) }
-	twin = c.lives[key(copyOf)]
-	c.lives[key(copyOf)], c.lives[key(own)] = true, true
+	body := maphash.Bytes(c.seed, r.Message.Body)
+	var keys []uint64
+	for _, name := range names {
+		if id, ours := parseReplayID(name); ours {
+			name = fmt.Sprint("#", id.seq)
+		} else if name == "" || name == r.entry.ReplayID { // all messages of a replay without a store share it
+			continue
+		}
+		key := body ^ maphash.Comparable(c.seed, [2]string{name, r.entry.OriginQueue})
+		keys, twin = append(keys, key), twin || c.met[key]
+	}
+	for _, key := range keys {
+		c.met[key] = true
+	}
 	return twin
 }
 

@@ -208,7 +208,7 @@ func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error)
 		}
 		m = Message{Summary: found[0], Stored: whole[0].Stored, Items: itemsOf(t, number)}
 		m.Items = slices.DeleteFunc(m.Items, func(i Item) bool { return !t.scope.hasEvent(t, Event{Plan: i.Plan}) })
-		m.Edited = !oneOf(m.State, Waiting, Answered) && single[int64](t, `SELECT seq FROM {edits} WHERE plan_id = $1`, m.Plan) == number
+		m.Edited = sentEdited(t, standings(t, []int64{number}))[number]
 		m.relate(t, whole[0], s.take(t, 20))
 		var plans []int64
 		for _, item := range m.Items {

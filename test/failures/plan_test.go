@@ -412,6 +412,30 @@ func TestPlan_counts_what_was_given_back_and_is_in_the_restored_backup(t *testin
 	})
 }
 
+func TestPlan_counts_an_original_that_waits_beside_its_replayed_copy(t *testing.T) {
+	inShops(t, 0, func(s *shop) {
+		named := parked("orders", "boom", "named")
+		originals := []*broker.Stored{named, {Message: &broker.Message{Body: []byte("x")}}, {Message: &broker.Message{Body: []byte("x")}}}
+		s.put(originals...)
+		s.serve()
+		s.reach(s.start(failures.Request{Kind: failures.Replay, Queue: "orders", NoTrial: true, Limit: 2}), failures.Finished)
+
+		file := openSQLite(t, sqlite.Config{Path: filepath.Join(t.TempDir(), "backup.db")})
+		backup := &site{TB: s.TB, Store: failures.New(file), ctx: s.ctx}
+		must(s, backup.Migrate(s.ctx))
+		backup.put(originals...)
+		for _, m := range s.broker.Messages("orders") {
+			again := &broker.Stored{Message: m.Message}
+			if string(m.Message.Body) == "named" { // a consumer has parked it again
+				again.Capture = named.Capture
+			}
+			backup.put(again)
+		}
+		p := backup.plan(failures.Request{Kind: failures.Replay, Queue: "orders"})
+		equal(s, "total, twins", []int64{p.Total, p.Twins}, []int64{5, 2})
+	})
+}
+
 func TestPlan_stops_if_the_queue_is_gone(t *testing.T) {
 	inShops(t, 5, func(s *shop) {
 		s.broker.DeleteQueue("orders")
@@ -613,6 +637,15 @@ func TestEdit_changes_the_copy_and_keeps_the_original(t *testing.T) {
 		equal(s, "the copy", []any{c.Body, c.ID, c.Origin.Key, c.Headers["old"], c.Headers["new"], c.Headers[broker.HeaderEditedBy]},
 			[]any{edit.Body, "order-1", "fixed", nil, int32(1), "anna"})
 		equal(s, "the original", []any{s.message(2).Stored, s.message(2).State}, []any{m, failures.Sent})
+
+		s.age(31 * time.Minute)
+		must(s, s.Expire(s.ctx))
+		s.awaitFates(p.ID, fates{failures.NoNews: 1})
+		again := failures.Request{Kind: failures.Replay, Filter: "state:no_news"}
+		p = s.plan(again)
+		equal(s, "a plan that would send the original", []any{p.Stage, strings.Contains(fmt.Sprint(p.Refused), "edit it again")}, []any{failures.Cancelled, true})
+		again.Edit = edit
+		equal(s, "taken with the edit", s.plan(again).Total, 1)
 	})
 }
 

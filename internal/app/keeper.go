@@ -128,6 +128,19 @@ func (k *Keeper) broker(ctx context.Context, b *ServedBroker) (out failures.Brok
 	return out, all
 }
 
+// Losses lists the ways in which a place may lose messages that are given back to it. Call [Keeper.Server] first.
+func (k *Keeper) Losses(ctx context.Context, p failures.Place) []string {
+	i := slices.IndexFunc(k.Config.Brokers, func(b *ServedBroker) bool { return b.Name == p.Broker })
+	if i < 0 {
+		return nil
+	}
+	losses := k.Config.Brokers[i].losses(ctx, p.Queue)
+	if depth, _ := k.brokers[i].Depth(ctx, p.Queue); depth.Detour { // the give-back itself reports an error
+		losses = append(losses, "they wait beside that queue, where only Holdfast sees them. The broker's other clients do not")
+	}
+	return losses
+}
+
 func (k *Keeper) inbox(ctx context.Context, c StoreConfig) (Store, error) {
 	c = cmp.Or(c, k.Config.Store)
 	c.URL = cmp.Or(c.URL, k.Config.Store.URL)

@@ -34,9 +34,9 @@ func (b *ServedBroker) limits(opened Broker) func(context.Context, string) []str
 	}
 }
 
-// Losses lists the rules by which RabbitMQ may delete messages that only wait in a queue. It
+// losses lists the rules by which RabbitMQ may delete messages that only wait in a queue. It
 // confirms them all the same, and the driver sees neither policies nor limits in bytes.
-func (b *ServedBroker) Losses(ctx context.Context, queue string) []string {
+func (b *ServedBroker) losses(ctx context.Context, queue string) []string {
 	client, noClient := management.New(management.Config{URL: b.Management})
 	if noClient != nil {
 		return nil

@@ -61,7 +61,7 @@ func (f *giveBackFlags) run(ctx context.Context, r *root, filter failures.Filter
 	if err != nil {
 		return err
 	}
-	if err := confirmGiveBack(ctx, r, k.Config.Brokers, s, filter); err != nil {
+	if err := confirmGiveBack(ctx, r, k, s, filter); err != nil {
 		return err
 	}
 	plans, err := server.GiveBack(ctx, filter, r.act(f.why))
@@ -75,22 +75,20 @@ func (f *giveBackFlags) run(ctx context.Context, r *root, filter failures.Filter
 
 // confirmGiveBack needs a yes, as a discard does, if a queue may delete what it gets back. Over
 // time, the store collects more than a queue with a limit can hold.
-func confirmGiveBack(ctx context.Context, r *root, brokers []*app.ServedBroker, s *failures.Store, filter failures.Filter) error {
+func confirmGiveBack(ctx context.Context, r *root, k *app.Keeper, s *failures.Store, filter failures.Filter) error {
 	places, err := s.PlacesOf(ctx, filter)
 	if err != nil {
 		return err
 	}
 	risky := false
 	for _, p := range places {
-		if i := slices.IndexFunc(brokers, func(b *app.ServedBroker) bool { return b.Name == p.Broker }); i >= 0 {
-			for _, loss := range brokers[i].Losses(ctx, p.Queue) {
-				r.warn("%s on %s may lose messages that you give back: %s", p.Queue, p.Broker, loss)
-				risky = true
-			}
+		for _, loss := range k.Losses(ctx, p) {
+			r.warn("%s on %s may lose messages that you give back: %s", p.Queue, p.Broker, loss)
+			risky = true
 		}
 	}
 	if risky && !r.yes && !r.StdinTerminal {
-		return usagef("nothing was returned: remove these limits, choose other queues with place:QUEUE, or accept the risk with --yes")
+		return usagef("nothing was returned: remove the cause, choose other queues with place:QUEUE, or accept the risk with --yes")
 	}
 	return r.confirm(ctx, "Return the waiting messages to the queues from which the store took them?")
 }

@@ -435,3 +435,16 @@ func TestReplay_warns_against_naming_the_same_places_again(t *testing.T) {
 	f.RefuseCopies(1)
 	f.want(f.run("replay", "orders", "--id", "#1", "--id", "#2"), exitIncomplete, "replayed 1", "the places have changed")
 }
+
+func TestGiveBack_asks_if_only_Holdfast_would_see_the_messages(t *testing.T) {
+	o := newOffice(t)
+	in, err := o.store.Intake(t.Context(), "default", "orders.dlq")
+	o.ok(err)
+	o.ok(in.Keep(t.Context(), []*broker.Stored{{Queue: "orders.dlq", Message: &broker.Message{}}}))
+	o.vars["HOLDFAST_BROKER"] = "nats://h"
+	o.env.Open = func(context.Context, app.Config) (app.Broker, error) {
+		return roundabout{priced{Broker: o.Peer()}}, nil
+	}
+	o.do("store give-back", exitUsage, "only Holdfast sees them", "nothing was returned")
+	o.do("store give-back --yes", exitOK, "returned 1 message")
+}

@@ -3,7 +3,6 @@ package failures
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -259,8 +258,7 @@ func walk(ctx context.Context, db database, f Filter, visit func(seqs []int64) e
 func inBatches(ctx context.Context, db database, seqs []int64, visit func([]stored) error) error {
 	for len(seqs) > 0 {
 		var some []stored
-		next := seqs[:min(len(seqs), batch.Messages)] // whoever rescues a damaged file must leave these out
-		err := db.read(ctx, fmt.Sprintf("reading messages %d to %d", slices.Min(next), slices.Max(next)), func(t *tx) error {
+		err := db.read(ctx, "reading messages", func(t *tx) error {
 			some, seqs = loadBatch(t, seqs)
 			return nil
 		})

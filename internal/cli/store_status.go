@@ -18,7 +18,7 @@ func newStore(r *root) *cobra.Command {
 		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newStoreStatus(r), newStoreReread(r), newGiveBack(r))
+	cmd.AddCommand(newStoreStatus(r), newStoreReread(r), newGiveBack(r), newRescue(r))
 	return cmd
 }
 

@@ -67,7 +67,8 @@ func classOf(err error) (remedy string, class error) {
 	case codes.SQLITE_NOTADB:
 		return "; the file is not a SQLite database, or it is encrypted", store.ErrRefused
 	case codes.SQLITE_CORRUPT:
-		return "; stop all that uses the file, move it away with its -wal and -shm files, and restore a backup", store.ErrDamaged
+		return "; stop all that uses the file, move it away with its -wal and -shm files, and restore a backup. " +
+			"If it is a failure store, holdfast store rescue gets the newer messages out of it", store.ErrDamaged
 	case codes.SQLITE_CANTOPEN, codes.SQLITE_IOERR, codes.SQLITE_PROTOCOL, codes.SQLITE_NOMEM:
 		return "; check that the folder exists, is writable and is a local file system", store.ErrUnreachable
 	case codes.SQLITE_TOOBIG, codes.SQLITE_CONSTRAINT, codes.SQLITE_MISMATCH, codes.SQLITE_RANGE:

@@ -31,11 +31,11 @@ func damagedSite(t *testing.T) *site {
 	return s
 }
 
-func TestGiveBack_says_where_it_has_met_damage(t *testing.T) {
+func TestGiveBack_names_the_rescue_if_it_meets_damage(t *testing.T) {
 	t.Parallel()
 	_, err := newShop(damagedSite(t)).server().GiveBack(t.Context(), "", anna)
-	if !strings.Contains(fmt.Sprint(err), "reading messages 1 to 2") {
-		t.Errorf("got %v, want the numbers to leave out", err)
+	if !strings.Contains(fmt.Sprint(err), "holdfast store rescue") {
+		t.Errorf("got %v", err)
 	}
 }
 

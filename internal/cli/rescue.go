@@ -1,0 +1,137 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+type rescueFlags struct {
+	after  int64
+	prefix string
+}
+
+func newRescue(r *root) *cobra.Command {
+	var f rescueFlags
+	cmd := &cobra.Command{
+		Use:   "rescue FILE FOLDER",
+		Short: "Get the waiting messages out of a damaged SQLite file",
+		Long: "Rescue reads the waiting messages of a damaged failure store, and goes around the damage. It\n" +
+			"writes them into a new FOLDER, with one file for each broker. holdfast import puts them back\n" +
+			"into their queues. Rescue changes no message in the store, and needs no broker.\n\n" +
+			"The exit code is 1 if some messages or their states cannot be read.",
+		Example: "  holdfast store status --store sqlite:backup.db\n  holdfast store rescue damaged/store.db rescued --after 200",
+		Args:    operands(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !cmd.Flags().Changed("after") || f.after < 0 {
+				return usagef("--after needs the number of messages that have arrived in your backup, or 0 if you will not restore one. " +
+					"To see it, run holdfast store status --store sqlite:BACKUP")
+			}
+			return f.run(cmd.Context(), r, args[0], args[1])
+		},
+	}
+	cmd.Flags().Int64Var(&f.after, "after", 0, "leave out the first `N` messages, because your backup has them; required")
+	cmd.Flags().StringVar(&f.prefix, "prefix", "", "prefix of the names of the tables")
+	return cmd
+}
+
+func (f *rescueFlags) run(ctx context.Context, r *root, file, folder string) error {
+	db, err := r.OpenStore(ctx, app.StoreConfig{URL: "sqlite:" + strings.TrimPrefix(file, "sqlite:"), Prefix: f.prefix, Existing: true})
+	if err != nil {
+		return beyondRescue(err)
+	}
+	defer db.Close()
+	s := failures.New(db)
+	if err := s.Check(ctx); err != nil {
+		return beyondRescue(err)
+	}
+	if err := os.Mkdir(folder, 0o700); err != nil {
+		return usagef("%w: name a folder that does not exist yet", err)
+	}
+	out := &rescueFolder{path: folder, files: map[string]*os.File{}, lines: map[string]int{}}
+	done, err := s.Rescue(ctx, f.after, out.write)
+	if err = errors.Join(err, out.close()); err != nil {
+		return fmt.Errorf("%w\nthe files in %s are not complete: remove them, and try again", err, folder)
+	}
+	return reportRescue(r, out.lines, done)
+}
+
+// beyondRescue replaces the usual advice, which is to run this command.
+func beyondRescue(err error) error {
+	if !errors.Is(err, store.ErrDamaged) {
+		return err
+	}
+	return usagef("the damage has hit the file's schema or the store's counters. " +
+		"Try sqlite3 FILE .recover | sqlite3 NEW, and then rescue NEW")
+}
+
+// rescueFolder has a file for each broker, because an import goes to one.
+type rescueFolder struct {
+	path  string
+	files map[string]*os.File
+	lines map[string]int
+}
+
+func (f *rescueFolder) write(brokerName string, m *broker.Stored) error {
+	path := filepath.Join(f.path, filepath.Base(brokerName+".jsonl"))
+	if f.files[path] == nil {
+		file, err := createFile(path)
+		if err != nil {
+			return err
+		}
+		f.files[path] = file
+	}
+	f.lines[path]++
+	return json.NewEncoder(f.files[path]).Encode(triage.NewEntry(m, triage.Detail{Headers: true, Body: true}))
+}
+
+func (f *rescueFolder) close() (err error) {
+	for _, file := range f.files {
+		err = errors.Join(err, file.Sync(), file.Close())
+	}
+	return err
+}
+
+func reportRescue(r *root, files map[string]int, done failures.Rescued) (err error) {
+	if r.json() {
+		err = r.emit(struct {
+			tagged
+			Files map[string]int `json:"files"`
+			failures.Rescued
+		}{tagged{"rescue"}, files, done})
+	} else {
+		for _, path := range slices.Sorted(maps.Keys(files)) {
+			fmt.Fprintf(r.Stdout, "rescued %s: set HOLDFAST_BROKER to their broker, and run holdfast import %s\n", count(files[path], "message"), printable(shell.Word(path)))
+		}
+		if len(files) == 0 {
+			fmt.Fprintln(r.Stdout, "rescued no message")
+		}
+		if done.Settled > 0 {
+			fmt.Fprintf(r.Stdout, "left out %s that a plan has dealt with\n", count(int(done.Settled), "message"))
+		}
+	}
+	if done.Unsure > 0 {
+		err = errors.Join(err, &incompleteError{fmt.Sprintf("the state of %s cannot be read: they were rescued, but a plan may have replayed or discarded them",
+			count(int(done.Unsure), "message"))})
+	}
+	if n := len(done.Unreadable); n > 0 {
+		err = errors.Join(err, &incompleteError{fmt.Sprintf("%s between numbers %d and %d cannot be read: keep the damaged file, because sqlite3's .recover may find more",
+			count(n, "message"), done.Unreadable[0], done.Unreadable[n-1])})
+	}
+	return err
+}

@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"bytes"
+	"database/sql"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+)
+
+// damagedCopy returns a copy of a store in which the first page of some tables is wiped, and the
+// middle of a body of #.
+func (o *office) damagedCopy(tables ...string) string {
+	o.t.Helper()
+	path := filepath.Join(o.t.TempDir(), "damaged.db")
+	var holes [][2]int
+	for _, file := range []string{strings.TrimPrefix(o.vars["HOLDFAST_STORE"], "sqlite:"), path} {
+		db, err := sql.Open("sqlite", file)
+		o.ok(err)
+		if file != path {
+			_, err = db.Exec(`VACUUM INTO $1`, path)
+			o.ok(err)
+		}
+		holes = nil
+		for _, table := range tables {
+			var page, size int
+			o.ok(db.QueryRow(`SELECT rootpage, page_size FROM sqlite_schema, pragma_page_size WHERE type = 'table' AND name LIKE '%' || $1`, table).Scan(&page, &size))
+			holes = append(holes, [2]int{(page - 1) * size, size})
+		}
+		o.ok(db.Close())
+	}
+	content, err := os.ReadFile(path)
+	o.ok(err)
+	if body := bytes.Index(content, bytes.Repeat([]byte("#"), 3000)); body >= 0 {
+		holes = append(holes, [2]int{body + 200_000, 100_000})
+	}
+	for _, hole := range holes {
+		clear(content[hole[0]:][:hole[1]])
+	}
+	o.ok(os.WriteFile(path, content, 0o600))
+	return path
+}
+
+func TestRescue_goes_around_the_damage(t *testing.T) {
+	o := newOffice(t)
+	o.fail("in the backup", "discarded", "waits")
+	o.serve()
+	p, err := o.store.Plans.New(t.Context(), failures.Request{Kind: failures.Discard, Filter: "number:2"}, failures.Act{By: "anna", Why: "test"})
+	o.ok(err)
+	o.ok(o.store.Plans.Start(t.Context(), p.ID, failures.Act{By: "anna"}))
+	o.until("messages state:discarded", "c0000002")
+	o.park("orders.parked", "destroyed", func(_ *broker.Capture, m *broker.Message) { m.Body = bytes.Repeat([]byte("#"), 1<<20) })
+	o.park("orders.parked", "the-last", nil)
+	o.take("orders.parked")
+
+	for _, c := range []struct {
+		tables, says, want []string
+	}{
+		{nil, []string{"left out 1 message", "main.jsonl"}, []string{"c0000003-capture", "the-last"}},
+		{[]string{"bins", "tallies", "facts", "places"}, []string{"left out 1 message", "_unknown.jsonl"}, []string{"c0000003-capture", "the-last"}},
+		{[]string{"states"}, []string{"the state of 3 messages cannot be read"}, []string{"c0000002-capture", "c0000003-capture", "the-last"}},
+	} {
+		folder := filepath.Join(t.TempDir(), "rescued")
+		line := fmt.Sprint("store rescue ", o.damagedCopy(c.tables...), " ", folder)
+		o.do(line, exitUsage, "--after needs")
+		r := o.do(line+" --after 1", exitIncomplete, append(c.says, "1 message between numbers 4 and 4 cannot be read")...)
+		o.do(line+" --after 1", exitUsage, "does not exist yet")
+
+		other := newFake(t)
+		other.want(other.run(append(strings.Fields(o.suggested(r, "import")), "--broker", "amqp://h/")...), exitOK)
+		var got []string
+		for _, m := range other.Messages("orders.parked") {
+			got = append(got, m.Capture.ID)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("without %v: got %v, want %v", c.tables, got, c.want)
+		}
+	}
+	o.do(fmt.Sprint("store rescue --after 0 ", o.damagedCopy("counters"), " unused"), exitUsage, ".recover")
+}

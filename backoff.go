@@ -12,8 +12,9 @@ const (
 	firstWait = 100 * time.Millisecond
 	longWait  = 30 * time.Second
 
-	// awayWait limits the wait when the broker is unreachable, or the queue is missing or in exclusive use. Such a try costs
-	// little, and a consumer should be back within seconds once the problem is gone.
+	// awayWait limits the wait when the broker is unreachable or refuses a permission, or the queue is missing or in exclusive
+	// use. Such a try costs little, and a consumer should be back within seconds once the problem is gone. Refused
+	// credentials are not among them, because many failed logins can lock an account.
 	awayWait = 3 * time.Second
 
 	// flapWait is the minimum wait after two or more short sessions in a row. So a message that ends every session arrives
@@ -36,7 +37,7 @@ type backoff struct{ refused, short int }
 // notOpened is the wait after a session could not be opened.
 func (b *backoff) notOpened(err error) time.Duration {
 	limit := longWait
-	if errors.Is(err, broker.ErrUnreachable) || queueAway(err) {
+	if errors.Is(err, broker.ErrUnreachable) || errors.Is(err, broker.ErrPermission) || queueAway(err) {
 		limit = awayWait
 	}
 	b.refused++

@@ -181,7 +181,9 @@ func extremes(wait func() time.Duration) (longest, shortest time.Duration) {
 
 func TestBackoffWhenNothingOpens(t *testing.T) {
 	t.Parallel()
-	for err, limit := range map[error]time.Duration{broker.ErrUnreachable: awayWait, broker.ErrMissing: awayWait, broker.ErrCredentials: longWait} {
+	for err, limit := range map[error]time.Duration{
+		broker.ErrUnreachable: awayWait, broker.ErrMissing: awayWait, broker.ErrPermission: awayWait, broker.ErrCredentials: longWait,
+	} {
 		b := backoff{refused: 20}
 		longest, _ := extremes(func() time.Duration { return b.notOpened(err) })
 		if longest > limit || longest < limit*9/10 {

@@ -75,6 +75,7 @@ type Workers struct {
 // call is a message on its way to a worker.
 type call struct {
 	ctx      context.Context
+	came     time.Time
 	message  *holdfast.Message
 	repeated bool        // a worker has read it, and died
 	unwatch  func() bool // after this, the end of ctx kills no worker
@@ -85,6 +86,12 @@ type call struct {
 type ending struct {
 	answer *answer
 	err    error
+}
+
+// hadItsChance reports whether c is to blame if the worker that got it at sent has no verdict. It is not if
+// the sidecar stops, or if it has spent most of its time waiting for that worker.
+func (c *call) hadItsChance(sent time.Time) bool {
+	return c.ctx.Err() == nil || errors.Is(cutOff(c.ctx), errTimeout) && time.Since(sent) > sent.Sub(c.came)
 }
 
 func (c *call) end(e ending) {
@@ -146,7 +153,7 @@ func (w *Workers) Start() (stop func()) {
 
 // Handle is the [Handler]. While no worker can start, it awaits one.
 func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
-	c := &call{ctx: ctx, message: m, ended: make(chan ending, 1)}
+	c := &call{ctx: ctx, came: time.Now(), message: m, ended: make(chan ending, 1)}
 	for ctx.Err() == nil {
 		down, err := w.state()
 		var late <-chan time.Time
@@ -297,9 +304,10 @@ func (w *Workers) serve(ctx context.Context, p *process, at *place) (worked bool
 		if calls == nil {
 			return worked || time.Since(began) >= w.settled
 		}
+		sent := time.Now()
 		unanswered, seen := p.ask(calls, w.cfg.Batch > 0, w.cfg.Timeout)
 		for _, c := range unanswered {
-			guilty := seen && len(calls) == 1 && c.ctx.Err() == nil // otherwise it did not have its whole time
+			guilty := seen && len(calls) == 1 && c.hadItsChance(sent)
 			c.repeated = c.repeated || seen
 			switch {
 			case !guilty:

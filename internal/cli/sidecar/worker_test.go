@@ -221,6 +221,23 @@ func TestWorker_that_ends_after_an_idle_time_is_no_outage(t *testing.T) {
 	c.await("log", "another takes its place")
 }
 
+// The consumer's limit ends a call before --timeout does once the broker has taken a message away.
+func TestWorker_that_uses_up_the_consumers_time_fails_its_message(t *testing.T) {
+	t.Parallel()
+	c := newCrew(t, `ready; next; echo read >seen; next`, nil)
+	ctx, cancel := context.WithCancelCause(t.Context())
+	began, ended := time.Now(), make(chan error, 1)
+	go func() {
+		_, err := c.Handle(ctx, &holdfast.Message{})
+		ended <- err
+	}()
+	c.await("seen", "read")
+	time.AfterFunc(2*time.Since(began), func() { cancel(context.DeadlineExceeded) })
+	if err := <-ended; said(err) != "retry" || !errors.Is(err, errTimeout) {
+		t.Errorf("%s (%v), want a retry for the timeout", said(err), err)
+	}
+}
+
 func TestWorker_that_cannot_start_is_an_outage(t *testing.T) {
 	t.Parallel()
 	for script, text := range map[string]string{

@@ -19,11 +19,12 @@ const (
 // A fault is a row of the scorecard.
 type fault struct {
 	name, title, text string
+	why               string // another library does better than Holdfast
 
-	special kind // of three of the messages
-	alone   bool // it starts processes again and again, which would slow down a library beside it
-	cluster bool
-	spoils  bool // it can leave the broker changed, so the next trial gets a new one
+	special  kind // of three of the messages
+	restarts bool // it starts processes again and again, so each library needs a core
+	cluster  bool
+	spoils   bool // it can leave the broker changed, so the next trial gets a new one
 
 	prepare      action // before the consumers start
 	beforeOrders action
@@ -34,15 +35,15 @@ var faults = []fault{
 	{name: "none", title: "No fault", text: "Nothing breaks."},
 	{
 		name: "crash", title: "Messages crash the process", text: "Three messages kill the process that handles them, every time.",
-		special: crash, alone: true,
+		special: crash, restarts: true,
 	},
 	{
 		name: "kill", title: "Consumer killed", text: "The consumer and its children get SIGKILL five times, each after two seconds of work.",
-		alone: true, strike: each(repeat(5, kill)),
+		restarts: true, strike: each(repeat(5, kill)),
 	},
 	{
 		name: "deploy", title: "Rolling deploy", text: "Three times, a new consumer starts. Once it works, the old one gets SIGTERM.",
-		alone: true, strike: each(repeat(3, deploy)),
+		restarts: true, strike: each(repeat(3, deploy)),
 	},
 	{
 		name: "restart", title: "Broker restarted", text: "The broker gets SIGTERM and starts again. The fault ends when it accepts connections.",
@@ -83,7 +84,7 @@ var faults = []fault{
 	{
 		name: "delivery-limit", title: "Low delivery limit",
 		text:    "A policy sets the delivery limit to 2, and three messages kill the process. No library is told of the limit.",
-		special: crash, alone: true, prepare: limit(object{"delivery-limit": 2}),
+		special: crash, restarts: true, prepare: limit(object{"delivery-limit": 2}),
 	},
 	{
 		name: "size", title: "Message above the size limit",

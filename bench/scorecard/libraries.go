@@ -151,9 +151,9 @@ func (l *library) locate(ctx context.Context) error {
 	return err
 }
 
-// ourVersion is the last commit that changed Holdfast's code. A commit of the page itself does not make the results old.
+// ourVersion is the last commit that changed the consumer, its driver or the sidecar. Other commits do not make the results old.
 func ourVersion(ctx context.Context) (string, error) {
-	code := []string{"--", "*.go", "go.mod", ":!*_test.go", ":!bench", ":!test"}
+	code := strings.Fields("-- :(glob)*.go :(glob)broker/*.go broker/rabbitmq brake internal/cli/sidecar internal/cli/consume*.go :!*_test.go")
 	commit, err := run(ctx, nil, append([]string{"git", "log", "-1", "--format=%h"}, code...)...)
 	if err != nil {
 		return "", err

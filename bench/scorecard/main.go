@@ -10,27 +10,31 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 )
 
 type options struct {
-	runs, messages, together int
-	seed                     uint64
-	out, page                string
-	onlyFaults, onlyNames    string
+	runs, messages        int
+	together, restarting  int
+	seed                  uint64
+	results, out          string
+	page, readme          string
+	onlyFaults, onlyNames string
 }
 
 func main() {
 	var o options
 	flag.IntVar(&o.runs, "runs", 5, "runs for each library and fault; 0 only writes the page")
 	flag.IntVar(&o.messages, "messages", 2000, "messages in a run, at least 500")
-	flag.IntVar(&o.together, "together", 4, "libraries side by side, under faults where that is fair")
+	flag.IntVar(&o.together, "together", 8, "libraries side by side")
+	flag.IntVar(&o.restarting, "restarting", 2, "the same under faults that restart processes; at most one for each core")
 	flag.Uint64Var(&o.seed, "seed", 1, "decides the order of the runs and of the messages")
-	flag.StringVar(&o.out, "out", "bench/scorecard/out", "folder for results.jsonl and the logs")
+	flag.StringVar(&o.results, "results", "bench/scorecard/results.jsonl", "the results so far; new ones are appended")
+	flag.StringVar(&o.out, "out", "bench/scorecard/out", "folder for the logs")
 	flag.StringVar(&o.page, "page", "docs/scorecard.md", "the page to write")
+	flag.StringVar(&o.readme, "readme", "README.md", "the page whose short table is replaced; empty for none")
 	flag.StringVar(&o.onlyFaults, "faults", "", "run only these faults, separated by commas")
 	flag.StringVar(&o.onlyNames, "libraries", "", "run only these libraries, separated by commas")
 	flag.Parse()
@@ -43,8 +47,8 @@ func main() {
 }
 
 func scorecard(ctx context.Context, o options) error {
-	if o.messages < 500 || o.together < 1 {
-		return errors.New("-messages must be at least 500, and -together at least 1")
+	if o.messages < 500 || min(o.together, o.restarting) < 1 {
+		return errors.New("-messages must be at least 500, and -together and -restarting at least 1")
 	}
 	for i := range libraries {
 		if err := libraries[i].locate(ctx); err != nil {
@@ -56,7 +60,7 @@ func scorecard(ctx context.Context, o options) error {
 	if err := errors.Join(unknownFault, unknownLibrary, os.MkdirAll(o.out, 0o755)); err != nil {
 		return err
 	}
-	j, err := openJournal(filepath.Join(o.out, "results.jsonl"))
+	j, err := openJournal(o.results)
 	if err != nil {
 		return err
 	}
@@ -70,6 +74,9 @@ func scorecard(ctx context.Context, o options) error {
 	text, err := page(faults, libraries, results)
 	if err == nil {
 		err = os.WriteFile(o.page, []byte(text), 0o644)
+	}
+	if err == nil && o.readme != "" {
+		err = replaceTable(o.readme, essence(faults, libraries, results))
 	}
 	return errors.Join(failed, err)
 }

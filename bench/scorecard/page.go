@@ -5,6 +5,8 @@ import (
 	_ "embed"
 	"fmt"
 	"math"
+	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,12 +24,14 @@ type figure struct {
 	noise float64 // a smaller difference means nothing
 }
 
+var (
+	lost      = figure{name: "lost", of: func(r result) float64 { return float64(r.Lost) }}
+	stuck     = figure{name: "stuck", of: func(r result) float64 { return float64(r.Stuck) }}
+	innocents = figure{name: "innocents", of: func(r result) float64 { return float64(r.Innocents) }}
+)
+
 // harms are the figures that the summary shows.
-var harms = []figure{
-	{name: "lost", of: func(r result) float64 { return float64(r.Lost) }},
-	{name: "stuck", of: func(r result) float64 { return float64(r.Stuck) }},
-	{name: "innocents", of: func(r result) float64 { return float64(r.Innocents) }},
-}
+var harms = []figure{lost, stuck, innocents}
 
 var figures = append(slices.Clone(harms),
 	figure{name: "twice", of: func(r result) float64 { return float64(r.Twice) }},
@@ -139,9 +143,20 @@ func details(f fault, libraries []library, results []result) string {
 	return table
 }
 
+// company says what else the machine had to do during the runs of a fault.
+func company(f fault, results []result) string {
+	runs := slices.DeleteFunc(slices.Clone(results), func(r result) bool { return r.Fault != f.name })
+	if len(runs) == 0 {
+		return "Not run yet."
+	}
+	return fmt.Sprintf("Libraries side by side: %v. Load per core: %v.",
+		spreadOf(runs, func(r result) float64 { return float64(r.Beside + 1) }), spreadOf(runs, func(r result) float64 { return r.Load }))
+}
+
 func better(faults []fault, libraries []library, results []result) string {
-	var rows string
+	var text string
 	for _, f := range faults {
+		var rows string
 		for _, l := range libraries {
 			ours := cellOf(results, f, l)
 			if !l.ours || len(ours) == 0 {
@@ -150,15 +165,48 @@ func better(faults []fault, libraries []library, results []result) string {
 			for _, figure := range append(slices.Clone(figures), helped) {
 				s := spreadOf(ours, figure.of)
 				if others := below(s.low-figure.noise, figure, f, libraries, results); others != "" {
-					rows += row(f.title, figure.name, l.title+" "+s.String(), others)
+					rows += row(figure.name, l.title+" "+s.String(), others)
 				}
 			}
 		}
+		if rows != "" {
+			text += "**" + f.title + ".** " + cmp.Or(f.why, "We do not know the reason yet.") + "\n\n" + head("figure", "ours", "better") + rows + "\n"
+		}
 	}
-	if rows == "" {
-		return "Nowhere.\n"
+	return cmp.Or(strings.TrimSuffix(text, "\n"), "Nowhere.\n")
+}
+
+// essence is the README's table. It counts the faults under which any run of a library has shown a harm.
+func essence(faults []fault, libraries []library, results []result) string {
+	table := head("consumer", "cases run", "lost messages in", "dead-lettered innocents in", "needed a person in")
+	for _, l := range libraries {
+		cells := []string{l.title}
+		for _, of := range []func(result) float64{func(result) float64 { return 1 }, lost.of, innocents.of, helped.of} {
+			n := 0
+			for _, f := range faults {
+				if c := cellOf(results, f, l); len(c) > 0 && spreadOf(c, of).high > 0 {
+					n++
+				}
+			}
+			cells = append(cells, strconv.Itoa(n))
+		}
+		table += row(cells...)
 	}
-	return head("fault", "figure", "ours", "better") + rows
+	return table
+}
+
+var markedTable = regexp.MustCompile(`(?m)^(<!-- make scorecard .*-->\n\n)(\|.*\n)+`)
+
+// replaceTable replaces the table that follows the scorecard's comment in a page.
+func replaceTable(path, table string) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	if !markedTable.Match(text) {
+		return fmt.Errorf("%s has no table after a comment that begins with make scorecard", path)
+	}
+	return os.WriteFile(path, markedTable.ReplaceAll(text, []byte("${1}"+table)), 0o644)
 }
 
 // below lists the other libraries that stayed below the bound in every run.
@@ -177,7 +225,7 @@ func page(faults []fault, libraries []library, results []result) (string, error)
 	var sections []object
 	var cells []cell
 	for _, f := range faults {
-		sections = append(sections, object{"Title": f.title, "Text": f.text, "Table": details(f, libraries, results)})
+		sections = append(sections, object{"Title": f.title, "Text": f.text, "Table": details(f, libraries, results), "Company": company(f, results)})
 		for _, l := range libraries {
 			cells = append(cells, cellOf(results, f, l))
 		}
@@ -196,7 +244,6 @@ func page(faults []fault, libraries []library, results []result) (string, error)
 		"Dates":    dates,
 		"Brokers":  strings.Join(distinct(results, func(r result) string { return r.Broker }), " and "),
 		"Runs":     spreadOf(cells, func(c cell) float64 { return float64(len(c)) }),
-		"Load":     spreadOf(results, func(r result) float64 { return r.Load }),
 		"Messages": results[0].Messages,
 		"Work":     callTime(results[0].Messages),
 		"Summary":  summary(faults, libraries, results),

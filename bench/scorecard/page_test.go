@@ -1,13 +1,15 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 )
 
 func TestThePage(t *testing.T) {
-	someFaults := []fault{{name: "kill", title: "Killed", text: "It is killed."}, {name: "full", title: "Full"}}
+	someFaults := []fault{{name: "kill", title: "Killed", text: "It is killed.", why: "Ours is careful."}, {name: "full", title: "Full"}}
 	someLibraries := []library{
 		{name: "ours", title: "Ours", ours: true, version: "abc"},
 		{name: "other", title: "Other", version: "1.2", settings: "Careful ones.", sources: []string{"its manual"}},
@@ -31,7 +33,7 @@ func TestThePage(t *testing.T) {
 		"| Ours | 2 | 0 | 0 | 0 | 5.5 (2–9) | 1 | 1.5 | 5.5 (5–6) | 0 | no |\n",
 		"| Other | 3 | 0 (0–80) | 0 | 0 | 1 (1–2) | 0 | 1 | 1 (1–2) | 0 | in 1 of 3: restart |\n",
 		// Not twice, whose ranges touch, and not pause, which differs by less than a second.
-		"|---|\n| Killed | unmarked | Ours 1 | Other 0 |\n| Killed | back | Ours 5.5 (5–6) | Other 1 (1–2) |\n\n",
+		"**Killed.** Ours is careful.\n\n| figure | ours | better |\n|---|---|---|\n| unmarked | Ours 1 | Other 0 |\n| back | Ours 5.5 (5–6) | Other 1 (1–2) |\n\n#",
 		"| Other | 1.2 | Careful ones. | its manual |\n",
 		"A call takes 200ms.",
 	} {
@@ -41,5 +43,14 @@ func TestThePage(t *testing.T) {
 	}
 	if t.Failed() {
 		t.Log(text)
+	}
+
+	readme := filepath.Join(t.TempDir(), "README.md")
+	must(t, os.WriteFile(readme, []byte("| stays |\n\n<!-- make scorecard writes it -->\n\n| old |\n|---|\n\nStays.\n"), 0o600))
+	must(t, replaceTable(readme, essence(someFaults, someLibraries, results)))
+	got, err := os.ReadFile(readme)
+	must(t, err)
+	if s := string(got); !strings.HasPrefix(s, "| stays |") || strings.Contains(s, "old") || !strings.HasSuffix(s, "| Ours | 1 | 0 | 0 | 0 |\n| Other | 1 | 1 | 0 | 1 |\n\nStays.\n") {
+		t.Error(s)
 	}
 }

@@ -107,8 +107,8 @@ func plan(o options, faults []fault, libraries []library, done []result) []turn 
 		for _, f := range faults {
 			drawn, size := slices.Clone(libraries), o.together
 			random.Shuffle(len(drawn), func(i, j int) { drawn[i], drawn[j] = drawn[j], drawn[i] })
-			if f.alone {
-				size = 1
+			if f.restarts {
+				size = o.restarting
 			}
 			for group := range slices.Chunk(drawn, size) {
 				turns = append(turns, turn{number, f, slices.DeleteFunc(group, func(l library) bool {

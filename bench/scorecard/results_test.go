@@ -25,14 +25,14 @@ func cellsOf(turns []turn) (cells []string) {
 }
 
 func TestAPlanHasEveryRunOnceInTheOrderOfItsSeed(t *testing.T) {
-	o := options{runs: 5, together: 3, seed: 1}
+	o := options{runs: 5, together: 3, restarting: 1, seed: 1}
 	turns := plan(o, faults, libraries, nil)
 	cells := cellsOf(turns)
 	if want := 5 * len(faults) * len(libraries); len(cells) != want || len(slices.Compact(slices.Sorted(slices.Values(cells)))) != want {
 		t.Errorf("want %d different runs, got %v", want, cells)
 	}
 	for _, turn := range turns {
-		if n := len(turn.libraries); n > 3 || turn.fault.alone && n > 1 {
+		if n := len(turn.libraries); n > 3 || turn.fault.restarts && n > 1 {
 			t.Errorf("%d libraries meet %s together", n, turn.fault.name)
 		}
 	}
@@ -46,7 +46,7 @@ func TestAPlanHasEveryRunOnceInTheOrderOfItsSeed(t *testing.T) {
 }
 
 func TestAnInterruptedMeasurementGoesOnWhereItStopped(t *testing.T) {
-	o, path := options{runs: 2, together: 4, seed: 1}, filepath.Join(t.TempDir(), "results.jsonl")
+	o, path := options{runs: 2, together: 4, restarting: 1, seed: 1}, filepath.Join(t.TempDir(), "results.jsonl")
 	cells := cellsOf(plan(o, faults, libraries, nil))
 	for _, cell := range cells[:7] {
 		var r result

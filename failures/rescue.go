@@ -25,8 +25,9 @@ type Rescued struct {
 }
 
 // Rescue gets the waiting messages with a number above after out of a damaged database. It
-// calls keep for each, oldest first, with the name of its broker. It goes around the damage, needs
-// no groups, and writes nothing, not even to the audit log.
+// calls keep for each, oldest first, with the name of its broker. The Position of a message is its
+// number minus one. Rescue goes around the damage, needs no groups, and writes nothing, not even
+// to the audit log.
 func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName string, m *broker.Stored) error) (Rescued, error) {
 	if !s.Whole() {
 		return Rescued{}, errorf(ErrOutside, "to rescue a store, you need all queues")
@@ -122,7 +123,7 @@ func (r *rescue) deliver(messages []stored, states []standing) error {
 		settled[m.seq] = m.state != Waiting
 	}
 	for _, m := range messages {
-		if settled[m.seq] {
+		if m.Position = int(m.seq) - 1; settled[m.seq] {
 			r.Settled++
 		} else if err := r.keep(cmp.Or(r.brokers[m.place], UnknownBroker), m.Stored); err != nil {
 			return err

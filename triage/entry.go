@@ -59,7 +59,8 @@ type Entry struct {
 	CaptureError string  `json:"capture_error,omitempty"`
 
 	// Removal identifies the run of an export that has removed the message. No other
-	// run has the same value, even for an equal message.
+	// run has the same value, even for an equal message. It is "store" for a message that
+	// was rescued from a failure store, whose Position is its number there.
 	Removal string `json:"removal,omitempty"`
 
 	Replays  int64  `json:"replays"`

@@ -97,7 +97,9 @@ func (f *rescueFolder) write(brokerName string, m *broker.Stored) error {
 		f.files[path] = file
 	}
 	f.lines[path]++
-	return json.NewEncoder(f.files[path]).Encode(triage.NewEntry(m, triage.Detail{Headers: true, Body: true}))
+	e := triage.NewEntry(m, triage.Detail{Headers: true, Body: true})
+	e.Removal = "store" // so an equal message in the queue is another one. With the number, two rescues write the same line
+	return json.NewEncoder(f.files[path]).Encode(e)
 }
 
 func (f *rescueFolder) close() (err error) {

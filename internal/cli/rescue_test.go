@@ -84,3 +84,18 @@ func TestRescue_goes_around_the_damage(t *testing.T) {
 	}
 	o.do(fmt.Sprint("store rescue --after 0 ", o.damagedCopy("counters"), " unused"), exitUsage, ".recover")
 }
+
+// An import tells messages without an id apart by their lines, and looks for equal ones in the queue.
+func TestRescue_keeps_equal_messages_apart(t *testing.T) {
+	o, other := newOffice(t), newFake(t)
+	for _, f := range []*fake{o.fake, o.fake, o.fake, other} {
+		f.park("orders.parked", "", func(_ *broker.Capture, m *broker.Message) { m.ID = "" })
+	}
+	o.take("orders.parked")
+	file := o.damagedCopy()
+	for range 2 {
+		r := o.do(fmt.Sprint("store rescue --after 0 ", file, " ", filepath.Join(t.TempDir(), "rescued")), exitOK, "rescued 3 messages")
+		other.want(other.run(append(strings.Fields(o.suggested(r, "import")), "--broker", "amqp://h/")...), exitOK)
+		other.depth("orders.parked", 4)
+	}
+}

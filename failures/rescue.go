@@ -4,18 +4,23 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/sqldb"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
 // UnknownBroker stands for the broker of a rescued message if its name cannot be read.
 const UnknownBroker = "_unknown"
 
-// Rescued is the result of [Store.Rescue].
+// Rescued is the result of [Store.Rescue]. It accounts for every message that was not rescued.
 type Rescued struct {
 	// Settled counts the messages that were left out because they no longer wait.
 	Settled int64 `json:"settled"`
+
+	// Removed counts the messages of which nothing is left, if retention has removed that many.
+	Removed int64 `json:"removed"`
 
 	// Unsure counts the rescued messages whose state cannot be read. A plan may have sent them.
 	Unsure int64 `json:"unsure"`
@@ -33,9 +38,13 @@ func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName st
 		return Rescued{}, errorf(ErrOutside, "to rescue a store, you need all queues")
 	}
 	r := &rescue{db: s.db, keep: keep, brokers: map[int64]string{}}
-	var last int64
-	if err := s.db.read(ctx, "counting messages", func(t *tx) error { last = t.counters[arrived]; return nil }); err != nil {
+	if err := s.db.read(ctx, "counting messages", func(t *tx) error { r.counters = t.counters; return nil }); err != nil {
 		return Rescued{}, err
+	}
+	last := r.counters[arrived]
+	if after > last {
+		return Rescued{}, errorf(ErrInvalid, "only %d messages have arrived in this file, so it is older than the backup: "+
+			"check that it is the right one, and that its -wal file is beside it", last)
 	}
 	_, err := r.try(ctx, func(t *tx) {
 		for _, place := range places(t) {
@@ -45,20 +54,27 @@ func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName st
 	for ; err == nil && after < last; after += int64(batch.Messages) {
 		err = r.all(ctx, span(after, last))
 	}
+	if n := int64(len(r.gone)); n <= r.counters[removed] {
+		r.Removed = n
+	} else {
+		r.Unreadable = slices.Sorted(slices.Values(slices.Concat(r.Unreadable, r.gone)))
+	}
 	return r.Rescued, err
 }
 
 type rescue struct {
 	Rescued
-	db      database
-	keep    func(string, *broker.Stored) error
-	brokers map[int64]string // by place
+	db       database
+	keep     func(string, *broker.Stored) error
+	brokers  map[int64]string // by place
+	counters map[string]int64
+	gone     []int64 // numbers with neither a message nor a state
 }
 
-// try reads, and does not take damage for an error.
+// try reads, and does not take damage for an error. An error without a class is a value that does not fit its column.
 func (r *rescue) try(ctx context.Context, read func(*tx)) (damaged bool, err error) {
 	err = r.db.read(ctx, "rescuing messages", func(t *tx) error { read(t); return nil })
-	if errors.Is(err, store.ErrDamaged) {
+	if errors.Is(err, store.ErrDamaged) || err != nil && ctx.Err() == nil && !sqldb.HasClass(err) {
 		return true, nil
 	}
 	return false, err
@@ -78,7 +94,7 @@ func (r *rescue) all(ctx context.Context, seqs []int64) error {
 			break
 		}
 		if err == nil {
-			err = r.deliver(some, states)
+			err = r.deliver(seqs[:len(seqs)-len(rest)], some, states)
 		}
 		if seqs = rest; err != nil {
 			return err
@@ -95,38 +111,52 @@ func (r *rescue) all(ctx context.Context, seqs []int64) error {
 func (r *rescue) one(ctx context.Context, seq int64) error {
 	var message []stored
 	var state []standing
-	unsure, err := r.try(ctx, func(t *tx) { state = standings(t, []int64{seq}) })
+	seqs := []int64{seq}
+	if _, err := r.try(ctx, func(t *tx) { state = standings(t, seqs) }); err != nil {
+		return err
+	}
+	destroyed, err := r.try(ctx, func(t *tx) { message = load(t, seqs) })
 	if err != nil {
 		return err
 	}
-	if len(state) > 0 && state[0].state != Waiting {
-		r.Settled++
+	if destroyed && len(state) == 0 { // so that it is not blamed on retention
+		r.Unreadable = append(r.Unreadable, seq)
 		return nil
 	}
-	destroyed, err := r.try(ctx, func(t *tx) { message = load(t, []int64{seq}) })
-	if destroyed {
-		r.Unreadable = append(r.Unreadable, seq)
-	}
-	if destroyed || err != nil {
-		return err
-	}
-	if unsure {
-		r.Unsure += int64(len(message))
-	}
-	return r.deliver(message, nil)
+	return r.deliver(seqs, message, state)
 }
 
-// deliver takes a message without a state for one that waits to be grouped.
-func (r *rescue) deliver(messages []stored, states []standing) error {
-	settled := map[int64]bool{}
-	for _, m := range states {
-		settled[m.seq] = m.state != Waiting
-	}
+// deliver goes by the numbers, not by the rows: SQLite may take a broken page for one with fewer rows.
+func (r *rescue) deliver(seqs []int64, messages []stored, states []standing) error {
+	messageOf, stateOf := map[int64]stored{}, map[int64]State{}
 	for _, m := range messages {
-		if m.Position = int(m.seq) - 1; settled[m.seq] {
+		messageOf[m.seq] = m
+	}
+	for _, m := range states {
+		if oneOf(m.state, States()...) {
+			stateOf[m.seq] = m.state
+		}
+	}
+	for _, seq := range seqs {
+		m, there := messageOf[seq]
+		state := stateOf[seq]
+		if seq > r.counters[grouped] {
+			state = Waiting
+		}
+		switch {
+		case !oneOf(state, Waiting, ""):
 			r.Settled++
-		} else if err := r.keep(cmp.Or(r.brokers[m.place], UnknownBroker), m.Stored); err != nil {
-			return err
+		case !there && state == Waiting:
+			r.Unreadable = append(r.Unreadable, seq)
+		case !there:
+			r.gone = append(r.gone, seq)
+		default:
+			if m.Position = int(seq) - 1; state == "" {
+				r.Unsure++
+			}
+			if err := r.keep(cmp.Or(r.brokers[m.place], UnknownBroker), m.Stored); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

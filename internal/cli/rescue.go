@@ -126,6 +126,9 @@ func reportRescue(r *root, files map[string]int, done failures.Rescued) (err err
 		if done.Settled > 0 {
 			fmt.Fprintf(r.Stdout, "left out %s that a plan has dealt with\n", count(int(done.Settled), "message"))
 		}
+		if done.Removed > 0 {
+			fmt.Fprintf(r.Stdout, "found nothing of %s that retention may have removed\n", count(int(done.Removed), "message"))
+		}
 	}
 	if done.Unsure > 0 {
 		err = errors.Join(err, &incompleteError{fmt.Sprintf("the state of %s cannot be read: they were rescued, but a plan may have replayed or discarded them",

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"database/sql"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -98,4 +99,37 @@ func TestRescue_keeps_equal_messages_apart(t *testing.T) {
 		other.want(other.run(append(strings.Fields(o.suggested(r, "import")), "--broker", "amqp://h/")...), exitOK)
 		other.depth("orders.parked", 4)
 	}
+}
+
+// SQLite does not notice all damage. A broken page may look like one with fewer or other rows.
+func TestRescue_accounts_for_every_number(t *testing.T) {
+	o := newOffice(t)
+	o.fail("one", "two", "three")
+	const (
+		noMessage = `DELETE FROM holdfast_failure_messages WHERE seq = 2;`
+		noState   = `DELETE FROM holdfast_failure_states WHERE seq = 2;`
+		lost      = "1 message between numbers 2 and 2 cannot be read"
+		unsure    = "the state of 1 message cannot be read"
+	)
+	for _, c := range []struct {
+		damage string
+		code   int
+		says   []string
+	}{
+		{noMessage, exitIncomplete, []string{"rescued 2 messages", lost}},
+		{noMessage + noState, exitIncomplete, []string{"rescued 2 messages", lost}},
+		{noMessage + noState + `INSERT INTO holdfast_failure_counters VALUES ('removed', 1)`, exitOK, []string{"rescued 2 messages", "1 message that retention"}},
+		{`UPDATE holdfast_failure_messages SET weight = 'x' WHERE seq = 2`, exitIncomplete, []string{"rescued 2 messages", lost}},
+		{noState, exitIncomplete, []string{"rescued 3 messages", unsure}},
+		{`UPDATE holdfast_failure_states SET state = 'wai' WHERE seq = 2`, exitIncomplete, []string{"rescued 3 messages", unsure}},
+	} {
+		file := o.damagedCopy()
+		db, err := sql.Open("sqlite", file)
+		o.ok(err)
+		_, err = db.Exec(c.damage)
+		o.ok(errors.Join(err, db.Close()))
+		o.do(fmt.Sprint("store rescue --after 0 ", file, " ", file, ".rescued"), c.code, c.says...)
+	}
+	file := o.damagedCopy()
+	o.do(fmt.Sprint("store rescue --after 4 ", file, " ", file, ".rescued"), exitUsage, "only 3", "-wal")
 }

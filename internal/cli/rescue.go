@@ -76,8 +76,9 @@ func beyondRescue(err error) error {
 	if !errors.Is(err, store.ErrDamaged) {
 		return err
 	}
-	return usagef("the damage has hit the file's schema or the store's counters. " +
-		"Try sqlite3 FILE .recover | sqlite3 NEW, and then rescue NEW")
+	return usagef("the file was cut short, or the damage has hit its schema or the store's counters. " +
+		"Work on a copy. Add more zeros than it can have lost, as with truncate -s +10G FILE, and try again. " +
+		"If that does not help, try sqlite3 FILE .recover | sqlite3 NEW, and then rescue NEW")
 }
 
 // rescueFolder has a file for each broker, because an import goes to one.

@@ -133,3 +133,20 @@ func TestRescue_accounts_for_every_number(t *testing.T) {
 	file := o.damagedCopy()
 	o.do(fmt.Sprint("store rescue --after 4 ", file, " ", file, ".rescued"), exitUsage, "only 3", "-wal")
 }
+
+func TestRescue_of_a_file_that_was_cut_short(t *testing.T) {
+	o := newOffice(t)
+	o.fail("one", "two")
+	o.park("orders.parked", "cut", func(_ *broker.Capture, m *broker.Message) { m.Body = make([]byte, 1<<20) })
+	o.take("orders.parked")
+	file := o.damagedCopy()
+	db, err := sql.Open("sqlite", file)
+	o.ok(err)
+	_, err = db.Exec(`UPDATE holdfast_failure_messages SET body = zeroblob(4000000) WHERE seq = 3`) // so that it is at the end
+	o.ok(errors.Join(err, db.Close()))
+	line := fmt.Sprint("store rescue --after 0 ", file, " ", file, ".rescued")
+	o.ok(os.Truncate(file, 3<<20))
+	o.do(line, exitUsage, "cut short", "truncate -s")
+	o.ok(os.Truncate(file, 8<<20))
+	o.do(line, exitIncomplete, "rescued 2 messages", "1 message between numbers 3 and 3")
+}

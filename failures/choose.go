@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/envelope"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // New makes a plan of the messages that match now, and returns it with its preview. It changes
@@ -241,6 +242,9 @@ func (c *chooser) target(brokerName, queue string, r *reading) int {
 	c.Targets[i].Count++
 	if r.entry.Reason != "" && r.entry.OriginQueue == queue {
 		c.Targets[i].Ours = true
+	}
+	if r.entry.Library != "" {
+		c.Targets[i].Republisher = cmp.Or(c.Targets[i].Republisher, triage.Republisher(r.Stored))
 	}
 	c.Targets[i].FailedIn = clean(r.entry.Release, maxName)
 	return i

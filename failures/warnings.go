@@ -85,6 +85,9 @@ func (p *Plan) replayWarnings(s *Status) (all []string) {
 		all = append(all, fmt.Sprintf("%s of its messages may be second copies of others: their consumer gets both", english.Figure(p.Twins)))
 	}
 	for _, t := range p.Targets {
+		if t.Republisher != "" {
+			all = append(all, RepublishWarning(t.Republisher, t.Queue))
+		}
 		if p.Sighted(t, s) {
 			all = append(all, t.dangers(p.nameOf(t), s.At)...)
 		} else if s.Served && !p.Stage.Active() && s.At.Sub(p.MadeAt) > reportEvery {
@@ -131,4 +134,11 @@ func (t *Target) dangers(queue string, now time.Time) (all []string) {
 func DetourWarning(queue string) string {
 	return "on this broker, only a consumer or sidecar of Holdfast gets copies for " + queue +
 		". If its service uses another client, do not replay to that queue: the copies would stay unread, and may expire"
+}
+
+// RepublishWarning explains a [triage.Republisher] to somebody who is about to replay. Holdfast cannot
+// check the permission: only an administrator may read those of another user.
+func RepublishWarning(library, queue string) string {
+	return "the user of " + library + " needs write on the exchange <namespace>.replay." + queue +
+		". Without it, a copy that fails is lost at its first retry, and nobody is told"
 }

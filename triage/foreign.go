@@ -31,6 +31,15 @@ func foreign(m *broker.Stored) dialect.Record {
 // After a replay, [Entry].ID is that of the capture instead.
 func LibraryID(m *broker.Stored) string { return foreign(m).ID }
 
+// Republisher returns the library that gave m up, if it publishes its retries to the exchange
+// that delivered the message. After a replay to a queue, that is an exchange of Holdfast.
+func Republisher(m *broker.Stored) string {
+	if f := foreign(m); f.Republishes {
+		return f.Library
+	}
+	return ""
+}
+
 // provenance is where a message comes from, and how far we can rely on that.
 type provenance struct {
 	broker.Origin // Queue is empty if it is not known

@@ -72,6 +72,10 @@ type ReplayOptions struct {
 	// may have changed its namespace since. It may be nil.
 	OtherNamespace func(namespace string)
 
+	// Republished is called before a message that has a [Republisher] is replayed to a queue.
+	// It may be nil.
+	Republished func(library, queue string)
+
 	// Malformed also replays messages that were parked because their body could not be
 	// decoded. Use it after you have fixed the decoder. Messages with an invalid
 	// capture are always refused.
@@ -182,10 +186,19 @@ func (r *replaying) copy(m *broker.Stored) (broker.Action, string, error) {
 		return broker.Action{}, why, err
 	}
 	a, why := r.action(m, from)
-	if why == "" && m.OtherNamespace != "" && r.OtherNamespace != nil {
-		r.OtherNamespace(m.OtherNamespace)
+	if why == "" {
+		r.warn(m, a.Target)
 	}
 	return a, why, nil
+}
+
+func (o *ReplayOptions) warn(m *broker.Stored, to broker.Target) {
+	if m.OtherNamespace != "" && o.OtherNamespace != nil {
+		o.OtherNamespace(m.OtherNamespace)
+	}
+	if library := Republisher(m); library != "" && to.Queue != "" && o.Republished != nil {
+		o.Republished(library, to.Queue)
+	}
 }
 
 // Copy returns how to replay m, or why m is refused. It asks no broker. It is for callers

@@ -57,7 +57,8 @@ func newEdit(r *root) *cobra.Command {
 				if err := f.place.drained.divert(ctx, wish{queues: args[:1], pick: selectFlags{ids: args[1:]}, own: f.toQueue == "", flags: flags}); err != nil {
 					return err
 				}
-				o := triage.ReplayOptions{Queue: args[0], ID: triage.NewReplayID(), OtherNamespace: r.namespaceWarning()}
+				o := triage.ReplayOptions{Queue: args[0], ID: triage.NewReplayID()}
+				r.warnOfCopies(&o)
 				if f.toQueue != "" {
 					o.Queue, o.Force = f.toQueue, true
 				}

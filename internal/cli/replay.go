@@ -107,7 +107,7 @@ func (f *replayFlags) run(ctx context.Context, r *root, b app.Broker, queues []s
 	if f.dryRun {
 		f.wait = 0
 	}
-	o.OtherNamespace = r.namespaceWarning()
+	r.warnOfCopies(&o)
 	proof, err := r.follow(ctx, b, &o, f.wait)
 	if err != nil {
 		return err
@@ -147,16 +147,20 @@ func (r *root) warnDetour(b app.Broker, from string, to destination) {
 	}
 }
 
-// namespaceWarning returns a function that warns of each other namespace once.
-func (r *root) namespaceWarning() func(string) {
+// warnOfCopies has a replay give each warning about its messages once.
+func (r *root) warnOfCopies(o *triage.ReplayOptions) {
 	told := map[string]bool{}
-	return func(other string) {
-		if !told[other] {
-			told[other] = true
-			r.warn("messages were parked in another namespace. If their service still uses it, give --namespace %s: "+
-				"without that, the copies lose their original exchange, and --wait gets no news", shell.Word(other))
+	once := func(warning string) {
+		if !told[warning] {
+			told[warning] = true
+			r.warn("%s", warning)
 		}
 	}
+	o.OtherNamespace = func(other string) {
+		once("messages were parked in another namespace. If their service still uses it, give --namespace " + shell.Word(other) +
+			": without that, the copies lose their original exchange, and --wait gets no news")
+	}
+	o.Republished = func(library, queue string) { once(failures.RepublishWarning(library, queue)) }
 }
 
 // runAt replays in one place.

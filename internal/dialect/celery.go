@@ -9,7 +9,7 @@ var celery = library{
 		if !h.has("task") || !h.has("argsrepr") && !h.has("lang") {
 			return Record{}, false
 		}
-		return Record{ID: h.text("id"), Task: h.text("task"), Attempts: h.count("retries") + 1}, true
+		return Record{ID: h.text("id"), Task: h.text("task"), Attempts: h.count("retries") + 1, Republishes: true}, true
 	},
 	renew: func(h table) {
 		if h.has("task") { // otherwise these names may be anybody's

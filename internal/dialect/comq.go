@@ -24,7 +24,7 @@ var comq = library{
 		}
 		r := Record{
 			Error: h.text("x-comq-reason"), Cause: h.text("x-comq-cause"),
-			Attempts: cmp.Or(h.count("x-comq-attempt"), h.count("x-attempt")+1),
+			Attempts: cmp.Or(h.count("x-comq-attempt"), h.count("x-attempt")+1), Republishes: !h.has("x-comq-queue"),
 		}
 		if ms, err := strconv.ParseInt(h.text("x-comq-at"), 10, 64); err == nil {
 			r.FailedAt = time.UnixMilli(ms)

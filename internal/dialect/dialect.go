@@ -35,6 +35,10 @@ type Record struct {
 
 	// DeletedBy tells people what will remove the message from its place.
 	DeletedBy string
+
+	// Republishes is true if the library retries by publishing to the exchange that delivered
+	// the message. It does not wait for the broker's answer.
+	Republishes bool
 }
 
 // library is one dialect. Only name and read are required.

@@ -406,3 +406,21 @@ func TestDeadLettersInTheParkedQueueHaveNoNamespace(t *testing.T) {
 		}
 	})
 }
+
+func TestReplayWarnsOfALibraryThatRetriesThroughItsExchange(t *testing.T) {
+	onEach(t, func(s *scene) {
+		const dead, warning = "billing-service.dead", "needs write on the exchange <namespace>.replay." + queue
+		_, err := s.ch.QueueDeclare(dead, true, false, false, false, nil)
+		s.ok(err)
+		s.declareSource(amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
+		for id, headers := range map[string]amqp.Table{"comq": {"x-attempt": 5}, "Celery": {"task": "charge", "lang": "py"}, "plain": nil} {
+			s.publish("", queue, amqp.Publishing{MessageId: id, Headers: headers, Expiration: "0"})
+		}
+		s.wantDepth(dead, 3)
+		r := s.holdfast("replay", queue, "--from", dead, "--id", "plain", "--dry-run")
+		if s.want(r, 0); strings.Contains(r.errOut.buf.String(), warning) {
+			s.t.Errorf("a warning about a message of no library:\n%s", &r.errOut.buf)
+		}
+		s.want(s.holdfast("replay", queue, "--from", dead, "--dry-run"), 0, "the user of Celery "+warning, "the user of comq "+warning)
+	})
+}

@@ -1,6 +1,7 @@
 package failures
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -33,6 +34,18 @@ func TestTrial_waits_longer_for_retries_of_unknown_length(t *testing.T) {
 		s.put(celeryTask("once", 0), celeryTask("retried", 3))
 		for f, want := range map[failures.Filter]time.Duration{"id:once": 30 * time.Second, "id:retried": 5 * time.Minute} {
 			equal(s, string(f), s.plan(failures.Request{Kind: failures.Replay, Queue: "orders", Filter: f}).Patience, want)
+		}
+	})
+}
+
+func TestPlan_warns_of_a_library_that_retries_through_the_exchange_of_the_replay(t *testing.T) {
+	onBoth(t, func(s *site) {
+		plain := celeryTask("plain", 0)
+		delete(plain.Message.Headers, "task")
+		s.put(celeryTask("task", 0), plain, plain)
+		for f, want := range map[failures.Filter]bool{"upto:2": true, "number:3": false} {
+			p := s.plan(failures.Request{Kind: failures.Replay, Queue: "orders", Filter: f})
+			equal(s, string(f), slices.Contains(p.Warnings(new(s.status())), failures.RepublishWarning("Celery", "orders")), want)
 		}
 	})
 }

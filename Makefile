@@ -49,12 +49,8 @@ fuzz: ## fuzz every parser for 20 s (FUZZTIME)
 mutations: ## break the code on purpose, and check that a test fails each time; needs make services
 	@go run ./test/mutations
 
-bench: ## measure; BENCH_OUT and BENCH_OUTBOX_OUT name files for the JSON
-	go run ./bench
-	cd bench/outbox && BENCH_OUT='$(abspath $(BENCH_OUTBOX_OUT))' go run .
-	go test ./test/failures -run '^$$' -bench 'Ingest|Plan' -benchtime 1x -count 3 -timeout 0
-	go test ./test/failures -run '^$$' -bench Large -benchtime 1x -timeout 0
-	go test ./test/console -run '^$$' -bench Pages -benchtime 1x -timeout 0
+bench: ## measure, and write docs/benchmarks.md; 45 minutes on a quiet machine; PARTS=store,outbox chooses; needs make services
+	go run ./bench/all -parts '$(PARTS)' $(if $(BUSY),-busy) -- $(ARGS)
 
 scorecard: setup ## break things under eight consumers, and write docs/scorecard.md; takes hours; ARGS are its flags
 	go test -C bench/scorecard ./...

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
 const (
@@ -16,7 +17,7 @@ const (
 
 // measureCore runs the core on a broker that allocates nothing, so that every
 // allocation counted is the core's own.
-func measureCore(ctx context.Context, o options) ([]row, error) {
+func measureCore(ctx context.Context, o options) ([]figure.Row, error) {
 	results := make([]result, o.rounds)
 	for i := range results {
 		clock := newClock(warmUp, coreMessages)
@@ -29,8 +30,8 @@ func measureCore(ctx context.Context, o options) ([]row, error) {
 	for i := range bounds {
 		bounds[i] = result{allocs: coreBound}
 	}
-	name := fmt.Sprintf("core alone: allocations / the bound of %d", coreBound)
-	return []row{compare(name, "allocs/msg", results, bounds, result.byAllocs).most(1)}, nil
+	name := fmt.Sprintf("allocations for a successful message / the limit of %d", coreBound)
+	return []figure.Row{compare(name, "allocs/msg", results, bounds, result.byAllocs).Most(1)}, nil
 }
 
 func runCore(ctx context.Context, clock *clock) error {

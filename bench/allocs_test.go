@@ -11,7 +11,7 @@ func TestCoreAllocatesWithinItsBound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rows[0].met() != "yes" {
+	if rows[0].Missed() {
 		t.Errorf("the core makes %.2f allocations for each message; the bound is %d", rows[0].Ours, coreBound)
 	}
 }

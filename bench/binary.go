@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
 const (
@@ -23,7 +25,7 @@ const (
 
 // measureBinary builds the command in both ways, and starts it in turn with a
 // program that does nothing.
-func measureBinary(ctx context.Context) ([]row, error) {
+func measureBinary(ctx context.Context) ([]figure.Row, error) {
 	say("binary: two builds, %d starts", starts)
 	dir, err := os.MkdirTemp("", "holdfast-bench-")
 	if err != nil {
@@ -47,32 +49,35 @@ func measureBinary(ctx context.Context) ([]row, error) {
 		return nil, err
 	}
 	start, err := compareStarts(ctx, whole, nothing)
-	return []row{size, start}, err
+	if err != nil {
+		return nil, err
+	}
+	return []figure.Row{size, start}, nil
 }
 
-func compareSizes(stripped, whole string) (row, error) {
-	var sizes [2][]result
+func compareSizes(stripped, whole string) (figure.Row, error) {
+	var sizes [2]float64
 	for i, file := range []string{stripped, whole} {
 		info, err := os.Stat(file)
 		if err != nil {
-			return row{}, err
+			return figure.Row{}, err
 		}
-		sizes[i] = []result{{size: float64(info.Size()) / 1e6}}
+		sizes[i] = float64(info.Size()) / 1e6
 	}
-	return compare(`binary: size, go build -ldflags "-s -w" / go build`, "MB", sizes[0], sizes[1], result.bySize), nil
+	return figure.Once("size without symbols / with symbols", "MB", sizes[0], sizes[1]), nil
 }
 
 // compareStarts measures wall time, with the start of the process.
-func compareStarts(ctx context.Context, ours, idle string) (row, error) {
+func compareStarts(ctx context.Context, ours, idle string) (figure.Row, error) {
 	var times [2][]result
 	for range starts {
 		for i, args := range [][]string{{ours, "version"}, {idle}} {
 			began := time.Now()
 			if err := exec.CommandContext(ctx, args[0], args[1:]...).Run(); err != nil {
-				return row{}, err
+				return figure.Row{}, err
 			}
 			times[i] = append(times[i], result{wall: float64(time.Since(began).Microseconds()) / 1000})
 		}
 	}
-	return compare("binary: start, holdfast version / a program that does nothing", "ms", times[0], times[1], result.byWall), nil
+	return compare("start of holdfast version / a program that does nothing", "ms", times[0], times[1], result.byWall), nil
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"runtime"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/bench/host"
 )
 
 // clock times one run. Each contestant calls pass for every message, where
@@ -62,8 +64,7 @@ type result struct {
 	allocs float64 // per message
 	cpu    float64 // microseconds of this process per message
 
-	// Of the command alone.
-	size float64 // megabytes
+	// Of the command and the doctor.
 	wall float64 // milliseconds
 
 	// Of the readers alone.
@@ -88,7 +89,7 @@ type reading struct {
 func read() reading {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return reading{at: time.Now(), mallocs: m.Mallocs, cpu: processTime()}
+	return reading{at: time.Now(), mallocs: m.Mallocs, cpu: host.ProcessTime()}
 }
 
 // sleep lets the broker come to rest; it returns early with ctx.

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+
+	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
 const (
@@ -39,8 +41,8 @@ func happyContest(messages int) contest {
 		name: "happy", messages: messages, prefetch: happyPrefetch, usage: true,
 		ours: contestant{name: "holdfast", run: ours(openRabbitMQ, source, happyPrefetch, succeed)},
 		peers: []contestant{
-			{name: "ack each", run: ackEach(happyPrefetch)},
-			{name: "acks coalesced by hand", run: ackCoalesced(happyPrefetch)},
+			{name: "a loop that acks each message", run: ackEach(happyPrefetch)},
+			{name: "a loop that coalesces acks", run: ackCoalesced(happyPrefetch)},
 		},
 		targets: []float64{1.4, 0.85},
 	}
@@ -51,8 +53,8 @@ func copyContest(name string, messages int, end func() error, copies string, to 
 		name: name, messages: messages, prefetch: copyPrefetch,
 		ours: contestant{name: "holdfast", run: ours(openRabbitMQ, source, copyPrefetch, end), copies: copies},
 		peers: []contestant{
-			{name: "wait for each confirm", run: copySerial(copyPrefetch, to), share: serialShare, copies: to.queue},
-			{name: "bare pipelined loop", run: copyPipelined(copyPrefetch, to), copies: to.queue},
+			{name: "a loop that waits for each confirm", run: copySerial(copyPrefetch, to), share: serialShare, copies: to.queue},
+			{name: "a bare pipelined loop", run: copyPipelined(copyPrefetch, to), copies: to.queue},
 		},
 		targets: []float64{10, 0.8},
 	}
@@ -60,7 +62,7 @@ func copyContest(name string, messages int, end func() error, copies string, to 
 
 // run lets all contestants take turns, and begins each round with another one,
 // so that what one leaves behind in the broker meets each of the others.
-func (c contest) run(ctx context.Context, g ground, label string, rounds int) ([]row, error) {
+func (c contest) run(ctx context.Context, g ground, label string, rounds int) ([]figure.Row, error) {
 	all := append([]contestant{c.ours}, c.peers...)
 	results := make([][]result, len(all))
 	for round := range rounds {
@@ -70,23 +72,19 @@ func (c contest) run(ctx context.Context, g ground, label string, rounds int) ([
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", all[k].name, err)
 			}
-			say("  round %d: %-24s %8.0f msg/s %6.1f us cpu %6.1f allocs", round+1, all[k].name, r.rate, r.cpu, r.allocs)
+			say("  round %d: %-40s %8.0f msg/s %6.1f us cpu %6.1f allocs", round+1, all[k].name, r.rate, r.cpu, r.allocs)
 			results[k] = append(results[k], r)
 		}
 	}
 	return c.rows(label, results), nil
 }
 
-func (c contest) rows(label string, results [][]result) []row {
-	var rows []row
+func (c contest) rows(label string, results [][]result) []figure.Row {
+	var rows []figure.Row
 	for i, peer := range c.peers {
 		mine, theirs := results[0], results[i+1]
-		title := fmt.Sprintf("%s: %s / %s", label, c.name, peer.name)
-		rate := compare(title, "msg/s", mine, theirs, result.byRate)
-		if c.targets[i] > 0 {
-			rate = rate.least(c.targets[i])
-		}
-		rows = append(rows, rate)
+		title := fmt.Sprintf("%s: %s / %s", label, paths[c.name], peer.name)
+		rows = append(rows, compare(title, "msg/s", mine, theirs, result.byRate).Least(c.targets[i]))
 		if c.usage {
 			rows = append(rows,
 				compare(title+", client CPU", "us/msg", mine, theirs, result.byCPU),
@@ -96,9 +94,12 @@ func (c contest) rows(label string, results [][]result) []row {
 	return rows
 }
 
+func compare(name, unit string, ours, peer []result, by func(result) float64) figure.Row {
+	return figure.Compare(name, unit, figure.Values(ours, by), figure.Values(peer, by))
+}
+
 func (r result) byRate() float64   { return r.rate }
 func (r result) byCPU() float64    { return r.cpu }
 func (r result) byAllocs() float64 { return r.allocs }
-func (r result) bySize() float64   { return r.size }
 func (r result) byWall() float64   { return r.wall }
 func (r result) byRead() float64   { return r.read }

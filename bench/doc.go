@@ -1,6 +1,6 @@
 // Command bench measures Holdfast against what one would write by hand on the
-// same client library, its own use of memory, and what the count costs each driver's reader. docs/bench.md says what each
-// line means.
+// same client library, its own use of memory, and what the count costs each driver's reader.
+// bench/README.md says what each line means.
 //
 // Every figure is a ratio inside one run: the contestants take turns in this
 // one process, on the same broker, with the same connection parameters. On

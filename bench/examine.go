@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/bench/figure"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 )
@@ -25,7 +26,7 @@ const (
 
 // measureDoctor compares an examination of a large broker, from the first call to
 // the last check, with fetching its three large lists once and dropping them.
-func measureDoctor(ctx context.Context, s server, o options) ([]row, error) {
+func measureDoctor(ctx context.Context, s server, o options) ([]figure.Row, error) {
 	say("%s: the doctor at %d queues, %d exchanges, %d bindings", s.label, manyQueues, manyQueues, manyBindings)
 	address, drop, err := s.vhost(ctx)
 	if err != nil {
@@ -40,7 +41,7 @@ func measureDoctor(ctx context.Context, s server, o options) ([]row, error) {
 	return rows, errors.Join(err, drop())
 }
 
-func (s server) examined(ctx context.Context, vhost string, rounds int) ([]row, error) {
+func (s server) examined(ctx context.Context, vhost string, rounds int) ([]figure.Row, error) {
 	importing, cancel := context.WithTimeout(ctx, importTime)
 	defer cancel()
 	if err := s.manage(importing, http.MethodPost, "/api/definitions/"+vhost, definitions()); err != nil {
@@ -71,22 +72,16 @@ func (s server) examined(ctx context.Context, vhost string, rounds int) ([]row, 
 		}
 		plain = append(plain, result{wall: since(began)})
 	}
-	name := s.label + " doctor: "
-	return []row{
-		compare(name+"examine / fetch the lists once", "ms", ours, plain, func(r result) float64 { return r.wall }).most(3),
-		against(name+"memory / 200 MiB", "MiB", most, 200, rounds).most(1),
-		against(name+"calls / at an empty broker", "calls", calls, callsAtLeast, rounds),
+	name := s.label + ": "
+	return []figure.Row{
+		compare(name+"all checks / fetching the lists once", "ms", ours, plain, result.byWall).Most(3),
+		figure.Once(name+"memory / the limit of 200 MiB", "MiB", most, 200).Most(1),
+		figure.Once(name+"calls / at an empty broker", "calls", calls, callsAtLeast),
 	}, nil
 }
 
 // callsAtLeast is one for each list, and one for the overview.
 const callsAtLeast = 12
-
-// against compares with a number that is not measured.
-func against(name, unit string, ours, peer float64, rounds int) row {
-	ratio := ours / peer
-	return row{Name: name, Unit: unit, Rounds: rounds, Ours: ours, Peer: peer, Ratio: ratio, low: ratio, high: ratio}
-}
 
 func since(t time.Time) float64 { return float64(time.Since(t).Microseconds()) / 1000 }
 

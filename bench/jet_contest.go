@@ -20,8 +20,8 @@ func jetContests(o options) []contest {
 			name: "happy", messages: o.happy, prefetch: happyPrefetch,
 			ours: contestant{name: "holdfast", run: ours(openJetStream, jetQueue, happyPrefetch, succeed)},
 			peers: []contestant{
-				{name: "Ack each", run: jetAckEach(happyPrefetch, func(_ context.Context, m jetstream.Msg) error { return m.Ack() })},
-				{name: "DoubleAck each", run: jetAckEach(happyPrefetch, func(ctx context.Context, m jetstream.Msg) error { return m.DoubleAck(ctx) })},
+				{name: "a loop with Ack", run: jetAckEach(happyPrefetch, func(_ context.Context, m jetstream.Msg) error { return m.Ack() })},
+				{name: "a loop with DoubleAck", run: jetAckEach(happyPrefetch, func(ctx context.Context, m jetstream.Msg) error { return m.DoubleAck(ctx) })},
 			},
 			targets: []float64{0.9, 0},
 		},
@@ -35,8 +35,8 @@ func jetCopyContest(name string, messages int, end func() error, copies string, 
 		name: name, messages: messages, prefetch: copyPrefetch,
 		ours: contestant{name: "holdfast", run: ours(openJetStream, jetQueue, copyPrefetch, end), copies: copies},
 		peers: []contestant{
-			{name: "bare pipelined loop", run: jetCopyPipelined(copyPrefetch, to), copies: jetPeer},
-			{name: "loop with a capture", run: jetCopyPipelined(copyPrefetch, jetCaptured{to}), copies: jetPeer},
+			{name: "a bare pipelined loop", run: jetCopyPipelined(copyPrefetch, to), copies: jetPeer},
+			{name: "a pipelined loop with a capture", run: jetCopyPipelined(copyPrefetch, jetCaptured{to}), copies: jetPeer},
 		},
 		targets: []float64{0.8, 0},
 	}

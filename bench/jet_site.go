@@ -18,8 +18,6 @@ import (
 )
 
 const (
-	jetName = "jetstream"
-
 	jetStream   = "ORDERS"
 	jetSubject  = "orders.new"
 	jetConsumer = "billing"

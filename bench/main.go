@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
 func main() {
@@ -37,60 +39,53 @@ func exit(err error) {
 // run measures all that was asked and reports what it has, also when a part
 // could not be measured.
 func run(ctx context.Context, o options) error {
-	var rows []row
+	var rows []figure.Row
 	var errs []error
-	if o.allocs {
-		r, err := measureCore(ctx, o)
-		rows, errs = append(rows, r...), append(errs, err)
+	add := func(r []figure.Row, err error) { rows, errs = append(rows, r...), append(errs, err) }
+	if o.has("core") {
+		add(measureCore(ctx, o))
 	}
-	if o.readers {
-		r, err := measureReaders(ctx, o)
-		rows, errs = append(rows, r...), append(errs, err)
+	if o.has("readers") {
+		add(measureReaders(ctx, o))
 	}
 	for _, s := range o.servers {
-		r, err := measureServer(ctx, s, o)
-		rows, errs = append(rows, r...), append(errs, err)
+		s, err := s.identify(ctx)
+		if err != nil {
+			add(nil, fmt.Errorf("%s: %w", s.label, err))
+			continue
+		}
+		measureServer(ctx, s, o, add)
 	}
-	if o.jetstream {
-		r, err := measureContests(ctx, jetGround{}, jetLabel(), jetContests(o), o)
-		rows, errs = append(rows, r...), append(errs, err)
+	if o.has("jetstream") {
+		add(measureContests(ctx, jetGround{}, jetLabel(), jetContests(o), o))
 	}
-	if o.binary {
-		r, err := measureBinary(ctx)
-		rows, errs = append(rows, r...), append(errs, err)
+	if o.has("recovery") {
+		add(recovery{ground: jetGround{}, label: jetLabel(), queue: jetQueue, open: openJetStream}.measure(ctx, o.rounds))
 	}
-	if len(rows) > 0 {
-		printTable(os.Stdout, rows)
+	if o.has("binary") {
+		add(measureBinary(ctx))
 	}
-	errs = append(errs, writeJSON(os.Getenv("BENCH_OUT"), rows))
-	return errors.Join(errs...)
+	return errors.Join(append(errs, figure.Report(rows))...)
 }
 
-func measureServer(ctx context.Context, s server, o options) ([]row, error) {
-	s, err := s.identify(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", s.label, err)
+func measureServer(ctx context.Context, s server, o options, add func([]figure.Row, error)) {
+	if o.has("rabbitmq") {
+		add(measureContests(ctx, s, s.label, rabbitContests(o), o))
 	}
-	rows, err := measureContests(ctx, s, s.label, rabbitContests(o), o)
-	if err == nil && o.doctor {
-		var r []row
-		r, err = measureDoctor(ctx, s, o)
-		rows = append(rows, r...)
+	if o.has("recovery") {
+		add(recovery{ground: s, label: s.label, queue: source, open: openRabbitMQ, crash: crashRabbitMQ}.measure(ctx, o.rounds))
 	}
-	if err != nil || !o.memory {
-		return rows, err
+	if o.has("doctor") {
+		add(measureDoctor(ctx, s, o))
 	}
-	say("%s: memory, %d messages", s.label, o.soak)
-	r, err := measureMemory(ctx, s, o.soak)
-	if err != nil {
-		return rows, fmt.Errorf("%s: memory: %w", s.label, err)
+	if o.has("memory") {
+		add(measureMemory(ctx, s, o.soak))
 	}
-	return append(rows, r...), nil
 }
 
 // measureContests runs those that were asked for.
-func measureContests(ctx context.Context, g ground, label string, contests []contest, o options) ([]row, error) {
-	var rows []row
+func measureContests(ctx context.Context, g ground, label string, contests []contest, o options) ([]figure.Row, error) {
+	var rows []figure.Row
 	for _, c := range contests {
 		if !o.wants(c.name) {
 			continue

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
 const (
@@ -42,7 +44,8 @@ type progress struct {
 
 // measureMemory publishes from here to a consumer in a process of its own,
 // so that its resident memory is that of one consumer and nothing else.
-func measureMemory(ctx context.Context, s server, total int) ([]row, error) {
+func measureMemory(ctx context.Context, s server, total int) ([]figure.Row, error) {
+	say("%s: memory, %d messages", s.label, total)
 	ctx, cancel := context.WithTimeout(ctx, soakTime)
 	defer cancel()
 	url, drop, err := s.vhost(ctx)
@@ -51,22 +54,16 @@ func measureMemory(ctx context.Context, s server, total int) ([]row, error) {
 	}
 	marks, err := soakThrough(ctx, url, total)
 	if err := errors.Join(err, drop()); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s: memory: %w", s.label, err)
 	}
 	if len(marks) != 2 {
 		return nil, fmt.Errorf("%d of 2 measurements were made", len(marks))
 	}
 	title := fmt.Sprintf("%s: memory after %d / after %d messages, ", s.label, total, firstMark)
-	return []row{
-		growth(title+"as it is", marks[0].AsIs, marks[1].AsIs),
-		growth(title+"after a collection", marks[0].Settled, marks[1].Settled),
+	return []figure.Row{
+		figure.Once(title+"as it is", "KiB", marks[1].AsIs, marks[0].AsIs).Most(memoryBound),
+		figure.Once(title+"after a collection", "KiB", marks[1].Settled, marks[0].Settled).Most(memoryBound),
 	}, nil
-}
-
-func growth(name string, before, after float64) row {
-	ratio := after / before
-	r := row{Name: name, Unit: "KiB", Rounds: 1, Ours: after, Peer: before, Ratio: ratio, low: ratio, high: ratio}
-	return r.most(memoryBound)
 }
 
 // soakThrough returns what the consumer measured at the two marks.

@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/bench/figure"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 )
 
@@ -98,7 +99,7 @@ func (m *meter) sample() {
 }
 
 func (m *meter) mark() {
-	p := progress{Seen: m.seen, AsIs: median(m.asIs)}
+	p := progress{Seen: m.seen, AsIs: figure.Median(m.asIs)}
 	debug.FreeOSMemory()
 	var err error
 	p.Settled, err = resident()

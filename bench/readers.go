@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/bench/figure"
 	"github.com/holdfast-mq/holdfast/bench/readers"
 )
 
@@ -22,8 +23,8 @@ var drivers = []struct{ label, pkg string }{
 
 // measureReaders measures what the count costs each driver's reader. Each round is a benchmark of one operation; all of
 // them run in one process.
-func measureReaders(ctx context.Context, o options) ([]row, error) {
-	var rows []row
+func measureReaders(ctx context.Context, o options) ([]figure.Row, error) {
+	var rows []figure.Row
 	for _, d := range drivers {
 		say("%s: reader, %d rounds of %d messages", d.label, o.rounds, readers.Messages)
 		// One processor: the collector does not work beside the clock.
@@ -40,7 +41,7 @@ func measureReaders(ctx context.Context, o options) ([]row, error) {
 		}
 		name := d.label + " reader: %s / without the count"
 		rows = append(rows,
-			compare(fmt.Sprintf(name, "allocations"), "allocs/msg", counted, plain, result.byAllocs).most(1),
+			compare(fmt.Sprintf(name, "allocations"), "allocs/msg", counted, plain, result.byAllocs).Most(1),
 			compare(fmt.Sprintf(name, "time"), "us/msg", counted, plain, result.byRead))
 	}
 	return rows, nil

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/holdfast-mq/holdfast/bench/figure"
 	"github.com/holdfast-mq/holdfast/outbox"
 )
 
@@ -36,7 +37,7 @@ func newProducer(ctx context.Context, g *ground) (*producer, error) {
 	return &producer{s, "INSERT INTO " + s.name + ".orders (body) VALUES ($1)"}, nil
 }
 
-func measureAdd(ctx context.Context, g *ground) ([]row, error) {
+func measureAdd(ctx context.Context, g *ground) ([]figure.Row, error) {
 	rows, err := measureTrips(ctx, g)
 	if err != nil {
 		return nil, fmt.Errorf("round trips: %w", err)
@@ -52,7 +53,7 @@ func measureAdd(ctx context.Context, g *ground) ([]row, error) {
 type work func(p *producer, ctx context.Context, tx pgx.Tx) error
 
 // measureCost compares transactions of addClients at once with and without a message.
-func measureCost(ctx context.Context, g *ground) ([]row, error) {
+func measureCost(ctx context.Context, g *ground) ([]figure.Row, error) {
 	say("outbox.Add, %d rounds of %d transactions", g.rounds, addClients*addEach)
 	works := []work{(*producer).alone, (*producer).added, (*producer).batched}
 	rates := make([][]float64, len(works))
@@ -68,9 +69,9 @@ func measureCost(ctx context.Context, g *ground) ([]row, error) {
 		}
 	}
 	title := fmt.Sprintf("%d clients: a row and outbox.Add", addClients)
-	return []row{
-		compare(title+" / the row alone", "tx/s", rates[1], rates[0]).least(0.6),
-		compare(title+" in one batch / the row alone", "tx/s", rates[2], rates[0]).least(0.75),
+	return []figure.Row{
+		figure.Compare(title+" / the row alone", "tx/s", rates[1], rates[0]).Least(0.6),
+		figure.Compare(title+" in one batch / the row alone", "tx/s", rates[2], rates[0]).Least(0.75),
 	}, nil
 }
 

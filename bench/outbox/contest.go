@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
 // contestant is one way to publish the rows of a table.
@@ -51,7 +53,7 @@ func names(all []contestant) []string {
 }
 
 // measureRelays lets all contestants take turns, and begins each round with another one.
-func measureRelays(ctx context.Context, g *ground) ([]row, error) {
+func measureRelays(ctx context.Context, g *ground) ([]figure.Row, error) {
 	all := contestants()
 	if len(g.only) > 0 {
 		all = slices.DeleteFunc(all, func(c contestant) bool { return c.name != base && !slices.Contains(g.only, c.name) })
@@ -108,18 +110,18 @@ func runUntilDone(ctx context.Context, s site, m *meter) error {
 }
 
 // report compares what was measured.
-func report(g *ground, results map[string][]result) (rows []row) {
+func report(g *ground, results map[string][]result) (rows []figure.Row) {
 	rate := func(r result) float64 { return r.rate }
 	cpu := func(r result) float64 { return r.cpu }
 	line := func(title, unit, ours, peer string, by func(result) float64, least float64) {
 		a, b := results[ours], results[peer]
 		if n := min(len(a), len(b)); n > 0 { // after a failure not all have made the same rounds
-			rows = append(rows, compare(g.broker+": relay"+title, unit, values(a[:n], by), values(b[:n], by)).least(least))
+			rows = append(rows, figure.Compare("relay"+title, unit, figure.Values(a[:n], by), figure.Values(b[:n], by)).Least(least))
 		}
 	}
 	line(" / Watermill's SQL forwarder", "rows/s", base, "watermill", rate, 5)
-	line(" / bare loop", "rows/s", base, "bare", rate, 0.8)
-	line(" / bare loop, client CPU", "us/row", base, "bare", cpu, 0)
+	line(" / a bare loop", "rows/s", base, "bare", rate, 0.8)
+	line(" / a bare loop, client CPU", "us/row", base, "bare", cpu, 0)
 	line(fmt.Sprintf(", %d published rows / none", g.published), "rows/s", "published", base, rate, 0.9)
 	line(fmt.Sprintf(", %d ordering keys / none", g.rows), "rows/s", "keys-all", base, rate, 0.7)
 	line(", 1000 ordering keys / none", "rows/s", "keys-1000", base, rate, 0)
@@ -127,12 +129,4 @@ func report(g *ground, results map[string][]result) (rows []row) {
 	line(", 1 ordering key, 100 in flight / none", "rows/s", "key-1-100", base, rate, 0)
 	line(" on SQLite / on PostgreSQL", "rows/s", "sqlite", base, rate, 0)
 	return rows
-}
-
-func values(results []result, by func(result) float64) []float64 {
-	out := make([]float64, len(results))
-	for i, r := range results {
-		out[i] = by(r)
-	}
-	return out
 }

@@ -10,6 +10,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
 func main() {
@@ -36,7 +38,7 @@ func run(ctx context.Context, o options) error {
 		return err
 	}
 	defer g.close()
-	var rows []row
+	var rows []figure.Row
 	var errs []error
 	if o.wants("relay") {
 		r, err := measureRelays(ctx, g)
@@ -50,11 +52,7 @@ func run(ctx context.Context, o options) error {
 		r, err := measureAdd(ctx, g)
 		rows, errs = append(rows, r...), append(errs, err)
 	}
-	if len(rows) > 0 {
-		printTable(os.Stdout, rows)
-	}
-	errs = append(errs, writeJSON(os.Getenv("BENCH_OUT"), rows))
-	return errors.Join(errs...)
+	return errors.Join(append(errs, figure.Report(rows))...)
 }
 
 func say(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }

@@ -3,6 +3,8 @@ package main
 import (
 	"sync"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/bench/host"
 )
 
 // meter times one run: from when a tenth of the rows are done to when all are. So connecting, taking leases and the
@@ -32,7 +34,7 @@ func (m *meter) add(n int) {
 	defer m.mu.Unlock()
 	before := m.seen
 	m.seen += n
-	now := reading{rows: m.seen, at: time.Now(), cpu: processTime()}
+	now := reading{rows: m.seen, at: time.Now(), cpu: host.ProcessTime()}
 	if before < m.warm && m.seen >= m.warm {
 		m.began = now
 	}

@@ -1,14 +1,13 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-mq/holdfast/bench/host"
 )
 
 // options is what a run measures, and on what.
@@ -20,6 +19,7 @@ type options struct {
 	rows      int
 	rounds    int
 	published int
+	passed    int
 	waiting   int
 	singles   int
 	queue     string
@@ -35,7 +35,8 @@ func readOptions(args []string) (options, error) {
 	f.StringVar(&only, "only", "", "of the relay the `contestants` to measure, such as holdfast,bare; all when empty: "+strings.Join(names(contestants()), ","))
 	f.IntVar(&o.rows, "rows", 20_000, "rows in a run of the relay; slow contestants get fewer")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each contestant runs")
-	f.IntVar(&o.published, "published", 1_000_000, "published rows in the tables that have some")
+	f.IntVar(&o.published, "published", 1_000_000, "published rows in the table that has some")
+	f.IntVar(&o.passed, "passed", 1_000_000, "rows that are published while an old transaction is open")
 	f.IntVar(&o.waiting, "waiting", 200_000, "rows that wait for a missing exchange")
 	f.IntVar(&o.singles, "singles", 150, "rows that are added one by one, 20 a second. A relay counts a large backlog only every minute or two, so its true share takes 2000")
 	f.StringVar(&o.queue, "queue", "classic", "the `kind` of the queue that is published to: classic or quorum")
@@ -43,8 +44,7 @@ func readOptions(args []string) (options, error) {
 		return o, err
 	}
 	o.parts, o.only = fields(wanted), fields(only)
-	file := readServices()
-	o.amqp, o.postgres = setting(file, "HOLDFAST_RABBITMQ4_URL"), setting(file, "HOLDFAST_POSTGRES")
+	o.amqp, o.postgres = host.Setting("HOLDFAST_RABBITMQ4_URL"), host.Setting("HOLDFAST_POSTGRES")
 	return o, o.check()
 }
 
@@ -69,6 +69,7 @@ func (o options) check() error {
 	atLeast("singles", o.singles, 1)
 	atLeast("rounds", o.rounds, 1)
 	atLeast("published", o.published, 1)
+	atLeast("passed", o.passed, 1)
 	atLeast("waiting", o.waiting, 10)
 	if o.amqp == "" || o.postgres == "" {
 		errs = append(errs, errors.New("no servers: set HOLDFAST_RABBITMQ4_URL and HOLDFAST_POSTGRES, or run make services"))
@@ -80,32 +81,4 @@ func (o options) wants(part string) bool { return slices.Contains(o.parts, part)
 
 func fields(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })
-}
-
-func setting(file map[string]string, key string) string {
-	if v := os.Getenv(key); v != "" {
-		return v
-	}
-	return file[key]
-}
-
-// readServices reads .services.env in the working directory or above it.
-func readServices() map[string]string {
-	env := map[string]string{}
-	dir, err := os.Getwd()
-	for ; err == nil; dir = filepath.Dir(dir) {
-		if f, err := os.Open(filepath.Join(dir, ".services.env")); err == nil {
-			defer f.Close()
-			for lines := bufio.NewScanner(f); lines.Scan(); {
-				if key, value, ok := strings.Cut(lines.Text(), "="); ok {
-					env[key] = value
-				}
-			}
-			return env
-		}
-		if dir == filepath.Dir(dir) {
-			break
-		}
-	}
-	return env
 }

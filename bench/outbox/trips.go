@@ -7,12 +7,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/holdfast-mq/holdfast/bench/figure"
 	"github.com/holdfast-mq/holdfast/outbox"
 )
 
 // measureTrips counts on the wire what outbox.Add adds to a transaction. The first one of a connection prepares the
 // statement, and is not counted.
-func measureTrips(ctx context.Context, g *ground) ([]row, error) {
+func measureTrips(ctx context.Context, g *ground) ([]figure.Row, error) {
 	p, err := newProducer(ctx, g)
 	if err != nil {
 		return nil, err
@@ -23,7 +24,7 @@ func measureTrips(ctx context.Context, g *ground) ([]row, error) {
 		return nil, err
 	}
 	defer w.close()
-	var rows []row
+	var rows []figure.Row
 	for _, d := range []struct {
 		name  string
 		trips func(ctx context.Context, w *wire, with bool) (int64, error)
@@ -35,7 +36,7 @@ func measureTrips(ctx context.Context, g *ground) ([]row, error) {
 		}
 		say("outbox.Add, %s: %d round trips in a transaction, %d without", d.name, with, without)
 		added := float64(with - without)
-		rows = append(rows, compare("outbox.Add on "+d.name+": round trips added / the bound of 1", "trips", []float64{added}, []float64{1}).most(1))
+		rows = append(rows, figure.Once("outbox.Add on "+d.name+": round trips added / the limit of 1", "trips", added, 1).Most(1))
 	}
 	return rows, nil
 }

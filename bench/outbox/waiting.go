@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/holdfast-mq/holdfast/bench/figure"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/outbox"
 )
@@ -31,16 +32,17 @@ type scene struct {
 
 func scenes(g *ground) []scene {
 	nothing := func() {}
+	fewer := min(g.waiting, 200_000) // only the missing exchange has a target for more, and filling takes time
 	return []scene{
 		{"an empty table", func(context.Context, *schema) (func(), error) { return nothing, nil }},
 		{fmt.Sprintf("%d rows for a missing exchange", g.waiting), func(ctx context.Context, s *schema) (func(), error) {
 			return nothing, s.insert(ctx, unique(), "nobody", g.waiting)
 		}},
-		{fmt.Sprintf("%d rows under a key without a queue", g.waiting/10), func(ctx context.Context, s *schema) (func(), error) {
-			return nothing, s.insert(ctx, "", unique(), g.waiting/10)
+		{fmt.Sprintf("%d rows under a key without a queue", fewer/10), func(ctx context.Context, s *schema) (func(), error) {
+			return nothing, s.insert(ctx, "", unique(), fewer/10)
 		}},
-		{fmt.Sprintf("%d rows behind one that waits, in each lane", g.waiting/64), func(ctx context.Context, s *schema) (func(), error) {
-			if err := s.insert(ctx, "", "nobody", g.waiting); err != nil {
+		{fmt.Sprintf("%d rows behind one that waits, in each lane", fewer/64), func(ctx context.Context, s *schema) (func(), error) {
+			if err := s.insert(ctx, "", "nobody", fewer); err != nil {
 				return nil, err
 			}
 			_, err := s.ground.pool.Exec(ctx, fmt.Sprintf(`
@@ -48,11 +50,11 @@ func scenes(g *ground) []scene {
 				UPDATE %[1]s.outbox SET holds = true, refusals = 1, due_at = now() + interval '1 hour' WHERE seq <= 64`, s.name))
 			return nothing, err
 		}},
-		{fmt.Sprintf("a snapshot that is older than %d published rows", g.published), func(ctx context.Context, s *schema) (func(), error) {
-			return s.passUnder(ctx, "SELECT count(*) FROM %s.outbox", g.published)
+		{fmt.Sprintf("a snapshot that is older than %d published rows", g.passed), func(ctx context.Context, s *schema) (func(), error) {
+			return s.passUnder(ctx, "SELECT count(*) FROM %s.outbox", g.passed)
 		}},
-		{fmt.Sprintf("a writer that is older than %d published rows", g.published), func(ctx context.Context, s *schema) (func(), error) {
-			return s.passUnder(ctx, "INSERT INTO %s.outbox (id, lane, destination, keys, payload) VALUES (gen_random_uuid(), 0, '', ARRAY['late'], '')", g.published)
+		{fmt.Sprintf("a writer that is older than %d published rows", g.passed), func(ctx context.Context, s *schema) (func(), error) {
+			return s.passUnder(ctx, "INSERT INTO %s.outbox (id, lane, destination, keys, payload) VALUES (gen_random_uuid(), 0, '', ARRAY['late'], '')", g.passed)
 		}},
 	}
 }
@@ -89,7 +91,7 @@ func (s *schema) passUnder(ctx context.Context, begin string, n int) (end func()
 
 // measureWaiting tells how long a single row waits in each scene, and what that costs the database, against the first of
 // them.
-func measureWaiting(ctx context.Context, g *ground) ([]row, error) {
+func measureWaiting(ctx context.Context, g *ground) ([]figure.Row, error) {
 	all := scenes(g)
 	latencies, costs := make([][]float64, len(all)), make([][]float64, len(all))
 	for i, sc := range all {
@@ -103,11 +105,11 @@ func measureWaiting(ctx context.Context, g *ground) ([]row, error) {
 			latencies[i], costs[i] = append(latencies[i], latency), append(costs[i], cost)
 		}
 	}
-	var rows []row
+	var rows []figure.Row
 	for i, sc := range all[1:] {
-		rows = append(rows, compare("latency of a row beside "+sc.title+" / an empty table", "ms", latencies[i+1], latencies[0]).most(2))
+		rows = append(rows, figure.Compare("latency of a row beside "+sc.title+" / an empty table", "ms", latencies[i+1], latencies[0]).Most(2))
 		if costs[0][0] > 0 {
-			rows = append(rows, compare("… CPU of the database", "ms/row", costs[i+1], costs[0]).most(1.3))
+			rows = append(rows, figure.Compare("database CPU for a row beside "+sc.title+" / an empty table", "ms/row", costs[i+1], costs[0]).Most(1.3))
 		}
 	}
 	return rows, nil
@@ -188,7 +190,7 @@ func (g *ground) single(ctx context.Context, s *schema, queue string) (latency, 
 			used += now - was
 		}
 	}
-	return median(waits), float64(used.Microseconds()) / 1000 / float64(len(waits)), nil
+	return figure.Median(waits), float64(used.Microseconds()) / 1000 / float64(len(waits)), nil
 }
 
 func arrived(ctx context.Context, arrivals <-chan amqp.Delivery) error {

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strconv"
 	"testing"
-	"time"
+
+	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
 var stored = flag.Int("stored", 1_000_000, "how many messages the benchmark stores")
@@ -44,19 +44,19 @@ func BenchmarkPages(b *testing.B) {
 		must(b, err)
 		return ms
 	}
+	t.open(w.url) // first, while the cache is empty
+	t.until(`performance.getEntriesByType("resource").length >= 2`)
+	bytes, err := strconv.ParseFloat(t.value(transferred+`.reduce((sum, e) => sum + e.transferSize, 0)`), 64)
+	must(b, err)
+	rows := []figure.Row{figure.Once("transfer of the overview / the limit of 60 KB", "KB", bytes/1e3, 60).Most(1)}
 	for _, page := range pages {
-		var ours, plain, answers []float64
+		var ours, plain []float64
 		for range 7 {
-			began := time.Now()
-			c.do("GET " + page)
-			answers = append(answers, time.Since(began).Seconds()*1e3)
 			ours, plain = append(ours, painted(w.url+page)), append(plain, painted(static.URL+"/"+page))
 		}
-		for _, all := range [][]float64{ours, plain, answers} {
-			slices.Sort(all)
-		}
-		fmt.Printf("  %-28s answers in %5.1f ms, paints after %4.0f ms: %.2f times a static page\n", "/"+page, answers[3], ours[3], ours[3]/plain[3])
+		rows = append(rows, figure.Compare("first paint of `/"+page+"` / of a static copy", "ms", ours, plain).Most(3))
 	}
+	must(b, figure.Report(rows))
 	t.url = w.url
 	for name, page := range map[string]string{"large-overview": "", "large-failure": "failures/" + bankGroup} {
 		t.open(page)

@@ -402,6 +402,9 @@ func TestAFailureThatIsBackComesBeforeLargerOnesThatRest(t *testing.T) {
 	w.as("anna").want(http.StatusOK, "GET ", "a resolved failure is back", "ledger is locked", "!nothing new")
 }
 
+// transferred is what the browser has downloaded for a page, without the page's own refreshes.
+const transferred = `performance.getEntries().filter((e) => e.transferSize && e.initiatorType != "fetch")`
+
 func TestTheOverviewIsSmall(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, setup{})
@@ -411,7 +414,7 @@ func TestTheOverviewIsSmall(t *testing.T) {
 	b := newTab(t, w.url)
 	b.open("")
 	b.see("All 30 failures")
-	b.until(`((all) => all.length >= 3 && all.reduce((sum, e) => sum + e.transferSize, 0) < 60000)(performance.getEntries().filter((e) => e.transferSize && e.initiatorType != "fetch"))`)
+	b.until(`((all) => all.length >= 3 && all.reduce((sum, e) => sum + e.transferSize, 0) < 60000)(` + transferred + `)`)
 }
 
 // TestTheDatabaseIsDown closes it under the console.

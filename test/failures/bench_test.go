@@ -16,6 +16,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/holdfast-mq/holdfast/bench/figure"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/failures"
@@ -24,28 +25,54 @@ import (
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-// These benchmarks report ratios within one run: see docs/bench.md. Run them with -benchtime 1x.
+// These benchmarks report ratios within one run: see bench/README.md. Run one at a time, with -benchtime 1x. -count sets the rounds.
 
 var (
 	moved = flag.Int("moved", 100_000, "messages that the benchmarks ingest and replay")
 	large = flag.Int("large", 1_000_000, "messages in the large store")
 )
 
-// benchBoth passes a function that makes a store, and a query for its size in bytes.
-func benchBoth(b *testing.B, run func(b *testing.B, open func() (s *site, size string))) {
-	b.Run("sqlite", func(b *testing.B) {
-		run(b, func() (*site, string) {
-			return newSite(b, openSQLite(b, sqlite.Config{Path: filepath.Join(b.TempDir(), "store.db"), Bulk: true})),
-				`SELECT page_count * page_size FROM pragma_page_count, pragma_page_size`
-		})
+// opener makes a store, and returns a query for its size in bytes.
+type opener func() (s *site, size string)
+
+// tally collects the rounds of one database's rows.
+type tally struct {
+	rows       []figure.Row // their names, units and targets
+	ours, peer map[string][]float64
+}
+
+func (t *tally) add(row figure.Row, ours, peer float64) {
+	if t.ours[row.Name] == nil {
+		t.rows = append(t.rows, row)
+	}
+	t.ours[row.Name], t.peer[row.Name] = append(t.ours[row.Name], ours), append(t.peer[row.Name], peer)
+}
+
+// benchBoth runs a benchmark on both databases, and reports its rows.
+func benchBoth(b *testing.B, run func(*testing.B, opener, *tally)) {
+	var rows []figure.Row
+	on := func(database string, open func(*testing.B) (*site, string)) {
+		t := &tally{ours: map[string][]float64{}, peer: map[string][]float64{}}
+		b.Run(database, func(b *testing.B) { run(b, func() (*site, string) { return open(b) }, t) })
+		for _, r := range t.rows {
+			rows = append(rows, figure.Compare(database+": "+r.Name, r.Unit, t.ours[r.Name], t.peer[r.Name]).Least(r.AtLeast).Most(r.AtMost))
+		}
+	}
+	on("SQLite", func(b *testing.B) (*site, string) {
+		return newSite(b, openSQLite(b, sqlite.Config{Path: filepath.Join(b.TempDir(), "store.db"), Bulk: true})),
+			`SELECT page_count * page_size FROM pragma_page_count, pragma_page_size`
 	})
-	b.Run("postgres", func(b *testing.B) {
-		run(b, func() (*site, string) {
-			schema := newSchema(b)
-			return newSite(b, openPostgres(b, testenv.NeedPostgres(b).URL, schema)),
-				`SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class WHERE relkind = 'r' AND relnamespace = '` + schema + `'::regnamespace`
-		})
+	on("PostgreSQL", func(b *testing.B) (*site, string) {
+		schema := newSchema(b)
+		return newSite(b, openPostgres(b, testenv.NeedPostgres(b).URL, schema)),
+			`SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class WHERE relkind = 'r' AND relnamespace = '` + schema + `'::regnamespace`
 	})
+	must(b, figure.Report(rows))
+}
+
+// rates adds a row from the seconds that two contestants took for the same messages.
+func (t *tally) rates(name string, least, ours, peer float64) {
+	t.add(figure.Row{Name: name, Unit: "msg/s", AtLeast: least}, float64(*moved)/ours, float64(*moved)/peer)
 }
 
 // typical is a parked order with 1 KB of JSON, four ids of its own, and one of six errors.
@@ -91,31 +118,37 @@ func BenchmarkLarge(b *testing.B) {
 		}
 	}
 	questions := map[string]func(*site){
-		"list": list(""), "list-queue": list("queue:orders3"), "list-word": list("bank"), "list-since": list("since:2h"), "search-id": list("ORD-1000123"),
-		"list-group": list(failures.Filter("").And("group", broker.Fingerprint("order 1: bank answered 503"))),
-		"count":      func(s *site) { s.count("queue:orders3") }, "count-word": func(s *site) { s.count("bank") },
-		"groups": func(s *site) { s.groups("") }, "status": func(s *site) { s.status() }, "show": func(s *site) { s.message(123) },
+		"list of all":                   list(""),
+		"list by queue":                 list("queue:orders3"),
+		"list by a word that all have":  list("bank"),
+		"list by age":                   list("since:2h"),
+		"list by group":                 list(failures.Filter("").And("group", broker.Fingerprint("order 1: bank answered 503"))),
+		"list of groups":                func(s *site) { s.groups("") },
+		"search by id":                  list("ORD-1000123"),
+		"count by queue":                func(s *site) { s.count("queue:orders3") },
+		"count by a word that all have": func(s *site) { s.count("bank") },
+		"status":                        func(s *site) { s.status() },
+		"one message":                   func(s *site) { s.message(123) },
 	}
-	benchBoth(b, func(b *testing.B, open func() (*site, string)) {
+	sizes := fmt.Sprintf(", %d stored / 1000 stored", *large)
+	benchBoth(b, func(b *testing.B, open opener, t *tally) {
 		small, _ := open()
 		small.fill(1000, 12)
 		big, size := open()
 		before := heap()
-		b.ReportMetric(float64(*large)/timed(func() { big.fill(*large, 12) }), "filled/s")
-		b.ReportMetric(heap()-before, "MB-more-heap")
+		big.fill(*large, 12)
+		t.add(figure.Row{Name: "live heap" + sizes, Unit: "MB"}, heap(), before)
+		var bytes int64
 		must(b, big.db.FailureTables().Read(big.ctx, "measuring", func(tx sqldb.Tx) error {
-			var bytes int64
-			tx.Each(size, nil, []any{&bytes}, func() { b.ReportMetric(float64(bytes)/float64(*large), "B/message") })
+			tx.Each(size, nil, []any{&bytes}, func() {})
 			return nil
 		}))
+		t.add(figure.Row{Name: "disk for a message of 1 KB / the limit of 3 KB", Unit: "B", AtMost: 1}, float64(bytes)/float64(*large), 3<<10)
 		for _, name := range slices.Sorted(maps.Keys(questions)) {
-			var few, many []float64
 			for range 31 {
-				few, many = append(few, timed(func() { questions[name](small) })), append(many, timed(func() { questions[name](big) }))
+				few, many := timed(func() { questions[name](small) }), timed(func() { questions[name](big) })
+				t.add(figure.Row{Name: name + sizes, Unit: "ms", AtMost: 3}, many*1e3, few*1e3)
 			}
-			slices.Sort(few)
-			slices.Sort(many)
-			fmt.Printf("  %-12s %6.1f ms, %.2f times that of 1,000\n", name, many[15]*1e3, many[15]/few[15])
 		}
 	})
 }
@@ -200,7 +233,7 @@ func until(ok func() bool) {
 
 // BenchmarkIngest measures ingest alone, and then a whole server, which also groups.
 func BenchmarkIngest(b *testing.B) {
-	benchBoth(b, func(b *testing.B, open func() (*site, string)) {
+	benchBoth(b, func(b *testing.B, open opener, t *tally) {
 		r := newRabbit(b, "a.parked", "b.parked", "c.parked")
 		r.publish("a.parked")
 		bare := timed(func() { r.take("a.parked") })
@@ -225,22 +258,21 @@ func BenchmarkIngest(b *testing.B) {
 		s, _ = open()
 		defer (&shop{site: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: r.driver, Queues: []string{"c.parked"}}}}}).serve()()
 		served := timed(func() { until(func() bool { return s.status().Books.Arrived == int64(*moved) }) })
-		b.ReportMetric(timed(func() { until(func() bool { return s.status().Books.Unread == 0 }) }), "s-behind")
-		b.ReportMetric(float64(*moved)/bare, "bare/s")
-		b.ReportMetric(bare/alone, "ingest/bare")
-		b.ReportMetric(alone/grouping, "grouping/ingest")
-		b.ReportMetric(bare/served, "server/bare")
+		behind := timed(func() { until(func() bool { return s.status().Books.Unread == 0 }) })
+		t.rates("ingest / taking messages without storing them", 0.8, alone, bare)
+		t.rates("grouping / ingest, each alone", 1, grouping, alone)
+		t.rates("ingest while the server also groups / taking messages without storing them", 0, served, bare)
+		t.rates("grouping / ingest, both at once", 0, served+behind, served)
 	})
 }
 
 func BenchmarkPlan(b *testing.B) {
-	benchBoth(b, func(b *testing.B, open func() (*site, string)) {
+	benchBoth(b, func(b *testing.B, open opener, t *tally) {
 		r := newRabbit(b, "bare", "shovelled", "orders0")
 		r.server.Ctl(b, "eval", "rabbit:start_apps([amqp10_client, rabbitmq_shovel]).")
 		s, _ := open()
 		s.fill(*moved, 1)
-		var p failures.Plan
-		b.ReportMetric(timed(func() { p = s.plan(blindly) }), "s-preview")
+		p := s.plan(blindly)
 		full := func(queue string) func() bool {
 			ch := r.channel()
 			return func() bool {
@@ -262,8 +294,7 @@ func BenchmarkPlan(b *testing.B) {
 			}}, nil)
 			until(full("shovelled"))
 		})
-		b.ReportMetric(float64(*moved)/bare, "bare/s")
-		b.ReportMetric(bare/plan, "plan/bare")
-		b.ReportMetric(shovel/plan, "plan/shovel")
+		t.rates("replay by a plan / a bare pipelined loop", 0.8, plan, bare)
+		t.rates("replay by a plan / a shovel with confirms", 1, plan, shovel)
 	})
 }

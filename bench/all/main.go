@@ -1,0 +1,132 @@
+// Command all runs the benchmarks, keeps the rows of each part in bench/results, and writes docs/benchmarks.md from them.
+// Run it in the root of the repository, as `make bench` does. Arguments after -- are added to each command of the parts.
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/bench/figure"
+)
+
+func main() {
+	names := flag.String("parts", "", "the `parts` to measure, with commas; all if empty; none only writes the page")
+	busy := flag.Bool("busy", false, "measure even if the machine is busy; the page will say so")
+	flag.Parse()
+	if err := run(*names, *busy, flag.Args()); err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
+}
+
+func run(names string, busy bool, extra []string) error {
+	chosen, err := choose(names)
+	if err != nil {
+		return err
+	}
+	if len(chosen) == 0 {
+		return writePage()
+	}
+	// Everything that can refuse the run is asked first, not half an hour into it.
+	versions, err := findTools(chosen)
+	if err != nil {
+		return err
+	}
+	commit, err := findCommit()
+	if err != nil {
+		return err
+	}
+	if !busy {
+		if err := requireQuiet(); err != nil {
+			return fmt.Errorf("%w; to measure anyway, run make bench BUSY=1", err)
+		}
+	}
+	var rows []figure.Row
+	var errs []error
+	for _, p := range chosen {
+		r := record{Commit: commit, Machine: machine(), Versions: p.versions(versions)}
+		if err := p.measure(&r, extra); err != nil {
+			errs = append(errs, fmt.Errorf("%s was not measured, and keeps its old rows: %w", p.Name, err))
+			continue
+		}
+		rows = append(rows, r.Rows...)
+		errs = append(errs, r.save(p), writePage())
+	}
+	return errors.Join(append(errs, figure.Save(rows))...)
+}
+
+func choose(names string) ([]part, error) {
+	switch names {
+	case "":
+		return parts, nil
+	case "none":
+		return nil, nil
+	}
+	var chosen []part
+	for name := range strings.SplitSeq(names, ",") {
+		i := slices.IndexFunc(parts, func(p part) bool { return p.Name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("there is no part %q; bench/README.md lists them", name)
+		}
+		chosen = append(chosen, parts[i])
+	}
+	return chosen, nil
+}
+
+// measure fills in the rows, and the conditions under which they were measured.
+func (p part) measure(r *record, extra []string) error {
+	before, loadErr := settle()
+	began := time.Now()
+	during := watchLoad()
+	defer func() {
+		r.Date, r.Minutes = began.UTC().Format(time.DateOnly), round(time.Since(began).Minutes())
+		if mean, peak := during(); loadErr == nil {
+			r.Load = &load{Before: round(before), Mean: round(mean), Peak: round(peak)}
+		}
+	}()
+	for _, command := range p.commands {
+		args := append(strings.Fields(command), extra...)
+		line := "go " + strings.Join(args, " ")
+		fmt.Fprintf(os.Stderr, "== %s: %s\n", p.Name, line)
+		rows, err := collect(args)
+		if err != nil {
+			return fmt.Errorf("%s: %w", line, err)
+		}
+		r.Commands, r.Rows = append(r.Commands, line), append(r.Rows, rows...)
+	}
+	return nil
+}
+
+// collect runs the go tool, and returns the rows that the benchmark has reported.
+func collect(args []string) (rows []figure.Row, err error) {
+	dir, err := os.MkdirTemp("", "holdfast-bench-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	file, skipped := filepath.Join(dir, "rows.json"), filepath.Join(dir, "skipped")
+	cmd := exec.Command("go", args...)
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Env = append(os.Environ(), figure.Out+"="+file, "HOLDFAST_NOT_RUN="+skipped)
+	if err := cmd.Run(); err != nil {
+		return nil, err
+	}
+	// A Go benchmark skips a server that has gone away, and its rows would be missing in silence.
+	if what, err := os.ReadFile(skipped); err == nil {
+		return nil, fmt.Errorf("it skipped something: %s", what)
+	}
+	content, err := os.ReadFile(file)
+	if err != nil {
+		return nil, fmt.Errorf("it reported no rows: %w", err)
+	}
+	err = json.Unmarshal(content, &rows)
+	return rows, err
+}

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"bytes"
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"text/template"
+
+	"github.com/holdfast-mq/holdfast/bench/figure"
+)
+
+const (
+	resultsDir = "bench/results"
+	pageFile   = "docs/benchmarks.md"
+)
+
+//go:embed page.tmpl
+var layout string
+
+// record is the latest measurement of a part.
+type record struct {
+	Date     string       `json:"date"`
+	Commit   string       `json:"commit"`
+	Machine  string       `json:"machine"`
+	Versions []string     `json:"versions"`
+	Minutes  float64      `json:"minutes,omitempty"`
+	Load     *load        `json:"load,omitempty"`
+	Commands []string     `json:"commands,omitempty"`
+	Note     string       `json:"note,omitempty"` // written by hand; the next measurement removes it
+	Rows     []figure.Row `json:"rows"`
+}
+
+func (p part) file() string { return resultsDir + "/" + p.Name + ".json" }
+
+func (r record) save(p part) error {
+	content, err := json.MarshalIndent(r, "", "  ")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(p.file(), append(content, '\n'), 0o644)
+}
+
+// section is a part with its record, which is empty if the part was never measured.
+type section struct {
+	part
+	record
+	Met, Missed int
+}
+
+func readSection(root fs.FS, p part) (section, error) {
+	s := section{part: p}
+	content, err := fs.ReadFile(root, p.file())
+	if errors.Is(err, fs.ErrNotExist) {
+		return s, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(content, &s.record)
+	}
+	if err != nil {
+		return s, fmt.Errorf("%s: %w", p.file(), err)
+	}
+	for _, r := range s.Rows {
+		switch {
+		case r.Missed():
+			s.Missed++
+		case r.HasTarget():
+			s.Met++
+		}
+	}
+	return s, nil
+}
+
+// page depends on nothing but the results under root.
+func page(root fs.FS) ([]byte, error) {
+	var sections []section
+	for _, p := range parts {
+		s, err := readSection(root, p)
+		if err != nil {
+			return nil, err
+		}
+		sections = append(sections, s)
+	}
+	t := template.Must(template.New("").Funcs(template.FuncMap{
+		"table": figure.Table, "join": strings.Join,
+		"anchor": func(title string) string { return strings.ToLower(strings.ReplaceAll(title, " ", "-")) },
+	}).Parse(layout))
+	var out bytes.Buffer
+	err := t.Execute(&out, sections)
+	return out.Bytes(), err
+}
+
+func writePage() error {
+	content, err := page(os.DirFS("."))
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(pageFile, content, 0o644)
+}

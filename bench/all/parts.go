@@ -1,0 +1,79 @@
+package main
+
+// part is one section of the page, with one file of results.
+type part struct {
+	Name, Title string
+	About       string
+	needs       []string // keys of tools
+	commands    []string // for the go tool; each reports its rows once
+}
+
+const (
+	failureStore = "test ./test/failures -run ^$ -benchtime 1x -timeout 0 -bench "
+	consumer     = "run ./bench -parts "
+)
+
+var parts = []part{
+	{
+		Name: "rabbitmq", Title: "Consuming from RabbitMQ",
+		About:    "A handler that does nothing, on a quorum queue. The peers are loops written by hand with the same client, or Holdfast without telemetry.",
+		needs:    []string{"rabbitmq4", "rabbitmq3"},
+		commands: []string{consumer + "rabbitmq"},
+	},
+	{
+		Name: "jetstream", Title: "Consuming from JetStream",
+		About:    "The same on the embedded server, which shares one process with its clients.",
+		commands: []string{consumer + "jetstream -messages 60000"},
+	},
+	{
+		Name: "recovery", Title: "Recovery",
+		About:    "The rate of a consumer that takes over a backlog, against that of the first consumer.",
+		needs:    []string{"rabbitmq4", "rabbitmq3"},
+		commands: []string{consumer + "recovery -rounds 3"},
+	},
+	{
+		Name: "memory", Title: "Memory of a consumer",
+		About:    "The resident memory of a process with one consumer.",
+		needs:    []string{"rabbitmq4"},
+		commands: []string{consumer + "memory -brokers rabbitmq4"},
+	},
+	{
+		Name: "core", Title: "The core",
+		About:    "The core alone, on a broker in memory that allocates nothing.",
+		commands: []string{consumer + "core"},
+	},
+	{
+		Name: "readers", Title: "Readers",
+		About:    "What the delivery count costs when a driver reads a message.",
+		commands: []string{consumer + "readers"},
+	},
+	{
+		Name: "outbox", Title: "The outbox",
+		About:    "Rows of 256 bytes, from PostgreSQL to a classic queue on RabbitMQ, with confirms.",
+		needs:    []string{"rabbitmq4", "postgres"},
+		commands: []string{"run -C bench/outbox . -rows 100000 -published 5000000 -waiting 1600000"},
+	},
+	{
+		Name: "store", Title: "The failure store",
+		About:    "Messages of 1 KB, from and to quorum queues on RabbitMQ.",
+		needs:    []string{"rabbitmq4", "postgres"},
+		commands: []string{failureStore + "Ingest -count 3", failureStore + "Plan -count 3", failureStore + "Large"},
+	},
+	{
+		Name: "console", Title: "The console",
+		About:    "Pages in Chromium, with 1,000,000 messages in SQLite.",
+		needs:    []string{"chromium"},
+		commands: []string{"test ./test/console -run ^$ -benchtime 1x -timeout 0 -bench Pages"},
+	},
+	{
+		Name: "doctor", Title: "The doctor",
+		About:    "A broker with 5,000 queues, 5,000 exchanges and 20,000 bindings.",
+		needs:    []string{"rabbitmq4"},
+		commands: []string{consumer + "doctor -brokers rabbitmq4 -rounds 3"},
+	},
+	{
+		Name: "binary", Title: "The command",
+		About:    "The size of `holdfast`, and the time that it takes to start.",
+		commands: []string{consumer + "binary"},
+	},
+}

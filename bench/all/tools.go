@@ -1,0 +1,108 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/bench/host"
+)
+
+// tools return the product and version of what a part needs.
+var tools = map[string]func() (string, error){
+	"rabbitmq4": func() (string, error) { return rabbitMQ("HOLDFAST_RABBITMQ4_URL") },
+	"rabbitmq3": func() (string, error) { return rabbitMQ("HOLDFAST_RABBITMQ3_URL") },
+	"postgres":  postgres,
+	"chromium": func() (string, error) {
+		out, err := output("chromium", "--version")
+		return regexp.MustCompile(`^\S+ \S+`).FindString(out), err
+	},
+}
+
+func findTools(chosen []part) (map[string]string, error) {
+	versions := map[string]string{}
+	for _, p := range chosen {
+		for _, name := range p.needs {
+			if versions[name] != "" {
+				continue
+			}
+			var err error
+			if versions[name], err = tools[name](); err != nil {
+				return nil, fmt.Errorf("the part %s needs %s (make setup services): %w", p.Name, name, err)
+			}
+		}
+	}
+	return versions, nil
+}
+
+func (p part) versions(found map[string]string) []string {
+	versions := []string{"Go " + strings.TrimPrefix(runtime.Version(), "go")}
+	for _, name := range p.needs {
+		versions = append(versions, found[name])
+	}
+	return versions
+}
+
+func rabbitMQ(setting string) (string, error) {
+	url := host.Setting(setting)
+	if _, err := amqp.ParseURI(url); err != nil { // the error may show the password
+		return "", fmt.Errorf("%s is not set to a URL", setting)
+	}
+	conn, err := amqp.Dial(url)
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprint("RabbitMQ ", conn.Properties["version"]), conn.Close()
+}
+
+func postgres() (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	conn, err := pgx.Connect(ctx, host.Setting("HOLDFAST_POSTGRES"))
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close(ctx)
+	var version string
+	err = conn.QueryRow(ctx, `SELECT format('PostgreSQL %s (shared buffers %s, fsync %s)',
+		split_part(current_setting('server_version'), ' ', 1), current_setting('shared_buffers'), current_setting('fsync'))`).Scan(&version)
+	return version, err
+}
+
+// findCommit does not count the results and the page as changes, so that parts can be measured one after the other.
+func findCommit() (string, error) {
+	commit, err := output("git", "rev-parse", "--short", "HEAD")
+	if err != nil {
+		return "", err
+	}
+	changes, err := output("git", "status", "--porcelain", "--", ":!"+resultsDir, ":!"+pageFile)
+	if changes != "" {
+		commit += " with uncommitted changes"
+	}
+	return commit, err
+}
+
+func machine() string {
+	about := fmt.Sprintf("%d cores, %s/%s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH)
+	info, _ := os.ReadFile("/proc/cpuinfo") // only Linux has it
+	if model := regexp.MustCompile(`model name\s*: (.+)`).FindSubmatch(info); model != nil {
+		about += ", " + string(model[1])
+	}
+	return about
+}
+
+func output(program string, args ...string) (string, error) {
+	out, err := exec.Command(program, args...).Output()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w", program, args[0], err)
+	}
+	return strings.TrimSpace(string(out)), nil
+}

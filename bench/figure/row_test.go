@@ -1,0 +1,35 @@
+package figure
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestRatioIsThatOfTheMedians(t *testing.T) {
+	got := Compare("x", "msg/s", []float64{10, 30, 20}, []float64{5, 10, 40})
+	if want := (Row{Name: "x", Unit: "msg/s", Ours: 20, Peer: 10, Ratio: 2, Rounds: 3, Low: 0.5, High: 3}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestMedianOfAnEvenNumber(t *testing.T) {
+	if m := Median([]float64{4, 1, 2, 10}); m != 3 {
+		t.Errorf("got %v, want 3", m)
+	}
+}
+
+func TestTheTableSaysWhetherATargetIsMet(t *testing.T) {
+	for row, want := range map[Row]string{
+		{Ratio: 0.9}:               "|  |  |",
+		{Ratio: 0.999, AtLeast: 1}: "| >= 1 | **MISSED** |",
+		{Ratio: 1, AtLeast: 1}:     "| >= 1 | yes |",
+		{Ratio: 1.1, AtLeast: 1}:   "| >= 1 | yes |",
+		{Ratio: 0.9, AtMost: 1}:    "| <= 1 | yes |",
+		{Ratio: 1, AtMost: 1}:      "| <= 1 | yes |",
+		{Ratio: 1.1, AtMost: 1}:    "| <= 1 | **MISSED** |",
+	} {
+		if got := Table([]Row{row}); !strings.HasSuffix(got, want+"\n") {
+			t.Errorf("%+v should end with %q:\n%s", row, want, got)
+		}
+	}
+}

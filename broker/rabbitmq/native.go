@@ -7,6 +7,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dialect"
 )
 
 // The keys of [broker.Stored].Native. Failure stores keep them, so they cannot be renamed.
@@ -75,7 +76,9 @@ func (l *letter) returning(m *broker.Stored, mark, user string) amqp.Publishing 
 	if exchange, there := m.Native[nativeExchange]; there {
 		first[nativeExchange] = exchange
 	}
-	if len(first) > 0 {
+	if exchange, there := first[nativeExchange]; there && len(first) == 1 && dialect.TextOnly(table) {
+		table[headerArrival] = exchange // with a dead-letter record, the library could not read it before either
+	} else if len(first) > 0 {
 		table[headerArrival] = first
 	}
 	msg, _, _ := l.captured(table, l.capture, restLimit, user) // always fits with restLimit
@@ -85,6 +88,9 @@ func (l *letter) returning(m *broker.Stored, mark, user string) amqp.Publishing 
 // restoreArrival shows a returned message as it first arrived in queue.
 func (l *letter) restoreArrival(n names, queue string) {
 	first, there := l.msg.Headers[headerArrival].(amqp.Table)
+	if exchange, alone := l.msg.Headers[headerArrival].(string); alone {
+		first, there = amqp.Table{nativeExchange: exchange}, true
+	}
 	if !there || l.exchange != n.Replay(queue) {
 		return
 	}

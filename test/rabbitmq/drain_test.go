@@ -292,6 +292,30 @@ func TestCourierReturnsADeadLetterAsItWas(t *testing.T) {
 	})
 }
 
+// Watermill requeues a message for ever if one header is not a string.
+func TestCourierReturnsAMessageThatWatermillCanRead(t *testing.T) {
+	eachPlace(t, func(p *place) {
+		p.declare("poison", nil)
+		p.bind("errors", "topic", "#", "poison")
+		b := p.open()
+		c := p.courier(b)
+		for _, exchange := range []string{"", "errors"} {
+			p.publish(exchange, "poison", amqp.Publishing{Headers: amqp.Table{"_watermill_message_uuid": "u"}})
+			p.putBack(c, p.ingest(b, "poison", 1)[0])
+			again := p.ingest(b, "poison", 1)[0]
+			if got := again.Message.Origin.Exchange; got != exchange {
+				p.Errorf("it came by %q, not by %q", got, exchange)
+			}
+			p.putBack(c, again)
+			for name, v := range p.get("poison").Headers {
+				if _, ok := v.(string); !ok {
+					p.Errorf("%s is %#v", name, v)
+				}
+			}
+		}
+	})
+}
+
 func TestAReceiptThatClosesItsChannelEndsNoSession(t *testing.T) {
 	eachPlace(t, func(p *place) {
 		p.declare("orders", nil)

@@ -44,7 +44,7 @@ func TestFailureFieldIsWhatFailureAdded(t *testing.T) {
 	t.Parallel()
 	for name, added := range map[string]bool{
 		HeaderReplayID: true, HeaderExpiration: true, "rejectionReason": true, "originalTopic": true, "x-attempt": true, HeaderEdited: false,
-		"retries": false, "rascal": false,
+		"retries": false, "rascal": false, "retry-count": true,
 		"x-tenant": false, "Content-Type": false, "X-Holdfast-Id": false,
 	} {
 		if FailureField(name) != added {

@@ -11,8 +11,11 @@ const springErrors = "error."
 // spring is Spring AMQP's RepublishMessageRecoverer. Spring Cloud Stream writes the same
 // headers. Both count attempts in memory, and neither records the queue.
 var spring = library{
-	name:   "Spring AMQP",
-	fields: []string{"x-exception-message", "x-exception-stacktrace", "x-original-exchange", "x-original-routingKey"},
+	name: "Spring AMQP",
+	fields: []string{
+		"x-exception-message", "x-exception-stacktrace", "x-original-exchange", "x-original-routingKey",
+		"retry-count", // since 3.2, for a listener that publishes its own retries
+	},
 	read: func(l Letter) (Record, bool) {
 		h := table(l.Headers)
 		trace, message := h.text("x-exception-stacktrace"), h.text("x-exception-message")

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -108,11 +109,34 @@ type importing struct {
 
 // waiting is what is in a queue already.
 type waiting struct {
-	marks  map[string]bool // of earlier imports
-	others map[failed]int  // the other messages
+	marks    map[string]bool     // of earlier imports
+	others   map[failed]int      // the other messages
+	returned map[string][]failed // those of the others that a failure store gave back, by its mark
 }
 
-// failed identifies a message that has no mark.
+// add does not take the mark of a failure store for an import's: an export of that message may be older than the mark.
+func (w *waiting) add(m *broker.Stored) {
+	mark := textOf(m.Message.Headers[broker.HeaderImported])
+	if _, err := hex.DecodeString(mark); mark != "" && err == nil {
+		w.marks[mark] = true
+		return
+	}
+	key := failed{NewEntry(m, Detail{}).ID, contentOf(m.Message)}
+	if w.others[key]++; mark != "" {
+		w.returned[mark] = append(w.returned[mark], key)
+	}
+}
+
+// take uses up one of the other messages.
+func (w *waiting) take(key failed) bool {
+	if w.others[key] == 0 {
+		return false
+	}
+	w.others[key]--
+	return true
+}
+
+// failed identifies a message that no import has marked.
 type failed struct {
 	id string // of the failure, where it has one
 	content
@@ -122,15 +146,8 @@ type failed struct {
 // be equal. A message that the export removed counts as absent, unless a mark or an id distinguishes it from an equal
 // one.
 func (w *waiting) has(mark string, e Entry, m *broker.Message) bool {
-	line := failed{e.ID, contentOf(m)}
-	switch {
-	case w.marks[mark]:
-	case w.others[line] > 0 && (e.ID != "" || e.Removal == ""):
-		w.others[line]--
-	default:
-		return false
-	}
-	return true
+	return w.marks[mark] || slices.ContainsFunc(w.returned[mark], w.take) ||
+		(e.ID != "" || e.Removal == "") && w.take(failed{e.ID, contentOf(m)})
 }
 
 func (i *importing) line(ctx context.Context, line []byte) error {
@@ -189,13 +206,9 @@ func (i *importing) look(ctx context.Context, queue, source string) (*waiting, e
 			return nil, err
 		}
 	}
-	there := &waiting{map[string]bool{}, map[failed]int{}}
+	there := &waiting{map[string]bool{}, map[failed]int{}, map[string][]failed{}}
 	_, err := List(ctx, i.to, Place{Queue: queue}, ListOptions{}, func(m *broker.Stored) error {
-		if mark := textOf(m.Message.Headers[broker.HeaderImported]); mark != "" {
-			there.marks[mark] = true
-		} else {
-			there.others[failed{NewEntry(m, Detail{}).ID, contentOf(m.Message)}]++
-		}
+		there.add(m)
 		return nil
 	})
 	if err != nil {

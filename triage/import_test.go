@@ -384,3 +384,37 @@ func TestImport_does_not_confirm_a_claim_that_the_broker_contradicted(t *testing
 		})
 	}
 }
+
+// TestImport_after_a_give_back: a failure store has marked the messages, before or after the export.
+func TestImport_after_a_give_back(t *testing.T) {
+	for _, exported := range []string{"", "1-first.", "2-second."} {
+		d := newDesk(t)
+		precise := captured("precise", func(c *broker.Capture) { c.FailedAt = time.Unix(7, 123456789) })
+		put := func(plan string, c *broker.Capture, number int) {
+			d.put(parked, c, func(m *broker.Message) {
+				if plan != "" {
+					m.Headers[broker.HeaderImported] = fmt.Sprint(plan, number)
+				}
+			})
+		}
+		captures := []*broker.Capture{nil, nil, nil, precise}
+		for i, c := range captures {
+			put(exported, c, i)
+		}
+		var file bytes.Buffer
+		if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, false); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := triage.Discard(t.Context(), d, place, triage.Bounds{}); err != nil {
+			t.Fatal(err)
+		}
+		for i := 1; i < len(captures); i++ { // one of the equal messages is missing
+			put("2-second.", captures[i], i)
+		}
+		for _, want := range []int{1, 0} {
+			if done, err := triage.Import(t.Context(), d, bytes.NewReader(file.Bytes()), triage.ImportOptions{}); err != nil || done.Moved != want {
+				t.Errorf("exported with the mark %q: %+v, %v; want %d moved", exported, done, err, want)
+			}
+		}
+	}
+}

@@ -121,7 +121,7 @@ func (w *waiting) add(m *broker.Stored) {
 		w.marks[mark] = true
 		return
 	}
-	key := failed{NewEntry(m, Detail{}).ID, contentOf(m.Message)}
+	key := failedOf(NewEntry(m, Detail{}), m.Message)
 	if w.others[key]++; mark != "" {
 		w.returned[mark] = append(w.returned[mark], key)
 	}
@@ -139,7 +139,16 @@ func (w *waiting) take(key failed) bool {
 // failed identifies a message that no import has marked.
 type failed struct {
 	id string // of the failure, where it has one
+	at int64  // when it failed, if it has no id at all
 	content
+}
+
+func failedOf(e Entry, m *broker.Message) failed {
+	f := failed{id: e.ID, content: contentOf(m)}
+	if e.ID == "" && e.MessageID == "" {
+		f.at = e.FailedAt.Unix()
+	}
+	return f
 }
 
 // has reports whether the message of a line is already in the queue. Each message matches only one line, because two may
@@ -147,7 +156,7 @@ type failed struct {
 // one.
 func (w *waiting) has(mark string, e Entry, m *broker.Message) bool {
 	return w.marks[mark] || slices.ContainsFunc(w.returned[mark], w.take) ||
-		(e.ID != "" || e.Removal == "") && w.take(failed{e.ID, contentOf(m)})
+		(e.ID != "" || e.Removal == "") && w.take(failedOf(e, m))
 }
 
 func (i *importing) line(ctx context.Context, line []byte) error {

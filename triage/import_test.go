@@ -418,3 +418,28 @@ func TestImport_after_a_give_back(t *testing.T) {
 		}
 	}
 }
+
+// TestImport_of_a_dead_letter_that_equals_a_later_one: without an id, only the time tells them apart.
+func TestImport_of_a_dead_letter_that_equals_a_later_one(t *testing.T) {
+	d := newDesk(t)
+	die := func(second int64) {
+		d.put(parked, nil, func(m *broker.Message) {
+			m.Headers["x-death"] = []any{map[string]any{"queue": source, "reason": "rejected", "count": int64(1), "time": time.Unix(second, 0)}}
+		})
+	}
+	die(7)
+	var file bytes.Buffer
+	if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, false); err != nil {
+		t.Fatal(err)
+	}
+	if done, err := triage.Import(t.Context(), d, bytes.NewReader(file.Bytes()), triage.ImportOptions{}); err != nil || done.There != 1 {
+		t.Errorf("beside itself: %+v, %v", done, err)
+	}
+	if _, err := triage.Discard(t.Context(), d, place, triage.Bounds{}); err != nil {
+		t.Fatal(err)
+	}
+	die(8)
+	if done, err := triage.Import(t.Context(), d, &file, triage.ImportOptions{}); err != nil || done.Moved != 1 {
+		t.Errorf("beside a later one: %+v, %v", done, err)
+	}
+}

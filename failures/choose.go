@@ -207,13 +207,14 @@ func (c *chooser) take(r *reading, group string, repeat bool) item {
 // meet remembers a message, and reports whether the plan has another copy of it. It does not matter
 // how often each was replayed: after a restore, an original waits beside its copy that failed again.
 func (c *chooser) meet(r *reading) (twin bool) {
-	// Without an id, only the mark of a replay, a give-back or an import shows a copy. The first two
-	// have the number of the original. Another message with that number and the same body also
-	// counts: a needless warning is better than a missing one.
-	names := []string{r.id()}
-	if r.id() == "" {
+	// A copy may have a capture, and so an id, that its original lacks. Without a message id, the mark
+	// of a replay, a give-back or an import shows a copy. The first two have the number of the
+	// original. Another message with that number and the same body also counts: a needless warning
+	// is better than a missing one.
+	names := []string{r.id(), r.entry.MessageID}
+	if r.entry.MessageID == "" {
 		imported, _ := r.Message.Headers[broker.HeaderImported].(string)
-		names = []string{fmt.Sprint("#", r.seq), imported, r.entry.ReplayID}
+		names = []string{r.id(), fmt.Sprint("#", r.seq), imported, r.entry.ReplayID}
 	}
 	body := maphash.Bytes(c.seed, r.Message.Body)
 	var keys []uint64

@@ -436,6 +436,25 @@ func TestPlan_counts_an_original_that_waits_beside_its_replayed_copy(t *testing.
 	})
 }
 
+// An import gives a dead letter a capture, and so an id that its original does not have.
+func TestPlan_counts_a_dead_letter_that_waits_beside_its_rescued_copy(t *testing.T) {
+	onBoth(t, func(s *site) {
+		dead := func(id string) *broker.Stored {
+			return &broker.Stored{Message: &broker.Message{ID: id, Body: []byte("x"), Origin: broker.Origin{Queue: "orders"}}, DeadLettered: "rejected"}
+		}
+		rescued := func(id, header, mark string) *broker.Stored {
+			m := dead(id)
+			m.Message.Headers, m.Capture = map[string]any{header: mark}, m.History(broker.Target{})
+			return m
+		}
+		s.put(dead("m-1"), dead(""), dead(""), dead(""))
+		s.put(rescued("m-1", broker.HeaderReplayID, "1-abc.1"), rescued("", broker.HeaderReplayID, "1-abc.2"), rescued("", broker.HeaderImported, "2-def.3"))
+		s.put(rescued("m-2", broker.HeaderImported, "a"), rescued("", broker.HeaderImported, "b"))
+		p := s.plan(failures.Request{Kind: failures.Replay, Queue: "orders"})
+		equal(s, "total, twins", []int64{p.Total, p.Twins}, []int64{9, 3})
+	})
+}
+
 func TestPlan_stops_if_the_queue_is_gone(t *testing.T) {
 	inShops(t, 5, func(s *shop) {
 		s.broker.DeleteQueue("orders")

@@ -126,7 +126,9 @@ func TestCopies_of_two_plans_are_twins(t *testing.T) {
 			message.Headers[broker.HeaderReplayID] = replay
 			s.put(&m)
 		}
-		equal(s, "the twins", []any{s.message(1).Twins, s.plan(failures.Request{Kind: failures.Replay}).Twins}, []any{[]int64{2}, int64(1)})
+		equal(s, "the twins", s.message(1).Twins, []int64{2})
+		// The third is from another failure. But it waits too, so the consumer would get the message three times.
+		equal(s, "second copies in a plan", s.plan(failures.Request{Kind: failures.Replay}).Twins, 2)
 	})
 }
 

@@ -70,7 +70,7 @@ func (c *chooser) choose(ctx context.Context, by Act) error {
 		return errorf(ErrInvalid, "%d messages match, and an edit or an answer is for one: name it by its number", len(seqs))
 	}
 	c.Beyond, c.Newest = beyond, seqs[len(seqs)-1]
-	if err := by.do(ctx, c.db, "making a plan", func(t *tx) error { return c.begin(t, seqs[0]) }); err != nil {
+	if err := by.do(ctx, c.db, "making a plan", func(t *tx) error { return c.begin(t, seqs[0], by) }); err != nil {
 		return err
 	}
 	for limit := cmp.Or(c.Limit, MaxPlan); err == nil && len(seqs) > 0 && int(c.Total) < limit; {
@@ -90,7 +90,8 @@ func (c *chooser) choose(ctx context.Context, by Act) error {
 	return err
 }
 
-func (c *chooser) begin(t *tx, first int64) error {
+func (c *chooser) begin(t *tx, first int64, by Act) error {
+	freeAbandoned(t, by)
 	c.ID, c.MadeAt, c.ChangedAt = t.nextID("plans"), t.now, t.now
 	c.Fates, c.Taken, c.Sources, c.brokers = map[State]int64{}, map[int64]int64{}, map[string]bool{}, map[int64]string{}
 	for _, place := range places(t) {

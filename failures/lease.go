@@ -50,6 +50,18 @@ func (p *plan) takeOver(t *tx, server string) {
 	p.Trial.interrupt()
 }
 
+// freeAbandoned ends the cancelled plans whose server has died with messages on their way. A server
+// does that too, but a discard and a give-back need none.
+func freeAbandoned(t *tx, by Act) {
+	for _, p := range openPlans(t) {
+		if p.Stage.Final() && !p.leased(t) {
+			p.takeOver(t, by.By)
+			p.Server = ""
+			p.save(t)
+		}
+	}
+}
+
 // parcel is the messages that are reserved together: those that are due among the numbers after
 // one and up to another.
 type parcel struct {

@@ -144,6 +144,9 @@ func warnOfStayed(r *root, p *failures.Plan) {
 	if n := p.InDoubt + p.Repeated; n > 0 {
 		r.warn("%s may exist twice, because a confirm was lost", count(int(n), "message"))
 	}
+	if p.Twins > 0 {
+		r.warn("%s may exist twice, because of an earlier plan, crash or import", count(int(p.Twins), "message"))
+	}
 	if p.Note != "" {
 		r.warn("plan %d: %s", p.ID, p.Note)
 	}

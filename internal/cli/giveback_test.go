@@ -39,3 +39,9 @@ func TestGiveBack_needs_no_serve_to_free_the_messages_of_a_cancelled_plan(t *tes
 	o.do("store give-back", exitOK, "returned 3 messages")
 	o.do("plan show 1", exitOK, "in doubt 2")
 }
+
+func TestGiveBack_warns_of_what_an_earlier_plan_may_have_delivered(t *testing.T) {
+	o := killedGiveBack(t)
+	o.do("plan cancel 1", exitOK)
+	o.do("store give-back", exitOK, "2 messages may exist twice")
+}

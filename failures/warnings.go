@@ -68,6 +68,8 @@ func (p *Plan) Warnings(s *Status) (all []string) {
 	switch {
 	case p.Kind == Discard && !p.Stage.Active(), p.Stage.Final() && p.Awaited() == 0:
 		return nil
+	case p.Kind == GiveBack:
+		return []string{"only holdfast store give-back carries this plan out: if that has ended, run it again with the same filter, or cancel the plan"}
 	case !s.Served:
 		all = append(all, noServe+": the plan does nothing and hears nothing until you start one")
 	}

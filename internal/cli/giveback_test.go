@@ -45,3 +45,10 @@ func TestGiveBack_warns_of_what_an_earlier_plan_may_have_delivered(t *testing.T)
 	o.do("plan cancel 1", exitOK)
 	o.do("store give-back", exitOK, "2 messages may exist twice")
 }
+
+func TestGiveBack_that_was_killed_does_not_wait_for_a_serve(t *testing.T) {
+	o := killedGiveBack(t)
+	if r := o.do("plan show 1", exitOK, "only holdfast store give-back"); strings.Contains(r.errOut, "until you start one") {
+		t.Error(r.errOut)
+	}
+}

@@ -104,6 +104,27 @@ func TestMountsDoNotCollide(t *testing.T) {
 	})
 }
 
+// TestCommandsHaveAFolderForTemporaryFiles: their root is read-only. The service must not see what they write.
+func TestCommandsHaveAFolderForTemporaryFiles(t *testing.T) {
+	t.Parallel()
+	for _, more := range []string{
+		"",
+		"sidecar: {service: {image: 'orders:1'}}",
+		"sidecar: {service: {image: 'orders:1'}, volumes: [{name: big, emptyDir: {}}], volumeMounts: [{name: big, mountPath: /tmp}]}",
+	} {
+		p := named[*appsv1.Deployment](t, render(t, "testdata/worker.yaml", more), "holdfast-sidecar").Spec.Template.Spec
+		tmp := slices.DeleteFunc(p.Containers[0].VolumeMounts, func(m corev1.VolumeMount) bool { return m.MountPath != "/tmp" })
+		if len(tmp) != 1 || !slices.ContainsFunc(p.Volumes, func(v corev1.Volume) bool { return v.Name == tmp[0].Name }) {
+			t.Fatalf("with %q, Holdfast mounts %v at /tmp", more, tmp)
+		}
+		for _, c := range p.InitContainers {
+			if slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == tmp[0].Name }) {
+				t.Errorf("with %q, %s shares Holdfast's /tmp", more, c.Name)
+			}
+		}
+	}
+}
+
 // TestTheServiceStopsAfterHoldfast: the kubelet signals all ordinary containers at once, and
 // restartable init containers only when those have exited.
 func TestTheServiceStopsAfterHoldfast(t *testing.T) {

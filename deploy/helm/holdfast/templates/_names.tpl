@@ -30,3 +30,8 @@ labels:
 {{- define "holdfast.image" -}}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ with .Values.image.digest }}@{{ . }}{{ end }}
 {{- end }}
+
+{{/* holdfast.mountsTmp is empty unless the volumeMounts of its argument have /tmp. */}}
+{{- define "holdfast.mountsTmp" -}}
+{{ range .volumeMounts }}{{ if eq .mountPath "/tmp" }}true{{ end }}{{ end }}
+{{- end }}

@@ -20,19 +20,21 @@
 {{- /* After its grace, consume needs up to 5 s to settle the messages and to end its workers. */}}
 {{- $stop := add $values.graceSeconds 5 }}
 {{- $containers := $values.initContainers }}
-{{- $tmp := list (dict "name" "holdfast-tmp" "mountPath" "/tmp") }}
-{{- $_ := set $pod "volumes" (list (dict "name" "holdfast-tmp" "emptyDir" (dict "sizeLimit" "1Gi"))) }}
+{{- $tmp := dict "sizeLimit" "1Gi" }}
+{{- $volumes := list }}
 
 {{- if $values.service.image }}
   {{- $service := set (deepCopy $values.service) "restartPolicy" "Always" }}
-  {{- $mounts := $service.volumeMounts | default list }}
-  {{- range $mounts }}
-    {{- if eq .mountPath "/tmp" }}{{ $tmp = list }}{{ end }}
+  {{- if not (include "holdfast.mountsTmp" $service) }}
+    {{- $_ := set $service "volumeMounts" (append ($service.volumeMounts | default list) (dict "name" "holdfast-tmp" "mountPath" "/tmp")) }}
+    {{- $volumes = append $volumes (dict "name" "holdfast-tmp" "emptyDir" $tmp) }}
   {{- end }}
-  {{- $containers = append $containers (set $service "volumeMounts" (concat $mounts $tmp)) }}
+  {{- $containers = append $containers $service }}
   {{- $stop = add $stop $values.serviceGraceSeconds }}
-{{- else }}
-  {{- $_ = set $pod "volumeMounts" $tmp }}
+{{- end }}
+{{- if and $pod.commands (not (include "holdfast.mountsTmp" $values)) }}
+  {{- $_ := set $pod "volumeMounts" (list (dict "name" "holdfast-commands-tmp" "mountPath" "/tmp")) }}
+  {{- $volumes = append $volumes (dict "name" "holdfast-commands-tmp" "emptyDir" $tmp) }}
 {{- end }}
 
 {{- /* The console's advice compares releases. The tag of the service's image is one, or else its digest. */}}
@@ -40,7 +42,7 @@
   {{- $args = append $args (print "--release=" .) }}
 {{- end }}
 
-{{- $pod = merge $pod (dict "args" $args "stopSeconds" $stop "initContainers" $containers) }}
+{{- $pod = merge $pod (dict "args" $args "stopSeconds" $stop "initContainers" $containers "volumes" $volumes) }}
 {{- include "holdfast.companions" $pod }}
 {{- include "holdfast.deployment" $pod }}
 {{- end }}

@@ -9,7 +9,7 @@ answer() { printf '{"id":"%s","verdict":"%s","error":"%s"}\n' "$id" "$1" "${2:-}
 echo '{"ready":true}'
 while IFS='"' read -r _ _ _ id _ _ _ body facts; do
 	# A command in this loop must not read the worker's stdin: give it a pipe, or </dev/null.
-	amount=$(printf %s "$body" | base64 -d | sed -n 's/.*"amount": *\(-\{0,1\}[0-9.]\{1,\}\)[,}].*/\1/p')
+	amount=$(printf %s "$body" | base64 -d | tr -d '[:space:]' | sed -n 's/.*"amount":\(-\{0,1\}[0-9.]\{1,\}\)[,}].*/\1/p')
 	lap=${facts#*'"lap":'}
 	case $amount in
 	'') answer malformed "the order has no amount" ;;

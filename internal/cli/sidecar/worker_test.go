@@ -429,6 +429,7 @@ func TestExampleWorkers_give_their_verdicts(t *testing.T) {
 	orders := map[string]string{
 		`{"id":1,"amount":9.99}`: "done", `{"amount": 5, "id": "ä"}`: "done", `{"amount":-1}`: "retry", `{"amount":5000}`: "hold",
 		`{"amount":`: "malformed", `{"amount":"much"}`: "malformed", `null`: "malformed", ``: "malformed", "\x00\xff\n": "malformed",
+		"{\n  \"amount\" : 5\n}\n": "done",
 	}
 	for _, tc := range []struct {
 		program, file string

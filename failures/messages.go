@@ -305,9 +305,14 @@ func oldest(ctx context.Context, db database, f Filter, n int) (seqs []int64, ot
 // time, among those that may still reach a consumer. Discarded ones count, because a discard
 // can be undone. An inbox must keep its records since then. Without queues, all count.
 func (ms Messages) OldestWaiting(ctx context.Context, queues ...string) (at time.Time, found bool, err error) {
+	return ms.oldest(ctx, "queue", queues...)
+}
+
+// oldest selects by the field "queue" or "place".
+func (ms Messages) oldest(ctx context.Context, field string, queues ...string) (at time.Time, found bool, err error) {
 	f := Filter("state:waiting state:sent state:retrying state:no_news state:discarded state:returned")
 	for _, queue := range queues {
-		f = f.And("queue", queue)
+		f = f.And(field, queue)
 	}
 	var times []int64
 	err = ms.db.read(ctx, "finding the oldest message", func(t *tx) error {
@@ -319,8 +324,12 @@ func (ms Messages) OldestWaiting(ctx context.Context, queues ...string) (at time
 		if behind := t.counters[arrived] - t.counters[grouped]; behind > int64(len(unread)) {
 			return errorf(ErrConflict, "the failure store has not read %d messages yet: try again later, and check that holdfast serve runs", behind)
 		}
+		from := map[int64]string{}
+		for _, p := range places(t) {
+			from[p.id] = p.Queue
+		}
 		for _, r := range readAll(unread) {
-			if s.allows("queue", r.entry.OriginQueue) {
+			if s.allows("queue", r.entry.OriginQueue) && s.allows("place", from[r.place]) {
 				times = append(times, microsOf(r.firstFailed()))
 			}
 		}

@@ -23,15 +23,29 @@ func (s *Store) OldestParked(b triage.Parking, queues ...string) func(context.Co
 		if err := s.answersFor(ctx, b, queues); err != nil {
 			return time.Time{}, false, err
 		}
-		stored, inStore, err := s.Messages.OldestWaiting(ctx, queues...)
-		switch {
-		case err != nil && !errors.Is(err, ErrNoStore):
-			return time.Time{}, false, err
-		case inStore && (!found || stored.Before(parked)):
-			return stored, true, nil
+		for field, names := range selection(b, queues) {
+			stored, inStore, err := s.Messages.oldest(ctx, field, names...)
+			switch {
+			case err != nil && !errors.Is(err, ErrNoStore):
+				return time.Time{}, false, err
+			case inStore && (!found || stored.Before(parked)):
+				parked, found = stored, true
+			}
 		}
 		return parked, found, nil
 	}
+}
+
+// selection returns the filter fields that find the messages of these queues. As on the broker,
+// everything in a queue's own parked place counts: a message with a broken capture names no queue.
+func selection(b triage.Parking, queues []string) map[string][]string {
+	fields := map[string][]string{"queue": queues}
+	for _, queue := range queues {
+		if place, shared := b.ParkedPlace(queue); !shared {
+			fields["place"] = append(fields["place"], place)
+		}
+	}
+	return fields
 }
 
 // answersFor returns an error if messages may be where neither the broker nor this store shows

@@ -69,6 +69,36 @@ func TestPrune_does_not_believe_another_failure_store(t *testing.T) {
 	})
 }
 
+// Such a message names no queue, but a person can still replay it to one.
+func TestPrune_waits_for_a_stored_message_without_a_capture(t *testing.T) {
+	t.Parallel()
+	on(t, []string{onSQLite}, func(t *testing.T, _ address, s *service) {
+		ctx, b, kept := t.Context(), membroker.New(), failures.New(s.stores.(failures.Database))
+		t.Cleanup(func() { _ = b.Close() })
+		if err := kept.Migrate(ctx); err != nil {
+			t.Fatal(err)
+		}
+		in, err := kept.Intake(ctx, "default", membroker.ParkedQueue(queue))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := in.Keep(ctx, []*broker.Stored{{Message: &broker.Message{ID: "order"}}}); err != nil {
+			t.Fatal(err)
+		}
+		for _, when := range []string{"unread", "grouped"} {
+			if _, _, err := kept.OldestParked(b, queue)(ctx); err == nil || !strings.Contains(err.Error(), "does not say when") {
+				t.Errorf("%s: %v", when, err)
+			}
+			if _, found, err := kept.OldestParked(b, "refunds")(ctx); found || err != nil {
+				t.Errorf("%s, for another queue: %v, %v", when, found, err)
+			}
+			if err := kept.CatchUp(ctx); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
+
 func storedAfterItsCommit(t *testing.T, s *service) (*membroker.Broker, *failures.Store) {
 	b, kept := membroker.New(), failures.New(s.stores.(failures.Database))
 	t.Cleanup(func() { _ = b.Close() })

@@ -72,7 +72,7 @@ func findStuckIngest(f *Facts) (found []Finding) {
 		switch subject := fmt.Sprintf("queue %q on broker %q", p.Queue, p.Broker); {
 		case p.Drained && p.Trouble != "":
 			report(Error, subject, "the failure store cannot take its messages", p.Trouble)
-		case !p.Drained && s.Served && slices.Contains(marked, p.Queue):
+		case s.Served && slices.Contains(marked, p.Queue) && !s.takes(p.Queue):
 			report(Warning, subject, "the failure store no longer takes its messages", "the queue still has the store's mark, which holdfast store give-back removes")
 		}
 	}
@@ -128,6 +128,12 @@ func findCrowded(f *Facts) []Finding {
 
 func (s *FailureFacts) knows(queue string) bool {
 	return s != nil && slices.ContainsFunc(s.Places, func(p failures.Place) bool { return p.Queue == queue })
+}
+
+// takes reports whether a server empties a queue of this name on any broker. The doctor does not
+// know under which name the store has the broker that it looks at.
+func (s *FailureFacts) takes(queue string) bool {
+	return slices.ContainsFunc(s.Places, func(p failures.Place) bool { return p.Queue == queue && p.Drained })
 }
 
 // drained reports whether a queue has the mark of a failure store.

@@ -41,6 +41,9 @@ func TestADrainedQueue(t *testing.T) {
 		"that nobody serves":           {func(f *Facts) { f.Failures.Served, f.Failures.Places[0].Drained = false, false }, "HF141"},
 		"that is no longer configured": {func(f *Facts) { f.Failures.Places[0].Drained = false }, "HF141"},
 		"whose messages expire":        {func(f *Facts) { f.Failures.Expiring = 1 }, "HF142"},
+		"that has left another broker": {func(f *Facts) {
+			f.Failures.Places = append(f.Failures.Places, failures.Place{Broker: "old", Queue: "orders.parked"})
+		}, ""},
 		"whose messages get no group": {func(f *Facts) {
 			f.Failures.Books, f.Failures.UnreadSince = failures.Books{Arrived: 1, Unread: 1}, now.Add(-time.Hour)
 		}, "HF141"},

@@ -197,7 +197,7 @@ func (c *ServeConfig) Complete() (mistakes error) {
 			mistakes = errors.Join(mistakes, b.errorf("this broker is configured twice (see %s): give each broker one name", other))
 		}
 		seen[b.Config] = b.Where
-		mistakes = errors.Join(mistakes, b.complete(), b.checkQueues())
+		mistakes = errors.Join(mistakes, b.complete(), b.checkQueues(c.sourcesAt(b.Config.URL)))
 	}
 	if c.Store.URL == "" && external {
 		return errors.Join(mistakes, errors.New("which database should keep the messages? It will have their only copy. Set store.url or HOLDFAST_STORE to "+storeForms))
@@ -229,11 +229,25 @@ func (b *ServedBroker) complete() (err error) {
 
 var errUnderway = errors.New("this queue is one of Holdfast's own, and its messages are still on their way: name the queue that the service consumes, under queues")
 
-func (b *ServedBroker) checkQueues() (mistakes error) {
+// sourcesAt returns the queues that services consume at a URL, and where each is named.
+// Brokers with different namespaces may share the URL.
+func (c *ServeConfig) sourcesAt(url string) map[string]string {
 	sources := map[string]string{}
-	for _, in := range b.Inboxes {
-		sources[in.Queue.Name] = in.Queue.Where
+	for _, b := range c.Brokers {
+		if listening(b.Config.URL) != url {
+			continue
+		}
+		for _, in := range b.Inboxes {
+			sources[in.Queue.Name] = in.Queue.Where
+		}
+		for _, q := range b.Queues {
+			sources[q.Name] = q.Where
+		}
 	}
+	return sources
+}
+
+func (b *ServedBroker) checkQueues(sources map[string]string) (mistakes error) {
 	for i, q := range slices.Concat(b.Queues, b.DeadLetters) {
 		var err error
 		switch place, source := topology.Namespace(b.Config.Namespace).Place(q.Name), i < len(b.Queues); {
@@ -243,9 +257,7 @@ func (b *ServedBroker) checkQueues() (mistakes error) {
 			err = q.errorf("%w", errUnderway)
 		case source && place == topology.PlaceParked:
 			err = q.errorf("this is a parked queue: name the queue that the service consumes, or move this one to dead_letters")
-		case source:
-			sources[q.Name] = q.Where
-		case sources[q.Name] != "":
+		case !source && sources[q.Name] != "":
 			err = q.errorf("a service consumes this queue (%s), and the store would take its work away: remove it from dead_letters", sources[q.Name])
 		}
 		mistakes = errors.Join(mistakes, err)

@@ -75,6 +75,8 @@ lease: 5s
 		"secret":                    "must be a mapping",
 		"---\n---\napproval: true":  "only one document",
 		"brokers: {default: {dead_letters: [orders-hold]}}": "one of Holdfast's own",
+
+		"brokers: {default: {queues: [orders]}, b: {url: {env: HOLDFAST_BROKER}, namespace: b, dead_letters: [orders]}}": "a service consumes this queue",
 	} {
 		f, _ := configured(t, config)
 		f.want(f.run("serve", "--check"), exitUsage, says)

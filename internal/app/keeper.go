@@ -117,13 +117,18 @@ func (k *Keeper) broker(ctx context.Context, b *ServedBroker) (out failures.Brok
 	}
 	out = failures.Broker{Name: b.Name, Driver: driver, Limits: b.limits(opened)}
 	out.Queues, all = b.places(opened)
+	out.Inboxes, err = k.inboxes(ctx, b)
+	return out, errors.Join(all, err)
+}
+
+func (k *Keeper) inboxes(ctx context.Context, b *ServedBroker) (out []failures.Inbox, all error) {
 	for _, in := range b.Inboxes {
 		records, err := k.inbox(ctx, in.Store)
 		if err != nil {
 			all = errors.Join(all, in.Queue.errorf("the inbox: %w", err))
 			continue
 		}
-		out.Inboxes = append(out.Inboxes, failures.Inbox{Queue: in.Queue.Name, Consumer: in.Consumer, Records: records})
+		out = append(out, failures.Inbox{Queue: in.Queue.Name, Consumer: in.Consumer, Records: records})
 	}
 	return out, all
 }

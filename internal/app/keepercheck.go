@@ -59,17 +59,14 @@ func (k *Keeper) checkStore(ctx context.Context, say func(string, ...any)) error
 func (k *Keeper) checkBroker(ctx context.Context, b *ServedBroker, say func(string, ...any)) error {
 	if errors.Is(b.Config.there(), os.ErrNotExist) {
 		say("serve will create the embedded broker %q", b.Name)
-		return nil
+		inboxes, err := k.inboxes(ctx, b)
+		return errors.Join(err, b.checkInboxes(ctx, inboxes))
 	}
 	opened, all := k.broker(ctx, b)
 	if opened.Driver == nil {
 		return all
 	}
-	for _, in := range opened.Inboxes {
-		if _, err := in.Records.Handled(ctx, in.Consumer, "holdfast serve --check"); err != nil && !errors.Is(err, store.ErrNotFound) {
-			all = errors.Join(all, b.errorf("the inbox of %s: %w", in.Consumer, err))
-		}
-	}
+	all = errors.Join(all, b.checkInboxes(ctx, opened.Inboxes))
 	look := GatherConfig{Broker: b.Config, Management: b.Management, VHost: VHostOf(b.Config.URL), Open: k.Open}
 	if err := Reach(ctx, look); err != nil {
 		all = errors.Join(all, b.errorf("%w", err))
@@ -86,6 +83,15 @@ func (k *Keeper) checkBroker(ctx context.Context, b *ServedBroker, say func(stri
 			return errors.Join(all, b.errorf("%w", err)) // the other queues would say the same
 		default:
 			all = errors.Join(all, b.errorf("%w", err))
+		}
+	}
+	return all
+}
+
+func (b *ServedBroker) checkInboxes(ctx context.Context, inboxes []failures.Inbox) (all error) {
+	for _, in := range inboxes {
+		if _, err := in.Records.Handled(ctx, in.Consumer, "holdfast serve --check"); err != nil && !errors.Is(err, store.ErrNotFound) {
+			all = errors.Join(all, b.errorf("the inbox of %s: %w", in.Consumer, err))
 		}
 	}
 	return all

@@ -247,6 +247,7 @@ func outcomes(p *failures.Plan) []outcome {
 		{"undone", p.Fates[failures.Waiting], "it waits again", "dim"},
 		{"not sent", skipped(p), "no copy has arrived; the list below says why", "warn"},
 		{"in doubt", p.InDoubt, "nobody knows whether its copy has arrived", "warn"},
+		{"sent without a confirm", p.Unconfirmed, "its copy may have arrived", "warn"},
 		rest,
 	}, func(o outcome) bool { return o.Count == 0 })
 }

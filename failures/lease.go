@@ -29,14 +29,15 @@ func (p *plan) behind(t *tx, open []*plan) *plan {
 	return nil
 }
 
-// due returns those of the items that the plan has yet to send.
-func (p *plan) due(t *tx, items []item) []pair {
+// flying returns the reserved items that have no final outcome yet.
+func (p *plan) flying(t *tx) []pair {
+	items := p.items(t, `seq > $2 AND seq <= $3`, p.Cursor, p.Reserved)
 	return slices.DeleteFunc(pairs(t, items), func(it pair) bool { return !p.sends(it.item) || !p.mayTake(it.message) })
 }
 
 // takeOver shuts out the last server, and marks what that may have sent.
 func (p *plan) takeOver(t *tx, server string) {
-	if doubtful := p.due(t, p.items(t, `seq > $2 AND seq <= $3`, p.Cursor, p.Reserved)); len(doubtful) > 0 {
+	if doubtful := p.flying(t); len(doubtful) > 0 {
 		for _, it := range doubtful {
 			p.update(t, it.item, it.with(InDoubt, "its server ended before it could record an outcome"))
 		}

@@ -110,11 +110,17 @@ type Progress struct {
 	InDoubt  int64 `json:"in_doubt,omitempty"`
 	Repeated int64 `json:"repeated,omitempty"`
 
+	// Unconfirmed messages were on their way when the plan was paused, stopped or cancelled, and
+	// no server has recorded their outcome yet. Their copies may have arrived.
+	Unconfirmed int64 `json:"unconfirmed,omitempty"`
+
 	Trial Trial `json:"trial,omitzero"`
 }
 
 // ToGo returns how many messages the plan has not reached.
-func (p *Plan) ToGo() int64 { return p.Total - sum(p.Fates) - sum(p.Skipped) - p.InDoubt }
+func (p *Plan) ToGo() int64 {
+	return p.Total - sum(p.Fates) - sum(p.Skipped) - p.InDoubt - p.Unconfirmed
+}
 
 func sum[K comparable](counts map[K]int64) (all int64) {
 	for _, n := range counts {
@@ -181,6 +187,19 @@ func openPlans(t *tx) []*plan {
 }
 
 func (p *plan) unsettled() bool { return p.Reserved > p.Cursor }
+
+// shown is the plan as people see it.
+func (p *plan) shown(t *tx) Plan {
+	shown := p.Plan
+	if p.unsettled() && !p.Stage.Active() {
+		for _, it := range p.flying(t) {
+			if it.mark != InDoubt { // those have their own count
+				shown.Unconfirmed++
+			}
+		}
+	}
+	return shown
+}
 
 func (p *plan) save(t *tx) {
 	t.nextID(steps)

@@ -20,7 +20,7 @@ func (ps Plans) Get(ctx context.Context, id int64) (found Plan, err error) {
 			return err
 		}
 		p.loadEdit(t)
-		found = p.Plan
+		found = p.shown(t)
 		found.Targets = withSightings(t, p.Targets)
 		if other := p.behind(t, openPlans(t)); other != nil && p.Stage.Active() {
 			found.Note = fmt.Sprint(behindNote, other.ID, ", which sends to the same queue")
@@ -43,7 +43,7 @@ func (ps Plans) List(ctx context.Context, p Paging) (page Page[Plan], err error)
 			below = 0
 			for _, record := range some {
 				if below = record.ID; t.scope.hasPlan(record) {
-					found = append(found, record.Plan)
+					found = append(found, record.shown(t))
 				}
 			}
 		}

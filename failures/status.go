@@ -83,7 +83,7 @@ func (s *Store) Status(ctx context.Context) (status Status, err error) {
 		status.Served = t.now.Sub(status.ServedAt) < goneAfter
 		for _, p := range openPlans(t) {
 			if t.scope.hasPlan(p) {
-				status.Plans = append(status.Plans, p.Plan)
+				status.Plans = append(status.Plans, p.shown(t))
 			}
 		}
 		t.scope.narrow(&status)

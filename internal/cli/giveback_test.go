@@ -3,6 +3,7 @@ package cli
 import (
 	"database/sql"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -22,15 +23,21 @@ func killedGiveBack(t *testing.T) *office {
 		o.ok(in.Keep(t.Context(), []*broker.Stored{{Queue: "orders.dlq", Message: &broker.Message{ID: id}}}))
 	}
 	o.ok(o.store.CatchUp(t.Context()))
+	o.killed(failures.Request{Kind: failures.GiveBack}, 2)
+	return o
+}
+
+// killed leaves a new plan as a kill does, with its messages up to that number on their way.
+func (o *office) killed(r failures.Request, upTo int) {
+	o.t.Helper()
 	by := failures.Act{By: "anna", Why: "leaving"}
-	p, err := o.store.Plans.New(t.Context(), failures.Request{Kind: failures.GiveBack}, by)
+	p, err := o.store.Plans.New(o.t.Context(), r, by)
 	o.ok(err)
-	o.ok(o.store.Plans.Start(t.Context(), p.ID, by))
+	o.ok(o.store.Plans.Start(o.t.Context(), p.ID, by))
 	db, err := sql.Open("sqlite", strings.TrimPrefix(o.vars["HOLDFAST_STORE"], "sqlite:"))
 	o.ok(err)
-	_, err = db.Exec(`UPDATE holdfast_failure_plans SET record = replace(record, '"Reserved":0', '"Reserved":2')`)
+	_, err = db.Exec(`UPDATE holdfast_failure_plans SET record = replace(record, '"Reserved":0', $1) WHERE id = $2`, fmt.Sprint(`"Reserved":`, upTo), p.ID)
 	o.ok(errors.Join(err, db.Close()))
-	return o
 }
 
 func TestGiveBack_needs_no_serve_to_free_the_messages_of_a_cancelled_plan(t *testing.T) {
@@ -51,4 +58,23 @@ func TestGiveBack_that_was_killed_does_not_wait_for_a_serve(t *testing.T) {
 	if r := o.do("plan show 1", exitOK, "only holdfast store give-back"); strings.Contains(r.errOut, "until you start one") {
 		t.Error(r.errOut)
 	}
+}
+
+func TestPlan_does_not_call_a_message_unreached_while_its_copy_may_have_arrived(t *testing.T) {
+	o := killedGiveBack(t)
+	o.do("plan pause 1", exitOK, "sent without a confirm 2, to go 1")
+	o.do("plan cancel 1", exitOK, "sent without a confirm 2, not reached 1")
+	o.do("plan list", exitOK, "2 of 3")
+	o.do("groups", exitOK, "2 of 3")
+	o.do("plan show 1 --watch", exitIncomplete, "has not reached 1 message")
+	o.do("plan new --all --discard --why old", exitOK)
+	o.do("plan show 1", exitOK, "in doubt 2, not reached 1")
+}
+
+func TestPlan_does_not_say_that_it_has_not_reached_0_messages(t *testing.T) {
+	o := newOffice(t)
+	o.usual()
+	o.killed(failures.Request{Kind: failures.Replay}, 4)
+	o.do("plan cancel 1", exitOK)
+	o.do("plan show 1 --watch", exitIncomplete, "plan 1 has not finished")
 }

@@ -171,6 +171,7 @@ func progressText(p *failures.Plan) string {
 		skipped += n
 	}
 	parts = withCount(withCount(parts, "not sent", skipped), "in doubt", p.InDoubt)
+	parts = withCount(parts, "sent without a confirm", p.Unconfirmed)
 	if p.Stage.Final() {
 		return strings.Join(withCount(parts, "not reached", p.ToGo()), ", ")
 	}

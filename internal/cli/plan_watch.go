@@ -68,7 +68,7 @@ func (p *planView) report(ctx context.Context, watch time.Duration) error {
 
 // moving reports whether the plan will change without a person.
 func (p *planView) moving() bool {
-	return p.plan.Stage.Active() || p.plan.Stage == failures.Finished && p.plan.Awaited() > 0
+	return p.plan.Stage.Active() || p.plan.Stage == failures.Finished && p.plan.Awaited() > 0 || p.plan.Unconfirmed > 0 && p.status.Served
 }
 
 func (p *planView) watch(ctx context.Context, patience time.Duration) error {
@@ -118,6 +118,8 @@ func (p *planView) verdict(ctx context.Context) error {
 	}
 	var undone error
 	switch {
+	case plan.Stage != failures.Finished && plan.ToGo() == 0:
+		undone = &incompleteError{fmt.Sprintf("plan %d has not finished", plan.ID)}
 	case plan.Stage != failures.Finished:
 		undone = &incompleteError{fmt.Sprintf("plan %d has not reached %s", plan.ID, english.Amount(plan.ToGo(), "message"))}
 	case len(plan.Refused)+len(plan.Skipped) > 0 || plan.InDoubt > 0:

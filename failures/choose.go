@@ -144,7 +144,7 @@ func (c *chooser) add(t *tx, readings []*reading) {
 		case taken[m.seq] != 0:
 			c.Taken[taken[m.seq]]++
 		default:
-			it := c.take(r, roots[m.bin], oneOf(c.Kind, Replay, GiveBack) && (m.state != Waiting || doubtful[m.seq]))
+			it := c.take(r, roots[m.bin], c.Kind != Discard && (m.state != Waiting || doubtful[m.seq]))
 			rows = append(rows, list{c.ID, it.seq, it.target, it.weight, string(it.mark), it.note})
 		}
 	}

@@ -73,6 +73,9 @@ func (p *Plan) Warnings(s *Status) (all []string) {
 	case !s.Served:
 		all = append(all, noServe+": the plan does nothing and hears nothing until you start one")
 	}
+	if p.Kind == Answer && p.Twins > 0 {
+		all = append(all, "its caller may have an answer already, because of an earlier plan or crash")
+	}
 	if p.Kind != Replay || p.Stage.Final() {
 		return all
 	}

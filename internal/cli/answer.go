@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -92,6 +93,9 @@ func (f *answerFlags) byPlan(ctx context.Context, at triage.Place, ref string, b
 	p, err := d.makePlan(ctx, failures.Request{Kind: failures.Answer, Filter: byNumber(int64(m.Position) + 1), Edit: reply}, orText(f.why, "answered by hand"))
 	if err != nil {
 		return err
+	}
+	if p.plan.Twins > 0 { // somebody has to read the warning first
+		return errors.Join(p.report(ctx, 0), &incompleteError{"nothing was sent: start the plan or cancel it"})
 	}
 	if err := d.Plans.Start(ctx, p.plan.ID, d.act(f.why)); err != nil {
 		return err

@@ -141,8 +141,10 @@ func (c *chooser) add(t *tx, readings []*reading) {
 			countText(&c.Refused, "its state is "+string(m.state))
 		case edited[m.seq] && c.Edit == nil:
 			countText(&c.Refused, "an edited copy was sent, and this plan would send the original: edit it again")
-		case taken[m.seq] != 0:
-			c.Taken[taken[m.seq]]++
+		case taken[m.seq] != nil && taken[m.seq].Stage.Final(): // people would be told to cancel it again
+			countText(&c.Refused, fmt.Sprintf("plan %d is cancelled, but a copy may be on its way: try again in a moment", taken[m.seq].ID))
+		case taken[m.seq] != nil:
+			c.Taken[taken[m.seq].ID]++
 		default:
 			it := c.take(r, roots[m.bin], c.Kind != Discard && (m.state != Waiting || doubtful[m.seq]))
 			rows = append(rows, list{c.ID, it.seq, it.target, it.weight, string(it.mark), it.note})

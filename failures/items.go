@@ -142,12 +142,12 @@ func pairs(t *tx, items []item) (all []pair) {
 
 // takenBy returns the open plan that has yet to deal with each of these messages. A message is in
 // one at most, and nobody else changes it meanwhile.
-func takenBy(t *tx, seqs []int64) map[int64]int64 {
-	taken := map[int64]int64{}
+func takenBy(t *tx, seqs []int64) map[int64]*plan {
+	taken := map[int64]*plan{}
 	for _, p := range openPlans(t) {
 		for _, it := range p.itemsAt(t, seqs) {
 			if it.seq > p.Cursor && (!p.Stage.Final() || it.seq <= p.Reserved) && p.sends(it) {
-				taken[it.seq] = p.ID
+				taken[it.seq] = p
 			}
 		}
 	}

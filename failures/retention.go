@@ -181,7 +181,7 @@ func remove(t *tx, messages []standing) {
 	taken, policy, change := takenBy(t, seqs), policyOf(t), tallies{}
 	seqs = nil
 	for _, m := range messages {
-		if keep := policy.keeps(m.state); taken[m.seq] == 0 && keep > 0 && t.now.Sub(m.changed) >= keep {
+		if keep := policy.keeps(m.state); taken[m.seq] == nil && keep > 0 && t.now.Sub(m.changed) >= keep {
 			seqs = append(seqs, m.seq)
 			change[m.slot]--
 		}

@@ -78,3 +78,14 @@ func TestPlan_does_not_say_that_it_has_not_reached_0_messages(t *testing.T) {
 	o.do("plan cancel 1", exitOK)
 	o.do("plan show 1 --watch", exitIncomplete, "plan 1 has not finished")
 }
+
+func TestPlan_does_not_advise_to_cancel_a_cancelled_plan(t *testing.T) {
+	o := killedGiveBack(t)
+	db, err := sql.Open("sqlite", strings.TrimPrefix(o.vars["HOLDFAST_STORE"], "sqlite:"))
+	o.ok(err)
+	_, err = db.Exec(`UPDATE holdfast_failure_plans SET record = replace(record, '"Until":"0001', '"Until":"2999')`) // its lease still runs
+	o.ok(errors.Join(err, db.Close()))
+	o.do("plan new --all --discard --why old", exitIncomplete, "3 in plan 1; cancel that one")
+	o.do("plan cancel 1", exitOK)
+	o.do("plan new --all --discard --why old", exitOK, "2 refused: plan 1 is cancelled")
+}

@@ -30,7 +30,8 @@ func (s *Status) WaitingIn(p Place) (n int64) {
 func (s *Status) Troubles() (all []string) {
 	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
 	if !s.Served {
-		add("%s: new failures stay in their queues, and replays wait", noServe)
+		// On a full or locked database, a serve that runs cannot report either.
+		add("%s, or it cannot write to the database: new failures stay in their queues, and replays wait", noServe)
 	}
 	for _, p := range s.Places {
 		switch {

@@ -225,7 +225,7 @@ func TestPlan_is_steered_without_a_serve(t *testing.T) {
 	o.do("plan start 1 --watch=1ms", exitIncomplete, "no holdfast serve runs on this store", "has not reached 4 messages")
 	o.do("plan rate 1 50", exitOK, "50 a second")
 	o.do("plan pause 1 --why lunch", exitOK, "paused: lunch")
-	o.do("store status --recount", exitIncomplete, "paused", "no holdfast serve runs on this store", "the rows agree")
+	o.do("store status --recount", exitIncomplete, "paused", "no holdfast serve runs on this store, or it cannot write to the database", "the rows agree")
 	o.do("plan cancel 1", exitOK, "not reached 4")
 	o.do("plan list", exitOK, "cancelled")
 }

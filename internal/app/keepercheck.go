@@ -59,6 +59,12 @@ func (k *Keeper) checkStore(ctx context.Context, say func(string, ...any)) error
 func (k *Keeper) checkBroker(ctx context.Context, b *ServedBroker, say func(string, ...any)) error {
 	if errors.Is(b.Config.there(), os.ErrNotExist) {
 		say("serve will create the embedded broker %q", b.Name)
+		for _, q := range b.Queues {
+			say("serve will take the parked messages of %s there, once that queue exists", q.Name)
+		}
+		for _, q := range b.DeadLetters {
+			say("serve will empty %s there, once that queue exists", q.Name)
+		}
 		inboxes, err := k.inboxes(ctx, b)
 		return errors.Join(err, b.checkInboxes(ctx, inboxes))
 	}

@@ -90,6 +90,13 @@ func TestServe_checks_the_inboxes_of_a_broker_that_it_will_create(t *testing.T) 
 	f.want(f.run("serve", "--check"), exitUnreachable, "missing.db")
 }
 
+func TestServe_names_the_queues_of_a_broker_that_it_will_create(t *testing.T) {
+	t.Parallel()
+	f, env := configured(t, `brokers: {default: {queues: [ORDERS/billing], dead_letters: [DEAD/all]}}`)
+	env["HOLDFAST_BROKER"] = "embedded:" + filepath.Join(t.TempDir(), "broker")
+	f.want(f.run("serve", "--check"), exitOK, "take the parked messages of ORDERS/billing", "empty DEAD/all")
+}
+
 func TestServe_guesses_neither_a_database_nor_a_broker(t *testing.T) {
 	t.Parallel()
 	for variable, says := range map[string]string{"HOLDFAST_STORE": "which database", "HOLDFAST_BROKER": "which broker"} {

@@ -78,7 +78,9 @@ var faults = []fault{
 	},
 	{
 		name: "timeout", title: "Consumer timeout exceeded",
-		text:    "A policy sets the consumer timeout to 10 s. The first call of three messages takes 25 s. No library is told of the limit.",
+		text: "A policy sets the consumer timeout to 10 s. The first call of three messages takes 25 s. No library is told of the limit.",
+		why: "Holdfast gives up its channel and takes a new one, so that work goes on at once. " +
+			"The messages that other handlers had at that moment come again, marked as redelivered.",
 		special: slow, prepare: limit(object{"consumer-timeout": consumerTimeout.Milliseconds()}),
 	},
 	{
@@ -88,7 +90,9 @@ var faults = []fault{
 	},
 	{
 		name: "size", title: "Message above the size limit",
-		text:   "Three flaky and three bad messages have 128 KiB. While they wait, the broker's limit is lowered to 64 KiB.",
+		text: "Three flaky and three bad messages have 128 KiB. While they wait, the broker's limit is lowered to 64 KiB.",
+		why: "A retry waits in the broker as a copy, and the broker refuses a copy of this size. So Holdfast dead-letters the message at its first failure. " +
+			"A consumer that retries in memory, or leaves retries to RabbitMQ 4.3, needs no copy.",
 		spoils: true, prepare: enlarge, strike: lowerSizeLimit,
 	},
 	{
@@ -97,7 +101,9 @@ var faults = []fault{
 	},
 	{
 		name: "permission", title: "Permission revoked",
-		text:   "For 20 s, the consumer's user may not write. Its connections are closed first, because a channel remembers permissions.",
+		text: "For 20 s, the consumer's user may not write. Its connections are closed first, because a channel remembers permissions.",
+		why: "Holdfast binds the way back from its retry queues each time it attaches, and that needs the write permission. " +
+			"It takes no messages until it has done so, because a retry without a way back could be lost.",
 		strike: during(each(revoke), each(func(ctx context.Context, s *subject) error { return s.permit(ctx, s.vhost, ".*") })),
 	},
 }

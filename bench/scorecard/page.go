@@ -195,7 +195,7 @@ func essence(faults []fault, libraries []library, results []result) string {
 	return table
 }
 
-var markedTable = regexp.MustCompile(`(?m)^(<!-- make scorecard .*-->\n\n)(\|.*\n)+`)
+var markedTable = regexp.MustCompile(`(?m)^(<!-- make scorecard .*-->\n\n)(\|.*\n)*`)
 
 // replaceTable replaces the table that follows the scorecard's comment in a page.
 func replaceTable(path, table string) error {
@@ -204,7 +204,7 @@ func replaceTable(path, table string) error {
 		return err
 	}
 	if !markedTable.Match(text) {
-		return fmt.Errorf("%s has no table after a comment that begins with make scorecard", path)
+		return fmt.Errorf("%s has no comment that begins with make scorecard", path)
 	}
 	return os.WriteFile(path, markedTable.ReplaceAll(text, []byte("${1}"+table)), 0o644)
 }

@@ -66,7 +66,7 @@ func (f *rescueFlags) run(ctx context.Context, r *root, file, folder string) err
 	out := &rescueFolder{path: folder, files: map[string]*os.File{}, lines: map[string]int{}}
 	done, err := s.Rescue(ctx, f.after, out.write)
 	if err = errors.Join(err, out.close()); err != nil {
-		return fmt.Errorf("%w\nthe files in %s are not complete: remove them, and try again", err, folder)
+		return fmt.Errorf("%w\nthe rescue is not complete: remove the folder %s, and try again", err, folder)
 	}
 	return reportRescue(r, out.lines, done)
 }
@@ -77,7 +77,7 @@ func beyondRescue(err error) error {
 		return err
 	}
 	return usagef("the file was cut short, or the damage has hit its schema or the store's counters. " +
-		"Work on a copy. Add more zeros than it can have lost, as with truncate -s +10G FILE, and try again. " +
+		"Work on a copy. Pad it with zeros beyond its old size, as with truncate -s +10G FILE, and try again. " +
 		"If that does not help, try sqlite3 FILE .recover | sqlite3 NEW, and then rescue NEW")
 }
 

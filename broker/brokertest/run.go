@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"sync"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -24,7 +25,11 @@ type testCase struct {
 	lacks []capability // none of them
 	hook  hook
 	alone bool // disturbs others, so it runs by itself
+	heavy bool // takes seconds of a core, so it waits for its turn
 }
+
+// turn lets one heavy case run at a time, in all suites of a process. Eight at once starve each other until leases end.
+var turn sync.Mutex
 
 // Run runs the suite on env as subtests of t, and returns the outcome of each case. The cases of a topic run in parallel
 // with each other, and all have ended when Run returns. An invalid env fails t at once.
@@ -96,6 +101,10 @@ func (s *suite) run(t *testing.T, tp topic, outcomes []Outcome) {
 			o.test = t
 			if !c.alone {
 				t.Parallel()
+			}
+			if c.heavy {
+				turn.Lock()
+				t.Cleanup(turn.Unlock)
 			}
 			c.run(newScene(t, s))
 		})

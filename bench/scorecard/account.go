@@ -10,10 +10,23 @@ type evidence struct {
 	orders     []order
 	successes  []success      // in the order of time
 	dead       map[order]bool // found in a dead-letter queue
+	deadTwice  map[order]bool // found there more than once
 	waiting    map[order]bool // found in any other queue
 	unreadable int            // messages that the broker counts but does not hand out, such as dead letters without a target
 
 	faultBegan, faultEnded, runEnded time.Time
+}
+
+// found notes a message that was in a queue at the end.
+func (e evidence) found(o order, dead bool) {
+	switch {
+	case !dead:
+		e.waiting[o] = true
+	case e.dead[o]:
+		e.deadTwice[o] = true
+	default:
+		e.dead[o] = true
+	}
 }
 
 // A score is what became of the messages of one run. The page explains each figure.
@@ -22,13 +35,14 @@ type score struct {
 	Stuck     int     `json:"stuck"`
 	Twice     int     `json:"twice"`
 	Unmarked  int     `json:"unmarked"`
+	DeadTwice int     `json:"dead_twice"`
 	Innocents int     `json:"innocents"`
 	Pause     float64 `json:"pause_seconds"`
 	Back      float64 `json:"back_seconds"`
 }
 
 func (e evidence) score() score {
-	var s score
+	s := score{DeadTwice: len(e.deadTwice)}
 	handled := map[order][]success{}
 	for _, c := range e.successes {
 		handled[c.order] = append(handled[c.order], c)

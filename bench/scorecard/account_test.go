@@ -52,6 +52,17 @@ func TestEveryMessageIsAccountedFor(t *testing.T) {
 	}
 }
 
+func TestADeadLetterThatIsThereTwiceIsCounted(t *testing.T) {
+	e := evidence{orders: []order{bad1, crash1}, dead: set(), deadTwice: set(), waiting: set()}
+	for _, o := range []order{bad1, bad1, bad1, crash1} {
+		e.found(o, true)
+	}
+	e.found(crash1, false)
+	if got := e.score(); got != (score{DeadTwice: 1}) {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestPauses(t *testing.T) {
 	at := func(o order, n int) success { return success{order: o, at: second(n)} }
 	for name, c := range map[string]struct {

@@ -64,14 +64,15 @@ var libraries = []library{
 		arguments: quorum, envelope: forWatermill,
 		settings: "`NewDurableQueueConfig`, the `Retry` and `Recoverer` middleware, and `NoRequeueOnNack`, so that the broker dead-letters. " +
 			"We do not use `PoisonQueue`, because the publisher does not notice a returned message. " +
-			"A small marshaler drops the numeric headers of a redelivery, which the default one refuses, and passes on the redelivered flag.",
+			"A small marshaler drops the numeric headers of a redelivery, which the default one refuses, and copies the redelivered flag. " +
+			"SIGTERM cancels the router's context, and messages in hand finish their retries.",
 		sources: []string{"[AMQP](https://watermill.io/pubsubs/amqp/)", "[middleware](https://watermill.io/docs/middlewares/)"},
 	},
 	{
 		name: "rascal", title: "rascal", language: "node", command: []string{"node", "consumer.js"},
 		pinned: [2]string{"consumers/node/package.json", `"rascal": "(.*)"`}, arguments: quorum, envelope: plain,
-		settings: "`withDefaultConfig`, the `republish` strategy with `nack` as its fallback, and `unsubscribeAll` before `shutdown`. " +
-			"The quorum queue limits redeliveries.",
+		settings: "`withDefaultConfig`, the `nack` strategy with requeue, the `inMemory` counter with a limit of 5, and `unsubscribeAll` before `shutdown`. " +
+			"We do not use `republish`, because it dead-lettered innocents whenever the broker refused the copy.",
 		sources: []string{"[README: Message Acknowledgement and Recovery Strategies, Dealing With Redeliveries](https://github.com/onebeyond/rascal#readme)"},
 	},
 	{
@@ -79,7 +80,7 @@ var libraries = []library{
 		command:   strings.Fields("venv/bin/python -m celery -A with_celery worker --without-heartbeat --without-gossip --without-mingle"),
 		arguments: quorum, exchange: "orders", envelope: forCelery,
 		settings: "Ten pool processes, `autoretry_for`, late acknowledgements, `task_reject_on_worker_lost`, no acknowledgement after a failure, " +
-			"`confirm_publish`, and retries without end after connection and channel errors. " +
+			"`confirm_publish` with a timeout of 30 s, and retries without end after connection and channel errors. " +
 			"Events are off, because a worker can wait for ever for an event's confirm on a silent connection. Remote control is off, too.",
 		sources: []string{
 			"[Using RabbitMQ](https://docs.celeryq.dev/en/stable/getting-started/backends-and-brokers/rabbitmq.html)",

@@ -82,12 +82,19 @@ func (j *journal) add(r result) error {
 	return errors.Join(json.NewEncoder(j.file).Encode(r), j.file.Sync())
 }
 
-// current keeps the results that were measured with these versions and this many messages.
-// So after a fix, only the library that has changed runs again.
-func current(results []result, libraries []library, messages int) []result {
-	return slices.DeleteFunc(slices.Clone(results), func(r result) bool {
-		return r.Messages != messages || !slices.ContainsFunc(libraries, func(l library) bool { return l.name == r.Library && l.version == r.Version })
-	})
+// current keeps the results that were measured with these versions and this many messages. Of a run that was repeated, it
+// keeps the last.
+func current(results []result, libraries []library, messages int) (kept []result) {
+	for _, r := range results {
+		if r.Messages == messages && slices.ContainsFunc(libraries, func(l library) bool { return l.name == r.Library && l.version == r.Version }) {
+			kept = append(slices.DeleteFunc(kept, func(old result) bool { return old.is(r.Run, r.Fault, r.Library) }), r)
+		}
+	}
+	return kept
+}
+
+func (r result) is(run int, fault, library string) bool {
+	return r.Run == run && r.Fault == fault && r.Library == library
 }
 
 // A turn is a trial that is still to be run.
@@ -98,6 +105,7 @@ type turn struct {
 }
 
 // plan draws the order of the trials, and who runs beside whom. It leaves out what is done, and that changes nothing else.
+// If one library lacks a result, its whole trial is repeated: alone, it would have more of the machine than the others had.
 // Each run is complete before the next begins, so that a measurement that is cut short still has every cell.
 func plan(o options, faults []fault, libraries []library, done []result) []turn {
 	random := rand.New(rand.NewPCG(o.seed, 0))
@@ -111,13 +119,17 @@ func plan(o options, faults []fault, libraries []library, done []result) []turn 
 				size = o.restarting
 			}
 			for group := range slices.Chunk(drawn, size) {
-				turns = append(turns, turn{number, f, slices.DeleteFunc(group, func(l library) bool {
-					return slices.ContainsFunc(done, func(r result) bool { return r.Run == number && r.Fault == f.name && r.Library == l.name })
-				})})
+				turns = append(turns, turn{number, f, group})
 			}
 		}
 		random.Shuffle(len(turns), func(i, j int) { turns[i], turns[j] = turns[j], turns[i] })
 		all = append(all, turns...)
 	}
-	return slices.DeleteFunc(all, func(t turn) bool { return len(t.libraries) == 0 })
+	return slices.DeleteFunc(all, func(t turn) bool { return t.isIn(done) })
+}
+
+func (t turn) isIn(done []result) bool {
+	return !slices.ContainsFunc(t.libraries, func(l library) bool {
+		return !slices.ContainsFunc(done, func(r result) bool { return r.is(t.number, t.fault.name, l.name) })
+	})
 }

@@ -46,7 +46,7 @@ func TestAPlanHasEveryRunOnceInTheOrderOfItsSeed(t *testing.T) {
 }
 
 func TestAnInterruptedMeasurementGoesOnWhereItStopped(t *testing.T) {
-	o, path := options{runs: 2, together: 4, restarting: 1, seed: 1}, filepath.Join(t.TempDir(), "results.jsonl")
+	o, path := options{runs: 2, together: 4, restarting: 4, seed: 1}, filepath.Join(t.TempDir(), "results.jsonl")
 	cells := cellsOf(plan(o, faults, libraries, nil))
 	for _, cell := range cells[:7] {
 		var r result
@@ -62,8 +62,8 @@ func TestAnInterruptedMeasurementGoesOnWhereItStopped(t *testing.T) {
 	j, err := openJournal(path)
 	must(t, err)
 	defer j.file.Close()
-	if got := cellsOf(plan(o, faults, libraries, j.results)); !slices.Equal(got, cells[7:]) {
-		t.Errorf("got %v, want %v", got, cells[7:])
+	if got := cellsOf(plan(o, faults, libraries, j.results)); !slices.Equal(got, cells[4:]) { // the second trial lacks one of its four
+		t.Errorf("got %v, want %v", got, cells[4:])
 	}
 }
 
@@ -75,14 +75,15 @@ func TestADamagedResultsFileIsRefused(t *testing.T) {
 	}
 }
 
-func TestResultsOfAnotherVersionOrSizeDoNotCount(t *testing.T) {
+func TestOnlyTheLastResultOfThisVersionAndSizeCounts(t *testing.T) {
 	results := []result{
 		{Library: "a", Version: "1", Messages: 2000},
 		{Library: "a", Version: "2", Messages: 600},
 		{Library: "b", Version: "2", Messages: 2000},
+		{Library: "a", Version: "2", Messages: 2000, Exits: 1},
 		{Library: "a", Version: "2", Messages: 2000},
 	}
-	if got := current(results, []library{{name: "a", version: "2"}}, 2000); !slices.Equal(got, results[3:]) {
+	if got := current(results, []library{{name: "a", version: "2"}}, 2000); !slices.Equal(got, results[4:]) {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -146,7 +146,7 @@ func (s *subject) collect(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	s.dead, s.waiting = map[order]bool{}, map[order]bool{}
+	s.dead, s.deadTwice, s.waiting = map[order]bool{}, map[order]bool{}, map[order]bool{}
 	for look := 1; ; look++ {
 		unreadable, unknown := s.outstanding(ctx)
 		if err := s.drain(ctx, ch); err != nil {
@@ -165,10 +165,6 @@ func (s *subject) collect(ctx context.Context) error {
 func (s *subject) drain(ctx context.Context, ch *amqp.Channel) error {
 	queues, err := s.queues(ctx)
 	for _, q := range queues {
-		found := s.waiting
-		if q.dead() {
-			found = s.dead
-		}
 		for {
 			d, ok, err := ch.Get(q.Name, true)
 			if err != nil {
@@ -179,7 +175,7 @@ func (s *subject) drain(ctx context.Context, ch *amqp.Channel) error {
 			}
 			// Only the body counts: an id in a header is no message that anybody could replay.
 			if id := anOrder.Find(d.Body); id != nil {
-				found[order(id)] = true
+				s.found(order(id), q.dead())
 			}
 		}
 	}

@@ -138,7 +138,7 @@ func hit(_ context.Context, s *subject) error {
 }
 
 func (s *subject) hasWork() error {
-	if s.program.ledger.glance().seen == len(s.orders) {
+	if s.program.ledger.glance().seen > len(s.orders)*19/20 {
 		return errTooLate
 	}
 	return nil

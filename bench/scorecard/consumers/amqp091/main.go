@@ -17,6 +17,12 @@ import (
 
 const handlers = 10
 
+// The handlers outlive a connection, so that a slow one does not delay the next.
+var (
+	busy    = make(chan struct{}, handlers)
+	running sync.WaitGroup
+)
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
@@ -53,17 +59,18 @@ func consume(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var running sync.WaitGroup
-	for range handlers {
+	for d := range deliveries {
+		busy <- struct{}{}
 		running.Go(func() {
-			for d := range deliveries {
-				if err := handle(d); err != nil {
-					log.Print(err)
-				}
+			defer func() { <-busy }()
+			if err := handle(d); err != nil {
+				log.Print(err)
 			}
 		})
 	}
-	running.Wait()
+	if ctx.Err() != nil {
+		running.Wait()
+	}
 	return nil
 }
 

@@ -36,6 +36,8 @@ def declare_dead_letter_queue(**_):
         Queue("orders.dead", queue_arguments=QUORUM)(connection).declare()
 
 
-@app.task(name="work", bind=True, autoretry_for=(Exception,), max_retries=5, default_retry_delay=1)
+@app.task(
+    name="work", bind=True, autoretry_for=(Exception,), max_retries=5, default_retry_delay=1, retry_kwargs={"confirm_timeout": 30}
+)
 def work(task, order):
     ledger.work(order, task.request.delivery_info["redelivered"] or task.request.retries)

@@ -6,14 +6,15 @@ import (
 	"log"
 	"maps"
 	"os"
+	"os/signal"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	wamqp "github.com/ThreeDotsLabs/watermill-amqp/v3/pkg/amqp"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
-	"github.com/ThreeDotsLabs/watermill/message/router/plugin"
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/bench/scorecard/consumers/work"
@@ -33,6 +34,14 @@ func (m marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 
 func handle(m *message.Message) error {
 	return work.Do(m.Payload, m.Metadata.Get("redelivered") == "true")
+}
+
+// finish lets the retries of a message go on during a shutdown.
+func finish(next message.HandlerFunc) message.HandlerFunc {
+	return func(m *message.Message) ([]*message.Message, error) {
+		m.SetContext(context.WithoutCancel(m.Context()))
+		return next(m)
+	}
 }
 
 func main() {
@@ -58,13 +67,16 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	router.AddPlugin(plugin.SignalsHandler)
 	router.AddMiddleware(
+		finish,
 		middleware.Retry{MaxRetries: 5, InitialInterval: 200 * time.Millisecond, MaxInterval: 200 * time.Millisecond, Multiplier: 1}.Middleware,
 		middleware.Recoverer,
 	)
 	for i := range 10 { // a subscription handles one message at a time
 		router.AddConsumerHandler("orders-"+strconv.Itoa(i), "orders", subscriber, handle)
 	}
-	return router.Run(context.Background())
+	// Not plugin.SignalsHandler: it closes the subscriber, which nacks the messages in hand, and they would be dead-lettered.
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	return router.Run(ctx)
 }

@@ -73,8 +73,9 @@ var faults = []fault{
 	},
 	{
 		name: "leader", title: "Cluster leader lost",
-		text:    "One of three nodes gets SIGKILL and stays away. It leads the queue, and the consumer is connected to it.",
-		cluster: true, spoils: true, strike: killLeader,
+		text: "One of three nodes gets SIGKILL and stays away. It leads the queue, and the consumer is connected to it. " +
+			"A policy frees the messages of that node's consumers after 10 s. With the default of 60 s, whoever finishes first would seem to pause.",
+		cluster: true, spoils: true, prepare: limit(object{"consumer-disconnected-timeout": 10_000}), strike: killLeader,
 	},
 	{
 		name: "timeout", title: "Consumer timeout exceeded",

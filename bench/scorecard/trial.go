@@ -230,10 +230,14 @@ func (t *trial) clear(ctx context.Context) {
 			s.producer.Close()
 		}
 		s.proxy.close()
-		errs = append(errs, s.program.log.Close(), s.node.api(ctx, "DELETE", "vhosts/"+s.vhost, nil, nil))
+		errs = append(errs, s.program.log.Close())
+		if !t.fault.spoils {
+			errs = append(errs, s.node.api(ctx, "DELETE", "vhosts/"+s.vhost, nil, nil))
+		}
 	}
 	if t.fault.spoils {
 		for _, n := range slices.Backward(t.nodes) {
+			_ = n.do(ctx, "kill") // it may be dead already. A cluster's last node would need a minute to stop.
 			errs = append(errs, n.do(ctx, "remove"))
 		}
 	}

@@ -83,8 +83,11 @@ func (s *stint) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	err := s.session.Probe(ctx)
-	if errors.Is(err, context.Canceled) {
+	switch {
+	case errors.Is(err, context.Canceled):
 		return nil
+	case errors.Is(err, context.DeadlineExceeded):
+		return fmt.Errorf("holdfast: the broker did not answer a check of the session within %v: %w", callTimeout, broker.ErrUnreachable)
 	}
 	return err
 }

@@ -66,8 +66,8 @@ type Config struct {
 	// for each source.
 	SharedParked bool
 
-	// Heartbeat is how often each side shows that it is alive: 1 s to 5 min, 0 means 10 s. A connection on which nothing
-	// arrives for two heartbeats and 2 s is dropped.
+	// Heartbeat is the heartbeat timeout: 1 s to 5 min, 0 means 10 s. A connection is dropped if nothing arrives for
+	// that long and half as long again, but at least 4 s more. So the default drops it after 15 s.
 	Heartbeat time.Duration
 
 	// DialTimeout bounds a connect with its handshakes, CallTimeout each request to the broker, ConfirmTimeout the wait for

@@ -20,8 +20,8 @@ const (
 	// frameMax is what RabbitMQ itself offers.
 	frameMax = 131072
 
-	// readSlack is granted beyond two heartbeats.
-	readSlack = 2 * time.Second
+	// leastSlack is how late a heartbeat may be at least, however short its timeout.
+	leastSlack = 4 * time.Second
 )
 
 // link is a connection that is opened on demand, and reopened on demand after a loss.
@@ -114,13 +114,16 @@ func (l *link) dial() (*conn, error) {
 		}
 		return nil, dialError(l.at, err)
 	}
-	// Two heartbeats missed, and a little for the broker's own delay.
-	sock.bound(2*client.Config.Heartbeat + readSlack)
+	sock.bound(silence(client.Config.Heartbeat))
 	return &conn{
 		Connection: client, sock: sock, at: l.at, server: readServer(client.Properties), timeout: l.conf.CallTimeout,
 		dead: make(chan struct{}), listeners: map[*listener]bool{},
 	}, nil
 }
+
+// silence is how long a connection may bring nothing. The broker sends a heartbeat every half timeout, and leaves one out
+// after other traffic, so a whole timeout can pass. The rest is for its own delay.
+func silence(heartbeat time.Duration) time.Duration { return heartbeat + max(heartbeat/2, leastSlack) }
 
 func (l *link) shakeHands(ctx context.Context, sock *socket) (*amqp.Connection, error) {
 	stream, err := l.encrypted(ctx, sock)

@@ -50,7 +50,7 @@ func (r rabbit) open(ctx context.Context, proxy string) (driver, error) {
 		query.Set(serverName, cmp.Or(query.Get(serverName), u.Hostname()))
 		u.Host, u.RawQuery = proxy, query.Encode()
 	}
-	// With the default heartbeat, a silence would have to last 22 s to be noticed.
+	// With the default heartbeat, a silence would have to last 15 s to be noticed.
 	return rabbitmq.Open(ctx, rabbitmq.Config{URL: u.String(), Namespace: string(r.ns), Name: connectionName, Heartbeat: 2 * time.Second})
 }
 

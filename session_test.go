@@ -2,6 +2,8 @@ package holdfast_test
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -57,6 +59,47 @@ func TestTheOldSessionIsClosedFirst(t *testing.T) {
 		}
 		if w.all.Load() != 4 || w.most.Load() != 1 || w.open.Load() != 0 {
 			t.Errorf("of %d sessions %d were open at once, and %d stayed", w.all.Load(), w.most.Load(), w.open.Load())
+		}
+		_ = tr.broker.Close()
+	})
+}
+
+// mute is a broker that answers no probe.
+type mute struct{ broker.Broker }
+
+type muteSession struct{ broker.Session }
+
+func (m mute) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+	s, err := m.Broker.Open(ctx, sub)
+	return muteSession{s}, err
+}
+
+func (muteSession) Probe(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestAProbeWithoutAnAnswerSaysSo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		tr := &trial{T: t, broker: membroker.New()}
+		tr.broker.DeclareQueue(queue)
+		var why error
+		stop, ended := alone(t, mute{tr.broker}, holdfast.ConsumerConfig{
+			Handler: func(context.Context, *holdfast.Message) error { return nil },
+			Observer: holdfast.ObserverFunc(func(e holdfast.Event) {
+				if e.Kind == holdfast.EventDetached {
+					why = e.Err
+				}
+			}),
+		})
+		tr.pass(30 * time.Second)
+		stop()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+		if !errors.Is(why, broker.ErrUnreachable) || !strings.Contains(why.Error(), "did not answer") {
+			t.Errorf("detached with %v", why)
 		}
 		_ = tr.broker.Close()
 	})

@@ -158,3 +158,11 @@ func TestSocketReadsAhead(t *testing.T) {
 		t.Errorf("read %d bytes of %d, %v", len(got), len(text), err)
 	}
 }
+
+func TestHowLongAConnectionMayBeSilent(t *testing.T) {
+	for heartbeat, want := range map[time.Duration]time.Duration{time.Second: 5 * time.Second, DefaultHeartbeat: 15 * time.Second} {
+		if got := silence(heartbeat); got != want {
+			t.Errorf("with a heartbeat of %v: got %v, want %v", heartbeat, got, want)
+		}
+	}
+}

@@ -19,7 +19,7 @@ const (
 // A fault is a row of the scorecard.
 type fault struct {
 	name, title, text string
-	why               string // another library does better than Holdfast
+	why               map[string]string // another library has a better figure than Holdfast
 
 	special  kind // of three of the messages
 	restarts bool // it starts processes again and again, so each library needs a core
@@ -34,7 +34,9 @@ type fault struct {
 var faults = []fault{
 	{name: "none", title: "No fault", text: "Nothing breaks."},
 	{
-		name: "crash", title: "Messages crash the process", text: "Three messages kill the process that handles them, every time.",
+		name: "crash", title: "Messages crash the process",
+		text: "Three messages kill the process that handles them, every time. " +
+			"The plain loop has a delivery limit of 5, because that counts its retries. The others have the default of 20.",
 		special: crash, restarts: true,
 	},
 	{
@@ -68,7 +70,9 @@ var faults = []fault{
 		strike: during(broker("ctl", "set_vm_memory_high_watermark", "absolute", "1MB"), broker("ctl", "set_vm_memory_high_watermark", "0.6")),
 	},
 	{
-		name: "dead-queue", title: "Dead-letter queue deleted", text: "Somebody deletes the empty dead-letter queues after the consumer has started.",
+		name: "dead-queue", title: "Dead-letter queue deleted",
+		text: "Somebody deletes the empty dead-letter queues after the consumer has started. " +
+			"A consumer that needs a person here keeps working. Only its dead letters wait in the source queue until their queue is back.",
 		beforeOrders: each(deleteDeadQueues),
 	},
 	{
@@ -80,8 +84,8 @@ var faults = []fault{
 	{
 		name: "timeout", title: "Consumer timeout exceeded",
 		text: "A policy sets the consumer timeout to 10 s. The first call of three messages takes 25 s. No library is told of the limit.",
-		why: "Holdfast gives up its channel and takes a new one, so that work goes on at once. " +
-			"The messages that other handlers had at that moment come again, marked as redelivered.",
+		why: because("Holdfast gives up its channel and takes a new one, so that work goes on at once. "+
+			"The messages that other handlers had at that moment come again, marked as redelivered.", "twice"),
 		special: slow, prepare: limit(object{"consumer-timeout": consumerTimeout.Milliseconds()}),
 	},
 	{
@@ -92,8 +96,8 @@ var faults = []fault{
 	{
 		name: "size", title: "Message above the size limit",
 		text: "Three flaky and three bad messages have 128 KiB. While they wait, the broker's limit is lowered to 64 KiB.",
-		why: "A retry waits in the broker as a copy, and the broker refuses a copy of this size. So Holdfast dead-letters the message at its first failure. " +
-			"A consumer that retries in memory, or leaves retries to RabbitMQ 4.3, needs no copy.",
+		why: because("A retry waits in the broker as a copy, and the broker refuses a copy of this size. So Holdfast dead-letters the message at its first failure. "+
+			"A consumer that retries in memory, or leaves retries to RabbitMQ 4.3, needs no copy.", "innocents"),
 		spoils: true, prepare: enlarge, strike: lowerSizeLimit,
 	},
 	{
@@ -103,10 +107,19 @@ var faults = []fault{
 	{
 		name: "permission", title: "Permission revoked",
 		text: "For 20 s, the consumer's user may not write. Its connections are closed first, because a channel remembers permissions.",
-		why: "Holdfast binds the way back from its retry queues each time it attaches, and that needs the write permission. " +
-			"It takes no messages until it has done so, because a retry without a way back could be lost.",
+		why: because("Holdfast binds the way back from its retry queues each time it attaches, and that needs the write permission. "+
+			"It takes no messages until it has done so, because a retry without a way back could be lost.", "pause", "back"),
 		strike: during(each(revoke), each(func(ctx context.Context, s *subject) error { return s.permit(ctx, s.vhost, ".*") })),
 	},
+}
+
+// because gives one reason for several figures.
+func because(reason string, figures ...string) map[string]string {
+	why := map[string]string{}
+	for _, name := range figures {
+		why[name] = reason
+	}
+	return why
 }
 
 func steps(actions ...action) action {

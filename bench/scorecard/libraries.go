@@ -56,7 +56,7 @@ var libraries = []library{
 		sources: []string{
 			"[the example client](https://github.com/rabbitmq/amqp091-go/tree/main/_examples/client)",
 			"[RabbitMQ 4.3.0](https://github.com/rabbitmq/rabbitmq-server/blob/main/release-notes/4.3.0.md)",
-			"[why not nack](https://github.com/rabbitmq/rabbitmq-server/discussions/18226)",
+			"[why not nack](https://github.com/rabbitmq/rabbitmq-server/pull/15387)",
 		},
 	},
 	{

@@ -26,7 +26,7 @@ type options struct {
 
 func main() {
 	var o options
-	flag.IntVar(&o.runs, "runs", 5, "runs for each library and fault; 0 only writes the page")
+	flag.IntVar(&o.runs, "runs", fullRuns, "runs for each library and fault; 0 only writes the page")
 	flag.IntVar(&o.messages, "messages", 2000, "messages in a run, at least 500")
 	flag.IntVar(&o.together, "together", 8, "libraries side by side")
 	flag.IntVar(&o.restarting, "restarting", 2, "the same under faults that restart processes; at most one for each core")
@@ -34,7 +34,7 @@ func main() {
 	flag.StringVar(&o.results, "results", "bench/scorecard/results.jsonl", "the results so far; new ones are appended")
 	flag.StringVar(&o.out, "out", "bench/scorecard/out", "folder for the logs")
 	flag.StringVar(&o.page, "page", "docs/scorecard.md", "the page to write")
-	flag.StringVar(&o.readme, "readme", "README.md", "the page whose short table is replaced; empty for none")
+	flag.StringVar(&o.readme, "readme", "README.md", "the page whose short table is replaced once every cell has its runs; empty for none")
 	flag.StringVar(&o.onlyFaults, "faults", "", "run only these faults, separated by commas")
 	flag.StringVar(&o.onlyNames, "libraries", "", "run only these libraries, separated by commas")
 	flag.Parse()
@@ -75,7 +75,7 @@ func scorecard(ctx context.Context, o options) error {
 	if err == nil {
 		err = os.WriteFile(o.page, []byte(text), 0o644)
 	}
-	if err == nil && o.readme != "" {
+	if err == nil && o.readme != "" && fewestRuns(faults, libraries, results) >= fullRuns {
 		err = replaceTable(o.readme, essence(faults, libraries, results))
 	}
 	return errors.Join(failed, err)

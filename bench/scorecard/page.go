@@ -4,6 +4,7 @@ import (
 	"cmp"
 	_ "embed"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"regexp"
@@ -17,17 +18,21 @@ import (
 //go:embed page.tmpl
 var pageText string
 
+// fullRuns is how many runs each cell needs before the README may quote the page.
+const fullRuns = 5
+
 // A figure is a column of a fault's table. Less is always better.
 type figure struct {
 	name  string
 	of    func(result) float64
 	noise float64 // a smaller difference means nothing
+	grave bool    // one bad run counts, however good the others were
 }
 
 var (
-	lost      = figure{name: "lost", of: func(r result) float64 { return float64(r.Lost) }}
-	stuck     = figure{name: "stuck", of: func(r result) float64 { return float64(r.Stuck) }}
-	innocents = figure{name: "innocents", of: func(r result) float64 { return float64(r.Innocents) }}
+	lost      = figure{name: "lost", grave: true, of: func(r result) float64 { return float64(r.Lost) }}
+	stuck     = figure{name: "stuck", grave: true, of: func(r result) float64 { return float64(r.Stuck) }}
+	innocents = figure{name: "innocents", grave: true, of: func(r result) float64 { return float64(r.Innocents) }}
 )
 
 // harms are the figures that the summary shows.
@@ -36,12 +41,13 @@ var harms = []figure{lost, stuck, innocents}
 var figures = append(slices.Clone(harms),
 	figure{name: "twice", of: func(r result) float64 { return float64(r.Twice) }},
 	figure{name: "unmarked", of: func(r result) float64 { return float64(r.Unmarked) }},
+	figure{name: "dead twice", of: func(r result) float64 { return float64(r.DeadTwice) }},
 	figure{name: "pause", of: func(r result) float64 { return r.Pause }, noise: 1},
 	figure{name: "back", of: func(r result) float64 { return r.Back }, noise: 1},
 	figure{name: "exits", of: func(r result) float64 { return float64(r.Exits) }},
 )
 
-var helped = figure{name: "person", of: func(r result) float64 { return float64(min(len(r.Person), 1)) }}
+var helped = figure{name: "person", grave: true, of: func(r result) float64 { return float64(min(len(r.Person), 1)) }}
 
 type spread struct{ low, median, high float64 }
 
@@ -153,27 +159,53 @@ func company(f fault, results []result) string {
 		spreadOf(runs, func(r result) float64 { return float64(r.Beside + 1) }), spreadOf(runs, func(r result) float64 { return r.Load }))
 }
 
+// better has a table for each reason why another library did better.
 func better(faults []fault, libraries []library, results []result) string {
 	var text string
 	for _, f := range faults {
-		var rows string
-		for _, l := range libraries {
-			ours := cellOf(results, f, l)
-			if !l.ours || len(ours) == 0 {
-				continue
-			}
-			for _, figure := range append(slices.Clone(figures), helped) {
+		rows := map[string]string{}
+		for _, figure := range append(slices.Clone(figures), helped) {
+			why := cmp.Or(f.why[figure.name], "We do not know the reason yet.")
+			for _, l := range libraries {
+				ours := cellOf(results, f, l)
+				if !l.ours || len(ours) == 0 || figure.name == "back" && ours.hasOnePause() {
+					continue
+				}
 				s := spreadOf(ours, figure.of)
-				if others := below(s.low-figure.noise, figure, f, libraries, results); others != "" {
-					rows += row(figure.name, l.title+" "+s.String(), others)
+				if others := below(figure.bound(s), figure, f, libraries, results); others != "" {
+					rows[why] += row(figure.name, l.title+" "+s.String(), others)
 				}
 			}
 		}
-		if rows != "" {
-			text += "**" + f.title + ".** " + cmp.Or(f.why, "We do not know the reason yet.") + "\n\n" + head("figure", "ours", "better") + rows + "\n"
+		for _, why := range slices.Sorted(maps.Keys(rows)) {
+			text += "**" + f.title + ".** " + why + "\n\n" + head("figure", "ours", "better") + rows[why] + "\n"
 		}
 	}
-	return cmp.Or(strings.TrimSuffix(text, "\n"), "Nowhere.\n")
+	return cmp.Or(strings.TrimSuffix(text, "\n"), "Nowhere in the cells that were run.\n")
+}
+
+// bound is what another library must stay below, to be better than these runs of ours.
+func (f figure) bound(ours spread) float64 {
+	if f.grave {
+		return ours.high
+	}
+	return ours.low - f.noise
+}
+
+// hasOnePause reports whether back only repeats pause, as after a fault that takes no time.
+func (c cell) hasOnePause() bool {
+	return !slices.ContainsFunc(c, func(r result) bool { return r.Back != r.Pause })
+}
+
+// fewestRuns is how many runs the emptiest cell has.
+func fewestRuns(faults []fault, libraries []library, results []result) int {
+	fewest := len(results)
+	for _, f := range faults {
+		for _, l := range libraries {
+			fewest = min(fewest, len(cellOf(results, f, l)))
+		}
+	}
+	return fewest
 }
 
 // essence is the README's table. It counts the faults under which any run of a library has shown a harm.
@@ -244,6 +276,7 @@ func page(faults []fault, libraries []library, results []result) (string, error)
 		"Dates":    dates,
 		"Brokers":  strings.Join(distinct(results, func(r result) string { return r.Broker }), " and "),
 		"Runs":     spreadOf(cells, func(c cell) float64 { return float64(len(c)) }),
+		"Partial":  fewestRuns(faults, libraries, results) < fullRuns,
 		"Messages": results[0].Messages,
 		"Work":     callTime(results[0].Messages),
 		"Summary":  summary(faults, libraries, results),

@@ -9,14 +9,14 @@ import (
 )
 
 func TestThePage(t *testing.T) {
-	someFaults := []fault{{name: "kill", title: "Killed", text: "It is killed.", why: "Ours is careful."}, {name: "full", title: "Full"}}
+	someFaults := []fault{{name: "kill", title: "Killed", text: "It is killed.", why: because("Ours is careful.", "back")}, {name: "full", title: "Full"}}
 	someLibraries := []library{
 		{name: "ours", title: "Ours", ours: true, version: "abc"},
 		{name: "other", title: "Other", version: "1.2", settings: "Careful ones.", sources: []string{"its manual"}},
 	}
 	results := []result{
 		{Library: "ours", score: score{Twice: 9, Unmarked: 1, Pause: 1.5, Back: 5}},
-		{Library: "ours", score: score{Twice: 2, Unmarked: 1, Pause: 1.5, Back: 6}},
+		{Library: "ours", score: score{Twice: 2, Unmarked: 1, Pause: 1.5, Back: 6, Innocents: 3}},
 		{Library: "other", score: score{Twice: 1, Pause: 1, Back: 1}},
 		{Library: "other", score: score{Twice: 2, Pause: 1, Back: 1, Lost: 80}, Person: "restart"},
 		{Library: "other", score: score{Twice: 1, Pause: 1, Back: 2}},
@@ -29,11 +29,14 @@ func TestThePage(t *testing.T) {
 	must(t, err)
 	for _, want := range []string{
 		"Measured from 2027-01-02 to 2027-01-03, on RabbitMQ 4.3.6. Runs for each cell: 1 (0–3). Messages in each run: 2000.",
-		"| Killed | ok | lost 0 (0–80), needs a person |\n| Full | not run | not run |\n", // a median must not hide a loss
-		"| Ours | 2 | 0 | 0 | 0 | 5.5 (2–9) | 1 | 1.5 | 5.5 (5–6) | 0 | no |\n",
-		"| Other | 3 | 0 (0–80) | 0 | 0 | 1 (1–2) | 0 | 1 | 1 (1–2) | 0 | in 1 of 3: restart |\n",
+		"| Killed | innocents 1.5 (0–3) | lost 0 (0–80), needs a person |\n| Full | not run | not run |\n", // a median must not hide a loss
+		"| Ours | 2 | 0 | 0 | 1.5 (0–3) | 5.5 (2–9) | 1 | 0 | 1.5 | 5.5 (5–6) | 0 | no |\n",
+		"| Other | 3 | 0 (0–80) | 0 | 0 | 1 (1–2) | 0 | 0 | 1 | 1 (1–2) | 0 | in 1 of 3: restart |\n",
 		// Not twice, whose ranges touch, and not pause, which differs by less than a second.
-		"**Killed.** Ours is careful.\n\n| figure | ours | better |\n|---|---|---|\n| unmarked | Ours 1 | Other 0 |\n| back | Ours 5.5 (5–6) | Other 1 (1–2) |\n\n#",
+		"**Killed.** Ours is careful.\n\n| figure | ours | better |\n|---|---|---|\n| back | Ours 5.5 (5–6) | Other 1 (1–2) |\n\n*",
+		// A reason covers only the figures that it names. One run with innocents is enough.
+		"reason yet.\n\n| figure | ours | better |\n|---|---|---|\n| innocents | Ours 1.5 (0–3) | Other 0 |\n| unmarked | Ours 1 | Other 0 |\n\n#",
+		"This measurement is not complete",
 		"| Other | 1.2 | Careful ones. | its manual |\n",
 		"A call takes 200ms.",
 	} {
@@ -50,7 +53,7 @@ func TestThePage(t *testing.T) {
 	must(t, replaceTable(readme, essence(someFaults, someLibraries, results)))
 	got, err := os.ReadFile(readme)
 	must(t, err)
-	if s := string(got); !strings.HasPrefix(s, "| stays |") || strings.Contains(s, "old") || !strings.HasSuffix(s, "| Ours | 1 | 0 | 0 | 0 |\n| Other | 1 | 1 | 0 | 1 |\n\nStays.\n") {
+	if s := string(got); !strings.HasPrefix(s, "| stays |") || strings.Contains(s, "old") || !strings.HasSuffix(s, "| Ours | 1 | 0 | 1 | 0 |\n| Other | 1 | 1 | 0 | 1 |\n\nStays.\n") {
 		t.Error(s)
 	}
 }

@@ -145,15 +145,25 @@ func broker(verb string, args ...string) action {
 	return func(ctx context.Context, t *trial) error { return t.nodes[0].do(ctx, verb, args...) }
 }
 
-// startBroker ends the fault when the port opens. scripts/services notices that later than a quick library does.
+// startBroker ends the fault when the broker answers. scripts/services notices that later than a quick library does.
 func startBroker(ctx context.Context, t *trial) error {
 	started := make(chan error, 1)
 	go func() { started <- t.nodes[0].do(ctx, "start") }()
-	err := await(ctx, setUp, "the broker's port", func() bool {
-		conn, err := net.Dial("tcp", t.nodes[0].address)
-		return err == nil && conn.Close() == nil
-	})
+	err := await(ctx, setUp, "the broker's port", func() bool { return greets(t.nodes[0].address) })
 	return errors.Join(err, each(over)(ctx, t), <-started)
+}
+
+// greets reports whether a broker answers. An open port proves nothing: one that was killed may still listen for a moment.
+func greets(address string) bool {
+	conn, err := net.Dial("tcp", address)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	_, unsent := conn.Write([]byte("AMQP\x00\x00\x09\x01"))
+	late := conn.SetReadDeadline(time.Now().Add(time.Second))
+	_, unread := conn.Read(make([]byte, 1))
+	return errors.Join(unsent, late, unread) == nil
 }
 
 func limit(more object) action {

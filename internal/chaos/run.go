@@ -26,9 +26,17 @@ const (
 
 	// quiet is how long no handler may have run before the work counts as over.
 	quiet = 3 * time.Second
+
+	// grace is how long the current fault may go on after a signal, and then the count. Without
+	// a bound, people would send a second signal, which leaves the queues behind.
+	grace = 30 * time.Second
 )
 
-var errNotYet = errors.New("it did not happen")
+var (
+	errNotYet = errors.New("it did not happen")
+	errSignal = errors.New("a signal has ended the faults early")
+	errLate   = fmt.Errorf("after a signal, the run waits only %v", grace)
+)
 
 // run is one run. Its goroutines share only the ledger and the place.
 type run struct {
@@ -59,9 +67,10 @@ type consumer struct {
 	proxy *proxy
 }
 
-// Run makes one run, and removes what it has created, even after ctx has ended. It returns an
-// error if it could not begin. All later trouble is in the report.
-func Run(ctx context.Context, cfg Config) (*Report, error) {
+// Run makes one run. When signal ends, no further fault begins, but the run still counts its
+// messages and removes what it has created. It returns an error if it could not begin. All later
+// trouble is in the report.
+func Run(signal context.Context, cfg Config) (*Report, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
@@ -71,24 +80,28 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 		Seed: cfg.Seed, Name: cfg.Namespace + ".chaos-" + strings.ToLower(cryptorand.Text()[:10]),
 		Faults: map[string]Tally{}, Skipped: map[string]string{}, Problems: []string{},
 	}}
-	ctx, r.fail = context.WithCancelCause(ctx)
-	defer r.fail(nil)
+	ctx, fail := context.WithCancelCause(context.WithoutCancel(signal))
+	defer fail(nil)
+	r.fail = fail
+	outliveSignal := context.AfterFunc(signal, func() { fail(errSignal) }) // there is nothing to count yet
 	if err := r.begin(ctx); err != nil {
 		return nil, errors.Join(err, r.end())
 	}
-	if err := r.storm(ctx); !errors.Is(err, context.Cause(ctx)) { // which the audit reports
+	outliveSignal()
+	defer context.AfterFunc(signal, func() {
+		r.Say("a signal has come: finishing this fault, counting the messages and cleaning up. A second signal leaves the queues behind")
+	})()
+	err := withGrace(ctx, signal, func(ctx context.Context) error { return r.storm(ctx, signal) })
+	if !errors.Is(err, context.Cause(ctx)) { // which the audit reports
 		r.note(err)
 	}
-	r.note(r.audit(ctx))
+	r.note(withGrace(ctx, signal, r.audit))
 	r.note(r.end())
 	r.report.OK, r.report.Elapsed = len(r.report.Problems) == 0, seconds(time.Since(began))
 	return &r.report, nil
 }
 
 func (r *run) note(problem error) {
-	if errors.Is(problem, context.Canceled) {
-		problem = errors.New("a signal has ended the run before the messages were counted")
-	}
 	if problem != nil {
 		r.report.Problems = append(r.report.Problems, problem.Error())
 	}
@@ -186,8 +199,9 @@ func (r *run) startChildren(ctx context.Context) error {
 	return nil
 }
 
-// storm causes one fault after the other, in rounds: each round has every fault once.
-func (r *run) storm(ctx context.Context) error {
+// storm causes one fault after the other, in rounds: each round has every fault once. A signal
+// does not cut a fault short, because a fault that is not undone keeps messages from their end.
+func (r *run) storm(ctx, signal context.Context) error {
 	for _, f := range faults {
 		if why := r.whyNot(f); why != "" {
 			r.report.Skipped[f.name] = why
@@ -200,7 +214,10 @@ func (r *run) storm(ctx context.Context) error {
 	}
 	dice, began := rand.New(rand.NewPCG(r.Seed, 0)), time.Now()
 	var round []fault
-	for n := 0; n == 0 || n != r.Faults && (r.Duration == 0 || time.Since(began) < r.Duration); round = round[1:] {
+	for n := 0; r.wantsMore(n, time.Since(began)); round = round[1:] {
+		if signal.Err() != nil {
+			return errSignal
+		}
 		if len(round) == 0 {
 			round = slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return r.report.Skipped[f.name] != "" })
 			dice.Shuffle(len(round), func(i, j int) { round[i], round[j] = round[j], round[i] })
@@ -218,6 +235,11 @@ func (r *run) storm(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// wantsMore reports whether another fault follows the first n. Every run has at least one.
+func (r *run) wantsMore(n int, elapsed time.Duration) bool {
+	return n == 0 || n != r.Faults && (r.Duration == 0 || elapsed < r.Duration)
 }
 
 // strike causes one fault, and waits until the work goes on. Faults do not overlap, because
@@ -253,11 +275,15 @@ func (r *run) recover(ctx context.Context) error {
 
 // audit counts the messages, also after a storm that has ended early.
 func (r *run) audit(ctx context.Context) error {
-	if err := r.settle(ctx); err != nil {
+	err := r.settle(ctx)
+	if err != nil && !errors.Is(err, errLate) {
 		return err
 	}
 	r.report.Messages = r.ledger.account()
 	r.report.Problems = append(r.report.Problems, r.report.Messages.problems()...)
+	if err != nil {
+		return fmt.Errorf("messages that count as lost may still be on their way: %w", err)
+	}
 	if r.keeper != nil {
 		return r.keeper.check(ctx)
 	}

@@ -31,6 +31,17 @@ func retry(ctx context.Context, what string, try func() error) error {
 	}
 }
 
+// withGrace runs do. Its context ends with errLate when signal has ended and do has had its grace since.
+func withGrace(ctx, signal context.Context, do func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(signal, func() {
+		_ = pause(ctx, grace) // it ends early when do has returned
+		cancel(errLate)
+	})()
+	return do(ctx)
+}
+
 // background runs do until stop is called, which waits for it. stop may be called again.
 func background(ctx context.Context, do func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -110,8 +110,27 @@ func TestCtrlC(t *testing.T) {
 	r.pressCtrlC()
 	g.open()
 	report := r.reports(1)
-	if problems := strings.Join(report.Problems, "\n"); !strings.Contains(problems, "a signal has ended") || !strings.Contains(problems, "exit status 42") {
+	if problems := strings.Join(report.Problems, "\n"); !strings.Contains(problems, "exit status 42") {
 		t.Errorf("the problems: %s", problems)
+	}
+	noStreams(t, js)
+}
+
+func TestCtrlCKeepsTheAccount(t *testing.T) {
+	t.Parallel()
+	url, js := newNATS(t)
+	g := newGate(t)
+	r := start(t, url, "--only alarm --duration 1h", g.flag(0))
+	g.reached()
+	r.pressCtrlC()
+	r.says("a signal")
+	g.open()
+	report := r.reports(1)
+	if !strings.Contains(strings.Join(report.Problems, "\n"), "a signal has ended the faults") || report.Faults["alarm"].Count != 1 {
+		t.Errorf("%+v", report)
+	}
+	if m := report.Messages; m == nil || m.Done == 0 {
+		t.Errorf("the messages: %+v", m)
 	}
 	noStreams(t, js)
 }

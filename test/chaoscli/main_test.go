@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -54,7 +55,25 @@ type run struct {
 	*testing.T
 	cmd            *exec.Cmd
 	temp           string
-	stdout, stderr bytes.Buffer
+	stdout, stderr transcript
+}
+
+// transcript may be read while the run writes to it.
+type transcript struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (t *transcript) Write(b []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.text.Write(b)
+}
+
+func (t *transcript) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.text.String()
 }
 
 func start(t *testing.T, url, line string, more ...string) *run {
@@ -69,6 +88,11 @@ func start(t *testing.T, url, line string, more ...string) *run {
 
 // pressCtrlC signals the whole process group, as a terminal does.
 func (r *run) pressCtrlC() { must(r.T, syscall.Kill(-r.cmd.Process.Pid, syscall.SIGINT)) }
+
+func (r *run) says(text string) {
+	r.Helper()
+	testenv.Eventually(r.T, patience, "it says "+text, func() bool { return strings.Contains(r.stderr.String(), text) })
+}
 
 // exits returns all that was printed.
 func (r *run) exits(code int) string {
@@ -88,7 +112,7 @@ func (r *run) exits(code int) string {
 func (r *run) reports(code int) (report chaos.Report) {
 	r.Helper()
 	r.exits(code)
-	must(r.T, json.Unmarshal(r.stdout.Bytes(), &report))
+	must(r.T, json.Unmarshal([]byte(r.stdout.String()), &report))
 	if report.OK != (code == 0) {
 		r.Errorf("ok is %v", report.OK)
 	}

@@ -22,6 +22,15 @@ type Report struct {
 	Problems []string `json:"problems"`
 }
 
+// skipTheRest names the faults that had no turn. Otherwise a short run would seem to have tried all that it could.
+func (r *Report) skipTheRest() {
+	for _, name := range Names() {
+		if r.Faults[name].Count == 0 && r.Skipped[name] == "" {
+			r.Skipped[name] = "the run ended before its turn"
+		}
+	}
+}
+
 // Tally is how often a fault was caused. Recovery is the longest time from its end until every
 // consumer worked on new messages.
 type Tally struct {

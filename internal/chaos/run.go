@@ -95,6 +95,7 @@ func Run(signal context.Context, cfg Config) (*Report, error) {
 	if !errors.Is(err, context.Cause(ctx)) { // which the audit reports
 		r.note(err)
 	}
+	r.report.skipTheRest()
 	r.note(withGrace(ctx, signal, r.audit))
 	r.note(r.end())
 	r.report.OK, r.report.Elapsed = len(r.report.Problems) == 0, seconds(time.Since(began))

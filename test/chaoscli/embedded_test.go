@@ -38,4 +38,7 @@ func TestMistakes(t *testing.T) {
 	if report := start(t, url, "--only alarm").reports(1); report.Skipped["alarm"] == "" || len(report.Faults) > 0 {
 		t.Errorf("a run without faults: %+v", report)
 	}
+	if report := start(t, url, "--only cut,kill --faults 1").reports(0); len(report.Faults) != 1 {
+		t.Errorf("a run that is too short for its faults: %+v", report)
+	}
 }

@@ -116,6 +116,11 @@ func (r *run) reports(code int) (report chaos.Report) {
 	if report.OK != (code == 0) {
 		r.Errorf("ok is %v", report.OK)
 	}
+	for _, name := range chaos.Names() {
+		if report.Faults[name].Count == 0 && report.Skipped[name] == "" {
+			r.Errorf("%s did not happen, and the report does not say why", name)
+		}
+	}
 	return report
 }
 

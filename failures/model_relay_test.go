@@ -21,8 +21,9 @@ const routeRefusals = 2
 type outboxRow struct {
 	state, refusals, unknowns uint8
 
-	// What has really happened: how often a queue has got it, with and without the mark of a repetition.
-	marked, unmarked uint8
+	// What has really happened: how often a queue has got it, with and without the mark of a repetition, and how often it
+	// was given back after a refusal.
+	marked, unmarked, refused uint8
 }
 
 // relayHand is what a relay has in memory. It is zero if that is nothing.
@@ -54,7 +55,7 @@ func (m *model) brokenRow(w *world) string {
 		return "the row was published twice without a mark"
 	case m.leave && r.unmarked+r.marked > 1:
 		return "the row was published twice, although a person should decide"
-	case r.state == rowPending && r.refusals >= routeRefusals:
+	case r.refused >= routeRefusals:
 		return "the row is tried more often than its route allows"
 	case w.relay.claimed && r.state != rowPublishing:
 		return "somebody has changed a row that a relay has claimed"
@@ -94,9 +95,9 @@ func (m *model) relayWorks(w world, frozen bool) {
 		hand, who = &w.frozen, "the frozen relay"
 	}
 	if hand.answered {
-		r := m.relaying(*hand)
+		r, p := m.relaying(*hand), publications[hand.publication]
 		if *hand = (relayHand{}); !frozen || m.flaw == noFencing {
-			w.row = w.row.after(r.outcome)
+			w.row = w.row.after(p, r.outcome)
 		}
 		m.steps = append(m.steps, step{who + " asks the database to record the outcome", w, r.wrong})
 		return
@@ -118,12 +119,15 @@ func (m *model) relayWorks(w world, frozen bool) {
 	}
 }
 
-func (r outboxRow) after(o store.Outcome) outboxRow {
+func (r outboxRow) after(p publication, o store.Outcome) outboxRow {
 	if r.state = uint8(slices.Index(rowStates, o.State)); o.Refused {
 		r.refusals++
 	}
 	if o.Unknown {
 		r.unknowns++
+	}
+	if r.state == rowPending && oneOf(p.answer, broker.ErrUnrouted, broker.ErrPartly) {
+		r.refused++
 	}
 	return r
 }
@@ -163,6 +167,9 @@ func (m *model) relaying(h relayHand) *relaying {
 			o.wrong = fmt.Sprintf("the relay's books are wrong for a row that is %s: %+v", o.outcome.State, b)
 		}
 	})
+	if m.flaw == refusalIsFree {
+		o.outcome.Refused = false
+	}
 	m.relayings[h] = &o.relaying
 	return &o.relaying
 }

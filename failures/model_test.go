@@ -84,6 +84,7 @@ const (
 	sentBeforeConfirm flaw = "a_plan_does_not_wait_for_the_confirm"
 	forgetReserved    flaw = "a_server_forgets_what_the_last_one_had_reserved"
 	rowBeforeConfirm  flaw = "a_relay_does_not_wait_for_the_confirm"
+	refusalIsFree     flaw = "a_relay_does_not_count_a_refusal"
 	orphansAreUnsent  flaw = "the_row_of_a_dead_relay_counts_as_unsent"
 	orphansStay       flaw = "nobody_settles_the_row_of_a_dead_relay"
 	noFencing         flaw = "the_outbox_ignores_the_token"
@@ -102,13 +103,14 @@ func TestModel_finds_flaws(t *testing.T) {
 		{sentBeforeConfirm, "the message is lost"},
 		{forgetReserved, "a message was replayed twice without a mark"},
 		{rowBeforeConfirm, "the message is lost"},
+		{refusalIsFree, "the row is tried more often"},
 		{orphansAreUnsent, "the row was published twice without a mark"},
 		{orphansStay, "no end can be reached"},
 		{noFencing, "somebody has changed a row"},
 	} {
 		t.Run(string(tt.flaw), func(t *testing.T) {
 			s := setup{broker: quorumQueue, policy: oneCrash, verdicts: []verdict{fails}, request: withTrial, faults: 1, flaw: tt.flaw}
-			if tt.flaw == crashIsFree { // the first crash is within the limit
+			if oneOf(tt.flaw, crashIsFree, refusalIsFree) { // the first one is within the limit
 				s.faults = 2
 			}
 			_, violation := newModel(t, s).explore()

@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-const cleanupTime = 30 * time.Second
+// cleanupTime allows for the doctor's thousands of queues. If the removal fails, `make bench` drops the rows of the part.
+const cleanupTime = importTime
 
 // rabbitSite is a virtual host.
 type rabbitSite struct {

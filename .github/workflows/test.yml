@@ -1,4 +1,4 @@
-# The parts of .ci/run that test, and the tests of the chart. lint.yml has the rest of .ci/run.
+# The parts of .ci/run that test, the tests of the chart, and once a week the mutations. lint.yml has the rest of .ci/run.
 name: Test
 
 on:
@@ -48,6 +48,22 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/debian
       - run: make services chart-test
+        env:
+          HOLDFAST_LEAVE_OUT: rocketmq
+
+  mutations:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: buildpack-deps:bookworm
+      options: --privileged --init --shm-size 2g
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/debian
+      - run: make services mutations
         env:
           HOLDFAST_LEAVE_OUT: rocketmq
 

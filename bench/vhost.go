@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"time"
 )
 
 // cleanupTime allows for the doctor's thousands of queues. If the removal fails, `make bench` drops the rows of the part.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/embedded"
+	"github.com/nats-io/nats.go"
 )
 
 const (
@@ -47,8 +47,8 @@ type site interface {
 
 // cell is one run of one contestant on a site of its own.
 type cell struct {
-	url   string           // where the broker is, or
-	local *embedded.Server // the broker itself
+	url   string                     // where the broker is, or
+	local nats.InProcessConnProvider // the broker itself
 	clock *clock
 }
 

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,10 +17,9 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/management"
 )
 
-// What a large broker has.
 const (
-	manyQueues   = 5000
-	manyBindings = 20_000
+	// busyShare is the part of the queues that have a message. Of 5,000 that makes 500, the most that the doctor asks about one by one.
+	busyShare = 10
 
 	importTime = 5 * time.Minute
 )
@@ -27,7 +27,7 @@ const (
 // measureDoctor compares an examination of a large broker, from the first call to
 // the last check, with fetching its three large lists once and dropping them.
 func measureDoctor(ctx context.Context, s server, o options) ([]figure.Row, error) {
-	say("%s: the doctor at %d queues, %d exchanges, %d bindings", s.label, manyQueues, manyQueues, manyBindings)
+	say("%s: the doctor at %d queues", s.label, o.queues)
 	address, drop, err := s.vhost(ctx)
 	if err != nil {
 		return nil, err
@@ -37,23 +37,46 @@ func measureDoctor(ctx context.Context, s server, o options) ([]figure.Row, erro
 		return nil, errors.Join(err, drop())
 	}
 	vhost := strings.TrimPrefix(u.Path, "/")
-	rows, err := s.examined(ctx, vhost, o.rounds)
+	rows, err := s.examined(ctx, vhost, o)
 	return rows, errors.Join(err, drop())
 }
 
-func (s server) examined(ctx context.Context, vhost string, rounds int) ([]figure.Row, error) {
-	importing, cancel := context.WithTimeout(ctx, importTime)
+// populate makes a large broker that is in use. It returns when the doctor sees the messages: the broker's statistics lag by seconds.
+func (s server) populate(ctx context.Context, client *management.Client, vhost string, queues int) error {
+	ctx, cancel := context.WithTimeout(ctx, importTime)
 	defer cancel()
-	if err := s.manage(importing, http.MethodPost, "/api/definitions/"+vhost, definitions()); err != nil {
-		return nil, err
+	if err := s.manage(ctx, http.MethodPost, "/api/definitions/"+vhost, definitions(queues)); err != nil {
+		return err
 	}
+	busy := queues / busyShare
+	for i := range busy {
+		message := object{"routing_key": "created.x", "payload": "{}", "payload_encoding": "string", "properties": object{}}
+		if err := s.manage(ctx, http.MethodPost, "/api/exchanges/"+vhost+"/"+service(i)+"/publish", message); err != nil {
+			return err
+		}
+	}
+	for ; ; sleep(ctx, time.Second) {
+		snapshot, err := client.Snapshot(ctx)
+		if err != nil {
+			return fmt.Errorf("waiting for the doctor to see %d queues with messages: %w", busy, err)
+		}
+		if len(slices.DeleteFunc(snapshot.Queues, func(q management.Queue) bool { return q.Brief || q.Messages == 0 })) == busy {
+			return nil
+		}
+	}
+}
+
+func (s server) examined(ctx context.Context, vhost string, o options) ([]figure.Row, error) {
 	client, err := management.New(management.Config{URL: s.management, VHost: vhost})
 	if err != nil {
 		return nil, err
 	}
+	if err := s.populate(ctx, client, vhost, o.queues); err != nil {
+		return nil, err
+	}
 	var ours, plain []result
 	var calls, most float64
-	for range rounds {
+	for range o.rounds {
 		began := time.Now()
 		snapshot, err := client.Snapshot(ctx)
 		if err != nil {
@@ -72,7 +95,7 @@ func (s server) examined(ctx context.Context, vhost string, rounds int) ([]figur
 		}
 		plain = append(plain, result{wall: since(began)})
 	}
-	name := s.label + ": "
+	name := fmt.Sprintf("%s, %d queues with messages: ", s.label, o.queues/busyShare)
 	return []figure.Row{
 		compare(name+"all checks / fetching the lists once", "ms", ours, plain, result.byWall).Most(3),
 		figure.Once(name+"memory / the limit of 200 MiB", "MiB", most, 200).Most(1),
@@ -107,18 +130,21 @@ func (s server) fetch(ctx context.Context, path string) error {
 	return err
 }
 
+type object = map[string]any
+
+func service(i int) string { return fmt.Sprintf("service-%d.events", i) }
+
 // definitions are of a broker that many services share: each queue has an exchange,
 // dead-letters to the one before it, and is bound four times.
-func definitions() any {
-	type object = map[string]any
+func definitions(n int) any {
 	var queues, exchanges, bindings []object
-	for i := range manyQueues {
-		name := fmt.Sprintf("service-%d.events", i)
+	for i := range n {
+		name := service(i)
 		exchanges = append(exchanges, object{"name": name, "type": "topic", "durable": true, "auto_delete": false, "internal": false, "arguments": object{}})
 		queues = append(queues, object{"name": name, "durable": true, "auto_delete": false, "arguments": object{
-			"x-queue-type": "classic", "x-dead-letter-exchange": fmt.Sprintf("service-%d.events", max(i-1, 0)), "x-dead-letter-routing-key": "created.x",
+			"x-queue-type": "classic", "x-dead-letter-exchange": service(max(i-1, 0)), "x-dead-letter-routing-key": "created.x",
 		}})
-		for _, key := range []string{"created.#", "changed.#", "removed.#", "moved.#"}[:manyBindings/manyQueues] {
+		for _, key := range []string{"created.#", "changed.#", "removed.#", "moved.#"} {
 			bindings = append(bindings, object{"source": name, "destination": name, "destination_type": "queue", "routing_key": key, "arguments": object{}})
 		}
 	}

@@ -40,7 +40,7 @@ type house struct {
 	ch   *amqp.Channel
 }
 
-func openHouse(ctx context.Context, url string) (*house, error) {
+func openHouse(ctx context.Context, url, queueType string) (*house, error) {
 	conn, err := dial(ctx, url)
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func openHouse(ctx context.Context, url string) (*house, error) {
 		err = h.ch.Confirm(false)
 	}
 	if err == nil {
-		_, err = h.ch.QueueDeclare(source, true, false, false, false, amqp.Table{"x-queue-type": "quorum"})
+		_, err = h.ch.QueueDeclare(source, true, false, false, false, amqp.Table{"x-queue-type": queueType})
 	}
 	if err != nil {
 		h.close()

@@ -68,7 +68,7 @@ func (s *jetSite) open(ctx context.Context, prefetch int) (err error) {
 	return err
 }
 
-func jetConnect(s *embedded.Server) (*nats.Conn, jetstream.JetStream, error) {
+func jetConnect(s nats.InProcessConnProvider) (*nats.Conn, jetstream.JetStream, error) {
 	conn, err := nats.Connect("", nats.InProcessServer(s))
 	if err != nil {
 		return nil, nil, err

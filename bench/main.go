@@ -9,6 +9,8 @@ import (
 	"os/signal"
 	"syscall"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
@@ -60,7 +62,7 @@ func run(ctx context.Context, o options) error {
 		add(measureContests(ctx, jetGround{}, jetLabel(), jetContests(o), o))
 	}
 	if o.has("recovery") {
-		add(recovery{ground: jetGround{}, label: jetLabel(), queue: jetQueue, open: openJetStream}.measure(ctx, o.rounds))
+		add(recovery{ground: jetGround{}, label: jetLabel(), queue: jetQueue, open: openJetStream, crash: crashJetStream}.measure(ctx, o.rounds))
 	}
 	if o.has("binary") {
 		add(measureBinary(ctx))
@@ -73,7 +75,11 @@ func measureServer(ctx context.Context, s server, o options, add func([]figure.R
 		add(measureContests(ctx, s, s.label, rabbitContests(o), o))
 	}
 	if o.has("recovery") {
-		add(recovery{ground: s, label: s.label, queue: source, open: openRabbitMQ, crash: crashRabbitMQ}.measure(ctx, o.rounds))
+		for _, queueType := range []string{amqp.QueueTypeQuorum, amqp.QueueTypeClassic} {
+			g := s
+			g.queueType = queueType
+			add(recovery{ground: g, label: s.label + ", " + queueType, queue: source, open: openRabbitMQ, crash: crashRabbitMQ}.measure(ctx, o.rounds))
+		}
 	}
 	if o.has("doctor") {
 		add(measureDoctor(ctx, s, o))

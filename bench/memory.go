@@ -10,8 +10,9 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
-	"strings"
 	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/bench/figure"
 )
@@ -70,7 +71,7 @@ func measureMemory(ctx context.Context, s server, total int) ([]figure.Row, erro
 func soakThrough(ctx context.Context, url string, total int) ([]progress, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	h, err := openHouse(ctx, url)
+	h, err := openHouse(ctx, url, amqp.QueueTypeQuorum)
 	if err != nil {
 		return nil, err
 	}
@@ -165,18 +166,4 @@ func next(reports <-chan progress, wait bool) (p progress, ok, got bool) {
 	default:
 		return progress{}, false, false
 	}
-}
-
-// resident is this process's resident memory in KiB.
-func resident() (float64, error) {
-	content, err := os.ReadFile("/proc/self/status")
-	if err != nil {
-		return 0, fmt.Errorf("resident memory can only be read on Linux: %w", err)
-	}
-	for line := range strings.Lines(string(content)) {
-		if rest, ok := strings.CutPrefix(line, "VmRSS:"); ok {
-			return strconv.ParseFloat(strings.Fields(rest)[0], 64)
-		}
-	}
-	return 0, errors.New("no VmRSS in /proc/self/status")
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/bench/figure"
+	"github.com/holdfast-mq/holdfast/bench/host"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 )
 
@@ -93,7 +94,7 @@ func (m *meter) left() int {
 }
 
 func (m *meter) sample() {
-	kib, err := resident()
+	kib, err := host.Resident(os.Getpid())
 	m.asIs = append(m.asIs, kib)
 	m.note(err)
 }
@@ -102,7 +103,7 @@ func (m *meter) mark() {
 	p := progress{Seen: m.seen, AsIs: figure.Median(m.asIs)}
 	debug.FreeOSMemory()
 	var err error
-	p.Settled, err = resident()
+	p.Settled, err = host.Resident(os.Getpid())
 	m.note(err)
 	m.asIs = m.asIs[:0]
 	m.report(p)

@@ -39,6 +39,7 @@ type options struct {
 	happy  int // messages in each run on the happy path
 	copies int // and where each message is copied
 	soak   int // in the memory run
+	queues int // of the broker that the doctor examines
 }
 
 func readOptions(args []string) (options, error) {
@@ -51,6 +52,7 @@ func readOptions(args []string) (options, error) {
 	f.IntVar(&o.rounds, "rounds", 5, "how often each contestant runs")
 	f.IntVar(&o.happy, "messages", 20_000, "messages in a run of the happy path; half as many in one of park and retry")
 	f.IntVar(&o.soak, "memory-messages", 1_000_000, "messages in the memory run")
+	f.IntVar(&o.queues, "queues", 5000, "queues of the broker that the doctor examines; a tenth of them have a message")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
@@ -84,6 +86,9 @@ func (o options) check() error {
 	}
 	if o.soak < 2*firstMark {
 		errs = append(errs, fmt.Errorf("-memory-messages must be at least %d, not %d", 2*firstMark, o.soak))
+	}
+	if o.queues < busyShare {
+		errs = append(errs, fmt.Errorf("-queues must be at least %d, not %d", busyShare, o.queues))
 	}
 	return errors.Join(errs...)
 }

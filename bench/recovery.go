@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -21,8 +22,11 @@ const (
 	comeback = 2 * time.Second
 	window   = time.Second
 
-	// backlog outlasts three consumers.
-	backlog = 4 * handlers * int((comeback+window)/handlerTime)
+	// backlog outlasts the four consumers of a round. The last one has two comebacks.
+	backlog = handlers * int((5*comeback+5*window)/handlerTime)
+
+	// ackPending is JetStream's default limit. If it were the prefetch, a crash would stop everybody until the ack wait ends.
+	ackPending = 1000
 )
 
 // recovery compares consumers that take over a backlog with the first consumer of that backlog.
@@ -30,62 +34,85 @@ type recovery struct {
 	ground
 	label, queue string
 	open         func(context.Context, cell) (broker.Broker, error)
-	crash        func(context.Context, cell) error // nil if it cannot be staged
+	crash        func(context.Context, cell) error
 }
-
-// comebacks are the rates of one round.
-type comebacks struct{ first, deployed, crashed float64 }
 
 func (r recovery) measure(ctx context.Context, rounds int) ([]figure.Row, error) {
 	say("%s: recovery, %d rounds", r.label, rounds)
-	var first, deployed, crashed []float64
+	stages := []stage{{"its start", r.started}, {"a deploy", r.started}, {"a crash", r.crashed}, {"a lost connection", r.reconnected}}
+	rates := make([][]float64, len(stages))
 	for range rounds {
-		s, err := r.prepare(ctx, happyPrefetch)
+		s, err := r.prepare(ctx, ackPending)
 		if err != nil {
 			return nil, err
 		}
-		c, err := r.round(ctx, s)
-		if err := errors.Join(err, s.remove()); err != nil {
+		if err := errors.Join(recoveryRound(ctx, s, stages, rates), s.remove()); err != nil {
 			return nil, fmt.Errorf("%s: recovery: %w", r.label, err)
 		}
-		first, deployed, crashed = append(first, c.first), append(deployed, c.deployed), append(crashed, c.crashed)
 	}
-	row := func(event string, rates []float64) figure.Row {
-		return figure.Compare(fmt.Sprintf("%s: %v after %s / before", r.label, comeback, event), "msg/s", rates, first).Least(0.9)
+	if slices.Contains(rates[0], 0) {
+		return nil, fmt.Errorf("%s: recovery: the first consumer did no work", r.label)
 	}
-	rows := []figure.Row{row("a deploy", deployed)}
-	if r.crash != nil {
-		rows = append(rows, row("a crash", crashed))
+	var rows []figure.Row
+	for i := 1; i < len(stages); i++ {
+		name := fmt.Sprintf("%s: %v after %s / before", r.label, comeback, stages[i].event)
+		rows = append(rows, figure.Compare(name, "msg/s", rates[i], rates[0]).Least(0.9))
 	}
 	return rows, nil
 }
 
-func (r recovery) round(ctx context.Context, s site) (rates comebacks, err error) {
+// stage is one consumer, and the event that it has to recover from.
+type stage struct {
+	event string
+	rate  func(context.Context, cell) (float64, error)
+}
+
+// recoveryRound adds one rate for each stage.
+func recoveryRound(ctx context.Context, s site, stages []stage, rates [][]float64) error {
 	ctx, cancel := context.WithTimeout(ctx, runTime)
 	defer cancel()
 	if err := s.fill(ctx, backlog); err != nil {
-		return rates, err
+		return err
 	}
-	c := s.cell(nil)
-	if rates.first, err = r.rate(ctx, c); err != nil {
-		return rates, err
+	for i, stage := range stages {
+		rate, err := stage.rate(ctx, s.cell(nil))
+		if err != nil {
+			return fmt.Errorf("after %s: %w", stage.event, err)
+		}
+		rates[i] = append(rates[i], rate)
 	}
-	if rates.first == 0 {
-		return rates, errors.New("the first consumer did no work")
-	}
-	if rates.deployed, err = r.rate(ctx, c); err != nil || r.crash == nil {
-		return rates, err
-	}
-	if err := r.crash(ctx, c); err != nil {
-		return rates, err
-	}
-	rates.crashed, err = r.rate(ctx, c)
-	return rates, err
+	return nil
 }
 
-// rate starts a consumer, counts its messages for one window, and stops it in order. Connecting is part of its comeback.
-func (r recovery) rate(ctx context.Context, c cell) (float64, error) {
-	from := time.Now().Add(comeback)
+// started counts connecting as part of the comeback.
+func (r recovery) started(ctx context.Context, c cell) (float64, error) {
+	return r.rate(ctx, c, time.Now())
+}
+
+func (r recovery) crashed(ctx context.Context, c cell) (float64, error) {
+	if err := r.crash(ctx, c); err != nil {
+		return 0, err
+	}
+	return r.started(ctx, c)
+}
+
+// reconnected lets a consumer reach its rate, and then cuts its connections.
+func (r recovery) reconnected(ctx context.Context, c cell) (float64, error) {
+	l := &line{cutAt: time.Now().Add(comeback)}
+	c, err := l.before(ctx, c)
+	if err != nil {
+		return 0, err
+	}
+	rate, err := r.rate(ctx, c, l.cutAt)
+	if err == nil && !l.cut.Load() {
+		err = errors.New("the consumer had no connection to cut")
+	}
+	return rate, err
+}
+
+// rate starts a consumer, counts its messages for one window after the comeback from the event, and stops it in order.
+func (r recovery) rate(ctx context.Context, c cell, event time.Time) (float64, error) {
+	from := event.Add(comeback)
 	until := from.Add(window)
 	b, err := r.open(ctx, c)
 	if err != nil {
@@ -128,6 +155,25 @@ func crashRabbitMQ(ctx context.Context, c cell) error {
 			}
 		case <-ctx.Done():
 			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// crashJetStream does the same on JetStream.
+func crashJetStream(ctx context.Context, c cell) error {
+	p, err := jetConsume(ctx, c)
+	if err != nil {
+		return err
+	}
+	defer p.conn.Close()
+	batch, err := p.consumer.Fetch(happyPrefetch)
+	if err != nil {
+		return err
+	}
+	for range happyPrefetch {
+		if _, ok := <-batch.Messages(); !ok {
+			return errors.Join(errEnded, batch.Error())
 		}
 	}
 	return nil

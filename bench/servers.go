@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/holdfast-mq/holdfast/bench/host"
 )
 
@@ -12,6 +14,7 @@ type server struct {
 	label      string // for people
 	url        string
 	management string
+	queueType  string // of the source
 }
 
 // findServers returns those of the named brokers that are set in the
@@ -20,7 +23,7 @@ func findServers(names []string) []server {
 	var found []server
 	for _, name := range names {
 		prefix := "HOLDFAST_" + strings.ToUpper(name)
-		s := server{label: name, url: host.Setting(prefix + "_URL"), management: host.Setting(prefix + "_MANAGEMENT_URL")}
+		s := server{label: name, queueType: amqp.QueueTypeQuorum, url: host.Setting(prefix + "_URL"), management: host.Setting(prefix + "_MANAGEMENT_URL")}
 		if s.url == "" || s.management == "" {
 			say("%s does not run: left out", name)
 			continue

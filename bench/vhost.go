@@ -27,7 +27,7 @@ func (s server) prepare(ctx context.Context, _ int) (site, error) {
 	if err != nil {
 		return nil, err
 	}
-	h, err := openHouse(ctx, url)
+	h, err := openHouse(ctx, url, s.queueType)
 	if err != nil {
 		return nil, errors.Join(err, drop())
 	}

@@ -27,7 +27,7 @@ var parts = []part{
 	},
 	{
 		Name: "recovery", Title: "Recovery",
-		About:    "The rate of a consumer that takes over a backlog, against that of the first consumer.",
+		About:    "The rate of a consumer that takes over a backlog or reconnects, against that of the first consumer.",
 		needs:    []string{"rabbitmq4", "rabbitmq3"},
 		commands: []string{consumer + "recovery -rounds 3"},
 	},

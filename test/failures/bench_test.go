@@ -4,11 +4,14 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
+	"net/http"
 	"net/url"
+	"os"
+	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -17,6 +20,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/bench/figure"
+	"github.com/holdfast-mq/holdfast/bench/host"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/failures"
@@ -32,8 +36,11 @@ var (
 	large = flag.Int("large", 1_000_000, "messages in the large store")
 )
 
-// opener makes a store, and returns a query for its size in bytes.
-type opener func() (s *site, size string)
+// opener makes a store.
+type opener func() (*site, location)
+
+// location says where a store is, as the flags of serve do. size is a query for its size in bytes.
+type location struct{ url, schema, size string }
 
 // tally collects the rounds of one database's rows.
 type tally struct {
@@ -51,21 +58,22 @@ func (t *tally) add(row figure.Row, ours, peer float64) {
 // benchBoth runs a benchmark on both databases, and reports its rows.
 func benchBoth(b *testing.B, run func(*testing.B, opener, *tally)) {
 	var rows []figure.Row
-	on := func(database string, open func(*testing.B) (*site, string)) {
+	on := func(database string, open func(*testing.B) (*site, location)) {
 		t := &tally{ours: map[string][]float64{}, peer: map[string][]float64{}}
-		b.Run(database, func(b *testing.B) { run(b, func() (*site, string) { return open(b) }, t) })
+		b.Run(database, func(b *testing.B) { run(b, func() (*site, location) { return open(b) }, t) })
 		for _, r := range t.rows {
 			rows = append(rows, figure.Compare(database+": "+r.Name, r.Unit, t.ours[r.Name], t.peer[r.Name]).Least(r.AtLeast).Most(r.AtMost))
 		}
 	}
-	on("SQLite", func(b *testing.B) (*site, string) {
-		return newSite(b, openSQLite(b, sqlite.Config{Path: filepath.Join(b.TempDir(), "store.db"), Bulk: true})),
-			`SELECT page_count * page_size FROM pragma_page_count, pragma_page_size`
+	on("SQLite", func(b *testing.B) (*site, location) {
+		file := filepath.Join(b.TempDir(), "store.db")
+		return newSite(b, openSQLite(b, sqlite.Config{Path: file, Bulk: true})),
+			location{url: "sqlite:" + file, size: `SELECT page_count * page_size FROM pragma_page_count, pragma_page_size`}
 	})
-	on("PostgreSQL", func(b *testing.B) (*site, string) {
-		schema := newSchema(b)
-		return newSite(b, openPostgres(b, testenv.NeedPostgres(b).URL, schema)),
-			`SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class WHERE relkind = 'r' AND relnamespace = '` + schema + `'::regnamespace`
+	on("PostgreSQL", func(b *testing.B) (*site, location) {
+		at := location{url: testenv.NeedPostgres(b).URL, schema: newSchema(b)}
+		at.size = `SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class WHERE relkind = 'r' AND relnamespace = '` + at.schema + `'::regnamespace`
+		return newSite(b, openPostgres(b, at.url, at.schema)), at
 	})
 	must(b, figure.Report(rows))
 }
@@ -102,11 +110,37 @@ func timed(do func()) float64 {
 	return time.Since(began).Seconds()
 }
 
-func heap() float64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return float64(m.HeapAlloc) / 1e6
+// servingMemory runs holdfast serve on a store, and reads pages of its console. It returns the median of the resident memory in MiB.
+func servingMemory(b *testing.B, binary string, at location) float64 {
+	dir, address := b.TempDir(), testenv.FreeAddress(b)
+	// With a file, serve runs a failure store although it has no queue to ingest.
+	config := filepath.Join(dir, "serve.yaml")
+	must(b, os.WriteFile(config, []byte("store: {url: {env: HOLDFAST_STORE}}\n"), 0o600))
+	serve := exec.Command(binary, "serve", "--config", config, "--schema", at.schema, "--broker", "embedded:"+filepath.Join(dir, "broker"),
+		"--listen", address, "--log-level", "warn")
+	serve.Env, serve.Stderr = append(os.Environ(), "HOLDFAST_STORE="+at.url), os.Stderr
+	must(b, serve.Start())
+	defer func() { _, _ = serve.Process.Signal(os.Interrupt), serve.Wait() }()
+	shows := func(page string) bool {
+		answer, err := http.Get("http://" + address + "/" + page)
+		if err != nil {
+			return false
+		}
+		defer answer.Body.Close()
+		_, err = io.Copy(io.Discard, answer.Body)
+		return err == nil && answer.StatusCode == http.StatusOK
+	}
+	testenv.Eventually(b, patience, "serve is ready", func() bool { return shows("health/ready") })
+	var samples []float64
+	for range 21 {
+		for _, page := range []string{"", "failures", "queues", "messages", "messages?q=bank", "messages?q=ORD-1000123", "messages/123", "metrics"} {
+			equal(b, "serve shows /"+page, shows(page), true)
+		}
+		kib, err := host.Resident(serve.Process.Pid)
+		must(b, err)
+		samples = append(samples, kib/1024)
+	}
+	return figure.Median(samples)
 }
 
 // BenchmarkLarge compares questions to a large store with the same ones to a small store.
@@ -131,16 +165,18 @@ func BenchmarkLarge(b *testing.B) {
 		"one message":                   func(s *site) { s.message(123) },
 	}
 	sizes := fmt.Sprintf(", %d stored / 1000 stored", *large)
+	binary := filepath.Join(b.TempDir(), "holdfast")
+	if out, err := exec.Command("go", "build", "-o", binary, "github.com/holdfast-mq/holdfast/cmd/holdfast").CombinedOutput(); err != nil {
+		b.Fatalf("building the command: %v\n%s", err, out)
+	}
 	benchBoth(b, func(b *testing.B, open opener, t *tally) {
-		small, _ := open()
+		small, smallAt := open()
 		small.fill(1000, 12)
-		big, size := open()
-		before := heap()
+		big, bigAt := open()
 		big.fill(*large, 12)
-		t.add(figure.Row{Name: "live heap" + sizes, Unit: "MB"}, heap(), before)
 		var bytes int64
 		must(b, big.db.FailureTables().Read(big.ctx, "measuring", func(tx sqldb.Tx) error {
-			tx.Each(size, nil, []any{&bytes}, func() {})
+			tx.Each(bigAt.size, nil, []any{&bytes}, func() {})
 			return nil
 		}))
 		t.add(figure.Row{Name: "disk for a message of 1 KB / the limit of 3 KB", Unit: "B", AtMost: 1}, float64(bytes)/float64(*large), 3<<10)
@@ -149,6 +185,9 @@ func BenchmarkLarge(b *testing.B) {
 				few, many := timed(func() { questions[name](small) }), timed(func() { questions[name](big) })
 				t.add(figure.Row{Name: name + sizes, Unit: "ms", AtMost: 3}, many*1e3, few*1e3)
 			}
+		}
+		for range 3 {
+			t.add(figure.Row{Name: "resident memory of serve" + sizes, Unit: "MiB", AtMost: 1.1}, servingMemory(b, binary, bigAt), servingMemory(b, binary, smallAt))
 		}
 	})
 }

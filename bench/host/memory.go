@@ -1,0 +1,23 @@
+package host
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+)
+
+// Resident returns the resident memory of a process in KiB.
+func Resident(pid int) (float64, error) {
+	file := fmt.Sprintf("/proc/%d/status", pid)
+	content, err := os.ReadFile(file)
+	if err != nil {
+		return 0, fmt.Errorf("resident memory can only be read on Linux: %w", err)
+	}
+	for line := range strings.Lines(string(content)) {
+		if rest, ok := strings.CutPrefix(line, "VmRSS:"); ok {
+			return strconv.ParseFloat(strings.Fields(rest)[0], 64)
+		}
+	}
+	return 0, fmt.Errorf("no VmRSS in %s", file)
+}

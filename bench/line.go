@@ -1,0 +1,72 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// line leads to a broker, and cuts the connections that are open at one moment. Later ones stay.
+type line struct {
+	cutAt time.Time
+	dial  func() (net.Conn, error)
+	cut   atomic.Bool // there was a connection to cut
+}
+
+// before returns a cell that reaches the broker of c through the line. The line ends with ctx.
+func (l *line) before(ctx context.Context, c cell) (cell, error) {
+	if c.local != nil {
+		l.dial = c.local.InProcessConn
+		return cell{local: l}, nil
+	}
+	uri, err := amqp.ParseURI(c.url)
+	if err != nil {
+		return c, errors.New("the URL of the broker is not one") // the error would show the password
+	}
+	address := net.JoinHostPort(uri.Host, strconv.Itoa(uri.Port))
+	l.dial = func() (net.Conn, error) { return net.Dial("tcp", address) }
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		return c, err
+	}
+	context.AfterFunc(ctx, func() { _ = listener.Close() })
+	go func() {
+		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
+			go l.forward(client)
+		}
+	}()
+	uri.Host, uri.Port = "127.0.0.1", listener.Addr().(*net.TCPAddr).Port
+	return cell{url: uri.String()}, nil
+}
+
+// InProcessConn connects to the broker. It has the name that the client of NATS asks for.
+func (l *line) InProcessConn() (net.Conn, error) {
+	conn, err := l.dial()
+	if left := time.Until(l.cutAt); err == nil && left > 0 {
+		time.AfterFunc(left, func() {
+			if conn.Close() == nil {
+				l.cut.Store(true)
+			}
+		})
+	}
+	return conn, err
+}
+
+func (l *line) forward(client net.Conn) {
+	defer client.Close()
+	server, err := l.InProcessConn()
+	if err != nil {
+		return
+	}
+	go func() {
+		defer server.Close()
+		_, _ = io.Copy(server, client)
+	}()
+	_, _ = io.Copy(client, server)
+}

@@ -31,12 +31,25 @@ type fault struct {
 	strike       action // while the consumers work
 }
 
+// Reasons that hold for several faults or figures.
+const (
+	sharedProcess = "The library runs its handlers in the service's process, so a crash also hits the nine messages beside the guilty one. " +
+		"Celery runs each handler in a process of its own. So does Holdfast's sidecar, which does as well here."
+	sameMoment = sharedProcess + " A neighbour counts as twice if its call ends just before the crash. Every call takes equally long here, " +
+		"and Holdfast starts ten at once after a restart, so they also end together. Consumers whose calls drift apart have more of them interrupted instead."
+	letsFinish = "Holdfast lets running handlers finish when the connection is lost, and their messages come again, marked as redelivered. " +
+		"Celery is set to terminate them, and the ledger gives a terminated call no effect."
+	bindsFirst = "Holdfast binds the way back from its retry queues each time it attaches, and that needs the write permission. " +
+		"It takes no messages until it has done so, because a retry without a way back could be lost. It tries again within 3 s."
+)
+
 var faults = []fault{
 	{name: "none", title: "No fault", text: "Nothing breaks."},
 	{
 		name: "crash", title: "Messages crash the process",
 		text: "Three messages kill the process that handles them, every time. " +
 			"The plain loop has a delivery limit of 5, because that counts its retries. The others have the default of 20.",
+		why:     map[string]string{"twice": sameMoment, "exits": sharedProcess, "pause": sharedProcess},
 		special: crash, restarts: true,
 	},
 	{
@@ -49,10 +62,12 @@ var faults = []fault{
 	},
 	{
 		name: "restart", title: "Broker restarted", text: "The broker gets SIGTERM and starts again. The fault ends when it accepts connections.",
+		why:    because(letsFinish, "twice"),
 		strike: steps(broker("stop"), startBroker),
 	},
 	{
 		name: "broker-kill", title: "Broker killed", text: "The broker gets SIGKILL and starts again. The fault ends when it accepts connections.",
+		why:    because(letsFinish, "twice"),
 		strike: steps(broker("kill"), startBroker),
 	},
 	{
@@ -79,6 +94,7 @@ var faults = []fault{
 		name: "leader", title: "Cluster leader lost",
 		text: "One of three nodes gets SIGKILL and stays away. It leads the queue, and the consumer is connected to it. " +
 			"A policy frees the messages of that node's consumers after 10 s. With the default of 60 s, whoever finishes first would seem to pause.",
+		why:     because(letsFinish, "twice"),
 		cluster: true, spoils: true, prepare: limit(object{"consumer-disconnected-timeout": 10_000}), strike: killLeader,
 	},
 	{
@@ -90,14 +106,19 @@ var faults = []fault{
 	},
 	{
 		name: "delivery-limit", title: "Low delivery limit",
-		text:    "A policy sets the delivery limit to 2, and three messages kill the process. No library is told of the limit.",
+		text: "A policy sets the delivery limit to 2, and three messages kill the process. No library is told of the limit.",
+		why: map[string]string{
+			"twice": sameMoment, "exits": sharedProcess, "pause": sharedProcess,
+			"innocents": sharedProcess + " Holdfast cannot see a limit that a policy sets. It may run two suspects together, " +
+				"and after that third crash the broker dead-letters both.",
+		},
 		special: crash, restarts: true, prepare: limit(object{"delivery-limit": 2}),
 	},
 	{
 		name: "size", title: "Message above the size limit",
 		text: "Three flaky and three bad messages have 128 KiB. While they wait, the broker's limit is lowered to 64 KiB.",
 		why: because("A retry waits in the broker as a copy, and the broker refuses a copy of this size. So Holdfast dead-letters the message at its first failure. "+
-			"A consumer that retries in memory, or leaves retries to RabbitMQ 4.3, needs no copy.", "innocents"),
+			"A consumer that retries in memory, or leaves retries to RabbitMQ 4.3, needs no copy. dramatiq loses these messages instead.", "innocents"),
 		spoils: true, prepare: enlarge, strike: lowerSizeLimit,
 	},
 	{
@@ -106,9 +127,8 @@ var faults = []fault{
 	},
 	{
 		name: "permission", title: "Permission revoked",
-		text: "For 20 s, the consumer's user may not write. Its connections are closed first, because a channel remembers permissions.",
-		why: because("Holdfast binds the way back from its retry queues each time it attaches, and that needs the write permission. "+
-			"It takes no messages until it has done so, because a retry without a way back could be lost.", "pause", "back"),
+		text:   "For 20 s, the consumer's user may not write. Its connections are closed first, because a channel remembers permissions.",
+		why:    map[string]string{"pause": bindsFirst, "back": bindsFirst, "twice": letsFinish},
 		strike: during(each(revoke), each(func(ctx context.Context, s *subject) error { return s.permit(ctx, s.vhost, ".*") })),
 	},
 }

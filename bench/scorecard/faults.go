@@ -35,7 +35,7 @@ type fault struct {
 const (
 	sharedProcess = "The library runs its handlers in the service's process, so a crash also hits the nine messages beside the guilty one. " +
 		"Celery runs each handler in a process of its own. So does Holdfast's sidecar, which does as well here."
-	sameMoment = sharedProcess + " A neighbour counts as twice if its call ends just before the crash. Every call takes equally long here, " +
+	sameMoment = "A message counts as twice if its call ends just before another message crashes the process that they share. Every call takes equally long here, " +
 		"and Holdfast starts ten at once after a restart, so they also end together. Consumers whose calls drift apart have more of them interrupted instead."
 	letsFinish = "Holdfast lets running handlers finish when the connection is lost, and their messages come again, marked as redelivered. " +
 		"Celery is set to terminate them, and the ledger gives a terminated call no effect."
@@ -109,8 +109,8 @@ var faults = []fault{
 		text: "A policy sets the delivery limit to 2, and three messages kill the process. No library is told of the limit.",
 		why: map[string]string{
 			"twice": sameMoment, "exits": sharedProcess, "pause": sharedProcess,
-			"innocents": sharedProcess + " Holdfast cannot see a limit that a policy sets. It may run two suspects together, " +
-				"and after that third crash the broker dead-letters both.",
+			"innocents": "Holdfast cannot see a limit that a policy sets. The library may run two suspects together in its process, " +
+				"and after that third crash the broker dead-letters both. Celery and the sidecar run each in a process of its own.",
 		},
 		special: crash, restarts: true, prepare: limit(object{"delivery-limit": 2}),
 	},

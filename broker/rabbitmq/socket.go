@@ -2,8 +2,11 @@ package rabbitmq
 
 import (
 	"bufio"
+	"errors"
+	"fmt"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +18,11 @@ const (
 
 	// corkSize is how many bytes a corked socket gathers before it writes.
 	corkSize = 32 << 10
+
+	// lastLook is the end of each limit, in which the socket is tried anew. A deadline that has passed does not prove that
+	// nothing moved. A process that was stopped meets its deadline before the heartbeats that came meanwhile. And the kernel
+	// wakes a writer only when a third of its buffer is free, which can be more than a megabyte.
+	lastLook = 100 * time.Millisecond
 )
 
 // socket bounds every read and every write of a connection. The client's own deadlines are not enough: it sets none for
@@ -22,7 +30,7 @@ const (
 // are therefore not passed on.
 type socket struct {
 	net.Conn
-	limit atomic.Int64 // per operation, in nanoseconds; 0 is none
+	limit atomic.Int64 // per operation, in nanoseconds, without the last look; 0 is none
 	ahead *bufio.Reader
 	came  atomic.Int64 // how many bytes the network has brought
 
@@ -45,6 +53,7 @@ func newSocket(raw net.Conn) *socket {
 
 // bound sets the timeout of each operation, including the read in progress.
 func (s *socket) bound(limit time.Duration) {
+	limit -= lastLook
 	s.limit.Store(int64(limit))
 	_ = s.Conn.SetReadDeadline(time.Now().Add(limit)) // it fails only on a closed socket
 }
@@ -57,17 +66,18 @@ func (s *socket) wait(on bool) {
 	s.clock.Lock()
 	defer s.clock.Unlock()
 	s.patient = on
-	_ = s.setWriteDeadline() // it fails only on a closed socket
+	_ = s.setWriteDeadline(s.patience()) // it fails only on a closed socket
 }
+
+func (s *socket) patience() time.Duration { return time.Duration(s.limit.Load()) }
 
 // setWriteDeadline is for a write that starts, or goes on, now. It is called
 // with clock held.
-func (s *socket) setWriteDeadline() error {
-	limit := s.limit.Load()
+func (s *socket) setWriteDeadline(limit time.Duration) error {
 	if limit == 0 || s.patient {
 		return s.Conn.SetWriteDeadline(time.Time{})
 	}
-	return s.Conn.SetWriteDeadline(time.Now().Add(time.Duration(limit)))
+	return s.Conn.SetWriteDeadline(time.Now().Add(limit))
 }
 
 // Read is called from one goroutine.
@@ -77,8 +87,21 @@ func (s *socket) Read(p []byte) (int, error) { return s.ahead.Read(p) }
 type wire struct{ *socket }
 
 func (s wire) Read(p []byte) (int, error) {
-	if limit := s.limit.Load(); limit > 0 {
-		if err := s.Conn.SetReadDeadline(time.Now().Add(time.Duration(limit))); err != nil {
+	n, err := s.readWithin(p, s.patience())
+	if timedOut(err) {
+		n, err = s.readWithin(p, lastLook)
+	}
+	if timedOut(err) {
+		err = fmt.Errorf("nothing arrived for %v, not even a heartbeat: %w", s.patience()+lastLook, os.ErrDeadlineExceeded)
+	}
+	return n, err
+}
+
+func timedOut(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
+
+func (s wire) readWithin(p []byte, limit time.Duration) (int, error) {
+	if limit > 0 {
+		if err := s.Conn.SetReadDeadline(time.Now().Add(limit)); err != nil {
 			return 0, err
 		}
 	}
@@ -130,9 +153,23 @@ func (s *socket) flush() {
 	s.out = s.out[:0]
 }
 
+// write goes on for as long as each last look finds room.
 func (s *socket) write(p []byte) (int, error) {
+	for done := 0; ; {
+		n, err := s.writeWithin(p[done:], s.patience())
+		if done += n; !timedOut(err) {
+			return done, err
+		}
+		n, err = s.writeWithin(p[done:], lastLook)
+		if done += n; n == 0 || !timedOut(err) {
+			return done, err
+		}
+	}
+}
+
+func (s *socket) writeWithin(p []byte, limit time.Duration) (int, error) {
 	s.clock.Lock()
-	err := s.setWriteDeadline()
+	err := s.setWriteDeadline(limit)
 	s.clock.Unlock()
 	if err != nil {
 		return 0, err

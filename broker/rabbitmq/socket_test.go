@@ -166,3 +166,65 @@ func TestHowLongAConnectionMayBeSilent(t *testing.T) {
 		}
 	}
 }
+
+// unwoken is a connection on which a wait of more than a second is not ended by the network, only by its deadline. So it is
+// for a process that was stopped, and for a write into a large buffer that drains slowly.
+type unwoken struct {
+	net.Conn
+	deadline time.Time
+}
+
+func (c *unwoken) SetReadDeadline(at time.Time) error {
+	c.deadline = at
+	return c.Conn.SetDeadline(at)
+}
+
+func (c *unwoken) SetWriteDeadline(at time.Time) error { return c.SetReadDeadline(at) }
+
+func (c *unwoken) oversleeps() bool {
+	left := time.Until(c.deadline)
+	if left > time.Second {
+		time.Sleep(left)
+	}
+	return left > time.Second
+}
+
+func (c *unwoken) Read(p []byte) (int, error) {
+	if c.oversleeps() {
+		return 0, os.ErrDeadlineExceeded
+	}
+	return c.Conn.Read(p)
+}
+
+// Write has room for one byte at a time.
+func (c *unwoken) Write(p []byte) (int, error) {
+	if c.oversleeps() {
+		return 0, os.ErrDeadlineExceeded
+	}
+	n, err := c.Conn.Write(p[:1])
+	if err == nil && n < len(p) {
+		err = os.ErrDeadlineExceeded
+	}
+	return n, err
+}
+
+func TestSocketLooksOnceMoreBeforeItGivesUp(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ours, theirs := net.Pipe()
+		defer theirs.Close()
+		s := newSocket(&unwoken{Conn: ours})
+		defer s.Close()
+		s.bound(4 * time.Second)
+		go func() {
+			got := make([]byte, 3)
+			_, _ = io.ReadFull(theirs, got)
+			_, _ = theirs.Write(got)
+		}()
+		put(t, s, "abc")
+		got, err := io.ReadAll(s)
+		if string(got) != "abc" || !errors.Is(err, os.ErrDeadlineExceeded) || !strings.Contains(err.Error(), "nothing arrived for 4s") {
+			t.Errorf("read %q, then %v", got, err)
+		}
+	})
+}

@@ -202,7 +202,7 @@ func (r *run) fillParked(ctx context.Context, dice *rand.Rand) error {
 	if err := pause(ctx, between(dice, time.Second, 3*time.Second)); err != nil {
 		return err
 	}
-	return retry(ctx, "make room in the parked queue", func() error { return r.site().fillParked(ctx, false) })
+	return r.retry(ctx, "make room in the parked queue", func() error { return r.site().fillParked(ctx, false) })
 }
 
 func (r *run) killServe(context.Context, *rand.Rand) error {

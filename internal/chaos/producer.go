@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"math/rand/v2"
 	"strconv"
 	"strings"
@@ -85,7 +86,7 @@ func (r *run) send(out broker.Outlet, k kind, padding int, done func(error)) (id
 // follow sends one message, and waits until it is done or parked.
 func (r *run) follow(ctx context.Context, k kind, padding int) error {
 	var id int
-	err := retry(ctx, "send a "+string(k)+" message", func() error {
+	err := r.retry(ctx, "send a "+string(k)+" message", func() error {
 		outcome := make(chan error, 1)
 		return r.withOutlet(ctx, func(out broker.Outlet) error {
 			id = r.send(out, k, padding, func(err error) { outcome <- err })
@@ -100,11 +101,11 @@ func (r *run) follow(ctx context.Context, k kind, padding int) error {
 	if err != nil {
 		return err
 	}
-	return retry(ctx, "see the end of a "+string(k)+" message", func() error {
+	return r.retry(ctx, "see the end of a "+string(k)+" message", func() error {
 		err := r.collect(ctx)
 		if r.ledger.ended(id) {
 			return nil
 		}
-		return cmp.Or(err, errNotYet)
+		return cmp.Or(err, fmt.Errorf("message %d is neither done nor parked", id))
 	})
 }

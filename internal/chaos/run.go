@@ -24,6 +24,9 @@ const (
 	// can keep retries back for three minutes.
 	recoveryTime = 5 * time.Minute
 
+	// reminder is how often a long wait says why it lasts.
+	reminder = 30 * time.Second
+
 	// quiet is how long no handler may have run before the work counts as over.
 	quiet = 3 * time.Second
 
@@ -33,7 +36,6 @@ const (
 )
 
 var (
-	errNotYet = errors.New("it did not happen")
 	errSignal = errors.New("a signal has ended the faults early")
 	errLate   = fmt.Errorf("after a signal, the run waits only %v", grace)
 )
@@ -266,9 +268,11 @@ func (r *run) strike(ctx context.Context, f fault, dice *rand.Rand) error {
 // recover waits until every consumer has run a message that is not sent yet.
 func (r *run) recover(ctx context.Context) error {
 	sent := r.ledger.sent()
-	return retry(ctx, "see every consumer at work", func() error {
-		if slices.ContainsFunc(r.consumers, func(c consumer) bool { return r.ledger.reached(c.name) <= sent }) {
-			return errNotYet
+	return r.retry(ctx, "see every consumer at work", func() error {
+		for _, c := range r.consumers {
+			if r.ledger.reached(c.name) <= sent {
+				return fmt.Errorf("%s has had no new message", c.name)
+			}
 		}
 		return nil
 	})
@@ -305,7 +309,7 @@ func (r *run) settle(ctx context.Context) error {
 			}
 			continue
 		}
-		if err := retry(ctx, "read the parked messages", func() error { return r.collect(ctx) }); err != nil {
+		if err := r.retry(ctx, "read the parked messages", func() error { return r.collect(ctx) }); err != nil {
 			return err
 		}
 		if r.ledger.lastHeard().Equal(heard) && (r.ledger.account().Lost.Count == 0 || min(still, time.Since(began)) > r.Patience) {

@@ -16,8 +16,8 @@ func pause(ctx context.Context, d time.Duration) error {
 
 // retry tries until it works, for up to recoveryTime. Its error has no class, so that a refusal
 // in the middle of a fault is not taken for a fault that is impossible.
-func retry(ctx context.Context, what string, try func() error) error {
-	for began := time.Now(); ; {
+func (r *run) retry(ctx context.Context, what string, try func() error) error {
+	for began, said := time.Now(), time.Now(); ; {
 		err := try()
 		if err == nil {
 			return nil
@@ -25,8 +25,12 @@ func retry(ctx context.Context, what string, try func() error) error {
 		if time.Since(began) > recoveryTime {
 			return fmt.Errorf("waited %v to %s: %s", recoveryTime, what, err.Error())
 		}
-		if err := pause(ctx, 250*time.Millisecond); err != nil {
-			return err
+		if time.Since(said) > reminder {
+			r.Say("still waiting to %s: %v", what, err)
+			said = time.Now()
+		}
+		if cause := pause(ctx, 250*time.Millisecond); cause != nil {
+			return fmt.Errorf("%w; it was waiting to %s: %s", cause, what, err.Error())
 		}
 	}
 }

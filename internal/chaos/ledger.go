@@ -48,6 +48,7 @@ type entry struct {
 	calls     int
 	done      int
 	parked    []broker.Reason
+	copies    int // parked ones
 
 	unmarked  int // calls, without those that a killed broker explains
 	round     int // of the last unmarked call
@@ -136,7 +137,12 @@ func (l *ledger) park(m *broker.Stored) {
 	if m.Capture != nil {
 		reason = m.Capture.Reason
 	}
+	// The calls cannot show this: an attempt that times out may be killed before it reports.
+	if reason == broker.ReasonExhausted && m.Capture.Attempt <= len(policy.Ladder) {
+		reason = broker.Reason(fmt.Sprintf("exhausted at attempt %d", m.Capture.Attempt))
+	}
 	l.change(b.ID, func(e *entry) {
+		e.copies++
 		if !slices.Contains(e.parked, reason) {
 			e.parked = append(e.parked, reason)
 		}
@@ -181,6 +187,9 @@ func (l *ledger) account() *Account {
 		}
 		if e.done > 1 {
 			a.Repeated++
+		}
+		if e.copies > 1 {
+			a.ParkedTwice++
 		}
 		if e.forgotten {
 			a.Forgotten++

@@ -26,8 +26,11 @@ func TestLedger(t *testing.T) {
 		{good, "done done", "done repeated unmarked"},
 		{good, "confirmed crash_loop", "wrong"},
 		{good, "done crash_loop", "wrong"},
-		{bad, "fails exhausted exhausted", "parked"},
-		{bad, "fails exhausted crash_loop", "wrong"},
+		{bad, "fails exhausted exhausted", "parked twice"},
+		{bad, "fails exhausted", "parked"},
+		{bad, "fails early", "wrong"},
+		{bad, "serve fails early Done", "wrong"},
+		{bad, "fails exhausted crash_loop", "wrong twice"},
 		{bad, "done", "wrong"},
 		{bad, "serve fails exhausted", "lost"},
 		{bad, "serve fails exhausted Done", "done"},
@@ -40,6 +43,9 @@ func TestLedger(t *testing.T) {
 	} {
 		l := newLedger(strings.HasPrefix(c.story, "serve"))
 		id := l.add(c.kind)
+		park := func(reason broker.Reason, attempt int) {
+			l.park(&broker.Stored{Message: &broker.Message{Body: fmt.Appendf(nil, `{"id":%d}`, id)}, Capture: &broker.Capture{Reason: reason, Attempt: attempt}})
+		}
 		for word := range strings.FieldsSeq(strings.TrimPrefix(c.story, "serve")) {
 			switch lower := strings.ToLower(word); lower {
 			case "confirmed":
@@ -48,20 +54,22 @@ func TestLedger(t *testing.T) {
 				l.begin(word == "kill")
 			case "done", "fails":
 				l.hear("one", fmt.Appendf(nil, `{"id":%d,"done":%t,"marked":%t}`, id, lower == "done", lower != word))
+			case "early":
+				park(broker.ReasonExhausted, 4)
 			default:
-				l.park(&broker.Stored{Message: &broker.Message{Body: fmt.Appendf(nil, `{"id":%d}`, id)}, Capture: &broker.Capture{Reason: broker.Reason(word)}})
+				park(broker.Reason(word), 5)
 			}
 		}
 		a := l.account()
 		for word, n := range map[string]int{
 			"done": a.Done, "parked": a.Parked, "unconfirmed": a.Unconfirmed, "repeated": a.Repeated, "forgotten": a.Forgotten,
-			"lost": a.Lost.Count, "wrong": a.WrongFate.Count, "unmarked": a.Unmarked.Count,
+			"lost": a.Lost.Count, "wrong": a.WrongFate.Count, "unmarked": a.Unmarked.Count, "twice": a.ParkedTwice,
 		} {
 			if n != strings.Count(c.want, word) {
 				t.Errorf("a %s message, %q: %s is %d, want %q", c.kind, c.story, word, n, c.want)
 			}
 		}
-		if fails := c.want == "lost" || c.want == "wrong" || strings.HasSuffix(c.want, "unmarked"); fails != (len(a.problems()) > 0) {
+		if fails := c.want == "lost" || strings.HasPrefix(c.want, "wrong") || strings.HasSuffix(c.want, "unmarked"); fails != (len(a.problems()) > 0) {
 			t.Errorf("a %s message, %q: the problems are %q", c.kind, c.story, a.problems())
 		}
 	}

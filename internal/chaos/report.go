@@ -50,8 +50,11 @@ type Account struct {
 	Repeated  int `json:"repeated"`
 	Forgotten int `json:"forgotten"`
 
+	// ParkedTwice had several parked copies. A lost confirm is enough for that.
+	ParkedTwice int `json:"parked_twice"`
+
 	Lost      Finding `json:"lost"`       // neither done nor parked
-	WrongFate Finding `json:"wrong_fate"` // parked although innocent, or for the wrong reason
+	WrongFate Finding `json:"wrong_fate"` // parked although innocent, too early, or for the wrong reason
 	Unmarked  Finding `json:"unmarked"`   // ran twice, and neither call was marked as a redelivery
 }
 

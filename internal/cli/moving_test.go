@@ -3,7 +3,9 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -31,6 +33,19 @@ func TestReplay(t *testing.T) {
 	f.want(f.run("replay", "orders"), exitOK, "replayed 10, kept 0, failed 0")
 	f.want(f.run("replay", "orders"), exitOK, "replayed 0, kept 0, failed 0")
 	f.depth("orders", 12)
+}
+
+// A copy that was sent before a signal can still arrive after it.
+func TestStopSaysThatCopiesAreInDoubt(t *testing.T) {
+	v := &moving{root: &root{screen: screen{Env: Env{Stdout: io.Discard}}}, done: "replayed"}
+	err := v.finish(triage.Outcome{}, errors.Join(context.Canceled, broker.ErrUnknown))
+	var said strings.Builder
+	printError(&said, err)
+	for text, want := range map[string]bool{"stopped after 0 messages": true, "may duplicate": true, "not looked at": false} {
+		if strings.Contains(said.String(), text) != want {
+			t.Errorf("%q: want %v in\n%s", text, want, &said)
+		}
+	}
 }
 
 func TestReplay_says_what_it_refuses(t *testing.T) {

@@ -117,7 +117,7 @@ func (m mutation) runTest(env []string) (passed bool, output string, err error) 
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(m.test), "/", "$/^") + "$"
 	lines, exit := goCommand(env, "test", "-json", "-count=1", "-vet=off", "-timeout=5m", "-run", pattern, "./"+m.pkg).CombinedOutput()
 	var last string
-	var skipped bool
+	var skipped, panicked bool
 	for line := range bytes.Lines(lines) {
 		var event struct{ Action, Test, Output string }
 		if json.Unmarshal(line, &event) != nil {
@@ -125,6 +125,7 @@ func (m mutation) runTest(env []string) (passed bool, output string, err error) 
 		}
 		output += event.Output
 		skipped = skipped || event.Action == "skip"
+		panicked = panicked || strings.HasPrefix(event.Output, "panic: ")
 		if event.Test == m.test && event.Action != "output" {
 			last = event.Action
 		}
@@ -132,6 +133,8 @@ func (m mutation) runTest(env []string) (passed bool, output string, err error) 
 	switch {
 	case skipped:
 		return false, "", fmt.Errorf("the test was skipped, or a part of it:\n%s", output)
+	case panicked: // any test would notice that, whatever it checks
+		return false, "", fmt.Errorf("the test panicked:\n%s", output)
 	case last == "pass" && exit != nil:
 		return false, "", fmt.Errorf("the test passed, but something else failed:\n%s", output)
 	case last == "pass", last == "fail":

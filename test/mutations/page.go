@@ -14,7 +14,7 @@ Each of these mutations breaks [a guarantee](guarantees.md) or [a law](design.md
 **%s.**
 
 A mutation is caught if its test passes on the real program and fails on the broken one. A mutation that does not compile is not caught.
-Neither is one whose test is skipped or never ends. Other tests may catch a mutation too; only the one named here is run.
+Neither is one whose test is skipped, panics or never ends. Other tests may catch a mutation too; only the one named here is run.
 
 The mutations were chosen by hand. They show that these faults would be noticed, not that every fault would.
 `

@@ -143,12 +143,15 @@ const oneWait = time.Second
 // takeOne takes the next message, or nil if none comes, after it took i of them. Each message gets its own consumer,
 // which starts before the previous one ends and has priority over other clients. So on a queue with a single active
 // consumer, it is next in line.
+//
+// The first has no priority, so that it displaces nobody. If a displaced consumer dies with a message in hand, as it does
+// here, a quorum queue of RabbitMQ 4.3 later makes it the active one again, and never delivers another message.
 func takeOne(ctx context.Context, c *conn, ch *amqp.Channel, queue string, i int) (*amqp.Delivery, error) {
 	var feed <-chan amqp.Delivery
 	err := inTurn(ctx, c,
 		func() error { return ch.Qos(1, 0, false) },
 		func() (err error) {
-			feed, err = ch.Consume(queue, looker(i), false, false, false, false, amqp.Table{"x-priority": int32(1)})
+			feed, err = ch.Consume(queue, looker(i), false, false, false, false, amqp.Table{"x-priority": int32(min(i, 1))})
 			return err
 		},
 		func() error { return ch.Cancel(looker(i-1), false) }) // the broker does not mind that the first has none before it

@@ -50,7 +50,21 @@ func (p *place) runWorker(c func(holdfast.Observer) (worker, error)) *running {
 		}
 	})
 	p.Cleanup(r.stop)
+	p.Cleanup(r.explain)
 	return r
+}
+
+// explain logs why the consumer was not at work, if the test has failed.
+func (r *running) explain() {
+	if !r.Failed() {
+		return
+	}
+	for _, e := range r.of(holdfast.EventDetached) {
+		r.Logf("%s detached for %v: %v", e.Time.Format("15:04:05.000"), e.Wait, e.Err)
+	}
+	for _, e := range r.of(holdfast.EventWarning) {
+		r.Logf("%s warning: %s %v", e.Time.Format("15:04:05.000"), e.Text, e.Err)
+	}
 }
 
 type worker interface {

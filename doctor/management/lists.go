@@ -35,18 +35,23 @@ const queueColumns = "vhost,name,type,durable,exclusive,auto_delete,arguments,po
 	"message_bytes,message_bytes_ready," +
 	"consumer_capacity,consumer_utilisation,head_message_timestamp,idle_since,delivery_limit,message_stats"
 
+// uncached gets a list past RabbitMQ's cache, which keeps it for five times as long as it took to make. A busy broker would
+// answer the second look with the first, and its queues would seem to stand still. RabbitMQ does not cache an answer if
+// samples are asked for, and these lists have no samples of nodes.
+const uncached = "node_stats_age=5&node_stats_incr=5"
+
 var lists = []list{
 	{path: "nodes", grant: monitoring, take: takeNode, columns: "name,running,mem_alarm,mem_used,mem_limit,disk_free_alarm,disk_free,disk_free_limit," +
 		"fd_used,fd_total,sockets_used,sockets_total,partitions,enabled_plugins,uptime"},
-	{path: "queues", paged: true, scoped: true, take: takeQueue, columns: queueColumns},
+	{path: "queues", paged: true, scoped: true, options: uncached, take: takeQueue, columns: queueColumns},
 	{path: "exchanges", paged: true, scoped: true, take: takeExchange, columns: "vhost,name,type,durable,auto_delete,internal,arguments,policy,message_stats"},
 	{path: "bindings", scoped: true, take: takeBinding, columns: "vhost,source,destination,destination_type,routing_key,arguments"},
 	{path: "policies", scoped: true, grant: administrator, take: takePolicy(false)},
 	{path: "operator-policies", scoped: true, grant: administrator, take: takePolicy(true)},
 	{path: "permissions", grant: "the tag administrator", take: takePermission},
 	{path: "topic-permissions", grant: "the tag administrator", take: takeTopicPermission},
-	{path: "connections", paged: true, take: takeConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at"},
-	{path: "channels", paged: true, take: takeChannel, columns: "name,connection_details,vhost,user,number,prefetch_count,global_prefetch_count," +
+	{path: "connections", paged: true, options: uncached, take: takeConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at"},
+	{path: "channels", paged: true, options: uncached, take: takeChannel, columns: "name,connection_details,vhost,user,number,prefetch_count,global_prefetch_count," +
 		"messages_unacknowledged,messages_unconfirmed,consumer_count,confirm,state,message_stats"},
 	{path: "consumers", scoped: true, take: takeConsumer},
 }

@@ -334,6 +334,32 @@ func TestAnAlarmIsFoundWithWhomItBlocks(t *testing.T) {
 	})
 }
 
+// TestNoLookComesFromTheCache makes the management API keep its lists for hours. A busy one keeps them longer than two looks are apart.
+func TestNoLookComesFromTheCache(t *testing.T) {
+	onEachClinic(t, func(c *clinic) {
+		keep := func(multiplier int) {
+			c.server.Ctl(c.t, "eval", fmt.Sprintf(`application:set_env(rabbitmq_management, management_db_cache_multiplier, %d),
+				Caches = rabbit_mgmt_db_cache_sup,
+				[{supervisor:terminate_child(Caches, Id), supervisor:delete_child(Caches, Id)} || {Id, _, _, _} <- supervisor:which_children(Caches)].`, multiplier))
+		}
+		s := &seeder{clinic: c, version: c.server.Name}
+		s.queue("orders", classic, nil)
+		client, err := management.New(management.Config{URL: s.management, VHost: strings.TrimPrefix(mustPath(s.url), "/")})
+		s.must(err)
+		keep(10_000_000)
+		c.t.Cleanup(func() { keep(5) })
+		before := s.look(client)
+		s.publish("", "orders", 3)
+		s.consume(s.open(), "orders", 2, false, false)
+		testenv.Eventually(c.t, within, "the new connection, its channel and the messages", func() bool {
+			now := s.look(client)
+			return len(now.Connections) > len(before.Connections) &&
+				slices.ContainsFunc(now.Channels, func(c management.Channel) bool { return c.Unacked == 2 }) &&
+				slices.ContainsFunc(now.Queues, func(q management.Queue) bool { return q.Totals.Published == 3 })
+		})
+	})
+}
+
 // TestABrokerThatIsWell has what a consumer makes and leaves behind that was through
 // retries, a hold and a park: only what it parked is found.
 func TestABrokerThatIsWell(t *testing.T) {

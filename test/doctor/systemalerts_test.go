@@ -27,7 +27,7 @@ type recording map[string][]string
 // minutes, as the looks fall. HoldfastQueueQuiet is meant to fire after 15. The queue "thumbnails" has jobs below that.
 const longJobs = `queue="transcode"`
 
-// add records a look, unless it repeats the last one. A busy management API answers from its cache for half a minute or more,
+// add records a look, unless it repeats the last one. A starved broker renews its statistics late,
 // and the rules would take that for a quarter of an hour in which none of these queues moved.
 func (r recording) add(endpoint http.Handler) {
 	answer := httptest.NewRecorder()

@@ -15,6 +15,7 @@ import (
 	"github.com/rivo/uniseg"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -462,4 +463,46 @@ func TestGiveBack_asks_if_only_Holdfast_would_see_the_messages(t *testing.T) {
 	}
 	o.do("store give-back", exitUsage, "only Holdfast sees them", "nothing was returned")
 	o.do("store give-back --yes", exitOK, "returned 1 message")
+}
+
+// stopping is a broker whose user gets a signal just when a sift is over.
+type stopping struct {
+	*membroker.Broker
+	stop func()
+}
+
+func (b stopping) Sift(
+	ctx context.Context, queue string, opts broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
+) (broker.Sifted, error) {
+	defer b.stop()
+	return b.Broker.Sift(ctx, queue, opts, pick)
+}
+
+func (f *fake) runStopped(args ...string) result {
+	ctx, stop := context.WithCancel(f.t.Context())
+	defer stop()
+	var out, errOut strings.Builder
+	env := f.env
+	env.Args, env.Stdin, env.Stdout, env.Stderr = args, strings.NewReader(""), &out, &errOut
+	env.Open = func(context.Context, app.Config) (app.Broker, error) { return stopping{f.Peer(), stop}, nil }
+	code := Run(ctx, env)
+	return result{code, out.String(), errOut.String()}
+}
+
+// twoQueues has one parked message of orders, and one of bills.
+func twoQueues(t *testing.T) *fake {
+	t.Helper()
+	f := newFake(t)
+	f.fill(1)
+	f.DeclareQueue("bills")
+	f.DeclareQueue("bills.parked")
+	f.park("bills.parked", "bill", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
+	return f
+}
+
+func TestStopBetweenTwoQueuesIsNoSuccess(t *testing.T) {
+	f := twoQueues(t)
+	f.want(f.runStopped("replay", "orders", "bills"), exitIncomplete, "stopped before bills.parked")
+	f.depth("orders", 1)
+	f.depth("bills.parked", 1)
 }

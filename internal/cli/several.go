@@ -143,8 +143,12 @@ func (f *placeFlags) each(ctx context.Context, r *root, b app.Broker, queues []s
 	errs := []error{err}
 	tried := 0
 	for _, at := range stands {
-		if o.Limit > 0 && tried >= o.Limit || ctx.Err() != nil {
+		if o.Limit > 0 && tried >= o.Limit {
 			break
+		}
+		if ctx.Err() != nil { // the queue before may have ended without an error
+			errs = append(errs, &incompleteError{"stopped before " + at.Queue})
+			continue
 		}
 		outcome, err := do(at, max(o.Limit-tried, 0))
 		tried += outcome.Moved + outcome.Failed

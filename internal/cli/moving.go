@@ -110,7 +110,7 @@ func (v *moving) finish(o triage.Outcome, err error) error {
 		err = printErr
 	}
 	switch {
-	case stopped && errors.Is(err, broker.ErrUnknown): // the same command may double messages, and err says so
+	case stopped && is(err, broker.ErrUnknown, broker.ErrDetached): // copies or removals are in doubt, and err says so
 		err = errors.Join(&incompleteError{"stopped after " + count(o.Moved, "message")}, err)
 	case stopped:
 		err = &incompleteError{fmt.Sprintf("stopped after %s; %d were not looked at; run the same command again to continue",

@@ -506,3 +506,10 @@ func TestStopBetweenTwoQueuesIsNoSuccess(t *testing.T) {
 	f.depth("orders", 1)
 	f.depth("bills.parked", 1)
 }
+
+func TestStopSaysThatRemovalsAreInDoubt(t *testing.T) {
+	v := &moving{root: &root{screen: screen{Env: Env{Stdout: io.Discard}}}, done: "discarded"}
+	if err := v.finish(triage.Outcome{Moved: 1}, errors.Join(context.Canceled, broker.ErrDetached)); !errors.Is(err, broker.ErrDetached) {
+		t.Errorf("the doubt is missing in: %v", err)
+	}
+}

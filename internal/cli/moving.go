@@ -124,6 +124,14 @@ func (v *moving) finish(o triage.Outcome, err error) error {
 	return err
 }
 
+// warnOfLimit adds to err that the same command would go beyond its limit. Many errors advise to run it again.
+func warnOfLimit(err error, limit, moved int) error {
+	if err == nil || limit == 0 || moved == 0 {
+		return err
+	}
+	return fmt.Errorf("%w\nthis run has used %d of --limit %d, and the next one counts from 0: lower the limit first", err, moved, limit)
+}
+
 // undone is an error if a verb that ran to its end has done less than was asked.
 func (v *moving) undone(o triage.Outcome) error {
 	switch {

@@ -513,3 +513,10 @@ func TestStopSaysThatRemovalsAreInDoubt(t *testing.T) {
 		t.Errorf("the doubt is missing in: %v", err)
 	}
 }
+
+func TestStopSaysWhatIsUsedOfALimit(t *testing.T) {
+	for _, verb := range []string{"replay", "discard"} {
+		f := twoQueues(t)
+		f.want(f.runStopped(verb, "orders", "bills", "--limit", "2", "--yes"), exitIncomplete, "has used 1 of --limit 2")
+	}
+}

@@ -122,6 +122,7 @@ func (f *replayFlags) run(ctx context.Context, r *root, b app.Broker, queues []s
 		runs++
 		return outcome, err
 	})
+	err = warnOfLimit(err, o.Limit, all.Moved)
 	if runs == 0 {
 		err = (&moving{root: r, done: "replayed", id: o.ID}).ended(err)
 	}

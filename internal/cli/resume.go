@@ -52,7 +52,7 @@ func newResume(r *root) *cobra.Command {
 					return err
 				}
 				outcome, err := triage.Resume(ctx, b, p, q, v.bounds(bounds, goal))
-				return v.finish(outcome, err)
+				return warnOfLimit(v.finish(outcome, err), pick.limit, outcome.Moved)
 			})
 		},
 	}

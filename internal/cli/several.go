@@ -252,7 +252,9 @@ func (v *moving) rehearsed(steps []step) error {
 func (v *moving) carryOut(steps []step, do func(triage.Place, triage.Bounds) (triage.Outcome, error)) error {
 	var all triage.Outcome
 	var err error
+	limit := 0
 	for _, s := range steps {
+		limit = max(limit, s.Limit) // the first step has all of it
 		outcome := triage.Outcome{Total: s.Window}
 		if err == nil {
 			outcome, err = do(s.Place, v.bounds(s.Bounds, s.goal))
@@ -260,7 +262,7 @@ func (v *moving) carryOut(steps []step, do func(triage.Place, triage.Bounds) (tr
 		}
 		all.Add(outcome)
 	}
-	return v.finish(all, err)
+	return warnOfLimit(v.finish(all, err), limit, all.Moved)
 }
 
 // someQueues is for a verb that acts in several queues: those that are named, or all that

@@ -475,12 +475,13 @@ func (s *sifting) finish(ctx context.Context, err error) (broker.Sifted, error) 
 func (s *sifting) result(err error, heard bool) (broker.Sifted, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
-	case s.doubtful > 0:
+	if s.doubtful > 0 {
 		err = errors.Join(err, classified(broker.ErrUnknown, "%d copies were not confirmed, or their originals not removed, in time: they may be in both places", s.doubtful))
+	}
+	switch {
 	case heard, errors.Is(err, errInside): // after that one, Sift goes on
 	case s.sum.Copied+s.sum.Replied > 0:
-		err = errors.Join(err, classified(broker.ErrUnknown, "the broker may not have removed the last originals: they may be in both places"))
+		err = errors.Join(err, classified(broker.ErrUnknown, "the broker may not have removed the last originals that are counted as moved: those may be in both places"))
 	case s.sum.Dropped > 0:
 		err = errors.Join(err, classified(broker.ErrDetached, "the broker may not have heard the last removals: those messages may still be in queue %q", s.queue))
 	}

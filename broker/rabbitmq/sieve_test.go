@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -60,6 +61,18 @@ func TestSiftDoubtsWhatMayBeThere(t *testing.T) {
 		s := &sifting{sieve: sieve{failed: broker.SiftOptions{}.Fail}, stay: make(chan taken, 1), doubtful: 1}
 		if _ = s.fail(copied{}, c.outcome); s.doubtful != c.doubtful {
 			t.Errorf("%v: %d are in doubt", c.outcome, s.doubtful)
+		}
+	}
+}
+
+// The number of unconfirmed copies does not include the originals whose removal the broker may not have heard.
+func TestSiftTellsBothDoubts(t *testing.T) {
+	t.Parallel()
+	for _, heard := range []bool{true, false} {
+		s := &sifting{doubtful: 2, sum: broker.Sifted{Copied: 5}}
+		_, err := s.result(nil, heard)
+		if text := err.Error(); !strings.Contains(text, "2 copies") || strings.Contains(text, "the last originals") == heard {
+			t.Errorf("heard %v: %s", heard, text)
 		}
 	}
 }

@@ -50,11 +50,20 @@ func (c *conn) expect(answered <-chan struct{}) {
 			return
 		case <-late.C:
 		}
-		if waited == slowness*c.timeout || !receives() && !c.sends() {
+		if !c.mayWait(waited, receives()) {
 			c.drop(classified(errNoAnswer, "%s did not answer within %v", c.at, waited))
 			return
 		}
 	}
+}
+
+// mayWait reports whether an answer may still be behind messages. A sift asks for hundreds at once, whatever their size.
+// They have until the broker takes them back.
+func (c *conn) mayWait(waited time.Duration, receives bool) bool {
+	if waited < slowness*c.timeout {
+		return receives || c.sends()
+	}
+	return receives && c.sifts.Load() > 0 && waited < consumerTimeout
 }
 
 // receives returns a function that reports whether messages, or part of a large one, have arrived since this call. It

@@ -75,7 +75,7 @@ type Config struct {
 	// behind incoming messages, so CallTimeout is up to five times as long while messages arrive. No single message may take
 	// longer than that. While a message above 512 KiB is on its way to the broker, both CallTimeout and ConfirmTimeout are
 	// up to five times as long. A missing confirm drops the whole publishing connection. For an outlet's message, it ends
-	// only that outlet.
+	// only that outlet. During a sift, a request waits for up to 30 min while messages arrive.
 	DialTimeout    time.Duration
 	CallTimeout    time.Duration
 	ConfirmTimeout time.Duration

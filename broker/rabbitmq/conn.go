@@ -22,6 +22,7 @@ type conn struct {
 	timeout time.Duration // for one request
 	dead    chan struct{} // closed when the connection is gone
 	large   atomic.Int32  // how many large messages are being written, or wait for their confirm
+	sifts   atomic.Int32  // how many sifts run
 
 	mu        sync.Mutex
 	err       error       // why it is gone, or is about to be

@@ -175,6 +175,17 @@ func (in *intake) heard(m amqp.Delivery, ok bool) {
 	in.count(m)
 }
 
+// poll takes a message that has arrived, and reports whether there was one.
+func (in *intake) poll() bool {
+	select {
+	case m, ok := <-in.feed:
+		in.heard(m, ok)
+		return ok
+	default:
+		return false
+	}
+}
+
 func (in *intake) count(m amqp.Delivery) {
 	in.left--
 	in.taken++

@@ -250,10 +250,13 @@ func (s *sifting) next(ctx context.Context) (*amqp.Delivery, error) {
 		case t := <-s.stay:
 			s.in.keep(t...)
 		case <-idle.C:
-			idle.Reset(siftQuiet)
 			q, err := inspect(ctx, s.conn, s.queue)
 			if err != nil {
 				return nil, err
+			}
+			idle.Reset(siftQuiet)
+			if s.in.poll() { // the answer came behind it, and says nothing about a wait
+				continue
 			}
 			if empty, err := patience.saw(q); empty || err != nil {
 				return nil, err

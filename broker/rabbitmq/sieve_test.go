@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"context"
 	"errors"
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -74,5 +75,44 @@ func TestSiftTellsBothDoubts(t *testing.T) {
 		if text := err.Error(); !strings.Contains(text, "2 copies") || strings.Contains(text, "the last originals") == heard {
 			t.Errorf("heard %v: %s", heard, text)
 		}
+	}
+}
+
+// An answer comes behind the whole window of a sift, which can take minutes on a slow network.
+func TestAnswersMayComeBehindTheWindowOfASift(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		sifts int32
+		bytes int64 // in each second
+		want  time.Duration
+	}{
+		"no sift":         {0, frameMax, slowness * time.Minute},
+		"a sift":          {1, frameMax, consumerTimeout},
+		"nothing arrives": {1, 0, time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				ours, _ := net.Pipe()
+				over := &conn{sock: newSocket(ours), timeout: time.Minute}
+				over.sifts.Store(c.sifts)
+				began, ended := time.Now(), make(chan time.Duration)
+				go func() {
+					over.expect(nil)
+					ended <- time.Since(began)
+				}()
+				for {
+					select {
+					case <-time.After(time.Second):
+						over.sock.came.Add(c.bytes)
+					case waited := <-ended:
+						if waited != c.want {
+							t.Errorf("the request was given up after %v, want %v", waited, c.want)
+						}
+						return
+					}
+				}
+			})
+		})
 	}
 }

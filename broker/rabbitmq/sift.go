@@ -195,6 +195,8 @@ func (b *Broker) sift(
 	if found.kind == kindStream {
 		return broker.Sifted{}, found.check(queue)
 	}
+	c.sifts.Add(1)
+	defer c.sifts.Add(-1)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	copies := newPublisher(b.ctx, b.publish, replaying{}, b.patience(cancel), cancel)

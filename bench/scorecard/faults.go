@@ -48,7 +48,8 @@ var faults = []fault{
 	{
 		name: "crash", title: "Messages crash the process",
 		text: "Three messages kill the process that handles them, every time. " +
-			"The plain loop has a delivery limit of 5, because that counts its retries. The others have the default of 20.",
+			"The plain loop has a delivery limit of 5, because that counts its retries. The others have the default of 20. " +
+			"rascal runs with a counter that a crash erases: see [the settings](#settings).",
 		why:     map[string]string{"twice": sameMoment, "exits": sharedProcess, "pause": sharedProcess},
 		special: crash, restarts: true,
 	},

@@ -72,6 +72,8 @@ var libraries = []library{
 		name: "rascal", title: "rascal", language: "node", command: []string{"node", "consumer.js"},
 		pinned: [2]string{"consumers/node/package.json", `"rascal": "(.*)"`}, arguments: quorum, envelope: plain,
 		settings: "`withDefaultConfig`, the `nack` strategy with requeue, the `inMemory` counter with a limit of 5, and `unsubscribeAll` before `shutdown`. " +
+			"Its README advises that counter only for tests, because a crash erases it. So only the broker's delivery limit stops a message that crashes the process. " +
+			"We have not measured `inMemoryCluster`, which the README advises for production, and which needs Node's cluster module. " +
 			"We do not use `republish`, because it dead-lettered innocents whenever the broker refused the copy.",
 		sources: []string{"[README: Message Acknowledgement and Recovery Strategies, Dealing With Redeliveries](https://github.com/onebeyond/rascal#readme)"},
 	},
@@ -81,6 +83,7 @@ var libraries = []library{
 		arguments: quorum, exchange: "orders", envelope: forCelery,
 		settings: "Ten pool processes, `autoretry_for`, late acknowledgements, `task_reject_on_worker_lost`, no acknowledgement after a failure, " +
 			"`confirm_publish` with a timeout of 30 s, and retries without end after connection and channel errors. " +
+			"Running tasks are terminated when the connection is lost. " +
 			"Events are off, because a worker can wait for ever for an event's confirm on a silent connection. Remote control is off, too.",
 		sources: []string{
 			"[Using RabbitMQ](https://docs.celeryq.dev/en/stable/getting-started/backends-and-brokers/rabbitmq.html)",

@@ -31,7 +31,6 @@ type record struct {
 	Minutes  float64      `json:"minutes,omitempty"`
 	Load     *load        `json:"load,omitempty"`
 	Commands []string     `json:"commands,omitempty"`
-	Note     string       `json:"note,omitempty"` // written by hand; the next measurement removes it
 	Rows     []figure.Row `json:"rows"`
 }
 

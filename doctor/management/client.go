@@ -120,7 +120,7 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 	switch resp.StatusCode {
 	case http.StatusOK:
 	case http.StatusUnauthorized:
-		if missingTag(resp.Body) {
+		if listRefused(resp.Body) {
 			return errDenied
 		}
 		return fmt.Errorf("%w: the management API at %s refuses the login of %q: the password, or the user has no tag (rabbitmqctl set_user_tags %s)",
@@ -143,12 +143,14 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 	return nil
 }
 
-// missingTag reports whether it is the list that is refused, and not the login:
-// RabbitMQ answers 401 to both, and names the tag that is missing.
-func missingTag(body io.Reader) bool {
+// listRefused reports whether it is the list that is refused, and not the login:
+// RabbitMQ answers 401 to both, and names the tag that is missing. RabbitMQ 3 also
+// answers it to a user who has no permissions on the virtual host.
+func listRefused(body io.Reader) bool {
 	var answer struct{ Reason string }
 	_ = json.NewDecoder(io.LimitReader(body, 4096)).Decode(&answer)
-	return strings.HasPrefix(answer.Reason, "Not ") && answer.Reason != "Not management user"
+	return strings.HasPrefix(answer.Reason, "Not ") && answer.Reason != "Not management user" ||
+		answer.Reason == "User not authorised to access virtual host"
 }
 
 // place is a path without its query.

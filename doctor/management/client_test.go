@@ -190,8 +190,12 @@ func TestSnapshotErrorsHaveAClassAndNoSecret(t *testing.T) {
 		"a user without a tag": {&api{codes: map[string]int{"overview": http.StatusUnauthorized}, answers: map[string]string{"overview": `{"reason": "Not management user"}`}}, "", broker.ErrCredentials},
 		"a server that fails":  {&api{codes: map[string]int{"queues": http.StatusInternalServerError}}, "", broker.ErrUnreachable},
 		"no virtual host":      {&api{codes: map[string]int{"queues/gone": http.StatusNotFound}}, "gone", broker.ErrMissing},
-		"another server":       {&api{answers: map[string]string{"overview": "<html>"}}, "", broker.ErrUnreachable},
-		"half an answer":       {&api{answers: map[string]string{"bindings": `[{"source": "a"`}}, "", broker.ErrUnreachable},
+		"no permissions in it, on RabbitMQ 3": {
+			&api{codes: map[string]int{"queues/v": http.StatusUnauthorized}, answers: map[string]string{"queues/v": `{"reason": "User not authorised to access virtual host"}`}},
+			"v", broker.ErrMissing,
+		},
+		"another server": {&api{answers: map[string]string{"overview": "<html>"}}, "", broker.ErrUnreachable},
+		"half an answer": {&api{answers: map[string]string{"bindings": `[{"source": "a"`}}, "", broker.ErrUnreachable},
 	} {
 		_, err := c.api.client(t, c.vhost).Snapshot(t.Context())
 		if !errors.Is(err, c.want) || strings.Contains(fmt.Sprint(err), "topsecret") {

@@ -100,7 +100,8 @@ func (c *Client) Queue(ctx context.Context, q *Queue) error {
 			c.base.Host, q.Name, c.user, q.VHost, err)
 	}
 	if errors.Is(err, errDenied) {
-		return fmt.Errorf("%w: the management API at %s does not show queues to %q, who needs the tag monitoring: %w", broker.ErrPermission, c.base.Host, c.user, err)
+		return fmt.Errorf("%w: the management API at %s does not show queues to %q, who needs the tag monitoring and permissions on the virtual host %q: %w",
+			broker.ErrPermission, c.base.Host, c.user, q.VHost, err)
 	}
 	return err
 }

@@ -36,7 +36,7 @@ func newExport(r *root) *cobra.Command {
 			}
 			return f.place.withBroker(cmd.Context(), r, func(app.Broker) error {
 				b := f.place.drained
-				v := moving{root: r, done: "exported"}
+				v := moving{root: r, done: "exported", leaves: !f.remove}
 				doing := "writing"
 				if f.remove {
 					doing = "removing, once they are on disk,"

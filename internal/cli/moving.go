@@ -21,6 +21,7 @@ type moving struct {
 	from string // where the messages wait; empty for several places
 
 	forGood bool // there is no way back, so that only what was counted is moved, also without a filter
+	leaves  bool // the messages stay, so the next run begins with the same ones
 	spread  bool // a copy goes to every subscriber, so one that fails may still reach some
 	byPlace bool // a message is named by its place
 
@@ -112,6 +113,9 @@ func (v *moving) finish(o triage.Outcome, err error) error {
 	switch {
 	case stopped && is(err, broker.ErrUnknown, broker.ErrDetached): // copies or removals are in doubt, and err says so
 		err = errors.Join(&incompleteError{"stopped after " + count(o.Moved, "message")}, err)
+	case stopped && v.leaves:
+		err = &incompleteError{fmt.Sprintf("stopped after %s; %d were not looked at; the next run begins with the first message again",
+			count(o.Moved, "message"), o.Left())}
 	case stopped:
 		err = &incompleteError{fmt.Sprintf("stopped after %s; %d were not looked at; run the same command again to continue",
 			count(o.Moved, "message"), o.Left())}

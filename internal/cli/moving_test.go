@@ -520,3 +520,18 @@ func TestStopSaysWhatIsUsedOfALimit(t *testing.T) {
 		f.want(f.runStopped(verb, "orders", "bills", "--limit", "2", "--yes"), exitIncomplete, "has used 1 of --limit 2")
 	}
 }
+
+// These leave the messages where they are, so the next run begins with the same ones.
+func TestLookUsesNothingOfALimit(t *testing.T) {
+	for _, args := range [][]string{
+		{"replay", "--dry-run"},
+		{"export", "--file", filepath.Join(t.TempDir(), "all.jsonl")},
+	} {
+		f := twoQueues(t)
+		got := f.runStopped(append(args, "orders", "bills", "--limit", "2")...)
+		f.want(got, exitIncomplete, "stopped")
+		if text := fmt.Sprint(got); strings.Contains(text, "lower the limit") || strings.Contains(text, "to continue") {
+			t.Errorf("%s: %s", args[0], text)
+		}
+	}
+}

@@ -122,7 +122,7 @@ func (f *replayFlags) run(ctx context.Context, r *root, b app.Broker, queues []s
 		runs++
 		return outcome, err
 	})
-	err = warnOfLimit(err, o.Limit, all.Moved)
+	err = warnOfLimit(err, o.Limit, f.moved(all))
 	if runs == 0 {
 		err = (&moving{root: r, done: "replayed", id: o.ID}).ended(err)
 	}
@@ -135,11 +135,19 @@ func (f *replayFlags) run(ctx context.Context, r *root, b app.Broker, queues []s
 	if err == nil { // what becomes of the others must not hide it
 		err = f.pick.allFound()
 	}
-	if proof.Following == nil && all.Moved > 0 && !f.dryRun && !r.json() && r.url == "" {
+	if proof.Following == nil && f.moved(all) > 0 && !r.json() && r.url == "" {
 		r.say("next, to see what fails again (with --wait, replay tells what became of each message):")
 		r.say("  %s", f.next(ctx, b, r, o.ID, queues))
 	}
 	return proof.prove(ctx, b, o.ID, err)
+}
+
+// moved is how many messages have really left: a dry run counts those that would.
+func (f *replayFlags) moved(o triage.Outcome) int {
+	if f.dryRun {
+		return 0
+	}
+	return o.Moved
 }
 
 func (r *root) warnDetour(b app.Broker, from string, to destination) {

@@ -262,7 +262,11 @@ func (v *moving) carryOut(steps []step, do func(triage.Place, triage.Bounds) (tr
 		}
 		all.Add(outcome)
 	}
-	return warnOfLimit(v.finish(all, err), limit, all.Moved)
+	err = v.finish(all, err)
+	if v.leaves {
+		return err
+	}
+	return warnOfLimit(err, limit, all.Moved)
 }
 
 // someQueues is for a verb that acts in several queues: those that are named, or all that

@@ -149,9 +149,8 @@ func (in *intake) full() bool {
 // more, flow receives its remaining messages and cancels it. Otherwise the acknowledgements would wait for the slowest
 // pick, and a kill in that time would leave all those messages in both places.
 //
-// ctx does not cancel its requests. That would leave the channel in an unknown state, and it is still needed.
+// A request that ctx cancels leaves the channel in an unknown state, so ctx must last as long as the channel is needed.
 func (in *intake) flow(ctx context.Context) error {
-	ctx = context.WithoutCancel(ctx)
 	if in.tag != "" && (in.kept > in.window/2 || in.spent()) {
 		if err := in.drain(ctx); err != nil {
 			return err

@@ -235,7 +235,7 @@ func (s *sifting) next(ctx context.Context) (*amqp.Delivery, error) {
 			return nil, context.Cause(ctx)
 		}
 		s.keepFailed()
-		if err := s.in.flow(ctx); err != nil {
+		if err := s.in.flow(s.last); err != nil {
 			return nil, err
 		}
 		if m := s.in.next(); m != nil {
@@ -393,7 +393,7 @@ func (s *sifting) enter(ctx context.Context) error {
 			s.under.add()
 			return nil
 		case <-s.in.holds:
-			if err := s.in.flow(ctx); err != nil {
+			if err := s.in.flow(s.last); err != nil {
 				return err
 			}
 		case <-ctx.Done():

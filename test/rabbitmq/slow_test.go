@@ -3,12 +3,14 @@ package rabbitmq_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
@@ -35,6 +37,38 @@ func TestSlowNetwork(t *testing.T) {
 		c.wantEvents(holdfast.EventDone, 1)
 		if lost := c.of(holdfast.EventDetached); len(lost) > 0 {
 			t.Errorf("it lost its session %d times: %v", len(lost), lost[0].Err)
+		}
+	})
+}
+
+// TestStopOfASiftThatWaitsForAnAnswer: on a slow network the answer can take half an hour, and Ctrl-C waited for it.
+func TestStopOfASiftThatWaitsForAnAnswer(t *testing.T) {
+	t.Parallel()
+	each(t, func(t *testing.T, r testenv.RabbitMQ) {
+		t.Parallel()
+		const halfWindow = 128 // a sift that has kept more ends its consumer
+		p := newPlace(t, r)
+		p.declare("scans", quorum)
+		p.fill("scans", 3*halfWindow)
+		proxy, through := faultproxy.Before(t, p.url)
+		b := p.open(func(c *rabbitmq.Config) { c.URL, c.CallTimeout, c.Heartbeat = through, 10*time.Minute, 5*time.Minute })
+		defer proxy.Cut()
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		ended := make(chan error, 1)
+		go func() {
+			_, err := b.Sift(ctx, "scans", broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+				if m.Position == halfWindow {
+					proxy.Freeze(true)
+					time.AfterFunc(time.Second, stop)
+				}
+				return broker.Action{}, nil
+			})
+			ended <- err
+		}()
+		testenv.Eventually(t, time.Minute, "the sift has ended", func() bool { return len(ended) > 0 })
+		if err := <-ended; !errors.Is(err, context.Canceled) {
+			t.Errorf("it ended with %v", err)
 		}
 	})
 }

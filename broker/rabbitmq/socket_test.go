@@ -176,7 +176,7 @@ type unwoken struct {
 
 func (c *unwoken) SetReadDeadline(at time.Time) error {
 	c.deadline = at
-	return c.Conn.SetDeadline(at)
+	return c.SetDeadline(at)
 }
 
 func (c *unwoken) SetWriteDeadline(at time.Time) error { return c.SetReadDeadline(at) }

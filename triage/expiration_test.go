@@ -79,7 +79,7 @@ func TestReplay_refuses_what_expires_while_it_runs(t *testing.T) {
 		d.fill(4) // they failed two hours ago
 		o := triage.ReplayOptions{Queue: source, Expiration: triage.ExpirationKeep}
 		o.Rate = 1
-		_, outcome, err := triage.Replay(t.Context(), expiring{d, 2*time.Hour + time.Second, new(time.Duration)}, place, o)
+		_, outcome, err := triage.Replay(t.Context(), expiring{d, 2*time.Hour + 1500*time.Millisecond, new(time.Duration)}, place, o)
 		if err != nil || outcome.Moved != 2 || outcome.Refused != 2 {
 			t.Errorf("%+v, %v", outcome, err)
 		}

@@ -168,6 +168,11 @@ func (p *pass) pick(ctx context.Context, m *broker.Stored) (broker.Action, error
 		p.mu.Unlock()
 		return broker.Action{}, nil
 	}
+	// A stop must come before act, which may write or publish the message. After that it would be in both places.
+	if err := p.pace.wait(ctx); err != nil {
+		p.stopped = true
+		return broker.Action{Verb: broker.VerbStop}, err
+	}
 	a, refusal, err := p.act(m)
 	switch {
 	case err != nil:
@@ -182,10 +187,7 @@ func (p *pass) pick(ctx context.Context, m *broker.Stored) (broker.Action, error
 		p.stopped = true
 		return a, nil
 	}
-	if err := p.pace.wait(ctx); err != nil {
-		p.stopped = true
-		return broker.Action{Verb: broker.VerbStop}, err
-	}
+	p.pace.moved()
 	p.asked++
 	return a, nil
 }
@@ -264,18 +266,16 @@ func newPacer(perSecond float64) *pacer {
 	return &pacer{every: time.Duration(float64(time.Second) / perSecond)}
 }
 
+// moved uses up the turn that wait has waited for.
+func (p *pacer) moved() { p.next = p.next.Add(p.every) }
+
+// wait returns when the next move may begin.
 func (p *pacer) wait(ctx context.Context) error {
-	if p.every == 0 {
-		return ctx.Err()
-	}
 	now := time.Now()
 	pause := p.next.Sub(now)
-	if pause < 0 {
+	if pause <= 0 {
 		// No catching up: a stall would be followed by a burst.
 		p.next = now
-	}
-	p.next = p.next.Add(p.every)
-	if pause <= 0 {
 		return ctx.Err()
 	}
 	t := time.NewTimer(pause)

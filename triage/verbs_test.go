@@ -2,6 +2,7 @@ package triage_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -145,6 +146,34 @@ func TestExport_removes_nothing_that_is_not_on_disk(t *testing.T) {
 				t.Errorf("error %v, want %v", err, tc.want)
 			}
 			d.want(parked, tc.left...)
+		})
+	}
+}
+
+// stoppingDisk stops the export while a line is being synced, where an export spends most of its time.
+type stoppingDisk struct {
+	bytes.Buffer
+	stop func()
+}
+
+func (s *stoppingDisk) Sync() error {
+	s.stop()
+	return nil
+}
+
+func TestExport_that_is_stopped_removes_what_it_has_written(t *testing.T) {
+	for name, rate := range map[string]float64{"at_full_speed": 0, "with_a_rate": 1} {
+		t.Run(name, func(t *testing.T) {
+			d := newDesk(t)
+			d.fill(3)
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			disk := &stoppingDisk{stop: stop}
+			o, err := triage.Export(ctx, d, place, triage.Bounds{Rate: rate}, disk, true)
+			if lines := strings.Count(disk.String(), "\n"); !errors.Is(err, context.Canceled) || o.Moved != 1 || lines != 1 {
+				t.Errorf("%d lines, outcome %+v, %v", lines, o, err)
+			}
+			d.want(parked, "p2", "p3")
 		})
 	}
 }

@@ -137,8 +137,16 @@ func TestLogger_gets_the_errors_of_a_running_server_and_nothing_else(t *testing.
 
 func TestWait_is_bounded_and_the_folder_is_kept_until_reading_ends(t *testing.T) {
 	dir := t.TempDir()
-	s, err := Start(dir, Options{Wait: time.Nanosecond})
-	if err == nil || s != nil || !strings.Contains(err.Error(), "not ready after 1ns") {
+	var s *Server
+	var err error
+	// On a busy machine the server can be ready before Start first looks at its timer.
+	testenv.Eventually(t, 10*time.Second, "a start that gives up", func() bool {
+		if s, err = Start(dir, Options{Wait: time.Nanosecond}); err == nil {
+			stop(t, s)
+		}
+		return err != nil
+	})
+	if s != nil || !strings.Contains(err.Error(), "not ready after 1ns") {
 		t.Fatalf("%v, %v", s, err)
 	}
 	testenv.Eventually(t, 10*time.Second, "the folder can be used", func() bool {

@@ -103,6 +103,7 @@ func (b *batch) queue(rows []store.Row) {
 	keys := 0
 	for i := range rows {
 		row := &rows[i]
+		row.Leave = row.Leave || b.route.leaves() // a store may not know Claim.LeaveAll
 		keys += len(row.Keys)
 		f := &flight{row: row, confirmed: row.Confirmed}
 		if row.OrderingKey == "" {
@@ -161,6 +162,8 @@ func (b *batch) launch(f *flight) {
 // must not just carry on after a long pause.
 func (b *batch) clearance(f *flight) (broker.Outlet, error) {
 	switch {
+	case b.route.forbidsRepeat(f.row):
+		return nil, errInDoubt
 	case b.unsure:
 		return nil, errUnsure
 	case f.line != nil && f.line.stopped:
@@ -197,6 +200,9 @@ func (b *batch) landed(a answer) {
 
 // settle gives a row its outcome. The rows behind it then advance or are given back.
 func (b *batch) settle(f *flight, err error) {
+	if err != nil && b.route.forbidsRepeat(f.row) { // giving the row back would clear its class
+		err = errInDoubt
+	}
 	o := decide(b.route, f.row, f.confirmed, err)
 	b.relay.tellOutcome(f.row, o, err)
 	if o.State == store.Pending && o.Wait == 0 {
@@ -233,6 +239,7 @@ var (
 	errLate     = &unsentError{err: errors.New("the lease may be over")}
 	errUnsure   = &unsentError{err: errors.New("the claim may not be committed")}
 	errExpired  = errors.New("it expired before it could be published")
+	errInDoubt  = errors.New("an earlier try has no known outcome")
 	errBlocked  = &unsentError{err: errors.New("the broker accepts no publishes")}
 )
 
@@ -265,10 +272,15 @@ func (r *Relay) tellOutcome(row *store.Row, o store.Outcome, err error) {
 	default:
 		return
 	}
-	r.tell(RelayEvent{
+	e := RelayEvent{
 		Kind: kind, ID: row.ID, Destination: row.Destination, Key: row.Keys[0], Type: row.Type,
 		Class: o.Class, Lane: row.Lane, Wait: o.Wait, Err: err,
-	})
+	}
+	r.tell(e)
+	if kind == RelayFailed && o.Class == store.ClassUnknown && r.cfg.route(row.Destination).leaves() {
+		e.Kind = RelayLeft
+		r.tell(e)
+	}
 }
 
 // tellOrphan reports a row whose relay is gone.

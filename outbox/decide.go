@@ -107,7 +107,7 @@ func decide(route Route, row *store.Row, confirmed uint32, err error) store.Outc
 			o.Error = cleanText(fmt.Errorf("refused %d times: %w", row.Refusals+1, err))
 		}
 	case effectUnknown:
-		o.Unknown = true
+		o.Unknown = !errors.Is(err, errInDoubt) // that one is counted already
 		o.State, o.Wait = store.Pending, repeatWait(row.Unknowns)
 		if row.Leave {
 			o.State, o.Wait = store.Failed, 0

@@ -247,7 +247,8 @@ func (d *dispatcher) batchOf(e *exit, refused bool) *batch {
 		width = 1
 	}
 	b := &batch{relay: d.Relay, exit: e, lanes: map[int]*lane{}}
-	b.claim = store.Claim{Destination: e.name, Refused: refused, Strict: d.cfg.route(e.name).Strict, Bytes: batchBytes, Started: d.tenure.server}
+	route := d.cfg.route(e.name)
+	b.claim = store.Claim{Destination: e.name, Refused: refused, Strict: route.Strict, LeaveAll: route.leaves(), Bytes: batchBytes, Started: d.tenure.server}
 	for n := range free.from(e.next) {
 		if len(b.lanes) == width {
 			e.next = n

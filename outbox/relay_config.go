@@ -54,6 +54,13 @@ type Route struct {
 	// it again and it is published, or until you release it. Without Strict the later
 	// rows go on, and the failed row comes after them when you arm it again.
 	Strict bool
+
+	// Unknown set to [LeaveUnknown] treats every row as if it had [Message.Leave]. Set
+	// it on all relays of the outbox: it covers only the rows that this one claims. If
+	// it is empty, it is taken from [RelayConfig.Default].
+	//
+	// Deprecated: Let the producer decide, with [LeaveForHuman] or [Message.Leave].
+	Unknown UnknownRule
 }
 
 // RelayConfig configures a relay. [NewRelay] copies it, fills in the defaults and
@@ -107,11 +114,18 @@ type RelayConfig struct {
 	// Observe gets every event, from several goroutines at once. It must not block. A
 	// panic in it does no harm. It may be nil.
 	Observe func(RelayEvent)
+
+	// MinPoll is used if Poll is 0, and MaxPoll then limits it. An idle relay does not
+	// slow down.
+	//
+	// Deprecated: Use Poll.
+	MinPoll, MaxPoll time.Duration
 }
 
 func (c RelayConfig) withDefaults() RelayConfig {
 	c.Lease = cmp.Or(c.Lease, DefaultRelayLease)
-	c.Poll = cmp.Or(c.Poll, DefaultRelayPoll)
+	poll := cmp.Or(c.MinPoll, DefaultRelayPoll)
+	c.Poll = cmp.Or(c.Poll, min(poll, cmp.Or(c.MaxPoll, poll)))
 	c.Grace = cmp.Or(c.Grace, DefaultRelayGrace)
 	c.Keep = cmp.Or(c.Keep, DefaultRelayKeep)
 	c.Batch = cmp.Or(c.Batch, DefaultRelayBatch)
@@ -133,6 +147,7 @@ func (c RelayConfig) withDefaults() RelayConfig {
 func (r Route) or(other Route) Route {
 	r.InFlight = cmp.Or(r.InFlight, other.InFlight)
 	r.Refusals = cmp.Or(r.Refusals, other.Refusals)
+	r.Unknown = cmp.Or(r.Unknown, other.Unknown)
 	return r
 }
 
@@ -174,6 +189,8 @@ func (p *relayProblems) number(field string, n, high int) {
 func (p *relayProblems) route(field string, r Route) {
 	p.number(field+".InFlight", r.InFlight, maxRouteInFlight)
 	p.number(field+".Refusals", r.Refusals, maxRouteRefusals)
+	err := r.Unknown.check(field)
+	p.when(err != nil, "%w", err)
 }
 
 // route returns the route for a destination.

@@ -59,7 +59,7 @@ type RelayEvent struct {
 
 var relayLevels = map[RelayEventKind]slog.Level{
 	RelayFailed: slog.LevelError, RelayMissing: slog.LevelError, RelayForbidden: slog.LevelError,
-	RelayTripped: slog.LevelError, RelayDatabaseLost: slog.LevelError, RelayClosed: slog.LevelError,
+	RelayTripped: slog.LevelError, RelayDatabaseLost: slog.LevelError, RelayClosed: slog.LevelError, RelayLeft: slog.LevelError,
 	RelayLapsed: slog.LevelWarn, RelayUnpruned: slog.LevelWarn, RelayLost: slog.LevelWarn, RelayFenced: slog.LevelWarn, RelayUnknown: slog.LevelWarn,
 	RelayBlocked: slog.LevelWarn, RelayRefused: slog.LevelWarn, RelayTookOver: slog.LevelWarn,
 }

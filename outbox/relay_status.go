@@ -84,6 +84,11 @@ type RelayBooks struct {
 	Refusals int64 `json:"refusals"` // refused by the broker, whether or not they are tried again
 	Unknowns int64 `json:"unknowns"` // publications without an answer
 	Orphans  int64 `json:"orphans"`  // rows without an outcome from another relay, settled by this one
+
+	// Left is always 0, so that a sum that includes it balances.
+	//
+	// Deprecated: Failed counts the rows that are left for a person.
+	Left int64 `json:"left"`
 }
 
 // books are the live counters. The number of rows in flight is derived from them.

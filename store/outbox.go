@@ -255,6 +255,10 @@ type Claim struct {
 	// Started is [Standing.Started] of the last beat. Another server claims nothing: it
 	// may have rows that these leases left unsettled. Zero accepts any server.
 	Started time.Time
+
+	// LeaveAll sets [Entry.Leave] on the claimed rows for good, so that no relay repeats
+	// them if this one dies.
+	LeaveAll bool
 }
 
 // Outcome is what a relay records for a row that it has claimed.

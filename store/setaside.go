@@ -43,6 +43,16 @@ type Aside struct {
 	// often.
 	ReplayedAt time.Time
 	Replays    int
+
+	// RedrivenAt is a copy of ReplayedAt.
+	//
+	// Deprecated: Use ReplayedAt.
+	RedrivenAt time.Time
+
+	// Redrives is a copy of Replays.
+	//
+	// Deprecated: Use Replays.
+	Redrives int
 }
 
 // SetAsideTx is the caller's transaction, in which it sets a message aside.

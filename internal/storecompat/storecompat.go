@@ -1,0 +1,76 @@
+// Package storecompat implements the stores' deprecated methods once, on the interfaces of package store.
+package storecompat
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+const (
+	pageRows    = 1000
+	longestWait = 50 * time.Millisecond
+)
+
+// Stuck returns up to limit rows without a known outcome that were claimed longer ago than age, oldest first. It leaves
+// out those that a relay in alive is publishing, but total counts them.
+func Stuck(ctx context.Context, s store.Outbox, age time.Duration, alive []string, limit int) (rows []store.Row, total int, err error) {
+	status, err := s.Status(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	inFlight := func(r store.Row) bool {
+		return r.State == store.Publishing && slices.Contains(alive, r.Relay) &&
+			slices.Contains(status.Leases, store.Lease{Lane: r.Lane, Relay: r.Relay, Token: r.Token})
+	}
+	// Failed rows come first, so that a row that fails meanwhile is not listed twice.
+	for _, f := range []store.Filter{{State: store.Failed, Class: store.ClassUnknown}, {State: store.Publishing}} {
+		f.Limit = pageRows
+		for {
+			page, err := s.List(ctx, f)
+			if err != nil {
+				return nil, 0, err
+			}
+			if len(page) == 0 {
+				break
+			}
+			f.After = page[len(page)-1].Seq
+			page = slices.DeleteFunc(page, func(r store.Row) bool { return time.Since(r.PublishingSince) < age })
+			total += len(page)
+			rows = append(rows, slices.DeleteFunc(page, inFlight)...)
+			slices.SortStableFunc(rows, func(a, b store.Row) int { return a.PublishingSince.Compare(b.PublishingSince) })
+			rows = rows[:min(len(rows), max(limit, 0))]
+		}
+	}
+	return rows, total, nil
+}
+
+// Redrive replays one row, and reports whether it was published and removed.
+func Redrive(ctx context.Context, s store.SetAsides, id string, publish func(store.Aside) error) (bool, error) {
+	var sent []string
+	var refused error
+	err := s.ReplayAsides(ctx, []string{id}, func(rows []store.Aside) []string {
+		for _, a := range rows {
+			if refused = publish(a); refused == nil {
+				sent = append(sent, a.ID)
+			}
+		}
+		return sent
+	})
+	if err != nil {
+		return false, errors.Join(refused, err)
+	}
+	return len(sent) > 0, refused
+}
+
+// Wait pauses for at most d. It returns early, because no producer wakes the caller.
+func Wait(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(min(d, longestWait)):
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}

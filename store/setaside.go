@@ -44,12 +44,12 @@ type Aside struct {
 	ReplayedAt time.Time
 	Replays    int
 
-	// RedrivenAt is a copy of ReplayedAt.
+	// RedrivenAt is a copy of ReplayedAt, which the store sets.
 	//
 	// Deprecated: Use ReplayedAt.
 	RedrivenAt time.Time
 
-	// Redrives is a copy of Replays.
+	// Redrives is a copy of Replays, which the store sets.
 	//
 	// Deprecated: Use Replays.
 	Redrives int

@@ -112,6 +112,7 @@ func InboxStatus(row Row) (i store.InboxStatus, err error) {
 func Aside(row Row) (a store.Aside, err error) {
 	err = row.Scan(&a.ID, &a.Consumer, &a.Queue, &a.Reason, &a.Note, &a.MessageID, &a.CorrelationID, &a.Exchange, &a.Key,
 		&a.Type, &a.ContentType, &a.Headers, at(&a.At), at(&a.ReplayedAt), &a.Replays, &a.Size, &a.Payload)
+	a.RedrivenAt, a.Redrives = a.ReplayedAt, a.Replays //nolint:staticcheck // older callers read these names
 	return a, err
 }
 

@@ -83,8 +83,9 @@ const willHold = `'no outcome yet, on a strict route'`
 const publishing = `, light AS (
 	SELECT seq, token FROM (SELECT *, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS before FROM next) n WHERE before < $11
 )
-UPDATE {Outbox} o SET state = 'publishing', relay = $2, token = light.token, publishing_since = clock_timestamp(),
-	holds = o.holds AND ($7 OR NOT o.leave), error = CASE WHEN $7 AND o.leave AND o.ordering_key <> '' AND NOT o.holds THEN ` + willHold + ` ELSE o.error END
+UPDATE {Outbox} o SET state = 'publishing', relay = $2, token = light.token, publishing_since = clock_timestamp(), leave = o.leave OR $15,
+	holds = o.holds AND ($7 OR NOT (o.leave OR $15)),
+	error = CASE WHEN $7 AND (o.leave OR $15) AND o.ordering_key <> '' AND NOT o.holds THEN ` + willHold + ` ELSE o.error END
 FROM light WHERE o.seq = light.seq
 RETURNING ` + rowColumns
 
@@ -107,7 +108,7 @@ func (s *Store) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
 	err := s.brief(ctx, "claiming", grantClaim, func(b *pgx.Batch) {
 		b.Queue(straight)
 		b.Queue(s.sql(statement), c.Destination, relay, lanes, late.from, late.xids, max(c.Limit, 0), c.Strict, tokens, floors.seqs, late.left,
-			cmp.Or(c.Bytes, math.MaxInt), orNullTime(c.Started), floors.lasts, floors.sums).Query(collect(&claimed))
+			cmp.Or(c.Bytes, math.MaxInt), orNullTime(c.Started), floors.lasts, floors.sums, c.LeaveAll).Query(collect(&claimed))
 	})
 	slices.SortFunc(claimed, func(a, b store.Row) int { return cmp.Compare(a.Seq, b.Seq) })
 	return claimed, err

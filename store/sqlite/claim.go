@@ -29,7 +29,7 @@ ORDER BY refusals, seq LIMIT ?5`
 
 	claimSQL = `
 UPDATE {outbox} SET state = 'publishing', publishing_since = {now}, relay = ?2, token = (SELECT token FROM {leases} l WHERE l.lane = {outbox}.lane),
-	holds = CASE WHEN leave THEN ?3 AND ordering_key <> '' ELSE holds END
+	leave = leave OR ?4, holds = CASE WHEN leave OR ?4 THEN ?3 AND ordering_key <> '' ELSE holds END
 WHERE seq IN (SELECT value FROM json_each(?1)) RETURNING ` + rowColumns + `, payload`
 )
 
@@ -55,7 +55,7 @@ func (s *Store) Claim(ctx context.Context, c store.Claim) (rows []store.Row, err
 		if len(seqs) == 0 {
 			return nil
 		}
-		rows, err = collect(ctx, tx, "claiming", scanRow, s.sql(claimSQL), jsonOf(seqs), c.Leases[0].Relay, c.Strict)
+		rows, err = collect(ctx, tx, "claiming", scanRow, s.sql(claimSQL), jsonOf(seqs), c.Leases[0].Relay, c.Strict, c.LeaveAll)
 		return err
 	})
 	if err != nil {

@@ -2,6 +2,7 @@ package schema
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -46,7 +47,7 @@ func Format(objects []Object) string {
 	return strings.Join(lines, "")
 }
 
-// Verify proves that the migrations were all made and that what is there is
+// Verify proves that the needed migrations were made and that what is there is
 // what they make. The error of what is not is [store.ErrSchema] and names each
 // difference and what to type; other errors are the database's own.
 //
@@ -64,15 +65,14 @@ func (s Set) Verify(
 		return err
 	}
 	latest, err := s.latest()
+	needed := cmp.Or(s.Needs, latest)
 	switch {
 	case err != nil:
 		return err
 	case version <= 0:
-		return fmt.Errorf("%w (%s says so): make them with holdfast migrate, "+
-			"or check that the schema and prefix are the right ones", ErrAbsent, s.Versions)
-	case version < latest:
-		return fmt.Errorf("%w: the tables are at version %d (%s) and this program needs %d: run holdfast migrate",
-			store.ErrSchema, version, s.Versions, latest)
+		return s.whyAbsent(ctx, db, needed)
+	case version < needed:
+		return s.tooOld(version, needed)
 	}
 	there, err := have(ctx)
 	if err != nil {
@@ -88,6 +88,11 @@ func (s Set) Verify(
 	}
 	return fmt.Errorf("%w: in the tables beside %s, %s: undo by hand what was changed there; "+
 		"holdfast migrate --print shows how each was made", store.ErrSchema, s.Versions, differences)
+}
+
+func (s Set) tooOld(version, needed int64) error {
+	return fmt.Errorf("%w: the tables are at version %d (%s) and this program needs %d: run holdfast migrate",
+		store.ErrSchema, version, s.Versions, needed)
 }
 
 // ErrAbsent is the [store.ErrSchema] of tables that nobody has created.

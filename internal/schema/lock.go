@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"hash/fnv"
-	"strings"
 )
 
 // makeSchema makes the schema that goose's version table will lie in. It looks
@@ -28,24 +27,13 @@ func (s Set) makeSchema(ctx context.Context, db *sql.DB, make bool) error {
 	if err == nil && !there && make {
 		_, err = tx.ExecContext(ctx, "CREATE SCHEMA "+s.Schema)
 	}
-	if err == nil && s.Former != "" {
-		err = s.rename(ctx, tx)
+	if err == nil && s.Former.Table != "" {
+		_, err = tx.ExecContext(ctx, s.renameSQL())
 	}
 	if err != nil {
 		return err
 	}
 	return tx.Commit()
-}
-
-// rename gives the version table its name, where it still has the one of before.
-func (s Set) rename(ctx context.Context, tx *sql.Tx) error {
-	var ours bool
-	err := tx.QueryRowContext(ctx, `SELECT to_regclass($1) IS NULL AND EXISTS (
-		SELECT FROM pg_attribute WHERE attrelid = to_regclass($2) AND attname = 'version_id' AND NOT attisdropped)`, s.Versions, s.Former).Scan(&ours)
-	if err == nil && ours {
-		_, err = tx.ExecContext(ctx, "ALTER TABLE "+s.Former+" RENAME TO "+s.Versions[strings.LastIndex(s.Versions, ".")+1:])
-	}
-	return err
 }
 
 // locker lets one process at a time migrate one set on PostgreSQL. goose's own

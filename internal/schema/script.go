@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -24,12 +25,19 @@ func (s Set) Script(down bool) (string, error) {
 	if down {
 		err = s.scriptDown(&out, names)
 	} else {
-		err = s.scriptUp(&out, names)
+		err = s.scriptUp(&out, math.MaxInt64)
 	}
 	return out.String(), err
 }
 
-func (s Set) scriptUp(out *strings.Builder, names []string) error {
+// ScriptTo returns the SQL that makes the tables of one version.
+func (s Set) ScriptTo(version int64) (string, error) {
+	var out strings.Builder
+	err := s.scriptUp(&out, version)
+	return out.String(), err
+}
+
+func (s Set) scriptUp(out *strings.Builder, last int64) error {
 	if s.Schema != "" {
 		fmt.Fprintf(out, "CREATE SCHEMA IF NOT EXISTS %s;\n\n", s.Schema)
 	}
@@ -39,6 +47,21 @@ func (s Set) scriptUp(out *strings.Builder, names []string) error {
 	}
 	fmt.Fprintf(out, "%s;\n", table)
 	s.scriptVersion(out, 0)
+	return s.eachUp(1, last, func(version int64, up string) {
+		fmt.Fprintf(out, "\n%s\n", up)
+		s.scriptVersion(out, version)
+		if version == s.Former.Until {
+			out.WriteString(s.renameSQL())
+		}
+	})
+}
+
+// eachUp visits the migrations from first to last.
+func (s Set) eachUp(first, last int64, visit func(version int64, up string)) error {
+	names, err := s.names()
+	if err != nil {
+		return err
+	}
 	for _, name := range names {
 		up, _, err := s.parts(name)
 		if err != nil {
@@ -48,8 +71,9 @@ func (s Set) scriptUp(out *strings.Builder, names []string) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "\n%s\n", up)
-		s.scriptVersion(out, version)
+		if first <= version && version <= last {
+			visit(version, up)
+		}
 	}
 	return nil
 }
@@ -66,7 +90,7 @@ func (s Set) scriptDown(out *strings.Builder, names []string) error {
 		}
 		fmt.Fprintf(out, "%s\n\n", down)
 	}
-	fmt.Fprintf(out, "DROP TABLE IF EXISTS %s;\n", s.Versions)
+	out.WriteString(s.dropVersionsSQL())
 	return nil
 }
 

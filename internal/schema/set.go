@@ -40,10 +40,11 @@ type Set struct {
 	// Versions is the name of goose's version table, with its schema.
 	Versions string
 
-	// Former is what the version table was called before, if it was. Other
-	// migration tools have a table of such a name: it is ours if it has goose's
-	// columns.
-	Former string
+	// Needs is the oldest version that this program works with; 0 means the latest.
+	Needs int64
+
+	Former Former // optional
+	Repair Repair // optional
 
 	// Schema is made when it is not there. PostgreSQL only; empty for none.
 	Schema string
@@ -59,6 +60,9 @@ func (s Set) Up(ctx context.Context, db *sql.DB) error {
 		return err
 	}
 	return s.migrate(ctx, db, func(p *goose.Provider) error {
+		if err := s.upWithRepair(ctx, db, p); err != nil {
+			return err
+		}
 		_, err := p.Up(ctx)
 		return err
 	})
@@ -81,14 +85,14 @@ func (s Set) Down(ctx context.Context, db *sql.DB) error {
 	if err != nil {
 		return err
 	}
-	_, err = db.ExecContext(ctx, "DROP TABLE IF EXISTS "+s.Versions)
+	_, err = db.ExecContext(ctx, s.dropVersionsSQL())
 	return err
 }
 
 // attempts is how often a migration is tried whose place another process was
 // just taking. SQLite has no lock to wait for: the loser's transaction fails
-// as a whole, and it looks again.
-const attempts = 5
+// as a whole, and it looks again. It can lose once for each migration.
+const attempts = 20
 
 func (s Set) migrate(ctx context.Context, db *sql.DB, run func(*goose.Provider) error) error {
 	var err error

@@ -6,6 +6,7 @@ import (
 	"embed"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -19,7 +20,7 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// expected is what the migrations make, as describe reports it.
+// expected is what the needed migrations make, as describe reports it.
 //
 //go:embed expected.txt
 var expected string
@@ -27,7 +28,9 @@ var expected string
 func (n names) set() schema.Set {
 	files, _ := fs.Sub(migrations, "migrations") // the name is valid
 	return schema.Set{
-		Dialect: schema.Postgres, Files: files, Values: n.values(), Versions: n.table("holdfast_migrations"), Former: n.table("migrations"), Schema: n.schema,
+		Dialect: schema.Postgres, Files: files, Values: n.values(), Versions: n.table("holdfast_migrations"), Schema: n.schema,
+		Needs: 5, Repair: schema.Repair{Of: 4, By: 6},
+		Former: schema.Former{Table: n.table("migrations"), Beside: n.table("leases"), Until: 3},
 	}
 }
 
@@ -44,8 +47,18 @@ func Script(l Layout, down bool) (string, error) {
 
 // Migrate creates the schema and the tables, or updates them to this version. The role
 // owns what it creates. Processes that migrate at the same time wait for each other.
+//
+// If the role may not change the tables, but this program can use them as they are,
+// Migrate logs a warning to [slog.Default] and returns nil.
 func (s *Store) Migrate(ctx context.Context) error {
-	return s.withDB("migrating", s.sql(grantMigrate), func(db *sql.DB) error { return s.set().Up(ctx, db) })
+	return s.withDB("migrating", s.sql(grantMigrate), func(db *sql.DB) error {
+		err := s.set().Up(ctx, db)
+		if state(err) == codePermission && s.set().Verify(ctx, db, schema.Parse(expected), s.describe) == nil {
+			slog.WarnContext(ctx, "holdfast: skipped a migration that only older producers need: run holdfast migrate as the tables' owner", "error", err)
+			return nil
+		}
+		return err
+	})
 }
 
 // Rollback removes the tables with all their rows. The schema stays.

@@ -24,6 +24,7 @@ func (n names) set() schema.Set {
 	files, _ := fs.Sub(migrations, "migrations") // the name is valid
 	return schema.Set{
 		Dialect: schema.SQLite, Files: files, Values: map[string]string{"Prefix": n.prefix}, Versions: n.prefix + versions,
+		Needs: 5, Repair: schema.Repair{Of: 4, By: 6},
 	}
 }
 
@@ -74,7 +75,8 @@ func (s *Store) Check(ctx context.Context) error {
 // expected makes the tables in memory and describes them: so there is no second
 // description that could be wrong.
 func (s *Store) expected(ctx context.Context) ([]schema.Object, error) {
-	script, err := Script(s.Layout, false)
+	set := s.set()
+	script, err := set.ScriptTo(set.Needs)
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,7 @@ func (p *place) suite() storetest.Place {
 		},
 		Older: func(t *testing.T) {
 			p.exec(t, `DROP TABLE `+p.table("set_aside"))
-			p.exec(t, `DELETE FROM `+p.table("holdfast_migrations")+` WHERE version_id = (SELECT max(version_id) FROM `+p.table("holdfast_migrations")+`)`)
+			p.exec(t, `DELETE FROM `+p.table("holdfast_migrations")+` WHERE version_id >= 5`)
 		},
 		Reset: func(t *testing.T, id string) {
 			p.exec(t, `UPDATE `+p.table("outbox")+` SET state = 'pending' WHERE id = $1::text::uuid`, id)

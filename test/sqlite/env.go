@@ -150,5 +150,5 @@ func (p *place) drift(t *testing.T) string {
 func (p *place) older(t *testing.T) {
 	t.Helper()
 	p.mustExec(t, `DROP TABLE holdfast_set_aside`)
-	p.mustExec(t, `DELETE FROM holdfast_migrations WHERE version_id = (SELECT max(version_id) FROM holdfast_migrations)`)
+	p.mustExec(t, `DELETE FROM holdfast_migrations WHERE version_id >= 5`)
 }

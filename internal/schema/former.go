@@ -1,0 +1,75 @@
+package schema
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+)
+
+// Former describes the version table under the name that older programs know. PostgreSQL only.
+type Former struct {
+	// Table is its name, with its schema. Other migration tools use such a name, too. It is
+	// ours if it has goose's columns and the table Beside exists.
+	Table, Beside string
+
+	// Until is the last version that those programs know.
+	Until int64
+}
+
+// needsRename is a condition in SQL.
+func (s Set) needsRename() string {
+	return fmt.Sprintf(`to_regclass('%s') IS NULL AND to_regclass('%s') IS NOT NULL AND EXISTS (
+        SELECT FROM pg_attribute WHERE attrelid = to_regclass('%s') AND attname = 'version_id' AND NOT attisdropped)`,
+		s.Versions, s.Former.Beside, s.Former.Table)
+}
+
+// renameSQL leaves a parent table under the former name, because goose does not accept a view.
+func (s Set) renameSQL() string {
+	return fmt.Sprintf(`
+-- Rename the version table, if it has its former name. Older services that migrate
+-- when they start can still read the versions under that name.
+DO $rename$ BEGIN
+    IF %[1]s THEN
+        ALTER TABLE %[2]s RENAME TO %[3]s;
+        CREATE TABLE %[2]s (LIKE %[4]s);
+        ALTER TABLE %[4]s INHERIT %[2]s;
+        GRANT SELECT ON %[2]s TO PUBLIC;
+    END IF;
+END $rename$;
+`, s.needsRename(), s.Former.Table, s.Versions[strings.LastIndex(s.Versions, ".")+1:], s.Versions)
+}
+
+// dropVersionsSQL removes the version table, with the parent that renameSQL may have given it.
+func (s Set) dropVersionsSQL() string {
+	drop := "DROP TABLE IF EXISTS " + s.Versions + ";\n"
+	if s.Former.Table == "" {
+		return drop
+	}
+	return fmt.Sprintf(`DO $$ BEGIN
+    IF EXISTS (SELECT FROM pg_inherits WHERE inhrelid = to_regclass('%[1]s') AND inhparent = to_regclass('%[2]s')) THEN
+        DROP TABLE %[1]s, %[2]s;
+    END IF;
+END $$;
+`, s.Versions, s.Former.Table) + drop
+}
+
+// whyAbsent returns the error for a database that has no version in s.Versions.
+func (s Set) whyAbsent(ctx context.Context, db *sql.DB, needed int64) error {
+	var former bool
+	if s.Former.Table != "" {
+		if err := db.QueryRowContext(ctx, "SELECT "+s.needsRename()).Scan(&former); err != nil {
+			return err
+		}
+	}
+	if !former {
+		return fmt.Errorf("%w (%s says so): make them with holdfast migrate, "+
+			"or check that the schema and prefix are the right ones", ErrAbsent, s.Versions)
+	}
+	s.Versions = s.Former.Table
+	version, err := s.version(ctx, db)
+	if err != nil {
+		return err
+	}
+	return s.tooOld(version, needed)
+}

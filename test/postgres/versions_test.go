@@ -1,0 +1,114 @@
+package postgres
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/holdfast-mq/holdfast/internal/schema"
+	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/store/postgres"
+)
+
+// atVersion makes the tables as the release with that version does, and returns the rest of the script.
+func atVersion(t *testing.T, version int) (p *place, s *postgres.Store, rest string) {
+	t.Helper()
+	p = newPlace(t)
+	script, err := postgres.Script(p.layout, false)
+	must(t, err)
+	parts := strings.SplitAfter(script, fmt.Sprintf("VALUES (%d, true);\n", version))
+	if version <= 3 {
+		parts[0] = strings.ReplaceAll(parts[0], "holdfast_migrations", "migrations")
+	}
+	p.exec(t, parts[0])
+	return p, p.open(t), parts[1]
+}
+
+// addAsVersion3 adds a due row and a scheduled one, with the columns and the grants of a producer of that version.
+func (p *place) addAsVersion3(t *testing.T) {
+	t.Helper()
+	_, as := p.role(t, "INSERT ON "+p.table("outbox"))
+	conn, err := pgx.Connect(within(t), as)
+	must(t, err)
+	defer conn.Close(within(t))
+	_, err = conn.Exec(within(t), `WITH added AS (
+		INSERT INTO `+p.table("outbox")+` (id, lane, destination, keys, payload, not_before, scheduled) VALUES
+			(gen_random_uuid(), 1, 'orders', '{later}', '', now() + interval '1 day', true), (gen_random_uuid(), 1, 'orders', '{now}', '', NULL, false))
+		SELECT pg_notify('outbox', '') WHERE EXISTS (SELECT FROM `+p.table("relays")+` WHERE idle)`)
+	must(t, err)
+}
+
+func TestVersion3ServicesWorkAfterTheMigration(t *testing.T) {
+	for _, by := range []string{"command", "script"} {
+		t.Run(by, func(t *testing.T) {
+			p, s, rest := atVersion(t, 3)
+			if by == "script" {
+				p.exec(t, rest)
+			} else {
+				must(t, s.Migrate(within(t)))
+			}
+			must(t, s.Check(within(t)))
+			p.addAsVersion3(t)
+			if rows := claimAs(t, s, "r", store.Claim{}); len(rows) != 1 || rows[0].Keys[0] != "now" {
+				t.Errorf("claimed %+v, want only the due row", rows)
+			}
+			var version int
+			must(t, p.pool.QueryRow(within(t), `SELECT max(version_id) FROM `+p.table("migrations")).Scan(&version))
+			if version < 6 {
+				t.Errorf("their own Migrate finds version %d", version)
+			}
+			if by == "script" {
+				down, err := postgres.Script(p.layout, true)
+				must(t, err)
+				p.exec(t, down)
+			} else {
+				must(t, s.Rollback(within(t)))
+			}
+			must(t, p.noTables(t, true))
+		})
+	}
+}
+
+func TestVersion3ServicesWorkIfTheMigrationStopsHalfway(t *testing.T) {
+	p, s, _ := atVersion(t, 3)
+	p.exec(t, `CREATE TABLE `+p.table("inbox_duplicates")+` ()`) // migration 5 needs that name
+	if s.Migrate(within(t)) == nil {
+		t.Fatal("the migration did not stop")
+	}
+	p.addAsVersion3(t)
+	p.exec(t, `DROP TABLE `+p.table("inbox_duplicates"))
+	must(t, s.Migrate(within(t)))
+	must(t, s.Check(within(t)))
+}
+
+func TestVersion3IsNamed(t *testing.T) {
+	_, s, _ := atVersion(t, 3)
+	is(t, s.Check(within(t)), store.ErrSchema, "at version 3", "needs 5", "holdfast migrate")
+}
+
+func TestVersionsOfTheUsersOwnGooseAreNotOurs(t *testing.T) {
+	p := newPlace(t)
+	p.exec(t, `CREATE SCHEMA `+p.layout.Schema+`; CREATE TABLE `+p.table("migrations")+` AS SELECT 42 AS version_id`)
+	s := p.open(t)
+	is(t, s.Check(within(t)), schema.ErrAbsent)
+	must(t, s.Migrate(within(t)))
+	must(t, s.Rollback(within(t)))
+	p.exec(t, `SELECT FROM `+p.table("migrations"))
+}
+
+func TestVersion5IsEnough(t *testing.T) {
+	for version, enough := range map[int]bool{4: false, 5: true} {
+		p, owner, _ := atVersion(t, version)
+		_, as := p.role(t, "ALL ON ALL TABLES IN SCHEMA "+p.layout.Schema)
+		s := p.openAt(t, as)
+		for _, err := range []error{s.Migrate(within(t)), s.Check(within(t))} {
+			if (err == nil) != enough {
+				t.Errorf("version %d: %v", version, err)
+			}
+		}
+		must(t, owner.Migrate(within(t)))
+		p.addAsVersion3(t)
+	}
+}

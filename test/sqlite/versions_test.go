@@ -1,0 +1,58 @@
+package sqlite
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/store"
+	driver "github.com/holdfast-mq/holdfast/store/sqlite"
+)
+
+func atVersion(t *testing.T, version int) (*place, *driver.Store) {
+	t.Helper()
+	p := &place{path: filepath.Join(t.TempDir(), "older.db")}
+	p.db = openDB(t, p.path)
+	script, err := driver.Script(driver.Layout{}, false)
+	must(t, err)
+	p.mustExec(t, strings.SplitAfter(script, fmt.Sprintf("VALUES (%d, true);\n", version))[0])
+	return p, open(t, driver.Config{Path: p.path})
+}
+
+// addAsVersion3 adds a due row and a scheduled one, with the columns of a producer of that version.
+func (p *place) addAsVersion3(t *testing.T) {
+	t.Helper()
+	p.mustExec(t, `INSERT INTO holdfast_outbox (id, lane, destination, keys, payload, not_before, scheduled)
+		VALUES ('later', 1, ?1, '["k"]', x'', 9e15, 1), ('now', 1, ?1, '["k"]', x'', NULL, 0)`, newEntry(1).Destination)
+}
+
+func TestVersion3ServicesWorkAfterTheMigration(t *testing.T) {
+	for _, from := range []int{3, 5} {
+		p, s := atVersion(t, from)
+		must(t, s.Migrate(t.Context()))
+		must(t, s.Check(t.Context()))
+		p.addAsVersion3(t)
+		if rows := claimAs(t, s, "r", store.Claim{}); len(rows) != 1 || rows[0].ID != "now" {
+			t.Errorf("claimed %+v, want only the due row", rows)
+		}
+	}
+}
+
+func TestVersion3ServicesWorkIfTheMigrationStopsHalfway(t *testing.T) {
+	p, s := atVersion(t, 3)
+	p.mustExec(t, `CREATE TABLE holdfast_inbox_duplicates (n)`) // migration 5 needs that name
+	if s.Migrate(t.Context()) == nil {
+		t.Fatal("the migration did not stop")
+	}
+	p.addAsVersion3(t)
+}
+
+func TestVersion5IsEnough(t *testing.T) {
+	for version, enough := range map[int]bool{4: false, 5: true} {
+		_, s := atVersion(t, version)
+		if err := s.Check(t.Context()); (err == nil) != enough {
+			t.Errorf("version %d: %v", version, err)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -142,7 +143,9 @@ func TestPostgresOfEachReleaseMigrates(t *testing.T) {
 		for name, migrate := range map[string]func(*site){
 			"by_the_command": func(s *site) { s.run(0, "migrate") },
 			"by_the_rest_of_the_script": func(s *site) {
-				rest, found := strings.CutPrefix(s.run(0, printScript), earlier)
+				// This block does nothing on tables whose own script lacks it.
+				rename := regexp.MustCompile(`(?s)\n-- Rename the version table.*?END \$rename\$;\n`)
+				rest, found := strings.CutPrefix(rename.ReplaceAllString(s.run(0, printScript), ""), rename.ReplaceAllString(earlier, ""))
 				if !found {
 					s.t.Fatal("the script does not begin with the earlier one")
 				}

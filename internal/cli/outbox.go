@@ -24,6 +24,7 @@ func newOutbox(r *root) *cobra.Command {
 	}
 	f.add(cmd)
 	cmd.AddCommand(newOutboxStatus(r, &f), newOutboxList(r, &f), newOutboxShow(r, &f), newOutboxRearm(r, &f), newOutboxRelease(r, &f), newOutboxRepublish(r, &f), newOutboxPrune(r, &f))
+	cmd.AddCommand(newOutboxStuck(r, &f))
 	return cmd
 }
 

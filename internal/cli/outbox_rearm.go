@@ -15,6 +15,7 @@ type rearmFlags struct {
 	pick   rowFlags
 	all    bool
 	dryRun bool
+	state  string // of rearm's hidden --state
 }
 
 func newOutboxRearm(r *root, db *storeFlags) *cobra.Command {
@@ -29,6 +30,9 @@ func newOutboxRearm(r *root, db *storeFlags) *cobra.Command {
 		Example: "  holdfast outbox rearm 0198c7d2-5f0e-7b7a-9f0a-3c2f0b1d4e5f\n  holdfast outbox rearm --class unrouted --destination shop\n  holdfast outbox rearm --class unknown --type order.placed",
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			filter, err := f.filter(ids)
+			if err == nil {
+				err = f.applyState(r, &filter)
+			}
 			if err != nil {
 				return err
 			}
@@ -36,6 +40,7 @@ func newOutboxRearm(r *root, db *storeFlags) *cobra.Command {
 		},
 	}
 	f.add(cmd)
+	f.addDeprecated(cmd)
 	return cmd
 }
 

@@ -23,6 +23,7 @@ type relayFlags struct {
 	health string
 	idle   time.Duration
 	log    logFlags
+	hidden deprecatedRelayFlags
 }
 
 func newRelay(r *root) *cobra.Command {
@@ -56,6 +57,7 @@ func newRelay(r *root) *cobra.Command {
 	flags.StringVar(&f.health, "health-addr", "", "serve /health, /ready, /live, /status and /metrics on this `ADDRESS`, such as 127.0.0.1:9001")
 	flags.DurationVar(&f.idle, "until-idle", 0, "stop after this time without anything to publish")
 	f.log.add(cmd)
+	f.hidden.add(cmd)
 	return cmd
 }
 
@@ -78,6 +80,10 @@ func (f *relayFlags) run(ctx context.Context, r *root) error {
 			}
 			defer m.close()
 			f.relay.Outbox, f.relay.Broker = s, b
+			scan, err := f.hidden.apply(&f.relay)
+			if err != nil {
+				return &usageError{err}
+			}
 			relay, err := outbox.NewRelay(f.relay)
 			if err != nil {
 				return &usageError{err}
@@ -89,7 +95,7 @@ func (f *relayFlags) run(ctx context.Context, r *root) error {
 				return &usageError{err}
 			}
 			defer health.stop()
-			err = f.publish(ctx, relay)
+			err = f.publish(ctx, relay, scan)
 			if err == nil && ctx.Err() == nil { // it was idle
 				r.warnPending(ctx, s)
 			}
@@ -103,11 +109,12 @@ func (f *relayFlags) run(ctx context.Context, r *root) error {
 
 // publish runs until ctx ends, the relay cannot work, or nothing is to be done
 // any more.
-func (f *relayFlags) publish(ctx context.Context, relay *outbox.Relay) error {
+func (f *relayFlags) publish(ctx context.Context, relay *outbox.Relay, scan func(context.Context)) error {
 	ctx, stop := context.WithCancel(ctx)
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	defer stop()
+	beside.Go(func() { scan(ctx) })
 	if f.idle > 0 {
 		beside.Go(func() {
 			waitIdle(ctx, relay, f.idle)
@@ -222,7 +229,11 @@ func relayHandler(relay *outbox.Relay) http.Handler {
 	mux.Handle("GET /ready", health.Readiness(relay))
 	mux.Handle("GET /live", health.Liveness(relay))
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, newRelayHealth(relay.Status()).wordless())
+		h := newRelayHealth(relay.Status()).wordless()
+		writeJSON(w, http.StatusOK, struct {
+			relayHealth
+			Relay relayHealth `json:"relay"` // for older clients
+		}{h, h})
 	})
 	return mux
 }

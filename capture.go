@@ -98,7 +98,7 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 			c.FirstError, _ = cutText(text, maxFirstError)
 		}
 	}
-	c.Wait = 0
+	c.Wait, c.NotBefore = 0, time.Time{}                                                //nolint:staticcheck // only a duration is sure to shrink with each round
 	if d.fate == broker.FateDelay || d.fate == broker.FateRelease && j.facts.try == 0 { // an unrun message keeps its wait
 		c.Wait = max(j.after-d.wait, 0)
 	}

@@ -42,7 +42,7 @@ func factsOf(m *Message, known broker.Facts, caps broker.Capabilities) facts {
 		canDelay: caps.Delay, canHold: caps.Hold, canStamp: caps.Stamp, charges: !caps.FreeRelease && !caps.Attempts,
 	}
 	if c := known.Capture; c != nil {
-		f.base, f.early = c.Attempt, c.Wait
+		f.base, f.early = c.Attempt, c.WaitLeft()
 		ago := time.Since(c.FailedAt)
 		f.spent = m.Lap > 0 && ago >= 0 && ago < sameOutage
 	}

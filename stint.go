@@ -281,9 +281,7 @@ func (s *stint) received(got broker.Delivery) *job {
 		s.tellBadCapture(m, err)
 	}
 	j.facts = factsOf(m, j.known, s.caps)
-	if c := j.known.Capture; c != nil {
-		j.after = c.Wait
-	}
+	j.after = j.facts.early
 	return j
 }
 

@@ -186,6 +186,12 @@ type Capture struct {
 	// and no clock can make it longer.
 	Wait time.Duration
 
+	// NotBefore is when the handler's requested delay ends. A consumer honours it, and
+	// replaces it by Wait on the next copy.
+	//
+	// Deprecated: Set Wait, and read [Capture.WaitLeft].
+	NotBefore time.Time
+
 	// Type is what kind of error the last one was, such as "*pgconn.PgError"; empty where
 	// its text says it all.
 	Type string
@@ -203,6 +209,10 @@ type Capture struct {
 	// later attempt can link to it. It is empty without a tracer.
 	Trace string
 }
+
+// WaitLeft returns how much longer a delivered copy must wait before it runs: Wait, or the
+// time until NotBefore if that is longer. NotBefore counts for at most 24 hours.
+func (c *Capture) WaitLeft() time.Duration { return max(c.Wait, c.untilNotBefore()) }
 
 // Each calls set for the fields of c, in a fixed order. It leaves out fields whose
 // absence means the same, because each header costs the client and the broker time on
@@ -245,6 +255,7 @@ func (c *Capture) Each(set func(name string, value any)) {
 	at(HeaderFailedAt, c.FailedAt)
 	count(HeaderFailures, int64(c.Failures), 1)
 	count(HeaderWait, c.Wait.Milliseconds(), 0)
+	at(HeaderNotBefore, c.NotBefore)
 	text(HeaderType, c.Type, maxName)
 	text(HeaderHost, c.Host, maxName)
 	text(HeaderRelease, c.Release, maxName)
@@ -301,6 +312,7 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 		FirstError:    CutText(r.text(HeaderFirstError, math.MaxInt), maxText),
 		Failures:      r.count(HeaderFailures, 0, 1),
 		Wait:          time.Duration(r.count(HeaderWait, 0, 0)) * time.Millisecond,
+		NotBefore:     readNotBefore(get),
 		Type:          CutText(r.text(HeaderType, math.MaxInt), maxName),
 		Host:          CutText(r.text(HeaderHost, math.MaxInt), maxName),
 		Release:       CutText(r.text(HeaderRelease, math.MaxInt), maxName),

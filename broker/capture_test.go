@@ -89,6 +89,7 @@ func TestNoFieldOfACaptureIsForgotten(t *testing.T) {
 	var c Capture
 	fill(reflect.ValueOf(&c).Elem())
 	c.Reason, c.FirstFailedAt, c.FailedAt = ReasonVerdict, c.FirstFailedAt.UTC(), c.FailedAt.UTC()
+	c.NotBefore = c.NotBefore.UTC()
 	if got, err := ReadCapture(written(&c), ""); err != nil || *got != c {
 		t.Errorf("Each and ReadCapture turn %+v into %+v, %v", c, got, err)
 	}
@@ -104,7 +105,7 @@ func TestNoFieldOfACaptureIsForgotten(t *testing.T) {
 	})
 
 	want := c
-	want.Attempt, want.Lap, want.Crashes, want.Reason, want.Wait = 1, 0, 0, "", 0 // these steer a message
+	want.Attempt, want.Lap, want.Crashes, want.Reason, want.Wait, want.NotBefore = 1, 0, 0, "", 0, time.Time{} // these steer a message
 	if got := c.History(c.Origin); *got != want {
 		t.Errorf("History keeps %+v, want %+v", *got, want)
 	}

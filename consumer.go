@@ -244,9 +244,13 @@ func (c *Consumer) Resume() bool {
 		c.event(Event{Kind: EventResumed})
 		c.nudge()
 	}
+	return c.releaseBrake() || paused
+}
+
+func (c *Consumer) releaseBrake() bool {
 	fingerprint := c.brake.releaseByHand()
 	if fingerprint != "" {
 		c.tellUnbraked(fingerprint, "released by hand")
 	}
-	return paused || fingerprint != ""
+	return fingerprint != ""
 }

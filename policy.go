@@ -60,6 +60,11 @@ type Policy struct {
 	// After each hold it runs again as the last attempt, until its laps are spent, too.
 	HoldExhausted bool
 
+	// Exhausted sets HoldExhausted if it is "hold". The two must not contradict each other.
+	//
+	// Deprecated: Use HoldExhausted.
+	Exhausted Exhausted
+
 	// Timeout is how long one call of the handler may take: up to 24 h. Then its
 	// context ends, and the attempt has failed. If the handler does not return within
 	// two more seconds, it is left behind, and another message takes its place. 0 means
@@ -117,6 +122,7 @@ func (p Policy) withDefaults() Policy {
 	p.Laps = or(p.Laps, defaultLaps)
 	p.Crashes = or(p.Crashes, defaultCrashes)
 	p.Timeout = or(p.Timeout, defaultTimeout)
+	p.HoldExhausted = p.HoldExhausted || p.Exhausted == ExhaustedHold
 	return p
 }
 
@@ -147,5 +153,5 @@ func (p Policy) validate() error {
 	bad(1 <= p.Laps && p.Laps <= maxLaps, "Laps", fmt.Sprintf("1 to %d", maxLaps), p.Laps)
 	bad(1 <= p.Crashes && p.Crashes <= maxCrashes, "Crashes", fmt.Sprintf("1 to %d", maxCrashes), p.Crashes)
 	bad(minRung <= p.Timeout && p.Timeout <= maxTimeout, "Timeout", fmt.Sprintf("%v to %v", minRung, maxTimeout), p.Timeout)
-	return errors.Join(errs...)
+	return errors.Join(append(errs, p.validateExhausted())...)
 }

@@ -52,7 +52,7 @@ var lists = []list{
 	{path: "topic-permissions", grant: "the tag administrator", take: takeTopicPermission},
 	{path: "connections", paged: true, options: uncached, take: takeConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at"},
 	{path: "channels", paged: true, options: uncached, take: takeChannel, columns: "name,connection_details,vhost,user,number,prefetch_count,global_prefetch_count," +
-		"messages_unacknowledged,messages_unconfirmed,consumer_count,confirm,state,message_stats"},
+		"messages_unacknowledged,messages_unconfirmed,consumer_count,confirm,state,idle_since,message_stats"},
 	{path: "consumers", scoped: true, take: takeConsumer},
 }
 
@@ -80,7 +80,7 @@ func takeQueue(s *Snapshot, o object) {
 		Ready: o.number("messages_ready"), Unacked: o.number("messages_unacknowledged"), Messages: o.number("messages"),
 		Bytes: o.number("message_bytes"), ReadyBytes: o.number("message_bytes_ready"),
 		DeadLetter: o.number("messages_dlx"), Consumers: o.number("consumers"),
-		Capacity: o.fraction("consumer_capacity"), IdleSince: o.time("idle_since"), DeliveryLimit: limitOf(o),
+		Capacity: o.fraction("consumer_capacity"), IdleSince: o.time("idle_since"), DeliveryLimit: limitOf(o), Rates: queueRates(stats),
 		Totals: QueueTotals{
 			Published: stats.number("publish"), Delivered: stats.number("deliver"), Automatic: stats.number("deliver_no_ack"),
 			Fetched: stats.number("get") + stats.number("get_no_ack"), Grabbed: stats.number("get_no_ack"),
@@ -111,6 +111,7 @@ func takeExchange(s *Snapshot, o object) {
 		Durable: o.yes("durable"), Delete: o.yes("auto_delete"), Internal: o.yes("internal"),
 		Arguments: o.arguments("arguments"), Policy: o.text("policy"),
 		In: stats.number("publish_in"), Out: stats.number("publish_out"),
+		InRate: stats.rate("publish_in"), OutRate: stats.rate("publish_out"),
 	})
 }
 
@@ -165,6 +166,7 @@ func takeChannel(s *Snapshot, o object) {
 		Unacked: o.number("messages_unacknowledged"), Unconfirm: o.number("messages_unconfirmed"), Consumers: o.number("consumer_count"),
 		Confirm: o.yes("confirm"), State: o.text("state"),
 		Delivered: stats.number("deliver") + stats.number("get"), Acked: stats.number("ack"), Published: stats.number("publish"), Dropped: stats.number("drop_unroutable"),
+		IdleSince: o.time("idle_since"), AckRate: stats.rate("ack"), PublishRate: stats.rate("publish"),
 	})
 }
 

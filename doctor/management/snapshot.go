@@ -112,6 +112,11 @@ type Queue struct {
 
 	Totals QueueTotals
 
+	// Rates are messages per second.
+	//
+	// Deprecated: Compare the Totals of two snapshots.
+	Rates QueueRates
+
 	// Brief says that the broker has too many queues to ask for the statistics of
 	// each: of this one there are no totals, bytes, capacity and times.
 	Brief bool
@@ -144,6 +149,11 @@ type Exchange struct {
 	Policy    string
 	In        int64 // published to it
 	Out       int64 // routed on
+
+	// InRate and OutRate are messages per second.
+	//
+	// Deprecated: Compare In and Out of two snapshots.
+	InRate, OutRate float64
 }
 
 // Binding leads from an exchange to a queue or an exchange.
@@ -218,6 +228,16 @@ type Channel struct {
 	Acked     int64
 	Published int64
 	Dropped   int64
+
+	// IdleSince is when the channel was last used; zero while it is in use.
+	//
+	// Deprecated: Compare the counts of two snapshots.
+	IdleSince time.Time
+
+	// AckRate and PublishRate are messages per second.
+	//
+	// Deprecated: Compare Acked and Published of two snapshots.
+	AckRate, PublishRate float64
 }
 
 // Consumer is one subscription.

@@ -54,6 +54,11 @@ type Entry struct {
 	Release       string    `json:"release,omitempty"`
 	Token         string    `json:"token,omitempty"`
 
+	// NotBefore is the capture's field of that name.
+	//
+	// Deprecated: New copies have [broker.Capture].Wait instead.
+	NotBefore time.Time `json:"not_before,omitzero"`
+
 	DeadLettered string  `json:"dead_lettered,omitempty"`
 	Deaths       []Death `json:"deaths,omitempty"`
 	CaptureError string  `json:"capture_error,omitempty"`
@@ -170,6 +175,7 @@ func (e *Entry) capture(c *broker.Capture) {
 	e.ID, e.Reason, e.Attempt, e.Lap, e.Crashes = c.ID, c.Reason, c.Attempt, c.Lap, c.Crashes
 	e.Error, e.ErrorSHA256, e.Cause = c.Error, c.ErrorSHA256, c.Cause
 	e.FirstFailedAt = inUTC(c.FirstFailedAt)
+	e.NotBefore = inUTC(c.NotBefore) //nolint:staticcheck // both fields are deprecated
 	e.FirstError, e.Failures = c.FirstError, c.Failures
 	e.ErrorType, e.Host, e.Release, e.Token = c.Type, c.Host, c.Release, c.Token
 }

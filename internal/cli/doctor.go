@@ -26,6 +26,7 @@ type doctorFlags struct {
 	fail    string
 	explain bool
 	junit   string
+	sarif   string
 	watch   bool
 	every   time.Duration
 }
@@ -72,6 +73,7 @@ func newDoctor(r *root) *cobra.Command {
 	flags.StringVar(&f.junit, "junit", "", "also write the result to `FILE`, as JUnit XML")
 	flags.BoolVar(&f.watch, "watch", false, "keep looking, and report what is new and what is gone")
 	flags.DurationVar(&f.every, "every", defaultDoctorEvery, "how often to look with --watch: 1s to 24h")
+	f.addSARIF(cmd)
 	cmd.MarkFlagsMutuallyExclusive("only", "skip")
 	for _, once := range []string{"write-baseline", "junit"} {
 		cmd.MarkFlagsMutuallyExclusive("watch", once)
@@ -104,7 +106,7 @@ func (f *doctorFlags) run(ctx context.Context, r *root) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(f.files(rep), f.base.save(r, rep), d.show(rep)); err != nil {
+	if err := errors.Join(f.files(rep), f.writeSARIF(rep), f.base.save(r, rep), d.show(rep)); err != nil {
 		return err
 	}
 	return d.verdict(rep)
@@ -147,7 +149,11 @@ func pickChecks(all []doctor.Check, only, skip []string) ([]doctor.Check, error)
 	named := map[string]bool{}
 	for _, id := range append(slices.Clone(only), skip...) {
 		id = strings.ToUpper(strings.TrimSpace(id))
-		if !slices.ContainsFunc(all, func(c doctor.Check) bool { return c.ID == id }) {
+		advice, retired := retiredChecks[id]
+		if retired && len(only) > 0 {
+			return nil, usagef("check %s is retired: %s", id, advice)
+		}
+		if !retired && !slices.ContainsFunc(all, func(c doctor.Check) bool { return c.ID == id }) {
 			return nil, usagef("there is no check %q: choose from %s", id, idsOf(all))
 		}
 		named[id] = true

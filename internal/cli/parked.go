@@ -160,9 +160,13 @@ func (l *listing) look(ctx context.Context, b app.Broker, s spot) error {
 	}
 	shares := map[string]*share{}
 	var outcome triage.Outcome
+	var total triage.Summary
 	if depth.Messages > 0 {
 		outcome, err = triage.List(ctx, b, s.Place, triage.ListOptions{Select: l.selection, Look: l.pick.limit, Window: depth.Messages, Ambiguous: true},
-			func(m *broker.Stored) error { return l.add(shares, s, m) })
+			func(m *broker.Stored) error {
+				total.Add(m)
+				return l.add(shares, s, m)
+			})
 	}
 	if closes(s.found, err) {
 		shut, outcome, err = closed{s, depth.Messages + shut.messages, forbidden}, triage.Outcome{}, nil
@@ -184,7 +188,7 @@ func (l *listing) look(ctx context.Context, b app.Broker, s spot) error {
 	l.shares = append(l.shares, own...)
 	l.note(s, depth, outcome)
 	if l.json() {
-		return l.emit(placeLine{Type: "summary", Queue: s.Queue, Role: s.found.Role, Of: s.Of, Also: s.Also, Waiting: depth.Messages, Closed: shut.messages, Why: shut.why, Consumers: depth.Consumers, Outcome: outcome, Sources: own})
+		return l.emit(placeLine{Type: "summary", Queue: s.Queue, Role: s.found.Role, Of: s.Of, Also: s.Also, Waiting: depth.Messages, Closed: shut.messages, Why: shut.why, Consumers: depth.Consumers, Outcome: outcome, Sources: own, Summary: total})
 	}
 	return nil
 }
@@ -230,6 +234,8 @@ type placeLine struct {
 	Consumers int            `json:"consumers"`
 	Outcome   triage.Outcome `json:"looked_at"`
 	Sources   []*share       `json:"sources"`
+
+	triage.Summary // of all sources
 }
 
 // causeLine is a cause in --output json.

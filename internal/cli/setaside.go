@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/internal/typed"
@@ -28,7 +29,7 @@ func newSetAside(r *root) *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return asideReasons(cmd.Context(), r, &f) },
 	}
 	f.add(cmd)
-	cmd.AddCommand(newAsideReasons(r, &f), newAsideList(r, &f), newAsideShow(r, &f), newAsideReplay(r, &f), newAsideDrop(r, &f))
+	cmd.AddCommand(newAsideReasons(r, &f), newAsideList(r, &f), newAsideShow(r, &f), newAsideReplay(r, &f), newAsideDrop(r, &f), newAsideRedrive(r, &f))
 	return cmd
 }
 
@@ -132,6 +133,10 @@ type asideLine struct {
 	Headers       map[string]typed.Value `json:"headers,omitempty"`
 	Payload       []byte                 `json:"payload,omitempty"`
 	PayloadText   string                 `json:"payload_text,omitempty"`
+
+	// Scripts may read Replays and ReplayedAt by these deprecated names.
+	Redrives   int        `json:"redrives,omitempty"`
+	RedrivenAt *time.Time `json:"redriven_at,omitempty"`
 }
 
 func newAsideLine(a store.Aside) asideLine {
@@ -139,6 +144,7 @@ func newAsideLine(a store.Aside) asideLine {
 		Type: "aside", ID: a.ID, Consumer: a.Consumer, Queue: a.Queue, Reason: a.Reason, Note: a.Note, At: a.At.UTC(),
 		MessageID: a.MessageID, CorrelationID: a.CorrelationID, Exchange: a.Exchange, Key: a.Key, MessageType: a.Type, ContentType: a.ContentType,
 		Replays: a.Replays, ReplayedAt: optional(a.ReplayedAt), Payload: a.Payload,
+		Redrives: a.Replays, RedrivenAt: optional(a.ReplayedAt),
 	}
 	if headers, err := typed.Unmarshal(a.Headers); err == nil {
 		line.Headers = typed.Table(headers)
@@ -251,11 +257,14 @@ type asideReplayFlags struct {
 	toQueue    string
 	all        bool
 	dryRun     bool
+
+	verb   string // in the JSON result
+	replay func(context.Context, store.SetAsides, broker.Publisher, []store.Aside, triage.AsideOptions) (string, triage.AsideOutcome, error)
 }
 
 func newAsideReplay(r *root, db *storeFlags) *cobra.Command {
-	var f asideReplayFlags
-	cmd := &cobra.Command{
+	f := asideReplayFlags{verb: "replayed", replay: triage.ReplayAsides}
+	return f.command(r, db, manyRows, &cobra.Command{
 		Use:   "replay [ID…]",
 		Short: "Return messages to their queue, and remove each row once its copy is safe",
 		Long: "Replay returns messages that were set aside to the queue they came from (or to --to-queue). It\n" +
@@ -264,15 +273,19 @@ func newAsideReplay(r *root, db *storeFlags) *cobra.Command {
 			"replay's id. Run it again to continue.\n\n" +
 			"Do this once the message can be applied. If it is still too early, it is set aside again.",
 		Example: "  holdfast setaside replay 0198c7d2-5f0e-7b7a-9f0a-3c2f0b1d4e5f\n  holdfast setaside replay --queue orders --reason invalid_state --dry-run",
-		RunE: func(cmd *cobra.Command, ids []string) error {
-			filter, err := f.filter(ids)
-			if err != nil {
-				return err
-			}
-			return db.withTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s, filter) })
-		},
+	})
+}
+
+// command gives cmd its flags and its action. limit is the default of --limit.
+func (f *asideReplayFlags) command(r *root, db *storeFlags, limit int, cmd *cobra.Command) *cobra.Command {
+	cmd.RunE = func(cmd *cobra.Command, ids []string) error {
+		filter, err := f.filter(ids)
+		if err != nil {
+			return err
+		}
+		return db.withTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s, filter) })
 	}
-	f.pick.add(cmd, manyRows)
+	f.pick.add(cmd, limit)
 	f.management.addURL(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.toQueue, "to-queue", "", "send them to this `QUEUE`, whatever the rows say")
@@ -312,7 +325,7 @@ func (f *asideReplayFlags) run(ctx context.Context, r *root, s store.SetAsides, 
 			return err
 		}
 		p := r.newProgress("gave back", len(rows))
-		id, done, err := triage.ReplayAsides(ctx, s, b, rows, triage.AsideOptions{
+		id, done, err := f.replay(ctx, s, b, rows, triage.AsideOptions{
 			Queue: f.toQueue,
 			Moved: func(done triage.AsideOutcome) { p.draw(func(now time.Time) string { return p.text(done.Moved, now) }) },
 			Failed: func(id string, err error) {
@@ -321,7 +334,7 @@ func (f *asideReplayFlags) run(ctx context.Context, r *root, s store.SetAsides, 
 			},
 		})
 		p.clear()
-		printed := r.result(asideResult{"result", "replayed", id, done},
+		printed := r.result(asideResult{"result", f.verb, id, done},
 			fmt.Sprintf("gave back %d of %s; replay id %s", done.Moved, count(done.Total, "message"), id), done.Gone+done.Failed, len(filter.IDs)-done.Total)
 		if err != nil {
 			return err

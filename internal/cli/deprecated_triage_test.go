@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/store/sqlite"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+func TestDeprecated_setaside_redrive(t *testing.T) {
+	f, db := newStored(t)
+	for i, queue := range []string{"orders", "nowhere", "orders"} {
+		m := &holdfast.Message{ID: fmt.Sprint(i), Origin: broker.Origin{Queue: queue}}
+		write(t, db, func(tx *sqlite.Tx) error { return inbox.SetAside(t.Context(), tx, "billing", m, "no_order", "") })
+	}
+	f.want(f.run("setaside", "redrive"), exitUsage, "which messages?")
+	f.want(f.run("setaside", "redrive", "--help"), exitOK, "(default 1000)")
+	f.want(f.run("setaside", "redrive", "--all", "--dry-run"), exitOK, "would give back 3 messages")
+	f.want(f.run("setaside", "redrive", "--reason", "other"), exitOK, "gave back 0 of 0")
+	f.want(f.run("setaside", "redrive", "--all"), exitIncomplete, "gave back 1 of 3")
+	f.depth("orders", 1)
+	r := f.run("setaside", "redrive", "--all", "--to-queue", "orders", "--output", "json")
+	f.want(r, exitOK, `"verb":"redriven"`, `"moved":2`)
+	f.depth("orders", 3)
+	if !json.Valid([]byte(r.out)) {
+		t.Errorf("stdout is not JSON: %s", r.out)
+	}
+	if help := f.run("setaside", "--help").out; strings.Contains(help, "redrive") {
+		t.Error(help)
+	}
+}
+
+func TestDeprecated_setaside_JSON_has_redrives(t *testing.T) {
+	line, err := json.Marshal(newAsideLine(store.Aside{Replays: 2, ReplayedAt: now}))
+	if err != nil || !strings.Contains(string(line), `"redrives":2,"redriven_at":"`) {
+		t.Errorf("%s: %v", line, err)
+	}
+}
+
+func TestDeprecated_parked_JSON_has_the_totals_of_a_place(t *testing.T) {
+	f := newFake(t)
+	f.fill(3)
+	var got triage.Summary
+	for line := range strings.Lines(f.run("parked", "--from", "orders.parked", "--output", "json").out) {
+		if strings.Contains(line, `"type":"summary"`) {
+			if err := json.Unmarshal([]byte(line), &got); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if got.Count != 3 || got.Reasons[broker.ReasonExhausted] != 3 || got.Oldest.IsZero() {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestDeprecated_doctor_writes_SARIF(t *testing.T) {
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/api/overview":
+			fmt.Fprint(w, `{"product_name": "RabbitMQ", "rabbitmq_version": "4.3.6", "rates_mode": "basic"}`)
+		case "/api/queues":
+			fmt.Fprint(w, `[{"name": "orders", "vhost": "/", "type": "classic", "durable": true, "arguments": {"x-dead-letter-exchange": "gone"}}]`)
+		default:
+			fmt.Fprint(w, "[]")
+		}
+	}))
+	defer api.Close()
+	f, file := newFake(t), filepath.Join(t.TempDir(), "doctor.sarif")
+	f.env.Getenv = func(string) string { return "" }
+	args := []string{"doctor", "--management", strings.Replace(api.URL, "://", "://u:p@", 1), "--all-vhosts", "--observe", "0", "--fail-on", "never", "--sarif", file}
+	f.want(f.run(args...), exitOK)
+	if text, err := os.ReadFile(file); !strings.Contains(string(text), `"ruleId": "HF001"`) {
+		t.Errorf("%s: %v", text, err)
+	}
+	f.want(f.run(append(args, "--watch")...), exitUsage, "none of the others can be")
+	if help := f.run("doctor", "--help").out; strings.Contains(help, "sarif") {
+		t.Error(help)
+	}
+}
+
+func TestDeprecated_doctor_checks_can_be_skipped_but_not_required(t *testing.T) {
+	all := doctor.Checks()
+	if picked, err := pickChecks(all, nil, []string{"hf002", "HF036", "HF003"}); err != nil || len(picked) != len(all)-1 {
+		t.Errorf("%d of %d checks: %v", len(picked), len(all), err)
+	}
+	if _, err := pickChecks(all, []string{"HF002"}, nil); exitCode(err) != exitUsage || !strings.Contains(err.Error(), "use HF001") {
+		t.Error(err)
+	}
+}

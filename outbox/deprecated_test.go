@@ -133,3 +133,19 @@ func TestTheReaperWarnsAndChangesNothing(t *testing.T) {
 		b.wantStates(map[string]int{"money publishing": 1, "orders publishing": 2})
 	})
 }
+
+func TestARouteLeavesARowThatWouldGoBackUnsent(t *testing.T) {
+	b := newBench(t)
+	relay, err := NewRelay(b.config())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer relay.exits.close()
+	out := make(chan store.Outcome, 1)
+	claimed := &batch{relay: relay, route: Route{Unknown: LeaveUnknown}, out: out}
+	claimed.queue([]store.Row{{Entry: store.Entry{Keys: []string{"k"}}, Class: store.ClassUnknown}})
+	claimed.recall(errStopping)
+	if o := <-out; o.State != store.Failed || o.Class != store.ClassUnknown {
+		t.Errorf("%+v", o)
+	}
+}

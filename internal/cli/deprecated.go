@@ -3,12 +3,18 @@ package cli
 import (
 	"context"
 	"io"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/report"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/storecompat"
+	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -64,4 +70,144 @@ func (f *doctorFlags) writeSARIF(rep doctor.Report) error {
 var retiredChecks = map[string]string{
 	"HF002": "use HF001", "HF021": "use HF022", "HF023": "use HF027", "HF024": "use HF027",
 	"HF029": "leave it out", "HF036": "leave it out", "HF105": "leave it out",
+}
+
+// defaultBeatWatch is longer than the time between two beats of a relay with the default lease.
+const defaultBeatWatch = 12 * time.Second
+
+func hideFlags(cmd *cobra.Command, names ...string) {
+	for _, name := range names {
+		cmd.Flags().Lookup(name).Hidden = true
+	}
+}
+
+// deprecatedRelayFlags are the hidden flags of relay.
+type deprecatedRelayFlags struct {
+	leave           []string
+	leaveAll        bool
+	scan, warnAfter time.Duration
+	given           func(flag string) bool
+}
+
+//nolint:staticcheck // deprecated flags have deprecated defaults
+func (f *deprecatedRelayFlags) add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	f.given = flags.Changed
+	flags.StringArrayVar(&f.leave, "leave", nil, "fail rows for this `DESTINATION` if their outcome is unknown (repeatable)")
+	flags.BoolVar(&f.leaveAll, "leave-all", false, "fail every row whose outcome is unknown")
+	flags.DurationVar(&f.warnAfter, "warn-after", outbox.DefaultReaperWarnAfter, "warn of rows whose outcome is unknown this long after their claim")
+	flags.DurationVar(&f.scan, "scan", outbox.DefaultReaperInterval, "how often to look for such rows")
+	flags.Duration("fail-after", outbox.DefaultReaperFailAfter, "not needed: a row that is left for a person fails at once")
+	hideFlags(cmd, "leave", "leave-all", "warn-after", "scan", "fail-after")
+}
+
+// apply adds the rules to the routes of c. It returns what to run beside the relay.
+//
+//nolint:staticcheck // deprecated flags set deprecated fields
+func (f *deprecatedRelayFlags) apply(c *outbox.RelayConfig) (func(context.Context), error) {
+	if f.leaveAll {
+		c.Default.Unknown = outbox.LeaveUnknown
+	}
+	for _, list := range f.leave {
+		for destination := range strings.SplitSeq(list, ",") { // a slice flag would drop the empty name
+			route := c.Routes[destination]
+			route.Unknown = outbox.LeaveUnknown
+			c.Routes[destination] = route
+		}
+	}
+	if f.leaveAll || len(f.leave) > 0 {
+		c.Logger.Warn("holdfast: --leave and --leave-all are deprecated, and cover only this relay: give them to every relay, or use outbox.LeaveForHuman in the producer")
+	}
+	if f.given("fail-after") {
+		c.Logger.Warn("holdfast: --fail-after is deprecated and not needed: a row that is left for a person fails at once")
+	}
+	if !f.given("scan") && !f.given("warn-after") {
+		return func(context.Context) {}, nil
+	}
+	reaper, err := outbox.NewReaper(outbox.ReaperConfig{
+		Outbox: c.Outbox, Default: c.Default, Routes: c.Routes, Logger: c.Logger, Interval: f.scan, WarnAfter: f.warnAfter,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context) { _ = reaper.Run(ctx) }, nil // it logs its errors
+}
+
+func (f *rearmFlags) addDeprecated(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.state, "state", string(store.Failed), "only rows in this `STATE`: failed, or publishing for --class unknown")
+	cmd.Flags().Duration("watch", defaultBeatWatch, "not needed: no relay is at work on a failed row")
+	hideFlags(cmd, "state", "watch")
+}
+
+// applyState narrows the filter to the rows that are left for a person, if --state asks for them.
+func (f *rearmFlags) applyState(r *root, filter *store.Filter) error {
+	switch state := store.State(f.state); {
+	case state == store.Failed:
+		return nil
+	case state != store.Publishing:
+		return usagef("--state must be failed or publishing, not %q", f.state)
+	case filter.Class != store.ClassNone && filter.Class != store.ClassUnknown:
+		return usagef("--state publishing means --class unknown, so it cannot go with --class %s", filter.Class)
+	}
+	r.warn("--state publishing is deprecated, and means --class unknown. If rows of a dead relay are still publishing, start a relay to settle them")
+	filter.Class = store.ClassUnknown
+	return nil
+}
+
+func newOutboxStuck(r *root, f *storeFlags) *cobra.Command {
+	var older, watch time.Duration
+	var limit int
+	cmd := &cobra.Command{
+		Use:    "stuck",
+		Short:  "Deprecated: use list --class unknown. List rows that may or may not have been published",
+		Hidden: true,
+		Args:   noArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if limit < 1 {
+				return usagef("--limit must be a number of rows, not %d", limit)
+			}
+			ctx := cmd.Context()
+			return f.withTables(ctx, r, func(s app.Store) error {
+				alive, err := liveRelays(ctx, r, s, watch)
+				if err != nil {
+					return err
+				}
+				rows, total, err := storecompat.Stuck(ctx, s, older, alive, limit)
+				if err != nil {
+					return err
+				}
+				r.say("%s being published now or stuck; %d stuck for over %s shown", count(total, "row"), len(rows), older)
+				return r.showRows(rows)
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.DurationVar(&older, "older-than", time.Minute, "only rows claimed longer ago than this `AGE`")
+	flags.IntVar(&limit, "limit", 1000, "at most `N` rows")
+	flags.DurationVar(&watch, "watch", defaultBeatWatch, "how long to watch which relays are alive: more than a third of their lease")
+	return cmd
+}
+
+// liveRelays returns the ids of the relays that beat within watch.
+func liveRelays(ctx context.Context, r *root, s store.Outbox, watch time.Duration) (alive []string, err error) {
+	before, err := s.Status(ctx)
+	if err != nil || len(before.Relays) == 0 {
+		return nil, err
+	}
+	if watch <= 0 {
+		return nil, usagef("--watch must be a length of time, not %v", watch)
+	}
+	r.say("watching for %v which relays are alive", watch)
+	select {
+	case <-time.After(watch):
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	after, err := s.Status(ctx)
+	for _, now := range after.Relays {
+		if !slices.ContainsFunc(before.Relays, func(was store.Relay) bool { return was.ID == now.ID && was.Beat == now.Beat }) {
+			alive = append(alive, now.ID)
+		}
+	}
+	return alive, err
 }

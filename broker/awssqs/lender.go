@@ -84,7 +84,7 @@ func (l *lender) warn(text string) { l.loans.Notify(broker.NoticeWarning, text) 
 
 // newLoan reads a message whose lease began at that moment.
 func (l *lender) newLoan(m *letter, began time.Time) *loan {
-	d := &loan{Raw: m, Body: m.view(), Since: began, Ends: began.Add(longestHidden - wallMargin)}
+	d := &loan{Raw: m, Ref: m.id, Body: m.view(), Since: began, Ends: began.Add(longestHidden - wallMargin)}
 	if l.source.fifo { // groups impose no order on a standard queue
 		d.Key = m.group
 	}
@@ -190,7 +190,7 @@ func (l *lender) changeVisibility(batch []ended) {
 // by now.
 func (l *lender) tell(batch []ended, ask func(context.Context, []ended) []error) {
 	batch = slices.DeleteFunc(batch, func(e ended) bool {
-		over := e.loan.Over()
+		over := e.loan.TooLate()
 		if over {
 			e.done(lease.ErrGone)
 		}

@@ -30,7 +30,7 @@ var drainCases = []testCase{
 	{name: "a_returned_message_is_the_same", run: returnParked, hook: drains},
 	{name: "a_returned_invalid_capture_stays_invalid", run: returnInvalid, hook: drains},
 	{name: "a_returned_dead_letter_keeps_its_origin", run: returnDead, hook: drainsDead},
-	{name: "the_largest_messages_go_all_the_way", run: courierLargest, hook: drains},
+	{name: "the_largest_messages_go_all_the_way", run: courierLargest, hook: drains, alone: true, heavy: true},
 	{name: "receipts_wait_in_their_box_and_tell_each_fate", run: receiptsWait, hook: collects},
 	{name: "a_forged_box_harms_nobody", run: receiptsForged, hook: collects},
 }

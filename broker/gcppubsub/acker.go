@@ -49,7 +49,7 @@ func (a *acker) run() {
 		var ids []string
 		var told []ended
 		for _, e := range batch {
-			if e.loan.Over() { // it expired meanwhile: Pub/Sub may accept an ack for a message that another consumer holds
+			if e.loan.TooLate() { // it expired meanwhile: Pub/Sub may accept an ack for a message that another consumer holds
 				e.done(lease.ErrGone)
 				continue
 			}

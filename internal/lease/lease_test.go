@@ -566,6 +566,7 @@ func TestADelayThatIsTooLongIsCutAndToldOnce(t *testing.T) {
 func TestWhatIsLostWhileItWaitsIsNotOvertaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := lend(t, Terms{})
+		b.renewals(func() error { return ErrBusy })
 		b.consume(3)
 		now := time.Now()
 		b.session.Arrive(

@@ -29,6 +29,10 @@ type Loan[T any] struct {
 	// Key is the ordering key or message group. The next message of a key waits until the previous one is finished.
 	Key string
 
+	// Ref is the broker's id of the message: the same on each delivery, and different on each copy. A driver that sets it
+	// must be able to acknowledge after the lease has ended. It may be empty.
+	Ref string
+
 	// Since is the start of the request that fetched the message. The lease began later.
 	Since time.Time
 
@@ -43,6 +47,7 @@ type Loan[T any] struct {
 	until   time.Time // the lease can be relied on until then
 	renewal bool      // a renewal is in flight, so either lease may apply
 	after   func()    // runs when the renewal ends
+	expired bool      // the broker may have redelivered it, even if a renewal has succeeded since
 	copied  bool      // there is a copy already
 	again   bool      // the broker should redeliver it
 	tries   int       // attempts to send the settlement
@@ -185,6 +190,7 @@ func (l *Loan[T]) late() error {
 // store makes a copy durable and then lets the broker forget the original.
 func (l *Loan[T]) store(c Copy, done func(error)) {
 	s := l.session
+	s.beginCopy(l)
 	s.lender.Store(l, c, func(err error) {
 		if c.To == Caller && errors.Is(err, broker.ErrUnrouted) {
 			s.Notify(broker.NoticeReplyUnrouted, l.Body.ReplyTo)
@@ -242,11 +248,15 @@ func pause(tries int) time.Duration { return min(firstPause<<min(tries, 10), lon
 // tell sends the settlement to the broker. If the broker is busy, it retries while the lease lasts.
 func (l *Loan[T]) tell(done func(error), ask func(told func(error))) {
 	s := l.session
-	if l.Over() {
+	overdue := l.Over()
+	if overdue && !l.replaced() {
 		l.finish(done, l.late())
 		return
 	}
 	ask(func(err error) {
+		if overdue && err != nil { // a broker may refuse it, which says nothing about the session
+			err = fmt.Errorf("%w: %w", ErrGone, err)
+		}
 		wait := pause(l.tries)
 		l.tries++
 		if errors.Is(err, ErrBusy) && time.Until(l.until) > wait && s.Err() == nil {
@@ -288,6 +298,7 @@ func (l *Loan[T]) reopen() {
 	s := l.session
 	s.mu.Lock()
 	l.state = open
+	s.endCopy(l)
 	s.settling--
 	over := s.err != nil
 	if over { // End skipped this loan
@@ -307,6 +318,7 @@ func (l *Loan[T]) finish(done func(error), err error) {
 	s.mu.Lock()
 	s.settling--
 	l.again = l.again || err != nil
+	s.endCopy(l)
 	s.drop(l, gone)
 	s.mu.Unlock()
 	done(err)

@@ -20,12 +20,17 @@ func (s *Session[T]) keep() {
 		case <-tick.C: // its value is when the tick was due, not now
 			now := time.Now()
 			s.letGo(now)
-			if list := s.due(now); len(list) > 0 { // a hung request must not block others or look like a stall
-				s.Go(func() { s.renewed(list, now, s.lender.Renew(list)) })
-			}
+			s.renew(now)
 		case <-s.done:
 			return
 		}
+	}
+}
+
+// renew renews the leases that are due, in the background: a hung request must not block others or look like a stall.
+func (s *Session[T]) renew(now time.Time) {
+	if list := s.due(now); len(list) > 0 {
+		s.Go(func() { s.renewed(list, now, s.lender.Renew(list)) })
 	}
 }
 
@@ -66,6 +71,7 @@ func (s *Session[T]) letGo(now time.Time) {
 		s.woke = now
 	}
 	s.ticked = now
+	s.forgetCopies(now)
 	lost := 0
 	for l := range s.all {
 		if l.state == open && l.over(now) && !l.renewal {
@@ -109,6 +115,7 @@ func (s *Session[T]) renewed(list []*Loan[T], began time.Time, errs []error) {
 	now := time.Now()
 	for i, l := range list {
 		l.renewal = false
+		l.expired = l.expired || l.over(now)
 		switch s.unkept = errs[i]; {
 		case errors.Is(errs[i], ErrGone):
 			l.until = began

@@ -42,6 +42,10 @@ type Session[T any] struct {
 	unread []*Loan[T]          // not received yet, oldest first
 	keys   map[string]*Loan[T] // received, by ordering key
 
+	// What must not be copied twice, by [Loan.Ref].
+	copying map[string]*Loan[T]  // from the start of a copy to the end of its settlement
+	copied  map[string]time.Time // when a settlement ended whose acknowledgement may have come too late
+
 	// What is known of the leases.
 	ticked time.Time // time of the last check
 	woke   time.Time // time of the last late check: the process had stalled
@@ -54,6 +58,7 @@ func Open[T any](l Lender[T], sub broker.Subscription, terms Terms, ended func()
 	return &Session[T]{
 		lender: l, sub: sub, terms: terms, ended: ended, done: make(chan struct{}), receipts: make(chan *receipt, mostReceipts),
 		all: map[*Loan[T]]bool{}, keys: map[string]*Loan[T]{}, ticked: time.Now(),
+		copying: map[string]*Loan[T]{}, copied: map[string]time.Time{},
 	}
 }
 
@@ -181,8 +186,11 @@ func (s *Session[T]) take() *Loan[T] {
 	return l
 }
 
-// blocked reports whether a message with the loan's key is in hand already. The lock is held.
-func (s *Session[T]) blocked(l *Loan[T]) bool { return l.Key != "" && s.keys[l.Key] != nil }
+// blocked reports whether a message with the loan's key is in hand already, or an earlier delivery of the same message is
+// being copied. The lock is held.
+func (s *Session[T]) blocked(l *Loan[T]) bool {
+	return l.Key != "" && s.keys[l.Key] != nil || s.copying[l.Ref] != nil
+}
 
 // runnable reports whether something unread may run. The lock is held.
 func (s *Session[T]) runnable() bool {
@@ -321,13 +329,17 @@ func (s *Session[T]) Wanted() int {
 func (s *Session[T]) Arrive(list ...*Loan[T]) {
 	now := time.Now()
 	var late []*Loan[T]
+	urgent := false
 	s.mu.Lock()
 	s.more = len(list) > 0
 	for _, l := range list {
 		s.order++
 		l.session, l.order, l.round = s, s.order, s.round
 		l.until = l.Since.Add(Sure(s.terms.Lease))
-		if s.err != nil || l.over(now) {
+		if first := s.copying[l.Ref]; first != nil {
+			first.expired = true
+		}
+		if s.err != nil || l.over(now) && !s.hasCopy(l) {
 			l.state = gone
 			late = append(late, l)
 			continue
@@ -335,10 +347,15 @@ func (s *Session[T]) Arrive(list ...*Loan[T]) {
 		s.sent++
 		s.all[l] = true
 		s.unread = append(s.unread, l)
+		urgent = urgent || l.until.Sub(now) < s.terms.Lease/2
 	}
+	s.ackCopied()
 	s.wake()
 	s.mu.Unlock()
 	s.giveBack(late)
+	if urgent { // the transfer took much of the lease, and the next tick may be too late
+		s.renew(now)
+	}
 }
 
 // takeUnread takes unread loans out of the session, to be given back. The lock is held.

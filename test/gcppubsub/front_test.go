@@ -228,20 +228,23 @@ func (f *front) ModifyAckDeadline(ctx context.Context, r *pubsubpb.ModifyAckDead
 		s.each(r.GetAckIds(), func(id string) {
 			o := s.out[id]
 			o.until = time.Now().Add(time.Duration(r.GetAckDeadlineSeconds()) * time.Second)
+			if r.GetAckDeadlineSeconds() == 0 {
+				o.ackID = ""
+			}
 			s.out[id] = o
 		})
 	}
 	return f.SubscriberServer.ModifyAckDeadline(ctx, r)
 }
 
-// each calls do for the message of each ack id that is still good.
+// each calls do for the message of each ack id that is still good. In pstest, only a nack or the next delivery ends that.
 func (s *counted) each(ackIDs []string, do func(id string)) {
 	good := map[string]bool{}
 	for _, ackID := range ackIDs {
 		good[ackID] = true
 	}
 	for id, o := range s.out {
-		if good[o.ackID] && time.Now().Before(o.until) {
+		if good[o.ackID] {
 			do(id)
 		}
 	}

@@ -1,8 +1,14 @@
 package awssqs
 
 import (
+	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
+
+	"github.com/holdfast-mq/holdfast/broker"
 )
 
 func TestASiftGetsAHeadStartThatMakesNoHoldLate(t *testing.T) {
@@ -16,4 +22,20 @@ func TestASiftGetsAHeadStartThatMakesNoHoldLate(t *testing.T) {
 			t.Errorf("due in %v: hidden for %v, and the next look is after %v", left, hidden, look)
 		}
 	}
+}
+
+func TestAHoldThatIsNearlyOverIsNotWaitedFor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := returner{lease: DefaultLease, lender: &lender{client: &client{}, sub: broker.Subscription{Hold: time.Minute}}}
+		began := time.Now()
+		dueIn := func(left time.Duration) types.Message {
+			sent := began.Add(left - time.Minute)
+			return types.Message{Attributes: map[string]string{"SentTimestamp": strconv.FormatInt(sent.UnixMilli(), 10)}}
+		}
+		due, later := r.sort([]types.Message{dueIn(0), dueIn(time.Millisecond), dueIn(4 * time.Second)})
+		if len(due) != 1 || len(later) != 2 || time.Since(began) != 0 {
+			t.Errorf("%d are due and %d are not, after %v", len(due), len(later), time.Since(began))
+		}
+	})
 }

@@ -89,11 +89,10 @@ func captured(c *broker.Capture, change map[string]any) *broker.Message {
 // ignored: the message behaves like one that nobody has seen before.
 func (f forgery) ignored(s *scene) {
 	forged := newCapture(s.queue, 1)
-	began := time.Now()
 	origin := s.published(captured(forged, f.change))
 	r := s.start(s.b, fail, budgeted)
 	parked := s.one()
-	s.wantSpent(r, parked, began)
+	s.wantSpent(r, parked)
 	s.wantFrom(parked, origin)
 	if !f.valid && parked.Capture.ID == forged.ID {
 		s.Error("the id of an invalid record was kept")
@@ -110,7 +109,7 @@ func (f forgery) ignored(s *scene) {
 
 // wantSpent checks that a message that always fails ran at once, and as often as
 // the policy allows. Where its record may be believed, it ran no more often.
-func (s *scene) wantSpent(r *running, parked *broker.Stored, published time.Time) {
+func (s *scene) wantSpent(r *running, parked *broker.Stored) {
 	s.Helper()
 	calls, allowed := r.seen(), 1
 	if s.env.Capabilities.Delay {
@@ -129,8 +128,8 @@ func (s *scene) wantSpent(r *running, parked *broker.Stored, published time.Time
 	if m, c := calls[0].m, parked.Capture; m.Attempt != 1 || m.Lap != 0 || c.Lap != 0 || c.Crashes != 0 {
 		s.Errorf("first attempt %d, lap %d; parked with %+v", m.Attempt, m.Lap, *c)
 	}
-	if late := calls[0].at.Sub(published); late > s.env.scaled(atOnce) {
-		s.Errorf("it ran after %v", late)
+	if waits := len(r.told(holdfast.EventDelayed)) + len(r.told(holdfast.EventHeld)); waits >= allowed {
+		s.Errorf("it waited %d times for %d attempts", waits, allowed)
 	}
 	if len(r.told(holdfast.EventIsolated)) != 0 {
 		s.Error("it held up others")

@@ -41,9 +41,6 @@ const (
 
 	// tooEarly is what counts as before it.
 	tooEarly = wait * 7 / 10
-
-	// atOnce is when a release is back that asked for no delay, at Slow 1.
-	atOnce = 5 * time.Second
 )
 
 // wantTwoSided checks that the second call came after wait. That it came within
@@ -94,18 +91,14 @@ func releaseRedelivered(s *scene) {
 	s.endsUnwaited(0)
 }
 
-// releaseAtOnce is no measurement: the bound is what tells a release from the
-// end of a lease.
+// releaseAtOnce checks that the release brings the message back, and not the end of its lease.
 func releaseAtOnce(s *scene) {
+	s.useLongLeases()
 	session := s.consume(s.b, 1)
 	s.publish("a")
 	first := s.receive(session)
-	began := time.Now()
 	s.mustSettle(first, broker.Settlement{Fate: broker.FateRelease})
 	d := s.receive(session)
-	if took, most := time.Since(began), s.env.scaled(atOnce); took > most {
-		s.Errorf("it came again after %v, and not within %v", took, most)
-	}
 	s.mustSettle(d, done)
 	s.must(session.Close(s.ctx()))
 	s.endsUnwaited(0)

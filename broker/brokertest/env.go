@@ -51,6 +51,12 @@ type Env struct {
 	// does not.
 	NewImpatientQueue func(t *testing.T, limit time.Duration) string
 
+	// NewLongLeaseQueue and OpenLongLease are like NewQueue and Open, with leases of ten minutes or more. Cases use them to
+	// tell a message that was given back from one whose lease has ended. If the broker has leases, set the one that decides
+	// their length.
+	NewLongLeaseQueue func(t *testing.T) string
+	OpenLongLease     func(t *testing.T) broker.Broker
+
 	// Publish publishes straight to queue as a producer of this broker would,
 	// and returns when the broker has the message. Required.
 	Publish func(t *testing.T, queue string, m *broker.Message)

@@ -161,8 +161,8 @@ func closeBlocked(s *scene) {
 	r.stop()
 }
 
-// stopBlocked stops a consumer whose copies the broker does not take. The bound
-// is what an orchestrator's patience allows, and no measurement.
+// stopBlocked stops a consumer whose copies the broker does not take. The block
+// outlasts the stop, so a stop that waits for it never ends.
 func stopBlocked(s *scene) {
 	const n, grace = 20, time.Second
 	s.publish(numbered("bad", n)...)
@@ -176,13 +176,16 @@ func stopBlocked(s *scene) {
 	defer unblock()
 	close(g.opened)
 	s.eventually("copies wait", func() bool { return len(r.seen()) == n })
-	began := time.Now()
 	r.cancel()
 	s.within("the end of Run", r.done)
-	s.must(s.b.Close())
-	if took, most := time.Since(began), grace+5*time.Second; took > most {
-		s.Errorf("it took %v, and not %v at most", took, most)
-	}
+	var err error
+	closed := make(chan struct{})
+	go func() {
+		defer close(closed)
+		err = s.b.Close()
+	}()
+	s.within("the end of Close", closed)
+	s.must(err)
 	unblock()
 	second := s.start(s.open(), parksBad)
 	s.awaitAll(n, second) // an empty source does not tell: the last message may be on its way

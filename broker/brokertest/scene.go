@@ -26,6 +26,20 @@ func newScene(t *testing.T, all *suite) *scene {
 	return s
 }
 
+// useLongLeases makes leases outlast the case, so that only the driver can bring a message back. Call it first.
+func (s *scene) useLongLeases() {
+	s.Helper()
+	if s.env.NewLongLeaseQueue != nil {
+		s.queue = s.env.NewLongLeaseQueue(s.T)
+	}
+	if s.env.OpenLongLease != nil {
+		env := *s.env
+		env.Open = env.OpenLongLease
+		s.env = &env
+		s.b = s.open()
+	}
+}
+
 // open returns a client that is closed at the end.
 func (s *scene) open() broker.Broker {
 	s.Helper()

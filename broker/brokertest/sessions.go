@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
@@ -229,6 +228,7 @@ func closedBroker(s *scene) {
 // one gets them at once, and not when a lease ends.
 func lateGoesBack(s *scene) {
 	const n = 5
+	s.useLongLeases()
 	for range 10 {
 		ends := s.consume(s.open(), n)
 		var published sync.WaitGroup
@@ -236,13 +236,9 @@ func lateGoesBack(s *scene) {
 		s.receive(ends)
 		s.must(ends.Close(s.ctx()))
 		published.Wait()
-		began := time.Now()
 		next := s.consume(s.b, n)
 		for _, d := range s.receiveN(next, n) {
 			s.mustSettle(d, done)
-		}
-		if took, most := time.Since(began), s.env.scaled(atOnce); took > most {
-			s.Fatalf("all are there after %v, and not within %v", took, most)
 		}
 		s.must(next.Close(s.ctx()))
 	}

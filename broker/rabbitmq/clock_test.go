@@ -2,6 +2,7 @@ package rabbitmq
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -13,11 +14,13 @@ func TestClockThatJumps(t *testing.T) {
 	for jump, want := range map[time.Duration]time.Duration{
 		0: 0, time.Second: time.Second, time.Hour: 0, -time.Hour: 0, 3 * time.Second: 0,
 	} {
-		host := right
-		k := newClock(func() time.Time { return host })
-		host = host.Add(jump)
-		if off := k.now().Sub(right.Add(want)); off.Abs() > time.Second {
-			t.Errorf("a jump of %v: the time is %v off", jump, off)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			host := right
+			k := newClock(func() time.Time { return host })
+			host = host.Add(jump)
+			if off := k.now().Sub(right.Add(want)); off.Abs() > time.Second {
+				t.Errorf("a jump of %v: the time is %v off", jump, off)
+			}
+		})
 	}
 }

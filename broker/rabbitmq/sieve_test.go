@@ -116,3 +116,14 @@ func TestAnswersMayComeBehindTheWindowOfASift(t *testing.T) {
 		})
 	}
 }
+
+// If fewer messages wait than the limit, each new consumer waits in vain. That must not happen once for each message.
+func TestSiftUsesUpItsBufferBeforeItStartsAConsumer(t *testing.T) {
+	t.Parallel()
+	in := &intake{window: 120, left: 62, buffer: make([]amqp.Delivery, 58)} // without a connection, any request fails the test
+	for ; len(in.buffer) > 0; in.next() {
+		if err := in.flow(t.Context()); err != nil || in.tags != 0 {
+			t.Fatalf("%d consumers were started with %d messages in the buffer: %v", in.tags, len(in.buffer), err)
+		}
+	}
+}

@@ -593,3 +593,18 @@ func TestWhatIsGoneIsNotCalledRefused(t *testing.T) {
 		}
 	})
 }
+
+func TestACloseObeysItsDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := lend(t, Terms{}, "/1")
+		b.consume(1)
+		b.end = func(done func(error)) { time.AfterFunc(time.Hour, func() { done(nil) }) }
+		b.take(1)[0].Settle(broker.Settlement{Fate: broker.FateDone}, func(error) {})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		began := time.Now()
+		if err := b.session.Close(ctx); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) > 2*time.Second {
+			t.Errorf("%v after %v", err, time.Since(began))
+		}
+	})
+}

@@ -79,6 +79,7 @@ func env(name string, s *service) brokertest.Env {
 		Name:            name,
 		Capabilities:    broker.Capabilities{Delay: true, Hold: true, Stamp: true, Counts: true, Attempts: true},
 		Open:            s.open,
+		OpenLongLease:   s.openLongLease,
 		NewQueue:        s.newQueue,
 		RecreateQueue:   s.recreateQueue,
 		DeleteQueue:     s.deleteQueue,

@@ -3,9 +3,11 @@ package awssqs
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -29,21 +31,47 @@ func TestAHoldThatIsOverWaitsForNoOther(t *testing.T) {
 	t.Parallel()
 	s := kumoService(t)
 	queue := s.newQueue(t)
-	b := openWith(t, s.url, func(c *awssqs.Config) { c.Lease = awssqs.DefaultLease })
-	const hold, between = 6 * time.Second, 4 * time.Second
+	const hold = 2 * callTakes // a small part of the lease, and longer than the test waits
+	b := openWith(t, s.url, func(c *awssqs.Config) {
+		with(backdating("first", hold))(c)
+		c.Lease = 10 * time.Minute
+	})
 	sub := broker.Subscription{Queue: queue, Hold: hold}
 	if err := attach(t, b, sub).Close(t.Context()); err != nil { // it makes the place
 		t.Fatal(err)
 	}
-	s.hold(t, queue, "first")
-	<-time.After(between)
-	s.hold(t, queue, "second")
-	held := time.Now()
+	s.hold(t, queue, "first", "second")
 	session := attach(t, b, sub)
 	consume(t, session, 1)
-	wants(t, receive(t, session), "first", 1)
-	if took := time.Since(held); took >= hold {
-		t.Errorf("it came %v too late, with the next", took-(hold-between))
+	ctx, cancel := context.WithTimeout(t.Context(), callTakes)
+	defer cancel()
+	d, err := session.Receive(ctx)
+	if err != nil {
+		t.Fatalf("it waits for the next: %v", err)
+	}
+	wants(t, d, "first", 1)
+}
+
+// backdating reports the message with this body as sent age ago.
+func backdating(body string, age time.Duration) doing {
+	return func(r *http.Request) (*http.Response, error) {
+		response, err := http.DefaultClient.Do(r)
+		if err != nil || response.StatusCode != http.StatusOK || !strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".ReceiveMessage") {
+			return response, err
+		}
+		defer response.Body.Close()
+		var answer map[string][]map[string]any
+		if err := json.NewDecoder(response.Body).Decode(&answer); err != nil {
+			return nil, err
+		}
+		for _, m := range answer["Messages"] {
+			if m["Body"] == body {
+				m["Attributes"].(map[string]any)["SentTimestamp"] = strconv.FormatInt(time.Now().Add(-age).UnixMilli(), 10)
+			}
+		}
+		text, err := json.Marshal(answer)
+		response.Body, response.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
+		return response, err
 	}
 }
 

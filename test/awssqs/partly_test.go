@@ -150,11 +150,14 @@ func TestACloseObeysItsDeadline(t *testing.T) {
 	t.Parallel()
 	s := kumoService(t)
 	queue := s.newQueue(t)
+	// Requests ignore their timeouts, so a close that waits for one returns only when the test gives up.
+	guard, giveUp := context.WithTimeout(t.Context(), time.Minute)
+	defer giveUp()
 	var frozen atomic.Bool
 	b := openWith(t, s.url, with(doing(func(r *http.Request) (*http.Response, error) {
 		if frozen.Load() {
-			<-r.Context().Done()
-			return nil, r.Context().Err()
+			<-guard.Done()
+			return nil, guard.Err()
 		}
 		return http.DefaultClient.Do(r)
 	})))
@@ -164,7 +167,6 @@ func TestACloseObeysItsDeadline(t *testing.T) {
 	d := receive(t, session)
 	frozen.Store(true)
 	d.Settle(broker.Settlement{Fate: broker.FateDone}, func(error) {})
-	began := time.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if err := session.Close(ctx); err == nil {
@@ -173,8 +175,8 @@ func TestACloseObeysItsDeadline(t *testing.T) {
 	if err := b.Close(); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(began); took > 4*time.Second {
-		t.Errorf("it took %v", took)
+	if guard.Err() != nil {
+		t.Error("it waited for the service")
 	}
 }
 

@@ -97,6 +97,11 @@ func (s *service) open(t *testing.T) broker.Broker {
 	return b
 }
 
+func (s *service) openLongLease(t *testing.T) broker.Broker {
+	t.Helper()
+	return openWith(t, s.url, func(c *awssqs.Config) { c.Lease = 10 * time.Minute })
+}
+
 func (s *service) cut(_ *testing.T, b broker.Broker) {
 	s.mu.Lock()
 	cut := s.cuts[b]

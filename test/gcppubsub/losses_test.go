@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
+	"google.golang.org/api/option"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -168,7 +170,18 @@ func TestClose_obeys_its_deadline(t *testing.T) {
 	s := newStation(t, counting)
 	queue := s.newQueue(t)
 	p := faultproxy.Start(t, s.front.addr)
-	b, err := driver.Open(ctx(t), s.config(p.Addr()))
+	// The acknowledgement ignores its timeout, so a close that waits for it returns only when the test gives up.
+	guard := ctx(t)
+	hang := func(c context.Context, method string, request, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if _, ack := request.(*pubsubpb.AcknowledgeRequest); ack {
+			<-guard.Done()
+		}
+		return call(c, method, request, reply, conn, opts...)
+	}
+	conf := s.config(p.Addr())
+	conf.CallTimeout = 10 * time.Minute
+	conf.Options = []option.ClientOption{option.WithGRPCDialOption(grpc.WithChainUnaryInterceptor(hang))}
+	b, err := driver.Open(ctx(t), conf)
 	must(t, err)
 	session, err := b.Open(ctx(t), broker.Subscription{Queue: queue, Hold: time.Minute})
 	must(t, err)
@@ -179,15 +192,14 @@ func TestClose_obeys_its_deadline(t *testing.T) {
 	p.Freeze(true)
 	defer p.Freeze(false)
 	d.Settle(done, func(error) {})
-	began := time.Now()
 	short, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
 	if err := session.Close(short); err == nil {
 		t.Error("a settlement was cut off, and nobody says so")
 	}
 	must(t, b.Close())
-	if took := time.Since(began); took > 4*time.Second {
-		t.Errorf("it took %v", took)
+	if guard.Err() != nil {
+		t.Error("it waited for the service")
 	}
 }
 

@@ -170,6 +170,17 @@ func (s *station) newLimitedQueue(t *testing.T, limit int) string {
 	return queue
 }
 
+func (s *station) newLongLeaseQueue(t *testing.T) string {
+	t.Helper()
+	queue := fmt.Sprintf("source%d", s.names.Add(1))
+	s.make(t, queue, func(sub *pubsubpb.Subscription) {
+		s.source(sub)
+		sub.AckDeadlineSeconds = 600
+	})
+	t.Cleanup(func() { s.deleteAll(t, queue) })
+	return queue
+}
+
 // deleteAll deletes a source with its places: pstest works for each
 // subscription all the time.
 func (s *station) deleteAll(t *testing.T, queue string) {

@@ -76,7 +76,7 @@ func env(s *station) brokertest.Env {
 	e := brokertest.Env{
 		Name: "Pub/Sub " + s.String(), Capabilities: caps,
 		Open: s.open, NewQueue: s.newQueue, RecreateQueue: s.recreateQueue, DeleteQueue: s.deleteQueue,
-		Publish: s.publish, PublishVia: s.publishVia, DeadLetter: s.deadLetter,
+		Publish: s.publish, PublishVia: s.publishVia, DeadLetter: s.deadLetter, NewLongLeaseQueue: s.newLongLeaseQueue,
 		Parked:         func(queue string) string { return queue + "-parked" },
 		Hold:           func(queue string) string { return queue + "-hold" },
 		Cut:            s.cut,

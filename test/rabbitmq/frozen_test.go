@@ -24,7 +24,7 @@ func TestCloseOfAFrozenBroker(t *testing.T) {
 		p.fill("orders", 40)
 		p.fill("parked", 500)
 		proxy, through := faultproxy.Before(t, p.url)
-		b := p.open(func(c *rabbitmq.Config) { c.URL, c.Heartbeat = through, time.Minute })
+		b := p.open(longestTimeouts, func(c *rabbitmq.Config) { c.URL = through })
 		s, err := b.Open(t.Context(), broker.Subscription{Queue: "orders", Hold: time.Second})
 		if err != nil {
 			t.Fatal(err)
@@ -49,17 +49,11 @@ func TestCloseOfAFrozenBroker(t *testing.T) {
 		}()
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		began := time.Now()
-		if err := s.Close(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		if err := returns(t, func() error { return s.Close(ctx) }); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the session closed with %v", err)
 		}
-		t.Logf("session: %v", time.Since(began))
-		if err := b.Close(); err != nil {
+		if err := returns(t, b.Close); err != nil {
 			t.Error(err)
-		}
-		t.Logf("broker: %v", time.Since(began))
-		if took := time.Since(began); took > soon {
-			t.Errorf("it took %v", took)
 		}
 		if err := <-sifted; err == nil {
 			t.Error("the sift ended well")

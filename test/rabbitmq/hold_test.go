@@ -113,7 +113,7 @@ func TestHoldOfAHostWithAWrongClock(t *testing.T) {
 			p.mustSettle(d, broker.Settlement{Fate: broker.FateHold, Capture: c})
 			wrong.Store(-wrong.Load())
 			p.mustSettle(p.receive(held), broker.Settlement{Fate: broker.FateDone})
-			if took := time.Since(began); took < hold/2 || took > 2*hold {
+			if took := time.Since(began); took < hold/2 { // if a wrong clock made it late, it would not come for an hour
 				t.Errorf("a hold of %v took %v", hold, took)
 			}
 		}

@@ -429,8 +429,24 @@ func (p *place) block() (unblock func()) {
 	return unblock
 }
 
-// soon is far above what a close takes, and far below every time-out of the driver.
-const soon = 5 * time.Second
+// longestTimeouts makes a call hang if it waits for a broker that does not answer.
+func longestTimeouts(c *rabbitmq.Config) {
+	c.Heartbeat, c.DialTimeout, c.CallTimeout, c.ConfirmTimeout = 5*time.Minute, 10*time.Minute, 10*time.Minute, 10*time.Minute
+}
+
+// returns ends the test if call hangs.
+func returns(t *testing.T, call func() error) error {
+	t.Helper()
+	result := make(chan error, 1)
+	go func() { result <- call() }()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(patience):
+		t.Fatal("the call waits for the broker")
+		return nil
+	}
+}
 
 // TestAConsumerStopsDuringABlock long before its grace period is over: what waits for its
 // copy goes back.
@@ -473,7 +489,7 @@ func TestCloseDuringABlock(t *testing.T) {
 				}
 				p.wantDepth("orders", large)
 				told := &notices{}
-				b := p.open()
+				b := p.open(longestTimeouts)
 				s, err := b.Open(t.Context(), broker.Subscription{Queue: "orders", Notify: told.add})
 				if err != nil {
 					t.Fatal(err)
@@ -488,12 +504,8 @@ func TestCloseDuringABlock(t *testing.T) {
 				testenv.Eventually(t, patience, "the block is told", func() bool { return len(told.of(broker.NoticeBlocked)) == 1 })
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				defer cancel()
-				began := time.Now()
-				if err := end(ctx, b, s); name == "session" {
+				if err := returns(t, func() error { return end(ctx, b, s) }); name == "session" {
 					wantErr(t, err, context.DeadlineExceeded, "settlements were cut off")
-				}
-				if took := time.Since(began); took > soon {
-					t.Errorf("it took %v", took)
 				}
 				for range large {
 					if err := <-outcomes; !errors.Is(err, broker.ErrUnknown) && !errors.Is(err, broker.ErrClosed) {
@@ -517,7 +529,7 @@ func TestCloseWithHoldsDueDuringABlock(t *testing.T) {
 		p.declare("orders", quorum)
 		const held = 20
 		told := &notices{}
-		b := p.open()
+		b := p.open(longestTimeouts)
 		s := p.session(b, broker.Subscription{Queue: "orders", Hold: time.Hour})
 		p.consume(s, held)
 		for range held {
@@ -537,12 +549,8 @@ func TestCloseWithHoldsDueDuringABlock(t *testing.T) {
 		testenv.Eventually(t, patience, "the block is told", func() bool { return len(told.of(broker.NoticeBlocked)) > 0 })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		began := time.Now()
-		if err := s.Close(ctx); err != nil {
+		if err := returns(t, func() error { return s.Close(ctx) }); err != nil {
 			t.Error(err)
-		}
-		if took := time.Since(began); took > soon {
-			t.Errorf("it took %v", took)
 		}
 		unblock()
 		again := p.session(b, broker.Subscription{Queue: "orders", Hold: time.Second})

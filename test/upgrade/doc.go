@@ -1,4 +1,5 @@
-// Package upgrade tests the promises of docs/upgrades.md.
+// Package upgrade tests that stored data opens whole, as docs/upgrades.md promises.
 //
-// Each folder testdata/vX.Y has what that release has written. Never change one after its release.
+// Each folder in testdata, except config, has what one version has written. Never change one after its release.
+// site.zip has an embedded broker and SQLite. servers.zip has the same work on RabbitMQ and PostgreSQL.
 package upgrade

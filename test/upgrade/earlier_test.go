@@ -18,19 +18,25 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/inbox"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // eachRelease calls test with the recording of each release.
-func eachRelease(t *testing.T, test func(t *testing.T, from string)) {
+func eachRelease(t *testing.T, test func(t *testing.T, from string)) { eachWith(t, "site.zip", test) }
+
+// eachWith calls test with each recording that has the file.
+func eachWith(t *testing.T, file string, test func(t *testing.T, from string)) {
 	t.Parallel()
-	all, err := filepath.Glob("testdata/v*")
+	all, err := filepath.Glob("testdata/*/" + file)
 	if err != nil || len(all) == 0 {
 		t.Fatalf("no release is recorded: %v", err)
 	}
-	for _, from := range all {
+	for _, path := range all {
+		from := filepath.Dir(path)
 		t.Run(filepath.Base(from), func(t *testing.T) { test(t, from) })
 	}
 }
@@ -48,20 +54,64 @@ func encode(t *testing.T, v any) string {
 	return string(text)
 }
 
-// restore returns a copy of a recorded site, with the other recorded files in its folder.
-func restore(t *testing.T, from string) *site {
-	archive, err := zip.OpenReader(filepath.Join(from, "site.zip"))
+// unpack returns a copy of a recorded site, with the other recorded files in its folder.
+func unpack(t *testing.T, from, file string) *site {
+	archive, err := zip.OpenReader(filepath.Join(from, file))
 	must(t, err)
 	dir := t.TempDir()
 	must(t, errors.Join(os.CopyFS(dir, archive), archive.Close(), os.CopyFS(dir, os.DirFS(from))))
-	return newSite(t, dir).onJetStream().onSQLite()
+	return newSite(t, dir)
 }
 
-func TestWorkOfEachReleaseIsFinished(t *testing.T) { eachRelease(t, carryOn) }
+func restore(t *testing.T, from string) *site {
+	return unpack(t, from, "site.zip").onJetStream().onSQLite()
+}
+
+func restorePostgres(t *testing.T, from string) *site {
+	s := unpack(t, from, "servers.zip").onPostgres()
+	s.exec(read(t, s.dir, "dump.sql"))
+	return s
+}
+
+func restoreServers(t *testing.T, from string) *site {
+	s := restorePostgres(t, from).onRabbitMQ()
+	s.loadRabbitMQ()
+	return s
+}
+
+func TestWorkOfEachReleaseIsFinished(t *testing.T) {
+	eachRelease(t, func(t *testing.T, from string) { carryOn(restore(t, from)) })
+}
+
+func TestWorkOnRabbitMQAndPostgresIsFinished(t *testing.T) {
+	eachWith(t, "servers.zip", func(t *testing.T, from string) { carryOn(restoreServers(t, from)) })
+}
+
+func TestWrittenBaselinesAndManifestsOpenWhole(t *testing.T) {
+	eachWith(t, "servers.zip", func(t *testing.T, from string) {
+		dir := unpack(t, from, "servers.zip").dir
+		filledIn := strings.ReplaceAll(read(t, dir, "written-baseline.json"), `: ""`, `: "anna"`) // the user adds reasons and owners
+		baseline, err := doctor.ParseBaseline([]byte(filledIn))
+		must(t, err)
+		exported := read(t, dir, "written-manifest.json")
+		manifest, err := topology.Parse([]byte(exported))
+		must(t, err)
+		for was, is := range map[string]string{filledIn: encode(t, baseline), exported: encode(t, manifest)} {
+			if !reflect.DeepEqual(decode[any](t, was), decode[any](t, is)) {
+				t.Errorf("%s has become %s", was, is)
+			}
+		}
+	})
+}
+
+// hasFailureStore reports whether the release of a recording had one.
+func hasFailureStore(t *testing.T, from string) bool {
+	return strings.Contains(read(t, from, "migrations.sha256"), "failures/")
+}
 
 // carryOn finishes the work that leaveWork has left. Nothing here may depend on the age of the recording.
-func carryOn(t *testing.T, from string) {
-	s := restore(t, from)
+func carryOn(s *site) {
+	t := s.t
 	var mu sync.Mutex
 	var got []string
 	ctx, stop := context.WithCancel(t.Context())
@@ -79,12 +129,17 @@ func carryOn(t *testing.T, from string) {
 	s.run(0, "setaside replay --all --yes")
 	defer s.relay(current)()
 	defer s.serve(current)()
-	s.awaitStored(failures.Done, 1)
-	s.run(0, "groups declined", "payments")
-	s.run(0, "audit --plan 1", "anna", "fixed")
-	s.run(0, "plan new 4711 id:stored --why upgraded")
-	s.run(0, "plan start 2 --watch")
-	s.run(0, "store status --recount")
+	expected := map[string][2]int{"delayed": {2, 0}, "held": {1, 1}, "parked": {1, 0}, "exported": {1, 0}, "outbox": {1, 0}, "aside": {1, 0}}
+	if hasFailureStore(t, s.dir) {
+		expected["stored"], expected["planned"] = [2]int{1, 0}, [2]int{1, 0}
+		s.awaitStored(failures.Done, 1)
+		s.run(0, "groups declined", "payments")
+		s.run(0, "groups show "+broker.Fingerprint(declined.Error()), "payments") // the same error still gets the stored id
+		s.run(0, "audit --plan 1", "anna", "fixed")
+		s.run(0, "plan new 4711 id:stored --why upgraded")
+		s.run(0, "plan start 2 --watch")
+		s.run(0, "store status --recount")
+	}
 	s.transact(func(ctx context.Context, tx transaction) error {
 		_, err := inbox.Once(ctx, tx, "billing", inbox.Of(s.order("handled")), func(context.Context) error {
 			return errors.New("the inbox has forgotten a message")
@@ -93,9 +148,7 @@ func carryOn(t *testing.T, from string) {
 	})
 
 	var want []string
-	for name, counts := range map[string][2]int{
-		"delayed": {2, 0}, "held": {1, 1}, "parked": {1, 0}, "exported": {1, 0}, "stored": {1, 0}, "planned": {1, 0}, "outbox": {1, 0}, "aside": {1, 0},
-	} {
+	for name, counts := range expected {
 		want = append(want, fmt.Sprintf("%s: attempt %d, lap %d, key orders.placed, tenant acme", name, counts[0], counts[1]))
 	}
 	handled := func() []string {
@@ -137,15 +190,21 @@ func TestTablesOfEachReleaseBecomeLikeNewOnes(t *testing.T) {
 	})
 }
 
+var outboxRows = regexp.MustCompile(`INSERT INTO holdfast\.outbox .*`)
+
 func TestPostgresOfEachReleaseMigrates(t *testing.T) {
 	eachRelease(t, func(t *testing.T, from string) {
 		earlier := read(t, from, "postgres.sql")
 		for name, migrate := range map[string]func(*site){
 			"by_the_command": func(s *site) { s.run(0, "migrate") },
 			"by_the_rest_of_the_script": func(s *site) {
-				// This block does nothing on tables whose own script lacks it.
-				rename := regexp.MustCompile(`(?s)\n-- Rename the version table.*?END \$rename\$;\n`)
-				rest, found := strings.CutPrefix(rename.ReplaceAllString(s.run(0, printScript), ""), rename.ReplaceAllString(earlier, ""))
+				script := s.run(0, printScript)
+				// f5b250d's version table had another name, and needs the block that renames it.
+				rest, found := strings.CutPrefix(script, strings.ReplaceAll(earlier, "holdfast.migrations", "holdfast.holdfast_migrations"))
+				if !found { // that block does nothing on later tables whose own script lacks it
+					rename := regexp.MustCompile(`(?s)\n-- Rename the version table.*?END \$rename\$;\n`)
+					rest, found = strings.CutPrefix(rename.ReplaceAllString(script, ""), earlier)
+				}
 				if !found {
 					s.t.Fatal("the script does not begin with the earlier one")
 				}
@@ -155,7 +214,12 @@ func TestPostgresOfEachReleaseMigrates(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				s := newSite(t, t.TempDir()).onPostgres().onJetStream()
 				s.exec(earlier)
-				s.exec(`SELECT holdfast.add('ORDERS', 'orders.placed', '{}')`)
+				add := `SELECT holdfast.add('ORDERS', 'orders.placed', '{}')`
+				if filepath.Base(from) == "f5b250d" { // it had no such function, so take the row that its Add wrote
+					add = strings.Join(outboxRows.FindAllString(read(t, unpack(t, from, "servers.zip").dir, "dump.sql"), -1), "")
+					add = strings.ReplaceAll(add, "'amq.topic'", "'ORDERS'")
+				}
+				s.exec(add)
 				migrate(s)
 				defer s.relay(current)()
 				s.awaitPublished(1)
@@ -177,7 +241,7 @@ func TestReleasedMigrationsNeverChange(t *testing.T) {
 
 // RabbitMQ refuses a declaration that differs from the existing one, so one of two versions could not start.
 func TestReleasedDeclarationsNeverChange(t *testing.T) {
-	eachRelease(t, func(t *testing.T, from string) {
+	eachWith(t, "rabbitmq.json", func(t *testing.T, from string) {
 		now := decode[[]any](t, encode(t, declarations()))
 		for _, was := range decode[[]any](t, read(t, from, "rabbitmq.json")) {
 			if !slices.ContainsFunc(now, func(is any) bool { return reflect.DeepEqual(is, was) }) {
@@ -195,6 +259,9 @@ func TestReleasedFieldsNeverChange(t *testing.T) {
 		must(t, err)
 		if again := fieldsOf(c); !maps.Equal(again, fields) {
 			t.Errorf("the capture %v has become %v", fields, again)
+		}
+		if !hasFailureStore(t, from) {
+			return
 		}
 		text := read(t, from, "receipt.json")
 		news, ok := broker.ReadNews([]byte(text))

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -23,6 +24,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -36,27 +38,52 @@ func TestThisVersion(t *testing.T) {
 		to = filepath.Join("testdata", *release)
 	}
 	record(t, to)
-	carryOn(t, to)
+	carryOn(restore(t, to))
+	if *release != "" { // only then: it needs pg_dump, and must read a delay queue before the delay ends
+		recordSite(t, filepath.Join(to, "servers.zip"), (*site).leaveWorkOnServers)
+		carryOn(restoreServers(t, to))
+	}
 }
 
 // record writes everything that outlives a process into a folder.
 func record(t *testing.T, to string) {
 	must(t, os.CopyFS(to, os.DirFS("testdata/config"))) // fails if the release is recorded already
 	write := func(name, text string) { must(t, os.WriteFile(filepath.Join(to, name), []byte(text), 0o600)) }
-	dir := t.TempDir()
-	if !t.Run("leaves_work_behind", func(t *testing.T) { newSite(t, dir).onJetStream().onSQLite().leaveWork() }) {
-		t.FailNow()
-	}
-	var packed bytes.Buffer
-	archive := zip.NewWriter(&packed)
-	must(t, errors.Join(archive.AddFS(os.DirFS(dir)), archive.Close()))
-	write("site.zip", packed.String())
-	write("postgres.sql", newSite(t, dir).run(0, printScript))
+	recordSite(t, filepath.Join(to, "site.zip"), func(s *site) { s.onJetStream().onSQLite().leaveWork() })
+	write("postgres.sql", newSite(t, to).run(0, printScript))
 	write("migrations.sha256", migrations(t))
 	for name, v := range map[string]any{"rabbitmq.json": declarations(), "capture.json": fieldsOf(&capture), "receipt.json": receipt} {
 		text, err := json.MarshalIndent(v, "", "  ")
 		must(t, err)
 		write(name, string(text)+"\n")
+	}
+}
+
+// recordSite packs the folder of a site after its servers have stopped.
+func recordSite(t *testing.T, file string, work func(*site)) {
+	dir := t.TempDir()
+	if !t.Run(filepath.Base(file), func(t *testing.T) { work(newSite(t, dir)) }) {
+		t.FailNow()
+	}
+	var packed bytes.Buffer
+	archive := zip.NewWriter(&packed)
+	must(t, errors.Join(archive.AddFS(os.DirFS(dir)), archive.Close()))
+	must(t, os.WriteFile(file, packed.Bytes(), 0o600))
+}
+
+// sessionLines are the lines of a dump that need psql or one version of PostgreSQL, or that would change the connection.
+var sessionLines = regexp.MustCompile(`(?m)^(\\|--|SET \w+ = |SELECT pg_catalog.set_config).*\n+`)
+
+func (s *site) leaveWorkOnServers() {
+	s.onRabbitMQ().onPostgres().leaveWork()
+	s.saveRabbitMQ()
+	s.run(0, "doctor --write-baseline written-baseline.json --fail-on never")
+	dump := s.runAs("pg_dump", 0, "--column-inserts --no-owner --no-privileges "+s.dbURL)
+	for name, text := range map[string]string{
+		"dump.sql":              "SET LOCAL check_function_bodies = false;\n" + sessionLines.ReplaceAllString(dump, ""),
+		"written-manifest.json": s.run(0, "topology export --service billing --owner payments"),
+	} {
+		must(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600))
 	}
 }
 
@@ -79,6 +106,12 @@ func (s *site) leaveWork() {
 	s.transact(func(ctx context.Context, tx transaction) error {
 		_, err := inbox.Once(ctx, tx, "billing", inbox.Of(s.order("handled")), func(context.Context) error { return nil })
 		return errors.Join(err, inbox.SetAside(ctx, tx, "billing", s.order("aside"), "invalid_state", ""))
+	})
+	s.transact(func(ctx context.Context, tx transaction) error {
+		_, err := inbox.Latest(ctx, tx, "billing", "customer-1", capture.FailedAt)
+		return errors.Join(err, outbox.Add(ctx, tx, outbox.Message{
+			Destination: s.target.Exchange, Key: s.target.Key, Payload: []byte("not due"), NotBefore: time.Date(2099, 1, 1, 0, 0, 0, 0, time.UTC),
+		}))
 	})
 	s.fail(map[string]error{"parked": declined, "delayed": errors.New("not yet"), "held": holdfast.Hold(errors.New("the bank is down"))})
 }

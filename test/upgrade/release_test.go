@@ -15,9 +15,6 @@ import (
 	"sync"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
-
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -41,21 +38,6 @@ func TestSideBySide(t *testing.T) {
 		}()
 		newSite(t, t.TempDir()).onRabbitMQ().onPostgres().deploy(previous)
 	})
-}
-
-func (s *site) onRabbitMQ() *site {
-	rabbit := testenv.Need(s.t, "rabbitmq4")
-	url := rabbit.VHost(s.t)
-	conn, err := amqp.Dial(url)
-	must(s.t, err)
-	defer conn.Close()
-	ch, err := conn.Channel()
-	must(s.t, err)
-	_, err = ch.QueueDeclare("orders", true, false, false, false, amqp.Table{"x-queue-type": "quorum"})
-	must(s.t, err)
-	must(s.t, ch.QueueBind("orders", "orders.placed", "amq.topic", false, nil))
-	s.env = append(s.env, "HOLDFAST_MANAGEMENT="+rabbit.ManagementURL)
-	return s.onBroker(url, "orders", broker.Target{Exchange: "amq.topic", Key: "orders.placed"})
 }
 
 // deploy runs a sidecar, a relay and a serve of each version. At each step an order goes from the outbox into

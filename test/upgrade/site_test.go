@@ -67,9 +67,11 @@ type site struct {
 	queue  string
 	target broker.Target       // leads to the queue
 	js     jetstream.JetStream // nil on other brokers
+	vhost  vhost               // only on RabbitMQ
 
 	tables app.Store
 	db     *sql.DB
+	dbURL  string
 	tx     func(*sql.Tx) transaction
 }
 
@@ -143,7 +145,7 @@ func (s *site) onDatabase(at app.StoreConfig, driver, source string) *site {
 	s.db, err = sql.Open(driver, source)
 	must(s.t, err)
 	s.t.Cleanup(func() { must(s.t, s.db.Close()) })
-	s.env = append(s.env, "HOLDFAST_STORE="+at.URL)
+	s.dbURL, s.env = at.URL, append(s.env, "HOLDFAST_STORE="+at.URL)
 	return s
 }
 

@@ -171,7 +171,7 @@ func napFor(wait time.Duration, full bool) int32 {
 func dueAt(m *pubsubpb.PubsubMessage) time.Time {
 	ms, err := strconv.ParseInt(m.GetAttributes()[attrWait], 10, 64)
 	if err != nil {
-		return time.Time{}
+		return legacyDueAt(m)
 	}
 	return m.GetPublishTime().AsTime().Add(time.Duration(ms) * time.Millisecond)
 }

@@ -1,9 +1,13 @@
 package gcppubsub
 
 import (
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 func TestNotBefore_in_a_packed_capture_counts_only_on_our_copies(t *testing.T) {
@@ -19,4 +23,16 @@ func TestNotBefore_in_a_packed_capture_counts_only_on_our_copies(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestACopyWithADueTimeWaitsUntilThen(t *testing.T) {
+	t.Parallel()
+	published := time.Unix(1_800_000_000, 0)
+	for ahead, want := range map[time.Duration]time.Duration{time.Hour: time.Hour, 1000 * time.Hour: 24 * time.Hour} {
+		due := strconv.FormatInt(published.Add(ahead).UnixMilli(), 10)
+		m := &pubsubpb.PubsubMessage{PublishTime: timestamppb.New(published), Attributes: map[string]string{"holdfast-due": due}}
+		if got := dueAt(m).Sub(published); got != want {
+			t.Errorf("due in %v, it waits %v, want %v", ahead, got, want)
+		}
+	}
 }

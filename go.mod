@@ -106,4 +106,8 @@ require (
 	modernc.org/memory v1.12.1 // indirect
 )
 
-tool github.com/nats-io/nats-server/v2
+// The tests run these, and Go caches the binary of a tool.
+tool (
+	github.com/holdfast-mq/holdfast/cmd/holdfast
+	github.com/nats-io/nats-server/v2
+)

@@ -5,5 +5,5 @@
 // root of the module, so that a plain `go test` finds them as well.
 //
 // A missing server is never a silent skip: each one is appended to the file that HOLDFAST_NOT_RUN names, and
-// scripts/test lists them at the end and fails where one was required.
+// test/runner lists them at the end and fails where one was required.
 package testenv

@@ -15,11 +15,16 @@ import (
 var names = []string{"rabbitmq3", "rabbitmq4"}
 
 // RabbitMQs returns the brokers that run, in the order rabbitmq3, rabbitmq4. For each that does not, it records that and
-// leaves a skipped subtest of that name; where none runs, it skips the test.
+// leaves a skipped subtest of that name; where none runs, it skips the test. HOLDFAST_RABBITMQS narrows the choice to
+// the names that it lists.
 func RabbitMQs(t *testing.T) []RabbitMQ {
 	t.Helper()
 	var running []RabbitMQ
+	chosen := os.Getenv("HOLDFAST_RABBITMQS")
 	for _, name := range names {
+		if chosen != "" && !slices.Contains(strings.Split(chosen, ","), name) {
+			continue
+		}
 		r, reason := find(t, name)
 		if reason != "" {
 			t.Run(name, func(t *testing.T) { Skip(t, name, reason) })
@@ -31,6 +36,18 @@ func RabbitMQs(t *testing.T) []RabbitMQ {
 		t.Skip("no RabbitMQ runs")
 	}
 	return running
+}
+
+// EachRabbitMQ runs test on all of [RabbitMQs] at once, after the caller has returned. Unless the caller is parallel
+// itself, test has its broker to itself and may break it.
+func EachRabbitMQ(t *testing.T, test func(t *testing.T, r RabbitMQ)) {
+	t.Helper()
+	for _, r := range RabbitMQs(t) {
+		t.Run(r.Name, func(t *testing.T) {
+			t.Parallel()
+			test(t, r)
+		})
+	}
 }
 
 // Need returns the broker of that name (rabbitmq3 or rabbitmq4). Where it does not run, Need records that and skips
@@ -106,7 +123,7 @@ func accepts(brokerURL string) error {
 	return conn.Close()
 }
 
-// notRun appends one line to the list that scripts/test shows at the end.
+// notRun appends one line to the list that test/runner shows at the end.
 func notRun(t testing.TB, name, reason string) {
 	t.Helper()
 	path := os.Getenv("HOLDFAST_NOT_RUN")

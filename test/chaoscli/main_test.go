@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,22 +26,11 @@ var holdfast string
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "6") // runs mostly wait; the command line is parsed later, and wins
-	os.Exit(buildAndRun(m))
-}
-
-func buildAndRun(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "holdfast-chaoscli")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
+	var err error
+	if holdfast, err = testenv.BuildCommand(); err != nil {
+		log.Fatal(err)
 	}
-	defer func() { _ = os.RemoveAll(dir) }()
-	holdfast = filepath.Join(dir, "holdfast")
-	if out, err := exec.Command("go", "build", "-o", holdfast, "github.com/holdfast-mq/holdfast/cmd/holdfast").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "building the binary: %v\n%s", err, out)
-		return 1
-	}
-	return m.Run()
+	m.Run()
 }
 
 func must(t *testing.T, err error) {

@@ -40,15 +40,13 @@ type scene struct {
 // onEach runs test on every RabbitMQ that is there.
 func onEach(t *testing.T, test func(s *scene)) {
 	t.Helper()
-	for _, r := range testenv.RabbitMQs(t) {
-		t.Run(r.Name, func(t *testing.T) {
-			s := &scene{t: t, broker: r, name: r.Name, admin: r.VHost(t)}
-			only := `^(billing-service\..*)$`
-			s.url = r.User(t, s.admin, "billing-service", only, only, only)
-			s.dial()
-			test(s)
-		})
-	}
+	testenv.EachRabbitMQ(t, func(t *testing.T, r testenv.RabbitMQ) {
+		s := &scene{t: t, broker: r, name: r.Name, admin: r.VHost(t)}
+		only := `^(billing-service\..*)$`
+		s.url = r.User(t, s.admin, "billing-service", only, only, only)
+		s.dial()
+		test(s)
+	})
 }
 
 func (s *scene) dial() {

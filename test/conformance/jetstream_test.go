@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	natsjs "github.com/nats-io/nats.go/jetstream"
+
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/brokertest"
 )
@@ -35,15 +37,18 @@ func jetEnv(name string, j *jet) brokertest.Env {
 		DeleteQueue:       j.deleteQueue,
 		NewTransientQueue: j.newTransientQueue,
 		NewLimitedQueue:   j.newLimitedQueue,
-		Publish:           j.publish,
-		PublishVia:        j.publishVia,
-		Parked:            func(queue string) string { return queue + parkedSuffix },
-		Hold:              func(queue string) string { return queue + ".hold" },
-		Cut:               j.cut,
-		Freeze:            j.freeze,
-		Restart:           j.restart,
-		RestartTakes:      5 * time.Second,
-		LargestBody:       1 << 20, // what a server takes by default
+		NewLongLeaseQueue: func(t *testing.T) string {
+			return j.newQueueWith(t, func(c *natsjs.ConsumerConfig) { c.AckWait = time.Hour })
+		},
+		Publish:      j.publish,
+		PublishVia:   j.publishVia,
+		Parked:       func(queue string) string { return queue + parkedSuffix },
+		Hold:         func(queue string) string { return queue + ".hold" },
+		Cut:          j.cut,
+		Freeze:       j.freeze,
+		Restart:      j.restart,
+		RestartTakes: 5 * time.Second,
+		LargestBody:  1 << 20, // what a server takes by default
 		Headers: map[string]any{
 			"text": "naïve – 漢字 – 🎈", "empty": "", "twice": []string{"a", "b"},
 		},

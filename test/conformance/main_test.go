@@ -9,10 +9,6 @@ import (
 	"github.com/holdfast-mq/holdfast/test/conformance/ledger"
 )
 
-// tableFile names a file that gets the table too. It is for whoever runs many
-// packages at once: go test shows nothing of a package that passes.
-const tableFile = "HOLDFAST_CONFORMANCE"
-
 // found is what docs/conformance.md is compared with, or with -update is written
 // from.
 var found ledger.Run
@@ -28,24 +24,9 @@ func TestMain(m *testing.M) {
 		_ = flag.Set("test.parallel", "8")
 	}
 	code := m.Run()
-	if err := show(&results, os.Getenv(tableFile)); err != nil {
+	if err := results.write(os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "the table:", err)
 		code = max(code, 1)
 	}
 	os.Exit(found.End(code))
-}
-
-func show(tb *table, path string) error {
-	if err := tb.write(os.Stdout); err != nil || path == "" {
-		return err
-	}
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600) // the brokers may be tested in several runs
-	if err != nil {
-		return err
-	}
-	err = tb.write(f)
-	if closeErr := f.Close(); err == nil {
-		err = closeErr
-	}
-	return err
 }

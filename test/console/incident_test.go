@@ -22,14 +22,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-var binary = sync.OnceValues(func() (string, error) {
-	path := filepath.Join(scratch, "holdfast")
-	if out, err := exec.Command("go", "build", "-o", path, "github.com/holdfast-mq/holdfast/cmd/holdfast").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%w: %s", err, out)
-	}
-	return path, nil
-})
-
 // shop is five services on a RabbitMQ, and a holdfast serve in a process of its own.
 type shop struct {
 	*testing.T
@@ -73,7 +65,7 @@ func newShop(t *testing.T) *shop {
 func (s *shop) api() client { return client{TB: s.T, url: "http://" + s.address + "/"} }
 
 func (s *shop) serve() {
-	path, err := binary()
+	path, err := testenv.BuildCommand()
 	must(s, err)
 	cmd := exec.Command(path, "serve", "--config", "serve.yaml", "--listen", s.address, "--every", "3s")
 	cmd.Dir, cmd.Env, cmd.Stderr = s.dir, []string{"HOLDFAST_ACTOR=anna"}, s.Output()

@@ -4,9 +4,9 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // holdfast is the binary under test.
@@ -24,10 +24,9 @@ func buildAndRun(m *testing.M) int {
 		return 1
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	holdfast = filepath.Join(dir, "holdfast")
-	build := exec.Command("go", "build", "-o", holdfast, "github.com/holdfast-mq/holdfast/cmd/holdfast")
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "building the binary: %v\n%s", err, out)
+	// Called from the build cache, the demo would suggest go run.
+	if holdfast, err = testenv.LinkCommand(dir); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return m.Run()

@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -20,29 +19,6 @@ import (
 )
 
 const within = 60 * time.Second
-
-// built is the binary under test. It stays in a folder of the first test that
-// asked until the process ends.
-var built = sync.OnceValues(func() (string, error) {
-	dir, err := os.MkdirTemp("", "holdfast-doctor")
-	if err != nil {
-		return "", err
-	}
-	file := filepath.Join(dir, "holdfast")
-	out, err := exec.Command("go", "build", "-o", file, "github.com/holdfast-mq/holdfast/cmd/holdfast").CombinedOutput()
-	if err != nil {
-		return "", errors.New(string(out))
-	}
-	return file, nil
-})
-
-func TestMain(m *testing.M) {
-	code := m.Run()
-	if file, err := built(); err == nil {
-		_ = os.RemoveAll(filepath.Dir(file))
-	}
-	os.Exit(code)
-}
 
 // clinic is a virtual host with what the doctor is told of it.
 type clinic struct {
@@ -57,15 +33,13 @@ type clinic struct {
 // onEachClinic runs test on every RabbitMQ that is there.
 func onEachClinic(t *testing.T, test func(c *clinic)) {
 	t.Helper()
-	for _, r := range testenv.RabbitMQs(t) {
-		t.Run(r.Name, func(t *testing.T) {
-			c := &clinic{t: t, server: r, url: r.VHost(t), management: r.ManagementURL}
-			c.hide(c.url)
-			c.hide(c.management)
-			c.connect()
-			test(c)
-		})
-	}
+	testenv.EachRabbitMQ(t, func(t *testing.T, r testenv.RabbitMQ) {
+		c := &clinic{t: t, server: r, url: r.VHost(t), management: r.ManagementURL}
+		c.hide(c.url)
+		c.hide(c.management)
+		c.connect()
+		test(c)
+	})
 }
 
 func (c *clinic) connect() {
@@ -158,7 +132,7 @@ func (s *stream) String() string {
 // would have set.
 func (c *clinic) start(env []string, args ...string) *examination {
 	c.t.Helper()
-	file, err := built()
+	file, err := testenv.BuildCommand()
 	if err != nil {
 		c.t.Fatal(err)
 	}

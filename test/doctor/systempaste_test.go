@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // paste types the commands of the findings as a person does who has read no page: one
 // of each kind of finding, in its virtual host.
 func (f findings) paste(t *testing.T, all []*living) {
-	program, err := built()
+	program, err := testenv.BuildCommand()
 	if err != nil {
 		t.Fatal(err)
 	}

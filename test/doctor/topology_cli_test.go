@@ -28,7 +28,7 @@ func (c *clinic) topology(args ...string) *examination {
 
 func (c *clinic) topologyWith(env []string, args ...string) *examination {
 	c.t.Helper()
-	file, err := built()
+	file, err := testenv.BuildCommand()
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ type shop struct {
 func openShop(t *testing.T, server testenv.RabbitMQ) *shop {
 	t.Helper()
 	s := &shop{
-		binary: program(t, "examples/orders"), holdfast: program(t, "cmd/holdfast"),
+		binary: program(t, "examples/orders"), holdfast: testenv.Command(t),
 		database: newDatabase(t), amqp: server.VHost(t),
 	}
 	var err error

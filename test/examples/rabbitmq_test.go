@@ -9,7 +9,7 @@ import (
 
 func TestRabbitMQ_ends_when_each_order_met_its_fate(t *testing.T) {
 	url := testenv.Need(t, "rabbitmq4").VHost(t)
-	example, holdfast := program(t, "examples/rabbitmq"), program(t, "cmd/holdfast")
+	example, holdfast := program(t, "examples/rabbitmq"), testenv.Command(t)
 	env := []string{"AMQP_URL=" + url}
 	for range 2 { // what an earlier run left parked is nobody's concern
 		run(t, "", env, example).wants(t, 0,

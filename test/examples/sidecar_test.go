@@ -31,7 +31,7 @@ func typed(t *testing.T) (command, server, http string) {
 // the binary in the PATH.
 func asTyped(t *testing.T, block string, env ...string) outcome {
 	t.Helper()
-	holdfast := program(t, "cmd/holdfast")
+	holdfast := testenv.Command(t)
 	env = append(env,
 		"AMQP_URL="+testenv.Need(t, "rabbitmq4").VHost(t),
 		"PATH="+filepath.Dir(holdfast)+string(os.PathListSeparator)+os.Getenv("PATH"))

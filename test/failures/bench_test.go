@@ -165,10 +165,7 @@ func BenchmarkLarge(b *testing.B) {
 		"one message":                   func(s *site) { s.message(123) },
 	}
 	sizes := fmt.Sprintf(", %d stored / 1000 stored", *large)
-	binary := filepath.Join(b.TempDir(), "holdfast")
-	if out, err := exec.Command("go", "build", "-o", binary, "github.com/holdfast-mq/holdfast/cmd/holdfast").CombinedOutput(); err != nil {
-		b.Fatalf("building the command: %v\n%s", err, out)
-	}
+	binary := testenv.Command(b)
 	benchBoth(b, func(b *testing.B, open opener, t *tally) {
 		small, smallAt := open()
 		small.fill(1000, 12)

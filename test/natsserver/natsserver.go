@@ -2,11 +2,9 @@ package natsserver
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -66,16 +64,7 @@ func (s *Server) Restart(t testing.TB) {
 }
 
 // program builds the server once for all tests of this process.
-var program = sync.OnceValues(func() (string, error) {
-	cmd := exec.Command("go", "tool", "-n", tool) // builds it and prints where it is
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
-	path, err := cmd.Output()
-	if err != nil {
-		return "", fmt.Errorf("go tool -n %s: %w\n%s", tool, err, stderr.String())
-	}
-	return strings.TrimSpace(string(path)), nil
-})
+var program = sync.OnceValues(func() (string, error) { return testenv.BuildTool(tool) })
 
 func (s *Server) start(t testing.TB) {
 	t.Helper()

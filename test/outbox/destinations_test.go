@@ -16,9 +16,7 @@ import (
 
 // eachRabbitMQ runs f on every RabbitMQ, on a virtual host of its own.
 func eachRabbitMQ(t *testing.T, f func(t *testing.T, r testenv.RabbitMQ, url string, p place)) {
-	for _, r := range testenv.RabbitMQs(t) {
-		t.Run(r.Name, func(t *testing.T) { f(t, r, r.VHost(t), onSQLite(t)) })
-	}
+	testenv.EachRabbitMQ(t, func(t *testing.T, r testenv.RabbitMQ) { f(t, r, r.VHost(t), onSQLite(t)) })
 }
 
 func openRabbitMQ(t *testing.T, url string) *rabbitmq.Broker {

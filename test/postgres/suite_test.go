@@ -14,7 +14,7 @@ import (
 func TestSuite(t *testing.T) {
 	testenv.NeedPostgres(t)
 	result := storetest.Run(t, storetest.Env{Name: "PostgreSQL", New: suitePlace, Slow: 2})
-	testenv.Show(t, "HOLDFAST_STORES", storetest.Table(result))
+	t.Logf("\n%s", storetest.Table(result))
 }
 
 func suitePlace(t *testing.T) storetest.Place { return newPlace(t).suite() }

@@ -152,7 +152,6 @@ func byNumber(a, b string) int {
 func TestAConsumerWaitsForAQueueThatIsDown(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", nil)
 		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})

@@ -29,7 +29,6 @@ func eachPlace(t *testing.T, f func(*place)) {
 	t.Helper()
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		f(newPlace(t, r))
 	})
 }
@@ -332,7 +331,6 @@ func TestAReceiptThatClosesItsChannelEndsNoSession(t *testing.T) {
 
 func TestAnAlarmEndsACourierAndNoDrain(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("dead", quorum)
 		p.fill("dead", 10)

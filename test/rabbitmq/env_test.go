@@ -3,6 +3,7 @@ package rabbitmq_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -22,13 +23,12 @@ import (
 // patience is how long a test waits for what must happen.
 const patience = 20 * time.Second
 
-// each runs f against every version that this machine has.
-func each(t *testing.T, f func(t *testing.T, r testenv.RabbitMQ)) {
-	t.Helper()
-	for _, r := range testenv.RabbitMQs(t) {
-		t.Run(r.Name, func(t *testing.T) { f(t, r) })
-	}
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "6") // the tests mostly wait; the command line is parsed later, and wins
+	m.Run()
 }
+
+var each = testenv.EachRabbitMQ
 
 // place is a virtual host of a test's own, with a plain client to look at it.
 type place struct {

@@ -17,7 +17,6 @@ import (
 func TestCloseOfAFrozenBroker(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", quorum)
 		p.declare("parked", quorum)

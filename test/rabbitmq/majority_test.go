@@ -410,7 +410,6 @@ func TestProbeOfAnUnknownQueue(t *testing.T) {
 func TestOutletBesideAQueueWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", quorum)
 		p.declare("copies", nil)

@@ -137,7 +137,6 @@ func TestQueueDeletedUnderTheSession(t *testing.T) {
 func TestHalfOpen(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", quorum)
 		proxy, through := faultproxy.Before(t, p.url)
@@ -162,7 +161,6 @@ func TestHalfOpen(t *testing.T) {
 func TestCallDeadline(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", nil)
 		proxy, through := faultproxy.Before(t, p.url)
@@ -180,7 +178,6 @@ func TestCallDeadline(t *testing.T) {
 func TestConfirmThatDoesNotCome(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", quorum)
 		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
@@ -208,7 +205,6 @@ func TestConfirmThatDoesNotCome(t *testing.T) {
 func TestConnectionClosedByAnOperator(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", quorum)
 		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
@@ -265,7 +261,6 @@ func (p *place) closeConnections(name string) int {
 func TestCutsUnderLoad(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", quorum)
 		const n, rung = 300, 50 * time.Millisecond

@@ -157,7 +157,6 @@ func (p *place) wantTrue(errs []error, queue string, class error) (n int) {
 func TestOutletIsProven(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "topic", "#", "orders")
@@ -225,7 +224,6 @@ func TestOutletOfAServerThatIsGone(t *testing.T) {
 func TestOutletWhoseExchangeIsDeleted(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", nil)
 		p.declare("other", nil)
@@ -271,7 +269,6 @@ func TestOutletWhoseExchangeIsDeleted(t *testing.T) {
 func TestOutletWhoseGrantIsTakenAway(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "topic", "#", "orders")
@@ -319,7 +316,6 @@ func (p *place) permit(userURL, kind string, what any) {
 func TestOutletWithTopicPermissions(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "topic", "#", "orders")
@@ -366,7 +362,6 @@ func TestOutletWithTopicPermissions(t *testing.T) {
 func TestOutletToACallerWhoIsGone(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "topic", "#", "orders")
@@ -395,7 +390,6 @@ func TestOutletToACallerWhoIsGone(t *testing.T) {
 func TestOutletToACaller(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("requests", nil)
 		got, err := p.plain.Consume("amq.rabbitmq.reply-to", "", true, false, false, false, nil)
@@ -422,7 +416,6 @@ func TestOutletToACaller(t *testing.T) {
 func TestOutletWithManyForbiddenKeys(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "topic", "#", "orders")
@@ -461,7 +454,6 @@ func TestOutletWithManyForbiddenKeys(t *testing.T) {
 func TestOutletThatIsRefused(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("full", amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
 		p.declare("orders", nil)
@@ -550,7 +542,6 @@ func TestOutletCannotCarry(t *testing.T) {
 func TestOutletWhoseConfirmDoesNotCome(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "direct", "k", "orders")

@@ -68,7 +68,6 @@ func TestPausesOfASingleActiveConsumer(t *testing.T) {
 func TestAPauseKeepsTheOrderOfAQueueThatExpires(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		for _, kind := range []string{"classic", "quorum"} {
 			t.Run(kind, func(t *testing.T) {
 				t.Parallel()

@@ -21,7 +21,6 @@ import (
 func TestSlowNetwork(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("scans", quorum)
 		p.publish("", "scans", amqp.Publishing{Body: make([]byte, 12<<20)})
@@ -45,7 +44,6 @@ func TestSlowNetwork(t *testing.T) {
 func TestStopOfASiftThatWaitsForAnAnswer(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		const halfWindow = 128 // a sift that has kept more ends its consumer
 		p := newPlace(t, r)
 		p.declare("scans", quorum)

@@ -256,7 +256,6 @@ func TestAnExclusiveConsumerIsWaitedFor(t *testing.T) {
 func TestAStreamIsRefusedToEveryUser(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		t.Parallel()
 		p := newPlace(t, r)
 		p.declare("events", amqp.Table{"x-queue-type": "stream"})
 		b := p.open(func(c *rabbitmq.Config) { c.URL = r.User(t, p.url, "service", `^holdfast|^events\.`, ".*", ".*") })

@@ -3,10 +3,10 @@ package sheets
 import (
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // patience is how long a test waits for what must happen.
@@ -26,9 +26,8 @@ func buildAndRun(m *testing.M) int {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	tools = dir
-	build := exec.Command("go", "build", "-o", filepath.Join(dir, "holdfast"), "github.com/holdfast-mq/holdfast/cmd/holdfast")
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "building the binary: %v\n%s", err, out)
+	if _, err := testenv.LinkCommand(dir); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return m.Run()

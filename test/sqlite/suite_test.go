@@ -3,7 +3,6 @@ package sqlite
 import (
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store/storetest"
 )
 
@@ -12,5 +11,5 @@ func TestSuite(t *testing.T) {
 	for _, env := range []storetest.Env{Env(), SharedEnv()} {
 		t.Run(env.Name, func(t *testing.T) { results = append(results, storetest.Run(t, env)) })
 	}
-	testenv.Show(t, "HOLDFAST_STORES", storetest.Table(results...))
+	t.Logf("\n%s", storetest.Table(results...))
 }

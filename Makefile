@@ -9,7 +9,7 @@ module  := github.com/holdfast-mq/holdfast
 version := $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo recording screenshots setup services services-stop quick test integration chaos race fuzz mutations bench scorecard check fmt fmt-check vet lint workflows vulnerabilities build release chart-test release-test clean
+.PHONY: help demo recording screenshots setup services services-stop quick test test-all test-parts integration chaos race fuzz mutations bench scorecard check fmt fmt-check vet lint lint-scripts workflows vulnerabilities build release chart-test release-test clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):[^#]*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -20,7 +20,8 @@ demo: ## show the main job, on a broker inside the process
 setup: ## install the servers that the tests use
 	@scripts/setup
 
-services: setup ## start them: private nodes, found through .services.env
+services: ## install and start RabbitMQ and PostgreSQL: private nodes, found through .services.env
+	@scripts/setup rabbitmq3 rabbitmq4 postgres
 	@scripts/services start
 
 services-stop: ## stop those that this tree started
@@ -31,8 +32,16 @@ quick: ## while you work: compile everything, run what has changed and needs no 
 	go test $(TESTFLAGS) $$(go list ./... | grep -v '^$(module)/test/')
 	go test $(TESTFLAGS) ./test/conformance -run 'TestJetStream/embedded/^(settle|retry|hold|park|failures|replay|books)$$'
 
-test: ## run every test but those of the chart and of a release; sets up and starts what is missing
-	@scripts/test
+test: ## the tests for every change, in ten minutes; installs and starts what they need; PARTS=unit,race chooses
+	@go build -o bin/test-runner ./test/runner
+	@exec bin/test-runner $(PARTS)
+
+test-all: ## every test but those of the chart and of a release, in an hour; PARTS chooses
+	@go build -o bin/test-runner ./test/runner
+	@exec bin/test-runner -all $(PARTS)
+
+test-parts: ## list the parts of both
+	@go run ./test/runner -list
 
 integration: ## run only the tests that need servers
 	go test -count=1 -p 1 -timeout 20m $(TESTFLAGS) ./test/...
@@ -40,8 +49,8 @@ integration: ## run only the tests that need servers
 chaos: build ## the long run of holdfast chaos: 500 faults on each of five setups; takes hours (SETUPS, FAULTS, SEED)
 	scripts/chaos $(SETUPS)
 
-race: ## run the tests that need no server, with the race detector
-	go test -race -count=1 $(TESTFLAGS) $$(go list ./... | grep -v '^$(module)/test/')
+race: ## run the concurrent code that needs no server with the race detector
+	@$(MAKE) --no-print-directory test PARTS=race,race-rest
 
 fuzz: ## fuzz every parser for 20 s (FUZZTIME)
 	@scripts/fuzz
@@ -56,7 +65,7 @@ scorecard: setup ## break things under eight consumers, and write docs/scorecard
 	go test -C bench/scorecard ./...
 	scripts/scorecard $(ARGS)
 
-check: fmt-check vet lint workflows ## formatting, vet and lint, also of the GitHub workflows
+check: fmt-check vet lint lint-scripts workflows ## formatting, vet and lint, also of scripts and the GitHub workflows
 
 fmt: ## format the code
 	go run $(gofumpt) -w .
@@ -73,6 +82,10 @@ vet:
 
 lint:
 	go run $(golangci) run
+	for module in test/*/go.mod; do go run -C "$${module%/*}" $(golangci) run || exit; done
+
+lint-scripts:
+	scripts/lint
 
 workflows:
 	go run $(actionlint)
@@ -104,5 +117,5 @@ recording: build ## make the moving picture of the README anew
 
 clean: services-stop ## stop the services and remove all that was built or stored
 	scripts/postgres remove
-	for set in second third; do HOLDFAST_SET=$$set scripts/services stop; HOLDFAST_SET=$$set scripts/postgres remove; done
-	rm -rf bin dist .services .services-* .services*.env
+	for dir in $(filter %/,$(wildcard .services-*/)); do set=$${dir#.services-}; export HOLDFAST_SET=$${set%/}; scripts/services stop; scripts/postgres remove; done
+	rm -rf bin dist test-logs .services .services-* .services*.env

@@ -32,7 +32,10 @@ jobs:
           fetch-depth: 0 # the previous release
           persist-credentials: false
       - name: Later versions can test this one's data (docs/upgrades.md)
-        run: test -d "test/upgrade/testdata/$(echo "$VERSION" | cut -d. -f1,2)"
+        run: |
+          minor=$(echo "$VERSION" | cut -d. -f1,2)
+          test -d "test/upgrade/testdata/$minor"
+          test -d "test/compat/testdata/releases/$minor"
       - uses: ./.github/actions/debian
         with:
           cache: "false"

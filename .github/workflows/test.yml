@@ -1,4 +1,5 @@
-# The parts of .ci/run that test, the tests of the chart, and once a week the mutations. lint.yml has the rest of .ci/run.
+# make test and the chart for every change; make test-all and the mutations each night, and make test-all before a release.
+# lint.yml has the rest of .ci/run.
 name: Test
 
 on:
@@ -6,7 +7,8 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 3 * * 1"
+    - cron: "17 3 * * *"
+  workflow_dispatch:
   workflow_call:
 
 permissions:
@@ -19,7 +21,7 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     # The servers are Debian 12's packages. RabbitMQ 4 runs in a chroot, and some tests mount a small disk.
     container:
       image: buildpack-deps:bookworm
@@ -27,14 +29,20 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
+          fetch-depth: 0 # the examples of earlier releases
           persist-credentials: false
       - uses: ./.github/actions/debian
       - run: make test
-        env:
-          HOLDFAST_REQUIRE: rabbitmq3,rabbitmq4,postgres
-          HOLDFAST_AGAIN: "1"
-          # RocketMQ's suite takes eight minutes, so pull requests leave it out.
-          HOLDFAST_LEAVE_OUT: ${{ github.event_name == 'pull_request' && 'rocketmq' || '' }}
+      - run: make test-all
+        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+      - name: Keep the logs, and any input that fuzzing has found
+        if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: test-logs
+          path: |
+            test-logs/
+            **/testdata/fuzz/
 
   chart:
     runs-on: ubuntu-24.04
@@ -48,8 +56,6 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/debian
       - run: make services chart-test
-        env:
-          HOLDFAST_LEAVE_OUT: rocketmq
 
   mutations:
     if: github.event_name == 'schedule'
@@ -64,24 +70,3 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/debian
       - run: make services mutations
-        env:
-          HOLDFAST_LEAVE_OUT: rocketmq
-
-  fuzz:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version: "1.26"
-          check-latest: true
-      - run: make fuzz
-      - name: Keep the input that has failed
-        if: failure()
-        uses: actions/upload-artifact@v6
-        with:
-          name: fuzz
-          path: "**/testdata/fuzz/"

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// event is a line of go test -json.
+type event struct {
+	Action, Package, Test, Output string
+	Elapsed                       float64
+}
+
+// eventWriter takes the output of go test -json -p=1, and enters it in a result.
+type eventWriter struct {
+	result  *result
+	partial []byte
+	// output is by test, for the current package. A test that passes is removed, so failed and unfinished ones remain.
+	output map[string][]string
+	ended  map[string]string // the last action of each test
+}
+
+func newEventWriter(r *result) *eventWriter {
+	return &eventWriter{result: r, output: map[string][]string{}, ended: map[string]string{}}
+}
+
+func (w *eventWriter) Write(p []byte) (int, error) {
+	w.partial = append(w.partial, p...)
+	for {
+		line, rest, whole := bytes.Cut(w.partial, []byte("\n"))
+		if !whole {
+			return len(p), nil
+		}
+		w.partial = rest
+		var e event
+		if json.Unmarshal(line, &e) != nil {
+			e = event{Action: "output", Output: string(line) + "\n"}
+		}
+		w.handle(e)
+	}
+}
+
+func (w *eventWriter) handle(e event) {
+	switch e.Action {
+	case "output", "build-output":
+		fmt.Fprint(w.result.log, e.Output)
+		if !strings.HasPrefix(e.Output, "=== ") {
+			w.output[e.Test] = append(w.output[e.Test], e.Output)
+		}
+	case "pass", "skip", "fail":
+		if e.Test == "" {
+			w.endPackage(e)
+		} else {
+			w.endTest(e)
+		}
+	}
+}
+
+func (w *eventWriter) endTest(e event) {
+	w.ended[e.Test] = e.Action
+	switch e.Action {
+	case "fail":
+		w.result.failed++
+		w.result.say("FAIL  " + e.Test)
+		return
+	case "skip":
+		w.result.skipped++
+	default:
+		w.result.passed++
+	}
+	delete(w.output, e.Test)
+}
+
+func (w *eventWriter) endPackage(e event) {
+	defer clear(w.output)
+	name := fmt.Sprintf("%s  %.1fs", strings.TrimPrefix(e.Package, module+"/"), e.Elapsed)
+	if e.Action != "fail" {
+		w.result.say("ok    " + name)
+		return
+	}
+	var text strings.Builder
+	for _, test := range slices.Sorted(maps.Keys(w.output)) {
+		text.WriteString(shorten(w.output[test]))
+	}
+	w.result.fail(name, text.String())
+}
+
+// shorten keeps a server's log or a dump of goroutines from pushing the cause out of sight.
+func shorten(lines []string) string {
+	const head, tail = 40, 10
+	if left := len(lines) - head - tail; left > 0 {
+		lines = slices.Concat(lines[:head], []string{fmt.Sprintf("    ... %d more lines in the log\n", left)}, lines[head+left:])
+	}
+	return strings.Join(lines, "")
+}
+
+// checkSelected fails if an alternative of a -run pattern has selected nothing, as after a rename. go test passes then.
+func (w *eventWriter) checkSelected(run string) error {
+	if run == "" {
+		return nil
+	}
+	for alternative := range strings.SplitSeq(run, "|") {
+		if !w.selected(strings.Split(alternative, "/")) {
+			return fmt.Errorf("no test matches %s: correct test/runner/parts.go", alternative)
+		}
+	}
+	return nil
+}
+
+func (w *eventWriter) selected(patterns []string) bool {
+	for test, action := range w.ended {
+		names, levels := strings.Split(test, "/"), patterns
+		if action == "skip" { // its subtests never began
+			levels = patterns[:min(len(names), len(patterns))]
+		}
+		if slices.EqualFunc(levels, names, func(pattern, name string) bool { return regexp.MustCompile(pattern).MatchString(name) }) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+)
+
+// logDir has a folder for each part, with the output of its last run.
+const logDir = "test-logs"
+
+// target is a set of make targets.
+type target int
+
+const (
+	makeTest target = 1 << iota
+	makeTestAll
+	bothTargets = makeTest | makeTestAll
+)
+
+func (t target) String() string {
+	return map[target]string{makeTest: "test", makeTestAll: "test-all", bothTargets: "both"}[t]
+}
+
+// part is a sequence of steps with servers of its own, so its tests may break them.
+type part struct {
+	name  string
+	in    target
+	needs []string // as scripts/setup names them
+	steps []step
+
+	// mostlyWaits is for a part that, with its servers, uses less than half a core on average.
+	mostlyWaits bool
+}
+
+// chooseParts returns the named parts or, without names, those of a target.
+func chooseParts(all bool, names []string) ([]part, error) {
+	names = splitList(strings.Join(names, " "))
+	for _, name := range names {
+		if !slices.ContainsFunc(parts, func(p part) bool { return p.name == name }) {
+			return nil, fmt.Errorf("no part is named %q; make test-parts lists them", name)
+		}
+	}
+	wanted := makeTest
+	if all {
+		wanted = makeTestAll
+	}
+	var chosen []part
+	for _, p := range parts {
+		if slices.Contains(names, p.name) || len(names) == 0 && p.in&wanted != 0 {
+			chosen = append(chosen, p)
+		}
+	}
+	return chosen, nil
+}
+
+func splitList(list string) []string { return strings.Fields(strings.ReplaceAll(list, ",", " ")) }
+
+func listParts(w io.Writer) {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "part\ttarget\tneeds\truns")
+	for _, p := range parts {
+		var steps []string
+		for _, s := range p.steps {
+			steps = append(steps, s.String())
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", p.name, p.in, strings.Join(p.needs, " "), strings.Join(slices.Compact(steps), ", "))
+	}
+	table.Flush()
+}
+
+func (p part) run(ctx context.Context, progress io.Writer) *result {
+	r := &result{part: p.name, progress: progress}
+	r.say("starts")
+	began := time.Now()
+	if err := p.runSteps(ctx, r); err != nil && ctx.Err() == nil {
+		r.fail(p.name, err.Error())
+	}
+	r.took = time.Since(began)
+	return r
+}
+
+func (p part) runSteps(ctx context.Context, r *result) (err error) {
+	dir, err := filepath.Abs(filepath.Join(logDir, p.name))
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
+		return err
+	}
+	log, err := os.Create(filepath.Join(dir, "output.txt"))
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	r.log = log
+
+	servers := newServerSet(p)
+	defer func() { err = errors.Join(err, servers.remove(context.WithoutCancel(ctx))) }()
+	env, err := servers.start(ctx)
+	if err != nil {
+		return err
+	}
+	notRun := filepath.Join(dir, "not-run.txt")
+	env = append(env, "HOLDFAST_NOT_RUN="+notRun)
+	for _, s := range p.steps {
+		err = errors.Join(err, s.execute(ctx, env, r))
+	}
+	lines, _ := os.ReadFile(notRun) // there is none if everything ran
+	r.notRun = append(r.notRun, strings.FieldsFunc(string(lines), func(c rune) bool { return c == '\n' })...)
+	return err
+}

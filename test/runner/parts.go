@@ -1,0 +1,98 @@
+package main
+
+// concurrent is the code that make test runs with the race detector.
+const concurrent = ". ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq ./health ./inbox ./outbox " +
+	"./internal/lease ./internal/sift ./internal/cli/sidecar"
+
+var (
+	rabbitMQs           = []string{"rabbitmq3", "rabbitmq4"}
+	rabbitMQAndPostgres = []string{"rabbitmq4", "postgres"}
+	allServers          = []string{"rabbitmq3", "rabbitmq4", "postgres"}
+)
+
+// parts start in this order, so the long ones come first. A part that only make test has is a sample of other parts.
+var parts = []part{
+	{name: "rocketmq", in: makeTestAll, mostlyWaits: true, needs: []string{"rocketmq"}, steps: []step{
+		{packages: "./test/rocketmq"},
+	}},
+	{name: "outbox", in: makeTestAll, mostlyWaits: true, needs: allServers, steps: []step{
+		{packages: "./test/outbox ./test/inbox", race: true},
+	}},
+	{name: "rabbitmq", in: makeTestAll, needs: rabbitMQs, steps: []step{
+		{packages: "./test/rabbitmq", race: true},
+	}},
+	{name: "postgres", in: makeTestAll, mostlyWaits: true, needs: []string{"postgres", "pgbouncer"}, steps: []step{
+		{packages: "./test/postgres ./test/failures", race: true},
+	}},
+	{name: "rabbitmq-suite", in: makeTestAll, needs: rabbitMQs, steps: []step{
+		{packages: "./test/conformance", run: "^TestRabbitMQ$", race: true},
+	}},
+	{name: "runbooks", in: makeTestAll, mostlyWaits: true, needs: append([]string{"prometheus"}, allServers...), steps: []step{
+		{packages: "./test/sheets ./test/alerts ./test/telemetry"},
+	}},
+	{name: "examples", in: makeTestAll, mostlyWaits: true, needs: rabbitMQAndPostgres, steps: []step{
+		{packages: "./test/examples ./test/demo"},
+		{dir: "test/compat", packages: "./...", run: "^TestReleasedExamples$"},
+	}},
+	{name: "doctor", in: makeTestAll, needs: append([]string{"prometheus"}, rabbitMQs...), steps: []step{
+		{packages: "./test/doctor"},
+	}},
+	{name: "sqs", in: makeTestAll, needs: []string{"elasticmq", "moto"}, steps: []step{
+		{dir: "test/awssqs", packages: "./...", env: []string{"HOLDFAST_WHOLE=elasticmq"}},
+	}},
+	{name: "fuzz", in: makeTestAll, steps: []step{
+		{script: "scripts/fuzz", env: []string{"GOMAXPROCS=1"}},
+	}},
+	{name: "pubsub", in: makeTestAll, steps: []step{
+		{packages: "./test/gcppubsub"},
+	}},
+	{name: "jetstream", in: makeTestAll, steps: []step{
+		{packages: "./test/jetstream ./test/natsserver", race: true},
+		{packages: "./test/conformance", skip: "^TestRabbitMQ$", race: true},
+	}},
+	{name: "chaos", in: makeTestAll, needs: rabbitMQs, steps: []step{
+		{packages: "./test/chaos", race: true},
+		{packages: "./test/chaoscli"},
+	}},
+	{name: "commands", in: makeTestAll, needs: allServers, steps: []step{
+		{packages: "./test/cli ./test/serve"},
+	}},
+	{name: "console", in: makeTestAll, needs: []string{"rabbitmq4", "chromium"}, steps: []step{
+		{packages: "./test/console"},
+	}},
+	{name: "unit", in: bothTargets, steps: []step{
+		{packages: "./...", except: "./test/... " + concurrent},
+		{packages: "./test ./test/runner ./test/mutations ./test/conformance/ledger ./test/readme ./test/embedded ./test/sqlite"},
+	}},
+	{name: "main-job", in: makeTest, mostlyWaits: true, needs: append([]string{"chromium"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/conformance", run: "^TestRabbitMQ$/./^quorum$/^contract$"},
+		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
+		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$"},
+		{packages: "./test/postgres", run: "^TestSuite$"},
+		{packages: "./test/outbox ./test/inbox", run: "^TestRelayPublishesWhatIsCommitted$|^TestRelayWithBrokenDestinations$|^TestOnce_"},
+		{packages: "./test/console", run: "^TestAnIncident$"},
+	}},
+	{name: "contracts", in: makeTest, mostlyWaits: true, steps: []step{
+		{packages: "./test/conformance", run: "^TestJetStream$/^embedded$"},
+		{packages: "./test/gcppubsub", run: "^TestPubSub$/./^contract$"},
+		{dir: "test/awssqs", packages: "./...", run: "^TestKumo$/./^contract$"},
+	}},
+	{name: "race", in: bothTargets, steps: []step{
+		{packages: concurrent, race: true},
+	}},
+	{name: "race-rest", in: makeTestAll, steps: []step{
+		{
+			packages: "./broker/awssqs ./broker/gcppubsub ./broker/rocketmq ./console ./doctor/management ./failures ./store/sqlite " +
+				"./telemetry ./triage ./internal/app ./internal/chaos ./internal/cli ./internal/demo ./internal/embedded",
+			skip: "^TestModel$|PrintsAPassword$", // long, and one step at a time; the part unit runs them
+			race: true,
+		},
+	}},
+	{name: "compatibility", in: bothTargets, needs: rabbitMQAndPostgres, steps: []step{
+		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
+		{packages: "./test/upgrade"},
+	}},
+	{name: "libraries", in: makeTestAll, needs: append([]string{"libraries"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/foreign"},
+	}},
+}

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A package is run whole by one step, or by two of which one skips exactly what the other selects.
+func TestMakeTestAllLeavesOutNoTest(t *testing.T) {
+	t.Chdir("../..")
+	list := func(s step) []string {
+		packages, err := s.listPackages(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return packages
+	}
+	steps := map[string][]step{}
+	for _, p := range parts {
+		for _, s := range p.steps {
+			if p.in&makeTestAll != 0 && s.script == "" {
+				for _, pkg := range list(s) {
+					steps[pkg] = append(steps[pkg], s)
+				}
+			}
+		}
+	}
+	nested, _ := filepath.Glob("test/*/go.mod")
+	for _, file := range append(nested, "go.mod") {
+		for _, pkg := range list(step{dir: path.Dir(file), packages: "./..."}) {
+			if !runWhole(steps[pkg]) {
+				t.Errorf("make test-all does not run all of %s: add it to a part in parts.go", pkg)
+			}
+		}
+	}
+}
+
+func runWhole(steps []step) bool {
+	return slices.ContainsFunc(steps, func(first step) bool {
+		return first.run == "" && slices.ContainsFunc(steps, func(rest step) bool { return rest.run == first.skip && rest.skip == "" })
+	})
+}
+
+func TestChooseParts(t *testing.T) {
+	chosen, err := chooseParts(false, []string{"unit,doctor"})
+	if err != nil || len(chosen) != 2 || chosen[0].name != "doctor" || chosen[1].name != "unit" {
+		t.Errorf("chose %v, %v", chosen, err)
+	}
+	if _, err := chooseParts(true, []string{"docter"}); err == nil || !strings.Contains(err.Error(), "docter") {
+		t.Errorf("an unknown name gives %v", err)
+	}
+}
+
+func TestScheduleFillsTheCoresAndNoMore(t *testing.T) {
+	for cores := 1; cores <= 3; cores++ {
+		synctest.Test(t, func(t *testing.T) {
+			var mu sync.Mutex
+			var load, highest float64
+			add := func(more float64) {
+				mu.Lock()
+				defer mu.Unlock()
+				load += more
+				highest = max(highest, load)
+			}
+			results := schedule(t.Context(), parts, cores, func(p part) *result {
+				add(p.load())
+				defer add(-p.load())
+				time.Sleep(time.Duration(len(p.name)) * time.Minute) // fake time
+				return &result{}
+			})
+			if len(results) != len(parts) || highest != float64(cores) {
+				t.Errorf("%d of %d parts ran, with a load of up to %v on %d cores", len(results), len(parts), highest, cores)
+			}
+		})
+	}
+}

@@ -210,6 +210,10 @@ type Target struct {
 	// there gets it.
 	Exchange string
 	Key      string
+
+	// Direct sends a fresh copy to Queue by RabbitMQ's default exchange, so the delivery shows
+	// no exchange of Holdfast, and Queue as its key. Other drivers ignore it.
+	Direct bool
 }
 
 // Sifted counts what a sift has done.

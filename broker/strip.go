@@ -38,7 +38,7 @@ func FailureField(name string) bool {
 func Renew(headers map[string]any) { dialect.Renew(headers) }
 
 // FreshBody returns the body for a fresh copy of s. That is the body itself, unless dramatiq
-// gave the message up: it counts its retries there.
+// or Symfony Messenger gave the message up: they record the failure there.
 func (s *Stored) FreshBody() []byte {
 	if s.Capture != nil && s.Capture.Reason != "" {
 		return s.Message.Body

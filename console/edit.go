@@ -138,7 +138,7 @@ func planEdit(v *visit) (done, error) {
 		return done{}, refuse(http.StatusBadRequest, "nothing was changed: to send the message as it is, replay it")
 	}
 	return v.plan(failures.Request{
-		Kind: failures.Replay, Filter: numbered("", "number", m.Number), AcceptOrigin: v.flag("accept_origin"),
+		Kind: failures.Replay, Filter: numbered("", "number", m.Number), AcceptOrigin: v.flag("accept_origin"), RetryPermitted: v.flag("retry_permitted"),
 		Edit: &failures.Edit{Body: e.Body, Headers: e.Headers, Key: key, What: what},
 	})
 }

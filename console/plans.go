@@ -112,9 +112,10 @@ func makePlan(v *visit) (done, error) {
 	}
 	r.Rate, r.Limit = v.rate(), int(v.number("limit"))
 	r.Malformed, r.AcceptOrigin, r.NoTrial = v.flag("malformed"), v.flag("accept_origin"), v.flag("no_trial")
+	r.RetryPermitted = v.flag("retry_permitted")
 	r.Queue = strings.TrimSpace(v.text("to_queue"))
-	if r.Kind == failures.Discard && (r.Malformed || r.AcceptOrigin || r.NoTrial || r.Queue != "") {
-		return done{}, refuse(http.StatusBadRequest, "malformed, accept_origin, no_trial and to_queue are only for a replay")
+	if r.Kind == failures.Discard && (r.Malformed || r.AcceptOrigin || r.NoTrial || r.RetryPermitted || r.Queue != "") {
+		return done{}, refuse(http.StatusBadRequest, "retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
 	}
 	if r.NoTrial || r.Queue != "" {
 		if v.mine = v.as(Admin); v.you.Role() < Admin {

@@ -56,7 +56,7 @@ func (r route) noAPI() route            { r.forPrograms = false; return r }
 func (r route) onlyAPI() route          { r.forPeople = false; return r }
 
 func routes() []route {
-	list, planned := []string{"q", "upto", "from"}, []string{"kind", "q", "number", "why", "rate", "limit", "malformed", "accept_origin", "no_trial", "to_queue"}
+	list, planned := []string{"q", "upto", "from"}, []string{"kind", "q", "number", "why", "rate", "limit", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted"}
 	return []route{
 		newRoute("GET /", Reader, showOverview, "What is wrong, since when, and what you can do").shows("overview"),
 		newRoute("GET /failures", Reader, showFailures, "The groups of the messages that match", "q").shows("failures"),
@@ -73,7 +73,7 @@ func routes() []route {
 		newRoute("POST /messages/{number}/reveal", Operator, reveal, "One message with its hidden values; this is logged", "why").shows("message"),
 		newRoute("GET /messages/{number}/edit", Operator, showEditor, "The form for an edit").shows("edit").noAPI(),
 		newRoute("POST /messages/{number}/edit", Operator, revealEditor, "That form with hidden values; this is logged", "why").shows("edit").noAPI(),
-		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", "body", "key", "set", "remove", "accept_origin", "why"),
+		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", "body", "key", "set", "remove", "accept_origin", "why", "retry_permitted"),
 		newRoute("POST /export", Admin, export, "The messages that match as JSON lines, without hidden values; this is logged", "q", "why"),
 
 		newRoute("GET /plans", Reader, showPlans, "The plans, newest first", "from").shows("plans"),

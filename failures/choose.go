@@ -195,7 +195,7 @@ func (c *chooser) take(r *reading, group string, repeat bool) item {
 	c.hash.Write(binary.AppendVarint(nil, r.seq))
 	countText(&c.Groups, group)
 	if c.Kind != Discard {
-		it.target = c.target(c.brokers[r.place], clean(a.Target.Queue, maxLine), r)
+		it.target = c.target(c.brokers[r.place], a, r)
 	}
 	if repeat {
 		it.note = sentBefore
@@ -236,7 +236,8 @@ func (c *chooser) meet(r *reading) (twin bool) {
 	return twin
 }
 
-func (c *chooser) target(brokerName, queue string, r *reading) int {
+func (c *chooser) target(brokerName string, a broker.Action, r *reading) int {
+	queue := clean(a.Target.Queue, maxLine)
 	key := [2]string{brokerName, queue}
 	i, there := c.targets[key]
 	if !there {
@@ -247,7 +248,7 @@ func (c *chooser) target(brokerName, queue string, r *reading) int {
 	if r.entry.Reason != "" && r.entry.OriginQueue == queue {
 		c.Targets[i].Ours = true
 	}
-	if r.entry.Library != "" {
+	if r.entry.Library != "" && triage.NeedsRetryPermission(r.Stored, a) {
 		c.Targets[i].Republisher = cmp.Or(c.Targets[i].Republisher, triage.Republisher(r.Stored))
 	}
 	c.Targets[i].FailedIn = clean(r.entry.Release, maxName)

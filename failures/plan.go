@@ -90,7 +90,7 @@ type Target struct {
 	// Ours is true if a consumer of Holdfast has parked one of them from this queue.
 	Ours bool `json:"ours,omitempty"`
 
-	// Republisher is the [triage.Republisher] of one of them.
+	// Republisher is the [triage.Republisher] of one whose copy [triage.NeedsRetryPermission].
 	Republisher string `json:"republisher,omitempty"`
 
 	// Seen is what a server knows about the queue. Only [Plans.Get] sets it.

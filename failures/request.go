@@ -68,6 +68,9 @@ type Request struct {
 	RefuseKeys   []string          `json:"refuse_keys,omitempty"`
 	Expiration   triage.Expiration `json:"expiration,omitempty"`
 
+	// RetryPermitted also works as in [triage.ReplayOptions].
+	RetryPermitted bool `json:"retry_permitted,omitempty"`
+
 	// Edit changes the copy in a replay, or is the reply of an answer. Filter must then match
 	// one message. In a plan, only [Plans.Get] sets more of it than What.
 	Edit *Edit `json:"edit,omitempty"`
@@ -149,7 +152,7 @@ type recipe struct {
 func newRecipe(p *plan) (*recipe, error) {
 	r := &recipe{p, triage.ReplayOptions{
 		Queue: p.Queue, Force: p.Queue != "", Malformed: p.Malformed || p.Edit != nil, AcceptOrigin: p.AcceptOrigin, Expiration: p.Expiration,
-		Named: p.Filter.Values("queue"),
+		Named: p.Filter.Values("queue"), RetryPermitted: p.RetryPermitted,
 	}}
 	var err error
 	if r.replay.RefuseKeys, err = triage.ParseRefusedKeys(p.RefuseKeys); err != nil {
@@ -177,7 +180,11 @@ func (r *recipe) action(m stored) (a broker.Action, refusal string) {
 	o := r.replay
 	o.ID = r.id(m)
 	if a, refusal = o.Copy(m.Stored); refusal == "" && r.Edit != nil {
+		if a.Target.Direct && !oneOf(r.Edit.Key, "", a.Target.Key) {
+			return a, "its copy goes by the default exchange, where the key cannot change: see --retry-permitted"
+		}
 		r.edit(m.Message, &a)
+		refusal = triage.Unreplayable(m.Stored)
 	}
 	return a, refusal
 }

@@ -53,7 +53,7 @@ func EditAndReplay(
 	if why != "" {
 		return m, fmt.Errorf("triage: it is refused: %s", why)
 	}
-	edit, err := change(m)
+	edit, err := safeEdit(m, change)
 	if err != nil {
 		return m, err
 	}
@@ -84,8 +84,10 @@ func edited(m *broker.Stored, a broker.Action, e Edit) *broker.Message {
 	c, s := *m.Message, *m
 	c.Origin = cmp.Or(a.Claimed, c.Origin)
 	s.Message, s.Hearsay = &c, m.Hearsay || a.Claimed != broker.Origin{}
-	c.Headers = anew(&s, e.Headers, a.Target)
-	c.Body = e.Body
+	c.Headers, c.Body = e.Headers, e.Body
+	inner, _ := s.Unwrapped()
+	c = *inner
+	c.Headers = anew(&s, c.Headers, a.Target)
 	c.Body = s.FreshBody()
 	maps.Copy(c.Headers, a.Stamp)
 	what := []string{e.What}

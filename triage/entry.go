@@ -219,12 +219,12 @@ func wholeRunes(body []byte, cut bool) []byte {
 
 // Replays returns how often m was replayed before.
 func Replays(m *broker.Stored) int64 {
-	n, _ := integerOf(m.Message.Headers[broker.HeaderReplays])
+	n, _ := integerOf(replayHeader(m, broker.HeaderReplays))
 	return max(n, 0)
 }
 
 // ReplayID returns the id of the last replay of m, or "" if there was none.
-func ReplayID(m *broker.Stored) string { return textOf(m.Message.Headers[broker.HeaderReplayID]) }
+func ReplayID(m *broker.Stored) string { return textOf(replayHeader(m, broker.HeaderReplayID)) }
 
 // Name returns a readable name for m: its capture id, or its message id, or the id from another library. It returns "" if
 // m has none of these.

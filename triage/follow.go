@@ -317,11 +317,11 @@ func (l *looker) look(ctx context.Context) error {
 }
 
 func (l *looker) found(m *broker.Stored) error {
-	if textOf(m.Message.Headers[broker.HeaderReplayID]) != l.replay {
+	if ReplayID(m) != l.replay {
 		return nil
 	}
 	reason, text := whyKept(m)
-	name := textOf(m.Message.Headers[broker.HeaderWatched])
+	name := textOf(replayHeader(m, broker.HeaderWatched))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	fate := l.fates[name]

@@ -12,9 +12,9 @@ import (
 // older than this failure, or made up.
 func parkedByUs(m *broker.Stored) bool { return m.Capture != nil && m.Capture.Reason != "" }
 
-// envelope is m without its body, in which no library keeps an origin or a time of failure.
+// envelope is m as package dialect reads it.
 func envelope(m *broker.Stored) dialect.Letter {
-	return dialect.Letter{Place: m.Queue, Headers: m.Message.Headers}
+	return dialect.Letter{Place: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body}
 }
 
 // foreign returns the record of the library that gave m up, if that was not Holdfast.
@@ -22,9 +22,7 @@ func foreign(m *broker.Stored) dialect.Record {
 	if parkedByUs(m) {
 		return dialect.Record{}
 	}
-	l := envelope(m)
-	l.Body = m.Message.Body
-	return dialect.Read(l)
+	return dialect.Read(envelope(m))
 }
 
 // LibraryID returns the id by which the library that gave m up knows it, if there is one.

@@ -182,7 +182,8 @@ func portrait(m *broker.Stored) string {
 	if a, why := (triage.ReplayOptions{AcceptOrigin: true}).Copy(m); why != "" {
 		line("refused", why)
 	} else {
-		line("replayed to", a.Target)
+		line("replayed to", struct{ Queue, Exchange, Key string }{a.Target.Queue, a.Target.Exchange, a.Target.Key})
+		line("direct", a.Target.Direct)
 	}
 	fresh := maps.Clone(m.Message.Headers)
 	broker.Renew(fresh)

@@ -170,11 +170,12 @@ func (i *importing) line(ctx context.Context, line []byte) error {
 		queue = e.Queue
 	}
 	mark := i.markOf(line, e, m)
-	if queue == e.OriginQueue { // back to work, where the counts of its capture are spent
-		stored := &broker.Stored{Message: m, Hearsay: e.OriginHearsay}
-		stored.Capture, _ = broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
-		m.Headers = anew(stored, m.Headers, broker.Target{Queue: queue, Key: e.Key})
-		m.Body = stored.FreshBody()
+	to := broker.Target{Queue: queue, Key: e.Key}
+	if queue == e.OriginQueue { // the counts of its capture are spent there
+		if to, err = backToWork(e, m); err != nil {
+			i.bad(err)
+			return nil
+		}
 	}
 	m.Headers[broker.HeaderImported] = mark
 	there, err := i.look(ctx, queue, e.OriginQueue)
@@ -184,7 +185,7 @@ func (i *importing) line(ctx context.Context, line []byte) error {
 		i.done.There++
 		return nil
 	case !i.DryRun:
-		err = i.publish(broker.Target{Queue: queue, Key: e.Key}, m)
+		err = i.publish(to, m)
 	}
 	switch {
 	case broker.OfOne(err):

@@ -72,9 +72,13 @@ type ReplayOptions struct {
 	// may have changed its namespace since. It may be nil.
 	OtherNamespace func(namespace string)
 
-	// Republished is called before a message that has a [Republisher] is replayed to a queue.
-	// It may be nil.
+	// Republished is called before a message that has a [Republisher] is replayed to a queue,
+	// if its copy [NeedsRetryPermission]. It may be nil.
 	Republished func(library, queue string)
+
+	// RetryPermitted says that the user of a [Republisher] may write to the exchange of the
+	// replay. Otherwise a copy avoids that exchange or its retries, or the message is refused.
+	RetryPermitted bool
 
 	// Malformed also replays messages that were parked because their body could not be
 	// decoded. Use it after you have fixed the decoder. Messages with an invalid
@@ -187,17 +191,17 @@ func (r *replaying) copy(m *broker.Stored) (broker.Action, string, error) {
 	}
 	a, why := r.action(m, from)
 	if why == "" {
-		r.warn(m, a.Target)
+		r.warn(m, a)
 	}
 	return a, why, nil
 }
 
-func (o *ReplayOptions) warn(m *broker.Stored, to broker.Target) {
+func (o *ReplayOptions) warn(m *broker.Stored, a broker.Action) {
 	if m.OtherNamespace != "" && o.OtherNamespace != nil {
 		o.OtherNamespace(m.OtherNamespace)
 	}
-	if library := Republisher(m); library != "" && to.Queue != "" && o.Republished != nil {
-		o.Republished(library, to.Queue)
+	if o.Republished != nil && NeedsRetryPermission(m, a) {
+		o.Republished(Republisher(m), a.Target.Queue)
 	}
 }
 
@@ -231,6 +235,9 @@ func (o *ReplayOptions) action(m *broker.Stored, from provenance) (broker.Action
 		a.Claimed = from.Origin
 	} else if o.Route == RouteQueue {
 		a.Target.Key = m.Message.Origin.Key // the consumer sees it, so the broker's word counts
+	}
+	if why := o.protect(m, from, &a); why != "" {
+		return broker.Action{}, why
 	}
 	return a, ""
 }

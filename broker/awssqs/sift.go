@@ -1,6 +1,7 @@
 package awssqs
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -236,6 +237,11 @@ func (b *Broker) copiesOf(l *letter, stored *broker.Stored, a broker.Action, url
 	own, notes := l.attributes, []map[string]any{}
 	if a.Fresh {
 		own = withoutFailure(l.attributes)
+		if body := stored.FreshBody(); l.sns == nil && !bytes.Equal(body, stored.Message.Body) {
+			delete(own, attrTransfer)
+			l = new(*l)
+			l.body = encodeBody(body, own)
+		}
 		notes = append(notes, fieldsOf(stored.History(a.Target)), nil)
 	} else {
 		notes = append(notes, l.packed.stamps())

@@ -1,6 +1,7 @@
 package gcppubsub
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -295,6 +296,9 @@ func (w way) copyOf(p *pubsubpb.PubsubMessage, stored *broker.Stored, ours bool,
 		}
 	}
 	if a.Fresh {
+		if body := stored.FreshBody(); !bytes.Equal(body, stored.Message.Body) {
+			bare.Data = body
+		}
 		notes = slices.Concat(capturesOf(stored.History(a.Target), stamp), notes)
 	}
 	if a.Target.Queue != "" && a.Target.Key == "" {

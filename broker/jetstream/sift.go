@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -204,6 +205,9 @@ func copyOf(have *broker.Stored, raw *jetstream.RawStreamMsg, a broker.Action) o
 		}
 	}
 	m := &nats.Msg{Header: carried(raw.Header, want), Data: raw.Data}
+	if body := have.FreshBody(); a.Fresh && !bytes.Equal(body, have.Message.Body) {
+		m.Data = body
+	}
 	stamp(m.Header, c)
 	for name, v := range a.Stamp {
 		m.Header[name] = []string{text(v)}

@@ -176,10 +176,14 @@ func (s *server) endSiftings(b *Broker, reason error) {
 // copyFor is the copy that a asks for. What goes to an exchange goes the way of
 // producers; and a copy that goes on is believed no more than its original.
 func (e *entry) copyFor(m *broker.Stored, a broker.Action) *entry {
-	c := newEntry(&e.message, a.Target)
+	from := &e.message
+	if inner, _ := m.Unwrapped(); a.Fresh && inner != m.Message {
+		from, m = inner, &broker.Stored{Message: inner, Capture: m.Capture}
+	}
+	c := newEntry(from, a.Target)
 	c.ours = a.Target.Queue != "" && (a.Fresh || e.ours)
 	if a.Fresh {
-		c.message.Headers = fresh(e.message.Headers, m.History(a.Target))
+		c.message.Headers = fresh(from.Headers, m.History(a.Target))
 		c.message.Body = slices.Clone(m.FreshBody())
 	}
 	c.message.Headers = withStamp(c.message.Headers, a.Stamp)

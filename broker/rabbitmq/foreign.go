@@ -120,7 +120,7 @@ func (b mender) convert(ctx context.Context, queue string, inHand int, target br
 func again(queue string, m *broker.Stored) broker.Action {
 	kept := maps.Clone(m.Message.Headers) // a fresh copy would go without some
 	maps.DeleteFunc(kept, func(name string, _ any) bool { return !broker.FailureField(name) || !carried(name) })
-	return broker.Action{Verb: broker.VerbCopy, Fresh: m.Capture == nil, Target: broker.Target{Queue: queue, Key: m.Message.Origin.Key}, Stamp: kept}
+	return broker.Action{Verb: broker.VerbCopy, Fresh: m.Capture == nil && !rewritten(m), Target: broker.Target{Queue: queue, Key: m.Message.Origin.Key}, Stamp: kept}
 }
 
 // look takes messages and replaces those that judge returns, until one blocks the look. passed then counts the messages

@@ -37,8 +37,9 @@ type room struct {
 }
 
 type way struct {
-	queue string
-	fresh bool
+	queue  string
+	fresh  bool
+	direct bool
 }
 
 func newTargets(c *conn, l layout, copies *publisher, k *kinds) *targets {
@@ -151,6 +152,10 @@ func (t *targets) reply(l *letter, r *broker.Reply, done func(error)) error {
 func (t *targets) copy(l *letter, a broker.Action) (amqp.Publishing, error) {
 	want, c, body := carried, l.capture, l.msg.Body
 	if a.Fresh {
+		var err error
+		if l, err = l.unwrapped(); err != nil {
+			return amqp.Publishing{}, err
+		}
 		msg := l.msg
 		msg.Origin = cmp.Or(a.Claimed, msg.Origin)
 		s := broker.Stored{Message: &msg, Capture: l.capture}
@@ -181,7 +186,7 @@ func (t *targets) route(ctx context.Context, a broker.Action) (exchange, key str
 	if to.Queue == "" {
 		return to.Exchange, to.Key, checkShort(to.Exchange, to.Key)
 	}
-	w := way{to.Queue, a.Fresh}
+	w := way{to.Queue, a.Fresh, a.Fresh && to.Direct}
 	if err := t.barred[w]; err != nil {
 		return "", "", err
 	}
@@ -195,7 +200,7 @@ func (t *targets) route(ctx context.Context, a broker.Action) (exchange, key str
 		}
 		t.ways[w] = exchange
 	}
-	if !a.Fresh {
+	if !a.Fresh || w.direct {
 		// As from a rung or a hold: the key says which queue.
 		return exchange, to.Queue, nil
 	}
@@ -231,6 +236,9 @@ func (t *targets) open(ctx context.Context, w way) (exchange string, err error) 
 			err = classified(broker.ErrMissing, "queue %.40q… seems not to exist: %v", w.queue, err)
 		}
 		return "", missingTarget(err)
+	}
+	if w.direct {
+		return "", d.mayPublish("")
 	}
 	if w.fresh {
 		return l.Replay(w.queue), d.replay()

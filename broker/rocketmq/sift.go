@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -244,6 +245,9 @@ func (n names) copyOf(m *record, stored *broker.Stored, a broker.Action) outgoin
 		stored.History(a.Target).Each(out.properties.set)
 		if out.properties.size() > maxProperties-slack {
 			out = copied(m, want) // matching the original matters more
+		}
+		if body := stored.FreshBody(); !bytes.Equal(body, stored.Message.Body) {
+			out.body, out.sysFlag = body, out.sysFlag&^(flagCompressed|flagCompression)
 		}
 	}
 	for name, v := range a.Stamp {

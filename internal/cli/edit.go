@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/difference"
 	"github.com/holdfast-mq/holdfast/internal/shell"
@@ -35,6 +36,8 @@ type editFlags struct {
 	by      string
 	dryRun  bool
 	wait    time.Duration
+
+	permitted bool // --retry-permitted
 
 	shown []string // the difference
 	draft string   // the file with what somebody has written in an editor
@@ -53,11 +56,11 @@ func newEdit(r *root) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
 			return f.place.withBroker(ctx, r, func(b app.Broker) error {
-				flags := slices.Concat([]string{"--edit"}, f.asFlags(), option("to-queue", f.toQueue))
+				flags := slices.Concat([]string{"--edit"}, f.asFlags(), replayOptions(failures.Request{Queue: f.toQueue, RetryPermitted: f.permitted}))
 				if err := f.place.drained.divert(ctx, wish{queues: args[:1], pick: selectFlags{ids: args[1:]}, own: f.toQueue == "", flags: flags}); err != nil {
 					return err
 				}
-				o := triage.ReplayOptions{Queue: args[0], ID: triage.NewReplayID()}
+				o := triage.ReplayOptions{Queue: args[0], ID: triage.NewReplayID(), RetryPermitted: f.permitted}
 				r.warnOfCopies(&o)
 				if f.toQueue != "" {
 					o.Queue, o.Force = f.toQueue, true
@@ -90,6 +93,7 @@ func newEdit(r *root) *cobra.Command {
 	flags.StringVar(&f.toQueue, "to-queue", "", "send it to this `QUEUE`, whatever it says about its origin")
 	flags.StringVar(&f.by, "by", "", "`WHO` makes the change, as recorded in the message; default the current user")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "show the difference, and change nothing")
+	addRetryPermitted(cmd, &f.permitted)
 	addWait(cmd, &f.wait)
 	return cmd
 }

@@ -44,6 +44,7 @@ type listing struct {
 	reasons     map[string]map[string]int  // of each group
 	examples    map[string]string          // of each group: how to see its first message
 	whereabouts map[string]map[string]bool // in which queues each group is
+	claimed     map[string]bool            // groups in which only a library names the queue of a message
 	messages    messageTable
 	notes       []string
 	closed      []closed // messages that were not looked at
@@ -75,6 +76,7 @@ type share struct {
 
 func newParked(r *root) *cobra.Command {
 	l := &listing{root: r, groups: triage.Groups{}, reasons: map[string]map[string]int{}, examples: map[string]string{}, whereabouts: map[string]map[string]bool{}}
+	l.claimed = map[string]bool{}
 	cmd := &cobra.Command{
 		Use:   "parked [Q…]",
 		Short: "Show which messages failed and why, in all queues or in some",
@@ -262,6 +264,10 @@ func (l *listing) add(shares map[string]*share, at spot, m *broker.Stored) error
 		l.whereabouts[e.Group] = map[string]bool{}
 	}
 	l.whereabouts[e.Group][at.Queue] = true
+	diedThere := func(d triage.Death) bool { return d.Queue == e.OriginQueue } // that may be a delay queue
+	if e.QueueHearsay && e.Library != "" && !slices.ContainsFunc(e.Deaths, diedThere) {
+		l.claimed[e.Group] = true
+	}
 	if l.json() {
 		return l.emit(e)
 	}

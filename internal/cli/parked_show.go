@@ -254,6 +254,12 @@ func (l *listing) adviseReplay(g *triage.Group, where string, queues []string) {
 	_, unknown := g.Queues[""]
 	switch {
 	case l.reasons[g.ID]["(held)"] == g.Count: // they come back by themselves
+	case !unknown && len(queues) == 0 && l.claimed[g.ID] && len(l.whereabouts[g.ID]) == 1: // replay refuses them unless their queue is named
+		if where == "" {
+			where = " --from " + shell.Word(slices.Collect(maps.Keys(l.whereabouts[g.ID]))[0])
+		}
+		l.say("replay them:   %s", l.command("replay --group "+g.ID+where+" --dry-run", slices.Sorted(maps.Keys(g.Queues))))
+		l.say("               check the queue first: only the messages name it, and their producer could have chosen it")
 	case !unknown || len(g.Queues) > 1:
 		l.say("replay them:   %s", l.command("replay --group "+g.ID+where+" --dry-run", queues))
 	case len(l.queues) == 1:

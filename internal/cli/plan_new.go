@@ -45,10 +45,11 @@ func newPlanNew(r *root, db *deskFlags) *cobra.Command {
 	replay := newReplay(r).Flags() // these mean the same there
 	flags.StringVar(&q.Queue, "to-queue", "", replay.Lookup("to-queue").Usage)
 	flags.StringArrayVar(&q.RefuseKeys, "refuse-keys", nil, replay.Lookup("refuse-keys").Usage)
+	addRetryPermitted(cmd, &q.RetryPermitted)
 	flags.BoolVar(&q.AcceptOrigin, "accept-origin", false, replay.Lookup("accept-origin").Usage)
 	flags.BoolVar(&q.Malformed, "malformed", false, replay.Lookup("malformed").Usage)
 	flags.StringVar((*string)(&q.Expiration), "expiration", "", replay.Lookup("expiration").Usage)
-	for _, name := range strings.Fields("edit body set-header remove-header no-trial patience in-doubt to-queue refuse-keys accept-origin malformed expiration") {
+	for _, name := range strings.Fields("edit body set-header remove-header no-trial patience in-doubt to-queue refuse-keys accept-origin retry-permitted malformed expiration") {
 		cmd.MarkFlagsMutuallyExclusive("discard", name)
 	}
 	return cmd
@@ -143,6 +144,9 @@ func replayOptions(r failures.Request) []string {
 	}
 	if r.AcceptOrigin {
 		flags = append(flags, "--accept-origin")
+	}
+	if r.RetryPermitted {
+		flags = append(flags, "--retry-permitted")
 	}
 	if r.Malformed {
 		flags = append(flags, "--malformed")

@@ -26,6 +26,7 @@ type replayFlags struct {
 	refuse    []string
 	accept    bool
 	malformed bool
+	permitted bool
 	expires   string
 	wait      time.Duration
 	dryRun    bool
@@ -66,15 +67,21 @@ func newReplay(r *root) *cobra.Command {
 	flags.BoolVar(&f.accept, "accept-origin", false, "trust the origin recorded in a message, even if a producer could have forged it (dead letters of RabbitMQ before 4, error queues of other libraries)")
 	flags.BoolVar(&f.malformed, "malformed", false, "also replay messages parked as malformed; use it once the decoder is fixed")
 	flags.StringVar(&f.expires, "expiration", string(triage.ExpirationDrop), "what to do with a message's expiration: drop it, so that the copy waits as long as it takes; keep the time that is left; or restart with the full time")
+	addRetryPermitted(cmd, &f.permitted)
 	addWait(cmd, &f.wait)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "count and list the messages, and change nothing")
 	return cmd
+}
+
+func addRetryPermitted(cmd *cobra.Command, permitted *bool) {
+	cmd.Flags().BoolVar(permitted, "retry-permitted", false, "confirm that the user of Celery or comq may write to the exchange <namespace>.replay.<queue>; if it may not, a copy that fails is lost")
 }
 
 func (f *replayFlags) wish(queues []string) wish {
 	w := wish{queues: queues, pick: f.pick, own: len(queues) > 0 && f.toQueue == ""}
 	w.flags = append(option("rate", unlessZero("", f.rate)), replayOptions(failures.Request{
 		Queue: f.toQueue, RefuseKeys: f.refuse, AcceptOrigin: f.accept, Malformed: f.malformed, Expiration: triage.Expiration(f.expires),
+		RetryPermitted: f.permitted,
 	})...)
 	if f.to == string(triage.RouteOrigin) {
 		w.cannot = "a plan sends to queues only: leave out --to origin, or use holdfast store give-back first"
@@ -198,7 +205,7 @@ func (f *replayFlags) options(queues []string) (triage.ReplayOptions, error) {
 	if o.RefuseKeys, err = triage.ParseRefusedKeys(f.refuse); err != nil {
 		return o, &usageError{err}
 	}
-	o.Limit, o.Rate = f.pick.limit, f.rate
+	o.Limit, o.Rate, o.RetryPermitted = f.pick.limit, f.rate, f.permitted
 	switch {
 	case f.wait < 0:
 		return o, usagef("--wait must be a duration, such as 5m, not %v", f.wait)

@@ -25,13 +25,16 @@ type Claim struct {
 // MaxRoute is the most bytes that AMQP allows in a name or a key.
 const MaxRoute = 255
 
-// Origin returns what the headers of l say about its origin, or the zero Claim.
+// Origin returns what l says about its origin, or the zero Claim.
 func Origin(l Letter) (found Claim) {
 	for _, lib := range libraries {
-		if lib.claim == nil {
-			continue
+		var c Claim
+		if lib.claim != nil {
+			c = lib.claim(l.Place, l.Headers)
+		} else if lib.claimOfLetter != nil {
+			c = lib.claimOfLetter(l)
 		}
-		switch c := lib.claim(l.Place, l.Headers); {
+		switch {
 		case c.Moved && found.Moved:
 			found.Disputed = true
 		case c.Moved, found == Claim{}:

@@ -41,3 +41,17 @@ var comq = library{
 		}
 	},
 }
+
+// comqRetries is the count at which comq 0.12 rejects a message. It is not a setting.
+const comqRetries = 5
+
+// LastAttempt returns the headers with which comq 0.12 rejects a failed copy instead of publishing
+// it again. can is false for a message without its counter. With another count than comq's last,
+// there are no such headers: the name is common in hand-built loops.
+func LastAttempt(headers map[string]any) (last map[string]any, can bool) {
+	h := table(headers)
+	if h.count("x-attempt") == comqRetries {
+		last = map[string]any{"x-attempt": h["x-attempt"]}
+	}
+	return last, h.has("x-attempt")
+}

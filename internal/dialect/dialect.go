@@ -14,6 +14,7 @@ import (
 // Letter is a dead letter. Tables in its headers may have a driver's own type.
 type Letter struct {
 	Place   string // the queue in which it waits
+	Type    string // the property
 	Headers map[string]any
 	Body    []byte
 }
@@ -51,6 +52,9 @@ type library struct {
 	// claim returns the zero Claim if the library has recorded no origin.
 	claim func(place string, h table) Claim
 
+	// claimOfLetter replaces claim where the headers are not enough.
+	claimOfLetter func(Letter) Claim
+
 	// A replay removes the headers in fields, and those that begin with one of prefixes.
 	// renew removes what cannot be told by its name alone.
 	fields, prefixes []string
@@ -59,10 +63,10 @@ type library struct {
 
 // libraries begins with those that only mark a message when it fails. The marks of the
 // later ones may also be those of a producer whose consumer uses another library.
-var libraries = []library{massTransit, nServiceBus, spring, watermill, rascal, comq, brighter, celery, dramatiq}
+var libraries = []library{easyNetQ, symfony, massTransit, nServiceBus, rebus, spring, watermill, rascal, comq, brighter, celery, dramatiq}
 
 // Read returns the record of the library that gave l up, or the zero Record. Its cost does
-// not grow with the size of the payload.
+// not grow with the size of the payload, except in a report of EasyNetQ.
 func Read(l Letter) Record {
 	for _, lib := range libraries {
 		if r, ok := lib.read(l); ok {

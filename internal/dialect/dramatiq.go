@@ -78,10 +78,10 @@ func dramatiqOptions(body []byte) int {
 // escapes reports whether text ends with a backslash that escapes the next character.
 func escapes(text []byte) bool { return (len(text)-len(bytes.TrimRight(text, `\`)))%2 == 1 }
 
-// RenewBody returns body without the options that dramatiq adds when a message fails. It
+// renewDramatiq returns body without the options that dramatiq adds when a message fails. It
 // cuts them out and encodes nothing again, so every number keeps its digits. It returns
 // any other body as it is, and never writes to body.
-func RenewBody(body []byte) []byte {
+func renewDramatiq(body []byte) []byte {
 	if _, ok := dramatiqActor(body); !ok {
 		return body
 	}

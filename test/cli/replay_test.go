@@ -421,6 +421,6 @@ func TestReplayWarnsOfALibraryThatRetriesThroughItsExchange(t *testing.T) {
 		if s.want(r, 0); strings.Contains(r.errOut.buf.String(), warning) {
 			s.t.Errorf("a warning about a message of no library:\n%s", &r.errOut.buf)
 		}
-		s.want(s.holdfast("replay", queue, "--from", dead, "--dry-run"), 0, "the user of Celery "+warning, "the user of comq "+warning)
+		s.want(s.holdfast("replay", queue, "--from", dead, "--dry-run", "--retry-permitted"), 0, "the user of Celery "+warning, "the user of comq "+warning)
 	})
 }

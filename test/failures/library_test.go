@@ -44,7 +44,7 @@ func TestPlan_warns_of_a_library_that_retries_through_the_exchange_of_the_replay
 		delete(plain.Message.Headers, "task")
 		s.put(celeryTask("task", 0), plain, plain)
 		for f, want := range map[failures.Filter]bool{"upto:2": true, "number:3": false} {
-			p := s.plan(failures.Request{Kind: failures.Replay, Queue: "orders", Filter: f})
+			p := s.plan(failures.Request{Kind: failures.Replay, Queue: "orders", Filter: f, RetryPermitted: true})
 			equal(s, string(f), slices.Contains(p.Warnings(new(s.status())), failures.RepublishWarning("Celery", "orders")), want)
 		}
 	})

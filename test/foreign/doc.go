@@ -2,5 +2,6 @@
 //
 // Each service in testdata connects to $BROKER, publishes the order $ORDER, and consumes it.
 // Its handler gets $BANK/<order>, and fails with "card declined" unless the answer is 200.
-// scripts/libraries installs the services.
+// scripts/libraries installs the services. The one for Symfony Messenger uses Debian's packages
+// instead, and has several orders.
 package foreign

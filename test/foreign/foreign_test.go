@@ -31,6 +31,11 @@ type service struct {
 	place             string // where the dead letter waits then
 	hearsay           bool   // the operator must accept its queue
 	want              reading
+
+	write       string // if set, its user may write only to these names
+	permitted   bool   // the operator says that it may write to the exchange of the replay
+	replayCalls int64  // if a copy gets fewer calls
+	noTrial     bool   // a plan sends all its messages, even if they fail
 }
 
 type reading struct {
@@ -41,7 +46,11 @@ type reading struct {
 
 var services = map[string]service{
 	"comq": {
-		language: "node", command: "node comq.js", calls: 6, place: "dead",
+		language: "node", command: "node comq.js", calls: 6, place: "dead", permitted: true,
+		want: reading{library: "comq", queue: "orders..billing", exchange: "orders", attempts: 6},
+	},
+	"comq_without_permission": {
+		language: "node", command: "node comq.js", calls: 6, replayCalls: 1, place: "dead", write: "^orders",
 		want: reading{library: "comq", queue: "orders..billing", exchange: "orders", attempts: 6},
 	},
 	"rascal_republish": {
@@ -57,7 +66,7 @@ var services = map[string]service{
 		want: reading{library: "rascal", queue: "orders", exchange: "shop", errorType: "E_DECLINED", attempts: 3, declined: true},
 	},
 	"Celery": {
-		language: "python", command: "venv/bin/python with_celery.py", calls: 3, place: "dead",
+		language: "python", command: "venv/bin/python with_celery.py", calls: 3, place: "dead", write: `^(orders|amq\.default|celery)`,
 		want: reading{library: "Celery", queue: "orders", task: "charge", attempts: 3},
 	},
 	"dramatiq": {
@@ -86,6 +95,7 @@ func TestALibraryProcessesItsReplayedDeadLetter(t *testing.T) {
 			s.serve()
 			s.gaveUp(0)
 			s.replay()
+			s.calls = cmp.Or(s.replayCalls, s.calls)
 			s.gaveUp(1)
 			s.fixed.Store(true)
 			s.replay()
@@ -117,7 +127,7 @@ func (s *scene) serve() {
 // replay sends the one waiting message to its own queue. It names that queue only where it must.
 func (s *scene) replay() {
 	s.Helper()
-	r, by := failures.Request{Kind: failures.Replay}, failures.Act{By: "anna", Why: "a test"}
+	r, by := failures.Request{Kind: failures.Replay, RetryPermitted: s.permitted, NoTrial: s.noTrial}, failures.Act{By: "anna", Why: "a test"}
 	p, err := s.store.Plans.New(s.Context(), r, by)
 	if s.hearsay && err == nil && p.Total > 0 {
 		s.Fatal("a header has chosen the queue")
@@ -182,6 +192,9 @@ func start(t *testing.T, service service) *scene {
 	s := &scene{T: t, service: service, broker: b}
 	bank := httptest.NewServer(http.HandlerFunc(s.bank))
 	t.Cleanup(bank.Close)
+	if s.write != "" {
+		url = r.User(t, url, "service", ".*", s.write, ".*")
+	}
 	s.run(home, "BROKER="+url, "BANK="+bank.URL, "ORDER="+order, "no_proxy=*")
 	return s
 }

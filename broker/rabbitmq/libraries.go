@@ -1,0 +1,29 @@
+package rabbitmq
+
+import (
+	"bytes"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// unwrapped returns the letter from which a fresh copy is made: see [broker.Stored.Unwrapped].
+func (l *letter) unwrapped() (*letter, error) {
+	m, priority := (&broker.Stored{Message: &l.msg, Capture: l.capture}).Unwrapped()
+	if m == &l.msg {
+		return l, nil
+	}
+	headers, err := toTable(m.Headers)
+	if err != nil {
+		return nil, classified(broker.ErrRefused, "the message inside cannot be sent: %v", err)
+	}
+	inner := *l
+	inner.msg, inner.priority = *m, priority
+	inner.msg.Headers = headers
+	return &inner, nil
+}
+
+// rewritten reports whether a fresh copy of m loses more than headers.
+func rewritten(m *broker.Stored) bool {
+	inner, _ := m.Unwrapped()
+	return inner != m.Message || !bytes.Equal(m.FreshBody(), m.Message.Body)
+}

@@ -1,0 +1,89 @@
+package triage
+
+import (
+	"fmt"
+	"maps"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dialect"
+)
+
+// Unreplayable says why the library that gave m up would not get its message from a copy, or
+// would drop a copy that fails again. Otherwise it returns "". [ReplayOptions.Copy] checks
+// this; check it again after an edit.
+func Unreplayable(m *broker.Stored) string {
+	if parkedByUs(m) {
+		return ""
+	}
+	return dialect.Refusal(envelope(m))
+}
+
+// protect changes a so that the copy of m is not lost if it fails again, or says why it cannot.
+//
+// A [Republisher] loses its retry if it may not write to the exchange of the replay, and only an
+// administrator could look that up. So the copy avoids that exchange, or the retry.
+func (o *ReplayOptions) protect(m *broker.Stored, from provenance, a *broker.Action) (refusal string) {
+	if why := Unreplayable(m); why != "" {
+		return why
+	}
+	if inner, _ := m.Unwrapped(); inner != m.Message && m.DeadLettered != "" && !from.claimed && !o.Force {
+		return "it is a library's report of a failure, and was dead-lettered itself: choose a queue for the message inside with --to-queue"
+	}
+	library := Republisher(m)
+	if library == "" || a.Target.Queue == "" || o.RetryPermitted {
+		return ""
+	}
+	last, can := dialect.LastAttempt(m.Message.Headers)
+	switch {
+	case can:
+		maps.Copy(a.Stamp, last)
+	case from.direct():
+		a.Target.Direct = true
+	default:
+		return fmt.Sprintf("%s would lose the copy at its first retry, unless its user may write to the exchange <namespace>.replay.%s: "+
+			"grant that, and replay with --retry-permitted", library, a.Target.Queue)
+	}
+	return ""
+}
+
+// NeedsRetryPermission reports whether the [Republisher] of m will publish the retries of the
+// copy a to an exchange of Holdfast.
+func NeedsRetryPermission(m *broker.Stored, a broker.Action) bool {
+	last, _ := dialect.LastAttempt(a.Stamp)
+	return a.Target.Queue != "" && !a.Target.Direct && last == nil && Republisher(m) != ""
+}
+
+// backToWork makes m a fresh copy for an import to the queue in which it failed, and returns its target.
+func backToWork(e Entry, m *broker.Message) (broker.Target, error) {
+	stored := &broker.Stored{Message: m, Hearsay: e.OriginHearsay}
+	stored.Capture, _ = broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
+	a := broker.Action{Target: broker.Target{Queue: e.OriginQueue, Key: e.Key}, Stamp: map[string]any{}}
+	if why := new(ReplayOptions).protect(stored, provenance{Origin: m.Origin, known: true}, &a); why != "" {
+		return a.Target, fmt.Errorf("triage: import it to a dead-letter queue instead: %s", why)
+	}
+	inner, _ := stored.Unwrapped()
+	*m = *inner
+	m.Headers = anew(stored, m.Headers, a.Target)
+	m.Body = stored.FreshBody()
+	maps.Copy(m.Headers, a.Stamp)
+	return a.Target, nil
+}
+
+// replayHeader returns a header that a replay has written. A library may have wrapped the copy since.
+func replayHeader(m *broker.Stored, name string) any {
+	inner, _ := m.Unwrapped()
+	return inner.Headers[name]
+}
+
+// safeEdit calls change, and refuses a result that is [Unreplayable].
+func safeEdit(m *broker.Stored, change func(*broker.Stored) (Edit, error)) (Edit, error) {
+	e, err := change(m)
+	if err != nil {
+		return e, err
+	}
+	changed := &broker.Message{Type: m.Message.Type, Headers: e.Headers, Body: e.Body}
+	if why := Unreplayable(&broker.Stored{Message: changed, Capture: m.Capture}); why != "" {
+		return e, fmt.Errorf("triage: the edit is refused: %s", why)
+	}
+	return e, nil
+}

@@ -135,7 +135,10 @@ func find(v *visit) (done, error) {
 			found, err = v.mine.Messages.List(v.ctx, f, failures.Paging{Size: 1})
 		}
 	}
-	if len(found.Items) == 1 && found.Next == 0 {
+	if err == nil {
+		err = v.checkPasted(found)
+	}
+	if err == nil && len(found.Items) == 1 && found.Next == 0 {
 		return done{Location: fmt.Sprint("messages/", found.Items[0].Number)}, nil
 	}
 	// Only a whole id counts: its first four characters may be an order number.

@@ -35,12 +35,12 @@ import (
 //	id: host: release: key: type: library:   the whole value; of an id of 16 characters or more also the first eight
 //
 // A message must match every part. If a field from queue to number is repeated, one of its
-// values is enough.
+// values is enough. There are no operators: see [Filter.CheckOperators].
 type Filter string
 
 // And returns f with another field, or with a phrase if field is empty. It quotes the value.
 func (f Filter) And(field, value string) Filter {
-	if !plain.MatchString(value) {
+	if !plain.MatchString(value) || operatorIn(field, value) != "" {
 		value = strconv.Quote(value)
 	}
 	if field != "" {
@@ -128,19 +128,12 @@ func (f Filter) parse(now time.Time) (*query, error) {
 	if len(f) > maxFilter {
 		return nil, errorf(ErrInvalid, "a filter has at most %d bytes", maxFilter)
 	}
+	if err := f.CheckOperators(); err != nil {
+		return nil, err
+	}
 	q := &query{names: map[string][]*regexp.Regexp{}, terms: map[words.Term]int{}, below: math.MaxInt64}
 	for _, m := range part.FindAllStringSubmatch(string(f), -1) {
-		if name, bare := strings.CutSuffix(m[0], ":"); bare && isField(name) {
-			return nil, errorf(ErrInvalid, "%s has no value: write one after the colon, without a space. To search for this text, put it in double quotes", m[0])
-		}
-		value := m[2]
-		if value[0] == '"' {
-			var err error
-			if value, err = strconv.Unquote(value); err != nil {
-				return nil, errorf(ErrInvalid, "the quotes of %.60s are wrong: close them, and write a backslash twice", m[2])
-			}
-		}
-		if err := q.add(m[1], value, now); err != nil {
+		if err := q.addPart(m[0], m[1], m[2], now); err != nil {
 			return nil, err
 		}
 	}
@@ -154,6 +147,23 @@ func (f Filter) parse(now time.Time) (*query, error) {
 		q.states = []State{Waiting}
 	}
 	return q, nil
+}
+
+// addPart takes a match of [part].
+func (q *query) addPart(whole, field, value string, now time.Time) error {
+	switch name, bare := strings.CutSuffix(whole, ":"); {
+	case bare && isField(name):
+		return errorf(ErrInvalid, "%s has no value: write one after the colon, without a space. To search for this text, put it in double quotes", whole)
+	case !isField(field) && pastedURL.MatchString(whole):
+		field, value = "", whole
+	case value[0] == '"':
+		unquoted, err := strconv.Unquote(value)
+		if err != nil {
+			return errorf(ErrInvalid, "the quotes of %.60s are wrong: close them, and write a backslash twice", value)
+		}
+		value = unquoted
+	}
+	return q.add(field, value, now)
 }
 
 func isField(name string) bool {

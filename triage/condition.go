@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,11 +22,26 @@ type Condition struct {
 	Value Glob
 }
 
-// ParseCondition reads PATH=GLOB.
+// Operators and paths of other languages would be read as parts of a name or a value.
+var (
+	operatorInPath  = regexp.MustCompile(`^([-!\s]|\$?\.|(?i:not) )|[!<>~^$:\s]$|\[(\d*|\*)\]`)
+	operatorInValue = regexp.MustCompile(`^([=!>]|~[^/]|<[^>]*$)| (OR|AND|\|\||&&) `)
+)
+
+// ParseCondition reads PATH=GLOB. It refuses other operators, such as != and >=. A path in
+// double quotes may contain their characters, and in a value ? matches them.
 func ParseCondition(s string) (Condition, error) {
 	path, value, ok := strings.Cut(s, "=")
 	if !ok || path == "" {
 		return Condition{}, fmt.Errorf("triage: %q names no value: write it as name=value, where * in the value is any run of characters", s)
+	}
+	unquoted, err := strconv.Unquote(path)
+	if err != nil && operatorInPath.MatchString(path) || operatorInValue.MatchString(value) {
+		return Condition{}, fmt.Errorf("triage: %q: only name=value is supported, with no other operator, and with names such as lines.0.sku. "+
+			"To match such characters, put the name in double quotes, or write ? for one of them in the value", s)
+	}
+	if err == nil {
+		path = unquoted
 	}
 	g, err := ParseGlob(value)
 	return Condition{path, g}, err
@@ -47,7 +63,7 @@ func matchAll(all []Condition, in any) bool {
 
 // fields decodes a JSON body and keeps its numbers as written. It returns nil for invalid JSON.
 func fields(body []byte) (v any) {
-	d := json.NewDecoder(bytes.NewReader(body))
+	d := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(body, []byte("\ufeff"))))
 	d.UseNumber()
 	if d.Decode(&v) != nil {
 		return nil

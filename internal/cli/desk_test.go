@@ -321,7 +321,7 @@ func TestStoreCommands_suggest_no_password(t *testing.T) {
 	o.env.OpenStore = func(ctx context.Context, _ app.StoreConfig) (app.Store, error) {
 		return app.OpenStore(ctx, app.StoreConfig{URL: o.vars["HOLDFAST_STORE"]})
 	}
-	o.do("messages --store postgres://u:secret@h/db -- -3", exitOK, "plan new --why REASON --store URL -- -3 upto:4")
+	o.do("messages --store postgres://u:secret@h/db 3", exitOK, "plan new 3 upto:4 --why REASON --store URL")
 }
 
 func TestMessages_says_how_far_a_search_came(t *testing.T) {

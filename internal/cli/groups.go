@@ -15,7 +15,8 @@ import (
 
 const filterHelp = "A FILTER is words and fields, and a message must match all of them. Words are found in the error,\n" +
 	"the headers and the body. The fields are queue, place, broker, group, reason, state, number, upto, after,\n" +
-	"since, before, id, host, release, key, type and library. Without state, only waiting messages match."
+	"since, before, id, host, release, key, type and library. Without state, only waiting messages match.\n" +
+	"There are no operators such as -word, a!=b or OR. To search for such a text, put it in double quotes."
 
 func newGroups(r *root) *cobra.Command {
 	var db deskFlags

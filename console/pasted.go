@@ -1,0 +1,42 @@
+package console
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// checkPasted refuses a search with operators, unless the message that it found has that very text.
+// So "NOT NULL constraint failed" is found, and qty != 1 does not lead to the messages with qty 1.
+func (v *visit) checkPasted(found failures.Found) error {
+	refusal := v.filter().CheckOperators()
+	if refusal == nil || len(found.Items) == 0 {
+		return refusal
+	}
+	status, err := v.mine.Status(v.ctx)
+	if err != nil {
+		return err
+	}
+	m, err := v.open(found.Items[0].Number, &status)
+	if err != nil {
+		return err
+	}
+	shown := m.shown.Message
+	texts := []string{triage.Failure(m.shown), shown.ID, shown.CorrelationID, string(shown.Body)}
+	for _, value := range shown.Headers {
+		texts = append(texts, triage.Text(value))
+	}
+	pasted := spacedWords(string(v.filter()))
+	if slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(spacedWords(text), pasted) }) {
+		return nil
+	}
+	return refusal
+}
+
+// spacedWords puts one space around each word, so that -acme is not found in eu-acme.
+func spacedWords(text string) string {
+	words := strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' || strings.ContainsRune(`"'\.,:;?&()[]{}`, r) })
+	return " " + strings.Join(words, " ") + " "
+}

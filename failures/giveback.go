@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"time"
 
@@ -132,3 +133,14 @@ func (s *Server) undrain(ctx context.Context) error {
 	}
 	return err
 }
+
+// returnMark keeps the mark that a message already has, because an import that is run again looks for it.
+func (r *recipe) returnMark(m stored) string {
+	if mark, _ := m.Message.Headers[broker.HeaderImported].(string); ownMark.MatchString(mark) {
+		return mark
+	}
+	return r.id(m)
+}
+
+// ownMark is the form of the marks that imports and give-backs write.
+var ownMark = regexp.MustCompile(`^([0-9a-f]{16}|\d{1,10}-\w{1,64}\.\d{1,19})$`)

@@ -102,7 +102,7 @@ func (s *sender) sendOne(ctx context.Context, it item, m stored, done func(error
 	case why != "":
 		done(refusal(why))
 	case s.Kind == GiveBack:
-		s.couriers[name].Return(m.Stored, s.id(m), done)
+		s.couriers[name].Return(m.Stored, s.returnMark(m), done)
 	default:
 		if s.Kind == Replay {
 			if a.Stamp[broker.HeaderReceipt] = s.box; it.mark == InDoubt || it.note == sentBefore {

@@ -119,6 +119,9 @@ func (w *waiting) add(m *broker.Stored) {
 	mark := textOf(m.Message.Headers[broker.HeaderImported])
 	if _, err := hex.DecodeString(mark); mark != "" && err == nil {
 		w.marks[mark] = true
+		if own := failureMark(NewEntry(m, Detail{}), m.Message); own != "" { // it may have failed again since that import
+			w.marks[own] = true
+		}
 		return
 	}
 	key := failedOf(NewEntry(m, Detail{}), m.Message)
@@ -234,9 +237,9 @@ func (i *importing) look(ctx context.Context, queue, source string) (*waiting, e
 func (i *importing) markOf(line []byte, e Entry, m *broker.Message) string {
 	earlier := textOf(m.Headers[broker.HeaderImported])
 	sum := sha256.Sum256(line)
-	switch {
-	case e.ID != "" && e.FailedAt.Nanosecond() != 0:
-		sum = sha256.Sum256(fmt.Appendf(nil, "%q %d %x", e.ID, e.FailedAt.UnixNano(), contentOf(m)))
+	switch own := failureMark(e, m); {
+	case own != "":
+		return own
 	case earlier != "" && !i.used[earlier]: // somebody may have copied it to other messages
 		i.used[earlier] = true
 		return earlier
@@ -245,6 +248,15 @@ func (i *importing) markOf(line []byte, e Entry, m *broker.Message) string {
 		i.equal[same]++
 		sum = sha256.Sum256(fmt.Appendf(nil, "%s %d", same, i.equal[same]))
 	}
+	return hex.EncodeToString(sum[:8])
+}
+
+// failureMark is empty unless the failure has an id and a precise time.
+func failureMark(e Entry, m *broker.Message) string {
+	if e.ID == "" || e.FailedAt.Nanosecond() == 0 {
+		return ""
+	}
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %d %x", e.ID, e.FailedAt.UnixNano(), contentOf(m)))
 	return hex.EncodeToString(sum[:8])
 }
 

@@ -100,7 +100,7 @@ func (c *chooser) begin(t *tx, first int64, by Act) error {
 	c.hash.Write([]byte(t.record(c.Request)))
 	if e := c.Edit; e != nil {
 		for _, m := range load(t, []int64{first}) {
-			if err := e.check(m.Stored); err != nil {
+			if err := e.check(m.Message, c.Kind); err != nil {
 				return err
 			}
 		}
@@ -245,6 +245,7 @@ func (c *chooser) target(brokerName string, a broker.Action, r *reading) int {
 		c.targets[key], c.Targets = i, append(c.Targets, Target{Broker: brokerName, Queue: queue})
 	}
 	c.Targets[i].Count++
+	c.LargeHeaders = c.LargeHeaders || c.Kind != Answer && triage.LargeHeaders(r.Message, c.Kind == Replay)
 	if r.entry.Reason != "" && r.entry.OriginQueue == queue {
 		c.Targets[i].Ours = true
 	}

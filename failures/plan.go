@@ -69,6 +69,9 @@ type Preview struct {
 	// that an earlier plan has left in doubt or without news.
 	Twins int64 `json:"twins,omitempty"`
 
+	// LargeHeaders is true if one of its messages has [triage.LargeHeaders].
+	LargeHeaders bool `json:"large_headers,omitempty"`
+
 	// These messages match the filter, but are not part of Total. Refused counts by reason, and
 	// Taken by the open plan that has them. Beyond did not fit within the limit. Newer have
 	// arrived since; only [Plans.Get] counts them.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -126,19 +127,21 @@ func (r *Request) check() error {
 	return checkRate(r.Rate)
 }
 
-// check refuses an edit of m that is too long, or that breaks its JSON.
-func (e *Edit) check(m *broker.Stored) error {
-	if bytes.Equal(e.Body, m.Message.Body) {
-		return nil
-	}
-	if len(e.Body) > MaxEdit {
+// check refuses an edit of m that is too long, that contradicts its encoding, or that breaks its JSON.
+func (e *Edit) check(m *broker.Message, kind Kind) error {
+	if len(e.Body) > MaxEdit && !bytes.Equal(e.Body, m.Body) {
 		return errorf(ErrInvalid, "an edited body has at most %d bytes, not %d", MaxEdit, len(e.Body))
 	}
-	kind := cmp.Or(e.ContentType, m.Message.ContentType)
-	if m.Message.ContentEncoding != "gzip" && strings.Contains(kind, "json") || kind == "" && json.Valid(m.Message.Body) {
-		if err := json.Unmarshal(e.Body, new(json.RawMessage)); err != nil {
-			return errorf(ErrInvalid, "the edited body is not JSON: %v", err)
-		}
+	edited := &broker.Message{Body: e.Body, Headers: e.Headers, ContentType: cmp.Or(e.ContentType, m.ContentType)}
+	if kind != Answer { // a reply does not get the encoding of its request
+		edited.ContentEncoding = m.ContentEncoding
+	}
+	err := content.Check(m, edited)
+	if err == nil && edited.ContentType == "" && json.Valid(m.Body) {
+		err = content.CheckJSON(e.Body)
+	}
+	if err != nil {
+		return errorf(ErrInvalid, "%v", err)
 	}
 	return nil
 }

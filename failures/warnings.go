@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // This file has what the command line and the console both tell people.
@@ -79,6 +80,9 @@ func (p *Plan) Warnings(s *Status) (all []string) {
 	}
 	if p.Kind != Replay || p.Stage.Final() {
 		return all
+	}
+	if p.LargeHeaders {
+		all = append(all, triage.LargeHeadersWarning)
 	}
 	return append(all, p.replayWarnings(s)...)
 }

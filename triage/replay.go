@@ -80,6 +80,9 @@ type ReplayOptions struct {
 	// replay. Otherwise a copy avoids that exchange or its retries, or the message is refused.
 	RetryPermitted bool
 
+	// LargeHeaders is called before a message that has [LargeHeaders] is replayed. It may be nil.
+	LargeHeaders func()
+
 	// Malformed also replays messages that were parked because their body could not be
 	// decoded. Use it after you have fixed the decoder. Messages with an invalid
 	// capture are always refused.
@@ -197,6 +200,9 @@ func (r *replaying) copy(m *broker.Stored) (broker.Action, string, error) {
 }
 
 func (o *ReplayOptions) warn(m *broker.Stored, a broker.Action) {
+	if o.LargeHeaders != nil && LargeHeaders(m.Message, true) {
+		o.LargeHeaders()
+	}
 	if m.OtherNamespace != "" && o.OtherNamespace != nil {
 		o.OtherNamespace(m.OtherNamespace)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/difference"
 	"github.com/holdfast-mq/holdfast/internal/shell"
 	"github.com/holdfast-mq/holdfast/internal/typed"
@@ -41,6 +42,8 @@ type editFlags struct {
 
 	shown []string // the difference
 	draft string   // the file with what somebody has written in an editor
+
+	refused bool // the new body does not fit its message, so the draft needs more work
 }
 
 func newEdit(r *root) *cobra.Command {
@@ -118,7 +121,7 @@ func (f *editFlags) leave(r *root, err error) {
 	var usage *usageError
 	switch {
 	case f.draft == "":
-	case err == nil, errors.As(err, &usage):
+	case err == nil, errors.As(err, &usage) && !f.refused:
 		_ = os.RemoveAll(filepath.Dir(f.draft))
 	default:
 		r.say("your text is saved: to use it, add --body %s", shell.Word(f.draft))
@@ -171,7 +174,17 @@ func (f *editFlags) compose(ctx context.Context, r *root, m *broker.Stored) (e t
 		return e, usagef("nothing was changed: to replay the message as it is, use replay --id, or a plan without --edit")
 	}
 	f.shown = difference.Of(m, e)
-	return e, nil
+	return e, f.checkBody(m.Message, e)
+}
+
+func (f *editFlags) checkBody(m *broker.Message, e triage.Edit) error {
+	edited := *m
+	edited.Body, edited.Headers = e.Body, e.Headers
+	if err := content.Check(m, &edited); err != nil && f.body != os.DevNull {
+		f.refused = true
+		return &usageError{err}
+	}
+	return nil
 }
 
 // headers carries out --set-header and --remove-header.

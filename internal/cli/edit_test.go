@@ -150,7 +150,7 @@ func TestEdit_leaves_the_interrupt_key_to_the_editor(t *testing.T) {
 	signals := make(chan os.Signal)
 	f.env.Signals = signals
 	f.env.Getenv = func(name string) string {
-		return map[string]string{"EDITOR": "edit() { echo > " + opened + "; read _ < " + goOn + "; echo mended > $1; }; edit", "HOLDFAST_BROKER": "amqp://fake"}[name]
+		return map[string]string{"EDITOR": "edit() { echo > " + opened + "; read _ < " + goOn + "; echo 42 > $1; }; edit", "HOLDFAST_BROKER": "amqp://fake"}[name]
 	}
 	go func() {
 		_, _ = os.ReadFile(opened)
@@ -158,8 +158,8 @@ func TestEdit_leaves_the_interrupt_key_to_the_editor(t *testing.T) {
 		signals <- os.Interrupt
 		_ = os.WriteFile(goOn, []byte("\n"), 0)
 	}()
-	f.want(f.runWith("y\n", "edit", "orders", "capture-01"), exitOK, "+ mended", "edited capture-01")
-	if m := f.Messages("orders"); len(m) != 1 || string(m[0].Message.Body) != "mended" {
+	f.want(f.runWith("y\n", "edit", "orders", "capture-01"), exitOK, "+ 42", "edited capture-01")
+	if m := f.Messages("orders"); len(m) != 1 || string(m[0].Message.Body) != "42" {
 		t.Errorf("%+v", m)
 	}
 }

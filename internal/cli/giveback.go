@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 type giveBackFlags struct {
@@ -115,6 +116,9 @@ func reportGiveBack(ctx context.Context, r *root, s *failures.Store, filter fail
 	for i := range plans {
 		g.Returned += plans[i].Fates[failures.Returned]
 		warnOfStayed(r, &plans[i])
+		if plans[i].LargeHeaders {
+			r.warn("%s", triage.LargeHeadersWarning)
+		}
 	}
 	if r.json() {
 		err = r.emit(g)

@@ -172,6 +172,7 @@ func (r *root) warnOfCopies(o *triage.ReplayOptions) {
 			r.warn("%s", warning)
 		}
 	}
+	o.LargeHeaders = func() { once(triage.LargeHeadersWarning) }
 	o.OtherNamespace = func(other string) {
 		once("messages were parked in another namespace. If their service still uses it, give --namespace " + shell.Word(other) +
 			": without that, the copies lose their original exchange, and --wait gets no news")

@@ -1,0 +1,99 @@
+// Package content checks that an edited body is what its message says it is. An edit keeps the
+// content type and the encoding, and a consumer believes them.
+package content
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"mime"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// labels are what a message says about its body, in lower case.
+type labels struct {
+	mediaType, charset string
+	encodings          string // without charsets, separated by spaces
+}
+
+var (
+	charsetName  = regexp.MustCompile(`^(utf|iso-?8859|latin|windows-|cp125|(us-)?ascii)`)
+	noEncoding   = regexp.MustCompile(`^(identity|none|binary|[78]-?bit|false)$`)
+	jsonLines    = regexp.MustCompile(`ndjson|jsonl|json-seq`)
+	binaryFormat = regexp.MustCompile(`(protobuf|msgpack|cbor|avro/binary|java-serialized-object|python-serialize)$`)
+)
+
+func labelsOf(m *broker.Message) (l labels) {
+	kind, encodings := strings.ToLower(property(m, m.ContentType, "content-type")), strings.ToLower(property(m, m.ContentEncoding, "content-encoding"))
+	_, parameters, _ := mime.ParseMediaType(kind) // an invalid type names no charset
+	l.mediaType, _, _ = strings.Cut(kind, ";")
+	l.charset = parameters["charset"]
+	if celery, _ := m.Headers["compression"].(string); strings.HasPrefix(celery, "application/") {
+		encodings += " " + strings.Replace(strings.TrimPrefix(celery, "application/"), "x-gzip", "zlib", 1) // which is what Celery writes
+	}
+	// Spring writes "gzip:UTF-8" or "gzip, UTF-8".
+	for name := range strings.FieldsFuncSeq(encodings, func(r rune) bool { return strings.ContainsRune(", :", r) }) {
+		if charsetName.MatchString(name) {
+			l.charset = cmp.Or(l.charset, name)
+		} else if !noEncoding.MatchString(name) {
+			l.encodings = strings.TrimSpace(l.encodings + " " + strings.TrimPrefix(name, "x-"))
+		}
+	}
+	return l
+}
+
+// property falls back on a header, which producers use where the broker has no such property.
+func property(m *broker.Message, value, header string) string {
+	text, _ := m.Headers[header].(string)
+	return cmp.Or(value, text)
+}
+
+// Check returns an error if the body of edited contradicts its compression, its charset or its content type.
+func Check(original, edited *broker.Message) error {
+	l, before := labelsOf(edited), labelsOf(original)
+	if l == before && bytes.Equal(original.Body, edited.Body) {
+		return nil
+	}
+	body, readable, err := unpack(l.encodings, edited.Body, original.Body)
+	if !readable {
+		return err
+	}
+	was, _, _ := unpack(before.encodings, original.Body, original.Body) // it may be broken
+	if binaryFormat.MatchString(l.mediaType) {
+		if json.Valid(body) && bytes.ContainsAny(body, "{[") && !json.Valid(was) {
+			return fmt.Errorf("the edited body is JSON, but the message is labelled %.60q: encode it first", l.mediaType)
+		}
+		return nil
+	}
+	if body, err = decodeText(l.charset, body, was); err != nil {
+		return err
+	}
+	if strings.Contains(l.mediaType, "json") && !jsonLines.MatchString(l.mediaType) {
+		return CheckJSON(body)
+	}
+	return nil
+}
+
+// CheckJSON says why an edited body is not JSON.
+func CheckJSON(body []byte) error {
+	if hasBOM(body) {
+		return errors.New("the edited body is not JSON: it begins with a byte order mark, and the original does not. Save it as UTF-8 without one")
+	}
+	if err := json.Unmarshal(body, new(json.RawMessage)); err != nil {
+		return fmt.Errorf("the edited body is not JSON: %w", err)
+	}
+	return nil
+}
+
+func hasControls(body []byte) bool {
+	return slices.ContainsFunc(body, func(c byte) bool { return c < ' ' && c != '\n' && c != '\r' && c != '\t' })
+}
+
+func plainText(body []byte) bool { return utf8.Valid(body) && !hasControls(body) }

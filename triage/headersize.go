@@ -1,0 +1,35 @@
+package triage
+
+import "github.com/holdfast-mq/holdfast/broker"
+
+// LargeHeadersWarning explains [LargeHeaders] to people.
+const LargeHeadersWarning = "some messages have very large headers. On RabbitMQ, a copy keeps at most 120 KiB of them: " +
+	"the longest values are cut, and x-holdfast-cut names them. An export of the original has them whole"
+
+// LargeHeaders reports whether a copy of m may lose a part of its headers on RabbitMQ. A fresh copy,
+// as in a replay, leaves out those that a failure has added. The sizes are estimated.
+func LargeHeaders(m *broker.Message, fresh bool) bool {
+	// These are below the driver's limits, because a copy gains headers.
+	const mostBytes, mostHeaders = 114 << 10, 7950
+	size := 0
+	for name, v := range m.Headers {
+		if !fresh || !broker.FailureField(name) {
+			size += len(name) + valueSize(v)
+		}
+	}
+	return size > mostBytes || len(m.Headers) > mostHeaders
+}
+
+func valueSize(v any) int {
+	size := 10 // a type, and a number or a length
+	switch v := v.(type) {
+	case string:
+		return size + len(v)
+	case []byte:
+		return size + len(v)
+	}
+	for name, member := range members(v) {
+		size += len(name) + valueSize(member)
+	}
+	return size
+}

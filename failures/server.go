@@ -175,7 +175,7 @@ func (s *Server) prepare(ctx context.Context) (drains []*drain, box string, err 
 		return nil, "", err
 	}
 	if s.policy != nil {
-		if err := s.store.SetPolicy(ctx, *s.policy, because("the configuration of %s", s.foreman.name)); err != nil {
+		if err := s.applyPolicy(ctx); err != nil {
 			return nil, "", err
 		}
 	}

@@ -47,7 +47,10 @@ func readTexts(v settings.Value) (texts []string) {
 
 // readHiding refuses patterns. A rule that silently matches nothing would show what it should hide.
 func readHiding(v settings.Value, h *failures.Hiding) {
-	const patterns = "*?[]/,"
+	const patterns = "*?[]/,;“”‘’„" // YAML takes curly quotes for a part of the name
+	if v.Empty() {
+		v.Fail("is empty: name headers or fields, or leave it out")
+	}
 	v.Fields(settings.Fields{
 		"headers": func(v settings.Value) {
 			if h.Headers = readTexts(v); strings.ContainsAny(strings.Join(h.Headers, ""), patterns+" ") {

@@ -53,6 +53,9 @@ func (k *Keeper) checkStore(ctx context.Context, say func(string, ...any)) error
 	if k.Config.Policy != nil && status.Policy.String() != k.Config.Policy.String() {
 		say("serve will change that: %s", k.Config.Policy)
 	}
+	for _, rule := range cmp.Or(k.Config.Policy, &status.Policy).Drops(status.Policy) {
+		say("warning: serve will drop a rule that the store has and the file lacks: %s", rule)
+	}
 	return nil
 }
 

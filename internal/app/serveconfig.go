@@ -109,7 +109,7 @@ func StoreIn(file *settings.File) (StoreConfig, error) {
 		return StoreConfig{}, err
 	}
 	var c ServeConfig
-	if err := c.Read(file, content); errors.Is(err, settings.ErrSyntax) { // serve reports the other mistakes
+	if err := c.Read(file, content); errors.Is(err, settings.ErrSyntax) || errors.Is(err, settings.ErrEmpty) { // serve reports the other mistakes
 		return StoreConfig{}, err
 	}
 	if c.Store.URL == unreadable {

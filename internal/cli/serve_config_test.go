@@ -100,7 +100,7 @@ func TestServe_names_the_queues_of_a_broker_that_it_will_create(t *testing.T) {
 func TestServe_guesses_neither_a_database_nor_a_broker(t *testing.T) {
 	t.Parallel()
 	for variable, says := range map[string]string{"HOLDFAST_STORE": "which database", "HOLDFAST_BROKER": "which broker"} {
-		f, env := configured(t, "")
+		f, env := configured(t, "{}")
 		delete(env, variable)
 		f.want(f.run("serve", "--ingest", "orders"), exitUsage, says)
 	}
@@ -170,7 +170,7 @@ func TestStore_commands_take_no_other_store_for_the_one_in_a_broken_file(t *test
 
 func TestServe_is_not_ready_while_ingest_fails(t *testing.T) {
 	t.Parallel()
-	f, _ := configured(t, "")
+	f, _ := configured(t, "{}")
 	await := f.serving("--ingest", "refunds")
 	await("/health/ready", http.StatusServiceUnavailable, "taking messages out of refunds.parked")
 	await("/metrics", http.StatusOK, "holdfast_store_trouble 1")
@@ -181,7 +181,7 @@ func TestServe_is_not_ready_while_ingest_fails(t *testing.T) {
 
 func TestServe_that_only_watches_creates_no_tables(t *testing.T) {
 	t.Parallel()
-	f, env := configured(t, "")
+	f, env := configured(t, "{}")
 	delete(env, "HOLDFAST_CONFIG")
 	f.want(f.run("migrate"), exitOK)
 	await := f.serving()
@@ -234,13 +234,13 @@ func TestServe_has_the_console(t *testing.T) {
 
 	f, _ = configured(t, "console: {tokens: [{name: a, role: reader, secret: 0123456789abcdef01234567}]}")
 	f.serving()("/", http.StatusUnauthorized, "Sign in with a token")
-	f, _ = configured(t, "")
+	f, _ = configured(t, "{}")
 	f.serving("--console", "off")("/", http.StatusNotFound, "")
 }
 
 func TestServe_refuses_a_console_that_anybody_could_use(t *testing.T) {
 	t.Parallel()
-	f, _ := configured(t, "")
+	f, _ := configured(t, "{}")
 	f.want(f.run("serve", "--check", "--console", ":8080"), exitUsage, "it has no login")
 	f.want(f.run("serve", "--check", "--listen", "0.0.0.0:9464", "--allow-remote"), exitUsage, "it has no login")
 	f.want(f.run("serve", "--check", "--listen", "0.0.0.0:9464", "--allow-remote", "--console", "127.0.0.1:8080"), exitOK)

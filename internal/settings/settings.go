@@ -20,6 +20,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-mq/holdfast/internal/content"
 )
 
 // File is a file of settings.
@@ -43,14 +45,31 @@ type Fields map[string]func(Value)
 // ErrSyntax means that no setting could be read.
 var ErrSyntax = errors.New("this is not valid YAML: check the indentation, and put values with special characters in quotes")
 
+// ErrEmpty means that a file has nothing but comments and white space, as after a template has failed.
+var ErrEmpty = errors.New("the file is empty: write its settings, or {} for none")
+
 var lineOfError = regexp.MustCompile(`^yaml: line (\d+):`)
 
 // Read reads the content of the file, and returns all mistakes.
-func (f *File) Read(content []byte, fields Fields) error {
-	documents := yaml.NewDecoder(bytes.NewReader(content))
-	for first := true; ; first = false {
+func (f *File) Read(text []byte, fields Fields) error {
+	err := f.read(text, fields)
+	if at := invisible.FindIndex(text); err != nil && at != nil {
+		line := 1 + bytes.Count(text[:at[0]], []byte("\n"))
+		return errors.Join(err, fmt.Errorf("%s:%d: this line has a tab or a no-break space: use ordinary spaces", f.Name, line))
+	}
+	return err
+}
+
+// invisible finds what looks like a space, but is none to YAML.
+var invisible = regexp.MustCompile(`(?m)^ *\t|\x{a0}`)
+
+func (f *File) read(text []byte, fields Fields) error {
+	documents := yaml.NewDecoder(bytes.NewReader(text))
+	for first, empty := true, true; ; first = false {
 		var document yaml.Node
 		switch err := documents.Decode(&document); {
+		case errors.Is(err, io.EOF) && empty && len(f.mistakes) == 0:
+			return fmt.Errorf("%s: %w", f.Name, ErrEmpty)
 		case errors.Is(err, io.EOF):
 			return errors.Join(f.mistakes...)
 		case err != nil:
@@ -59,7 +78,9 @@ func (f *File) Read(content []byte, fields Fields) error {
 			}
 			return fmt.Errorf("%s: %w", f.Name, ErrSyntax)
 		case first:
-			Value{f, document.Content[0], "the file"}.Fields(fields)
+			whole := Value{f, document.Content[0], "the file"}
+			empty = whole.Empty()
+			whole.Fields(fields)
 		default:
 			Value{f, &document, "the file"}.Fail("must have only one document")
 		}
@@ -136,12 +157,13 @@ func (v Value) Text() string {
 	return v.scalar()
 }
 
-// Bool reads true or false.
+// Bool reads true or false, in any case.
 func (v Value) Bool() bool {
-	if v.scalar() != "true" && v.scalar() != "false" {
+	text := strings.ToLower(v.scalar())
+	if text != "true" && text != "false" {
 		v.Fail("must be true or false")
 	}
-	return v.scalar() == "true"
+	return text == "true"
 }
 
 // Number reads a whole number within bounds.
@@ -193,29 +215,29 @@ func (v Value) fromFile() string {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(filepath.Dir(v.file.Name), path)
 	}
-	content, err := Load(path)
-	if content = bytes.TrimSpace(content); err != nil {
+	text, err := Load(path)
+	if text = bytes.TrimSpace(text); err != nil {
 		v.Fail("cannot be read: %v", err)
-	} else if len(content) == 0 {
+	} else if len(text) == 0 {
 		v.Fail("is empty")
 	}
-	return string(content)
+	return string(text)
 }
 
-// Load returns the content of a small file. Its error leaves out the path, which may be a
+// Load returns the text of a small file, without a byte order mark. Its error leaves out the path, which may be a
 // secret in the wrong place.
-func Load(path string) (content []byte, err error) {
+func Load(path string) (text []byte, err error) {
 	const most = 1 << 20
 	file, err := os.Open(path)
 	if err == nil {
 		defer func() { _ = file.Close() }()
-		content, err = io.ReadAll(io.LimitReader(file, most+1))
+		text, err = io.ReadAll(io.LimitReader(file, most+1))
 	}
 	if failed, ok := errors.AsType[*fs.PathError](err); ok {
 		return nil, failed.Err
 	}
-	if len(content) > most {
+	if len(text) > most {
 		return nil, errors.New("it is larger than 1 MiB")
 	}
-	return content, err
+	return content.WithoutBOM(text), err
 }

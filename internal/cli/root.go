@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"syscall"
 
@@ -79,7 +78,7 @@ func newRoot(env Env) *cobra.Command {
 	flags.BoolVar(&r.yes, "yes", false, "answer yes to every question")
 	cmd.SetFlagErrorFunc(flagError)
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		return errors.Join(r.check(), r.listenAsSet(cmd), noneEmpty(cmd), noneZero(cmd), noneSwallowed(cmd, env.Args), r.readURLFiles())
+		return errors.Join(r.check(), r.listenAsSet(cmd), noneEmpty(cmd), noneZero(cmd), noneSwallowed(cmd, env.Args), noneSkipped(cmd, env.Args), r.readURLFiles())
 	}
 	for _, add := range []func(*root) *cobra.Command{
 		newConsume, newParked, newPeek, newShow, newReplay, newEdit, newResume, newDiscard, newExport, newImport, newAnswer,
@@ -101,14 +100,6 @@ func noArgs(cmd *cobra.Command, args []string) error {
 		return fmt.Errorf("%s takes only flags: see %s --help", cmd.CommandPath(), cmd.CommandPath())
 	}
 	return nil
-}
-
-// flagError hides an error of the flag parser that quotes a URL, as it does for -broker=URL.
-func flagError(cmd *cobra.Command, err error) error {
-	if strings.Contains(err.Error(), "://") {
-		return fmt.Errorf("a flag has one dash instead of two, or does not take a URL: see %s --help", cmd.CommandPath())
-	}
-	return err
 }
 
 // markErrors applies ownErrors to a command and all below it.

@@ -46,6 +46,8 @@ type provenance struct {
 	claimed     bool // all of it comes from the headers of a library, and nothing from the driver
 	hearsay     bool // a producer may have chosen Exchange and Key
 	unconfirmed bool // a producer may have chosen Queue, too
+	mayBeDelay  bool // Queue is unconfirmed because it may be a delay queue
+	unrouted    bool // Exchange and Key may not lead to Queue
 }
 
 // recordedOrigin is what a capture or the broker's dead-letter record says. If a consumer
@@ -59,8 +61,8 @@ func recordedOrigin(m *broker.Stored) provenance {
 	return p
 }
 
-// originOf weighs the driver's record against the headers of other libraries.
-func originOf(m *broker.Stored) provenance {
+// statedOrigin weighs the driver's record against the headers of other libraries.
+func statedOrigin(m *broker.Stored) provenance {
 	p := recordedOrigin(m)
 	// Our own copies have no x-death. With one, a library may have copied a forged capture here.
 	_, died := m.Message.Headers["x-death"]

@@ -80,8 +80,8 @@ func failure(m *broker.Stored, f dialect.Record) string {
 		return c.Error
 	case f.Error != "":
 		return f.Error
-	case m.DeadLettered != "":
-		return fmt.Sprintf("%s%s, from %s", unrecorded, m.DeadLettered, cmp.Or(f.Task, Source(m)))
+	case m.DeadLettered != "": // not Source: an id must not depend on whether a route could be looked up
+		return fmt.Sprintf("%s%s, from %s", unrecorded, m.DeadLettered, cmp.Or(f.Task, statedOrigin(m).Queue))
 	case c != nil:
 		return c.Error
 	case m.CaptureErr != nil:

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/cause"
 	"github.com/holdfast-mq/holdfast/internal/dialect"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
@@ -286,6 +287,7 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	if m.Headers, err = typed.Unmarshal(headers.Headers); err != nil {
 		return e, nil, fmt.Errorf("triage: %w", err)
 	}
+	correctDelay(&e, m)
 	keepOrigin(e, m, cmp.Or(to, e.Queue))
 	if _, captured := m.Headers[broker.HeaderVersion]; e.OriginKnown && !e.QueueHearsay && !captured {
 		// No client can write the broker's own record of a dead letter.
@@ -346,5 +348,10 @@ func keepGroup(e Entry, m *broker.Message) {
 		return
 	}
 	c.Error = Failure(&broker.Stored{Message: m, Capture: c, DeadLettered: e.DeadLettered})
+	for _, d := range e.Deaths { // the group may be named after a delay queue
+		if text := unrecorded + e.DeadLettered + ", from " + d.Queue; cause.ID(text) == e.Group && cause.ID(c.Error) != e.Group {
+			c.Error = text
+		}
+	}
 	c.Each(func(name string, v any) { m.Headers[name] = v })
 }

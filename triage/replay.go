@@ -316,6 +316,10 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 // refusedOrigin says why m must not be published again.
 func (o *ReplayOptions) refusedOrigin(m *broker.Stored, from provenance) string {
 	switch {
+	case from.unrouted:
+		return "its consumer has published it again, so its first exchange is not known: replay it to its queue"
+	case from.mayBeDelay && o.refusedQueue(from) != "":
+		return from.doubt()
 	case len(furtherKeys(m, from.Queue)) > 0:
 		return "it had several routing keys (CC), and a copy with only the first may miss its queue: replay it to its queue"
 	case from.hearsay && !o.AcceptOrigin:
@@ -332,7 +336,7 @@ func (o *ReplayOptions) refusedQueue(from provenance) string {
 	case from.Queue != o.queueOf(from.Origin):
 		return fmt.Sprintf("it belongs to queue %q", from.Queue)
 	case from.unconfirmed && o.Queue == "" && !slices.Contains(o.Named, from.Queue) && !o.AcceptOrigin:
-		return fmt.Sprintf("its producer may have chosen the queue that it shows, %q: look at it, and name that queue or accept its origin", from.Queue)
+		return from.doubt()
 	}
 	return ""
 }

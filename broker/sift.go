@@ -44,6 +44,10 @@ type SiftOptions struct {
 	// any goroutine. They must not block, and may be nil.
 	Settled func(Sifted)
 	Failed  func(*Stored, error)
+
+	// Paced says that pick spaces out the copies. A driver should then not let them
+	// queue up while it connects.
+	Paced bool
 }
 
 // Fail is for drivers. It records that m stays because err kept its copy from arriving:

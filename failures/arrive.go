@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/envelope"
+	"github.com/holdfast-mq/holdfast/internal/expiry"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -133,11 +134,21 @@ type arrival struct {
 
 func newArrival(m *broker.Stored, envelope []byte) arrival {
 	h := sha256.New()
-	h.Write(envelope)
+	h.Write(withoutRoute(m, envelope))
 	h.Write(m.Message.Body)
 	h.Write([]byte(m.Ref))
 	digest := h.Sum(nil)[:16]
 	return arrival{m, envelope, string(digest), triage.FailedAt(m).Unix()<<31 | int64(binary.BigEndian.Uint32(digest)>>1), false}
+}
+
+// withoutRoute is the part of an envelope that every delivery has: the management API may answer for only one.
+func withoutRoute(m *broker.Stored, whole []byte) []byte {
+	if len(expiry.Route(m.Native)) == 0 {
+		return whole
+	}
+	bare := *m
+	bare.Native = expiry.WithRoute(m.Native, nil)
+	return envelope.Append(nil, &bare)
 }
 
 // doubtful reports whether the store may have seen this very copy.

@@ -48,6 +48,9 @@ type carrier struct {
 	// The last parcel had paid messages, and was due at paidAt.
 	paid   int
 	paidAt time.Time
+
+	// The first parcel has landed. A rate counts from then, because that one waits for the connection.
+	connected bool
 }
 
 func (c *carrier) run(ctx context.Context) error {
@@ -90,6 +93,9 @@ func (c *carrier) await(wait time.Duration) (landed *parcel) {
 	select {
 	case <-known:
 		landed, c.flying = c.flying[0], c.flying[1:]
+		if !c.connected {
+			c.connected, c.paidAt = true, time.Now()
+		}
 	case <-time.After(wait):
 	}
 	return landed
@@ -140,7 +146,8 @@ func (c *carrier) room(p *plan) (n int, wait time.Duration) {
 	for _, f := range c.flying {
 		allowed -= int64(len(f.items))
 	}
-	if len(c.flying) == parcelsAtOnce || allowed <= 0 || p.Reserved >= p.Last {
+	connecting := p.Rate > 0 && !c.connected && len(c.flying) > 0
+	if connecting || len(c.flying) == parcelsAtOnce || allowed <= 0 || p.Reserved >= p.Last {
 		return 0, tick
 	}
 	if wait = time.Until(c.due(p)); wait > 0 {

@@ -139,7 +139,7 @@ func (p *pass) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
 		p.look = p.Window
 	}
 	p.outcome.Total = p.look
-	done, err := s.Sift(ctx, p.place.Queue, broker.SiftOptions{Limit: p.look, Settled: p.settled, Failed: p.Failed}, p.pick)
+	done, err := s.Sift(ctx, p.place.Queue, broker.SiftOptions{Limit: p.look, Settled: p.settled, Failed: p.Failed, Paced: p.Rate > 0}, p.pick)
 	p.settled(done)
 	if err == nil && !p.stopped {
 		p.outcome.Gone = max(p.outcome.Total-done.Seen, 0)
@@ -257,6 +257,8 @@ func moved(s broker.Sifted) int { return s.Copied + s.Dropped + s.Replied }
 type pacer struct {
 	every time.Duration
 	next  time.Time
+
+	began, first bool // a move was made; the first one has only just ended
 }
 
 func newPacer(perSecond float64) *pacer {
@@ -267,11 +269,14 @@ func newPacer(perSecond float64) *pacer {
 }
 
 // moved uses up the turn that wait has waited for.
-func (p *pacer) moved() { p.next = p.next.Add(p.every) }
+func (p *pacer) moved() { p.next, p.first, p.began = p.next.Add(p.every), !p.began, true }
 
 // wait returns when the next move may begin.
 func (p *pacer) wait(ctx context.Context) error {
 	now := time.Now()
+	if p.first { // it may have spent its turn on connecting
+		p.next, p.first = now.Add(p.every), false
+	}
 	pause := p.next.Sub(now)
 	if pause <= 0 {
 		// No catching up: a stall would be followed by a burst.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -30,6 +31,7 @@ type Broker struct {
 	kinds    kinds
 	declares turns
 	clock    *clock
+	routes   atomic.Pointer[DeadLetterRoutes]
 	work     sync.WaitGroup // the users of the links
 }
 

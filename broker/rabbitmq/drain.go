@@ -226,7 +226,7 @@ func (t *tap) start() (*inflow, error) {
 	t.tag = tag
 	in := &inflow{ready: make(chan arrival, prefetch), room: int64(t.room())}
 	go in.fill(feed, func(d *amqp.Delivery) *broker.Stored {
-		return drained(d, namesOf(t.broker.conf.Namespace), t.conn.server, t.queue)
+		return t.broker.withRoute(t.last, drained(d, namesOf(t.broker.conf.Namespace), t.conn.server, t.queue))
 	})
 	return in, nil
 }

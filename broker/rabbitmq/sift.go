@@ -113,7 +113,7 @@ func (b *Broker) Sift(
 	var doubts error
 	for moreParts := 0; ; { // of the removed messages
 		before, known, gone := sum, stayed(sum), removed(sum)+moreParts
-		next := broker.SiftOptions{Limit: max(opts.Limit-gone, 1), Failed: opts.Failed, Settled: func(s broker.Sifted) {
+		next := broker.SiftOptions{Limit: max(opts.Limit-gone, 1), Paced: opts.Paced, Failed: opts.Failed, Settled: func(s broker.Sifted) {
 			if opts.Settled != nil {
 				opts.Settled(total(before, s))
 			}
@@ -123,7 +123,7 @@ func (b *Broker) Sift(
 				return broker.Action{}, nil
 			}
 			m.Position += gone
-			a, err := pick(ctx, m)
+			a, err := pick(ctx, b.withRoute(ctx, m))
 			if a.Verb != broker.VerbKeep {
 				moreParts += m.MoreParts
 			}
@@ -209,9 +209,13 @@ func (b *Broker) sift(
 		time.AfterFunc(cutWait, end)
 	})()
 	targets := newTargets(c, b.layout(c, broker.Subscription{Queue: queue}), copies, &b.kinds)
+	carry := targets.carry
+	if opts.Paced {
+		carry = targets.carryPaced
+	}
 	return sieve{
 		conn: c, names: targets.layout.names, queue: queue, limit: opts.Limit, window: siftWindow, most: cmp.Or(found.inHand, consumerTimeout) * 4 / 5, kind: found.kind, fetches: over == b.consume && found.vanishes(queue), copies: copies, last: last, await: true,
-		pick: pick, told: opts.Settled, carry: targets.carry,
+		pick: pick, told: opts.Settled, carry: carry,
 		failed: func(sum *broker.Sifted, m *broker.Stored, err error) error {
 			return opts.Fail(sum, m, opts.OfCopy(err))
 		},

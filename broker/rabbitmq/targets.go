@@ -27,6 +27,8 @@ type targets struct {
 	barred map[way]error          // forbidden routes: asking again would close a channel for each message
 	tried  map[broker.Target]bool // see firstTo
 	rooms  map[string]*room       // of each queue that deletes its oldest message for a new one
+
+	connected bool // see carryPaced
 }
 
 // room is how many more messages such a queue takes. A message that it deletes is lost, because the original is gone by

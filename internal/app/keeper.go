@@ -115,6 +115,7 @@ func (k *Keeper) broker(ctx context.Context, b *ServedBroker) (out failures.Brok
 	if !can {
 		return out, b.errorf("%w: the failure store cannot take messages out of this broker", broker.ErrUnsupported)
 	}
+	FollowExpiries(opened, b.Management, VHostOf(b.Config.URL))
 	out = failures.Broker{Name: b.Name, Driver: driver, Limits: b.limits(opened)}
 	out.Queues, all = b.places(opened)
 	out.Inboxes, err = k.inboxes(ctx, b)

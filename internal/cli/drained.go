@@ -48,6 +48,9 @@ func (f *placeFlags) withBroker(ctx context.Context, r *root, do func(app.Broker
 	}
 	err := r.withBroker(ctx, f.shared, func(b app.Broker) error {
 		v.Broker = b
+		if url, vhost, err := f.management.address(r, r.urlFrom(r.url, brokerVariables)); err == nil { // whoever needs the API reports it
+			app.FollowExpiries(b, url, vhost)
+		}
 		return do(b)
 	})
 	if v.desk == nil {

@@ -1,0 +1,60 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+// How long one reading of the routes may take, and how long it is used.
+const routesWait, routesAge = 10 * time.Second, time.Minute
+
+// FollowExpiries has a RabbitMQ driver look up dead-letter routes in the management API. The API
+// is only asked once an expired message turns up.
+func FollowExpiries(b Broker, managementURL, vhost string) {
+	driver, is := b.(*rabbitmq.Broker)
+	if client, err := management.New(management.Config{URL: managementURL, VHost: vhost}); is && err == nil {
+		driver.SetDeadLetterRoutes((&deadLetterRoutes{client: client, vhost: vhost, index: topology.NewIndex(&topology.Topology{})}).from)
+	}
+}
+
+type deadLetterRoutes struct {
+	client *management.Client
+	vhost  string
+
+	mu     sync.Mutex
+	index  *topology.Index
+	readAt time.Time
+}
+
+func (r *deadLetterRoutes) from(ctx context.Context, queue, key string) []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Since(r.readAt) > routesAge {
+		r.read(ctx)
+		r.readAt = time.Now()
+	}
+	if q := r.index.Queue(queue); q != nil {
+		if exchange, has := q.DeadLetter(); has {
+			return r.index.Route(exchange, cmp.Or(q.Text(topology.ArgDeadLetterKey), key))
+		}
+	}
+	return nil
+}
+
+// read keeps the old routes if it fails. Without a route, a replay goes by the names or asks.
+func (r *deadLetterRoutes) read(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, routesWait)
+	defer cancel()
+	if s, err := r.client.Snapshot(ctx); err == nil {
+		if t := doctor.Topologies(s)[r.vhost]; t != nil {
+			r.index = topology.NewIndex(t)
+		}
+	}
+}

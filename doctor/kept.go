@@ -67,6 +67,7 @@ func findKept(f *Facts) (found []Finding) {
 				Limits: "the doctor cannot see a tool that polls the queue without subscribing",
 			})
 		}
+		found = v.mergeFanouts(found)
 	}
 	return found
 }

@@ -1,0 +1,57 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// mergeFanouts replaces the findings of queues that hold the same dead letters by one for the exchange that copies them.
+func (v *vhost) mergeFanouts(found []Finding) []Finding {
+	for _, e := range v.exchanges {
+		if e.Type != "fanout" {
+			continue
+		}
+		queues := v.keptByKey(e.Name)
+		if len(queues) == 0 {
+			continue
+		}
+		merged := Finding{
+			Severity: Warning, Subject: v.subject("exchange", e.Name),
+			Summary: fmt.Sprintf("it is a fanout and ignores its binding keys, so each failed message is copied to %d queues", len(queues)),
+			Notice:  "these messages have not been processed, and a replay from each queue would process them several times",
+			Remedy:  []string{"holdfast parked", "Replay from one queue, and discard the copies in the others.", "Use a direct exchange for dead letters."},
+			Limits:  "the doctor does not compare the messages",
+		}
+		found = slices.DeleteFunc(found, func(f Finding) bool {
+			if !slices.ContainsFunc(queues, func(q string) bool { return v.subject("queue", q) == f.Subject }) {
+				return false
+			}
+			if merged.Evidence = append(merged.Evidence, f.Subject+": "+f.Summary); f.Severity == Error {
+				merged.Severity = Error
+			}
+			return true
+		})
+		if len(merged.Evidence) > 0 {
+			found = append(found, merged)
+		}
+	}
+	return found
+}
+
+// keptByKey returns the dead-letter queues of an exchange, if their keys show that each should get only some messages.
+func (v *vhost) keptByKey(exchange string) (queues []string) {
+	keys := map[string]bool{}
+	for _, b := range v.index.From(exchange) {
+		if b.ToExchange || v.roles[b.Destination] != RoleDead || slices.Contains(queues, b.Destination) {
+			continue
+		}
+		if queues = append(queues, b.Destination); strings.Trim(b.Key, "#*") != "" {
+			keys[b.Key] = true
+		}
+	}
+	if len(keys) < 2 {
+		return nil
+	}
+	return queues
+}

@@ -56,6 +56,7 @@ type chooser struct {
 	hash     hash.Hash
 	seed     maphash.Seed
 	met      map[uint64]bool
+	copies   *copyFinder
 	patience time.Duration
 }
 
@@ -97,6 +98,7 @@ func (c *chooser) begin(t *tx, first int64, by Act) error {
 	for _, place := range places(t) {
 		c.brokers[place.id] = place.Broker
 	}
+	c.copies = newCopyFinder(c.brokers)
 	c.hash.Write([]byte(t.record(c.Request)))
 	if e := c.Edit; e != nil {
 		for _, m := range load(t, []int64{first}) {
@@ -146,7 +148,7 @@ func (c *chooser) add(t *tx, readings []*reading) {
 		case taken[m.seq] != nil:
 			c.Taken[taken[m.seq].ID]++
 		default:
-			it := c.take(r, roots[m.bin], c.Kind != Discard && (m.state != Waiting || doubtful[m.seq]))
+			it := c.take(t, r, roots[m.bin], c.Kind != Discard && (m.state != Waiting || doubtful[m.seq]))
 			rows = append(rows, list{c.ID, it.seq, it.target, it.weight, string(it.mark), it.note})
 		}
 	}
@@ -183,9 +185,12 @@ func (c *chooser) noteGroups(t *tx, messages []standing) map[int64]string {
 	return roots
 }
 
-func (c *chooser) take(r *reading, group string, repeat bool) item {
+func (c *chooser) take(t *tx, r *reading, group string, repeat bool) item {
 	it := item{seq: r.seq, weight: r.weight}
 	a, refusal := c.action(r.stored)
+	if refusal == "" && c.Kind == Replay && c.Edit == nil && !repeat {
+		refusal = c.copies.refusal(t, r)
+	}
 	if refusal != "" {
 		it.mark, it.note = Refused, clean(refusal, maxLine)
 		countText(&c.Refused, it.note)

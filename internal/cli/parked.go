@@ -44,7 +44,8 @@ type listing struct {
 	reasons     map[string]map[string]int  // of each group
 	examples    map[string]string          // of each group: how to see its first message
 	whereabouts map[string]map[string]bool // in which queues each group is
-	claimed     map[string]bool            // groups in which only a library names the queue of a message
+	claimed     map[string]bool            // groups in which only its own headers name the queue of a message
+	doubts      map[string]replayDoubts    // of each group
 	messages    messageTable
 	notes       []string
 	closed      []closed // messages that were not looked at
@@ -265,7 +266,7 @@ func (l *listing) add(shares map[string]*share, at spot, m *broker.Stored) error
 	}
 	l.whereabouts[e.Group][at.Queue] = true
 	diedThere := func(d triage.Death) bool { return d.Queue == e.OriginQueue } // that may be a delay queue
-	if e.QueueHearsay && e.Library != "" && !slices.ContainsFunc(e.Deaths, diedThere) {
+	if e.QueueHearsay && !slices.ContainsFunc(e.Deaths, diedThere) {
 		l.claimed[e.Group] = true
 	}
 	if l.json() {
@@ -276,6 +277,7 @@ func (l *listing) add(shares map[string]*share, at spot, m *broker.Stored) error
 		l.examples[e.Group] = l.show(e)
 	}
 	l.reasons[e.Group][why(e)]++
+	l.noteDoubts(m, e)
 	if l.each || l.seen <= few {
 		l.messages.add(l.root, source, e)
 	}

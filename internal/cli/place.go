@@ -31,6 +31,8 @@ type placeFlags struct {
 	found map[string]app.Waiting // what it says
 	free  map[string]bool        // queues at which a look costs nothing
 
+	copies copyPlaces // among the messages that were found without a name
+
 	missed bool // messages that may be meant were left out, and a warning says why
 
 	priced map[string]bool // queues that nobody named, and that were looked at in spite of the price

@@ -103,6 +103,9 @@ func (f *placeFlags) sources(ctx context.Context, r *root, b app.Broker, w app.W
 	if depth.Messages > 0 {
 		outcome, err = triage.List(ctx, b, triage.Place{Queue: w.Queue}, triage.ListOptions{Select: pick, Window: depth.Messages}, func(m *broker.Stored) error {
 			sources[triage.Source(m)]++
+			if f.from == "" {
+				f.copies.add(m)
+			}
 			return nil
 		})
 	}
@@ -140,6 +143,9 @@ func (f *placeFlags) bySource(ctx context.Context, r *root, b app.Broker, queues
 // What a verb leaves in one queue does not keep it from the next.
 func (f *placeFlags) each(ctx context.Context, r *root, b app.Broker, queues []string, o triage.ReplayOptions, do func(at stand, limit int) (triage.Outcome, error)) error {
 	stands, err := f.bySource(ctx, r, b, queues, o.Select, o.Force)
+	if f.copies.best != "" { // if we chose one, the same command would replay another one next time
+		return errors.Join(err, &incompleteError{"nothing was replayed, because " + f.copies.advice()})
+	}
 	errs := []error{err}
 	tried := 0
 	for _, at := range stands {
@@ -151,6 +157,7 @@ func (f *placeFlags) each(ctx context.Context, r *root, b app.Broker, queues []s
 			continue
 		}
 		outcome, err := do(at, max(o.Limit-tried, 0))
+		f.noteSkipped(r, at.Queue, outcome)
 		tried += outcome.Moved + outcome.Failed
 		errs = append(errs, err)
 	}
@@ -219,6 +226,7 @@ func (v *moving) count(ctx context.Context, b app.Broker, f *placeFlags, s *step
 		return sameID("discarded", s.Queue)
 	}
 	s.goal = found.Moved
+	f.noteSkipped(v.root, s.Queue, found)
 	if found.Gone > 0 {
 		v.warn("%s: %s could not be looked at: somebody else has them in hand, as a replay does", s.Queue, count(found.Gone, "message"))
 		f.missed = true

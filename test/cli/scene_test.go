@@ -33,6 +33,7 @@ type scene struct {
 	name   string // of the broker
 	url    string // the service account's
 	admin  string
+	env    []string // further variables for the commands
 	conn   *amqp.Connection
 	ch     *amqp.Channel
 }
@@ -192,6 +193,7 @@ func (s *scene) startAs(url, await string, args ...string) (r *run, until <-chan
 	seen := make(chan struct{})
 	r = &run{cmd: exec.Command(holdfast, append(args, "--namespace", namespace)...), errOut: &lines{text: await, seen: seen}}
 	r.cmd.Env = append(os.Environ(), "HOLDFAST_BROKER="+url, "AMQP_URL=")
+	r.cmd.Env = append(r.cmd.Env, s.env...)
 	r.cmd.Stdout, r.cmd.Stderr = &r.out, r.errOut
 	s.ok(r.cmd.Start())
 	// A test that fails must not leave a consumer behind. Of a process that

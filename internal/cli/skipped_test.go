@@ -1,0 +1,37 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cause"
+)
+
+func TestSkipping_everything_is_no_success(t *testing.T) {
+	f := newFake(t)
+	for _, place := range []string{"orders.dlq", "holdfast.parked"} {
+		f.park(place, "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
+	}
+	for _, line := range []string{"replay", "replay --to-queue orders", "discard --yes", "export"} {
+		f.want(f.run(strings.Fields(line+" orders --from orders.dlq")...), exitIncomplete, "holdfast parked --from orders.dlq")
+		f.want(f.run(strings.Fields(line+" orders --shared")...), exitOK)
+	}
+}
+
+func TestReplay_asks_which_of_a_fanouts_copies(t *testing.T) {
+	f := newFake(t)
+	f.DeclareQueue("mail.dlq")
+	f.waiting = append([]app.Waiting{{Queue: "mail.dlq", Role: doctor.RoleDead, Free: true}}, f.waiting...)
+	for _, place := range []string{"mail.dlq", "orders.dlq"} {
+		f.park(place, "payment", func(c *broker.Capture, _ *broker.Message) { c.Reason = "" })
+	}
+	group := cause.ID("bank down")
+	f.want(f.run("parked"), exitOK, "replay --group "+group+" --from orders.dlq")
+	f.want(f.run("replay", "--group", group, "--yes"), exitIncomplete, "--from orders.dlq")
+	f.want(f.run("replay", "--group", group, "--to-queue", "orders"), exitIncomplete, "--from orders.dlq")
+	f.depth("orders", 0)
+	f.want(f.run("replay", "--group", group, "--from", "orders.dlq"), exitOK, "replayed 1")
+}

@@ -40,7 +40,8 @@ type Layout struct {
 func (l Layout) Tx(tx pgx.Tx) *Tx { return &Tx{layout: l, conn: pgxTx{tx}} }
 
 // SQLTx wraps the caller's transaction over database/sql, with pgx's driver or lib/pq.
-// It accepts a *sql.Tx, or an ORM's wrapper of one.
+// It accepts a *sql.Tx, or an ORM's wrapper of one, such as GORM's tx.Statement.ConnPool.
+// Outside a transaction, as on a pool, every write fails with [store.ErrConfig].
 func (l Layout) SQLTx(tx Execer) *Tx { return &Tx{layout: l, conn: sqlTx{tx}} }
 
 // Execer is the part of a database/sql transaction that the store needs.

@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/sqltx"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -55,11 +56,38 @@ func (c pgxTx) asParameters(args []any) []any {
 
 type sqlTx struct{ tx Execer }
 
+// codeNoTransaction is no_active_sql_transaction.
+const codeNoTransaction = "25P01"
+
+// check makes sure that the next statement runs in a transaction.
+func (c sqlTx) check(ctx context.Context) error {
+	ask, err := sqltx.Check(c.tx)
+	if !ask {
+		return err
+	}
+	switch _, err = c.tx.ExecContext(ctx, "SAVEPOINT holdfast_check"); {
+	case err == nil:
+		_, err = c.tx.ExecContext(ctx, "RELEASE SAVEPOINT holdfast_check")
+	case state(err) == codeNoTransaction:
+		err = sqltx.ErrNone
+	}
+	return err
+}
+
 func (c sqlTx) exec(ctx context.Context, statement string, args ...any) error {
+	if err := c.check(ctx); err != nil {
+		return err
+	}
 	_, err := c.tx.ExecContext(ctx, statement, args...)
 	return err
 }
 
 func (c sqlTx) queryRow(ctx context.Context, statement string, args ...any) scan.Row {
+	if err := c.check(ctx); err != nil {
+		return sqltx.Row(func(...any) error { return err })
+	}
+	if q, ok := c.tx.(sqltx.Querier); ok {
+		return sqltx.QueryRow(ctx, q, statement, args...)
+	}
 	return c.tx.QueryRowContext(ctx, statement, args...)
 }

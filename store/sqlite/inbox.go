@@ -6,25 +6,26 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/sqltx"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
 // RecordInbox implements [store.InboxTx]. It waits for other transactions through the file's write lock.
 func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (first bool, was store.Handled, err error) {
-	if t.invalid != nil {
-		return false, was, t.invalid
+	if err := t.check(ctx); err != nil {
+		return false, was, err
 	}
 	const statement = `
 INSERT INTO {inbox} (consumer, id, replay) VALUES (?, ?, ?)
 ON CONFLICT (consumer, id) DO UPDATE SET duplicates = duplicates + 1 RETURNING ` + scan.HandledColumns
-	was, err = scan.Handled(t.on.QueryRowContext(ctx, t.sql(statement), h.Consumer, h.ID, h.Replay))
+	was, err = scan.Handled(sqltx.QueryRow(ctx, t.on, t.sql(statement), h.Consumer, h.ID, h.Replay))
 	return err == nil && was.Duplicates == 0, was, classify("recording in the inbox", err)
 }
 
 // ForgetInbox implements [store.InboxTx].
 func (t *Tx) ForgetInbox(ctx context.Context, consumer, id string) error {
-	if t.invalid != nil {
-		return t.invalid
+	if err := t.check(ctx); err != nil {
+		return err
 	}
 	_, err := t.on.ExecContext(ctx, t.sql(`DELETE FROM {inbox} WHERE consumer = ? AND id = ?`), consumer, id)
 	return classify("forgetting in the inbox", err)
@@ -34,8 +35,8 @@ const markSQL = `SELECT time, sequence, stale, gaps FROM {marks} WHERE consumer 
 
 // LockMark implements [store.InboxTx]. It takes the file's single write lock.
 func (t *Tx) LockMark(ctx context.Context, consumer, aggregate string) (store.Mark, bool, error) {
-	if t.invalid != nil {
-		return store.Mark{}, false, t.invalid
+	if err := t.check(ctx); err != nil {
+		return store.Mark{}, false, err
 	}
 	// This update changes nothing, but takes the write lock if the caller's transaction does not have it yet.
 	if _, err := t.on.ExecContext(ctx, t.sql(`UPDATE {marks} SET stale = stale WHERE consumer = ? AND aggregate = ?`), consumer, aggregate); err != nil {
@@ -50,8 +51,8 @@ func (t *Tx) LockMark(ctx context.Context, consumer, aggregate string) (store.Ma
 
 // SetMark implements [store.InboxTx].
 func (t *Tx) SetMark(ctx context.Context, consumer, aggregate string, m store.Mark) error {
-	if t.invalid != nil {
-		return t.invalid
+	if err := t.check(ctx); err != nil {
+		return err
 	}
 	const statement = `
 INSERT INTO {marks} (consumer, aggregate, time, sequence, stale, gaps) VALUES (?, ?, ?, ?, ?, ?)

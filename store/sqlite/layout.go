@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/internal/sqltx"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -33,9 +34,11 @@ type Execer interface {
 
 // Tx wraps the caller's transaction: a *sql.Tx, or an ORM's wrapper of one. The caller
 // still has to end it. Like the transaction, the result is not safe for concurrent use.
+// Outside a transaction, as on a pool, every write fails with [store.ErrConfig].
 func (l Layout) Tx(tx Execer) *Tx {
 	n, err := l.names()
-	return &Tx{on: tx, names: n, invalid: err}
+	ask, none := sqltx.Check(tx)
+	return &Tx{on: tx, names: n, invalid: cmp.Or(err, none), ask: ask}
 }
 
 var prefixForm = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)

@@ -16,8 +16,8 @@ const asideColumns = `id, consumer, queue, reason, note, message_id, correlation
 
 // PutAside implements [store.SetAsideTx].
 func (t *Tx) PutAside(ctx context.Context, a store.Aside) error {
-	if t.invalid != nil {
-		return t.invalid
+	if err := t.check(ctx); err != nil {
+		return err
 	}
 	if !store.IsID(a.ID) {
 		return fmt.Errorf("%w: setting aside: ID %q: want a UUID in lower-case letters", store.ErrConfig, a.ID)

@@ -3,7 +3,9 @@ package sqlite
 import (
 	"context"
 	"fmt"
+	"strings"
 
+	"github.com/holdfast-mq/holdfast/internal/sqltx"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -12,7 +14,8 @@ import (
 type Tx struct {
 	names
 	on      on
-	invalid error // the layout's
+	invalid error // what is wrong with the layout, or with on
+	ask     bool  // only the database knows whether on is in a transaction
 }
 
 var (
@@ -20,6 +23,23 @@ var (
 	_ store.InboxTx    = (*Tx)(nil)
 	_ store.SetAsideTx = (*Tx)(nil)
 )
+
+// check makes sure that the next statement runs in a transaction.
+func (t *Tx) check(ctx context.Context) error {
+	if t.invalid != nil || !t.ask {
+		return t.invalid
+	}
+	// SQLite refuses this in a transaction, and ignores it elsewhere. Trying BEGIN instead
+	// would leave a transaction open on some connection of a pool.
+	switch _, err := t.on.ExecContext(ctx, "PRAGMA temp.synchronous = OFF"); {
+	case err == nil:
+		return sqltx.ErrNone
+	case strings.Contains(err.Error(), "inside a transaction"):
+		return nil
+	default:
+		return classify("checking the transaction", err)
+	}
+}
 
 // addSQL takes all entries in one parameter and all payloads, concatenated, in another, because the number of parameters
 // is limited. SQLite returns NULL for a substr of an empty blob.
@@ -33,8 +53,8 @@ FROM json_each(?1) ORDER BY key`
 // AddOutbox implements [store.OutboxTx]. If an id already exists, it writes none of the entries, and the transaction can
 // go on.
 func (t *Tx) AddOutbox(ctx context.Context, entries []store.Entry) error {
-	if t.invalid != nil || len(entries) == 0 {
-		return t.invalid
+	if err := t.check(ctx); err != nil || len(entries) == 0 {
+		return err
 	}
 	rows := make([][]any, len(entries))
 	payloads := []byte{} // not nil, which would be null

@@ -1,0 +1,68 @@
+// Package sqltx checks what a caller hands to a store as its database/sql transaction.
+package sqltx
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"reflect"
+
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// ErrNone refuses a write that a rollback would not undo. An inbox record that outlives
+// its effect makes the retry a duplicate, and the message is lost.
+var ErrNone = fmt.Errorf("%w: want a transaction, not a pool or a bare connection: "+
+	"pass the *sql.Tx, or with GORM tx.Statement.ConnPool inside db.Transaction", store.ErrConfig)
+
+// Check judges handle by its type. It returns [ErrNone] for nil and for a pool. If ask
+// is true, only the database knows: a connection may have run BEGIN, and a wrapper may
+// hide anything.
+func Check(handle any) (ask bool, err error) {
+	if v := reflect.ValueOf(handle); !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil() {
+		return false, ErrNone
+	}
+	_, commits := handle.(interface{ Commit() error })
+	_, pool := handle.(interface{ Stats() sql.DBStats })
+	if pool && !commits {
+		return false, ErrNone
+	}
+	// By name, because each library has its own signatures. A session that can both begin
+	// and commit may be in either state.
+	_, begin := reflect.TypeOf(handle).MethodByName("Begin")
+	_, beginTx := reflect.TypeOf(handle).MethodByName("BeginTx")
+	return !commits || begin || beginTx, nil
+}
+
+// Querier is a transaction that can return several rows.
+type Querier interface {
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+}
+
+// QueryRow replaces QueryRowContext, from which a wrapper cannot return an error of its
+// own. If GORM cannot prepare a statement, it returns an empty sql.Row, whose Scan panics.
+func QueryRow(ctx context.Context, q Querier, query string, args ...any) Row {
+	return func(into ...any) error {
+		rows, err := q.QueryContext(ctx, query, args...)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = rows.Close() }()
+		if !rows.Next() {
+			if err := rows.Err(); err != nil {
+				return err
+			}
+			return sql.ErrNoRows
+		}
+		if err := rows.Scan(into...); err != nil {
+			return err
+		}
+		return rows.Close()
+	}
+}
+
+// Row is a query that runs when it is scanned.
+type Row func(into ...any) error
+
+// Scan is [sql.Row.Scan].
+func (r Row) Scan(into ...any) error { return r(into...) }

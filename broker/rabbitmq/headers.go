@@ -1,14 +1,12 @@
 package rabbitmq
 
 import (
-	"fmt"
 	"strconv"
 	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dialect"
 )
 
 const (
@@ -47,27 +45,14 @@ const (
 )
 
 // setSeq numbers a publish. That is the last header that a copy gets, so this is also where
-// our headers become strings for a library that can read nothing else.
+// our headers become strings.
 func setSeq(headers amqp.Table, seq int64) {
-	headers[headerSeq] = seq
-	if !dialect.TextOnly(headers) {
-		return
-	}
-	for name, v := range headers {
-		switch v.(type) {
-		case int64, bool:
-			if written(name) {
-				headers[name] = fmt.Sprint(v)
-			}
-		}
-	}
+	headers[headerSeq] = strconv.FormatInt(seq, 10)
+	headersToText(headers)
 }
 
 // seqOf reads what setSeq wrote.
 func seqOf(headers amqp.Table) (int64, bool) {
-	if seq, ok := headers[headerSeq].(int64); ok {
-		return seq, true
-	}
 	seq, err := strconv.ParseInt(text(headers[headerSeq]), 10, 64)
 	return seq, err == nil
 }

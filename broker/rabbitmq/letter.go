@@ -34,6 +34,7 @@ type letter struct {
 // read fills l from d. The table is the delivery's own, so that our number
 // can be taken out of it in place.
 func (l *letter) read(d *amqp.Delivery, queue string) {
+	headersFromText(d.Headers)
 	delete(d.Headers, headerSeq)
 	restore(d)
 	l.msg = broker.Message{
@@ -123,7 +124,8 @@ func (l *letter) captured(table amqp.Table, c *broker.Capture, limit int, user s
 	return m, size + setReports(table, texts, room-size) + seqRoom, true
 }
 
-// seqRoom is the size of the publish number.
+// seqRoom is the size of the publish number. Long numbers take a few bytes more as text,
+// and the limits have thousands to spare.
 var seqRoom = entrySize(headerSeq, int64(0))
 
 // firstExpiration is the one that the producer gave: a replay may have given another.

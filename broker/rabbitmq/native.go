@@ -7,7 +7,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dialect"
 )
 
 // The keys of [broker.Stored].Native. Failure stores keep them, so they cannot be renamed.
@@ -76,8 +75,8 @@ func (l *letter) returning(m *broker.Stored, mark, user string) amqp.Publishing 
 	if exchange, there := m.Native[nativeExchange]; there {
 		first[nativeExchange] = exchange
 	}
-	if exchange, there := first[nativeExchange]; there && len(first) == 1 && dialect.TextOnly(table) {
-		table[headerArrival] = exchange // with a dead-letter record, the library could not read it before either
+	if exchange, there := first[nativeExchange]; there && len(first) == 1 {
+		table[headerArrival] = exchange // with a dead-letter record, a library that wants strings could not read it before either
 	} else if len(first) > 0 {
 		table[headerArrival] = first
 	}

@@ -29,7 +29,7 @@ func (c *fakeConfirmation) Acked() bool           { return c.ack }
 type fakeLine struct {
 	mu      sync.Mutex
 	sent    []*fakeConfirmation
-	seqs    []int64
+	seqs    []string
 	beside  []int // how many waited when each was sent
 	closed  bool
 	failing error
@@ -72,7 +72,7 @@ func (l *fakeLine) publish(_, _ string, m amqp.Publishing) (confirmation, error)
 	}
 	c := &fakeConfirmation{done: make(chan struct{})}
 	l.beside = append(l.beside, l.unanswered())
-	l.sent, l.seqs = append(l.sent, c), append(l.seqs, m.Headers[headerSeq].(int64))
+	l.sent, l.seqs = append(l.sent, c), append(l.seqs, m.Headers[headerSeq].(string))
 	l.grown <- struct{}{}
 	return c, nil
 }

@@ -113,7 +113,7 @@ func (s *scene) resumes() {
 	s.want(s.holdfast("resume", queue), 0, "moving 3 of 3 held messages", "resumed 3, kept 0, failed 0")
 	s.wantDepth(queue, 3)
 	for _, m := range s.drain(queue) {
-		if m.Headers["x-holdfast-lap"] != int64(1) || m.RoutingKey != queue && m.RoutingKey != "orders.created" {
+		if m.Headers["x-holdfast-lap"] != "1" || m.RoutingKey != queue && m.RoutingKey != "orders.created" {
 			s.t.Errorf("resumed with key %q and headers %v", m.RoutingKey, m.Headers)
 		}
 	}

@@ -1,0 +1,75 @@
+package rabbitmq
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dialect"
+)
+
+// Our headers that are not strings in memory.
+var (
+	numberHeaders = []string{
+		broker.HeaderVersion, broker.HeaderAttempt, broker.HeaderLap, broker.HeaderCrashes,
+		broker.HeaderFailures, broker.HeaderWait, broker.HeaderReplays,
+	}
+	boolHeaders = []string{broker.HeaderHearsay, broker.HeaderUnconfirmed}
+)
+
+// headersToText turns our headers into strings. A message does not say who will read it,
+// and some libraries requeue it for ever if a header has another type.
+func headersToText(headers amqp.Table) {
+	for _, name := range numberHeaders {
+		switch v := headers[name].(type) {
+		case int, int32, int64:
+			headers[name] = fmt.Sprint(v)
+		}
+	}
+	for _, name := range boolHeaders {
+		if v, is := headers[name].(bool); is {
+			headers[name] = strconv.FormatBool(v)
+		}
+	}
+	// No service reads a parked copy, and earlier releases expect a list there.
+	if names, is := headers[headerCut].([]any); is && headers[broker.HeaderReason] == nil {
+		lines := make([]string, len(names))
+		for i, name := range names {
+			lines[i] = text(name)
+		}
+		headers[headerCut] = strings.Join(lines, "\n")
+	}
+}
+
+// headersFromText undoes headersToText on a message that we published, so that handlers,
+// exports and the failure store see the same types whichever release wrote it.
+func headersFromText(headers amqp.Table) {
+	if _, ours := headers[headerSeq].(string); !ours {
+		return
+	}
+	if lines, is := headers[headerCut].(string); is && len(lines) <= maxCutList {
+		var names []any
+		for name := range strings.SplitSeq(lines, "\n") {
+			names = append(names, name)
+		}
+		headers[headerCut] = names
+	}
+	if dialect.TextOnly(headers) { // a handler may pass them on to Watermill
+		return
+	}
+	for _, name := range numberHeaders {
+		if s, is := headers[name].(string); is {
+			if n, err := strconv.ParseInt(s, 10, 64); err == nil {
+				headers[name] = n
+			}
+		}
+	}
+	for _, name := range boolHeaders {
+		if headers[name] == "true" {
+			headers[name] = true
+		}
+	}
+}

@@ -257,7 +257,7 @@ return d.withToken(digest(d.Tokens[0].Secret))`,
 	{
 		name: "follow-redirect", part: sidecar,
 		harm: "It follows a redirect, and takes the 200 of a login page for success.",
-		file: "internal/cli/sidecar/http.go",
+		file: "internal/cli/sidecar/connections.go",
 		from: "return http.ErrUseLastResponse",
 		to:   "return nil",
 		pkg:  "internal/cli/sidecar", test: "TestHTTP_does_not_follow_redirects",

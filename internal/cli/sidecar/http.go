@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptrace"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -60,27 +59,15 @@ func HTTP(cfg HTTPConfig) (Handler, error) {
 	case u.Scheme != "http" && u.Scheme != "https", u.Host == "":
 		return nil, errors.New("sidecar: the URL must begin with http:// or https:// and name a host")
 	}
-	e := &endpoint{url: u.String(), attempts: cfg.Attempts, reply: cfg.Reply, client: &http.Client{
-		Transport: transport(cfg.Concurrency),
-		// A redirected POST becomes a GET without a body: a success of that
-		// says nothing about the message.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}
+	e := &endpoint{url: u.String(), attempts: cfg.Attempts, reply: cfg.Reply, conns: connections{most: max(cfg.Concurrency, 1)}}
 	return e.handle, nil
-}
-
-func transport(concurrency int) *http.Transport {
-	t := http.DefaultTransport.(*http.Transport).Clone()
-	t.MaxIdleConns = max(concurrency, 1)
-	t.MaxIdleConnsPerHost = t.MaxIdleConns
-	return t
 }
 
 type endpoint struct {
 	url      string
 	attempts int
 	reply    bool
-	client   *http.Client
+	conns    connections
 
 	// doubtful is set by a call that was sent and that nobody may have been there to
 	// answer. That call has failed, since its message may have ended the service. Who
@@ -97,19 +84,16 @@ func (e *endpoint) handle(ctx context.Context, m *holdfast.Message) (*holdfast.R
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var connecting atomic.Bool
-	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GetConn: func(string) { connecting.Store(true) },
-		GotConn: func(httptrace.GotConnInfo) { connecting.Store(false) },
-	})
-	req, err := http.NewRequestWithContext(traced, http.MethodPost, e.url, bytes.NewReader(m.Body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url, bytes.NewReader(m.Body))
 	if err != nil {
 		return nil, hold.outcome(plainError(err), 0)
 	}
 	setHeaders(req.Header, m)
-	resp, err := e.client.Do(req)
+	conn := e.conns.take()
+	defer e.conns.put(conn)
+	resp, sent, err := conn.post(req, m.Body)
 	switch {
-	case err != nil && connecting.Load(): // the message was not sent, and is not to blame
+	case err != nil && !sent: // the message is not to blame
 		return nil, holdfast.Await(failure(ctx, err), e.ping)
 	case err != nil:
 		return nil, e.unanswered(ctx, err)
@@ -146,7 +130,9 @@ func (e *endpoint) ping(ctx context.Context) error {
 		return plainError(err)
 	}
 	req.Header.Set("User-Agent", "holdfast")
-	resp, err := e.client.Do(req)
+	conn := e.conns.take()
+	defer e.conns.put(conn)
+	resp, err := conn.do(req)
 	if err != nil {
 		return failure(ctx, err)
 	}

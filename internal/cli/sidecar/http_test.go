@@ -304,7 +304,7 @@ func TestHTTP_keeps_connections(t *testing.T) {
 	peers := map[string]bool{}
 	h := serve(t, HTTPConfig{Concurrency: 1}, func(w http.ResponseWriter, r *http.Request) {
 		peers[r.RemoteAddr] = true
-		w.WriteHeader(500)
+		w.WriteHeader(422)
 		_, _ = w.Write([]byte(strings.Repeat("x", 5000)))
 	})
 	for range 5 {

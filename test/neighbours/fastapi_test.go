@@ -1,0 +1,62 @@
+package neighbours_test
+
+import (
+	"cmp"
+	"encoding/json"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+// With one attempt, a single wrong charge parks a healthy order.
+func TestFastAPIHasOnlyItsBadOrdersParked(t *testing.T) {
+	t.Parallel()
+	home := python(t)
+	s := newScene(t)
+	address := testenv.FreeAddress(t)
+	host, port, err := net.SplitHostPort(address)
+	must(t, err)
+	s.start(exec.CommandContext(t.Context(), filepath.Join(home, "venv/bin/python"), "-m", "uvicorn", "--app-dir", home, "--host", host, "--port", port, "service:app"))
+	url := "http://" + address + "/"
+	s.await("uvicorn answers", func() bool { return get(t, url+"paid", new(any)) == nil })
+	s.publish()
+	s.start(s.command("consume", "--queue", queue, "--http", url, "--ladder", "none"))
+	paid := func() (ids []int) {
+		must(t, get(t, url+"paid", &ids))
+		return ids
+	}
+	s.incident(paid, func() { must(t, get(t, url+"fix", new(any))) }, parked)
+}
+
+func get(t *testing.T, url string, into any) error {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+	must(t, err)
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	return json.NewDecoder(resp.Body).Decode(into)
+}
+
+// python returns the folder with the installed service, or skips the test.
+func python(t *testing.T) string {
+	t.Helper()
+	sources, err := filepath.Abs("testdata")
+	must(t, err)
+	cmd := exec.CommandContext(t.Context(), "../../scripts/libraries", "where", "python")
+	cmd.Env = append(os.Environ(), "HOLDFAST_LIBRARIES="+sources)
+	out, err := cmd.Output()
+	home := strings.TrimSpace(string(out))
+	if _, missing := os.Stat(home); cmp.Or(err, missing) != nil {
+		testenv.Skip(t, "libraries for python", "they are not in the cache (HOLDFAST_LIBRARIES=$PWD/test/neighbours/testdata scripts/libraries)")
+	}
+	return home
+}

@@ -11,7 +11,7 @@ import (
 )
 
 // A name in an error text must not make 100,000 groups. If a queue has got more than
-// maxNewGroups within an hour, further new errors go into one group.
+// maxNewGroups within an hour, further errors like those go into one group: see [flood].
 const (
 	maxNewGroups = 200
 	manyTexts    = "many different errors: too many for a group each"
@@ -42,7 +42,9 @@ type sorter struct {
 	t       *tx
 	groups  map[string]*group // nil for one that is known not to exist
 	bins    map[binKey]*bin
-	made    map[string]int // bins of the last hour, by queue
+	made    map[string]int      // bins of the last hour, by queue
+	unsaved map[string][]string // titles of new groups, by queue
+	floods  map[string]*flood   // by queue
 	touched map[*bin]bool
 	hours   map[[2]int64]int64 // by bin and hour
 	minutes map[[2]int64]int64
@@ -51,7 +53,7 @@ type sorter struct {
 func newSorter(t *tx, readings []*reading) *sorter {
 	s := &sorter{
 		t: t, groups: map[string]*group{}, bins: map[binKey]*bin{}, made: map[string]int{}, touched: map[*bin]bool{},
-		hours: map[[2]int64]int64{}, minutes: map[[2]int64]int64{},
+		hours: map[[2]int64]int64{}, minutes: map[[2]int64]int64{}, unsaved: map[string][]string{}, floods: map[string]*flood{},
 	}
 	for _, r := range readings {
 		s.groups[r.entry.Group] = nil
@@ -96,7 +98,7 @@ func (s *sorter) groupFor(r *reading, queue string) *group {
 		id, title = hex.EncodeToString(sum[:])[:len(id)], title[:v.At]+v.Text+title[v.At+1:]
 		notes = g.Notes // what was said about the whole holds for each part
 	}
-	if s.group(id) == nil && !s.roomIn(queue) {
+	if s.group(id) == nil && !s.roomIn(queue, clean(title, maxLine)) {
 		id, title, notes = cause.ID(manyTexts), manyTexts, Notes{}
 	}
 	if s.group(id) == nil {
@@ -105,12 +107,19 @@ func (s *sorter) groupFor(r *reading, queue string) *group {
 	return s.groups[id]
 }
 
-func (s *sorter) roomIn(queue string) bool {
+func (s *sorter) roomIn(queue, title string) bool {
 	if _, asked := s.made[queue]; !asked {
 		s.made[queue] = single[int](s.t, `SELECT count(*) FROM {bins} WHERE queue = $1 AND made_at > $2`, queue, microsOf(s.t.now.Add(-time.Hour)))
 	}
 	s.made[queue]++
-	return s.made[queue] <= maxNewGroups
+	if s.made[queue] <= maxNewGroups {
+		s.unsaved[queue] = append(s.unsaved[queue], title)
+		return true
+	}
+	if s.floods[queue] == nil {
+		s.floods[queue] = loadFlood(s.t, queue, s.unsaved[queue])
+	}
+	return s.floods[queue].admit(title)
 }
 
 // add notes a message that is new in a bin.

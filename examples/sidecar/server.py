@@ -4,6 +4,7 @@ answer is the verdict. PORT is 8080 unless it is set."""
 
 import json
 import os
+import signal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 DONE, MALFORMED, HOLD, RETRY = 204, 422, 503, 500
@@ -47,10 +48,11 @@ class Orders(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     port = int(os.environ.get("PORT", "8080"))
     with ThreadingHTTPServer(("127.0.0.1", port), Orders) as server:
         print(f"orders are handled at http://127.0.0.1:{port}/", flush=True)
         try:
             server.serve_forever()
         except KeyboardInterrupt:
-            pass  # Ctrl-C is how it ends
+            pass  # Ctrl-C or SIGTERM is how it ends

@@ -33,13 +33,12 @@ type ruled struct {
 	fingerprint string
 }
 
-// rule counts the fate of m. It withholds any message but the probe that would be parked for the cause that tripped the
-// brake.
+// rule counts the fate of m. While the brake is on, it withholds any message but the probe that would be parked.
 func (b *braking) rule(m *Message, fate broker.Fate, fingerprint string, now time.Time) (r ruled) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.braked != "" {
-		return b.ruleBraked(m, fate, fingerprint)
+		return b.ruleBraked(m, fate)
 	}
 	switch fate {
 	case broker.FateDone, broker.FateDiscard, broker.FatePark:
@@ -49,15 +48,15 @@ func (b *braking) rule(m *Message, fate broker.Fate, fingerprint string, now tim
 	if !b.window.Add(now, fingerprint) {
 		return r
 	}
-	b.braked, b.since, b.open = fingerprint, now, make(chan struct{})
+	b.braked, b.since, b.open = b.window.MostFrequent(), now, make(chan struct{})
 	b.nudge()
-	return ruled{withheld: true, tripped: true, fingerprint: fingerprint}
+	return ruled{withheld: true, tripped: true, fingerprint: b.braked}
 }
 
-func (b *braking) ruleBraked(m *Message, fate broker.Fate, fingerprint string) (r ruled) {
+func (b *braking) ruleBraked(m *Message, fate broker.Fate) (r ruled) {
 	r.fingerprint = b.braked
 	if m != b.probe {
-		r.withheld = fingerprint == b.braked
+		r.withheld = fate == broker.FatePark
 		return r
 	}
 	b.probe = nil
@@ -139,7 +138,7 @@ func (j *job) askBrake() {
 	if r.tripped {
 		ev := j.event(EventBraked, b.cfg.Probe, j.cause)
 		ev.Fingerprint = r.fingerprint
-		ev.Text = "most messages would be parked for this one cause: the consumer takes no more messages; fix the cause, then resume it"
+		ev.Text = "most messages would be parked, most often with this fingerprint: the consumer takes no more messages; fix the cause, then resume it"
 		j.stint.event(ev)
 	}
 	if r.withheld {

@@ -275,3 +275,28 @@ func TestAConsumerThatTheBrokerForgotIsNotReadyForLong(t *testing.T) {
 		}
 	})
 }
+
+func TestTheBrakeTripsWhateverTheErrorsSay(t *testing.T) {
+	t.Parallel()
+	for _, names := range []int64{3, 100} {
+		var s sickness
+		cfg := holdfast.ConsumerConfig{Brake: half, Concurrency: 8, Handler: func(context.Context, *holdfast.Message) error {
+			n := s.calls.Add(1) % names
+			return holdfast.Park(fmt.Errorf("tenant z%c%c is suspended", 'g'+n/10, 'g'+n%10))
+		}}
+		try(t, cfg, func(tr *trial) {
+			tr.publish(bodies(100)...)
+			tr.wantBraked(&s)
+		})
+	}
+}
+
+func TestTheBrakeNamesTheMostFrequentCause(t *testing.T) {
+	t.Parallel()
+	try(t, holdfast.ConsumerConfig{Brake: half, Handler: failWith(holdfast.Park)}, func(tr *trial) {
+		tr.publish(append(bodies(4), "another error")...)
+		if h := tr.consumer.Health(); h.Braked != broker.Fingerprint("body 1") {
+			tr.Errorf("health: %+v", h)
+		}
+	})
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/brake"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/health"
+	"github.com/holdfast-mq/holdfast/internal/sensitive"
 )
 
 const (
@@ -70,11 +71,21 @@ type ConsumerConfig struct {
 	// no time at all.
 	Grace time.Duration
 
-	// Brake stops the consumer before it parks most messages for one cause. The zero
+	// Brake stops the consumer before it parks most messages. The zero
 	// value is off. It cannot be used with Answer, because callers are waiting.
 	Brake brake.Config
 
-	// Observer gets every event. It may be nil.
+	// SensitiveKeys names messages that carry a credential. They are retried and held like
+	// others, but discarded where they would be parked, even if the handler never saw
+	// them. [EventDiscarded] reports that with a Reason. No event shows their errors.
+	//
+	// A pattern matches the whole original routing key: * is any run of characters, and
+	// ? is one. "queue:NAME" matches all messages of a queue. SQS and Pub/Sub have no
+	// routing keys, so [NewConsumer] requires that form there.
+	SensitiveKeys []string
+
+	// Observer gets every event. If it is nil, warnings and errors go to the default
+	// logger of log/slog. For silence, pass [Observers] with no arguments.
 	Observer Observer
 
 	// Tracer follows each attempt. It may be nil.
@@ -143,9 +154,10 @@ func (c ConsumerConfig) handle() answer {
 // It keeps one session open while Run runs. The work on one session is a stint. The
 // stint's dispatcher lets messages in, and each of them is a job.
 type Consumer struct {
-	broker broker.Broker
-	cfg    ConsumerConfig
-	handle answer
+	broker  broker.Broker
+	cfg     ConsumerConfig
+	handle  answer
+	secrets sensitive.Rule
 
 	pause  pause
 	brake  *braking // nil where there is none
@@ -183,14 +195,15 @@ type Consumer struct {
 // names a field, its limit and the value.
 func NewConsumer(b broker.Broker, cfg ConsumerConfig) (*Consumer, error) {
 	cfg = cfg.withDefaults()
-	err := cfg.validate()
+	secrets, err := cfg.secretRule(b)
+	err = errors.Join(cfg.validate(), err)
 	if b == nil {
 		err = errors.Join(err, errors.New("consumer: the broker must not be nil"))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("holdfast: %w: %w", broker.ErrConfig, err)
 	}
-	c := &Consumer{broker: b, cfg: cfg, handle: cfg.handle(), slots: newSlots(cfg.Concurrency)}
+	c := &Consumer{broker: b, cfg: cfg, handle: cfg.handle(), secrets: secrets, slots: newSlots(cfg.Concurrency)}
 	c.ledger.aside = c.copies.aside
 	if cfg.Brake.On() {
 		c.brake = newBraking(cfg.Brake, c.nudge)

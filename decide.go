@@ -1,7 +1,7 @@
 package holdfast
 
 // This is the only place where a fate is chosen: before the handler runs (admit, giveBack),
-// after it (decide), and when the brake or the broker objects (withhold, instead).
+// after it (decide), and when the brake, the broker or the rule for secrets objects (withhold, instead, discardSecret).
 
 import (
 	"context"
@@ -220,12 +220,18 @@ func giveBack(f facts) decision {
 	return decision{attempt: f.attempt, lap: f.lap, crashes: f.crashes}.release(f)
 }
 
-// withhold decides for a message that would be parked for the cause that tripped the brake.
+// withhold decides for a message that would be parked while the brake is on.
 func (d decision) withhold(f facts) decision {
 	if d.reason != broker.ReasonCrashLoop {
 		d.crashes = 0 // the handler returned, so it crashed nothing
 	}
 	return d.release(f)
+}
+
+// discardSecret decides for a secret message that would be parked. The reason stays, for its event.
+func (d decision) discardSecret() decision {
+	d.fate = broker.FateDiscard
+	return d
 }
 
 // instead picks another fate when the broker can never carry out d, such as a reply to a forbidden address or a hold with

@@ -138,13 +138,13 @@ func (c *Consumer) nudge() {
 }
 
 func (c *Consumer) event(ev Event) {
-	if c.cfg.Observer == nil {
+	if !c.reports(ev.Kind) {
 		return
 	}
 	if ev.Queue = c.cfg.Queue; ev.Time.IsZero() {
 		ev.Time = time.Now()
 	}
-	observe(c.cfg.Observer, ev)
+	observe(c.observer(), ev)
 }
 
 // sleep waits for d and reports whether it did: false when ctx ended first.

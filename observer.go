@@ -31,7 +31,7 @@ const (
 	EventIsolated     EventKind = "isolated"      // a suspect runs alone
 	EventPaused       EventKind = "paused"        // the consumer takes no messages until its owner resumes it
 	EventResumed      EventKind = "resumed"       // it goes on
-	EventBraked       EventKind = "braked"        // the consumer has stopped, because most messages would be parked for one Fingerprint
+	EventBraked       EventKind = "braked"        // the consumer has stopped, because most messages would be parked; Fingerprint is the most frequent one
 	EventUnbraked     EventKind = "unbraked"      // it goes on; Text says why
 	EventOutage       EventKind = "outage"        // a dependency is down, and the consumer takes no messages
 	EventOutageOver   EventKind = "outage_over"   // the dependency answers again; Duration is how long it was down
@@ -55,7 +55,7 @@ type Event struct {
 	Try       int           // the last try inside it
 	Lap       int           // the laps spent, this hold included
 	Crashes   int           // deliveries that ended without a settlement
-	Reason    Reason        // of EventParked
+	Reason    Reason        // of EventParked, and of EventDiscarded for a secret message
 	Wait      time.Duration // until the next attempt, lap, try or connect
 	Duration  time.Duration // how long the handler ran, or the outage lasted
 	Settling  time.Duration // from the handler's end until the fate was durable, such as the confirm of a copy
@@ -88,6 +88,19 @@ func Observers(all ...Observer) Observer {
 			}
 		}
 	})
+}
+
+// reports says whether anybody gets events of this kind. Without an observer, a success costs no event.
+func (c *Consumer) reports(kind EventKind) bool {
+	return c.cfg.Observer != nil || logLevel(kind) >= slog.LevelWarn
+}
+
+// observer looks up the default logger each time, because a program may set it after NewConsumer.
+func (c *Consumer) observer() Observer {
+	if c.cfg.Observer != nil {
+		return c.cfg.Observer
+	}
+	return LogObserver(slog.Default())
 }
 
 // observe calls o and swallows any panic: an observer must not break the failure path.

@@ -115,9 +115,9 @@ func (j *job) judge(late bool) decision {
 		return decide(s.policy, j.facts, ruling{kind: kindDone})
 	}
 	j.facts.stopping = s.work.Err() != nil
-	r := s.ruling(j.cause, late)
-	if r.kind == kindAwait && !j.facts.stopping && !s.away(j.cause, r.ready) {
-		r = s.ruling(r.failure, late)
+	r := j.ruling(j.cause, late)
+	if r.kind == kindAwait && !j.facts.stopping && !s.away(j.shown(j.cause), r.ready) {
+		r = j.ruling(r.failure, late)
 		r.again = true
 	}
 	j.after = r.after
@@ -126,14 +126,15 @@ func (j *job) judge(late bool) decision {
 
 // ruling reads the verdict of a failure. A handler that was late is not classified: its error comes from our deadline,
 // not from a dependency.
-func (c *Consumer) ruling(err error, late bool) ruling {
+func (j *job) ruling(err error, late bool) ruling {
+	c := j.stint.Consumer
 	classify := c.cfg.Policy.Classify
 	if late {
 		classify = nil
 	}
 	r := rulingOf(err, classify)
 	if r.kind == kindPark && c.cfg.Answer != nil {
-		c.event(Event{Kind: EventParkIgnored, Err: err, Text: "a request cannot be parked by its handler, since a caller waits: this counts as a retry"})
+		c.event(Event{Kind: EventParkIgnored, Err: j.shown(err), Text: "a request cannot be parked by its handler, since a caller waits: this counts as a retry"})
 		r.kind = kindRetry
 	}
 	return r

@@ -12,6 +12,7 @@ import (
 // settle hands the job's fate to the driver.
 func (j *job) settle() {
 	j.askBrake()
+	j.applySecretRule()
 	set, now := broker.Settlement{Fate: j.decision.fate}, time.Now()
 	switch set.Fate {
 	case broker.FateDone:
@@ -171,13 +172,16 @@ var fateEvents = [...]EventKind{
 var kept = [len(fateEvents)]bool{broker.FateDelay: true, broker.FateHold: true, broker.FatePark: true}
 
 func (j *job) tellFate() {
-	if j.stint.cfg.Observer == nil && j.span == nil {
+	if !j.stint.reports(fateEvents[j.decision.fate]) && j.span == nil {
 		return
 	}
 	ev := j.event(fateEvents[j.decision.fate], j.decision.wait, j.cause)
 	ev.Settling = ev.Time.Sub(j.settling)
 	if kept[j.decision.fate] && j.cause != nil {
 		ev.Fingerprint = fingerprintOf(j.cause)
+	}
+	if ev.Kind == EventDiscarded && ev.Reason != "" {
+		ev.Text = "the message matches the sensitive keys, so it was not parked"
 	}
 	j.stint.event(ev)
 	j.endSpan(ev)
@@ -212,7 +216,7 @@ func (j *job) news(name string) broker.News {
 		Attempt: j.facts.attempt, Host: hostname(), Release: broker.CutText(j.stint.cfg.Release, maxKind),
 	}
 	if j.cause != nil {
-		text, _ := describe(j.cause)
+		text, _ := describe(j.shown(j.cause))
 		news.Error, _ = cutText(text, maxErrorText)
 	}
 	return news
@@ -220,9 +224,6 @@ func (j *job) news(name string) broker.News {
 
 // tellUnsettled reports a failed settlement. again says whether it will be retried.
 func (j *job) tellUnsettled(err error, again bool) {
-	if j.stint.cfg.Observer == nil && j.span == nil {
-		return
-	}
 	ev := j.event(EventUnsettled, 0, err)
 	j.stint.event(ev)
 	if !again {
@@ -236,6 +237,9 @@ func (j *job) tell(kind EventKind, wait time.Duration, err error) {
 
 func (j *job) event(kind EventKind, wait time.Duration, err error) Event {
 	m := j.d.Message()
+	if kind != EventUnsettled && kind != EventSlowHandler { // these errors are not the handler's
+		err = j.shown(err)
+	}
 	return Event{
 		Kind: kind, Time: time.Now(), Queue: j.stint.cfg.Queue, MessageID: m.ID, CaptureID: j.captureID, Origin: m.Origin,
 		Attempt: j.facts.attempt, Try: j.facts.try, Lap: j.decision.lap, Crashes: j.facts.crashes,

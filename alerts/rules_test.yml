@@ -208,7 +208,7 @@ tests:
         exp_alerts:
           - exp_labels: {queue: 'orders', severity: 'critical'}
             exp_annotations:
-              summary: "The brake has stopped the consumer of orders: most of its messages would be parked for one cause"
+              summary: "The brake has stopped the consumer of orders: most of its messages would be parked"
               description: "What users see: everything from this queue waits, on purpose."
               runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/poison-message.md#detection"
   - name: 'HoldfastBraked does not fire: of a brake that is released'

@@ -112,7 +112,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The brake has stopped the consumer of {{ $labels.queue }}: most of its messages would be parked for one cause"
+          summary: "The brake has stopped the consumer of {{ $labels.queue }}: most of its messages would be parked"
           description: "What users see: everything from this queue waits, on purpose."
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/poison-message.md#detection
       - alert: HoldfastOutage

@@ -1,4 +1,4 @@
-// Package brake notices when most failures have one cause.
+// Package brake notices when most messages fail.
 //
 // A consumer with a brake stops before one bad deploy makes it park a whole queue: see
 // [Config]. [Counter] does the counting. You can use it for anything else that should
@@ -25,10 +25,10 @@ const (
 // Config says when to stop. The zero value means no brake.
 //
 // A consumer counts the messages with a final fate: done, parked or discarded. Each
-// process counts for itself, and starts again after a restart. Failures are grouped by
-// broker.Fingerprint.
+// process counts for itself, and starts again after a restart. All failures count
+// together, because one cause can have many error texts.
 type Config struct {
-	// Share is the share of the messages in a window that one fingerprint must exceed:
+	// Share is the share of the messages in a window that the failures must exceed:
 	// above 0 and below 1. 0 means no brake.
 	Share float64
 
@@ -36,7 +36,7 @@ type Config struct {
 	// minute.
 	Window time.Duration
 
-	// Min is the minimum number of messages with that fingerprint: 1 to 1,000,000. 0 means 20. The last of them trips the
+	// Min is the minimum number of failures: 1 to 1,000,000. 0 means 20. The last of them trips the
 	// brake and is not parked.
 	Min int
 
@@ -87,22 +87,23 @@ const (
 	// windowParts is how finely a window slides.
 	windowParts = 12
 
-	// maxFingerprints bounds what one part of a window remembers. Further fingerprints count only towards the total: with
-	// so many different ones, none dominates.
+	// maxFingerprints bounds what one part of a window remembers. Further fingerprints count only towards the totals.
 	maxFingerprints = 64
 )
 
 // Counter counts the final fates of the last [Config].Window. The caller passes the
 // time. Its methods must not be called concurrently.
 type Counter struct {
-	cfg   Config
-	parts [windowParts]windowPart
+	cfg    Config
+	parts  [windowParts]windowPart
+	latest int64 // the interval of the last Add
 }
 
 type windowPart struct {
-	number int64 // the interval that it counts, numbered from the Unix epoch
-	all    int
-	failed map[string]int // by fingerprint
+	number   int64 // the interval that it counts, numbered from the Unix epoch
+	all      int
+	failures int
+	failed   map[string]int // by fingerprint
 }
 
 // NewCounter returns a counter for c, which must have its defaults and be valid.
@@ -116,26 +117,49 @@ func (w *Counter) Add(now time.Time, fingerprint string) (trips bool) {
 	if p.number != number {
 		*p = windowPart{number: number}
 	}
+	w.latest = number
 	p.all++
 	if fingerprint == "" {
 		return false
 	}
+	p.failures++
 	if _, known := p.failed[fingerprint]; known || len(p.failed) < maxFingerprints {
 		if p.failed == nil {
 			p.failed = map[string]int{}
 		}
 		p.failed[fingerprint]++
 	}
-	return w.exceeded(number, fingerprint)
+	return w.exceeded()
 }
 
-func (w *Counter) exceeded(number int64, fingerprint string) bool {
-	all, same := 0, 0
-	for i := range w.parts {
-		if p := &w.parts[i]; 0 <= number-p.number && number-p.number < windowParts {
+func (w *Counter) inWindow(p windowPart) bool {
+	return 0 <= w.latest-p.number && w.latest-p.number < windowParts
+}
+
+func (w *Counter) exceeded() bool {
+	all, failures := 0, 0
+	for _, p := range w.parts {
+		if w.inWindow(p) {
 			all += p.all
-			same += p.failed[fingerprint]
+			failures += p.failures
 		}
 	}
-	return same >= w.cfg.Min && float64(same) > w.cfg.Share*float64(all)
+	return failures >= w.cfg.Min && float64(failures) > w.cfg.Share*float64(all)
+}
+
+// MostFrequent returns a fingerprint with the most failures in the window that ends at
+// the last [Counter.Add], or "" if nothing has failed in it.
+func (w *Counter) MostFrequent() (most string) {
+	sums := map[string]int{}
+	for _, p := range w.parts {
+		if !w.inWindow(p) {
+			continue
+		}
+		for fingerprint, n := range p.failed {
+			if sums[fingerprint] += n; sums[fingerprint] > sums[most] {
+				most = fingerprint
+			}
+		}
+	}
+	return most
 }

@@ -1,10 +1,12 @@
 package failures
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -21,8 +23,9 @@ var batch = broker.Batch{Messages: 500, Bytes: 8 << 20, Wait: 200 * time.Millise
 // Intake puts the messages of one queue into the store. A [Server] has one for each queue
 // that it drains.
 type Intake struct {
-	db    database
-	place int64
+	db     database
+	place  int64
+	logger *slog.Logger // nil means the default one
 
 	brokerName, queue string
 }
@@ -47,7 +50,7 @@ func (s *Store) Intake(ctx context.Context, brokerName, queue string) (Intake, e
 
 // Keep commits a batch. It leaves out copies that it certainly has already, and marks those
 // that it may have. If you call it again after an error, set Redelivered: the commit may have
-// succeeded.
+// succeeded. It drops, counts and logs messages that match [Policy].SensitiveKeys.
 func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
 	arrivals := make([]arrival, len(messages))
 	var scratch []byte
@@ -55,10 +58,13 @@ func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
 		scratch = envelope.Append(scratch[:0], m)
 		arrivals[i] = newArrival(m, slices.Clone(scratch))
 	}
-	return in.db.writeUnder(ctx, lockArrivals, "storing messages", func(t *tx) error {
+	var secrets secretReport
+	err := in.db.writeUnder(ctx, lockArrivals, "storing messages", func(t *tx) error {
 		if in.findPlace(t) != in.place { // the number may now mean another queue, on another broker
 			return errorf(store.ErrSchema, "the failure store was restored or created again while this server ran: restart holdfast serve")
 		}
+		arrivals, report := dropSecrets(t, arrivals)
+		secrets = report
 		in.findOvertaken(t, arrivals)
 		known, seq := in.known(t, arrivals), t.counters[arrived]
 		rows := make([]list, 0, len(arrivals))
@@ -79,6 +85,10 @@ func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
 		t.set(arrived, seq)
 		return nil
 	})
+	if err == nil {
+		secrets.log(cmp.Or(in.logger, slog.Default()), in)
+	}
+	return err
 }
 
 // findOvertaken finds first deliveries that another server may have stored as redeliveries, while

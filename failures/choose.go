@@ -133,6 +133,7 @@ func (c *chooser) add(t *tx, readings []*reading) {
 	bySeq, seqs := numbered(readings)
 	taken, messages := takenBy(t, seqs), standings(t, seqs)
 	roots, doubtful, edited := c.noteGroups(t, messages), leftInDoubt(t, seqs), sentEdited(t, messages)
+	c.secrets = secretRule(t)
 	var rows []list
 	for _, m := range messages {
 		r := bySeq[m.seq]

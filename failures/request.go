@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/sensitive"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -150,10 +151,12 @@ func (e *Edit) check(m *broker.Message, kind Kind) error {
 type recipe struct {
 	*plan
 	replay triage.ReplayOptions
+
+	secrets sensitive.Rule // read for each batch, because the policy may change after the preview
 }
 
 func newRecipe(p *plan) (*recipe, error) {
-	r := &recipe{p, triage.ReplayOptions{
+	r := &recipe{plan: p, replay: triage.ReplayOptions{
 		Queue: p.Queue, Force: p.Queue != "", Malformed: p.Malformed || p.Edit != nil, AcceptOrigin: p.AcceptOrigin, Expiration: p.Expiration,
 		Named: p.Filter.Values("queue"), RetryPermitted: p.RetryPermitted,
 	}}
@@ -172,6 +175,8 @@ func (r *recipe) action(m stored) (a broker.Action, refusal string) {
 	switch {
 	case r.Kind == Discard:
 		return broker.Action{Verb: broker.VerbDrop}, ""
+	case r.Kind != Answer && isSecret(r.secrets, m.Stored):
+		return a, "it matches sensitive_keys, so it is never sent again: discard it"
 	case r.Kind == GiveBack:
 		return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: m.Queue}}, ""
 	case r.Kind == Answer && m.Message.ReplyTo == "":

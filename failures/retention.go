@@ -25,6 +25,10 @@ type Policy struct {
 
 	// Hide names sensitive values. If it changes, the store indexes all messages again.
 	Hide Hiding `json:"hide,omitzero"`
+
+	// SensitiveKeys names messages that carry a credential, with the patterns of a consumer's SensitiveKeys. The store
+	// drops them when they arrive. No plan replays or gives back those that it has already.
+	SensitiveKeys []string `json:"sensitive_keys,omitempty"`
 }
 
 const (
@@ -57,6 +61,9 @@ func (p Policy) String() string {
 	if hidden := slices.Concat(p.Hide.Headers, p.Hide.Fields); len(hidden) > 0 {
 		approval += "; hidden are " + strings.Join(hidden, ", ")
 	}
+	if len(p.SensitiveKeys) > 0 {
+		approval += "; never stored or replayed are " + strings.Join(p.SensitiveKeys, ", ")
+	}
 	return fmt.Sprintf("waiting messages stay %s, others for %s; plans %s", waiting, period(p.withDefaults().KeepClosed), approval)
 }
 
@@ -75,6 +82,9 @@ func policyOf(t *tx) Policy {
 func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 	if p = p.withDefaults(); p.KeepClosed < 0 || p.KeepWaiting < 0 {
 		return errorf(ErrInvalid, "a retention cannot be negative")
+	}
+	if err := p.checkSensitiveKeys(nil); err != nil {
+		return err
 	}
 	return by.do(ctx, s.db, "setting the policy", func(t *tx) error {
 		was := policyOf(t)

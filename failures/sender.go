@@ -58,6 +58,7 @@ func (s *sender) send(ctx context.Context, next *parcel) {
 	}
 	messages := make(map[int64]stored, len(seqs))
 	err := s.db.read(ctx, "reading messages", func(t *tx) error {
+		s.secrets = secretRule(t)
 		for _, m := range load(t, seqs) {
 			messages[m.seq] = m
 		}

@@ -58,7 +58,7 @@ type ServerConfig struct {
 	// at least a second. 0 means 15 seconds.
 	Lease time.Duration
 
-	// Logger is told when something begins to fail and when it works again. It may be nil.
+	// Logger is told when something begins to fail and when it works again, and of dropped secrets. nil means [slog.Default].
 	Logger *slog.Logger
 }
 
@@ -85,11 +85,14 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 		}
 		brokers[b.Name] = &b
 	}
+	if err := c.Policy.checkSensitiveKeys(c.Brokers); err != nil {
+		return nil, err
+	}
 	host, _ := os.Hostname() // the name is unique without it
 	return &Server{
 		store: s, policy: c.Policy, brokers: brokers,
 		foreman: &foreman{db: s.db, brokers: brokers, lease: c.Lease, name: clean(host, maxName/2) + "/" + secret()[:6]},
-		chores:  &chores{logger: cmp.Or(c.Logger, slog.New(slog.DiscardHandler)), failing: map[string]error{opening: errStarting}},
+		chores:  &chores{logger: cmp.Or(c.Logger, slog.Default()), failing: map[string]error{opening: errStarting}},
 	}, nil
 }
 
@@ -185,6 +188,7 @@ func (s *Server) prepare(ctx context.Context) (drains []*drain, box string, err 
 			if err != nil {
 				return nil, "", err
 			}
+			in.logger = s.chores.logger
 			drains = append(drains, &drain{Intake: in, broker: b, chores: s.chores})
 		}
 	}

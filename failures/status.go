@@ -38,6 +38,9 @@ type Status struct {
 	// every minute while there are some.
 	Expiring int64 `json:"expiring,omitempty"`
 
+	// SecretsDropped is how many messages matched [Policy].SensitiveKeys and were not stored. It is 0 in a part of the store.
+	SecretsDropped int64 `json:"secrets_dropped,omitempty"`
+
 	Places   []Place   `json:"places"`
 	Backlogs []Backlog `json:"backlogs"`
 	Plans    []Plan    `json:"open_plans"`
@@ -85,6 +88,9 @@ func (s *Store) Status(ctx context.Context) (status Status, err error) {
 			if t.scope.hasPlan(p) {
 				status.Plans = append(status.Plans, p.shown(t))
 			}
+		}
+		if t.scope == nil {
+			status.SecretsDropped = t.counters[secretsDropped]
 		}
 		t.scope.narrow(&status)
 		return nil

@@ -144,7 +144,7 @@ func (t *Telemetry) observeConsumers(m *maker) {
 	alone := m.gauge("holdfast.one_at_a_time", "", "1 while one message is taken at a time, since one may have killed a process.")
 	refused := m.gauge("holdfast.credentials_refused", "", "1 while the broker refuses the login.")
 	paused := m.gauge("holdfast.paused", "", "1 while the consumer takes no messages, because its owner has paused it.")
-	braked := m.gauge("holdfast.braked", "", "1 while the brake is on: most messages would be parked for one cause.")
+	braked := m.gauge("holdfast.braked", "", "1 while the brake is on: most messages would be parked.")
 	outage := m.gauge("holdfast.outage", "", "1 while the consumer takes no messages, because a dependency is down.")
 	m.callback(func(_ context.Context, o metric.Observer) error {
 		for q, s := range t.standings() {

@@ -145,7 +145,7 @@ spec:
           description: 'What users see: everything from this queue waits, on purpose.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/poison-message.md#detection
           summary: 'The brake has stopped the consumer of {{ $labels.queue }}: most of
-            its messages would be parked for one cause'
+            its messages would be parked'
         expr: holdfast_braked == 1
         for: 0m
         labels:

@@ -104,6 +104,9 @@ func (k *Keeper) broker(ctx context.Context, b *ServedBroker) (out failures.Brok
 		return out, b.errorf("%w", err)
 	}
 	k.brokers = append(k.brokers, opened)
+	if err := k.Config.checkSensitiveKeys(opened); err != nil {
+		return out, b.errorf("sensitive_keys: %w", err)
+	}
 	shown := console.Broker{Name: b.Name, Driver: opened}
 	for _, q := range b.Queues {
 		shown.Queues = append(shown.Queues, q.Name)

@@ -85,6 +85,7 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 				c.Broker(Named{name, key.Where()}).read(v)
 			})
 		},
+		"sensitive_keys": func(v settings.Value) { c.Policy.SensitiveKeys = ReadSensitiveKeys(v) },
 		"retention": func(v settings.Value) {
 			v.Fields(settings.Fields{
 				"closed_days":  func(v settings.Value) { c.Policy.KeepClosed = days(v) },

@@ -72,6 +72,7 @@ func Consume(ctx context.Context, getenv func(string) string, out io.Writer) err
 	h := &handler{out: json.NewEncoder(out)}
 	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
 		Queue: s.queue(), Handler: h.handle, Policy: policy, Concurrency: concurrency, Prefetch: prefetch,
+		Observer: holdfast.Observers(), // the failures are deliberate, and stderr must show why the process ended
 	})
 	if err != nil {
 		return err

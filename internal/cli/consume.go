@@ -122,7 +122,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *root, b app.Broker, c *co
 	return err
 }
 
-var errBraked = errors.New("the brake is on, since most messages failed for one cause, and the rest are still in the queue: see holdfast parked; " +
+var errBraked = errors.New("the brake is on, since most messages failed, and the rest are still in the queue: see holdfast parked; " +
 	"fix the cause, then run the same command again")
 
 // graceOrNone turns a typed 0, which is none, into what the library calls so.

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
@@ -108,6 +109,8 @@ func (q *queueFlags) read(flag *pflag.Flag, v settings.Value) {
 		v.Fail("has no value: leave it out for the default, or write [] for one attempt")
 	case flag.Name == "ladder":
 		q.ladder = cmp.Or(strings.Join(texts(), ","), "none")
+	case flag.Name == "sensitive-keys":
+		q.sensitiveKeys = app.ReadSensitiveKeys(v)
 	case isList:
 		_ = list.Replace(texts()) // any text is a string
 	case flag.Value.Type() == "bool":

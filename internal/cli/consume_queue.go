@@ -55,6 +55,8 @@ type queueFlags struct {
 	policy    holdfast.Policy
 	brake     brake.Config
 
+	sensitiveKeys []string
+
 	prefetch    int
 	concurrency int
 }
@@ -72,6 +74,7 @@ func newQueueFlags(name string) *queueFlags {
 	flags.StringSliceVar(&q.replyTo, "reply-to", nil, "with --request, also reply to this `QUEUE` (repeatable; * at the end matches any ending); without it, reply only to addresses that the broker itself made for a caller")
 	flags.IntVar(&q.prefetch, "prefetch", 0, "how many unacknowledged messages the broker may send; default 100, or twice as many as can be worked on at once")
 	flags.IntVar(&q.concurrency, "concurrency", 1, "how many messages to work on at once; with --worker, how many workers to run")
+	flags.StringArrayVar(&q.sensitiveKeys, "sensitive-keys", nil, "discard messages whose original key matches this `GLOB` instead of parking them (repeatable; queue:NAME matches a whole queue); use it for messages that carry a token or password")
 	q.addPolicy()
 	q.addBrake()
 	return q
@@ -91,8 +94,8 @@ func (q *queueFlags) addPolicy() {
 
 func (q *queueFlags) addBrake() {
 	flags, b := q.flags, &q.brake
-	flags.Float64Var(&b.Share, "brake", defaultBrake.Share, "the brake: stop taking messages before more than this `SHARE` of them is parked for one cause; 0 turns it off")
-	flags.IntVar(&b.Min, "brake-min", defaultBrake.Min, "the brake: how many messages must fail for that cause before it stops")
+	flags.Float64Var(&b.Share, "brake", defaultBrake.Share, "the brake: stop taking messages before more than this `SHARE` of them is parked; 0 turns it off")
+	flags.IntVar(&b.Min, "brake-min", defaultBrake.Min, "the brake: how many messages must fail before it stops")
 	flags.DurationVar(&b.Window, "brake-window", defaultBrake.Window, "the brake: the period over which it counts failures")
 	flags.DurationVar(&b.Probe, "brake-probe", defaultBrake.Probe, "the brake: how often to try one message; if that succeeds, the brake releases; 0 is never")
 }
@@ -140,7 +143,7 @@ func (q *queueFlags) atOnce() int { return cmp.Or(q.concurrency, 1) * max(q.batc
 
 func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
 	cfg := holdfast.ConsumerConfig{
-		Queue: q.name, ReplyTo: q.replyTo, Policy: q.policy, Concurrency: q.atOnce(),
+		Queue: q.name, ReplyTo: q.replyTo, Policy: q.policy, Concurrency: q.atOnce(), SensitiveKeys: q.sensitiveKeys,
 		Prefetch: cmp.Or(q.prefetch, min(max(2*q.atOnce(), defaultPrefetch), maxPrefetch)),
 	}
 	if q.request {

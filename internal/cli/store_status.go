@@ -93,6 +93,9 @@ func (d *desk) showStatus(troubles []string) {
 	}
 	d.print("%s", booksText(d.status.Books))
 	d.print("Policy: %s.", d.status.Policy)
+	if n := d.status.SecretsDropped; n > 0 {
+		d.print("Messages dropped by sensitive_keys: %d.", n)
+	}
 	if d.status.Served {
 		d.print("holdfast serve last reported %s.", d.ago(d.status.ServedAt)) // it may have stopped since
 	}

@@ -3,6 +3,7 @@ package demo
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -19,6 +20,7 @@ func newServer(stage Stage, store *failures.Store) (*failures.Server, error) {
 	return failures.NewServer(store, failures.ServerConfig{
 		Brokers: []failures.Broker{{Name: BrokerName, Driver: stage, Queues: []string{parkedPlace(stage)}}},
 		Lease:   time.Second, // the next run waits that long for the plan of a killed one
+		Logger:  slog.New(slog.DiscardHandler),
 	})
 }
 

@@ -101,3 +101,9 @@ func TestThePictureMovesAndIsSmall(t *testing.T) {
 		t.Errorf("%d frames in %d bytes", len(picture.Image), len(content))
 	}
 }
+
+func TestTheConsumerCatchesSIGTERM(t *testing.T) {
+	if !regexp.MustCompile(`NotifyContext\(.*syscall\.SIGTERM`).MatchString(block(t, "go", 0)) {
+		t.Error("a deploy would kill the README's program before it has drained")
+	}
+}

@@ -1,0 +1,54 @@
+package holdfast
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/sensitive"
+)
+
+// secretRule reads SensitiveKeys, and refuses a rule that could not work for this queue on b.
+func (c ConsumerConfig) secretRule(b broker.Broker) (sensitive.Rule, error) {
+	rule, err := sensitive.Parse(c.SensitiveKeys)
+	switch {
+	case err != nil:
+		return rule, fmt.Errorf("consumer: SensitiveKeys: %w", err)
+	case !rule.On() || rule.Covers(c.Queue):
+		return rule, nil
+	case !rule.HasKeys():
+		return rule, errors.New("consumer: SensitiveKeys names only other queues, so it would protect nothing")
+	case sensitive.Keyless(b):
+		return rule, fmt.Errorf("consumer: SensitiveKeys: %w", sensitive.ErrKeyless)
+	}
+	return rule, nil
+}
+
+// applySecretRule discards a secret message that would be parked. It comes after the brake, so
+// that a bad deploy cannot discard a whole queue.
+func (j *job) applySecretRule() {
+	switch s := j.stint; {
+	case j.decision.fate != broker.FatePark:
+	case j.secret():
+		j.decision = j.decision.discardSecret()
+	case s.secrets.Unchecked(j.d.Message().Origin) && j.refusals == 0:
+		ev := j.event(EventWarning, 0, nil)
+		ev.Text = "this message has no routing key to compare with the sensitive keys, and is parked; if this queue carries secrets, write queue:NAME"
+		s.event(ev)
+	}
+}
+
+func (j *job) secret() bool {
+	s, m := j.stint, j.d.Message()
+	return s.secrets.On() && (s.secrets.Covers(s.cfg.Queue) || s.secrets.Match(m.Origin, m.Headers))
+}
+
+var errSecret = errors.New("the error of a secret message is not shown")
+
+// shown hides the error of a secret message, because it may quote the body.
+func (j *job) shown(err error) error {
+	if err != nil && j.secret() {
+		return errSecret
+	}
+	return err
+}

@@ -1,0 +1,95 @@
+package holdfast_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/membroker"
+)
+
+func (tr *trial) publishKey(key string, headers map[string]any) {
+	tr.Helper()
+	tr.broker.Bind("shop", key, queue)
+	if err := tr.broker.Publish(tr.Context(), broker.Target{Exchange: "shop", Key: key}, &broker.Message{Body: []byte("body of " + key), Headers: headers}); err != nil {
+		tr.Fatal(err)
+	}
+}
+
+func failWith(verdict func(error) error) holdfast.Handler {
+	return func(_ context.Context, m *holdfast.Message) error { return verdict(errors.New(string(m.Body))) }
+}
+
+func TestSecretsAreNeverParked(t *testing.T) {
+	t.Parallel()
+	type table map[string]any
+	for reason, handler := range map[holdfast.Reason]holdfast.Handler{
+		broker.ReasonVerdict: failWith(holdfast.Park), broker.ReasonExhausted: failWith(holdfast.Retry),
+		broker.ReasonLapsExhausted: failWith(holdfast.Hold), broker.ReasonCrashLoop: failWith(holdfast.Suspect),
+		broker.ReasonMalformed: holdfast.JSON(func(context.Context, int, *holdfast.Message) error { return nil }),
+	} {
+		cfg := holdfast.ConsumerConfig{Handler: handler, SensitiveKeys: []string{"invite.*"}, Policy: holdfast.Policy{Crashes: 1, Laps: 1}}
+		try(t, cfg, func(tr *trial) {
+			tr.publishKey("invite.eu.sent", nil)
+			tr.publishKey("copy", map[string]any{"CC": []any{"invite.sent"}})
+			tr.publishKey("retry", map[string]any{"x-death": []any{nil, table{"queue": queue, "routing-keys": []any{"invite.sent"}}}})
+			tr.publishKey("no.invite.sent", nil)
+			tr.pass(time.Hour)
+			if b := tr.consumer.Books(); b.Discarded != 3 || len(tr.parked()) != 1 || tr.count(holdfast.EventDiscarded) != 3 {
+				tr.Errorf("%s: %+v", reason, b)
+			}
+			for _, e := range tr.events {
+				if e.Kind == holdfast.EventDiscarded && e.Reason != reason || strings.Contains(fmt.Sprint(e.Err), "body of invite") {
+					tr.Errorf("%s: %+v", reason, e)
+				}
+			}
+		})
+	}
+}
+
+func TestSecretsTripTheBrake(t *testing.T) {
+	t.Parallel()
+	try(t, holdfast.ConsumerConfig{Handler: failWith(holdfast.Park), SensitiveKeys: []string{"queue:" + queue}, Brake: half}, func(tr *trial) {
+		tr.publish(bodies(50)...)
+		if b := tr.consumer.Books(); b.Discarded != 4 || len(tr.broker.Messages(queue)) != 46 {
+			tr.Errorf("books: %+v", b)
+		}
+	})
+}
+
+func TestSensitiveKeysWarnOfAMessageWithoutAKey(t *testing.T) {
+	t.Parallel()
+	try(t, holdfast.ConsumerConfig{Handler: failWith(holdfast.Park), SensitiveKeys: []string{"invite.*"}}, func(tr *trial) {
+		tr.publish("one")
+		if len(tr.parked()) != 1 || tr.count(holdfast.EventWarning) != 1 {
+			tr.Errorf("events: %+v", tr.events)
+		}
+	})
+}
+
+type keylessBroker struct {
+	*membroker.Broker
+	keyless bool
+}
+
+func (b keylessBroker) Keyless() bool { return b.keyless }
+
+func TestSensitiveKeysThatCannotWorkAreRefused(t *testing.T) {
+	t.Parallel()
+	for pattern, works := range map[string][2]bool{ // with routing keys, and without
+		"*": {true, true}, "queue:ord*": {true, true}, "invite.*": {true, false},
+		"": {}, "queue:": {}, "queue:other": {}, "invite.#": {}, "invite.>": {}, "a,b": {}, "a b": {}, "^invite": {}, "\xff": {},
+	} {
+		for i, want := range works {
+			cfg := holdfast.ConsumerConfig{Queue: queue, Handler: failWith(holdfast.Park), SensitiveKeys: []string{pattern}}
+			if _, err := holdfast.NewConsumer(keylessBroker{keyless: i == 1}, cfg); errors.Is(err, broker.ErrConfig) == want {
+				t.Errorf("%q, keyless %v: %v", pattern, i == 1, err)
+			}
+		}
+	}
+}

@@ -11,7 +11,7 @@ import (
 // Resume ends a hold early, because the outage is over. It moves the messages from the
 // hold p to queue, each with its capture, so attempts and laps continue where they
 // were. A message that belongs to another queue, or to another namespace, is refused and
-// stays. Its own hold will end.
+// stays. Its own hold will end. A message that Holdfast did not hold is refused, too.
 //
 // If a consumer watches the hold, it may have the first message in hand. That one
 // returns when its time is over, or when the consumer stops.
@@ -20,6 +20,9 @@ func Resume(ctx context.Context, s broker.Sifter, p Place, queue string, b Bound
 		return Outcome{}, errors.New("triage: a resume needs the name of the queue")
 	}
 	return newPass(p, b, func(m *broker.Stored) (broker.Action, string, error) {
+		if m.Capture == nil && m.CaptureErr == nil || textOf(m.Message.Headers[broker.HeaderQueue]) == m.Queue {
+			return broker.Action{}, fmt.Sprintf("Holdfast did not hold it: %q may be somebody else's queue", m.Queue), nil
+		}
 		if recordedOrigin(m).known && m.Message.Origin.Queue != queue {
 			return broker.Action{}, fmt.Sprintf("it belongs to queue %q", m.Message.Origin.Queue), nil
 		}

@@ -41,6 +41,8 @@ type returner struct {
 
 	undeleted atomic.Pointer[string] // the receipt of a message that was copied and could not be deleted
 	warned    bool                   // since the last successful receive; used only by look
+
+	warnForeign sync.Once
 }
 
 func newReturner(l *lender, url, parked string) *returner {
@@ -55,8 +57,11 @@ func (r *returner) run() {
 		select {
 		case <-timer.C:
 			r.plan.pass(time.Now())
-			r.look()
-			idle = time.Now().Add(r.lease)
+			ours, foreign := r.look()
+			r.leave(foreign)
+			if idle = time.Now().Add(r.lease); ours == 0 && len(foreign) > 0 {
+				idle = time.Now().Add(foreignPause)
+			}
 		case <-r.plan.changed:
 		case <-r.lender.loans.Done():
 			return
@@ -66,8 +71,9 @@ func (r *returner) run() {
 }
 
 // look goes through all that is visible. An error ends it, and the next look tries again.
-func (r *returner) look() {
-	for r.lender.loans.Err() == nil && r.mayDelete() {
+// It counts our messages, and returns the others, which are still hidden.
+func (r *returner) look() (ours int, foreign []hiding) {
+	for len(foreign) < mostForeign && r.lender.loans.Err() == nil && r.mayDelete() {
 		// Finish even if the session ends: an interrupted request has an unknown outcome, and could cause a duplicate copy.
 		list, age, err := r.lender.client.receive(context.Background(), r.asking())
 		switch {
@@ -77,13 +83,15 @@ func (r *returner) look() {
 			r.stuck(err)
 		}
 		if len(list) == 0 {
-			return
+			break
 		}
 		until := time.Now().Add(lease.Sure(r.lease) - age)
-		due, later := r.sort(list)
+		due, later, others := r.sort(list)
+		ours, foreign = ours+len(due)+len(later), append(foreign, others...)
 		r.postpone(later)
 		r.bringBack(due, until)
 	}
+	return ours, foreign
 }
 
 // stuck warns once each time that the hold queue stops working: nothing else shows it.
@@ -126,9 +134,13 @@ type held struct {
 }
 
 // sort separates the due messages from the rest. It waits for none, since that would delay the whole batch.
-func (r *returner) sort(list []types.Message) (due, later []held) {
+func (r *returner) sort(list []types.Message) (due, later []held, foreign []hiding) {
 	for _, raw := range list {
 		h := held{letter: open(raw, true)}
+		if !h.heldFor(r.lender.sub.Queue) {
+			foreign = append(foreign, hiding{h.receipt, 0})
+			continue
+		}
 		h.capture, _ = h.letter.capture("")
 		r.lender.client.clock.saw(h.sent)
 		wait := cmp.Or(time.Duration(h.packed.Wait)*time.Millisecond, r.lender.sub.Hold)
@@ -138,7 +150,7 @@ func (r *returner) sort(list []types.Message) (due, later []held) {
 			due = append(due, h)
 		}
 	}
-	return due, later
+	return due, later, foreign
 }
 
 func (r *returner) until(due time.Time) time.Duration { return due.Sub(r.lender.client.clock.now()) }

@@ -31,9 +31,12 @@ func TestAHoldThatIsNearlyOverIsNotWaitedFor(t *testing.T) {
 		began := time.Now()
 		dueIn := func(left time.Duration) types.Message {
 			sent := began.Add(left - time.Minute)
-			return types.Message{Attributes: map[string]string{"SentTimestamp": strconv.FormatInt(sent.UnixMilli(), 10)}}
+			return types.Message{
+				Attributes:        map[string]string{"SentTimestamp": strconv.FormatInt(sent.UnixMilli(), 10)},
+				MessageAttributes: attributes{packedName: textAttribute(`{"wait":60000}`)},
+			}
 		}
-		due, later := r.sort([]types.Message{dueIn(0), dueIn(time.Millisecond), dueIn(4 * time.Second)})
+		due, later, _ := r.sort([]types.Message{dueIn(0), dueIn(time.Millisecond), dueIn(4 * time.Second)})
 		if len(due) != 1 || len(later) != 2 || time.Since(began) != 0 {
 			t.Errorf("%d are due and %d are not, after %v", len(due), len(later), time.Since(began))
 		}

@@ -41,6 +41,8 @@ type returner struct {
 	news   chan time.Time
 	once   sync.Once // for failed
 
+	warnForeign sync.Once
+
 	wakes []time.Time // when hidden messages reappear; used only by look
 	owed  []string    // the ack ids of originals that were copied and not removed; used only by look
 }
@@ -94,7 +96,7 @@ func (r *returner) look() time.Time {
 		r.failed(classify("look into "+r.place.subscription(), "pubsub.subscriptions.consume", err))
 		return time.Now().Add(breath)
 	}
-	full := len(list) == perLook
+	list, full := r.own(list)
 	next := time.Now().Add(lookEvery)
 	var due []*pubsubpb.ReceivedMessage
 	early := map[int32][]string{} // by how long to hide them

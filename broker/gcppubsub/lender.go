@@ -54,6 +54,8 @@ type lender struct {
 
 	looked time.Time    // for returned copies; used only by Fetch
 	asleep atomic.Int32 // streamed messages that the broker delays and still counts as out
+
+	unlabelled map[string]string // the kinds of the places that Holdfast did not create, by subscription
 }
 
 // lent is a message with the id by which the broker knows it.
@@ -71,6 +73,7 @@ func newLender(b *Broker, c *conn, sub broker.Subscription, f found, places map[
 	f.deadline = min(f.deadline, deadlineOf(places[kindBack])) // one that was made by hand has its own
 	l := &lender{
 		broker: b, conn: c, sub: sub, source: f, workers: make(chan struct{}, callsAtOnce), provers: map[string]*prover{}, clock: newClock(),
+		unlabelled: map[string]string{},
 	}
 	l.subscriptions = [flows]string{f.path, b.names.place(f.source, backSuffix).subscription()}
 	over, quit := context.WithCancel(context.Background())
@@ -88,6 +91,9 @@ func newLender(b *Broker, c *conn, sub broker.Subscription, f found, places map[
 	for kind, suffix := range f.kinds(len(sub.Rungs)) {
 		at := b.names.place(f.source, suffix)
 		l.provers[suffix] = &prover{conn: c, place: at, run: l.loans.Go, mark: places[kind].GetLabels()[labelMade]}
+		if places[kind].GetLabels()[label] == "" {
+			l.unlabelled[at.subscription()] = kind
+		}
 		if kind == kindHold || kind == kindRetry {
 			l.returners = append(l.returners, newReturner(l, at, kind == kindHold))
 		}

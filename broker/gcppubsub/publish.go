@@ -45,6 +45,9 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	if err := checkAttributes(out.Attributes); err != nil { // a fold would hide it
 		return err
 	}
+	if to.kept.mark == "" {
+		out.Attributes[attrCopy] = "true"
+	}
 	if len(out.Attributes) > maxAttributes { // whoever reads a subscription of ours unfolds them
 		out.Attributes = folded(out.Attributes, maxAttributes)
 	}

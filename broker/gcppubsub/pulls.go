@@ -58,7 +58,12 @@ func (l *lender) Fetch(n int) error {
 func (l *lender) pull(from flow, n int, wait time.Duration) (came int, err error) {
 	began := time.Now()
 	list, err := l.ask(from, min(n, perPull), wait)
+	list, foreign := l.leaveForeign(l.subscriptions[from], list)
 	l.arrived(from, list, began, false)
+	if foreign != nil { // every pull would get the same messages, and never the copies behind them
+		l.loans.End(foreign)
+		return 0, foreign
+	}
 	return len(list), err
 }
 

@@ -36,6 +36,9 @@ type returner struct {
 	// charged: each look is counted towards a limit, so do not look again before the first message is due.
 	charged bool
 
+	foreign     int // how many messages of somebody else the last pass has met
+	warnForeign sync.Once
+
 	ctx    context.Context // ends the looking
 	cancel context.CancelFunc
 	last   context.Context // also ends the returns in flight
@@ -67,7 +70,7 @@ func (r *returner) stop(ctx context.Context) {
 func (r *returner) run() {
 	for {
 		wait, err := r.pass()
-		if r.ctx.Err() != nil {
+		if r.ctx.Err() != nil || r.charged && r.foreign > 0 {
 			return
 		}
 		if err != nil && !errors.Is(err, broker.ErrRefused) {
@@ -98,6 +101,7 @@ func (r *returner) pass() (time.Duration, error) {
 	s := r.session
 	wait := min(max(r.hold, time.Millisecond), holdLook)
 	refused := 0
+	r.foreign = 0
 	_, err := sieve{
 		conn: s.conn, names: s.names, queue: r.queue, window: holdWindow, kind: kindQuorum, copies: s.copies, last: r.last,
 		carry: r.carry,
@@ -108,6 +112,9 @@ func (r *returner) pass() (time.Duration, error) {
 			return err
 		},
 		pick: func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+			if !r.held(m) {
+				return r.leave(), nil
+			}
 			left := r.left(m.Capture, s.broker.clock.now())
 			if left <= 0 {
 				return broker.Action{Verb: broker.VerbCopy}, nil

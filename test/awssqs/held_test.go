@@ -22,8 +22,15 @@ import (
 func (s *service) hold(t *testing.T, queue string, bodies ...string) {
 	t.Helper()
 	for _, body := range bodies {
-		s.publish(t, beside(holdSuffix)(queue), &broker.Message{Body: []byte(body)})
+		s.publish(t, beside(holdSuffix)(queue), heldFor(queue, body))
 	}
+}
+
+func heldFor(queue, body string) *broker.Message {
+	m := &broker.Message{Body: []byte(body), Headers: map[string]any{}}
+	c := broker.Capture{ID: "held", Attempt: 1, Origin: broker.Origin{Queue: queue}}
+	c.Each(func(name string, v any) { m.Headers[name] = v })
+	return m
 }
 
 // A message whose hold is over does not wait for those that came with it.

@@ -182,8 +182,11 @@ func TestAHeldMessageThatFailsKeepsItsGroupAlone(t *testing.T) {
 	queue := s.newQueue(t)
 	hold := beside(holdSuffix)(queue)
 	s.recreateQueue(t, hold)
-	s.publishTo(t, hold, "one", "a", "b")
-	s.publishTo(t, hold, "two", "c")
+	for _, m := range []struct{ group, body string }{{"one", "a"}, {"one", "b"}, {"two", "c"}} {
+		if err := s.sender.Publish(t.Context(), broker.Target{Queue: hold, Key: m.group}, heldFor(queue, m.body)); err != nil {
+			t.Fatal(err)
+		}
+	}
 	var refused atomic.Bool
 	b := openWith(t, s.url, with(partly(func(operation string, entry map[string]any) (string, bool) {
 		if operation == "SendMessageBatch" && entry["MessageBody"] == "a" && refused.CompareAndSwap(false, true) {

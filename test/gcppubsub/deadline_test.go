@@ -44,7 +44,7 @@ func TestLease_is_no_longer_than_that_of_what_has_come_back(t *testing.T) {
 	s.make(t, "orders", patient)
 	s.make(t, "orders-back", nil)
 	at := s.sit(t, "orders", nil)
-	s.publish(t, "orders-back", &broker.Message{Body: []byte("a")})
+	must(t, at.b.(broker.Publisher).Publish(ctx(t), broker.Target{Queue: "orders"}, &broker.Message{Body: []byte("a")}))
 	testenv.Eventually(t, patience, "the lease is renewed", renewed.Load)
 	must(t, at.session.Probe(ctx(t)))
 }

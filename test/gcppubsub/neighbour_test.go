@@ -1,0 +1,46 @@
+package gcppubsub
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+func TestNeighbour_with_the_name_of_a_hold_keeps_its_messages(t *testing.T) {
+	t.Parallel()
+	s := newStation(t, counting)
+	s.make(t, "orders", patient)
+	s.make(t, "orders-hold", patient)
+	s.send(t, "orders-hold", "", &broker.Message{Body: []byte("theirs")})
+	at := s.sit(t, "orders", nil)
+	for _, attribute := range []string{"holdfast-wait", "holdfast-due"} { // of each release
+		s.send(t, "orders-hold", "", &broker.Message{Body: []byte("ours"), Headers: map[string]any{attribute: "1"}})
+	}
+	for range 2 {
+		d := at.receive()
+		if body := string(d.Message().Body); body != "ours" {
+			t.Fatalf("%q came", body)
+		}
+		must(t, settle(t, d, done))
+	}
+	if at.warnings("orders-hold", "did not write") != 1 || !s.front.keeps("orders-hold", "theirs") {
+		t.Error("the message is gone, or nothing warns of it")
+	}
+}
+
+func TestNeighbour_with_the_name_of_the_way_back_ends_the_session(t *testing.T) {
+	t.Parallel()
+	s := newStation(t, counting)
+	s.make(t, "call", patient)
+	s.make(t, "call-back", patient)
+	at := s.sit(t, "call", nil)
+	must(t, at.b.(broker.Publisher).Publish(ctx(t), broker.Target{Queue: "call"}, &broker.Message{Body: []byte("ours")}))
+	must(t, settle(t, at.receive(), done))
+	s.send(t, "call-back", "", &broker.Message{Body: []byte("theirs")})
+	if _, err := at.session.Receive(ctx(t)); !errors.Is(err, broker.ErrMismatch) {
+		t.Fatalf("the session goes on: %v", err)
+	}
+	testenv.Eventually(t, patience, "the message stays", func() bool { return s.front.keeps("call-back", "theirs") })
+}

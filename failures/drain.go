@@ -46,7 +46,11 @@ func (d *drain) run(ctx context.Context) error {
 		<-ended
 	}
 	defer busy()
-	return d.broker.Driver.Drain(ctx, d.queue, batch, func(ctx context.Context, messages []*broker.Stored) error {
+	take := d.broker.Drain
+	if take == nil {
+		take = d.broker.Driver.Drain
+	}
+	return take(ctx, d.queue, batch, func(ctx context.Context, messages []*broker.Stored) error {
 		busy()
 		commit, cancel := linger.After(ctx, parting)
 		defer cancel()

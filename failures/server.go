@@ -31,6 +31,9 @@ type Broker struct {
 	// Queues are the parked and dead-letter queues whose messages the server takes.
 	Queues []string
 
+	// Drain is called instead of the driver's Drain, so that it can refuse a queue or a batch. It may be nil.
+	Drain func(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error
+
 	// Inboxes show which copies were processed where receipts are missing.
 	Inboxes []Inbox
 

@@ -89,6 +89,9 @@ func (s *Snapshot) countConsumers() {
 // them: broker/rabbitmq names it.
 const lookTag = "holdfast sift "
 
+// Passing reports whether the consumer is a command or a failure store of Holdfast, and not a service.
+func (c Consumer) Passing() bool { return strings.HasPrefix(c.Tag, lookTag) }
+
 // findPassing tells the consumers of services from the others. The list of consumers is
 // newer than the number that a queue has; without the list nobody can tell.
 func (s *Snapshot) findPassing() {
@@ -97,7 +100,7 @@ func (s *Snapshot) findPassing() {
 	}
 	serve := map[[2]string]int64{}
 	for _, c := range s.Consumers {
-		if !strings.HasPrefix(c.Tag, lookTag) {
+		if !c.Passing() {
 			serve[[2]string{c.VHost, c.Queue}]++
 		}
 	}

@@ -120,6 +120,8 @@ func (k *Keeper) broker(ctx context.Context, b *ServedBroker) (out failures.Brok
 	}
 	FollowExpiries(opened, b.Management, VHostOf(b.Config.URL))
 	out = failures.Broker{Name: b.Name, Driver: driver, Limits: b.limits(opened)}
+	b.guard = &drainGuard{served: b, broker: opened, driver: driver}
+	out.Drain = b.guard.drain
 	out.Queues, all = b.places(opened)
 	out.Inboxes, err = k.inboxes(ctx, b)
 	return out, errors.Join(all, err)

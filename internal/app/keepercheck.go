@@ -80,8 +80,16 @@ func (k *Keeper) checkBroker(ctx context.Context, b *ServedBroker, say func(stri
 	if err := Reach(ctx, look); err != nil {
 		all = errors.Join(all, b.errorf("%w", err))
 	}
+	return errors.Join(all, b.checkDrains(ctx, opened, say))
+}
+
+func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, say func(string, ...any)) (all error) {
 	for _, queue := range opened.Queues {
-		switch depth, err := opened.Driver.Depth(ctx, queue); {
+		depth, err := opened.Driver.Depth(ctx, queue)
+		if err == nil || errors.Is(err, broker.ErrUnsupported) {
+			err = cmp.Or(b.guard.check(ctx, queue, say), err)
+		}
+		switch {
 		case err == nil:
 			say("serve will empty %s on the broker %q; messages there now: %d", queue, b.Name, depth.Messages)
 		case errors.Is(err, broker.ErrUnsupported):

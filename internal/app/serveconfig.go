@@ -57,6 +57,11 @@ type ServedBroker struct {
 	// The store takes the parked messages of Queues, and all messages of DeadLetters.
 	Queues, DeadLetters []Named
 	Inboxes             []ServedInbox
+
+	// Unchecked are those of DeadLetters that the store empties even if they seem to have live work.
+	Unchecked []Named
+
+	guard *drainGuard // set when the broker is opened
 }
 
 // ServedInbox is the inbox of a queue's consumer. Without a URL, it is in the store's database.
@@ -144,7 +149,9 @@ func (b *ServedBroker) read(v settings.Value) {
 				b.Inboxes = append(b.Inboxes, readInbox(entry))
 			}
 		},
+		"unchecked_dead_letters": func(v settings.Value) { b.Unchecked = readQueues(v) },
 	})
+	b.DeadLetters = append(b.DeadLetters, b.Unchecked...)
 }
 
 func readQueues(v settings.Value) (queues []Named) {

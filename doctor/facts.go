@@ -95,6 +95,7 @@ func (f *Facts) blind() []string {
 	all := f.Blind
 	if f.RabbitMQ != nil {
 		all = append(all[:len(all):len(all)], f.RabbitMQ.Denied...)
+		all = append(all, f.unknownPolicies()...)
 		if f.countersUnknown() {
 			all = append(all, "whether anything moves: this broker counts no messages (management.rates_mode is none, or its statistics are off)")
 		}

@@ -61,7 +61,7 @@ func findKept(f *Facts) (found []Finding) {
 				evidence = []string{"nobody consumes them"}
 			}
 			found = append(found, Finding{
-				Severity: severity, Subject: v.subject("queue", q.Name), Summary: summary, Evidence: evidence,
+				Severity: severity, Subject: v.subject("queue", q.Name), Summary: summary + removalNote(q), Evidence: evidence,
 				Notice: "these messages have not been processed",
 				Remedy: []string{look(q.Name, role, from)},
 				Limits: "the doctor cannot see a tool that polls the queue without subscribing",
@@ -235,6 +235,7 @@ var destroying = []struct{ argument, does string }{
 
 func findDestroyers(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
+		found = append(found, f.otherRemovals(v)...)
 		for i := range v.queues {
 			q := &v.queues[i]
 			evidence := v.destroyers(q)

@@ -156,7 +156,7 @@ func (v *vhost) waits(q *managementQueue) bool {
 		return false
 	}
 	_, ttl := in.Number(topology.ArgMessageTTL)
-	return ttl || slices.ContainsFunc(reached, func(next string) bool { return next != q.Name && v.emptied(next) })
+	return ttl && !v.sharesTTL(q) || slices.ContainsFunc(reached, func(next string) bool { return next != q.Name && v.emptied(next) })
 }
 
 // latest reports whether a queue drops its oldest messages, and nobody has ever consumed

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/policies"
 )
 
 // Waiting is a queue in which messages wait for a person, or for the end of a hold.
@@ -20,6 +21,9 @@ type Waiting struct {
 
 	// Free says that a look at the messages has no price, where the broker tells.
 	Free bool
+
+	// Removals says when the broker removes messages from it, and is empty for never.
+	Removals string
 }
 
 // FindWaiting lists these queues of one virtual host, also the empty ones, through the
@@ -30,10 +34,10 @@ func FindWaiting(ctx context.Context, management, vhost, namespace string) ([]Wa
 		return nil, err
 	}
 	byQueue, ofAny := inHand(f.RabbitMQ)
-	costless := map[string]bool{}
+	costless, removals := map[string]bool{}, map[string]string{}
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
-		costless[q.Name] = free(q)
+		costless[q.Name], removals[q.Name] = free(q), policies.Removals(q)
 	}
 	consumed := f.ConsumedDeadLetters(vhost)
 	var found []Waiting
@@ -45,7 +49,7 @@ func FindWaiting(ctx context.Context, management, vhost, namespace string) ([]Wa
 		switch role {
 		case doctor.RoleParked, doctor.RoleHold, doctor.RoleStrays, doctor.RoleDead:
 			taken := min(q.Unacked, byQueue[q.Queue]+ofAny)
-			found = append(found, Waiting{Queue: q.Queue, Role: role, Messages: int(q.Messages), Taken: int(taken), Free: costless[q.Queue]})
+			found = append(found, Waiting{Queue: q.Queue, Role: role, Messages: int(q.Messages), Taken: int(taken), Free: costless[q.Queue], Removals: removals[q.Queue]})
 		}
 	}
 	return found, nil

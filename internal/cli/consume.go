@@ -105,8 +105,9 @@ func (f *consumeFlags) consume(ctx context.Context, r *root, b app.Broker, c *co
 		})
 	}
 	if f.dry {
-		return checked(r, findQueues(ctx, r, b, c.queues))
+		return checked(r, errors.Join(findQueues(ctx, r, b, c.queues), r.checkRemovals(ctx, c.places(b))))
 	}
+	defer r.logRemovals(ctx, c.places(b), logger)()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	health, err := startHealth(f.health, m.beside(healthHandler(all)), logger)

@@ -34,6 +34,10 @@ type Env struct {
 	// real program, and nil if nobody can be asked.
 	FindLengthLimit func(ctx context.Context, management, vhost, queue string) (*app.LengthLimit, error)
 
+	// FindRemovals finds out when RabbitMQ removes waiting messages; [app.FindRemovals] in the real
+	// program, and nil if nobody can be asked.
+	FindRemovals func(ctx context.Context, management, vhost string, queues []string) (map[string]string, error)
+
 	// Signals delivers SIGINT, SIGTERM and SIGHUP; nil means none. The second ends
 	// the process through Exit.
 	Signals <-chan os.Signal
@@ -55,7 +59,7 @@ func System() Env {
 	e := Env{
 		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Getenv: os.Getenv, Open: app.Open, OpenStore: app.OpenStore, FindWaiting: app.FindWaiting, FindLengthLimit: app.FindLengthLimit,
-		Signals: stopSignals(), Exit: os.Exit,
+		FindRemovals: app.FindRemovals, Signals: stopSignals(), Exit: os.Exit,
 		StdinTerminal:  term.IsTerminal(int(os.Stdin.Fd())),
 		StdoutTerminal: term.IsTerminal(int(os.Stdout.Fd())),
 		StderrTerminal: term.IsTerminal(int(os.Stderr.Fd())),

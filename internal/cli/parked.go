@@ -126,6 +126,7 @@ func (l *listing) run(ctx context.Context, b app.Broker) error {
 	if l.seen == 0 && (len(looked) == 0 && len(errs) > 0 || slices.ContainsFunc(errs, isTaken) && len(l.closed) == 0) {
 		return errors.Join(errs...) // that nothing waits is more than anybody knows
 	}
+	l.warnOfRemovals(ctx, looked)
 	if l.seen == 0 {
 		defer l.place.drained.regrouped(ctx, l.selection.Groups)
 	}

@@ -2,6 +2,7 @@ package jetstream_test
 
 import (
 	"bufio"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -25,6 +26,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	_ = flag.Set("test.parallel", "4") // the tests mostly wait; the command line is parsed later, and wins
 	os.Exit(m.Run())
 }
 

@@ -29,11 +29,14 @@ func TestRungs(t *testing.T) {
 	s := p.session(p.open(), broker.Subscription{Queue: queue, Rungs: delays, Hold: time.Minute})
 	p.must(s.Consume(p.ctx(), 10))
 	began := map[string]time.Time{}
+	var inHand []broker.Delivery // all of them, before the first can come back
 	for _, delay := range delays {
 		p.publish(delay.String())
-		d := p.receives(s, delay.String())[0]
+		inHand = append(inHand, p.receives(s, delay.String())...)
+	}
+	for i, delay := range delays {
 		began[delay.String()] = time.Now()
-		p.mustSettle(d, delayed(d, delay))
+		p.mustSettle(inHand[i], delayed(inHand[i], delay))
 	}
 	for range delays {
 		d := p.receive(s)

@@ -103,6 +103,10 @@ func (s *Server) configure(t testing.TB, settings []string) {
 		"mappedFileSizeCommitLog=67108864", "mappedFileSizeConsumeQueue=600000", "mappedFileSizeTimerLog=1048576",
 		// Each of its threads keeps 4 MiB for messages.
 		"sendMessageThreadPoolNums=2", "pullMessageThreadPoolNums=4", "ackMessageThreadPoolNums=2", "adminBrokerThreadPoolNums=4",
+		// With so few threads, requests must be able to wait for one.
+		"brokerFastFailureEnable=false",
+		// By default it scans its whole timer wheel each second, which is a quarter of its work here.
+		"timerFlushIntervalMs=10000",
 		"autoCreateTopicEnable=false", "autoCreateSubscriptionGroup=false",
 	}, settings...)
 	for name, content := range map[string]string{

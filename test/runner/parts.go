@@ -92,7 +92,8 @@ var parts = []part{
 		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
 		{packages: "./test/upgrade"},
 	}},
-	{name: "libraries", in: makeTestAll, needs: append([]string{"libraries"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "libraries", in: makeTestAll, needs: append([]string{"libraries", "symfony"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/foreign"},
+		{dir: "test/neighbours", packages: "./..."},
 	}},
 }

@@ -19,10 +19,12 @@ type braking struct {
 	nudge  func()        // makes the dispatcher look again
 	open   chan struct{} // closed at the release
 	probed chan struct{} // has a token once the probe has a fate
+
+	history brakeHistory // outlasts a release, as the retries do
 }
 
 func newBraking(cfg brake.Config, nudge func()) *braking {
-	return &braking{cfg: cfg, window: brake.NewCounter(cfg), nudge: nudge, probed: make(chan struct{}, 1)}
+	return &braking{cfg: cfg, window: brake.NewCounter(cfg), history: newBrakeHistory(), nudge: nudge, probed: make(chan struct{}, 1)}
 }
 
 // ruled is the brake's decision about a fate.
@@ -34,14 +36,20 @@ type ruled struct {
 }
 
 // rule counts the fate of m. While the brake is on, it withholds any message but the probe that would be parked.
-func (b *braking) rule(m *Message, fate broker.Fate, fingerprint string, now time.Time) (r ruled) {
+// began is the time of m's first attempt, or zero if this is the first.
+func (b *braking) rule(m *Message, fate broker.Fate, fingerprint string, began, now time.Time) (r ruled) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.braked != "" {
 		return b.ruleBraked(m, fate)
 	}
+	b.history.add(fate, began, now)
 	switch fate {
-	case broker.FateDone, broker.FateDiscard, broker.FatePark:
+	case broker.FateDone, broker.FateDiscard:
+	case broker.FatePark:
+		if !began.IsZero() && b.history.healthySince(began, b.cfg.Share) {
+			return r
+		}
 	default:
 		return r // it comes back
 	}
@@ -134,7 +142,8 @@ func (j *job) askBrake() {
 	if j.decision.fate == broker.FatePark {
 		fingerprint = fingerprintOf(j.cause)
 	}
-	r := b.rule(j.d.Message(), j.decision.fate, fingerprint, time.Now())
+	now := time.Now()
+	r := b.rule(j.d.Message(), j.decision.fate, fingerprint, j.firstAttemptAt(now), now)
 	if r.tripped {
 		ev := j.event(EventBraked, b.cfg.Probe, j.cause)
 		ev.Fingerprint = r.fingerprint

@@ -26,7 +26,8 @@ const (
 //
 // A consumer counts the messages with a final fate: done, parked or discarded. Each
 // process counts for itself, and starts again after a restart. All failures count
-// together, because one cause can have many error texts.
+// together, because one cause can have many error texts. A message that is parked after
+// retries counts only if the failures since its first attempt also exceed Share.
 type Config struct {
 	// Share is the share of the messages in a window that the failures must exceed:
 	// above 0 and below 1. 0 means no brake.

@@ -85,6 +85,34 @@ func TestWatermillPaysEachOrderOfTheOutboxOnce(t *testing.T) {
 	s.incident(b.paid, b.fix, "poison", "--from", "poison")
 }
 
+func TestWatermillGetsItsUUIDFromTheDocumentedHeader(t *testing.T) {
+	t.Parallel()
+	s, db, id := newScene(t), newDatabase(t, false), watermill.NewUUID()
+	must(t, db.Transaction(func(tx *gorm.DB) error {
+		return outbox.Add(t.Context(), db.tables.SQLTx(tx.Statement.ConnPool),
+			outbox.Message{ID: id, Key: queue, Payload: body(1), Headers: map[string]string{"_watermill_message_uuid": id}})
+	}))
+	relay, err := outbox.NewRelay(outbox.RelayConfig{Outbox: db.store, Broker: s.broker})
+	must(t, err)
+	s.background(relay.Run)
+	in, err := amqp.NewSubscriber(amqp.NewDurableQueueConfig(s.url), watermill.NopLogger{})
+	must(t, err)
+	t.Cleanup(func() { _ = in.Close() })
+	messages, err := in.Subscribe(t.Context(), queue)
+	must(t, err)
+	var m *message.Message
+	s.await("the message arrives", func() bool {
+		select {
+		case m = <-messages:
+		default:
+		}
+		return m != nil
+	})
+	if m.Ack(); m.UUID != id {
+		t.Errorf("UUID %q, want %q", m.UUID, id)
+	}
+}
+
 func TestWatermillTakesOverFromAConsumer(t *testing.T) {
 	t.Parallel()
 	for verb, verdict := range map[string]func(error) error{"replay": holdfast.Park, "resume": holdfast.Hold} {

@@ -176,7 +176,7 @@ func (r *recipe) action(m stored) (a broker.Action, refusal string) {
 	case r.Kind == Discard:
 		return broker.Action{Verb: broker.VerbDrop}, ""
 	case r.Kind != Answer && isSecret(r.secrets, m.Stored):
-		return a, "it matches sensitive_keys, so it is never sent again: discard it"
+		return a, sensitive.Refusal
 	case r.Kind == GiveBack:
 		return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: m.Queue}}, ""
 	case r.Kind == Answer && m.Message.ReplyTo == "":

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/sensitive"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -131,9 +132,27 @@ func reportGiveBack(ctx context.Context, r *root, s *failures.Store, filter fail
 		}
 	}
 	if g.Waiting != (failures.Count{}) {
-		return errors.Join(err, &incompleteError{"some messages were not returned: keep the database, and run the same command again"})
+		return errors.Join(err, &incompleteError{g.advice()})
 	}
 	return err
+}
+
+// advice says what to do about the messages that still wait. Another run cannot return secret ones.
+func (g *givenBack) advice() string {
+	const again = "some messages were not returned: keep the database, and run the same command again"
+	var secrets int64
+	for i := range g.Plans { // each plan meets the same ones again
+		secrets = max(secrets, g.Plans[i].Refused[sensitive.Refusal]+g.Plans[i].Skipped[sensitive.Refusal])
+	}
+	switch {
+	case secrets == 0:
+		return again
+	case g.Waiting == failures.Count{N: secrets}:
+		return "only messages that match sensitive_keys were not returned, and they never will be: " +
+			"discard them with holdfast plan new FILTER --discard --why REASON"
+	default:
+		return again + " for those that do not match sensitive_keys"
+	}
 }
 
 func warnOfStayed(r *root, p *failures.Plan) {

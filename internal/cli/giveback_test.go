@@ -89,3 +89,22 @@ func TestPlan_does_not_advise_to_cancel_a_cancelled_plan(t *testing.T) {
 	o.do("plan cancel 1", exitOK)
 	o.do("plan new --all --discard --why old", exitOK, "2 refused: plan 1 is cancelled")
 }
+
+func TestGiveBack_does_not_advise_another_run_for_secret_messages(t *testing.T) {
+	o := killedGiveBack(t)
+	o.do("plan cancel 1", exitOK)
+	in, err := o.store.Intake(t.Context(), "default", "invites.dlq")
+	o.ok(err)
+	o.DeclareQueue("invites.dlq")
+	o.ok(in.Keep(t.Context(), []*broker.Stored{{Queue: "invites.dlq", Message: &broker.Message{ID: "d"}}}))
+	o.ok(o.store.SetPolicy(t.Context(), failures.Policy{SensitiveKeys: []string{"queue:invites.dlq"}}, failures.Act{By: "anna", Why: "tokens"}))
+	o.do("plan new place:orders.dlq --discard --why old", exitOK)
+	o.do("store give-back", exitIncomplete, "again for those that do not match sensitive_keys")
+	o.do("plan cancel 2", exitOK)
+	for _, returned := range []string{"returned 3 messages", "returned 0 messages"} {
+		if r := o.do("store give-back", exitIncomplete, returned, "--discard"); strings.Contains(r.errOut, "command again") {
+			t.Error(r.errOut)
+		}
+	}
+	o.do("plan new place:invites.dlq --discard --why tokens", exitOK, "1 message")
+}

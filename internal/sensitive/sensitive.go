@@ -14,6 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
+// Refusal is the reason that a plan records for a message that matches.
+const Refusal = "it matches sensitive_keys, so it is never sent again: discard it"
+
 // Rule is a list of patterns. The zero value matches nothing.
 type Rule struct {
 	keys, queues []*regexp.Regexp

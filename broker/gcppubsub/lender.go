@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -145,9 +144,7 @@ func (l *lender) newLoan(r *pubsubpb.ReceivedMessage, from flow, began time.Time
 		raw = unfolded(raw)
 	}
 	d := &loan{Raw: &lent{PubsubMessage: raw, ackID: r.GetAckId(), flow: from}, Body: read(raw), Since: began, Ends: began.Add(l.broker.conf.MaxLease)}
-	if id := r.GetMessage().GetMessageId(); id != "" {
-		d.Ref = strconv.Itoa(int(from)) + "/" + id // an id is unique only within its topic
-	}
+	d.Ref, d.RefScope = r.GetMessage().GetMessageId(), int(from)
 	if l.source.ordering {
 		d.Key = raw.GetOrderingKey()
 	}

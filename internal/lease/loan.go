@@ -33,6 +33,9 @@ type Loan[T any] struct {
 	// must be able to acknowledge after the lease has ended. It may be empty.
 	Ref string
 
+	// RefScope tells apart the topics of one session, where a Ref is unique only within its topic.
+	RefScope int
+
 	// Since is the start of the request that fetched the message. The lease began later.
 	Since time.Time
 

@@ -13,6 +13,14 @@ import (
 // rememberedLeases is how many leases long a session expects the redelivery of a message that it has copied.
 const rememberedLeases = 10
 
+// scopedRef identifies a message within a session.
+type scopedRef struct {
+	scope int
+	ref   string
+}
+
+func (l *Loan[T]) fullRef() scopedRef { return scopedRef{l.RefScope, l.Ref} }
+
 // TooLate reports whether a settlement must not be sent any more. A message that has a copy may be acknowledged even after
 // its lease: nothing is lost, whoever holds it by now.
 func (l *Loan[T]) TooLate() bool { return l.Over() && !l.replaced() }
@@ -27,24 +35,24 @@ func (s *Session[T]) beginCopy(l *Loan[T]) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.copying[l.Ref] = l
+	s.copying[l.fullRef()] = l
 }
 
 // endCopy acknowledges the waiting redeliveries of l if it has a copy, and otherwise lets them run. They also run if the
 // settlement failed, or the caller would never report a fate. The lock is held.
 func (s *Session[T]) endCopy(l *Loan[T]) {
-	if s.copying[l.Ref] == l {
-		delete(s.copying, l.Ref)
+	if s.copying[l.fullRef()] == l {
+		delete(s.copying, l.fullRef())
 	}
 	if l.replaced() && !l.again && (l.expired || l.over(time.Now())) {
-		s.copied[l.Ref] = time.Now()
+		s.copied[l.fullRef()] = time.Now()
 		s.ackCopied()
 	}
 }
 
 // hasCopy reports whether l is a redelivery of a message that this session has copied. The lock is held.
 func (s *Session[T]) hasCopy(l *Loan[T]) bool {
-	_, ok := s.copied[l.Ref]
+	_, ok := s.copied[l.fullRef()]
 	return ok
 }
 
@@ -67,5 +75,5 @@ func (s *Session[T]) ackCopied() {
 
 // forgetCopies drops the records of messages that did not come again. The lock is held.
 func (s *Session[T]) forgetCopies(now time.Time) {
-	maps.DeleteFunc(s.copied, func(_ string, at time.Time) bool { return now.Sub(at) > rememberedLeases*s.terms.Lease })
+	maps.DeleteFunc(s.copied, func(_ scopedRef, at time.Time) bool { return now.Sub(at) > rememberedLeases*s.terms.Lease })
 }

@@ -43,8 +43,8 @@ type Session[T any] struct {
 	keys   map[string]*Loan[T] // received, by ordering key
 
 	// What must not be copied twice, by [Loan.Ref].
-	copying map[string]*Loan[T]  // from the start of a copy to the end of its settlement
-	copied  map[string]time.Time // when a settlement ended whose acknowledgement may have come too late
+	copying map[scopedRef]*Loan[T]  // from the start of a copy to the end of its settlement
+	copied  map[scopedRef]time.Time // when a settlement ended whose acknowledgement may have come too late
 
 	// What is known of the leases.
 	ticked time.Time // time of the last check
@@ -58,7 +58,7 @@ func Open[T any](l Lender[T], sub broker.Subscription, terms Terms, ended func()
 	return &Session[T]{
 		lender: l, sub: sub, terms: terms, ended: ended, done: make(chan struct{}), receipts: make(chan *receipt, mostReceipts),
 		all: map[*Loan[T]]bool{}, keys: map[string]*Loan[T]{}, ticked: time.Now(),
-		copying: map[string]*Loan[T]{}, copied: map[string]time.Time{},
+		copying: map[scopedRef]*Loan[T]{}, copied: map[scopedRef]time.Time{},
 	}
 }
 
@@ -189,7 +189,7 @@ func (s *Session[T]) take() *Loan[T] {
 // blocked reports whether a message with the loan's key is in hand already, or an earlier delivery of the same message is
 // being copied. The lock is held.
 func (s *Session[T]) blocked(l *Loan[T]) bool {
-	return l.Key != "" && s.keys[l.Key] != nil || s.copying[l.Ref] != nil
+	return l.Key != "" && s.keys[l.Key] != nil || s.copying[l.fullRef()] != nil
 }
 
 // runnable reports whether something unread may run. The lock is held.
@@ -336,7 +336,7 @@ func (s *Session[T]) Arrive(list ...*Loan[T]) {
 		s.order++
 		l.session, l.order, l.round = s, s.order, s.round
 		l.until = l.Since.Add(Sure(s.terms.Lease))
-		if first := s.copying[l.Ref]; first != nil {
+		if first := s.copying[l.fullRef()]; first != nil {
 			first.expired = true
 		}
 		if s.err != nil || l.over(now) && !s.hasCopy(l) {

@@ -82,7 +82,7 @@ vet:
 
 lint:
 	go run $(golangci) run
-	for module in test/*/go.mod; do go run -C "$${module%/*}" $(golangci) run || exit; done
+	code=0; for module in test/*/go.mod; do go run -C "$${module%/*}" $(golangci) run || code=1; done; exit $$code
 
 lint-scripts:
 	scripts/lint

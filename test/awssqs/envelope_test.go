@@ -21,7 +21,7 @@ const snsLargest = 256 << 10
 // for raw messages.
 type notification struct {
 	Type              string
-	MessageId         string //nolint:revive // as SNS writes it
+	MessageId         string // as SNS writes it
 	TopicArn          string
 	Message           string
 	Timestamp         string

@@ -75,7 +75,7 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return // the client has gone
 	}
-	response, answer, err := f.forward(r, body)
+	response, answer, err := f.forward(r, body) //nolint:bodyclose // forward has closed it
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 		return

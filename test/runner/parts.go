@@ -55,19 +55,20 @@ var parts = []part{
 		{packages: "./test/chaoscli"},
 	}},
 	{name: "commands", in: makeTestAll, needs: allServers, steps: []step{
-		{packages: "./test/cli ./test/serve"},
+		{packages: "./test/cli ./test/serve ./internal/testenv"},
 	}},
 	{name: "console", in: makeTestAll, needs: []string{"rabbitmq4", "chromium"}, steps: []step{
 		{packages: "./test/console"},
 	}},
 	{name: "unit", in: bothTargets, steps: []step{
-		{packages: "./...", except: "./test/... " + concurrent},
+		{packages: "./...", except: "./test/... ./internal/testenv " + concurrent},
 		{packages: "./test ./test/runner ./test/mutations ./test/conformance/ledger ./test/readme ./test/embedded ./test/sqlite"},
 	}},
 	{name: "main-job", in: makeTest, mostlyWaits: true, needs: append([]string{"chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/conformance", run: "^TestRabbitMQ$/./^quorum$/^contract$"},
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
 		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$"},
+		{packages: "./test/failures"},
 		{packages: "./test/postgres", run: "^TestSuite$"},
 		{packages: "./test/outbox ./test/inbox", run: "^TestRelayPublishesWhatIsCommitted$|^TestRelayWithBrokenDestinations$|^TestOnce_"},
 		{packages: "./test/console", run: "^TestAnIncident$"},

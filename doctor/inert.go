@@ -67,7 +67,7 @@ func (v *vhost) reached(usable func(name string) bool) map[string]bool {
 		reached["queue "+name] = true
 		if to, dead := q.DeadLetter(); dead {
 			exchange(to)
-			for _, next := range v.next[name] {
+			for _, next := range v.possible[name] {
 				queue(next)
 			}
 		}

@@ -207,7 +207,7 @@ func findUndeliverable(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
-			if !stuckDeadLetters(v.before[q.Name], q) || len(v.next[q.Name]) == 0 {
+			if !stuckDeadLetters(v.before[q.Name], q) || len(v.possible[q.Name]) == 0 {
 				continue // where nothing can take them is HF001 or HF003
 			}
 			exchange, _ := v.index.Queue(q.Name).DeadLetter()

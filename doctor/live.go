@@ -26,9 +26,14 @@ func (f *Facts) LiveOrDead(vhost, queue string) (whyLive string, dead bool) {
 
 func (v *vhost) liveOrDead(queue string) (whyLive string, dead bool) {
 	from := v.origins(queue)
-	onward := slices.DeleteFunc(slices.Clone(v.next[queue]), func(next string) bool { return next == queue })
+	onward := slices.DeleteFunc(slices.Clone(v.possible[queue]), func(next string) bool { return next == queue })
 	switch {
-	case namedForFailures(queue), v.ownRole(queue).Kept():
+	case v.ownRole(queue).Kept():
+		return "", true
+	case namedForFailures(queue):
+		if work := v.retriesIn(queue); work != "" {
+			return fmt.Sprintf("its messages go back to %q when they expire", work), false
+		}
 		return "", true
 	case v.source(queue):
 		return "a consumer of Holdfast has worked on it", false

@@ -24,6 +24,8 @@ type vhost struct {
 	byName    map[string]*management.Queue
 	before    map[string]*management.Queue // of the first look; nil without one
 	next      map[string][]string          // the queues that get what a queue gives away
+	possible  map[string][]string          // next, and those that an unknown key could lead to
+	certain   map[string][]string          // those of next that depend on no unknown key
 	back      map[string]bool              // queues that are bound to a return exchange: sources of Holdfast
 	roles     map[string]Role
 }
@@ -55,11 +57,6 @@ func splitByVHost(f *Facts) []*vhost {
 			exchanges: t.Exchanges, byName: map[string]*management.Queue{}, next: map[string][]string{}, back: map[string]bool{},
 		}
 		v.paths = topology.Paths(v.index, rules)
-		for _, p := range v.paths {
-			if len(p.Hops) > 0 {
-				v.next[p.Queue] = p.Hops[0].Reaches
-			}
-		}
 		for _, b := range t.Bindings {
 			if !b.ToExchange && f.Names.Role(b.Source) == RoleReturn {
 				v.back[b.Destination] = true
@@ -87,6 +84,7 @@ func splitByVHost(f *Facts) []*vhost {
 	sorted := slices.SortedFunc(maps.Values(all), func(a, b *vhost) int { return strings.Compare(a.name, b.name) })
 	for _, v := range sorted {
 		slices.SortFunc(v.queues, func(a, b management.Queue) int { return strings.Compare(a.Name, b.Name) })
+		v.findRoutes()
 		v.findRoles()
 	}
 	return sorted

@@ -87,7 +87,7 @@ func removalNote(q *managementQueue) string {
 // sharesTTL reports whether q only has a TTL from a policy that also covers its dead-letter queue. Nobody meant that as a delay.
 func (v *vhost) sharesTTL(q *managementQueue) bool {
 	_, own := q.Arguments.Number(topology.ArgMessageTTL)
-	return !own && slices.ContainsFunc(v.next[q.Name], func(name string) bool {
+	return !own && slices.ContainsFunc(v.possible[q.Name], func(name string) bool {
 		next := v.byName[name]
 		return next != nil && q.Policy+q.Operator != "" && next.Policy == q.Policy && next.Operator == q.Operator
 	})

@@ -151,8 +151,8 @@ func (v *vhost) waits(q *managementQueue) bool {
 	if _, goesOn := in.DeadLetter(); !goesOn || v.emptied(q.Name) {
 		return false
 	}
-	reached := v.next[q.Name]
-	if slices.ContainsFunc(reached, namedForFailures) {
+	reached := v.possible[q.Name]
+	if v.leadsToFailures(q.Name) {
 		return false
 	}
 	_, ttl := in.Number(topology.ArgMessageTTL)

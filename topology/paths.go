@@ -68,7 +68,7 @@ type Path struct {
 
 	// Ends are the queues where it stays; empty is nowhere. Cycle says that it
 	// comes back to a queue of the path, and Dropped that the broker drops it
-	// there: each hop of the cycle is by expiry.
+	// there: each hop of the cycle is by expiry, and no hop depends on an unknown key.
 	Ends    []string `json:"ends,omitempty"`
 	Cycle   bool     `json:"cycle,omitempty"`
 	Dropped bool     `json:"dropped,omitempty"`
@@ -126,7 +126,7 @@ func (r Rules) causes(q *Queue) []Cause {
 
 func (x *Index) path(q *Queue, rules Rules) Path {
 	w := walk{index: x, path: Path{Queue: q.Name, Causes: rules.causes(q), Limit: rules.Limit(q)}, been: map[string]bool{}}
-	w.from(q, x.published(q))
+	w.from(q, x.published(q), true)
 	slices.Sort(w.path.Ends)
 	w.path.Ends = slices.Compact(w.path.Ends)
 	return w.path
@@ -141,9 +141,9 @@ type walk struct {
 	been  map[string]bool // queues, each with the keys it was reached under
 }
 
-func (w *walk) from(q *Queue, keys []string) {
+func (w *walk) from(q *Queue, keys []string, certain bool) {
 	if at := slices.Index(w.way, q); at >= 0 {
-		w.path.Cycle, w.path.Dropped = true, w.path.Dropped || !slices.ContainsFunc(w.way[at:], lasting)
+		w.path.Cycle, w.path.Dropped = true, w.path.Dropped || certain && !slices.ContainsFunc(w.way[at:], lasting)
 		return
 	}
 	id := q.Name + "\x00" + strings.Join(keys, "\x00")
@@ -162,8 +162,12 @@ func (w *walk) from(q *Queue, keys []string) {
 	h := w.index.hop(q, exchange, keys)
 	w.path.Hops = append(w.path.Hops, h)
 	w.way = append(w.way, q)
+	var routed []string // the others get a message only if it has the right key
+	for _, key := range h.Keys {
+		routed = append(routed, w.index.Route(exchange, key)...)
+	}
 	for _, name := range h.Reaches {
-		w.from(w.index.queues[name], h.Keys)
+		w.from(w.index.queues[name], h.Keys, certain && slices.Contains(routed, name))
 	}
 	w.way = w.way[:len(w.way)-1]
 }

@@ -42,9 +42,15 @@ type drainGuard struct {
 	looked time.Time
 }
 
+// refusal is in the text of each liveError. The failure store keeps only that text.
+const refusal = "serve takes nothing out of"
+
+// Refused reports whether serve leaves the queue of p alone because it seems to have live work.
+func Refused(p failures.Place) bool { return strings.Contains(p.Trouble, refusal) }
+
 func liveError(queue, why string) error {
-	return fmt.Errorf("%w: serve takes nothing out of %s, which seems to have live work: %s. Check the name. "+
-		"If all its messages have failed, list it under unchecked_dead_letters", broker.ErrConfig, queue, why)
+	return fmt.Errorf("%w: %s %s, which seems to have live work: %s. Check the name. "+
+		"If all its messages have failed, list it under unchecked_dead_letters", broker.ErrConfig, refusal, queue, why)
 }
 
 func lists(queues []Named, queue string) bool {
@@ -167,15 +173,15 @@ func (g *drainGuard) topology(ctx context.Context) *doctor.Facts {
 
 func (g *drainGuard) checkMessage(queue string, m *broker.Stored) error {
 	parked := !lists(g.served.DeadLetters, queue)
-	if givenUp(m) || parked && (m.Capture != nil || m.CaptureErr != nil || len(m.Message.Body) >= crowdedBody) {
+	if GivenUp(m) || parked && (m.Capture != nil || m.CaptureErr != nil || len(m.Message.Body) >= crowdedBody) {
 		return nil
 	}
 	return liveError(queue, "a message there has no record of a failure")
 }
 
-// givenUp reports whether Holdfast, the broker or a library has recorded that m failed in another queue. A message
+// GivenUp reports whether Holdfast, the broker or a library has recorded that m failed in another queue. A message
 // that has failed in its present queue is a retry.
-func givenUp(m *broker.Stored) bool {
+func GivenUp(m *broker.Stored) bool {
 	if m.Capture != nil && m.Capture.Reason != "" || m.Message.Headers[broker.HeaderImported] != nil {
 		return true
 	}

@@ -95,7 +95,7 @@ func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, 
 		case errors.Is(err, broker.ErrUnsupported):
 			say("serve will empty %s on the broker %q, which cannot count the messages there", queue, b.Name)
 		case errors.Is(err, broker.ErrMissing):
-			all = errors.Join(all, b.errorf("%w: check the name; a consumer creates its parked queue when it first starts", err))
+			all = errors.Join(all, b.errorf("%w: check the name; a consumer creates its parked queue when it first starts%s", err, b.deadLettersHint(queue)))
 		case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrCredentials):
 			return errors.Join(all, b.errorf("%w", err)) // the other queues would say the same
 		default:
@@ -103,6 +103,17 @@ func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, 
 		}
 	}
 	return all
+}
+
+// deadLettersHint is for a parked queue that is missing, perhaps because a dead-letter queue was named as a source.
+func (b *ServedBroker) deadLettersHint(missing string) string {
+	for _, q := range b.Queues {
+		if parked, _ := b.guard.broker.ParkedPlace(q.Name); parked == missing {
+			return fmt.Sprintf(". If %s is itself a dead-letter queue, list it under dead_letters in the --config file instead: "+
+				"brokers: {%s: {dead_letters: [%q]}}", q.Name, b.Name, q.Name)
+		}
+	}
+	return ""
 }
 
 func (b *ServedBroker) checkInboxes(ctx context.Context, inboxes []failures.Inbox) (all error) {

@@ -120,13 +120,13 @@ func (v *drained) doubt(p failures.Place, marked bool) {
 	}
 }
 
-// listed returns the places of the store. Those that it has given back only count with all.
+// listed returns the places of the store. Those that it has given back, or that serve refuses, only count with all.
 func (v *drained) listed(all bool) []failures.Place {
 	if v.desk == nil {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(v.desk.status.Places), func(p failures.Place) bool {
-		return !all && !p.Drained && v.desk.status.WaitingIn(p) == 0 && (v.desk.status.Served || v.desk.status.Books.Unread == 0)
+		return !all && (!p.Drained || app.Refused(p)) && v.desk.status.WaitingIn(p) == 0 && (v.desk.status.Served || v.desk.status.Books.Unread == 0)
 	})
 }
 
@@ -182,7 +182,7 @@ func (v *drained) Depth(ctx context.Context, queue string) (broker.Depth, error)
 		v.noted[queue] = true
 		v.note(p, waiting, depth.Messages)
 	}
-	return broker.Depth{Messages: int(waiting)}, v.pending(queue, waiting, depth.Messages)
+	return broker.Depth{Messages: int(waiting)}, v.pending(p, waiting, depth.Messages)
 }
 
 func (v *drained) note(p *failures.Place, waiting int64, left int) {
@@ -196,10 +196,13 @@ func (v *drained) note(p *failures.Place, waiting int64, left int) {
 }
 
 // pending is an error where a count of zero would be a lie.
-func (v *drained) pending(queue string, waiting int64, left int) error {
+func (v *drained) pending(p *failures.Place, waiting int64, left int) error {
+	if waiting == 0 && left > 0 && app.Refused(*p) {
+		return &takenError{&incompleteError{"serve refuses " + p.Queue + ", which seems to have live work: --no-store works on its messages"}}
+	}
 	books := v.desk.status.Books // they do not say where unread messages came from
 	if waiting == 0 && (left > 0 || books.Unread > 0 && (v.flags.all == nil || books.States[failures.Waiting] == 0)) {
-		return &takenError{&incompleteError{"messages of " + queue + " may be on their way into the failure store: run the same command again"}}
+		return &takenError{&incompleteError{"messages of " + p.Queue + " may be on their way into the failure store: run the same command again"}}
 	}
 	return nil
 }

@@ -254,7 +254,7 @@ func (l *listing) adviseReplay(g *triage.Group, where string, queues []string) {
 	_, unknown := g.Queues[""]
 	switch {
 	case l.reasons[g.ID]["(held)"] == g.Count: // they come back by themselves
-	case l.adviseUnclear(g):
+	case l.adviseUnrecorded(g), l.adviseUnclear(g):
 	case !unknown && len(queues) == 0 && l.claimed[g.ID] && len(l.whereabouts[g.ID]) == 1: // replay refuses them unless their queue is named
 		if where == "" {
 			where = " --from " + shell.Word(slices.Collect(maps.Keys(l.whereabouts[g.ID]))[0])

@@ -33,6 +33,8 @@ type placeFlags struct {
 
 	copies copyPlaces // among the messages that were found without a name
 
+	readOnly bool // the verb leaves all messages where they are
+
 	missed bool // messages that may be meant were left out, and a warning says why
 
 	priced map[string]bool // queues that nobody named, and that were looked at in spite of the price

@@ -100,10 +100,13 @@ func (f *placeFlags) sources(ctx context.Context, r *root, b app.Broker, w app.W
 	}
 	sources = map[string]int{}
 	var outcome triage.Outcome
+	doubtful := 0
 	if depth.Messages > 0 {
 		outcome, err = triage.List(ctx, b, triage.Place{Queue: w.Queue}, triage.ListOptions{Select: pick, Window: depth.Messages}, func(m *broker.Stored) error {
 			sources[triage.Source(m)]++
-			if f.from == "" {
+			if unrecorded(m) {
+				doubtful++
+			} else if f.from == "" {
 				f.copies.add(m)
 			}
 			return nil
@@ -112,6 +115,9 @@ func (f *placeFlags) sources(ctx context.Context, r *root, b app.Broker, w app.W
 	f.alone(r, w.Queue, f.others(ctx, r, w.Queue, depth)+outcome.Gone)
 	if closes(w, err) {
 		return nil, forbidden, nil
+	}
+	if f.leavesUnrecorded(r, w, doubtful) {
+		return nil, "", err
 	}
 	return sources, "", err
 }
@@ -177,6 +183,7 @@ func (v *moving) plan(ctx context.Context, b app.Broker, f *placeFlags, queues [
 	if err != nil {
 		return nil, 0, err
 	}
+	f.readOnly = v.leaves
 	places, err := f.places(ctx, v.root, b, queues, selection)
 	if err != nil {
 		return nil, 0, err

@@ -43,6 +43,7 @@ func (c *copyPlaces) advice() string {
 type replayDoubts struct {
 	copies     copyPlaces
 	mayBeDelay bool
+	unrecorded bool
 }
 
 func (l *listing) noteDoubts(m *broker.Stored, e triage.Entry) {
@@ -51,6 +52,7 @@ func (l *listing) noteDoubts(m *broker.Stored, e triage.Entry) {
 	}
 	d := l.doubts[e.Group]
 	d.copies.add(m)
+	d.unrecorded = d.unrecorded || unrecorded(m)
 	d.mayBeDelay = d.mayBeDelay || e.QueueHearsay && triage.MayBeDelayed(m)
 	l.doubts[e.Group] = d
 }

@@ -1,0 +1,65 @@
+package doctor
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+// findRoutes fills in v.possible, v.certain and v.next.
+//
+// Behind a fanout or a wildcard, the keys of a queue's messages are unknown. For a work queue, whatever is bound
+// to its dead-letter exchange is there for dead letters. That does not hold for the default exchange, which leads
+// to every queue, nor for the exchange through which a delay queue returns messages.
+func (v *vhost) findRoutes() {
+	v.possible, v.certain = map[string][]string{}, map[string][]string{}
+	for _, p := range v.paths {
+		if len(p.Hops) == 0 {
+			continue
+		}
+		h := p.Hops[0]
+		var certain []string
+		for _, key := range h.Keys {
+			certain = append(certain, v.index.Route(h.Exchange, key)...)
+		}
+		slices.Sort(certain)
+		v.possible[p.Queue], v.certain[p.Queue] = h.Reaches, slices.Compact(certain)
+		v.next[p.Queue] = h.Reaches
+		if h.Exchange == "" || v.waits(v.byName[p.Queue]) {
+			v.next[p.Queue] = v.certain[p.Queue]
+		}
+	}
+}
+
+// leadsToFailures reports whether the dead letters of a queue must reach one that is named for failures.
+func (v *vhost) leadsToFailures(queue string) bool {
+	possible := v.possible[queue]
+	return slices.ContainsFunc(v.certain[queue], namedForFailures) ||
+		len(possible) > 0 && !slices.ContainsFunc(possible, func(next string) bool { return !namedForFailures(next) })
+}
+
+// retriesIn returns a work queue to which the messages of queue may go when they expire, or "".
+func (v *vhost) retriesIn(queue string) string {
+	from := v.origins(queue)
+	if _, ttl := v.index.Queue(queue).Number(topology.ArgMessageTTL); !ttl && len(from) > 0 {
+		return "" // a dead letter has lost its own expiration
+	}
+	works := func(next string) bool {
+		if role := v.roles[next]; namedForFailures(next) || role == RoleWaiting || v.drained(next) {
+			return false
+		}
+		return v.emptied(next) || slices.Contains(from, next) || strings.HasPrefix(queue, next)
+	}
+	for _, p := range v.paths {
+		if p.Queue != queue {
+			continue
+		}
+		for _, h := range p.Hops {
+			if i := slices.IndexFunc(h.Reaches, works); i >= 0 {
+				return h.Reaches[i]
+			}
+		}
+	}
+	return ""
+}

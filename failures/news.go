@@ -160,6 +160,9 @@ type Sighting struct {
 	Consumers int `json:"consumers"`
 	Ready     int `json:"ready"`
 
+	// EmptyAt is when the queue was last seen with neither messages nor consumers.
+	EmptyAt time.Time `json:"empty_at,omitzero"`
+
 	// Detour and Redelivers are as in [broker.Depth].
 	Detour     bool          `json:"detour,omitempty"`
 	Redelivers time.Duration `json:"redelivers_ns,omitempty"`

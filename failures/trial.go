@@ -126,7 +126,7 @@ func (p *plan) silentForLong(t *tx) bool {
 	end := r.QuietAt.Add(p.silence(t))
 	p.Note = fmt.Sprintf("waits for news; at %s UTC it takes silence for success", end.Format(time.TimeOnly))
 	unread := oldestUnread(t)
-	return t.now.After(end) && (unread.IsZero() || unread.After(end))
+	return t.now.After(end) && (unread.IsZero() || unread.After(end)) && !p.mayBeRequeued(t)
 }
 
 // Silence is how long a trial waits without news: its patience, plus the time that a broker needs
@@ -150,14 +150,15 @@ func redelivery(targets []Target) (longest time.Duration) {
 func (p *plan) deaf(t *tx) string {
 	r := &p.Trial
 	for i, target := range withSightings(t, p.Targets) {
+		unconsumed := p.unconsumed(&target, p.Patience/2)
 		switch seen := target.Seen; {
 		case !r.Targets[i]:
 		case !seen.At.After(r.SentAt):
 			return "the messages were just sent"
 		case seen.Trouble != "":
 			return seen.Trouble
-		case seen.Consumers == 0:
-			return fmt.Sprintf("queue %s has no consumer", target.Queue)
+		case unconsumed != "":
+			return unconsumed
 		case r.mayLieUnread(seen):
 			return fmt.Sprintf("only a consumer or sidecar of Holdfast gets copies for %s, and none has reported yet", target.Queue)
 		case r.QuietAt.IsZero() && seen.Ready > 0 && (seen.Consumers < 0 || t.now.Sub(r.SentAt) < newsTime):

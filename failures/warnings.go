@@ -125,7 +125,7 @@ func (t *Target) dangers(queue string, now time.Time) (all []string) {
 		return []string{fmt.Sprintf("queue %s cannot take messages now: %s", queue, t.Seen.Trouble)}
 	}
 	if t.Seen.Consumers == 0 {
-		all = append(all, fmt.Sprintf("nobody consumes %s now: start its service first", queue))
+		all = append(all, fmt.Sprintf("nobody consumes %s now, unless a worker polls it: check that its service runs", queue))
 	}
 	if t.Seen.Detour && !t.Ours {
 		all = append(all, DetourWarning(queue))

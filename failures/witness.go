@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -144,6 +142,7 @@ func (w *witness) look(ctx context.Context) error {
 		err = w.store.db.write(ctx, "recording a look at a queue", func(t *tx) error {
 			changeSighting(t, target, func(s *Sighting) {
 				seen.At, seen.Release, seen.ReleaseAt = began, s.Release, s.ReleaseAt
+				seen.EmptyAt = seen.emptyAt(s.EmptyAt)
 				*s = seen
 			})
 			return nil
@@ -181,10 +180,8 @@ func (w *witness) lookAt(ctx context.Context, queue string) Sighting {
 	if w.Limits != nil {
 		seen.Limits = w.Limits(ctx, queue)
 	}
-	const expires = "the broker removes a message that has waited for "
-	told := slices.ContainsFunc(seen.Limits, func(limit string) bool { return strings.HasPrefix(limit, expires) })
-	if depth.Keeps > 0 && !told {
-		seen.Limits = append(seen.Limits, expires+period(depth.Keeps))
+	if depth.Keeps > 0 && !seen.expires() {
+		seen.Limits = append(seen.Limits, expiryLimit+period(depth.Keeps))
 	}
 	return seen
 }

@@ -35,7 +35,6 @@ type service struct {
 	write       string // if set, its user may write only to these names
 	permitted   bool   // the operator says that it may write to the exchange of the replay
 	replayCalls int64  // if a copy gets fewer calls
-	noTrial     bool   // a plan sends all its messages, even if they fail
 }
 
 type reading struct {
@@ -124,10 +123,10 @@ func (s *scene) serve() {
 	s.Cleanup(func() { s.must(<-ended) })
 }
 
-// replay sends the one waiting message to its own queue. It names that queue only where it must.
-func (s *scene) replay() {
+// replay sends the waiting messages to their own queue. It names that queue only where it must.
+func (s *scene) replay() (plan int64) {
 	s.Helper()
-	r, by := failures.Request{Kind: failures.Replay, RetryPermitted: s.permitted, NoTrial: s.noTrial}, failures.Act{By: "anna", Why: "a test"}
+	r, by := failures.Request{Kind: failures.Replay, RetryPermitted: s.permitted, Patience: s.patience}, failures.Act{By: "anna", Why: "a test"}
 	p, err := s.store.Plans.New(s.Context(), r, by)
 	if s.hearsay && err == nil && p.Total > 0 {
 		s.Fatal("a header has chosen the queue")
@@ -137,6 +136,7 @@ func (s *scene) replay() {
 	}
 	s.must(err)
 	s.must(s.store.Plans.Start(s.Context(), p.ID, by))
+	return p.ID
 }
 
 // gaveUp waits for the dead letter in the store, and checks it.
@@ -167,6 +167,8 @@ type scene struct {
 	service
 	broker *rabbitmq.Broker
 	store  *failures.Store
+
+	patience time.Duration // of a trial; 0 for the default
 
 	fixed, ended      atomic.Bool
 	declined, charged atomic.Int64

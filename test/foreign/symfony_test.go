@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
@@ -47,14 +48,21 @@ func TestSymfonyKeepsAPlannedReplayThatFailsAgain(t *testing.T) {
 	onBothSerializers(t, func(s *symfonyScene) {
 		s.await("Symfony gives up", s.waits)
 		s.serve()
-		for round := range int64(2) {
-			s.await("all orders are stored", func() bool {
-				_, err := s.store.Messages.Get(s.Context(), (round+1)*symfonyOrders)
-				return err == nil
+		s.await("all orders are stored", func() bool {
+			_, err := s.store.Messages.Get(s.Context(), symfonyOrders)
+			return err == nil
+		})
+		for range symfonyOrders { // each trial costs the oldest order, so each order fails once more
+			id := s.replay()
+			s.await("the trial stops the plan", func() bool {
+				p, err := s.store.Plans.Get(s.Context(), id)
+				return err == nil && p.Stage == failures.Stopped && p.Fates[failures.FailedAgain] == 1
 			})
-			s.fixed.Store(round == 1)
-			s.replay()
+			s.must(s.store.Plans.Cancel(s.Context(), id, failures.Act{By: "anna", Why: "too early"}))
 		}
+		s.fixed.Store(true)
+		s.patience = time.Millisecond
+		s.replay()
 	})
 }
 
@@ -82,7 +90,7 @@ func startSymfony(t *testing.T, serializer string) *symfonyScene {
 	url := r.VHost(t)
 	s := &symfonyScene{
 		scene: &scene{T: t, service: service{
-			command: "php service.php " + serializer + " first second binary", place: "failed", hearsay: true, noTrial: true, want: reading{queue: "messages"},
+			command: "php service.php " + serializer + " first second binary", place: "failed", hearsay: true, want: reading{queue: "messages"},
 		}},
 		env:    map[string]string{"HOLDFAST_BROKER": url, "HOLDFAST_MANAGEMENT": r.ManagementURL},
 		orders: map[string]*struct{ declined, charged atomic.Int64 }{"/first": {}, "/second": {}, "/binary": {}},

@@ -1,0 +1,52 @@
+package failures
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// A worker that polls, as those of Symfony and Laravel do, is no consumer to the broker.
+// The only sign of it is that its queue becomes empty.
+
+const expiryLimit = "the broker removes a message that has waited for "
+
+func (s *Sighting) expires() bool {
+	return slices.ContainsFunc(s.Limits, func(limit string) bool { return strings.HasPrefix(limit, expiryLimit) })
+}
+
+// emptyAt returns EmptyAt for a new sighting.
+func (s *Sighting) emptyAt(previous time.Time) time.Time {
+	if s.Trouble == "" && s.Consumers == 0 && s.Ready == 0 {
+		return s.At
+	}
+	return previous
+}
+
+// unconsumed says why nobody may have got the copies in a queue, or returns "". Other messages
+// wait between two polls, so a backlog is tolerated for the time of grace.
+func (p *plan) unconsumed(target *Target, grace time.Duration) string {
+	why := "queue " + target.Queue + " has no consumer"
+	switch seen := &target.Seen; {
+	case seen.Consumers != 0:
+	case target.Ours, seen.Detour: // Holdfast's consumers do not poll
+		return why
+	case !seen.EmptyAt.After(p.Trial.SentAt), seen.At.Sub(seen.EmptyAt) > grace:
+		return why + ", and no worker has emptied it"
+	case seen.expires(), p.Expiration != "" && p.Expiration != triage.ExpirationDrop:
+		return why + ", and the copies may have expired there. If its worker polls, make a plan without a trial"
+	}
+	return ""
+}
+
+// mayBeRequeued reports whether a worker may have died with a copy, which then waits again.
+func (p *plan) mayBeRequeued(t *tx) bool {
+	for i, target := range withSightings(t, p.Targets) {
+		if p.Trial.Targets[i] && target.Seen.Consumers == 0 && target.Seen.Ready != 0 {
+			return true
+		}
+	}
+	return false
+}

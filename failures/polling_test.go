@@ -1,0 +1,23 @@
+package failures
+
+import (
+	"testing"
+	"time"
+)
+
+func TestATrialToleratesOnlyAShortBacklogBetweenPolls(t *testing.T) {
+	var p plan
+	p.Trial.SentAt = time.Unix(0, 0)
+	var target Target
+	for i, look := range []struct {
+		ready int
+		waits bool
+	}{{1, true}, {0, false}, {3, false}, {3, true}, {0, false}} {
+		seen := Sighting{At: time.Unix(int64(i+1), 0), Ready: look.ready}
+		seen.EmptyAt = seen.emptyAt(target.Seen.EmptyAt)
+		target.Seen = seen
+		if why := p.unconsumed(&target, time.Second); (why != "") != look.waits {
+			t.Errorf("look %d, %+v: %q", i, look, why)
+		}
+	}
+}

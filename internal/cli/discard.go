@@ -24,12 +24,16 @@ func newDiscard(r *root) *cobra.Command {
 				if err := place.drained.divert(cmd.Context(), wish{queues: queues, pick: pick, flags: []string{"--discard"}}); err != nil {
 					return v.ended(err)
 				}
-				steps, goal, err := v.plan(cmd.Context(), b, &place, queues, &pick, "discarding")
+				doing := "discarding"
+				if dryRun {
+					doing = "would discard"
+				}
+				steps, goal, err := v.plan(cmd.Context(), b, &place, queues, &pick, doing)
 				if err != nil {
 					return v.ended(err)
 				}
 				if dryRun {
-					return v.rehearsed(steps)
+					return v.rehearsed(steps, doing)
 				}
 				if err := v.ended(v.discard(cmd.Context(), b, steps, goal)); err != nil {
 					return err

@@ -38,6 +38,9 @@ type Env struct {
 	// program, and nil if nobody can be asked.
 	FindRemovals func(ctx context.Context, management, vhost string, queues []string) (map[string]string, error)
 
+	// DeadLetterRoutes is [app.DeadLetterRoutes] in the real program, and nil if nobody can be asked.
+	DeadLetterRoutes func(management, vhost string) app.Routes
+
 	// Signals delivers SIGINT, SIGTERM and SIGHUP; nil means none. The second ends
 	// the process through Exit.
 	Signals <-chan os.Signal
@@ -59,7 +62,7 @@ func System() Env {
 	e := Env{
 		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Getenv: os.Getenv, Open: app.Open, OpenStore: app.OpenStore, FindWaiting: app.FindWaiting, FindLengthLimit: app.FindLengthLimit,
-		FindRemovals: app.FindRemovals, Signals: stopSignals(), Exit: os.Exit,
+		FindRemovals: app.FindRemovals, DeadLetterRoutes: app.DeadLetterRoutes, Signals: stopSignals(), Exit: os.Exit,
 		StdinTerminal:  term.IsTerminal(int(os.Stdin.Fd())),
 		StdoutTerminal: term.IsTerminal(int(os.Stdout.Fd())),
 		StderrTerminal: term.IsTerminal(int(os.Stderr.Fd())),

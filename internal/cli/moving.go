@@ -218,6 +218,7 @@ func (r *root) countMatching(ctx context.Context, s broker.Sifter, p triage.Plac
 		return nil
 	})
 	unknown.warn(r, p)
+	r.warnUnmatched(p.Queue, b.Select, outcome)
 	return outcome, err
 }
 

@@ -196,7 +196,7 @@ func TestDiscard(t *testing.T) {
 	f := newFake(t)
 	f.fill(3)
 	f.want(f.run("discard", "orders"), exitUsage, "discarding 3 of 3", "give --yes")
-	f.want(f.run("discard", "orders", "--dry-run"), exitOK, "discarding 3 of 3")
+	f.want(f.run("discard", "orders", "--dry-run"), exitOK, "would discard 3 of 3")
 	f.want(f.run("discard", "orders", "--dry-run", "--output", "json"), exitOK, `"dry_run":true,"total":3,"moved":3`)
 	f.depth("orders.parked", 3)
 	f.want(f.run("discard", "orders", "--yes", "--id", "capture-02"), exitOK, "discarding 1 of 3", "discarded 1, kept 2 (not matching 2)")

@@ -182,7 +182,7 @@ func (r *root) warnOfCopies(o *triage.ReplayOptions) {
 
 // runAt replays in one place.
 func (f *replayFlags) runAt(ctx context.Context, r *root, b app.Broker, at stand, o triage.ReplayOptions, proof *prover) (triage.Outcome, error) {
-	run := &replay{moving: moving{root: r, done: "replayed", from: at.Queue}, options: o, dry: f.dryRun, targets: targets{}}
+	run := &replay{moving: moving{root: r, done: "replayed", from: at.Queue}, options: o, dry: f.dryRun, targets: targets{}, origins: deadOrigins{}}
 	run.spread = o.Route == triage.RouteOrigin
 	err := run.aim(ctx, b, at)
 	for _, to := range run.queues {
@@ -193,6 +193,8 @@ func (f *replayFlags) runAt(ctx context.Context, r *root, b app.Broker, at stand
 	if len(run.queues) > 0 {
 		err = errors.Join(err, run.run(ctx, b, &f.place))
 	}
+	r.warnUnmatched(at.Queue, o.Select, run.outcome)
+	f.warnOfFanout(ctx, b, run)
 	err = run.ended(err)
 	return run.outcome, err
 }
@@ -233,6 +235,7 @@ type replay struct {
 	queues  []destination
 	targets targets
 	unknown strangers
+	origins deadOrigins
 
 	foreseen int // how many were refused when they were counted
 }
@@ -322,6 +325,7 @@ func (v *replay) checkTarget(ctx context.Context, s broker.Sifter, queue string)
 // tally counts where m goes, unless all go to one queue.
 func (v *replay) tally(m *broker.Stored) {
 	v.unknown.add(m)
+	v.origins.add(m)
 	switch {
 	case v.options.Route == triage.RouteOrigin:
 		v.targets.add(m)
@@ -383,7 +387,7 @@ func (r *root) warnUnconsumed(q destination, expiration triage.Expiration) {
 	if q.Keeps > 0 {
 		wait = fmt.Sprintf("the messages are removed from there after %v, which is that queue's own limit: start the service first", q.Keeps)
 	}
-	r.warn("nobody consumes %s now, since its service is down, braked or waits for a dependency: %s", q.name, wait)
+	r.warn("nobody consumes %s now, unless a worker polls it. If its service is down, braked or waits for a dependency, %s", q.name, wait)
 }
 
 func (v *replay) rehearse(ctx context.Context, s broker.Sifter) error {

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -80,7 +81,7 @@ func (f *placeFlags) find(ctx context.Context, r *root, b app.Broker, pick triag
 	case closed, f.drained.regrouped(ctx, pick.Groups):
 		f.missed = true // they may be there
 	default:
-		r.say("no matching message is parked or dead-lettered; holdfast parked shows what waits")
+		r.say("no matching message is parked or dead-lettered; holdfast parked shows what waits%s", commaHint(pick))
 	}
 	return nil
 }
@@ -250,14 +251,15 @@ func noSuchMessage(pick triage.Selection) error {
 	return &incompleteError{"no such message: " + strings.Join(pick.IDs, ", ")}
 }
 
-// rehearsed tells machines what was planned and not done; people have read it.
-func (v *moving) rehearsed(steps []step) error {
-	if !v.json() {
-		return nil
-	}
+// rehearsed ends a dry run: would is "would discard".
+func (v *moving) rehearsed(steps []step, would string) error {
 	var o triage.Outcome
 	for _, s := range steps {
 		o.Total, o.Moved = o.Total+s.Window, o.Moved+s.goal
+	}
+	if !v.json() {
+		_, err := fmt.Fprintf(v.Stdout, "dry run: %s %d of %d; nothing was %s\n", would, o.Moved, o.Total, v.done)
+		return err
 	}
 	return v.emit(resultLine{Type: "result", Verb: v.done, DryRun: true, Outcome: o, Kept: o.Total})
 }

@@ -123,7 +123,12 @@ func TestFanout_copies_are_replayed_once(t *testing.T) {
 		api := s.broker.ManagementURL
 		replay := s.suggested(s.withAPI(api, "parked"))
 		s.want(s.withAPI(api, replay[:3:3]...), 1, "nothing was replayed", "--from pay.dlq")
-		s.want(s.withAPI(api, replay...), 0, "replayed 1")
+		s.want(s.withAPI(api, "replay", "pay", "--from", "pay.dlq", "--key", "p*", "--dry-run"), 0, "also go to mail.dlq", "peek --key 'p*' --from mail.dlq")
+		replayed := s.withAPI(api, replay...)
+		s.want(replayed, 0, "replayed 1", "also go to mail.dlq")
+		_, rest, _ := strings.Cut(replayed.errOut.buf.String(), "holdfast discard ")
+		discard, _, _ := strings.Cut(strings.Replace(rest, "--namespace "+namespace, "", 1), "\n")
+		s.want(s.withAPI(api, strings.Fields("discard --yes "+discard)...), 0, "discarded 1")
 		if n := s.depth("pay"); n != 1 {
 			s.t.Errorf("the service gets %d copies", n)
 		}

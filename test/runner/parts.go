@@ -37,7 +37,7 @@ var parts = []part{
 	{name: "doctor", in: makeTestAll, needs: append([]string{"prometheus"}, rabbitMQs...), steps: []step{
 		{packages: "./test/doctor"},
 	}},
-	{name: "sqs", in: makeTestAll, needs: []string{"elasticmq", "moto"}, steps: []step{
+	{name: "sqs", in: makeTestAll, mostlyWaits: true, needs: []string{"elasticmq", "moto"}, steps: []step{
 		{dir: "test/awssqs", packages: "./...", env: []string{"HOLDFAST_WHOLE=elasticmq"}},
 	}},
 	{name: "fuzz", in: makeTestAll, steps: []step{
@@ -46,7 +46,7 @@ var parts = []part{
 	{name: "pubsub", in: makeTestAll, steps: []step{
 		{packages: "./test/gcppubsub"},
 	}},
-	{name: "jetstream", in: makeTestAll, steps: []step{
+	{name: "jetstream", in: makeTestAll, mostlyWaits: true, steps: []step{
 		{packages: "./test/jetstream ./test/natsserver", race: true},
 		{packages: "./test/conformance", skip: "^TestRabbitMQ$", race: true},
 	}},

@@ -10,11 +10,12 @@ import (
 	"time"
 )
 
-// command runs in a process group of its own, so that the end of ctx also ends the processes that tests have started.
+// command runs in a session of its own. So the end of ctx also ends the processes that tests have started, and Linux,
+// which shares the cores by session, lets no busy part starve another.
 func command(ctx context.Context, env []string, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = append(os.Environ(), env...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 10 * time.Second
 	return cmd

@@ -14,7 +14,8 @@ import (
 const module = "github.com/holdfast-mq/holdfast"
 
 // raceFlags leave SQLite's translated C alone. Watching it takes most of a test's time, and finds no race of ours.
-var raceFlags = []string{"-race", "-gcflags=modernc.org/...=-race=false -d=checkptr=0"}
+// Its driver must stay watched: the linker may take sync.Map's generic code from there, which would cause false reports.
+var raceFlags = []string{"-race", "-gcflags=modernc.org/...=-d=checkptr=0", "-gcflags=modernc.org/sqlite/lib=-race=false -d=checkptr=0"}
 
 // step is one call of go test, or of a script.
 type step struct {

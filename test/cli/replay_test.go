@@ -293,8 +293,8 @@ func TestReplay_while_somebody_else_has_them(t *testing.T) {
 	})
 }
 
-// TestReplay_from_an_error_queue that a service fills by itself: where its messages come from only the person knows, also
-// when they lie there for the second time.
+// TestReplay_from_an_error_queue that a service fills by itself: only a person knows where its messages come from. A copy
+// that fails again remembers the queue that they chose.
 func TestReplay_from_an_error_queue(t *testing.T) {
 	const failed = "billing-service.orders_error"
 	onEach(t, func(s *scene) {
@@ -310,8 +310,10 @@ func TestReplay_from_an_error_queue(t *testing.T) {
 				_ = ch.Publish("", failed, false, false, amqp.Publishing{MessageId: m.MessageId, Body: m.Body, Headers: m.Headers})
 			}
 		}()
-		s.want(s.holdfast("replay", "--from", failed, "--to-queue", queue, "--wait=10s"), 4, "failed again for the same reason 1")
 		s.want(s.holdfast("parked", queue, "--from", failed), 0, "(unknown)", "--to-queue "+queue+" --dry-run")
+		s.want(s.holdfast("replay", "--from", failed, "--to-queue", queue, "--wait=10s"), 4, "failed again for the same reason 1")
+		s.want(s.holdfast("replay", queue, "--from", failed, "--wait=10s"), 4, "failed again for the same reason 1")
+		s.wantDepth(failed, 1)
 	})
 }
 

@@ -176,7 +176,9 @@ func newSite(t *testing.T, at app.StoreConfig, lease string) *site {
 	must(t, err)
 	s.broker, err = app.Open(t.Context(), app.Config{URL: url})
 	must(t, err)
-	s.consumer, err = holdfast.NewConsumer(s.broker, holdfast.ConsumerConfig{Queue: "orders", Policy: holdfast.Policy{Ladder: []time.Duration{}}, Prefetch: 500, Handler: s.handle})
+	s.consumer, err = holdfast.NewConsumer(s.broker, holdfast.ConsumerConfig{
+		Queue: "orders", Policy: holdfast.Policy{Ladder: []time.Duration{}}, Prefetch: 500, Handler: s.handle, Observer: holdfast.Observers(),
+	})
 	must(t, err)
 	ended := make(chan error)
 	go func() { ended <- s.consumer.Run(t.Context()) }()

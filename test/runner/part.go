@@ -36,8 +36,8 @@ type part struct {
 	needs []string // as scripts/setup names them
 	steps []step
 
-	// mostlyWaits is for a part that, with its servers, uses less than half a core on average.
-	mostlyWaits bool
+	// cores is how many it keeps busy on average, with its servers: 0.5 if it mostly waits. 0 means 1.
+	cores float64
 }
 
 // chooseParts returns the named parts or, without names, those of a target.

@@ -12,32 +12,36 @@ var (
 
 // parts start in this order, so the long ones come first. A part that only make test has is a sample of other parts.
 var parts = []part{
-	{name: "rocketmq", in: makeTestAll, mostlyWaits: true, needs: []string{"rocketmq"}, steps: []step{
+	// Its clients load the broker at a fixed rate. With less than two cores, the broker's statistics fall behind.
+	{name: "doctor-systems", in: makeTestAll, cores: 2, needs: append([]string{"prometheus"}, rabbitMQs...), steps: []step{
+		{packages: "./test/doctor", run: "^TestSystems$"},
+	}},
+	{name: "rocketmq", in: makeTestAll, cores: 0.5, needs: []string{"rocketmq"}, steps: []step{
 		{packages: "./test/rocketmq"},
 	}},
-	{name: "outbox", in: makeTestAll, mostlyWaits: true, needs: allServers, steps: []step{
+	{name: "outbox", in: makeTestAll, cores: 0.5, needs: allServers, steps: []step{
 		{packages: "./test/outbox ./test/inbox", race: true},
 	}},
 	{name: "rabbitmq", in: makeTestAll, needs: rabbitMQs, steps: []step{
 		{packages: "./test/rabbitmq", race: true},
 	}},
-	{name: "postgres", in: makeTestAll, mostlyWaits: true, needs: []string{"postgres", "pgbouncer"}, steps: []step{
+	{name: "postgres", in: makeTestAll, cores: 0.5, needs: []string{"postgres", "pgbouncer"}, steps: []step{
 		{packages: "./test/postgres ./test/failures", race: true},
 	}},
 	{name: "rabbitmq-suite", in: makeTestAll, needs: rabbitMQs, steps: []step{
 		{packages: "./test/conformance", run: "^TestRabbitMQ$", race: true},
 	}},
-	{name: "runbooks", in: makeTestAll, mostlyWaits: true, needs: append([]string{"prometheus"}, allServers...), steps: []step{
+	{name: "runbooks", in: makeTestAll, cores: 0.5, needs: append([]string{"prometheus"}, allServers...), steps: []step{
 		{packages: "./test/sheets ./test/alerts ./test/telemetry"},
 	}},
-	{name: "examples", in: makeTestAll, mostlyWaits: true, needs: rabbitMQAndPostgres, steps: []step{
+	{name: "examples", in: makeTestAll, cores: 0.5, needs: rabbitMQAndPostgres, steps: []step{
 		{packages: "./test/examples ./test/demo"},
 		{dir: "test/compat", packages: "./...", run: "^TestReleasedExamples$"},
 	}},
-	{name: "doctor", in: makeTestAll, needs: append([]string{"prometheus"}, rabbitMQs...), steps: []step{
-		{packages: "./test/doctor"},
+	{name: "doctor", in: makeTestAll, needs: rabbitMQs, steps: []step{
+		{packages: "./test/doctor", skip: "^TestSystems$"},
 	}},
-	{name: "sqs", in: makeTestAll, mostlyWaits: true, needs: []string{"elasticmq", "moto"}, steps: []step{
+	{name: "sqs", in: makeTestAll, cores: 0.5, needs: []string{"elasticmq", "moto"}, steps: []step{
 		{dir: "test/awssqs", packages: "./...", env: []string{"HOLDFAST_WHOLE=elasticmq"}},
 	}},
 	{name: "fuzz", in: makeTestAll, steps: []step{
@@ -46,7 +50,7 @@ var parts = []part{
 	{name: "pubsub", in: makeTestAll, steps: []step{
 		{packages: "./test/gcppubsub"},
 	}},
-	{name: "jetstream", in: makeTestAll, mostlyWaits: true, steps: []step{
+	{name: "jetstream", in: makeTestAll, cores: 0.5, steps: []step{
 		{packages: "./test/jetstream ./test/natsserver", race: true},
 		{packages: "./test/conformance", skip: "^TestRabbitMQ$", race: true},
 	}},
@@ -64,7 +68,7 @@ var parts = []part{
 		{packages: "./...", except: "./test/... ./internal/testenv " + concurrent},
 		{packages: "./test ./test/runner ./test/mutations ./test/conformance/ledger ./test/readme ./test/embedded ./test/sqlite"},
 	}},
-	{name: "main-job", in: makeTest, mostlyWaits: true, needs: append([]string{"chromium"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "main-job", in: makeTest, cores: 0.5, needs: append([]string{"chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/conformance", run: "^TestRabbitMQ$/./^quorum$/^contract$"},
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
 		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$"},
@@ -73,7 +77,7 @@ var parts = []part{
 		{packages: "./test/outbox ./test/inbox", run: "^TestRelayPublishesWhatIsCommitted$|^TestRelayWithBrokenDestinations$|^TestOnce_"},
 		{packages: "./test/console", run: "^TestAnIncident$"},
 	}},
-	{name: "contracts", in: makeTest, mostlyWaits: true, steps: []step{
+	{name: "contracts", in: makeTest, cores: 0.5, steps: []step{
 		{packages: "./test/conformance", run: "^TestJetStream$/^embedded$"},
 		{packages: "./test/gcppubsub", run: "^TestPubSub$/./^contract$"},
 		{dir: "test/awssqs", packages: "./...", run: "^TestKumo$/./^contract$"},

@@ -69,8 +69,8 @@ func TestScheduleFillsTheCoresAndNoMore(t *testing.T) {
 				highest = max(highest, load)
 			}
 			results := schedule(t.Context(), parts, cores, func(p part) *result {
-				add(p.load())
-				defer add(-p.load())
+				add(p.load(cores))
+				defer add(-p.load(cores))
 				time.Sleep(time.Duration(len(p.name)) * time.Minute) // fake time
 				return &result{}
 			})

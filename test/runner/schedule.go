@@ -1,17 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"slices"
 )
 
-// load is how many cores a part may keep busy, with its servers.
-func (p part) load() float64 {
-	if p.mostlyWaits {
-		return 0.5
-	}
-	return 1
-}
+// load is the part's share of a machine with so many cores.
+func (p part) load(cores int) float64 { return min(cmp.Or(p.cores, 1), float64(cores)) }
 
 // schedule runs the parts without a load above cores. Whenever one ends, the first that fits starts.
 func schedule(ctx context.Context, waiting []part, cores int, run func(part) *result) []*result {
@@ -23,13 +19,13 @@ func schedule(ctx context.Context, waiting []part, cores int, run func(part) *re
 	waiting = slices.Clone(waiting)
 	ended := make(chan ending)
 	for load := 0.0; ; {
-		next := slices.IndexFunc(waiting, func(p part) bool { return load+p.load() <= float64(cores) })
+		next := slices.IndexFunc(waiting, func(p part) bool { return load+p.load(cores) <= float64(cores) })
 		switch {
 		case next >= 0 && ctx.Err() == nil:
 			p := waiting[next]
 			waiting = slices.Delete(waiting, next, next+1)
-			load += p.load()
-			go func() { ended <- ending{p.load(), run(p)} }()
+			load += p.load(cores)
+			go func() { ended <- ending{p.load(cores), run(p)} }()
 		case load > 0:
 			e := <-ended
 			load -= e.load

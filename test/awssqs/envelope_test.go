@@ -74,13 +74,17 @@ func (s *service) sentAs(t *testing.T, m *broker.Message) (raw types.Message) {
 		if err := s.sender.Publish(ctx, broker.Target{Queue: s.box}, m); err != nil {
 			return err
 		}
-		out, err := c.ReceiveMessage(ctx, &sqs.ReceiveMessageInput{
-			QueueUrl: &url, WaitTimeSeconds: 5, MessageAttributeNames: []string{"All"},
-		})
-		if err != nil || len(out.Messages) != 1 {
-			return fmt.Errorf("%d messages: %w", len(out.Messages), err)
+		for raw.ReceiptHandle == nil { // an answer may be empty although a message waits
+			out, err := c.ReceiveMessage(ctx, &sqs.ReceiveMessageInput{
+				QueueUrl: &url, WaitTimeSeconds: 1, MessageAttributeNames: []string{"All"},
+			})
+			if err != nil {
+				return err
+			}
+			if len(out.Messages) > 0 {
+				raw = out.Messages[0]
+			}
 		}
-		raw = out.Messages[0]
 		_, err = c.DeleteMessage(ctx, &sqs.DeleteMessageInput{QueueUrl: &url, ReceiptHandle: raw.ReceiptHandle})
 		return err
 	})

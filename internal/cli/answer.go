@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func (f *answerFlags) byPlan(ctx context.Context, at triage.Place, ref string, b
 	case f.typ != "":
 		return usagef("the answer to a request in the failure store cannot have a --type")
 	case !d.status.Served:
-		return &incompleteError{"nothing was done: start holdfast serve, which sends the answer"}
+		return incomplete("nothing was done: start holdfast serve, which sends the answer")
 	}
 	m, err := triage.Find(ctx, f.place.drained, at, ref)
 	if err != nil {
@@ -90,12 +91,12 @@ func (f *answerFlags) byPlan(ctx context.Context, at triage.Place, ref string, b
 		return err
 	}
 	reply := &failures.Edit{Body: body, ContentType: f.contentType, What: "the answer"}
-	p, err := d.makePlan(ctx, failures.Request{Kind: failures.Answer, Filter: byNumber(int64(m.Position) + 1), Edit: reply}, orText(f.why, "answered by hand"))
+	p, err := d.makePlan(ctx, failures.Request{Kind: failures.Answer, Filter: byNumber(int64(m.Position) + 1), Edit: reply}, cmp.Or(f.why, "answered by hand"))
 	if err != nil {
 		return err
 	}
 	if p.plan.Twins > 0 { // somebody has to read the warning first
-		return errors.Join(p.report(ctx, 0), &incompleteError{"nothing was sent: start the plan or cancel it"})
+		return errors.Join(p.report(ctx, 0), incomplete("nothing was sent: start the plan or cancel it"))
 	}
 	if err := d.Plans.Start(ctx, p.plan.ID, d.act(f.why)); err != nil {
 		return err
@@ -112,7 +113,7 @@ func (f *answerFlags) read(r *root, given bool) ([]byte, error) {
 	case f.file != "" && f.file != "-":
 		body, err := os.ReadFile(f.file)
 		if err != nil {
-			return nil, &usageError{err}
+			return nil, asUsage(err)
 		}
 		return body, nil
 	case f.file == "" && r.StdinTerminal:

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -47,13 +46,6 @@ func newAudit(r *root) *cobra.Command {
 	flags.StringVar(&f.Group, "group", "", "only the actions on this `GROUP`, and on plans with its messages")
 	flags.StringVar(&since, "since", "", "only actions since this `TIME`: 90m, 3d, 2026-12-17 or 2026-12-17T03:00:00Z")
 	return cmd
-}
-
-func unlessZero[T comparable](prefix string, v T) string {
-	if v == *new(T) {
-		return ""
-	}
-	return prefix + fmt.Sprint(v)
 }
 
 func (d *desk) listEvents(events []failures.Event) {

@@ -81,7 +81,7 @@ func runChaos(ctx context.Context, r *root, cfg chaos.Config) error {
 	if err := r.emit(report); err != nil || report.OK {
 		return err
 	}
-	return &incompleteError{strings.Join(report.Problems, "\n")}
+	return incomplete(strings.Join(report.Problems, "\n"))
 }
 
 func ownChild(r *root, name string, run func(context.Context, func(string) string, io.Writer) error) *cobra.Command {

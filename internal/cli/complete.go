@@ -9,8 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/shell"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -92,7 +90,7 @@ func (r *root) queueNames(cmd *cobra.Command, places bool) (names []string) {
 		return value
 	}
 	api := managementFlags{url: flag("management")}
-	db := deskFlags{storeFlags{url: flag("store"), schema: flag("schema"), prefix: flag("prefix")}}
+	db := deskFlags{storeFlags: storeFlags{url: flag("store"), schema: flag("schema"), prefix: flag("prefix")}}
 	answers := make(chan []string, 2)
 	go func() { answers <- api.queueNames(ctx, r) }()
 	go func() { answers <- db.queueNames(ctx, r) }()
@@ -106,33 +104,4 @@ func (r *root) queueNames(cmd *cobra.Command, places bool) (names []string) {
 	return slices.DeleteFunc(names, func(name string) bool {
 		return topology.ServerNamed(name) || !places && topology.Namespace(r.namespace).Place(name) != ""
 	})
-}
-
-func (f *managementFlags) queueNames(ctx context.Context, r *root) []string {
-	at := r.urlFrom(r.url, brokerVariables)
-	if at != "" && app.VHostOf(at) == "" { // a management API would be that of another broker
-		return nil
-	}
-	url, vhost, err := f.address(r, at)
-	if err != nil {
-		return nil
-	}
-	api, err := management.New(management.Config{URL: url, VHost: vhost})
-	if err != nil {
-		return nil
-	}
-	names, _ := api.QueueNames(ctx) // completion has no place for an error
-	return names
-}
-
-func (f *deskFlags) queueNames(ctx context.Context, r *root) (names []string) {
-	d, err := f.open(ctx, r)
-	if err != nil {
-		return nil
-	}
-	defer d.close()
-	for _, b := range d.status.Backlogs {
-		names = append(names, b.Queue)
-	}
-	return names
 }

@@ -70,7 +70,7 @@ func (f *consumeFlags) run(cmd *cobra.Command, r *root) error {
 	logger, mistakes := f.log.logger(r)
 	c, err := f.config(cmd.Flags(), r)
 	if err := errors.Join(mistakes, err); err != nil {
-		return &usageError{err}
+		return asUsage(err)
 	}
 	f.release = cmp.Or(f.release, r.Getenv("HOLDFAST_RELEASE"), failures.UnknownRelease)
 	return r.withBroker(cmd.Context(), f.shared, func(b app.Broker) error { return f.consume(cmd.Context(), r, b, c, logger) })
@@ -88,12 +88,12 @@ func (f *consumeFlags) consume(ctx context.Context, r *root, b app.Broker, c *co
 	for _, q := range c.queues {
 		cfg, workers, err := q.target(c.secrets, logger)
 		if err != nil {
-			return &usageError{err}
+			return asUsage(err)
 		}
 		cfg.Grace, cfg.Release, cfg.Observer = f.graceOrNone(), f.release, holdfast.Observers(holdfast.LogObserver(logger), idle, m)
 		consumer, err := holdfast.NewConsumer(b, cfg)
 		if err != nil {
-			return &usageError{err}
+			return asUsage(err)
 		}
 		m.Watch(consumer)
 		all.list = append(all.list, queueConsumer{consumer, workers})
@@ -112,7 +112,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *root, b app.Broker, c *co
 	defer stop()
 	health, err := startHealth(f.health, m.beside(healthHandler(all)), logger)
 	if err != nil {
-		return &usageError{err}
+		return asUsage(err)
 	}
 	defer health.stop()
 	idle.start(ctx, all, stop)

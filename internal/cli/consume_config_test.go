@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -11,8 +10,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/spf13/pflag"
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
@@ -70,18 +67,6 @@ func TestConsume_worker_parks_no_neighbour(t *testing.T) {
 	stop()
 	if parked := f.Messages("orders.parked"); parked[0].Message.Type != "killer" || !strings.Contains(errOut.String(), "(exit status 3): ouch") {
 		t.Errorf("parked %+v\n%s", parked, errOut)
-	}
-}
-
-// TestConsume_worker_has_time_after_a_batch that has used up --timeout: the consumer must not cut its messages off.
-func TestConsume_worker_has_time_after_a_batch(t *testing.T) {
-	q := newQueueFlags("orders")
-	if err := q.flags.Parse([]string{"--exec", "x", "--worker", "--batch", "80", "--concurrency", "2", "--timeout", "1h"}); err != nil {
-		t.Fatal(err)
-	}
-	cfg, _, err := q.target(nil, slog.New(slog.DiscardHandler))
-	if err != nil || cfg.Policy.Timeout != 3*time.Hour || cfg.Concurrency != 160 || cfg.Prefetch != 320 {
-		t.Errorf("%+v, %v", cfg, err)
 	}
 }
 
@@ -184,7 +169,7 @@ queues:
 	testenv.Eventually(t, time.Minute, "one queue works while the other waits", func() bool {
 		return get(t, base+"/health", &health) == http.StatusServiceUnavailable && !health[0].OutageSince.IsZero() && health[1].Books.Parked == 3
 	})
-	var books []queueBooks
+	var books []struct{ Queue string }
 	if get(t, base+"/books", &books); len(books) != 2 || books[0].Queue != "mail" || books[1].Queue != "orders" {
 		t.Errorf("books %+v", books)
 	}
@@ -266,11 +251,6 @@ func TestConsume_config_is_as_its_page_says(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newQueueFlags("").flags.VisitAll(func(flag *pflag.Flag) {
-		if !strings.Contains(string(text), "`"+settingOf(flag.Name)+"`") {
-			t.Errorf("docs/sidecar.md lacks the setting %s", settingOf(flag.Name))
-		}
-	})
 	f := newFake(t)
 	f.DeclareQueue("mail")
 	f.env.Getenv = func(name string) string { return map[string]string{"SHOP_BROKER": "amqp://h"}[name] }

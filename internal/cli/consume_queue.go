@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -188,34 +187,4 @@ func (q *queueFlags) target(secrets []string, logger *slog.Logger) (holdfast.Con
 	// The workers time each line. An innocent message may wait for its batch, for the guilty one alone, and for itself.
 	cfg.Policy.Timeout = min(max(3*timeout, longest), maxTimeout)
 	return cfg, workers, err
-}
-
-func parseLadder(text string, request bool) ([]time.Duration, error) {
-	switch strings.TrimSpace(text) {
-	case "":
-		if request {
-			return holdfast.RequestPolicy().Ladder, nil
-		}
-		return holdfast.EventPolicy().Ladder, nil
-	case "none":
-		return holdfast.NoRetry, nil
-	}
-	var ladder []time.Duration
-	for i, rung := range strings.Split(text, ",") {
-		d, err := time.ParseDuration(strings.TrimSpace(rung))
-		if err != nil {
-			return nil, usagef("--ladder: rung %d is not a duration: write it as 1s,10s,30s,90s, or none", i+1)
-		}
-		ladder = append(ladder, d)
-	}
-	return ladder, nil
-}
-
-// ladderText writes a ladder for --ladder, in seconds: 90s is easier to read than 1m30s.
-func ladderText(p holdfast.Policy) string {
-	rungs := make([]string, len(p.Ladder))
-	for i, d := range p.Ladder {
-		rungs[i] = fmt.Sprintf("%gs", d.Seconds())
-	}
-	return strings.Join(rungs, ",")
 }

@@ -86,7 +86,7 @@ func (f *demoFlags) run(ctx context.Context, r *root) (err error) {
 	show := &demoShow{root: r, flags: f, dir: dir}
 	play, err := demo.New(stage, show.config(failures.New(db)))
 	if err != nil {
-		return &usageError{err}
+		return asUsage(err)
 	}
 	defer func() { err = errors.Join(err, play.Close()) }()
 	if f.keep {
@@ -131,7 +131,7 @@ func (f *demoFlags) open(ctx context.Context, dir string) (*demo.Embedded, error
 	}
 	stage, err := demo.OpenEmbedded(ctx, dir, listen)
 	if errors.Is(err, embedded.ErrInUse) {
-		return nil, &usageError{err}
+		return nil, asUsage(err)
 	}
 	return stage, err
 }

@@ -44,7 +44,7 @@ func (s *demoShow) run(ctx context.Context, play *demo.Play) error {
 		return err
 	}
 	if why := result.Verdict(); why != "" {
-		return &incompleteError{why}
+		return incomplete(why)
 	}
 	if s.flags.keep {
 		return play.Linger(ctx, s.line)
@@ -54,9 +54,9 @@ func (s *demoShow) run(ctx context.Context, play *demo.Play) error {
 
 func (s *demoShow) stopped() error {
 	if s.flags.dir != "" {
-		return &incompleteError{"stopped before the end; run the same command again to continue"}
+		return incomplete("stopped before the end; run the same command again to continue")
 	}
-	return &incompleteError{"stopped before the end"}
+	return incomplete("stopped before the end")
 }
 
 func (s *demoShow) report(r demo.Result, next string) error {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -10,9 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/doctor/report"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/internal/storecompat"
 	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/store"
@@ -51,25 +49,6 @@ type confirmedAsides struct {
 
 func (c confirmedAsides) Asides(context.Context, store.AsideFilter) ([]store.Aside, error) {
 	return c.rows, nil
-}
-
-func (f *doctorFlags) addSARIF(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.sarif, "sarif", "", "also write the result to `FILE`, as SARIF 2.1.0")
-	cmd.Flags().Lookup("sarif").Hidden = true
-	cmd.MarkFlagsMutuallyExclusive("watch", "sarif")
-}
-
-func (f *doctorFlags) writeSARIF(rep doctor.Report) error {
-	return writeReport(f.sarif, func(w io.Writer) error {
-		return report.SARIF(w, rep, thisVersion().Version) //nolint:staticcheck // the flag is deprecated, too
-	})
-}
-
-// retiredChecks are ids that --skip accepts, with advice for --only. That refuses them,
-// because a successor with another severity could let a CI job pass unnoticed.
-var retiredChecks = map[string]string{
-	"HF002": "use HF001", "HF021": "use HF022", "HF023": "use HF027", "HF024": "use HF027",
-	"HF029": "leave it out", "HF036": "leave it out", "HF105": "leave it out",
 }
 
 // defaultBeatWatch is longer than the time between two beats of a relay with the default lease.
@@ -176,7 +155,7 @@ func newOutboxStuck(r *root, f *storeFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				r.say("%s being published now or stuck; %d stuck for over %s shown", count(total, "row"), len(rows), older)
+				r.say("%s being published now or stuck; %d stuck for over %s shown", english.Count(total, "row"), len(rows), older)
 				return r.showRows(rows)
 			})
 		},

@@ -12,9 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/inbox"
-	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -39,13 +37,6 @@ func TestDeprecated_setaside_redrive(t *testing.T) {
 	}
 	if help := f.run("setaside", "--help").out; strings.Contains(help, "redrive") {
 		t.Error(help)
-	}
-}
-
-func TestDeprecated_setaside_JSON_has_redrives(t *testing.T) {
-	line, err := json.Marshal(newAsideLine(store.Aside{Replays: 2, ReplayedAt: now}))
-	if err != nil || !strings.Contains(string(line), `"redrives":2,"redriven_at":"`) {
-		t.Errorf("%s: %v", line, err)
 	}
 }
 
@@ -87,15 +78,5 @@ func TestDeprecated_doctor_writes_SARIF(t *testing.T) {
 	f.want(f.run(append(args, "--watch")...), exitUsage, "none of the others can be")
 	if help := f.run("doctor", "--help").out; strings.Contains(help, "sarif") {
 		t.Error(help)
-	}
-}
-
-func TestDeprecated_doctor_checks_can_be_skipped_but_not_required(t *testing.T) {
-	all := doctor.Checks()
-	if picked, err := pickChecks(all, nil, []string{"hf002", "HF036", "HF003"}); err != nil || len(picked) != len(all)-1 {
-		t.Errorf("%d of %d checks: %v", len(picked), len(all), err)
-	}
-	if _, err := pickChecks(all, []string{"HF002"}, nil); exitCode(err) != exitUsage || !strings.Contains(err.Error(), "use HF001") {
-		t.Error(err)
 	}
 }

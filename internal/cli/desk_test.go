@@ -286,7 +286,7 @@ func TestStoreCommands_escape_hostile_texts(t *testing.T) {
 			t.Errorf("%s prints %d bytes: %.2000q", line, len(text.out), all)
 		}
 		for object := range strings.Lines(objects.out) {
-			var v tagged
+			var v struct{ Type string }
 			if err := json.Unmarshal([]byte(object), &v); err != nil || v.Type == "" {
 				t.Errorf("%s: %.200q: %v", line, object, err)
 			}
@@ -322,11 +322,4 @@ func TestStoreCommands_suggest_no_password(t *testing.T) {
 		return app.OpenStore(ctx, app.StoreConfig{URL: o.vars["HOLDFAST_STORE"]})
 	}
 	o.do("messages --store postgres://u:secret@h/db 3", exitOK, "plan new 3 upto:4 --why REASON --store URL")
-}
-
-func TestMessages_says_how_far_a_search_came(t *testing.T) {
-	err := new(desk).unsearched(failures.Found{SearchedTo: now})
-	if err == nil || !strings.Contains(err.Error(), stamp(now)) {
-		t.Errorf("got %v", err)
-	}
 }

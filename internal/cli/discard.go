@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -53,7 +54,7 @@ func (v *moving) discard(ctx context.Context, b app.Broker, steps []step, goal i
 		return usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
 	}
 	if goal > 0 {
-		if err := v.confirm(ctx, "Discard %s? This cannot be undone.", count(goal, "message")); err != nil {
+		if err := v.confirm(ctx, "Discard %s? This cannot be undone.", english.Count(goal, "message")); err != nil {
 			return err
 		}
 	}

@@ -106,7 +106,7 @@ func (f *doctorFlags) run(ctx context.Context, r *root) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(f.files(rep), f.writeSARIF(rep), f.base.save(r, rep), d.show(rep)); err != nil {
+	if err := errors.Join(f.files(rep), f.writeSARIF(rep, r.version), f.base.save(r, rep), d.show(rep)); err != nil {
 		return err
 	}
 	return d.verdict(rep)
@@ -195,7 +195,7 @@ func (d *doctorRun) examine(ctx context.Context) (doctor.Report, *doctor.Facts, 
 // look that is less than was asked: CI must not pass for it.
 func (d *doctorRun) verdict(rep doctor.Report) error {
 	if d.failOn > 0 && (rep.Worst() >= d.failOn || len(rep.Missed) > 0) {
-		return &incompleteError{}
+		return incomplete("")
 	}
 	return nil
 }
@@ -215,7 +215,7 @@ func writeReport(file string, write func(io.Writer) error) error {
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	if err := os.WriteFile(file, content.Bytes(), 0o644); err != nil {
-		return &usageError{err}
+		return asUsage(err)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/english"
 )
 
 // baselineFlags say which findings are accepted.
@@ -28,11 +29,11 @@ func (f *baselineFlags) load() (*doctor.Baseline, error) {
 	}
 	content, err := os.ReadFile(f.file)
 	if err != nil {
-		return nil, &usageError{err}
+		return nil, asUsage(err)
 	}
 	b, err := doctor.ParseBaseline(content)
 	if err != nil {
-		return nil, &usageError{err}
+		return nil, asUsage(err)
 	}
 	return b, nil
 }
@@ -51,12 +52,12 @@ func (f *baselineFlags) save(r *root, rep doctor.Report) error {
 		return usagef("--write-baseline: %s exists and stays as it is: name another file, and --baseline %s to take over what it accepts", f.write, f.write)
 	}
 	if err != nil {
-		return &usageError{err}
+		return asUsage(err)
 	}
 	_, err = file.Write(append(content, '\n'))
 	if err := errors.Join(err, file.Close()); err != nil {
 		return err
 	}
-	r.say("%s to fill in: %s", count(len(rep.Findings), "reason"), f.write)
+	r.say("%s to fill in: %s", english.Count(len(rep.Findings), "reason"), f.write)
 	return nil
 }

@@ -45,11 +45,6 @@ func (f *examineFlags) add(cmd *cobra.Command) {
 	cmd.MarkFlagsMutuallyExclusive("password-file", "password-env")
 }
 
-// addTimeout is for whatever looks at a broker.
-func addTimeout(cmd *cobra.Command, timeout *time.Duration) {
-	cmd.Flags().DurationVar(timeout, "timeout", app.DefaultTimeout, "how long one look may take; a broker with many queues needs more")
-}
-
 func (f *examineFlags) config(r *root) (app.GatherConfig, error) {
 	c := app.GatherConfig{
 		Manifests: f.manifests, Observe: f.observe, Timeout: f.timeout, Heads: true, Open: r.Open, OpenStore: r.OpenStore,
@@ -106,7 +101,7 @@ func (f *examineFlags) service(r *root) (app.ServiceConfig, error) {
 	}
 	if s.Stored != nil {
 		if _, err := s.Stored(); err != nil {
-			return s, &usageError{err}
+			return s, asUsage(err)
 		}
 	}
 	return s, nil

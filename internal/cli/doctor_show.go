@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/report"
+	"github.com/holdfast-mq/holdfast/internal/english"
 )
 
 const (
@@ -64,7 +65,7 @@ func (d *doctorRun) section(b *strings.Builder, s doctor.Severity, findings []do
 	if len(of) == 0 {
 		return
 	}
-	fmt.Fprintf(b, "%s\n\n", d.tint(count(len(of), severityNoun[s]), s))
+	fmt.Fprintf(b, "%s\n\n", d.tint(english.Count(len(of), severityNoun[s]), s))
 	for _, f := range of {
 		d.finding(b, f)
 		b.WriteString("\n")
@@ -194,9 +195,9 @@ func doctorSummary(rep doctor.Report) string {
 	n := severities(rep)
 	found := "nothing found"
 	if len(rep.Findings) > 0 {
-		parts := []string{count(n[doctor.Error], "error"), count(n[doctor.Warning], "warning")}
+		parts := []string{english.Count(n[doctor.Error], "error"), english.Count(n[doctor.Warning], "warning")}
 		if n[doctor.Info] > 0 {
-			parts = append(parts, count(n[doctor.Info], "remark"))
+			parts = append(parts, english.Count(n[doctor.Info], "remark"))
 		}
 		found = strings.Join(parts, ", ")
 	}

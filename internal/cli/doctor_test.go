@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rivo/uniseg"
 
@@ -21,7 +22,7 @@ func doctorOn(t *testing.T, env Env) (*doctorRun, *bytes.Buffer) {
 	if env.Getenv == nil {
 		env.Getenv = func(string) string { return "" }
 	}
-	env.Now = newFake(t).env.Now
+	env.Now = func() time.Time { return time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC) }
 	return &doctorRun{root: &root{screen: screen{Env: env, output: outputText}}, failOn: doctor.Warning}, &out
 }
 
@@ -235,5 +236,15 @@ func TestDoctor_takes_any_name_of_a_queue(t *testing.T) {
 	}
 	if got, err := flags.GetStringArray("queue"); err != nil || len(got) != 1 || got[0] != name {
 		t.Errorf("%q, %v", got, err)
+	}
+}
+
+func TestDeprecated_doctor_checks_can_be_skipped_but_not_required(t *testing.T) {
+	all := doctor.Checks()
+	if picked, err := pickChecks(all, nil, []string{"hf002", "HF036", "HF003"}); err != nil || len(picked) != len(all)-1 {
+		t.Errorf("%d of %d checks: %v", len(picked), len(all), err)
+	}
+	if _, err := pickChecks(all, []string{"HF002"}, nil); exitCode(err) != exitUsage || !strings.Contains(err.Error(), "use HF001") {
+		t.Error(err)
 	}
 }

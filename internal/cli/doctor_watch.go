@@ -45,7 +45,7 @@ func (w *watched) look(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return nil
-	case exitCode(&commandError{err}) == exitUsage:
+	case commandExitCode(err) == exitUsage:
 		return err
 	case err != nil:
 		w.tellBlind(err.Error())

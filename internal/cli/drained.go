@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // drained is a broker on which the messages that a failure store has taken still seem to wait in
@@ -103,9 +105,9 @@ func (v *drained) locate(ctx context.Context, queue string) (*failures.Place, er
 	case !marked:
 		v.places[queue] = nil
 	case v.desk != nil:
-		return nil, &incompleteError{taken + ", but this store does not know that queue: " + nameTheStore}
+		return nil, incomplete(taken + ", but this store does not know that queue: " + nameTheStore)
 	case errors.Is(v.failed, errWhichStore):
-		return nil, &incompleteError{taken + ": " + nameTheStore}
+		return nil, incomplete(taken + ": " + nameTheStore)
 	default:
 		return nil, fmt.Errorf("%s, and cannot be read: check HOLDFAST_STORE (or --store): %w", taken, v.failed)
 	}
@@ -157,10 +159,6 @@ func (v *drained) regrouped(ctx context.Context, groups []string) (found bool) {
 	return found
 }
 
-func placeFilter(p *failures.Place) failures.Filter {
-	return failures.Filter("").And("broker", p.Broker).And("place", p.Queue)
-}
-
 // Depth counts the messages of a queue wherever they wait.
 func (v *drained) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	depth, failed := v.Broker.Depth(ctx, queue)
@@ -190,7 +188,7 @@ func (v *drained) note(p *failures.Place, waiting int64, left int) {
 		v.r.say("%s: its messages are in the failure store", p.Queue)
 	}
 	if left > 0 {
-		v.r.warn("%s: this leaves out %s that the store has not taken yet; --no-store works on those", p.Queue, count(left, "message"))
+		v.r.warn("%s: this leaves out %s that the store has not taken yet; --no-store works on those", p.Queue, english.Count(left, "message"))
 		v.flags.missed = true
 	}
 }
@@ -198,11 +196,11 @@ func (v *drained) note(p *failures.Place, waiting int64, left int) {
 // pending is an error where a count of zero would be a lie.
 func (v *drained) pending(p *failures.Place, waiting int64, left int) error {
 	if waiting == 0 && left > 0 && app.Refused(*p) {
-		return &takenError{&incompleteError{"serve refuses " + p.Queue + ", which seems to have live work: --no-store works on its messages"}}
+		return &takenError{incomplete("serve refuses " + p.Queue + ", which seems to have live work: --no-store works on its messages")}
 	}
 	books := v.desk.status.Books // they do not say where unread messages came from
 	if waiting == 0 && (left > 0 || books.Unread > 0 && (v.flags.all == nil || books.States[failures.Waiting] == 0)) {
-		return &takenError{&incompleteError{"messages of " + p.Queue + " may be on their way into the failure store: run the same command again"}}
+		return &takenError{incomplete("messages of " + p.Queue + " may be on their way into the failure store: run the same command again")}
 	}
 	return nil
 }
@@ -250,4 +248,141 @@ func (v *drained) Sift(
 		err = nil
 	}
 	return sum, err
+}
+
+// wish is what a verb that moves messages was asked to do.
+type wish struct {
+	queues []string
+	pick   selectFlags
+	own    bool     // it would refuse the messages of other queues than the named ones
+	flags  []string // of the plan that does the same
+	cannot string   // why no plan does
+}
+
+// divert returns nil if a verb may go on at the broker. If a failure store has its messages, the
+// error names the plan that does the same.
+func (v *drained) divert(ctx context.Context, w wish) error {
+	selection, err := w.pick.selection()
+	if err != nil {
+		return err
+	}
+	named := len(w.queues) > 0 || v.flags.from != ""
+	places, others, err := v.placesOf(ctx, w.queues, named)
+	if err != nil || len(places) == 0 {
+		return err
+	}
+	numbers, err := v.numbers(ctx, places, selection, w)
+	if err != nil || len(numbers) == 0 && !named {
+		return err
+	}
+	text := "nothing was done: only a plan moves messages of the failure store.\n" + v.equivalent(ctx, places, numbers, w)
+	if others {
+		text += "\nfor messages that are still in a queue, run your command with --no-store"
+	}
+	return incomplete(text)
+}
+
+// placesOf returns the places of a verb that are in the store, and whether it has others.
+func (v *drained) placesOf(ctx context.Context, queues []string, named bool) (places []triage.Place, others bool, err error) {
+	stands := v.flags.named(v, queues)
+	if len(queues) == 0 {
+		waiting, err := v.flags.unnamed(ctx, v.r)
+		if err != nil {
+			return nil, false, err
+		}
+		for _, w := range waiting {
+			stands = append(stands, stand{Place: triage.Place{Queue: w.Queue}})
+		}
+	}
+	for _, at := range stands {
+		switch p, err := v.locate(ctx, at.Queue); {
+		case err != nil && named:
+			return nil, false, err
+		case err != nil: // another team's store does not keep people from their own queues
+			v.r.warn("%v", err)
+			v.flags.missed = true
+		case p == nil:
+			others = true
+		default:
+			places = append(places, at.Place)
+		}
+	}
+	return places, others, nil
+}
+
+// numbers returns the stored messages that a verb would have picked, in order.
+func (v *drained) numbers(ctx context.Context, places []triage.Place, s triage.Selection, w wish) (numbers []int64, err error) {
+	for _, p := range places {
+		outcome, err := triage.List(ctx, v, p, triage.ListOptions{Select: s, Limit: w.pick.limit}, func(m *broker.Stored) error {
+			if !w.own || slices.Contains(w.queues, triage.Source(m)) {
+				numbers = append(numbers, int64(m.Position)+1)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		if outcome.Refused > 0 { // the plan would have the first with that id, which may be the wrong one
+			return nil, sameID("done", p.Queue)
+		}
+	}
+	slices.Sort(numbers)
+	return numbers[:limited(len(numbers), w.pick.limit)], nil
+}
+
+// mostNumbers is how many messages a suggested command names one by one.
+const mostNumbers = 100
+
+// equivalent names the plan for exactly these messages. Filters and flags differ in many small
+// ways, so it tries a filter out before it suggests it.
+func (v *drained) equivalent(ctx context.Context, places []triage.Place, numbers []int64, w wish) string {
+	d, within := v.desk, failures.Filter("")
+	for _, p := range places {
+		within = within.And("place", p.Queue)
+	}
+	switch {
+	case w.cannot != "":
+		return w.cannot
+	case len(numbers) == 0:
+		return "no waiting message fits. To see what the store has: " + d.command("messages", within.And("state", "all"))
+	}
+	same := fmt.Sprintf("this plans the same for %s: ", english.Count(len(numbers), "message"))
+	var own []string // a plan believes an unproven origin only if its filter names that queue
+	if w.own {
+		own = w.queues
+	}
+	if len(numbers) > 1 {
+		guess := w.pick.filter(within)
+		for _, f := range []failures.Filter{anyOf(guess, "queue", own...), anyOf(guess, "queue", w.queues...)} {
+			if f = f.Pinned(d.status.At, slices.Max(numbers)); d.selects(ctx, f, numbers) {
+				return same + d.planCommand(f, w.flags...)
+			}
+		}
+	}
+	if len(numbers) <= mostNumbers {
+		return same + d.planCommand(anyOf(byNumber(numbers...), "queue", own...), w.flags...)
+	}
+	return fmt.Sprintf("no filter selects exactly these %d messages. Take them with --limit %d at a time, or add words to this search: %s",
+		len(numbers), mostNumbers, d.command("messages", within))
+}
+
+// filter adds what comes closest to the flags.
+func (f *selectFlags) filter(to failures.Filter) failures.Filter {
+	to = anyOf(anyOf(anyOf(to, "reason", f.reasons...), "group", f.groups...), "", f.err)
+	if len(f.keys) == 1 && !strings.ContainsAny(f.keys[0], "*?") {
+		to = to.And("key", f.keys[0])
+	}
+	return anyOf(anyOf(to, "before", unlessZero("", f.older)), "since", unlessZero("", f.newer))
+}
+
+// logExport tells the audit log which stored messages are about to leave.
+func (v *drained) logExport(ctx context.Context, steps []step) error {
+	for _, s := range steps {
+		if p := v.places[s.Queue]; p != nil && s.goal > 0 {
+			if err := v.desk.Messages.LogExport(ctx, placeFilter(p), int64(s.goal), v.r.act("")); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

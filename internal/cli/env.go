@@ -1,14 +1,19 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"os"
+	"os/user"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/term"
 
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
@@ -74,5 +79,19 @@ func System() Env {
 	return e
 }
 
-// Main runs the command line of this process and returns its exit code.
-func Main() int { return Run(context.Background(), System()) }
+// act names the person for the audit log. Nothing authenticates that name.
+func (e Env) act(why string) failures.Act {
+	name := strings.TrimSpace(e.Getenv("HOLDFAST_ACTOR"))
+	if u, err := user.Current(); name == "" && err == nil {
+		name = u.Username
+	}
+	return failures.Act{By: cmp.Or(name, "uid "+strconv.Itoa(os.Getuid())), Why: why}
+}
+
+// localName is who uses a console without a login. A service user of this name would pass for the store itself.
+func (e Env) localName() string {
+	if name := e.act("").By; !strings.EqualFold(name, "holdfast") {
+		return name
+	}
+	return ""
+}

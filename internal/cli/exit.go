@@ -7,9 +7,12 @@ import (
 	"io"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -35,6 +38,9 @@ type usageError struct{ err error }
 func (e *usageError) Error() string { return e.err.Error() }
 func (e *usageError) Unwrap() error { return e.err }
 
+// asUsage marks err as a mistake in the command line or the configuration.
+func asUsage(err error) error { return &usageError{err} }
+
 func usagef(format string, args ...any) error {
 	return &usageError{fmt.Errorf(format, args...)}
 }
@@ -44,6 +50,9 @@ func usagef(format string, args ...any) error {
 type incompleteError struct{ text string }
 
 func (e *incompleteError) Error() string { return e.text }
+
+// incomplete returns the error of a command that did less than was asked. An empty text prints nothing.
+func incomplete(text string) error { return &incompleteError{text} }
 
 // commandError marks an error of a command's own, so that those of the flag
 // parser can be told apart: they are mistakes in what was typed.
@@ -71,6 +80,9 @@ func exitCode(err error) int {
 		return exitIncomplete
 	}
 }
+
+// commandExitCode returns the exit code that err would cause if a command returned it.
+func commandExitCode(err error) int { return exitCode(&commandError{err}) }
 
 func is(err error, classes ...error) bool {
 	for _, class := range classes {
@@ -123,5 +135,51 @@ func advice(err error) string {
 		return "ended by a signal"
 	default:
 		return ""
+	}
+}
+
+// fateError says what became of replayed messages by its exit code.
+type fateError struct {
+	text string
+	code int
+}
+
+func (e *fateError) Error() string { return e.text }
+
+// withExitCode returns an error that reports the result of a replay by its exit code.
+func withExitCode(text string, code int) error { return &fateError{text, code} }
+
+// endsError is the worst that is known, and what the replay itself left undone. That has no
+// say in the exit code where messages failed again.
+func endsError(ends map[triage.End]int, done error) error {
+	switch silent := ends[triage.EndUnknown] + ends[triage.EndWaiting]; {
+	case ends[triage.EndOther] > 0:
+		return errors.Join(done, withExitCode(fmt.Sprintf("%s failed for another reason than before", english.Count(ends[triage.EndOther], "message")), exitFailedOtherwise))
+	case ends[triage.EndSame] > 0:
+		return errors.Join(done, withExitCode(fmt.Sprintf("%s failed again for the same reason", english.Count(ends[triage.EndSame], "message")), exitFailedAgain))
+	case done != nil:
+		return done
+	case silent > 0:
+		return withExitCode(fmt.Sprintf("no final result yet for %s: they are waiting or running, or their consumer uses another library and reports nothing",
+			english.Count(silent, "message")), exitNoNews)
+	}
+	return nil
+}
+
+// markErrors applies ownErrors to a command and all below it.
+func markErrors(cmd *cobra.Command) {
+	cmd.RunE = ownErrors(cmd.RunE)
+	for _, sub := range cmd.Commands() {
+		markErrors(sub)
+	}
+}
+
+// ownErrors marks what a command returns, as opposed to the flag parser.
+func ownErrors(run func(*cobra.Command, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if err := run(cmd, args); err != nil {
+			return &commandError{err}
+		}
+		return nil
 	}
 }

@@ -2,12 +2,15 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/expiry"
+	"github.com/holdfast-mq/holdfast/internal/shell"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -82,15 +85,29 @@ func (f *replayFlags) adviseOnCopies(v *replay, queue string, sources []string) 
 	}
 }
 
-// words returns the flags that select the same messages in another queue. Places and the limit do not carry over.
-func (f *selectFlags) words() []string {
-	ids := f.ids
-	if slices.ContainsFunc(ids, isPlace) {
-		ids = nil
+// copyPlaces collects the queues that hold copies of the same failures.
+type copyPlaces struct {
+	seen   triage.Copies
+	places map[string]bool
+	best   string // to replay from
+}
+
+func (c *copyPlaces) add(m *broker.Stored) {
+	if c.seen == nil {
+		c.seen, c.places = triage.Copies{}, map[string]bool{}
 	}
-	return slices.Concat(
-		option("reason", f.reasons...), option("key", f.keys...), option("error", f.err), option("group", f.groups...),
-		option("id", ids...), option("replay-id", f.replays...), option("header", f.headers...), option("field", f.fields...),
-		option("older-than", unlessZero("", f.older)), option("newer-than", unlessZero("", f.newer)),
-	)
+	first := c.seen.Add(m)
+	if first == "" {
+		return
+	}
+	for _, place := range []string{first, m.Queue} {
+		if c.places[place] = true; c.best == "" || expiry.NamedAfter(place, triage.Source(m)) {
+			c.best = place
+		}
+	}
+}
+
+func (c *copyPlaces) advice() string {
+	return fmt.Sprintf("the same messages wait in %s: replay them from one queue, such as --from %s, and then discard the copies in the others",
+		printable(strings.Join(slices.Sorted(maps.Keys(c.places)), ", ")), shell.Word(c.best))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/internal/sensitive"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -124,15 +125,15 @@ func reportGiveBack(ctx context.Context, r *root, s *failures.Store, filter fail
 	if r.json() {
 		err = r.emit(g)
 	} else {
-		fmt.Fprintf(r.Stdout, "returned %s\n", count(int(g.Returned), "message"))
+		fmt.Fprintf(r.Stdout, "returned %s\n", english.Count(int(g.Returned), "message"))
 		for _, state := range []failures.State{failures.Waiting, failures.Sent, failures.Retrying, failures.NoNews, failures.Discarded} {
 			if n := g.Stored[state]; n > 0 {
-				fmt.Fprintf(r.Stdout, "the store still has %s in the state %s\n", count(int(n), "message"), state)
+				fmt.Fprintf(r.Stdout, "the store still has %s in the state %s\n", english.Count(int(n), "message"), state)
 			}
 		}
 	}
 	if g.Waiting != (failures.Count{}) {
-		return errors.Join(err, &incompleteError{g.advice()})
+		return errors.Join(err, incomplete(g.advice()))
 	}
 	return err
 }
@@ -158,17 +159,17 @@ func (g *givenBack) advice() string {
 func warnOfStayed(r *root, p *failures.Plan) {
 	for _, reasons := range []map[string]int64{p.Refused, p.Skipped} {
 		for _, why := range slices.Sorted(maps.Keys(reasons)) {
-			r.warn("%s stayed: %s", count(int(reasons[why]), "message"), why)
+			r.warn("%s stayed: %s", english.Count(int(reasons[why]), "message"), why)
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.Taken)) {
-		r.warn("%s stayed in plan %d: cancel it with holdfast plan cancel %[2]d", count(int(p.Taken[id]), "message"), id)
+		r.warn("%s stayed in plan %d: cancel it with holdfast plan cancel %[2]d", english.Count(int(p.Taken[id]), "message"), id)
 	}
 	if n := p.InDoubt + p.Repeated; n > 0 {
-		r.warn("%s may exist twice, because a confirm was lost", count(int(n), "message"))
+		r.warn("%s may exist twice, because a confirm was lost", english.Count(int(n), "message"))
 	}
 	if p.Twins > 0 {
-		r.warn("%s may exist twice, because of an earlier plan, crash or import", count(int(p.Twins), "message"))
+		r.warn("%s may exist twice, because of an earlier plan, crash or import", english.Count(int(p.Twins), "message"))
 	}
 	if p.Note != "" {
 		r.warn("plan %d: %s", p.ID, p.Note)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -48,6 +49,11 @@ type overview struct {
 	filter failures.Filter
 }
 
+// showOverview prints the same as holdfast groups without arguments.
+func (d *desk) showOverview(ctx context.Context) error {
+	return overview{desk: d}.show(ctx, mostGroups)
+}
+
 func (o overview) show(ctx context.Context, limit int) error {
 	l, err := o.Groups.List(ctx, o.filter, limit)
 	if err != nil {
@@ -88,7 +94,7 @@ func (o overview) headline(l failures.GroupList) string {
 	if o.filter != "" {
 		head = "Matching"
 	}
-	text := fmt.Sprintf("%s: %s in %s. ", head, atLeast(l.Messages, "message"), count(l.Total, "group"))
+	text := fmt.Sprintf("%s: %s in %s. ", head, atLeast(l.Messages, "message"), english.Count(l.Total, "group"))
 	if l.Total == 1 {
 		return text + "It began " + o.ago(g.FirstAt) + withRelease(g.FirstRelease) + "."
 	}
@@ -105,9 +111,9 @@ func withRelease(release string) string {
 // groups gives each cause two lines, as parked does.
 func (o overview) groups(l failures.GroupList) {
 	for _, g := range l.Groups {
-		where := count(len(g.Queues), "queue")
+		where := english.Count(len(g.Queues), "queue")
 		if len(g.Queues) == 1 {
-			where = orText(english.LargestFirst(g.Queues)[0], "unknown queue")
+			where = cmp.Or(english.LargestFirst(g.Queues)[0], "unknown queue")
 		}
 		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.ago(g.FirstAt), unlessZero(" in release ", g.FirstRelease), o.ago(g.LastAt))
 		o.print("")
@@ -119,7 +125,7 @@ func (o overview) groups(l failures.GroupList) {
 		}
 	}
 	if more := l.Total - len(l.Groups); more > 0 {
-		o.print("… and %s: see --limit, or give a filter", count(more, "smaller group"))
+		o.print("… and %s: see --limit, or give a filter", english.Count(more, "smaller group"))
 	}
 }
 
@@ -156,12 +162,12 @@ func (o overview) queues() {
 		if several {
 			b.Place += " on " + b.Broker
 		}
-		t.add(orText(b.Queue, "(unknown)"), fmt.Sprintf("%7s", english.Figure(b.Waiting)), age(b.Oldest, o.status.At), b.Place)
+		t.add(cmp.Or(b.Queue, "(unknown)"), fmt.Sprintf("%7s", english.Figure(b.Waiting)), age(b.Oldest, o.status.At), b.Place)
 	}
 	o.print("")
 	o.rows(t, "QUEUE")
 	if more := len(all) - len(t.rows); more > 0 {
-		o.print("… and %s: %s", count(more, "more queue"), o.command("store status", ""))
+		o.print("… and %s: %s", english.Count(more, "more queue"), o.command("store status", ""))
 	}
 }
 
@@ -218,10 +224,10 @@ func newGroupShow(r *root, db *deskFlags) *cobra.Command {
 
 func (o overview) details(g failures.Group) {
 	o.title(groupMarks(g) + g.Title)
-	v := view{o.Stdout}
+	v := view{w: o.Stdout}
 	v.field("group", g.ID)
 	v.field("joined", strings.Join(g.Joined, ", "))
-	v.field("messages", orText(strings.Join(stateCounts(g.States), ", "), "none"))
+	v.field("messages", cmp.Or(strings.Join(stateCounts(g.States), ", "), "none"))
 	v.field("queues", breakdown(g.Queues))
 	v.field("reasons", breakdown(g.Reasons))
 	v.field("first", fmt.Sprintf("%s (%s)%s", stamp(g.FirstAt), o.ago(g.FirstAt), withRelease(g.FirstRelease)))

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -13,19 +12,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const (
-	listenVariable = "HOLDFAST_LISTEN"
-	healthTimeout  = 5 * time.Second
-)
-
-// listenAsSet gives the variable's address to a command that serves its health, unless a flag has another.
-func (e Env) listenAsSet(cmd *cobra.Command) error {
-	flag := cmp.Or(cmd.Flags().Lookup("listen"), cmd.Flags().Lookup("health-addr"))
-	if flag == nil || flag.Changed || e.Getenv(listenVariable) == "" {
-		return nil
-	}
-	return flag.Value.Set(e.Getenv(listenVariable))
-}
+const healthTimeout = 5 * time.Second
 
 func newHealth(r *root) *cobra.Command {
 	var address string
@@ -55,7 +42,7 @@ func askHealth(ctx context.Context, r *root, address string) error {
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/health", nil)
 	if err != nil {
-		return &usageError{err}
+		return asUsage(err)
 	}
 	answer, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request) // never through a proxy
 	if err != nil {

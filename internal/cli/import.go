@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -11,7 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/terminal"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -64,7 +68,7 @@ func (f *placeFlags) beforeImport(ctx context.Context, r *root, b app.Broker, qu
 func (r *root) importFile(ctx context.Context, b app.Broker, api *managementFlags, path string, o triage.ImportOptions) error {
 	file, err := os.Open(path)
 	if err != nil {
-		return &usageError{err}
+		return asUsage(err)
 	}
 	defer func() { _ = file.Close() }() // it was only read
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
@@ -88,13 +92,13 @@ func (r *root) importFrom(ctx context.Context, b app.Broker, api *managementFlag
 	}
 	queues := slices.Sorted(maps.Keys(would.Queues))
 	for _, queue := range queues {
-		r.say("%s: putting back %s", queue, count(would.Queues[queue], "message"))
+		r.say("%s: putting back %s", queue, english.Count(would.Queues[queue], "message"))
 	}
 	if err := r.checkOverflow(ctx, b, api, o.DryRun, queues...); err != nil {
 		return err
 	}
 	if !o.DryRun && would.Moved > 0 {
-		if err := r.confirm(ctx, "Import %s?", count(would.Moved, "message")); err != nil {
+		if err := r.confirm(ctx, "Import %s?", english.Count(would.Moved, "message")); err != nil {
 			return err
 		}
 	}
@@ -110,7 +114,7 @@ func (r *root) importFrom(ctx context.Context, b app.Broker, api *managementFlag
 		err = printErr
 	}
 	if err == nil && done.Bad > 0 {
-		err = &incompleteError{fmt.Sprintf("%s could not be put back: see the warnings", count(done.Bad, "line"))}
+		err = incomplete(fmt.Sprintf("%s could not be put back: see the warnings", english.Count(done.Bad, "line")))
 	}
 	return err
 }
@@ -140,6 +144,98 @@ func (r *root) imported(i triage.Imported, dry bool, err error) error {
 	if dry {
 		verb = "dry run: would import"
 	}
-	_, printErr := fmt.Fprintf(r.Stdout, "%s %d of %s, already there %d, bad %d\n", verb, i.Moved, count(i.Lines, "line"), i.There, i.Bad)
+	_, printErr := fmt.Fprintf(r.Stdout, "%s %d of %s, already there %d, bad %d\n", verb, i.Moved, english.Count(i.Lines, "line"), i.There, i.Bad)
 	return printErr
+}
+
+type exportFlags struct {
+	place  placeFlags
+	pick   selectFlags
+	file   string
+	remove bool
+}
+
+func newExport(r *root) *cobra.Command {
+	var f exportFlags
+	cmd := &cobra.Command{
+		Use:     "export Q…",
+		Short:   "Write parked messages as JSON lines, with typed headers and the body in base64",
+		Example: "  holdfast export orders --file orders.jsonl\n  holdfast export --group 5b0c8f2a91de --file vat.jsonl --remove",
+		Args:    someQueues,
+		RunE: func(cmd *cobra.Command, queues []string) error {
+			if f.remove && f.file == "" {
+				return usagef("--remove needs --file: messages must be on disk before they are removed")
+			}
+			return f.place.withBroker(cmd.Context(), r, func(app.Broker) error {
+				b := f.place.drained
+				v := moving{root: r, done: "exported", leaves: !f.remove}
+				doing := "writing"
+				if f.remove {
+					doing = "removing, once they are on disk,"
+					if err := b.divert(cmd.Context(), wish{queues: queues, pick: f.pick, flags: []string{"--discard"}}); err != nil {
+						return v.ended(fmt.Errorf("%w\nno file was written: to keep a copy, export without --remove first", err))
+					}
+				}
+				steps, goal, err := v.plan(cmd.Context(), b, &f.place, queues, &f.pick, doing)
+				if err == nil {
+					err = f.run(cmd.Context(), &v, b, steps, goal)
+				}
+				if f.file != "" { // else stdout has messages alone
+					err = v.ended(err)
+				}
+				if err != nil {
+					return err
+				}
+				return f.place.whole()
+			})
+		},
+	}
+	f.place.addMany(cmd)
+	f.pick.add(cmd, 0, "export at most `N` messages")
+	cmd.Flags().StringVar(&f.file, "file", "", "write to this new `FILE` instead of stdout; an existing file is never overwritten")
+	cmd.Flags().BoolVar(&f.remove, "remove", false, "remove each message once its line is safely on disk")
+	return cmd
+}
+
+func (f *exportFlags) run(ctx context.Context, v *moving, b broker.Sifter, steps []step, goal int) error {
+	if goal == 0 {
+		if !f.place.missed {
+			v.say("nothing to export")
+		}
+		return nil
+	}
+	if f.remove {
+		if err := v.confirm(ctx, "Export and remove %s?", english.Count(goal, "message")); err != nil {
+			return err
+		}
+	}
+	if err := f.place.drained.logExport(ctx, steps); err != nil {
+		return err
+	}
+	if f.file == "" {
+		return f.print(ctx, v, b, steps)
+	}
+	out, err := createFile(f.file)
+	if err != nil {
+		return err
+	}
+	err = v.carryOut(steps, func(p triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
+		return triage.Export(ctx, b, p, bounds, out, f.remove)
+	})
+	return errors.Join(err, out.Close())
+}
+
+// print writes the messages to stdout, where no line of ours may be among them.
+func (f *exportFlags) print(ctx context.Context, v *moving, b broker.Sifter, steps []step) error {
+	var all triage.Outcome
+	for _, s := range steps {
+		outcome, err := triage.Export(ctx, b, s.Place, s.Bounds, terminal.JSON(v.Stdout), false)
+		missing(&outcome, s.Bounds, s.goal, err)
+		all.Add(outcome)
+		if err != nil {
+			return err
+		}
+	}
+	v.say("exported %s", english.Count(all.Moved, "message"))
+	return v.undone(all)
 }

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
@@ -42,4 +44,21 @@ func (f *managementFlags) address(r *root, brokerURL string) (url, vhost string,
 		return url, "", nil
 	}
 	return url, app.VHostOf(brokerURL), nil
+}
+
+func (f *managementFlags) queueNames(ctx context.Context, r *root) []string {
+	at := r.urlFrom(r.url, brokerVariables)
+	if at != "" && app.VHostOf(at) == "" { // a management API would be that of another broker
+		return nil
+	}
+	url, vhost, err := f.address(r, at)
+	if err != nil {
+		return nil
+	}
+	api, err := management.New(management.Config{URL: url, VHost: vhost})
+	if err != nil {
+		return nil
+	}
+	names, _ := api.QueueNames(ctx) // completion has no place for an error
+	return names
 }

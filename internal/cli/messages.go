@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -78,7 +80,7 @@ func (d *desk) unsearched(found failures.Found) error {
 		d.warn("some bodies are long, and only their first %d KiB are searched", failures.Searched>>10)
 	}
 	if !found.SearchedTo.IsZero() {
-		return &incompleteError{fmt.Sprintf("the search ran out of time at the messages of %s: the next page continues it", stamp(found.SearchedTo))}
+		return incomplete(fmt.Sprintf("the search ran out of time at the messages of %s: the next page continues it", stamp(found.SearchedTo)))
 	}
 	return nil
 }
@@ -99,7 +101,7 @@ func (d *desk) listSummaries(all []failures.Summary, states bool) {
 		if m.MaybeTwice {
 			m.Error = "(may be here twice) " + m.Error
 		}
-		t.add(fmt.Sprint(m.Number), m.ID, inWords(m.State), age(m.FailedAt, d.status.At), orText(m.Queue, "(unknown)"), m.Reason, m.Error)
+		t.add(fmt.Sprint(m.Number), m.ID, inWords(m.State), age(m.FailedAt, d.status.At), cmp.Or(m.Queue, "(unknown)"), m.Reason, m.Error)
 	}
 	d.rows(t, "QUEUE")
 }
@@ -122,7 +124,7 @@ func (d *desk) explainEmpty(ctx context.Context, f failures.Filter) error {
 	case len(s.Places) == 0:
 		d.print("Nothing has arrived yet. To begin, name your queues in the configuration of holdfast serve.")
 	case s.Books.Arrived == 0:
-		d.print("Nothing has arrived yet from %s.", count(len(s.Places), "queue"))
+		d.print("Nothing has arrived yet from %s.", english.Count(len(s.Places), "queue"))
 	case s.Books.Unread > 0:
 		d.print("Nothing matches among the messages that the store has read so far.")
 	case f == "":
@@ -171,9 +173,9 @@ func (d *desk) lookUp(ctx context.Context, within failures.Filter, ref string) (
 		return 0, err
 	case len(all) == 0:
 		d.caveats()
-		return 0, &incompleteError{"no such message was found in the store. To search errors, headers and bodies: " + d.command("messages", within.And("", ref))}
+		return 0, incomplete("no such message was found in the store. To search errors, headers and bodies: " + d.command("messages", within.And("", ref)))
 	case slices.ContainsFunc(all, func(m failures.Summary) bool { return m.ID != all[0].ID }):
-		return 0, &incompleteError{"several messages fit, so name one by its number: " + d.command("messages", f)}
+		return 0, incomplete("several messages fit, so name one by its number: " + d.command("messages", f))
 	case len(all) > 1:
 		d.say("this is the newest with that id; all of them: %s", d.command("messages", f))
 	}
@@ -231,9 +233,9 @@ func (d *desk) showStored(ctx context.Context, number int64, onlyBody bool) erro
 		}{e, m})
 	}
 	d.title(fmt.Sprintf("message %d, %s: %s", m.Number, inWords(m.State), m.Error))
-	v := view{d.Stdout}
+	v := view{w: d.Stdout}
 	v.stored(m)
-	d.describe(&v, e)
+	v.describe(e, d.Now())
 	v.headers(m.Stored.Message.Headers)
 	v.body(e, detail)
 	d.history(m.History)

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -102,7 +103,7 @@ func warnOfLosses(ctx context.Context, r *root, s app.Store) error {
 		return err
 	}
 	if rows > 0 {
-		r.warn("%s of the outbox were never published and would be lost", count(rows, "row"))
+		r.warn("%s of the outbox were never published and would be lost", english.Count(rows, "row"))
 	}
 	groups, err := s.AsideReasons(ctx)
 	aside := 0
@@ -110,7 +111,7 @@ func warnOfLosses(ctx context.Context, r *root, s app.Store) error {
 		aside += g.Count
 	}
 	if aside > 0 {
-		r.warn("%s set aside would be lost, and there is no other copy: see holdfast setaside", count(aside, "message"))
+		r.warn("%s set aside would be lost, and there is no other copy: see holdfast setaside", english.Count(aside, "message"))
 	}
 	return err
 }

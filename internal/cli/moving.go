@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -112,13 +114,13 @@ func (v *moving) finish(o triage.Outcome, err error) error {
 	}
 	switch {
 	case stopped && is(err, broker.ErrUnknown, broker.ErrDetached): // copies or removals are in doubt, and err says so
-		err = errors.Join(&incompleteError{"stopped after " + count(o.Moved, "message")}, err)
+		err = errors.Join(incomplete("stopped after "+english.Count(o.Moved, "message")), err)
 	case stopped && v.leaves:
-		err = &incompleteError{fmt.Sprintf("stopped after %s; %d were not looked at; the next run begins with the first message again",
-			count(o.Moved, "message"), o.Left())}
+		err = incomplete(fmt.Sprintf("stopped after %s; %d were not looked at; the next run begins with the first message again",
+			english.Count(o.Moved, "message"), o.Left()))
 	case stopped:
-		err = &incompleteError{fmt.Sprintf("stopped after %s; %d were not looked at; run the same command again to continue",
-			count(o.Moved, "message"), o.Left())}
+		err = incomplete(fmt.Sprintf("stopped after %s; %d were not looked at; run the same command again to continue",
+			english.Count(o.Moved, "message"), o.Left()))
 	case err == nil:
 		err = v.undone(o)
 	}
@@ -140,17 +142,17 @@ func warnOfLimit(err error, limit, moved int) error {
 func (v *moving) undone(o triage.Outcome) error {
 	switch {
 	case is(v.failure, broker.ErrPermission):
-		return fmt.Errorf("no copy of %s arrived, so they stay: %w", count(o.Failed, "message"), v.failure)
+		return fmt.Errorf("no copy of %s arrived, so they stay: %w", english.Count(o.Failed, "message"), v.failure)
 	case v.spread && is(v.failure, broker.ErrRefused):
-		return &incompleteError{fmt.Sprintf("the copies of %s failed, so they stay. If one subscriber's queue is full, the others may have got these copies, "+
-			"and get them again with each replay: check that before you run the same command again", count(o.Failed, "message"))}
+		return incomplete(fmt.Sprintf("the copies of %s failed, so they stay. If one subscriber's queue is full, the others may have got these copies, "+
+			"and get them again with each replay: check that before you run the same command again", english.Count(o.Failed, "message")))
 	case o.Failed > 0:
-		return &incompleteError{fmt.Sprintf("no copy of %s arrived, so they stay: %s", count(o.Failed, "message"), advice(v.failure))}
+		return incomplete(fmt.Sprintf("no copy of %s arrived, so they stay: %s", english.Count(o.Failed, "message"), advice(v.failure)))
 	case o.Gone > 0:
-		return &incompleteError{fmt.Sprintf("%s that had been counted could not be found: somebody else took them, or is looking at them; run the same command again to find out",
-			count(o.Gone, "message"))}
+		return incomplete(fmt.Sprintf("%s that had been counted could not be found: somebody else took them, or is looking at them; run the same command again to find out",
+			english.Count(o.Gone, "message")))
 	case o.Refused > 0:
-		return &incompleteError{fmt.Sprintf("%s refused and left where they were", count(o.Refused, "message"))}
+		return incomplete(fmt.Sprintf("%s refused and left where they were", english.Count(o.Refused, "message")))
 	}
 	return nil
 }
@@ -234,7 +236,7 @@ func (n *strangers) add(m *broker.Stored) {
 
 func (n *strangers) warn(r *root, p triage.Place) {
 	if *n > 0 && p.Of != "" {
-		r.warn("%s: this includes %s of unknown queues: if other services use it, too, pick yours with --header or --group", p.Queue, count(int(*n), "message"))
+		r.warn("%s: this includes %s of unknown queues: if other services use it, too, pick yours with --header or --group", p.Queue, english.Count(int(*n), "message"))
 	}
 }
 
@@ -252,4 +254,99 @@ func limited(n, limit int) int {
 		return min(n, limit)
 	}
 	return n
+}
+
+// step is what a verb does in one place.
+type step struct {
+	triage.Place
+	triage.Bounds
+	goal int // how many messages it is about to move
+}
+
+// plan counts what a verb is about to move, and says it: doing is "discarding".
+func (v *moving) plan(ctx context.Context, b app.Broker, f *placeFlags, queues []string, pick *selectFlags, doing string) (steps []step, goal int, err error) {
+	selection, err := pick.selection()
+	if err != nil {
+		return nil, 0, err
+	}
+	f.readOnly = v.leaves
+	places, err := f.places(ctx, v.root, b, queues, selection)
+	if err != nil {
+		return nil, 0, err
+	}
+	for _, p := range places {
+		depth, err := f.reachFor(ctx, v.root, b, p, selection.IDs...)
+		if err != nil {
+			return nil, 0, err
+		}
+		if depth.Messages == 0 || pick.limit > 0 && goal == pick.limit {
+			continue
+		}
+		s := step{Place: p, Bounds: triage.Bounds{Select: selection, Limit: max(pick.limit-goal, 0), Window: depth.Messages}}
+		if err := v.count(ctx, b, f, &s); err != nil {
+			return nil, 0, err
+		}
+		v.say("%s: %s %d of %d waiting messages", p.Queue, doing, s.goal, depth.Messages)
+		steps, goal = append(steps, s), goal+s.goal
+	}
+	if goal == 0 && len(selection.IDs) > 0 && !f.missed {
+		return nil, 0, noSuchMessage(selection)
+	}
+	return steps, goal, nil
+}
+
+// count finds out how many messages a step is about to move.
+func (v *moving) count(ctx context.Context, b app.Broker, f *placeFlags, s *step) error {
+	if v.forGood && v.StdinTerminal && !v.yes { // the question may wait for long
+		s.Counted = triage.Counted{}
+	}
+	found, err := v.countMatching(ctx, b, s.Place, &s.Bounds)
+	if err != nil {
+		return err
+	}
+	if v.forGood && found.Refused > 0 { // the verb would take the first with that id, which may be the wrong one
+		return sameID("discarded", s.Queue)
+	}
+	s.goal = found.Moved
+	f.noteSkipped(v.root, s.Queue, found)
+	if found.Gone > 0 {
+		v.warn("%s: %s could not be looked at: somebody else has them in hand, as a replay does", s.Queue, english.Count(found.Gone, "message"))
+		f.missed = true
+	}
+	return nil
+}
+
+// rehearsed ends a dry run: would is "would discard".
+func (v *moving) rehearsed(steps []step, would string) error {
+	var o triage.Outcome
+	for _, s := range steps {
+		o.Total, o.Moved = o.Total+s.Window, o.Moved+s.goal
+	}
+	if !v.json() {
+		_, err := fmt.Fprintf(v.Stdout, "dry run: %s %d of %d; nothing was %s\n", would, o.Moved, o.Total, v.done)
+		return err
+	}
+	return v.emit(resultLine{Type: "result", Verb: v.done, DryRun: true, Outcome: o, Kept: o.Total})
+}
+
+// carryOut takes one step after the other, up to the first error, and says what was done in
+// all of them.
+func (v *moving) carryOut(steps []step, do func(triage.Place, triage.Bounds) (triage.Outcome, error)) error {
+	var all triage.Outcome
+	var err error
+	limit := 0
+	for _, s := range steps {
+		limit = max(limit, s.Limit) // the first step has all of it
+		outcome := triage.Outcome{Total: s.Window}
+		if err == nil {
+			outcome, err = do(s.Place, v.bounds(s.Bounds, s.goal))
+			missing(&outcome, s.Bounds, s.goal, err)
+		}
+		all.Add(outcome)
+	}
+	err = v.finish(all, err)
+	if v.leaves {
+		return err
+	}
+	return warnOfLimit(err, limit, all.Moved)
 }

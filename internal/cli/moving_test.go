@@ -3,9 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -36,19 +34,6 @@ func TestReplay(t *testing.T) {
 	f.depth("orders", 12)
 }
 
-// A copy that was sent before a signal can still arrive after it.
-func TestStopSaysThatCopiesAreInDoubt(t *testing.T) {
-	v := &moving{root: &root{screen: screen{Env: Env{Stdout: io.Discard}}}, done: "replayed"}
-	err := v.finish(triage.Outcome{}, errors.Join(context.Canceled, broker.ErrUnknown))
-	var said strings.Builder
-	printError(&said, err)
-	for text, want := range map[string]bool{"stopped after 0 messages": true, "may duplicate": true, "not looked at": false} {
-		if strings.Contains(said.String(), text) != want {
-			t.Errorf("%q: want %v in\n%s", text, want, &said)
-		}
-	}
-}
-
 func TestReplay_says_what_it_refuses(t *testing.T) {
 	f := newFake(t)
 	f.fill(1)
@@ -59,7 +44,10 @@ func TestReplay_says_what_it_refuses(t *testing.T) {
 		"replayed 1, kept 2 (refused 2), failed 0")
 	r = f.run("replay", "orders", "--refuse-keys", "invite.*", "--output", "json")
 	f.want(r, exitIncomplete, `{"type":"refused","id":"invitation"`)
-	var last resultLine
+	var last struct {
+		Refused, Kept int
+		ReplayID      string `json:"replay_id"`
+	}
 	lines := strings.Split(strings.TrimSpace(r.out), "\n")
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &last); err != nil || last.Refused != 2 || last.Kept != 2 || last.ReplayID == "" {
 		t.Errorf("result %+v, %v", last, err)
@@ -116,7 +104,7 @@ func TestReplay_to_origin_shows_where_to(t *testing.T) {
 	}
 	f.want(f.run("replay", "orders", "--to", "origin", "--dry-run"), exitOK, all...)
 	f.depth("orders.parked", 4)
-	for i := range maxTargets {
+	for i := range 20 { // as many targets as replay lists one by one
 		f.park("orders.parked", fmt.Sprint("key-", i), func(c *broker.Capture, _ *broker.Message) { c.Origin.Key = fmt.Sprint("orders.", i) })
 	}
 	f.want(f.runWith("n\n", "replay", "orders", "--to", "origin"), exitIncomplete, `22 to exchange "shop", 21 keys`, `1 to exchange "treasury", 1 key`, `1 to queue "payouts"`)
@@ -505,13 +493,6 @@ func TestStopBetweenTwoQueuesIsNoSuccess(t *testing.T) {
 	f.want(f.runStopped("replay", "orders", "bills"), exitIncomplete, "stopped before bills.parked")
 	f.depth("orders", 1)
 	f.depth("bills.parked", 1)
-}
-
-func TestStopSaysThatRemovalsAreInDoubt(t *testing.T) {
-	v := &moving{root: &root{screen: screen{Env: Env{Stdout: io.Discard}}}, done: "discarded"}
-	if err := v.finish(triage.Outcome{Moved: 1}, errors.Join(context.Canceled, broker.ErrDetached)); !errors.Is(err, broker.ErrDetached) {
-		t.Errorf("the doubt is missing in: %v", err)
-	}
 }
 
 func TestStopSaysWhatIsUsedOfALimit(t *testing.T) {

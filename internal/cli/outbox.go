@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -127,11 +128,11 @@ func (r *root) printStatus(status store.Status) error {
 	for _, g := range status.Groups {
 		if g.Holding > 0 {
 			fmt.Fprintf(r.Stdout, "%s: the rows behind %s that failed wait: holdfast outbox rearm publishes them again, release lets the others go on\n",
-				printable(orText(g.Destination, "the default exchange")), count(g.Holding, "row"))
+				printable(cmp.Or(g.Destination, "the default exchange")), english.Count(g.Holding, "row"))
 		}
 	}
 	for _, w := range status.Waiting(r.Now()) {
-		fmt.Fprintf(r.Stdout, "%s: %s for %s, %s waiting\n", printable(orText(w.Destination, "the default exchange")), printable(w.State), age(w.Since, r.Now()), count(w.Rows, "row"))
+		fmt.Fprintf(r.Stdout, "%s: %s for %s, %s waiting\n", printable(cmp.Or(w.Destination, "the default exchange")), printable(w.State), age(w.Since, r.Now()), english.Count(w.Rows, "row"))
 	}
 	r.printRelays(status)
 	for _, b := range status.Blockers {
@@ -153,20 +154,9 @@ func (r *root) printRelays(s store.Status) {
 	}
 	lanes := lanesOf(s.Standing)
 	for _, l := range s.Relays {
-		fmt.Fprintf(r.Stdout, "relay %s: %d of %d lanes, seen %s ago\n", printable(orText(l.Name, l.ID)), lanes[l.ID], store.Lanes, age(l.SeenAt, r.Now()))
+		fmt.Fprintf(r.Stdout, "relay %s: %d of %d lanes, seen %s ago\n", printable(cmp.Or(l.Name, l.ID)), lanes[l.ID], store.Lanes, age(l.SeenAt, r.Now()))
 	}
 }
-
-// tabulate prints a table as wide as the terminal.
-func (s *screen) tabulate(t *table) error {
-	width := 0
-	if s.StdoutTerminal {
-		width = s.Width
-	}
-	return t.write(s.Stdout, width, s.heading)
-}
-
-// span is a length of time in one unit.
 
 func newOutboxList(r *root, f *storeFlags) *cobra.Command {
 	var pick rowFlags

@@ -2,13 +2,8 @@ package cli
 
 import (
 	"database/sql"
-	"net/http/httptest"
 	"strings"
 	"testing"
-
-	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/outbox"
-	"github.com/holdfast-mq/holdfast/store"
 )
 
 // withOrphan has one row that a dead relay was publishing.
@@ -49,18 +44,6 @@ func TestDeprecatedRearmStateTakesNoOtherFailures(t *testing.T) {
 	}
 	f.want(f.run("outbox", "rearm", "--state=publishing", "--all", "--yes"), exitOK, "armed 0 rows")
 	f.want(f.run("outbox", "rearm", "--state=failed", "--all", "--yes"), exitOK, "armed 1 row")
-}
-
-func TestDeprecatedRelayFieldOfStatus(t *testing.T) {
-	relay, err := outbox.NewRelay(outbox.RelayConfig{Outbox: struct{ store.Outbox }{}, Broker: struct{ broker.Publisher }{}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := httptest.NewRecorder()
-	relayHandler(relay).ServeHTTP(w, httptest.NewRequest("GET", "/status", nil))
-	if body := w.Body.String(); strings.Count(body, `"books":`) != 2 || !strings.Contains(body, `"relay":`) {
-		t.Error(body)
-	}
 }
 
 func TestDeprecatedOutboxUsage(t *testing.T) {

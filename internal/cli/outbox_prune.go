@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -61,11 +62,11 @@ func (f *pruneFlags) run(ctx context.Context, r *root, s store.Outbox) error {
 		n, err := s.Prune(ctx, f.older, f.batch, keep)
 		total += n
 		if err != nil {
-			r.say("removed %s before this:", count(total, "row"))
+			r.say("removed %s before this:", english.Count(total, "row"))
 			return err
 		}
 		if n < f.batch {
-			return r.result(rowsResult{"result", "pruned", total, 0}, fmt.Sprintf("removed %s", count(total, "published row")), 0, 0)
+			return r.result(rowsResult{"result", "pruned", total, 0}, fmt.Sprintf("removed %s", english.Count(total, "published row")), 0, 0)
 		}
 	}
 }

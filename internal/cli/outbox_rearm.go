@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -94,11 +95,11 @@ func newOutboxRepublish(r *root, db *storeFlags) *cobra.Command {
 					if err := r.showRows(rows); err != nil {
 						return err
 					}
-					r.say("dry run: would publish %s again", count(len(rows), "row"))
+					r.say("dry run: would publish %s again", english.Count(len(rows), "row"))
 					return nil
 				}
-				r.say("publishing %s of the last %v again", count(len(rows), "row"), f.Since)
-				if err := r.confirm(cmd.Context(), "Publish %s again, to every consumer of %s?", count(len(rows), "row"), f.Type); err != nil {
+				r.say("publishing %s of the last %v again", english.Count(len(rows), "row"), f.Since)
+				if err := r.confirm(cmd.Context(), "Publish %s again, to every consumer of %s?", english.Count(len(rows), "row"), f.Type); err != nil {
 					return err
 				}
 				n, err := changeListed(cmd.Context(), rows, s.Republish)
@@ -106,7 +107,7 @@ func newOutboxRepublish(r *root, db *storeFlags) *cobra.Command {
 					return err
 				}
 				return r.result(rowsResult{"result", "republished", n, len(rows) - n},
-					fmt.Sprintf("%s will be published again%s", count(n, "row"), left(len(rows)-n)), len(rows)-n, 0)
+					fmt.Sprintf("%s will be published again%s", english.Count(n, "row"), left(len(rows)-n)), len(rows)-n, 0)
 			})
 		},
 	}
@@ -138,11 +139,11 @@ func (f *rearmFlags) release(ctx context.Context, r *root, s store.Outbox, filte
 		if err := r.showRows(rows); err != nil {
 			return err
 		}
-		r.say("dry run: would release %s", count(len(rows), "row"))
+		r.say("dry run: would release %s", english.Count(len(rows), "row"))
 		return nil
 	}
 	if len(rows) > 0 {
-		if err := r.confirm(ctx, "Skip %s, and publish the rows that wait behind?", count(len(rows), "row")); err != nil {
+		if err := r.confirm(ctx, "Skip %s, and publish the rows that wait behind?", english.Count(len(rows), "row")); err != nil {
 			return err
 		}
 	}
@@ -151,7 +152,7 @@ func (f *rearmFlags) release(ctx context.Context, r *root, s store.Outbox, filte
 		return err
 	}
 	return r.result(rowsResult{"result", "released", n, len(rows) - n},
-		fmt.Sprintf("released %s%s", count(n, "row"), left(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
+		fmt.Sprintf("released %s%s", english.Count(n, "row"), left(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
 }
 
 func (f *rearmFlags) filter(ids []string) (store.Filter, error) {
@@ -184,14 +185,14 @@ func (f *rearmFlags) run(ctx context.Context, r *root, s store.Outbox, filter st
 		if err := r.showRows(rows); err != nil {
 			return err
 		}
-		r.say("dry run: would rearm at most %s", count(len(rows), "row"))
+		r.say("dry run: would rearm at most %s", english.Count(len(rows), "row"))
 		return nil
 	}
 	if uncertain > 0 {
 		r.warn("%d of them may have been delivered: if you rearm them, they may arrive twice", uncertain)
 	}
 	if len(rows) > 0 {
-		if err := r.confirm(ctx, "Arm %s again?", count(len(rows), "row")); err != nil {
+		if err := r.confirm(ctx, "Arm %s again?", english.Count(len(rows), "row")); err != nil {
 			return err
 		}
 	}
@@ -200,7 +201,7 @@ func (f *rearmFlags) run(ctx context.Context, r *root, s store.Outbox, filter st
 		return err
 	}
 	return r.result(rowsResult{"result", "rearmed", n, len(rows) - n},
-		fmt.Sprintf("armed %s again%s", count(n, "row"), left(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
+		fmt.Sprintf("armed %s again%s", english.Count(n, "row"), left(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
 }
 
 // changeBatch is how many rows one transaction changes.
@@ -217,7 +218,7 @@ func changeListed(ctx context.Context, rows []store.Row, change func(context.Con
 		}
 		n, err := change(ctx, f)
 		if err != nil {
-			return changed, fmt.Errorf("after %d of %s: %w", changed, count(len(rows), "row"), err)
+			return changed, fmt.Errorf("after %d of %s: %w", changed, english.Count(len(rows), "row"), err)
 		}
 		changed += n
 	}
@@ -236,24 +237,4 @@ func left(n int) string {
 		return ""
 	}
 	return fmt.Sprintf("; %d moved meanwhile", n)
-}
-
-// result prints what was done, and turns less than was asked into an error:
-// kept rows, and ids that no row has.
-func (r *root) result(line any, text string, kept, missing int) error {
-	var err error
-	if r.json() {
-		err = r.emit(line)
-	} else {
-		_, err = fmt.Fprintln(r.Stdout, text)
-	}
-	switch {
-	case err != nil:
-		return err
-	case missing > 0:
-		return &incompleteError{fmt.Sprintf("%d of the ids are not there, or not in that state: see holdfast outbox show ID", missing)}
-	case kept > 0:
-		return &incompleteError{"the command could not do all that you asked"}
-	}
-	return nil
 }

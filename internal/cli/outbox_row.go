@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/bits"
@@ -10,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -108,7 +110,7 @@ func (r *root) showRow(w store.Row) error {
 	}
 	v := view{w: r.Stdout}
 	fmt.Fprintln(v.w, r.heading(printable(fmt.Sprintf("%s %s", w.ID, w.State))))
-	v.field("destination", orText(w.Destination, "(the broker's default)"))
+	v.field("destination", cmp.Or(w.Destination, "(the broker's default)"))
 	v.field("keys", strings.Join(w.Keys, ", "))
 	v.field("confirmed", strings.Join(confirmed(w), ", "))
 	v.field("ordering key", w.OrderingKey)
@@ -118,28 +120,28 @@ func (r *root) showRow(w store.Row) error {
 	if w.Leave {
 		v.field("if unknown", "it is left for a person")
 	}
-	v.when(r, "written", w.CreatedAt)
-	v.when(r, "not before", w.NotBefore)
+	v.when("written", w.CreatedAt, r.Now())
+	v.when("not before", w.NotBefore, r.Now())
 	if !w.Expires.IsZero() {
 		v.field("expires", stamp(w.Expires))
 	}
-	v.when(r, "claimed", w.PublishingSince)
-	v.when(r, "published", w.PublishedAt)
-	v.when(r, "waits until", w.DueAt)
+	v.when("claimed", w.PublishingSince, r.Now())
+	v.when("published", w.PublishedAt, r.Now())
+	v.when("waits until", w.DueAt, r.Now())
 	if w.Holds {
 		v.field("holds", "the rows of its ordering key wait behind it")
 	}
 	v.field("relay", w.Relay)
 	v.field("place", fmt.Sprintf("lane %d, number %d", w.Lane, w.Seq))
 	if w.Refusals > 0 {
-		v.field("refused", count(w.Refusals, "time"))
+		v.field("refused", english.Count(w.Refusals, "time"))
 	}
 	if w.Unknowns > 0 {
-		v.field("unknown", count(w.Unknowns, "time")+": each may have been delivered")
+		v.field("unknown", english.Count(w.Unknowns, "time")+": each may have been delivered")
 	}
 	v.field("failure", string(w.Class))
 	v.lines("error", w.Error)
-	v.when(r, "failed", w.ErrorAt)
+	v.when("failed", w.ErrorAt, r.Now())
 	if len(w.Headers) > 0 {
 		fmt.Fprintln(v.w, "  headers")
 		for _, name := range slices.Sorted(maps.Keys(w.Headers)) {
@@ -149,10 +151,4 @@ func (r *root) showRow(w store.Row) error {
 	v.field("payload", strings.TrimSuffix(strconv.Itoa(len(w.Payload))+" bytes, "+w.ContentType, ", "))
 	fmt.Fprint(v.w, printableBody(w.Payload, "    "))
 	return nil
-}
-
-func (v *view) when(r *root, name string, t time.Time) {
-	if !t.IsZero() {
-		v.field(name, fmt.Sprintf("%s (%s ago)", stamp(t), age(t, r.Now())))
-	}
 }

@@ -19,10 +19,6 @@ import (
 )
 
 const (
-	// defaultLook is how many messages of a queue `parked` looks at. Each has to be
-	// fetched with its body, so that all of a very long queue is a thing to ask for.
-	defaultLook = 10_000
-
 	// growth is over how long a queue's growth is told. It comes from the times of the
 	// failures, so that one look is enough.
 	growth = 10 * time.Minute
@@ -94,7 +90,7 @@ func newParked(r *root) *cobra.Command {
 				if d, err := l.place.store.open(cmd.Context(), r); err == nil {
 					defer d.close()
 					r.say("no broker is named, so this is the failure store, as holdfast groups shows it")
-					return overview{desk: d}.show(cmd.Context(), mostGroups)
+					return d.showOverview(cmd.Context())
 				}
 			}
 			return l.place.withBroker(cmd.Context(), r, func(b app.Broker) error {
@@ -296,4 +292,19 @@ func (l *listing) note(s spot, depth broker.Depth, o triage.Outcome) {
 	}
 	add(o.Elsewhere, "belong to other queues")
 	add(o.Unknown, "do not say whose they are")
+}
+
+// warnOfRemovals includes empty queues: the broker may have emptied them.
+func (l *listing) warnOfRemovals(ctx context.Context, spots []spot) {
+	known := map[string]string{}
+	var others []string
+	for _, s := range spots {
+		if known[s.Queue] = s.found.Removals; s.found.Role == "" {
+			others = append(others, s.Queue)
+		}
+	}
+	found, _ := l.findRemovals(ctx, &l.place.management, others) // named queues can be listed without the API
+	for _, sentence := range append(describeRemovals(known), found...) {
+		l.warn("%s", sentence)
+	}
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/shell"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -44,7 +46,7 @@ type placeFlags struct {
 // whole is an error where something was left out.
 func (f *placeFlags) whole() error {
 	if f.missed {
-		return &incompleteError{"the result is incomplete: see the warnings"}
+		return incomplete("the result is incomplete: see the warnings")
 	}
 	return nil
 }
@@ -88,8 +90,8 @@ func (f *placeFlags) reach(ctx context.Context, r *root, s broker.Sifter, p tria
 func (f *placeFlags) reachFor(ctx context.Context, r *root, s broker.Sifter, p triage.Place, ids ...string) (broker.Depth, error) {
 	depth, err := f.reach(ctx, r, s, p)
 	if err == nil && depth.Messages > 0 && depth.Consumers > 0 && slices.ContainsFunc(ids, isPlace) {
-		err = &incompleteError{"nothing was done in " + p.Queue + ": while somebody else has messages in hand, a place may be another message's. " +
-			"Name the message by its id, or wait and look again with peek"}
+		err = incomplete("nothing was done in " + p.Queue + ": while somebody else has messages in hand, a place may be another message's. " +
+			"Name the message by its id, or wait and look again with peek")
 	}
 	return depth, err
 }
@@ -282,4 +284,54 @@ func (f *placeFlags) everywhere(ctx context.Context, r *root) ([]app.Waiting, er
 		f.free[w.Queue] = w.Free || w.Role != doctor.RoleDead // ours have no delivery limit
 	}
 	return all, nil
+}
+
+func oneQueue(cmd *cobra.Command, args []string) error {
+	if len(args) != 1 {
+		return fmt.Errorf("%s needs the name of one queue: holdfast %s", cmd.Name(), cmd.Use)
+	}
+	return nil
+}
+
+func queueAndID(cmd *cobra.Command, args []string) error {
+	if err := strayWait(cmd, args); err != nil {
+		return err
+	}
+	if len(args) != 2 {
+		return fmt.Errorf("%s needs a queue and a message's id, or its place as '#1': holdfast %s", cmd.Name(), cmd.Use)
+	}
+	return nil
+}
+
+// someQueues is for a verb that acts in several queues: those that are named, or all that
+// have messages of a group.
+func someQueues(cmd *cobra.Command, args []string) error {
+	if err := strayWait(cmd, args); err != nil {
+		return err
+	}
+	if slices.Contains(args, "") { // with --from it would stand for every queue
+		return errors.New("the name of a queue is empty")
+	}
+	if len(args) == 0 && !cmd.Flags().Changed("group") && !cmd.Flags().Changed("from") {
+		return errors.New(cmd.Name() + " needs the name of a queue, or several: holdfast " + cmd.Use + "; or --group, which acts on every queue with that cause")
+	}
+	return nil
+}
+
+// command is one to copy, about messages that lie at where.
+func (r *root) command(verb string, where *placeFlags, operands ...string) string {
+	text := "holdfast " + verb
+	if where.shared {
+		text += " --shared"
+	}
+	if where.from != "" {
+		text += " --from " + shell.Word(where.from)
+	}
+	if where.charge {
+		text += " --accept-charge"
+	}
+	if r.namespace != app.DefaultNamespace {
+		text += " --namespace " + shell.Word(r.namespace)
+	}
+	return strings.TrimSpace(text + " " + shell.Operands(operands...))
 }

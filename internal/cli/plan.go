@@ -184,7 +184,7 @@ func (v *planVerbs) undo() *cobra.Command {
 			return err
 		}
 		if gone := p.plan.Fates[failures.Discarded]; gone > 0 {
-			return &incompleteError{fmt.Sprintf("retention has already removed %s: %s", english.Amount(gone, "message"), p.command("audit --actor holdfast", ""))}
+			return incomplete(fmt.Sprintf("retention has already removed %s: %s", english.Amount(gone, "message"), p.command("audit --actor holdfast", "")))
 		}
 		return nil
 	}))

@@ -10,12 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
 type planFlags struct {
 	request            failures.Request
-	change             editFlags
+	change             changeFlags
 	why, inDoubt       string
 	all, discard, edit bool
 }
@@ -42,13 +41,12 @@ func newPlanNew(r *root, db *deskFlags) *cobra.Command {
 	flags.BoolVar(&q.NoTrial, "no-trial", false, "send all messages without a trial, and do not stop if they fail")
 	flags.DurationVar(&q.Patience, "patience", 0, "the trial counts as passed if no failure is reported within this `TIME`; default as long as the messages took to fail")
 	flags.StringVar(&f.inDoubt, "in-doubt", "again", "if nobody knows whether a copy has arrived: send it again, or ask, which leaves the message waiting")
-	replay := newReplay(r).Flags() // these mean the same there
-	flags.StringVar(&q.Queue, "to-queue", "", replay.Lookup("to-queue").Usage)
-	flags.StringArrayVar(&q.RefuseKeys, "refuse-keys", nil, replay.Lookup("refuse-keys").Usage)
+	flags.StringVar(&q.Queue, "to-queue", "", helpToQueue)
+	flags.StringArrayVar(&q.RefuseKeys, "refuse-keys", nil, helpRefuseKeys)
 	addRetryPermitted(cmd, &q.RetryPermitted)
-	flags.BoolVar(&q.AcceptOrigin, "accept-origin", false, replay.Lookup("accept-origin").Usage)
-	flags.BoolVar(&q.Malformed, "malformed", false, replay.Lookup("malformed").Usage)
-	flags.StringVar((*string)(&q.Expiration), "expiration", "", replay.Lookup("expiration").Usage)
+	flags.BoolVar(&q.AcceptOrigin, "accept-origin", false, helpAcceptOrigin)
+	flags.BoolVar(&q.Malformed, "malformed", false, helpMalformed)
+	flags.StringVar((*string)(&q.Expiration), "expiration", "", helpExpiration)
 	for _, name := range strings.Fields("edit body set-header remove-header no-trial patience in-doubt to-queue refuse-keys accept-origin retry-permitted malformed expiration") {
 		cmd.MarkFlagsMutuallyExclusive("discard", name)
 	}
@@ -113,7 +111,7 @@ func (d *desk) makePlan(ctx context.Context, r failures.Request, why string) (*p
 	if err := p.show(ctx); err != nil {
 		return nil, err
 	}
-	return nil, &incompleteError{"nothing was planned: all messages that match are left out"}
+	return nil, incomplete("nothing was planned: all messages that match are left out")
 }
 
 // compose lets the person change the one message that matches.
@@ -134,22 +132,4 @@ func (f *planFlags) compose(ctx context.Context, d *desk) error {
 	f.request.Filter = f.request.Filter.Without("number").And("number", strconv.FormatInt(m.Number, 10))
 	f.request.Edit = &failures.Edit{Body: e.Body, Headers: e.Headers, What: e.What}
 	return err
-}
-
-// replayOptions writes the options that replay and plan new share.
-func replayOptions(r failures.Request) []string {
-	flags := slices.Concat(option("to-queue", r.Queue), option("refuse-keys", r.RefuseKeys...))
-	if r.Expiration != triage.ExpirationDrop {
-		flags = append(flags, option("expiration", string(r.Expiration))...)
-	}
-	if r.AcceptOrigin {
-		flags = append(flags, "--accept-origin")
-	}
-	if r.RetryPermitted {
-		flags = append(flags, "--retry-permitted")
-	}
-	if r.Malformed {
-		flags = append(flags, "--malformed")
-	}
-	return flags
 }

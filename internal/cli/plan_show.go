@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -53,10 +54,10 @@ func (p *planView) show(ctx context.Context) error {
 		return p.emit(planLine{tagged{"plan"}, *plan, plan.ToGo(), changes, warnings})
 	}
 	p.title(p.name() + ": " + stageText(plan))
-	v := view{p.Stdout}
+	v := view{w: p.Stdout}
 	v.field("why", plan.Why)
 	v.field("made by", plan.Author+", "+p.ago(plan.MadeAt)+unlessZero("; started by ", plan.Starter)+unlessZero("; approved by ", plan.Approver))
-	v.field("filter", orText(string(plan.Filter), "all waiting messages"))
+	v.field("filter", cmp.Or(string(plan.Filter), "all waiting messages"))
 	v.field("options", strings.Join(replayOptions(plan.Request), " "))
 	v.field("hash", plan.Hash)
 	p.scope(ctx, &v)
@@ -78,7 +79,7 @@ func stageText(p *failures.Plan) string {
 		failures.Ready: "ready, not started", failures.Asked: "waits for the approval of a second person",
 		failures.Trying: fmt.Sprintf("trial, step %d", p.Trial.Step), failures.Stopped: "stopped by itself", failures.Finished: "finished",
 	}
-	return orText(words[p.Stage], string(p.Stage)) + unlessZero(": ", p.Note)
+	return cmp.Or(words[p.Stage], string(p.Stage)) + unlessZero(": ", p.Note)
 }
 
 // scope says which failures the plan has, and where they go.
@@ -90,7 +91,7 @@ func (p *planView) scope(ctx context.Context, v *view) {
 	for _, t := range p.plan.Targets {
 		text := fmt.Sprintf("%s on %s (%s)", t.Queue, t.Broker, english.Figure(t.Count))
 		if p.plan.Sighted(t, &p.status) && t.Seen.Trouble == "" && t.Seen.Consumers >= 0 {
-			text += fmt.Sprintf(": %s, a backlog of %d", count(t.Seen.Consumers, "consumer"), t.Seen.Ready)
+			text += fmt.Sprintf(": %s, a backlog of %d", english.Count(t.Seen.Consumers, "consumer"), t.Seen.Ready)
 		}
 		v.field("to", text)
 	}
@@ -164,7 +165,7 @@ var fateWords = map[failures.State]string{failures.Waiting: "undone", failures.S
 func progressText(p *failures.Plan) string {
 	var parts []string
 	for _, s := range failures.States() {
-		parts = withCount(parts, orText(fateWords[s], inWords(s)), p.Fates[s])
+		parts = withCount(parts, cmp.Or(fateWords[s], inWords(s)), p.Fates[s])
 	}
 	var skipped int64
 	for _, n := range p.Skipped {
@@ -265,7 +266,7 @@ func (p *planView) listItems(ctx context.Context, troubled bool, page pageFlags)
 func itemText(i failures.Item) string {
 	text := inWords(i.State)
 	if i.ChangedBy == i.Plan {
-		text = orText(fateWords[i.State], text)
+		text = cmp.Or(fateWords[i.State], text)
 	} else if i.State != failures.Waiting {
 		text += unlessZero(" by plan ", i.ChangedBy)
 	}

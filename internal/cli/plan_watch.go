@@ -119,11 +119,11 @@ func (p *planView) verdict(ctx context.Context) error {
 	var undone error
 	switch {
 	case plan.Stage != failures.Finished && plan.ToGo() == 0:
-		undone = &incompleteError{fmt.Sprintf("plan %d has not finished", plan.ID)}
+		undone = incomplete(fmt.Sprintf("plan %d has not finished", plan.ID))
 	case plan.Stage != failures.Finished:
-		undone = &incompleteError{fmt.Sprintf("plan %d has not reached %s", plan.ID, english.Amount(plan.ToGo(), "message"))}
+		undone = incomplete(fmt.Sprintf("plan %d has not reached %s", plan.ID, english.Amount(plan.ToGo(), "message")))
 	case len(plan.Refused)+len(plan.Skipped) > 0 || plan.InDoubt > 0:
-		undone = &incompleteError{"some messages were refused, were not sent, or are in doubt"}
+		undone = incomplete("some messages were refused, were not sent, or are in doubt")
 	}
 	return endsError(ends, undone)
 }
@@ -153,18 +153,6 @@ func (p *planView) failedOtherwise(ctx context.Context) (n int, err error) {
 		})
 		if page.From = items.Next; err != nil || page.From == 0 {
 			return n, err
-		}
-	}
-}
-
-func (d *desk) eachSummary(ctx context.Context, f failures.Filter, visit func(failures.Summary)) error {
-	for page := (failures.Paging{Size: 1000}); ; {
-		found, err := d.Messages.List(ctx, f, page)
-		for _, m := range found.Items {
-			visit(m)
-		}
-		if page.From = found.Next; err != nil || page.From == 0 {
-			return err
 		}
 	}
 }

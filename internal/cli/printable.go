@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"strings"
@@ -106,4 +107,13 @@ func age(t, now time.Time) string {
 		return "-"
 	}
 	return english.Age(now.Sub(t))
+}
+
+func orDash(s string) string { return cmp.Or(s, "-") }
+
+func unlessZero[T comparable](prefix string, v T) string {
+	if v == *new(T) {
+		return ""
+	}
+	return prefix + fmt.Sprint(v)
 }

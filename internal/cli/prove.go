@@ -15,13 +15,10 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cause"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/topology"
 	"github.com/holdfast-mq/holdfast/triage"
 )
-
-// defaultWait is longer than the default ladder takes.
-const defaultWait = 5 * time.Minute
 
 func addWait(cmd *cobra.Command, wait *time.Duration) {
 	cmd.Flags().DurationVar(wait, "wait", 0, "wait for this `TIME` at most, and report each message's result in the output and the exit code; --wait alone means 5m")
@@ -101,7 +98,7 @@ func (p *prover) prove(ctx context.Context, b app.Broker, id string, done error)
 		err = p.emit(fatesLine{"fates", id, p.Ends()})
 	} else {
 		p.list()
-		_, err = fmt.Fprintf(p.Stdout, "of %s: %s\n", count(len(p.Fates()), "message"), endsText(p.Ends()))
+		_, err = fmt.Fprintf(p.Stdout, "of %s: %s\n", english.Count(len(p.Fates()), "message"), endsText(p.Ends()))
 	}
 	if err != nil {
 		return err
@@ -119,7 +116,7 @@ func (p *prover) prove(ctx context.Context, b app.Broker, id string, done error)
 	for _, queue := range slices.Sorted(maps.Keys(others)) {
 		failed = append(failed, fmt.Sprintf("%d in %s", others[queue], printable(queue)))
 	}
-	return &fateError{"copies failed that went to other queues, too: " + strings.Join(failed, ", "), exitFailedOtherwise}
+	return withExitCode("copies failed that went to other queues, too: "+strings.Join(failed, ", "), exitFailedOtherwise)
 }
 
 // next names the command that shows the first message that has failed again.
@@ -150,24 +147,6 @@ func (p *prover) where(ctx context.Context, b app.Broker, f triage.Fate) *placeF
 		return &placeFlags{shared: err == nil}
 	}
 	return &placeFlags{shared: shares && parked == shared}
-}
-
-// command is one to copy, about messages that lie at where.
-func (r *root) command(verb string, where *placeFlags, operands ...string) string {
-	text := "holdfast " + verb
-	if where.shared {
-		text += " --shared"
-	}
-	if where.from != "" {
-		text += " --from " + shell.Word(where.from)
-	}
-	if where.charge {
-		text += " --accept-charge"
-	}
-	if r.namespace != app.DefaultNamespace {
-		text += " --namespace " + shell.Word(r.namespace)
-	}
-	return strings.TrimSpace(text + " " + shell.Operands(operands...))
 }
 
 // list tells the messages that failed, one by one as far as somebody reads it.
@@ -223,29 +202,4 @@ func endsText(ends map[triage.End]int) string {
 		}
 	}
 	return strings.Join(parts, ", ")
-}
-
-// fateError says what became of replayed messages by its exit code.
-type fateError struct {
-	text string
-	code int
-}
-
-func (e *fateError) Error() string { return e.text }
-
-// endsError is the worst that is known, and what the replay itself left undone. That has no
-// say in the exit code where messages failed again.
-func endsError(ends map[triage.End]int, done error) error {
-	switch silent := ends[triage.EndUnknown] + ends[triage.EndWaiting]; {
-	case ends[triage.EndOther] > 0:
-		return errors.Join(done, &fateError{fmt.Sprintf("%s failed for another reason than before", count(ends[triage.EndOther], "message")), exitFailedOtherwise})
-	case ends[triage.EndSame] > 0:
-		return errors.Join(done, &fateError{fmt.Sprintf("%s failed again for the same reason", count(ends[triage.EndSame], "message")), exitFailedAgain})
-	case done != nil:
-		return done
-	case silent > 0:
-		return &fateError{fmt.Sprintf("no final result yet for %s: they are waiting or running, or their consumer uses another library and reports nothing",
-			count(silent, "message")), exitNoNews}
-	}
-	return nil
 }

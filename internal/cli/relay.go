@@ -3,15 +3,14 @@ package cli
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/health"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -82,17 +81,17 @@ func (f *relayFlags) run(ctx context.Context, r *root) error {
 			f.relay.Outbox, f.relay.Broker = s, b
 			scan, err := f.hidden.apply(&f.relay)
 			if err != nil {
-				return &usageError{err}
+				return asUsage(err)
 			}
 			relay, err := outbox.NewRelay(f.relay)
 			if err != nil {
-				return &usageError{err}
+				return asUsage(err)
 			}
 			m.WatchRelay(relay)
 			m.watchStore(s)
 			health, err := startHealth(f.health, m.beside(relayHandler(relay)), logger)
 			if err != nil {
-				return &usageError{err}
+				return asUsage(err)
 			}
 			defer health.stop()
 			err = f.publish(ctx, relay, scan)
@@ -138,7 +137,7 @@ func (r *root) warnPending(ctx context.Context, s store.Outbox) {
 		}
 	}
 	if pending > 0 {
-		r.warn("stopped with %s still pending: see holdfast outbox status", count(pending, "row"))
+		r.warn("stopped with %s still pending: see holdfast outbox status", english.Count(pending, "row"))
 	}
 }
 
@@ -158,84 +157,6 @@ func waitIdle(ctx context.Context, relay *outbox.Relay, d time.Duration) {
 			idle = time.Now()
 		}
 	}
-}
-
-// relayHealth is a relay's status as JSON.
-type relayHealth struct {
-	Ready        bool                `json:"ready"`
-	State        outbox.RelayState   `json:"state"`
-	Error        string              `json:"error,omitempty"`
-	Name         string              `json:"name"`
-	Lanes        int                 `json:"lanes"`
-	Relays       int                 `json:"relays"`
-	Destinations []destinationHealth `json:"destinations"`
-	Books        outbox.RelayBooks   `json:"books"`
-}
-
-type destinationHealth struct {
-	Destination string     `json:"destination"`
-	State       string     `json:"state"`
-	Since       *time.Time `json:"since,omitempty"`
-	Waiting     int        `json:"waiting"` // rows, where it takes none or not all
-	Error       string     `json:"error,omitempty"`
-}
-
-// newDestinationHealth has the word of the rows where the relay has none: that no queue takes
-// them.
-func newDestinationHealth(d outbox.DestinationStatus) destinationHealth {
-	h := destinationHealth{d.Destination, string(d.State), optional(d.Since), d.Waiting.Rows, text(d.Err)}
-	if store.Class(d.Waiting.State).OfSome() {
-		h.State, h.Since = d.Waiting.State, optional(d.Waiting.Since)
-	}
-	return h
-}
-
-func newRelayHealth(s outbox.RelayStatus) relayHealth {
-	h := relayHealth{
-		Ready: s.State.Symptom().Ready(), State: s.State, Error: text(s.Err),
-		Name: s.Name, Lanes: s.Lanes, Relays: s.Relays, Books: s.Books,
-	}
-	for _, d := range s.Destinations {
-		h.Destinations = append(h.Destinations, newDestinationHealth(d))
-	}
-	return h
-}
-
-// wordless is the same without the texts of errors.
-func (h relayHealth) wordless() relayHealth {
-	h.Error = ""
-	for i := range h.Destinations {
-		h.Destinations[i].Error = ""
-	}
-	return h
-}
-
-func text(err error) string {
-	if err == nil {
-		return ""
-	}
-	return err.Error()
-}
-
-func relayHandler(relay *outbox.Relay) http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
-		h, code := newRelayHealth(relay.Status()).wordless(), http.StatusOK
-		if !h.Ready {
-			code = http.StatusServiceUnavailable
-		}
-		writeJSON(w, code, h)
-	})
-	mux.Handle("GET /ready", health.Readiness(relay))
-	mux.Handle("GET /live", health.Liveness(relay))
-	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
-		h := newRelayHealth(relay.Status()).wordless()
-		writeJSON(w, http.StatusOK, struct {
-			relayHealth
-			Relay relayHealth `json:"relay"` // for older clients
-		}{h, h})
-	})
-	return mux
 }
 
 func (r *root) printRelayed(s outbox.RelayStatus) error {

@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/internal/shell"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -61,20 +64,16 @@ func newReplay(r *root) *cobra.Command {
 	f.pick.add(cmd, 0, "replay at most `N` messages")
 	flags := cmd.Flags()
 	flags.StringVar(&f.to, "to", string(triage.RouteQueue), "queue: to Q alone, with the original key; origin: to the exchange of the first publication, where every other subscriber gets the message again, too")
-	flags.StringVar(&f.toQueue, "to-queue", "", "send to this `QUEUE`, whatever the messages say about their origin")
+	flags.StringVar(&f.toQueue, "to-queue", "", helpToQueue)
 	flags.Float64Var(&f.rate, "rate", 0, "replay at most `N` messages a second; 0 is no limit")
-	flags.StringArrayVar(&f.refuse, "refuse-keys", nil, "leave messages whose original key matches this `GLOB` where they are (repeatable); use it for messages that carry a token or password")
-	flags.BoolVar(&f.accept, "accept-origin", false, "trust the origin recorded in a message, even if a producer could have forged it (dead letters of RabbitMQ before 4, error queues of other libraries)")
-	flags.BoolVar(&f.malformed, "malformed", false, "also replay messages parked as malformed; use it once the decoder is fixed")
-	flags.StringVar(&f.expires, "expiration", string(triage.ExpirationDrop), "what to do with a message's expiration: drop it, so that the copy waits as long as it takes; keep the time that is left; or restart with the full time")
+	flags.StringArrayVar(&f.refuse, "refuse-keys", nil, helpRefuseKeys)
+	flags.BoolVar(&f.accept, "accept-origin", false, helpAcceptOrigin)
+	flags.BoolVar(&f.malformed, "malformed", false, helpMalformed)
+	flags.StringVar(&f.expires, "expiration", string(triage.ExpirationDrop), helpExpiration)
 	addRetryPermitted(cmd, &f.permitted)
 	addWait(cmd, &f.wait)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "count and list the messages, and change nothing")
 	return cmd
-}
-
-func addRetryPermitted(cmd *cobra.Command, permitted *bool) {
-	cmd.Flags().BoolVar(permitted, "retry-permitted", false, "confirm that the user of Celery or comq may write to the exchange <namespace>.replay.<queue>; if it may not, a copy that fails is lost")
 }
 
 func (f *replayFlags) wish(queues []string) wish {
@@ -206,7 +205,7 @@ func (f *replayFlags) options(queues []string) (triage.ReplayOptions, error) {
 		return o, err
 	}
 	if o.RefuseKeys, err = triage.ParseRefusedKeys(f.refuse); err != nil {
-		return o, &usageError{err}
+		return o, asUsage(err)
 	}
 	o.Limit, o.Rate, o.RetryPermitted = f.pick.limit, f.rate, f.permitted
 	switch {
@@ -373,7 +372,7 @@ func (v *replay) ask(ctx context.Context, goal, waiting int) error {
 	if goal == 0 {
 		return nil
 	}
-	return v.confirm(ctx, "Replay %s?", count(goal, "message"))
+	return v.confirm(ctx, "Replay %s?", english.Count(goal, "message"))
 }
 
 func (r *root) warnUnconsumed(q destination, expiration triage.Expiration) {
@@ -423,4 +422,48 @@ func (v *replay) rehearse(ctx context.Context, s broker.Sifter) error {
 	}
 	_, err = fmt.Fprintf(v.Stdout, "dry run: would replay %d of %d%s from %s\n", outcome.Moved, outcome.Total, keptWhy(outcome), printable(v.from))
 	return err
+}
+
+// maxTargets is how many are told one by one.
+const maxTargets = 20
+
+// targets counts where messages go that are replayed to their origin. Their
+// producers have said where that is, and not whoever replays them.
+type targets map[broker.Target]int
+
+func (t targets) add(m *broker.Stored) {
+	from := triage.Origin(m)
+	t[broker.Target{Exchange: from.Exchange, Key: from.Key}]++
+}
+
+// lines tells all, the most frequent first. Where there are too many, it tells
+// exchanges without their keys, but always each queue: nothing is left out that
+// somebody could hide behind the rest.
+func (t targets) lines() []string {
+	told, keys := t, map[broker.Target]int{}
+	if len(t) > maxTargets {
+		told = targets{}
+		for to, n := range t {
+			if to.Exchange != "" {
+				to.Key = ""
+			}
+			told[to] += n
+			keys[to]++
+		}
+	}
+	order := slices.SortedFunc(maps.Keys(told), func(a, b broker.Target) int {
+		return cmp.Or(told[b]-told[a], cmp.Compare(a.Exchange, b.Exchange), cmp.Compare(a.Key, b.Key))
+	})
+	lines := make([]string, 0, len(order))
+	for _, to := range order {
+		what := fmt.Sprintf("exchange %q key %q", to.Exchange, to.Key)
+		switch {
+		case to.Exchange == "":
+			what = fmt.Sprintf("queue %q", to.Key)
+		case len(keys) > 0:
+			what = fmt.Sprintf("exchange %q, %s", to.Exchange, english.Count(keys[to], "key"))
+		}
+		lines = append(lines, fmt.Sprintf("%6d to %s", told[to], what))
+	}
+	return lines
 }

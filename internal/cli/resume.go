@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -48,7 +49,7 @@ func newResume(r *root) *cobra.Command {
 				if err := r.checkOverflow(ctx, b, &place.management, goal == 0, q); err != nil {
 					return v.ended(err)
 				}
-				if err := r.confirm(ctx, "Resume %s?", count(goal, "message")); err != nil {
+				if err := r.confirm(ctx, "Resume %s?", english.Count(goal, "message")); err != nil {
 					return err
 				}
 				outcome, err := triage.Resume(ctx, b, p, q, v.bounds(bounds, goal))

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/internal/terminal"
 )
 
@@ -62,7 +61,7 @@ func (s *screen) heading(text string) string {
 }
 
 // declined ends a command that the person did not want after all.
-var errDeclined = &incompleteError{"nothing was done"}
+var errDeclined = incomplete("nothing was done")
 
 // confirm asks on a terminal; anywhere else it goes on. A verb for which that
 // is too bold asks for --yes itself.
@@ -95,5 +94,49 @@ func (s *screen) ask(ctx context.Context, question string) string {
 	}
 }
 
-// count writes a number with its noun.
-func count(n int, noun string) string { return english.Count(n, noun) }
+// tabulate prints a table as wide as the terminal.
+func (s *screen) tabulate(t *table) error {
+	width := 0
+	if s.StdoutTerminal {
+		width = s.Width
+	}
+	return t.write(s.Stdout, width, s.heading)
+}
+
+// width is how wide text may be; 0 is no limit.
+func (s *screen) width() int {
+	if s.StdoutTerminal {
+		return s.Width
+	}
+	return 0
+}
+
+// writeBody writes a body as it is, but to a terminal, which would obey it.
+func (s *screen) writeBody(body []byte) error {
+	if s.StdoutTerminal {
+		s.say("escaped for the terminal; a file or a pipe gets the exact bytes")
+		body = []byte(printableBody(body, ""))
+	}
+	_, err := s.Stdout.Write(body)
+	return err
+}
+
+// result prints what was done, and turns less than was asked into an error:
+// kept rows, and ids that no row has.
+func (s *screen) result(line any, text string, kept, missing int) error {
+	var err error
+	if s.json() {
+		err = s.emit(line)
+	} else {
+		_, err = fmt.Fprintln(s.Stdout, text)
+	}
+	switch {
+	case err != nil:
+		return err
+	case missing > 0:
+		return incomplete(fmt.Sprintf("%d of the ids are not there, or not in that state: see holdfast outbox show ID", missing))
+	case kept > 0:
+		return incomplete("the command could not do all that you asked")
+	}
+	return nil
+}

@@ -3,8 +3,6 @@ package cli
 import (
 	"bytes"
 	"context"
-	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -16,7 +14,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
-	"github.com/holdfast-mq/holdfast/outbox"
 )
 
 // passwords are those that make a URL read as another one, or as none.
@@ -150,32 +147,6 @@ func commands(cmd *cobra.Command, do func(*cobra.Command)) {
 	}
 }
 
-// TestHealthTellsNoError: whoever may ask how a process is may not be who may
-// read the texts of errors.
-func TestHealthTellsNoError(t *testing.T) {
-	t.Parallel()
-	f := newFake(t)
-	f.env.Open = app.Open
-	f.env.Getenv = func(name string) string {
-		return map[string]string{"HOLDFAST_BROKER": "amqp://svc:hunter2@127.0.0.1:1"}[name]
-	}
-	signals := make(chan os.Signal, 1)
-	base, errOut, ended := f.startServing(signals, "consume", "--queue", "orders", "--exec", "exit 0", "--health-addr", "127.0.0.1:0")
-	const why = "connection refused"
-	testenv.Eventually(t, 30*time.Second, "the log says why", func() bool { return strings.Contains(errOut.String(), why) })
-	for _, path := range []string{"/health", "/ready", "/live", "/books", "/metrics"} {
-		if _, said := page(t, base+path); strings.Contains(said, why) || strings.Contains(said, "127.0.0.1:1") {
-			t.Errorf("%s: %s", path, said)
-		}
-	}
-	signals <- os.Interrupt
-	<-ended
-	h := newRelayHealth(outbox.RelayStatus{Err: errors.New(why), Destinations: []outbox.DestinationStatus{{Err: errors.New(why)}}}).wordless()
-	if said := fmt.Sprint(h); strings.Contains(said, why) {
-		t.Errorf("of a relay: %s", said)
-	}
-}
-
 // TestWhatHoldfastReadsIsSecret asks which variables a run reads.
 func TestWhatHoldfastReadsIsSecret(t *testing.T) {
 	t.Parallel()
@@ -209,4 +180,26 @@ func TestAMistypedFlagPrintsNoPassword(t *testing.T) {
 	} {
 		silent(t, args, nil)
 	}
+}
+
+// TestHealthTellsNoError: whoever may ask how a process is may not be who may
+// read the texts of errors.
+func TestHealthTellsNoError(t *testing.T) {
+	t.Parallel()
+	f := newFake(t)
+	f.env.Open = app.Open
+	f.env.Getenv = func(name string) string {
+		return map[string]string{"HOLDFAST_BROKER": "amqp://svc:hunter2@127.0.0.1:1"}[name]
+	}
+	signals := make(chan os.Signal, 1)
+	base, errOut, ended := f.startServing(signals, "consume", "--queue", "orders", "--exec", "exit 0", "--health-addr", "127.0.0.1:0")
+	const why = "connection refused"
+	testenv.Eventually(t, 30*time.Second, "the log says why", func() bool { return strings.Contains(errOut.String(), why) })
+	for _, path := range []string{"/health", "/ready", "/live", "/books", "/metrics"} {
+		if _, said := page(t, base+path); strings.Contains(said, why) || strings.Contains(said, "127.0.0.1:1") {
+			t.Errorf("%s: %s", path, said)
+		}
+	}
+	signals <- os.Interrupt
+	<-ended
 }

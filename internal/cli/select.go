@@ -2,11 +2,13 @@ package cli
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -91,7 +93,7 @@ func (f *selectFlags) selection() (triage.Selection, error) {
 		return s, usagef("--limit must be a number of messages, not %d", f.limit)
 	}
 	if err := s.Validate(); err != nil {
-		return s, &usageError{err}
+		return s, asUsage(err)
 	}
 	return s, nil
 }
@@ -101,7 +103,7 @@ func globs(patterns []string) ([]triage.Glob, error) {
 	for _, pattern := range patterns {
 		g, err := triage.ParseGlob(pattern)
 		if err != nil {
-			return nil, &usageError{err}
+			return nil, asUsage(err)
 		}
 		out = append(out, g)
 	}
@@ -113,9 +115,44 @@ func conditions(all []string) ([]triage.Condition, error) {
 	for _, text := range all {
 		c, err := triage.ParseCondition(text)
 		if err != nil {
-			return nil, &usageError{err}
+			return nil, asUsage(err)
 		}
 		out = append(out, c)
 	}
 	return out, nil
+}
+
+// warnUnmatched warns if a filter has left out every message. That is no error, because scripts repeat filtered commands.
+func (r *root) warnUnmatched(queue string, s triage.Selection, o triage.Outcome) {
+	if !s.Empty() && o.Unmatched > 0 && o.Moved+o.Refused+o.Failed+o.Gone+o.Left() == 0 {
+		r.warn("%s: the filter matches none of %s%s", queue, english.Count(o.Unmatched, "waiting message"), commaHint(s))
+	}
+}
+
+// commaHint explains a value that looks like a list.
+func commaHint(s triage.Selection) string {
+	values := append([]string{s.Error}, s.IDs...)
+	for _, key := range s.Keys {
+		values = append(values, key.String())
+	}
+	for _, c := range slices.Concat(s.Headers, s.Fields) {
+		values = append(values, c.Value.String())
+	}
+	if !strings.Contains(strings.Join(values, ""), ",") {
+		return ""
+	}
+	return "; a comma does not make a list here, so run the command once for each value"
+}
+
+// words returns the flags that select the same messages in another queue. Places and the limit do not carry over.
+func (f *selectFlags) words() []string {
+	ids := f.ids
+	if slices.ContainsFunc(ids, isPlace) {
+		ids = nil
+	}
+	return slices.Concat(
+		option("reason", f.reasons...), option("key", f.keys...), option("error", f.err), option("group", f.groups...),
+		option("id", ids...), option("replay-id", f.replays...), option("header", f.headers...), option("field", f.fields...),
+		option("older-than", unlessZero("", f.older)), option("newer-than", unlessZero("", f.newer)),
+	)
 }

@@ -105,13 +105,6 @@ func (f *serveFlags) run(ctx context.Context, r *root) error {
 	return f.watch(ctx, r, cfg, nil, nil, logger)
 }
 
-func checked(r *root, err error) error {
-	if err == nil {
-		r.say("the configuration works; nothing was changed")
-	}
-	return err
-}
-
 func (f *serveFlags) keep(ctx context.Context, r *root, k *app.Keeper, logger *slog.Logger) error {
 	cfg := f.looks.beside(r, k.Config)
 	if f.dry {
@@ -169,7 +162,7 @@ func (f *serveFlags) watch(ctx context.Context, r *root, cfg app.GatherConfig, k
 		return err
 	}
 	if err != nil {
-		return &usageError{err}
+		return asUsage(err)
 	}
 	defer stop()
 	return untilOneEnds(ctx, append(work, l.Run))
@@ -215,29 +208,6 @@ func (f *serveFlags) checkConsole(access *console.Access) error {
 			"console.proxy in the file (see docs/console.md), or pass --console 127.0.0.1:8080 or --console off", at)
 	}
 	return nil
-}
-
-// localName is who uses a console without a login. A service user of this name would pass for the store itself.
-func (e Env) localName() string {
-	if name := e.act("").By; !strings.EqualFold(name, "holdfast") {
-		return name
-	}
-	return ""
-}
-
-// untilOneEnds runs the functions side by side, and waits for all of them.
-func untilOneEnds(ctx context.Context, work []func(context.Context) error) (all error) {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	ended := make(chan error)
-	for _, run := range work {
-		go func() { ended <- run(ctx) }()
-	}
-	for range work {
-		all = errors.Join(all, <-ended)
-		stop()
-	}
-	return all
 }
 
 func (f *serveFlags) checkTimes() (err error) {

@@ -18,8 +18,6 @@ type keeperFlags struct {
 	ingest []string
 }
 
-var configVariables = variables{"HOLDFAST_CONFIG"}
-
 func (f *keeperFlags) addFile(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.file, "config", "", "YAML `FILE` with the failure store, its brokers and their queues; default $HOLDFAST_CONFIG")
 }
@@ -38,7 +36,7 @@ func (f *keeperFlags) keeper(r *root, db storeFlags, management string) (*app.Ke
 			return nil, usagef("the file in --config or HOLDFAST_CONFIG cannot be read: %w", err)
 		}
 		if mistakes = c.Read(&settings.File{Name: name, Getenv: r.Getenv}, content); errors.Is(mistakes, settings.ErrSyntax) {
-			return nil, &usageError{mistakes}
+			return nil, asUsage(mistakes)
 		}
 	}
 	c.Store = app.StoreConfig{
@@ -51,7 +49,7 @@ func (f *keeperFlags) keeper(r *root, db storeFlags, management string) (*app.Ke
 		b.Config.Namespace = cmp.Or(b.Config.Namespace, r.namespace)
 	}
 	if mistakes = errors.Join(mistakes, c.Complete()); mistakes != nil {
-		return nil, &usageError{mistakes}
+		return nil, asUsage(mistakes)
 	}
 	return &app.Keeper{Config: c, Open: r.Open, OpenStore: r.OpenStore}, nil
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -230,8 +231,8 @@ func (r *root) showAside(a store.Aside) error {
 	v.field("consumer", a.Consumer)
 	v.field("queue", a.Queue)
 	v.lines("note", a.Note)
-	v.when(r, "set aside", a.At)
-	v.when(r, "replayed", a.ReplayedAt)
+	v.when("set aside", a.At, r.Now())
+	v.when("replayed", a.ReplayedAt, r.Now())
 	v.field("origin", fmt.Sprintf("exchange %q key %q", a.Exchange, a.Key))
 	v.field("message id", a.MessageID)
 	v.field("correlation", a.CorrelationID)
@@ -246,7 +247,7 @@ func (r *root) showAside(a store.Aside) error {
 			fmt.Fprintf(v.w, "    %s: %s\n", printable(name), printable(triage.Text(headers[name])))
 		}
 	}
-	v.field("payload", orText(a.ContentType, "of no declared type")+", "+count(len(a.Payload), "byte"))
+	v.field("payload", cmp.Or(a.ContentType, "of no declared type")+", "+english.Count(len(a.Payload), "byte"))
 	fmt.Fprint(v.w, printableBody(a.Payload, "    "))
 	return nil
 }
@@ -315,10 +316,10 @@ func (f *asideReplayFlags) run(ctx context.Context, r *root, s store.SetAsides, 
 			return err
 		}
 		f.tellWays(r, rows)
-		r.say("dry run: would give back %s", count(len(rows), "message"))
+		r.say("dry run: would give back %s", english.Count(len(rows), "message"))
 		return nil
 	}
-	r.say("giving back %s", count(len(rows), "message"))
+	r.say("giving back %s", english.Count(len(rows), "message"))
 	f.tellWays(r, rows)
 	return r.withBroker(ctx, false, func(b app.Broker) error {
 		if err := f.ask(ctx, r, b, rows); err != nil {
@@ -335,7 +336,7 @@ func (f *asideReplayFlags) run(ctx context.Context, r *root, s store.SetAsides, 
 		})
 		p.clear()
 		printed := r.result(asideResult{"result", f.verb, id, done},
-			fmt.Sprintf("gave back %d of %s; replay id %s", done.Moved, count(done.Total, "message"), id), done.Gone+done.Failed, len(filter.IDs)-done.Total)
+			fmt.Sprintf("gave back %d of %s; replay id %s", done.Moved, english.Count(done.Total, "message"), id), done.Gone+done.Failed, len(filter.IDs)-done.Total)
 		if err != nil {
 			return err
 		}
@@ -350,19 +351,19 @@ func (f *asideReplayFlags) ask(ctx context.Context, r *root, b app.Broker, rows 
 	}
 	queues := map[string]bool{}
 	for _, a := range rows {
-		queues[orText(f.toQueue, a.Queue)] = true
+		queues[cmp.Or(f.toQueue, a.Queue)] = true
 	}
 	if err := r.checkOverflow(ctx, b, &f.management, false, slices.Sorted(maps.Keys(queues))...); err != nil {
 		return err
 	}
-	return r.confirm(ctx, "Replay %s?", count(len(rows), "message"))
+	return r.confirm(ctx, "Replay %s?", english.Count(len(rows), "message"))
 }
 
 // tellWays says how many messages go where, and why they were set aside.
 func (f *asideReplayFlags) tellWays(r *root, rows []store.Aside) {
 	ways := map[string]int{}
 	for _, a := range rows {
-		ways[fmt.Sprintf("to %s, set aside by %s for %s", orText(f.toQueue, a.Queue), a.Consumer, a.Reason)]++
+		ways[fmt.Sprintf("to %s, set aside by %s for %s", cmp.Or(f.toQueue, a.Queue), a.Consumer, a.Reason)]++
 	}
 	for _, way := range slices.Sorted(maps.Keys(ways)) {
 		r.say("  %d %s", ways[way], printable(way))
@@ -392,7 +393,7 @@ func newAsideDrop(r *root, f *storeFlags) *cobra.Command {
 				if !r.yes && !r.StdinTerminal {
 					return usagef("nothing was removed: there is no terminal to ask for confirmation, so give --yes")
 				}
-				if err := r.confirm(ctx, "Remove %s for good? This cannot be undone.", count(len(ids), "message")); err != nil {
+				if err := r.confirm(ctx, "Remove %s for good? This cannot be undone.", english.Count(len(ids), "message")); err != nil {
 					return err
 				}
 				n := 0
@@ -405,7 +406,7 @@ func newAsideDrop(r *root, f *storeFlags) *cobra.Command {
 						n++
 					}
 				}
-				return r.result(rowsResult{"result", "dropped", n, len(ids) - n}, fmt.Sprintf("removed %s", count(n, "message")), 0, len(ids)-n)
+				return r.result(rowsResult{"result", "dropped", n, len(ids) - n}, fmt.Sprintf("removed %s", english.Count(n, "message")), 0, len(ids)-n)
 			})
 		},
 	}

@@ -3,16 +3,15 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/shell"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -137,7 +136,7 @@ func (f *placeFlags) bySource(ctx context.Context, r *root, b app.Broker, queues
 		for _, q := range slices.Sorted(maps.Keys(sources)) {
 			if q == "" {
 				f.missed = true
-				r.warn("%s: %s left out, since nothing says where they came from: --to-queue says where to send them", queue, count(sources[q], "message"))
+				r.warn("%s: %s left out, since nothing says where they came from: --to-queue says where to send them", queue, english.Count(sources[q], "message"))
 				continue
 			}
 			all = join(all, triage.Place{Queue: queue, Of: q, Strict: true}, q)
@@ -151,7 +150,7 @@ func (f *placeFlags) bySource(ctx context.Context, r *root, b app.Broker, queues
 func (f *placeFlags) each(ctx context.Context, r *root, b app.Broker, queues []string, o triage.ReplayOptions, do func(at stand, limit int) (triage.Outcome, error)) error {
 	stands, err := f.bySource(ctx, r, b, queues, o.Select, o.Force)
 	if f.copies.best != "" { // if we chose one, the same command would replay another one next time
-		return errors.Join(err, &incompleteError{"nothing was replayed, because " + f.copies.advice()})
+		return errors.Join(err, incomplete("nothing was replayed, because "+f.copies.advice()))
 	}
 	errs := []error{err}
 	tried := 0
@@ -160,7 +159,7 @@ func (f *placeFlags) each(ctx context.Context, r *root, b app.Broker, queues []s
 			break
 		}
 		if ctx.Err() != nil { // the queue before may have ended without an error
-			errs = append(errs, &incompleteError{"stopped before " + at.Queue})
+			errs = append(errs, incomplete("stopped before "+at.Queue))
 			continue
 		}
 		outcome, err := do(at, max(o.Limit-tried, 0))
@@ -169,45 +168,6 @@ func (f *placeFlags) each(ctx context.Context, r *root, b app.Broker, queues []s
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
-}
-
-// step is what a verb does in one place.
-type step struct {
-	triage.Place
-	triage.Bounds
-	goal int // how many messages it is about to move
-}
-
-// plan counts what a verb is about to move, and says it: doing is "discarding".
-func (v *moving) plan(ctx context.Context, b app.Broker, f *placeFlags, queues []string, pick *selectFlags, doing string) (steps []step, goal int, err error) {
-	selection, err := pick.selection()
-	if err != nil {
-		return nil, 0, err
-	}
-	f.readOnly = v.leaves
-	places, err := f.places(ctx, v.root, b, queues, selection)
-	if err != nil {
-		return nil, 0, err
-	}
-	for _, p := range places {
-		depth, err := f.reachFor(ctx, v.root, b, p, selection.IDs...)
-		if err != nil {
-			return nil, 0, err
-		}
-		if depth.Messages == 0 || pick.limit > 0 && goal == pick.limit {
-			continue
-		}
-		s := step{Place: p, Bounds: triage.Bounds{Select: selection, Limit: max(pick.limit-goal, 0), Window: depth.Messages}}
-		if err := v.count(ctx, b, f, &s); err != nil {
-			return nil, 0, err
-		}
-		v.say("%s: %s %d of %d waiting messages", p.Queue, doing, s.goal, depth.Messages)
-		steps, goal = append(steps, s), goal+s.goal
-	}
-	if goal == 0 && len(selection.IDs) > 0 && !f.missed {
-		return nil, 0, noSuchMessage(selection)
-	}
-	return steps, goal, nil
 }
 
 // places are those of the named queues, or all that have such messages.
@@ -221,82 +181,42 @@ func (f *placeFlags) places(ctx context.Context, r *root, b app.Broker, queues [
 	return places, err
 }
 
-// count finds out how many messages a step is about to move.
-func (v *moving) count(ctx context.Context, b app.Broker, f *placeFlags, s *step) error {
-	if v.forGood && v.StdinTerminal && !v.yes { // the question may wait for long
-		s.Counted = triage.Counted{}
-	}
-	found, err := v.countMatching(ctx, b, s.Place, &s.Bounds)
-	if err != nil {
-		return err
-	}
-	if v.forGood && found.Refused > 0 { // the verb would take the first with that id, which may be the wrong one
-		return sameID("discarded", s.Queue)
-	}
-	s.goal = found.Moved
-	f.noteSkipped(v.root, s.Queue, found)
-	if found.Gone > 0 {
-		v.warn("%s: %s could not be looked at: somebody else has them in hand, as a replay does", s.Queue, count(found.Gone, "message"))
-		f.missed = true
-	}
-	return nil
-}
-
 func sameID(done, queue string) error {
-	return &incompleteError{"nothing was " + done + ": different messages in " + queue + " have the same id. " +
-		"Name the one that you mean by its place, which peek shows, or add a filter such as --header"}
+	return incomplete("nothing was " + done + ": different messages in " + queue + " have the same id. " +
+		"Name the one that you mean by its place, which peek shows, or add a filter such as --header")
 }
 
 func noSuchMessage(pick triage.Selection) error {
-	return &incompleteError{"no such message: " + strings.Join(pick.IDs, ", ")}
+	return incomplete("no such message: " + strings.Join(pick.IDs, ", "))
 }
 
-// rehearsed ends a dry run: would is "would discard".
-func (v *moving) rehearsed(steps []step, would string) error {
-	var o triage.Outcome
-	for _, s := range steps {
-		o.Total, o.Moved = o.Total+s.Window, o.Moved+s.goal
-	}
-	if !v.json() {
-		_, err := fmt.Fprintf(v.Stdout, "dry run: %s %d of %d; nothing was %s\n", would, o.Moved, o.Total, v.done)
-		return err
-	}
-	return v.emit(resultLine{Type: "result", Verb: v.done, DryRun: true, Outcome: o, Kept: o.Total})
+// unrecorded reports whether nothing but its queue suggests that m has failed. It may be live work, as in
+// payment.failed, and it shares its group with such messages of every other service.
+func unrecorded(m *broker.Stored) bool {
+	return m.Capture == nil && m.CaptureErr == nil && !app.GivenUp(m)
 }
 
-// carryOut takes one step after the other, up to the first error, and says what was done in
-// all of them.
-func (v *moving) carryOut(steps []step, do func(triage.Place, triage.Bounds) (triage.Outcome, error)) error {
-	var all triage.Outcome
-	var err error
-	limit := 0
-	for _, s := range steps {
-		limit = max(limit, s.Limit) // the first step has all of it
-		outcome := triage.Outcome{Total: s.Window}
-		if err == nil {
-			outcome, err = do(s.Place, v.bounds(s.Bounds, s.goal))
-			missing(&outcome, s.Bounds, s.goal, err)
-		}
-		all.Add(outcome)
+// leavesUnrecorded reports whether a verb must leave a queue alone in which it has picked n unrecorded messages.
+func (f *placeFlags) leavesUnrecorded(r *root, w app.Waiting, n int) bool {
+	if named := w.Role == ""; named || n == 0 || f.readOnly {
+		return false
 	}
-	err = v.finish(all, err)
-	if v.leaves {
-		return err
-	}
-	return warnOfLimit(err, limit, all.Moved)
+	r.warn("%s was left alone: it has %s with no record of a failure, which may be live work. If they have failed, name the queue with --from %s",
+		w.Queue, english.Count(n, "matching message"), shell.Word(w.Queue))
+	f.missed = true
+	return true
 }
 
-// someQueues is for a verb that acts in several queues: those that are named, or all that
-// have messages of a group.
-func someQueues(cmd *cobra.Command, args []string) error {
-	if err := strayWait(cmd, args); err != nil {
-		return err
+// noteSkipped makes a command incomplete if it has passed over every message because of its queue.
+// In the shared parked queue, those of other queues are expected.
+func (f *placeFlags) noteSkipped(r *root, queue string, o triage.Outcome) {
+	skipped := o.Unknown
+	if f.from != "" {
+		skipped += o.Elsewhere
 	}
-	if slices.Contains(args, "") { // with --from it would stand for every queue
-		return errors.New("the name of a queue is empty")
+	if skipped > 0 && o.Moved+o.Refused+o.Failed+o.Unmatched == 0 {
+		r.warn("%s: every message was skipped, because none is known to belong to a queue that you named. To see their queues: %s",
+			queue, r.command("parked --from "+shell.Word(queue), &placeFlags{}))
+		f.missed = true
 	}
-	if len(args) == 0 && !cmd.Flags().Changed("group") && !cmd.Flags().Changed("from") {
-		return errors.New(cmd.Name() + " needs the name of a queue, or several: holdfast " + cmd.Use + "; or --group, which acts on every queue with that cause")
-	}
-	return nil
 }

@@ -4,10 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -69,16 +65,6 @@ func newShow(r *root) *cobra.Command {
 	return cmd
 }
 
-// writeBody writes a body as it is, but to a terminal, which would obey it.
-func (s *screen) writeBody(body []byte) error {
-	if s.StdoutTerminal {
-		s.say("escaped for the terminal; a file or a pipe gets the exact bytes")
-		body = []byte(printableBody(body, ""))
-	}
-	_, err := s.Stdout.Write(body)
-	return err
-}
-
 // showOne prints one message in the form that was asked.
 func (r *root) showOne(m *broker.Stored, show triage.Detail, another bool) error {
 	e := triage.NewEntry(m, show)
@@ -91,7 +77,7 @@ func (r *root) showOne(m *broker.Stored, show triage.Detail, another bool) error
 	v := view{w: r.Stdout}
 	head := fmt.Sprintf("#%d %s %s", e.Position, orDash(e.ID), why(e))
 	fmt.Fprintln(v.w, r.heading(printable(head)))
-	r.describe(&v, e)
+	v.describe(e, r.Now())
 	if show.Headers {
 		v.headers(m.Message.Headers)
 	}
@@ -99,128 +85,55 @@ func (r *root) showOne(m *broker.Stored, show triage.Detail, another bool) error
 	return nil
 }
 
-func (r *root) describe(v *view, e triage.Entry) {
-	v.field("group", e.Group)
-	v.field("given up by", e.Library)
-	v.field("task", e.Task)
-	switch {
-	case e.Attempt == 0: // nobody has counted
-	case e.Library != "" || e.ID == "":
-		v.field("counts", fmt.Sprintf("attempt %d", e.Attempt))
-	default:
-		v.field("counts", fmt.Sprintf("attempt %d, lap %d, crashes %d", e.Attempt, e.Lap, e.Crashes))
+func newPeek(r *root) *cobra.Command {
+	var place placeFlags
+	var pick selectFlags
+	var bytes int
+	cmd := &cobra.Command{
+		Use:   "peek Q",
+		Short: "Show the first parked messages with their bodies; this changes nothing",
+		Args:  oneQueue,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			selection, err := pick.selection()
+			if err != nil {
+				return err
+			}
+			if bytes < 0 {
+				return usagef("--bytes must be a number of bytes, not %d", bytes)
+			}
+			return place.withBroker(cmd.Context(), r, func(app.Broker) error {
+				b := place.drained
+				p := place.place(b, args[0])
+				depth, err := place.reach(cmd.Context(), r, b, p)
+				if err != nil || depth.Messages == 0 {
+					return r.nothing(p, err)
+				}
+				shown := 0
+				outcome, err := triage.List(cmd.Context(), b, p,
+					triage.ListOptions{Select: selection, Limit: pick.limit, Window: depth.Messages, Ambiguous: true},
+					func(m *broker.Stored) error {
+						shown++
+						return r.showOne(m, triage.Detail{Body: true, Bytes: bytes, Text: true}, shown > 1)
+					})
+				if err != nil {
+					return fmt.Errorf("%s: %w", p.Queue, err)
+				}
+				if !r.json() {
+					r.say("%d of %d shown", outcome.Moved, depth.Messages)
+				}
+				return nil
+			})
+		},
 	}
-	if !e.FailedAt.IsZero() {
-		v.field("failed", fmt.Sprintf("%s (%s ago)", stamp(e.FailedAt), age(e.FailedAt, r.Now())))
-	}
-	if !e.FirstFailedAt.IsZero() && !e.FirstFailedAt.Equal(e.FailedAt) {
-		v.field("first", stamp(e.FirstFailedAt))
-	}
-	v.field("deleted by", e.DeletedBy)
-	v.field("host", e.Host)
-	v.field("release", e.Release)
-	v.origin(e)
-	v.field("type", e.ErrorType)
-	v.lines("error", e.Error)
-	v.lines("cause", e.Cause)
-	if e.Failures > 1 {
-		v.field("failures", fmt.Sprint(e.Failures))
-		v.lines("first error", e.FirstError)
-	}
-	v.field("capture", e.CaptureError)
-	for _, d := range e.Deaths {
-		v.field("death", fmt.Sprintf("%s from queue %q, %d times, last %s; exchange %q key %q",
-			d.Reason, d.Queue, d.Count, stamp(d.Time), d.Exchange, strings.Join(d.Keys, ", ")))
-	}
-	if e.Replays > 0 {
-		v.field("replayed", fmt.Sprintf("%s, last as %s", count(int(e.Replays), "time"), orDash(e.ReplayID)))
-	}
-	v.field("message id", e.MessageID)
-	v.field("reply to", e.ReplyTo)
-	v.field("correlation", e.CorrelationID)
-	v.field("type", e.MessageType)
-	v.field("app", e.AppID)
-	if !e.Timestamp.IsZero() {
-		v.field("published", stamp(e.Timestamp))
-	}
+	place.add(cmd)
+	pick.add(cmd, 10, "show at most `N` messages; 0 shows all")
+	cmd.Flags().IntVar(&bytes, "bytes", 1024, "show at most the first `N` bytes of a body; 0 shows all")
+	return cmd
 }
 
-// view writes the lines of one message.
-type view struct{ w io.Writer }
-
-func (v *view) field(name, value string) {
-	if value != "" {
-		fmt.Fprintf(v.w, "  %-12s %s\n", name, printable(bounded(value)))
+func (r *root) nothing(p triage.Place, err error) error {
+	if err == nil && !r.json() {
+		r.say("nothing waits in %s", p.Queue)
 	}
-}
-
-// bounded keeps one huge text from pushing all else off the screen.
-func bounded(text string) string {
-	const most = 16 << 10
-	if len(text) <= most {
-		return text
-	}
-	return fmt.Sprintf("%s… (%d bytes; --output json has all)", strings.ToValidUTF8(text[:most], ""), len(text))
-}
-
-func (v *view) lines(name, text string) {
-	if text == "" {
-		return
-	}
-	first, rest, many := strings.Cut(text, "\n")
-	v.field(name, strings.TrimRight(first, "\r"))
-	if many {
-		fmt.Fprint(v.w, printableBody([]byte(bounded(rest)), strings.Repeat(" ", 15)))
-	}
-}
-
-func (v *view) origin(e triage.Entry) {
-	text := fmt.Sprintf("exchange %q key %q", e.Exchange, e.Key)
-	if e.OriginKnown {
-		text += fmt.Sprintf(" queue %q", e.OriginQueue)
-	}
-	switch {
-	case e.QueueHearsay && e.OriginKnown:
-		text += " (its producer may have chosen that, even the queue)"
-	case e.OriginHearsay:
-		text += " (its producer may have chosen that)"
-	case !e.OriginKnown:
-		text += " (as it came here: nothing says where it was first published)"
-	}
-	v.field("origin", text)
-}
-
-func (v *view) headers(headers map[string]any) {
-	if len(headers) == 0 {
-		return
-	}
-	fmt.Fprintln(v.w, "  headers")
-	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		fmt.Fprintf(v.w, "    %s: %s\n", printable(bounded(name)), printable(bounded(triage.Text(headers[name]))))
-	}
-}
-
-func (v *view) body(e triage.Entry, show triage.Detail) {
-	if !show.Body {
-		return
-	}
-	about := []string{count(e.Size, "byte")}
-	for _, s := range []string{e.ContentType, e.ContentEncoding} {
-		if s != "" {
-			about = append(about, s)
-		}
-	}
-	if e.BodyCut {
-		about = append(about, fmt.Sprintf("the first %d here", len(e.Body)))
-	}
-	v.field("body", strings.Join(about, ", "))
-	fmt.Fprint(v.w, printableBody(bodyOf(e), "    "))
-}
-
-// bodyOf prefers the text, which ends on a whole character.
-func bodyOf(e triage.Entry) []byte {
-	if e.BodyText != "" {
-		return []byte(e.BodyText)
-	}
-	return e.Body
+	return err
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -42,7 +43,7 @@ func newStoreStatus(r *root) *cobra.Command {
 			}
 			d.showStatus(troubles)
 			if len(troubles) > 0 {
-				return &incompleteError{strings.Join(troubles, "\n")}
+				return incomplete(strings.Join(troubles, "\n"))
 			}
 			return nil
 		}),
@@ -103,7 +104,7 @@ func (d *desk) showStatus(troubles []string) {
 	for _, p := range d.status.Places {
 		ingest := "off"
 		if p.Drained {
-			ingest = orText(p.Trouble, "works")
+			ingest = cmp.Or(p.Trouble, "works")
 		}
 		t.add(p.Broker, p.Queue, fmt.Sprintf("%7s", english.Figure(d.status.WaitingIn(p))), ingest)
 	}
@@ -125,7 +126,7 @@ func booksText(b failures.Books) string {
 	if !b.Balanced() {
 		verdict = "It does NOT balance."
 	}
-	return fmt.Sprintf("Store: arrived %s = %s. %s", english.Figure(b.Arrived), orText(strings.Join(parts, " + "), "0"), verdict)
+	return fmt.Sprintf("Store: arrived %s = %s. %s", english.Figure(b.Arrived), cmp.Or(strings.Join(parts, " + "), "0"), verdict)
 }
 
 // troubles says why the store may not show the whole truth, or will lose something.

@@ -9,6 +9,14 @@ import (
 	"github.com/rivo/uniseg"
 )
 
+const (
+	// few is how many items are listed unless the user asks for more.
+	few = 10
+
+	// mostGroups is how many groups the text output lists.
+	mostGroups = 20
+)
+
 // table aligns columns. The last one takes what room is left, and those of
 // elastic give way to it.
 type table struct {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/internal/terminal"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -97,10 +98,10 @@ func newTopologyCheck(r *root) *cobra.Command {
 				}
 			}
 			if len(faults) > 0 {
-				return &incompleteError{count(len(faults), "fault")}
+				return incomplete(english.Count(len(faults), "fault"))
 			}
 			if !r.json() {
-				fmt.Fprintf(r.Stdout, "%s agree\n", count(len(manifests), "manifest"))
+				fmt.Fprintf(r.Stdout, "%s agree\n", english.Count(len(manifests), "manifest"))
 			}
 			return nil
 		},
@@ -169,7 +170,7 @@ func (r *root) showChanges(changes []topology.Change) error {
 		}
 	}
 	if len(changes) > 0 {
-		return &incompleteError{count(len(changes), "difference")}
+		return incomplete(english.Count(len(changes), "difference"))
 	}
 	if !r.json() {
 		fmt.Fprintln(r.Stdout, "no difference")
@@ -193,7 +194,7 @@ func newTopologyGraph(r *root) *cobra.Command {
 				return err
 			}
 			if err := topology.Graph(r.Stdout, t, rules, topology.GraphFormat(format)); err != nil {
-				return &usageError{err}
+				return asUsage(err)
 			}
 			return nil
 		},
@@ -225,12 +226,12 @@ func readManifests(files []string) (all []topology.Manifest, err error) {
 	for _, name := range files {
 		text, err := os.ReadFile(name)
 		if err != nil {
-			errs = append(errs, &usageError{err})
+			errs = append(errs, asUsage(err))
 			continue
 		}
 		m, err := topology.Parse(text)
 		if err != nil {
-			errs = append(errs, &usageError{fmt.Errorf("%s: %w", name, err)})
+			errs = append(errs, asUsage(fmt.Errorf("%s: %w", name, err)))
 			continue
 		}
 		all = append(all, m)

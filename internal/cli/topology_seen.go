@@ -48,10 +48,10 @@ func (f *topologyFlags) defined() (seen, error) {
 	}
 	text, err := os.ReadFile(f.definitions)
 	if err != nil {
-		return seen{}, &usageError{err}
+		return seen{}, asUsage(err)
 	}
 	if s.topology, err = topology.ParseDefinitions(text, s.vhost); err != nil {
-		return seen{}, &usageError{fmt.Errorf("%s: %w", f.definitions, err)}
+		return seen{}, asUsage(fmt.Errorf("%s: %w", f.definitions, err))
 	}
 	return s, nil
 }

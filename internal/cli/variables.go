@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
@@ -20,6 +22,7 @@ var (
 	storeVariables      = variables{"HOLDFAST_STORE", "DATABASE_URL"}
 	managementVariables = variables{"HOLDFAST_MANAGEMENT"}
 	prometheusVariables = variables{"HOLDFAST_PROMETHEUS"}
+	configVariables     = variables{"HOLDFAST_CONFIG"}
 )
 
 // credentials are what the clients of brokers and databases read by themselves.
@@ -78,4 +81,15 @@ func (e Env) urlFrom(flag string, from variables) string {
 func secret(name string) bool {
 	return strings.HasPrefix(name, "HOLDFAST_") ||
 		slices.Contains(slices.Concat(brokerVariables, storeVariables, managementVariables, prometheusVariables, credentials), name)
+}
+
+const listenVariable = "HOLDFAST_LISTEN"
+
+// listenAsSet gives the variable's address to a command that serves its health, unless a flag has another.
+func (e Env) listenAsSet(cmd *cobra.Command) error {
+	flag := cmp.Or(cmd.Flags().Lookup("listen"), cmd.Flags().Lookup("health-addr"))
+	if flag == nil || flag.Changed || e.Getenv(listenVariable) == "" {
+		return nil
+	}
+	return flag.Value.Set(e.Getenv(listenVariable))
 }

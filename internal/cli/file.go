@@ -1,0 +1,28 @@
+package cli
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// createFile makes a new file that only its owner may read, and makes its name
+// durable, too: what will be removed must be found again after a power cut.
+func createFile(path string) (*os.File, error) {
+	out, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	switch {
+	case errors.Is(err, fs.ErrExist):
+		return nil, usagef("%s exists: give another name", path)
+	case err != nil:
+		return nil, asUsage(err)
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err == nil {
+		err = errors.Join(dir.Sync(), dir.Close())
+	}
+	if err != nil {
+		return nil, errors.Join(err, out.Close(), os.Remove(path))
+	}
+	return out, nil
+}

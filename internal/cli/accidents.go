@@ -11,16 +11,16 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// limiting are the flags that limit what a command changes, or say where it acts. Their
+// scopeFlags are the flags that limit what a command changes, or say where it acts. Their
 // zero value means "no limit" or "the default".
-var limiting = []string{
+var scopeFlags = []string{
 	"group", "reason", "error", "replay-id", "class", "type", "consumer", "queue", "from", "to-queue", "archive", "file", "broker", "store", "namespace",
 }
 
-// noneEmpty refuses an empty value for such a flag. It comes from a shell variable that is not
+// rejectEmptyValues refuses an empty value for such a flag. It comes from a shell variable that is not
 // set, and discard --group "$GROUP" would remove the messages of every queue.
-func noneEmpty(cmd *cobra.Command) error {
-	names := limiting
+func rejectEmptyValues(cmd *cobra.Command) error {
+	names := scopeFlags
 	if cmd.Flags().Lookup("set-header") != nil { // an edit, whose --body names a file: it would send the old body
 		names = slices.Concat(names, []string{"body"})
 	}
@@ -40,9 +40,9 @@ func noneEmpty(cmd *cobra.Command) error {
 	return nil
 }
 
-// noneZero refuses a bound of zero where zero stands for "not given". A script that has
+// rejectZeroLimits refuses a bound of zero where zero stands for "not given". A script that has
 // computed discard --limit 0 means no message, and would remove all.
-func noneZero(cmd *cobra.Command) error {
+func rejectZeroLimits(cmd *cobra.Command) error {
 	for _, name := range []string{"limit", "newer-than", "since"} {
 		f := cmd.Flags().Lookup(name)
 		if f != nil && f.Changed && f.Value.String() == f.DefValue && (f.DefValue == "0" || f.DefValue == "0s") {
@@ -52,9 +52,9 @@ func noneZero(cmd *cobra.Command) error {
 	return nil
 }
 
-// noneSwallowed refuses a flag that stands where another flag's value belongs. If KEYS is not set,
+// rejectFlagAsValue refuses a flag that stands where another flag's value belongs. If KEYS is not set,
 // replay --refuse-keys $KEYS --dry-run would refuse nothing, and be no dry run.
-func noneSwallowed(cmd *cobra.Command, args []string) error {
+func rejectFlagAsValue(cmd *cobra.Command, args []string) error {
 	for i := 0; i+1 < len(args) && args[i] != "--"; i++ {
 		name, isFlag := strings.CutPrefix(args[i], "--")
 		if f := cmd.Flags().Lookup(name); !isFlag || f == nil || f.NoOptDefVal != "" {
@@ -74,8 +74,8 @@ func noneSwallowed(cmd *cobra.Command, args []string) error {
 
 var plainFlagName = regexp.MustCompile(`^[a-z_-]+$`)
 
-// flagError replaces an error of the flag parser that may quote a secret, as for -broker=URL or -pSECRET.
-func flagError(cmd *cobra.Command, err error) error {
+// redactFlagError replaces an error of the flag parser that may quote a secret, as for -broker=URL or -pSECRET.
+func redactFlagError(cmd *cobra.Command, err error) error {
 	unknown, isUnknown := errors.AsType[*pflag.NotExistError](err)
 	_, malformed := errors.AsType[*pflag.InvalidSyntaxError](err)
 	switch {
@@ -95,8 +95,8 @@ func unknownFlag(cmd *cobra.Command) error {
 	return fmt.Errorf("unknown flag, not shown since it may contain a password. Write flags as --name=value: see %s --help%s", cmd.CommandPath(), hint)
 }
 
-// noneSkipped refuses arguments such as -test.orders. The flag parser drops them as flags of go test.
-func noneSkipped(cmd *cobra.Command, args []string) error {
+// rejectGoTestFlags refuses arguments such as -test.orders. The flag parser drops them as flags of go test.
+func rejectGoTestFlags(cmd *cobra.Command, args []string) error {
 	for i := 0; i < len(args) && args[i] != "--" && !cmd.DisableFlagParsing; i++ {
 		name, isFlag := strings.CutPrefix(args[i], "--")
 		if f := cmd.Flags().Lookup(name); isFlag && f != nil && f.NoOptDefVal == "" {

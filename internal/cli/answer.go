@@ -17,7 +17,7 @@ import (
 )
 
 type answerFlags struct {
-	place       placeFlags
+	location    locationFlags
 	body        string
 	file        string
 	contentType string
@@ -25,7 +25,7 @@ type answerFlags struct {
 	why         string
 }
 
-func newAnswer(r *root) *cobra.Command {
+func NewAnswer(r *Runtime) *cobra.Command {
 	var f answerFlags
 	cmd := &cobra.Command{
 		Use:   "answer Q ID",
@@ -33,20 +33,20 @@ func newAnswer(r *root) *cobra.Command {
 		Args:  queueAndID,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			body, err := f.read(r, cmd.Flags().Changed("body"))
+			body, err := f.readBody(r, cmd.Flags().Changed("body"))
 			if err != nil {
 				return err
 			}
 			if len(body) == 0 && !cmd.Flags().Changed("body") { // the command that should write it may have failed
-				return usagef("the answer is empty, so nothing was sent: if you mean that, give --body ''")
+				return Usagef("the answer is empty, so nothing was sent: if you mean that, give --body ''")
 			}
-			return f.place.withBroker(ctx, r, func(b app.Broker) error {
-				p := f.place.place(b, args[0])
-				if _, err := f.place.reachFor(ctx, r, f.place.drained, p, args[1]); err != nil {
+			return f.location.withBroker(ctx, r, func(b app.Broker) error {
+				p := f.location.queueFor(b, args[0])
+				if _, err := f.location.prepareBrowseByID(ctx, r, f.location.broker, p, args[1]); err != nil {
 					return err
 				}
-				if f.place.drained.places[p.Queue] != nil {
-					return f.byPlan(ctx, p, args[1], body)
+				if f.location.broker.storedQueues[p.Queue] != nil {
+					return f.answerStored(ctx, p, args[1], body)
 				}
 				reply := &broker.Reply{Body: body, ContentType: f.contentType, Type: f.typ}
 				m, err := triage.Answer(ctx, b, p, args[1], reply, func(m *broker.Stored) error {
@@ -55,12 +55,12 @@ func newAnswer(r *root) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return r.answered(m)
+				return r.printAnswered(m)
 			})
 		},
 	}
-	f.place.add(cmd)
-	addWhy(cmd, &f.why)
+	f.location.add(cmd)
+	AddWhy(cmd, &f.why)
 	flags := cmd.Flags()
 	flags.StringVar(&f.body, "body", "", "the answer as `TEXT`")
 	flags.StringVar(&f.file, "file", "", "take the answer from this `FILE`; - is stdin, the default without a terminal")
@@ -70,20 +70,20 @@ func newAnswer(r *root) *cobra.Command {
 	return cmd
 }
 
-func (r *root) confirmReply(ctx context.Context, m *broker.Stored) error {
-	return r.confirm(ctx, "The request wants its reply in queue %q. Send it there?", m.Message.ReplyTo)
+func (r *Runtime) confirmReply(ctx context.Context, m *broker.Stored) error {
+	return r.Confirm(ctx, "The request wants its reply in queue %q. Send it there?", m.Message.ReplyTo)
 }
 
-// byPlan answers a request that is in the failure store.
-func (f *answerFlags) byPlan(ctx context.Context, at triage.Place, ref string, body []byte) error {
-	d := f.place.drained.desk
+// answerStored answers a request that is in the failure store.
+func (f *answerFlags) answerStored(ctx context.Context, at triage.Place, ref string, body []byte) error {
+	d := f.location.broker.store
 	switch {
 	case f.typ != "":
-		return usagef("the answer to a request in the failure store cannot have a --type")
-	case !d.status.Served:
-		return incomplete("nothing was done: start holdfast serve, which sends the answer")
+		return Usagef("the answer to a request in the failure store cannot have a --type")
+	case !d.Snapshot.Served:
+		return Incomplete("nothing was done: start holdfast serve, which sends the answer")
 	}
-	m, err := triage.Find(ctx, f.place.drained, at, ref)
+	m, err := triage.Find(ctx, f.location.broker, at, ref)
 	if err != nil {
 		return err
 	}
@@ -91,33 +91,33 @@ func (f *answerFlags) byPlan(ctx context.Context, at triage.Place, ref string, b
 		return err
 	}
 	reply := &failures.Edit{Body: body, ContentType: f.contentType, What: "the answer"}
-	p, err := d.makePlan(ctx, failures.Request{Kind: failures.Answer, Filter: byNumber(int64(m.Position) + 1), Edit: reply}, cmp.Or(f.why, "answered by hand"))
+	p, err := d.MakePlan(ctx, failures.Request{Kind: failures.Answer, Filter: NumberFilter(int64(m.Position) + 1), Edit: reply}, cmp.Or(f.why, "answered by hand"))
 	if err != nil {
 		return err
 	}
-	if p.plan.Twins > 0 { // somebody has to read the warning first
-		return errors.Join(p.report(ctx, 0), incomplete("nothing was sent: start the plan or cancel it"))
+	if p.Plan.Twins > 0 { // somebody has to read the warning first
+		return errors.Join(p.Report(ctx, 0), Incomplete("nothing was sent: start the plan or cancel it"))
 	}
-	if err := d.Plans.Start(ctx, p.plan.ID, d.act(f.why)); err != nil {
+	if err := d.Plans.Start(ctx, p.Plan.ID, d.AuditAction(f.why)); err != nil {
 		return err
 	}
-	return p.report(ctx, defaultWait)
+	return p.Report(ctx, DefaultWait)
 }
 
-// read takes the body from where it was given. Without --body and --file it is
+// readBody takes the body from where it was given. Without --body and --file it is
 // stdin, but never a terminal that somebody sits at and wonders.
-func (f *answerFlags) read(r *root, given bool) ([]byte, error) {
+func (f *answerFlags) readBody(r *Runtime, given bool) ([]byte, error) {
 	switch {
 	case given:
 		return []byte(f.body), nil
 	case f.file != "" && f.file != "-":
 		body, err := os.ReadFile(f.file)
 		if err != nil {
-			return nil, asUsage(err)
+			return nil, AsUsage(err)
 		}
 		return body, nil
 	case f.file == "" && r.StdinTerminal:
-		return nil, usagef("what is the answer? Give --body, --file, or the body on stdin (--file -)")
+		return nil, Usagef("what is the answer? Give --body, --file, or the body on stdin (--file -)")
 	}
 	body, err := io.ReadAll(r.Stdin)
 	if err != nil {
@@ -126,9 +126,9 @@ func (f *answerFlags) read(r *root, given bool) ([]byte, error) {
 	return body, nil
 }
 
-func (r *root) answered(m *broker.Stored) error {
-	if r.json() {
-		return r.emit(struct {
+func (r *Runtime) printAnswered(m *broker.Stored) error {
+	if r.JSON() {
+		return r.EmitJSON(struct {
 			Type          string `json:"type"`
 			Verb          string `json:"verb"`
 			ID            string `json:"id"`
@@ -137,6 +137,6 @@ func (r *root) answered(m *broker.Stored) error {
 		}{"result", "answered", triage.Name(m), m.Message.ReplyTo, m.Message.CorrelationID})
 	}
 	_, err := fmt.Fprintf(r.Stdout, "answered %s: the reply is in %s, and the request is removed\n",
-		printable(triage.Name(m)), printable(m.Message.ReplyTo))
+		Printable(triage.Name(m)), Printable(m.Message.ReplyTo))
 	return err
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-func newAudit(r *root) *cobra.Command {
-	var db deskFlags
+func NewAudit(r *Runtime) *cobra.Command {
+	var db Flags
 	var page pageFlags
 	var f failures.AuditFilter
 	var since string
@@ -19,10 +19,10 @@ func newAudit(r *root) *cobra.Command {
 		Use:     "audit",
 		Short:   "Show who did what in the failure store, and why; the newest first",
 		Example: "  holdfast audit --since 24h\n  holdfast audit --plan 42",
-		Args:    noArgs,
-		RunE: db.run(r, func(ctx context.Context, d *desk, _ []string) (err error) {
+		Args:    NoArgs,
+		RunE: db.RunE(r, func(ctx context.Context, d *Session, _ []string) (err error) {
 			if since != "" {
-				if f.Since, err = failures.ParseTime(since, d.status.At); err != nil {
+				if f.Since, err = failures.ParseTime(since, d.Snapshot.At); err != nil {
 					return err
 				}
 			}
@@ -31,14 +31,14 @@ func newAudit(r *root) *cobra.Command {
 				return err
 			}
 			if d.listEvents(events.Items); len(events.Items) == 0 {
-				d.say("no action matches")
+				d.Notef("no action matches")
 			}
-			page.more(d, events.Next, "audit", "",
-				slices.Concat(option("actor", f.Actor), option("plan", unlessZero("", f.Plan)), option("group", f.Group), option("since", since))...)
+			page.suggestNextPage(d, events.Next, "audit", "",
+				slices.Concat(FlagArgs("actor", f.Actor), FlagArgs("plan", UnlessZero("", f.Plan)), FlagArgs("group", f.Group), FlagArgs("since", since))...)
 			return nil
 		}),
 	}
-	db.add(cmd)
+	db.Add(cmd)
 	page.add(cmd, 50)
 	flags := cmd.Flags()
 	flags.StringVar(&f.Actor, "actor", "", "only the actions of this `NAME`; the store itself is called holdfast")
@@ -48,29 +48,29 @@ func newAudit(r *root) *cobra.Command {
 	return cmd
 }
 
-func (d *desk) listEvents(events []failures.Event) {
-	t := table{heads: []string{"TIME", "WHO", "WHAT", "ON", "COUNT", "WHY"}}
+func (d *Session) listEvents(events []failures.Event) {
+	t := Table{Headers: []string{"TIME", "WHO", "WHAT", "ON", "COUNT", "WHY"}}
 	for _, e := range events {
-		d.object(struct {
-			tagged
+		d.emitIfJSON(struct {
+			lineType
 			failures.Event
-		}{tagged{"event"}, e})
+		}{lineType{"event"}, e})
 		if e.Detail != "" && !strings.HasPrefix(e.Detail, "hash ") { // a plan has one hash, and plan show prints it
 			e.Why = strings.TrimSpace(e.Why + " (" + e.Detail + ")")
 		}
-		t.add(stamp(e.At), e.Actor, e.Action, unlessZero("plan ", e.Plan)+unlessZero("group ", e.Group), unlessZero("", e.Count), e.Why)
+		t.AddRow(Timestamp(e.At), e.Actor, e.Action, UnlessZero("plan ", e.Plan)+UnlessZero("group ", e.Group), UnlessZero("", e.Count), e.Why)
 	}
 	defer func(width int) { d.Width = width }(d.Width)
 	d.Width = 0 // people come here for the reason, so it is never cut
-	d.rows(t)
+	d.printRows(t)
 }
 
-// history ends the page of a group or a message.
-func (d *desk) history(events []failures.Event) {
-	if !d.json() {
-		defer d.say("")
+// printHistory ends the page of a group or a message.
+func (d *Session) printHistory(events []failures.Event) {
+	if !d.JSON() {
+		defer d.Notef("")
 		if len(events) > 0 {
-			d.print("")
+			d.printf("")
 		}
 	}
 	d.listEvents(events)

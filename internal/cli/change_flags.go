@@ -26,128 +26,128 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// changeFlags describe the changes to one message, for edit and plan new.
-type changeFlags struct {
-	by    string
-	shown []string // set by Compose
+// ChangeFlags describe the changes to one message, for edit and plan new.
+type ChangeFlags struct {
+	Author string
+	Diff   []string // set by Compose
 
-	body   string
-	set    []string
-	remove []string
+	bodyFile      string
+	setHeaders    []string
+	removeHeaders []string
 
-	draft   string // the file that the editor wrote
-	refused bool   // the new body does not fit its message, so the draft needs more work
+	draft        string // the file that the editor wrote
+	bodyRejected bool   // the new body does not fit its message, so the draft needs more work
 }
 
-func (f *changeFlags) addChanges(cmd *cobra.Command) {
+func (f *ChangeFlags) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.body, "body", "", "take the new body from this `FILE`; - is stdin")
-	flags.StringArrayVar(&f.set, "set-header", nil, "set a header, as `NAME=VALUE` (repeatable); an existing header keeps its type")
-	flags.StringArrayVar(&f.remove, "remove-header", nil, "remove the header with this `NAME` (repeatable)")
+	flags.StringVar(&f.bodyFile, "body", "", "take the new body from this `FILE`; - is stdin")
+	flags.StringArrayVar(&f.setHeaders, "set-header", nil, "set a header, as `NAME=VALUE` (repeatable); an existing header keeps its type")
+	flags.StringArrayVar(&f.removeHeaders, "remove-header", nil, "remove the header with this `NAME` (repeatable)")
 }
 
-// asFlags writes the changes as they were typed.
-func (f *changeFlags) asFlags() []string {
-	return slices.Concat(option("body", f.body), option("set-header", f.set...), option("remove-header", f.remove...))
+// Args writes the changes as they were typed.
+func (f *ChangeFlags) Args() []string {
+	return slices.Concat(FlagArgs("body", f.bodyFile), FlagArgs("set-header", f.setHeaders...), FlagArgs("remove-header", f.removeHeaders...))
 }
 
-// leave removes the draft, unless what is in it would be lost.
-func (f *changeFlags) leave(r *root, err error) {
+// CleanUpDraft removes the draft, unless what is in it would be lost.
+func (f *ChangeFlags) CleanUpDraft(r *Runtime, err error) {
 	var usage *usageError
 	switch {
 	case f.draft == "":
-	case err == nil, errors.As(err, &usage) && !f.refused:
+	case err == nil, errors.As(err, &usage) && !f.bodyRejected:
 		_ = os.RemoveAll(filepath.Dir(f.draft))
 	default:
-		r.say("your text is saved: to use it, add --body %s", shell.Word(f.draft))
+		r.Notef("your text is saved: to use it, add --body %s", shell.Word(f.draft))
 	}
 }
 
-// compose applies the flags, or the work in an editor, to a copy of m.
-func (f *changeFlags) compose(ctx context.Context, r *root, m *broker.Stored) (e triage.Edit, err error) {
-	e = triage.Edit{Body: m.Message.Body, Headers: maps.Clone(m.Message.Headers), By: who(f.by)}
+// Compose applies the flags, or the work in an editor, to a copy of m.
+func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored) (e triage.Edit, err error) {
+	e = triage.Edit{Body: m.Message.Body, Headers: maps.Clone(m.Message.Headers), By: authorOrCurrentUser(f.Author)}
 	if e.Headers == nil {
 		e.Headers = map[string]any{}
 	}
 	if e.Body, err = f.newBody(ctx, r, m); err != nil {
 		return e, err
 	}
-	if len(e.Body) == 0 && len(m.Message.Body) > 0 && f.body != os.DevNull { // the command that should write it may have failed
-		return e, usagef("the new body is empty, so nothing was changed: if you mean that, give --body %s", os.DevNull)
+	if len(e.Body) == 0 && len(m.Message.Body) > 0 && f.bodyFile != os.DevNull { // the command that should write it may have failed
+		return e, Usagef("the new body is empty, so nothing was changed: if you mean that, give --body %s", os.DevNull)
 	}
-	if err := f.headers(e.Headers); err != nil {
+	if err := f.applyHeaders(e.Headers); err != nil {
 		return e, err
 	}
-	for _, text := range slices.Concat(f.remove, f.set) {
+	for _, text := range slices.Concat(f.removeHeaders, f.setHeaders) {
 		name, _, _ := strings.Cut(text, "=")
 		if err := difference.CheckHeader(m.Message, name); err != nil {
-			return e, asUsage(err)
+			return e, AsUsage(err)
 		}
 	}
 	if e.What = difference.What(m, e); e.What == "" {
-		return e, usagef("nothing was changed: to replay the message as it is, use replay --id, or a plan without --edit")
+		return e, Usagef("nothing was changed: to replay the message as it is, use replay --id, or a plan without --edit")
 	}
-	f.shown = difference.Of(m, e)
+	f.Diff = difference.Of(m, e)
 	return e, f.checkBody(m.Message, e)
 }
 
-func (f *changeFlags) checkBody(m *broker.Message, e triage.Edit) error {
+func (f *ChangeFlags) checkBody(m *broker.Message, e triage.Edit) error {
 	edited := *m
 	edited.Body, edited.Headers = e.Body, e.Headers
-	if err := content.Check(m, &edited); err != nil && f.body != os.DevNull {
-		f.refused = true
-		return asUsage(err)
+	if err := content.Check(m, &edited); err != nil && f.bodyFile != os.DevNull {
+		f.bodyRejected = true
+		return AsUsage(err)
 	}
 	return nil
 }
 
-// headers carries out --set-header and --remove-header.
-func (f *changeFlags) headers(headers map[string]any) (err error) {
-	for _, name := range f.remove {
+// applyHeaders carries out --set-header and --remove-header.
+func (f *ChangeFlags) applyHeaders(headers map[string]any) (err error) {
+	for _, name := range f.removeHeaders {
 		delete(headers, name)
 	}
-	for _, text := range f.set {
+	for _, text := range f.setHeaders {
 		name, value, ok := strings.Cut(text, "=")
 		if !ok || name == "" || strings.HasPrefix(name, broker.HeaderPrefix) {
-			return usagef("--set-header must be NAME=VALUE, for a header that is not Holdfast's own, not %q", text)
+			return Usagef("--set-header must be NAME=VALUE, for a header that is not Holdfast's own, not %q", text)
 		}
 		if headers[name], err = typed.Like(headers[name], value); err != nil {
-			return usagef("--set-header %s: it keeps its type: %v; to make it text, also give --remove-header %s", name, err, shell.Word(name))
+			return Usagef("--set-header %s: it keeps its type: %v; to make it text, also give --remove-header %s", name, err, shell.Word(name))
 		}
 	}
 	return nil
 }
 
 // newBody comes from --body or, unless other flags say what to change, from an editor.
-func (f *changeFlags) newBody(ctx context.Context, r *root, m *broker.Stored) ([]byte, error) {
+func (f *ChangeFlags) newBody(ctx context.Context, r *Runtime, m *broker.Stored) ([]byte, error) {
 	switch {
-	case f.body == "-":
+	case f.bodyFile == "-":
 		return io.ReadAll(r.Stdin)
-	case f.body != "":
-		body, err := os.ReadFile(f.body)
+	case f.bodyFile != "":
+		body, err := os.ReadFile(f.bodyFile)
 		if err != nil {
-			return nil, asUsage(err)
+			return nil, AsUsage(err)
 		}
 		return body, nil
-	case len(f.set)+len(f.remove) > 0:
+	case len(f.setHeaders)+len(f.removeHeaders) > 0:
 		return m.Message.Body, nil
 	case !r.StdinTerminal || !r.StdoutTerminal:
-		return nil, usagef("what should change? Without a terminal for an editor, give --body, --set-header or --remove-header")
+		return nil, Usagef("what should change? Without a terminal for an editor, give --body, --set-header or --remove-header")
 	}
-	return f.edit(ctx, r, m.Message.Body)
+	return f.runEditor(ctx, r, m.Message.Body)
 }
 
 // editorGrace is how long an editor may take to save what it has, once it is told to end.
 const editorGrace = 5 * time.Second
 
-// edit opens body in the person's editor, in a file that only he can read.
-func (f *changeFlags) edit(ctx context.Context, r *root, body []byte) ([]byte, error) {
+// runEditor opens body in the person's editor, in a file that only he can read.
+func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([]byte, error) {
 	editor := r.Getenv("VISUAL")
 	if editor == "" {
 		editor = r.Getenv("EDITOR")
 	}
 	if editor == "" {
-		return nil, usagef("which editor? Set EDITOR, or give --body")
+		return nil, Usagef("which editor? Set EDITOR, or give --body")
 	}
 	dir, err := os.MkdirTemp("", "holdfast-edit-")
 	if err != nil {
@@ -182,7 +182,7 @@ func (f *changeFlags) edit(ctx context.Context, r *root, body []byte) ([]byte, e
 	return edited, err
 }
 
-func who(by string) string {
+func authorOrCurrentUser(by string) string {
 	if by != "" {
 		return by
 	}

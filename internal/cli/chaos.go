@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/chaos"
 )
 
-func newChaos(r *root) *cobra.Command {
+func NewChaos(r *Runtime) *cobra.Command {
 	var cfg chaos.Config
 	var commands []string
 	cmd := &cobra.Command{
@@ -30,7 +30,7 @@ func newChaos(r *root) *cobra.Command {
 			"With embedded:DIR, it runs a broker of its own in a new folder inside DIR, and kills that, too.",
 		Example: "  holdfast chaos --broker embedded:/tmp/chaos\n  holdfast chaos --seed 7 --duration 10m --serve\n" +
 			"  holdfast chaos --faults 100 --command 'restart-broker=docker restart rabbit'",
-		Args: noArgs,
+		Args: NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !cmd.Flags().Changed("seed") {
 				cfg.Seed = uint64(rand.Uint32())
@@ -55,12 +55,12 @@ func newChaos(r *root) *cobra.Command {
 	flags.BoolVar(&cfg.Serve, "serve", false, "also run and kill holdfast serve, on a temporary store, and replay parked messages by plans")
 	flags.IntVar(&cfg.Replicas, "replicas", 1, "on JetStream, give the streams `N` replicas: 1 to 5")
 	flags.DurationVar(&cfg.Patience, "patience", 4*time.Minute, "count a missing message as lost when nothing has happened for this long")
-	cmd.AddCommand(chaosChild(r, ownChild(r, "consumer", chaos.Consume)), chaosChild(r, ownChild(r, "broker", chaos.Embed)), chaosChild(r, newServe(r)))
+	cmd.AddCommand(asChildProcess(r, newChildCommand(r, "consumer", chaos.Consume)), asChildProcess(r, newChildCommand(r, "broker", chaos.Embed)), asChildProcess(r, NewServe(r)))
 	return cmd
 }
 
-func runChaos(ctx context.Context, r *root, cfg chaos.Config) error {
-	at, err := r.config(false)
+func runChaos(ctx context.Context, r *Runtime, cfg chaos.Config) error {
+	at, err := r.BrokerConfig(false)
 	if err != nil {
 		return err
 	}
@@ -70,30 +70,30 @@ func runChaos(ctx context.Context, r *root, cfg chaos.Config) error {
 	cfg.URL, cfg.Namespace = at.URL, at.Namespace
 	cfg.Environ = slices.DeleteFunc(os.Environ(), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		return secret(name)
+		return IsSecretVariable(name)
 	})
 	cfg.Say = func(format string, args ...any) { fmt.Fprintf(r.Stderr, "holdfast: "+format+"\n", args...) }
-	defer survivePipe()() // it must live to remove its queues
+	defer CatchSIGPIPE()() // it must live to remove its queues
 	report, err := chaos.Run(ctx, cfg)
 	if err != nil {
 		return err
 	}
-	if err := r.emit(report); err != nil || report.OK {
+	if err := r.EmitJSON(report); err != nil || report.OK {
 		return err
 	}
-	return incomplete(strings.Join(report.Problems, "\n"))
+	return Incomplete(strings.Join(report.Problems, "\n"))
 }
 
-func ownChild(r *root, name string, run func(context.Context, func(string) string, io.Writer) error) *cobra.Command {
+func newChildCommand(r *Runtime, name string, run func(context.Context, func(string) string, io.Writer) error) *cobra.Command {
 	return &cobra.Command{
-		Use: name, Args: noArgs,
+		Use: name, Args: NoArgs,
 		// Not r.Stdout: after a stop, that no longer waits until a line is written.
 		RunE: func(cmd *cobra.Command, _ []string) error { return run(cmd.Context(), r.Getenv, os.Stdout) },
 	}
 }
 
-// chaosChild makes cmd a process that chaos starts. It stops when its stdin ends.
-func chaosChild(r *root, cmd *cobra.Command) *cobra.Command {
+// asChildProcess makes cmd a process that chaos starts. It stops when its stdin ends.
+func asChildProcess(r *Runtime, cmd *cobra.Command) *cobra.Command {
 	run := cmd.RunE
 	cmd.Hidden = true
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

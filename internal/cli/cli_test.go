@@ -43,7 +43,7 @@ func newFake(t *testing.T) *fake {
 		Getenv: func(name string) string { return map[string]string{"HOLDFAST_BROKER": "amqp://u:secret@h/"}[name] },
 		Open: func(_ context.Context, cfg app.Config) (app.Broker, error) {
 			if cfg.SharedParked {
-				return sharing{b.Peer()}, nil
+				return sharedParkedBroker{b.Peer()}, nil
 			}
 			return b.Peer(), nil
 		},
@@ -59,10 +59,12 @@ func newFake(t *testing.T) *fake {
 	return f
 }
 
-// sharing is a broker whose consumers all park in one queue.
-type sharing struct{ *membroker.Broker }
+// sharedParkedBroker is a broker whose consumers all park in one queue.
+type sharedParkedBroker struct{ *membroker.Broker }
 
-func (sharing) ParkedPlace(string) (name string, shared bool) { return "holdfast.parked", true }
+func (sharedParkedBroker) ParkedPlace(string) (name string, shared bool) {
+	return "holdfast.parked", true
+}
 
 // result is what a command left behind.
 type result struct {
@@ -119,13 +121,13 @@ func (f *fake) park(queue, id string, change func(*broker.Capture, *broker.Messa
 	}
 }
 
-func (f *fake) fill(n int) {
+func (f *fake) parkMany(n int) {
 	for i := range n {
 		f.park("orders.parked", fmt.Sprintf("capture-%02d", i+1), nil)
 	}
 }
 
-func (f *fake) depth(queue string, want int) {
+func (f *fake) wantDepth(queue string, want int) {
 	f.t.Helper()
 	if n := len(f.Messages(queue)); n != want {
 		f.t.Errorf("%s holds %d, want %d", queue, n, want)
@@ -159,9 +161,9 @@ func TestEmptyValues_are_refused(t *testing.T) {
 	} {
 		t.Run(strings.Join(args, " "), func(t *testing.T) {
 			f := newFake(t)
-			f.fill(2)
-			f.want(f.run(append(args, "--yes")...), exitUsage, "is empty")
-			f.depth("orders.parked", 2)
+			f.parkMany(2)
+			f.want(f.run(append(args, "--yes")...), ExitUsage, "is empty")
+			f.wantDepth("orders.parked", 2)
 		})
 	}
 }
@@ -179,15 +181,15 @@ func TestAccidentalValues_are_refused(t *testing.T) {
 	} {
 		t.Run(line, func(t *testing.T) {
 			f := newFake(t)
-			f.fill(2)
-			f.want(f.run(append(strings.Fields(line), "--yes")...), exitUsage, want)
-			f.depth("orders.parked", 2)
+			f.parkMany(2)
+			f.want(f.run(append(strings.Fields(line), "--yes")...), ExitUsage, want)
+			f.wantDepth("orders.parked", 2)
 		})
 	}
 	f := newFake(t)
-	f.fill(2)
-	f.want(f.run("parked", "orders", "--limit", "0", "--older-than", "0s"), exitOK, "2 messages")
-	f.want(f.run("discard", "orders", "--error=--dry-run", "--yes"), exitOK, "discarded 0")
+	f.parkMany(2)
+	f.want(f.run("parked", "orders", "--limit", "0", "--older-than", "0s"), ExitOK, "2 messages")
+	f.want(f.run("discard", "orders", "--error=--dry-run", "--yes"), ExitOK, "discarded 0")
 }
 
 func TestUsage(t *testing.T) {
@@ -225,7 +227,7 @@ func TestUsage(t *testing.T) {
 	} {
 		t.Run(line, func(t *testing.T) {
 			f.t = t
-			f.want(f.run(strings.Fields(line)...), exitUsage, "holdfast: ", want)
+			f.want(f.run(strings.Fields(line)...), ExitUsage, "holdfast: ", want)
 		})
 	}
 }
@@ -233,10 +235,10 @@ func TestUsage(t *testing.T) {
 func TestNoBroker(t *testing.T) {
 	f := newFake(t)
 	f.env.Getenv = func(string) string { return "" }
-	f.want(f.run("parked", "orders"), exitUsage, "which broker?")
+	f.want(f.run("parked", "orders"), ExitUsage, "which broker?")
 	f.env.Open = app.Open
-	f.want(f.run("parked", "orders", "--broker", "kafka://u:secret@h"), exitUsage, `amqp://, amqps://, nats://, tls://, embedded:DIR, sqs:REGION, gcppubsub:PROJECT, rocketmq://`)
-	f.want(f.run("parked", "orders", "--broker", "u:secret@h"), exitUsage, "begins with one of")
+	f.want(f.run("parked", "orders", "--broker", "kafka://u:secret@h"), ExitUsage, `amqp://, amqps://, nats://, tls://, embedded:DIR, sqs:REGION, gcppubsub:PROJECT, rocketmq://`)
+	f.want(f.run("parked", "orders", "--broker", "u:secret@h"), ExitUsage, "begins with one of")
 }
 
 func TestUnreachable(t *testing.T) {
@@ -245,9 +247,9 @@ func TestUnreachable(t *testing.T) {
 		code  int
 		want  string
 	}{
-		"down":        {broker.ErrUnreachable, exitUnreachable, "check that the broker is up"},
-		"credentials": {broker.ErrCredentials, exitUnreachable, "refuses the login"},
-		"permission":  {broker.ErrPermission, exitUnreachable, "permission"},
+		"down":        {broker.ErrUnreachable, ExitUnreachable, "check that the broker is up"},
+		"credentials": {broker.ErrCredentials, ExitUnreachable, "refuses the login"},
+		"permission":  {broker.ErrPermission, ExitUnreachable, "permission"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFake(t)
@@ -263,26 +265,26 @@ func TestUnreachable(t *testing.T) {
 
 func TestParked(t *testing.T) {
 	f := newFake(t)
-	f.fill(2)
+	f.parkMany(2)
 	f.park("orders.parked", "capture-99", func(c *broker.Capture, m *broker.Message) {
 		c.Reason, c.Error, c.FailedAt = broker.ReasonVerdict, "line one\nline two \x1b[31mred", now.Add(-26*time.Hour)
 	})
 	r := f.run("parked", "orders")
-	f.want(r, exitOK, "3 messages, 2 causes, 1 queue", "orders         3  26h              +0  orders.parked",
+	f.want(r, ExitOK, "3 messages, 2 causes, 1 queue", "orders         3  26h              +0  orders.parked",
 		"2  bank down\n", ", orders, exhausted, 1h ago", "capture-01", "line one", "orders.created")
 	if strings.Contains(r.out, "\x1b") || strings.Contains(r.out, "line two") {
 		t.Errorf("control characters or further lines of an error in a table:\n%q", r.out)
 	}
-	f.want(f.run("parked", "orders", "--limit", "1"), exitOK, "2 more were not looked at")
-	f.want(f.run("parked", "orders", "--reason", "verdict"), exitOK, "2 more do not match the filter")
+	f.want(f.run("parked", "orders", "--limit", "1"), ExitOK, "2 more were not looked at")
+	f.want(f.run("parked", "orders", "--reason", "verdict"), ExitOK, "2 more do not match the filter")
 	r = f.run("parked", "orders", "--output", "json")
-	f.want(r, exitOK, `{"type":"message"`, `"failed_at":"2026-11-30T11:00:00Z"`, `"type":"summary"`, `"reasons":{"exhausted":2,"verdict":1}`, `{"type":"group","id":"`)
+	f.want(r, ExitOK, `{"type":"message"`, `"failed_at":"2026-11-30T11:00:00Z"`, `"type":"summary"`, `"reasons":{"exhausted":2,"verdict":1}`, `{"type":"group","id":"`)
 	if n := strings.Count(r.out, "\n"); n != 6 {
 		t.Errorf("%d lines of JSON, want 3 messages, a summary and 2 groups", n)
 	}
-	f.want(f.run("parked", "gone", "orders"), exitUsage, "gone.parked", "see --from", "3 messages")
-	f.want(f.run("parked", "orders", "--error", "nothing such"), exitOK, "nothing that fits waits in orders.parked")
-	f.depth("orders.parked", 3)
+	f.want(f.run("parked", "gone", "orders"), ExitUsage, "gone.parked", "see --from", "3 messages")
+	f.want(f.run("parked", "orders", "--error", "nothing such"), ExitOK, "nothing that fits waits in orders.parked")
+	f.wantDepth("orders.parked", 3)
 }
 
 func TestParked_fits_a_terminal(t *testing.T) {
@@ -292,7 +294,7 @@ func TestParked_fits_a_terminal(t *testing.T) {
 	})
 	f.env.Getenv = func(name string) string { return map[string]string{"NO_COLOR": "1", "AMQP_URL": "amqp://h"}[name] }
 	r := f.run("parked", "orders")
-	f.want(r, exitOK)
+	f.want(r, ExitOK)
 	_, rows, _ := strings.Cut(r.out, "\n\n")
 	for line := range strings.Lines(rows) {
 		if w := width(line); w > 80 {
@@ -309,7 +311,7 @@ func TestParked_of_a_shared_queue(t *testing.T) {
 	f.park("holdfast.parked", "mine", nil)
 	f.park("holdfast.parked", "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
 	r := f.run("parked", "orders", "--shared")
-	f.want(r, exitOK, "1 belong to other queues", "mine")
+	f.want(r, ExitOK, "1 belong to other queues", "mine")
 	if strings.Contains(r.out, "theirs") {
 		t.Error("another queue's message is listed")
 	}
@@ -324,14 +326,14 @@ func TestPeek(t *testing.T) {
 	f.park("orders.parked", "capture-03", func(_ *broker.Capture, m *broker.Message) { m.Body = bytes.Repeat([]byte("a"), 3000) })
 	f.park("orders.parked", "capture-04", func(_ *broker.Capture, m *broker.Message) { m.Body = nil })
 	r := f.run("peek", "orders", "--limit", "4")
-	f.want(r, exitOK, "one    tab", `\x1b]0;owned\x07 \u202etxt`, "00 01 02 ff", "the first 1024 here", "(empty)", "4 of 4 shown")
+	f.want(r, ExitOK, "one    tab", `\x1b]0;owned\x07 \u202etxt`, "00 01 02 ff", "the first 1024 here", "(empty)", "4 of 4 shown")
 	if strings.ContainsAny(r.out, "\x1b\x07\u202e") {
 		t.Error("a payload reached the terminal raw")
 	}
-	f.want(f.run("peek", "orders", "--limit", "1"), exitOK, "1 of 4 shown")
-	f.want(f.run("peek", "orders", "--limit", "1", "--output", "json"), exitOK, `"body":"b25lCXRhY`, `"body_text":"one\ttab`)
-	f.want(f.run("peek", "bills", "--from", "orders.hold"), exitOK, "nothing waits in orders.hold")
-	f.depth("orders.parked", 4)
+	f.want(f.run("peek", "orders", "--limit", "1"), ExitOK, "1 of 4 shown")
+	f.want(f.run("peek", "orders", "--limit", "1", "--output", "json"), ExitOK, `"body":"b25lCXRhY`, `"body_text":"one\ttab`)
+	f.want(f.run("peek", "bills", "--from", "orders.hold"), ExitOK, "nothing waits in orders.hold")
+	f.wantDepth("orders.parked", 4)
 }
 
 func TestShow(t *testing.T) {
@@ -342,38 +344,38 @@ func TestShow(t *testing.T) {
 		m.ReplyTo, m.CorrelationID, c.Cause = "caller", "c-9", "EOF"
 		m.Headers[broker.HeaderReplays], m.Headers[broker.HeaderReplayID] = int64(2), "r-1"
 	})
-	f.want(f.run("show", "orders", "capture-01"), exitOK,
+	f.want(f.run("show", "orders", "capture-01"), ExitOK,
 		"attempt 5, lap 0", "EOF", `rejected from queue "old", 3 times`, "tenant: acme", "reply to", "caller", "c-9", "2 times, last as r-1", `key "orders.created" queue "orders"`)
 	for _, ref := range []string{"capture-", "m-capture-01", "#1"} {
-		f.want(f.run("show", "orders", ref), exitOK, "capture-01")
+		f.want(f.run("show", "orders", ref), ExitOK, "capture-01")
 	}
 	if r := f.run("show", "orders", "#1", "--body"); r.out != "raw\x00body" {
 		t.Errorf("body %q", r.out)
 	}
-	f.want(f.run("show", "orders", "#1", "--output", "json"), exitOK, `"headers":{`, `{"type":"string","value":"acme"}`, `"deaths":[{"queue":"old"`)
-	f.want(f.run("show", "orders", "capture-77"), exitIncomplete, "holdfast: no such message")
+	f.want(f.run("show", "orders", "#1", "--output", "json"), ExitOK, `"headers":{`, `{"type":"string","value":"acme"}`, `"deaths":[{"queue":"old"`)
+	f.want(f.run("show", "orders", "capture-77"), ExitIncomplete, "holdfast: no such message")
 }
 
 func TestVersion(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("version"), exitOK, "holdfast ", "commit ", "go1.")
-	f.want(f.run("version", "--output", "json"), exitOK, `"version":`, `"go":"go1.`)
+	f.want(f.run("version"), ExitOK, "holdfast ", "commit ", "go1.")
+	f.want(f.run("version", "--output", "json"), ExitOK, `"version":`, `"go":"go1.`)
 }
 
 func TestCompletion(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("--help"), exitOK, "completion")
-	f.want(f.run("completion", "bash"), exitOK, "complete -o default -F __start_holdfast holdfast")
+	f.want(f.run("--help"), ExitOK, "completion")
+	f.want(f.run("completion", "bash"), ExitOK, "complete -o default -F __start_holdfast holdfast")
 }
 
-// bell rings when a text was written to it.
-type bell struct {
+// notifyingWriter rings when a text was written to it.
+type notifyingWriter struct {
 	bytes.Buffer
 	text string
 	ring func()
 }
 
-func (b *bell) Write(p []byte) (int, error) {
+func (b *notifyingWriter) Write(p []byte) (int, error) {
 	n, err := b.Buffer.Write(p)
 	if b.ring != nil && strings.Contains(b.String(), b.text) {
 		b.ring()
@@ -384,35 +386,35 @@ func (b *bell) Write(p []byte) (int, error) {
 
 func TestQuestion_ends_with_a_signal(t *testing.T) {
 	f := newFake(t).terminal()
-	f.fill(1)
+	f.parkMany(1)
 	signals := make(chan os.Signal, 1)
 	stdin, never, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = never.Close() }()
-	errOut := &bell{text: "[y/N]", ring: func() { signals <- os.Interrupt }}
+	errOut := &notifyingWriter{text: "[y/N]", ring: func() { signals <- os.Interrupt }}
 	env := f.env
 	env.Args, env.Stdin, env.Stdout, env.Stderr, env.Signals = []string{"discard", "orders"}, stdin, &bytes.Buffer{}, errOut, signals
-	if code := Run(t.Context(), env); code != exitIncomplete {
+	if code := Run(t.Context(), env); code != ExitIncomplete {
 		t.Errorf("exit code %d", code)
 	}
-	f.depth("orders.parked", 1)
+	f.wantDepth("orders.parked", 1)
 }
 
-// full is a disk without room.
-type full struct{}
+// fullDiskWriter is a disk without room.
+type fullDiskWriter struct{}
 
-func (full) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
+func (fullDiskWriter) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
-func TestOutputThatIsLostIsNoSuccess(t *testing.T) {
+func TestAFailedWriteToStdoutFailsTheCommand(t *testing.T) {
 	f := newFake(t)
 	f.park("orders.parked", "0123456789abcdef", nil)
 	for _, args := range [][]string{{"show", "orders", "#1"}, {"peek", "orders"}, {"parked", "orders"}, {"version"}} {
 		var errOut bytes.Buffer
 		env := f.env
-		env.Args, env.Stdout, env.Stderr, env.Stdin = args, full{}, &errOut, strings.NewReader("")
-		if code := Run(t.Context(), env); code != exitIncomplete || !strings.Contains(errOut.String(), syscall.ENOSPC.Error()) {
+		env.Args, env.Stdout, env.Stderr, env.Stdin = args, fullDiskWriter{}, &errOut, strings.NewReader("")
+		if code := Run(t.Context(), env); code != ExitIncomplete || !strings.Contains(errOut.String(), syscall.ENOSPC.Error()) {
 			t.Errorf("%v: exit code %d: %s", args, code, &errOut)
 		}
 	}

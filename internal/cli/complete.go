@@ -13,16 +13,16 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// completionWait is how long Tab may block a shell.
-var completionWait = 2 * time.Second
+// completionTimeout is how long Tab may block a shell.
+var completionTimeout = 2 * time.Second
 
 // addCompletion completes queue names for cmd and all below it. It goes by the usage line and by
 // the names of flags, so a new command needs no entry here.
-func (r *root) addCompletion(cmd *cobra.Command) {
+func (r *Runtime) addCompletion(cmd *cobra.Command) {
 	for _, name := range []string{"queue", "to-queue", "reply-to", "ingest", "from"} {
 		// This fails for a flag that cmd does not have.
 		_ = cmd.RegisterFlagCompletionFunc(name, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			return startingWith(typed, "", r.queueNames(cmd, name == "from")), cobra.ShellCompDirectiveNoFileComp
+			return completionsWithPrefix(typed, "", r.completeQueueNames(cmd, name == "from")), cobra.ShellCompDirectiveNoFileComp
 		})
 	}
 	_, operands, _ := strings.Cut(cmd.Use, " ")
@@ -38,7 +38,7 @@ func (r *root) addCompletion(cmd *cobra.Command) {
 }
 
 // completerFor returns nil if the operands have no queue.
-func (r *root) completerFor(operands string) func(cmd *cobra.Command, args []string, typed string) []string {
+func (r *Runtime) completerFor(operands string) func(cmd *cobra.Command, args []string, typed string) []string {
 	const field = "queue:"
 	several := strings.Contains(operands, "Q…")
 	switch {
@@ -47,22 +47,22 @@ func (r *root) completerFor(operands string) func(cmd *cobra.Command, args []str
 			if !strings.HasPrefix(typed, field) {
 				return nil
 			}
-			return startingWith(typed, field, r.queueNames(cmd, false))
+			return completionsWithPrefix(typed, field, r.completeQueueNames(cmd, false))
 		}
 	case several, operands == "Q", strings.HasSuffix(operands, "Q ID"):
 		return func(cmd *cobra.Command, args []string, typed string) []string {
 			if len(args) > 0 && !several {
 				return nil
 			}
-			return startingWith(typed, "", r.queueNames(cmd, false))
+			return completionsWithPrefix(typed, "", r.completeQueueNames(cmd, false))
 		}
 	}
 	return nil
 }
 
-// startingWith leaves out names that need quotes. A tenant may choose a name, and each shell's
+// completionsWithPrefix leaves out names that need quotes. A tenant may choose a name, and each shell's
 // script treats special characters in its own way.
-func startingWith(typed, field string, names []string) (words []string) {
+func completionsWithPrefix(typed, field string, names []string) (words []string) {
 	for _, name := range names {
 		if rest := strings.Map(asASCII, name); shell.Word(rest) == rest && name[0] != '-' && strings.HasPrefix(field+name, typed) {
 			words = append(words, field+name)
@@ -80,20 +80,20 @@ func asASCII(r rune) rune {
 	return r
 }
 
-// queueNames returns what the broker and the failure store say in time. With places, it includes
+// completeQueueNames returns what the broker and the failure store say in time. With places, it includes
 // Holdfast's own queues. It never opens the broker: that would start an embedded one.
-func (r *root) queueNames(cmd *cobra.Command, places bool) (names []string) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), completionWait)
+func (r *Runtime) completeQueueNames(cmd *cobra.Command, places bool) (names []string) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	flag := func(name string) string {
 		value, _ := cmd.Flags().GetString(name) // empty if cmd has no such flag
 		return value
 	}
-	api := managementFlags{url: flag("management")}
-	db := deskFlags{storeFlags: storeFlags{url: flag("store"), schema: flag("schema"), prefix: flag("prefix")}}
+	api := ManagementFlags{URL: flag("management")}
+	db := Flags{StoreFlags: StoreFlags{URL: flag("store"), Schema: flag("schema"), Prefix: flag("prefix")}}
 	answers := make(chan []string, 2)
-	go func() { answers <- api.queueNames(ctx, r) }()
-	go func() { answers <- db.queueNames(ctx, r) }()
+	go func() { answers <- api.QueueNames(ctx, r) }()
+	go func() { answers <- db.QueueNames(ctx, r) }()
 	for range cap(answers) {
 		select {
 		case some := <-answers:
@@ -102,6 +102,6 @@ func (r *root) queueNames(cmd *cobra.Command, places bool) (names []string) {
 		}
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
-		return topology.ServerNamed(name) || !places && topology.Namespace(r.namespace).Place(name) != ""
+		return topology.ServerNamed(name) || !places && topology.Namespace(r.Namespace).Place(name) != ""
 	})
 }

@@ -13,13 +13,13 @@ import (
 
 // waitForCompletion replaces the limit, so its callers cannot run in parallel.
 func waitForCompletion(t *testing.T, d time.Duration) {
-	before := completionWait
-	completionWait = d
-	t.Cleanup(func() { completionWait = before })
+	before := completionTimeout
+	completionTimeout = d
+	t.Cleanup(func() { completionTimeout = before })
 }
 
-// managementOf answers as a RabbitMQ with these queues.
-func managementOf(t *testing.T, names ...string) string {
+// fakeManagementAPI answers as a RabbitMQ with these queues.
+func fakeManagementAPI(t *testing.T, names ...string) string {
 	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet || r.URL.EscapedPath() != "/api/queues/%2F" {
 			t.Errorf("%s %s", r.Method, r.URL)
@@ -34,25 +34,25 @@ func managementOf(t *testing.T, names ...string) string {
 	return api.URL
 }
 
-// completes checks what Tab offers at the end of line.
-func (f *fake) completes(line, want string) {
+// wantCompletions checks what Tab offers at the end of line.
+func (f *fake) wantCompletions(line, want string) {
 	f.t.Helper()
 	r := f.run(strings.Split("__complete "+line, " ")...)
 	const noFiles = ":4"
-	if got := strings.Join(strings.Fields(r.out), " "); r.code != exitOK || got != strings.TrimSpace(want+" "+noFiles) || strings.Count(r.errOut, "\n") != 1 {
+	if got := strings.Join(strings.Fields(r.out), " "); r.code != ExitOK || got != strings.TrimSpace(want+" "+noFiles) || strings.Count(r.errOut, "\n") != 1 {
 		f.t.Errorf("%q: exit code %d and %q, want %q\n%s", line, r.code, got, want, r.errOut)
 	}
 }
 
 func TestCompletion_of_queue_names(t *testing.T) {
 	waitForCompletion(t, time.Hour)
-	o := officeAt(t, filepath.Join(t.TempDir(), "store.db"))
+	o := storeFixtureAt(t, filepath.Join(t.TempDir(), "store.db"))
 	o.env.Open = nil // completion must not open the broker
-	o.vars["HOLDFAST_MANAGEMENT"] = managementOf(t, "mail", "billing", "billing.parked", "billing.hold", "holdfast.retry.1000.billing", "amq.gen-x",
+	o.vars["HOLDFAST_MANAGEMENT"] = fakeManagementAPI(t, "mail", "billing", "billing.parked", "billing.hold", "holdfast.retry.1000.billing", "amq.gen-x",
 		"b$(reboot)", "b`reboot`", "b;reboot", "b x", "b\nreboot", "b\tx", "b\x1b[2J", "b*", "b'", "b\u202e", "--yes", "_activeHelp_ x", "")
-	o.fill(1)
-	o.take("orders.parked")
-	o.ok(o.store.CatchUp(t.Context()))
+	o.parkMany(1)
+	o.drainOnce("orders.parked")
+	o.must(o.store.CatchUp(t.Context()))
 	for line, want := range map[string]string{
 		"parked ":                     "billing mail orders",
 		"parked b":                    "billing",
@@ -69,10 +69,10 @@ func TestCompletion_of_queue_names(t *testing.T) {
 		"plan new queue:":             "queue:billing queue:mail queue:orders",
 		"groups bank":                 "",
 
-		"parked --broker nats://elsewhere ":                     "orders",
-		"parked --management " + managementOf(t, "größe") + " ": "größe orders",
+		"parked --broker nats://elsewhere ":                          "orders",
+		"parked --management " + fakeManagementAPI(t, "größe") + " ": "größe orders",
 	} {
-		o.completes(line, want)
+		o.wantCompletions(line, want)
 	}
 }
 
@@ -80,13 +80,13 @@ func TestCompletion_is_silent_and_creates_nothing(t *testing.T) {
 	waitForCompletion(t, time.Hour)
 	refusing := httptest.NewServer(http.NotFoundHandler())
 	defer refusing.Close()
-	o, dir := officeAt(t, filepath.Join(t.TempDir(), "store.db")), t.TempDir()
+	o, dir := storeFixtureAt(t, filepath.Join(t.TempDir(), "store.db")), t.TempDir()
 	for _, o.vars = range []map[string]string{
 		{},
 		{"HOLDFAST_BROKER": "amqp://u:secret@h/", "HOLDFAST_MANAGEMENT": refusing.URL, "HOLDFAST_STORE": "mysql://u:secret@h"},
 		{"HOLDFAST_BROKER": "embedded:" + dir + "/broker", "HOLDFAST_STORE": "sqlite:" + dir + "/store.db"},
 	} {
-		o.completes("parked ", "")
+		o.wantCompletions("parked ", "")
 	}
 	if made, err := os.ReadDir(dir); len(made) > 0 || err != nil {
 		t.Errorf("it has made %v: %v", made, err)
@@ -97,5 +97,5 @@ func TestCompletion_gives_up_on_a_broker_that_hangs(t *testing.T) {
 	waitForCompletion(t, 10*time.Millisecond)
 	hanging := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	defer hanging.Close()
-	newFake(t).completes("parked --management "+hanging.URL+" ", "")
+	newFake(t).wantCompletions("parked --management "+hanging.URL+" ", "")
 }

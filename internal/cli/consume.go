@@ -23,19 +23,19 @@ const checkTimeout = 30 * time.Second
 
 // consumeFlags are those of the process. With a file, it has several queues.
 type consumeFlags struct {
-	queue *queueFlags
-	file  string
-	dry   bool
+	queue     *queueFlags
+	file      string
+	checkOnly bool
 
-	shared  bool
-	grace   time.Duration
-	health  string
-	idle    time.Duration
-	release string
-	log     logFlags
+	shared     bool
+	grace      time.Duration
+	healthAddr string
+	untilIdle  time.Duration
+	release    string
+	log        LogFlags
 }
 
-func newConsume(r *root) *cobra.Command {
+func NewConsume(r *Runtime) *cobra.Command {
 	f := consumeFlags{queue: newQueueFlags("")}
 	cmd := &cobra.Command{
 		Use:   "consume (--queue Q (--http URL | --exec CMD) | --config FILE)",
@@ -49,51 +49,51 @@ func newConsume(r *root) *cobra.Command {
 			"The first SIGINT or SIGTERM stops it gracefully, the second at once.",
 		Example: "  holdfast consume --queue orders --http http://127.0.0.1:8080/orders\n  holdfast consume --queue orders --exec './handle-order' --ladder 1s,1m,10m\n" +
 			"  holdfast consume --queue orders --exec 'python3 worker.py' --worker --concurrency 4\n  holdfast consume --config queues.yaml --check",
-		Args: noArgs,
+		Args: NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd, r) },
 	}
 	flags := cmd.Flags()
 	flags.AddFlagSet(f.queue.flags)
 	flags.StringVar(&f.queue.name, "queue", "", "the queue to consume; it must exist, and Holdfast never changes it")
 	flags.StringVar(&f.file, "config", "", "YAML `FILE` with several queues and their settings")
-	flags.BoolVar(&f.dry, "check", false, "check the settings and look for the queues, then exit; takes no message and runs no command")
+	flags.BoolVar(&f.checkOnly, "check", false, "check the settings and look for the queues, then exit; takes no message and runs no command")
 	flags.BoolVar(&f.shared, "shared", false, "park into the queue that all consumers share, <namespace>.parked")
 	flags.DurationVar(&f.grace, "grace", 20*time.Second, "how long running calls may take after a signal to stop")
-	flags.StringVar(&f.health, "health-addr", "", "serve /health, /ready, /live, /books and /metrics on this `ADDRESS`, such as 127.0.0.1:9000")
+	flags.StringVar(&f.healthAddr, "health-addr", "", "serve /health, /ready, /live, /books and /metrics on this `ADDRESS`, such as 127.0.0.1:9000")
 	flags.StringVar(&f.release, "release", "", "which `RELEASE` of the service this is, recorded with each failure; default $HOLDFAST_RELEASE")
-	flags.DurationVar(&f.idle, "until-idle", 0, "stop after this time without any work")
-	f.log.add(cmd)
+	flags.DurationVar(&f.untilIdle, "until-idle", 0, "stop after this time without any work")
+	f.log.Add(cmd)
 	return cmd
 }
 
-func (f *consumeFlags) run(cmd *cobra.Command, r *root) error {
-	logger, mistakes := f.log.logger(r)
+func (f *consumeFlags) run(cmd *cobra.Command, r *Runtime) error {
+	logger, mistakes := f.log.Logger(r)
 	c, err := f.config(cmd.Flags(), r)
 	if err := errors.Join(mistakes, err); err != nil {
-		return asUsage(err)
+		return AsUsage(err)
 	}
 	f.release = cmp.Or(f.release, r.Getenv("HOLDFAST_RELEASE"), failures.UnknownRelease)
-	return r.withBroker(cmd.Context(), f.shared, func(b app.Broker) error { return f.consume(cmd.Context(), r, b, c, logger) })
+	return r.WithBroker(cmd.Context(), f.shared, func(b app.Broker) error { return f.consume(cmd.Context(), r, b, c, logger) })
 }
 
-func (f *consumeFlags) consume(ctx context.Context, r *root, b app.Broker, c *consumeConfig, logger *slog.Logger) error {
-	m, err := newMetrics()
+func (f *consumeFlags) consume(ctx context.Context, r *Runtime, b app.Broker, c *consumeConfig, logger *slog.Logger) error {
+	m, err := NewMetrics()
 	if err != nil {
 		return err
 	}
-	defer m.close()
-	idle := newIdleWatch(f.idle)
-	all := consumers{named: f.file != ""}
+	defer m.Shutdown()
+	idle := newIdleWatcher(f.untilIdle)
+	all := consumers{fromFile: f.file != ""}
 	var work []func(context.Context) error
 	for _, q := range c.queues {
-		cfg, workers, err := q.target(c.secrets, logger)
+		cfg, workers, err := q.buildConsumerConfig(c.secretVariables, logger)
 		if err != nil {
-			return asUsage(err)
+			return AsUsage(err)
 		}
 		cfg.Grace, cfg.Release, cfg.Observer = f.graceOrNone(), f.release, holdfast.Observers(holdfast.LogObserver(logger), idle, m)
 		consumer, err := holdfast.NewConsumer(b, cfg)
 		if err != nil {
-			return asUsage(err)
+			return AsUsage(err)
 		}
 		m.Watch(consumer)
 		all.list = append(all.list, queueConsumer{consumer, workers})
@@ -104,20 +104,20 @@ func (f *consumeFlags) consume(ctx context.Context, r *root, b app.Broker, c *co
 			return consumer.Run(ctx)
 		})
 	}
-	if f.dry {
-		return checked(r, errors.Join(findQueues(ctx, r, b, c.queues), r.checkRemovals(ctx, c.places(b))))
+	if f.checkOnly {
+		return ReportCheck(r, errors.Join(checkQueuesExist(ctx, r, b, c.queues), r.checkRemovals(ctx, c.parkedAndHoldQueues(b))))
 	}
-	defer r.logRemovals(ctx, c.places(b), logger)()
+	defer r.logRemovals(ctx, c.parkedAndHoldQueues(b), logger)()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	health, err := startHealth(f.health, m.beside(healthHandler(all)), logger)
+	health, err := StartHealth(f.healthAddr, m.Mount(healthHandler(all)), logger)
 	if err != nil {
-		return asUsage(err)
+		return AsUsage(err)
 	}
-	defer health.stop()
+	defer health.Stop()
 	idle.start(ctx, all, stop)
-	err = untilOneEnds(ctx, work)
-	if err = cmp.Or(err, r.printBooks(all)); err == nil && f.idle > 0 && all.any(func(h holdfast.Health) bool { return h.Braked != "" }) {
+	err = RunUntilOneEnds(ctx, work)
+	if err = cmp.Or(err, r.printCounters(all)); err == nil && f.untilIdle > 0 && all.any(func(h holdfast.Health) bool { return h.Braked != "" }) {
 		return errBraked
 	}
 	return err
@@ -134,16 +134,16 @@ func (f *consumeFlags) graceOrNone() time.Duration {
 	return f.grace
 }
 
-func findQueues(ctx context.Context, r *root, b app.Broker, queues []*queueFlags) (all error) {
+func checkQueuesExist(ctx context.Context, r *Runtime, b app.Broker, queues []*queueFlags) (all error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	for _, q := range queues {
 		switch depth, err := b.Depth(ctx, q.name); {
 		case err == nil:
-			r.say("%s exists; messages there now: %d", q.name, depth.Messages)
+			r.Notef("%s exists; messages there now: %d", q.name, depth.Messages)
 		case errors.Is(err, broker.ErrUnsupported):
-			r.say("%s was not checked: this broker cannot count its messages", q.name)
-		case is(err, broker.ErrUnreachable, broker.ErrCredentials):
+			r.Notef("%s was not checked: this broker cannot count its messages", q.name)
+		case IsAny(err, broker.ErrUnreachable, broker.ErrCredentials):
 			return errors.Join(all, err) // the other queues would say the same
 		default:
 			all = errors.Join(all, err)
@@ -156,8 +156,8 @@ func findQueues(ctx context.Context, r *root, b app.Broker, queues []*queueFlags
 type consumers struct {
 	list []queueConsumer
 
-	// named is set with a file, however many queues it has. Then reports are lists, and name each queue.
-	named bool
+	// fromFile is set with a file, however many queues it has. Then reports are lists, and name each queue.
+	fromFile bool
 }
 
 func (c consumers) health() (all []holdfast.Health) {
@@ -171,29 +171,29 @@ func (c consumers) any(match func(holdfast.Health) bool) bool {
 	return slices.ContainsFunc(c.health(), match)
 }
 
-type queueBooks struct {
+type queueCounters struct {
 	Queue string `json:"queue,omitempty"`
 	holdfast.Books
 }
 
-func (c consumers) books() (all []queueBooks) {
+func (c consumers) counters() (all []queueCounters) {
 	for _, h := range c.health() {
-		if !c.named {
+		if !c.fromFile {
 			h.Queue = ""
 		}
-		all = append(all, queueBooks{h.Queue, h.Books})
+		all = append(all, queueCounters{h.Queue, h.Books})
 	}
 	return all
 }
 
-func (r *root) printBooks(c consumers) (err error) {
-	for _, b := range c.books() {
-		if r.json() {
-			err = cmp.Or(err, r.emit(b))
+func (r *Runtime) printCounters(c consumers) (err error) {
+	for _, b := range c.counters() {
+		if r.JSON() {
+			err = cmp.Or(err, r.EmitJSON(b))
 			continue
 		}
-		if c.named {
-			b.Queue = printable(b.Queue) + ": "
+		if c.fromFile {
+			b.Queue = Printable(b.Queue) + ": "
 		}
 		_, printErr := fmt.Fprintf(r.Stdout, "%sreceived %d: done %d, delayed %d, held %d, parked %d, discarded %d, released %d, in flight %d\n",
 			b.Queue, b.Received, b.Done, b.Delayed, b.Held, b.Parked, b.Discarded, b.Released, b.InFlight)

@@ -16,18 +16,18 @@ import (
 
 // consumeConfig is what the flags or the file say about queues. docs/sidecar.md lists the settings.
 type consumeConfig struct {
-	queues  []*queueFlags
-	secrets []string // the variables that the file reads
+	queues          []*queueFlags
+	secretVariables []string // the variables that the file reads
 }
 
 // config returns the queues, or all mistakes. What the file says about the broker goes where its flags
 // go, unless these were given.
-func (f *consumeFlags) config(flags *pflag.FlagSet, r *root) (*consumeConfig, error) {
+func (f *consumeFlags) config(flags *pflag.FlagSet, r *Runtime) (*consumeConfig, error) {
 	if f.file == "" {
 		if f.queue.name == "" {
 			return nil, errors.New("which queue? Give --queue, or several in a file with --config")
 		}
-		return &consumeConfig{queues: []*queueFlags{f.queue}}, f.queue.complete()
+		return &consumeConfig{queues: []*queueFlags{f.queue}}, f.queue.validateAndFill()
 	}
 	var mistakes error
 	flags.Visit(func(flag *pflag.Flag) {
@@ -41,16 +41,16 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *root) (*consumeConfig, er
 	}
 	c := &consumeConfig{}
 	file := settings.File{Name: f.file, Getenv: func(name string) string {
-		c.secrets = append(c.secrets, name)
+		c.secretVariables = append(c.secretVariables, name)
 		return r.Getenv(name)
 	}}
 	err = file.Read(content, settings.Fields{
 		"queues": c.readQueues,
 		"broker": func(v settings.Value) {
 			v.Fields(settings.Fields{
-				"url":           func(v settings.Value) { unlessGiven(flags, "broker", &r.url, v.Secret()) },
-				"namespace":     func(v settings.Value) { unlessGiven(flags, "namespace", &r.namespace, v.Text()) },
-				"shared_parked": func(v settings.Value) { unlessGiven(flags, "shared", &f.shared, v.Bool()) },
+				"url":           func(v settings.Value) { setUnlessFlagGiven(flags, "broker", &r.BrokerURL, v.Secret()) },
+				"namespace":     func(v settings.Value) { setUnlessFlagGiven(flags, "namespace", &r.Namespace, v.Text()) },
+				"shared_parked": func(v settings.Value) { setUnlessFlagGiven(flags, "shared", &f.shared, v.Bool()) },
 			})
 		},
 	})
@@ -60,7 +60,7 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *root) (*consumeConfig, er
 	return c, errors.Join(mistakes, err)
 }
 
-func unlessGiven[T any](flags *pflag.FlagSet, name string, flag *T, value T) {
+func setUnlessFlagGiven[T any](flags *pflag.FlagSet, name string, flag *T, value T) {
 	if !flags.Changed(name) {
 		*flag = value
 	}
@@ -68,8 +68,8 @@ func unlessGiven[T any](flags *pflag.FlagSet, name string, flag *T, value T) {
 
 var flagInText = regexp.MustCompile(`--[a-z-]+`)
 
-// settingOf is the name of a flag in the file.
-func settingOf(flag string) string {
+// settingName is the name of a flag in the file.
+func settingName(flag string) string {
 	return strings.ReplaceAll(strings.TrimPrefix(flag, "--"), "-", "_")
 }
 
@@ -80,21 +80,21 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 		}
 		q, fields := newQueueFlags(name), settings.Fields{}
 		q.flags.VisitAll(func(flag *pflag.Flag) {
-			fields[settingOf(flag.Name)] = func(v settings.Value) { q.read(flag, v) }
+			fields[settingName(flag.Name)] = func(v settings.Value) { q.readSetting(flag, v) }
 		})
 		v.Fields(fields)
-		if err := q.complete(); err != nil {
+		if err := q.validateAndFill(); err != nil {
 			for line := range strings.Lines(err.Error()) {
 				line = strings.TrimPrefix(strings.TrimSpace(line), fmt.Sprintf("holdfast: %v: ", broker.ErrConfig))
-				key.Fail("has a mistake in this entry: %s", flagInText.ReplaceAllStringFunc(line, settingOf))
+				key.Fail("has a mistake in this entry: %s", flagInText.ReplaceAllStringFunc(line, settingName))
 			}
 		}
 		c.queues = append(c.queues, q)
 	})
 }
 
-// read sets a flag from the file. After a mistake the flag has its default, so that no other mistake follows from it.
-func (q *queueFlags) read(flag *pflag.Flag, v settings.Value) {
+// readSetting sets a flag from the file. After a mistake the flag has its default, so that no other mistake follows from it.
+func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 	flag.Changed = true
 	texts := func() (all []string) {
 		for _, entry := range v.List() {
@@ -108,7 +108,7 @@ func (q *queueFlags) read(flag *pflag.Flag, v settings.Value) {
 	case flag.Name == "ladder" && v.Empty(): // with its rungs commented out, it would park at the first failure
 		v.Fail("has no value: leave it out for the default, or write [] for one attempt")
 	case flag.Name == "ladder":
-		q.ladder = cmp.Or(strings.Join(texts(), ","), "none")
+		q.backoff = cmp.Or(strings.Join(texts(), ","), "none")
 	case flag.Name == "sensitive-keys":
 		q.sensitiveKeys = app.ReadSensitiveKeys(v)
 	case isList:
@@ -117,10 +117,10 @@ func (q *queueFlags) read(flag *pflag.Flag, v settings.Value) {
 		_ = flag.Value.Set(fmt.Sprint(v.Bool()))
 	default:
 		if text := v.Text(); text != "" && flag.Value.Set(text) != nil {
-			v.Fail("must be %s", kindsOfFlags[flag.Value.Type()])
+			v.Fail("must be %s", flagTypeDescriptions[flag.Value.Type()])
 			_ = flag.Value.Set(flag.DefValue)
 		}
 	}
 }
 
-var kindsOfFlags = map[string]string{"int": "a whole number", "float64": "a number", "duration": "a duration, such as 30s"}
+var flagTypeDescriptions = map[string]string{"int": "a whole number", "float64": "a number", "duration": "a duration, such as 30s"}

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// workerThat is a worker that runs a script for each message.
-func workerThat(script string) string {
+// scriptWorker is a worker that runs a script for each message.
+func scriptWorker(script string) string {
 	return `say() { echo "{\"id\":\"$id\",\"verdict\":\"$1\"$2}"; }; echo '{"ready":true}'; ` +
 		`while read -r line; do for id in $(echo "$line" | grep -o '"id":"[^"]*' | cut -c7-); do ` + script + `; done; done`
 }
@@ -32,21 +32,21 @@ func queuesFile(t *testing.T, content string) string {
 	return path
 }
 
-// consuming runs consume until the function that it returns is called.
-func (f *fake) consuming(args ...string) (base string, errOut *log, stop func()) {
+// startConsume runs consume until the function that it returns is called.
+func (f *fake) startConsume(args ...string) (base string, errOut *syncBuffer, stop func()) {
 	f.t.Helper()
 	signals := make(chan os.Signal, 1)
 	base, errOut, ended := f.startServing(signals, append([]string{"consume", "--health-addr", "127.0.0.1:0"}, args...)...)
 	return base, errOut, func() {
 		f.t.Helper()
 		signals <- syscall.SIGTERM
-		if code := <-ended; code != exitOK {
+		if code := <-ended; code != ExitOK {
 			f.t.Errorf("exit code %d\n%s", code, errOut)
 		}
 	}
 }
 
-func (f *fake) awaitBooks(base string, want holdfast.Books) {
+func (f *fake) awaitCounters(base string, want holdfast.Books) {
 	f.t.Helper()
 	testenv.Eventually(f.t, time.Minute, "the books are as wanted", func() bool {
 		var b holdfast.Books
@@ -61,9 +61,9 @@ func TestConsume_worker_parks_no_neighbour(t *testing.T) {
 	if err := f.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{Type: "killer"}); err != nil {
 		t.Fatal(err)
 	}
-	base, errOut, stop := f.consuming("--queue", "orders", "--ladder", "none", "--worker", "--batch", "4", "--batch-wait", "1m", "--concurrency", "2",
-		"--exec", workerThat(`case $line in *killer*) echo ouch >&2; exit 3 ;; esac; say done`))
-	f.awaitBooks(base, holdfast.Books{Received: 8, Done: 7, Parked: 1})
+	base, errOut, stop := f.startConsume("--queue", "orders", "--ladder", "none", "--worker", "--batch", "4", "--batch-wait", "1m", "--concurrency", "2",
+		"--exec", scriptWorker(`case $line in *killer*) echo ouch >&2; exit 3 ;; esac; say done`))
+	f.awaitCounters(base, holdfast.Books{Received: 8, Done: 7, Parked: 1})
 	stop()
 	if parked := f.Messages("orders.parked"); parked[0].Message.Type != "killer" || !strings.Contains(errOut.String(), "(exit status 3): ouch") {
 		t.Errorf("parked %+v\n%s", parked, errOut)
@@ -74,7 +74,7 @@ func TestConsume_worker_that_cannot_start_spends_no_attempt(t *testing.T) {
 	f := newFake(t)
 	f.send(3)
 	mended := filepath.Join(t.TempDir(), "mended")
-	base, errOut, stop := f.consuming("--queue", "orders", "--ladder", "none", "--worker", "--exec", "[ -e '"+mended+"' ] || exit 1; "+workerThat("say done"))
+	base, errOut, stop := f.startConsume("--queue", "orders", "--ladder", "none", "--worker", "--exec", "[ -e '"+mended+"' ] || exit 1; "+scriptWorker("say done"))
 	defer stop()
 	testenv.Eventually(t, time.Minute, "an outage begins", func() bool { return strings.Contains(errOut.String(), "holdfast: outage") })
 	if err := os.WriteFile(mended, nil, 0o600); err != nil {
@@ -91,13 +91,13 @@ func TestConsume_is_not_ready_without_a_worker(t *testing.T) {
 	for _, broken := range []string{"exit 1", "{ sleep 0.01; continue; }"} {
 		f := newFake(t)
 		mended := filepath.Join(t.TempDir(), "mended")
-		base, _, stop := f.consuming("--queue", "orders", "--worker", "--exec", "while :; do [ -e '"+mended+"' ] || "+broken+"; break; done; "+workerThat("say done"))
+		base, _, stop := f.startConsume("--queue", "orders", "--worker", "--exec", "while :; do [ -e '"+mended+"' ] || "+broken+"; break; done; "+scriptWorker("say done"))
 		var h holdfast.Health
 		testenv.Eventually(t, time.Minute, "it is attached", func() bool {
 			get(t, base+"/health", &h)
 			return h.State == holdfast.StateAttached
 		})
-		if code, answer := page(t, base+"/ready"); code != http.StatusServiceUnavailable || !strings.Contains(answer, `"outage"`) || h.Ready() {
+		if code, answer := httpGet(t, base+"/ready"); code != http.StatusServiceUnavailable || !strings.Contains(answer, `"outage"`) || h.Ready() {
 			t.Errorf("%s: /ready says %d, %s", broken, code, answer)
 		}
 		if err := os.WriteFile(mended, nil, 0o600); err != nil {
@@ -113,8 +113,8 @@ func TestConsume_worker_at_a_signal(t *testing.T) {
 		f := newFake(t)
 		f.send(1)
 		finish := filepath.Join(t.TempDir(), "finish")
-		_, errOut, stop := f.consuming("--queue", "orders", "--ladder", "none", "--grace", grace, "--worker",
-			"--exec", workerThat("echo busy >&2; until [ -e '"+finish+"' ]; do sleep 0.01; done; say done"))
+		_, errOut, stop := f.startConsume("--queue", "orders", "--ladder", "none", "--grace", grace, "--worker",
+			"--exec", scriptWorker("echo busy >&2; until [ -e '"+finish+"' ]; do sleep 0.01; done; say done"))
 		testenv.Eventually(t, time.Minute, "the worker has it", func() bool { return strings.Contains(errOut.String(), "stderr=busy") })
 		stopped := make(chan struct{})
 		go func() { stop(); close(stopped) }()
@@ -125,8 +125,8 @@ func TestConsume_worker_at_a_signal(t *testing.T) {
 			}
 		}
 		<-stopped
-		f.depth("orders", left)
-		f.depth("orders.parked", 0)
+		f.wantDepth("orders", left)
+		f.wantDepth("orders.parked", 0)
 	}
 }
 
@@ -136,9 +136,9 @@ func TestConsume_worker_answers_requests(t *testing.T) {
 	if err := f.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{ReplyTo: "caller", CorrelationID: "c-1"}); err != nil {
 		t.Fatal(err)
 	}
-	base, _, stop := f.consuming("--queue", "orders", "--request", "--reply-to", "caller", "--worker", "--exec", workerThat(`say done ',"reply":"NDI="'`))
+	base, _, stop := f.startConsume("--queue", "orders", "--request", "--reply-to", "caller", "--worker", "--exec", scriptWorker(`say done ',"reply":"NDI="'`))
 	defer stop()
-	f.awaitBooks(base, holdfast.Books{Received: 1, Done: 1})
+	f.awaitCounters(base, holdfast.Books{Received: 1, Done: 1})
 	if got := f.Messages("caller"); len(got) != 1 || string(got[0].Message.Body) != "42" || got[0].Message.CorrelationID != "c-1" {
 		t.Errorf("the caller got %+v", got)
 	}
@@ -155,7 +155,7 @@ func TestConsume_config_runs_several_queues(t *testing.T) {
 	if err := f.Publish(t.Context(), broker.Target{Queue: "mail"}, &broker.Message{}); err != nil {
 		t.Fatal(err)
 	}
-	base, _, stop := f.consuming("--config", queuesFile(t, `
+	base, _, stop := f.startConsume("--config", queuesFile(t, `
 broker: {url: {env: SHOP_BROKER}}
 queues:
   mail: {exec: ./no-such-command}
@@ -164,7 +164,7 @@ queues:
     ladder: []
     pass_env: [DATABASE_URL]
     exec: |
-      `+workerThat(`say retry ",\"error\":\"has $SHOP_BROKER$AMQP_URL$DATABASE_URL.\""`)))
+      `+scriptWorker(`say retry ",\"error\":\"has $SHOP_BROKER$AMQP_URL$DATABASE_URL.\""`)))
 	var health []holdfast.Health
 	testenv.Eventually(t, time.Minute, "one queue works while the other waits", func() bool {
 		return get(t, base+"/health", &health) == http.StatusServiceUnavailable && !health[0].OutageSince.IsZero() && health[1].Books.Parked == 3
@@ -177,7 +177,7 @@ queues:
 	if code := get(t, base+"/ready", &answer); code != http.StatusServiceUnavailable || len(answer.Queues) != 2 || !answer.Queues[1].OK {
 		t.Errorf("/ready: %d, %+v", code, answer)
 	}
-	if _, metrics := page(t, base+"/metrics"); !strings.Contains(metrics, `"mail"`) || !strings.Contains(metrics, `"orders"`) {
+	if _, metrics := httpGet(t, base+"/metrics"); !strings.Contains(metrics, `"mail"`) || !strings.Contains(metrics, `"orders"`) {
 		t.Errorf("a queue has no metrics:\n%s", metrics)
 	}
 	stop()
@@ -191,9 +191,9 @@ func TestConsume_config_stops_all_queues_together(t *testing.T) {
 	f.DeclareQueue("mail")
 	f.send(2)
 	file := queuesFile(t, "queues: {mail: {exec: exit 0}, orders: {exec: exit 0}}")
-	f.want(f.run("consume", "--config", file, "--until-idle", "100ms"), exitOK, "mail: received 0:", "orders: received ")
-	f.want(f.run("consume", "--config", file, "--until-idle", "1ms", "--output", "json"), exitOK, `{"queue":"mail","received":0`)
-	f.want(f.run("consume", "--config", queuesFile(t, "queues: {orders: {exec: exit 0}, gone: {exec: exit 0}}")), exitUsage, `"gone"`)
+	f.want(f.run("consume", "--config", file, "--until-idle", "100ms"), ExitOK, "mail: received 0:", "orders: received ")
+	f.want(f.run("consume", "--config", file, "--until-idle", "1ms", "--output", "json"), ExitOK, `{"queue":"mail","received":0`)
+	f.want(f.run("consume", "--config", queuesFile(t, "queues: {orders: {exec: exit 0}, gone: {exec: exit 0}}")), ExitUsage, `"gone"`)
 }
 
 func TestConsume_config_reports_all_mistakes_and_quotes_none(t *testing.T) {
@@ -211,15 +211,15 @@ queues:
   a: {}
   g:
 `))
-	f.want(r, exitUsage, "--tries cannot be used with --config", ":1: the file has no such setting", ":2: env names a variable that is not set",
+	f.want(r, ExitUsage, "--tries cannot be used with --config", ":1: the file has no such setting", ":2: env names a variable that is not set",
 		":4: an entry of queues has no such setting: use batch, batch_wait,", ":5: queues has a mistake in this entry: give either http or exec", "must begin with http",
 		":6: batch_wait must be a duration", ":6: concurrency must be a whole number", ":6: worker must be true or false", "batch needs worker",
 		"ladder: rung 2 is not", "exhausted must be park or hold", "entry: policy: Laps must be 1 to 100", "prefetch must be at least concurrency times batch (50)",
 		"request cannot have a brake", ":9: file cannot be read", "worker needs exec", ":10: queues must have the names", ":11: queues has this setting already", ":12: ")
-	f.want(f.run("consume", "--check", "--config", queuesFile(t, "queues: {a: {exec: x, ladder: }}")), exitUsage, "ladder has no value")
-	f.want(f.run("consume", "--config", queuesFile(t, "")), exitUsage, "names no queue")
-	f.want(f.run("consume", "--config", queuesFile(t, "queues: [secret")), exitUsage, "not valid YAML")
-	f.want(f.run("consume", "--config", "secret"), exitUsage, "cannot be read")
+	f.want(f.run("consume", "--check", "--config", queuesFile(t, "queues: {a: {exec: x, ladder: }}")), ExitUsage, "ladder has no value")
+	f.want(f.run("consume", "--config", queuesFile(t, "")), ExitUsage, "names no queue")
+	f.want(f.run("consume", "--config", queuesFile(t, "queues: [secret")), ExitUsage, "not valid YAML")
+	f.want(f.run("consume", "--config", "secret"), ExitUsage, "cannot be read")
 }
 
 func TestConsume_check(t *testing.T) {
@@ -232,21 +232,21 @@ func TestConsume_check(t *testing.T) {
 		return open(ctx, cfg)
 	}
 	file := queuesFile(t, "broker: {url: 'amqp://file', namespace: shop, shared_parked: true}\nqueues: {orders: {exec: exit 0}}")
-	f.want(f.run("consume", "--config", file, "--check"), exitOK, "orders exists; messages there now: 2", "the configuration works")
+	f.want(f.run("consume", "--config", file, "--check"), ExitOK, "orders exists; messages there now: 2", "the configuration works")
 	if want := (app.Config{URL: "amqp://file", Namespace: "shop", SharedParked: true}); opened != want {
 		t.Errorf("the file does not override the variable: %+v", opened)
 	}
-	f.want(f.run("consume", "--config", file, "--check", "--broker", "amqp://flag", "--namespace", "n", "--shared=false"), exitOK)
+	f.want(f.run("consume", "--config", file, "--check", "--broker", "amqp://flag", "--namespace", "n", "--shared=false"), ExitOK)
 	if want := (app.Config{URL: "amqp://flag", Namespace: "n"}); opened != want {
 		t.Errorf("the flags do not override the file: %+v", opened)
 	}
-	f.depth("orders", 2)
-	f.want(f.run("consume", "--queue", "gone", "--exec", "exit 0", "--check"), exitUsage, "gone")
+	f.wantDepth("orders", 2)
+	f.want(f.run("consume", "--queue", "gone", "--exec", "exit 0", "--check"), ExitUsage, "gone")
 	f.Stop()
-	f.want(f.run("consume", "--config", file, "--check"), exitUnreachable)
+	f.want(f.run("consume", "--config", file, "--check"), ExitUnreachable)
 }
 
-func TestConsume_config_is_as_its_page_says(t *testing.T) {
+func TestConsume_accepts_the_documented_config(t *testing.T) {
 	text, err := os.ReadFile("../../docs/sidecar.md")
 	if err != nil {
 		t.Fatal(err)
@@ -255,5 +255,5 @@ func TestConsume_config_is_as_its_page_says(t *testing.T) {
 	f.DeclareQueue("mail")
 	f.env.Getenv = func(name string) string { return map[string]string{"SHOP_BROKER": "amqp://h"}[name] }
 	example := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindSubmatch(text)[1]
-	f.want(f.run("consume", "--config", queuesFile(t, string(example)), "--check"), exitOK)
+	f.want(f.run("consume", "--config", queuesFile(t, string(example)), "--check"), ExitOK)
 }

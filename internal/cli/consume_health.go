@@ -17,7 +17,7 @@ type queueConsumer struct {
 	workers *sidecar.Workers
 }
 
-func (q queueConsumer) awaySince() time.Time {
+func (q queueConsumer) workersDownSince() time.Time {
 	if q.workers == nil {
 		return time.Time{}
 	}
@@ -27,7 +27,7 @@ func (q queueConsumer) awaySince() time.Time {
 // Check is the consumer's, with an outage while the workers are away.
 func (q queueConsumer) Check() health.Check {
 	c := q.Consumer.Check()
-	if since := q.awaySince(); !since.IsZero() && c.Reason.Ready() {
+	if since := q.workersDownSince(); !since.IsZero() && c.Reason.Ready() {
 		c.Reason, c.Since = health.Outage, since
 	}
 	return c
@@ -42,12 +42,12 @@ func healthHandler(c consumers) http.Handler {
 		for i := range all {
 			h := &all[i]
 			h.Err, h.StuckErr, h.Outage = "", "", ""
-			h.OutageSince = cmp.Or(h.OutageSince, c.list[i].awaySince())
+			h.OutageSince = cmp.Or(h.OutageSince, c.list[i].workersDownSince())
 			if !h.Ready() {
 				code = http.StatusServiceUnavailable
 			}
 		}
-		writeJSON(w, code, oneOrAll(c, all))
+		WriteJSON(w, code, objectOrList(c, all))
 	})
 	var checkers []health.Checker
 	for _, one := range c.list {
@@ -55,12 +55,14 @@ func healthHandler(c consumers) http.Handler {
 	}
 	mux.Handle("GET /ready", health.Readiness(checkers...))
 	mux.Handle("GET /live", health.Liveness(checkers...))
-	mux.HandleFunc("GET /books", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, oneOrAll(c, c.books())) })
+	mux.HandleFunc("GET /books", func(w http.ResponseWriter, _ *http.Request) {
+		WriteJSON(w, http.StatusOK, objectOrList(c, c.counters()))
+	})
 	return mux
 }
 
-func oneOrAll[T any](c consumers, all []T) any {
-	if c.named {
+func objectOrList[T any](c consumers, all []T) any {
+	if c.fromFile {
 		return all
 	}
 	return all[0]

@@ -41,7 +41,7 @@ type queueFlags struct {
 
 	http    string
 	command string
-	pass    []string
+	passEnv []string
 	request bool
 	replyTo []string
 
@@ -49,7 +49,7 @@ type queueFlags struct {
 	batch     int
 	batchWait time.Duration
 
-	ladder    string
+	backoff   string
 	exhausted string
 	policy    holdfast.Policy
 	brake     brake.Config
@@ -68,7 +68,7 @@ func newQueueFlags(name string) *queueFlags {
 	flags.BoolVar(&q.worker, "worker", false, "keep the command of --exec running: it reads a line for each message, and prints a verdict (docs/worker.md)")
 	flags.IntVar(&q.batch, "batch", 0, "give a worker up to `N` messages in one line")
 	flags.DurationVar(&q.batchWait, "batch-wait", 10*time.Millisecond, "how long a batch waits for more messages")
-	flags.StringSliceVar(&q.pass, "pass-env", nil, "pass the environment variable `NAME` to the command of --exec (repeatable); by default the command gets no variables that hold credentials, such as AMQP_URL, DATABASE_URL and AWS_SECRET_ACCESS_KEY")
+	flags.StringSliceVar(&q.passEnv, "pass-env", nil, "pass the environment variable `NAME` to the command of --exec (repeatable); by default the command gets no variables that hold credentials, such as AMQP_URL, DATABASE_URL and AWS_SECRET_ACCESS_KEY")
 	flags.BoolVar(&q.request, "request", false, "treat messages as requests: use a short ladder, and reply with the answer's body or the command's stdout")
 	flags.StringSliceVar(&q.replyTo, "reply-to", nil, "with --request, also reply to this `QUEUE` (repeatable; * at the end matches any ending); without it, reply only to addresses that the broker itself made for a caller")
 	flags.IntVar(&q.prefetch, "prefetch", 0, "how many unacknowledged messages the broker may send; default 100, or twice as many as can be worked on at once")
@@ -81,8 +81,8 @@ func newQueueFlags(name string) *queueFlags {
 
 func (q *queueFlags) addPolicy() {
 	flags, p, usual := q.flags, &q.policy, holdfast.EventPolicy()
-	flags.StringVar(&q.ladder, "ladder", "", "delays between attempts; default "+ladderText(holdfast.EventPolicy())+
-		", or with --request "+ladderText(holdfast.RequestPolicy())+"; none means one attempt")
+	flags.StringVar(&q.backoff, "ladder", "", "delays between attempts; default "+FormatBackoff(holdfast.EventPolicy())+
+		", or with --request "+FormatBackoff(holdfast.RequestPolicy())+"; none means one attempt")
 	flags.DurationVar(&p.Hold, "hold", usual.Hold, "how long a held message waits")
 	flags.IntVar(&p.Laps, "laps", usual.Laps, "how many holds a message may go through before it is parked")
 	flags.IntVar(&p.Crashes, "crashes", usual.Crashes, "how many crashes a message may cause before it is parked without running again")
@@ -99,8 +99,8 @@ func (q *queueFlags) addBrake() {
 	flags.DurationVar(&b.Probe, "brake-probe", defaultBrake.Probe, "the brake: how often to try one message; if that succeeds, the brake releases; 0 is never")
 }
 
-// complete fills in the policy, and returns all mistakes. They quote no text, which may be from a file.
-func (q *queueFlags) complete() (mistakes error) {
+// validateAndFill fills in the policy, and returns all mistakes. They quote no text, which may be from a file.
+func (q *queueFlags) validateAndFill() (mistakes error) {
 	need := func(ok bool, format string, args ...any) {
 		if !ok {
 			mistakes = errors.Join(mistakes, fmt.Errorf(format, args...))
@@ -113,13 +113,13 @@ func (q *queueFlags) complete() (mistakes error) {
 	need(q.batch != 0 || !given("batch-wait"), "--batch-wait needs --batch")
 	need(0 <= q.batch && q.batch <= maxBatch, "--batch must be 1 to %d, or 0 for none, not %d", maxBatch, q.batch)
 	need(0 <= q.batchWait && q.batchWait <= maxBatchWait, "--batch-wait must be 0s to %v, not %v", maxBatchWait, q.batchWait)
-	need(q.batch <= 0 || q.prefetch == 0 || q.prefetch >= q.atOnce(), "--prefetch must be at least --concurrency times --batch (%d), not %d", q.atOnce(), q.prefetch)
+	need(q.batch <= 0 || q.prefetch == 0 || q.prefetch >= q.maxInFlight(), "--prefetch must be at least --concurrency times --batch (%d), not %d", q.maxInFlight(), q.prefetch)
 	need(!q.request || !given("brake"), "--request cannot have a --brake, because a caller waits")
 	need(0 <= q.brake.Share && q.brake.Share < 1, "--brake must be a share of the messages, such as 0.5, or 0 for none, not %v", q.brake.Share)
 	need(q.exhausted == "park" || q.exhausted == "hold", "--exhausted must be park or hold")
 	q.policy.HoldExhausted = q.exhausted == "hold"
 	var err error
-	q.policy.Ladder, err = parseLadder(q.ladder, q.request)
+	q.policy.Ladder, err = ParseBackoff(q.backoff, q.request)
 	return errors.Join(mistakes, err, q.checkLimits(), q.checkURL())
 }
 
@@ -137,13 +137,13 @@ func (q *queueFlags) checkURL() (err error) {
 	return err
 }
 
-// atOnce is how many messages can be worked on at once.
-func (q *queueFlags) atOnce() int { return cmp.Or(q.concurrency, 1) * max(q.batch, 1) }
+// maxInFlight is how many messages can be worked on at once.
+func (q *queueFlags) maxInFlight() int { return cmp.Or(q.concurrency, 1) * max(q.batch, 1) }
 
 func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
 	cfg := holdfast.ConsumerConfig{
-		Queue: q.name, ReplyTo: q.replyTo, Policy: q.policy, Concurrency: q.atOnce(), SensitiveKeys: q.sensitiveKeys,
-		Prefetch: cmp.Or(q.prefetch, min(max(2*q.atOnce(), defaultPrefetch), maxPrefetch)),
+		Queue: q.name, ReplyTo: q.replyTo, Policy: q.policy, Concurrency: q.maxInFlight(), SensitiveKeys: q.sensitiveKeys,
+		Prefetch: cmp.Or(q.prefetch, min(max(2*q.maxInFlight(), defaultPrefetch), maxPrefetch)),
 	}
 	if q.request {
 		cfg.Answer = handle
@@ -159,9 +159,9 @@ func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
 	return cfg
 }
 
-// target returns the configuration of the queue's consumer, and its workers if it has any. secrets are the
+// buildConsumerConfig returns the configuration of the queue's consumer, and its workers if it has any. secrets are the
 // variables that the file reads.
-func (q *queueFlags) target(secrets []string, logger *slog.Logger) (holdfast.ConsumerConfig, *sidecar.Workers, error) {
+func (q *queueFlags) buildConsumerConfig(secrets []string, logger *slog.Logger) (holdfast.ConsumerConfig, *sidecar.Workers, error) {
 	if q.flags.Changed("http") {
 		cfg := sidecar.HTTPConfig{URL: q.http, Concurrency: q.concurrency, Reply: q.request}
 		if !q.request { // a caller waits for no hold
@@ -171,7 +171,7 @@ func (q *queueFlags) target(secrets []string, logger *slog.Logger) (holdfast.Con
 		return q.config(handle), nil, err
 	}
 	command := sidecar.ExecConfig{Command: q.command, Reply: q.request, Without: func(name string) bool {
-		return (secret(name) || slices.Contains(secrets, name)) && !slices.Contains(q.pass, name)
+		return (IsSecretVariable(name) || slices.Contains(secrets, name)) && !slices.Contains(q.passEnv, name)
 	}}
 	if !q.worker {
 		handle, err := sidecar.Exec(command)

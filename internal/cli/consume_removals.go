@@ -13,7 +13,7 @@ const (
 	removalsUnknown = "cannot tell whether a policy deletes parked messages: set HOLDFAST_MANAGEMENT, or run holdfast doctor --queue"
 )
 
-func (c *consumeConfig) places(b broker.Places) (places []string) {
+func (c *consumeConfig) parkedAndHoldQueues(b broker.Places) (places []string) {
 	for _, q := range c.queues {
 		parked, _ := b.ParkedPlace(q.name)
 		places = append(places, parked, b.HoldPlace(q.name))
@@ -22,24 +22,24 @@ func (c *consumeConfig) places(b broker.Places) (places []string) {
 }
 
 // checkRemovals is for consume --check.
-func (r *root) checkRemovals(ctx context.Context, places []string) (all error) {
-	found, err := r.findRemovals(ctx, &managementFlags{}, places)
+func (r *Runtime) checkRemovals(ctx context.Context, places []string) (all error) {
+	found, err := r.RemovalWarnings(ctx, &ManagementFlags{}, places)
 	if err != nil {
-		r.warn("%s (%v)", removalsUnknown, err)
+		r.Warnf("%s (%v)", removalsUnknown, err)
 	}
 	for _, sentence := range found {
-		all = errors.Join(all, usagef("%s: %s", sentence, removalsRemedy))
+		all = errors.Join(all, Usagef("%s: %s", sentence, removalsRemedy))
 	}
 	return all
 }
 
 // logRemovals works in the background, so that a slow management API delays no message.
-func (r *root) logRemovals(ctx context.Context, places []string, logger *slog.Logger) (stop func()) {
+func (r *Runtime) logRemovals(ctx context.Context, places []string, logger *slog.Logger) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		found, err := r.findRemovals(ctx, &managementFlags{}, places)
+		found, err := r.RemovalWarnings(ctx, &ManagementFlags{}, places)
 		if err != nil && ctx.Err() == nil {
 			logger.Info("holdfast: "+removalsUnknown, "why", err)
 		}

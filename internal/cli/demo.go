@@ -24,7 +24,7 @@ type demoFlags struct {
 	keep   bool
 }
 
-func newDemo(r *root) *cobra.Command {
+func NewDemo(r *Runtime) *cobra.Command {
 	var f demoFlags
 	cmd := &cobra.Command{
 		Use:   "demo",
@@ -36,9 +36,9 @@ func newDemo(r *root) *cobra.Command {
 			"It ends with the books. Exit code 0 means that they balance and no order was lost. If you kill\n" +
 			"the demo and start it again with the same --dir, it continues.",
 		Example: "  holdfast demo\n  holdfast demo --keep\n  holdfast demo --json --dir /tmp/shop",
-		Args:    noArgs,
+		Args:    NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			f.json = f.json || r.json()
+			f.json = f.json || r.JSON()
 			if err := f.check(cmd); err != nil {
 				return err
 			}
@@ -57,22 +57,22 @@ func (f *demoFlags) check(cmd *cobra.Command) error {
 	flags := cmd.Flags()
 	for _, name := range []string{"broker", "namespace"} {
 		if flags.Changed(name) {
-			return usagef("demo brings its own broker: leave --%s out", name)
+			return Usagef("demo brings its own broker: leave --%s out", name)
 		}
 	}
 	if flags.Changed("orders") && (f.orders < 1 || f.orders > demo.MaxOrders) {
-		return usagef("--orders must be 1 to %d, not %d", demo.MaxOrders, f.orders)
+		return Usagef("--orders must be 1 to %d, not %d", demo.MaxOrders, f.orders)
 	}
 	return nil
 }
 
-func (f *demoFlags) run(ctx context.Context, r *root) (err error) {
-	dir, remove, err := f.folder()
+func (f *demoFlags) run(ctx context.Context, r *Runtime) (err error) {
+	dir, remove, err := f.makeDir()
 	if err != nil {
 		return err
 	}
 	defer remove()
-	stage, err := f.open(ctx, dir)
+	stage, err := f.openBroker(ctx, dir)
 	if err != nil {
 		return err
 	}
@@ -83,36 +83,36 @@ func (f *demoFlags) run(ctx context.Context, r *root) (err error) {
 		return err
 	}
 	defer db.Close()
-	show := &demoShow{root: r, flags: f, dir: dir}
+	show := &demoRun{Runtime: r, flags: f, dir: dir}
 	play, err := demo.New(stage, show.config(failures.New(db)))
 	if err != nil {
-		return asUsage(err)
+		return AsUsage(err)
 	}
 	defer func() { err = errors.Join(err, play.Close()) }()
 	if f.keep {
-		web, err := demoConsole(r, stage, failures.New(db))
+		web, err := startConsole(r, stage, failures.New(db))
 		if err != nil {
 			return err
 		}
-		defer web.stop()
-		show.console = web.url
+		defer web.Stop()
+		show.console = web.URL
 	}
 	return show.run(ctx, play)
 }
 
-func demoConsole(r *root, stage *demo.Embedded, store *failures.Store) (*healthServer, error) {
+func startConsole(r *Runtime, stage *demo.Embedded, store *failures.Store) (*Server, error) {
 	pages, err := console.Handler(console.Config{
-		Store: store, Name: "demo", Access: console.Access{Local: r.localName()},
+		Store: store, Name: "demo", Access: console.Access{Local: r.LocalUserName()},
 		Brokers: []console.Broker{{Name: demo.BrokerName, Driver: stage, Queues: []string{stage.Queue()}}},
 	})
 	if err != nil {
 		return nil, err
 	}
-	return startServer("the console", "the console", "127.0.0.1:0", pages, slog.New(slog.DiscardHandler))
+	return StartServer("the console", "the console", "127.0.0.1:0", pages, slog.New(slog.DiscardHandler))
 }
 
-// folder makes the folder, and says how to remove it if it is a temporary one.
-func (f *demoFlags) folder() (dir string, remove func(), err error) {
+// makeDir makes the folder, and says how to remove it if it is a temporary one.
+func (f *demoFlags) makeDir() (dir string, remove func(), err error) {
 	if f.dir != "" {
 		// Absolute, since it is printed for terminals that stand elsewhere.
 		if dir, err = filepath.Abs(f.dir); err != nil {
@@ -124,14 +124,14 @@ func (f *demoFlags) folder() (dir string, remove func(), err error) {
 	return dir, func() { _ = os.RemoveAll(dir) }, err
 }
 
-func (f *demoFlags) open(ctx context.Context, dir string) (*demo.Embedded, error) {
+func (f *demoFlags) openBroker(ctx context.Context, dir string) (*demo.Embedded, error) {
 	listen := ""
 	if f.keep {
 		listen = "127.0.0.1:0"
 	}
 	stage, err := demo.OpenEmbedded(ctx, dir, listen)
 	if errors.Is(err, embedded.ErrInUse) {
-		return nil, asUsage(err)
+		return nil, AsUsage(err)
 	}
 	return stage, err
 }

@@ -12,27 +12,27 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/shell"
 )
 
-// demoShow is one run of the command.
-type demoShow struct {
-	*root
+// demoRun is one run of the command.
+type demoRun struct {
+	*Runtime
 	flags   *demoFlags
 	dir     string
 	console string // its URL, with --keep
 }
 
-func (s *demoShow) config(store *failures.Store) demo.Config {
-	cfg := demo.Config{Orders: s.flags.orders, Ledger: demo.LedgerIn(s.dir), Store: store, Pace: demo.Unwatched(), Told: s.line}
+func (s *demoRun) config(store *failures.Store) demo.Config {
+	cfg := demo.Config{Orders: s.flags.orders, Ledger: demo.LedgerIn(s.dir), Store: store, Pace: demo.Unwatched(), Told: s.printLine}
 	if s.StdoutTerminal && !s.flags.json {
-		cfg.Pace, cfg.Example = demo.Watched(), s.line
+		cfg.Pace, cfg.Example = demo.Watched(), s.printLine
 	}
 	return cfg
 }
 
-func (s *demoShow) run(ctx context.Context, play *demo.Play) error {
+func (s *demoRun) run(ctx context.Context, play *demo.Play) error {
 	result, err := play.Run(ctx)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return s.stopped()
+		return s.stoppedError()
 	case err != nil:
 		return err
 	}
@@ -40,28 +40,28 @@ func (s *demoShow) run(ctx context.Context, play *demo.Play) error {
 	if err != nil {
 		return err
 	}
-	if err := s.report(result, s.next(sights)); err != nil {
+	if err := s.report(result, s.nextSteps(sights)); err != nil {
 		return err
 	}
 	if why := result.Verdict(); why != "" {
-		return incomplete(why)
+		return Incomplete(why)
 	}
 	if s.flags.keep {
-		return play.Linger(ctx, s.line)
+		return play.Linger(ctx, s.printLine)
 	}
 	return nil
 }
 
-func (s *demoShow) stopped() error {
+func (s *demoRun) stoppedError() error {
 	if s.flags.dir != "" {
-		return incomplete("stopped before the end; run the same command again to continue")
+		return Incomplete("stopped before the end; run the same command again to continue")
 	}
-	return incomplete("stopped before the end")
+	return Incomplete("stopped before the end")
 }
 
-func (s *demoShow) report(r demo.Result, next string) error {
+func (s *demoRun) report(r demo.Result, next string) error {
 	if s.flags.json {
-		if err := s.emit(r); err != nil {
+		if err := s.EmitJSON(r); err != nil {
 			return err
 		}
 		if s.flags.keep {
@@ -73,32 +73,32 @@ func (s *demoShow) report(r demo.Result, next string) error {
 	return err
 }
 
-func (s *demoShow) line(l string) {
+func (s *demoRun) printLine(l string) {
 	if s.flags.json {
 		return
 	}
 	fmt.Fprintln(s.Stdout, l)
 }
 
-// next is what to try now. The commands can be copied as they stand.
-func (s *demoShow) next(in demo.Sights) string {
-	me := invoked()
+// nextSteps is what to try now. The commands can be copied as they stand.
+func (s *demoRun) nextSteps(in demo.Sights) string {
+	me := programName()
 	switch {
 	case s.flags.keep:
 		return "The service and the store's server run until Ctrl-C.\nOpen the console: " + s.console + "\nOr, in another terminal:\n\n" +
-			s.looks(in) + mending(in)
+			s.browseSuggestions(in) + replaySuggestions(in)
 	case s.flags.dir != "":
-		return "The folder is kept. To look into its failure store:\n\n" + s.looks(in)
+		return "The folder is kept. To look into its failure store:\n\n" + s.browseSuggestions(in)
 	default:
 		return "Next:\n\n" +
-			list(me+" demo --keep", "keeps running, with the web console", me+" consume --help", "the sidecar, for a service in any language",
+			formatCommands(me+" demo --keep", "keeps running, with the web console", me+" consume --help", "the sidecar, for a service in any language",
 				"examples/rabbitmq", "a consumer of RabbitMQ, as a program of your own")
 	}
 }
 
-// looks is the commands that only read.
-func (s *demoShow) looks(in demo.Sights) string {
-	me := invoked()
+// browseSuggestions is the commands that only read.
+func (s *demoRun) browseSuggestions(in demo.Sights) string {
+	me := programName()
 	pairs := []string{
 		"export HOLDFAST_STORE=" + shell.Word(demo.StoreIn(s.dir)), "",
 		"export HOLDFAST_BROKER=" + shell.Word("embedded:"+demo.BrokerIn(s.dir)), "",
@@ -110,21 +110,21 @@ func (s *demoShow) looks(in demo.Sights) string {
 			fmt.Sprint(me, " show ", in.Message), "everything about it",
 			fmt.Sprint(me, " plan show ", in.Plan), "the plan that came too early")
 	}
-	return list(append(pairs, me+" audit", "who did what, and why")...)
+	return formatCommands(append(pairs, me+" audit", "who did what, and why")...)
 }
 
-// mending is the commands that replay the orders that the decoder can read now.
-func mending(in demo.Sights) string {
+// replaySuggestions is the commands that replay the orders that the decoder can read now.
+func replaySuggestions(in demo.Sights) string {
 	if in.Mendable == "" {
 		return ""
 	}
-	return "\nThe decoder is fixed now, too. Replay the orders whose amount is text:\n\n" + list(
-		invoked()+" plan new group:"+in.Mendable+" --malformed --why 'the decoder is fixed'", "",
-		fmt.Sprint(invoked(), " plan start ", in.NextPlan, " --watch"), "")
+	return "\nThe decoder is fixed now, too. Replay the orders whose amount is text:\n\n" + formatCommands(
+		programName()+" plan new group:"+in.Mendable+" --malformed --why 'the decoder is fixed'", "",
+		fmt.Sprint(programName(), " plan start ", in.NextPlan, " --watch"), "")
 }
 
-// list is commands, each with what it does.
-func list(pairs ...string) string {
+// formatCommands is commands, each with what it does.
+func formatCommands(pairs ...string) string {
 	width := 0
 	for i := 0; i < len(pairs); i += 2 {
 		if pairs[i+1] != "" {
@@ -135,15 +135,15 @@ func list(pairs ...string) string {
 	for i := 0; i < len(pairs); i += 2 {
 		line := "  " + pairs[i]
 		if pairs[i+1] != "" {
-			line = pad(line, width+2) + "  # " + pairs[i+1]
+			line = Pad(line, width+2) + "  # " + pairs[i+1]
 		}
 		b.WriteString(line + "\n")
 	}
 	return b.String()
 }
 
-// invoked is this program as it was called.
-func invoked() string {
+// programName is this program as it was called.
+func programName() string {
 	if strings.Contains(filepath.ToSlash(os.Args[0]), "/go-build") {
 		return "go run ./cmd/holdfast"
 	}

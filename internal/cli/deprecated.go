@@ -20,7 +20,7 @@ import (
 const redriveLimit = 1000
 
 // newAsideRedrive does not set cobra's Deprecated, whose notice would go to stdout, among the JSON.
-func newAsideRedrive(r *root, db *storeFlags) *cobra.Command {
+func newAsideRedrive(r *Runtime, db *StoreFlags) *cobra.Command {
 	f := asideReplayFlags{verb: "redriven", replay: redrive}
 	return f.command(r, db, redriveLimit, &cobra.Command{
 		Use:    "redrive [ID…]",
@@ -51,8 +51,8 @@ func (c confirmedAsides) Asides(context.Context, store.AsideFilter) ([]store.Asi
 	return c.rows, nil
 }
 
-// defaultBeatWatch is longer than the time between two beats of a relay with the default lease.
-const defaultBeatWatch = 12 * time.Second
+// defaultHeartbeatWatch is longer than the time between two beats of a relay with the default lease.
+const defaultHeartbeatWatch = 12 * time.Second
 
 func hideFlags(cmd *cobra.Command, names ...string) {
 	for _, name := range names {
@@ -114,39 +114,39 @@ func (f *deprecatedRelayFlags) apply(c *outbox.RelayConfig) (func(context.Contex
 
 func (f *rearmFlags) addDeprecated(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.state, "state", string(store.Failed), "only rows in this `STATE`: failed, or publishing for --class unknown")
-	cmd.Flags().Duration("watch", defaultBeatWatch, "not needed: no relay is at work on a failed row")
+	cmd.Flags().Duration("watch", defaultHeartbeatWatch, "not needed: no relay is at work on a failed row")
 	hideFlags(cmd, "state", "watch")
 }
 
 // applyState narrows the filter to the rows that are left for a person, if --state asks for them.
-func (f *rearmFlags) applyState(r *root, filter *store.Filter) error {
+func (f *rearmFlags) applyState(r *Runtime, filter *store.Filter) error {
 	switch state := store.State(f.state); {
 	case state == store.Failed:
 		return nil
 	case state != store.Publishing:
-		return usagef("--state must be failed or publishing, not %q", f.state)
+		return Usagef("--state must be failed or publishing, not %q", f.state)
 	case filter.Class != store.ClassNone && filter.Class != store.ClassUnknown:
-		return usagef("--state publishing means --class unknown, so it cannot go with --class %s", filter.Class)
+		return Usagef("--state publishing means --class unknown, so it cannot go with --class %s", filter.Class)
 	}
-	r.warn("--state publishing is deprecated, and means --class unknown. If rows of a dead relay are still publishing, start a relay to settle them")
+	r.Warnf("--state publishing is deprecated, and means --class unknown. If rows of a dead relay are still publishing, start a relay to settle them")
 	filter.Class = store.ClassUnknown
 	return nil
 }
 
-func newOutboxStuck(r *root, f *storeFlags) *cobra.Command {
+func newOutboxStuck(r *Runtime, f *StoreFlags) *cobra.Command {
 	var older, watch time.Duration
 	var limit int
 	cmd := &cobra.Command{
 		Use:    "stuck",
 		Short:  "Deprecated: use list --class unknown. List rows that may or may not have been published",
 		Hidden: true,
-		Args:   noArgs,
+		Args:   NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 1 {
-				return usagef("--limit must be a number of rows, not %d", limit)
+				return Usagef("--limit must be a number of rows, not %d", limit)
 			}
 			ctx := cmd.Context()
-			return f.withTables(ctx, r, func(s app.Store) error {
+			return f.WithTables(ctx, r, func(s app.Store) error {
 				alive, err := liveRelays(ctx, r, s, watch)
 				if err != nil {
 					return err
@@ -155,7 +155,7 @@ func newOutboxStuck(r *root, f *storeFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				r.say("%s being published now or stuck; %d stuck for over %s shown", english.Count(total, "row"), len(rows), older)
+				r.Notef("%s being published now or stuck; %d stuck for over %s shown", english.Count(total, "row"), len(rows), older)
 				return r.showRows(rows)
 			})
 		},
@@ -163,20 +163,20 @@ func newOutboxStuck(r *root, f *storeFlags) *cobra.Command {
 	flags := cmd.Flags()
 	flags.DurationVar(&older, "older-than", time.Minute, "only rows claimed longer ago than this `AGE`")
 	flags.IntVar(&limit, "limit", 1000, "at most `N` rows")
-	flags.DurationVar(&watch, "watch", defaultBeatWatch, "how long to watch which relays are alive: more than a third of their lease")
+	flags.DurationVar(&watch, "watch", defaultHeartbeatWatch, "how long to watch which relays are alive: more than a third of their lease")
 	return cmd
 }
 
 // liveRelays returns the ids of the relays that beat within watch.
-func liveRelays(ctx context.Context, r *root, s store.Outbox, watch time.Duration) (alive []string, err error) {
+func liveRelays(ctx context.Context, r *Runtime, s store.Outbox, watch time.Duration) (alive []string, err error) {
 	before, err := s.Status(ctx)
 	if err != nil || len(before.Relays) == 0 {
 		return nil, err
 	}
 	if watch <= 0 {
-		return nil, usagef("--watch must be a length of time, not %v", watch)
+		return nil, Usagef("--watch must be a length of time, not %v", watch)
 	}
-	r.say("watching for %v which relays are alive", watch)
+	r.Notef("watching for %v which relays are alive", watch)
 	select {
 	case <-time.After(watch):
 	case <-ctx.Done():

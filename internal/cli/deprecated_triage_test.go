@@ -18,20 +18,20 @@ import (
 )
 
 func TestDeprecated_setaside_redrive(t *testing.T) {
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	for i, queue := range []string{"orders", "nowhere", "orders"} {
 		m := &holdfast.Message{ID: fmt.Sprint(i), Origin: broker.Origin{Queue: queue}}
-		write(t, db, func(tx *sqlite.Tx) error { return inbox.SetAside(t.Context(), tx, "billing", m, "no_order", "") })
+		inTransaction(t, db, func(tx *sqlite.Tx) error { return inbox.SetAside(t.Context(), tx, "billing", m, "no_order", "") })
 	}
-	f.want(f.run("setaside", "redrive"), exitUsage, "which messages?")
-	f.want(f.run("setaside", "redrive", "--help"), exitOK, "(default 1000)")
-	f.want(f.run("setaside", "redrive", "--all", "--dry-run"), exitOK, "would give back 3 messages")
-	f.want(f.run("setaside", "redrive", "--reason", "other"), exitOK, "gave back 0 of 0")
-	f.want(f.run("setaside", "redrive", "--all"), exitIncomplete, "gave back 1 of 3")
-	f.depth("orders", 1)
+	f.want(f.run("setaside", "redrive"), ExitUsage, "which messages?")
+	f.want(f.run("setaside", "redrive", "--help"), ExitOK, "(default 1000)")
+	f.want(f.run("setaside", "redrive", "--all", "--dry-run"), ExitOK, "would give back 3 messages")
+	f.want(f.run("setaside", "redrive", "--reason", "other"), ExitOK, "gave back 0 of 0")
+	f.want(f.run("setaside", "redrive", "--all"), ExitIncomplete, "gave back 1 of 3")
+	f.wantDepth("orders", 1)
 	r := f.run("setaside", "redrive", "--all", "--to-queue", "orders", "--output", "json")
-	f.want(r, exitOK, `"verb":"redriven"`, `"moved":2`)
-	f.depth("orders", 3)
+	f.want(r, ExitOK, `"verb":"redriven"`, `"moved":2`)
+	f.wantDepth("orders", 3)
 	if !json.Valid([]byte(r.out)) {
 		t.Errorf("stdout is not JSON: %s", r.out)
 	}
@@ -40,9 +40,9 @@ func TestDeprecated_setaside_redrive(t *testing.T) {
 	}
 }
 
-func TestDeprecated_parked_JSON_has_the_totals_of_a_place(t *testing.T) {
+func TestDeprecated_parked_JSON_has_the_totals_of_a_queue(t *testing.T) {
 	f := newFake(t)
-	f.fill(3)
+	f.parkMany(3)
 	var got triage.Summary
 	for line := range strings.Lines(f.run("parked", "--from", "orders.parked", "--output", "json").out) {
 		if strings.Contains(line, `"type":"summary"`) {
@@ -71,11 +71,11 @@ func TestDeprecated_doctor_writes_SARIF(t *testing.T) {
 	f, file := newFake(t), filepath.Join(t.TempDir(), "doctor.sarif")
 	f.env.Getenv = func(string) string { return "" }
 	args := []string{"doctor", "--management", strings.Replace(api.URL, "://", "://u:p@", 1), "--all-vhosts", "--observe", "0", "--fail-on", "never", "--sarif", file}
-	f.want(f.run(args...), exitOK)
+	f.want(f.run(args...), ExitOK)
 	if text, err := os.ReadFile(file); !strings.Contains(string(text), `"ruleId": "HF001"`) {
 		t.Errorf("%s: %v", text, err)
 	}
-	f.want(f.run(append(args, "--watch")...), exitUsage, "none of the others can be")
+	f.want(f.run(append(args, "--watch")...), ExitUsage, "none of the others can be")
 	if help := f.run("doctor", "--help").out; strings.Contains(help, "sarif") {
 		t.Error(help)
 	}

@@ -14,77 +14,77 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
-const nameTheStore = "set HOLDFAST_STORE to the database that serve uses, such as postgres://user:password@host/database or sqlite:FILE"
+const ConfigureStoreHint = "set HOLDFAST_STORE to the database that serve uses, such as postgres://user:password@host/database or sqlite:FILE"
 
-var errWhichStore = usagef("which failure store? There is no ./%s: %s", app.LocalFile, nameTheStore)
+var ErrNotConfigured = Usagef("which failure store? There is no ./%s: %s", app.LocalFile, ConfigureStoreHint)
 
-// deskFlags name the failure store.
-type deskFlags struct{ storeFlags }
+// Flags name the failure store.
+type Flags struct{ StoreFlags }
 
-func (f *deskFlags) add(cmd *cobra.Command) {
-	f.storeFlags.add(cmd)
+func (f *Flags) Add(cmd *cobra.Command) {
+	f.StoreFlags.Add(cmd)
 	cmd.PersistentFlags().Lookup("store").Usage = "`URL` of the failure store (postgres://… or sqlite:FILE); default the one in $HOLDFAST_CONFIG, else $HOLDFAST_STORE, else ./" + app.LocalFile + ", else $DATABASE_URL"
 }
 
-// desk is an open failure store, and the screen that shows it.
-type desk struct {
-	*root
+// Session is an open failure store, and the screen that shows it.
+type Session struct {
+	*Runtime
 	*failures.Store
-	flags  storeFlags
-	status failures.Status
-	close  func()
+	flags    StoreFlags
+	Snapshot failures.Status
+	Close    func()
 }
 
-// address has DATABASE_URL last, because that is often a service's own database.
-func (f *deskFlags) address(r *root) (app.StoreConfig, error) {
-	file, err := app.StoreIn(&settings.File{Name: r.urlFrom("", configVariables), Getenv: r.Getenv})
-	if err != nil && f.url == "" { // the next in line would be another store
-		return app.StoreConfig{}, usagef("the store in HOLDFAST_CONFIG cannot be read: %w", err)
+// Resolve has DATABASE_URL last, because that is often a service's own database.
+func (f *Flags) Resolve(r *Runtime) (app.StoreConfig, error) {
+	file, err := app.StoreIn(&settings.File{Name: r.FlagOrEnv("", ConfigVariables), Getenv: r.Getenv})
+	if err != nil && f.URL == "" { // the next in line would be another store
+		return app.StoreConfig{}, Usagef("the store in HOLDFAST_CONFIG cannot be read: %w", err)
 	}
-	url := r.urlFrom(cmp.Or(f.url, file.URL), storeVariables[:1])
+	url := r.FlagOrEnv(cmp.Or(f.URL, file.URL), StoreVariables[:1])
 	if _, err := os.Stat(app.LocalFile); url == "" && err == nil {
 		url = app.LocalStore
 	}
-	return app.StoreConfig{URL: r.urlFrom(url, storeVariables), Schema: cmp.Or(f.schema, file.Schema), Prefix: cmp.Or(f.prefix, file.Prefix), Existing: true}, nil
+	return app.StoreConfig{URL: r.FlagOrEnv(url, StoreVariables), Schema: cmp.Or(f.Schema, file.Schema), Prefix: cmp.Or(f.Prefix, file.Prefix), Existing: true}, nil
 }
 
-func isFile(url string) bool { return strings.HasPrefix(url, "sqlite:") }
+func IsSQLite(url string) bool { return strings.HasPrefix(url, "sqlite:") }
 
-// open creates nothing.
-func (f *deskFlags) open(ctx context.Context, r *root) (*desk, error) {
-	at, err := f.address(r)
+// Open creates nothing.
+func (f *Flags) Open(ctx context.Context, r *Runtime) (*Session, error) {
+	at, err := f.Resolve(r)
 	if err != nil {
 		return nil, err
 	}
 	if at.URL == "" {
-		return nil, errWhichStore
+		return nil, ErrNotConfigured
 	}
 	db, err := r.OpenStore(ctx, at)
 	if err != nil {
 		return nil, err
 	}
-	d := &desk{root: r, Store: failures.New(db), flags: f.storeFlags, close: db.Close}
-	if d.status, err = d.Status(ctx); err != nil {
+	d := &Session{Runtime: r, Store: failures.New(db), flags: f.StoreFlags, Close: db.Close}
+	if d.Snapshot, err = d.Status(ctx); err != nil {
 		db.Close()
 		return nil, err
 	}
 	return d, nil
 }
 
-// run makes the body of a command that needs the store.
-func (f *deskFlags) run(r *root, do func(ctx context.Context, d *desk, args []string) error) func(*cobra.Command, []string) error {
+// RunE makes the body of a command that needs the store.
+func (f *Flags) RunE(r *Runtime, do func(ctx context.Context, d *Session, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		d, err := f.open(cmd.Context(), r)
+		d, err := f.Open(cmd.Context(), r)
 		if err != nil {
 			return err
 		}
-		defer d.close()
+		defer d.Close()
 		return do(cmd.Context(), d, args)
 	}
 }
 
-// operands checks the number of a command's operands. Like noArgs, it does not quote them.
-func operands(n int) cobra.PositionalArgs {
+// exactArgs checks the number of a command's operands. Like NoArgs, it does not quote them.
+func exactArgs(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {
 			return fmt.Errorf("type it as: %s", cmd.UseLine())
@@ -93,13 +93,13 @@ func operands(n int) cobra.PositionalArgs {
 	}
 }
 
-func (f *deskFlags) queueNames(ctx context.Context, r *root) (names []string) {
-	d, err := f.open(ctx, r)
+func (f *Flags) QueueNames(ctx context.Context, r *Runtime) (names []string) {
+	d, err := f.Open(ctx, r)
 	if err != nil {
 		return nil
 	}
-	defer d.close()
-	for _, b := range d.status.Backlogs {
+	defer d.Close()
+	for _, b := range d.Snapshot.Backlogs {
 		names = append(names, b.Queue)
 	}
 	return names

@@ -19,16 +19,16 @@ import (
 )
 
 type doctorFlags struct {
-	look    examineFlags
-	base    baselineFlags
-	only    []string
-	skip    []string
-	fail    string
-	explain bool
-	junit   string
-	sarif   string
-	watch   bool
-	every   time.Duration
+	sources  sourceFlags
+	baseline baselineFlags
+	only     []string
+	skip     []string
+	failOn   string
+	explain  bool
+	junit    string
+	sarif    string
+	watch    bool
+	every    time.Duration
 }
 
 const (
@@ -39,7 +39,7 @@ const (
 	failNever = "never"
 )
 
-func newDoctor(r *root) *cobra.Command {
+func NewDoctor(r *Runtime) *cobra.Command {
 	var f doctorFlags
 	cmd := &cobra.Command{
 		Use:   "doctor",
@@ -60,16 +60,16 @@ func newDoctor(r *root) *cobra.Command {
 			"  holdfast doctor --prometheus http://prometheus:9090\n" +
 			"  holdfast doctor --baseline accepted.json --fail-on error --junit doctor.xml\n" +
 			"  holdfast doctor --watch --every 1m",
-		Args: noArgs,
+		Args: NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), r) },
 	}
-	f.look.add(cmd)
-	f.base.add(cmd)
+	f.sources.add(cmd)
+	f.baseline.add(cmd)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.only, "only", nil, "run these checks only, by `ID` (repeatable)")
 	flags.StringSliceVar(&f.skip, "skip", nil, "do not run these checks, by `ID` (repeatable)")
 	flags.BoolVar(&f.explain, "explain", false, "also show what users notice, what to keep in mind, and which page to read")
-	flags.StringVar(&f.fail, "fail-on", doctor.Error.String(), "exit with code 1 at this severity or above: info, warning, error or never")
+	flags.StringVar(&f.failOn, "fail-on", doctor.Error.String(), "exit with code 1 at this severity or above: info, warning, error or never")
 	flags.StringVar(&f.junit, "junit", "", "also write the result to `FILE`, as JUnit XML")
 	flags.BoolVar(&f.watch, "watch", false, "keep looking, and report what is new and what is gone")
 	flags.DurationVar(&f.every, "every", defaultDoctorEvery, "how often to look with --watch: 1s to 24h")
@@ -83,7 +83,7 @@ func newDoctor(r *root) *cobra.Command {
 
 // doctor is one run of the command.
 type doctorRun struct {
-	*root
+	*Runtime
 	gather   app.GatherConfig
 	checks   []doctor.Check
 	baseline *doctor.Baseline
@@ -91,7 +91,7 @@ type doctorRun struct {
 	explain  bool
 }
 
-func (f *doctorFlags) run(ctx context.Context, r *root) error {
+func (f *doctorFlags) run(ctx context.Context, r *Runtime) error {
 	d, err := f.prepare(r)
 	if err != nil {
 		return err
@@ -100,34 +100,34 @@ func (f *doctorFlags) run(ctx context.Context, r *root) error {
 		return d.watch(ctx, f.every)
 	}
 	if d.gather.Management != "" && d.gather.Observe > 0 && r.StderrTerminal {
-		r.say("looking twice, with %v between", d.gather.Observe)
+		r.Notef("looking twice, with %v between", d.gather.Observe)
 	}
-	rep, _, err := d.examine(ctx)
+	rep, _, err := d.runChecks(ctx)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(f.files(rep), f.writeSARIF(rep, r.version), f.base.save(r, rep), d.show(rep)); err != nil {
+	if err := errors.Join(f.writeJUnit(rep), f.writeSARIF(rep, r.Version), f.baseline.save(r, rep), d.printReport(rep)); err != nil {
 		return err
 	}
-	return d.verdict(rep)
+	return d.exitError(rep)
 }
 
-func (f *doctorFlags) prepare(r *root) (*doctorRun, error) {
-	d := &doctorRun{root: r, explain: f.explain}
+func (f *doctorFlags) prepare(r *Runtime) (*doctorRun, error) {
+	d := &doctorRun{Runtime: r, explain: f.explain}
 	var err error
-	if d.failOn, err = parseFailOn(f.fail); err != nil {
+	if d.failOn, err = parseFailOn(f.failOn); err != nil {
 		return nil, err
 	}
 	if f.every < minDoctorEvery || f.every > maxDoctorEvery {
-		return nil, usagef("--every must be %v to %v, not %v", minDoctorEvery, maxDoctorEvery, f.every)
+		return nil, Usagef("--every must be %v to %v, not %v", minDoctorEvery, maxDoctorEvery, f.every)
 	}
-	if d.checks, err = pickChecks(doctor.Checks(), f.only, f.skip); err != nil {
+	if d.checks, err = selectChecks(doctor.Checks(), f.only, f.skip); err != nil {
 		return nil, err
 	}
-	if d.baseline, err = f.base.load(); err != nil {
+	if d.baseline, err = f.baseline.load(); err != nil {
 		return nil, err
 	}
-	d.gather, err = f.look.config(r)
+	d.gather, err = f.sources.config(r)
 	d.gather.Recount = !f.watch
 	return d, err
 }
@@ -138,23 +138,23 @@ func parseFailOn(text string) (doctor.Severity, error) {
 	}
 	s, err := doctor.ParseSeverity(text)
 	if err != nil {
-		return 0, usagef("--fail-on must be info, warning, error or never, not %q", text)
+		return 0, Usagef("--fail-on must be info, warning, error or never, not %q", text)
 	}
 	return s, nil
 }
 
-// pickChecks refuses an id that no check has: one mistyped in CI would pass for
+// selectChecks refuses an id that no check has: one mistyped in CI would pass for
 // ever.
-func pickChecks(all []doctor.Check, only, skip []string) ([]doctor.Check, error) {
+func selectChecks(all []doctor.Check, only, skip []string) ([]doctor.Check, error) {
 	named := map[string]bool{}
 	for _, id := range append(slices.Clone(only), skip...) {
 		id = strings.ToUpper(strings.TrimSpace(id))
 		advice, retired := retiredChecks[id]
 		if retired && len(only) > 0 {
-			return nil, usagef("check %s is retired: %s", id, advice)
+			return nil, Usagef("check %s is retired: %s", id, advice)
 		}
 		if !retired && !slices.ContainsFunc(all, func(c doctor.Check) bool { return c.ID == id }) {
-			return nil, usagef("there is no check %q: choose from %s", id, idsOf(all))
+			return nil, Usagef("there is no check %q: choose from %s", id, idsOf(all))
 		}
 		named[id] = true
 	}
@@ -178,8 +178,8 @@ func idsOf(checks []doctor.Check) string {
 	return strings.Join(ids, ", ")
 }
 
-// examine looks once and returns the facts for the next look, too.
-func (d *doctorRun) examine(ctx context.Context) (doctor.Report, *doctor.Facts, error) {
+// runChecks looks once and returns the facts for the next look, too.
+func (d *doctorRun) runChecks(ctx context.Context) (doctor.Report, *doctor.Facts, error) {
 	facts, err := app.Gather(ctx, d.gather)
 	if err != nil {
 		return doctor.Report{}, nil, err
@@ -191,18 +191,18 @@ func (d *doctorRun) examine(ctx context.Context) (doctor.Report, *doctor.Facts, 
 	return rep, facts, nil
 }
 
-// verdict is the exit code. A source that was asked and gave no answer is a
+// exitError is the exit code. A source that was asked and gave no answer is a
 // look that is less than was asked: CI must not pass for it.
-func (d *doctorRun) verdict(rep doctor.Report) error {
+func (d *doctorRun) exitError(rep doctor.Report) error {
 	if d.failOn > 0 && (rep.Worst() >= d.failOn || len(rep.Missed) > 0) {
-		return incomplete("")
+		return Incomplete("")
 	}
 	return nil
 }
 
-// files writes what other programs read.
-func (f *doctorFlags) files(rep doctor.Report) error {
-	failOn, _ := parseFailOn(f.fail)
+// writeJUnit writes what other programs read.
+func (f *doctorFlags) writeJUnit(rep doctor.Report) error {
+	failOn, _ := parseFailOn(f.failOn)
 	return writeReport(f.junit, func(w io.Writer) error { return report.JUnit(w, rep, failOn) })
 }
 
@@ -215,7 +215,7 @@ func writeReport(file string, write func(io.Writer) error) error {
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	if err := os.WriteFile(file, content.Bytes(), 0o644); err != nil {
-		return asUsage(err)
+		return AsUsage(err)
 	}
 	return nil
 }

@@ -29,17 +29,17 @@ func (f *baselineFlags) load() (*doctor.Baseline, error) {
 	}
 	content, err := os.ReadFile(f.file)
 	if err != nil {
-		return nil, asUsage(err)
+		return nil, AsUsage(err)
 	}
 	b, err := doctor.ParseBaseline(content)
 	if err != nil {
-		return nil, asUsage(err)
+		return nil, AsUsage(err)
 	}
 	return b, nil
 }
 
 // save never overwrites: a file that is there holds reasons of people.
-func (f *baselineFlags) save(r *root, rep doctor.Report) error {
+func (f *baselineFlags) save(r *Runtime, rep doctor.Report) error {
 	if f.write == "" {
 		return nil
 	}
@@ -49,15 +49,15 @@ func (f *baselineFlags) save(r *root, rep doctor.Report) error {
 	}
 	file, err := os.OpenFile(f.write, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if errors.Is(err, fs.ErrExist) {
-		return usagef("--write-baseline: %s exists and stays as it is: name another file, and --baseline %s to take over what it accepts", f.write, f.write)
+		return Usagef("--write-baseline: %s exists and stays as it is: name another file, and --baseline %s to take over what it accepts", f.write, f.write)
 	}
 	if err != nil {
-		return asUsage(err)
+		return AsUsage(err)
 	}
 	_, err = file.Write(append(content, '\n'))
 	if err := errors.Join(err, file.Close()); err != nil {
 		return err
 	}
-	r.say("%s to fill in: %s", english.Count(len(rep.Findings), "reason"), f.write)
+	r.Notef("%s to fill in: %s", english.Count(len(rep.Findings), "reason"), f.write)
 	return nil
 }

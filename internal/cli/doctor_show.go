@@ -28,22 +28,22 @@ const (
 	doctorIndent = 14
 )
 
-// show writes a report to stdout.
-func (d *doctorRun) show(rep doctor.Report) error {
-	if d.json() {
+// printReport writes a report to stdout.
+func (d *doctorRun) printReport(rep doctor.Report) error {
+	if d.JSON() {
 		return d.emitReport(rep)
 	}
 	var b strings.Builder
 	for _, s := range []doctor.Severity{doctor.Error, doctor.Warning, doctor.Info} {
-		d.section(&b, s, rep.Findings)
+		d.writeSection(&b, s, rep.Findings)
 	}
 	lines := func(heading string, texts []string) {
 		if len(texts) == 0 {
 			return
 		}
-		fmt.Fprintf(&b, "%s\n\n", d.heading(heading))
+		fmt.Fprintf(&b, "%s\n\n", d.Heading(heading))
 		for _, text := range texts {
-			d.item(&b, "  - ", text)
+			d.writeIndented(&b, "  - ", text)
 		}
 		b.WriteString("\n")
 	}
@@ -55,7 +55,7 @@ func (d *doctorRun) show(rep doctor.Report) error {
 	return err
 }
 
-func (d *doctorRun) section(b *strings.Builder, s doctor.Severity, findings []doctor.Finding) {
+func (d *doctorRun) writeSection(b *strings.Builder, s doctor.Severity, findings []doctor.Finding) {
 	var of []doctor.Finding
 	for _, f := range findings {
 		if f.Severity == s {
@@ -65,69 +65,69 @@ func (d *doctorRun) section(b *strings.Builder, s doctor.Severity, findings []do
 	if len(of) == 0 {
 		return
 	}
-	fmt.Fprintf(b, "%s\n\n", d.tint(english.Count(len(of), severityNoun[s]), s))
+	fmt.Fprintf(b, "%s\n\n", d.colourBySeverity(english.Count(len(of), severityNoun[s]), s))
 	for _, f := range of {
-		d.finding(b, f)
+		d.writeFinding(b, f)
 		b.WriteString("\n")
 	}
 }
 
 var severityNoun = map[doctor.Severity]string{doctor.Error: "error", doctor.Warning: "warning", doctor.Info: "remark"}
 
-// finding writes one with its labels.
-func (d *doctorRun) finding(b *strings.Builder, f doctor.Finding) {
-	fmt.Fprintf(b, "%s  %s\n", d.tint(f.ID, f.Severity), d.heading(printable(f.Subject)))
-	d.item(b, "  ", sentence(f.Summary))
-	d.labelled(b, "seen", f.Evidence)
+// writeFinding writes one with its labels.
+func (d *doctorRun) writeFinding(b *strings.Builder, f doctor.Finding) {
+	fmt.Fprintf(b, "%s  %s\n", d.colourBySeverity(f.ID, f.Severity), d.Heading(Printable(f.Subject)))
+	d.writeIndented(b, "  ", asSentence(f.Summary))
+	d.writeLabelled(b, "seen", f.Evidence)
 	if d.explain {
-		d.labelled(b, "users notice", notEmpty(f.Notice))
+		d.writeLabelled(b, "users notice", listOfNonEmpty(f.Notice))
 	}
-	d.labelled(b, "to do", f.Remedy)
+	d.writeLabelled(b, "to do", f.Remedy)
 	if d.explain {
-		d.labelled(b, "keep in mind", notEmpty(f.Limits))
+		d.writeLabelled(b, "keep in mind", listOfNonEmpty(f.Limits))
 	}
 	if d.explain && f.Runbook != "" {
-		d.labelled(b, "read", []string{runbooks + f.Runbook})
+		d.writeLabelled(b, "read", []string{runbooksURL + f.Runbook})
 	}
 }
 
-// runbooks is where the pages are for somebody who has the program alone.
-const runbooks = "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/"
+// runbooksURL is where the pages are for somebody who has the program alone.
+const runbooksURL = "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/"
 
-// sentence writes a summary, which has neither a capital nor an end stop, as a person
+// asSentence writes a summary, which has neither a capital nor an end stop, as a person
 // reads it.
-func sentence(text string) string {
+func asSentence(text string) string {
 	first, size := utf8.DecodeRuneInString(text)
 	return string(unicode.ToUpper(first)) + text[size:] + "."
 }
 
-func notEmpty(text string) []string {
+func listOfNonEmpty(text string) []string {
 	if text == "" {
 		return nil
 	}
 	return []string{text}
 }
 
-// labelled writes texts below each other, behind one label.
-func (d *doctorRun) labelled(b *strings.Builder, label string, texts []string) {
+// writeLabelled writes texts below each other, behind one label.
+func (d *doctorRun) writeLabelled(b *strings.Builder, label string, texts []string) {
 	for i, text := range texts {
 		head := ""
 		if i == 0 {
 			head = label
 		}
 		// One space at least, also behind the longest label.
-		d.item(b, pad("  "+head, doctorIndent+1), text)
+		d.writeIndented(b, Pad("  "+head, doctorIndent+1), text)
 	}
 }
 
-// item writes a text behind head, and its further lines as far to the right.
-func (d *doctorRun) item(b *strings.Builder, head, text string) {
+// writeIndented writes a text behind head, and its further lines as far to the right.
+func (d *doctorRun) writeIndented(b *strings.Builder, head, text string) {
 	width := doctorWidth
 	if d.StdoutTerminal && d.Width > 0 {
 		width = min(d.Width, doctorWidth)
 	}
 	indent := uniseg.StringWidth(head)
-	for i, line := range wrap(printable(text), width-indent) {
+	for i, line := range wrapWords(Printable(text), width-indent) {
 		if i > 0 {
 			head = strings.Repeat(" ", indent)
 		}
@@ -142,8 +142,8 @@ var remedyCommands = []string{
 	"nats", "aws", "gcloud", "kubectl", "curl", "promtool", "chronyc", "timedatectl", "df", "SELECT", "export",
 }
 
-// wrap breaks text between words; a word that is too long stays whole.
-func wrap(text string, width int) []string {
+// wrapWords breaks text between words; a word that is too long stays whole.
+func wrapWords(text string, width int) []string {
 	words := strings.Fields(text)
 	if len(words) == 0 {
 		return nil
@@ -163,14 +163,14 @@ func wrap(text string, width int) []string {
 	return lines
 }
 
-// tint colours text on stdout by a severity, where that is a terminal and
+// colourBySeverity colours text on stdout by a severity, where that is a terminal and
 // NO_COLOR is not set.
-func (d *doctorRun) tint(text string, s doctor.Severity) string {
-	colour := map[doctor.Severity]string{doctor.Error: red, doctor.Warning: yellow, doctor.Info: bold}[s]
+func (d *doctorRun) colourBySeverity(text string, s doctor.Severity) string {
+	colour := map[doctor.Severity]string{doctor.Error: red, doctor.Warning: Yellow, doctor.Info: Bold}[s]
 	if !d.StdoutTerminal || d.Getenv("NO_COLOR") != "" {
 		return text
 	}
-	return colour + text + plain
+	return colour + text + ResetStyle
 }
 
 func acceptedTexts(all []doctor.Accepted) []string {
@@ -192,7 +192,7 @@ func staleTexts(all []doctor.Stale) []string {
 // doctorSummary is the last line. It names what was looked at: that nothing was found
 // elsewhere proves nothing.
 func doctorSummary(rep doctor.Report) string {
-	n := severities(rep)
+	n := countBySeverity(rep)
 	found := "nothing found"
 	if len(rep.Findings) > 0 {
 		parts := []string{english.Count(n[doctor.Error], "error"), english.Count(n[doctor.Warning], "warning")}
@@ -211,7 +211,7 @@ func doctorSummary(rep doctor.Report) string {
 	return found + "; looked at: " + strings.Join(sources, ", ")
 }
 
-func severities(rep doctor.Report) map[doctor.Severity]int {
+func countBySeverity(rep doctor.Report) map[doctor.Severity]int {
 	n := map[doctor.Severity]int{}
 	for _, f := range rep.Findings {
 		n[f.Severity]++
@@ -233,7 +233,7 @@ type (
 		Type string `json:"type"` // always "baseline"
 		doctor.Stale
 	}
-	blindLine struct {
+	uncheckedLine struct {
 		Type string `json:"type"` // always "blind"
 		Text string `json:"text"`
 	}
@@ -254,23 +254,23 @@ type (
 func (d *doctorRun) emitReport(rep doctor.Report) error {
 	var errs []error
 	for _, f := range rep.Findings {
-		errs = append(errs, d.emit(findingLine{"finding", f}))
+		errs = append(errs, d.EmitJSON(findingLine{"finding", f}))
 	}
 	for _, a := range rep.Accepted {
-		errs = append(errs, d.emit(acceptedLine{"accepted", a}))
+		errs = append(errs, d.EmitJSON(acceptedLine{"accepted", a}))
 	}
 	for _, s := range rep.Stale {
-		errs = append(errs, d.emit(staleLine{"baseline", s}))
+		errs = append(errs, d.EmitJSON(staleLine{"baseline", s}))
 	}
 	for _, text := range rep.Blind {
-		errs = append(errs, d.emit(blindLine{"blind", text}))
+		errs = append(errs, d.EmitJSON(uncheckedLine{"blind", text}))
 	}
 	return errors.Join(append(errs, d.emitSummary(rep))...)
 }
 
 func (d *doctorRun) emitSummary(rep doctor.Report) error {
-	n := severities(rep)
-	return d.emit(summaryLine{
+	n := countBySeverity(rep)
+	return d.EmitJSON(summaryLine{
 		Type: "summary", ExaminedAt: d.Now().UTC(), Errors: n[doctor.Error], Warnings: n[doctor.Warning], Infos: n[doctor.Info],
 		Accepted: len(rep.Accepted), Ran: rep.Ran, Skipped: rep.Skipped, Sources: rep.Sources, Missed: rep.Missed,
 	})

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
-// doctorOn is a run of the command whose output is kept.
-func doctorOn(t *testing.T, env Env) (*doctorRun, *bytes.Buffer) {
+// newTestRun is a run of the command whose output is kept.
+func newTestRun(t *testing.T, env Env) (*doctorRun, *bytes.Buffer) {
 	t.Helper()
 	var out bytes.Buffer
 	env.Stdout, env.Stderr = &out, &out
@@ -23,7 +23,7 @@ func doctorOn(t *testing.T, env Env) (*doctorRun, *bytes.Buffer) {
 		env.Getenv = func(string) string { return "" }
 	}
 	env.Now = func() time.Time { return time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC) }
-	return &doctorRun{root: &root{screen: screen{Env: env, output: outputText}}, failOn: doctor.Warning}, &out
+	return &doctorRun{Runtime: &Runtime{Printer: Printer{Env: env, Output: OutputText}}, failOn: doctor.Warning}, &out
 }
 
 var doctorChecks = []doctor.Check{{ID: "HF901", Needs: doctor.SourceRabbitMQ}, {ID: "HF902", Needs: doctor.SourceStore}}
@@ -44,12 +44,12 @@ func doctorReport(findings ...doctor.Finding) doctor.Report {
 }
 
 func TestDoctor_text(t *testing.T) {
-	d, out := doctorOn(t, Env{})
+	d, out := newTestRun(t, Env{})
 	d.explain = true
 	rep := doctorReport(doctorFinding("HF901", doctor.Error, `queue "orders"`), doctorFinding("HF902", doctor.Info, "queue \"\x1b]0;x\a\""))
 	rep.Findings[1].Evidence = []string{"bound to \x1b[2J"}
 	rep.Blind = []string{"the database orders: store: unreachable: connection refused"}
-	if err := d.show(rep); err != nil {
+	if err := d.printReport(rep); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
@@ -74,8 +74,8 @@ func TestDoctor_text(t *testing.T) {
 }
 
 func TestDoctor_explains_on_request_only(t *testing.T) {
-	d, out := doctorOn(t, Env{})
-	if err := d.show(doctorReport(doctorFinding("HF901", doctor.Error, "queue"))); err != nil {
+	d, out := newTestRun(t, Env{})
+	if err := d.printReport(doctorReport(doctorFinding("HF901", doctor.Error, "queue"))); err != nil {
 		t.Fatal(err)
 	}
 	for _, label := range []string{"users notice", "keep in mind", "runbooks"} {
@@ -88,8 +88,8 @@ func TestDoctor_explains_on_request_only(t *testing.T) {
 func TestDoctor_colours_on_a_terminal_only(t *testing.T) {
 	rep := doctorReport(doctorFinding("HF901", doctor.Error, "queue"))
 	for noColor, want := range map[string]bool{"": true, "1": false} {
-		d, out := doctorOn(t, Env{StdoutTerminal: true, Width: 200, Getenv: func(string) string { return noColor }})
-		if err := d.show(rep); err != nil {
+		d, out := newTestRun(t, Env{StdoutTerminal: true, Width: 200, Getenv: func(string) string { return noColor }})
+		if err := d.printReport(rep); err != nil {
 			t.Fatal(err)
 		}
 		if got := strings.Contains(out.String(), red); got != want {
@@ -115,21 +115,21 @@ func TestDoctor_verdict(t *testing.T) {
 		{missed, doctor.Error, true},
 		{missed, 0, false},
 	} {
-		d, _ := doctorOn(t, Env{})
+		d, _ := newTestRun(t, Env{})
 		d.failOn = tc.failOn
-		if err := d.verdict(tc.rep); (err != nil) != tc.fails {
+		if err := d.exitError(tc.rep); (err != nil) != tc.fails {
 			t.Errorf("%v from %v on, missed %v: %v", tc.rep.Worst(), tc.failOn, tc.rep.Missed, err)
 		}
 	}
 }
 
 func TestDoctor_json_is_one_object_per_line(t *testing.T) {
-	d, out := doctorOn(t, Env{})
-	d.output = outputJSON
+	d, out := newTestRun(t, Env{})
+	d.Output = OutputJSON
 	rep := doctorReport(doctorFinding("HF901", doctor.Error, "queue"))
 	rep.Blind, rep.Stale = []string{"a"}, []doctor.Stale{{Acceptance: doctor.Acceptance{ID: "HF902"}, Expired: true}}
 	rep.Accepted = []doctor.Accepted{{Finding: doctorFinding("HF902", doctor.Info, "row"), By: doctor.Acceptance{Reason: "so"}}}
-	if err := d.show(rep); err != nil {
+	if err := d.printReport(rep); err != nil {
 		t.Fatal(err)
 	}
 	var kinds []string
@@ -146,14 +146,14 @@ func TestDoctor_json_is_one_object_per_line(t *testing.T) {
 }
 
 // TestDoctor_watch: what could not be looked at is not gone.
-func TestDoctor_watch_calls_gone_only_what_could_be_looked_at(t *testing.T) {
-	d, out := doctorOn(t, Env{})
-	w := watched{doctorRun: d, seen: bySubject([]doctor.Finding{
+func TestDoctor_watch_reports_a_finding_gone_only_if_its_check_ran(t *testing.T) {
+	d, out := newTestRun(t, Env{})
+	w := doctorWatcher{doctorRun: d, findings: bySubject([]doctor.Finding{
 		doctorFinding("HF901", doctor.Warning, "queue a"), doctorFinding("HF901", doctor.Warning, "queue b"), doctorFinding("HF902", doctor.Error, "row"),
 	})}
 	rep := doctorReport(doctorFinding("HF901", doctor.Error, "queue a"), doctorFinding("HF901", doctor.Info, "queue c"))
 	rep.Sources = rep.Sources[:1] // the store does not answer
-	if err := w.change(rep); err != nil {
+	if err := w.reportChanges(rep); err != nil {
 		t.Fatal(err)
 	}
 	said := out.String()
@@ -164,7 +164,7 @@ func TestDoctor_watch_calls_gone_only_what_could_be_looked_at(t *testing.T) {
 	}
 	out.Reset()
 	rep.Sources = doctorReport().Sources
-	if err := w.change(rep); err != nil {
+	if err := w.reportChanges(rep); err != nil {
 		t.Fatal(err)
 	}
 	if said := out.String(); !strings.Contains(said, " gone\nHF902  row") || strings.Count(said, "gone")+strings.Count(said, "new") != 1 {
@@ -179,31 +179,31 @@ func TestDoctor_picks_checks(t *testing.T) {
 	}{
 		{nil, nil, "HF901, HF902"}, {[]string{"hf902"}, nil, "HF902"}, {nil, []string{"HF902"}, "HF901"}, {nil, []string{"HF901", "HF902"}, ""},
 	} {
-		picked, err := pickChecks(doctorChecks, tc.only, tc.skip)
+		picked, err := selectChecks(doctorChecks, tc.only, tc.skip)
 		if err != nil || idsOf(picked) != tc.want {
 			t.Errorf("%+v: %s, %v", tc, idsOf(picked), err)
 		}
 	}
-	if _, err := pickChecks(doctorChecks, []string{"HF9"}, nil); exitCode(err) != exitUsage {
+	if _, err := selectChecks(doctorChecks, []string{"HF9"}, nil); ExitCode(err) != ExitUsage {
 		t.Errorf("an id that no check has: %v", err)
 	}
 }
 
 func TestDoctor_never_overwrites_a_baseline(t *testing.T) {
-	d, _ := doctorOn(t, Env{})
+	d, _ := newTestRun(t, Env{})
 	f := baselineFlags{write: filepath.Join(t.TempDir(), "b.json")}
 	rep := doctorReport(doctorFinding("HF901", doctor.Warning, "queue"))
-	if err := f.save(d.root, rep); err != nil {
+	if err := f.save(d.Runtime, rep); err != nil {
 		t.Fatal(err)
 	}
 	before, _ := os.ReadFile(f.write)
-	if err := f.save(d.root, doctorReport()); exitCode(err) != exitUsage {
+	if err := f.save(d.Runtime, doctorReport()); ExitCode(err) != ExitUsage {
 		t.Errorf("a second time: %v", err)
 	}
 	if after, _ := os.ReadFile(f.write); !bytes.Equal(before, after) || len(before) == 0 {
 		t.Errorf("the file was %s and is %s", before, after)
 	}
-	if _, err := (&baselineFlags{file: f.write}).load(); exitCode(err) != exitUsage {
+	if _, err := (&baselineFlags{file: f.write}).load(); ExitCode(err) != ExitUsage {
 		t.Errorf("one without reasons: %v", err)
 	}
 }
@@ -221,7 +221,7 @@ func TestWrap(t *testing.T) {
 		{"äöü äöü", 3, "äöü|äöü"},
 		{"one two", -3, "one|two"},
 	} {
-		if got := strings.Join(wrap(tc.text, tc.width), "|"); got != tc.want {
+		if got := strings.Join(wrapWords(tc.text, tc.width), "|"); got != tc.want {
 			t.Errorf("%q in %d: %q", tc.text, tc.width, got)
 		}
 	}
@@ -230,7 +230,7 @@ func TestWrap(t *testing.T) {
 // TestDoctor_takes_any_name_of_a_queue, since its findings suggest --queue.
 func TestDoctor_takes_any_name_of_a_queue(t *testing.T) {
 	const name = `Fault[a,"b"]`
-	flags := newDoctor(&root{}).Flags()
+	flags := NewDoctor(&Runtime{}).Flags()
 	if err := flags.Set("queue", name); err != nil {
 		t.Fatal(err)
 	}
@@ -241,10 +241,10 @@ func TestDoctor_takes_any_name_of_a_queue(t *testing.T) {
 
 func TestDeprecated_doctor_checks_can_be_skipped_but_not_required(t *testing.T) {
 	all := doctor.Checks()
-	if picked, err := pickChecks(all, nil, []string{"hf002", "HF036", "HF003"}); err != nil || len(picked) != len(all)-1 {
+	if picked, err := selectChecks(all, nil, []string{"hf002", "HF036", "HF003"}); err != nil || len(picked) != len(all)-1 {
 		t.Errorf("%d of %d checks: %v", len(picked), len(all), err)
 	}
-	if _, err := pickChecks(all, []string{"HF002"}, nil); exitCode(err) != exitUsage || !strings.Contains(err.Error(), "use HF001") {
+	if _, err := selectChecks(all, []string{"HF002"}, nil); ExitCode(err) != ExitUsage || !strings.Contains(err.Error(), "use HF001") {
 		t.Error(err)
 	}
 }

@@ -15,73 +15,73 @@ import (
 func (d *doctorRun) watch(ctx context.Context, every time.Duration) error {
 	ticks := time.NewTicker(every)
 	defer ticks.Stop()
-	w := watched{doctorRun: d}
+	w := doctorWatcher{doctorRun: d}
 	for {
-		if err := w.look(ctx); err != nil {
+		if err := w.poll(ctx); err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
-			return w.end()
+			return w.finalError()
 		case <-ticks.C:
 		}
 	}
 }
 
-// watched is what the looks so far have shown.
-type watched struct {
+// doctorWatcher is what the looks so far have shown.
+type doctorWatcher struct {
 	*doctorRun
-	seen  map[subjectKey]doctor.Finding // nil before the first look that succeeded
-	last  doctor.Report
-	blind string // what could not be looked at, as it was told last
-	err   error  // why the last look failed
+	findings  map[subjectKey]doctor.Finding // nil before the first look that succeeded
+	last      doctor.Report
+	unchecked string // what could not be looked at, as it was told last
+	err       error  // why the last look failed
 }
 
 // subjectKey is what a finding is known by from one look to the next.
 type subjectKey struct{ id, subject string }
 
-func (w *watched) look(ctx context.Context) error {
-	rep, facts, err := w.examine(ctx)
+func (w *doctorWatcher) poll(ctx context.Context) error {
+	rep, facts, err := w.runChecks(ctx)
 	switch {
 	case ctx.Err() != nil:
 		return nil
-	case commandExitCode(err) == exitUsage:
+	case CommandExitCode(err) == ExitUsage:
 		return err
 	case err != nil:
-		w.tellBlind(err.Error())
+		w.reportUnchecked(err.Error())
 		w.err = err
 		return nil
 	}
 	w.err, w.last = nil, rep
 	// The look before is the earlier of two looks.
 	w.gather.Before = facts.RabbitMQ
-	if w.seen == nil {
-		w.seen, w.blind = bySubject(rep.Findings), strings.Join(rep.Blind, "\n")
-		return w.show(rep)
+	if w.findings == nil {
+		w.findings, w.unchecked = bySubject(rep.Findings), strings.Join(rep.Blind, "\n")
+		return w.printReport(rep)
 	}
-	w.tellBlind(strings.Join(rep.Blind, "\n"))
-	return w.change(rep)
+	w.reportUnchecked(strings.Join(rep.Blind, "\n"))
+	return w.reportChanges(rep)
 }
 
-// change says what is new, and what is gone of all that could be looked at.
-func (w *watched) change(rep doctor.Report) error {
+// reportChanges says what is new, and what is gone of all that could be looked at.
+func (w *doctorWatcher) reportChanges(rep doctor.Report) error {
 	var errs []error
 	now := bySubject(rep.Findings)
 	for _, f := range rep.Findings {
-		if before, known := w.seen[subjectKey{f.ID, f.Subject}]; !known || before.Severity != f.Severity {
-			errs = append(errs, w.tell("new", f))
+		if before, known := w.findings[subjectKey{f.ID, f.Subject}]; !known || before.Severity != f.Severity {
+			errs = append(errs, w.reportFinding("new", f))
 		}
 	}
-	for key, f := range w.seen {
+	for key, f := range w.findings {
 		switch _, still := now[key]; {
 		case still:
-		case stillLooked(rep, f.ID):
-			errs = append(errs, w.tell("gone", f))
+		case checkDidRun(rep, f.ID):
+			errs = append(errs, w.reportFinding("gone", f))
 		default:
 			now[key] = f // nobody knows
 		}
 	}
-	w.seen = now
+	w.findings = now
 	return errors.Join(errs...)
 }
 
@@ -93,7 +93,7 @@ func bySubject(findings []doctor.Finding) map[subjectKey]doctor.Finding {
 	return all
 }
 
-func stillLooked(rep doctor.Report, id string) bool {
+func checkDidRun(rep doctor.Report, id string) bool {
 	for _, c := range rep.Checks {
 		if c.ID == id {
 			return rep.DidRun(c)
@@ -102,40 +102,40 @@ func stillLooked(rep doctor.Report, id string) bool {
 	return false
 }
 
-func (w *watched) tell(what string, f doctor.Finding) error {
-	if w.json() {
-		return w.emit(findingLine{what, f})
+func (w *doctorWatcher) reportFinding(what string, f doctor.Finding) error {
+	if w.JSON() {
+		return w.EmitJSON(findingLine{what, f})
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s %s\n", stamp(w.Now()), what)
+	fmt.Fprintf(&b, "%s %s\n", Timestamp(w.Now()), what)
 	if what == "new" {
-		w.finding(&b, f)
+		w.writeFinding(&b, f)
 	} else {
-		fmt.Fprintf(&b, "%s  %s\n", f.ID, printable(f.Subject))
+		fmt.Fprintf(&b, "%s  %s\n", f.ID, Printable(f.Subject))
 	}
 	_, err := fmt.Fprintln(w.Stdout, b.String())
 	return err
 }
 
-// tellBlind says once what could not be looked at, and once that it can be
+// reportUnchecked says once what could not be looked at, and once that it can be
 // again.
-func (w *watched) tellBlind(text string) {
-	if text == w.blind {
+func (w *doctorWatcher) reportUnchecked(text string) {
+	if text == w.unchecked {
 		return
 	}
-	w.blind = text
+	w.unchecked = text
 	if text == "" {
-		w.say("%s everything can be looked at again", stamp(w.Now()))
+		w.Notef("%s everything can be looked at again", Timestamp(w.Now()))
 		return
 	}
 	for line := range strings.Lines(text) {
-		w.warn("%s not looked at: %s", stamp(w.Now()), printable(strings.TrimSpace(line)))
+		w.Warnf("%s not looked at: %s", Timestamp(w.Now()), Printable(strings.TrimSpace(line)))
 	}
 }
 
-func (w *watched) end() error {
+func (w *doctorWatcher) finalError() error {
 	if w.err != nil {
 		return w.err
 	}
-	return w.verdict(w.last)
+	return w.exitError(w.last)
 }

@@ -13,25 +13,25 @@ import (
 )
 
 func TestDrained_queues_are_read_from_the_store(t *testing.T) {
-	o := newOffice(t)
-	o.usual()
+	o := newStoreFixture(t)
+	o.storeUsualFailures()
 	o.park("orders.dlq", "on-the-broker", nil)
-	o.do("parked", exitOK, "5 messages", "holdfast groups")
-	o.do("parked orders --field odd=1", exitOK, "2 messages", "its messages are in the failure store")
-	o.do("peek orders --limit 1", exitOK, "ORD-1", "1 of 4 shown")
-	o.do("export orders --error file", exitOK, "c0000004", "exported 1 message")
-	o.do("audit --output json --limit 1", exitOK, `"action":"export started","count":1`)
-	o.do("replay --group "+broker.Fingerprint("bank down"), exitOK, "replayed 1")
+	o.runLine("parked", ExitOK, "5 messages", "holdfast groups")
+	o.runLine("parked orders --field odd=1", ExitOK, "2 messages", "its messages are in the failure store")
+	o.runLine("peek orders --limit 1", ExitOK, "ORD-1", "1 of 4 shown")
+	o.runLine("export orders --error file", ExitOK, "c0000004", "exported 1 message")
+	o.runLine("audit --output json --limit 1", ExitOK, `"action":"export started","count":1`)
+	o.runLine("replay --group "+broker.Fingerprint("bank down"), ExitOK, "replayed 1")
 	o.vars["HOLDFAST_BROKER"] = "nats://h" // which cannot list its queues
-	o.do("parked", exitOK, "4 messages", "only the queues of the failure store")
-	o.do("replay --group "+broker.Fingerprint("elsewhere"), exitIncomplete)
+	o.runLine("parked", ExitOK, "4 messages", "only the queues of the failure store")
+	o.runLine("replay --group "+broker.Fingerprint("elsewhere"), ExitIncomplete)
 }
 
 func TestDrained_queues_never_seem_empty(t *testing.T) {
-	o := newOffice(t)
-	bank, _ := o.usual()
-	other := officeAt(t, filepath.Join(t.TempDir(), "other.db")).vars["HOLDFAST_STORE"]
-	for url, code := range map[string]int{"": exitIncomplete, other: exitIncomplete, "postgres://u:secret@127.0.0.1:1/x": exitUnreachable} {
+	o := newStoreFixture(t)
+	bank, _ := o.storeUsualFailures()
+	other := storeFixtureAt(t, filepath.Join(t.TempDir(), "other.db")).vars["HOLDFAST_STORE"]
+	for url, code := range map[string]int{"": ExitIncomplete, other: ExitIncomplete, "postgres://u:secret@127.0.0.1:1/x": ExitUnreachable} {
 		o.vars["HOLDFAST_STORE"] = url
 		for _, line := range []string{
 			"parked", "parked orders", "peek orders", "show orders x", "export orders", "replay orders", "discard orders --yes", "edit orders x", "answer orders x --body y",
@@ -39,9 +39,9 @@ func TestDrained_queues_never_seem_empty(t *testing.T) {
 		} {
 			want := code
 			if strings.Contains(line, "--group") { // it goes on with the other queues
-				want = exitIncomplete
+				want = ExitIncomplete
 			}
-			r := o.do(line, want, "a failure store has taken the messages of orders.parked", "HOLDFAST_STORE")
+			r := o.runLine(line, want, "a failure store has taken the messages of orders.parked", "HOLDFAST_STORE")
 			if said := r.out + r.errOut; strings.Contains(said, "nothing waits") || strings.Contains(said, "no matching") || strings.Contains(said, "nothing to") {
 				t.Errorf("%s: %s", line, said)
 			}
@@ -50,40 +50,40 @@ func TestDrained_queues_never_seem_empty(t *testing.T) {
 }
 
 func TestDrained_messages_on_their_way_are_not_denied(t *testing.T) {
-	o := newOffice(t)
+	o := newStoreFixture(t)
 	o.park("orders.parked", "unread", nil)
-	o.take("orders.parked")
-	o.do("parked orders", exitIncomplete, "on their way")
-	o.do("parked", exitIncomplete, "on their way")
-	o.fail("x")
+	o.drainOnce("orders.parked")
+	o.runLine("parked orders", ExitIncomplete, "on their way")
+	o.runLine("parked", ExitIncomplete, "on their way")
+	o.storeFailures("x")
 	o.park("orders.parked", "left-behind", nil)
-	o.do("parked orders", exitOK, "1 message that the store has not taken yet")
-	o.do("export orders", exitIncomplete)
-	o.do(o.suggested(o.do("parked orders --no-store", exitOK), "show"), exitOK, "left-behind")
-	o.do("replay orders --no-store", exitOK, "replayed 1", "--no-store leaves them out")
-	o.ok(o.Undrain(t.Context(), "orders.parked"))
-	o.do("parked orders", exitOK, "2 messages")
-	o.do("discard orders", exitIncomplete, "another broker or virtual host")
+	o.runLine("parked orders", ExitOK, "1 message that the store has not taken yet")
+	o.runLine("export orders", ExitIncomplete)
+	o.runLine(o.suggestedCommand(o.runLine("parked orders --no-store", ExitOK), "show"), ExitOK, "left-behind")
+	o.runLine("replay orders --no-store", ExitOK, "replayed 1", "--no-store leaves them out")
+	o.must(o.Undrain(t.Context(), "orders.parked"))
+	o.runLine("parked orders", ExitOK, "2 messages")
+	o.runLine("discard orders", ExitIncomplete, "another broker or virtual host")
 }
 
 func TestDrained_other_queues_need_no_database(t *testing.T) {
-	o := newOffice(t)
+	o := newStoreFixture(t)
 	_, err := o.store.Intake(t.Context(), "main", "orders.parked") // as after a give-back
-	o.ok(err)
+	o.must(err)
 	empty := filepath.Join(t.TempDir(), "service.db")
-	o.ok(os.WriteFile(empty, nil, 0o600))
+	o.must(os.WriteFile(empty, nil, 0o600))
 	for _, url := range []string{o.vars["HOLDFAST_STORE"], "sqlite:" + empty, "postgres://u:secret@127.0.0.1:1/x", "mysql://u:secret@h/"} {
 		o.vars["HOLDFAST_STORE"], o.vars["DATABASE_URL"] = "", url
 		o.park("orders.parked", "a", nil)
-		o.do("parked orders", exitOK, "1 message")
-		o.do("replay orders", exitOK, "replayed 1")
+		o.runLine("parked orders", ExitOK, "1 message")
+		o.runLine("replay orders", ExitOK, "replayed 1")
 	}
 }
 
 func TestDrained_verbs_suggest_a_plan_of_the_same_messages(t *testing.T) {
-	o := newOffice(t)
-	bank, file := o.usual()
-	o.do("groups join "+file+" "+bank, exitOK)
+	o := newStoreFixture(t)
+	bank, file := o.storeUsualFailures()
+	o.runLine("groups join "+file+" "+bank, ExitOK)
 	cases := []struct {
 		line, says string
 		want       []int64
@@ -96,40 +96,40 @@ func TestDrained_verbs_suggest_a_plan_of_the_same_messages(t *testing.T) {
 		{"edit orders c0000002 --set-header 'a=b c'", "number:2 queue:orders --edit", []int64{2}},
 	}
 	for i, c := range cases {
-		cases[i].line = o.suggested(o.do(c.line, exitIncomplete, "nothing was done", c.says), "plan new")
+		cases[i].line = o.suggestedCommand(o.runLine(c.line, ExitIncomplete, "nothing was done", c.says), "plan new")
 	}
-	o.fail("bank 3 is down")
+	o.storeFailures("bank 3 is down")
 	for i, c := range cases {
-		o.do(c.line, exitOK)
+		o.runLine(c.line, ExitOK)
 		items, err := o.store.Plans.Items(t.Context(), int64(i+1), false, failures.Paging{})
 		if !slices.EqualFunc(items.Items, c.want, func(item failures.Item, n int64) bool { return item.Number == n }) {
 			t.Errorf("%s has %v, want %v (%v)", c.line, items.Items, c.want, err)
 		}
-		o.want(o.run("plan", "cancel", fmt.Sprint(i+1)), exitOK)
+		o.want(o.run("plan", "cancel", fmt.Sprint(i+1)), ExitOK)
 	}
-	o.do("replay orders --to origin", exitIncomplete, "queues only")
-	o.do("discard orders --error ORD", exitIncomplete, "no waiting message fits")
-	o.do("replay orders --output json", exitIncomplete, `"type":"result"`)
+	o.runLine("replay orders --to origin", ExitIncomplete, "queues only")
+	o.runLine("discard orders --error ORD", ExitIncomplete, "no waiting message fits")
+	o.runLine("replay orders --output json", ExitIncomplete, `"type":"result"`)
 }
 
 func TestDrained_requests_are_answered_by_a_plan(t *testing.T) {
-	o := newOffice(t)
-	o.usual()
+	o := newStoreFixture(t)
+	o.storeUsualFailures()
 	o.DeclareQueue("replies")
-	o.do("answer orders c0000002 --body {}", exitIncomplete, "start holdfast serve")
+	o.runLine("answer orders c0000002 --body {}", ExitIncomplete, "start holdfast serve")
 	o.serve("orders.parked")
-	o.do("answer orders c0000002 --body {}", exitOK, "answered 1")
-	o.do("peek x --from replies", exitOK, "{}")
+	o.runLine("answer orders c0000002 --body {}", ExitOK, "answered 1")
+	o.runLine("peek x --from replies", ExitOK, "{}")
 }
 
 func TestDrained_verbs_suggest_no_plan_for_an_id_that_different_messages_have(t *testing.T) {
-	o := newOffice(t)
+	o := newStoreFixture(t)
 	o.park("orders.parked", "one-event", nil)
 	o.park("orders.parked", "one-event", func(_ *broker.Capture, m *broker.Message) { m.Headers["tenant"] = "globex" })
-	o.fail()
+	o.storeFailures()
 	for _, line := range []string{"discard orders --id one-event", "replay orders --id one-event", "edit orders one-event --set-header a=b"} {
-		o.do(line, exitIncomplete, "nothing was done", "have the same id")
+		o.runLine(line, ExitIncomplete, "nothing was done", "have the same id")
 	}
-	o.do("peek orders --id one-event", exitOK, "2 of 2 shown")
-	o.do("discard orders --id #2", exitIncomplete, "plan new number:2 --discard")
+	o.runLine("peek orders --id one-event", ExitOK, "2 of 2 shown")
+	o.runLine("discard orders --id #2", ExitIncomplete, "plan new number:2 --discard")
 }

@@ -17,15 +17,15 @@ import (
 )
 
 type editFlags struct {
-	changes   changeFlags
-	place     placeFlags
-	toQueue   string
-	dryRun    bool
-	wait      time.Duration
-	permitted bool // --retry-permitted
+	changes        ChangeFlags
+	location       locationFlags
+	toQueue        string
+	dryRun         bool
+	wait           time.Duration
+	retryPermitted bool // --retry-permitted
 }
 
-func newEdit(r *root) *cobra.Command {
+func NewEdit(r *Runtime) *cobra.Command {
 	var f editFlags
 	cmd := &cobra.Command{
 		Use:   "edit Q ID",
@@ -37,71 +37,71 @@ func newEdit(r *root) *cobra.Command {
 		Args:    queueAndID,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			return f.place.withBroker(ctx, r, func(b app.Broker) error {
-				flags := slices.Concat([]string{"--edit"}, f.changes.asFlags(), replayOptions(failures.Request{Queue: f.toQueue, RetryPermitted: f.permitted}))
-				if err := f.place.drained.divert(ctx, wish{queues: args[:1], pick: selectFlags{ids: args[1:]}, own: f.toQueue == "", flags: flags}); err != nil {
+			return f.location.withBroker(ctx, r, func(b app.Broker) error {
+				flags := slices.Concat([]string{"--edit"}, f.changes.Args(), ReplayFlagArgs(failures.Request{Queue: f.toQueue, RetryPermitted: f.retryPermitted}))
+				if err := f.location.broker.redirectToPlan(ctx, moveRequest{queues: args[:1], selector: selectFlags{ids: args[1:]}, namedQueuesOnly: f.toQueue == "", planArgs: flags}); err != nil {
 					return err
 				}
-				o := triage.ReplayOptions{Queue: args[0], ID: triage.NewReplayID(), RetryPermitted: f.permitted}
+				o := triage.ReplayOptions{Queue: args[0], ID: triage.NewReplayID(), RetryPermitted: f.retryPermitted}
 				r.warnOfCopies(&o)
 				if f.toQueue != "" {
 					o.Queue, o.Force = f.toQueue, true
 				}
-				p := f.place.place(b, args[0])
-				if _, err := f.place.reachFor(ctx, r, b, p, args[1]); err != nil {
+				p := f.location.queueFor(b, args[0])
+				if _, err := f.location.prepareBrowseByID(ctx, r, b, p, args[1]); err != nil {
 					return err
 				}
-				proof, err := r.follow(ctx, b, &o, f.wait)
+				proof, err := r.watchReplay(ctx, b, &o, f.wait)
 				if err != nil {
 					return err
 				}
-				proof.from(b, p, o.Queue)
-				m, err := triage.EditAndReplay(ctx, b, p, args[1], o, func(m *broker.Stored) (triage.Edit, error) { return f.change(ctx, r, b, m, o.Queue) })
-				f.changes.leave(r, err)
+				proof.addQueues(b, p, o.Queue)
+				m, err := triage.EditAndReplay(ctx, b, p, args[1], o, func(m *broker.Stored) (triage.Edit, error) { return f.confirmEdit(ctx, r, b, m, o.Queue) })
+				f.changes.CleanUpDraft(r, err)
 				switch {
-				case errors.Is(err, errRehearsed):
-					return f.rehearsed(r, m)
+				case errors.Is(err, errDryRun):
+					return f.printDryRun(r, m)
 				case err == nil:
-					err = r.edited(m, o)
+					err = r.printEdited(m, o)
 				}
-				return proof.prove(ctx, b, o.ID, err)
+				return proof.waitAndReport(ctx, b, o.ID, err)
 			})
 		},
 	}
-	f.place.add(cmd)
-	f.place.management.addURL(cmd)
-	f.changes.addChanges(cmd)
+	f.location.add(cmd)
+	f.location.management.AddURL(cmd)
+	f.changes.Add(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.toQueue, "to-queue", "", "send it to this `QUEUE`, whatever it says about its origin")
-	flags.StringVar(&f.changes.by, "by", "", "`WHO` makes the change, as recorded in the message; default the current user")
+	flags.StringVar(&f.changes.Author, "by", "", "`WHO` makes the change, as recorded in the message; default the current user")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "show the difference, and change nothing")
-	addRetryPermitted(cmd, &f.permitted)
+	AddRetryPermitted(cmd, &f.retryPermitted)
 	addWait(cmd, &f.wait)
 	return cmd
 }
 
-// errRehearsed ends a dry run.
-var errRehearsed = errors.New("nothing was changed")
+// errDryRun ends a dry run.
+var errDryRun = errors.New("nothing was changed")
 
-// change is what the person wants of m, once he has seen the difference.
-func (f *editFlags) change(ctx context.Context, r *root, b app.Broker, m *broker.Stored, to string) (e triage.Edit, err error) {
-	if e, err = f.changes.compose(ctx, r, m); err != nil {
+// confirmEdit is what the person wants of m, once he has seen the difference.
+func (f *editFlags) confirmEdit(ctx context.Context, r *Runtime, b app.Broker, m *broker.Stored, to string) (e triage.Edit, err error) {
+	if e, err = f.changes.Compose(ctx, r, m); err != nil {
 		return e, err
 	}
-	for _, line := range f.changes.shown {
-		r.say("%s", line)
+	for _, line := range f.changes.Diff {
+		r.Notef("%s", line)
 	}
 	if depth, err := b.Depth(ctx, to); err == nil { // else the copy tells
 		r.warnDetour(b, m.Queue, destination{Depth: depth, name: to})
 		r.warnUnconsumed(destination{Depth: depth, name: to}, triage.ExpirationDrop)
 	}
-	if err := r.checkOverflow(ctx, b, &f.place.management, f.dryRun, to); err != nil {
+	if err := r.CheckOverflow(ctx, b, &f.location.management, f.dryRun, to); err != nil {
 		return e, err
 	}
 	if f.dryRun {
-		return e, errRehearsed
+		return e, errDryRun
 	}
-	return e, r.confirm(ctx, "Replay it so?")
+	return e, r.Confirm(ctx, "Replay it so?")
 }
 
 // editLine is the result of edit in --output json.
@@ -114,19 +114,19 @@ type editLine struct {
 	Difference []string `json:"difference,omitempty"`
 }
 
-// rehearsed gives machines the result of a dry run. People have seen it already.
-func (f *editFlags) rehearsed(r *root, m *broker.Stored) error {
-	if !r.json() {
+// printDryRun gives machines the result of a dry run. People have seen it already.
+func (f *editFlags) printDryRun(r *Runtime, m *broker.Stored) error {
+	if !r.JSON() {
 		return nil
 	}
-	return r.emit(editLine{Type: "result", Verb: "edited", ID: triage.Name(m), DryRun: true, Difference: f.changes.shown})
+	return r.EmitJSON(editLine{Type: "result", Verb: "edited", ID: triage.Name(m), DryRun: true, Difference: f.changes.Diff})
 }
 
-func (r *root) edited(m *broker.Stored, o triage.ReplayOptions) error {
-	if r.json() {
-		return r.emit(editLine{Type: "result", Verb: "edited", ID: triage.Name(m), ReplayID: o.ID})
+func (r *Runtime) printEdited(m *broker.Stored, o triage.ReplayOptions) error {
+	if r.JSON() {
+		return r.EmitJSON(editLine{Type: "result", Verb: "edited", ID: triage.Name(m), ReplayID: o.ID})
 	}
 	_, err := fmt.Fprintf(r.Stdout, "edited %s: the changed message is in %s, and the original is removed; replay id %s\n",
-		printable(cmp.Or(triage.Name(m), fmt.Sprintf("#%d", m.Position+1))), printable(o.Queue), o.ID)
+		Printable(cmp.Or(triage.Name(m), fmt.Sprintf("#%d", m.Position+1))), Printable(o.Queue), o.ID)
 	return err
 }

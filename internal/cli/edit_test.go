@@ -15,27 +15,27 @@ import (
 
 func TestEdit(t *testing.T) {
 	f := newFake(t)
-	f.fill(2)
+	f.parkMany(2)
 	path := filepath.Join(t.TempDir(), "body")
 	if err := os.WriteFile(path, []byte(`{"id":"mended"}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	args := []string{"edit", "orders", "capture-02", "--body", path, "--set-header", "tenant=other", "--by", "me"}
 	all := []string{"+ tenant: other", `-   "id": "capture-02"`, `+   "id": "mended"`}
-	f.want(f.run(append(args, "--dry-run")...), exitOK, all...)
-	f.depth("orders.parked", 2)
-	f.want(f.run(args...), exitOK, append(all, "edited capture-02: the changed message is in orders")...)
-	f.depth("orders.parked", 1)
+	f.want(f.run(append(args, "--dry-run")...), ExitOK, all...)
+	f.wantDepth("orders.parked", 2)
+	f.want(f.run(args...), ExitOK, append(all, "edited capture-02: the changed message is in orders")...)
+	f.wantDepth("orders.parked", 1)
 	m := f.Messages("orders")[0].Message
 	if string(m.Body) != `{"id":"mended"}` || m.Headers["tenant"] != "other" || m.Headers[broker.HeaderEditedBy] != "me" ||
 		!strings.Contains(m.Headers[broker.HeaderEdited].(string), "body, header tenant") {
 		t.Errorf("%s with %v", m.Body, m.Headers)
 	}
-	f.want(f.run("edit", "orders", "capture-01"), exitUsage, "what should change?")
-	f.want(f.run("edit", "orders", "capture-01", "--remove-header", "none"), exitUsage, "nothing was changed")
-	f.want(f.run("edit", "orders", "capture-01", "--set-header", "x-holdfast-reason=none"), exitUsage, "not Holdfast's own")
+	f.want(f.run("edit", "orders", "capture-01"), ExitUsage, "what should change?")
+	f.want(f.run("edit", "orders", "capture-01", "--remove-header", "none"), ExitUsage, "nothing was changed")
+	f.want(f.run("edit", "orders", "capture-01", "--set-header", "x-holdfast-reason=none"), ExitUsage, "not Holdfast's own")
 	f.consume(t, func(context.Context, *holdfast.Message) error { return nil })
-	f.want(f.run("edit", "orders", "capture-01", "--body", path, "--wait", "--output", "json"), exitOK, `"verb":"edited"`, `"ends":{"processed":1}`)
+	f.want(f.run("edit", "orders", "capture-01", "--body", path, "--wait", "--output", "json"), ExitOK, `"verb":"edited"`, `"ends":{"processed":1}`)
 }
 
 // TestEmptyInput_replaces_nothing: in "jq … | holdfast edit --body -", a jq that fails leaves an empty pipe.
@@ -48,27 +48,27 @@ func TestEmptyInput_replaces_nothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{{"edit", "--body", "-"}, {"edit", "--body", empty}, {"answer"}, {"answer", "--file", empty}} {
-		f.want(f.run(append(args, "orders", "#1")...), exitUsage, "is empty")
-		f.depth("orders.parked", 1)
+		f.want(f.run(append(args, "orders", "#1")...), ExitUsage, "is empty")
+		f.wantDepth("orders.parked", 1)
 	}
-	f.want(f.run("edit", "orders", "#1", "--body", os.DevNull), exitOK, "edited request-1")
+	f.want(f.run("edit", "orders", "#1", "--body", os.DevNull), ExitOK, "edited request-1")
 }
 
 func TestEdit_dry_run_in_JSON(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
+	f.parkMany(1)
 	r := f.run("edit", "orders", "#1", "--set-header=new=1", "--dry-run", "--output=json")
-	f.want(r, exitOK)
+	f.want(r, ExitOK)
 	if want := `{"type":"result","verb":"edited","id":"capture-01","dry_run":true,"difference":["+ new: 1"]}` + "\n"; r.out != want {
 		t.Errorf("got %q, want %q", r.out, want)
 	}
-	f.depth("orders.parked", 1)
+	f.wantDepth("orders.parked", 1)
 }
 
 func TestEdit_shows_a_change_of_white_space(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
-	f.want(f.runWith(`{"id": "capture-01"}`, "edit", "orders", "#1", "--body=-", "--dry-run"), exitOK, "only white space")
+	f.parkMany(1)
+	f.want(f.runWith(`{"id": "capture-01"}`, "edit", "orders", "#1", "--body=-", "--dry-run"), ExitOK, "only white space")
 }
 
 func TestEdit_keeps_the_type_of_a_header(t *testing.T) {
@@ -76,10 +76,10 @@ func TestEdit_keeps_the_type_of_a_header(t *testing.T) {
 	f.park("orders.parked", "a", func(_ *broker.Capture, m *broker.Message) {
 		m.Headers = map[string]any{"n": int32(1), "at": now, "raw": []byte("a"), "table": map[string]any{"a": "b"}, "empty": ""}
 	})
-	f.want(f.run("edit", "orders", "#1", "--dry-run", "--remove-header=empty"), exitOK, "- empty")
-	f.want(f.run("edit", "orders", "#1", "--dry-run", "--set-header=table={}"), exitUsage, "a list or a table cannot be set")
-	f.want(f.run("edit", "orders", "#1", "--dry-run", "--set-header=n=3000000000"), exitUsage, "is no int32")
-	f.want(f.run("edit", "orders", "#1", "--set-header=n=2", "--set-header=at=2026-01-01T00:00:00Z", "--set-header=raw=b"), exitOK)
+	f.want(f.run("edit", "orders", "#1", "--dry-run", "--remove-header=empty"), ExitOK, "- empty")
+	f.want(f.run("edit", "orders", "#1", "--dry-run", "--set-header=table={}"), ExitUsage, "a list or a table cannot be set")
+	f.want(f.run("edit", "orders", "#1", "--dry-run", "--set-header=n=3000000000"), ExitUsage, "is no int32")
+	f.want(f.run("edit", "orders", "#1", "--set-header=n=2", "--set-header=at=2026-01-01T00:00:00Z", "--set-header=raw=b"), ExitOK)
 	h := f.Messages("orders")[0].Message.Headers
 	if got := fmt.Sprintf("%T %T %T", h["n"], h["at"], h["raw"]); got != "int32 time.Time []uint8" {
 		t.Errorf("the types are %s", got)
@@ -89,28 +89,28 @@ func TestEdit_keeps_the_type_of_a_header(t *testing.T) {
 func TestEdit_in_an_editor(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	f := newFake(t).terminal()
-	f.fill(1)
+	f.parkMany(1)
 	f.env.Getenv = func(name string) string {
 		return map[string]string{"EDITOR": "sed -i s/capture/mended/", "HOLDFAST_BROKER": "amqp://fake"}[name]
 	}
 	r := f.runWith("n\n", "edit", "orders", "capture-01")
-	f.want(r, exitIncomplete, `+   "id": "mended-01"`, "Replay it so? [y/N]", "nothing was done", "your text is saved")
-	f.depth("orders.parked", 1)
-	f.want(f.run("edit", "orders", "capture-01", "--dry-run"), exitOK, `+   "id": "mended-01"`, "your text is saved")
+	f.want(r, ExitIncomplete, `+   "id": "mended-01"`, "Replay it so? [y/N]", "nothing was done", "your text is saved")
+	f.wantDepth("orders.parked", 1)
+	f.want(f.run("edit", "orders", "capture-01", "--dry-run"), ExitOK, `+   "id": "mended-01"`, "your text is saved")
 	_, draft, _ := strings.Cut(r.errOut, "add --body ")
 	draft, _, _ = strings.Cut(draft, "\n")
-	f.want(f.runWith("y\n", "edit", "orders", "capture-01", "--body", draft), exitOK, "edited capture-01")
-	f.fill(1)
-	f.want(f.runWith("y\n", "edit", "orders", "capture-01"), exitOK, "edited capture-01")
+	f.want(f.runWith("y\n", "edit", "orders", "capture-01", "--body", draft), ExitOK, "edited capture-01")
+	f.parkMany(1)
+	f.want(f.runWith("y\n", "edit", "orders", "capture-01"), ExitOK, "edited capture-01")
 	if m := f.Messages("orders"); len(m) != 2 || string(m[0].Message.Body) != `{"id":"mended-01"}` || string(m[1].Message.Body) != `{"id":"mended-01"}` {
 		t.Errorf("%+v", m)
 	}
-	f.fill(1)
+	f.parkMany(1)
 	f.env.Getenv = func(name string) string {
 		return map[string]string{"EDITOR": "false", "HOLDFAST_BROKER": "amqp://fake"}[name]
 	}
-	f.want(f.run("edit", "orders", "capture-01"), exitIncomplete, "the editor ended with an error")
-	f.depth("orders.parked", 1)
+	f.want(f.run("edit", "orders", "capture-01"), ExitIncomplete, "the editor ended with an error")
+	f.wantDepth("orders.parked", 1)
 	if left, err := os.ReadDir(os.TempDir()); err != nil || len(left) != 2 {
 		t.Errorf("%v, %v: there is more than the two drafts from before", left, err)
 	}
@@ -124,12 +124,12 @@ func TestEdit_keeps_what_an_editor_has_saved(t *testing.T) {
 		"is told to end":     "edit() { echo mended > $1; kill -TERM $$; }; edit",
 	} {
 		f := newFake(t).terminal()
-		f.fill(1)
+		f.parkMany(1)
 		f.env.Getenv = func(name string) string {
 			return map[string]string{"EDITOR": editor, "HOLDFAST_BROKER": "amqp://fake"}[name]
 		}
 		r := f.run("edit", "orders", "capture-01")
-		f.want(r, exitIncomplete, "the editor ended with an error", "your text is saved")
+		f.want(r, ExitIncomplete, "the editor ended with an error", "your text is saved")
 		_, draft, _ := strings.Cut(r.errOut, "add --body ")
 		draft, _, _ = strings.Cut(draft, "\n")
 		if kept, err := os.ReadFile(draft); string(kept) != "mended\n" {
@@ -141,7 +141,7 @@ func TestEdit_keeps_what_an_editor_has_saved(t *testing.T) {
 // TestEdit_leaves_the_interrupt_key_to_the_editor: the terminal sends it to both, and emacs uses it.
 func TestEdit_leaves_the_interrupt_key_to_the_editor(t *testing.T) {
 	f := newFake(t).terminal()
-	f.fill(1)
+	f.parkMany(1)
 	dir := t.TempDir()
 	opened, goOn := filepath.Join(dir, "opened"), filepath.Join(dir, "go-on")
 	if out, err := exec.Command("mkfifo", opened, goOn).CombinedOutput(); err != nil {
@@ -158,7 +158,7 @@ func TestEdit_leaves_the_interrupt_key_to_the_editor(t *testing.T) {
 		signals <- os.Interrupt
 		_ = os.WriteFile(goOn, []byte("\n"), 0)
 	}()
-	f.want(f.runWith("y\n", "edit", "orders", "capture-01"), exitOK, "+ 42", "edited capture-01")
+	f.want(f.runWith("y\n", "edit", "orders", "capture-01"), ExitOK, "+ 42", "edited capture-01")
 	if m := f.Messages("orders"); len(m) != 1 || string(m[0].Message.Body) != "42" {
 		t.Errorf("%+v", m)
 	}
@@ -166,10 +166,10 @@ func TestEdit_leaves_the_interrupt_key_to_the_editor(t *testing.T) {
 
 func TestEdit_and_dry_runs_warn_as_a_replay_does(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
-	f.want(f.run("replay", "orders", "--dry-run"), exitOK, "nobody consumes orders")
-	f.want(f.run("edit", "orders", "#1", "--set-header=a=b", "--dry-run"), exitOK, "nobody consumes orders")
-	f.want(f.run("edit", "orders", "#1", "--set-header=a=b"), exitOK, "nobody consumes orders")
+	f.parkMany(1)
+	f.want(f.run("replay", "orders", "--dry-run"), ExitOK, "nobody consumes orders")
+	f.want(f.run("edit", "orders", "#1", "--set-header=a=b", "--dry-run"), ExitOK, "nobody consumes orders")
+	f.want(f.run("edit", "orders", "#1", "--set-header=a=b"), ExitOK, "nobody consumes orders")
 }
 
 func TestEdit_refuses_to_change_a_property(t *testing.T) {
@@ -177,7 +177,7 @@ func TestEdit_refuses_to_change_a_property(t *testing.T) {
 	f.park("orders.parked", "a", func(_ *broker.Capture, m *broker.Message) {
 		m.ContentType, m.Type, m.Headers = "text/plain", "order", map[string]any{"Type": "own"}
 	})
-	f.want(f.run("edit", "orders", "#1", "--set-header=Content-Type=application/json"), exitUsage, "is a property")
-	f.want(f.run("edit", "orders", "#1", "--remove-header=Content-Type", "--set-header=a=b"), exitUsage, "is a property")
-	f.want(f.run("edit", "orders", "#1", "--set-header=Type=other"), exitOK)
+	f.want(f.run("edit", "orders", "#1", "--set-header=Content-Type=application/json"), ExitUsage, "is a property")
+	f.want(f.run("edit", "orders", "#1", "--remove-header=Content-Type", "--set-header=a=b"), ExitUsage, "is a property")
+	f.want(f.run("edit", "orders", "#1", "--set-header=Type=other"), ExitOK)
 }

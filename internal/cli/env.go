@@ -62,8 +62,8 @@ type Env struct {
 	editing *atomic.Bool // an editor has the terminal
 }
 
-// System is the environment of the running process.
-func System() Env {
+// SystemEnv is the environment of the running process.
+func SystemEnv() Env {
 	e := Env{
 		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Getenv: os.Getenv, Open: app.Open, OpenStore: app.OpenStore, FindWaiting: app.FindWaiting, FindLengthLimit: app.FindLengthLimit,
@@ -79,8 +79,8 @@ func System() Env {
 	return e
 }
 
-// act names the person for the audit log. Nothing authenticates that name.
-func (e Env) act(why string) failures.Act {
+// AuditAction names the person for the audit log. Nothing authenticates that name.
+func (e Env) AuditAction(why string) failures.Act {
 	name := strings.TrimSpace(e.Getenv("HOLDFAST_ACTOR"))
 	if u, err := user.Current(); name == "" && err == nil {
 		name = u.Username
@@ -88,9 +88,9 @@ func (e Env) act(why string) failures.Act {
 	return failures.Act{By: cmp.Or(name, "uid "+strconv.Itoa(os.Getuid())), Why: why}
 }
 
-// localName is who uses a console without a login. A service user of this name would pass for the store itself.
-func (e Env) localName() string {
-	if name := e.act("").By; !strings.EqualFold(name, "holdfast") {
+// LocalUserName is who uses a console without a login. A service user of this name would pass for the store itself.
+func (e Env) LocalUserName() string {
+	if name := e.AuditAction("").By; !strings.EqualFold(name, "holdfast") {
 		return name
 	}
 	return ""

@@ -19,17 +19,17 @@ import (
 
 // The exit codes.
 const (
-	exitOK          = 0
-	exitIncomplete  = 1 // findings, or less was done than was asked
-	exitUsage       = 2 // what was asked can never work
-	exitUnreachable = 3 // the broker or the database does not answer, or refuses who we are
+	ExitOK          = 0
+	ExitIncomplete  = 1 // findings, or less was done than was asked
+	ExitUsage       = 2 // what was asked can never work
+	ExitUnreachable = 3 // the broker or the database does not answer, or refuses who we are
 
 	// What became of replayed messages, with --wait.
-	exitFailedAgain     = 4 // some failed again, all of them for the same reason as before
-	exitFailedOtherwise = 5 // some failed for another reason
-	exitNoNews          = 6 // none is known to have failed, and of some there is no news
+	ExitFailedAgain     = 4 // some failed again, all of them for the same reason as before
+	ExitFailedOtherwise = 5 // some failed for another reason
+	ExitNoNews          = 6 // none is known to have failed, and of some there is no news
 
-	exitClosedPipe = 141 // nobody reads stdout any more; a shell reports the same for SIGPIPE
+	ExitClosedPipe = 141 // nobody reads stdout any more; a shell reports the same for SIGPIPE
 )
 
 // usageError is a mistake in what was typed.
@@ -38,10 +38,10 @@ type usageError struct{ err error }
 func (e *usageError) Error() string { return e.err.Error() }
 func (e *usageError) Unwrap() error { return e.err }
 
-// asUsage marks err as a mistake in the command line or the configuration.
-func asUsage(err error) error { return &usageError{err} }
+// AsUsage marks err as a mistake in the command line or the configuration.
+func AsUsage(err error) error { return &usageError{err} }
 
-func usagef(format string, args ...any) error {
+func Usagef(format string, args ...any) error {
 	return &usageError{fmt.Errorf(format, args...)}
 }
 
@@ -51,8 +51,8 @@ type incompleteError struct{ text string }
 
 func (e *incompleteError) Error() string { return e.text }
 
-// incomplete returns the error of a command that did less than was asked. An empty text prints nothing.
-func incomplete(text string) error { return &incompleteError{text} }
+// Incomplete returns the error of a command that did less than was asked. An empty text prints nothing.
+func Incomplete(text string) error { return &incompleteError{text} }
 
 // commandError marks an error of a command's own, so that those of the flag
 // parser can be told apart: they are mistakes in what was typed.
@@ -61,30 +61,30 @@ type commandError struct{ err error }
 func (e *commandError) Error() string { return e.err.Error() }
 func (e *commandError) Unwrap() error { return e.err }
 
-func exitCode(err error) int {
+func ExitCode(err error) int {
 	var usage *usageError
 	var own *commandError
 	var fate *fateError
 	switch {
 	case err == nil:
-		return exitOK
+		return ExitOK
 	case errors.As(err, &fate):
 		return fate.code
 	case errors.As(err, &usage), !errors.As(err, &own):
-		return exitUsage
-	case is(err, broker.ErrUnreachable, broker.ErrCredentials, broker.ErrPermission, store.ErrUnreachable, store.ErrRefused):
-		return exitUnreachable
-	case is(err, broker.ErrMissing, broker.ErrConfig, broker.ErrMismatch, broker.ErrUnsupported, store.ErrConfig, store.ErrSchema, failures.ErrInvalid, failures.ErrNoStore):
-		return exitUsage
+		return ExitUsage
+	case IsAny(err, broker.ErrUnreachable, broker.ErrCredentials, broker.ErrPermission, store.ErrUnreachable, store.ErrRefused):
+		return ExitUnreachable
+	case IsAny(err, broker.ErrMissing, broker.ErrConfig, broker.ErrMismatch, broker.ErrUnsupported, store.ErrConfig, store.ErrSchema, failures.ErrInvalid, failures.ErrNoStore):
+		return ExitUsage
 	default:
-		return exitIncomplete
+		return ExitIncomplete
 	}
 }
 
-// commandExitCode returns the exit code that err would cause if a command returned it.
-func commandExitCode(err error) int { return exitCode(&commandError{err}) }
+// CommandExitCode returns the exit code that err would cause if a command returned it.
+func CommandExitCode(err error) int { return ExitCode(&commandError{err}) }
 
-func is(err error, classes ...error) bool {
+func IsAny(err error, classes ...error) bool {
 	for _, class := range classes {
 		if errors.Is(err, class) {
 			return true
@@ -93,8 +93,8 @@ func is(err error, classes ...error) bool {
 	return false
 }
 
-// printError writes err, one line for each of its lines, and what to do.
-func printError(w io.Writer, err error) {
+// PrintError writes err, one line for each of its lines, and what to do.
+func PrintError(w io.Writer, err error) {
 	text := strings.TrimSpace(err.Error())
 	if text == "" {
 		return
@@ -104,20 +104,20 @@ func printError(w io.Writer, err error) {
 			continue // the advice says it in words
 		}
 		line = strings.TrimPrefix(strings.TrimPrefix(strings.TrimRight(line, "\n"), "holdfast: "), "triage: ")
-		fmt.Fprintf(w, "holdfast: %s\n", printable(strings.ReplaceAll(line, "\t", "  ")))
+		fmt.Fprintf(w, "holdfast: %s\n", Printable(strings.ReplaceAll(line, "\t", "  ")))
 	}
-	if todo := advice(err); todo != "" {
+	if todo := ErrorAdvice(err); todo != "" {
 		fmt.Fprintf(w, "holdfast: %s\n", todo)
 	}
 }
 
-// advice is what to do about an error whose own text cannot know which command
+// ErrorAdvice is what to do about an error whose own text cannot know which command
 // it ended.
-func advice(err error) string {
+func ErrorAdvice(err error) string {
 	var usage *usageError
 	var missed *app.MissedError
 	switch {
-	case errors.As(err, &usage), errors.As(err, &missed), is(err, triage.ErrCallerGone, store.ErrDamaged):
+	case errors.As(err, &usage), errors.As(err, &missed), IsAny(err, triage.ErrCallerGone, store.ErrDamaged):
 		return ""
 	case errors.Is(err, broker.ErrCredentials):
 		return "the broker answers and refuses the login: check --broker, HOLDFAST_BROKER or AMQP_URL"
@@ -146,36 +146,36 @@ type fateError struct {
 
 func (e *fateError) Error() string { return e.text }
 
-// withExitCode returns an error that reports the result of a replay by its exit code.
-func withExitCode(text string, code int) error { return &fateError{text, code} }
+// WithExitCode returns an error that reports the result of a replay by its exit code.
+func WithExitCode(text string, code int) error { return &fateError{text, code} }
 
-// endsError is the worst that is known, and what the replay itself left undone. That has no
+// ReplayResultError is the worst that is known, and what the replay itself left undone. That has no
 // say in the exit code where messages failed again.
-func endsError(ends map[triage.End]int, done error) error {
+func ReplayResultError(ends map[triage.End]int, done error) error {
 	switch silent := ends[triage.EndUnknown] + ends[triage.EndWaiting]; {
 	case ends[triage.EndOther] > 0:
-		return errors.Join(done, withExitCode(fmt.Sprintf("%s failed for another reason than before", english.Count(ends[triage.EndOther], "message")), exitFailedOtherwise))
+		return errors.Join(done, WithExitCode(fmt.Sprintf("%s failed for another reason than before", english.Count(ends[triage.EndOther], "message")), ExitFailedOtherwise))
 	case ends[triage.EndSame] > 0:
-		return errors.Join(done, withExitCode(fmt.Sprintf("%s failed again for the same reason", english.Count(ends[triage.EndSame], "message")), exitFailedAgain))
+		return errors.Join(done, WithExitCode(fmt.Sprintf("%s failed again for the same reason", english.Count(ends[triage.EndSame], "message")), ExitFailedAgain))
 	case done != nil:
 		return done
 	case silent > 0:
-		return withExitCode(fmt.Sprintf("no final result yet for %s: they are waiting or running, or their consumer uses another library and reports nothing",
-			english.Count(silent, "message")), exitNoNews)
+		return WithExitCode(fmt.Sprintf("no final result yet for %s: they are waiting or running, or their consumer uses another library and reports nothing",
+			english.Count(silent, "message")), ExitNoNews)
 	}
 	return nil
 }
 
-// markErrors applies ownErrors to a command and all below it.
-func markErrors(cmd *cobra.Command) {
-	cmd.RunE = ownErrors(cmd.RunE)
+// MarkCommandErrors applies wrapCommandErrors to a command and all below it.
+func MarkCommandErrors(cmd *cobra.Command) {
+	cmd.RunE = wrapCommandErrors(cmd.RunE)
 	for _, sub := range cmd.Commands() {
-		markErrors(sub)
+		MarkCommandErrors(sub)
 	}
 }
 
-// ownErrors marks what a command returns, as opposed to the flag parser.
-func ownErrors(run func(*cobra.Command, []string) error) func(*cobra.Command, []string) error {
+// wrapCommandErrors marks what a command returns, as opposed to the flag parser.
+func wrapCommandErrors(run func(*cobra.Command, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := run(cmd, args); err != nil {
 			return &commandError{err}

@@ -8,10 +8,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
-// hidingOne counts a message that it does not show, as a FIFO queue of SQS may.
-type hidingOne struct{ app.Broker }
+// hiddenMessageBroker counts a message that it does not show, as a FIFO queue of SQS may.
+type hiddenMessageBroker struct{ app.Broker }
 
-func (b hidingOne) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+func (b hiddenMessageBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	depth, err := b.Broker.Depth(ctx, queue)
 	depth.Messages++
 	return depth, err
@@ -19,7 +19,7 @@ func (b hidingOne) Depth(ctx context.Context, queue string) (broker.Depth, error
 
 func TestExport_to_stdout_says_that_it_missed_messages(t *testing.T) {
 	f := newFake(t)
-	f.fill(2)
-	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return hidingOne{f.Peer()}, nil }
-	f.want(f.run("export", "orders"), exitIncomplete, "exported 2", "1 message that had been counted could not be found")
+	f.parkMany(2)
+	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return hiddenMessageBroker{f.Peer()}, nil }
+	f.want(f.run("export", "orders"), ExitIncomplete, "exported 2", "1 message that had been counted could not be found")
 }

@@ -9,21 +9,21 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-func filterOf(args []string) failures.Filter { return failures.Filter(strings.Join(args, " ")) }
+func filterFromArgs(args []string) failures.Filter { return failures.Filter(strings.Join(args, " ")) }
 
-func byNumber(numbers ...int64) failures.Filter {
+func NumberFilter(numbers ...int64) failures.Filter {
 	var parts []string
 	for _, n := range numbers {
 		parts = append(parts, fmt.Sprint("number:", n))
 	}
-	return filterOf(parts)
+	return filterFromArgs(parts)
 }
 
-func placeFilter(p *failures.Place) failures.Filter {
+func QueueFilter(p *failures.Place) failures.Filter {
 	return failures.Filter("").And("broker", p.Broker).And("place", p.Queue)
 }
 
-func anyOf(f failures.Filter, field string, values ...string) failures.Filter {
+func AndAnyOf(f failures.Filter, field string, values ...string) failures.Filter {
 	for _, v := range values {
 		if v != "" {
 			f = f.And(field, v)
@@ -32,14 +32,14 @@ func anyOf(f failures.Filter, field string, values ...string) failures.Filter {
 	return f
 }
 
-func (d *desk) selects(ctx context.Context, f failures.Filter, numbers []int64) bool {
+func (d *Session) SelectsExactly(ctx context.Context, f failures.Filter, numbers []int64) bool {
 	var found []int64
 	err := d.eachSummary(ctx, f, func(m failures.Summary) { found = append(found, m.Number) })
 	slices.Reverse(found)
 	return err == nil && slices.Equal(found, numbers)
 }
 
-func (d *desk) eachSummary(ctx context.Context, f failures.Filter, visit func(failures.Summary)) error {
+func (d *Session) eachSummary(ctx context.Context, f failures.Filter, visit func(failures.Summary)) error {
 	for page := (failures.Paging{Size: 1000}); ; {
 		found, err := d.Messages.List(ctx, f, page)
 		for _, m := range found.Items {

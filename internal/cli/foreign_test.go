@@ -14,12 +14,12 @@ func TestReplay_wants_a_claimed_queue_confirmed(t *testing.T) {
 		if err := f.Publish(t.Context(), broker.Target{Queue: "orders.dlq"}, m); err != nil {
 			t.Fatal(err)
 		}
-		f.want(f.run("show", "billing", "--from", "orders.dlq", "m"), exitOK, "even the queue", "deleted by   ServiceControl")
+		f.want(f.run("show", "billing", "--from", "orders.dlq", "m"), ExitOK, "even the queue", "deleted by   ServiceControl")
 
 		replay := []string{"replay", "--from", "orders.dlq", "--group", broker.Fingerprint("declined")}
-		f.want(f.run(replay...), exitIncomplete, "name that queue")
-		f.depth("billing", 0)
-		f.want(f.run(append(replay, confirm...)...), exitOK, "replayed 1")
-		f.depth("billing", 1)
+		f.want(f.run(replay...), ExitIncomplete, "name that queue")
+		f.wantDepth("billing", 0)
+		f.want(f.run(append(replay, confirm...)...), ExitOK, "replayed 1")
+		f.wantDepth("billing", 1)
 	}
 }

@@ -19,12 +19,12 @@ import (
 )
 
 type giveBackFlags struct {
-	config keeperFlags
-	store  storeFlags
+	config ConfigFlags
+	store  StoreFlags
 	why    string
 }
 
-func newGiveBack(r *root) *cobra.Command {
+func newGiveBack(r *Runtime) *cobra.Command {
 	var f giveBackFlags
 	cmd := &cobra.Command{
 		Use:   "give-back [FILTER]",
@@ -35,20 +35,20 @@ func newGiveBack(r *root) *cobra.Command {
 			"The exit code is 1 if messages that match still wait in the store.",
 		Example: "  holdfast store give-back\n  holdfast store give-back queue:orders --config serve.yaml",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.run(cmd.Context(), r, filterOf(args))
+			return f.run(cmd.Context(), r, filterFromArgs(args))
 		},
 	}
-	f.config.addFile(cmd)
-	f.store.add(cmd)
+	f.config.AddFile(cmd)
+	f.store.Add(cmd)
 	cmd.Flags().StringVar(&f.why, "why", "holdfast store give-back", "the reason, for the audit log")
 	return cmd
 }
 
-func (f *giveBackFlags) run(ctx context.Context, r *root, filter failures.Filter) error {
+func (f *giveBackFlags) run(ctx context.Context, r *Runtime, filter failures.Filter) error {
 	if filter.Has("state") {
-		return usagef("only waiting messages can be given back: remove state: from the filter")
+		return Usagef("only waiting messages can be given back: remove state: from the filter")
 	}
-	k, err := f.config.keeper(r, f.store, "")
+	k, err := f.config.Load(r, f.store, "")
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (f *giveBackFlags) run(ctx context.Context, r *root, filter failures.Filter
 	if err := confirmGiveBack(ctx, r, k, s, filter); err != nil {
 		return err
 	}
-	plans, err := server.GiveBack(ctx, filter, r.act(f.why))
+	plans, err := server.GiveBack(ctx, filter, r.AuditAction(f.why))
 	if err != nil && len(plans) == 0 {
 		return err
 	}
@@ -78,7 +78,7 @@ func (f *giveBackFlags) run(ctx context.Context, r *root, filter failures.Filter
 
 // confirmGiveBack needs a yes, as a discard does, if a queue may delete what it gets back. Over
 // time, the store collects more than a queue with a limit can hold.
-func confirmGiveBack(ctx context.Context, r *root, k *app.Keeper, s *failures.Store, filter failures.Filter) error {
+func confirmGiveBack(ctx context.Context, r *Runtime, k *app.Keeper, s *failures.Store, filter failures.Filter) error {
 	places, err := s.PlacesOf(ctx, filter)
 	if err != nil {
 		return err
@@ -86,18 +86,18 @@ func confirmGiveBack(ctx context.Context, r *root, k *app.Keeper, s *failures.St
 	risky := false
 	for _, p := range places {
 		for _, loss := range k.Losses(ctx, p) {
-			r.warn("%s on %s may lose messages that you give back: %s", p.Queue, p.Broker, loss)
+			r.Warnf("%s on %s may lose messages that you give back: %s", p.Queue, p.Broker, loss)
 			risky = true
 		}
 	}
-	if risky && !r.yes && !r.StdinTerminal {
-		return usagef("nothing was returned: remove the cause, choose other queues with place:QUEUE, or accept the risk with --yes")
+	if risky && !r.Yes && !r.StdinTerminal {
+		return Usagef("nothing was returned: remove the cause, choose other queues with place:QUEUE, or accept the risk with --yes")
 	}
-	return r.confirm(ctx, "Return the waiting messages to the queues from which the store took them?")
+	return r.Confirm(ctx, "Return the waiting messages to the queues from which the store took them?")
 }
 
-// givenBack is the result. Waiting messages match the filter; Stored counts all messages.
-type givenBack struct {
+// giveBackResult is the result. Waiting messages match the filter; Stored counts all messages.
+type giveBackResult struct {
 	Type     string                   `json:"type"`
 	Returned int64                    `json:"returned"`
 	Waiting  failures.Count           `json:"waiting"`
@@ -106,24 +106,24 @@ type givenBack struct {
 }
 
 // reportGiveBack asks the store what has stayed, because the plans only know their own messages.
-func reportGiveBack(ctx context.Context, r *root, s *failures.Store, filter failures.Filter, plans []failures.Plan) error {
+func reportGiveBack(ctx context.Context, r *Runtime, s *failures.Store, filter failures.Filter, plans []failures.Plan) error {
 	status, err := s.Status(ctx)
 	if err != nil {
 		return err
 	}
-	g := givenBack{Type: "give-back", Plans: plans, Stored: status.Books.States}
+	g := giveBackResult{Type: "give-back", Plans: plans, Stored: status.Books.States}
 	if g.Waiting, err = s.Messages.Count(ctx, filter); err != nil {
 		return err
 	}
 	for i := range plans {
 		g.Returned += plans[i].Fates[failures.Returned]
-		warnOfStayed(r, &plans[i])
+		warnNotReturned(r, &plans[i])
 		if plans[i].LargeHeaders {
-			r.warn("%s", triage.LargeHeadersWarning)
+			r.Warnf("%s", triage.LargeHeadersWarning)
 		}
 	}
-	if r.json() {
-		err = r.emit(g)
+	if r.JSON() {
+		err = r.EmitJSON(g)
 	} else {
 		fmt.Fprintf(r.Stdout, "returned %s\n", english.Count(int(g.Returned), "message"))
 		for _, state := range []failures.State{failures.Waiting, failures.Sent, failures.Retrying, failures.NoNews, failures.Discarded} {
@@ -133,13 +133,13 @@ func reportGiveBack(ctx context.Context, r *root, s *failures.Store, filter fail
 		}
 	}
 	if g.Waiting != (failures.Count{}) {
-		return errors.Join(err, incomplete(g.advice()))
+		return errors.Join(err, Incomplete(g.advice()))
 	}
 	return err
 }
 
 // advice says what to do about the messages that still wait. Another run cannot return secret ones.
-func (g *givenBack) advice() string {
+func (g *giveBackResult) advice() string {
 	const again = "some messages were not returned: keep the database, and run the same command again"
 	var secrets int64
 	for i := range g.Plans { // each plan meets the same ones again
@@ -156,22 +156,22 @@ func (g *givenBack) advice() string {
 	}
 }
 
-func warnOfStayed(r *root, p *failures.Plan) {
+func warnNotReturned(r *Runtime, p *failures.Plan) {
 	for _, reasons := range []map[string]int64{p.Refused, p.Skipped} {
 		for _, why := range slices.Sorted(maps.Keys(reasons)) {
-			r.warn("%s stayed: %s", english.Count(int(reasons[why]), "message"), why)
+			r.Warnf("%s stayed: %s", english.Count(int(reasons[why]), "message"), why)
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.Taken)) {
-		r.warn("%s stayed in plan %d: cancel it with holdfast plan cancel %[2]d", english.Count(int(p.Taken[id]), "message"), id)
+		r.Warnf("%s stayed in plan %d: cancel it with holdfast plan cancel %[2]d", english.Count(int(p.Taken[id]), "message"), id)
 	}
 	if n := p.InDoubt + p.Repeated; n > 0 {
-		r.warn("%s may exist twice, because a confirm was lost", english.Count(int(n), "message"))
+		r.Warnf("%s may exist twice, because a confirm was lost", english.Count(int(n), "message"))
 	}
 	if p.Twins > 0 {
-		r.warn("%s may exist twice, because of an earlier plan, crash or import", english.Count(int(p.Twins), "message"))
+		r.Warnf("%s may exist twice, because of an earlier plan, crash or import", english.Count(int(p.Twins), "message"))
 	}
 	if p.Note != "" {
-		r.warn("plan %d: %s", p.ID, p.Note)
+		r.Warnf("plan %d: %s", p.ID, p.Note)
 	}
 }

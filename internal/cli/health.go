@@ -12,30 +12,30 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/terminal"
 )
 
-// healthServer serves what a consumer knows of itself.
-type healthServer struct {
+// Server serves what a consumer knows of itself.
+type Server struct {
 	server *http.Server
 	ended  chan struct{}
-	url    string
+	URL    string
 }
 
-// startHealth serves h on addr; an empty one serves nothing.
-func startHealth(addr string, handler http.Handler, logger *slog.Logger) (*healthServer, error) {
+// StartHealth serves h on addr; an empty one serves nothing.
+func StartHealth(addr string, handler http.Handler, logger *slog.Logger) (*Server, error) {
 	if addr == "" {
 		return nil, nil
 	}
-	return startServer("--health-addr", "/health and /metrics", addr, handler, logger)
+	return StartServer("--health-addr", "/health and /metrics", addr, handler, logger)
 }
 
-// startServer serves handler on addr, which flag gave. what names it in the log.
-func startServer(flag, what, addr string, handler http.Handler, logger *slog.Logger) (*healthServer, error) {
+// StartServer serves handler on addr, which flag gave. what names it in the log.
+func StartServer(flag, what, addr string, handler http.Handler, logger *slog.Logger) (*Server, error) {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", flag, err)
 	}
-	h := &healthServer{
+	h := &Server{
 		server: &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute},
-		ended:  make(chan struct{}), url: "http://" + listener.Addr().String() + "/",
+		ended:  make(chan struct{}), URL: "http://" + listener.Addr().String() + "/",
 	}
 	logger.Info("holdfast: serving "+what, "address", listener.Addr().String())
 	go func() {
@@ -47,7 +47,7 @@ func startServer(flag, what, addr string, handler http.Handler, logger *slog.Log
 	return h, nil
 }
 
-func (h *healthServer) stop() {
+func (h *Server) Stop() {
 	if h == nil {
 		return
 	}
@@ -59,7 +59,7 @@ func (h *healthServer) stop() {
 	<-h.ended
 }
 
-func writeJSON(w http.ResponseWriter, code int, v any) {
+func WriteJSON(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)

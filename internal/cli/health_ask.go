@@ -14,7 +14,7 @@ import (
 
 const healthTimeout = 5 * time.Second
 
-func newHealth(r *root) *cobra.Command {
+func NewHealth(r *Runtime) *cobra.Command {
 	var address string
 	cmd := &cobra.Command{
 		Use:   "health",
@@ -23,17 +23,17 @@ func newHealth(r *root) *cobra.Command {
 			"otherwise with 1. It is the health check of the container image, which has no curl.\n\n" +
 			"Those three commands serve their health on the address in HOLDFAST_LISTEN, unless a flag names another.",
 		Example: "  holdfast health\n  holdfast health --listen 127.0.0.1:9000",
-		Args:    noArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return askHealth(cmd.Context(), r, address) },
+		Args:    NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return checkHealth(cmd.Context(), r, address) },
 	}
 	cmd.Flags().StringVar(&address, "listen", defaultServeAddress, "the `ADDRESS` on which it listens; $HOLDFAST_LISTEN replaces the default")
 	return cmd
 }
 
-func askHealth(ctx context.Context, r *root, address string) error {
+func checkHealth(ctx context.Context, r *Runtime, address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || strings.ContainsAny(address, "/@") {
-		return usagef("--listen and %s take a host and a port, such as %s", listenVariable, defaultServeAddress)
+		return Usagef("--listen and %s take a host and a port, such as %s", ListenVariable, defaultServeAddress)
 	}
 	if host == "" || net.ParseIP(host).IsUnspecified() {
 		address = net.JoinHostPort("127.0.0.1", port)
@@ -42,20 +42,20 @@ func askHealth(ctx context.Context, r *root, address string) error {
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/health", nil)
 	if err != nil {
-		return asUsage(err)
+		return AsUsage(err)
 	}
 	answer, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request) // never through a proxy
 	if err != nil {
-		return fmt.Errorf("nobody answers at %s; if Holdfast listens elsewhere, set %s: %w", address, listenVariable, err)
+		return fmt.Errorf("nobody answers at %s; if Holdfast listens elsewhere, set %s: %w", address, ListenVariable, err)
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
 		why, _ := io.ReadAll(io.LimitReader(answer.Body, 2048)) // the status is the answer
 		return fmt.Errorf("not ready (%d): %s", answer.StatusCode, strings.TrimSpace(string(why)))
 	}
-	if r.json() {
-		return r.emit(map[string]bool{"ready": true})
+	if r.JSON() {
+		return r.EmitJSON(map[string]bool{"ready": true})
 	}
-	r.say("ready")
+	r.Notef("ready")
 	return nil
 }

@@ -21,21 +21,21 @@ func TestHealth_asks_a_running_process(t *testing.T) {
 	defer server.Close()
 	f := newFake(t)
 	f.env.Getenv = func(name string) string {
-		return map[string]string{listenVariable: strings.TrimPrefix(server.URL, "http://127.0.0.1")}[name]
+		return map[string]string{ListenVariable: strings.TrimPrefix(server.URL, "http://127.0.0.1")}[name]
 	}
-	f.want(f.run("health"), exitOK, "ready")
-	f.want(f.run("health", "--listen", "127.0.0.1:1"), exitIncomplete, "nobody answers at 127.0.0.1:1")
-	f.want(f.run("health", "--listen", "u:secret@h"), exitUsage, "a host and a port")
+	f.want(f.run("health"), ExitOK, "ready")
+	f.want(f.run("health", "--listen", "127.0.0.1:1"), ExitIncomplete, "nobody answers at 127.0.0.1:1")
+	f.want(f.run("health", "--listen", "u:secret@h"), ExitUsage, "a host and a port")
 	down.Store(true)
-	f.want(f.run("health"), exitIncomplete, "not ready (503): the broker is down")
+	f.want(f.run("health"), ExitIncomplete, "not ready (503): the broker is down")
 }
 
 func TestEveryCommandThatListensTakesTheVariable(t *testing.T) {
 	t.Parallel()
-	env := Env{Getenv: func(name string) string { return map[string]string{listenVariable: "127.0.0.1:7"}[name] }}
+	env := Env{Getenv: func(name string) string { return map[string]string{ListenVariable: "127.0.0.1:7"}[name] }}
 	for command, flag := range map[string]string{"serve": "listen", "consume": "health-addr", "relay": "health-addr"} {
-		cmd, _, _ := newRoot(env).Find([]string{command})
-		if err := env.listenAsSet(cmd); err != nil || cmd.Flag(flag).Value.String() != "127.0.0.1:7" {
+		cmd, _, _ := NewRoot(env).Find([]string{command})
+		if err := env.ApplyListenVariable(cmd); err != nil || cmd.Flag(flag).Value.String() != "127.0.0.1:7" {
 			t.Errorf("%s listens on %q: %v", command, cmd.Flag(flag).Value, err)
 		}
 	}

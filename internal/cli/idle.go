@@ -7,19 +7,19 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// idleWatch stops consumers once nothing happened for a while. The zero
+// idleWatcher stops consumers once nothing happened for a while. The zero
 // duration never stops it.
-type idleWatch struct {
+type idleWatcher struct {
 	after time.Duration
 	event chan struct{}
 }
 
-func newIdleWatch(after time.Duration) *idleWatch {
-	return &idleWatch{after: after, event: make(chan struct{}, 1)}
+func newIdleWatcher(after time.Duration) *idleWatcher {
+	return &idleWatcher{after: after, event: make(chan struct{}, 1)}
 }
 
 // Observe takes note that something happened. It never blocks.
-func (w *idleWatch) Observe(holdfast.Event) {
+func (w *idleWatcher) Observe(holdfast.Event) {
 	select {
 	case w.event <- struct{}{}:
 	default:
@@ -29,7 +29,7 @@ func (w *idleWatch) Observe(holdfast.Event) {
 // start calls stop once all of c were attached, worked on nothing and told nothing for
 // as long as it takes. In an outage it waits: that ends by itself, and the brake may
 // not. It ends with ctx.
-func (w *idleWatch) start(ctx context.Context, c consumers, stop func()) {
+func (w *idleWatcher) start(ctx context.Context, c consumers, stop func()) {
 	if w.after <= 0 {
 		return
 	}

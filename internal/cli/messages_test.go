@@ -10,8 +10,8 @@ import (
 
 func TestMessages_says_how_far_a_search_came(t *testing.T) {
 	now := time.Now()
-	err := new(desk).unsearched(failures.Found{SearchedTo: now})
-	if err == nil || !strings.Contains(err.Error(), stamp(now)) {
+	err := new(Session).reportSearchLimits(failures.Found{SearchedTo: now})
+	if err == nil || !strings.Contains(err.Error(), Timestamp(now)) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -11,10 +11,10 @@ import (
 // its health, at /metrics: one address for whoever looks after the process.
 type metrics struct {
 	*telemetry.Telemetry
-	endpoint *telemetry.Prometheus
+	Endpoint *telemetry.Prometheus
 }
 
-func newMetrics() (*metrics, error) {
+func NewMetrics() (*metrics, error) {
 	endpoint, err := telemetry.NewPrometheus()
 	if err != nil {
 		return nil, err
@@ -26,16 +26,16 @@ func newMetrics() (*metrics, error) {
 	return &metrics{t, endpoint}, nil
 }
 
-// beside serves them beside another handler's paths.
-func (m *metrics) beside(h http.Handler) http.Handler {
+// Mount serves them beside another handler's paths.
+func (m *metrics) Mount(h http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", m.endpoint)
+	mux.Handle("GET /metrics", m.Endpoint)
 	mux.Handle("/", h)
 	return mux
 }
 
-// watchStore tells of the whole outbox, inbox and what is set aside.
-func (m *metrics) watchStore(s interface {
+// WatchTables tells of the whole outbox, inbox and what is set aside.
+func (m *metrics) WatchTables(s interface {
 	telemetry.Outbox
 	telemetry.Inbox
 	telemetry.SetAsides
@@ -46,7 +46,7 @@ func (m *metrics) watchStore(s interface {
 	m.WatchSetAsides(s)
 }
 
-func (m *metrics) close() {
+func (m *metrics) Shutdown() {
 	_ = m.Close()
-	_ = m.endpoint.Close(context.Background()) // nothing is sent anywhere: it is asked
+	_ = m.Endpoint.Close(context.Background()) // nothing is sent anywhere: it is asked
 }

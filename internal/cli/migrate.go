@@ -12,13 +12,13 @@ import (
 )
 
 type migrateFlags struct {
-	store storeFlags
+	store StoreFlags
 	print bool
 	down  bool
 	check bool
 }
 
-func newMigrate(r *root) *cobra.Command {
+func NewMigrate(r *Runtime) *cobra.Command {
 	var f migrateFlags
 	cmd := &cobra.Command{
 		Use:   "migrate",
@@ -27,15 +27,15 @@ func newMigrate(r *root) *cobra.Command {
 			"to date. Several processes may run it at the same time. --print writes the SQL instead, for your\n" +
 			"own migration tool, and needs no database.",
 		Example: "  holdfast migrate\n  holdfast migrate --print --store postgres: --schema billing_outbox > 0042_outbox.sql\n  holdfast migrate --check",
-		Args:    noArgs,
+		Args:    NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.print {
-				return f.script(r)
+				return f.printSQL(r)
 			}
-			return f.store.open(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s) })
+			return f.store.WithStore(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s) })
 		},
 	}
-	f.store.add(cmd)
+	f.store.Add(cmd)
 	flags := cmd.Flags()
 	flags.BoolVar(&f.print, "print", false, "write the SQL to stdout and change nothing")
 	flags.BoolVar(&f.down, "down", false, "remove the tables, with everything in them")
@@ -45,8 +45,8 @@ func newMigrate(r *root) *cobra.Command {
 	return cmd
 }
 
-func (f *migrateFlags) script(r *root) error {
-	cfg, err := f.store.config(r)
+func (f *migrateFlags) printSQL(r *Runtime) error {
+	cfg, err := f.store.Config(r)
 	if err != nil {
 		return err
 	}
@@ -58,10 +58,10 @@ func (f *migrateFlags) script(r *root) error {
 	return err
 }
 
-func (f *migrateFlags) run(ctx context.Context, r *root, s app.Store) error {
+func (f *migrateFlags) run(ctx context.Context, r *Runtime, s app.Store) error {
 	switch {
 	case f.down:
-		return f.remove(ctx, r, s)
+		return f.dropTables(ctx, r, s)
 	case !f.check:
 		if err := s.Migrate(ctx); err != nil {
 			return err
@@ -70,40 +70,40 @@ func (f *migrateFlags) run(ctx context.Context, r *root, s app.Store) error {
 	if err := s.Check(ctx); err != nil {
 		return err
 	}
-	r.say("the tables are as this version expects")
+	r.Notef("the tables are as this version expects")
 	return nil
 }
 
-// remove asks first, and says what would be lost.
-func (f *migrateFlags) remove(ctx context.Context, r *root, s app.Store) error {
+// dropTables asks first, and says what would be lost.
+func (f *migrateFlags) dropTables(ctx context.Context, r *Runtime, s app.Store) error {
 	err := warnOfLosses(ctx, r, s)
 	switch {
-	case is(err, store.ErrSchema):
-		r.warn("the tables cannot be read: %v", err)
+	case IsAny(err, store.ErrSchema):
+		r.Warnf("the tables cannot be read: %v", err)
 	case err != nil:
 		return err
 	}
-	if !r.yes && !r.StdinTerminal {
-		return usagef("nothing was removed: there is no terminal to ask for confirmation, so give --yes")
+	if !r.Yes && !r.StdinTerminal {
+		return Usagef("nothing was removed: there is no terminal to ask for confirmation, so give --yes")
 	}
-	if err := r.confirm(ctx, "Remove the tables and everything in them? This cannot be undone."); err != nil {
+	if err := r.Confirm(ctx, "Remove the tables and everything in them? This cannot be undone."); err != nil {
 		return err
 	}
 	if err := s.Rollback(ctx); err != nil {
 		return err
 	}
-	r.say("the tables are gone")
+	r.Notef("the tables are gone")
 	return nil
 }
 
 // warnOfLosses counts the messages of which the tables have the only copy.
-func warnOfLosses(ctx context.Context, r *root, s app.Store) error {
-	rows, err := unpublished(ctx, s)
+func warnOfLosses(ctx context.Context, r *Runtime, s app.Store) error {
+	rows, err := countUnpublished(ctx, s)
 	if err != nil {
 		return err
 	}
 	if rows > 0 {
-		r.warn("%s of the outbox were never published and would be lost", english.Count(rows, "row"))
+		r.Warnf("%s of the outbox were never published and would be lost", english.Count(rows, "row"))
 	}
 	groups, err := s.AsideReasons(ctx)
 	aside := 0
@@ -111,12 +111,12 @@ func warnOfLosses(ctx context.Context, r *root, s app.Store) error {
 		aside += g.Count
 	}
 	if aside > 0 {
-		r.warn("%s set aside would be lost, and there is no other copy: see holdfast setaside", english.Count(aside, "message"))
+		r.Warnf("%s set aside would be lost, and there is no other copy: see holdfast setaside", english.Count(aside, "message"))
 	}
 	return err
 }
 
-func unpublished(ctx context.Context, s store.Outbox) (int, error) {
+func countUnpublished(ctx context.Context, s store.Outbox) (int, error) {
 	if err := s.Check(ctx); err != nil {
 		return 0, err
 	}

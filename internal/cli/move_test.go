@@ -13,10 +13,10 @@ import (
 
 // A copy that was sent before a signal can still arrive after it.
 func TestStopSaysThatCopiesAreInDoubt(t *testing.T) {
-	v := &moving{root: &root{screen: screen{Env: Env{Stdout: io.Discard}}}, done: "replayed"}
+	v := &moveRun{Runtime: &Runtime{Printer: Printer{Env: Env{Stdout: io.Discard}}}, pastVerb: "replayed"}
 	err := v.finish(triage.Outcome{}, errors.Join(context.Canceled, broker.ErrUnknown))
 	var said strings.Builder
-	printError(&said, err)
+	PrintError(&said, err)
 	for text, want := range map[string]bool{"stopped after 0 messages": true, "may duplicate": true, "not looked at": false} {
 		if strings.Contains(said.String(), text) != want {
 			t.Errorf("%q: want %v in\n%s", text, want, &said)
@@ -25,7 +25,7 @@ func TestStopSaysThatCopiesAreInDoubt(t *testing.T) {
 }
 
 func TestStopSaysThatRemovalsAreInDoubt(t *testing.T) {
-	v := &moving{root: &root{screen: screen{Env: Env{Stdout: io.Discard}}}, done: "discarded"}
+	v := &moveRun{Runtime: &Runtime{Printer: Printer{Env: Env{Stdout: io.Discard}}}, pastVerb: "discarded"}
 	if err := v.finish(triage.Outcome{Moved: 1}, errors.Join(context.Canceled, broker.ErrDetached)); !errors.Is(err, broker.ErrDetached) {
 		t.Errorf("the doubt is missing in: %v", err)
 	}

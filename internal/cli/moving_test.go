@@ -22,28 +22,28 @@ func width(s string) int { return uniseg.StringWidth(strings.TrimRight(s, "\n"))
 
 func TestReplay(t *testing.T) {
 	f := newFake(t)
-	f.fill(12)
-	f.want(f.run("replay", "orders", "--dry-run", "--reason", "verdict"), exitOK, "dry run: would replay 0 of 12 (not matching 12)")
-	f.want(f.run("replay", "orders", "--dry-run"), exitOK, "dry run: would replay 12 of 12")
-	f.depth("orders.parked", 12)
-	f.want(f.run("replay", "orders", "--limit", "2"), exitOK,
+	f.parkMany(12)
+	f.want(f.run("replay", "orders", "--dry-run", "--reason", "verdict"), ExitOK, "dry run: would replay 0 of 12 (not matching 12)")
+	f.want(f.run("replay", "orders", "--dry-run"), ExitOK, "dry run: would replay 12 of 12")
+	f.wantDepth("orders.parked", 12)
+	f.want(f.run("replay", "orders", "--limit", "2"), ExitOK,
 		"orders.parked: replaying 2 of 12 waiting messages to queue orders", "nobody consumes orders",
 		"replayed 2, kept 10 (not reached 10), failed 0; replay id ")
-	f.want(f.run("replay", "orders"), exitOK, "replayed 10, kept 0, failed 0")
-	f.want(f.run("replay", "orders"), exitOK, "replayed 0, kept 0, failed 0")
-	f.depth("orders", 12)
+	f.want(f.run("replay", "orders"), ExitOK, "replayed 10, kept 0, failed 0")
+	f.want(f.run("replay", "orders"), ExitOK, "replayed 0, kept 0, failed 0")
+	f.wantDepth("orders", 12)
 }
 
 func TestReplay_says_what_it_refuses(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
+	f.parkMany(1)
 	f.park("orders.parked", "invitation", func(c *broker.Capture, _ *broker.Message) { c.Origin.Key = "invite.created" })
 	f.park("orders.parked", "broken", func(c *broker.Capture, _ *broker.Message) { c.Reason = broker.ReasonMalformed })
 	r := f.run("replay", "orders", "--refuse-keys", "invite.*")
-	f.want(r, exitIncomplete, "refused #2 invitation", `"invite.*", which is refused`, "refused #3 broken", "malformed",
+	f.want(r, ExitIncomplete, "refused #2 invitation", `"invite.*", which is refused`, "refused #3 broken", "malformed",
 		"replayed 1, kept 2 (refused 2), failed 0")
 	r = f.run("replay", "orders", "--refuse-keys", "invite.*", "--output", "json")
-	f.want(r, exitIncomplete, `{"type":"refused","id":"invitation"`)
+	f.want(r, ExitIncomplete, `{"type":"refused","id":"invitation"`)
 	var last struct {
 		Refused, Kept int
 		ReplayID      string `json:"replay_id"`
@@ -52,42 +52,42 @@ func TestReplay_says_what_it_refuses(t *testing.T) {
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &last); err != nil || last.Refused != 2 || last.Kept != 2 || last.ReplayID == "" {
 		t.Errorf("result %+v, %v", last, err)
 	}
-	f.want(f.run("replay", "orders", "--malformed", "--refuse-keys", "invite.*"), exitIncomplete, "replayed 1, kept 1 (refused 1)")
-	f.depth("orders.parked", 1)
+	f.want(f.run("replay", "orders", "--malformed", "--refuse-keys", "invite.*"), ExitIncomplete, "replayed 1, kept 1 (refused 1)")
+	f.wantDepth("orders.parked", 1)
 	f.park("orders.parked", "comma", func(c *broker.Capture, _ *broker.Message) { c.Origin.Key = "token,reset" })
-	f.want(f.run("replay", "orders", "--refuse-keys", "token,*", "--refuse-keys", "invite.*"), exitIncomplete, "replayed 0, kept 2 (refused 2)")
+	f.want(f.run("replay", "orders", "--refuse-keys", "token,*", "--refuse-keys", "invite.*"), ExitIncomplete, "replayed 0, kept 2 (refused 2)")
 }
 
 func TestReplay_into_a_queue_that_is_not_there(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
+	f.parkMany(1)
 	f.DeleteQueue("orders")
-	f.want(f.run("replay", "orders"), exitUsage, "the target orders")
-	f.depth("orders.parked", 1)
+	f.want(f.run("replay", "orders"), ExitUsage, "the target orders")
+	f.wantDepth("orders.parked", 1)
 }
 
 func TestReplay_of_a_copy_that_fails(t *testing.T) {
 	f := newFake(t)
-	f.fill(3)
+	f.parkMany(3)
 	f.RefuseCopies(1)
-	f.want(f.run("replay", "orders"), exitIncomplete, "failed #1 capture-01", "replayed 2, kept 1, failed 1", "no copy of 1 message arrived", "run the same command again")
-	f.depth("orders.parked", 1)
+	f.want(f.run("replay", "orders"), ExitIncomplete, "failed #1 capture-01", "replayed 2, kept 1, failed 1", "no copy of 1 message arrived", "run the same command again")
+	f.wantDepth("orders.parked", 1)
 	f.RefuseCopies(1)
-	f.want(f.run("replay", "orders", "--output", "json"), exitIncomplete, `{"type":"failed","id":"capture-01"`, `"failed":1`)
+	f.want(f.run("replay", "orders", "--output", "json"), ExitIncomplete, `{"type":"failed","id":"capture-01"`, `"failed":1`)
 }
 
 func TestReplay_to_origin_warns(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
-	f.want(f.run("replay", "orders", "--to", "origin"), exitIncomplete, "every subscriber", "refused #1 capture-01", `nothing is bound to exchange "shop"`)
+	f.parkMany(1)
+	f.want(f.run("replay", "orders", "--to", "origin"), ExitIncomplete, "every subscriber", "refused #1 capture-01", `nothing is bound to exchange "shop"`)
 	f.Bind("shop", "orders.created", "orders")
-	f.want(f.run("replay", "orders", "--to", "origin"), exitOK, "replayed 1")
+	f.want(f.run("replay", "orders", "--to", "origin"), ExitOK, "replayed 1")
 }
 
 // TestReplay_to_origin_shows_where_to before it asks: a producer may have said it.
 func TestReplay_to_origin_shows_where_to(t *testing.T) {
 	f := newFake(t).terminal()
-	f.fill(2)
+	f.parkMany(2)
 	f.park("orders.parked", "forged", func(c *broker.Capture, _ *broker.Message) {
 		c.Origin.Exchange, c.Origin.Key = "treasury", "payouts.execute"
 	})
@@ -98,20 +98,20 @@ func TestReplay_to_origin_shows_where_to(t *testing.T) {
 	f.DeclareQueue("payouts")
 	all := []string{`2 to exchange "shop" key "orders.created"`, `1 to exchange "treasury" key "payouts.execute"`, `1 to queue "payouts"`}
 	r := f.runWith("n\n", "replay", "orders", "--to", "origin")
-	f.want(r, exitIncomplete, append(all, "Replay 4 messages? [y/N]")...)
+	f.want(r, ExitIncomplete, append(all, "Replay 4 messages? [y/N]")...)
 	if strings.Index(r.errOut, "treasury") > strings.Index(r.errOut, "[y/N]") {
 		t.Error("it asks first")
 	}
-	f.want(f.run("replay", "orders", "--to", "origin", "--dry-run"), exitOK, all...)
-	f.depth("orders.parked", 4)
+	f.want(f.run("replay", "orders", "--to", "origin", "--dry-run"), ExitOK, all...)
+	f.wantDepth("orders.parked", 4)
 	for i := range 20 { // as many targets as replay lists one by one
 		f.park("orders.parked", fmt.Sprint("key-", i), func(c *broker.Capture, _ *broker.Message) { c.Origin.Key = fmt.Sprint("orders.", i) })
 	}
-	f.want(f.runWith("n\n", "replay", "orders", "--to", "origin"), exitIncomplete, `22 to exchange "shop", 21 keys`, `1 to exchange "treasury", 1 key`, `1 to queue "payouts"`)
+	f.want(f.runWith("n\n", "replay", "orders", "--to", "origin"), ExitIncomplete, `22 to exchange "shop", 21 keys`, `1 to exchange "treasury", 1 key`, `1 to queue "payouts"`)
 }
 
-// TestNothingOfAStrangerReachesATerminal as it is.
-func TestNothingOfAStrangerReachesATerminal(t *testing.T) {
+// TestUntrustedTextIsEscapedOnATerminal as it is.
+func TestUntrustedTextIsEscapedOnATerminal(t *testing.T) {
 	const evil = "\x1b]0;x\a\u009b2J\u202egnp"
 	f := newFake(t)
 	f.park("orders.parked", "evil", func(c *broker.Capture, m *broker.Message) {
@@ -122,7 +122,7 @@ func TestNothingOfAStrangerReachesATerminal(t *testing.T) {
 	}
 	f.terminal()
 	for _, line := range []string{"show orders evil --body", "show orders evil", "show orders evil --output json", "peek orders --output json", "parked orders", "export orders"} {
-		if r := f.run(strings.Fields(line)...); r.code != exitOK || strings.ContainsAny(r.out, "\a\u009b\u202e") || strings.Contains(r.out, "\x1b]") {
+		if r := f.run(strings.Fields(line)...); r.code != ExitOK || strings.ContainsAny(r.out, "\a\u009b\u202e") || strings.Contains(r.out, "\x1b]") {
 			t.Errorf("%s ends with %d and writes %q", line, r.code, r.out)
 		}
 	}
@@ -132,20 +132,20 @@ func TestReplay_from_elsewhere(t *testing.T) {
 	f := newFake(t)
 	f.park("orders.dlq", "mine", nil)
 	f.park("orders.dlq", "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
-	f.want(f.run("replay", "orders", "--from", "orders.dlq"), exitOK, "replayed 1, kept 1 (of other queues 1)")
-	f.want(f.run("replay", "bills", "--from", "orders.dlq", "--to-queue", "orders"), exitOK, "replayed 1, kept 0")
+	f.want(f.run("replay", "orders", "--from", "orders.dlq"), ExitOK, "replayed 1, kept 1 (of other queues 1)")
+	f.want(f.run("replay", "bills", "--from", "orders.dlq", "--to-queue", "orders"), ExitOK, "replayed 1, kept 0")
 }
 
 func TestReplay_asks_on_a_terminal(t *testing.T) {
 	f := newFake(t).terminal()
-	f.fill(3)
+	f.parkMany(3)
 	r := f.runWith("n\n", "replay", "orders")
-	f.want(r, exitIncomplete, "Replay 3 messages? [y/N]", "nothing was done")
-	f.depth("orders.parked", 3)
+	f.want(r, ExitIncomplete, "Replay 3 messages? [y/N]", "nothing was done")
+	f.wantDepth("orders.parked", 3)
 	r = f.runWith("y\n", "replay", "orders", "--limit", "1")
-	f.want(r, exitOK, "Replay 1 message? [y/N]", "replayed 1")
+	f.want(r, ExitOK, "Replay 1 message? [y/N]", "replayed 1")
 	r = f.run("replay", "orders", "--yes")
-	f.want(r, exitOK, "replayed 2", "\x1b[K")
+	f.want(r, ExitOK, "replayed 2", "\x1b[K")
 	if strings.Contains(r.errOut, "[y/N]") {
 		t.Error("asked in spite of --yes")
 	}
@@ -156,10 +156,10 @@ func TestResume(t *testing.T) {
 	held := func(c *broker.Capture, _ *broker.Message) { c.Reason, c.Lap = "", 2 }
 	f.park("orders.hold", "held-1", held)
 	f.park("orders.hold", "held-2", held)
-	f.want(f.run("resume", "orders", "--id", "held-3"), exitIncomplete, "no such message: held-3")
-	f.want(f.run("resume", "orders", "--limit", "1"), exitOK, "moving 1 of 2 held messages back to orders", "resumed 1, kept 1")
-	f.want(f.run("resume", "orders"), exitOK, "resumed 1, kept 0, failed 0")
-	f.want(f.run("resume", "orders", "--id", "held-1"), exitIncomplete, "no such message: held-1")
+	f.want(f.run("resume", "orders", "--id", "held-3"), ExitIncomplete, "no such message: held-3")
+	f.want(f.run("resume", "orders", "--limit", "1"), ExitOK, "moving 1 of 2 held messages back to orders", "resumed 1, kept 1")
+	f.want(f.run("resume", "orders"), ExitOK, "resumed 1, kept 0, failed 0")
+	f.want(f.run("resume", "orders", "--id", "held-1"), ExitIncomplete, "no such message: held-1")
 	if m := f.Messages("orders"); len(m) != 2 || m[0].Capture == nil || m[0].Capture.Lap != 2 {
 		t.Errorf("back in the queue: %+v", m)
 	}
@@ -170,28 +170,28 @@ func TestDiscard_of_an_id_that_different_messages_have(t *testing.T) {
 	f := newFake(t)
 	f.park("orders.parked", "one-event", nil)
 	f.park("orders.parked", "one-event", func(_ *broker.Capture, m *broker.Message) { m.Headers["tenant"] = "globex" })
-	f.want(f.run("discard", "orders", "--id", "one-event", "--yes"), exitIncomplete, "nothing was discarded", "by its place")
-	f.depth("orders.parked", 2)
-	f.want(f.run("replay", "orders", "--id", "one-event", "--dry-run"), exitOK, "refused #2", "by its new place, which peek shows")
-	f.want(f.run("peek", "orders", "--id", "one-event"), exitOK, "2 of 2 shown")
-	f.want(f.run("parked", "orders", "--id", "one-event"), exitOK, "2 messages")
-	f.want(f.run("discard", "orders", "--id", "one-event", "--header", "tenant=globex", "--yes"), exitOK, "discarded 1, kept 1")
+	f.want(f.run("discard", "orders", "--id", "one-event", "--yes"), ExitIncomplete, "nothing was discarded", "by its place")
+	f.wantDepth("orders.parked", 2)
+	f.want(f.run("replay", "orders", "--id", "one-event", "--dry-run"), ExitOK, "refused #2", "by its new place, which peek shows")
+	f.want(f.run("peek", "orders", "--id", "one-event"), ExitOK, "2 of 2 shown")
+	f.want(f.run("parked", "orders", "--id", "one-event"), ExitOK, "2 messages")
+	f.want(f.run("discard", "orders", "--id", "one-event", "--header", "tenant=globex", "--yes"), ExitOK, "discarded 1, kept 1")
 	f.park("orders.parked", "one-event", nil) // the copy that a crash leaves
-	f.want(f.run("discard", "orders", "--id", "one-event", "--yes"), exitOK, "discarded 2, kept 0")
+	f.want(f.run("discard", "orders", "--id", "one-event", "--yes"), ExitOK, "discarded 2, kept 0")
 }
 
 func TestDiscard(t *testing.T) {
 	f := newFake(t)
-	f.fill(3)
-	f.want(f.run("discard", "orders"), exitUsage, "discarding 3 of 3", "give --yes")
-	f.want(f.run("discard", "orders", "--dry-run"), exitOK, "would discard 3 of 3")
-	f.want(f.run("discard", "orders", "--dry-run", "--output", "json"), exitOK, `"dry_run":true,"total":3,"moved":3`)
-	f.depth("orders.parked", 3)
-	f.want(f.run("discard", "orders", "--yes", "--id", "capture-02"), exitOK, "discarding 1 of 3", "discarded 1, kept 2 (not matching 2)")
-	f.depth("orders.parked", 2)
+	f.parkMany(3)
+	f.want(f.run("discard", "orders"), ExitUsage, "discarding 3 of 3", "give --yes")
+	f.want(f.run("discard", "orders", "--dry-run"), ExitOK, "would discard 3 of 3")
+	f.want(f.run("discard", "orders", "--dry-run", "--output", "json"), ExitOK, `"dry_run":true,"total":3,"moved":3`)
+	f.wantDepth("orders.parked", 3)
+	f.want(f.run("discard", "orders", "--yes", "--id", "capture-02"), ExitOK, "discarding 1 of 3", "discarded 1, kept 2 (not matching 2)")
+	f.wantDepth("orders.parked", 2)
 	f.terminal()
-	f.want(f.runWith("no\n", "discard", "orders"), exitIncomplete, "This cannot be undone", "nothing was done")
-	f.depth("orders.parked", 2)
+	f.want(f.runWith("no\n", "discard", "orders"), ExitIncomplete, "This cannot be undone", "nothing was done")
+	f.wantDepth("orders.parked", 2)
 }
 
 // TestDiscard_takes_only_what_was_counted: while the question waits, others take the places of
@@ -199,8 +199,8 @@ func TestDiscard(t *testing.T) {
 func TestDiscard_takes_only_what_was_counted(t *testing.T) {
 	for _, filter := range [][]string{nil, {"--error", "bank"}} {
 		f := newFake(t).terminal()
-		f.fill(3)
-		f.env.Stdin = answer(func() string {
+		f.parkMany(3)
+		f.env.Stdin = promptReader(func() string {
 			if _, err := f.Sift(t.Context(), "orders.parked", broker.SiftOptions{}, func(context.Context, *broker.Stored) (broker.Action, error) {
 				return broker.Action{Verb: broker.VerbDrop}, nil
 			}); err != nil {
@@ -211,22 +211,22 @@ func TestDiscard_takes_only_what_was_counted(t *testing.T) {
 			}
 			return "y\n"
 		})
-		f.want(f.run(append([]string{"discard", "orders"}, filter...)...), exitIncomplete, "Discard 3 messages?", "discarded 0, kept 0, failed 0, gone 3", "could not be found")
-		f.depth("orders.parked", 3)
+		f.want(f.run(append([]string{"discard", "orders"}, filter...)...), ExitIncomplete, "Discard 3 messages?", "discarded 0, kept 0, failed 0, gone 3", "could not be found")
+		f.wantDepth("orders.parked", 3)
 	}
 }
 
-// answer is a person who does something before he answers.
-type answer func() string
+// promptReader is a person who does something before he answers.
+type promptReader func() string
 
-func (a answer) Read(b []byte) (int, error) { return copy(b, a()), nil }
+func (a promptReader) Read(b []byte) (int, error) { return copy(b, a()), nil }
 
-func TestMachinesAlwaysGetAResult(t *testing.T) {
+func TestJSONOutputAlwaysHasAResultLine(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
+	f.parkMany(1)
 	for line, code := range map[string]int{
-		"replay --group 5b0c8f2a91de": exitOK, "replay nowhere": exitUsage, "replay orders --id nobody": exitIncomplete, "discard orders": exitUsage,
-		"discard nowhere --yes": exitUsage, "discard orders --id nobody --yes": exitIncomplete, "export --group 5b0c8f2a91de --file none": exitOK,
+		"replay --group 5b0c8f2a91de": ExitOK, "replay nowhere": ExitUsage, "replay orders --id nobody": ExitIncomplete, "discard orders": ExitUsage,
+		"discard nowhere --yes": ExitUsage, "discard orders --id nobody --yes": ExitIncomplete, "export --group 5b0c8f2a91de --file none": ExitOK,
 	} {
 		r := f.run(append(strings.Fields(line), "--output", "json")...)
 		f.want(r, code, `{"type":"result","verb":"`)
@@ -234,22 +234,22 @@ func TestMachinesAlwaysGetAResult(t *testing.T) {
 			t.Errorf("%s: %d lines", line, n)
 		}
 	}
-	f.want(f.run("replay", "orders", "--id", "nobody"), exitIncomplete, "no such message: nobody")
-	f.depth("orders.parked", 1)
+	f.want(f.run("replay", "orders", "--id", "nobody"), ExitIncomplete, "no such message: nobody")
+	f.wantDepth("orders.parked", 1)
 }
 
 func TestExport(t *testing.T) {
 	f := newFake(t)
-	f.fill(3)
+	f.parkMany(3)
 	dir := t.TempDir()
 	r := f.run("export", "orders")
-	f.want(r, exitOK, "exported 3 messages")
+	f.want(r, ExitOK, "exported 3 messages")
 	if n := strings.Count(r.out, "\n"); n != 3 {
 		t.Errorf("%d lines on stdout, want 3", n)
 	}
 	path := filepath.Join(dir, "orders.jsonl")
-	f.want(f.run("export", "orders", "--file", path, "--remove", "--limit", "2"), exitOK, "removing, once they are on disk, 2 of 3", "exported 2, kept 1")
-	f.depth("orders.parked", 1)
+	f.want(f.run("export", "orders", "--file", path, "--remove", "--limit", "2"), ExitOK, "removing, once they are on disk, 2 of 3", "exported 2, kept 1")
+	f.wantDepth("orders.parked", 1)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -259,9 +259,9 @@ func TestExport(t *testing.T) {
 	if err := json.Unmarshal([]byte(first), &e); err != nil || e.ID != "capture-01" || string(e.Body) != `{"id":"capture-01"}` {
 		t.Errorf("entry %+v, %v", e, err)
 	}
-	f.want(f.run("export", "orders", "--file", path, "--remove"), exitUsage, "exists: give another name")
-	f.want(f.run("export", "orders", "--file", filepath.Join(dir, "no", "where")), exitUsage, "no such file or directory")
-	f.depth("orders.parked", 1)
+	f.want(f.run("export", "orders", "--file", path, "--remove"), ExitUsage, "exists: give another name")
+	f.want(f.run("export", "orders", "--file", filepath.Join(dir, "no", "where")), ExitUsage, "no such file or directory")
+	f.wantDepth("orders.parked", 1)
 }
 
 func TestAnswer(t *testing.T) {
@@ -273,11 +273,11 @@ func TestAnswer(t *testing.T) {
 	f.park("orders.parked", "request-1", request("caller"))
 	f.park("orders.parked", "request-2", request("caller"))
 	f.park("orders.parked", "request-3", request("gone"))
-	f.want(f.run("answer", "orders", "request-1", "--body", "42"), exitOK, "answered request-1")
-	f.want(f.runWith("from stdin", "answer", "orders", "request-2", "--output", "json"), exitOK, `"verb":"answered"`, `"correlation_id":"c-1"`)
-	f.want(f.run("answer", "orders", "request-3", "--body", "42"), exitIncomplete, "the caller is gone", "stays")
-	f.want(f.run("answer", "orders", "request-9", "--body", "42"), exitIncomplete, "no such message")
-	f.want(f.run("answer", "orders", "request-3", "--file", "/does/not/exist"), exitUsage, "no such file")
+	f.want(f.run("answer", "orders", "request-1", "--body", "42"), ExitOK, "answered request-1")
+	f.want(f.runWith("from stdin", "answer", "orders", "request-2", "--output", "json"), ExitOK, `"verb":"answered"`, `"correlation_id":"c-1"`)
+	f.want(f.run("answer", "orders", "request-3", "--body", "42"), ExitIncomplete, "the caller is gone", "stays")
+	f.want(f.run("answer", "orders", "request-9", "--body", "42"), ExitIncomplete, "no such message")
+	f.want(f.run("answer", "orders", "request-3", "--file", "/does/not/exist"), ExitUsage, "no such file")
 	got := f.Messages("caller")
 	if len(got) != 2 || string(got[0].Message.Body) != "42" || string(got[1].Message.Body) != "from stdin" {
 		t.Errorf("the caller got %+v", got)
@@ -285,62 +285,62 @@ func TestAnswer(t *testing.T) {
 	if got[0].Message.ContentType != "application/json" {
 		t.Errorf("content type %q, want the request's", got[0].Message.ContentType)
 	}
-	f.depth("orders.parked", 1)
+	f.wantDepth("orders.parked", 1)
 	f.terminal()
-	f.want(f.run("answer", "orders", "request-3"), exitUsage, "what is the answer?")
+	f.want(f.run("answer", "orders", "request-3"), ExitUsage, "what is the answer?")
 	f.park("orders.parked", "request-4", request("caller"))
-	f.want(f.runWith("n\n", "answer", "orders", "request-4", "--body", "42"), exitIncomplete, `reply in queue "caller"`, "nothing was done")
-	f.depth("orders.parked", 2)
+	f.want(f.runWith("n\n", "answer", "orders", "request-4", "--body", "42"), ExitIncomplete, `reply in queue "caller"`, "nothing was done")
+	f.wantDepth("orders.parked", 2)
 }
 
 // TestReplay_to_a_queue_that_does_not_keep_messages: they were safe until then.
 func TestReplay_to_a_queue_that_does_not_keep_messages(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
+	f.parkMany(1)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-		return priced{Broker: f.Peer(), depth: broker.Depth{Keeps: time.Minute}}, nil
+		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Keeps: time.Minute}}, nil
 	}
-	f.want(f.run("replay", "orders"), exitOK, "nobody consumes orders now", "removed from there after 1m0s", "start the service first")
+	f.want(f.run("replay", "orders"), ExitOK, "nobody consumes orders now", "removed from there after 1m0s", "start the service first")
 }
 
 func TestReplay_does_not_promise_that_expiring_copies_wait(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
-	f.want(f.run("replay", "orders", "--expiration", "restart"), exitOK, "the broker deletes each copy whose expiration ends there")
+	f.parkMany(1)
+	f.want(f.run("replay", "orders", "--expiration", "restart"), ExitOK, "the broker deletes each copy whose expiration ends there")
 }
 
-// blind is a broker that cannot see who consumes orders: it says so, or cannot count there at all.
-type blind struct {
-	priced
+// noConsumerCountBroker is a broker that cannot see who consumes orders: it says so, or cannot count there at all.
+type noConsumerCountBroker struct {
+	sideEffectBroker
 	err error
 }
 
-func (b blind) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+func (b noConsumerCountBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	if queue == "orders" {
 		return broker.Depth{Blind: b.err == nil}, b.err
 	}
-	return b.priced.Depth(ctx, queue)
+	return b.sideEffectBroker.Depth(ctx, queue)
 }
 
-func TestReplay_calls_no_service_down_that_it_cannot_see(t *testing.T) {
+func TestReplay_does_not_warn_if_consumers_cannot_be_counted(t *testing.T) {
 	for _, err := range []error{nil, broker.ErrUnsupported} {
 		f := newFake(t)
-		f.fill(1)
+		f.parkMany(1)
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-			return blind{priced{Broker: f.Peer()}, err}, nil
+			return noConsumerCountBroker{sideEffectBroker{Broker: f.Peer()}, err}, nil
 		}
 		got := f.run("replay", "orders")
-		f.want(got, exitOK, "replayed 1,")
+		f.want(got, ExitOK, "replayed 1,")
 		if strings.Contains(got.errOut, "nobody consumes") {
 			t.Errorf("with %v: %s", err, got.errOut)
 		}
 	}
 }
 
-// roundabout is a broker whose copies only Holdfast's consumers get.
-type roundabout struct{ priced }
+// detourBroker is a broker whose copies only Holdfast's consumers get.
+type detourBroker struct{ sideEffectBroker }
 
-func (b roundabout) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+func (b detourBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	depth, err := b.Broker.Depth(ctx, queue)
 	depth.Detour = true
 	return depth, err
@@ -348,12 +348,12 @@ func (b roundabout) Depth(ctx context.Context, queue string) (broker.Depth, erro
 
 func TestReplay_warns_if_the_service_may_never_get_the_copies(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
+	f.parkMany(1)
 	f.DeclareQueue("legacy")
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-		return roundabout{priced{Broker: f.Peer()}}, nil
+		return detourBroker{sideEffectBroker{Broker: f.Peer()}}, nil
 	}
-	f.want(f.run("replay", "orders", "--to-queue", "legacy", "--dry-run"), exitOK, "would stay unread")
+	f.want(f.run("replay", "orders", "--to-queue", "legacy", "--dry-run"), ExitOK, "would stay unread")
 	if got := f.run("replay", "orders"); strings.Contains(got.errOut, "would stay unread") {
 		t.Errorf("Holdfast has parked the message: %s", got.errOut)
 	}
@@ -371,55 +371,55 @@ func TestReplay_of_messages_with_several_keys(t *testing.T) {
 		f.park("orders.parked", "with-"+header, func(_ *broker.Capture, m *broker.Message) { m.Headers = map[string]any{header: keys} })
 	}
 	f.park("orders.parked", "a-mail", func(_ *broker.Capture, m *broker.Message) { m.Headers = map[string]any{"CC": "ann@example.com"} })
-	f.want(f.run("replay", "orders", "--to", "origin", "--accept-origin"), exitIncomplete, "several routing keys", "replayed 1, kept 3 (refused 3)")
-	f.want(f.run("replay", "orders", "--refuse-keys", "invite"), exitIncomplete, "replayed 0, kept 3 (refused 3)")
-	f.want(f.run("replay", "orders"), exitOK, "replayed 3,")
+	f.want(f.run("replay", "orders", "--to", "origin", "--accept-origin"), ExitIncomplete, "several routing keys", "replayed 1, kept 3 (refused 3)")
+	f.want(f.run("replay", "orders", "--refuse-keys", "invite"), ExitIncomplete, "replayed 0, kept 3 (refused 3)")
+	f.want(f.run("replay", "orders"), ExitOK, "replayed 3,")
 }
 
 func TestReplay_to_origin_warns_of_copies_that_may_expire(t *testing.T) {
 	f := newFake(t)
-	f.fill(2)
+	f.parkMany(2)
 	f.DeclareQueue("successor")
 	f.Bind("shop", "orders.created", "successor")
-	f.want(f.run("replay", "orders", "--to", "origin", "--expiration", "restart", "--limit", "1"), exitOK, "nobody consumes orders", "the broker deletes each copy")
+	f.want(f.run("replay", "orders", "--to", "origin", "--expiration", "restart", "--limit", "1"), ExitOK, "nobody consumes orders", "the broker deletes each copy")
 	f.DeleteQueue("orders")
-	f.want(f.run("replay", "orders", "--to", "origin"), exitOK, "replayed 1,")
+	f.want(f.run("replay", "orders", "--to", "origin"), ExitOK, "replayed 1,")
 }
 
 // TestReplay_to_origin_of_a_copy_that_one_queue_refuses: the other queues keep theirs.
 func TestReplay_to_origin_of_a_copy_that_one_queue_refuses(t *testing.T) {
 	f := newFake(t)
-	f.fill(2)
+	f.parkMany(2)
 	f.Bind("shop", "orders.created", "orders")
 	f.RefuseCopies(1)
-	f.want(f.run("replay", "orders", "--to", "origin"), exitIncomplete, "replayed 1, kept 1, failed 1", "the others may have got these copies")
+	f.want(f.run("replay", "orders", "--to", "origin"), ExitIncomplete, "replayed 1, kept 1, failed 1", "the others may have got these copies")
 }
 
 func TestReplay_refuses_each_key_of_a_list(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
+	f.parkMany(1)
 	for _, key := range []string{"invite", "reset"} {
 		f.park("orders.parked", key, func(c *broker.Capture, _ *broker.Message) { c.Origin.Key = key + ".sent" })
 	}
-	f.want(f.run("replay", "orders", "--refuse-keys", "invite.*, reset.*,"), exitIncomplete, "replayed 1, kept 2 (refused 2)")
+	f.want(f.run("replay", "orders", "--refuse-keys", "invite.*, reset.*,"), ExitIncomplete, "replayed 1, kept 2 (refused 2)")
 }
 
 func TestOneOfSeveralIDsIsMissing(t *testing.T) {
 	for _, verb := range []string{"replay", "discard", "export"} {
 		f := newFake(t)
-		f.fill(4)
-		f.want(f.run(verb, "orders", "--id", "capture-01", "--id", "typo", "--yes"), exitIncomplete, "ed 1", "no such message: typo\n")
-		f.want(f.run(verb, "orders", "--id", "capture-02", "--id", "capture-03", "--yes"), exitOK, "ed 2")
-		f.want(f.run(verb, "orders", "--id", "#1", "--id", "#9", "--limit", "1", "--yes"), exitOK, "ed 1")
+		f.parkMany(4)
+		f.want(f.run(verb, "orders", "--id", "capture-01", "--id", "typo", "--yes"), ExitIncomplete, "ed 1", "no such message: typo\n")
+		f.want(f.run(verb, "orders", "--id", "capture-02", "--id", "capture-03", "--yes"), ExitOK, "ed 2")
+		f.want(f.run(verb, "orders", "--id", "#1", "--id", "#9", "--limit", "1", "--yes"), ExitOK, "ed 1")
 	}
 }
 
 // What somebody else has in hand is not counted, so #1 is a message that nobody has meant.
-func TestNoMessageIsTakenByItsPlaceWhileSomebodyElseHasSome(t *testing.T) {
+func TestPositionsAreRefusedWhileAnotherClientReads(t *testing.T) {
 	f := newFake(t)
-	f.fill(3)
+	f.parkMany(3)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-		return priced{Broker: f.Peer(), depth: broker.Depth{Consumers: 1}}, nil
+		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Consumers: 1}}, nil
 	}
 	for _, args := range [][]string{
 		{"discard", "orders", "--id", "#1", "--yes"},
@@ -427,39 +427,39 @@ func TestNoMessageIsTakenByItsPlaceWhileSomebodyElseHasSome(t *testing.T) {
 		{"edit", "orders", "#1", "--set-header", "tenant=acme"},
 		{"answer", "orders", "#1", "--body", "42"},
 	} {
-		f.want(f.run(args...), exitIncomplete, "a place may be another message's")
-		f.depth("orders.parked", 3)
+		f.want(f.run(args...), ExitIncomplete, "a place may be another message's")
+		f.wantDepth("orders.parked", 3)
 	}
-	f.want(f.run("discard", "orders", "--id", "capture-02", "--yes"), exitIncomplete, "discarded 1")
+	f.want(f.run("discard", "orders", "--id", "capture-02", "--yes"), ExitIncomplete, "discarded 1")
 }
 
-func TestReplay_warns_against_naming_the_same_places_again(t *testing.T) {
+func TestReplay_warns_against_reusing_positions(t *testing.T) {
 	f := newFake(t)
-	f.fill(4)
+	f.parkMany(4)
 	f.RefuseCopies(1)
-	f.want(f.run("replay", "orders", "--id", "#1", "--id", "#2"), exitIncomplete, "replayed 1", "the places have changed")
+	f.want(f.run("replay", "orders", "--id", "#1", "--id", "#2"), ExitIncomplete, "replayed 1", "the places have changed")
 }
 
 func TestGiveBack_asks_if_only_Holdfast_would_see_the_messages(t *testing.T) {
-	o := newOffice(t)
+	o := newStoreFixture(t)
 	in, err := o.store.Intake(t.Context(), "default", "orders.dlq")
-	o.ok(err)
-	o.ok(in.Keep(t.Context(), []*broker.Stored{{Queue: "orders.dlq", Message: &broker.Message{}}}))
+	o.must(err)
+	o.must(in.Keep(t.Context(), []*broker.Stored{{Queue: "orders.dlq", Message: &broker.Message{}}}))
 	o.vars["HOLDFAST_BROKER"] = "nats://h"
 	o.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-		return roundabout{priced{Broker: o.Peer()}}, nil
+		return detourBroker{sideEffectBroker{Broker: o.Peer()}}, nil
 	}
-	o.do("store give-back", exitUsage, "only Holdfast sees them", "nothing was returned")
-	o.do("store give-back --yes", exitOK, "returned 1 message")
+	o.runLine("store give-back", ExitUsage, "only Holdfast sees them", "nothing was returned")
+	o.runLine("store give-back --yes", ExitOK, "returned 1 message")
 }
 
-// stopping is a broker whose user gets a signal just when a sift is over.
-type stopping struct {
+// interruptedBroker is a broker whose user gets a signal just when a sift is over.
+type interruptedBroker struct {
 	*membroker.Broker
 	stop func()
 }
 
-func (b stopping) Sift(
+func (b interruptedBroker) Sift(
 	ctx context.Context, queue string, opts broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
 	defer b.stop()
@@ -472,16 +472,16 @@ func (f *fake) runStopped(args ...string) result {
 	var out, errOut strings.Builder
 	env := f.env
 	env.Args, env.Stdin, env.Stdout, env.Stderr = args, strings.NewReader(""), &out, &errOut
-	env.Open = func(context.Context, app.Config) (app.Broker, error) { return stopping{f.Peer(), stop}, nil }
+	env.Open = func(context.Context, app.Config) (app.Broker, error) { return interruptedBroker{f.Peer(), stop}, nil }
 	code := Run(ctx, env)
 	return result{code, out.String(), errOut.String()}
 }
 
-// twoQueues has one parked message of orders, and one of bills.
-func twoQueues(t *testing.T) *fake {
+// newFakeWithTwoQueues has one parked message of orders, and one of bills.
+func newFakeWithTwoQueues(t *testing.T) *fake {
 	t.Helper()
 	f := newFake(t)
-	f.fill(1)
+	f.parkMany(1)
 	f.DeclareQueue("bills")
 	f.DeclareQueue("bills.parked")
 	f.park("bills.parked", "bill", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
@@ -489,28 +489,28 @@ func twoQueues(t *testing.T) *fake {
 }
 
 func TestStopBetweenTwoQueuesIsNoSuccess(t *testing.T) {
-	f := twoQueues(t)
-	f.want(f.runStopped("replay", "orders", "bills"), exitIncomplete, "stopped before bills.parked")
-	f.depth("orders", 1)
-	f.depth("bills.parked", 1)
+	f := newFakeWithTwoQueues(t)
+	f.want(f.runStopped("replay", "orders", "bills"), ExitIncomplete, "stopped before bills.parked")
+	f.wantDepth("orders", 1)
+	f.wantDepth("bills.parked", 1)
 }
 
 func TestStopSaysWhatIsUsedOfALimit(t *testing.T) {
 	for _, verb := range []string{"replay", "discard"} {
-		f := twoQueues(t)
-		f.want(f.runStopped(verb, "orders", "bills", "--limit", "2", "--yes"), exitIncomplete, "has used 1 of --limit 2")
+		f := newFakeWithTwoQueues(t)
+		f.want(f.runStopped(verb, "orders", "bills", "--limit", "2", "--yes"), ExitIncomplete, "has used 1 of --limit 2")
 	}
 }
 
 // These leave the messages where they are, so the next run begins with the same ones.
-func TestLookUsesNothingOfALimit(t *testing.T) {
+func TestBrowsingDoesNotUseUpALimit(t *testing.T) {
 	for _, args := range [][]string{
 		{"replay", "--dry-run"},
 		{"export", "--file", filepath.Join(t.TempDir(), "all.jsonl")},
 	} {
-		f := twoQueues(t)
+		f := newFakeWithTwoQueues(t)
 		got := f.runStopped(append(args, "orders", "bills", "--limit", "2")...)
-		f.want(got, exitIncomplete, "stopped")
+		f.want(got, ExitIncomplete, "stopped")
 		if text := fmt.Sprint(got); strings.Contains(text, "lower the limit") || strings.Contains(text, "to continue") {
 			t.Errorf("%s: %s", args[0], text)
 		}

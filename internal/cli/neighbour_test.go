@@ -20,13 +20,13 @@ func (f *fake) sendPlain(queue string) {
 func TestServe_leaves_live_work_of_a_service_that_is_down(t *testing.T) {
 	t.Parallel()
 	for queue, why := range map[string]string{"orders": "parks messages in orders.parked", "mail": "no record of a failure"} {
-		f, _ := configured(t, "brokers: {default: {dead_letters: ["+queue+"]}}")
+		f, _ := newFakeWithConfig(t, "brokers: {default: {dead_letters: ["+queue+"]}}")
 		f.sendPlain(queue)
-		if f.want(f.run("serve", "--check"), exitUsage, why); t.Failed() {
+		if f.want(f.run("serve", "--check"), ExitUsage, why); t.Failed() {
 			return
 		}
-		f.serving()("/health/ready", http.StatusServiceUnavailable, why)
-		f.depth(queue, 1)
+		f.startServe()("/health/ready", http.StatusServiceUnavailable, why)
+		f.wantDepth(queue, 1)
 		if marked, err := f.Drained(t.Context(), queue); marked || err != nil {
 			t.Errorf("%s is marked as drained: %v", queue, err)
 		}
@@ -35,10 +35,10 @@ func TestServe_leaves_live_work_of_a_service_that_is_down(t *testing.T) {
 
 func TestServe_takes_dead_letters_without_a_record(t *testing.T) {
 	t.Parallel()
-	f, _ := configured(t, "brokers: {default: {unchecked_dead_letters: [attic], dead_letters: [mail.failed]}}")
+	f, _ := newFakeWithConfig(t, "brokers: {default: {unchecked_dead_letters: [attic], dead_letters: [mail.failed]}}")
 	f.sendPlain("attic")
 	f.sendPlain("mail.failed")
-	f.serving()
+	f.startServe()
 	testenv.Eventually(t, time.Minute, "both are taken", func() bool { return len(f.Messages("attic"))+len(f.Messages("mail.failed")) == 0 })
 }
 
@@ -46,6 +46,6 @@ func TestResume_leaves_the_messages_of_a_neighbour(t *testing.T) {
 	t.Parallel()
 	f := newFake(t)
 	f.sendPlain("orders.hold")
-	f.want(f.run("resume", "orders"), exitIncomplete, "Holdfast did not hold it")
-	f.depth("orders.hold", 1)
+	f.want(f.run("resume", "orders"), ExitIncomplete, "Holdfast did not hold it")
+	f.wantDepth("orders.hold", 1)
 }

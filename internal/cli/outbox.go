@@ -15,32 +15,32 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-func newOutbox(r *root) *cobra.Command {
-	var f storeFlags
+func NewOutbox(r *Runtime) *cobra.Command {
+	var f StoreFlags
 	cmd := &cobra.Command{
 		Use:   "outbox",
 		Short: "Show what waits in an outbox and what failed; publish failed rows again, remove old ones",
-		Args:  noArgs,
+		Args:  NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	f.add(cmd)
+	f.Add(cmd)
 	cmd.AddCommand(newOutboxStatus(r, &f), newOutboxList(r, &f), newOutboxShow(r, &f), newOutboxRearm(r, &f), newOutboxRelease(r, &f), newOutboxRepublish(r, &f), newOutboxPrune(r, &f))
 	cmd.AddCommand(newOutboxStuck(r, &f))
 	return cmd
 }
 
-func newOutboxStatus(r *root, f *storeFlags) *cobra.Command {
+func newOutboxStatus(r *Runtime, f *StoreFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Count rows per state and destination, and show the relays and what holds rows back",
-		Args:  noArgs,
+		Args:  NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.withTables(cmd.Context(), r, func(s app.Store) error {
+			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
 				status, err := s.Status(cmd.Context())
 				if err != nil {
 					return err
 				}
-				if r.json() {
+				if r.JSON() {
 					return r.emitStatus(status)
 				}
 				return r.printStatus(status)
@@ -89,25 +89,25 @@ type blockerLine struct {
 	Query       string  `json:"query"`
 }
 
-func (r *root) emitStatus(status store.Status) error {
+func (r *Runtime) emitStatus(status store.Status) error {
 	var errs []error
 	for _, g := range status.Groups {
-		errs = append(errs, r.emit(groupLine{"group", g.State, g.Destination, g.Class, g.Count, g.Oldest.Seconds(), g.Holding}))
+		errs = append(errs, r.EmitJSON(groupLine{"group", g.State, g.Destination, g.Class, g.Count, g.Oldest.Seconds(), g.Holding}))
 	}
 	for _, w := range status.Waiting(r.Now()) {
-		errs = append(errs, r.emit(waitingLine{"waiting", w.Destination, w.State, w.Since.UTC(), w.Rows, w.Oldest.Seconds()}))
+		errs = append(errs, r.EmitJSON(waitingLine{"waiting", w.Destination, w.State, w.Since.UTC(), w.Rows, w.Oldest.Seconds()}))
 	}
-	lanes := lanesOf(status.Standing)
+	lanes := lanesByRelay(status.Standing)
 	for _, l := range status.Relays {
-		errs = append(errs, r.emit(relayLine{"relay", l.ID, l.Name, lanes[l.ID], l.Lease.Seconds(), l.SeenAt.UTC(), l.Closed}))
+		errs = append(errs, r.EmitJSON(relayLine{"relay", l.ID, l.Name, lanes[l.ID], l.Lease.Seconds(), l.SeenAt.UTC(), l.Closed}))
 	}
 	for _, b := range status.Blockers {
-		errs = append(errs, r.emit(blockerLine{"blocker", b.PID, b.User, b.Application, b.State, b.Age.Seconds(), b.Query}))
+		errs = append(errs, r.EmitJSON(blockerLine{"blocker", b.PID, b.User, b.Application, b.State, b.Age.Seconds(), b.Query}))
 	}
 	return errors.Join(errs...)
 }
 
-func lanesOf(s store.Standing) map[string]int {
+func lanesByRelay(s store.Standing) map[string]int {
 	lanes := map[string]int{}
 	for _, l := range s.Leases {
 		lanes[l.Relay]++
@@ -115,62 +115,62 @@ func lanesOf(s store.Standing) map[string]int {
 	return lanes
 }
 
-func (r *root) printStatus(status store.Status) error {
-	t := table{heads: []string{"STATE", "DESTINATION", "LAST FAILURE", "ROWS", "OLDEST"}, elastic: []int{1}}
+func (r *Runtime) printStatus(status store.Status) error {
+	t := Table{Headers: []string{"STATE", "DESTINATION", "LAST FAILURE", "ROWS", "OLDEST"}, Shrinkable: []int{1}}
 	for _, g := range status.Groups {
-		t.add(printable(string(g.State)), printable(orDash(g.Destination)), printable(orDash(string(g.Class))), strconv.Itoa(g.Count), english.Age(g.Oldest))
+		t.AddRow(Printable(string(g.State)), Printable(OrDash(g.Destination)), Printable(OrDash(string(g.Class))), strconv.Itoa(g.Count), english.Age(g.Oldest))
 	}
-	if len(t.rows) == 0 {
+	if len(t.Rows) == 0 {
 		fmt.Fprintln(r.Stdout, "the outbox is empty")
-	} else if err := r.tabulate(&t); err != nil {
+	} else if err := r.PrintTable(&t); err != nil {
 		return err
 	}
 	for _, g := range status.Groups {
 		if g.Holding > 0 {
 			fmt.Fprintf(r.Stdout, "%s: the rows behind %s that failed wait: holdfast outbox rearm publishes them again, release lets the others go on\n",
-				printable(cmp.Or(g.Destination, "the default exchange")), english.Count(g.Holding, "row"))
+				Printable(cmp.Or(g.Destination, "the default exchange")), english.Count(g.Holding, "row"))
 		}
 	}
 	for _, w := range status.Waiting(r.Now()) {
-		fmt.Fprintf(r.Stdout, "%s: %s for %s, %s waiting\n", printable(cmp.Or(w.Destination, "the default exchange")), printable(w.State), age(w.Since, r.Now()), english.Count(w.Rows, "row"))
+		fmt.Fprintf(r.Stdout, "%s: %s for %s, %s waiting\n", Printable(cmp.Or(w.Destination, "the default exchange")), Printable(w.State), Age(w.Since, r.Now()), english.Count(w.Rows, "row"))
 	}
 	r.printRelays(status)
 	for _, b := range status.Blockers {
 		if b.PID == 0 {
 			fmt.Fprintf(r.Stdout, "held back by a transaction that %s prepared %s ago: COMMIT PREPARED or ROLLBACK PREPARED '%s'\n",
-				printable(orDash(b.User)), english.Age(b.Age), strings.ReplaceAll(printable(b.Application), "'", "''"))
+				Printable(OrDash(b.User)), english.Age(b.Age), strings.ReplaceAll(Printable(b.Application), "'", "''"))
 			continue
 		}
-		fmt.Fprintf(r.Stdout, "held back by pid %d (%s, %s), %s for %s: %s\n", b.PID, printable(orDash(b.User)), printable(orDash(b.Application)),
-			printable(b.State), english.Age(b.Age), firstLine(b.Query))
+		fmt.Fprintf(r.Stdout, "held back by pid %d (%s, %s), %s for %s: %s\n", b.PID, Printable(OrDash(b.User)), Printable(OrDash(b.Application)),
+			Printable(b.State), english.Age(b.Age), FirstLine(b.Query))
 	}
 	return nil
 }
 
-func (r *root) printRelays(s store.Status) {
+func (r *Runtime) printRelays(s store.Status) {
 	fmt.Fprintln(r.Stdout)
 	if len(s.Relays) == 0 {
 		fmt.Fprintln(r.Stdout, "no relay: nothing is published")
 	}
-	lanes := lanesOf(s.Standing)
+	lanes := lanesByRelay(s.Standing)
 	for _, l := range s.Relays {
-		fmt.Fprintf(r.Stdout, "relay %s: %d of %d lanes, seen %s ago\n", printable(cmp.Or(l.Name, l.ID)), lanes[l.ID], store.Lanes, age(l.SeenAt, r.Now()))
+		fmt.Fprintf(r.Stdout, "relay %s: %d of %d lanes, seen %s ago\n", Printable(cmp.Or(l.Name, l.ID)), lanes[l.ID], store.Lanes, Age(l.SeenAt, r.Now()))
 	}
 }
 
-func newOutboxList(r *root, f *storeFlags) *cobra.Command {
+func newOutboxList(r *Runtime, f *StoreFlags) *cobra.Command {
 	var pick rowFlags
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List failed rows, or those with another --state, in the order of publishing",
 		Example: "  holdfast outbox list --class unrouted\n  holdfast outbox list --state pending --destination shop",
-		Args:    noArgs,
+		Args:    NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			filter, err := pick.filter(nil)
 			if err != nil {
 				return err
 			}
-			return f.withTables(cmd.Context(), r, func(s app.Store) error {
+			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
 				rows, err := s.List(cmd.Context(), filter)
 				if err != nil {
 					return err
@@ -179,10 +179,10 @@ func newOutboxList(r *root, f *storeFlags) *cobra.Command {
 					return err
 				}
 				if len(rows) == 0 {
-					r.say("there is no such row")
+					r.Notef("there is no such row")
 				}
 				if len(rows) == pick.limit {
-					r.say("these are the first %d only: see --limit", pick.limit)
+					r.Notef("these are the first %d only: see --limit", pick.limit)
 				}
 				return nil
 			})
@@ -192,20 +192,20 @@ func newOutboxList(r *root, f *storeFlags) *cobra.Command {
 	return cmd
 }
 
-func newOutboxShow(r *root, f *storeFlags) *cobra.Command {
+func newOutboxShow(r *Runtime, f *StoreFlags) *cobra.Command {
 	var body bool
 	cmd := &cobra.Command{
 		Use:   "show ID",
 		Short: "Show everything about one row",
 		Args:  oneID,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.withTables(cmd.Context(), r, func(s app.Store) error {
+			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
 				row, err := s.Row(cmd.Context(), args[0])
 				if err != nil {
 					return err
 				}
 				if body {
-					return r.writeBody(row.Payload)
+					return r.WriteBody(row.Payload)
 				}
 				return r.showRow(row)
 			})

@@ -23,21 +23,21 @@ type pruneFlags struct {
 
 const defaultBatch = 1000
 
-func newOutboxPrune(r *root, db *storeFlags) *cobra.Command {
+func newOutboxPrune(r *Runtime, db *StoreFlags) *cobra.Command {
 	var f pruneFlags
 	cmd := &cobra.Command{
 		Use:     "prune",
 		Short:   "Remove rows published long ago, in batches; --archive keeps a copy of each",
 		Example: "  holdfast outbox prune --older-than 720h --archive outbox.jsonl",
-		Args:    noArgs,
+		Args:    NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case f.older < 0:
-				return usagef("--older-than must be an age, not %v", f.older)
+				return Usagef("--older-than must be an age, not %v", f.older)
 			case f.batch < 1:
-				return usagef("--batch must be a number of rows, not %d", f.batch)
+				return Usagef("--batch must be a number of rows, not %d", f.batch)
 			}
-			return db.withTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s) })
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s) })
 		},
 	}
 	flags := cmd.Flags()
@@ -47,10 +47,10 @@ func newOutboxPrune(r *root, db *storeFlags) *cobra.Command {
 	return cmd
 }
 
-func (f *pruneFlags) run(ctx context.Context, r *root, s store.Outbox) error {
+func (f *pruneFlags) run(ctx context.Context, r *Runtime, s store.Outbox) error {
 	var keep func([]store.Row) error
 	if f.archive != "" {
-		out, err := createFile(f.archive)
+		out, err := CreatePrivateFile(f.archive)
 		if err != nil {
 			return err
 		}
@@ -62,11 +62,11 @@ func (f *pruneFlags) run(ctx context.Context, r *root, s store.Outbox) error {
 		n, err := s.Prune(ctx, f.older, f.batch, keep)
 		total += n
 		if err != nil {
-			r.say("removed %s before this:", english.Count(total, "row"))
+			r.Notef("removed %s before this:", english.Count(total, "row"))
 			return err
 		}
 		if n < f.batch {
-			return r.result(rowsResult{"result", "pruned", total, 0}, fmt.Sprintf("removed %s", english.Count(total, "published row")), 0, 0)
+			return r.PrintResult(rowsResult{"result", "pruned", total, 0}, fmt.Sprintf("removed %s", english.Count(total, "published row")), 0, 0)
 		}
 	}
 }

@@ -13,13 +13,13 @@ import (
 )
 
 type rearmFlags struct {
-	pick   rowFlags
-	all    bool
-	dryRun bool
-	state  string // of rearm's hidden --state
+	selector rowFlags
+	all      bool
+	dryRun   bool
+	state    string // of rearm's hidden --state
 }
 
-func newOutboxRearm(r *root, db *storeFlags) *cobra.Command {
+func newOutboxRearm(r *Runtime, db *StoreFlags) *cobra.Command {
 	var f rearmFlags
 	cmd := &cobra.Command{
 		Use:   "rearm [ID…]",
@@ -37,7 +37,7 @@ func newOutboxRearm(r *root, db *storeFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return db.withTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s, filter) })
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s, filter) })
 		},
 	}
 	f.add(cmd)
@@ -45,7 +45,7 @@ func newOutboxRearm(r *root, db *storeFlags) *cobra.Command {
 	return cmd
 }
 
-func newOutboxRelease(r *root, db *storeFlags) *cobra.Command {
+func newOutboxRelease(r *Runtime, db *StoreFlags) *cobra.Command {
 	var f rearmFlags
 	cmd := &cobra.Command{
 		Use:   "release [ID…]",
@@ -59,14 +59,14 @@ func newOutboxRelease(r *root, db *storeFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return db.withTables(cmd.Context(), r, func(s app.Store) error { return f.release(cmd.Context(), r, s, filter) })
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.release(cmd.Context(), r, s, filter) })
 		},
 	}
 	f.add(cmd)
 	return cmd
 }
 
-func newOutboxRepublish(r *root, db *storeFlags) *cobra.Command {
+func newOutboxRepublish(r *Runtime, db *StoreFlags) *cobra.Command {
 	f := store.Filter{State: store.Published}
 	dryRun := false
 	cmd := &cobra.Command{
@@ -77,37 +77,37 @@ func newOutboxRepublish(r *root, db *storeFlags) *cobra.Command {
 			"the event gets it again, and one with an inbox treats it as a duplicate. Expired rows are left\n" +
 			"out.",
 		Example: "  holdfast outbox republish --type orders.placed.v1 --since 2h",
-		Args:    noArgs,
+		Args:    NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.Type == "" || f.Since <= 0 || f.Limit < 1 {
-				return usagef("which rows? Give the event's --type, and --since for how far to go back; --limit must be a number of rows")
+				return Usagef("which rows? Give the event's --type, and --since for how far to go back; --limit must be a number of rows")
 			}
-			return db.withTables(cmd.Context(), r, func(s app.Store) error {
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
 				rows, err := s.List(cmd.Context(), f)
 				if err != nil {
 					return err
 				}
 				if len(rows) == f.Limit {
-					r.say("these are the first %d only, and a second run would take the same ones: raise --limit", f.Limit)
+					r.Notef("these are the first %d only, and a second run would take the same ones: raise --limit", f.Limit)
 				}
 				rows = slices.DeleteFunc(rows, func(row store.Row) bool { return !row.Expires.IsZero() && row.Expires.Before(r.Now()) })
 				if dryRun {
 					if err := r.showRows(rows); err != nil {
 						return err
 					}
-					r.say("dry run: would publish %s again", english.Count(len(rows), "row"))
+					r.Notef("dry run: would publish %s again", english.Count(len(rows), "row"))
 					return nil
 				}
-				r.say("publishing %s of the last %v again", english.Count(len(rows), "row"), f.Since)
-				if err := r.confirm(cmd.Context(), "Publish %s again, to every consumer of %s?", english.Count(len(rows), "row"), f.Type); err != nil {
+				r.Notef("publishing %s of the last %v again", english.Count(len(rows), "row"), f.Since)
+				if err := r.Confirm(cmd.Context(), "Publish %s again, to every consumer of %s?", english.Count(len(rows), "row"), f.Type); err != nil {
 					return err
 				}
 				n, err := changeListed(cmd.Context(), rows, s.Republish)
 				if err != nil {
 					return err
 				}
-				return r.result(rowsResult{"result", "republished", n, len(rows) - n},
-					fmt.Sprintf("%s will be published again%s", english.Count(n, "row"), left(len(rows)-n)), len(rows)-n, 0)
+				return r.PrintResult(rowsResult{"result", "republished", n, len(rows) - n},
+					fmt.Sprintf("%s will be published again%s", english.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, 0)
 			})
 		},
 	}
@@ -115,35 +115,35 @@ func newOutboxRepublish(r *root, db *storeFlags) *cobra.Command {
 	flags.StringVar(&f.Type, "type", "", "only rows with this event `TYPE`")
 	addDestination(cmd, &f.Destination, &f.NoDestination)
 	flags.DurationVar(&f.Since, "since", 0, "only rows written within this `AGE`, such as 90s or 2h")
-	flags.IntVar(&f.Limit, "limit", manyRows, "at most `N` rows, the oldest first")
+	flags.IntVar(&f.Limit, "limit", defaultChangeLimit, "at most `N` rows, the oldest first")
 	flags.BoolVar(&dryRun, "dry-run", false, "list the rows and change nothing")
 	return cmd
 }
 
 func (f *rearmFlags) add(cmd *cobra.Command) {
-	f.pick.addFilters(cmd)
+	f.selector.addFilters(cmd)
 	cmd.Flags().BoolVar(&f.all, "all", false, "take all failed rows; without it, name ids or a filter")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the rows and change nothing")
 }
 
-func (f *rearmFlags) release(ctx context.Context, r *root, s store.Outbox, filter store.Filter) error {
+func (f *rearmFlags) release(ctx context.Context, r *Runtime, s store.Outbox, filter store.Filter) error {
 	filter.Holding = true
 	rows, err := s.List(ctx, filter)
 	if err != nil {
 		return err
 	}
 	if len(rows) == filter.Limit {
-		r.say("these are the first %d only: see --limit, or run it again", filter.Limit)
+		r.Notef("these are the first %d only: see --limit, or run it again", filter.Limit)
 	}
 	if f.dryRun {
 		if err := r.showRows(rows); err != nil {
 			return err
 		}
-		r.say("dry run: would release %s", english.Count(len(rows), "row"))
+		r.Notef("dry run: would release %s", english.Count(len(rows), "row"))
 		return nil
 	}
 	if len(rows) > 0 {
-		if err := r.confirm(ctx, "Skip %s, and publish the rows that wait behind?", english.Count(len(rows), "row")); err != nil {
+		if err := r.Confirm(ctx, "Skip %s, and publish the rows that wait behind?", english.Count(len(rows), "row")); err != nil {
 			return err
 		}
 	}
@@ -151,29 +151,29 @@ func (f *rearmFlags) release(ctx context.Context, r *root, s store.Outbox, filte
 	if err != nil {
 		return err
 	}
-	return r.result(rowsResult{"result", "released", n, len(rows) - n},
-		fmt.Sprintf("released %s%s", english.Count(n, "row"), left(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
+	return r.PrintResult(rowsResult{"result", "released", n, len(rows) - n},
+		fmt.Sprintf("released %s%s", english.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
 }
 
 func (f *rearmFlags) filter(ids []string) (store.Filter, error) {
-	f.pick.state = string(store.Failed)
-	filter, err := f.pick.filter(ids)
+	f.selector.state = string(store.Failed)
+	filter, err := f.selector.filter(ids)
 	switch {
 	case err != nil:
 		return filter, err
-	case len(ids) == 0 && !f.pick.narrow() && !f.all:
-		return filter, usagef("which rows? Name their ids, give a filter (--class, --destination, --type, --older-than), or --all")
+	case len(ids) == 0 && !f.selector.hasFilter() && !f.all:
+		return filter, Usagef("which rows? Name their ids, give a filter (--class, --destination, --type, --older-than), or --all")
 	}
 	return filter, nil
 }
 
-func (f *rearmFlags) run(ctx context.Context, r *root, s store.Outbox, filter store.Filter) error {
+func (f *rearmFlags) run(ctx context.Context, r *Runtime, s store.Outbox, filter store.Filter) error {
 	rows, err := s.List(ctx, filter)
 	if err != nil {
 		return err
 	}
 	if len(rows) == filter.Limit {
-		r.say("these are the first %d only: see --limit, or run it again", filter.Limit)
+		r.Notef("these are the first %d only: see --limit, or run it again", filter.Limit)
 	}
 	uncertain := 0
 	for _, w := range rows {
@@ -185,14 +185,14 @@ func (f *rearmFlags) run(ctx context.Context, r *root, s store.Outbox, filter st
 		if err := r.showRows(rows); err != nil {
 			return err
 		}
-		r.say("dry run: would rearm at most %s", english.Count(len(rows), "row"))
+		r.Notef("dry run: would rearm at most %s", english.Count(len(rows), "row"))
 		return nil
 	}
 	if uncertain > 0 {
-		r.warn("%d of them may have been delivered: if you rearm them, they may arrive twice", uncertain)
+		r.Warnf("%d of them may have been delivered: if you rearm them, they may arrive twice", uncertain)
 	}
 	if len(rows) > 0 {
-		if err := r.confirm(ctx, "Arm %s again?", english.Count(len(rows), "row")); err != nil {
+		if err := r.Confirm(ctx, "Arm %s again?", english.Count(len(rows), "row")); err != nil {
 			return err
 		}
 	}
@@ -200,8 +200,8 @@ func (f *rearmFlags) run(ctx context.Context, r *root, s store.Outbox, filter st
 	if err != nil {
 		return err
 	}
-	return r.result(rowsResult{"result", "rearmed", n, len(rows) - n},
-		fmt.Sprintf("armed %s again%s", english.Count(n, "row"), left(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
+	return r.PrintResult(rowsResult{"result", "rearmed", n, len(rows) - n},
+		fmt.Sprintf("armed %s again%s", english.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
 }
 
 // changeBatch is how many rows one transaction changes.
@@ -232,7 +232,7 @@ type rowsResult struct {
 	Left  int    `json:"left"`
 }
 
-func left(n int) string {
+func movedMeanwhileSuffix(n int) string {
 	if n <= 0 {
 		return ""
 	}

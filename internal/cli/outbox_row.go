@@ -52,11 +52,11 @@ type rowLine struct {
 func newRowLine(w store.Row) rowLine {
 	line := rowLine{
 		Type: "row", ID: w.ID, Seq: w.Seq, Lane: w.Lane, State: w.State, Destination: w.Destination, Keys: w.Keys,
-		Confirmed: confirmed(w), OrderingKey: w.OrderingKey, Event: w.Type, ContentType: w.ContentType, Headers: w.Headers,
-		CorrelationID: w.CorrelationID, ReplyTo: w.ReplyTo, Leave: w.Leave, ExpiresAt: optional(w.Expires),
-		CreatedAt: w.CreatedAt.UTC(), NotBefore: optional(w.NotBefore), PublishingSince: optional(w.PublishingSince),
-		PublishedAt: optional(w.PublishedAt), DueAt: optional(w.DueAt), Relay: w.Relay, Refusals: w.Refusals, Unknowns: w.Unknowns, Holds: w.Holds,
-		Class: w.Class, Error: w.Error, ErrorAt: optional(w.ErrorAt), Payload: w.Payload,
+		Confirmed: confirmedKeys(w), OrderingKey: w.OrderingKey, Event: w.Type, ContentType: w.ContentType, Headers: w.Headers,
+		CorrelationID: w.CorrelationID, ReplyTo: w.ReplyTo, Leave: w.Leave, ExpiresAt: optionalTime(w.Expires),
+		CreatedAt: w.CreatedAt.UTC(), NotBefore: optionalTime(w.NotBefore), PublishingSince: optionalTime(w.PublishingSince),
+		PublishedAt: optionalTime(w.PublishedAt), DueAt: optionalTime(w.DueAt), Relay: w.Relay, Refusals: w.Refusals, Unknowns: w.Unknowns, Holds: w.Holds,
+		Class: w.Class, Error: w.Error, ErrorAt: optionalTime(w.ErrorAt), Payload: w.Payload,
 	}
 	if utf8.Valid(w.Payload) {
 		line.PayloadText = string(w.Payload)
@@ -64,7 +64,7 @@ func newRowLine(w store.Row) rowLine {
 	return line
 }
 
-func optional(t time.Time) *time.Time {
+func optionalTime(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil
 	}
@@ -72,9 +72,9 @@ func optional(t time.Time) *time.Time {
 	return &t
 }
 
-// confirmed are the keys under which a row that is not published yet was
+// confirmedKeys are the keys under which a row that is not published yet was
 // published already.
-func confirmed(w store.Row) []string {
+func confirmedKeys(w store.Row) []string {
 	var keys []string
 	for mask := w.Confirmed; mask != 0; mask &= mask - 1 {
 		if i := bits.TrailingZeros32(mask); i < len(w.Keys) {
@@ -85,70 +85,70 @@ func confirmed(w store.Row) []string {
 }
 
 // showRows prints rows in the form that was asked.
-func (r *root) showRows(rows []store.Row) error {
-	t := table{heads: []string{"ID", "STATE", "DESTINATION", "KEY", "AGE", "CLASS", "ERROR"}, elastic: []int{2, 3}}
+func (r *Runtime) showRows(rows []store.Row) error {
+	t := Table{Headers: []string{"ID", "STATE", "DESTINATION", "KEY", "AGE", "CLASS", "ERROR"}, Shrinkable: []int{2, 3}}
 	for _, w := range rows {
-		if r.json() {
-			if err := r.emit(newRowLine(w)); err != nil {
+		if r.JSON() {
+			if err := r.EmitJSON(newRowLine(w)); err != nil {
 				return err
 			}
 			continue
 		}
-		t.add(printable(w.ID), printable(string(w.State)), printable(orDash(w.Destination)), printable(strings.Join(w.Keys, " ")),
-			age(w.CreatedAt, r.Now()), printable(orDash(string(w.Class))), firstLine(w.Error))
+		t.AddRow(Printable(w.ID), Printable(string(w.State)), Printable(OrDash(w.Destination)), Printable(strings.Join(w.Keys, " ")),
+			Age(w.CreatedAt, r.Now()), Printable(OrDash(string(w.Class))), FirstLine(w.Error))
 	}
-	if len(t.rows) == 0 {
+	if len(t.Rows) == 0 {
 		return nil
 	}
-	return r.tabulate(&t)
+	return r.PrintTable(&t)
 }
 
 // showRow prints everything of one row.
-func (r *root) showRow(w store.Row) error {
-	if r.json() {
-		return r.emit(newRowLine(w))
+func (r *Runtime) showRow(w store.Row) error {
+	if r.JSON() {
+		return r.EmitJSON(newRowLine(w))
 	}
-	v := view{w: r.Stdout}
-	fmt.Fprintln(v.w, r.heading(printable(fmt.Sprintf("%s %s", w.ID, w.State))))
-	v.field("destination", cmp.Or(w.Destination, "(the broker's default)"))
-	v.field("keys", strings.Join(w.Keys, ", "))
-	v.field("confirmed", strings.Join(confirmed(w), ", "))
-	v.field("ordering key", w.OrderingKey)
-	v.field("event", w.Type)
-	v.field("correlation", w.CorrelationID)
-	v.field("reply to", w.ReplyTo)
+	v := Details{W: r.Stdout}
+	fmt.Fprintln(v.W, r.Heading(Printable(fmt.Sprintf("%s %s", w.ID, w.State))))
+	v.Field("destination", cmp.Or(w.Destination, "(the broker's default)"))
+	v.Field("keys", strings.Join(w.Keys, ", "))
+	v.Field("confirmed", strings.Join(confirmedKeys(w), ", "))
+	v.Field("ordering key", w.OrderingKey)
+	v.Field("event", w.Type)
+	v.Field("correlation", w.CorrelationID)
+	v.Field("reply to", w.ReplyTo)
 	if w.Leave {
-		v.field("if unknown", "it is left for a person")
+		v.Field("if unknown", "it is left for a person")
 	}
-	v.when("written", w.CreatedAt, r.Now())
-	v.when("not before", w.NotBefore, r.Now())
+	v.Time("written", w.CreatedAt, r.Now())
+	v.Time("not before", w.NotBefore, r.Now())
 	if !w.Expires.IsZero() {
-		v.field("expires", stamp(w.Expires))
+		v.Field("expires", Timestamp(w.Expires))
 	}
-	v.when("claimed", w.PublishingSince, r.Now())
-	v.when("published", w.PublishedAt, r.Now())
-	v.when("waits until", w.DueAt, r.Now())
+	v.Time("claimed", w.PublishingSince, r.Now())
+	v.Time("published", w.PublishedAt, r.Now())
+	v.Time("waits until", w.DueAt, r.Now())
 	if w.Holds {
-		v.field("holds", "the rows of its ordering key wait behind it")
+		v.Field("holds", "the rows of its ordering key wait behind it")
 	}
-	v.field("relay", w.Relay)
-	v.field("place", fmt.Sprintf("lane %d, number %d", w.Lane, w.Seq))
+	v.Field("relay", w.Relay)
+	v.Field("place", fmt.Sprintf("lane %d, number %d", w.Lane, w.Seq))
 	if w.Refusals > 0 {
-		v.field("refused", english.Count(w.Refusals, "time"))
+		v.Field("refused", english.Count(w.Refusals, "time"))
 	}
 	if w.Unknowns > 0 {
-		v.field("unknown", english.Count(w.Unknowns, "time")+": each may have been delivered")
+		v.Field("unknown", english.Count(w.Unknowns, "time")+": each may have been delivered")
 	}
-	v.field("failure", string(w.Class))
-	v.lines("error", w.Error)
-	v.when("failed", w.ErrorAt, r.Now())
+	v.Field("failure", string(w.Class))
+	v.Lines("error", w.Error)
+	v.Time("failed", w.ErrorAt, r.Now())
 	if len(w.Headers) > 0 {
-		fmt.Fprintln(v.w, "  headers")
+		fmt.Fprintln(v.W, "  headers")
 		for _, name := range slices.Sorted(maps.Keys(w.Headers)) {
-			fmt.Fprintf(v.w, "    %s: %s\n", printable(name), printable(w.Headers[name]))
+			fmt.Fprintf(v.W, "    %s: %s\n", Printable(name), Printable(w.Headers[name]))
 		}
 	}
-	v.field("payload", strings.TrimSuffix(strconv.Itoa(len(w.Payload))+" bytes, "+w.ContentType, ", "))
-	fmt.Fprint(v.w, printableBody(w.Payload, "    "))
+	v.Field("payload", strings.TrimSuffix(strconv.Itoa(len(w.Payload))+" bytes, "+w.ContentType, ", "))
+	fmt.Fprint(v.W, PrintableBody(w.Payload, "    "))
 	return nil
 }

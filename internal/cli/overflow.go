@@ -11,37 +11,37 @@ import (
 )
 
 // How long a command waits for a management API that may not be there, and for one that somebody has named.
-const guessedWait, namedWait = 3 * time.Second, 30 * time.Second
+const GuessedAPITimeout, ConfiguredAPITimeout = 3 * time.Second, 30 * time.Second
 
-// checkOverflow comes before every command's question whether to copy messages. It warns of each target that deletes its
+// CheckOverflow comes before every command's question whether to copy messages. It warns of each target that deletes its
 // oldest messages to make room, and fails if nobody can say yes. RabbitMQ confirms such copies all the same. Nobody can tell
 // whether they fit: the statistics are late, each kind of queue counts bytes its own way, and others publish, too.
 // dry says that nothing will be sent, so a warning is enough.
-func (r *root) checkOverflow(ctx context.Context, s broker.Sifter, f *managementFlags, dry bool, queues ...string) error {
-	named := r.urlFrom(f.url, managementVariables) != "" // whoever names the API relies on this check
-	wait := guessedWait
+func (r *Runtime) CheckOverflow(ctx context.Context, s broker.Sifter, f *ManagementFlags, dry bool, queues ...string) error {
+	named := r.FlagOrEnv(f.URL, ManagementVariables) != "" // whoever names the API relies on this check
+	wait := GuessedAPITimeout
 	if named {
-		wait = namedWait
+		wait = ConfiguredAPITimeout
 	}
 	risky, err := r.warnOverflow(ctx, s, f, wait, queues)
 	if err != nil && (named || !errors.Is(err, broker.ErrUnreachable)) {
-		r.warn("cannot tell whether RabbitMQ deletes messages to make room: %v", err)
+		r.Warnf("cannot tell whether RabbitMQ deletes messages to make room: %v", err)
 		risky = risky || named
 	}
-	if risky && !dry && !r.yes && !r.StdinTerminal {
-		return usagef("nothing was sent there: send only as many messages as the queue has room for, and add --yes")
+	if risky && !dry && !r.Yes && !r.StdinTerminal {
+		return Usagef("nothing was sent there: send only as many messages as the queue has room for, and add --yes")
 	}
 	return nil
 }
 
 // warnOverflow warns of each target with such a limit, and reports whether there is one. It fails if the API does not
 // tell about a queue that exists.
-func (r *root) warnOverflow(ctx context.Context, s broker.Sifter, f *managementFlags, wait time.Duration, queues []string) (risky bool, err error) {
-	at := r.urlFrom(r.url, brokerVariables)
+func (r *Runtime) warnOverflow(ctx context.Context, s broker.Sifter, f *ManagementFlags, wait time.Duration, queues []string) (risky bool, err error) {
+	at := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if app.VHostOf(at) == "" || r.FindLengthLimit == nil {
 		return false, nil
 	}
-	url, vhost, err := f.address(r, at)
+	url, vhost, err := f.Address(r, at)
 	if err != nil || vhost == "" {
 		return false, err
 	}
@@ -61,7 +61,7 @@ func (r *root) warnOverflow(ctx context.Context, s broker.Sifter, f *managementF
 		if depth, err := s.Depth(ctx, q); err == nil {
 			waiting = fmt.Sprintf("; waiting now: %d", depth.Messages)
 		}
-		r.warn("RabbitMQ deletes the oldest messages of %s above %v, and Holdfast cannot stop there%s", q, limit, waiting)
+		r.Warnf("RabbitMQ deletes the oldest messages of %s above %v, and Holdfast cannot stop there%s", q, limit, waiting)
 		risky = true
 	}
 	return risky, nil

@@ -15,20 +15,20 @@ import (
 )
 
 func TestReplay_asks_about_each_queue_of_a_shared_dead_letter_queue(t *testing.T) {
-	f := sharedDead(t)
+	f := newFakeWithSharedDLQ(t)
 	f.env.FindLengthLimit = func(_ context.Context, _, _, queue string) (*app.LengthLimit, error) {
 		return map[string]*app.LengthLimit{"b": {Messages: 1000, Bytes: 5000}}[queue], nil
 	}
 	const warning = "oldest messages of b above a length of 1000 or 5000 bytes"
-	f.want(f.run("replay", "--from", "orders.dlq", "--dry-run"), exitOK, warning)
-	f.want(f.run("replay", "--from", "orders.dlq"), exitUsage, warning, "--yes")
-	f.depth("orders.dlq", 6)
-	f.want(f.run("replay", "a", "c", "--from", "orders.dlq"), exitOK, "replayed 4,")
-	f.want(f.run("replay", "b", "--from", "orders.dlq", "--yes"), exitOK, warning, "replayed 2,")
+	f.want(f.run("replay", "--from", "orders.dlq", "--dry-run"), ExitOK, warning)
+	f.want(f.run("replay", "--from", "orders.dlq"), ExitUsage, warning, "--yes")
+	f.wantDepth("orders.dlq", 6)
+	f.want(f.run("replay", "a", "c", "--from", "orders.dlq"), ExitOK, "replayed 4,")
+	f.want(f.run("replay", "b", "--from", "orders.dlq", "--yes"), ExitOK, warning, "replayed 2,")
 }
 
 func TestSetAside_asks_before_a_replay_into_a_queue_with_a_limit(t *testing.T) {
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	f.DeclareQueue("roomy")
 	putAside(t, db, "1", "paid")
 	putAside(t, db, "2", "paid")
@@ -36,15 +36,15 @@ func TestSetAside_asks_before_a_replay_into_a_queue_with_a_limit(t *testing.T) {
 		return map[string]*app.LengthLimit{"orders": {Messages: 10, Bytes: -1}}[queue], nil
 	}
 	const warning = "oldest messages of orders above a length of 10"
-	f.want(f.run("setaside", "replay", "--all"), exitUsage, warning, "--yes")
-	f.depth("orders", 0)
-	f.want(f.run("setaside", "replay", "--all", "--limit", "1", "--to-queue", "roomy"), exitOK, "gave back 1 of 1")
-	f.want(f.run("setaside", "replay", "--all", "--yes"), exitOK, warning, "gave back 1 of 1")
+	f.want(f.run("setaside", "replay", "--all"), ExitUsage, warning, "--yes")
+	f.wantDepth("orders", 0)
+	f.want(f.run("setaside", "replay", "--all", "--limit", "1", "--to-queue", "roomy"), ExitOK, "gave back 1 of 1")
+	f.want(f.run("setaside", "replay", "--all", "--yes"), ExitOK, warning, "gave back 1 of 1")
 }
 
 func TestEveryCommandThatCopiesAsksAboutALimit(t *testing.T) {
 	f := newFake(t)
-	f.fill(2)
+	f.parkMany(2)
 	f.DeclareQueue("orders.hold")
 	f.park("orders.hold", "held", nil)
 	file := filepath.Join(t.TempDir(), "orders.jsonl")
@@ -55,23 +55,23 @@ func TestEveryCommandThatCopiesAsksAboutALimit(t *testing.T) {
 		return map[string]*app.LengthLimit{"orders": {Messages: -1, Bytes: 5000}}[queue], nil
 	}
 	const warning = "oldest messages of orders above 5000 bytes"
-	f.want(f.run("replay", "orders", "--key=none"), exitOK, "replayed 0,")
-	f.want(f.run("resume", "orders", "--key=none"), exitOK, "resumed 0,")
-	f.want(f.run("resume", "orders", "--output=json"), exitUsage, `"type":"result"`)
+	f.want(f.run("replay", "orders", "--key=none"), ExitOK, "replayed 0,")
+	f.want(f.run("resume", "orders", "--key=none"), ExitOK, "resumed 0,")
+	f.want(f.run("resume", "orders", "--output=json"), ExitUsage, `"type":"result"`)
 	for copies, command := range [][]string{
 		{"import", file, "--to-queue=orders"}, {"resume", "orders"}, {"edit", "orders", "#1", "--set-header=a=b"}, {"replay", "orders"},
 	} {
 		if command[0] != "resume" {
-			f.want(f.run(append(command, "--dry-run")...), exitOK, warning)
+			f.want(f.run(append(command, "--dry-run")...), ExitOK, warning)
 		}
-		f.want(f.run(command...), exitUsage, warning, "--yes")
-		f.depth("orders", copies)
-		f.want(f.run(append(command, "--yes")...), exitOK, warning)
+		f.want(f.run(command...), ExitUsage, warning, "--yes")
+		f.wantDepth("orders", copies)
+		f.want(f.run(append(command, "--yes")...), ExitOK, warning)
 	}
 }
 
 func TestSetAside_asks_if_the_named_management_API_cannot_be_used(t *testing.T) {
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	putAside(t, db, "1", "paid")
 	f.env.FindLengthLimit = app.FindLengthLimit
 	const warning = "cannot tell whether RabbitMQ deletes messages"
@@ -87,24 +87,24 @@ func TestSetAside_asks_if_the_named_management_API_cannot_be_used(t *testing.T) 
 		urls = append(urls, api.URL, "https://"+api.Listener.Addr().String())
 	}
 	for _, url := range urls {
-		f.want(f.run("setaside", "replay", "--all", "--management", url), exitUsage, warning, "--yes")
-		f.depth("orders", 0)
+		f.want(f.run("setaside", "replay", "--all", "--management", url), ExitUsage, warning, "--yes")
+		f.wantDepth("orders", 0)
 	}
-	f.want(f.run("setaside", "replay", "--all", "--management", urls[0], "--yes"), exitOK, warning, "gave back 1 of 1")
+	f.want(f.run("setaside", "replay", "--all", "--management", urls[0], "--yes"), ExitOK, warning, "gave back 1 of 1")
 }
 
 func TestASilentManagementAPIStopsOnlyThoseWhoNamedIt(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
+	f.parkMany(1)
 	f.env.FindLengthLimit = func(context.Context, string, string, string) (*app.LengthLimit, error) {
 		return nil, fmt.Errorf("%w: %w", broker.ErrUnreachable, context.DeadlineExceeded)
 	}
-	f.want(f.run("replay", "orders", "--management", "http://localhost:15672"), exitUsage, "cannot tell whether", "--yes")
-	f.want(f.run("replay", "orders"), exitOK, "replayed 1,")
+	f.want(f.run("replay", "orders", "--management", "http://localhost:15672"), ExitUsage, "cannot tell whether", "--yes")
+	f.want(f.run("replay", "orders"), ExitOK, "replayed 1,")
 }
 
 func TestSetAside_does_not_blame_the_management_API_for_a_missing_queue(t *testing.T) {
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	putAside(t, db, "1", "paid")
 	f.env.FindLengthLimit = app.FindLengthLimit
 	api := httptest.NewServer(http.NotFoundHandler())

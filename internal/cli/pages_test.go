@@ -20,11 +20,11 @@ var (
 	typedFlag  = regexp.MustCompile(`(?:^|[ \x60])--([a-z][a-z-]+)`)
 )
 
-// TestThePagesHaveTheWholeLists names what is listed in the code, too.
-func TestThePagesHaveTheWholeLists(t *testing.T) {
+// TestDocsHaveCompleteLists names what is listed in the code, too.
+func TestDocsHaveCompleteLists(t *testing.T) {
 	t.Parallel()
 	reasons := "`" + strings.ReplaceAll(broker.ReasonList(), ", ", "`, `") + "`"
-	events, requests := ladderText(holdfast.EventPolicy()), ladderText(holdfast.RequestPolicy())
+	events, requests := FormatBackoff(holdfast.EventPolicy()), FormatBackoff(holdfast.RequestPolicy())
 	rungs := strings.Split(strings.ReplaceAll(events, "s", " s"), ",")
 	last := len(rungs) - 1
 	for page, lists := range map[string][]string{
@@ -53,7 +53,7 @@ func TestThePagesHaveTheWholeLists(t *testing.T) {
 func TestEveryFlagThatAPageNamesExists(t *testing.T) {
 	t.Parallel()
 	known := map[string]bool{"help": true}
-	commands(newRoot(Env{}), func(cmd *cobra.Command) {
+	walkCommands(NewRoot(Env{}), func(cmd *cobra.Command) {
 		cmd.InheritedFlags() // merges them
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) { known[flag.Name] = true })
 	})

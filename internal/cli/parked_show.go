@@ -15,92 +15,92 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// mostNames is how many names a summary line lists.
-const mostNames = 3
+// maxNames is how many names a summary line lists.
+const maxNames = 3
 
-func (l *listing) print(looked []spot) error {
+func (l *parkedListing) print(looked []listedQueue) error {
 	groups := l.groups.Sorted()
-	if l.json() {
+	if l.JSON() {
 		for _, g := range groups {
-			if err := l.emit(causeLine{"group", g}); err != nil {
+			if err := l.EmitJSON(parkedGroupLine{"group", g}); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	defer l.tellLeftOut()
-	if l.seen == 0 && len(l.closed) == 0 {
+	defer l.printLeftOut()
+	if l.seen == 0 && len(l.skipped) == 0 {
 		return l.printNothing(looked)
 	}
 	heading := fmt.Sprintf("%s, %s, %s", english.Count(l.seen, "message"), english.Count(len(groups), "cause"), english.Count(len(l.sources()), "queue"))
 	switch {
 	case l.seen == 0:
 		heading = "none of these messages was looked at"
-	case len(l.closed) > 0:
+	case len(l.skipped) > 0:
 		heading += "; others were not looked at"
 	}
-	fmt.Fprintln(l.Stdout, l.heading(heading))
+	fmt.Fprintln(l.Stdout, l.Heading(heading))
 	fmt.Fprintln(l.Stdout)
-	if err := l.printShares(); err != nil {
+	if err := l.printQueueTable(); err != nil {
 		return err
 	}
 	l.printGroups(groups)
-	if l.seen > 0 && (l.each || l.seen <= few) {
+	if l.seen > 0 && (l.listMessages || l.seen <= ShortList) {
 		fmt.Fprintln(l.Stdout)
-		if err := l.messages.write(l.root, len(l.sources()) > 1); err != nil {
+		if err := l.messages.write(l.Runtime, len(l.sources()) > 1); err != nil {
 			return err
 		}
 	}
-	if v := l.place.drained; slices.ContainsFunc(l.shares, func(s *share) bool { return v.places[s.at.Queue] != nil }) {
-		l.say("")
-		v.desk.suggest("the store", v.desk.command("groups", ""))
+	if v := l.location.broker; slices.ContainsFunc(l.summaries, func(s *sourceSummary) bool { return v.storedQueues[s.queue.Queue] != nil }) {
+		l.Notef("")
+		v.store.Suggest("the store", v.store.Command("groups", ""))
 	} else if len(groups) > 0 {
 		l.advise(groups[0])
 	}
 	return nil
 }
 
-func (l *listing) printNothing(looked []spot) error {
-	if app.VHostOf(l.urlFrom(l.url, brokerVariables)) == "" { // only on RabbitMQ do all namespaces park in the same queue
-		l.notes = append(l.notes, "this covers only the namespace "+l.namespace+": if the service uses another, give --namespace")
+func (l *parkedListing) printNothing(looked []listedQueue) error {
+	if app.VHostOf(l.FlagOrEnv(l.BrokerURL, BrokerVariables)) == "" { // only on RabbitMQ do all namespaces park in the same queue
+		l.notes = append(l.notes, "this covers only the namespace "+l.Namespace+": if the service uses another, give --namespace")
 	}
-	_, err := fmt.Fprintln(l.Stdout, l.nothing(looked))
+	_, err := fmt.Fprintln(l.Stdout, l.emptyText(looked))
 	return err
 }
 
-func (l *listing) tellLeftOut() {
-	if l.unfit > 0 {
-		l.notes = append(l.notes, fmt.Sprintf("%d more do not match the filter", l.unfit))
+func (l *parkedListing) printLeftOut() {
+	if l.unmatched > 0 {
+		l.notes = append(l.notes, fmt.Sprintf("%d more do not match the filter", l.unmatched))
 	}
-	if l.unseen > 0 {
-		l.notes = append(l.notes, fmt.Sprintf("%d more were not looked at (--limit 0 looks at all)", l.unseen))
+	if l.beyondLimit > 0 {
+		l.notes = append(l.notes, fmt.Sprintf("%d more were not looked at (--limit 0 looks at all)", l.beyondLimit))
 	}
 	places := map[string][]string{}
-	for _, c := range l.closed {
+	for _, c := range l.skipped {
 		places[c.why] = append(places[c.why], fmt.Sprintf("%s (%s)", c.Queue, english.Count(c.messages, "message")))
 	}
 	for _, why := range slices.Sorted(maps.Keys(places)) {
 		l.notes = append(l.notes, fmt.Sprintf("not looked at: %s: %s", strings.Join(places[why], ", "), why))
 	}
 	for _, note := range l.notes {
-		l.say("%s", note)
+		l.Notef("%s", note)
 	}
 }
 
-func (l *listing) nothing(looked []spot) string {
+func (l *parkedListing) emptyText(looked []listedQueue) string {
 	what := "waits"
 	if !l.selection.Empty() {
 		what = "that fits waits"
 	}
-	if len(l.place.drained.noted) > 0 {
+	if len(l.location.broker.announced) > 0 {
 		what += " in the failure store or"
 	}
-	if len(looked) > mostNames {
+	if len(looked) > maxNames {
 		return fmt.Sprintf("nothing %s in %d queues", what, len(looked))
 	}
 	var names []string
 	for _, s := range looked {
-		names = append(names, printable(s.Queue))
+		names = append(names, Printable(s.Queue))
 	}
 	if len(names) == 0 {
 		return "nothing waits: no queue here takes parked, held or dead-lettered messages"
@@ -108,51 +108,51 @@ func (l *listing) nothing(looked []spot) string {
 	return fmt.Sprintf("nothing %s in %s", what, strings.Join(names, ", "))
 }
 
-func (l *listing) sources() map[string]bool {
+func (l *parkedListing) sources() map[string]bool {
 	all := map[string]bool{}
-	for _, s := range l.shares {
+	for _, s := range l.summaries {
 		all[s.Source] = true
 	}
 	return all
 }
 
-// kinds is what a place is, where its name does not say it.
-var kinds = map[doctor.Role]string{
+// roleLabels is what a place is, where its name does not say it.
+var roleLabels = map[doctor.Role]string{
 	doctor.RoleHold: " (held: they come back by themselves)", doctor.RoleDead: " (dead letters)", doctor.RoleStrays: " (their queue is gone)",
 }
 
-func (l *listing) printShares() error {
-	t := table{heads: []string{"QUEUE", "MESSAGES", "OLDEST", "LAST 10 MIN", "WHERE"}, elastic: []int{0}}
-	slices.SortStableFunc(l.shares, func(a, b *share) int { return b.Count - a.Count })
-	for _, s := range l.shares {
-		t.add(printable(cmp.Or(s.Source, "(unknown)")), fmt.Sprintf("%8d", s.Count), age(s.Oldest, l.Now()), fmt.Sprintf("%+11d", s.Growth),
-			printable(s.at.Queue)+kinds[s.at.found.Role])
+func (l *parkedListing) printQueueTable() error {
+	t := Table{Headers: []string{"QUEUE", "MESSAGES", "OLDEST", "LAST 10 MIN", "WHERE"}, Shrinkable: []int{0}}
+	slices.SortStableFunc(l.summaries, func(a, b *sourceSummary) int { return b.Count - a.Count })
+	for _, s := range l.summaries {
+		t.AddRow(Printable(cmp.Or(s.Source, "(unknown)")), fmt.Sprintf("%8d", s.Count), Age(s.Oldest, l.Now()), fmt.Sprintf("%+11d", s.Growth),
+			Printable(s.queue.Queue)+roleLabels[s.queue.found.Role])
 	}
-	for _, c := range l.closed {
-		t.add("(not looked at)", fmt.Sprintf("%8d", c.messages), "-", fmt.Sprintf("%11s", "-"), printable(c.Queue)+kinds[c.found.Role])
+	for _, c := range l.skipped {
+		t.AddRow("(not looked at)", fmt.Sprintf("%8d", c.messages), "-", fmt.Sprintf("%11s", "-"), Printable(c.Queue)+roleLabels[c.found.Role])
 	}
-	return t.write(l.Stdout, l.width(), l.heading)
+	return t.Write(l.Stdout, l.TextWidth(), l.Heading)
 }
 
 // printGroups gives each cause two lines: there is no room for an error beside its figures.
-func (l *listing) printGroups(groups []*triage.Group) {
+func (l *parkedListing) printGroups(groups []*triage.Group) {
 	const indent = "          "
 	for i, g := range groups {
-		if i == mostGroups {
+		if i == MaxGroups {
 			fmt.Fprintf(l.Stdout, "\n… and %s (--output json lists all)\n", english.Count(len(groups)-i, "more cause"))
 			return
 		}
-		about := []string{"group " + g.ID, names(g.Queues), names(l.reasons[g.ID])}
-		if when := l.when(g); when != "" {
+		about := []string{"group " + g.ID, topNames(g.Queues), topNames(l.reasons[g.ID])}
+		if when := l.ageRange(g); when != "" {
 			about = append(about, when)
 		}
-		fmt.Fprintf(l.Stdout, "\n%8d  %s\n", g.Count, cut(printable(g.Title), max(l.width()-len(indent), 0)))
-		fmt.Fprintln(l.Stdout, cut(indent+strings.Join(about, ", "), l.width()))
+		fmt.Fprintf(l.Stdout, "\n%8d  %s\n", g.Count, Truncate(Printable(g.Title), max(l.TextWidth()-len(indent), 0)))
+		fmt.Fprintln(l.Stdout, Truncate(indent+strings.Join(about, ", "), l.TextWidth()))
 	}
 }
 
-func (l *listing) when(g *triage.Group) string {
-	first, last := age(g.First, l.Now()), age(g.Last, l.Now())
+func (l *parkedListing) ageRange(g *triage.Group) string {
+	first, last := Age(g.First, l.Now()), Age(g.Last, l.Now())
 	switch {
 	case g.Last.IsZero():
 		return ""
@@ -163,73 +163,73 @@ func (l *listing) when(g *triage.Group) string {
 	}
 }
 
-// names lists the names with the most messages.
-func names(counts map[string]int) string {
+// topNames lists the names with the most messages.
+func topNames(counts map[string]int) string {
 	all := slices.Sorted(maps.Keys(counts))
 	slices.SortStableFunc(all, func(a, b string) int { return counts[b] - counts[a] })
 	for i, name := range all {
-		all[i] = printable(cmp.Or(name, "(unknown)"))
+		all[i] = Printable(cmp.Or(name, "(unknown)"))
 	}
-	if len(all) > mostNames {
-		all = append(all[:mostNames-1], fmt.Sprintf("%d more", len(all)-mostNames+1))
+	if len(all) > maxNames {
+		all = append(all[:maxNames-1], fmt.Sprintf("%d more", len(all)-maxNames+1))
 	}
 	return strings.Join(all, " + ")
 }
 
 // messageTable lists single messages.
 type messageTable struct {
-	rows     [][]string
-	replayed bool
-	keyed    bool // a key says more than the queue's name
+	rows        [][]string
+	showReplays bool
+	showKey     bool // a key says more than the queue's name
 }
 
-func (t *messageTable) add(r *root, source string, e triage.Entry) {
-	t.replayed, t.keyed = t.replayed || e.Replays > 0, t.keyed || e.Key != source
+func (t *messageTable) add(r *Runtime, source string, e triage.Entry) {
+	t.showReplays, t.showKey = t.showReplays || e.Replays > 0, t.showKey || e.Key != source
 	t.rows = append(t.rows, []string{
-		r.shortID(e), printable(cmp.Or(source, "(unknown)")), printable(why(e)), number(e.Attempt), age(e.FailedAt, r.Now()),
-		strconv.FormatInt(e.Replays, 10), printable(e.Key), printable(orDash(cause.Line(e.Error))),
+		r.shortID(e), Printable(cmp.Or(source, "(unknown)")), Printable(reasonLabel(e)), numberOrDash(e.Attempt), Age(e.FailedAt, r.Now()),
+		strconv.FormatInt(e.Replays, 10), Printable(e.Key), Printable(OrDash(cause.Line(e.Error))),
 	})
 }
 
 // write leaves out the columns that say nothing.
-func (t *messageTable) write(r *root, severalQueues bool) error {
-	out := table{heads: []string{"ID", "QUEUE", "REASON", "ATTEMPT", "AGE", "REPLAYS", "KEY", "ERROR"}, rows: t.rows}
-	if !t.replayed {
-		out.drop("REPLAYS")
+func (t *messageTable) write(r *Runtime, severalQueues bool) error {
+	out := Table{Headers: []string{"ID", "QUEUE", "REASON", "ATTEMPT", "AGE", "REPLAYS", "KEY", "ERROR"}, Rows: t.rows}
+	if !t.showReplays {
+		out.DropColumn("REPLAYS")
 	}
 	if !severalQueues {
-		out.drop("QUEUE")
+		out.DropColumn("QUEUE")
 	}
-	if !t.keyed {
-		out.drop("KEY")
+	if !t.showKey {
+		out.DropColumn("KEY")
 	}
-	for i, head := range out.heads {
+	for i, head := range out.Headers {
 		if head == "QUEUE" || head == "KEY" {
-			out.elastic = append(out.elastic, i)
+			out.Shrinkable = append(out.Shrinkable, i)
 		}
 	}
-	return out.write(r.Stdout, r.width(), r.heading)
+	return out.Write(r.Stdout, r.TextWidth(), r.Heading)
 }
 
 // shortID is short on a terminal: the first characters do as an id everywhere. A message
 // without an id is known by its place.
-func (r *root) shortID(e triage.Entry) string {
+func (r *Runtime) shortID(e triage.Entry) string {
 	const short = 12
 	switch {
 	case e.ID == "" && e.MessageID == "":
 		return fmt.Sprintf("#%d", e.Position)
 	case e.ID == "":
-		return printable(e.MessageID)
+		return Printable(e.MessageID)
 	case r.StdoutTerminal && len(e.ID) > short && e.Library == "":
-		return printable(e.ID[:short])
+		return Printable(e.ID[:short])
 	default:
-		return printable(e.ID)
+		return Printable(e.ID)
 	}
 }
 
-// why is a message's reason in a word, also for those that Holdfast did not
+// reasonLabel is a message's reason in a word, also for those that Holdfast did not
 // park.
-func why(e triage.Entry) string {
+func reasonLabel(e triage.Entry) string {
 	switch {
 	case e.Reason != "":
 		return string(e.Reason)
@@ -248,7 +248,7 @@ func why(e triage.Entry) string {
 	}
 }
 
-func number(n int) string {
+func numberOrDash(n int) string {
 	if n == 0 {
 		return "-"
 	}

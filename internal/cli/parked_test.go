@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
-// incident parks failures of two causes in three queues, and holds one more.
-func (f *fake) incident() (vat, refused string) {
+// parkIncident parks failures of two causes in three queues, and holds one more.
+func (f *fake) parkIncident() (vat, refused string) {
 	f.t.Helper()
 	for _, q := range []string{"bills", "bills.parked"} {
 		f.DeclareQueue(q)
@@ -41,19 +41,19 @@ func (f *fake) incident() (vat, refused string) {
 	return broker.Fingerprint("KeyError: 'no rate for order 1'"), broker.Fingerprint("dial tcp 10.0.0.2:5432: connect: connection refused")
 }
 
-// TestParked_takes_nothing_for_held_that_was_imported: it does not come back by itself.
-func TestParked_takes_nothing_for_held_that_was_imported(t *testing.T) {
+// TestParked_does_not_show_imported_messages_as_held: it does not come back by itself.
+func TestParked_does_not_show_imported_messages_as_held(t *testing.T) {
 	f := newFake(t)
 	f.park("orders.dlq", "imported", func(c *broker.Capture, _ *broker.Message) { c.Reason, c.Attempt = "", 1 })
-	f.want(f.run("parked", "orders", "--from", "orders.dlq"), exitOK, ", orders, (failed), 1h ago", "replay them:   holdfast replay --group ")
+	f.want(f.run("parked", "orders", "--from", "orders.dlq"), ExitOK, ", orders, (failed), 1h ago", "replay them:   holdfast replay --group ")
 }
 
 func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("parked"), exitOK, "nothing waits in 4 queues")
-	vat, refused := f.incident()
+	f.want(f.run("parked"), ExitOK, "nothing waits in 4 queues")
+	vat, refused := f.parkIncident()
 	r := f.run("parked")
-	f.want(r, exitOK,
+	f.want(r, ExitOK,
 		"12 messages, 2 causes, 2 queues",
 		"orders         8  1h               +0  orders.parked",
 		"bills          1  3m               +1  bills.parked",
@@ -65,46 +65,46 @@ func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
 	if strings.Contains(r.out, "orders-0") {
 		t.Errorf("twelve messages are listed without being asked for:\n%s", r.out)
 	}
-	f.want(f.run("parked", "--group", vat, "--messages"), exitOK, "9 messages, 1 cause, 2 queues", "orders-0", "KeyError: 'no rate for order 0'")
-	f.want(f.run("parked", "--field", "customer.id=13"), exitOK, "1 message", "shared-orders")
-	f.want(f.run("parked", "--output", "json"), exitOK, `{"type":"group","id":"`+vat+`"`, `"queues":{"bills":1,"orders":8}`, `"role":"dead"`, `"last_10_minutes":1`)
-	f.want(f.run("parked", "--from", "orders.dlq"), exitOK, "2 messages, 1 cause, 2 queues")
-	f.want(f.run("parked", "orders", "--from", "orders.dlq"), exitOK, "1 message", "orders.dlq: 1 belong to other queues: holdfast parked --from orders.dlq")
+	f.want(f.run("parked", "--group", vat, "--messages"), ExitOK, "9 messages, 1 cause, 2 queues", "orders-0", "KeyError: 'no rate for order 0'")
+	f.want(f.run("parked", "--field", "customer.id=13"), ExitOK, "1 message", "shared-orders")
+	f.want(f.run("parked", "--output", "json"), ExitOK, `{"type":"group","id":"`+vat+`"`, `"queues":{"bills":1,"orders":8}`, `"role":"dead"`, `"last_10_minutes":1`)
+	f.want(f.run("parked", "--from", "orders.dlq"), ExitOK, "2 messages, 1 cause, 2 queues")
+	f.want(f.run("parked", "orders", "--from", "orders.dlq"), ExitOK, "1 message", "orders.dlq: 1 belong to other queues: holdfast parked --from orders.dlq")
 }
 
 func TestParked_of_a_user_who_may_not_read_all(t *testing.T) {
 	f := newFake(t)
-	f.incident()
+	f.parkIncident()
 	for i := range f.waiting {
 		f.waiting[i].Messages = i // as some seconds ago
 	}
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-		return priced{Broker: f.Peer(), mine: "orders.parked"}, nil
+		return sideEffectBroker{Broker: f.Peer(), mine: "orders.parked"}, nil
 	}
-	f.want(f.run("parked"), exitOK, "8 messages, ", "not looked at: orders.dlq (1 message), orders.hold (2 messages), bills.parked (4 messages): your user has no permission for it",
+	f.want(f.run("parked"), ExitOK, "8 messages, ", "not looked at: orders.dlq (1 message), orders.hold (2 messages), bills.parked (4 messages): your user has no permission for it",
 		"(not looked at)         4  -                 -  bills.parked")
 }
 
 // TestAQueueThatMayBeCountedAndNotRead is one of another team, on RabbitMQ 3: it does not keep people from their own.
 func TestAQueueThatMayBeCountedAndNotRead(t *testing.T) {
 	f := newFake(t)
-	vat, refused := f.incident()
+	vat, refused := f.parkIncident()
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-		return unreadable{f.Peer(), "orders.dlq"}, nil
+		return unreadableQueueBroker{f.Peer(), "orders.dlq"}, nil
 	}
-	f.want(f.run("parked"), exitOK, "10 messages, ", "not looked at: orders.dlq (2 messages): your user has no permission for it",
+	f.want(f.run("parked"), ExitOK, "10 messages, ", "not looked at: orders.dlq (2 messages): your user has no permission for it",
 		"(not looked at)         2  -                 -  orders.dlq")
-	f.want(f.run("replay", "--group", refused), exitIncomplete, "orders.dlq was not looked at: your user has no permission for it")
-	f.want(f.run("replay", "--group", vat), exitOK, "replayed 8, ", "replayed 1, ")
+	f.want(f.run("replay", "--group", refused), ExitIncomplete, "orders.dlq was not looked at: your user has no permission for it")
+	f.want(f.run("replay", "--group", vat), ExitOK, "replayed 8, ", "replayed 1, ")
 }
 
-// unreadable is a broker on which everybody may count the messages of a queue, and its user may not read them.
-type unreadable struct {
+// unreadableQueueBroker is a broker on which everybody may count the messages of a queue, and its user may not read them.
+type unreadableQueueBroker struct {
 	*membroker.Broker
 	queue string
 }
 
-func (b unreadable) Sift(
+func (b unreadableQueueBroker) Sift(
 	ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
 	if queue == b.queue {
@@ -113,16 +113,16 @@ func (b unreadable) Sift(
 	return b.Broker.Sift(ctx, queue, o, pick)
 }
 
-// priced is a broker on which a look at a queue costs something, disturbs somebody, or is
+// sideEffectBroker is a broker on which a look at a queue costs something, disturbs somebody, or is
 // refused: for all but mine, if that is set.
-type priced struct {
+type sideEffectBroker struct {
 	*membroker.Broker
 	depth broker.Depth
 	mine  string
 	only  string // the queue of which depth tells; all if empty
 }
 
-func (b priced) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+func (b sideEffectBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	depth, err := b.Broker.Depth(ctx, queue)
 	if b.mine != "" && b.mine != queue {
 		return depth, broker.ErrPermission
@@ -134,37 +134,37 @@ func (b priced) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	return depth, err
 }
 
-func TestParked_disturbs_nobody_unasked(t *testing.T) {
+func TestParked_needs_consent_for_side_effects(t *testing.T) {
 	for why, depth := range map[string]broker.Depth{
 		"somebody consumes it":       {Consumers: 1},
 		"count towards its delivery": {Charge: "a look is counted"},
 	} {
 		f := newFake(t)
-		vat, refused := f.incident()
+		vat, refused := f.parkIncident()
 		f.waiting[1].Free = false
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-			return priced{Broker: f.Peer(), depth: depth, only: "orders.dlq"}, nil
+			return sideEffectBroker{Broker: f.Peer(), depth: depth, only: "orders.dlq"}, nil
 		}
-		f.want(f.run("parked"), exitOK, "10 messages", "not looked at: orders.dlq (2 messages): ", why)
-		f.want(f.run("parked", "--accept-charge"), exitOK, "12 messages", "looking at the messages of orders.dlq has a price: ", why,
+		f.want(f.run("parked"), ExitOK, "10 messages", "not looked at: orders.dlq (2 messages): ", why)
+		f.want(f.run("parked", "--accept-charge"), ExitOK, "12 messages", "looking at the messages of orders.dlq has a price: ", why,
 			"holdfast replay --group "+vat+" --dry-run\n") // which is in none of those queues
-		f.want(f.run("replay", "--group", vat, "--dry-run", "--accept-charge"), exitOK, "looking at the messages of orders.dlq has a price: ", why)
-		f.want(f.run("parked", "--group", refused, "--output", "json"), exitOK, `"waiting":0,"not_looked_at":2,"why":"`)
-		f.want(f.run("replay", "--group", refused), exitIncomplete, "orders.dlq was not looked at: ", why, "the result is incomplete")
-		f.want(f.run("replay", "--group", vat), exitOK, "replayed 8, ", "replayed 1, ")
-		f.depth("orders.dlq", 2)
+		f.want(f.run("replay", "--group", vat, "--dry-run", "--accept-charge"), ExitOK, "looking at the messages of orders.dlq has a price: ", why)
+		f.want(f.run("parked", "--group", refused, "--output", "json"), ExitOK, `"waiting":0,"not_looked_at":2,"why":"`)
+		f.want(f.run("replay", "--group", refused), ExitIncomplete, "orders.dlq was not looked at: ", why, "the result is incomplete")
+		f.want(f.run("replay", "--group", vat), ExitOK, "replayed 8, ", "replayed 1, ")
+		f.wantDepth("orders.dlq", 2)
 	}
 }
 
-// TestParked_names_the_queue_whose_looks_are_counted, so that those of others are left alone.
-func TestParked_names_the_queue_whose_looks_are_counted(t *testing.T) {
+// TestParked_names_the_queue_where_browsing_counts_as_a_delivery, so that those of others are left alone.
+func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T) {
 	f := newFake(t)
 	f.waiting[1].Free = false
 	f.park("orders.dlq", "dead-1", nil)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-		return priced{Broker: f.Peer(), depth: broker.Depth{Charge: "a look is counted"}}, nil
+		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Charge: "a look is counted"}}, nil
 	}
-	f.want(f.run("parked", "--accept-charge"), exitOK, " --from orders.dlq --dry-run --accept-charge\n")
+	f.want(f.run("parked", "--accept-charge"), ExitOK, " --from orders.dlq --dry-run --accept-charge\n")
 }
 
 // TestParked_while_somebody_replays slowly: the broker counts what he has in hand for nobody else.
@@ -172,32 +172,32 @@ func TestParked_while_somebody_replays(t *testing.T) {
 	f := newFake(t)
 	f.waiting[3].Messages, f.waiting[3].Taken = 43, 40
 	all := []string{"none of these messages was looked at", "(not looked at)        40  -                 -  orders.parked", "was holding them"}
-	f.want(f.run("parked"), exitOK, all...)
-	f.want(f.run("parked", "orders"), exitOK, "nothing waits in orders.parked")
+	f.want(f.run("parked"), ExitOK, all...)
+	f.want(f.run("parked", "orders"), ExitOK, "nothing waits in orders.parked")
 	f.env.Getenv = func(name string) string {
 		return map[string]string{"HOLDFAST_BROKER": "amqp://u:secret@h/", "HOLDFAST_MANAGEMENT": "http://u:secret@h:15672"}[name]
 	}
-	f.want(f.run("parked", "orders"), exitOK, all...)
-	f.fill(3)
+	f.want(f.run("parked", "orders"), ExitOK, all...)
+	f.parkMany(3)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-		return priced{Broker: f.Peer(), depth: broker.Depth{Consumers: 1}}, nil
+		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Consumers: 1}}, nil
 	}
-	f.want(f.run("parked", "orders"), exitOK, append(all[1:], "3 messages, 1 cause, 1 queue; others were not looked at")...)
+	f.want(f.run("parked", "orders"), ExitOK, append(all[1:], "3 messages, 1 cause, 1 queue; others were not looked at")...)
 }
 
-func TestEveryVerbSaysThatSomebodyElseHasMessages(t *testing.T) {
+func TestEveryCommandWarnsOfOtherReaders(t *testing.T) {
 	const warning = "somebody else has messages of orders.parked in hand"
 	consumed, taken := newFake(t), newFake(t)
 	consumed.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-		return priced{Broker: consumed.Peer(), depth: broker.Depth{Consumers: 1}}, nil
+		return sideEffectBroker{Broker: consumed.Peer(), depth: broker.Depth{Consumers: 1}}, nil
 	}
 	taken.waiting[3].Messages, taken.waiting[3].Taken = 40, 40
 	taken.env.Getenv = func(name string) string {
 		return map[string]string{"HOLDFAST_BROKER": "amqp://u:secret@h/", "HOLDFAST_MANAGEMENT": "http://u:secret@h:15672"}[name]
 	}
-	consumed.want(consumed.run("parked", "orders"), exitOK, warning)
+	consumed.want(consumed.run("parked", "orders"), ExitOK, warning)
 	for _, f := range []*fake{consumed, taken} {
-		f.want(f.run("peek", "orders"), exitOK, warning)
+		f.want(f.run("peek", "orders"), ExitOK, warning)
 		for _, args := range [][]string{
 			{"show", "orders", "#1"},
 			{"edit", "orders", "#1"},
@@ -206,18 +206,18 @@ func TestEveryVerbSaysThatSomebodyElseHasMessages(t *testing.T) {
 			{"replay", "--group", "5b0c8f2a91de"},
 			{"export", "orders"},
 		} {
-			f.want(f.run(args...), exitIncomplete, warning)
+			f.want(f.run(args...), ExitIncomplete, warning)
 		}
 	}
 }
 
 func TestParked_does_not_call_empty_what_it_may_not_see(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
+	f.parkMany(1)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
-		return priced{Broker: f.Peer(), mine: "other"}, nil
+		return sideEffectBroker{Broker: f.Peer(), mine: "other"}, nil
 	}
-	if r := f.run("parked", "orders"); r.code != exitUnreachable || r.out != "" {
+	if r := f.run("parked", "orders"); r.code != ExitUnreachable || r.out != "" {
 		t.Errorf("exit code %d: %s", r.code, r.out)
 	}
 }
@@ -227,72 +227,72 @@ func TestParked_without_a_management_API(t *testing.T) {
 	f.env.FindWaiting = func(context.Context, string, string, string) ([]app.Waiting, error) {
 		return nil, fmt.Errorf("%w: no answer", broker.ErrUnreachable)
 	}
-	f.want(f.run("parked"), exitUnreachable, "no answer", "or name the queues, as in: holdfast parked orders billing")
+	f.want(f.run("parked"), ExitUnreachable, "no answer", "or name the queues, as in: holdfast parked orders billing")
 	f.env.Getenv = func(name string) string {
 		return map[string]string{"HOLDFAST_BROKER": "nats://u:secret@h", "HOLDFAST_MANAGEMENT": "http://another:15672"}[name]
 	}
-	f.want(f.run("parked"), exitUsage, "only RabbitMQ can list its queues", "name the queues")
-	f.want(f.run("replay", "--group", "5b0c8f2a91de"), exitUsage, "only RabbitMQ can list its queues")
+	f.want(f.run("parked"), ExitUsage, "only RabbitMQ can list its queues", "name the queues")
+	f.want(f.run("replay", "--group", "5b0c8f2a91de"), ExitUsage, "only RabbitMQ can list its queues")
 }
 
 func TestAGroupIsActedOnWhereverItIs(t *testing.T) {
 	f := newFake(t)
-	vat, refused := f.incident()
-	f.want(f.run("replay", "--group", vat, "--dry-run"), exitOK, "would replay 8 of 8", "would replay 1 of 1")
-	f.want(f.run("replay", "--group", vat, "--limit", "9"), exitOK, "replayed 8", "replayed 1")
-	f.depth("orders", 8)
-	f.depth("bills", 1)
-	f.want(f.run("replay", "--group", refused, "--limit", "1"), exitOK, "replayed 1")
-	f.depth("orders.dlq", 1)
-	f.depth("orders.hold", 1)
-	f.want(f.run("replay", "--group", vat), exitOK, "no matching message is parked")
+	vat, refused := f.parkIncident()
+	f.want(f.run("replay", "--group", vat, "--dry-run"), ExitOK, "would replay 8 of 8", "would replay 1 of 1")
+	f.want(f.run("replay", "--group", vat, "--limit", "9"), ExitOK, "replayed 8", "replayed 1")
+	f.wantDepth("orders", 8)
+	f.wantDepth("bills", 1)
+	f.want(f.run("replay", "--group", refused, "--limit", "1"), ExitOK, "replayed 1")
+	f.wantDepth("orders.dlq", 1)
+	f.wantDepth("orders.hold", 1)
+	f.want(f.run("replay", "--group", vat), ExitOK, "no matching message is parked")
 
 	f = newFake(t)
-	vat, refused = f.incident()
+	vat, refused = f.parkIncident()
 	path := filepath.Join(t.TempDir(), "vat.jsonl")
-	f.want(f.run("export", "--group", vat, "--file", path, "--remove"), exitOK, "exported 9, kept 0")
-	f.want(f.run("discard", "--group", refused), exitUsage, "give --yes")
-	f.want(f.run("discard", "--group", refused, "--yes"), exitOK, "orders.dlq: discarding 2 of 2", "discarded 2, kept 0")
-	f.want(f.run("discard", "orders", "bills", "--from", "holdfast.parked", "--yes"), exitOK, "discarded 0")
-	f.depth("orders.dlq", 0)
-	f.depth("orders.hold", 1)
+	f.want(f.run("export", "--group", vat, "--file", path, "--remove"), ExitOK, "exported 9, kept 0")
+	f.want(f.run("discard", "--group", refused), ExitUsage, "give --yes")
+	f.want(f.run("discard", "--group", refused, "--yes"), ExitOK, "orders.dlq: discarding 2 of 2", "discarded 2, kept 0")
+	f.want(f.run("discard", "orders", "bills", "--from", "holdfast.parked", "--yes"), ExitOK, "discarded 0")
+	f.wantDepth("orders.dlq", 0)
+	f.wantDepth("orders.hold", 1)
 }
 
-// TestReplay_of_what_says_nothing_of_its_queue follows the advice that is given.
-func TestReplay_of_what_says_nothing_of_its_queue(t *testing.T) {
+// TestReplay_of_messages_with_an_unknown_origin follows the advice that is given.
+func TestReplay_of_messages_with_an_unknown_origin(t *testing.T) {
 	f := newFake(t)
 	f.Bind(membroker.Exchange, "orders.dlq", "orders.dlq")
 	if err := f.Publish(t.Context(), broker.Target{Exchange: membroker.Exchange, Key: "orders.dlq"}, &broker.Message{ID: "m"}); err != nil {
 		t.Fatal(err)
 	}
-	f.want(f.run("parked"), exitOK, "holdfast show --from orders.dlq orders.dlq m", "replay sends them to the queue that you give with --to-queue")
-	f.want(f.run("show", "orders.dlq", "--from", "orders.dlq", "m"), exitOK, "nothing says where it was first published")
-	f.want(f.run("parked", "orders", "--from", "orders.dlq"), exitOK, " --from orders.dlq --to-queue orders --dry-run\n")
-	f.want(f.run("discard", "orders", "--from", "orders.dlq", "--dry-run"), exitOK, "1 message of unknown queues")
-	f.want(f.run("replay", "orders", "--from", "orders.dlq", "--to-queue", "orders", "--dry-run"), exitOK, "1 message of unknown queues")
-	f.want(f.run("replay", "--from", "orders.dlq"), exitIncomplete, "1 message left out", "--to-queue says where to send them", "the result is incomplete")
-	f.want(f.run("replay", "--from", "orders.dlq", "--to-queue", "orders"), exitOK, "replayed 1")
-	f.depth("orders", 1)
+	f.want(f.run("parked"), ExitOK, "holdfast show --from orders.dlq orders.dlq m", "replay sends them to the queue that you give with --to-queue")
+	f.want(f.run("show", "orders.dlq", "--from", "orders.dlq", "m"), ExitOK, "nothing says where it was first published")
+	f.want(f.run("parked", "orders", "--from", "orders.dlq"), ExitOK, " --from orders.dlq --to-queue orders --dry-run\n")
+	f.want(f.run("discard", "orders", "--from", "orders.dlq", "--dry-run"), ExitOK, "1 message of unknown queues")
+	f.want(f.run("replay", "orders", "--from", "orders.dlq", "--to-queue", "orders", "--dry-run"), ExitOK, "1 message of unknown queues")
+	f.want(f.run("replay", "--from", "orders.dlq"), ExitIncomplete, "1 message left out", "--to-queue says where to send them", "the result is incomplete")
+	f.want(f.run("replay", "--from", "orders.dlq", "--to-queue", "orders"), ExitOK, "replayed 1")
+	f.wantDepth("orders", 1)
 }
 
 func TestSeveralQueuesAtOnce(t *testing.T) {
 	f := newFake(t)
-	f.incident()
-	f.want(f.run("replay", "orders", "bills", "--limit", "9"), exitOK, "orders.parked: replaying 8 of 8", "bills.parked: replaying 1 of 1")
-	f.depth("orders", 8)
-	f.depth("bills", 1)
-	f.want(f.run("discard", "orders", "bills", "--from", "orders.dlq", "--yes"), exitOK, "discarded 2, kept 0")
-	f.depth("orders.dlq", 0)
+	f.parkIncident()
+	f.want(f.run("replay", "orders", "bills", "--limit", "9"), ExitOK, "orders.parked: replaying 8 of 8", "bills.parked: replaying 1 of 1")
+	f.wantDepth("orders", 8)
+	f.wantDepth("bills", 1)
+	f.want(f.run("discard", "orders", "bills", "--from", "orders.dlq", "--yes"), ExitOK, "discarded 2, kept 0")
+	f.wantDepth("orders.dlq", 0)
 }
 
-// TestParked_of_all_that_share says how to go on in their common place. The doctor names it so.
-func TestParked_of_all_that_share(t *testing.T) {
+// TestParked_lists_the_whole_shared_queue says how to go on in their common place. The doctor names it so.
+func TestParked_lists_the_whole_shared_queue(t *testing.T) {
 	f := newFake(t)
 	f.park("holdfast.parked", "capture-01", nil)
 	r := f.run("parked", "holdfast")
-	f.want(r, exitOK, "1 message, ", "holdfast replay --group ", " --shared --dry-run orders\n")
+	f.want(r, ExitOK, "1 message, ", "holdfast replay --group ", " --shared --dry-run orders\n")
 	group := regexp.MustCompile("--group ([0-9a-f]+)").FindStringSubmatch(r.errOut)[1]
-	f.want(f.run("replay", "--group", group, "--shared", "--dry-run", "orders"), exitOK, "would replay 1 of 1")
+	f.want(f.run("replay", "--group", group, "--shared", "--dry-run", "orders"), ExitOK, "would replay 1 of 1")
 }
 
 // TestSuggestedCommandsWork has a shell read what is printed, for queues with names that a
@@ -303,7 +303,7 @@ func TestSuggestedCommandsWork(t *testing.T) {
 		f := newFake(t)
 		f.DeclareQueue(q)
 		f.DeclareQueue(q + ".parked")
-		for i := range 2 * few {
+		for i := range 2 * ShortList {
 			f.park(q+".parked", fmt.Sprintf("capture-%02d", i), func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = q })
 		}
 		for _, args := range [][]string{{"parked", "--", q}, {"parked", "--from", q + ".parked"}} {
@@ -316,7 +316,7 @@ func TestSuggestedCommandsWork(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				f.want(f.run(strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")...), exitOK, "20")
+				f.want(f.run(strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")...), ExitOK, "20")
 			}
 		}
 	}
@@ -324,7 +324,7 @@ func TestSuggestedCommandsWork(t *testing.T) {
 
 func TestParked_says_in_which_namespace_nothing_waits(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("parked", "orders", "--broker", "nats://h"), exitOK, "nothing waits", "only the namespace holdfast", "--namespace")
+	f.want(f.run("parked", "orders", "--broker", "nats://h"), ExitOK, "nothing waits", "only the namespace holdfast", "--namespace")
 }
 
 // The doctor suggests "parked shop" for the queue that the namespace shop shares.
@@ -332,13 +332,13 @@ func TestParked_suggests_a_replay_that_finds_the_shared_queue_of_another_namespa
 	f := newFake(t)
 	f.DeclareQueue("shop.parked")
 	f.park("shop.parked", "capture-01", nil)
-	f.want(f.run("parked", "shop"), exitOK, " --from shop.parked --dry-run orders")
+	f.want(f.run("parked", "shop"), ExitOK, " --from shop.parked --dry-run orders")
 }
 
 func TestParked_suggests_a_show_that_finds_the_shared_queue(t *testing.T) {
 	f := newFake(t)
 	f.park("holdfast.parked", "capture-01", nil)
-	f.want(f.run("parked", "--shared"), exitOK, "holdfast show --shared orders capture-01\n")
-	f.want(f.run("parked", "orders", "--shared"), exitOK, "holdfast show --shared orders capture-01\n")
-	f.want(f.run("show", "--shared", "orders", "capture-01"), exitOK, "capture-01")
+	f.want(f.run("parked", "--shared"), ExitOK, "holdfast show --shared orders capture-01\n")
+	f.want(f.run("parked", "orders", "--shared"), ExitOK, "holdfast show --shared orders capture-01\n")
+	f.want(f.run("show", "--shared", "orders", "capture-01"), ExitOK, "capture-01")
 }

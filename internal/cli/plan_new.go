@@ -14,12 +14,12 @@ import (
 
 type planFlags struct {
 	request            failures.Request
-	change             changeFlags
+	changes            ChangeFlags
 	why, inDoubt       string
 	all, discard, edit bool
 }
 
-func newPlanNew(r *root, db *deskFlags) *cobra.Command {
+func newPlanNew(r *Runtime, db *Flags) *cobra.Command {
 	var f planFlags
 	cmd := &cobra.Command{
 		Use:   "new FILTER --why REASON",
@@ -27,11 +27,11 @@ func newPlanNew(r *root, db *deskFlags) *cobra.Command {
 		Long:  "New makes a plan of the messages that match now, and shows its preview. It changes no message.\n\n" + filterHelp,
 		Example: "  holdfast plan new group:5b0c --rate 50 --why 'the bank is back'\n" +
 			"  holdfast plan new reason:malformed --discard --why 'test orders'\n  holdfast plan new number:17 --edit --why 'wrong currency'",
-		Args: func(_ *cobra.Command, args []string) error { return f.read(args) },
-		RunE: db.run(r, func(ctx context.Context, d *desk, _ []string) error { return f.run(ctx, d) }),
+		Args: func(_ *cobra.Command, args []string) error { return f.parseArgs(args) },
+		RunE: db.RunE(r, func(ctx context.Context, d *Session, _ []string) error { return f.run(ctx, d) }),
 	}
-	addWhy(cmd, &f.why)
-	f.change.addChanges(cmd)
+	AddWhy(cmd, &f.why)
+	f.changes.Add(cmd)
 	flags, q := cmd.Flags(), &f.request
 	flags.BoolVar(&f.all, "all", false, "take all waiting messages; without it, give a filter")
 	flags.BoolVar(&f.discard, "discard", false, "discard the messages; plan undo restores them")
@@ -41,93 +41,93 @@ func newPlanNew(r *root, db *deskFlags) *cobra.Command {
 	flags.BoolVar(&q.NoTrial, "no-trial", false, "send all messages without a trial, and do not stop if they fail")
 	flags.DurationVar(&q.Patience, "patience", 0, "the trial counts as passed if no failure is reported within this `TIME`; default as long as the messages took to fail")
 	flags.StringVar(&f.inDoubt, "in-doubt", "again", "if nobody knows whether a copy has arrived: send it again, or ask, which leaves the message waiting")
-	flags.StringVar(&q.Queue, "to-queue", "", helpToQueue)
-	flags.StringArrayVar(&q.RefuseKeys, "refuse-keys", nil, helpRefuseKeys)
-	addRetryPermitted(cmd, &q.RetryPermitted)
-	flags.BoolVar(&q.AcceptOrigin, "accept-origin", false, helpAcceptOrigin)
-	flags.BoolVar(&q.Malformed, "malformed", false, helpMalformed)
-	flags.StringVar((*string)(&q.Expiration), "expiration", "", helpExpiration)
+	flags.StringVar(&q.Queue, "to-queue", "", HelpToQueue)
+	flags.StringArrayVar(&q.RefuseKeys, "refuse-keys", nil, HelpRefuseKeys)
+	AddRetryPermitted(cmd, &q.RetryPermitted)
+	flags.BoolVar(&q.AcceptOrigin, "accept-origin", false, HelpAcceptOrigin)
+	flags.BoolVar(&q.Malformed, "malformed", false, HelpMalformed)
+	flags.StringVar((*string)(&q.Expiration), "expiration", "", HelpExpiration)
 	for _, name := range strings.Fields("edit body set-header remove-header no-trial patience in-doubt to-queue refuse-keys accept-origin retry-permitted malformed expiration") {
 		cmd.MarkFlagsMutuallyExclusive("discard", name)
 	}
 	return cmd
 }
 
-func (f *planFlags) read(args []string) error {
+func (f *planFlags) parseArgs(args []string) error {
 	q := &f.request
-	q.Kind, q.Filter, q.LeaveDoubtful = failures.Replay, filterOf(args), f.inDoubt == "ask"
+	q.Kind, q.Filter, q.LeaveDoubtful = failures.Replay, filterFromArgs(args), f.inDoubt == "ask"
 	if f.discard {
 		q.Kind = failures.Discard
 	}
-	f.edit = f.edit || len(f.change.asFlags()) > 0
+	f.edit = f.edit || len(f.changes.Args()) > 0
 	switch {
 	case len(q.Filter.Parts()) == 0 && !f.all:
-		return usagef("which messages? Give a filter, such as group:5b0c, or --all")
+		return Usagef("which messages? Give a filter, such as group:5b0c, or --all")
 	case strings.TrimSpace(f.why) == "":
-		return usagef("a plan needs a reason for the audit log: give --why")
+		return Usagef("a plan needs a reason for the audit log: give --why")
 	case f.inDoubt != "again" && f.inDoubt != "ask":
-		return usagef("--in-doubt must be again or ask, not %q", f.inDoubt)
+		return Usagef("--in-doubt must be again or ask, not %q", f.inDoubt)
 	}
 	return nil
 }
 
-func (f *planFlags) run(ctx context.Context, d *desk) (err error) {
+func (f *planFlags) run(ctx context.Context, d *Session) (err error) {
 	if f.edit {
-		defer func() { f.change.leave(d.root, err) }()
-		if err := f.compose(ctx, d); err != nil {
+		defer func() { f.changes.CleanUpDraft(d.Runtime, err) }()
+		if err := f.composeEdit(ctx, d); err != nil {
 			return err
 		}
 	}
-	p, err := d.makePlan(ctx, f.request, f.why)
+	p, err := d.MakePlan(ctx, f.request, f.why)
 	if err != nil {
 		return err
 	}
 	// A server looks at the target queues as soon as it sees the plan.
 	const moment = 3 * time.Second
-	for began := time.Now(); p.status.Served && slices.ContainsFunc(p.plan.Targets, p.unseen) && time.Since(began) < moment; {
-		if err := p.tick(ctx); err != nil {
+	for began := time.Now(); p.Snapshot.Served && slices.ContainsFunc(p.Plan.Targets, p.targetUnchecked) && time.Since(began) < moment; {
+		if err := p.waitAndRefresh(ctx); err != nil {
 			return err
 		}
 	}
-	return p.report(ctx, 0)
+	return p.Report(ctx, 0)
 }
 
-// makePlan returns a plan that is ready, or shows why it has no messages.
-func (d *desk) makePlan(ctx context.Context, r failures.Request, why string) (*planView, error) {
+// MakePlan returns a plan that is ready, or shows why it has no messages.
+func (d *Session) MakePlan(ctx context.Context, r failures.Request, why string) (*PlanView, error) {
 	if why == "REASON" && d.StdinTerminal { // pasted from a suggestion
-		why = d.ask(ctx, "Your reason, for the audit log:")
+		why = d.Ask(ctx, "Your reason, for the audit log:")
 	}
 	if why == "REASON" {
-		return nil, usagef("replace REASON with your reason, for the audit log, such as --why 'the bank is back'")
+		return nil, Usagef("replace REASON with your reason, for the audit log, such as --why 'the bank is back'")
 	}
-	plan, err := d.Plans.New(ctx, r, d.act(why))
+	plan, err := d.Plans.New(ctx, r, d.AuditAction(why))
 	if err != nil {
 		return nil, err
 	}
-	p := &planView{d, plan}
+	p := &PlanView{d, plan}
 	if plan.Total > 0 {
 		return p, nil
 	}
 	if err := p.show(ctx); err != nil {
 		return nil, err
 	}
-	return nil, incomplete("nothing was planned: all messages that match are left out")
+	return nil, Incomplete("nothing was planned: all messages that match are left out")
 }
 
-// compose lets the person change the one message that matches.
-func (f *planFlags) compose(ctx context.Context, d *desk) error {
+// composeEdit lets the person change the one message that matches.
+func (f *planFlags) composeEdit(ctx context.Context, d *Session) error {
 	found, err := d.Messages.List(ctx, f.request.Filter, failures.Paging{Size: 1})
 	if err != nil {
 		return err
 	}
 	if len(found.Items) != 1 || found.Next != 0 {
-		return usagef("an edit is for exactly one message, such as number:17. To find it: %s", d.command("messages", f.request.Filter))
+		return Usagef("an edit is for exactly one message, such as number:17. To find it: %s", d.Command("messages", f.request.Filter))
 	}
 	m, err := d.Messages.Get(ctx, found.Items[0].Number)
 	if err != nil {
 		return err
 	}
-	e, err := f.change.compose(ctx, d.root, m.Stored)
+	e, err := f.changes.Compose(ctx, d.Runtime, m.Stored)
 	// Another message may match by the time the editor ends.
 	f.request.Filter = f.request.Filter.Without("number").And("number", strconv.FormatInt(m.Number, 10))
 	f.request.Edit = &failures.Edit{Body: e.Body, Headers: e.Headers, What: e.What}

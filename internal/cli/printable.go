@@ -14,11 +14,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/english"
 )
 
-// printable makes text of strangers safe for a terminal: control characters,
+// Printable makes text of strangers safe for a terminal: control characters,
 // escape sequences, characters that turn the writing direction round and bytes
 // that are no text become visible escapes. One line stays one line.
-func printable(s string) string {
-	if clean(s) {
+func Printable(s string) string {
+	if isPrintable(s) {
 		return s
 	}
 	var b strings.Builder
@@ -45,12 +45,12 @@ func printable(s string) string {
 	return b.String()
 }
 
-func clean(s string) bool {
+func isPrintable(s string) bool {
 	return utf8.ValidString(s) && strings.IndexFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) < 0
 }
 
-// printableBody shows a body: text line by line, anything else as a hex dump.
-func printableBody(body []byte, indent string) string {
+// PrintableBody shows a body: text line by line, anything else as a hex dump.
+func PrintableBody(body []byte, indent string) string {
 	if len(body) == 0 {
 		return indent + "(empty)\n"
 	}
@@ -61,19 +61,19 @@ func printableBody(body []byte, indent string) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\r\n")
-		b.WriteString(indent + printable(strings.ReplaceAll(line, "\t", "    ")) + "\n")
+		b.WriteString(indent + Printable(strings.ReplaceAll(line, "\t", "    ")) + "\n")
 	}
 	return b.String()
 }
 
-// firstLine is the beginning of a text that may have many lines.
-func firstLine(s string) string {
+// FirstLine is the beginning of a text that may have many lines.
+func FirstLine(s string) string {
 	line, _, _ := strings.Cut(strings.TrimSpace(s), "\n")
-	return printable(strings.TrimRight(line, "\r"))
+	return Printable(strings.TrimRight(line, "\r"))
 }
 
-// cut shortens s to width columns; 0 is no limit.
-func cut(s string, width int) string {
+// Truncate shortens s to width columns; 0 is no limit.
+func Truncate(s string, width int) string {
 	if width <= 0 || uniseg.StringWidth(s) <= width {
 		return s
 	}
@@ -89,29 +89,29 @@ func cut(s string, width int) string {
 	return b.String() + "…"
 }
 
-func pad(s string, width int) string {
+func Pad(s string, width int) string {
 	return s + strings.Repeat(" ", max(width-uniseg.StringWidth(s), 0))
 }
 
-// stamp is a time as everything here writes it.
-func stamp(t time.Time) string {
+// Timestamp is a time as everything here writes it.
+func Timestamp(t time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
 	return t.UTC().Format(time.RFC3339)
 }
 
-// age is how long ago t was, in one unit.
-func age(t, now time.Time) string {
+// Age is how long ago t was, in one unit.
+func Age(t, now time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
 	return english.Age(now.Sub(t))
 }
 
-func orDash(s string) string { return cmp.Or(s, "-") }
+func OrDash(s string) string { return cmp.Or(s, "-") }
 
-func unlessZero[T comparable](prefix string, v T) string {
+func UnlessZero[T comparable](prefix string, v T) string {
 	if v == *new(T) {
 		return ""
 	}

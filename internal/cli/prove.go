@@ -22,12 +22,12 @@ import (
 
 func addWait(cmd *cobra.Command, wait *time.Duration) {
 	cmd.Flags().DurationVar(wait, "wait", 0, "wait for this `TIME` at most, and report each message's result in the output and the exit code; --wait alone means 5m")
-	cmd.Flags().Lookup("wait").NoOptDefVal = defaultWait.String()
+	cmd.Flags().Lookup("wait").NoOptDefVal = DefaultWait.String()
 }
 
-// strayWait finds the time of a --wait that was typed without an equals sign: it would be
+// rejectDetachedWaitValue finds the time of a --wait that was typed without an equals sign: it would be
 // taken for a queue.
-func strayWait(cmd *cobra.Command, args []string) error {
+func rejectDetachedWaitValue(cmd *cobra.Command, args []string) error {
 	for _, arg := range args {
 		if _, err := time.ParseDuration(arg); err == nil && cmd.Flags().Changed("wait") {
 			return fmt.Errorf("write the time of --wait after an equals sign: --wait=%s", arg)
@@ -36,18 +36,18 @@ func strayWait(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// prover says what became of replayed messages.
-type prover struct {
-	*root
+// replayWatcher says what became of replayed messages.
+type replayWatcher struct {
+	*Runtime
 	*triage.Following
-	wait   time.Duration
-	places []string // where those may lie that fail again
-	charge bool     // a look at them has a price, and somebody pays it
+	wait         time.Duration
+	queues       []string // where those may lie that fail again
+	acceptCharge bool     // a look at them has a price, and somebody pays it
 }
 
-// follow begins to follow the replay with the id of o, if somebody wants to wait.
-func (r *root) follow(ctx context.Context, b app.Broker, o *triage.ReplayOptions, wait time.Duration) (*prover, error) {
-	p := &prover{root: r, wait: wait}
+// watchReplay begins to follow the replay with the id of o, if somebody wants to wait.
+func (r *Runtime) watchReplay(ctx context.Context, b app.Broker, o *triage.ReplayOptions, wait time.Duration) (*replayWatcher, error) {
+	p := &replayWatcher{Runtime: r, wait: wait}
 	if wait <= 0 {
 		return p, nil
 	}
@@ -56,25 +56,25 @@ func (r *root) follow(ctx context.Context, b app.Broker, o *triage.ReplayOptions
 	return p, err
 }
 
-// fatesLine is the last line of --output json with --wait.
-type fatesLine struct {
+// replayResultsLine is the last line of --output json with --wait.
+type replayResultsLine struct {
 	Type     string             `json:"type"` // always "fates"
 	ReplayID string             `json:"replay_id"`
 	Ends     map[triage.End]int `json:"ends"`
 }
 
-// from is told each place that messages are replayed from, and the queue that they go to.
-func (p *prover) from(b broker.Places, place triage.Place, queue string) {
+// addQueues is told each place that messages are replayed from, and the queue that they go to.
+func (p *replayWatcher) addQueues(b broker.Places, place triage.Place, queue string) {
 	parked, _ := b.ParkedPlace(queue)
 	for _, where := range []string{parked, place.Queue} {
-		if !slices.Contains(p.places, where) {
-			p.places = append(p.places, where)
+		if !slices.Contains(p.queues, where) {
+			p.queues = append(p.queues, where)
 		}
 	}
 }
 
-// prove waits and says what became of each message. done is what the replay itself came to.
-func (p *prover) prove(ctx context.Context, b app.Broker, id string, done error) error {
+// waitAndReport waits and says what became of each message. done is what the replay itself came to.
+func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id string, done error) error {
 	if p.Following == nil {
 		return done
 	}
@@ -82,30 +82,30 @@ func (p *prover) prove(ctx context.Context, b app.Broker, id string, done error)
 	if ctx.Err() != nil || len(p.Fates()) == 0 {
 		return done
 	}
-	p.say("waiting up to %v for their results; Ctrl-C only stops the waiting", p.wait)
-	line := p.newProgress("", 0)
-	err := p.Wait(ctx, b, p.places, p.wait, func() { line.draw(func(time.Time) string { return endsText(p.Ends()) }) })
-	line.clear()
+	p.Notef("waiting up to %v for their results; Ctrl-C only stops the waiting", p.wait)
+	line := p.NewProgress("", 0)
+	err := p.Wait(ctx, b, p.queues, p.wait, func() { line.Draw(func(time.Time) string { return resultsText(p.Ends()) }) })
+	line.Clear()
 	if err != nil {
 		return errors.Join(done, err)
 	}
-	if p.json() {
+	if p.JSON() {
 		for _, fate := range p.Fates() {
-			if err := p.emit(fate); err != nil {
+			if err := p.EmitJSON(fate); err != nil {
 				return err
 			}
 		}
-		err = p.emit(fatesLine{"fates", id, p.Ends()})
+		err = p.EmitJSON(replayResultsLine{"fates", id, p.Ends()})
 	} else {
-		p.list()
-		_, err = fmt.Fprintf(p.Stdout, "of %s: %s\n", english.Count(len(p.Fates()), "message"), endsText(p.Ends()))
+		p.printFailures()
+		_, err = fmt.Fprintf(p.Stdout, "of %s: %s\n", english.Count(len(p.Fates()), "message"), resultsText(p.Ends()))
 	}
 	if err != nil {
 		return err
 	}
 	p.warnUnexplained()
-	p.next(ctx, b)
-	if err = endsError(p.Ends(), done); err != nil {
+	p.suggestShow(ctx, b)
+	if err = ReplayResultError(p.Ends(), done); err != nil {
 		return err
 	}
 	others := p.Elsewhere()
@@ -114,75 +114,75 @@ func (p *prover) prove(ctx context.Context, b app.Broker, id string, done error)
 	}
 	var failed []string
 	for _, queue := range slices.Sorted(maps.Keys(others)) {
-		failed = append(failed, fmt.Sprintf("%d in %s", others[queue], printable(queue)))
+		failed = append(failed, fmt.Sprintf("%d in %s", others[queue], Printable(queue)))
 	}
-	return withExitCode("copies failed that went to other queues, too: "+strings.Join(failed, ", "), exitFailedOtherwise)
+	return WithExitCode("copies failed that went to other queues, too: "+strings.Join(failed, ", "), ExitFailedOtherwise)
 }
 
-// next names the command that shows the first message that has failed again.
-func (p *prover) next(ctx context.Context, b app.Broker) {
-	if p.url != "" { // it may have a password, and the command would not work without it
+// suggestShow names the command that shows the first message that has failed again.
+func (p *replayWatcher) suggestShow(ctx context.Context, b app.Broker) {
+	if p.BrokerURL != "" { // it may have a password, and the command would not work without it
 		return
 	}
 	for _, f := range p.Fates() {
 		if f.End != triage.EndSame && f.End != triage.EndOther {
 			continue
 		}
-		if name := nameOf(f); name != "" {
-			p.say("next: %s", p.command("show", p.where(ctx, b, f), f.Queue, name))
+		if name := messageName(f); name != "" {
+			p.Notef("next: %s", p.suggestedCommand("show", p.locate(ctx, b, f), f.Queue, name))
 			return
 		}
 	}
 }
 
-// where has the flags that lead to a message which has failed again.
-func (p *prover) where(ctx context.Context, b app.Broker, f triage.Fate) *placeFlags {
+// locate has the flags that lead to a message which has failed again.
+func (p *replayWatcher) locate(ctx context.Context, b app.Broker, f triage.Fate) *locationFlags {
 	parked, shares := b.ParkedPlace(f.Queue)
 	if f.Found != "" && f.Found != parked {
-		return &placeFlags{from: f.Found, charge: p.charge}
+		return &locationFlags{from: f.Found, acceptCharge: p.acceptCharge}
 	}
-	shared := topology.Namespace(p.namespace).Parked(f.Queue, true)
+	shared := topology.Namespace(p.Namespace).Parked(f.Queue, true)
 	if _, err := b.Depth(ctx, parked); broker.Permanent(err) { // a consumer does not report where it parks
 		_, err = b.Depth(ctx, shared)
-		return &placeFlags{shared: err == nil}
+		return &locationFlags{shared: err == nil}
 	}
-	return &placeFlags{shared: shares && parked == shared}
+	return &locationFlags{shared: shares && parked == shared}
 }
 
-// list tells the messages that failed, one by one as far as somebody reads it.
-func (p *prover) list() {
+// printFailures tells the messages that failed, one by one as far as somebody reads it.
+func (p *replayWatcher) printFailures() {
 	listed := 0
 	for _, f := range p.Fates() {
 		if f.End == triage.EndProcessed || f.End == triage.EndUnknown {
 			continue
 		}
-		if listed++; listed > maxRefusals {
+		if listed++; listed > maxListedMessages {
 			fmt.Fprintln(p.Stdout, "… (--output json lists all)")
 			return
 		}
-		end := endNames[f.End]
-		if unexplained(f) {
+		end := resultNames[f.End]
+		if failedWithoutError(f) {
 			end = "failed again, and no new error was recorded"
 		}
-		text := fmt.Sprintf("#%d %s %s", f.Position, orDash(nameOf(f)), end)
+		text := fmt.Sprintf("#%d %s %s", f.Position, OrDash(messageName(f)), end)
 		if f.Error != "" {
 			text += ": " + cause.Line(f.Error)
 		}
-		fmt.Fprintln(p.Stdout, printable(text))
+		fmt.Fprintln(p.Stdout, Printable(text))
 	}
 }
 
-func unexplained(f triage.Fate) bool { return f.End == triage.EndSame && f.Error == "" }
+func failedWithoutError(f triage.Fate) bool { return f.End == triage.EndSame && f.Error == "" }
 
-func (p *prover) warnUnexplained() {
-	if slices.ContainsFunc(p.Fates(), unexplained) {
-		p.warn("failures without a new error count as the same reason, but the cause may be different: read the service's log")
+func (p *replayWatcher) warnUnexplained() {
+	if slices.ContainsFunc(p.Fates(), failedWithoutError) {
+		p.Warnf("failures without a new error count as the same reason, but the cause may be different: read the service's log")
 	}
 }
 
-func nameOf(f triage.Fate) string { return cmp.Or(f.ID, f.MessageID) }
+func messageName(f triage.Fate) string { return cmp.Or(f.ID, f.MessageID) }
 
-var endNames = map[triage.End]string{
+var resultNames = map[triage.End]string{
 	triage.EndProcessed: "processed",
 	triage.EndDiscarded: "discarded by its handler",
 	triage.EndSame:      "failed again for the same reason",
@@ -191,14 +191,14 @@ var endNames = map[triage.End]string{
 	triage.EndUnknown:   "no news",
 }
 
-// endsText counts the ends in the order of their names above. Those that are asked for are
+// resultsText counts the ends in the order of their names above. Those that are asked for are
 // there also when they are none.
-func endsText(ends map[triage.End]int) string {
+func resultsText(ends map[triage.End]int) string {
 	var parts []string
 	for _, end := range []triage.End{triage.EndProcessed, triage.EndDiscarded, triage.EndSame, triage.EndOther, triage.EndWaiting, triage.EndUnknown} {
 		always := end != triage.EndDiscarded && end != triage.EndWaiting
 		if n := ends[end]; n > 0 || always {
-			parts = append(parts, fmt.Sprintf("%s %d", endNames[end], n))
+			parts = append(parts, fmt.Sprintf("%s %d", resultNames[end], n))
 		}
 	}
 	return strings.Join(parts, ", ")

@@ -31,8 +31,8 @@ func (f *fake) consume(t *testing.T, handler holdfast.Handler) {
 
 func TestReplay_waits_for_what_becomes_of_each(t *testing.T) {
 	f := newFake(t)
-	f.fill(4)
-	f.want(f.run("replay", "orders", "--limit", "1", "--wait=10ms"), exitNoNews,
+	f.parkMany(4)
+	f.want(f.run("replay", "orders", "--limit", "1", "--wait=10ms"), ExitNoNews,
 		"of 1 message: processed 0, failed again for the same reason 0, failed for another reason 0, no news 1")
 	fails := errors.New("no such customer")
 	f.consume(t, func(_ context.Context, m *holdfast.Message) error {
@@ -41,40 +41,40 @@ func TestReplay_waits_for_what_becomes_of_each(t *testing.T) {
 		}
 		return nil
 	})
-	f.want(f.run("replay", "orders", "--wait"), exitFailedOtherwise, "replayed 3", "of 3 messages: processed 2",
+	f.want(f.run("replay", "orders", "--wait"), ExitFailedOtherwise, "replayed 3", "of 3 messages: processed 2",
 		"failed for another reason 1", "capture-03 failed for another reason: no such customer", "next: holdfast show orders capture-03")
-	f.want(f.run("replay", "orders", "--wait", "--output", "json"), exitFailedAgain,
+	f.want(f.run("replay", "orders", "--wait", "--output", "json"), ExitFailedAgain,
 		`{"type":"fate","id":"capture-03","message_id":"m-capture-03","position":1,"end":"failed_again","queue":"orders"`, `"ends":{"failed_again":1}`)
-	f.want(f.run("replay", "orders", "nowhere", "--wait"), exitFailedAgain, "the target nowhere", "1 message failed again")
-	f.fill(1)
-	f.want(f.run("replay", "orders", "--id", "capture-01", "--wait"), exitOK, "of 1 message: processed 1")
-	f.want(f.run("replay", "orders", "--wait=-1s"), exitUsage, "--wait must be a duration")
+	f.want(f.run("replay", "orders", "nowhere", "--wait"), ExitFailedAgain, "the target nowhere", "1 message failed again")
+	f.parkMany(1)
+	f.want(f.run("replay", "orders", "--id", "capture-01", "--wait"), ExitOK, "of 1 message: processed 1")
+	f.want(f.run("replay", "orders", "--wait=-1s"), ExitUsage, "--wait must be a duration")
 }
 
 func TestReplay_names_the_next_command(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
+	f.parkMany(1)
 	for _, q := range []string{"it's dead", "bills"} {
 		f.DeclareQueue(q)
 	}
 	f.park("it's dead", "mine", nil)
 	f.park("it's dead", "another", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
-	f.want(f.run("replay", "orders"), exitOK, "what fails again", "\n  holdfast parked --replay-id ", " orders\n")
-	f.want(f.run("replay", "bills", "--from", "it's dead"), exitOK, ` --from $'it\x27s\x20dead' bills`+"\n")
+	f.want(f.run("replay", "orders"), ExitOK, "what fails again", "\n  holdfast parked --replay-id ", " orders\n")
+	f.want(f.run("replay", "bills", "--from", "it's dead"), ExitOK, ` --from $'it\x27s\x20dead' bills`+"\n")
 	r := f.run("replay", "orders", "--from", "it's dead")
-	if f.want(r, exitOK, "\n  holdfast parked --replay-id ", " orders\n"); strings.Contains(r.errOut, "--from") {
+	if f.want(r, ExitOK, "\n  holdfast parked --replay-id ", " orders\n"); strings.Contains(r.errOut, "--from") {
 		t.Errorf("its consumer parks what fails again:\n%s", r.errOut)
 	}
-	f.fill(2)
-	f.want(f.run("replay", "orders", "--limit", "1", "--to-queue", "orders.dlq"), exitOK, "\n  holdfast parked --replay-id ")
+	f.parkMany(2)
+	f.want(f.run("replay", "orders", "--limit", "1", "--to-queue", "orders.dlq"), ExitOK, "\n  holdfast parked --replay-id ")
 	f.DeclareQueue("bills.parked")
-	f.want(f.run("replay", "orders", "--to-queue", "bills"), exitOK, "\n  holdfast parked --replay-id ", " bills\n")
+	f.want(f.run("replay", "orders", "--to-queue", "bills"), ExitOK, "\n  holdfast parked --replay-id ", " bills\n")
 }
 
-// rejecting has a service that rejects each copy at once, with its body as it was.
-type rejecting struct{ app.Broker }
+// rejectingBroker has a service that rejects each copy at once, with its body as it was.
+type rejectingBroker struct{ app.Broker }
 
-func (b rejecting) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
+func (b rejectingBroker) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
 	return b.Broker.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 		m.Capture, m.DeadLettered, m.Message.Origin.Queue = nil, "rejected", "orders"
 		a, err := pick(ctx, m)
@@ -88,26 +88,26 @@ func TestReplay_takes_no_old_error_for_a_new_one(t *testing.T) {
 	f.park("orders.dlq", "task", func(_ *broker.Capture, m *broker.Message) {
 		m.Body = []byte(`{"actor_name":"bill","options":{"retries":1,"traceback":"KeyError: 'vat'"}}`)
 	})
-	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return rejecting{f.Peer()}, nil }
+	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return rejectingBroker{f.Peer()}, nil }
 	r := f.run("replay", "orders", "--from", "orders.dlq", "--wait=1ms")
-	if f.want(r, exitFailedAgain, "no new error was recorded", "the cause may be different"); strings.Contains(r.out, "KeyError") {
+	if f.want(r, ExitFailedAgain, "no new error was recorded", "the cause may be different"); strings.Contains(r.out, "KeyError") {
 		t.Errorf("the error from before the replay:\n%s", r.out)
 	}
 }
 
-// cutOff loses its connection during a replay.
-type cutOff struct {
+// disconnectingBroker loses its connection during a replay.
+type disconnectingBroker struct {
 	app.Broker
 	lost bool
 }
 
-func (b *cutOff) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
+func (b *disconnectingBroker) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
 	done, err := b.Broker.Sift(ctx, queue, o, pick)
 	b.lost = true
 	return done, errors.Join(err, errors.New("the last removals may not have arrived"))
 }
 
-func (b *cutOff) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+func (b *disconnectingBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	if b.lost {
 		return broker.Depth{}, broker.ErrUnreachable
 	}
@@ -116,23 +116,25 @@ func (b *cutOff) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 
 func TestReplay_keeps_its_error_when_the_waiting_fails_too(t *testing.T) {
 	f := newFake(t)
-	f.fill(1)
-	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return &cutOff{Broker: f.Peer()}, nil }
-	f.want(f.run("replay", "orders", "--wait=1ms"), exitUnreachable, "the last removals may not have arrived")
+	f.parkMany(1)
+	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
+		return &disconnectingBroker{Broker: f.Peer()}, nil
+	}
+	f.want(f.run("replay", "orders", "--wait=1ms"), ExitUnreachable, "the last removals may not have arrived")
 }
 
-// parksShared has a consumer that parks each copy in the shared queue again, and reports that.
-type parksShared struct {
+// sharedReparkingBroker has a consumer that parks each copy in the shared queue again, and reports that.
+type sharedReparkingBroker struct {
 	app.Broker
 	told func(broker.News)
 }
 
-func (b *parksShared) Watch(_ context.Context, _ string, told func(broker.News)) (func(), error) {
+func (b *sharedReparkingBroker) Watch(_ context.Context, _ string, told func(broker.News)) (func(), error) {
 	b.told = told
 	return func() {}, nil
 }
 
-func (b *parksShared) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
+func (b *sharedReparkingBroker) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
 	return b.Broker.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 		a, err := pick(ctx, m)
 		if name, ok := a.Stamp[broker.HeaderWatched].(string); ok {
@@ -150,16 +152,16 @@ func TestReplay_names_the_shared_queue_of_what_failed_again(t *testing.T) {
 		open := f.env.Open
 		f.env.Open = func(ctx context.Context, cfg app.Config) (app.Broker, error) {
 			b, err := open(ctx, cfg)
-			return &parksShared{Broker: b}, err
+			return &sharedReparkingBroker{Broker: b}, err
 		}
-		f.want(f.run("replay", "orders", where, "--wait"), exitFailedAgain, "next: holdfast show --shared orders capture-01")
+		f.want(f.run("replay", "orders", where, "--wait"), ExitFailedAgain, "next: holdfast show --shared orders capture-01")
 	}
 }
 
 func TestReplay_names_a_missing_id_whatever_becomes_of_the_others(t *testing.T) {
 	f := newFake(t)
-	f.fill(2)
-	f.want(f.run("replay", "orders", "--id", "capture-01", "--id", "typo", "--wait=10ms"), exitIncomplete, "no news 1", "no such message: typo\n")
+	f.parkMany(2)
+	f.want(f.run("replay", "orders", "--id", "capture-01", "--id", "typo", "--wait=10ms"), ExitIncomplete, "no news 1", "no such message: typo\n")
 	f.consume(t, func(context.Context, *holdfast.Message) error { return holdfast.Park(errors.New("no such customer")) })
-	f.want(f.run("replay", "orders", "--id", "capture-02", "--id", "typo", "--wait"), exitFailedOtherwise, "no such message: typo\n")
+	f.want(f.run("replay", "orders", "--id", "capture-02", "--id", "typo", "--wait"), ExitFailedOtherwise, "no such message: typo\n")
 }

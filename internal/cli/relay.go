@@ -16,16 +16,16 @@ import (
 )
 
 type relayFlags struct {
-	store  storeFlags
-	relay  outbox.RelayConfig
-	strict []string
-	health string
-	idle   time.Duration
-	log    logFlags
-	hidden deprecatedRelayFlags
+	store      StoreFlags
+	relay      outbox.RelayConfig
+	strict     []string
+	healthAddr string
+	untilIdle  time.Duration
+	log        LogFlags
+	deprecated deprecatedRelayFlags
 }
 
-func newRelay(r *root) *cobra.Command {
+func NewRelay(r *Runtime) *cobra.Command {
 	var f relayFlags
 	cmd := &cobra.Command{
 		Use:   "relay",
@@ -38,10 +38,10 @@ func newRelay(r *root) *cobra.Command {
 			"(holdfast outbox list --class unknown).\n\n" +
 			"The first SIGINT or SIGTERM stops it gracefully, the second at once.",
 		Example: "  holdfast relay\n  holdfast relay --strict payments --health-addr 127.0.0.1:9001",
-		Args:    noArgs,
+		Args:    NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), r) },
 	}
-	f.store.add(cmd)
+	f.store.Add(cmd)
 	flags, c := cmd.Flags(), &f.relay
 	flags.StringArrayVar(&f.strict, "strict", nil, "a failed row for this `DESTINATION` stops the rows with the same ordering key (repeatable); '' is the default exchange")
 	flags.IntVar(&c.Default.InFlight, "in-flight", 1, "rows of one ordering key to publish at once; more than 1 is faster, but the order is lost if the broker refuses a row")
@@ -53,15 +53,15 @@ func newRelay(r *root) *cobra.Command {
 	flags.DurationVar(&c.Grace, "grace", outbox.DefaultRelayGrace, "how long rows in flight may take after a signal to stop")
 	flags.DurationVar(&c.Keep, "keep", outbox.DefaultRelayKeep, "how long published rows stay; -1s keeps them until you run 'outbox prune'")
 	flags.StringVar(&c.Name, "name", "", "name of this relay in 'outbox status'; default host and process id")
-	flags.StringVar(&f.health, "health-addr", "", "serve /health, /ready, /live, /status and /metrics on this `ADDRESS`, such as 127.0.0.1:9001")
-	flags.DurationVar(&f.idle, "until-idle", 0, "stop after this time without anything to publish")
-	f.log.add(cmd)
-	f.hidden.add(cmd)
+	flags.StringVar(&f.healthAddr, "health-addr", "", "serve /health, /ready, /live, /status and /metrics on this `ADDRESS`, such as 127.0.0.1:9001")
+	flags.DurationVar(&f.untilIdle, "until-idle", 0, "stop after this time without anything to publish")
+	f.log.Add(cmd)
+	f.deprecated.add(cmd)
 	return cmd
 }
 
-func (f *relayFlags) run(ctx context.Context, r *root) error {
-	logger, err := f.log.logger(r)
+func (f *relayFlags) run(ctx context.Context, r *Runtime) error {
+	logger, err := f.log.Logger(r)
 	if err != nil {
 		return err
 	}
@@ -71,34 +71,34 @@ func (f *relayFlags) run(ctx context.Context, r *root) error {
 			f.relay.Routes[destination] = outbox.Route{Strict: true}
 		}
 	}
-	return f.store.open(ctx, r, func(s app.Store) error {
-		return r.withBroker(ctx, false, func(b app.Broker) error {
-			m, err := newMetrics()
+	return f.store.WithStore(ctx, r, func(s app.Store) error {
+		return r.WithBroker(ctx, false, func(b app.Broker) error {
+			m, err := NewMetrics()
 			if err != nil {
 				return err
 			}
-			defer m.close()
+			defer m.Shutdown()
 			f.relay.Outbox, f.relay.Broker = s, b
-			scan, err := f.hidden.apply(&f.relay)
+			scan, err := f.deprecated.apply(&f.relay)
 			if err != nil {
-				return asUsage(err)
+				return AsUsage(err)
 			}
 			relay, err := outbox.NewRelay(f.relay)
 			if err != nil {
-				return asUsage(err)
+				return AsUsage(err)
 			}
 			m.WatchRelay(relay)
-			m.watchStore(s)
-			health, err := startHealth(f.health, m.beside(relayHandler(relay)), logger)
+			m.WatchTables(s)
+			health, err := StartHealth(f.healthAddr, m.Mount(relayHandler(relay)), logger)
 			if err != nil {
-				return asUsage(err)
+				return AsUsage(err)
 			}
-			defer health.stop()
+			defer health.Stop()
 			err = f.publish(ctx, relay, scan)
 			if err == nil && ctx.Err() == nil { // it was idle
 				r.warnPending(ctx, s)
 			}
-			if printErr := r.printRelayed(relay.Status()); err == nil {
+			if printErr := r.printRelayCounters(relay.Status()); err == nil {
 				err = printErr
 			}
 			return err
@@ -114,9 +114,9 @@ func (f *relayFlags) publish(ctx context.Context, relay *outbox.Relay, scan func
 	defer beside.Wait()
 	defer stop()
 	beside.Go(func() { scan(ctx) })
-	if f.idle > 0 {
+	if f.untilIdle > 0 {
 		beside.Go(func() {
-			waitIdle(ctx, relay, f.idle)
+			waitIdle(ctx, relay, f.untilIdle)
 			stop()
 		})
 	}
@@ -124,10 +124,10 @@ func (f *relayFlags) publish(ctx context.Context, relay *outbox.Relay, scan func
 }
 
 // warnPending says how many rows are left. A relay is also idle while rows wait for an exchange, a queue or their time.
-func (r *root) warnPending(ctx context.Context, s store.Outbox) {
+func (r *Runtime) warnPending(ctx context.Context, s store.Outbox) {
 	status, err := s.Status(ctx)
 	if err != nil { // counting needs more grants than publishing
-		r.warn("cannot say whether rows are still pending: %v", err)
+		r.Warnf("cannot say whether rows are still pending: %v", err)
 		return
 	}
 	pending := 0
@@ -137,7 +137,7 @@ func (r *root) warnPending(ctx context.Context, s store.Outbox) {
 		}
 	}
 	if pending > 0 {
-		r.warn("stopped with %s still pending: see holdfast outbox status", english.Count(pending, "row"))
+		r.Warnf("stopped with %s still pending: see holdfast outbox status", english.Count(pending, "row"))
 	}
 }
 
@@ -159,9 +159,9 @@ func waitIdle(ctx context.Context, relay *outbox.Relay, d time.Duration) {
 	}
 }
 
-func (r *root) printRelayed(s outbox.RelayStatus) error {
-	if r.json() {
-		return r.emit(newRelayHealth(s))
+func (r *Runtime) printRelayCounters(s outbox.RelayStatus) error {
+	if r.JSON() {
+		return r.EmitJSON(newRelayHealth(s))
 	}
 	b := s.Books
 	_, err := fmt.Fprintf(r.Stdout, "claimed %d: published %d, failed %d, given back %d, fenced %d, in flight %d; repeated %d\n",

@@ -32,16 +32,16 @@ type destinationHealth struct {
 // newDestinationHealth has the word of the rows where the relay has none: that no queue takes
 // them.
 func newDestinationHealth(d outbox.DestinationStatus) destinationHealth {
-	h := destinationHealth{d.Destination, string(d.State), optional(d.Since), d.Waiting.Rows, text(d.Err)}
+	h := destinationHealth{d.Destination, string(d.State), optionalTime(d.Since), d.Waiting.Rows, errorText(d.Err)}
 	if store.Class(d.Waiting.State).OfSome() {
-		h.State, h.Since = d.Waiting.State, optional(d.Waiting.Since)
+		h.State, h.Since = d.Waiting.State, optionalTime(d.Waiting.Since)
 	}
 	return h
 }
 
 func newRelayHealth(s outbox.RelayStatus) relayHealth {
 	h := relayHealth{
-		Ready: s.State.Symptom().Ready(), State: s.State, Error: text(s.Err),
+		Ready: s.State.Symptom().Ready(), State: s.State, Error: errorText(s.Err),
 		Name: s.Name, Lanes: s.Lanes, Relays: s.Relays, Books: s.Books,
 	}
 	for _, d := range s.Destinations {
@@ -50,8 +50,8 @@ func newRelayHealth(s outbox.RelayStatus) relayHealth {
 	return h
 }
 
-// wordless is the same without the texts of errors.
-func (h relayHealth) wordless() relayHealth {
+// withoutErrorTexts is the same without the texts of errors.
+func (h relayHealth) withoutErrorTexts() relayHealth {
 	h.Error = ""
 	for i := range h.Destinations {
 		h.Destinations[i].Error = ""
@@ -59,7 +59,7 @@ func (h relayHealth) wordless() relayHealth {
 	return h
 }
 
-func text(err error) string {
+func errorText(err error) string {
 	if err == nil {
 		return ""
 	}
@@ -69,17 +69,17 @@ func text(err error) string {
 func relayHandler(relay *outbox.Relay) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
-		h, code := newRelayHealth(relay.Status()).wordless(), http.StatusOK
+		h, code := newRelayHealth(relay.Status()).withoutErrorTexts(), http.StatusOK
 		if !h.Ready {
 			code = http.StatusServiceUnavailable
 		}
-		writeJSON(w, code, h)
+		WriteJSON(w, code, h)
 	})
 	mux.Handle("GET /ready", health.Readiness(relay))
 	mux.Handle("GET /live", health.Liveness(relay))
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
-		h := newRelayHealth(relay.Status()).wordless()
-		writeJSON(w, http.StatusOK, struct {
+		h := newRelayHealth(relay.Status()).withoutErrorTexts()
+		WriteJSON(w, http.StatusOK, struct {
 			relayHealth
 			Relay relayHealth `json:"relay"` // for older clients
 		}{h, h})

@@ -26,7 +26,7 @@ func TestDeprecatedRelayFieldOfStatus(t *testing.T) {
 
 func TestRelayHealthHidesErrorTexts(t *testing.T) {
 	const why = "connection refused"
-	h := newRelayHealth(outbox.RelayStatus{Err: errors.New(why), Destinations: []outbox.DestinationStatus{{Err: errors.New(why)}}}).wordless()
+	h := newRelayHealth(outbox.RelayStatus{Err: errors.New(why), Destinations: []outbox.DestinationStatus{{Err: errors.New(why)}}}).withoutErrorTexts()
 	if said := fmt.Sprint(h); strings.Contains(said, why) {
 		t.Errorf("of a relay: %s", said)
 	}

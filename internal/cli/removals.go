@@ -10,28 +10,28 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
-// findRemovals asks the management API, since AMQP does not show policies. Other brokers' drivers warn by themselves.
-func (r *root) findRemovals(ctx context.Context, f *managementFlags, queues []string) ([]string, error) {
-	at := r.urlFrom(r.url, brokerVariables)
+// RemovalWarnings asks the management API, since AMQP does not show policies. Other brokers' drivers warn by themselves.
+func (r *Runtime) RemovalWarnings(ctx context.Context, f *ManagementFlags, queues []string) ([]string, error) {
+	at := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if app.VHostOf(at) == "" || r.FindRemovals == nil || len(queues) == 0 {
 		return nil, nil
 	}
-	url, vhost, err := f.address(r, at)
+	url, vhost, err := f.Address(r, at)
 	if err != nil {
 		return nil, err
 	}
-	wait := guessedWait
-	if r.urlFrom(f.url, managementVariables) != "" {
-		wait = namedWait
+	wait := GuessedAPITimeout
+	if r.FlagOrEnv(f.URL, ManagementVariables) != "" {
+		wait = ConfiguredAPITimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	found, err := r.FindRemovals(ctx, url, vhost, queues)
-	return describeRemovals(found), err
+	return DescribeRemovals(found), err
 }
 
-// describeRemovals writes one sentence for each rule, because one policy may cover hundreds of queues.
-func describeRemovals(byQueue map[string]string) (sentences []string) {
+// DescribeRemovals writes one sentence for each rule, because one policy may cover hundreds of queues.
+func DescribeRemovals(byQueue map[string]string) (sentences []string) {
 	const named = 3
 	byRule := map[string][]string{}
 	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {

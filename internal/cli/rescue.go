@@ -27,7 +27,7 @@ type rescueFlags struct {
 	prefix string
 }
 
-func newRescue(r *root) *cobra.Command {
+func newRescue(r *Runtime) *cobra.Command {
 	var f rescueFlags
 	cmd := &cobra.Command{
 		Use:   "rescue FILE FOLDER",
@@ -37,10 +37,10 @@ func newRescue(r *root) *cobra.Command {
 			"into their queues. Rescue changes no message in the store, and needs no broker.\n\n" +
 			"The exit code is 1 if some messages or their states cannot be read.",
 		Example: "  holdfast store status --store sqlite:backup.db\n  holdfast store rescue damaged/store.db rescued --after 200",
-		Args:    operands(2),
+		Args:    exactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("after") || f.after < 0 {
-				return usagef("--after needs the number of messages that have arrived in your backup, or 0 if you will not restore one. " +
+				return Usagef("--after needs the number of messages that have arrived in your backup, or 0 if you will not restore one. " +
 					"To see it, run holdfast store status --store sqlite:BACKUP")
 			}
 			return f.run(cmd.Context(), r, args[0], args[1])
@@ -51,18 +51,18 @@ func newRescue(r *root) *cobra.Command {
 	return cmd
 }
 
-func (f *rescueFlags) run(ctx context.Context, r *root, file, folder string) error {
+func (f *rescueFlags) run(ctx context.Context, r *Runtime, file, folder string) error {
 	db, err := r.OpenStore(ctx, app.StoreConfig{URL: "sqlite:" + strings.TrimPrefix(file, "sqlite:"), Prefix: f.prefix, Existing: true})
 	if err != nil {
-		return beyondRescue(err)
+		return explainUnrescuable(err)
 	}
 	defer db.Close()
 	s := failures.New(db)
 	if err := s.Check(ctx); err != nil {
-		return beyondRescue(err)
+		return explainUnrescuable(err)
 	}
 	if err := os.Mkdir(folder, 0o700); err != nil {
-		return usagef("%w: name a folder that does not exist yet", err)
+		return Usagef("%w: name a folder that does not exist yet", err)
 	}
 	out := &rescueFolder{path: folder, files: map[string]*os.File{}, lines: map[string]int{}}
 	done, err := s.Rescue(ctx, f.after, out.write)
@@ -72,12 +72,12 @@ func (f *rescueFlags) run(ctx context.Context, r *root, file, folder string) err
 	return reportRescue(r, out.lines, done)
 }
 
-// beyondRescue replaces the usual advice, which is to run this command.
-func beyondRescue(err error) error {
+// explainUnrescuable replaces the usual advice, which is to run this command.
+func explainUnrescuable(err error) error {
 	if !errors.Is(err, store.ErrDamaged) {
 		return err
 	}
-	return usagef("the file was cut short, or the damage has hit its schema or the store's counters. " +
+	return Usagef("the file was cut short, or the damage has hit its schema or the store's counters. " +
 		"Work on a copy. Pad it with zeros beyond its old size, as with truncate -s +10G FILE, and try again. " +
 		"If that does not help, try sqlite3 FILE .recover | sqlite3 NEW, and then rescue NEW")
 }
@@ -92,7 +92,7 @@ type rescueFolder struct {
 func (f *rescueFolder) write(brokerName string, m *broker.Stored) error {
 	path := filepath.Join(f.path, filepath.Base(brokerName+".jsonl"))
 	if f.files[path] == nil {
-		file, err := createFile(path)
+		file, err := CreatePrivateFile(path)
 		if err != nil {
 			return err
 		}
@@ -111,16 +111,16 @@ func (f *rescueFolder) close() (err error) {
 	return err
 }
 
-func reportRescue(r *root, files map[string]int, done failures.Rescued) (err error) {
-	if r.json() {
-		err = r.emit(struct {
-			tagged
+func reportRescue(r *Runtime, files map[string]int, done failures.Rescued) (err error) {
+	if r.JSON() {
+		err = r.EmitJSON(struct {
+			lineType
 			Files map[string]int `json:"files"`
 			failures.Rescued
-		}{tagged{"rescue"}, files, done})
+		}{lineType{"rescue"}, files, done})
 	} else {
 		for _, path := range slices.Sorted(maps.Keys(files)) {
-			fmt.Fprintf(r.Stdout, "rescued %s: set HOLDFAST_BROKER to their broker, and run holdfast import %s\n", english.Count(files[path], "message"), printable(shell.Word(path)))
+			fmt.Fprintf(r.Stdout, "rescued %s: set HOLDFAST_BROKER to their broker, and run holdfast import %s\n", english.Count(files[path], "message"), Printable(shell.Word(path)))
 		}
 		if len(files) == 0 {
 			fmt.Fprintln(r.Stdout, "rescued no message")
@@ -133,11 +133,11 @@ func reportRescue(r *root, files map[string]int, done failures.Rescued) (err err
 		}
 	}
 	if done.Unsure > 0 {
-		err = errors.Join(err, incomplete(fmt.Sprintf("the state of %s cannot be read: they were rescued, but a plan may have replayed or discarded them",
+		err = errors.Join(err, Incomplete(fmt.Sprintf("the state of %s cannot be read: they were rescued, but a plan may have replayed or discarded them",
 			english.Count(int(done.Unsure), "message"))))
 	}
 	if n := len(done.Unreadable); n > 0 {
-		err = errors.Join(err, incomplete(fmt.Sprintf("%s between numbers %d and %d cannot be read: keep the damaged file, because sqlite3's .recover may find more",
+		err = errors.Join(err, Incomplete(fmt.Sprintf("%s between numbers %d and %d cannot be read: keep the damaged file, because sqlite3's .recover may find more",
 			english.Count(n, "message"), done.Unreadable[0], done.Unreadable[n-1])))
 	}
 	return err

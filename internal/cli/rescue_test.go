@@ -17,48 +17,48 @@ import (
 
 // damagedCopy returns a copy of a store in which the first page of some tables is wiped, and the
 // middle of a body of #.
-func (o *office) damagedCopy(tables ...string) string {
+func (o *storeFixture) damagedCopy(tables ...string) string {
 	o.t.Helper()
 	path := filepath.Join(o.t.TempDir(), "damaged.db")
 	var holes [][2]int
 	for _, file := range []string{strings.TrimPrefix(o.vars["HOLDFAST_STORE"], "sqlite:"), path} {
 		db, err := sql.Open("sqlite", file)
-		o.ok(err)
+		o.must(err)
 		if file != path {
 			_, err = db.Exec(`VACUUM INTO $1`, path)
-			o.ok(err)
+			o.must(err)
 		}
 		holes = nil
 		for _, table := range tables {
 			var page, size int
-			o.ok(db.QueryRow(`SELECT rootpage, page_size FROM sqlite_schema, pragma_page_size WHERE type = 'table' AND name LIKE '%' || $1`, table).Scan(&page, &size))
+			o.must(db.QueryRow(`SELECT rootpage, page_size FROM sqlite_schema, pragma_page_size WHERE type = 'table' AND name LIKE '%' || $1`, table).Scan(&page, &size))
 			holes = append(holes, [2]int{(page - 1) * size, size})
 		}
-		o.ok(db.Close())
+		o.must(db.Close())
 	}
 	content, err := os.ReadFile(path)
-	o.ok(err)
+	o.must(err)
 	if body := bytes.Index(content, bytes.Repeat([]byte("#"), 3000)); body >= 0 {
 		holes = append(holes, [2]int{body + 200_000, 100_000})
 	}
 	for _, hole := range holes {
 		clear(content[hole[0]:][:hole[1]])
 	}
-	o.ok(os.WriteFile(path, content, 0o600))
+	o.must(os.WriteFile(path, content, 0o600))
 	return path
 }
 
 func TestRescue_goes_around_the_damage(t *testing.T) {
-	o := newOffice(t)
-	o.fail("in the backup", "discarded", "waits")
+	o := newStoreFixture(t)
+	o.storeFailures("in the backup", "discarded", "waits")
 	o.serve()
 	p, err := o.store.Plans.New(t.Context(), failures.Request{Kind: failures.Discard, Filter: "number:2"}, failures.Act{By: "anna", Why: "test"})
-	o.ok(err)
-	o.ok(o.store.Plans.Start(t.Context(), p.ID, failures.Act{By: "anna"}))
-	o.until("messages state:discarded", "c0000002")
+	o.must(err)
+	o.must(o.store.Plans.Start(t.Context(), p.ID, failures.Act{By: "anna"}))
+	o.waitUntil("messages state:discarded", "c0000002")
 	o.park("orders.parked", "destroyed", func(_ *broker.Capture, m *broker.Message) { m.Body = bytes.Repeat([]byte("#"), 1<<20) })
 	o.park("orders.parked", "the-last", nil)
-	o.take("orders.parked")
+	o.drainOnce("orders.parked")
 
 	for _, c := range []struct {
 		tables, says, want []string
@@ -69,12 +69,12 @@ func TestRescue_goes_around_the_damage(t *testing.T) {
 	} {
 		folder := filepath.Join(t.TempDir(), "rescued")
 		line := fmt.Sprint("store rescue ", o.damagedCopy(c.tables...), " ", folder)
-		o.do(line, exitUsage, "--after needs")
-		r := o.do(line+" --after 1", exitIncomplete, append(c.says, "1 message between numbers 4 and 4 cannot be read")...)
-		o.do(line+" --after 1", exitUsage, "does not exist yet")
+		o.runLine(line, ExitUsage, "--after needs")
+		r := o.runLine(line+" --after 1", ExitIncomplete, append(c.says, "1 message between numbers 4 and 4 cannot be read")...)
+		o.runLine(line+" --after 1", ExitUsage, "does not exist yet")
 
 		other := newFake(t)
-		other.want(other.run(append(strings.Fields(o.suggested(r, "import")), "--broker", "amqp://h/")...), exitOK)
+		other.want(other.run(append(strings.Fields(o.suggestedCommand(r, "import")), "--broker", "amqp://h/")...), ExitOK)
 		var got []string
 		for _, m := range other.Messages("orders.parked") {
 			got = append(got, m.Capture.ID)
@@ -83,28 +83,28 @@ func TestRescue_goes_around_the_damage(t *testing.T) {
 			t.Errorf("without %v: got %v, want %v", c.tables, got, c.want)
 		}
 	}
-	o.do(fmt.Sprint("store rescue --after 0 ", o.damagedCopy("counters"), " unused"), exitUsage, ".recover")
+	o.runLine(fmt.Sprint("store rescue --after 0 ", o.damagedCopy("counters"), " unused"), ExitUsage, ".recover")
 }
 
 // An import tells messages without an id apart by their lines, and looks for equal ones in the queue.
 func TestRescue_keeps_equal_messages_apart(t *testing.T) {
-	o, other := newOffice(t), newFake(t)
+	o, other := newStoreFixture(t), newFake(t)
 	for _, f := range []*fake{o.fake, o.fake, o.fake, other} {
 		f.park("orders.parked", "", func(_ *broker.Capture, m *broker.Message) { m.ID = "" })
 	}
-	o.take("orders.parked")
+	o.drainOnce("orders.parked")
 	file := o.damagedCopy()
 	for range 2 {
-		r := o.do(fmt.Sprint("store rescue --after 0 ", file, " ", filepath.Join(t.TempDir(), "rescued")), exitOK, "rescued 3 messages")
-		other.want(other.run(append(strings.Fields(o.suggested(r, "import")), "--broker", "amqp://h/")...), exitOK)
-		other.depth("orders.parked", 4)
+		r := o.runLine(fmt.Sprint("store rescue --after 0 ", file, " ", filepath.Join(t.TempDir(), "rescued")), ExitOK, "rescued 3 messages")
+		other.want(other.run(append(strings.Fields(o.suggestedCommand(r, "import")), "--broker", "amqp://h/")...), ExitOK)
+		other.wantDepth("orders.parked", 4)
 	}
 }
 
 // SQLite does not notice all damage. A broken page may look like one with fewer or other rows.
 func TestRescue_accounts_for_every_number(t *testing.T) {
-	o := newOffice(t)
-	o.fail("one", "two", "three")
+	o := newStoreFixture(t)
+	o.storeFailures("one", "two", "three")
 	const (
 		noMessage = `DELETE FROM holdfast_failure_messages WHERE seq = 2;`
 		noState   = `DELETE FROM holdfast_failure_states WHERE seq = 2;`
@@ -116,37 +116,37 @@ func TestRescue_accounts_for_every_number(t *testing.T) {
 		code   int
 		says   []string
 	}{
-		{noMessage, exitIncomplete, []string{"rescued 2 messages", lost}},
-		{noMessage + noState, exitIncomplete, []string{"rescued 2 messages", lost}},
-		{noMessage + noState + `INSERT INTO holdfast_failure_counters VALUES ('removed', 1)`, exitOK, []string{"rescued 2 messages", "1 message that retention"}},
-		{`UPDATE holdfast_failure_messages SET weight = 'x' WHERE seq = 2`, exitIncomplete, []string{"rescued 2 messages", lost}},
-		{noState, exitIncomplete, []string{"rescued 3 messages", unsure}},
-		{`UPDATE holdfast_failure_states SET state = 'wai' WHERE seq = 2`, exitIncomplete, []string{"rescued 3 messages", unsure}},
+		{noMessage, ExitIncomplete, []string{"rescued 2 messages", lost}},
+		{noMessage + noState, ExitIncomplete, []string{"rescued 2 messages", lost}},
+		{noMessage + noState + `INSERT INTO holdfast_failure_counters VALUES ('removed', 1)`, ExitOK, []string{"rescued 2 messages", "1 message that retention"}},
+		{`UPDATE holdfast_failure_messages SET weight = 'x' WHERE seq = 2`, ExitIncomplete, []string{"rescued 2 messages", lost}},
+		{noState, ExitIncomplete, []string{"rescued 3 messages", unsure}},
+		{`UPDATE holdfast_failure_states SET state = 'wai' WHERE seq = 2`, ExitIncomplete, []string{"rescued 3 messages", unsure}},
 	} {
 		file := o.damagedCopy()
 		db, err := sql.Open("sqlite", file)
-		o.ok(err)
+		o.must(err)
 		_, err = db.Exec(c.damage)
-		o.ok(errors.Join(err, db.Close()))
-		o.do(fmt.Sprint("store rescue --after 0 ", file, " ", file, ".rescued"), c.code, c.says...)
+		o.must(errors.Join(err, db.Close()))
+		o.runLine(fmt.Sprint("store rescue --after 0 ", file, " ", file, ".rescued"), c.code, c.says...)
 	}
 	file := o.damagedCopy()
-	o.do(fmt.Sprint("store rescue --after 4 ", file, " ", file, ".rescued"), exitUsage, "only 3", "-wal")
+	o.runLine(fmt.Sprint("store rescue --after 4 ", file, " ", file, ".rescued"), ExitUsage, "only 3", "-wal")
 }
 
 func TestRescue_of_a_file_that_was_cut_short(t *testing.T) {
-	o := newOffice(t)
-	o.fail("one", "two")
+	o := newStoreFixture(t)
+	o.storeFailures("one", "two")
 	o.park("orders.parked", "cut", func(_ *broker.Capture, m *broker.Message) { m.Body = make([]byte, 1<<20) })
-	o.take("orders.parked")
+	o.drainOnce("orders.parked")
 	file := o.damagedCopy()
 	db, err := sql.Open("sqlite", file)
-	o.ok(err)
+	o.must(err)
 	_, err = db.Exec(`UPDATE holdfast_failure_messages SET body = zeroblob(4000000) WHERE seq = 3`) // so that it is at the end
-	o.ok(errors.Join(err, db.Close()))
+	o.must(errors.Join(err, db.Close()))
 	line := fmt.Sprint("store rescue --after 0 ", file, " ", file, ".rescued")
-	o.ok(os.Truncate(file, 3<<20))
-	o.do(line, exitUsage, "cut short", "truncate -s")
-	o.ok(os.Truncate(file, 8<<20))
-	o.do(line, exitIncomplete, "rescued 2 messages", "1 message between numbers 3 and 3")
+	o.must(os.Truncate(file, 3<<20))
+	o.runLine(line, ExitUsage, "cut short", "truncate -s")
+	o.must(os.Truncate(file, 8<<20))
+	o.runLine(line, ExitIncomplete, "rescued 2 messages", "1 message between numbers 3 and 3")
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-func newResume(r *root) *cobra.Command {
-	var place placeFlags
+func NewResume(r *Runtime) *cobra.Command {
+	var place locationFlags
 	var pick selectFlags
 	var rate float64
 	cmd := &cobra.Command{
@@ -23,16 +23,16 @@ func newResume(r *root) *cobra.Command {
 				return err
 			}
 			if rate < 0 {
-				return usagef("--rate must be a number of messages a second, not %v", rate)
+				return Usagef("--rate must be a number of messages a second, not %v", rate)
 			}
-			defer survivePipe()()
-			return r.withBroker(ctx, false, func(b app.Broker) error {
+			defer CatchSIGPIPE()()
+			return r.WithBroker(ctx, false, func(b app.Broker) error {
 				p := triage.Place{Queue: b.HoldPlace(q)}
-				depth, err := place.arrive(ctx, r, b, p)
+				depth, err := place.depthWithConsent(ctx, r, b, p)
 				if err != nil {
 					return err
 				}
-				v := moving{root: r, done: "resumed"}
+				v := moveRun{Runtime: r, pastVerb: "resumed"}
 				bounds := triage.Bounds{Select: selection, Limit: pick.limit, Window: depth.Messages, Rate: rate}
 				if depth.Messages == 0 && len(selection.IDs) == 0 {
 					return v.finish(triage.Outcome{}, nil)
@@ -43,23 +43,23 @@ func newResume(r *root) *cobra.Command {
 				}
 				goal := found.Moved
 				if goal == 0 && len(selection.IDs) > 0 {
-					return v.ended(noSuchMessage(selection))
+					return v.ensureJSONResult(noSuchMessage(selection))
 				}
-				r.say("%s: moving %d of %d held messages back to %s", p.Queue, goal, depth.Messages, q)
-				if err := r.checkOverflow(ctx, b, &place.management, goal == 0, q); err != nil {
-					return v.ended(err)
+				r.Notef("%s: moving %d of %d held messages back to %s", p.Queue, goal, depth.Messages, q)
+				if err := r.CheckOverflow(ctx, b, &place.management, goal == 0, q); err != nil {
+					return v.ensureJSONResult(err)
 				}
-				if err := r.confirm(ctx, "Resume %s?", english.Count(goal, "message")); err != nil {
+				if err := r.Confirm(ctx, "Resume %s?", english.Count(goal, "message")); err != nil {
 					return err
 				}
-				outcome, err := triage.Resume(ctx, b, p, q, v.bounds(bounds, goal))
+				outcome, err := triage.Resume(ctx, b, p, q, v.withProgress(bounds, goal))
 				return warnOfLimit(v.finish(outcome, err), pick.limit, outcome.Moved)
 			})
 		},
 	}
-	place.management.addURL(cmd)
+	place.management.AddURL(cmd)
 	pick.add(cmd, 0, "resume at most `N` messages")
 	cmd.Flags().Float64Var(&rate, "rate", 0, "resume at most `N` messages a second; 0 is no limit")
-	cmd.Flags().BoolVar(&place.charge, "accept-charge", false, "continue even if looking at messages has side effects, such as counting as a delivery")
+	cmd.Flags().BoolVar(&place.acceptCharge, "accept-charge", false, "continue even if looking at messages has side effects, such as counting as a delivery")
 	return cmd
 }

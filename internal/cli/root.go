@@ -10,13 +10,13 @@ import (
 )
 
 // Main runs the command line of this process and returns its exit code.
-func Main() int { return Run(context.Background(), System()) }
+func Main() int { return Run(context.Background(), SystemEnv()) }
 
 // Run runs one command line and returns its exit code.
-func Run(ctx context.Context, env Env) int { return execute(ctx, env, newRoot) }
+func Run(ctx context.Context, env Env) int { return Execute(ctx, env, NewRoot) }
 
-func newRoot(env Env) *cobra.Command {
-	r := &root{screen: screen{Env: env}, version: thisVersion().Version}
+func NewRoot(env Env) *cobra.Command {
+	r := &Runtime{Printer: Printer{Env: env}, Version: buildVersion().Version}
 	cmd := &cobra.Command{
 		Use:   "holdfast",
 		Short: "Takes care of messages that a consumer could not process",
@@ -34,21 +34,21 @@ func newRoot(env Env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	flags := cmd.PersistentFlags()
-	flags.StringVar(&r.url, "broker", "", "broker `URL` ("+app.Forms()+"); default $HOLDFAST_BROKER, else $AMQP_URL. Prefer the variable: other users can see flags")
-	flags.StringVar(&r.namespace, "namespace", app.DefaultNamespace, "prefix of the names that consumers share")
-	flags.StringVar(&r.output, "output", outputText, "text, or json with one object per line")
-	flags.BoolVar(&r.yes, "yes", false, "answer yes to every question")
-	cmd.SetFlagErrorFunc(flagError)
+	flags.StringVar(&r.BrokerURL, "broker", "", "broker `URL` ("+app.Forms()+"); default $HOLDFAST_BROKER, else $AMQP_URL. Prefer the variable: other users can see flags")
+	flags.StringVar(&r.Namespace, "namespace", app.DefaultNamespace, "prefix of the names that consumers share")
+	flags.StringVar(&r.Output, "output", OutputText, "text, or json with one object per line")
+	flags.BoolVar(&r.Yes, "yes", false, "answer yes to every question")
+	cmd.SetFlagErrorFunc(redactFlagError)
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		return errors.Join(r.check(), r.listenAsSet(cmd), noneEmpty(cmd), noneZero(cmd), noneSwallowed(cmd, env.Args), noneSkipped(cmd, env.Args), r.readURLFiles())
+		return errors.Join(r.CheckOutputFlag(), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args), rejectGoTestFlags(cmd, env.Args), r.ReadURLFiles())
 	}
-	for _, add := range []func(*root) *cobra.Command{
-		newConsume, newParked, newPeek, newShow, newReplay, newEdit, newResume, newDiscard, newExport, newImport, newAnswer,
-		newGroups, newMessages, newPlan, newAudit, newStore,
-		newRelay, newServe, newHealth, newOutbox, newSetAside, newMigrate, newDoctor, newTopology, newRules, newDemo, newChaos, newVersion,
+	for _, add := range []func(*Runtime) *cobra.Command{
+		NewConsume, NewParked, NewPeek, NewShow, NewReplay, NewEdit, NewResume, NewDiscard, NewExport, NewImport, NewAnswer,
+		NewGroups, NewMessages, NewPlan, NewAudit, NewStore,
+		NewRelay, NewServe, NewHealth, NewOutbox, NewSetAside, NewMigrate, NewDoctor, NewTopology, NewRules, NewDemo, NewChaos, newVersion,
 	} {
 		sub := add(r)
-		markErrors(sub)
+		MarkCommandErrors(sub)
 		cmd.AddCommand(sub)
 	}
 	r.addCompletion(cmd)

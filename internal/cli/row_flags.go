@@ -10,33 +10,33 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// manyRows is how many rows a verb moves at most unless it is told: they are listed
+// defaultChangeLimit is how many rows a verb moves at most unless it is told: they are listed
 // first, without their payloads.
-const manyRows = 100_000
+const defaultChangeLimit = 100_000
 
 // rowFlags pick rows of an outbox.
 type rowFlags struct {
-	state       string
-	destination string
-	nameless    bool // the destination was given, and is empty
-	class       string
-	event       string
-	older       time.Duration
-	limit       int
+	state           string
+	destination     string
+	defaultExchange bool // the destination was given, and is empty
+	class           string
+	eventType       string
+	older           time.Duration
+	limit           int
 }
 
 func (f *rowFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.state, "state", string(store.Failed), "only rows in this `STATE`: "+english.Or(states))
+	cmd.Flags().StringVar(&f.state, "state", string(store.Failed), "only rows in this `STATE`: "+english.Or(rowStates))
 	f.addFilters(cmd)
 }
 
 func (f *rowFlags) addFilters(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	addDestination(cmd, &f.destination, &f.nameless)
-	flags.StringVar(&f.class, "class", "", "only rows whose last failure has this `CLASS`: "+english.Or(classes))
-	flags.StringVar(&f.event, "type", "", "only rows with this event `TYPE`")
+	addDestination(cmd, &f.destination, &f.defaultExchange)
+	flags.StringVar(&f.class, "class", "", "only rows whose last failure has this `CLASS`: "+english.Or(rowClasses))
+	flags.StringVar(&f.eventType, "type", "", "only rows with this event `TYPE`")
 	flags.DurationVar(&f.older, "older-than", 0, "only rows written longer ago than this `AGE`, such as 90s or 2h")
-	flags.IntVar(&f.limit, "limit", defaultLook, "at most `N` rows")
+	flags.IntVar(&f.limit, "limit", DefaultListLimit, "at most `N` rows")
 }
 
 // addDestination tells an empty name from none: it is the name of the default exchange.
@@ -47,37 +47,37 @@ func addDestination(cmd *cobra.Command, name *string, empty *bool) {
 	})
 }
 
-// classes and states are what the flags take.
+// rowClasses and states are what the flags take.
 var (
-	classes = []store.Class{
+	rowClasses = []store.Class{
 		store.ClassUnrouted, store.ClassMissing, store.ClassPermission, store.ClassRefused, store.ClassInvalid, store.ClassUnknown,
 		store.ClassExpired,
 	}
-	states = []store.State{store.Pending, store.Publishing, store.Published, store.Failed, "all"}
+	rowStates = []store.State{store.Pending, store.Publishing, store.Published, store.Failed, "all"}
 )
 
 func (f *rowFlags) filter(ids []string) (store.Filter, error) {
 	out := store.Filter{
-		IDs: ids, State: store.State(f.state), Destination: f.destination, NoDestination: f.nameless, Class: store.Class(f.class),
-		Type: f.event, Before: f.older, Limit: f.limit,
+		IDs: ids, State: store.State(f.state), Destination: f.destination, NoDestination: f.defaultExchange, Class: store.Class(f.class),
+		Type: f.eventType, Before: f.older, Limit: f.limit,
 	}
 	if f.state == "all" {
 		out.State = ""
 	}
 	switch {
-	case out.State != "" && !slices.Contains(states, out.State):
-		return out, usagef("--state must be %s, not %q", english.Or(states), f.state)
-	case out.Class != store.ClassNone && !slices.Contains(classes, out.Class):
-		return out, usagef("--class must be %s, not %q", english.Or(classes), f.class)
+	case out.State != "" && !slices.Contains(rowStates, out.State):
+		return out, Usagef("--state must be %s, not %q", english.Or(rowStates), f.state)
+	case out.Class != store.ClassNone && !slices.Contains(rowClasses, out.Class):
+		return out, Usagef("--class must be %s, not %q", english.Or(rowClasses), f.class)
 	case f.limit < 1:
-		return out, usagef("--limit must be a number of rows, not %d", f.limit)
+		return out, Usagef("--limit must be a number of rows, not %d", f.limit)
 	case f.older < 0:
-		return out, usagef("--older-than must be an age, not %v", f.older)
+		return out, Usagef("--older-than must be an age, not %v", f.older)
 	}
 	return out, nil
 }
 
-// narrow reports whether anything but the state picks.
-func (f *rowFlags) narrow() bool {
-	return f.destination != "" || f.nameless || f.class != "" || f.event != "" || f.older > 0
+// hasFilter reports whether anything but the state picks.
+func (f *rowFlags) hasFilter() bool {
+	return f.destination != "" || f.defaultExchange || f.class != "" || f.eventType != "" || f.older > 0
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/alerts"
 )
 
-func newRules(r *root) *cobra.Command {
+func NewRules(r *Runtime) *cobra.Command {
 	var dashboard, broker bool
 	cmd := &cobra.Command{
 		Use:   "rules",
@@ -21,13 +21,13 @@ func newRules(r *root) *cobra.Command {
 		Example: "  holdfast rules > holdfast.yml && promtool check rules holdfast.yml\n" +
 			"  holdfast rules --broker > broker.yml\n" +
 			"  holdfast rules --dashboard > holdfast.json",
-		Args: noArgs,
+		Args: NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			file := alerts.Rules
 			switch {
 			case dashboard:
 				file = alerts.Dashboard
-			case r.json():
+			case r.JSON():
 				return r.emitRules(broker)
 			case broker:
 				file = alerts.Broker
@@ -51,13 +51,13 @@ type ruleLine struct {
 	Texts    map[string]string `json:"annotations"`
 }
 
-func (r *root) emitRules(broker bool) error {
+func (r *Runtime) emitRules(broker bool) error {
 	var errs []error
 	for _, a := range alerts.All() {
 		if broker && !a.Broker {
 			continue
 		}
-		errs = append(errs, r.emit(ruleLine{a.Group, a.Name, a.Labels["severity"], a.Expr, a.For.Seconds(), a.Annotations}))
+		errs = append(errs, r.EmitJSON(ruleLine{a.Group, a.Name, a.Labels["severity"], a.Expr, a.For.Seconds(), a.Annotations}))
 	}
 	return errors.Join(errs...)
 }

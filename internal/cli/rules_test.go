@@ -4,8 +4,8 @@ import "testing"
 
 func TestRules(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("rules"), exitOK, "groups:", "- alert: HoldfastConsumerDetached")
-	f.want(f.run("rules", "--output", "json"), exitOK, `"name":"HoldfastConsumerDetached","severity":"critical","expr":"holdfast_attached == 0","for_seconds":60,`)
-	f.want(f.run("rules", "--dashboard"), exitOK, `"uid": "holdfast"`)
-	f.want(f.run("rules", "more"), exitUsage)
+	f.want(f.run("rules"), ExitOK, "groups:", "- alert: HoldfastConsumerDetached")
+	f.want(f.run("rules", "--output", "json"), ExitOK, `"name":"HoldfastConsumerDetached","severity":"critical","expr":"holdfast_attached == 0","for_seconds":60,`)
+	f.want(f.run("rules", "--dashboard"), ExitOK, `"uid": "holdfast"`)
+	f.want(f.run("rules", "more"), ExitUsage)
 }

@@ -5,15 +5,15 @@ import (
 	"errors"
 )
 
-func checked(r *root, err error) error {
+func ReportCheck(r *Runtime, err error) error {
 	if err == nil {
-		r.say("the configuration works; nothing was changed")
+		r.Notef("the configuration works; nothing was changed")
 	}
 	return err
 }
 
-// untilOneEnds runs the functions side by side, and waits for all of them.
-func untilOneEnds(ctx context.Context, work []func(context.Context) error) (all error) {
+// RunUntilOneEnds runs the functions side by side, and waits for all of them.
+func RunUntilOneEnds(ctx context.Context, work []func(context.Context) error) (all error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error)

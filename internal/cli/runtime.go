@@ -14,24 +14,24 @@ import (
 
 // The forms of output.
 const (
-	outputText = "text"
-	outputJSON = "json"
+	OutputText = "text"
+	OutputJSON = "json"
 )
 
-// root is what the commands share: the screen, and the flags that name a broker.
-type root struct {
-	screen
-	url       string
-	namespace string
-	version   string // of this program
+// Runtime is what the commands share: the screen, and the flags that name a broker.
+type Runtime struct {
+	Printer
+	BrokerURL string
+	Namespace string
+	Version   string // of this program
 }
 
-// execute builds the command tree, runs one command line and returns its exit code.
-func execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int {
+// Execute builds the command tree, runs one command line and returns its exit code.
+func Execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int {
 	env.editing = new(atomic.Bool)
 	ctx, stop := withSignals(ctx, env)
 	defer stop()
-	out := &output{to: env.Stdout, stop: ctx.Done()}
+	out := &stdoutWriter{w: env.Stdout, stop: ctx.Done()}
 	if !env.StdoutTerminal { // an editor needs the terminal itself
 		env.Stdout = out
 	}
@@ -46,33 +46,33 @@ func execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int
 		err = &commandError{lost}
 	}
 	if lost != nil && errors.Is(err, syscall.EPIPE) {
-		return exitClosedPipe
+		return ExitClosedPipe
 	}
 	if err != nil {
-		printError(env.Stderr, err)
+		PrintError(env.Stderr, err)
 	}
-	return exitCode(err)
+	return ExitCode(err)
 }
 
-func (r *root) check() error {
-	if r.output != outputText && r.output != outputJSON {
-		return fmt.Errorf("--output must be text or json, not %q", r.output)
+func (r *Runtime) CheckOutputFlag() error {
+	if r.Output != OutputText && r.Output != OutputJSON {
+		return fmt.Errorf("--output must be text or json, not %q", r.Output)
 	}
 	return nil
 }
 
-// config reads which broker is meant.
-func (r *root) config(shared bool) (app.Config, error) {
-	url := r.urlFrom(r.url, brokerVariables)
+// BrokerConfig reads which broker is meant.
+func (r *Runtime) BrokerConfig(shared bool) (app.Config, error) {
+	url := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if url == "" {
-		return app.Config{}, usagef("which broker? Set HOLDFAST_BROKER (or AMQP_URL), such as amqp://user:password@host/vhost: it begins with one of %s", app.Forms())
+		return app.Config{}, Usagef("which broker? Set HOLDFAST_BROKER (or AMQP_URL), such as amqp://user:password@host/vhost: it begins with one of %s", app.Forms())
 	}
-	return app.Config{URL: url, Namespace: r.namespace, SharedParked: shared}, nil
+	return app.Config{URL: url, Namespace: r.Namespace, SharedParked: shared}, nil
 }
 
-// withBroker opens the broker for as long as do runs.
-func (r *root) withBroker(ctx context.Context, shared bool, do func(app.Broker) error) error {
-	cfg, err := r.config(shared)
+// WithBroker opens the broker for as long as do runs.
+func (r *Runtime) WithBroker(ctx context.Context, shared bool, do func(app.Broker) error) error {
+	cfg, err := r.BrokerConfig(shared)
 	if err != nil {
 		return err
 	}

@@ -10,74 +10,74 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/terminal"
 )
 
-// screen is how a command talks to whoever runs it.
-type screen struct {
+// Printer is how a command talks to whoever runs it.
+type Printer struct {
 	Env
-	output string // outputText or outputJSON
-	yes    bool   // the answer to every question
+	Output string // OutputText or OutputJSON
+	Yes    bool   // the answer to every question
 }
 
-func (s *screen) json() bool { return s.output == outputJSON }
+func (s *Printer) JSON() bool { return s.Output == OutputJSON }
 
-// say writes a line for people, on the side of the results. Names in it are a
+// Notef writes a line for people, on the side of the results. Names in it are a
 // stranger's.
-func (s *screen) say(format string, args ...any) {
-	fmt.Fprintln(s.Stderr, printable(fmt.Sprintf(format, args...)))
+func (s *Printer) Notef(format string, args ...any) {
+	fmt.Fprintln(s.Stderr, Printable(fmt.Sprintf(format, args...)))
 }
 
-// warn writes a line that should not be overlooked.
-func (s *screen) warn(format string, args ...any) {
-	fmt.Fprintf(s.Stderr, "%s %s\n", s.paint("holdfast: warning:", yellow), printable(fmt.Sprintf(format, args...)))
+// Warnf writes a line that should not be overlooked.
+func (s *Printer) Warnf(format string, args ...any) {
+	fmt.Fprintf(s.Stderr, "%s %s\n", s.colourStderr("holdfast: warning:", Yellow), Printable(fmt.Sprintf(format, args...)))
 }
 
-// emit writes one object as one line.
-func (s *screen) emit(v any) error {
+// EmitJSON writes one object as one line.
+func (s *Printer) EmitJSON(v any) error {
 	lines := json.NewEncoder(terminal.JSON(s.Stdout))
 	lines.SetEscapeHTML(false)
 	return lines.Encode(v)
 }
 
 const (
-	bold   = "\x1b[1m"
-	yellow = "\x1b[33m"
-	plain  = "\x1b[0m"
+	Bold       = "\x1b[1m"
+	Yellow     = "\x1b[33m"
+	ResetStyle = "\x1b[0m"
 )
 
-// paint colours text on stderr, where that is a terminal and NO_COLOR is not
+// colourStderr colours text on stderr, where that is a terminal and NO_COLOR is not
 // set.
-func (s *screen) paint(text, colour string) string {
+func (s *Printer) colourStderr(text, colour string) string {
 	if !s.StderrTerminal || s.Getenv("NO_COLOR") != "" {
 		return text
 	}
-	return colour + text + plain
+	return colour + text + ResetStyle
 }
 
-// heading makes text bold on stdout, under the same conditions.
-func (s *screen) heading(text string) string {
+// Heading makes text bold on stdout, under the same conditions.
+func (s *Printer) Heading(text string) string {
 	if !s.StdoutTerminal || s.Getenv("NO_COLOR") != "" {
 		return text
 	}
-	return bold + text + plain
+	return Bold + text + ResetStyle
 }
 
 // declined ends a command that the person did not want after all.
-var errDeclined = incomplete("nothing was done")
+var errDeclined = Incomplete("nothing was done")
 
-// confirm asks on a terminal; anywhere else it goes on. A verb for which that
+// Confirm asks on a terminal; anywhere else it goes on. A verb for which that
 // is too bold asks for --yes itself.
-func (s *screen) confirm(ctx context.Context, format string, args ...any) error {
-	if s.yes || !s.StdinTerminal {
+func (s *Printer) Confirm(ctx context.Context, format string, args ...any) error {
+	if s.Yes || !s.StdinTerminal {
 		return nil
 	}
-	if a := strings.ToLower(s.ask(ctx, fmt.Sprintf(format, args...)+" [y/N]")); a != "y" && a != "yes" {
+	if a := strings.ToLower(s.Ask(ctx, fmt.Sprintf(format, args...)+" [y/N]")); a != "y" && a != "yes" {
 		return errDeclined
 	}
 	return nil
 }
 
-// ask returns the line that a person types, or nothing if ctx ends first.
-func (s *screen) ask(ctx context.Context, question string) string {
-	fmt.Fprintf(s.Stderr, "%s ", printable(question))
+// Ask returns the line that a person types, or nothing if ctx ends first.
+func (s *Printer) Ask(ctx context.Context, question string) string {
+	fmt.Fprintf(s.Stderr, "%s ", Printable(question))
 	answer := make(chan string, 1)
 	go func() {
 		// It stays behind when ctx ends first: a read of a terminal cannot be
@@ -87,46 +87,46 @@ func (s *screen) ask(ctx context.Context, question string) string {
 	}()
 	select {
 	case <-ctx.Done():
-		s.say("")
+		s.Notef("")
 		return ""
 	case a := <-answer:
 		return a
 	}
 }
 
-// tabulate prints a table as wide as the terminal.
-func (s *screen) tabulate(t *table) error {
+// PrintTable prints a table as wide as the terminal.
+func (s *Printer) PrintTable(t *Table) error {
 	width := 0
 	if s.StdoutTerminal {
 		width = s.Width
 	}
-	return t.write(s.Stdout, width, s.heading)
+	return t.Write(s.Stdout, width, s.Heading)
 }
 
-// width is how wide text may be; 0 is no limit.
-func (s *screen) width() int {
+// TextWidth is how wide text may be; 0 is no limit.
+func (s *Printer) TextWidth() int {
 	if s.StdoutTerminal {
 		return s.Width
 	}
 	return 0
 }
 
-// writeBody writes a body as it is, but to a terminal, which would obey it.
-func (s *screen) writeBody(body []byte) error {
+// WriteBody writes a body as it is, but to a terminal, which would obey it.
+func (s *Printer) WriteBody(body []byte) error {
 	if s.StdoutTerminal {
-		s.say("escaped for the terminal; a file or a pipe gets the exact bytes")
-		body = []byte(printableBody(body, ""))
+		s.Notef("escaped for the terminal; a file or a pipe gets the exact bytes")
+		body = []byte(PrintableBody(body, ""))
 	}
 	_, err := s.Stdout.Write(body)
 	return err
 }
 
-// result prints what was done, and turns less than was asked into an error:
+// PrintResult prints what was done, and turns less than was asked into an error:
 // kept rows, and ids that no row has.
-func (s *screen) result(line any, text string, kept, missing int) error {
+func (s *Printer) PrintResult(line any, text string, kept, missing int) error {
 	var err error
-	if s.json() {
-		err = s.emit(line)
+	if s.JSON() {
+		err = s.EmitJSON(line)
 	} else {
 		_, err = fmt.Fprintln(s.Stdout, text)
 	}
@@ -134,9 +134,9 @@ func (s *screen) result(line any, text string, kept, missing int) error {
 	case err != nil:
 		return err
 	case missing > 0:
-		return incomplete(fmt.Sprintf("%d of the ids are not there, or not in that state: see holdfast outbox show ID", missing))
+		return Incomplete(fmt.Sprintf("%d of the ids are not there, or not in that state: see holdfast outbox show ID", missing))
 	case kept > 0:
-		return incomplete("the command could not do all that you asked")
+		return Incomplete("the command could not do all that you asked")
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ var needed = map[string]string{
 func TestNoCommandPrintsAPassword(t *testing.T) {
 	t.Parallel()
 	tried := map[string]int{}
-	commands(newRoot(Env{}), func(cmd *cobra.Command) {
+	walkCommands(NewRoot(Env{}), func(cmd *cobra.Command) {
 		name := strings.TrimPrefix(cmd.CommandPath(), "holdfast ")
 		if name == "demo" || name == "chaos serve" { // one asks no server but its own, and the other is serve
 			return
@@ -70,7 +70,7 @@ func TestNoCommandPrintsAPassword(t *testing.T) {
 					tried[flag.Name]++
 					given := strings.ReplaceAll(form, "PW", password)
 					args := slices.Concat(strings.Fields(name), strings.Fields(needed[name]), []string{"--" + flag.Name, given})
-					silent(t, args, nil)
+					wantNoPassword(t, args, nil)
 				}
 			}
 		})
@@ -86,16 +86,16 @@ func TestNoCommandPrintsAPassword(t *testing.T) {
 // commands read through the same function.
 func TestNoVariablePrintsAPassword(t *testing.T) {
 	t.Parallel()
-	for flag, names := range map[string]variables{
-		"broker": brokerVariables, "store": storeVariables, "management": managementVariables, "prometheus": prometheusVariables,
+	for flag, names := range map[string]Variables{
+		"broker": BrokerVariables, "store": StoreVariables, "management": ManagementVariables, "prometheus": PrometheusVariables,
 	} {
 		for _, name := range names {
 			for _, form := range forms[flag] {
 				for _, password := range passwords {
 					env := map[string]string{name: strings.ReplaceAll(form, "PW", password)}
-					silent(t, []string{"doctor", "--observe", "0"}, env)
-					silent(t, []string{"parked", "orders"}, env)
-					silent(t, []string{"outbox", "status"}, env)
+					wantNoPassword(t, []string{"doctor", "--observe", "0"}, env)
+					wantNoPassword(t, []string{"parked", "orders"}, env)
+					wantNoPassword(t, []string{"outbox", "status"}, env)
 				}
 			}
 		}
@@ -108,7 +108,7 @@ func TestAnotherProgramsDatabaseURLIsNotPrinted(t *testing.T) {
 	for _, given := range []string{
 		"host=db user=svc password=hunter2", "Host=db;Password=hunter2", "sqlserver://db;user=svc;password=hunter2",
 	} {
-		silent(t, []string{"doctor", "--observe", "0"}, map[string]string{"DATABASE_URL": given})
+		wantNoPassword(t, []string{"doctor", "--observe", "0"}, map[string]string{"DATABASE_URL": given})
 	}
 }
 
@@ -117,18 +117,18 @@ func TestAPasswordInTheHostOrThePathIsNotPrinted(t *testing.T) {
 	t.Parallel()
 	for _, rest := range []string{"/db&password=hunter2", "/db;user=svc;Password=hunter2", "/db PGPASSWORD=hunter2"} {
 		for _, args := range [][]string{{"doctor", "--observe", "0"}, {"outbox", "status"}} {
-			silent(t, args, map[string]string{"DATABASE_URL": "postgres://127.0.0.1:1" + rest})
+			wantNoPassword(t, args, map[string]string{"DATABASE_URL": "postgres://127.0.0.1:1" + rest})
 		}
 	}
-	silent(t, []string{"doctor", "--observe", "0"}, map[string]string{"AMQP_URL": "amqp://localhost;username=svc;password=hunter2"})
+	wantNoPassword(t, []string{"doctor", "--observe", "0"}, map[string]string{"AMQP_URL": "amqp://localhost;username=svc;password=hunter2"})
 }
 
-// silent runs a command with the real drivers and wants no password from it.
-func silent(t *testing.T, args []string, env map[string]string) {
+// wantNoPassword runs a command with the real drivers and wants no password from it.
+func wantNoPassword(t *testing.T, args []string, env map[string]string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond) // some would wait for their server for ever
 	defer cancel()
-	var out, errOut log
+	var out, errOut syncBuffer
 	code := Run(ctx, Env{
 		Args: args, Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errOut, Getenv: func(name string) string { return env[name] },
 		Open: app.Open, OpenStore: app.OpenStore, Now: time.Now, Exit: func(int) {},
@@ -138,17 +138,17 @@ func silent(t *testing.T, args []string, env map[string]string) {
 	}
 }
 
-func commands(cmd *cobra.Command, do func(*cobra.Command)) {
+func walkCommands(cmd *cobra.Command, do func(*cobra.Command)) {
 	if cmd.Runnable() && cmd.HasParent() {
 		do(cmd)
 	}
 	for _, sub := range cmd.Commands() {
-		commands(sub, do)
+		walkCommands(sub, do)
 	}
 }
 
-// TestWhatHoldfastReadsIsSecret asks which variables a run reads.
-func TestWhatHoldfastReadsIsSecret(t *testing.T) {
+// TestCredentialVariablesAreSecret asks which variables a run reads.
+func TestCredentialVariablesAreSecret(t *testing.T) {
 	t.Parallel()
 	read := map[string]bool{}
 	for _, args := range [][]string{{"parked", "orders"}, {"outbox"}, {"doctor"}, {"serve", "--every", "0"}, {"topology", "graph"}} {
@@ -163,7 +163,7 @@ func TestWhatHoldfastReadsIsSecret(t *testing.T) {
 		t.Errorf("only %v were read", read)
 	}
 	for name := range read {
-		if !secret(name) {
+		if !IsSecretVariable(name) {
 			t.Errorf("a command that handles messages gets %s", name)
 		}
 	}
@@ -178,13 +178,13 @@ func TestAMistypedFlagPrintsNoPassword(t *testing.T) {
 		{"doctor", "--broker", url, "--password-env", "hunter2"},
 		{"doctor", "--broker", url, "--password-file", url},
 	} {
-		silent(t, args, nil)
+		wantNoPassword(t, args, nil)
 	}
 }
 
-// TestHealthTellsNoError: whoever may ask how a process is may not be who may
+// TestHealthHidesErrorTexts: whoever may ask how a process is may not be who may
 // read the texts of errors.
-func TestHealthTellsNoError(t *testing.T) {
+func TestHealthHidesErrorTexts(t *testing.T) {
 	t.Parallel()
 	f := newFake(t)
 	f.env.Open = app.Open
@@ -196,7 +196,7 @@ func TestHealthTellsNoError(t *testing.T) {
 	const why = "connection refused"
 	testenv.Eventually(t, 30*time.Second, "the log says why", func() bool { return strings.Contains(errOut.String(), why) })
 	for _, path := range []string{"/health", "/ready", "/live", "/books", "/metrics"} {
-		if _, said := page(t, base+path); strings.Contains(said, why) || strings.Contains(said, "127.0.0.1:1") {
+		if _, said := httpGet(t, base+path); strings.Contains(said, why) || strings.Contains(said, "127.0.0.1:1") {
 			t.Errorf("%s: %s", path, said)
 		}
 	}

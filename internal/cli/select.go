@@ -14,17 +14,17 @@ import (
 
 // selectFlags pick messages.
 type selectFlags struct {
-	reasons []string
-	keys    []string
-	err     string
-	groups  []string
-	ids     []string
-	replays []string
-	headers []string
-	fields  []string
-	older   time.Duration
-	newer   time.Duration
-	limit   int
+	reasons   []string
+	keys      []string
+	errorText string
+	groups    []string
+	ids       []string
+	replays   []string
+	headers   []string
+	fields    []string
+	older     time.Duration
+	newer     time.Duration
+	limit     int
 
 	found map[string]bool // the ids that have selected a message
 }
@@ -33,7 +33,7 @@ func (f *selectFlags) add(cmd *cobra.Command, limit int, limitHelp string) {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.reasons, "reason", nil, "only messages parked for this `REASON` (repeatable): "+broker.ReasonList())
 	flags.StringArrayVar(&f.keys, "key", nil, "only messages whose original routing key matches this `GLOB` (repeatable); * matches any characters")
-	flags.StringVar(&f.err, "error", "", "only messages with this `TEXT` in their error, ignoring case")
+	flags.StringVar(&f.errorText, "error", "", "only messages with this `TEXT` in their error, ignoring case")
 	flags.StringSliceVar(&f.groups, "group", nil, "only messages that failed for this cause (repeatable). Its `ID` is in the output of parked and in the service's log")
 	flags.StringArrayVar(&f.ids, "id", nil, "only this message (repeatable): its `ID`, the first 8 characters of that, its message id, or its place as '#1'")
 	flags.StringSliceVar(&f.replays, "replay-id", nil, "only messages that came back after this replay (repeatable): the `ID` that replay printed")
@@ -43,25 +43,25 @@ func (f *selectFlags) add(cmd *cobra.Command, limit int, limitHelp string) {
 	flags.DurationVar(&f.newer, "newer-than", 0, "only messages that failed within this `AGE`")
 	flags.IntVar(&f.limit, "limit", limit, limitHelp)
 	if limit == 0 { // the others only look, and show what they have found
-		f.insist(cmd)
+		f.requireAllIDs(cmd)
 	}
 }
 
-// insist makes cmd name the ids that it has not found. It acts on the others first, so that
+// requireAllIDs makes cmd name the ids that it has not found. It acts on the others first, so that
 // a command that was stopped can be run again.
-func (f *selectFlags) insist(cmd *cobra.Command) {
+func (f *selectFlags) requireAllIDs(cmd *cobra.Command) {
 	f.found = map[string]bool{}
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := run(cmd, args); err != nil {
 			return err
 		}
-		return f.allFound()
+		return f.checkAllFound()
 	}
 }
 
-// allFound names the ids that have selected no message.
-func (f *selectFlags) allFound() error {
+// checkAllFound names the ids that have selected no message.
+func (f *selectFlags) checkAllFound() error {
 	missing := slices.DeleteFunc(slices.Clone(f.ids), func(id string) bool { return f.found[id] })
 	if len(missing) == 0 || f.limit > 0 { // a limit may end a verb before it finds them
 		return nil
@@ -71,7 +71,7 @@ func (f *selectFlags) allFound() error {
 
 func (f *selectFlags) selection() (triage.Selection, error) {
 	s := triage.Selection{
-		Error: f.err, Groups: f.groups, IDs: f.ids, ReplayIDs: f.replays, OlderThan: f.older, NewerThan: f.newer,
+		Error: f.errorText, Groups: f.groups, IDs: f.ids, ReplayIDs: f.replays, OlderThan: f.older, NewerThan: f.newer,
 	}
 	if f.found != nil {
 		s.Found = func(id string) { f.found[id] = true }
@@ -80,42 +80,42 @@ func (f *selectFlags) selection() (triage.Selection, error) {
 		s.Reasons = append(s.Reasons, broker.Reason(reason))
 	}
 	var err error
-	if s.Keys, err = globs(f.keys); err != nil {
+	if s.Keys, err = parseGlobs(f.keys); err != nil {
 		return s, err
 	}
-	if s.Headers, err = conditions(f.headers); err != nil {
+	if s.Headers, err = parseConditions(f.headers); err != nil {
 		return s, err
 	}
-	if s.Fields, err = conditions(f.fields); err != nil {
+	if s.Fields, err = parseConditions(f.fields); err != nil {
 		return s, err
 	}
 	if f.limit < 0 {
-		return s, usagef("--limit must be a number of messages, not %d", f.limit)
+		return s, Usagef("--limit must be a number of messages, not %d", f.limit)
 	}
 	if err := s.Validate(); err != nil {
-		return s, asUsage(err)
+		return s, AsUsage(err)
 	}
 	return s, nil
 }
 
-func globs(patterns []string) ([]triage.Glob, error) {
+func parseGlobs(patterns []string) ([]triage.Glob, error) {
 	var out []triage.Glob
 	for _, pattern := range patterns {
 		g, err := triage.ParseGlob(pattern)
 		if err != nil {
-			return nil, asUsage(err)
+			return nil, AsUsage(err)
 		}
 		out = append(out, g)
 	}
 	return out, nil
 }
 
-func conditions(all []string) ([]triage.Condition, error) {
+func parseConditions(all []string) ([]triage.Condition, error) {
 	var out []triage.Condition
 	for _, text := range all {
 		c, err := triage.ParseCondition(text)
 		if err != nil {
-			return nil, asUsage(err)
+			return nil, AsUsage(err)
 		}
 		out = append(out, c)
 	}
@@ -123,9 +123,9 @@ func conditions(all []string) ([]triage.Condition, error) {
 }
 
 // warnUnmatched warns if a filter has left out every message. That is no error, because scripts repeat filtered commands.
-func (r *root) warnUnmatched(queue string, s triage.Selection, o triage.Outcome) {
+func (r *Runtime) warnUnmatched(queue string, s triage.Selection, o triage.Outcome) {
 	if !s.Empty() && o.Unmatched > 0 && o.Moved+o.Refused+o.Failed+o.Gone+o.Left() == 0 {
-		r.warn("%s: the filter matches none of %s%s", queue, english.Count(o.Unmatched, "waiting message"), commaHint(s))
+		r.Warnf("%s: the filter matches none of %s%s", queue, english.Count(o.Unmatched, "waiting message"), commaHint(s))
 	}
 }
 
@@ -144,15 +144,15 @@ func commaHint(s triage.Selection) string {
 	return "; a comma does not make a list here, so run the command once for each value"
 }
 
-// words returns the flags that select the same messages in another queue. Places and the limit do not carry over.
-func (f *selectFlags) words() []string {
+// args returns the flags that select the same messages in another queue. Places and the limit do not carry over.
+func (f *selectFlags) args() []string {
 	ids := f.ids
-	if slices.ContainsFunc(ids, isPlace) {
+	if slices.ContainsFunc(ids, isPosition) {
 		ids = nil
 	}
 	return slices.Concat(
-		option("reason", f.reasons...), option("key", f.keys...), option("error", f.err), option("group", f.groups...),
-		option("id", ids...), option("replay-id", f.replays...), option("header", f.headers...), option("field", f.fields...),
-		option("older-than", unlessZero("", f.older)), option("newer-than", unlessZero("", f.newer)),
+		FlagArgs("reason", f.reasons...), FlagArgs("key", f.keys...), FlagArgs("error", f.errorText), FlagArgs("group", f.groups...),
+		FlagArgs("id", ids...), FlagArgs("replay-id", f.replays...), FlagArgs("header", f.headers...), FlagArgs("field", f.fields...),
+		FlagArgs("older-than", UnlessZero("", f.older)), FlagArgs("newer-than", UnlessZero("", f.newer)),
 	)
 }

@@ -15,11 +15,11 @@ func TestSensitiveKeys_as_a_flag_and_in_files(t *testing.T) {
 		{"--config", queuesFile(t, "queues:\n  orders: {exec: exit 1, ladder: [], sensitive_keys: ['*']}")},
 	} {
 		f.send(2)
-		_, errOut, stop := f.consuming(args...)
+		_, errOut, stop := f.startConsume(args...)
 		testenv.Eventually(t, time.Minute, "both are discarded", func() bool { return strings.Count(errOut.String(), "holdfast: discarded") == 2 })
 		stop()
 	}
-	f.want(f.run("consume", "--queue", "orders", "--exec", "true", "--sensitive-keys", "invite.#"), exitUsage, "unknown syntax")
-	f.want(f.run("consume", "--config", queuesFile(t, "queues:\n  orders:\n    exec: x\n    sensitive_keys:")), exitUsage, "has no value")
-	f.want(f.run("serve", "--config", queuesFile(t, "sensitive_keys: ['invite.>']")), exitUsage, "unknown syntax")
+	f.want(f.run("consume", "--queue", "orders", "--exec", "true", "--sensitive-keys", "invite.#"), ExitUsage, "unknown syntax")
+	f.want(f.run("consume", "--config", queuesFile(t, "queues:\n  orders:\n    exec: x\n    sensitive_keys:")), ExitUsage, "has no value")
+	f.want(f.run("serve", "--config", queuesFile(t, "sensitive_keys: ['invite.>']")), ExitUsage, "unknown syntax")
 }

@@ -11,59 +11,59 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
-// keeperFlags describe a failure store and its brokers. A flag counts more than the file, and
+// ConfigFlags describe a failure store and its brokers. A flag counts more than the file, and
 // the file more than a variable: DATABASE_URL may be set for another program.
-type keeperFlags struct {
+type ConfigFlags struct {
 	file   string
-	ingest []string
+	Ingest []string
 }
 
-func (f *keeperFlags) addFile(cmd *cobra.Command) {
+func (f *ConfigFlags) AddFile(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.file, "config", "", "YAML `FILE` with the failure store, its brokers and their queues; default $HOLDFAST_CONFIG")
 }
 
-func (f *keeperFlags) given(r *root) bool {
-	return len(f.ingest) > 0 || r.urlFrom(f.file, configVariables) != ""
+func (f *ConfigFlags) IsSet(r *Runtime) bool {
+	return len(f.Ingest) > 0 || r.FlagOrEnv(f.file, ConfigVariables) != ""
 }
 
-// keeper reads the configuration, and returns all its mistakes. It opens nothing.
-func (f *keeperFlags) keeper(r *root, db storeFlags, management string) (*app.Keeper, error) {
+// Load reads the configuration, and returns all its mistakes. It opens nothing.
+func (f *ConfigFlags) Load(r *Runtime, db StoreFlags, management string) (*app.Keeper, error) {
 	c := &app.ServeConfig{}
 	var mistakes error
-	if name := r.urlFrom(f.file, configVariables); name != "" {
+	if name := r.FlagOrEnv(f.file, ConfigVariables); name != "" {
 		content, err := settings.Load(name)
 		if err != nil {
-			return nil, usagef("the file in --config or HOLDFAST_CONFIG cannot be read: %w", err)
+			return nil, Usagef("the file in --config or HOLDFAST_CONFIG cannot be read: %w", err)
 		}
 		if mistakes = c.Read(&settings.File{Name: name, Getenv: r.Getenv}, content); errors.Is(mistakes, settings.ErrSyntax) {
-			return nil, asUsage(mistakes)
+			return nil, AsUsage(mistakes)
 		}
 	}
 	c.Store = app.StoreConfig{
-		URL: r.urlFrom(cmp.Or(db.url, c.Store.URL), storeVariables), Schema: cmp.Or(db.schema, c.Store.Schema), Prefix: cmp.Or(db.prefix, c.Store.Prefix),
+		URL: r.FlagOrEnv(cmp.Or(db.URL, c.Store.URL), StoreVariables), Schema: cmp.Or(db.Schema, c.Store.Schema), Prefix: cmp.Or(db.Prefix, c.Store.Prefix),
 	}
 	f.addDefaultBroker(r, c)
 	watched := c.Watched()
-	watched.Management = r.urlFrom(cmp.Or(management, watched.Management), managementVariables)
+	watched.Management = r.FlagOrEnv(cmp.Or(management, watched.Management), ManagementVariables)
 	for _, b := range c.Brokers {
-		b.Config.Namespace = cmp.Or(b.Config.Namespace, r.namespace)
+		b.Config.Namespace = cmp.Or(b.Config.Namespace, r.Namespace)
 	}
 	if mistakes = errors.Join(mistakes, c.Complete()); mistakes != nil {
-		return nil, asUsage(mistakes)
+		return nil, AsUsage(mistakes)
 	}
 	return &app.Keeper{Config: c, Open: r.Open, OpenStore: r.OpenStore}, nil
 }
 
-func (f *keeperFlags) addDefaultBroker(r *root, c *app.ServeConfig) {
-	url := r.urlFrom(r.url, brokerVariables)
+func (f *ConfigFlags) addDefaultBroker(r *Runtime, c *app.ServeConfig) {
+	url := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	// The file may have given the broker of the variable another name.
 	named := slices.ContainsFunc(c.Brokers, func(b *app.ServedBroker) bool { return url == "" || b.Config.URL == url })
-	if named && len(f.ingest) == 0 && c.Watched().Name != app.DefaultBroker {
+	if named && len(f.Ingest) == 0 && c.Watched().Name != app.DefaultBroker {
 		return
 	}
 	b := c.Broker(app.Named{Name: app.DefaultBroker, Where: "the default broker"})
-	b.Config.URL = r.urlFrom(cmp.Or(r.url, b.Config.URL), brokerVariables)
-	for _, queue := range f.ingest {
+	b.Config.URL = r.FlagOrEnv(cmp.Or(r.BrokerURL, b.Config.URL), BrokerVariables)
+	for _, queue := range f.Ingest {
 		b.Queues = append(b.Queues, app.Named{Name: queue, Where: "--ingest"})
 	}
 }

@@ -17,20 +17,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// surveyed is a broker that the doctor can look at, and that names its holds as SQS does.
-type surveyed struct{ *membroker.Broker }
+// surveyableBroker is a broker that the doctor can look at, and that names its holds as SQS does.
+type surveyableBroker struct{ *membroker.Broker }
 
-func (surveyed) HoldPlace(queue string) string { return queue + "-hold" }
+func (surveyableBroker) HoldPlace(queue string) string { return queue + "-hold" }
 
-func (surveyed) Survey(_ context.Context, queues []string) (s broker.Survey, _ error) {
+func (surveyableBroker) Survey(_ context.Context, queues []string) (s broker.Survey, _ error) {
 	for _, queue := range queues {
 		s.Sources = append(s.Sources, broker.SourceSurvey{Queue: queue})
 	}
 	return s, nil
 }
 
-// configured returns a fake with this file, and its variables.
-func configured(t *testing.T, config string) (*fake, map[string]string) {
+// newFakeWithConfig returns a fake with this file, and its variables.
+func newFakeWithConfig(t *testing.T, config string) (*fake, map[string]string) {
 	f, dir := newFake(t), t.TempDir()
 	env := map[string]string{
 		"HOLDFAST_CONFIG": filepath.Join(dir, "serve.yaml"), "HOLDFAST_BROKER": "nats://u:secret@h", "HOLDFAST_STORE": "sqlite:" + filepath.Join(dir, "store.db"),
@@ -39,13 +39,13 @@ func configured(t *testing.T, config string) (*fake, map[string]string) {
 		t.Fatal(err)
 	}
 	f.env.Getenv, f.env.OpenStore = func(name string) string { return env[name] }, app.OpenStore
-	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return surveyed{f.Peer()}, nil }
+	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return surveyableBroker{f.Peer()}, nil }
 	return f, env
 }
 
 func TestServe_reports_all_mistakes_with_their_lines(t *testing.T) {
 	t.Parallel()
-	f, _ := configured(t, `lease: secret
+	f, _ := newFakeWithConfig(t, `lease: secret
 approvals: true
 retention: {waiting_days: 0}
 store: {url: "mysql://u:secret@h"}
@@ -64,7 +64,7 @@ brokers:
   again: {url: {env: HOLDFAST_BROKER}}
 lease: 5s
 `)
-	f.want(f.run("serve", "--every", "0"), exitUsage, "--every must be",
+	f.want(f.run("serve", "--every", "0"), ExitUsage, "--every must be",
 		":1: lease must be a duration", ":2: the file has no such setting: use approval, ", ":3: waiting_days must be", ":4: store cannot be used",
 		":7: this is a parked queue", ":9: a service consumes this queue", ":10: this queue is one of Holdfast's own", ":11: this queue is one of",
 		":12: an entry of inboxes needs", ":13: env names a variable that is not set", ":14: file cannot be read", ":15: an entry of brokers has no such setting",
@@ -78,40 +78,40 @@ lease: 5s
 
 		"brokers: {default: {queues: [orders]}, b: {url: {env: HOLDFAST_BROKER}, namespace: b, dead_letters: [orders]}}": "a service consumes this queue",
 	} {
-		f, _ := configured(t, config)
-		f.want(f.run("serve", "--check"), exitUsage, says)
+		f, _ := newFakeWithConfig(t, config)
+		f.want(f.run("serve", "--check"), ExitUsage, says)
 	}
 }
 
 func TestServe_checks_the_inboxes_of_a_broker_that_it_will_create(t *testing.T) {
 	t.Parallel()
-	f, env := configured(t, `brokers: {default: {inboxes: [{queue: orders, consumer: billing, store: {url: "sqlite:missing.db"}}]}}`)
+	f, env := newFakeWithConfig(t, `brokers: {default: {inboxes: [{queue: orders, consumer: billing, store: {url: "sqlite:missing.db"}}]}}`)
 	env["HOLDFAST_BROKER"] = "embedded:" + filepath.Join(t.TempDir(), "broker")
-	f.want(f.run("serve", "--check"), exitUnreachable, "missing.db")
+	f.want(f.run("serve", "--check"), ExitUnreachable, "missing.db")
 }
 
 func TestServe_names_the_queues_of_a_broker_that_it_will_create(t *testing.T) {
 	t.Parallel()
-	f, env := configured(t, `brokers: {default: {queues: [ORDERS/billing], dead_letters: [DEAD/all]}}`)
+	f, env := newFakeWithConfig(t, `brokers: {default: {queues: [ORDERS/billing], dead_letters: [DEAD/all]}}`)
 	env["HOLDFAST_BROKER"] = "embedded:" + filepath.Join(t.TempDir(), "broker")
-	f.want(f.run("serve", "--check"), exitOK, "take the parked messages of ORDERS/billing", "empty DEAD/all")
+	f.want(f.run("serve", "--check"), ExitOK, "take the parked messages of ORDERS/billing", "empty DEAD/all")
 }
 
 func TestServe_guesses_neither_a_database_nor_a_broker(t *testing.T) {
 	t.Parallel()
 	for variable, says := range map[string]string{"HOLDFAST_STORE": "which database", "HOLDFAST_BROKER": "which broker"} {
-		f, env := configured(t, "{}")
+		f, env := newFakeWithConfig(t, "{}")
 		delete(env, variable)
-		f.want(f.run("serve", "--ingest", "orders"), exitUsage, says)
+		f.want(f.run("serve", "--ingest", "orders"), ExitUsage, says)
 	}
 }
 
-// serving runs serve until the test ends. It returns a function that waits for a text on a page.
-func (f *fake) serving(args ...string) func(path string, code int, text string) string {
+// startServe runs serve until the test ends. It returns a function that waits for a text on a page.
+func (f *fake) startServe(args ...string) func(path string, code int, text string) string {
 	signals := make(chan os.Signal, 1)
 	base, errOut, ended := f.startServing(signals, append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
 	f.t.Cleanup(func() {
-		if code := <-ended; code != exitOK || f.t.Failed() || strings.Contains(errOut.String(), "secret") {
+		if code := <-ended; code != ExitOK || f.t.Failed() || strings.Contains(errOut.String(), "secret") {
 			f.t.Errorf("exit code %d\n%s", code, errOut)
 		}
 	})
@@ -119,7 +119,7 @@ func (f *fake) serving(args ...string) func(path string, code int, text string) 
 		f.t.Helper()
 		testenv.Eventually(f.t, time.Minute, path+" has "+text, func() bool {
 			var got int
-			got, body = page(f.t, base+path)
+			got, body = httpGet(f.t, base+path)
 			return got == code && strings.Contains(body, text)
 		})
 		return body
@@ -128,13 +128,13 @@ func (f *fake) serving(args ...string) func(path string, code int, text string) 
 
 func TestServe_takes_only_the_named_queues_of_each_broker(t *testing.T) {
 	t.Parallel()
-	f, env := configured(t, "approval: true\nretention: {closed_days: 3}\nbrokers: {eu: {url: {file: url}, dead_letters: [orders.dlq]}}")
-	f.fill(2)
+	f, env := newFakeWithConfig(t, "approval: true\nretention: {closed_days: 3}\nbrokers: {eu: {url: {file: url}, dead_letters: [orders.dlq]}}")
+	f.parkMany(2)
 	f.park("orders.dlq", "dead", nil)
 	f.park("holdfast.parked", "not named", nil)
-	f.want(f.run("serve", "--ingest", "orders", "--check"), exitOK, "for 3 days; plans need the approval", `orders.dlq on the broker "eu"`)
-	f.depth("orders.parked", 2)
-	await := f.serving("--ingest", "orders")
+	f.want(f.run("serve", "--ingest", "orders", "--check"), ExitOK, "for 3 days; plans need the approval", `orders.dlq on the broker "eu"`)
+	f.wantDepth("orders.parked", 2)
+	await := f.startServe("--ingest", "orders")
 	testenv.Eventually(t, time.Minute, "the doctor finds both in the store", func() bool {
 		out := f.run("doctor", "--output", "json").out
 		return strings.Contains(out, "2 failed messages") && strings.Contains(out, "1 failed message") && !strings.Contains(out, "HF108")
@@ -146,10 +146,10 @@ func TestServe_takes_only_the_named_queues_of_each_broker(t *testing.T) {
 	} {
 		await("/metrics", http.StatusOK, "holdfast_store_"+series)
 	}
-	f.depth("holdfast.parked", 1)
+	f.wantDepth("holdfast.parked", 1)
 	blind := *f
 	blind.env.Getenv = func(string) string { return "" }
-	f.want(blind.run("doctor", "--queue", "orders", "--broker", env["HOLDFAST_BROKER"]), exitOK, `the failed messages of "orders.parked"`)
+	f.want(blind.run("doctor", "--queue", "orders", "--broker", env["HOLDFAST_BROKER"]), ExitOK, `the failed messages of "orders.parked"`)
 }
 
 func TestStore_commands_take_no_other_store_for_the_one_in_a_broken_file(t *testing.T) {
@@ -160,18 +160,18 @@ func TestStore_commands_take_no_other_store_for_the_one_in_a_broken_file(t *test
 		"store: {url: {env: secret}}":  "store.url",
 		"store: {url: {file: secret}}": "store.url",
 	} {
-		f, env := configured(t, config)
+		f, env := newFakeWithConfig(t, config)
 		if config == "" {
 			env["HOLDFAST_CONFIG"] += ".missing"
 		}
-		f.want(f.run("groups"), exitUsage, "HOLDFAST_CONFIG", why)
+		f.want(f.run("groups"), ExitUsage, "HOLDFAST_CONFIG", why)
 	}
 }
 
 func TestServe_is_not_ready_while_ingest_fails(t *testing.T) {
 	t.Parallel()
-	f, _ := configured(t, "{}")
-	await := f.serving("--ingest", "refunds")
+	f, _ := newFakeWithConfig(t, "{}")
+	await := f.startServe("--ingest", "refunds")
 	await("/health/ready", http.StatusServiceUnavailable, "taking messages out of refunds.parked")
 	await("/metrics", http.StatusOK, "holdfast_store_trouble 1")
 	f.DeclareQueue("refunds.parked")
@@ -181,10 +181,10 @@ func TestServe_is_not_ready_while_ingest_fails(t *testing.T) {
 
 func TestServe_that_only_watches_creates_no_tables(t *testing.T) {
 	t.Parallel()
-	f, env := configured(t, "{}")
+	f, env := newFakeWithConfig(t, "{}")
 	delete(env, "HOLDFAST_CONFIG")
-	f.want(f.run("migrate"), exitOK)
-	await := f.serving()
+	f.want(f.run("migrate"), ExitOK)
+	await := f.startServe()
 	await("/health/ready", http.StatusOK, "")
 	if metrics := await("/metrics", http.StatusOK, "holdfast_outbox_up 1"); strings.Contains(metrics, "holdfast_store_") {
 		t.Error(metrics)
@@ -206,7 +206,7 @@ func TestServe_with_a_store_prints_no_password(t *testing.T) {
 			env := map[string]string{"HOLDFAST_BROKER": "amqp://127.0.0.1:1", "HOLDFAST_STORE": "postgres://127.0.0.1:1/db"}
 			for _, password := range passwords[:3] {
 				for _, mode := range []string{"--check", "--listen=127.0.0.1:0"} {
-					silent(t, []string{"serve", mode, "--ingest", "orders", "--" + flag, strings.ReplaceAll(form, "PW", password)}, env)
+					wantNoPassword(t, []string{"serve", mode, "--ingest", "orders", "--" + flag, strings.ReplaceAll(form, "PW", password)}, env)
 				}
 			}
 		}
@@ -216,45 +216,45 @@ func TestServe_with_a_store_prints_no_password(t *testing.T) {
 func TestGroups_finds_the_store_in_the_file_of_serve(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "other.db")
-	officeAt(t, path).usual()
-	f, _ := configured(t, "store: {url: 'sqlite:"+path+"'}\nbrokers: {eu: {url: {env: ONLY_SERVE_HAS_IT}}}")
-	f.want(f.run("groups"), exitOK, "4 messages")
-	f.want(f.run("plan", "new", "--all", "--why", "REASON"), exitUsage, "replace REASON")
+	storeFixtureAt(t, path).storeUsualFailures()
+	f, _ := newFakeWithConfig(t, "store: {url: 'sqlite:"+path+"'}\nbrokers: {eu: {url: {env: ONLY_SERVE_HAS_IT}}}")
+	f.want(f.run("groups"), ExitOK, "4 messages")
+	f.want(f.run("plan", "new", "--all", "--why", "REASON"), ExitUsage, "replace REASON")
 	f.env.StdinTerminal, f.env.Stdin = true, strings.NewReader("The bank is back\n")
-	f.want(f.run("plan", "new", "--all", "--why", "REASON"), exitOK, "The bank is back")
+	f.want(f.run("plan", "new", "--all", "--why", "REASON"), ExitOK, "The bank is back")
 }
 
 func TestServe_has_the_console(t *testing.T) {
 	t.Parallel()
-	f, _ := configured(t, "console: {name: staging}")
+	f, _ := newFakeWithConfig(t, "console: {name: staging}")
 	f.park("orders.parked", "a", nil)
-	await := f.serving("--ingest", "orders")
+	await := f.startServe("--ingest", "orders")
 	await("/", http.StatusOK, "1 message waits · Holdfast staging")
 	await("/doctor", http.StatusOK, "orders.parked")
 
-	f, _ = configured(t, "console: {tokens: [{name: a, role: reader, secret: 0123456789abcdef01234567}]}")
-	f.serving()("/", http.StatusUnauthorized, "Sign in with a token")
-	f, _ = configured(t, "{}")
-	f.serving("--console", "off")("/", http.StatusNotFound, "")
+	f, _ = newFakeWithConfig(t, "console: {tokens: [{name: a, role: reader, secret: 0123456789abcdef01234567}]}")
+	f.startServe()("/", http.StatusUnauthorized, "Sign in with a token")
+	f, _ = newFakeWithConfig(t, "{}")
+	f.startServe("--console", "off")("/", http.StatusNotFound, "")
 }
 
 func TestServe_refuses_a_console_that_anybody_could_use(t *testing.T) {
 	t.Parallel()
-	f, _ := configured(t, "{}")
-	f.want(f.run("serve", "--check", "--console", ":8080"), exitUsage, "it has no login")
-	f.want(f.run("serve", "--check", "--listen", "0.0.0.0:9464", "--allow-remote"), exitUsage, "it has no login")
-	f.want(f.run("serve", "--check", "--listen", "0.0.0.0:9464", "--allow-remote", "--console", "127.0.0.1:8080"), exitOK)
-	f.want(f.run("serve", "--check", "--store", "sqlite:postgres://u:secret@h/db"), exitUsage, "followed by another URL")
+	f, _ := newFakeWithConfig(t, "{}")
+	f.want(f.run("serve", "--check", "--console", ":8080"), ExitUsage, "it has no login")
+	f.want(f.run("serve", "--check", "--listen", "0.0.0.0:9464", "--allow-remote"), ExitUsage, "it has no login")
+	f.want(f.run("serve", "--check", "--listen", "0.0.0.0:9464", "--allow-remote", "--console", "127.0.0.1:8080"), ExitOK)
+	f.want(f.run("serve", "--check", "--store", "sqlite:postgres://u:secret@h/db"), ExitUsage, "followed by another URL")
 
-	f, _ = configured(t, `hide: {fields: ["card*"], headers: ["x-customer-*"]}
+	f, _ = newFakeWithConfig(t, `hide: {fields: ["card*"], headers: ["x-customer-*"]}
 console:
   tokens: [{name: a, role: root, secret: 0123456789abcdef01234567, queues: []}]
   proxy: {from: [proxy.example], user_header: X-User}
 `)
-	f.want(f.run("serve", "--check"), exitUsage, ":1: fields must have whole names", ":3: queues must have an entry", ":1: headers must have one whole name", ":4: an entry of from must be an address",
+	f.want(f.run("serve", "--check"), ExitUsage, ":1: fields must have whole names", ":3: queues must have an entry", ":1: headers must have one whole name", ":4: an entry of from must be an address",
 		"token 1 needs a role", "add a grant")
 	for _, config := range []string{"console:\n  tokens:\n", "console: {tokens: []}", "hide:\n  fields:\n"} {
-		f, _ = configured(t, config)
-		f.want(f.run("serve", "--check"), exitUsage, "must have an entry")
+		f, _ = newFakeWithConfig(t, config)
+		f.want(f.run("serve", "--check"), ExitUsage, "must have an entry")
 	}
 }

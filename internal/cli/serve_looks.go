@@ -12,19 +12,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
-// serveLooks say what serve looks at.
-type serveLooks struct {
-	management managementFlags
-	store      storeFlags
+// monitorFlags say what serve looks at.
+type monitorFlags struct {
+	management ManagementFlags
+	store      StoreFlags
 	prometheus string
 	queues     []string
 	timeout    time.Duration
 }
 
-func (f *serveLooks) add(cmd *cobra.Command) {
-	f.management.add(cmd)
-	f.store.add(cmd)
-	addTimeout(cmd, &f.timeout)
+func (f *monitorFlags) add(cmd *cobra.Command) {
+	f.management.Add(cmd)
+	f.store.Add(cmd)
+	AddTimeout(cmd, &f.timeout)
 	flags := cmd.Flags()
 	flags.StringVar(&f.prometheus, "prometheus", "", "also look at the Prometheus at this `URL`; default $HOLDFAST_PROMETHEUS")
 	flags.StringArrayVar(&f.queues, "queue", nil, "a queue that a service consumes (repeatable): also check the service's permissions; on brokers other than RabbitMQ, the queue to look at")
@@ -32,50 +32,50 @@ func (f *serveLooks) add(cmd *cobra.Command) {
 
 // config reads what to look at: a broker, a management API, or both. A database
 // is looked at where one is named.
-func (f *serveLooks) config(r *root) (app.GatherConfig, error) {
-	cfg := f.common(r)
-	broker, none := r.config(false)
+func (f *monitorFlags) config(r *Runtime) (app.GatherConfig, error) {
+	cfg := f.baseConfig(r)
+	broker, none := r.BrokerConfig(false)
 	var err error
-	if cfg.Management, cfg.VHost, err = f.management.address(r, broker.URL); err != nil {
+	if cfg.Management, cfg.VHost, err = f.management.Address(r, broker.URL); err != nil {
 		return cfg, err
 	}
 	if cfg.Management == "" && none != nil {
 		return cfg, none
 	}
 	cfg.Broker = broker
-	cfg.Broker.Namespace, cfg.Broker.Name = r.namespace, "holdfast serve"
-	if store, err := f.store.config(r); err == nil {
+	cfg.Broker.Namespace, cfg.Broker.Name = r.Namespace, "holdfast serve"
+	if store, err := f.store.Config(r); err == nil {
 		cfg.Store = store
 	}
 	return cfg, nil
 }
 
-// given reports whether anything is named to look at.
-func (f *serveLooks) given(r *root) bool {
-	return r.urlFrom(r.url, brokerVariables)+r.urlFrom(f.management.url, managementVariables)+
-		r.urlFrom(f.store.url, storeVariables)+r.urlFrom(f.prometheus, prometheusVariables) != ""
+// isSet reports whether anything is named to look at.
+func (f *monitorFlags) isSet(r *Runtime) bool {
+	return r.FlagOrEnv(r.BrokerURL, BrokerVariables)+r.FlagOrEnv(f.management.URL, ManagementVariables)+
+		r.FlagOrEnv(f.store.URL, StoreVariables)+r.FlagOrEnv(f.prometheus, PrometheusVariables) != ""
 }
 
-// beside returns what to look at beside a failure store.
-func (f *serveLooks) beside(r *root, c *app.ServeConfig) app.GatherConfig {
-	b, cfg := c.Watched(), f.common(r)
+// configWithStore returns what to look at beside a failure store.
+func (f *monitorFlags) configWithStore(r *Runtime, c *app.ServeConfig) app.GatherConfig {
+	b, cfg := c.Watched(), f.baseConfig(r)
 	cfg.Broker, cfg.Management, cfg.Store, cfg.Keeps = b.Config, b.Management, c.Store, true
 	cfg.Service.Queues = slices.Compact(slices.Sorted(slices.Values(append(b.Surveyed(), f.queues...))))
-	if !f.management.all {
+	if !f.management.AllVHosts {
 		cfg.VHost = app.VHostOf(b.Config.URL)
 	}
 	return cfg
 }
 
-func (f *serveLooks) common(r *root) app.GatherConfig {
+func (f *monitorFlags) baseConfig(r *Runtime) app.GatherConfig {
 	return app.GatherConfig{
-		Prometheus: r.urlFrom(f.prometheus, prometheusVariables), Service: app.ServiceConfig{Queues: f.queues},
+		Prometheus: r.FlagOrEnv(f.prometheus, PrometheusVariables), Service: app.ServiceConfig{Queues: f.queues},
 		Open: r.Open, OpenStore: r.OpenStore, Timeout: f.timeout,
 	}
 }
 
-// examine makes the look of a lookout of what cfg names.
-func examine(cfg app.GatherConfig) func(context.Context, *management.Snapshot) (*doctor.Facts, error) {
+// newGatherFunc makes the look of a lookout of what cfg names.
+func newGatherFunc(cfg app.GatherConfig) func(context.Context, *management.Snapshot) (*doctor.Facts, error) {
 	return func(ctx context.Context, before *management.Snapshot) (*doctor.Facts, error) {
 		cfg := cfg
 		cfg.Before = before

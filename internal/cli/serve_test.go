@@ -14,7 +14,7 @@ import (
 )
 
 // startServing starts a command that serves on a free port, and returns its base.
-func (f *fake) startServing(signals chan os.Signal, args ...string) (base string, errOut *log, ended chan int) {
+func (f *fake) startServing(signals chan os.Signal, args ...string) (base string, errOut *syncBuffer, ended chan int) {
 	f.t.Helper()
 	errOut, ended = f.start(signals, f.env.Exit, args...)
 	address := regexp.MustCompile(`address=(\S+)`)
@@ -28,8 +28,8 @@ func (f *fake) startServing(signals chan os.Signal, args ...string) (base string
 	return base, errOut, ended
 }
 
-// page returns what a path answers with.
-func page(t *testing.T, url string) (int, string) {
+// httpGet returns what a path answers with.
+func httpGet(t *testing.T, url string) (int, string) {
 	t.Helper()
 	resp, err := http.Get(url)
 	if err != nil {
@@ -53,18 +53,18 @@ func TestServe_of_a_broker_that_is_down(t *testing.T) {
 	base, errOut, ended := f.startServing(signals, "serve", "--listen", "127.0.0.1:0", "--every", "1s", "--management", address)
 	var metrics string
 	testenv.Eventually(t, 30*time.Second, "the broker is told to be down", func() bool {
-		_, metrics = page(t, base+"/metrics")
-		code, _ := page(t, base+"/health/live")
+		_, metrics = httpGet(t, base+"/metrics")
+		code, _ := httpGet(t, base+"/health/live")
 		return strings.Contains(metrics, "holdfast_broker_up 0\n") && code == http.StatusOK
 	})
 	testenv.Eventually(t, 30*time.Second, "it says why", func() bool {
-		code, body := page(t, base+"/health")
+		code, body := httpGet(t, base+"/health")
 		return code == http.StatusServiceUnavailable && strings.Contains(body, `"error"`)
 	})
-	_, health := page(t, base+"/health")
-	_, findings := page(t, base+"/findings")
+	_, health := httpGet(t, base+"/health")
+	_, findings := httpGet(t, base+"/findings")
 	signals <- os.Interrupt
-	if code := <-ended; code != exitOK {
+	if code := <-ended; code != ExitOK {
 		t.Errorf("exit code %d\n%s", code, errOut)
 	}
 	for name, text := range map[string]string{"log": errOut.String(), "health": health, "findings": findings, "metrics": metrics} {
@@ -90,17 +90,17 @@ func TestServe_refuses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFake(t)
-			f.want(f.run(append([]string{"serve"}, c.args...)...), exitUsage, c.says)
+			f.want(f.run(append([]string{"serve"}, c.args...)...), ExitUsage, c.says)
 		})
 	}
 }
 
-// TestServe_on_a_port_that_is_taken may work on the next try, and systemd makes none after exitUsage.
+// TestServe_on_a_port_that_is_taken may work on the next try, and systemd makes none after ExitUsage.
 func TestServe_on_a_port_that_is_taken(t *testing.T) {
 	other := httptest.NewServer(http.NotFoundHandler())
 	defer other.Close()
 	f := newFake(t)
-	f.want(f.run("serve", "--listen", other.Listener.Addr().String(), "--management=http://127.0.0.1:1"), exitIncomplete, "--listen")
+	f.want(f.run("serve", "--listen", other.Listener.Addr().String(), "--management=http://127.0.0.1:1"), ExitIncomplete, "--listen")
 }
 
 // TestMetrics_are_served_beside_the_health of the sidecar.
@@ -109,14 +109,14 @@ func TestMetrics_are_served_beside_the_health(t *testing.T) {
 	signals := make(chan os.Signal, 1)
 	base, errOut, ended := f.startServing(signals, "consume", "--queue", "orders", "--exec", "exit 0", "--health-addr", "127.0.0.1:0")
 	testenv.Eventually(t, 30*time.Second, "it is attached", func() bool {
-		_, metrics := page(t, base+"/metrics")
+		_, metrics := httpGet(t, base+"/metrics")
 		return strings.Contains(metrics, `holdfast_attached{queue="orders"} 1`)
 	})
-	if code, _ := page(t, base+"/health"); code != http.StatusOK {
+	if code, _ := httpGet(t, base+"/health"); code != http.StatusOK {
 		t.Errorf("/health answers %d", code)
 	}
 	signals <- os.Interrupt
-	if code := <-ended; code != exitOK {
+	if code := <-ended; code != ExitOK {
 		t.Errorf("exit code %d\n%s", code, errOut)
 	}
 }

@@ -21,25 +21,25 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-func newSetAside(r *root) *cobra.Command {
-	var f storeFlags
+func NewSetAside(r *Runtime) *cobra.Command {
+	var f StoreFlags
 	cmd := &cobra.Command{
 		Use:   "setaside",
 		Short: "Show valid messages that could not be applied yet, and return them to their queue",
-		Args:  noArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return asideReasons(cmd.Context(), r, &f) },
+		Args:  NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return printAsideReasons(cmd.Context(), r, &f) },
 	}
-	f.add(cmd)
+	f.Add(cmd)
 	cmd.AddCommand(newAsideReasons(r, &f), newAsideList(r, &f), newAsideShow(r, &f), newAsideReplay(r, &f), newAsideDrop(r, &f), newAsideRedrive(r, &f))
 	return cmd
 }
 
-func newAsideReasons(r *root, f *storeFlags) *cobra.Command {
+func newAsideReasons(r *Runtime, f *StoreFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "reasons",
 		Short: "Count the messages set aside by consumer, reason and type (the default)",
-		Args:  noArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return asideReasons(cmd.Context(), r, f) },
+		Args:  NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return printAsideReasons(cmd.Context(), r, f) },
 	}
 }
 
@@ -53,30 +53,30 @@ type asideGroupLine struct {
 	NewestSeconds float64 `json:"newest_seconds"`
 }
 
-func asideReasons(ctx context.Context, r *root, f *storeFlags) error {
-	return f.withTables(ctx, r, func(s app.Store) error {
+func printAsideReasons(ctx context.Context, r *Runtime, f *StoreFlags) error {
+	return f.WithTables(ctx, r, func(s app.Store) error {
 		groups, err := s.AsideReasons(ctx)
 		if err != nil {
 			return err
 		}
-		t := table{heads: []string{"CONSUMER", "REASON", "TYPE", "MESSAGES", "OLDEST", "NEWEST"}, elastic: []int{0, 2}}
+		t := Table{Headers: []string{"CONSUMER", "REASON", "TYPE", "MESSAGES", "OLDEST", "NEWEST"}, Shrinkable: []int{0, 2}}
 		for _, g := range groups {
-			if r.json() {
-				if err := r.emit(asideGroupLine{"group", g.Consumer, g.Reason, g.Type, g.Count, g.Oldest.Seconds(), g.Newest.Seconds()}); err != nil {
+			if r.JSON() {
+				if err := r.EmitJSON(asideGroupLine{"group", g.Consumer, g.Reason, g.Type, g.Count, g.Oldest.Seconds(), g.Newest.Seconds()}); err != nil {
 					return err
 				}
 				continue
 			}
-			t.add(printable(g.Consumer), printable(g.Reason), printable(orDash(g.Type)), strconv.Itoa(g.Count), english.Age(g.Oldest), english.Age(g.Newest))
+			t.AddRow(Printable(g.Consumer), Printable(g.Reason), Printable(OrDash(g.Type)), strconv.Itoa(g.Count), english.Age(g.Oldest), english.Age(g.Newest))
 		}
 		switch {
-		case r.json():
+		case r.JSON():
 			return nil
-		case len(t.rows) == 0:
-			r.say("nothing is set aside")
+		case len(t.Rows) == 0:
+			r.Notef("nothing is set aside")
 			return nil
 		}
-		return r.tabulate(&t)
+		return r.PrintTable(&t)
 	})
 }
 
@@ -101,16 +101,16 @@ func (f *asideFlags) filter(ids []string) (store.AsideFilter, error) {
 	out.IDs = ids
 	switch {
 	case f.Limit < 1:
-		return out, usagef("--limit must be a number of messages, not %d", f.Limit)
+		return out, Usagef("--limit must be a number of messages, not %d", f.Limit)
 	case f.Before < 0:
-		return out, usagef("--older-than must be an age, not %v", f.Before)
+		return out, Usagef("--older-than must be an age, not %v", f.Before)
 	case f.Since < 0:
-		return out, usagef("--since must be an age, not %v", f.Since)
+		return out, Usagef("--since must be an age, not %v", f.Since)
 	}
 	return out, nil
 }
 
-func (f *asideFlags) narrow() bool {
+func (f *asideFlags) hasFilter() bool {
 	return f.Consumer != "" || f.Queue != "" || f.Reason != "" || f.Type != "" || f.Before > 0 || f.Since > 0
 }
 
@@ -144,8 +144,8 @@ func newAsideLine(a store.Aside) asideLine {
 	line := asideLine{
 		Type: "aside", ID: a.ID, Consumer: a.Consumer, Queue: a.Queue, Reason: a.Reason, Note: a.Note, At: a.At.UTC(),
 		MessageID: a.MessageID, CorrelationID: a.CorrelationID, Exchange: a.Exchange, Key: a.Key, MessageType: a.Type, ContentType: a.ContentType,
-		Replays: a.Replays, ReplayedAt: optional(a.ReplayedAt), Payload: a.Payload,
-		Redrives: a.Replays, RedrivenAt: optional(a.ReplayedAt),
+		Replays: a.Replays, ReplayedAt: optionalTime(a.ReplayedAt), Payload: a.Payload,
+		Redrives: a.Replays, RedrivenAt: optionalTime(a.ReplayedAt),
 	}
 	if headers, err := typed.Unmarshal(a.Headers); err == nil {
 		line.Headers = typed.Table(headers)
@@ -156,66 +156,66 @@ func newAsideLine(a store.Aside) asideLine {
 	return line
 }
 
-func newAsideList(r *root, f *storeFlags) *cobra.Command {
+func newAsideList(r *Runtime, f *StoreFlags) *cobra.Command {
 	var pick asideFlags
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the messages set aside, oldest first",
-		Args:  noArgs,
+		Args:  NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			filter, err := pick.filter(nil)
 			if err != nil {
 				return err
 			}
-			return f.withTables(cmd.Context(), r, func(s app.Store) error {
+			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
 				rows, err := s.Asides(cmd.Context(), filter)
 				if err != nil {
 					return err
 				}
 				if len(rows) == 0 {
-					r.say("there is no such message")
+					r.Notef("there is no such message")
 				}
 				return r.showAsides(rows)
 			})
 		},
 	}
-	pick.add(cmd, defaultLook)
+	pick.add(cmd, DefaultListLimit)
 	return cmd
 }
 
-func (r *root) showAsides(rows []store.Aside) error {
-	t := table{heads: []string{"ID", "CONSUMER", "REASON", "AGE", "TYPE", "MESSAGE", "NOTE"}, elastic: []int{1, 4, 5}}
+func (r *Runtime) showAsides(rows []store.Aside) error {
+	t := Table{Headers: []string{"ID", "CONSUMER", "REASON", "AGE", "TYPE", "MESSAGE", "NOTE"}, Shrinkable: []int{1, 4, 5}}
 	for _, a := range rows {
-		if r.json() {
-			if err := r.emit(newAsideLine(a)); err != nil {
+		if r.JSON() {
+			if err := r.EmitJSON(newAsideLine(a)); err != nil {
 				return err
 			}
 			continue
 		}
-		t.add(a.ID, printable(a.Consumer), printable(a.Reason), age(a.At, r.Now()), printable(orDash(a.Type)), printable(orDash(a.MessageID)), firstLine(a.Note))
+		t.AddRow(a.ID, Printable(a.Consumer), Printable(a.Reason), Age(a.At, r.Now()), Printable(OrDash(a.Type)), Printable(OrDash(a.MessageID)), FirstLine(a.Note))
 	}
-	if len(t.rows) == 0 {
+	if len(t.Rows) == 0 {
 		return nil
 	}
-	return r.tabulate(&t)
+	return r.PrintTable(&t)
 }
 
-func newAsideShow(r *root, f *storeFlags) *cobra.Command {
+func newAsideShow(r *Runtime, f *StoreFlags) *cobra.Command {
 	var body bool
 	cmd := &cobra.Command{
 		Use:   "show ID",
 		Short: "Show everything about one message",
 		Args:  oneID,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.withTables(cmd.Context(), r, func(s app.Store) error {
+			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
 				a, err := s.Aside(cmd.Context(), args[0])
 				switch {
 				case err != nil:
 					return err
 				case body:
-					return r.writeBody(a.Payload)
-				case r.json():
-					return r.emit(newAsideLine(a))
+					return r.WriteBody(a.Payload)
+				case r.JSON():
+					return r.EmitJSON(newAsideLine(a))
 				}
 				return r.showAside(a)
 			})
@@ -225,36 +225,36 @@ func newAsideShow(r *root, f *storeFlags) *cobra.Command {
 	return cmd
 }
 
-func (r *root) showAside(a store.Aside) error {
-	v := view{w: r.Stdout}
-	fmt.Fprintln(v.w, r.heading(printable(fmt.Sprintf("%s %s", a.ID, a.Reason))))
-	v.field("consumer", a.Consumer)
-	v.field("queue", a.Queue)
-	v.lines("note", a.Note)
-	v.when("set aside", a.At, r.Now())
-	v.when("replayed", a.ReplayedAt, r.Now())
-	v.field("origin", fmt.Sprintf("exchange %q key %q", a.Exchange, a.Key))
-	v.field("message id", a.MessageID)
-	v.field("correlation", a.CorrelationID)
-	v.field("type", a.Type)
+func (r *Runtime) showAside(a store.Aside) error {
+	v := Details{W: r.Stdout}
+	fmt.Fprintln(v.W, r.Heading(Printable(fmt.Sprintf("%s %s", a.ID, a.Reason))))
+	v.Field("consumer", a.Consumer)
+	v.Field("queue", a.Queue)
+	v.Lines("note", a.Note)
+	v.Time("set aside", a.At, r.Now())
+	v.Time("replayed", a.ReplayedAt, r.Now())
+	v.Field("origin", fmt.Sprintf("exchange %q key %q", a.Exchange, a.Key))
+	v.Field("message id", a.MessageID)
+	v.Field("correlation", a.CorrelationID)
+	v.Field("type", a.Type)
 	headers, err := typed.Unmarshal(a.Headers)
 	if err != nil {
-		v.field("headers", err.Error())
+		v.Field("headers", err.Error())
 	}
 	if len(headers) > 0 {
-		fmt.Fprintln(v.w, "  headers")
+		fmt.Fprintln(v.W, "  headers")
 		for _, name := range slices.Sorted(maps.Keys(headers)) {
-			fmt.Fprintf(v.w, "    %s: %s\n", printable(name), printable(triage.Text(headers[name])))
+			fmt.Fprintf(v.W, "    %s: %s\n", Printable(name), Printable(triage.Text(headers[name])))
 		}
 	}
-	v.field("payload", cmp.Or(a.ContentType, "of no declared type")+", "+english.Count(len(a.Payload), "byte"))
-	fmt.Fprint(v.w, printableBody(a.Payload, "    "))
+	v.Field("payload", cmp.Or(a.ContentType, "of no declared type")+", "+english.Count(len(a.Payload), "byte"))
+	fmt.Fprint(v.W, PrintableBody(a.Payload, "    "))
 	return nil
 }
 
 type asideReplayFlags struct {
-	pick       asideFlags
-	management managementFlags
+	selector   asideFlags
+	management ManagementFlags
 	toQueue    string
 	all        bool
 	dryRun     bool
@@ -263,9 +263,9 @@ type asideReplayFlags struct {
 	replay func(context.Context, store.SetAsides, broker.Publisher, []store.Aside, triage.AsideOptions) (string, triage.AsideOutcome, error)
 }
 
-func newAsideReplay(r *root, db *storeFlags) *cobra.Command {
+func newAsideReplay(r *Runtime, db *StoreFlags) *cobra.Command {
 	f := asideReplayFlags{verb: "replayed", replay: triage.ReplayAsides}
-	return f.command(r, db, manyRows, &cobra.Command{
+	return f.command(r, db, defaultChangeLimit, &cobra.Command{
 		Use:   "replay [ID…]",
 		Short: "Return messages to their queue, and remove each row once its copy is safe",
 		Long: "Replay returns messages that were set aside to the queue they came from (or to --to-queue). It\n" +
@@ -278,16 +278,16 @@ func newAsideReplay(r *root, db *storeFlags) *cobra.Command {
 }
 
 // command gives cmd its flags and its action. limit is the default of --limit.
-func (f *asideReplayFlags) command(r *root, db *storeFlags, limit int, cmd *cobra.Command) *cobra.Command {
+func (f *asideReplayFlags) command(r *Runtime, db *StoreFlags, limit int, cmd *cobra.Command) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, ids []string) error {
 		filter, err := f.filter(ids)
 		if err != nil {
 			return err
 		}
-		return db.withTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s, filter) })
+		return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s, filter) })
 	}
-	f.pick.add(cmd, limit)
-	f.management.addURL(cmd)
+	f.selector.add(cmd, limit)
+	f.management.AddURL(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.toQueue, "to-queue", "", "send them to this `QUEUE`, whatever the rows say")
 	flags.BoolVar(&f.all, "all", false, "take all messages; without it, name ids or a filter")
@@ -296,46 +296,46 @@ func (f *asideReplayFlags) command(r *root, db *storeFlags, limit int, cmd *cobr
 }
 
 func (f *asideReplayFlags) filter(ids []string) (store.AsideFilter, error) {
-	filter, err := f.pick.filter(ids)
-	if err == nil && len(ids) == 0 && !f.pick.narrow() && !f.all {
-		err = usagef("which messages? Name their ids, give a filter (--consumer, --queue, --reason, --type, --older-than, --since), or --all")
+	filter, err := f.selector.filter(ids)
+	if err == nil && len(ids) == 0 && !f.selector.hasFilter() && !f.all {
+		err = Usagef("which messages? Name their ids, give a filter (--consumer, --queue, --reason, --type, --older-than, --since), or --all")
 	}
 	return filter, err
 }
 
-func (f *asideReplayFlags) run(ctx context.Context, r *root, s store.SetAsides, filter store.AsideFilter) error {
+func (f *asideReplayFlags) run(ctx context.Context, r *Runtime, s store.SetAsides, filter store.AsideFilter) error {
 	rows, err := s.Asides(ctx, filter)
 	if err != nil {
 		return err
 	}
 	if len(rows) == filter.Limit {
-		r.say("these are the first %d only, and any that are set aside again stay first: raise --limit, or use a filter", filter.Limit)
+		r.Notef("these are the first %d only, and any that are set aside again stay first: raise --limit, or use a filter", filter.Limit)
 	}
 	if f.dryRun {
 		if err := r.showAsides(rows); err != nil {
 			return err
 		}
-		f.tellWays(r, rows)
-		r.say("dry run: would give back %s", english.Count(len(rows), "message"))
+		f.printDestinations(r, rows)
+		r.Notef("dry run: would give back %s", english.Count(len(rows), "message"))
 		return nil
 	}
-	r.say("giving back %s", english.Count(len(rows), "message"))
-	f.tellWays(r, rows)
-	return r.withBroker(ctx, false, func(b app.Broker) error {
-		if err := f.ask(ctx, r, b, rows); err != nil {
+	r.Notef("giving back %s", english.Count(len(rows), "message"))
+	f.printDestinations(r, rows)
+	return r.WithBroker(ctx, false, func(b app.Broker) error {
+		if err := f.confirm(ctx, r, b, rows); err != nil {
 			return err
 		}
-		p := r.newProgress("gave back", len(rows))
+		p := r.NewProgress("gave back", len(rows))
 		id, done, err := f.replay(ctx, s, b, rows, triage.AsideOptions{
 			Queue: f.toQueue,
-			Moved: func(done triage.AsideOutcome) { p.draw(func(now time.Time) string { return p.text(done.Moved, now) }) },
+			Moved: func(done triage.AsideOutcome) { p.Draw(func(now time.Time) string { return p.Text(done.Moved, now) }) },
 			Failed: func(id string, err error) {
-				p.clear()
-				r.warn("%s stays: %v", id, err)
+				p.Clear()
+				r.Warnf("%s stays: %v", id, err)
 			},
 		})
-		p.clear()
-		printed := r.result(asideResult{"result", f.verb, id, done},
+		p.Clear()
+		printed := r.PrintResult(asideResult{"result", f.verb, id, done},
 			fmt.Sprintf("gave back %d of %s; replay id %s", done.Moved, english.Count(done.Total, "message"), id), done.Gone+done.Failed, len(filter.IDs)-done.Total)
 		if err != nil {
 			return err
@@ -344,8 +344,8 @@ func (f *asideReplayFlags) run(ctx context.Context, r *root, s store.SetAsides, 
 	})
 }
 
-// ask gets a yes where one is needed.
-func (f *asideReplayFlags) ask(ctx context.Context, r *root, b app.Broker, rows []store.Aside) error {
+// confirm gets a yes where one is needed.
+func (f *asideReplayFlags) confirm(ctx context.Context, r *Runtime, b app.Broker, rows []store.Aside) error {
 	if len(rows) == 0 {
 		return nil
 	}
@@ -353,20 +353,20 @@ func (f *asideReplayFlags) ask(ctx context.Context, r *root, b app.Broker, rows 
 	for _, a := range rows {
 		queues[cmp.Or(f.toQueue, a.Queue)] = true
 	}
-	if err := r.checkOverflow(ctx, b, &f.management, false, slices.Sorted(maps.Keys(queues))...); err != nil {
+	if err := r.CheckOverflow(ctx, b, &f.management, false, slices.Sorted(maps.Keys(queues))...); err != nil {
 		return err
 	}
-	return r.confirm(ctx, "Replay %s?", english.Count(len(rows), "message"))
+	return r.Confirm(ctx, "Replay %s?", english.Count(len(rows), "message"))
 }
 
-// tellWays says how many messages go where, and why they were set aside.
-func (f *asideReplayFlags) tellWays(r *root, rows []store.Aside) {
+// printDestinations says how many messages go where, and why they were set aside.
+func (f *asideReplayFlags) printDestinations(r *Runtime, rows []store.Aside) {
 	ways := map[string]int{}
 	for _, a := range rows {
 		ways[fmt.Sprintf("to %s, set aside by %s for %s", cmp.Or(f.toQueue, a.Queue), a.Consumer, a.Reason)]++
 	}
 	for _, way := range slices.Sorted(maps.Keys(ways)) {
-		r.say("  %d %s", ways[way], printable(way))
+		r.Notef("  %d %s", ways[way], Printable(way))
 	}
 }
 
@@ -377,7 +377,7 @@ type asideResult struct {
 	triage.AsideOutcome
 }
 
-func newAsideDrop(r *root, f *storeFlags) *cobra.Command {
+func newAsideDrop(r *Runtime, f *StoreFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "drop ID…",
 		Short: "Remove messages for good; show --output json keeps a copy",
@@ -389,11 +389,11 @@ func newAsideDrop(r *root, f *storeFlags) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			ctx := cmd.Context()
-			return f.withTables(ctx, r, func(s app.Store) error {
-				if !r.yes && !r.StdinTerminal {
-					return usagef("nothing was removed: there is no terminal to ask for confirmation, so give --yes")
+			return f.WithTables(ctx, r, func(s app.Store) error {
+				if !r.Yes && !r.StdinTerminal {
+					return Usagef("nothing was removed: there is no terminal to ask for confirmation, so give --yes")
 				}
-				if err := r.confirm(ctx, "Remove %s for good? This cannot be undone.", english.Count(len(ids), "message")); err != nil {
+				if err := r.Confirm(ctx, "Remove %s for good? This cannot be undone.", english.Count(len(ids), "message")); err != nil {
 					return err
 				}
 				n := 0
@@ -406,7 +406,7 @@ func newAsideDrop(r *root, f *storeFlags) *cobra.Command {
 						n++
 					}
 				}
-				return r.result(rowsResult{"result", "dropped", n, len(ids) - n}, fmt.Sprintf("removed %s", english.Count(n, "message")), 0, len(ids)-n)
+				return r.PrintResult(rowsResult{"result", "dropped", n, len(ids) - n}, fmt.Sprintf("removed %s", english.Count(n, "message")), 0, len(ids)-n)
 			})
 		},
 	}

@@ -15,45 +15,45 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// stand is a place in which a verb acts, and the queues whose messages are meant.
-type stand struct {
+// targetQueue is a place in which a verb acts, and the queues whose messages are meant.
+type targetQueue struct {
 	triage.Place
 	sources []string
 }
 
-// of is s for these sources, of which there is at least one.
-func (s stand) of(sources []string) stand {
+// withSources is s for these sources, of which there is at least one.
+func (s targetQueue) withSources(sources []string) targetQueue {
 	if s.sources = sources; s.Of != "" {
 		s.Of, s.Also = sources[0], sources[1:]
 	}
 	return s
 }
 
-// join adds the place of a source. Sources that share a queue get one stand: each pass may count towards
+// addSource adds the place of a source. Sources that share a queue get one stand: each pass may count towards
 // a delivery limit, and shifts the positions of the messages that it leaves.
-func join(all []stand, p triage.Place, source string) []stand {
-	i := slices.IndexFunc(all, func(s stand) bool { return s.Queue == p.Queue && (s.Of == "") == (p.Of == "") })
+func addSource(all []targetQueue, p triage.Place, source string) []targetQueue {
+	i := slices.IndexFunc(all, func(s targetQueue) bool { return s.Queue == p.Queue && (s.Of == "") == (p.Of == "") })
 	if i < 0 {
-		return append(all, stand{p, []string{source}})
+		return append(all, targetQueue{p, []string{source}})
 	}
 	if !slices.Contains(all[i].sources, source) {
-		all[i] = all[i].of(append(all[i].sources, source))
+		all[i] = all[i].withSources(append(all[i].sources, source))
 	}
 	return all
 }
 
-// named are the places of these queues.
-func (f *placeFlags) named(b broker.Places, queues []string) (all []stand) {
+// namedTargets are the places of these queues.
+func (f *locationFlags) namedTargets(b broker.Places, queues []string) (all []targetQueue) {
 	for _, q := range queues {
-		all = join(all, f.place(b, q), q)
+		all = addSource(all, f.queueFor(b, q), q)
 	}
 	return all
 }
 
-// find looks for picked messages in all queues, or in that of --from, and counts whose they
+// findMatching looks for picked messages in all queues, or in that of --from, and counts whose they
 // are: a cause is no queue's own. What is held comes back by itself, and is left out.
-func (f *placeFlags) find(ctx context.Context, r *root, b app.Broker, pick triage.Selection, each func(queue string, sources map[string]int)) error {
-	waiting, err := f.unnamed(ctx, r)
+func (f *locationFlags) findMatching(ctx context.Context, r *Runtime, b app.Broker, pick triage.Selection, each func(queue string, sources map[string]int)) error {
+	waiting, err := f.discoverQueues(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -62,12 +62,12 @@ func (f *placeFlags) find(ctx context.Context, r *root, b app.Broker, pick triag
 		if w.Role == doctor.RoleHold {
 			continue
 		}
-		sources, why, err := f.sources(ctx, r, b, w, pick)
+		sources, why, err := f.countBySource(ctx, r, b, w, pick)
 		if err != nil {
 			return err
 		}
 		if why != "" {
-			r.warn("%s was not looked at: %s", w.Queue, why)
+			r.Warnf("%s was not looked at: %s", w.Queue, why)
 			closed = true
 		}
 		if len(sources) > 0 {
@@ -76,23 +76,23 @@ func (f *placeFlags) find(ctx context.Context, r *root, b app.Broker, pick triag
 		}
 	}
 	switch {
-	case found, f.missed:
-	case closed, f.drained.regrouped(ctx, pick.Groups):
-		f.missed = true // they may be there
+	case found, f.incomplete:
+	case closed, f.broker.warnIfGroupInStore(ctx, pick.Groups):
+		f.incomplete = true // they may be there
 	default:
-		r.say("no matching message is parked or dead-lettered; holdfast parked shows what waits%s", commaHint(pick))
+		r.Notef("no matching message is parked or dead-lettered; holdfast parked shows what waits%s", commaHint(pick))
 	}
 	return nil
 }
 
-// sources counts whose messages are picked in a queue, or says why it was not looked at.
-func (f *placeFlags) sources(ctx context.Context, r *root, b app.Broker, w app.Waiting, pick triage.Selection) (sources map[string]int, why string, err error) {
-	if _, reading := b.(*drained); !reading && f.drained.places[w.Queue] != nil { // divert has found none there
+// countBySource counts whose messages are picked in a queue, or says why it was not looked at.
+func (f *locationFlags) countBySource(ctx context.Context, r *Runtime, b app.Broker, w app.Waiting, pick triage.Selection) (sources map[string]int, why string, err error) {
+	if _, reading := b.(*storeBackedBroker); !reading && f.broker.storedQueues[w.Queue] != nil { // divert has found none there
 		return nil, "", nil
 	}
-	depth, why, err := f.enter(ctx, r, b, w)
-	if isTaken(err) {
-		f.missed = true
+	depth, why, err := f.depthOfDiscovered(ctx, r, b, w)
+	if isInStoreError(err) {
+		f.incomplete = true
 		return nil, err.Error(), nil
 	}
 	if err != nil || why != "" {
@@ -104,53 +104,53 @@ func (f *placeFlags) sources(ctx context.Context, r *root, b app.Broker, w app.W
 	if depth.Messages > 0 {
 		outcome, err = triage.List(ctx, b, triage.Place{Queue: w.Queue}, triage.ListOptions{Select: pick, Window: depth.Messages}, func(m *broker.Stored) error {
 			sources[triage.Source(m)]++
-			if unrecorded(m) {
+			if lacksFailureRecord(m) {
 				doubtful++
 			} else if f.from == "" {
-				f.copies.add(m)
+				f.duplicates.add(m)
 			}
 			return nil
 		})
 	}
-	f.alone(r, w.Queue, f.others(ctx, r, w.Queue, depth)+outcome.Gone)
-	if closes(w, err) {
-		return nil, forbidden, nil
+	f.warnOfOtherReaders(r, w.Queue, f.countOtherReaders(ctx, r, w.Queue, depth)+outcome.Gone)
+	if browseForbidden(w, err) {
+		return nil, noPermission, nil
 	}
-	if f.leavesUnrecorded(r, w, doubtful) {
+	if f.skipsUnrecorded(r, w, doubtful) {
 		return nil, "", err
 	}
 	return sources, "", err
 }
 
-// bySource are the places of the queues that were named. Without a name they are all that
+// replayTargets are the places of the queues that were named. Without a name they are all that
 // have picked messages: for the queues that these go back to, or as a whole.
-func (f *placeFlags) bySource(ctx context.Context, r *root, b app.Broker, queues []string, pick triage.Selection, whole bool) (all []stand, err error) {
+func (f *locationFlags) replayTargets(ctx context.Context, r *Runtime, b app.Broker, queues []string, pick triage.Selection, whole bool) (all []targetQueue, err error) {
 	if len(queues) > 0 {
-		return f.named(b, queues), nil
+		return f.namedTargets(b, queues), nil
 	}
-	err = f.find(ctx, r, b, pick, func(queue string, sources map[string]int) {
+	err = f.findMatching(ctx, r, b, pick, func(queue string, sources map[string]int) {
 		if whole {
-			all = append(all, stand{triage.Place{Queue: queue}, nil})
+			all = append(all, targetQueue{triage.Place{Queue: queue}, nil})
 			return
 		}
 		for _, q := range slices.Sorted(maps.Keys(sources)) {
 			if q == "" {
-				f.missed = true
-				r.warn("%s: %s left out, since nothing says where they came from: --to-queue says where to send them", queue, english.Count(sources[q], "message"))
+				f.incomplete = true
+				r.Warnf("%s: %s left out, since nothing says where they came from: --to-queue says where to send them", queue, english.Count(sources[q], "message"))
 				continue
 			}
-			all = join(all, triage.Place{Queue: queue, Of: q, Strict: true}, q)
+			all = addSource(all, triage.Place{Queue: queue, Of: q, Strict: true}, q)
 		}
 	})
 	return all, err
 }
 
-// each calls do for one stand after the other, until as many messages were tried as o allows.
+// forEachTarget calls do for one stand after the other, until as many messages were tried as o allows.
 // What a verb leaves in one queue does not keep it from the next.
-func (f *placeFlags) each(ctx context.Context, r *root, b app.Broker, queues []string, o triage.ReplayOptions, do func(at stand, limit int) (triage.Outcome, error)) error {
-	stands, err := f.bySource(ctx, r, b, queues, o.Select, o.Force)
-	if f.copies.best != "" { // if we chose one, the same command would replay another one next time
-		return errors.Join(err, incomplete("nothing was replayed, because "+f.copies.advice()))
+func (f *locationFlags) forEachTarget(ctx context.Context, r *Runtime, b app.Broker, queues []string, o triage.ReplayOptions, do func(at targetQueue, limit int) (triage.Outcome, error)) error {
+	stands, err := f.replayTargets(ctx, r, b, queues, o.Select, o.Force)
+	if f.duplicates.preferred != "" { // if we chose one, the same command would replay another one next time
+		return errors.Join(err, Incomplete("nothing was replayed, because "+f.duplicates.advice()))
 	}
 	errs := []error{err}
 	tried := 0
@@ -159,7 +159,7 @@ func (f *placeFlags) each(ctx context.Context, r *root, b app.Broker, queues []s
 			break
 		}
 		if ctx.Err() != nil { // the queue before may have ended without an error
-			errs = append(errs, incomplete("stopped before "+at.Queue))
+			errs = append(errs, Incomplete("stopped before "+at.Queue))
 			continue
 		}
 		outcome, err := do(at, max(o.Limit-tried, 0))
@@ -170,53 +170,53 @@ func (f *placeFlags) each(ctx context.Context, r *root, b app.Broker, queues []s
 	return errors.Join(errs...)
 }
 
-// places are those of the named queues, or all that have such messages.
-func (f *placeFlags) places(ctx context.Context, r *root, b app.Broker, queues []string, pick triage.Selection) (places []triage.Place, err error) {
-	for _, at := range f.named(b, queues) {
+// queuesToScan are those of the named queues, or all that have such messages.
+func (f *locationFlags) queuesToScan(ctx context.Context, r *Runtime, b app.Broker, queues []string, pick triage.Selection) (places []triage.Place, err error) {
+	for _, at := range f.namedTargets(b, queues) {
 		places = append(places, at.Place)
 	}
 	if len(queues) == 0 {
-		err = f.find(ctx, r, b, pick, func(queue string, _ map[string]int) { places = append(places, triage.Place{Queue: queue}) })
+		err = f.findMatching(ctx, r, b, pick, func(queue string, _ map[string]int) { places = append(places, triage.Place{Queue: queue}) })
 	}
 	return places, err
 }
 
-func sameID(done, queue string) error {
-	return incomplete("nothing was " + done + ": different messages in " + queue + " have the same id. " +
+func ambiguousIDError(done, queue string) error {
+	return Incomplete("nothing was " + done + ": different messages in " + queue + " have the same id. " +
 		"Name the one that you mean by its place, which peek shows, or add a filter such as --header")
 }
 
 func noSuchMessage(pick triage.Selection) error {
-	return incomplete("no such message: " + strings.Join(pick.IDs, ", "))
+	return Incomplete("no such message: " + strings.Join(pick.IDs, ", "))
 }
 
-// unrecorded reports whether nothing but its queue suggests that m has failed. It may be live work, as in
+// lacksFailureRecord reports whether nothing but its queue suggests that m has failed. It may be live work, as in
 // payment.failed, and it shares its group with such messages of every other service.
-func unrecorded(m *broker.Stored) bool {
+func lacksFailureRecord(m *broker.Stored) bool {
 	return m.Capture == nil && m.CaptureErr == nil && !app.GivenUp(m)
 }
 
-// leavesUnrecorded reports whether a verb must leave a queue alone in which it has picked n unrecorded messages.
-func (f *placeFlags) leavesUnrecorded(r *root, w app.Waiting, n int) bool {
+// skipsUnrecorded reports whether a verb must leave a queue alone in which it has picked n unrecorded messages.
+func (f *locationFlags) skipsUnrecorded(r *Runtime, w app.Waiting, n int) bool {
 	if named := w.Role == ""; named || n == 0 || f.readOnly {
 		return false
 	}
-	r.warn("%s was left alone: it has %s with no record of a failure, which may be live work. If they have failed, name the queue with --from %s",
+	r.Warnf("%s was left alone: it has %s with no record of a failure, which may be live work. If they have failed, name the queue with --from %s",
 		w.Queue, english.Count(n, "matching message"), shell.Word(w.Queue))
-	f.missed = true
+	f.incomplete = true
 	return true
 }
 
 // noteSkipped makes a command incomplete if it has passed over every message because of its queue.
 // In the shared parked queue, those of other queues are expected.
-func (f *placeFlags) noteSkipped(r *root, queue string, o triage.Outcome) {
+func (f *locationFlags) noteSkipped(r *Runtime, queue string, o triage.Outcome) {
 	skipped := o.Unknown
 	if f.from != "" {
 		skipped += o.Elsewhere
 	}
 	if skipped > 0 && o.Moved+o.Refused+o.Failed+o.Unmatched == 0 {
-		r.warn("%s: every message was skipped, because none is known to belong to a queue that you named. To see their queues: %s",
-			queue, r.command("parked --from "+shell.Word(queue), &placeFlags{}))
-		f.missed = true
+		r.Warnf("%s: every message was skipped, because none is known to belong to a queue that you named. To see their queues: %s",
+			queue, r.suggestedCommand("parked --from "+shell.Word(queue), &locationFlags{}))
+		f.incomplete = true
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-func newShow(r *root) *cobra.Command {
-	var place placeFlags
+func NewShow(r *Runtime) *cobra.Command {
+	var place locationFlags
 	var body bool
 	cmd := &cobra.Command{
 		Use:   "show NUMBER | ID | Q ID",
@@ -28,35 +28,35 @@ func newShow(r *root) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				err := place.store.run(r, func(ctx context.Context, d *desk, _ []string) error {
-					number, err := d.numberOrID(ctx, args[0])
+				err := place.store.RunE(r, func(ctx context.Context, d *Session, _ []string) error {
+					number, err := d.ResolveMessage(ctx, args[0])
 					if err != nil {
 						return err
 					}
-					return d.showStored(ctx, number, body)
+					return d.ShowStored(ctx, number, body)
 				})(cmd, args)
-				if errors.Is(err, errWhichStore) {
+				if errors.Is(err, ErrNotConfigured) {
 					return fmt.Errorf("%w\nwithout a store, %w", err, queueAndID(cmd, args))
 				}
 				return err
 			}
 			return place.withBroker(cmd.Context(), r, func(app.Broker) error {
-				b := place.drained
-				p := place.place(b, args[0])
-				if _, err := place.reach(cmd.Context(), r, b, p); err != nil {
+				b := place.broker
+				p := place.queueFor(b, args[0])
+				if _, err := place.prepareBrowse(cmd.Context(), r, b, p); err != nil {
 					return err
 				}
-				if stored := b.places[p.Queue]; stored != nil {
-					return b.desk.showFrom(cmd.Context(), stored, p, args[1], body)
+				if stored := b.storedQueues[p.Queue]; stored != nil {
+					return b.store.ShowFrom(cmd.Context(), stored, p, args[1], body)
 				}
 				m, err := triage.Find(cmd.Context(), b, p, args[1])
 				if err != nil {
 					return err
 				}
 				if body {
-					return r.writeBody(m.Message.Body)
+					return r.WriteBody(m.Message.Body)
 				}
-				return r.showOne(m, triage.Detail{Headers: true, Body: true, Text: true}, false)
+				return r.printMessage(m, triage.Detail{Headers: true, Body: true, Text: true}, false)
 			})
 		},
 	}
@@ -65,28 +65,28 @@ func newShow(r *root) *cobra.Command {
 	return cmd
 }
 
-// showOne prints one message in the form that was asked.
-func (r *root) showOne(m *broker.Stored, show triage.Detail, another bool) error {
+// printMessage prints one message in the form that was asked.
+func (r *Runtime) printMessage(m *broker.Stored, show triage.Detail, another bool) error {
 	e := triage.NewEntry(m, show)
-	if r.json() {
-		return r.emit(e)
+	if r.JSON() {
+		return r.EmitJSON(e)
 	}
 	if another {
 		fmt.Fprintln(r.Stdout)
 	}
-	v := view{w: r.Stdout}
-	head := fmt.Sprintf("#%d %s %s", e.Position, orDash(e.ID), why(e))
-	fmt.Fprintln(v.w, r.heading(printable(head)))
-	v.describe(e, r.Now())
+	v := Details{W: r.Stdout}
+	head := fmt.Sprintf("#%d %s %s", e.Position, OrDash(e.ID), reasonLabel(e))
+	fmt.Fprintln(v.W, r.Heading(Printable(head)))
+	v.Failure(e, r.Now())
 	if show.Headers {
-		v.headers(m.Message.Headers)
+		v.Headers(m.Message.Headers)
 	}
-	v.body(e, show)
+	v.Body(e, show)
 	return nil
 }
 
-func newPeek(r *root) *cobra.Command {
-	var place placeFlags
+func NewPeek(r *Runtime) *cobra.Command {
+	var place locationFlags
 	var pick selectFlags
 	var bytes int
 	cmd := &cobra.Command{
@@ -99,27 +99,27 @@ func newPeek(r *root) *cobra.Command {
 				return err
 			}
 			if bytes < 0 {
-				return usagef("--bytes must be a number of bytes, not %d", bytes)
+				return Usagef("--bytes must be a number of bytes, not %d", bytes)
 			}
 			return place.withBroker(cmd.Context(), r, func(app.Broker) error {
-				b := place.drained
-				p := place.place(b, args[0])
-				depth, err := place.reach(cmd.Context(), r, b, p)
+				b := place.broker
+				p := place.queueFor(b, args[0])
+				depth, err := place.prepareBrowse(cmd.Context(), r, b, p)
 				if err != nil || depth.Messages == 0 {
-					return r.nothing(p, err)
+					return r.reportEmptyQueue(p, err)
 				}
 				shown := 0
 				outcome, err := triage.List(cmd.Context(), b, p,
 					triage.ListOptions{Select: selection, Limit: pick.limit, Window: depth.Messages, Ambiguous: true},
 					func(m *broker.Stored) error {
 						shown++
-						return r.showOne(m, triage.Detail{Body: true, Bytes: bytes, Text: true}, shown > 1)
+						return r.printMessage(m, triage.Detail{Body: true, Bytes: bytes, Text: true}, shown > 1)
 					})
 				if err != nil {
 					return fmt.Errorf("%s: %w", p.Queue, err)
 				}
-				if !r.json() {
-					r.say("%d of %d shown", outcome.Moved, depth.Messages)
+				if !r.JSON() {
+					r.Notef("%d of %d shown", outcome.Moved, depth.Messages)
 				}
 				return nil
 			})
@@ -131,9 +131,9 @@ func newPeek(r *root) *cobra.Command {
 	return cmd
 }
 
-func (r *root) nothing(p triage.Place, err error) error {
-	if err == nil && !r.json() {
-		r.say("nothing waits in %s", p.Queue)
+func (r *Runtime) reportEmptyQueue(p triage.Place, err error) error {
+	if err == nil && !r.JSON() {
+		r.Notef("nothing waits in %s", p.Queue)
 	}
 	return err
 }

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// oneStop is how soon a signal may follow the first and still mean the same stop:
+// duplicateSignalWindow is how soon a signal may follow the first and still mean the same stop:
 // timeout(1) signals its command, and then the whole process group. No hand is as fast.
-const oneStop = 100 * time.Millisecond
+const duplicateSignalWindow = 100 * time.Millisecond
 
 // stopSignals delivers the signals that ask the process to stop. From the first one on, a closed pipe does
 // not kill it: Ctrl-C also ends the tee(1) that takes its log.
@@ -22,7 +22,7 @@ func stopSignals() <-chan os.Signal {
 	}
 	go func() {
 		s := <-caught
-		survivePipe()
+		CatchSIGPIPE()
 		for ; ; s = <-caught {
 			signals <- s
 		}
@@ -43,7 +43,7 @@ func withSignals(ctx context.Context, env Env) (context.Context, context.CancelF
 		for s := range env.Signals {
 			over := ctx.Err() != nil // also without a signal: what is left is the last output
 			switch {
-			case over && s != syscall.SIGHUP && time.Since(stopped) > oneStop:
+			case over && s != syscall.SIGHUP && time.Since(stopped) > duplicateSignalWindow:
 				env.Exit(128 + signalNumber(s))
 				return
 			case !over && (s != os.Interrupt || !env.editing.Load()):
@@ -55,10 +55,10 @@ func withSignals(ctx context.Context, env Env) (context.Context, context.CancelF
 	return ctx, cancel
 }
 
-// survivePipe makes a write to a closed pipe fail, where it would kill the process, until end is
+// CatchSIGPIPE makes a write to a closed pipe fail, where it would kill the process, until end is
 // called. A command that feeds head(1) must still give back the messages that it has in hand.
 // Otherwise their order changes, and a quorum queue counts a delivery against its limit.
-func survivePipe() (end func()) {
+func CatchSIGPIPE() (end func()) {
 	unread := make(chan os.Signal, 1)
 	signal.Notify(unread, syscall.SIGPIPE) // an editor would inherit signal.Ignore
 	return func() { signal.Stop(unread) }

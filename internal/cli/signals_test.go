@@ -19,7 +19,7 @@ func TestHangups_never_end_the_process_at_once(t *testing.T) {
 		defer cancel()
 		signals <- syscall.SIGHUP
 		<-ctx.Done()
-		time.Sleep(2 * oneStop) // of the test's own clock
+		time.Sleep(2 * duplicateSignalWindow) // of the test's own clock
 		signals <- syscall.SIGHUP
 		synctest.Wait()
 	})
@@ -38,7 +38,7 @@ func TestSignals_that_come_together_are_one(t *testing.T) {
 		if ctx.Err() == nil || len(codes) > 0 {
 			t.Fatalf("told to stop: %v; ended at once: %v", ctx.Err() != nil, len(codes) > 0)
 		}
-		time.Sleep(2 * oneStop) // of the test's own clock
+		time.Sleep(2 * duplicateSignalWindow) // of the test's own clock
 		signals <- syscall.SIGTERM
 		if code := <-codes; code != 143 {
 			t.Errorf("exit code %d, want 143", code)

@@ -15,24 +15,24 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/shell"
 )
 
-// print writes a line of the result.
-func (d *desk) print(format string, args ...any) {
-	fmt.Fprintln(d.Stdout, printable(fmt.Sprintf(format, args...)))
+// printf writes a line of the result.
+func (d *Session) printf(format string, args ...any) {
+	fmt.Fprintln(d.Stdout, Printable(fmt.Sprintf(format, args...)))
 }
 
-func (d *desk) title(text string) { fmt.Fprintln(d.Stdout, d.heading(printable(text))) }
+func (d *Session) printTitle(text string) { fmt.Fprintln(d.Stdout, d.Heading(Printable(text))) }
 
 // ago goes by the database's clock, as the store does.
-func (d *desk) ago(t time.Time) string { return age(t, d.status.At) + " ago" }
+func (d *Session) ago(t time.Time) string { return Age(t, d.Snapshot.At) + " ago" }
 
-// command is one to copy. A server's URL may have a password, so it gets a placeholder: without
+// Command is one to copy. A server's URL may have a password, so it gets a placeholder: without
 // the flag, the command might act on another store.
-func (d *desk) command(verb string, f failures.Filter, flags ...string) string {
-	url := d.flags.url
-	if url != "" && !isFile(url) {
+func (d *Session) Command(verb string, f failures.Filter, flags ...string) string {
+	url := d.flags.URL
+	if url != "" && !IsSQLite(url) {
 		url = "URL"
 	}
-	flags = slices.Concat(flags, option("store", url), option("schema", d.flags.schema), option("prefix", d.flags.prefix))
+	flags = slices.Concat(flags, FlagArgs("store", url), FlagArgs("schema", d.flags.Schema), FlagArgs("prefix", d.flags.Prefix))
 	filter := strings.Fields(shell.Operands(f.Parts()...))
 	if slices.Contains(filter, "--") {
 		filter, flags = flags, filter
@@ -40,29 +40,29 @@ func (d *desk) command(verb string, f failures.Filter, flags ...string) string {
 	return strings.Join(slices.Concat([]string{"holdfast", verb}, filter, flags), " ")
 }
 
-func (d *desk) planCommand(f failures.Filter, flags ...string) string {
-	return d.command("plan new", f, append(flags, "--why REASON")...)
+func (d *Session) PlanCommand(f failures.Filter, flags ...string) string {
+	return d.Command("plan new", f, append(flags, "--why REASON")...)
 }
 
-// suggest tells people what they can type next.
-func (d *desk) suggest(purpose, command string) {
-	if !d.json() {
-		d.say("%-15s%s", purpose+":", command)
+// Suggest tells people what they can type next.
+func (d *Session) Suggest(purpose, command string) {
+	if !d.JSON() {
+		d.Notef("%-15s%s", purpose+":", command)
 	}
 }
 
-func atLeast(c failures.Count, noun string) string {
+func formatCount(c failures.Count, noun string) string {
 	if c.More {
 		return "at least " + english.Amount(c.N, noun)
 	}
 	return english.Amount(c.N, noun)
 }
 
-// breakdown lists the largest counts.
-func breakdown(counts map[string]int64) string {
+// formatLargestCounts lists the largest counts.
+func formatLargestCounts(counts map[string]int64) string {
 	var parts []string
 	for i, name := range english.LargestFirst(counts) {
-		if i == mostGroups {
+		if i == MaxGroups {
 			parts = append(parts, fmt.Sprintf("%d more", len(counts)-i))
 			break
 		}
@@ -71,17 +71,17 @@ func breakdown(counts map[string]int64) string {
 	return strings.Join(parts, ", ")
 }
 
-// inWords writes a state or a mark for people.
-func inWords[T ~string](name T) string { return strings.ReplaceAll(string(name), "_", " ") }
+// displayName writes a state or a mark for people.
+func displayName[T ~string](name T) string { return strings.ReplaceAll(string(name), "_", " ") }
 
 func stateCounts(counts map[failures.State]int64) (parts []string) {
 	for _, s := range failures.States() {
-		parts = withCount(parts, inWords(s), counts[s])
+		parts = appendCount(parts, displayName(s), counts[s])
 	}
 	return parts
 }
 
-func withCount(parts []string, name string, n int64) []string {
+func appendCount(parts []string, name string, n int64) []string {
 	if n == 0 {
 		return parts
 	}
@@ -107,59 +107,59 @@ func (f *pageFlags) add(cmd *cobra.Command, size int) {
 	cmd.Flags().Int64Var(&f.From, "next", 0, "continue a list from the `NUMBER` printed on the previous page")
 }
 
-// more tells how to get the next page, if there is one.
-func (f *pageFlags) more(d *desk, next int64, verb string, filter failures.Filter, flags ...string) {
+// suggestNextPage tells how to get the next page, if there is one.
+func (f *pageFlags) suggestNextPage(d *Session, next int64, verb string, filter failures.Filter, flags ...string) {
 	if next == 0 {
 		return
 	}
-	d.suggest("next page", d.command(verb, filter, append(flags, fmt.Sprintf("--limit %d --next %d", f.Size, next))...))
-	d.object(struct {
-		tagged
+	d.Suggest("next page", d.Command(verb, filter, append(flags, fmt.Sprintf("--limit %d --next %d", f.Size, next))...))
+	d.emitIfJSON(struct {
+		lineType
 		Next int64 `json:"next"`
-	}{tagged{"page"}, next})
+	}{lineType{"page"}, next})
 }
 
-// tagged begins each object of --output json.
-type tagged struct {
+// lineType begins each object of --output json.
+type lineType struct {
 	Type string `json:"type"`
 }
 
-// object writes v if the output is JSON. Run notices a write that has failed.
-func (d *desk) object(v any) {
-	if !d.json() {
+// emitIfJSON writes v if the output is JSON. Run notices a write that has failed.
+func (d *Session) emitIfJSON(v any) {
+	if !d.JSON() {
 		return
 	}
-	if err := d.emit(v); err != nil {
-		d.warn("a line of the output is missing: %v", err)
+	if err := d.EmitJSON(v); err != nil {
+		d.Warnf("a line of the output is missing: %v", err)
 	}
 }
 
-// rows writes a table if the output is text, without the columns that are empty.
-func (d *desk) rows(t table, elastic ...string) {
-	if d.json() || len(t.rows) == 0 {
+// printRows writes a table if the output is text, without the columns that are empty.
+func (d *Session) printRows(t Table, elastic ...string) {
+	if d.JSON() || len(t.Rows) == 0 {
 		return
 	}
-	for i, head := range slices.Backward(slices.Clone(t.heads)) {
-		if !slices.ContainsFunc(t.rows, func(row []string) bool { return row[i] != "" }) {
-			t.drop(head)
+	for i, head := range slices.Backward(slices.Clone(t.Headers)) {
+		if !slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != "" }) {
+			t.DropColumn(head)
 		}
 	}
-	for i, head := range t.heads {
+	for i, head := range t.Headers {
 		if slices.Contains(elastic, head) {
-			t.elastic = append(t.elastic, i)
+			t.Shrinkable = append(t.Shrinkable, i)
 		}
-		for _, row := range t.rows {
-			row[i] = printable(row[i])
+		for _, row := range t.Rows {
+			row[i] = Printable(row[i])
 		}
 	}
-	_ = d.tabulate(&t) // Run notices it
+	_ = d.PrintTable(&t) // Run notices it
 }
 
-// did reports an action.
-func (d *desk) did(verb, id, text string) error {
-	return d.result(struct {
-		tagged
+// reportAction reports an action.
+func (d *Session) reportAction(verb, id, text string) error {
+	return d.PrintResult(struct {
+		lineType
 		Verb string `json:"verb"`
 		ID   string `json:"id,omitempty"`
-	}{tagged{"result"}, verb, id}, printable(text), 0, 0)
+	}{lineType{"result"}, verb, id}, Printable(text), 0, 0)
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-// newStored is a fake with a database of its own.
-func newStored(t *testing.T) (*fake, *sql.DB) {
+// newFakeWithDatabase is a fake with a database of its own.
+func newFakeWithDatabase(t *testing.T) (*fake, *sql.DB) {
 	t.Helper()
 	f := newFake(t)
 	path := filepath.Join(t.TempDir(), "box.db")
@@ -32,7 +32,7 @@ func newStored(t *testing.T) (*fake, *sql.DB) {
 		return getenv(name)
 	}
 	f.env.OpenStore = app.OpenStore
-	f.want(f.run("migrate"), exitOK, "as this version expects")
+	f.want(f.run("migrate"), ExitOK, "as this version expects")
 	db, err := sql.Open("sqlite", "file:"+path+"?_pragma=busy_timeout(10000)&_txlock=immediate")
 	if err != nil {
 		t.Fatal(err)
@@ -41,8 +41,8 @@ func newStored(t *testing.T) (*fake, *sql.DB) {
 	return f, db
 }
 
-// write commits what do writes.
-func write(t *testing.T, db *sql.DB, do func(tx *sqlite.Tx) error) {
+// inTransaction commits what do writes.
+func inTransaction(t *testing.T, db *sql.DB, do func(tx *sqlite.Tx) error) {
 	t.Helper()
 	tx, err := db.BeginTx(t.Context(), nil)
 	if err != nil {
@@ -60,7 +60,7 @@ const rowID = "0198c7d2-5f0e-7b7a-9f0a-3c2f0b1d4e5"
 
 func addRows(t *testing.T, db *sql.DB, destination, key string, n int) {
 	t.Helper()
-	write(t, db, func(tx *sqlite.Tx) error {
+	inTransaction(t, db, func(tx *sqlite.Tx) error {
 		for i := range n {
 			m := outbox.Message{
 				ID: fmt.Sprint(rowID, i), Destination: destination, Key: key, Type: "order.placed",
@@ -75,7 +75,7 @@ func addRows(t *testing.T, db *sql.DB, destination, key string, n int) {
 }
 
 func TestStoreUsage(t *testing.T) {
-	f, _ := newStored(t)
+	f, _ := newFakeWithDatabase(t)
 	for line, want := range map[string]string{
 		"outbox list --state lost":              "pending, publishing, published, failed or all",
 		"outbox list --class bored":             "unrouted, missing",
@@ -95,126 +95,126 @@ func TestStoreUsage(t *testing.T) {
 		"outbox status --schema x":              "SQLite has no schemas",
 		"outbox status --store sqlite:a?mode=x": "no question mark",
 	} {
-		f.want(f.run(strings.Fields(line)...), exitUsage, want)
+		f.want(f.run(strings.Fields(line)...), ExitUsage, want)
 	}
 	r := f.run("outbox", "status", "--store", "postgres://u:secret@127.0.0.1:1/d")
-	f.want(r, exitUnreachable, "connection refused", "check that the database is up")
+	f.want(r, ExitUnreachable, "connection refused", "check that the database is up")
 	if strings.Contains(r.errOut, `\t`) {
 		t.Errorf("a tab is shown as an escape: %s", r.errOut)
 	}
 	f.env.Getenv = func(string) string { return "" }
-	f.want(f.run("outbox", "status"), exitUsage, "which database?")
+	f.want(f.run("outbox", "status"), ExitUsage, "which database?")
 }
 
 func TestMigrate(t *testing.T) {
-	f, db := newStored(t)
-	f.want(f.run("migrate"), exitOK)
-	f.want(f.run("migrate", "--check"), exitOK)
+	f, db := newFakeWithDatabase(t)
+	f.want(f.run("migrate"), ExitOK)
+	f.want(f.run("migrate", "--check"), ExitOK)
 	r := f.run("migrate", "--print")
-	f.want(r, exitOK, "CREATE TABLE holdfast_outbox")
-	f.want(f.run("migrate", "--print", "--store", "postgres:", "--schema", "billing", "--prefix", "x_"), exitOK, "billing", "x_outbox")
+	f.want(r, ExitOK, "CREATE TABLE holdfast_outbox")
+	f.want(f.run("migrate", "--print", "--store", "postgres:", "--schema", "billing", "--prefix", "x_"), ExitOK, "billing", "x_outbox")
 	addRows(t, db, "shop", "order.placed", 2)
 	putAside(t, db, "17", "paid")
-	f.want(f.run("migrate", "--down"), exitUsage, "2 rows of the outbox were never published", "1 message set aside would be lost", "give --yes")
-	f.want(f.run("migrate", "--down", "--yes"), exitOK, "the tables are gone")
-	f.want(f.run("outbox", "status"), exitUsage, "holdfast migrate")
-	f.want(f.run("migrate", "--check"), exitUsage)
+	f.want(f.run("migrate", "--down"), ExitUsage, "2 rows of the outbox were never published", "1 message set aside would be lost", "give --yes")
+	f.want(f.run("migrate", "--down", "--yes"), ExitOK, "the tables are gone")
+	f.want(f.run("outbox", "status"), ExitUsage, "holdfast migrate")
+	f.want(f.run("migrate", "--check"), ExitUsage)
 	if _, err := db.Exec(r.out); err != nil {
 		t.Errorf("the printed script: %v", err)
 	}
-	f.want(f.run("migrate", "--check"), exitOK)
+	f.want(f.run("migrate", "--check"), ExitOK)
 }
 
 func TestOutbox(t *testing.T) {
-	f, db := newStored(t)
-	f.want(f.run("outbox", "status"), exitOK, "the outbox is empty", "no relay")
+	f, db := newFakeWithDatabase(t)
+	f.want(f.run("outbox", "status"), ExitOK, "the outbox is empty", "no relay")
 	f.Bind("shop", "order.placed", "orders")
 	addRows(t, db, "shop", "nobody.listens", 3)
-	f.want(f.run("outbox", "status"), exitOK, "pending", "shop", "3")
-	f.want(f.run("relay", "--refusals", "1", "--until-idle", "100ms", "--log-level", "error"), exitOK, "claimed 3: published 0, failed 3")
-	f.want(f.run("outbox", "status"), exitOK, "failed", "unrouted", "3")
-	f.want(f.run("outbox", "list"), exitOK, rowID+"0", rowID+"2", "nobody.listens", "unrouted")
-	f.want(f.run("outbox", "list", "--class", "refused"), exitOK, "there is no such row")
-	f.want(f.run("outbox", "show", rowID+"0"), exitOK, "failed", "order.placed", "tenant: acme", `{"n":1}`, "unrouted")
-	f.want(f.run("outbox", "show", rowID+"0", "--output", "json"), exitOK, `"payload_text":"{\"n\":1}"`, `"class":"unrouted"`)
-	f.want(f.run("outbox", "show", rowID+"9"), exitIncomplete)
-	f.want(f.run("outbox", "release", "--class", "unrouted"), exitOK, "released 0 rows")
-	f.want(f.run("outbox", "rearm", "--class", "unrouted", "--destination", ""), exitOK, "armed 0 rows again")
-	f.want(f.run("outbox", "rearm", rowID+"0", "--dry-run"), exitOK, "would rearm at most 1 row")
-	f.want(f.run("outbox", "rearm", rowID+"0", rowID+"9"), exitIncomplete, "armed 1 row again", "1 of the ids")
-	f.want(f.run("outbox", "rearm", "--class", "unrouted", "--limit", "1"), exitOK, "the first 1 only", "armed 1 row again")
-	f.want(f.run("outbox", "rearm", "--class", "unrouted"), exitOK, "armed 1 row again")
-	f.want(f.run("outbox", "rearm", "--class", "unrouted"), exitOK, "armed 0 rows again")
+	f.want(f.run("outbox", "status"), ExitOK, "pending", "shop", "3")
+	f.want(f.run("relay", "--refusals", "1", "--until-idle", "100ms", "--log-level", "error"), ExitOK, "claimed 3: published 0, failed 3")
+	f.want(f.run("outbox", "status"), ExitOK, "failed", "unrouted", "3")
+	f.want(f.run("outbox", "list"), ExitOK, rowID+"0", rowID+"2", "nobody.listens", "unrouted")
+	f.want(f.run("outbox", "list", "--class", "refused"), ExitOK, "there is no such row")
+	f.want(f.run("outbox", "show", rowID+"0"), ExitOK, "failed", "order.placed", "tenant: acme", `{"n":1}`, "unrouted")
+	f.want(f.run("outbox", "show", rowID+"0", "--output", "json"), ExitOK, `"payload_text":"{\"n\":1}"`, `"class":"unrouted"`)
+	f.want(f.run("outbox", "show", rowID+"9"), ExitIncomplete)
+	f.want(f.run("outbox", "release", "--class", "unrouted"), ExitOK, "released 0 rows")
+	f.want(f.run("outbox", "rearm", "--class", "unrouted", "--destination", ""), ExitOK, "armed 0 rows again")
+	f.want(f.run("outbox", "rearm", rowID+"0", "--dry-run"), ExitOK, "would rearm at most 1 row")
+	f.want(f.run("outbox", "rearm", rowID+"0", rowID+"9"), ExitIncomplete, "armed 1 row again", "1 of the ids")
+	f.want(f.run("outbox", "rearm", "--class", "unrouted", "--limit", "1"), ExitOK, "the first 1 only", "armed 1 row again")
+	f.want(f.run("outbox", "rearm", "--class", "unrouted"), ExitOK, "armed 1 row again")
+	f.want(f.run("outbox", "rearm", "--class", "unrouted"), ExitOK, "armed 0 rows again")
 	f.Bind("shop", "nobody.listens", "orders")
-	f.want(f.run("relay", "--until-idle", "100ms", "--output", "json"), exitOK, `"published":3`)
-	f.depth("orders", 3)
-	f.want(f.run("outbox", "republish", "--type", "order.placed"), exitUsage, "--since")
-	f.want(f.run("outbox", "republish", "--type", "order.placed", "--since", "1h", "--dry-run"), exitOK, rowID+"0", rowID+"2", "would publish 3 rows again")
-	f.want(f.run("outbox", "republish", "--type", "order.paid", "--since", "1h"), exitOK, "publishing 0 rows")
-	f.want(f.run("outbox", "republish", "--type", "order.placed", "--since", "1h"), exitOK, "publishing 3 rows", "3 rows will be published again")
-	f.want(f.run("relay", "--until-idle", "100ms", "--output", "json"), exitOK, `"published":3`, `"repeats":3`)
-	f.depth("orders", 6)
+	f.want(f.run("relay", "--until-idle", "100ms", "--output", "json"), ExitOK, `"published":3`)
+	f.wantDepth("orders", 3)
+	f.want(f.run("outbox", "republish", "--type", "order.placed"), ExitUsage, "--since")
+	f.want(f.run("outbox", "republish", "--type", "order.placed", "--since", "1h", "--dry-run"), ExitOK, rowID+"0", rowID+"2", "would publish 3 rows again")
+	f.want(f.run("outbox", "republish", "--type", "order.paid", "--since", "1h"), ExitOK, "publishing 0 rows")
+	f.want(f.run("outbox", "republish", "--type", "order.placed", "--since", "1h"), ExitOK, "publishing 3 rows", "3 rows will be published again")
+	f.want(f.run("relay", "--until-idle", "100ms", "--output", "json"), ExitOK, `"published":3`, `"repeats":3`)
+	f.wantDepth("orders", 6)
 	archive := filepath.Join(t.TempDir(), "archive.jsonl")
-	f.want(f.run("outbox", "prune", "--older-than", "0s", "--batch", "2", "--archive", archive), exitOK, "removed 3 published rows")
-	f.want(f.run("outbox", "prune", "--archive", archive), exitUsage, "exists")
-	f.want(f.run("outbox", "status"), exitOK, "the outbox is empty")
+	f.want(f.run("outbox", "prune", "--older-than", "0s", "--batch", "2", "--archive", archive), ExitOK, "removed 3 published rows")
+	f.want(f.run("outbox", "prune", "--archive", archive), ExitUsage, "exists")
+	f.want(f.run("outbox", "status"), ExitOK, "the outbox is empty")
 }
 
 func TestOutbox_says_where_rows_wait(t *testing.T) {
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	f.Bind("shop", "order.placed", "orders")
 	addRows(t, db, "shop", "nobody.listens", 3)
-	f.want(f.run("relay", "--until-idle", "100ms"), exitOK, "given back 3", "3 rows still pending")
-	f.want(f.run("outbox", "status"), exitOK, "shop: unrouted for ", "3 rows waiting")
-	f.want(f.run("outbox", "status", "--output", "json"), exitOK, `"type":"waiting","destination":"shop","state":"unrouted"`, `"rows":3`)
+	f.want(f.run("relay", "--until-idle", "100ms"), ExitOK, "given back 3", "3 rows still pending")
+	f.want(f.run("outbox", "status"), ExitOK, "shop: unrouted for ", "3 rows waiting")
+	f.want(f.run("outbox", "status", "--output", "json"), ExitOK, `"type":"waiting","destination":"shop","state":"unrouted"`, `"rows":3`)
 }
 
 func TestSetAside(t *testing.T) {
-	f, db := newStored(t)
-	f.want(f.run("setaside"), exitOK, "nothing is set aside")
+	f, db := newFakeWithDatabase(t)
+	f.want(f.run("setaside"), ExitOK, "nothing is set aside")
 	for i := range 3 {
-		write(t, db, func(tx *sqlite.Tx) error {
+		inTransaction(t, db, func(tx *sqlite.Tx) error {
 			return inbox.SetAside(t.Context(), tx, "billing", &holdfast.Message{
 				ID: fmt.Sprint("m-", i), Type: "payment.made", Body: []byte("pay"), ContentType: "text/plain",
 				Headers: map[string]any{"tenant": "acme", "n": int32(7)}, Origin: broker.Origin{Queue: "orders", Exchange: "shop", Key: "payment"},
 			}, "no_order", "order 17 is not there yet")
 		})
 	}
-	f.want(f.run("setaside"), exitOK, "billing", "no_order", "payment.made", "3")
+	f.want(f.run("setaside"), ExitOK, "billing", "no_order", "payment.made", "3")
 	r := f.run("setaside", "list", "--output", "json", "--limit", "1")
-	f.want(r, exitOK, `"message_id":"m-0"`)
+	f.want(r, ExitOK, `"message_id":"m-0"`)
 	_, id, _ := strings.Cut(r.out, `"id":"`)
 	id, _, _ = strings.Cut(id, `"`)
-	f.want(f.run("setaside", "show", id), exitOK, "no_order", "order 17 is not there yet", "tenant: acme", "pay")
-	f.want(f.run("setaside", "replay", "--reason", "no_order", "--dry-run"), exitOK, "3 to orders, set aside by billing for no_order", "would give back 3 messages")
-	f.want(f.run("setaside", "replay", "--queue", "orders", "--since", "1h", "--dry-run"), exitOK, "would give back 3 messages")
-	f.want(f.run("setaside", "replay", "--queue", "refunds", "--dry-run"), exitOK, "would give back 0 messages")
-	f.want(f.run("setaside", "replay", id), exitOK, "giving back 1 message", "gave back 1 of 1 message")
+	f.want(f.run("setaside", "show", id), ExitOK, "no_order", "order 17 is not there yet", "tenant: acme", "pay")
+	f.want(f.run("setaside", "replay", "--reason", "no_order", "--dry-run"), ExitOK, "3 to orders, set aside by billing for no_order", "would give back 3 messages")
+	f.want(f.run("setaside", "replay", "--queue", "orders", "--since", "1h", "--dry-run"), ExitOK, "would give back 3 messages")
+	f.want(f.run("setaside", "replay", "--queue", "refunds", "--dry-run"), ExitOK, "would give back 0 messages")
+	f.want(f.run("setaside", "replay", id), ExitOK, "giving back 1 message", "gave back 1 of 1 message")
 	m := f.Messages("orders")[0].Message
 	if m.ID != "m-0" || string(m.Body) != "pay" || m.Headers["n"] != int32(7) || m.Headers[broker.HeaderReplayID] == nil || m.Type != "payment.made" {
 		t.Errorf("%+v", m)
 	}
-	f.want(f.run("setaside", "replay", id), exitIncomplete, "1 of the ids")
-	f.want(f.run("setaside", "replay", "--all", "--to-queue", "nowhere"), exitIncomplete, "stays: ", "gave back 0 of 2")
-	f.want(f.run("setaside", "replay", "--consumer", "billing", "--limit", "1"), exitOK, "the first 1 only", "raise --limit", "gave back 1 of 1")
-	f.want(f.run("setaside", "replay", "--consumer", "billing", "--output", "json"), exitOK, `"moved":1`)
-	f.depth("orders", 3)
-	f.want(f.run("setaside", "drop", id), exitUsage, "give --yes")
-	f.want(f.run("setaside", "drop", id, "--yes"), exitIncomplete, "removed 0 messages")
+	f.want(f.run("setaside", "replay", id), ExitIncomplete, "1 of the ids")
+	f.want(f.run("setaside", "replay", "--all", "--to-queue", "nowhere"), ExitIncomplete, "stays: ", "gave back 0 of 2")
+	f.want(f.run("setaside", "replay", "--consumer", "billing", "--limit", "1"), ExitOK, "the first 1 only", "raise --limit", "gave back 1 of 1")
+	f.want(f.run("setaside", "replay", "--consumer", "billing", "--output", "json"), ExitOK, `"moved":1`)
+	f.wantDepth("orders", 3)
+	f.want(f.run("setaside", "drop", id), ExitUsage, "give --yes")
+	f.want(f.run("setaside", "drop", id, "--yes"), ExitIncomplete, "removed 0 messages")
 }
 
 func putAside(t *testing.T, db *sql.DB, id, body string) {
 	t.Helper()
 	m := &holdfast.Message{ID: id, Body: []byte(body), Origin: broker.Origin{Queue: "orders"}}
-	write(t, db, func(tx *sqlite.Tx) error { return inbox.SetAside(t.Context(), tx, "billing", m, "no_order", "") })
+	inTransaction(t, db, func(tx *sqlite.Tx) error { return inbox.SetAside(t.Context(), tx, "billing", m, "no_order", "") })
 }
 
 func TestSetAside_keeps_different_messages_with_one_id(t *testing.T) {
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	for _, body := range []string{"paid", "shipped", "paid"} {
 		putAside(t, db, "17", body)
 	}
-	f.want(f.run("setaside", "replay", "--all"), exitOK, "gave back 2 of 2")
+	f.want(f.run("setaside", "replay", "--all"), ExitOK, "gave back 2 of 2")
 	got := ""
 	for _, m := range f.Messages("orders") {
 		got += fmt.Sprintf("%s %s;", m.Message.ID, m.Message.Body)
@@ -224,16 +224,16 @@ func TestSetAside_keeps_different_messages_with_one_id(t *testing.T) {
 	}
 }
 
-// lateYes is a person who agrees after something has happened.
-type lateYes func()
+// delayedConfirmation is a person who agrees after something has happened.
+type delayedConfirmation func()
 
-func (meanwhile lateYes) Read(p []byte) (int, error) {
+func (meanwhile delayedConfirmation) Read(p []byte) (int, error) {
 	meanwhile()
 	return copy(p, "y\n"), nil
 }
 
 func TestOutbox_changes_the_rows_that_it_asked_about(t *testing.T) {
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	set := func(change string) {
 		if _, err := db.Exec("UPDATE holdfast_outbox SET " + change); err != nil {
 			t.Error(err)
@@ -241,47 +241,47 @@ func TestOutbox_changes_the_rows_that_it_asked_about(t *testing.T) {
 	}
 	addRows(t, db, "shop", "order.placed", 3)
 	set("state = 'published', published_at = created_at")
-	f.terminal().env.Stdin = lateYes(func() { set("created_at = 1") })
-	f.want(f.run("outbox", "republish", "--type", "order.placed", "--since", "1h"), exitOK, "3 rows will be published again")
+	f.terminal().env.Stdin = delayedConfirmation(func() { set("created_at = 1") })
+	f.want(f.run("outbox", "republish", "--type", "order.placed", "--since", "1h"), ExitOK, "3 rows will be published again")
 	set("state = 'failed' WHERE seq = 1")
-	f.env.Stdin = lateYes(func() { set("state = 'failed'") })
-	f.want(f.run("outbox", "rearm", "--all"), exitOK, "armed 1 row again")
+	f.env.Stdin = delayedConfirmation(func() { set("state = 'failed'") })
+	f.want(f.run("outbox", "rearm", "--all"), ExitOK, "armed 1 row again")
 }
 
 // failStrictly lets two rows for the default exchange fail. Only the second has an ordering key to hold.
 func failStrictly(t *testing.T) *fake {
 	t.Helper()
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	addRows(t, db, "", "nobody.listens", 2)
 	if _, err := db.Exec(`UPDATE holdfast_outbox SET ordering_key = 'k' WHERE id = ?`, rowID+"1"); err != nil {
 		t.Fatal(err)
 	}
-	f.want(f.run("relay", "--strict", "", "--refusals", "1", "--until-idle", "100ms"), exitOK, "failed 2")
+	f.want(f.run("relay", "--strict", "", "--refusals", "1", "--until-idle", "100ms"), ExitOK, "failed 2")
 	return f
 }
 
 func TestTheDefaultExchangeCanBeStrict(t *testing.T) {
 	f := failStrictly(t)
-	f.want(f.run("outbox", "status"), exitOK, "the default exchange: the rows behind 1 row")
+	f.want(f.run("outbox", "status"), ExitOK, "the default exchange: the rows behind 1 row")
 }
 
 func TestReleaseTakesTheRowsThatItCounts(t *testing.T) {
 	f := failStrictly(t)
-	f.want(f.run("outbox", "release", rowID+"9"), exitIncomplete, "1 of the ids")
-	f.want(f.run("outbox", "release", "--all", "--dry-run"), exitOK, rowID+"1", "would release 1 row")
-	f.want(f.run("outbox", "release", "--all", "--limit", "1"), exitOK, "the first 1 only", "released 1 row")
+	f.want(f.run("outbox", "release", rowID+"9"), ExitIncomplete, "1 of the ids")
+	f.want(f.run("outbox", "release", "--all", "--dry-run"), ExitOK, rowID+"1", "would release 1 row")
+	f.want(f.run("outbox", "release", "--all", "--limit", "1"), ExitOK, "the first 1 only", "released 1 row")
 }
 
 func TestOutbox_archives_the_whole_message(t *testing.T) {
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	addRows(t, db, "shop", "order.placed", 1)
 	if _, err := db.Exec(`UPDATE holdfast_outbox SET state = 'published', published_at = 1,
 		correlation_id = 'call-7', reply_to = 'answers', leave = 1, expires_at = 4102444800000000`); err != nil {
 		t.Fatal(err)
 	}
-	f.want(f.run("outbox", "show", rowID+"0"), exitOK, "call-7", "answers", "left for a person", "2100-01-01")
+	f.want(f.run("outbox", "show", rowID+"0"), ExitOK, "call-7", "answers", "left for a person", "2100-01-01")
 	archive := filepath.Join(t.TempDir(), "archive.jsonl")
-	f.want(f.run("outbox", "prune", "--archive", archive), exitOK, "removed 1 published row")
+	f.want(f.run("outbox", "prune", "--archive", archive), ExitOK, "removed 1 published row")
 	line, err := os.ReadFile(archive)
 	if err != nil {
 		t.Fatal(err)
@@ -295,32 +295,32 @@ func TestOutbox_archives_the_whole_message(t *testing.T) {
 
 // A producer in another language may write its UUIDs in upper case. The relay publishes such rows.
 func TestOutbox_rearms_a_row_with_any_id(t *testing.T) {
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	addRows(t, db, "shop", "order.placed", 1)
 	if _, err := db.Exec(`UPDATE holdfast_outbox SET state = 'failed', id = 'A' || upper(substr(id, 2))`); err != nil {
 		t.Fatal(err)
 	}
-	f.want(f.run("outbox", "rearm", "--all"), exitOK, "armed 1 row again")
+	f.want(f.run("outbox", "rearm", "--all"), ExitOK, "armed 1 row again")
 }
 
 func TestOutbox_archives_a_row_that_expires_after_the_year_9999(t *testing.T) {
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	addRows(t, db, "shop", "order.placed", 1)
 	never := time.Date(10000, time.January, 1, 0, 0, 0, 0, time.UTC)
 	if _, err := db.Exec(`UPDATE holdfast_outbox SET state = 'published', published_at = 1, expires_at = ?`, never.UnixMicro()); err != nil {
 		t.Fatal(err)
 	}
-	f.want(f.run("outbox", "list", "--state", "all", "--output", "json"), exitOK, `"expires_at":"9999-12-31`)
-	f.want(f.run("outbox", "prune", "--archive", filepath.Join(t.TempDir(), "archive.jsonl")), exitOK, "removed 1 published row")
+	f.want(f.run("outbox", "list", "--state", "all", "--output", "json"), ExitOK, `"expires_at":"9999-12-31`)
+	f.want(f.run("outbox", "prune", "--archive", filepath.Join(t.TempDir(), "archive.jsonl")), ExitOK, "removed 1 published row")
 }
 
 // The help of drop names this as the way to keep a copy.
 func TestSetAside_shows_the_correlation_id_in_JSON(t *testing.T) {
-	f, db := newStored(t)
+	f, db := newFakeWithDatabase(t)
 	putAside(t, db, "m-1", "pay")
 	var id string
 	if err := db.QueryRow(`UPDATE holdfast_set_aside SET correlation_id = 'call-7' RETURNING id`).Scan(&id); err != nil {
 		t.Fatal(err)
 	}
-	f.want(f.run("setaside", "show", id, "--output", "json"), exitOK, `"correlation_id":"call-7"`)
+	f.want(f.run("setaside", "show", id, "--output", "json"), ExitOK, `"correlation_id":"call-7"`)
 }

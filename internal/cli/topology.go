@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-func newTopology(r *root) *cobra.Command {
+func NewTopology(r *Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "topology",
 		Short: "Compare and draw what services declare, publish and consume",
@@ -23,14 +23,14 @@ func newTopology(r *root) *cobra.Command {
 			"it consumes.\n\n" +
 			"Compare them in CI. Before a deploy you then see a binding that nothing publishes to, or a key\n" +
 			"that nothing binds.",
-		Args: noArgs,
+		Args: NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newTopologyExport(r), newTopologyCheck(r), newTopologyDiff(r), newTopologyGraph(r))
 	return cmd
 }
 
-func newTopologyExport(r *root) *cobra.Command {
+func newTopologyExport(r *Runtime) *cobra.Command {
 	var at topologyFlags
 	var m topology.Manifest
 	var prefix string
@@ -42,16 +42,16 @@ func newTopologyExport(r *root) *cobra.Command {
 			"Add by hand what the service publishes, and which keys its handlers know: a broker cannot tell.",
 		Example: "  holdfast topology export --service billing --prefix billing. > manifests/billing.json\n" +
 			"  holdfast topology export --service billing --prefix billing. --definitions definitions.json",
-		Args: noArgs,
+		Args: NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if m.Service == "" {
-				return usagef("which service? --service names it")
+				return Usagef("which service? --service names it")
 			}
-			seen, err := r.seen(cmd.Context(), &at)
+			seen, err := r.loadTopology(cmd.Context(), &at)
 			if err != nil {
 				return err
 			}
-			m.Version, m.VHost, m.Declares = topology.ManifestVersion, seen.vhost, seen.topology.Without(r.own).Of(prefix)
+			m.Version, m.VHost, m.Declares = topology.ManifestVersion, seen.vhost, seen.topology.Without(r.isHoldfastName).Of(prefix)
 			if m.VHost == "/" {
 				m.VHost = ""
 			}
@@ -75,12 +75,12 @@ func newTopologyExport(r *root) *cobra.Command {
 	return cmd
 }
 
-// own reports whether an exchange or a queue is one that Holdfast makes itself.
-func (r *root) own(name string) bool {
-	return doctor.Names{Namespaces: []string{r.namespace}}.Role(name) != doctor.RoleForeign
+// isHoldfastName reports whether an exchange or a queue is one that Holdfast makes itself.
+func (r *Runtime) isHoldfastName(name string) bool {
+	return doctor.Names{Namespaces: []string{r.Namespace}}.Role(name) != doctor.RoleForeign
 }
 
-func newTopologyCheck(r *root) *cobra.Command {
+func newTopologyCheck(r *Runtime) *cobra.Command {
 	return &cobra.Command{
 		Use:     "check MANIFEST…",
 		Short:   "Compare the manifests of all services with each other; needs no broker",
@@ -98,9 +98,9 @@ func newTopologyCheck(r *root) *cobra.Command {
 				}
 			}
 			if len(faults) > 0 {
-				return incomplete(english.Count(len(faults), "fault"))
+				return Incomplete(english.Count(len(faults), "fault"))
 			}
-			if !r.json() {
+			if !r.JSON() {
 				fmt.Fprintf(r.Stdout, "%s agree\n", english.Count(len(manifests), "manifest"))
 			}
 			return nil
@@ -108,19 +108,19 @@ func newTopologyCheck(r *root) *cobra.Command {
 	}
 }
 
-func (r *root) showFault(f topology.Fault) error {
-	if r.json() {
-		return r.emit(f)
+func (r *Runtime) showFault(f topology.Fault) error {
+	if r.JSON() {
+		return r.EmitJSON(f)
 	}
-	fmt.Fprintf(r.Stdout, "%s: %s\n", printable(f.Subject), printable(f.Summary))
+	fmt.Fprintf(r.Stdout, "%s: %s\n", Printable(f.Subject), Printable(f.Summary))
 	for _, line := range f.Evidence {
-		fmt.Fprintf(r.Stdout, "  %s\n", printable(line))
+		fmt.Fprintf(r.Stdout, "  %s\n", Printable(line))
 	}
-	_, err := fmt.Fprintf(r.Stdout, "  → %s\n", printable(f.Remedy))
+	_, err := fmt.Fprintf(r.Stdout, "  → %s\n", Printable(f.Remedy))
 	return err
 }
 
-func newTopologyDiff(r *root) *cobra.Command {
+func newTopologyDiff(r *Runtime) *cobra.Command {
 	var at topologyFlags
 	var prefix string
 	cmd := &cobra.Command{
@@ -138,11 +138,11 @@ func newTopologyDiff(r *root) *cobra.Command {
 			}
 			from, to := manifests[0].Declares, manifests[len(manifests)-1].Declares
 			if len(files) == 1 {
-				seen, err := r.seen(cmd.Context(), &at)
+				seen, err := r.loadTopology(cmd.Context(), &at)
 				if err != nil {
 					return err
 				}
-				from = seen.topology.Without(r.own).Of(prefix)
+				from = seen.topology.Without(r.isHoldfastName).Of(prefix)
 			}
 			return r.showChanges(topology.Diff(from, to))
 		},
@@ -152,10 +152,10 @@ func newTopologyDiff(r *root) *cobra.Command {
 	return cmd
 }
 
-func (r *root) showChanges(changes []topology.Change) error {
+func (r *Runtime) showChanges(changes []topology.Change) error {
 	for _, c := range changes {
-		if r.json() {
-			if err := r.emit(c); err != nil {
+		if r.JSON() {
+			if err := r.EmitJSON(c); err != nil {
 				return err
 			}
 			continue
@@ -164,21 +164,21 @@ func (r *root) showChanges(changes []topology.Change) error {
 		if c.What == topology.Changed {
 			line += " (406 at the next declaration, unless it is deleted first)"
 		}
-		fmt.Fprintln(r.Stdout, printable(line))
+		fmt.Fprintln(r.Stdout, Printable(line))
 		for _, d := range c.Details {
-			fmt.Fprintf(r.Stdout, "  %s\n", printable(d))
+			fmt.Fprintf(r.Stdout, "  %s\n", Printable(d))
 		}
 	}
 	if len(changes) > 0 {
-		return incomplete(english.Count(len(changes), "difference"))
+		return Incomplete(english.Count(len(changes), "difference"))
 	}
-	if !r.json() {
+	if !r.JSON() {
 		fmt.Fprintln(r.Stdout, "no difference")
 	}
 	return nil
 }
 
-func newTopologyGraph(r *root) *cobra.Command {
+func newTopologyGraph(r *Runtime) *cobra.Command {
 	var at topologyFlags
 	var format string
 	cmd := &cobra.Command{
@@ -189,12 +189,12 @@ func newTopologyGraph(r *root) *cobra.Command {
 			"hop is: confirmed, at-most-once, or a black hole.",
 		Example: "  holdfast topology graph > topology.mmd\n  holdfast topology graph --format dot manifests/*.json | dot -Tsvg > topology.svg",
 		RunE: func(cmd *cobra.Command, files []string) error {
-			t, rules, err := r.drawn(cmd.Context(), &at, files)
+			t, rules, err := r.topologyToDraw(cmd.Context(), &at, files)
 			if err != nil {
 				return err
 			}
 			if err := topology.Graph(r.Stdout, t, rules, topology.GraphFormat(format)); err != nil {
-				return asUsage(err)
+				return AsUsage(err)
 			}
 			return nil
 		},
@@ -204,9 +204,9 @@ func newTopologyGraph(r *root) *cobra.Command {
 	return cmd
 }
 
-func (r *root) drawn(ctx context.Context, at *topologyFlags, files []string) (topology.Topology, topology.Rules, error) {
+func (r *Runtime) topologyToDraw(ctx context.Context, at *topologyFlags, files []string) (topology.Topology, topology.Rules, error) {
 	if len(files) == 0 {
-		seen, err := r.seen(ctx, at)
+		seen, err := r.loadTopology(ctx, at)
 		return seen.topology, seen.rules, err
 	}
 	manifests, err := readManifests(files)
@@ -215,7 +215,7 @@ func (r *root) drawn(ctx context.Context, at *topologyFlags, files []string) (to
 	}
 	for _, m := range manifests {
 		if m.VHost != manifests[0].VHost {
-			return topology.Topology{}, topology.Rules{}, usagef("a graph shows one virtual host, but these manifests are for %q and %q", manifests[0].VHost, m.VHost)
+			return topology.Topology{}, topology.Rules{}, Usagef("a graph shows one virtual host, but these manifests are for %q and %q", manifests[0].VHost, m.VHost)
 		}
 	}
 	return topology.Join(manifests), topology.RulesOf(""), nil
@@ -226,12 +226,12 @@ func readManifests(files []string) (all []topology.Manifest, err error) {
 	for _, name := range files {
 		text, err := os.ReadFile(name)
 		if err != nil {
-			errs = append(errs, asUsage(err))
+			errs = append(errs, AsUsage(err))
 			continue
 		}
 		m, err := topology.Parse(text)
 		if err != nil {
-			errs = append(errs, asUsage(fmt.Errorf("%s: %w", name, err)))
+			errs = append(errs, AsUsage(fmt.Errorf("%s: %w", name, err)))
 			continue
 		}
 		all = append(all, m)

@@ -16,27 +16,27 @@ func TestGroup_moves_messages_without_a_record_only_from_a_named_queue(t *testin
 	f.sendPlain("orders.dlq")
 	group := " --group " + broker.Fingerprint("nothing says why it is here")
 	replay := "replay" + group + " --from orders.dlq --to-queue "
-	f.want(f.run("parked"), exitOK, replay+"QUEUE --dry-run")
-	f.want(f.run(strings.Fields("export"+group)...), exitOK, "exported 1")
+	f.want(f.run("parked"), ExitOK, replay+"QUEUE --dry-run")
+	f.want(f.run(strings.Fields("export"+group)...), ExitOK, "exported 1")
 	for _, verb := range []string{"replay --to-queue orders", "discard --yes", "export --remove --file " + filepath.Join(t.TempDir(), "out")} {
-		f.want(f.run(strings.Fields(verb+group)...), exitIncomplete, "no record of a failure", "--from orders.dlq")
-		f.depth("orders.dlq", 1)
+		f.want(f.run(strings.Fields(verb+group)...), ExitIncomplete, "no record of a failure", "--from orders.dlq")
+		f.wantDepth("orders.dlq", 1)
 	}
-	f.want(f.run(strings.Fields(replay+"orders")...), exitOK, "replayed 1")
+	f.want(f.run(strings.Fields(replay+"orders")...), ExitOK, "replayed 1")
 }
 
 func TestServe_check_points_from_ingest_to_dead_letters(t *testing.T) {
-	f, _ := configured(t, "brokers: {default: {queues: [orders]}}")
-	f.want(f.run("serve", "--ingest", "orders.dlq", "--check"), exitUsage, "list it under dead_letters")
+	f, _ := newFakeWithConfig(t, "brokers: {default: {queues: [orders]}}")
+	f.want(f.run("serve", "--ingest", "orders.dlq", "--check"), ExitUsage, "list it under dead_letters")
 }
 
 func TestParked_reads_a_queue_that_serve_refuses_on_the_broker(t *testing.T) {
-	f, _ := configured(t, "brokers: {default: {dead_letters: [mail]}}")
+	f, _ := newFakeWithConfig(t, "brokers: {default: {dead_letters: [mail]}}")
 	f.sendPlain("mail")
-	f.serving()("/health/ready", http.StatusServiceUnavailable, "live work")
+	f.startServe()("/health/ready", http.StatusServiceUnavailable, "live work")
 	testenv.Eventually(t, time.Minute, "the store knows of the refusal", func() bool {
 		r := f.run("store", "status", "--output", "json")
 		return strings.Contains(r.out, "live work")
 	})
-	f.want(f.run("parked", "--from", "mail"), exitOK, "1 message")
+	f.want(f.run("parked", "--from", "mail"), ExitOK, "1 message")
 }

@@ -12,33 +12,33 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
-// variables are those of the environment that have a URL when no flag does: the
+// Variables are those of the environment that have a URL when no flag does: the
 // first that is set. They are better than the flags, which other users of the
 // machine can see.
-type variables []string
+type Variables []string
 
 var (
-	brokerVariables     = variables{"HOLDFAST_BROKER", "AMQP_URL"}
-	storeVariables      = variables{"HOLDFAST_STORE", "DATABASE_URL"}
-	managementVariables = variables{"HOLDFAST_MANAGEMENT"}
-	prometheusVariables = variables{"HOLDFAST_PROMETHEUS"}
-	configVariables     = variables{"HOLDFAST_CONFIG"}
+	BrokerVariables     = Variables{"HOLDFAST_BROKER", "AMQP_URL"}
+	StoreVariables      = Variables{"HOLDFAST_STORE", "DATABASE_URL"}
+	ManagementVariables = Variables{"HOLDFAST_MANAGEMENT"}
+	PrometheusVariables = Variables{"HOLDFAST_PROMETHEUS"}
+	ConfigVariables     = Variables{"HOLDFAST_CONFIG"}
 )
 
-// credentials are what the clients of brokers and databases read by themselves.
-var credentials = variables{
+// credentialVariables are what the clients of brokers and databases read by themselves.
+var credentialVariables = Variables{
 	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_ACCESS_KEY", "AWS_SECRET_KEY", "AWS_SESSION_TOKEN", "AWS_WEB_IDENTITY_TOKEN_FILE",
 	"AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
 	"AWS_CONTAINER_AUTHORIZATION_TOKEN", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
 	"GOOGLE_APPLICATION_CREDENTIALS", "PGPASSWORD", "PGPASSFILE", "PGSSLPASSWORD",
 }
 
-// readURLFiles makes Getenv answer for HOLDFAST_BROKER with the content of the file in HOLDFAST_BROKER_FILE, and
+// ReadURLFiles makes Getenv answer for HOLDFAST_BROKER with the content of the file in HOLDFAST_BROKER_FILE, and
 // likewise for Holdfast's other URLs. The process's environment stays as it is, so no child inherits them.
 // DATABASE_URL_FILE and AMQP_URL_FILE may be meant for another program, and are not read.
-func (e *Env) readURLFiles() (mistakes error) {
+func (e *Env) ReadURLFiles() (mistakes error) {
 	getenv, urls := e.Getenv, map[string]string{}
-	for _, from := range []variables{brokerVariables, storeVariables, managementVariables, prometheusVariables} {
+	for _, from := range []Variables{BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables} {
 		url, err := e.urlInFile(from[0])
 		urls[from[0]], mistakes = url, errors.Join(mistakes, err)
 	}
@@ -66,8 +66,8 @@ func (e Env) urlInFile(name string) (string, error) {
 	return url, nil
 }
 
-// urlFrom is what a flag has or, without it, the first of the variables.
-func (e Env) urlFrom(flag string, from variables) string {
+// FlagOrEnv is what a flag has or, without it, the first of the variables.
+func (e Env) FlagOrEnv(flag string, from Variables) string {
 	for _, name := range from {
 		if flag == "" {
 			flag = e.Getenv(name)
@@ -76,20 +76,20 @@ func (e Env) urlFrom(flag string, from variables) string {
 	return strings.TrimSpace(flag)
 }
 
-// secret reports whether a variable can have a password or a key that Holdfast
+// IsSecretVariable reports whether a variable can have a password or a key that Holdfast
 // uses. A command that handles messages gets none of them unless it is told to.
-func secret(name string) bool {
+func IsSecretVariable(name string) bool {
 	return strings.HasPrefix(name, "HOLDFAST_") ||
-		slices.Contains(slices.Concat(brokerVariables, storeVariables, managementVariables, prometheusVariables, credentials), name)
+		slices.Contains(slices.Concat(BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables, credentialVariables), name)
 }
 
-const listenVariable = "HOLDFAST_LISTEN"
+const ListenVariable = "HOLDFAST_LISTEN"
 
-// listenAsSet gives the variable's address to a command that serves its health, unless a flag has another.
-func (e Env) listenAsSet(cmd *cobra.Command) error {
+// ApplyListenVariable gives the variable's address to a command that serves its health, unless a flag has another.
+func (e Env) ApplyListenVariable(cmd *cobra.Command) error {
 	flag := cmp.Or(cmd.Flags().Lookup("listen"), cmd.Flags().Lookup("health-addr"))
-	if flag == nil || flag.Changed || e.Getenv(listenVariable) == "" {
+	if flag == nil || flag.Changed || e.Getenv(ListenVariable) == "" {
 		return nil
 	}
-	return flag.Value.Set(e.Getenv(listenVariable))
+	return flag.Value.Set(e.Getenv(ListenVariable))
 }

@@ -30,7 +30,7 @@ func TestAURLComesFromAFile(t *testing.T) {
 			opened = cfg.URL
 			return open(ctx, cfg)
 		}
-		f.want(f.run(append([]string{"peek", "orders"}, flags...)...), exitOK)
+		f.want(f.run(append([]string{"peek", "orders"}, flags...)...), ExitOK)
 		if opened != want {
 			t.Errorf("opened %q, want %q", opened, want)
 		}
@@ -50,7 +50,7 @@ func TestAFileThatCannotBeUsedIsAMistake(t *testing.T) {
 			f := newFake(t)
 			vars["AMQP_URL"] = "amqp://another/"
 			f.env.Getenv = func(name string) string { return vars[name] }
-			f.want(f.run("peek", "orders"), exitUsage, want)
+			f.want(f.run("peek", "orders"), ExitUsage, want)
 		}
 	}
 }
@@ -62,5 +62,5 @@ func TestACommandGetsNeitherTheFileNorItsURL(t *testing.T) {
 	f.env.Getenv = os.Getenv
 	f.send(1)
 	r := f.run("consume", "--queue", "orders", "--exec", `echo "got <$HOLDFAST_BROKER_FILE$HOLDFAST_BROKER>" >&2; exit 65`, "--until-idle", "100ms")
-	f.want(r, exitOK, "parked 1", "got <>")
+	f.want(r, ExitOK, "parked 1", "got <>")
 }

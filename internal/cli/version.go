@@ -18,15 +18,15 @@ type versionLine struct {
 	Go      string `json:"go"`
 }
 
-func newVersion(r *root) *cobra.Command {
+func newVersion(r *Runtime) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Print the version, the commit and the Go version",
-		Args:  noArgs,
+		Args:  NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			v := thisVersion()
-			if r.json() {
-				return r.emit(v)
+			v := buildVersion()
+			if r.JSON() {
+				return r.EmitJSON(v)
 			}
 			_, err := fmt.Fprintf(r.Stdout, "holdfast %s, commit %s, %s\n", v.Version, v.Commit, v.Go)
 			return err
@@ -34,7 +34,7 @@ func newVersion(r *root) *cobra.Command {
 	}
 }
 
-func thisVersion() versionLine {
+func buildVersion() versionLine {
 	v := versionLine{Version: version, Commit: "unknown", Go: runtime.Version()}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

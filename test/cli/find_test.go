@@ -19,15 +19,15 @@ import (
 // TestFind knows neither which queues there are nor whose dead letters are in them, finds a
 // cause in two queues and sends it back to both.
 func TestFind(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.attach()
 		s.park(1, 12)
 		sources := []string{"billing-service.refunds", "billing-service.bills"}
-		s.ok(s.ch.ExchangeDeclare("dead", "fanout", true, false, false, false, nil))
+		s.must(s.ch.ExchangeDeclare("dead", "fanout", true, false, false, false, nil))
 		_, err := s.ch.QueueDeclare("letters", true, false, false, false, amqp.Table{"x-queue-type": "classic"})
-		s.ok(err)
-		s.ok(s.ch.QueueBind("letters", "", "dead", false, nil))
+		s.must(err)
+		s.must(s.ch.QueueBind("letters", "", "dead", false, nil))
 		for _, q := range sources {
 			s.declare(q, amqp.Table{"x-dead-letter-exchange": "dead"})
 			m := order("of "+q, "{}")
@@ -37,7 +37,7 @@ func TestFind(t *testing.T) {
 		}
 		s.wantDepth("letters", 2)
 
-		find := func(code int, contains []string, args ...string) *run {
+		find := func(code int, contains []string, args ...string) *commandRun {
 			t.Helper()
 			r, _ := s.startAs(s.admin, "\x00", append(args, "--management", s.broker.ManagementURL)...)
 			s.wait(r)
@@ -61,22 +61,22 @@ func TestFind(t *testing.T) {
 	})
 }
 
-// TestLook_into_a_closed_pipe is "holdfast export | head". A process that dies of SIGPIPE returns
+// TestBrowse_into_a_closed_pipe is "holdfast export | head". A process that dies of SIGPIPE returns
 // its messages out of order, and a quorum queue counts that against its delivery limit.
-func TestLook_into_a_closed_pipe(t *testing.T) {
-	onEach(t, func(s *scene) {
+func TestBrowse_into_a_closed_pipe(t *testing.T) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		const n = 300 // more than a look takes at once
 		s.declareSource(nil)
 		s.attach()
 		s.park(1, n)
 		reader, writer, err := os.Pipe()
-		s.ok(err)
+		s.must(err)
 		defer func() { _ = writer.Close() }()
-		s.ok(reader.Close())
-		r := &run{cmd: exec.Command(holdfast, "export", queue, "--namespace", namespace), errOut: &lines{}}
+		s.must(reader.Close())
+		r := &commandRun{cmd: exec.Command(holdfast, "export", queue, "--namespace", namespace), errOut: &notifyingWriter{}}
 		r.cmd.Env = append(os.Environ(), "HOLDFAST_BROKER="+s.url)
 		r.cmd.Stdout, r.cmd.Stderr = writer, r.errOut
-		s.ok(r.cmd.Start())
+		s.must(r.cmd.Start())
 		s.wait(r)
 		s.want(r, 141)
 		if said := r.errOut.buf.String(); strings.Contains(said, "broken pipe") {
@@ -86,12 +86,12 @@ func TestLook_into_a_closed_pipe(t *testing.T) {
 	})
 }
 
-// TestLook_stopped_while_nobody_reads is "holdfast export | less" with Ctrl-C, or with a terminal that hangs up.
-func TestLook_stopped_while_nobody_reads(t *testing.T) {
+// TestBrowse_stopped_while_nobody_reads is "holdfast export | less" with Ctrl-C, or with a terminal that hangs up.
+func TestBrowse_stopped_while_nobody_reads(t *testing.T) {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP) // under nohup(1), the command would otherwise ignore it
 	t.Cleanup(func() { signal.Stop(hangups) })
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		const n = 300 // more than a look takes at once
 		s.declareSource(nil)
 		s.attach()
@@ -101,17 +101,17 @@ func TestLook_stopped_while_nobody_reads(t *testing.T) {
 		s.park(2, n)
 		for _, stop := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
 			s.wantDepth(parked, n)
-			r := &run{cmd: exec.Command(holdfast, "export", queue, "--namespace", namespace), errOut: &lines{}}
+			r := &commandRun{cmd: exec.Command(holdfast, "export", queue, "--namespace", namespace), errOut: &notifyingWriter{}}
 			r.cmd.Env = append(os.Environ(), "HOLDFAST_BROKER="+s.url)
 			r.cmd.Stderr = r.errOut
 			pipe, err := r.cmd.StdoutPipe()
-			s.ok(err)
-			s.ok(r.cmd.Start())
+			s.must(err)
+			s.must(r.cmd.Start())
 			s.t.Cleanup(func() { _ = r.cmd.Process.Kill() })
 			reader := bufio.NewReader(pipe)
 			_, err = reader.Peek(1)
-			s.ok(err)
-			s.ok(r.cmd.Process.Signal(stop))
+			s.must(err)
+			s.must(r.cmd.Process.Signal(stop))
 			s.wantDepth(parked, n)
 			if line, err := io.ReadAll(reader); err != nil || !json.Valid(line) {
 				s.t.Errorf("%v: the line that it had begun is not whole (%v)", stop, err)
@@ -124,7 +124,7 @@ func TestLook_stopped_while_nobody_reads(t *testing.T) {
 }
 
 // wantOrder takes the parked messages, which must be order-1 to order-n.
-func (s *scene) wantOrder(n int) {
+func (s *fixture) wantOrder(n int) {
 	s.t.Helper()
 	s.wantDepth(parked, n)
 	for i, m := range s.drain(parked) {
@@ -135,12 +135,12 @@ func (s *scene) wantOrder(n int) {
 }
 
 // reject takes the message of a queue and rejects it.
-func (s *scene) reject(name string) {
+func (s *fixture) reject(name string) {
 	s.t.Helper()
 	m, ok, err := s.ch.Get(name, false)
-	s.ok(err)
+	s.must(err)
 	if !ok {
 		s.t.Fatalf("%s has no message", name)
 	}
-	s.ok(m.Nack(false, false))
+	s.must(m.Nack(false, false))
 }

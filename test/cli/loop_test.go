@@ -13,14 +13,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// loop is a service that retries by hand, and counts in a header of its own.
-type loop struct {
+// retryLoopService is a service that retries by hand, and counts in a header of its own.
+type retryLoopService struct {
 	work, delay, dead string
 	queueTTL, api     bool
 	recounts          bool // it removes its counter when it gives up
 }
 
-func (l loop) declare(s *scene) {
+func (l retryLoopService) declare(s *fixture) {
 	args := amqp.Table{"x-queue-type": "classic", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": l.work}
 	if l.queueTTL {
 		args["x-message-ttl"] = int32(10)
@@ -31,7 +31,7 @@ func (l loop) declare(s *scene) {
 }
 
 // fail fails every delivery, until it has given up on n messages.
-func (l loop) fail(s *scene, n int) {
+func (l retryLoopService) fail(s *fixture, n int) {
 	s.t.Helper()
 	testenv.Eventually(s.t, within, "the service gives up", func() bool {
 		for _, d := range s.drain(l.work) {
@@ -53,7 +53,7 @@ func (l loop) fail(s *scene, n int) {
 }
 
 // withAPI runs a command as the administrator.
-func (s *scene) withAPI(api string, args ...string) *run {
+func (s *fixture) withAPI(api string, args ...string) *commandRun {
 	s.t.Helper()
 	s.env = []string{"HOLDFAST_MANAGEMENT=" + api}
 	r, _ := s.startAs(s.admin, "\x00", args...)
@@ -61,8 +61,8 @@ func (s *scene) withAPI(api string, args ...string) *run {
 	return r
 }
 
-// suggested returns the replay that parked has printed, without --dry-run.
-func (s *scene) suggested(r *run) []string {
+// suggestedReplay returns the replay that parked has printed, without --dry-run.
+func (s *fixture) suggestedReplay(r *commandRun) []string {
 	s.t.Helper()
 	_, rest, found := strings.Cut(r.errOut.buf.String(), "holdfast replay ")
 	if !found {
@@ -75,8 +75,8 @@ func (s *scene) suggested(r *run) []string {
 func TestHandBuiltLoop_gets_each_message_back_once(t *testing.T) {
 	noAPI := httptest.NewServer(http.NotFoundHandler())
 	defer noAPI.Close()
-	onEach(t, func(s *scene) {
-		for _, l := range []loop{
+	onEachRabbitMQ(t, func(s *fixture) {
+		for _, l := range []retryLoopService{
 			{work: "orders", delay: "orders.retry", dead: "orders.dlq"},
 			{work: "bills", delay: "bills-wait-10ms", dead: "bills-failed", queueTTL: true, recounts: true},
 			{work: "mail", delay: "later", dead: "failed", api: true},
@@ -90,7 +90,7 @@ func TestHandBuiltLoop_gets_each_message_back_once(t *testing.T) {
 			s.publish("", l.work, order("a", "1"), order("b", "2"), order("c", "3"))
 			for range 2 {
 				l.fail(s, 3)
-				replay := append(s.suggested(s.withAPI(api, look...)), "--rate", "100")
+				replay := append(s.suggestedReplay(s.withAPI(api, look...)), "--rate", "100")
 				if s.want(s.withAPI(api, replay...), 0, "to queue "+l.work+"\n", "replayed 3, kept 0"); s.t.Failed() {
 					return
 				}
@@ -107,21 +107,21 @@ func TestHandBuiltLoop_gets_each_message_back_once(t *testing.T) {
 }
 
 func TestFanout_copies_are_replayed_once(t *testing.T) {
-	onEach(t, func(s *scene) {
-		s.ok(s.ch.ExchangeDeclare("dlx", "fanout", true, false, false, false, nil))
+	onEachRabbitMQ(t, func(s *fixture) {
+		s.must(s.ch.ExchangeDeclare("dlx", "fanout", true, false, false, false, nil))
 		for _, q := range []string{"mail", "pay"} {
 			s.declare(q, amqp.Table{"x-queue-type": "classic", "x-dead-letter-exchange": "dlx"})
 			s.declare(q+".dlq", amqp.Table{"x-queue-type": "classic"})
-			s.ok(s.ch.QueueBind(q+".dlq", q, "dlx", false, nil))
+			s.must(s.ch.QueueBind(q+".dlq", q, "dlx", false, nil))
 		}
 		s.publish("", "pay", order("", "1"))
 		d, _, err := s.ch.Get("pay", false)
-		s.ok(err)
-		s.ok(d.Reject(false))
+		s.must(err)
+		s.must(d.Reject(false))
 		s.wantDepth("mail.dlq", 1)
 		s.wantDepth("pay.dlq", 1)
 		api := s.broker.ManagementURL
-		replay := s.suggested(s.withAPI(api, "parked"))
+		replay := s.suggestedReplay(s.withAPI(api, "parked"))
 		s.want(s.withAPI(api, replay[:3:3]...), 1, "nothing was replayed", "--from pay.dlq")
 		s.want(s.withAPI(api, "replay", "pay", "--from", "pay.dlq", "--key", "p*", "--dry-run"), 0, "also go to mail.dlq", "peek --key 'p*' --from mail.dlq")
 		replayed := s.withAPI(api, replay...)

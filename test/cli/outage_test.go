@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// target is a service that can be away. It remembers what it has done.
-type target struct {
+// httpService is a service that can be away. It remembers what it has done.
+type httpService struct {
 	t       *testing.T
 	address string
 
@@ -26,13 +26,13 @@ type target struct {
 	done   map[string]string // the attempt at which a message was done, by its id
 }
 
-func newTarget(t *testing.T) *target {
-	s := &target{t: t, address: testenv.FreeAddress(t), done: map[string]string{}}
-	t.Cleanup(s.die)
+func newHTTPService(t *testing.T) *httpService {
+	s := &httpService{t: t, address: testenv.FreeAddress(t), done: map[string]string{}}
+	t.Cleanup(s.crash)
 	return s
 }
 
-func (s *target) start() {
+func (s *httpService) start() {
 	s.t.Helper()
 	l, err := net.Listen("tcp", s.address)
 	if err != nil {
@@ -45,8 +45,8 @@ func (s *target) start() {
 	go func() { _ = server.Serve(l) }()
 }
 
-// die ends the service as a crash does, with all that it is working on.
-func (s *target) die() {
+// crash ends the service as a crash does, with all that it is working on.
+func (s *httpService) crash() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.server != nil {
@@ -55,19 +55,19 @@ func (s *target) die() {
 	}
 }
 
-func (s *target) away() bool {
+func (s *httpService) away() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.server == nil
 }
 
-func (s *target) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *httpService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	id := r.Header.Get("Holdfast-Message-Id")
 	switch {
 	case r.Method != http.MethodPost:
 		w.WriteHeader(http.StatusMethodNotAllowed)
 	case id == "killer":
-		s.die()
+		s.crash()
 	default:
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -82,8 +82,8 @@ func orders(n int) (all []amqp.Publishing) {
 	return all
 }
 
-// unready is why a sidecar is not ready, and empty while it is, or cannot be asked.
-func unready(address string) string {
+// notReadyReason is why a sidecar is not ready, and empty while it is, or cannot be asked.
+func notReadyReason(address string) string {
 	resp, err := http.Get("http://" + address + "/ready")
 	if err != nil {
 		return ""
@@ -97,13 +97,13 @@ func unready(address string) string {
 }
 
 func TestSidecar_sits_out_an_outage(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.publish("shop", "orders.created", orders(1000)...)
-		service, health := newTarget(t), testenv.FreeAddress(t)
+		service, health := newHTTPService(t), testenv.FreeAddress(t)
 		r, _ := s.start("\x00", "consume", "--queue", queue, "--http", "http://"+service.address, "--concurrency", "20",
 			"--health-addr", health, "--until-idle", "2s")
-		s.eventually(func() bool { return unready(health) == "outage" })
+		s.eventually(func() bool { return notReadyReason(health) == "outage" })
 		s.wantDepth(queue, 1000) // all went back
 		service.start()
 		s.wait(r)
@@ -121,16 +121,16 @@ func TestSidecar_sits_out_an_outage(t *testing.T) {
 }
 
 func TestSidecar_waits_for_its_command(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.publish("shop", "orders.created", orders(200)...)
 		command, health := filepath.Join(t.TempDir(), "handle-order"), testenv.FreeAddress(t)
 		r, _ := s.start("\x00", "consume", "--queue", queue, "--exec", command+" --fast", "--concurrency", "4",
 			"--health-addr", health, "--until-idle", "2s")
-		s.eventually(func() bool { return unready(health) == "outage" })
+		s.eventually(func() bool { return notReadyReason(health) == "outage" })
 		s.wantDepth(queue, 200)
-		s.ok(os.WriteFile(command+".new", []byte("#!/bin/sh\n[ \"$HOLDFAST_ATTEMPT\" = 1 ]\n"), 0o700))
-		s.ok(os.Rename(command+".new", command))
+		s.must(os.WriteFile(command+".new", []byte("#!/bin/sh\n[ \"$HOLDFAST_ATTEMPT\" = 1 ]\n"), 0o700))
+		s.must(os.Rename(command+".new", command))
 		s.wait(r)
 		s.want(r, 0, "done 200, delayed 0, held 0, parked 0")
 	})
@@ -138,18 +138,18 @@ func TestSidecar_waits_for_its_command(t *testing.T) {
 
 // TestSidecar_parks_what_kills_its_target, and nothing else.
 func TestSidecar_parks_what_kills_its_target(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		all := orders(50)
 		s.publish("shop", "orders.created", append(all[:10:10], append([]amqp.Publishing{order("killer", "{}")}, all[10:]...)...)...)
-		service, health := newTarget(t), testenv.FreeAddress(t)
+		service, health := newHTTPService(t), testenv.FreeAddress(t)
 		service.start()
 		r, _ := s.start("\x00", "consume", "--queue", queue, "--http", "http://"+service.address, "--concurrency", "8",
 			"--health-addr", health, "--ladder", "100ms,200ms,300ms,400ms", "--until-idle", "2s")
 		ended := make(chan struct{})
 		go func() { defer close(ended); s.wait(r) }()
 		s.eventually(func() bool { // whoever supervises the service starts it again
-			if service.away() && unready(health) == "outage" {
+			if service.away() && notReadyReason(health) == "outage" {
 				service.start()
 			}
 			select {

@@ -20,13 +20,13 @@ import (
 // attach lets a consumer declare what it needs, and goes: the parked queue is
 // then as in real life, without a delivery limit. A quorum queue of RabbitMQ 4
 // that sets none has one of 20, and each killed replay counts.
-func (s *scene) attach() {
+func (s *fixture) attach() {
 	s.t.Helper()
 	s.want(s.holdfast("consume", "--queue", queue, "--exec", "exit 0", "--until-idle", "10ms"), 0, "received 0")
 }
 
 // park parks the orders from first to last.
-func (s *scene) park(first, last int) {
+func (s *fixture) park(first, last int) {
 	s.t.Helper()
 	var all []amqp.Publishing
 	for i := first; i <= last; i++ {
@@ -46,13 +46,13 @@ func TestReplay_killed_at_any_point(t *testing.T) {
 	if n, err := strconv.Atoi(os.Getenv("HOLDFAST_KILLS")); err == nil {
 		kills, early = n, math.MaxInt
 	}
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		seed := uint64(time.Now().UnixNano())
 		random := rand.New(rand.NewPCG(seed, seed))
 		s.t.Logf("seed %d", seed)
 		s.declareSource(nil)
 		s.attach()
-		had := s.declared()
+		had := s.declaredNames()
 		for _, run := range []struct{ messages, rate int }{{1000, 0}, {200, 0}, {10, 0}, {1000, 20}, {200, 20}, {10, 20}} {
 			args, most := []string{"replay", queue}, run.messages
 			if run.rate > 0 {
@@ -69,33 +69,33 @@ func TestReplay_killed_at_any_point(t *testing.T) {
 				}
 			}
 		}
-		if has := s.declared(); !slices.Equal(slices.DeleteFunc(has, func(name string) bool { return name == namespace+".replay."+queue }), had) {
+		if has := s.declaredNames(); !slices.Equal(slices.DeleteFunc(has, func(name string) bool { return name == namespace+".replay."+queue }), had) {
 			s.t.Errorf("there is %q, and there was %q", has, had)
 		}
 	})
 }
 
 // kill starts a command that moves messages and kills it a while after so many have arrived.
-func (s *scene) kill(moved int, after time.Duration, args ...string) {
+func (s *fixture) kill(moved int, after time.Duration, args ...string) {
 	s.t.Helper()
 	r, _ := s.start("\x00", args...)
 	s.eventually(func() bool {
 		q, err := s.ch.QueueDeclarePassive(queue, true, false, false, false, nil)
-		s.ok(err)
+		s.must(err)
 		return q.Messages >= moved
 	})
 	<-time.After(after) // the random point itself, and no wait for anything
-	s.ok(r.cmd.Process.Kill())
+	s.must(r.cmd.Process.Kill())
 	s.wait(r)
 }
 
 // reconcile empties both queues once nobody has any of their messages, and counts those
 // that were moved, those that were there twice, and those that were nowhere.
-func (s *scene) reconcile(messages int) (moved, twice, lost int) {
+func (s *fixture) reconcile(messages int) (moved, twice, lost int) {
 	s.t.Helper()
 	s.eventually(func() bool {
 		q, err := s.ch.QueueDeclarePassive(parked, true, false, false, false, nil)
-		s.ok(err)
+		s.must(err)
 		return q.Consumers == 0 && q.Messages+s.depth(queue) >= messages
 	})
 	at := map[string]int{}
@@ -115,8 +115,8 @@ func (s *scene) reconcile(messages int) (moved, twice, lost int) {
 	return moved, twice, messages - len(at)
 }
 
-// declared are the names of all queues and exchanges.
-func (s *scene) declared() (names []string) {
+// declaredNames are the names of all queues and exchanges.
+func (s *fixture) declaredNames() (names []string) {
 	s.t.Helper()
 	vhost := s.admin[strings.LastIndex(s.admin, "/")+1:]
 	for _, kind := range []string{"queues/", "exchanges/"} {
@@ -132,7 +132,7 @@ func (s *scene) declared() (names []string) {
 }
 
 func TestReplay_stops_cleanly_at_a_signal(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.attach()
 		s.park(1, 100)
@@ -140,7 +140,7 @@ func TestReplay_stops_cleanly_at_a_signal(t *testing.T) {
 		r, moving := s.start("replaying", "replay", queue, "--rate", "20")
 		<-moving
 		s.eventually(func() bool { return s.depth(queue) >= 3 })
-		s.ok(r.cmd.Process.Signal(syscall.SIGINT))
+		s.must(r.cmd.Process.Signal(syscall.SIGINT))
 		s.wait(r)
 		s.want(r, 1, "stopped after ", "run the same command again to continue")
 		moved := s.depth(queue)
@@ -155,10 +155,10 @@ func TestReplay_stops_cleanly_at_a_signal(t *testing.T) {
 // the broker moved it, under a rewritten key.
 func TestReplay_from_a_plain_dead_letter_queue(t *testing.T) {
 	const dlq = "billing-service.orders.dlq"
-	onEach(t, func(s *scene) {
-		s.ok(s.ch.ExchangeDeclare("billing-service.dlx", "direct", true, false, false, false, nil))
+	onEachRabbitMQ(t, func(s *fixture) {
+		s.must(s.ch.ExchangeDeclare("billing-service.dlx", "direct", true, false, false, false, nil))
 		s.declare(dlq, nil)
-		s.ok(s.ch.QueueBind(dlq, "dead-letter", "billing-service.dlx", false, nil))
+		s.must(s.ch.QueueBind(dlq, "dead-letter", "billing-service.dlx", false, nil))
 		s.declareSource(amqp.Table{"x-dead-letter-exchange": "billing-service.dlx", "x-dead-letter-routing-key": "dead-letter"})
 		s.publish("shop", "orders.created", order("o-1", "1"), order("o-2", "2"))
 		s.publish("shop", "orders.invited", order("o-3", "a token"))
@@ -195,14 +195,14 @@ func TestReplay_from_a_plain_dead_letter_queue(t *testing.T) {
 }
 
 // rejectAll is the service's consumer before Holdfast.
-func (s *scene) rejectAll(name string, n int) {
+func (s *fixture) rejectAll(name string, n int) {
 	s.t.Helper()
 	for range n {
 		s.eventually(func() bool {
 			m, ok, err := s.ch.Get(name, false)
-			s.ok(err)
+			s.must(err)
 			if ok {
-				s.ok(m.Nack(false, false))
+				s.must(m.Nack(false, false))
 			}
 			return ok
 		})
@@ -210,7 +210,7 @@ func (s *scene) rejectAll(name string, n int) {
 }
 
 func TestReplay_to_origin_needs_the_right_to_it(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.attach()
 		s.park(1, 1)
@@ -225,7 +225,7 @@ func TestReplay_to_origin_needs_the_right_to_it(t *testing.T) {
 		// The dry run finds what the replay would.
 		s.park(2, 2)
 		s.wantDepth(parked, 1)
-		s.ok(s.ch.ExchangeDelete("shop", false, false))
+		s.must(s.ch.ExchangeDelete("shop", false, false))
 		for _, dry := range []string{"--dry-run", "--dry-run=false"} {
 			r, _ := s.startAs(s.admin, "\x00", "replay", queue, "--to", "origin", dry)
 			s.wait(r)
@@ -236,7 +236,7 @@ func TestReplay_to_origin_needs_the_right_to_it(t *testing.T) {
 }
 
 func TestUnreachable(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declare(parked, nil)
 		at := strings.LastIndex(s.url, "@")
 		wrong := s.url[:at] + "x" + s.url[at:]
@@ -255,7 +255,7 @@ func TestUnreachable(t *testing.T) {
 
 // TestReplay_waits_for_what_becomes_of_each, as the service's own user, while its sidecar works.
 func TestReplay_waits_for_what_becomes_of_each(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.attach()
 		s.park(1, 20)
@@ -267,27 +267,27 @@ func TestReplay_waits_for_what_becomes_of_each(t *testing.T) {
 		s.want(r, 5, "of 20 messages: processed 18, failed again for the same reason 1, failed for another reason 1, no news 0",
 			"capture-order-7 failed for another reason", "no such customer", "capture-order-8 failed again for the same reason", "next: holdfast show --namespace "+namespace+" "+queue+" capture-order-7")
 		s.want(s.holdfast("replay", queue, "--wait", "--output", "json"), 4, `"ends":{"failed_again":2}`)
-		s.ok(consumer.cmd.Process.Signal(syscall.SIGTERM))
+		s.must(consumer.cmd.Process.Signal(syscall.SIGTERM))
 		s.wait(consumer)
 	})
 }
 
 // TestReplay_while_somebody_else_has_them in hand, as a look does: the broker counts them for nobody else.
 func TestReplay_while_somebody_else_has_them(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.attach()
 		s.park(1, 3)
 		s.wantDepth(parked, 3)
 		look, err := s.conn.Channel()
-		s.ok(err)
+		s.must(err)
 		_, err = look.Consume(parked, "", false, false, false, false, nil)
-		s.ok(err)
+		s.must(err)
 		s.wantDepth(parked, 0)
 		for _, verb := range []string{"replay", "discard", "export"} {
 			s.want(s.holdfast(verb, queue), 1, "somebody else has messages of "+parked+" in hand", "run the same command again")
 		}
-		s.ok(look.Close())
+		s.must(look.Close())
 		s.wantDepth(parked, 3)
 		s.want(s.holdfast("replay", queue), 0, "replayed 3, kept 0")
 	})
@@ -297,14 +297,14 @@ func TestReplay_while_somebody_else_has_them(t *testing.T) {
 // that fails again remembers the queue that they chose.
 func TestReplay_from_an_error_queue(t *testing.T) {
 	const failed = "billing-service.orders_error"
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.declare(failed, amqp.Table{"x-queue-type": "classic"})
 		s.publish("", failed, order("o-1", "1"))
 		ch, err := s.conn.Channel()
-		s.ok(err)
+		s.must(err)
 		orders, err := ch.Consume(queue, "", true, false, false, false, nil)
-		s.ok(err)
+		s.must(err)
 		go func() {
 			for m := range orders {
 				_ = ch.Publish("", failed, false, false, amqp.Publishing{MessageId: m.MessageId, Body: m.Body, Headers: m.Headers})
@@ -319,16 +319,16 @@ func TestReplay_from_an_error_queue(t *testing.T) {
 
 // TestReplay_asks_before_it_overflows_a_queue: the driver sees neither of these limits, and RabbitMQ confirms each copy.
 func TestReplay_asks_before_it_overflows_a_queue(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.attach()
 		s.park(1, 12)
 		s.declare("short", nil)
 		s.declare("small", amqp.Table{"x-max-length-bytes": int32(3 * len(parkedOrder("order-12").Body))})
 		u, err := url.Parse(s.admin)
-		s.ok(err)
+		s.must(err)
 		s.broker.Management(s.t, http.MethodPut, "/api/policies"+u.Path+"/short", map[string]any{"pattern": "^short$", "definition": map[string]any{"max-length": 3}}, nil)
-		replay := func(to string, args ...string) *run {
+		replay := func(to string, args ...string) *commandRun {
 			r, _ := s.startAs(s.admin, "\x00", append([]string{"replay", queue, "--to-queue", to, "--management", s.broker.ManagementURL}, args...)...)
 			s.wait(r)
 			return r
@@ -347,11 +347,11 @@ func TestReplay_asks_before_it_overflows_a_queue(t *testing.T) {
 
 // TestReplay_relies_on_the_driver_only_for_a_length_that_it_knows: RabbitMQ cuts off an answer with long names.
 func TestReplay_relies_on_the_driver_only_for_a_length_that_it_knows(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.attach()
 		s.park(1, 9)
-		replay := func(to string) *run {
+		replay := func(to string) *commandRun {
 			s.declare(to, amqp.Table{"x-max-length": 3, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": to + ".dlq"})
 			r, _ := s.startAs(s.admin, "\x00", "replay", queue, "--to-queue", to, "--management", s.broker.ManagementURL)
 			s.wait(r)
@@ -365,13 +365,13 @@ func TestReplay_relies_on_the_driver_only_for_a_length_that_it_knows(t *testing.
 
 // A consumer believes a capture only if it comes back through its own namespace.
 func TestMessagesOfAnotherNamespace(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		const other, hold = "billing-service.other", queue + ".hold"
 		s.declareSource(nil)
 		s.attach()
-		s.ok(s.ch.ExchangeDeclare(other, "direct", true, false, false, false, nil))
+		s.must(s.ch.ExchangeDeclare(other, "direct", true, false, false, false, nil))
 		for _, place := range []string{hold, parked} {
-			s.ok(s.ch.QueueBind(place, place, other, false, nil))
+			s.must(s.ch.QueueBind(place, place, other, false, nil))
 			s.publish(other, place, parkedOrder("theirs"))
 			s.publish(namespace, place, parkedOrder("ours"))
 		}
@@ -391,12 +391,12 @@ func TestMessagesOfAnotherNamespace(t *testing.T) {
 }
 
 func TestDeadLettersInTheParkedQueueHaveNoNamespace(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		const dead = "billing-service.dead"
 		s.declareSource(amqp.Table{"x-dead-letter-exchange": dead, "x-dead-letter-routing-key": parked})
 		s.attach()
-		s.ok(s.ch.ExchangeDeclare(dead, "direct", true, false, false, false, nil))
-		s.ok(s.ch.QueueBind(parked, parked, dead, false, nil))
+		s.must(s.ch.ExchangeDeclare(dead, "direct", true, false, false, false, nil))
+		s.must(s.ch.QueueBind(parked, parked, dead, false, nil))
 		retried := parkedOrder("retried")
 		delete(retried.Headers, "x-holdfast-reason")
 		retried.Expiration = "0"
@@ -410,10 +410,10 @@ func TestDeadLettersInTheParkedQueueHaveNoNamespace(t *testing.T) {
 }
 
 func TestReplayWarnsOfALibraryThatRetriesThroughItsExchange(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		const dead, warning = "billing-service.dead", "needs write on the exchange <namespace>.replay." + queue
 		_, err := s.ch.QueueDeclare(dead, true, false, false, false, nil)
-		s.ok(err)
+		s.must(err)
 		s.declareSource(amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
 		for id, headers := range map[string]amqp.Table{"comq": {"x-attempt": 5}, "Celery": {"task": "charge", "lang": "py"}, "plain": nil} {
 			s.publish("", queue, amqp.Publishing{MessageId: id, Headers: headers, Expiration: "0"})

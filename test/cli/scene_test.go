@@ -24,10 +24,10 @@ const (
 	within = 60 * time.Second
 )
 
-// scene is a virtual host with an administrator, who plays producers and
+// fixture is a virtual host with an administrator, who plays producers and
 // looks at the outcome, and a service account that has the rights of one
 // service and no more. The commands run as the service account.
-type scene struct {
+type fixture struct {
 	t      *testing.T
 	broker testenv.RabbitMQ
 	name   string // of the broker
@@ -38,11 +38,11 @@ type scene struct {
 	ch     *amqp.Channel
 }
 
-// onEach runs test on every RabbitMQ that is there.
-func onEach(t *testing.T, test func(s *scene)) {
+// onEachRabbitMQ runs test on every RabbitMQ that is there.
+func onEachRabbitMQ(t *testing.T, test func(s *fixture)) {
 	t.Helper()
 	testenv.EachRabbitMQ(t, func(t *testing.T, r testenv.RabbitMQ) {
-		s := &scene{t: t, broker: r, name: r.Name, admin: r.VHost(t)}
+		s := &fixture{t: t, broker: r, name: r.Name, admin: r.VHost(t)}
 		only := `^(billing-service\..*)$`
 		s.url = r.User(t, s.admin, "billing-service", only, only, only)
 		s.dial()
@@ -50,7 +50,7 @@ func onEach(t *testing.T, test func(s *scene)) {
 	})
 }
 
-func (s *scene) dial() {
+func (s *fixture) dial() {
 	s.t.Helper()
 	var err error
 	if s.conn, err = amqp.Dial(s.admin); err != nil {
@@ -65,7 +65,7 @@ func (s *scene) dial() {
 	}
 }
 
-func (s *scene) ok(err error) {
+func (s *fixture) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
@@ -73,34 +73,34 @@ func (s *scene) ok(err error) {
 }
 
 // declare makes a quorum queue.
-func (s *scene) declare(name string, args amqp.Table) {
+func (s *fixture) declare(name string, args amqp.Table) {
 	s.t.Helper()
 	table := amqp.Table{"x-queue-type": "quorum"}
 	for k, v := range args {
 		table[k] = v
 	}
 	_, err := s.ch.QueueDeclare(name, true, false, false, false, table)
-	s.ok(err)
+	s.must(err)
 }
 
 // declareSource makes the service's queue, bound to an exchange that is not
 // the service's.
-func (s *scene) declareSource(args amqp.Table) {
+func (s *fixture) declareSource(args amqp.Table) {
 	s.t.Helper()
 	s.declare(queue, args)
-	s.ok(s.ch.ExchangeDeclare("shop", "topic", true, false, false, false, nil))
-	s.ok(s.ch.QueueBind(queue, "orders.*", "shop", false, nil))
+	s.must(s.ch.ExchangeDeclare("shop", "topic", true, false, false, false, nil))
+	s.must(s.ch.QueueBind(queue, "orders.*", "shop", false, nil))
 }
 
 // publish sends messages and waits until the broker has all of them.
-func (s *scene) publish(exchange, key string, messages ...amqp.Publishing) {
+func (s *fixture) publish(exchange, key string, messages ...amqp.Publishing) {
 	s.t.Helper()
 	var last *amqp.DeferredConfirmation
 	for _, m := range messages {
 		m.DeliveryMode = amqp.Persistent
 		var err error
 		last, err = s.ch.PublishWithDeferredConfirm(exchange, key, true, false, m)
-		s.ok(err)
+		s.must(err)
 	}
 	ctx, cancel := context.WithTimeout(s.t.Context(), within)
 	defer cancel()
@@ -126,15 +126,15 @@ func parkedOrder(id string) amqp.Publishing {
 }
 
 // drain takes everything out of a queue, without disturbing a later look.
-func (s *scene) drain(name string) []amqp.Delivery {
+func (s *fixture) drain(name string) []amqp.Delivery {
 	s.t.Helper()
 	var out []amqp.Delivery
 	ch, err := s.conn.Channel()
-	s.ok(err)
+	s.must(err)
 	defer func() { _ = ch.Close() }()
 	for {
 		m, ok, err := ch.Get(name, true)
-		s.ok(err)
+		s.must(err)
 		if !ok {
 			return out
 		}
@@ -142,37 +142,37 @@ func (s *scene) drain(name string) []amqp.Delivery {
 	}
 }
 
-func (s *scene) depth(name string) int {
+func (s *fixture) depth(name string) int {
 	s.t.Helper()
 	ch, err := s.conn.Channel()
-	s.ok(err)
+	s.must(err)
 	defer func() { _ = ch.Close() }()
 	q, err := ch.QueueDeclarePassive(name, true, false, false, false, nil)
-	s.ok(err)
+	s.must(err)
 	return q.Messages
 }
 
-func (s *scene) wantDepth(name string, want int) {
+func (s *fixture) wantDepth(name string, want int) {
 	s.t.Helper()
 	testenv.Eventually(s.t, within, name+" holds what it should", func() bool { return s.depth(name) == want })
 }
 
-// run is one run of the command.
-type run struct {
+// commandRun is one run of the command.
+type commandRun struct {
 	cmd    *exec.Cmd
 	out    bytes.Buffer
-	errOut *lines
+	errOut *notifyingWriter
 	code   int
 }
 
-// lines is a stderr that tells when a text appeared in it.
-type lines struct {
+// notifyingWriter is a stderr that tells when a text appeared in it.
+type notifyingWriter struct {
 	buf  bytes.Buffer
 	text string
 	seen chan struct{}
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *notifyingWriter) Write(p []byte) (int, error) {
 	n, err := l.buf.Write(p)
 	if l.seen != nil && strings.Contains(l.buf.String(), l.text) {
 		close(l.seen)
@@ -183,19 +183,19 @@ func (l *lines) Write(p []byte) (int, error) {
 
 // start starts the command as the service account; await is a text on stderr
 // for which until is closed.
-func (s *scene) start(await string, args ...string) (r *run, until <-chan struct{}) {
+func (s *fixture) start(await string, args ...string) (r *commandRun, until <-chan struct{}) {
 	s.t.Helper()
 	return s.startAs(s.url, await, args...)
 }
 
-func (s *scene) startAs(url, await string, args ...string) (r *run, until <-chan struct{}) {
+func (s *fixture) startAs(url, await string, args ...string) (r *commandRun, until <-chan struct{}) {
 	s.t.Helper()
 	seen := make(chan struct{})
-	r = &run{cmd: exec.Command(holdfast, append(args, "--namespace", namespace)...), errOut: &lines{text: await, seen: seen}}
+	r = &commandRun{cmd: exec.Command(holdfast, append(args, "--namespace", namespace)...), errOut: &notifyingWriter{text: await, seen: seen}}
 	r.cmd.Env = append(os.Environ(), "HOLDFAST_BROKER="+url, "AMQP_URL=")
 	r.cmd.Env = append(r.cmd.Env, s.env...)
 	r.cmd.Stdout, r.cmd.Stderr = &r.out, r.errOut
-	s.ok(r.cmd.Start())
+	s.must(r.cmd.Start())
 	// A test that fails must not leave a consumer behind. Of a process that
 	// was waited for, Kill does nothing.
 	s.t.Cleanup(func() { _ = r.cmd.Process.Kill() })
@@ -203,7 +203,7 @@ func (s *scene) startAs(url, await string, args ...string) (r *run, until <-chan
 }
 
 // wait waits for the end of the command.
-func (s *scene) wait(r *run) {
+func (s *fixture) wait(r *commandRun) {
 	s.t.Helper()
 	err := r.cmd.Wait()
 	var exit *exec.ExitError
@@ -214,14 +214,14 @@ func (s *scene) wait(r *run) {
 }
 
 // holdfast runs the command to its end as the service account.
-func (s *scene) holdfast(args ...string) *run {
+func (s *fixture) holdfast(args ...string) *commandRun {
 	s.t.Helper()
 	r, _ := s.start("\x00", args...)
 	s.wait(r)
 	return r
 }
 
-func (s *scene) want(r *run, code int, contains ...string) {
+func (s *fixture) want(r *commandRun, code int, contains ...string) {
 	s.t.Helper()
 	text := r.out.String() + r.errOut.buf.String()
 	if r.code != code {

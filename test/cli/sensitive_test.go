@@ -3,8 +3,8 @@ package cli
 import "testing"
 
 // A retry comes back by another exchange, and must still be known by its first key.
-func TestSensitiveKeys_survive_the_ladder(t *testing.T) {
-	onEach(t, func(s *scene) {
+func TestSensitiveKeys_survive_retries(t *testing.T) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.publish("shop", "orders.created", order("o-1", "1"))
 		s.publish("shop", "orders.invited", order("o-2", "a token"))

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-func (s *scene) eventually(ok func() bool) {
+func (s *fixture) eventually(ok func() bool) {
 	s.t.Helper()
 	testenv.Eventually(s.t, within, "what the test waits for", ok)
 }
@@ -55,7 +55,7 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestSidecar_http(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		e := &endpoint{seen: map[string][]http.Header{}}
 		server := httptest.NewServer(e)
 		defer server.Close()
@@ -91,7 +91,7 @@ func TestSidecar_http(t *testing.T) {
 }
 
 func TestSidecar_stops_gracefully(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.publish("shop", "orders.created", order("o-1", "1"), order("o-2", "2"))
 		running := make(chan struct{})
@@ -104,7 +104,7 @@ func TestSidecar_stops_gracefully(t *testing.T) {
 		defer server.Close()
 		r, stopping := s.start("holdfast: stopping", "consume", "--queue", queue, "--http", server.URL)
 		<-running
-		s.ok(r.cmd.Process.Signal(syscall.SIGTERM))
+		s.must(r.cmd.Process.Signal(syscall.SIGTERM))
 		<-stopping
 		close(release)
 		s.wait(r)
@@ -115,32 +115,32 @@ func TestSidecar_stops_gracefully(t *testing.T) {
 
 // TestSidecar_stops_gracefully_without_its_log: Ctrl-C on "holdfast consume 2>&1 | tee" ends tee first.
 func TestSidecar_stops_gracefully_without_its_log(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
-		r := &run{cmd: exec.Command(holdfast, "consume", "--queue", queue, "--exec", "true", "--namespace", namespace), errOut: &lines{}}
+		r := &commandRun{cmd: exec.Command(holdfast, "consume", "--queue", queue, "--exec", "true", "--namespace", namespace), errOut: &notifyingWriter{}}
 		r.cmd.Env = append(os.Environ(), "HOLDFAST_BROKER="+s.url)
 		r.cmd.Stdout = &r.out
 		log, err := r.cmd.StderrPipe()
-		s.ok(err)
-		s.ok(r.cmd.Start())
+		s.must(err)
+		s.must(r.cmd.Start())
 		s.t.Cleanup(func() { _ = r.cmd.Process.Kill() })
 		for said := bufio.NewScanner(log); said.Scan(); {
 			if strings.Contains(said.Text(), "holdfast: attached") {
 				break
 			}
 		}
-		s.ok(log.Close())
-		s.ok(r.cmd.Process.Signal(syscall.SIGINT))
+		s.must(log.Close())
+		s.must(r.cmd.Process.Signal(syscall.SIGINT))
 		s.wait(r)
 		s.want(r, 0, "in flight 0")
 	})
 }
 
 func TestSidecar_answers_and_the_operator_answers_later(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		replies, err := s.ch.QueueDeclare("", false, true, true, false, nil)
-		s.ok(err)
+		s.must(err)
 		request := func(id string) amqp.Publishing {
 			m := order(id, "6*7")
 			m.ReplyTo, m.CorrelationId = replies.Name, "c-"+id
@@ -173,11 +173,11 @@ func TestSidecar_answers_and_the_operator_answers_later(t *testing.T) {
 	})
 }
 
-func (s *scene) reply(queue, correlation, body string) {
+func (s *fixture) reply(queue, correlation, body string) {
 	s.t.Helper()
 	s.eventually(func() bool {
 		m, ok, err := s.ch.Get(queue, true)
-		s.ok(err)
+		s.must(err)
 		if ok && (m.CorrelationId != correlation || string(m.Body) != body) {
 			s.t.Errorf("reply %q to %q, want %q to %q", m.Body, m.CorrelationId, body, correlation)
 		}

@@ -26,8 +26,8 @@ import (
 
 const billing = "SHOP/billing"
 
-// shift is a night on call: a consumer with a bug on JetStream, and a served store on SQLite.
-type shift struct {
+// storeFixture is a night on call: a consumer with a bug on JetStream, and a served store on SQLite.
+type storeFixture struct {
 	t      *testing.T
 	env    []string
 	js     jetstream.JetStream
@@ -40,25 +40,25 @@ type shift struct {
 
 var errBank = errors.New("bank answered 503 for request rq77f3a")
 
-func newShift(t *testing.T) *shift {
+func newStoreFixture(t *testing.T) *storeFixture {
 	t.Helper()
 	t.Parallel()
 	ctx, url, file := t.Context(), natsserver.Start(t).URL(), "sqlite:"+filepath.Join(t.TempDir(), "store.db")
-	s := &shift{t: t, env: append(os.Environ(), "HOLDFAST_BROKER="+url, "HOLDFAST_STORE="+file, "HOLDFAST_ACTOR=anna")}
+	s := &storeFixture{t: t, env: append(os.Environ(), "HOLDFAST_BROKER="+url, "HOLDFAST_STORE="+file, "HOLDFAST_ACTOR=anna")}
 	conn, err := nats.Connect(url)
-	s.ok(err)
+	s.must(err)
 	t.Cleanup(conn.Close)
 	s.js, err = jetstream.New(conn, jetstream.WithDefaultTimeout(within))
-	s.ok(err)
+	s.must(err)
 	stream, err := s.js.CreateStream(ctx, jetstream.StreamConfig{Name: "SHOP", Subjects: []string{"orders"}})
-	s.ok(err)
+	s.must(err)
 	_, err = stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "billing"})
-	s.ok(err)
+	s.must(err)
 	b, err := app.Open(ctx, app.Config{URL: url, Namespace: app.DefaultNamespace})
-	s.ok(err)
+	s.must(err)
 	t.Cleanup(func() { _ = b.Close() })
 	db, err := app.OpenStore(ctx, app.StoreConfig{URL: file})
-	s.ok(err)
+	s.must(err)
 	t.Cleanup(db.Close)
 
 	s.deploy(func(string) error { return library.Park(errBank) })
@@ -69,11 +69,11 @@ func newShift(t *testing.T) *shift {
 			return (*s.handler.Load())(string(m.Body))
 		},
 	})
-	s.ok(err)
+	s.must(err)
 	s.store = failures.New(db)
 	place, _ := b.ParkedPlace(billing)
 	server, err := failures.NewServer(s.store, failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: b.(failures.Driver), Queues: []string{place}}}})
-	s.ok(err)
+	s.must(err)
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	running.Go(func() { _ = consumer.Run(ctx) })
@@ -85,14 +85,14 @@ func newShift(t *testing.T) *shift {
 	return s
 }
 
-func (s *shift) ok(err error) {
+func (s *storeFixture) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *shift) deploy(handler func(body string) error) {
+func (s *storeFixture) deploy(handler func(body string) error) {
 	s.handler.Store(&handler)
 	s.calls.Store(0)
 }
@@ -100,19 +100,19 @@ func (s *shift) deploy(handler func(body string) error) {
 func fixed(string) error { return nil }
 
 // fail sends n more orders, and waits until the store has them.
-func (s *shift) fail(n int) {
+func (s *storeFixture) fail(n int) {
 	s.t.Helper()
 	for range n {
 		s.orders++
 		_, err := s.js.PublishMsgAsync(&nats.Msg{
 			Subject: "orders", Data: fmt.Appendf(nil, `{"order":"ORD-%d"}`, 10000+s.orders), Header: nats.Header{"Customer": {fmt.Sprint("cus_", s.orders, "x")}},
 		})
-		s.ok(err)
+		s.must(err)
 	}
 	s.stored(s.orders)
 }
 
-func (s *shift) stored(n int) {
+func (s *storeFixture) stored(n int) {
 	s.t.Helper()
 	testenv.Eventually(s.t, within, "the store has read all failures", func() bool {
 		status, _ := s.store.Status(s.t.Context())
@@ -120,8 +120,8 @@ func (s *shift) stored(n int) {
 	})
 }
 
-// do types a command into a shell.
-func (s *shift) do(line string, code int, contains ...string) string {
+// runLine types a command into a shell.
+func (s *storeFixture) runLine(line string, code int, contains ...string) string {
 	s.t.Helper()
 	cmd := exec.Command("bash", "-c", `"$0" `+line, holdfast)
 	cmd.Env = s.env
@@ -143,7 +143,7 @@ func suggestion(out, verb string) string {
 	return strings.TrimPrefix(regexp.MustCompile(`holdfast `+verb+`.*`).FindString(strings.ReplaceAll(out, "REASON", "fixed")), "holdfast ")
 }
 
-func (s *shift) wantCalls(want int64) {
+func (s *storeFixture) wantCalls(want int64) {
 	s.t.Helper()
 	if got := s.calls.Load(); got != want {
 		s.t.Errorf("the consumer got %d messages, want %d", got, want)
@@ -151,20 +151,20 @@ func (s *shift) wantCalls(want int64) {
 }
 
 func TestStore_finds_the_order_number_from_the_ticket(t *testing.T) {
-	s := newShift(t)
+	s := newStoreFixture(t)
 	s.fail(30)
 	for _, id := range []string{"ORD-10023", "cus_23x", "rq77f3a 10023"} {
-		s.do(suggestion(s.do("messages "+id, 0, "1 of 1 message"), "show"), 0, `"order":"ORD-10023"`, "bank answered 503")
+		s.runLine(suggestion(s.runLine("messages "+id, 0, "1 of 1 message"), "show"), 0, `"order":"ORD-10023"`, "bank answered 503")
 	}
-	s.do("parked "+billing, 0, "30 messages", "failure store")
+	s.runLine("parked "+billing, 0, "30 messages", "failure store")
 	s.env = append(s.env, "HOLDFAST_STORE=", "DATABASE_URL=")
-	s.do("parked "+billing, 1, "a failure store has taken the messages")
+	s.runLine("parked "+billing, 1, "a failure store has taken the messages")
 }
 
 func TestStore_replays_what_was_seen_and_nothing_else(t *testing.T) {
-	s := newShift(t)
+	s := newStoreFixture(t)
 	s.fail(500)
-	seen := s.do("messages bank --limit 2", 0, "of 500 messages")
+	seen := s.runLine("messages bank --limit 2", 0, "of 500 messages")
 	s.fail(300)
 	s.deploy(func(body string) error {
 		if body > `{"order":"ORD-10500"}` {
@@ -172,26 +172,26 @@ func TestStore_replays_what_was_seen_and_nothing_else(t *testing.T) {
 		}
 		return nil
 	})
-	preview := s.do(suggestion(seen, "plan new"), 0, "replay of 500 messages", "300 newer ones are not part of this")
-	s.do(suggestion(preview, "plan start"), 0, "done 500")
+	preview := s.runLine(suggestion(seen, "plan new"), 0, "replay of 500 messages", "300 newer ones are not part of this")
+	s.runLine(suggestion(preview, "plan start"), 0, "done 500")
 	s.wantCalls(500)
-	s.do("groups", 0, `arrived 800 = waiting 300 \+ done 500. It balances`)
+	s.runLine("groups", 0, `arrived 800 = waiting 300 \+ done 500. It balances`)
 }
 
 func TestStore_a_fix_that_is_not_out_costs_one_message(t *testing.T) {
-	s := newShift(t)
+	s := newStoreFixture(t)
 	s.fail(30)
 	s.deploy(func(string) error { return errBank }) // the plan does not wait for the ladder
-	s.do("plan new bank --why 'is the bank back?'", 0)
-	stopped := s.do("plan start 1 --watch", 4, "stopped by itself: 1 of 1 failed again: bank answered 503", "to go 29", "release 1.43, the same")
+	s.runLine("plan new bank --why 'is the bank back?'", 0)
+	stopped := s.runLine("plan start 1 --watch", 4, "stopped by itself: 1 of 1 failed again: bank answered 503", "to go 29", "release 1.43, the same")
 	s.wantCalls(1)
 	s.deploy(func(string) error { return library.Park(errors.New("no such account")) })
-	s.do(suggestion(stopped, "plan start"), 5, "no such account", "to go 28")
+	s.runLine(suggestion(stopped, "plan start"), 5, "no such account", "to go 28")
 	s.wantCalls(1)
 }
 
 func TestStore_tells_what_became_of_each_message(t *testing.T) {
-	s := newShift(t)
+	s := newStoreFixture(t)
 	s.fail(3)
 	s.deploy(func(body string) error {
 		if strings.Contains(body, "10002") {
@@ -202,42 +202,42 @@ func TestStore_tells_what_became_of_each_message(t *testing.T) {
 		}
 		return nil
 	})
-	s.do("plan new --all --no-trial --why fixed", 0)
-	s.do("plan start 1", 0)
+	s.runLine("plan new --all --no-trial --why fixed", 0)
+	s.runLine("plan start 1", 0)
 	s.stored(4)
 	testenv.Eventually(t, within, "the first receipt is in", func() bool {
 		p, _ := s.store.Plans.Get(t.Context(), 1)
 		return p.Stage.Final() && p.Fates[failures.Done] == 1
 	})
-	s.do("plan show 1 --watch=1ms", 4, "no news yet 1, done 1, failed again 1")
-	s.do("plan show 1 --messages", 0, `\n1 .* done`, `\n2 .* failed again, now message 4: bank answered 503`, `\n3 .* no news yet`)
-	s.do("show 4", 0, "the failed replay of message 2")
-	s.do("show 2", 0, "now message 4")
+	s.runLine("plan show 1 --watch=1ms", 4, "no news yet 1, done 1, failed again 1")
+	s.runLine("plan show 1 --messages", 0, `\n1 .* done`, `\n2 .* failed again, now message 4: bank answered 503`, `\n3 .* no news yet`)
+	s.runLine("show 4", 0, "the failed replay of message 2")
+	s.runLine("show 2", 0, "now message 4")
 }
 
 func TestStore_takes_a_discard_back(t *testing.T) {
-	s := newShift(t)
+	s := newStoreFixture(t)
 	s.fail(3)
-	preview := s.do(suggestion(s.do("discard --yes "+billing, 1, "nothing was done"), "plan new"), 0, "discard of 3 messages")
-	done := s.do(suggestion(preview, "plan start"), 0, "discarded 3", "14d")
-	s.do("messages", 0, "Nothing waits", "In other states, it would be 3")
-	s.do(suggestion(done, "plan undo"), 0, "brought back 3 messages")
+	preview := s.runLine(suggestion(s.runLine("discard --yes "+billing, 1, "nothing was done"), "plan new"), 0, "discard of 3 messages")
+	done := s.runLine(suggestion(preview, "plan start"), 0, "discarded 3", "14d")
+	s.runLine("messages", 0, "Nothing waits", "In other states, it would be 3")
+	s.runLine(suggestion(done, "plan undo"), 0, "brought back 3 messages")
 	s.deploy(fixed)
-	s.do("plan new --all --why 'they were real'", 0)
-	s.do("plan start 2 --watch", 0, "done 3")
+	s.runLine("plan new --all --why 'they were real'", 0)
+	s.runLine("plan start 2 --watch", 0, "done 3")
 }
 
 func TestStore_says_who_did_it_and_why(t *testing.T) {
-	s := newShift(t)
+	s := newStoreFixture(t)
 	s.fail(2)
-	group := suggestion(s.do("groups", 0), "groups show")
-	s.do("plan new number:1 --discard --why 'a test order'", 0)
+	group := suggestion(s.runLine("groups", 0), "groups show")
+	s.runLine("plan new number:1 --discard --why 'a test order'", 0)
 	s.env = append(s.env, "HOLDFAST_ACTOR=ben")
-	s.do("plan start 1 --why INC-2291", 0)
+	s.runLine("plan start 1 --why INC-2291", 0)
 	for _, line := range []string{"audit", "audit --plan 1", "show 1", group} {
-		s.do(line, 0, `anna +discard planned +plan 1 +1 +a test order`, `ben +discard started +plan 1 +1 +INC-2291`)
+		s.runLine(line, 0, `anna +discard planned +plan 1 +1 +a test order`, `ben +discard started +plan 1 +1 +INC-2291`)
 	}
-	if out := s.do("show 2", 0); strings.Contains(out, "anna") {
+	if out := s.runLine("show 2", 0); strings.Contains(out, "anna") {
 		t.Error("a message shows the history of another")
 	}
 }

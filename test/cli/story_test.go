@@ -22,7 +22,7 @@ never*) echo "boom" >&2; exit 1;;
 esac`
 
 func TestStory(t *testing.T) {
-	onEach(t, func(s *scene) {
+	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		var all []amqp.Publishing
 		for _, kind := range []string{"good", "bad", "flaky", "never", "slow"} {
@@ -35,19 +35,19 @@ func TestStory(t *testing.T) {
 		s.want(s.consume(), 0, "done 6, delayed 12, held 3, parked 6, discarded 0, released 0, in flight 0")
 		s.wantDepth(parked, 6)
 		s.wantDepth(queue+".hold", 3)
-		s.looks()
-		s.replays()
-		s.discardsAndExports()
-		s.resumes()
+		s.checkBrowsing()
+		s.checkReplay()
+		s.checkDiscardAndExport()
+		s.checkResume()
 	})
 }
 
-func (s *scene) consume() *run {
+func (s *fixture) consume() *commandRun {
 	s.t.Helper()
 	return s.holdfast("consume", "--queue", queue, "--exec", handler, "--ladder", "100ms,200ms", "--hold", "1h", "--until-idle", "2s")
 }
 
-func (s *scene) looks() {
+func (s *fixture) checkBrowsing() {
 	s.t.Helper()
 	for range 2 {
 		s.want(s.holdfast("parked", queue), 0, "9 messages, 3 causes, 1 queue", parked, queue+".hold (held: they come back by themselves)",
@@ -68,7 +68,7 @@ func (s *scene) looks() {
 }
 
 // ids are the ids that a peek shows.
-func ids(r *run) string {
+func ids(r *commandRun) string {
 	var out []string
 	for line := range strings.Lines(r.out.String()) {
 		if strings.HasPrefix(line, "#") {
@@ -78,7 +78,7 @@ func ids(r *run) string {
 	return strings.Join(out, "")
 }
 
-func (s *scene) replays() {
+func (s *fixture) checkReplay() {
 	s.t.Helper()
 	s.want(s.holdfast("replay", queue, "--dry-run", "--reason", "exhausted"), 0, "dry run: would replay 3 of 6 (not matching 3)")
 	s.want(s.holdfast("replay", queue, "--reason", "exhausted", "--limit", "1"), 0, "replayed 1, kept 5")
@@ -91,14 +91,14 @@ func (s *scene) replays() {
 		"refused #4", `key matches "orders.*"`, "replayed 0, kept 6 (refused 3, not matching 3)")
 }
 
-func (s *scene) discardsAndExports() {
+func (s *fixture) checkDiscardAndExport() {
 	s.t.Helper()
 	s.want(s.holdfast("discard", queue, "--id", "bad-1"), 2, "discarding 1 of 6", "give --yes")
 	s.want(s.holdfast("discard", queue, "--id", "bad-1", "--yes"), 0, "discarded 1, kept 5")
 	file := filepath.Join(s.t.TempDir(), "parked.jsonl")
 	s.want(s.holdfast("export", queue, "--file", file, "--reason", "verdict", "--remove"), 0, "exported 2, kept 3")
 	content, err := os.ReadFile(file)
-	s.ok(err)
+	s.must(err)
 	for line := range strings.Lines(string(content)) {
 		var e triage.Entry
 		if err := json.Unmarshal([]byte(line), &e); err != nil || !strings.HasPrefix(e.MessageID, "bad-") || string(e.Body) != `{"kind":"bad"}` {
@@ -108,7 +108,7 @@ func (s *scene) discardsAndExports() {
 	s.wantDepth(parked, 3)
 }
 
-func (s *scene) resumes() {
+func (s *fixture) checkResume() {
 	s.t.Helper()
 	s.want(s.holdfast("resume", queue), 0, "moving 3 of 3 held messages", "resumed 3, kept 0, failed 0")
 	s.wantDepth(queue, 3)

@@ -34,9 +34,9 @@ func boot(t *testing.T) *machine {
 	t.Helper()
 	rabbit := testenv.Need(t, "rabbitmq4")
 	m := &machine{T: t, root: filepath.Join(t.TempDir(), "debian"), broker: rabbit.VHost(t), api: rabbit.ManagementURL, address: testenv.FreeAddress(t)}
-	run(t, "cp", "-a", folder(t, "HOLDFAST_DEBIAN"), m.root)
+	run(t, "cp", "-a", dirFromEnv(t, "HOLDFAST_DEBIAN"), m.root)
 	cmd := exec.Command("systemd-nspawn", "--boot", "--quiet", "--register=no", "--keep-unit", "--console=pipe", "--link-journal=no", "--directory", m.root,
-		"--bind-ro", folder(t, "HOLDFAST_DIST")+":/new", "--bind-ro", folder(t, "HOLDFAST_DIST_PREVIOUS")+":/previous")
+		"--bind-ro", dirFromEnv(t, "HOLDFAST_DIST")+":/new", "--bind-ro", dirFromEnv(t, "HOLDFAST_DIST_PREVIOUS")+":/previous")
 	cmd.Stderr = t.Output()
 	must(t, cmd.Start())
 	t.Cleanup(func() {
@@ -70,7 +70,7 @@ func (m *machine) sh(script string, prints ...string) string {
 	if m.Logf("# %s\n%.600s", script, out); err != nil {
 		m.Fatal(err)
 	}
-	has(m.T, out, prints...)
+	wantContains(m.T, out, prints...)
 	return out
 }
 
@@ -85,8 +85,8 @@ func (m *machine) configure() {
 	m.sh(`systemctl enable --now holdfast`)
 }
 
-// order publishes the bodies, and lets a shell script consume them. It parks those that say "bad".
-func (m *machine) order(bodies ...string) {
+// publishAndConsume publishes the bodies, and lets a shell script consume them. It parks those that say "bad".
+func (m *machine) publishAndConsume(bodies ...string) {
 	m.Helper()
 	conn, err := amqp.Dial(m.broker)
 	must(m.T, err)
@@ -105,8 +105,8 @@ func (m *machine) order(bodies ...string) {
 	m.sh(`holdfast consume --queue orders --until-idle 2s --log-level error --exec 'if grep -q bad; then echo no such customer >&2; exit 65; fi'`)
 }
 
-// shows waits until the service's console has the text.
-func (m *machine) shows(page, text string) {
+// awaitConsoleText waits until the service's console has the text.
+func (m *machine) awaitConsoleText(page, text string) {
 	m.Helper()
 	testenv.Eventually(m.T, time.Minute, page+" shows "+text, func() bool {
 		answer, err := http.Get("http://" + m.address + page)
@@ -119,8 +119,8 @@ func (m *machine) shows(page, text string) {
 	})
 }
 
-// runs checks the version and the user of the service's process.
-func (m *machine) runs(version string) {
+// wantProcess checks the version and the user of the service's process.
+func (m *machine) wantProcess(version string) {
 	m.Helper()
 	m.sh(`pid=$(systemctl show --value --property MainPID holdfast); /proc/$pid/exe version; stat -c 'user %U' /proc/$pid; holdfast health --listen $LISTEN`,
 		"holdfast v"+version+",", "user holdfast")
@@ -133,20 +133,20 @@ func TestAPackageFromInstallToUninstall(t *testing.T) {
 	} {
 		t.Run(p.kind, func(t *testing.T) {
 			ending := "linux_" + runtime.GOARCH + p.kind
-			previous, next := only(t, "HOLDFAST_DIST_PREVIOUS", ending), only(t, "HOLDFAST_DIST", ending)
+			previous, next := releaseFile(t, "HOLDFAST_DIST_PREVIOUS", ending), releaseFile(t, "HOLDFAST_DIST", ending)
 			m := boot(t)
 			m.sh(`test -z "$(command -v go holdfast)"`)
 			m.sh(p.install+" /previous/"+filepath.Base(previous), "follow the steps")
-			m.order("good 1", "bad 2", "bad 3")
+			m.publishAndConsume("good 1", "bad 2", "bad 3")
 			m.configure()
-			m.shows("/messages", "2 messages")
-			m.shows("/", "no such customer")
-			m.runs(versionOf(previous))
+			m.awaitConsoleText("/messages", "2 messages")
+			m.awaitConsoleText("/", "no such customer")
+			m.wantProcess(versionOf(previous))
 
 			m.sh(p.install + " /new/" + filepath.Base(next))
-			m.order("bad 4", "good 5")
-			m.shows("/messages", "3 messages")
-			m.runs(versionOf(next))
+			m.publishAndConsume("bad 4", "good 5")
+			m.awaitConsoleText("/messages", "3 messages")
+			m.wantProcess(versionOf(next))
 			for before, signal := range []string{"SIGHUP", "SIGABRT"} { // Go ends on SIGABRT as it does after a panic
 				m.sh(`systemctl kill --signal ` + signal + ` holdfast`)
 				testenv.Eventually(t, time.Minute, "the service is back after "+signal, func() bool {
@@ -179,7 +179,7 @@ func TestAPackageFromInstallToUninstall(t *testing.T) {
 
 func TestAServiceThatIsNotConfiguredSaysSoOnce(t *testing.T) {
 	m := boot(t)
-	m.sh("dpkg --install /new/" + filepath.Base(only(t, "HOLDFAST_DIST", "linux_"+runtime.GOARCH+".deb")))
+	m.sh("dpkg --install /new/" + filepath.Base(releaseFile(t, "HOLDFAST_DIST", "linux_"+runtime.GOARCH+".deb")))
 	m.sh("systemctl start holdfast || true")
 	testenv.Eventually(t, time.Minute, "it has failed, and the journal says why", func() bool {
 		log, err := m.try("systemctl is-failed holdfast && journalctl --no-pager --unit holdfast")

@@ -18,8 +18,8 @@ import (
 	"testing"
 )
 
-// folder returns a folder that scripts/release-test names.
-func folder(t *testing.T, variable string) string {
+// dirFromEnv returns a folder that scripts/release-test names.
+func dirFromEnv(t *testing.T, variable string) string {
 	t.Helper()
 	if os.Getenv(variable) == "" {
 		t.Fatalf("%s is not set: run make release-test", variable)
@@ -27,10 +27,10 @@ func folder(t *testing.T, variable string) string {
 	return os.Getenv(variable)
 }
 
-// only returns the one file of a release that has this ending.
-func only(t *testing.T, variable, ending string) string {
+// releaseFile returns the one file of a release that has this ending.
+func releaseFile(t *testing.T, variable, ending string) string {
 	t.Helper()
-	found, err := filepath.Glob(filepath.Join(folder(t, variable), "holdfast_*_"+ending))
+	found, err := filepath.Glob(filepath.Join(dirFromEnv(t, variable), "holdfast_*_"+ending))
 	if err != nil || len(found) != 1 {
 		t.Fatalf("%s has %v for *%s: %v", variable, found, ending, err)
 	}
@@ -62,7 +62,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func has(t *testing.T, text string, wanted ...string) {
+func wantContains(t *testing.T, text string, wanted ...string) {
 	t.Helper()
 	for _, want := range wanted {
 		if !strings.Contains(text, want) {
@@ -72,7 +72,7 @@ func has(t *testing.T, text string, wanted ...string) {
 }
 
 func TestEveryFileHasItsChecksum(t *testing.T) {
-	dist := folder(t, "HOLDFAST_DIST")
+	dist := dirFromEnv(t, "HOLDFAST_DIST")
 	checked := run(t, "sh", "-c", `cd "$0" && sha256sum --check --strict SHA256SUMS`, dist)
 	files, err := filepath.Glob(filepath.Join(dist, "holdfast_*"))
 	must(t, err)
@@ -80,9 +80,9 @@ func TestEveryFileHasItsChecksum(t *testing.T) {
 		t.Errorf("want six archives with their SBOMs, four packages and an image: %v", files)
 	}
 	for _, file := range files {
-		has(t, checked, filepath.Base(file)+": OK")
+		wantContains(t, checked, filepath.Base(file)+": OK")
 	}
-	has(t, string(read(t, dist, "NOTES.md")), "\n- ")
+	wantContains(t, string(read(t, dist, "NOTES.md")), "\n- ")
 }
 
 func TestEveryBinaryIsStaticAndSaysWhatIsInIt(t *testing.T) {
@@ -91,21 +91,21 @@ func TestEveryBinaryIsStaticAndSaysWhatIsInIt(t *testing.T) {
 			dir, name := t.TempDir(), "holdfast"
 			if strings.HasPrefix(target, "windows") {
 				name += ".exe"
-				run(t, "python3", "-m", "zipfile", "--extract", only(t, "HOLDFAST_DIST", target+".zip"), dir)
+				run(t, "python3", "-m", "zipfile", "--extract", releaseFile(t, "HOLDFAST_DIST", target+".zip"), dir)
 			} else {
-				run(t, "tar", "-xzf", only(t, "HOLDFAST_DIST", target+".tar.gz"), "-C", dir)
+				run(t, "tar", "-xzf", releaseFile(t, "HOLDFAST_DIST", target+".tar.gz"), "-C", dir)
 			}
 			binary := read(t, dir, name)
 			info, err := buildinfo.Read(bytes.NewReader(binary))
 			must(t, err)
 			system, arch, _ := strings.Cut(target, "_")
-			has(t, info.String(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+arch, "-trimpath=true", "vcs.modified=false")
+			wantContains(t, info.String(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+arch, "-trimpath=true", "vcs.modified=false")
 			if f, err := elf.NewFile(bytes.NewReader(binary)); system == "linux" && (err != nil || f.Section(".interp") != nil) {
 				t.Errorf("it needs a loader: %v", err)
 			}
 
-			sbom := read(t, only(t, "HOLDFAST_DIST", target+".cdx.json"))
-			has(t, string(sbom), fmt.Sprintf("%x", sha256.Sum256(binary)))
+			sbom := read(t, releaseFile(t, "HOLDFAST_DIST", target+".cdx.json"))
+			wantContains(t, string(sbom), fmt.Sprintf("%x", sha256.Sum256(binary)))
 			type part struct{ Name, Version string }
 			var listed struct{ Components []part }
 			must(t, json.Unmarshal(sbom, &listed))
@@ -114,9 +114,9 @@ func TestEveryBinaryIsStaticAndSaysWhatIsInIt(t *testing.T) {
 				if !slices.Contains(listed.Components, part{m.Path, m.Version}) {
 					t.Errorf("the SBOM lacks %s", m.Path)
 				}
-				has(t, notices, m.Path+" "+m.Version)
+				wantContains(t, notices, m.Path+" "+m.Version)
 			}
-			has(t, string(read(t, dir, "LICENSE")), "Apache License")
+			wantContains(t, string(read(t, dir, "LICENSE")), "Apache License")
 		})
 	}
 }
@@ -124,13 +124,13 @@ func TestEveryBinaryIsStaticAndSaysWhatIsInIt(t *testing.T) {
 func TestAnotherCloneBuildsTheSameBytes(t *testing.T) {
 	for _, kind := range []string{".tar.gz", ".cdx.json", ".deb", ".rpm"} {
 		ending := "linux_" + runtime.GOARCH + kind
-		if !bytes.Equal(read(t, only(t, "HOLDFAST_DIST", ending)), read(t, only(t, "HOLDFAST_DIST_AGAIN", ending))) {
+		if !bytes.Equal(read(t, releaseFile(t, "HOLDFAST_DIST", ending)), read(t, releaseFile(t, "HOLDFAST_DIST_AGAIN", ending))) {
 			t.Errorf("the %s differs", kind)
 		}
 	}
 	// The second image has only this processor, so compare what that one pulls. Its configuration names each layer's hash.
 	config := func(variable string) string {
-		return run(t, "skopeo", "inspect", "--config", "--raw", "oci-archive:"+only(t, variable, "image.tar"))
+		return run(t, "skopeo", "inspect", "--config", "--raw", "oci-archive:"+releaseFile(t, variable, "image.tar"))
 	}
 	if first, second := config("HOLDFAST_DIST"), config("HOLDFAST_DIST_AGAIN"); first != second {
 		t.Errorf("the image differs:\n%s\n%s", first, second)

@@ -35,7 +35,7 @@ func unpack(t *testing.T, arch string) image {
 	t.Helper()
 	dir := t.TempDir()
 	layout := filepath.Join(dir, "layout") + ":one"
-	run(t, "skopeo", "--insecure-policy", "--override-arch", arch, "copy", "oci-archive:"+only(t, "HOLDFAST_DIST", "image.tar"), "oci:"+layout)
+	run(t, "skopeo", "--insecure-policy", "--override-arch", arch, "copy", "oci-archive:"+releaseFile(t, "HOLDFAST_DIST", "image.tar"), "oci:"+layout)
 	i := image{root: filepath.Join(dir, "root")}
 	run(t, "umoci", "raw", "unpack", "--image", layout, i.root)
 	must(t, json.Unmarshal([]byte(run(t, "skopeo", "inspect", "--config", "--raw", "oci:"+layout)), &i))
@@ -55,7 +55,7 @@ func (i image) command(ctx context.Context, args []string, env ...string) *exec.
 
 // TestTheImageIsCopiedUnchanged copies it with the flags of the release workflow.
 func TestTheImageIsCopiedUnchanged(t *testing.T) {
-	run(t, "skopeo", "--insecure-policy", "copy", "--all", "--preserve-digests", "oci-archive:"+only(t, "HOLDFAST_DIST", "image.tar"), "oci:"+filepath.Join(t.TempDir(), "layout")+":all")
+	run(t, "skopeo", "--insecure-policy", "copy", "--all", "--preserve-digests", "oci-archive:"+releaseFile(t, "HOLDFAST_DIST", "image.tar"), "oci:"+filepath.Join(t.TempDir(), "layout")+":all")
 }
 
 func TestTheImageHasOneProgram(t *testing.T) {
@@ -75,7 +75,7 @@ func TestTheImageHasOneProgram(t *testing.T) {
 		}
 		info, err := buildinfo.ReadFile(filepath.Join(i.root, "holdfast"))
 		must(t, err)
-		has(t, info.String(), "GOARCH="+arch)
+		wantContains(t, info.String(), "GOARCH="+arch)
 		if !x509.NewCertPool().AppendCertsFromPEM(read(t, i.root, "etc/ssl/certs/ca-certificates.crt")) {
 			t.Errorf("%s trusts no server", arch)
 		}
@@ -88,7 +88,7 @@ func TestTheDemoRunsFromTheImageAlone(t *testing.T) {
 	if t.Logf("%s", out); err != nil {
 		t.Fatal(err)
 	}
-	has(t, string(out), "balance")
+	wantContains(t, string(out), "balance")
 }
 
 func TestTheImageKnowsWhetherItIsHealthy(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
 // fake runs commands on a broker in memory.
@@ -162,7 +163,7 @@ func TestEmptyValues_are_refused(t *testing.T) {
 		t.Run(strings.Join(args, " "), func(t *testing.T) {
 			f := newFake(t)
 			f.parkMany(2)
-			f.want(f.run(append(args, "--yes")...), ExitUsage, "is empty")
+			f.want(f.run(append(args, "--yes")...), cmdutil.ExitUsage, "is empty")
 			f.wantDepth("orders.parked", 2)
 		})
 	}
@@ -182,14 +183,14 @@ func TestAccidentalValues_are_refused(t *testing.T) {
 		t.Run(line, func(t *testing.T) {
 			f := newFake(t)
 			f.parkMany(2)
-			f.want(f.run(append(strings.Fields(line), "--yes")...), ExitUsage, want)
+			f.want(f.run(append(strings.Fields(line), "--yes")...), cmdutil.ExitUsage, want)
 			f.wantDepth("orders.parked", 2)
 		})
 	}
 	f := newFake(t)
 	f.parkMany(2)
-	f.want(f.run("parked", "orders", "--limit", "0", "--older-than", "0s"), ExitOK, "2 messages")
-	f.want(f.run("discard", "orders", "--error=--dry-run", "--yes"), ExitOK, "discarded 0")
+	f.want(f.run("parked", "orders", "--limit", "0", "--older-than", "0s"), cmdutil.ExitOK, "2 messages")
+	f.want(f.run("discard", "orders", "--error=--dry-run", "--yes"), cmdutil.ExitOK, "discarded 0")
 }
 
 func TestUsage(t *testing.T) {
@@ -227,7 +228,7 @@ func TestUsage(t *testing.T) {
 	} {
 		t.Run(line, func(t *testing.T) {
 			f.t = t
-			f.want(f.run(strings.Fields(line)...), ExitUsage, "holdfast: ", want)
+			f.want(f.run(strings.Fields(line)...), cmdutil.ExitUsage, "holdfast: ", want)
 		})
 	}
 }
@@ -235,10 +236,10 @@ func TestUsage(t *testing.T) {
 func TestNoBroker(t *testing.T) {
 	f := newFake(t)
 	f.env.Getenv = func(string) string { return "" }
-	f.want(f.run("parked", "orders"), ExitUsage, "which broker?")
+	f.want(f.run("parked", "orders"), cmdutil.ExitUsage, "which broker?")
 	f.env.Open = app.Open
-	f.want(f.run("parked", "orders", "--broker", "kafka://u:secret@h"), ExitUsage, `amqp://, amqps://, nats://, tls://, embedded:DIR, sqs:REGION, gcppubsub:PROJECT, rocketmq://`)
-	f.want(f.run("parked", "orders", "--broker", "u:secret@h"), ExitUsage, "begins with one of")
+	f.want(f.run("parked", "orders", "--broker", "kafka://u:secret@h"), cmdutil.ExitUsage, `amqp://, amqps://, nats://, tls://, embedded:DIR, sqs:REGION, gcppubsub:PROJECT, rocketmq://`)
+	f.want(f.run("parked", "orders", "--broker", "u:secret@h"), cmdutil.ExitUsage, "begins with one of")
 }
 
 func TestUnreachable(t *testing.T) {
@@ -247,9 +248,9 @@ func TestUnreachable(t *testing.T) {
 		code  int
 		want  string
 	}{
-		"down":        {broker.ErrUnreachable, ExitUnreachable, "check that the broker is up"},
-		"credentials": {broker.ErrCredentials, ExitUnreachable, "refuses the login"},
-		"permission":  {broker.ErrPermission, ExitUnreachable, "permission"},
+		"down":        {broker.ErrUnreachable, cmdutil.ExitUnreachable, "check that the broker is up"},
+		"credentials": {broker.ErrCredentials, cmdutil.ExitUnreachable, "refuses the login"},
+		"permission":  {broker.ErrPermission, cmdutil.ExitUnreachable, "permission"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFake(t)
@@ -270,20 +271,20 @@ func TestParked(t *testing.T) {
 		c.Reason, c.Error, c.FailedAt = broker.ReasonVerdict, "line one\nline two \x1b[31mred", now.Add(-26*time.Hour)
 	})
 	r := f.run("parked", "orders")
-	f.want(r, ExitOK, "3 messages, 2 causes, 1 queue", "orders         3  26h              +0  orders.parked",
+	f.want(r, cmdutil.ExitOK, "3 messages, 2 causes, 1 queue", "orders         3  26h              +0  orders.parked",
 		"2  bank down\n", ", orders, exhausted, 1h ago", "capture-01", "line one", "orders.created")
 	if strings.Contains(r.out, "\x1b") || strings.Contains(r.out, "line two") {
 		t.Errorf("control characters or further lines of an error in a table:\n%q", r.out)
 	}
-	f.want(f.run("parked", "orders", "--limit", "1"), ExitOK, "2 more were not looked at")
-	f.want(f.run("parked", "orders", "--reason", "verdict"), ExitOK, "2 more do not match the filter")
+	f.want(f.run("parked", "orders", "--limit", "1"), cmdutil.ExitOK, "2 more were not looked at")
+	f.want(f.run("parked", "orders", "--reason", "verdict"), cmdutil.ExitOK, "2 more do not match the filter")
 	r = f.run("parked", "orders", "--output", "json")
-	f.want(r, ExitOK, `{"type":"message"`, `"failed_at":"2026-11-30T11:00:00Z"`, `"type":"summary"`, `"reasons":{"exhausted":2,"verdict":1}`, `{"type":"group","id":"`)
+	f.want(r, cmdutil.ExitOK, `{"type":"message"`, `"failed_at":"2026-11-30T11:00:00Z"`, `"type":"summary"`, `"reasons":{"exhausted":2,"verdict":1}`, `{"type":"group","id":"`)
 	if n := strings.Count(r.out, "\n"); n != 6 {
 		t.Errorf("%d lines of JSON, want 3 messages, a summary and 2 groups", n)
 	}
-	f.want(f.run("parked", "gone", "orders"), ExitUsage, "gone.parked", "see --from", "3 messages")
-	f.want(f.run("parked", "orders", "--error", "nothing such"), ExitOK, "nothing that fits waits in orders.parked")
+	f.want(f.run("parked", "gone", "orders"), cmdutil.ExitUsage, "gone.parked", "see --from", "3 messages")
+	f.want(f.run("parked", "orders", "--error", "nothing such"), cmdutil.ExitOK, "nothing that fits waits in orders.parked")
 	f.wantDepth("orders.parked", 3)
 }
 
@@ -294,7 +295,7 @@ func TestParked_fits_a_terminal(t *testing.T) {
 	})
 	f.env.Getenv = func(name string) string { return map[string]string{"NO_COLOR": "1", "AMQP_URL": "amqp://h"}[name] }
 	r := f.run("parked", "orders")
-	f.want(r, ExitOK)
+	f.want(r, cmdutil.ExitOK)
 	_, rows, _ := strings.Cut(r.out, "\n\n")
 	for line := range strings.Lines(rows) {
 		if w := width(line); w > 80 {
@@ -311,7 +312,7 @@ func TestParked_of_a_shared_queue(t *testing.T) {
 	f.park("holdfast.parked", "mine", nil)
 	f.park("holdfast.parked", "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
 	r := f.run("parked", "orders", "--shared")
-	f.want(r, ExitOK, "1 belong to other queues", "mine")
+	f.want(r, cmdutil.ExitOK, "1 belong to other queues", "mine")
 	if strings.Contains(r.out, "theirs") {
 		t.Error("another queue's message is listed")
 	}
@@ -326,13 +327,13 @@ func TestPeek(t *testing.T) {
 	f.park("orders.parked", "capture-03", func(_ *broker.Capture, m *broker.Message) { m.Body = bytes.Repeat([]byte("a"), 3000) })
 	f.park("orders.parked", "capture-04", func(_ *broker.Capture, m *broker.Message) { m.Body = nil })
 	r := f.run("peek", "orders", "--limit", "4")
-	f.want(r, ExitOK, "one    tab", `\x1b]0;owned\x07 \u202etxt`, "00 01 02 ff", "the first 1024 here", "(empty)", "4 of 4 shown")
+	f.want(r, cmdutil.ExitOK, "one    tab", `\x1b]0;owned\x07 \u202etxt`, "00 01 02 ff", "the first 1024 here", "(empty)", "4 of 4 shown")
 	if strings.ContainsAny(r.out, "\x1b\x07\u202e") {
 		t.Error("a payload reached the terminal raw")
 	}
-	f.want(f.run("peek", "orders", "--limit", "1"), ExitOK, "1 of 4 shown")
-	f.want(f.run("peek", "orders", "--limit", "1", "--output", "json"), ExitOK, `"body":"b25lCXRhY`, `"body_text":"one\ttab`)
-	f.want(f.run("peek", "bills", "--from", "orders.hold"), ExitOK, "nothing waits in orders.hold")
+	f.want(f.run("peek", "orders", "--limit", "1"), cmdutil.ExitOK, "1 of 4 shown")
+	f.want(f.run("peek", "orders", "--limit", "1", "--output", "json"), cmdutil.ExitOK, `"body":"b25lCXRhY`, `"body_text":"one\ttab`)
+	f.want(f.run("peek", "bills", "--from", "orders.hold"), cmdutil.ExitOK, "nothing waits in orders.hold")
 	f.wantDepth("orders.parked", 4)
 }
 
@@ -344,28 +345,28 @@ func TestShow(t *testing.T) {
 		m.ReplyTo, m.CorrelationID, c.Cause = "caller", "c-9", "EOF"
 		m.Headers[broker.HeaderReplays], m.Headers[broker.HeaderReplayID] = int64(2), "r-1"
 	})
-	f.want(f.run("show", "orders", "capture-01"), ExitOK,
+	f.want(f.run("show", "orders", "capture-01"), cmdutil.ExitOK,
 		"attempt 5, lap 0", "EOF", `rejected from queue "old", 3 times`, "tenant: acme", "reply to", "caller", "c-9", "2 times, last as r-1", `key "orders.created" queue "orders"`)
 	for _, ref := range []string{"capture-", "m-capture-01", "#1"} {
-		f.want(f.run("show", "orders", ref), ExitOK, "capture-01")
+		f.want(f.run("show", "orders", ref), cmdutil.ExitOK, "capture-01")
 	}
 	if r := f.run("show", "orders", "#1", "--body"); r.out != "raw\x00body" {
 		t.Errorf("body %q", r.out)
 	}
-	f.want(f.run("show", "orders", "#1", "--output", "json"), ExitOK, `"headers":{`, `{"type":"string","value":"acme"}`, `"deaths":[{"queue":"old"`)
-	f.want(f.run("show", "orders", "capture-77"), ExitIncomplete, "holdfast: no such message")
+	f.want(f.run("show", "orders", "#1", "--output", "json"), cmdutil.ExitOK, `"headers":{`, `{"type":"string","value":"acme"}`, `"deaths":[{"queue":"old"`)
+	f.want(f.run("show", "orders", "capture-77"), cmdutil.ExitIncomplete, "holdfast: no such message")
 }
 
 func TestVersion(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("version"), ExitOK, "holdfast ", "commit ", "go1.")
-	f.want(f.run("version", "--output", "json"), ExitOK, `"version":`, `"go":"go1.`)
+	f.want(f.run("version"), cmdutil.ExitOK, "holdfast ", "commit ", "go1.")
+	f.want(f.run("version", "--output", "json"), cmdutil.ExitOK, `"version":`, `"go":"go1.`)
 }
 
 func TestCompletion(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("--help"), ExitOK, "completion")
-	f.want(f.run("completion", "bash"), ExitOK, "complete -o default -F __start_holdfast holdfast")
+	f.want(f.run("--help"), cmdutil.ExitOK, "completion")
+	f.want(f.run("completion", "bash"), cmdutil.ExitOK, "complete -o default -F __start_holdfast holdfast")
 }
 
 // notifyingWriter rings when a text was written to it.
@@ -396,7 +397,7 @@ func TestQuestion_ends_with_a_signal(t *testing.T) {
 	errOut := &notifyingWriter{text: "[y/N]", ring: func() { signals <- os.Interrupt }}
 	env := f.env
 	env.Args, env.Stdin, env.Stdout, env.Stderr, env.Signals = []string{"discard", "orders"}, stdin, &bytes.Buffer{}, errOut, signals
-	if code := Run(t.Context(), env); code != ExitIncomplete {
+	if code := Run(t.Context(), env); code != cmdutil.ExitIncomplete {
 		t.Errorf("exit code %d", code)
 	}
 	f.wantDepth("orders.parked", 1)
@@ -414,7 +415,7 @@ func TestAFailedWriteToStdoutFailsTheCommand(t *testing.T) {
 		var errOut bytes.Buffer
 		env := f.env
 		env.Args, env.Stdout, env.Stderr, env.Stdin = args, fullDiskWriter{}, &errOut, strings.NewReader("")
-		if code := Run(t.Context(), env); code != ExitIncomplete || !strings.Contains(errOut.String(), syscall.ENOSPC.Error()) {
+		if code := Run(t.Context(), env); code != cmdutil.ExitIncomplete || !strings.Contains(errOut.String(), syscall.ENOSPC.Error()) {
 			t.Errorf("%v: exit code %d: %s", args, code, &errOut)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/shell"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -18,27 +20,27 @@ var completionTimeout = 2 * time.Second
 
 // addCompletion completes queue names for cmd and all below it. It goes by the usage line and by
 // the names of flags, so a new command needs no entry here.
-func (r *Runtime) addCompletion(cmd *cobra.Command) {
+func addCompletion(r *cmdutil.Runtime, cmd *cobra.Command) {
 	for _, name := range []string{"queue", "to-queue", "reply-to", "ingest", "from"} {
 		// This fails for a flag that cmd does not have.
 		_ = cmd.RegisterFlagCompletionFunc(name, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			return completionsWithPrefix(typed, "", r.completeQueueNames(cmd, name == "from")), cobra.ShellCompDirectiveNoFileComp
+			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, name == "from")), cobra.ShellCompDirectiveNoFileComp
 		})
 	}
 	_, operands, _ := strings.Cut(cmd.Use, " ")
-	if complete := r.completerFor(operands); complete != nil {
+	if complete := completerFor(r, operands); complete != nil {
 		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 			names := slices.DeleteFunc(complete(cmd, args, typed), func(name string) bool { return slices.Contains(args, name) })
 			return names, cobra.ShellCompDirectiveNoFileComp
 		}
 	}
 	for _, sub := range cmd.Commands() {
-		r.addCompletion(sub)
+		addCompletion(r, sub)
 	}
 }
 
 // completerFor returns nil if the operands have no queue.
-func (r *Runtime) completerFor(operands string) func(cmd *cobra.Command, args []string, typed string) []string {
+func completerFor(r *cmdutil.Runtime, operands string) func(cmd *cobra.Command, args []string, typed string) []string {
 	const field = "queue:"
 	several := strings.Contains(operands, "Q…")
 	switch {
@@ -47,14 +49,14 @@ func (r *Runtime) completerFor(operands string) func(cmd *cobra.Command, args []
 			if !strings.HasPrefix(typed, field) {
 				return nil
 			}
-			return completionsWithPrefix(typed, field, r.completeQueueNames(cmd, false))
+			return completionsWithPrefix(typed, field, completeQueueNames(r, cmd, false))
 		}
 	case several, operands == "Q", strings.HasSuffix(operands, "Q ID"):
 		return func(cmd *cobra.Command, args []string, typed string) []string {
 			if len(args) > 0 && !several {
 				return nil
 			}
-			return completionsWithPrefix(typed, "", r.completeQueueNames(cmd, false))
+			return completionsWithPrefix(typed, "", completeQueueNames(r, cmd, false))
 		}
 	}
 	return nil
@@ -82,15 +84,15 @@ func asASCII(r rune) rune {
 
 // completeQueueNames returns what the broker and the failure store say in time. With places, it includes
 // Holdfast's own queues. It never opens the broker: that would start an embedded one.
-func (r *Runtime) completeQueueNames(cmd *cobra.Command, places bool) (names []string) {
+func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, places bool) (names []string) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	flag := func(name string) string {
 		value, _ := cmd.Flags().GetString(name) // empty if cmd has no such flag
 		return value
 	}
-	api := ManagementFlags{URL: flag("management")}
-	db := Flags{StoreFlags: StoreFlags{URL: flag("store"), Schema: flag("schema"), Prefix: flag("prefix")}}
+	api := cmdutil.ManagementFlags{URL: flag("management")}
+	db := storecmd.Flags{StoreFlags: cmdutil.StoreFlags{URL: flag("store"), Schema: flag("schema"), Prefix: flag("prefix")}}
 	answers := make(chan []string, 2)
 	go func() { answers <- api.QueueNames(ctx, r) }()
 	go func() { answers <- db.QueueNames(ctx, r) }()

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
 // waitForCompletion replaces the limit, so its callers cannot run in parallel.
@@ -39,7 +41,7 @@ func (f *fake) wantCompletions(line, want string) {
 	f.t.Helper()
 	r := f.run(strings.Split("__complete "+line, " ")...)
 	const noFiles = ":4"
-	if got := strings.Join(strings.Fields(r.out), " "); r.code != ExitOK || got != strings.TrimSpace(want+" "+noFiles) || strings.Count(r.errOut, "\n") != 1 {
+	if got := strings.Join(strings.Fields(r.out), " "); r.code != cmdutil.ExitOK || got != strings.TrimSpace(want+" "+noFiles) || strings.Count(r.errOut, "\n") != 1 {
 		f.t.Errorf("%q: exit code %d and %q, want %q\n%s", line, r.code, got, want, r.errOut)
 	}
 }

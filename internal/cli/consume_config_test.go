@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -40,7 +41,7 @@ func (f *fake) startConsume(args ...string) (base string, errOut *syncBuffer, st
 	return base, errOut, func() {
 		f.t.Helper()
 		signals <- syscall.SIGTERM
-		if code := <-ended; code != ExitOK {
+		if code := <-ended; code != cmdutil.ExitOK {
 			f.t.Errorf("exit code %d\n%s", code, errOut)
 		}
 	}
@@ -191,9 +192,9 @@ func TestConsume_config_stops_all_queues_together(t *testing.T) {
 	f.DeclareQueue("mail")
 	f.send(2)
 	file := queuesFile(t, "queues: {mail: {exec: exit 0}, orders: {exec: exit 0}}")
-	f.want(f.run("consume", "--config", file, "--until-idle", "100ms"), ExitOK, "mail: received 0:", "orders: received ")
-	f.want(f.run("consume", "--config", file, "--until-idle", "1ms", "--output", "json"), ExitOK, `{"queue":"mail","received":0`)
-	f.want(f.run("consume", "--config", queuesFile(t, "queues: {orders: {exec: exit 0}, gone: {exec: exit 0}}")), ExitUsage, `"gone"`)
+	f.want(f.run("consume", "--config", file, "--until-idle", "100ms"), cmdutil.ExitOK, "mail: received 0:", "orders: received ")
+	f.want(f.run("consume", "--config", file, "--until-idle", "1ms", "--output", "json"), cmdutil.ExitOK, `{"queue":"mail","received":0`)
+	f.want(f.run("consume", "--config", queuesFile(t, "queues: {orders: {exec: exit 0}, gone: {exec: exit 0}}")), cmdutil.ExitUsage, `"gone"`)
 }
 
 func TestConsume_config_reports_all_mistakes_and_quotes_none(t *testing.T) {
@@ -211,15 +212,15 @@ queues:
   a: {}
   g:
 `))
-	f.want(r, ExitUsage, "--tries cannot be used with --config", ":1: the file has no such setting", ":2: env names a variable that is not set",
+	f.want(r, cmdutil.ExitUsage, "--tries cannot be used with --config", ":1: the file has no such setting", ":2: env names a variable that is not set",
 		":4: an entry of queues has no such setting: use batch, batch_wait,", ":5: queues has a mistake in this entry: give either http or exec", "must begin with http",
 		":6: batch_wait must be a duration", ":6: concurrency must be a whole number", ":6: worker must be true or false", "batch needs worker",
 		"ladder: rung 2 is not", "exhausted must be park or hold", "entry: policy: Laps must be 1 to 100", "prefetch must be at least concurrency times batch (50)",
 		"request cannot have a brake", ":9: file cannot be read", "worker needs exec", ":10: queues must have the names", ":11: queues has this setting already", ":12: ")
-	f.want(f.run("consume", "--check", "--config", queuesFile(t, "queues: {a: {exec: x, ladder: }}")), ExitUsage, "ladder has no value")
-	f.want(f.run("consume", "--config", queuesFile(t, "")), ExitUsage, "names no queue")
-	f.want(f.run("consume", "--config", queuesFile(t, "queues: [secret")), ExitUsage, "not valid YAML")
-	f.want(f.run("consume", "--config", "secret"), ExitUsage, "cannot be read")
+	f.want(f.run("consume", "--check", "--config", queuesFile(t, "queues: {a: {exec: x, ladder: }}")), cmdutil.ExitUsage, "ladder has no value")
+	f.want(f.run("consume", "--config", queuesFile(t, "")), cmdutil.ExitUsage, "names no queue")
+	f.want(f.run("consume", "--config", queuesFile(t, "queues: [secret")), cmdutil.ExitUsage, "not valid YAML")
+	f.want(f.run("consume", "--config", "secret"), cmdutil.ExitUsage, "cannot be read")
 }
 
 func TestConsume_check(t *testing.T) {
@@ -232,18 +233,18 @@ func TestConsume_check(t *testing.T) {
 		return open(ctx, cfg)
 	}
 	file := queuesFile(t, "broker: {url: 'amqp://file', namespace: shop, shared_parked: true}\nqueues: {orders: {exec: exit 0}}")
-	f.want(f.run("consume", "--config", file, "--check"), ExitOK, "orders exists; messages there now: 2", "the configuration works")
+	f.want(f.run("consume", "--config", file, "--check"), cmdutil.ExitOK, "orders exists; messages there now: 2", "the configuration works")
 	if want := (app.Config{URL: "amqp://file", Namespace: "shop", SharedParked: true}); opened != want {
 		t.Errorf("the file does not override the variable: %+v", opened)
 	}
-	f.want(f.run("consume", "--config", file, "--check", "--broker", "amqp://flag", "--namespace", "n", "--shared=false"), ExitOK)
+	f.want(f.run("consume", "--config", file, "--check", "--broker", "amqp://flag", "--namespace", "n", "--shared=false"), cmdutil.ExitOK)
 	if want := (app.Config{URL: "amqp://flag", Namespace: "n"}); opened != want {
 		t.Errorf("the flags do not override the file: %+v", opened)
 	}
 	f.wantDepth("orders", 2)
-	f.want(f.run("consume", "--queue", "gone", "--exec", "exit 0", "--check"), ExitUsage, "gone")
+	f.want(f.run("consume", "--queue", "gone", "--exec", "exit 0", "--check"), cmdutil.ExitUsage, "gone")
 	f.Stop()
-	f.want(f.run("consume", "--config", file, "--check"), ExitUnreachable)
+	f.want(f.run("consume", "--config", file, "--check"), cmdutil.ExitUnreachable)
 }
 
 func TestConsume_accepts_the_documented_config(t *testing.T) {
@@ -255,5 +256,5 @@ func TestConsume_accepts_the_documented_config(t *testing.T) {
 	f.DeclareQueue("mail")
 	f.env.Getenv = func(name string) string { return map[string]string{"SHOP_BROKER": "amqp://h"}[name] }
 	example := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindSubmatch(text)[1]
-	f.want(f.run("consume", "--config", queuesFile(t, string(example)), "--check"), ExitOK)
+	f.want(f.run("consume", "--config", queuesFile(t, string(example)), "--check"), cmdutil.ExitOK)
 }

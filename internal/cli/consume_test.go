@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -33,12 +34,12 @@ func TestConsume_exec(t *testing.T) {
 	f := newFake(t)
 	f.send(3)
 	r := f.run("consume", "--queue", "orders", "--exec", "echo broken >&2; exit 65", "--until-idle", "100ms")
-	f.want(r, ExitOK, "received 3: done 0, delayed 0, held 0, parked 3, discarded 0, released 0, in flight 0",
+	f.want(r, cmdutil.ExitOK, "received 3: done 0, delayed 0, held 0, parked 3, discarded 0, released 0, in flight 0",
 		`msg="holdfast: parked"`, "exit code 65: broken")
 	f.wantDepth("orders.parked", 3)
 	f.send(1)
 	r = f.run("consume", "--queue", "orders", "--exec", "exit 0", "--until-idle", "100ms", "--output", "json", "--log", "json")
-	f.want(r, ExitOK, `"done":1`, `{"time":"`)
+	f.want(r, cmdutil.ExitOK, `"done":1`, `{"time":"`)
 }
 
 // TestConsume_exec_passes_on_no_credentials but those that it is told to.
@@ -50,7 +51,7 @@ func TestConsume_exec_passes_on_no_credentials(t *testing.T) {
 	f := newFake(t)
 	f.send(1)
 	r := f.run("consume", "--queue", "orders", "--exec", "env >&2; exit 65", "--pass-env", "DATABASE_URL", "--until-idle", "100ms")
-	f.want(r, ExitOK, "parked 1", "SHOP=passed-on", "DATABASE_URL=kept-DATABASE_URL")
+	f.want(r, cmdutil.ExitOK, "parked 1", "SHOP=passed-on", "DATABASE_URL=kept-DATABASE_URL")
 	if n := strings.Count(strings.ReplaceAll(r.errOut, "kept-DATABASE_URL", ""), "kept-"); n > 0 {
 		t.Errorf("%d more were passed on:\n%s", n, r.errOut)
 	}
@@ -71,7 +72,7 @@ func TestConsume_http(t *testing.T) {
 	}))
 	defer s.Close()
 	r := f.run("consume", "--queue", "orders", "--http", s.URL, "--ladder", "10ms", "--until-idle", "300ms")
-	f.want(r, ExitOK, "received 6: done 4, delayed 2, held 0, parked 0")
+	f.want(r, cmdutil.ExitOK, "received 6: done 4, delayed 2, held 0, parked 0")
 }
 
 func TestConsume_answers_requests(t *testing.T) {
@@ -82,7 +83,7 @@ func TestConsume_answers_requests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.want(f.run("consume", "--queue", "orders", "--request", "--reply-to", "caller", "--exec", "printf 42", "--until-idle", "100ms"), ExitOK, "done 1")
+	f.want(f.run("consume", "--queue", "orders", "--request", "--reply-to", "caller", "--exec", "printf 42", "--until-idle", "100ms"), cmdutil.ExitOK, "done 1")
 	got := f.Messages("caller")
 	if len(got) != 1 || string(got[0].Message.Body) != "42" || got[0].Message.CorrelationID != "c-1" {
 		t.Errorf("the caller got %+v", got)
@@ -94,18 +95,18 @@ func TestConsume_has_a_brake(t *testing.T) {
 	f := newFake(t)
 	f.send(100)
 	consume := []string{"consume", "--queue", "orders", "--exec", "echo no such table >&2; exit 65", "--until-idle", "200ms"}
-	f.want(f.run(consume...), ExitIncomplete, "parked 19,", `msg="holdfast: braked"`, "fix the cause, then run the same command again")
+	f.want(f.run(consume...), cmdutil.ExitIncomplete, "parked 19,", `msg="holdfast: braked"`, "fix the cause, then run the same command again")
 	f.wantDepth("orders", 81)
-	f.want(f.run(append(consume, "--brake-min", "5")...), ExitIncomplete, "parked 4,")
-	f.want(f.run(append(consume, "--brake", "0")...), ExitOK, "parked 77,")
-	f.want(f.run(append(consume, "--brake", "1")...), ExitUsage, "--brake must be a share of the messages")
-	f.want(f.run(append(consume, "--brake", "NaN")...), ExitUsage, "--brake must be a share of the messages")
-	f.want(f.run(append(consume, "--brake", "0.9", "--request")...), ExitUsage, "brake")
+	f.want(f.run(append(consume, "--brake-min", "5")...), cmdutil.ExitIncomplete, "parked 4,")
+	f.want(f.run(append(consume, "--brake", "0")...), cmdutil.ExitOK, "parked 77,")
+	f.want(f.run(append(consume, "--brake", "1")...), cmdutil.ExitUsage, "--brake must be a share of the messages")
+	f.want(f.run(append(consume, "--brake", "NaN")...), cmdutil.ExitUsage, "--brake must be a share of the messages")
+	f.want(f.run(append(consume, "--brake", "0.9", "--request")...), cmdutil.ExitUsage, "brake")
 }
 
 func TestConsume_of_a_queue_that_is_not_there(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("consume", "--queue", "gone", "--exec", "exit 0"), ExitUsage, "no such queue", "received 0")
+	f.want(f.run("consume", "--queue", "gone", "--exec", "exit 0"), cmdutil.ExitUsage, "no such queue", "received 0")
 }
 
 // syncBuffer is a log that several goroutines may write and one may read.
@@ -162,7 +163,7 @@ func TestConsume_serves_its_health(t *testing.T) {
 	}
 	f.Start()
 	signals <- os.Interrupt
-	if code := <-ended; code != ExitOK {
+	if code := <-ended; code != cmdutil.ExitOK {
 		t.Errorf("exit code %d\n%s", code, errOut)
 	}
 }

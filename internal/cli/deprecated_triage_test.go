@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -23,14 +24,14 @@ func TestDeprecated_setaside_redrive(t *testing.T) {
 		m := &holdfast.Message{ID: fmt.Sprint(i), Origin: broker.Origin{Queue: queue}}
 		inTransaction(t, db, func(tx *sqlite.Tx) error { return inbox.SetAside(t.Context(), tx, "billing", m, "no_order", "") })
 	}
-	f.want(f.run("setaside", "redrive"), ExitUsage, "which messages?")
-	f.want(f.run("setaside", "redrive", "--help"), ExitOK, "(default 1000)")
-	f.want(f.run("setaside", "redrive", "--all", "--dry-run"), ExitOK, "would give back 3 messages")
-	f.want(f.run("setaside", "redrive", "--reason", "other"), ExitOK, "gave back 0 of 0")
-	f.want(f.run("setaside", "redrive", "--all"), ExitIncomplete, "gave back 1 of 3")
+	f.want(f.run("setaside", "redrive"), cmdutil.ExitUsage, "which messages?")
+	f.want(f.run("setaside", "redrive", "--help"), cmdutil.ExitOK, "(default 1000)")
+	f.want(f.run("setaside", "redrive", "--all", "--dry-run"), cmdutil.ExitOK, "would give back 3 messages")
+	f.want(f.run("setaside", "redrive", "--reason", "other"), cmdutil.ExitOK, "gave back 0 of 0")
+	f.want(f.run("setaside", "redrive", "--all"), cmdutil.ExitIncomplete, "gave back 1 of 3")
 	f.wantDepth("orders", 1)
 	r := f.run("setaside", "redrive", "--all", "--to-queue", "orders", "--output", "json")
-	f.want(r, ExitOK, `"verb":"redriven"`, `"moved":2`)
+	f.want(r, cmdutil.ExitOK, `"verb":"redriven"`, `"moved":2`)
 	f.wantDepth("orders", 3)
 	if !json.Valid([]byte(r.out)) {
 		t.Errorf("stdout is not JSON: %s", r.out)
@@ -71,11 +72,11 @@ func TestDeprecated_doctor_writes_SARIF(t *testing.T) {
 	f, file := newFake(t), filepath.Join(t.TempDir(), "doctor.sarif")
 	f.env.Getenv = func(string) string { return "" }
 	args := []string{"doctor", "--management", strings.Replace(api.URL, "://", "://u:p@", 1), "--all-vhosts", "--observe", "0", "--fail-on", "never", "--sarif", file}
-	f.want(f.run(args...), ExitOK)
+	f.want(f.run(args...), cmdutil.ExitOK)
 	if text, err := os.ReadFile(file); !strings.Contains(string(text), `"ruleId": "HF001"`) {
 		t.Errorf("%s: %v", text, err)
 	}
-	f.want(f.run(append(args, "--watch")...), ExitUsage, "none of the others can be")
+	f.want(f.run(append(args, "--watch")...), cmdutil.ExitUsage, "none of the others can be")
 	if help := f.run("doctor", "--help").out; strings.Contains(help, "sarif") {
 		t.Error(help)
 	}

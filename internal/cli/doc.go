@@ -1,3 +1,3 @@
-// Package cli is the command line: one file per command. The verbs themselves
-// are in package triage; here is what a person types and sees.
+// Package cli builds the command tree and checks the flags of every command. Each command family
+// has a package below this one, such as queuecmd. The tests here run whole command lines.
 package cli

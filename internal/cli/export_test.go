@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
 // hiddenMessageBroker counts a message that it does not show, as a FIFO queue of SQS may.
@@ -21,5 +22,5 @@ func TestExport_to_stdout_says_that_it_missed_messages(t *testing.T) {
 	f := newFake(t)
 	f.parkMany(2)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) { return hiddenMessageBroker{f.Peer()}, nil }
-	f.want(f.run("export", "orders"), ExitIncomplete, "exported 2", "1 message that had been counted could not be found")
+	f.want(f.run("export", "orders"), cmdutil.ExitIncomplete, "exported 2", "1 message that had been counted could not be found")
 }

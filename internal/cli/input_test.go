@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -20,13 +21,13 @@ func TestInput_operators_select_nothing(t *testing.T) {
 	o := newStoreFixture(t)
 	o.storeFailures("GET https://bank.example/pay?id=7 gave code=-1", "no such file")
 	for _, filter := range []string{"queue:orders -bank", "odd!=1", "odd>0", "ORD-1 OR ORD-2", "ORD*"} {
-		o.want(o.run("plan", "new", filter, "--discard", "--why", "test"), ExitUsage, "double quotes")
+		o.want(o.run("plan", "new", filter, "--discard", "--why", "test"), cmdutil.ExitUsage, "double quotes")
 	}
 	for _, filter := range []string{`"code=-1"`, "https://bank.example/pay?id=7"} {
-		o.want(o.run("messages", filter), ExitOK, "1 message")
+		o.want(o.run("messages", filter), cmdutil.ExitOK, "1 message")
 	}
 	for _, word := range []string{"-bank", "-test.orders"} {
-		o.want(o.run("messages", "queue:orders", word), ExitUsage, "double quotes")
+		o.want(o.run("messages", "queue:orders", word), cmdutil.ExitUsage, "double quotes")
 	}
 }
 
@@ -36,11 +37,11 @@ func TestInput_conditions_have_no_operators(t *testing.T) {
 		m.Body = []byte("\ufeff" + `{"qty":-1,"ok!":"!a","ref":"<1@b>","sum":"YQ=="}`)
 	})
 	for _, c := range []string{"qty!=1", "qty>=1", "qty==1", "qty=>1", "qty = 1", "!qty=1", "qty=!1", "qty=~1", "$.qty=1", "lines[0].qty=1"} {
-		f.want(f.run("peek", "orders", "--field", c), ExitUsage, "name=value")
-		f.want(f.run("peek", "orders", "--header", c), ExitUsage, "name=value")
+		f.want(f.run("peek", "orders", "--field", c), cmdutil.ExitUsage, "name=value")
+		f.want(f.run("peek", "orders", "--header", c), cmdutil.ExitUsage, "name=value")
 	}
 	for _, c := range []string{"qty=-1", `"ok!"=?a`, "ref=<1@b>", "sum=YQ=="} {
-		f.want(f.run("peek", "orders", "--field", c), ExitOK, "marked")
+		f.want(f.run("peek", "orders", "--field", c), cmdutil.ExitOK, "marked")
 	}
 }
 
@@ -74,8 +75,8 @@ func TestInput_an_edit_has_the_declared_encoding(t *testing.T) {
 				m.ContentType, m.ContentEncoding, m.Body = "application/json", encoding, []byte(bodies[0])
 			})
 			try := func(line string) {
-				o.want(o.runWith("[22]", strings.Fields(line)...), ExitUsage, encoding)
-				o.want(o.runWith(bodies[1], strings.Fields(line)...), ExitOK)
+				o.want(o.runWith("[22]", strings.Fields(line)...), cmdutil.ExitUsage, encoding)
+				o.want(o.runWith(bodies[1], strings.Fields(line)...), cmdutil.ExitOK)
 			}
 			try("edit orders one --body - --dry-run")
 			o.drainOnce("orders.parked")
@@ -89,7 +90,7 @@ func TestInput_an_empty_configuration_is_refused(t *testing.T) {
 	t.Parallel()
 	for _, config := range []string{"", "\ufeff\n", "# nothing\n", "---\n", "hide:\n#  fields: [card]\n"} {
 		f, _ := newFakeWithConfig(t, config)
-		f.want(f.run("serve", "--check"), ExitUsage, "is empty")
+		f.want(f.run("serve", "--check"), cmdutil.ExitUsage, "is empty")
 	}
 }
 
@@ -97,7 +98,7 @@ func TestInput_pasted_characters_in_a_configuration_are_refused(t *testing.T) {
 	t.Parallel()
 	for config, says := range map[string]string{"hide: {fields: [“card”]}": "whole names", "\nlease:\u00a05s": ":2: this line has", "hide:\n\tfields: [a]": "a tab"} {
 		f, _ := newFakeWithConfig(t, config)
-		f.want(f.run("serve", "--check"), ExitUsage, says)
+		f.want(f.run("serve", "--check"), cmdutil.ExitUsage, says)
 	}
 }
 
@@ -109,7 +110,7 @@ func TestInput_files_from_Windows_are_read(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(filepath.Dir(env["HOLDFAST_CONFIG"]), "url"), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		f.want(f.run("serve", "--check"), ExitOK, "need the approval")
+		f.want(f.run("serve", "--check"), cmdutil.ExitOK, "need the approval")
 	}
 }
 
@@ -118,7 +119,7 @@ func TestInput_serve_names_the_rules_that_it_drops(t *testing.T) {
 	f, env := newFakeWithConfig(t, "hide: {fields: [EMAIL]}")
 	o := storeFixtureAt(t, strings.TrimPrefix(env["HOLDFAST_STORE"], "sqlite:"))
 	o.must(o.store.SetPolicy(t.Context(), failures.Policy{Hide: failures.Hiding{Fields: []string{"card", "email"}}}, failures.Act{By: "admin"}))
-	f.want(f.run("serve", "--check"), ExitOK, "hide.fields: card\n")
+	f.want(f.run("serve", "--check"), cmdutil.ExitOK, "hide.fields: card\n")
 	_, logged, ended := f.startServing(make(chan os.Signal, 1), "serve", "--listen", "127.0.0.1:0")
 	t.Cleanup(func() { <-ended })
 	testenv.Eventually(t, time.Minute, "serve warns", func() bool { return strings.Contains(logged.String(), "hide.fields: card") })
@@ -128,7 +129,7 @@ func TestInput_a_wrong_flag_is_not_echoed(t *testing.T) {
 	f := newFake(t)
 	for _, flag := range []string{"-pHunter2", "-password=Hunter2", "---password=Hunter2", "--password Hunter2", "--password:Hunter2"} {
 		r := f.run("parked", flag)
-		if f.want(r, ExitUsage); strings.Contains(fmt.Sprint(r), "unter2") {
+		if f.want(r, cmdutil.ExitUsage); strings.Contains(fmt.Sprint(r), "unter2") {
 			t.Errorf("%s: %v", flag, r)
 		}
 	}
@@ -139,10 +140,10 @@ func TestInput_a_replay_warns_of_headers_that_may_be_cut(t *testing.T) {
 	o.park("orders.parked", "one", func(_ *broker.Capture, m *broker.Message) {
 		m.Headers = map[string]any{"large": strings.Repeat("x", 130_000)}
 	})
-	o.runLine("replay orders --dry-run", ExitOK, "x-holdfast-cut")
+	o.runLine("replay orders --dry-run", cmdutil.ExitOK, "x-holdfast-cut")
 	o.drainOnce("orders.parked")
 	o.must(o.store.CatchUp(t.Context()))
-	o.runLine("plan new number:1 --why fixed", ExitOK, "x-holdfast-cut")
+	o.runLine("plan new number:1 --why fixed", cmdutil.ExitOK, "x-holdfast-cut")
 }
 
 func TestInput_an_import_knows_its_message_after_a_give_back(t *testing.T) {
@@ -150,14 +151,14 @@ func TestInput_an_import_knows_its_message_after_a_give_back(t *testing.T) {
 	o.DeclareQueue("orders.dlq")
 	o.must(o.Publish(t.Context(), broker.Target{Queue: "orders.dlq"}, &broker.Message{Body: []byte("dead")}))
 	file := filepath.Join(t.TempDir(), "export.jsonl")
-	o.runLine("export orders --from orders.dlq --remove --yes --file "+file, ExitOK)
-	o.runLine("import --yes "+file, ExitOK)
+	o.runLine("export orders --from orders.dlq --remove --yes --file "+file, cmdutil.ExitOK)
+	o.runLine("import --yes "+file, cmdutil.ExitOK)
 	o.drainOnce("orders.dlq")
 	server, err := failures.NewServer(o.store, failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: o.Peer()}}})
 	o.must(err)
 	_, err = server.GiveBack(t.Context(), "", failures.Act{By: "anna", Why: "test"})
 	o.must(err)
 	o.wantDepth("orders.dlq", 1)
-	o.runLine("import --yes "+file, ExitOK)
+	o.runLine("import --yes "+file, cmdutil.ExitOK)
 	o.wantDepth("orders.dlq", 1)
 }

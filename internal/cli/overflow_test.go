@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
 func TestReplay_asks_about_each_queue_of_a_shared_dead_letter_queue(t *testing.T) {
@@ -20,11 +21,11 @@ func TestReplay_asks_about_each_queue_of_a_shared_dead_letter_queue(t *testing.T
 		return map[string]*app.LengthLimit{"b": {Messages: 1000, Bytes: 5000}}[queue], nil
 	}
 	const warning = "oldest messages of b above a length of 1000 or 5000 bytes"
-	f.want(f.run("replay", "--from", "orders.dlq", "--dry-run"), ExitOK, warning)
-	f.want(f.run("replay", "--from", "orders.dlq"), ExitUsage, warning, "--yes")
+	f.want(f.run("replay", "--from", "orders.dlq", "--dry-run"), cmdutil.ExitOK, warning)
+	f.want(f.run("replay", "--from", "orders.dlq"), cmdutil.ExitUsage, warning, "--yes")
 	f.wantDepth("orders.dlq", 6)
-	f.want(f.run("replay", "a", "c", "--from", "orders.dlq"), ExitOK, "replayed 4,")
-	f.want(f.run("replay", "b", "--from", "orders.dlq", "--yes"), ExitOK, warning, "replayed 2,")
+	f.want(f.run("replay", "a", "c", "--from", "orders.dlq"), cmdutil.ExitOK, "replayed 4,")
+	f.want(f.run("replay", "b", "--from", "orders.dlq", "--yes"), cmdutil.ExitOK, warning, "replayed 2,")
 }
 
 func TestSetAside_asks_before_a_replay_into_a_queue_with_a_limit(t *testing.T) {
@@ -36,10 +37,10 @@ func TestSetAside_asks_before_a_replay_into_a_queue_with_a_limit(t *testing.T) {
 		return map[string]*app.LengthLimit{"orders": {Messages: 10, Bytes: -1}}[queue], nil
 	}
 	const warning = "oldest messages of orders above a length of 10"
-	f.want(f.run("setaside", "replay", "--all"), ExitUsage, warning, "--yes")
+	f.want(f.run("setaside", "replay", "--all"), cmdutil.ExitUsage, warning, "--yes")
 	f.wantDepth("orders", 0)
-	f.want(f.run("setaside", "replay", "--all", "--limit", "1", "--to-queue", "roomy"), ExitOK, "gave back 1 of 1")
-	f.want(f.run("setaside", "replay", "--all", "--yes"), ExitOK, warning, "gave back 1 of 1")
+	f.want(f.run("setaside", "replay", "--all", "--limit", "1", "--to-queue", "roomy"), cmdutil.ExitOK, "gave back 1 of 1")
+	f.want(f.run("setaside", "replay", "--all", "--yes"), cmdutil.ExitOK, warning, "gave back 1 of 1")
 }
 
 func TestEveryCommandThatCopiesAsksAboutALimit(t *testing.T) {
@@ -55,18 +56,18 @@ func TestEveryCommandThatCopiesAsksAboutALimit(t *testing.T) {
 		return map[string]*app.LengthLimit{"orders": {Messages: -1, Bytes: 5000}}[queue], nil
 	}
 	const warning = "oldest messages of orders above 5000 bytes"
-	f.want(f.run("replay", "orders", "--key=none"), ExitOK, "replayed 0,")
-	f.want(f.run("resume", "orders", "--key=none"), ExitOK, "resumed 0,")
-	f.want(f.run("resume", "orders", "--output=json"), ExitUsage, `"type":"result"`)
+	f.want(f.run("replay", "orders", "--key=none"), cmdutil.ExitOK, "replayed 0,")
+	f.want(f.run("resume", "orders", "--key=none"), cmdutil.ExitOK, "resumed 0,")
+	f.want(f.run("resume", "orders", "--output=json"), cmdutil.ExitUsage, `"type":"result"`)
 	for copies, command := range [][]string{
 		{"import", file, "--to-queue=orders"}, {"resume", "orders"}, {"edit", "orders", "#1", "--set-header=a=b"}, {"replay", "orders"},
 	} {
 		if command[0] != "resume" {
-			f.want(f.run(append(command, "--dry-run")...), ExitOK, warning)
+			f.want(f.run(append(command, "--dry-run")...), cmdutil.ExitOK, warning)
 		}
-		f.want(f.run(command...), ExitUsage, warning, "--yes")
+		f.want(f.run(command...), cmdutil.ExitUsage, warning, "--yes")
 		f.wantDepth("orders", copies)
-		f.want(f.run(append(command, "--yes")...), ExitOK, warning)
+		f.want(f.run(append(command, "--yes")...), cmdutil.ExitOK, warning)
 	}
 }
 
@@ -87,10 +88,10 @@ func TestSetAside_asks_if_the_named_management_API_cannot_be_used(t *testing.T) 
 		urls = append(urls, api.URL, "https://"+api.Listener.Addr().String())
 	}
 	for _, url := range urls {
-		f.want(f.run("setaside", "replay", "--all", "--management", url), ExitUsage, warning, "--yes")
+		f.want(f.run("setaside", "replay", "--all", "--management", url), cmdutil.ExitUsage, warning, "--yes")
 		f.wantDepth("orders", 0)
 	}
-	f.want(f.run("setaside", "replay", "--all", "--management", urls[0], "--yes"), ExitOK, warning, "gave back 1 of 1")
+	f.want(f.run("setaside", "replay", "--all", "--management", urls[0], "--yes"), cmdutil.ExitOK, warning, "gave back 1 of 1")
 }
 
 func TestASilentManagementAPIStopsOnlyThoseWhoNamedIt(t *testing.T) {
@@ -99,8 +100,8 @@ func TestASilentManagementAPIStopsOnlyThoseWhoNamedIt(t *testing.T) {
 	f.env.FindLengthLimit = func(context.Context, string, string, string) (*app.LengthLimit, error) {
 		return nil, fmt.Errorf("%w: %w", broker.ErrUnreachable, context.DeadlineExceeded)
 	}
-	f.want(f.run("replay", "orders", "--management", "http://localhost:15672"), ExitUsage, "cannot tell whether", "--yes")
-	f.want(f.run("replay", "orders"), ExitOK, "replayed 1,")
+	f.want(f.run("replay", "orders", "--management", "http://localhost:15672"), cmdutil.ExitUsage, "cannot tell whether", "--yes")
+	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "replayed 1,")
 }
 
 func TestSetAside_does_not_blame_the_management_API_for_a_missing_queue(t *testing.T) {

@@ -13,6 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
 )
 
 // parkIncident parks failures of two causes in three queues, and holds one more.
@@ -45,15 +47,15 @@ func (f *fake) parkIncident() (vat, refused string) {
 func TestParked_does_not_show_imported_messages_as_held(t *testing.T) {
 	f := newFake(t)
 	f.park("orders.dlq", "imported", func(c *broker.Capture, _ *broker.Message) { c.Reason, c.Attempt = "", 1 })
-	f.want(f.run("parked", "orders", "--from", "orders.dlq"), ExitOK, ", orders, (failed), 1h ago", "replay them:   holdfast replay --group ")
+	f.want(f.run("parked", "orders", "--from", "orders.dlq"), cmdutil.ExitOK, ", orders, (failed), 1h ago", "replay them:   holdfast replay --group ")
 }
 
 func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("parked"), ExitOK, "nothing waits in 4 queues")
+	f.want(f.run("parked"), cmdutil.ExitOK, "nothing waits in 4 queues")
 	vat, refused := f.parkIncident()
 	r := f.run("parked")
-	f.want(r, ExitOK,
+	f.want(r, cmdutil.ExitOK,
 		"12 messages, 2 causes, 2 queues",
 		"orders         8  1h               +0  orders.parked",
 		"bills          1  3m               +1  bills.parked",
@@ -65,11 +67,11 @@ func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
 	if strings.Contains(r.out, "orders-0") {
 		t.Errorf("twelve messages are listed without being asked for:\n%s", r.out)
 	}
-	f.want(f.run("parked", "--group", vat, "--messages"), ExitOK, "9 messages, 1 cause, 2 queues", "orders-0", "KeyError: 'no rate for order 0'")
-	f.want(f.run("parked", "--field", "customer.id=13"), ExitOK, "1 message", "shared-orders")
-	f.want(f.run("parked", "--output", "json"), ExitOK, `{"type":"group","id":"`+vat+`"`, `"queues":{"bills":1,"orders":8}`, `"role":"dead"`, `"last_10_minutes":1`)
-	f.want(f.run("parked", "--from", "orders.dlq"), ExitOK, "2 messages, 1 cause, 2 queues")
-	f.want(f.run("parked", "orders", "--from", "orders.dlq"), ExitOK, "1 message", "orders.dlq: 1 belong to other queues: holdfast parked --from orders.dlq")
+	f.want(f.run("parked", "--group", vat, "--messages"), cmdutil.ExitOK, "9 messages, 1 cause, 2 queues", "orders-0", "KeyError: 'no rate for order 0'")
+	f.want(f.run("parked", "--field", "customer.id=13"), cmdutil.ExitOK, "1 message", "shared-orders")
+	f.want(f.run("parked", "--output", "json"), cmdutil.ExitOK, `{"type":"group","id":"`+vat+`"`, `"queues":{"bills":1,"orders":8}`, `"role":"dead"`, `"last_10_minutes":1`)
+	f.want(f.run("parked", "--from", "orders.dlq"), cmdutil.ExitOK, "2 messages, 1 cause, 2 queues")
+	f.want(f.run("parked", "orders", "--from", "orders.dlq"), cmdutil.ExitOK, "1 message", "orders.dlq: 1 belong to other queues: holdfast parked --from orders.dlq")
 }
 
 func TestParked_of_a_user_who_may_not_read_all(t *testing.T) {
@@ -81,7 +83,7 @@ func TestParked_of_a_user_who_may_not_read_all(t *testing.T) {
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), mine: "orders.parked"}, nil
 	}
-	f.want(f.run("parked"), ExitOK, "8 messages, ", "not looked at: orders.dlq (1 message), orders.hold (2 messages), bills.parked (4 messages): your user has no permission for it",
+	f.want(f.run("parked"), cmdutil.ExitOK, "8 messages, ", "not looked at: orders.dlq (1 message), orders.hold (2 messages), bills.parked (4 messages): your user has no permission for it",
 		"(not looked at)         4  -                 -  bills.parked")
 }
 
@@ -92,10 +94,10 @@ func TestAQueueThatMayBeCountedAndNotRead(t *testing.T) {
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return unreadableQueueBroker{f.Peer(), "orders.dlq"}, nil
 	}
-	f.want(f.run("parked"), ExitOK, "10 messages, ", "not looked at: orders.dlq (2 messages): your user has no permission for it",
+	f.want(f.run("parked"), cmdutil.ExitOK, "10 messages, ", "not looked at: orders.dlq (2 messages): your user has no permission for it",
 		"(not looked at)         2  -                 -  orders.dlq")
-	f.want(f.run("replay", "--group", refused), ExitIncomplete, "orders.dlq was not looked at: your user has no permission for it")
-	f.want(f.run("replay", "--group", vat), ExitOK, "replayed 8, ", "replayed 1, ")
+	f.want(f.run("replay", "--group", refused), cmdutil.ExitIncomplete, "orders.dlq was not looked at: your user has no permission for it")
+	f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "replayed 8, ", "replayed 1, ")
 }
 
 // unreadableQueueBroker is a broker on which everybody may count the messages of a queue, and its user may not read them.
@@ -145,13 +147,13 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 			return sideEffectBroker{Broker: f.Peer(), depth: depth, only: "orders.dlq"}, nil
 		}
-		f.want(f.run("parked"), ExitOK, "10 messages", "not looked at: orders.dlq (2 messages): ", why)
-		f.want(f.run("parked", "--accept-charge"), ExitOK, "12 messages", "looking at the messages of orders.dlq has a price: ", why,
+		f.want(f.run("parked"), cmdutil.ExitOK, "10 messages", "not looked at: orders.dlq (2 messages): ", why)
+		f.want(f.run("parked", "--accept-charge"), cmdutil.ExitOK, "12 messages", "looking at the messages of orders.dlq has a price: ", why,
 			"holdfast replay --group "+vat+" --dry-run\n") // which is in none of those queues
-		f.want(f.run("replay", "--group", vat, "--dry-run", "--accept-charge"), ExitOK, "looking at the messages of orders.dlq has a price: ", why)
-		f.want(f.run("parked", "--group", refused, "--output", "json"), ExitOK, `"waiting":0,"not_looked_at":2,"why":"`)
-		f.want(f.run("replay", "--group", refused), ExitIncomplete, "orders.dlq was not looked at: ", why, "the result is incomplete")
-		f.want(f.run("replay", "--group", vat), ExitOK, "replayed 8, ", "replayed 1, ")
+		f.want(f.run("replay", "--group", vat, "--dry-run", "--accept-charge"), cmdutil.ExitOK, "looking at the messages of orders.dlq has a price: ", why)
+		f.want(f.run("parked", "--group", refused, "--output", "json"), cmdutil.ExitOK, `"waiting":0,"not_looked_at":2,"why":"`)
+		f.want(f.run("replay", "--group", refused), cmdutil.ExitIncomplete, "orders.dlq was not looked at: ", why, "the result is incomplete")
+		f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "replayed 8, ", "replayed 1, ")
 		f.wantDepth("orders.dlq", 2)
 	}
 }
@@ -164,7 +166,7 @@ func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Charge: "a look is counted"}}, nil
 	}
-	f.want(f.run("parked", "--accept-charge"), ExitOK, " --from orders.dlq --dry-run --accept-charge\n")
+	f.want(f.run("parked", "--accept-charge"), cmdutil.ExitOK, " --from orders.dlq --dry-run --accept-charge\n")
 }
 
 // TestParked_while_somebody_replays slowly: the broker counts what he has in hand for nobody else.
@@ -172,17 +174,17 @@ func TestParked_while_somebody_replays(t *testing.T) {
 	f := newFake(t)
 	f.waiting[3].Messages, f.waiting[3].Taken = 43, 40
 	all := []string{"none of these messages was looked at", "(not looked at)        40  -                 -  orders.parked", "was holding them"}
-	f.want(f.run("parked"), ExitOK, all...)
-	f.want(f.run("parked", "orders"), ExitOK, "nothing waits in orders.parked")
+	f.want(f.run("parked"), cmdutil.ExitOK, all...)
+	f.want(f.run("parked", "orders"), cmdutil.ExitOK, "nothing waits in orders.parked")
 	f.env.Getenv = func(name string) string {
 		return map[string]string{"HOLDFAST_BROKER": "amqp://u:secret@h/", "HOLDFAST_MANAGEMENT": "http://u:secret@h:15672"}[name]
 	}
-	f.want(f.run("parked", "orders"), ExitOK, all...)
+	f.want(f.run("parked", "orders"), cmdutil.ExitOK, all...)
 	f.parkMany(3)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Consumers: 1}}, nil
 	}
-	f.want(f.run("parked", "orders"), ExitOK, append(all[1:], "3 messages, 1 cause, 1 queue; others were not looked at")...)
+	f.want(f.run("parked", "orders"), cmdutil.ExitOK, append(all[1:], "3 messages, 1 cause, 1 queue; others were not looked at")...)
 }
 
 func TestEveryCommandWarnsOfOtherReaders(t *testing.T) {
@@ -195,9 +197,9 @@ func TestEveryCommandWarnsOfOtherReaders(t *testing.T) {
 	taken.env.Getenv = func(name string) string {
 		return map[string]string{"HOLDFAST_BROKER": "amqp://u:secret@h/", "HOLDFAST_MANAGEMENT": "http://u:secret@h:15672"}[name]
 	}
-	consumed.want(consumed.run("parked", "orders"), ExitOK, warning)
+	consumed.want(consumed.run("parked", "orders"), cmdutil.ExitOK, warning)
 	for _, f := range []*fake{consumed, taken} {
-		f.want(f.run("peek", "orders"), ExitOK, warning)
+		f.want(f.run("peek", "orders"), cmdutil.ExitOK, warning)
 		for _, args := range [][]string{
 			{"show", "orders", "#1"},
 			{"edit", "orders", "#1"},
@@ -206,7 +208,7 @@ func TestEveryCommandWarnsOfOtherReaders(t *testing.T) {
 			{"replay", "--group", "5b0c8f2a91de"},
 			{"export", "orders"},
 		} {
-			f.want(f.run(args...), ExitIncomplete, warning)
+			f.want(f.run(args...), cmdutil.ExitIncomplete, warning)
 		}
 	}
 }
@@ -217,7 +219,7 @@ func TestParked_does_not_call_empty_what_it_may_not_see(t *testing.T) {
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), mine: "other"}, nil
 	}
-	if r := f.run("parked", "orders"); r.code != ExitUnreachable || r.out != "" {
+	if r := f.run("parked", "orders"); r.code != cmdutil.ExitUnreachable || r.out != "" {
 		t.Errorf("exit code %d: %s", r.code, r.out)
 	}
 }
@@ -227,33 +229,33 @@ func TestParked_without_a_management_API(t *testing.T) {
 	f.env.FindWaiting = func(context.Context, string, string, string) ([]app.Waiting, error) {
 		return nil, fmt.Errorf("%w: no answer", broker.ErrUnreachable)
 	}
-	f.want(f.run("parked"), ExitUnreachable, "no answer", "or name the queues, as in: holdfast parked orders billing")
+	f.want(f.run("parked"), cmdutil.ExitUnreachable, "no answer", "or name the queues, as in: holdfast parked orders billing")
 	f.env.Getenv = func(name string) string {
 		return map[string]string{"HOLDFAST_BROKER": "nats://u:secret@h", "HOLDFAST_MANAGEMENT": "http://another:15672"}[name]
 	}
-	f.want(f.run("parked"), ExitUsage, "only RabbitMQ can list its queues", "name the queues")
-	f.want(f.run("replay", "--group", "5b0c8f2a91de"), ExitUsage, "only RabbitMQ can list its queues")
+	f.want(f.run("parked"), cmdutil.ExitUsage, "only RabbitMQ can list its queues", "name the queues")
+	f.want(f.run("replay", "--group", "5b0c8f2a91de"), cmdutil.ExitUsage, "only RabbitMQ can list its queues")
 }
 
 func TestAGroupIsActedOnWhereverItIs(t *testing.T) {
 	f := newFake(t)
 	vat, refused := f.parkIncident()
-	f.want(f.run("replay", "--group", vat, "--dry-run"), ExitOK, "would replay 8 of 8", "would replay 1 of 1")
-	f.want(f.run("replay", "--group", vat, "--limit", "9"), ExitOK, "replayed 8", "replayed 1")
+	f.want(f.run("replay", "--group", vat, "--dry-run"), cmdutil.ExitOK, "would replay 8 of 8", "would replay 1 of 1")
+	f.want(f.run("replay", "--group", vat, "--limit", "9"), cmdutil.ExitOK, "replayed 8", "replayed 1")
 	f.wantDepth("orders", 8)
 	f.wantDepth("bills", 1)
-	f.want(f.run("replay", "--group", refused, "--limit", "1"), ExitOK, "replayed 1")
+	f.want(f.run("replay", "--group", refused, "--limit", "1"), cmdutil.ExitOK, "replayed 1")
 	f.wantDepth("orders.dlq", 1)
 	f.wantDepth("orders.hold", 1)
-	f.want(f.run("replay", "--group", vat), ExitOK, "no matching message is parked")
+	f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "no matching message is parked")
 
 	f = newFake(t)
 	vat, refused = f.parkIncident()
 	path := filepath.Join(t.TempDir(), "vat.jsonl")
-	f.want(f.run("export", "--group", vat, "--file", path, "--remove"), ExitOK, "exported 9, kept 0")
-	f.want(f.run("discard", "--group", refused), ExitUsage, "give --yes")
-	f.want(f.run("discard", "--group", refused, "--yes"), ExitOK, "orders.dlq: discarding 2 of 2", "discarded 2, kept 0")
-	f.want(f.run("discard", "orders", "bills", "--from", "holdfast.parked", "--yes"), ExitOK, "discarded 0")
+	f.want(f.run("export", "--group", vat, "--file", path, "--remove"), cmdutil.ExitOK, "exported 9, kept 0")
+	f.want(f.run("discard", "--group", refused), cmdutil.ExitUsage, "give --yes")
+	f.want(f.run("discard", "--group", refused, "--yes"), cmdutil.ExitOK, "orders.dlq: discarding 2 of 2", "discarded 2, kept 0")
+	f.want(f.run("discard", "orders", "bills", "--from", "holdfast.parked", "--yes"), cmdutil.ExitOK, "discarded 0")
 	f.wantDepth("orders.dlq", 0)
 	f.wantDepth("orders.hold", 1)
 }
@@ -265,23 +267,23 @@ func TestReplay_of_messages_with_an_unknown_origin(t *testing.T) {
 	if err := f.Publish(t.Context(), broker.Target{Exchange: membroker.Exchange, Key: "orders.dlq"}, &broker.Message{ID: "m"}); err != nil {
 		t.Fatal(err)
 	}
-	f.want(f.run("parked"), ExitOK, "holdfast show --from orders.dlq orders.dlq m", "replay sends them to the queue that you give with --to-queue")
-	f.want(f.run("show", "orders.dlq", "--from", "orders.dlq", "m"), ExitOK, "nothing says where it was first published")
-	f.want(f.run("parked", "orders", "--from", "orders.dlq"), ExitOK, " --from orders.dlq --to-queue orders --dry-run\n")
-	f.want(f.run("discard", "orders", "--from", "orders.dlq", "--dry-run"), ExitOK, "1 message of unknown queues")
-	f.want(f.run("replay", "orders", "--from", "orders.dlq", "--to-queue", "orders", "--dry-run"), ExitOK, "1 message of unknown queues")
-	f.want(f.run("replay", "--from", "orders.dlq"), ExitIncomplete, "1 message left out", "--to-queue says where to send them", "the result is incomplete")
-	f.want(f.run("replay", "--from", "orders.dlq", "--to-queue", "orders"), ExitOK, "replayed 1")
+	f.want(f.run("parked"), cmdutil.ExitOK, "holdfast show --from orders.dlq orders.dlq m", "replay sends them to the queue that you give with --to-queue")
+	f.want(f.run("show", "orders.dlq", "--from", "orders.dlq", "m"), cmdutil.ExitOK, "nothing says where it was first published")
+	f.want(f.run("parked", "orders", "--from", "orders.dlq"), cmdutil.ExitOK, " --from orders.dlq --to-queue orders --dry-run\n")
+	f.want(f.run("discard", "orders", "--from", "orders.dlq", "--dry-run"), cmdutil.ExitOK, "1 message of unknown queues")
+	f.want(f.run("replay", "orders", "--from", "orders.dlq", "--to-queue", "orders", "--dry-run"), cmdutil.ExitOK, "1 message of unknown queues")
+	f.want(f.run("replay", "--from", "orders.dlq"), cmdutil.ExitIncomplete, "1 message left out", "--to-queue says where to send them", "the result is incomplete")
+	f.want(f.run("replay", "--from", "orders.dlq", "--to-queue", "orders"), cmdutil.ExitOK, "replayed 1")
 	f.wantDepth("orders", 1)
 }
 
 func TestSeveralQueuesAtOnce(t *testing.T) {
 	f := newFake(t)
 	f.parkIncident()
-	f.want(f.run("replay", "orders", "bills", "--limit", "9"), ExitOK, "orders.parked: replaying 8 of 8", "bills.parked: replaying 1 of 1")
+	f.want(f.run("replay", "orders", "bills", "--limit", "9"), cmdutil.ExitOK, "orders.parked: replaying 8 of 8", "bills.parked: replaying 1 of 1")
 	f.wantDepth("orders", 8)
 	f.wantDepth("bills", 1)
-	f.want(f.run("discard", "orders", "bills", "--from", "orders.dlq", "--yes"), ExitOK, "discarded 2, kept 0")
+	f.want(f.run("discard", "orders", "bills", "--from", "orders.dlq", "--yes"), cmdutil.ExitOK, "discarded 2, kept 0")
 	f.wantDepth("orders.dlq", 0)
 }
 
@@ -290,9 +292,9 @@ func TestParked_lists_the_whole_shared_queue(t *testing.T) {
 	f := newFake(t)
 	f.park("holdfast.parked", "capture-01", nil)
 	r := f.run("parked", "holdfast")
-	f.want(r, ExitOK, "1 message, ", "holdfast replay --group ", " --shared --dry-run orders\n")
+	f.want(r, cmdutil.ExitOK, "1 message, ", "holdfast replay --group ", " --shared --dry-run orders\n")
 	group := regexp.MustCompile("--group ([0-9a-f]+)").FindStringSubmatch(r.errOut)[1]
-	f.want(f.run("replay", "--group", group, "--shared", "--dry-run", "orders"), ExitOK, "would replay 1 of 1")
+	f.want(f.run("replay", "--group", group, "--shared", "--dry-run", "orders"), cmdutil.ExitOK, "would replay 1 of 1")
 }
 
 // TestSuggestedCommandsWork has a shell read what is printed, for queues with names that a
@@ -303,7 +305,7 @@ func TestSuggestedCommandsWork(t *testing.T) {
 		f := newFake(t)
 		f.DeclareQueue(q)
 		f.DeclareQueue(q + ".parked")
-		for i := range 2 * ShortList {
+		for i := range 2 * render.ShortList {
 			f.park(q+".parked", fmt.Sprintf("capture-%02d", i), func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = q })
 		}
 		for _, args := range [][]string{{"parked", "--", q}, {"parked", "--from", q + ".parked"}} {
@@ -316,7 +318,7 @@ func TestSuggestedCommandsWork(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				f.want(f.run(strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")...), ExitOK, "20")
+				f.want(f.run(strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")...), cmdutil.ExitOK, "20")
 			}
 		}
 	}
@@ -324,7 +326,7 @@ func TestSuggestedCommandsWork(t *testing.T) {
 
 func TestParked_says_in_which_namespace_nothing_waits(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("parked", "orders", "--broker", "nats://h"), ExitOK, "nothing waits", "only the namespace holdfast", "--namespace")
+	f.want(f.run("parked", "orders", "--broker", "nats://h"), cmdutil.ExitOK, "nothing waits", "only the namespace holdfast", "--namespace")
 }
 
 // The doctor suggests "parked shop" for the queue that the namespace shop shares.
@@ -332,13 +334,13 @@ func TestParked_suggests_a_replay_that_finds_the_shared_queue_of_another_namespa
 	f := newFake(t)
 	f.DeclareQueue("shop.parked")
 	f.park("shop.parked", "capture-01", nil)
-	f.want(f.run("parked", "shop"), ExitOK, " --from shop.parked --dry-run orders")
+	f.want(f.run("parked", "shop"), cmdutil.ExitOK, " --from shop.parked --dry-run orders")
 }
 
 func TestParked_suggests_a_show_that_finds_the_shared_queue(t *testing.T) {
 	f := newFake(t)
 	f.park("holdfast.parked", "capture-01", nil)
-	f.want(f.run("parked", "--shared"), ExitOK, "holdfast show --shared orders capture-01\n")
-	f.want(f.run("parked", "orders", "--shared"), ExitOK, "holdfast show --shared orders capture-01\n")
-	f.want(f.run("show", "--shared", "orders", "capture-01"), ExitOK, "capture-01")
+	f.want(f.run("parked", "--shared"), cmdutil.ExitOK, "holdfast show --shared orders capture-01\n")
+	f.want(f.run("parked", "orders", "--shared"), cmdutil.ExitOK, "holdfast show --shared orders capture-01\n")
+	f.want(f.run("show", "--shared", "orders", "capture-01"), cmdutil.ExitOK, "capture-01")
 }

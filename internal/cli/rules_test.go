@@ -1,11 +1,15 @@
 package cli
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+)
 
 func TestRules(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("rules"), ExitOK, "groups:", "- alert: HoldfastConsumerDetached")
-	f.want(f.run("rules", "--output", "json"), ExitOK, `"name":"HoldfastConsumerDetached","severity":"critical","expr":"holdfast_attached == 0","for_seconds":60,`)
-	f.want(f.run("rules", "--dashboard"), ExitOK, `"uid": "holdfast"`)
-	f.want(f.run("rules", "more"), ExitUsage)
+	f.want(f.run("rules"), cmdutil.ExitOK, "groups:", "- alert: HoldfastConsumerDetached")
+	f.want(f.run("rules", "--output", "json"), cmdutil.ExitOK, `"name":"HoldfastConsumerDetached","severity":"critical","expr":"holdfast_attached == 0","for_seconds":60,`)
+	f.want(f.run("rules", "--dashboard"), cmdutil.ExitOK, `"uid": "holdfast"`)
+	f.want(f.run("rules", "more"), cmdutil.ExitUsage)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -86,8 +87,8 @@ func TestNoCommandPrintsAPassword(t *testing.T) {
 // commands read through the same function.
 func TestNoVariablePrintsAPassword(t *testing.T) {
 	t.Parallel()
-	for flag, names := range map[string]Variables{
-		"broker": BrokerVariables, "store": StoreVariables, "management": ManagementVariables, "prometheus": PrometheusVariables,
+	for flag, names := range map[string]cmdutil.Variables{
+		"broker": cmdutil.BrokerVariables, "store": cmdutil.StoreVariables, "management": cmdutil.ManagementVariables, "prometheus": cmdutil.PrometheusVariables,
 	} {
 		for _, name := range names {
 			for _, form := range forms[flag] {
@@ -163,7 +164,7 @@ func TestCredentialVariablesAreSecret(t *testing.T) {
 		t.Errorf("only %v were read", read)
 	}
 	for name := range read {
-		if !IsSecretVariable(name) {
+		if !cmdutil.IsSecretVariable(name) {
 			t.Errorf("a command that handles messages gets %s", name)
 		}
 	}

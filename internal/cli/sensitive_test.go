@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -19,7 +20,7 @@ func TestSensitiveKeys_as_a_flag_and_in_files(t *testing.T) {
 		testenv.Eventually(t, time.Minute, "both are discarded", func() bool { return strings.Count(errOut.String(), "holdfast: discarded") == 2 })
 		stop()
 	}
-	f.want(f.run("consume", "--queue", "orders", "--exec", "true", "--sensitive-keys", "invite.#"), ExitUsage, "unknown syntax")
-	f.want(f.run("consume", "--config", queuesFile(t, "queues:\n  orders:\n    exec: x\n    sensitive_keys:")), ExitUsage, "has no value")
-	f.want(f.run("serve", "--config", queuesFile(t, "sensitive_keys: ['invite.>']")), ExitUsage, "unknown syntax")
+	f.want(f.run("consume", "--queue", "orders", "--exec", "true", "--sensitive-keys", "invite.#"), cmdutil.ExitUsage, "unknown syntax")
+	f.want(f.run("consume", "--config", queuesFile(t, "queues:\n  orders:\n    exec: x\n    sensitive_keys:")), cmdutil.ExitUsage, "has no value")
+	f.want(f.run("serve", "--config", queuesFile(t, "sensitive_keys: ['invite.>']")), cmdutil.ExitUsage, "unknown syntax")
 }

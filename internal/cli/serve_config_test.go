@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -64,7 +65,7 @@ brokers:
   again: {url: {env: HOLDFAST_BROKER}}
 lease: 5s
 `)
-	f.want(f.run("serve", "--every", "0"), ExitUsage, "--every must be",
+	f.want(f.run("serve", "--every", "0"), cmdutil.ExitUsage, "--every must be",
 		":1: lease must be a duration", ":2: the file has no such setting: use approval, ", ":3: waiting_days must be", ":4: store cannot be used",
 		":7: this is a parked queue", ":9: a service consumes this queue", ":10: this queue is one of Holdfast's own", ":11: this queue is one of",
 		":12: an entry of inboxes needs", ":13: env names a variable that is not set", ":14: file cannot be read", ":15: an entry of brokers has no such setting",
@@ -79,7 +80,7 @@ lease: 5s
 		"brokers: {default: {queues: [orders]}, b: {url: {env: HOLDFAST_BROKER}, namespace: b, dead_letters: [orders]}}": "a service consumes this queue",
 	} {
 		f, _ := newFakeWithConfig(t, config)
-		f.want(f.run("serve", "--check"), ExitUsage, says)
+		f.want(f.run("serve", "--check"), cmdutil.ExitUsage, says)
 	}
 }
 
@@ -87,14 +88,14 @@ func TestServe_checks_the_inboxes_of_a_broker_that_it_will_create(t *testing.T) 
 	t.Parallel()
 	f, env := newFakeWithConfig(t, `brokers: {default: {inboxes: [{queue: orders, consumer: billing, store: {url: "sqlite:missing.db"}}]}}`)
 	env["HOLDFAST_BROKER"] = "embedded:" + filepath.Join(t.TempDir(), "broker")
-	f.want(f.run("serve", "--check"), ExitUnreachable, "missing.db")
+	f.want(f.run("serve", "--check"), cmdutil.ExitUnreachable, "missing.db")
 }
 
 func TestServe_names_the_queues_of_a_broker_that_it_will_create(t *testing.T) {
 	t.Parallel()
 	f, env := newFakeWithConfig(t, `brokers: {default: {queues: [ORDERS/billing], dead_letters: [DEAD/all]}}`)
 	env["HOLDFAST_BROKER"] = "embedded:" + filepath.Join(t.TempDir(), "broker")
-	f.want(f.run("serve", "--check"), ExitOK, "take the parked messages of ORDERS/billing", "empty DEAD/all")
+	f.want(f.run("serve", "--check"), cmdutil.ExitOK, "take the parked messages of ORDERS/billing", "empty DEAD/all")
 }
 
 func TestServe_guesses_neither_a_database_nor_a_broker(t *testing.T) {
@@ -102,7 +103,7 @@ func TestServe_guesses_neither_a_database_nor_a_broker(t *testing.T) {
 	for variable, says := range map[string]string{"HOLDFAST_STORE": "which database", "HOLDFAST_BROKER": "which broker"} {
 		f, env := newFakeWithConfig(t, "{}")
 		delete(env, variable)
-		f.want(f.run("serve", "--ingest", "orders"), ExitUsage, says)
+		f.want(f.run("serve", "--ingest", "orders"), cmdutil.ExitUsage, says)
 	}
 }
 
@@ -111,7 +112,7 @@ func (f *fake) startServe(args ...string) func(path string, code int, text strin
 	signals := make(chan os.Signal, 1)
 	base, errOut, ended := f.startServing(signals, append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
 	f.t.Cleanup(func() {
-		if code := <-ended; code != ExitOK || f.t.Failed() || strings.Contains(errOut.String(), "secret") {
+		if code := <-ended; code != cmdutil.ExitOK || f.t.Failed() || strings.Contains(errOut.String(), "secret") {
 			f.t.Errorf("exit code %d\n%s", code, errOut)
 		}
 	})
@@ -132,7 +133,7 @@ func TestServe_takes_only_the_named_queues_of_each_broker(t *testing.T) {
 	f.parkMany(2)
 	f.park("orders.dlq", "dead", nil)
 	f.park("holdfast.parked", "not named", nil)
-	f.want(f.run("serve", "--ingest", "orders", "--check"), ExitOK, "for 3 days; plans need the approval", `orders.dlq on the broker "eu"`)
+	f.want(f.run("serve", "--ingest", "orders", "--check"), cmdutil.ExitOK, "for 3 days; plans need the approval", `orders.dlq on the broker "eu"`)
 	f.wantDepth("orders.parked", 2)
 	await := f.startServe("--ingest", "orders")
 	testenv.Eventually(t, time.Minute, "the doctor finds both in the store", func() bool {
@@ -149,7 +150,7 @@ func TestServe_takes_only_the_named_queues_of_each_broker(t *testing.T) {
 	f.wantDepth("holdfast.parked", 1)
 	blind := *f
 	blind.env.Getenv = func(string) string { return "" }
-	f.want(blind.run("doctor", "--queue", "orders", "--broker", env["HOLDFAST_BROKER"]), ExitOK, `the failed messages of "orders.parked"`)
+	f.want(blind.run("doctor", "--queue", "orders", "--broker", env["HOLDFAST_BROKER"]), cmdutil.ExitOK, `the failed messages of "orders.parked"`)
 }
 
 func TestStore_commands_take_no_other_store_for_the_one_in_a_broken_file(t *testing.T) {
@@ -164,7 +165,7 @@ func TestStore_commands_take_no_other_store_for_the_one_in_a_broken_file(t *test
 		if config == "" {
 			env["HOLDFAST_CONFIG"] += ".missing"
 		}
-		f.want(f.run("groups"), ExitUsage, "HOLDFAST_CONFIG", why)
+		f.want(f.run("groups"), cmdutil.ExitUsage, "HOLDFAST_CONFIG", why)
 	}
 }
 
@@ -183,7 +184,7 @@ func TestServe_that_only_watches_creates_no_tables(t *testing.T) {
 	t.Parallel()
 	f, env := newFakeWithConfig(t, "{}")
 	delete(env, "HOLDFAST_CONFIG")
-	f.want(f.run("migrate"), ExitOK)
+	f.want(f.run("migrate"), cmdutil.ExitOK)
 	await := f.startServe()
 	await("/health/ready", http.StatusOK, "")
 	if metrics := await("/metrics", http.StatusOK, "holdfast_outbox_up 1"); strings.Contains(metrics, "holdfast_store_") {
@@ -218,10 +219,10 @@ func TestGroups_finds_the_store_in_the_file_of_serve(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "other.db")
 	storeFixtureAt(t, path).storeUsualFailures()
 	f, _ := newFakeWithConfig(t, "store: {url: 'sqlite:"+path+"'}\nbrokers: {eu: {url: {env: ONLY_SERVE_HAS_IT}}}")
-	f.want(f.run("groups"), ExitOK, "4 messages")
-	f.want(f.run("plan", "new", "--all", "--why", "REASON"), ExitUsage, "replace REASON")
+	f.want(f.run("groups"), cmdutil.ExitOK, "4 messages")
+	f.want(f.run("plan", "new", "--all", "--why", "REASON"), cmdutil.ExitUsage, "replace REASON")
 	f.env.StdinTerminal, f.env.Stdin = true, strings.NewReader("The bank is back\n")
-	f.want(f.run("plan", "new", "--all", "--why", "REASON"), ExitOK, "The bank is back")
+	f.want(f.run("plan", "new", "--all", "--why", "REASON"), cmdutil.ExitOK, "The bank is back")
 }
 
 func TestServe_has_the_console(t *testing.T) {
@@ -241,20 +242,20 @@ func TestServe_has_the_console(t *testing.T) {
 func TestServe_refuses_a_console_that_anybody_could_use(t *testing.T) {
 	t.Parallel()
 	f, _ := newFakeWithConfig(t, "{}")
-	f.want(f.run("serve", "--check", "--console", ":8080"), ExitUsage, "it has no login")
-	f.want(f.run("serve", "--check", "--listen", "0.0.0.0:9464", "--allow-remote"), ExitUsage, "it has no login")
-	f.want(f.run("serve", "--check", "--listen", "0.0.0.0:9464", "--allow-remote", "--console", "127.0.0.1:8080"), ExitOK)
-	f.want(f.run("serve", "--check", "--store", "sqlite:postgres://u:secret@h/db"), ExitUsage, "followed by another URL")
+	f.want(f.run("serve", "--check", "--console", ":8080"), cmdutil.ExitUsage, "it has no login")
+	f.want(f.run("serve", "--check", "--listen", "0.0.0.0:9464", "--allow-remote"), cmdutil.ExitUsage, "it has no login")
+	f.want(f.run("serve", "--check", "--listen", "0.0.0.0:9464", "--allow-remote", "--console", "127.0.0.1:8080"), cmdutil.ExitOK)
+	f.want(f.run("serve", "--check", "--store", "sqlite:postgres://u:secret@h/db"), cmdutil.ExitUsage, "followed by another URL")
 
 	f, _ = newFakeWithConfig(t, `hide: {fields: ["card*"], headers: ["x-customer-*"]}
 console:
   tokens: [{name: a, role: root, secret: 0123456789abcdef01234567, queues: []}]
   proxy: {from: [proxy.example], user_header: X-User}
 `)
-	f.want(f.run("serve", "--check"), ExitUsage, ":1: fields must have whole names", ":3: queues must have an entry", ":1: headers must have one whole name", ":4: an entry of from must be an address",
+	f.want(f.run("serve", "--check"), cmdutil.ExitUsage, ":1: fields must have whole names", ":3: queues must have an entry", ":1: headers must have one whole name", ":4: an entry of from must be an address",
 		"token 1 needs a role", "add a grant")
 	for _, config := range []string{"console:\n  tokens:\n", "console: {tokens: []}", "hide:\n  fields:\n"} {
 		f, _ = newFakeWithConfig(t, config)
-		f.want(f.run("serve", "--check"), ExitUsage, "must have an entry")
+		f.want(f.run("serve", "--check"), cmdutil.ExitUsage, "must have an entry")
 	}
 }

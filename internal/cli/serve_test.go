@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -64,7 +65,7 @@ func TestServe_of_a_broker_that_is_down(t *testing.T) {
 	_, health := httpGet(t, base+"/health")
 	_, findings := httpGet(t, base+"/findings")
 	signals <- os.Interrupt
-	if code := <-ended; code != ExitOK {
+	if code := <-ended; code != cmdutil.ExitOK {
 		t.Errorf("exit code %d\n%s", code, errOut)
 	}
 	for name, text := range map[string]string{"log": errOut.String(), "health": health, "findings": findings, "metrics": metrics} {
@@ -90,7 +91,7 @@ func TestServe_refuses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFake(t)
-			f.want(f.run(append([]string{"serve"}, c.args...)...), ExitUsage, c.says)
+			f.want(f.run(append([]string{"serve"}, c.args...)...), cmdutil.ExitUsage, c.says)
 		})
 	}
 }
@@ -100,7 +101,7 @@ func TestServe_on_a_port_that_is_taken(t *testing.T) {
 	other := httptest.NewServer(http.NotFoundHandler())
 	defer other.Close()
 	f := newFake(t)
-	f.want(f.run("serve", "--listen", other.Listener.Addr().String(), "--management=http://127.0.0.1:1"), ExitIncomplete, "--listen")
+	f.want(f.run("serve", "--listen", other.Listener.Addr().String(), "--management=http://127.0.0.1:1"), cmdutil.ExitIncomplete, "--listen")
 }
 
 // TestMetrics_are_served_beside_the_health of the sidecar.
@@ -116,7 +117,7 @@ func TestMetrics_are_served_beside_the_health(t *testing.T) {
 		t.Errorf("/health answers %d", code)
 	}
 	signals <- os.Interrupt
-	if code := <-ended; code != ExitOK {
+	if code := <-ended; code != cmdutil.ExitOK {
 		t.Errorf("exit code %d\n%s", code, errOut)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cause"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
 func TestSkipping_everything_is_no_success(t *testing.T) {
@@ -16,8 +17,8 @@ func TestSkipping_everything_is_no_success(t *testing.T) {
 		f.park(place, "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
 	}
 	for _, line := range []string{"replay", "replay --to-queue orders", "discard --yes", "export"} {
-		f.want(f.run(strings.Fields(line+" orders --from orders.dlq")...), ExitIncomplete, "holdfast parked --from orders.dlq")
-		f.want(f.run(strings.Fields(line+" orders --shared")...), ExitOK)
+		f.want(f.run(strings.Fields(line+" orders --from orders.dlq")...), cmdutil.ExitIncomplete, "holdfast parked --from orders.dlq")
+		f.want(f.run(strings.Fields(line+" orders --shared")...), cmdutil.ExitOK)
 	}
 }
 
@@ -29,9 +30,9 @@ func TestReplay_asks_which_of_a_fanouts_copies(t *testing.T) {
 		f.park(place, "payment", func(c *broker.Capture, _ *broker.Message) { c.Reason = "" })
 	}
 	group := cause.ID("bank down")
-	f.want(f.run("parked"), ExitOK, "replay --group "+group+" --from orders.dlq")
-	f.want(f.run("replay", "--group", group, "--yes"), ExitIncomplete, "--from orders.dlq")
-	f.want(f.run("replay", "--group", group, "--to-queue", "orders"), ExitIncomplete, "--from orders.dlq")
+	f.want(f.run("parked"), cmdutil.ExitOK, "replay --group "+group+" --from orders.dlq")
+	f.want(f.run("replay", "--group", group, "--yes"), cmdutil.ExitIncomplete, "--from orders.dlq")
+	f.want(f.run("replay", "--group", group, "--to-queue", "orders"), cmdutil.ExitIncomplete, "--from orders.dlq")
 	f.wantDepth("orders", 0)
-	f.want(f.run("replay", "--group", group, "--from", "orders.dlq"), ExitOK, "replayed 1")
+	f.want(f.run("replay", "--group", group, "--from", "orders.dlq"), cmdutil.ExitOK, "replayed 1")
 }

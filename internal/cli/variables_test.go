@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
 func fileWith(t *testing.T, content string) string {
@@ -30,7 +31,7 @@ func TestAURLComesFromAFile(t *testing.T) {
 			opened = cfg.URL
 			return open(ctx, cfg)
 		}
-		f.want(f.run(append([]string{"peek", "orders"}, flags...)...), ExitOK)
+		f.want(f.run(append([]string{"peek", "orders"}, flags...)...), cmdutil.ExitOK)
 		if opened != want {
 			t.Errorf("opened %q, want %q", opened, want)
 		}
@@ -50,7 +51,7 @@ func TestAFileThatCannotBeUsedIsAMistake(t *testing.T) {
 			f := newFake(t)
 			vars["AMQP_URL"] = "amqp://another/"
 			f.env.Getenv = func(name string) string { return vars[name] }
-			f.want(f.run("peek", "orders"), ExitUsage, want)
+			f.want(f.run("peek", "orders"), cmdutil.ExitUsage, want)
 		}
 	}
 }
@@ -62,5 +63,5 @@ func TestACommandGetsNeitherTheFileNorItsURL(t *testing.T) {
 	f.env.Getenv = os.Getenv
 	f.send(1)
 	r := f.run("consume", "--queue", "orders", "--exec", `echo "got <$HOLDFAST_BROKER_FILE$HOLDFAST_BROKER>" >&2; exit 65`, "--until-idle", "100ms")
-	f.want(r, ExitOK, "parked 1", "got <>")
+	f.want(r, cmdutil.ExitOK, "parked 1", "got <>")
 }

@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
 // version is set by -ldflags "-X …/internal/cli.version=…". Without it the
@@ -18,11 +20,11 @@ type versionLine struct {
 	Go      string `json:"go"`
 }
 
-func newVersion(r *Runtime) *cobra.Command {
+func newVersion(r *cmdutil.Runtime) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Print the version, the commit and the Go version",
-		Args:  NoArgs,
+		Args:  cmdutil.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			v := buildVersion()
 			if r.JSON() {

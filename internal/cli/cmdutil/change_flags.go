@@ -1,0 +1,194 @@
+package cmdutil
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/difference"
+	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// ChangeFlags describe the changes to one message, for edit and plan new.
+type ChangeFlags struct {
+	Author string
+	Diff   []string // set by Compose
+
+	bodyFile      string
+	setHeaders    []string
+	removeHeaders []string
+
+	draft        string // the file that the editor wrote
+	bodyRejected bool   // the new body does not fit its message, so the draft needs more work
+}
+
+func (f *ChangeFlags) Add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.bodyFile, "body", "", "take the new body from this `FILE`; - is stdin")
+	flags.StringArrayVar(&f.setHeaders, "set-header", nil, "set a header, as `NAME=VALUE` (repeatable); an existing header keeps its type")
+	flags.StringArrayVar(&f.removeHeaders, "remove-header", nil, "remove the header with this `NAME` (repeatable)")
+}
+
+// Args writes the changes as they were typed.
+func (f *ChangeFlags) Args() []string {
+	return slices.Concat(FlagArgs("body", f.bodyFile), FlagArgs("set-header", f.setHeaders...), FlagArgs("remove-header", f.removeHeaders...))
+}
+
+// CleanUpDraft removes the draft, unless what is in it would be lost.
+func (f *ChangeFlags) CleanUpDraft(r *Runtime, err error) {
+	var usage *usageError
+	switch {
+	case f.draft == "":
+	case err == nil, errors.As(err, &usage) && !f.bodyRejected:
+		_ = os.RemoveAll(filepath.Dir(f.draft))
+	default:
+		r.Notef("your text is saved: to use it, add --body %s", shell.Word(f.draft))
+	}
+}
+
+// Compose applies the flags, or the work in an editor, to a copy of m.
+func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored) (e triage.Edit, err error) {
+	e = triage.Edit{Body: m.Message.Body, Headers: maps.Clone(m.Message.Headers), By: authorOrCurrentUser(f.Author)}
+	if e.Headers == nil {
+		e.Headers = map[string]any{}
+	}
+	if e.Body, err = f.newBody(ctx, r, m); err != nil {
+		return e, err
+	}
+	if len(e.Body) == 0 && len(m.Message.Body) > 0 && f.bodyFile != os.DevNull { // the command that should write it may have failed
+		return e, Usagef("the new body is empty, so nothing was changed: if you mean that, give --body %s", os.DevNull)
+	}
+	if err := f.applyHeaders(e.Headers); err != nil {
+		return e, err
+	}
+	for _, text := range slices.Concat(f.removeHeaders, f.setHeaders) {
+		name, _, _ := strings.Cut(text, "=")
+		if err := difference.CheckHeader(m.Message, name); err != nil {
+			return e, AsUsage(err)
+		}
+	}
+	if e.What = difference.What(m, e); e.What == "" {
+		return e, Usagef("nothing was changed: to replay the message as it is, use replay --id, or a plan without --edit")
+	}
+	f.Diff = difference.Of(m, e)
+	return e, f.checkBody(m.Message, e)
+}
+
+func (f *ChangeFlags) checkBody(m *broker.Message, e triage.Edit) error {
+	edited := *m
+	edited.Body, edited.Headers = e.Body, e.Headers
+	if err := content.Check(m, &edited); err != nil && f.bodyFile != os.DevNull {
+		f.bodyRejected = true
+		return AsUsage(err)
+	}
+	return nil
+}
+
+// applyHeaders carries out --set-header and --remove-header.
+func (f *ChangeFlags) applyHeaders(headers map[string]any) (err error) {
+	for _, name := range f.removeHeaders {
+		delete(headers, name)
+	}
+	for _, text := range f.setHeaders {
+		name, value, ok := strings.Cut(text, "=")
+		if !ok || name == "" || strings.HasPrefix(name, broker.HeaderPrefix) {
+			return Usagef("--set-header must be NAME=VALUE, for a header that is not Holdfast's own, not %q", text)
+		}
+		if headers[name], err = typed.Like(headers[name], value); err != nil {
+			return Usagef("--set-header %s: it keeps its type: %v; to make it text, also give --remove-header %s", name, err, shell.Word(name))
+		}
+	}
+	return nil
+}
+
+// newBody comes from --body or, unless other flags say what to change, from an editor.
+func (f *ChangeFlags) newBody(ctx context.Context, r *Runtime, m *broker.Stored) ([]byte, error) {
+	switch {
+	case f.bodyFile == "-":
+		return io.ReadAll(r.Stdin)
+	case f.bodyFile != "":
+		body, err := os.ReadFile(f.bodyFile)
+		if err != nil {
+			return nil, AsUsage(err)
+		}
+		return body, nil
+	case len(f.setHeaders)+len(f.removeHeaders) > 0:
+		return m.Message.Body, nil
+	case !r.StdinTerminal || !r.StdoutTerminal:
+		return nil, Usagef("what should change? Without a terminal for an editor, give --body, --set-header or --remove-header")
+	}
+	return f.runEditor(ctx, r, m.Message.Body)
+}
+
+// editorGrace is how long an editor may take to save what it has, once it is told to end.
+const editorGrace = 5 * time.Second
+
+// runEditor opens body in the person's editor, in a file that only he can read.
+func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([]byte, error) {
+	editor := r.Getenv("VISUAL")
+	if editor == "" {
+		editor = r.Getenv("EDITOR")
+	}
+	if editor == "" {
+		return nil, Usagef("which editor? Set EDITOR, or give --body")
+	}
+	dir, err := os.MkdirTemp("", "holdfast-edit-")
+	if err != nil {
+		return nil, err
+	}
+	path := filepath.Join(dir, "body")
+	if err := os.WriteFile(path, body, 0o600); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(dir))
+	}
+	// A shell reads it, since it may have flags.
+	cmd := exec.CommandContext(ctx, "sh", "-c", editor+` "$1"`, "sh", path)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it may save what it has
+	cmd.WaitDelay = editorGrace
+	cmd.Stdout, cmd.Stderr = r.Stdout, r.Stderr
+	if terminal, ok := r.Stdin.(*os.File); ok { // anything else would be read empty
+		cmd.Stdin = terminal
+	}
+	r.editing.Store(true)
+	defer r.editing.Store(false)
+	f.draft = path
+	ended := cmd.Run()
+	edited, err := os.ReadFile(path)
+	if ended != nil {
+		if files, _ := os.ReadDir(dir); bytes.Equal(edited, body) && len(files) == 1 { // else it has saved something
+			f.draft, err = "", os.RemoveAll(dir)
+		}
+		return nil, errors.Join(fmt.Errorf("the editor ended with an error, and nothing was changed: %w", ended), err)
+	}
+	if !bytes.HasSuffix(body, []byte("\n")) { // many editors add one
+		edited = bytes.TrimSuffix(edited, []byte("\n"))
+	}
+	return edited, err
+}
+
+func authorOrCurrentUser(by string) string {
+	if by != "" {
+		return by
+	}
+	host, _ := os.Hostname()
+	if u, err := user.Current(); err == nil {
+		return u.Username + "@" + host
+	}
+	return host
+}

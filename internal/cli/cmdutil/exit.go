@@ -1,0 +1,186 @@
+package cmdutil
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// The exit codes.
+const (
+	ExitOK          = 0
+	ExitIncomplete  = 1 // findings, or less was done than was asked
+	ExitUsage       = 2 // what was asked can never work
+	ExitUnreachable = 3 // the broker or the database does not answer, or refuses who we are
+
+	// What became of replayed messages, with --wait.
+	ExitFailedAgain     = 4 // some failed again, all of them for the same reason as before
+	ExitFailedOtherwise = 5 // some failed for another reason
+	ExitNoNews          = 6 // none is known to have failed, and of some there is no news
+
+	ExitClosedPipe = 141 // nobody reads stdout any more; a shell reports the same for SIGPIPE
+)
+
+// usageError is a mistake in what was typed.
+type usageError struct{ err error }
+
+func (e *usageError) Error() string { return e.err.Error() }
+func (e *usageError) Unwrap() error { return e.err }
+
+// AsUsage marks err as a mistake in the command line or the configuration.
+func AsUsage(err error) error { return &usageError{err} }
+
+func Usagef(format string, args ...any) error {
+	return &usageError{fmt.Errorf(format, args...)}
+}
+
+// incompleteError is a verb that did less than was asked, and whose result was
+// already printed.
+type incompleteError struct{ text string }
+
+func (e *incompleteError) Error() string { return e.text }
+
+// Incomplete returns the error of a command that did less than was asked. An empty text prints nothing.
+func Incomplete(text string) error { return &incompleteError{text} }
+
+// commandError marks an error of a command's own, so that those of the flag
+// parser can be told apart: they are mistakes in what was typed.
+type commandError struct{ err error }
+
+func (e *commandError) Error() string { return e.err.Error() }
+func (e *commandError) Unwrap() error { return e.err }
+
+func ExitCode(err error) int {
+	var usage *usageError
+	var own *commandError
+	var fate *fateError
+	switch {
+	case err == nil:
+		return ExitOK
+	case errors.As(err, &fate):
+		return fate.code
+	case errors.As(err, &usage), !errors.As(err, &own):
+		return ExitUsage
+	case IsAny(err, broker.ErrUnreachable, broker.ErrCredentials, broker.ErrPermission, store.ErrUnreachable, store.ErrRefused):
+		return ExitUnreachable
+	case IsAny(err, broker.ErrMissing, broker.ErrConfig, broker.ErrMismatch, broker.ErrUnsupported, store.ErrConfig, store.ErrSchema, failures.ErrInvalid, failures.ErrNoStore):
+		return ExitUsage
+	default:
+		return ExitIncomplete
+	}
+}
+
+// CommandExitCode returns the exit code that err would cause if a command returned it.
+func CommandExitCode(err error) int { return ExitCode(&commandError{err}) }
+
+func IsAny(err error, classes ...error) bool {
+	for _, class := range classes {
+		if errors.Is(err, class) {
+			return true
+		}
+	}
+	return false
+}
+
+// PrintError writes err, one line for each of its lines, and what to do.
+func PrintError(w io.Writer, err error) {
+	text := strings.TrimSpace(err.Error())
+	if text == "" {
+		return
+	}
+	for line := range strings.Lines(text) {
+		if strings.TrimSpace(line) == context.Canceled.Error() {
+			continue // the advice says it in words
+		}
+		line = strings.TrimPrefix(strings.TrimPrefix(strings.TrimRight(line, "\n"), "holdfast: "), "triage: ")
+		fmt.Fprintf(w, "holdfast: %s\n", render.Printable(strings.ReplaceAll(line, "\t", "  ")))
+	}
+	if todo := ErrorAdvice(err); todo != "" {
+		fmt.Fprintf(w, "holdfast: %s\n", todo)
+	}
+}
+
+// ErrorAdvice is what to do about an error whose own text cannot know which command
+// it ended.
+func ErrorAdvice(err error) string {
+	var usage *usageError
+	var missed *app.MissedError
+	switch {
+	case errors.As(err, &usage), errors.As(err, &missed), IsAny(err, triage.ErrCallerGone, store.ErrDamaged):
+		return ""
+	case errors.Is(err, broker.ErrCredentials):
+		return "the broker answers and refuses the login: check --broker, HOLDFAST_BROKER or AMQP_URL"
+	case errors.Is(err, broker.ErrUnreachable):
+		return "check that the broker is up, and the address in --broker, HOLDFAST_BROKER or AMQP_URL"
+	case errors.Is(err, broker.ErrUnrouted):
+		return "no queue took the copy, so its original stays: check that the target exists, then run the same command again"
+	case errors.Is(err, broker.ErrRefused) && !errors.Is(err, broker.ErrPermission):
+		return "the broker refused the copy, so its original stays: the target may be full, or the message too large; fix that, then run the same command again"
+	case errors.Is(err, broker.ErrUnknown):
+		return "the broker did not say whether it stored the last copies, so their originals stay: running the same command again may duplicate those"
+	case errors.Is(err, store.ErrUnreachable):
+		return "check that the database is up, and the address in --store, HOLDFAST_STORE or DATABASE_URL"
+	case errors.Is(err, context.Canceled):
+		return "ended by a signal"
+	default:
+		return ""
+	}
+}
+
+// fateError says what became of replayed messages by its exit code.
+type fateError struct {
+	text string
+	code int
+}
+
+func (e *fateError) Error() string { return e.text }
+
+// WithExitCode returns an error that reports the result of a replay by its exit code.
+func WithExitCode(text string, code int) error { return &fateError{text, code} }
+
+// ReplayResultError is the worst that is known, and what the replay itself left undone. That has no
+// say in the exit code where messages failed again.
+func ReplayResultError(ends map[triage.End]int, done error) error {
+	switch silent := ends[triage.EndUnknown] + ends[triage.EndWaiting]; {
+	case ends[triage.EndOther] > 0:
+		return errors.Join(done, WithExitCode(fmt.Sprintf("%s failed for another reason than before", english.Count(ends[triage.EndOther], "message")), ExitFailedOtherwise))
+	case ends[triage.EndSame] > 0:
+		return errors.Join(done, WithExitCode(fmt.Sprintf("%s failed again for the same reason", english.Count(ends[triage.EndSame], "message")), ExitFailedAgain))
+	case done != nil:
+		return done
+	case silent > 0:
+		return WithExitCode(fmt.Sprintf("no final result yet for %s: they are waiting or running, or their consumer uses another library and reports nothing",
+			english.Count(silent, "message")), ExitNoNews)
+	}
+	return nil
+}
+
+// MarkCommandErrors applies wrapCommandErrors to a command and all below it.
+func MarkCommandErrors(cmd *cobra.Command) {
+	cmd.RunE = wrapCommandErrors(cmd.RunE)
+	for _, sub := range cmd.Commands() {
+		MarkCommandErrors(sub)
+	}
+}
+
+// wrapCommandErrors marks what a command returns, as opposed to the flag parser.
+func wrapCommandErrors(run func(*cobra.Command, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if err := run(cmd, args); err != nil {
+			return &commandError{err}
+		}
+		return nil
+	}
+}

@@ -1,0 +1,75 @@
+package cmdutil
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/shell"
+)
+
+// DefaultListLimit is the default --limit of a listing. Each message is fetched with its body,
+// so reading all of a long queue must be asked for.
+const DefaultListLimit = 10_000
+
+// NoArgs is for a command that takes none. It does not quote them, as cobra does:
+// what was typed without its flag may be a URL.
+func NoArgs(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return fmt.Errorf("%s takes only flags: see %s --help", cmd.CommandPath(), cmd.CommandPath())
+	}
+	return nil
+}
+
+func AddWhy(cmd *cobra.Command, why *string) {
+	cmd.Flags().StringVar(why, "why", "", "your `REASON`, for the audit log")
+}
+
+// FlagArgs writes a flag once for each value that is not empty.
+func FlagArgs(name string, values ...string) (words []string) {
+	for _, v := range values {
+		if v != "" {
+			words = append(words, "--"+name, shell.Word(v))
+		}
+	}
+	return words
+}
+
+// AddTimeout is for whatever looks at a broker.
+func AddTimeout(cmd *cobra.Command, timeout *time.Duration) {
+	cmd.Flags().DurationVar(timeout, "timeout", app.DefaultTimeout, "how long one look may take; a broker with many queues needs more")
+}
+
+func ParseBackoff(text string, request bool) ([]time.Duration, error) {
+	switch strings.TrimSpace(text) {
+	case "":
+		if request {
+			return holdfast.RequestPolicy().Ladder, nil
+		}
+		return holdfast.EventPolicy().Ladder, nil
+	case "none":
+		return holdfast.NoRetry, nil
+	}
+	var ladder []time.Duration
+	for i, rung := range strings.Split(text, ",") {
+		d, err := time.ParseDuration(strings.TrimSpace(rung))
+		if err != nil {
+			return nil, Usagef("--ladder: rung %d is not a duration: write it as 1s,10s,30s,90s, or none", i+1)
+		}
+		ladder = append(ladder, d)
+	}
+	return ladder, nil
+}
+
+// FormatBackoff writes a ladder for --ladder, in seconds: 90s is easier to read than 1m30s.
+func FormatBackoff(p holdfast.Policy) string {
+	rungs := make([]string, len(p.Ladder))
+	for i, d := range p.Ladder {
+		rungs[i] = fmt.Sprintf("%gs", d.Seconds())
+	}
+	return strings.Join(rungs, ",")
+}

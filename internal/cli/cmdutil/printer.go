@@ -1,0 +1,143 @@
+package cmdutil
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/terminal"
+)
+
+// Printer is how a command talks to whoever runs it.
+type Printer struct {
+	Env
+	Output string // OutputText or OutputJSON
+	Yes    bool   // the answer to every question
+}
+
+func (s *Printer) JSON() bool { return s.Output == OutputJSON }
+
+// Notef writes a line for people, on the side of the results. Names in it are a
+// stranger's.
+func (s *Printer) Notef(format string, args ...any) {
+	fmt.Fprintln(s.Stderr, render.Printable(fmt.Sprintf(format, args...)))
+}
+
+// Warnf writes a line that should not be overlooked.
+func (s *Printer) Warnf(format string, args ...any) {
+	fmt.Fprintf(s.Stderr, "%s %s\n", s.colourStderr("holdfast: warning:", Yellow), render.Printable(fmt.Sprintf(format, args...)))
+}
+
+// EmitJSON writes one object as one line.
+func (s *Printer) EmitJSON(v any) error {
+	lines := json.NewEncoder(terminal.JSON(s.Stdout))
+	lines.SetEscapeHTML(false)
+	return lines.Encode(v)
+}
+
+const (
+	Bold       = "\x1b[1m"
+	Yellow     = "\x1b[33m"
+	ResetStyle = "\x1b[0m"
+)
+
+// colourStderr colours text on stderr, where that is a terminal and NO_COLOR is not
+// set.
+func (s *Printer) colourStderr(text, colour string) string {
+	if !s.StderrTerminal || s.Getenv("NO_COLOR") != "" {
+		return text
+	}
+	return colour + text + ResetStyle
+}
+
+// Heading makes text bold on stdout, under the same conditions.
+func (s *Printer) Heading(text string) string {
+	if !s.StdoutTerminal || s.Getenv("NO_COLOR") != "" {
+		return text
+	}
+	return Bold + text + ResetStyle
+}
+
+// declined ends a command that the person did not want after all.
+var errDeclined = Incomplete("nothing was done")
+
+// Confirm asks on a terminal; anywhere else it goes on. A verb for which that
+// is too bold asks for --yes itself.
+func (s *Printer) Confirm(ctx context.Context, format string, args ...any) error {
+	if s.Yes || !s.StdinTerminal {
+		return nil
+	}
+	if a := strings.ToLower(s.Ask(ctx, fmt.Sprintf(format, args...)+" [y/N]")); a != "y" && a != "yes" {
+		return errDeclined
+	}
+	return nil
+}
+
+// Ask returns the line that a person types, or nothing if ctx ends first.
+func (s *Printer) Ask(ctx context.Context, question string) string {
+	fmt.Fprintf(s.Stderr, "%s ", render.Printable(question))
+	answer := make(chan string, 1)
+	go func() {
+		// It stays behind when ctx ends first: a read of a terminal cannot be
+		// interrupted, and the process ends soon.
+		line, _ := bufio.NewReader(s.Stdin).ReadString('\n')
+		answer <- strings.TrimSpace(line)
+	}()
+	select {
+	case <-ctx.Done():
+		s.Notef("")
+		return ""
+	case a := <-answer:
+		return a
+	}
+}
+
+// PrintTable prints a table as wide as the terminal.
+func (s *Printer) PrintTable(t *render.Table) error {
+	width := 0
+	if s.StdoutTerminal {
+		width = s.Width
+	}
+	return t.Write(s.Stdout, width, s.Heading)
+}
+
+// TextWidth is how wide text may be; 0 is no limit.
+func (s *Printer) TextWidth() int {
+	if s.StdoutTerminal {
+		return s.Width
+	}
+	return 0
+}
+
+// WriteBody writes a body as it is, but to a terminal, which would obey it.
+func (s *Printer) WriteBody(body []byte) error {
+	if s.StdoutTerminal {
+		s.Notef("escaped for the terminal; a file or a pipe gets the exact bytes")
+		body = []byte(render.PrintableBody(body, ""))
+	}
+	_, err := s.Stdout.Write(body)
+	return err
+}
+
+// PrintResult prints what was done, and turns less than was asked into an error:
+// kept rows, and ids that no row has.
+func (s *Printer) PrintResult(line any, text string, kept, missing int) error {
+	var err error
+	if s.JSON() {
+		err = s.EmitJSON(line)
+	} else {
+		_, err = fmt.Fprintln(s.Stdout, text)
+	}
+	switch {
+	case err != nil:
+		return err
+	case missing > 0:
+		return Incomplete(fmt.Sprintf("%d of the ids are not there, or not in that state: see holdfast outbox show ID", missing))
+	case kept > 0:
+		return Incomplete("the command could not do all that you asked")
+	}
+	return nil
+}

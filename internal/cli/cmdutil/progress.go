@@ -1,0 +1,80 @@
+package cmdutil
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// Progress is one line that is written over and over on a terminal, and
+// nothing anywhere else. A bar of a library would do the same with more
+// dependencies than lines saved.
+type Progress struct {
+	r         *Runtime
+	verb      string
+	total     int
+	startedAt time.Time
+
+	mu      sync.Mutex
+	drawnAt time.Time
+	shown   bool
+}
+
+const redrawInterval = 100 * time.Millisecond
+
+func (r *Runtime) NewProgress(verb string, goal int) *Progress {
+	return &Progress{r: r, verb: verb, total: goal, startedAt: r.Now()}
+}
+
+// Update draws how far a verb is. It is called from the driver's goroutines.
+func (p *Progress) Update(o triage.Outcome) {
+	p.Draw(func(now time.Time) string { return p.Text(o.Moved, now) })
+}
+
+func (p *Progress) Draw(text func(now time.Time) string) {
+	if !p.r.StderrTerminal {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := p.r.Now()
+	if now.Sub(p.drawnAt) < redrawInterval {
+		return
+	}
+	p.drawnAt, p.shown = now, true
+	fmt.Fprintf(p.r.Stderr, "\r\x1b[K%s", render.Truncate(text(now), p.r.Width))
+}
+
+func (p *Progress) Text(done int, now time.Time) string {
+	text := fmt.Sprintf("%s %d of %d", p.verb, done, p.total)
+	if p.total > 0 {
+		text += fmt.Sprintf(" (%d%%)", done*100/p.total)
+	}
+	took := now.Sub(p.startedAt)
+	if done == 0 || took <= 0 {
+		return text
+	}
+	rate := float64(done) / took.Seconds()
+	left := time.Duration(float64(p.total-done) / rate * float64(time.Second))
+	return text + fmt.Sprintf(", %s a second, %v left", formatRate(rate), left.Round(time.Second))
+}
+
+func formatRate(f float64) string {
+	if f < 10 {
+		return fmt.Sprintf("%.1f", f)
+	}
+	return fmt.Sprintf("%.0f", f)
+}
+
+// Clear takes the line away, so that what comes next stands alone.
+func (p *Progress) Clear() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.shown {
+		fmt.Fprint(p.r.Stderr, "\r\x1b[K")
+		p.shown = false
+	}
+}

@@ -1,0 +1,87 @@
+package cmdutil
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+)
+
+// The forms of output.
+const (
+	OutputText = "text"
+	OutputJSON = "json"
+)
+
+// Runtime is what the commands share: the screen, and the flags that name a broker.
+type Runtime struct {
+	Printer
+	BrokerURL string
+	Namespace string
+	Version   string // of this program
+}
+
+// Execute builds the command tree, runs one command line and returns its exit code.
+func Execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int {
+	env.editing = new(atomic.Bool)
+	ctx, stop := withSignals(ctx, env)
+	defer stop()
+	out := &stdoutWriter{w: env.Stdout, stop: ctx.Done()}
+	if !env.StdoutTerminal { // an editor needs the terminal itself
+		env.Stdout = out
+	}
+	cmd := newRoot(env)
+	cmd.SetArgs(env.Args)
+	cmd.SetIn(env.Stdin)
+	cmd.SetOut(env.Stdout)
+	cmd.SetErr(env.Stderr)
+	err := cmd.ExecuteContext(ctx)
+	lost := out.flush()
+	if err == nil && lost != nil {
+		err = &commandError{lost}
+	}
+	if lost != nil && errors.Is(err, syscall.EPIPE) {
+		return ExitClosedPipe
+	}
+	if err != nil {
+		PrintError(env.Stderr, err)
+	}
+	return ExitCode(err)
+}
+
+func (r *Runtime) CheckOutputFlag() error {
+	if r.Output != OutputText && r.Output != OutputJSON {
+		return fmt.Errorf("--output must be text or json, not %q", r.Output)
+	}
+	return nil
+}
+
+// BrokerConfig reads which broker is meant.
+func (r *Runtime) BrokerConfig(shared bool) (app.Config, error) {
+	url := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
+	if url == "" {
+		return app.Config{}, Usagef("which broker? Set HOLDFAST_BROKER (or AMQP_URL), such as amqp://user:password@host/vhost: it begins with one of %s", app.Forms())
+	}
+	return app.Config{URL: url, Namespace: r.Namespace, SharedParked: shared}, nil
+}
+
+// WithBroker opens the broker for as long as do runs.
+func (r *Runtime) WithBroker(ctx context.Context, shared bool, do func(app.Broker) error) error {
+	cfg, err := r.BrokerConfig(shared)
+	if err != nil {
+		return err
+	}
+	b, err := r.Open(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	// What a verb did is durable before it returns; an error of closing would
+	// only hide its result.
+	defer func() { _ = b.Close() }()
+	return do(b)
+}

@@ -1,0 +1,59 @@
+package cmdutil
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// StoreFlags say which database, and how its tables are named.
+type StoreFlags struct {
+	URL    string
+	Schema string
+	Prefix string
+}
+
+// Add puts the flags on cmd and on all below it.
+func (f *StoreFlags) Add(cmd *cobra.Command) {
+	flags := cmd.PersistentFlags()
+	flags.StringVar(&f.URL, "store", "", "database `URL` (postgres://… or sqlite:FILE); default $HOLDFAST_STORE, else $DATABASE_URL. Prefer the variable: other users can see flags")
+	flags.StringVar(&f.Schema, "schema", "", "`SCHEMA` of the tables; default holdfast. SQLite has none")
+	flags.StringVar(&f.Prefix, "prefix", "", "prefix of the names of the tables")
+}
+
+func (f *StoreFlags) Config(r *Runtime) (app.StoreConfig, error) {
+	url := r.FlagOrEnv(f.URL, StoreVariables)
+	if url == "" {
+		return app.StoreConfig{}, Usagef("which database? Set HOLDFAST_STORE (or DATABASE_URL), such as postgres://user:password@host/database or sqlite:FILE")
+	}
+	return app.StoreConfig{URL: url, Schema: f.Schema, Prefix: f.Prefix}, nil
+}
+
+// WithStore opens the database for as long as do runs, whatever its tables are.
+func (f *StoreFlags) WithStore(ctx context.Context, r *Runtime, do func(app.Store) error) error {
+	cfg, err := f.Config(r)
+	if err != nil {
+		return err
+	}
+	s, err := r.OpenStore(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	// What a verb did is committed before it returns.
+	defer s.Close()
+	return do(s)
+}
+
+// WithTables does the same after it has proven that the tables are as
+// expected.
+func (f *StoreFlags) WithTables(ctx context.Context, r *Runtime, do func(app.Store) error) error {
+	return f.WithStore(ctx, r, func(s app.Store) error {
+		if err := s.Check(ctx); err != nil && !IsAny(err, store.ErrNoRelay) { // each statement names the grants that it lacks
+			return err
+		}
+		return do(s)
+	})
+}

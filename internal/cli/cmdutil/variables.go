@@ -1,0 +1,95 @@
+package cmdutil
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/settings"
+)
+
+// Variables are those of the environment that have a URL when no flag does: the
+// first that is set. They are better than the flags, which other users of the
+// machine can see.
+type Variables []string
+
+var (
+	BrokerVariables     = Variables{"HOLDFAST_BROKER", "AMQP_URL"}
+	StoreVariables      = Variables{"HOLDFAST_STORE", "DATABASE_URL"}
+	ManagementVariables = Variables{"HOLDFAST_MANAGEMENT"}
+	PrometheusVariables = Variables{"HOLDFAST_PROMETHEUS"}
+	ConfigVariables     = Variables{"HOLDFAST_CONFIG"}
+)
+
+// credentialVariables are what the clients of brokers and databases read by themselves.
+var credentialVariables = Variables{
+	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_ACCESS_KEY", "AWS_SECRET_KEY", "AWS_SESSION_TOKEN", "AWS_WEB_IDENTITY_TOKEN_FILE",
+	"AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+	"AWS_CONTAINER_AUTHORIZATION_TOKEN", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+	"GOOGLE_APPLICATION_CREDENTIALS", "PGPASSWORD", "PGPASSFILE", "PGSSLPASSWORD",
+}
+
+// ReadURLFiles makes Getenv answer for HOLDFAST_BROKER with the content of the file in HOLDFAST_BROKER_FILE, and
+// likewise for Holdfast's other URLs. The process's environment stays as it is, so no child inherits them.
+// DATABASE_URL_FILE and AMQP_URL_FILE may be meant for another program, and are not read.
+func (e *Env) ReadURLFiles() (mistakes error) {
+	getenv, urls := e.Getenv, map[string]string{}
+	for _, from := range []Variables{BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables} {
+		url, err := e.urlInFile(from[0])
+		urls[from[0]], mistakes = url, errors.Join(mistakes, err)
+	}
+	e.Getenv = func(name string) string { return cmp.Or(urls[name], getenv(name)) }
+	return mistakes
+}
+
+// urlInFile reads the file that stands in for a variable, if there is one.
+func (e Env) urlInFile(name string) (string, error) {
+	file := name + "_FILE"
+	if e.Getenv(file) == "" {
+		return "", nil
+	}
+	if e.Getenv(name) != "" {
+		return "", fmt.Errorf("%s and %s are both set: unset one of them", name, file)
+	}
+	content, err := settings.Load(e.Getenv(file))
+	if err != nil {
+		return "", fmt.Errorf("the file in %s cannot be read: %w", file, err)
+	}
+	url := strings.TrimSpace(string(content))
+	if url == "" {
+		return "", fmt.Errorf("the file in %s is empty: put the URL into it", file)
+	}
+	return url, nil
+}
+
+// FlagOrEnv is what a flag has or, without it, the first of the variables.
+func (e Env) FlagOrEnv(flag string, from Variables) string {
+	for _, name := range from {
+		if flag == "" {
+			flag = e.Getenv(name)
+		}
+	}
+	return strings.TrimSpace(flag)
+}
+
+// IsSecretVariable reports whether a variable can have a password or a key that Holdfast
+// uses. A command that handles messages gets none of them unless it is told to.
+func IsSecretVariable(name string) bool {
+	return strings.HasPrefix(name, "HOLDFAST_") ||
+		slices.Contains(slices.Concat(BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables, credentialVariables), name)
+}
+
+const ListenVariable = "HOLDFAST_LISTEN"
+
+// ApplyListenVariable gives the variable's address to a command that serves its health, unless a flag has another.
+func (e Env) ApplyListenVariable(cmd *cobra.Command) error {
+	flag := cmp.Or(cmd.Flags().Lookup("listen"), cmd.Flags().Lookup("health-addr"))
+	if flag == nil || flag.Changed || e.Getenv(ListenVariable) == "" {
+		return nil
+	}
+	return flag.Value.Set(e.Getenv(ListenVariable))
+}

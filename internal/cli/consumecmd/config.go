@@ -1,0 +1,127 @@
+package consumecmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/settings"
+)
+
+// consumeConfig is what the flags or the file say about queues. docs/sidecar.md lists the settings.
+type consumeConfig struct {
+	queues          []*queueFlags
+	secretVariables []string // the variables that the file reads
+}
+
+// config returns the queues, or all mistakes. What the file says about the broker goes where its flags
+// go, unless these were given.
+func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consumeConfig, error) {
+	if f.file == "" {
+		if f.queue.name == "" {
+			return nil, errors.New("which queue? Give --queue, or several in a file with --config")
+		}
+		return &consumeConfig{queues: []*queueFlags{f.queue}}, f.queue.validateAndFill()
+	}
+	var mistakes error
+	flags.Visit(func(flag *pflag.Flag) {
+		if flag.Name == "queue" || f.queue.flags.Lookup(flag.Name) != nil {
+			mistakes = errors.Join(mistakes, fmt.Errorf("--%s cannot be used with --config: the file describes each queue", flag.Name))
+		}
+	})
+	content, err := settings.Load(f.file)
+	if err != nil {
+		return nil, errors.Join(mistakes, fmt.Errorf("the file in --config cannot be read: %w", err))
+	}
+	c := &consumeConfig{}
+	file := settings.File{Name: f.file, Getenv: func(name string) string {
+		c.secretVariables = append(c.secretVariables, name)
+		return r.Getenv(name)
+	}}
+	err = file.Read(content, settings.Fields{
+		"queues": c.readQueues,
+		"broker": func(v settings.Value) {
+			v.Fields(settings.Fields{
+				"url":           func(v settings.Value) { setUnlessFlagGiven(flags, "broker", &r.BrokerURL, v.Secret()) },
+				"namespace":     func(v settings.Value) { setUnlessFlagGiven(flags, "namespace", &r.Namespace, v.Text()) },
+				"shared_parked": func(v settings.Value) { setUnlessFlagGiven(flags, "shared", &f.shared, v.Bool()) },
+			})
+		},
+	})
+	if len(c.queues) == 0 && !errors.Is(err, settings.ErrSyntax) {
+		err = errors.Join(err, fmt.Errorf("%s names no queue: see docs/sidecar.md", f.file))
+	}
+	return c, errors.Join(mistakes, err)
+}
+
+func setUnlessFlagGiven[T any](flags *pflag.FlagSet, name string, flag *T, value T) {
+	if !flags.Changed(name) {
+		*flag = value
+	}
+}
+
+var flagInText = regexp.MustCompile(`--[a-z-]+`)
+
+// settingName is the name of a flag in the file.
+func settingName(flag string) string {
+	return strings.ReplaceAll(strings.TrimPrefix(flag, "--"), "-", "_")
+}
+
+func (c *consumeConfig) readQueues(v settings.Value) {
+	v.Each(func(name string, key, v settings.Value) {
+		if strings.Contains(name, "://") && strings.Contains(name, "@") { // the log would show it
+			key.Fail("must have the names of queues, and no URL")
+		}
+		q, fields := newQueueFlags(name), settings.Fields{}
+		q.flags.VisitAll(func(flag *pflag.Flag) {
+			fields[settingName(flag.Name)] = func(v settings.Value) { q.readSetting(flag, v) }
+		})
+		v.Fields(fields)
+		if err := q.validateAndFill(); err != nil {
+			for line := range strings.Lines(err.Error()) {
+				line = strings.TrimPrefix(strings.TrimSpace(line), fmt.Sprintf("holdfast: %v: ", broker.ErrConfig))
+				key.Fail("has a mistake in this entry: %s", flagInText.ReplaceAllStringFunc(line, settingName))
+			}
+		}
+		c.queues = append(c.queues, q)
+	})
+}
+
+// readSetting sets a flag from the file. After a mistake the flag has its default, so that no other mistake follows from it.
+func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
+	flag.Changed = true
+	texts := func() (all []string) {
+		for _, entry := range v.List() {
+			all = append(all, entry.Text())
+		}
+		return all
+	}
+	switch list, isList := flag.Value.(pflag.SliceValue); {
+	case flag.Name == "http":
+		q.http = v.Secret()
+	case flag.Name == "ladder" && v.Empty(): // with its rungs commented out, it would park at the first failure
+		v.Fail("has no value: leave it out for the default, or write [] for one attempt")
+	case flag.Name == "ladder":
+		q.backoff = cmp.Or(strings.Join(texts(), ","), "none")
+	case flag.Name == "sensitive-keys":
+		q.sensitiveKeys = app.ReadSensitiveKeys(v)
+	case isList:
+		_ = list.Replace(texts()) // any text is a string
+	case flag.Value.Type() == "bool":
+		_ = flag.Value.Set(fmt.Sprint(v.Bool()))
+	default:
+		if text := v.Text(); text != "" && flag.Value.Set(text) != nil {
+			v.Fail("must be %s", flagTypeDescriptions[flag.Value.Type()])
+			_ = flag.Value.Set(flag.DefValue)
+		}
+	}
+}
+
+var flagTypeDescriptions = map[string]string{"int": "a whole number", "float64": "a number", "duration": "a duration, such as 30s"}

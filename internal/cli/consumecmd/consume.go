@@ -1,0 +1,206 @@
+package consumecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
+)
+
+// checkTimeout is how long --check waits for the broker.
+const checkTimeout = 30 * time.Second
+
+// consumeFlags are those of the process. With a file, it has several queues.
+type consumeFlags struct {
+	queue     *queueFlags
+	file      string
+	checkOnly bool
+
+	shared     bool
+	grace      time.Duration
+	healthAddr string
+	untilIdle  time.Duration
+	release    string
+	log        daemon.LogFlags
+}
+
+func NewConsume(r *cmdutil.Runtime) *cobra.Command {
+	f := consumeFlags{queue: newQueueFlags("")}
+	cmd := &cobra.Command{
+		Use:   "consume (--queue Q (--http URL | --exec CMD) | --config FILE)",
+		Short: "Consume queues for a service in any language: over HTTP, with a command, or with a worker",
+		Long: "Consume passes each message of a queue to an HTTP endpoint, to a command, or to a worker process\n" +
+			"that stays alive. It retries, holds or parks the messages that fail. With --config, it consumes\n" +
+			"several queues. See docs/sidecar.md.\n\n" +
+			sidecar.Help + "\n\n" +
+			"While the endpoint accepts no connections, the command does not exist, or no worker can start,\n" +
+			"consume takes no messages. It continues by itself, and no message loses an attempt.\n\n" +
+			"The first SIGINT or SIGTERM stops it gracefully, the second at once.",
+		Example: "  holdfast consume --queue orders --http http://127.0.0.1:8080/orders\n  holdfast consume --queue orders --exec './handle-order' --ladder 1s,1m,10m\n" +
+			"  holdfast consume --queue orders --exec 'python3 worker.py' --worker --concurrency 4\n  holdfast consume --config queues.yaml --check",
+		Args: cmdutil.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd, r) },
+	}
+	flags := cmd.Flags()
+	flags.AddFlagSet(f.queue.flags)
+	flags.StringVar(&f.queue.name, "queue", "", "the queue to consume; it must exist, and Holdfast never changes it")
+	flags.StringVar(&f.file, "config", "", "YAML `FILE` with several queues and their settings")
+	flags.BoolVar(&f.checkOnly, "check", false, "check the settings and look for the queues, then exit; takes no message and runs no command")
+	flags.BoolVar(&f.shared, "shared", false, "park into the queue that all consumers share, <namespace>.parked")
+	flags.DurationVar(&f.grace, "grace", 20*time.Second, "how long running calls may take after a signal to stop")
+	flags.StringVar(&f.healthAddr, "health-addr", "", "serve /health, /ready, /live, /books and /metrics on this `ADDRESS`, such as 127.0.0.1:9000")
+	flags.StringVar(&f.release, "release", "", "which `RELEASE` of the service this is, recorded with each failure; default $HOLDFAST_RELEASE")
+	flags.DurationVar(&f.untilIdle, "until-idle", 0, "stop after this time without any work")
+	f.log.Add(cmd)
+	return cmd
+}
+
+func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) error {
+	logger, mistakes := f.log.Logger(r)
+	c, err := f.config(cmd.Flags(), r)
+	if err := errors.Join(mistakes, err); err != nil {
+		return cmdutil.AsUsage(err)
+	}
+	f.release = cmp.Or(f.release, r.Getenv("HOLDFAST_RELEASE"), failures.UnknownRelease)
+	return r.WithBroker(cmd.Context(), f.shared, func(b app.Broker) error { return f.consume(cmd.Context(), r, b, c, logger) })
+}
+
+func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Broker, c *consumeConfig, logger *slog.Logger) error {
+	m, err := daemon.NewMetrics()
+	if err != nil {
+		return err
+	}
+	defer m.Shutdown()
+	idle := newIdleWatcher(f.untilIdle)
+	all := consumers{fromFile: f.file != ""}
+	var work []func(context.Context) error
+	for _, q := range c.queues {
+		cfg, workers, err := q.buildConsumerConfig(c.secretVariables, logger)
+		if err != nil {
+			return cmdutil.AsUsage(err)
+		}
+		cfg.Grace, cfg.Release, cfg.Observer = f.graceOrNone(), f.release, holdfast.Observers(holdfast.LogObserver(logger), idle, m)
+		consumer, err := holdfast.NewConsumer(b, cfg)
+		if err != nil {
+			return cmdutil.AsUsage(err)
+		}
+		m.Watch(consumer)
+		all.list = append(all.list, queueConsumer{consumer, workers})
+		work = append(work, func(ctx context.Context) error {
+			if workers != nil {
+				defer workers.Start()()
+			}
+			return consumer.Run(ctx)
+		})
+	}
+	if f.checkOnly {
+		return daemon.ReportCheck(r, errors.Join(checkQueuesExist(ctx, r, b, c.queues), checkRemovals(ctx, r, c.parkedAndHoldQueues(b))))
+	}
+	defer logRemovals(ctx, r, c.parkedAndHoldQueues(b), logger)()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	health, err := daemon.StartHealth(f.healthAddr, m.Mount(healthHandler(all)), logger)
+	if err != nil {
+		return cmdutil.AsUsage(err)
+	}
+	defer health.Stop()
+	idle.start(ctx, all, stop)
+	err = daemon.RunUntilOneEnds(ctx, work)
+	if err = cmp.Or(err, printCounters(r, all)); err == nil && f.untilIdle > 0 && all.any(func(h holdfast.Health) bool { return h.Braked != "" }) {
+		return errBraked
+	}
+	return err
+}
+
+var errBraked = errors.New("the brake is on, since most messages failed, and the rest are still in the queue: see holdfast parked; " +
+	"fix the cause, then run the same command again")
+
+// graceOrNone turns a typed 0, which is none, into what the library calls so.
+func (f *consumeFlags) graceOrNone() time.Duration {
+	if f.grace == 0 {
+		return -1
+	}
+	return f.grace
+}
+
+func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []*queueFlags) (all error) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	for _, q := range queues {
+		switch depth, err := b.Depth(ctx, q.name); {
+		case err == nil:
+			r.Notef("%s exists; messages there now: %d", q.name, depth.Messages)
+		case errors.Is(err, broker.ErrUnsupported):
+			r.Notef("%s was not checked: this broker cannot count its messages", q.name)
+		case cmdutil.IsAny(err, broker.ErrUnreachable, broker.ErrCredentials):
+			return errors.Join(all, err) // the other queues would say the same
+		default:
+			all = errors.Join(all, err)
+		}
+	}
+	return all
+}
+
+// consumers are those of one process.
+type consumers struct {
+	list []queueConsumer
+
+	// fromFile is set with a file, however many queues it has. Then reports are lists, and name each queue.
+	fromFile bool
+}
+
+func (c consumers) health() (all []holdfast.Health) {
+	for _, one := range c.list {
+		all = append(all, one.Health())
+	}
+	return all
+}
+
+func (c consumers) any(match func(holdfast.Health) bool) bool {
+	return slices.ContainsFunc(c.health(), match)
+}
+
+type queueCounters struct {
+	Queue string `json:"queue,omitempty"`
+	holdfast.Books
+}
+
+func (c consumers) counters() (all []queueCounters) {
+	for _, h := range c.health() {
+		if !c.fromFile {
+			h.Queue = ""
+		}
+		all = append(all, queueCounters{h.Queue, h.Books})
+	}
+	return all
+}
+
+func printCounters(r *cmdutil.Runtime, c consumers) (err error) {
+	for _, b := range c.counters() {
+		if r.JSON() {
+			err = cmp.Or(err, r.EmitJSON(b))
+			continue
+		}
+		if c.fromFile {
+			b.Queue = render.Printable(b.Queue) + ": "
+		}
+		_, printErr := fmt.Fprintf(r.Stdout, "%sreceived %d: done %d, delayed %d, held %d, parked %d, discarded %d, released %d, in flight %d\n",
+			b.Queue, b.Received, b.Done, b.Delayed, b.Held, b.Parked, b.Discarded, b.Released, b.InFlight)
+		err = cmp.Or(err, printErr)
+	}
+	return err
+}

@@ -1,0 +1,2 @@
+// Package consumecmd implements holdfast consume. Package sidecar calls the service.
+package consumecmd

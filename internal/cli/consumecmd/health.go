@@ -1,0 +1,70 @@
+package consumecmd
+
+import (
+	"cmp"
+	"net/http"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/health"
+	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
+	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
+)
+
+// queueConsumer is a consumer and its workers, if it has any. A consumer learns of an outage only from
+// a message. A release whose workers cannot start must not look ready while its queue is empty.
+type queueConsumer struct {
+	*holdfast.Consumer
+	workers *sidecar.Workers
+}
+
+func (q queueConsumer) workersDownSince() time.Time {
+	if q.workers == nil {
+		return time.Time{}
+	}
+	return q.workers.AwaySince()
+}
+
+// Check is the consumer's, with an outage while the workers are away.
+func (q queueConsumer) Check() health.Check {
+	c := q.Consumer.Check()
+	if since := q.workersDownSince(); !since.IsZero() && c.Reason.Ready() {
+		c.Reason, c.Since = health.Outage, since
+	}
+	return c
+}
+
+// healthHandler serves no error text, and neither does [relayHandler]: whoever
+// may ask how a process is may not be who may read those. The log has them.
+func healthHandler(c consumers) http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
+		all, code := c.health(), http.StatusOK
+		for i := range all {
+			h := &all[i]
+			h.Err, h.StuckErr, h.Outage = "", "", ""
+			h.OutageSince = cmp.Or(h.OutageSince, c.list[i].workersDownSince())
+			if !h.Ready() {
+				code = http.StatusServiceUnavailable
+			}
+		}
+		daemon.WriteJSON(w, code, objectOrList(c, all))
+	})
+	var checkers []health.Checker
+	for _, one := range c.list {
+		checkers = append(checkers, one)
+	}
+	mux.Handle("GET /ready", health.Readiness(checkers...))
+	mux.Handle("GET /live", health.Liveness(checkers...))
+	mux.HandleFunc("GET /books", func(w http.ResponseWriter, _ *http.Request) {
+		daemon.WriteJSON(w, http.StatusOK, objectOrList(c, c.counters()))
+	})
+	return mux
+}
+
+func objectOrList[T any](c consumers, all []T) any {
+	if c.fromFile {
+		return all
+	}
+	return all[0]
+}

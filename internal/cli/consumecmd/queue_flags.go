@@ -1,0 +1,191 @@
+package consumecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/brake"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
+)
+
+const (
+	// defaultTimeout bounds one call of the endpoint or command. The library gives a
+	// handler 25 minutes; another process is less to be trusted.
+	defaultTimeout = time.Minute
+
+	// The library's default, and its bounds.
+	defaultPrefetch = 100
+	maxPrefetch     = 65535
+	maxTimeout      = 24 * time.Hour
+
+	maxBatch     = 1000
+	maxBatchWait = time.Minute
+)
+
+// defaultBrake is on, unlike the library's: who runs a sidecar has not read about it.
+var defaultBrake = brake.Config{Share: 0.5, Probe: time.Minute}.WithDefaults()
+
+// queueFlags say how one queue is consumed. In the file of --config, each flag is a setting of a queue.
+type queueFlags struct {
+	name  string
+	flags *pflag.FlagSet
+
+	http    string
+	command string
+	passEnv []string
+	request bool
+	replyTo []string
+
+	worker    bool
+	batch     int
+	batchWait time.Duration
+
+	backoff   string
+	exhausted string
+	policy    holdfast.Policy
+	brake     brake.Config
+
+	sensitiveKeys []string
+
+	prefetch    int
+	concurrency int
+}
+
+func newQueueFlags(name string) *queueFlags {
+	flags := pflag.NewFlagSet("queue", pflag.ContinueOnError)
+	q := &queueFlags{name: name, flags: flags}
+	flags.StringVar(&q.http, "http", "", "POST each message to this `URL`")
+	flags.StringVar(&q.command, "exec", "", "run this `COMMAND` with sh -c for each message, with the body on stdin")
+	flags.BoolVar(&q.worker, "worker", false, "keep the command of --exec running: it reads a line for each message, and prints a verdict (docs/worker.md)")
+	flags.IntVar(&q.batch, "batch", 0, "give a worker up to `N` messages in one line")
+	flags.DurationVar(&q.batchWait, "batch-wait", 10*time.Millisecond, "how long a batch waits for more messages")
+	flags.StringSliceVar(&q.passEnv, "pass-env", nil, "pass the environment variable `NAME` to the command of --exec (repeatable); by default the command gets no variables that hold credentials, such as AMQP_URL, DATABASE_URL and AWS_SECRET_ACCESS_KEY")
+	flags.BoolVar(&q.request, "request", false, "treat messages as requests: use a short ladder, and reply with the answer's body or the command's stdout")
+	flags.StringSliceVar(&q.replyTo, "reply-to", nil, "with --request, also reply to this `QUEUE` (repeatable; * at the end matches any ending); without it, reply only to addresses that the broker itself made for a caller")
+	flags.IntVar(&q.prefetch, "prefetch", 0, "how many unacknowledged messages the broker may send; default 100, or twice as many as can be worked on at once")
+	flags.IntVar(&q.concurrency, "concurrency", 1, "how many messages to work on at once; with --worker, how many workers to run")
+	flags.StringArrayVar(&q.sensitiveKeys, "sensitive-keys", nil, "discard messages whose original key matches this `GLOB` instead of parking them (repeatable; queue:NAME matches a whole queue); use it for messages that carry a token or password")
+	q.addPolicy()
+	q.addBrake()
+	return q
+}
+
+func (q *queueFlags) addPolicy() {
+	flags, p, usual := q.flags, &q.policy, holdfast.EventPolicy()
+	flags.StringVar(&q.backoff, "ladder", "", "delays between attempts; default "+cmdutil.FormatBackoff(holdfast.EventPolicy())+
+		", or with --request "+cmdutil.FormatBackoff(holdfast.RequestPolicy())+"; none means one attempt")
+	flags.DurationVar(&p.Hold, "hold", usual.Hold, "how long a held message waits")
+	flags.IntVar(&p.Laps, "laps", usual.Laps, "how many holds a message may go through before it is parked")
+	flags.IntVar(&p.Crashes, "crashes", usual.Crashes, "how many crashes a message may cause before it is parked without running again")
+	flags.IntVar(&p.Tries, "tries", 1, "how many calls one attempt makes, a fraction of a second apart")
+	flags.DurationVar(&p.Timeout, "timeout", defaultTimeout, "how long one call may take")
+	flags.StringVar(&q.exhausted, "exhausted", "park", "what to do with a message after its last attempt: park or hold")
+}
+
+func (q *queueFlags) addBrake() {
+	flags, b := q.flags, &q.brake
+	flags.Float64Var(&b.Share, "brake", defaultBrake.Share, "the brake: stop taking messages before more than this `SHARE` of them is parked; 0 turns it off")
+	flags.IntVar(&b.Min, "brake-min", defaultBrake.Min, "the brake: how many messages must fail before it stops")
+	flags.DurationVar(&b.Window, "brake-window", defaultBrake.Window, "the brake: the period over which it counts failures")
+	flags.DurationVar(&b.Probe, "brake-probe", defaultBrake.Probe, "the brake: how often to try one message; if that succeeds, the brake releases; 0 is never")
+}
+
+// validateAndFill fills in the policy, and returns all mistakes. They quote no text, which may be from a file.
+func (q *queueFlags) validateAndFill() (mistakes error) {
+	need := func(ok bool, format string, args ...any) {
+		if !ok {
+			mistakes = errors.Join(mistakes, fmt.Errorf(format, args...))
+		}
+	}
+	given := q.flags.Changed
+	need(given("http") != given("exec"), "give either --http or --exec")
+	need(!q.worker || given("exec"), "--worker needs --exec")
+	need(q.worker || q.batch == 0, "--batch needs --worker")
+	need(q.batch != 0 || !given("batch-wait"), "--batch-wait needs --batch")
+	need(0 <= q.batch && q.batch <= maxBatch, "--batch must be 1 to %d, or 0 for none, not %d", maxBatch, q.batch)
+	need(0 <= q.batchWait && q.batchWait <= maxBatchWait, "--batch-wait must be 0s to %v, not %v", maxBatchWait, q.batchWait)
+	need(q.batch <= 0 || q.prefetch == 0 || q.prefetch >= q.maxInFlight(), "--prefetch must be at least --concurrency times --batch (%d), not %d", q.maxInFlight(), q.prefetch)
+	need(!q.request || !given("brake"), "--request cannot have a --brake, because a caller waits")
+	need(0 <= q.brake.Share && q.brake.Share < 1, "--brake must be a share of the messages, such as 0.5, or 0 for none, not %v", q.brake.Share)
+	need(q.exhausted == "park" || q.exhausted == "hold", "--exhausted must be park or hold")
+	q.policy.HoldExhausted = q.exhausted == "hold"
+	var err error
+	q.policy.Ladder, err = cmdutil.ParseBackoff(q.backoff, q.request)
+	return errors.Join(mistakes, err, q.checkLimits(), q.checkURL())
+}
+
+// checkLimits lets the library check its own limits. A consumer leaves its broker alone until it runs.
+func (q *queueFlags) checkLimits() error {
+	cfg := q.config(func(context.Context, *holdfast.Message) (*holdfast.Reply, error) { return nil, nil })
+	_, err := holdfast.NewConsumer(struct{ broker.Broker }{}, cfg)
+	return err
+}
+
+func (q *queueFlags) checkURL() (err error) {
+	if q.http != "" {
+		_, err = sidecar.HTTP(sidecar.HTTPConfig{URL: q.http})
+	}
+	return err
+}
+
+// maxInFlight is how many messages can be worked on at once.
+func (q *queueFlags) maxInFlight() int { return cmp.Or(q.concurrency, 1) * max(q.batch, 1) }
+
+func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
+	cfg := holdfast.ConsumerConfig{
+		Queue: q.name, ReplyTo: q.replyTo, Policy: q.policy, Concurrency: q.maxInFlight(), SensitiveKeys: q.sensitiveKeys,
+		Prefetch: cmp.Or(q.prefetch, min(max(2*q.maxInFlight(), defaultPrefetch), maxPrefetch)),
+	}
+	if q.request {
+		cfg.Answer = handle
+		return cfg
+	}
+	if q.brake.Share > 0 {
+		cfg.Brake = q.brake
+	}
+	cfg.Handler = func(ctx context.Context, m *holdfast.Message) error {
+		_, err := handle(ctx, m)
+		return err
+	}
+	return cfg
+}
+
+// buildConsumerConfig returns the configuration of the queue's consumer, and its workers if it has any. secrets are the
+// variables that the file reads.
+func (q *queueFlags) buildConsumerConfig(secrets []string, logger *slog.Logger) (holdfast.ConsumerConfig, *sidecar.Workers, error) {
+	if q.flags.Changed("http") {
+		cfg := sidecar.HTTPConfig{URL: q.http, Concurrency: q.concurrency, Reply: q.request}
+		if !q.request { // a caller waits for no hold
+			cfg.Attempts = len(q.policy.Ladder) + 1
+		}
+		handle, err := sidecar.HTTP(cfg)
+		return q.config(handle), nil, err
+	}
+	command := sidecar.ExecConfig{Command: q.command, Reply: q.request, Without: func(name string) bool {
+		return (cmdutil.IsSecretVariable(name) || slices.Contains(secrets, name)) && !slices.Contains(q.passEnv, name)
+	}}
+	if !q.worker {
+		handle, err := sidecar.Exec(command)
+		return q.config(handle), nil, err
+	}
+	longest := holdfast.EventPolicy().Timeout
+	timeout := cmp.Or(q.policy.Timeout, longest)
+	workers, err := sidecar.NewWorkers(sidecar.WorkerConfig{
+		ExecConfig: command, Processes: cmp.Or(q.concurrency, 1), Batch: q.batch, BatchWait: q.batchWait,
+		Timeout: timeout, StartTimeout: max(timeout, defaultTimeout), Logger: logger.With("queue", q.name),
+	})
+	cfg := q.config(workers.Handle)
+	// The workers time each line. An innocent message may wait for its batch, for the guilty one alone, and for itself.
+	cfg.Policy.Timeout = min(max(3*timeout, longest), maxTimeout)
+	return cfg, workers, err
+}

@@ -1,0 +1,35 @@
+package consumecmd
+
+import (
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/pflag"
+)
+
+// TestConsume_worker_has_time_after_a_batch that has used up --timeout: the consumer must not cut its messages off.
+func TestConsume_worker_has_time_after_a_batch(t *testing.T) {
+	q := newQueueFlags("orders")
+	if err := q.flags.Parse([]string{"--exec", "x", "--worker", "--batch", "80", "--concurrency", "2", "--timeout", "1h"}); err != nil {
+		t.Fatal(err)
+	}
+	cfg, _, err := q.buildConsumerConfig(nil, slog.New(slog.DiscardHandler))
+	if err != nil || cfg.Policy.Timeout != 3*time.Hour || cfg.Concurrency != 160 || cfg.Prefetch != 320 {
+		t.Errorf("%+v, %v", cfg, err)
+	}
+}
+
+func TestEveryQueueSettingIsDocumented(t *testing.T) {
+	text, err := os.ReadFile("../../../docs/sidecar.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	newQueueFlags("").flags.VisitAll(func(flag *pflag.Flag) {
+		if !strings.Contains(string(text), "`"+settingName(flag.Name)+"`") {
+			t.Errorf("docs/sidecar.md lacks the setting %s", settingName(flag.Name))
+		}
+	})
+}

@@ -1,0 +1,55 @@
+package consumecmd
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+)
+
+const (
+	removalsRemedy  = "change the policy's pattern so that it leaves out Holdfast's queues"
+	removalsUnknown = "cannot tell whether a policy deletes parked messages: set HOLDFAST_MANAGEMENT, or run holdfast doctor --queue"
+)
+
+func (c *consumeConfig) parkedAndHoldQueues(b broker.Places) (places []string) {
+	for _, q := range c.queues {
+		parked, _ := b.ParkedPlace(q.name)
+		places = append(places, parked, b.HoldPlace(q.name))
+	}
+	return places
+}
+
+// checkRemovals is for consume --check.
+func checkRemovals(ctx context.Context, r *cmdutil.Runtime, places []string) (all error) {
+	found, err := r.RemovalWarnings(ctx, &cmdutil.ManagementFlags{}, places)
+	if err != nil {
+		r.Warnf("%s (%v)", removalsUnknown, err)
+	}
+	for _, sentence := range found {
+		all = errors.Join(all, cmdutil.Usagef("%s: %s", sentence, removalsRemedy))
+	}
+	return all
+}
+
+// logRemovals works in the background, so that a slow management API delays no message.
+func logRemovals(ctx context.Context, r *cmdutil.Runtime, places []string, logger *slog.Logger) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		found, err := r.RemovalWarnings(ctx, &cmdutil.ManagementFlags{}, places)
+		if err != nil && ctx.Err() == nil {
+			logger.Info("holdfast: "+removalsUnknown, "why", err)
+		}
+		for _, sentence := range found {
+			logger.Warn("holdfast: parked or held messages can be lost", "why", sentence, "remedy", removalsRemedy)
+		}
+	}()
+	return func() {
+		cancel()
+		<-ended
+	}
+}

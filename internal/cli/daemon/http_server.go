@@ -1,0 +1,67 @@
+package daemon
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/terminal"
+)
+
+// Server serves what a consumer knows of itself.
+type Server struct {
+	server *http.Server
+	ended  chan struct{}
+	URL    string
+}
+
+// StartHealth serves h on addr; an empty one serves nothing.
+func StartHealth(addr string, handler http.Handler, logger *slog.Logger) (*Server, error) {
+	if addr == "" {
+		return nil, nil
+	}
+	return StartServer("--health-addr", "/health and /metrics", addr, handler, logger)
+}
+
+// StartServer serves handler on addr, which flag gave. what names it in the log.
+func StartServer(flag, what, addr string, handler http.Handler, logger *slog.Logger) (*Server, error) {
+	listener, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", flag, err)
+	}
+	h := &Server{
+		server: &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute},
+		ended:  make(chan struct{}), URL: "http://" + listener.Addr().String() + "/",
+	}
+	logger.Info("holdfast: serving "+what, "address", listener.Addr().String())
+	go func() {
+		defer close(h.ended)
+		if err := h.server.Serve(listener); err != http.ErrServerClosed {
+			logger.Error("holdfast: no longer serving "+what, "error", err)
+		}
+	}()
+	return h, nil
+}
+
+func (h *Server) Stop() {
+	if h == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	if h.server.Shutdown(ctx) != nil {
+		_ = h.server.Close()
+	}
+	<-h.ended
+}
+
+func WriteJSON(w http.ResponseWriter, code int, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(code)
+	_ = json.NewEncoder(terminal.JSON(w)).Encode(v) // the client is gone, and it was its answer
+}

@@ -1,0 +1,44 @@
+package daemon
+
+import (
+	"log/slog"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/terminal"
+)
+
+// LogFlags say how a command that goes on for long writes its log.
+type LogFlags struct {
+	format string
+	level  string
+}
+
+func (f *LogFlags) Add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.format, "log", cmdutil.OutputText, "text or json: the form of the log on stderr")
+	cmd.Flags().StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
+}
+
+func (f *LogFlags) Logger(r *cmdutil.Runtime) (*slog.Logger, error) {
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(f.level)); err != nil {
+		return nil, cmdutil.Usagef("--log-level must be debug, info, warn or error, not %q", f.level)
+	}
+	o := &slog.HandlerOptions{Level: level, ReplaceAttr: timeInUTC}
+	switch f.format {
+	case cmdutil.OutputText:
+		return slog.New(slog.NewTextHandler(r.Stderr, o)), nil
+	case cmdutil.OutputJSON:
+		return slog.New(slog.NewJSONHandler(terminal.JSON(r.Stderr), o)), nil
+	default:
+		return nil, cmdutil.Usagef("--log must be text or json, not %q", f.format)
+	}
+}
+
+func timeInUTC(groups []string, a slog.Attr) slog.Attr {
+	if len(groups) == 0 && a.Key == slog.TimeKey {
+		return slog.Time(a.Key, a.Value.Time().UTC())
+	}
+	return a
+}

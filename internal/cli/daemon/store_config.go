@@ -1,0 +1,70 @@
+package daemon
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/settings"
+)
+
+// ConfigFlags describe a failure store and its brokers. A flag counts more than the file, and
+// the file more than a variable: DATABASE_URL may be set for another program.
+type ConfigFlags struct {
+	file   string
+	Ingest []string
+}
+
+func (f *ConfigFlags) AddFile(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.file, "config", "", "YAML `FILE` with the failure store, its brokers and their queues; default $HOLDFAST_CONFIG")
+}
+
+func (f *ConfigFlags) IsSet(r *cmdutil.Runtime) bool {
+	return len(f.Ingest) > 0 || r.FlagOrEnv(f.file, cmdutil.ConfigVariables) != ""
+}
+
+// Load reads the configuration, and returns all its mistakes. It opens nothing.
+func (f *ConfigFlags) Load(r *cmdutil.Runtime, db cmdutil.StoreFlags, management string) (*app.Keeper, error) {
+	c := &app.ServeConfig{}
+	var mistakes error
+	if name := r.FlagOrEnv(f.file, cmdutil.ConfigVariables); name != "" {
+		content, err := settings.Load(name)
+		if err != nil {
+			return nil, cmdutil.Usagef("the file in --config or HOLDFAST_CONFIG cannot be read: %w", err)
+		}
+		if mistakes = c.Read(&settings.File{Name: name, Getenv: r.Getenv}, content); errors.Is(mistakes, settings.ErrSyntax) {
+			return nil, cmdutil.AsUsage(mistakes)
+		}
+	}
+	c.Store = app.StoreConfig{
+		URL: r.FlagOrEnv(cmp.Or(db.URL, c.Store.URL), cmdutil.StoreVariables), Schema: cmp.Or(db.Schema, c.Store.Schema), Prefix: cmp.Or(db.Prefix, c.Store.Prefix),
+	}
+	f.addDefaultBroker(r, c)
+	watched := c.Watched()
+	watched.Management = r.FlagOrEnv(cmp.Or(management, watched.Management), cmdutil.ManagementVariables)
+	for _, b := range c.Brokers {
+		b.Config.Namespace = cmp.Or(b.Config.Namespace, r.Namespace)
+	}
+	if mistakes = errors.Join(mistakes, c.Complete()); mistakes != nil {
+		return nil, cmdutil.AsUsage(mistakes)
+	}
+	return &app.Keeper{Config: c, Open: r.Open, OpenStore: r.OpenStore}, nil
+}
+
+func (f *ConfigFlags) addDefaultBroker(r *cmdutil.Runtime, c *app.ServeConfig) {
+	url := r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)
+	// The file may have given the broker of the variable another name.
+	named := slices.ContainsFunc(c.Brokers, func(b *app.ServedBroker) bool { return url == "" || b.Config.URL == url })
+	if named && len(f.Ingest) == 0 && c.Watched().Name != app.DefaultBroker {
+		return
+	}
+	b := c.Broker(app.Named{Name: app.DefaultBroker, Where: "the default broker"})
+	b.Config.URL = r.FlagOrEnv(cmp.Or(r.BrokerURL, b.Config.URL), cmdutil.BrokerVariables)
+	for _, queue := range f.Ingest {
+		b.Queues = append(b.Queues, app.Named{Name: queue, Where: "--ingest"})
+	}
+}

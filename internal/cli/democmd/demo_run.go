@@ -1,0 +1,153 @@
+package democmd
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/demo"
+	"github.com/holdfast-mq/holdfast/internal/shell"
+)
+
+// demoRun is one run of the command.
+type demoRun struct {
+	*cmdutil.Runtime
+	flags   *demoFlags
+	dir     string
+	console string // its URL, with --keep
+}
+
+func (s *demoRun) config(store *failures.Store) demo.Config {
+	cfg := demo.Config{Orders: s.flags.orders, Ledger: demo.LedgerIn(s.dir), Store: store, Pace: demo.Unwatched(), Told: s.printLine}
+	if s.StdoutTerminal && !s.flags.json {
+		cfg.Pace, cfg.Example = demo.Watched(), s.printLine
+	}
+	return cfg
+}
+
+func (s *demoRun) run(ctx context.Context, play *demo.Play) error {
+	result, err := play.Run(ctx)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return s.stoppedError()
+	case err != nil:
+		return err
+	}
+	sights, err := play.Sights(context.WithoutCancel(ctx))
+	if err != nil {
+		return err
+	}
+	if err := s.report(result, s.nextSteps(sights)); err != nil {
+		return err
+	}
+	if why := result.Verdict(); why != "" {
+		return cmdutil.Incomplete(why)
+	}
+	if s.flags.keep {
+		return play.Linger(ctx, s.printLine)
+	}
+	return nil
+}
+
+func (s *demoRun) stoppedError() error {
+	if s.flags.dir != "" {
+		return cmdutil.Incomplete("stopped before the end; run the same command again to continue")
+	}
+	return cmdutil.Incomplete("stopped before the end")
+}
+
+func (s *demoRun) report(r demo.Result, next string) error {
+	if s.flags.json {
+		if err := s.EmitJSON(r); err != nil {
+			return err
+		}
+		if s.flags.keep {
+			fmt.Fprintln(s.Stderr, strings.TrimSpace(next))
+		}
+		return nil
+	}
+	_, err := fmt.Fprintf(s.Stdout, "\n%s\n%s", r.Report(s.Width), next)
+	return err
+}
+
+func (s *demoRun) printLine(l string) {
+	if s.flags.json {
+		return
+	}
+	fmt.Fprintln(s.Stdout, l)
+}
+
+// nextSteps is what to try now. The commands can be copied as they stand.
+func (s *demoRun) nextSteps(in demo.Sights) string {
+	me := programName()
+	switch {
+	case s.flags.keep:
+		return "The service and the store's server run until Ctrl-C.\nOpen the console: " + s.console + "\nOr, in another terminal:\n\n" +
+			s.browseSuggestions(in) + replaySuggestions(in)
+	case s.flags.dir != "":
+		return "The folder is kept. To look into its failure store:\n\n" + s.browseSuggestions(in)
+	default:
+		return "Next:\n\n" +
+			formatCommands(me+" demo --keep", "keeps running, with the web console", me+" consume --help", "the sidecar, for a service in any language",
+				"examples/rabbitmq", "a consumer of RabbitMQ, as a program of your own")
+	}
+}
+
+// browseSuggestions is the commands that only read.
+func (s *demoRun) browseSuggestions(in demo.Sights) string {
+	me := programName()
+	pairs := []string{
+		"export HOLDFAST_STORE=" + shell.Word(demo.StoreIn(s.dir)), "",
+		"export HOLDFAST_BROKER=" + shell.Word("embedded:"+demo.BrokerIn(s.dir)), "",
+		me + " groups state:all", "what has failed, by cause",
+	}
+	if in.Plan != 0 {
+		pairs = append(pairs,
+			me+" messages state:all "+in.Order, "find an order",
+			fmt.Sprint(me, " show ", in.Message), "everything about it",
+			fmt.Sprint(me, " plan show ", in.Plan), "the plan that came too early")
+	}
+	return formatCommands(append(pairs, me+" audit", "who did what, and why")...)
+}
+
+// replaySuggestions is the commands that replay the orders that the decoder can read now.
+func replaySuggestions(in demo.Sights) string {
+	if in.Mendable == "" {
+		return ""
+	}
+	return "\nThe decoder is fixed now, too. Replay the orders whose amount is text:\n\n" + formatCommands(
+		programName()+" plan new group:"+in.Mendable+" --malformed --why 'the decoder is fixed'", "",
+		fmt.Sprint(programName(), " plan start ", in.NextPlan, " --watch"), "")
+}
+
+// formatCommands is commands, each with what it does.
+func formatCommands(pairs ...string) string {
+	width := 0
+	for i := 0; i < len(pairs); i += 2 {
+		if pairs[i+1] != "" {
+			width = max(width, len(pairs[i]))
+		}
+	}
+	var b strings.Builder
+	for i := 0; i < len(pairs); i += 2 {
+		line := "  " + pairs[i]
+		if pairs[i+1] != "" {
+			line = render.Pad(line, width+2) + "  # " + pairs[i+1]
+		}
+		b.WriteString(line + "\n")
+	}
+	return b.String()
+}
+
+// programName is this program as it was called.
+func programName() string {
+	if strings.Contains(filepath.ToSlash(os.Args[0]), "/go-build") {
+		return "go run ./cmd/holdfast"
+	}
+	return shell.Word(os.Args[0])
+}

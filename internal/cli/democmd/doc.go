@@ -1,0 +1,2 @@
+// Package democmd implements holdfast demo and chaos.
+package democmd

@@ -1,0 +1,2 @@
+// Package doctorcmd implements holdfast doctor, topology and rules.
+package doctorcmd

@@ -1,0 +1,222 @@
+package doctorcmd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/doctor/report"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+)
+
+type doctorFlags struct {
+	sources  sourceFlags
+	baseline baselineFlags
+	only     []string
+	skip     []string
+	failOn   string
+	explain  bool
+	junit    string
+	sarif    string
+	watch    bool
+	every    time.Duration
+}
+
+const (
+	defaultDoctorEvery = 30 * time.Second
+	minDoctorEvery     = time.Second
+	maxDoctorEvery     = 24 * time.Hour
+
+	failNever = "never"
+)
+
+func NewDoctor(r *cmdutil.Runtime) *cobra.Command {
+	var f doctorFlags
+	cmd := &cobra.Command{
+		Use:   "doctor",
+		Short: "Find what is wrong with a live message broker, and what to do about it",
+		Long: "Doctor finds failures that raise no error: consumers that are stuck, messages that nobody\n" +
+			"reads, and messages that the broker deletes. It works with any RabbitMQ, whatever your services\n" +
+			"are built with, and changes nothing.\n\n" +
+			"It looks at RabbitMQ twice, 10 seconds apart, through the management API at\n" +
+			"HOLDFAST_MANAGEMENT, or else on this machine. With --queue it also checks the login and the\n" +
+			"permissions of the service that consumes these queues. It can also look at a database and a\n" +
+			"Prometheus.\n\n" +
+			"Exit codes: 0 no finding at or above --fail-on, 1 findings, or one of several sources did not\n" +
+			"answer, 2 the command can never work, 3 no source answered.",
+		Example: "  holdfast doctor\n" +
+			"  holdfast doctor --all-vhosts\n" +
+			"  holdfast doctor --only HF022 --explain\n" +
+			"  holdfast doctor --queue orders --queue payments\n" +
+			"  holdfast doctor --prometheus http://prometheus:9090\n" +
+			"  holdfast doctor --baseline accepted.json --fail-on error --junit doctor.xml\n" +
+			"  holdfast doctor --watch --every 1m",
+		Args: cmdutil.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), r) },
+	}
+	f.sources.add(cmd)
+	f.baseline.add(cmd)
+	flags := cmd.Flags()
+	flags.StringSliceVar(&f.only, "only", nil, "run these checks only, by `ID` (repeatable)")
+	flags.StringSliceVar(&f.skip, "skip", nil, "do not run these checks, by `ID` (repeatable)")
+	flags.BoolVar(&f.explain, "explain", false, "also show what users notice, what to keep in mind, and which page to read")
+	flags.StringVar(&f.failOn, "fail-on", doctor.Error.String(), "exit with code 1 at this severity or above: info, warning, error or never")
+	flags.StringVar(&f.junit, "junit", "", "also write the result to `FILE`, as JUnit XML")
+	flags.BoolVar(&f.watch, "watch", false, "keep looking, and report what is new and what is gone")
+	flags.DurationVar(&f.every, "every", defaultDoctorEvery, "how often to look with --watch: 1s to 24h")
+	f.addSARIF(cmd)
+	cmd.MarkFlagsMutuallyExclusive("only", "skip")
+	for _, once := range []string{"write-baseline", "junit"} {
+		cmd.MarkFlagsMutuallyExclusive("watch", once)
+	}
+	return cmd
+}
+
+// doctor is one run of the command.
+type doctorRun struct {
+	*cmdutil.Runtime
+	gather   app.GatherConfig
+	checks   []doctor.Check
+	baseline *doctor.Baseline
+	failOn   doctor.Severity // 0: never
+	explain  bool
+}
+
+func (f *doctorFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
+	d, err := f.prepare(r)
+	if err != nil {
+		return err
+	}
+	if f.watch {
+		return d.watch(ctx, f.every)
+	}
+	if d.gather.Management != "" && d.gather.Observe > 0 && r.StderrTerminal {
+		r.Notef("looking twice, with %v between", d.gather.Observe)
+	}
+	rep, _, err := d.runChecks(ctx)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.writeJUnit(rep), f.writeSARIF(rep, r.Version), f.baseline.save(r, rep), d.printReport(rep)); err != nil {
+		return err
+	}
+	return d.exitError(rep)
+}
+
+func (f *doctorFlags) prepare(r *cmdutil.Runtime) (*doctorRun, error) {
+	d := &doctorRun{Runtime: r, explain: f.explain}
+	var err error
+	if d.failOn, err = parseFailOn(f.failOn); err != nil {
+		return nil, err
+	}
+	if f.every < minDoctorEvery || f.every > maxDoctorEvery {
+		return nil, cmdutil.Usagef("--every must be %v to %v, not %v", minDoctorEvery, maxDoctorEvery, f.every)
+	}
+	if d.checks, err = selectChecks(doctor.Checks(), f.only, f.skip); err != nil {
+		return nil, err
+	}
+	if d.baseline, err = f.baseline.load(); err != nil {
+		return nil, err
+	}
+	d.gather, err = f.sources.config(r)
+	d.gather.Recount = !f.watch
+	return d, err
+}
+
+func parseFailOn(text string) (doctor.Severity, error) {
+	if text == failNever {
+		return 0, nil
+	}
+	s, err := doctor.ParseSeverity(text)
+	if err != nil {
+		return 0, cmdutil.Usagef("--fail-on must be info, warning, error or never, not %q", text)
+	}
+	return s, nil
+}
+
+// selectChecks refuses an id that no check has: one mistyped in CI would pass for
+// ever.
+func selectChecks(all []doctor.Check, only, skip []string) ([]doctor.Check, error) {
+	named := map[string]bool{}
+	for _, id := range append(slices.Clone(only), skip...) {
+		id = strings.ToUpper(strings.TrimSpace(id))
+		advice, retired := retiredChecks[id]
+		if retired && len(only) > 0 {
+			return nil, cmdutil.Usagef("check %s is retired: %s", id, advice)
+		}
+		if !retired && !slices.ContainsFunc(all, func(c doctor.Check) bool { return c.ID == id }) {
+			return nil, cmdutil.Usagef("there is no check %q: choose from %s", id, idsOf(all))
+		}
+		named[id] = true
+	}
+	if len(named) == 0 {
+		return all, nil
+	}
+	var picked []doctor.Check
+	for _, c := range all {
+		if named[c.ID] == (len(only) > 0) {
+			picked = append(picked, c)
+		}
+	}
+	return picked, nil
+}
+
+func idsOf(checks []doctor.Check) string {
+	ids := make([]string, len(checks))
+	for i, c := range checks {
+		ids[i] = c.ID
+	}
+	return strings.Join(ids, ", ")
+}
+
+// runChecks looks once and returns the facts for the next look, too.
+func (d *doctorRun) runChecks(ctx context.Context) (doctor.Report, *doctor.Facts, error) {
+	facts, err := app.Gather(ctx, d.gather)
+	if err != nil {
+		return doctor.Report{}, nil, err
+	}
+	rep := doctor.Run(facts, d.checks)
+	if d.baseline != nil {
+		rep = d.baseline.Apply(rep, d.Now())
+	}
+	return rep, facts, nil
+}
+
+// exitError is the exit code. A source that was asked and gave no answer is a
+// look that is less than was asked: CI must not pass for it.
+func (d *doctorRun) exitError(rep doctor.Report) error {
+	if d.failOn > 0 && (rep.Worst() >= d.failOn || len(rep.Missed) > 0) {
+		return cmdutil.Incomplete("")
+	}
+	return nil
+}
+
+// writeJUnit writes what other programs read.
+func (f *doctorFlags) writeJUnit(rep doctor.Report) error {
+	failOn, _ := parseFailOn(f.failOn)
+	return writeReport(f.junit, func(w io.Writer) error { return report.JUnit(w, rep, failOn) })
+}
+
+func writeReport(file string, write func(io.Writer) error) error {
+	if file == "" {
+		return nil
+	}
+	var content bytes.Buffer
+	if err := write(&content); err != nil {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	if err := os.WriteFile(file, content.Bytes(), 0o644); err != nil {
+		return cmdutil.AsUsage(err)
+	}
+	return nil
+}

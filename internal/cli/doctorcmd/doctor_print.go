@@ -1,0 +1,279 @@
+package doctorcmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/rivo/uniseg"
+
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/doctor/report"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/english"
+)
+
+const (
+	red = "\x1b[31m"
+
+	// doctorWidth is the widest that text is set, however wide the terminal is:
+	// longer lines are hard to read. A command is never broken.
+	doctorWidth = 80
+
+	// doctorIndent is where the text of a finding begins, behind its labels.
+	doctorIndent = 14
+)
+
+// printReport writes a report to stdout.
+func (d *doctorRun) printReport(rep doctor.Report) error {
+	if d.JSON() {
+		return d.emitReport(rep)
+	}
+	var b strings.Builder
+	for _, s := range []doctor.Severity{doctor.Error, doctor.Warning, doctor.Info} {
+		d.writeSection(&b, s, rep.Findings)
+	}
+	lines := func(heading string, texts []string) {
+		if len(texts) == 0 {
+			return
+		}
+		fmt.Fprintf(&b, "%s\n\n", d.Heading(heading))
+		for _, text := range texts {
+			d.writeIndented(&b, "  - ", text)
+		}
+		b.WriteString("\n")
+	}
+	lines("accepted by the baseline", acceptedTexts(rep.Accepted))
+	lines("baseline entries that have no effect", staleTexts(rep.Stale))
+	lines("not looked at", rep.Blind)
+	b.WriteString(doctorSummary(rep) + "\n")
+	_, err := io.WriteString(d.Stdout, b.String())
+	return err
+}
+
+func (d *doctorRun) writeSection(b *strings.Builder, s doctor.Severity, findings []doctor.Finding) {
+	var of []doctor.Finding
+	for _, f := range findings {
+		if f.Severity == s {
+			of = append(of, f)
+		}
+	}
+	if len(of) == 0 {
+		return
+	}
+	fmt.Fprintf(b, "%s\n\n", d.colourBySeverity(english.Count(len(of), severityNoun[s]), s))
+	for _, f := range of {
+		d.writeFinding(b, f)
+		b.WriteString("\n")
+	}
+}
+
+var severityNoun = map[doctor.Severity]string{doctor.Error: "error", doctor.Warning: "warning", doctor.Info: "remark"}
+
+// writeFinding writes one with its labels.
+func (d *doctorRun) writeFinding(b *strings.Builder, f doctor.Finding) {
+	fmt.Fprintf(b, "%s  %s\n", d.colourBySeverity(f.ID, f.Severity), d.Heading(render.Printable(f.Subject)))
+	d.writeIndented(b, "  ", asSentence(f.Summary))
+	d.writeLabelled(b, "seen", f.Evidence)
+	if d.explain {
+		d.writeLabelled(b, "users notice", listOfNonEmpty(f.Notice))
+	}
+	d.writeLabelled(b, "to do", f.Remedy)
+	if d.explain {
+		d.writeLabelled(b, "keep in mind", listOfNonEmpty(f.Limits))
+	}
+	if d.explain && f.Runbook != "" {
+		d.writeLabelled(b, "read", []string{runbooksURL + f.Runbook})
+	}
+}
+
+// runbooksURL is where the pages are for somebody who has the program alone.
+const runbooksURL = "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/"
+
+// asSentence writes a summary, which has neither a capital nor an end stop, as a person
+// reads it.
+func asSentence(text string) string {
+	first, size := utf8.DecodeRuneInString(text)
+	return string(unicode.ToUpper(first)) + text[size:] + "."
+}
+
+func listOfNonEmpty(text string) []string {
+	if text == "" {
+		return nil
+	}
+	return []string{text}
+}
+
+// writeLabelled writes texts below each other, behind one label.
+func (d *doctorRun) writeLabelled(b *strings.Builder, label string, texts []string) {
+	for i, text := range texts {
+		head := ""
+		if i == 0 {
+			head = label
+		}
+		// One space at least, also behind the longest label.
+		d.writeIndented(b, render.Pad("  "+head, doctorIndent+1), text)
+	}
+}
+
+// writeIndented writes a text behind head, and its further lines as far to the right.
+func (d *doctorRun) writeIndented(b *strings.Builder, head, text string) {
+	width := doctorWidth
+	if d.StdoutTerminal && d.Width > 0 {
+		width = min(d.Width, doctorWidth)
+	}
+	indent := uniseg.StringWidth(head)
+	for i, line := range wrapWords(render.Printable(text), width-indent) {
+		if i > 0 {
+			head = strings.Repeat(" ", indent)
+		}
+		b.WriteString(strings.TrimRight(head+line, " ") + "\n")
+	}
+}
+
+// remedyCommands are the programs that remedies name. A line that begins with one is
+// to be copied whole.
+var remedyCommands = []string{
+	"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-plugins", "rabbitmq-queues", "rabbitmqadmin", "holdfast", "psql", "sqlite3",
+	"nats", "aws", "gcloud", "kubectl", "curl", "promtool", "chronyc", "timedatectl", "df", "SELECT", "export",
+}
+
+// wrapWords breaks text between words; a word that is too long stays whole.
+func wrapWords(text string, width int) []string {
+	words := strings.Fields(text)
+	if len(words) == 0 {
+		return nil
+	}
+	if slices.Contains(remedyCommands, words[0]) {
+		return []string{text}
+	}
+	lines := []string{words[0]}
+	for _, word := range words[1:] {
+		last := &lines[len(lines)-1]
+		if uniseg.StringWidth(*last)+1+uniseg.StringWidth(word) > width {
+			lines = append(lines, word)
+			continue
+		}
+		*last += " " + word
+	}
+	return lines
+}
+
+// colourBySeverity colours text on stdout by a severity, where that is a terminal and
+// NO_COLOR is not set.
+func (d *doctorRun) colourBySeverity(text string, s doctor.Severity) string {
+	colour := map[doctor.Severity]string{doctor.Error: red, doctor.Warning: cmdutil.Yellow, doctor.Info: cmdutil.Bold}[s]
+	if !d.StdoutTerminal || d.Getenv("NO_COLOR") != "" {
+		return text
+	}
+	return colour + text + cmdutil.ResetStyle
+}
+
+func acceptedTexts(all []doctor.Accepted) []string {
+	var out []string
+	for _, a := range all {
+		out = append(out, fmt.Sprintf("%s %s: %s; %s (%s, until %s)", a.ID, a.Subject, a.Summary, a.By.Reason, a.By.Owner, a.By.Expires))
+	}
+	return out
+}
+
+func staleTexts(all []doctor.Stale) []string {
+	var out []string
+	for _, s := range all {
+		out = append(out, report.StaleText(s))
+	}
+	return out
+}
+
+// doctorSummary is the last line. It names what was looked at: that nothing was found
+// elsewhere proves nothing.
+func doctorSummary(rep doctor.Report) string {
+	n := countBySeverity(rep)
+	found := "nothing found"
+	if len(rep.Findings) > 0 {
+		parts := []string{english.Count(n[doctor.Error], "error"), english.Count(n[doctor.Warning], "warning")}
+		if n[doctor.Info] > 0 {
+			parts = append(parts, english.Count(n[doctor.Info], "remark"))
+		}
+		found = strings.Join(parts, ", ")
+	}
+	if len(rep.Accepted) > 0 {
+		found += fmt.Sprintf(" (%d accepted)", len(rep.Accepted))
+	}
+	var sources []string
+	for _, s := range rep.Sources {
+		sources = append(sources, string(s))
+	}
+	return found + "; looked at: " + strings.Join(sources, ", ")
+}
+
+func countBySeverity(rep doctor.Report) map[doctor.Severity]int {
+	n := map[doctor.Severity]int{}
+	for _, f := range rep.Findings {
+		n[f.Severity]++
+	}
+	return n
+}
+
+// The lines of --output json.
+type (
+	findingLine struct {
+		Type string `json:"type"` // finding, or with --watch new or gone
+		doctor.Finding
+	}
+	acceptedLine struct {
+		Type string `json:"type"` // always "accepted"
+		doctor.Accepted
+	}
+	staleLine struct {
+		Type string `json:"type"` // always "baseline"
+		doctor.Stale
+	}
+	uncheckedLine struct {
+		Type string `json:"type"` // always "blind"
+		Text string `json:"text"`
+	}
+	summaryLine struct {
+		Type       string          `json:"type"` // always "summary"
+		ExaminedAt time.Time       `json:"examined_at"`
+		Errors     int             `json:"errors"`
+		Warnings   int             `json:"warnings"`
+		Infos      int             `json:"infos"`
+		Accepted   int             `json:"accepted"`
+		Ran        int             `json:"ran"`
+		Skipped    int             `json:"skipped"`
+		Sources    []doctor.Source `json:"sources"`
+		Missed     []doctor.Source `json:"missed,omitempty"`
+	}
+)
+
+func (d *doctorRun) emitReport(rep doctor.Report) error {
+	var errs []error
+	for _, f := range rep.Findings {
+		errs = append(errs, d.EmitJSON(findingLine{"finding", f}))
+	}
+	for _, a := range rep.Accepted {
+		errs = append(errs, d.EmitJSON(acceptedLine{"accepted", a}))
+	}
+	for _, s := range rep.Stale {
+		errs = append(errs, d.EmitJSON(staleLine{"baseline", s}))
+	}
+	for _, text := range rep.Blind {
+		errs = append(errs, d.EmitJSON(uncheckedLine{"blind", text}))
+	}
+	return errors.Join(append(errs, d.emitSummary(rep))...)
+}
+
+func (d *doctorRun) emitSummary(rep doctor.Report) error {
+	n := countBySeverity(rep)
+	return d.EmitJSON(summaryLine{
+		Type: "summary", ExaminedAt: d.Now().UTC(), Errors: n[doctor.Error], Warnings: n[doctor.Warning], Infos: n[doctor.Info],
+		Accepted: len(rep.Accepted), Ran: rep.Ran, Skipped: rep.Skipped, Sources: rep.Sources, Missed: rep.Missed,
+	})
+}

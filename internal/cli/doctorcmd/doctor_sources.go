@@ -1,0 +1,109 @@
+package doctorcmd
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/settings"
+)
+
+// sourceFlags say what the doctor looks at.
+type sourceFlags struct {
+	management cmdutil.ManagementFlags
+	store      cmdutil.StoreFlags
+	prometheus string
+	manifests  []string
+	observe    time.Duration
+	timeout    time.Duration
+
+	queues       []string
+	backoff      string
+	shared       bool
+	passwordFile string
+	passwordEnv  string
+}
+
+func (f *sourceFlags) add(cmd *cobra.Command) {
+	f.management.Add(cmd)
+	f.store.Add(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.prometheus, "prometheus", "", "also look at the Prometheus at this `URL`; default $HOLDFAST_PROMETHEUS")
+	flags.StringSliceVar(&f.manifests, "manifest", nil, "also check the manifest of a service in `FILE` (repeatable); see holdfast topology")
+	flags.DurationVar(&f.observe, "observe", app.DefaultObserve, "time between the two looks at RabbitMQ, to see which queues are stuck or growing; 0 looks once")
+	cmdutil.AddTimeout(cmd, &f.timeout)
+	flags.StringArrayVar(&f.queues, "queue", nil, "a queue that your service consumes (repeatable). On RabbitMQ this also checks the login and permissions in the broker's URL; on other brokers it names the queue to look at")
+	flags.StringVar(&f.backoff, "ladder", "", "with --queue: the service's delays between attempts, or none; default "+cmdutil.FormatBackoff(holdfast.EventPolicy()))
+	flags.BoolVar(&f.shared, "shared", false, "with --queue: the service parks into the queue that all consumers share, <namespace>.parked")
+	flags.StringVar(&f.passwordFile, "password-file", "", "`FILE` with a second copy of the service's password, alone or in an AMQP URL; the doctor compares it with the one in the broker's URL, and prints neither")
+	flags.StringVar(&f.passwordEnv, "password-env", "", "like --password-file, but read the environment variable `NAME`")
+	cmd.MarkFlagsMutuallyExclusive("password-file", "password-env")
+}
+
+func (f *sourceFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
+	c := app.GatherConfig{
+		Manifests: f.manifests, Observe: f.observe, Timeout: f.timeout, Heads: true, Open: r.Open, OpenStore: r.OpenStore,
+		Prometheus: r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables),
+	}
+	if f.observe < 0 {
+		return c, cmdutil.Usagef("--observe must be the time between two looks, not %v", f.observe)
+	}
+	if f.timeout <= 0 {
+		return c, cmdutil.Usagef("--timeout must be the time for one look, not %v", f.timeout)
+	}
+	// No broker and no store are no mistakes here: which sources there are is
+	// for the caller to say.
+	c.Broker, _ = r.BrokerConfig(f.shared)
+	c.Broker.Namespace, c.Broker.SharedParked = r.Namespace, f.shared
+	c.Store, _ = f.store.Config(r)
+	var err error
+	if c.Management, c.VHost, err = f.management.Address(r, c.Broker.URL); err != nil {
+		return c, err
+	}
+	if c.Management+c.Broker.URL+c.Store.URL+c.Prometheus == "" && len(c.Manifests) == 0 {
+		r.Notef("looking at RabbitMQ on this machine; for another one give --broker or --management")
+		c.Management = app.LocalManagement
+	}
+	c.Service, err = f.service(r)
+	return c, err
+}
+
+func (f *sourceFlags) service(r *cmdutil.Runtime) (app.ServiceConfig, error) {
+	s := app.ServiceConfig{Queues: f.queues}
+	if slices.Contains(f.queues, "") {
+		return s, cmdutil.Usagef("--queue must not be empty")
+	}
+	var err error
+	if s.Rungs, err = cmdutil.ParseBackoff(f.backoff, false); err != nil {
+		return s, err
+	}
+	switch {
+	case f.passwordFile != "":
+		s.Stored = func() (string, error) {
+			content, err := settings.Load(f.passwordFile)
+			if err != nil {
+				return "", fmt.Errorf("the file in --password-file cannot be read: %w", err)
+			}
+			return string(content), nil
+		}
+	case f.passwordEnv != "":
+		s.Stored = func() (string, error) {
+			if value := r.Getenv(f.passwordEnv); value != "" {
+				return value, nil
+			}
+			return "", errors.New("the variable that --password-env names is not set") // the name may be the password, given by mistake
+		}
+	}
+	if s.Stored != nil {
+		if _, err := s.Stored(); err != nil {
+			return s, cmdutil.AsUsage(err)
+		}
+	}
+	return s, nil
+}

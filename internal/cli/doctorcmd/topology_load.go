@@ -1,0 +1,85 @@
+package doctorcmd
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+// topologyFlags say which virtual host is looked at, and where: on a broker, or
+// in a file of definitions.
+type topologyFlags struct {
+	management  cmdutil.ManagementFlags
+	definitions string
+	vhost       string
+}
+
+func (f *topologyFlags) add(cmd *cobra.Command) {
+	f.management.AddURL(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.definitions, "definitions", "", "read a `FILE` from rabbitmqctl export_definitions instead of asking a broker")
+	flags.StringVar(&f.vhost, "vhost", "", "the virtual `HOST`; default the one in the broker's URL, or / for a file")
+}
+
+// vhostTopology is one virtual host as a broker or a file has it.
+type vhostTopology struct {
+	vhost    string
+	topology topology.Topology
+	rules    topology.Rules
+}
+
+func loadTopology(ctx context.Context, r *cmdutil.Runtime, f *topologyFlags) (vhostTopology, error) {
+	if f.definitions != "" {
+		return f.loadDefinitions()
+	}
+	return loadLiveTopology(ctx, r, f)
+}
+
+func (f *topologyFlags) loadDefinitions() (vhostTopology, error) {
+	s := vhostTopology{vhost: f.vhost, rules: topology.RulesOf("")}
+	if s.vhost == "" {
+		s.vhost = "/"
+	}
+	text, err := os.ReadFile(f.definitions)
+	if err != nil {
+		return vhostTopology{}, cmdutil.AsUsage(err)
+	}
+	if s.topology, err = topology.ParseDefinitions(text, s.vhost); err != nil {
+		return vhostTopology{}, cmdutil.AsUsage(fmt.Errorf("%s: %w", f.definitions, err))
+	}
+	return s, nil
+}
+
+func loadLiveTopology(ctx context.Context, r *cmdutil.Runtime, f *topologyFlags) (vhostTopology, error) {
+	cfg, _ := r.BrokerConfig(false) // without a broker's URL that of the API may do
+	address, vhost, err := f.management.Address(r, cfg.URL)
+	if err != nil {
+		return vhostTopology{}, err
+	}
+	if f.vhost != "" {
+		vhost = f.vhost
+	}
+	if address == "" || vhost == "" {
+		return vhostTopology{}, cmdutil.Usagef("a topology describes one RabbitMQ virtual host: give its URL with --broker, or --management with --vhost, or --definitions")
+	}
+	client, err := management.New(management.Config{URL: address, VHost: vhost})
+	if err != nil {
+		return vhostTopology{}, err
+	}
+	s, err := client.Snapshot(ctx)
+	if err != nil {
+		return vhostTopology{}, err
+	}
+	t := doctor.Topologies(s)[vhost]
+	if t == nil {
+		return vhostTopology{}, cmdutil.Usagef("there is no virtual host %q, or this user may not see it", vhost)
+	}
+	return vhostTopology{vhost: vhost, topology: *t, rules: topology.RulesOf(s.Overview.Version)}, nil
+}

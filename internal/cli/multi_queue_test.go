@@ -1,0 +1,87 @@
+package cli
+
+import (
+	"context"
+	"path/filepath"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+)
+
+// scanCountingBroker counts the looks at messages.
+type scanCountingBroker struct {
+	app.Broker
+	looks *int
+}
+
+func (b scanCountingBroker) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
+	*b.looks++
+	return b.Broker.Sift(ctx, queue, o, pick)
+}
+
+// newFakeWithSharedDLQ has two dead letters each of the queues a, b and c in orders.dlq.
+func newFakeWithSharedDLQ(t *testing.T) *fake {
+	t.Helper()
+	f := newFake(t)
+	for _, q := range []string{"a", "b", "c"} {
+		f.DeclareQueue(q)
+		for _, id := range []string{"-first", "-second"} {
+			f.park("orders.dlq", q+id, func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = q })
+		}
+	}
+	return f
+}
+
+func TestReplay_needs_no_more_scans_for_more_sources(t *testing.T) {
+	f, looks := newFakeWithSharedDLQ(t), 0
+	f.park("orders.dlq", "orphan", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "absent" })
+	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
+		return scanCountingBroker{f.Peer(), &looks}, nil
+	}
+	f.want(f.run("replay", "--from", "orders.dlq"), cmdutil.ExitUsage, "the target absent", `2 to queue "b"`, "nobody consumes c", "replayed 6, kept 1")
+	if looks > 3 {
+		t.Errorf("%d looks, and each may count towards a delivery limit", looks)
+	}
+	for _, q := range []string{"a", "b", "c"} {
+		f.wantDepth(q, 2)
+	}
+}
+
+func TestSeveralSourcesInOneQueue(t *testing.T) {
+	f := newFakeWithSharedDLQ(t)
+	file := filepath.Join(t.TempDir(), "dead.jsonl")
+	f.want(f.run("parked", "a", "c", "a", "--from", "orders.dlq"), cmdutil.ExitOK, "4 messages", "2 belong to other queues")
+	f.want(f.run("export", "a", "c", "--from", "orders.dlq", "--file", file), cmdutil.ExitOK, "exported 4")
+	f.want(f.run("replay", "--from", "orders.dlq", "--id", "#1", "--id", "#3"), cmdutil.ExitOK, "replayed 2")
+	f.want(f.run("show", "b", "b-second", "--from", "orders.dlq"), cmdutil.ExitOK)
+	f.want(f.run("discard", "a", "c", "--from", "orders.dlq", "--id", "#1", "--id", "#3", "--yes"), cmdutil.ExitOK, "discarded 2, kept 2")
+}
+
+func TestReplay_counts_a_failed_copy_towards_the_limit_of_all_queues(t *testing.T) {
+	f := newFake(t)
+	f.parkMany(1)
+	f.DeclareQueue("bills")
+	f.DeclareQueue("bills.parked")
+	f.park("bills.parked", "bill", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
+	f.RefuseCopies(1)
+	f.want(f.run("replay", "orders", "bills", "--limit", "1"), cmdutil.ExitIncomplete, "failed 1")
+	f.wantDepth("bills", 0)
+}
+
+func TestShared_without_a_name_leaves_other_queues_alone(t *testing.T) {
+	f := newFake(t)
+	const text = "no rate"
+	for _, at := range []string{"holdfast.parked", "orders.parked", "orders.dlq"} {
+		f.park(at, "capture-01", func(c *broker.Capture, _ *broker.Message) { c.Error = text })
+	}
+	group := broker.Fingerprint(text)
+	f.want(f.run("parked", "--shared"), cmdutil.ExitOK, "1 message, ", "holdfast replay --group "+group+" --shared --dry-run\n")
+	f.want(f.run("replay", "--shared", "--group", group), cmdutil.ExitOK, "replayed 1")
+	f.wantDepth("orders", 1)
+	f.park("holdfast.parked", "capture-02", func(c *broker.Capture, _ *broker.Message) { c.Error = text })
+	f.want(f.run("discard", "--shared", "--group", group, "--yes"), cmdutil.ExitOK, "discarded 1")
+	f.wantDepth("orders.parked", 1)
+	f.wantDepth("orders.dlq", 1)
+}

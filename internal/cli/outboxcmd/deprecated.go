@@ -1,0 +1,193 @@
+package outboxcmd
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/storecompat"
+	"github.com/holdfast-mq/holdfast/outbox"
+	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+const redriveLimit = 1000
+
+// newAsideRedrive does not set cobra's Deprecated, whose notice would go to stdout, among the JSON.
+func newAsideRedrive(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
+	f := asideReplayFlags{verb: "redriven", replay: redrive}
+	return f.command(r, db, redriveLimit, &cobra.Command{
+		Use:    "redrive [ID…]",
+		Short:  "Deprecated: use replay. Return messages one at a time, and stop at the first failure",
+		Hidden: true,
+	})
+}
+
+//nolint:staticcheck // the deprecated command has the effect of the deprecated function
+func redrive(ctx context.Context, s store.SetAsides, p broker.Publisher, rows []store.Aside, o triage.AsideOptions) (string, triage.AsideOutcome, error) {
+	id, done, err := triage.Redrive(ctx, confirmedAsides{s, rows}, p, triage.RedriveOptions{
+		Queue: o.Queue, Moved: func(done triage.Redriven) { o.Moved(triage.AsideOutcome{Moved: done.Moved}) },
+	})
+	outcome := triage.AsideOutcome{Total: done.Total, Moved: done.Moved, Gone: done.Gone}
+	if broker.OfOne(err) {
+		outcome.Failed = 1
+	}
+	return id, outcome, err
+}
+
+// confirmedAsides lists only the rows that the operator has agreed to, and none that came later.
+type confirmedAsides struct {
+	store.SetAsides
+	rows []store.Aside
+}
+
+func (c confirmedAsides) Asides(context.Context, store.AsideFilter) ([]store.Aside, error) {
+	return c.rows, nil
+}
+
+// defaultHeartbeatWatch is longer than the time between two beats of a relay with the default lease.
+const defaultHeartbeatWatch = 12 * time.Second
+
+func hideFlags(cmd *cobra.Command, names ...string) {
+	for _, name := range names {
+		cmd.Flags().Lookup(name).Hidden = true
+	}
+}
+
+// deprecatedRelayFlags are the hidden flags of relay.
+type deprecatedRelayFlags struct {
+	leave           []string
+	leaveAll        bool
+	scan, warnAfter time.Duration
+	given           func(flag string) bool
+}
+
+//nolint:staticcheck // deprecated flags have deprecated defaults
+func (f *deprecatedRelayFlags) add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	f.given = flags.Changed
+	flags.StringArrayVar(&f.leave, "leave", nil, "fail rows for this `DESTINATION` if their outcome is unknown (repeatable)")
+	flags.BoolVar(&f.leaveAll, "leave-all", false, "fail every row whose outcome is unknown")
+	flags.DurationVar(&f.warnAfter, "warn-after", outbox.DefaultReaperWarnAfter, "warn of rows whose outcome is unknown this long after their claim")
+	flags.DurationVar(&f.scan, "scan", outbox.DefaultReaperInterval, "how often to look for such rows")
+	flags.Duration("fail-after", outbox.DefaultReaperFailAfter, "not needed: a row that is left for a person fails at once")
+	hideFlags(cmd, "leave", "leave-all", "warn-after", "scan", "fail-after")
+}
+
+// apply adds the rules to the routes of c. It returns what to run beside the relay.
+//
+//nolint:staticcheck // deprecated flags set deprecated fields
+func (f *deprecatedRelayFlags) apply(c *outbox.RelayConfig) (func(context.Context), error) {
+	if f.leaveAll {
+		c.Default.Unknown = outbox.LeaveUnknown
+	}
+	for _, list := range f.leave {
+		for destination := range strings.SplitSeq(list, ",") { // a slice flag would drop the empty name
+			route := c.Routes[destination]
+			route.Unknown = outbox.LeaveUnknown
+			c.Routes[destination] = route
+		}
+	}
+	if f.leaveAll || len(f.leave) > 0 {
+		c.Logger.Warn("holdfast: --leave and --leave-all are deprecated, and cover only this relay: give them to every relay, or use outbox.LeaveForHuman in the producer")
+	}
+	if f.given("fail-after") {
+		c.Logger.Warn("holdfast: --fail-after is deprecated and not needed: a row that is left for a person fails at once")
+	}
+	if !f.given("scan") && !f.given("warn-after") {
+		return func(context.Context) {}, nil
+	}
+	reaper, err := outbox.NewReaper(outbox.ReaperConfig{
+		Outbox: c.Outbox, Default: c.Default, Routes: c.Routes, Logger: c.Logger, Interval: f.scan, WarnAfter: f.warnAfter,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context) { _ = reaper.Run(ctx) }, nil // it logs its errors
+}
+
+func (f *rearmFlags) addDeprecated(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.state, "state", string(store.Failed), "only rows in this `STATE`: failed, or publishing for --class unknown")
+	cmd.Flags().Duration("watch", defaultHeartbeatWatch, "not needed: no relay is at work on a failed row")
+	hideFlags(cmd, "state", "watch")
+}
+
+// applyState narrows the filter to the rows that are left for a person, if --state asks for them.
+func (f *rearmFlags) applyState(r *cmdutil.Runtime, filter *store.Filter) error {
+	switch state := store.State(f.state); {
+	case state == store.Failed:
+		return nil
+	case state != store.Publishing:
+		return cmdutil.Usagef("--state must be failed or publishing, not %q", f.state)
+	case filter.Class != store.ClassNone && filter.Class != store.ClassUnknown:
+		return cmdutil.Usagef("--state publishing means --class unknown, so it cannot go with --class %s", filter.Class)
+	}
+	r.Warnf("--state publishing is deprecated, and means --class unknown. If rows of a dead relay are still publishing, start a relay to settle them")
+	filter.Class = store.ClassUnknown
+	return nil
+}
+
+func newOutboxStuck(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+	var older, watch time.Duration
+	var limit int
+	cmd := &cobra.Command{
+		Use:    "stuck",
+		Short:  "Deprecated: use list --class unknown. List rows that may or may not have been published",
+		Hidden: true,
+		Args:   cmdutil.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if limit < 1 {
+				return cmdutil.Usagef("--limit must be a number of rows, not %d", limit)
+			}
+			ctx := cmd.Context()
+			return f.WithTables(ctx, r, func(s app.Store) error {
+				alive, err := liveRelays(ctx, r, s, watch)
+				if err != nil {
+					return err
+				}
+				rows, total, err := storecompat.Stuck(ctx, s, older, alive, limit)
+				if err != nil {
+					return err
+				}
+				r.Notef("%s being published now or stuck; %d stuck for over %s shown", english.Count(total, "row"), len(rows), older)
+				return showRows(r, rows)
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.DurationVar(&older, "older-than", time.Minute, "only rows claimed longer ago than this `AGE`")
+	flags.IntVar(&limit, "limit", 1000, "at most `N` rows")
+	flags.DurationVar(&watch, "watch", defaultHeartbeatWatch, "how long to watch which relays are alive: more than a third of their lease")
+	return cmd
+}
+
+// liveRelays returns the ids of the relays that beat within watch.
+func liveRelays(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, watch time.Duration) (alive []string, err error) {
+	before, err := s.Status(ctx)
+	if err != nil || len(before.Relays) == 0 {
+		return nil, err
+	}
+	if watch <= 0 {
+		return nil, cmdutil.Usagef("--watch must be a length of time, not %v", watch)
+	}
+	r.Notef("watching for %v which relays are alive", watch)
+	select {
+	case <-time.After(watch):
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	after, err := s.Status(ctx)
+	for _, now := range after.Relays {
+		if !slices.ContainsFunc(before.Relays, func(was store.Relay) bool { return was.ID == now.ID && was.Beat == now.Beat }) {
+			alive = append(alive, now.ID)
+		}
+	}
+	return alive, err
+}

@@ -1,0 +1,132 @@
+package outboxcmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+type migrateFlags struct {
+	store cmdutil.StoreFlags
+	print bool
+	down  bool
+	check bool
+}
+
+func NewMigrate(r *cmdutil.Runtime) *cobra.Command {
+	var f migrateFlags
+	cmd := &cobra.Command{
+		Use:   "migrate",
+		Short: "Create the tables of the outbox, the inbox and the messages set aside, or bring them up to date",
+		Long: "Migrate creates the tables in a schema (PostgreSQL) or with a prefix, and brings older ones up\n" +
+			"to date. Several processes may run it at the same time. --print writes the SQL instead, for your\n" +
+			"own migration tool, and needs no database.",
+		Example: "  holdfast migrate\n  holdfast migrate --print --store postgres: --schema billing_outbox > 0042_outbox.sql\n  holdfast migrate --check",
+		Args:    cmdutil.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if f.print {
+				return f.printSQL(r)
+			}
+			return f.store.WithStore(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s) })
+		},
+	}
+	f.store.Add(cmd)
+	flags := cmd.Flags()
+	flags.BoolVar(&f.print, "print", false, "write the SQL to stdout and change nothing")
+	flags.BoolVar(&f.down, "down", false, "remove the tables, with everything in them")
+	flags.BoolVar(&f.check, "check", false, "report whether the tables are as this version expects, and change nothing")
+	cmd.MarkFlagsMutuallyExclusive("print", "check")
+	cmd.MarkFlagsMutuallyExclusive("down", "check")
+	return cmd
+}
+
+func (f *migrateFlags) printSQL(r *cmdutil.Runtime) error {
+	cfg, err := f.store.Config(r)
+	if err != nil {
+		return err
+	}
+	text, err := app.StoreScript(cfg, f.down)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprint(r.Stdout, text)
+	return err
+}
+
+func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
+	switch {
+	case f.down:
+		return f.dropTables(ctx, r, s)
+	case !f.check:
+		if err := s.Migrate(ctx); err != nil {
+			return err
+		}
+	}
+	if err := s.Check(ctx); err != nil {
+		return err
+	}
+	r.Notef("the tables are as this version expects")
+	return nil
+}
+
+// dropTables asks first, and says what would be lost.
+func (f *migrateFlags) dropTables(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
+	err := warnOfLosses(ctx, r, s)
+	switch {
+	case cmdutil.IsAny(err, store.ErrSchema):
+		r.Warnf("the tables cannot be read: %v", err)
+	case err != nil:
+		return err
+	}
+	if !r.Yes && !r.StdinTerminal {
+		return cmdutil.Usagef("nothing was removed: there is no terminal to ask for confirmation, so give --yes")
+	}
+	if err := r.Confirm(ctx, "Remove the tables and everything in them? This cannot be undone."); err != nil {
+		return err
+	}
+	if err := s.Rollback(ctx); err != nil {
+		return err
+	}
+	r.Notef("the tables are gone")
+	return nil
+}
+
+// warnOfLosses counts the messages of which the tables have the only copy.
+func warnOfLosses(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
+	rows, err := countUnpublished(ctx, s)
+	if err != nil {
+		return err
+	}
+	if rows > 0 {
+		r.Warnf("%s of the outbox were never published and would be lost", english.Count(rows, "row"))
+	}
+	groups, err := s.AsideReasons(ctx)
+	aside := 0
+	for _, g := range groups {
+		aside += g.Count
+	}
+	if aside > 0 {
+		r.Warnf("%s set aside would be lost, and there is no other copy: see holdfast setaside", english.Count(aside, "message"))
+	}
+	return err
+}
+
+func countUnpublished(ctx context.Context, s store.Outbox) (int, error) {
+	if err := s.Check(ctx); err != nil {
+		return 0, err
+	}
+	status, err := s.Status(ctx)
+	n := 0
+	for _, g := range status.Groups {
+		if g.State != store.Published {
+			n += g.Count
+		}
+	}
+	return n, err
+}

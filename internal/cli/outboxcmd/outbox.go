@@ -1,0 +1,225 @@
+package outboxcmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+func NewOutbox(r *cmdutil.Runtime) *cobra.Command {
+	var f cmdutil.StoreFlags
+	cmd := &cobra.Command{
+		Use:   "outbox",
+		Short: "Show what waits in an outbox and what failed; publish failed rows again, remove old ones",
+		Args:  cmdutil.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	f.Add(cmd)
+	cmd.AddCommand(newOutboxStatus(r, &f), newOutboxList(r, &f), newOutboxShow(r, &f), newOutboxRearm(r, &f), newOutboxRelease(r, &f), newOutboxRepublish(r, &f), newOutboxPrune(r, &f))
+	cmd.AddCommand(newOutboxStuck(r, &f))
+	return cmd
+}
+
+func newOutboxStatus(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "status",
+		Short: "Count rows per state and destination, and show the relays and what holds rows back",
+		Args:  cmdutil.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
+				status, err := s.Status(cmd.Context())
+				if err != nil {
+					return err
+				}
+				if r.JSON() {
+					return emitStatus(r, status)
+				}
+				return printStatus(r, status)
+			})
+		},
+	}
+}
+
+// The lines of --output json.
+type groupLine struct {
+	Type          string      `json:"type"` // always "group"
+	State         store.State `json:"state"`
+	Destination   string      `json:"destination"`
+	Class         store.Class `json:"class,omitempty"`
+	Count         int         `json:"count"`
+	OldestSeconds float64     `json:"oldest_seconds"`
+	Holding       int         `json:"holding,omitempty"` // of those that failed: back what came after them under their ordering keys
+}
+
+type waitingLine struct {
+	Type          string    `json:"type"` // always "waiting"
+	Destination   string    `json:"destination"`
+	State         string    `json:"state"`
+	Since         time.Time `json:"since"`
+	Rows          int       `json:"rows"`
+	OldestSeconds float64   `json:"oldest_seconds"`
+}
+
+type relayLine struct {
+	Type         string         `json:"type"` // always "relay"
+	ID           string         `json:"id"`
+	Name         string         `json:"name"`
+	Lanes        int            `json:"lanes"`
+	LeaseSeconds float64        `json:"lease_seconds"`
+	SeenAt       time.Time      `json:"seen_at"`
+	Closed       []store.Closed `json:"closed,omitempty"`
+}
+
+type blockerLine struct {
+	Type        string  `json:"type"` // always "blocker"
+	PID         int     `json:"pid"`
+	User        string  `json:"user"`
+	Application string  `json:"application"`
+	State       string  `json:"state"`
+	AgeSeconds  float64 `json:"age_seconds"`
+	Query       string  `json:"query"`
+}
+
+func emitStatus(r *cmdutil.Runtime, status store.Status) error {
+	var errs []error
+	for _, g := range status.Groups {
+		errs = append(errs, r.EmitJSON(groupLine{"group", g.State, g.Destination, g.Class, g.Count, g.Oldest.Seconds(), g.Holding}))
+	}
+	for _, w := range status.Waiting(r.Now()) {
+		errs = append(errs, r.EmitJSON(waitingLine{"waiting", w.Destination, w.State, w.Since.UTC(), w.Rows, w.Oldest.Seconds()}))
+	}
+	lanes := lanesByRelay(status.Standing)
+	for _, l := range status.Relays {
+		errs = append(errs, r.EmitJSON(relayLine{"relay", l.ID, l.Name, lanes[l.ID], l.Lease.Seconds(), l.SeenAt.UTC(), l.Closed}))
+	}
+	for _, b := range status.Blockers {
+		errs = append(errs, r.EmitJSON(blockerLine{"blocker", b.PID, b.User, b.Application, b.State, b.Age.Seconds(), b.Query}))
+	}
+	return errors.Join(errs...)
+}
+
+func lanesByRelay(s store.Standing) map[string]int {
+	lanes := map[string]int{}
+	for _, l := range s.Leases {
+		lanes[l.Relay]++
+	}
+	return lanes
+}
+
+func printStatus(r *cmdutil.Runtime, status store.Status) error {
+	t := render.Table{Headers: []string{"STATE", "DESTINATION", "LAST FAILURE", "ROWS", "OLDEST"}, Shrinkable: []int{1}}
+	for _, g := range status.Groups {
+		t.AddRow(render.Printable(string(g.State)), render.Printable(render.OrDash(g.Destination)), render.Printable(render.OrDash(string(g.Class))), strconv.Itoa(g.Count), english.Age(g.Oldest))
+	}
+	if len(t.Rows) == 0 {
+		fmt.Fprintln(r.Stdout, "the outbox is empty")
+	} else if err := r.PrintTable(&t); err != nil {
+		return err
+	}
+	for _, g := range status.Groups {
+		if g.Holding > 0 {
+			fmt.Fprintf(r.Stdout, "%s: the rows behind %s that failed wait: holdfast outbox rearm publishes them again, release lets the others go on\n",
+				render.Printable(cmp.Or(g.Destination, "the default exchange")), english.Count(g.Holding, "row"))
+		}
+	}
+	for _, w := range status.Waiting(r.Now()) {
+		fmt.Fprintf(r.Stdout, "%s: %s for %s, %s waiting\n", render.Printable(cmp.Or(w.Destination, "the default exchange")), render.Printable(w.State), render.Age(w.Since, r.Now()), english.Count(w.Rows, "row"))
+	}
+	printRelays(r, status)
+	for _, b := range status.Blockers {
+		if b.PID == 0 {
+			fmt.Fprintf(r.Stdout, "held back by a transaction that %s prepared %s ago: COMMIT PREPARED or ROLLBACK PREPARED '%s'\n",
+				render.Printable(render.OrDash(b.User)), english.Age(b.Age), strings.ReplaceAll(render.Printable(b.Application), "'", "''"))
+			continue
+		}
+		fmt.Fprintf(r.Stdout, "held back by pid %d (%s, %s), %s for %s: %s\n", b.PID, render.Printable(render.OrDash(b.User)), render.Printable(render.OrDash(b.Application)),
+			render.Printable(b.State), english.Age(b.Age), render.FirstLine(b.Query))
+	}
+	return nil
+}
+
+func printRelays(r *cmdutil.Runtime, s store.Status) {
+	fmt.Fprintln(r.Stdout)
+	if len(s.Relays) == 0 {
+		fmt.Fprintln(r.Stdout, "no relay: nothing is published")
+	}
+	lanes := lanesByRelay(s.Standing)
+	for _, l := range s.Relays {
+		fmt.Fprintf(r.Stdout, "relay %s: %d of %d lanes, seen %s ago\n", render.Printable(cmp.Or(l.Name, l.ID)), lanes[l.ID], store.Lanes, render.Age(l.SeenAt, r.Now()))
+	}
+}
+
+func newOutboxList(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+	var pick rowFlags
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List failed rows, or those with another --state, in the order of publishing",
+		Example: "  holdfast outbox list --class unrouted\n  holdfast outbox list --state pending --destination shop",
+		Args:    cmdutil.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			filter, err := pick.filter(nil)
+			if err != nil {
+				return err
+			}
+			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
+				rows, err := s.List(cmd.Context(), filter)
+				if err != nil {
+					return err
+				}
+				if err := showRows(r, rows); err != nil {
+					return err
+				}
+				if len(rows) == 0 {
+					r.Notef("there is no such row")
+				}
+				if len(rows) == pick.limit {
+					r.Notef("these are the first %d only: see --limit", pick.limit)
+				}
+				return nil
+			})
+		},
+	}
+	pick.add(cmd)
+	return cmd
+}
+
+func newOutboxShow(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+	var body bool
+	cmd := &cobra.Command{
+		Use:   "show ID",
+		Short: "Show everything about one row",
+		Args:  oneID,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
+				row, err := s.Row(cmd.Context(), args[0])
+				if err != nil {
+					return err
+				}
+				if body {
+					return r.WriteBody(row.Payload)
+				}
+				return showRow(r, row)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&body, "body", false, "write only the payload: the exact bytes, or escaped text on a terminal")
+	return cmd
+}
+
+func oneID(_ *cobra.Command, args []string) error {
+	if len(args) != 1 {
+		return errors.New("this needs one id, as 'list' shows it")
+	}
+	return nil
+}

@@ -1,0 +1,88 @@
+package outboxcmd
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+type pruneFlags struct {
+	older   time.Duration
+	batch   int
+	archive string
+}
+
+const defaultBatch = 1000
+
+func newOutboxPrune(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
+	var f pruneFlags
+	cmd := &cobra.Command{
+		Use:     "prune",
+		Short:   "Remove rows published long ago, in batches; --archive keeps a copy of each",
+		Example: "  holdfast outbox prune --older-than 720h --archive outbox.jsonl",
+		Args:    cmdutil.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case f.older < 0:
+				return cmdutil.Usagef("--older-than must be an age, not %v", f.older)
+			case f.batch < 1:
+				return cmdutil.Usagef("--batch must be a number of rows, not %d", f.batch)
+			}
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s) })
+		},
+	}
+	flags := cmd.Flags()
+	flags.DurationVar(&f.older, "older-than", store.Keep, "remove rows published longer ago than this `AGE`")
+	flags.IntVar(&f.batch, "batch", defaultBatch, "remove `N` rows in one transaction")
+	flags.StringVar(&f.archive, "archive", "", "first write each row as a JSON line to this new `FILE`; an existing file is never overwritten")
+	return cmd
+}
+
+func (f *pruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox) error {
+	var keep func([]store.Row) error
+	if f.archive != "" {
+		out, err := cmdutil.CreatePrivateFile(f.archive)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = out.Close() }() // every batch was synced
+		keep = func(rows []store.Row) error { return writeRows(out, rows) }
+	}
+	total := 0
+	for {
+		n, err := s.Prune(ctx, f.older, f.batch, keep)
+		total += n
+		if err != nil {
+			r.Notef("removed %s before this:", english.Count(total, "row"))
+			return err
+		}
+		if n < f.batch {
+			return r.PrintResult(rowsResult{"result", "pruned", total, 0}, fmt.Sprintf("removed %s", english.Count(total, "published row")), 0, 0)
+		}
+	}
+}
+
+// writeRows returns when the rows are on disk: they are removed next.
+func writeRows(out *os.File, rows []store.Row) error {
+	w := bufio.NewWriter(out)
+	lines := json.NewEncoder(w)
+	for _, row := range rows {
+		if err := lines.Encode(newRowLine(row)); err != nil {
+			return err
+		}
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	return out.Sync()
+}

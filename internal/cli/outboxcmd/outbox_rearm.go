@@ -1,0 +1,241 @@
+package outboxcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+type rearmFlags struct {
+	selector rowFlags
+	all      bool
+	dryRun   bool
+	state    string // of rearm's hidden --state
+}
+
+func newOutboxRearm(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
+	var f rearmFlags
+	cmd := &cobra.Command{
+		Use:   "rearm [ID…]",
+		Short: "Retry publishing failed rows",
+		Long: "Rearm makes failed rows pending again, as if they had never been tried.\n\n" +
+			"A row whose outcome is unknown may have been delivered. If you rearm it, it is delivered once\n" +
+			"more. Decide for each event type whether its consumers recognise a duplicate, as those with an\n" +
+			"inbox do.",
+		Example: "  holdfast outbox rearm 0198c7d2-5f0e-7b7a-9f0a-3c2f0b1d4e5f\n  holdfast outbox rearm --class unrouted --destination shop\n  holdfast outbox rearm --class unknown --type order.placed",
+		RunE: func(cmd *cobra.Command, ids []string) error {
+			filter, err := f.filter(ids)
+			if err == nil {
+				err = f.applyState(r, &filter)
+			}
+			if err != nil {
+				return err
+			}
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s, filter) })
+		},
+	}
+	f.add(cmd)
+	f.addDeprecated(cmd)
+	return cmd
+}
+
+func newOutboxRelease(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
+	var f rearmFlags
+	cmd := &cobra.Command{
+		Use:   "release [ID…]",
+		Short: "Publish the rows that wait behind failed ones",
+		Long: "On a strict destination (holdfast relay --strict) a failed row stops the rows with the same\n" +
+			"ordering key. Release lets them go on without it. The row itself stays failed. If you rearm it\n" +
+			"later, it is published after them.",
+		Example: "  holdfast outbox release 0198c7d2-5f0e-7b7a-9f0a-3c2f0b1d4e5f",
+		RunE: func(cmd *cobra.Command, ids []string) error {
+			filter, err := f.filter(ids)
+			if err != nil {
+				return err
+			}
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.release(cmd.Context(), r, s, filter) })
+		},
+	}
+	f.add(cmd)
+	return cmd
+}
+
+func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
+	f := store.Filter{State: store.Published}
+	dryRun := false
+	cmd := &cobra.Command{
+		Use:   "republish",
+		Short: "Publish old rows once more, marked as repetitions",
+		Long: "Republish publishes rows again that were published and not yet pruned, for example after a bug\n" +
+			"in a consumer. Each message keeps its id and carries x-holdfast-outbox-repeat. Every consumer of\n" +
+			"the event gets it again, and one with an inbox treats it as a duplicate. Expired rows are left\n" +
+			"out.",
+		Example: "  holdfast outbox republish --type orders.placed.v1 --since 2h",
+		Args:    cmdutil.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if f.Type == "" || f.Since <= 0 || f.Limit < 1 {
+				return cmdutil.Usagef("which rows? Give the event's --type, and --since for how far to go back; --limit must be a number of rows")
+			}
+			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
+				rows, err := s.List(cmd.Context(), f)
+				if err != nil {
+					return err
+				}
+				if len(rows) == f.Limit {
+					r.Notef("these are the first %d only, and a second run would take the same ones: raise --limit", f.Limit)
+				}
+				rows = slices.DeleteFunc(rows, func(row store.Row) bool { return !row.Expires.IsZero() && row.Expires.Before(r.Now()) })
+				if dryRun {
+					if err := showRows(r, rows); err != nil {
+						return err
+					}
+					r.Notef("dry run: would publish %s again", english.Count(len(rows), "row"))
+					return nil
+				}
+				r.Notef("publishing %s of the last %v again", english.Count(len(rows), "row"), f.Since)
+				if err := r.Confirm(cmd.Context(), "Publish %s again, to every consumer of %s?", english.Count(len(rows), "row"), f.Type); err != nil {
+					return err
+				}
+				n, err := changeListed(cmd.Context(), rows, s.Republish)
+				if err != nil {
+					return err
+				}
+				return r.PrintResult(rowsResult{"result", "republished", n, len(rows) - n},
+					fmt.Sprintf("%s will be published again%s", english.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, 0)
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.Type, "type", "", "only rows with this event `TYPE`")
+	addDestination(cmd, &f.Destination, &f.NoDestination)
+	flags.DurationVar(&f.Since, "since", 0, "only rows written within this `AGE`, such as 90s or 2h")
+	flags.IntVar(&f.Limit, "limit", defaultChangeLimit, "at most `N` rows, the oldest first")
+	flags.BoolVar(&dryRun, "dry-run", false, "list the rows and change nothing")
+	return cmd
+}
+
+func (f *rearmFlags) add(cmd *cobra.Command) {
+	f.selector.addFilters(cmd)
+	cmd.Flags().BoolVar(&f.all, "all", false, "take all failed rows; without it, name ids or a filter")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the rows and change nothing")
+}
+
+func (f *rearmFlags) release(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, filter store.Filter) error {
+	filter.Holding = true
+	rows, err := s.List(ctx, filter)
+	if err != nil {
+		return err
+	}
+	if len(rows) == filter.Limit {
+		r.Notef("these are the first %d only: see --limit, or run it again", filter.Limit)
+	}
+	if f.dryRun {
+		if err := showRows(r, rows); err != nil {
+			return err
+		}
+		r.Notef("dry run: would release %s", english.Count(len(rows), "row"))
+		return nil
+	}
+	if len(rows) > 0 {
+		if err := r.Confirm(ctx, "Skip %s, and publish the rows that wait behind?", english.Count(len(rows), "row")); err != nil {
+			return err
+		}
+	}
+	n, err := changeListed(ctx, rows, s.Release)
+	if err != nil {
+		return err
+	}
+	return r.PrintResult(rowsResult{"result", "released", n, len(rows) - n},
+		fmt.Sprintf("released %s%s", english.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
+}
+
+func (f *rearmFlags) filter(ids []string) (store.Filter, error) {
+	f.selector.state = string(store.Failed)
+	filter, err := f.selector.filter(ids)
+	switch {
+	case err != nil:
+		return filter, err
+	case len(ids) == 0 && !f.selector.hasFilter() && !f.all:
+		return filter, cmdutil.Usagef("which rows? Name their ids, give a filter (--class, --destination, --type, --older-than), or --all")
+	}
+	return filter, nil
+}
+
+func (f *rearmFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox, filter store.Filter) error {
+	rows, err := s.List(ctx, filter)
+	if err != nil {
+		return err
+	}
+	if len(rows) == filter.Limit {
+		r.Notef("these are the first %d only: see --limit, or run it again", filter.Limit)
+	}
+	uncertain := 0
+	for _, w := range rows {
+		if w.MaybeSent() {
+			uncertain++
+		}
+	}
+	if f.dryRun {
+		if err := showRows(r, rows); err != nil {
+			return err
+		}
+		r.Notef("dry run: would rearm at most %s", english.Count(len(rows), "row"))
+		return nil
+	}
+	if uncertain > 0 {
+		r.Warnf("%d of them may have been delivered: if you rearm them, they may arrive twice", uncertain)
+	}
+	if len(rows) > 0 {
+		if err := r.Confirm(ctx, "Arm %s again?", english.Count(len(rows), "row")); err != nil {
+			return err
+		}
+	}
+	n, err := changeListed(ctx, rows, s.Rearm)
+	if err != nil {
+		return err
+	}
+	return r.PrintResult(rowsResult{"result", "rearmed", n, len(rows) - n},
+		fmt.Sprintf("armed %s again%s", english.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
+}
+
+// changeBatch is how many rows one transaction changes.
+const changeBatch = 1000
+
+// changeListed changes the rows that the operator has agreed to, the oldest first. Their
+// filter would select others by now: ages move on while a person reads the question.
+func changeListed(ctx context.Context, rows []store.Row, change func(context.Context, store.Filter) (int, error)) (int, error) {
+	changed := 0
+	for some := range slices.Chunk(rows, changeBatch) {
+		f := store.Filter{Limit: len(some)}
+		for i := range some {
+			f.IDs = append(f.IDs, some[i].ID)
+		}
+		n, err := change(ctx, f)
+		if err != nil {
+			return changed, fmt.Errorf("after %d of %s: %w", changed, english.Count(len(rows), "row"), err)
+		}
+		changed += n
+	}
+	return changed, nil
+}
+
+type rowsResult struct {
+	Type  string `json:"type"` // always "result"
+	Verb  string `json:"verb"`
+	Moved int    `json:"moved"`
+	Left  int    `json:"left"`
+}
+
+func movedMeanwhileSuffix(n int) string {
+	if n <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("; %d moved meanwhile", n)
+}

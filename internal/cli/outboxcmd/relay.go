@@ -1,0 +1,172 @@
+package outboxcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/outbox"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+type relayFlags struct {
+	store      cmdutil.StoreFlags
+	relay      outbox.RelayConfig
+	strict     []string
+	healthAddr string
+	untilIdle  time.Duration
+	log        daemon.LogFlags
+	deprecated deprecatedRelayFlags
+}
+
+func NewRelay(r *cmdutil.Runtime) *cobra.Command {
+	var f relayFlags
+	cmd := &cobra.Command{
+		Use:   "relay",
+		Short: "Publish the rows of an outbox",
+		Long: "Relay publishes what services have written to an outbox. Each row is confirmed and routed, and\n" +
+			"rows with the same key keep their order. Any number of relays may work on one outbox. If the\n" +
+			"broker or the database is down, relay waits. A row fails only if it is at fault.\n\n" +
+			"After a crash nobody can say whether a row was published. Another relay then publishes it again,\n" +
+			"marked as a repetition. If the event's definition leaves that to a person, the row fails instead\n" +
+			"(holdfast outbox list --class unknown).\n\n" +
+			"The first SIGINT or SIGTERM stops it gracefully, the second at once.",
+		Example: "  holdfast relay\n  holdfast relay --strict payments --health-addr 127.0.0.1:9001",
+		Args:    cmdutil.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), r) },
+	}
+	f.store.Add(cmd)
+	flags, c := cmd.Flags(), &f.relay
+	flags.StringArrayVar(&f.strict, "strict", nil, "a failed row for this `DESTINATION` stops the rows with the same ordering key (repeatable); '' is the default exchange")
+	flags.IntVar(&c.Default.InFlight, "in-flight", 1, "rows of one ordering key to publish at once; more than 1 is faster, but the order is lost if the broker refuses a row")
+	flags.IntVar(&c.Default.Refusals, "refusals", outbox.DefaultRouteRefusals, "how often the broker may refuse a row, or find no queue for it, before it fails")
+	flags.DurationVar(&c.Lease, "lease", outbox.DefaultRelayLease, "how long before other relays take over the rows of a dead one")
+	flags.IntVar(&c.Batch, "batch", outbox.DefaultRelayBatch, "rows to claim at once")
+	flags.IntVar(&c.Parallel, "parallel", outbox.DefaultRelayParallel, "batches of one destination to publish at once")
+	flags.DurationVar(&c.Poll, "poll", outbox.DefaultRelayPoll, "how often to look for new rows")
+	flags.DurationVar(&c.Grace, "grace", outbox.DefaultRelayGrace, "how long rows in flight may take after a signal to stop")
+	flags.DurationVar(&c.Keep, "keep", outbox.DefaultRelayKeep, "how long published rows stay; -1s keeps them until you run 'outbox prune'")
+	flags.StringVar(&c.Name, "name", "", "name of this relay in 'outbox status'; default host and process id")
+	flags.StringVar(&f.healthAddr, "health-addr", "", "serve /health, /ready, /live, /status and /metrics on this `ADDRESS`, such as 127.0.0.1:9001")
+	flags.DurationVar(&f.untilIdle, "until-idle", 0, "stop after this time without anything to publish")
+	f.log.Add(cmd)
+	f.deprecated.add(cmd)
+	return cmd
+}
+
+func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
+	logger, err := f.log.Logger(r)
+	if err != nil {
+		return err
+	}
+	f.relay.Logger, f.relay.Routes = logger, map[string]outbox.Route{}
+	for _, list := range f.strict {
+		for destination := range strings.SplitSeq(list, ",") { // a slice flag would drop the empty name
+			f.relay.Routes[destination] = outbox.Route{Strict: true}
+		}
+	}
+	return f.store.WithStore(ctx, r, func(s app.Store) error {
+		return r.WithBroker(ctx, false, func(b app.Broker) error {
+			m, err := daemon.NewMetrics()
+			if err != nil {
+				return err
+			}
+			defer m.Shutdown()
+			f.relay.Outbox, f.relay.Broker = s, b
+			scan, err := f.deprecated.apply(&f.relay)
+			if err != nil {
+				return cmdutil.AsUsage(err)
+			}
+			relay, err := outbox.NewRelay(f.relay)
+			if err != nil {
+				return cmdutil.AsUsage(err)
+			}
+			m.WatchRelay(relay)
+			m.WatchTables(s)
+			health, err := daemon.StartHealth(f.healthAddr, m.Mount(relayHandler(relay)), logger)
+			if err != nil {
+				return cmdutil.AsUsage(err)
+			}
+			defer health.Stop()
+			err = f.publish(ctx, relay, scan)
+			if err == nil && ctx.Err() == nil { // it was idle
+				warnPending(ctx, r, s)
+			}
+			if printErr := printRelayCounters(r, relay.Status()); err == nil {
+				err = printErr
+			}
+			return err
+		})
+	})
+}
+
+// publish runs until ctx ends, the relay cannot work, or nothing is to be done
+// any more.
+func (f *relayFlags) publish(ctx context.Context, relay *outbox.Relay, scan func(context.Context)) error {
+	ctx, stop := context.WithCancel(ctx)
+	var beside sync.WaitGroup
+	defer beside.Wait()
+	defer stop()
+	beside.Go(func() { scan(ctx) })
+	if f.untilIdle > 0 {
+		beside.Go(func() {
+			waitIdle(ctx, relay, f.untilIdle)
+			stop()
+		})
+	}
+	return relay.Run(ctx)
+}
+
+// warnPending says how many rows are left. A relay is also idle while rows wait for an exchange, a queue or their time.
+func warnPending(ctx context.Context, r *cmdutil.Runtime, s store.Outbox) {
+	status, err := s.Status(ctx)
+	if err != nil { // counting needs more grants than publishing
+		r.Warnf("cannot say whether rows are still pending: %v", err)
+		return
+	}
+	pending := 0
+	for _, g := range status.Groups {
+		if g.State == store.Pending {
+			pending += g.Count
+		}
+	}
+	if pending > 0 {
+		r.Warnf("stopped with %s still pending: see holdfast outbox status", english.Count(pending, "row"))
+	}
+}
+
+// waitIdle returns when the relay was idle for d, or ctx has ended.
+func waitIdle(ctx context.Context, relay *outbox.Relay, d time.Duration) {
+	const look = 50 * time.Millisecond
+	ticks := time.NewTicker(look)
+	defer ticks.Stop()
+	idle := time.Now()
+	for time.Since(idle) < d {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticks.C:
+		}
+		if relay.Status().State != outbox.RelayIdle {
+			idle = time.Now()
+		}
+	}
+}
+
+func printRelayCounters(r *cmdutil.Runtime, s outbox.RelayStatus) error {
+	if r.JSON() {
+		return r.EmitJSON(newRelayHealth(s))
+	}
+	b := s.Books
+	_, err := fmt.Fprintf(r.Stdout, "claimed %d: published %d, failed %d, given back %d, fenced %d, in flight %d; repeated %d\n",
+		b.Claimed, b.Published, b.Failed, b.Returned, b.Fenced, b.InFlight, b.Repeats)
+	return err
+}

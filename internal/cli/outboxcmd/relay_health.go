@@ -1,0 +1,89 @@
+package outboxcmd
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/health"
+	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
+	"github.com/holdfast-mq/holdfast/outbox"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// relayHealth is a relay's status as JSON.
+type relayHealth struct {
+	Ready        bool                `json:"ready"`
+	State        outbox.RelayState   `json:"state"`
+	Error        string              `json:"error,omitempty"`
+	Name         string              `json:"name"`
+	Lanes        int                 `json:"lanes"`
+	Relays       int                 `json:"relays"`
+	Destinations []destinationHealth `json:"destinations"`
+	Books        outbox.RelayBooks   `json:"books"`
+}
+
+type destinationHealth struct {
+	Destination string     `json:"destination"`
+	State       string     `json:"state"`
+	Since       *time.Time `json:"since,omitempty"`
+	Waiting     int        `json:"waiting"` // rows, where it takes none or not all
+	Error       string     `json:"error,omitempty"`
+}
+
+// newDestinationHealth has the word of the rows where the relay has none: that no queue takes
+// them.
+func newDestinationHealth(d outbox.DestinationStatus) destinationHealth {
+	h := destinationHealth{d.Destination, string(d.State), optionalTime(d.Since), d.Waiting.Rows, errorText(d.Err)}
+	if store.Class(d.Waiting.State).OfSome() {
+		h.State, h.Since = d.Waiting.State, optionalTime(d.Waiting.Since)
+	}
+	return h
+}
+
+func newRelayHealth(s outbox.RelayStatus) relayHealth {
+	h := relayHealth{
+		Ready: s.State.Symptom().Ready(), State: s.State, Error: errorText(s.Err),
+		Name: s.Name, Lanes: s.Lanes, Relays: s.Relays, Books: s.Books,
+	}
+	for _, d := range s.Destinations {
+		h.Destinations = append(h.Destinations, newDestinationHealth(d))
+	}
+	return h
+}
+
+// withoutErrorTexts is the same without the texts of errors.
+func (h relayHealth) withoutErrorTexts() relayHealth {
+	h.Error = ""
+	for i := range h.Destinations {
+		h.Destinations[i].Error = ""
+	}
+	return h
+}
+
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
+func relayHandler(relay *outbox.Relay) http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
+		h, code := newRelayHealth(relay.Status()).withoutErrorTexts(), http.StatusOK
+		if !h.Ready {
+			code = http.StatusServiceUnavailable
+		}
+		daemon.WriteJSON(w, code, h)
+	})
+	mux.Handle("GET /ready", health.Readiness(relay))
+	mux.Handle("GET /live", health.Liveness(relay))
+	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
+		h := newRelayHealth(relay.Status()).withoutErrorTexts()
+		daemon.WriteJSON(w, http.StatusOK, struct {
+			relayHealth
+			Relay relayHealth `json:"relay"` // for older clients
+		}{h, h})
+	})
+	return mux
+}

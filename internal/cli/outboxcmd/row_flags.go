@@ -1,0 +1,84 @@
+package outboxcmd
+
+import (
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// defaultChangeLimit is how many rows a verb moves at most unless it is told: they are listed
+// first, without their payloads.
+const defaultChangeLimit = 100_000
+
+// rowFlags pick rows of an outbox.
+type rowFlags struct {
+	state           string
+	destination     string
+	defaultExchange bool // the destination was given, and is empty
+	class           string
+	eventType       string
+	older           time.Duration
+	limit           int
+}
+
+func (f *rowFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.state, "state", string(store.Failed), "only rows in this `STATE`: "+english.Or(rowStates))
+	f.addFilters(cmd)
+}
+
+func (f *rowFlags) addFilters(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	addDestination(cmd, &f.destination, &f.defaultExchange)
+	flags.StringVar(&f.class, "class", "", "only rows whose last failure has this `CLASS`: "+english.Or(rowClasses))
+	flags.StringVar(&f.eventType, "type", "", "only rows with this event `TYPE`")
+	flags.DurationVar(&f.older, "older-than", 0, "only rows written longer ago than this `AGE`, such as 90s or 2h")
+	flags.IntVar(&f.limit, "limit", cmdutil.DefaultListLimit, "at most `N` rows")
+}
+
+// addDestination tells an empty name from none: it is the name of the default exchange.
+func addDestination(cmd *cobra.Command, name *string, empty *bool) {
+	cmd.Flags().Func("destination", "only rows for the exchange, topic or stream with this `NAME`; '' is the default exchange", func(s string) error {
+		*name, *empty = s, s == ""
+		return nil
+	})
+}
+
+// rowClasses and states are what the flags take.
+var (
+	rowClasses = []store.Class{
+		store.ClassUnrouted, store.ClassMissing, store.ClassPermission, store.ClassRefused, store.ClassInvalid, store.ClassUnknown,
+		store.ClassExpired,
+	}
+	rowStates = []store.State{store.Pending, store.Publishing, store.Published, store.Failed, "all"}
+)
+
+func (f *rowFlags) filter(ids []string) (store.Filter, error) {
+	out := store.Filter{
+		IDs: ids, State: store.State(f.state), Destination: f.destination, NoDestination: f.defaultExchange, Class: store.Class(f.class),
+		Type: f.eventType, Before: f.older, Limit: f.limit,
+	}
+	if f.state == "all" {
+		out.State = ""
+	}
+	switch {
+	case out.State != "" && !slices.Contains(rowStates, out.State):
+		return out, cmdutil.Usagef("--state must be %s, not %q", english.Or(rowStates), f.state)
+	case out.Class != store.ClassNone && !slices.Contains(rowClasses, out.Class):
+		return out, cmdutil.Usagef("--class must be %s, not %q", english.Or(rowClasses), f.class)
+	case f.limit < 1:
+		return out, cmdutil.Usagef("--limit must be a number of rows, not %d", f.limit)
+	case f.older < 0:
+		return out, cmdutil.Usagef("--older-than must be an age, not %v", f.older)
+	}
+	return out, nil
+}
+
+// hasFilter reports whether anything but the state picks.
+func (f *rowFlags) hasFilter() bool {
+	return f.destination != "" || f.defaultExchange || f.class != "" || f.eventType != "" || f.older > 0
+}

@@ -1,0 +1,415 @@
+package outboxcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+func NewSetAside(r *cmdutil.Runtime) *cobra.Command {
+	var f cmdutil.StoreFlags
+	cmd := &cobra.Command{
+		Use:   "setaside",
+		Short: "Show valid messages that could not be applied yet, and return them to their queue",
+		Args:  cmdutil.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return printAsideReasons(cmd.Context(), r, &f) },
+	}
+	f.Add(cmd)
+	cmd.AddCommand(newAsideReasons(r, &f), newAsideList(r, &f), newAsideShow(r, &f), newAsideReplay(r, &f), newAsideDrop(r, &f), newAsideRedrive(r, &f))
+	return cmd
+}
+
+func newAsideReasons(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "reasons",
+		Short: "Count the messages set aside by consumer, reason and type (the default)",
+		Args:  cmdutil.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return printAsideReasons(cmd.Context(), r, f) },
+	}
+}
+
+type asideGroupLine struct {
+	Type          string  `json:"type"` // always "group"
+	Consumer      string  `json:"consumer"`
+	Reason        string  `json:"reason"`
+	MessageType   string  `json:"message_type,omitempty"`
+	Count         int     `json:"count"`
+	OldestSeconds float64 `json:"oldest_seconds"`
+	NewestSeconds float64 `json:"newest_seconds"`
+}
+
+func printAsideReasons(ctx context.Context, r *cmdutil.Runtime, f *cmdutil.StoreFlags) error {
+	return f.WithTables(ctx, r, func(s app.Store) error {
+		groups, err := s.AsideReasons(ctx)
+		if err != nil {
+			return err
+		}
+		t := render.Table{Headers: []string{"CONSUMER", "REASON", "TYPE", "MESSAGES", "OLDEST", "NEWEST"}, Shrinkable: []int{0, 2}}
+		for _, g := range groups {
+			if r.JSON() {
+				if err := r.EmitJSON(asideGroupLine{"group", g.Consumer, g.Reason, g.Type, g.Count, g.Oldest.Seconds(), g.Newest.Seconds()}); err != nil {
+					return err
+				}
+				continue
+			}
+			t.AddRow(render.Printable(g.Consumer), render.Printable(g.Reason), render.Printable(render.OrDash(g.Type)), strconv.Itoa(g.Count), english.Age(g.Oldest), english.Age(g.Newest))
+		}
+		switch {
+		case r.JSON():
+			return nil
+		case len(t.Rows) == 0:
+			r.Notef("nothing is set aside")
+			return nil
+		}
+		return r.PrintTable(&t)
+	})
+}
+
+// asideFlags pick messages that were set aside.
+type asideFlags struct {
+	store.AsideFilter
+}
+
+func (f *asideFlags) add(cmd *cobra.Command, limit int) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.Consumer, "consumer", "", "only messages that this consumer set aside")
+	flags.StringVar(&f.Queue, "queue", "", "only messages from this `QUEUE`")
+	flags.StringVar(&f.Reason, "reason", "", "only messages set aside for this `REASON`")
+	flags.StringVar(&f.Type, "type", "", "only messages with this `TYPE`")
+	flags.DurationVar(&f.Before, "older-than", 0, "only messages set aside longer ago than this `AGE`")
+	flags.DurationVar(&f.Since, "since", 0, "only messages set aside within this `AGE`")
+	flags.IntVar(&f.Limit, "limit", limit, "at most `N` messages, oldest first")
+}
+
+func (f *asideFlags) filter(ids []string) (store.AsideFilter, error) {
+	out := f.AsideFilter
+	out.IDs = ids
+	switch {
+	case f.Limit < 1:
+		return out, cmdutil.Usagef("--limit must be a number of messages, not %d", f.Limit)
+	case f.Before < 0:
+		return out, cmdutil.Usagef("--older-than must be an age, not %v", f.Before)
+	case f.Since < 0:
+		return out, cmdutil.Usagef("--since must be an age, not %v", f.Since)
+	}
+	return out, nil
+}
+
+func (f *asideFlags) hasFilter() bool {
+	return f.Consumer != "" || f.Queue != "" || f.Reason != "" || f.Type != "" || f.Before > 0 || f.Since > 0
+}
+
+// asideLine is a message that was set aside, as --output json shows it.
+type asideLine struct {
+	Type          string                 `json:"type"` // always "aside"
+	ID            string                 `json:"id"`
+	Consumer      string                 `json:"consumer"`
+	Queue         string                 `json:"queue"`
+	Reason        string                 `json:"reason"`
+	Note          string                 `json:"note,omitempty"`
+	At            time.Time              `json:"at"`
+	MessageID     string                 `json:"message_id,omitempty"`
+	CorrelationID string                 `json:"correlation_id,omitempty"`
+	Exchange      string                 `json:"exchange,omitempty"`
+	Key           string                 `json:"key,omitempty"`
+	MessageType   string                 `json:"message_type,omitempty"`
+	ContentType   string                 `json:"content_type,omitempty"`
+	Replays       int                    `json:"replays,omitempty"`
+	ReplayedAt    *time.Time             `json:"replayed_at,omitempty"`
+	Headers       map[string]typed.Value `json:"headers,omitempty"`
+	Payload       []byte                 `json:"payload,omitempty"`
+	PayloadText   string                 `json:"payload_text,omitempty"`
+
+	// Scripts may read Replays and ReplayedAt by these deprecated names.
+	Redrives   int        `json:"redrives,omitempty"`
+	RedrivenAt *time.Time `json:"redriven_at,omitempty"`
+}
+
+func newAsideLine(a store.Aside) asideLine {
+	line := asideLine{
+		Type: "aside", ID: a.ID, Consumer: a.Consumer, Queue: a.Queue, Reason: a.Reason, Note: a.Note, At: a.At.UTC(),
+		MessageID: a.MessageID, CorrelationID: a.CorrelationID, Exchange: a.Exchange, Key: a.Key, MessageType: a.Type, ContentType: a.ContentType,
+		Replays: a.Replays, ReplayedAt: optionalTime(a.ReplayedAt), Payload: a.Payload,
+		Redrives: a.Replays, RedrivenAt: optionalTime(a.ReplayedAt),
+	}
+	if headers, err := typed.Unmarshal(a.Headers); err == nil {
+		line.Headers = typed.Table(headers)
+	}
+	if utf8.Valid(a.Payload) {
+		line.PayloadText = string(a.Payload)
+	}
+	return line
+}
+
+func newAsideList(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+	var pick asideFlags
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List the messages set aside, oldest first",
+		Args:  cmdutil.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			filter, err := pick.filter(nil)
+			if err != nil {
+				return err
+			}
+			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
+				rows, err := s.Asides(cmd.Context(), filter)
+				if err != nil {
+					return err
+				}
+				if len(rows) == 0 {
+					r.Notef("there is no such message")
+				}
+				return showAsides(r, rows)
+			})
+		},
+	}
+	pick.add(cmd, cmdutil.DefaultListLimit)
+	return cmd
+}
+
+func showAsides(r *cmdutil.Runtime, rows []store.Aside) error {
+	t := render.Table{Headers: []string{"ID", "CONSUMER", "REASON", "AGE", "TYPE", "MESSAGE", "NOTE"}, Shrinkable: []int{1, 4, 5}}
+	for _, a := range rows {
+		if r.JSON() {
+			if err := r.EmitJSON(newAsideLine(a)); err != nil {
+				return err
+			}
+			continue
+		}
+		t.AddRow(a.ID, render.Printable(a.Consumer), render.Printable(a.Reason), render.Age(a.At, r.Now()), render.Printable(render.OrDash(a.Type)), render.Printable(render.OrDash(a.MessageID)), render.FirstLine(a.Note))
+	}
+	if len(t.Rows) == 0 {
+		return nil
+	}
+	return r.PrintTable(&t)
+}
+
+func newAsideShow(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+	var body bool
+	cmd := &cobra.Command{
+		Use:   "show ID",
+		Short: "Show everything about one message",
+		Args:  oneID,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
+				a, err := s.Aside(cmd.Context(), args[0])
+				switch {
+				case err != nil:
+					return err
+				case body:
+					return r.WriteBody(a.Payload)
+				case r.JSON():
+					return r.EmitJSON(newAsideLine(a))
+				}
+				return showAside(r, a)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&body, "body", false, "write only the payload: the exact bytes, or escaped text on a terminal")
+	return cmd
+}
+
+func showAside(r *cmdutil.Runtime, a store.Aside) error {
+	v := render.Details{W: r.Stdout}
+	fmt.Fprintln(v.W, r.Heading(render.Printable(fmt.Sprintf("%s %s", a.ID, a.Reason))))
+	v.Field("consumer", a.Consumer)
+	v.Field("queue", a.Queue)
+	v.Lines("note", a.Note)
+	v.Time("set aside", a.At, r.Now())
+	v.Time("replayed", a.ReplayedAt, r.Now())
+	v.Field("origin", fmt.Sprintf("exchange %q key %q", a.Exchange, a.Key))
+	v.Field("message id", a.MessageID)
+	v.Field("correlation", a.CorrelationID)
+	v.Field("type", a.Type)
+	headers, err := typed.Unmarshal(a.Headers)
+	if err != nil {
+		v.Field("headers", err.Error())
+	}
+	if len(headers) > 0 {
+		fmt.Fprintln(v.W, "  headers")
+		for _, name := range slices.Sorted(maps.Keys(headers)) {
+			fmt.Fprintf(v.W, "    %s: %s\n", render.Printable(name), render.Printable(triage.Text(headers[name])))
+		}
+	}
+	v.Field("payload", cmp.Or(a.ContentType, "of no declared type")+", "+english.Count(len(a.Payload), "byte"))
+	fmt.Fprint(v.W, render.PrintableBody(a.Payload, "    "))
+	return nil
+}
+
+type asideReplayFlags struct {
+	selector   asideFlags
+	management cmdutil.ManagementFlags
+	toQueue    string
+	all        bool
+	dryRun     bool
+
+	verb   string // in the JSON result
+	replay func(context.Context, store.SetAsides, broker.Publisher, []store.Aside, triage.AsideOptions) (string, triage.AsideOutcome, error)
+}
+
+func newAsideReplay(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
+	f := asideReplayFlags{verb: "replayed", replay: triage.ReplayAsides}
+	return f.command(r, db, defaultChangeLimit, &cobra.Command{
+		Use:   "replay [ID…]",
+		Short: "Return messages to their queue, and remove each row once its copy is safe",
+		Long: "Replay returns messages that were set aside to the queue they came from (or to --to-queue). It\n" +
+			"removes each row after its copy was confirmed and routed. You can stop it at any point, even with\n" +
+			"kill -9: each message is in the queue, in the database, or in both, and then the copy carries the\n" +
+			"replay's id. Run it again to continue.\n\n" +
+			"Do this once the message can be applied. If it is still too early, it is set aside again.",
+		Example: "  holdfast setaside replay 0198c7d2-5f0e-7b7a-9f0a-3c2f0b1d4e5f\n  holdfast setaside replay --queue orders --reason invalid_state --dry-run",
+	})
+}
+
+// command gives cmd its flags and its action. limit is the default of --limit.
+func (f *asideReplayFlags) command(r *cmdutil.Runtime, db *cmdutil.StoreFlags, limit int, cmd *cobra.Command) *cobra.Command {
+	cmd.RunE = func(cmd *cobra.Command, ids []string) error {
+		filter, err := f.filter(ids)
+		if err != nil {
+			return err
+		}
+		return db.WithTables(cmd.Context(), r, func(s app.Store) error { return f.run(cmd.Context(), r, s, filter) })
+	}
+	f.selector.add(cmd, limit)
+	f.management.AddURL(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.toQueue, "to-queue", "", "send them to this `QUEUE`, whatever the rows say")
+	flags.BoolVar(&f.all, "all", false, "take all messages; without it, name ids or a filter")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "list the messages and change nothing")
+	return cmd
+}
+
+func (f *asideReplayFlags) filter(ids []string) (store.AsideFilter, error) {
+	filter, err := f.selector.filter(ids)
+	if err == nil && len(ids) == 0 && !f.selector.hasFilter() && !f.all {
+		err = cmdutil.Usagef("which messages? Name their ids, give a filter (--consumer, --queue, --reason, --type, --older-than, --since), or --all")
+	}
+	return filter, err
+}
+
+func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.SetAsides, filter store.AsideFilter) error {
+	rows, err := s.Asides(ctx, filter)
+	if err != nil {
+		return err
+	}
+	if len(rows) == filter.Limit {
+		r.Notef("these are the first %d only, and any that are set aside again stay first: raise --limit, or use a filter", filter.Limit)
+	}
+	if f.dryRun {
+		if err := showAsides(r, rows); err != nil {
+			return err
+		}
+		f.printDestinations(r, rows)
+		r.Notef("dry run: would give back %s", english.Count(len(rows), "message"))
+		return nil
+	}
+	r.Notef("giving back %s", english.Count(len(rows), "message"))
+	f.printDestinations(r, rows)
+	return r.WithBroker(ctx, false, func(b app.Broker) error {
+		if err := f.confirm(ctx, r, b, rows); err != nil {
+			return err
+		}
+		p := r.NewProgress("gave back", len(rows))
+		id, done, err := f.replay(ctx, s, b, rows, triage.AsideOptions{
+			Queue: f.toQueue,
+			Moved: func(done triage.AsideOutcome) { p.Draw(func(now time.Time) string { return p.Text(done.Moved, now) }) },
+			Failed: func(id string, err error) {
+				p.Clear()
+				r.Warnf("%s stays: %v", id, err)
+			},
+		})
+		p.Clear()
+		printed := r.PrintResult(asideResult{"result", f.verb, id, done},
+			fmt.Sprintf("gave back %d of %s; replay id %s", done.Moved, english.Count(done.Total, "message"), id), done.Gone+done.Failed, len(filter.IDs)-done.Total)
+		if err != nil {
+			return err
+		}
+		return printed
+	})
+}
+
+// confirm gets a yes where one is needed.
+func (f *asideReplayFlags) confirm(ctx context.Context, r *cmdutil.Runtime, b app.Broker, rows []store.Aside) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	queues := map[string]bool{}
+	for _, a := range rows {
+		queues[cmp.Or(f.toQueue, a.Queue)] = true
+	}
+	if err := r.CheckOverflow(ctx, b, &f.management, false, slices.Sorted(maps.Keys(queues))...); err != nil {
+		return err
+	}
+	return r.Confirm(ctx, "Replay %s?", english.Count(len(rows), "message"))
+}
+
+// printDestinations says how many messages go where, and why they were set aside.
+func (f *asideReplayFlags) printDestinations(r *cmdutil.Runtime, rows []store.Aside) {
+	ways := map[string]int{}
+	for _, a := range rows {
+		ways[fmt.Sprintf("to %s, set aside by %s for %s", cmp.Or(f.toQueue, a.Queue), a.Consumer, a.Reason)]++
+	}
+	for _, way := range slices.Sorted(maps.Keys(ways)) {
+		r.Notef("  %d %s", ways[way], render.Printable(way))
+	}
+}
+
+type asideResult struct {
+	Type     string `json:"type"` // always "result"
+	Verb     string `json:"verb"`
+	ReplayID string `json:"replay_id"`
+	triage.AsideOutcome
+}
+
+func newAsideDrop(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "drop ID…",
+		Short: "Remove messages for good; show --output json keeps a copy",
+		Args: func(_ *cobra.Command, ids []string) error {
+			if len(ids) == 0 {
+				return errors.New("drop needs the ids of messages, as 'list' shows them")
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, ids []string) error {
+			ctx := cmd.Context()
+			return f.WithTables(ctx, r, func(s app.Store) error {
+				if !r.Yes && !r.StdinTerminal {
+					return cmdutil.Usagef("nothing was removed: there is no terminal to ask for confirmation, so give --yes")
+				}
+				if err := r.Confirm(ctx, "Remove %s for good? This cannot be undone.", english.Count(len(ids), "message")); err != nil {
+					return err
+				}
+				n := 0
+				for _, id := range ids {
+					dropped, err := s.DropAside(ctx, id)
+					if err != nil {
+						return err
+					}
+					if dropped {
+						n++
+					}
+				}
+				return r.PrintResult(rowsResult{"result", "dropped", n, len(ids) - n}, fmt.Sprintf("removed %s", english.Count(n, "message")), 0, len(ids)-n)
+			})
+		},
+	}
+}

@@ -1,0 +1,145 @@
+package queuecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+type answerFlags struct {
+	location    locationFlags
+	body        string
+	file        string
+	contentType string
+	typ         string
+	why         string
+}
+
+func NewAnswer(r *cmdutil.Runtime) *cobra.Command {
+	var f answerFlags
+	cmd := &cobra.Command{
+		Use:   "answer Q ID",
+		Short: "Answer a parked request by hand: its caller gets the reply, and Holdfast removes the request",
+		Args:  queueAndID,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx := cmd.Context()
+			body, err := f.readBody(r, cmd.Flags().Changed("body"))
+			if err != nil {
+				return err
+			}
+			if len(body) == 0 && !cmd.Flags().Changed("body") { // the command that should write it may have failed
+				return cmdutil.Usagef("the answer is empty, so nothing was sent: if you mean that, give --body ''")
+			}
+			return f.location.withBroker(ctx, r, func(b app.Broker) error {
+				p := f.location.queueFor(b, args[0])
+				if _, err := f.location.prepareBrowseByID(ctx, r, f.location.broker, p, args[1]); err != nil {
+					return err
+				}
+				if f.location.broker.storedQueues[p.Queue] != nil {
+					return f.answerStored(ctx, p, args[1], body)
+				}
+				reply := &broker.Reply{Body: body, ContentType: f.contentType, Type: f.typ}
+				m, err := triage.Answer(ctx, b, p, args[1], reply, func(m *broker.Stored) error {
+					return confirmReply(ctx, r, m)
+				})
+				if err != nil {
+					return err
+				}
+				return printAnswered(r, m)
+			})
+		},
+	}
+	f.location.add(cmd)
+	cmdutil.AddWhy(cmd, &f.why)
+	flags := cmd.Flags()
+	flags.StringVar(&f.body, "body", "", "the answer as `TEXT`")
+	flags.StringVar(&f.file, "file", "", "take the answer from this `FILE`; - is stdin, the default without a terminal")
+	flags.StringVar(&f.contentType, "content-type", "", "content type of the answer; defaults to the request's")
+	flags.StringVar(&f.typ, "type", "", "message type of the answer")
+	cmd.MarkFlagsMutuallyExclusive("body", "file")
+	return cmd
+}
+
+func confirmReply(ctx context.Context, r *cmdutil.Runtime, m *broker.Stored) error {
+	return r.Confirm(ctx, "The request wants its reply in queue %q. Send it there?", m.Message.ReplyTo)
+}
+
+// answerStored answers a request that is in the failure store.
+func (f *answerFlags) answerStored(ctx context.Context, at triage.Place, ref string, body []byte) error {
+	d := f.location.broker.store
+	switch {
+	case f.typ != "":
+		return cmdutil.Usagef("the answer to a request in the failure store cannot have a --type")
+	case !d.Snapshot.Served:
+		return cmdutil.Incomplete("nothing was done: start holdfast serve, which sends the answer")
+	}
+	m, err := triage.Find(ctx, f.location.broker, at, ref)
+	if err != nil {
+		return err
+	}
+	if err := confirmReply(ctx, d.Runtime, m); err != nil {
+		return err
+	}
+	reply := &failures.Edit{Body: body, ContentType: f.contentType, What: "the answer"}
+	p, err := d.MakePlan(ctx, failures.Request{Kind: failures.Answer, Filter: storecmd.NumberFilter(int64(m.Position) + 1), Edit: reply}, cmp.Or(f.why, "answered by hand"))
+	if err != nil {
+		return err
+	}
+	if p.Plan.Twins > 0 { // somebody has to read the warning first
+		return errors.Join(p.Report(ctx, 0), cmdutil.Incomplete("nothing was sent: start the plan or cancel it"))
+	}
+	if err := d.Plans.Start(ctx, p.Plan.ID, d.AuditAction(f.why)); err != nil {
+		return err
+	}
+	return p.Report(ctx, cmdutil.DefaultWait)
+}
+
+// readBody takes the body from where it was given. Without --body and --file it is
+// stdin, but never a terminal that somebody sits at and wonders.
+func (f *answerFlags) readBody(r *cmdutil.Runtime, given bool) ([]byte, error) {
+	switch {
+	case given:
+		return []byte(f.body), nil
+	case f.file != "" && f.file != "-":
+		body, err := os.ReadFile(f.file)
+		if err != nil {
+			return nil, cmdutil.AsUsage(err)
+		}
+		return body, nil
+	case f.file == "" && r.StdinTerminal:
+		return nil, cmdutil.Usagef("what is the answer? Give --body, --file, or the body on stdin (--file -)")
+	}
+	body, err := io.ReadAll(r.Stdin)
+	if err != nil {
+		return nil, fmt.Errorf("reading the answer from stdin: %w", err)
+	}
+	return body, nil
+}
+
+func printAnswered(r *cmdutil.Runtime, m *broker.Stored) error {
+	if r.JSON() {
+		return r.EmitJSON(struct {
+			Type          string `json:"type"`
+			Verb          string `json:"verb"`
+			ID            string `json:"id"`
+			ReplyTo       string `json:"reply_to"`
+			CorrelationID string `json:"correlation_id"`
+		}{"result", "answered", triage.Name(m), m.Message.ReplyTo, m.Message.CorrelationID})
+	}
+	_, err := fmt.Fprintf(r.Stdout, "answered %s: the reply is in %s, and the request is removed\n",
+		render.Printable(triage.Name(m)), render.Printable(m.Message.ReplyTo))
+	return err
+}

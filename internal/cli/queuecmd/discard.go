@@ -1,0 +1,65 @@
+package queuecmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
+	var place locationFlags
+	var pick selectFlags
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use:     "discard Q…",
+		Short:   "Remove parked messages for good; 'export --remove' keeps a copy",
+		Example: "  holdfast discard orders --reason malformed\n  holdfast discard --group 5b0c8f2a91de",
+		Args:    queuesOrGroup,
+		RunE: func(cmd *cobra.Command, queues []string) error {
+			return place.withBroker(cmd.Context(), r, func(b app.Broker) error {
+				v := moveRun{Runtime: r, pastVerb: "discarded", irreversible: true}
+				if err := place.broker.redirectToPlan(cmd.Context(), moveRequest{queues: queues, selector: pick, planArgs: []string{"--discard"}}); err != nil {
+					return v.ensureJSONResult(err)
+				}
+				doing := "discarding"
+				if dryRun {
+					doing = "would discard"
+				}
+				steps, goal, err := v.prepareSteps(cmd.Context(), b, &place, queues, &pick, doing)
+				if err != nil {
+					return v.ensureJSONResult(err)
+				}
+				if dryRun {
+					return v.printDryRun(steps, doing)
+				}
+				if err := v.ensureJSONResult(v.discard(cmd.Context(), b, steps, goal)); err != nil {
+					return err
+				}
+				return place.checkComplete()
+			})
+		},
+	}
+	place.addWithDiscovery(cmd)
+	pick.add(cmd, 0, "discard at most `N` messages")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count")
+	return cmd
+}
+
+func (v *moveRun) discard(ctx context.Context, b app.Broker, steps []moveStep, goal int) error {
+	if goal > 0 && !v.Yes && !v.StdinTerminal {
+		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
+	}
+	if goal > 0 {
+		if err := v.Confirm(ctx, "Discard %s? This cannot be undone.", english.Count(goal, "message")); err != nil {
+			return err
+		}
+	}
+	return v.runSteps(steps, func(p triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
+		return triage.Discard(ctx, b, p, bounds)
+	})
+}

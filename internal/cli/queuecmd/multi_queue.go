@@ -1,0 +1,223 @@
+package queuecmd
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// targetQueue is a place in which a verb acts, and the queues whose messages are meant.
+type targetQueue struct {
+	triage.Place
+	sources []string
+}
+
+// withSources is s for these sources, of which there is at least one.
+func (s targetQueue) withSources(sources []string) targetQueue {
+	if s.sources = sources; s.Of != "" {
+		s.Of, s.Also = sources[0], sources[1:]
+	}
+	return s
+}
+
+// addSource adds the place of a source. Sources that share a queue get one stand: each pass may count towards
+// a delivery limit, and shifts the positions of the messages that it leaves.
+func addSource(all []targetQueue, p triage.Place, source string) []targetQueue {
+	i := slices.IndexFunc(all, func(s targetQueue) bool { return s.Queue == p.Queue && (s.Of == "") == (p.Of == "") })
+	if i < 0 {
+		return append(all, targetQueue{p, []string{source}})
+	}
+	if !slices.Contains(all[i].sources, source) {
+		all[i] = all[i].withSources(append(all[i].sources, source))
+	}
+	return all
+}
+
+// namedTargets are the places of these queues.
+func (f *locationFlags) namedTargets(b broker.Places, queues []string) (all []targetQueue) {
+	for _, q := range queues {
+		all = addSource(all, f.queueFor(b, q), q)
+	}
+	return all
+}
+
+// findMatching looks for picked messages in all queues, or in that of --from, and counts whose they
+// are: a cause is no queue's own. What is held comes back by itself, and is left out.
+func (f *locationFlags) findMatching(ctx context.Context, r *cmdutil.Runtime, b app.Broker, pick triage.Selection, each func(queue string, sources map[string]int)) error {
+	waiting, err := f.discoverQueues(ctx, r)
+	if err != nil {
+		return err
+	}
+	found, closed := false, false
+	for _, w := range waiting {
+		if w.Role == doctor.RoleHold {
+			continue
+		}
+		sources, why, err := f.countBySource(ctx, r, b, w, pick)
+		if err != nil {
+			return err
+		}
+		if why != "" {
+			r.Warnf("%s was not looked at: %s", w.Queue, why)
+			closed = true
+		}
+		if len(sources) > 0 {
+			found = true
+			each(w.Queue, sources)
+		}
+	}
+	switch {
+	case found, f.incomplete:
+	case closed, f.broker.warnIfGroupInStore(ctx, pick.Groups):
+		f.incomplete = true // they may be there
+	default:
+		r.Notef("no matching message is parked or dead-lettered; holdfast parked shows what waits%s", commaHint(pick))
+	}
+	return nil
+}
+
+// countBySource counts whose messages are picked in a queue, or says why it was not looked at.
+func (f *locationFlags) countBySource(ctx context.Context, r *cmdutil.Runtime, b app.Broker, w app.Waiting, pick triage.Selection) (sources map[string]int, why string, err error) {
+	if _, reading := b.(*storeBackedBroker); !reading && f.broker.storedQueues[w.Queue] != nil { // divert has found none there
+		return nil, "", nil
+	}
+	depth, why, err := f.depthOfDiscovered(ctx, r, b, w)
+	if isInStoreError(err) {
+		f.incomplete = true
+		return nil, err.Error(), nil
+	}
+	if err != nil || why != "" {
+		return nil, why, err
+	}
+	sources = map[string]int{}
+	var outcome triage.Outcome
+	doubtful := 0
+	if depth.Messages > 0 {
+		outcome, err = triage.List(ctx, b, triage.Place{Queue: w.Queue}, triage.ListOptions{Select: pick, Window: depth.Messages}, func(m *broker.Stored) error {
+			sources[triage.Source(m)]++
+			if lacksFailureRecord(m) {
+				doubtful++
+			} else if f.from == "" {
+				f.duplicates.add(m)
+			}
+			return nil
+		})
+	}
+	f.warnOfOtherReaders(r, w.Queue, f.countOtherReaders(ctx, r, w.Queue, depth)+outcome.Gone)
+	if browseForbidden(w, err) {
+		return nil, noPermission, nil
+	}
+	if f.skipsUnrecorded(r, w, doubtful) {
+		return nil, "", err
+	}
+	return sources, "", err
+}
+
+// replayTargets are the places of the queues that were named. Without a name they are all that
+// have picked messages: for the queues that these go back to, or as a whole.
+func (f *locationFlags) replayTargets(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, pick triage.Selection, whole bool) (all []targetQueue, err error) {
+	if len(queues) > 0 {
+		return f.namedTargets(b, queues), nil
+	}
+	err = f.findMatching(ctx, r, b, pick, func(queue string, sources map[string]int) {
+		if whole {
+			all = append(all, targetQueue{triage.Place{Queue: queue}, nil})
+			return
+		}
+		for _, q := range slices.Sorted(maps.Keys(sources)) {
+			if q == "" {
+				f.incomplete = true
+				r.Warnf("%s: %s left out, since nothing says where they came from: --to-queue says where to send them", queue, english.Count(sources[q], "message"))
+				continue
+			}
+			all = addSource(all, triage.Place{Queue: queue, Of: q, Strict: true}, q)
+		}
+	})
+	return all, err
+}
+
+// forEachTarget calls do for one stand after the other, until as many messages were tried as o allows.
+// What a verb leaves in one queue does not keep it from the next.
+func (f *locationFlags) forEachTarget(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, o triage.ReplayOptions, do func(at targetQueue, limit int) (triage.Outcome, error)) error {
+	stands, err := f.replayTargets(ctx, r, b, queues, o.Select, o.Force)
+	if f.duplicates.preferred != "" { // if we chose one, the same command would replay another one next time
+		return errors.Join(err, cmdutil.Incomplete("nothing was replayed, because "+f.duplicates.advice()))
+	}
+	errs := []error{err}
+	tried := 0
+	for _, at := range stands {
+		if o.Limit > 0 && tried >= o.Limit {
+			break
+		}
+		if ctx.Err() != nil { // the queue before may have ended without an error
+			errs = append(errs, cmdutil.Incomplete("stopped before "+at.Queue))
+			continue
+		}
+		outcome, err := do(at, max(o.Limit-tried, 0))
+		f.noteSkipped(r, at.Queue, outcome)
+		tried += outcome.Moved + outcome.Failed
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// queuesToScan are those of the named queues, or all that have such messages.
+func (f *locationFlags) queuesToScan(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, pick triage.Selection) (places []triage.Place, err error) {
+	for _, at := range f.namedTargets(b, queues) {
+		places = append(places, at.Place)
+	}
+	if len(queues) == 0 {
+		err = f.findMatching(ctx, r, b, pick, func(queue string, _ map[string]int) { places = append(places, triage.Place{Queue: queue}) })
+	}
+	return places, err
+}
+
+func ambiguousIDError(done, queue string) error {
+	return cmdutil.Incomplete("nothing was " + done + ": different messages in " + queue + " have the same id. " +
+		"Name the one that you mean by its place, which peek shows, or add a filter such as --header")
+}
+
+func noSuchMessage(pick triage.Selection) error {
+	return cmdutil.Incomplete("no such message: " + strings.Join(pick.IDs, ", "))
+}
+
+// lacksFailureRecord reports whether nothing but its queue suggests that m has failed. It may be live work, as in
+// payment.failed, and it shares its group with such messages of every other service.
+func lacksFailureRecord(m *broker.Stored) bool {
+	return m.Capture == nil && m.CaptureErr == nil && !app.GivenUp(m)
+}
+
+// skipsUnrecorded reports whether a verb must leave a queue alone in which it has picked n unrecorded messages.
+func (f *locationFlags) skipsUnrecorded(r *cmdutil.Runtime, w app.Waiting, n int) bool {
+	if named := w.Role == ""; named || n == 0 || f.readOnly {
+		return false
+	}
+	r.Warnf("%s was left alone: it has %s with no record of a failure, which may be live work. If they have failed, name the queue with --from %s",
+		w.Queue, english.Count(n, "matching message"), shell.Word(w.Queue))
+	f.incomplete = true
+	return true
+}
+
+// noteSkipped makes a command incomplete if it has passed over every message because of its queue.
+// In the shared parked queue, those of other queues are expected.
+func (f *locationFlags) noteSkipped(r *cmdutil.Runtime, queue string, o triage.Outcome) {
+	skipped := o.Unknown
+	if f.from != "" {
+		skipped += o.Elsewhere
+	}
+	if skipped > 0 && o.Moved+o.Refused+o.Failed+o.Unmatched == 0 {
+		r.Warnf("%s: every message was skipped, because none is known to belong to a queue that you named. To see their queues: %s",
+			queue, suggestedCommand(r, "parked --from "+shell.Word(queue), &locationFlags{}))
+		f.incomplete = true
+	}
+}

@@ -1,0 +1,312 @@
+package queuecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+const (
+	// growthWindow is over how long a queue's growth is told. It comes from the times of the
+	// failures, so that one look is enough.
+	growthWindow = 10 * time.Minute
+)
+
+// parkedListing is one run of parked: what waits where, and the causes over all of it.
+type parkedListing struct {
+	*cmdutil.Runtime
+	location     locationFlags
+	selector     selectFlags
+	listMessages bool // list single messages, however many
+	queues       []string
+	queueNames   broker.Places
+
+	selection      triage.Selection
+	seen           int
+	summaries      []*sourceSummary
+	groups         triage.Groups
+	reasons        map[string]map[string]int  // of each group
+	examples       map[string]string          // of each group: how to see its first message
+	groupQueues    map[string]map[string]bool // in which queues each group is
+	unprovenOrigin map[string]bool            // groups in which only its own headers name the queue of a message
+	caveats        map[string]replayCaveats   // of each group
+	messages       messageTable
+	notes          []string
+	skipped        []skippedQueue // messages that were not looked at
+	unmatched      int            // do not match
+	beyondLimit    int            // were not looked at
+}
+
+// listedQueue is a place to look at. What was found and not named has a role.
+type listedQueue struct {
+	triage.Place
+	found app.Waiting
+}
+
+// skippedQueue is a place that was not looked at, or not whole.
+type skippedQueue struct {
+	listedQueue
+	messages int
+	why      string
+}
+
+// sourceSummary is what waits in one place and belongs to one queue.
+type sourceSummary struct {
+	Source string `json:"queue,omitempty"` // empty where the messages do not say it
+	triage.Summary
+	Growth int `json:"last_10_minutes"`
+
+	queue listedQueue
+}
+
+func NewParked(r *cmdutil.Runtime) *cobra.Command {
+	l := &parkedListing{Runtime: r, groups: triage.Groups{}, reasons: map[string]map[string]int{}, examples: map[string]string{}, groupQueues: map[string]map[string]bool{}}
+	l.unprovenOrigin = map[string]bool{}
+	cmd := &cobra.Command{
+		Use:   "parked [Q…]",
+		Short: "Show which messages failed and why, in all queues or in some",
+		Long: "Parked shows which queues have parked, held or dead-lettered messages. It groups failures with\n" +
+			"the same cause, across all queues. Looking changes nothing.\n\n" +
+			"Without a name it finds the queues through RabbitMQ's management API.",
+		Example: "  holdfast parked\n  holdfast parked orders billing --messages\n  holdfast parked --field customer.id=42",
+		RunE: func(cmd *cobra.Command, queues []string) error {
+			var err error
+			if l.selection, err = l.selector.selection(); err != nil {
+				return err
+			}
+			if len(queues) == 0 && l.selection.Empty() && l.location.from == "" && !l.location.noStore && r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables) == "" {
+				if d, err := l.location.store.Open(cmd.Context(), r); err == nil {
+					defer d.Close()
+					r.Notef("no broker is named, so this is the failure store, as holdfast groups shows it")
+					return d.ShowOverview(cmd.Context())
+				}
+			}
+			return l.location.withBroker(cmd.Context(), r, func(b app.Broker) error {
+				l.queues, l.queueNames = queues, b
+				return l.run(cmd.Context(), l.location.broker)
+			})
+		},
+	}
+	l.location.addWithDiscovery(cmd)
+	l.selector.add(cmd, cmdutil.DefaultListLimit, "look at the first `N` messages of each queue; 0 looks at all")
+	cmd.Flags().BoolVar(&l.listMessages, "messages", false, fmt.Sprintf("list each message, even if there are more than %d", render.ShortList))
+	return cmd
+}
+
+func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
+	spots, err := l.findQueues(ctx, b)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	var looked []listedQueue
+	for _, s := range spots {
+		if err := l.browse(ctx, b, s); err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		looked = append(looked, s)
+	}
+	if l.seen == 0 && (len(looked) == 0 && len(errs) > 0 || slices.ContainsFunc(errs, isInStoreError) && len(l.skipped) == 0) {
+		return errors.Join(errs...) // that nothing waits is more than anybody knows
+	}
+	l.warnOfRemovals(ctx, looked)
+	if l.seen == 0 {
+		defer l.location.broker.warnIfGroupInStore(ctx, l.selection.Groups)
+	}
+	return errors.Join(append(errs, l.print(looked))...)
+}
+
+// findQueues are the places of the queues that were named, or all that there are.
+func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []listedQueue, err error) {
+	switch {
+	case len(l.queues) > 0:
+		for _, at := range l.location.namedTargets(b, l.queues) {
+			spots = append(spots, listedQueue{Place: at.Place})
+		}
+		for _, q := range l.queues {
+			hold := b.HoldPlace(q)
+			if depth, err := l.location.broker.Broker.Depth(ctx, hold); err == nil && depth.Messages > 0 && l.location.from == "" {
+				spots = append(spots, listedQueue{triage.Place{Queue: hold}, app.Waiting{Queue: hold, Role: doctor.RoleHold}})
+			}
+		}
+		return spots, nil
+	case l.location.from != "":
+		return []listedQueue{{Place: triage.Place{Queue: l.location.from}}}, nil
+	}
+	waiting, err := l.location.discoverQueues(ctx, l.Runtime)
+	for _, w := range waiting {
+		spots = append(spots, listedQueue{triage.Place{Queue: w.Queue}, w})
+	}
+	return spots, err
+}
+
+func (l *parkedListing) browse(ctx context.Context, b app.Broker, s listedQueue) error {
+	depth, shut, err := l.countBrowsable(ctx, b, s)
+	if err != nil {
+		return err
+	}
+	shares := map[string]*sourceSummary{}
+	var outcome triage.Outcome
+	var total triage.Summary
+	if depth.Messages > 0 {
+		outcome, err = triage.List(ctx, b, s.Place, triage.ListOptions{Select: l.selection, Look: l.selector.limit, Window: depth.Messages, Ambiguous: true},
+			func(m *broker.Stored) error {
+				total.Add(m)
+				return l.add(shares, s, m)
+			})
+	}
+	if browseForbidden(s.found, err) {
+		shut, outcome, err = skippedQueue{s, depth.Messages + shut.messages, noPermission}, triage.Outcome{}, nil
+		depth.Messages = 0
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.Queue, err)
+	}
+	if shut.messages > 0 {
+		l.skipped = append(l.skipped, shut)
+	} else if s.found.Role == "" || s.found.Role == doctor.RoleParked { // others have consumers of their own
+		l.location.warnOfOtherReaders(l.Runtime, s.Queue, depth.Consumers+outcome.Gone)
+	}
+	own := make([]*sourceSummary, 0, len(shares))
+	for _, of := range shares {
+		own = append(own, of)
+	}
+	slices.SortFunc(own, func(a, b *sourceSummary) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.Source, b.Source)) })
+	l.summaries = append(l.summaries, own...)
+	l.noteLeftOut(s, depth, outcome)
+	if l.JSON() {
+		return l.EmitJSON(queueSummaryLine{Type: "summary", Queue: s.Queue, Role: s.found.Role, Of: s.Of, Also: s.Also, Waiting: depth.Messages, Closed: shut.messages, Why: shut.why, Consumers: depth.Consumers, Outcome: outcome, Sources: own, Summary: total})
+	}
+	return nil
+}
+
+// countBrowsable counts what can be looked at in s, and what cannot.
+func (l *parkedListing) countBrowsable(ctx context.Context, b app.Broker, s listedQueue) (depth broker.Depth, shut skippedQueue, err error) {
+	if s.found.Role == "" {
+		depth, err = l.location.depthWithConsent(ctx, l.Runtime, b, s.Place)
+		if err == nil && (depth.Messages == 0 || depth.Consumers > 0) {
+			shut = unackedByOthers(s, l.location.apiInfo(ctx, l.Runtime, s.Queue), depth)
+		}
+		return depth, shut, err
+	}
+	depth, why, err := l.location.depthOfDiscovered(ctx, l.Runtime, b, s.found)
+	shut = unackedByOthers(s, s.found, depth)
+	if why != "" {
+		shut = skippedQueue{s, depth.Messages + shut.messages, why}
+		depth.Messages = 0
+	}
+	return depth, shut, err
+}
+
+// unackedByOthers are messages that somebody has taken and not settled, which the broker counts for
+// nobody else. A hold's are always in the hand of its consumer.
+func unackedByOthers(s listedQueue, told app.Waiting, now broker.Depth) skippedQueue {
+	n := min(told.Taken, told.Messages-now.Messages)
+	if told.Role == doctor.RoleHold || n <= 0 {
+		return skippedQueue{}
+	}
+	return skippedQueue{s, n, "another client, such as a replay, was holding them a few seconds ago; look again"}
+}
+
+// queueSummaryLine ends what --output json has of a place.
+type queueSummaryLine struct {
+	Type      string           `json:"type"`
+	Queue     string           `json:"queue"`
+	Role      doctor.Role      `json:"role,omitempty"`
+	Of        string           `json:"of,omitempty"`
+	Also      []string         `json:"also_of,omitempty"`
+	Waiting   int              `json:"waiting"`
+	Closed    int              `json:"not_looked_at,omitempty"` // messages beside those of Waiting
+	Why       string           `json:"why,omitempty"`           // they were not
+	Consumers int              `json:"consumers"`
+	Outcome   triage.Outcome   `json:"looked_at"`
+	Sources   []*sourceSummary `json:"sources"`
+
+	triage.Summary // of all sources
+}
+
+// parkedGroupLine is a cause in --output json.
+type parkedGroupLine struct {
+	Type string `json:"type"` // always "group"
+	*triage.Group
+}
+
+func (l *parkedListing) add(shares map[string]*sourceSummary, at listedQueue, m *broker.Stored) error {
+	source := triage.Source(m)
+	of := shares[source]
+	if of == nil {
+		of = &sourceSummary{Source: source, queue: at}
+		shares[source] = of
+	}
+	of.Add(m)
+	if l.Now().Sub(triage.FailedAt(m)) < growthWindow {
+		of.Growth++
+	}
+	l.seen++
+	l.groups.Add(m)
+	e := triage.NewEntry(m, triage.Detail{})
+	if l.groupQueues[e.Group] == nil {
+		l.groupQueues[e.Group] = map[string]bool{}
+	}
+	l.groupQueues[e.Group][at.Queue] = true
+	diedThere := func(d triage.Death) bool { return d.Queue == e.OriginQueue } // that may be a delay queue
+	if e.QueueHearsay && !slices.ContainsFunc(e.Deaths, diedThere) {
+		l.unprovenOrigin[e.Group] = true
+	}
+	if l.JSON() {
+		return l.EmitJSON(e)
+	}
+	if l.reasons[e.Group] == nil {
+		l.reasons[e.Group] = map[string]int{}
+		l.examples[e.Group] = l.showCommand(e)
+	}
+	l.reasons[e.Group][reasonLabel(e)]++
+	l.noteCaveats(m, e)
+	if l.listMessages || l.seen <= render.ShortList {
+		l.messages.add(l.Runtime, source, e)
+	}
+	return nil
+}
+
+// noteLeftOut keeps what was left out of a place.
+func (l *parkedListing) noteLeftOut(s listedQueue, depth broker.Depth, o triage.Outcome) {
+	l.unmatched += o.Unmatched
+	l.beyondLimit += depth.Messages - o.Total - o.MoreParts
+	add := func(n int, text string) {
+		if n > 0 {
+			l.notes = append(l.notes, fmt.Sprintf("%s: %d %s: %s", s.Queue, n, text, l.command("parked --from "+shell.Word(s.Queue), nil)))
+		}
+	}
+	add(o.Elsewhere, "belong to other queues")
+	add(o.Unknown, "do not say whose they are")
+}
+
+// warnOfRemovals includes empty queues: the broker may have emptied them.
+func (l *parkedListing) warnOfRemovals(ctx context.Context, spots []listedQueue) {
+	known := map[string]string{}
+	var others []string
+	for _, s := range spots {
+		if known[s.Queue] = s.found.Removals; s.found.Role == "" {
+			others = append(others, s.Queue)
+		}
+	}
+	found, _ := l.RemovalWarnings(ctx, &l.location.management, others) // named queues can be listed without the API
+	for _, sentence := range append(cmdutil.DescribeRemovals(known), found...) {
+		l.Warnf("%s", sentence)
+	}
+}

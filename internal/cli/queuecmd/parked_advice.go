@@ -1,0 +1,184 @@
+package queuecmd
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// advise says what to type next about a cause. It says nothing where other filters are in
+// force, which would be lost, or where the broker was named by a flag, which may have a
+// password.
+func (l *parkedListing) advise(g *triage.Group) {
+	others := l.selection
+	others.Groups = nil
+	if l.BrokerURL != "" || l.location.management.URL != "" || !others.Empty() {
+		return
+	}
+	var queues []string
+	if len(l.queues) > 0 {
+		queues = slices.Sorted(maps.Keys(g.Queues))
+		if len(queues) > 0 && queues[0] == "" { // nothing says whose some are: whoever typed it knows
+			queues = l.queues
+		}
+	}
+	where := l.locationArgs(g, queues)
+	l.Notef("")
+	if show := l.examples[g.ID]; show != "" {
+		l.Notef("one of them:   %s", show)
+	}
+	if !l.listMessages && l.seen > render.ShortList {
+		l.Notef("all of them:   %s", l.command("parked --group "+g.ID+where+" --messages", queues))
+	}
+	if l.reasons[g.ID][string(broker.ReasonMalformed)] == g.Count {
+		where += " --malformed"
+	}
+	l.adviseReplay(g, where, queues)
+}
+
+// locationArgs are the flags with which the next command finds the messages of g.
+func (l *parkedListing) locationArgs(g *triage.Group, queues []string) string {
+	switch {
+	case l.location.from != "":
+		return " --from " + shell.Word(l.location.from)
+	case l.location.shared, slices.Contains(l.queues, l.Namespace): // its parked queue is the one that all share
+		return " --shared"
+	case len(l.queues) == 1 && !slices.Contains(queues, l.queues[0]): // as in the shared queue of another namespace
+		parked, _ := l.queueNames.ParkedPlace(l.queues[0])
+		return " --from " + shell.Word(parked)
+	case l.location.acceptCharge && len(l.queues) == 0:
+		return l.narrowToGroupQueue(g)
+	}
+	return ""
+}
+
+// narrowToGroupQueue keeps what is typed next from looks that have a price, at queues where g is not: each brings
+// their messages closer to their end.
+func (l *parkedListing) narrowToGroupQueue(g *triage.Group) (where string) {
+	l.location.acceptCharge = false
+	for queue := range l.groupQueues[g.ID] {
+		l.location.acceptCharge = l.location.acceptCharge || l.location.sideEffectAccepted[queue]
+		where = " --from " + shell.Word(queue)
+	}
+	if !l.location.acceptCharge || len(l.groupQueues[g.ID]) > 1 {
+		return ""
+	}
+	return where
+}
+
+func (l *parkedListing) adviseReplay(g *triage.Group, where string, queues []string) {
+	_, unknown := g.Queues[""]
+	switch {
+	case l.reasons[g.ID]["(held)"] == g.Count: // they come back by themselves
+	case l.adviseUnrecorded(g), l.adviseAmbiguous(g):
+	case !unknown && len(queues) == 0 && l.unprovenOrigin[g.ID] && len(l.groupQueues[g.ID]) == 1: // replay refuses them unless their queue is named
+		if where == "" {
+			where = " --from " + shell.Word(slices.Collect(maps.Keys(l.groupQueues[g.ID]))[0])
+		}
+		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --dry-run", slices.Sorted(maps.Keys(g.Queues))))
+		l.Notef("               check the queue first: only the messages name it, and their producer could have chosen it")
+	case !unknown || len(g.Queues) > 1:
+		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --dry-run", queues))
+	case len(l.queues) == 1:
+		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --to-queue "+shell.Word(l.queues[0])+" --dry-run", nil))
+	default:
+		l.Notef("nothing says where they came from: replay sends them to the queue that you give with --to-queue")
+	}
+}
+
+// showCommand is the command that shows e. Where nothing says whose it is, any name does.
+func (l *parkedListing) showCommand(e triage.Entry) string {
+	words := "show"
+	if e.OriginQueue == "" {
+		e.OriginQueue = e.Queue
+	}
+	if own, _ := l.queueNames.ParkedPlace(e.OriginQueue); own != e.Queue {
+		words += " --from " + shell.Word(e.Queue)
+	} else if l.location.shared { // only that flag made it the queue's own place
+		words += " --shared"
+	}
+	id := cmp.Or(e.ID, cmp.Or(e.MessageID, fmt.Sprintf("#%d", e.Position)))
+	return l.command(words, []string{e.OriginQueue, id})
+}
+
+// command completes a command that somebody can copy, whatever the names of the queues are.
+func (l *parkedListing) command(words string, queues []string) string {
+	words = "holdfast " + words
+	if l.location.noStore {
+		words += " --no-store"
+	}
+	if l.location.acceptCharge {
+		words += " --accept-charge"
+	}
+	if l.Namespace != app.DefaultNamespace {
+		words += " --namespace " + shell.Word(l.Namespace)
+	}
+	if len(queues) > 0 {
+		words += " " + shell.Operands(queues...)
+	}
+	return words
+}
+
+// replayCaveats is what a person must decide before a group is replayed.
+type replayCaveats struct {
+	copies     duplicateQueues
+	mayBeDelay bool
+	unrecorded bool
+}
+
+func (l *parkedListing) noteCaveats(m *broker.Stored, e triage.Entry) {
+	if l.caveats == nil {
+		l.caveats = map[string]replayCaveats{}
+	}
+	d := l.caveats[e.Group]
+	d.copies.add(m)
+	d.unrecorded = d.unrecorded || lacksFailureRecord(m)
+	d.mayBeDelay = d.mayBeDelay || e.QueueHearsay && triage.MayBeDelayed(m)
+	l.caveats[e.Group] = d
+}
+
+// adviseAmbiguous suggests the replay of a group that needs a decision, and reports whether g is one.
+func (l *parkedListing) adviseAmbiguous(g *triage.Group) bool {
+	d := l.caveats[g.ID]
+	places, sources := slices.Sorted(maps.Keys(l.groupQueues[g.ID])), slices.Sorted(maps.Keys(g.Queues))
+	if d.copies.preferred != "" {
+		l.Notef("%s", d.copies.advice())
+		places = []string{d.copies.preferred}
+	}
+	if len(l.queues) > 0 || len(places) != 1 || sources[0] == "" {
+		return false
+	}
+	replay := "replay --group " + g.ID + " --from " + shell.Word(places[0])
+	switch {
+	case d.mayBeDelay:
+		l.Notef("if a service consumes %s:   %s", topNames(g.Queues), l.command(replay+" --dry-run", sources))
+		l.Notef("if it is a delay queue:   %s", l.command(replay+" --to-queue QUEUE --dry-run", nil))
+	case d.copies.preferred != "" && l.unprovenOrigin[g.ID]:
+		l.Notef("if they failed in %s, as their headers say:   %s", topNames(g.Queues), l.command(replay+" --dry-run", sources))
+	case d.copies.preferred != "":
+		l.Notef("replay them:   %s", l.command(replay+" --dry-run", nil))
+	default:
+		return false
+	}
+	return true
+}
+
+// adviseUnrecorded suggests one replay for each queue of a group with unrecorded messages, and reports whether g is one.
+func (l *parkedListing) adviseUnrecorded(g *triage.Group) bool {
+	if !l.caveats[g.ID].unrecorded || len(l.queues) > 0 {
+		return false
+	}
+	l.Notef("messages with no record of a failure may be live work: replay and discard take them only from a queue that you name with --from")
+	l.Notef("replay sends them to the queue that you give with --to-queue")
+	for _, place := range slices.Sorted(maps.Keys(l.groupQueues[g.ID])) {
+		l.Notef("if they have failed:   %s", l.command("replay --group "+g.ID+" --from "+shell.Word(place)+" --to-queue QUEUE --dry-run", nil))
+	}
+	return true
+}

@@ -1,0 +1,258 @@
+package queuecmd
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cause"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// maxNames is how many names a summary line lists.
+const maxNames = 3
+
+func (l *parkedListing) print(looked []listedQueue) error {
+	groups := l.groups.Sorted()
+	if l.JSON() {
+		for _, g := range groups {
+			if err := l.EmitJSON(parkedGroupLine{"group", g}); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	defer l.printLeftOut()
+	if l.seen == 0 && len(l.skipped) == 0 {
+		return l.printNothing(looked)
+	}
+	heading := fmt.Sprintf("%s, %s, %s", english.Count(l.seen, "message"), english.Count(len(groups), "cause"), english.Count(len(l.sources()), "queue"))
+	switch {
+	case l.seen == 0:
+		heading = "none of these messages was looked at"
+	case len(l.skipped) > 0:
+		heading += "; others were not looked at"
+	}
+	fmt.Fprintln(l.Stdout, l.Heading(heading))
+	fmt.Fprintln(l.Stdout)
+	if err := l.printQueueTable(); err != nil {
+		return err
+	}
+	l.printGroups(groups)
+	if l.seen > 0 && (l.listMessages || l.seen <= render.ShortList) {
+		fmt.Fprintln(l.Stdout)
+		if err := l.messages.write(l.Runtime, len(l.sources()) > 1); err != nil {
+			return err
+		}
+	}
+	if v := l.location.broker; slices.ContainsFunc(l.summaries, func(s *sourceSummary) bool { return v.storedQueues[s.queue.Queue] != nil }) {
+		l.Notef("")
+		v.store.Suggest("the store", v.store.Command("groups", ""))
+	} else if len(groups) > 0 {
+		l.advise(groups[0])
+	}
+	return nil
+}
+
+func (l *parkedListing) printNothing(looked []listedQueue) error {
+	if app.VHostOf(l.FlagOrEnv(l.BrokerURL, cmdutil.BrokerVariables)) == "" { // only on RabbitMQ do all namespaces park in the same queue
+		l.notes = append(l.notes, "this covers only the namespace "+l.Namespace+": if the service uses another, give --namespace")
+	}
+	_, err := fmt.Fprintln(l.Stdout, l.emptyText(looked))
+	return err
+}
+
+func (l *parkedListing) printLeftOut() {
+	if l.unmatched > 0 {
+		l.notes = append(l.notes, fmt.Sprintf("%d more do not match the filter", l.unmatched))
+	}
+	if l.beyondLimit > 0 {
+		l.notes = append(l.notes, fmt.Sprintf("%d more were not looked at (--limit 0 looks at all)", l.beyondLimit))
+	}
+	places := map[string][]string{}
+	for _, c := range l.skipped {
+		places[c.why] = append(places[c.why], fmt.Sprintf("%s (%s)", c.Queue, english.Count(c.messages, "message")))
+	}
+	for _, why := range slices.Sorted(maps.Keys(places)) {
+		l.notes = append(l.notes, fmt.Sprintf("not looked at: %s: %s", strings.Join(places[why], ", "), why))
+	}
+	for _, note := range l.notes {
+		l.Notef("%s", note)
+	}
+}
+
+func (l *parkedListing) emptyText(looked []listedQueue) string {
+	what := "waits"
+	if !l.selection.Empty() {
+		what = "that fits waits"
+	}
+	if len(l.location.broker.announced) > 0 {
+		what += " in the failure store or"
+	}
+	if len(looked) > maxNames {
+		return fmt.Sprintf("nothing %s in %d queues", what, len(looked))
+	}
+	var names []string
+	for _, s := range looked {
+		names = append(names, render.Printable(s.Queue))
+	}
+	if len(names) == 0 {
+		return "nothing waits: no queue here takes parked, held or dead-lettered messages"
+	}
+	return fmt.Sprintf("nothing %s in %s", what, strings.Join(names, ", "))
+}
+
+func (l *parkedListing) sources() map[string]bool {
+	all := map[string]bool{}
+	for _, s := range l.summaries {
+		all[s.Source] = true
+	}
+	return all
+}
+
+// roleLabels is what a place is, where its name does not say it.
+var roleLabels = map[doctor.Role]string{
+	doctor.RoleHold: " (held: they come back by themselves)", doctor.RoleDead: " (dead letters)", doctor.RoleStrays: " (their queue is gone)",
+}
+
+func (l *parkedListing) printQueueTable() error {
+	t := render.Table{Headers: []string{"QUEUE", "MESSAGES", "OLDEST", "LAST 10 MIN", "WHERE"}, Shrinkable: []int{0}}
+	slices.SortStableFunc(l.summaries, func(a, b *sourceSummary) int { return b.Count - a.Count })
+	for _, s := range l.summaries {
+		t.AddRow(render.Printable(cmp.Or(s.Source, "(unknown)")), fmt.Sprintf("%8d", s.Count), render.Age(s.Oldest, l.Now()), fmt.Sprintf("%+11d", s.Growth),
+			render.Printable(s.queue.Queue)+roleLabels[s.queue.found.Role])
+	}
+	for _, c := range l.skipped {
+		t.AddRow("(not looked at)", fmt.Sprintf("%8d", c.messages), "-", fmt.Sprintf("%11s", "-"), render.Printable(c.Queue)+roleLabels[c.found.Role])
+	}
+	return t.Write(l.Stdout, l.TextWidth(), l.Heading)
+}
+
+// printGroups gives each cause two lines: there is no room for an error beside its figures.
+func (l *parkedListing) printGroups(groups []*triage.Group) {
+	const indent = "          "
+	for i, g := range groups {
+		if i == render.MaxGroups {
+			fmt.Fprintf(l.Stdout, "\n… and %s (--output json lists all)\n", english.Count(len(groups)-i, "more cause"))
+			return
+		}
+		about := []string{"group " + g.ID, topNames(g.Queues), topNames(l.reasons[g.ID])}
+		if when := l.ageRange(g); when != "" {
+			about = append(about, when)
+		}
+		fmt.Fprintf(l.Stdout, "\n%8d  %s\n", g.Count, render.Truncate(render.Printable(g.Title), max(l.TextWidth()-len(indent), 0)))
+		fmt.Fprintln(l.Stdout, render.Truncate(indent+strings.Join(about, ", "), l.TextWidth()))
+	}
+}
+
+func (l *parkedListing) ageRange(g *triage.Group) string {
+	first, last := render.Age(g.First, l.Now()), render.Age(g.Last, l.Now())
+	switch {
+	case g.Last.IsZero():
+		return ""
+	case first == last:
+		return last + " ago"
+	default:
+		return first + " to " + last + " ago"
+	}
+}
+
+// topNames lists the names with the most messages.
+func topNames(counts map[string]int) string {
+	all := slices.Sorted(maps.Keys(counts))
+	slices.SortStableFunc(all, func(a, b string) int { return counts[b] - counts[a] })
+	for i, name := range all {
+		all[i] = render.Printable(cmp.Or(name, "(unknown)"))
+	}
+	if len(all) > maxNames {
+		all = append(all[:maxNames-1], fmt.Sprintf("%d more", len(all)-maxNames+1))
+	}
+	return strings.Join(all, " + ")
+}
+
+// messageTable lists single messages.
+type messageTable struct {
+	rows        [][]string
+	showReplays bool
+	showKey     bool // a key says more than the queue's name
+}
+
+func (t *messageTable) add(r *cmdutil.Runtime, source string, e triage.Entry) {
+	t.showReplays, t.showKey = t.showReplays || e.Replays > 0, t.showKey || e.Key != source
+	t.rows = append(t.rows, []string{
+		shortID(r, e), render.Printable(cmp.Or(source, "(unknown)")), render.Printable(reasonLabel(e)), numberOrDash(e.Attempt), render.Age(e.FailedAt, r.Now()),
+		strconv.FormatInt(e.Replays, 10), render.Printable(e.Key), render.Printable(render.OrDash(cause.Line(e.Error))),
+	})
+}
+
+// write leaves out the columns that say nothing.
+func (t *messageTable) write(r *cmdutil.Runtime, severalQueues bool) error {
+	out := render.Table{Headers: []string{"ID", "QUEUE", "REASON", "ATTEMPT", "AGE", "REPLAYS", "KEY", "ERROR"}, Rows: t.rows}
+	if !t.showReplays {
+		out.DropColumn("REPLAYS")
+	}
+	if !severalQueues {
+		out.DropColumn("QUEUE")
+	}
+	if !t.showKey {
+		out.DropColumn("KEY")
+	}
+	for i, head := range out.Headers {
+		if head == "QUEUE" || head == "KEY" {
+			out.Shrinkable = append(out.Shrinkable, i)
+		}
+	}
+	return out.Write(r.Stdout, r.TextWidth(), r.Heading)
+}
+
+// shortID is short on a terminal: the first characters do as an id everywhere. A message
+// without an id is known by its place.
+func shortID(r *cmdutil.Runtime, e triage.Entry) string {
+	const short = 12
+	switch {
+	case e.ID == "" && e.MessageID == "":
+		return fmt.Sprintf("#%d", e.Position)
+	case e.ID == "":
+		return render.Printable(e.MessageID)
+	case r.StdoutTerminal && len(e.ID) > short && e.Library == "":
+		return render.Printable(e.ID[:short])
+	default:
+		return render.Printable(e.ID)
+	}
+}
+
+// reasonLabel is a message's reason in a word, also for those that Holdfast did not
+// park.
+func reasonLabel(e triage.Entry) string {
+	switch {
+	case e.Reason != "":
+		return string(e.Reason)
+	case e.CaptureError != "":
+		return "(bad capture)"
+	case e.DeadLettered != "":
+		return "(dead: " + e.DeadLettered + ")"
+	case e.Library != "":
+		return "(" + e.Library + ")"
+	case e.Lap > 0:
+		return "(held)"
+	case e.ID != "":
+		return "(failed)" // and somebody has put it here, as an import does
+	default:
+		return "(foreign)"
+	}
+}
+
+func numberOrDash(n int) string {
+	if n == 0 {
+		return "-"
+	}
+	return strconv.Itoa(n)
+}

@@ -1,0 +1,471 @@
+package queuecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+type replayFlags struct {
+	location       locationFlags
+	selector       selectFlags
+	to             string
+	toQueue        string
+	rate           float64
+	refuseKeys     []string
+	acceptOrigin   bool
+	malformed      bool
+	retryPermitted bool
+	expiration     string
+	wait           time.Duration
+	dryRun         bool
+}
+
+func NewReplay(r *cmdutil.Runtime) *cobra.Command {
+	var f replayFlags
+	cmd := &cobra.Command{
+		Use:   "replay Q…",
+		Short: "Copy parked messages back to their queue, and remove each one once its copy is safe",
+		Long: "Replay copies parked messages back to their queue. It removes each one only after the broker has\n" +
+			"confirmed its copy and routed it. You can stop it at any point, even with kill -9: each message\n" +
+			"is in its old place, in its new place, or in both, and then the copy carries the replay's id. Run\n" +
+			"it again to continue.\n\n" +
+			"A replayed message starts afresh: the copy has none of the failure's counts.",
+		Example: "  holdfast replay orders --dry-run\n  holdfast replay orders --reason exhausted --rate 50\n  holdfast replay orders --from orders.dlq --refuse-keys 'invite.*'\n  holdfast replay --group 5b0c8f2a91de --limit 1",
+		Args:    queuesOrGroup,
+		RunE: func(cmd *cobra.Command, queues []string) error {
+			o, err := f.options(queues)
+			if err != nil {
+				return err
+			}
+			return f.location.withBroker(cmd.Context(), r, func(b app.Broker) error {
+				if err := f.location.broker.redirectToPlan(cmd.Context(), f.moveRequest(queues)); err != nil {
+					return (&moveRun{Runtime: r, pastVerb: "replayed", replayID: o.ID}).ensureJSONResult(err)
+				}
+				return f.run(cmd.Context(), r, b, queues, o)
+			})
+		},
+	}
+	f.location.addWithDiscovery(cmd)
+	f.selector.add(cmd, 0, "replay at most `N` messages")
+	flags := cmd.Flags()
+	flags.StringVar(&f.to, "to", string(triage.RouteQueue), "queue: to Q alone, with the original key; origin: to the exchange of the first publication, where every other subscriber gets the message again, too")
+	flags.StringVar(&f.toQueue, "to-queue", "", cmdutil.HelpToQueue)
+	flags.Float64Var(&f.rate, "rate", 0, "replay at most `N` messages a second; 0 is no limit")
+	flags.StringArrayVar(&f.refuseKeys, "refuse-keys", nil, cmdutil.HelpRefuseKeys)
+	flags.BoolVar(&f.acceptOrigin, "accept-origin", false, cmdutil.HelpAcceptOrigin)
+	flags.BoolVar(&f.malformed, "malformed", false, cmdutil.HelpMalformed)
+	flags.StringVar(&f.expiration, "expiration", string(triage.ExpirationDrop), cmdutil.HelpExpiration)
+	cmdutil.AddRetryPermitted(cmd, &f.retryPermitted)
+	addWait(cmd, &f.wait)
+	flags.BoolVar(&f.dryRun, "dry-run", false, "count and list the messages, and change nothing")
+	return cmd
+}
+
+func (f *replayFlags) moveRequest(queues []string) moveRequest {
+	w := moveRequest{queues: queues, selector: f.selector, namedQueuesOnly: len(queues) > 0 && f.toQueue == ""}
+	w.planArgs = append(cmdutil.FlagArgs("rate", render.UnlessZero("", f.rate)), cmdutil.ReplayFlagArgs(failures.Request{
+		Queue: f.toQueue, RefuseKeys: f.refuseKeys, AcceptOrigin: f.acceptOrigin, Malformed: f.malformed, Expiration: triage.Expiration(f.expiration),
+		RetryPermitted: f.retryPermitted,
+	})...)
+	if f.to == string(triage.RouteOrigin) {
+		w.noPlanReason = "a plan sends to queues only: leave out --to origin, or use holdfast store give-back first"
+	}
+	return w
+}
+
+// followUpCommand is the command that shows which copies have failed again. Their consumer says where
+// those lie: Holdfast's parks them, whatever queue they were replayed from.
+func (f *replayFlags) followUpCommand(ctx context.Context, b app.Broker, r *cmdutil.Runtime, id string, queues []string) string {
+	verb := "parked --replay-id " + id
+	if f.toQueue != "" {
+		queues = []string{f.toQueue}
+	}
+	own := locationFlags{shared: f.location.shared}
+	for _, q := range queues {
+		if _, err := b.Depth(ctx, own.queueFor(b, q).Queue); err == nil {
+			continue
+		}
+		if f.toQueue != "" {
+			return suggestedCommand(r, verb, &own) // wherever that is
+		}
+		return suggestedCommand(r, verb, &f.location, queues...)
+	}
+	return suggestedCommand(r, verb, &own, queues...)
+}
+
+// run replays in each place where such messages wait.
+func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, o triage.ReplayOptions) error {
+	if f.dryRun {
+		f.wait = 0
+	}
+	warnOfCopies(r, &o)
+	proof, err := watchReplay(ctx, r, b, &o, f.wait)
+	if err != nil {
+		return err
+	}
+	var all triage.Outcome
+	runs := 0
+	err = f.location.forEachTarget(ctx, r, b, queues, o, func(at targetQueue, limit int) (triage.Outcome, error) {
+		o := o
+		o.Limit = limit
+		outcome, err := f.replayQueue(ctx, r, b, at, o, proof)
+		all.Add(outcome)
+		runs++
+		return outcome, err
+	})
+	err = warnOfLimit(err, o.Limit, f.moved(all))
+	if runs == 0 {
+		err = (&moveRun{Runtime: r, pastVerb: "replayed", replayID: o.ID}).ensureJSONResult(err)
+	}
+	if err == nil && !f.dryRun {
+		err = f.location.checkComplete()
+	}
+	if err == nil && len(o.Select.IDs) > 0 && all.Moved+all.Refused+all.Failed == 0 {
+		err = noSuchMessage(o.Select)
+	}
+	if err == nil { // what becomes of the others must not hide it
+		err = f.selector.checkAllFound()
+	}
+	if proof.Following == nil && f.moved(all) > 0 && !r.JSON() && r.BrokerURL == "" {
+		r.Notef("next, to see what fails again (with --wait, replay tells what became of each message):")
+		r.Notef("  %s", f.followUpCommand(ctx, b, r, o.ID, queues))
+	}
+	return proof.waitAndReport(ctx, b, o.ID, err)
+}
+
+// moved is how many messages have really left: a dry run counts those that would.
+func (f *replayFlags) moved(o triage.Outcome) int {
+	if f.dryRun {
+		return 0
+	}
+	return o.Moved
+}
+
+func warnDetour(r *cmdutil.Runtime, b app.Broker, from string, to destination) {
+	if parked, _ := b.ParkedPlace(to.name); to.Detour && from != parked {
+		r.Warnf("%s", failures.DetourWarning(to.name))
+	}
+}
+
+// warnOfCopies has a replay give each warning about its messages once.
+func warnOfCopies(r *cmdutil.Runtime, o *triage.ReplayOptions) {
+	told := map[string]bool{}
+	once := func(warning string) {
+		if !told[warning] {
+			told[warning] = true
+			r.Warnf("%s", warning)
+		}
+	}
+	o.LargeHeaders = func() { once(triage.LargeHeadersWarning) }
+	o.OtherNamespace = func(other string) {
+		once("messages were parked in another namespace. If their service still uses it, give --namespace " + shell.Word(other) +
+			": without that, the copies lose their original exchange, and --wait gets no news")
+	}
+	o.Republished = func(library, queue string) { once(failures.RepublishWarning(library, queue)) }
+}
+
+// replayQueue replays in one place.
+func (f *replayFlags) replayQueue(ctx context.Context, r *cmdutil.Runtime, b app.Broker, at targetQueue, o triage.ReplayOptions, proof *replayWatcher) (triage.Outcome, error) {
+	run := &replayRun{moveRun: moveRun{Runtime: r, pastVerb: "replayed", from: at.Queue}, options: o, dryRun: f.dryRun, targets: targetCounts{}, origins: deadLetterOrigins{}}
+	run.fansOut = o.Route == triage.RouteOrigin
+	err := run.resolveDestinations(ctx, b, at)
+	for _, to := range run.destinations {
+		proof.addQueues(b, at.Place, to.name)
+		warnDetour(r, b, at.Queue, to)
+	}
+	proof.acceptCharge = f.location.acceptCharge
+	if len(run.destinations) > 0 {
+		err = errors.Join(err, run.run(ctx, b, &f.location))
+	}
+	warnUnmatched(r, at.Queue, o.Select, run.outcome)
+	f.warnOfFanout(ctx, b, run)
+	err = run.ensureJSONResult(err)
+	return run.outcome, err
+}
+
+func (f *replayFlags) options(queues []string) (triage.ReplayOptions, error) {
+	o := triage.ReplayOptions{Route: triage.Route(f.to), Named: queues, Malformed: f.malformed, AcceptOrigin: f.acceptOrigin, Expiration: triage.Expiration(f.expiration), ID: triage.NewReplayID()}
+	var err error
+	if o.Select, err = f.selector.selection(); err != nil {
+		return o, err
+	}
+	if o.RefuseKeys, err = triage.ParseRefusedKeys(f.refuseKeys); err != nil {
+		return o, cmdutil.AsUsage(err)
+	}
+	o.Limit, o.Rate, o.RetryPermitted = f.selector.limit, f.rate, f.retryPermitted
+	switch {
+	case f.wait < 0:
+		return o, cmdutil.Usagef("--wait must be a duration, such as 5m, not %v", f.wait)
+	case f.rate < 0:
+		return o, cmdutil.Usagef("--rate must be a number of messages a second, not %v", f.rate)
+	case o.Route != triage.RouteQueue && o.Route != triage.RouteOrigin:
+		return o, cmdutil.Usagef("--to must be queue or origin, not %q", f.to)
+	case !slices.Contains(triage.Expirations(), o.Expiration):
+		return o, cmdutil.Usagef("--expiration must be drop, keep or restart, not %q", f.expiration)
+	case f.toQueue != "" && o.Route == triage.RouteOrigin:
+		return o, cmdutil.Usagef("--to-queue and --to origin contradict each other: give one")
+	case f.toQueue != "":
+		o.Queue, o.Force = f.toQueue, true
+	}
+	return o, nil
+}
+
+// replayRun is one run of the command.
+type replayRun struct {
+	moveRun
+	source       triage.Place
+	options      triage.ReplayOptions
+	dryRun       bool
+	destinations []destination
+	targets      targetCounts
+	unknown      unknownOriginCount
+	origins      deadLetterOrigins
+
+	expectedRefusals int // how many were refused when they were counted
+}
+
+func (v *replayRun) run(ctx context.Context, s broker.Sifter, f *locationFlags) error {
+	depth, err := f.prepareBrowseByID(ctx, v.Runtime, s, v.source, v.options.Select.IDs...)
+	if err != nil {
+		return err
+	}
+	v.options.Window = depth.Messages
+	if depth.Messages == 0 {
+		v.replayID = v.options.ID
+		return v.finish(triage.Outcome{}, nil)
+	}
+	var queues []string
+	for _, q := range v.destinations {
+		queues = append(queues, q.name)
+	}
+	if v.dryRun {
+		return errors.Join(v.CheckOverflow(ctx, s, &f.management, true, queues...), v.runDry(ctx, s))
+	}
+	goal, err := v.countExpected(ctx, s)
+	if err == nil && goal > 0 {
+		err = v.CheckOverflow(ctx, s, &f.management, false, queues...)
+	}
+	if err != nil {
+		return err
+	}
+	if err := v.confirmReplay(ctx, goal, depth.Messages); err != nil {
+		return err
+	}
+	v.options.Bounds = v.withProgress(v.options.Bounds, goal)
+	id, outcome, err := triage.Replay(ctx, s, v.source, v.options)
+	expired := max(outcome.Refused-v.expectedRefusals, 0) // since they were counted: they are not gone
+	countMissing(&outcome, v.options.Bounds, goal-expired, err)
+	v.replayID = id
+	return v.finish(outcome, err)
+}
+
+// destination is a queue that gets copies.
+type destination struct {
+	broker.Depth
+	name string
+}
+
+// resolveDestinations finds the queues that get copies. It leaves out those of which it returns an error.
+func (v *replayRun) resolveDestinations(ctx context.Context, s broker.Sifter, at targetQueue) (err error) {
+	wanted := at.sources
+	if v.options.Force {
+		wanted = []string{v.options.Queue}
+	}
+	var there []string
+	for _, q := range wanted {
+		depth, failed := v.checkTarget(ctx, s, q)
+		if err = errors.Join(err, failed); failed == nil {
+			there, v.destinations = append(there, q), append(v.destinations, destination{Depth: depth, name: q})
+		}
+	}
+	if len(there) == 1 && len(v.options.Named) > 0 { // a queue that we have found confirms nothing
+		v.options.Queue = there[0]
+	}
+	if len(there) > 0 && !v.options.Force {
+		at = at.withSources(there)
+	}
+	v.source = at.Place
+	return err
+}
+
+// checkTarget fails before anything moved when the target is not there.
+func (v *replayRun) checkTarget(ctx context.Context, s broker.Sifter, queue string) (depth broker.Depth, err error) {
+	if v.options.Route == triage.RouteOrigin {
+		depth, err = s.Depth(ctx, queue) // only for warnings: another queue may have taken its place
+		return broker.Depth{Messages: depth.Messages, Consumers: depth.Consumers, Keeps: depth.Keeps, Blind: depth.Blind || err != nil}, nil
+	}
+	if v.from == queue {
+		return depth, cmdutil.Usagef("%s is where the messages wait: name another queue to replay them to", queue)
+	}
+	depth, err = s.Depth(ctx, queue)
+	if errors.Is(err, broker.ErrUnsupported) { // some brokers cannot count; the first copy tells then
+		depth.Blind = true
+	} else if err != nil {
+		return depth, fmt.Errorf("the target %s: %w", queue, err)
+	}
+	return depth, nil
+}
+
+// countTarget counts where m goes, unless all go to one queue.
+func (v *replayRun) countTarget(m *broker.Stored) {
+	v.unknown.add(m)
+	v.origins.add(m)
+	switch {
+	case v.options.Route == triage.RouteOrigin:
+		v.targets.add(m)
+	case len(v.destinations) > 1:
+		v.targets[broker.Target{Key: triage.Source(m)}]++
+	}
+}
+
+// countExpected counts what would be replayed, so that the end can be told from a
+// stall. Without filters every message is meant and nothing need be read, unless
+// the messages say where they go.
+func (v *replayRun) countExpected(ctx context.Context, s broker.Sifter) (int, error) {
+	o := v.options
+	if o.Route == triage.RouteQueue && o.Select.Empty() && len(o.RefuseKeys) == 0 && v.source.Of == "" {
+		return capAtLimit(o.Window, o.Limit), nil
+	}
+	v.options.Counted = triage.Counted{}
+	o.Refused = func(f triage.Refusal) { v.options.Counted.Add(f.Message) }
+	outcome, err := triage.Rehearse(ctx, s, v.source, o, func(m *broker.Stored) {
+		v.countTarget(m)
+		v.options.Counted.Add(m)
+	})
+	v.unknown.warn(v.Runtime, v.source)
+	v.expectedRefusals = outcome.Refused
+	return outcome.Moved, err
+}
+
+func (v *replayRun) confirmReplay(ctx context.Context, goal, waiting int) error {
+	to := "to queue " + v.destinations[0].name
+	if len(v.destinations) > 1 {
+		to = "to their queues"
+	}
+	if v.options.Route == triage.RouteOrigin {
+		to = "to the exchanges they came from"
+		v.Warnf("--to origin: every subscriber of those exchanges gets the messages again, not only this queue. " +
+			"This queue gets them only if it is bound with the keys below")
+	}
+	v.Notef("%s: replaying %d of %d waiting messages %s", v.source.Queue, goal, waiting, to)
+	for _, line := range v.targets.lines() {
+		v.Notef("%s", line)
+	}
+	for _, q := range v.destinations {
+		warnUnconsumed(v.Runtime, q, v.options.Expiration)
+	}
+	if goal == 0 {
+		return nil
+	}
+	return v.Confirm(ctx, "Replay %s?", english.Count(goal, "message"))
+}
+
+func warnUnconsumed(r *cmdutil.Runtime, q destination, expiration triage.Expiration) {
+	if q.Consumers > 0 || q.Blind {
+		return
+	}
+	wait := "the messages will wait there"
+	if expiration != triage.ExpirationDrop {
+		wait = "the broker deletes each copy whose expiration ends there: start the service first, or use --expiration drop"
+	}
+	if q.Keeps > 0 {
+		wait = fmt.Sprintf("the messages are removed from there after %v, which is that queue's own limit: start the service first", q.Keeps)
+	}
+	r.Warnf("nobody consumes %s now, unless a worker polls it. If its service is down, braked or waits for a dependency, %s", q.name, wait)
+}
+
+func (v *replayRun) runDry(ctx context.Context, s broker.Sifter) error {
+	for _, q := range v.destinations {
+		warnUnconsumed(v.Runtime, q, v.options.Expiration)
+	}
+	v.options.Refused = v.onRefused
+	listed := 0
+	outcome, err := triage.Rehearse(ctx, s, v.source, v.options, func(m *broker.Stored) {
+		listed++
+		v.countTarget(m)
+		e := triage.NewEntry(m, triage.Detail{})
+		switch {
+		case v.JSON():
+			_ = v.EmitJSON(e) // the result line comes whatever becomes of this one
+		case listed <= maxListedMessages:
+			fmt.Fprintf(v.Stdout, "#%d %s %s key %q\n", e.Position, render.Printable(render.OrDash(triage.Name(m))), render.Printable(reasonLabel(e)), e.Key)
+		case listed == maxListedMessages+1:
+			fmt.Fprintln(v.Stdout, "… (--output json lists all)")
+		}
+	})
+	v.unknown.warn(v.Runtime, v.source)
+	v.outcome = outcome
+	if err != nil {
+		return err
+	}
+	if v.JSON() {
+		v.resultPrinted = true
+		return v.EmitJSON(resultLine{Type: "result", Verb: v.pastVerb, From: v.from, DryRun: true, Outcome: outcome, Kept: outcome.Total, Left: outcome.Left()})
+	}
+	if len(v.targets) > 0 {
+		fmt.Fprintln(v.Stdout, strings.Join(v.targets.lines(), "\n"))
+	}
+	_, err = fmt.Fprintf(v.Stdout, "dry run: would replay %d of %d%s from %s\n", outcome.Moved, outcome.Total, keptReasons(outcome), render.Printable(v.from))
+	return err
+}
+
+// maxTargets is how many are told one by one.
+const maxTargets = 20
+
+// targetCounts counts where messages go that are replayed to their origin. Their
+// producers have said where that is, and not whoever replays them.
+type targetCounts map[broker.Target]int
+
+func (t targetCounts) add(m *broker.Stored) {
+	from := triage.Origin(m)
+	t[broker.Target{Exchange: from.Exchange, Key: from.Key}]++
+}
+
+// lines tells all, the most frequent first. Where there are too many, it tells
+// exchanges without their keys, but always each queue: nothing is left out that
+// somebody could hide behind the rest.
+func (t targetCounts) lines() []string {
+	told, keys := t, map[broker.Target]int{}
+	if len(t) > maxTargets {
+		told = targetCounts{}
+		for to, n := range t {
+			if to.Exchange != "" {
+				to.Key = ""
+			}
+			told[to] += n
+			keys[to]++
+		}
+	}
+	order := slices.SortedFunc(maps.Keys(told), func(a, b broker.Target) int {
+		return cmp.Or(told[b]-told[a], cmp.Compare(a.Exchange, b.Exchange), cmp.Compare(a.Key, b.Key))
+	})
+	lines := make([]string, 0, len(order))
+	for _, to := range order {
+		what := fmt.Sprintf("exchange %q key %q", to.Exchange, to.Key)
+		switch {
+		case to.Exchange == "":
+			what = fmt.Sprintf("queue %q", to.Key)
+		case len(keys) > 0:
+			what = fmt.Sprintf("exchange %q, %s", to.Exchange, english.Count(keys[to], "key"))
+		}
+		lines = append(lines, fmt.Sprintf("%6d to %s", told[to], what))
+	}
+	return lines
+}

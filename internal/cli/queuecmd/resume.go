@@ -1,0 +1,66 @@
+package queuecmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+func NewResume(r *cmdutil.Runtime) *cobra.Command {
+	var place locationFlags
+	var pick selectFlags
+	var rate float64
+	cmd := &cobra.Command{
+		Use:   "resume Q",
+		Short: "End a hold early: move held messages back to Q, with their counts",
+		Args:  oneQueue,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx, q := cmd.Context(), args[0]
+			selection, err := pick.selection()
+			if err != nil {
+				return err
+			}
+			if rate < 0 {
+				return cmdutil.Usagef("--rate must be a number of messages a second, not %v", rate)
+			}
+			defer cmdutil.CatchSIGPIPE()()
+			return r.WithBroker(ctx, false, func(b app.Broker) error {
+				p := triage.Place{Queue: b.HoldPlace(q)}
+				depth, err := place.depthWithConsent(ctx, r, b, p)
+				if err != nil {
+					return err
+				}
+				v := moveRun{Runtime: r, pastVerb: "resumed"}
+				bounds := triage.Bounds{Select: selection, Limit: pick.limit, Window: depth.Messages, Rate: rate}
+				if depth.Messages == 0 && len(selection.IDs) == 0 {
+					return v.finish(triage.Outcome{}, nil)
+				}
+				found, err := countMatching(ctx, r, b, p, &bounds)
+				if err != nil {
+					return err
+				}
+				goal := found.Moved
+				if goal == 0 && len(selection.IDs) > 0 {
+					return v.ensureJSONResult(noSuchMessage(selection))
+				}
+				r.Notef("%s: moving %d of %d held messages back to %s", p.Queue, goal, depth.Messages, q)
+				if err := r.CheckOverflow(ctx, b, &place.management, goal == 0, q); err != nil {
+					return v.ensureJSONResult(err)
+				}
+				if err := r.Confirm(ctx, "Resume %s?", english.Count(goal, "message")); err != nil {
+					return err
+				}
+				outcome, err := triage.Resume(ctx, b, p, q, v.withProgress(bounds, goal))
+				return warnOfLimit(v.finish(outcome, err), pick.limit, outcome.Moved)
+			})
+		},
+	}
+	place.management.AddURL(cmd)
+	pick.add(cmd, 0, "resume at most `N` messages")
+	cmd.Flags().Float64Var(&rate, "rate", 0, "resume at most `N` messages a second; 0 is no limit")
+	cmd.Flags().BoolVar(&place.acceptCharge, "accept-charge", false, "continue even if looking at messages has side effects, such as counting as a delivery")
+	return cmd
+}

@@ -1,0 +1,142 @@
+package queuecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+func NewShow(r *cmdutil.Runtime) *cobra.Command {
+	var place locationFlags
+	var body bool
+	cmd := &cobra.Command{
+		Use:   "show NUMBER | ID | Q ID",
+		Short: "Show everything about one message, from the failure store or from the queue Q",
+		Long: "Show prints everything about one message. NUMBER is its number in the failure store. ID is its id, the\n" +
+			"first 8 characters of that, its message id, or its place as '#1'. Without Q, show needs no broker.",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				return nil
+			}
+			return queueAndID(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				err := place.store.RunE(r, func(ctx context.Context, d *storecmd.Session, _ []string) error {
+					number, err := d.ResolveMessage(ctx, args[0])
+					if err != nil {
+						return err
+					}
+					return d.ShowStored(ctx, number, body)
+				})(cmd, args)
+				if errors.Is(err, storecmd.ErrNotConfigured) {
+					return fmt.Errorf("%w\nwithout a store, %w", err, queueAndID(cmd, args))
+				}
+				return err
+			}
+			return place.withBroker(cmd.Context(), r, func(app.Broker) error {
+				b := place.broker
+				p := place.queueFor(b, args[0])
+				if _, err := place.prepareBrowse(cmd.Context(), r, b, p); err != nil {
+					return err
+				}
+				if stored := b.storedQueues[p.Queue]; stored != nil {
+					return b.store.ShowFrom(cmd.Context(), stored, p, args[1], body)
+				}
+				m, err := triage.Find(cmd.Context(), b, p, args[1])
+				if err != nil {
+					return err
+				}
+				if body {
+					return r.WriteBody(m.Message.Body)
+				}
+				return printMessage(r, m, triage.Detail{Headers: true, Body: true, Text: true}, false)
+			})
+		},
+	}
+	place.add(cmd)
+	cmd.Flags().BoolVar(&body, "body", false, "write only the body: the exact bytes, or escaped text on a terminal")
+	return cmd
+}
+
+// printMessage prints one message in the form that was asked.
+func printMessage(r *cmdutil.Runtime, m *broker.Stored, show triage.Detail, another bool) error {
+	e := triage.NewEntry(m, show)
+	if r.JSON() {
+		return r.EmitJSON(e)
+	}
+	if another {
+		fmt.Fprintln(r.Stdout)
+	}
+	v := render.Details{W: r.Stdout}
+	head := fmt.Sprintf("#%d %s %s", e.Position, render.OrDash(e.ID), reasonLabel(e))
+	fmt.Fprintln(v.W, r.Heading(render.Printable(head)))
+	v.Failure(e, r.Now())
+	if show.Headers {
+		v.Headers(m.Message.Headers)
+	}
+	v.Body(e, show)
+	return nil
+}
+
+func NewPeek(r *cmdutil.Runtime) *cobra.Command {
+	var place locationFlags
+	var pick selectFlags
+	var bytes int
+	cmd := &cobra.Command{
+		Use:   "peek Q",
+		Short: "Show the first parked messages with their bodies; this changes nothing",
+		Args:  oneQueue,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			selection, err := pick.selection()
+			if err != nil {
+				return err
+			}
+			if bytes < 0 {
+				return cmdutil.Usagef("--bytes must be a number of bytes, not %d", bytes)
+			}
+			return place.withBroker(cmd.Context(), r, func(app.Broker) error {
+				b := place.broker
+				p := place.queueFor(b, args[0])
+				depth, err := place.prepareBrowse(cmd.Context(), r, b, p)
+				if err != nil || depth.Messages == 0 {
+					return reportEmptyQueue(r, p, err)
+				}
+				shown := 0
+				outcome, err := triage.List(cmd.Context(), b, p,
+					triage.ListOptions{Select: selection, Limit: pick.limit, Window: depth.Messages, Ambiguous: true},
+					func(m *broker.Stored) error {
+						shown++
+						return printMessage(r, m, triage.Detail{Body: true, Bytes: bytes, Text: true}, shown > 1)
+					})
+				if err != nil {
+					return fmt.Errorf("%s: %w", p.Queue, err)
+				}
+				if !r.JSON() {
+					r.Notef("%d of %d shown", outcome.Moved, depth.Messages)
+				}
+				return nil
+			})
+		},
+	}
+	place.add(cmd)
+	pick.add(cmd, 10, "show at most `N` messages; 0 shows all")
+	cmd.Flags().IntVar(&bytes, "bytes", 1024, "show at most the first `N` bytes of a body; 0 shows all")
+	return cmd
+}
+
+func reportEmptyQueue(r *cmdutil.Runtime, p triage.Place, err error) error {
+	if err == nil && !r.JSON() {
+		r.Notef("nothing waits in %s", p.Queue)
+	}
+	return err
+}

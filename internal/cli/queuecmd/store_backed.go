@@ -1,0 +1,391 @@
+package queuecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// storeBackedBroker is a broker on which the messages that a failure store has taken still seem to wait in
+// their queues, where they can be read but not moved. It alone decides whether a store has the
+// messages of a queue, so that no command takes an emptied queue for good news.
+type storeBackedBroker struct {
+	app.Broker
+	r     *cmdutil.Runtime
+	flags *locationFlags
+
+	store        *storecmd.Session
+	storeErr     error                      // why there is no desk
+	storedQueues map[string]*failures.Place // by queue; nil if its messages are on the broker
+	announced    map[string]bool            // queues of which the person was told
+	retriedOpen  bool                       // longer than a glance
+}
+
+// optionalStoreTimeout is how long a command waits for a database server that it may not need.
+const optionalStoreTimeout = 2 * time.Second
+
+// WithBroker opens the broker, and the failure store if there is one. do gets the broker itself.
+// To read messages wherever they are, it uses f.drained.
+func (f *locationFlags) withBroker(ctx context.Context, r *cmdutil.Runtime, do func(app.Broker) error) error {
+	defer cmdutil.CatchSIGPIPE()()
+	v := &storeBackedBroker{r: r, flags: f, storedQueues: map[string]*failures.Place{}, announced: map[string]bool{}}
+	f.broker = v
+	if !f.noStore {
+		soon, cancel := context.WithTimeout(ctx, optionalStoreTimeout)
+		if at, _ := f.store.Resolve(r); storecmd.IsSQLite(at.URL) {
+			soon = ctx
+		}
+		v.store, v.storeErr = f.store.Open(soon, r)
+		cancel()
+	}
+	err := r.WithBroker(ctx, f.shared, func(b app.Broker) error {
+		v.Broker = b
+		if url, vhost, err := f.management.Address(r, r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)); err == nil { // whoever needs the API reports it
+			app.FollowExpiries(b, url, vhost)
+		}
+		return do(b)
+	})
+	if v.store == nil {
+		return err
+	}
+	v.store.Close()
+	if v.Broker == nil {
+		err = fmt.Errorf("%w\nthe failure store can be read without a broker: %s", err, v.store.Command("groups", ""))
+	}
+	return err
+}
+
+func (v *storeBackedBroker) isMarkedDrained(ctx context.Context, queue string) bool {
+	drainer, can := v.Broker.(broker.Drainer)
+	if !can {
+		return false
+	}
+	marked, err := drainer.Drained(ctx, queue)
+	switch {
+	case err == nil, cmdutil.IsAny(err, broker.ErrMissing, broker.ErrUnsupported, broker.ErrConfig, broker.ErrUnreachable, broker.ErrCredentials, context.Canceled):
+	case cmdutil.IsAny(err, broker.ErrPermission) && v.flags.discovered != nil: // the queue of another team, which nobody has named
+	default:
+		v.r.Warnf("cannot tell whether a failure store has taken messages of %s: %v", queue, err)
+	}
+	return marked
+}
+
+// locate returns the place in the store that has the messages of a queue, or nil if the broker has
+// them. If they are in a store that cannot be read, it returns an error that says so.
+func (v *storeBackedBroker) locate(ctx context.Context, queue string) (*failures.Place, error) {
+	if p, known := v.storedQueues[queue]; known {
+		return p, nil
+	}
+	marked, taken := v.isMarkedDrained(ctx, queue), "a failure store has taken the messages of "+queue
+	if marked && v.flags.noStore {
+		v.r.Warnf("%s, and --no-store leaves them out", taken)
+		marked = false
+	}
+	if marked && v.store == nil && !v.retriedOpen { // now it is worth a longer wait
+		v.retriedOpen = true
+		v.store, v.storeErr = v.flags.store.Open(ctx, v.r)
+	}
+	found := slices.DeleteFunc(v.storeQueues(marked), func(p failures.Place) bool { return p.Queue != queue })
+	switch {
+	case len(found) == 1:
+		v.storedQueues[queue] = &found[0]
+		v.warnIfUnmarked(found[0], marked)
+	case len(found) > 1:
+		return nil, cmdutil.Usagef("%s, on %d brokers. Name one of them: %s", taken, len(found), v.store.Command("messages", storecmd.QueueFilter(&found[0])))
+	case !marked:
+		v.storedQueues[queue] = nil
+	case v.store != nil:
+		return nil, cmdutil.Incomplete(taken + ", but this store does not know that queue: " + storecmd.ConfigureStoreHint)
+	case errors.Is(v.storeErr, storecmd.ErrNotConfigured):
+		return nil, cmdutil.Incomplete(taken + ": " + storecmd.ConfigureStoreHint)
+	default:
+		return nil, fmt.Errorf("%s, and cannot be read: check HOLDFAST_STORE (or --store): %w", taken, v.storeErr)
+	}
+	return v.storedQueues[queue], nil
+}
+
+// warnIfUnmarked warns if only the name of a queue connects it with the store. Staging has the same names as production.
+func (v *storeBackedBroker) warnIfUnmarked(p failures.Place, marked bool) {
+	if !marked && v.store.Snapshot.WaitingIn(p) > 0 {
+		v.r.Warnf("this broker does not show that a store drains %s. The stored messages are from %q, which may be another broker or virtual host; "+
+			"--no-store works on this one", p.Queue, p.Broker)
+	}
+}
+
+// storeQueues returns the places of the store. Those that it has given back, or that serve refuses, only count with all.
+func (v *storeBackedBroker) storeQueues(all bool) []failures.Place {
+	if v.store == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(v.store.Snapshot.Places), func(p failures.Place) bool {
+		return !all && (!p.Drained || app.Refused(p)) && v.store.Snapshot.WaitingIn(p) == 0 && (v.store.Snapshot.Served || v.store.Snapshot.Books.Unread == 0)
+	})
+}
+
+// addStoreQueues adds the places of the store to the queues that a broker lists. There, a dead-letter
+// queue that is drained looks like any queue with a consumer.
+func (v *storeBackedBroker) addStoreQueues(all []app.Waiting) []app.Waiting {
+	for _, p := range v.storeQueues(false) {
+		if !slices.ContainsFunc(all, func(w app.Waiting) bool { return w.Queue == p.Queue }) {
+			all = append(all, app.Waiting{Queue: p.Queue, Role: doctor.RoleParked})
+		}
+	}
+	return all
+}
+
+// warnIfGroupInStore is for a command whose --group has found nothing. The flag goes by the error's text,
+// so it does not know the groups that were split or joined in the store.
+func (v *storeBackedBroker) warnIfGroupInStore(ctx context.Context, groups []string) (found bool) {
+	if v.store == nil {
+		return false
+	}
+	for _, id := range groups {
+		f := failures.Filter("").And("group", id)
+		if n, err := v.store.Messages.Count(ctx, f); err == nil && n.N > 0 {
+			v.r.Warnf("the failure store has %s in group %s: %s", english.Amount(n.N, "waiting message"), id, v.store.Command("messages", f))
+			found = true
+		}
+	}
+	return found
+}
+
+// Depth counts the messages of a queue wherever they wait.
+func (v *storeBackedBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+	depth, failed := v.Broker.Depth(ctx, queue)
+	if cmdutil.IsAny(failed, broker.ErrUnreachable, broker.ErrCredentials) && v.store == nil {
+		return depth, failed
+	}
+	p, err := v.locate(ctx, queue)
+	if err != nil {
+		return depth, &takenError{err}
+	}
+	if p == nil {
+		return depth, failed
+	}
+	waiting := v.store.Snapshot.WaitingIn(*p)
+	if !v.announced[queue] {
+		if len(v.announced) == 0 {
+			v.store.WarnIfIncomplete()
+		}
+		v.announced[queue] = true
+		v.announceStored(p, waiting, depth.Messages)
+	}
+	return broker.Depth{Messages: int(waiting)}, v.checkIngestPending(p, waiting, depth.Messages)
+}
+
+func (v *storeBackedBroker) announceStored(p *failures.Place, waiting int64, left int) {
+	if waiting > 0 || v.flags.discovered == nil {
+		v.r.Notef("%s: its messages are in the failure store", p.Queue)
+	}
+	if left > 0 {
+		v.r.Warnf("%s: this leaves out %s that the store has not taken yet; --no-store works on those", p.Queue, english.Count(left, "message"))
+		v.flags.incomplete = true
+	}
+}
+
+// checkIngestPending is an error where a count of zero would be a lie.
+func (v *storeBackedBroker) checkIngestPending(p *failures.Place, waiting int64, left int) error {
+	if waiting == 0 && left > 0 && app.Refused(*p) {
+		return &takenError{cmdutil.Incomplete("serve refuses " + p.Queue + ", which seems to have live work: --no-store works on its messages")}
+	}
+	books := v.store.Snapshot.Books // they do not say where unread messages came from
+	if waiting == 0 && (left > 0 || books.Unread > 0 && (v.flags.discovered == nil || books.States[failures.Waiting] == 0)) {
+		return &takenError{cmdutil.Incomplete("messages of " + p.Queue + " may be on their way into the failure store: run the same command again")}
+	}
+	return nil
+}
+
+// takenError says where the messages of a queue are. It names the queue itself.
+type takenError struct{ error }
+
+func (e *takenError) Unwrap() error { return e.error }
+
+func isInStoreError(err error) bool {
+	_, taken := errors.AsType[*takenError](err)
+	return taken
+}
+
+var errStopScan = errors.New("enough messages")
+
+// Sift reads the messages of a queue wherever they wait. The place of a stored message is its number.
+func (v *storeBackedBroker) Sift(
+	ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
+) (sum broker.Sifted, err error) {
+	p, err := v.locate(ctx, queue)
+	if err != nil {
+		return sum, err
+	}
+	if p == nil {
+		return v.Broker.Sift(ctx, queue, o, pick)
+	}
+	err = v.store.Messages.Each(ctx, storecmd.QueueFilter(p), func(number int64, m *broker.Stored) error {
+		if m.Queue != queue && m.Queue != "" { // the name has a wildcard
+			return nil
+		}
+		m.Position = int(number) - 1
+		sum.Seen, sum.Kept = sum.Seen+1, sum.Kept+1
+		switch a, err := pick(ctx, m); {
+		case err != nil:
+			return err
+		case a.Verb != broker.VerbKeep && a.Verb != broker.VerbStop:
+			return cmdutil.Usagef("only a plan can move messages of the failure store: see holdfast plan")
+		case a.Verb == broker.VerbStop || sum.Seen == o.Limit:
+			return errStopScan
+		}
+		return nil
+	})
+	if errors.Is(err, errStopScan) {
+		err = nil
+	}
+	return sum, err
+}
+
+// moveRequest is what a verb that moves messages was asked to do.
+type moveRequest struct {
+	queues          []string
+	selector        selectFlags
+	namedQueuesOnly bool     // it would refuse the messages of other queues than the named ones
+	planArgs        []string // of the plan that does the same
+	noPlanReason    string   // why no plan does
+}
+
+// redirectToPlan returns nil if a verb may go on at the broker. If a failure store has its messages, the
+// error names the plan that does the same.
+func (v *storeBackedBroker) redirectToPlan(ctx context.Context, w moveRequest) error {
+	selection, err := w.selector.selection()
+	if err != nil {
+		return err
+	}
+	named := len(w.queues) > 0 || v.flags.from != ""
+	places, others, err := v.queuesInStore(ctx, w.queues, named)
+	if err != nil || len(places) == 0 {
+		return err
+	}
+	numbers, err := v.selectedNumbers(ctx, places, selection, w)
+	if err != nil || len(numbers) == 0 && !named {
+		return err
+	}
+	text := "nothing was done: only a plan moves messages of the failure store.\n" + v.suggestEquivalentPlan(ctx, places, numbers, w)
+	if others {
+		text += "\nfor messages that are still in a queue, run your command with --no-store"
+	}
+	return cmdutil.Incomplete(text)
+}
+
+// queuesInStore returns the places of a verb that are in the store, and whether it has others.
+func (v *storeBackedBroker) queuesInStore(ctx context.Context, queues []string, named bool) (places []triage.Place, others bool, err error) {
+	stands := v.flags.namedTargets(v, queues)
+	if len(queues) == 0 {
+		waiting, err := v.flags.discoverQueues(ctx, v.r)
+		if err != nil {
+			return nil, false, err
+		}
+		for _, w := range waiting {
+			stands = append(stands, targetQueue{Place: triage.Place{Queue: w.Queue}})
+		}
+	}
+	for _, at := range stands {
+		switch p, err := v.locate(ctx, at.Queue); {
+		case err != nil && named:
+			return nil, false, err
+		case err != nil: // another team's store does not keep people from their own queues
+			v.r.Warnf("%v", err)
+			v.flags.incomplete = true
+		case p == nil:
+			others = true
+		default:
+			places = append(places, at.Place)
+		}
+	}
+	return places, others, nil
+}
+
+// selectedNumbers returns the stored messages that a verb would have picked, in order.
+func (v *storeBackedBroker) selectedNumbers(ctx context.Context, places []triage.Place, s triage.Selection, w moveRequest) (numbers []int64, err error) {
+	for _, p := range places {
+		outcome, err := triage.List(ctx, v, p, triage.ListOptions{Select: s, Limit: w.selector.limit}, func(m *broker.Stored) error {
+			if !w.namedQueuesOnly || slices.Contains(w.queues, triage.Source(m)) {
+				numbers = append(numbers, int64(m.Position)+1)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		if outcome.Refused > 0 { // the plan would have the first with that id, which may be the wrong one
+			return nil, ambiguousIDError("done", p.Queue)
+		}
+	}
+	slices.Sort(numbers)
+	return numbers[:capAtLimit(len(numbers), w.selector.limit)], nil
+}
+
+// maxSuggestedNumbers is how many messages a suggested command names one by one.
+const maxSuggestedNumbers = 100
+
+// suggestEquivalentPlan names the plan for exactly these messages. Filters and flags differ in many small
+// ways, so it tries a filter out before it suggests it.
+func (v *storeBackedBroker) suggestEquivalentPlan(ctx context.Context, places []triage.Place, numbers []int64, w moveRequest) string {
+	d, within := v.store, failures.Filter("")
+	for _, p := range places {
+		within = within.And("place", p.Queue)
+	}
+	switch {
+	case w.noPlanReason != "":
+		return w.noPlanReason
+	case len(numbers) == 0:
+		return "no waiting message fits. To see what the store has: " + d.Command("messages", within.And("state", "all"))
+	}
+	same := fmt.Sprintf("this plans the same for %s: ", english.Count(len(numbers), "message"))
+	var own []string // a plan believes an unproven origin only if its filter names that queue
+	if w.namedQueuesOnly {
+		own = w.queues
+	}
+	if len(numbers) > 1 {
+		guess := w.selector.approximateFilter(within)
+		for _, f := range []failures.Filter{storecmd.AndAnyOf(guess, "queue", own...), storecmd.AndAnyOf(guess, "queue", w.queues...)} {
+			if f = f.Pinned(d.Snapshot.At, slices.Max(numbers)); d.SelectsExactly(ctx, f, numbers) {
+				return same + d.PlanCommand(f, w.planArgs...)
+			}
+		}
+	}
+	if len(numbers) <= maxSuggestedNumbers {
+		return same + d.PlanCommand(storecmd.AndAnyOf(storecmd.NumberFilter(numbers...), "queue", own...), w.planArgs...)
+	}
+	return fmt.Sprintf("no filter selects exactly these %d messages. Take them with --limit %d at a time, or add words to this search: %s",
+		len(numbers), maxSuggestedNumbers, d.Command("messages", within))
+}
+
+// approximateFilter adds what comes closest to the flags.
+func (f *selectFlags) approximateFilter(to failures.Filter) failures.Filter {
+	to = storecmd.AndAnyOf(storecmd.AndAnyOf(storecmd.AndAnyOf(to, "reason", f.reasons...), "group", f.groups...), "", f.errorText)
+	if len(f.keys) == 1 && !strings.ContainsAny(f.keys[0], "*?") {
+		to = to.And("key", f.keys[0])
+	}
+	return storecmd.AndAnyOf(storecmd.AndAnyOf(to, "before", render.UnlessZero("", f.older)), "since", render.UnlessZero("", f.newer))
+}
+
+// logExport tells the audit log which stored messages are about to leave.
+func (v *storeBackedBroker) logExport(ctx context.Context, steps []moveStep) error {
+	for _, s := range steps {
+		if p := v.storedQueues[s.Queue]; p != nil && s.expected > 0 {
+			if err := v.store.Messages.LogExport(ctx, storecmd.QueueFilter(p), int64(s.expected), v.r.AuditAction("")); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,145 @@
+package render
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// Details writes the lines of one message.
+type Details struct{ W io.Writer }
+
+func (v *Details) Field(name, value string) {
+	if value != "" {
+		fmt.Fprintf(v.W, "  %-12s %s\n", name, Printable(truncateLongValue(value)))
+	}
+}
+
+// truncateLongValue keeps one huge text from pushing all else off the screen.
+func truncateLongValue(text string) string {
+	const most = 16 << 10
+	if len(text) <= most {
+		return text
+	}
+	return fmt.Sprintf("%s… (%d bytes; --output json has all)", strings.ToValidUTF8(text[:most], ""), len(text))
+}
+
+func (v *Details) Lines(name, text string) {
+	if text == "" {
+		return
+	}
+	first, rest, many := strings.Cut(text, "\n")
+	v.Field(name, strings.TrimRight(first, "\r"))
+	if many {
+		fmt.Fprint(v.W, PrintableBody([]byte(truncateLongValue(rest)), strings.Repeat(" ", 15)))
+	}
+}
+
+func (v *Details) Time(name string, t, now time.Time) {
+	if !t.IsZero() {
+		v.Field(name, fmt.Sprintf("%s (%s ago)", Timestamp(t), Age(t, now)))
+	}
+}
+
+func (v *Details) Failure(e triage.Entry, now time.Time) {
+	v.Field("group", e.Group)
+	v.Field("given up by", e.Library)
+	v.Field("task", e.Task)
+	switch {
+	case e.Attempt == 0: // nobody has counted
+	case e.Library != "" || e.ID == "":
+		v.Field("counts", fmt.Sprintf("attempt %d", e.Attempt))
+	default:
+		v.Field("counts", fmt.Sprintf("attempt %d, lap %d, crashes %d", e.Attempt, e.Lap, e.Crashes))
+	}
+	if !e.FailedAt.IsZero() {
+		v.Field("failed", fmt.Sprintf("%s (%s ago)", Timestamp(e.FailedAt), Age(e.FailedAt, now)))
+	}
+	if !e.FirstFailedAt.IsZero() && !e.FirstFailedAt.Equal(e.FailedAt) {
+		v.Field("first", Timestamp(e.FirstFailedAt))
+	}
+	v.Field("deleted by", e.DeletedBy)
+	v.Field("host", e.Host)
+	v.Field("release", e.Release)
+	v.origin(e)
+	v.Field("type", e.ErrorType)
+	v.Lines("error", e.Error)
+	v.Lines("cause", e.Cause)
+	if e.Failures > 1 {
+		v.Field("failures", fmt.Sprint(e.Failures))
+		v.Lines("first error", e.FirstError)
+	}
+	v.Field("capture", e.CaptureError)
+	for _, d := range e.Deaths {
+		v.Field("death", fmt.Sprintf("%s from queue %q, %d times, last %s; exchange %q key %q",
+			d.Reason, d.Queue, d.Count, Timestamp(d.Time), d.Exchange, strings.Join(d.Keys, ", ")))
+	}
+	if e.Replays > 0 {
+		v.Field("replayed", fmt.Sprintf("%s, last as %s", english.Count(int(e.Replays), "time"), OrDash(e.ReplayID)))
+	}
+	v.Field("message id", e.MessageID)
+	v.Field("reply to", e.ReplyTo)
+	v.Field("correlation", e.CorrelationID)
+	v.Field("type", e.MessageType)
+	v.Field("app", e.AppID)
+	if !e.Timestamp.IsZero() {
+		v.Field("published", Timestamp(e.Timestamp))
+	}
+}
+
+func (v *Details) origin(e triage.Entry) {
+	text := fmt.Sprintf("exchange %q key %q", e.Exchange, e.Key)
+	if e.OriginKnown {
+		text += fmt.Sprintf(" queue %q", e.OriginQueue)
+	}
+	switch {
+	case e.QueueHearsay && e.OriginKnown:
+		text += " (its producer may have chosen that, even the queue)"
+	case e.OriginHearsay:
+		text += " (its producer may have chosen that)"
+	case !e.OriginKnown:
+		text += " (as it came here: nothing says where it was first published)"
+	}
+	v.Field("origin", text)
+}
+
+func (v *Details) Headers(headers map[string]any) {
+	if len(headers) == 0 {
+		return
+	}
+	fmt.Fprintln(v.W, "  headers")
+	for _, name := range slices.Sorted(maps.Keys(headers)) {
+		fmt.Fprintf(v.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(triage.Text(headers[name]))))
+	}
+}
+
+func (v *Details) Body(e triage.Entry, show triage.Detail) {
+	if !show.Body {
+		return
+	}
+	about := []string{english.Count(e.Size, "byte")}
+	for _, s := range []string{e.ContentType, e.ContentEncoding} {
+		if s != "" {
+			about = append(about, s)
+		}
+	}
+	if e.BodyCut {
+		about = append(about, fmt.Sprintf("the first %d here", len(e.Body)))
+	}
+	v.Field("body", strings.Join(about, ", "))
+	fmt.Fprint(v.W, PrintableBody(bodyOf(e), "    "))
+}
+
+// bodyOf prefers the text, which ends on a whole character.
+func bodyOf(e triage.Entry) []byte {
+	if e.BodyText != "" {
+		return []byte(e.BodyText)
+	}
+	return e.Body
+}

@@ -1,0 +1,2 @@
+// Package render formats text, tables and message details for a terminal.
+package render

@@ -1,0 +1,119 @@
+package render
+
+import (
+	"cmp"
+	"encoding/hex"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/rivo/uniseg"
+
+	"github.com/holdfast-mq/holdfast/internal/english"
+)
+
+// Printable makes text of strangers safe for a terminal: control characters,
+// escape sequences, characters that turn the writing direction round and bytes
+// that are no text become visible escapes. One line stays one line.
+func Printable(s string) string {
+	if isPrintable(s) {
+		return s
+	}
+	var b strings.Builder
+	for len(s) > 0 {
+		r, n := utf8.DecodeRuneInString(s)
+		switch {
+		case r == utf8.RuneError && n == 1:
+			fmt.Fprintf(&b, `\x%02x`, s[0])
+		case unicode.IsPrint(r):
+			b.WriteRune(r)
+		case r == '\n':
+			b.WriteString(`\n`)
+		case r == '\t':
+			b.WriteString(`\t`)
+		case r < utf8.RuneSelf:
+			fmt.Fprintf(&b, `\x%02x`, r)
+		case r <= 0xffff:
+			fmt.Fprintf(&b, `\u%04x`, r)
+		default:
+			fmt.Fprintf(&b, `\U%08x`, r)
+		}
+		s = s[n:]
+	}
+	return b.String()
+}
+
+func isPrintable(s string) bool {
+	return utf8.ValidString(s) && strings.IndexFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) < 0
+}
+
+// PrintableBody shows a body: text line by line, anything else as a hex dump.
+func PrintableBody(body []byte, indent string) string {
+	if len(body) == 0 {
+		return indent + "(empty)\n"
+	}
+	text := string(body)
+	if !utf8.Valid(body) || strings.ContainsRune(text, 0) {
+		text = hex.Dump(body)
+	}
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		line = strings.TrimRight(line, "\r\n")
+		b.WriteString(indent + Printable(strings.ReplaceAll(line, "\t", "    ")) + "\n")
+	}
+	return b.String()
+}
+
+// FirstLine is the beginning of a text that may have many lines.
+func FirstLine(s string) string {
+	line, _, _ := strings.Cut(strings.TrimSpace(s), "\n")
+	return Printable(strings.TrimRight(line, "\r"))
+}
+
+// Truncate shortens s to width columns; 0 is no limit.
+func Truncate(s string, width int) string {
+	if width <= 0 || uniseg.StringWidth(s) <= width {
+		return s
+	}
+	var b strings.Builder
+	used := 0
+	for g := uniseg.NewGraphemes(s); g.Next(); {
+		if used+g.Width() > width-1 {
+			break
+		}
+		used += g.Width()
+		b.WriteString(g.Str())
+	}
+	return b.String() + "…"
+}
+
+func Pad(s string, width int) string {
+	return s + strings.Repeat(" ", max(width-uniseg.StringWidth(s), 0))
+}
+
+// Timestamp is a time as everything here writes it.
+func Timestamp(t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return t.UTC().Format(time.RFC3339)
+}
+
+// Age is how long ago t was, in one unit.
+func Age(t, now time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return english.Age(now.Sub(t))
+}
+
+func OrDash(s string) string { return cmp.Or(s, "-") }
+
+func UnlessZero[T comparable](prefix string, v T) string {
+	if v == *new(T) {
+		return ""
+	}
+	return prefix + fmt.Sprint(v)
+}

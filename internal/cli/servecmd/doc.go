@@ -1,0 +1,2 @@
+// Package servecmd implements holdfast serve and health.
+package servecmd

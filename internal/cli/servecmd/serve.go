@@ -1,0 +1,237 @@
+package servecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/console"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
+)
+
+const (
+	defaultServeAddress = "127.0.0.1:9464"
+	defaultServeEvery   = 30 * time.Second
+	minServeEvery       = time.Second
+	maxServeEvery       = time.Hour
+
+	// headBrowseTimeout is for the heads of parked queues, which are looked at after all else.
+	headBrowseTimeout = 15 * time.Second
+)
+
+type serveFlags struct {
+	address     string
+	console     string
+	allowRemote bool
+	every       time.Duration
+	checkOnly   bool
+	config      daemon.ConfigFlags
+	monitor     monitorFlags
+	log         daemon.LogFlags
+}
+
+func NewServe(r *cmdutil.Runtime) *cobra.Command {
+	var f serveFlags
+	cmd := &cobra.Command{
+		Use:   "serve",
+		Short: "Run the failure store and its web console, and serve metrics, health and findings",
+		Long: "With --config or --ingest, serve moves the failed messages of the queues that you name into a\n" +
+			"database, groups them and carries out plans. If you configure nothing at all, it uses SQLite and\n" +
+			"an embedded broker in ./holdfast-data. Otherwise it only watches.\n\n" +
+			"In every mode it runs the checks of holdfast doctor at regular intervals. It can also look at a\n" +
+			"database and a Prometheus. It serves the last result:\n\n" +
+			"  /metrics       for Prometheus: queues by role, parked ages, alarms, findings by check\n" +
+			"  /findings      the doctor's last report, as JSON\n" +
+			"  /health/live   200 while serve itself works\n" +
+			"  /health/ready  200 while it can look at the broker and the store works; /health is the same\n\n" +
+			"If the broker is down, holdfast_broker_up is 0 and serve keeps trying. These paths have no\n" +
+			"authentication, so it listens only on this machine, unless you pass --allow-remote.\n\n" +
+			"With a failure store, it also serves the web console at /. On any address but localhost, the\n" +
+			"console needs tokens, OpenID Connect or a proxy in the file: see docs/console.md.\n\n" +
+			"The first SIGINT or SIGTERM stops it gracefully, the second at once.",
+		Example: "  holdfast serve\n  holdfast serve --ingest orders --store sqlite:failures.db\n  holdfast serve --config serve.yaml --check\n" +
+			"  holdfast serve --prometheus http://prometheus:9090 --listen 127.0.0.1:9500",
+		Args: cmdutil.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), r) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.address, "listen", defaultServeAddress, "serve on this `ADDRESS`; $HOLDFAST_LISTEN replaces the default")
+	flags.StringVar(&f.console, "console", "", "serve the web console on this `ADDRESS`, or off; default beside /metrics")
+	flags.BoolVar(&f.allowRemote, "allow-remote", false, "listen on an address that other machines can reach; there is no authentication, and responses reveal queue names")
+	flags.DurationVar(&f.every, "every", defaultServeEvery, "how often to look: 1s to 1h")
+	flags.StringArrayVar(&f.config.Ingest, "ingest", nil, "move the parked messages of this source `QUEUE` into the failure store (repeatable)")
+	flags.BoolVar(&f.checkOnly, "check", false, "check the configuration and connect to everything that it names, then exit; changes nothing")
+	f.config.AddFile(cmd)
+	f.monitor.add(cmd)
+	f.log.Add(cmd)
+	return cmd
+}
+
+func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
+	logger, mistakes := f.log.Logger(r)
+	mistakes = errors.Join(mistakes, f.checkTimes(), f.checkAddress())
+	if f.config.IsSet(r) || !f.monitor.isSet(r) {
+		k, err := f.config.Load(r, f.monitor.store, f.monitor.management.URL)
+		if err == nil {
+			err = f.checkConsole(&k.Config.Console.Access)
+		}
+		if err := errors.Join(mistakes, err); err != nil {
+			return err
+		}
+		defer k.Close()
+		return f.runWithStore(ctx, r, k, logger)
+	}
+	cfg, err := f.monitor.config(r)
+	if f.console != "" && f.console != consoleOff {
+		err = errors.Join(err, cmdutil.Usagef("the console shows a failure store: pass --ingest or --config"))
+	}
+	if err := errors.Join(mistakes, err); err != nil {
+		return err
+	}
+	logger.Info("holdfast: only watching; pass --ingest or --config to run a failure store")
+	if f.checkOnly {
+		return daemon.ReportCheck(r, app.Reach(ctx, cfg))
+	}
+	return f.serve(ctx, r, cfg, nil, nil, logger)
+}
+
+func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, k *app.Keeper, logger *slog.Logger) error {
+	cfg := f.monitor.configWithStore(r, k.Config)
+	if f.checkOnly {
+		return daemon.ReportCheck(r, errors.Join(k.Check(ctx, cfg.Timeout, r.Notef), app.Reach(ctx, f.monitor.baseConfig(r))))
+	}
+	server, err := k.Server(ctx, logger)
+	if err != nil {
+		return err
+	}
+	if strings.HasPrefix(cfg.Broker.URL, app.LocalBroker+"?") && cfg.Store.URL == app.LocalStore {
+		logger.Info("holdfast: using SQLite and the embedded broker; other commands in this folder reach them with these variables",
+			"HOLDFAST_STORE", app.LocalStore, "HOLDFAST_BROKER", app.LocalBroker)
+	}
+	return f.serve(ctx, r, cfg, k, server, logger)
+}
+
+// serve also runs the keeper's server, if there is one.
+func (f *serveFlags) serve(ctx context.Context, r *cmdutil.Runtime, cfg app.GatherConfig, k *app.Keeper, server *failures.Server, logger *slog.Logger) error {
+	m, err := daemon.NewMetrics()
+	if err != nil {
+		return err
+	}
+	defer m.Shutdown()
+	lookout := app.LookoutConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg)}
+	var work []func(context.Context) error
+	if server != nil {
+		lookout.Trouble, work = server.Trouble, append(work, server.Run)
+	}
+	if cfg.Broker.URL != "" {
+		heads, err := r.Open(ctx, cfg.Broker)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = heads.Close() }()
+		lookout.Heads, lookout.VHost = heads, app.VHostOf(cfg.Broker.URL)
+	}
+	if cfg.Store.URL != "" {
+		s := &app.LateStore{Open: func(ctx context.Context) (app.Store, error) { return r.OpenStore(ctx, cfg.Store) }}
+		defer s.Close()
+		m.WatchTables(s)
+		m.WatchStore(s.Failures, lookout.Trouble)
+	}
+	l := app.NewLookout(lookout)
+	m.WatchBroker(l.Look)
+	var pages http.Handler
+	if k != nil && f.console != consoleOff {
+		if pages, err = k.Console(ctx, l, r.LocalUserName(), logger); err != nil {
+			return err
+		}
+	}
+	stop, err := f.listen(l.Handler(m.Endpoint), pages, logger)
+	var refused *os.SyscallError
+	if errors.As(err, &refused) && !errors.Is(err, os.ErrPermission) {
+		// A port can become free, and an address can appear late in a boot. After a usageError, systemd would not try again.
+		return err
+	}
+	if err != nil {
+		return cmdutil.AsUsage(err)
+	}
+	defer stop()
+	return daemon.RunUntilOneEnds(ctx, append(work, l.Run))
+}
+
+const consoleOff = "off"
+
+// listen serves the console's pages, if there are any, beside the rest or on an address of their own.
+func (f *serveFlags) listen(rest *http.ServeMux, pages http.Handler, logger *slog.Logger) (stop func(), err error) {
+	if pages != nil && f.console == "" {
+		rest.Handle("/", pages)
+	}
+	web, err := daemon.StartServer("--listen", "/health and /metrics", f.address, rest, logger)
+	if err != nil || pages == nil {
+		return web.Stop, err
+	}
+	if f.console == "" {
+		logger.Info("holdfast: open the console in your browser", "url", web.URL)
+		return web.Stop, nil
+	}
+	own, err := daemon.StartServer("--console", "the console", f.console, pages, logger)
+	if err != nil {
+		web.Stop()
+		return nil, err
+	}
+	return func() {
+		own.Stop()
+		web.Stop()
+	}, nil
+}
+
+func (f *serveFlags) checkConsole(access *console.Access) error {
+	at := cmp.Or(f.console, f.address)
+	if at == consoleOff || f.console == "" && !f.allowRemote { // checkAddress has seen to that one
+		return nil
+	}
+	host, _, err := net.SplitHostPort(at)
+	if err != nil {
+		return cmdutil.Usagef("the console needs an address with a port, such as 127.0.0.1:8080, not %q", at)
+	}
+	if !address.Loopback(host) && !access.Guarded() {
+		return cmdutil.Usagef("other machines could reach the console at %s, and it has no login. Configure console.tokens, console.oidc or "+
+			"console.proxy in the file (see docs/console.md), or pass --console 127.0.0.1:8080 or --console off", at)
+	}
+	return nil
+}
+
+func (f *serveFlags) checkTimes() (err error) {
+	if f.every < minServeEvery || f.every > maxServeEvery {
+		err = cmdutil.Usagef("--every must be %v to %v, not %v", minServeEvery, maxServeEvery, f.every)
+	}
+	if f.monitor.timeout <= 0 {
+		return errors.Join(err, cmdutil.Usagef("--timeout must be the time for one look, not %v", f.monitor.timeout))
+	}
+	return err
+}
+
+func (f *serveFlags) checkAddress() error {
+	if f.allowRemote {
+		return nil
+	}
+	host, _, err := net.SplitHostPort(f.address)
+	if err != nil {
+		return cmdutil.Usagef("--listen must be an address with a port, such as %s, not %q", defaultServeAddress, f.address)
+	}
+	if !address.Loopback(host) {
+		return cmdutil.Usagef("--listen %s can be reached from other machines, and there is no authentication: give a loopback address, such as %s, or --allow-remote", f.address, defaultServeAddress)
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package servecmd
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+)
+
+// monitorFlags say what serve looks at.
+type monitorFlags struct {
+	management cmdutil.ManagementFlags
+	store      cmdutil.StoreFlags
+	prometheus string
+	queues     []string
+	timeout    time.Duration
+}
+
+func (f *monitorFlags) add(cmd *cobra.Command) {
+	f.management.Add(cmd)
+	f.store.Add(cmd)
+	cmdutil.AddTimeout(cmd, &f.timeout)
+	flags := cmd.Flags()
+	flags.StringVar(&f.prometheus, "prometheus", "", "also look at the Prometheus at this `URL`; default $HOLDFAST_PROMETHEUS")
+	flags.StringArrayVar(&f.queues, "queue", nil, "a queue that a service consumes (repeatable): also check the service's permissions; on brokers other than RabbitMQ, the queue to look at")
+}
+
+// config reads what to look at: a broker, a management API, or both. A database
+// is looked at where one is named.
+func (f *monitorFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
+	cfg := f.baseConfig(r)
+	broker, none := r.BrokerConfig(false)
+	var err error
+	if cfg.Management, cfg.VHost, err = f.management.Address(r, broker.URL); err != nil {
+		return cfg, err
+	}
+	if cfg.Management == "" && none != nil {
+		return cfg, none
+	}
+	cfg.Broker = broker
+	cfg.Broker.Namespace, cfg.Broker.Name = r.Namespace, "holdfast serve"
+	if store, err := f.store.Config(r); err == nil {
+		cfg.Store = store
+	}
+	return cfg, nil
+}
+
+// isSet reports whether anything is named to look at.
+func (f *monitorFlags) isSet(r *cmdutil.Runtime) bool {
+	return r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)+r.FlagOrEnv(f.management.URL, cmdutil.ManagementVariables)+
+		r.FlagOrEnv(f.store.URL, cmdutil.StoreVariables)+r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables) != ""
+}
+
+// configWithStore returns what to look at beside a failure store.
+func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, c *app.ServeConfig) app.GatherConfig {
+	b, cfg := c.Watched(), f.baseConfig(r)
+	cfg.Broker, cfg.Management, cfg.Store, cfg.Keeps = b.Config, b.Management, c.Store, true
+	cfg.Service.Queues = slices.Compact(slices.Sorted(slices.Values(append(b.Surveyed(), f.queues...))))
+	if !f.management.AllVHosts {
+		cfg.VHost = app.VHostOf(b.Config.URL)
+	}
+	return cfg
+}
+
+func (f *monitorFlags) baseConfig(r *cmdutil.Runtime) app.GatherConfig {
+	return app.GatherConfig{
+		Prometheus: r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables), Service: app.ServiceConfig{Queues: f.queues},
+		Open: r.Open, OpenStore: r.OpenStore, Timeout: f.timeout,
+	}
+}
+
+// newGatherFunc makes the look of a lookout of what cfg names.
+func newGatherFunc(cfg app.GatherConfig) func(context.Context, *management.Snapshot) (*doctor.Facts, error) {
+	return func(ctx context.Context, before *management.Snapshot) (*doctor.Facts, error) {
+		cfg := cfg
+		cfg.Before = before
+		return app.Gather(ctx, cfg)
+	}
+}

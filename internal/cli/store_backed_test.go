@@ -1,0 +1,136 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+)
+
+func TestDrained_queues_are_read_from_the_store(t *testing.T) {
+	o := newStoreFixture(t)
+	o.storeUsualFailures()
+	o.park("orders.dlq", "on-the-broker", nil)
+	o.runLine("parked", cmdutil.ExitOK, "5 messages", "holdfast groups")
+	o.runLine("parked orders --field odd=1", cmdutil.ExitOK, "2 messages", "its messages are in the failure store")
+	o.runLine("peek orders --limit 1", cmdutil.ExitOK, "ORD-1", "1 of 4 shown")
+	o.runLine("export orders --error file", cmdutil.ExitOK, "c0000004", "exported 1 message")
+	o.runLine("audit --output json --limit 1", cmdutil.ExitOK, `"action":"export started","count":1`)
+	o.runLine("replay --group "+broker.Fingerprint("bank down"), cmdutil.ExitOK, "replayed 1")
+	o.vars["HOLDFAST_BROKER"] = "nats://h" // which cannot list its queues
+	o.runLine("parked", cmdutil.ExitOK, "4 messages", "only the queues of the failure store")
+	o.runLine("replay --group "+broker.Fingerprint("elsewhere"), cmdutil.ExitIncomplete)
+}
+
+func TestDrained_queues_never_seem_empty(t *testing.T) {
+	o := newStoreFixture(t)
+	bank, _ := o.storeUsualFailures()
+	other := storeFixtureAt(t, filepath.Join(t.TempDir(), "other.db")).vars["HOLDFAST_STORE"]
+	for url, code := range map[string]int{"": cmdutil.ExitIncomplete, other: cmdutil.ExitIncomplete, "postgres://u:secret@127.0.0.1:1/x": cmdutil.ExitUnreachable} {
+		o.vars["HOLDFAST_STORE"] = url
+		for _, line := range []string{
+			"parked", "parked orders", "peek orders", "show orders x", "export orders", "replay orders", "discard orders --yes", "edit orders x", "answer orders x --body y",
+			"replay --group " + bank, "export --group " + bank, "discard --yes --group " + bank,
+		} {
+			want := code
+			if strings.Contains(line, "--group") { // it goes on with the other queues
+				want = cmdutil.ExitIncomplete
+			}
+			r := o.runLine(line, want, "a failure store has taken the messages of orders.parked", "HOLDFAST_STORE")
+			if said := r.out + r.errOut; strings.Contains(said, "nothing waits") || strings.Contains(said, "no matching") || strings.Contains(said, "nothing to") {
+				t.Errorf("%s: %s", line, said)
+			}
+		}
+	}
+}
+
+func TestDrained_messages_on_their_way_are_not_denied(t *testing.T) {
+	o := newStoreFixture(t)
+	o.park("orders.parked", "unread", nil)
+	o.drainOnce("orders.parked")
+	o.runLine("parked orders", cmdutil.ExitIncomplete, "on their way")
+	o.runLine("parked", cmdutil.ExitIncomplete, "on their way")
+	o.storeFailures("x")
+	o.park("orders.parked", "left-behind", nil)
+	o.runLine("parked orders", cmdutil.ExitOK, "1 message that the store has not taken yet")
+	o.runLine("export orders", cmdutil.ExitIncomplete)
+	o.runLine(o.suggestedCommand(o.runLine("parked orders --no-store", cmdutil.ExitOK), "show"), cmdutil.ExitOK, "left-behind")
+	o.runLine("replay orders --no-store", cmdutil.ExitOK, "replayed 1", "--no-store leaves them out")
+	o.must(o.Undrain(t.Context(), "orders.parked"))
+	o.runLine("parked orders", cmdutil.ExitOK, "2 messages")
+	o.runLine("discard orders", cmdutil.ExitIncomplete, "another broker or virtual host")
+}
+
+func TestDrained_other_queues_need_no_database(t *testing.T) {
+	o := newStoreFixture(t)
+	_, err := o.store.Intake(t.Context(), "main", "orders.parked") // as after a give-back
+	o.must(err)
+	empty := filepath.Join(t.TempDir(), "service.db")
+	o.must(os.WriteFile(empty, nil, 0o600))
+	for _, url := range []string{o.vars["HOLDFAST_STORE"], "sqlite:" + empty, "postgres://u:secret@127.0.0.1:1/x", "mysql://u:secret@h/"} {
+		o.vars["HOLDFAST_STORE"], o.vars["DATABASE_URL"] = "", url
+		o.park("orders.parked", "a", nil)
+		o.runLine("parked orders", cmdutil.ExitOK, "1 message")
+		o.runLine("replay orders", cmdutil.ExitOK, "replayed 1")
+	}
+}
+
+func TestDrained_verbs_suggest_a_plan_of_the_same_messages(t *testing.T) {
+	o := newStoreFixture(t)
+	bank, file := o.storeUsualFailures()
+	o.runLine("groups join "+file+" "+bank, cmdutil.ExitOK)
+	cases := []struct {
+		line, says string
+		want       []int64
+	}{
+		{"replay orders --rate 5 --refuse-keys 'invite.*'", "place:orders.parked queue:orders upto:4 --rate 5 --refuse-keys 'invite.*'", []int64{1, 2, 3, 4}},
+		{"replay orders --limit 2 --newer-than 1h", "upto:2", []int64{1, 2}},
+		{"replay --group " + bank, "", []int64{1, 2, 3}},
+		{"discard orders --field odd=1 --yes", "--discard", []int64{1, 3}},
+		{"export orders --error fil --remove --file " + filepath.Join(t.TempDir(), "x"), "--discard", []int64{4}},
+		{"edit orders c0000002 --set-header 'a=b c'", "number:2 queue:orders --edit", []int64{2}},
+	}
+	for i, c := range cases {
+		cases[i].line = o.suggestedCommand(o.runLine(c.line, cmdutil.ExitIncomplete, "nothing was done", c.says), "plan new")
+	}
+	o.storeFailures("bank 3 is down")
+	for i, c := range cases {
+		o.runLine(c.line, cmdutil.ExitOK)
+		items, err := o.store.Plans.Items(t.Context(), int64(i+1), false, failures.Paging{})
+		if !slices.EqualFunc(items.Items, c.want, func(item failures.Item, n int64) bool { return item.Number == n }) {
+			t.Errorf("%s has %v, want %v (%v)", c.line, items.Items, c.want, err)
+		}
+		o.want(o.run("plan", "cancel", fmt.Sprint(i+1)), cmdutil.ExitOK)
+	}
+	o.runLine("replay orders --to origin", cmdutil.ExitIncomplete, "queues only")
+	o.runLine("discard orders --error ORD", cmdutil.ExitIncomplete, "no waiting message fits")
+	o.runLine("replay orders --output json", cmdutil.ExitIncomplete, `"type":"result"`)
+}
+
+func TestDrained_requests_are_answered_by_a_plan(t *testing.T) {
+	o := newStoreFixture(t)
+	o.storeUsualFailures()
+	o.DeclareQueue("replies")
+	o.runLine("answer orders c0000002 --body {}", cmdutil.ExitIncomplete, "start holdfast serve")
+	o.serve("orders.parked")
+	o.runLine("answer orders c0000002 --body {}", cmdutil.ExitOK, "answered 1")
+	o.runLine("peek x --from replies", cmdutil.ExitOK, "{}")
+}
+
+func TestDrained_verbs_suggest_no_plan_for_an_id_that_different_messages_have(t *testing.T) {
+	o := newStoreFixture(t)
+	o.park("orders.parked", "one-event", nil)
+	o.park("orders.parked", "one-event", func(_ *broker.Capture, m *broker.Message) { m.Headers["tenant"] = "globex" })
+	o.storeFailures()
+	for _, line := range []string{"discard orders --id one-event", "replay orders --id one-event", "edit orders one-event --set-header a=b"} {
+		o.runLine(line, cmdutil.ExitIncomplete, "nothing was done", "have the same id")
+	}
+	o.runLine("peek orders --id one-event", cmdutil.ExitOK, "2 of 2 shown")
+	o.runLine("discard orders --id #2", cmdutil.ExitIncomplete, "plan new number:2 --discard")
+}

@@ -1,0 +1,52 @@
+package storecmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/failures"
+)
+
+func filterFromArgs(args []string) failures.Filter { return failures.Filter(strings.Join(args, " ")) }
+
+func NumberFilter(numbers ...int64) failures.Filter {
+	var parts []string
+	for _, n := range numbers {
+		parts = append(parts, fmt.Sprint("number:", n))
+	}
+	return filterFromArgs(parts)
+}
+
+func QueueFilter(p *failures.Place) failures.Filter {
+	return failures.Filter("").And("broker", p.Broker).And("place", p.Queue)
+}
+
+func AndAnyOf(f failures.Filter, field string, values ...string) failures.Filter {
+	for _, v := range values {
+		if v != "" {
+			f = f.And(field, v)
+		}
+	}
+	return f
+}
+
+func (d *Session) SelectsExactly(ctx context.Context, f failures.Filter, numbers []int64) bool {
+	var found []int64
+	err := d.eachSummary(ctx, f, func(m failures.Summary) { found = append(found, m.Number) })
+	slices.Reverse(found)
+	return err == nil && slices.Equal(found, numbers)
+}
+
+func (d *Session) eachSummary(ctx context.Context, f failures.Filter, visit func(failures.Summary)) error {
+	for page := (failures.Paging{Size: 1000}); ; {
+		found, err := d.Messages.List(ctx, f, page)
+		for _, m := range found.Items {
+			visit(m)
+		}
+		if page.From = found.Next; err != nil || page.From == 0 {
+			return err
+		}
+	}
+}

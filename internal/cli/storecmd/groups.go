@@ -1,0 +1,261 @@
+package storecmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/english"
+)
+
+const filterHelp = "A FILTER is words and fields, and a message must match all of them. Words are found in the error,\n" +
+	"the headers and the body. The fields are queue, place, broker, group, reason, state, number, upto, after,\n" +
+	"since, before, id, host, release, key, type and library. Without state, only waiting messages match.\n" +
+	"There are no operators such as -word, a!=b or OR. To search for such a text, put it in double quotes."
+
+func NewGroups(r *cmdutil.Runtime) *cobra.Command {
+	var db Flags
+	var page pageFlags
+	cmd := &cobra.Command{
+		Use:     "groups [FILTER]",
+		Short:   "Show what fails, since when and where: the overview of the failure store",
+		Long:    "Groups shows the failures in the store by cause, the largest first.\n\n" + filterHelp,
+		Example: "  holdfast groups\n  holdfast groups 'queue:orders.*' since:2h\n  holdfast groups show 5b0c",
+		Args:    cobra.ArbitraryArgs,
+		RunE: db.RunE(r, func(ctx context.Context, d *Session, args []string) error {
+			return overview{d, filterFromArgs(args)}.show(ctx, page.Size)
+		}),
+	}
+	db.Add(cmd)
+	page.addLimit(cmd, render.MaxGroups)
+	cmd.AddCommand(newGroupShow(r, &db), newGroupSet(r, &db), newGroupJoin(r, &db), newGroupPart(r, &db), newGroupSplit(r, &db))
+	return cmd
+}
+
+type storedGroupLine struct {
+	lineType
+	failures.Group
+}
+
+// overview shows the groups of the messages that match a filter.
+type overview struct {
+	*Session
+	filter failures.Filter
+}
+
+// ShowOverview prints the same as holdfast groups without arguments.
+func (d *Session) ShowOverview(ctx context.Context) error {
+	return overview{Session: d}.show(ctx, render.MaxGroups)
+}
+
+func (o overview) show(ctx context.Context, limit int) error {
+	l, err := o.Groups.List(ctx, o.filter, limit)
+	if err != nil {
+		return err
+	}
+	defer o.WarnIfIncomplete()
+	switch {
+	case o.JSON():
+		for _, g := range l.Groups {
+			o.emitIfJSON(storedGroupLine{lineType{"group"}, g})
+		}
+		o.emitIfJSON(struct {
+			storeStatusLine
+			Groups   int            `json:"groups"`
+			Messages failures.Count `json:"messages"`
+		}{o.statusLine(o.problems()), l.Total, l.Messages})
+		return nil
+	case l.Total == 0:
+		err = o.listMessages(ctx, o.filter, pageFlags{failures.Paging{Size: render.ShortList}}) // it says which kind of empty
+	default:
+		o.printTitle(o.headline(l))
+		o.printGroups(l)
+		o.printQueues()
+	}
+	o.printOpenPlans()
+	o.printf("")
+	o.printf("%s", countersText(o.Snapshot.Books))
+	if l.Total > 0 {
+		o.Notef("")
+		o.Suggest("the first", o.Command("groups show "+l.Groups[0].ID, ""))
+		o.advise(l.Groups[0])
+	}
+	return err
+}
+
+func (o overview) headline(l failures.GroupList) string {
+	g, head := l.Groups[0], "Waiting"
+	if o.filter != "" {
+		head = "Matching"
+	}
+	text := fmt.Sprintf("%s: %s in %s. ", head, formatCount(l.Messages, "message"), english.Count(l.Total, "group"))
+	if l.Total == 1 {
+		return text + "It began " + o.ago(g.FirstAt) + releaseSuffix(g.FirstRelease) + "."
+	}
+	return text + fmt.Sprintf("The first has %s and began %s%s.", english.Figure(g.Count), o.ago(g.FirstAt), releaseSuffix(g.FirstRelease))
+}
+
+func releaseSuffix(release string) string {
+	if release == failures.UnknownRelease {
+		return ""
+	}
+	return render.UnlessZero(", with release ", release)
+}
+
+// printGroups gives each cause two lines, as parked does.
+func (o overview) printGroups(l failures.GroupList) {
+	for _, g := range l.Groups {
+		where := english.Count(len(g.Queues), "queue")
+		if len(g.Queues) == 1 {
+			where = cmp.Or(english.LargestFirst(g.Queues)[0], "unknown queue")
+		}
+		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.ago(g.FirstAt), render.UnlessZero(" in release ", g.FirstRelease), o.ago(g.LastAt))
+		o.printf("")
+		o.printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", english.Figure(g.Count), groupBadges(g), g.Title)), o.TextWidth()))
+		for _, line := range []string{about, o.notes(g)} {
+			if line != "" {
+				o.printf("%s", render.Truncate(render.Printable(strings.Repeat(" ", 11)+line), o.TextWidth()))
+			}
+		}
+	}
+	if more := l.Total - len(l.Groups); more > 0 {
+		o.printf("… and %s: see --limit, or give a filter", english.Count(more, "smaller group"))
+	}
+}
+
+func groupBadges(g failures.Group) (marks string) {
+	names := []string{"NEW", "BACK", "GROWING", "MUTED"}
+	for i, has := range []bool{g.New && !g.Back, g.Back, g.Growing, g.Muted} {
+		if has {
+			marks += names[i] + "  "
+		}
+	}
+	return marks
+}
+
+func (o overview) notes(g failures.Group) string {
+	var all []string
+	if g.ResolvedBy != "" {
+		all = append(all, "resolved by "+g.ResolvedBy+" "+o.ago(g.ResolvedAt))
+	}
+	if g.Owner != "" {
+		all = append(all, "owner "+g.Owner)
+	}
+	return strings.Join(slices.DeleteFunc(append(all, g.Link, g.Note), func(s string) bool { return s == "" }), ", ")
+}
+
+// printQueues is left out under a filter, because its numbers would not be those of the groups.
+func (o overview) printQueues() {
+	if o.filter != "" {
+		return
+	}
+	all := o.Snapshot.Backlogs
+	several := slices.ContainsFunc(all, func(b failures.Backlog) bool { return b.Broker != all[0].Broker })
+	t := render.Table{Headers: []string{"QUEUE", "WAITING", "OLDEST", "TAKEN FROM"}}
+	for _, b := range all[:min(len(all), render.ShortList)] {
+		if several {
+			b.Place += " on " + b.Broker
+		}
+		t.AddRow(cmp.Or(b.Queue, "(unknown)"), fmt.Sprintf("%7s", english.Figure(b.Waiting)), render.Age(b.Oldest, o.Snapshot.At), b.Place)
+	}
+	o.printf("")
+	o.printRows(t, "QUEUE")
+	if more := len(all) - len(t.Rows); more > 0 {
+		o.printf("… and %s: %s", english.Count(more, "more queue"), o.Command("store status", ""))
+	}
+}
+
+func (o overview) advise(g failures.Group) {
+	f := o.filter
+	if !f.Has("group") { // a second one would widen the filter
+		f = f.And("group", g.ID)
+	}
+	o.Suggest("its messages", o.Command("messages", f))
+	if g.States[failures.Waiting] > 0 {
+		o.suggestReplay("replay them", f.Pinned(o.Snapshot.At, o.Snapshot.Books.Arrived-o.Snapshot.Books.Unread), g.Reasons[string(broker.ReasonMalformed)] == g.Count)
+	}
+}
+
+// suggestReplay takes only waiting messages. Those without news may have been processed.
+func (d *Session) suggestReplay(purpose string, f failures.Filter, malformed bool) {
+	var flags []string
+	if malformed {
+		flags = []string{"--malformed"}
+	}
+	if f.Has("state") {
+		purpose, f = "those waiting", f.Without("state")
+	}
+	d.Suggest(purpose, d.PlanCommand(f, flags...))
+}
+
+func newGroupShow(r *cmdutil.Runtime, db *Flags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "show GROUP",
+		Short: "Show everything about one group; four characters of its id are enough",
+		Args:  exactArgs(1),
+		RunE: db.RunE(r, func(ctx context.Context, d *Session, args []string) error {
+			g, err := d.Groups.Get(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			history, err := d.Audit(ctx, failures.AuditFilter{Group: g.ID}, failures.Paging{Size: render.ShortList})
+			if err != nil {
+				return err
+			}
+			o := overview{Session: d}
+			if d.emitIfJSON(storedGroupLine{lineType{"group"}, g}); !d.JSON() {
+				o.printDetails(g)
+			}
+			d.printHistory(history.Items)
+			if history.Next != 0 {
+				d.Suggest("all actions", d.Command("audit --group "+g.ID, ""))
+			}
+			o.advise(g)
+			return nil
+		}),
+	}
+}
+
+func (o overview) printDetails(g failures.Group) {
+	o.printTitle(groupBadges(g) + g.Title)
+	v := render.Details{W: o.Stdout}
+	v.Field("group", g.ID)
+	v.Field("joined", strings.Join(g.Joined, ", "))
+	v.Field("messages", cmp.Or(strings.Join(stateCounts(g.States), ", "), "none"))
+	v.Field("queues", formatLargestCounts(g.Queues))
+	v.Field("reasons", formatLargestCounts(g.Reasons))
+	v.Field("first", fmt.Sprintf("%s (%s)%s", render.Timestamp(g.FirstAt), o.ago(g.FirstAt), releaseSuffix(g.FirstRelease)))
+	v.Field("last", fmt.Sprintf("%s (%s)%s", render.Timestamp(g.LastAt), o.ago(g.LastAt), releaseSuffix(g.LastRelease)))
+	v.Field("24 hours", hourlySparkline(g.Hours[:]))
+	for i, b := range g.Blanks {
+		values := formatLargestCounts(b.Values)
+		if b.Many {
+			values = "many different values, probably ids"
+		}
+		v.Field(fmt.Sprintf("# number %d", i+1), values)
+	}
+	v.Lines("notes", o.notes(g))
+	if g.Muted {
+		v.Field("muted until", render.Timestamp(g.MutedUntil))
+	}
+}
+
+func hourlySparkline(hours []int64) string {
+	bars, most := []rune("·▁▂▃▄▅▆▇█"), slices.Max(hours)
+	if most <= 0 {
+		return "no failure"
+	}
+	var chart []rune
+	for _, n := range hours {
+		chart = append(chart, bars[(max(n, 0)*int64(len(bars)-1)+most-1)/most])
+	}
+	return fmt.Sprintf("%s now; at most %s in an hour", string(chart), english.Figure(most))
+}

@@ -1,0 +1,271 @@
+package storecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+func NewMessages(r *cmdutil.Runtime) *cobra.Command {
+	var db Flags
+	var page pageFlags
+	cmd := &cobra.Command{
+		Use:     "messages [FILTER]",
+		Short:   "Find messages in the failure store by any id or word",
+		Long:    "Messages lists the stored messages that match, the newest first.\n\n" + filterHelp,
+		Example: "  holdfast messages ORD-10023\n  holdfast messages group:5b0c since:2h\n  holdfast messages state:all '\"no funds\"'",
+		RunE: db.RunE(r, func(ctx context.Context, d *Session, args []string) error {
+			defer d.WarnIfIncomplete()
+			return d.listMessages(ctx, filterFromArgs(args), page)
+		}),
+	}
+	db.Add(cmd)
+	page.add(cmd, 20)
+	return cmd
+}
+
+// searchLine says in --output json what a search has seen.
+type searchLine struct {
+	lineType
+	Matching   failures.Count  `json:"matching"`
+	Filter     failures.Filter `json:"filter"` // selects the same messages later
+	Unread     int64           `json:"unread"`
+	SearchedTo time.Time       `json:"searched_to,omitzero"`
+	LongBodies bool            `json:"long_bodies,omitempty"`
+}
+
+func (d *Session) listMessages(ctx context.Context, f failures.Filter, page pageFlags) error {
+	if _, err := d.Messages.Count(ctx, "upto:0 "+f); err != nil { // a mistake is reported as it was typed
+		return err
+	}
+	seen := f.Pinned(d.Snapshot.At, d.Snapshot.Books.Arrived-d.Snapshot.Books.Unread)
+	found, err := d.Messages.List(ctx, seen, page.Paging)
+	if err != nil {
+		return err
+	}
+	total := failures.Count{N: int64(len(found.Items))}
+	if found.Next != 0 || page.From != 0 {
+		if total, err = d.Messages.Count(ctx, f); err != nil {
+			return err
+		}
+	}
+	d.listSummaries(found.Items, f.Has("state"))
+	d.emitIfJSON(searchLine{lineType{"summary"}, total, seen, d.Snapshot.Books.Unread, found.SearchedTo, found.LongBodies})
+	switch {
+	case d.JSON():
+	case total == failures.Count{} && found.Next == 0:
+		err = d.explainEmpty(ctx, f)
+	default:
+		d.adviseMessages(found.Items, total, seen)
+	}
+	page.suggestNextPage(d, found.Next, "messages", seen)
+	return errors.Join(err, d.reportSearchLimits(found))
+}
+
+// reportSearchLimits says where a search has not looked.
+func (d *Session) reportSearchLimits(found failures.Found) error {
+	if found.LongBodies {
+		d.Warnf("some bodies are long, and only their first %d KiB are searched", failures.Searched>>10)
+	}
+	if !found.SearchedTo.IsZero() {
+		return cmdutil.Incomplete(fmt.Sprintf("the search ran out of time at the messages of %s: the next page continues it", render.Timestamp(found.SearchedTo)))
+	}
+	return nil
+}
+
+func (d *Session) listSummaries(all []failures.Summary, states bool) {
+	t := render.Table{Headers: []string{"NUMBER", "ID", "STATE", "AGE", "QUEUE", "REASON", "ERROR"}}
+	for _, m := range all {
+		d.emitIfJSON(struct {
+			lineType
+			failures.Summary
+		}{lineType{"stored"}, m})
+		if !states {
+			m.State = ""
+		}
+		if d.StdoutTerminal { // the number names it, and the error needs the room
+			m.ID = ""
+		}
+		if m.MaybeTwice {
+			m.Error = "(may be here twice) " + m.Error
+		}
+		t.AddRow(fmt.Sprint(m.Number), m.ID, displayName(m.State), render.Age(m.FailedAt, d.Snapshot.At), cmp.Or(m.Queue, "(unknown)"), m.Reason, m.Error)
+	}
+	d.printRows(t, "QUEUE")
+}
+
+func (d *Session) adviseMessages(shown []failures.Summary, total failures.Count, seen failures.Filter) {
+	d.Notef("")
+	d.Notef("%d of %s shown", len(shown), formatCount(total, "message"))
+	if len(shown) == 0 {
+		return
+	}
+	d.Suggest("the first", d.Command(fmt.Sprint("show ", shown[0].Number), ""))
+	if slices.ContainsFunc(shown, func(m failures.Summary) bool { return m.State == failures.Waiting }) {
+		d.suggestReplay("replay all", seen, !slices.ContainsFunc(shown, func(m failures.Summary) bool { return m.Reason != string(broker.ReasonMalformed) }))
+	}
+}
+
+// explainEmpty says which kind of empty a list is, and which wider filter finds something.
+func (d *Session) explainEmpty(ctx context.Context, f failures.Filter) error {
+	switch s := d.Snapshot; {
+	case len(s.Places) == 0:
+		d.printf("Nothing has arrived yet. To begin, name your queues in the configuration of holdfast serve.")
+	case s.Books.Arrived == 0:
+		d.printf("Nothing has arrived yet from %s.", english.Count(len(s.Places), "queue"))
+	case s.Books.Unread > 0:
+		d.printf("Nothing matches among the messages that the store has read so far.")
+	case f == "":
+		d.printf("Nothing waits in the store.")
+	default:
+		d.printf("Nothing matches.")
+	}
+	wider, how := []failures.Filter{f.Without("state").And("state", "all")}, []string{"In other states"}
+	if parts := f.Parts(); len(parts) > 1 && len(parts) <= render.ShortList {
+		for i, part := range slices.Backward(parts) {
+			wider, how = append(wider, filterFromArgs(slices.Concat(parts[:i], parts[i+1:]))), append(how, "Without "+part)
+		}
+	}
+	for i, other := range wider {
+		n, err := d.Messages.Count(ctx, other)
+		if err != nil {
+			return err
+		}
+		if n.N > 0 {
+			d.printf("%s, it would be %s: %s", how[i], formatCount(n, "message"), d.Command("messages", other))
+			break
+		}
+	}
+	return nil
+}
+
+// indexedIDPrefix is the beginning of an id that the store has in its index.
+const indexedIDPrefix = 8
+
+// findMessage finds the newest message with an id, or the one with a number, which is written #12.
+func (d *Session) findMessage(ctx context.Context, within failures.Filter, ref string) (int64, error) {
+	within = within.And("state", "all")
+	f := within.And("id", ref)
+	if n, ok := strings.CutPrefix(ref, "#"); ok {
+		f = within.And("number", n)
+	}
+	found, err := d.Messages.List(ctx, f, failures.Paging{})
+	if err == nil && len(found.Items) == 0 && len(ref) > indexedIDPrefix {
+		f = within.And("id", ref[:indexedIDPrefix])
+		found, err = d.Messages.List(ctx, f, failures.Paging{Size: 1000})
+		found.Items = slices.DeleteFunc(found.Items, func(m failures.Summary) bool { return !strings.HasPrefix(m.ID, ref) })
+	}
+	all := found.Items
+	switch {
+	case err != nil:
+		return 0, err
+	case len(all) == 0:
+		d.WarnIfIncomplete()
+		return 0, cmdutil.Incomplete("no such message was found in the store. To search errors, headers and bodies: " + d.Command("messages", within.And("", ref)))
+	case slices.ContainsFunc(all, func(m failures.Summary) bool { return m.ID != all[0].ID }):
+		return 0, cmdutil.Incomplete("several messages fit, so name one by its number: " + d.Command("messages", f))
+	case len(all) > 1:
+		d.Notef("this is the newest with that id; all of them: %s", d.Command("messages", f))
+	}
+	return all[0].Number, nil
+}
+
+// ResolveMessage prefers the number, because an id may consist of digits, too.
+func (d *Session) ResolveMessage(ctx context.Context, ref string) (int64, error) {
+	n, err := strconv.ParseInt(ref, 10, 64)
+	if err != nil || ref[0] < '1' || n > d.Snapshot.Books.Arrived-d.Snapshot.Books.Unread {
+		return d.findMessage(ctx, "", ref)
+	}
+	byID := failures.Filter("state:all").And("id", ref)
+	others, err := d.Messages.Count(ctx, byID)
+	if others.N > 0 {
+		d.Warnf("%d is taken as a number in the store, but it is an id, too: %s", n, d.Command("messages", byID))
+	}
+	return n, err
+}
+
+// ShowFrom shows a message that the store has taken from p.
+func (d *Session) ShowFrom(ctx context.Context, stored *failures.Place, p triage.Place, ref string, onlyBody bool) error {
+	within := AndAnyOf(QueueFilter(stored), "queue", p.Of)
+	if p.Of != "" && !p.Strict {
+		within = within.And("queue", "")
+	}
+	number, err := d.findMessage(ctx, within, ref)
+	if err != nil {
+		return err
+	}
+	return d.ShowStored(ctx, number, onlyBody)
+}
+
+// maxBodyShown is how much of a stored body people get without --body.
+const maxBodyShown = 64 << 10
+
+func (d *Session) ShowStored(ctx context.Context, number int64, onlyBody bool) error {
+	m, err := d.Messages.Get(ctx, number)
+	if err != nil {
+		return err
+	}
+	if onlyBody {
+		return d.WriteBody(m.Stored.Message.Body)
+	}
+	detail := triage.Detail{Headers: true, Body: true, Text: true}
+	if !d.JSON() {
+		detail.Bytes = maxBodyShown
+	}
+	e := triage.NewEntry(m.Stored, detail)
+	e.Group, e.Position, e.DeletedBy = m.Group, int(m.Number), "" // its library's limit was that of the queue
+	if d.JSON() {
+		return d.EmitJSON(struct {
+			triage.Entry
+			Store failures.Message `json:"store"`
+		}{e, m})
+	}
+	d.printTitle(fmt.Sprintf("message %d, %s: %s", m.Number, displayName(m.State), m.Error))
+	v := render.Details{W: d.Stdout}
+	printStoreFields(&v, m)
+	v.Failure(e, d.Now())
+	v.Headers(m.Stored.Message.Headers)
+	v.Body(e, detail)
+	d.printHistory(m.History)
+	if e.BodyCut {
+		d.Suggest("whole body", d.Command(fmt.Sprintf("show %d --body", number), ""))
+	}
+	switch m.State {
+	case failures.Waiting:
+		d.suggestReplay("replay it", NumberFilter(number), e.Reason == broker.ReasonMalformed)
+	case failures.Discarded:
+		d.Suggest("its discard", d.Command(fmt.Sprint("plan show ", m.Plan), ""))
+	}
+	return nil
+}
+
+// printStoreFields writes what only the store knows of a message.
+func printStoreFields(v *render.Details, m failures.Message) {
+	v.Field("id", m.ID)
+	v.Field("reason", m.Reason)
+	v.Field("taken from", fmt.Sprintf("%s on %s, at %s", m.Place, m.Broker, render.Timestamp(m.ArrivedAt)))
+	v.Field("earlier", render.UnlessZero("this is the failed replay of message ", m.Earlier))
+	for _, twin := range m.Twins {
+		v.Field("twin", fmt.Sprintf("message %d is another copy of the same failure", twin))
+	}
+	if m.MaybeTwice {
+		v.Field("twin", "it may be here twice: the broker delivered it again, and the store had an equal one")
+	}
+	for _, item := range m.Items {
+		v.Field(fmt.Sprint("plan ", item.Plan), itemText(item))
+	}
+}

@@ -1,0 +1,192 @@
+package storecmd
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/english"
+)
+
+// planCommands makes the commands below plan.
+type planCommands struct {
+	r     *cmdutil.Runtime
+	db    Flags
+	why   string
+	watch time.Duration
+}
+
+func NewPlan(r *cmdutil.Runtime) *cobra.Command {
+	v := &planCommands{r: r}
+	cmd := &cobra.Command{
+		Use:   "plan",
+		Short: "Replay or discard a fixed set of stored messages, with a preview and a trial",
+		Long: "A plan replays or discards a fixed set of messages of the failure store. It does nothing until you\n" +
+			"start it. A replay tries one message first, and stops by itself if that fails.",
+		Example: "  holdfast plan new group:5b0c --why 'the bank is back'\n  holdfast plan start 42 --watch",
+		Args:    cmdutil.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	v.db.Add(cmd)
+	cmd.AddCommand(newPlanNew(r, &v.db), v.list(), v.show(), v.start(), v.approve(), v.rate(), v.undo(),
+		v.stopCommand("pause PLAN", "Pause a plan within a second; start continues it", failures.Plans.Pause),
+		v.stopCommand("cancel PLAN", "End a plan within a second; messages that it has not reached keep waiting", failures.Plans.Cancel))
+	return cmd
+}
+
+// commandOnPlan makes a command whose first operand is a plan.
+func (v *planCommands) commandOnPlan(use, short string, do func(ctx context.Context, p *PlanView, args []string) error) *cobra.Command {
+	return &cobra.Command{
+		Use: use, Short: short, Args: exactArgs(1),
+		RunE: v.db.RunE(v.r, func(ctx context.Context, d *Session, args []string) error {
+			id, err := strconv.ParseInt(args[0], 10, 32)
+			if err != nil {
+				return cmdutil.Usagef("name a plan by its number: %s", d.Command("plan list", ""))
+			}
+			if v.watch < 0 {
+				return cmdutil.Usagef("--watch must be a duration, such as 5m, not %v", v.watch)
+			}
+			p := &PlanView{Session: d, Plan: failures.Plan{ID: id}}
+			if err := p.refresh(ctx); err != nil {
+				return err
+			}
+			return do(ctx, p, args)
+		}),
+	}
+}
+
+func (v *planCommands) withWhyFlag(cmd *cobra.Command) *cobra.Command {
+	cmdutil.AddWhy(cmd, &v.why)
+	return cmd
+}
+
+func (v *planCommands) withWatchFlag(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().DurationVar(&v.watch, "watch", 0, "follow the plan, and report its results in the output and the exit code; give up after this `TIME` without progress")
+	cmd.Flags().Lookup("watch").NoOptDefVal = cmdutil.DefaultWait.String()
+	return cmd
+}
+
+func (v *planCommands) list() *cobra.Command {
+	var page pageFlags
+	cmd := &cobra.Command{
+		Use: "list", Short: "List plans, the newest first", Args: cmdutil.NoArgs,
+		RunE: v.db.RunE(v.r, func(ctx context.Context, d *Session, _ []string) error {
+			plans, err := d.Plans.List(ctx, page.Paging)
+			if err != nil {
+				return err
+			}
+			if d.listPlans(plans.Items); len(plans.Items) == 0 {
+				d.Notef("there are no plans: holdfast plan new makes one")
+			}
+			page.suggestNextPage(d, plans.Next, "plan list", "")
+			return nil
+		}),
+	}
+	page.add(cmd, 20)
+	return cmd
+}
+
+func (v *planCommands) show() *cobra.Command {
+	var page pageFlags
+	var each, troubled, body bool
+	cmd := v.withWatchFlag(v.commandOnPlan("show PLAN", "Show what a plan will do, or what it has done", func(ctx context.Context, p *PlanView, _ []string) error {
+		switch {
+		case each || troubled:
+			return p.listItems(ctx, troubled, page)
+		case body && p.Plan.Edit == nil:
+			return cmdutil.Usagef("plan %d has no edited body", p.Plan.ID)
+		case body:
+			return p.WriteBody(p.Plan.Edit.Body)
+		}
+		return p.Report(ctx, v.watch)
+	}))
+	page.add(cmd, 50)
+	cmd.Flags().BoolVar(&each, "messages", false, "list what became of each message")
+	cmd.Flags().BoolVar(&troubled, "troubled", false, "list only the messages that were refused, have failed or were in doubt")
+	cmd.Flags().BoolVar(&body, "body", false, "write only the whole body of its edit or answer")
+	cmd.MarkFlagsMutuallyExclusive("messages", "watch", "body")
+	cmd.MarkFlagsMutuallyExclusive("troubled", "watch", "body")
+	return cmd
+}
+
+func (v *planCommands) start() *cobra.Command {
+	return v.withWhyFlag(v.withWatchFlag(v.commandOnPlan("start PLAN", "Start a plan, or continue one that is paused or has stopped", func(ctx context.Context, p *PlanView, _ []string) error {
+		if err := p.Confirm(ctx, "Start %s (%s: %q)?", p.name(), p.Plan.Author, p.Plan.Why); err != nil {
+			return err
+		}
+		if err := p.Plans.Start(ctx, p.Plan.ID, p.AuditAction(v.why)); err != nil {
+			return err
+		}
+		return p.afterStart(ctx, v.watch)
+	})))
+}
+
+func (v *planCommands) approve() *cobra.Command {
+	var hash string
+	cmd := v.withWhyFlag(v.withWatchFlag(v.commandOnPlan("approve PLAN", "Approve someone else's plan, which starts it", func(ctx context.Context, p *PlanView, _ []string) error {
+		if hash == "" && p.Plan.Stage == failures.Asked {
+			if err := p.show(ctx); err != nil {
+				return err
+			}
+			if !p.StdinTerminal || p.Yes { // nobody has read it yet
+				return cmdutil.Usagef("nothing was approved. Read the plan, then: %s", p.subcommand("approve", "--hash", p.Plan.Hash))
+			}
+			if err := p.Confirm(ctx, "Approve and start it?"); err != nil {
+				return err
+			}
+			hash = p.Plan.Hash
+		}
+		if err := p.Plans.Approve(ctx, p.Plan.ID, hash, p.AuditAction(v.why)); err != nil {
+			return err
+		}
+		return p.afterStart(ctx, v.watch)
+	})))
+	cmd.Flags().StringVar(&hash, "hash", "", "the `HASH` that plan show printed; without it, approve shows the plan and asks")
+	return cmd
+}
+
+func (v *planCommands) stopCommand(use, short string, do func(failures.Plans, context.Context, int64, failures.Act) error) *cobra.Command {
+	return v.withWhyFlag(v.commandOnPlan(use, short, func(ctx context.Context, p *PlanView, _ []string) error {
+		if err := do(p.Plans, ctx, p.Plan.ID, p.AuditAction(v.why)); err != nil {
+			return err
+		}
+		return p.Report(ctx, 0)
+	}))
+}
+
+func (v *planCommands) rate() *cobra.Command {
+	cmd := v.withWhyFlag(v.commandOnPlan("rate PLAN N", "Let a plan send at most N messages a second; 0 is no limit", func(ctx context.Context, p *PlanView, args []string) error {
+		rate, err := strconv.ParseFloat(args[1], 64)
+		if err != nil {
+			return cmdutil.Usagef("a rate is a number of messages a second, such as 50")
+		}
+		if err := p.Plans.SetRate(ctx, p.Plan.ID, rate, p.AuditAction(v.why)); err != nil {
+			return err
+		}
+		return p.Report(ctx, 0)
+	}))
+	cmd.Args = exactArgs(2)
+	return cmd
+}
+
+func (v *planCommands) undo() *cobra.Command {
+	return v.withWhyFlag(v.commandOnPlan("undo PLAN", "Undo a discard: its messages wait again", func(ctx context.Context, p *PlanView, _ []string) error {
+		n, err := p.Plans.Undo(ctx, p.Plan.ID, p.AuditAction(v.why))
+		if err != nil {
+			return err
+		}
+		p.Notef("brought back %s", english.Amount(n, "message"))
+		if err := p.Report(ctx, 0); err != nil {
+			return err
+		}
+		if gone := p.Plan.Fates[failures.Discarded]; gone > 0 {
+			return cmdutil.Incomplete(fmt.Sprintf("retention has already removed %s: %s", english.Amount(gone, "message"), p.Command("audit --actor holdfast", "")))
+		}
+		return nil
+	}))
+}

@@ -1,0 +1,276 @@
+package storecmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/difference"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// PlanView shows and follows one plan.
+type PlanView struct {
+	*Session
+	Plan failures.Plan
+}
+
+type planLine struct {
+	lineType
+	failures.Plan
+	Left       int64    `json:"to_go"`
+	Difference []string `json:"difference,omitempty"`
+	Warnings   []string `json:"warnings,omitempty"`
+}
+
+func (d *Session) listPlans(plans []failures.Plan) {
+	t := render.Table{Headers: []string{"PLAN", "KIND", "STAGE", "REACHED", "FAILED", "AGE", "BY", "WHY"}}
+	for _, p := range plans {
+		d.emitIfJSON(planLine{lineType: lineType{"plan"}, Plan: p, Left: p.ToGo()})
+		t.AddRow(fmt.Sprint(p.ID), string(p.Kind), string(p.Stage), english.Figure(p.Total-p.ToGo())+" of "+english.Figure(p.Total),
+			render.UnlessZero("", p.Failed()), render.Age(p.MadeAt, d.Snapshot.At), p.Author, p.Why)
+	}
+	d.printRows(t, "BY")
+}
+
+func (p *PlanView) name() string {
+	return fmt.Sprintf("plan %d, %s of %s", p.Plan.ID, p.Plan.Kind, english.Amount(p.Plan.Total, "message"))
+}
+
+func (p *PlanView) subcommand(verb string, flags ...string) string {
+	return p.Command(fmt.Sprintf("plan %s %d", verb, p.Plan.ID), "", flags...)
+}
+
+func (p *PlanView) show(ctx context.Context) error {
+	changes, err := p.editDiff(ctx)
+	if err != nil {
+		return err
+	}
+	plan, warnings := &p.Plan, p.Plan.Warnings(&p.Snapshot)
+	if p.JSON() {
+		return p.EmitJSON(planLine{lineType{"plan"}, *plan, plan.ToGo(), changes, warnings})
+	}
+	p.printTitle(p.name() + ": " + stageText(plan))
+	v := render.Details{W: p.Stdout}
+	v.Field("why", plan.Why)
+	v.Field("made by", plan.Author+", "+p.ago(plan.MadeAt)+render.UnlessZero("; started by ", plan.Starter)+render.UnlessZero("; approved by ", plan.Approver))
+	v.Field("filter", cmp.Or(string(plan.Filter), "all waiting messages"))
+	v.Field("options", strings.Join(cmdutil.ReplayFlagArgs(plan.Request), " "))
+	v.Field("hash", plan.Hash)
+	p.printScope(ctx, &v)
+	printPlanOptions(&v, plan)
+	printPlanExclusions(&v, plan)
+	v.Lines("changes", strings.Join(changes, "\n"))
+	printPlanProgress(&v, plan)
+	for _, w := range warnings {
+		p.Warnf("%s", w)
+	}
+	return nil
+}
+
+func stageText(p *failures.Plan) string {
+	if p.Stage == failures.Finished && p.Awaited() > 0 {
+		return "sent, waits for news"
+	}
+	words := map[failures.Stage]string{
+		failures.Ready: "ready, not started", failures.Asked: "waits for the approval of a second person",
+		failures.Trying: fmt.Sprintf("trial, step %d", p.Trial.Step), failures.Stopped: "stopped by itself", failures.Finished: "finished",
+	}
+	return cmp.Or(words[p.Stage], string(p.Stage)) + render.UnlessZero(": ", p.Note)
+}
+
+// printScope says which failures the plan has, and where they go.
+func (p *PlanView) printScope(ctx context.Context, v *render.Details) {
+	for _, id := range english.LargestFirst(p.Plan.Groups) {
+		g, _ := p.Groups.Get(ctx, id) // retention may have removed it, and then the id has to do
+		v.Field("group", fmt.Sprintf("%s (%s)%s", id, english.Figure(p.Plan.Groups[id]), render.UnlessZero(": ", g.Title)))
+	}
+	for _, t := range p.Plan.Targets {
+		text := fmt.Sprintf("%s on %s (%s)", t.Queue, t.Broker, english.Figure(t.Count))
+		if p.Plan.Sighted(t, &p.Snapshot) && t.Seen.Trouble == "" && t.Seen.Consumers >= 0 {
+			text += fmt.Sprintf(": %s, a backlog of %d", english.Count(t.Seen.Consumers, "consumer"), t.Seen.Ready)
+		}
+		v.Field("to", text)
+	}
+}
+
+func printPlanOptions(v *render.Details, p *failures.Plan) {
+	if p.Stage.Final() {
+		return
+	}
+	rate := "no limit"
+	if p.Rate > 0 {
+		rate = fmt.Sprintf("%v a second", p.Rate)
+	}
+	v.Field("rate", rate)
+	if p.Kind != failures.Replay {
+		return
+	}
+	v.Field("order", "oldest first; live messages may overtake them")
+	if p.NoTrial {
+		v.Field("trial", "none: it does not stop if messages fail")
+	} else if p.Total > 1 {
+		v.Field("trial", fmt.Sprintf("1 message, then 5, then a tenth; %v of silence count as success", p.Silence()))
+	}
+	if p.LeaveDoubtful {
+		v.Field("in doubt", "such a message goes on waiting, and is not sent again")
+	}
+}
+
+func printPlanExclusions(v *render.Details, p *failures.Plan) {
+	for _, why := range english.LargestFirst(p.Refused) {
+		v.Field("left out", english.Figure(p.Refused[why])+" refused: "+why)
+	}
+	for _, other := range english.LargestFirst(p.Taken) {
+		v.Field("left out", fmt.Sprintf("%s in plan %d; cancel that one to free them for a new plan", english.Figure(p.Taken[other]), other))
+	}
+	if p.Beyond > 0 {
+		v.Field("left out", english.Figure(p.Beyond)+" beyond the limit")
+	}
+	if p.Newer.N == 1 {
+		v.Field("left out", "1 newer one is not part of this")
+	} else if p.Newer.N > 1 {
+		v.Field("left out", formatCount(p.Newer, "newer one")+" are not part of this")
+	}
+}
+
+func printPlanProgress(v *render.Details, p *failures.Plan) {
+	if p.Starter == "" || p.Stage == failures.Asked {
+		return
+	}
+	for _, why := range english.LargestFirst(p.Skipped) {
+		v.Field("not sent", english.Figure(p.Skipped[why])+": "+why)
+	}
+	if p.Repeated > 0 {
+		v.Field("sent again", english.Figure(p.Repeated)+" in doubt; their consumer may have got them twice")
+	}
+	if p.Trial.Assumed {
+		v.Field("trial", "it has taken silence for success")
+	}
+	if p.Stage != failures.Stopped { // its note has the error
+		v.Field("last error", p.Trial.Error)
+	}
+	if p.Stage.Active() {
+		v.Field("carried by", p.Server)
+	}
+	v.Field("result", progressText(p))
+}
+
+// planStateNames are the states that mean something else in a plan than in a list.
+var planStateNames = map[failures.State]string{failures.Waiting: "undone", failures.Sent: "no news yet", failures.Retrying: "failed and retrying"}
+
+func progressText(p *failures.Plan) string {
+	var parts []string
+	for _, s := range failures.States() {
+		parts = appendCount(parts, cmp.Or(planStateNames[s], displayName(s)), p.Fates[s])
+	}
+	var skipped int64
+	for _, n := range p.Skipped {
+		skipped += n
+	}
+	parts = appendCount(appendCount(parts, "not sent", skipped), "in doubt", p.InDoubt)
+	parts = appendCount(parts, "sent without a confirm", p.Unconfirmed)
+	if p.Stage.Final() {
+		return strings.Join(appendCount(parts, "not reached", p.ToGo()), ", ")
+	}
+	return strings.Join(appendCount(parts, "to go", p.ToGo()), ", ")
+}
+
+// editDiff shows an edit or an answer as the store has it, so that the approver sees what will be sent.
+func (p *PlanView) editDiff(ctx context.Context) ([]string, error) {
+	e := p.Plan.Edit
+	if e == nil {
+		return nil, nil
+	}
+	items, err := p.Plans.Items(ctx, p.Plan.ID, false, failures.Paging{Size: 1})
+	if err != nil || len(items.Items) == 0 {
+		return nil, err
+	}
+	lines := []string{e.What + render.UnlessZero(", key ", e.Key) + render.UnlessZero(", content type ", e.ContentType)}
+	if p.Plan.Kind == failures.Answer {
+		return append(lines, difference.Marked("+", difference.Readable(e.Body))...), nil
+	}
+	m, err := p.Messages.Get(ctx, items.Items[0].Number)
+	if err != nil {
+		return nil, err
+	}
+	for _, line := range difference.Of(m.Stored, triage.Edit{Body: e.Body, Headers: e.Headers}) {
+		lines = append(lines, render.Printable(line)) // a line break in a header must not pass for another change
+	}
+	return lines, nil
+}
+
+// targetUnchecked reports whether a server has yet to look at a queue for this plan.
+func (p *PlanView) targetUnchecked(t failures.Target) bool { return t.Seen.At.Before(p.Plan.MadeAt) }
+
+func (p *PlanView) advise() {
+	plan := &p.Plan
+	var watch []string
+	if plan.Kind != failures.Discard {
+		watch = []string{"--watch"}
+	}
+	switch plan.Stage {
+	case failures.Ready:
+		p.Suggest("start it", p.subcommand("start", watch...))
+	case failures.Asked:
+		p.Suggest("they type", p.subcommand("approve"))
+	case failures.Paused, failures.Stopped:
+		p.Suggest("continue", p.subcommand("start", watch...))
+	case failures.Trying, failures.Running:
+		p.Suggest("follow it", p.subcommand("show", "--watch"))
+	}
+	if !plan.Stage.Final() {
+		p.Suggest("cancel it", p.subcommand("cancel"))
+	}
+	if plan.Edit != nil && !plan.Stage.Final() {
+		p.Suggest("whole body", p.subcommand("show", "--body"))
+	}
+	if int64(len(plan.Refused)+len(plan.Skipped))+plan.InDoubt+plan.Failed() > 0 {
+		p.Suggest("the troubles", p.subcommand("show", "--troubled"))
+	}
+	if plan.Fates[failures.Discarded] > 0 && p.Snapshot.At.Sub(plan.ChangedAt) < p.Snapshot.Policy.KeepClosed {
+		p.Suggest("undo ("+english.Age(p.Snapshot.Policy.KeepClosed)+")", p.subcommand("undo"))
+	}
+}
+
+func (p *PlanView) listItems(ctx context.Context, troubled bool, page pageFlags) error {
+	items, err := p.Plans.Items(ctx, p.Plan.ID, troubled, page.Paging)
+	if err != nil {
+		return err
+	}
+	t := render.Table{Headers: []string{"NUMBER", "ID", "WHAT BECAME OF IT"}}
+	for _, item := range items.Items {
+		p.emitIfJSON(struct {
+			lineType
+			failures.Item
+		}{lineType{"item"}, item})
+		if p.StdoutTerminal {
+			item.ID = "" // the number names it, and the error needs the room
+		}
+		t.AddRow(fmt.Sprint(item.Number), item.ID, itemText(item))
+	}
+	if p.printRows(t); len(t.Rows) == 0 {
+		p.Notef("the store has no such messages of plan %d", p.Plan.ID)
+	}
+	flag := "--messages"
+	if troubled {
+		flag = "--troubled"
+	}
+	page.suggestNextPage(p.Session, items.Next, fmt.Sprint("plan show ", p.Plan.ID), "", flag)
+	return nil
+}
+
+func itemText(i failures.Item) string {
+	text := displayName(i.State)
+	if i.ChangedBy == i.Plan {
+		text = cmp.Or(planStateNames[i.State], text)
+	} else if i.State != failures.Waiting {
+		text += render.UnlessZero(" by plan ", i.ChangedBy)
+	}
+	return text + render.UnlessZero(", now message ", i.Again) + render.UnlessZero(", ", displayName(i.Mark)) + render.UnlessZero(": ", i.Note)
+}

@@ -1,0 +1,160 @@
+package storecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+func (p *PlanView) refresh(ctx context.Context) error {
+	plan, err := p.Plans.Get(ctx, p.Plan.ID)
+	if err != nil {
+		return err
+	}
+	p.Plan = plan
+	p.Snapshot, err = p.Status(ctx)
+	return err
+}
+
+// waitAndRefresh refreshes the plan a moment later.
+func (p *PlanView) waitAndRefresh(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(250 * time.Millisecond):
+		return p.refresh(ctx)
+	}
+}
+
+// afterStart carries out a discard, which needs neither a broker nor a server, and reports.
+func (p *PlanView) afterStart(ctx context.Context, watch time.Duration) error {
+	if p.Plan.Kind == failures.Discard {
+		server, err := failures.NewServer(p.Store, failures.ServerConfig{})
+		if err == nil {
+			err = server.Carry(ctx, p.Plan.ID)
+		}
+		if err != nil {
+			return errors.Join(err, fmt.Errorf("holdfast serve will finish the discard. To take it back: %s", p.subcommand("undo")))
+		}
+	}
+	return p.Report(ctx, watch)
+}
+
+// Report shows the plan. With watch, it follows the plan first, and returns what it came to.
+func (p *PlanView) Report(ctx context.Context, watch time.Duration) error {
+	err := p.refresh(ctx)
+	if err == nil && watch > 0 && p.inProgress() {
+		if err = p.watch(ctx, watch); err != nil {
+			err = errors.Join(err, fmt.Errorf("stopped watching, which does not stop the plan: %s", p.subcommand("show")))
+		}
+	}
+	if err == nil {
+		err = p.show(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if p.advise(); watch > 0 {
+		return p.resultError(ctx)
+	}
+	return nil
+}
+
+// inProgress reports whether the plan will change without a person.
+func (p *PlanView) inProgress() bool {
+	return p.Plan.Stage.Active() || p.Plan.Stage == failures.Finished && p.Plan.Awaited() > 0 || p.Plan.Unconfirmed > 0 && p.Snapshot.Served
+}
+
+func (p *PlanView) watch(ctx context.Context, patience time.Duration) error {
+	p.Notef("watching plan %d; Ctrl-C only stops the watching", p.Plan.ID)
+	line := p.NewProgress("", 0)
+	defer line.Clear()
+	var counts, told string
+	var moved, said time.Time
+	for p.inProgress() {
+		// A trial that counts down its silence ends by itself.
+		counting := p.Snapshot.Served && p.Plan.Stage == failures.Trying && !p.Plan.Trial.QuietAt.IsZero()
+		if text := progressText(&p.Plan); text != counts || counting {
+			counts, moved = text, time.Now()
+		}
+		if time.Since(moved) > patience {
+			break
+		}
+		stage := stageText(&p.Plan)
+		if !p.Snapshot.Served {
+			stage = "waits, because no holdfast serve runs on this store"
+		}
+		line.Draw(func(time.Time) string { return render.Printable(counts + "; " + stage) })
+		if !p.StderrTerminal && stage != told && time.Since(said) > time.Second {
+			p.Notef("%s; %s", counts, stage)
+			told, said = stage, time.Now()
+		}
+		if err := p.waitAndRefresh(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// resultError has the exit code of replay --wait.
+func (p *PlanView) resultError(ctx context.Context) error {
+	plan := &p.Plan
+	ends := map[triage.End]int{triage.EndUnknown: int(plan.Awaited() + plan.Fates[failures.NoNews])}
+	other, err := p.countOtherFailures(ctx)
+	if err != nil {
+		return err
+	}
+	ends[triage.EndOther], ends[triage.EndSame] = other, -other
+	for state, n := range plan.Fates {
+		if p.countsAsFailed(state) {
+			ends[triage.EndSame] += int(n)
+		}
+	}
+	var undone error
+	switch {
+	case plan.Stage != failures.Finished && plan.ToGo() == 0:
+		undone = cmdutil.Incomplete(fmt.Sprintf("plan %d has not finished", plan.ID))
+	case plan.Stage != failures.Finished:
+		undone = cmdutil.Incomplete(fmt.Sprintf("plan %d has not reached %s", plan.ID, english.Amount(plan.ToGo(), "message")))
+	case len(plan.Refused)+len(plan.Skipped) > 0 || plan.InDoubt > 0:
+		undone = cmdutil.Incomplete("some messages were refused, were not sent, or are in doubt")
+	}
+	return cmdutil.ReplayResultError(ends, undone)
+}
+
+// countsAsFailed counts a copy that is still on its ladder only if the plan has stopped for it.
+func (p *PlanView) countsAsFailed(s failures.State) bool {
+	return s == failures.FailedAgain || s == failures.Retrying && p.Plan.Stage == failures.Stopped
+}
+
+// countOtherFailures counts the copies whose error has another cause than that of their original.
+func (p *PlanView) countOtherFailures(ctx context.Context) (n int, err error) {
+	for page := (failures.Paging{Size: 1000}); ; {
+		items, err := p.Plans.Items(ctx, p.Plan.ID, true, page)
+		if err != nil {
+			return 0, err
+		}
+		numbers, causes := []int64{0}, map[int64]string{} // without any number, a filter selects all
+		for _, i := range items.Items {
+			if i.ChangedBy == i.Plan && p.countsAsFailed(i.State) && i.Note != "" {
+				numbers, causes[i.Number] = append(numbers, i.Number), broker.Fingerprint(i.Note)
+			}
+		}
+		err = p.eachSummary(ctx, NumberFilter(numbers...).And("state", "all"), func(m failures.Summary) {
+			if broker.Fingerprint(m.Error) != causes[m.Number] {
+				n++
+			}
+		})
+		if page.From = items.Next; err != nil || page.From == 0 {
+			return n, err
+		}
+	}
+}

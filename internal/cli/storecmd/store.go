@@ -1,0 +1,150 @@
+package storecmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/english"
+)
+
+func NewStore(r *cmdutil.Runtime) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "store",
+		Short: "Check and maintain the failure store",
+		Args:  cmdutil.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newStoreStatus(r), newStoreReread(r), newGiveBack(r), newRescue(r))
+	return cmd
+}
+
+func newStoreStatus(r *cmdutil.Runtime) *cobra.Command {
+	var db Flags
+	var recount bool
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the books, the queues and the open plans; exit code 1 if something needs attention",
+		Args:  cmdutil.NoArgs,
+		RunE: db.RunE(r, func(ctx context.Context, d *Session, _ []string) error {
+			troubles := d.problems()
+			if recount {
+				differences, err := d.Recount(ctx)
+				if err != nil {
+					return err
+				}
+				if troubles = append(troubles, differences...); len(differences) == 0 {
+					defer d.Notef("the rows agree with the books")
+				}
+			}
+			d.showStatus(troubles)
+			if len(troubles) > 0 {
+				return cmdutil.Incomplete(strings.Join(troubles, "\n"))
+			}
+			return nil
+		}),
+	}
+	db.Add(cmd)
+	cmd.Flags().BoolVar(&recount, "recount", false, "also count the rows, and compare them with the books; about a second for a million")
+	return cmd
+}
+
+func newStoreReread(r *cmdutil.Runtime) *cobra.Command {
+	var db Flags
+	var why string
+	cmd := &cobra.Command{
+		Use:   "reread",
+		Short: "Group and index all messages again, by the rules of this version; their states stay",
+		Args:  cmdutil.NoArgs,
+		RunE: db.RunE(r, func(ctx context.Context, d *Session, _ []string) error {
+			if err := d.Reread(ctx, d.AuditAction(why)); err != nil {
+				return err
+			}
+			d.Notef("reading all messages again; if you stop this command, holdfast serve does the rest")
+			if err := d.CatchUp(ctx); err != nil {
+				return err
+			}
+			return d.reportAction("reread", "", "all messages were read again")
+		}),
+	}
+	db.Add(cmd)
+	cmdutil.AddWhy(cmd, &why)
+	return cmd
+}
+
+type storeStatusLine struct {
+	lineType
+	failures.Status
+	Balanced bool     `json:"balanced"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+func (d *Session) statusLine(troubles []string) storeStatusLine {
+	return storeStatusLine{lineType{"status"}, d.Snapshot, d.Snapshot.Books.Balanced(), troubles}
+}
+
+func (d *Session) showStatus(troubles []string) {
+	if d.JSON() {
+		d.emitIfJSON(d.statusLine(troubles))
+		return
+	}
+	d.printf("%s", countersText(d.Snapshot.Books))
+	d.printf("Policy: %s.", d.Snapshot.Policy)
+	if n := d.Snapshot.SecretsDropped; n > 0 {
+		d.printf("Messages dropped by sensitive_keys: %d.", n)
+	}
+	if d.Snapshot.Served {
+		d.printf("holdfast serve last reported %s.", d.ago(d.Snapshot.ServedAt)) // it may have stopped since
+	}
+	t := render.Table{Headers: []string{"BROKER", "TAKEN FROM", "WAITING", "INGEST"}}
+	for _, p := range d.Snapshot.Places {
+		ingest := "off"
+		if p.Drained {
+			ingest = cmp.Or(p.Trouble, "works")
+		}
+		t.AddRow(p.Broker, p.Queue, fmt.Sprintf("%7s", english.Figure(d.Snapshot.WaitingIn(p))), ingest)
+	}
+	d.printf("")
+	d.printRows(t)
+	d.printOpenPlans()
+}
+
+func (d *Session) printOpenPlans() {
+	if len(d.Snapshot.Plans) > 0 {
+		d.printf("")
+		d.listPlans(d.Snapshot.Plans)
+	}
+}
+
+func countersText(b failures.Books) string {
+	parts := appendCount(appendCount(stateCounts(b.States), "unread", b.Unread), "removed", b.Removed)
+	verdict := "It balances."
+	if !b.Balanced() {
+		verdict = "It does NOT balance."
+	}
+	return fmt.Sprintf("Store: arrived %s = %s. %s", english.Figure(b.Arrived), cmp.Or(strings.Join(parts, " + "), "0"), verdict)
+}
+
+// problems says why the store may not show the whole truth, or will lose something.
+func (d *Session) problems() (all []string) {
+	for _, trouble := range d.Snapshot.Troubles() {
+		all = append(all, render.Printable(trouble))
+	}
+	return all
+}
+
+// WarnIfIncomplete ends a list with all that may be missing from it.
+func (d *Session) WarnIfIncomplete() {
+	if n := d.Snapshot.Books.Unread; n > 0 {
+		d.Warnf("this leaves out %s that the store has not read yet", english.Amount(n, "new message"))
+	}
+	for _, trouble := range d.problems() {
+		d.Warnf("%s", trouble)
+	}
+}

@@ -1,0 +1,179 @@
+package storecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
+	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/sensitive"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+type giveBackFlags struct {
+	config daemon.ConfigFlags
+	store  cmdutil.StoreFlags
+	why    string
+}
+
+func newGiveBack(r *cmdutil.Runtime) *cobra.Command {
+	var f giveBackFlags
+	cmd := &cobra.Command{
+		Use:   "give-back [FILTER]",
+		Short: "Return waiting messages to the queues from which the store took them",
+		Long: "Give-back returns the waiting messages of the failure store to their parked and dead-letter\n" +
+			"queues. It replays nothing. It reads the same configuration as holdfast serve. First stop serve,\n" +
+			"or restart it without these queues. If give-back is interrupted, run it again.\n\n" +
+			"The exit code is 1 if messages that match still wait in the store.",
+		Example: "  holdfast store give-back\n  holdfast store give-back queue:orders --config serve.yaml",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.run(cmd.Context(), r, filterFromArgs(args))
+		},
+	}
+	f.config.AddFile(cmd)
+	f.store.Add(cmd)
+	cmd.Flags().StringVar(&f.why, "why", "holdfast store give-back", "the reason, for the audit log")
+	return cmd
+}
+
+func (f *giveBackFlags) run(ctx context.Context, r *cmdutil.Runtime, filter failures.Filter) error {
+	if filter.Has("state") {
+		return cmdutil.Usagef("only waiting messages can be given back: remove state: from the filter")
+	}
+	k, err := f.config.Load(r, f.store, "")
+	if err != nil {
+		return err
+	}
+	defer k.Close()
+	s, err := k.Store(ctx)
+	if err != nil {
+		return err
+	}
+	for _, b := range k.Config.Brokers {
+		b.Inboxes = nil // one that is gone must not keep messages in the store
+	}
+	server, err := k.Server(ctx, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	if err := confirmGiveBack(ctx, r, k, s, filter); err != nil {
+		return err
+	}
+	plans, err := server.GiveBack(ctx, filter, r.AuditAction(f.why))
+	if err != nil && len(plans) == 0 {
+		return err
+	}
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second) // also report after a signal
+	defer cancel()
+	return errors.Join(err, reportGiveBack(last, r, s, filter, plans))
+}
+
+// confirmGiveBack needs a yes, as a discard does, if a queue may delete what it gets back. Over
+// time, the store collects more than a queue with a limit can hold.
+func confirmGiveBack(ctx context.Context, r *cmdutil.Runtime, k *app.Keeper, s *failures.Store, filter failures.Filter) error {
+	places, err := s.PlacesOf(ctx, filter)
+	if err != nil {
+		return err
+	}
+	risky := false
+	for _, p := range places {
+		for _, loss := range k.Losses(ctx, p) {
+			r.Warnf("%s on %s may lose messages that you give back: %s", p.Queue, p.Broker, loss)
+			risky = true
+		}
+	}
+	if risky && !r.Yes && !r.StdinTerminal {
+		return cmdutil.Usagef("nothing was returned: remove the cause, choose other queues with place:QUEUE, or accept the risk with --yes")
+	}
+	return r.Confirm(ctx, "Return the waiting messages to the queues from which the store took them?")
+}
+
+// giveBackResult is the result. Waiting messages match the filter; Stored counts all messages.
+type giveBackResult struct {
+	Type     string                   `json:"type"`
+	Returned int64                    `json:"returned"`
+	Waiting  failures.Count           `json:"waiting"`
+	Stored   map[failures.State]int64 `json:"stored"`
+	Plans    []failures.Plan          `json:"plans"`
+}
+
+// reportGiveBack asks the store what has stayed, because the plans only know their own messages.
+func reportGiveBack(ctx context.Context, r *cmdutil.Runtime, s *failures.Store, filter failures.Filter, plans []failures.Plan) error {
+	status, err := s.Status(ctx)
+	if err != nil {
+		return err
+	}
+	g := giveBackResult{Type: "give-back", Plans: plans, Stored: status.Books.States}
+	if g.Waiting, err = s.Messages.Count(ctx, filter); err != nil {
+		return err
+	}
+	for i := range plans {
+		g.Returned += plans[i].Fates[failures.Returned]
+		warnNotReturned(r, &plans[i])
+		if plans[i].LargeHeaders {
+			r.Warnf("%s", triage.LargeHeadersWarning)
+		}
+	}
+	if r.JSON() {
+		err = r.EmitJSON(g)
+	} else {
+		fmt.Fprintf(r.Stdout, "returned %s\n", english.Count(int(g.Returned), "message"))
+		for _, state := range []failures.State{failures.Waiting, failures.Sent, failures.Retrying, failures.NoNews, failures.Discarded} {
+			if n := g.Stored[state]; n > 0 {
+				fmt.Fprintf(r.Stdout, "the store still has %s in the state %s\n", english.Count(int(n), "message"), state)
+			}
+		}
+	}
+	if g.Waiting != (failures.Count{}) {
+		return errors.Join(err, cmdutil.Incomplete(g.advice()))
+	}
+	return err
+}
+
+// advice says what to do about the messages that still wait. Another run cannot return secret ones.
+func (g *giveBackResult) advice() string {
+	const again = "some messages were not returned: keep the database, and run the same command again"
+	var secrets int64
+	for i := range g.Plans { // each plan meets the same ones again
+		secrets = max(secrets, g.Plans[i].Refused[sensitive.Refusal]+g.Plans[i].Skipped[sensitive.Refusal])
+	}
+	switch {
+	case secrets == 0:
+		return again
+	case g.Waiting == failures.Count{N: secrets}:
+		return "only messages that match sensitive_keys were not returned, and they never will be: " +
+			"discard them with holdfast plan new FILTER --discard --why REASON"
+	default:
+		return again + " for those that do not match sensitive_keys"
+	}
+}
+
+func warnNotReturned(r *cmdutil.Runtime, p *failures.Plan) {
+	for _, reasons := range []map[string]int64{p.Refused, p.Skipped} {
+		for _, why := range slices.Sorted(maps.Keys(reasons)) {
+			r.Warnf("%s stayed: %s", english.Count(int(reasons[why]), "message"), why)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(p.Taken)) {
+		r.Warnf("%s stayed in plan %d: cancel it with holdfast plan cancel %[2]d", english.Count(int(p.Taken[id]), "message"), id)
+	}
+	if n := p.InDoubt + p.Repeated; n > 0 {
+		r.Warnf("%s may exist twice, because a confirm was lost", english.Count(int(n), "message"))
+	}
+	if p.Twins > 0 {
+		r.Warnf("%s may exist twice, because of an earlier plan, crash or import", english.Count(int(p.Twins), "message"))
+	}
+	if p.Note != "" {
+		r.Warnf("plan %d: %s", p.ID, p.Note)
+	}
+}

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// documents are what goes wherever the binary goes.
+// documents returns the files that ship with every binary.
 func (p program) documents() ([]file, error) {
 	own, err := os.ReadFile("LICENSE")
 	return []file{{"LICENSE", 0o644, own}, {"THIRD-PARTY-NOTICES", 0o644, p.notices}}, err

@@ -44,7 +44,7 @@ type file struct {
 	content []byte
 }
 
-// program is what was built for one target.
+// program is the binary and its notices for one target.
 type program struct {
 	target
 	binary  []byte

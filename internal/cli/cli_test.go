@@ -67,7 +67,7 @@ func (sharedParkedBroker) ParkedPlace(string) (name string, shared bool) {
 	return "holdfast.parked", true
 }
 
-// result is what a command left behind.
+// result has a command's exit code and output.
 type result struct {
 	code        int
 	out, errOut string

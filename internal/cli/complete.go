@@ -82,9 +82,10 @@ func asASCII(r rune) rune {
 	return r
 }
 
-// completeQueueNames returns what the broker and the failure store say in time. With places, it includes
-// Holdfast's own queues. It never opens the broker: that would start an embedded one.
-func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, places bool) (names []string) {
+// completeQueueNames returns the names that the broker and the failure store report in time. With
+// includeOwn, it includes Holdfast's own queues. It never opens the broker: that would start an
+// embedded one.
+func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, includeOwn bool) (names []string) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	flag := func(name string) string {
@@ -104,6 +105,6 @@ func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, places bool) (na
 		}
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
-		return topology.ServerNamed(name) || !places && topology.Namespace(r.Namespace).Place(name) != ""
+		return topology.ServerNamed(name) || !includeOwn && topology.Namespace(r.Namespace).Place(name) != ""
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-// scanCountingBroker counts the looks at messages.
+// scanCountingBroker counts the scans.
 type scanCountingBroker struct {
 	app.Broker
 	looks *int

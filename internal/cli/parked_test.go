@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 )
 
-// parkIncident parks failures of two causes in three queues, and holds one more.
+// parkIncident parks messages of two groups in three queues, and holds one more.
 func (f *fake) parkIncident() (vat, refused string) {
 	f.t.Helper()
 	for _, q := range []string{"bills", "bills.parked"} {
@@ -115,7 +115,7 @@ func (b unreadableQueueBroker) Sift(
 	return b.Broker.Sift(ctx, queue, o, pick)
 }
 
-// sideEffectBroker is a broker on which a look at a queue costs something, disturbs somebody, or is
+// sideEffectBroker is a broker on which browsing a queue counts as a delivery, disturbs somebody, or is
 // refused: for all but mine, if that is set.
 type sideEffectBroker struct {
 	*membroker.Broker
@@ -169,7 +169,7 @@ func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T
 	f.want(f.run("parked", "--accept-charge"), cmdutil.ExitOK, " --from orders.dlq --dry-run --accept-charge\n")
 }
 
-// TestParked_while_somebody_replays slowly: the broker counts what he has in hand for nobody else.
+// TestParked_while_somebody_replays slowly: the depth leaves out unacknowledged messages.
 func TestParked_while_somebody_replays(t *testing.T) {
 	f := newFake(t)
 	f.waiting[3].Messages, f.waiting[3].Taken = 43, 40
@@ -287,7 +287,7 @@ func TestSeveralQueuesAtOnce(t *testing.T) {
 	f.wantDepth("orders.dlq", 0)
 }
 
-// TestParked_lists_the_whole_shared_queue says how to go on in their common place. The doctor names it so.
+// TestParked_lists_the_whole_shared_queue says how to go on in the shared queue. The doctor names it so.
 func TestParked_lists_the_whole_shared_queue(t *testing.T) {
 	f := newFake(t)
 	f.park("holdfast.parked", "capture-01", nil)

@@ -217,7 +217,7 @@ func TestDiscard_takes_only_what_was_counted(t *testing.T) {
 	}
 }
 
-// promptReader is a person who does something before he answers.
+// promptReader is a user who does something before answering.
 type promptReader func() string
 
 func (a promptReader) Read(b []byte) (int, error) { return copy(b, a()), nil }
@@ -415,7 +415,7 @@ func TestOneOfSeveralIDsIsMissing(t *testing.T) {
 	}
 }
 
-// What somebody else has in hand is not counted, so #1 is a message that nobody has meant.
+// Another client's unacknowledged messages are not counted, so #1 is a message that nobody has meant.
 func TestPositionsAreRefusedWhileAnotherClientReads(t *testing.T) {
 	f := newFake(t)
 	f.parkMany(3)
@@ -454,7 +454,7 @@ func TestGiveBack_asks_if_only_Holdfast_would_see_the_messages(t *testing.T) {
 	o.runLine("store give-back --yes", cmdutil.ExitOK, "returned 1 message")
 }
 
-// interruptedBroker is a broker whose user gets a signal just when a sift is over.
+// interruptedBroker is a broker whose user gets a signal just when a scan ends.
 type interruptedBroker struct {
 	*membroker.Broker
 	stop func()

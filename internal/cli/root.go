@@ -26,6 +26,7 @@ func Main() int { return Run(context.Background(), cmdutil.SystemEnv()) }
 // Run runs one command line and returns its exit code.
 func Run(ctx context.Context, env Env) int { return cmdutil.Execute(ctx, env, NewRoot) }
 
+// NewRoot builds the command tree.
 func NewRoot(env Env) *cobra.Command {
 	r := &cmdutil.Runtime{Printer: cmdutil.Printer{Env: env}, Version: buildVersion().Version}
 	cmd := &cobra.Command{

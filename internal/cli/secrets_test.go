@@ -36,7 +36,7 @@ var forms = map[string][]string{
 	"http":       {"http://svc:PW@127.0.0.1:1/orders", "svc:PW@127.0.0.1:1"},
 }
 
-// needed is what commands want beside a URL.
+// needed lists the arguments that commands require besides a URL.
 var needed = map[string]string{
 	"answer": "orders x --body y", "consume": "--queue orders --ladder none", "discard": "orders --all", "export": "orders", "parked": "orders", "peek": "orders",
 	"replay": "orders", "resume": "orders", "show": "orders x", "outbox show": "x", "outbox rearm": "x", "outbox prune": "--older-than 1h",

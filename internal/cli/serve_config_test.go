@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// surveyableBroker is a broker that the doctor can look at, and that names its holds as SQS does.
+// surveyableBroker is a broker that the doctor can poll, and that names its holds as SQS does.
 type surveyableBroker struct{ *membroker.Broker }
 
 func (surveyableBroker) HoldPlace(queue string) string { return queue + "-hold" }

@@ -17,7 +17,7 @@ import (
 )
 
 // TestFind knows neither which queues there are nor whose dead letters are in them, finds a
-// cause in two queues and sends it back to both.
+// group in two queues and sends it back to both.
 func TestFind(t *testing.T) {
 	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
@@ -65,7 +65,7 @@ func TestFind(t *testing.T) {
 // its messages out of order, and a quorum queue counts that against its delivery limit.
 func TestBrowse_into_a_closed_pipe(t *testing.T) {
 	onEachRabbitMQ(t, func(s *fixture) {
-		const n = 300 // more than a look takes at once
+		const n = 300 // more than a scan takes at once
 		s.declareSource(nil)
 		s.attach()
 		s.park(1, n)
@@ -92,7 +92,7 @@ func TestBrowse_stopped_while_nobody_reads(t *testing.T) {
 	signal.Notify(hangups, syscall.SIGHUP) // under nohup(1), the command would otherwise ignore it
 	t.Cleanup(func() { signal.Stop(hangups) })
 	onEachRabbitMQ(t, func(s *fixture) {
-		const n = 300 // more than a look takes at once
+		const n = 300 // more than a scan takes at once
 		s.declareSource(nil)
 		s.attach()
 		first := parkedOrder("order-1")

@@ -125,7 +125,7 @@ func parkedOrder(id string) amqp.Publishing {
 	return m
 }
 
-// drain takes everything out of a queue, without disturbing a later look.
+// drain takes everything out of a queue, without disturbing a later scan.
 func (s *fixture) drain(name string) []amqp.Delivery {
 	s.t.Helper()
 	var out []amqp.Delivery

@@ -35,7 +35,7 @@ func (s *fixture) park(first, last int) {
 	s.publish(namespace, parked, all...)
 }
 
-// atMostTwice is how many messages a killed replay may leave in both places.
+// atMostTwice is how many messages a killed replay may leave in both queues.
 const atMostTwice = 64
 
 // TestReplay_killed_at_any_point kills replays with SIGKILL at random moments, large and
@@ -272,7 +272,7 @@ func TestReplay_waits_for_what_becomes_of_each(t *testing.T) {
 	})
 }
 
-// TestReplay_while_somebody_else_has_them in hand, as a look does: the broker counts them for nobody else.
+// TestReplay_while_somebody_else_has_them unacknowledged, as a scan does: the depth leaves them out.
 func TestReplay_while_somebody_else_has_them(t *testing.T) {
 	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
@@ -363,7 +363,7 @@ func TestReplay_relies_on_the_driver_only_for_a_length_that_it_knows(t *testing.
 	})
 }
 
-// A consumer believes a capture only if it comes back through its own namespace.
+// A consumer trusts failure headers only if the message comes back through its own namespace.
 func TestMessagesOfAnotherNamespace(t *testing.T) {
 	onEachRabbitMQ(t, func(s *fixture) {
 		const other, hold = "billing-service.other", queue + ".hold"

@@ -39,6 +39,7 @@ type ChangeFlags struct {
 	bodyRejected bool   // the new body does not fit its message, so the draft needs more work
 }
 
+// Add registers --body, --set-header and --remove-header.
 func (f *ChangeFlags) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.bodyFile, "body", "", "take the new body from this `FILE`; - is stdin")
@@ -46,12 +47,12 @@ func (f *ChangeFlags) Add(cmd *cobra.Command) {
 	flags.StringArrayVar(&f.removeHeaders, "remove-header", nil, "remove the header with this `NAME` (repeatable)")
 }
 
-// Args writes the changes as they were typed.
+// Args returns the changes as command-line arguments.
 func (f *ChangeFlags) Args() []string {
 	return slices.Concat(FlagArgs("body", f.bodyFile), FlagArgs("set-header", f.setHeaders...), FlagArgs("remove-header", f.removeHeaders...))
 }
 
-// CleanUpDraft removes the draft, unless what is in it would be lost.
+// CleanUpDraft removes the draft, unless the user's text would be lost.
 func (f *ChangeFlags) CleanUpDraft(r *Runtime, err error) {
 	var usage *usageError
 	switch {
@@ -137,10 +138,10 @@ func (f *ChangeFlags) newBody(ctx context.Context, r *Runtime, m *broker.Stored)
 	return f.runEditor(ctx, r, m.Message.Body)
 }
 
-// editorGrace is how long an editor may take to save what it has, once it is told to end.
+// editorGrace is how long an editor may take to save after SIGTERM.
 const editorGrace = 5 * time.Second
 
-// runEditor opens body in the person's editor, in a file that only he can read.
+// runEditor opens body in the user's editor, in a file that only the user can read.
 func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([]byte, error) {
 	editor := r.Getenv("VISUAL")
 	if editor == "" {

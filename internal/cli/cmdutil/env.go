@@ -88,7 +88,8 @@ func (e Env) AuditAction(why string) failures.Act {
 	return failures.Act{By: cmp.Or(name, "uid "+strconv.Itoa(os.Getuid())), Why: why}
 }
 
-// LocalUserName is who uses a console without a login. A service user of this name would pass for the store itself.
+// LocalUserName names the user of a console without a login. It is empty for a user called holdfast,
+// who would pass for the store itself in the audit log.
 func (e Env) LocalUserName() string {
 	if name := e.AuditAction("").By; !strings.EqualFold(name, "holdfast") {
 		return name

@@ -33,7 +33,7 @@ const (
 	ExitClosedPipe = 141 // nobody reads stdout any more; a shell reports the same for SIGPIPE
 )
 
-// usageError is a mistake in what was typed.
+// usageError is a mistake in the command line or the configuration.
 type usageError struct{ err error }
 
 func (e *usageError) Error() string { return e.err.Error() }
@@ -42,12 +42,12 @@ func (e *usageError) Unwrap() error { return e.err }
 // AsUsage marks err as a mistake in the command line or the configuration.
 func AsUsage(err error) error { return &usageError{err} }
 
+// Usagef formats an error in the command line or the configuration.
 func Usagef(format string, args ...any) error {
 	return &usageError{fmt.Errorf(format, args...)}
 }
 
-// incompleteError is a verb that did less than was asked, and whose result was
-// already printed.
+// incompleteError means that a command did less than was asked. Its result is already printed.
 type incompleteError struct{ text string }
 
 func (e *incompleteError) Error() string { return e.text }
@@ -55,13 +55,14 @@ func (e *incompleteError) Error() string { return e.text }
 // Incomplete returns the error of a command that did less than was asked. An empty text prints nothing.
 func Incomplete(text string) error { return &incompleteError{text} }
 
-// commandError marks an error of a command's own, so that those of the flag
-// parser can be told apart: they are mistakes in what was typed.
+// commandError marks an error that a command returned. All others come from the flag parser, and are
+// usage errors.
 type commandError struct{ err error }
 
 func (e *commandError) Error() string { return e.err.Error() }
 func (e *commandError) Unwrap() error { return e.err }
 
+// ExitCode returns the exit code for the result of a command line.
 func ExitCode(err error) int {
 	var usage *usageError
 	var own *commandError
@@ -85,6 +86,7 @@ func ExitCode(err error) int {
 // CommandExitCode returns the exit code that err would cause if a command returned it.
 func CommandExitCode(err error) int { return ExitCode(&commandError{err}) }
 
+// IsAny reports whether err matches one of classes.
 func IsAny(err error, classes ...error) bool {
 	for _, class := range classes {
 		if errors.Is(err, class) {
@@ -112,8 +114,8 @@ func PrintError(w io.Writer, err error) {
 	}
 }
 
-// ErrorAdvice is what to do about an error whose own text cannot know which command
-// it ended.
+// ErrorAdvice returns what the user can do about err, or "". Libraries cannot say it, because they do
+// not know the command.
 func ErrorAdvice(err error) string {
 	var usage *usageError
 	var missed *app.MissedError
@@ -139,7 +141,7 @@ func ErrorAdvice(err error) string {
 	}
 }
 
-// fateError says what became of replayed messages by its exit code.
+// fateError reports the result of replayed messages by its exit code.
 type fateError struct {
 	text string
 	code int
@@ -150,8 +152,8 @@ func (e *fateError) Error() string { return e.text }
 // WithExitCode returns an error that reports the result of a replay by its exit code.
 func WithExitCode(text string, code int) error { return &fateError{text, code} }
 
-// ReplayResultError is the worst that is known, and what the replay itself left undone. That has no
-// say in the exit code where messages failed again.
+// ReplayResultError joins the worst known result of the replayed messages with done, the error of the
+// replay itself. If messages failed again, they decide the exit code.
 func ReplayResultError(ends map[triage.End]int, done error) error {
 	switch silent := ends[triage.EndUnknown] + ends[triage.EndWaiting]; {
 	case ends[triage.EndOther] > 0:
@@ -175,7 +177,7 @@ func MarkCommandErrors(cmd *cobra.Command) {
 	}
 }
 
-// wrapCommandErrors marks what a command returns, as opposed to the flag parser.
+// wrapCommandErrors wraps each error of run in a commandError.
 func wrapCommandErrors(run func(*cobra.Command, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := run(cmd, args); err != nil {

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 )
 
-// CreatePrivateFile makes a new file that only its owner may read, and makes its name
-// durable, too: what will be removed must be found again after a power cut.
+// CreatePrivateFile creates a new file that only its owner may read. It syncs the directory, too:
+// exported messages must survive a power cut once their originals are removed.
 func CreatePrivateFile(path string) (*os.File, error) {
 	out, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	switch {

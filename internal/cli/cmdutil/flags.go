@@ -16,8 +16,8 @@ import (
 // so reading all of a long queue must be asked for.
 const DefaultListLimit = 10_000
 
-// NoArgs is for a command that takes none. It does not quote them, as cobra does:
-// what was typed without its flag may be a URL.
+// NoArgs rejects all arguments. Unlike cobra.NoArgs it does not quote them: one may be a URL with a
+// password.
 func NoArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return fmt.Errorf("%s takes only flags: see %s --help", cmd.CommandPath(), cmd.CommandPath())
@@ -25,6 +25,7 @@ func NoArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
+// AddWhy registers --why.
 func AddWhy(cmd *cobra.Command, why *string) {
 	cmd.Flags().StringVar(why, "why", "", "your `REASON`, for the audit log")
 }
@@ -39,11 +40,13 @@ func FlagArgs(name string, values ...string) (words []string) {
 	return words
 }
 
-// AddTimeout is for whatever looks at a broker.
+// AddTimeout registers --timeout for a command that polls a broker.
 func AddTimeout(cmd *cobra.Command, timeout *time.Duration) {
 	cmd.Flags().DurationVar(timeout, "timeout", app.DefaultTimeout, "how long one look may take; a broker with many queues needs more")
 }
 
+// ParseBackoff parses the backoff schedule of --ladder. An empty text is the default for events or
+// requests.
 func ParseBackoff(text string, request bool) ([]time.Duration, error) {
 	switch strings.TrimSpace(text) {
 	case "":
@@ -65,7 +68,7 @@ func ParseBackoff(text string, request bool) ([]time.Duration, error) {
 	return ladder, nil
 }
 
-// FormatBackoff writes a ladder for --ladder, in seconds: 90s is easier to read than 1m30s.
+// FormatBackoff writes a backoff schedule for --ladder, in seconds: 90s is easier to read than 1m30s.
 func FormatBackoff(p holdfast.Policy) string {
 	rungs := make([]string, len(p.Ladder))
 	for i, d := range p.Ladder {

@@ -2,6 +2,7 @@ package cmdutil
 
 import (
 	"context"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -9,8 +10,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
-// ManagementFlags say where RabbitMQ's management API is, and how much of it is
-// looked at.
+// Timeouts of the management API.
+const (
+	GuessedAPITimeout    = 3 * time.Second  // its address is derived from the broker's, so it may not be there
+	ConfiguredAPITimeout = 30 * time.Second // the user has named it
+)
+
+// ManagementFlags name RabbitMQ's management API and the virtual hosts to read.
 type ManagementFlags struct {
 	URL       string
 	AllVHosts bool
@@ -22,15 +28,14 @@ func (f *ManagementFlags) Add(cmd *cobra.Command) {
 	cmd.PersistentFlags().BoolVar(&f.AllVHosts, "all-vhosts", false, "look at every virtual host that the user may see, not just the one in the broker's URL")
 }
 
-// AddURL is for what looks at one virtual host.
+// AddURL registers only --management, for a command that reads one virtual host.
 func (f *ManagementFlags) AddURL(cmd *cobra.Command) {
 	cmd.PersistentFlags().StringVar(&f.URL, "management", "", "`URL` of RabbitMQ's management API, such as http://host:15672; default $HOLDFAST_MANAGEMENT, else the broker's host at port 15672 (15671 for amqps). Prefer the variable: other users can see flags. The user needs the tag monitoring; if the URL has no user, the broker's is used")
 }
 
-// Address is where the API of the broker at brokerURL is, with the credentials;
-// vhost is the virtual host to look at, and empty for all. The address is empty
-// where none is given and the broker is not RabbitMQ. An error is of class
-// [broker.ErrConfig]: it is told before anything is asked.
+// Address returns the management URL, with credentials, for the broker at brokerURL. vhost is empty
+// for all virtual hosts. url is empty if none is configured and the broker is not RabbitMQ. It sends
+// no request, and its errors match [broker.ErrConfig].
 func (f *ManagementFlags) Address(r *Runtime, brokerURL string) (url, vhost string, err error) {
 	if url, err = app.ManagementURL(r.FlagOrEnv(f.URL, ManagementVariables), brokerURL); err != nil {
 		return "", "", err
@@ -46,6 +51,7 @@ func (f *ManagementFlags) Address(r *Runtime, brokerURL string) (url, vhost stri
 	return url, app.VHostOf(brokerURL), nil
 }
 
+// QueueNames lists the broker's queues for shell completion. It returns nil on any error.
 func (f *ManagementFlags) QueueNames(ctx context.Context, r *Runtime) []string {
 	at := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if at != "" && app.VHostOf(at) == "" { // a management API would be that of another broker

@@ -10,9 +10,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
-// How long a command waits for a management API that may not be there, and for one that somebody has named.
-const GuessedAPITimeout, ConfiguredAPITimeout = 3 * time.Second, 30 * time.Second
-
 // CheckOverflow comes before every command's question whether to copy messages. It warns of each target that deletes its
 // oldest messages to make room, and fails if nobody can say yes. RabbitMQ confirms such copies all the same. Nobody can tell
 // whether they fit: the statistics are late, each kind of queue counts bytes its own way, and others publish, too.

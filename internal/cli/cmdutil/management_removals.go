@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
-// RemovalWarnings asks the management API, since AMQP does not show policies. Other brokers' drivers warn by themselves.
+// RemovalWarnings describes the policies that delete messages from queues. It asks the management API,
+// since AMQP does not show policies. Other brokers' drivers warn by themselves.
 func (r *Runtime) RemovalWarnings(ctx context.Context, f *ManagementFlags, queues []string) ([]string, error) {
 	at := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if app.VHostOf(at) == "" || r.FindRemovals == nil || len(queues) == 0 {

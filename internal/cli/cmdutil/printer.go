@@ -11,22 +11,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/terminal"
 )
 
-// Printer is how a command talks to whoever runs it.
+// Printer writes a command's output and asks its questions.
 type Printer struct {
 	Env
 	Output string // OutputText or OutputJSON
 	Yes    bool   // the answer to every question
 }
 
+// JSON reports whether --output is json.
 func (s *Printer) JSON() bool { return s.Output == OutputJSON }
 
-// Notef writes a line for people, on the side of the results. Names in it are a
-// stranger's.
+// Notef writes a line to stderr. It escapes the text, because names in it are untrusted.
 func (s *Printer) Notef(format string, args ...any) {
 	fmt.Fprintln(s.Stderr, render.Printable(fmt.Sprintf(format, args...)))
 }
 
-// Warnf writes a line that should not be overlooked.
+// Warnf writes an escaped warning to stderr.
 func (s *Printer) Warnf(format string, args ...any) {
 	fmt.Fprintf(s.Stderr, "%s %s\n", s.colourStderr("holdfast: warning:", Yellow), render.Printable(fmt.Sprintf(format, args...)))
 }
@@ -38,6 +38,7 @@ func (s *Printer) EmitJSON(v any) error {
 	return lines.Encode(v)
 }
 
+// ANSI escape sequences.
 const (
 	Bold       = "\x1b[1m"
 	Yellow     = "\x1b[33m"
@@ -61,11 +62,11 @@ func (s *Printer) Heading(text string) string {
 	return Bold + text + ResetStyle
 }
 
-// declined ends a command that the person did not want after all.
+// errDeclined ends a command whose question the user answered with no.
 var errDeclined = Incomplete("nothing was done")
 
-// Confirm asks on a terminal; anywhere else it goes on. A verb for which that
-// is too bold asks for --yes itself.
+// Confirm asks for a yes on a terminal, and succeeds anywhere else. A destructive command must require
+// --yes itself.
 func (s *Printer) Confirm(ctx context.Context, format string, args ...any) error {
 	if s.Yes || !s.StdinTerminal {
 		return nil
@@ -112,7 +113,8 @@ func (s *Printer) TextWidth() int {
 	return 0
 }
 
-// WriteBody writes a body as it is, but to a terminal, which would obey it.
+// WriteBody writes the exact bytes of a body. On a terminal it escapes them, because they may contain
+// control sequences.
 func (s *Printer) WriteBody(body []byte) error {
 	if s.StdoutTerminal {
 		s.Notef("escaped for the terminal; a file or a pipe gets the exact bytes")
@@ -122,8 +124,8 @@ func (s *Printer) WriteBody(body []byte) error {
 	return err
 }
 
-// PrintResult prints what was done, and turns less than was asked into an error:
-// kept rows, and ids that no row has.
+// PrintResult prints line as JSON, or else text. It returns an error if rows were kept or ids were
+// missing.
 func (s *Printer) PrintResult(line any, text string, kept, missing int) error {
 	var err error
 	if s.JSON() {

@@ -9,9 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Progress is one line that is written over and over on a terminal, and
-// nothing anywhere else. A bar of a library would do the same with more
-// dependencies than lines saved.
+// Progress is a status line that is redrawn on a terminal, and silent elsewhere. A progress bar
+// library would add more dependencies than it saves lines.
 type Progress struct {
 	r         *Runtime
 	verb      string
@@ -25,15 +24,17 @@ type Progress struct {
 
 const redrawInterval = 100 * time.Millisecond
 
+// NewProgress returns a status line such as "replayed 3 of 10".
 func (r *Runtime) NewProgress(verb string, goal int) *Progress {
 	return &Progress{r: r, verb: verb, total: goal, startedAt: r.Now()}
 }
 
-// Update draws how far a verb is. It is called from the driver's goroutines.
+// Update draws the number of moved messages. It is called from the driver's goroutines.
 func (p *Progress) Update(o triage.Outcome) {
 	p.Draw(func(now time.Time) string { return p.Text(o.Moved, now) })
 }
 
+// Draw replaces the line with text, at most once in redrawInterval.
 func (p *Progress) Draw(text func(now time.Time) string) {
 	if !p.r.StderrTerminal {
 		return
@@ -48,6 +49,7 @@ func (p *Progress) Draw(text func(now time.Time) string) {
 	fmt.Fprintf(p.r.Stderr, "\r\x1b[K%s", render.Truncate(text(now), p.r.Width))
 }
 
+// Text formats the count, the rate and the time left.
 func (p *Progress) Text(done int, now time.Time) string {
 	text := fmt.Sprintf("%s %d of %d", p.verb, done, p.total)
 	if p.total > 0 {
@@ -69,7 +71,7 @@ func formatRate(f float64) string {
 	return fmt.Sprintf("%.0f", f)
 }
 
-// Clear takes the line away, so that what comes next stands alone.
+// Clear erases the line before other output.
 func (p *Progress) Clear() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -19,9 +19,10 @@ const (
 	HelpExpiration   = "what to do with a message's expiration: drop it, so that the copy waits as long as it takes; keep the time that is left; or restart with the full time"
 )
 
-// DefaultWait is longer than the default ladder takes.
+// DefaultWait is longer than the default backoff schedule takes.
 const DefaultWait = 5 * time.Minute
 
+// AddRetryPermitted registers --retry-permitted.
 func AddRetryPermitted(cmd *cobra.Command, permitted *bool) {
 	cmd.Flags().BoolVar(permitted, "retry-permitted", false, "confirm that the user of Celery or comq may write to the exchange <namespace>.replay.<queue>; if it may not, a copy that fails is lost")
 }

@@ -18,7 +18,7 @@ const (
 	OutputJSON = "json"
 )
 
-// Runtime is what the commands share: the screen, and the flags that name a broker.
+// Runtime is passed to every command. It has the environment, the printer and the global flags.
 type Runtime struct {
 	Printer
 	BrokerURL string
@@ -54,6 +54,7 @@ func Execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int
 	return ExitCode(err)
 }
 
+// CheckOutputFlag validates --output.
 func (r *Runtime) CheckOutputFlag() error {
 	if r.Output != OutputText && r.Output != OutputJSON {
 		return fmt.Errorf("--output must be text or json, not %q", r.Output)
@@ -61,7 +62,7 @@ func (r *Runtime) CheckOutputFlag() error {
 	return nil
 }
 
-// BrokerConfig reads which broker is meant.
+// BrokerConfig returns the broker that the flags or the environment name.
 func (r *Runtime) BrokerConfig(shared bool) (app.Config, error) {
 	url := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if url == "" {
@@ -80,7 +81,7 @@ func (r *Runtime) WithBroker(ctx context.Context, shared bool, do func(app.Broke
 	if err != nil {
 		return err
 	}
-	// What a verb did is durable before it returns; an error of closing would
+	// What a command did is durable before it returns; an error of closing would
 	// only hide its result.
 	defer func() { _ = b.Close() }()
 	return do(b)

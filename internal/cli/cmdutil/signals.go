@@ -9,7 +9,7 @@ import (
 )
 
 // duplicateSignalWindow is how soon a signal may follow the first and still mean the same stop:
-// timeout(1) signals its command, and then the whole process group. No hand is as fast.
+// timeout(1) signals its command, and then the whole process group. No person is that fast.
 const duplicateSignalWindow = 100 * time.Millisecond
 
 // stopSignals delivers the signals that ask the process to stop. From the first one on, a closed pipe does
@@ -56,7 +56,7 @@ func withSignals(ctx context.Context, env Env) (context.Context, context.CancelF
 }
 
 // CatchSIGPIPE makes a write to a closed pipe fail, where it would kill the process, until end is
-// called. A command that feeds head(1) must still give back the messages that it has in hand.
+// called. A command that feeds head(1) must still requeue its unacknowledged messages.
 // Otherwise their order changes, and a quorum queue counts a delivery against its limit.
 func CatchSIGPIPE() (end func()) {
 	unread := make(chan os.Signal, 1)

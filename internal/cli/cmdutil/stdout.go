@@ -5,11 +5,10 @@ import (
 	"sync"
 )
 
-// stdoutWriter is stdout where that is no terminal. It remembers that something of what was printed is
-// lost, as on a full disk: no command looks at each line.
-//
-// Once the command is told to stop, a write no longer waits for the reader. A pager may not read
-// for minutes, and a stopped look has only seconds to give back the messages that it has in hand.
+// stdoutWriter wraps stdout when that is not a terminal. It remembers a failed write, as on a full
+// disk, because commands do not check each line. After a stop signal, a write no longer waits for the
+// reader: a pager may not read for minutes, and a stopped scan has only seconds to requeue its
+// unacknowledged messages.
 type stdoutWriter struct {
 	w    io.Writer
 	stop <-chan struct{}

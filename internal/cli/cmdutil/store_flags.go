@@ -24,6 +24,7 @@ func (f *StoreFlags) Add(cmd *cobra.Command) {
 	flags.StringVar(&f.Prefix, "prefix", "", "prefix of the names of the tables")
 }
 
+// Config returns the database that the flags or the environment name.
 func (f *StoreFlags) Config(r *Runtime) (app.StoreConfig, error) {
 	url := r.FlagOrEnv(f.URL, StoreVariables)
 	if url == "" {
@@ -32,7 +33,7 @@ func (f *StoreFlags) Config(r *Runtime) (app.StoreConfig, error) {
 	return app.StoreConfig{URL: url, Schema: f.Schema, Prefix: f.Prefix}, nil
 }
 
-// WithStore opens the database for as long as do runs, whatever its tables are.
+// WithStore opens the database while do runs. It does not check the tables.
 func (f *StoreFlags) WithStore(ctx context.Context, r *Runtime, do func(app.Store) error) error {
 	cfg, err := f.Config(r)
 	if err != nil {
@@ -42,13 +43,12 @@ func (f *StoreFlags) WithStore(ctx context.Context, r *Runtime, do func(app.Stor
 	if err != nil {
 		return err
 	}
-	// What a verb did is committed before it returns.
+	// What a command did is committed before it returns.
 	defer s.Close()
 	return do(s)
 }
 
-// WithTables does the same after it has proven that the tables are as
-// expected.
+// WithTables is like WithStore, but first checks that the tables are as expected.
 func (f *StoreFlags) WithTables(ctx context.Context, r *Runtime, do func(app.Store) error) error {
 	return f.WithStore(ctx, r, func(s app.Store) error {
 		if err := s.Check(ctx); err != nil && !IsAny(err, store.ErrNoRelay) { // each statement names the grants that it lacks

@@ -12,11 +12,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
-// Variables are those of the environment that have a URL when no flag does: the
-// first that is set. They are better than the flags, which other users of the
-// machine can see.
+// Variables are the environment variables that supply a URL when no flag does. The first that is set
+// wins. They are safer than flags, which other users of the machine can see.
 type Variables []string
 
+// The variables behind each flag.
 var (
 	BrokerVariables     = Variables{"HOLDFAST_BROKER", "AMQP_URL"}
 	StoreVariables      = Variables{"HOLDFAST_STORE", "DATABASE_URL"}
@@ -25,7 +25,7 @@ var (
 	ConfigVariables     = Variables{"HOLDFAST_CONFIG"}
 )
 
-// credentialVariables are what the clients of brokers and databases read by themselves.
+// credentialVariables are read directly by the client libraries of brokers and databases.
 var credentialVariables = Variables{
 	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_ACCESS_KEY", "AWS_SECRET_KEY", "AWS_SESSION_TOKEN", "AWS_WEB_IDENTITY_TOKEN_FILE",
 	"AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
@@ -66,7 +66,7 @@ func (e Env) urlInFile(name string) (string, error) {
 	return url, nil
 }
 
-// FlagOrEnv is what a flag has or, without it, the first of the variables.
+// FlagOrEnv returns flag or, if it is empty, the first of the variables that is set.
 func (e Env) FlagOrEnv(flag string, from Variables) string {
 	for _, name := range from {
 		if flag == "" {
@@ -83,6 +83,7 @@ func IsSecretVariable(name string) bool {
 		slices.Contains(slices.Concat(BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables, credentialVariables), name)
 }
 
+// ListenVariable names the address on which a long-running command serves its health.
 const ListenVariable = "HOLDFAST_LISTEN"
 
 // ApplyListenVariable gives the variable's address to a command that serves its health, unless a flag has another.

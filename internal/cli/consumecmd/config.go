@@ -15,14 +15,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
-// consumeConfig is what the flags or the file say about queues. docs/sidecar.md lists the settings.
+// consumeConfig lists the queues from the flags or the file. docs/sidecar.md has the settings.
 type consumeConfig struct {
 	queues          []*queueFlags
 	secretVariables []string // the variables that the file reads
 }
 
-// config returns the queues, or all mistakes. What the file says about the broker goes where its flags
-// go, unless these were given.
+// config returns the queues, or all mistakes. The file's broker settings apply unless a flag overrides
+// them.
 func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consumeConfig, error) {
 	if f.file == "" {
 		if f.queue.name == "" {
@@ -106,7 +106,7 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 	switch list, isList := flag.Value.(pflag.SliceValue); {
 	case flag.Name == "http":
 		q.http = v.Secret()
-	case flag.Name == "ladder" && v.Empty(): // with its rungs commented out, it would park at the first failure
+	case flag.Name == "ladder" && v.Empty(): // with its delays commented out, it would park at the first failure
 		v.Fail("has no value: leave it out for the default, or write [] for one attempt")
 	case flag.Name == "ladder":
 		q.backoff = cmp.Or(strings.Join(texts(), ","), "none")

@@ -24,7 +24,7 @@ import (
 // checkTimeout is how long --check waits for the broker.
 const checkTimeout = 30 * time.Second
 
-// consumeFlags are those of the process. With a file, it has several queues.
+// consumeFlags apply to the whole process. With --config, it consumes several queues.
 type consumeFlags struct {
 	queue     *queueFlags
 	file      string
@@ -38,6 +38,7 @@ type consumeFlags struct {
 	log        daemon.LogFlags
 }
 
+// NewConsume returns the command holdfast consume.
 func NewConsume(r *cmdutil.Runtime) *cobra.Command {
 	f := consumeFlags{queue: newQueueFlags("")}
 	cmd := &cobra.Command{
@@ -129,7 +130,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 var errBraked = errors.New("the brake is on, since most messages failed, and the rest are still in the queue: see holdfast parked; " +
 	"fix the cause, then run the same command again")
 
-// graceOrNone turns a typed 0, which is none, into what the library calls so.
+// graceOrNone translates --grace 0 to -1, the library's value for no grace period.
 func (f *consumeFlags) graceOrNone() time.Duration {
 	if f.grace == 0 {
 		return -1

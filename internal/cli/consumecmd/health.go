@@ -34,8 +34,8 @@ func (q queueConsumer) Check() health.Check {
 	return c
 }
 
-// healthHandler serves no error text, and neither does [relayHandler]: whoever
-// may ask how a process is may not be who may read those. The log has them.
+// healthHandler serves no error texts, because its callers may not be allowed to read them. The log
+// has them.
 func healthHandler(c consumers) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {

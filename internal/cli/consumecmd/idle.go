@@ -26,9 +26,8 @@ func (w *idleWatcher) Observe(holdfast.Event) {
 	}
 }
 
-// start calls stop once all of c were attached, worked on nothing and told nothing for
-// as long as it takes. In an outage it waits: that ends by itself, and the brake may
-// not. It ends with ctx.
+// start calls stop once all consumers were attached, without work and without events for w.after. It
+// waits out an outage, which ends by itself, but not the brake, which may not. It ends with ctx.
 func (w *idleWatcher) start(ctx context.Context, c consumers, stop func()) {
 	if w.after <= 0 {
 		return

@@ -32,7 +32,7 @@ const (
 	maxBatchWait = time.Minute
 )
 
-// defaultBrake is on, unlike the library's: who runs a sidecar has not read about it.
+// defaultBrake is on, unlike the library's: users of the sidecar may not know about it.
 var defaultBrake = brake.Config{Share: 0.5, Probe: time.Minute}.WithDefaults()
 
 // queueFlags say how one queue is consumed. In the file of --config, each flag is a setting of a queue.

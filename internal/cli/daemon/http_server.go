@@ -12,14 +12,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/terminal"
 )
 
-// Server serves what a consumer knows of itself.
+// Server is a running HTTP server for health, metrics or the console.
 type Server struct {
 	server *http.Server
 	ended  chan struct{}
 	URL    string
 }
 
-// StartHealth serves h on addr; an empty one serves nothing.
+// StartHealth serves handler on addr. If addr is empty, it returns a nil Server.
 func StartHealth(addr string, handler http.Handler, logger *slog.Logger) (*Server, error) {
 	if addr == "" {
 		return nil, nil
@@ -47,6 +47,7 @@ func StartServer(flag, what, addr string, handler http.Handler, logger *slog.Log
 	return h, nil
 }
 
+// Stop shuts the server down, and gives requests a second to finish. h may be nil.
 func (h *Server) Stop() {
 	if h == nil {
 		return
@@ -59,9 +60,10 @@ func (h *Server) Stop() {
 	<-h.ended
 }
 
+// WriteJSON writes v as a response that must not be cached.
 func WriteJSON(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(terminal.JSON(w)).Encode(v) // the client is gone, and it was its answer
+	_ = json.NewEncoder(terminal.JSON(w)).Encode(v) // fails only if the client is gone
 }

@@ -9,17 +9,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/terminal"
 )
 
-// LogFlags say how a command that goes on for long writes its log.
+// LogFlags configure the log of a long-running command.
 type LogFlags struct {
 	format string
 	level  string
 }
 
+// Add registers --log and --log-level.
 func (f *LogFlags) Add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.format, "log", cmdutil.OutputText, "text or json: the form of the log on stderr")
 	cmd.Flags().StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
 }
 
+// Logger returns a logger that writes to stderr.
 func (f *LogFlags) Logger(r *cmdutil.Runtime) (*slog.Logger, error) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(f.level)); err != nil {

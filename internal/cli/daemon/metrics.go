@@ -7,13 +7,14 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// metrics are those of a command that goes on for long. They are served beside
-// its health, at /metrics: one address for whoever looks after the process.
+// Metrics are those of a long-running command. They are served at /metrics, on the same address as its
+// health.
 type Metrics struct {
 	*telemetry.Telemetry
 	Endpoint *telemetry.Prometheus
 }
 
+// NewMetrics creates the instruments and their Prometheus endpoint.
 func NewMetrics() (*Metrics, error) {
 	endpoint, err := telemetry.NewPrometheus()
 	if err != nil {
@@ -26,7 +27,7 @@ func NewMetrics() (*Metrics, error) {
 	return &Metrics{t, endpoint}, nil
 }
 
-// Mount serves them beside another handler's paths.
+// Mount returns a handler that serves /metrics, and passes other paths to h.
 func (m *Metrics) Mount(h http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", m.Endpoint)
@@ -34,7 +35,7 @@ func (m *Metrics) Mount(h http.Handler) http.Handler {
 	return mux
 }
 
-// WatchTables tells of the whole outbox, inbox and what is set aside.
+// WatchTables exports the metrics of the outbox, the inbox and the messages set aside.
 func (m *Metrics) WatchTables(s interface {
 	telemetry.Outbox
 	telemetry.Inbox
@@ -46,7 +47,8 @@ func (m *Metrics) WatchTables(s interface {
 	m.WatchSetAsides(s)
 }
 
+// Shutdown closes the instruments and the endpoint.
 func (m *Metrics) Shutdown() {
 	_ = m.Close()
-	_ = m.Endpoint.Close(context.Background()) // nothing is sent anywhere: it is asked
+	_ = m.Endpoint.Close(context.Background()) // it is scraped, so there is nothing to flush
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
+// ReportCheck ends a --check: it reports success, or returns err.
 func ReportCheck(r *cmdutil.Runtime, err error) error {
 	if err == nil {
 		r.Notef("the configuration works; nothing was changed")
@@ -14,7 +15,8 @@ func ReportCheck(r *cmdutil.Runtime, err error) error {
 	return err
 }
 
-// RunUntilOneEnds runs the functions side by side, and waits for all of them.
+// RunUntilOneEnds runs the functions concurrently. When one returns, it cancels the others and waits
+// for them.
 func RunUntilOneEnds(ctx context.Context, work []func(context.Context) error) (all error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()

@@ -19,10 +19,12 @@ type ConfigFlags struct {
 	Ingest []string
 }
 
+// AddFile registers --config.
 func (f *ConfigFlags) AddFile(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.file, "config", "", "YAML `FILE` with the failure store, its brokers and their queues; default $HOLDFAST_CONFIG")
 }
 
+// IsSet reports whether a flag or a variable asks for a failure store.
 func (f *ConfigFlags) IsSet(r *cmdutil.Runtime) bool {
 	return len(f.Ingest) > 0 || r.FlagOrEnv(f.file, cmdutil.ConfigVariables) != ""
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/servecmd"
 )
 
+// NewChaos returns the command holdfast chaos.
 func NewChaos(r *cmdutil.Runtime) *cobra.Command {
 	var cfg chaos.Config
 	var commands []string

@@ -26,6 +26,7 @@ type demoFlags struct {
 	keep   bool
 }
 
+// NewDemo returns the command holdfast demo.
 func NewDemo(r *cmdutil.Runtime) *cobra.Command {
 	var f demoFlags
 	cmd := &cobra.Command{
@@ -116,7 +117,7 @@ func startConsole(r *cmdutil.Runtime, stage *demo.Embedded, store *failures.Stor
 // makeDir makes the folder, and says how to remove it if it is a temporary one.
 func (f *demoFlags) makeDir() (dir string, remove func(), err error) {
 	if f.dir != "" {
-		// Absolute, since it is printed for terminals that stand elsewhere.
+		// Absolute, since it is printed for terminals in other directories.
 		if dir, err = filepath.Abs(f.dir); err != nil {
 			return "", nil, err
 		}

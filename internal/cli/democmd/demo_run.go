@@ -82,7 +82,7 @@ func (s *demoRun) printLine(l string) {
 	fmt.Fprintln(s.Stdout, l)
 }
 
-// nextSteps is what to try now. The commands can be copied as they stand.
+// nextSteps suggests commands that can be pasted as they are.
 func (s *demoRun) nextSteps(in demo.Sights) string {
 	me := programName()
 	switch {
@@ -98,7 +98,7 @@ func (s *demoRun) nextSteps(in demo.Sights) string {
 	}
 }
 
-// browseSuggestions is the commands that only read.
+// browseSuggestions lists the commands that only read.
 func (s *demoRun) browseSuggestions(in demo.Sights) string {
 	me := programName()
 	pairs := []string{
@@ -115,7 +115,7 @@ func (s *demoRun) browseSuggestions(in demo.Sights) string {
 	return formatCommands(append(pairs, me+" audit", "who did what, and why")...)
 }
 
-// replaySuggestions is the commands that replay the orders that the decoder can read now.
+// replaySuggestions lists the commands that replay the orders that the decoder can read now.
 func replaySuggestions(in demo.Sights) string {
 	if in.Mendable == "" {
 		return ""
@@ -125,7 +125,7 @@ func replaySuggestions(in demo.Sights) string {
 		fmt.Sprint(programName(), " plan start ", in.NextPlan, " --watch"), "")
 }
 
-// formatCommands is commands, each with what it does.
+// formatCommands aligns pairs of a command and its comment.
 func formatCommands(pairs ...string) string {
 	width := 0
 	for i := 0; i < len(pairs); i += 2 {
@@ -144,7 +144,7 @@ func formatCommands(pairs ...string) string {
 	return b.String()
 }
 
-// programName is this program as it was called.
+// programName returns the command with which the user started this program.
 func programName() string {
 	if strings.Contains(filepath.ToSlash(os.Args[0]), "/go-build") {
 		return "go run ./cmd/holdfast"

@@ -40,6 +40,7 @@ const (
 	failNever = "never"
 )
 
+// NewDoctor returns the command holdfast doctor.
 func NewDoctor(r *cmdutil.Runtime) *cobra.Command {
 	var f doctorFlags
 	cmd := &cobra.Command{
@@ -82,7 +83,7 @@ func NewDoctor(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-// doctor is one run of the command.
+// doctorRun is one run of the command.
 type doctorRun struct {
 	*cmdutil.Runtime
 	gather   app.GatherConfig
@@ -179,7 +180,7 @@ func idsOf(checks []doctor.Check) string {
 	return strings.Join(ids, ", ")
 }
 
-// runChecks looks once and returns the facts for the next look, too.
+// runChecks polls the sources once. It also returns the facts, for comparison with the next poll.
 func (d *doctorRun) runChecks(ctx context.Context) (doctor.Report, *doctor.Facts, error) {
 	facts, err := app.Gather(ctx, d.gather)
 	if err != nil {
@@ -192,8 +193,8 @@ func (d *doctorRun) runChecks(ctx context.Context) (doctor.Report, *doctor.Facts
 	return rep, facts, nil
 }
 
-// exitError is the exit code. A source that was asked and gave no answer is a
-// look that is less than was asked: CI must not pass for it.
+// exitError decides the exit code. A source that did not answer counts as a failure, so that CI does
+// not pass on a partial check.
 func (d *doctorRun) exitError(rep doctor.Report) error {
 	if d.failOn > 0 && (rep.Worst() >= d.failOn || len(rep.Missed) > 0) {
 		return cmdutil.Incomplete("")
@@ -201,7 +202,7 @@ func (d *doctorRun) exitError(rep doctor.Report) error {
 	return nil
 }
 
-// writeJUnit writes what other programs read.
+// writeJUnit writes the file of --junit, if there is one.
 func (f *doctorFlags) writeJUnit(rep doctor.Report) error {
 	failOn, _ := parseFailOn(f.failOn)
 	return writeReport(f.junit, func(w io.Writer) error { return report.JUnit(w, rep, failOn) })

@@ -39,7 +39,7 @@ func (f *baselineFlags) load() (*doctor.Baseline, error) {
 	return b, nil
 }
 
-// save never overwrites: a file that is there holds reasons of people.
+// save never overwrites a file, because people have written their reasons into it.
 func (f *baselineFlags) save(r *cmdutil.Runtime, rep doctor.Report) error {
 	if f.write == "" {
 		return nil

@@ -76,7 +76,7 @@ func (d *doctorRun) writeSection(b *strings.Builder, s doctor.Severity, findings
 
 var severityNoun = map[doctor.Severity]string{doctor.Error: "error", doctor.Warning: "warning", doctor.Info: "remark"}
 
-// writeFinding writes one with its labels.
+// writeFinding writes one finding with its labels.
 func (d *doctorRun) writeFinding(b *strings.Builder, f doctor.Finding) {
 	fmt.Fprintf(b, "%s  %s\n", d.colourBySeverity(f.ID, f.Severity), d.Heading(render.Printable(f.Subject)))
 	d.writeIndented(b, "  ", asSentence(f.Summary))
@@ -93,11 +93,10 @@ func (d *doctorRun) writeFinding(b *strings.Builder, f doctor.Finding) {
 	}
 }
 
-// runbooksURL is where the pages are for somebody who has the program alone.
+// runbooksURL serves users who have the binary but no clone.
 const runbooksURL = "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/"
 
-// asSentence writes a summary, which has neither a capital nor an end stop, as a person
-// reads it.
+// asSentence gives a summary a capital letter and a full stop.
 func asSentence(text string) string {
 	first, size := utf8.DecodeRuneInString(text)
 	return string(unicode.ToUpper(first)) + text[size:] + "."
@@ -191,8 +190,8 @@ func staleTexts(all []doctor.Stale) []string {
 	return out
 }
 
-// doctorSummary is the last line. It names what was looked at: that nothing was found
-// elsewhere proves nothing.
+// doctorSummary returns the last line. It names the sources that were checked, because "nothing found"
+// says nothing about the others.
 func doctorSummary(rep doctor.Report) string {
 	n := countBySeverity(rep)
 	found := "nothing found"

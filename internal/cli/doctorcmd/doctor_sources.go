@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
-// sourceFlags say what the doctor looks at.
+// sourceFlags name the sources that the doctor checks.
 type sourceFlags struct {
 	management cmdutil.ManagementFlags
 	store      cmdutil.StoreFlags

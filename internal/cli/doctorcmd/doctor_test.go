@@ -146,7 +146,7 @@ func TestDoctor_json_is_one_object_per_line(t *testing.T) {
 	}
 }
 
-// TestDoctor_watch: what could not be looked at is not gone.
+// A finding is not gone just because its source is down.
 func TestDoctor_watch_reports_a_finding_gone_only_if_its_check_ran(t *testing.T) {
 	d, out := newTestRun(t, cmdutil.Env{})
 	w := doctorWatcher{doctorRun: d, findings: bySubject([]doctor.Finding{

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 )
 
-// watch examines until ctx ends, and then ends as the last examination would
-// have. A source that is away for a while is told, and is no end.
+// watch polls until ctx ends, and returns the result of the last poll. It reports a source that is
+// down, and continues.
 func (d *doctorRun) watch(ctx context.Context, every time.Duration) error {
 	ticks := time.NewTicker(every)
 	defer ticks.Stop()
@@ -30,16 +30,16 @@ func (d *doctorRun) watch(ctx context.Context, every time.Duration) error {
 	}
 }
 
-// doctorWatcher is what the looks so far have shown.
+// doctorWatcher holds the state of --watch between polls.
 type doctorWatcher struct {
 	*doctorRun
-	findings  map[subjectKey]doctor.Finding // nil before the first look that succeeded
+	findings  map[subjectKey]doctor.Finding // nil before the first successful poll
 	last      doctor.Report
-	unchecked string // what could not be looked at, as it was told last
-	err       error  // why the last look failed
+	unchecked string // the unchecked sources, as last reported
+	err       error  // why the last poll failed
 }
 
-// subjectKey is what a finding is known by from one look to the next.
+// subjectKey identifies a finding across polls.
 type subjectKey struct{ id, subject string }
 
 func (w *doctorWatcher) poll(ctx context.Context) error {
@@ -55,7 +55,7 @@ func (w *doctorWatcher) poll(ctx context.Context) error {
 		return nil
 	}
 	w.err, w.last = nil, rep
-	// The look before is the earlier of two looks.
+	// The next poll compares its numbers with these.
 	w.gather.Before = facts.RabbitMQ
 	if w.findings == nil {
 		w.findings, w.unchecked = bySubject(rep.Findings), strings.Join(rep.Blind, "\n")
@@ -65,7 +65,7 @@ func (w *doctorWatcher) poll(ctx context.Context) error {
 	return w.reportChanges(rep)
 }
 
-// reportChanges says what is new, and what is gone of all that could be looked at.
+// reportChanges prints new findings, and those that are gone although their check ran.
 func (w *doctorWatcher) reportChanges(rep doctor.Report) error {
 	var errs []error
 	now := bySubject(rep.Findings)
@@ -119,8 +119,7 @@ func (w *doctorWatcher) reportFinding(what string, f doctor.Finding) error {
 	return err
 }
 
-// reportUnchecked says once what could not be looked at, and once that it can be
-// again.
+// reportUnchecked warns once when sources cannot be checked, and says once when they are back.
 func (w *doctorWatcher) reportUnchecked(text string) {
 	if text == w.unchecked {
 		return

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
+// NewRules returns the command holdfast rules.
 func NewRules(r *cmdutil.Runtime) *cobra.Command {
 	var dashboard, broker bool
 	cmd := &cobra.Command{

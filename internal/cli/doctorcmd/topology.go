@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
+// NewTopology returns the command holdfast topology.
 func NewTopology(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "topology",

@@ -13,8 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// topologyFlags say which virtual host is looked at, and where: on a broker, or
-// in a file of definitions.
+// topologyFlags name a virtual host, on a broker or in a definitions file.
 type topologyFlags struct {
 	management  cmdutil.ManagementFlags
 	definitions string

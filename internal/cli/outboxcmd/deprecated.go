@@ -48,6 +48,7 @@ type confirmedAsides struct {
 	rows []store.Aside
 }
 
+// Asides returns the confirmed rows, whatever the filter.
 func (c confirmedAsides) Asides(context.Context, store.AsideFilter) ([]store.Aside, error) {
 	return c.rows, nil
 }

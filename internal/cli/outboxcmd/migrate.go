@@ -19,6 +19,7 @@ type migrateFlags struct {
 	check bool
 }
 
+// NewMigrate returns the command holdfast migrate.
 func NewMigrate(r *cmdutil.Runtime) *cobra.Command {
 	var f migrateFlags
 	cmd := &cobra.Command{

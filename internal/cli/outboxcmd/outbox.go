@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
+// NewOutbox returns the command holdfast outbox.
 func NewOutbox(r *cmdutil.Runtime) *cobra.Command {
 	var f cmdutil.StoreFlags
 	cmd := &cobra.Command{
@@ -59,7 +60,7 @@ type groupLine struct {
 	Class         store.Class `json:"class,omitempty"`
 	Count         int         `json:"count"`
 	OldestSeconds float64     `json:"oldest_seconds"`
-	Holding       int         `json:"holding,omitempty"` // of those that failed: back what came after them under their ordering keys
+	Holding       int         `json:"holding,omitempty"` // failed rows that block later rows with their ordering key
 }
 
 type waitingLine struct {

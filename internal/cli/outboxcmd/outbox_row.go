@@ -74,8 +74,7 @@ func optionalTime(t time.Time) *time.Time {
 	return &t
 }
 
-// confirmedKeys are the keys under which a row that is not published yet was
-// published already.
+// confirmedKeys returns the keys that the broker has confirmed for a partly published row.
 func confirmedKeys(w store.Row) []string {
 	var keys []string
 	for mask := w.Confirmed; mask != 0; mask &= mask - 1 {
@@ -86,7 +85,7 @@ func confirmedKeys(w store.Row) []string {
 	return keys
 }
 
-// showRows prints rows in the form that was asked.
+// showRows prints rows as a table or as JSON.
 func showRows(r *cmdutil.Runtime, rows []store.Row) error {
 	t := render.Table{Headers: []string{"ID", "STATE", "DESTINATION", "KEY", "AGE", "CLASS", "ERROR"}, Shrinkable: []int{2, 3}}
 	for _, w := range rows {

@@ -27,6 +27,7 @@ type relayFlags struct {
 	deprecated deprecatedRelayFlags
 }
 
+// NewRelay returns the command holdfast relay.
 func NewRelay(r *cmdutil.Runtime) *cobra.Command {
 	var f relayFlags
 	cmd := &cobra.Command{

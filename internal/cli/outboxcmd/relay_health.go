@@ -30,8 +30,8 @@ type destinationHealth struct {
 	Error       string     `json:"error,omitempty"`
 }
 
-// newDestinationHealth has the word of the rows where the relay has none: that no queue takes
-// them.
+// newDestinationHealth takes the state from the waiting rows if it affects only some of them, as when
+// no queue is bound.
 func newDestinationHealth(d outbox.DestinationStatus) destinationHealth {
 	h := destinationHealth{d.Destination, string(d.State), optionalTime(d.Since), d.Waiting.Rows, errorText(d.Err)}
 	if store.Class(d.Waiting.State).OfSome() {
@@ -51,7 +51,8 @@ func newRelayHealth(s outbox.RelayStatus) relayHealth {
 	return h
 }
 
-// withoutErrorTexts is the same without the texts of errors.
+// withoutErrorTexts removes the errors, because callers of the health endpoints may not be allowed to
+// read them.
 func (h relayHealth) withoutErrorTexts() relayHealth {
 	h.Error = ""
 	for i := range h.Destinations {

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// defaultChangeLimit is how many rows a verb moves at most unless it is told: they are listed
-// first, without their payloads.
+// defaultChangeLimit is the default --limit of a command that changes rows. They are listed first,
+// without their payloads.
 const defaultChangeLimit = 100_000
 
 // rowFlags pick rows of an outbox.
@@ -48,7 +48,7 @@ func addDestination(cmd *cobra.Command, name *string, empty *bool) {
 	})
 }
 
-// rowClasses and states are what the flags take.
+// rowClasses and rowStates are the values of --class and --state.
 var (
 	rowClasses = []store.Class{
 		store.ClassUnrouted, store.ClassMissing, store.ClassPermission, store.ClassRefused, store.ClassInvalid, store.ClassUnknown,
@@ -78,7 +78,7 @@ func (f *rowFlags) filter(ids []string) (store.Filter, error) {
 	return out, nil
 }
 
-// hasFilter reports whether anything but the state picks.
+// hasFilter reports whether a flag other than --state selects rows.
 func (f *rowFlags) hasFilter() bool {
 	return f.destination != "" || f.defaultExchange || f.class != "" || f.eventType != "" || f.older > 0
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// NewSetAside returns the command holdfast setaside.
 func NewSetAside(r *cmdutil.Runtime) *cobra.Command {
 	var f cmdutil.StoreFlags
 	cmd := &cobra.Command{

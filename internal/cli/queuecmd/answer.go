@@ -28,6 +28,7 @@ type answerFlags struct {
 	why         string
 }
 
+// NewAnswer returns the command holdfast answer.
 func NewAnswer(r *cmdutil.Runtime) *cobra.Command {
 	var f answerFlags
 	cmd := &cobra.Command{
@@ -107,8 +108,8 @@ func (f *answerFlags) answerStored(ctx context.Context, at triage.Place, ref str
 	return p.Report(ctx, cmdutil.DefaultWait)
 }
 
-// readBody takes the body from where it was given. Without --body and --file it is
-// stdin, but never a terminal that somebody sits at and wonders.
+// readBody returns the answer from --body, --file or stdin. It reads a terminal only with --file -, so
+// that it never seems to hang.
 func (f *answerFlags) readBody(r *cmdutil.Runtime, given bool) ([]byte, error) {
 	switch {
 	case given:

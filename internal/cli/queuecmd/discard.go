@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// NewDiscard returns the command holdfast discard.
 func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 	var place locationFlags
 	var pick selectFlags

@@ -27,6 +27,7 @@ type editFlags struct {
 	retryPermitted bool // --retry-permitted
 }
 
+// NewEdit returns the command holdfast edit.
 func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 	var f editFlags
 	cmd := &cobra.Command{
@@ -85,7 +86,7 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 // errDryRun ends a dry run.
 var errDryRun = errors.New("nothing was changed")
 
-// confirmEdit is what the person wants of m, once he has seen the difference.
+// confirmEdit composes the edit, shows the difference and asks for confirmation.
 func (f *editFlags) confirmEdit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, m *broker.Stored, to string) (e triage.Edit, err error) {
 	if e, err = f.changes.Compose(ctx, r, m); err != nil {
 		return e, err
@@ -116,7 +117,7 @@ type editLine struct {
 	Difference []string `json:"difference,omitempty"`
 }
 
-// printDryRun gives machines the result of a dry run. People have seen it already.
+// printDryRun prints the JSON result of a dry run. The text output has already shown the difference.
 func (f *editFlags) printDryRun(r *cmdutil.Runtime, m *broker.Stored) error {
 	if !r.JSON() {
 		return nil

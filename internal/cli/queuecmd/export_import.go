@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// NewImport returns the command holdfast import.
 func NewImport(r *cmdutil.Runtime) *cobra.Command {
 	var o triage.ImportOptions
 	var place locationFlags
@@ -50,7 +51,8 @@ func NewImport(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-// beforeImport says the price of a look, and asks as for --from unless the queue is the source's own parked or hold queue.
+// beforeImport warns if browsing queue has side effects. It asks for consent as for --from, unless
+// queue is the source's own parked or hold queue.
 func (f *locationFlags) beforeImport(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queue, source string) error {
 	f.from = queue
 	if parked, _ := b.ParkedPlace(source); queue == parked || queue == b.HoldPlace(source) {
@@ -156,6 +158,7 @@ type exportFlags struct {
 	remove   bool
 }
 
+// NewExport returns the command holdfast export.
 func NewExport(r *cmdutil.Runtime) *cobra.Command {
 	var f exportFlags
 	cmd := &cobra.Command{

@@ -15,19 +15,18 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// moveRun is what the verbs have in common that take messages away from where
-// they wait: they count first, ask, show how far they are, and say what they
-// did, in every case.
+// moveRun is the shared part of the commands that move or remove messages. They count, ask, show
+// progress, and always print a result.
 type moveRun struct {
 	*cmdutil.Runtime
 	pastVerb string // what happened to a message: "replayed"
 	replayID string // of a replay
-	from     string // where the messages wait; empty for several places
+	from     string // where the messages wait; empty for several queues
 
-	irreversible bool // there is no way back, so that only what was counted is moved, also without a filter
+	irreversible bool // only the counted messages are moved, even without a filter
 	readOnly     bool // the messages stay, so the next run begins with the same ones
 	fansOut      bool // a copy goes to every subscriber, so one that fails may still reach some
-	byPosition   bool // a message is named by its place
+	byPosition   bool // a message is named by its position
 
 	outcome       triage.Outcome // once it is finished
 	resultPrinted bool           // the result was printed
@@ -37,11 +36,10 @@ type moveRun struct {
 	progress      *cmdutil.Progress
 }
 
-// maxListedMessages is how many refused messages are listed for people. Machines get
-// all of them.
+// maxListedMessages is how many messages of a kind the text output lists. JSON has all of them.
 const maxListedMessages = 10
 
-// withProgress completes b with what shows the way.
+// withProgress adds the callbacks for progress, refusals and failures to b.
 func (v *moveRun) withProgress(b triage.Bounds, goal int) triage.Bounds {
 	v.progress = v.NewProgress(v.pastVerb, goal)
 	v.byPosition = slices.ContainsFunc(b.Select.IDs, isPosition)
@@ -49,7 +47,7 @@ func (v *moveRun) withProgress(b triage.Bounds, goal int) triage.Bounds {
 	return b
 }
 
-// keptLine is one message in --output json that stays although it was picked.
+// keptLine is a selected message that stays in its queue, in --output json.
 type keptLine struct {
 	Type      string `json:"type"` // "refused", or "failed": its copy did not arrive
 	ID        string `json:"id,omitempty"`
@@ -95,7 +93,7 @@ func (v *moveRun) reportKept(what string, n int, m *broker.Stored, why string) {
 type resultLine struct {
 	Type     string `json:"type"` // always "result"
 	Verb     string `json:"verb"`
-	From     string `json:"from,omitempty"` // where they wait; empty for several places
+	From     string `json:"from,omitempty"` // where they wait; empty for several queues
 	DryRun   bool   `json:"dry_run,omitempty"`
 	ReplayID string `json:"replay_id,omitempty"`
 	triage.Outcome
@@ -140,7 +138,7 @@ func warnOfLimit(err error, limit, moved int) error {
 	return fmt.Errorf("%w\nthis run has used %d of --limit %d, and the next one counts from 0: lower the limit first", err, moved, limit)
 }
 
-// checkComplete is an error if a verb that ran to its end has done less than was asked.
+// checkComplete is an error if a command that ran to its end has done less than was asked.
 func (v *moveRun) checkComplete(o triage.Outcome) error {
 	switch {
 	case cmdutil.IsAny(v.failure, broker.ErrPermission):
@@ -159,7 +157,7 @@ func (v *moveRun) checkComplete(o triage.Outcome) error {
 	return nil
 }
 
-// ensureJSONResult prints the result of a verb that ended before it had one: machines get it in any case.
+// ensureJSONResult prints the result line if the command ended before it did. Scripts always get one.
 func (v *moveRun) ensureJSONResult(err error) error {
 	if !v.JSON() || v.resultPrinted {
 		return err
@@ -208,8 +206,8 @@ func keptReasons(o triage.Outcome) string {
 	return " (" + strings.Join(parts, ", ") + ")"
 }
 
-// countMatching says how many messages a verb would move or refuse, without moving any, and how many
-// could not be looked at. From then on b is about those that were counted.
+// countMatching counts the messages that a command would move or refuse, and those that could not be
+// browsed. It moves none, and restricts b to the counted messages.
 func countMatching(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, p triage.Place, b *triage.Bounds) (triage.Outcome, error) {
 	if b.Select.Empty() && p.Of == "" && b.Counted == nil {
 		return triage.Outcome{Moved: capAtLimit(b.Window, b.Limit)}, nil
@@ -242,8 +240,7 @@ func (n *unknownOriginCount) warn(r *cmdutil.Runtime, p triage.Place) {
 	}
 }
 
-// countMissing finds out how many of the counted messages were not there any more, where others
-// had taken their places.
+// countMissing counts as gone the messages that others have replaced since they were counted.
 func countMissing(o *triage.Outcome, b triage.Bounds, goal int, err error) {
 	if more := goal - o.Moved - o.Failed - o.Gone; b.Counted != nil && err == nil && more > 0 {
 		o.Gone += more
@@ -258,14 +255,15 @@ func capAtLimit(n, limit int) int {
 	return n
 }
 
-// moveStep is what a verb does in one place.
+// moveStep is a command's work in one queue.
 type moveStep struct {
 	triage.Place
 	triage.Bounds
 	expected int // how many messages it is about to move
 }
 
-// prepareSteps counts what a verb is about to move, and says it: doing is "discarding".
+// prepareSteps counts and announces the messages to move in each queue. doing is a phrase such as
+// "discarding".
 func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *locationFlags, queues []string, pick *selectFlags, doing string) (steps []moveStep, goal int, err error) {
 	selection, err := pick.selection()
 	if err != nil {
@@ -306,7 +304,7 @@ func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *locationFlags,
 	if err != nil {
 		return err
 	}
-	if v.irreversible && found.Refused > 0 { // the verb would take the first with that id, which may be the wrong one
+	if v.irreversible && found.Refused > 0 { // the command would take the first with that id, which may be the wrong one
 		return ambiguousIDError("discarded", s.Queue)
 	}
 	s.expected = found.Moved
@@ -331,8 +329,7 @@ func (v *moveRun) printDryRun(steps []moveStep, would string) error {
 	return v.EmitJSON(resultLine{Type: "result", Verb: v.pastVerb, DryRun: true, Outcome: o, Kept: o.Total})
 }
 
-// runSteps takes one step after the other, up to the first error, and says what was done in
-// all of them.
+// runSteps runs the steps in order, up to the first error, and prints their total.
 func (v *moveRun) runSteps(steps []moveStep, do func(triage.Place, triage.Bounds) (triage.Outcome, error)) error {
 	var all triage.Outcome
 	var err error

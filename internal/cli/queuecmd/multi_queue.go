@@ -16,13 +16,13 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// targetQueue is a place in which a verb acts, and the queues whose messages are meant.
+// targetQueue is a queue on which a command acts, with the source queues whose messages are selected.
 type targetQueue struct {
 	triage.Place
 	sources []string
 }
 
-// withSources is s for these sources, of which there is at least one.
+// withSources returns s for these sources. There must be at least one.
 func (s targetQueue) withSources(sources []string) targetQueue {
 	if s.sources = sources; s.Of != "" {
 		s.Of, s.Also = sources[0], sources[1:]
@@ -30,8 +30,8 @@ func (s targetQueue) withSources(sources []string) targetQueue {
 	return s
 }
 
-// addSource adds the place of a source. Sources that share a queue get one stand: each pass may count towards
-// a delivery limit, and shifts the positions of the messages that it leaves.
+// addSource adds the queue that holds a source's messages. Sources that share a queue get one entry:
+// each scan may count towards a delivery limit, and shifts the positions of the remaining messages.
 func addSource(all []targetQueue, p triage.Place, source string) []targetQueue {
 	i := slices.IndexFunc(all, func(s targetQueue) bool { return s.Queue == p.Queue && (s.Of == "") == (p.Of == "") })
 	if i < 0 {
@@ -43,7 +43,7 @@ func addSource(all []targetQueue, p triage.Place, source string) []targetQueue {
 	return all
 }
 
-// namedTargets are the places of these queues.
+// namedTargets returns the queues that hold the failed messages of these sources.
 func (f *locationFlags) namedTargets(b broker.Places, queues []string) (all []targetQueue) {
 	for _, q := range queues {
 		all = addSource(all, f.queueFor(b, q), q)
@@ -51,8 +51,8 @@ func (f *locationFlags) namedTargets(b broker.Places, queues []string) (all []ta
 	return all
 }
 
-// findMatching looks for picked messages in all queues, or in that of --from, and counts whose they
-// are: a cause is no queue's own. What is held comes back by itself, and is left out.
+// findMatching scans all queues, or that of --from, and counts the selected messages by source: a
+// group may span queues. It skips held messages, which come back by themselves.
 func (f *locationFlags) findMatching(ctx context.Context, r *cmdutil.Runtime, b app.Broker, pick triage.Selection, each func(queue string, sources map[string]int)) error {
 	waiting, err := f.discoverQueues(ctx, r)
 	if err != nil {
@@ -86,9 +86,9 @@ func (f *locationFlags) findMatching(ctx context.Context, r *cmdutil.Runtime, b 
 	return nil
 }
 
-// countBySource counts whose messages are picked in a queue, or says why it was not looked at.
+// countBySource counts the selected messages of a queue by source, or says why it was not browsed.
 func (f *locationFlags) countBySource(ctx context.Context, r *cmdutil.Runtime, b app.Broker, w app.Waiting, pick triage.Selection) (sources map[string]int, why string, err error) {
-	if _, reading := b.(*storeBackedBroker); !reading && f.broker.storedQueues[w.Queue] != nil { // divert has found none there
+	if _, reading := b.(*storeBackedBroker); !reading && f.broker.storedQueues[w.Queue] != nil { // redirectToPlan has found none there
 		return nil, "", nil
 	}
 	depth, why, err := f.depthOfDiscovered(ctx, r, b, w)
@@ -123,8 +123,8 @@ func (f *locationFlags) countBySource(ctx context.Context, r *cmdutil.Runtime, b
 	return sources, "", err
 }
 
-// replayTargets are the places of the queues that were named. Without a name they are all that
-// have picked messages: for the queues that these go back to, or as a whole.
+// replayTargets returns the queues to replay from. Without named sources, these are all queues with
+// selected messages: restricted to the known sources unless whole is set.
 func (f *locationFlags) replayTargets(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, pick triage.Selection, whole bool) (all []targetQueue, err error) {
 	if len(queues) > 0 {
 		return f.namedTargets(b, queues), nil
@@ -146,8 +146,8 @@ func (f *locationFlags) replayTargets(ctx context.Context, r *cmdutil.Runtime, b
 	return all, err
 }
 
-// forEachTarget calls do for one stand after the other, until as many messages were tried as o allows.
-// What a verb leaves in one queue does not keep it from the next.
+// forEachTarget calls do for each queue until the limit of o is reached. An error in one queue does
+// not stop the next.
 func (f *locationFlags) forEachTarget(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, o triage.ReplayOptions, do func(at targetQueue, limit int) (triage.Outcome, error)) error {
 	stands, err := f.replayTargets(ctx, r, b, queues, o.Select, o.Force)
 	if f.duplicates.preferred != "" { // if we chose one, the same command would replay another one next time
@@ -171,7 +171,7 @@ func (f *locationFlags) forEachTarget(ctx context.Context, r *cmdutil.Runtime, b
 	return errors.Join(errs...)
 }
 
-// queuesToScan are those of the named queues, or all that have such messages.
+// queuesToScan returns the queues of the named sources, or all that have selected messages.
 func (f *locationFlags) queuesToScan(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, pick triage.Selection) (places []triage.Place, err error) {
 	for _, at := range f.namedTargets(b, queues) {
 		places = append(places, at.Place)
@@ -197,7 +197,7 @@ func lacksFailureRecord(m *broker.Stored) bool {
 	return m.Capture == nil && m.CaptureErr == nil && !app.GivenUp(m)
 }
 
-// skipsUnrecorded reports whether a verb must leave a queue alone in which it has picked n unrecorded messages.
+// skipsUnrecorded reports whether a command must leave a queue alone in which it has picked n unrecorded messages.
 func (f *locationFlags) skipsUnrecorded(r *cmdutil.Runtime, w app.Waiting, n int) bool {
 	if named := w.Role == ""; named || n == 0 || f.readOnly {
 		return false

@@ -21,12 +21,13 @@ import (
 )
 
 const (
-	// growthWindow is over how long a queue's growth is told. It comes from the times of the
-	// failures, so that one look is enough.
+	// growthWindow is the period over which a queue's growth is shown. Growth comes from the times of the
+	// failures, so that one scan is enough.
 	growthWindow = 10 * time.Minute
 )
 
-// parkedListing is one run of parked: what waits where, and the causes over all of it.
+// parkedListing is one run of parked. It collects the counts of each queue, and the groups across all
+// of them.
 type parkedListing struct {
 	*cmdutil.Runtime
 	location     locationFlags
@@ -46,25 +47,25 @@ type parkedListing struct {
 	caveats        map[string]replayCaveats   // of each group
 	messages       messageTable
 	notes          []string
-	skipped        []skippedQueue // messages that were not looked at
+	skipped        []skippedQueue // messages that were not browsed
 	unmatched      int            // do not match
-	beyondLimit    int            // were not looked at
+	beyondLimit    int            // were not browsed
 }
 
-// listedQueue is a place to look at. What was found and not named has a role.
+// listedQueue is a queue to browse. It has a role only if it was discovered, not named.
 type listedQueue struct {
 	triage.Place
 	found app.Waiting
 }
 
-// skippedQueue is a place that was not looked at, or not whole.
+// skippedQueue is a queue with messages that were not browsed.
 type skippedQueue struct {
 	listedQueue
 	messages int
 	why      string
 }
 
-// sourceSummary is what waits in one place and belongs to one queue.
+// sourceSummary counts the messages of one source in one queue.
 type sourceSummary struct {
 	Source string `json:"queue,omitempty"` // empty where the messages do not say it
 	triage.Summary
@@ -73,6 +74,7 @@ type sourceSummary struct {
 	queue listedQueue
 }
 
+// NewParked returns the command holdfast parked.
 func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	l := &parkedListing{Runtime: r, groups: triage.Groups{}, reasons: map[string]map[string]int{}, examples: map[string]string{}, groupQueues: map[string]map[string]bool{}}
 	l.unprovenOrigin = map[string]bool{}
@@ -122,7 +124,7 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 		looked = append(looked, s)
 	}
 	if l.seen == 0 && (len(looked) == 0 && len(errs) > 0 || slices.ContainsFunc(errs, isInStoreError) && len(l.skipped) == 0) {
-		return errors.Join(errs...) // that nothing waits is more than anybody knows
+		return errors.Join(errs...) // an empty listing would wrongly say that nothing waits
 	}
 	l.warnOfRemovals(ctx, looked)
 	if l.seen == 0 {
@@ -131,7 +133,7 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 	return errors.Join(append(errs, l.print(looked))...)
 }
 
-// findQueues are the places of the queues that were named, or all that there are.
+// findQueues returns the queues of the named sources, or discovers all.
 func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []listedQueue, err error) {
 	switch {
 	case len(l.queues) > 0:
@@ -195,7 +197,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s listedQueue)
 	return nil
 }
 
-// countBrowsable counts what can be looked at in s, and what cannot.
+// countBrowsable counts the messages of s that can be browsed, and those that cannot.
 func (l *parkedListing) countBrowsable(ctx context.Context, b app.Broker, s listedQueue) (depth broker.Depth, shut skippedQueue, err error) {
 	if s.found.Role == "" {
 		depth, err = l.location.depthWithConsent(ctx, l.Runtime, b, s.Place)
@@ -213,8 +215,8 @@ func (l *parkedListing) countBrowsable(ctx context.Context, b app.Broker, s list
 	return depth, shut, err
 }
 
-// unackedByOthers are messages that somebody has taken and not settled, which the broker counts for
-// nobody else. A hold's are always in the hand of its consumer.
+// unackedByOthers counts the messages that another client has not acknowledged, which a queue's depth
+// leaves out. In a hold queue they are normal: its consumer keeps them.
 func unackedByOthers(s listedQueue, told app.Waiting, now broker.Depth) skippedQueue {
 	n := min(told.Taken, told.Messages-now.Messages)
 	if told.Role == doctor.RoleHold || n <= 0 {
@@ -223,7 +225,7 @@ func unackedByOthers(s listedQueue, told app.Waiting, now broker.Depth) skippedQ
 	return skippedQueue{s, n, "another client, such as a replay, was holding them a few seconds ago; look again"}
 }
 
-// queueSummaryLine ends what --output json has of a place.
+// queueSummaryLine ends a queue's lines in --output json.
 type queueSummaryLine struct {
 	Type      string           `json:"type"`
 	Queue     string           `json:"queue"`
@@ -232,7 +234,7 @@ type queueSummaryLine struct {
 	Also      []string         `json:"also_of,omitempty"`
 	Waiting   int              `json:"waiting"`
 	Closed    int              `json:"not_looked_at,omitempty"` // messages beside those of Waiting
-	Why       string           `json:"why,omitempty"`           // they were not
+	Why       string           `json:"why,omitempty"`           // why they were not browsed
 	Consumers int              `json:"consumers"`
 	Outcome   triage.Outcome   `json:"looked_at"`
 	Sources   []*sourceSummary `json:"sources"`
@@ -240,7 +242,7 @@ type queueSummaryLine struct {
 	triage.Summary // of all sources
 }
 
-// parkedGroupLine is a cause in --output json.
+// parkedGroupLine is a group in --output json.
 type parkedGroupLine struct {
 	Type string `json:"type"` // always "group"
 	*triage.Group
@@ -283,7 +285,7 @@ func (l *parkedListing) add(shares map[string]*sourceSummary, at listedQueue, m 
 	return nil
 }
 
-// noteLeftOut keeps what was left out of a place.
+// noteLeftOut records the messages of a queue that the listing leaves out.
 func (l *parkedListing) noteLeftOut(s listedQueue, depth broker.Depth, o triage.Outcome) {
 	l.unmatched += o.Unmatched
 	l.beyondLimit += depth.Messages - o.Total - o.MoreParts

@@ -13,9 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// advise says what to type next about a cause. It says nothing where other filters are in
-// force, which would be lost, or where the broker was named by a flag, which may have a
-// password.
+// advise suggests the next commands for a group. It prints nothing if they would lose other filters,
+// or if a flag named the broker, whose URL may have a password.
 func (l *parkedListing) advise(g *triage.Group) {
 	others := l.selection
 	others.Groups = nil
@@ -25,7 +24,7 @@ func (l *parkedListing) advise(g *triage.Group) {
 	var queues []string
 	if len(l.queues) > 0 {
 		queues = slices.Sorted(maps.Keys(g.Queues))
-		if len(queues) > 0 && queues[0] == "" { // nothing says whose some are: whoever typed it knows
+		if len(queues) > 0 && queues[0] == "" { // some have no known source, so use the queues that the user named
 			queues = l.queues
 		}
 	}
@@ -59,8 +58,8 @@ func (l *parkedListing) locationArgs(g *triage.Group, queues []string) string {
 	return ""
 }
 
-// narrowToGroupQueue keeps what is typed next from looks that have a price, at queues where g is not: each brings
-// their messages closer to their end.
+// narrowToGroupQueue keeps the suggested command from browsing queues without messages of g, if
+// browsing has side effects: each scan brings their messages closer to the delivery limit.
 func (l *parkedListing) narrowToGroupQueue(g *triage.Group) (where string) {
 	l.location.acceptCharge = false
 	for queue := range l.groupQueues[g.ID] {
@@ -93,7 +92,7 @@ func (l *parkedListing) adviseReplay(g *triage.Group, where string, queues []str
 	}
 }
 
-// showCommand is the command that shows e. Where nothing says whose it is, any name does.
+// showCommand returns the command that shows e. If its source is unknown, any queue name works.
 func (l *parkedListing) showCommand(e triage.Entry) string {
 	words := "show"
 	if e.OriginQueue == "" {
@@ -101,7 +100,7 @@ func (l *parkedListing) showCommand(e triage.Entry) string {
 	}
 	if own, _ := l.queueNames.ParkedPlace(e.OriginQueue); own != e.Queue {
 		words += " --from " + shell.Word(e.Queue)
-	} else if l.location.shared { // only that flag made it the queue's own place
+	} else if l.location.shared { // only that flag made it the source's parked queue
 		words += " --shared"
 	}
 	id := cmp.Or(e.ID, cmp.Or(e.MessageID, fmt.Sprintf("#%d", e.Position)))
@@ -126,7 +125,7 @@ func (l *parkedListing) command(words string, queues []string) string {
 	return words
 }
 
-// replayCaveats is what a person must decide before a group is replayed.
+// replayCaveats lists what the user must decide before a group is replayed.
 type replayCaveats struct {
 	copies     duplicateQueues
 	mayBeDelay bool

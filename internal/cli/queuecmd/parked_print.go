@@ -118,7 +118,7 @@ func (l *parkedListing) sources() map[string]bool {
 	return all
 }
 
-// roleLabels is what a place is, where its name does not say it.
+// roleLabels explain queues whose role is not clear from their name.
 var roleLabels = map[doctor.Role]string{
 	doctor.RoleHold: " (held: they come back by themselves)", doctor.RoleDead: " (dead letters)", doctor.RoleStrays: " (their queue is gone)",
 }
@@ -136,7 +136,7 @@ func (l *parkedListing) printQueueTable() error {
 	return t.Write(l.Stdout, l.TextWidth(), l.Heading)
 }
 
-// printGroups gives each cause two lines: there is no room for an error beside its figures.
+// printGroups gives each group two lines: there is no room for an error beside its figures.
 func (l *parkedListing) printGroups(groups []*triage.Group) {
 	const indent = "          "
 	for i, g := range groups {
@@ -213,8 +213,8 @@ func (t *messageTable) write(r *cmdutil.Runtime, severalQueues bool) error {
 	return out.Write(r.Stdout, r.TextWidth(), r.Heading)
 }
 
-// shortID is short on a terminal: the first characters do as an id everywhere. A message
-// without an id is known by its place.
+// shortID shortens an id on a terminal: every command accepts the prefix. A message without an id is
+// named by its position.
 func shortID(r *cmdutil.Runtime, e triage.Entry) string {
 	const short = 12
 	switch {

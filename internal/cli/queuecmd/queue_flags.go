@@ -20,7 +20,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// locationFlags say in which queue the messages of Q wait.
+// locationFlags say which queue holds the failed messages of Q. They also remember what the command
+// has learned about those queues.
 type locationFlags struct {
 	shared       bool
 	from         string
@@ -34,19 +35,19 @@ type locationFlags struct {
 
 	askedAPI     bool                   // the management API
 	apiQueues    map[string]app.Waiting // what it says
-	freeToBrowse map[string]bool        // queues at which a look costs nothing
+	freeToBrowse map[string]bool        // queues that can be browsed without side effects
 
 	duplicates duplicateQueues // among the messages that were found without a name
 
-	readOnly bool // the verb leaves all messages where they are
+	readOnly bool // the command leaves all messages where they are
 
 	incomplete bool // messages that may be meant were left out, and a warning says why
 
-	sideEffectAccepted map[string]bool // queues that nobody named, and that were looked at in spite of the price
-	readersChecked     map[string]bool // queues of which alone has told whether somebody else was there first
+	sideEffectAccepted map[string]bool // discovered queues that were browsed despite side effects
+	readersChecked     map[string]bool // queues that warnOfOtherReaders has checked
 }
 
-// checkComplete is an error where something was left out.
+// checkComplete returns an error if messages were left out.
 func (f *locationFlags) checkComplete() error {
 	if f.incomplete {
 		return cmdutil.Incomplete("the result is incomplete: see the warnings")
@@ -54,8 +55,8 @@ func (f *locationFlags) checkComplete() error {
 	return nil
 }
 
-// warnOfOtherReaders warns when there are signs that somebody else has taken messages of a queue before we look, as a look
-// or a replay does: he consumes it, or fewer came than were counted. The broker counts what he has for nobody else.
+// warnOfOtherReaders warns, once for each queue, if another client seems to have unacknowledged
+// messages, which the depth leaves out. The signs are a consumer, or fewer messages than were counted.
 func (f *locationFlags) warnOfOtherReaders(r *cmdutil.Runtime, queue string, signs int) {
 	if f.readersChecked[queue] {
 		return
@@ -70,8 +71,8 @@ func (f *locationFlags) warnOfOtherReaders(r *cmdutil.Runtime, queue string, sig
 	}
 }
 
-// countOtherReaders counts the signs that somebody else has messages of a queue in hand. A classic queue does not show
-// a replay that has taken all it wants, and then only the management API knows.
+// countOtherReaders counts the signs that another client has unacknowledged messages. A classic queue
+// does not show a replay that has taken all it wants, and then only the management API knows.
 func (f *locationFlags) countOtherReaders(ctx context.Context, r *cmdutil.Runtime, queue string, depth broker.Depth) int {
 	if depth.Consumers > 0 || depth.Messages > 0 {
 		return depth.Consumers
@@ -79,7 +80,7 @@ func (f *locationFlags) countOtherReaders(ctx context.Context, r *cmdutil.Runtim
 	return unackedByOthers(listedQueue{}, f.apiInfo(ctx, r, queue), depth).messages
 }
 
-// prepareBrowse is arrive, with a warning if somebody else was there first.
+// prepareBrowse is depthWithConsent, with a warning if another client is reading the queue.
 func (f *locationFlags) prepareBrowse(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, p triage.Place) (broker.Depth, error) {
 	depth, err := f.depthWithConsent(ctx, r, s, p)
 	if err == nil {
@@ -88,8 +89,9 @@ func (f *locationFlags) prepareBrowse(ctx context.Context, r *cmdutil.Runtime, s
 	return depth, err
 }
 
-// prepareBrowseByID is reach for a verb that acts on the messages with these ids. It refuses a place while somebody
-// else has messages in hand: those are not counted, so the verb would take a message further back.
+// prepareBrowseByID is prepareBrowse for a command that selects by id. It refuses a position such as
+// #1 while another client has unacknowledged messages: those are not counted, so it would select a
+// message further back.
 func (f *locationFlags) prepareBrowseByID(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, p triage.Place, ids ...string) (broker.Depth, error) {
 	depth, err := f.prepareBrowse(ctx, r, s, p)
 	if err == nil && depth.Messages > 0 && depth.Consumers > 0 && slices.ContainsFunc(ids, isPosition) {
@@ -99,17 +101,18 @@ func (f *locationFlags) prepareBrowseByID(ctx context.Context, r *cmdutil.Runtim
 	return depth, err
 }
 
-// isPosition reports whether id is a place in a queue, such as #1.
+// isPosition reports whether id is a position in a queue, such as #1.
 func isPosition(id string) bool {
 	number, marked := strings.CutPrefix(id, "#")
 	_, err := strconv.Atoi(number)
 	return marked && err == nil
 }
 
-// apiInfo is what the management API says of a queue, if one is named or was asked before.
+// apiInfo returns the management API's facts about a queue, if the API is configured or was asked
+// before.
 func (f *locationFlags) apiInfo(ctx context.Context, r *cmdutil.Runtime, queue string) app.Waiting {
 	if !f.askedAPI && r.FlagOrEnv(f.management.URL, cmdutil.ManagementVariables) != "" {
-		_, _ = f.listFromAPI(ctx, r) // without it there is what the broker itself says
+		_, _ = f.listFromAPI(ctx, r) // on an error, the broker's own counts must do
 	}
 	return f.apiQueues[queue]
 }
@@ -146,9 +149,8 @@ func (f *locationFlags) queueFor(b broker.Places, q string) triage.Place {
 	return triage.Place{Queue: name}
 }
 
-// depthWithConsent counts what waits in p. Where a look at it has a price, it says so
-// first, and with a queue that is not Holdfast's own goes on only with
-// consent: a delivery limit may be reached by it.
+// depthWithConsent counts the messages in p, and warns if browsing them has side effects. For a queue
+// that is not Holdfast's own it needs consent, because messages may reach a delivery limit.
 func (f *locationFlags) depthWithConsent(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, p triage.Place) (broker.Depth, error) {
 	depth, err := s.Depth(ctx, p.Queue)
 	if isInStoreError(err) {
@@ -163,13 +165,13 @@ func (f *locationFlags) depthWithConsent(ctx context.Context, r *cmdutil.Runtime
 	r.Warnf("looking at the messages of %s has a price: %s", p.Queue, depth.Charge)
 	switch {
 	case f.from == "":
-		// Holdfast's own places have no delivery limit, unless a policy gives
+		// Holdfast's own queues have no delivery limit, unless a policy gives
 		// them one.
 		return depth, nil
 	case f.acceptCharge:
 		return depth, nil
 	case !r.StdinTerminal || r.Yes:
-		// --yes is not enough: what this may cost is not what the verb does.
+		// --yes is not enough: it agrees to the command, not to this side effect.
 		return depth, cmdutil.Usagef("nothing was looked at: give --accept-charge to pay that price")
 	}
 	err = r.Confirm(ctx, "Look at %d messages anyway?", depth.Messages)
@@ -177,8 +179,8 @@ func (f *locationFlags) depthWithConsent(ctx context.Context, r *cmdutil.Runtime
 	return depth, err
 }
 
-// isFreeToBrowse reports whether a look at a queue costs nothing in spite of what the broker says,
-// which may not know the queue's type: a management API that is named does.
+// isFreeToBrowse reports whether the management API shows that browsing has no side effects. The
+// driver may not know the queue's type.
 func (f *locationFlags) isFreeToBrowse(ctx context.Context, r *cmdutil.Runtime, queue string) bool {
 	if f.from != "" {
 		f.apiInfo(ctx, r, queue)
@@ -186,18 +188,17 @@ func (f *locationFlags) isFreeToBrowse(ctx context.Context, r *cmdutil.Runtime, 
 	return f.freeToBrowse[queue]
 }
 
-// noPermission says that a queue was not looked at since its user may not read it.
+// noPermission is the reason for skipping a queue that the user may not read.
 const noPermission = "your user has no permission for it"
 
-// browseForbidden reports whether a look at a queue that nobody named ended since its user may not read it.
-// RabbitMQ 3 tells everybody how many messages wait there, and refuses only the look.
+// browseForbidden reports whether browsing a discovered queue failed for lack of permission. RabbitMQ
+// 3 tells every user the depth, and refuses only to deliver.
 func browseForbidden(w app.Waiting, err error) bool {
 	return w.Role != "" && cmdutil.IsAny(err, broker.ErrPermission)
 }
 
-// depthOfDiscovered counts what waits in a queue that nobody named but with --from. It says why one that
-// was found must not be looked at without being asked, or cannot be. With --accept-charge it
-// says the price, and goes on.
+// depthOfDiscovered counts the messages of a discovered queue, or of the one in --from. why is set if
+// the queue cannot be browsed, or needs consent. With --accept-charge it warns and continues.
 func (f *locationFlags) depthOfDiscovered(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, w app.Waiting) (depth broker.Depth, why string, err error) {
 	if w.Role == "" {
 		depth, err = f.depthWithConsent(ctx, r, s, triage.Place{Queue: w.Queue})
@@ -224,7 +225,8 @@ func (f *locationFlags) depthOfDiscovered(ctx context.Context, r *cmdutil.Runtim
 	return depth, why, err
 }
 
-// acceptSideEffect says the price of a look, or why there is none.
+// acceptSideEffect warns of a side effect if --accept-charge was given. Otherwise it returns the
+// reason for skipping the queue.
 func (f *locationFlags) acceptSideEffect(r *cmdutil.Runtime, queue, price string) (why string) {
 	if !f.acceptCharge {
 		return price + "; --accept-charge looks anyway"
@@ -245,8 +247,8 @@ func missingHint(queue string, err error) string {
 	return "\nnothing was parked there yet, or it has another name: see --from, --shared and --namespace"
 }
 
-// discoverQueues are the queues of a command that names no source: that of --from or --shared, or all that
-// the broker and the failure store know.
+// discoverQueues returns the queues of a command that names no source: that of --from or --shared, or
+// all that the broker and the failure store know.
 func (f *locationFlags) discoverQueues(ctx context.Context, r *cmdutil.Runtime) ([]app.Waiting, error) {
 	if f.from != "" {
 		return []app.Waiting{{Queue: f.from}}, nil
@@ -267,7 +269,7 @@ func (f *locationFlags) discoverQueues(ctx context.Context, r *cmdutil.Runtime) 
 	return f.discovered, nil
 }
 
-// listFromAPI are all queues in which messages wait, also those that have none now.
+// listFromAPI lists all queues for failed messages, including empty ones.
 func (f *locationFlags) listFromAPI(ctx context.Context, r *cmdutil.Runtime) ([]app.Waiting, error) {
 	const names = "name the queues, as in: holdfast parked orders billing"
 	at := r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)
@@ -308,7 +310,7 @@ func queueAndID(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// queuesOrGroup is for a verb that acts in several queues: those that are named, or all that
+// queuesOrGroup is for a command that acts in several queues: those that are named, or all that
 // have messages of a group.
 func queuesOrGroup(cmd *cobra.Command, args []string) error {
 	if err := rejectDetachedWaitValue(cmd, args); err != nil {
@@ -323,7 +325,7 @@ func queuesOrGroup(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// suggestedCommand is one to copy, about messages that lie at where.
+// suggestedCommand returns a command for the user to paste, with the flags of where.
 func suggestedCommand(r *cmdutil.Runtime, verb string, where *locationFlags, operands ...string) string {
 	text := "holdfast " + verb
 	if where.shared {

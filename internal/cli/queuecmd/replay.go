@@ -37,6 +37,7 @@ type replayFlags struct {
 	dryRun         bool
 }
 
+// NewReplay returns the command holdfast replay.
 func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 	var f replayFlags
 	cmd := &cobra.Command{
@@ -90,8 +91,8 @@ func (f *replayFlags) moveRequest(queues []string) moveRequest {
 	return w
 }
 
-// followUpCommand is the command that shows which copies have failed again. Their consumer says where
-// those lie: Holdfast's parks them, whatever queue they were replayed from.
+// followUpCommand returns the command that lists the copies that failed again. Their queue depends on
+// the consumer: Holdfast's parks them, whatever queue they were replayed from.
 func (f *replayFlags) followUpCommand(ctx context.Context, b app.Broker, r *cmdutil.Runtime, id string, queues []string) string {
 	verb := "parked --replay-id " + id
 	if f.toQueue != "" {
@@ -110,7 +111,7 @@ func (f *replayFlags) followUpCommand(ctx context.Context, b app.Broker, r *cmdu
 	return suggestedCommand(r, verb, &own, queues...)
 }
 
-// run replays in each place where such messages wait.
+// run replays from each queue that has selected messages.
 func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, o triage.ReplayOptions) error {
 	if f.dryRun {
 		f.wait = 0
@@ -181,7 +182,7 @@ func warnOfCopies(r *cmdutil.Runtime, o *triage.ReplayOptions) {
 	o.Republished = func(library, queue string) { once(failures.RepublishWarning(library, queue)) }
 }
 
-// replayQueue replays in one place.
+// replayQueue replays from one queue.
 func (f *replayFlags) replayQueue(ctx context.Context, r *cmdutil.Runtime, b app.Broker, at targetQueue, o triage.ReplayOptions, proof *replayWatcher) (triage.Outcome, error) {
 	run := &replayRun{moveRun: moveRun{Runtime: r, pastVerb: "replayed", from: at.Queue}, options: o, dryRun: f.dryRun, targets: targetCounts{}, origins: deadLetterOrigins{}}
 	run.fansOut = o.Route == triage.RouteOrigin
@@ -227,7 +228,7 @@ func (f *replayFlags) options(queues []string) (triage.ReplayOptions, error) {
 	return o, nil
 }
 
-// replayRun is one run of the command.
+// replayRun is the replay from one queue.
 type replayRun struct {
 	moveRun
 	source       triage.Place
@@ -426,11 +427,11 @@ func (v *replayRun) runDry(ctx context.Context, s broker.Sifter) error {
 	return err
 }
 
-// maxTargets is how many are told one by one.
+// maxTargets is how many targets are listed one by one.
 const maxTargets = 20
 
-// targetCounts counts where messages go that are replayed to their origin. Their
-// producers have said where that is, and not whoever replays them.
+// targetCounts counts the destinations of a replay to the origin. Producers chose them, not the user
+// who replays.
 type targetCounts map[broker.Target]int
 
 func (t targetCounts) add(m *broker.Stored) {
@@ -438,9 +439,8 @@ func (t targetCounts) add(m *broker.Stored) {
 	t[broker.Target{Exchange: from.Exchange, Key: from.Key}]++
 }
 
-// lines tells all, the most frequent first. Where there are too many, it tells
-// exchanges without their keys, but always each queue: nothing is left out that
-// somebody could hide behind the rest.
+// lines lists the targets, the most frequent first. If there are too many, it leaves out the keys of
+// exchanges. It lists every exchange and queue, so that nobody can hide one among the rest.
 func (t targetCounts) lines() []string {
 	told, keys := t, map[broker.Target]int{}
 	if len(t) > maxTargets {

@@ -38,13 +38,13 @@ func rejectDetachedWaitValue(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// replayWatcher says what became of replayed messages.
+// replayWatcher waits for the results of replayed messages, for --wait.
 type replayWatcher struct {
 	*cmdutil.Runtime
 	*triage.Following
 	wait         time.Duration
-	queues       []string // where those may lie that fail again
-	acceptCharge bool     // a look at them has a price, and somebody pays it
+	queues       []string // where copies may end up if they fail again
+	acceptCharge bool     // the user has accepted the side effects of browsing them
 }
 
 // watchReplay begins to follow the replay with the id of o, if somebody wants to wait.
@@ -65,7 +65,7 @@ type replayResultsLine struct {
 	Ends     map[triage.End]int `json:"ends"`
 }
 
-// addQueues is told each place that messages are replayed from, and the queue that they go to.
+// addQueues records where copies that were replayed from place to queue may end up if they fail again.
 func (p *replayWatcher) addQueues(b broker.Places, place triage.Place, queue string) {
 	parked, _ := b.ParkedPlace(queue)
 	for _, where := range []string{parked, place.Queue} {
@@ -75,7 +75,8 @@ func (p *replayWatcher) addQueues(b broker.Places, place triage.Place, queue str
 	}
 }
 
-// waitAndReport waits and says what became of each message. done is what the replay itself came to.
+// waitAndReport waits for the result of each message, and prints it. done is the error of the replay
+// itself.
 func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id string, done error) error {
 	if p.Following == nil {
 		return done
@@ -151,7 +152,7 @@ func (p *replayWatcher) locate(ctx context.Context, b app.Broker, f triage.Fate)
 	return &locationFlags{shared: shares && parked == shared}
 }
 
-// printFailures tells the messages that failed, one by one as far as somebody reads it.
+// printFailures lists the first messages that were not processed.
 func (p *replayWatcher) printFailures() {
 	listed := 0
 	for _, f := range p.Fates() {
@@ -193,8 +194,7 @@ var resultNames = map[triage.End]string{
 	triage.EndUnknown:   "no news",
 }
 
-// resultsText counts the ends in the order of their names above. Those that are asked for are
-// there also when they are none.
+// resultsText counts the results. The four main ones are listed even if they are zero.
 func resultsText(ends map[triage.End]int) string {
 	var parts []string
 	for _, end := range []triage.End{triage.EndProcessed, triage.EndDiscarded, triage.EndSame, triage.EndOther, triage.EndWaiting, triage.EndUnknown} {

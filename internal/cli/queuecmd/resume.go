@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// NewResume returns the command holdfast resume.
 func NewResume(r *cmdutil.Runtime) *cobra.Command {
 	var place locationFlags
 	var pick selectFlags

@@ -44,7 +44,7 @@ func (f *selectFlags) add(cmd *cobra.Command, limit int, limitHelp string) {
 	flags.DurationVar(&f.older, "older-than", 0, "only messages that failed longer ago than this `AGE`, such as 90s or 2h")
 	flags.DurationVar(&f.newer, "newer-than", 0, "only messages that failed within this `AGE`")
 	flags.IntVar(&f.limit, "limit", limit, limitHelp)
-	if limit == 0 { // the others only look, and show what they have found
+	if limit == 0 { // the other commands only browse, and show what they have found
 		f.requireAllIDs(cmd)
 	}
 }
@@ -65,7 +65,7 @@ func (f *selectFlags) requireAllIDs(cmd *cobra.Command) {
 // checkAllFound names the ids that have selected no message.
 func (f *selectFlags) checkAllFound() error {
 	missing := slices.DeleteFunc(slices.Clone(f.ids), func(id string) bool { return f.found[id] })
-	if len(missing) == 0 || f.limit > 0 { // a limit may end a verb before it finds them
+	if len(missing) == 0 || f.limit > 0 { // a limit may end a command before it finds them
 		return nil
 	}
 	return noSuchMessage(triage.Selection{IDs: missing})
@@ -146,7 +146,8 @@ func commaHint(s triage.Selection) string {
 	return "; a comma does not make a list here, so run the command once for each value"
 }
 
-// args returns the flags that select the same messages in another queue. Places and the limit do not carry over.
+// args returns the flags that select the same messages in another queue. Positions and the limit do
+// not carry over.
 func (f *selectFlags) args() []string {
 	ids := f.ids
 	if slices.ContainsFunc(ids, isPosition) {

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// NewShow returns the command holdfast show.
 func NewShow(r *cmdutil.Runtime) *cobra.Command {
 	var place locationFlags
 	var body bool
@@ -68,7 +69,7 @@ func NewShow(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-// printMessage prints one message in the form that was asked.
+// printMessage prints one message as text or as JSON.
 func printMessage(r *cmdutil.Runtime, m *broker.Stored, show triage.Detail, another bool) error {
 	e := triage.NewEntry(m, show)
 	if r.JSON() {
@@ -88,6 +89,7 @@ func printMessage(r *cmdutil.Runtime, m *broker.Stored, show triage.Detail, anot
 	return nil
 }
 
+// NewPeek returns the command holdfast peek.
 func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 	var place locationFlags
 	var pick selectFlags

@@ -19,26 +19,26 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// storeBackedBroker is a broker on which the messages that a failure store has taken still seem to wait in
-// their queues, where they can be read but not moved. It alone decides whether a store has the
-// messages of a queue, so that no command takes an emptied queue for good news.
+// storeBackedBroker shows the messages that a failure store has drained as if they were still in their
+// queues. They can be read but not moved. Only this type decides whether a store has a queue's
+// messages, so that no command reports a drained queue as empty.
 type storeBackedBroker struct {
 	app.Broker
 	r     *cmdutil.Runtime
 	flags *locationFlags
 
 	store        *storecmd.Session
-	storeErr     error                      // why there is no desk
+	storeErr     error                      // why store is nil
 	storedQueues map[string]*failures.Place // by queue; nil if its messages are on the broker
-	announced    map[string]bool            // queues of which the person was told
-	retriedOpen  bool                       // longer than a glance
+	announced    map[string]bool            // queues that announceStored has reported
+	retriedOpen  bool                       // without optionalStoreTimeout
 }
 
 // optionalStoreTimeout is how long a command waits for a database server that it may not need.
 const optionalStoreTimeout = 2 * time.Second
 
 // WithBroker opens the broker, and the failure store if there is one. do gets the broker itself.
-// To read messages wherever they are, it uses f.drained.
+// To read messages wherever they are, it uses f.broker.
 func (f *locationFlags) withBroker(ctx context.Context, r *cmdutil.Runtime, do func(app.Broker) error) error {
 	defer cmdutil.CatchSIGPIPE()()
 	v := &storeBackedBroker{r: r, flags: f, storedQueues: map[string]*failures.Place{}, announced: map[string]bool{}}
@@ -83,8 +83,8 @@ func (v *storeBackedBroker) isMarkedDrained(ctx context.Context, queue string) b
 	return marked
 }
 
-// locate returns the place in the store that has the messages of a queue, or nil if the broker has
-// them. If they are in a store that cannot be read, it returns an error that says so.
+// locate returns the store's record of a queue, or nil if the broker has its messages. It fails if
+// they are in a store that cannot be read.
 func (v *storeBackedBroker) locate(ctx context.Context, queue string) (*failures.Place, error) {
 	if p, known := v.storedQueues[queue]; known {
 		return p, nil
@@ -125,7 +125,8 @@ func (v *storeBackedBroker) warnIfUnmarked(p failures.Place, marked bool) {
 	}
 }
 
-// storeQueues returns the places of the store. Those that it has given back, or that serve refuses, only count with all.
+// storeQueues returns the queues that the store drains. all includes those that it has given back, or
+// that serve refuses.
 func (v *storeBackedBroker) storeQueues(all bool) []failures.Place {
 	if v.store == nil {
 		return nil
@@ -135,7 +136,7 @@ func (v *storeBackedBroker) storeQueues(all bool) []failures.Place {
 	})
 }
 
-// addStoreQueues adds the places of the store to the queues that a broker lists. There, a dead-letter
+// addStoreQueues adds the queues of the store to the queues that a broker lists. There, a dead-letter
 // queue that is drained looks like any queue with a consumer.
 func (v *storeBackedBroker) addStoreQueues(all []app.Waiting) []app.Waiting {
 	for _, p := range v.storeQueues(false) {
@@ -196,7 +197,8 @@ func (v *storeBackedBroker) announceStored(p *failures.Place, waiting int64, lef
 	}
 }
 
-// checkIngestPending is an error where a count of zero would be a lie.
+// checkIngestPending returns an error if a count of zero would hide messages that the store has not
+// read.
 func (v *storeBackedBroker) checkIngestPending(p *failures.Place, waiting int64, left int) error {
 	if waiting == 0 && left > 0 && app.Refused(*p) {
 		return &takenError{cmdutil.Incomplete("serve refuses " + p.Queue + ", which seems to have live work: --no-store works on its messages")}
@@ -220,7 +222,8 @@ func isInStoreError(err error) bool {
 
 var errStopScan = errors.New("enough messages")
 
-// Sift reads the messages of a queue wherever they wait. The place of a stored message is its number.
+// Sift scans the messages of a queue, on the broker or in the store. The position of a stored message
+// is its number.
 func (v *storeBackedBroker) Sift(
 	ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (sum broker.Sifted, err error) {
@@ -253,7 +256,7 @@ func (v *storeBackedBroker) Sift(
 	return sum, err
 }
 
-// moveRequest is what a verb that moves messages was asked to do.
+// moveRequest describes a command that moves messages, so that an equivalent plan can be suggested.
 type moveRequest struct {
 	queues          []string
 	selector        selectFlags
@@ -262,7 +265,7 @@ type moveRequest struct {
 	noPlanReason    string   // why no plan does
 }
 
-// redirectToPlan returns nil if a verb may go on at the broker. If a failure store has its messages, the
+// redirectToPlan returns nil if a command may go on at the broker. If a failure store has its messages, the
 // error names the plan that does the same.
 func (v *storeBackedBroker) redirectToPlan(ctx context.Context, w moveRequest) error {
 	selection, err := w.selector.selection()
@@ -285,7 +288,7 @@ func (v *storeBackedBroker) redirectToPlan(ctx context.Context, w moveRequest) e
 	return cmdutil.Incomplete(text)
 }
 
-// queuesInStore returns the places of a verb that are in the store, and whether it has others.
+// queuesInStore returns the command's queues that the store has drained, and whether there are others.
 func (v *storeBackedBroker) queuesInStore(ctx context.Context, queues []string, named bool) (places []triage.Place, others bool, err error) {
 	stands := v.flags.namedTargets(v, queues)
 	if len(queues) == 0 {
@@ -313,7 +316,7 @@ func (v *storeBackedBroker) queuesInStore(ctx context.Context, queues []string, 
 	return places, others, nil
 }
 
-// selectedNumbers returns the stored messages that a verb would have picked, in order.
+// selectedNumbers returns the stored messages that a command would have picked, in order.
 func (v *storeBackedBroker) selectedNumbers(ctx context.Context, places []triage.Place, s triage.Selection, w moveRequest) (numbers []int64, err error) {
 	for _, p := range places {
 		outcome, err := triage.List(ctx, v, p, triage.ListOptions{Select: s, Limit: w.selector.limit}, func(m *broker.Stored) error {
@@ -369,7 +372,7 @@ func (v *storeBackedBroker) suggestEquivalentPlan(ctx context.Context, places []
 		len(numbers), maxSuggestedNumbers, d.Command("messages", within))
 }
 
-// approximateFilter adds what comes closest to the flags.
+// approximateFilter adds the conditions that come closest to the flags.
 func (f *selectFlags) approximateFilter(to failures.Filter) failures.Filter {
 	to = storecmd.AndAnyOf(storecmd.AndAnyOf(storecmd.AndAnyOf(to, "reason", f.reasons...), "group", f.groups...), "", f.errorText)
 	if len(f.keys) == 1 && !strings.ContainsAny(f.keys[0], "*?") {

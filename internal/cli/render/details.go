@@ -12,9 +12,10 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Details writes the lines of one message.
+// Details writes the labelled fields of one message, row or plan.
 type Details struct{ W io.Writer }
 
+// Field writes one escaped line, unless value is empty.
 func (v *Details) Field(name, value string) {
 	if value != "" {
 		fmt.Fprintf(v.W, "  %-12s %s\n", name, Printable(truncateLongValue(value)))
@@ -30,6 +31,7 @@ func truncateLongValue(text string) string {
 	return fmt.Sprintf("%s… (%d bytes; --output json has all)", strings.ToValidUTF8(text[:most], ""), len(text))
 }
 
+// Lines writes a field whose text may have several lines.
 func (v *Details) Lines(name, text string) {
 	if text == "" {
 		return
@@ -41,12 +43,14 @@ func (v *Details) Lines(name, text string) {
 	}
 }
 
+// Time writes a timestamp and its age, unless t is zero.
 func (v *Details) Time(name string, t, now time.Time) {
 	if !t.IsZero() {
 		v.Field(name, fmt.Sprintf("%s (%s ago)", Timestamp(t), Age(t, now)))
 	}
 }
 
+// Failure writes why, when and where a message failed, and its properties.
 func (v *Details) Failure(e triage.Entry, now time.Time) {
 	v.Field("group", e.Group)
 	v.Field("given up by", e.Library)
@@ -109,6 +113,7 @@ func (v *Details) origin(e triage.Entry) {
 	v.Field("origin", text)
 }
 
+// Headers writes the headers, sorted by name.
 func (v *Details) Headers(headers map[string]any) {
 	if len(headers) == 0 {
 		return
@@ -119,6 +124,7 @@ func (v *Details) Headers(headers map[string]any) {
 	}
 }
 
+// Body writes the size, type and content of the body, if show asks for it.
 func (v *Details) Body(e triage.Entry, show triage.Detail) {
 	if !show.Body {
 		return

@@ -17,14 +17,15 @@ const (
 	MaxGroups = 20
 )
 
-// Table aligns columns. The last one takes what room is left, and those of
-// elastic give way to it.
+// Table aligns columns. The last one takes the remaining width, and the columns in Shrinkable make
+// room for it.
 type Table struct {
 	Headers    []string
 	Shrinkable []int
 	Rows       [][]string
 }
 
+// AddRow appends a row.
 func (t *Table) AddRow(cells ...string) { t.Rows = append(t.Rows, cells) }
 
 // DropColumn takes a column out.

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/english"
 )
 
-// Printable makes text of strangers safe for a terminal: control characters,
+// Printable makes untrusted text safe for a terminal: control characters,
 // escape sequences, characters that turn the writing direction round and bytes
 // that are no text become visible escapes. One line stays one line.
 func Printable(s string) string {
@@ -66,7 +66,7 @@ func PrintableBody(body []byte, indent string) string {
 	return b.String()
 }
 
-// FirstLine is the beginning of a text that may have many lines.
+// FirstLine returns the first line of s, escaped.
 func FirstLine(s string) string {
 	line, _, _ := strings.Cut(strings.TrimSpace(s), "\n")
 	return Printable(strings.TrimRight(line, "\r"))
@@ -89,11 +89,12 @@ func Truncate(s string, width int) string {
 	return b.String() + "…"
 }
 
+// Pad fills s with spaces up to width columns.
 func Pad(s string, width int) string {
 	return s + strings.Repeat(" ", max(width-uniseg.StringWidth(s), 0))
 }
 
-// Timestamp is a time as everything here writes it.
+// Timestamp formats t as RFC 3339 in UTC, or as "-" if it is zero.
 func Timestamp(t time.Time) string {
 	if t.IsZero() {
 		return "-"
@@ -109,8 +110,10 @@ func Age(t, now time.Time) string {
 	return english.Age(now.Sub(t))
 }
 
+// OrDash returns s, or "-" if it is empty.
 func OrDash(s string) string { return cmp.Or(s, "-") }
 
+// UnlessZero returns prefix followed by v, or "" if v is zero.
 func UnlessZero[T comparable](prefix string, v T) string {
 	if v == *new(T) {
 		return ""

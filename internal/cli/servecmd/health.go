@@ -16,6 +16,7 @@ import (
 
 const healthTimeout = 5 * time.Second
 
+// NewHealth returns the command holdfast health.
 func NewHealth(r *cmdutil.Runtime) *cobra.Command {
 	var address string
 	cmd := &cobra.Command{

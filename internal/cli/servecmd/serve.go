@@ -27,7 +27,7 @@ const (
 	minServeEvery       = time.Second
 	maxServeEvery       = time.Hour
 
-	// headBrowseTimeout is for the heads of parked queues, which are looked at after all else.
+	// headBrowseTimeout is for the heads of parked queues, which are browsed last.
 	headBrowseTimeout = 15 * time.Second
 )
 
@@ -42,6 +42,7 @@ type serveFlags struct {
 	log         daemon.LogFlags
 }
 
+// NewServe returns the command holdfast serve.
 func NewServe(r *cmdutil.Runtime) *cobra.Command {
 	var f serveFlags
 	cmd := &cobra.Command{
@@ -123,7 +124,7 @@ func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, k *ap
 	return f.serve(ctx, r, cfg, k, server, logger)
 }
 
-// serve also runs the keeper's server, if there is one.
+// serve runs the monitor, the HTTP servers and, if there is one, the failure store's server.
 func (f *serveFlags) serve(ctx context.Context, r *cmdutil.Runtime, cfg app.GatherConfig, k *app.Keeper, server *failures.Server, logger *slog.Logger) error {
 	m, err := daemon.NewMetrics()
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-// monitorFlags say what serve looks at.
+// monitorFlags name the sources that serve polls.
 type monitorFlags struct {
 	management cmdutil.ManagementFlags
 	store      cmdutil.StoreFlags
@@ -31,8 +31,8 @@ func (f *monitorFlags) add(cmd *cobra.Command) {
 	flags.StringArrayVar(&f.queues, "queue", nil, "a queue that a service consumes (repeatable): also check the service's permissions; on brokers other than RabbitMQ, the queue to look at")
 }
 
-// config reads what to look at: a broker, a management API, or both. A database
-// is looked at where one is named.
+// config returns the sources to poll: a broker, a management API or both, and a database if one is
+// named.
 func (f *monitorFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	cfg := f.baseConfig(r)
 	broker, none := r.BrokerConfig(false)
@@ -51,13 +51,13 @@ func (f *monitorFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	return cfg, nil
 }
 
-// isSet reports whether anything is named to look at.
+// isSet reports whether any source is named.
 func (f *monitorFlags) isSet(r *cmdutil.Runtime) bool {
 	return r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)+r.FlagOrEnv(f.management.URL, cmdutil.ManagementVariables)+
 		r.FlagOrEnv(f.store.URL, cmdutil.StoreVariables)+r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables) != ""
 }
 
-// configWithStore returns what to look at beside a failure store.
+// configWithStore returns the sources to poll when serve runs a failure store.
 func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, c *app.ServeConfig) app.GatherConfig {
 	b, cfg := c.Watched(), f.baseConfig(r)
 	cfg.Broker, cfg.Management, cfg.Store, cfg.Keeps = b.Config, b.Management, c.Store, true
@@ -75,7 +75,7 @@ func (f *monitorFlags) baseConfig(r *cmdutil.Runtime) app.GatherConfig {
 	}
 }
 
-// newGatherFunc makes the look of a lookout of what cfg names.
+// newGatherFunc returns the function with which the monitor polls the sources in cfg.
 func newGatherFunc(cfg app.GatherConfig) func(context.Context, *management.Snapshot) (*doctor.Facts, error) {
 	return func(ctx context.Context, before *management.Snapshot) (*doctor.Facts, error) {
 		cfg := cfg

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 )
 
+// NewAudit returns the command holdfast audit.
 func NewAudit(r *cmdutil.Runtime) *cobra.Command {
 	var db Flags
 	var page pageFlags

@@ -11,6 +11,7 @@ import (
 
 func filterFromArgs(args []string) failures.Filter { return failures.Filter(strings.Join(args, " ")) }
 
+// NumberFilter selects the messages with these numbers.
 func NumberFilter(numbers ...int64) failures.Filter {
 	var parts []string
 	for _, n := range numbers {
@@ -19,10 +20,12 @@ func NumberFilter(numbers ...int64) failures.Filter {
 	return filterFromArgs(parts)
 }
 
+// QueueFilter selects the messages that the store took from one queue.
 func QueueFilter(p *failures.Place) failures.Filter {
 	return failures.Filter("").And("broker", p.Broker).And("place", p.Queue)
 }
 
+// AndAnyOf adds a condition on field for each value that is not empty.
 func AndAnyOf(f failures.Filter, field string, values ...string) failures.Filter {
 	for _, v := range values {
 		if v != "" {
@@ -32,6 +35,7 @@ func AndAnyOf(f failures.Filter, field string, values ...string) failures.Filter
 	return f
 }
 
+// SelectsExactly reports whether f matches just these messages. numbers must be ascending.
 func (d *Session) SelectsExactly(ctx context.Context, f failures.Filter, numbers []int64) bool {
 	var found []int64
 	err := d.eachSummary(ctx, f, func(m failures.Summary) { found = append(found, m.Number) })

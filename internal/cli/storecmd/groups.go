@@ -21,6 +21,7 @@ const filterHelp = "A FILTER is words and fields, and a message must match all o
 	"since, before, id, host, release, key, type and library. Without state, only waiting messages match.\n" +
 	"There are no operators such as -word, a!=b or OR. To search for such a text, put it in double quotes."
 
+// NewGroups returns the command holdfast groups.
 func NewGroups(r *cmdutil.Runtime) *cobra.Command {
 	var db Flags
 	var page pageFlags
@@ -110,7 +111,7 @@ func releaseSuffix(release string) string {
 	return render.UnlessZero(", with release ", release)
 }
 
-// printGroups gives each cause two lines, as parked does.
+// printGroups gives each group two lines, as parked does.
 func (o overview) printGroups(l failures.GroupList) {
 	for _, g := range l.Groups {
 		where := english.Count(len(g.Queues), "queue")

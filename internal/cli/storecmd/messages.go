@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// NewMessages returns the command holdfast messages.
 func NewMessages(r *cmdutil.Runtime) *cobra.Command {
 	var db Flags
 	var page pageFlags
@@ -76,7 +77,7 @@ func (d *Session) listMessages(ctx context.Context, f failures.Filter, page page
 	return errors.Join(err, d.reportSearchLimits(found))
 }
 
-// reportSearchLimits says where a search has not looked.
+// reportSearchLimits says which bodies and messages a search did not cover.
 func (d *Session) reportSearchLimits(found failures.Found) error {
 	if found.LongBodies {
 		d.Warnf("some bodies are long, and only their first %d KiB are searched", failures.Searched>>10)
@@ -120,7 +121,7 @@ func (d *Session) adviseMessages(shown []failures.Summary, total failures.Count,
 	}
 }
 
-// explainEmpty says which kind of empty a list is, and which wider filter finds something.
+// explainEmpty says why a list is empty, and which wider filter finds something.
 func (d *Session) explainEmpty(ctx context.Context, f failures.Filter) error {
 	switch s := d.Snapshot; {
 	case len(s.Places) == 0:
@@ -153,7 +154,7 @@ func (d *Session) explainEmpty(ctx context.Context, f failures.Filter) error {
 	return nil
 }
 
-// indexedIDPrefix is the beginning of an id that the store has in its index.
+// indexedIDPrefix is how many characters of an id the store indexes.
 const indexedIDPrefix = 8
 
 // findMessage finds the newest message with an id, or the one with a number, which is written #12.
@@ -184,7 +185,8 @@ func (d *Session) findMessage(ctx context.Context, within failures.Filter, ref s
 	return all[0].Number, nil
 }
 
-// ResolveMessage prefers the number, because an id may consist of digits, too.
+// ResolveMessage returns the number of the message that ref names. An id may consist of digits, too,
+// but the number wins.
 func (d *Session) ResolveMessage(ctx context.Context, ref string) (int64, error) {
 	n, err := strconv.ParseInt(ref, 10, 64)
 	if err != nil || ref[0] < '1' || n > d.Snapshot.Books.Arrived-d.Snapshot.Books.Unread {
@@ -214,6 +216,7 @@ func (d *Session) ShowFrom(ctx context.Context, stored *failures.Place, p triage
 // maxBodyShown is how much of a stored body people get without --body.
 const maxBodyShown = 64 << 10
 
+// ShowStored prints one stored message, or only its body.
 func (d *Session) ShowStored(ctx context.Context, number int64, onlyBody bool) error {
 	m, err := d.Messages.Get(ctx, number)
 	if err != nil {

@@ -21,6 +21,7 @@ type planCommands struct {
 	watch time.Duration
 }
 
+// NewPlan returns the command holdfast plan.
 func NewPlan(r *cmdutil.Runtime) *cobra.Command {
 	v := &planCommands{r: r}
 	cmd := &cobra.Command{

@@ -83,7 +83,7 @@ func (f *planFlags) run(ctx context.Context, d *Session) (err error) {
 	if err != nil {
 		return err
 	}
-	// A server looks at the target queues as soon as it sees the plan.
+	// A server checks the target queues as soon as it sees the plan.
 	const moment = 3 * time.Second
 	for began := time.Now(); p.Snapshot.Served && slices.ContainsFunc(p.Plan.Targets, p.targetUnchecked) && time.Since(began) < moment; {
 		if err := p.waitAndRefresh(ctx); err != nil {

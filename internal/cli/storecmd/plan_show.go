@@ -205,7 +205,7 @@ func (p *PlanView) editDiff(ctx context.Context) ([]string, error) {
 	return lines, nil
 }
 
-// targetUnchecked reports whether a server has yet to look at a queue for this plan.
+// targetUnchecked reports whether a server has yet to check a target queue for this plan.
 func (p *PlanView) targetUnchecked(t failures.Target) bool { return t.Seen.At.Before(p.Plan.MadeAt) }
 
 func (p *PlanView) advise() {

@@ -48,7 +48,7 @@ func (p *PlanView) afterStart(ctx context.Context, watch time.Duration) error {
 	return p.Report(ctx, watch)
 }
 
-// Report shows the plan. With watch, it follows the plan first, and returns what it came to.
+// Report shows the plan. With watch, it follows the plan first, and returns its result as an error.
 func (p *PlanView) Report(ctx context.Context, watch time.Duration) error {
 	err := p.refresh(ctx)
 	if err == nil && watch > 0 && p.inProgress() {
@@ -104,7 +104,7 @@ func (p *PlanView) watch(ctx context.Context, patience time.Duration) error {
 	return nil
 }
 
-// resultError has the exit code of replay --wait.
+// resultError has the same exit codes as replay --wait.
 func (p *PlanView) resultError(ctx context.Context) error {
 	plan := &p.Plan
 	ends := map[triage.End]int{triage.EndUnknown: int(plan.Awaited() + plan.Fates[failures.NoNews])}
@@ -130,12 +130,12 @@ func (p *PlanView) resultError(ctx context.Context) error {
 	return cmdutil.ReplayResultError(ends, undone)
 }
 
-// countsAsFailed counts a copy that is still on its ladder only if the plan has stopped for it.
+// countsAsFailed counts a copy that is still being retried only if the plan has stopped for it.
 func (p *PlanView) countsAsFailed(s failures.State) bool {
 	return s == failures.FailedAgain || s == failures.Retrying && p.Plan.Stage == failures.Stopped
 }
 
-// countOtherFailures counts the copies whose error has another cause than that of their original.
+// countOtherFailures counts the copies that failed for another reason than their original.
 func (p *PlanView) countOtherFailures(ctx context.Context) (n int, err error) {
 	for page := (failures.Paging{Size: 1000}); ; {
 		items, err := p.Plans.Items(ctx, p.Plan.ID, true, page)

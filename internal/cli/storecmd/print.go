@@ -27,8 +27,8 @@ func (d *Session) printTitle(text string) { fmt.Fprintln(d.Stdout, d.Heading(ren
 // ago goes by the database's clock, as the store does.
 func (d *Session) ago(t time.Time) string { return render.Age(t, d.Snapshot.At) + " ago" }
 
-// Command is one to copy. A server's URL may have a password, so it gets a placeholder: without
-// the flag, the command might act on another store.
+// Command returns a command for the user to paste. A server's URL may have a password, so it gets a
+// placeholder: without the flag, the command might act on another store.
 func (d *Session) Command(verb string, f failures.Filter, flags ...string) string {
 	url := d.flags.URL
 	if url != "" && !IsSQLite(url) {
@@ -42,6 +42,7 @@ func (d *Session) Command(verb string, f failures.Filter, flags ...string) strin
 	return strings.Join(slices.Concat([]string{"holdfast", verb}, filter, flags), " ")
 }
 
+// PlanCommand returns a plan new command for the user to paste.
 func (d *Session) PlanCommand(f failures.Filter, flags ...string) string {
 	return d.Command("plan new", f, append(flags, "--why REASON")...)
 }

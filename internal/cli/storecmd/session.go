@@ -15,19 +15,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
+// ConfigureStoreHint tells the user how to name the failure store.
 const ConfigureStoreHint = "set HOLDFAST_STORE to the database that serve uses, such as postgres://user:password@host/database or sqlite:FILE"
 
+// ErrNotConfigured means that no flag, variable or local file names a failure store.
 var ErrNotConfigured = cmdutil.Usagef("which failure store? There is no ./%s: %s", app.LocalFile, ConfigureStoreHint)
 
 // Flags name the failure store.
 type Flags struct{ cmdutil.StoreFlags }
 
+// Add registers the flags on cmd and all commands below it.
 func (f *Flags) Add(cmd *cobra.Command) {
 	f.StoreFlags.Add(cmd)
 	cmd.PersistentFlags().Lookup("store").Usage = "`URL` of the failure store (postgres://… or sqlite:FILE); default the one in $HOLDFAST_CONFIG, else $HOLDFAST_STORE, else ./" + app.LocalFile + ", else $DATABASE_URL"
 }
 
-// Session is an open failure store, and the screen that shows it.
+// Session is an open failure store, with a snapshot of its status and the means to print it.
 type Session struct {
 	*cmdutil.Runtime
 	*failures.Store
@@ -36,7 +39,8 @@ type Session struct {
 	Close    func()
 }
 
-// Resolve has DATABASE_URL last, because that is often a service's own database.
+// Resolve finds the store's address. DATABASE_URL comes last, because it is often a service's own
+// database.
 func (f *Flags) Resolve(r *cmdutil.Runtime) (app.StoreConfig, error) {
 	file, err := app.StoreIn(&settings.File{Name: r.FlagOrEnv("", cmdutil.ConfigVariables), Getenv: r.Getenv})
 	if err != nil && f.URL == "" { // the next in line would be another store
@@ -49,9 +53,10 @@ func (f *Flags) Resolve(r *cmdutil.Runtime) (app.StoreConfig, error) {
 	return app.StoreConfig{URL: r.FlagOrEnv(url, cmdutil.StoreVariables), Schema: cmp.Or(f.Schema, file.Schema), Prefix: cmp.Or(f.Prefix, file.Prefix), Existing: true}, nil
 }
 
+// IsSQLite reports whether url names a SQLite file.
 func IsSQLite(url string) bool { return strings.HasPrefix(url, "sqlite:") }
 
-// Open creates nothing.
+// Open opens an existing store, and creates nothing. The caller closes the session.
 func (f *Flags) Open(ctx context.Context, r *cmdutil.Runtime) (*Session, error) {
 	at, err := f.Resolve(r)
 	if err != nil {
@@ -72,7 +77,7 @@ func (f *Flags) Open(ctx context.Context, r *cmdutil.Runtime) (*Session, error) 
 	return d, nil
 }
 
-// RunE makes the body of a command that needs the store.
+// RunE returns a cobra action that runs do with the store open.
 func (f *Flags) RunE(r *cmdutil.Runtime, do func(ctx context.Context, d *Session, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		d, err := f.Open(cmd.Context(), r)
@@ -94,6 +99,7 @@ func exactArgs(n int) cobra.PositionalArgs {
 	}
 }
 
+// QueueNames lists the queues with waiting messages for shell completion. It returns nil on any error.
 func (f *Flags) QueueNames(ctx context.Context, r *cmdutil.Runtime) (names []string) {
 	d, err := f.Open(ctx, r)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/english"
 )
 
+// NewStore returns the command holdfast store.
 func NewStore(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "store",
@@ -131,7 +132,7 @@ func countersText(b failures.Books) string {
 	return fmt.Sprintf("Store: arrived %s = %s. %s", english.Figure(b.Arrived), cmp.Or(strings.Join(parts, " + "), "0"), verdict)
 }
 
-// problems says why the store may not show the whole truth, or will lose something.
+// problems returns the reasons why the store may be incomplete, or will lose something.
 func (d *Session) problems() (all []string) {
 	for _, trouble := range d.Snapshot.Troubles() {
 		all = append(all, render.Printable(trouble))
@@ -139,7 +140,7 @@ func (d *Session) problems() (all []string) {
 	return all
 }
 
-// WarnIfIncomplete ends a list with all that may be missing from it.
+// WarnIfIncomplete warns of unread messages and of problems that may leave gaps in a list.
 func (d *Session) WarnIfIncomplete() {
 	if n := d.Snapshot.Books.Unread; n > 0 {
 		d.Warnf("this leaves out %s that the store has not read yet", english.Amount(n, "new message"))

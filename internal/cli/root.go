@@ -34,7 +34,7 @@ func NewRoot(env Env) *cobra.Command {
 		Short: "Takes care of messages that a consumer could not process",
 		Long: "Holdfast takes care of messages that a consumer could not process. It retries them, holds them\n" +
 			"through an outage, and parks those that will never work. You can inspect and replay them.\n" +
-			"It never acknowledges a message before its fate is safe.",
+			"It never acknowledges a message before the outcome is safe.",
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		Args: func(_ *cobra.Command, args []string) error {

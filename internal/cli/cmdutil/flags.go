@@ -42,7 +42,7 @@ func FlagArgs(name string, values ...string) (words []string) {
 
 // AddTimeout registers --timeout for a command that polls a broker.
 func AddTimeout(cmd *cobra.Command, timeout *time.Duration) {
-	cmd.Flags().DurationVar(timeout, "timeout", app.DefaultTimeout, "how long one look may take; a broker with many queues needs more")
+	cmd.Flags().DurationVar(timeout, "timeout", app.DefaultTimeout, "how long one poll may take; a broker with many queues needs more")
 }
 
 // ParseBackoff parses the backoff schedule of --ladder. An empty text is the default for events or

@@ -25,7 +25,7 @@ type ManagementFlags struct {
 // Add puts the flags on cmd and on all below it.
 func (f *ManagementFlags) Add(cmd *cobra.Command) {
 	f.AddURL(cmd)
-	cmd.PersistentFlags().BoolVar(&f.AllVHosts, "all-vhosts", false, "look at every virtual host that the user may see, not just the one in the broker's URL")
+	cmd.PersistentFlags().BoolVar(&f.AllVHosts, "all-vhosts", false, "check every virtual host that the user may see, not just the one in the broker's URL")
 }
 
 // AddURL registers only --management, for a command that reads one virtual host.

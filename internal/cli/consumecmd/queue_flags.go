@@ -70,7 +70,7 @@ func newQueueFlags(name string) *queueFlags {
 	flags.IntVar(&q.batch, "batch", 0, "give a worker up to `N` messages in one line")
 	flags.DurationVar(&q.batchWait, "batch-wait", 10*time.Millisecond, "how long a batch waits for more messages")
 	flags.StringSliceVar(&q.passEnv, "pass-env", nil, "pass the environment variable `NAME` to the command of --exec (repeatable); by default the command gets no variables that hold credentials, such as AMQP_URL, DATABASE_URL and AWS_SECRET_ACCESS_KEY")
-	flags.BoolVar(&q.request, "request", false, "treat messages as requests: use a short ladder, and reply with the answer's body or the command's stdout")
+	flags.BoolVar(&q.request, "request", false, "treat messages as requests: use a short backoff schedule, and reply with the answer's body or the command's stdout")
 	flags.StringSliceVar(&q.replyTo, "reply-to", nil, "with --request, also reply to this `QUEUE` (repeatable; * at the end matches any ending); without it, reply only to addresses that the broker itself made for a caller")
 	flags.IntVar(&q.prefetch, "prefetch", 0, "how many unacknowledged messages the broker may send; default 100, or twice as many as can be worked on at once")
 	flags.IntVar(&q.concurrency, "concurrency", 1, "how many messages to work on at once; with --worker, how many workers to run")
@@ -82,7 +82,7 @@ func newQueueFlags(name string) *queueFlags {
 
 func (q *queueFlags) addPolicy() {
 	flags, p, usual := q.flags, &q.policy, holdfast.EventPolicy()
-	flags.StringVar(&q.backoff, "ladder", "", "delays between attempts; default "+cmdutil.FormatBackoff(holdfast.EventPolicy())+
+	flags.StringVar(&q.backoff, "ladder", "", "backoff schedule: the delays between attempts; default "+cmdutil.FormatBackoff(holdfast.EventPolicy())+
 		", or with --request "+cmdutil.FormatBackoff(holdfast.RequestPolicy())+"; none means one attempt")
 	flags.DurationVar(&p.Hold, "hold", usual.Hold, "how long a held message waits")
 	flags.IntVar(&p.Laps, "laps", usual.Laps, "how many holds a message may go through before it is parked")

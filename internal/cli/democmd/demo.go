@@ -36,7 +36,7 @@ func NewDemo(r *cmdutil.Runtime) *cobra.Command {
 			"service, and shows what becomes of them. Some fail twice, some are malformed, and billing is down\n" +
 			"for some seconds. Some hit a bug, and end up in the failure store. A plan to replay them stops by\n" +
 			"itself while the bug is still there, and completes once it is fixed.\n\n" +
-			"It ends with the books. Exit code 0 means that they balance and no order was lost. If you kill\n" +
+			"It ends with the counters. Exit code 0 means that they balance and no order was lost. If you kill\n" +
 			"the demo and start it again with the same --dir, it continues.",
 		Example: "  holdfast demo\n  holdfast demo --keep\n  holdfast demo --json --dir /tmp/shop",
 		Args:    cmdutil.NoArgs,

@@ -49,9 +49,9 @@ func NewDoctor(r *cmdutil.Runtime) *cobra.Command {
 		Long: "Doctor finds failures that raise no error: consumers that are stuck, messages that nobody\n" +
 			"reads, and messages that the broker deletes. It works with any RabbitMQ, whatever your services\n" +
 			"are built with, and changes nothing.\n\n" +
-			"It looks at RabbitMQ twice, 10 seconds apart, through the management API at\n" +
+			"It polls RabbitMQ twice, 10 seconds apart, through the management API at\n" +
 			"HOLDFAST_MANAGEMENT, or else on this machine. With --queue it also checks the login and the\n" +
-			"permissions of the service that consumes these queues. It can also look at a database and a\n" +
+			"permissions of the service that consumes these queues. It can also check a database and a\n" +
 			"Prometheus.\n\n" +
 			"Exit codes: 0 no finding at or above --fail-on, 1 findings, or one of several sources did not\n" +
 			"answer, 2 the command can never work, 3 no source answered.",
@@ -73,8 +73,8 @@ func NewDoctor(r *cmdutil.Runtime) *cobra.Command {
 	flags.BoolVar(&f.explain, "explain", false, "also show what users notice, what to keep in mind, and which page to read")
 	flags.StringVar(&f.failOn, "fail-on", doctor.Error.String(), "exit with code 1 at this severity or above: info, warning, error or never")
 	flags.StringVar(&f.junit, "junit", "", "also write the result to `FILE`, as JUnit XML")
-	flags.BoolVar(&f.watch, "watch", false, "keep looking, and report what is new and what is gone")
-	flags.DurationVar(&f.every, "every", defaultDoctorEvery, "how often to look with --watch: 1s to 24h")
+	flags.BoolVar(&f.watch, "watch", false, "keep polling, and report what is new and what is gone")
+	flags.DurationVar(&f.every, "every", defaultDoctorEvery, "how often to poll with --watch: 1s to 24h")
 	f.addSARIF(cmd)
 	cmd.MarkFlagsMutuallyExclusive("only", "skip")
 	for _, once := range []string{"write-baseline", "junit"} {

@@ -41,7 +41,7 @@ func newTopologyExport(r *cmdutil.Runtime) *cobra.Command {
 		Use:   "export --service NAME",
 		Short: "Write the manifest of a service from what a broker has; add by hand what the service publishes",
 		Long: "Export writes the exchanges, queues and bindings of one virtual host as the manifest of one\n" +
-			"service. It leaves out what Holdfast declares itself (rungs, hold and parked queues).\n\n" +
+			"service. It leaves out what Holdfast declares itself (delay, hold and parked queues).\n\n" +
 			"Add by hand what the service publishes, and which keys its handlers know: a broker cannot tell.",
 		Example: "  holdfast topology export --service billing --prefix billing. > manifests/billing.json\n" +
 			"  holdfast topology export --service billing --prefix billing. --definitions definitions.json",

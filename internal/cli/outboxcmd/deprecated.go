@@ -77,7 +77,7 @@ func (f *deprecatedRelayFlags) add(cmd *cobra.Command) {
 	flags.StringArrayVar(&f.leave, "leave", nil, "fail rows for this `DESTINATION` if their outcome is unknown (repeatable)")
 	flags.BoolVar(&f.leaveAll, "leave-all", false, "fail every row whose outcome is unknown")
 	flags.DurationVar(&f.warnAfter, "warn-after", outbox.DefaultReaperWarnAfter, "warn of rows whose outcome is unknown this long after their claim")
-	flags.DurationVar(&f.scan, "scan", outbox.DefaultReaperInterval, "how often to look for such rows")
+	flags.DurationVar(&f.scan, "scan", outbox.DefaultReaperInterval, "how often to poll for such rows")
 	flags.Duration("fail-after", outbox.DefaultReaperFailAfter, "not needed: a row that is left for a person fails at once")
 	hideFlags(cmd, "leave", "leave-all", "warn-after", "scan", "fail-after")
 }

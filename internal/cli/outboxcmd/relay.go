@@ -52,7 +52,7 @@ func NewRelay(r *cmdutil.Runtime) *cobra.Command {
 	flags.DurationVar(&c.Lease, "lease", outbox.DefaultRelayLease, "how long before other relays take over the rows of a dead one")
 	flags.IntVar(&c.Batch, "batch", outbox.DefaultRelayBatch, "rows to claim at once")
 	flags.IntVar(&c.Parallel, "parallel", outbox.DefaultRelayParallel, "batches of one destination to publish at once")
-	flags.DurationVar(&c.Poll, "poll", outbox.DefaultRelayPoll, "how often to look for new rows")
+	flags.DurationVar(&c.Poll, "poll", outbox.DefaultRelayPoll, "how often to poll for new rows")
 	flags.DurationVar(&c.Grace, "grace", outbox.DefaultRelayGrace, "how long rows in flight may take after a signal to stop")
 	flags.DurationVar(&c.Keep, "keep", outbox.DefaultRelayKeep, "how long published rows stay; -1s keeps them until you run 'outbox prune'")
 	flags.StringVar(&c.Name, "name", "", "name of this relay in 'outbox status'; default host and process id")

@@ -81,8 +81,8 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "parked [Q…]",
 		Short: "Show which messages failed and why, in all queues or in some",
-		Long: "Parked shows which queues have parked, held or dead-lettered messages. It groups failures with\n" +
-			"the same cause, across all queues. Looking changes nothing.\n\n" +
+		Long: "Parked shows which queues have parked, held or dead-lettered messages. It groups messages that\n" +
+			"failed for the same reason, across all queues. Browsing changes nothing.\n\n" +
 			"Without a name it finds the queues through RabbitMQ's management API.",
 		Example: "  holdfast parked\n  holdfast parked orders billing --messages\n  holdfast parked --field customer.id=42",
 		RunE: func(cmd *cobra.Command, queues []string) error {
@@ -104,7 +104,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 		},
 	}
 	l.location.addWithDiscovery(cmd)
-	l.selector.add(cmd, cmdutil.DefaultListLimit, "look at the first `N` messages of each queue; 0 looks at all")
+	l.selector.add(cmd, cmdutil.DefaultListLimit, "browse the first `N` messages of each queue; 0 browses all")
 	cmd.Flags().BoolVar(&l.listMessages, "messages", false, fmt.Sprintf("list each message, even if there are more than %d", render.ShortList))
 	return cmd
 }

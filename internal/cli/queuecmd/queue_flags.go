@@ -128,7 +128,7 @@ func (f *locationFlags) add(cmd *cobra.Command) {
 }
 
 func (f *locationFlags) addAcceptCharge(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.acceptCharge, "accept-charge", false, "look at messages even if that has side effects, such as counting as a delivery; Holdfast prints them first")
+	cmd.Flags().BoolVar(&f.acceptCharge, "accept-charge", false, "browse messages even if that has side effects, such as counting as a delivery; Holdfast prints them first")
 }
 
 // addWithDiscovery is for a command that finds queues by itself.

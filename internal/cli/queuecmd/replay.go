@@ -45,7 +45,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Copy parked messages back to their queue, and remove each one once its copy is safe",
 		Long: "Replay copies parked messages back to their queue. It removes each one only after the broker has\n" +
 			"confirmed its copy and routed it. You can stop it at any point, even with kill -9: each message\n" +
-			"is in its old place, in its new place, or in both, and then the copy carries the replay's id. Run\n" +
+			"is in its old queue, in its new queue, or in both, and then the copy carries the replay's id. Run\n" +
 			"it again to continue.\n\n" +
 			"A replayed message starts afresh: the copy has none of the failure's counts.",
 		Example: "  holdfast replay orders --dry-run\n  holdfast replay orders --reason exhausted --rate 50\n  holdfast replay orders --from orders.dlq --refuse-keys 'invite.*'\n  holdfast replay --group 5b0c8f2a91de --limit 1",

@@ -23,7 +23,7 @@ func NewShow(r *cmdutil.Runtime) *cobra.Command {
 		Use:   "show NUMBER | ID | Q ID",
 		Short: "Show everything about one message, from the failure store or from the queue Q",
 		Long: "Show prints everything about one message. NUMBER is its number in the failure store. ID is its id, the\n" +
-			"first 8 characters of that, its message id, or its place as '#1'. Without Q, show needs no broker.",
+			"first 8 characters of that, its message id, or its position as '#1'. Without Q, show needs no broker.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				return nil

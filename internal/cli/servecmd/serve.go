@@ -51,12 +51,12 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 		Long: "With --config or --ingest, serve moves the failed messages of the queues that you name into a\n" +
 			"database, groups them and carries out plans. If you configure nothing at all, it uses SQLite and\n" +
 			"an embedded broker in ./holdfast-data. Otherwise it only watches.\n\n" +
-			"In every mode it runs the checks of holdfast doctor at regular intervals. It can also look at a\n" +
+			"In every mode it runs the checks of holdfast doctor at regular intervals. It can also check a\n" +
 			"database and a Prometheus. It serves the last result:\n\n" +
 			"  /metrics       for Prometheus: queues by role, parked ages, alarms, findings by check\n" +
 			"  /findings      the doctor's last report, as JSON\n" +
 			"  /health/live   200 while serve itself works\n" +
-			"  /health/ready  200 while it can look at the broker and the store works; /health is the same\n\n" +
+			"  /health/ready  200 while it can poll the broker and the store works; /health is the same\n\n" +
 			"If the broker is down, holdfast_broker_up is 0 and serve keeps trying. These paths have no\n" +
 			"authentication, so it listens only on this machine, unless you pass --allow-remote.\n\n" +
 			"With a failure store, it also serves the web console at /. On any address but localhost, the\n" +
@@ -71,7 +71,7 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 	flags.StringVar(&f.address, "listen", defaultServeAddress, "serve on this `ADDRESS`; $HOLDFAST_LISTEN replaces the default")
 	flags.StringVar(&f.console, "console", "", "serve the web console on this `ADDRESS`, or off; default beside /metrics")
 	flags.BoolVar(&f.allowRemote, "allow-remote", false, "listen on an address that other machines can reach; there is no authentication, and responses reveal queue names")
-	flags.DurationVar(&f.every, "every", defaultServeEvery, "how often to look: 1s to 1h")
+	flags.DurationVar(&f.every, "every", defaultServeEvery, "how often to poll: 1s to 1h")
 	flags.StringArrayVar(&f.config.Ingest, "ingest", nil, "move the parked messages of this source `QUEUE` into the failure store (repeatable)")
 	flags.BoolVar(&f.checkOnly, "check", false, "check the configuration and connect to everything that it names, then exit; changes nothing")
 	f.config.AddFile(cmd)

@@ -27,8 +27,8 @@ func (f *monitorFlags) add(cmd *cobra.Command) {
 	f.store.Add(cmd)
 	cmdutil.AddTimeout(cmd, &f.timeout)
 	flags := cmd.Flags()
-	flags.StringVar(&f.prometheus, "prometheus", "", "also look at the Prometheus at this `URL`; default $HOLDFAST_PROMETHEUS")
-	flags.StringArrayVar(&f.queues, "queue", nil, "a queue that a service consumes (repeatable): also check the service's permissions; on brokers other than RabbitMQ, the queue to look at")
+	flags.StringVar(&f.prometheus, "prometheus", "", "also check the Prometheus at this `URL`; default $HOLDFAST_PROMETHEUS")
+	flags.StringArrayVar(&f.queues, "queue", nil, "a queue that a service consumes (repeatable): also check the service's permissions; on brokers other than RabbitMQ, the queue to check")
 }
 
 // config returns the sources to poll: a broker, a management API or both, and a database if one is

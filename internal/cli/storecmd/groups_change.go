@@ -50,7 +50,7 @@ func newGroupJoin(r *cmdutil.Runtime, db *Flags) *cobra.Command {
 	var why string
 	cmd := &cobra.Command{
 		Use:   "join GROUP OTHER",
-		Short: "Show a group as part of another one, with all its later failures",
+		Short: "Show a group as part of another one, with all its later messages",
 		Args:  exactArgs(2),
 		RunE: db.RunE(r, func(ctx context.Context, d *Session, args []string) error {
 			if err := d.Groups.Join(ctx, args[0], args[1], d.AuditAction(why)); err != nil {

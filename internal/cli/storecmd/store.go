@@ -31,7 +31,7 @@ func newStoreStatus(r *cmdutil.Runtime) *cobra.Command {
 	var recount bool
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show the books, the queues and the open plans; exit code 1 if something needs attention",
+		Short: "Show the counters, the queues and the open plans; exit code 1 if something needs attention",
 		Args:  cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, d *Session, _ []string) error {
 			troubles := d.problems()
@@ -52,7 +52,7 @@ func newStoreStatus(r *cmdutil.Runtime) *cobra.Command {
 		}),
 	}
 	db.Add(cmd)
-	cmd.Flags().BoolVar(&recount, "recount", false, "also count the rows, and compare them with the books; about a second for a million")
+	cmd.Flags().BoolVar(&recount, "recount", false, "also count the rows, and compare them with the counters; about a second for a million")
 	return cmd
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -35,15 +36,11 @@ func NewRoot(env Env) *cobra.Command {
 		Long: "Holdfast takes care of messages that a consumer could not process. It retries them, holds them\n" +
 			"through an outage, and parks those that will never work. You can inspect and replay them.\n" +
 			"It never acknowledges a message before the outcome is safe.",
-		SilenceUsage:  true,
-		SilenceErrors: true,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return errors.New("there is no such command: see holdfast --help")
-			}
-			return nil
-		},
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		SilenceUsage:               true,
+		SilenceErrors:              true,
+		SuggestionsMinimumDistance: 2,
+		Args:                       rejectUnknownCommand,
+		RunE:                       func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	flags := cmd.PersistentFlags()
 	flags.StringVar(&r.BrokerURL, "broker", "", "broker `URL` ("+app.Forms()+"); default $HOLDFAST_BROKER, else $AMQP_URL. Prefer the variable: other users can see flags")
@@ -54,15 +51,49 @@ func NewRoot(env Env) *cobra.Command {
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		return errors.Join(r.CheckOutputFlag(), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args), rejectGoTestFlags(cmd, env.Args), r.ReadURLFiles())
 	}
-	for _, add := range []func(*cmdutil.Runtime) *cobra.Command{
-		consumecmd.NewConsume, queuecmd.NewParked, queuecmd.NewPeek, queuecmd.NewShow, queuecmd.NewReplay, queuecmd.NewEdit, queuecmd.NewResume, queuecmd.NewDiscard, queuecmd.NewExport, queuecmd.NewImport, queuecmd.NewAnswer,
-		storecmd.NewGroups, storecmd.NewMessages, storecmd.NewPlan, storecmd.NewAudit, storecmd.NewStore,
-		outboxcmd.NewRelay, servecmd.NewServe, servecmd.NewHealth, outboxcmd.NewOutbox, outboxcmd.NewSetAside, outboxcmd.NewMigrate, doctorcmd.NewDoctor, doctorcmd.NewTopology, doctorcmd.NewRules, democmd.NewDemo, democmd.NewChaos, newVersion,
-	} {
-		sub := add(r)
-		cmdutil.MarkCommandErrors(sub)
-		cmd.AddCommand(sub)
-	}
+	addCommands(cmd, r)
 	addCompletion(r, cmd)
 	return cmd
+}
+
+// The help lists commands in the order of a task. Cobra has only this global switch for that.
+func init() { cobra.EnableCommandSorting = false }
+
+// addCommands adds every command to root, under its heading in the help.
+func addCommands(root *cobra.Command, r *cmdutil.Runtime) {
+	group := func(id, title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: id, Title: title})
+		for _, cmd := range commands {
+			cmd.GroupID = id
+			cmdutil.MarkCommandErrors(cmd)
+			root.AddCommand(cmd)
+		}
+	}
+	group("start", "Start here:",
+		democmd.NewDemo(r), doctorcmd.NewDoctor(r), consumecmd.NewConsume(r), queuecmd.NewParked(r), queuecmd.NewReplay(r))
+	group("queue", "Inspect and fix failed messages:",
+		queuecmd.NewPeek(r), queuecmd.NewShow(r), queuecmd.NewEdit(r), queuecmd.NewAnswer(r),
+		queuecmd.NewResume(r), queuecmd.NewDiscard(r), queuecmd.NewExport(r), queuecmd.NewImport(r))
+	group("store", "Use the failure store and the web console:",
+		servecmd.NewServe(r), storecmd.NewGroups(r), storecmd.NewMessages(r), storecmd.NewPlan(r), storecmd.NewAudit(r), storecmd.NewStore(r))
+	group("outbox", "Run an outbox or an inbox:",
+		outboxcmd.NewMigrate(r), outboxcmd.NewRelay(r), outboxcmd.NewOutbox(r), outboxcmd.NewSetAside(r))
+	group("monitor", "Monitor and test:",
+		servecmd.NewHealth(r), doctorcmd.NewRules(r), doctorcmd.NewTopology(r), democmd.NewChaos(r))
+	group("other", "Other commands:", newVersion(r))
+	root.SetHelpCommandGroupID("other")
+	root.SetCompletionCommandGroupID("other")
+}
+
+// rejectUnknownCommand suggests similar commands. Unlike cobra, it does not quote the argument,
+// which may be a URL with a password.
+func rejectUnknownCommand(root *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	text := "there is no such command: see holdfast --help"
+	if similar := root.SuggestionsFor(args[0]); len(similar) > 0 && args[0] != "" {
+		text += "\ndid you mean holdfast " + strings.Join(similar, " or holdfast ") + "?"
+	}
+	return errors.New(text)
 }

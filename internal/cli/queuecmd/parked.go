@@ -79,8 +79,9 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	l := &parkedListing{Runtime: r, groups: triage.Groups{}, reasons: map[string]map[string]int{}, examples: map[string]string{}, groupQueues: map[string]map[string]bool{}}
 	l.unprovenOrigin = map[string]bool{}
 	cmd := &cobra.Command{
-		Use:   "parked [Q…]",
-		Short: "Show which messages failed and why, in all queues or in some",
+		Use:        "parked [Q…]",
+		SuggestFor: []string{"failures", "failed"},
+		Short:      "Show which messages failed and why, in all queues or in some",
 		Long: "Parked shows which queues have parked, held or dead-lettered messages. It groups messages that\n" +
 			"failed for the same reason, across all queues. Browsing changes nothing.\n\n" +
 			"Without a name it finds the queues through RabbitMQ's management API.",

@@ -26,8 +26,9 @@ func NewGroups(r *cmdutil.Runtime) *cobra.Command {
 	var db Flags
 	var page pageFlags
 	cmd := &cobra.Command{
-		Use:   "groups [FILTER]",
-		Short: "Show what fails, since when and where: the overview of the failure store",
+		Use:        "groups [FILTER]",
+		SuggestFor: []string{"failures", "failed"},
+		Short:      "Show what fails, since when and where: the overview of the failure store",
 		Long: "Groups lists the groups in the failure store, the largest first. A group is messages that failed\n" +
 			"for the same reason.\n\n" + filterHelp,
 		Example: "  holdfast groups\n  holdfast groups 'queue:orders.*' since:2h\n  holdfast groups show 5b0c",

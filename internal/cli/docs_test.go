@@ -29,9 +29,7 @@ func TestDocsHaveCompleteLists(t *testing.T) {
 	rungs := strings.Split(strings.ReplaceAll(events, "s", " s"), ",")
 	last := len(rungs) - 1
 	for page, lists := range map[string][]string{
-		"cli.md": {
-			"`" + strings.ReplaceAll(app.Forms(), ", ", "`, `") + "`", reasons,
-		},
+		"cli.md":                        {app.Forms(), broker.ReasonList()},
 		"sidecar.md":                    {"`" + events + "` (with `--request` `" + requests + "`)"},
 		"headers.md":                    strings.Split(reasons, ", "),
 		"../README.md":                  {"after " + strings.Join(rungs[:last], ", ") + " and " + rungs[last]},

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra/doc"
+	"github.com/spf13/pflag"
+)
+
+// roff would print the dashes and quotes of a command as characters that a shell does not take.
+// The first two pairs keep existing escapes intact.
+var roffEscapes = strings.NewReplacer(`\\`, `\\`, `\-`, `\-`,
+	"-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`, "^", `\(ha`, "…", `\&...`)
+
+// writeManPages writes one page for each command into dir.
+func writeManPages(dir, version string, date time.Time) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	for _, cmd := range visibleCommands(newRoot()) {
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { f.Usage = markdownEscapes.Replace(f.Usage) })
+		name := strings.ReplaceAll(cmd.CommandPath(), " ", "-")
+		header := &doc.GenManHeader{Title: strings.ToUpper(name), Source: "Holdfast " + version, Date: &date}
+		var page strings.Builder
+		if err := doc.GenMan(cmd, header, &page); err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(dir, name+".1"), []byte(roffEscapes.Replace(page.String())), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -2,19 +2,18 @@ package awssqs
 
 import "sync"
 
-// flights is the most batches of one kind in flight. A single one would wait a round trip for every ten messages; too many
-// would never fill up.
-const flights = 4
+// maxBatchesInFlight is the most batches of one kind in flight. A single one would wait a round trip for every ten
+// messages; too many would never fill up.
+const maxBatchesInFlight = 4
 
-// batcher sends single pieces of work in batches: the first go at once, and the
-// next batch is what gathers meanwhile.
+// batcher groups items into batches. The first items go at once; the next batch collects while they are in flight.
 type batcher[T any] struct {
-	send  func([]T)
-	weigh func(T) int // nil: weighs nothing
+	send   func([]T)
+	sizeOf func(T) int // nil: no size limit
 
-	mu      sync.Mutex
-	waiting []T
-	flying  int
+	mu       sync.Mutex
+	waiting  []T
+	inFlight int
 }
 
 func (b *batcher[T]) add(item T) {
@@ -23,19 +22,19 @@ func (b *batcher[T]) add(item T) {
 	batch := b.next()
 	b.mu.Unlock()
 	if batch != nil {
-		go b.fly(batch)
+		go b.sendLoop(batch)
 	}
 }
 
 // next takes the batch that may go now, or nil. The lock is held.
 func (b *batcher[T]) next() []T {
-	if b.flying == flights || len(b.waiting) == 0 {
+	if b.inFlight == maxBatchesInFlight || len(b.waiting) == 0 {
 		return nil
 	}
 	n, weight := 0, 0
 	for n < min(len(b.waiting), maxBatch) {
-		if b.weigh != nil {
-			weight += b.weigh(b.waiting[n])
+		if b.sizeOf != nil {
+			weight += b.sizeOf(b.waiting[n])
 		}
 		if n > 0 && weight > maxMessage {
 			break
@@ -44,15 +43,15 @@ func (b *batcher[T]) next() []T {
 	}
 	batch := append([]T(nil), b.waiting[:n]...)
 	b.waiting = b.waiting[n:]
-	b.flying++
+	b.inFlight++
 	return batch
 }
 
-func (b *batcher[T]) fly(batch []T) {
+func (b *batcher[T]) sendLoop(batch []T) {
 	for batch != nil {
 		b.send(batch)
 		b.mu.Lock()
-		b.flying--
+		b.inFlight--
 		batch = b.next()
 		b.mu.Unlock()
 	}

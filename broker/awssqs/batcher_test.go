@@ -13,7 +13,7 @@ func TestABatcherSendsEachOnceAndNoBatchTooLarge(t *testing.T) {
 	var all sync.WaitGroup
 	all.Add(n)
 	b := &batcher[int]{
-		weigh: func(i int) int { return i % 3 * maxMessage / 2 },
+		sizeOf: func(i int) int { return i % 3 * maxMessage / 2 },
 		send: func(batch []int) {
 			mu.Lock()
 			defer mu.Unlock()

@@ -11,12 +11,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sift"
 )
 
-// Collect implements [broker.Collector]. A box is a standard queue.
+// Collect consumes a receipt queue, and implements [broker.Collector]. A receipt queue is a standard queue.
 func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, keep func(context.Context, []broker.News) error) error {
-	if err := cmp.Or(broker.CheckBox(box), b.live()); err != nil {
+	if err := cmp.Or(broker.CheckBox(box), b.checkOpen()); err != nil {
 		return err
 	}
-	queue := b.names.box(box)
+	queue := b.names.receiptQueue(box)
 	url, err := b.client.url(ctx, queue)
 	if errors.Is(err, broker.ErrMissing) {
 		url, err = b.client.create(ctx, queue, nil)
@@ -24,12 +24,12 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 	if err != nil {
 		return err
 	}
-	return sift.Collect(ctx, b.tap(queue, url), most, keep)
+	return sift.Collect(ctx, b.newDrainReader(queue, url), most, keep)
 }
 
-// Post implements [lease.Lender].
-func (l *lender) Post(ctx context.Context, box string, bodies [][]byte) {
-	url, err := l.broker.urlOf(ctx, l.broker.names.box(box))
+// SendReceipts implements [lease.Transport].
+func (t *transport) SendReceipts(ctx context.Context, box string, bodies [][]byte) {
+	url, err := t.broker.urlOf(ctx, t.broker.names.receiptQueue(box))
 	if err != nil {
 		return
 	}
@@ -40,7 +40,7 @@ func (l *lender) Post(ctx context.Context, box string, bodies [][]byte) {
 	}
 	var all sync.WaitGroup
 	for batch := range slices.Chunk(list, maxBatch) {
-		all.Go(func() { l.client.store(ctx, url, batch) })
+		all.Go(func() { t.client.sendBatch(ctx, url, batch) })
 	}
 	all.Wait()
 }

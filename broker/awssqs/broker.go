@@ -22,7 +22,7 @@ type Broker struct {
 	mu       sync.Mutex
 	closed   bool
 	urls     map[string]string // of queues that are given by name
-	sessions map[*lender]bool
+	sessions map[*transport]bool
 }
 
 var (
@@ -47,7 +47,7 @@ func Open(ctx context.Context, conf Config) (*Broker, error) {
 	}
 	return &Broker{
 		conf: &conf, names: names{conf.Namespace, conf.ParkedSuffix, conf.HoldSuffix}, client: c,
-		urls: map[string]string{}, sessions: map[*lender]bool{},
+		urls: map[string]string{}, sessions: map[*transport]bool{},
 	}, nil
 }
 
@@ -56,50 +56,50 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	if err := b.checkSubscription(sub); err != nil {
 		return nil, err
 	}
-	if err := b.live(); err != nil {
+	if err := b.checkOpen(); err != nil {
 		return nil, err
 	}
-	f, err := b.find(ctx, sub.Queue)
+	f, err := b.describeSource(ctx, sub.Queue)
 	if err != nil {
 		if errors.Is(err, broker.ErrMissing) {
-			b.forget(sub.Queue)
+			b.forgetURL(sub.Queue)
 			err = fmt.Errorf("%w; ask its owner to create it: aws sqs create-queue --queue-name %s", err, nameOf(sub.Queue))
 		}
 		return nil, err
 	}
 	urls := map[string]string{sub.Queue: f.url}
-	for _, place := range []string{b.names.parkedOf(sub.Queue), b.names.holdOf(sub.Queue)} {
-		if err := b.ensure(ctx, &f, place); err != nil {
+	for _, queue := range []string{b.names.parkedOf(sub.Queue), b.names.holdOf(sub.Queue)} {
+		if err := b.ensureQueue(ctx, &f, queue); err != nil {
 			return nil, err
 		}
-		if urls[place], err = b.urlOf(ctx, place); err != nil {
+		if urls[queue], err = b.urlOf(ctx, queue); err != nil {
 			return nil, err
 		}
 	}
-	l := newLender(b, sub, f, urls)
-	if !b.add(l) {
+	t := newTransport(b, sub, f, urls)
+	if !b.addSession(t) {
 		return nil, fmt.Errorf("awssqs: %w", broker.ErrClosed)
 	}
 	for _, text := range f.warnings {
-		l.warn(text)
+		t.warn(text)
 	}
-	l.start()
-	return l.loans, nil
+	t.start()
+	return t.session, nil
 }
 
 func (b *Broker) checkSubscription(sub broker.Subscription) error {
 	if err := b.names.checkQueue(sub.Queue); err != nil {
 		return err
 	}
-	for _, rung := range sub.Rungs {
-		if rung < time.Millisecond || rung > longestHidden {
-			return fmt.Errorf("%w: awssqs: Subscription.Rungs must be 1ms to %v, not %v", broker.ErrConfig, longestHidden, rung)
+	for _, delay := range sub.Rungs {
+		if delay < time.Millisecond || delay > maxVisibility {
+			return fmt.Errorf("%w: awssqs: Subscription.Rungs must be 1ms to %v, not %v", broker.ErrConfig, maxVisibility, delay)
 		}
 	}
 	return nil
 }
 
-func (b *Broker) live() error {
+func (b *Broker) checkOpen() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
@@ -121,23 +121,23 @@ func (b *Broker) urlOf(ctx context.Context, queue string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	b.remember(queue, url)
+	b.cacheURL(queue, url)
 	return url, nil
 }
 
-func (b *Broker) remember(queue, url string) {
+func (b *Broker) cacheURL(queue, url string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.urls[queue] = url
 }
 
-func (b *Broker) forget(queue string) {
+func (b *Broker) forgetURL(queue string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.urls, queue)
 }
 
-// String is that of the [Config], so that printing a broker shows no secret.
+// String returns [Config.String], so that printing a broker shows no secret.
 func (b *Broker) String() string { return b.conf.String() }
 
 // GoString is String, so that %#v does not show a secret either.
@@ -153,37 +153,37 @@ func (b *Broker) Close() error {
 	b.closed = true
 	sessions := slices.Collect(maps.Keys(b.sessions))
 	b.mu.Unlock()
-	for _, l := range sessions {
-		l.loans.End(broker.ErrClosed)
+	for _, t := range sessions {
+		t.session.End(broker.ErrClosed)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), broker.Parting)
 	defer cancel()
-	for _, l := range sessions {
-		l.loans.Wait(ctx)
+	for _, t := range sessions {
+		t.session.Wait(ctx)
 	}
 	return nil
 }
 
-func (b *Broker) add(l *lender) bool {
+func (b *Broker) addSession(t *transport) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
 		return false
 	}
-	b.sessions[l] = true
+	b.sessions[t] = true
 	return true
 }
 
-func (b *Broker) remove(l *lender) {
+func (b *Broker) removeSession(t *transport) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	delete(b.sessions, l)
+	delete(b.sessions, t)
 }
 
-// ParkedPlace implements [broker.Places].
+// ParkedPlace returns the name of the parked queue for queue. It implements [broker.Places].
 func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
 	return b.names.parkedOf(queue), false
 }
 
-// HoldPlace implements [broker.Places].
+// HoldPlace returns the name of the hold queue for queue. It implements [broker.Places].
 func (b *Broker) HoldPlace(queue string) string { return b.names.holdOf(queue) }

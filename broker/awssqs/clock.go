@@ -8,15 +8,15 @@ import (
 	"github.com/aws/smithy-go/middleware"
 )
 
-// clock is the clock of SQS, which tells the time with each answer, in whole seconds.
-// This machine's own may be wrong, and may step.
-type clock struct {
+// serverClock estimates the time at SQS, which each response gives, in whole seconds. This machine's own may be wrong, and
+// may step.
+type serverClock struct {
 	mu   sync.Mutex
 	base time.Time // the time at SQS ...
 	at   time.Time // ... at this moment of the monotonic clock
 }
 
-func (c *clock) now() time.Time {
+func (c *serverClock) now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.at.IsZero() {
@@ -26,29 +26,29 @@ func (c *clock) now() time.Time {
 	return c.base.Add(time.Since(c.at))
 }
 
-// heard updates the clock from the response to a request sent at asked, and returns the age of that response. One response
-// may be wrong, and this machine's clock may run fast. SQS cannot have answered before it was asked, which sets an upper
-// bound on the time.
-func (c *clock) heard(answer middleware.Metadata, asked time.Time) time.Duration {
+// observeResponse updates the clock from the response to a request sent at asked, and returns the age of that response.
+// One response may be wrong, and this machine's clock may run fast. SQS cannot have answered before it was asked, which
+// sets an upper bound on the time.
+func (c *serverClock) observeResponse(answer middleware.Metadata, asked time.Time) time.Duration {
 	at, ok := awsmiddleware.GetServerTime(answer)
 	if !ok {
 		return 0
 	}
-	c.saw(at)
+	c.observe(at)
 	if latest := at.Add(time.Second + time.Since(asked)); c.now().After(latest) {
 		c.set(latest)
 	}
 	return max(c.now().Sub(at)-time.Second, 0)
 }
 
-// saw advances the clock to a time that has certainly passed.
-func (c *clock) saw(at time.Time) {
+// observe advances the clock to a time that has certainly passed.
+func (c *serverClock) observe(at time.Time) {
 	if at.After(c.now()) {
 		c.set(at)
 	}
 }
 
-func (c *clock) set(at time.Time) {
+func (c *serverClock) set(at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.base, c.at = at, time.Now()

@@ -72,9 +72,8 @@ type Config struct {
 	// means 3. A copy that is resent after a lost response may be stored twice on a standard queue.
 	Attempts int
 
-	// GroupBatch is how many messages one receive takes from a FIFO queue, 1
-	// to 10. 0 means 1. With more, messages of one group may be in hand behind
-	// one that fails: they go back, and SQS counts a delivery for each.
+	// GroupBatch is how many messages one receive takes from a FIFO queue, 1 to 10. 0 means 1. With more, messages of
+	// one group may be unacknowledged behind one that fails: they go back, and SQS counts a delivery for each.
 	GroupBatch int
 
 	// KeepEnvelopes shows handlers the SNS envelope unchanged. Otherwise they see the message and the attributes in it.

@@ -21,9 +21,9 @@ import (
 // client is SQS as the driver uses it: each call is bounded, and its error has
 // a class. There is no connection to lose: a session ends when a receive fails.
 type client struct {
-	api   *sqs.Client
-	call  time.Duration
-	clock clock
+	api         *sqs.Client
+	callTimeout time.Duration
+	clock       serverClock
 }
 
 func newClient(ctx context.Context, c Config) (*client, error) {
@@ -46,7 +46,7 @@ func newClient(ctx context.Context, c Config) (*client, error) {
 			o.Credentials = c.Credentials
 		}
 		if o.Credentials != nil {
-			o.Credentials = classified{o.Credentials}
+			o.Credentials = classifiedCredentials{o.Credentials}
 		}
 		o.Retryer = retry.AddWithMaxAttempts(retry.NewStandard(), c.Attempts)
 	})
@@ -56,13 +56,13 @@ func newClient(ctx context.Context, c Config) (*client, error) {
 	if _, err := url.Parse(aws.ToString(api.Options().BaseEndpoint)); err != nil { // the SDK's own error would quote it
 		return nil, fmt.Errorf("%w: awssqs: AWS_ENDPOINT_URL, or the endpoint in the AWS settings, is not a URL (it is not shown, since it may hold a password)", broker.ErrConfig)
 	}
-	return &client{api: api, call: c.CallTimeout}, nil
+	return &client{api: api, callTimeout: c.CallTimeout}, nil
 }
 
-// classified adds an error class to a failure to get credentials, which the SDK identifies only by its text.
-type classified struct{ aws.CredentialsProvider }
+// classifiedCredentials adds an error class to a failure to get credentials, which the SDK identifies only by its text.
+type classifiedCredentials struct{ aws.CredentialsProvider }
 
-func (c classified) Retrieve(ctx context.Context) (aws.Credentials, error) {
+func (c classifiedCredentials) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	found, err := c.CredentialsProvider.Retrieve(ctx)
 	if _, ok := errors.AsType[*processcreds.ProviderError](err); ok { // its text may quote the output, with the keys
 		err = errors.New("the profile's credential_process failed, or did not print just the credentials as JSON: run it by hand to see why")
@@ -73,9 +73,9 @@ func (c classified) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	return found, err
 }
 
-// bounded makes one call.
-func (c *client) bounded(ctx context.Context, extra time.Duration, what, action string, call func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, c.call+extra)
+// callWithTimeout makes one call with a timeout, and classifies its error.
+func (c *client) callWithTimeout(ctx context.Context, extra time.Duration, what, action string, call func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, c.callTimeout+extra)
 	defer cancel()
 	return classify(what, action, call(ctx))
 }
@@ -85,7 +85,7 @@ func (c *client) url(ctx context.Context, queue string) (url string, err error) 
 	if isURL(queue) {
 		return queue, nil
 	}
-	err = c.bounded(ctx, 0, "queue "+queue, "GetQueueUrl", func(ctx context.Context) error {
+	err = c.callWithTimeout(ctx, 0, "queue "+queue, "GetQueueUrl", func(ctx context.Context) error {
 		out, err := c.api.GetQueueUrl(ctx, &sqs.GetQueueUrlInput{QueueName: &queue})
 		if err == nil {
 			url = aws.ToString(out.QueueUrl)
@@ -96,7 +96,7 @@ func (c *client) url(ctx context.Context, queue string) (url string, err error) 
 }
 
 func (c *client) attributes(ctx context.Context, url string) (a map[string]string, err error) {
-	err = c.bounded(ctx, 0, "queue "+nameOf(url), "GetQueueAttributes", func(ctx context.Context) error {
+	err = c.callWithTimeout(ctx, 0, "queue "+nameOf(url), "GetQueueAttributes", func(ctx context.Context) error {
 		out, err := c.api.GetQueueAttributes(ctx, &sqs.GetQueueAttributesInput{
 			QueueUrl: &url, AttributeNames: []types.QueueAttributeName{types.QueueAttributeNameAll},
 		})
@@ -109,7 +109,7 @@ func (c *client) attributes(ctx context.Context, url string) (a map[string]strin
 }
 
 func (c *client) create(ctx context.Context, name string, a map[string]string) (url string, err error) {
-	err = c.bounded(ctx, 0, "make queue "+name, "CreateQueue", func(ctx context.Context) error {
+	err = c.callWithTimeout(ctx, 0, "make queue "+name, "CreateQueue", func(ctx context.Context) error {
 		out, err := c.api.CreateQueue(ctx, &sqs.CreateQueueInput{QueueName: &name, Attributes: a})
 		if err == nil {
 			url = aws.ToString(out.QueueUrl)
@@ -119,55 +119,55 @@ func (c *client) create(ctx context.Context, name string, a map[string]string) (
 	return url, err
 }
 
-// asked is one receive.
-type asked struct {
-	url     string
-	most    int
-	hidden  time.Duration // the visibility timeout
-	wait    time.Duration
-	attempt string // identifies a FIFO receive, so that a retry returns the same messages
+// receiveRequest holds the parameters of one ReceiveMessage call.
+type receiveRequest struct {
+	url         string
+	maxMessages int
+	visibility  time.Duration // the visibility timeout
+	wait        time.Duration
+	attemptID   string // identifies a FIFO receive, so that a retry returns the same messages
 }
 
 // receive returns messages and the minimum time since SQS handed them out: the process may have stalled meanwhile.
-func (c *client) receive(ctx context.Context, a asked) (list []types.Message, age time.Duration, err error) {
+func (c *client) receive(ctx context.Context, a receiveRequest) (list []types.Message, age time.Duration, err error) {
 	in := &sqs.ReceiveMessageInput{
-		QueueUrl: &a.url, MaxNumberOfMessages: int32(a.most), VisibilityTimeout: seconds(a.hidden), WaitTimeSeconds: seconds(a.wait),
+		QueueUrl: &a.url, MaxNumberOfMessages: int32(a.maxMessages), VisibilityTimeout: ceilSeconds(a.visibility), WaitTimeSeconds: ceilSeconds(a.wait),
 		MessageAttributeNames:       []string{"All"},
 		MessageSystemAttributeNames: []types.MessageSystemAttributeName{types.MessageSystemAttributeNameAll},
-		ReceiveRequestAttemptId:     optional(a.attempt),
+		ReceiveRequestAttemptId:     optional(a.attemptID),
 	}
 	began := time.Now()
-	err = c.bounded(ctx, a.wait, "receive from "+nameOf(a.url), "ReceiveMessage", func(ctx context.Context) error {
+	err = c.callWithTimeout(ctx, a.wait, "receive from "+nameOf(a.url), "ReceiveMessage", func(ctx context.Context) error {
 		out, err := c.api.ReceiveMessage(ctx, in)
 		if err == nil {
-			list, age = out.Messages, c.clock.heard(out.ResultMetadata, began)
+			list, age = out.Messages, c.clock.observeResponse(out.ResultMetadata, began)
 		}
 		return err
 	})
 	return list, age, err
 }
 
-// seconds rounds up: a message never comes back sooner than asked.
-func seconds(d time.Duration) int32 {
+// ceilSeconds rounds up: a message never comes back sooner than asked.
+func ceilSeconds(d time.Duration) int32 {
 	return int32((max(d, 0) + time.Second - 1) / time.Second)
 }
 
-// hiding is one message whose visibility changes.
-type hiding struct {
+// visibilityChange sets the visibility timeout of one message.
+type visibilityChange struct {
 	receipt string
 	seconds int32
 }
 
-// hide changes the visibility of up to ten messages, with a result for each.
-func (c *client) hide(ctx context.Context, url string, list []hiding) []error {
+// changeVisibility changes the visibility of up to ten messages, with a result for each.
+func (c *client) changeVisibility(ctx context.Context, url string, list []visibilityChange) []error {
 	in := &sqs.ChangeMessageVisibilityBatchInput{QueueUrl: &url}
 	for i, h := range list {
 		in.Entries = append(in.Entries, types.ChangeMessageVisibilityBatchRequestEntry{
 			Id: aws.String(strconv.Itoa(i)), ReceiptHandle: aws.String(h.receipt), VisibilityTimeout: h.seconds,
 		})
 	}
-	r := newResults(len(list))
-	err := c.bounded(ctx, 0, "change visibility in "+nameOf(url), "ChangeMessageVisibility", func(ctx context.Context) error {
+	r := newBatchResults(len(list))
+	err := c.callWithTimeout(ctx, 0, "change visibility in "+nameOf(url), "ChangeMessageVisibility", func(ctx context.Context) error {
 		out, err := c.api.ChangeMessageVisibilityBatch(ctx, in)
 		if err == nil {
 			for _, ok := range out.Successful {
@@ -180,16 +180,16 @@ func (c *client) hide(ctx context.Context, url string, list []hiding) []error {
 	return r.all(err)
 }
 
-// remove deletes up to ten messages, with a result for each.
-func (c *client) remove(ctx context.Context, url string, receipts []string) []error {
+// deleteBatch deletes up to ten messages, with a result for each.
+func (c *client) deleteBatch(ctx context.Context, url string, receipts []string) []error {
 	in := &sqs.DeleteMessageBatchInput{QueueUrl: &url}
 	for i, receipt := range receipts {
 		in.Entries = append(in.Entries, types.DeleteMessageBatchRequestEntry{
 			Id: aws.String(strconv.Itoa(i)), ReceiptHandle: aws.String(receipt),
 		})
 	}
-	r := newResults(len(receipts))
-	err := c.bounded(ctx, 0, "delete from "+nameOf(url), "DeleteMessage", func(ctx context.Context) error {
+	r := newBatchResults(len(receipts))
+	err := c.callWithTimeout(ctx, 0, "delete from "+nameOf(url), "DeleteMessage", func(ctx context.Context) error {
 		out, err := c.api.DeleteMessageBatch(ctx, in)
 		if err == nil {
 			for _, ok := range out.Successful {
@@ -202,10 +202,10 @@ func (c *client) remove(ctx context.Context, url string, receipts []string) []er
 	return r.all(err)
 }
 
-// removeOne deletes a message. Until the lease ends, it retries after a temporary failure or a missing response.
-func (c *client) removeOne(ctx context.Context, url, receipt string, until time.Time) error {
-	for wait := firstPause; ; wait = min(2*wait, longestPause) {
-		err := c.remove(ctx, url, []string{receipt})[0]
+// deleteWithRetry deletes a message. Until the lease ends, it retries after a temporary failure or a missing response.
+func (c *client) deleteWithRetry(ctx context.Context, url, receipt string, until time.Time) error {
+	for wait := minBackoff; ; wait = min(2*wait, maxBackoff) {
+		err := c.deleteBatch(ctx, url, []string{receipt})[0]
 		if !errors.Is(err, broker.ErrUnreachable) || time.Until(until) <= wait {
 			return err
 		}

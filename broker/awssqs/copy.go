@@ -18,8 +18,8 @@ const (
 	// attributes. A queue may have a lower limit, such as one created when SQS allowed 256 KiB.
 	maxMessage = 1 << 20
 
-	// leanRoom is the largest size of a capture without its texts, given the longest names that SQS allows.
-	leanRoom = 2 << 10
+	// captureReserve is the largest size of the failure headers without their texts, given the longest names that SQS allows.
+	captureReserve = 2 << 10
 
 	// maxText is the most bytes of an error text on a copy.
 	maxText = 2 << 10
@@ -43,23 +43,23 @@ func attributesSize(a attributes) (n int) {
 	return n
 }
 
-// oversize reports whether a message leaves no room for a capture in a queue with a limit of most bytes.
-func (l *letter) oversize(most int) bool {
-	return len(l.body)+attributesSize(l.attributes) > most-leanRoom
+// oversize reports whether a message leaves no room for failure headers in a queue with a limit of most bytes.
+func (l *rawMessage) oversize(most int) bool {
+	return len(l.body)+attributesSize(l.attributes) > most-captureReserve
 }
 
-// copyWith makes a copy with what p packs. Where ten attributes leave no room
-// for it they are folded into it, and unfolded by whoever reads it here.
-func (l *letter) copyWith(p *packed, group string) (*outgoing, error) {
+// copyWith makes a copy that carries p. If the message already has ten attributes, they are folded into p, and this
+// driver unfolds them on receipt.
+func (l *rawMessage) copyWith(p *packedAttribute, group string) (*outgoing, error) {
 	o := &outgoing{body: l.body, attributes: l.attributes, group: group, trace: l.trace}
 	if group == "" {
-		o.group = l.ownGroup()
+		o.group = l.originalGroup()
 	}
 	err := o.pack(p)
 	return o, err
 }
 
-func (o *outgoing) pack(p *packed) error {
+func (o *outgoing) pack(p *packedAttribute) error {
 	if p.empty() {
 		return nil
 	}
@@ -78,45 +78,45 @@ func (o *outgoing) pack(p *packed) error {
 	return nil
 }
 
-// captured makes a copy that carries c and fits in most bytes. It never cuts the body. It shortens the texts first, then
+// copyWithCapture makes a copy that carries c and fits in most bytes. It never cuts the body. It shortens the texts first, then
 // drops everything that routing does not depend on. If even that does not fit, it returns a bare copy and false.
 //
-// alone is the copy's own message group; empty for that of the original. wait is how long a held copy waits.
-func (l *letter) captured(c *broker.Capture, alone string, most int, wait time.Duration) (o *outgoing, whole bool, err error) {
-	for _, lean := range leaner(c) {
-		p := &packed{Fields: l.packed.stamps(), ID: l.firstID(), Exchange: l.packed.Exchange, Key: l.packed.Key, Wait: wait.Milliseconds()}
-		if alone != "" {
-			p.Group = l.ownGroup()
+// group is the copy's own message group; empty for that of the original. wait is how long a held copy waits.
+func (l *rawMessage) copyWithCapture(c *broker.Capture, group string, most int, wait time.Duration) (o *outgoing, whole bool, err error) {
+	for _, lean := range shrinkingCaptures(c) {
+		p := &packedAttribute{Fields: l.packed.stamps(), ID: l.originalID(), Exchange: l.packed.Exchange, Key: l.packed.Key, Wait: wait.Milliseconds()}
+		if group != "" {
+			p.Group = l.originalGroup()
 		}
 		lean.Each(func(name string, v any) { p.Fields[name] = v })
-		if o, err = l.copyWith(p, alone); err != nil || o.size() <= most {
+		if o, err = l.copyWith(p, group); err != nil || o.size() <= most {
 			return o, true, err
 		}
 	}
-	o, err = l.copyWith(&packed{}, alone)
+	o, err = l.copyWith(&packedAttribute{}, group)
 	return o, false, err
 }
 
-// bodyOnly copies the body and as much of the capture as fits, but none of the message's own attributes. SQS rejects some
-// attributes that it once accepted, for example after its rules for names change.
-func (l *letter) bodyOnly(c *broker.Capture, alone string, most int) (*outgoing, error) {
-	o, _, err := (&letter{id: l.id, body: l.body, packed: &packed{ID: l.firstID()}, group: l.ownGroup()}).captured(c, alone, most, 0)
+// copyBodyOnly copies the body and as many failure headers as fit, but none of the message's own attributes. SQS rejects
+// some attributes that it once accepted, for example after its rules for names change.
+func (l *rawMessage) copyBodyOnly(c *broker.Capture, group string, most int) (*outgoing, error) {
+	o, _, err := (&rawMessage{id: l.id, body: l.body, packed: &packedAttribute{ID: l.originalID()}, group: l.originalGroup()}).copyWithCapture(c, group, most, 0)
 	return o, err
 }
 
-// leaner lists progressively smaller captures of the same failure.
-func leaner(c *broker.Capture) []broker.Capture {
+// shrinkingCaptures lists progressively smaller forms of c.
+func shrinkingCaptures(c *broker.Capture) []broker.Capture {
 	var list []broker.Capture
 	for _, most := range []int{maxText, maxText / 4, 0} {
 		short := *c
 		short.Error, short.Cause = broker.CutText(c.Error, most), broker.CutText(c.Cause, most)
 		list = append(list, short)
 	}
-	return append(list, leanest(c))
+	return append(list, minimalCapture(c))
 }
 
-// leanest keeps only the fields that decide where a message goes.
-func leanest(c *broker.Capture) broker.Capture {
+// minimalCapture keeps only the fields that decide where a message goes.
+func minimalCapture(c *broker.Capture) broker.Capture {
 	return broker.Capture{
 		ID: c.ID, Attempt: c.Attempt, Lap: c.Lap, Crashes: c.Crashes, Reason: c.Reason, Origin: c.Origin,
 		FirstFailedAt: c.FirstFailedAt, Failures: c.Failures, Wait: c.Wait,

@@ -8,48 +8,48 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sift"
 )
 
-// OpenCourier implements [broker.Drainer]. It sends up to ten copies in one call, and those of
-// one message group of a FIFO queue one after the other.
+// OpenCourier opens a publisher for replayed messages, and implements [broker.Drainer]. It sends up to ten copies in
+// one call, and those of one message group of a FIFO queue one after the other.
 func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
-	if err := b.live(); err != nil {
+	if err := b.checkOpen(); err != nil {
 		return nil, err
 	}
-	return sift.NewCourier(ctx, &packer{broker: b, lines: map[string]*batcher[posted]{}}, 2*flights*maxBatch), nil
+	return sift.NewCourier(ctx, &copyBuilder{broker: b, batchers: map[string]*batcher[pendingSend]{}}, 2*maxBatchesInFlight*maxBatch), nil
 }
 
-// packer implements [sift.Packer].
-type packer struct {
-	broker *Broker
-	lines  map[string]*batcher[posted] // by URL
+// copyBuilder implements [sift.CopyBuilder].
+type copyBuilder struct {
+	broker   *Broker
+	batchers map[string]*batcher[pendingSend] // by URL
 }
 
-type posted struct {
+type pendingSend struct {
 	*outgoing
 	result chan error
 }
 
-func (p *packer) Copy(ctx context.Context, m *broker.Stored, a broker.Action) (sift.Parcel, error) {
+func (p *copyBuilder) Copy(ctx context.Context, m *broker.Stored, a broker.Action) (sift.PreparedCopy, error) {
 	if a.Target.Queue == "" {
-		return sift.Parcel{}, errNoOrigins
+		return sift.PreparedCopy{}, errNoOrigins
 	}
-	return p.parcel(ctx, m, a.Target, func(l *letter, url string) ([]*outgoing, error) { return p.broker.copiesOf(l, m, a, url) })
+	return p.prepare(ctx, m, a.Target, func(l *rawMessage, url string) ([]*outgoing, error) { return p.broker.copiesForAction(l, m, a, url) })
 }
 
-func (*packer) Reply(context.Context, *broker.Stored, *broker.Reply) (sift.Parcel, error) {
-	return sift.Parcel{}, errNoReplies
+func (*copyBuilder) Reply(context.Context, *broker.Stored, *broker.Reply) (sift.PreparedCopy, error) {
+	return sift.PreparedCopy{}, errNoReplies
 }
 
 // Return leaves out the mark if the message has no room for it.
-func (p *packer) Return(ctx context.Context, m *broker.Stored, mark string) (sift.Parcel, error) {
-	return p.parcel(ctx, m, broker.Target{Queue: m.Queue}, func(l *letter, url string) (forms []*outgoing, err error) {
+func (p *copyBuilder) Return(ctx context.Context, m *broker.Stored, mark string) (sift.PreparedCopy, error) {
+	return p.prepare(ctx, m, broker.Target{Queue: m.Queue}, func(l *rawMessage, url string) (forms []*outgoing, err error) {
 		marked := *l.packed
 		marked.Fields = merged(maps.Clone(marked.Fields), map[string]any{broker.HeaderImported: mark})
 		if m.CaptureErr != nil && marked.Fields[broker.HeaderVersion] == nil { // the packed attribute was not JSON
 			marked.Fields[broker.HeaderVersion] = "unreadable"
 		}
-		notes := []*packed{&marked, l.packed}
+		notes := []*packedAttribute{&marked, l.packed}
 		if len(l.packed.Fields) == 0 { // it had no packed attribute, and may have no room for one
-			notes = append(notes, &packed{})
+			notes = append(notes, &packedAttribute{})
 		}
 		for _, note := range notes {
 			group := l.group
@@ -66,50 +66,50 @@ func (p *packer) Return(ctx context.Context, m *broker.Stored, mark string) (sif
 	})
 }
 
-// parcel sends the first form of a copy that the target takes.
-func (p *packer) parcel(
-	ctx context.Context, m *broker.Stored, to broker.Target, formsOf func(l *letter, url string) ([]*outgoing, error),
-) (sift.Parcel, error) {
-	if err := p.broker.live(); err != nil {
-		return sift.Parcel{}, err
+// prepare sends the first form of a copy that the target takes.
+func (p *copyBuilder) prepare(
+	ctx context.Context, m *broker.Stored, to broker.Target, formsOf func(l *rawMessage, url string) ([]*outgoing, error),
+) (sift.PreparedCopy, error) {
+	if err := p.broker.checkOpen(); err != nil {
+		return sift.PreparedCopy{}, err
 	}
-	url, err := p.broker.target(ctx, to)
+	url, err := p.broker.resolveTarget(ctx, to)
 	if err != nil {
-		return sift.Parcel{}, err
+		return sift.PreparedCopy{}, err
 	}
-	l, err := letterOf(m, p.broker.conf.KeepEnvelopes)
+	l, err := restoreRaw(m, p.broker.conf.KeepEnvelopes)
 	if err != nil {
-		return sift.Parcel{}, err
+		return sift.PreparedCopy{}, err
 	}
 	forms, err := formsOf(l, url)
 	if err != nil {
-		return sift.Parcel{}, err
+		return sift.PreparedCopy{}, err
 	}
-	line, key := p.line(ctx, url), ""
+	line, key := p.batcherFor(ctx, url), ""
 	if isFIFO(url) {
 		key = url + " " + forms[0].group
 	}
-	return sift.Parcel{Key: key, Deliver: func() error {
+	return sift.PreparedCopy{Key: key, Publish: func() error {
 		result := make(chan error, 1)
-		line.add(posted{forms[0], result})
-		if err := <-result; len(forms) == 1 || !refusedItself(err) {
+		line.add(pendingSend{forms[0], result})
+		if err := <-result; len(forms) == 1 || !isMessageRejected(err) {
 			return err
 		}
-		return p.broker.client.storeFirst(ctx, url, forms[1:]...)
+		return p.broker.client.sendFirstAccepted(ctx, url, forms[1:]...)
 	}}, nil
 }
 
-func (p *packer) line(ctx context.Context, url string) *batcher[posted] {
-	if p.lines[url] == nil {
-		p.lines[url] = &batcher[posted]{weigh: posted.size, send: func(batch []posted) {
+func (p *copyBuilder) batcherFor(ctx context.Context, url string) *batcher[pendingSend] {
+	if p.batchers[url] == nil {
+		p.batchers[url] = &batcher[pendingSend]{sizeOf: pendingSend.size, send: func(batch []pendingSend) {
 			list := make([]*outgoing, len(batch))
 			for i, c := range batch {
 				list[i] = c.outgoing
 			}
-			for i, err := range p.broker.client.store(ctx, url, list) {
+			for i, err := range p.broker.client.sendBatch(ctx, url, list) {
 				batch[i].result <- err
 			}
 		}}
 	}
-	return p.lines[url]
+	return p.batchers[url]
 }

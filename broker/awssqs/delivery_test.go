@@ -11,26 +11,26 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/forgery"
 )
 
-// reading is a lender that only reads.
-func reading(queue string) *lender {
-	return newLender(&Broker{conf: new(Config{}.withDefaults())}, broker.Subscription{Queue: queue}, found{}, nil)
+// decodingTransport is a transport that only reads.
+func decodingTransport(queue string) *transport {
+	return newTransport(&Broker{conf: new(Config{}.withDefaults())}, broker.Subscription{Queue: queue}, sourceInfo{}, nil)
 }
 
-// Whoever may send to the queue can write a capture. What he can only spend is
-// believed: a copy that was held comes back by the same way.
-func TestAStrangersCaptureGainsNothing(t *testing.T) {
+// Whoever may send to the queue can write failure headers. Fields that only use up budget are trusted, because held
+// copies return by the same route.
+func TestAForgedCaptureGainsNothing(t *testing.T) {
 	t.Parallel()
-	l := reading(forgery.Queue)
+	l := decodingTransport(forgery.Queue)
 	forgery.Check(t, func(c *broker.Capture) (*broker.Message, broker.Facts) {
 		raw := types.Message{Body: aws.String("body"), MessageId: aws.String("1"), ReceiptHandle: aws.String("r")}
 		if c != nil {
-			o, _, err := original(1).captured(c, "", maxMessage, 0)
+			o, _, err := original(1).copyWithCapture(c, "", maxMessage, 0)
 			if err != nil {
 				t.Fatal(err)
 			}
 			raw.MessageAttributes = o.attributes
 		}
-		d := l.newLoan(open(raw, false), time.Now())
+		d := l.newDelivery(parseRawMessage(raw, false), time.Now())
 		return d.Message(), d.Facts()
 	}, broker.HeaderAttempt, broker.HeaderLap, broker.HeaderReason)
 }
@@ -38,8 +38,8 @@ func TestAStrangersCaptureGainsNothing(t *testing.T) {
 // A group that SQS would refuse would keep a message from being copied for ever.
 func TestAForgedGroupIsNotTaken(t *testing.T) {
 	t.Parallel()
-	l := &letter{group: "own", packed: &packed{Group: "no group\n"}}
-	if got := l.ownGroup(); got != "own" {
+	l := &rawMessage{group: "own", packed: &packedAttribute{Group: "no group\n"}}
+	if got := l.originalGroup(); got != "own" {
 		t.Errorf("the group is %q", got)
 	}
 }
@@ -47,9 +47,9 @@ func TestAForgedGroupIsNotTaken(t *testing.T) {
 func TestTheClockIsThatOfSQS(t *testing.T) {
 	t.Parallel()
 	for _, off := range []time.Duration{-time.Hour, time.Hour} {
-		var c clock
+		var c serverClock
 		c.set(time.Now().Add(off))
-		c.saw(time.Now().Add(off - time.Minute))
+		c.observe(time.Now().Add(off - time.Minute))
 		if early := time.Now().Add(off).Sub(c.now()); early.Abs() > 10*time.Second {
 			t.Errorf("%v off: it is %v early", off, early)
 		}
@@ -58,20 +58,20 @@ func TestTheClockIsThatOfSQS(t *testing.T) {
 
 func TestAWaitIsNeverShorterThanAsked(t *testing.T) {
 	t.Parallel()
-	for d, want := range map[time.Duration]int32{-1: 0, 0: 0, 1: 1, time.Second: 1, time.Second + 1: 2, longestHidden: 43200} {
-		if got := seconds(d); got != want {
+	for d, want := range map[time.Duration]int32{-1: 0, 0: 0, 1: 1, time.Second: 1, time.Second + 1: 2, maxVisibility: 43200} {
+		if got := ceilSeconds(d); got != want {
 			t.Errorf("%v became %d s, not %d", d, got, want)
 		}
 	}
 }
 
-// Who stood still has messages in his list that somebody else may have taken: to extend their leases would take them back.
-func TestASiftExtendsOnlyWhatIsStillInItsHand(t *testing.T) {
+// After a stall, other consumers may hold some of the messages. Renewing those leases would take them back.
+func TestAScanRenewsOnlyUnexpiredLeases(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	lost, kept := &letter{id: "lost"}, &letter{id: "kept"}
-	h := &hand{list: []*letter{lost, kept}, until: map[*letter]time.Time{lost: now, kept: now.Add(time.Minute)}}
-	if mine := h.mine(now); len(mine) != 1 || mine[0] != kept {
+	lost, kept := &rawMessage{id: "lost"}, &rawMessage{id: "kept"}
+	h := &leasedMessages{list: []*rawMessage{lost, kept}, expiresAt: map[*rawMessage]time.Time{lost: now, kept: now.Add(time.Minute)}}
+	if mine := h.unexpired(now); len(mine) != 1 || mine[0] != kept {
 		t.Errorf("%d are extended", len(mine))
 	}
 	if len(h.list) != 2 {

@@ -8,9 +8,9 @@
 //	<queue>-parked  parked messages
 //	<queue>-hold    held messages
 //
-// A retry is the message itself: it is hidden for the rung, and SQS counts its deliveries (ApproximateReceiveCount). A hold
-// and a park are copies, stored before the original is deleted. The capture travels on a copy as one attribute,
-// x-holdfast-capture, since a message has room for only ten.
+// A retry is the message itself: it is hidden for the retry delay, and SQS counts its deliveries
+// (ApproximateReceiveCount). A hold and a park are copies, stored before the original is deleted. The failure headers
+// travel on a copy as one attribute, x-holdfast-capture, since a message has room for only ten.
 //
 // Attributes of these names are a message's properties: Message-Id, Correlation-Id, Reply-To, Content-Type,
 // Content-Encoding, Type, App-Id and Timestamp. A body that SQS cannot carry as text has the attribute

@@ -18,22 +18,22 @@ const tagDrained = "holdfast-drained"
 // Drain implements [broker.Drainer]. It keeps a batch hidden for as long as keep takes. SQS
 // waits in whole seconds, so a batch that is not full can be a second late.
 func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
-	if b.names.holds(queue) {
+	if b.names.isHoldQueue(queue) {
 		return unsupported("to drain a hold: its messages come back by themselves")
 	}
-	url, err := b.onTags(ctx, queue, "TagQueue", func(ctx context.Context, url string) error {
+	url, err := b.callTagAPI(ctx, queue, "TagQueue", func(ctx context.Context, url string) error {
 		_, err := b.client.api.TagQueue(ctx, &sqs.TagQueueInput{QueueUrl: &url, Tags: map[string]string{tagDrained: "true"}})
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return sift.Drain(ctx, b.tap(queue, url), most, keep)
+	return sift.Drain(ctx, b.newDrainReader(queue, url), most, keep)
 }
 
 // Drained implements [broker.Drainer].
 func (b *Broker) Drained(ctx context.Context, queue string) (marked bool, err error) {
-	_, err = b.onTags(ctx, queue, "ListQueueTags", func(ctx context.Context, url string) error {
+	_, err = b.callTagAPI(ctx, queue, "ListQueueTags", func(ctx context.Context, url string) error {
 		out, err := b.client.api.ListQueueTags(ctx, &sqs.ListQueueTagsInput{QueueUrl: &url})
 		marked = err == nil && out.Tags[tagDrained] != ""
 		return err
@@ -46,7 +46,7 @@ func (b *Broker) Drained(ctx context.Context, queue string) (marked bool, err er
 
 // Undrain implements [broker.Drainer].
 func (b *Broker) Undrain(ctx context.Context, queue string) error {
-	_, err := b.onTags(ctx, queue, "UntagQueue", func(ctx context.Context, url string) error {
+	_, err := b.callTagAPI(ctx, queue, "UntagQueue", func(ctx context.Context, url string) error {
 		_, err := b.client.api.UntagQueue(ctx, &sqs.UntagQueueInput{QueueUrl: &url, TagKeys: []string{tagDrained}})
 		return err
 	})
@@ -56,62 +56,62 @@ func (b *Broker) Undrain(ctx context.Context, queue string) error {
 	return err
 }
 
-func (b *Broker) onTags(ctx context.Context, queue, action string, call func(ctx context.Context, url string) error) (url string, err error) {
-	if err := b.live(); err != nil {
+func (b *Broker) callTagAPI(ctx context.Context, queue, action string, call func(ctx context.Context, url string) error) (url string, err error) {
+	if err := b.checkOpen(); err != nil {
 		return "", err
 	}
 	if url, err = b.urlOf(ctx, queue); err != nil {
 		return "", err
 	}
-	return url, b.client.bounded(ctx, 0, "tags of queue "+nameOf(queue), action, func(ctx context.Context) error { return call(ctx, url) })
+	return url, b.client.callWithTimeout(ctx, 0, "tags of queue "+nameOf(queue), action, func(ctx context.Context) error { return call(ctx, url) })
 }
 
-// tap implements [sift.Queue].
-type tap struct {
-	reader
-	hand *hand
+// drainReader implements [sift.Queue].
+type drainReader struct {
+	storedReader
+	leased *leasedMessages
 }
 
-func (b *Broker) tap(queue, url string) *tap {
-	return &tap{reader{broker: b, queue: queue}, newHand(b.client, url, b.conf.Lease)}
+func (b *Broker) newDrainReader(queue, url string) *drainReader {
+	return &drainReader{storedReader{broker: b, queue: queue}, newLeasedMessages(b.client, url, b.conf.Lease)}
 }
 
-func (t *tap) Take(ctx context.Context, room broker.Batch, _ bool) ([]*letter, error) {
-	if err := t.broker.live(); err != nil {
+func (t *drainReader) Fetch(ctx context.Context, room broker.Batch, _ bool) ([]*rawMessage, error) {
+	if err := t.broker.checkOpen(); err != nil {
 		return nil, err
 	}
-	got, _, err := t.broker.client.receive(ctx, asked{url: t.hand.url, most: min(room.Messages, maxBatch), hidden: t.hand.lease, wait: room.Wait})
-	var list []*letter
+	got, _, err := t.broker.client.receive(ctx, receiveRequest{url: t.leased.url, maxMessages: min(room.Messages, maxBatch), visibility: t.leased.lease, wait: room.Wait})
+	var list []*rawMessage
 	for _, raw := range got {
-		if l := open(raw, t.broker.conf.KeepEnvelopes); t.hand.take(l) {
+		if l := parseRawMessage(raw, t.broker.conf.KeepEnvelopes); t.leased.add(l) {
 			list = append(list, l)
 		}
 	}
-	return sorted(list), err
+	return sortByAge(list), err
 }
 
-func (t *tap) Read(ctx context.Context, l *letter) (*broker.Stored, error) {
-	m, err := t.stored(ctx, l)
+func (t *drainReader) Read(ctx context.Context, l *rawMessage) (*broker.Stored, error) {
+	m, err := t.toStored(ctx, l)
 	if err != nil {
 		return nil, err
 	}
-	m.Ref, m.Redelivered = l.id, l.receives != 1
-	m.Native, err = nativeOf(l, m.Message)
+	m.Ref, m.Redelivered = l.id, l.receiveCount != 1
+	m.Native, err = nativeFields(l, m.Message)
 	return m, err
 }
 
-func (t *tap) Remove(ctx context.Context, list []*letter) error {
+func (t *drainReader) Remove(ctx context.Context, list []*rawMessage) error {
 	errs := make([]error, len(list))
 	var all sync.WaitGroup
 	all.Add(len(list))
 	deletions := &batcher[int]{send: func(batch []int) {
 		receipts := make([]string, len(batch))
-		t.hand.mu.Lock() // a message that comes again gets a new receipt
+		t.leased.mu.Lock() // a message that comes again gets a new receipt
 		for i, n := range batch {
 			receipts[i] = list[n].receipt
 		}
-		t.hand.mu.Unlock()
-		for i, err := range t.broker.client.remove(ctx, t.hand.url, receipts) {
+		t.leased.mu.Unlock()
+		for i, err := range t.broker.client.deleteBatch(ctx, t.leased.url, receipts) {
 			errs[batch[i]] = err
 			all.Done()
 		}
@@ -120,12 +120,12 @@ func (t *tap) Remove(ctx context.Context, list []*letter) error {
 		deletions.add(n)
 	}
 	all.Wait()
-	t.hand.forget(list...)
+	t.leased.forget(list...)
 	// A message that SQS refuses alone comes again.
-	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil && !refusedItself(err) }); i >= 0 {
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil && !isMessageRejected(err) }); i >= 0 {
 		return errs[i]
 	}
 	return nil
 }
 
-func (t *tap) Close([]*letter) { t.hand.giveBack() }
+func (t *drainReader) Close([]*rawMessage) { t.leased.releaseAll() }

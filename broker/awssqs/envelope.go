@@ -9,9 +9,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 )
 
-// envelope is how SNS delivers to a queue unless the subscription asks for raw
-// messages.
-type envelope struct {
+// snsEnvelope wraps the messages that SNS delivers, unless the subscription asks for raw ones.
+type snsEnvelope struct {
 	Type              string
 	MessageID         string `json:"MessageId"`
 	TopicArn          string
@@ -19,13 +18,13 @@ type envelope struct {
 	MessageAttributes map[string]struct{ Type, Value string }
 }
 
-// openEnvelope reads the envelope of SNS, and returns nil for any other body. The fields that SNS always writes must be
+// parseSNSEnvelope reads the envelope of SNS, and returns nil for any other body. The fields that SNS always writes must be
 // present, because an ordinary message may have a "Type" too.
-func openEnvelope(body string) *envelope {
+func parseSNSEnvelope(body string) *snsEnvelope {
 	if !strings.HasPrefix(strings.TrimLeft(body, " \t\r\n"), "{") || !strings.Contains(body, `"TopicArn"`) {
 		return nil // hot path: avoid parsing
 	}
-	var e envelope
+	var e snsEnvelope
 	if err := json.Unmarshal([]byte(body), &e); err != nil {
 		return nil
 	}
@@ -36,7 +35,7 @@ func openEnvelope(body string) *envelope {
 }
 
 // attributes are those that were published to the topic.
-func (e *envelope) attributes() map[string]types.MessageAttributeValue {
+func (e *snsEnvelope) attributes() map[string]types.MessageAttributeValue {
 	out := make(map[string]types.MessageAttributeValue, len(e.MessageAttributes))
 	for name, a := range e.MessageAttributes {
 		v := types.MessageAttributeValue{DataType: aws.String(a.Type), StringValue: aws.String(a.Value)}

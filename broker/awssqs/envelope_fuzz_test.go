@@ -12,9 +12,9 @@ func FuzzOpenEnvelope(f *testing.F) {
 	f.Add(`{"Type":"Notification","MessageId":"1","TopicArn":"arn:","Message":null}`)
 	f.Add(` {"TopicArn"`)
 	f.Fuzz(func(t *testing.T, body string) {
-		e := openEnvelope(body)
-		l := open(types.Message{Body: &body}, false)
-		if view := l.view(); e == nil && string(view.Body) != body {
+		e := parseSNSEnvelope(body)
+		l := parseRawMessage(types.Message{Body: &body}, false)
+		if view := l.decode(); e == nil && string(view.Body) != body {
 			t.Errorf("no envelope, and %q became %q", body, view.Body)
 		}
 	})

@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// classes are the codes that SQS answers with, where the HTTP status does not
+// errorClasses are the codes that SQS answers with, where the HTTP status does not
 // say enough. SQS has kept the codes of two protocols.
-var classes = map[string]error{
+var errorClasses = map[string]error{
 	"QueueDoesNotExist":                       broker.ErrMissing,
 	"AWS.SimpleQueueService.NonExistentQueue": broker.ErrMissing,
 
@@ -99,7 +99,7 @@ func classOf(err error) error {
 		return broker.ErrMissing
 	}
 	code := codeOf(err)
-	if class := classes[code]; class != nil {
+	if class := errorClasses[code]; class != nil {
 		return class
 	}
 	if status := statusOf(err); code != "" && status >= http.StatusBadRequest && status < http.StatusInternalServerError {
@@ -116,15 +116,15 @@ func statusOf(err error) int {
 	return 0
 }
 
-// neverSent reports whether the request failed because no connection could be made.
-func neverSent(err error) bool {
+// notSent reports whether the request failed because no connection could be made.
+func notSent(err error) bool {
 	var failed *net.OpError
 	return errors.As(err, &failed) && failed.Op == "dial"
 }
 
-// storing classifies the error of a send. Any response that rejects the message is a refusal, whatever its reason. Without a
-// response the outcome is unknown.
-func storing(queue string, err error) error {
+// classifySend classifies the error of a send. Any response that rejects the message is a refusal, whatever its reason.
+// Without a response the outcome is unknown.
+func classifySend(queue string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -134,7 +134,7 @@ func storing(queue string, err error) error {
 		return fmt.Errorf("%w: %w", broker.ErrUnrouted, err)
 	case errors.Is(err, broker.ErrRefused):
 		return err
-	case answered, neverSent(err), errors.Is(err, broker.ErrCredentials):
+	case answered, notSent(err), errors.Is(err, broker.ErrCredentials):
 		return fmt.Errorf("%w: %w", broker.ErrRefused, err)
 	default:
 		return fmt.Errorf("%w: %w", broker.ErrUnknown, err)

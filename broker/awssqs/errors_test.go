@@ -19,13 +19,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/lease"
 )
 
-func answer(status int, err error) error {
+func responseError(status int, err error) error {
 	return &awshttp.ResponseError{ResponseError: &smithyhttp.ResponseError{
 		Response: &smithyhttp.Response{Response: &http.Response{StatusCode: status}}, Err: err,
 	}}
 }
 
-func coded(code string) error { return &smithy.GenericAPIError{Code: code, Message: "text of " + code} }
+func apiError(code string) error {
+	return &smithy.GenericAPIError{Code: code, Message: "text of " + code}
+}
 
 func TestErrorsHaveTheirClass(t *testing.T) {
 	t.Parallel()
@@ -34,37 +36,37 @@ func TestErrorsHaveTheirClass(t *testing.T) {
 		err              error
 		asking, sendings error
 	}{
-		{"a queue that is missing", answer(400, &types.QueueDoesNotExist{}), broker.ErrMissing, broker.ErrUnrouted},
-		{"a grant that is missing", answer(403, coded("AccessDenied")), broker.ErrPermission, broker.ErrRefused},
-		{"keys that are refused", answer(403, coded("InvalidClientTokenId")), broker.ErrCredentials, broker.ErrRefused},
-		{"a throttle", answer(400, coded("RequestThrottled")), broker.ErrUnreachable, broker.ErrRefused},
-		{"a body that SQS does not take", answer(400, coded("InvalidMessageContents")), broker.ErrRefused, broker.ErrRefused},
-		{"a fault of the service", answer(500, coded("InternalFailure")), broker.ErrUnreachable, broker.ErrUnknown},
+		{"a queue that is missing", responseError(400, &types.QueueDoesNotExist{}), broker.ErrMissing, broker.ErrUnrouted},
+		{"a grant that is missing", responseError(403, apiError("AccessDenied")), broker.ErrPermission, broker.ErrRefused},
+		{"keys that are refused", responseError(403, apiError("InvalidClientTokenId")), broker.ErrCredentials, broker.ErrRefused},
+		{"a throttle", responseError(400, apiError("RequestThrottled")), broker.ErrUnreachable, broker.ErrRefused},
+		{"a body that SQS does not take", responseError(400, apiError("InvalidMessageContents")), broker.ErrRefused, broker.ErrRefused},
+		{"a fault of the service", responseError(500, apiError("InternalFailure")), broker.ErrUnreachable, broker.ErrUnknown},
 		{"a connection that breaks", errors.New("connection reset"), broker.ErrUnreachable, broker.ErrUnknown},
 		{"an answer that does not come", context.DeadlineExceeded, broker.ErrUnreachable, broker.ErrUnknown},
 	} {
 		if err := classify("ask", "Ask", c.err); !errors.Is(err, c.asking) {
 			t.Errorf("%s: asking: %v", c.name, err)
 		}
-		if err := storing("orders", c.err); !errors.Is(err, c.sendings) {
+		if err := classifySend("orders", c.err); !errors.Is(err, c.sendings) {
 			t.Errorf("%s: sending: %v", c.name, err)
 		}
 	}
 }
 
 // A request that never left is as good as one that SQS had no time for.
-func TestTheEndOfALoanIsAskedForAgain(t *testing.T) {
+func TestAnUnsentSettlementIsRetried(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name      string
 		err, want error
 	}{
-		{"no connection", &net.OpError{Op: "dial", Err: errors.New("connection refused")}, lease.ErrBusy},
-		{"a throttle", answer(400, coded("RequestThrottled")), lease.ErrBusy},
-		{"a fault of the service", answer(500, coded("InternalFailure")), lease.ErrBusy},
-		{"an answer that does not come", context.DeadlineExceeded, lease.ErrUnheard},
+		{"no connection", &net.OpError{Op: "dial", Err: errors.New("connection refused")}, lease.ErrTemporary},
+		{"a throttle", responseError(400, apiError("RequestThrottled")), lease.ErrTemporary},
+		{"a fault of the service", responseError(500, apiError("InternalFailure")), lease.ErrTemporary},
+		{"an answer that does not come", context.DeadlineExceeded, lease.ErrNoResponse},
 	} {
-		if err := outcome(classify("delete", "DeleteMessage", c.err)); !errors.Is(err, c.want) {
+		if err := classifySettlement(classify("delete", "DeleteMessage", c.err)); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
@@ -74,7 +76,7 @@ func TestTheEndOfALoanIsAskedForAgain(t *testing.T) {
 // expected, and that has the session's token.
 func TestARefusedSignatureIsNotQuoted(t *testing.T) {
 	t.Parallel()
-	err := classify("ask", "Ask", answer(403, &smithy.GenericAPIError{Code: "SignatureDoesNotMatch", Message: "x-amz-security-token:SECRET"}))
+	err := classify("ask", "Ask", responseError(403, &smithy.GenericAPIError{Code: "SignatureDoesNotMatch", Message: "x-amz-security-token:SECRET"}))
 	if !errors.Is(err, broker.ErrCredentials) || strings.Contains(err.Error(), "SECRET") || !strings.Contains(err.Error(), "SignatureDoesNotMatch") {
 		t.Errorf("the error is %v", err)
 	}
@@ -84,7 +86,7 @@ func TestARefusedSignatureIsNotQuoted(t *testing.T) {
 func TestTheOutputOfACredentialProcessIsNotQuoted(t *testing.T) {
 	t.Parallel()
 	process := processcreds.NewProvider(`echo 'A new version is available. {"Version":1,"AccessKeyId":"a","SecretAccessKey":"SECRET"}'`)
-	_, err := classified{aws.NewCredentialsCache(process)}.Retrieve(t.Context())
+	_, err := classifiedCredentials{aws.NewCredentialsCache(process)}.Retrieve(t.Context())
 	if !errors.Is(err, broker.ErrCredentials) || strings.Contains(err.Error(), "SECRET") || !strings.Contains(err.Error(), "credential_process") {
 		t.Errorf("the error is %v", err)
 	}
@@ -92,7 +94,7 @@ func TestTheOutputOfACredentialProcessIsNotQuoted(t *testing.T) {
 
 func TestOneFailureOfABatchHidesNoSuccess(t *testing.T) {
 	t.Parallel()
-	r := newResults(3)
+	r := newBatchResults(3)
 	id := func(s string) *string { return &s }
 	r.succeeded(id("0"))
 	r.failed([]types.BatchResultErrorEntry{{Id: id("2"), Code: id("ReceiptHandleIsInvalid")}})

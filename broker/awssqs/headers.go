@@ -53,20 +53,20 @@ const HeaderMessageID = "x-sqs-message-id"
 
 type attributes = map[string]types.MessageAttributeValue
 
-// text is an attribute's text, and empty where there is none.
-func text(a attributes, name string) string {
-	s, _ := value(a[name]).(string)
+// attributeText is an attribute's text, and empty where there is none.
+func attributeText(a attributes, name string) string {
+	s, _ := decodeValue(a[name]).(string)
 	return s
 }
 
-// view is a message as the core sees it.
-func view(body string, a attributes, p *packed) broker.Message {
+// decodeMessage converts a body and its attributes to a [broker.Message].
+func decodeMessage(body string, a attributes, p *packedAttribute) broker.Message {
 	m := broker.Message{
-		Body: decodeBody(body, a), ID: text(a, attrMessageID), CorrelationID: text(a, attrCorrelationID),
-		ReplyTo: text(a, attrReplyTo), ContentType: text(a, attrContentType), ContentEncoding: text(a, attrContentEncoding),
-		Type: text(a, attrType), AppID: text(a, attrAppID), Attempt: 1,
+		Body: decodeBody(body, a), ID: attributeText(a, attrMessageID), CorrelationID: attributeText(a, attrCorrelationID),
+		ReplyTo: attributeText(a, attrReplyTo), ContentType: attributeText(a, attrContentType), ContentEncoding: attributeText(a, attrContentEncoding),
+		Type: attributeText(a, attrType), AppID: attributeText(a, attrAppID), Attempt: 1,
 	}
-	if at, err := time.Parse(time.RFC3339Nano, text(a, attrTimestamp)); err == nil {
+	if at, err := time.Parse(time.RFC3339Nano, attributeText(a, attrTimestamp)); err == nil {
 		m.Timestamp = at
 	}
 	if len(a)+len(p.Fields) > 0 {
@@ -74,15 +74,15 @@ func view(body string, a attributes, p *packed) broker.Message {
 	}
 	for name, v := range a {
 		if !properties[name] || name == attrTimestamp && m.Timestamp.IsZero() { // in a format of the producer's own
-			m.Headers[name] = value(v)
+			m.Headers[name] = decodeValue(v)
 		}
 	}
 	maps.Copy(m.Headers, p.Fields)
 	return m
 }
 
-// value keeps what SQS tells apart: string, json.Number and []byte.
-func value(v types.MessageAttributeValue) any {
+// decodeValue returns a string, json.Number or []byte, by the attribute's type.
+func decodeValue(v types.MessageAttributeValue) any {
 	switch kind := aws.ToString(v.DataType); {
 	case kind == typeRawText:
 		return string(v.BinaryValue)
@@ -95,13 +95,13 @@ func value(v types.MessageAttributeValue) any {
 	}
 }
 
-func attribute(v any) types.MessageAttributeValue {
+func encodeValue(v any) types.MessageAttributeValue {
 	number := func(s string) types.MessageAttributeValue {
 		return types.MessageAttributeValue{DataType: aws.String(typeNumber), StringValue: aws.String(s)}
 	}
 	switch v := v.(type) {
 	case string:
-		return anyText(v)
+		return encodeText(v)
 	case []byte:
 		return types.MessageAttributeValue{DataType: aws.String(typeBinary), BinaryValue: v}
 	case json.Number:
@@ -113,25 +113,25 @@ func attribute(v any) types.MessageAttributeValue {
 	case float64:
 		return number(strconv.FormatFloat(v, 'g', -1, 64))
 	default:
-		return anyText(fmt.Sprint(v))
+		return encodeText(fmt.Sprint(v))
 	}
 }
 
-func anyText(s string) types.MessageAttributeValue {
-	if carried(s) {
+func encodeText(s string) types.MessageAttributeValue {
+	if isValidText(s) {
 		return textAttribute(s)
 	}
 	return types.MessageAttributeValue{DataType: aws.String(typeRawText), BinaryValue: []byte(s)}
 }
 
-// ownAttributes splits a caller's message into its attributes and the Holdfast fields among its headers.
-func ownAttributes(m *broker.Message) (attributes, map[string]any) {
+// encodeAttributes splits a caller's message into its attributes and the Holdfast fields among its headers.
+func encodeAttributes(m *broker.Message) (attributes, map[string]any) {
 	a, fields := attributes{}, map[string]any{}
 	for name, v := range m.Headers {
 		if strings.HasPrefix(name, broker.HeaderPrefix) {
 			fields[name] = v
 		} else {
-			a[name] = attribute(v)
+			a[name] = encodeValue(v)
 		}
 	}
 	for name, v := range map[string]string{
@@ -139,7 +139,7 @@ func ownAttributes(m *broker.Message) (attributes, map[string]any) {
 		attrContentEncoding: m.ContentEncoding, attrType: m.Type, attrAppID: m.AppID,
 	} {
 		if v != "" {
-			a[name] = anyText(v)
+			a[name] = encodeText(v)
 		}
 	}
 	if !m.Timestamp.IsZero() {
@@ -151,7 +151,7 @@ func ownAttributes(m *broker.Message) (attributes, map[string]any) {
 const base64Encoding = "base64"
 
 func decodeBody(body string, a attributes) []byte {
-	if text(a, attrTransfer) == base64Encoding {
+	if attributeText(a, attrTransfer) == base64Encoding {
 		if raw, err := base64.StdEncoding.DecodeString(body); err == nil {
 			return raw
 		}
@@ -162,7 +162,7 @@ func decodeBody(body string, a attributes) []byte {
 // encodeBody writes a body as SQS carries it. An empty one, which SQS does not
 // take either, becomes a line end, which base64 ignores.
 func encodeBody(body []byte, a attributes) string {
-	if len(body) > 0 && carried(string(body)) {
+	if len(body) > 0 && isValidText(string(body)) {
 		return string(body)
 	}
 	a[attrTransfer] = textAttribute(base64Encoding)
@@ -172,9 +172,9 @@ func encodeBody(body []byte, a attributes) string {
 	return base64.StdEncoding.EncodeToString(body)
 }
 
-// carried reports whether s has only the characters that SQS takes: those of
+// isValidText reports whether s has only the characters that SQS takes: those of
 // XML 1.0.
-func carried(s string) bool {
+func isValidText(s string) bool {
 	if !utf8.ValidString(s) {
 		return false
 	}

@@ -11,46 +11,45 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// The attributes that SQS keeps of a message. All of them are asked for with
-// each receive, which costs no call.
+// System attributes. Each receive asks for all of them, at no extra call.
 const (
-	sysReceives = string(types.MessageSystemAttributeNameApproximateReceiveCount)
-	sysSent     = string(types.MessageSystemAttributeNameSentTimestamp)
-	sysGroup    = string(types.MessageSystemAttributeNameMessageGroupId)
-	sysSequence = string(types.MessageSystemAttributeNameSequenceNumber)
-	sysTrace    = string(types.MessageSystemAttributeNameAWSTraceHeader)
-	sysDeadFrom = string(types.MessageSystemAttributeNameDeadLetterQueueSourceArn)
+	sysReceives         = string(types.MessageSystemAttributeNameApproximateReceiveCount)
+	sysSent             = string(types.MessageSystemAttributeNameSentTimestamp)
+	sysGroup            = string(types.MessageSystemAttributeNameMessageGroupId)
+	sysSequence         = string(types.MessageSystemAttributeNameSequenceNumber)
+	sysTrace            = string(types.MessageSystemAttributeNameAWSTraceHeader)
+	sysDeadLetterSource = string(types.MessageSystemAttributeNameDeadLetterQueueSourceArn)
 )
 
-// letter is a message as it was received: what copies are made from.
-type letter struct {
-	id         string // assigned by SQS; each copy gets a new one
-	receipt    string
-	body       string // as it came, an envelope included
-	attributes attributes
-	packed     *packed // never nil
-	packedErr  error
-	enclosed   bool      // packed was read from the envelope, where only a producer writes
-	sns        *envelope // or nil
-	group      string
-	trace      string
-	sent       time.Time // by the clock of SQS
-	sequence   string    // of a FIFO queue: a number of twenty digits
-	receives   int       // as the broker counts, 1 or more where it counts
-	deadFrom   string    // the ARN of the queue that SQS moved it from
+// rawMessage is a message as it was received. Copies are made from it.
+type rawMessage struct {
+	id                  string // assigned by SQS; each copy gets a new one
+	receipt             string
+	body                string // as it came, an envelope included
+	attributes          attributes
+	packed              *packedAttribute // never nil
+	packedErr           error
+	packedInEnvelope    bool         // packed was read from the envelope, where only a producer writes
+	sns                 *snsEnvelope // or nil
+	group               string
+	trace               string
+	sent                time.Time // by the clock of SQS
+	sequence            string    // of a FIFO queue: a number of twenty digits
+	receiveCount        int       // as the broker counts, 1 or more where it counts
+	deadLetterSourceARN string    // the ARN of the queue that SQS moved it from
 }
 
-// open reads a received message. It reads the stamp, even from inside an envelope, before anything interprets the receive
-// count.
-func open(raw types.Message, keepEnvelopes bool) *letter {
+// parseRawMessage reads a received message. It reads the stamp, even from inside an envelope, before anything
+// interprets the receive count.
+func parseRawMessage(raw types.Message, keepEnvelopes bool) *rawMessage {
 	system := raw.Attributes
-	l := &letter{
+	l := &rawMessage{
 		id: aws.ToString(raw.MessageId), receipt: aws.ToString(raw.ReceiptHandle), body: aws.ToString(raw.Body),
-		attributes: make(attributes, len(raw.MessageAttributes)), packed: &packed{},
-		group: system[sysGroup], trace: system[sysTrace], deadFrom: system[sysDeadFrom], sequence: system[sysSequence],
+		attributes: make(attributes, len(raw.MessageAttributes)), packed: &packedAttribute{},
+		group: system[sysGroup], trace: system[sysTrace], deadLetterSourceARN: system[sysDeadLetterSource], sequence: system[sysSequence],
 	}
-	l.receives = broker.Deliveries(number(system[sysReceives]))
-	if ms := number(system[sysSent]); ms > 0 {
+	l.receiveCount = broker.Deliveries(parseInt(system[sysReceives]))
+	if ms := parseInt(system[sysSent]); ms > 0 {
 		l.sent = time.UnixMilli(ms)
 	}
 	for name, v := range raw.MessageAttributes {
@@ -60,11 +59,11 @@ func open(raw types.Message, keepEnvelopes bool) *letter {
 	}
 	stamp, stamped := raw.MessageAttributes[packedName]
 	if !keepEnvelopes {
-		l.sns = openEnvelope(l.body)
+		l.sns = parseSNSEnvelope(l.body)
 	}
 	if l.sns != nil && !stamped {
 		stamp, stamped = l.sns.attributes()[packedName]
-		l.enclosed = stamped
+		l.packedInEnvelope = stamped
 	}
 	if stamped {
 		l.unpack(aws.ToString(stamp.StringValue))
@@ -72,7 +71,7 @@ func open(raw types.Message, keepEnvelopes bool) *letter {
 	return l
 }
 
-func number(s string) int64 {
+func parseInt(s string) int64 {
 	if s == "" { // avoid allocating an error for a missing value
 		return 0
 	}
@@ -83,7 +82,7 @@ func number(s string) int64 {
 	return n
 }
 
-func (l *letter) unpack(text string) {
+func (l *rawMessage) unpack(text string) {
 	p, err := parsePacked(text)
 	if err != nil {
 		l.packedErr = err
@@ -94,12 +93,12 @@ func (l *letter) unpack(text string) {
 		for name, v := range p.unfold() {
 			l.attributes[name] = v
 		}
-		delete(l.attributes, packedName) // forged: on a copy without a capture it would pass for ours
+		delete(l.attributes, packedName) // forged: on a copy without failure headers it would pass for ours
 	}
 }
 
-// view is the message as its reader sees it, with any envelope removed.
-func (l *letter) view() broker.Message {
+// decode is the message as its reader sees it, with any envelope removed.
+func (l *rawMessage) decode() broker.Message {
 	body, a := l.body, l.attributes
 	if l.sns != nil {
 		body, a = *l.sns.Message, l.sns.attributes()
@@ -108,8 +107,8 @@ func (l *letter) view() broker.Message {
 			a[name] = v
 		}
 	}
-	m := view(body, a, l.packed)
-	if id := l.firstID(); id != "" {
+	m := decodeMessage(body, a, l.packed)
+	if id := l.originalID(); id != "" {
 		if m.Headers == nil {
 			m.Headers = make(map[string]any, 1)
 		}
@@ -118,8 +117,8 @@ func (l *letter) view() broker.Message {
 	return m
 }
 
-// firstID is the id that the message got when it was published. SQS assigns a new id to each copy and each SNS delivery.
-func (l *letter) firstID() string {
+// originalID is the id that the message got when it was published. SQS assigns a new id to each copy and each SNS delivery.
+func (l *rawMessage) originalID() string {
 	switch {
 	case l.packed.ID != "":
 		return l.packed.ID
@@ -129,9 +128,8 @@ func (l *letter) firstID() string {
 	return l.id
 }
 
-// capture reads the capture that the message carries, if it was made for
-// queue.
-func (l *letter) capture(queue string) (*broker.Capture, error) {
+// readCapture reads a message's failure headers, if they were written for queue.
+func (l *rawMessage) readCapture(queue string) (*broker.Capture, error) {
 	if l.packedErr != nil {
 		return nil, l.packedErr
 	}
@@ -141,26 +139,28 @@ func (l *letter) capture(queue string) (*broker.Capture, error) {
 	}, queue)
 }
 
-// origin is where the message was first published, as far as it says without a capture. It cannot be used as a target: SQS
-// knows only queues.
-func (l *letter) origin(queue string) broker.Origin {
+// origin is where the message was first published, as far as it says without failure headers. It cannot be used as a
+// target: SQS knows only queues.
+func (l *rawMessage) origin(queue string) broker.Origin {
 	o := broker.Origin{Exchange: l.packed.Exchange, Key: l.packed.Key, Queue: queue}
 	if o.Exchange == "" && l.sns != nil {
 		o.Exchange = l.sns.TopicArn
 	}
 	if o.Key == "" {
-		o.Key = l.ownGroup()
+		o.Key = l.originalGroup()
 	}
-	if l.deadFrom != "" {
-		o.Queue = l.deadSource()
+	if l.deadLetterSourceARN != "" {
+		o.Queue = l.deadLetterSource()
 	}
 	return o
 }
 
-func (l *letter) deadSource() string { return l.deadFrom[strings.LastIndexByte(l.deadFrom, ':')+1:] }
+func (l *rawMessage) deadLetterSource() string {
+	return l.deadLetterSourceARN[strings.LastIndexByte(l.deadLetterSourceARN, ':')+1:]
+}
 
-// ownGroup is the message group that the original had.
-func (l *letter) ownGroup() string {
+// originalGroup is the message group that the original had.
+func (l *rawMessage) originalGroup() string {
 	if validGroup(l.packed.Group) {
 		return l.packed.Group
 	}

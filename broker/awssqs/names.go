@@ -20,14 +20,16 @@ type names struct {
 	namespace, parked, hold string
 }
 
-func (n names) parkedOf(queue string) string { return n.beside(queue, n.parked) }
+func (n names) parkedOf(queue string) string { return n.companion(queue, n.parked) }
 
-func (n names) holdOf(queue string) string { return n.beside(queue, n.hold) }
+func (n names) holdOf(queue string) string { return n.companion(queue, n.hold) }
 
-func (n names) box(name string) string { return cmp.Or(n.namespace, "holdfast") + "-box-" + name }
+func (n names) receiptQueue(name string) string {
+	return cmp.Or(n.namespace, "holdfast") + "-box-" + name
+}
 
-// beside names a companion of queue. It keeps the account if queue is a URL, and keeps a ".fifo" suffix.
-func (n names) beside(queue, suffix string) string {
+// companion names a companion of queue. It keeps the account if queue is a URL, and keeps a ".fifo" suffix.
+func (n names) companion(queue, suffix string) string {
 	account, name := "", queue
 	if i := strings.LastIndexByte(queue, '/'); i >= 0 {
 		account, name = queue[:i+1], queue[i+1:]
@@ -43,13 +45,15 @@ func (n names) beside(queue, suffix string) string {
 	return account + name
 }
 
-// holds reports whether queue is named as a place of held messages.
-func (n names) holds(queue string) bool { return n.isPlace(queue, n.hold) }
+// isHoldQueue reports whether queue has the name of a hold queue.
+func (n names) isHoldQueue(queue string) bool { return n.isCompanion(queue, n.hold) }
 
 // isOurs reports whether queue is named as one of the driver's.
-func (n names) isOurs(queue string) bool { return n.holds(queue) || n.isPlace(queue, n.parked) }
+func (n names) isOurs(queue string) bool {
+	return n.isHoldQueue(queue) || n.isCompanion(queue, n.parked)
+}
 
-func (n names) isPlace(queue, suffix string) bool {
+func (n names) isCompanion(queue, suffix string) bool {
 	name, _ := strings.CutSuffix(nameOf(queue), fifoSuffix)
 	return strings.HasSuffix(name, suffix) && (n.namespace == "" || strings.HasPrefix(name, n.namespace+"-"))
 }
@@ -62,8 +66,8 @@ func nameOf(queue string) string { return queue[strings.LastIndexByte(queue, '/'
 
 func isFIFO(queue string) bool { return strings.HasSuffix(queue, fifoSuffix) }
 
-// checkQueue refuses a name that is invalid, or too long to derive the names of its places. An invalid name is reported as a
-// missing queue.
+// checkQueue refuses a name that is invalid, or too long to derive the names of its companion queues. An invalid name
+// is reported as a missing queue.
 func (n names) checkQueue(queue string) error {
 	name, _ := strings.CutSuffix(nameOf(queue), fifoSuffix)
 	switch longest := max(len(nameOf(n.parkedOf(queue))), len(nameOf(n.holdOf(queue)))); {

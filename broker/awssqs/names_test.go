@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-func TestPlacesStandBesideTheirSource(t *testing.T) {
+func TestCompanionQueueNames(t *testing.T) {
 	t.Parallel()
 	plain, spaced := names{"", "-parked", "-hold"}, names{"billing", "-parked", "-hold"}
 	for _, c := range []struct{ queue, got, want string }{
@@ -29,7 +29,7 @@ func TestPlacesStandBesideTheirSource(t *testing.T) {
 	}
 }
 
-func TestAQueueThatCannotBeOrLeavesNoRoomForItsPlacesIsRefused(t *testing.T) {
+func TestInvalidOrOverlongQueueNamesAreRefused(t *testing.T) {
 	t.Parallel()
 	n := names{"", "-parked", "-hold"}
 	for _, queue := range []string{"", "a.b", "or ders", ".fifo"} {

@@ -12,14 +12,14 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// nativeLetter is the one key of [broker.Stored.Native]. It holds a [native] as JSON.
-const nativeLetter = "letter"
+// nativeKey is the one key of [broker.Stored.Native]. It holds a [nativeData] as JSON.
+const nativeKey = "letter"
 
-// native is what a [broker.Message] does not show of a letter.
-type native struct {
-	Packed packed `json:"packed"` // without its fields, and with all attributes folded
-	Group  string `json:"group,omitempty"`
-	Trace  string `json:"trace,omitempty"`
+// nativeData holds the parts of a rawMessage that a [broker.Message] lacks.
+type nativeData struct {
+	Packed packedAttribute `json:"packed"` // without its fields, and with all attributes folded
+	Group  string          `json:"group,omitempty"`
+	Trace  string          `json:"trace,omitempty"`
 
 	// Body is set unless [encodeBody] writes the same, as for an envelope of SNS.
 	Body string `json:"body,omitempty"`
@@ -28,10 +28,10 @@ type native struct {
 	Plain map[string]bool `json:"plain,omitempty"`
 }
 
-func nativeOf(l *letter, m *broker.Message) (map[string]string, error) {
-	n := native{Packed: *l.packed, Group: l.ownGroup(), Trace: l.trace, Plain: map[string]bool{}}
+func nativeFields(l *rawMessage, m *broker.Message) (map[string]string, error) {
+	n := nativeData{Packed: *l.packed, Group: l.originalGroup(), Trace: l.trace, Plain: map[string]bool{}}
 	n.Packed.Fields, n.Packed.Folded = nil, fold(l.attributes)
-	n.Packed.ID, n.Packed.Dead = l.firstID(), cmp.Or(l.deadSource(), l.packed.Dead)
+	n.Packed.ID, n.Packed.Dead = l.originalID(), cmp.Or(l.deadLetterSource(), l.packed.Dead)
 	if a := (attributes{}); encodeBody(m.Body, a) != l.body || !reflect.DeepEqual(a[attrTransfer], l.attributes[attrTransfer]) {
 		n.Body = l.body
 	}
@@ -41,23 +41,23 @@ func nativeOf(l *letter, m *broker.Message) (map[string]string, error) {
 		}
 	}
 	text, err := json.Marshal(n)
-	return map[string]string{nativeLetter: string(text)}, err
+	return map[string]string{nativeKey: string(text)}, err
 }
 
-// letterOf is a drained message as it was received, with the edits of an operator. It has a new
-// id, so that no FIFO queue takes its copy for a duplicate.
-func letterOf(m *broker.Stored, keepEnvelopes bool) (*letter, error) {
-	var n native
-	if err := json.Unmarshal([]byte(cmp.Or(m.Native[nativeLetter], "{}")), &n); err != nil {
+// restoreRaw rebuilds a drained message as it was received, with an operator's edits. It has a new id, so that no FIFO
+// queue takes its copy for a duplicate.
+func restoreRaw(m *broker.Stored, keepEnvelopes bool) (*rawMessage, error) {
+	var n nativeData
+	if err := json.Unmarshal([]byte(cmp.Or(m.Native[nativeKey], "{}")), &n); err != nil {
 		return nil, fmt.Errorf("awssqs: the stored attributes cannot be read: %w: %w", broker.ErrRefused, err)
 	}
-	l := &letter{id: newID(), body: n.Body, attributes: n.Packed.unfold(), packed: &n.Packed, group: n.Group, trace: n.Trace}
+	l := &rawMessage{id: newID(), body: n.Body, attributes: n.Packed.unfold(), packed: &n.Packed, group: n.Group, trace: n.Trace}
 	l.packed.Fields, l.packed.Folded = nil, nil
 	if !keepEnvelopes {
-		l.sns = openEnvelope(l.body)
+		l.sns = parseSNSEnvelope(l.body)
 	}
 	now, fields := n.attributesOf(m.Message)
-	shown := l.view()
+	shown := l.decode()
 	was, _ := n.attributesOf(&shown)
 	if l.body == "" || !bytes.Equal(shown.Body, m.Message.Body) || !reflect.DeepEqual(was, now) {
 		l.rewrite(m.Message.Body, was, now)
@@ -66,12 +66,12 @@ func letterOf(m *broker.Stored, keepEnvelopes bool) (*letter, error) {
 	return l, nil
 }
 
-func (n *native) attributesOf(m *broker.Message) (attributes, map[string]any) {
-	a, fields := ownAttributes(m)
+func (n *nativeData) attributesOf(m *broker.Message) (attributes, map[string]any) {
+	a, fields := encodeAttributes(m)
 	delete(a, HeaderMessageID)
 	for name, v := range fields {
 		if n.Plain[name] {
-			a[name] = attribute(v)
+			a[name] = encodeValue(v)
 			delete(fields, name)
 		}
 	}
@@ -80,14 +80,14 @@ func (n *native) attributesOf(m *broker.Message) (attributes, map[string]any) {
 
 // rewrite gives l a new body and the attributes in now. Unchanged ones keep their own form, such as a type's label. An
 // envelope is dropped, because its signature would be wrong.
-func (l *letter) rewrite(body []byte, was, now attributes) {
+func (l *rawMessage) rewrite(body []byte, was, now attributes) {
 	a := maps.Clone(now)
 	for name, v := range l.attributes {
 		if reflect.DeepEqual(was[name], now[name]) {
 			a[name] = v
 		}
 	}
-	if text(a, attrTransfer) == base64Encoding {
+	if attributeText(a, attrTransfer) == base64Encoding {
 		delete(a, attrTransfer)
 	}
 	l.packed.Exchange = l.origin("").Exchange

@@ -7,32 +7,32 @@ import (
 )
 
 const (
-	// mostForeign is how many messages of somebody else a look passes in search of ours.
-	mostForeign = 100
+	// maxForeign is how many foreign messages one poll skips in search of ours.
+	maxForeign = 100
 
-	// foreignPause is the time between idle looks at a queue that showed only such messages: SQS counts each look
+	// foreignPollInterval is the time between idle polls of a queue that showed only such messages: SQS counts each poll
 	// towards their owner's redrive policy.
-	foreignPause = time.Hour
+	foreignPollInterval = time.Hour
 )
 
 // heldFor reports whether a consumer of queue has held the message. The name of a hold queue does not prove that.
-func (l *letter) heldFor(queue string) bool {
-	c, unreadable := l.capture("")
+func (l *rawMessage) heldFor(queue string) bool {
+	c, unreadable := l.readCapture("")
 	return unreadable != nil || l.packed.Wait > 0 || c != nil && nameOf(c.Origin.Queue) == nameOf(queue)
 }
 
-// leave makes somebody else's messages visible again, and warns once.
-func (r *returner) leave(foreign []hiding) {
+// releaseForeign makes somebody else's messages visible again, and warns once.
+func (r *holdPoller) releaseForeign(foreign []visibilityChange) {
 	if len(foreign) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), giveBackTime)
+	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()
 	for batch := range slices.Chunk(foreign, maxBatch) {
-		_ = r.lender.client.hide(ctx, r.url, batch) // else the lease ends by itself
+		_ = r.transport.client.changeVisibility(ctx, r.url, batch) // else the lease ends by itself
 	}
 	r.warnForeign.Do(func() {
-		r.lender.warn("queue " + nameOf(r.url) + " has messages that Holdfast did not hold, and they stay there. If it is somebody else's queue, " +
+		r.transport.warn("queue " + nameOf(r.url) + " has messages that Holdfast did not hold, and they stay there. If it is somebody else's queue, " +
 			"give this consumer another namespace: that queue's consumers would take its held messages")
 	})
 }

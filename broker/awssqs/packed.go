@@ -17,17 +17,16 @@ import (
 // has room for ten.
 const packedName = broker.HeaderPrefix + "capture"
 
-// packed is what that attribute holds, as JSON.
-type packed struct {
-	// Fields are those of the capture, and an operator's stamps.
+// packedAttribute is the JSON content of that attribute.
+type packedAttribute struct {
+	// Fields holds the failure headers, and an operator's stamps.
 	Fields map[string]any `json:"fields,omitempty"`
 
-	// ID is what SQS or SNS called the message that this is a copy of, and Group
-	// its message group, where the copy has another.
+	// ID is the original's id at SQS or SNS. Group is its message group, if the copy has another.
 	ID    string `json:"id,omitempty"`
 	Group string `json:"group,omitempty"`
 
-	// Exchange and Key are the route of a copy that has no capture to say it.
+	// Exchange and Key are the route of a copy that has no failure headers to say it.
 	Exchange string `json:"exchange,omitempty"`
 	Key      string `json:"key,omitempty"`
 
@@ -40,24 +39,24 @@ type packed struct {
 
 	// Folded are the message's own attributes, where they left no room for
 	// this one.
-	Folded map[string]folded `json:"folded,omitempty"`
+	Folded map[string]foldedAttribute `json:"folded,omitempty"`
 }
 
-// folded is an attribute inside of another.
-type folded struct {
+// foldedAttribute is an attribute inside of another.
+type foldedAttribute struct {
 	Type   string `json:"type"`
 	Text   string `json:"text,omitempty"`
 	Binary []byte `json:"binary,omitempty"`
 }
 
-func (p *packed) empty() bool {
+func (p *packedAttribute) empty() bool {
 	return len(p.Fields) == 0 && p.ID == "" && p.Group == "" && p.Exchange == "" && p.Key == "" && p.Dead == "" && p.Wait == 0 && len(p.Folded) == 0
 }
 
-// parsePacked reads the attribute. Numbers become int64 where they are whole,
-// so that a capture tells a number from a text.
-func parsePacked(text string) (*packed, error) {
-	var p packed
+// parsePacked reads the attribute. Numbers become int64 where they are whole, so that the reader can tell a number from
+// a text.
+func parsePacked(text string) (*packedAttribute, error) {
+	var p packedAttribute
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber()
 	if err := d.Decode(&p); err != nil {
@@ -78,7 +77,7 @@ func parsePacked(text string) (*packed, error) {
 }
 
 // attribute writes p. Texts keep their characters except for the two that SQS does not take, which are escaped.
-func (p *packed) attribute() (types.MessageAttributeValue, error) {
+func (p *packedAttribute) attribute() (types.MessageAttributeValue, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
@@ -93,8 +92,8 @@ func textAttribute(text string) types.MessageAttributeValue {
 	return types.MessageAttributeValue{DataType: aws.String(typeText), StringValue: aws.String(text)}
 }
 
-// stamps are the fields that are not part of a capture: a new capture replaces an old one whole and leaves these.
-func (p *packed) stamps() map[string]any {
+// stamps returns the fields that are not failure headers. They survive when new failure headers replace the old.
+func (p *packedAttribute) stamps() map[string]any {
 	out := map[string]any{}
 	for name, v := range p.Fields {
 		if !broker.CaptureField(name) {
@@ -104,15 +103,15 @@ func (p *packed) stamps() map[string]any {
 	return out
 }
 
-func fold(attributes map[string]types.MessageAttributeValue) map[string]folded {
-	out := make(map[string]folded, len(attributes))
+func fold(attributes map[string]types.MessageAttributeValue) map[string]foldedAttribute {
+	out := make(map[string]foldedAttribute, len(attributes))
 	for name, v := range attributes {
-		out[name] = folded{Type: aws.ToString(v.DataType), Text: aws.ToString(v.StringValue), Binary: v.BinaryValue}
+		out[name] = foldedAttribute{Type: aws.ToString(v.DataType), Text: aws.ToString(v.StringValue), Binary: v.BinaryValue}
 	}
 	return out
 }
 
-func (p *packed) unfold() map[string]types.MessageAttributeValue {
+func (p *packedAttribute) unfold() map[string]types.MessageAttributeValue {
 	out := make(map[string]types.MessageAttributeValue, len(p.Folded))
 	for name, f := range p.Folded {
 		v := types.MessageAttributeValue{DataType: aws.String(f.Type), BinaryValue: slices.Clone(f.Binary)}

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// planStep is how exact a plan is: what is due within one step shares a look.
-const planStep = 100 * time.Millisecond
+// scheduleResolution is the precision of a holdSchedule: messages due within one step share a poll.
+const scheduleResolution = 100 * time.Millisecond
 
-// plan is when to look at what is held, besides the looks of every lease.
-type plan struct {
+// holdSchedule holds the times of extra polls of the hold queue, besides the regular one per lease.
+type holdSchedule struct {
 	changed chan struct{}
 	began   time.Time // steps count from here, by the monotonic clock
 
@@ -17,11 +17,13 @@ type plan struct {
 	at map[int64]bool // in steps, rounded up
 }
 
-func newPlan() plan { return plan{make(chan struct{}, 1), time.Now(), &sync.Mutex{}, map[int64]bool{}} }
+func newHoldSchedule() holdSchedule {
+	return holdSchedule{make(chan struct{}, 1), time.Now(), &sync.Mutex{}, map[int64]bool{}}
+}
 
-func (p plan) add(at time.Time) {
+func (p holdSchedule) add(at time.Time) {
 	p.mu.Lock()
-	p.at[int64((at.Sub(p.began)+planStep-1)/planStep)] = true
+	p.at[int64((at.Sub(p.began)+scheduleResolution-1)/scheduleResolution)] = true
 	p.mu.Unlock()
 	select {
 	case p.changed <- struct{}{}:
@@ -29,24 +31,24 @@ func (p plan) add(at time.Time) {
 	}
 }
 
-// first returns the earliest planned look, or idle if that is sooner.
-func (p plan) first(idle time.Time) time.Time {
+// next returns the earliest scheduled poll, or idle if that is sooner.
+func (p holdSchedule) next(idle time.Time) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for step := range p.at {
-		if at := p.began.Add(time.Duration(step) * planStep); at.Before(idle) {
+		if at := p.began.Add(time.Duration(step) * scheduleResolution); at.Before(idle) {
 			idle = at
 		}
 	}
 	return idle
 }
 
-// pass drops the planned looks that are due by now.
-func (p plan) pass(now time.Time) {
+// dropDue drops the scheduled polls that are due by now.
+func (p holdSchedule) dropDue(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for step := range p.at {
-		if !p.began.Add(time.Duration(step) * planStep).After(now) {
+		if !p.began.Add(time.Duration(step) * scheduleResolution).After(now) {
 			delete(p.at, step)
 		}
 	}

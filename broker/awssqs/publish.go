@@ -11,22 +11,22 @@ import (
 // Publish implements [broker.Publisher]. A target is a queue; its key is the message group on a FIFO queue. If attributes,
 // properties and Holdfast's fields add up to more than ten, they are packed into one attribute, which only Holdfast reads.
 func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Message) error {
-	if err := b.live(); err != nil {
+	if err := b.checkOpen(); err != nil {
 		return err
 	}
-	url, err := b.target(ctx, target)
+	url, err := b.resolveTarget(ctx, target)
 	if err != nil {
 		return err
 	}
-	a, fields := ownAttributes(m)
+	a, fields := encodeAttributes(m)
 	o := &outgoing{body: encodeBody(m.Body, a), attributes: a}
-	p := &packed{Fields: fields}
+	p := &packedAttribute{Fields: fields}
 	if fields[broker.HeaderReplayID] != nil || fields[broker.HeaderImported] != nil { // an operator's copy is not a new message
-		p.ID = text(a, HeaderMessageID)
+		p.ID = attributeText(a, HeaderMessageID)
 		delete(a, HeaderMessageID)
 	}
-	b.route(o, p, url, target.Key)
-	if isFIFO(url) && b.names.isPlace(url, b.names.parked) { // as when it is parked: a look sees only ten of a group
+	b.setKey(o, p, url, target.Key)
+	if isFIFO(url) && b.names.isCompanion(url, b.names.parked) { // as when it is parked: a scan sees only ten of a group
 		p.Group, o.group = o.group, o.dedup
 	}
 	if len(a) > maxAttributes {
@@ -39,11 +39,11 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	if o.size() > maxMessage {
 		return fmt.Errorf("awssqs: %w: %d bytes with its attributes, and SQS takes %d", broker.ErrRefused, o.size(), maxMessage)
 	}
-	return b.client.store(ctx, url, []*outgoing{o})[0]
+	return b.client.sendBatch(ctx, url, []*outgoing{o})[0]
 }
 
-// target finds the queue that a copy goes to.
-func (b *Broker) target(ctx context.Context, t broker.Target) (url string, err error) {
+// resolveTarget finds the queue that a copy goes to.
+func (b *Broker) resolveTarget(ctx context.Context, t broker.Target) (url string, err error) {
 	queue := t.Queue
 	if queue == "" {
 		if t.Exchange != "" {
@@ -57,11 +57,11 @@ func (b *Broker) target(ctx context.Context, t broker.Target) (url string, err e
 	return url, err
 }
 
-// anyGroup is the default message group on a FIFO queue.
-const anyGroup = "holdfast"
+// defaultGroup is the default message group on a FIFO queue.
+const defaultGroup = "holdfast"
 
-// route sets a message's key, as its message group if possible.
-func (b *Broker) route(o *outgoing, p *packed, url, key string) {
+// setKey sets a message's key, as its message group if possible.
+func (b *Broker) setKey(o *outgoing, p *packedAttribute, url, key string) {
 	fifo := isFIFO(url)
 	if fifo && validGroup(key) {
 		o.group = key
@@ -69,7 +69,7 @@ func (b *Broker) route(o *outgoing, p *packed, url, key string) {
 		p.Key = key
 	}
 	if fifo && o.group == "" {
-		o.group = anyGroup
+		o.group = defaultGroup
 	}
 	if fifo && o.dedup == "" {
 		o.dedup = newID()

@@ -14,24 +14,25 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// plainRead is [open] and [lender.newLoan] without the count: raw has no counter, and nothing is resolved.
-func plainRead(l *lender, raw types.Message, now time.Time) (*broker.Message, broker.Facts) {
-	m := open(raw, l.broker.conf.KeepEnvelopes)
-	d := &loan{Raw: m, Body: m.view(), Since: now, Ends: now.Add(longestHidden - wallMargin)}
-	c, err := m.capture(l.sub.Queue)
-	d.Body.Origin = m.origin(l.sub.Queue)
-	c = c.Spent(d.Body.Origin)
-	d.Known = broker.Facts{Capture: c, CaptureErr: err, Oversize: m.oversize(l.room)}
+// plainRead is [parseRawMessage] and [transport.newDelivery] without the count: raw has no counter, and nothing is
+// resolved.
+func plainRead(l *transport, raw types.Message, now time.Time) (*broker.Message, broker.Facts) {
+	m := parseRawMessage(raw, l.broker.conf.KeepEnvelopes)
+	d := &delivery{Raw: m, Msg: m.decode(), FetchedAt: now, RenewUntil: now.Add(maxVisibility - visibilityMargin)}
+	c, err := m.readCapture(l.sub.Queue)
+	d.Msg.Origin = m.origin(l.sub.Queue)
+	c = c.Spent(d.Msg.Origin)
+	d.Metadata = broker.Facts{Capture: c, CaptureErr: err, Oversize: m.oversize(l.maxHeldSize)}
 	if c != nil {
-		d.Body.Lap = c.Lap
+		d.Msg.Lap = c.Lap
 	}
-	return &d.Body, d.Known
+	return &d.Msg, d.Metadata
 }
 
 // readerCase reads messages as a receive brings them. Without receives there is no counter.
 func readerCase(tb testing.TB, name string, receives string, change func(*types.Message), attempt, crashes int) readers.Case {
 	tb.Helper()
-	l := reading("orders")
+	l := decodingTransport("orders")
 	counted, plain := make([]types.Message, readers.Messages), make([]types.Message, readers.Messages)
 	for i := range counted {
 		m := types.Message{
@@ -53,7 +54,7 @@ func readerCase(tb testing.TB, name string, receives string, change func(*types.
 	return readers.Case{
 		Name: name, Attempt: attempt, Crashes: crashes,
 		Counted: func(i int) (*broker.Message, broker.Facts) {
-			d := l.newLoan(open(counted[i], l.broker.conf.KeepEnvelopes), now)
+			d := l.newDelivery(parseRawMessage(counted[i], l.broker.conf.KeepEnvelopes), now)
 			return d.Message(), d.Facts()
 		},
 		Plain: func(i int) (*broker.Message, broker.Facts) { return plainRead(l, plain[i], now) },
@@ -66,7 +67,7 @@ func TestReader_allocates_nothing_for_the_count(t *testing.T) {
 	c := &broker.Capture{ID: "id", Attempt: 3, Lap: 1, Crashes: 2, Error: "no", Origin: broker.Origin{Queue: "orders"}, FailedAt: time.Now()}
 	fields := map[string]any{}
 	c.Each(func(name string, v any) { fields[name] = v })
-	stamp, err := (&packed{Fields: fields, ID: "first"}).attribute()
+	stamp, err := (&packedAttribute{Fields: fields, ID: "first"}).attribute()
 	if err != nil {
 		t.Fatal(err)
 	}

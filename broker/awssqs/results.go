@@ -16,29 +16,29 @@ import (
 // maxBatch is how many messages one call of SQS takes.
 const maxBatch = 10
 
-// results are the outcomes of a batch, one for each entry, so that no entry's
+// batchResults are the outcomes of a batch, one for each entry, so that no entry's
 // failure hides another's success.
-type results []error
+type batchResults []error
 
 var errNoResult = fmt.Errorf("awssqs: the answer to a batch says nothing of this entry: %w", broker.ErrUnknown)
 
-func newResults(n int) results {
-	r := make(results, n)
+func newBatchResults(n int) batchResults {
+	r := make(batchResults, n)
 	for i := range r {
 		r[i] = errNoResult
 	}
 	return r
 }
 
-func (r results) set(id *string, err error) {
+func (r batchResults) set(id *string, err error) {
 	if i, bad := strconv.Atoi(aws.ToString(id)); bad == nil && i >= 0 && i < len(r) {
 		r[i] = err
 	}
 }
 
-func (r results) succeeded(id *string) { r.set(id, nil) }
+func (r batchResults) succeeded(id *string) { r.set(id, nil) }
 
-func (r results) failed(list []types.BatchResultErrorEntry) {
+func (r batchResults) failed(list []types.BatchResultErrorEntry) {
 	for _, f := range list {
 		r.set(f.Id, entryError(f))
 	}
@@ -48,14 +48,14 @@ var (
 	// errEntry: SQS refused one entry of a batch, and not the batch.
 	errEntry = errors.New("one entry of a batch failed")
 
-	// errForNow: the cause was a fault in SQS, or throttling.
-	errForNow = errors.New("for now")
+	// errTemporary: the cause was a fault in SQS, or throttling.
+	errTemporary = errors.New("for now")
 )
 
 // entryError returns an error whose class says that SQS did not apply the entry.
 func entryError(f types.BatchResultErrorEntry) error {
 	code := aws.ToString(f.Code)
-	class := classes[code]
+	class := errorClasses[code]
 	if class == nil && !f.SenderFault {
 		class = broker.ErrUnreachable
 	}
@@ -64,13 +64,13 @@ func entryError(f types.BatchResultErrorEntry) error {
 	}
 	err := fmt.Errorf("awssqs: %w: %w: %s: %s", errEntry, class, code, aws.ToString(f.Message))
 	if errors.Is(class, broker.ErrUnreachable) {
-		err = fmt.Errorf("%w (%w)", err, errForNow)
+		err = fmt.Errorf("%w (%w)", err, errTemporary)
 	}
 	return err
 }
 
 // all is the outcome of each entry, after an error of the call as a whole.
-func (r results) all(err error) []error {
+func (r batchResults) all(err error) []error {
 	if err != nil {
 		for i := range r {
 			r[i] = err
@@ -79,9 +79,9 @@ func (r results) all(err error) []error {
 	return r
 }
 
-// store sends up to ten messages, with a result for each: [broker.ErrUnrouted],
+// sendBatch sends up to ten messages, with a result for each: [broker.ErrUnrouted],
 // [broker.ErrRefused] or [broker.ErrUnknown].
-func (c *client) store(ctx context.Context, url string, list []*outgoing) []error {
+func (c *client) sendBatch(ctx context.Context, url string, list []*outgoing) []error {
 	in := &sqs.SendMessageBatchInput{QueueUrl: &url, Entries: []types.SendMessageBatchRequestEntry{}}
 	fifo := isFIFO(url)
 	for i, o := range list {
@@ -94,13 +94,13 @@ func (c *client) store(ctx context.Context, url string, list []*outgoing) []erro
 		}
 		in.Entries = append(in.Entries, entry)
 	}
-	r := newResults(len(list))
-	call, cancel := context.WithTimeout(ctx, c.call)
+	r := newBatchResults(len(list))
+	call, cancel := context.WithTimeout(ctx, c.callTimeout)
 	defer cancel()
 	out, err := c.api.SendMessageBatch(call, in)
-	if err = storing(url, err); refusedItself(err) && len(list) > 1 { // for one of them, and SQS does not say which
+	if err = classifySend(url, err); isMessageRejected(err) && len(list) > 1 { // for one of them, and SQS does not say which
 		for i := range list {
-			r[i] = c.store(ctx, url, list[i:i+1])[0]
+			r[i] = c.sendBatch(ctx, url, list[i:i+1])[0]
 		}
 		return r
 	}
@@ -111,34 +111,34 @@ func (c *client) store(ctx context.Context, url string, list []*outgoing) []erro
 		r.succeeded(ok.Id)
 	}
 	for _, f := range out.Failed {
-		r.set(f.Id, notStored(f))
+		r.set(f.Id, sendEntryError(f))
 	}
 	return r
 }
 
-// storeFirst sends the first of several forms of one message that the queue takes,
+// sendFirstAccepted sends the first of several forms of one message that the queue takes,
 // where each says less than the one before.
-func (c *client) storeFirst(ctx context.Context, url string, forms ...*outgoing) (err error) {
+func (c *client) sendFirstAccepted(ctx context.Context, url string, forms ...*outgoing) (err error) {
 	for _, o := range forms {
-		if err = c.store(ctx, url, []*outgoing{o})[0]; !refusedItself(err) {
+		if err = c.sendBatch(ctx, url, []*outgoing{o})[0]; !isMessageRejected(err) {
 			return err
 		}
 	}
 	return err
 }
 
-// refusedItself reports whether SQS refused the message itself, so that resending is pointless. A missing queue, a missing
+// isMessageRejected reports whether SQS refused the message itself, so that resending is pointless. A missing queue, a missing
 // permission or a temporary failure does not count.
-func refusedItself(err error) bool {
+func isMessageRejected(err error) bool {
 	for _, other := range []error{broker.ErrUnrouted, broker.ErrPermission, broker.ErrCredentials, broker.ErrUnreachable, broker.ErrUnknown} {
 		if errors.Is(err, other) {
 			return false
 		}
 	}
-	return errors.Is(err, errEntry) || errors.Is(classes[codeOf(err)], broker.ErrRefused)
+	return errors.Is(err, errEntry) || errors.Is(errorClasses[codeOf(err)], broker.ErrRefused)
 }
 
-func notStored(f types.BatchResultErrorEntry) error {
+func sendEntryError(f types.BatchResultErrorEntry) error {
 	err := entryError(f)
 	switch {
 	case errors.Is(err, broker.ErrMissing): // some emulators say so of each entry
@@ -149,10 +149,10 @@ func notStored(f types.BatchResultErrorEntry) error {
 	return fmt.Errorf("%w: %w", broker.ErrRefused, err)
 }
 
-// maySend asks whether copies may be sent to a queue, without sending one: SQS always refuses an empty batch, and reports a
-// missing permission first.
-func (c *client) maySend(ctx context.Context, url string) error {
-	ctx, cancel := context.WithTimeout(ctx, c.call)
+// checkSendPermission asks whether copies may be sent to a queue, without sending one: SQS always refuses an empty
+// batch, and reports a missing permission first.
+func (c *client) checkSendPermission(ctx context.Context, url string) error {
+	ctx, cancel := context.WithTimeout(ctx, c.callTimeout)
 	defer cancel()
 	_, err := c.api.SendMessageBatch(ctx, &sqs.SendMessageBatchInput{QueueUrl: &url, Entries: []types.SendMessageBatchRequestEntry{}})
 	if err = classify("send to "+nameOf(url), "SendMessage", err); errors.Is(err, broker.ErrPermission) {

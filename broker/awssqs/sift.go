@@ -18,27 +18,27 @@ import (
 
 func newID() string { return rand.Text() }
 
-const chargeText = "SQS shows messages only by delivering them: each look counts as a delivery of every message seen, " +
+const browseCost = "SQS shows messages only by delivering them: each look counts as a delivery of every message seen, " +
 	"towards the attempts of its budget and the queue's redrive policy, and hides them from consumers meanwhile"
 
 // Depth implements [broker.Sifter]. The counts are SQS's approximate ones, and SQS does not tell who consumes. In the
 // driver's own queues, hidden messages are counted too, since all of them wait.
 func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
-	if err := b.live(); err != nil {
+	if err := b.checkOpen(); err != nil {
 		return broker.Depth{}, err
 	}
-	a, _, err := b.look(ctx, queue)
+	a, _, err := b.queueAttributes(ctx, queue)
 	if err != nil {
 		return broker.Depth{}, err
 	}
-	d := broker.Depth{Messages: waiting(a), Blind: true}
-	hidden := time.Duration(number(a[string(types.QueueAttributeNameVisibilityTimeout)])) * time.Second
+	d := broker.Depth{Messages: readyCount(a), Blind: true}
+	hidden := time.Duration(parseInt(a[string(types.QueueAttributeNameVisibilityTimeout)])) * time.Second
 	d.Redelivers = hidden * time.Duration(redriveLimit(a[attrRedrive]))
 	if b.names.isOurs(queue) {
-		d.Messages += hiddenOf(a)
+		d.Messages += inFlightCount(a)
 	}
 	if !b.names.isOurs(queue) || redriveLimit(a[attrRedrive]) > 0 {
-		d.Charge = chargeText
+		d.Charge = browseCost
 	}
 	if !b.names.isOurs(queue) && isFIFO(queue) {
 		d.Charge += "; a look sees only the first ten of each message group, and the others seem to be in somebody else's hand until those ten are removed"
@@ -46,18 +46,18 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	return d, nil
 }
 
-func waiting(a map[string]string) int {
-	return int(number(a[string(types.QueueAttributeNameApproximateNumberOfMessages)]) +
-		number(a[string(types.QueueAttributeNameApproximateNumberOfMessagesDelayed)]))
+func readyCount(a map[string]string) int {
+	return int(parseInt(a[string(types.QueueAttributeNameApproximateNumberOfMessages)]) +
+		parseInt(a[string(types.QueueAttributeNameApproximateNumberOfMessagesDelayed)]))
 }
 
-func hiddenOf(a map[string]string) int {
-	return int(number(a[string(types.QueueAttributeNameApproximateNumberOfMessagesNotVisible)]))
+func inFlightCount(a map[string]string) int {
+	return int(parseInt(a[string(types.QueueAttributeNameApproximateNumberOfMessagesNotVisible)]))
 }
 
-// Sift implements [broker.Sifter]. It receives each message, and gives back the kept ones when it ends. A sift that is
-// killed leaves them hidden for one lease. It sees at most ten messages of a FIFO message group, unless it removes them: SQS
-// shows no more while those are in hand.
+// Sift scans a queue, and implements [broker.Sifter]. It receives each message, and releases the kept ones when it
+// ends. A scan that is killed leaves them hidden for one lease. It sees at most ten messages of a FIFO message group,
+// unless it removes them: SQS shows no more while those are unacknowledged.
 func (b *Broker) Sift(
 	ctx context.Context, queue string, opts broker.SiftOptions,
 	pick func(context.Context, *broker.Stored) (broker.Action, error),
@@ -70,104 +70,104 @@ func (b *Broker) Sift(
 	if err != nil {
 		return broker.Sifted{}, err
 	}
-	s := &going{reader: reader{broker: b, queue: queue}, url: url, Run: sift.Run{Options: opts, Pick: pick}, hand: newHand(b.client, url, b.conf.Lease)}
-	s.there, s.most = depth.Messages, depth.Messages
+	s := &scanRun{storedReader: storedReader{broker: b, queue: queue}, url: url, Run: sift.Run{Options: opts, Pick: pick}, leased: newLeasedMessages(b.client, url, b.conf.Lease)}
+	s.initialDepth, s.limit = depth.Messages, depth.Messages
 	if opts.Limit > 0 {
-		s.most = min(opts.Limit, s.most)
+		s.limit = min(opts.Limit, s.limit)
 	}
-	defer s.hand.giveBack()
-	err = s.through(ctx)
+	defer s.leased.releaseAll()
+	err = s.scan(ctx)
 	return s.Sum, err
 }
 
-// going is one sift.
-type going struct {
+// scanRun holds the state of one scan.
+type scanRun struct {
 	sift.Run
-	reader
-	url   string
-	hand  *hand
-	there int             // how many there were
-	most  int             // to be asked about
-	seen  map[string]bool // by SQS's id
-	cut   bool            // a receive got no answer
+	storedReader
+	url          string
+	leased       *leasedMessages
+	initialDepth int             // when the scan began
+	limit        int             // of messages to visit
+	seen         map[string]bool // by SQS's id
+	lostResponse bool            // a receive got no answer
 }
 
-// through asks about each message that comes, until it has seen as many as
-// there were or nothing comes any more.
-func (s *going) through(ctx context.Context) error {
+// scan visits messages until it has seen the initial depth, or no more arrive.
+func (s *scanRun) scan(ctx context.Context) error {
 	s.seen = map[string]bool{}
-	for s.Sum.Seen < s.most {
-		list, err := s.gather(ctx)
+	for s.Sum.Seen < s.limit {
+		list, err := s.nextWindow(ctx)
 		if err != nil || len(list) == 0 {
 			return err
 		}
-		if stop, err := s.ask(ctx, list[:min(len(list), s.most-s.Sum.Seen)]); stop || err != nil {
+		if stop, err := s.visit(ctx, list[:min(len(list), s.limit-s.Sum.Seen)]); stop || err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// ask asks about each message and carries out the action. Messages that it does not reach are given back with the kept ones.
-func (s *going) ask(ctx context.Context, list []*letter) (stop bool, err error) {
+// visit calls pick for each message and carries out the action. Messages that it does not reach are given back with the
+// kept ones.
+func (s *scanRun) visit(ctx context.Context, list []*rawMessage) (stop bool, err error) {
 	for _, l := range list {
 		if err := ctx.Err(); err != nil {
 			return true, err
 		}
-		stored, err := s.stored(ctx, l)
+		stored, err := s.toStored(ctx, l)
 		if err != nil {
 			return true, err
 		}
 		stored.Position = s.Sum.Seen
-		if over, err := s.Ask(ctx, stored, one{s, l, stored}); over || err != nil {
+		if over, err := s.Ask(ctx, stored, scannedMessage{s, l, stored}); over || err != nil {
 			return true, err
 		}
 	}
 	return false, nil
 }
 
-// reader reads the messages of a queue, for a sift or a drain.
-type reader struct {
+// storedReader reads the messages of a queue, for a scan or a drain.
+type storedReader struct {
 	broker  *Broker
 	queue   string
-	sources sift.Ways[bool] // whether SQS moves their dead letters here
+	sources sift.TargetCache[bool] // whether SQS moves their dead letters here
 }
 
-// believeDead restores the source of a dead letter that was given back. Anybody who sends to
+// verifyDeadLetterSource restores the source of a dead letter that was given back. Anybody who sends to
 // the queue can name one, so its redrive policy must lead here.
-func (s *reader) believeDead(ctx context.Context, l *letter) error {
+func (s *storedReader) verifyDeadLetterSource(ctx context.Context, l *rawMessage) error {
 	from := l.packed.Dead
-	if from == "" || l.deadFrom != "" || !validName(strings.TrimSuffix(from, fifoSuffix)) {
+	if from == "" || l.deadLetterSourceARN != "" || !validName(strings.TrimSuffix(from, fifoSuffix)) {
 		return nil
 	}
-	leads, err := s.sources.To(broker.Target{Queue: from}, func() (bool, error) {
-		a, _, err := s.broker.look(ctx, from)
+	leads, err := s.sources.Get(broker.Target{Queue: from}, func() (bool, error) {
+		a, _, err := s.broker.queueAttributes(ctx, from)
 		if broker.OfOne(err) || errors.Is(err, broker.ErrPermission) {
 			err = nil
 		}
 		return strings.Contains(a[attrRedrive], ":"+nameOf(s.queue)+`"`), err
 	})
 	if leads {
-		l.deadFrom = from
+		l.deadLetterSourceARN = from
 	}
 	return err
 }
 
-// stored is a message as an operator sees it.
-func (s *reader) stored(ctx context.Context, l *letter) (*broker.Stored, error) {
+// toStored converts a message to the form that an operator sees.
+func (s *storedReader) toStored(ctx context.Context, l *rawMessage) (*broker.Stored, error) {
 	ours := s.broker.names.isOurs(s.queue)
-	if l.enclosed && ours { // a copy that had no room for its capture
-		l.packed, l.packedErr = &packed{}, nil
+	if l.packedInEnvelope && ours { // a copy that had no room for its failure headers
+		l.packed, l.packedErr = &packedAttribute{}, nil
 	}
-	if err := s.believeDead(ctx, l); err != nil {
+	if err := s.verifyDeadLetterSource(ctx, l); err != nil {
 		return nil, err
 	}
-	m := l.view()
-	if ours { // an edit or an import would make a capture of a producer's attributes
+	m := l.decode()
+	if ours { // an edit or an import would make failure headers of a producer's attributes
 		maps.DeleteFunc(m.Headers, func(name string, _ any) bool { return broker.CaptureField(name) && l.packed.Fields[name] == nil })
 	}
-	c, err := l.capture("")
-	if m.Origin = l.origin(s.queue); ours && l.deadFrom == "" && c != nil {
+	c, err := l.readCapture("")
+	if m.Origin = l.origin(s.queue); ours && l.deadLetterSourceARN == "" && c != nil {
 		m.Origin = c.Origin
 	} else if c = c.Spent(m.Origin); ours && c != nil { // anybody may send there, or have SQS move it there
 		maps.Copy(m.Headers, fieldsOf(c)) // a give-back packs these
@@ -176,7 +176,7 @@ func (s *reader) stored(ctx context.Context, l *letter) (*broker.Stored, error) 
 		m.Attempt, m.Lap = c.Attempt, c.Lap
 	}
 	stored := &broker.Stored{Message: &m, Queue: s.queue, Capture: c, CaptureErr: err}
-	if l.deadFrom != "" {
+	if l.deadLetterSourceARN != "" {
 		stored.DeadLettered = "maxReceiveCount"
 	}
 	return stored, nil
@@ -187,53 +187,53 @@ var (
 	errNoReplies = unsupported("a reply: SQS has no reply addresses")
 )
 
-// one implements [sift.Hand].
-type one struct {
-	*going
-	l      *letter
+// scannedMessage implements [sift.Message].
+type scannedMessage struct {
+	*scanRun
+	raw    *rawMessage
 	stored *broker.Stored
 }
 
 // Copy sends a copy.
-func (h one) Copy(ctx context.Context, a broker.Action) error {
-	if !h.hand.has(h.l) {
-		return fmt.Errorf("awssqs: message %.100s: its lease has ended: %w", h.l.id, broker.ErrRefused)
+func (h scannedMessage) Copy(ctx context.Context, a broker.Action) error {
+	if !h.leased.stillLeased(h.raw) {
+		return fmt.Errorf("awssqs: message %.100s: its lease has ended: %w", h.raw.id, broker.ErrRefused)
 	}
 	if a.Target.Queue == "" {
 		return errNoOrigins
 	}
-	url, err := h.broker.target(ctx, a.Target)
+	url, err := h.broker.resolveTarget(ctx, a.Target)
 	if err != nil {
 		return err
 	}
-	forms, err := h.broker.copiesOf(h.l, h.stored, a, url)
+	forms, err := h.broker.copiesForAction(h.raw, h.stored, a, url)
 	if err != nil {
 		return err
 	}
-	err = h.broker.client.storeFirst(ctx, url, forms...)
+	err = h.broker.client.sendFirstAccepted(ctx, url, forms...)
 	if errors.Is(err, broker.ErrUnrouted) {
-		h.broker.forget(a.Target.Queue)
+		h.broker.forgetURL(a.Target.Queue)
 	}
 	return err
 }
 
-func (one) Reply(context.Context, *broker.Reply) error {
+func (scannedMessage) Reply(context.Context, *broker.Reply) error {
 	return errNoReplies
 }
 
-// Remove has nothing to do in a queue that was deleted meanwhile. The sift goes on: what it has in hand
-// exists nowhere else.
-func (h one) Remove(ctx context.Context) error {
-	if err := h.hand.remove(ctx, h.l); !errors.Is(err, broker.ErrMissing) {
+// Remove has nothing to do in a queue that was deleted meanwhile. The scan goes on: the messages it has received exist
+// nowhere else.
+func (h scannedMessage) Remove(ctx context.Context) error {
+	if err := h.leased.remove(ctx, h.raw); !errors.Is(err, broker.ErrMissing) {
 		return err
 	}
 	return nil
 }
 
-// copiesOf makes the copy for an action in progressively smaller forms, in case the queue rejects the larger ones. A fresh
-// copy omits its stamp and history if the message has ten attributes or no room for them: matching the original matters
-// more. A message with more than ten was published folded, and stays folded.
-func (b *Broker) copiesOf(l *letter, stored *broker.Stored, a broker.Action, url string) (forms []*outgoing, err error) {
+// copiesForAction makes the copy for an action in progressively smaller forms, in case the queue rejects the larger
+// ones. A fresh copy omits its stamp and history if the message has ten attributes or no room for them: matching the
+// original matters more. A message with more than ten was published folded, and stays folded.
+func (b *Broker) copiesForAction(l *rawMessage, stored *broker.Stored, a broker.Action, url string) (forms []*outgoing, err error) {
 	own, notes := l.attributes, []map[string]any{}
 	if a.Fresh {
 		own = withoutFailure(l.attributes)
@@ -245,8 +245,8 @@ func (b *Broker) copiesOf(l *letter, stored *broker.Stored, a broker.Action, url
 		notes = append(notes, fieldsOf(stored.History(a.Target)), nil)
 	} else {
 		notes = append(notes, l.packed.stamps())
-		if c := stored.Capture; c != nil { // moving a message by hand does not make its capture trusted
-			lean := leanest(c)
+		if c := stored.Capture; c != nil { // moving a message by hand does not make its failure headers trusted
+			lean := minimalCapture(c)
 			notes = []map[string]any{merged(l.packed.stamps(), fieldsOf(c)), merged(l.packed.stamps(), fieldsOf(&lean))}
 		}
 	}
@@ -284,7 +284,7 @@ func merged(one, other map[string]any) map[string]any {
 	return one
 }
 
-func (b *Broker) copyWith(l *letter, own attributes, a broker.Action, url string, fields ...map[string]any) (*outgoing, error) {
+func (b *Broker) copyWith(l *rawMessage, own attributes, a broker.Action, url string, fields ...map[string]any) (*outgoing, error) {
 	o, p := b.bareCopy(l, own, a, url)
 	for _, list := range fields {
 		maps.Copy(p.Fields, list)
@@ -292,16 +292,16 @@ func (b *Broker) copyWith(l *letter, own attributes, a broker.Action, url string
 	return o, o.pack(p)
 }
 
-func (b *Broker) bareCopy(l *letter, own attributes, a broker.Action, url string) (*outgoing, *packed) {
-	p := &packed{Fields: map[string]any{}, ID: l.firstID(), Exchange: l.packed.Exchange}
-	o := &outgoing{body: l.body, attributes: own, group: l.ownGroup(), trace: l.trace, dedup: string(copySift) + "-" + l.id}
+func (b *Broker) bareCopy(l *rawMessage, own attributes, a broker.Action, url string) (*outgoing, *packedAttribute) {
+	p := &packedAttribute{Fields: map[string]any{}, ID: l.originalID(), Exchange: l.packed.Exchange}
+	o := &outgoing{body: l.body, attributes: own, group: l.originalGroup(), trace: l.trace, dedup: string(copyScan) + "-" + l.id}
 	if !a.Fresh {
 		p.Key = l.packed.Key
 	}
 	if a.Target.Key != "" {
-		b.route(o, p, url, a.Target.Key)
+		b.setKey(o, p, url, a.Target.Key)
 	} else if isFIFO(url) && o.group == "" {
-		o.group = anyGroup
+		o.group = defaultGroup
 	}
 	return o, p
 }

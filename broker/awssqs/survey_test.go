@@ -2,7 +2,7 @@ package awssqs
 
 import "testing"
 
-func TestWhoMayMoveDeadLettersIn(t *testing.T) {
+func TestRedriveAllowPolicy(t *testing.T) {
 	const us, them = "arn:aws:sqs:eu-west-1:1:orders", "arn:aws:sqs:eu-west-1:1:mail"
 	for policy, want := range map[string]bool{
 		"": true, "no json": true, `{"redrivePermission":"allowAll"}`: true,
@@ -10,7 +10,7 @@ func TestWhoMayMoveDeadLettersIn(t *testing.T) {
 		`{"redrivePermission":"byQueue","sourceQueueArns":["` + us + `"]}`:   true,
 		`{"redrivePermission":"byQueue","sourceQueueArns":["` + them + `"]}`: false,
 	} {
-		if allows(policy, us) != want {
+		if redriveAllowed(policy, us) != want {
 			t.Errorf("%s: %v", policy, !want)
 		}
 	}
@@ -19,9 +19,9 @@ func TestWhoMayMoveDeadLettersIn(t *testing.T) {
 	}
 }
 
-func TestAQueueThatHasHandedOutAllItCan(t *testing.T) {
+func TestAQueueAtItsInFlightLimit(t *testing.T) {
 	for n, want := range map[string]bool{"": false, "119999": false, "120000": true} {
-		if got := handedOut(map[string]string{attrHidden: n}); (got != "") != want {
+		if got := inFlightLimitProblem(map[string]string{attrHidden: n}); (got != "") != want {
 			t.Errorf("%s hidden: %q", n, got)
 		}
 	}

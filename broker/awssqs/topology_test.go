@@ -14,14 +14,14 @@ func TestRedriveLimitIsReadAsNumberOrText(t *testing.T) {
 	}
 }
 
-func TestWhatWouldLoseParkedMessagesIsDoubted(t *testing.T) {
+func TestLossyQueueSettingsCauseWarnings(t *testing.T) {
 	t.Parallel()
-	good := map[string]string{attrRetention: "1209600", attrLargest: "1048576"}
-	if got := doubts("orders-parked", good, maxMessage); len(got) != 0 {
+	good := map[string]string{attrRetention: "1209600", attrMaxSize: "1048576"}
+	if got := queueWarnings("orders-parked", good, maxMessage); len(got) != 0 {
 		t.Errorf("doubts of a good queue: %q", got)
 	}
-	poor := map[string]string{attrRetention: "345600", attrLargest: "262144", attrRedrive: `{"maxReceiveCount":3}`}
-	if got := doubts("orders-parked", poor, maxMessage); len(got) != 3 {
+	poor := map[string]string{attrRetention: "345600", attrMaxSize: "262144", attrRedrive: `{"maxReceiveCount":3}`}
+	if got := queueWarnings("orders-parked", poor, maxMessage); len(got) != 3 {
 		t.Errorf("doubts of a poor queue: %q", got)
 	}
 }

@@ -6,40 +6,40 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/lease"
 )
 
-// acker acknowledges the messages of one subscription. The first goes at
-// once, and the next batch is what gathers until it is answered.
+// acker acknowledges the messages of one subscription. The first goes at once, and the next batch collects until it is
+// answered.
 type acker struct {
-	lender       *lender
+	transport    *transport
 	subscription string
 
 	mu      sync.Mutex
-	waiting []ended
-	asking  bool
+	waiting []pendingSettlement
+	sending bool
 }
 
-// ended is a loan whose acknowledgement waits to be sent.
-type ended struct {
-	loan *loan
-	done func(error)
+// pendingSettlement is a delivery whose acknowledgement waits to be sent.
+type pendingSettlement struct {
+	delivery *delivery
+	done     func(error)
 }
 
-func (a *acker) add(e ended) {
+func (a *acker) add(e pendingSettlement) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.waiting = append(a.waiting, e)
-	if !a.asking {
-		a.asking = true
-		a.lender.loans.Go(a.run)
+	if !a.sending {
+		a.sending = true
+		a.transport.session.Go(a.run)
 	}
 }
 
 // next takes the batch that may go now.
-func (a *acker) next() []ended {
+func (a *acker) next() []pendingSettlement {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	batch := a.waiting[:min(len(a.waiting), idsPerCall)]
 	a.waiting = a.waiting[len(batch):]
-	a.asking = len(batch) > 0
+	a.sending = len(batch) > 0
 	return batch
 }
 
@@ -47,17 +47,17 @@ func (a *acker) next() []ended {
 func (a *acker) run() {
 	for batch := a.next(); len(batch) > 0; batch = a.next() {
 		var ids []string
-		var told []ended
+		var told []pendingSettlement
 		for _, e := range batch {
-			if e.loan.TooLate() { // it expired meanwhile: Pub/Sub may accept an ack for a message that another consumer holds
-				e.done(lease.ErrGone)
+			if e.delivery.TooLateToSettle() { // it expired meanwhile: Pub/Sub may accept an ack for a message that another consumer holds
+				e.done(lease.ErrLeaseLost)
 				continue
 			}
-			ids, told = append(ids, e.loan.Raw.ackID), append(told, e)
+			ids, told = append(ids, e.delivery.Raw.ackID), append(told, e)
 		}
-		failed := a.lender.conn.acknowledge(a.subscription, ids)
+		failed := a.transport.conn.acknowledge(a.subscription, ids)
 		for _, e := range told {
-			e.done(outcome(failed[e.loan.Raw.ackID]))
+			e.done(classifySettlement(failed[e.delivery.Raw.ackID]))
 		}
 	}
 }

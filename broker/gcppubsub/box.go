@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sift"
 )
 
-// Collect implements [broker.Collector]. A box is a topic with a subscription.
+// Collect consumes a receipt queue, and implements [broker.Collector]. A receipt queue is a topic with a subscription.
 func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, keep func(context.Context, []broker.News) error) error {
 	if err := broker.CheckBox(box); err != nil {
 		return err
@@ -18,20 +18,20 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 	if err != nil {
 		return err
 	}
-	at := b.names.box(box)
-	if _, _, err := c.ensurePlace(ctx, want(at, kindBox, found{}, b.conf.Retention)); err != nil {
+	at := b.names.receiptQueue(box)
+	if _, _, err := c.ensureQueue(ctx, desiredSubscription(at, kindReceipts, sourceInfo{}, b.conf.Retention)); err != nil {
 		return err
 	}
-	return sift.Collect(ctx, b.tap(c, at.id), most, keep)
+	return sift.Collect(ctx, b.newDrainReader(c, at.id), most, keep)
 }
 
-// Post implements [lease.Lender].
-func (l *lender) Post(ctx context.Context, box string, bodies [][]byte) {
-	request := &pubsubpb.PublishRequest{Topic: l.names().box(box).topic()}
+// SendReceipts implements [lease.Transport].
+func (t *transport) SendReceipts(ctx context.Context, box string, bodies [][]byte) {
+	request := &pubsubpb.PublishRequest{Topic: t.names().receiptQueue(box).topic()}
 	for _, body := range bodies {
 		request.Messages = append(request.Messages, &pubsubpb.PubsubMessage{Data: body})
 	}
-	ctx, cancel := l.conn.bounded(ctx)
+	ctx, cancel := t.conn.withTimeout(ctx)
 	defer cancel()
-	_, _ = l.conn.topics.Publish(ctx, request, once) // then there is no news
+	_, _ = t.conn.topics.Publish(ctx, request, noRetry) // best effort
 }

@@ -23,7 +23,7 @@ type Broker struct {
 	mu       sync.Mutex
 	closed   bool
 	conn     *conn
-	sessions map[*lender]bool
+	sessions map[*transport]bool
 	lost     map[string][]lostDelivery
 }
 
@@ -51,7 +51,7 @@ func Open(_ context.Context, conf Config) (*Broker, error) {
 	}
 	return &Broker{
 		conf: &conf, names: names{conf.Project, conf.Namespace}, dialing: make(chan struct{}, 1),
-		sessions: map[*lender]bool{}, lost: map[string][]lostDelivery{},
+		sessions: map[*transport]bool{}, lost: map[string][]lostDelivery{},
 	}, nil
 }
 
@@ -68,24 +68,24 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	if err != nil {
 		return nil, err
 	}
-	f, err := c.find(ctx, src)
+	f, err := c.describeSource(ctx, src)
 	if err != nil {
 		return nil, err
 	}
-	places, warnings, err := c.ensure(ctx, b.names, f, f.kinds(len(sub.Rungs)), b.conf.Retention)
+	queues, warnings, err := c.ensureTopology(ctx, b.names, f, f.ownQueueKinds(len(sub.Rungs)), b.conf.Retention)
 	if err != nil {
 		return nil, err
 	}
-	b.returnLost(ctx, c, src)
-	l := newLender(b, c, sub, f, places)
-	if !b.add(l) {
+	b.releaseLost(ctx, c, src)
+	t := newTransport(b, c, sub, f, queues)
+	if !b.addSession(t) {
 		return nil, fmt.Errorf("gcppubsub: %w", broker.ErrClosed)
 	}
-	l.start()
+	t.start()
 	for _, text := range append(f.warnings, warnings...) {
-		l.warn(text)
+		t.warn(text)
 	}
-	return l.loans, nil
+	return t.session, nil
 }
 
 func checkWaits(sub broker.Subscription) error {
@@ -105,7 +105,7 @@ func (b *Broker) connection(ctx context.Context) (*conn, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if c, err := b.living(); c != nil || err != nil {
+	if c, err := b.liveConn(); c != nil || err != nil {
 		return c, err
 	}
 	c, err := dial(*b.conf)
@@ -122,7 +122,7 @@ func (b *Broker) connection(ctx context.Context) (*conn, error) {
 	return c, nil
 }
 
-func (b *Broker) living() (*conn, error) {
+func (b *Broker) liveConn() (*conn, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -134,7 +134,7 @@ func (b *Broker) living() (*conn, error) {
 	return nil, nil
 }
 
-// String is that of the [Config], so that printing a broker shows no secret.
+// String returns [Config.String], so that printing a broker shows no secret.
 func (b *Broker) String() string { return b.conf.String() }
 
 // GoString is String, so that %#v does not show a secret either.
@@ -151,14 +151,14 @@ func (b *Broker) Close() error {
 	b.closed = true
 	sessions, c := slices.Collect(maps.Keys(b.sessions)), b.conn
 	b.mu.Unlock()
-	for _, l := range sessions {
-		l.loans.End(broker.ErrClosed)
+	for _, t := range sessions {
+		t.session.End(broker.ErrClosed)
 	}
 	await := func() {
 		ctx, cancel := context.WithTimeout(context.Background(), broker.Parting)
 		defer cancel()
-		for _, l := range sessions {
-			l.loans.Wait(ctx)
+		for _, t := range sessions {
+			t.session.Wait(ctx)
 		}
 	}
 	await()
@@ -169,32 +169,32 @@ func (b *Broker) Close() error {
 	return nil
 }
 
-func (b *Broker) add(l *lender) bool {
+func (b *Broker) addSession(t *transport) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
 		return false
 	}
-	b.sessions[l] = true
+	b.sessions[t] = true
 	return true
 }
 
-func (b *Broker) remove(l *lender) {
+func (b *Broker) removeSession(t *transport) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	delete(b.sessions, l)
+	delete(b.sessions, t)
 }
 
-// lose remembers deliveries that a lost connection left open.
-func (b *Broker) lose(src source, list []lostDelivery) {
+// rememberLost remembers deliveries that a lost connection left open.
+func (b *Broker) rememberLost(src source, list []lostDelivery) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.lost[src.path] = append(b.lost[src.path], list...)
 }
 
-// returnLost gives back what an earlier session of this process has lost, so that nobody waits for the end of the lease. It
-// skips leases that may have expired: another consumer may hold those messages.
-func (b *Broker) returnLost(ctx context.Context, c *conn, src source) {
+// releaseLost releases what an earlier session of this process has lost, so that nobody waits for the end of the lease.
+// It skips leases that may have expired: another consumer may hold those messages.
+func (b *Broker) releaseLost(ctx context.Context, c *conn, src source) {
 	b.mu.Lock()
 	list := b.lost[src.path]
 	delete(b.lost, src.path)
@@ -206,22 +206,22 @@ func (b *Broker) returnLost(ctx context.Context, c *conn, src source) {
 		}
 	}
 	for subscription, ids := range ids {
-		c.lease(ctx, subscription, ids, 0) // on failure, the leases simply expire
+		c.modifyAckDeadline(ctx, subscription, ids, 0) // on failure, the leases simply expire
 	}
 }
 
-// ParkedPlace is the subscription in which messages from queue are parked. An invalid queue name has no place.
+// ParkedPlace is the subscription in which messages from queue are parked. An invalid queue name has none.
 func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
-	return b.placeOf(queue, parkedSuffix), false
+	return b.ownQueueName(queue, parkedSuffix), false
 }
 
 // HoldPlace is the subscription in which held messages of queue wait.
-func (b *Broker) HoldPlace(queue string) string { return b.placeOf(queue, holdSuffix) }
+func (b *Broker) HoldPlace(queue string) string { return b.ownQueueName(queue, holdSuffix) }
 
-func (b *Broker) placeOf(queue, suffix string) string {
+func (b *Broker) ownQueueName(queue, suffix string) string {
 	src, err := b.names.source(queue)
 	if err != nil {
 		return queue + suffix // also invalid, and reported as missing
 	}
-	return b.names.place(src, suffix).id
+	return b.names.ownQueue(src, suffix).id
 }

@@ -24,69 +24,69 @@ const (
 	// ackTimeout bounds an acknowledgement, which a stop does not interrupt.
 	ackTimeout = 5 * time.Second
 
-	// lossShows is how long it can take to learn that a connection cannot be restored.
-	lossShows = time.Second
+	// lossDetectionTime is how long it can take to learn that a connection cannot be restored.
+	lossDetectionTime = time.Second
 )
 
 // pull asks for messages. now says not to wait for one.
 func (c *conn) pull(ctx context.Context, subscription string, n int, now bool) ([]*pubsubpb.ReceivedMessage, error) {
 	request := &pubsubpb.PullRequest{Subscription: subscription, MaxMessages: int32(n)}
-	request.ReturnImmediately = now //nolint:staticcheck // a look at a second subscription must not wait for the first
-	answer, err := c.subs.Pull(ctx, request, once)
+	request.ReturnImmediately = now //nolint:staticcheck // a pull from a second subscription must not wait for the first
+	answer, err := c.subs.Pull(ctx, request, noRetry)
 	if err != nil {
 		return nil, err
 	}
 	return answer.GetReceivedMessages(), nil
 }
 
-// acknowledge lets the broker forget deliveries. Ids absent from failed count as acknowledged. Only a subscription with
+// acknowledge sends the acks of deliveries. Ids absent from failed count as acknowledged. Only a subscription with
 // exactly-once delivery reports individual failures.
 func (c *conn) acknowledge(subscription string, ids []string) (failed map[string]error) {
 	return inChunks(ids, func(chunk []string) error {
 		ctx, cancel := context.WithTimeout(context.Background(), ackTimeout)
 		defer cancel()
 		var asked peer.Peer
-		err := c.subs.Acknowledge(ctx, &pubsubpb.AcknowledgeRequest{Subscription: subscription, AckIds: chunk}, once,
+		err := c.subs.Acknowledge(ctx, &pubsubpb.AcknowledgeRequest{Subscription: subscription, AckIds: chunk}, noRetry,
 			gax.WithGRPCOptions(grpc.Peer(&asked)))
-		return c.unanswered(ctx, asked.Addr != nil, err)
+		return c.ignoreLostResponse(ctx, asked.Addr != nil, err)
 	})
 }
 
-// unanswered counts an ack as done if it was sent and the connection was lost before the response, because the fate is
+// ignoreLostResponse counts an ack as done if it was sent and the connection was lost before the response, because the fate is
 // durable. If the broker missed it, the message is redelivered and settled twice. Reporting it as released would be wrong
 // whenever the broker did get the ack.
-func (c *conn) unanswered(ctx context.Context, sent bool, err error) error {
-	if err == nil || !sent || code(err) != codes.Unavailable {
+func (c *conn) ignoreLostResponse(ctx context.Context, sent bool, err error) error {
+	if err == nil || !sent || statusCode(err) != codes.Unavailable {
 		return err
 	}
 	select {
 	case <-c.dead:
 		return nil
-	case <-time.After(lossShows):
+	case <-time.After(lossDetectionTime):
 	case <-ctx.Done():
 	}
 	return err
 }
 
-// lease sets the ack deadline of deliveries, in whole seconds from now, up to 600. 0 gives them back.
-func (c *conn) lease(ctx context.Context, subscription string, ids []string, seconds int32) (failed map[string]error) {
+// modifyAckDeadline sets the ack deadline of deliveries, in whole seconds from now, up to 600. 0 gives them back.
+func (c *conn) modifyAckDeadline(ctx context.Context, subscription string, ids []string, seconds int32) (failed map[string]error) {
 	return inChunks(ids, func(chunk []string) error {
-		ctx, cancel := c.bounded(ctx)
+		ctx, cancel := c.withTimeout(ctx)
 		defer cancel()
 		return c.subs.ModifyAckDeadline(ctx, &pubsubpb.ModifyAckDeadlineRequest{
 			Subscription: subscription, AckIds: chunk, AckDeadlineSeconds: seconds,
-		}, once)
+		}, noRetry)
 	})
 }
 
 // The pauses between retries after a temporary failure.
 const (
-	firstPause   = 50 * time.Millisecond
-	longestPause = 2 * time.Second
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = 2 * time.Second
 )
 
-// pause waits, and reports whether the connection still lives.
-func (c *conn) pause(d time.Duration) bool {
+// sleep waits, and reports whether the connection still lives.
+func (c *conn) sleep(d time.Duration) bool {
 	if d > 0 {
 		select {
 		case <-time.After(d):
@@ -96,27 +96,26 @@ func (c *conn) pause(d time.Duration) bool {
 	return c.alive()
 }
 
-// pauseUntil pauses only if the pause would end before until.
-func (c *conn) pauseUntil(d time.Duration, until time.Time) bool {
-	d = min(d, longestPause)
-	return time.Until(until) > d && c.pause(d)
+// sleepIfBefore pauses only if the pause would end before until.
+func (c *conn) sleepIfBefore(d time.Duration, until time.Time) bool {
+	d = min(d, maxBackoff)
+	return time.Until(until) > d && c.sleep(d)
 }
 
-// insist repeats a call for the ids that it failed for, until each of them was
-// taken, denied or refused for good, or until their lease is over. failed is what the first
-// call said.
-func (c *conn) insist(failed map[string]error, until time.Time, call func(ids []string) map[string]error) map[string]error {
+// retryFailedIDs repeats a call for the ids that it failed for, until each of them was taken, denied or refused for good, or
+// until their lease is over. failed holds the first call's errors.
+func (c *conn) retryFailedIDs(failed map[string]error, until time.Time, call func(ids []string) map[string]error) map[string]error {
 	lost := map[string]error{}
-	for wait := firstPause; ; wait *= 2 {
+	for wait := minBackoff; ; wait *= 2 {
 		var again []string
 		for id, err := range failed {
-			if permanent(err) || code(err) == codes.PermissionDenied {
+			if isPermanent(err) || statusCode(err) == codes.PermissionDenied {
 				lost[id] = err
 				continue
 			}
 			again = append(again, id)
 		}
-		if len(again) == 0 || !c.pauseUntil(wait, until) {
+		if len(again) == 0 || !c.sleepIfBefore(wait, until) {
 			maps.Copy(lost, failed)
 			return lost
 		}
@@ -128,15 +127,15 @@ func inChunks(ids []string, call func([]string) error) map[string]error {
 	failed := map[string]error{}
 	for chunk := range slices.Chunk(ids, idsPerCall) {
 		if err := call(chunk); err != nil {
-			sortOut(chunk, err, failed)
+			assignErrors(chunk, err, failed)
 		}
 	}
 	return failed
 }
 
-// sortOut finds which ids an error is about. Exactly-once delivery names them
+// assignErrors finds which ids an error is about. Exactly-once delivery names them
 // in the error's details; without names it is all of them.
-func sortOut(ids []string, err error, failed map[string]error) {
+func assignErrors(ids []string, err error, failed map[string]error) {
 	var api *apierror.APIError
 	named := map[string]string{}
 	if errors.As(err, &api) {
@@ -161,14 +160,14 @@ func (c *conn) publish(ctx context.Context, topic string, m *pubsubpb.PubsubMess
 	if err := checkLimits(topic, m); err != nil {
 		return err
 	}
-	ctx, cancel := c.bounded(ctx)
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	answer, err := c.topics.Publish(ctx, &pubsubpb.PublishRequest{Topic: topic, Messages: []*pubsubpb.PubsubMessage{m}}, once)
+	answer, err := c.topics.Publish(ctx, &pubsubpb.PublishRequest{Topic: topic, Messages: []*pubsubpb.PubsubMessage{m}}, noRetry)
 	if err == nil && len(answer.GetMessageIds()) != 1 {
-		return published(topic, broker.ErrUnknown)
+		return publishResult(topic, broker.ErrUnknown)
 	}
 	if err == nil {
 		m.MessageId = answer.GetMessageIds()[0]
 	}
-	return published(topic, err)
+	return publishResult(topic, err)
 }

@@ -15,19 +15,19 @@ func TestClock_follows_the_service(t *testing.T) {
 	message := func(id string, at time.Time) *pubsubpb.PubsubMessage {
 		return &pubsubpb.PubsubMessage{MessageId: id, PublishTime: timestamppb.New(at)}
 	}
-	near := func(c *clock, want time.Time) bool { return c.now().Sub(want).Abs() < 10*time.Second }
+	near := func(c *serverClock, want time.Time) bool { return c.now().Sub(want).Abs() < 10*time.Second }
 	for _, off := range []time.Duration{-time.Hour, 0, time.Hour} {
 		service := time.Now().Add(off)
-		c := newClock()
-		c.confirmed(message("own", time.Time{}))
-		c.saw(message("other", service.Add(-2*time.Hour)))
-		c.saw(message("own", service))
+		c := newServerClock()
+		c.recordPublish(message("own", time.Time{}))
+		c.observe(message("other", service.Add(-2*time.Hour)))
+		c.observe(message("own", service))
 		if !near(c, service) {
 			t.Errorf("%v off: it is %v late", off, service.Sub(c.now()))
 		}
 	}
-	c := newClock()
-	c.saw(message("other", time.Now().Add(time.Hour)))
+	c := newServerClock()
+	c.observe(message("other", time.Now().Add(time.Hour)))
 	if !near(c, time.Now().Add(time.Hour)) {
 		t.Error("it runs behind a message")
 	}

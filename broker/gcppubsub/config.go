@@ -18,12 +18,11 @@ type Mode string
 
 // The modes.
 const (
-	// ModePull asks for messages, one request at a time. What is in hand never
-	// exceeds the prefetch.
+	// ModePull asks for messages, one request at a time. Unacknowledged messages never exceed the prefetch.
 	ModePull Mode = "pull"
 
-	// ModeStreaming lets the broker send them as they come. One message more than the prefetch may be in hand. With a
-	// prefetch of 1, the driver still pulls.
+	// ModeStreaming lets the broker send them as they come. One message more than the prefetch may be unacknowledged.
+	// With a prefetch of 1, the driver still pulls.
 	ModeStreaming Mode = "streaming"
 )
 

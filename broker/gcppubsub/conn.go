@@ -20,30 +20,30 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// pingEvery is the shortest that servers of gRPC allow by default.
-const pingEvery = 5 * time.Minute
+// pingInterval is the shortest that servers of gRPC allow by default.
+const pingInterval = 5 * time.Minute
 
 // conn is one connection. gRPC reconnects transparently when the service recycles it; when it cannot, the connection is
 // given up with its sessions, and the core opens new ones.
 type conn struct {
-	subs   *vkit.SubscriptionAdminClient
-	topics *vkit.TopicAdminClient
-	call   time.Duration
-	dead   chan struct{}
-	quit   context.CancelFunc
+	subs        *vkit.SubscriptionAdminClient
+	topics      *vkit.TopicAdminClient
+	callTimeout time.Duration
+	dead        chan struct{}
+	quit        context.CancelFunc
 
 	mu          sync.Mutex
 	err         error                // once dead is closed
 	subscribers map[string]time.Time // by topic: when a subscription was seen
 }
 
-// once switches off the client's own retries: the core decides on another try.
-var once = gax.WithRetry(func() gax.Retryer { return nil })
+// noRetry switches off the client's own retries: the core decides on another try.
+var noRetry = gax.WithRetry(func() gax.Retryer { return nil })
 
 func dial(conf Config) (*conn, error) {
 	// Not the caller's context: the client lives for longer than the call.
 	ctx, quit := context.WithCancel(context.Background())
-	c := &conn{call: conf.CallTimeout, dead: make(chan struct{}), quit: quit, subscribers: map[string]time.Time{}}
+	c := &conn{callTimeout: conf.CallTimeout, dead: make(chan struct{}), quit: quit, subscribers: map[string]time.Time{}}
 	var err error
 	if c.subs, err = vkit.NewSubscriptionAdminClient(ctx, options(conf)...); err != nil {
 		quit()
@@ -52,7 +52,7 @@ func dial(conf Config) (*conn, error) {
 		}
 		return nil, fmt.Errorf("gcppubsub: connect: %w: %w; give application default credentials or Config.Options", broker.ErrCredentials, err)
 	}
-	if c.topics, err = vkit.NewTopicAdminClient(ctx, option.WithGRPCConn(c.only())); err != nil {
+	if c.topics, err = vkit.NewTopicAdminClient(ctx, option.WithGRPCConn(c.grpcConn())); err != nil {
 		c.close()
 		return nil, fmt.Errorf("gcppubsub: connect: %w: %w", broker.ErrConfig, err)
 	}
@@ -63,8 +63,8 @@ func dial(conf Config) (*conn, error) {
 func options(conf Config) []option.ClientOption {
 	all := []option.ClientOption{
 		option.WithUserAgent(conf.Name),
-		option.WithGRPCDialOption(grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingEvery})),
-		option.WithGRPCDialOption(grpc.WithStatsHandler(answer{})),
+		option.WithGRPCDialOption(grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval})),
+		option.WithGRPCDialOption(grpc.WithStatsHandler(responseDetector{})),
 		option.WithGRPCDialOption(grpc.WithChainUnaryInterceptor(cancellable)),
 	}
 	switch {
@@ -77,24 +77,24 @@ func options(conf Config) []option.ClientOption {
 	return append(append(all, conf.Options...), option.WithGRPCConnectionPool(1))
 }
 
-// cancellable makes a call that its caller cancelled fail with [context.Canceled]. The status that gRPC returns is the same as for
-// a connection that closes, and would count as an outage.
+// cancellable makes a call that its caller cancelled fail with [context.Canceled]. The status that gRPC returns is the
+// same as for a connection that closes, and would count as an outage.
 func cancellable(ctx context.Context, method string, request, reply any, c *grpc.ClientConn, call grpc.UnaryInvoker, options ...grpc.CallOption) error {
 	err := call(ctx, method, request, reply, c, options...)
-	if code(err) == codes.Canceled && ctx.Err() != nil {
+	if statusCode(err) == codes.Canceled && ctx.Err() != nil {
 		return ctx.Err()
 	}
 	return err
 }
 
-// only is the connection: the pool was asked to have one.
-func (c *conn) only() *grpc.ClientConn {
+// grpcConn is the connection: the pool was asked to have one.
+func (c *conn) grpcConn() *grpc.ClientConn {
 	return c.subs.Connection() //nolint:staticcheck // deprecated for pools of several, and a pool of one has no other way to be watched
 }
 
 // watch gives the connection up once gRPC fails to reconnect.
 func (c *conn) watch(ctx context.Context) {
-	grpcConn := c.only()
+	grpcConn := c.grpcConn()
 	for state := grpcConn.GetState(); ; state = grpcConn.GetState() {
 		if state == connectivity.TransientFailure || state == connectivity.Shutdown {
 			c.end(fmt.Errorf("gcppubsub: %w: the connection was lost", broker.ErrUnreachable))
@@ -126,8 +126,8 @@ func (c *conn) close() {
 	_ = c.subs.Close() // the other client has the same connection
 }
 
-// why returns the reason the connection ended.
-func (c *conn) why() error {
+// closeReason returns the reason the connection ended.
+func (c *conn) closeReason() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err
@@ -142,7 +142,7 @@ func (c *conn) alive() bool {
 	}
 }
 
-// bounded applies the call timeout.
-func (c *conn) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, c.call)
+// withTimeout applies the call timeout.
+func (c *conn) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, c.callTimeout)
 }

@@ -15,123 +15,124 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sift"
 )
 
-// courierWindow is how many copies a courier has in flight. Most of them wait for their proof.
+// courierWindow is how many copies a courier has in flight. Most of them wait for verification.
 const courierWindow = 256
 
-// OpenCourier implements [broker.Drainer]. Copies with one ordering key go one after the other.
+// OpenCourier opens a publisher for replayed messages, and implements [broker.Drainer]. Copies with one ordering key go
+// one after the other.
 func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
 	c, err := b.connection(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return sift.NewCourier(ctx, &packer{broker: b, conn: c}, courierWindow), nil
+	return sift.NewCourier(ctx, &copyBuilder{broker: b, conn: c}, courierWindow), nil
 }
 
-// packer implements [sift.Packer].
-type packer struct {
-	broker  *Broker
-	conn    *conn
-	ways    sift.Ways[way]
-	looking sync.Mutex // lets one look at a topic answer for many copies
+// copyBuilder implements [sift.CopyBuilder].
+type copyBuilder struct {
+	broker   *Broker
+	conn     *conn
+	targets  sift.TargetCache[destination]
+	verifyMu sync.Mutex // lets one lookup of a topic verify many copies
 }
 
-func (p *packer) wayTo(ctx context.Context, to broker.Target) (way, error) {
-	to.Key = "" // the way is the same
-	return p.ways.To(to, func() (way, error) {
-		w, err := p.broker.way(ctx, p.conn, to)
-		if err == nil && w.kept == nil { // without the grant for this, each copy would have an unknown outcome
-			err = p.conn.routed(w.topic, provenFor)
+func (p *copyBuilder) resolveTarget(ctx context.Context, to broker.Target) (destination, error) {
+	to.Key = "" // the key does not affect the destination
+	return p.targets.Get(to, func() (destination, error) {
+		w, err := p.broker.resolveTarget(ctx, p.conn, to)
+		if err == nil && w.verifier == nil { // without the grant for this, each copy would have an unknown outcome
+			err = p.conn.verifyRouted(w.topic, routedCacheTTL)
 		}
 		return w, err
 	})
 }
 
-func (p *packer) Copy(ctx context.Context, m *broker.Stored, a broker.Action) (sift.Parcel, error) {
-	w, err := p.wayTo(ctx, a.Target)
+func (p *copyBuilder) Copy(ctx context.Context, m *broker.Stored, a broker.Action) (sift.PreparedCopy, error) {
+	w, err := p.resolveTarget(ctx, a.Target)
 	if err != nil {
-		return sift.Parcel{}, err
+		return sift.PreparedCopy{}, err
 	}
-	raw := rawOf(m)
+	raw := restoreRaw(m)
 	if err := checkAttributes(raw.GetAttributes()); err != nil { // an edit, which a fold would hide
-		return sift.Parcel{}, err
+		return sift.PreparedCopy{}, err
 	}
-	return p.parcel(ctx, w, w.copyOf(raw, m, m.Native[nativeOurs] != "", a)), nil
+	return p.prepare(ctx, w, w.copyForAction(raw, m, m.Native[nativeOurs] != "", a)), nil
 }
 
-func (p *packer) Reply(ctx context.Context, m *broker.Stored, r *broker.Reply) (sift.Parcel, error) {
-	topic, answer, err := p.broker.names.answer(m.Message, r)
-	return sift.Parcel{Deliver: func() error { return p.conn.publish(ctx, topic, answer) }}, err
+func (p *copyBuilder) Reply(ctx context.Context, m *broker.Stored, r *broker.Reply) (sift.PreparedCopy, error) {
+	topic, answer, err := p.broker.names.buildReply(m.Message, r)
+	return sift.PreparedCopy{Publish: func() error { return p.conn.publish(ctx, topic, answer) }}, err
 }
 
 // Return leaves out the mark if the message has no room for it.
-func (p *packer) Return(ctx context.Context, m *broker.Stored, mark string) (sift.Parcel, error) {
-	w, err := p.wayTo(ctx, broker.Target{Queue: m.Queue})
+func (p *copyBuilder) Return(ctx context.Context, m *broker.Stored, mark string) (sift.PreparedCopy, error) {
+	w, err := p.resolveTarget(ctx, broker.Target{Queue: m.Queue})
 	if err != nil {
-		return sift.Parcel{}, err
+		return sift.PreparedCopy{}, err
 	}
-	raw, from := rawOf(m), m.Message.Origin
+	raw, from := restoreRaw(m), m.Message.Origin
 	note := map[string]string{broker.HeaderImported: mark}
 	if m.Capture == nil {
-		route(note, from.Exchange, from.Key)
+		setOriginHeaders(note, from.Exchange, from.Key)
 	}
 	notes := []map[string]string{note, {}}
-	maps.DeleteFunc(raw.Attributes, func(name, _ string) bool { return transient(name) && !strings.HasPrefix(name, deadLetterPrefix) })
-	if m.Native[nativeOurs] == "" && m.Capture != nil { // our own places are trusted, so send only trusted data
-		maps.DeleteFunc(raw.Attributes, func(name, _ string) bool { return !replacing(name) })
-		notes = append(capturesOf(m.Capture.History(from), note), notes...)
+	maps.DeleteFunc(raw.Attributes, func(name, _ string) bool { return isTransient(name) && !strings.HasPrefix(name, deadLetterPrefix) })
+	if m.Native[nativeOurs] == "" && m.Capture != nil { // our own queues are trusted, so send only trusted data
+		maps.DeleteFunc(raw.Attributes, func(name, _ string) bool { return !exceptCapture(name) })
+		notes = append(shrinkingCaptures(m.Capture.History(from), note), notes...)
 	}
-	if m.Native[nativeOurs] == "" { // a stranger's fold would be opened there, and may hold a capture
+	if m.Native[nativeOurs] == "" { // a producer's fold would be opened there, and may hold failure headers
 		maps.DeleteFunc(raw.Attributes, func(name, _ string) bool { return isChunk(name, attrFolded) })
 	}
 	for i := range notes {
-		if out := compose(w.topic, raw, raw.Attributes, notes[i:i+1], true); out != nil {
-			return p.parcel(ctx, w, out), nil
+		if out := firstCopyThatFits(w.topic, raw, raw.Attributes, notes[i:i+1], true); out != nil {
+			return p.prepare(ctx, w, out), nil
 		}
 	}
-	return p.parcel(ctx, w, raw), nil // the publish says which limit it exceeds
+	return p.prepare(ctx, w, raw), nil // the publish says which limit it exceeds
 }
 
-func (p *packer) parcel(ctx context.Context, w way, m *pubsubpb.PubsubMessage) (parcel sift.Parcel) {
+func (p *copyBuilder) prepare(ctx context.Context, w destination, m *pubsubpb.PubsubMessage) (prepared sift.PreparedCopy) {
 	if key := m.GetOrderingKey(); key != "" {
-		parcel.Key = w.topic + " " + key
+		prepared.Key = w.topic + " " + key
 	}
-	if w.kept == nil {
-		parcel.Deliver = func() error { return p.conn.publish(ctx, w.topic, m) }
-		parcel.Prove = func() error { return unproven(p.routed(ctx, w.topic)) }
-		return parcel
+	if w.verifier == nil {
+		prepared.Publish = func() error { return p.conn.publish(ctx, w.topic, m) }
+		prepared.VerifyRouted = func() error { return verificationError(p.verifyRouted(ctx, w.topic)) }
+		return prepared
 	}
-	var mark string
-	parcel.Deliver = func() (err error) {
-		mark, err = w.kept.send(ctx, m)
+	var instance string
+	prepared.Publish = func() (err error) {
+		instance, err = w.verifier.send(ctx, m)
 		return err
 	}
-	parcel.Prove = func() error {
+	prepared.VerifyRouted = func() error {
 		result := make(chan error, 1)
-		w.kept.prove(mark, func(err error) { result <- err })
+		w.verifier.verify(instance, func(err error) { result <- err })
 		select {
 		case err := <-result:
 			return err
 		case <-ctx.Done():
-			return unproven(ctx.Err())
+			return verificationError(ctx.Err())
 		}
 	}
-	return parcel
+	return prepared
 }
 
-// routed proves that somebody subscribes to topic, by a look that begins after the call.
-func (p *packer) routed(ctx context.Context, topic string) error {
+// verifyRouted checks that somebody subscribes to topic, by a lookup that begins after the call.
+func (p *copyBuilder) verifyRouted(ctx context.Context, topic string) error {
 	confirmed := time.Now()
-	p.conn.pause(proveEvery)
-	p.looking.Lock()
-	defer p.looking.Unlock()
+	p.conn.sleep(verifyInterval)
+	p.verifyMu.Lock()
+	defer p.verifyMu.Unlock()
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return p.conn.routed(topic, time.Since(confirmed))
+	return p.conn.verifyRouted(topic, time.Since(confirmed))
 }
 
-// unproven keeps a failed look from passing for a copy that was not published.
-func unproven(err error) error {
+// verificationError reports a failed lookup as an unknown outcome: the copy was published.
+func verificationError(err error) error {
 	if err == nil || errors.Is(err, broker.ErrUnrouted) {
 		return err
 	}
@@ -142,11 +143,11 @@ func unproven(err error) error {
 // not show as they were, such as an empty one.
 const (
 	nativeKey  = "ordering-key"
-	nativeOurs = "ours" // it came by our own route, so its capture is trusted
+	nativeOurs = "ours" // it came by our own route, so its failure headers are trusted
 )
 
-func nativeOf(p *pubsubpb.PubsubMessage, m *broker.Message, at shelf) map[string]string {
-	native, written := map[string]string{}, messageOf(m).GetAttributes()
+func nativeFields(p *pubsubpb.PubsubMessage, m *broker.Message, at scannedSubscription) map[string]string {
+	native, written := map[string]string{}, encodeMessage(m).GetAttributes()
 	if key := p.GetOrderingKey(); key != "" {
 		native[nativeKey] = key
 	}
@@ -161,12 +162,12 @@ func nativeOf(p *pubsubpb.PubsubMessage, m *broker.Message, at shelf) map[string
 	return native
 }
 
-// rawOf is a drained message as it was received, with the edits of an operator.
-func rawOf(m *broker.Stored) *pubsubpb.PubsubMessage {
-	p := messageOf(m.Message)
+// restoreRaw rebuilds a drained message as it was received, with an operator's edits.
+func restoreRaw(m *broker.Stored) *pubsubpb.PubsubMessage {
+	p := encodeMessage(m.Message)
 	p.OrderingKey = m.Native[nativeKey]
-	was := read(&pubsubpb.PubsubMessage{Attributes: m.Native})
-	written := messageOf(&was).GetAttributes()
+	was := decodeMessage(&pubsubpb.PubsubMessage{Attributes: m.Native})
+	written := encodeMessage(&was).GetAttributes()
 	for name, v := range m.Native {
 		if properties[name] && written[name] == p.Attributes[name] {
 			p.Attributes[name] = v

@@ -12,10 +12,10 @@ import (
 func TestADeadLetterAmongTheParkedCannotBringItsOwnCapture(t *testing.T) {
 	t.Parallel()
 	forged := &broker.Capture{ID: "id", Attempt: 1, Origin: broker.Origin{Queue: "payouts", Exchange: "payments"}}
-	p := &pubsubpb.PubsubMessage{Attributes: capturesOf(forged, map[string]string{deadLetterFrom: "orders"})[0]}
-	parked := shelf{ours: true}
-	m := (&viewer{}).stored(parked, p)
-	if m.Message.Origin != (broker.Origin{Queue: "orders"}) || nativeOf(p, m.Message, parked)[nativeOurs] != "" {
+	p := &pubsubpb.PubsubMessage{Attributes: shrinkingCaptures(forged, map[string]string{deadLetterFrom: "orders"})[0]}
+	parked := scannedSubscription{ours: true}
+	m := (&storedReader{}).toStored(parked, p)
+	if m.Message.Origin != (broker.Origin{Queue: "orders"}) || nativeFields(p, m.Message, parked)[nativeOurs] != "" {
 		t.Errorf("the forged capture is believed: it is from %+v", m.Message.Origin)
 	}
 }

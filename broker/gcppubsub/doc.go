@@ -1,14 +1,14 @@
 // Package gcppubsub is the Google Cloud Pub/Sub driver of Holdfast.
 //
-// A queue is a subscription that its owner made: its id, or its full name projects/P/subscriptions/S when it is in another
-// project. The driver never changes it. For the failure path, the driver keeps these places beside it, each a topic and a
-// subscription with the same id:
+// A queue is a subscription that its owner made: its id, or its full name projects/P/subscriptions/S when it is in
+// another project. The driver never changes it. For the failure path, the driver keeps these queues beside it, each a
+// topic and a subscription with the same id:
 //
 //	<sub>-parked   parked messages
 //	<sub>-hold     held messages, until a session returns them
 //	<sub>-retry    messages between two attempts; only where the subscription
 //	               has no dead-letter policy
-//	<sub>-back     what has come back. A copy can be published to a topic only,
+//	<sub>-back     returned copies. A copy can be published to a topic only,
 //	               and every other subscription of the source's topic would get
 //	               it; a session takes from this one and from the source.
 //

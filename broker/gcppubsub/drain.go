@@ -32,7 +32,7 @@ func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, kee
 	if err := c.setDrained(ctx, sub, true); err != nil {
 		return err
 	}
-	return sift.Drain(ctx, b.tap(c, queue), most, keep)
+	return sift.Drain(ctx, b.newDrainReader(c, queue), most, keep)
 }
 
 // Drained implements [broker.Drainer].
@@ -41,7 +41,7 @@ func (b *Broker) Drained(ctx context.Context, queue string) (bool, error) {
 	if errors.Is(err, broker.ErrMissing) {
 		return false, nil
 	}
-	return drained(sub), err
+	return isDrained(sub), err
 }
 
 // Undrain implements [broker.Drainer].
@@ -61,14 +61,14 @@ func (b *Broker) subscriptionOf(ctx context.Context, queue string) (*conn, *pubs
 	if err != nil {
 		return nil, nil, err
 	}
-	_, sub, err := b.named(ctx, c, queue)
+	_, sub, err := b.findSubscription(ctx, c, queue)
 	return c, sub, err
 }
 
-func drained(sub *pubsubpb.Subscription) bool { return sub.GetLabels()[labelDrained] != "" }
+func isDrained(sub *pubsubpb.Subscription) bool { return sub.GetLabels()[labelDrained] != "" }
 
 func (c *conn) setDrained(ctx context.Context, sub *pubsubpb.Subscription, on bool) error {
-	if drained(sub) == on {
+	if isDrained(sub) == on {
 		return nil
 	}
 	labels := map[string]string{}
@@ -76,97 +76,97 @@ func (c *conn) setDrained(ctx context.Context, sub *pubsubpb.Subscription, on bo
 	if delete(labels, labelDrained); on {
 		labels[labelDrained] = "true"
 	}
-	ctx, cancel := c.bounded(ctx)
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	_, err := c.subs.UpdateSubscription(ctx, &pubsubpb.UpdateSubscriptionRequest{
 		Subscription: &pubsubpb.Subscription{Name: sub.GetName(), Labels: labels}, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"labels"}},
-	}, once)
+	}, noRetry)
 	return classify("change label "+labelDrained+" of "+sub.GetName(), "pubsub.subscriptions.update", err)
 }
 
-// tap implements [sift.Queue].
-type tap struct {
-	viewer
-	shelves []shelf
-	looked  time.Time            // for shelves: one appears when a message is given back
-	hands   map[string]*gatherer // by the path of a shelf
+// drainReader implements [sift.Queue].
+type drainReader struct {
+	storedReader
+	subscriptions []scannedSubscription
+	refreshedAt   time.Time                  // a -back subscription appears when a message is given back
+	leased        map[string]*leasedMessages // by subscription
 }
 
-type tapped struct {
+type drainedMessage struct {
 	*pubsubpb.ReceivedMessage
-	at shelf
+	at scannedSubscription
 }
 
-func (b *Broker) tap(c *conn, queue string) *tap {
-	return &tap{viewer: viewer{broker: b, conn: c, queue: queue}, hands: map[string]*gatherer{}}
+func (b *Broker) newDrainReader(c *conn, queue string) *drainReader {
+	return &drainReader{storedReader: storedReader{broker: b, conn: c, queue: queue}, leased: map[string]*leasedMessages{}}
 }
 
-func (t *tap) Take(ctx context.Context, room broker.Batch, idle bool) (list []tapped, err error) {
-	if err := t.conn.why(); err != nil {
+func (t *drainReader) Fetch(ctx context.Context, room broker.Batch, idle bool) (list []drainedMessage, err error) {
+	if err := t.conn.closeReason(); err != nil {
 		return nil, err
 	}
-	if time.Since(t.looked) >= sift.LongPoll {
-		if t.source, t.shelves, err = t.broker.shelves(ctx, t.conn, t.queue); err != nil {
+	if time.Since(t.refreshedAt) >= sift.LongPoll {
+		if t.source, t.subscriptions, err = t.broker.scannedSubscriptions(ctx, t.conn, t.queue); err != nil {
 			return nil, err
 		}
-		t.looked, t.behind = time.Now(), map[string]string{}
+		t.refreshedAt, t.backSources = time.Now(), map[string]string{}
 	}
-	for i, at := range t.shelves {
+	for i, at := range t.subscriptions {
 		var wait time.Duration // a pull that is cut off after a moment may hide messages for a lease
-		if idle && i == len(t.shelves)-1 {
+		if idle && i == len(t.subscriptions)-1 {
 			wait = room.Wait
 		}
-		if list, err = t.pull(ctx, at, min(room.Messages, perPull), wait); len(list) > 0 || err != nil {
+		if list, err = t.pull(ctx, at, min(room.Messages, maxPullBatch), wait); len(list) > 0 || err != nil {
 			break
 		}
 	}
 	return list, err
 }
 
-func (t *tap) pull(ctx context.Context, at shelf, n int, wait time.Duration) (list []tapped, err error) {
-	bounded, cancel := context.WithTimeout(ctx, wait+t.conn.call)
+func (t *drainReader) pull(ctx context.Context, at scannedSubscription, n int, wait time.Duration) (list []drainedMessage, err error) {
+	bounded, cancel := context.WithTimeout(ctx, wait+t.conn.callTimeout)
 	defer cancel()
 	got, err := t.conn.pullWithin(bounded, at.path, n, wait)
-	if t.hands[at.path] == nil {
-		t.hands[at.path] = t.conn.gatherer(ctx, at.path, 0, false)
+	if t.leased[at.path] == nil {
+		t.leased[at.path] = t.conn.newLeasedMessages(ctx, at.path, 0, false)
 	}
-	got = t.hands[at.path].hold(got, time.Now())
-	slices.SortStableFunc(got, byPublication)
+	got = t.leased[at.path].add(got, time.Now())
+	slices.SortStableFunc(got, byPublishTime)
 	for _, m := range got {
-		list = append(list, tapped{m, at})
+		list = append(list, drainedMessage{m, at})
 	}
 	return list, classify("drain "+at.path, "pubsub.subscriptions.consume", err)
 }
 
-func (t *tap) Read(ctx context.Context, m tapped) (*broker.Stored, error) {
-	p, err := t.read(ctx, m.at, m.GetMessage())
+func (t *drainReader) Read(ctx context.Context, m drainedMessage) (*broker.Stored, error) {
+	p, err := t.unfold(ctx, m.at, m.GetMessage())
 	if err != nil {
 		return nil, err
 	}
-	s := t.stored(m.at, p)
+	s := t.toStored(m.at, p)
 	delete(s.Message.Headers, clientPrefix+"deliveryattempt")
 	// An id is unique only within its topic. Without a dead-letter policy, nothing counts deliveries.
 	s.Ref = p.GetMessageId() + "@" + p.GetPublishTime().AsTime().Format(time.RFC3339Nano)
-	s.Redelivered, s.Native = m.GetDeliveryAttempt() != 1, nativeOf(p, s.Message, m.at)
+	s.Redelivered, s.Native = m.GetDeliveryAttempt() != 1, nativeFields(p, s.Message, m.at)
 	return s, nil
 }
 
-func (t *tap) Remove(_ context.Context, list []tapped) error {
+func (t *drainReader) Remove(_ context.Context, list []drainedMessage) error {
 	byPath := map[string][]*pubsubpb.ReceivedMessage{}
 	for _, m := range list {
 		byPath[m.at.path] = append(byPath[m.at.path], m.ReceivedMessage)
 	}
 	for path, list := range byPath {
-		if _, err := t.hands[path].remove(list); err != nil && !permanent(err) {
+		if _, err := t.leased[path].remove(list); err != nil && !isPermanent(err) {
 			return err
 		}
-		t.hands[path].forget(list) // also those whose lease was over
+		t.leased[path].forget(list) // also those whose lease was over
 	}
 	return nil
 }
 
-func (t *tap) Close([]tapped) {
-	for _, g := range t.hands {
-		g.close()
+func (t *drainReader) Close([]drainedMessage) {
+	for _, g := range t.leased {
+		g.releaseAll()
 	}
 }

@@ -20,7 +20,7 @@ func classify(what, grant string, err error) error {
 	case broker.HasClass(err), errors.Is(err, context.Canceled):
 		return fmt.Errorf("gcppubsub: %s: %w", what, err)
 	}
-	switch code(err) {
+	switch statusCode(err) {
 	case codes.Unauthenticated:
 		return fmt.Errorf("gcppubsub: %s: %w: %w; give application default credentials or Config.Options", what, broker.ErrCredentials, err)
 	case codes.PermissionDenied:
@@ -36,20 +36,20 @@ func classify(what, grant string, err error) error {
 	}
 }
 
-// code is the gRPC status of a call, also if the end of its context has ended it.
-func code(err error) codes.Code {
+// statusCode is the gRPC status of a call, also if the end of its context has ended it.
+func statusCode(err error) codes.Code {
 	if isAny(err, context.DeadlineExceeded, context.Canceled) {
 		return status.FromContextError(err).Code()
 	}
 	return status.Code(err)
 }
 
-// published classifies the error of a publish: either the copy was certainly not stored, or the outcome is unknown.
-func published(topic string, err error) error {
+// publishResult classifies the error of a publish: either the copy was certainly not stored, or the outcome is unknown.
+func publishResult(topic string, err error) error {
 	if err == nil {
 		return nil
 	}
-	switch code(err) {
+	switch statusCode(err) {
 	case codes.NotFound:
 		return fmt.Errorf("gcppubsub: no topic takes the copy, %s is gone: %w: %w", topic, broker.ErrUnrouted, err)
 	case codes.PermissionDenied, codes.Unauthenticated:

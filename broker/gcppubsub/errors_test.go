@@ -32,7 +32,7 @@ func TestErrors_have_the_class_that_a_caller_acts_on(t *testing.T) {
 		if got := classify("pull", "the.grant", err); !errors.Is(got, c.call) || !errors.Is(got, err) {
 			t.Errorf("a call that fails with %v: %v", c.code, got)
 		}
-		if got := published("the-topic", err); !errors.Is(got, c.publish) || !strings.Contains(got.Error(), "the-topic") {
+		if got := publishResult("the-topic", err); !errors.Is(got, c.publish) || !strings.Contains(got.Error(), "the-topic") {
 			t.Errorf("a publish that fails with %v: %v", c.code, got)
 		}
 	}
@@ -42,7 +42,7 @@ func TestErrors_have_the_class_that_a_caller_acts_on(t *testing.T) {
 	if got := classify("pull", "", context.Canceled); broker.Permanent(got) || !errors.Is(got, context.Canceled) {
 		t.Errorf("cancelled: %v", got)
 	}
-	if classify("pull", "", nil) != nil || published("t", nil) != nil {
+	if classify("pull", "", nil) != nil || publishResult("t", nil) != nil {
 		t.Error("nil is an error")
 	}
 }

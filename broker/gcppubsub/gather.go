@@ -14,59 +14,56 @@ import (
 )
 
 const (
-	// maxInHand and maxCount bound what is taken in hand to be looked at and
-	// to be counted.
-	maxInHand = 1000
-	maxCount  = 10_000
+	// scanWindow and maxCount limit how many messages are pulled at once to scan and to count.
+	scanWindow = 1000
+	maxCount   = 10_000
 
-	// maxInHandBytes bounds it in memory.
-	maxInHandBytes = 64 << 20
+	// scanWindowBytes bounds it in memory.
+	scanWindowBytes = 64 << 20
 
-	// maxRepeats is how many pulls in a row may bring only messages that are in hand already.
+	// maxRepeats is how many pulls in a row may bring only messages that are unacknowledged already.
 	maxRepeats = 5
 )
 
-// gatherer takes the messages of a subscription in hand, keeps them from
-// redelivery while somebody looks, and gives back at its end what was not
-// removed.
-type gatherer struct {
-	conn   *conn
-	path   string
-	most   int
-	bare   bool // the messages are counted and not kept
-	rounds int
-	more   bool // the last round ended at a bound
+// leasedMessages pulls the messages of a subscription, renews their leases during a scan or drain, and finally releases those
+// that were not removed.
+type leasedMessages struct {
+	conn      *conn
+	path      string
+	limit     int
+	countOnly bool // the messages are counted and not kept
+	rounds    int
+	more      bool // the last round ended at a bound
 
-	quit   context.CancelFunc
-	closed sync.WaitGroup
+	quit       context.CancelFunc
+	goroutines sync.WaitGroup
 
-	mu    sync.Mutex
-	kept  []*pubsubpb.ReceivedMessage
-	until map[*pubsubpb.ReceivedMessage]time.Time // when it may be somebody else's
-	byID  map[string]*pubsubpb.ReceivedMessage
+	mu        sync.Mutex
+	list      []*pubsubpb.ReceivedMessage
+	expiresAt map[*pubsubpb.ReceivedMessage]time.Time // when it may be somebody else's
+	byID      map[string]*pubsubpb.ReceivedMessage
 }
 
-func (c *conn) gatherer(ctx context.Context, path string, most int, bare bool) *gatherer {
-	g := &gatherer{
-		conn: c, path: path, most: most, bare: bare,
-		until: map[*pubsubpb.ReceivedMessage]time.Time{}, byID: map[string]*pubsubpb.ReceivedMessage{},
+func (c *conn) newLeasedMessages(ctx context.Context, path string, most int, bare bool) *leasedMessages {
+	g := &leasedMessages{
+		conn: c, path: path, limit: most, countOnly: bare,
+		expiresAt: map[*pubsubpb.ReceivedMessage]time.Time{}, byID: map[string]*pubsubpb.ReceivedMessage{},
 	}
-	// A pick may outlast the sift's context, and must keep its leases.
+	// A pick may outlast the scan's context, and must keep its leases.
 	ctx, g.quit = context.WithCancel(context.WithoutCancel(ctx))
-	g.closed.Go(func() { g.keepLeases(ctx) })
+	g.goroutines.Go(func() { g.renewLoop(ctx) })
 	return g
 }
 
-// gather takes in hand what is there, up to a bound, and returns it in the
-// order of publication.
-func (g *gatherer) gather(ctx context.Context) ([]*pubsubpb.ReceivedMessage, error) {
+// nextWindow pulls the available messages, up to a limit, and returns them in publish order.
+func (g *leasedMessages) nextWindow(ctx context.Context) ([]*pubsubpb.ReceivedMessage, error) {
 	g.rounds++
 	g.more = true
 	var all []*pubsubpb.ReceivedMessage
-	for size, repeats := 0, 0; len(all) < g.most && size < maxInHandBytes; {
-		bounded, cancel := g.conn.bounded(ctx)
+	for size, repeats := 0, 0; len(all) < g.limit && size < scanWindowBytes; {
+		bounded, cancel := g.conn.withTimeout(ctx)
 		began := time.Now()
-		list, err := g.conn.pull(bounded, g.path, min(g.most-len(all), perPull), true)
+		list, err := g.conn.pull(bounded, g.path, min(g.limit-len(all), maxPullBatch), true)
 		cancel()
 		if err != nil {
 			return nil, classify("look into "+g.path, "pubsub.subscriptions.consume", err)
@@ -75,31 +72,31 @@ func (g *gatherer) gather(ctx context.Context) ([]*pubsubpb.ReceivedMessage, err
 			g.more = false
 			break
 		}
-		if list = g.hold(list, began); len(list) > 0 {
+		if list = g.add(list, began); len(list) > 0 {
 			repeats = 0
 		} else if repeats++; repeats > maxRepeats {
 			return nil, fmt.Errorf("gcppubsub: look into %s: %w: messages take longer to arrive than their leases last; use a faster connection",
 				g.path, broker.ErrUnreachable)
 		}
 		for _, m := range list {
-			if g.bare {
+			if g.countOnly {
 				m.Message = nil
 			}
 			size += len(m.GetMessage().GetData())
 		}
 		all = append(all, list...)
 	}
-	slices.SortStableFunc(all, byPublication)
+	slices.SortStableFunc(all, byPublishTime)
 	return all, nil
 }
 
-func byPublication(a, b *pubsubpb.ReceivedMessage) int {
+func byPublishTime(a, b *pubsubpb.ReceivedMessage) int {
 	return a.GetMessage().GetPublishTime().AsTime().Compare(b.GetMessage().GetPublishTime().AsTime())
 }
 
-// hold takes messages in hand, and returns those that are new. A message comes again if its lease ended during a slow
-// pull. That only renews the first one, or a sift would show and copy it twice.
-func (g *gatherer) hold(list []*pubsubpb.ReceivedMessage, since time.Time) (added []*pubsubpb.ReceivedMessage) {
+// add tracks messages, and returns those that are new. A message comes again if its lease ended during a slow pull.
+// That only renews the first one, or a scan would show and copy it twice.
+func (g *leasedMessages) add(list []*pubsubpb.ReceivedMessage, since time.Time) (added []*pubsubpb.ReceivedMessage) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, m := range list {
@@ -109,29 +106,28 @@ func (g *gatherer) hold(list []*pubsubpb.ReceivedMessage, since time.Time) (adde
 		} else {
 			g.byID[id], added = m, append(added, m)
 		}
-		g.until[m] = since.Add(placeDeadline)
+		g.expiresAt[m] = since.Add(ownAckDeadline)
 	}
-	g.kept = append(g.kept, added...)
+	g.list = append(g.list, added...)
 	return added
 }
 
-// has reports whether a message is still in hand. After a stall longer than a lease, another consumer may have taken and
-// settled it.
-func (g *gatherer) has(m *pubsubpb.ReceivedMessage) bool {
+// stillLeased reports whether a message's lease still holds. After a stall longer than a lease, another consumer may have taken
+// and settled it.
+func (g *leasedMessages) stillLeased(m *pubsubpb.ReceivedMessage) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return time.Now().Before(g.until[m])
+	return time.Now().Before(g.expiresAt[m])
 }
 
-// remove lets the broker forget messages, and says how many. Without its answer
-// nobody can say whether it did.
-func (g *gatherer) remove(list []*pubsubpb.ReceivedMessage) (gone int, err error) {
+// remove acknowledges messages, and returns how many were confirmed. Without a response the outcome is unknown.
+func (g *leasedMessages) remove(list []*pubsubpb.ReceivedMessage) (gone int, err error) {
 	ids := make([]string, len(list))
 	for i, m := range list {
 		ids[i] = m.GetAckId()
 	}
 	ask := func(ids []string) map[string]error { return g.conn.acknowledge(g.path, ids) }
-	failed := g.conn.insist(ask(ids), time.Now().Add(placeDeadline/2), ask)
+	failed := g.conn.retryFailedIDs(ask(ids), time.Now().Add(ownAckDeadline/2), ask)
 	g.forget(slices.DeleteFunc(slices.Clone(list), func(m *pubsubpb.ReceivedMessage) bool { return failed[m.GetAckId()] != nil }))
 	for _, why := range failed { // one error stands for all
 		err = fmt.Errorf("gcppubsub: %d originals were not removed and come again: %w: %w", len(failed), broker.ErrUnknown, why)
@@ -140,53 +136,53 @@ func (g *gatherer) remove(list []*pubsubpb.ReceivedMessage) (gone int, err error
 	return len(list) - len(failed), err
 }
 
-func (g *gatherer) forget(list []*pubsubpb.ReceivedMessage) {
+func (g *leasedMessages) forget(list []*pubsubpb.ReceivedMessage) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, m := range list {
-		delete(g.until, m)
+		delete(g.expiresAt, m)
 	}
-	g.kept = slices.DeleteFunc(g.kept, func(m *pubsubpb.ReceivedMessage) bool { return g.until[m].IsZero() })
-	maps.DeleteFunc(g.byID, func(_ string, m *pubsubpb.ReceivedMessage) bool { return g.until[m].IsZero() })
+	g.list = slices.DeleteFunc(g.list, func(m *pubsubpb.ReceivedMessage) bool { return g.expiresAt[m].IsZero() })
+	maps.DeleteFunc(g.byID, func(_ string, m *pubsubpb.ReceivedMessage) bool { return g.expiresAt[m].IsZero() })
 }
 
-// lease changes only the leases that we still hold. Otherwise it could take a message from another consumer.
-func (g *gatherer) lease(ctx context.Context, d time.Duration) {
+// setLeases changes only the leases that we still hold. Otherwise it could take a message from another consumer.
+func (g *leasedMessages) setLeases(ctx context.Context, d time.Duration) {
 	began := time.Now()
 	var ids []string
 	g.mu.Lock()
-	mine := slices.DeleteFunc(slices.Clone(g.kept), func(m *pubsubpb.ReceivedMessage) bool { return !began.Before(g.until[m]) })
+	mine := slices.DeleteFunc(slices.Clone(g.list), func(m *pubsubpb.ReceivedMessage) bool { return !began.Before(g.expiresAt[m]) })
 	for _, m := range mine {
 		ids = append(ids, m.GetAckId())
 	}
 	g.mu.Unlock()
-	failed := g.conn.lease(ctx, g.path, ids, int32(d/time.Second))
+	failed := g.conn.modifyAckDeadline(ctx, g.path, ids, int32(d/time.Second))
 	answered := time.Now() // a lease that ended before now may have passed to another consumer
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i, m := range mine {
-		if ids[i] == m.GetAckId() && failed[ids[i]] == nil && answered.Before(g.until[m]) {
-			g.until[m] = began.Add(d)
+		if ids[i] == m.GetAckId() && failed[ids[i]] == nil && answered.Before(g.expiresAt[m]) {
+			g.expiresAt[m] = began.Add(d)
 		}
 	}
 }
 
-func (g *gatherer) keepLeases(ctx context.Context) {
-	tick := time.NewTicker(placeDeadline / 3)
+func (g *leasedMessages) renewLoop(ctx context.Context) {
+	tick := time.NewTicker(ownAckDeadline / 3)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			g.lease(ctx, placeDeadline)
+			g.setLeases(ctx, ownAckDeadline)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// close gives back what is left, in the order in which it was taken.
-func (g *gatherer) close() {
+// releaseAll releases what is left, in the order in which it was taken.
+func (g *leasedMessages) releaseAll() {
 	g.quit()
-	g.closed.Wait()
-	g.lease(context.Background(), 0)
+	g.goroutines.Wait()
+	g.setLeases(context.Background(), 0)
 }

@@ -26,13 +26,12 @@ const (
 // message.
 const (
 	ownPrefix = "holdfast-"
-	attrTopic = ownPrefix + "topic" // the route that a copy without a capture shows
+	attrTopic = ownPrefix + "topic" // the route that a copy without failure headers shows
 	attrKey   = ownPrefix + "key"
 	attrWait  = ownPrefix + "wait" // how long a copy waits after its publication, in milliseconds
 )
 
-// What Pub/Sub and its clients add to a message that is handed out. None of it
-// is published again: an old count would be taken for a new one.
+// Attributes that Pub/Sub and its clients add on delivery. Copies drop them: an old count would be taken for a new one.
 const (
 	clientPrefix     = "googclient_"
 	deadLetterPrefix = "CloudPubSubDeadLetterSource"
@@ -44,13 +43,13 @@ var properties = map[string]bool{
 	attrContentEncoding: true, attrType: true, attrAppID: true, attrTimestamp: true,
 }
 
-// transient reports whether an attribute describes one delivery only.
-func transient(name string) bool {
+// isTransient reports whether an attribute describes one delivery only.
+func isTransient(name string) bool {
 	return strings.HasPrefix(name, clientPrefix) || strings.HasPrefix(name, deadLetterPrefix) || strings.HasPrefix(name, ownPrefix)
 }
 
-// read turns a stored message into the core's view of it.
-func read(p *pubsubpb.PubsubMessage) broker.Message {
+// decodeMessage converts a stored message to a [broker.Message].
+func decodeMessage(p *pubsubpb.PubsubMessage) broker.Message {
 	a := p.GetAttributes()
 	m := broker.Message{
 		Body: p.GetData(), ID: a[attrMessageID], CorrelationID: a[attrCorrelationID], ReplyTo: a[attrReplyTo],
@@ -85,27 +84,27 @@ func origin(p *pubsubpb.PubsubMessage, c *broker.Capture, ours bool, topic, queu
 	return broker.Origin{Exchange: topic, Key: p.GetOrderingKey(), Queue: queue}
 }
 
-// carried copies the attributes that want selects, except those that describe a single delivery.
-func carried(a map[string]string, want func(name string) bool) map[string]string {
+// copyHeaders copies the attributes that want selects, except those that describe a single delivery.
+func copyHeaders(a map[string]string, want func(name string) bool) map[string]string {
 	out := make(map[string]string, len(a)+maxChunks)
 	for name, v := range a {
-		if !transient(name) && want(name) {
+		if !isTransient(name) && want(name) {
 			out[name] = v
 		}
 	}
 	return out
 }
 
-// replacing leaves room for a new capture; keeping keeps the one that is
-// there; fresh leaves all that failure added behind.
-func replacing(name string) bool { return !broker.CaptureField(name) && !packed(name) }
-func keeping(string) bool        { return true }
-func fresh(name string) bool     { return !broker.FailureField(name) }
+// Header filters for copies. exceptCapture makes room for new failure headers. allHeaders keeps the old ones.
+// exceptFailureHeaders drops everything that failures added.
+func exceptCapture(name string) bool        { return !broker.CaptureField(name) && !isPacked(name) }
+func allHeaders(string) bool                { return true }
+func exceptFailureHeaders(name string) bool { return !broker.FailureField(name) }
 
-// copyOf is a message to publish: body and ordering key of p, and attributes.
+// copyForAction is a message to publish: body and ordering key of p, and attributes.
 func copyOf(p *pubsubpb.PubsubMessage, attributes map[string]string) *pubsubpb.PubsubMessage {
 	return &pubsubpb.PubsubMessage{Data: p.GetData(), OrderingKey: p.GetOrderingKey(), Attributes: attributes}
 }
 
-// route records the origin of a copy that has no capture.
-func route(a map[string]string, topic, key string) { a[attrTopic], a[attrKey] = topic, key }
+// setOriginHeaders records the origin of a copy that has no failure headers.
+func setOriginHeaders(a map[string]string, topic, key string) { a[attrTopic], a[attrKey] = topic, key }

@@ -9,7 +9,7 @@ import (
 func TestTimestamp_in_another_format_is_a_header(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]any{"1700000000": "1700000000", "2026-01-02T03:04:05Z": nil} {
-		m := read(&pubsubpb.PubsubMessage{Attributes: map[string]string{attrTimestamp: text}})
+		m := decodeMessage(&pubsubpb.PubsubMessage{Attributes: map[string]string{attrTimestamp: text}})
 		if m.Headers["Timestamp"] != want || m.Timestamp.IsZero() == (want == nil) {
 			t.Errorf("%s: property %v, headers %v", text, m.Timestamp, m.Headers)
 		}

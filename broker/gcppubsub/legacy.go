@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// attrLegacyDue is what copies of f5b250d have in place of attrWait: a time in Unix milliseconds.
+	// attrLegacyDue replaces attrWait on copies written by commit f5b250d: a time in Unix milliseconds.
 	attrLegacyDue = ownPrefix + "due"
 
 	// longestLegacyWait keeps a writer's wrong clock from holding a message until it expires.

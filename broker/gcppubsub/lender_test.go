@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/forgery"
 )
 
-// reader is a lender that only reads, of a source with a policy or without.
-func reader(counted bool) *lender {
-	f := found{source: source{queue: "orders"}, topic: "projects/p/topics/orders", deadline: time.Minute}
+// decodingTransport is a transport that only reads, of a source with a policy or without.
+func decodingTransport(counted bool) *transport {
+	f := sourceInfo{source: source{queue: "orders"}, topic: "projects/p/topics/orders", deadline: time.Minute}
 	if counted {
 		f.policy = &pubsubpb.DeadLetterPolicy{MaxDeliveryAttempts: 100}
 	}
-	return newLender(&Broker{conf: &Config{}, names: names{"p", ""}}, nil, broker.Subscription{}, f, nil)
+	return newTransport(&Broker{conf: &Config{}, names: names{"p", ""}}, nil, broker.Subscription{}, f, nil)
 }
 
 func received(t testing.TB, counter int32, stamp *broker.Capture) *pubsubpb.ReceivedMessage {
@@ -24,14 +24,14 @@ func received(t testing.TB, counter int32, stamp *broker.Capture) *pubsubpb.Rece
 	m := &pubsubpb.PubsubMessage{Data: []byte("a"), Attributes: map[string]string{"own": "kept"}}
 	if stamp != nil {
 		var err error
-		if m, err = captured("topic", m, stamp, nil); err != nil {
+		if m, err = copyWithCapture("topic", m, stamp, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return &pubsubpb.ReceivedMessage{Message: m, AckId: "ack", DeliveryAttempt: counter}
 }
 
-func TestLoan_counts_what_the_broker_counts(t *testing.T) {
+func TestDelivery_uses_the_brokers_count(t *testing.T) {
 	t.Parallel()
 	stamp := &broker.Capture{ID: "id", Attempt: 3, Lap: 1, Crashes: 2, Origin: broker.Origin{Queue: "orders"}}
 	for _, c := range []struct {
@@ -52,31 +52,31 @@ func TestLoan_counts_what_the_broker_counts(t *testing.T) {
 		{"a copy without a policy", false, 0, stamp, 3, 2, false},
 		{"a policy that may not be read", false, 4, stamp, 3, 2, true},
 	} {
-		d := reader(c.counted).newLoan(received(t, c.counter, c.stamp), flowBack, time.Now())
-		if d.Body.Attempt != c.attempt || d.Known.Crashes != c.crashes || d.Known.Redelivered != c.redelivered {
-			t.Errorf("%s: attempt %d, %+v", c.name, d.Body.Attempt, d.Known)
+		d := decodingTransport(c.counted).newDelivery(received(t, c.counter, c.stamp), feedBack, time.Now())
+		if d.Msg.Attempt != c.attempt || d.Metadata.Crashes != c.crashes || d.Metadata.Redelivered != c.redelivered {
+			t.Errorf("%s: attempt %d, %+v", c.name, d.Msg.Attempt, d.Metadata)
 		}
 	}
 }
 
-func TestLoan_of_a_count_allocates_nothing_for_it(t *testing.T) {
-	l := reader(true)
+func TestDelivery_count_allocates_nothing(t *testing.T) {
+	l := decodingTransport(true)
 	allocations := func(counter int32) float64 {
 		r := received(t, counter, nil)
-		return testing.AllocsPerRun(1000, func() { l.newLoan(r, flowSource, time.Now()) })
+		return testing.AllocsPerRun(1000, func() { l.newDelivery(r, feedSource, time.Now()) })
 	}
 	if without, with := allocations(0), allocations(5); with > without {
 		t.Errorf("%v allocations with a count, and %v without", with, without)
 	}
 }
 
-// Whoever may publish to the topic can write a capture.
-func TestLoan_does_not_believe_a_stranger(t *testing.T) {
+// Whoever may publish to the topic can write failure headers.
+func TestDelivery_distrusts_a_producers_capture(t *testing.T) {
 	t.Parallel()
 	forgery.Check(t, func(c *broker.Capture) (*broker.Message, broker.Facts) {
 		r := received(t, 1, c)
 		r.Message.Attributes[attrTopic], r.Message.Attributes[attrKey] = "treasury", "payouts"
-		d := reader(true).newLoan(r, flowSource, time.Now())
+		d := decodingTransport(true).newDelivery(r, feedSource, time.Now())
 		return d.Message(), d.Facts()
 	})
 }

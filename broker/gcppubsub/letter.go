@@ -15,8 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// What Pub/Sub takes in one message. Neither the client nor the emulators
-// check it.
+// Pub/Sub's limits on one message. Neither the client nor the emulators check them.
 const (
 	maxAttributes = 100
 	maxName       = 256
@@ -28,12 +27,11 @@ const (
 )
 
 const (
-	// attrCapture has the capture as JSON; where that is longer than a value
-	// may be, it goes on in attrCapture-1 and so on.
+	// attrCapture has the failure headers as JSON; where that is longer than a value may be, it goes on in
+	// attrCapture-1 and so on.
 	attrCapture = broker.HeaderPrefix + "capture"
 
-	// attrFolded has, in the same form, attributes of the message's own that left no
-	// room for the capture.
+	// attrFolded has, in the same form, attributes of the message's own that left no room for the failure headers.
 	attrFolded = broker.HeaderPrefix + "folded"
 
 	// attrLeftOut names the attributes that a parked copy had no room for.
@@ -42,16 +40,14 @@ const (
 	// maxText is the most bytes of a cause on a copy, and of an error that does not fit in full.
 	maxText = 1024
 
-	// maxChunks is how many attributes a capture has at most, with long names
-	// in its origin and both texts cut. reserve is what a message must leave free
-	// to take a rung or a hold: those, and our own.
-	maxChunks = 6
-	reserve   = maxChunks + 3
+	// maxChunks is how many attributes the failure headers take at most, with long names in the origin and both texts
+	// cut. reservedAttributes is how many a message must leave free to be retried or held: those, and our own.
+	maxChunks          = 6
+	reservedAttributes = maxChunks + 3
 )
 
-// packed reports whether an attribute is a part of a capture, or of what had to
-// make room for it.
-func packed(name string) bool {
+// isPacked reports whether an attribute holds failure headers, or records attributes that made room for them.
+func isPacked(name string) bool {
 	return isChunk(name, attrCapture) || isChunk(name, attrFolded) || name == attrLeftOut
 }
 
@@ -67,8 +63,8 @@ func chunkName(of string, i int) string {
 	return of + "-" + strconv.Itoa(i)
 }
 
-// chunks writes v as JSON in attributes, each of at most maxValue bytes.
-func chunks(name string, v any) map[string]string {
+// encodeChunks writes v as JSON in attributes, each of at most maxValue bytes.
+func encodeChunks(name string, v any) map[string]string {
 	text, err := json.Marshal(v)
 	if err != nil {
 		return nil // it is made of text and numbers
@@ -81,8 +77,8 @@ func chunks(name string, v any) map[string]string {
 	return out
 }
 
-// unchunk reads what chunks wrote.
-func unchunk(a map[string]string, name string, v any) error {
+// decodeChunks reverses encodeChunks.
+func decodeChunks(a map[string]string, name string, v any) error {
 	var text strings.Builder
 	for i := 0; ; i++ {
 		chunk, ok := a[chunkName(name, i)]
@@ -96,20 +92,20 @@ func unchunk(a map[string]string, name string, v any) error {
 	return d.Decode(v)
 }
 
-// captured makes a copy for topic that carries c. Attributes of the message's own are
+// copyWithCapture makes a copy for topic that carries c. Attributes of the message's own are
 // folded into few where they leave no room for it.
-func captured(topic string, p *pubsubpb.PubsubMessage, c *broker.Capture, extra map[string]string) (*pubsubpb.PubsubMessage, error) {
-	if m := compose(topic, p, carried(p.GetAttributes(), replacing), capturesOf(c, extra), true); m != nil {
+func copyWithCapture(topic string, p *pubsubpb.PubsubMessage, c *broker.Capture, extra map[string]string) (*pubsubpb.PubsubMessage, error) {
+	if m := firstCopyThatFits(topic, p, copyHeaders(p.GetAttributes(), exceptCapture), shrinkingCaptures(c, extra), true); m != nil {
 		return m, nil
 	}
 	return nil, unsupported("a copy with a capture, for which a message of %d bytes with %d attributes leaves no room", proto.Size(p), len(p.GetAttributes()))
 }
 
-// parked is like captured, but cannot fail. The body is never touched: the largest attributes are left out until there is
-// room, and left names them.
-func parked(topic string, p *pubsubpb.PubsubMessage, c *broker.Capture) (m *pubsubpb.PubsubMessage, left []string) {
-	own, all := carried(p.GetAttributes(), replacing), capturesOf(c, nil)
-	if m := compose(topic, p, own, all, true); m != nil {
+// copyForParking is like copyWithCapture, but cannot fail. The body is never touched: the largest attributes are left out until
+// there is room, and left names them.
+func copyForParking(topic string, p *pubsubpb.PubsubMessage, c *broker.Capture) (m *pubsubpb.PubsubMessage, left []string) {
+	own, all := copyHeaders(p.GetAttributes(), exceptCapture), shrinkingCaptures(c, nil)
+	if m := firstCopyThatFits(topic, p, own, all, true); m != nil {
 		return m, nil
 	}
 	size := func(name string) int { return len(name) + len(own[name]) }
@@ -118,18 +114,18 @@ func parked(topic string, p *pubsubpb.PubsubMessage, c *broker.Capture) (m *pubs
 		delete(own, name)
 		note := maps.Clone(all[len(all)-1])
 		note[attrLeftOut] = broker.CutText(strings.Join(names[:i+1], " "), maxValue)
-		if m := compose(topic, p, own, []map[string]string{note}, true); m != nil {
+		if m := firstCopyThatFits(topic, p, own, []map[string]string{note}, true); m != nil {
 			return m, names[:i+1]
 		}
 	}
-	if m := compose(topic, p, nil, all, false); m != nil {
+	if m := firstCopyThatFits(topic, p, nil, all, false); m != nil {
 		return m, names
 	}
 	return &pubsubpb.PubsubMessage{Data: p.GetData()}, append(names, "the capture")
 }
 
-// capturesOf are the attributes of a capture, in progressively smaller forms, each with those that the copy needs beside it.
-func capturesOf(c *broker.Capture, extra map[string]string) (all []map[string]string) {
+// shrinkingCaptures encodes c as attributes, in progressively smaller forms, each with those that the copy needs beside it.
+func shrinkingCaptures(c *broker.Capture, extra map[string]string) (all []map[string]string) {
 	full := *c
 	full.Cause = broker.CutText(c.Cause, maxText) // the error stays whole: its group may depend on its last line
 	short := full
@@ -147,40 +143,39 @@ func capturesOf(c *broker.Capture, extra map[string]string) (all []map[string]st
 	for _, form := range forms {
 		fields := map[string]any{}
 		form.Each(func(name string, v any) { fields[strings.TrimPrefix(name, broker.HeaderPrefix)] = v })
-		a := chunks(attrCapture, fields)
+		a := encodeChunks(attrCapture, fields)
 		maps.Copy(a, extra)
 		all = append(all, a)
 	}
 	return all
 }
 
-// repack packs a capture that edit or import has written as single attributes, if its error
-// is too long for one.
+// repack packs failure headers that edit or import has written as single attributes, if the error is too long for one.
 func repack(a map[string]string) {
 	if len(a[broker.HeaderError]) <= maxValue {
 		return
 	}
-	if c, _ := capture(a, ""); c != nil {
+	if c, _ := readCapture(a, ""); c != nil {
 		maps.DeleteFunc(a, func(name, _ string) bool { return broker.CaptureField(name) || isChunk(name, attrCapture) })
-		maps.Copy(a, capturesOf(c, nil)[0])
+		maps.Copy(a, shrinkingCaptures(c, nil)[0])
 	}
 }
 
-// imported are the attributes of p for a subscription of ours, where its capture is trusted and its fold is opened. Its
-// producer may have written both, so neither may name another origin than from.
-func imported(p *pubsubpb.PubsubMessage, from broker.Origin) map[string]string {
-	a := carried(unfolded(p).GetAttributes(), fresh)
-	maps.Copy(a, carried(p.GetAttributes(), func(name string) bool { return !isChunk(name, attrFolded) }))
-	if c, _ := capture(a, ""); c != nil && c.Origin != from {
-		a = carried(a, replacing)
-		maps.Copy(a, capturesOf(c.History(from), nil)[0])
+// importedAttributes are the attributes of p for a subscription of ours, where its failure headers are trusted and its fold is
+// opened. Its producer may have written both, so neither may name another origin than from.
+func importedAttributes(p *pubsubpb.PubsubMessage, from broker.Origin) map[string]string {
+	a := copyHeaders(unfoldAttributes(p).GetAttributes(), exceptFailureHeaders)
+	maps.Copy(a, copyHeaders(p.GetAttributes(), func(name string) bool { return !isChunk(name, attrFolded) }))
+	if c, _ := readCapture(a, ""); c != nil && c.Origin != from {
+		a = copyHeaders(a, exceptCapture)
+		maps.Copy(a, shrinkingCaptures(c.History(from), nil)[0])
 	}
 	return a
 }
 
-// compose makes a copy of p with its own attributes and the first note that fits, or returns nil if none does. If fold is
-// set, it may fold the message's own attributes.
-func compose(topic string, p *pubsubpb.PubsubMessage, own map[string]string, notes []map[string]string, fold bool) *pubsubpb.PubsubMessage {
+// firstCopyThatFits makes a copy of p with its own attributes and the first note that fits, or returns nil if none
+// does. If fold is set, it may fold the message's own attributes.
+func firstCopyThatFits(topic string, p *pubsubpb.PubsubMessage, own map[string]string, notes []map[string]string, fold bool) *pubsubpb.PubsubMessage {
 	for _, note := range notes {
 		a := make(map[string]string, len(own)+len(note))
 		maps.Copy(a, own)
@@ -193,7 +188,7 @@ func compose(topic string, p *pubsubpb.PubsubMessage, own map[string]string, not
 		return nil
 	}
 	for _, note := range notes {
-		a := folded(own, maxAttributes-len(note))
+		a := foldAttributes(own, maxAttributes-len(note))
 		maps.Copy(a, note)
 		if m := copyOf(p, a); fits(topic, m) {
 			return m
@@ -210,8 +205,8 @@ func requestSize(topic string, m *pubsubpb.PubsubMessage) int {
 	return proto.Size(&pubsubpb.PublishRequest{Topic: topic, Messages: []*pubsubpb.PubsubMessage{m}})
 }
 
-// folded reduces the number of attributes to most, if possible, by merging the smallest into one text.
-func folded(own map[string]string, most int) map[string]string {
+// foldAttributes reduces the number of attributes to most, if possible, by merging the smallest into one text.
+func foldAttributes(own map[string]string, most int) map[string]string {
 	size := func(name string) int { return len(name) + len(own[name]) }
 	names := slices.SortedFunc(maps.Keys(own), func(a, b string) int { return size(a) - size(b) })
 	const leastChunk = maxValue - utf8.UTFMax + 1 // a chunk ends between two characters
@@ -228,21 +223,21 @@ func folded(own map[string]string, most int) map[string]string {
 			break
 		}
 		if len(a)+need <= most {
-			maps.Copy(a, chunks(attrFolded, in))
+			maps.Copy(a, encodeChunks(attrFolded, in))
 			return a
 		}
 	}
 	return maps.Clone(own)
 }
 
-// unfolded is p as it was before it was folded. An import can bring a stranger's
-// fold, which stays as it is unless it has attributes that can be published.
-func unfolded(p *pubsubpb.PubsubMessage) *pubsubpb.PubsubMessage {
+// unfoldAttributes is p as it was before it was folded. An import can bring a producer's fold, which stays as it is unless it
+// has attributes that can be published.
+func unfoldAttributes(p *pubsubpb.PubsubMessage) *pubsubpb.PubsubMessage {
 	if _, ok := p.GetAttributes()[attrFolded]; !ok {
 		return p
 	}
 	in := map[string]string{}
-	if unchunk(p.GetAttributes(), attrFolded, &in) != nil || in == nil || checkAttributes(in) != nil {
+	if decodeChunks(p.GetAttributes(), attrFolded, &in) != nil || in == nil || checkAttributes(in) != nil {
 		return p
 	}
 	for name, v := range p.GetAttributes() {
@@ -255,9 +250,8 @@ func unfolded(p *pubsubpb.PubsubMessage) *pubsubpb.PubsubMessage {
 	}
 }
 
-// capture reads the capture that a message carries, if it was made for queue:
-// packed, or as an attribute for each field.
-func capture(a map[string]string, queue string) (*broker.Capture, error) {
+// readCapture reads a message's failure headers, if they were written for queue: packed, or as an attribute for each field.
+func readCapture(a map[string]string, queue string) (*broker.Capture, error) {
 	if _, ok := a[attrCapture]; !ok {
 		return broker.ReadCapture(func(name string) (any, bool) {
 			v, ok := a[name]
@@ -265,7 +259,7 @@ func capture(a map[string]string, queue string) (*broker.Capture, error) {
 		}, queue)
 	}
 	fields := map[string]any{}
-	if unchunk(a, attrCapture, &fields) != nil {
+	if decodeChunks(a, attrCapture, &fields) != nil {
 		return nil, fmt.Errorf("gcppubsub: capture: %s is not a JSON object", attrCapture)
 	}
 	return broker.ReadCapture(func(name string) (any, bool) {
@@ -281,16 +275,16 @@ func capture(a map[string]string, queue string) (*broker.Capture, error) {
 func checkLimits(topic string, m *pubsubpb.PubsubMessage) error {
 	switch {
 	case len(m.GetAttributes()) > maxAttributes:
-		return refuse("%d attributes, and may have %d", len(m.GetAttributes()), maxAttributes)
+		return limitError("%d attributes, and may have %d", len(m.GetAttributes()), maxAttributes)
 	case requestSize(topic, m) > maxRequest:
-		return refuse("%d bytes with the name of its topic, and may have %d", requestSize(topic, m), maxRequest)
+		return limitError("%d bytes with the name of its topic, and may have %d", requestSize(topic, m), maxRequest)
 	case len(m.GetOrderingKey()) > maxKey:
-		return refuse("an ordering key of %d bytes, and it may have %d", len(m.GetOrderingKey()), maxKey)
+		return limitError("an ordering key of %d bytes, and it may have %d", len(m.GetOrderingKey()), maxKey)
 	}
 	return checkAttributes(m.GetAttributes())
 }
 
-func refuse(format string, args ...any) error {
+func limitError(format string, args ...any) error {
 	return fmt.Errorf("gcppubsub: a message has "+format+": %w", append(args, broker.ErrRefused)...)
 }
 
@@ -298,11 +292,11 @@ func checkAttributes(a map[string]string) error {
 	for name, v := range a {
 		switch {
 		case name == "" || len(name) > maxName:
-			return refuse("an attribute whose name has %d bytes, and may have 1 to %d", len(name), maxName)
+			return limitError("an attribute whose name has %d bytes, and may have 1 to %d", len(name), maxName)
 		case len(v) > maxValue:
-			return refuse("%d bytes in attribute %.60q, and may have %d", len(v), name, maxValue)
+			return limitError("%d bytes in attribute %.60q, and may have %d", len(v), name, maxValue)
 		case !utf8.ValidString(name) || !utf8.ValidString(v):
-			return refuse("attribute %.60q, which is not UTF-8 text", name)
+			return limitError("attribute %.60q, which is not UTF-8 text", name)
 		}
 	}
 	return nil

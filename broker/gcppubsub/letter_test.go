@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-func full() *broker.Capture {
+func sampleCapture() *broker.Capture {
 	at := time.Unix(1_700_000_000, 123_456_789).UTC()
 	return &broker.Capture{
 		ID: "0007", Attempt: 3, Lap: 2, Crashes: 1, Reason: broker.ReasonVerdict,
@@ -26,18 +26,18 @@ func full() *broker.Capture {
 
 func TestCapture_comes_back_as_it_was_but_for_its_texts(t *testing.T) {
 	t.Parallel()
-	m, err := captured("t", &pubsubpb.PubsubMessage{Data: []byte("a"), OrderingKey: "key"}, full(), nil)
+	m, err := copyWithCapture("t", &pubsubpb.PubsubMessage{Data: []byte("a"), OrderingKey: "key"}, sampleCapture(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := checkLimits("t", m); err != nil {
 		t.Error(err)
 	}
-	got, err := capture(m.GetAttributes(), "orders")
+	got, err := readCapture(m.GetAttributes(), "orders")
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := full()
+	want := sampleCapture()
 	want.Error, want.Cause = broker.CutText(want.Error, 2<<10), broker.CutText(want.Cause, maxText)
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got\n %+v, not\n %+v", got, want)
@@ -49,15 +49,15 @@ func TestCapture_comes_back_as_it_was_but_for_its_texts(t *testing.T) {
 
 func TestCaptured_replaces_what_was_there(t *testing.T) {
 	t.Parallel()
-	long, err := captured("t", &pubsubpb.PubsubMessage{Attributes: map[string]string{
+	long, err := copyWithCapture("t", &pubsubpb.PubsubMessage{Attributes: map[string]string{
 		"own": "kept", broker.HeaderAttempt: "9", "googclient_deliveryattempt": "5", attrWait: "1", deadLetterFrom: "x", attrTopic: "t",
-	}}, full(), nil)
+	}}, sampleCapture(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	short := full()
+	short := sampleCapture()
 	short.Error, short.Cause = "", ""
-	m, err := captured("t", long, short, nil)
+	m, err := copyWithCapture("t", long, short, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestCaptured_replaces_what_was_there(t *testing.T) {
 	}
 }
 
-func crowded(n int) *pubsubpb.PubsubMessage {
+func withManyAttributes(n int) *pubsubpb.PubsubMessage {
 	a := map[string]string{}
 	for i := range n {
 		a[fmt.Sprint("a", i)] = "v"
@@ -77,7 +77,7 @@ func crowded(n int) *pubsubpb.PubsubMessage {
 func TestCaptured_gives_up_texts_before_it_folds_attributes(t *testing.T) {
 	t.Parallel()
 	for own, folds := range map[int]bool{maxAttributes - 2: false, maxAttributes: true} {
-		m, err := captured("t", crowded(own), full(), nil)
+		m, err := copyWithCapture("t", withManyAttributes(own), sampleCapture(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -87,17 +87,17 @@ func TestCaptured_gives_up_texts_before_it_folds_attributes(t *testing.T) {
 		if _, folded := m.GetAttributes()[attrFolded]; folded != folds {
 			t.Errorf("%d attributes: folded %v", own, folded)
 		}
-		back := unfolded(m)
-		if c, err := capture(back.GetAttributes(), ""); err != nil || c.Attempt != 3 || c.Reason != broker.ReasonVerdict {
+		back := unfoldAttributes(m)
+		if c, err := readCapture(back.GetAttributes(), ""); err != nil || c.Attempt != 3 || c.Reason != broker.ReasonVerdict {
 			t.Errorf("%+v, %v", c, err)
 		}
-		if got := carried(back.GetAttributes(), replacing); !maps.Equal(got, crowded(own).GetAttributes()) {
+		if got := copyHeaders(back.GetAttributes(), exceptCapture); !maps.Equal(got, withManyAttributes(own).GetAttributes()) {
 			t.Errorf("%d attributes came back as %d", own, len(got))
 		}
 	}
 }
 
-// What Pub/Sub took once can be parked, whatever it has.
+// Any message that Pub/Sub accepted can be parked.
 func TestParked_always_has_room(t *testing.T) {
 	t.Parallel()
 	large := &pubsubpb.PubsubMessage{Attributes: map[string]string{}}
@@ -115,7 +115,7 @@ func TestParked_always_has_room(t *testing.T) {
 		{"both", &pubsubpb.PubsubMessage{Data: body, Attributes: large.GetAttributes()}, maxAttributes},
 		{"a body that leaves nothing", &pubsubpb.PubsubMessage{Data: make([]byte, maxRequest-50)}, 1},
 	} {
-		m, left := parked("t", c.m, full())
+		m, left := copyForParking("t", c.m, sampleCapture())
 		if err := checkLimits("t", m); err != nil || len(m.GetData()) != len(c.m.GetData()) || len(left) != c.left {
 			t.Errorf("%s: %d are left out, %v", c.name, len(left), err)
 		}
@@ -130,7 +130,7 @@ func TestParked_always_has_room(t *testing.T) {
 
 func TestCapture_that_is_no_JSON_is_an_error(t *testing.T) {
 	t.Parallel()
-	if c, err := capture(map[string]string{attrCapture: "{"}, ""); c != nil || err == nil {
+	if c, err := readCapture(map[string]string{attrCapture: "{"}, ""); c != nil || err == nil {
 		t.Errorf("%+v, %v", c, err)
 	}
 }
@@ -146,8 +146,8 @@ func TestCheckLimits(t *testing.T) {
 		refused bool
 	}{
 		{"all at its bound", one(strings.Repeat("n", maxName), strings.Repeat("v", maxValue)), false},
-		{"most attributes", crowded(maxAttributes), false},
-		{"one attribute more", crowded(maxAttributes + 1), true},
+		{"most attributes", withManyAttributes(maxAttributes), false},
+		{"one attribute more", withManyAttributes(maxAttributes + 1), true},
 		{"no name", one("", "v"), true},
 		{"a long name", one(strings.Repeat("n", maxName+1), "v"), true},
 		{"a long value", one("n", strings.Repeat("v", maxValue+1)), true},
@@ -169,7 +169,7 @@ func TestFolded_gives_up_without_encoding_again_and_again(t *testing.T) {
 		own[fmt.Sprint("a", i)] = strings.Repeat("<", 600)
 	}
 	var a map[string]string
-	allocs := testing.AllocsPerRun(1, func() { a = folded(own, maxAttributes-1) })
+	allocs := testing.AllocsPerRun(1, func() { a = foldAttributes(own, maxAttributes-1) })
 	if !maps.Equal(a, own) || allocs > 20*maxAttributes {
 		t.Errorf("%d attributes after %v allocations", len(a), allocs)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// The suffixes of a source's places.
+// The suffixes of a source's companion queues.
 const (
 	parkedSuffix = "-parked"
 	holdSuffix   = "-hold"
@@ -25,23 +25,23 @@ const (
 
 // source is a queue: a subscription.
 type source struct {
-	queue string // as captures name it
+	queue string // as failure headers name it
 	path  string // its full name
-	base  string // what the ids of its places begin with
+	base  string // prefix of the ids of its companion queues
 }
 
-// place is a topic of ours and the subscription of the same id that keeps what
+// ownQueue is a topic of ours and the subscription of the same id that keeps what
 // is published to it.
-type place struct{ project, id string }
+type ownQueue struct{ project, id string }
 
-func (p place) topic() string        { return "projects/" + p.project + "/topics/" + p.id }
-func (p place) subscription() string { return "projects/" + p.project + "/subscriptions/" + p.id }
+func (p ownQueue) topic() string        { return "projects/" + p.project + "/topics/" + p.id }
+func (p ownQueue) subscription() string { return "projects/" + p.project + "/subscriptions/" + p.id }
 
 // names builds the names of the driver's own topics and subscriptions.
 type names struct{ project, namespace string }
 
-// source reads the name of a queue. One that is in our project has its id for
-// a name, however it was written, so that a capture knows its own queue.
+// source reads the name of a queue. One that is in our project has its id for a name, however it was written, so that
+// failure headers match their queue.
 func (n names) source(queue string) (source, error) {
 	project, id := n.project, queue
 	if rest, ok := strings.CutPrefix(queue, "projects/"); ok {
@@ -63,17 +63,19 @@ func (n names) source(queue string) (source, error) {
 	return s, nil
 }
 
-func (n names) place(s source, suffix string) place { return place{n.project, s.base + suffix} }
-
-func (n names) box(name string) place {
-	return place{n.project, cmp.Or(n.namespace, label) + "-box-" + name}
+func (n names) ownQueue(s source, suffix string) ownQueue {
+	return ownQueue{n.project, s.base + suffix}
 }
 
-// sourceOf is the source in our project whose place with that suffix has this full name.
+func (n names) receiptQueue(name string) ownQueue {
+	return ownQueue{n.project, cmp.Or(n.namespace, label) + "-box-" + name}
+}
+
+// sourceOf is the source in our project whose queue with that suffix has this full name.
 func (n names) sourceOf(path, suffix string) (source, bool) {
 	id := path[strings.LastIndexByte(path, '/')+1:]
 	s, err := n.source(strings.TrimSuffix(strings.TrimPrefix(id, n.namespace+"-"), suffix))
-	return s, err == nil && n.place(s, suffix).subscription() == path
+	return s, err == nil && n.ownQueue(s, suffix).subscription() == path
 }
 
 // topic is the full name of a topic that is given by its id, or as it is.

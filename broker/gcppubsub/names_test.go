@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-func TestSource_names_its_places(t *testing.T) {
+func TestSource_names_its_queues(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ namespace, queue, want, parked string }{
 		{"", "orders", "orders", "orders-parked"},
@@ -22,13 +22,13 @@ func TestSource_names_its_places(t *testing.T) {
 		if err != nil || s.queue != c.want {
 			t.Errorf("%s: %q, %v", c.queue, s.queue, err)
 		}
-		if id := n.place(s, parkedSuffix).id; id != c.parked {
+		if id := n.ownQueue(s, parkedSuffix).id; id != c.parked {
 			t.Errorf("%s parks in %q, not %q", c.queue, id, c.parked)
 		}
 	}
 }
 
-func TestSource_refuses_what_is_no_subscription(t *testing.T) {
+func TestSource_refuses_invalid_names(t *testing.T) {
 	t.Parallel()
 	for _, queue := range []string{
 		"", "ab", "1orders", "goog-orders", "a/b", "orders ", "projects/p/topics/orders", "projects//subscriptions/orders",

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// attrCopy marks a copy for a place without our label, in case the copy has no other attribute of ours.
+// attrCopy marks a copy for a queue without our label, in case the copy has no other attribute of ours.
 const attrCopy = ownPrefix + "copy"
 
 // writtenByUs reports whether a message has an attribute of Holdfast's. The name of its subscription proves nothing.
@@ -25,10 +25,10 @@ func writtenByUs(m *pubsubpb.ReceivedMessage) bool {
 	return false
 }
 
-// leaveForeign gives back the messages of a place that Holdfast did not write, and returns the rest. All messages of
-// a place with our label are ours.
-func (l *lender) leaveForeign(subscription string, list []*pubsubpb.ReceivedMessage) (ours []*pubsubpb.ReceivedMessage, err error) {
-	kind, unlabelled := l.unlabelled[subscription]
+// releaseForeign releases the messages of a queue that Holdfast did not write, and returns the rest. All messages of a
+// queue with our label are ours.
+func (t *transport) releaseForeign(subscription string, list []*pubsubpb.ReceivedMessage) (ours []*pubsubpb.ReceivedMessage, err error) {
+	kind, unlabelled := t.unlabelled[subscription]
 	if !unlabelled {
 		return list, nil
 	}
@@ -43,16 +43,16 @@ func (l *lender) leaveForeign(subscription string, list []*pubsubpb.ReceivedMess
 	if len(foreign) == 0 {
 		return ours, nil
 	}
-	l.conn.lease(context.Background(), subscription, foreign, 0)
+	t.conn.modifyAckDeadline(context.Background(), subscription, foreign, 0)
 	return ours, fmt.Errorf("gcppubsub: subscription %s has messages that Holdfast did not write, and they stay there: %w; "+
 		"if it is somebody else's, give this consumer another namespace, and otherwise give it the label %s=%s", subscription, broker.ErrMismatch, label, kind)
 }
 
-// own returns the messages that may go back, and warns once of the others.
-func (r *returner) own(list []*pubsubpb.ReceivedMessage) (ours []*pubsubpb.ReceivedMessage, full bool) {
-	ours, err := r.lender.leaveForeign(r.place.subscription(), list)
+// filterOwn returns the messages that may go back, and warns once of the others.
+func (r *holdPoller) filterOwn(list []*pubsubpb.ReceivedMessage) (ours []*pubsubpb.ReceivedMessage, full bool) {
+	ours, err := r.transport.releaseForeign(r.queue.subscription(), list)
 	if err != nil {
-		r.warnForeign.Do(func() { r.lender.warn(err.Error()) })
+		r.warnForeign.Do(func() { r.transport.warn(err.Error()) })
 	}
-	return ours, len(list) == perLook && len(ours) > 0
+	return ours, len(list) == maxPollBatch && len(ours) > 0
 }

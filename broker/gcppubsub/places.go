@@ -19,52 +19,52 @@ const (
 	// shortRetention is the retention below which the driver warns: messages could expire before anyone looks.
 	shortRetention = 24 * time.Hour
 
-	// goneTopic is the topic of a subscription whose own was deleted.
-	goneTopic = "_deleted-topic_"
+	// deletedTopic is the topic of a subscription whose own was deleted.
+	deletedTopic = "_deleted-topic_"
 )
 
-// The kinds of our places, as in their labels.
+// The kinds of our queues, as in their labels.
 const (
-	kindParked = "parked"
-	kindHold   = "hold"
-	kindRetry  = "retry"
-	kindBack   = "back"
-	kindBox    = "box"
+	kindParked   = "parked"
+	kindHold     = "hold"
+	kindRetry    = "retry"
+	kindBack     = "back"
+	kindReceipts = "box"
 )
 
-// kinds are the places that the failure path of f needs.
-func (f *found) kinds(rungs int) map[string]string {
+// ownQueueKinds are the queues that the failure path of f needs.
+func (f *sourceInfo) ownQueueKinds(rungs int) map[string]string {
 	all := map[string]string{kindParked: parkedSuffix, kindHold: holdSuffix, kindBack: backSuffix}
-	if rungs > 0 && !f.counted() {
+	if rungs > 0 && !f.countsDeliveries() {
 		all[kindRetry] = retrySuffix
 	}
 	return all
 }
 
-// want is a subscription of ours as it is made.
-func want(p place, kind string, f found, retention time.Duration) *pubsubpb.Subscription {
+// desiredSubscription returns the settings for one of our subscriptions.
+func desiredSubscription(p ownQueue, kind string, f sourceInfo, retention time.Duration) *pubsubpb.Subscription {
 	sub := &pubsubpb.Subscription{
 		Name: p.subscription(), Topic: p.topic(), Labels: map[string]string{label: kind},
-		AckDeadlineSeconds: int32(placeDeadline / time.Second), MessageRetentionDuration: durationpb.New(retention),
+		AckDeadlineSeconds: int32(ownAckDeadline / time.Second), MessageRetentionDuration: durationpb.New(retention),
 		ExpirationPolicy: &pubsubpb.ExpirationPolicy{}, // without a time: it stays when nobody consumes it
 	}
 	if kind == kindBack {
 		sub.AckDeadlineSeconds = int32(f.deadline / time.Second)
 		sub.EnableMessageOrdering = f.ordering
-		sub.DeadLetterPolicy = f.policy // what has come back is counted like the rest
+		sub.DeadLetterPolicy = f.policy // returned copies are counted like the rest
 	}
 	return sub
 }
 
-// ensure creates whatever the failure path lacks, and refuses existing setups that would lose copies. It returns the
+// ensureTopology creates whatever the failure path lacks, and refuses existing setups that would lose copies. It returns the
 // subscriptions by their kind, and warnings.
-func (c *conn) ensure(ctx context.Context, n names, f found, kinds map[string]string, retention time.Duration) (
+func (c *conn) ensureTopology(ctx context.Context, n names, f sourceInfo, kinds map[string]string, retention time.Duration) (
 	there map[string]*pubsubpb.Subscription, warnings []string, err error,
 ) {
 	there = map[string]*pubsubpb.Subscription{}
 	for kind, suffix := range kinds {
-		sub, text, err := c.ensurePlace(ctx, want(n.place(f.source, suffix), kind, f, retention))
-		if errors.Is(err, broker.ErrMissing) { // what was just made, and not the source: the next try finds it
+		sub, text, err := c.ensureQueue(ctx, desiredSubscription(n.ownQueue(f.source, suffix), kind, f, retention))
+		if errors.Is(err, broker.ErrMissing) { // the new subscription, not the source: the next try finds it
 			err = fmt.Errorf("gcppubsub: a place of subscription %s is not known yet, or was deleted meanwhile: %w: %s", f.queue, broker.ErrDetached, err.Error())
 		}
 		if err != nil {
@@ -78,66 +78,66 @@ func (c *conn) ensure(ctx context.Context, n names, f found, kinds map[string]st
 	return there, warnings, nil
 }
 
-func (c *conn) ensurePlace(ctx context.Context, want *pubsubpb.Subscription) (have *pubsubpb.Subscription, warning string, err error) {
+func (c *conn) ensureQueue(ctx context.Context, want *pubsubpb.Subscription) (have *pubsubpb.Subscription, warning string, err error) {
 	have, err = c.subscription(ctx, want.GetName())
 	if errors.Is(err, broker.ErrMissing) {
 		if err := c.makeTopic(ctx, want.GetTopic()); err != nil {
 			return nil, "", err
 		}
-		have, err = c.makeSubscription(ctx, marked(want))
+		have, err = c.makeSubscription(ctx, withInstanceLabel(want))
 		return have, "", err
 	}
 	if err != nil {
 		return nil, "", err
 	}
-	if have.GetTopic() == goneTopic {
+	if have.GetTopic() == deletedTopic {
 		return nil, "", fmt.Errorf("gcppubsub: the topic of subscription %s was deleted: %w; delete the subscription once it is empty, and it is made again", want.GetName(), broker.ErrMismatch)
 	}
 	if have.GetLabels()[label] == kindBack {
-		if have, err = c.align(ctx, have, want); err != nil {
+		if have, err = c.syncBackSubscription(ctx, have, want); err != nil {
 			return nil, "", err
 		}
 	}
-	warning, err = keeps(have, want)
+	warning, err = checkLossless(have, want)
 	return have, warning, err
 }
 
 func (c *conn) makeTopic(ctx context.Context, topic string) error {
-	ctx, cancel := c.bounded(ctx)
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	_, err := c.topics.CreateTopic(ctx, &pubsubpb.Topic{Name: topic, Labels: map[string]string{label: ""}}, once)
-	if code(err) == codes.AlreadyExists {
+	_, err := c.topics.CreateTopic(ctx, &pubsubpb.Topic{Name: topic, Labels: map[string]string{label: ""}}, noRetry)
+	if statusCode(err) == codes.AlreadyExists {
 		return nil
 	}
 	return classify("make topic "+topic, "pubsub.topics.create", err)
 }
 
 func (c *conn) makeSubscription(ctx context.Context, want *pubsubpb.Subscription) (*pubsubpb.Subscription, error) {
-	calling, cancel := c.bounded(ctx)
+	calling, cancel := c.withTimeout(ctx)
 	defer cancel()
-	made, err := c.subs.CreateSubscription(calling, want, once)
-	if code(err) == codes.AlreadyExists { // made by somebody else meanwhile
+	made, err := c.subs.CreateSubscription(calling, want, noRetry)
+	if statusCode(err) == codes.AlreadyExists { // made by somebody else meanwhile
 		return c.subscription(ctx, want.GetName())
 	}
 	return made, classify("make subscription "+want.GetName(), "pubsub.subscriptions.create and pubsub.topics.attachSubscription", err)
 }
 
-// align gives the -back subscription the dead-letter policy of its source, which its owner may have changed since: both are
-// counted alike, or neither is.
-func (c *conn) align(ctx context.Context, have, want *pubsubpb.Subscription) (*pubsubpb.Subscription, error) {
+// syncBackSubscription gives the -back subscription the dead-letter policy of its source, which its owner may have
+// changed since: both are counted alike, or neither is.
+func (c *conn) syncBackSubscription(ctx context.Context, have, want *pubsubpb.Subscription) (*pubsubpb.Subscription, error) {
 	if proto.Equal(have.GetDeadLetterPolicy(), want.GetDeadLetterPolicy()) && have.GetAckDeadlineSeconds() == want.GetAckDeadlineSeconds() {
 		return have, nil
 	}
-	ctx, cancel := c.bounded(ctx)
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	changed, err := c.subs.UpdateSubscription(ctx, &pubsubpb.UpdateSubscriptionRequest{
 		Subscription: want, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"dead_letter_policy", "ack_deadline_seconds"}},
-	}, once)
+	}, noRetry)
 	return changed, classify("change subscription "+want.GetName(), "pubsub.subscriptions.update", err)
 }
 
-// flawOf says why sub does not keep every message that is published to topic. It is empty if sub does.
-func flawOf(sub *pubsubpb.Subscription, topic string) string {
+// lossReason says why sub does not keep every message that is published to topic. It is empty if sub does.
+func lossReason(sub *pubsubpb.Subscription, topic string) string {
 	switch {
 	case sub.GetTopic() != topic:
 		return "belongs to topic " + sub.GetTopic() + " and not to " + topic
@@ -151,14 +151,14 @@ func flawOf(sub *pubsubpb.Subscription, topic string) string {
 	return ""
 }
 
-// keeps refuses a subscription of ours that somebody has set up so that it loses copies, and warns of settings that may lose
-// them.
-func keeps(have, want *pubsubpb.Subscription) (warning string, err error) {
+// checkLossless refuses a subscription of ours that somebody has set up so that it loses copies, and warns of settings
+// that may lose them.
+func checkLossless(have, want *pubsubpb.Subscription) (warning string, err error) {
 	refuse := func(what string) (string, error) {
 		return "", fmt.Errorf("gcppubsub: subscription %s %s: %w; fix it, or let Holdfast create a new one under another Config.Namespace",
 			have.GetName(), what, broker.ErrMismatch)
 	}
-	if flaw := flawOf(have, want.GetTopic()); flaw != "" {
+	if flaw := lossReason(have, want.GetTopic()); flaw != "" {
 		return refuse(flaw)
 	}
 	if !proto.Equal(have.GetDeadLetterPolicy(), want.GetDeadLetterPolicy()) {

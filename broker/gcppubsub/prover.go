@@ -15,18 +15,18 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// proveEvery bounds how often a place is looked at while copies go there. One look
-// answers for all that was confirmed before it began.
-const proveEvery = 100 * time.Millisecond
+// verifyInterval limits how often a subscription is looked up while copies go there. One lookup verifies all copies
+// confirmed before it began.
+const verifyInterval = 100 * time.Millisecond
 
-// labelMade tells a subscription of ours from one of the same name that was
+// labelInstance tells a subscription of ours from one of the same name that was
 // deleted and made again meanwhile.
-const labelMade = label + "-made"
+const labelInstance = label + "-made"
 
-// marked is the subscription that sub asks for, with a mark that no other has.
-func marked(sub *pubsubpb.Subscription) *pubsubpb.Subscription {
+// withInstanceLabel returns sub with a unique instance id in its labels.
+func withInstanceLabel(sub *pubsubpb.Subscription) *pubsubpb.Subscription {
 	labels := maps.Clone(sub.GetLabels())
-	labels[labelMade] = strings.ToLower(rand.Text())
+	labels[labelInstance] = strings.ToLower(rand.Text())
 	return &pubsubpb.Subscription{
 		Name: sub.GetName(), Topic: sub.GetTopic(), Labels: labels, AckDeadlineSeconds: sub.GetAckDeadlineSeconds(),
 		MessageRetentionDuration: sub.GetMessageRetentionDuration(), ExpirationPolicy: sub.GetExpirationPolicy(),
@@ -34,136 +34,135 @@ func marked(sub *pubsubpb.Subscription) *pubsubpb.Subscription {
 	}
 }
 
-// prover proves that a place has kept what was published to it. Pub/Sub confirms a message even when no subscription is
-// there to keep it. So the original is acknowledged only after a lookup, started after the confirmation, finds the same
-// subscription that existed before the publish.
-type prover struct {
+// subscriptionVerifier verifies that a queue has kept what was published to it. Pub/Sub confirms a message even when no
+// subscription is there to keep it. So the original is acknowledged only after a lookup, started after the
+// confirmation, finds the same subscription that existed before the publish.
+type subscriptionVerifier struct {
 	conn  *conn
-	place place
+	queue ownQueue
 	run   func(func()) // starts a goroutine that its owner waits for
 
-	mu      sync.Mutex
-	missing bool   // or unreadable, at the last lookup
-	mark    string // of the subscription that was there last
-	waiting []proof
-	looking bool
-	began   time.Time // the last look
+	mu         sync.Mutex
+	missing    bool   // or unreadable, at start of the last lookupup
+	instance   string // of the subscription that was there last
+	waiting    []pendingVerification
+	running    bool
+	lastLookup time.Time // start of the last lookup
 }
 
-// proof waits for the next look. One without a mark takes any subscription.
-type proof struct {
-	mark *string
-	then func(mark string, err error)
+// pendingVerification waits for the next lookup. Without an instance id, any subscription passes.
+type pendingVerification struct {
+	instance *string
+	done     func(mark string, err error)
 }
 
-// before returns the mark of the subscription that will keep what is published now.
-func (p *prover) before() (mark string, err error) {
+// currentInstance returns the instance id of the subscription that will keep what is published now.
+func (p *subscriptionVerifier) currentInstance() (instance string, err error) {
 	p.mu.Lock()
-	missing, mark := p.missing, p.mark
+	missing, instance := p.missing, p.instance
 	p.mu.Unlock()
 	if !missing {
-		return mark, nil
+		return instance, nil
 	}
 	found := make(chan struct{})
-	p.ask(proof{then: func(m string, e error) {
-		mark, err = m, e
+	p.enqueue(pendingVerification{done: func(m string, e error) {
+		instance, err = m, e
 		close(found)
 	}})
 	<-found
-	return mark, err
+	return instance, err
 }
 
-// prove calls then with nil once the copies that were confirmed before are known to
-// be kept by the subscription with that mark, with [broker.ErrUnrouted] when they
-// are not, and with [broker.ErrUnknown] when nobody can say.
-func (p *prover) prove(mark string, then func(error)) {
-	p.ask(proof{&mark, func(_ string, err error) { then(err) }})
+// verify calls then with nil once the copies that were confirmed before are known to be kept by the subscription with
+// that instance id, with [broker.ErrUnrouted] when they are not, and with [broker.ErrUnknown] when nobody can say.
+func (p *subscriptionVerifier) verify(instance string, then func(error)) {
+	p.enqueue(pendingVerification{&instance, func(_ string, err error) { then(err) }})
 }
 
-// send publishes to the place, and returns the mark to prove it with.
-func (p *prover) send(ctx context.Context, m *pubsubpb.PubsubMessage) (mark string, err error) {
-	if mark, err = p.before(); err != nil {
+// send publishes to the queue, and returns the instance id to verify against.
+func (p *subscriptionVerifier) send(ctx context.Context, m *pubsubpb.PubsubMessage) (instance string, err error) {
+	if instance, err = p.currentInstance(); err != nil {
 		return "", err
 	}
-	err = p.conn.publish(ctx, p.place.topic(), m)
+	err = p.conn.publish(ctx, p.queue.topic(), m)
 	if errors.Is(err, broker.ErrUnrouted) { // the topic is gone, and a recreated one is not the same
-		p.doubt()
+		p.invalidate()
 	}
-	return mark, err
+	return instance, err
 }
 
-// doubt lets nothing more be published until a look has found the subscription.
-func (p *prover) doubt() {
+// invalidate lets nothing more be published until a lookup has found the subscription.
+func (p *subscriptionVerifier) invalidate() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.missing = true
 }
 
-// await is the blocking form of prove.
-func (p *prover) await(mark string) error {
+// await is the blocking form of verify.
+func (p *subscriptionVerifier) await(instance string) error {
 	result := make(chan error, 1)
-	p.prove(mark, func(err error) { result <- err })
+	p.verify(instance, func(err error) { result <- err })
 	return <-result
 }
 
-func (p *prover) ask(w proof) {
+func (p *subscriptionVerifier) enqueue(w pendingVerification) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting = append(p.waiting, w)
-	if !p.looking {
-		p.looking = true
-		p.run(p.look)
+	if !p.running {
+		p.running = true
+		p.run(p.verifyLoop)
 	}
 }
 
-// look answers until nobody waits.
-func (p *prover) look() {
+// verifyLoop runs lookups until no verification is pending.
+func (p *subscriptionVerifier) verifyLoop() {
 	for {
 		p.mu.Lock()
-		wait := proveEvery - time.Since(p.began)
+		wait := verifyInterval - time.Since(p.lastLookup)
 		p.mu.Unlock()
-		p.conn.pause(wait)
+		p.conn.sleep(wait)
 		p.mu.Lock()
 		list := p.waiting
-		p.waiting, p.began = nil, time.Now()
-		p.looking = len(list) > 0
+		p.waiting, p.lastLookup = nil, time.Now()
+		p.running = len(list) > 0
 		p.mu.Unlock()
 		if len(list) == 0 {
 			return
 		}
-		mark, err := p.find()
+		instance, err := p.lookUp()
 		for _, w := range list {
-			if err == nil && w.mark != nil && *w.mark != mark {
-				w.then("", fmt.Errorf("gcppubsub: subscription %s was made again, and may not have the copy: %w", p.place.id, broker.ErrUnrouted))
+			if err == nil && w.instance != nil && *w.instance != instance {
+				w.done("", fmt.Errorf("gcppubsub: subscription %s was made again, and may not have the copy: %w", p.queue.id, broker.ErrUnrouted))
 				continue
 			}
-			w.then(mark, err)
+			w.done(instance, err)
 		}
 	}
 }
 
-// find looks for the subscription until there is an answer, or no time is left.
-func (p *prover) find() (mark string, err error) {
-	for until, wait := time.Now().Add(p.conn.call), firstPause; ; wait *= 2 {
-		sub, err := p.conn.subscription(context.Background(), p.place.subscription())
+// lookUp looks for the subscription until there is an answer, or no time is left.
+func (p *subscriptionVerifier) lookUp() (instance string, err error) {
+	for until, wait := time.Now().Add(p.conn.callTimeout), minBackoff; ; wait *= 2 {
+		sub, err := p.conn.subscription(context.Background(), p.queue.subscription())
 		switch {
 		case err == nil:
-			return p.found(sub.GetLabels()[labelMade], flawOf(sub, p.place.topic()))
+			return p.recordLookup(sub.GetLabels()[labelInstance], lossReason(sub, p.queue.topic()))
 		case errors.Is(err, broker.ErrMissing):
-			return p.found("", "is missing")
-		case broker.Permanent(err), !p.conn.pauseUntil(wait, until):
-			p.doubt() // or each try would leave one more copy
+			return p.recordLookup("", "is missing")
+		case broker.Permanent(err), !p.conn.sleepIfBefore(wait, until):
+			p.invalidate() // or each try would leave one more copy
 			return "", fmt.Errorf("gcppubsub: cannot check whether the copy is kept: %w: %w", broker.ErrUnknown, err)
 		}
 	}
 }
 
-func (p *prover) found(mark, flaw string) (string, error) {
+func (p *subscriptionVerifier) recordLookup(instance, flaw string) (string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.missing, p.mark = flaw != "", mark
+	p.missing, p.instance = flaw != "", instance
 	if p.missing {
-		return "", fmt.Errorf("gcppubsub: nothing keeps the copy: subscription %s %s: %w", p.place.id, flaw, broker.ErrUnrouted)
+		return "", fmt.Errorf("gcppubsub: nothing keeps the copy: subscription %s %s: %w", p.queue.id, flaw, broker.ErrUnrouted)
 	}
-	return mark, nil
+	return instance, nil
 }

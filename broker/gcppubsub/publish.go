@@ -20,24 +20,24 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	if err != nil {
 		return err
 	}
-	to, err := b.way(ctx, c, target)
+	to, err := b.resolveTarget(ctx, c, target)
 	if err != nil {
 		return err
 	}
-	out := messageOf(m)
+	out := encodeMessage(m)
 	if target.Queue != "" { // as on every other copy
-		out.OrderingKey, out.Attributes = target.Key, carried(out.Attributes, keeping)
+		out.OrderingKey, out.Attributes = target.Key, copyHeaders(out.Attributes, allHeaders)
 	}
 	if target.Queue != "" && m.Headers[broker.HeaderImported] != nil && m.Origin.Queue != "" {
-		out.Attributes = imported(out, m.Origin)
+		out.Attributes = importedAttributes(out, m.Origin)
 	}
 	repack(out.Attributes)
-	to.mark(out, target)
-	if to.kept == nil {
+	to.setRoute(out, target)
+	if to.verifier == nil {
 		if err := c.publish(ctx, to.topic, out); err != nil {
 			return err
 		}
-		if err := c.routed(to.topic, provenFor); !errors.Is(err, broker.ErrPermission) { // a publish-only identity cannot check
+		if err := c.verifyRouted(to.topic, routedCacheTTL); !errors.Is(err, broker.ErrPermission) { // a publish-only identity cannot check
 			return err
 		}
 		return nil
@@ -45,25 +45,25 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	if err := checkAttributes(out.Attributes); err != nil { // a fold would hide it
 		return err
 	}
-	if to.kept.mark == "" {
+	if to.verifier.instance == "" {
 		out.Attributes[attrCopy] = "true"
 	}
 	if len(out.Attributes) > maxAttributes { // whoever reads a subscription of ours unfolds them
-		out.Attributes = folded(out.Attributes, maxAttributes)
+		out.Attributes = foldAttributes(out.Attributes, maxAttributes)
 	}
-	mark, err := to.kept.send(ctx, out)
+	instance, err := to.verifier.send(ctx, out)
 	if err != nil {
 		return err
 	}
-	return to.kept.await(mark)
+	return to.verifier.await(instance)
 }
 
-// provenFor is how long a publisher trusts that a topic still has a subscription.
-const provenFor = time.Second
+// routedCacheTTL is how long a publisher trusts that a topic still has a subscription.
+const routedCacheTTL = time.Second
 
-// routed checks that somebody else's topic has a subscription after it has confirmed a message. Without one, it drops the
+// verifyRouted checks that somebody else's topic has a subscription after it has confirmed a message. Without one, it drops the
 // message. routed reuses a lookup that is younger than age.
-func (c *conn) routed(topic string, age time.Duration) error {
+func (c *conn) verifyRouted(topic string, age time.Duration) error {
 	c.mu.Lock()
 	seen := c.subscribers[topic]
 	c.mu.Unlock()
@@ -71,7 +71,7 @@ func (c *conn) routed(topic string, age time.Duration) error {
 		return nil
 	}
 	began := time.Now()
-	switch err := c.subscribed(context.Background(), topic); {
+	switch err := c.checkHasSubscription(context.Background(), topic); {
 	case errors.Is(err, iterator.Done):
 		return fmt.Errorf("gcppubsub: topic %s has no subscription and drops every message: %w", topic, broker.ErrUnrouted)
 	case err != nil:
@@ -83,74 +83,74 @@ func (c *conn) routed(topic string, age time.Duration) error {
 	return nil
 }
 
-// way is how a copy gets to a target.
-type way struct {
-	topic string
-	from  string  // the topic that a consumer sees
-	kept  *prover // of a subscription; nil for a topic, whose subscriptions are not ours
+// destination is a resolved target.
+type destination struct {
+	topic       string
+	sourceTopic string                // the topic that a consumer sees
+	verifier    *subscriptionVerifier // of a subscription; nil for a topic, whose subscriptions are not ours
 }
 
-// mark writes the route that the copy shows.
-func (w way) mark(m *pubsubpb.PubsubMessage, target broker.Target) {
+// setRoute writes the route that the copy shows.
+func (w destination) setRoute(m *pubsubpb.PubsubMessage, target broker.Target) {
 	switch {
 	case target.Queue == "":
 		m.OrderingKey = target.Key
 	case target.Key != "":
-		route(m.Attributes, w.from, target.Key)
+		setOriginHeaders(m.Attributes, w.sourceTopic, target.Key)
 	}
 }
 
-// way proves that a target is there. A copy for a source goes to its -back topic: every other subscription of its own topic
-// would get it, too.
-func (b *Broker) way(ctx context.Context, c *conn, target broker.Target) (way, error) {
+// resolveTarget checks that a target is there. A copy for a source goes to its -back topic: every other subscription of its own
+// topic would get it, too.
+func (b *Broker) resolveTarget(ctx context.Context, c *conn, target broker.Target) (destination, error) {
 	if target.Queue == "" {
 		if target.Exchange == "" {
-			return way{}, fmt.Errorf("%w: gcppubsub: a target is a subscription, or a topic (Exchange)", broker.ErrConfig)
+			return destination{}, fmt.Errorf("%w: gcppubsub: a target is a subscription, or a topic (Exchange)", broker.ErrConfig)
 		}
-		return way{topic: b.names.topic(target.Exchange)}, nil
+		return destination{topic: b.names.topic(target.Exchange)}, nil
 	}
 	src, err := b.names.source(target.Queue)
 	if err != nil {
-		return way{}, fmt.Errorf("gcppubsub: there is no subscription %.100q: %w", target.Queue, broker.ErrUnrouted)
+		return destination{}, fmt.Errorf("gcppubsub: there is no subscription %.100q: %w", target.Queue, broker.ErrUnrouted)
 	}
 	sub, err := c.subscription(ctx, src.path)
 	switch {
 	case errors.Is(err, broker.ErrMissing):
-		return way{}, fmt.Errorf("gcppubsub: there is no subscription %s: %w", src.queue, broker.ErrUnrouted)
+		return destination{}, fmt.Errorf("gcppubsub: there is no subscription %s: %w", src.queue, broker.ErrUnrouted)
 	case err != nil:
-		return way{}, err
+		return destination{}, err
 	}
 	from := b.names.shortTopic(sub.GetTopic())
 	switch kind, err := b.kindOf(ctx, c, sub); {
 	case err != nil:
-		return way{}, err
+		return destination{}, err
 	case kind == kindParked, kind == kindBack:
-		return wayTo(c, sub, from), nil
+		return subscriptionDestination(c, sub, from), nil
 	case kind != "":
-		return way{}, unsupported("a copy into %s, where messages wait for a time", src.queue)
+		return destination{}, unsupported("a copy into %s, where messages wait for a time", src.queue)
 	}
-	f, err := c.find(ctx, src)
+	f, err := c.describeSource(ctx, src)
 	if err != nil {
-		return way{}, err
+		return destination{}, err
 	}
-	there, _, err := c.ensure(ctx, b.names, f, map[string]string{kindBack: backSuffix}, b.conf.Retention)
+	there, _, err := c.ensureTopology(ctx, b.names, f, map[string]string{kindBack: backSuffix}, b.conf.Retention)
 	if err != nil {
-		return way{}, err
+		return destination{}, err
 	}
-	return wayTo(c, there[kindBack], from), nil
+	return subscriptionDestination(c, there[kindBack], from), nil
 }
 
-func wayTo(c *conn, sub *pubsubpb.Subscription, from string) way {
+func subscriptionDestination(c *conn, sub *pubsubpb.Subscription, from string) destination {
 	project, id, _ := strings.Cut(strings.TrimPrefix(sub.GetName(), "projects/"), "/subscriptions/")
-	kept := &prover{conn: c, place: place{project, id}, mark: sub.GetLabels()[labelMade], run: func(look func()) { go look() }}
-	return way{topic: sub.GetTopic(), from: from, kept: kept}
+	kept := &subscriptionVerifier{conn: c, queue: ownQueue{project, id}, instance: sub.GetLabels()[labelInstance], run: func(look func()) { go look() }}
+	return destination{topic: sub.GetTopic(), sourceTopic: from, verifier: kept}
 }
 
-// messageOf writes a message's properties as attributes.
-func messageOf(m *broker.Message) *pubsubpb.PubsubMessage {
+// encodeMessage writes a message's properties as attributes.
+func encodeMessage(m *broker.Message) *pubsubpb.PubsubMessage {
 	a := make(map[string]string, len(m.Headers)+8)
 	for name, v := range m.Headers {
-		a[name] = text(v)
+		a[name] = formatValue(v)
 	}
 	for name, v := range map[string]string{
 		attrMessageID: m.ID, attrCorrelationID: m.CorrelationID, attrReplyTo: m.ReplyTo, attrContentType: m.ContentType,
@@ -166,7 +166,7 @@ func messageOf(m *broker.Message) *pubsubpb.PubsubMessage {
 	return &pubsubpb.PubsubMessage{Data: m.Body, Attributes: a}
 }
 
-func text(v any) string {
+func formatValue(v any) string {
 	if s, ok := v.(string); ok {
 		return s
 	}

@@ -13,24 +13,24 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// plainRead is [lender.newLoan] without the count.
-func plainRead(l *lender, r *pubsubpb.ReceivedMessage, from flow) (*broker.Message, broker.Facts) {
-	raw := unfolded(r.GetMessage())
+// plainRead is [transport.newDelivery] without the count.
+func plainRead(l *transport, r *pubsubpb.ReceivedMessage, from feed) (*broker.Message, broker.Facts) {
+	raw := unfoldAttributes(r.GetMessage())
 	now := time.Now()
-	d := &loan{Raw: &lent{PubsubMessage: raw, ackID: r.GetAckId(), flow: from}, Body: read(raw), Since: now, Ends: now}
-	c, err := capture(raw.GetAttributes(), l.source.queue)
-	d.Known = broker.Facts{Capture: c, CaptureErr: err, Oversize: len(raw.GetAttributes()) > maxAttributes-reserve}
+	d := &delivery{Raw: &receivedMessage{PubsubMessage: raw, ackID: r.GetAckId(), feed: from}, Msg: decodeMessage(raw), FetchedAt: now, RenewUntil: now}
+	c, err := readCapture(raw.GetAttributes(), l.source.queue)
+	d.Metadata = broker.Facts{Capture: c, CaptureErr: err, Oversize: len(raw.GetAttributes()) > maxAttributes-reservedAttributes}
 	if c != nil {
-		d.Body.Lap = c.Lap
+		d.Msg.Lap = c.Lap
 	}
-	d.Body.Origin = origin(raw, c, from == flowBack, l.names().shortTopic(l.source.topic), l.source.queue)
-	return &d.Body, d.Known
+	d.Msg.Origin = origin(raw, c, from == feedBack, l.names().shortTopic(l.source.topic), l.source.queue)
+	return &d.Msg, d.Metadata
 }
 
 // readerCase reads messages as a pull or a stream brings them.
 func readerCase(tb testing.TB, name string, counted bool, counter int32, stamp *broker.Capture, attempt, crashes int) readers.Case {
 	tb.Helper()
-	l := reader(counted)
+	l := decodingTransport(counted)
 	list := make([]*pubsubpb.ReceivedMessage, readers.Messages)
 	for i := range list {
 		list[i] = received(tb, counter, stamp)
@@ -41,10 +41,10 @@ func readerCase(tb testing.TB, name string, counted bool, counter int32, stamp *
 	return readers.Case{
 		Name: name, Attempt: attempt, Crashes: crashes,
 		Counted: func(i int) (*broker.Message, broker.Facts) {
-			d := l.newLoan(list[i], flowBack, time.Now())
+			d := l.newDelivery(list[i], feedBack, time.Now())
 			return d.Message(), d.Facts()
 		},
-		Plain: func(i int) (*broker.Message, broker.Facts) { return plainRead(l, list[i], flowBack) },
+		Plain: func(i int) (*broker.Message, broker.Facts) { return plainRead(l, list[i], feedBack) },
 	}
 }
 

@@ -14,88 +14,88 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/lease"
 )
 
-// Store implements [lease.Lender]. A copy is stored once the broker has it, and has a subscription that keeps it.
-func (l *lender) Store(d *loan, c lease.Copy, done func(error)) {
-	if c.To == lease.Caller {
-		l.reply(d, c.Reply, done)
+// StoreCopy implements [lease.Transport]. A copy is stored once the broker has it, and has a subscription that keeps it.
+func (t *transport) StoreCopy(d *delivery, c lease.Copy, done func(error)) {
+	if c.To == lease.ToReplyAddress {
+		t.reply(d, c.Reply, done)
 		return
 	}
-	kept := l.provers[suffixes[c.To]]
-	m, err := l.copyOf(d, c, kept.place.topic())
+	kept := t.verifiers[suffixes[c.To]]
+	m, err := t.buildCopy(d, c, kept.queue.topic())
 	if err != nil {
 		done(err)
 		return
 	}
-	l.work(func() {
-		mark, err := kept.send(l.over, m)
+	t.goLimited(func() {
+		instance, err := kept.send(t.sessionCtx, m)
 		if err != nil {
 			done(err)
 			return
 		}
 		if c.Wait > 0 {
-			l.clock.confirmed(m)
+			t.clock.recordPublish(m)
 		}
-		kept.prove(mark, func(err error) {
+		kept.verify(instance, func(err error) {
 			if err == nil && c.Wait > 0 {
-				l.expect(kept.place, time.Now().Add(c.Wait))
+				t.schedulePoll(kept.queue, time.Now().Add(c.Wait))
 			}
 			done(err)
 		})
 	})
 }
 
-// suffixes are the places of copies.
-var suffixes = map[lease.Place]string{lease.Source: backSuffix, lease.Rung: retrySuffix, lease.Hold: holdSuffix, lease.Parked: parkedSuffix}
+// suffixes maps each destination to the suffix of its queue.
+var suffixes = map[lease.Destination]string{lease.ToSource: backSuffix, lease.ToDelayQueue: retrySuffix, lease.ToHoldQueue: holdSuffix, lease.ToParkedQueue: parkedSuffix}
 
-// copyOf makes a copy. A park is always possible: anything left out is named on the copy and in a warning. A waiting copy
+// buildCopy makes a copy. A park is always possible: anything left out is named on the copy and in a warning. A waiting copy
 // carries a duration, not a deadline: the service records its publish time, so no other clock is needed.
-func (l *lender) copyOf(d *loan, c lease.Copy, topic string) (*pubsubpb.PubsubMessage, error) {
+func (t *transport) buildCopy(d *delivery, c lease.Copy, topic string) (*pubsubpb.PubsubMessage, error) {
 	switch {
-	case c.To == lease.Parked:
-		m, left := parked(topic, d.Raw.PubsubMessage, c.Capture)
+	case c.To == lease.ToParkedQueue:
+		m, left := copyForParking(topic, d.Raw.PubsubMessage, c.Capture)
 		if len(left) > 0 {
-			l.warn(fmt.Sprintf("message %.100s (%s) is parked without %.300q: Pub/Sub has no room for it on a copy", d.Raw.GetMessageId(), c.Capture.Reason, left))
+			t.warn(fmt.Sprintf("message %.100s (%s) is parked without %.300q: Pub/Sub has no room for it on a copy", d.Raw.GetMessageId(), c.Capture.Reason, left))
 		}
 		return m, nil
 	case c.Wait > 0:
-		return captured(topic, d.Raw.PubsubMessage, c.Capture, map[string]string{attrWait: strconv.FormatInt(c.Wait.Milliseconds(), 10)})
+		return copyWithCapture(topic, d.Raw.PubsubMessage, c.Capture, map[string]string{attrWait: strconv.FormatInt(c.Wait.Milliseconds(), 10)})
 	}
-	return captured(topic, d.Raw.PubsubMessage, c.Capture, nil)
+	return copyWithCapture(topic, d.Raw.PubsubMessage, c.Capture, nil)
 }
 
 // reply answers a request only at an address that the responder allows. Otherwise the sender could choose who gets the
 // answer.
-func (l *lender) reply(d *loan, r *broker.Reply, done func(error)) {
-	if !l.sub.MayReplyTo(d.Body.ReplyTo) {
-		done(unsupported("a reply to %.200q, which the consumer does not allow (ConsumerConfig.ReplyTo)", d.Body.ReplyTo))
+func (t *transport) reply(d *delivery, r *broker.Reply, done func(error)) {
+	if !t.sub.MayReplyTo(d.Msg.ReplyTo) {
+		done(unsupported("a reply to %.200q, which the consumer does not allow (ConsumerConfig.ReplyTo)", d.Msg.ReplyTo))
 		return
 	}
-	topic, m := l.names().topic(d.Body.ReplyTo), replyTo(&d.Body, r)
+	topic, m := t.names().topic(d.Msg.ReplyTo), encodeReply(&d.Msg, r)
 	if err := checkLimits(topic, m); err != nil {
-		done(unsendable(err))
+		done(unsendableReplyError(err))
 		return
 	}
-	l.work(func() {
-		err := l.conn.publish(l.over, topic, m)
+	t.goLimited(func() {
+		err := t.conn.publish(t.sessionCtx, topic, m)
 		switch {
 		case errors.Is(err, broker.ErrMissing):
 			err = fmt.Errorf("%w: %w", broker.ErrUnrouted, err)
-		case code(err) == codes.InvalidArgument:
-			err = unsendable(err)
+		case statusCode(err) == codes.InvalidArgument:
+			err = unsendableReplyError(err)
 		}
 		done(err)
 	})
 }
 
-// unsendable is the error for a reply that Pub/Sub will never take. It drops the class of err: a refusal is tried again, and
-// its request would keep its place for ever.
-func unsendable(err error) error {
+// unsendableReplyError is the error for a reply that Pub/Sub will never take. It drops the class of err: a refusal is tried
+// again, and its request would keep its prefetch slot for ever.
+func unsendableReplyError(err error) error {
 	return unsupported("the reply cannot be sent: %s", strings.TrimPrefix(err.Error(), "gcppubsub: "))
 }
 
-// replyTo is a responder's answer as a message.
-func replyTo(request *broker.Message, r *broker.Reply) *pubsubpb.PubsubMessage {
-	return messageOf(&broker.Message{
+// encodeReply is a responder's answer as a message.
+func encodeReply(request *broker.Message, r *broker.Reply) *pubsubpb.PubsubMessage {
+	return encodeMessage(&broker.Message{
 		Body: r.Body, Headers: r.Headers, ContentType: r.ContentType, Type: r.Type, CorrelationID: request.CorrelationID,
 	})
 }

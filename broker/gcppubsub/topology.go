@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	// placeDeadline is how long a message of ours stays with a process that is
+	// ownAckDeadline is how long a message of ours stays with a process that is
 	// gone: the shortest that Pub/Sub allows.
-	placeDeadline = 10 * time.Second
+	ownAckDeadline = 10 * time.Second
 
 	// label marks a subscription as one of ours and says which.
 	label = "holdfast"
 )
 
-// found is what a session must know of its source.
-type found struct {
+// sourceInfo holds the source's settings that a session needs.
+type sourceInfo struct {
 	source
 	topic    string // its full name; empty where it may not be read
 	deadline time.Duration
@@ -33,18 +33,18 @@ type found struct {
 	warnings []string
 }
 
-// counted reports whether Pub/Sub counts the deliveries of a message.
-func (f *found) counted() bool { return f.policy != nil }
+// countsDeliveries reports whether Pub/Sub counts the deliveries of a message.
+func (f *sourceInfo) countsDeliveries() bool { return f.policy != nil }
 
-func (f *found) warn(format string, args ...any) {
+func (f *sourceInfo) warn(format string, args ...any) {
 	f.warnings = append(f.warnings, fmt.Sprintf(format, args...))
 }
 
-// find reads the source and refuses one that cannot be consumed. It changes
+// describeSource reads the source and refuses one that cannot be consumed. It changes
 // nothing. Without the permission to read it, it is consumed as one without a
 // dead-letter policy, since nothing can be known of its count.
-func (c *conn) find(ctx context.Context, s source) (found, error) {
-	f := found{source: s, deadline: placeDeadline}
+func (c *conn) describeSource(ctx context.Context, s source) (sourceInfo, error) {
+	f := sourceInfo{source: s, deadline: ownAckDeadline}
 	sub, err := c.subscription(ctx, s.path)
 	switch {
 	case errors.Is(err, broker.ErrPermission):
@@ -56,7 +56,7 @@ func (c *conn) find(ctx context.Context, s source) (found, error) {
 	case err != nil:
 		return f, err
 	}
-	if err := usable(s, sub); err != nil {
+	if err := checkConsumable(s, sub); err != nil {
 		return f, err
 	}
 	f.describe(sub)
@@ -67,24 +67,24 @@ func (c *conn) find(ctx context.Context, s source) (found, error) {
 	return f, nil
 }
 
-func (f *found) describe(sub *pubsubpb.Subscription) {
+func (f *sourceInfo) describe(sub *pubsubpb.Subscription) {
 	f.topic, f.ordering = sub.GetTopic(), sub.GetEnableMessageOrdering()
 	f.deadline, f.policy = deadlineOf(sub), sub.GetDeadLetterPolicy()
 }
 
 func deadlineOf(sub *pubsubpb.Subscription) time.Duration {
-	return cmp.Or(time.Duration(sub.GetAckDeadlineSeconds())*time.Second, placeDeadline)
+	return cmp.Or(time.Duration(sub.GetAckDeadlineSeconds())*time.Second, ownAckDeadline)
 }
 
 func (c *conn) subscription(ctx context.Context, path string) (*pubsubpb.Subscription, error) {
-	ctx, cancel := c.bounded(ctx)
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	sub, err := c.subs.GetSubscription(ctx, &pubsubpb.GetSubscriptionRequest{Subscription: path}, once)
+	sub, err := c.subs.GetSubscription(ctx, &pubsubpb.GetSubscriptionRequest{Subscription: path}, noRetry)
 	return sub, classify("subscription "+path, "pubsub.subscriptions.get", err)
 }
 
-// usable refuses what cannot be pulled or has no messages to come.
-func usable(s source, sub *pubsubpb.Subscription) error {
+// checkConsumable refuses a subscription that cannot be pulled or is detached.
+func checkConsumable(s source, sub *pubsubpb.Subscription) error {
 	refuse := func(what string) error {
 		return fmt.Errorf("gcppubsub: subscription %s %s: %w", s.queue, what, broker.ErrMismatch)
 	}
@@ -101,18 +101,18 @@ func usable(s source, sub *pubsubpb.Subscription) error {
 
 // checkDeadLetters warns of a dead-letter topic that keeps nothing: a topic
 // without a subscription drops every message.
-func (c *conn) checkDeadLetters(ctx context.Context, f *found) {
+func (c *conn) checkDeadLetters(ctx context.Context, f *sourceInfo) {
 	topic := f.policy.GetDeadLetterTopic()
 	if topic == "" {
 		return
 	}
-	err := c.subscribed(ctx, topic)
+	err := c.checkHasSubscription(ctx, topic)
 	switch {
 	case err == nil:
-	case code(err) == codes.PermissionDenied || code(err) == codes.Unimplemented || code(err) == codes.Unauthenticated:
+	case statusCode(err) == codes.PermissionDenied || statusCode(err) == codes.Unimplemented || statusCode(err) == codes.Unauthenticated:
 		f.warn("cannot check whether anybody subscribes to the dead-letter topic %s, without which Pub/Sub drops what it moves there: "+
-			"grant pubsub.topics.get (ListTopicSubscriptions answered %v)", topic, code(err))
-	case code(err) == codes.NotFound:
+			"grant pubsub.topics.get (ListTopicSubscriptions answered %v)", topic, statusCode(err))
+	case statusCode(err) == codes.NotFound:
 		f.warn("the dead-letter topic %s of subscription %s does not exist: Pub/Sub cannot move anything there", topic, f.queue)
 	case errors.Is(err, iterator.Done):
 		f.warn("the dead-letter topic %s has no subscription, so Pub/Sub drops what it moves there after %d deliveries; "+
@@ -120,10 +120,10 @@ func (c *conn) checkDeadLetters(ctx context.Context, f *found) {
 	}
 }
 
-// subscribed returns nil if a topic has a subscription, [iterator.Done] if it has none, or else the lookup's error.
-func (c *conn) subscribed(ctx context.Context, topic string) error {
-	ctx, cancel := c.bounded(ctx)
+// checkHasSubscription returns nil if a topic has a subscription, [iterator.Done] if it has none, or else the lookup's error.
+func (c *conn) checkHasSubscription(ctx context.Context, topic string) error {
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	_, err := c.topics.ListTopicSubscriptions(ctx, &pubsubpb.ListTopicSubscriptionsRequest{Topic: topic, PageSize: 1}, once).Next()
+	_, err := c.topics.ListTopicSubscriptions(ctx, &pubsubpb.ListTopicSubscriptionsRequest{Topic: topic, PageSize: 1}, noRetry).Next()
 	return err
 }

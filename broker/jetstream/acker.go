@@ -34,12 +34,12 @@ type acker struct {
 	session *session
 
 	mu      sync.Mutex
-	waiting []settled
+	waiting []pendingSettlement
 	linger  *time.Timer
 }
 
-// settled is a delivery whose fate is durable.
-type settled struct {
+// pendingSettlement is a delivery whose fate is durable and whose ack is not confirmed yet.
+type pendingSettlement struct {
 	delivery *delivery
 	done     func(error)
 }
@@ -51,11 +51,11 @@ func newAcker(s *session) *acker {
 	return a
 }
 
-// add acknowledges d with the next batch, or at once if nothing else is in hand that could join it.
+// add acknowledges d with the next batch, or at once if no other delivery could join it.
 func (a *acker) add(d *delivery, done func(error)) {
-	alone := a.session.alone()
+	alone := a.session.noMoreAcksExpected()
 	a.mu.Lock()
-	a.waiting = append(a.waiting, settled{d, done})
+	a.waiting = append(a.waiting, pendingSettlement{d, done})
 	n := len(a.waiting)
 	if n == 1 && !alone {
 		a.linger.Reset(ackLinger)
@@ -66,17 +66,17 @@ func (a *acker) add(d *delivery, done func(error)) {
 	}
 }
 
-// alone reports whether every delivery in hand is already being settled and no pull is pending.
-func (s *session) alone() bool {
+// noMoreAcksExpected reports whether every unacknowledged delivery is already being settled and no pull is pending.
+func (s *session) noMoreAcksExpected() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.open.n <= s.handed && s.asking == 0
+	return s.unsettled.n <= s.settling && s.requested == 0
 }
 
 func (a *acker) flush() {
 	a.mu.Lock()
 	batch := a.waiting
-	a.waiting = make([]settled, 0, ackBatch)
+	a.waiting = make([]pendingSettlement, 0, ackBatch)
 	a.linger.Stop()
 	a.mu.Unlock()
 	if len(batch) == 0 {
@@ -85,59 +85,59 @@ func (a *acker) flush() {
 	c, last := a.session.conn, len(batch)-1
 	for i, s := range batch[:last] {
 		if err := c.nc.Publish(s.delivery.raw.Reply, ackDone); err != nil {
-			a.answered(batch, i, fmt.Errorf("%w: %w", errUnsent, err)) // the connection ends
+			a.onResponse(batch, i, fmt.Errorf("%w: %w", errUnsent, err)) // the connection ends
 			return
 		}
 	}
 	m := &nats.Msg{Subject: batch[last].delivery.raw.Reply, Data: ackDone}
-	c.calls.ask(m, ackTimeout, func(_ *nats.Msg, err error) { a.answered(batch, last, err) })
-	a.session.tell(batch)
+	c.requests.send(m, ackTimeout, func(_ *nats.Msg, err error) { a.onResponse(batch, last, err) })
+	a.session.markAcksSent(batch)
 }
 
-// tell frees the prefetch slots of deliveries whose acks were sent.
-func (s *session) tell(batch []settled) {
+// markAcksSent frees the prefetch slots of deliveries whose acks were sent.
+func (s *session) markAcksSent(batch []pendingSettlement) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, b := range batch {
-		if b.delivery.state == stateHanded {
-			s.told(b.delivery)
+		if b.delivery.state == stateSettling {
+			s.freeSlot(b.delivery)
 		}
 	}
 }
 
-// answered handles the outcome of a batch. sent is how many acks went out first. err is the result of the next one, which
+// onResponse handles the outcome of a batch. sent is how many acks went out first. err is the result of the next one, which
 // either asked for a response or could not be sent.
 //
 // An ack that was sent counts as done, answered or not, because the fate is durable. If the server missed it, the message is
 // redelivered and settled twice. Reporting it as released would be wrong whenever the server did get the ack: the message
 // would have no fate and never come again. For example, a server that is shutting down accepts the first acks of a batch and
 // has no responder for the last.
-func (a *acker) answered(batch []settled, sent int, err error) {
+func (a *acker) onResponse(batch []pendingSettlement, sent int, err error) {
 	s := a.session
 	switch {
 	case errors.Is(err, errUnsent):
-		s.finish(nil, batch[:sent]...)
-		s.finish(s.ackFailed(err), batch[sent:]...)
+		s.finishSettlements(nil, batch[:sent]...)
+		s.finishSettlements(s.ackFailed(err), batch[sent:]...)
 		return
 	case errors.Is(err, broker.ErrPermission):
-		s.finish(s.ackFailed(err), batch...)
+		s.finishSettlements(s.ackFailed(err), batch...)
 		return
 	case err == nil:
 		a.dropParts(batch)
 	case s.conn.alive():
 		_ = s.ackFailed(err) // the session's end reports it
 		for _, one := range batch {
-			s.broker.lose(one.delivery)
+			s.broker.rememberLost(one.delivery)
 		}
 	}
-	s.finish(nil, batch...)
+	s.finishSettlements(nil, batch...)
 }
 
 // dropParts removes the parts of large messages that will not come again.
-func (a *acker) dropParts(batch []settled) {
+func (a *acker) dropParts(batch []pendingSettlement) {
 	for _, one := range batch {
-		if one.delivery.flow == flowBack {
-			a.session.conn.dropParts(a.session.ways.work, one.delivery.raw.Header)
+		if one.delivery.feed == feedBack {
+			a.session.conn.dropParts(a.session.targets.workStream, one.delivery.raw.Header)
 		}
 	}
 }

@@ -12,23 +12,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sift"
 )
 
-// box is the subject of a box. Each box has its own stream, so nothing keeps news for a name
-// that a producer has made up.
-func (n names) box(name string) string { return n.ns + ".box." + name }
+// receiptSubject is the subject of a receipt queue. Each has its own stream, so nothing is stored for a name that a
+// producer made up.
+func (n names) receiptSubject(name string) string { return n.ns + ".box." + name }
 
-// boxStream drops its oldest news at its bounds. It has no MaxBytes, which a server would reserve.
-func boxStream(n names, box string, replicas int) jetstream.StreamConfig {
+// receiptStream drops its oldest receipts at its limits. It has no MaxBytes, which a server would reserve.
+func receiptStream(n names, box string, replicas int) jetstream.StreamConfig {
 	return jetstream.StreamConfig{
 		Name: strings.ReplaceAll(n.ns, ".", "_") + "-box-" + box, Description: "Holdfast: receipts for a failure store",
-		Subjects: []string{n.box(box)}, Retention: jetstream.WorkQueuePolicy, Storage: jetstream.FileStorage, Replicas: replicas,
+		Subjects: []string{n.receiptSubject(box)}, Retention: jetstream.WorkQueuePolicy, Storage: jetstream.FileStorage, Replicas: replicas,
 		MaxMsgs: 1_000_000, MaxAge: 7 * 24 * time.Hour, MaxMsgSize: 32 << 10,
 	}
 }
 
 // Receipt implements [broker.Receipter].
-func (s *session) Receipt(box string, n broker.News) { s.conn.boxes.send(s.conn.nc, box, n) }
+func (s *session) Receipt(box string, n broker.News) { s.conn.receipts.send(s.conn.nc, box, n) }
 
-// Collect implements [broker.Collector].
+// Collect consumes a receipt queue, and implements [broker.Collector].
 func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, keep func(context.Context, []broker.News) error) error {
 	if err := broker.CheckBox(box); err != nil {
 		return err
@@ -37,7 +37,7 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 	if err != nil {
 		return err
 	}
-	want := boxStream(b.names, box, b.conf.Replicas)
+	want := receiptStream(b.names, box, b.conf.Replicas)
 	if _, err = c.stream(ctx, want.Name); errors.Is(err, broker.ErrMissing) {
 		err = c.makeStream(ctx, want)
 	}
@@ -45,10 +45,10 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 		return err
 	}
 	at := source{want.Name, "collect"}
-	if err := c.makeConsumer(ctx, at, drainConfig(at, b.names.box(box), want.Description)); err != nil {
+	if err := c.makeConsumer(ctx, at, drainConfig(at, b.names.receiptSubject(box), want.Description)); err != nil {
 		return err
 	}
-	t := &tap{conn: c, names: b.names, queue: at.String(), place: place{source: at}}
+	t := &drainReader{conn: c, names: b.names, queue: at.String(), ref: queueRef{source: at}}
 	if err := t.open(ctx, at); err != nil {
 		return err
 	}

@@ -41,9 +41,9 @@ var (
 
 // lostDelivery is a delivery that a session could neither settle nor give back.
 type lostDelivery struct {
-	reply   string
-	created string // of the consumer that delivered it
-	touched moment
+	reply     string
+	created   string // of the consumer that delivered it
+	renewedAt clockReading
 }
 
 // Open checks conf but does not connect: if the server is down, the first session reports it. An error is of class
@@ -69,22 +69,22 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	if err != nil {
 		return nil, err
 	}
-	f, err := c.find(ctx, src)
+	f, err := c.describeSource(ctx, src)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.ensure(ctx, b.names, &f, b.conf.Replicas); err != nil {
+	if err := c.ensureTopology(ctx, b.names, &f, b.conf.Replicas); err != nil {
 		return nil, err
 	}
-	if err := c.mayAll(ctx, b.names, f); err != nil {
+	if err := c.checkPermissions(ctx, b.names, f); err != nil {
 		return nil, err
 	}
 	s, err := newSession(ctx, b, c, sub, f)
 	if err != nil {
 		return nil, err
 	}
-	b.returnLost(c, &f) // the session is listening, in case this reaches MaxDeliver
-	if !b.add(s) {
+	b.releaseLost(c, &f) // the session is listening, in case this reaches MaxDeliver
+	if !b.addSession(s) {
 		s.end(broker.ErrClosed)
 		return nil, fmt.Errorf("jetstream: %w", broker.ErrClosed)
 	}
@@ -99,15 +99,15 @@ func checkSubscription(sub broker.Subscription) (source, error) {
 	if err != nil {
 		return source{}, err
 	}
-	for _, rung := range sub.Rungs {
-		if rung < time.Millisecond {
-			return source{}, fmt.Errorf("%w: jetstream: Subscription.Rungs must be 1ms or more, not %v", broker.ErrConfig, rung)
+	for _, delay := range sub.Rungs {
+		if delay < time.Millisecond {
+			return source{}, fmt.Errorf("%w: jetstream: Subscription.Rungs must be 1ms or more, not %v", broker.ErrConfig, delay)
 		}
 	}
 	return src, nil
 }
 
-// Login implements [broker.Door].
+// Login connects and authenticates, and implements [broker.Door].
 func (b *Broker) Login(ctx context.Context) error {
 	_, err := b.connection(ctx)
 	return err
@@ -120,7 +120,7 @@ func (b *Broker) connection(ctx context.Context) (*conn, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	c, err := b.living()
+	c, err := b.liveConn()
 	if c != nil || err != nil {
 		<-b.dialing
 		return c, err
@@ -144,15 +144,15 @@ func (b *Broker) dialAny(timeout time.Duration) (*conn, error) {
 	conf := *b.conf
 	conf.DialTimeout = timeout
 	c, err := dial(conf)
-	if conf.URL = b.others(); conf.URL != "" && errors.Is(err, broker.ErrUnreachable) {
+	if conf.URL = b.discoveredServers(); conf.URL != "" && errors.Is(err, broker.ErrUnreachable) {
 		return dial(conf)
 	}
 	return c, err
 }
 
-// firstTimeout is short after a connection to a cluster was lost: a machine that is gone refuses
+// firstDialTimeout is short after a connection to a cluster was lost: a machine that is gone refuses
 // nothing, and would use up the whole timeout while the other servers are ready.
-func (b *Broker) firstTimeout() time.Duration {
+func (b *Broker) firstDialTimeout() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.conn != nil && len(b.conn.nc.Servers()) > 1 {
@@ -163,7 +163,7 @@ func (b *Broker) firstTimeout() time.Duration {
 
 // connect makes the connection, and keeps it even if nobody waits for it any more.
 func (b *Broker) connect() (*conn, error) {
-	first := b.firstTimeout()
+	first := b.firstDialTimeout()
 	c, err := b.dialAny(first)
 	if first < b.conf.DialTimeout && errors.Is(err, broker.ErrUnreachable) {
 		c, err = b.dialAny(b.conf.DialTimeout)
@@ -181,8 +181,9 @@ func (b *Broker) connect() (*conn, error) {
 	return c, nil
 }
 
-// others are the servers of the cluster that the last connection discovered: the URL may name only the one that is gone.
-func (b *Broker) others() string {
+// discoveredServers are the servers of the cluster that the last connection discovered: the URL may name only the one
+// that is gone.
+func (b *Broker) discoveredServers() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	first, _, _ := strings.Cut(b.conf.URL, ",")
@@ -200,7 +201,7 @@ func (b *Broker) others() string {
 	return strings.Join(list, ",")
 }
 
-func (b *Broker) living() (*conn, error) {
+func (b *Broker) liveConn() (*conn, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -212,7 +213,7 @@ func (b *Broker) living() (*conn, error) {
 	return nil, nil
 }
 
-// String is that of the [Config], so that printing a broker shows no secret.
+// String returns [Config.String], so that printing a broker shows no secret.
 func (b *Broker) String() string { return b.conf.String() }
 
 // GoString is String, so that %#v does not show a secret either.
@@ -231,29 +232,29 @@ func (b *Broker) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), broker.Parting)
 	defer cancel()
 	for _, s := range sessions {
-		s.leave(ctx)
+		s.releaseAndEnd(ctx)
 	}
 	for _, s := range sessions {
 		s.wait(ctx)
 	}
 	if c != nil {
-		awaitQuiet(ctx, c, sessions)
+		awaitPullsDrained(ctx, c, sessions)
 		c.close()
 	}
 	return nil
 }
 
-// awaitQuiet waits until the messages still in flight from the server have arrived and been given back.
-func awaitQuiet(ctx context.Context, c *conn, sessions []*session) {
+// awaitPullsDrained waits until the messages still in flight from the server have arrived and been given back.
+func awaitPullsDrained(ctx context.Context, c *conn, sessions []*session) {
 	if c.flush(ctx) != nil {
 		return // no response; the ack wait releases them
 	}
 	for _, s := range sessions {
-		s.pulls.open.Wait()
+		s.puller.open.Wait()
 	}
 }
 
-func (b *Broker) add(s *session) bool {
+func (b *Broker) addSession(s *session) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
@@ -265,42 +266,42 @@ func (b *Broker) add(s *session) bool {
 	return true
 }
 
-func (b *Broker) remove(s *session) {
+func (b *Broker) removeSession(s *session) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.sessions, s)
 }
 
-// lose remembers deliveries that the server could not be told of.
-func (b *Broker) lose(list ...*delivery) {
+// rememberLost records deliveries whose ack or nak could not be sent.
+func (b *Broker) rememberLost(list ...*delivery) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, d := range list {
 		f := d.session.source
-		b.lost[f.source] = append(b.lost[f.source], lostDelivery{d.raw.Reply, f.created, d.touched})
+		b.lost[f.source] = append(b.lost[f.source], lostDelivery{d.raw.Reply, f.created, d.renewedAt})
 	}
 }
 
-// returnLost gives back deliveries that another session of this process lost, so that they need not sit out the ack wait. It
-// skips those that may have expired and gone to another client, and those of a consumer that was since recreated. The server
-// ignores the nak for a message that was acknowledged after all.
-func (b *Broker) returnLost(c *conn, f *found) {
+// releaseLost releases deliveries that another session of this process lost, so that they need not sit out the ack wait.
+// It skips those that may have expired and gone to another client, and those of a consumer that was since recreated.
+// The server ignores the nak for a message that was acknowledged after all.
+func (b *Broker) releaseLost(c *conn, f *sourceInfo) {
 	b.mu.Lock()
 	list := b.lost[f.source]
 	delete(b.lost, f.source)
 	b.mu.Unlock()
 	for _, d := range list {
-		if d.created == f.created && now().since(d.touched) < f.ackWait*9/10 {
+		if d.created == f.created && now().since(d.renewedAt) < f.ackWait*9/10 {
 			_ = c.nc.Publish(d.reply, ackNak) // on failure, the ack wait releases it
 		}
 	}
 }
 
-// ParkedPlace is where messages from queue are parked. The stream is shared,
-// the place is not.
+// ParkedPlace returns the name of the parked queue for queue. Parked queues share a stream, but each source has its
+// own.
 func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
 	return queue + parkedSuffix, false
 }
 
-// HoldPlace is where held messages of queue wait.
+// HoldPlace returns the name of the hold queue for queue.
 func (b *Broker) HoldPlace(queue string) string { return queue + holdSuffix }

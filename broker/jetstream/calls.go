@@ -14,66 +14,66 @@ import (
 )
 
 var (
-	// errNoAnswer: the request was sent, and its answer did not come in time.
-	errNoAnswer = errors.New("no answer in time")
+	// errNoResponse: the request was sent, and its answer did not come in time.
+	errNoResponse = errors.New("no answer in time")
 
 	// errUnsent: the connection was over before the request could be sent.
 	errUnsent = errors.New("not sent")
 
-	// errNobody: no one listens on the subject, and so nothing happened.
-	errNobody = errors.New("nobody answers on that subject")
+	// errNoResponders: no one listens on the subject, and so nothing happened.
+	errNoResponders = errors.New("nobody answers on that subject")
 )
 
-// answered receives the answer to a request, or why there is none. It must not block: all answers of a connection come one
-// after the other.
-type answered func(*nats.Msg, error)
+// responseHandler receives the answer to a request, or why there is none. It must not block: all answers of a
+// connection come one after the other.
+type responseHandler func(*nats.Msg, error)
 
-// calls are the requests of a connection that wait for their answers. The client's own requests would cost a waiting
+// requestMux matches responses to the pending requests of a connection. The client's own requests would cost a waiting
 // goroutine each; here an answer is a callback, so that thousands of copies can be in flight.
-type calls struct {
+type requestMux struct {
 	nc     *nats.Conn
 	prefix string
 	stop   chan struct{}
 
-	mu   sync.Mutex
-	next uint64
-	open map[uint64]call
-	over error
+	mu       sync.Mutex
+	next     uint64
+	pending  map[uint64]pendingRequest
+	closeErr error
 }
 
-type call struct {
-	subject string
-	until   time.Time
-	done    answered
+type pendingRequest struct {
+	subject  string
+	deadline time.Time
+	done     responseHandler
 }
 
-const sweepEvery = 250 * time.Millisecond
+const timeoutCheckInterval = 250 * time.Millisecond
 
-func newCalls(nc *nats.Conn) (*calls, error) {
-	c := &calls{nc: nc, prefix: nc.NewInbox() + ".", stop: make(chan struct{}), open: map[uint64]call{}}
-	sub, err := nc.Subscribe(c.prefix+"*", c.answer)
+func newRequestMux(nc *nats.Conn) (*requestMux, error) {
+	c := &requestMux{nc: nc, prefix: nc.NewInbox() + ".", stop: make(chan struct{}), pending: map[uint64]pendingRequest{}}
+	sub, err := nc.Subscribe(c.prefix+"*", c.onResponse)
 	if err != nil {
 		return nil, err
 	}
 	if err := sub.SetPendingLimits(-1, -1); err != nil {
 		return nil, err
 	}
-	go c.sweep()
+	go c.timeoutLoop()
 	return c, nil
 }
 
-// ask sends m and calls done once: with the answer, or an error. It returns
+// send sends m and calls done once: with the answer, or an error. It returns
 // after the request was handed to the client.
-func (c *calls) ask(m *nats.Msg, within time.Duration, done answered) {
+func (c *requestMux) send(m *nats.Msg, within time.Duration, done responseHandler) {
 	c.mu.Lock()
-	if c.over != nil {
+	if c.closeErr != nil {
 		c.mu.Unlock()
-		done(nil, fmt.Errorf("%w: %w", errUnsent, c.over))
+		done(nil, fmt.Errorf("%w: %w", errUnsent, c.closeErr))
 		return
 	}
 	c.next++
 	number := c.next
-	c.open[number] = call{subject: m.Subject, until: time.Now().Add(within), done: done}
+	c.pending[number] = pendingRequest{subject: m.Subject, deadline: time.Now().Add(within), done: done}
 	c.mu.Unlock()
 	m.Reply = c.prefix + strconv.FormatUint(number, 36)
 	if err := c.nc.PublishMsg(m); err != nil {
@@ -81,19 +81,19 @@ func (c *calls) ask(m *nats.Msg, within time.Duration, done answered) {
 	}
 }
 
-func (c *calls) answer(m *nats.Msg) {
+func (c *requestMux) onResponse(m *nats.Msg) {
 	number, _ := strconv.ParseUint(strings.TrimPrefix(m.Subject, c.prefix), 36, 64) // no call has number 0
-	if len(m.Data) == 0 && m.Header.Get("Status") == statusNobody {
-		c.finish(number, nil, errNobody)
+	if len(m.Data) == 0 && m.Header.Get("Status") == statusNoResponders {
+		c.finish(number, nil, errNoResponders)
 		return
 	}
 	c.finish(number, m, nil)
 }
 
-func (c *calls) finish(number uint64, m *nats.Msg, err error) {
+func (c *requestMux) finish(number uint64, m *nats.Msg, err error) {
 	c.mu.Lock()
-	call, open := c.open[number]
-	delete(c.open, number)
+	call, open := c.pending[number]
+	delete(c.pending, number)
 	c.mu.Unlock()
 	if open {
 		call.done(m, err)
@@ -101,13 +101,13 @@ func (c *calls) finish(number uint64, m *nats.Msg, err error) {
 }
 
 // fail ends the calls for which the predicate is true.
-func (c *calls) fail(err error, which func(call) bool) {
-	var failed []call
+func (c *requestMux) fail(err error, which func(pendingRequest) bool) {
+	var failed []pendingRequest
 	c.mu.Lock()
-	for number, call := range c.open {
+	for number, call := range c.pending {
 		if which(call) {
 			failed = append(failed, call)
-			delete(c.open, number)
+			delete(c.pending, number)
 		}
 	}
 	c.mu.Unlock()
@@ -116,13 +116,13 @@ func (c *calls) fail(err error, which func(call) bool) {
 	}
 }
 
-func (c *calls) sweep() {
-	tick := time.NewTicker(sweepEvery)
+func (c *requestMux) timeoutLoop() {
+	tick := time.NewTicker(timeoutCheckInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case now := <-tick.C:
-			c.fail(errNoAnswer, func(call call) bool { return now.After(call.until) })
+			c.fail(errNoResponse, func(call pendingRequest) bool { return now.After(call.deadline) })
 		case <-c.stop:
 			return
 		}
@@ -130,23 +130,23 @@ func (c *calls) sweep() {
 }
 
 // end fails all calls, including future ones.
-func (c *calls) end(err error) {
+func (c *requestMux) end(err error) {
 	c.mu.Lock()
-	first := c.over == nil
+	first := c.closeErr == nil
 	if first {
-		c.over = err
+		c.closeErr = err
 	}
 	c.mu.Unlock()
 	if first {
 		close(c.stop)
 	}
-	c.fail(err, func(call) bool { return true })
+	c.fail(err, func(pendingRequest) bool { return true })
 }
 
-// refuse fails the requests to a subject that the server does not let us publish to: it reports that only as a
+// failDenied fails the requests to a subject that the server does not let us publish to: it reports that only as a
 // connection-level error.
-func (c *calls) refuse(text string) {
-	c.fail(fmt.Errorf("%w: %s", broker.ErrPermission, text), func(call call) bool {
+func (c *requestMux) failDenied(text string) {
+	c.fail(fmt.Errorf("%w: %s", broker.ErrPermission, text), func(call pendingRequest) bool {
 		return strings.Contains(text, `"`+call.subject+`"`)
 	})
 }

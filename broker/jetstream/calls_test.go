@@ -20,11 +20,11 @@ type outcome struct {
 	err  error
 }
 
-// asking asks once for each subject and collects the outcomes.
-func asking(c *conn, within time.Duration, subjects ...string) <-chan outcome {
+// sendRequests asks once for each subject and collects the outcomes.
+func sendRequests(c *conn, within time.Duration, subjects ...string) <-chan outcome {
 	outcomes := make(chan outcome, 2*len(subjects))
 	for _, subject := range subjects {
-		c.calls.ask(&nats.Msg{Subject: subject}, within, func(m *nats.Msg, err error) {
+		c.requests.send(&nats.Msg{Subject: subject}, within, func(m *nats.Msg, err error) {
 			o := outcome{err: err}
 			if m != nil {
 				o.body = string(m.Data)
@@ -48,7 +48,7 @@ func next(t *testing.T, outcomes <-chan outcome) outcome {
 
 func TestCallsAreAnswered(t *testing.T) {
 	t.Parallel()
-	c := mustDial(t, &fake{published: func(f *fake, m *nats.Msg) {
+	c := mustDial(t, &fakeServer{published: func(f *fakeServer, m *nats.Msg) {
 		switch m.Subject {
 		case "nobody":
 			f.deliver(m.Reply, "", "NATS/1.0 503", "")
@@ -59,14 +59,14 @@ func TestCallsAreAnswered(t *testing.T) {
 			f.deliver(m.Reply, "", "", "again")
 		}
 	}})
-	outcomes := asking(c, soon, "a")
+	outcomes := sendRequests(c, soon, "a")
 	if o := next(t, outcomes); o.err != nil || o.body != "to a" {
 		t.Errorf("%+v", o)
 	}
-	if o := next(t, asking(c, soon, "nobody")); !errors.Is(o.err, errNobody) {
+	if o := next(t, sendRequests(c, soon, "nobody")); !errors.Is(o.err, errNoResponders) {
 		t.Errorf("%+v", o)
 	}
-	if o := next(t, asking(c, soon, "status")); o.err != nil || o.body != "body" {
+	if o := next(t, sendRequests(c, soon, "status")); o.err != nil || o.body != "body" {
 		t.Errorf("%+v", o)
 	}
 	select {
@@ -78,13 +78,13 @@ func TestCallsAreAnswered(t *testing.T) {
 
 func TestCallsRunOutOfTime(t *testing.T) {
 	t.Parallel()
-	c := mustDial(t, &fake{published: func(f *fake, m *nats.Msg) {
+	c := mustDial(t, &fakeServer{published: func(f *fakeServer, m *nats.Msg) {
 		if m.Subject == "quick" {
 			f.deliver(m.Reply, "", "", "here")
 		}
 	}})
-	silent, quick := asking(c, time.Millisecond, "silent"), asking(c, soon, "quick")
-	if o := next(t, silent); !errors.Is(o.err, errNoAnswer) {
+	silent, quick := sendRequests(c, time.Millisecond, "silent"), sendRequests(c, soon, "quick")
+	if o := next(t, silent); !errors.Is(o.err, errNoResponse) {
 		t.Errorf("%+v", o)
 	}
 	if o := next(t, quick); o.body != "here" {
@@ -94,9 +94,9 @@ func TestCallsRunOutOfTime(t *testing.T) {
 
 func TestCallsAreRefusedBySubject(t *testing.T) {
 	t.Parallel()
-	c := mustDial(t, &fake{})
-	denied, other := asking(c, soon, "ns.parked.A.b", "ns.parked.A.b"), asking(c, soon, "ns.parked.A.b.c")
-	c.calls.refuse(`Permissions Violation for Publish to "ns.parked.A.b"`)
+	c := mustDial(t, &fakeServer{})
+	denied, other := sendRequests(c, soon, "ns.parked.A.b", "ns.parked.A.b"), sendRequests(c, soon, "ns.parked.A.b.c")
+	c.requests.failDenied(`Permissions Violation for Publish to "ns.parked.A.b"`)
 	for range 2 {
 		if o := next(t, denied); !errors.Is(o.err, broker.ErrPermission) {
 			t.Errorf("%+v", o)
@@ -113,22 +113,22 @@ func TestCallsAreRefusedBySubject(t *testing.T) {
 // those to come are not sent.
 func TestCallsEndWithTheConnection(t *testing.T) {
 	t.Parallel()
-	f := &fake{}
+	f := &fakeServer{}
 	c := mustDial(t, f)
-	sent := asking(c, soon, "a", "b")
+	sent := sendRequests(c, soon, "a", "b")
 	f.conn.Close()
 	for range 2 {
 		if o := next(t, sent); !errors.Is(o.err, broker.ErrUnreachable) || errors.Is(o.err, errUnsent) {
 			t.Errorf("%+v", o)
 		}
 	}
-	if o := next(t, asking(c, soon, "c")); !errors.Is(o.err, errUnsent) {
+	if o := next(t, sendRequests(c, soon, "c")); !errors.Is(o.err, errUnsent) {
 		t.Errorf("%+v", o)
 	}
 }
 
-// TestStored reads what a server answers to a copy.
-func TestStored(t *testing.T) {
+// TestPublishResult reads what a server answers to a copy.
+func TestPublishResult(t *testing.T) {
 	t.Parallel()
 	ack := func(data string) *nats.Msg { return &nats.Msg{Data: []byte(data)} }
 	for what, c := range map[string]struct {
@@ -145,15 +145,15 @@ func TestStored(t *testing.T) {
 		"no answer at all": {ack(``), nil, broker.ErrUnknown},
 		"somebody else":    {ack(`hello`), nil, broker.ErrUnknown},
 		"full":             {ack(`{"stream":"S","error":{"code":503,"err_code":10077,"description":"maximum messages exceeded"}}`), nil, broker.ErrRefused},
-		"no stream":        {nil, errNobody, broker.ErrUnrouted},
-		"no time":          {nil, errNoAnswer, broker.ErrUnknown},
+		"no stream":        {nil, errNoResponders, broker.ErrUnrouted},
+		"no time":          {nil, errNoResponse, broker.ErrUnknown},
 		"no connection":    {nil, nats.ErrConnectionClosed, broker.ErrUnknown},
 		"no permission":    {nil, broker.ErrPermission, broker.ErrRefused},
 		"too large":        {nil, nats.ErrMaxPayload, broker.ErrRefused},
 		"a strange header": {nil, nats.ErrBadHeaderMsg, broker.ErrRefused},
 		"a strange name":   {nil, nats.ErrBadSubject, broker.ErrRefused},
 	} {
-		err := stored(c.answer, "S", c.err)
+		err := publishResult(c.answer, "S", c.err)
 		if c.class == nil && err != nil || c.class != nil && !errors.Is(err, c.class) {
 			t.Errorf("%s: %v", what, err)
 		}
@@ -163,11 +163,11 @@ func TestStored(t *testing.T) {
 	}
 }
 
-// TestStored_decodes_nothing: each copy has such an answer.
-func TestStored_decodes_nothing(t *testing.T) {
+// TestPublishResult_decodes_nothing: each copy has such an answer.
+func TestPublishResult_decodes_nothing(t *testing.T) {
 	for _, data := range []string{`{"stream":"S","seq":7}`, `{"stream":"S", "seq":7}`, `{"stream":"S","seq":7,"duplicate":true}`} {
 		answer := &nats.Msg{Data: []byte(data)}
-		if n := testing.AllocsPerRun(100, func() { _ = stored(answer, "S", nil) }); n > 0 {
+		if n := testing.AllocsPerRun(100, func() { _ = publishResult(answer, "S", nil) }); n > 0 {
 			t.Errorf("%s: %v allocations", data, n)
 		}
 	}

@@ -24,9 +24,9 @@ func TestServerClock(t *testing.T) {
 		"slept for an hour":   {time.Hour + time.Second, time.Second, time.Second, true},
 	} {
 		var clock serverClock
-		at := moment{wall: 1000 * time.Hour, ran: time.Minute}
+		at := clockReading{wall: 1000 * time.Hour, monotonic: time.Minute}
 		clock.set(told, at)
-		got, doubt := clock.read(moment{at.wall + c.wall, at.ran + c.ran})
+		got, doubt := clock.read(clockReading{at.wall + c.wall, at.monotonic + c.ran})
 		if !got.Equal(told.Add(c.want)) || doubt != c.doubt {
 			t.Errorf("%s: %v, in doubt: %v", what, got.Sub(told), doubt)
 		}
@@ -39,12 +39,12 @@ func TestWhenTheServerAnswered(t *testing.T) {
 	t.Parallel()
 	for took, ago := range map[time.Duration]time.Duration{
 		20 * time.Millisecond: 10 * time.Millisecond,
-		8 * time.Second:       askAgain / 2,
+		8 * time.Second:       resendInterval / 2,
 	} {
-		came := moment{wall: 1000 * time.Hour, ran: time.Minute}
-		at := answeredAt(moment{came.wall - took, came.ran - took}, came)
-		if at.wall != came.wall-ago || at.ran != came.ran-ago {
-			t.Errorf("after %v: %v before it came, not %v", took, came.ran-at.ran, ago)
+		came := clockReading{wall: 1000 * time.Hour, monotonic: time.Minute}
+		at := answeredAt(clockReading{came.wall - took, came.monotonic - took}, came)
+		if at.wall != came.wall-ago || at.monotonic != came.monotonic-ago {
+			t.Errorf("after %v: %v before it came, not %v", took, came.monotonic-at.monotonic, ago)
 		}
 	}
 }
@@ -54,18 +54,18 @@ func TestWhenTheServerAnswered(t *testing.T) {
 func TestDelaysGoByTheServersClock(t *testing.T) {
 	t.Parallel()
 	for what, set := range map[string]time.Duration{"as it was": 0, "set back": -time.Hour, "set forward": time.Hour} {
-		s := beginWith(t, Config{InProcess: &fake{}, CallTimeout: 10 * time.Millisecond}) // this server does not say what time it is
+		s := startSessionWith(t, Config{InProcess: &fakeServer{}, CallTimeout: 10 * time.Millisecond}) // this server does not say what time it is
 		s.sub.Rungs = []time.Duration{time.Second}
 		server := time.Now().Add(24 * time.Hour)
 		at := now()
 		at.wall -= set
 		s.clock.set(server, at)
 		d := &delivery{session: s, raw: newMsg()}
-		m, stream, err := d.copyFor(broker.Settlement{Fate: broker.FateDelay, Delay: time.Second, Capture: newCapture("")})
+		m, stream, err := d.buildCopy(broker.Settlement{Fate: broker.FateDelay, Delay: time.Second, Capture: newCapture("")})
 		if err != nil || stream != "holdfast-work" {
 			t.Fatal(stream, err)
 		}
-		due, err := time.Parse("@at "+time.RFC3339Nano, first(m.Header, headerSchedule))
+		due, err := time.Parse("@at "+time.RFC3339Nano, firstValue(m.Header, headerSchedule))
 		if wait := due.Sub(server); err != nil || wait < time.Second || wait > time.Minute {
 			t.Errorf("%s: it waits for %v, %v", what, wait, err)
 		}

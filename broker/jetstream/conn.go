@@ -16,54 +16,54 @@ import (
 )
 
 const (
-	// pingEvery and maxPings give up a connection on which nothing is heard
+	// pingInterval and maxPings give up a connection on which nothing is heard
 	// for some 20 s.
-	pingEvery = 10 * time.Second
-	maxPings  = 1
+	pingInterval = 10 * time.Second
+	maxPings     = 1
 )
 
 // conn is one connection. It never reconnects: when it ends, every pending request gets an outcome, and the core opens a new
 // session.
 type conn struct {
-	nc    *nats.Conn
-	js    jetstream.JetStream
-	calls *calls
-	call  time.Duration
-	dead  chan struct{}
+	nc          *nats.Conn
+	js          jetstream.JetStream
+	requests    *requestMux
+	callTimeout time.Duration
+	dead        chan struct{}
 
-	watchers, boxes audience
+	watchers, receipts outcomePublisher
 
 	mu     sync.Mutex
-	err    error              // once dead is closed
-	denied map[*listener]bool // listeners for permission errors
+	err    error                    // once dead is closed
+	denied map[*denialListener]bool // listeners for permission errors
 	closed bool
 }
 
 func dial(conf Config) (*conn, error) {
-	c := &conn{call: conf.CallTimeout, dead: make(chan struct{}), denied: map[*listener]bool{}}
+	c := &conn{callTimeout: conf.CallTimeout, dead: make(chan struct{}), denied: map[*denialListener]bool{}}
 	n := names{ns: conf.Namespace}
-	c.watchers.prefix, c.boxes.prefix = n.watch(""), n.box("")
+	c.watchers.prefix, c.receipts.prefix = n.watch(""), n.receiptSubject("")
 	nc, err := nats.Connect(conf.URL, c.options(conf)...)
 	if err != nil {
 		return nil, classify("connect", err)
 	}
 	c.nc = nc
 	if c.js, err = jetstream.New(nc); err == nil {
-		c.calls, err = newCalls(nc)
+		c.requests, err = newRequestMux(nc)
 	}
 	if err == nil {
 		err = checkVersion(nc.ConnectedServerVersion())
 	}
 	if err != nil {
 		nc.Close()
-		if c.calls != nil {
-			c.calls.end(err)
+		if c.requests != nil {
+			c.requests.end(err)
 		}
 		return nil, classify("connect", err)
 	}
 	go func() {
 		<-c.dead
-		c.calls.end(c.why())
+		c.requests.end(c.closeReason())
 	}()
 	return c, nil
 }
@@ -75,19 +75,19 @@ func (c *conn) options(conf Config) []nats.Option {
 	}
 	return append(all,
 		nats.Name(conf.Name), nats.Timeout(conf.DialTimeout), nats.NoReconnect(), nats.RetryOnFailedConnect(false),
-		nats.PingInterval(pingEvery), nats.MaxPingsOutstanding(maxPings), nats.FlusherTimeout(conf.CallTimeout),
-		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { c.heard(err) }),
-		nats.ClosedHandler(func(nc *nats.Conn) { c.ended(nc.LastError()) }))
+		nats.PingInterval(pingInterval), nats.MaxPingsOutstanding(maxPings), nats.FlusherTimeout(conf.CallTimeout),
+		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { c.onAsyncError(err) }),
+		nats.ClosedHandler(func(nc *nats.Conn) { c.markClosed(nc.LastError()) }))
 }
 
-// heard handles the server's asynchronous errors. The server has no other way to report a missing permission.
-func (c *conn) heard(err error) {
+// onAsyncError handles the server's asynchronous errors. The server has no other way to report a missing permission.
+func (c *conn) onAsyncError(err error) {
 	if !errors.Is(err, nats.ErrPermissionViolation) {
 		return
 	}
 	text := err.Error()
-	c.watchers.heard(text)
-	c.boxes.heard(text)
+	c.watchers.onDenied(text)
+	c.receipts.onDenied(text)
 	switch {
 	case strings.Contains(text, `Subscription to "`+advisoryPrefix), strings.Contains(text, watchInfix):
 		return // the subscriber checks for this itself
@@ -96,7 +96,7 @@ func (c *conn) heard(err error) {
 		c.fail(fmt.Errorf("jetstream: %w: %w", broker.ErrPermission, err))
 		return
 	}
-	c.calls.refuse(text)
+	c.requests.failDenied(text)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for l := range c.denied {
@@ -111,11 +111,11 @@ func (c *conn) heard(err error) {
 
 // fail gives up the connection.
 func (c *conn) fail(err error) {
-	c.ended(err)
+	c.markClosed(err)
 	c.nc.Close()
 }
 
-func (c *conn) ended(err error) {
+func (c *conn) markClosed(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -129,8 +129,8 @@ func (c *conn) ended(err error) {
 	close(c.dead)
 }
 
-// why returns the reason the connection ended.
-func (c *conn) why() error {
+// closeReason returns the reason the connection ended.
+func (c *conn) closeReason() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err
@@ -138,7 +138,7 @@ func (c *conn) why() error {
 
 // close ends the connection in good order.
 func (c *conn) close() {
-	c.ended(broker.ErrClosed)
+	c.markClosed(broker.ErrClosed)
 	c.nc.Close()
 }
 
@@ -151,21 +151,21 @@ func (c *conn) alive() bool {
 	}
 }
 
-// listener waits to hear that a subject is refused.
-type listener struct {
+// denialListener receives the permission error for one subject.
+type denialListener struct {
 	quoted string
 	text   chan string
 }
 
-func (c *conn) listen(subject string) *listener {
-	l := &listener{quoted: strconv.Quote(subject), text: make(chan string, 1)}
+func (c *conn) watchDenials(subject string) *denialListener {
+	l := &denialListener{quoted: strconv.Quote(subject), text: make(chan string, 1)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.denied[l] = true
 	return l
 }
 
-func (c *conn) unlisten(l *listener) {
+func (c *conn) unwatchDenials(l *denialListener) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.denied, l)
@@ -177,10 +177,10 @@ const apiPrefix = "$JS.API."
 // subject identifies a permission error; the call itself would just time out. The result comes through a channel, since the
 // call may outlive request.
 func request[T any](ctx context.Context, c *conn, what, subject string, do func(context.Context) (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.call)
+	ctx, cancel := context.WithTimeout(ctx, c.callTimeout)
 	defer cancel()
-	denied := c.listen(apiPrefix + subject)
-	defer c.unlisten(denied)
+	denied := c.watchDenials(apiPrefix + subject)
+	defer c.unwatchDenials(denied)
 	type result struct {
 		value T
 		err   error
@@ -197,19 +197,19 @@ func request[T any](ctx context.Context, c *conn, what, subject string, do func(
 	case text := <-denied.text:
 		return none, fmt.Errorf("jetstream: %s: %w: %s; %s", what, broker.ErrPermission, text, permissionsPage)
 	case <-c.dead:
-		return none, classify(what, c.why())
+		return none, classify(what, c.closeReason())
 	}
 }
 
-// askAgain is how long a request that changes nothing waits before it is made
+// resendInterval is how long a request that changes nothing waits before it is made
 // again: in a cluster a node that has just lost its leader does not answer at all.
-const askAgain = 2 * time.Second
+const resendInterval = 2 * time.Second
 
-// again makes a request until it is answered or ctx ends.
-func again[T any](do func(context.Context) (T, error)) func(context.Context) (T, error) {
+// retryOnTimeout repeats a request until it is answered or ctx ends.
+func retryOnTimeout[T any](do func(context.Context) (T, error)) func(context.Context) (T, error) {
 	return func(ctx context.Context) (T, error) {
 		for {
-			try, cancel := context.WithTimeout(ctx, askAgain)
+			try, cancel := context.WithTimeout(ctx, resendInterval)
 			v, err := do(try)
 			cancel()
 			if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
@@ -222,7 +222,7 @@ func again[T any](do func(context.Context) (T, error)) func(context.Context) (T,
 // explain adds context that the client lacks to an error.
 func (c *conn) explain(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%w: %w", errNoAnswer, err)
+		return fmt.Errorf("%w: %w", errNoResponse, err)
 	}
 	if on, _ := c.nc.ConnectedServerJetStream(); errors.Is(err, nats.ErrNoResponders) && !on && c.alive() {
 		return fmt.Errorf("JetStream is not enabled on this server: %w: %w", broker.ErrUnsupported, err)
@@ -232,15 +232,15 @@ func (c *conn) explain(err error) error {
 
 const permissionsPage = "see docs/permissions.md for what is needed"
 
-// api makes one request of the server's own API that the client has no call
+// apiRequest makes one request of the server's own API that the client has no call
 // for, and returns the answer.
-func (c *conn) api(ctx context.Context, what, subject string, body []byte) (*nats.Msg, error) {
+func (c *conn) apiRequest(ctx context.Context, what, subject string, body []byte) (*nats.Msg, error) {
 	type result struct {
 		answer *nats.Msg
 		err    error
 	}
 	results := make(chan result, 1)
-	c.calls.ask(&nats.Msg{Subject: apiPrefix + subject, Data: body}, c.call, func(m *nats.Msg, err error) { results <- result{m, err} })
+	c.requests.send(&nats.Msg{Subject: apiPrefix + subject, Data: body}, c.callTimeout, func(m *nats.Msg, err error) { results <- result{m, err} })
 	select {
 	case r := <-results:
 		if errors.Is(r.err, broker.ErrPermission) {
@@ -254,7 +254,7 @@ func (c *conn) api(ctx context.Context, what, subject string, body []byte) (*nat
 
 // flush waits until the server has read all that was sent.
 func (c *conn) flush(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, c.call)
+	ctx, cancel := context.WithTimeout(ctx, c.callTimeout)
 	defer cancel()
 	return classify("flush", c.nc.FlushWithContext(ctx))
 }

@@ -36,17 +36,17 @@ func TestConnectIsClassified(t *testing.T) {
 		"Account Authentication Expired":  broker.ErrCredentials,
 		"some words that nobody expected": broker.ErrUnreachable,
 	} {
-		_, err := dialFake(t, &fake{refuse: said})
+		_, err := dialFake(t, &fakeServer{refuse: said})
 		wantErr(t, err, class)
 	}
 }
 
-// TestDeniedSubjectIsTheOnesWhoAsked: a refusal is known by its subject alone,
+// TestADenialFailsOnlyItsOwnSubject: a refusal is known by its subject alone,
 // and one that begins alike is another's.
-func TestDeniedSubjectIsTheOnesWhoAsked(t *testing.T) {
+func TestADenialFailsOnlyItsOwnSubject(t *testing.T) {
 	t.Parallel()
 	asked := make(chan string, 2)
-	f := &fake{published: func(_ *fake, m *nats.Msg) {
+	f := &fakeServer{published: func(_ *fakeServer, m *nats.Msg) {
 		if strings.HasPrefix(m.Subject, apiPrefix) {
 			asked <- m.Subject
 		}
@@ -62,7 +62,7 @@ func TestDeniedSubjectIsTheOnesWhoAsked(t *testing.T) {
 	}
 	<-asked
 	<-asked
-	f.say("-ERR 'Permissions Violation for Publish to \"$JS.API.STREAM.INFO.ORDERS2\"'\r\n")
+	f.write("-ERR 'Permissions Violation for Publish to \"$JS.API.STREAM.INFO.ORDERS2\"'\r\n")
 	wantErr(t, <-results["ORDERS2"], broker.ErrPermission, "STREAM.INFO.ORDERS2", "docs/permissions.md")
 	cancel()
 	wantErr(t, <-results["ORDERS"], context.Canceled)
@@ -73,22 +73,22 @@ func TestDeniedSubjectIsTheOnesWhoAsked(t *testing.T) {
 
 func TestDeniedSubscription(t *testing.T) {
 	t.Parallel()
-	f := &fake{}
+	f := &fakeServer{}
 	c := mustDial(t, f)
-	f.say("-ERR 'Permissions Violation for Subscription to \"$JS.EVENT.ADVISORY.X\"'\r\n")
-	if err := c.mayHear(t.Context(), "$JS.EVENT.ADVISORY.X"); !errors.Is(err, broker.ErrPermission) {
+	f.write("-ERR 'Permissions Violation for Subscription to \"$JS.EVENT.ADVISORY.X\"'\r\n")
+	if err := c.checkSubscribePermission(t.Context(), "$JS.EVENT.ADVISORY.X"); !errors.Is(err, broker.ErrPermission) {
 		t.Errorf("got %v", err)
 	}
-	if err := c.mayHear(t.Context(), "$JS.EVENT.ADVISORY.Y"); err != nil {
+	if err := c.checkSubscribePermission(t.Context(), "$JS.EVENT.ADVISORY.Y"); err != nil {
 		t.Errorf("another's refusal: %v", err)
 	}
 	if !c.alive() {
 		t.Fatal("one session's subscription ended all of the connection")
 	}
-	f.say("-ERR 'Permissions Violation for Subscription to \"_INBOX.x.*\"'\r\n")
+	f.write("-ERR 'Permissions Violation for Subscription to \"_INBOX.x.*\"'\r\n")
 	select {
 	case <-c.dead:
-		wantErr(t, c.why(), broker.ErrPermission, "_INBOX")
+		wantErr(t, c.closeReason(), broker.ErrPermission, "_INBOX")
 	case <-time.After(10 * time.Second):
 		t.Error("a connection that hears nothing stays")
 	}

@@ -20,69 +20,69 @@ const (
 	largeCopy     = 128 << 10
 )
 
-// OpenCourier implements [broker.Drainer]. Its copies have no id for the server, so no stream
-// takes one for a duplicate.
+// OpenCourier opens a publisher for replayed messages, and implements [broker.Drainer]. Its copies have no id for the
+// server, so no stream takes one for a duplicate.
 func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
 	c, err := b.connection(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return sift.NewCourier(ctx, packer{&router{broker: b, conn: c}}, courierWindow), nil
+	return sift.NewCourier(ctx, copyBuilder{&router{broker: b, conn: c}}, courierWindow), nil
 }
 
-// packer implements [sift.Packer]. It sends each copy at once: the connection keeps their order.
-type packer struct{ *router }
+// copyBuilder implements [sift.CopyBuilder]. It sends each copy at once: the connection keeps their order.
+type copyBuilder struct{ *router }
 
-func (p packer) Copy(ctx context.Context, m *broker.Stored, a broker.Action) (sift.Parcel, error) {
+func (p copyBuilder) Copy(ctx context.Context, m *broker.Stored, a broker.Action) (sift.PreparedCopy, error) {
 	if m.Native[nativeRemnant] != "" {
-		return sift.Parcel{}, fmt.Errorf("%w: %w", errPartsGone, broker.ErrRefused)
+		return sift.PreparedCopy{}, fmt.Errorf("%w: %w", errPartsGone, broker.ErrRefused)
 	}
-	out := copyOf(m, rawOf(m), a)
-	stream, err := p.address(ctx, out, a.Target, m.Message.Origin)
+	out := copyForAction(m, restoreRaw(m), a)
+	stream, err := p.resolveTarget(ctx, out, a.Target, m.Message.Origin)
 	if err != nil {
-		return sift.Parcel{}, err
+		return sift.PreparedCopy{}, err
 	}
 	return p.send(ctx, out, a.Target.Queue, stream), nil
 }
 
-func (packer) Reply(context.Context, *broker.Stored, *broker.Reply) (sift.Parcel, error) {
-	return sift.Parcel{}, errNoReplies
+func (copyBuilder) Reply(context.Context, *broker.Stored, *broker.Reply) (sift.PreparedCopy, error) {
+	return sift.PreparedCopy{}, errNoReplies
 }
 
-func (p packer) Return(ctx context.Context, m *broker.Stored, mark string) (sift.Parcel, error) {
+func (p copyBuilder) Return(ctx context.Context, m *broker.Stored, mark string) (sift.PreparedCopy, error) {
 	to := broker.Target{Queue: m.Queue}
-	at, _ := parsePlace(m.Queue)
-	if at.kind != placeParked && m.Capture != nil { // our own stream is trusted, so send only trusted data
+	at, _ := parseQueueRef(m.Queue)
+	if at.kind != kindParked && m.Capture != nil { // our own stream is trusted, so send only trusted data
 		return p.Copy(ctx, m, broker.Action{Target: to, Stamp: map[string]any{broker.HeaderImported: mark}})
 	}
-	out := &nats.Msg{Header: carried(rawOf(m).Header, keeping), Data: m.Message.Body}
-	out.Header[broker.HeaderImported] = []string{text(mark)}
+	out := &nats.Msg{Header: copyHeaders(restoreRaw(m).Header, allHeaders), Data: m.Message.Body}
+	out.Header[broker.HeaderImported] = []string{formatValue(mark)}
 	if m.Native[nativeRemnant] != "" {
 		out.Header[headerParts] = []string{"gone"}
 	}
 	stream, err := p.broker.route(out, to)
-	if at.kind != placeParked { // only a parked place outlives its source
-		stream, err = p.address(ctx, out, to, m.Message.Origin)
+	if at.kind != kindParked { // only a parked queue outlives its source
+		stream, err = p.resolveTarget(ctx, out, to, m.Message.Origin)
 	}
 	if err != nil {
-		return sift.Parcel{}, err
+		return sift.PreparedCopy{}, err
 	}
-	route(out.Header, m.Message.Origin.Exchange, m.Message.Origin.Key)
+	setOriginHeaders(out.Header, m.Message.Origin.Exchange, m.Message.Origin.Key)
 	return p.send(ctx, out, m.Queue, stream), nil
 }
 
-func (p packer) send(ctx context.Context, m outgoing, queue, stream string) sift.Parcel {
-	defer reuse(m.Header) // it is sent, or in parts
+func (p copyBuilder) send(ctx context.Context, m outgoing, queue, stream string) sift.PreparedCopy {
+	defer recycleHeaders(m.Header) // it is sent, or in parts
 	list := []outgoing{m}
-	if at, ok := parsePlace(queue); ok {
-		list = p.broker.names.inParts(m, at.source, stream, p.conn.nc.MaxPayload())
+	if at, ok := parseQueueRef(queue); ok {
+		list = p.broker.names.splitIntoParts(m, at.source, stream, p.conn.nc.MaxPayload())
 	}
-	outcome := p.conn.begin(ctx, list, stream)
+	outcome := p.conn.publishAsync(ctx, list, stream)
 	if len(list) == 1 && len(m.Data) <= largeCopy {
-		return sift.Parcel{Deliver: outcome}
+		return sift.PreparedCopy{Publish: outcome}
 	}
 	err := outcome() // the next copy would overtake one in parts
-	return sift.Parcel{Deliver: func() error { return err }}
+	return sift.PreparedCopy{Publish: func() error { return err }}
 }
 
 // The keys of [broker.Stored.Native].
@@ -91,15 +91,15 @@ const (
 	nativeRemnant = "remnant" // the message's parts are gone
 )
 
-// nativeOf keeps what a copy needs and m does not show, such as a Timestamp in another format.
-func nativeOf(h nats.Header, m *broker.Message) map[string]string {
+// nativeFields returns the data that a copy needs and m lacks, such as a Timestamp in another format.
+func nativeFields(h nats.Header, m *broker.Message) map[string]string {
 	if partsGone(&jetstream.RawStreamMsg{Header: h}) {
 		return map[string]string{nativeRemnant: "1"}
 	}
-	odd, written := url.Values{}, propertiesOf(*m)
+	odd, written := url.Values{}, encodeProperties(*m)
 	for _, headers := range []nats.Header{h, unpack(h[headerPacked])} {
 		for name, values := range headers {
-			if name == headerTTL || property(&broker.Message{}, name, "") && !slices.Equal(values, written[name]) {
+			if name == headerTTL || setProperty(&broker.Message{}, name, "") && !slices.Equal(values, written[name]) {
 				odd[name] = values
 			}
 		}
@@ -110,27 +110,27 @@ func nativeOf(h nats.Header, m *broker.Message) map[string]string {
 	return map[string]string{nativeHeaders: odd.Encode()}
 }
 
-// propertiesOf writes only the properties of m, with its id.
-func propertiesOf(m broker.Message) nats.Header {
+// encodeProperties writes only the properties of m, with its id.
+func encodeProperties(m broker.Message) nats.Header {
 	m.Headers = nil
-	return withID(&m)
+	return encodeHeadersWithID(&m)
 }
 
-func withID(m *broker.Message) nats.Header {
-	h := headersOf(m)
+func encodeHeadersWithID(m *broker.Message) nats.Header {
+	h := encodeHeaders(m)
 	if m.ID != "" {
 		h[headerMessageID] = []string{m.ID}
 	}
 	return h
 }
 
-// rawOf is a drained message as it was stored, with the edits of an operator.
-func rawOf(m *broker.Stored) *jetstream.RawStreamMsg {
-	h := withID(m.Message)
+// restoreRaw rebuilds a drained message as it was stored, with an operator's edits.
+func restoreRaw(m *broker.Stored) *jetstream.RawStreamMsg {
+	h := encodeHeadersWithID(m.Message)
 	odd, _ := url.ParseQuery(m.Native[nativeHeaders]) // it returns what it can read
 	for name, values := range odd {
 		var was broker.Message
-		if property(&was, name, values[0]); slices.Equal(propertiesOf(was)[name], h[name]) {
+		if setProperty(&was, name, values[0]); slices.Equal(encodeProperties(was)[name], h[name]) {
 			h[name] = values
 		}
 	}

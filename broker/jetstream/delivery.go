@@ -11,42 +11,42 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// state is where a delivery is in its life. The session's lock guards it.
-type state uint8
+// deliveryState tracks the settlement of a delivery. The session's lock guards it.
+type deliveryState uint8
 
 const (
-	stateOpen    state = iota
-	stateHanded        // its settlement is under way
-	stateTold          // the ack was sent; the response is pending
-	stateSettled       // or back with the server
+	stateOpen     deliveryState = iota
+	stateSettling               // its settlement is in flight
+	stateAckSent                // the ack was sent; the response is pending
+	stateSettled                // or back with the server
 )
 
-// flow is which of a session's two consumers a delivery came from.
-type flow uint8
+// feed says which of a session's two consumers a delivery came from.
+type feed uint8
 
 const (
-	flowSource flow = iota // the owner's
-	flowBack               // ours, for returned copies
-	flows
+	feedSource feed = iota // the owner's
+	feedBack               // ours, for returned copies
+	feedCount
 )
 
 // delivery implements [broker.Delivery].
 type delivery struct {
-	session *session
-	raw     *nats.Msg
-	message broker.Message
-	facts   broker.Facts
-	flow    flow
-	seq     uint64 // of the stream
-	stored  int64  // when the stream got it, in Unix ns
+	session  *session
+	raw      *nats.Msg
+	message  broker.Message
+	facts    broker.Facts
+	feed     feed
+	seq      uint64 // of the stream
+	storedAt int64  // when the stream got it, in Unix ns
 
 	// The session's lock guards these.
-	state   state
-	round   int    // of Consume
-	touched moment // when the server last began to wait for its ack
+	state      deliveryState
+	generation int          // of Consume
+	renewedAt  clockReading // when the server last began to wait for its ack
 
-	newer, older *delivery // in hand
-	inHand       bool
+	newer, older *delivery // links of the unsettledList
+	listed       bool
 }
 
 // Message implements [broker.Delivery].
@@ -57,26 +57,26 @@ func (d *delivery) Facts() broker.Facts { return d.facts }
 
 // newDelivery reads a message that a pull brought. A message whose ack subject
 // cannot be read was not sent by a consumer.
-func newDelivery(s *session, raw *nats.Msg, from flow) (*delivery, error) {
-	d, delivered, err := unpacked(s, raw, from)
+func newDelivery(s *session, raw *nats.Msg, from feed) (*delivery, error) {
+	d, delivered, err := decodeDelivery(s, raw, from)
 	if err != nil {
 		return nil, err
 	}
-	d.message.Attempt, d.facts.Crashes = count(delivered, d.facts.Capture)
-	d.message.Redelivered = delivered > 1 || from == flowBack && d.raw.Header[headerAgain] != nil
+	d.message.Attempt, d.facts.Crashes = countAttempts(delivered, d.facts.Capture)
+	d.message.Redelivered = delivered > 1 || from == feedBack && d.raw.Header[headerRedelivered] != nil
 	d.facts.Redelivered = d.message.Redelivered
 	return d, nil
 }
 
-// unpacked builds a delivery without the fields that depend on the delivery count.
-func unpacked(s *session, raw *nats.Msg, from flow) (d *delivery, delivered uint64, err error) {
-	delivered, seq, stored, ok := readAck(raw.Reply)
+// decodeDelivery builds a delivery without the fields that depend on the delivery count.
+func decodeDelivery(s *session, raw *nats.Msg, from feed) (d *delivery, delivered uint64, err error) {
+	delivered, seq, stored, ok := parseAckSubject(raw.Reply)
 	if !ok {
 		return nil, 0, fmt.Errorf("jetstream: %.200q is not an ack subject", raw.Reply)
 	}
-	d = &delivery{session: s, raw: raw, flow: from, seq: seq, stored: stored, touched: now()}
-	if from == flowBack && raw.Header[headerParts] != nil {
-		if err := d.join(); err != nil {
+	d = &delivery{session: s, raw: raw, feed: from, seq: seq, storedAt: stored, renewedAt: now()}
+	if from == feedBack && raw.Header[headerParts] != nil {
+		if err := d.joinParts(); err != nil {
 			return nil, 0, err
 		}
 		raw = d.raw
@@ -84,12 +84,12 @@ func unpacked(s *session, raw *nats.Msg, from flow) (d *delivery, delivered uint
 	if raw.Header == nil && raw.Size() > len(raw.Subject)+len(raw.Reply)+len(raw.Data) {
 		d.facts.Unreadable = nats.ErrBadHeaderMsg
 	}
-	d.message = read(raw.Header, raw.Data)
+	d.message = decodeMessage(raw.Header, raw.Data)
 	d.message.Origin = broker.Origin{Exchange: s.source.stream, Key: raw.Subject, Queue: s.sub.Queue}
-	if from == flowBack {
-		d.message.Origin.Exchange, d.message.Origin.Key = first(raw.Header, headerStream), first(raw.Header, headerKey)
+	if from == feedBack {
+		d.message.Origin.Exchange, d.message.Origin.Key = firstValue(raw.Header, headerStream), firstValue(raw.Header, headerKey)
 	}
-	c, err := believed(raw.Header, s.sub.Queue, from, d.message.Origin)
+	c, err := trustedCapture(raw.Header, s.sub.Queue, from, d.message.Origin)
 	if c != nil {
 		d.message.Origin, d.message.Lap = c.Origin, c.Lap
 	}
@@ -97,13 +97,13 @@ func unpacked(s *session, raw *nats.Msg, from flow) (d *delivery, delivered uint
 	return d, delivered, nil
 }
 
-// readAck reads what the server says of a delivery in the subject of its ack:
+// parseAckSubject parses a delivery's metadata from its ack subject:
 //
 //	$JS.ACK.stream.consumer.deliveries.sequence.n.time.pending
 //
 // or, from some servers, the same with a domain and an account before the stream
 // and a token at the end.
-func readAck(subject string) (delivered, seq uint64, stored int64, ok bool) {
+func parseAckSubject(subject string) (delivered, seq uint64, stored int64, ok bool) {
 	rest, ok := strings.CutPrefix(subject, "$JS.ACK.")
 	names := 2
 	if strings.Count(rest, ".") > 6 {
@@ -125,20 +125,20 @@ func readAck(subject string) (delivered, seq uint64, stored int64, ok bool) {
 	return numbers[0], numbers[1], int64(numbers[3]), ok
 }
 
-// believed is the capture that a message carries. Any producer can forge one, so it is fully trusted only if the message
-// came through our own stream. Otherwise it counts as history.
-func believed(h nats.Header, queue string, from flow, origin broker.Origin) (*broker.Capture, error) {
-	c, err := capture(h, queue)
-	if from != flowBack {
+// trusted reads a message's failure headers. Any producer can forge them, so they are fully trusted only if the message
+// came through our own stream. Otherwise they count as history.
+func trustedCapture(h nats.Header, queue string, from feed, origin broker.Origin) (*broker.Capture, error) {
+	c, err := readCapture(h, queue)
+	if from != feedBack {
 		c = c.History(origin)
 	}
 	return c, err
 }
 
-// count interprets the delivery count. JetStream counts every delivery, even one that was prefetched and never looked at,
+// countAttempts interprets the delivery count. JetStream counts every delivery, even one that was prefetched and never handled,
 // and its count may fall after the server was killed: it is evidence of a crash and of nothing else. A copy begins at 1
 // again.
-func count(delivered uint64, c *broker.Capture) (attempt, crashes int) {
+func countAttempts(delivered uint64, c *broker.Capture) (attempt, crashes int) {
 	return broker.Count(c, broker.Deliveries(int64(min(delivered, math.MaxInt64))), false)
 }
 
@@ -146,8 +146,8 @@ func count(delivered uint64, c *broker.Capture) (attempt, crashes int) {
 // alone is not enough: it restarts in a recreated stream, and a recreated consumer redelivers settled messages.
 func (d *delivery) id() string {
 	var room [96]byte
-	id := append(room[:0], "sb"[d.flow])
+	id := append(room[:0], "sb"[d.feed])
 	id = append(strconv.AppendUint(id, d.seq, 10), '-')
-	id = append(strconv.AppendInt(id, d.stored, 36), '-')
+	id = append(strconv.AppendInt(id, d.storedAt, 36), '-')
 	return string(append(id, d.session.source.created...))
 }

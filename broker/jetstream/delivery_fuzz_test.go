@@ -19,14 +19,14 @@ func FuzzNewDelivery(f *testing.F) {
 		raw := &nats.Msg{Subject: "orders.new", Reply: reply, Sub: &nats.Subscription{}, Data: []byte("body"), Header: nats.Header{
 			name: {value}, headerPacked: {packed},
 		}}
-		d, err := newDelivery(&session{sub: broker.Subscription{Queue: "orders/billing"}}, raw, flowSource)
+		d, err := newDelivery(&session{sub: broker.Subscription{Queue: "orders/billing"}}, raw, feedSource)
 		if err != nil {
 			return
 		}
 		if d.message.Attempt < 1 || d.facts.Crashes < 0 || string(d.message.Body) != "body" {
 			t.Errorf("%+v, %+v", d.message, d.facts)
 		}
-		if copied := read(carried(raw.Header, fresh), raw.Data); copied.Attempt != 1 {
+		if copied := decodeMessage(copyHeaders(raw.Header, exceptFailureHeaders), raw.Data); copied.Attempt != 1 {
 			t.Errorf("a copy is attempt %d", copied.Attempt)
 		}
 	})

@@ -26,7 +26,7 @@ func TestCount(t *testing.T) {
 		{math.MaxUint64, nil, 1, math.MaxInt32 - 1},
 		{math.MaxUint64, stamped, 3, math.MaxInt32},
 	} {
-		if attempt, crashes := count(c.delivered, c.capture); attempt != c.attempt || crashes != c.crashes {
+		if attempt, crashes := countAttempts(c.delivered, c.capture); attempt != c.attempt || crashes != c.crashes {
 			t.Errorf("%d deliveries of %+v: attempt %d, crashes %d", c.delivered, c.capture, attempt, crashes)
 		}
 	}
@@ -36,17 +36,17 @@ func TestCount(t *testing.T) {
 // or the same from a stream or a consumer that was made anew, has another.
 func TestID(t *testing.T) {
 	t.Parallel()
-	of := func(from flow, seq uint64, stored int64, created string) string {
-		s := &session{source: found{created: created}}
-		return (&delivery{session: s, flow: from, seq: seq, stored: stored}).id()
+	of := func(from feed, seq uint64, stored int64, created string) string {
+		s := &session{source: sourceInfo{created: created}}
+		return (&delivery{session: s, feed: from, seq: seq, storedAt: stored}).id()
 	}
-	once := of(flowSource, 5, 1000, "c")
-	if again := of(flowSource, 5, 1000, "c"); again != once {
+	once := of(feedSource, 5, 1000, "c")
+	if again := of(feedSource, 5, 1000, "c"); again != once {
 		t.Errorf("it changes from %s to %s", once, again)
 	}
 	seen := map[string]bool{}
 	for _, id := range []string{
-		once, of(flowBack, 5, 1000, "c"), of(flowSource, 6, 1000, "c"), of(flowSource, 5, 1001, "c"), of(flowSource, 5, 1000, "d"),
+		once, of(feedBack, 5, 1000, "c"), of(feedSource, 6, 1000, "c"), of(feedSource, 5, 1001, "c"), of(feedSource, 5, 1000, "d"),
 	} {
 		if seen[id] || !validName(id) {
 			t.Errorf("%s is not an id, or there twice", id)

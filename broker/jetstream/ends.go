@@ -15,113 +15,113 @@ import (
 
 // The statuses by which a server ends a pull.
 const (
-	statusIdle       = "100" // the pull continues
-	statusBadRequest = "400"
-	statusNone       = "404" // no messages for a no-wait pull
-	statusTimeout    = "408"
-	statusConflict   = "409" // the description says what happened to the consumer
-	statusNobody     = "503" // there is no such consumer, or no JetStream
+	statusIdle         = "100" // the pull continues
+	statusBadRequest   = "400"
+	statusNoMessages   = "404" // no messages for a no-wait pull
+	statusTimeout      = "408"
+	statusConflict     = "409" // the description says what happened to the consumer
+	statusNoResponders = "503" // there is no such consumer, or no JetStream
 )
 
-// breath is the pause after a pull that ended in a way that may repeat.
-const breath = 100 * time.Millisecond
+// pullBackoff is the pause after a pull that ended in a way that may repeat.
+const pullBackoff = 100 * time.Millisecond
 
-// pullEnd is how a request ended before it had brought all that it asked for.
-type pullEnd struct {
-	number uint64
-	left   int // messages not delivered
-	status string
-	words  string
+// pullStatus describes a pull request that ended before its batch was full.
+type pullStatus struct {
+	number      uint64
+	undelivered int // messages not delivered
+	status      string
+	description string
 }
 
-// headerLeft is how many messages a request did not deliver. A refused request lacks this header and delivered none.
-const headerLeft = "Nats-Pending-Messages"
+// headerPendingMessages is how many messages a request did not deliver. A refused request lacks this header and delivered none.
+const headerPendingMessages = "Nats-Pending-Messages"
 
-// endOf reads the end of a request, whose number and size are in the subject.
-func endOf(m *nats.Msg) (e pullEnd, ok bool) {
+// parsePullStatus reads the end of a request, whose number and size are in the subject.
+func parsePullStatus(m *nats.Msg) (e pullStatus, ok bool) {
 	number, size, _ := strings.Cut(m.Subject[strings.LastIndexByte(m.Subject, '.')+1:], "-")
-	e = pullEnd{status: first(m.Header, "Status"), words: first(m.Header, "Description")}
+	e = pullStatus{status: firstValue(m.Header, "Status"), description: firstValue(m.Header, "Description")}
 	var err error
 	if e.number, err = strconv.ParseUint(number, 10, 64); err != nil {
 		return e, false
 	}
-	if e.left, err = strconv.Atoi(first(m.Header, headerLeft)); err != nil {
-		e.left, err = strconv.Atoi(size)
+	if e.undelivered, err = strconv.Atoi(firstValue(m.Header, headerPendingMessages)); err != nil {
+		e.undelivered, err = strconv.Atoi(size)
 	}
 	return e, err == nil
 }
 
-// hasBody rechecks a consumer that seems to omit bodies. Its owner may have changed it, and a copy without its body would
-// lose data. If so, the session ends and the message is given back. A producer can send that header too, so one check covers
-// all messages that arrived before it. A check per message would hold up the rest.
-func (p *pulls) hasBody(from flow, m *nats.Msg) bool {
+// checkNotHeadersOnly rechecks a consumer that seems to omit bodies. Its owner may have changed it, and a copy without
+// its body would lose data. If so, the session ends and the message is given back. A producer can send that header too,
+// so one check covers all messages that arrived before it. A check per message would hold up the rest.
+func (p *puller) checkNotHeadersOnly(from feed, m *nats.Msg) bool {
 	there, _, err := p.subs[from].Pending()
 	if err == nil {
-		p.whole[from] = there
+		p.bodiesChecked[from] = there
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), p.session.conn.call)
+	ctx, cancel := context.WithTimeout(context.Background(), p.session.conn.callTimeout)
 	defer cancel()
 	if err = p.session.Probe(ctx); err != nil {
-		p.whole[from] = 0
+		p.bodiesChecked[from] = 0
 		p.session.end(err)
 		_ = p.session.conn.nc.Publish(m.Reply, ackNak) // on failure, the ack wait releases it
 	}
 	return err == nil
 }
 
-// heard records that the server has ended a request, and reports whether nothing more will come.
-func (p *pulls) heard(from flow, e pullEnd) (last bool, err error) {
-	if e.number < p.first || e.status == statusIdle {
+// handleStatus records that the server has ended a request, and reports whether nothing more will come.
+func (p *puller) handleStatus(from feed, e pullStatus) (last bool, err error) {
+	if e.number < p.firstRequest || e.status == statusIdle {
 		return false, nil
 	}
-	if err := p.judge(from, e); err != nil || e.number == p.number && e.status != statusConflict {
+	if err := p.statusError(from, e); err != nil || e.number == p.lastRequest && e.status != statusConflict {
 		return true, err // the others ended before it
 	}
-	p.session.less(e.left)
+	p.session.cancelRequested(e.undelivered)
 	return false, nil
 }
 
-// judge says whether the session can go on after a request that ended with e.
-func (p *pulls) judge(from flow, e pullEnd) error {
-	words := strings.ToLower(e.words)
+// statusError returns an error if the session cannot continue after status e.
+func (p *puller) statusError(from feed, e pullStatus) error {
+	words := strings.ToLower(e.description)
 	switch {
-	case e.status == statusNone, e.status == statusTimeout:
+	case e.status == statusNoMessages, e.status == statusTimeout:
 		return nil
 	case e.status == statusBadRequest:
-		return fmt.Errorf("jetstream: pull: %w: %s", broker.ErrConfig, e.words)
+		return fmt.Errorf("jetstream: pull: %w: %s", broker.ErrConfig, e.description)
 	case e.status == statusConflict && strings.Contains(words, "deleted"):
 		return fmt.Errorf("jetstream: consumer %v was deleted: %w", p.session.source.source, broker.ErrDetached)
 	case e.status == statusConflict && strings.Contains(words, "shutdown"):
-		return fmt.Errorf("jetstream: consumer %v: %w: %w", p.session.source.source, errLeaving, broker.ErrDetached)
-	case e.status == statusConflict && isOver(words):
-		return fmt.Errorf("jetstream: consumer %v: %s: %w", p.session.source.source, e.words, broker.ErrDetached)
-	case e.status == statusNobody:
-		return p.missing(from)
+		return fmt.Errorf("jetstream: consumer %v: %w: %w", p.session.source.source, errServerShutdown, broker.ErrDetached)
+	case e.status == statusConflict && isPermanentConflict(words):
+		return fmt.Errorf("jetstream: consumer %v: %s: %w", p.session.source.source, e.description, broker.ErrDetached)
+	case e.status == statusNoResponders:
+		return p.diagnoseNoResponse(from)
 	}
 	// A leader change or too many requests from other clients: both are temporary.
-	p.rest()
+	p.backOff()
 	return nil
 }
 
-// errLeaving: the server is shutting down and may forget anything sent from now on.
-var errLeaving = errors.New("the server shuts down")
+// errServerShutdown: the server is shutting down and may forget anything sent from now on.
+var errServerShutdown = errors.New("the server shuts down")
 
-// isOver reports whether a conflict will not pass while the session lives: its
+// isPermanentConflict reports whether a conflict will not pass while the session lives: its
 // owner has changed the consumer.
-func isOver(words string) bool {
+func isPermanentConflict(words string) bool {
 	return strings.Contains(words, "push based") || strings.Contains(words, "exceeded maxrequest")
 }
 
-// missing finds out why nobody answers a pull.
-func (p *pulls) missing(from flow) error {
-	patience := leaderTakes
-	if from == flowBack {
-		patience = askAgain // the source waits meanwhile
+// diagnoseNoResponse finds out why nobody answers a pull.
+func (p *puller) diagnoseNoResponse(from feed) error {
+	timeout := leaderElectionTimeout
+	if from == feedBack {
+		timeout = resendInterval // the source waits meanwhile
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), min(p.session.conn.call, patience))
+	ctx, cancel := context.WithTimeout(context.Background(), min(p.session.conn.callTimeout, timeout))
 	defer cancel()
 	err := p.session.Probe(ctx)
-	if err == nil && from == flowBack {
+	if err == nil && from == feedBack {
 		_, err = p.session.conn.consumerInfo(ctx, source{p.session.names().workStream(), p.session.source.backConsumer()})
 	}
 	switch {
@@ -130,13 +130,13 @@ func (p *pulls) missing(from flow) error {
 	case err != nil:
 		return err
 	}
-	p.rest()
+	p.backOff()
 	return nil
 }
 
-func (p *pulls) rest() {
+func (p *puller) backOff() {
 	select {
-	case <-time.After(breath):
+	case <-time.After(pullBackoff):
 	case <-p.stop:
 	}
 }

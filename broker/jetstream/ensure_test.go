@@ -17,7 +17,7 @@ func TestNewStreamIsNotKnownYet(t *testing.T) {
 	t.Parallel()
 	n := names{DefaultNamespace}
 	for _, denied := range []string{"STREAM.INFO." + n.workStream(), "STREAM.INFO." + n.parkedStream(), "CONSUMER."} {
-		c := mustDial(t, &fake{published: func(f *fake, m *nats.Msg) {
+		c := mustDial(t, &fakeServer{published: func(f *fakeServer, m *nats.Msg) {
 			config := workStream(n, 3)
 			if strings.HasSuffix(m.Subject, n.parkedStream()) {
 				config = parkedStream(n, 3)
@@ -28,7 +28,7 @@ func TestNewStreamIsNotKnownYet(t *testing.T) {
 			}
 			f.deliver(m.Reply, "", "", string(answer))
 		}})
-		err := c.ensure(t.Context(), n, &found{source: source{"ORDERS", "billing"}}, 3)
+		err := c.ensureTopology(t.Context(), n, &sourceInfo{source: source{"ORDERS", "billing"}}, 3)
 		if broker.Permanent(err) || !errors.Is(err, broker.ErrDetached) {
 			t.Errorf("%s: %v", denied, err)
 		}

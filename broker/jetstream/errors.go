@@ -29,7 +29,7 @@ func classOf(err error) error {
 	switch {
 	case broker.HasClass(err), errors.Is(err, context.Canceled):
 		return nil
-	case isAny(err, nats.ErrAuthorization, nats.ErrAuthExpired, nats.ErrAuthRevoked, nats.ErrAccountAuthExpired), saysAuth(err):
+	case isAny(err, nats.ErrAuthorization, nats.ErrAuthExpired, nats.ErrAuthRevoked, nats.ErrAccountAuthExpired), isAuthErrorText(err):
 		return broker.ErrCredentials
 	case errors.Is(err, nats.ErrPermissionViolation):
 		return broker.ErrPermission
@@ -44,7 +44,7 @@ func classOf(err error) error {
 	switch {
 	case !errors.As(err, &api), api.Code == 503:
 		return broker.ErrUnreachable
-	case slices.Contains(codesOfAbsence, api.ErrorCode):
+	case slices.Contains(offlineCodes, api.ErrorCode):
 		return broker.ErrUnreachable
 	case isCode(err, codeSubjectsOverlap):
 		return broker.ErrMismatch
@@ -54,8 +54,8 @@ func classOf(err error) error {
 	return broker.ErrRefused
 }
 
-// saysAuth recognises authentication errors that the client reports only as text when it connects.
-func saysAuth(err error) bool {
+// isAuthErrorText recognises authentication errors that the client reports only as text when it connects.
+func isAuthErrorText(err error) bool {
 	text := strings.ToLower(err.Error())
 	for _, said := range []string{nats.AUTHENTICATION_EXPIRED_ERR, nats.AUTHENTICATION_REVOKED_ERR, nats.ACCOUNT_AUTHENTICATION_EXPIRED_ERR} {
 		if strings.Contains(text, said) {
@@ -72,8 +72,8 @@ const (
 	codeNoPeers         jetstream.ErrorCode = 10005 // fewer servers than replicas
 )
 
-// codesOfAbsence say that a stream or a consumer exists but its servers are down.
-var codesOfAbsence = []jetstream.ErrorCode{10009, 10118, 10119, 10194, 10195}
+// offlineCodes say that a stream or a consumer exists but its servers are down.
+var offlineCodes = []jetstream.ErrorCode{10009, 10118, 10119, 10194, 10195}
 
 func isCode(err error, code jetstream.ErrorCode) bool {
 	var api *jetstream.APIError

@@ -5,17 +5,17 @@ import (
 	"strings"
 )
 
-// NATS headers are single lines: the client turns a line break into a space and trims the ends. Error texts have both, so a
-// capture's values are percent-encoded where necessary and read back unchanged.
+// NATS headers are single lines: the client turns a line break into a space and trims the ends. Error texts have both,
+// so the values of failure headers are percent-encoded where necessary and read back unchanged.
 
 func escape(s string) string {
-	if !strings.ContainsFunc(s, special) && strings.TrimSpace(s) == s {
+	if !strings.ContainsFunc(s, needsEscape) && strings.TrimSpace(s) == s {
 		return s
 	}
 	var b strings.Builder
 	for i := range len(s) {
 		c := s[i]
-		if special(rune(c)) || c == ' ' && (i == 0 || i == len(s)-1) {
+		if needsEscape(rune(c)) || c == ' ' && (i == 0 || i == len(s)-1) {
 			b.WriteByte('%')
 			b.WriteString(strconv.FormatUint(uint64(c)|0x100, 16)[1:])
 			continue
@@ -25,7 +25,7 @@ func escape(s string) string {
 	return b.String()
 }
 
-func special(r rune) bool { return r < ' ' || r == '%' || r == 0x7f }
+func needsEscape(r rune) bool { return r < ' ' || r == '%' || r == 0x7f }
 
 // unescape leaves alone what escape would not have written.
 func unescape(s string) string {

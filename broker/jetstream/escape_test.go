@@ -13,7 +13,7 @@ import (
 func wire(t testing.TB) func(testing.TB, nats.Header) nats.Header {
 	t.Helper()
 	got := make(chan nats.Header, 1)
-	c := mustDial(t, &fake{published: func(_ *fake, m *nats.Msg) { got <- m.Header }})
+	c := mustDial(t, &fakeServer{published: func(_ *fakeServer, m *nats.Msg) { got <- m.Header }})
 	return func(t testing.TB, h nats.Header) nats.Header {
 		t.Helper()
 		if err := c.nc.PublishMsg(&nats.Msg{Subject: "s", Header: h}); err != nil {
@@ -59,7 +59,7 @@ func TestLine(t *testing.T) {
 	t.Parallel()
 	send := wire(t)
 	for _, v := range []string{"a", " a\t", "a\r\nb", "\u00a0a\u2028", "\x00\x7f\xff", "a: b", ""} {
-		if got := first(send(t, nats.Header{"X": {v}}), "X"); got != line(v) {
+		if got := firstValue(send(t, nats.Header{"X": {v}}), "X"); got != line(v) {
 			t.Errorf("the client writes %q as %q, not %q", v, got, line(v))
 		}
 	}
@@ -71,7 +71,7 @@ func FuzzEscape(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		h, err := nats.DecodeHeadersMsg([]byte("NATS/1.0\r\nX: " + line(escape(text)) + "\r\nY: end\r\n\r\n"))
-		if err != nil || len(h) != 2 || unescape(first(h, "X")) != text {
+		if err != nil || len(h) != 2 || unescape(firstValue(h, "X")) != text {
 			t.Errorf("%q came as %q, %v", text, h, err)
 		}
 	})

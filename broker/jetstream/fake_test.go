@@ -13,18 +13,18 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// fake speaks the server's side of the protocol, so that what the driver says can be answered in ways that a server would not be talked into.
-type fake struct {
+// fakeServer speaks the server's side of the protocol, so that what the driver says can be answered in ways that a server
+// would not be talked into.
+type fakeServer struct {
 	info   string // fields of INFO beside the usual ones
 	refuse string // answers CONNECT with this error
 
-	// published is told each message, from the reading goroutine. It may be
-	// nil.
-	published func(f *fake, m *nats.Msg)
+	// published receives each message, from the reading goroutine. It may be nil.
+	published func(f *fakeServer, m *nats.Msg)
 
-	// unsubscribed is told the subject of a subscription that is about to
-	// end, from the reading goroutine. It may be nil.
-	unsubscribed func(f *fake, subject string)
+	// unsubscribed receives the subject of a subscription that is about to end, from the reading goroutine. It may be
+	// nil.
+	unsubscribed func(f *fakeServer, subject string)
 
 	mu   sync.Mutex
 	conn net.Conn
@@ -32,7 +32,7 @@ type fake struct {
 }
 
 // InProcessConn implements nats.InProcessConnProvider.
-func (f *fake) InProcessConn() (net.Conn, error) {
+func (f *fakeServer) InProcessConn() (net.Conn, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0") // a pipe has no buffer
 	if err != nil {
 		return nil, err
@@ -53,33 +53,33 @@ func (f *fake) InProcessConn() (net.Conn, error) {
 	return client, nil
 }
 
-func (f *fake) serve(conn net.Conn) {
+func (f *fakeServer) serve(conn net.Conn) {
 	info := `{"server_id":"F","version":"2.15.2","proto":1,"headers":true,"max_payload":1048576,"jetstream":true`
 	if f.info != "" {
 		info += "," + f.info // the last of one name counts
 	}
-	f.say("INFO %s}\r\n", info)
+	f.write("INFO %s}\r\n", info)
 	r := bufio.NewReader(conn)
 	for {
 		line, err := r.ReadString('\n')
 		if err != nil {
 			return
 		}
-		if err := f.hear(strings.Fields(line), r); err != nil {
+		if err := f.handleCommand(strings.Fields(line), r); err != nil {
 			return
 		}
 	}
 }
 
-func (f *fake) hear(words []string, r io.Reader) error {
+func (f *fakeServer) handleCommand(words []string, r io.Reader) error {
 	switch strings.ToUpper(words[0]) {
 	case "CONNECT":
 		if f.refuse != "" {
-			f.say("-ERR '%s'\r\n", f.refuse)
+			f.write("-ERR '%s'\r\n", f.refuse)
 			return f.conn.Close()
 		}
 	case "PING":
-		f.say("PONG\r\n")
+		f.write("PONG\r\n")
 	case "SUB":
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -89,20 +89,20 @@ func (f *fake) hear(words []string, r io.Reader) error {
 			f.unsubscribed(f, f.subject(words[1]))
 		}
 	case "PUB", "HPUB":
-		return f.take(words, r)
+		return f.readPublish(words, r)
 	}
 	return nil
 }
 
-func (f *fake) subject(id string) string {
+func (f *fakeServer) subject(id string) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.subs[id]
 }
 
-// take reads a message: PUB subject [reply] size, or HPUB with the size of the
+// readPublish reads a message: PUB subject [reply] size, or HPUB with the size of the
 // headers before that of all.
-func (f *fake) take(words []string, r io.Reader) error {
+func (f *fakeServer) readPublish(words []string, r io.Reader) error {
 	sizes := 1
 	if strings.EqualFold(words[0], "HPUB") {
 		sizes = 2
@@ -133,7 +133,7 @@ func (f *fake) take(words []string, r io.Reader) error {
 
 // deliver sends a message to whoever subscribed to its subject. header is as
 // on the wire, without the end of its block.
-func (f *fake) deliver(subject, reply, header, body string) {
+func (f *fakeServer) deliver(subject, reply, header, body string) {
 	f.mu.Lock()
 	var id string
 	for s, filter := range f.subs {
@@ -144,20 +144,20 @@ func (f *fake) deliver(subject, reply, header, body string) {
 	f.mu.Unlock()
 	if header != "" {
 		header += "\r\n\r\n"
-		f.say("HMSG %s %s %s %d %d\r\n%s%s\r\n", subject, id, reply, len(header), len(header)+len(body), header, body)
+		f.write("HMSG %s %s %s %d %d\r\n%s%s\r\n", subject, id, reply, len(header), len(header)+len(body), header, body)
 		return
 	}
-	f.say("MSG %s %s %s %d\r\n%s\r\n", subject, id, reply, len(body), body)
+	f.write("MSG %s %s %s %d\r\n%s\r\n", subject, id, reply, len(body), body)
 }
 
-func (f *fake) say(format string, args ...any) {
+func (f *fakeServer) write(format string, args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	_, _ = fmt.Fprintf(f.conn, format, args...) // the end of the pipe is the client's
 }
 
 // dialFake connects the driver's connection to f.
-func dialFake(t testing.TB, f *fake) (*conn, error) {
+func dialFake(t testing.TB, f *fakeServer) (*conn, error) {
 	t.Helper()
 	c, err := dial(Config{InProcess: f}.withDefaults())
 	if err == nil {
@@ -166,7 +166,7 @@ func dialFake(t testing.TB, f *fake) (*conn, error) {
 	return c, err
 }
 
-func mustDial(t testing.TB, f *fake) *conn {
+func mustDial(t testing.TB, f *fakeServer) *conn {
 	t.Helper()
 	c, err := dialFake(t, f)
 	if err != nil {

@@ -13,15 +13,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// sent makes the ack subject of a message that is delivered for the first time.
-func sent(seq int) string {
+// firstAckSubject makes the ack subject of a message that is delivered for the first time.
+func firstAckSubject(seq int) string {
 	return fmt.Sprintf("$JS.ACK.ORDERS.billing.1.%d.%d.1796075683088724397.0", seq, seq)
 }
 
-// begin begins a session on f without asking a server whether it may.
-func begin(t testing.TB, f *fake) *session { return beginWith(t, Config{InProcess: f}) }
+// startSession begins a session on f without asking a server whether it may.
+func startSession(t testing.TB, f *fakeServer) *session {
+	return startSessionWith(t, Config{InProcess: f})
+}
 
-func beginWith(t testing.TB, conf Config) *session {
+func startSessionWith(t testing.TB, conf Config) *session {
 	t.Helper()
 	b, err := Open(t.Context(), conf)
 	if err != nil {
@@ -32,12 +34,12 @@ func beginWith(t testing.TB, conf Config) *session {
 	if err != nil {
 		t.Fatal(err)
 	}
-	src := found{source: source{"ORDERS", "billing"}, ackWait: time.Hour}
+	src := sourceInfo{source: source{"ORDERS", "billing"}, ackWait: time.Hour}
 	s, err := newSession(t.Context(), b, c, broker.Subscription{Queue: "ORDERS/billing"}, src)
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.add(s)
+	b.addSession(s)
 	return s
 }
 
@@ -52,22 +54,22 @@ func TestLateDeliveriesGoBack(t *testing.T) {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			back := make(chan string, 10)
-			f := &fake{
-				published: func(_ *fake, m *nats.Msg) {
+			f := &fakeServer{
+				published: func(_ *fakeServer, m *nats.Msg) {
 					if string(m.Data) == string(ackNak) {
 						back <- m.Subject
 					}
 				},
-				unsubscribed: func(f *fake, subject string) {
+				unsubscribed: func(f *fakeServer, subject string) {
 					if strings.HasSuffix(subject, ".source.*") {
-						f.deliver(strings.TrimSuffix(subject, "*")+"1", sent(7), "", "late")
+						f.deliver(strings.TrimSuffix(subject, "*")+"1", firstAckSubject(7), "", "late")
 					}
 				},
 			}
-			end(begin(t, f))
+			end(startSession(t, f))
 			select {
 			case subject := <-back:
-				if subject != sent(7) {
+				if subject != firstAckSubject(7) {
 					t.Errorf("%s goes back", subject)
 				}
 			case <-time.After(20 * time.Second):
@@ -77,17 +79,16 @@ func TestLateDeliveriesGoBack(t *testing.T) {
 	}
 }
 
-// TestNobodyHearsWhatGoesBack: a server that shuts down gives up its consumers first. What
-// a session has in hand then is for the next one to give back, or it would wait for the
-// end of the ack wait.
-func TestNobodyHearsWhatGoesBack(t *testing.T) {
+// TestTheNextSessionReleasesAfterAServerShutdown: a server that shuts down gives up its consumers first. The next
+// session must release the unacknowledged messages, or they would wait for the end of the ack wait.
+func TestTheNextSessionReleasesAfterAServerShutdown(t *testing.T) {
 	t.Parallel()
 	asked := false
-	s := begin(t, &fake{published: func(f *fake, m *nats.Msg) {
+	s := startSession(t, &fakeServer{published: func(f *fakeServer, m *nats.Msg) {
 		switch {
 		case m.Subject == nextSubject(source{"ORDERS", "billing"}):
 			for i := 0; i < 3 && !asked; i++ {
-				f.deliver(m.Reply, sent(i+1), "", "a")
+				f.deliver(m.Reply, firstAckSubject(i+1), "", "a")
 			}
 			asked = true
 		case strings.HasPrefix(m.Subject, "$JS.") && m.Reply != "":
@@ -125,7 +126,7 @@ func TestAckThatArrivedIsNoFailure(t *testing.T) {
 		mu   sync.Mutex
 		read = map[string]bool{}
 	)
-	s := begin(t, &fake{published: func(f *fake, m *nats.Msg) {
+	s := startSession(t, &fakeServer{published: func(f *fakeServer, m *nats.Msg) {
 		if string(m.Data) != string(ackDone) {
 			return
 		}
@@ -135,16 +136,16 @@ func TestAckThatArrivedIsNoFailure(t *testing.T) {
 			f.conn.Close()
 		}
 	}})
-	a := s.acks[flowSource]
+	a := s.acks[feedSource]
 	errs := make(map[string]error, n)
 	var finished sync.WaitGroup
 	finished.Add(n)
 	for i := range n {
-		d := &delivery{session: s, raw: &nats.Msg{Reply: long + sent(i)}, state: stateHanded}
+		d := &delivery{session: s, raw: &nats.Msg{Reply: long + firstAckSubject(i)}, state: stateSettling}
 		s.mu.Lock()
-		s.handed++
+		s.settling++
 		s.mu.Unlock()
-		a.waiting = append(a.waiting, settled{d, func(err error) {
+		a.waiting = append(a.waiting, pendingSettlement{d, func(err error) {
 			mu.Lock()
 			defer mu.Unlock()
 			errs[d.raw.Reply] = err
@@ -160,7 +161,7 @@ func TestAckThatArrivedIsNoFailure(t *testing.T) {
 			t.Fatalf("%d acks arrived, and of one it is said: %v", len(read), errs[reply])
 		}
 	}
-	if errs[long+sent(n-1)] == nil {
+	if errs[long+firstAckSubject(n-1)] == nil {
 		t.Error("an ack that was not sent is said to be")
 	}
 }
@@ -169,15 +170,15 @@ func TestAckThatArrivedIsNoFailure(t *testing.T) {
 // batch, and says of the last that nobody listens.
 func TestAcksBeforeAShutdownAreNoFailure(t *testing.T) {
 	t.Parallel()
-	s := begin(t, &fake{published: func(f *fake, m *nats.Msg) {
-		if m.Subject == sent(2) {
+	s := startSession(t, &fakeServer{published: func(f *fakeServer, m *nats.Msg) {
+		if m.Subject == firstAckSubject(2) {
 			f.deliver(m.Reply, "", "NATS/1.0 503", "")
 		}
 	}})
-	a, outcomes := s.acks[flowSource], make(chan error, 2)
+	a, outcomes := s.acks[feedSource], make(chan error, 2)
 	for i := range 2 {
-		d := &delivery{session: s, raw: &nats.Msg{Reply: sent(i + 1)}, state: stateHanded}
-		a.waiting = append(a.waiting, settled{d, func(err error) { outcomes <- err }})
+		d := &delivery{session: s, raw: &nats.Msg{Reply: firstAckSubject(i + 1)}, state: stateSettling}
+		a.waiting = append(a.waiting, pendingSettlement{d, func(err error) { outcomes <- err }})
 	}
 	a.flush()
 	if err := <-outcomes; err != nil {

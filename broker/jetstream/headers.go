@@ -39,24 +39,24 @@ const (
 	headerExpectSequenceOf = "Nats-Expected-Last-Subject-Sequence-Subject"
 )
 
-// A copy without a capture shows the route that it was given. These headers are
-// hidden from everyone who reads a message.
+// A copy without failure headers shows the route that it was given. These headers are hidden from everyone who reads a
+// message.
 const (
-	ownPrefix    = "Holdfast-"
-	headerStream = ownPrefix + "Stream"
-	headerKey    = ownPrefix + "Subject"
-	headerPacked = ownPrefix + "Header" // one that the client does not write as it is
-	headerAgain  = ownPrefix + "Again"  // the message was handed out before it was copied
+	ownPrefix         = "Holdfast-"
+	headerStream      = ownPrefix + "Stream"
+	headerKey         = ownPrefix + "Subject"
+	headerPacked      = ownPrefix + "Header" // one that the client does not write as it is
+	headerRedelivered = ownPrefix + "Again"  // the message was handed out before it was copied
 )
 
-// shown reports whether a header that is not a property is one of the message's own, as opposed to the server's or the
+// isUserHeader reports whether a header that is not a property is one of the message's own, as opposed to the server's or the
 // driver's.
-func shown(name string) bool {
+func isUserHeader(name string) bool {
 	return !strings.HasPrefix(name, serverPrefix) && !strings.HasPrefix(name, ownPrefix)
 }
 
-// read turns a stored message into the core's view of it.
-func read(h nats.Header, body []byte) broker.Message {
+// decodeMessage converts a stored message to a [broker.Message].
+func decodeMessage(h nats.Header, body []byte) broker.Message {
 	m := broker.Message{Body: body, Attempt: 1}
 	given := "" // the message's id for the server
 	for name, values := range h {
@@ -64,24 +64,24 @@ func read(h nats.Header, body []byte) broker.Message {
 		case len(values) == 0:
 		case name == headerNatsID:
 			given = values[0]
-		case !property(&m, name, values[0]) && shown(name):
-			show(&m, len(h), name, values)
+		case !setProperty(&m, name, values[0]) && isUserHeader(name):
+			addUserHeader(&m, len(h), name, values)
 		}
 	}
-	if m.ID == "" && !strings.HasPrefix(given, ownID) {
+	if m.ID == "" && !strings.HasPrefix(given, copyIDPrefix) {
 		m.ID = given
 	}
 	for name, values := range unpack(h[headerPacked]) {
-		if !property(&m, name, values[0]) {
-			show(&m, len(h), name, values)
+		if !setProperty(&m, name, values[0]) {
+			addUserHeader(&m, len(h), name, values)
 		}
 	}
 	return m
 }
 
-// property sets the property that a header stands for, and reports whether it
+// setProperty sets the property that a header stands for, and reports whether it
 // stands for one.
-func property(m *broker.Message, name, v string) bool {
+func setProperty(m *broker.Message, name, v string) bool {
 	switch name {
 	case headerMessageID:
 		m.ID = v
@@ -106,31 +106,31 @@ func property(m *broker.Message, name, v string) bool {
 	return true
 }
 
-func show(m *broker.Message, room int, name string, values []string) {
+func addUserHeader(m *broker.Message, room int, name string, values []string) {
 	if m.Headers == nil {
 		m.Headers = make(map[string]any, room)
 	}
-	m.Headers[name] = value(name, values)
+	m.Headers[name] = decodeValue(name, values)
 }
 
 // producerID is the message's id for the server, where a producer gave it.
 func producerID(h nats.Header) string {
-	if id := first(h, headerNatsID); !strings.HasPrefix(id, ownID) {
+	if id := firstValue(h, headerNatsID); !strings.HasPrefix(id, copyIDPrefix) {
 		return id
 	}
 	return ""
 }
 
-// first is h.Get without its change of case: NATS headers have the case that
+// firstValue is h.Get without its change of case: NATS headers have the case that
 // they were given.
-func first(h nats.Header, name string) string {
+func firstValue(h nats.Header, name string) string {
 	if v := h[name]; len(v) > 0 {
 		return v[0]
 	}
 	return ""
 }
 
-func value(name string, values []string) any {
+func decodeValue(name string, values []string) any {
 	if broker.CaptureField(name) {
 		return unescape(values[0])
 	}
@@ -140,8 +140,8 @@ func value(name string, values []string) any {
 	return values
 }
 
-// capture reads the capture that a message carries, if it was made for queue.
-func capture(h nats.Header, queue string) (*broker.Capture, error) {
+// readCapture reads a message's failure headers, if they were written for queue.
+func readCapture(h nats.Header, queue string) (*broker.Capture, error) {
 	if _, ok := h[broker.HeaderVersion]; !ok {
 		return nil, nil
 	}
@@ -154,10 +154,10 @@ func capture(h nats.Header, queue string) (*broker.Capture, error) {
 	}, queue)
 }
 
-// carried copies the headers that want selects, and never the server's; the message id stays as a property, since the copy's
+// copyHeaders copies the headers that want selects, and never the server's; the message id stays as a property, since the copy's
 // own is for deduplication.
-func carried(h nats.Header, want func(name string) bool) nats.Header {
-	out := used.Get().(nats.Header)
+func copyHeaders(h nats.Header, want func(name string) bool) nats.Header {
+	out := headerPool.Get().(nats.Header)
 	for name, values := range h {
 		switch {
 		case strings.HasPrefix(name, serverPrefix), strings.HasPrefix(name, ownPrefix), !want(name):
@@ -170,32 +170,32 @@ func carried(h nats.Header, want func(name string) bool) nats.Header {
 	if packed := h[headerPacked]; packed != nil {
 		out[headerPacked] = append(out[headerPacked], packed...)
 	}
-	if id := producerID(h); id != "" && first(out, headerMessageID) == "" {
+	if id := producerID(h); id != "" && firstValue(out, headerMessageID) == "" {
 		out[headerMessageID] = []string{id}
 	}
-	if ttl := first(h, headerTTL); ttl != "" {
+	if ttl := firstValue(h, headerTTL); ttl != "" {
 		out[broker.HeaderExpiration] = []string{ttl}
 	}
 	return out
 }
 
-// used pools the headers of sent copies. Each map has room for a whole capture, which is most of what a copy would allocate.
-// It is no larger, because each map is iterated and cleared in full.
-var used = sync.Pool{New: func() any { return make(nats.Header, 28) }}
+// headerPool pools the headers of sent copies. Each map has room for all failure headers, which is most of what a copy would
+// allocate. It is no larger, because each map is iterated and cleared in full.
+var headerPool = sync.Pool{New: func() any { return make(nats.Header, 28) }}
 
-// reuse takes back headers that nobody reads any more.
-func reuse(h nats.Header) {
+// recycleHeaders returns headers to the pool. The caller must not use them afterwards.
+func recycleHeaders(h nats.Header) {
 	clear(h)
-	used.Put(h)
+	headerPool.Put(h)
 }
 
-// replacing leaves room for a new capture; keeping keeps the one that is
-// there; fresh leaves all that failure added behind.
-func replacing(name string) bool { return !broker.CaptureField(name) }
-func keeping(string) bool        { return true }
-func fresh(name string) bool     { return !broker.FailureField(name) }
+// Header filters for copies. exceptCapture makes room for new failure headers. allHeaders keeps the old ones.
+// exceptFailureHeaders drops everything that failures added.
+func exceptCapture(name string) bool        { return !broker.CaptureField(name) }
+func allHeaders(string) bool                { return true }
+func exceptFailureHeaders(name string) bool { return !broker.FailureField(name) }
 
-// route records the origin of a copy that has no capture.
-func route(h nats.Header, stream, key string) {
+// setOriginHeaders records the origin of a copy that has no failure headers.
+func setOriginHeaders(h nats.Header, stream, key string) {
 	h[headerStream], h[headerKey] = []string{stream}, []string{key}
 }

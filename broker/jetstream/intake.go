@@ -7,22 +7,21 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// intake is what a session has in hand and may still ask for. The session's
-// lock guards it.
-type intake struct {
-	prefetch int // 0: paused
-	round    int // of Consume; deliveries of earlier rounds do not count
-	sent     int // unsettled deliveries of this round
-	asking   int // what the requests that are under way may still bring
-	buffer   fifo
+// prefetchWindow counts a session's unacknowledged and requested messages. The session's lock guards it.
+type prefetchWindow struct {
+	prefetch     int // 0: paused
+	generation   int // of Consume; deliveries of earlier rounds do not count
+	prefetchUsed int // unsettled deliveries of this round
+	requested    int // messages that pending pulls may still deliver
+	buffer       fifo
 
-	unread chan struct{} // signalled when there is something to read
-	room   chan struct{} // signalled when prefetch slots become free
-	pulled chan struct{} // signalled when all requested messages have arrived
+	readable     chan struct{} // signalled when there is something to read
+	slotsFreed   chan struct{} // signalled when prefetch slots become free
+	pullComplete chan struct{} // signalled when all requested messages have arrived
 }
 
-func newIntake() intake {
-	return intake{unread: make(chan struct{}, 1), room: make(chan struct{}, 1), pulled: make(chan struct{}, 1)}
+func newPrefetchWindow() prefetchWindow {
+	return prefetchWindow{readable: make(chan struct{}, 1), slotsFreed: make(chan struct{}, 1), pullComplete: make(chan struct{}, 1)}
 }
 
 // fifo holds the deliveries not yet received.
@@ -51,24 +50,24 @@ func (f *fifo) pop() *delivery {
 	return d
 }
 
-// hand holds a session's unsettled deliveries. It is an intrusive list, since a map would cost each message as much as its
-// lock.
-type hand struct {
+// unsettledList holds a session's unsettled deliveries. It is an intrusive list, since a map would cost each message as
+// much as its lock.
+type unsettledList struct {
 	newest *delivery
 	n      int
 }
 
-func (h *hand) add(d *delivery) {
+func (h *unsettledList) add(d *delivery) {
 	if d.older = h.newest; d.older != nil {
 		d.older.newer = d
 	}
-	h.newest, d.inHand = d, true
+	h.newest, d.listed = d, true
 	h.n++
 }
 
 // remove is idempotent.
-func (h *hand) remove(d *delivery) {
-	if !d.inHand {
+func (h *unsettledList) remove(d *delivery) {
+	if !d.listed {
 		return
 	}
 	if d.newer != nil {
@@ -79,12 +78,12 @@ func (h *hand) remove(d *delivery) {
 	if d.older != nil {
 		d.older.newer = d.newer
 	}
-	d.newer, d.older, d.inHand = nil, nil, false
+	d.newer, d.older, d.listed = nil, nil, false
 	h.n--
 }
 
-// all are the deliveries in hand; each may be removed while it is looked at.
-func (h *hand) all(yield func(*delivery) bool) {
+// all iterates over the list. The current delivery may be removed meanwhile.
+func (h *unsettledList) all(yield func(*delivery) bool) {
 	for d := h.newest; d != nil; {
 		older := d.older
 		if !yield(d) {
@@ -113,9 +112,9 @@ func (s *session) Consume(_ context.Context, prefetch int) error {
 	case s.prefetch > 0:
 		return fmt.Errorf("jetstream: consuming already: %w", broker.ErrConfig)
 	}
-	s.prefetch, s.sent = prefetch, 0
-	s.round++
-	signal(s.room)
+	s.prefetch, s.prefetchUsed = prefetch, 0
+	s.generation++
+	signal(s.slotsFreed)
 	return nil
 }
 
@@ -124,9 +123,9 @@ func (s *session) Consume(_ context.Context, prefetch int) error {
 func (s *session) Pause(ctx context.Context) error {
 	s.mu.Lock()
 	s.prefetch = 0
-	signal(s.unread) // wake a receiver to see the pause
+	signal(s.readable) // wake a receiver to see the pause
 	s.mu.Unlock()
-	return s.await(ctx, func() bool { return s.err == nil && s.asking == 0 })
+	return s.await(ctx, func() bool { return s.err == nil && s.requested == 0 })
 }
 
 func (s *session) Receive(ctx context.Context) (broker.Delivery, error) {
@@ -139,7 +138,7 @@ func (s *session) Receive(ctx context.Context) (broker.Delivery, error) {
 			return d, nil
 		}
 		select {
-		case <-s.unread:
+		case <-s.readable:
 		case <-s.done:
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -154,109 +153,108 @@ func (s *session) next() (*delivery, error) {
 	switch {
 	case s.err != nil:
 		return nil, s.err
-	case s.buffer.len() == 0 && s.prefetch == 0 && s.asking == 0:
-		signal(s.unread) // for the next receiver
+	case s.buffer.len() == 0 && s.prefetch == 0 && s.requested == 0:
+		signal(s.readable) // for the next receiver
 		return nil, broker.ErrPaused
 	case s.buffer.len() == 0:
 		return nil, nil
 	}
 	d := s.buffer.pop()
 	if s.buffer.len() > 0 {
-		signal(s.unread) // others may be waiting too
+		signal(s.readable) // others may be waiting too
 	}
 	return d, nil
 }
 
-// offer tells the puller that there is something to ask for. The lock is held.
-func (s *session) offer() {
-	if n := s.wanted(); s.asking == 0 && n == 1 || s.worthwhile(n) {
-		signal(s.room)
+// signalFreeSlots wakes the puller if enough prefetch slots are free. The lock is held.
+func (s *session) signalFreeSlots() {
+	if n := s.freeSlotsLocked(); s.requested == 0 && n == 1 || s.worthPulling(n) {
+		signal(s.slotsFreed)
 	}
 }
 
-// arrive accepts a pulled message. After the session has ended it gives the message back: the server sent it before it saw
+// enqueue accepts a pulled message. After the session has ended it gives the message back: the server sent it before it saw
 // the unsubscribe.
-func (s *session) arrive(d *delivery) {
-	if !s.takeIn(d) {
-		s.giveBack(d)
+func (s *session) enqueue(d *delivery) {
+	if !s.tryEnqueue(d) {
+		s.release(d)
 	}
 }
 
-// takeIn counts what a pull brought, and reports whether the session lives.
-func (s *session) takeIn(d *delivery) bool {
+// tryEnqueue buffers a pulled message, and returns false if the session has ended.
+func (s *session) tryEnqueue(d *delivery) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.expect(-1)
+	s.addRequested(-1)
 	if s.err != nil {
 		d.state = stateSettled
 		return false
 	}
-	if d.renews() {
+	if d.mergeRedelivery() {
 		d.state = stateSettled
 		return true
 	}
-	d.round = s.round
-	s.sent++
-	s.open.add(d)
+	d.generation = s.generation
+	s.prefetchUsed++
+	s.unsettled.add(d)
 	s.buffer.push(d)
-	signal(s.unread)
+	signal(s.readable)
 	return true
 }
 
-// less subtracts requested messages that will not arrive.
-func (s *session) less(n int) {
+// cancelRequested subtracts requested messages that will not arrive.
+func (s *session) cancelRequested(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.expect(-n)
+	s.addRequested(-n)
 }
 
-// expect changes the number of expected messages. The lock is held.
-func (s *session) expect(n int) {
-	s.asking = max(s.asking+n, 0) // a server that sends more must not make a pause wait for ever
-	if s.asking == 0 {
-		signal(s.pulled)
+// addRequested changes the number of expected messages. The lock is held.
+func (s *session) addRequested(n int) {
+	s.requested = max(s.requested+n, 0) // a server that sends more must not make a pause wait for ever
+	if s.requested == 0 {
+		signal(s.pullComplete)
 	}
 }
 
-// free is how many messages may be asked for, and whether they deserve a request.
-func (s *session) free() (n int, enough bool) {
+// freeSlots is how many messages may be asked for, and whether they deserve a request.
+func (s *session) freeSlots() (n int, enough bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n = s.wanted()
-	return n, s.worthwhile(n)
+	n = s.freeSlotsLocked()
+	return n, s.worthPulling(n)
 }
 
-// wanted is how many messages may be asked for. The lock is held.
-func (s *session) wanted() int {
+// freeSlotsLocked is how many messages may be asked for. The lock is held.
+func (s *session) freeSlotsLocked() int {
 	if s.prefetch == 0 {
 		return 0
 	}
-	return max(s.prefetch-s.sent-s.asking, 0)
+	return max(s.prefetch-s.prefetchUsed-s.requested, 0)
 }
 
-// worthwhile reports whether n messages deserve a request: a quarter of the
-// prefetch and as many as are still to come, or any when nothing is in hand nor under
-// way. The lock is held.
-func (s *session) worthwhile(n int) bool {
-	idle := s.asking == 0 && s.open.n <= s.handed
-	return n > 0 && (idle || n >= max((s.prefetch+3)/4, s.asking))
+// worthPulling reports whether n free slots justify a pull. They must be a quarter of the prefetch and no fewer than are
+// already requested, unless the session is idle. The lock is held.
+func (s *session) worthPulling(n int) bool {
+	idle := s.requested == 0 && s.unsettled.n <= s.settling
+	return n > 0 && (idle || n >= max((s.prefetch+3)/4, s.requested))
 }
 
-// told frees a delivery's prefetch slot: the server was told of its fate. The lock is held.
-func (s *session) told(d *delivery) {
-	if d.state != stateTold {
-		d.state = stateTold
-		if d.round == s.round && s.sent > 0 {
-			s.sent--
+// freeSlot frees a delivery's prefetch slot: the server was told of its fate. The lock is held.
+func (s *session) freeSlot(d *delivery) {
+	if d.state != stateAckSent {
+		d.state = stateAckSent
+		if d.generation == s.generation && s.prefetchUsed > 0 {
+			s.prefetchUsed--
 		}
-		s.offer()
+		s.signalFreeSlots()
 	}
 }
 
-// forget removes a delivery from the session. The lock is held.
-func (s *session) forget(d *delivery) {
-	s.told(d)
+// drop removes a delivery from the session. The lock is held.
+func (s *session) drop(d *delivery) {
+	s.freeSlot(d)
 	d.state = stateSettled
-	s.open.remove(d)
-	s.wake()
+	s.unsettled.remove(d)
+	s.broadcast()
 }

@@ -27,10 +27,10 @@ func TestFifo(t *testing.T) {
 	}
 }
 
-// TestHand: a delivery may leave it twice, and while all are looked at.
-func TestHand(t *testing.T) {
+// TestUnsettledList: a delivery may be removed twice, and during iteration.
+func TestUnsettledList(t *testing.T) {
 	t.Parallel()
-	var h hand
+	var h unsettledList
 	list := make([]*delivery, 10)
 	for i := range list {
 		list[i] = &delivery{seq: uint64(i)}

@@ -5,32 +5,31 @@ import (
 	"time"
 )
 
-// inHand is a delivery that a session took in, so long ago by each clock.
-func inHand(s *session, seq uint64, wall, ran time.Duration) *delivery {
+// agedDelivery is a delivery that a session took in, so long ago by each clock.
+func agedDelivery(s *session, seq uint64, wall, ran time.Duration) *delivery {
 	at := now()
-	d := &delivery{session: s, raw: newMsg(), seq: seq, touched: moment{at.wall - wall, at.ran - ran}}
-	s.takeIn(d)
+	d := &delivery{session: s, raw: newMsg(), seq: seq, renewedAt: clockReading{at.wall - wall, at.monotonic - ran}}
+	s.tryEnqueue(d)
 	return d
 }
 
-// lends begins a session on a consumer with that ack wait.
-func lends(t *testing.T, ackWait time.Duration) *session {
+// sessionWithAckWait begins a session on a consumer with that ack wait.
+func sessionWithAckWait(t *testing.T, ackWait time.Duration) *session {
 	t.Helper()
-	s := begin(t, &fake{})
-	terms := *s.terms.Load() // the session reads the old ones meanwhile
+	s := startSession(t, &fakeServer{})
+	terms := *s.current.Load() // the session reads the old ones meanwhile
 	terms.ackWait = ackWait
-	s.terms.Store(&terms)
+	s.current.Store(&terms)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.prefetch = 10
 	return s
 }
 
-// TestLapsed: a process that stood still, or whose machine slept, does not run what
-// the server has given to somebody else.
+// TestLapsed: a process that stalled, or whose machine slept, does not run what the server has given to somebody else.
 func TestLapsed(t *testing.T) {
 	t.Parallel()
-	s := lends(t, time.Minute)
+	s := sessionWithAckWait(t, time.Minute)
 	for what, c := range map[string]struct {
 		wall, ran time.Duration
 		want      bool
@@ -41,32 +40,32 @@ func TestLapsed(t *testing.T) {
 		"slept":                      {time.Hour, time.Second, true},
 		"and its clock was set back": {-time.Hour, time.Minute, true},
 	} {
-		before := s.sent
-		d := inHand(s, uint64(len(what)), c.wall, c.ran)
+		before := s.prefetchUsed
+		d := agedDelivery(s, uint64(len(what)), c.wall, c.ran)
 		if got := d.Lapsed(); got != c.want || d.Lapsed() != c.want {
 			t.Errorf("%s: %v", what, got)
 		}
-		if kept := s.sent - before; kept == 1 == c.want {
+		if kept := s.prefetchUsed - before; kept == 1 == c.want {
 			t.Errorf("%s: %d places are taken", what, kept)
 		}
 	}
 }
 
-// TestComesAgainInHand: what the server gives to a session that still has it is
-// not run twice, and is ours again.
-func TestComesAgainInHand(t *testing.T) {
+// TestRedeliveryOfAnUnsettledMessageIsMerged: a message that is redelivered to the session that holds it is not run
+// twice, and is ours again.
+func TestRedeliveryOfAnUnsettledMessageIsMerged(t *testing.T) {
 	t.Parallel()
-	s := lends(t, time.Minute)
-	old := inHand(s, 7, 2*time.Minute, 2*time.Minute)
-	again := &delivery{session: s, raw: newMsg(), seq: 7, touched: now()}
+	s := sessionWithAckWait(t, time.Minute)
+	old := agedDelivery(s, 7, 2*time.Minute, 2*time.Minute)
+	again := &delivery{session: s, raw: newMsg(), seq: 7, renewedAt: now()}
 	again.facts.Redelivered = true
-	s.takeIn(again)
-	if s.buffer.len() != 1 || s.sent != 1 || old.Lapsed() {
-		t.Errorf("%d are to be read, %d places are taken, the first has lapsed: %v", s.buffer.len(), s.sent, old.Lapsed())
+	s.tryEnqueue(again)
+	if s.buffer.len() != 1 || s.prefetchUsed != 1 || old.Lapsed() {
+		t.Errorf("%d are to be read, %d places are taken, the first has lapsed: %v", s.buffer.len(), s.prefetchUsed, old.Lapsed())
 	}
-	other := &delivery{session: s, raw: newMsg(), seq: 8, touched: now()}
+	other := &delivery{session: s, raw: newMsg(), seq: 8, renewedAt: now()}
 	other.facts.Redelivered = true
-	s.takeIn(other)
+	s.tryEnqueue(other)
 	if s.buffer.len() != 2 {
 		t.Error("another message is not taken in")
 	}

@@ -13,8 +13,8 @@ type source struct{ stream, consumer string }
 
 func (s source) String() string { return s.stream + "/" + s.consumer }
 
-// backConsumer reads what has come back for s. A "+" is unambiguous and safe in a file name: the server names a folder after
-// each consumer.
+// backConsumer reads returned copies for s. A "+" is unambiguous and safe in a file name: the server names a folder
+// after each consumer.
 func (s source) backConsumer() string { return s.stream + "+" + s.consumer }
 
 func parseSource(queue string) (source, error) {
@@ -35,7 +35,7 @@ func validName(name string) bool {
 	return name != "" && len(name) <= maxName && !strings.ContainsAny(name, ".*>/\\ \t\r\n\f")
 }
 
-// The suffixes of a source's places. A consumer's name has no dot.
+// The suffixes of a source's companion queues. A consumer's name has no dot.
 const (
 	parkedSuffix = ".parked"
 	holdSuffix   = ".hold"

@@ -19,7 +19,7 @@ func TestNames(t *testing.T) {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
-	// All that is published is what our streams take.
+	// Our streams cover every subject that we publish to.
 	for _, subject := range []string{n.back(s), n.wait(s, waitHold, "s1"), n.wait(s, waitRetry, "s1")} {
 		if !matchesAny(n.workSubjects(), subject) || matchesAny(n.parkedSubjects(), subject) {
 			t.Errorf("%s is not taken by the one stream", subject)
@@ -30,7 +30,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-func TestPlaces(t *testing.T) {
+func TestParseQueueRef(t *testing.T) {
 	t.Parallel()
 	b, err := Open(t.Context(), Config{URL: "nats://127.0.0.1:1"})
 	if err != nil {
@@ -41,15 +41,15 @@ func TestPlaces(t *testing.T) {
 	if parked != "ORDERS/billing.parked" || shared {
 		t.Errorf("parked in %s, shared %v", parked, shared)
 	}
-	for name, kind := range map[string]placeKind{
-		"ORDERS/billing": placeSource, parked: placeParked, b.HoldPlace("ORDERS/billing"): placeHold,
+	for name, kind := range map[string]queueKind{
+		"ORDERS/billing": kindSource, parked: kindParked, b.HoldPlace("ORDERS/billing"): kindHold,
 	} {
-		if p, ok := parsePlace(name); !ok || p.kind != kind || p.source != (source{"ORDERS", "billing"}) {
+		if p, ok := parseQueueRef(name); !ok || p.kind != kind || p.source != (source{"ORDERS", "billing"}) {
 			t.Errorf("%s: %+v, %v", name, p, ok)
 		}
 	}
 	for _, name := range []string{"", "ORDERS", "ORDERS/billing.held", "ORDERS/.parked", "ORDERS/billing.hold.parked", "/billing"} {
-		if p, ok := parsePlace(name); ok {
+		if p, ok := parseQueueRef(name); ok {
 			t.Errorf("%q is %+v", name, p)
 		}
 	}

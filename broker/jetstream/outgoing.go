@@ -25,15 +25,15 @@ const (
 // outgoing is a copy that is ready to be sent.
 type outgoing = *nats.Msg
 
-// captured makes a copy with a capture for subject.
-func captured(subject string, h nats.Header, body []byte, c *broker.Capture) outgoing {
-	out := carried(h, replacing)
-	stamp(out, c)
+// copyWithCapture makes a copy with failure headers for subject.
+func copyWithCapture(subject string, h nats.Header, body []byte, c *broker.Capture) outgoing {
+	out := copyHeaders(h, exceptCapture)
+	writeCapture(out, c)
 	return &nats.Msg{Subject: subject, Header: out, Data: body}
 }
 
-// stamp writes a capture, if there is one.
-func stamp(h nats.Header, c *broker.Capture) {
+// writeCapture writes the failure headers, unless c is nil.
+func writeCapture(h nats.Header, c *broker.Capture) {
 	if c == nil {
 		return
 	}
@@ -42,13 +42,13 @@ func stamp(h nats.Header, c *broker.Capture) {
 		if key, _ := v.(string); name == broker.HeaderKey {
 			values = append(values, escape(key)) // a subject that is cut is another subject
 		} else {
-			values = append(values, text(v))
+			values = append(values, formatValue(v))
 		}
 		h[name] = values[len(values)-1 : len(values) : len(values)]
 	})
 }
 
-func text(v any) string {
+func formatValue(v any) string {
 	switch v := v.(type) {
 	case int64:
 		return strconv.FormatInt(v, 10)
@@ -69,18 +69,18 @@ func headersSize(h nats.Header) int {
 	return size
 }
 
-// scheduled asks the server to move m to target at a time of its own clock.
-func scheduled(m outgoing, target string, at time.Time) {
+// setSchedule asks the server to move m to target at a time of its own clock.
+func setSchedule(m outgoing, target string, at time.Time) {
 	m.Header[headerSchedule] = []string{"@at " + at.UTC().Format(time.RFC3339Nano)}
 	m.Header[headerScheduleTarget] = []string{target}
 }
 
-// ownID begins the ids that we give to copies, as opposed to a producer's.
-const ownID = "holdfast:"
+// copyIDPrefix begins the ids that we give to copies, as opposed to a producer's.
+const copyIDPrefix = "holdfast:"
 
-// once makes the server store m once, however often it is sent within the
+// setDedupID makes the server store m once, however often it is sent within the
 // stream's window for duplicates, and in no other stream.
-func once(m outgoing, stream, id string) {
-	m.Header[headerNatsID] = []string{ownID + id}
+func setDedupID(m outgoing, stream, id string) {
+	m.Header[headerNatsID] = []string{copyIDPrefix + id}
 	m.Header[headerExpectStream] = []string{stream}
 }

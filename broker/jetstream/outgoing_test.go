@@ -22,9 +22,9 @@ func newCapture(text string) *broker.Capture {
 	}
 }
 
-// TestLetters: whatever a message has used of what a server takes, its copy can be
+// TestCopiesOfAnySizeCanBeSent: whatever a message has used of what a server takes, its copy can be
 // sent, and its parts are the whole.
-func TestLetters(t *testing.T) {
+func TestCopiesOfAnySizeCanBeSent(t *testing.T) {
 	t.Parallel()
 	const limit = 8 << 10
 	n, src, send := names{"ns"}, source{"ORDERS", "billing"}, wire(t)
@@ -34,9 +34,9 @@ func TestLetters(t *testing.T) {
 	} {
 		for size := 0; size <= limit; size += 97 {
 			body := bytes.Repeat([]byte("b"), size)
-			m := captured("s", nats.Header{"own": {"1"}}, body, newCapture(text))
-			once(m, "ns-work", "id")
-			list := n.inParts(m, src, "ns-work", limit)
+			m := copyWithCapture("s", nats.Header{"own": {"1"}}, body, newCapture(text))
+			setDedupID(m, "ns-work", "id")
+			list := n.splitIntoParts(m, src, "ns-work", limit)
 			var whole []byte
 			for _, l := range list {
 				if total := headersSize(l.Header) + len(l.Data); total > limit || l.Header[headerExpectStream] == nil {
@@ -45,7 +45,7 @@ func TestLetters(t *testing.T) {
 				whole = append(whole, l.Data...)
 			}
 			last := list[len(list)-1]
-			if last.Subject != "s" || last.Header[headerNatsID][0] != ownID+"id" {
+			if last.Subject != "s" || last.Header[headerNatsID][0] != copyIDPrefix+"id" {
 				t.Fatalf("the last message is %+v", last)
 			}
 			header := m.Header
@@ -67,8 +67,8 @@ func TestLetters(t *testing.T) {
 
 func wantTexts(t *testing.T, h nats.Header, whole string) {
 	t.Helper()
-	c, err := capture(h, "ORDERS/billing")
-	if err != nil || c == nil || c.ID != "capture-1" || c.Attempt != 2 || c.Host != "here" || first(h, "own") != "1" {
+	c, err := readCapture(h, "ORDERS/billing")
+	if err != nil || c == nil || c.ID != "capture-1" || c.Attempt != 2 || c.Host != "here" || firstValue(h, "own") != "1" {
 		t.Fatalf("the capture is %+v, %v", c, err)
 	}
 	for _, got := range []string{c.Error, c.Cause} {
@@ -79,32 +79,32 @@ func wantTexts(t *testing.T, h nats.Header, whole string) {
 	}
 }
 
-// TestLettersOfManyHeaders: JetStream takes no more than 64 KiB of them.
-func TestLettersOfManyHeaders(t *testing.T) {
+// TestCopiesWithManyHeaders: JetStream takes no more than 64 KiB of them.
+func TestCopiesWithManyHeaders(t *testing.T) {
 	t.Parallel()
 	for size := 55_000; size < 66_000; size += 10 {
-		m := captured("s", nats.Header{"own": {strings.Repeat("x", size)}}, nil, newCapture(strings.Repeat("y", 2000)))
-		list := names{"ns"}.inParts(m, source{"ORDERS", "billing"}, "ns-parked", 1<<20)
+		m := copyWithCapture("s", nats.Header{"own": {strings.Repeat("x", size)}}, nil, newCapture(strings.Repeat("y", 2000)))
+		list := names{"ns"}.splitIntoParts(m, source{"ORDERS", "billing"}, "ns-parked", 1<<20)
 		for _, l := range list {
-			if got := headersSize(l.Header); got > maxHeaders-slack {
+			if got := headersSize(l.Header); got > maxHeaders-sizeMargin {
 				t.Fatalf("a message has %d bytes of headers", got)
 			}
 		}
-		if one := len(list) == 1; one != fits(m, 1<<20) {
+		if one := len(list) == 1; one != fitsOneMessage(m, 1<<20) {
 			t.Fatalf("%d bytes go in %d messages", size, len(list))
 		}
 	}
 }
 
-// TestCapturedReplacesACapture: nothing of an earlier one is left.
-func TestCapturedReplacesACapture(t *testing.T) {
+// TestCopyWithCaptureReplacesTheOldOne: nothing of an earlier one is left.
+func TestCopyWithCaptureReplacesTheOldOne(t *testing.T) {
 	t.Parallel()
 	h := nats.Header{"own": {"1"}, headerNatsID: {"17"}, headerTTL: {"1h"}, headerCorrelationID: {"c"}, headerScheduler: {"x"}, headerStream: {"S"}}
 	old := newCapture("old")
 	old.Reason, old.Token, old.Wait = broker.ReasonVerdict, "token", time.Minute
-	first := captured("s", h, nil, old)
-	once(first, "there", "id")
-	second := captured("s", first.Header, nil, newCapture(""))
+	first := copyWithCapture("s", h, nil, old)
+	setDedupID(first, "there", "id")
+	second := copyWithCapture("s", first.Header, nil, newCapture(""))
 	var left []string
 	for name := range second.Header {
 		if !broker.CaptureField(name) {
@@ -125,10 +125,10 @@ func TestCapturedReplacesACapture(t *testing.T) {
 	}
 }
 
-func TestFreshLeavesAllThatFailureAdded(t *testing.T) {
+func TestAFreshCopyDropsFailureHeaders(t *testing.T) {
 	t.Parallel()
-	m := captured("s", nats.Header{"own": {"1"}, "rejectionReason": {"x"}}, nil, newCapture("e"))
-	if got := slices.Collect(maps.Keys(carried(m.Header, fresh))); !slices.Equal(got, []string{"own"}) {
+	m := copyWithCapture("s", nats.Header{"own": {"1"}, "rejectionReason": {"x"}}, nil, newCapture("e"))
+	if got := slices.Collect(maps.Keys(copyHeaders(m.Header, exceptFailureHeaders))); !slices.Equal(got, []string{"own"}) {
 		t.Errorf("left: %q", got)
 	}
 }
@@ -136,30 +136,31 @@ func TestFreshLeavesAllThatFailureAdded(t *testing.T) {
 func TestScheduled(t *testing.T) {
 	t.Parallel()
 	m := &nats.Msg{Header: nats.Header{}}
-	scheduled(m, "ns.back.S.c", time.Date(2026, 5, 4, 3, 2, 1, 987654321, time.FixedZone("", 3600)))
-	if got := first(m.Header, headerSchedule); got != "@at 2026-05-04T02:02:01.987654321Z" {
+	setSchedule(m, "ns.back.S.c", time.Date(2026, 5, 4, 3, 2, 1, 987654321, time.FixedZone("", 3600)))
+	if got := firstValue(m.Header, headerSchedule); got != "@at 2026-05-04T02:02:01.987654321Z" {
 		t.Errorf("it is moved %q", got)
 	}
-	if got := first(m.Header, headerScheduleTarget); got != "ns.back.S.c" {
+	if got := firstValue(m.Header, headerScheduleTarget); got != "ns.back.S.c" {
 		t.Errorf("to %q", got)
 	}
 }
 
 // An import reads a header with several values as a list.
-func TestHeadersOf_writes_a_list_as_several_values(t *testing.T) {
+func TestEncodeHeaders_writes_a_list_as_several_values(t *testing.T) {
 	t.Parallel()
-	h := headersOf(&broker.Message{Headers: map[string]any{"tags": []any{"a", "100%"}}})
+	h := encodeHeaders(&broker.Message{Headers: map[string]any{"tags": []any{"a", "100%"}}})
 	if !slices.Equal(h["tags"], []string{"a", "100%"}) {
 		t.Errorf("values %q", h["tags"])
 	}
 }
 
-// A subject can be longer than a text of a capture. If it were cut, a replay to the origin would go somewhere else.
-func TestLettersKeepALongSubject(t *testing.T) {
+// A subject can be longer than the limit on a failure header. If it were cut, a replay to the origin would go somewhere
+// else.
+func TestCopiesKeepALongSubject(t *testing.T) {
 	t.Parallel()
 	c := newCapture("failed")
 	c.Origin.Key = "orders." + strings.Repeat("k", 4000)
-	got, err := capture(captured("s", nil, nil, c).Header, c.Origin.Queue)
+	got, err := readCapture(copyWithCapture("s", nil, nil, c).Header, c.Origin.Queue)
 	if err != nil {
 		t.Fatal(err)
 	}

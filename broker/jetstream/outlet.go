@@ -17,9 +17,9 @@ import (
 
 var _ broker.Outlets = (*Broker)(nil)
 
-// OpenOutlet implements [broker.Outlets]. The destination is a stream, and the
-// keys are subjects of it; there is no default one. m.ID is the message's id as
-// a producer gives it, by which the stream drops duplicates.
+// OpenOutlet opens a publisher for the outbox, and implements [broker.Outlets]. The destination is a stream, and the
+// keys are subjects of it; there is no default one. m.ID is the message's id as a producer gives it, by which the
+// stream drops duplicates.
 //
 // A stream with interest retention confirms and then drops messages that no consumer wants, so OpenOutlet refuses it
 // ([broker.ErrUnsupported]). Use [Broker.Publish] there, which checks each message.
@@ -44,16 +44,16 @@ func (b *Broker) OpenOutlet(ctx context.Context, destination string, _ func(brok
 	if cfg.Retention == jetstream.InterestPolicy {
 		return nil, unsupported("an outlet to stream %s, which keeps only what a consumer wants", destination)
 	}
-	if err := c.mayWrite(ctx, cfg.Subjects); err != nil {
+	if err := c.checkPublishPermission(ctx, cfg.Subjects); err != nil {
 		return nil, err
 	}
-	o := &outlet{conn: c, stream: destination, over: make(chan struct{}), open: map[*parcel]bool{}}
-	go o.watch()
+	o := &outlet{conn: c, stream: destination, done: make(chan struct{}), pending: map[*pendingPublish]bool{}}
+	go o.watchConnection()
 	return o, nil
 }
 
-// mayWrite tests the permission for each subject with a message that the stream will reject.
-func (c *conn) mayWrite(ctx context.Context, subjects []string) error {
+// checkPublishPermission tests the permission for each subject with a message that the stream will reject.
+func (c *conn) checkPublishPermission(ctx context.Context, subjects []string) error {
 	var plain []string
 	for _, subject := range subjects {
 		if !strings.ContainsAny(subject, "*>") {
@@ -62,7 +62,7 @@ func (c *conn) mayWrite(ctx context.Context, subjects []string) error {
 	}
 	answers := make(chan error, len(plain))
 	for _, subject := range plain {
-		c.calls.ask(elsewhere(subject), c.call, func(_ *nats.Msg, err error) { answers <- err })
+		c.requests.send(publishProbe(subject), c.callTimeout, func(_ *nats.Msg, err error) { answers <- err })
 	}
 	refused := 0
 	var last error
@@ -86,42 +86,42 @@ func (c *conn) mayWrite(ctx context.Context, subjects []string) error {
 type outlet struct {
 	conn   *conn
 	stream string
-	over   chan struct{}
+	done   chan struct{}
 
-	mu       sync.Mutex
-	open     map[*parcel]bool // without an outcome
-	underWay int              // whose done has not returned
-	closing  bool
-	reason   error         // why it is about to end, or has ended
-	idle     chan struct{} // closed when nothing is under way; made by Close
-	strays   []*parcel     // that our stream did not take
-	asking   bool          // a lookup for the strays is running
+	mu         sync.Mutex
+	pending    map[*pendingPublish]bool // without an outcome
+	inFlight   int                      // whose done has not returned
+	closing    bool
+	reason     error             // why it is about to end, or has ended
+	idle       chan struct{}     // closed when nothing is in flight; made by Close
+	unrouted   []*pendingPublish // that our stream did not take
+	diagnosing bool              // a lookup for the unrouted messages is running
 }
 
-// parcel is a message on its way.
-type parcel struct {
-	subject string
-	done    func(error)
-	silence error // set if nobody answered, so that the stream may have it
+// pendingPublish is a message that awaits its PubAck.
+type pendingPublish struct {
+	subject    string
+	done       func(error)
+	timeoutErr error // set if nobody answered, so that the stream may have it
 }
 
-func (o *outlet) watch() {
+func (o *outlet) watchConnection() {
 	select {
 	case <-o.conn.dead:
-		o.end(o.conn.why())
-	case <-o.over:
+		o.end(o.conn.closeReason())
+	case <-o.done:
 	}
 }
 
 // Publish implements [broker.Outlet].
 func (o *outlet) Publish(key string, m *broker.Message, done func(error)) {
-	out, err := o.outgoing(key, m)
+	out, err := o.encode(key, m)
 	if err != nil {
 		done(err)
 		return
 	}
-	p := &parcel{subject: key, done: done}
-	if !o.begin(p) {
+	p := &pendingPublish{subject: key, done: done}
+	if !o.register(p) {
 		done(fmt.Errorf("jetstream: publish to %s: %w", o.stream, broker.ErrClosed))
 		return
 	}
@@ -129,15 +129,15 @@ func (o *outlet) Publish(key string, m *broker.Message, done func(error)) {
 		o.finish(p, fmt.Errorf("jetstream: publish to %s: %w", o.stream, broker.ErrClosed))
 		return
 	}
-	o.conn.calls.ask(out, o.conn.call, func(answer *nats.Msg, err error) { o.answered(p, answer, err) })
+	o.conn.requests.send(out, o.conn.callTimeout, func(answer *nats.Msg, err error) { o.onResponse(p, answer, err) })
 }
 
-// outgoing is m for a subject, if NATS can carry it.
-func (o *outlet) outgoing(key string, m *broker.Message) (outgoing, error) {
+// encode builds the NATS message for m, or refuses one that NATS cannot carry.
+func (o *outlet) encode(key string, m *broker.Message) (outgoing, error) {
 	if key == "" || strings.ContainsAny(key, " \t\r\n\f*>") {
 		return nil, fmt.Errorf("%w: jetstream: %.100q is not a valid subject to publish to", broker.ErrConfig, key)
 	}
-	out := &nats.Msg{Subject: key, Header: headersOf(m), Data: m.Body}
+	out := &nats.Msg{Subject: key, Header: encodeHeaders(m), Data: m.Body}
 	out.Header[headerExpectStream] = []string{o.stream}
 	if m.ID != "" {
 		// One message may be published under several subjects of a stream, which drops messages with duplicate ids.
@@ -153,11 +153,11 @@ func (o *outlet) outgoing(key string, m *broker.Message) (outgoing, error) {
 	return out, nil
 }
 
-// answered handles the outcome of one message.
-func (o *outlet) answered(p *parcel, answer *nats.Msg, err error) {
+// onResponse handles the outcome of one message.
+func (o *outlet) onResponse(p *pendingPublish, answer *nats.Msg, err error) {
 	switch {
-	case errors.Is(err, errNobody):
-		o.stray(p)
+	case errors.Is(err, errNoResponders):
+		o.addUnrouted(p)
 		return
 	case errors.Is(err, broker.ErrPermission):
 		err = fmt.Errorf("jetstream: publish to %s: %w; %s", o.stream, err, permissionsPage)
@@ -165,19 +165,19 @@ func (o *outlet) answered(p *parcel, answer *nats.Msg, err error) {
 		err = fmt.Errorf("jetstream: the message was not sent: %w: %w", broker.ErrConfig, err)
 	case err != nil:
 		err = fmt.Errorf("jetstream: the message has no PubAck: %w: %w", broker.ErrUnknown, err)
-		if errors.Is(err, errNoAnswer) { // the server also says nothing if only a plain subscriber takes the subject
-			p.silence = err
-			o.stray(p)
+		if errors.Is(err, errNoResponse) { // the server also says nothing if only a plain subscriber takes the subject
+			p.timeoutErr = err
+			o.addUnrouted(p)
 			return
 		}
 	default:
-		if err = stored(answer, o.stream, nil); isCode(err, codeOtherStream) {
-			o.stray(p)
+		if err = publishResult(answer, o.stream, nil); isCode(err, codeOtherStream) {
+			o.addUnrouted(p)
 			return
 		}
 	}
 	if errors.Is(err, broker.ErrPermission) {
-		o.giveUp(err)
+		o.stopAccepting(err)
 	}
 	o.finish(p, err)
 }
@@ -185,41 +185,41 @@ func (o *outlet) answered(p *parcel, answer *nats.Msg, err error) {
 // codeOtherStream: the subject belongs to a stream other than the expected.
 const codeOtherStream jetstream.ErrorCode = 10060
 
-// stray finds out whether the stream is gone or does not cover the subject; the server answers both alike. One lookup serves
-// all strays that arrive meanwhile.
-func (o *outlet) stray(p *parcel) {
+// addUnrouted finds out whether the stream is gone or does not cover the subject; the server answers both alike. One lookup
+// serves all unrouted messages that arrive meanwhile.
+func (o *outlet) addUnrouted(p *pendingPublish) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.strays = append(o.strays, p)
-	if !o.asking {
-		o.asking = true
-		go o.askForStream()
+	o.unrouted = append(o.unrouted, p)
+	if !o.diagnosing {
+		o.diagnosing = true
+		go o.diagnoseUnrouted()
 	}
 }
 
-func (o *outlet) askForStream() {
+func (o *outlet) diagnoseUnrouted() {
 	for {
-		list := o.nextStrays()
+		list := o.takeUnrouted()
 		if list == nil {
 			return
 		}
 		stream, err := o.conn.stream(context.Background(), o.stream) // has the usual request timeout
 		if errors.Is(err, broker.ErrMissing) {
-			o.giveUp(err)
+			o.stopAccepting(err)
 		}
 		for _, p := range list {
-			o.finish(p, o.strayError(p, stream, err))
+			o.finish(p, o.unroutedError(p, stream, err))
 		}
 	}
 }
 
-// strayError is the error for a message that no stream accepted. err is the result of looking up the stream. If the stream
+// unroutedError is the error for a message that no stream accepted. err is the result of looking up the stream. If the stream
 // does cover the subject, it was briefly without a leader.
-func (o *outlet) strayError(p *parcel, stream jetstream.Stream, err error) error {
+func (o *outlet) unroutedError(p *pendingPublish, stream jetstream.Stream, err error) error {
 	covers := err == nil && matchesAny(stream.CachedInfo().Config.Subjects, p.subject)
 	switch {
-	case p.silence != nil && (err != nil || covers):
-		return p.silence
+	case p.timeoutErr != nil && (err != nil || covers):
+		return p.timeoutErr
 	case errors.Is(err, broker.ErrMissing):
 		return err
 	case err != nil:
@@ -230,32 +230,32 @@ func (o *outlet) strayError(p *parcel, stream jetstream.Stream, err error) error
 	return fmt.Errorf("jetstream: stream %s does not take subject %q: %w", o.stream, p.subject, broker.ErrUnrouted)
 }
 
-func (o *outlet) nextStrays() []*parcel {
+func (o *outlet) takeUnrouted() []*pendingPublish {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	list := o.strays
-	o.strays = nil
-	o.asking = list != nil
+	list := o.unrouted
+	o.unrouted = nil
+	o.diagnosing = list != nil
 	return list
 }
 
-// begin registers a message, unless the outlet is closing.
-func (o *outlet) begin(p *parcel) bool {
+// register registers a message, unless the outlet is closing.
+func (o *outlet) register(p *pendingPublish) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.closing || o.reason != nil {
 		return false
 	}
-	o.open[p] = true
-	o.underWay++
+	o.pending[p] = true
+	o.inFlight++
 	return true
 }
 
 // finish reports the outcome, unless Close already did.
-func (o *outlet) finish(p *parcel, err error) {
+func (o *outlet) finish(p *pendingPublish, err error) {
 	o.mu.Lock()
-	open := o.open[p]
-	delete(o.open, p)
+	open := o.pending[p]
+	delete(o.pending, p)
 	o.mu.Unlock()
 	if !open {
 		return
@@ -263,13 +263,13 @@ func (o *outlet) finish(p *parcel, err error) {
 	p.done(err)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.underWay--
-	o.settled()
+	o.inFlight--
+	o.signalIfIdle()
 }
 
-// settled tells those who wait for the last outcome. It is called with mu held.
-func (o *outlet) settled() {
-	if o.underWay > 0 {
+// signalIfIdle wakes the waiters once nothing is in flight. The lock is held.
+func (o *outlet) signalIfIdle() {
+	if o.inFlight > 0 {
 		return
 	}
 	if o.idle != nil {
@@ -277,22 +277,22 @@ func (o *outlet) settled() {
 		o.idle = nil
 	}
 	if o.reason != nil && !o.ended() {
-		close(o.over)
+		close(o.done)
 	}
 }
 
 func (o *outlet) ended() bool {
 	select {
-	case <-o.over:
+	case <-o.done:
 		return true
 	default:
 		return false
 	}
 }
 
-// giveUp takes no more messages; the outlet ends with the last outcome. The
+// stopAccepting takes no more messages; the outlet ends with the last outcome. The
 // first reason stays.
-func (o *outlet) giveUp(reason error) {
+func (o *outlet) stopAccepting(reason error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.reason == nil {
@@ -300,16 +300,16 @@ func (o *outlet) giveUp(reason error) {
 	}
 }
 
-// end is giveUp for a caller that has no outcome pending.
+// end is stopAccepting for a caller that has no outcome pending.
 func (o *outlet) end(reason error) {
-	o.giveUp(reason)
+	o.stopAccepting(reason)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.settled()
+	o.signalIfIdle()
 }
 
 // Done implements [broker.Outlet].
-func (o *outlet) Done() <-chan struct{} { return o.over }
+func (o *outlet) Done() <-chan struct{} { return o.done }
 
 // Err implements [broker.Outlet].
 func (o *outlet) Err() error {
@@ -325,8 +325,8 @@ func (o *outlet) Err() error {
 // off.
 func (o *outlet) Close(ctx context.Context) error {
 	select {
-	case <-o.close():
-	case <-o.over:
+	case <-o.beginClose():
+	case <-o.done:
 	case <-ctx.Done():
 	}
 	o.end(broker.ErrClosed)
@@ -334,15 +334,15 @@ func (o *outlet) Close(ctx context.Context) error {
 	for _, p := range cut {
 		o.finish(p, fmt.Errorf("jetstream: the outlet to %s was closed before the PubAck: %w", o.stream, broker.ErrUnknown))
 	}
-	<-o.over
+	<-o.done
 	if len(cut) > 0 {
 		return fmt.Errorf("jetstream: the outlet to %s was closed with %d messages under way: %w", o.stream, len(cut), context.Cause(ctx))
 	}
 	return nil
 }
 
-// close stops accepting messages, and returns a channel that is closed when none is in flight.
-func (o *outlet) close() <-chan struct{} {
+// beginClose stops accepting messages, and returns a channel that is closed when none is in flight.
+func (o *outlet) beginClose() <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.closing = true
@@ -350,12 +350,12 @@ func (o *outlet) close() <-chan struct{} {
 		o.idle = make(chan struct{})
 	}
 	idle := o.idle
-	o.settled()
+	o.signalIfIdle()
 	return idle
 }
 
-func (o *outlet) unfinished() []*parcel {
+func (o *outlet) unfinished() []*pendingPublish {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return slices.Collect(maps.Keys(o.open))
+	return slices.Collect(maps.Keys(o.pending))
 }

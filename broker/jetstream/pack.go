@@ -35,7 +35,7 @@ func unpack(packed []string) map[string][]string {
 	for _, p := range packed {
 		name, v, _ := strings.Cut(p, ":")
 		name = unescape(name)
-		if !shown(name) || strings.HasPrefix(name, broker.HeaderPrefix) {
+		if !isUserHeader(name) || strings.HasPrefix(name, broker.HeaderPrefix) {
 			continue // written by somebody else: the client writes such names as they are
 		}
 		headers[name] = append(headers[name], unescape(v))

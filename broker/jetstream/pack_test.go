@@ -7,8 +7,8 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// TestUnwritableHeaders: what the client does not write travels all the same,
-// over any number of copies, and one that was read has nothing of ours.
+// TestUnwritableHeaders: headers that the client cannot write survive any number of copies, and one that was read has
+// nothing of ours.
 func TestUnwritableHeaders(t *testing.T) {
 	t.Parallel()
 	send := wire(t)
@@ -20,10 +20,10 @@ func TestUnwritableHeaders(t *testing.T) {
 	}
 	h := original
 	for copies := range 3 {
-		if got := read(h, nil).Headers; !reflect.DeepEqual(got, want) {
+		if got := decodeMessage(h, nil).Headers; !reflect.DeepEqual(got, want) {
 			t.Errorf("after %d copies: %q, want %q", copies, got, want)
 		}
-		h = send(t, carried(h, keeping))
+		h = send(t, copyHeaders(h, allHeaders))
 	}
 	if len(original) != 6 || len(original["a/b"]) != 2 {
 		t.Errorf("the original was changed: %q", original)
@@ -33,7 +33,7 @@ func TestUnwritableHeaders(t *testing.T) {
 // TestWritable holds our knowledge of the client against the client.
 func TestWritable(t *testing.T) {
 	t.Parallel()
-	c := mustDial(t, &fake{})
+	c := mustDial(t, &fakeServer{})
 	for r := rune(1); r < 0x180; r++ {
 		name := "n" + string(r)
 		err := c.nc.PublishMsg(&nats.Msg{Subject: "s", Header: nats.Header{name: {"v"}}})

@@ -16,43 +16,42 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// A copy has more to carry than its original: a capture, a route, an id of its
-// own. A server takes no more than max_payload in one message and 64 KiB of
-// headers, and an original may have used all of it. Such a copy travels in parts.
-// They hold its headers and its body, and are stored first. Then comes a message
-// that names them, and that alone waits, comes back and is parked.
+// A copy has more to carry than its original: failure headers, a route, an id of its own. A server takes no more than
+// max_payload in one message and 64 KiB of headers, and an original may have used all of it. Such a copy travels in
+// parts. They hold its headers and its body, and are stored first. Then comes a message that names them, and that alone
+// waits, comes back and is parked.
 
 // headerParts is on the message that names the parts: their id, how many there are,
 // and how many of their bytes are headers. Once they are joined it has their
 // sequences.
 const headerParts = ownPrefix + "Parts"
 
-// slack is kept free for what the server adds to a message that it moves.
-const slack = 1 << 10
+// sizeMargin is kept free for what the server adds to a message that it moves.
+const sizeMargin = 1 << 10
 
-// fits reports whether a server takes m as one message, and finds its own headers there.
-func fits(m outgoing, limit int64) bool {
+// fitsOneMessage reports whether a server takes m as one message, and finds its own headers there.
+func fitsOneMessage(m outgoing, limit int64) bool {
 	for name, values := range m.Header {
-		if !strings.HasPrefix(name, serverPrefix) && (misleads(name) || slices.ContainsFunc(values, misleads)) {
+		if !strings.HasPrefix(name, serverPrefix) && (mentionsServerHeader(name) || slices.ContainsFunc(values, mentionsServerHeader)) {
 			return false
 		}
 	}
-	size := headersSize(m.Header) + slack
+	size := headersSize(m.Header) + sizeMargin
 	return size <= maxHeaders && size+len(m.Data) <= int(limit)
 }
 
-// misleads reports whether a text mentions a header that steers a copy. The server searches the whole block of headers
-// for such a name, and may give up at a false match: 2.12.0 at any, 2.15.2 at two in a row. It then refuses the copy, or
-// stores it and never moves it.
-func misleads(text string) bool {
+// mentionsServerHeader reports whether a text mentions a header that steers a copy. The server searches the whole block
+// of headers for such a name, and may give up at a false match: 2.12.0 at any, 2.15.2 at two in a row. It then refuses
+// the copy, or stores it and never moves it.
+func mentionsServerHeader(text string) bool {
 	return strings.Contains(text, serverPrefix) &&
 		(strings.Contains(text, headerSchedule) || strings.Contains(text, headerNatsID) || strings.Contains(text, serverPrefix+"Expected-"))
 }
 
-// inParts returns what to send for a copy of a message of s, in order. The last one is
+// splitIntoParts returns what to send for a copy of a message of s, in order. The last one is
 // the copy, and without it the others mean nothing.
-func (n names) inParts(m outgoing, s source, stream string, limit int64) []outgoing {
-	if fits(m, limit) {
+func (n names) splitIntoParts(m outgoing, s source, stream string, limit int64) []outgoing {
+	if fitsOneMessage(m, limit) {
 		return []outgoing{m}
 	}
 	last := &nats.Msg{Subject: m.Subject, Header: nats.Header{}}
@@ -65,22 +64,22 @@ func (n names) inParts(m outgoing, s source, stream string, limit int64) []outgo
 	}
 	head := headerBlock(inside)
 	whole := append(head, m.Data...)
-	size := max(int(limit)-slack, 1+int(limit)/2)
+	size := max(int(limit)-sizeMargin, 1+int(limit)/2)
 	id := partsID(m, whole, size)
 	var list []outgoing
 	for from := 0; from < len(whole); from += size {
 		part := &nats.Msg{Subject: n.part(s, stream, id, len(list)), Header: nats.Header{}, Data: whole[from:min(from+size, len(whole))]}
-		once(part, stream, "part-"+id+"-"+strconv.Itoa(len(list)))
+		setDedupID(part, stream, "part-"+id+"-"+strconv.Itoa(len(list)))
 		list = append(list, part)
 	}
 	last.Header[headerParts] = []string{fmt.Sprint(id, " ", len(list), " ", len(head))}
 	return append(list, last)
 }
 
-// partsID stays the same for a repeated copy only if its parts are the same. The server keeps the first part of each id, and
-// what is left of a copy with another capture would shift the body.
+// partsID stays the same for a repeated copy only if its parts are the same. The server keeps the first part of each
+// id, and what is left of a copy with other failure headers would shift the body.
 func partsID(m outgoing, whole []byte, size int) string {
-	id := first(m.Header, headerNatsID)
+	id := firstValue(m.Header, headerNatsID)
 	if id == "" {
 		return rand.Text()
 	}
@@ -107,19 +106,19 @@ func headerBlock(h nats.Header) []byte {
 // after it was acknowledged, and so it was settled, or somebody removed them.
 var errPartsGone = errors.New("jetstream: the message was split because of its size, and its other parts are gone")
 
-// joined is the copy whose parts h names.
-func (c *conn) joined(ctx context.Context, n names, s source, stream string, h nats.Header) (nats.Header, []byte, error) {
+// readParts is the copy whose parts h names.
+func (c *conn) readParts(ctx context.Context, n names, s source, stream string, h nats.Header) (nats.Header, []byte, error) {
 	var (
 		id          string
 		count, head int
 		whole       []byte
 		sequences   []string
 	)
-	if _, err := fmt.Sscan(first(h, headerParts), &id, &count, &head); err != nil {
+	if _, err := fmt.Sscan(firstValue(h, headerParts), &id, &count, &head); err != nil {
 		return nil, nil, errPartsGone
 	}
 	for i := range count {
-		m, err := c.read(ctx, stream, readRequest{Sequence: 1, Filter: n.part(s, stream, id, i)})
+		m, err := c.getMessage(ctx, stream, getRequest{Sequence: 1, Filter: n.part(s, stream, id, i)})
 		if errors.Is(err, jetstream.ErrMsgNotFound) {
 			return nil, nil, errPartsGone
 		}
@@ -140,12 +139,12 @@ func (c *conn) joined(ctx context.Context, n names, s source, stream string, h n
 	return header, whole[head:], nil
 }
 
-// join reassembles a delivery that came in parts.
-func (d *delivery) join() error {
+// joinParts reassembles a delivery that came in parts.
+func (d *delivery) joinParts() error {
 	s := d.session
-	ctx, cancel := context.WithTimeout(context.Background(), s.conn.call)
+	ctx, cancel := context.WithTimeout(context.Background(), s.conn.callTimeout)
 	defer cancel()
-	header, body, err := s.conn.joined(ctx, s.names(), s.source.source, s.names().workStream(), d.raw.Header)
+	header, body, err := s.conn.readParts(ctx, s.names(), s.source.source, s.names().workStream(), d.raw.Header)
 	switch {
 	case errors.Is(err, errPartsGone):
 		d.facts.Unreadable = err
@@ -161,10 +160,10 @@ func (d *delivery) join() error {
 // dropParts removes the parts of a message that is gone. A leftover part only wastes space.
 func (c *conn) dropParts(stream string, h nats.Header) {
 	for _, seq := range h[headerParts] {
-		c.calls.ask(deletion(stream, seq), c.call, func(*nats.Msg, error) {})
+		c.requests.send(deleteRequest(stream, seq), c.callTimeout, func(*nats.Msg, error) {})
 	}
 }
 
-func deletion(stream, seq string) outgoing {
+func deleteRequest(stream, seq string) outgoing {
 	return &nats.Msg{Subject: apiPrefix + "STREAM.MSG.DELETE." + stream, Data: []byte(`{"seq":` + seq + `,"no_erase":true}`)}
 }

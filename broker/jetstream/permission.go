@@ -13,14 +13,14 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// mayAll checks, before the first message, that the session may publish to every subject it needs. It uses each subject
-// once, in a way that changes nothing. Looking up the source and creating the places have already succeeded and need no
-// check.
-func (c *conn) mayAll(ctx context.Context, n names, f found) error {
-	probes := c.probes(n, f)
+// checkPermissions checks, before the first message, that the session may publish to every subject it needs. It uses
+// each subject once, in a way that changes nothing. Looking up the source and creating our streams have already
+// succeeded and need no check.
+func (c *conn) checkPermissions(ctx context.Context, n names, f sourceInfo) error {
+	probes := c.permissionProbes(n, f)
 	answers := make(chan error, len(probes))
 	for _, m := range probes {
-		c.calls.ask(m, min(c.call, leaderTakes), func(_ *nats.Msg, err error) { answers <- err })
+		c.requests.send(m, min(c.callTimeout, leaderElectionTimeout), func(_ *nats.Msg, err error) { answers <- err })
 	}
 	var errs []error
 	for range probes {
@@ -40,35 +40,35 @@ func (c *conn) mayAll(ctx context.Context, n names, f found) error {
 	return classify("check the permissions", err)
 }
 
-func (c *conn) probes(n names, f found) []outgoing {
+func (c *conn) permissionProbes(n names, f sourceInfo) []outgoing {
 	back := source{n.workStream(), f.backConsumer()}
-	list := []outgoing{askBadly(f.source), progressOfNothing(f.source)}
-	if !slices.Contains(f.away, n.parkedStream()) {
-		list = append(list, elsewhere(n.parked(f.source)), elsewhere(n.part(f.source, n.parkedStream(), "probe", 0)))
+	list := []outgoing{pullProbe(f.source), ackProbe(f.source)}
+	if !slices.Contains(f.offlineStreams, n.parkedStream()) {
+		list = append(list, publishProbe(n.parked(f.source)), publishProbe(n.part(f.source, n.parkedStream(), "probe", 0)))
 	}
-	if slices.Contains(f.away, n.workStream()) {
+	if slices.Contains(f.offlineStreams, n.workStream()) {
 		return list
 	}
-	list = append(list, askBadly(back), progressOfNothing(back), noMessage("GET", n.workStream()), noMessage("DELETE", n.workStream()),
-		elsewhere(n.back(f.source)), elsewhere(n.wait(f.source, waitRetry, "probe")))
+	list = append(list, pullProbe(back), ackProbe(back), messageAPIProbe("GET", n.workStream()), messageAPIProbe("DELETE", n.workStream()),
+		publishProbe(n.back(f.source)), publishProbe(n.wait(f.source, waitRetry, "probe")))
 	if !f.transient() {
-		list = append(list, elsewhere(n.wait(f.source, waitHold, "probe")))
+		list = append(list, publishProbe(n.wait(f.source, waitHold, "probe")))
 	}
 	return list
 }
 
-// elsewhere is a message that a stream refuses, since it expects another.
-func elsewhere(subject string) outgoing {
+// publishProbe is a message that a stream refuses, since it expects another.
+func publishProbe(subject string) outgoing {
 	return &nats.Msg{Subject: subject, Header: nats.Header{headerExpectStream: {"-"}}}
 }
 
-// askBadly is a pull request that cannot be read and brings nothing.
-func askBadly(s source) outgoing {
+// pullProbe is a pull request that cannot be read and brings nothing.
+func pullProbe(s source) outgoing {
 	return &nats.Msg{Subject: nextSubject(s), Data: []byte("{")}
 }
 
-// noMessage is a request for a message that is not there.
-func noMessage(verb, stream string) outgoing {
+// messageAPIProbe is a request for a message that is not there.
+func messageAPIProbe(verb, stream string) outgoing {
 	return &nats.Msg{Subject: apiPrefix + "STREAM.MSG." + verb + "." + stream, Data: fmt.Appendf(nil, `{"seq":%d}`, math.MaxInt64)}
 }
 
@@ -76,8 +76,8 @@ func nextSubject(s source) string {
 	return apiPrefix + "CONSUMER.MSG.NEXT." + s.stream + "." + s.consumer
 }
 
-// progressOfNothing reports progress on a message that does not exist.
-func progressOfNothing(s source) outgoing {
+// ackProbe reports progress on a message that does not exist.
+func ackProbe(s source) outgoing {
 	return &nats.Msg{Subject: ackSubject(s, math.MaxInt64), Data: ackProgress}
 }
 
@@ -86,10 +86,10 @@ func ackSubject(s source, seq int64) string {
 	return fmt.Sprintf("$JS.ACK.%s.%s.1.%d.1.0.0", s.stream, s.consumer, seq)
 }
 
-// mayHear waits until the server has taken a subscription, and returns its
+// checkSubscribePermission waits until the server has taken a subscription, and returns its
 // refusal. The client keeps the last error before it takes the answer to a
 // flush.
-func (c *conn) mayHear(ctx context.Context, subject string) error {
+func (c *conn) checkSubscribePermission(ctx context.Context, subject string) error {
 	if err := c.flush(ctx); err != nil {
 		return err
 	}

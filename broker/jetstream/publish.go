@@ -19,11 +19,11 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	if err != nil {
 		return err
 	}
-	out := &nats.Msg{Header: headersOf(m), Data: m.Body}
+	out := &nats.Msg{Header: encodeHeaders(m), Data: m.Body}
 	if target.Queue != "" { // as on every other copy
-		out.Header = carried(out.Header, keeping)
+		out.Header = copyHeaders(out.Header, allHeaders)
 	}
-	stream, err := b.address(ctx, c, out, target)
+	stream, err := b.resolveTarget(ctx, c, out, target)
 	if err != nil {
 		return err
 	}
@@ -34,35 +34,35 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	default:
 		out.Header[headerMessageID] = []string{m.ID}
 	}
-	if p, ok := parsePlace(target.Queue); ok {
-		// Our own stream is trusted, but the capture on m may be forged.
+	if p, ok := parseQueueRef(target.Queue); ok {
+		// Our own stream is trusted, but the failure headers on m may be forged.
 		origin := broker.Origin{Exchange: p.stream, Key: target.Key, Queue: p.String()}
-		had, _ := believed(out.Header, "", flowSource, origin)
-		if p.kind == placeParked { // an operator puts it back: what it has spent stays spent
-			c, _ := capture(out.Header, "")
+		had, _ := trustedCapture(out.Header, "", feedSource, origin)
+		if p.kind == kindParked { // an operator puts it back: what it has spent stays spent
+			c, _ := readCapture(out.Header, "")
 			had = c.Spent(origin)
 		}
 		maps.DeleteFunc(out.Header, func(name string, _ []string) bool { return broker.CaptureField(name) })
-		stamp(out.Header, had)
+		writeCapture(out.Header, had)
 	}
 	return b.publish(ctx, c, out, target, stream)
 }
 
-// address proves that a target is there and routes m to it.
-func (b *Broker) address(ctx context.Context, c *conn, m outgoing, target broker.Target) (stream string, err error) {
+// resolveTarget checks that a target is there and routes m to it.
+func (b *Broker) resolveTarget(ctx context.Context, c *conn, m outgoing, target broker.Target) (stream string, err error) {
 	if stream, err = b.route(m, target); err != nil {
 		return "", err
 	}
-	if p, ok := parsePlace(target.Queue); ok {
-		return stream, p.takes(ctx, b, c)
+	if p, ok := parseQueueRef(target.Queue); ok {
+		return stream, p.prepareTarget(ctx, b, c)
 	}
-	return stream, c.keepsSubject(ctx, stream, target.Key)
+	return stream, c.checkSubjectRetained(ctx, stream, target.Key)
 }
 
 // route sets where a message goes, to one queue alone or to a subject as a
 // producer's would, and returns the stream that must take it.
 func (b *Broker) route(m outgoing, target broker.Target) (stream string, err error) {
-	p, ok := parsePlace(target.Queue)
+	p, ok := parseQueueRef(target.Queue)
 	switch {
 	case target.Queue == "" && (target.Key == "" || target.Exchange == ""):
 		return "", fmt.Errorf("%w: jetstream: a target is a queue, or a stream (Exchange) and a subject (Key)", broker.ErrConfig)
@@ -72,7 +72,7 @@ func (b *Broker) route(m outgoing, target broker.Target) (stream string, err err
 		return "", fmt.Errorf("jetstream: there is no queue %.100q: %w", target.Queue, broker.ErrUnrouted)
 	default:
 		m.Subject, stream = p.subject(b.names)
-		route(m.Header, p.stream, target.Key)
+		setOriginHeaders(m.Header, p.stream, target.Key)
 	}
 	m.Header[headerExpectStream] = []string{stream}
 	return stream, nil
@@ -81,18 +81,18 @@ func (b *Broker) route(m outgoing, target broker.Target) (stream string, err err
 // publish publishes and waits until stream has the message. A message for a queue may be in parts: our own sessions read it.
 func (b *Broker) publish(ctx context.Context, c *conn, m outgoing, target broker.Target, stream string) error {
 	list := []outgoing{m}
-	if p, ok := parsePlace(target.Queue); ok {
-		list = b.names.inParts(m, p.source, stream, c.nc.MaxPayload())
+	if p, ok := parseQueueRef(target.Queue); ok {
+		list = b.names.splitIntoParts(m, p.source, stream, c.nc.MaxPayload())
 	}
 	return c.publish(ctx, list, stream)
 }
 
 func (c *conn) publish(ctx context.Context, list []outgoing, stream string) error {
-	return c.begin(ctx, list, stream)()
+	return c.publishAsync(ctx, list, stream)()
 }
 
-// begin sends the first message of list at once. outcome waits until stream has all of them.
-func (c *conn) begin(ctx context.Context, list []outgoing, stream string) (outcome func() error) {
+// publishAsync sends the first message of list at once. outcome waits until stream has all of them.
+func (c *conn) publishAsync(ctx context.Context, list []outgoing, stream string) (outcome func() error) {
 	result := make(chan error, 1)
 	c.send(list, stream, func(err error) { result <- err })
 	return func() error {
@@ -105,8 +105,8 @@ func (c *conn) begin(ctx context.Context, list []outgoing, stream string) (outco
 	}
 }
 
-// headersOf writes a message's properties as headers.
-func headersOf(m *broker.Message) nats.Header {
+// encodeHeaders writes a message's properties as headers.
+func encodeHeaders(m *broker.Message) nats.Header {
 	h := make(nats.Header, len(m.Headers)+8)
 	for name, v := range m.Headers {
 		switch v := v.(type) {
@@ -138,7 +138,7 @@ func headerValue(name string, v any) string {
 	if s, ok := v.(string); ok {
 		return headerText(name, s)
 	}
-	return text(v)
+	return formatValue(v)
 }
 
 // headerText escapes only what read unescapes.

@@ -12,15 +12,15 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// readRequest asks for the message at a sequence or, with a filter, for the first from there on whose subject matches the
+// getRequest asks for the message at a sequence or, with a filter, for the first from there on whose subject matches the
 // filter.
-type readRequest struct {
+type getRequest struct {
 	Sequence uint64 `json:"seq"`
 	Filter   string `json:"next_by_subj,omitempty"`
 }
 
-// readAnswer is the server's response: the message with its metadata, or an error.
-type readAnswer struct {
+// getResponse is the server's response: the message with its metadata, or an error.
+type getResponse struct {
 	Message *struct {
 		Subject  string    `json:"subject"`
 		Sequence uint64    `json:"seq"`
@@ -31,20 +31,20 @@ type readAnswer struct {
 	Error *jetstream.APIError `json:"error"`
 }
 
-// read reads a message of a stream without consuming it. The client's own call uses the direct API where the stream allows
+// getMessage reads a message of a stream without consuming it. The client's own call uses the direct API where the stream allows
 // it. That API mixes sequence and status into the message's headers. A message that already has such headers (republished,
 // or with a status) is then mistaken for another message, or for the end of the stream.
-func (c *conn) read(ctx context.Context, stream string, r readRequest) (*jetstream.RawStreamMsg, error) {
+func (c *conn) getMessage(ctx context.Context, stream string, r getRequest) (*jetstream.RawStreamMsg, error) {
 	what := "read stream " + stream
 	body, err := json.Marshal(r)
 	if err != nil {
 		return nil, err
 	}
-	m, err := c.api(ctx, what, "STREAM.MSG.GET."+stream, body)
+	m, err := c.apiRequest(ctx, what, "STREAM.MSG.GET."+stream, body)
 	if err != nil {
 		return nil, err
 	}
-	var answer readAnswer
+	var answer getResponse
 	switch err := json.Unmarshal(m.Data, &answer); {
 	case err != nil:
 		return nil, fmt.Errorf("jetstream: %s: the answer cannot be read: %w: %w", what, broker.ErrUnreachable, err)

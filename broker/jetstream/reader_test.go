@@ -13,8 +13,8 @@ import (
 )
 
 // plainRead is [newDelivery] without the count. The counter is beside the sequence, which is needed in any case.
-func plainRead(s *session, raw *nats.Msg, from flow) (*broker.Message, broker.Facts) {
-	d, _, err := unpacked(s, raw, from)
+func plainRead(s *session, raw *nats.Msg, from feed) (*broker.Message, broker.Facts) {
+	d, _, err := decodeDelivery(s, raw, from)
 	if err != nil {
 		panic(err) // the reply subjects below are at fault
 	}
@@ -22,14 +22,14 @@ func plainRead(s *session, raw *nats.Msg, from flow) (*broker.Message, broker.Fa
 }
 
 // readerCase reads messages as a pull brings them: the counter is in the subject of the ack.
-func readerCase(tb testing.TB, name string, from flow, delivered int, stamp *broker.Capture, attempt, crashes int) readers.Case {
+func readerCase(tb testing.TB, name string, from feed, delivered int, stamp *broker.Capture, attempt, crashes int) readers.Case {
 	tb.Helper()
 	s := &session{sub: broker.Subscription{Queue: "ORDERS/billing"}}
 	list := make([]*nats.Msg, readers.Messages)
 	for i := range list {
 		h, body := nats.Header{"own": {"kept"}}, bytes.Repeat([]byte("a"), 256)
 		if stamp != nil {
-			h = captured("orders.new", h, body, stamp).Header
+			h = copyWithCapture("orders.new", h, body, stamp).Header
 		}
 		list[i] = &nats.Msg{
 			Subject: "orders.new", Header: h, Data: body, Sub: &nats.Subscription{},
@@ -55,13 +55,13 @@ func TestReader_allocates_nothing_for_the_count(t *testing.T) {
 		ID: "id", Attempt: 3, Lap: 1, Crashes: 2, Error: "no", Origin: broker.Origin{Queue: "ORDERS/billing"}, FirstFailedAt: now, FailedAt: now,
 	}
 	readers.Check(t,
-		readerCase(t, "again", flowSource, 3, nil, 1, 2),
-		readerCase(t, "first", flowSource, 1, nil, 1, 0),
-		readerCase(t, "a copy again", flowBack, 3, c, 3, 4),
-		readerCase(t, "no counter", flowSource, 0, nil, 1, 0),
+		readerCase(t, "again", feedSource, 3, nil, 1, 2),
+		readerCase(t, "first", feedSource, 1, nil, 1, 0),
+		readerCase(t, "a copy again", feedBack, 3, c, 3, 4),
+		readerCase(t, "no counter", feedSource, 0, nil, 1, 0),
 	)
 }
 
 func BenchmarkReader(b *testing.B) {
-	readers.Benchmark(b, readerCase(b, "again", flowSource, 3, nil, 1, 2))
+	readers.Benchmark(b, readerCase(b, "again", feedSource, 3, nil, 1, 2))
 }

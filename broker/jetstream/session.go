@@ -13,59 +13,59 @@ import (
 
 // session implements [broker.Session].
 type session struct {
-	broker *Broker
-	conn   *conn
-	sub    broker.Subscription
-	source found                 // as it was at the start
-	terms  atomic.Pointer[found] // as its owner has set it since
-	clock  serverClock
-	ways   ways
-	acks   [flows]*acker
-	pulls  *pulls
+	broker  *Broker
+	conn    *conn
+	sub     broker.Subscription
+	source  sourceInfo                 // as it was at the start
+	current atomic.Pointer[sourceInfo] // as its owner has set it since
+	clock   serverClock
+	targets copyTargets
+	acks    [feedCount]*acker
+	puller  *puller
 
-	exceeded *advisories
-	adapting sync.Mutex    // held while applying the owner's changes
-	doubt    chan struct{} // has a token when the consumer must be looked at again
+	maxDeliver *maxDeliverWatcher
+	adapting   sync.Mutex    // held while applying the owner's changes
+	recheck    chan struct{} // has a token when the consumer must be looked up again
 
-	done   chan struct{}
-	closed sync.WaitGroup // the session's goroutines
+	done       chan struct{}
+	goroutines sync.WaitGroup // the session's goroutines
 
 	mu  sync.Mutex
 	err error
-	intake
-	open    hand
-	handed  int           // settlements under way
-	changed chan struct{} // created by a waiter, closed by the next change
+	prefetchWindow
+	unsettled unsettledList
+	settling  int           // settlements in flight
+	changed   chan struct{} // created by a waiter, closed by the next change
 }
 
 var _ broker.Session = (*session)(nil)
 
-func newSession(ctx context.Context, b *Broker, c *conn, sub broker.Subscription, f found) (*session, error) {
+func newSession(ctx context.Context, b *Broker, c *conn, sub broker.Subscription, f sourceInfo) (*session, error) {
 	s := &session{
 		broker: b, conn: c, sub: sub, source: f, done: make(chan struct{}),
-		ways: b.names.ways(f.source), intake: newIntake(), doubt: make(chan struct{}, 1),
+		targets: b.names.copyTargets(f.source), prefetchWindow: newPrefetchWindow(), recheck: make(chan struct{}, 1),
 	}
-	s.exceeded = &advisories{session: s, told: make(chan uint64)}
-	s.terms.Store(&f)
-	s.clock.set(f.told, f.at)
+	s.maxDeliver = &maxDeliverWatcher{session: s, sequences: make(chan uint64)}
+	s.current.Store(&f)
+	s.clock.set(f.serverTime, f.localTime)
 	for i := range s.acks {
 		s.acks[i] = newAcker(s)
 	}
 	var err error
-	if s.pulls, err = newPulls(s); err != nil {
+	if s.puller, err = newPuller(s); err != nil {
 		return nil, classify("subscribe", err)
 	}
 	if f.maxDeliver > 0 {
-		if err := s.exceeded.hear(ctx); err != nil {
+		if err := s.maxDeliver.subscribe(ctx); err != nil {
 			s.end(err)
 			return nil, err
 		}
 	}
-	s.closed.Go(s.watch)
-	s.closed.Go(s.pulls.run)
-	s.closed.Go(s.exceeded.run)
-	s.closed.Go(s.keepAlive)
-	s.closed.Go(sweeper{s}.run)
+	s.goroutines.Go(s.watch)
+	s.goroutines.Go(s.puller.run)
+	s.goroutines.Go(s.maxDeliver.run)
+	s.goroutines.Go(s.renewLoop)
+	s.goroutines.Go(sweeper{s}.run)
 	return s, nil
 }
 
@@ -74,11 +74,11 @@ func (s *session) watch() {
 	for {
 		select {
 		case <-s.conn.dead:
-			s.end(s.conn.why())
+			s.end(s.conn.closeReason())
 		case <-s.done:
 			return
-		case <-s.doubt:
-			if err := s.lookAgain(); errors.Is(err, broker.ErrDetached) {
+		case <-s.recheck:
+			if err := s.quickProbe(); errors.Is(err, broker.ErrDetached) {
 				s.end(err)
 			}
 		}
@@ -100,9 +100,9 @@ func (s *session) Err() error {
 	return s.err
 }
 
-// wake tells whoever waits for a change to look again. The lock is held. A
-// message passes here several times: where nobody waits it costs nothing.
-func (s *session) wake() {
+// broadcast wakes all goroutines that wait for a state change. The lock is held. A message passes here several times: where
+// nobody waits it costs nothing.
+func (s *session) broadcast() {
 	if s.changed != nil {
 		close(s.changed)
 		s.changed = nil
@@ -139,7 +139,7 @@ func (s *session) Probe(ctx context.Context) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	f, err := s.conn.find(ctx, s.source.source)
+	f, err := s.conn.describeSource(ctx, s.source.source)
 	switch {
 	case errors.Is(err, broker.ErrMissing), errors.Is(err, broker.ErrMismatch):
 		return fmt.Errorf("%w: %w", broker.ErrDetached, err)
@@ -150,18 +150,19 @@ func (s *session) Probe(ctx context.Context) error {
 	case f.transient() != s.source.transient():
 		return fmt.Errorf("jetstream: consumer %v was changed in a way that affects holds: %w", s.source.source, broker.ErrDetached)
 	}
-	s.clock.set(f.told, f.at)
-	return s.adapt(ctx, f)
+	s.clock.set(f.serverTime, f.localTime)
+	return s.applyChanges(ctx, f)
 }
 
-// adapt applies the owner's changes to the session. Ending it instead would cost every message in hand a delivery.
-func (s *session) adapt(ctx context.Context, f found) error {
+// applyChanges applies the owner's changes to the session. Ending it instead would cost every unacknowledged message a
+// delivery.
+func (s *session) applyChanges(ctx context.Context, f sourceInfo) error {
 	if !s.adapting.TryLock() {
 		return nil // another goroutine is adapting
 	}
 	defer s.adapting.Unlock()
-	old := s.terms.Load()
-	if text := f.changed(old); text != "" {
+	old := s.current.Load()
+	if text := f.describeChanges(old); text != "" {
 		s.notify(broker.NoticeWarning, text)
 	}
 	if f.paused != "" && old.paused == "" {
@@ -170,17 +171,17 @@ func (s *session) adapt(ctx context.Context, f found) error {
 	if f.ackWait != old.ackWait {
 		careful := f
 		careful.ackWait = min(f.ackWait, old.ackWait) // until both of our consumers have the new one
-		s.terms.Store(&careful)
-		if err := s.conn.ensureBack(ctx, s.names(), f); err != nil {
+		s.current.Store(&careful)
+		if err := s.conn.ensureBackConsumer(ctx, s.names(), f); err != nil {
 			return err // the next probe tries again
 		}
 	}
-	if f.maxDeliver > 0 && s.exceeded.heard == nil {
-		if err := s.exceeded.hear(ctx); err != nil {
+	if f.maxDeliver > 0 && s.maxDeliver.subscription == nil {
+		if err := s.maxDeliver.subscribe(ctx); err != nil {
 			return err
 		}
 	}
-	s.terms.Store(&f)
+	s.current.Store(&f)
 	return nil
 }
 
@@ -189,13 +190,13 @@ func (s *session) adapt(ctx context.Context, f found) error {
 func (s *session) Close(ctx context.Context) error {
 	err := s.Pause(ctx)
 	if err == nil {
-		err = s.await(ctx, func() bool { return s.handed == 0 })
+		err = s.await(ctx, func() bool { return s.settling == 0 })
 	}
 	if s.Err() != nil {
 		s.wait(ctx)
 		return nil
 	}
-	s.leave(ctx)
+	s.releaseAndEnd(ctx)
 	s.wait(ctx)
 	if err != nil {
 		return fmt.Errorf("jetstream: settlements were cut off: %w", err)
@@ -208,7 +209,7 @@ func (s *session) Close(ctx context.Context) error {
 func (s *session) wait(ctx context.Context) {
 	ended := make(chan struct{})
 	go func() {
-		s.closed.Wait()
+		s.goroutines.Wait()
 		close(ended)
 	}()
 	select {
@@ -217,39 +218,39 @@ func (s *session) wait(ctx context.Context) {
 	}
 }
 
-// leave gives back open deliveries, flushes, and ends the session. If that fails, the ack wait releases them.
-func (s *session) leave(ctx context.Context) {
-	s.giveBack(s.abandon()...)
+// releaseAndEnd releases open deliveries, flushes, and ends the session. If that fails, the ack wait releases them.
+func (s *session) releaseAndEnd(ctx context.Context) {
+	s.release(s.takeOpenDeliveries()...)
 	_ = s.conn.flush(ctx)
 	s.end(broker.ErrClosed)
 }
 
-// giveBack immediately releases deliveries that will not be settled. If it cannot reach the server, it saves them for
+// release immediately releases deliveries that will not be settled. If it cannot reach the server, it saves them for
 // another session of this process. After the session has ended, it also saves those that might reach MaxDeliver, because a
 // session must be listening for the advisory. A server that shuts down stops its consumers before its connections, so it
 // reads naks that have no effect.
-func (s *session) giveBack(list ...*delivery) {
+func (s *session) release(list ...*delivery) {
 	over := s.Err()
-	heard := s.conn.alive() && !errors.Is(over, errLeaving) && !errors.Is(over, errNobody)
-	told := heard && (s.terms.Load().maxDeliver == 0 || over == nil)
+	heard := s.conn.alive() && !errors.Is(over, errServerShutdown) && !errors.Is(over, errNoResponders)
+	told := heard && (s.current.Load().maxDeliver == 0 || over == nil)
 	for _, d := range list {
 		if !told || s.conn.nc.Publish(d.raw.Reply, ackNak) != nil {
-			s.broker.lose(d)
+			s.broker.rememberLost(d)
 		}
 	}
 }
 
-// abandon takes all open deliveries out of the session, in the order of their
+// takeOpenDeliveries takes all open deliveries out of the session, in the order of their
 // streams.
-func (s *session) abandon() []*delivery {
+func (s *session) takeOpenDeliveries() []*delivery {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var list []*delivery
-	for d := range s.open.all {
+	for d := range s.unsettled.all {
 		if d.state == stateOpen {
 			d.state = stateSettled
 			list = append(list, d)
-			s.open.remove(d)
+			s.unsettled.remove(d)
 		}
 	}
 	s.buffer = fifo{}
@@ -267,12 +268,12 @@ func (s *session) end(reason error) {
 	s.err = reason
 	s.prefetch = 0
 	close(s.done)
-	s.wake()
+	s.broadcast()
 	s.mu.Unlock()
-	s.giveBack(s.abandon()...)
-	s.pulls.end()
-	s.exceeded.stop()
-	s.broker.remove(s)
+	s.release(s.takeOpenDeliveries()...)
+	s.puller.end()
+	s.maxDeliver.stop()
+	s.broker.removeSession(s)
 }
 
 func (s *session) notify(kind broker.NoticeKind, text string) {

@@ -17,69 +17,69 @@ import (
 // Settle implements [broker.Delivery].
 func (d *delivery) Settle(set broker.Settlement, done func(error)) {
 	s := d.session
-	if err := d.hand(); err != nil {
+	if err := d.beginSettlement(); err != nil {
 		done(err)
 		return
 	}
-	switch copied, stream, err := d.copyFor(set); {
+	switch copied, stream, err := d.buildCopy(set); {
 	case err != nil:
-		d.reopen()
+		d.abortSettlement()
 		done(err)
 	case copied != nil:
-		d.store(copied, stream, done)
+		d.copyThenAck(copied, stream, done)
 	case set.Fate == broker.FateRelease:
 		d.release(done)
 	default:
-		s.acks[d.flow].add(d, done)
+		s.acks[d.feed].add(d, done)
 	}
 }
 
-// hand lets one settlement of a delivery begin.
-func (d *delivery) hand() error {
+// beginSettlement claims the delivery, so that it is settled only once.
+func (d *delivery) beginSettlement() error {
 	s := d.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.err != nil:
 		return fmt.Errorf("jetstream: settle: %w", broker.ErrClosed)
-	case d.lapse():
+	case d.dropIfExpired():
 		return fmt.Errorf("jetstream: settle: the ack wait of the delivery is over, and the message comes again: %w", broker.ErrClosed)
 	case d.state != stateOpen:
 		return fmt.Errorf("jetstream: settle: %w", broker.ErrSettled)
 	}
-	d.state = stateHanded
-	s.handed++
+	d.state = stateSettling
+	s.settling++
 	return nil
 }
 
-// reopen takes back a settlement that was not carried out.
-func (d *delivery) reopen() {
+// abortSettlement reopens a delivery whose settlement was not carried out.
+func (d *delivery) abortSettlement() {
 	s := d.session
 	s.mu.Lock()
 	d.state = stateOpen
-	s.handed--
+	s.settling--
 	over := s.err != nil
 	if over { // end skipped this delivery
-		s.forget(d)
+		s.drop(d)
 	}
-	s.wake()
+	s.broadcast()
 	s.mu.Unlock()
 	if over {
-		s.broker.lose(d)
+		s.broker.rememberLost(d)
 	}
 }
 
-// finish ends a settlement that was carried out, or whose outcome nobody knows.
-func (s *session) finish(err error, list ...settled) {
+// finishSettlements ends a settlement that was carried out, or whose outcome nobody knows.
+func (s *session) finishSettlements(err error, list ...pendingSettlement) {
 	s.mu.Lock()
-	s.handed -= len(list)
+	s.settling -= len(list)
 	for _, one := range list {
-		s.forget(one.delivery)
+		s.drop(one.delivery)
 	}
 	s.mu.Unlock()
 	for _, one := range list {
 		if err != nil { // and the session is over
-			s.broker.lose(one.delivery)
+			s.broker.rememberLost(one.delivery)
 		}
 		one.done(err)
 	}
@@ -87,11 +87,11 @@ func (s *session) finish(err error, list ...settled) {
 
 func (s *session) names() names { return s.broker.names }
 
-// copyFor makes the copy that a settlement takes, and says in which stream it
+// buildCopy makes the copy that a settlement takes, and says in which stream it
 // belongs. Without one it returns nil.
-func (d *delivery) copyFor(set broker.Settlement) (outgoing, string, error) {
+func (d *delivery) buildCopy(set broker.Settlement) (outgoing, string, error) {
 	s := d.session
-	to := &s.ways
+	to := &s.targets
 	switch set.Fate {
 	case broker.FateDone:
 		if set.Reply != nil {
@@ -104,72 +104,72 @@ func (d *delivery) copyFor(set broker.Settlement) (outgoing, string, error) {
 		if !slices.Contains(s.sub.Rungs, set.Delay) {
 			return nil, "", unsupported("a delay of %v, which is not one of the subscription's rungs", set.Delay)
 		}
-		return d.waiting(set, to.retry, waitRetry, set.Delay), to.work, nil
+		return d.scheduledCopy(set, to.retry, waitRetry, set.Delay), to.workStream, nil
 	case broker.FateHold:
 		if s.source.transient() {
 			return nil, "", unsupported("a hold for %v, which may be gone when it ends", s.source.source)
 		}
-		return d.waiting(set, to.hold, waitHold, s.sub.Hold), to.work, nil
+		return d.scheduledCopy(set, to.hold, waitHold, s.sub.Hold), to.workStream, nil
 	case broker.FatePark:
-		return d.captured(set, to.parked, to.kept, "park-"+d.id()), to.kept, nil
+		return d.dedupedCopy(set, to.parked, to.parkedStream, "park-"+d.id()), to.parkedStream, nil
 	case broker.FateRelease:
 		if set.Capture == nil {
 			return nil, "", nil
 		}
-		return d.captured(set, to.back, to.work, "release-"+d.id()), to.work, nil
+		return d.dedupedCopy(set, to.back, to.workStream, "release-"+d.id()), to.workStream, nil
 	default:
 		return nil, "", unsupported("fate %d", set.Fate)
 	}
 }
 
-// ways are where the copies of a source go, made once for all of them.
-type ways struct {
-	work, kept   string // streams
-	back, parked string // subjects
-	retry, hold  string // subject prefixes; each copy adds its id
+// copyTargets holds the streams and subjects for a source's copies, computed once.
+type copyTargets struct {
+	workStream, parkedStream string // streams
+	back, parked             string // subjects
+	retry, hold              string // subject prefixes; each copy adds its id
 }
 
-func (n names) ways(s source) ways {
-	return ways{
-		work: n.workStream(), kept: n.parkedStream(), back: n.back(s), parked: n.parked(s),
+func (n names) copyTargets(s source) copyTargets {
+	return copyTargets{
+		workStream: n.workStream(), parkedStream: n.parkedStream(), back: n.back(s), parked: n.parked(s),
 		retry: n.wait(s, waitRetry, ""), hold: n.wait(s, waitHold, ""),
 	}
 }
 
-func (d *delivery) captured(set broker.Settlement, subject, stream, id string) outgoing {
-	m := captured(subject, d.raw.Header, d.raw.Data, set.Capture)
-	once(m, stream, id)
+func (d *delivery) dedupedCopy(set broker.Settlement, subject, stream, id string) outgoing {
+	m := copyWithCapture(subject, d.raw.Header, d.raw.Data, set.Capture)
+	setDedupID(m, stream, id)
 	return m
 }
 
-// waiting makes a copy that the server moves back when its time has come. A repeated copy has the subject of the first and
+// scheduledCopy makes a copy that the server moves back when its time has come. A repeated copy has the subject of the first and
 // takes its place.
-func (d *delivery) waiting(set broker.Settlement, begin, kind string, wait time.Duration) outgoing {
+func (d *delivery) scheduledCopy(set broker.Settlement, begin, kind string, wait time.Duration) outgoing {
 	s, id := d.session, d.id()
-	m := d.captured(set, begin+id, s.ways.work, kind+"-"+id)
-	scheduled(m, s.ways.back, s.serverTime().Add(wait))
+	m := d.dedupedCopy(set, begin+id, s.targets.workStream, kind+"-"+id)
+	setSchedule(m, s.targets.back, s.serverTime().Add(wait))
 	return m
 }
 
-// store publishes the copy and acknowledges the original once the server has it. A missing response is no reason to drop a
+// copyThenAck publishes the copy and acknowledges the original once the server has it. A missing response is no reason to drop a
 // live connection: the server deduplicates the copy by its id, so it can be resent.
-func (d *delivery) store(m outgoing, stream string, done func(error)) {
+func (d *delivery) copyThenAck(m outgoing, stream string, done func(error)) {
 	s := d.session
-	list := s.names().inParts(m, s.source.source, stream, s.conn.nc.MaxPayload())
-	defer reuse(m.Header) // it is sent, or in parts
+	list := s.names().splitIntoParts(m, s.source.source, stream, s.conn.nc.MaxPayload())
+	defer recycleHeaders(m.Header) // it is sent, or in parts
 	s.conn.send(list, stream, func(err error) {
 		switch {
 		case err == nil:
-			s.acks[d.flow].add(d, done)
-		case errors.Is(err, errNoAnswer) && s.conn.alive():
-			d.reopen()
+			s.acks[d.feed].add(d, done)
+		case errors.Is(err, errNoResponse) && s.conn.alive():
+			d.abortSettlement()
 			done(fmt.Errorf("jetstream: stream %s does not confirm the copy: %w; if that goes on while all servers are up, restart nats-server: "+
 				"a stream whose disk was full takes nothing until then", stream, broker.ErrRefused))
 		case errors.Is(err, broker.ErrUnknown):
 			s.end(err)
-			s.finish(err, settled{d, done})
+			s.finishSettlements(err, pendingSettlement{d, done})
 		default:
-			d.reopen()
+			d.abortSettlement()
 			done(err)
 		}
 	})
@@ -177,8 +177,8 @@ func (d *delivery) store(m outgoing, stream string, done func(error)) {
 
 // send publishes messages, each once the one before it is stored.
 func (c *conn) send(list []outgoing, stream string, done func(error)) {
-	c.calls.ask(list[0], c.call, func(answer *nats.Msg, err error) {
-		if err = stored(answer, stream, err); err != nil || len(list) == 1 {
+	c.requests.send(list[0], c.callTimeout, func(answer *nats.Msg, err error) {
+		if err = publishResult(answer, stream, err); err != nil || len(list) == 1 {
 			done(err)
 			return
 		}
@@ -186,17 +186,17 @@ func (c *conn) send(list []outgoing, stream string, done func(error)) {
 	})
 }
 
-// stored reads the answer to a publish.
-func stored(answer *nats.Msg, stream string, err error) error {
+// publishResult reads the answer to a publish.
+func publishResult(answer *nats.Msg, stream string, err error) error {
 	switch {
-	case errors.Is(err, errNobody):
+	case errors.Is(err, errNoResponders):
 		return fmt.Errorf("jetstream: no stream takes the copy, %s is gone or has no leader: %w", stream, broker.ErrUnrouted)
 	case errors.Is(err, broker.ErrPermission), isAny(err, nats.ErrMaxPayload, nats.ErrBadHeaderMsg, nats.ErrHeadersNotSupported, nats.ErrBadSubject):
 		return fmt.Errorf("jetstream: the copy was not sent: %w: %w", broker.ErrRefused, err)
 	case err != nil:
 		return fmt.Errorf("jetstream: the copy has no PubAck: %w: %w", broker.ErrUnknown, err)
 	}
-	if plain(answer.Data, stream) {
+	if isPlainPubAck(answer.Data, stream) {
 		return nil
 	}
 	var ack struct {
@@ -215,9 +215,9 @@ func stored(answer *nats.Msg, stream string, err error) error {
 	return nil
 }
 
-// plain reports whether an answer is the PubAck of stream as servers write it, before 2.15 with a space: decoding it as JSON
-// costs as much as making the copy.
-func plain(answer []byte, stream string) bool {
+// isPlainPubAck reports whether an answer is the PubAck of stream as servers write it, before 2.15 with a space:
+// decoding it as JSON costs as much as making the copy.
+func isPlainPubAck(answer []byte, stream string) bool {
 	rest, opens := bytes.CutPrefix(answer, []byte(`{"stream":"`))
 	rest, names := bytes.CutPrefix(rest, []byte(stream))
 	rest, ends := bytes.CutPrefix(rest, []byte(`",`))
@@ -229,10 +229,10 @@ func plain(answer []byte, stream string) bool {
 func (d *delivery) release(done func(error)) {
 	s := d.session
 	m := &nats.Msg{Subject: d.raw.Reply, Data: ackNak}
-	s.conn.calls.ask(m, ackTimeout, func(_ *nats.Msg, err error) {
+	s.conn.requests.send(m, ackTimeout, func(_ *nats.Msg, err error) {
 		if err != nil {
 			err = s.ackFailed(err)
 		}
-		s.finish(err, settled{d, done})
+		s.finishSettlements(err, pendingSettlement{d, done})
 	})
 }

@@ -11,14 +11,14 @@ import (
 )
 
 func (c *conn) stream(ctx context.Context, name string) (jetstream.Stream, error) {
-	return request(ctx, c, "stream "+name, "STREAM.INFO."+name, again(func(ctx context.Context) (jetstream.Stream, error) {
+	return request(ctx, c, "stream "+name, "STREAM.INFO."+name, retryOnTimeout(func(ctx context.Context) (jetstream.Stream, error) {
 		return c.js.Stream(ctx, name)
 	}))
 }
 
 // undelivered returns the messages that a consumer has not delivered yet. It excludes those that await an ack or a
 // redelivery.
-func (c *conn) undelivered(ctx context.Context, s source) (*shelf, error) {
+func (c *conn) undelivered(ctx context.Context, s source) (*sequenceRange, error) {
 	info, err := c.consumerInfo(ctx, s)
 	if err != nil {
 		return nil, err
@@ -28,9 +28,9 @@ func (c *conn) undelivered(ctx context.Context, s source) (*shelf, error) {
 		return nil, err
 	}
 	state, cfg := stream.CachedInfo().State, stream.CachedInfo().Config
-	run := &shelf{
-		conn: c, stream: stream, filter: info.Config.FilterSubject, also: info.Config.FilterSubjects,
-		from: info.Delivered.Stream + 1, to: state.LastSeq, take: cfg.Retention == jetstream.WorkQueuePolicy,
+	run := &sequenceRange{
+		conn: c, stream: stream, filter: info.Config.FilterSubject, extraFilters: info.Config.FilterSubjects,
+		from: info.Delivered.Stream + 1, to: state.LastSeq, removable: cfg.Retention == jetstream.WorkQueuePolicy,
 	}
 	if info.NumPending == 0 {
 		run.to = 0
@@ -40,7 +40,7 @@ func (c *conn) undelivered(ctx context.Context, s source) (*shelf, error) {
 
 func (c *conn) consumerInfo(ctx context.Context, s source) (*jetstream.ConsumerInfo, error) {
 	subject := "CONSUMER.INFO." + s.stream + "." + s.consumer
-	return request(ctx, c, "consumer "+s.String(), subject, again(func(ctx context.Context) (*jetstream.ConsumerInfo, error) {
+	return request(ctx, c, "consumer "+s.String(), subject, retryOnTimeout(func(ctx context.Context) (*jetstream.ConsumerInfo, error) {
 		consumer, err := c.js.Consumer(ctx, s.stream, s.consumer)
 		if err != nil {
 			return nil, err
@@ -49,8 +49,8 @@ func (c *conn) consumerInfo(ctx context.Context, s source) (*jetstream.ConsumerI
 	}))
 }
 
-// next returns the first message of the shelf after a sequence, or nil.
-func (r *shelf) next(ctx context.Context, after uint64) (*jetstream.RawStreamMsg, error) {
+// next returns the first message of the range after a sequence, or nil.
+func (r *sequenceRange) next(ctx context.Context, after uint64) (*jetstream.RawStreamMsg, error) {
 	for {
 		seq := max(r.from, after+1)
 		if seq > r.to {
@@ -64,7 +64,7 @@ func (r *shelf) next(ctx context.Context, after uint64) (*jetstream.RawStreamMsg
 			return nil, err
 		case m.Sequence > r.to:
 			return nil, nil
-		case len(r.also) == 0 || matchesAny(r.also, m.Subject):
+		case len(r.extraFilters) == 0 || matchesAny(r.extraFilters, m.Subject):
 			return m, nil
 		}
 		after = m.Sequence
@@ -72,24 +72,24 @@ func (r *shelf) next(ctx context.Context, after uint64) (*jetstream.RawStreamMsg
 }
 
 // get reads the first message from seq on that the filter lets through.
-func (r *shelf) get(ctx context.Context, seq uint64) (*jetstream.RawStreamMsg, error) {
+func (r *sequenceRange) get(ctx context.Context, seq uint64) (*jetstream.RawStreamMsg, error) {
 	filter := r.filter
 	if filter == "" {
 		filter = ">"
 	}
-	m, err := r.conn.read(ctx, r.name(), readRequest{Sequence: seq, Filter: filter})
-	if err != nil || r.own == nil {
+	m, err := r.conn.getMessage(ctx, r.streamName(), getRequest{Sequence: seq, Filter: filter})
+	if err != nil || r.ownNames == nil {
 		return m, err
 	}
-	return m, r.conn.makeWhole(ctx, *r.own, r.source, r.name(), m)
+	return m, r.conn.joinParts(ctx, *r.ownNames, r.source, r.streamName(), m)
 }
 
-// makeWhole joins m with its parts, if it has any.
-func (c *conn) makeWhole(ctx context.Context, n names, s source, stream string, m *jetstream.RawStreamMsg) error {
+// joinParts joins m with its parts, if it has any.
+func (c *conn) joinParts(ctx context.Context, n names, s source, stream string, m *jetstream.RawStreamMsg) error {
 	if m.Header[headerParts] == nil {
 		return nil
 	}
-	header, body, err := c.joined(ctx, n, s, stream, m.Header)
+	header, body, err := c.readParts(ctx, n, s, stream, m.Header)
 	switch {
 	case errors.Is(err, errPartsGone): // show the remnant
 		m.Header[headerParts] = []string{}
@@ -101,32 +101,32 @@ func (c *conn) makeWhole(ctx context.Context, n names, s source, stream string, 
 	return nil
 }
 
-// partsGone reports whether [shelf.get] found only a remnant of m.
+// partsGone reports whether [sequenceRange.get] found only a remnant of m.
 func partsGone(m *jetstream.RawStreamMsg) bool {
 	parts, named := m.Header[headerParts]
 	return named && len(parts) == 0
 }
 
-func (r *shelf) name() string { return r.stream.CachedInfo().Config.Name }
+func (r *sequenceRange) streamName() string { return r.stream.CachedInfo().Config.Name }
 
 // remove deletes one message. It succeeds if the message is already gone.
-func (r *shelf) remove(ctx context.Context, m *jetstream.RawStreamMsg) error {
+func (r *sequenceRange) remove(ctx context.Context, m *jetstream.RawStreamMsg) error {
 	err := r.delete(ctx, m.Sequence)
-	if err == nil && r.own != nil {
-		r.conn.dropParts(r.name(), m.Header)
+	if err == nil && r.ownNames != nil {
+		r.conn.dropParts(r.streamName(), m.Header)
 	}
 	return err
 }
 
-func (r *shelf) delete(ctx context.Context, seq uint64) error {
-	name := r.name()
-	if !r.take {
+func (r *sequenceRange) delete(ctx context.Context, seq uint64) error {
+	name := r.streamName()
+	if !r.removable {
 		return unsupported("to remove a message from stream %s for one of its consumers: consume it", name)
 	}
 	_, err := request(ctx, r.conn, "delete from stream "+name, "STREAM.MSG.DELETE."+name, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, r.stream.DeleteMsg(ctx, seq)
 	})
-	if errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) && r.conn.gone(ctx, name, seq) {
+	if errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) && r.conn.isDeleted(ctx, name, seq) {
 		return nil
 	}
 	if errors.Is(err, broker.ErrUnreachable) {
@@ -135,8 +135,8 @@ func (r *shelf) delete(ctx context.Context, seq uint64) error {
 	return err
 }
 
-func (c *conn) gone(ctx context.Context, stream string, seq uint64) bool {
-	_, err := c.read(ctx, stream, readRequest{Sequence: seq})
+func (c *conn) isDeleted(ctx context.Context, stream string, seq uint64) bool {
+	_, err := c.getMessage(ctx, stream, getRequest{Sequence: seq})
 	return errors.Is(err, jetstream.ErrMsgNotFound)
 }
 

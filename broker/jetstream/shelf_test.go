@@ -38,7 +38,7 @@ func TestMatches(t *testing.T) {
 	}
 }
 
-func TestWants(t *testing.T) {
+func TestConsumerMatches(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		cfg  jetstream.ConsumerConfig
@@ -50,7 +50,7 @@ func TestWants(t *testing.T) {
 		{jetstream.ConsumerConfig{FilterSubjects: []string{"b.*", "a.b"}}, true},
 		{jetstream.ConsumerConfig{FilterSubjects: []string{"b.*", "c.b"}}, false},
 	} {
-		if got := wants(c.cfg, "a.b"); got != c.want {
+		if got := consumerMatches(c.cfg, "a.b"); got != c.want {
 			t.Errorf("%+v: %v", c.cfg, got)
 		}
 	}

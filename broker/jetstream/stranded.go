@@ -9,26 +9,26 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// mostStranded is how many messages are looked for.
-const mostStranded = 20
+// maxStranded limits how many stranded messages are listed.
+const maxStranded = 20
 
-// stranded finds messages that were delivered MaxDeliver times. JetStream has no list of them: such a message is in the
-// stream, was delivered, is not acknowledged and not under way. Where acknowledged messages stay, only the first after the
-// floor is certain; where others are under way, none is.
-func (v *survey) stranded(ctx context.Context, s *broker.SourceSurvey, stream jetstream.Stream, info *jetstream.ConsumerInfo) {
+// findStranded finds messages that were delivered MaxDeliver times. JetStream has no list of them: such a message is in the
+// stream, was delivered, is not acknowledged and not in flight. Where acknowledged messages stay, only the first after
+// the floor is certain; where others are in flight, none is.
+func (v *survey) findStranded(ctx context.Context, s *broker.SourceSurvey, stream jetstream.Stream, info *jetstream.ConsumerInfo) {
 	if s.NativeLimit == 0 || info.AckFloor.Stream >= info.Delivered.Stream {
 		return
 	}
 	cfg := info.Config
-	run := &shelf{
-		conn: v.conn, stream: stream, filter: cfg.FilterSubject, also: cfg.FilterSubjects,
+	run := &sequenceRange{
+		conn: v.conn, stream: stream, filter: cfg.FilterSubject, extraFilters: cfg.FilterSubjects,
 		from: info.AckFloor.Stream + 1, to: info.Delivered.Stream,
 	}
 	most, removes := 1, stream.CachedInfo().Config.Retention == jetstream.WorkQueuePolicy
 	if removes {
-		most = mostStranded
+		most = maxStranded
 	}
-	list, err := run.first(ctx, most+info.NumAckPending)
+	list, err := run.firstSequences(ctx, most+info.NumAckPending)
 	switch {
 	case err != nil:
 		s.Unknown = append(s.Unknown, "which messages will never be delivered again: "+err.Error())
@@ -43,8 +43,8 @@ func (v *survey) stranded(ctx context.Context, s *broker.SourceSurvey, stream je
 	}
 }
 
-// first are the sequences of up to n messages of a shelf.
-func (r *shelf) first(ctx context.Context, n int) (list []string, err error) {
+// firstSequences returns the sequences of up to n messages of a range.
+func (r *sequenceRange) firstSequences(ctx context.Context, n int) (list []string, err error) {
 	for after := uint64(0); len(list) < n; {
 		m, err := r.next(ctx, after)
 		if err != nil || m == nil {

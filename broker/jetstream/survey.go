@@ -13,43 +13,43 @@ import (
 
 var _ broker.Surveyor = (*Broker)(nil)
 
-// survey is one look at the account.
+// survey holds the state of one [Broker.Survey].
 type survey struct {
-	broker  *Broker
-	conn    *conn
-	streams map[string]streamSeen // each is looked at once
-	asked   map[string]bool       // of our own, whether they take messages
-	found   broker.Survey
+	broker      *Broker
+	conn        *conn
+	streams     map[string]streamLookup // each is looked up once
+	writeTested map[string]bool         // our streams that were tested with a write
+	result      broker.Survey
 }
 
-// streamSeen is a stream, or why it could not be looked at.
-type streamSeen struct {
+// streamLookup is the result of looking up a stream.
+type streamLookup struct {
 	stream jetstream.Stream
 	err    error
 }
 
-// Survey implements [broker.Surveyor]. It asks for streams and consumers and
-// reads the oldest messages that wait; nothing is delivered or counted.
+// Survey inspects queues for the doctor, and implements [broker.Surveyor]. It asks for streams and consumers and reads
+// the oldest messages that wait; nothing is delivered or counted.
 func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, error) {
 	c, err := b.connection(ctx)
 	if err != nil {
 		return broker.Survey{}, err
 	}
-	v := &survey{broker: b, conn: c, streams: map[string]streamSeen{}, asked: map[string]bool{}}
-	v.found.Product = "NATS JetStream " + c.nc.ConnectedServerVersion()
-	v.storage(ctx)
+	v := &survey{broker: b, conn: c, streams: map[string]streamLookup{}, writeTested: map[string]bool{}}
+	v.result.Product = "NATS JetStream " + c.nc.ConnectedServerVersion()
+	v.inspectStorage(ctx)
 	for _, queue := range queues {
 		s := broker.SourceSurvey{Queue: queue, Consumers: -1}
-		s.Err = v.source(ctx, &s)
+		s.Err = v.inspectSource(ctx, &s)
 		if isAny(s.Err, broker.ErrUnreachable, broker.ErrCredentials, broker.ErrClosed) {
 			return broker.Survey{}, s.Err
 		}
-		v.found.Sources = append(v.found.Sources, s)
+		v.result.Sources = append(v.result.Sources, s)
 	}
-	return v.found, ctx.Err()
+	return v.result, ctx.Err()
 }
 
-func (v *survey) source(ctx context.Context, s *broker.SourceSurvey) error {
+func (v *survey) inspectSource(ctx context.Context, s *broker.SourceSurvey) error {
 	src, err := parseSource(s.Queue)
 	if err != nil {
 		return err
@@ -58,42 +58,41 @@ func (v *survey) source(ctx context.Context, s *broker.SourceSurvey) error {
 	if err != nil {
 		return err
 	}
-	if err := usable(src, info.Config); err != nil {
+	if err := checkConsumable(src, info.Config); err != nil {
 		return err
 	}
-	consumerSeen(s, info)
+	inspectConsumer(s, info)
 	stream := v.stream(ctx, src.stream)
 	if stream.err != nil {
 		s.Unknown = append(s.Unknown, "what its stream does with messages: "+stream.err.Error())
 	} else {
 		s.Retention = stream.stream.CachedInfo().Config.MaxAge
-		v.waiting(ctx, s, src, info)
-		v.stranded(ctx, s, stream.stream, info)
+		v.inspectBacklog(ctx, s, src, info)
+		v.findStranded(ctx, s, stream.stream, info)
 	}
-	v.back(ctx, s, src)
-	v.places(ctx, s, src)
+	v.inspectBackConsumer(ctx, s, src)
+	v.inspectOwnQueues(ctx, s, src)
 	return nil
 }
 
-// stream looks at a stream once, and at what its place in the cluster does to
-// it.
-func (v *survey) stream(ctx context.Context, name string) streamSeen {
+// stream looks up a stream once, and checks its replication.
+func (v *survey) stream(ctx context.Context, name string) streamLookup {
 	if seen, ok := v.streams[name]; ok {
 		return seen
 	}
 	stream, err := v.conn.stream(ctx, name)
-	v.streams[name] = streamSeen{stream, err}
+	v.streams[name] = streamLookup{stream, err}
 	if err == nil {
-		if text := unsafe(stream.CachedInfo()); text != "" {
-			v.found.Trouble = append(v.found.Trouble, "stream "+name+": "+text)
+		if text := replicationProblem(stream.CachedInfo()); text != "" {
+			v.result.Trouble = append(v.result.Trouble, "stream "+name+": "+text)
 		}
 	}
 	return v.streams[name]
 }
 
-// unsafe explains why a stream is less safe than its cluster allows. A standalone server has no choice, and reports no
-// cluster.
-func unsafe(info *jetstream.StreamInfo) string {
+// replicationProblem explains why a stream is less safe than its cluster allows. A standalone server has no choice, and
+// reports no cluster.
+func replicationProblem(info *jetstream.StreamInfo) string {
 	c := info.Cluster
 	if c == nil || c.Name == "" {
 		return ""
@@ -112,46 +111,46 @@ func unsafe(info *jetstream.StreamInfo) string {
 	return ""
 }
 
-// storage looks at what the account may store in files.
-func (v *survey) storage(ctx context.Context) {
+// inspectStorage checks the account's file storage against its limits.
+func (v *survey) inspectStorage(ctx context.Context) {
 	account, err := request(ctx, v.conn, "account", "INFO", func(ctx context.Context) (*jetstream.AccountInfo, error) {
 		return v.conn.js.AccountInfo(ctx)
 	})
 	if err != nil {
-		v.found.Unknown = append(v.found.Unknown, "how much the account may store: "+err.Error())
+		v.result.Unknown = append(v.result.Unknown, "how much the account may store: "+err.Error())
 		return
 	}
 	if text := fullAccount(account.Tier); text != "" {
-		v.found.Trouble = append(v.found.Trouble, "account: "+text)
+		v.result.Trouble = append(v.result.Trouble, "account: "+text)
 	}
 	for name, tier := range account.Tiers {
 		if text := fullAccount(tier); text != "" {
-			v.found.Trouble = append(v.found.Trouble, "account, tier "+name+": "+text)
+			v.result.Trouble = append(v.result.Trouble, "account, tier "+name+": "+text)
 		}
 	}
 }
 
 func fullAccount(t jetstream.Tier) string {
-	if !nearly(t.Store, t.Limits.MaxStore) {
+	if !nearLimit(t.Store, t.Limits.MaxStore) {
 		return ""
 	}
 	return fmt.Sprintf("it stores %d of %d bytes, and at the limit every publish is refused, parking included", t.Store, t.Limits.MaxStore)
 }
 
-// nearly reports whether nine tenths of a limit are used. A limit below 1 means unlimited.
-func nearly(used uint64, limit int64) bool {
+// nearLimit reports whether nine tenths of a limit are used. A limit below 1 means unlimited.
+func nearLimit(used uint64, limit int64) bool {
 	return limit > 0 && float64(used) >= 0.9*float64(limit)
 }
 
-// idle is how long inactivity must last to signal a problem: pull requests are renewed much sooner.
-const idle = time.Minute
+// idleThreshold is how long inactivity must last to signal a problem: pull requests are renewed much sooner.
+const idleThreshold = time.Minute
 
-// consumerSeen records what the consumer reports.
-func consumerSeen(s *broker.SourceSurvey, info *jetstream.ConsumerInfo) {
+// inspectConsumer records what the consumer reports.
+func inspectConsumer(s *broker.SourceSurvey, info *jetstream.ConsumerInfo) {
 	cfg := info.Config
 	s.Ready, s.Unsettled = int(info.NumPending), info.NumAckPending
 	s.NativeLimit, s.Expires = max(cfg.MaxDeliver, 0), cfg.InactiveThreshold
-	still := before(info.Delivered.Last, info.TimeStamp) && before(info.AckFloor.Last, info.TimeStamp)
+	still := isIdle(info.Delivered.Last, info.TimeStamp) && isIdle(info.AckFloor.Last, info.TimeStamp)
 	if info.NumWaiting == 0 && info.NumAckPending == 0 && still {
 		s.Consumers = 0 // no pulls and no pending acks; the server reports no client count
 	}
@@ -163,14 +162,13 @@ func consumerSeen(s *broker.SourceSurvey, info *jetstream.ConsumerInfo) {
 	}
 }
 
-// before reports whether something happened at least [idle] ago, or never did.
-func before(last *time.Time, now time.Time) bool {
-	return last == nil || now.Sub(*last) >= idle
+// isIdle reports whether something happened at least [idle] ago, or never did.
+func isIdle(last *time.Time, now time.Time) bool {
+	return last == nil || now.Sub(*last) >= idleThreshold
 }
 
-// waiting looks at the oldest message that was never handed out, and at what
-// its stream is about to do with it.
-func (v *survey) waiting(ctx context.Context, s *broker.SourceSurvey, src source, info *jetstream.ConsumerInfo) {
+// inspectBacklog reports the age of the oldest undelivered message, and whether the stream is about to drop it.
+func (v *survey) inspectBacklog(ctx context.Context, s *broker.SourceSurvey, src source, info *jetstream.ConsumerInfo) {
 	state, cfg := v.streams[src.stream].stream.CachedInfo().State, v.streams[src.stream].stream.CachedInfo().Config
 	full := fullStream(state, cfg)
 	if cfg.Discard == jetstream.DiscardNew && full != "" {
@@ -198,17 +196,16 @@ func (v *survey) waiting(ctx context.Context, s *broker.SourceSurvey, src source
 // fullStream describes a stream that is nearly full.
 func fullStream(state jetstream.StreamState, cfg jetstream.StreamConfig) string {
 	switch {
-	case nearly(state.Msgs, cfg.MaxMsgs):
+	case nearLimit(state.Msgs, cfg.MaxMsgs):
 		return fmt.Sprintf("has %d of %d messages", state.Msgs, cfg.MaxMsgs)
-	case nearly(state.Bytes, cfg.MaxBytes):
+	case nearLimit(state.Bytes, cfg.MaxBytes):
 		return fmt.Sprintf("has %d of %d bytes", state.Bytes, cfg.MaxBytes)
 	}
 	return ""
 }
 
-// back adds what has come back and waits to be taken again. Before anything
-// came back there is no such consumer.
-func (v *survey) back(ctx context.Context, s *broker.SourceSurvey, src source) {
+// inspectBackConsumer adds returned copies to the counts. Their consumer may not exist yet.
+func (v *survey) inspectBackConsumer(ctx context.Context, s *broker.SourceSurvey, src source) {
 	info, err := v.conn.consumerInfo(ctx, source{v.broker.names.workStream(), src.backConsumer()})
 	switch {
 	case errors.Is(err, broker.ErrMissing):

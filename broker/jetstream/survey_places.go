@@ -14,9 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// places looks at where copies wait and are parked. A stream that is not there
-// is made by the first session.
-func (v *survey) places(ctx context.Context, s *broker.SourceSurvey, src source) {
+// inspectOwnQueues checks the work and parked streams. The first session creates missing ones.
+func (v *survey) inspectOwnQueues(ctx context.Context, s *broker.SourceSurvey, src source) {
 	n, replicas := v.broker.names, v.broker.conf.Replicas
 	for _, want := range []jetstream.StreamConfig{workStream(n, replicas), parkedStream(n, replicas)} {
 		seen := v.stream(ctx, want.Name)
@@ -27,57 +26,57 @@ func (v *survey) places(ctx context.Context, s *broker.SourceSurvey, src source)
 			s.Unknown = append(s.Unknown, "stream "+want.Name+": "+seen.err.Error())
 			continue
 		}
-		v.takes(ctx, want, seen.stream)
+		v.testWrite(ctx, want, seen.stream)
 		have := seen.stream.CachedInfo()
-		switch bounds, err := bounds(have.Config), keeps(have.Config, want); {
+		switch bounds, err := evictionRules(have.Config), checkLossless(have.Config, want); {
 		case len(bounds) > 0:
 			s.ParkedBounds = append(s.ParkedBounds, bounds...)
 		case err != nil:
 			s.ParkedErr = errors.Join(s.ParkedErr, err)
 		case fullStream(have.State, have.Config) != "":
-			v.fullPlace(want.Name, fullStream(have.State, have.Config))
+			v.reportFullStream(want.Name, fullStream(have.State, have.Config))
 		}
 		if want.Name == n.parkedStream() {
 			s.ParkedRetention = have.Config.MaxAge
-			v.parked(ctx, s, src, seen.stream)
+			v.inspectParked(ctx, s, src, seen.stream)
 		}
 	}
 }
 
-// takes stores a message in a stream of ours and removes it. A stream whose disk was
+// testWrite stores a message in a stream of ours and removes it. A stream whose disk was
 // full answers everything else as if nothing was wrong.
-func (v *survey) takes(ctx context.Context, want jetstream.StreamConfig, stream jetstream.Stream) {
-	if v.asked[want.Name] {
+func (v *survey) testWrite(ctx context.Context, want jetstream.StreamConfig, stream jetstream.Stream) {
+	if v.writeTested[want.Name] {
 		return
 	}
-	v.asked[want.Name] = true
-	soon, cancel := context.WithTimeout(ctx, askAgain)
+	v.writeTested[want.Name] = true
+	soon, cancel := context.WithTimeout(ctx, resendInterval)
 	defer cancel()
 	m := &nats.Msg{Subject: strings.TrimSuffix(want.Subjects[0], ">") + "-"}
 	err := v.conn.publish(soon, []outgoing{m}, want.Name)
 	if err == nil {
-		trial := &shelf{conn: v.conn, stream: stream, filter: m.Subject, from: 1, to: math.MaxInt64, take: true}
+		trial := &sequenceRange{conn: v.conn, stream: stream, filter: m.Subject, from: 1, to: math.MaxInt64, removable: true}
 		err = trial.clear(ctx)
 	}
 	switch {
 	case errors.Is(err, broker.ErrPermission):
-		v.found.Unknown = append(v.found.Unknown, "whether stream "+want.Name+" takes messages: "+err.Error())
+		v.result.Unknown = append(v.result.Unknown, "whether stream "+want.Name+" takes messages: "+err.Error())
 	case errors.Is(err, broker.ErrUnknown):
-		v.found.Trouble = append(v.found.Trouble, "stream "+want.Name+": it answers and stores nothing, so that nothing can be retried, held or parked in it; "+
+		v.result.Trouble = append(v.result.Trouble, "stream "+want.Name+": it answers and stores nothing, so that nothing can be retried, held or parked in it; "+
 			"its disk was full, and it does not recover by itself: restart nats-server")
 	}
 }
 
-// fullPlace reports a full place once, however many sources share it.
-func (v *survey) fullPlace(name, full string) {
+// reportFullStream reports a full stream once, however many sources share it.
+func (v *survey) reportFullStream(name, full string) {
 	text := "limit of stream " + name + ": it " + full + ", and nothing can be parked or held once it is full"
-	if !slices.Contains(v.found.Trouble, text) {
-		v.found.Trouble = append(v.found.Trouble, text)
+	if !slices.Contains(v.result.Trouble, text) {
+		v.result.Trouble = append(v.result.Trouble, text)
 	}
 }
 
-// bounds are the rules by which a stream of ours removes copies.
-func bounds(have jetstream.StreamConfig) (list []string) {
+// evictionRules are the rules by which a stream of ours removes copies.
+func evictionRules(have jetstream.StreamConfig) (list []string) {
 	if have.MaxAge > 0 {
 		list = append(list, fmt.Sprintf("stream %s drops messages after %v", have.Name, have.MaxAge))
 	}
@@ -90,8 +89,8 @@ func bounds(have jetstream.StreamConfig) (list []string) {
 	return list
 }
 
-// parked counts what is parked for a source, and looks at the oldest.
-func (v *survey) parked(ctx context.Context, s *broker.SourceSurvey, src source, stream jetstream.Stream) {
+// inspectParked counts a source's parked messages, and finds the age of the oldest.
+func (v *survey) inspectParked(ctx context.Context, s *broker.SourceSurvey, src source, stream jetstream.Stream) {
 	subject := v.broker.names.parked(src)
 	info, err := request(ctx, v.conn, "parked of "+src.String(), "STREAM.INFO."+v.broker.names.parkedStream(), func(ctx context.Context) (*jetstream.StreamInfo, error) {
 		return stream.Info(ctx, jetstream.WithSubjectFilter(subject))
@@ -103,7 +102,7 @@ func (v *survey) parked(ctx context.Context, s *broker.SourceSurvey, src source,
 	if s.Parked = int(info.State.Subjects[subject]); s.Parked == 0 {
 		return
 	}
-	run := &shelf{conn: v.conn, stream: stream, filter: subject, from: 1, to: info.State.LastSeq}
+	run := &sequenceRange{conn: v.conn, stream: stream, filter: subject, from: 1, to: info.State.LastSeq}
 	oldest, err := run.next(ctx, 0)
 	switch {
 	case err != nil:

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-func TestWhatAConsumerTells(t *testing.T) {
+func TestInspectConsumer(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	long, just := now.Add(-time.Hour), now.Add(-time.Second)
@@ -33,7 +33,7 @@ func TestWhatAConsumerTells(t *testing.T) {
 			info := &jetstream.ConsumerInfo{TimeStamp: now, NumPending: 3, Config: jetstream.ConsumerConfig{MaxAckPending: 5}}
 			tt.change(info)
 			s := broker.SourceSurvey{Consumers: -1}
-			consumerSeen(&s, info)
+			inspectConsumer(&s, info)
 			if s.Consumers != tt.consumers || !strings.HasPrefix(s.Stopped, tt.stopped) || (s.Stopped == "") != (tt.stopped == "") {
 				t.Errorf("%+v", s)
 			}
@@ -41,7 +41,7 @@ func TestWhatAConsumerTells(t *testing.T) {
 	}
 }
 
-func TestWhatAClusterDoesToAStream(t *testing.T) {
+func TestReplicationProblem(t *testing.T) {
 	t.Parallel()
 	info := func(replicas int, c *jetstream.ClusterInfo) *jetstream.StreamInfo {
 		return &jetstream.StreamInfo{Config: jetstream.StreamConfig{Replicas: replicas}, Cluster: c}
@@ -58,7 +58,7 @@ func TestWhatAClusterDoesToAStream(t *testing.T) {
 		"no leader":      {info(3, &jetstream.ClusterInfo{Name: "C", Replicas: peers}), "no leader"},
 		"server offline": {info(3, &jetstream.ClusterInfo{Name: "C", Leader: "a", Replicas: []*jetstream.PeerInfo{{Name: "b", Offline: true}}}), "server b"},
 	} {
-		if got := unsafe(tt.info); !strings.Contains(got, tt.want) || (got == "") != (tt.want == "") {
+		if got := replicationProblem(tt.info); !strings.Contains(got, tt.want) || (got == "") != (tt.want == "") {
 			t.Errorf("%s: %q", name, got)
 		}
 	}

@@ -10,25 +10,25 @@ import (
 )
 
 const (
-	// overdueEvery is how often a session looks after our own stream, in addition to once at its start.
-	overdueEvery = 10 * time.Minute
+	// sweepInterval is how often a session sweeps the work stream, in addition to once at its start.
+	sweepInterval = 10 * time.Minute
 
-	// overdueFor is how late a scheduled message must be to count as forgotten by the server.
-	overdueFor = 5 * time.Second
+	// overdueThreshold is how late a scheduled message must be to count as forgotten by the server.
+	overdueThreshold = 5 * time.Second
 
-	// perSweep is how many waiting messages are looked at. A forgotten message eventually becomes one of the oldest, since
-	// none waits for more than a day.
-	perSweep = 1000
+	// maxSweepBatch is how many waiting messages one sweep checks. A forgotten message eventually becomes one of the oldest,
+	// since none waits for more than a day.
+	maxSweepBatch = 1000
 )
 
-// sweeper does in our own stream what a server leaves undone, for the source of its session.
+// sweeper does the moves and removals that the server missed in the work stream, for its session's source.
 type sweeper struct{ *session }
 
 // run sweeps for as long as the session lasts.
 func (s sweeper) run() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	s.closed.Go(func() {
+	s.goroutines.Go(func() {
 		select {
 		case <-s.done:
 			cancel()
@@ -41,7 +41,7 @@ func (s sweeper) run() {
 			s.returnOverdue(ctx, stream)
 		}
 		select {
-		case <-time.After(overdueEvery):
+		case <-time.After(sweepInterval):
 		case <-s.done:
 			return
 		}
@@ -56,49 +56,48 @@ func (s sweeper) clearSettled(ctx context.Context, stream jetstream.Stream) {
 	if err != nil || info.AckFloor.Stream > stream.CachedInfo().State.LastSeq {
 		return // or its counts are of another stream
 	}
-	run := &shelf{
+	run := &sequenceRange{
 		conn: s.conn, stream: stream, filter: n.back(s.source.source), from: 1, to: info.AckFloor.Stream,
-		take: true, own: &n, source: s.source.source,
+		removable: true, ownNames: &n, source: s.source.source,
 	}
 	_ = run.clear(ctx) // leftovers only waste space
 }
 
-// returnOverdue moves what should have come back. A server that has no room for a
-// scheduled message when its time comes does not try again before it is restarted
-// (nats-server 2.15.2).
+// returnOverdue moves overdue scheduled messages. A server that has no room for a scheduled message when its time comes
+// does not try again before it is restarted (nats-server 2.15.2).
 func (s sweeper) returnOverdue(ctx context.Context, stream jetstream.Stream) {
-	run := &shelf{conn: s.conn, stream: stream, filter: s.names().wait(s.source.source, "*", "*"), from: 1, to: stream.CachedInfo().State.LastSeq}
+	run := &sequenceRange{conn: s.conn, stream: stream, filter: s.names().wait(s.source.source, "*", "*"), from: 1, to: stream.CachedInfo().State.LastSeq}
 	after := uint64(0)
-	for range perSweep {
+	for range maxSweepBatch {
 		m, err := run.next(ctx, after)
 		if m == nil || err != nil {
 			return
 		}
 		after = m.Sequence
-		due, err := time.Parse(time.RFC3339Nano, strings.TrimPrefix(first(m.Header, headerSchedule), "@at "))
-		if err != nil || s.serverTime().Sub(due) < overdueFor { // a part of a large message has no time of its own
+		due, err := time.Parse(time.RFC3339Nano, strings.TrimPrefix(firstValue(m.Header, headerSchedule), "@at "))
+		if err != nil || s.serverTime().Sub(due) < overdueThreshold { // a part of a large message has no time of its own
 			continue
 		}
-		if err := s.conn.publish(ctx, []outgoing{s.moved(m)}, run.name()); err != nil && !isCode(err, jetstream.JSErrCodeStreamWrongLastSequence) {
+		if err := s.conn.publish(ctx, []outgoing{s.returnedCopy(m)}, run.streamName()); err != nil && !isCode(err, jetstream.JSErrCodeStreamWrongLastSequence) {
 			return // there is still no room
 		}
 	}
 }
 
-// moved is a scheduled message as the server would move it.
-func (s sweeper) moved(m *jetstream.RawStreamMsg) outgoing {
-	back := &nats.Msg{Subject: s.ways.back, Header: nats.Header{}, Data: m.Data}
+// returnedCopy is a scheduled message as the server would move it.
+func (s sweeper) returnedCopy(m *jetstream.RawStreamMsg) outgoing {
+	back := &nats.Msg{Subject: s.targets.back, Header: nats.Header{}, Data: m.Data}
 	for name, values := range m.Header {
 		if !strings.HasPrefix(name, serverPrefix) {
 			back.Header[name] = values
 		}
 	}
-	inPlaceOf(back, m)
+	replaceScheduled(back, m)
 	return back
 }
 
-// clear removes all messages of a shelf.
-func (r *shelf) clear(ctx context.Context) error {
+// clear removes all messages of a range.
+func (r *sequenceRange) clear(ctx context.Context) error {
 	for {
 		m, err := r.next(ctx, 0)
 		if m == nil || err != nil {

@@ -17,63 +17,63 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// perTake bounds one pull, and the removals in flight. A server drops requests to its API when
+// maxDrainBatch bounds one pull, and the removals in flight. A server drops requests to its API when
 // 10,000 of them wait.
-const perTake = 500
+const maxDrainBatch = 500
 
-// tap implements [sift.Queue] for the consumers of a place, or for that of a box.
-type tap struct {
+// drainReader implements [sift.Queue] for a drained queue or a receipt queue.
+type drainReader struct {
 	conn  *conn
 	names names
 	queue string
-	place place
+	ref   queueRef
 
-	from   []found // only the last one is waited for
-	inbox  string
-	sub    *nats.Subscription
-	came   chan *nats.Msg
-	number uint64 // of the last pull
+	consumers   []sourceInfo // only the last one is waited for
+	inbox       string
+	sub         *nats.Subscription
+	incoming    chan *nats.Msg
+	lastRequest uint64 // of the last pull
 }
 
-// tapped is a delivery of a tap.
-type tapped struct {
+// drainedMessage is a message that a drainReader has pulled.
+type drainedMessage struct {
 	jetstream.RawStreamMsg
-	stream string
-	reply  string
-	again  bool
+	stream      string
+	reply       string
+	redelivered bool
 }
 
-func (t *tap) open(ctx context.Context, from ...source) (err error) {
+func (t *drainReader) open(ctx context.Context, from ...source) (err error) {
 	for _, s := range from {
-		f, err := t.conn.find(ctx, s)
+		f, err := t.conn.describeSource(ctx, s)
 		if err != nil {
 			return err
 		}
-		t.from = append(t.from, f)
+		t.consumers = append(t.consumers, f)
 	}
-	t.inbox, t.came = t.conn.nc.NewInbox()+".", make(chan *nats.Msg, 2*perTake)
-	t.sub, err = t.conn.nc.ChanSubscribe(t.inbox+"*", t.came)
+	t.inbox, t.incoming = t.conn.nc.NewInbox()+".", make(chan *nats.Msg, 2*maxDrainBatch)
+	t.sub, err = t.conn.nc.ChanSubscribe(t.inbox+"*", t.incoming)
 	return classify("subscribe", err)
 }
 
-func (t *tap) Take(ctx context.Context, room broker.Batch, idle bool) ([]*tapped, error) {
+func (t *drainReader) Fetch(ctx context.Context, room broker.Batch, idle bool) ([]*drainedMessage, error) {
 	// The bytes have room for one more message, since the server sends none that exceeds them.
-	ask := tapRequest{Batch: min(room.Messages, perTake), Bytes: min(room.Bytes, 32<<20) + int(t.conn.nc.MaxPayload()) + slack}
+	ask := drainPullRequest{Batch: min(room.Messages, maxDrainBatch), Bytes: min(room.Bytes, 32<<20) + int(t.conn.nc.MaxPayload()) + sizeMargin}
 	if idle { // a pull ends only when it is full
-		ask = tapRequest{Batch: 1}
+		ask = drainPullRequest{Batch: 1}
 	}
-	last := len(t.from) - 1
-	for _, f := range t.from[:last] {
+	last := len(t.consumers) - 1
+	for _, f := range t.consumers[:last] {
 		if list, err := t.pull(ctx, f, ask); len(list) > 0 || err != nil {
 			return list, err
 		}
 		room.Wait = min(room.Wait, time.Second)
 	}
 	ask.Expires = max(room.Wait, time.Millisecond)
-	return t.pull(ctx, t.from[last], ask)
+	return t.pull(ctx, t.consumers[last], ask)
 }
 
-type tapRequest struct {
+type drainPullRequest struct {
 	Batch   int           `json:"batch"`
 	Bytes   int           `json:"max_bytes,omitempty"`
 	Expires time.Duration `json:"expires,omitempty"`
@@ -81,32 +81,32 @@ type tapRequest struct {
 }
 
 // pull makes one request and waits for its end.
-func (t *tap) pull(ctx context.Context, f found, ask tapRequest) (list []*tapped, err error) {
+func (t *drainReader) pull(ctx context.Context, f sourceInfo, ask drainPullRequest) (list []*drainedMessage, err error) {
 	ask.Batch, ask.Expires = min(ask.Batch, cmp.Or(f.maxBatch, ask.Batch)), min(ask.Expires, cmp.Or(f.maxExpires, ask.Expires))
 	ask.NoWait = ask.Expires == 0
 	body, err := json.Marshal(ask)
 	if err != nil {
 		return nil, err
 	}
-	denied := t.conn.listen(nextSubject(f.source))
-	defer t.conn.unlisten(denied)
-	t.number++
-	reply := t.inbox + strconv.FormatUint(t.number, 10)
+	denied := t.conn.watchDenials(nextSubject(f.source))
+	defer t.conn.unwatchDenials(denied)
+	t.lastRequest++
+	reply := t.inbox + strconv.FormatUint(t.lastRequest, 10)
 	err = t.conn.nc.PublishRequest(nextSubject(f.source), reply, body)
-	for silent := time.After(ask.Expires + t.conn.call); err == nil && len(list) < ask.Batch; {
+	for silent := time.After(ask.Expires + t.conn.callTimeout); err == nil && len(list) < ask.Batch; {
 		select {
-		case m := <-t.came:
-			if d := t.tapped(m); d != nil {
+		case m := <-t.incoming:
+			if d := t.parseDelivery(m); d != nil {
 				list = append(list, d)
 			} else if m.Subject == reply {
-				return list, t.ended(ctx, m)
+				return list, t.statusError(ctx, m)
 			}
 		case <-silent: // a leader that is gone ends no request
-			return list, t.unchanged(ctx)
+			return list, t.checkSameConsumers(ctx)
 		case text := <-denied.text:
 			err = fmt.Errorf("%w: %s; %s", broker.ErrPermission, text, permissionsPage)
 		case <-t.conn.dead:
-			err = t.conn.why()
+			err = t.conn.closeReason()
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
@@ -114,34 +114,34 @@ func (t *tap) pull(ctx context.Context, f found, ask tapRequest) (list []*tapped
 	return list, classify("drain "+t.queue, err)
 }
 
-// tapped reads a delivery, and returns nil for a status. The subject of the ack says where a
+// parseDelivery reads a delivery, and returns nil for a status. The subject of the ack says where a
 // message is from, since it may be a late answer to another pull.
-func (t *tap) tapped(m *nats.Msg) *tapped {
+func (t *drainReader) parseDelivery(m *nats.Msg) *drainedMessage {
 	about, err := m.Metadata()
 	if err != nil {
 		return nil
 	}
 	raw := jetstream.RawStreamMsg{Subject: m.Subject, Sequence: about.Sequence.Stream, Header: m.Header, Data: m.Data, Time: about.Timestamp}
-	return &tapped{RawStreamMsg: raw, stream: about.Stream, reply: m.Reply, again: about.NumDelivered > 1}
+	return &drainedMessage{RawStreamMsg: raw, stream: about.Stream, reply: m.Reply, redelivered: about.NumDelivered > 1}
 }
 
-// ended judges the status that has ended a pull.
-func (t *tap) ended(ctx context.Context, m *nats.Msg) error {
-	status, words := first(m.Header, "Status"), first(m.Header, "Description")
+// statusError returns the error, if any, for the status that ended a pull.
+func (t *drainReader) statusError(ctx context.Context, m *nats.Msg) error {
+	status, words := firstValue(m.Header, "Status"), firstValue(m.Header, "Description")
 	switch {
-	case status == statusNone, status == statusTimeout:
+	case status == statusNoMessages, status == statusTimeout:
 		return nil
-	case status == statusBadRequest, isOver(strings.ToLower(words)):
+	case status == statusBadRequest, isPermanentConflict(strings.ToLower(words)):
 		return fmt.Errorf("jetstream: drain %s: the consumer refuses a pull (%s): %w; remove that limit", t.queue, words, broker.ErrMismatch)
 	}
-	return t.unchanged(ctx)
+	return t.checkSameConsumers(ctx)
 }
 
-// unchanged proves that the consumers are still the same ones. In a stream that was created
-// again, the sequences of a batch would name other messages.
-func (t *tap) unchanged(ctx context.Context) error {
-	for _, was := range t.from {
-		f, err := t.conn.find(ctx, was.source)
+// checkSameConsumers checks that the consumers are still the same ones. In a stream that was created again, the sequences of a
+// batch would name other messages.
+func (t *drainReader) checkSameConsumers(ctx context.Context) error {
+	for _, was := range t.consumers {
+		f, err := t.conn.describeSource(ctx, was.source)
 		switch {
 		case errors.Is(err, broker.ErrMissing), err == nil && f.created != was.created:
 			return fmt.Errorf("jetstream: drain %s: consumer %v was deleted: %w", t.queue, was.source, broker.ErrDetached)
@@ -152,33 +152,33 @@ func (t *tap) unchanged(ctx context.Context) error {
 	return nil
 }
 
-// own reports whether m is in a stream where a capture is believed and a message may be in parts.
-func (t *tap) own(m *tapped) bool {
+// inOwnStream reports whether m is in a stream where failure headers are trusted and a message may be in parts.
+func (t *drainReader) inOwnStream(m *drainedMessage) bool {
 	return m.stream == t.names.parkedStream() || m.stream == t.names.workStream()
 }
 
-func (t *tap) Read(ctx context.Context, m *tapped) (s *broker.Stored, err error) {
-	own := t.own(m)
+func (t *drainReader) Read(ctx context.Context, m *drainedMessage) (s *broker.Stored, err error) {
+	own := t.inOwnStream(m)
 	if len(m.Data) == 0 && m.Header[headerMsgSize] != nil { // somebody may have told the consumer to leave out bodies
-		err = t.unchanged(ctx)
+		err = t.checkSameConsumers(ctx)
 	}
 	if own && err == nil {
-		err = t.conn.makeWhole(ctx, t.names, t.place.source, m.stream, &m.RawStreamMsg)
+		err = t.conn.joinParts(ctx, t.names, t.ref.source, m.stream, &m.RawStreamMsg)
 	}
 	if err != nil {
 		return nil, err
 	}
-	s = t.place.stored(t.queue, &m.RawStreamMsg, own)
+	s = t.ref.toStored(t.queue, &m.RawStreamMsg, own)
 	s.Ref = m.stream + "-" + strconv.FormatUint(m.Sequence, 10) + "-" + strconv.FormatInt(m.Time.UnixNano(), 36)
-	s.Redelivered, s.Native = m.again, nativeOf(m.Header, s.Message)
+	s.Redelivered, s.Native = m.redelivered, nativeFields(m.Header, s.Message)
 	return s, nil
 }
 
-func (t *tap) Remove(ctx context.Context, list []*tapped) error {
-	if err := t.unchanged(ctx); err != nil {
+func (t *drainReader) Remove(ctx context.Context, list []*drainedMessage) error {
+	if err := t.checkSameConsumers(ctx); err != nil {
 		return err
 	}
-	for chunk := range slices.Chunk(list, perTake) {
+	for chunk := range slices.Chunk(list, maxDrainBatch) {
 		outcomes := make([]func(context.Context) error, len(chunk))
 		for i, m := range chunk {
 			outcomes[i] = t.remove(m)
@@ -187,7 +187,7 @@ func (t *tap) Remove(ctx context.Context, list []*tapped) error {
 			if err := outcomes[i](ctx); err != nil {
 				return classify("remove a message from "+t.queue, err)
 			}
-			if t.own(m) {
+			if t.inOwnStream(m) {
 				t.conn.dropParts(m.stream, m.Header)
 			}
 		}
@@ -197,14 +197,14 @@ func (t *tap) Remove(ctx context.Context, list []*tapped) error {
 
 // remove begins to remove m. The parked stream keeps what is acknowledged, so there the
 // message is deleted, which also ends its delivery.
-func (t *tap) remove(m *tapped) (outcome func(context.Context) error) {
+func (t *drainReader) remove(m *drainedMessage) (outcome func(context.Context) error) {
 	ask := &nats.Msg{Subject: m.reply, Data: ackDone}
-	if t.place.kind == placeParked {
-		ask = deletion(m.stream, strconv.FormatUint(m.Sequence, 10))
+	if t.ref.kind == kindParked {
+		ask = deleteRequest(m.stream, strconv.FormatUint(m.Sequence, 10))
 	}
 	result := make(chan error, 1)
-	t.conn.calls.ask(ask, t.conn.call, func(answer *nats.Msg, err error) {
-		var said readAnswer
+	t.conn.requests.send(ask, t.conn.callTimeout, func(answer *nats.Msg, err error) {
+		var said getResponse
 		if err == nil && json.Unmarshal(answer.Data, &said) == nil && said.Error != nil {
 			err = said.Error
 		}
@@ -212,27 +212,27 @@ func (t *tap) remove(m *tapped) (outcome func(context.Context) error) {
 	})
 	return func(ctx context.Context) error {
 		err := <-result
-		if _, refused := errors.AsType[*jetstream.APIError](err); refused && t.conn.gone(ctx, m.stream, m.Sequence) {
+		if _, refused := errors.AsType[*jetstream.APIError](err); refused && t.conn.isDeleted(ctx, m.stream, m.Sequence) {
 			return nil // another drain or an operator was faster
 		}
 		return err
 	}
 }
 
-// Close gives back what it can. The ack wait releases the rest.
-func (t *tap) Close(left []*tapped) {
+// Close releases what it can. The ack wait releases the rest.
+func (t *drainReader) Close(left []*drainedMessage) {
 	ctx, cancel := context.WithTimeout(context.Background(), broker.Parting)
 	defer cancel()
 	_ = t.sub.Drain() // unlike Unsubscribe, it keeps what is on its way
 	_ = t.conn.flush(ctx)
-	for len(t.came) > 0 {
-		if m := t.tapped(<-t.came); m != nil {
+	for len(t.incoming) > 0 {
+		if m := t.parseDelivery(<-t.incoming); m != nil {
 			left = append(left, m)
 		}
 	}
 	told := make(chan struct{}, len(left))
 	for _, m := range left {
-		t.conn.calls.ask(&nats.Msg{Subject: m.reply, Data: ackNak}, broker.Parting, func(*nats.Msg, error) { told <- struct{}{} })
+		t.conn.requests.send(&nats.Msg{Subject: m.reply, Data: ackNak}, broker.Parting, func(*nats.Msg, error) { told <- struct{}{} })
 	}
 	for range left {
 		<-told

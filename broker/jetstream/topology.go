@@ -14,48 +14,48 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// found is what a session must know of its source.
-type found struct {
+// sourceInfo holds the source's settings that a session needs.
+type sourceInfo struct {
 	source
-	created    string        // tells this consumer from an earlier one of its name
-	ackWait    time.Duration // the shortest there is
-	maxDeliver int           // 0: unlimited
-	maxBatch   int           // of one pull request; 0: any
-	maxExpires time.Duration // of one pull request; 0: any
-	filter     string        // of subjects
-	replicas   int           // how many servers have the consumer
-	expires    time.Duration // the server deletes it after this long without a pull; 0: never
-	paused     string        // what to report if its owner has paused it
-	told       time.Time     // the server's time
-	at         moment        // our time at that moment
-	away       []string      // streams of ours that do not answer
-	warnings   []string
+	created           string        // tells this consumer from an earlier one of its name
+	ackWait           time.Duration // the shortest there is
+	maxDeliver        int           // 0: unlimited
+	maxBatch          int           // of one pull request; 0: any
+	maxExpires        time.Duration // of one pull request; 0: any
+	filter            string        // of subjects
+	replicas          int           // how many servers have the consumer
+	inactiveThreshold time.Duration // the server deletes it after this long without a pull; 0: never
+	paused            string        // what to report if its owner has paused it
+	serverTime        time.Time     // the server's time
+	localTime         clockReading  // our time at that moment
+	offlineStreams    []string      // streams of ours that do not answer
+	warnings          []string
 }
 
 // transient reports whether the source may be gone when a hold ends.
-func (f found) transient() bool { return f.expires > 0 }
+func (f sourceInfo) transient() bool { return f.inactiveThreshold > 0 }
 
-// find reads the source and refuses one that cannot be consumed without loss.
+// describeSource reads the source and refuses one that cannot be consumed without loss.
 // It changes nothing.
-func (c *conn) find(ctx context.Context, s source) (found, error) {
+func (c *conn) describeSource(ctx context.Context, s source) (sourceInfo, error) {
 	asked := now()
 	info, err := c.consumerInfo(ctx, s)
 	switch {
 	case errors.Is(err, broker.ErrMissing):
-		return found{}, fmt.Errorf("%w; ask its owner to create it: nats consumer add %s %s --pull --ack explicit", err, s.stream, s.consumer)
+		return sourceInfo{}, fmt.Errorf("%w; ask its owner to create it: nats consumer add %s %s --pull --ack explicit", err, s.stream, s.consumer)
 	case errors.Is(err, jetstream.ErrNotPullConsumer):
-		return found{}, fmt.Errorf("%w; make a pull consumer", err)
+		return sourceInfo{}, fmt.Errorf("%w; make a pull consumer", err)
 	case err != nil:
-		return found{}, err
+		return sourceInfo{}, err
 	}
-	if err := usable(s, info.Config); err != nil {
-		return found{}, err
+	if err := checkConsumable(s, info.Config); err != nil {
+		return sourceInfo{}, err
 	}
-	return describe(s, info, answeredAt(asked, now())), nil
+	return newSourceInfo(s, info, answeredAt(asked, now())), nil
 }
 
-// usable refuses what would lose or mangle messages.
-func usable(s source, cfg jetstream.ConsumerConfig) error {
+// checkConsumable refuses a consumer that would lose or mangle messages.
+func checkConsumable(s source, cfg jetstream.ConsumerConfig) error {
 	refuse := func(what string) error {
 		return fmt.Errorf("jetstream: consumer %v %s: %w", s, what, broker.ErrMismatch)
 	}
@@ -70,17 +70,17 @@ func usable(s source, cfg jetstream.ConsumerConfig) error {
 	return nil
 }
 
-// describe keeps what matters of a consumer; at is when the server answered.
-func describe(s source, info *jetstream.ConsumerInfo, at moment) found {
+// newSourceInfo extracts the relevant settings of a consumer; at is when the server answered.
+func newSourceInfo(s source, info *jetstream.ConsumerInfo, at clockReading) sourceInfo {
 	cfg := info.Config
-	f := found{
+	f := sourceInfo{
 		source: s, created: fmt.Sprintf("%x", info.Created.UnixNano()), ackWait: cfg.AckWait,
 		maxDeliver: max(cfg.MaxDeliver, 0), maxBatch: max(cfg.MaxRequestBatch, 0), maxExpires: cfg.MaxRequestExpires,
-		expires: cfg.InactiveThreshold, filter: strings.Join(append(cfg.FilterSubjects, cfg.FilterSubject), " "),
-		replicas: 1, told: info.TimeStamp, at: at,
+		inactiveThreshold: cfg.InactiveThreshold, filter: strings.Join(append(cfg.FilterSubjects, cfg.FilterSubject), " "),
+		replicas: 1, serverTime: info.TimeStamp, localTime: at,
 	}
-	if f.told.IsZero() {
-		f.told = time.Unix(0, int64(at.wall))
+	if f.serverTime.IsZero() {
+		f.serverTime = time.Unix(0, int64(at.wall))
 	}
 	if info.Cluster != nil {
 		f.replicas += len(info.Cluster.Replicas)
@@ -88,7 +88,7 @@ func describe(s source, info *jetstream.ConsumerInfo, at moment) found {
 	for _, wait := range cfg.BackOff {
 		f.ackWait = min(f.ackWait, wait)
 	}
-	if skew := f.told.Sub(time.Unix(0, int64(at.wall))); skew.Abs() > time.Second {
+	if skew := f.serverTime.Sub(time.Unix(0, int64(at.wall))); skew.Abs() > time.Second {
 		f.warn("the server's clock is %v ahead of this process's: delays are counted by the server's", skew.Round(time.Millisecond))
 	}
 	if f.maxDeliver > 0 {
@@ -99,15 +99,15 @@ func describe(s source, info *jetstream.ConsumerInfo, at moment) found {
 		f.paused = fmt.Sprintf("consumer %v is paused by its owner for %v more: nothing comes until then", s, info.PauseRemaining.Round(time.Second))
 		f.warnings = append(f.warnings, f.paused)
 	}
-	if n := stuck(info); f.maxDeliver > 0 && n > 0 {
+	if n := countStranded(info); f.maxDeliver > 0 && n > 0 {
 		f.warn("consumer %v: up to %d messages after stream sequence %d were delivered MaxDeliver times and will never be delivered again; "+
 			"take them out of the stream (holdfast doctor names them); raising MaxDeliver helps later ones only", s, n, info.AckFloor.Stream)
 	}
 	return f
 }
 
-// changed describes what the owner has changed since old was read.
-func (f *found) changed(old *found) string {
+// describeChanges describes what the owner has changed since old was read.
+func (f *sourceInfo) describeChanges(old *sourceInfo) string {
 	var list []string
 	note := func(what string, was, is any) {
 		if was != is {
@@ -123,31 +123,30 @@ func (f *found) changed(old *found) string {
 	return fmt.Sprintf("the owner of consumer %v has changed it; it now has %s", f.source, strings.Join(list, ", "))
 }
 
-func (f *found) warn(format string, args ...any) {
+func (f *sourceInfo) warn(format string, args ...any) {
 	f.warnings = append(f.warnings, fmt.Sprintf(format, args...))
 }
 
-// stuck counts what was delivered, is not acknowledged and is not under way
-// either.
-func stuck(info *jetstream.ConsumerInfo) uint64 {
+// countStranded counts delivered messages that are neither acknowledged nor pending.
+func countStranded(info *jetstream.ConsumerInfo) uint64 {
 	if info.NumAckPending > 0 || info.AckFloor.Consumer >= info.Delivered.Consumer {
 		return 0
 	}
 	return info.Delivered.Stream - info.AckFloor.Stream
 }
 
-// ensure creates whatever the failure path of f lacks, and refuses existing setups that would lose copies. A stream of ours
-// that does not answer has lost its node or its leader. That stops only what needs a copy.
+// ensureTopology creates whatever the failure path of f lacks, and refuses existing setups that would lose copies. A
+// stream of ours that does not answer has lost its node or its leader. That stops only what needs a copy.
 //
 // By default our streams get as many replicas as the source, so they are as safe and as available.
-func (c *conn) ensure(ctx context.Context, n names, f *found, replicas int) error {
+func (c *conn) ensureTopology(ctx context.Context, n names, f *sourceInfo, replicas int) error {
 	if replicas == 0 {
 		replicas = f.replicas
 	}
 	for _, want := range []jetstream.StreamConfig{workStream(n, replicas), parkedStream(n, replicas)} {
 		err := c.ensureStream(ctx, f, want)
 		if errors.Is(err, broker.ErrUnreachable) && c.alive() && ctx.Err() == nil {
-			f.away = append(f.away, want.Name)
+			f.offlineStreams = append(f.offlineStreams, want.Name)
 			f.warn("failed messages for stream %s stay with the consumer until the stream is back: %v", want.Name, err)
 			continue
 		}
@@ -155,15 +154,15 @@ func (c *conn) ensure(ctx context.Context, n names, f *found, replicas int) erro
 			return err
 		}
 	}
-	if slices.Contains(f.away, n.workStream()) {
+	if slices.Contains(f.offlineStreams, n.workStream()) {
 		return nil
 	}
-	return notKnownYet(c.ensureBack(ctx, n, *f))
+	return missingAsDetached(c.ensureBackConsumer(ctx, n, *f))
 }
 
-// notKnownYet keeps one of our streams from being reported as a missing queue, which would end a consumer
+// missingAsDetached keeps one of our streams from being reported as a missing queue, which would end a consumer
 // at its start. A cluster can say "not found" for a moment after it has created a stream.
-func notKnownYet(err error) error {
+func missingAsDetached(err error) error {
 	if !errors.Is(err, broker.ErrMissing) {
 		return err
 	}
@@ -188,8 +187,8 @@ func parkedStream(n names, replicas int) jetstream.StreamConfig {
 	}
 }
 
-func (c *conn) ensureStream(ctx context.Context, f *found, want jetstream.StreamConfig) error {
-	soon, cancel := context.WithTimeout(ctx, leaderTakes)
+func (c *conn) ensureStream(ctx context.Context, f *sourceInfo, want jetstream.StreamConfig) error {
+	soon, cancel := context.WithTimeout(ctx, leaderElectionTimeout)
 	defer cancel()
 	have, err := c.streamConfig(soon, want.Name)
 	if errors.Is(err, broker.ErrMissing) {
@@ -199,17 +198,17 @@ func (c *conn) ensureStream(ctx context.Context, f *found, want jetstream.Stream
 		have, err = c.streamConfig(ctx, want.Name)
 	}
 	if err != nil {
-		return notKnownYet(err)
+		return missingAsDetached(err)
 	}
 	if have.Replicas < want.Replicas {
 		f.warn("stream %s has %d replicas and should have %d, as %s: while the server that has it is away, nothing can be retried, held or parked; "+
 			"fix it with: nats stream edit %s --replicas %d", have.Name, have.Replicas, want.Replicas, f.stream, have.Name, want.Replicas)
 	}
-	return keeps(have, want)
+	return checkLossless(have, want)
 }
 
-// leaderTakes is long enough for a stream to elect a new leader, if it can.
-const leaderTakes = 5 * time.Second
+// leaderElectionTimeout is long enough for a stream to elect a new leader, if it can.
+const leaderElectionTimeout = 5 * time.Second
 
 func (c *conn) makeStream(ctx context.Context, want jetstream.StreamConfig) error {
 	_, err := request(ctx, c, "make stream "+want.Name, "STREAM.CREATE."+want.Name, func(ctx context.Context) (jetstream.Stream, error) {
@@ -217,7 +216,7 @@ func (c *conn) makeStream(ctx context.Context, want jetstream.StreamConfig) erro
 	})
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNameAlreadyInUse):
-		return nil // made by somebody else meanwhile, and looked at next
+		return nil // made by somebody else meanwhile, and checked next
 	case isCode(err, codeNoPeers) && want.Replicas > 1:
 		want.Replicas = 1 // a server is down; the next check of the stream warns
 		return c.makeStream(ctx, want)
@@ -233,9 +232,9 @@ func (c *conn) streamConfig(ctx context.Context, name string) (jetstream.StreamC
 	return stream.CachedInfo().Config, nil
 }
 
-// keeps refuses a stream of ours that somebody has set up so that it loses copies. An operator may set limits that reject
-// new messages.
-func keeps(have, want jetstream.StreamConfig) error {
+// checkLossless refuses a stream of ours that somebody has set up so that it loses copies. An operator may set limits
+// that reject new messages.
+func checkLossless(have, want jetstream.StreamConfig) error {
 	refuse := func(what string) error {
 		return fmt.Errorf("jetstream: stream %s %s: %w; fix it (nats stream edit), or let Holdfast create a new one under another namespace",
 			have.Name, what, broker.ErrMismatch)
@@ -265,7 +264,7 @@ func keeps(have, want jetstream.StreamConfig) error {
 }
 
 // backConfig is the consumer for returned copies. It has the source's ack wait, so the owner needs to set only one.
-func backConfig(n names, f found) jetstream.ConsumerConfig {
+func backConfig(n names, f sourceInfo) jetstream.ConsumerConfig {
 	return jetstream.ConsumerConfig{
 		Durable: f.backConsumer(), Description: "Holdfast: messages that have come back for " + f.String(),
 		FilterSubject: n.back(f.source), AckPolicy: jetstream.AckExplicitPolicy, AckWait: f.ackWait,
@@ -273,14 +272,14 @@ func backConfig(n names, f found) jetstream.ConsumerConfig {
 	}
 }
 
-func (c *conn) ensureBack(ctx context.Context, n names, f found) error {
+func (c *conn) ensureBackConsumer(ctx context.Context, n names, f sourceInfo) error {
 	want, at := backConfig(n, f), source{n.workStream(), f.backConsumer()}
 	info, err := c.consumerInfo(ctx, at)
 	switch {
 	case err == nil && info.Config.FilterSubject != want.FilterSubject:
 		return fmt.Errorf("jetstream: consumer %v reads %q and not %q, it is another queue's: %w; rename the consumer of one of the two",
 			at, info.Config.FilterSubject, want.FilterSubject, broker.ErrMismatch)
-	case err == nil && asBack(info.Config, want):
+	case err == nil && matchesBackConfig(info.Config, want):
 		return nil
 	case err != nil && !errors.Is(err, broker.ErrMissing):
 		return err
@@ -296,8 +295,8 @@ func (c *conn) makeConsumer(ctx context.Context, at source, want jetstream.Consu
 	return err
 }
 
-// asBack reports whether the existing consumer has the settings we need. Other settings could strand messages.
-func asBack(have, want jetstream.ConsumerConfig) bool {
+// matchesBackConfig reports whether the existing consumer has the settings we need. Other settings could strand messages.
+func matchesBackConfig(have, want jetstream.ConsumerConfig) bool {
 	return have.AckWait == want.AckWait && have.MaxDeliver == want.MaxDeliver && have.MaxAckPending == want.MaxAckPending &&
 		len(have.BackOff) == 0 && !have.HeadersOnly && have.InactiveThreshold == 0 && have.MaxRequestBatch == 0 && have.MaxRequestExpires == 0
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// TestKeeps holds what somebody may have done to a stream of ours against what
+// TestCheckLossless holds what somebody may have done to a stream of ours against what
 // must not be lost; the tests of a real server hold the same against it.
-func TestKeeps(t *testing.T) {
+func TestCheckLossless(t *testing.T) {
 	t.Parallel()
 	n := names{"holdfast"}
 	work, parked := workStream(n, 1), parkedStream(n, 3)
 	for _, want := range []jetstream.StreamConfig{work, parked} {
-		if err := keeps(want, want); err != nil {
+		if err := checkLossless(want, want); err != nil {
 			t.Error(err)
 		}
 	}
@@ -38,7 +38,7 @@ func TestKeeps(t *testing.T) {
 	} {
 		have := parked
 		change(&have)
-		err := keeps(have, parked)
+		err := checkLossless(have, parked)
 		if strings.TrimSpace(says) == "" {
 			if err != nil {
 				t.Errorf("an operator's limit is refused: %v", err)
@@ -49,20 +49,19 @@ func TestKeeps(t *testing.T) {
 	}
 	have := work
 	have.AllowMsgSchedules = false
-	wantErr(t, keeps(have, work), broker.ErrMismatch, "scheduled")
+	wantErr(t, checkLossless(have, work), broker.ErrMismatch, "scheduled")
 }
 
-// TestBackConfig: the consumer of what has come back delivers without end, and
-// as patiently as the source.
+// TestBackConfig: the consumer of returned copies delivers without end, and as patiently as the source.
 func TestBackConfig(t *testing.T) {
 	t.Parallel()
-	f := found{source: source{"ORDERS", "billing"}, ackWait: 7 * time.Second, maxDeliver: 3}
+	f := sourceInfo{source: source{"ORDERS", "billing"}, ackWait: 7 * time.Second, maxDeliver: 3}
 	want := backConfig(names{"ns"}, f)
 	if want.Durable != "ORDERS+billing" || want.FilterSubject != "ns.back.ORDERS.billing" || want.AckWait != 7*time.Second ||
 		want.MaxDeliver != -1 || want.MaxAckPending != -1 || want.AckPolicy != jetstream.AckExplicitPolicy {
 		t.Errorf("%+v", want)
 	}
-	if !asBack(want, want) {
+	if !matchesBackConfig(want, want) {
 		t.Error("it is not what it is to be")
 	}
 	for what, change := range map[string]func(*jetstream.ConsumerConfig){
@@ -77,13 +76,13 @@ func TestBackConfig(t *testing.T) {
 	} {
 		have := want
 		change(&have)
-		if asBack(have, want) {
+		if matchesBackConfig(have, want) {
 			t.Errorf("%s does not matter", what)
 		}
 	}
 }
 
-func TestDescribe(t *testing.T) {
+func TestNewSourceInfo(t *testing.T) {
 	t.Parallel()
 	at := now()
 	now := time.Unix(0, int64(at.wall))
@@ -94,41 +93,41 @@ func TestDescribe(t *testing.T) {
 	}
 	for says, c := range map[string]struct {
 		change func(*jetstream.ConsumerInfo)
-		holds  func(found) bool
+		holds  func(sourceInfo) bool
 	}{
-		"": {func(*jetstream.ConsumerInfo) {}, func(f found) bool {
-			return f.ackWait == 30*time.Second && f.maxDeliver == 0 && f.told.Equal(now) && f.expires == 0 && f.replicas == 1
+		"": {func(*jetstream.ConsumerInfo) {}, func(f sourceInfo) bool {
+			return f.ackWait == 30*time.Second && f.maxDeliver == 0 && f.serverTime.Equal(now) && f.inactiveThreshold == 0 && f.replicas == 1
 		}},
 		"back-off": {
 			func(i *jetstream.ConsumerInfo) { i.Config.BackOff = []time.Duration{time.Second, time.Minute} },
-			func(f found) bool { return f.ackWait == time.Second },
+			func(f sourceInfo) bool { return f.ackWait == time.Second },
 		},
 		"transient": {
 			func(i *jetstream.ConsumerInfo) { i.Config.InactiveThreshold = time.Minute },
-			func(f found) bool { return f.transient() && f.expires == time.Minute },
+			func(f sourceInfo) bool { return f.transient() && f.inactiveThreshold == time.Minute },
 		},
 		"clock is 1m0s ahead": {
 			func(i *jetstream.ConsumerInfo) { i.TimeStamp = now.Add(time.Minute) },
-			func(f found) bool { return f.told.Equal(now.Add(time.Minute)) },
+			func(f sourceInfo) bool { return f.serverTime.Equal(now.Add(time.Minute)) },
 		},
 		"clock is -1m0s": {
 			func(i *jetstream.ConsumerInfo) { i.TimeStamp = now.Add(-time.Minute) },
-			func(f found) bool { return f.told.Equal(now.Add(-time.Minute)) },
+			func(f sourceInfo) bool { return f.serverTime.Equal(now.Add(-time.Minute)) },
 		},
 		"is paused by its owner for 59m0s": {
 			func(i *jetstream.ConsumerInfo) { i.PauseRemaining = 59 * time.Minute },
-			func(f found) bool { return true },
+			func(f sourceInfo) bool { return true },
 		},
 		"set it to -1": {
 			func(i *jetstream.ConsumerInfo) { i.Config.MaxDeliver = 4 },
-			func(f found) bool { return f.maxDeliver == 4 },
+			func(f sourceInfo) bool { return f.maxDeliver == 4 },
 		},
 		"up to 3 messages after stream sequence 7": {func(i *jetstream.ConsumerInfo) {
 			i.Config.MaxDeliver = 4
 			i.Delivered, i.AckFloor = jetstream.SequenceInfo{Consumer: 20, Stream: 10}, jetstream.SequenceInfo{Consumer: 17, Stream: 7}
-		}, func(f found) bool { return len(f.warnings) == 2 }},
+		}, func(f sourceInfo) bool { return len(f.warnings) == 2 }},
 	} {
-		f := describe(source{"ORDERS", "billing"}, info(c.change), at)
+		f := newSourceInfo(source{"ORDERS", "billing"}, info(c.change), at)
 		told := strings.Join(f.warnings, "\n")
 		if !c.holds(f) || strings.Contains(says, " ") && !strings.Contains(told, says) || says == "" && told != "" {
 			t.Errorf("%s: %+v", says, f)

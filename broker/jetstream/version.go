@@ -8,10 +8,10 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Scheduled messages, of which rungs and holds are made, came with NATS 2.12.
+// Scheduled messages, which retries and holds need, came with NATS 2.12.
 const (
-	oldestMajor = 2
-	oldestMinor = 12
+	minMajorVersion = 2
+	minMinorVersion = 12
 )
 
 func checkVersion(version string) error {
@@ -22,8 +22,8 @@ func checkVersion(version string) error {
 	switch {
 	case errA != nil || errB != nil:
 		return nil // a custom build: creating the streams will show what it supports
-	case a > oldestMajor || a == oldestMajor && b >= oldestMinor:
+	case a > minMajorVersion || a == minMajorVersion && b >= minMinorVersion:
 		return nil
 	}
-	return fmt.Errorf("%w: this is NATS %.20s, and scheduled messages need %d.%d or later", broker.ErrUnsupported, version, oldestMajor, oldestMinor)
+	return fmt.Errorf("%w: this is NATS %.20s, and scheduled messages need %d.%d or later", broker.ErrUnsupported, version, minMajorVersion, minMinorVersion)
 }

@@ -20,10 +20,10 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// TestOldServerIsRefused: a server that cannot schedule is told at once.
+// TestOldServerIsRefused: a server that cannot schedule is refused at once.
 func TestOldServerIsRefused(t *testing.T) {
 	t.Parallel()
-	b, err := Open(t.Context(), Config{InProcess: &fake{info: `"version":"2.10.22"`}})
+	b, err := Open(t.Context(), Config{InProcess: &fakeServer{info: `"version":"2.10.22"`}})
 	if err != nil {
 		t.Fatal(err)
 	}

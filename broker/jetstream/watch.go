@@ -15,43 +15,43 @@ import (
 
 const watchInfix = ".watch."
 
-// watch is the subject for news of a replay. No stream keeps it.
+// watch is the subject for the outcomes of a replay. No stream keeps it.
 func (n names) watch(replay string) string { return n.ns + watchInfix + replay }
 
-// Tell implements [broker.Teller].
+// Tell publishes the outcome of a replayed message, and implements [broker.Teller].
 func (s *session) Tell(replay string, n broker.News) {
 	if validName(replay) {
 		s.conn.watchers.send(s.conn.nc, replay, n)
 	}
 }
 
-// newsRest is how long no news is sent after the server has refused some.
-const newsRest = 10 * time.Second
+// deniedBackoff is how long outcomes are dropped after a permission error.
+const deniedBackoff = 10 * time.Second
 
-// audience is the subjects for one kind of news. The server logs each publish that it refuses. A producer
+// outcomePublisher publishes replay outcomes under one subject prefix. The server logs each publish that it refuses. A producer
 // can choose the last word of the subject, so a refusal counts for all of them.
-type audience struct {
-	prefix  string
-	refused atomic.Pointer[time.Time]
+type outcomePublisher struct {
+	prefix   string
+	deniedAt atomic.Pointer[time.Time]
 }
 
-func (a *audience) send(nc *nats.Conn, name string, n broker.News) {
-	if at := a.refused.Load(); at != nil && time.Since(*at) < newsRest {
+func (a *outcomePublisher) send(nc *nats.Conn, name string, n broker.News) {
+	if at := a.deniedAt.Load(); at != nil && time.Since(*at) < deniedBackoff {
 		return
 	}
 	if body, err := json.Marshal(n); err == nil {
-		_ = nc.Publish(a.prefix+name, body) // then there is no news
+		_ = nc.Publish(a.prefix+name, body) // best effort
 	}
 }
 
-// heard gets the text of each permission violation.
-func (a *audience) heard(text string) {
+// onDenied gets the text of each permission violation.
+func (a *outcomePublisher) onDenied(text string) {
 	if strings.Contains(text, `Publish to "`+a.prefix) {
-		a.refused.Store(new(time.Now()))
+		a.deniedAt.Store(new(time.Now()))
 	}
 }
 
-// Watch implements [broker.Watcher].
+// Watch subscribes to the outcomes of a replay, and implements [broker.Watcher].
 func (b *Broker) Watch(ctx context.Context, replay string, told func(broker.News)) (stop func(), err error) {
 	if !validName(replay) {
 		return nil, fmt.Errorf("%w: jetstream: %.40q is not a replay id", broker.ErrConfig, replay)
@@ -69,7 +69,7 @@ func (b *Broker) Watch(ctx context.Context, replay string, told func(broker.News
 	if err != nil {
 		return nil, classify("hear of the replay", err)
 	}
-	if err := c.mayHear(ctx, heard.Subject); err != nil {
+	if err := c.checkSubscribePermission(ctx, heard.Subject); err != nil {
 		return nil, err
 	}
 	return func() { _ = heard.Unsubscribe() }, nil

@@ -5,49 +5,48 @@ import (
 	"time"
 )
 
-// beatEvery is how often brokers hear that this consumer is there. They forget
-// it after two minutes.
-const beatEvery = 30 * time.Second
+// heartbeatInterval is the time between heartbeats. Brokers forget a consumer after two minutes.
+const heartbeatInterval = 30 * time.Second
 
-// beat lets operators see the consumer. Popping does not depend on it.
-func (l *lender) beat() {
-	tick := time.NewTicker(beatEvery)
+// heartbeatLoop lets operators see the consumer. Popping does not depend on it.
+func (t *transport) heartbeatLoop() {
+	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	for {
-		l.tellBrokers(askHeartbeat)
+		t.sendToAllBrokers(reqHeartbeat)
 		select {
 		case <-tick.C:
-		case <-l.loans.Done():
-			l.tellBrokers(askUnregister)
+		case <-t.session.Done():
+			t.sendToAllBrokers(reqUnregister)
 			return
 		}
 	}
 }
 
-func (l *lender) tellBrokers(what int) {
-	body, err := json.Marshal(l.presence())
+func (t *transport) sendToAllBrokers(what int) {
+	body, err := json.Marshal(t.heartbeatBody())
 	if err != nil {
 		return // it is made of text
 	}
-	for _, at := range l.source.sites {
+	for _, at := range t.source.nodes {
 		cmd := command{code: what, body: body}
-		if what == askUnregister {
-			cmd = command{code: what, fields: map[string]string{"clientID": l.broker.client, "consumerGroup": l.source.group}}
+		if what == reqUnregister {
+			cmd = command{code: what, fields: map[string]string{"clientID": t.broker.clientID, "consumerGroup": t.source.group}}
 		}
-		at.conn.ask(cmd, l.broker.conf.CallTimeout, func(*command, error) {}) // the connection's end is seen elsewhere
+		at.conn.invokeAsync(cmd, t.broker.conf.CallTimeout, func(*command, error) {}) // the connection's end is seen elsewhere
 	}
 }
 
-// presence is the body of a heartbeat.
-func (l *lender) presence() any {
+// heartbeatBody is the body of a heartbeat.
+func (t *transport) heartbeatBody() any {
 	type object = map[string]any
 	return object{
-		"clientID": l.broker.client,
+		"clientID": t.broker.clientID,
 		"consumerDataSet": []any{object{
-			"groupName": l.source.group, "consumeType": "CONSUME_POP", "messageModel": "CLUSTERING",
+			"groupName": t.source.group, "consumeType": "CONSUME_POP", "messageModel": "CLUSTERING",
 			"consumeFromWhere": "CONSUME_FROM_FIRST_OFFSET", "unitMode": false,
 			"subscriptionDataSet": []any{object{
-				"topic": l.source.topic, "subString": "*", "tagsSet": []string{}, "codeSet": []int{},
+				"topic": t.source.topic, "subString": "*", "tagsSet": []string{}, "codeSet": []int{},
 				"subVersion": 0, "expressionType": "TAG", "classFilterMode": false,
 			}},
 		}},

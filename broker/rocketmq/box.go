@@ -12,12 +12,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sift"
 )
 
-// Collect implements [broker.Collector]. A box is a topic on one broker.
+// Collect consumes a receipt queue, and implements [broker.Collector]. A receipt queue is a topic on one broker.
 func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, keep func(context.Context, []broker.News) error) error {
 	if err := broker.CheckBox(box); err != nil {
 		return err
 	}
-	topic := b.names.box(box)
+	topic := b.names.receiptQueue(box)
 	_, err := b.cluster.route(ctx, topic)
 	if errors.Is(err, broker.ErrMissing) {
 		err = b.cluster.makeTopic(ctx, topic)
@@ -25,23 +25,23 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 	if err != nil {
 		return err
 	}
-	return sift.Collect(ctx, &tap{broker: b, topic: topic}, most, keep)
+	return sift.Collect(ctx, &drainReader{broker: b, topic: topic}, most, keep)
 }
 
-// masters finds the masters' addresses in a name server's list of brokers. That list is not
+// masterAddressPattern finds the masters' addresses in a name server's list of brokers. That list is not
 // JSON: the numbers of the brokers have no quotes.
-var masters = regexp.MustCompile(`[{,]"?` + master + `"?:"([^"]+)"`)
+var masterAddressPattern = regexp.MustCompile(`[{,]"?` + masterID + `"?:"([^"]+)"`)
 
 // makeTopic makes a topic on the first broker that answers, and waits until others can find it.
 func (c *cluster) makeTopic(ctx context.Context, topic string) error {
-	list, err := c.askNames(ctx, "list the brokers", command{code: askBrokers})
+	list, err := c.queryNameServers(ctx, "list the brokers", command{code: reqClusterInfo})
 	if err != nil {
 		return err
 	}
 	err = fmt.Errorf("rocketmq: no broker has a master now: %w", broker.ErrUnreachable)
-	for _, found := range masters.FindAllStringSubmatch(string(list), -1) {
-		at := &site{name: found[1]}
-		if at.conn, err = c.to(ctx, found[1]); err != nil {
+	for _, found := range masterAddressPattern.FindAllStringSubmatch(string(list), -1) {
+		at := &brokerNode{name: found[1]}
+		if at.conn, err = c.connect(ctx, found[1]); err != nil {
 			continue
 		}
 		if err := at.ensureTopic(ctx, topic); err != nil {
@@ -67,17 +67,17 @@ func (c *cluster) awaitRoute(ctx context.Context, topic string) error {
 	}
 }
 
-// Post implements [lease.Lender]. It asks a name server first, because a broker may create
-// any topic that a message names.
-func (l *lender) Post(ctx context.Context, box string, bodies [][]byte) {
-	topic := l.broker.names.box(box)
-	at, err := l.broker.siteOf(ctx, "", topic)
+// SendReceipts implements [lease.Transport]. It asks a name server first, because a broker may create any topic that a message
+// names.
+func (t *transport) SendReceipts(ctx context.Context, box string, bodies [][]byte) {
+	topic := t.broker.names.receiptQueue(box)
+	at, err := t.broker.nodeFor(ctx, "", topic)
 	if err != nil {
 		return
 	}
 	var all sync.WaitGroup
 	for _, body := range bodies {
-		all.Go(func() { _ = at.conn.publish(ctx, outgoing{body: body, born: time.Now().UnixMilli()}, topic, 0) }) // then there is no news
+		all.Go(func() { _ = at.conn.publish(ctx, outgoing{body: body, born: time.Now().UnixMilli()}, topic, 0) }) // best effort
 	}
 	all.Wait()
 }

@@ -16,14 +16,14 @@ import (
 // needed, and shared by all sessions. It may be used from many goroutines at
 // once.
 type Broker struct {
-	conf    *Config // a pointer, because fmt may print the fields of a Broker without asking String
-	names   names
-	cluster *cluster
-	client  string // how brokers know us
+	conf     *Config // a pointer, because fmt may print the fields of a Broker without asking String
+	names    names
+	cluster  *cluster
+	clientID string // how brokers know us
 
 	mu       sync.Mutex
 	closed   bool
-	sessions map[*lender]bool
+	sessions map[*transport]bool
 	lost     map[source][]lostDelivery
 }
 
@@ -38,8 +38,8 @@ var (
 
 // lostDelivery is one that was open when its connection was lost.
 type lostDelivery struct {
-	handle  handle
-	touched time.Time
+	handle    receiptHandle
+	renewedAt time.Time
 }
 
 // Open checks conf but does not connect: if the cluster is down, the first session reports it. An error is of class
@@ -51,8 +51,8 @@ func Open(_ context.Context, conf Config) (*Broker, error) {
 	}
 	return &Broker{
 		conf: &conf, names: newNames(conf.Namespace), cluster: newCluster(conf),
-		client:   conf.Name + "@" + strconv.FormatInt(time.Now().UnixNano(), 36),
-		sessions: map[*lender]bool{}, lost: map[source][]lostDelivery{},
+		clientID: conf.Name + "@" + strconv.FormatInt(time.Now().UnixNano(), 36),
+		sessions: map[*transport]bool{}, lost: map[source][]lostDelivery{},
 	}, nil
 }
 
@@ -62,28 +62,28 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	if err != nil {
 		return nil, err
 	}
-	for _, rung := range sub.Rungs {
-		if rung < time.Millisecond {
-			return nil, fmt.Errorf("%w: rocketmq: Subscription.Rungs must be 1ms or more, not %v", broker.ErrConfig, rung)
+	for _, delay := range sub.Rungs {
+		if delay < time.Millisecond {
+			return nil, fmt.Errorf("%w: rocketmq: Subscription.Rungs must be 1ms or more, not %v", broker.ErrConfig, delay)
 		}
 	}
-	f, err := b.find(ctx, src)
+	f, err := b.describeSource(ctx, src)
 	if err != nil {
 		return nil, err
 	}
-	if err := f.ensure(ctx, b.names); err != nil {
+	if err := f.ensureTopology(ctx, b.names); err != nil {
 		return nil, err
 	}
-	l := newLender(b, sub, f)
-	if !b.add(l) {
+	t := newTransport(b, sub, f)
+	if !b.addSession(t) {
 		return nil, fmt.Errorf("rocketmq: %w", broker.ErrClosed)
 	}
-	l.giveBackLost(b.takeLost(src))
-	l.start()
-	return l.loans, nil
+	t.releaseLost(b.takeLost(src))
+	t.start()
+	return t.session, nil
 }
 
-// String is that of the [Config], so that printing a broker shows no secret.
+// String returns [Config.String], so that printing a broker shows no secret.
 func (b *Broker) String() string { return b.conf.String() }
 
 // GoString is String, so that %#v does not show a secret either.
@@ -103,31 +103,31 @@ func (b *Broker) Close() error {
 	defer cancel()
 	var stops sync.WaitGroup
 	for _, s := range sessions {
-		stops.Go(func() { _ = s.loans.Close(ctx) }) // what a pop still brings is given back too
+		stops.Go(func() { _ = s.session.Close(ctx) }) // what a pop still brings is given back too
 	}
 	stops.Wait()
-	b.cluster.close() // ends every request that is still under way
+	b.cluster.close() // ends every request that is still in flight
 	return nil
 }
 
-func (b *Broker) add(l *lender) bool {
+func (b *Broker) addSession(t *transport) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
 		return false
 	}
-	b.sessions[l] = true
+	b.sessions[t] = true
 	return true
 }
 
-func (b *Broker) remove(l *lender) {
+func (b *Broker) removeSession(t *transport) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	delete(b.sessions, l)
+	delete(b.sessions, t)
 }
 
-// lose remembers a delivery that a lost connection left open.
-func (b *Broker) lose(src source, d lostDelivery) {
+// rememberLost remembers a delivery that a lost connection left open.
+func (b *Broker) rememberLost(src source, d lostDelivery) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.lost[src] = append(b.lost[src], d)
@@ -141,15 +141,15 @@ func (b *Broker) takeLost(src source) []lostDelivery {
 	return list
 }
 
-// ParkedPlace is where messages from queue are parked: a topic of its own.
+// ParkedPlace returns the name of the parked queue for queue: a topic of its own.
 func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
 	s, err := parseSource(queue)
 	if err != nil {
-		return queue, false // an invalid name has no parked place
+		return queue, false // an invalid name has no parked queue
 	}
 	return b.names.parked(s), false
 }
 
-// HoldPlace is where held messages of queue wait: in the broker's timer, where
-// nobody can look.
+// HoldPlace returns the name of the hold queue for queue. Its messages wait in the broker's timer and cannot be
+// browsed.
 func (b *Broker) HoldPlace(queue string) string { return queue + holdSuffix }

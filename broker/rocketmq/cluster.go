@@ -26,9 +26,9 @@ func newCluster(conf Config) *cluster {
 	return &cluster{conf: conf, dialing: make(chan struct{}, 1), conns: map[string]*conn{}}
 }
 
-// to returns the connection to an address, and dials if there is no live one.
-func (c *cluster) to(ctx context.Context, addr string) (*conn, error) {
-	if found, err := c.living(addr); found != nil || err != nil {
+// connect returns the connection to an address, and dials if there is no live one.
+func (c *cluster) connect(ctx context.Context, addr string) (*conn, error) {
+	if found, err := c.liveConn(addr); found != nil || err != nil {
 		return found, err
 	}
 	select {
@@ -37,21 +37,21 @@ func (c *cluster) to(ctx context.Context, addr string) (*conn, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if found, err := c.living(addr); found != nil || err != nil {
+	if found, err := c.liveConn(addr); found != nil || err != nil {
 		return found, err
 	}
 	made, err := dial(ctx, c.conf, addr)
 	if err != nil {
 		return nil, err
 	}
-	if !c.keep(addr, made) {
+	if !c.addConn(addr, made) {
 		made.close()
 		return nil, fmt.Errorf("rocketmq: %w", broker.ErrClosed)
 	}
 	return made, nil
 }
 
-func (c *cluster) keep(addr string, made *conn) bool {
+func (c *cluster) addConn(addr string, made *conn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -61,7 +61,7 @@ func (c *cluster) keep(addr string, made *conn) bool {
 	return true
 }
 
-func (c *cluster) living(addr string) (*conn, error) {
+func (c *cluster) liveConn(addr string) (*conn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -84,15 +84,15 @@ func (c *cluster) close() {
 	}
 }
 
-// site is a broker that has a topic.
-type site struct {
+// brokerNode is a broker that has a topic.
+type brokerNode struct {
 	name   string
 	conn   *conn
 	queues int // to read
 }
 
-// route is a name server's answer.
-type route struct {
+// topicRoute is a name server's answer.
+type topicRoute struct {
 	BrokerDatas []struct {
 		BrokerName  string            `json:"brokerName"`
 		BrokerAddrs map[string]string `json:"brokerAddrs"`
@@ -103,12 +103,12 @@ type route struct {
 	} `json:"queueDatas"`
 }
 
-// master is the id of the broker that takes the writes in its group.
-const master = "0"
+// masterID is the id of the broker that takes the writes in its group.
+const masterID = "0"
 
-// sites connects to all brokers that have a topic and answer. The others are reported as faults: a cluster goes on without
+// nodes connects to all brokers that have a topic and answer. The others are reported as faults: a cluster goes on without
 // one of its brokers.
-func (c *cluster) sites(ctx context.Context, topic string) (found []*site, faults []string, err error) {
+func (c *cluster) nodes(ctx context.Context, topic string) (found []*brokerNode, faults []string, err error) {
 	r, err := c.route(ctx, topic)
 	if err != nil {
 		return nil, nil, err
@@ -120,12 +120,12 @@ func (c *cluster) sites(ctx context.Context, topic string) (found []*site, fault
 			faults = append(faults, "broker "+q.BrokerName+" has no master now")
 			continue
 		}
-		conn, err := c.to(ctx, addr)
+		conn, err := c.connect(ctx, addr)
 		if err != nil {
 			faults, last = append(faults, fmt.Sprintf("broker %s does not answer: %v", q.BrokerName, err)), err
 			continue
 		}
-		found = append(found, &site{name: q.BrokerName, conn: conn, queues: q.ReadQueueNums})
+		found = append(found, &brokerNode{name: q.BrokerName, conn: conn, queues: q.ReadQueueNums})
 	}
 	if len(found) == 0 {
 		if last == nil {
@@ -133,35 +133,35 @@ func (c *cluster) sites(ctx context.Context, topic string) (found []*site, fault
 		}
 		return nil, nil, last
 	}
-	slices.SortFunc(found, func(a, b *site) int { return strings.Compare(a.name, b.name) })
+	slices.SortFunc(found, func(a, b *brokerNode) int { return strings.Compare(a.name, b.name) })
 	return found, faults, nil
 }
 
-func (r *route) master(name string) string {
+func (r *topicRoute) master(name string) string {
 	for _, b := range r.BrokerDatas {
 		if b.BrokerName == name {
-			return b.BrokerAddrs[master]
+			return b.BrokerAddrs[masterID]
 		}
 	}
 	return ""
 }
 
-func (c *cluster) route(ctx context.Context, topic string) (*route, error) {
-	body, err := c.askNames(ctx, "find topic "+topic, command{code: askRoute, fields: map[string]string{"topic": topic, "acceptStandardJsonOnly": "true"}})
+func (c *cluster) route(ctx context.Context, topic string) (*topicRoute, error) {
+	body, err := c.queryNameServers(ctx, "find topic "+topic, command{code: reqRoute, fields: map[string]string{"topic": topic, "acceptStandardJsonOnly": "true"}})
 	if err != nil {
 		return nil, err
 	}
 	return readRoute(body)
 }
 
-// askNames asks the name servers, one after the other, until one answers.
-func (c *cluster) askNames(ctx context.Context, what string, ask command) (body []byte, err error) {
+// queryNameServers asks the name servers, one after the other, until one answers.
+func (c *cluster) queryNameServers(ctx context.Context, what string, ask command) (body []byte, err error) {
 	var errs []error
 	for _, addr := range c.conf.nameServers {
-		conn, err := c.to(ctx, addr)
+		conn, err := c.connect(ctx, addr)
 		if err == nil {
 			var a *command
-			a, err = conn.wait(ctx, ask)
+			a, err = conn.invoke(ctx, ask)
 			if err == nil {
 				return a.body, nil
 			}
@@ -174,8 +174,8 @@ func (c *cluster) askNames(ctx context.Context, what string, ask command) (body 
 	return nil, classify(what, errors.Join(errs...))
 }
 
-func readRoute(body []byte) (*route, error) {
-	r := &route{}
+func readRoute(body []byte) (*topicRoute, error) {
+	r := &topicRoute{}
 	if err := json.Unmarshal(body, r); err != nil {
 		return nil, fmt.Errorf("rocketmq: a route cannot be read: %w: %w", broker.ErrUnreachable, err)
 	}

@@ -16,17 +16,17 @@ var (
 	// errTimeout: the request was sent, and not answered in time.
 	errTimeout = errors.New("not answered in time")
 
-	// errUnanswered: the request was sent, and the connection ended before the
+	// errNoResponse: the request was sent, and the connection ended before the
 	// answer.
-	errUnanswered = errors.New("sent and not answered")
+	errNoResponse = errors.New("sent and not answered")
 )
 
-// conn is a connection to one name server or broker. Requests are callbacks,
-// not waiting goroutines: a copy under way costs a map entry.
+// conn is a connection to one name server or broker. Requests are callbacks, not waiting goroutines: a copy in flight
+// costs a map entry.
 type conn struct {
 	addr        string
 	key, secret string
-	call        time.Duration
+	callTimeout time.Duration
 	raw         net.Conn
 	dead        chan struct{} // closed after why can be read
 	reading     sync.WaitGroup
@@ -35,11 +35,11 @@ type conn struct {
 
 	mu      sync.Mutex
 	opaque  int32
-	waiting map[int32]*request
+	pending map[int32]*pendingRequest
 	err     error
 }
 
-type request struct {
+type pendingRequest struct {
 	timer *time.Timer
 	done  func(*command, error)
 	sent  bool
@@ -53,10 +53,10 @@ func dial(ctx context.Context, conf Config, addr string) (*conn, error) {
 		return nil, fmt.Errorf("rocketmq: connect to %s: %w: %w", addr, broker.ErrUnreachable, err)
 	}
 	c := &conn{
-		addr: addr, key: conf.key, secret: conf.secret, call: conf.CallTimeout, raw: raw,
-		dead: make(chan struct{}), waiting: map[int32]*request{},
+		addr: addr, key: conf.key, secret: conf.secret, callTimeout: conf.CallTimeout, raw: raw,
+		dead: make(chan struct{}), pending: map[int32]*pendingRequest{},
 	}
-	c.reading.Go(c.read)
+	c.reading.Go(c.readLoop)
 	return c, nil
 }
 
@@ -69,8 +69,8 @@ func (c *conn) alive() bool {
 	}
 }
 
-// why returns the reason the connection ended, once dead is closed.
-func (c *conn) why() error {
+// closeReason returns the reason the connection ended, once dead is closed.
+func (c *conn) closeReason() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err
@@ -89,28 +89,28 @@ func (c *conn) fail(err error) {
 		return
 	}
 	c.err = fmt.Errorf("rocketmq: the connection to %s ended: %w", c.addr, err)
-	waiting := c.waiting
-	c.waiting = nil
+	waiting := c.pending
+	c.pending = nil
 	c.mu.Unlock()
 	close(c.dead)
 	c.raw.Close()
 	for _, r := range waiting {
 		r.timer.Stop()
-		r.done(nil, c.lost(r))
+		r.done(nil, c.lostError(r))
 	}
 }
 
-// lost is the error for a request that was pending when the connection ended.
-func (c *conn) lost(r *request) error {
+// lostError is the error for a request that was pending when the connection ended.
+func (c *conn) lostError(r *pendingRequest) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if r.sent {
-		return fmt.Errorf("%w: %w", errUnanswered, c.err)
+		return fmt.Errorf("%w: %w", errNoResponse, c.err)
 	}
 	return c.err
 }
 
-func (c *conn) read() {
+func (c *conn) readLoop() {
 	r := bufio.NewReaderSize(c.raw, 64<<10)
 	for {
 		cmd, err := readCommand(r)
@@ -118,16 +118,16 @@ func (c *conn) read() {
 			c.fail(fmt.Errorf("%w: %w", broker.ErrUnreachable, err))
 			return
 		}
-		if cmd.flag&flagAnswer != 0 {
-			c.answered(cmd)
+		if cmd.flag&flagResponse != 0 {
+			c.onResponse(cmd)
 		} else if cmd.flag&flagOneWay == 0 {
 			c.decline(cmd)
 		}
 	}
 }
 
-func (c *conn) answered(cmd *command) {
-	r := c.take(cmd.opaque)
+func (c *conn) onResponse(cmd *command) {
+	r := c.takePending(cmd.opaque)
 	if r == nil {
 		return // too late
 	}
@@ -140,23 +140,23 @@ func (c *conn) answered(cmd *command) {
 
 // decline answers what a broker asks of us: nothing that it asks is needed here.
 func (c *conn) decline(cmd *command) {
-	_ = c.write(&command{code: codeUnsupported, flag: flagAnswer, opaque: cmd.opaque}, &request{}) // the reader sees the end
+	_ = c.write(&command{code: codeUnsupported, flag: flagResponse, opaque: cmd.opaque}, &pendingRequest{}) // the reader sees the end
 }
 
-func (c *conn) take(opaque int32) *request {
+func (c *conn) takePending(opaque int32) *pendingRequest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r := c.waiting[opaque]
+	r := c.pending[opaque]
 	if r != nil {
 		r.timer.Stop()
-		delete(c.waiting, opaque)
+		delete(c.pending, opaque)
 	}
 	return r
 }
 
-// ask sends a request and calls done once: with the answer, with an answer and
+// invokeAsync sends a request and calls done once: with the answer, with an answer and
 // a *fault, or with why there is none. done must not block.
-func (c *conn) ask(cmd command, within time.Duration, done func(*command, error)) {
+func (c *conn) invokeAsync(cmd command, within time.Duration, done func(*command, error)) {
 	c.mu.Lock()
 	if c.err != nil {
 		c.mu.Unlock()
@@ -165,8 +165,8 @@ func (c *conn) ask(cmd command, within time.Duration, done func(*command, error)
 	}
 	c.opaque++
 	cmd.opaque = c.opaque
-	r := &request{done: done, timer: time.AfterFunc(within, func() { c.expire(cmd.opaque) })}
-	c.waiting[cmd.opaque] = r
+	r := &pendingRequest{done: done, timer: time.AfterFunc(within, func() { c.expire(cmd.opaque) })}
+	c.pending[cmd.opaque] = r
 	c.mu.Unlock()
 	cmd.sign(c.key, c.secret)
 	if err := c.write(&cmd, r); err != nil {
@@ -175,20 +175,20 @@ func (c *conn) ask(cmd command, within time.Duration, done func(*command, error)
 }
 
 func (c *conn) expire(opaque int32) {
-	if r := c.take(opaque); r != nil {
+	if r := c.takePending(opaque); r != nil {
 		r.done(nil, fmt.Errorf("rocketmq: %s: %w: %w", c.addr, broker.ErrUnreachable, errTimeout))
 	}
 }
 
 // write writes a frame. It counts as sent once the operating system has all of it.
-func (c *conn) write(cmd *command, r *request) error {
+func (c *conn) write(cmd *command, r *pendingRequest) error {
 	frame, err := cmd.encode()
 	if err != nil {
 		return err
 	}
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	if err := c.raw.SetWriteDeadline(time.Now().Add(c.call)); err != nil {
+	if err := c.raw.SetWriteDeadline(time.Now().Add(c.callTimeout)); err != nil {
 		return err
 	}
 	if _, err := c.raw.Write(frame); err != nil {
@@ -200,15 +200,15 @@ func (c *conn) write(cmd *command, r *request) error {
 	return nil
 }
 
-// wait is the blocking form of ask.
-func (c *conn) wait(ctx context.Context, cmd command) (*command, error) {
+// invoke is the blocking form of invokeAsync.
+func (c *conn) invoke(ctx context.Context, cmd command) (*command, error) {
 	type outcome struct {
 		answer *command
 		err    error
 	}
 	result := make(chan outcome, 1)
 	// A broker that stops reading blocks the writer, and this caller has a deadline.
-	go c.ask(cmd, c.call, func(answer *command, err error) { result <- outcome{answer, err} })
+	go c.invokeAsync(cmd, c.callTimeout, func(answer *command, err error) { result <- outcome{answer, err} })
 	select {
 	case o := <-result:
 		return o.answer, o.err

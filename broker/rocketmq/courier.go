@@ -13,45 +13,46 @@ import (
 // courierWindow is small, because a broker refuses what has waited 200 ms for its turn.
 const courierWindow = 16
 
-// OpenCourier implements [broker.Drainer]. A broker stores the requests of a connection in any
-// order. So copies for a place, and those with one sharding key, go one after the other.
+// OpenCourier opens a publisher for replayed messages, and implements [broker.Drainer]. A broker stores the requests of
+// a connection in any order. So copies for a parked or dead-letter topic, and those with one sharding key, go one after
+// the other.
 func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
-	return sift.NewCourier(ctx, &packer{broker: b, proven: proven{}}, courierWindow), nil
+	return sift.NewCourier(ctx, &copyBuilder{broker: b, targets: targetCache{}}, courierWindow), nil
 }
 
-// packer implements [sift.Packer].
-type packer struct {
-	broker *Broker
-	proven proven
+// copyBuilder implements [sift.CopyBuilder].
+type copyBuilder struct {
+	broker  *Broker
+	targets targetCache
 }
 
-func (p *packer) Copy(ctx context.Context, m *broker.Stored, a broker.Action) (sift.Parcel, error) {
-	return p.parcel(ctx, m, a.Target, p.broker.names.copyOf(recordOf(m), m, a))
+func (p *copyBuilder) Copy(ctx context.Context, m *broker.Stored, a broker.Action) (sift.PreparedCopy, error) {
+	return p.prepare(ctx, m, a.Target, p.broker.names.copyForAction(restoreRaw(m), m, a))
 }
 
-func (*packer) Reply(context.Context, *broker.Stored, *broker.Reply) (sift.Parcel, error) {
-	return sift.Parcel{}, unsupported("a reply")
+func (*copyBuilder) Reply(context.Context, *broker.Stored, *broker.Reply) (sift.PreparedCopy, error) {
+	return sift.PreparedCopy{}, unsupported("a reply")
 }
 
-func (p *packer) Return(ctx context.Context, m *broker.Stored, mark string) (sift.Parcel, error) {
-	out, from := copied(recordOf(m), keeping), m.Message.Origin
+func (p *copyBuilder) Return(ctx context.Context, m *broker.Stored, mark string) (sift.PreparedCopy, error) {
+	out, from := copyRecord(restoreRaw(m), allHeaders), m.Message.Origin
 	out.properties.set(broker.HeaderImported, mark)
 	if from.Key != out.properties[propertyTags] {
-		out.from(from.Key)
+		out.setOriginKey(from.Key)
 	}
-	if deadLettered(m.Queue) != "" {
+	if deadLetterReason(m.Queue) != "" {
 		out.properties.set(propertyDeadTopic, from.Exchange)
 	}
-	return p.parcel(ctx, m, broker.Target{Queue: m.Queue}, out)
+	return p.prepare(ctx, m, broker.Target{Queue: m.Queue}, out)
 }
 
-func (p *packer) parcel(ctx context.Context, m *broker.Stored, target broker.Target, out outgoing) (sift.Parcel, error) {
-	to, err := p.proven.target(ctx, p.broker, m.Native[nativeBroker], target)
+func (p *copyBuilder) prepare(ctx context.Context, m *broker.Stored, target broker.Target, out outgoing) (sift.PreparedCopy, error) {
+	to, err := p.targets.resolveTarget(ctx, p.broker, m.Native[nativeBroker], target)
 	key := out.properties[propertySharding]
 	if to.topic == target.Queue {
 		key = to.topic
 	}
-	return sift.Parcel{Key: key, Deliver: func() error { return to.conn.publish(ctx, out, to.topic, to.queue) }}, err
+	return sift.PreparedCopy{Key: key, Publish: func() error { return to.conn.publish(ctx, out, to.topic, to.queue) }}, err
 }
 
 // The keys of [broker.Stored.Native].
@@ -65,16 +66,16 @@ const (
 	nativeHidden = "hidden-encoding"
 )
 
-func nativeOf(m *record, shown *broker.Message, at *site) map[string]string {
-	native := map[string]string{nativeBroker: at.name, nativeFlag: strconv.Itoa(m.flag), nativeSysFlag: strconv.Itoa(m.sysFlag & flagsOfTheContent)}
+func nativeFields(m *record, shown *broker.Message, at *brokerNode) map[string]string {
+	native := map[string]string{nativeBroker: at.name, nativeFlag: strconv.Itoa(m.flag), nativeSysFlag: strconv.Itoa(m.sysFlag & contentFlags)}
 	if m.sysFlag&flagCompressed != 0 && bytes.Equal(m.body, shown.Body) {
 		native[nativeShown], native[nativeHidden] = shown.ContentEncoding, m.properties[propertyContentEncoding]
 	}
 	return native
 }
 
-// recordOf is a drained message as it was stored, with the edits of an operator.
-func recordOf(m *broker.Stored) *record {
+// restoreRaw rebuilds a drained message as it was stored, with an operator's edits.
+func restoreRaw(m *broker.Stored) *record {
 	msg := *m.Message
 	r := &record{topic: m.Queue, body: msg.Body, born: max(msg.Timestamp.UnixMilli(), 0)}
 	r.flag, _ = strconv.Atoi(m.Native[nativeFlag]) // 0 is no flag
@@ -88,7 +89,7 @@ func recordOf(m *broker.Stored) *record {
 	default:
 		r.sysFlag &^= flagCompressed | flagCompression
 	}
-	r.properties = propertiesOf(&msg)
+	r.properties = encodeProperties(&msg)
 	return r
 }
 

@@ -15,8 +15,8 @@ func TestA_drained_message_keeps_its_compression_and_flags(t *testing.T) {
 		{body: []byte("packed"), sysFlag: flagCompressed | compressionLZ4},
 	} {
 		was.properties = properties{propertyContentEncoding: "utf-8"}
-		m := was.message()
-		if is := recordOf(&broker.Stored{Message: &m, Native: nativeOf(was, &m, &site{})}); !reflect.DeepEqual(is, was) {
+		m := was.decode()
+		if is := restoreRaw(&broker.Stored{Message: &m, Native: nativeFields(was, &m, &brokerNode{})}); !reflect.DeepEqual(is, was) {
 			t.Errorf("%+v has become %+v", was, is)
 		}
 	}

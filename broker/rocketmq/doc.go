@@ -6,19 +6,19 @@
 // declares
 //
 //	<ns>_parked_TOPIC%GROUP    parked copies, a topic with one queue
-//	<ns>_gone_PLACE            what was removed from a place, made by the first removal
+//	<ns>_gone_TOPIC            tombstones of removed messages, created by the first removal
 //	%RETRY%GROUP_TOPIC         the group's own retry topic, which the broker would make at the first retry
 //	GROUP_TOPIC                a group that consumes nothing: a broker takes copies for that retry topic only where it is known
 //
-// Deliveries are popped: the broker hides a message from the rest of the group for a lease, and each message is acknowledged
-// individually. If the lease ends first, the broker redelivers the message through the retry topic, with its count one
-// higher. A retry is the same message hidden for the rung. Held copies are timed messages that the broker puts into the
-// retry topic, where this group alone reads them.
+// Deliveries are popped: the broker hides a message from the rest of the group for a lease, and each message is
+// acknowledged individually. If the lease ends first, the broker redelivers the message through the retry topic, with
+// its count one higher. A retry is the same message hidden for the retry delay. Held copies are timed messages that the
+// broker puts into the retry topic, where this group alone reads them.
 //
-// RocketMQ cannot remove a message from a topic. A message that an operator replays or discards is marked as gone, in a
-// topic of its own beside the place. The files of both are deleted when the broker's retention ends: fileReservedTime, 72
-// hours by default. Read docs/brokers/rocketmq.md before parking for longer.
+// RocketMQ cannot remove a message from a topic. A message that an operator replays or discards gets a tombstone in a
+// companion topic. The files of both are deleted when the broker's retention ends: fileReservedTime, 72 hours by
+// default. Read docs/brokers/rocketmq.md before parking for longer.
 //
-// The driver speaks RocketMQ's remoting protocol directly, in wire.go, conn.go and calls.go: the Go client for that protocol
-// cannot pop.
+// The driver speaks RocketMQ's remoting protocol directly, in wire.go, conn.go and conn_requests.go: the Go client for
+// that protocol cannot pop.
 package rocketmq

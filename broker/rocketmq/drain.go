@@ -11,58 +11,58 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sift"
 )
 
-// Drain implements [broker.Drainer]. It reads a topic by offset, and removes a batch with one
-// mark for each queue. Nothing hides a message meanwhile, so two drains may both hand it over.
+// Drain implements [broker.Drainer]. It reads a topic by offset, and removes a batch with one tombstone for each queue.
+// Nothing hides a message meanwhile, so two drains may both hand it over.
 func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
-	p, err := parsePlace(queue)
+	p, err := parseQueueRef(queue)
 	if err != nil {
 		return err
 	}
 	if p.topic == "" {
-		if _, err := b.shelves(ctx, p); err != nil {
+		if _, err := b.ranges(ctx, p); err != nil {
 			return err
 		}
-		return p.removable()
+		return p.checkRemovable()
 	}
-	sites, _, err := b.cluster.sites(ctx, p.topic)
+	nodes, _, err := b.cluster.nodes(ctx, p.topic)
 	if err != nil {
 		return err
 	}
-	for _, at := range sites {
-		if err := at.ensureTopic(ctx, b.names.drained(queue)); err != nil {
+	for _, at := range nodes {
+		if err := at.ensureTopic(ctx, b.names.drainMarker(queue)); err != nil {
 			return err
 		}
 	}
-	return sift.Drain(ctx, &tap{broker: b, topic: p.topic}, most, keep)
+	return sift.Drain(ctx, &drainReader{broker: b, topic: p.topic}, most, keep)
 }
 
 // Drained implements [broker.Drainer].
 func (b *Broker) Drained(ctx context.Context, queue string) (bool, error) {
-	marked, err := b.marked(ctx, queue)
+	marked, err := b.nodesMarkedDrained(ctx, queue)
 	return len(marked) > 0, err
 }
 
 // Undrain implements [broker.Drainer].
 func (b *Broker) Undrain(ctx context.Context, queue string) error {
-	marked, err := b.marked(ctx, queue)
+	marked, err := b.nodesMarkedDrained(ctx, queue)
 	for _, at := range marked {
-		topic := b.names.drained(queue)
-		if _, err := at.conn.wait(ctx, command{code: askDeleteTopic, fields: map[string]string{"topic": topic}}); err != nil {
+		topic := b.names.drainMarker(queue)
+		if _, err := at.conn.invoke(ctx, command{code: reqDeleteTopic, fields: map[string]string{"topic": topic}}); err != nil {
 			return classify("delete topic "+topic, err)
 		}
 	}
 	return err
 }
 
-// marked are the brokers on which queue is marked as drained. It asks each of them, since name
+// nodesMarkedDrained are the brokers on which queue is marked as drained. It asks each of them, since name
 // servers hear of a change later.
-func (b *Broker) marked(ctx context.Context, queue string) (marked []*site, err error) {
-	sites, _, err := b.cluster.sites(ctx, queue)
+func (b *Broker) nodesMarkedDrained(ctx context.Context, queue string) (marked []*brokerNode, err error) {
+	nodes, _, err := b.cluster.nodes(ctx, queue)
 	if errors.Is(err, broker.ErrMissing) {
 		return nil, nil
 	}
-	for _, at := range sites {
-		topic := b.names.drained(queue)
+	for _, at := range nodes {
+		topic := b.names.drainMarker(queue)
 		if _, err := at.conn.topicQueues(ctx, topic); err == nil {
 			marked = append(marked, at)
 		} else if codeOf(err) != codeNoTopic {
@@ -72,51 +72,51 @@ func (b *Broker) marked(ctx context.Context, queue string) (marked []*site, err 
 	return marked, err
 }
 
-// tap implements [sift.Queue] for a topic.
-type tap struct {
-	broker *Broker
-	topic  string
-	runs   []*run
-	marks  map[*conn]*marks
-	looked time.Time // for the topic's queues
+// drainReader implements [sift.Queue] for a topic.
+type drainReader struct {
+	broker      *Broker
+	topic       string
+	cursors     []*queueCursor
+	tombstones  map[*conn]*tombstoneLog
+	refreshedAt time.Time // for the topic's queues
 }
 
-// run is one queue of a drained topic. Its shelf begins at the first message that was not taken.
-type run struct {
-	shelf
-	marks *marks
-	last  mark // of the last message that was taken
-	stale bool // the drain has waited, and the topic may have been made again meanwhile
+// queueCursor is a drain's position in one queue of a topic. Its range begins at the first message not yet fetched.
+type queueCursor struct {
+	offsetRange
+	tombstones *tombstoneLog
+	last       tombstone // of the last message that was taken
+	stale      bool      // the drain has waited, and the topic may have been made again meanwhile
 }
 
-type tapped struct {
+type drainedMessage struct {
 	*record
-	run *run
+	cursor *queueCursor
 }
 
-// look finds the topic's queues. Nothing may be in hand, since it begins at the marks again.
-func (t *tap) look(ctx context.Context) error {
-	shelves, err := t.broker.topicShelves(ctx, t.topic)
-	known := t.marks
-	t.runs, t.marks, t.looked = nil, map[*conn]*marks{}, time.Now()
-	for _, s := range shelves {
-		c := s.site.conn
-		t.marks[c] = cmp.Or(t.marks[c], known[c], newMarks(s.site, t.broker.names.gone(t.topic)))
-		t.runs = append(t.runs, &run{shelf: s, marks: t.marks[c], stale: true})
+// refreshQueues looks up the topic's queues. No batch may be pending, since reading restarts at the tombstones.
+func (t *drainReader) refreshQueues(ctx context.Context) error {
+	ranges, err := t.broker.topicRanges(ctx, t.topic)
+	known := t.tombstones
+	t.cursors, t.tombstones, t.refreshedAt = nil, map[*conn]*tombstoneLog{}, time.Now()
+	for _, s := range ranges {
+		c := s.node.conn
+		t.tombstones[c] = cmp.Or(t.tombstones[c], known[c], newTombstoneLog(s.node, t.broker.names.tombstoneTopic(t.topic)))
+		t.cursors = append(t.cursors, &queueCursor{offsetRange: s, tombstones: t.tombstones[c], stale: true})
 	}
 	return err
 }
 
-func (t *tap) Take(ctx context.Context, room broker.Batch, idle bool) ([]tapped, error) {
-	if idle && time.Since(t.looked) >= sift.LongPoll {
-		if err := t.look(ctx); err != nil {
+func (t *drainReader) Fetch(ctx context.Context, room broker.Batch, idle bool) ([]drainedMessage, error) {
+	if idle && time.Since(t.refreshedAt) >= sift.LongPoll {
+		if err := t.refreshQueues(ctx); err != nil {
 			return nil, err
 		}
 	}
-	for range t.runs {
-		r := t.runs[0]
-		t.runs = append(t.runs[1:], r) // a busy queue must not starve the others
-		if list, err := r.take(ctx, room.Messages); len(list) > 0 || err != nil {
+	for range t.cursors {
+		r := t.cursors[0]
+		t.cursors = append(t.cursors[1:], r) // a busy queue must not starve the others
+		if list, err := r.fetch(ctx, room.Messages); len(list) > 0 || err != nil {
 			return list, classify("read topic "+t.topic, err)
 		}
 	}
@@ -127,11 +127,11 @@ func (t *tap) Take(ctx context.Context, room broker.Batch, idle bool) ([]tapped,
 }
 
 // await returns when any queue has a new message, or a fault that the next pull will meet.
-func (t *tap) await(ctx context.Context, wait time.Duration) {
-	woken := make(chan struct{}, len(t.runs))
-	for _, r := range t.runs {
+func (t *drainReader) await(ctx context.Context, wait time.Duration) {
+	woken := make(chan struct{}, len(t.cursors))
+	for _, r := range t.cursors {
 		r.stale = true
-		r.site.conn.ask(pullRequest(r.topic, r.queue, r.from, 1, wait), wait, func(*command, error) { woken <- struct{}{} })
+		r.node.conn.invokeAsync(pullRequest(r.topic, r.queue, r.from, 1, wait), wait, func(*command, error) { woken <- struct{}{} })
 	}
 	select {
 	case <-woken:
@@ -140,20 +140,20 @@ func (t *tap) await(ctx context.Context, wait time.Duration) {
 	}
 }
 
-// take returns up to n further messages that nobody has removed.
-func (r *run) take(ctx context.Context, n int) (list []tapped, err error) {
+// fetch returns up to n further messages that nobody has removed.
+func (r *queueCursor) fetch(ctx context.Context, n int) (list []drainedMessage, err error) {
 	if err := r.resume(ctx); err != nil {
 		return nil, err
 	}
 	for len(list) == 0 {
-		got, next, err := r.site.conn.pull(ctx, r.topic, r.queue, r.from, min(n, perPull))
+		got, next, err := r.node.conn.pull(ctx, r.topic, r.queue, r.from, min(n, maxPullBatch))
 		if err != nil || next <= r.from {
 			return nil, err
 		}
 		r.from = next
 		for i := range got {
-			if r.last = through(&got[i]); !r.marks.gone[markOf(&got[i])] {
-				list = append(list, tapped{&got[i], r})
+			if r.last = floorAt(&got[i]); !r.tombstones.removed[tombstoneFor(&got[i])] {
+				list = append(list, drainedMessage{&got[i], r})
 			}
 		}
 	}
@@ -161,41 +161,41 @@ func (r *run) take(ctx context.Context, n int) (list []tapped, err error) {
 }
 
 // resume continues after what this drain has taken or another one has removed.
-func (r *run) resume(ctx context.Context) (err error) {
+func (r *queueCursor) resume(ctx context.Context) (err error) {
 	if !r.stale {
 		return nil
 	}
-	if err := r.marks.read(ctx); err != nil {
+	if err := r.tombstones.read(ctx); err != nil {
 		return err
 	}
-	if r.from, err = r.site.conn.offset(ctx, askMinOffset, r.topic, r.queue); err != nil {
+	if r.from, err = r.node.conn.offset(ctx, reqMinOffset, r.topic, r.queue); err != nil {
 		return err
 	}
 	r.stale = false
-	return r.skip(ctx, later(r.last, r.marks.floors[r.queue]))
+	return r.skip(ctx, higherFloor(r.last, r.tombstones.floors[r.queue]))
 }
 
-func (t *tap) Read(_ context.Context, m tapped) (*broker.Stored, error) {
-	s := t.broker.names.stored(t.topic, place{topic: t.topic}, m.record)
-	s.Ref, s.Redelivered = fmt.Sprint(m.run.site.name, "-", m.physical, "-", m.stored), true // nothing counts a read
-	s.Native = nativeOf(m.record, s.Message, m.run.site)
+func (t *drainReader) Read(_ context.Context, m drainedMessage) (*broker.Stored, error) {
+	s := t.broker.names.toStored(t.topic, queueRef{topic: t.topic}, m.record)
+	s.Ref, s.Redelivered = fmt.Sprint(m.cursor.node.name, "-", m.physical, "-", m.storedAt), true // nothing counts a read
+	s.Native = nativeFields(m.record, s.Message, m.cursor.node)
 	return s, nil
 }
 
-func (t *tap) Remove(ctx context.Context, list []tapped) error {
-	last := map[*run]*record{}
+func (t *drainReader) Remove(ctx context.Context, list []drainedMessage) error {
+	last := map[*queueCursor]*record{}
 	for _, m := range list {
-		last[m.run] = m.record
+		last[m.cursor] = m.record
 	}
-	for _, r := range t.runs {
+	for _, r := range t.cursors {
 		r.stale = true
 	}
 	for r, m := range last {
-		if err := r.marks.remove(ctx, through(m)); err != nil {
+		if err := r.tombstones.write(ctx, floorAt(m)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (*tap) Close([]tapped) {}
+func (*drainReader) Close([]drainedMessage) {}

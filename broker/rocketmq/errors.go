@@ -44,8 +44,8 @@ func (f *fault) Error() string {
 	return fmt.Sprintf("the broker answered %d: %.300s", f.code, f.remark)
 }
 
-// ofCredentials tells failed authentication from a missing permission. Brokers use one code for both; only the text differs.
-func (f *fault) ofCredentials() bool {
+// isAuthFailure tells failed authentication from a missing permission. Brokers use one code for both; only the text differs.
+func (f *fault) isAuthFailure() bool {
 	for _, words := range []string{"signature", "is not found", "is disabled", "username cannot be null"} {
 		if strings.Contains(f.remark, words) {
 			return true
@@ -85,7 +85,7 @@ func classOf(err error) error {
 	}
 	switch f.code {
 	case codeNoPermission:
-		if f.ofCredentials() {
+		if f.isAuthFailure() {
 			return broker.ErrCredentials
 		}
 		return broker.ErrPermission
@@ -104,8 +104,8 @@ func unsupported(format string, args ...any) error {
 	return fmt.Errorf("rocketmq: %s: %w", fmt.Sprintf(format, args...), broker.ErrUnsupported)
 }
 
-// forNow reports whether the broker answered with a temporary failure.
-func forNow(err error) bool {
+// isTemporary reports whether the broker answered with a temporary failure.
+func isTemporary(err error) bool {
 	switch codeOf(err) {
 	case codeError, codeBusy, codeFlowControl, codeNotWritable:
 		return true
@@ -115,12 +115,12 @@ func forNow(err error) bool {
 
 // notSent reports whether a request never left: nothing was done.
 func notSent(err error) bool {
-	return err != nil && codeOf(err) < 0 && !errors.Is(err, errUnanswered) && !errors.Is(err, errTimeout)
+	return err != nil && codeOf(err) < 0 && !errors.Is(err, errNoResponse) && !errors.Is(err, errTimeout)
 }
 
-// stored reads the outcome of a send. It is unknown if there was no response, or if the broker stored the message less
+// publishResult reads the outcome of a send. It is unknown if there was no response, or if the broker stored the message less
 // durably than configured.
-func stored(topic string, err error) error {
+func publishResult(topic string, err error) error {
 	switch code := codeOf(err); {
 	case err == nil:
 		return nil

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-func TestStored(t *testing.T) {
+func TestPublishResult(t *testing.T) {
 	for name, tc := range map[string]struct {
 		err  error
 		want error
@@ -18,7 +18,7 @@ func TestStored(t *testing.T) {
 		"no replica":       {&fault{code: codeNoSlave}, broker.ErrUnknown},
 		"not replicated":   {&fault{code: codeFlushSlave}, broker.ErrUnknown},
 		"no answer":        {fmt.Errorf("a: %w", errTimeout), broker.ErrUnknown},
-		"connection ended": {fmt.Errorf("a: %w", errUnanswered), broker.ErrUnknown},
+		"connection ended": {fmt.Errorf("a: %w", errNoResponse), broker.ErrUnknown},
 		"not sent":         {fmt.Errorf("a: %w", broker.ErrUnreachable), broker.ErrUnreachable},
 		"no topic":         {&fault{code: codeNoTopic}, broker.ErrUnrouted},
 		"no group":         {&fault{code: codeNoGroup}, broker.ErrUnrouted},
@@ -26,11 +26,11 @@ func TestStored(t *testing.T) {
 		"too large":        {&fault{code: codeIllegal}, broker.ErrRefused},
 		"forbidden":        {&fault{code: codeNoPermission}, broker.ErrPermission},
 	} {
-		if got := stored("T", tc.err); !errors.Is(got, tc.want) {
+		if got := publishResult("T", tc.err); !errors.Is(got, tc.want) {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
-	if err := stored("T", fmt.Errorf("a: %w", broker.ErrUnreachable)); errors.Is(err, broker.ErrUnknown) {
+	if err := publishResult("T", fmt.Errorf("a: %w", broker.ErrUnreachable)); errors.Is(err, broker.ErrUnknown) {
 		t.Errorf("what was not sent is no unknown outcome: %v", err)
 	}
 }

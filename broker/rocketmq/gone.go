@@ -10,81 +10,80 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// RocketMQ cannot remove a message from a topic. Marks in a companion topic on the same broker record what an operator has
-// removed from a place. A mark is confirmed like any message. It is newer than the message it marks, so it never expires
-// first.
+// RocketMQ cannot remove a message from a topic. Tombstones in a companion topic on the same broker record removals. A
+// tombstone is confirmed like any message. It is newer than its message, so it never expires first.
 
-// mark says that a message was removed.
-type mark struct {
+// tombstone says that a message was removed.
+type tombstone struct {
 	// Physical is the message's position in the broker's log. It is never reused, even if the topic is deleted and
 	// recreated.
 	Physical int64 `json:"physical"`
 	Queue    int   `json:"queue"`
 
-	// Next, if set, is the offset after the message, and makes the mark a floor: all earlier messages of the queue were
-	// removed, too.
+	// Next, if set, is the offset after the message, and makes the tombstone a floor: all earlier messages of the queue
+	// were removed, too.
 	Next int64 `json:"next,omitempty"`
 }
 
-func markOf(m *record) mark { return mark{Physical: m.physical, Queue: m.queue} }
+func tombstoneFor(m *record) tombstone { return tombstone{Physical: m.physical, Queue: m.queue} }
 
-// through is the floor that ends with m.
-func through(m *record) mark { return mark{m.physical, m.queue, m.offset + 1} }
+// floorAt is the floor that ends with m.
+func floorAt(m *record) tombstone { return tombstone{m.physical, m.queue, m.offset + 1} }
 
-// later is the higher one of two floors. The zero mark is below all.
-func later(a, b mark) mark {
+// higherFloor is the higher one of two floors. The zero tombstone is below all.
+func higherFloor(a, b tombstone) tombstone {
 	if a.Next == 0 || b.Physical > a.Physical {
 		return b
 	}
 	return a
 }
 
-// marks are those of one place on one broker.
-type marks struct {
-	site   *site
-	topic  string
-	next   int64 // the first that was not read
-	there  bool  // the topic is known to exist
-	gone   map[mark]bool
-	floors map[int]mark // the highest of each queue
+// tombstoneLog holds the tombstones of one topic on one broker.
+type tombstoneLog struct {
+	node        *brokerNode
+	topic       string
+	next        int64 // the first that was not read
+	topicExists bool  // the topic is known to exist
+	removed     map[tombstone]bool
+	floors      map[int]tombstone // the highest of each queue
 }
 
-func newMarks(at *site, topic string) *marks {
-	return &marks{site: at, topic: topic, gone: map[mark]bool{}, floors: map[int]mark{}}
+func newTombstoneLog(at *brokerNode, topic string) *tombstoneLog {
+	return &tombstoneLog{node: at, topic: topic, removed: map[tombstone]bool{}, floors: map[int]tombstone{}}
 }
 
-func (k *marks) add(made mark) {
+func (k *tombstoneLog) add(made tombstone) {
 	if made.Next == 0 {
-		k.gone[made] = true
+		k.removed[made] = true
 		return
 	}
-	k.floors[made.Queue] = later(k.floors[made.Queue], made)
+	k.floors[made.Queue] = higherFloor(k.floors[made.Queue], made)
 }
 
-func (k *marks) has(made mark) bool {
+func (k *tombstoneLog) has(made tombstone) bool {
 	floor, there := k.floors[made.Queue]
-	return k.gone[made] || there && floor.Physical >= made.Physical
+	return k.removed[made] || there && floor.Physical >= made.Physical
 }
 
-// read reads the marks that are new.
-func (k *marks) read(ctx context.Context) error {
-	if !k.there {
-		_, err := k.site.conn.topicQueues(ctx, k.topic)
+// read reads new tombstones.
+func (k *tombstoneLog) read(ctx context.Context) error {
+	if !k.topicExists {
+		_, err := k.node.conn.topicQueues(ctx, k.topic)
 		if codeOf(err) == codeNoTopic {
 			return nil // nothing was removed yet
 		}
 		if err != nil {
 			return classify("read topic "+k.topic, err)
 		}
-		k.there = true
+		k.topicExists = true
 	}
-	end, err := k.site.conn.offset(ctx, askMaxOffset, k.topic, 0)
+	end, err := k.node.conn.offset(ctx, reqMaxOffset, k.topic, 0)
 	if err != nil {
 		return classify("read topic "+k.topic, err)
 	}
-	run := shelf{site: k.site, topic: k.topic, from: k.next, to: end}
+	run := offsetRange{node: k.node, topic: k.topic, from: k.next, to: end}
 	_, err = run.each(ctx, func(m *record) (bool, error) {
-		var made mark
+		var made tombstone
 		if json.Unmarshal(m.body, &made) == nil {
 			k.add(made)
 		}
@@ -96,27 +95,27 @@ func (k *marks) read(ctx context.Context) error {
 	return err
 }
 
-// remove marks a message, and returns when whoever reads the marks sees it.
-func (k *marks) remove(ctx context.Context, made mark) error {
-	if !k.there {
-		if err := k.site.ensureTopic(ctx, k.topic); err != nil {
+// write stores a tombstone, and returns once readers can see it.
+func (k *tombstoneLog) write(ctx context.Context, made tombstone) error {
+	if !k.topicExists {
+		if err := k.node.ensureTopic(ctx, k.topic); err != nil {
 			return err
 		}
-		k.there = true
+		k.topicExists = true
 	}
 	body, err := json.Marshal(made)
 	if err != nil {
 		return err
 	}
-	if err := k.site.conn.publish(ctx, outgoing{body: body, born: time.Now().UnixMilli(), properties: properties{}}, k.topic, 0); err != nil {
+	if err := k.node.conn.publish(ctx, outgoing{body: body, born: time.Now().UnixMilli(), properties: properties{}}, k.topic, 0); err != nil {
 		return fmt.Errorf("rocketmq: to mark a message as removed: %w", err)
 	}
-	return k.awaitRead(ctx, made)
+	return k.awaitVisible(ctx, made)
 }
 
-// awaitRead waits for a mark: a broker shows what it has stored a moment later.
-func (k *marks) awaitRead(ctx context.Context, made mark) error {
-	ctx, cancel := context.WithTimeout(ctx, k.site.conn.call)
+// awaitVisible waits for a tombstone: a broker shows what it has stored a moment later.
+func (k *tombstoneLog) awaitVisible(ctx context.Context, made tombstone) error {
+	ctx, cancel := context.WithTimeout(ctx, k.node.conn.callTimeout)
 	defer cancel()
 	for {
 		if err := k.read(ctx); err != nil || k.has(made) {
@@ -130,18 +129,17 @@ func (k *marks) awaitRead(ctx context.Context, made mark) error {
 	}
 }
 
-// count is how many messages of a shelf are marked. Marks older than the first
-// message that is still there were made for messages that the broker has
-// dropped.
-func (k *marks) count(ctx context.Context, s *shelf) (n int, err error) {
-	if len(k.gone) == 0 {
+// count returns how many messages of a range have a tombstone. It ignores tombstones older than the first message: the
+// broker has dropped their messages.
+func (k *tombstoneLog) count(ctx context.Context, s *offsetRange) (n int, err error) {
+	if len(k.removed) == 0 {
 		return 0, nil
 	}
 	first, err := s.first(ctx)
 	if first == nil || err != nil {
 		return 0, err
 	}
-	for m := range k.gone {
+	for m := range k.removed {
 		if m.Queue == s.queue && m.Physical >= first.physical {
 			n++
 		}

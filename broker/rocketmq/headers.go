@@ -49,9 +49,9 @@ var fieldProperties = map[string]bool{
 	propertyContentEncoding: true, propertyType: true, propertyAppID: true,
 }
 
-// transient are the properties by which a broker or a client keeps count of one delivery, or is asked to treat a message
-// specially. A copy that had one would be timed, counted or acknowledged as the original was.
-var transient = map[string]bool{
+// transientProperties are the properties by which a broker or a client keeps count of one delivery, or is asked to
+// treat a message specially. A copy that had one would be timed, counted or acknowledged as the original was.
+var transientProperties = map[string]bool{
 	"WAIT": true, "DELAY": true, "RETRY_TOPIC": true, "REAL_TOPIC": true, "REAL_QID": true, "TRAN_MSG": true,
 	"MIN_OFFSET": true, "MAX_OFFSET": true, "ORIGIN_MESSAGE_ID": true, "TRANSFER_FLAG": true, "CORRECTION_FLAG": true,
 	"MQ2_FLAG": true, "RECONSUME_TIME": true, "MSG_REGION": true, "TRACE_ON": true, "MAX_RECONSUME_TIMES": true,
@@ -63,33 +63,33 @@ var transient = map[string]bool{
 }
 
 func isTransient(name string) bool {
-	return transient[name] || strings.HasPrefix(name, "TIMER_") || strings.HasPrefix(name, "__RMQ.TRANSIENT.")
+	return transientProperties[name] || strings.HasPrefix(name, "TIMER_") || strings.HasPrefix(name, "__RMQ.TRANSIENT.")
 }
 
-// properties are what a message carries beside its body: text by name.
+// properties are a message's headers.
 type properties map[string]string
 
 const (
-	betweenNameAndValue = "\x01"
-	afterProperty       = "\x02"
+	nameValueSeparator = "\x01"
+	propertySeparator  = "\x02"
 )
 
 func readProperties(s string) properties {
 	p := properties{}
-	for pair := range strings.SplitSeq(s, afterProperty) {
-		if name, value, ok := strings.Cut(pair, betweenNameAndValue); ok {
+	for pair := range strings.SplitSeq(s, propertySeparator) {
+		if name, value, ok := strings.Cut(pair, nameValueSeparator); ok {
 			p[name] = value
 		}
 	}
 	return p
 }
 
-// text is the form in which a broker reads them.
-func (p properties) text() string {
+// encode is the form in which a broker reads them.
+func (p properties) encode() string {
 	var b strings.Builder
 	b.Grow(p.size())
 	for name, value := range p {
-		b.WriteString(name + betweenNameAndValue + value + afterProperty)
+		b.WriteString(name + nameValueSeparator + value + propertySeparator)
 	}
 	return b.String()
 }
@@ -114,16 +114,18 @@ func (p properties) set(name string, v any) {
 	default:
 		text = fmt.Sprint(v)
 	}
-	p[name] = writable(text)
+	p[name] = sanitizeValue(text)
 }
 
-// writable is text as a property carries it, which may be longer.
-func writable(text string) string { return separators.Replace(strings.ToValidUTF8(text, "\ufffd")) }
+// sanitizeValue is text as a property carries it, which may be longer.
+func sanitizeValue(text string) string {
+	return separators.Replace(strings.ToValidUTF8(text, "\ufffd"))
+}
 
-var separators = strings.NewReplacer(betweenNameAndValue, "\ufffd", afterProperty, "\ufffd")
+var separators = strings.NewReplacer(nameValueSeparator, "\ufffd", propertySeparator, "\ufffd")
 
-// carried copies the properties that want selects, and none that belonged to one delivery.
-func (p properties) carried(want func(name string) bool) properties {
+// copyHeaders copies the properties that want selects, and none that belonged to one delivery.
+func (p properties) copyHeaders(want func(name string) bool) properties {
 	out := make(properties, len(p)+20)
 	for name, value := range p {
 		if !isTransient(name) && !strings.HasPrefix(name, ownPrefix) && want(name) {
@@ -133,23 +135,23 @@ func (p properties) carried(want func(name string) bool) properties {
 	return out
 }
 
-// replacing leaves room for a new capture; keeping keeps the one that is
-// there; fresh leaves all that failure added behind.
-func replacing(name string) bool { return !broker.CaptureField(name) }
-func keeping(string) bool        { return true }
-func fresh(name string) bool     { return !broker.FailureField(name) }
+// Header filters for copies. exceptCapture makes room for new failure headers. allHeaders keeps the old ones.
+// exceptFailureHeaders drops everything that failures added.
+func exceptCapture(name string) bool        { return !broker.CaptureField(name) }
+func allHeaders(string) bool                { return true }
+func exceptFailureHeaders(name string) bool { return !broker.FailureField(name) }
 
-// capture reads the capture that a message carries, if it was made for queue.
-func (p properties) capture(queue string) (*broker.Capture, error) {
+// readCapture reads a message's failure headers, if they were written for queue.
+func (p properties) readCapture(queue string) (*broker.Capture, error) {
 	return broker.ReadCapture(func(name string) (any, bool) {
 		v, ok := p[name]
 		return v, ok
 	}, queue)
 }
 
-// message turns a stored message into the core's view of it.
-func (m *record) message() broker.Message {
-	body, encoding := m.unpacked()
+// decode converts a stored message to a [broker.Message].
+func (m *record) decode() broker.Message {
+	body, encoding := m.decompressedBody()
 	p := m.properties
 	out := broker.Message{
 		Body: body, ID: p[propertyID], CorrelationID: p[propertyCorrelationID], ReplyTo: p[propertyReplyTo],
@@ -173,19 +175,19 @@ func (m *record) message() broker.Message {
 	return out
 }
 
-// origin is where the message was first published, as far as it can be known without a capture. The key always comes from
-// the producer.
+// origin is where the message was first published, as far as it can be known without failure headers. The key always
+// comes from the producer.
 func (m *record) origin(s source) broker.Origin {
 	o := broker.Origin{Exchange: m.topic, Key: m.properties[propertyTags], Queue: s.String()}
 	if s.topic != "" {
 		o.Exchange = s.topic
 	}
-	o.Key = writable(cmp.Or(m.properties[propertyKey], o.Key)) // it must not grow after a capture has cut it
+	o.Key = sanitizeValue(cmp.Or(m.properties[propertyKey], o.Key)) // it must not grow after it was cut for the failure headers
 	return o
 }
 
-// propertiesOf writes a message's fields as properties.
-func propertiesOf(m *broker.Message) properties {
+// encodeProperties writes a message's fields as properties.
+func encodeProperties(m *broker.Message) properties {
 	p := make(properties, len(m.Headers)+8)
 	for name, v := range m.Headers {
 		p.set(name, v)
@@ -201,9 +203,9 @@ func propertiesOf(m *broker.Message) properties {
 	return p
 }
 
-// deadSource is the queue that gave up on a dead letter. The group is in the name of the dead-letter
-// topic, so no message can choose it. After an import only the capture c has the topic.
-func (m *record) deadSource(c *broker.Capture) source {
+// deadLetterSource is the queue that gave up on a dead letter. The group is in the name of the dead-letter topic, so no
+// message can choose it. After an import only c has the topic.
+func (m *record) deadLetterSource(c *broker.Capture) source {
 	topic := cmp.Or(m.properties[propertyDeadTopic], m.properties["RETRY_TOPIC"])
 	if topic == "" && c != nil {
 		topic = c.Origin.Exchange

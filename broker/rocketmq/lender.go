@@ -20,149 +20,152 @@ const (
 	// timerStep is how much sooner than asked a broker's timer may give a message back.
 	timerStep = time.Second
 
-	// stamp is how far apart two changes of one message's lease must be. A broker knows a lease by the millisecond in which
-	// it began. It cannot tell apart two that begin in the same one, so ending the first would remove the message.
-	stamp = 3 * time.Millisecond
+	// minLeaseChangeGap is how far apart two changes of one message's lease must be. A broker knows a lease by the
+	// millisecond in which it began. It cannot tell apart two that begin in the same one, so ending the first would
+	// remove the message.
+	minLeaseChangeGap = 3 * time.Millisecond
 )
 
-// lender lends the messages of one consumer group. Package lease decides when to act; lender makes the calls.
-type lender struct {
-	broker *Broker
-	sub    broker.Subscription
-	source found
-	loans  *lease.Session[*popped]
+// transport implements [lease.Transport] for one consumer group. Package lease decides when to act; transport makes the
+// calls.
+type transport struct {
+	broker  *Broker
+	sub     broker.Subscription
+	source  sourceInfo
+	session *lease.Session[*receivedMessage]
 
-	turn  int          // which broker is asked next; used only by Fetch
-	asked atomic.Int64 // start of the pending pop, in Unix ns; 0 if there is none
+	nextNode     int          // which broker is asked next; used only by Fetch
+	popStartedAt atomic.Int64 // start of the pending pop, in Unix ns; 0 if there is none
 }
 
-// popped is a message with the handle by which its broker knows it.
-type popped struct {
+// receivedMessage is a message with the handle by which its broker knows it.
+type receivedMessage struct {
 	*record
-	at *site
+	node *brokerNode
 
-	mu      sync.Mutex
-	handle  handle
-	touched time.Time // before the broker last began to count its lease
+	mu        sync.Mutex
+	handle    receiptHandle
+	renewedAt time.Time // before the broker last began to count its lease
 }
 
-type loan = lease.Loan[*popped]
+type delivery = lease.Delivery[*receivedMessage]
 
-func newLender(b *Broker, sub broker.Subscription, f found) *lender {
-	l := &lender{broker: b, sub: sub, source: f}
+func newTransport(b *Broker, sub broker.Subscription, f sourceInfo) *transport {
+	t := &transport{broker: b, sub: sub, source: f}
 	product := "RocketMQ"
 	if v := f.settings.version; v != "" {
 		product += " " + v
 	}
-	l.loans = lease.Open(l, sub, lease.Terms{
-		Driver: "rocketmq", Lease: b.conf.Lease, Most: maxPop,
-		Longest: l.longest(), Why: "the broker's timer allows no longer delay (timerMaxDelaySec)",
+	t.session = lease.Open(t, sub, lease.Config{
+		Driver: "rocketmq", Lease: b.conf.Lease, MaxFetch: maxPop,
+		MaxDelay: t.maxDelay(), MaxDelayReason: "the broker's timer allows no longer delay (timerMaxDelaySec)",
 		Capabilities: broker.Capabilities{
 			Broker: product, Delay: true, Hold: true, Stamp: true, Counts: true, Attempts: true, MaxHeaders: maxHeaders,
 		},
-	}, func() { b.remove(l) })
-	return l
+	}, func() { b.removeSession(t) })
+	return t
 }
 
-// longest is the longest wait that the broker's timer gives, less a margin for the broker's own use.
-func (l *lender) longest() time.Duration { return l.source.settings.longest - time.Minute }
+// maxDelay is the longest wait that the broker's timer gives, less a margin for the broker's own use.
+func (t *transport) maxDelay() time.Duration { return t.source.settings.maxDelay - time.Minute }
 
-func (l *lender) start() {
-	for _, at := range l.source.sites {
-		l.loans.Go(func() { l.watch(at) })
+func (t *transport) start() {
+	for _, at := range t.source.nodes {
+		t.session.Go(func() { t.watchConnection(at) })
 	}
-	l.loans.Go(l.beat)
-	for _, text := range l.source.warnings {
-		l.warn(text)
+	t.session.Go(t.heartbeatLoop)
+	for _, text := range t.source.warnings {
+		t.warn(text)
 	}
-	if l.sub.Hold > l.longest() {
-		l.warn(fmt.Sprintf("queue %v: a hold of %v ends after %v, the longest of the broker's timer (timerMaxDelaySec)", l.source.source, l.sub.Hold, l.longest()))
+	if t.sub.Hold > t.maxDelay() {
+		t.warn(fmt.Sprintf("queue %v: a hold of %v ends after %v, the longest of the broker's timer (timerMaxDelaySec)", t.source.source, t.sub.Hold, t.maxDelay()))
 	}
-	l.loans.Start()
+	t.session.Start()
 }
 
-func (l *lender) warn(text string) { l.loans.Notify(broker.NoticeWarning, text) }
+func (t *transport) warn(text string) { t.session.Notify(broker.NoticeWarning, text) }
 
-// watch ends the session with the connection to one of its brokers. The next session uses whichever brokers are up then.
-func (l *lender) watch(at *site) {
+// watchConnection ends the session with the connection to one of its brokers. The next session uses whichever brokers
+// are up then.
+func (t *transport) watchConnection(at *brokerNode) {
 	select {
 	case <-at.conn.dead:
-		l.loans.End(at.conn.why())
-	case <-l.loans.Done():
+		t.session.End(at.conn.closeReason())
+	case <-t.session.Done():
 	}
 }
 
-// Probe implements [lease.Lender]. It looks up the topic and group again, and checks that pops are answered: an open
+// Probe implements [lease.Transport]. It looks up the topic and group again, and checks that pops are answered: an open
 // connection does not prove that messages arrive.
-func (l *lender) Probe(ctx context.Context) error {
-	if asked := l.asked.Load(); asked > 0 && time.Since(time.Unix(0, asked)) > popFor+silence {
-		return fmt.Errorf("rocketmq: queue %v: a pop is not answered: %w", l.source.source, broker.ErrDetached)
+func (t *transport) Probe(ctx context.Context) error {
+	if asked := t.popStartedAt.Load(); asked > 0 && time.Since(time.Unix(0, asked)) > popWait+maxPopDelay {
+		return fmt.Errorf("rocketmq: queue %v: a pop is not answered: %w", t.source.source, broker.ErrDetached)
 	}
-	return l.broker.gone(ctx, l.source)
+	return t.broker.checkSourceExists(ctx, t.source)
 }
 
-// newLoan reads a message from a pop that started at began. Its capture is trusted only where it uses up budget: copies
-// return through the retry topic, where the broker also puts any producer's messages.
-func (l *lender) newLoan(at *site, raw *record, h handle, began time.Time) *loan {
-	d := &loan{Raw: &popped{record: raw, at: at, handle: h, touched: began}, Body: raw.message(), Since: began}
-	c, err := raw.properties.capture(l.source.String())
-	d.Body.Origin = raw.origin(l.source.source)
-	c = c.Spent(d.Body.Origin)
+// newDelivery reads a message from a pop that started at began. Its failure headers are trusted only where they use up
+// budget: copies return through the retry topic, where the broker also puts any producer's messages.
+func (t *transport) newDelivery(at *brokerNode, raw *record, h receiptHandle, began time.Time) *delivery {
+	d := &delivery{Raw: &receivedMessage{record: raw, node: at, handle: h, renewedAt: began}, Msg: raw.decode(), FetchedAt: began}
+	c, err := raw.properties.readCapture(t.source.String())
+	d.Msg.Origin = raw.origin(t.source.source)
+	c = c.Spent(d.Msg.Origin)
 	attempt, crashes := broker.Count(c, broker.Deliveries(int64(raw.reconsumed)+1), true)
-	d.Known = broker.Facts{
+	d.Metadata = broker.Facts{
 		Redelivered: raw.reconsumed > 0, Crashes: crashes, Capture: c, CaptureErr: err,
 		Oversize: raw.properties.size() > maxHeaders,
 	}
-	d.Body.Attempt, d.Body.Redelivered = attempt, d.Known.Redelivered
+	d.Msg.Attempt, d.Msg.Redelivered = attempt, d.Metadata.Redelivered
 	if c != nil {
-		d.Body.Lap = c.Lap
+		d.Msg.Lap = c.Lap
 	}
 	if c != nil && raw.reconsumed == 0 && raw.properties[propertyHeld] != "" {
-		l.loans.Notify(broker.NoticeReturned, c.ID)
+		t.session.Notify(broker.NoticeReturned, c.ID)
 	}
 	return d
 }
 
-// Store implements [lease.Lender]. It stores the copy on the message's own broker.
-func (l *lender) Store(d *loan, c lease.Copy, done func(error)) {
-	m, err := l.copyOf(d, c)
+// StoreCopy implements [lease.Transport]. It stores the copy on the message's own broker.
+func (t *transport) StoreCopy(d *delivery, c lease.Copy, done func(error)) {
+	m, err := t.buildCopy(d, c)
 	if err != nil {
 		done(err)
 		return
 	}
-	topic := l.source.returns()
+	topic := t.source.retryTopic()
 	switch c.To {
-	case lease.Parked:
-		topic = l.broker.names.parked(l.source.source)
-	case lease.Hold:
+	case lease.ToParkedQueue:
+		topic = t.broker.names.parked(t.source.source)
+	case lease.ToHoldQueue:
 		m.properties[propertyHeld] = "1"
-		m.properties[propertyDelay] = number((min(c.Wait, l.longest()) + timerStep).Milliseconds())
+		m.properties[propertyDelay] = formatInt((min(c.Wait, t.maxDelay()) + timerStep).Milliseconds())
 	}
-	d.Raw.at.conn.send(m, topic, 0, func(_ *command, err error) {
+	d.Raw.node.conn.send(m, topic, 0, func(_ *command, err error) {
 		switch {
 		case notSent(err):
-			done(cutOff(err))
-		case c.To != lease.Parked && codeOf(err) == codeIllegal: // it will be refused again, and can still be parked
+			done(closedError(err))
+		case c.To != lease.ToParkedQueue && codeOf(err) == codeIllegal: // it will be refused again, and can still be parked
 			done(unsupported("a copy that the broker refuses: %v", err))
 		default:
-			done(stored(topic, err))
+			done(publishResult(topic, err))
 		}
 	})
 }
 
-// copyOf makes a copy. A park is always possible: anything left out is named on the copy and in a warning.
-func (l *lender) copyOf(d *loan, c lease.Copy) (outgoing, error) {
-	if c.To == lease.Parked {
-		m, left := parked(d.Raw.record, c.Capture)
+// buildCopy makes a copy. A park is always possible: anything left out is named on the copy and in a warning.
+func (t *transport) buildCopy(d *delivery, c lease.Copy) (outgoing, error) {
+	if c.To == lease.ToParkedQueue {
+		m, left := copyForParking(d.Raw.record, c.Capture)
 		if len(left) > 0 {
-			l.warn(fmt.Sprintf("message %.100s (%s) is parked without its properties %.300q: there is no room for them on a copy",
-				d.Body.ID, c.Capture.Reason, left))
+			t.warn(fmt.Sprintf("message %.100s (%s) is parked without its properties %.300q: there is no room for them on a copy",
+				d.Msg.ID, c.Capture.Reason, left))
 		}
 		return m, nil
 	}
-	m, free := captured(d.Raw.record, c.Capture)
-	if size := len(m.body) + m.properties.size() + slack; c.To == lease.Hold && size > l.source.settings.most {
-		return outgoing{}, unsupported("a hold of so large a message: at %d of %d bytes the broker's timer would stand still, for all that waits in it", size, l.source.settings.most)
+	m, free := copyWithCapture(d.Raw.record, c.Capture)
+	if size := len(m.body) + m.properties.size() + sizeMargin; c.To == lease.ToHoldQueue && size > t.source.settings.maxMessageSize {
+		return outgoing{}, unsupported("a hold of so large a message: at %d of %d bytes the broker's timer would stand still, for all that waits in it", size, t.source.settings.maxMessageSize)
 	}
 	if free < 0 {
 		return outgoing{}, unsupported("a copy with a capture, for which the message's properties leave %d bytes too few, of %d in all", -free, maxProperties)
@@ -170,53 +173,53 @@ func (l *lender) copyOf(d *loan, c lease.Copy) (outgoing, error) {
 	return m, nil
 }
 
-// Ack implements [lease.Lender].
-func (l *lender) Ack(d *loan, done func(error)) {
-	h, _ := d.Raw.known()
-	d.Raw.at.conn.ack(h, l.source.group, func(err error) { done(outcome(err)) })
+// Ack implements [lease.Transport].
+func (t *transport) Ack(d *delivery, done func(error)) {
+	h, _ := d.Raw.currentHandle()
+	d.Raw.node.conn.ack(h, t.source.group, func(err error) { done(classifySettlement(err)) })
 }
 
-// Return implements [lease.Lender].
-func (l *lender) Return(d *loan, wait time.Duration, done func(error)) {
-	d.Raw.afterGap(func(h handle) {
-		d.Raw.at.conn.hide(h, l.source.group, wait, func(_ handle, err error) { done(outcome(err)) })
+// Nack implements [lease.Transport].
+func (t *transport) Nack(d *delivery, wait time.Duration, done func(error)) {
+	d.Raw.afterGap(func(h receiptHandle) {
+		d.Raw.node.conn.changeInvisibleTime(h, t.source.group, wait, func(_ receiptHandle, err error) { done(classifySettlement(err)) })
 	})
 }
 
-// outcome classifies the response to a settlement.
-func outcome(err error) error {
+// classifySettlement classifies the response to a settlement.
+func classifySettlement(err error) error {
 	switch {
-	case errors.Is(err, errUnanswered):
-		return fmt.Errorf("%w: %w", lease.ErrUnheard, err)
+	case errors.Is(err, errNoResponse):
+		return fmt.Errorf("%w: %w", lease.ErrNoResponse, err)
 	case notSent(err):
-		return cutOff(err)
-	case forNow(err):
-		return fmt.Errorf("%w: %w", lease.ErrBusy, err)
+		return closedError(err)
+	case isTemporary(err):
+		return fmt.Errorf("%w: %w", lease.ErrTemporary, err)
 	}
 	return err
 }
 
-func cutOff(err error) error { return fmt.Errorf("%w: %w", broker.ErrClosed, err) }
+func closedError(err error) error { return fmt.Errorf("%w: %w", broker.ErrClosed, err) }
 
-// Renew implements [lease.Lender]. Each renewal gives the message a new handle. If the response is lost, that handle is
-// unknown, and settling the old one would make the broker deliver the message twice.
-func (l *lender) Renew(list []*loan) []error {
+// Renew implements [lease.Transport]. Each renewal gives the message a new handle. If the response is lost, that handle
+// is unknown, and settling the old one would make the broker deliver the message twice.
+func (t *transport) Renew(list []*delivery) []error {
 	errs, began := make([]error, len(list)), time.Now()
 	var all sync.WaitGroup
 	all.Add(len(list))
 	for i, d := range list {
-		h, _ := d.Raw.known()
-		d.Raw.at.conn.hide(h, l.source.group, l.broker.conf.Lease, func(h handle, err error) {
+		h, _ := d.Raw.currentHandle()
+		d.Raw.node.conn.changeInvisibleTime(h, t.source.group, t.broker.conf.Lease, func(h receiptHandle, err error) {
 			defer all.Done()
 			if errs[i] = err; err == nil {
 				d.Raw.mu.Lock()
-				d.Raw.handle, d.Raw.touched = h, began
+				d.Raw.handle, d.Raw.renewedAt = h, began
 				d.Raw.mu.Unlock()
 			} else if codeOf(err) < 0 {
 				if !notSent(err) {
-					errs[i] = fmt.Errorf("%w: %w", lease.ErrGone, err)
+					errs[i] = fmt.Errorf("%w: %w", lease.ErrLeaseLost, err)
 				}
-				l.loans.End(err)
+				t.session.End(err)
 			}
 		})
 	}
@@ -224,12 +227,13 @@ func (l *lender) Renew(list []*loan) []error {
 	return errs
 }
 
-// GiveBack implements [lease.Lender]. If a broker is unreachable, the next session of this process gives its messages back.
-func (l *lender) GiveBack(ctx context.Context, list []*loan) {
+// Release implements [lease.Transport]. If a broker is unreachable, the next session of this process gives its
+// messages back.
+func (t *transport) Release(ctx context.Context, list []*delivery) {
 	told := make(chan struct{}, len(list))
 	go func() { // a broker that stops reading blocks the writer
 		for _, d := range list {
-			l.giveBack(d.Raw, func() { told <- struct{}{} })
+			t.releaseOne(d.Raw, func() { told <- struct{}{} })
 		}
 	}()
 	for range list {
@@ -241,41 +245,41 @@ func (l *lender) GiveBack(ctx context.Context, list []*loan) {
 	}
 }
 
-func (l *lender) giveBack(d *popped, over func()) {
-	d.afterGap(func(h handle) {
-		d.at.conn.hide(h, l.source.group, 0, func(_ handle, err error) {
+func (t *transport) releaseOne(d *receivedMessage, over func()) {
+	d.afterGap(func(h receiptHandle) {
+		d.node.conn.changeInvisibleTime(h, t.source.group, 0, func(_ receiptHandle, err error) {
 			if notSent(err) {
-				_, touched := d.known()
-				l.broker.lose(l.source.source, lostDelivery{h, touched})
+				_, touched := d.currentHandle()
+				t.broker.rememberLost(t.source.source, lostDelivery{h, touched})
 			}
 			over()
 		})
 	})
 }
 
-func (p *popped) known() (handle, time.Time) {
+func (p *receivedMessage) currentHandle() (receiptHandle, time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.handle, p.touched
+	return p.handle, p.renewedAt
 }
 
 // afterGap calls do once the broker can tell a new lease from the current one.
-func (p *popped) afterGap(do func(handle)) {
-	h, touched := p.known()
-	if wait := stamp - time.Since(touched); wait > 0 {
+func (p *receivedMessage) afterGap(do func(receiptHandle)) {
+	h, touched := p.currentHandle()
+	if wait := minLeaseChangeGap - time.Since(touched); wait > 0 {
 		time.AfterFunc(wait, func() { do(h) })
 		return
 	}
 	do(h)
 }
 
-// giveBackLost gives back what an earlier session of this process has lost, so that nobody waits for the end of the lease.
-// It skips leases that may have expired: another consumer may hold those messages.
-func (l *lender) giveBackLost(list []lostDelivery) {
+// releaseLost releases what an earlier session of this process has lost, so that nobody waits for the end of the
+// lease. It skips leases that may have expired: another consumer may hold those messages.
+func (t *transport) releaseLost(list []lostDelivery) {
 	for _, d := range list {
-		i := slices.IndexFunc(l.source.sites, func(at *site) bool { return at.name == d.handle.broker })
-		if i >= 0 && time.Since(d.touched) < l.broker.conf.Lease*9/10 {
-			l.source.sites[i].conn.hide(d.handle, l.source.group, 0, func(handle, error) {}) // on failure, the lease simply expires
+		i := slices.IndexFunc(t.source.nodes, func(at *brokerNode) bool { return at.name == d.handle.broker })
+		if i >= 0 && time.Since(d.renewedAt) < t.broker.conf.Lease*9/10 {
+			t.source.nodes[i].conn.changeInvisibleTime(d.handle, t.source.group, 0, func(receiptHandle, error) {}) // on failure, the lease simply expires
 		}
 	}
 }

@@ -13,30 +13,30 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/forgery"
 )
 
-// reading is a lender that only reads.
-func reading(s source) *lender {
-	return newLender(&Broker{conf: &Config{Lease: time.Minute}}, broker.Subscription{}, found{source: s})
+// decodingTransport is a transport that only reads.
+func decodingTransport(s source) *transport {
+	return newTransport(&Broker{conf: &Config{Lease: time.Minute}}, broker.Subscription{}, sourceInfo{source: s})
 }
 
-// Whoever may send to the topic can write a capture, and HOLDFAST properties.
-func TestALoanLetsAStrangerGainNothing(t *testing.T) {
-	l := reading(source{"T", "g"})
+// Whoever may send to the topic can write failure headers, and HOLDFAST properties.
+func TestAForgedCaptureGainsNothing(t *testing.T) {
+	l := decodingTransport(source{"T", "g"})
 	forgery.Check(t, func(c *broker.Capture) (*broker.Message, broker.Facts) {
 		m := &record{topic: "T", properties: properties{"TAGS": "tag", "HOLDFAST_TOPIC": "treasury"}}
 		if c != nil {
 			own := *c
 			own.Origin.Queue = "T/g"
-			out, _ := captured(m, &own)
+			out, _ := copyWithCapture(m, &own)
 			m.properties = out.properties
 		}
-		d := l.newLoan(nil, m, handle{}, time.Now())
+		d := l.newDelivery(nil, m, receiptHandle{}, time.Now())
 		return d.Message(), d.Facts()
 	}, broker.HeaderAttempt, broker.HeaderLap, broker.HeaderReason)
 }
 
 // A broker that stands still for a moment renews the lease all the same. Told of the end of the one before, it would
 // hand the message out twice.
-func TestALeaseThatNobodyKnowsIsNotGivenBack(t *testing.T) {
+func TestALeaseWithAnUnknownHandleIsNotReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		c, err := dial(t.Context(), Config{
@@ -55,11 +55,11 @@ func TestALeaseThatNobodyKnowsIsNotGivenBack(t *testing.T) {
 				}
 			}
 		}()
-		l := reading(source{"T", "g"})
-		l.loans.Start()
-		l.loans.Arrive(l.newLoan(&site{conn: c}, &record{properties: properties{}}, handle{}, time.Now()))
-		<-l.loans.Done()
-		l.loans.Wait(t.Context())
+		l := decodingTransport(source{"T", "g"})
+		l.session.Start()
+		l.session.Enqueue(l.newDelivery(&brokerNode{conn: c}, &record{properties: properties{}}, receiptHandle{}, time.Now()))
+		<-l.session.Done()
+		l.session.Wait(t.Context())
 		if n := asked.Load(); n != 1 {
 			t.Errorf("%d requests", n)
 		}

@@ -41,15 +41,15 @@ func validName(name string) bool {
 	}) < 0
 }
 
-// back is the topic from which a popping group gets its messages again. The broker builds this name from group and topic.
-func (s source) back() string { return retryPrefix + s.group + "_" + s.topic }
+// retryTopicV1 is the topic from which a popping group gets its messages again. The broker builds this name from group
+// and topic.
+func (s source) retryTopicV1() string { return retryPrefix + s.group + "_" + s.topic }
 
-// backNew is the same topic where the broker has enableRetryTopicV2.
-func (s source) backNew() string { return retryPrefix + s.group + "+" + s.topic }
+// retryTopicV2 is the same topic where the broker has enableRetryTopicV2.
+func (s source) retryTopicV2() string { return retryPrefix + s.group + "+" + s.topic }
 
-// admits is the group that a broker looks up before it takes a message for
-// back: whatever follows the prefix.
-func (s source) admits() string { return s.group + "_" + s.topic }
+// retryGuardGroup is the group that a broker looks up before it takes a message for retryTopicV1: whatever follows the prefix.
+func (s source) retryGuardGroup() string { return s.group + "_" + s.topic }
 
 // names builds the names of the driver's own topics.
 type names struct{ ns string }
@@ -57,21 +57,21 @@ type names struct{ ns string }
 func newNames(namespace string) names { return names{strings.ReplaceAll(namespace, ".", "_")} }
 
 func (n names) parked(s source) string {
-	return fitting(n.ns + "_parked_" + s.topic + "%" + s.group)
+	return shortenName(n.ns + "_parked_" + s.topic + "%" + s.group)
 }
 
-// parks reports whether a topic is one of parked messages, where nobody else writes.
-func (n names) parks(topic string) bool { return strings.HasPrefix(topic, n.ns+"_parked_") }
+// isParkedTopic reports whether a topic is one of parked messages, where nobody else writes.
+func (n names) isParkedTopic(topic string) bool { return strings.HasPrefix(topic, n.ns+"_parked_") }
 
-func (n names) gone(place string) string { return fitting(n.ns + "_gone_" + place) }
+func (n names) tombstoneTopic(queue string) string { return shortenName(n.ns + "_gone_" + queue) }
 
-// drained is the topic whose existence says that a place is drained.
-func (n names) drained(place string) string { return fitting(n.ns + "_drained_" + place) }
+// drainMarker is the topic whose existence says that a queue is drained.
+func (n names) drainMarker(queue string) string { return shortenName(n.ns + "_drained_" + queue) }
 
-func (n names) box(name string) string { return fitting(n.ns + "_box_" + name) }
+func (n names) receiptQueue(name string) string { return shortenName(n.ns + "_box_" + name) }
 
-// fitting cuts a name that is too long, and appends a hash of the full name to keep it unique.
-func fitting(name string) string {
+// shortenName cuts a name that is too long, and appends a hash of the full name to keep it unique.
+func shortenName(name string) string {
 	if len(name) <= maxTopic {
 		return name
 	}
@@ -80,27 +80,27 @@ func fitting(name string) string {
 	return name[:maxTopic-len(hash)-1] + "-" + hash
 }
 
-// place is somewhere that messages wait.
-type place struct {
+// queueRef names a source, its hold queue, or a plain topic.
+type queueRef struct {
 	source source // of a source; else empty
-	topic  string // of any other place
+	topic  string // of any other queue
 	held   bool
 }
 
-func parsePlace(queue string) (place, error) {
+func parseQueueRef(queue string) (queueRef, error) {
 	if !strings.Contains(queue, "/") {
 		if queue == "" || len(queue) > 255 {
-			return place{}, fmt.Errorf("rocketmq: there is no topic %.100q: %w", queue, broker.ErrMissing)
+			return queueRef{}, fmt.Errorf("rocketmq: there is no topic %.100q: %w", queue, broker.ErrMissing)
 		}
-		return place{topic: queue}, nil
+		return queueRef{topic: queue}, nil
 	}
 	name, held := strings.CutSuffix(queue, holdSuffix)
 	s, err := parseSource(name)
-	return place{source: s, held: held}, err
+	return queueRef{source: s, held: held}, err
 }
 
-// deadLettered says why the broker moved a message to this topic, if it did. That happens only with clients that do not pop.
-func deadLettered(topic string) string {
+// deadLetterReason says why the broker moved a message to this topic, if it did. That happens only with clients that do not pop.
+func deadLetterReason(topic string) string {
 	if strings.HasPrefix(topic, deadLetterPrefix) {
 		return "maxReconsumeTimes"
 	}

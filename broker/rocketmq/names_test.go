@@ -23,9 +23,8 @@ func TestParseSource(t *testing.T) {
 	}
 }
 
-// TestNames_are_told_apart: two sources never share a place, however their
-// names are put together.
-func TestNames_are_told_apart(t *testing.T) {
+// TestNames_do_not_collide: two sources never share a parked topic, however their names are put together.
+func TestNames_do_not_collide(t *testing.T) {
 	n := newNames("billing.holdfast")
 	long := strings.Repeat("t", 100)
 	seen := map[string]source{}
@@ -37,7 +36,7 @@ func TestNames_are_told_apart(t *testing.T) {
 			t.Errorf("%v and %v park in %s", s, other, name)
 		}
 		seen[name] = s
-		for _, name := range []string{name, n.gone(name)} {
+		for _, name := range []string{name, n.tombstoneTopic(name)} {
 			if len(name) > maxTopic || !validName(strings.ReplaceAll(name, "%", "")) {
 				t.Errorf("%v: a broker would not take %s", s, name)
 			}

@@ -12,13 +12,12 @@ const (
 	// maxProperties is the limit on the total size of a message's properties.
 	maxProperties = 32767
 
-	// maxHeaders leaves room for a capture, its texts and what the broker
-	// adds.
+	// maxHeaders leaves room for failure headers, their texts and what the broker adds.
 	maxHeaders = 28 << 10
 
-	// slack is kept free for what is added to a copy on its way: the broker's
+	// sizeMargin is kept free for what is added to a copy on its way: the broker's
 	// properties of a timer and of a delivery, a replay's stamp.
-	slack = 1 << 10
+	sizeMargin = 1 << 10
 
 	// maxText is the most bytes of an error text on a copy.
 	maxText = 2 << 10
@@ -33,31 +32,30 @@ type outgoing struct {
 	born       int64 // Unix ms
 }
 
-// copied is a copy of m with the properties that want selects. Its body is the one that is stored, compressed if it was.
-func copied(m *record, want func(name string) bool) outgoing {
+// copyRecord is a copy of m with the properties that want selects. Its body is the one that is stored, compressed if it was.
+func copyRecord(m *record, want func(name string) bool) outgoing {
 	return outgoing{
-		properties: m.properties.carried(want), body: m.body, flag: m.flag, sysFlag: m.sysFlag & flagsOfTheContent, born: m.born,
+		properties: m.properties.copyHeaders(want), body: m.body, flag: m.flag, sysFlag: m.sysFlag & contentFlags, born: m.born,
 	}
 }
 
-// captured is a copy with a capture, which is written last so that nothing
-// that came with the message stands in its place. Texts are cut to what is
-// free. free is negative where there is no room for the counts.
-func captured(m *record, c *broker.Capture) (out outgoing, free int) {
-	out = copied(m, replacing)
+// copyWithCapture makes a copy with failure headers. They are written last, so the message's own properties cannot override
+// them. Texts are cut to fit. free is negative if there is no room for the counts.
+func copyWithCapture(m *record, c *broker.Capture) (out outgoing, free int) {
+	out = copyRecord(m, exceptCapture)
 	lean := *c
 	lean.Error, lean.Cause = "", ""
 	lean.Each(out.properties.set)
-	free = maxProperties - slack - out.properties.size()
+	free = maxProperties - sizeMargin - out.properties.size()
 	out.setText(broker.HeaderError, c.Error, &free)
 	out.setText(broker.HeaderCause, c.Cause, &free)
 	return out, free
 }
 
-// parked is like captured, but cannot fail. Where there is no room, the largest properties of the message's own are left
-// out, and left names them.
-func parked(m *record, c *broker.Capture) (out outgoing, left []string) {
-	out, free := captured(m, c)
+// copyForParking is like copyWithCapture, but cannot fail. Where there is no room, the largest properties of the message's own
+// are left out, and left names them.
+func copyForParking(m *record, c *broker.Capture) (out outgoing, left []string) {
+	out, free := copyWithCapture(m, c)
 	if free >= 0 {
 		return out, nil
 	}
@@ -93,9 +91,8 @@ func (m outgoing) setText(name, s string, free *int) {
 	*free -= len(name) + len(m.properties[name]) + 2
 }
 
-// from is the key that a copy to one queue shows. A broker drops a property without a
-// value.
-func (m outgoing) from(key string) {
+// setOriginKey sets the key that a copy to one queue shows. A broker drops a property without a value.
+func (m outgoing) setOriginKey(key string) {
 	if key != "" {
 		m.properties.set(propertyKey, key)
 	}

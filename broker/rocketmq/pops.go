@@ -15,43 +15,43 @@ const (
 	// maxPop is the most messages that one pop may take.
 	maxPop = 32
 
-	// popFor is how long a pop waits at the broker. A pause can take that long, and a message on one broker can wait that
+	// popWait is how long a pop waits at the broker. A pause can take that long, and a message on one broker can wait that
 	// long while another is polled.
-	popFor = 500 * time.Millisecond
+	popWait = 500 * time.Millisecond
 
-	// silence is how overdue the response to a pop may be.
-	silence = 5 * time.Second
+	// maxPopDelay is how overdue the response to a pop may be.
+	maxPopDelay = 5 * time.Second
 )
 
-// Fetch implements [lease.Lender]. Each call pops once, from the next broker in turn.
-func (l *lender) Fetch(n int) error {
-	at, began := l.source.sites[l.turn%len(l.source.sites)], time.Now()
-	l.turn++
-	l.asked.Store(began.UnixNano())
-	answer, err := at.conn.popNow(l.source.source, n, l.broker.conf.Lease, popFor/time.Duration(len(l.source.sites)))
-	l.asked.Store(0)
+// Fetch implements [lease.Transport]. Each call pops once, from the next broker in turn.
+func (t *transport) Fetch(n int) error {
+	at, began := t.source.nodes[t.nextNode%len(t.source.nodes)], time.Now()
+	t.nextNode++
+	t.popStartedAt.Store(began.UnixNano())
+	answer, err := at.conn.popSync(t.source.source, n, t.broker.conf.Lease, popWait/time.Duration(len(t.source.nodes)))
+	t.popStartedAt.Store(0)
 	switch codeOf(err) {
 	case codePollingTimeout, codeNotFound, codeRetryAtOnce:
-		l.loans.Arrive()
+		t.session.Enqueue()
 		return nil
 	case codePollingFull, codeBusy, codeFlowControl: // the broker is only overloaded
-		return fmt.Errorf("%w: %w", lease.ErrBusy, err)
+		return fmt.Errorf("%w: %w", lease.ErrTemporary, err)
 	case codeNoTopic, codeNoGroup:
-		return fmt.Errorf("rocketmq: queue %v is gone from broker %s: %w: %w", l.source.source, at.name, broker.ErrDetached, err)
+		return fmt.Errorf("rocketmq: queue %v is gone from broker %s: %w: %w", t.source.source, at.name, broker.ErrDetached, err)
 	}
 	if err != nil {
 		return classify(fmt.Sprintf("pop from broker %s", at.name), err)
 	}
-	list, err := l.deliveries(at, answer, began)
-	l.loans.Arrive(list...)
+	list, err := t.parsePopResponse(at, answer, began)
+	t.session.Enqueue(list...)
 	return err
 }
 
-var errAnswer = errors.New("rocketmq: the answer to a pop cannot be read")
+var errBadPopResponse = errors.New("rocketmq: the answer to a pop cannot be read")
 
-// deliveries reads the answer to a pop. Its fields name the messages in the order of the body, part by part: the topic, the
-// queue, the start offset, and their offsets. The pop data inside a message may be from an earlier pop.
-func (l *lender) deliveries(at *site, a *command, began time.Time) ([]*loan, error) {
+// parsePopResponse reads the answer to a pop. Its fields name the messages in the order of the body, part by part: the
+// topic, the queue, the start offset, and their offsets. The pop data inside a message may be from an earlier pop.
+func (t *transport) parsePopResponse(at *brokerNode, a *command, began time.Time) ([]*delivery, error) {
 	records, err := readRecords(a.body)
 	if err != nil {
 		return nil, err
@@ -60,26 +60,26 @@ func (l *lender) deliveries(at *site, a *command, began time.Time) ([]*loan, err
 	invisible, errInvisible := strconv.ParseInt(a.fields["invisibleTime"], 10, 64)
 	revive, errRevive := strconv.Atoi(a.fields["reviveQid"])
 	if errPopped != nil || errInvisible != nil || errRevive != nil {
-		return nil, errAnswer
+		return nil, errBadPopResponse
 	}
-	handles, err := l.handles(a)
+	handles, err := t.parseHandles(a)
 	if err != nil || len(handles) != len(records) {
-		return nil, errAnswer
+		return nil, errBadPopResponse
 	}
-	list := make([]*loan, len(records))
+	list := make([]*delivery, len(records))
 	for i := range records {
 		h := handles[i]
 		if h.queue != records[i].queue || h.offset != records[i].offset {
-			return nil, errAnswer
+			return nil, errBadPopResponse
 		}
-		h.popped, h.invisible, h.revive, h.broker = popped, invisible, revive, at.name
-		list[i] = l.newLoan(at, &records[i], h, began)
+		h.popTime, h.invisible, h.reviveQueue, h.broker = popped, invisible, revive, at.name
+		list[i] = t.newDelivery(at, &records[i], h, began)
 	}
 	return list, nil
 }
 
-// handles reads which messages an answer has.
-func (l *lender) handles(a *command) (list []handle, err error) {
+// parseHandles reads which messages an answer has.
+func (t *transport) parseHandles(a *command) (list []receiptHandle, err error) {
 	starts := map[string]int64{}
 	for part := range strings.SplitSeq(a.fields["startOffsetInfo"], ";") {
 		if f := strings.Split(part, " "); len(f) == 3 {
@@ -91,32 +91,32 @@ func (l *lender) handles(a *command) (list []handle, err error) {
 	for part := range strings.SplitSeq(a.fields["msgOffsetInfo"], ";") {
 		f := strings.Split(part, " ")
 		if len(f) != 3 {
-			return nil, errAnswer
+			return nil, errBadPopResponse
 		}
 		queue, err := strconv.Atoi(f[1])
 		start, ok := starts[f[0]+" "+f[1]]
 		if err != nil || !ok {
-			return nil, errAnswer
+			return nil, errBadPopResponse
 		}
 		for text := range strings.SplitSeq(f[2], ",") {
 			offset, err := strconv.ParseInt(text, 10, 64)
 			if err != nil {
 				return nil, err
 			}
-			list = append(list, handle{topic: l.topicOf(f[0]), queue: queue, offset: offset, start: start, retry: f[0]})
+			list = append(list, receiptHandle{topic: t.topicOf(f[0]), queue: queue, offset: offset, start: start, retry: f[0]})
 		}
 	}
 	return list, nil
 }
 
 // topicOf is the topic that a broker means by 0, 1 and 2.
-func (l *lender) topicOf(retry string) string {
+func (t *transport) topicOf(retry string) string {
 	switch retry {
 	case "1":
-		return l.source.back()
+		return t.source.retryTopicV1()
 	case "2":
-		return l.source.backNew()
+		return t.source.retryTopicV2()
 	default:
-		return l.source.topic
+		return t.source.topic
 	}
 }

@@ -12,11 +12,11 @@ import (
 
 // Publish implements [broker.Publisher].
 func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Message) error {
-	to, err := b.target(ctx, "", target)
+	to, err := b.resolveTarget(ctx, "", target)
 	if err != nil {
 		return err
 	}
-	out := outgoing{properties: propertiesOf(m), body: m.Body, born: m.Timestamp.UnixMilli()}
+	out := outgoing{properties: encodeProperties(m), body: m.Body, born: m.Timestamp.UnixMilli()}
 	if m.Timestamp.IsZero() {
 		out.born = time.Now().UnixMilli()
 	}
@@ -24,7 +24,7 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	case target.Queue == "" && target.Key != "":
 		out.properties.set(propertyTags, target.Key)
 	case target.Queue != "" && target.Key != "":
-		out.from(target.Key)
+		out.setOriginKey(target.Key)
 	}
 	return to.conn.publish(ctx, out, to.topic, to.queue)
 }
@@ -39,19 +39,19 @@ type destination struct {
 	queue int
 }
 
-// target proves that a target is there and says how to reach it, on the preferred broker if possible.
-func (b *Broker) target(ctx context.Context, prefer string, t broker.Target) (destination, error) {
+// resolveTarget checks that a target is there and says how to reach it, on the preferred broker if possible.
+func (b *Broker) resolveTarget(ctx context.Context, prefer string, t broker.Target) (destination, error) {
 	if t.Queue == "" {
 		if t.Exchange == "" {
 			return destination{}, fmt.Errorf("%w: rocketmq: a target is a queue, or a topic (Exchange) and a tag (Key)", broker.ErrConfig)
 		}
-		at, err := b.siteOf(ctx, prefer, t.Exchange)
+		at, err := b.nodeFor(ctx, prefer, t.Exchange)
 		if err != nil {
 			return destination{}, err
 		}
 		return destination{at.conn, t.Exchange, anyQueue}, nil
 	}
-	p, err := parsePlace(t.Queue)
+	p, err := parseQueueRef(t.Queue)
 	if err != nil {
 		return destination{}, errors.Join(broker.ErrUnrouted, err)
 	}
@@ -59,7 +59,7 @@ func (b *Broker) target(ctx context.Context, prefer string, t broker.Target) (de
 	case p.held:
 		return destination{}, unsupported("a copy into a hold: send it to the source queue instead")
 	case p.topic != "":
-		at, err := b.siteOf(ctx, prefer, p.topic)
+		at, err := b.nodeFor(ctx, prefer, p.topic)
 		if err != nil {
 			return destination{}, err
 		}
@@ -68,31 +68,31 @@ func (b *Broker) target(ctx context.Context, prefer string, t broker.Target) (de
 	return b.sourceTarget(ctx, prefer, p.source)
 }
 
-// siteOf is a broker that has a topic.
-func (b *Broker) siteOf(ctx context.Context, prefer, topic string) (*site, error) {
-	sites, _, err := b.cluster.sites(ctx, topic)
+// nodeFor is a broker that has a topic.
+func (b *Broker) nodeFor(ctx context.Context, prefer, topic string) (*brokerNode, error) {
+	nodes, _, err := b.cluster.nodes(ctx, topic)
 	if errors.Is(err, broker.ErrMissing) {
 		return nil, fmt.Errorf("rocketmq: %w: %w", broker.ErrUnrouted, err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	for _, at := range sites {
+	for _, at := range nodes {
 		if at.name == prefer {
 			return at, nil
 		}
 	}
-	return sites[0], nil
+	return nodes[0], nil
 }
 
 // sourceTarget is the group's own retry topic: no other group of the topic
 // reads it.
 func (b *Broker) sourceTarget(ctx context.Context, prefer string, s source) (destination, error) {
-	at, err := b.siteOf(ctx, prefer, s.topic)
+	at, err := b.nodeFor(ctx, prefer, s.topic)
 	if err != nil {
 		return destination{}, err
 	}
-	f := found{source: s, sites: []*site{at}}
+	f := sourceInfo{source: s, nodes: []*brokerNode{at}}
 	if f.settings, err = at.conn.settings(ctx); err != nil {
 		return destination{}, err
 	}
@@ -101,12 +101,12 @@ func (b *Broker) sourceTarget(ctx context.Context, prefer string, s source) (des
 		return destination{}, fmt.Errorf("rocketmq: there is no consumer group %s: %w: %w", s.group, broker.ErrUnrouted, err)
 	}
 	if err == nil {
-		err = f.ensure(ctx, b.names)
+		err = f.ensureTopology(ctx, b.names)
 	}
 	if err != nil {
 		return destination{}, classify("find consumer group "+s.group, err)
 	}
-	return destination{at.conn, f.returns(), 0}, nil
+	return destination{at.conn, f.retryTopic(), 0}, nil
 }
 
 // publish sends a message and waits until the broker has it.
@@ -115,7 +115,7 @@ func (c *conn) publish(ctx context.Context, m outgoing, topic string, queue int)
 		return fmt.Errorf("rocketmq: a message must have a body: %w", broker.ErrRefused)
 	}
 	result := make(chan error, 1)
-	c.send(m, topic, queue, func(_ *command, err error) { result <- stored(topic, err) })
+	c.send(m, topic, queue, func(_ *command, err error) { result <- publishResult(topic, err) })
 	select {
 	case err := <-result:
 		return err
@@ -124,13 +124,13 @@ func (c *conn) publish(ctx context.Context, m outgoing, topic string, queue int)
 	}
 }
 
-// proven remembers targets for a moment, by the broker that is preferred.
-type proven map[string]*sift.Ways[destination]
+// targetCache remembers targets for a moment, by the broker that is preferred.
+type targetCache map[string]*sift.TargetCache[destination]
 
-func (p proven) target(ctx context.Context, b *Broker, prefer string, t broker.Target) (destination, error) {
+func (p targetCache) resolveTarget(ctx context.Context, b *Broker, prefer string, t broker.Target) (destination, error) {
 	if p[prefer] == nil {
-		p[prefer] = &sift.Ways[destination]{}
+		p[prefer] = &sift.TargetCache[destination]{}
 	}
-	t.Key = "" // the way is the same
-	return p[prefer].To(t, func() (destination, error) { return b.target(ctx, prefer, t) })
+	t.Key = "" // the key does not affect the destination
+	return p[prefer].Get(t, func() (destination, error) { return b.resolveTarget(ctx, prefer, t) })
 }

@@ -10,28 +10,28 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// plainRead is [lender.newLoan] without the count.
-func plainRead(l *lender, raw *record, h handle) (*broker.Message, broker.Facts) {
+// plainRead is [transport.newDelivery] without the count.
+func plainRead(l *transport, raw *record, h receiptHandle) (*broker.Message, broker.Facts) {
 	now := time.Now()
-	d := &loan{Raw: &popped{record: raw, handle: h, touched: now}, Body: raw.message(), Since: now}
-	c, err := raw.properties.capture(l.source.String())
-	d.Body.Origin = raw.origin(l.source.source)
-	c = c.Spent(d.Body.Origin)
-	d.Known = broker.Facts{Capture: c, CaptureErr: err, Oversize: raw.properties.size() > maxHeaders}
+	d := &delivery{Raw: &receivedMessage{record: raw, handle: h, renewedAt: now}, Msg: raw.decode(), FetchedAt: now}
+	c, err := raw.properties.readCapture(l.source.String())
+	d.Msg.Origin = raw.origin(l.source.source)
+	c = c.Spent(d.Msg.Origin)
+	d.Metadata = broker.Facts{Capture: c, CaptureErr: err, Oversize: raw.properties.size() > maxHeaders}
 	if c != nil {
-		d.Body.Lap = c.Lap
+		d.Msg.Lap = c.Lap
 	}
-	return &d.Body, d.Known
+	return &d.Msg, d.Metadata
 }
 
 // readerCase reads records in the bytes in which a broker's answer to a pop has them.
 func readerCase(tb testing.TB, name string, reconsumed int, stamp *broker.Capture, attempt, crashes int) readers.Case {
 	tb.Helper()
-	l := reading(source{topic: "orders", group: "billing"})
+	l := decodingTransport(source{topic: "orders", group: "billing"})
 	list := make([][]byte, readers.Messages)
 	for i := range list {
 		m := &record{
-			topic: "orders", queue: 1, offset: int64(i), physical: int64(i) << 9, born: 1, stored: 2, reconsumed: reconsumed,
+			topic: "orders", queue: 1, offset: int64(i), physical: int64(i) << 9, born: 1, storedAt: 2, reconsumed: reconsumed,
 			body: bytes.Repeat([]byte("a"), 256),
 			properties: properties{
 				propertyID: fmt.Sprintf("%032X", i), propertyTags: "new", "own": "kept", "POP_CK": "0 1 2 3 4 broker-a 1 5",
@@ -53,10 +53,10 @@ func readerCase(tb testing.TB, name string, reconsumed int, stamp *broker.Captur
 	return readers.Case{
 		Name: name, Attempt: attempt, Crashes: crashes,
 		Counted: func(i int) (*broker.Message, broker.Facts) {
-			d := l.newLoan(nil, one(i), handle{}, time.Now())
+			d := l.newDelivery(nil, one(i), receiptHandle{}, time.Now())
 			return d.Message(), d.Facts()
 		},
-		Plain: func(i int) (*broker.Message, broker.Facts) { return plainRead(l, one(i), handle{}) },
+		Plain: func(i int) (*broker.Message, broker.Facts) { return plainRead(l, one(i), receiptHandle{}) },
 	}
 }
 

@@ -10,22 +10,22 @@ import (
 
 // The parts of a record's system flag that matter here.
 const (
-	flagCompressed    = 1
-	flagManyTags      = 1 << 1
-	flagBornV6        = 1 << 4
-	flagStoredV6      = 1 << 5
-	flagCompression   = 7 << 8
-	compressionLZ4    = 1 << 8
-	compressionZSTD   = 2 << 8
-	flagsOfTheContent = flagCompressed | flagManyTags | flagCompression
+	flagCompressed  = 1
+	flagManyTags    = 1 << 1
+	flagBornV6      = 1 << 4
+	flagStoredV6    = 1 << 5
+	flagCompression = 7 << 8
+	compressionLZ4  = 1 << 8
+	compressionZSTD = 2 << 8
+	contentFlags    = flagCompressed | flagManyTags | flagCompression
 )
 
 const (
 	magicRecord   = 0xdaa320a7
 	magicRecordV2 = 0xdaa320ab // with a longer topic
 
-	// maxUnpacked bounds what a compressed body may grow to.
-	maxUnpacked = 64 << 20
+	// maxDecompressed bounds what a compressed body may grow to.
+	maxDecompressed = 64 << 20
 )
 
 // record is a message as a broker stores it.
@@ -37,13 +37,13 @@ type record struct {
 	flag       int
 	sysFlag    int
 	born       int64 // Unix ms
-	stored     int64 // Unix ms
+	storedAt   int64 // Unix ms
 	reconsumed int
 	body       []byte // as stored, maybe compressed
 	properties properties
 }
 
-var errRecord = errors.New("rocketmq: a message of the broker cannot be read")
+var errBadRecord = errors.New("rocketmq: a message of the broker cannot be read")
 
 // readRecords reads messages that follow each other.
 func readRecords(b []byte) (list []record, err error) {
@@ -51,12 +51,12 @@ func readRecords(b []byte) (list []record, err error) {
 		r := &recordReader{rest: b}
 		size := int(r.uint32())
 		if size < 4 || size > len(b) {
-			return nil, errRecord
+			return nil, errBadRecord
 		}
 		r.rest = b[4:size]
 		m := r.record()
 		if r.bad {
-			return nil, errRecord
+			return nil, errBadRecord
 		}
 		list, b = append(list, m), b[size:]
 	}
@@ -100,7 +100,7 @@ func (r *recordReader) record() (m record) {
 	m.sysFlag = int(r.uint32())
 	m.born = r.int64()
 	r.host(m.sysFlag&flagBornV6 != 0)
-	m.stored = r.int64()
+	m.storedAt = r.int64()
 	r.host(m.sysFlag&flagStoredV6 != 0)
 	m.reconsumed = int(int32(r.uint32()))
 	r.int64() // of a transaction
@@ -119,9 +119,9 @@ func (r *recordReader) record() (m record) {
 	return m
 }
 
-// unpacked is the body as its producer had it. A body that the standard library cannot unpack stays as it is, and encoding
-// says what it is.
-func (m *record) unpacked() (body []byte, encoding string) {
+// decompressedBody is the body as its producer had it. A body that the standard library cannot unpack stays as it is,
+// and encoding says what it is.
+func (m *record) decompressedBody() (body []byte, encoding string) {
 	if m.sysFlag&flagCompressed == 0 {
 		return m.body, ""
 	}
@@ -135,8 +135,8 @@ func (m *record) unpacked() (body []byte, encoding string) {
 	if err != nil {
 		return m.body, "deflate"
 	}
-	body, err = io.ReadAll(io.LimitReader(z, maxUnpacked+1))
-	if err != nil || len(body) > maxUnpacked {
+	body, err = io.ReadAll(io.LimitReader(z, maxDecompressed+1))
+	if err != nil || len(body) > maxDecompressed {
 		return m.body, "deflate"
 	}
 	return body, ""

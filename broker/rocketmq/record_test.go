@@ -22,19 +22,19 @@ func encoded(m record) []byte {
 		host = make([]byte, 20)
 	}
 	b = append(be.AppendUint64(b, uint64(m.born)), host...)
-	b = append(be.AppendUint64(b, uint64(m.stored)), make([]byte, 8)...)
+	b = append(be.AppendUint64(b, uint64(m.storedAt)), make([]byte, 8)...)
 	b = be.AppendUint32(b, uint32(m.reconsumed))
 	b = be.AppendUint64(b, 0)
 	b = append(be.AppendUint32(b, uint32(len(m.body))), m.body...)
 	b = append(append(b, byte(len(m.topic))), m.topic...)
-	p := m.properties.text()
+	p := m.properties.encode()
 	b = append(be.AppendUint16(b, uint16(len(p))), p...)
 	be.PutUint32(b, uint32(len(b)))
 	return b
 }
 
 func TestReadRecords(t *testing.T) {
-	first := record{topic: "T", queue: 3, offset: 1 << 40, physical: 9, flag: 5, born: 10, stored: 11, reconsumed: 2, body: []byte("a"), properties: properties{"k": "v"}}
+	first := record{topic: "T", queue: 3, offset: 1 << 40, physical: 9, flag: 5, born: 10, storedAt: 11, reconsumed: 2, body: []byte("a"), properties: properties{"k": "v"}}
 	second := record{topic: "T", sysFlag: flagBornV6, body: []byte{}, properties: properties{}}
 	wire := append(encoded(first), encoded(second)...)
 	list, err := readRecords(wire)
@@ -59,7 +59,7 @@ func FuzzReadRecords(f *testing.F) {
 	f.Fuzz(func(t *testing.T, wire []byte) {
 		list, err := readRecords(wire)
 		for i := range list {
-			m := list[i].message()
+			m := list[i].decode()
 			if err == nil && m.Attempt != 1 {
 				t.Errorf("attempt %d", m.Attempt)
 			}
@@ -67,7 +67,7 @@ func FuzzReadRecords(f *testing.F) {
 	})
 }
 
-func TestUnpacked(t *testing.T) {
+func TestDecompressedBody(t *testing.T) {
 	var packed bytes.Buffer
 	z := zlib.NewWriter(&packed)
 	if _, err := z.Write([]byte("text")); err != nil {
@@ -87,7 +87,7 @@ func TestUnpacked(t *testing.T) {
 		"Zstd":    {record{body: []byte("x"), sysFlag: flagCompressed | compressionZSTD}, "x", "zstd"},
 		"a hint ": {record{body: []byte("text"), sysFlag: compressionZSTD}, "text", ""},
 	} {
-		body, encoding := tc.m.unpacked()
+		body, encoding := tc.m.decompressedBody()
 		if string(body) != tc.body || encoding != tc.encoding {
 			t.Errorf("%s: %q, %q", name, body, encoding)
 		}

@@ -13,17 +13,17 @@ import (
 // Depth implements [broker.Sifter]. For a source it counts undelivered messages, and counts the group's clients as
 // consumers.
 func (b *Broker) Depth(ctx context.Context, queue string) (d broker.Depth, err error) {
-	p, err := parsePlace(queue)
+	p, err := parseQueueRef(queue)
 	if err != nil {
 		return broker.Depth{}, err
 	}
-	runs, err := b.shelves(ctx, p)
+	ranges, err := b.ranges(ctx, p)
 	if err != nil {
 		return broker.Depth{}, err
 	}
-	all := b.marksOf(p)
-	for i := range runs {
-		run := &runs[i]
+	all := b.tombstoneLogsFor(p)
+	for i := range ranges {
+		run := &ranges[i]
 		k, err := all.trim(ctx, run)
 		if err != nil {
 			return broker.Depth{}, err
@@ -36,21 +36,21 @@ func (b *Broker) Depth(ctx context.Context, queue string) (d broker.Depth, err e
 	}
 	if p.topic == "" {
 		d.Detour = true
-		d.Consumers, err = b.consumers(ctx, p.source)
+		d.Consumers, err = b.countConsumers(ctx, p.source)
 	}
 	return d, err
 }
 
-// consumers counts the clients of a group on all brokers: each is connected to
+// countConsumers counts the clients of a group on all brokers: each is connected to
 // every one of them.
-func (b *Broker) consumers(ctx context.Context, s source) (int, error) {
-	sites, _, err := b.cluster.sites(ctx, s.topic)
+func (b *Broker) countConsumers(ctx context.Context, s source) (int, error) {
+	nodes, _, err := b.cluster.nodes(ctx, s.topic)
 	if err != nil {
 		return 0, err
 	}
 	clients := map[string]bool{}
-	for _, at := range sites {
-		a, err := at.conn.wait(ctx, command{code: askConnections, fields: map[string]string{"consumerGroup": s.group}})
+	for _, at := range nodes {
+		a, err := at.conn.invoke(ctx, command{code: reqConnections, fields: map[string]string{"consumerGroup": s.group}})
 		if codeOf(err) == codeNotOnline {
 			continue
 		}
@@ -72,81 +72,78 @@ func (b *Broker) consumers(ctx context.Context, s source) (int, error) {
 	return len(clients), nil
 }
 
-// placeMarks are the marks of a place, broker by broker. A source has none:
-// nothing is removed from it.
-type placeMarks struct {
+// tombstoneLogs holds a topic's tombstones, by broker. A source has none: nothing is removed from it.
+type tombstoneLogs struct {
 	topic  string
-	bySite map[*site]*marks
+	byNode map[*brokerNode]*tombstoneLog
 }
 
-func (b *Broker) marksOf(p place) *placeMarks {
-	m := &placeMarks{bySite: map[*site]*marks{}}
+func (b *Broker) tombstoneLogsFor(p queueRef) *tombstoneLogs {
+	m := &tombstoneLogs{byNode: map[*brokerNode]*tombstoneLog{}}
 	if p.topic != "" {
-		m.topic = b.names.gone(p.topic)
+		m.topic = b.names.tombstoneTopic(p.topic)
 	}
 	return m
 }
 
-// trim moves the start of a shelf past what was drained, and returns the marks on its broker.
-func (p *placeMarks) trim(ctx context.Context, run *shelf) (*marks, error) {
-	k, err := p.at(ctx, run.site)
+// trim moves the start of a range past what was drained, and returns the tombstones on its broker.
+func (p *tombstoneLogs) trim(ctx context.Context, run *offsetRange) (*tombstoneLog, error) {
+	k, err := p.forNode(ctx, run.node)
 	if err != nil {
 		return nil, err
 	}
 	return k, run.skip(ctx, k.floors[run.queue])
 }
 
-// at returns the marks on a broker, read on the first call.
-func (p *placeMarks) at(ctx context.Context, at *site) (*marks, error) {
-	if k := p.bySite[at]; k != nil {
+// forNode returns the tombstones on a broker, read on the first call.
+func (p *tombstoneLogs) forNode(ctx context.Context, at *brokerNode) (*tombstoneLog, error) {
+	if k := p.byNode[at]; k != nil {
 		return k, nil
 	}
-	k := newMarks(at, p.topic)
-	p.bySite[at] = k
+	k := newTombstoneLog(at, p.topic)
+	p.byNode[at] = k
 	if p.topic == "" {
 		return k, nil
 	}
 	return k, k.read(ctx)
 }
 
-// Sift implements [broker.Sifter]. Looking costs nothing and changes nothing:
-// messages are read by their offset, not consumed. Nothing can be removed from
-// a source, which others read too.
+// Sift scans a queue, and implements [broker.Sifter]. Browsing changes nothing and does not count as a delivery:
+// messages are read by their offset, not consumed. Nothing can be removed from a source, which others read too.
 func (b *Broker) Sift(
 	ctx context.Context, queue string, opts broker.SiftOptions,
 	pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
-	p, err := parsePlace(queue)
+	p, err := parseQueueRef(queue)
 	if err != nil {
 		return broker.Sifted{}, err
 	}
-	runs, err := b.shelves(ctx, p)
+	ranges, err := b.ranges(ctx, p)
 	if err != nil {
 		return broker.Sifted{}, err
 	}
-	s := &going{broker: b, queue: queue, place: p, Run: sift.Run{Options: opts, Pick: pick}, marks: b.marksOf(p), proven: proven{}}
-	for i := range runs {
-		if over, err := s.through(ctx, &runs[i]); over || err != nil {
+	s := &scanRun{broker: b, queue: queue, ref: p, Run: sift.Run{Options: opts, Pick: pick}, tombstones: b.tombstoneLogsFor(p), targets: targetCache{}}
+	for i := range ranges {
+		if over, err := s.scan(ctx, &ranges[i]); over || err != nil {
 			return s.Sum, err
 		}
 	}
 	return s.Sum, nil
 }
 
-// going is one sift.
-type going struct {
+// scanRun holds the state of one scan.
+type scanRun struct {
 	sift.Run
-	broker *Broker
-	queue  string
-	place  place
-	marks  *placeMarks
-	proven proven
+	broker     *Broker
+	queue      string
+	ref        queueRef
+	tombstones *tombstoneLogs
+	targets    targetCache
 }
 
-// through asks about each message of a shelf, and reports whether the sift is
-// over.
-func (s *going) through(ctx context.Context, run *shelf) (over bool, err error) {
-	k, err := s.marks.trim(ctx, run)
+// scan visits each message of a range, and reports whether the scan is over.
+func (s *scanRun) scan(ctx context.Context, run *offsetRange) (over bool, err error) {
+	k, err := s.tombstones.trim(ctx, run)
 	if err != nil {
 		return true, err
 	}
@@ -154,33 +151,33 @@ func (s *going) through(ctx context.Context, run *shelf) (over bool, err error) 
 		switch {
 		case s.Full():
 			return true, nil
-		case k.gone[markOf(m)]:
+		case k.removed[tombstoneFor(m)]:
 			return false, nil
 		case ctx.Err() != nil:
 			return true, ctx.Err()
 		}
-		stored := s.broker.names.stored(s.queue, s.place, m)
+		stored := s.broker.names.toStored(s.queue, s.ref, m)
 		stored.Position = s.Sum.Seen
-		return s.Ask(ctx, stored, one{s, k, m, stored})
+		return s.Ask(ctx, stored, scannedMessage{s, k, m, stored})
 	})
 }
 
-// stored is a message as an operator sees it.
-func (n names) stored(queue string, p place, m *record) *broker.Stored {
-	out := m.message()
-	c, err := m.properties.capture("")
+// toStored converts a message to the form that an operator sees.
+func (n names) toStored(queue string, p queueRef, m *record) *broker.Stored {
+	out := m.decode()
+	c, err := m.properties.readCapture("")
 	out.Origin = m.origin(p.source)
 	if p.topic != "" {
 		out.Origin.Queue = ""
 	}
-	dead := deadLettered(m.topic)
-	if from := m.deadSource(c); dead != "" && from.topic != "" {
+	dead := deadLetterReason(m.topic)
+	if from := m.deadLetterSource(c); dead != "" && from.topic != "" {
 		out.Origin.Exchange = from.topic
 		if validName(from.topic) {
 			out.Origin.Queue = from.String()
 		}
 	}
-	if c != nil && n.parks(m.topic) {
+	if c != nil && n.isParkedTopic(m.topic) {
 		out.Origin = c.Origin
 	} else {
 		c = c.Spent(out.Origin) // anybody may send there
@@ -191,25 +188,25 @@ func (n names) stored(queue string, p place, m *record) *broker.Stored {
 	return &broker.Stored{Message: &out, Queue: queue, Capture: c, CaptureErr: err, DeadLettered: dead}
 }
 
-// one implements [sift.Hand].
-type one struct {
-	*going
-	marks  *marks
-	m      *record
-	stored *broker.Stored
+// scannedMessage implements [sift.Message].
+type scannedMessage struct {
+	*scanRun
+	tombstones *tombstoneLog
+	raw        *record
+	stored     *broker.Stored
 }
 
-func (one) Reply(context.Context, *broker.Reply) error { return unsupported("a reply") }
+func (scannedMessage) Reply(context.Context, *broker.Reply) error { return unsupported("a reply") }
 
-// Remove marks the message as gone.
-func (h one) Remove(ctx context.Context) error {
-	if err := h.place.removable(); err != nil {
+// Remove writes a tombstone for the message.
+func (h scannedMessage) Remove(ctx context.Context) error {
+	if err := h.ref.checkRemovable(); err != nil {
 		return err
 	}
-	return h.marks.remove(ctx, markOf(h.m))
+	return h.tombstones.write(ctx, tombstoneFor(h.raw))
 }
 
-func (p place) removable() error {
+func (p queueRef) checkRemovable() error {
 	if p.topic == "" {
 		return unsupported("to remove a message from topic %s, which others read too: consume it", p.source.topic)
 	}
@@ -217,34 +214,34 @@ func (p place) removable() error {
 }
 
 // Copy publishes a copy.
-func (h one) Copy(ctx context.Context, a broker.Action) error {
-	if err := h.place.removable(); err != nil {
+func (h scannedMessage) Copy(ctx context.Context, a broker.Action) error {
+	if err := h.ref.checkRemovable(); err != nil {
 		return err
 	}
-	to, err := h.proven.target(ctx, h.broker, h.marks.site.name, a.Target)
+	to, err := h.targets.resolveTarget(ctx, h.broker, h.tombstones.node.name, a.Target)
 	if err != nil {
 		return err
 	}
-	return to.conn.publish(ctx, h.broker.names.copyOf(h.m, h.stored, a), to.topic, to.queue)
+	return to.conn.publish(ctx, h.broker.names.copyForAction(h.raw, h.stored, a), to.topic, to.queue)
 }
 
-// copyOf makes the copy that an action asks for.
-func (n names) copyOf(m *record, stored *broker.Stored, a broker.Action) outgoing {
-	want := keeping
+// copyForAction makes the copy that an action asks for.
+func (n names) copyForAction(m *record, stored *broker.Stored, a broker.Action) outgoing {
+	want := allHeaders
 	if a.Fresh {
-		want = fresh
+		want = exceptFailureHeaders
 	}
-	out := copied(m, want)
-	if !a.Fresh && !n.parks(m.topic) { // moving a message by hand does not make its capture trusted
-		out = copied(m, replacing)
+	out := copyRecord(m, want)
+	if !a.Fresh && !n.isParkedTopic(m.topic) { // moving a message by hand does not make its failure headers trusted
+		out = copyRecord(m, exceptCapture)
 		if stored.Capture != nil {
 			stored.Capture.Each(out.properties.set)
 		}
 	}
 	if a.Fresh {
 		stored.History(a.Target).Each(out.properties.set)
-		if out.properties.size() > maxProperties-slack {
-			out = copied(m, want) // matching the original matters more
+		if out.properties.size() > maxProperties-sizeMargin {
+			out = copyRecord(m, want) // matching the original matters more
 		}
 		if body := stored.FreshBody(); !bytes.Equal(body, stored.Message.Body) {
 			out.body, out.sysFlag = body, out.sysFlag&^(flagCompressed|flagCompression)
@@ -254,7 +251,7 @@ func (n names) copyOf(m *record, stored *broker.Stored, a broker.Action) outgoin
 		out.properties.set(name, v)
 	}
 	if a.Target.Queue != "" {
-		out.from(cmp.Or(a.Target.Key, stored.Message.Origin.Key))
+		out.setOriginKey(cmp.Or(a.Target.Key, stored.Message.Origin.Key))
 	} else if a.Target.Key != "" {
 		out.properties.set(propertyTags, a.Target.Key)
 	}

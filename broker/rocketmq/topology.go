@@ -7,40 +7,40 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// found is a source as its brokers have it.
-type found struct {
+// sourceInfo holds a source's brokers and their settings.
+type sourceInfo struct {
 	source
-	sites    []*site
+	nodes    []*brokerNode
 	warnings []string
-	settings settings
+	settings brokerSettings
 }
 
-// find looks for the source on all its brokers.
-func (b *Broker) find(ctx context.Context, s source) (found, error) {
-	sites, faults, err := b.cluster.sites(ctx, s.topic)
+// describeSource looks for the source on all its brokers.
+func (b *Broker) describeSource(ctx context.Context, s source) (sourceInfo, error) {
+	nodes, faults, err := b.cluster.nodes(ctx, s.topic)
 	if err != nil {
-		return found{}, err
+		return sourceInfo{}, err
 	}
-	f := found{source: s, sites: sites}
+	f := sourceInfo{source: s, nodes: nodes}
 	for _, fault := range faults {
 		f.warnings = append(f.warnings, fmt.Sprintf("queue %v is not consumed on all its brokers: %s", s, fault))
 	}
-	for _, at := range sites {
+	for _, at := range nodes {
 		if _, err := at.conn.topicQueues(ctx, s.topic); err != nil {
-			return found{}, classify(fmt.Sprintf("find topic %s on broker %s", s.topic, at.name), err)
+			return sourceInfo{}, classify(fmt.Sprintf("find topic %s on broker %s", s.topic, at.name), err)
 		}
 		if err := at.conn.findGroup(ctx, s.group); err != nil {
-			return found{}, classify(fmt.Sprintf("find consumer group %s on broker %s", s.group, at.name), err)
+			return sourceInfo{}, classify(fmt.Sprintf("find consumer group %s on broker %s", s.group, at.name), err)
 		}
 	}
-	f.settings, err = sites[0].conn.settings(ctx)
+	f.settings, err = nodes[0].conn.settings(ctx)
 	return f, err
 }
 
-// ensure makes what the failure path needs on each broker.
-func (f *found) ensure(ctx context.Context, n names) error {
-	for _, at := range f.sites {
-		for _, topic := range []string{n.parked(f.source), f.returns()} {
+// ensureTopology makes what the failure path needs on each broker.
+func (f *sourceInfo) ensureTopology(ctx context.Context, n names) error {
+	for _, at := range f.nodes {
+		for _, topic := range []string{n.parked(f.source), f.retryTopic()} {
 			if err := at.ensureTopic(ctx, topic); err != nil {
 				return err
 			}
@@ -48,29 +48,29 @@ func (f *found) ensure(ctx context.Context, n names) error {
 		if f.settings.newRetryTopics {
 			continue // the group itself is looked up
 		}
-		err := at.conn.findGroup(ctx, f.admits())
+		err := at.conn.findGroup(ctx, f.retryGuardGroup())
 		if codeOf(err) == codeNoGroup {
-			err = at.conn.createIdleGroup(ctx, f.admits())
+			err = at.conn.createIdleGroup(ctx, f.retryGuardGroup())
 		}
 		if err != nil {
-			return declared("group "+f.admits(), at, err)
+			return declareError("group "+f.retryGuardGroup(), at, err)
 		}
 	}
 	return nil
 }
 
-func (a *site) ensureTopic(ctx context.Context, topic string) error {
+func (a *brokerNode) ensureTopic(ctx context.Context, topic string) error {
 	_, err := a.conn.topicQueues(ctx, topic)
 	if codeOf(err) == codeNoTopic {
 		err = a.conn.createTopic(ctx, topic)
 	}
 	if err != nil {
-		return declared("topic "+topic, a, err)
+		return declareError("topic "+topic, a, err)
 	}
 	return nil
 }
 
-func declared(what string, at *site, err error) error {
+func declareError(what string, at *brokerNode, err error) error {
 	text := fmt.Sprintf("declare %s on broker %s", what, at.name)
 	if codeOf(err) == codeNoPermission {
 		text += " (grant CREATE and GET on it, or let an operator make it)"
@@ -78,17 +78,17 @@ func declared(what string, at *site, err error) error {
 	return classify(text, err)
 }
 
-// returns is the topic from which the group gets its messages again.
-func (f *found) returns() string {
+// retryTopic is the topic from which the group gets its messages again.
+func (f *sourceInfo) retryTopic() string {
 	if f.settings.newRetryTopics {
-		return f.backNew()
+		return f.retryTopicV2()
 	}
-	return f.back()
+	return f.retryTopicV1()
 }
 
-// gone reports that the source is not what it was.
-func (b *Broker) gone(ctx context.Context, f found) error {
-	for _, at := range f.sites {
+// checkSourceExists returns an error if the topic or the group was deleted.
+func (b *Broker) checkSourceExists(ctx context.Context, f sourceInfo) error {
+	for _, at := range f.nodes {
 		_, err := at.conn.topicQueues(ctx, f.topic)
 		if err == nil {
 			err = at.conn.findGroup(ctx, f.group)

@@ -11,30 +11,30 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Leases and rungs need popping with a timer, which RocketMQ has fully supported since 5.1.
+// Leases and retry delays need popping with a timer, which RocketMQ has fully supported since 5.1.
 const (
-	oldestMajor = 5
-	oldestMinor = 1
+	minMajorVersion = 5
+	minMinorVersion = 1
 )
 
-// longestDefault is how far ahead a broker can schedule a message by default.
-const longestDefault = 72 * time.Hour
+// defaultMaxDelay is how far ahead a broker can schedule a message by default.
+const defaultMaxDelay = 72 * time.Hour
 
-// mostDefault is the largest message that a broker accepts by default.
-const mostDefault = 4 << 20
+// defaultMaxMessageSize is the largest message that a broker accepts by default.
+const defaultMaxMessageSize = 4 << 20
 
-// settings are those of a broker that matter here. A broker that does not tell
+// brokerSettings are those of a broker that matter here. A broker that does not tell
 // them is taken to have its defaults.
-type settings struct {
+type brokerSettings struct {
 	version        string
 	newRetryTopics bool
-	longest        time.Duration // that a message can be delayed
-	most           int           // bytes of a message
+	maxDelay       time.Duration // that a message can be delayed
+	maxMessageSize int           // bytes of a message
 }
 
-func (c *conn) settings(ctx context.Context) (settings, error) {
-	s := settings{longest: longestDefault, most: mostDefault}
-	a, err := c.wait(ctx, command{code: askBrokerRuntime})
+func (c *conn) settings(ctx context.Context) (brokerSettings, error) {
+	s := brokerSettings{maxDelay: defaultMaxDelay, maxMessageSize: defaultMaxMessageSize}
+	a, err := c.invoke(ctx, command{code: reqBrokerRuntime})
 	if err == nil {
 		var info struct {
 			Table map[string]string `json:"table"`
@@ -48,7 +48,7 @@ func (c *conn) settings(ctx context.Context) (settings, error) {
 	if err := checkVersion(s.version); err != nil {
 		return s, err
 	}
-	a, err = c.wait(ctx, command{code: askBrokerConfig})
+	a, err = c.invoke(ctx, command{code: reqBrokerConfig})
 	if codeOf(err) >= 0 { // the broker refuses to show them
 		return s, nil
 	}
@@ -59,7 +59,7 @@ func (c *conn) settings(ctx context.Context) (settings, error) {
 }
 
 // read reads a broker's settings, name=value on each line.
-func (s *settings) read(text string) error {
+func (s *brokerSettings) read(text string) error {
 	all := map[string]string{}
 	for line := range strings.Lines(text) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
@@ -71,10 +71,10 @@ func (s *settings) read(text string) error {
 	}
 	s.newRetryTopics = all["enableRetryTopicV2"] == "true"
 	if n, err := strconv.ParseInt(all["timerMaxDelaySec"], 10, 32); err == nil && n > 0 {
-		s.longest = time.Duration(n) * time.Second
+		s.maxDelay = time.Duration(n) * time.Second
 	}
 	if n, err := strconv.Atoi(all["maxMessageSize"]); err == nil && n > 0 {
-		s.most = n
+		s.maxMessageSize = n
 	}
 	return nil
 }
@@ -92,8 +92,8 @@ func checkVersion(version string) error {
 	switch {
 	case errA != nil || errB != nil:
 		return nil // a custom build: its responses will show what it supports
-	case a > oldestMajor || a == oldestMajor && b >= oldestMinor:
+	case a > minMajorVersion || a == minMajorVersion && b >= minMinorVersion:
 		return nil
 	}
-	return fmt.Errorf("rocketmq: this is RocketMQ %.20s, and %d.%d or later is needed: %w", version, oldestMajor, oldestMinor, broker.ErrUnsupported)
+	return fmt.Errorf("rocketmq: this is RocketMQ %.20s, and %d.%d or later is needed: %w", version, minMajorVersion, minMinorVersion, broker.ErrUnsupported)
 }

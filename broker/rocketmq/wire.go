@@ -14,28 +14,28 @@ import (
 	"strings"
 )
 
-// What a request asks for.
+// Request codes.
 const (
-	askSend          = 10
-	askPull          = 11
-	askOffset        = 14
-	askCreateTopic   = 17
-	askBrokerConfig  = 26
-	askBrokerRuntime = 28
-	askMaxOffset     = 30
-	askMinOffset     = 31
-	askHeartbeat     = 34
-	askUnregister    = 35
-	askRoute         = 105
-	askBrokers       = 106
-	askCreateGroup   = 200
-	askConnections   = 203
-	askDeleteTopic   = 215
-	askTopic         = 351
-	askGroup         = 352
-	askPop           = 200050
-	askAck           = 200051
-	askInvisible     = 200053
+	reqSend                = 10
+	reqPull                = 11
+	reqConsumerOffset      = 14
+	reqCreateTopic         = 17
+	reqBrokerConfig        = 26
+	reqBrokerRuntime       = 28
+	reqMaxOffset           = 30
+	reqMinOffset           = 31
+	reqHeartbeat           = 34
+	reqUnregister          = 35
+	reqRoute               = 105
+	reqClusterInfo         = 106
+	reqCreateGroup         = 200
+	reqConnections         = 203
+	reqDeleteTopic         = 215
+	reqTopicConfig         = 351
+	reqGroupConfig         = 352
+	reqPop                 = 200050
+	reqAck                 = 200051
+	reqChangeInvisibleTime = 200053
 )
 
 const (
@@ -43,8 +43,8 @@ const (
 	// them.
 	protocolVersion = 453
 
-	flagAnswer = 1
-	flagOneWay = 2
+	flagResponse = 1
+	flagOneWay   = 2
 
 	// maxFrame is more than a broker sends: 32 messages of 4 MiB.
 	maxFrame = 160 << 20
@@ -61,8 +61,8 @@ type command struct {
 	remark string
 }
 
-// header is the part of a frame that is JSON.
-type header struct {
+// frameHeader is the part of a frame that is JSON.
+type frameHeader struct {
 	Code       int               `json:"code"`
 	Flag       int               `json:"flag"`
 	Language   string            `json:"language"`
@@ -74,7 +74,7 @@ type header struct {
 }
 
 func (c *command) encode() ([]byte, error) {
-	head, err := json.Marshal(header{
+	head, err := json.Marshal(frameHeader{
 		Code: c.code, Flag: c.flag, Language: "GO", Opaque: c.opaque, Version: protocolVersion,
 		Remark: c.remark, Fields: c.fields, Serialized: "JSON",
 	})
@@ -102,7 +102,7 @@ func readCommand(r *bufio.Reader) (*command, error) {
 	if _, err := io.ReadFull(r, frame); err != nil {
 		return nil, err
 	}
-	var h header
+	var h frameHeader
 	if err := json.Unmarshal(frame[:head], &h); err != nil {
 		return nil, fmt.Errorf("the header of an answer cannot be read: %w", err)
 	}

@@ -11,7 +11,7 @@ import (
 // FuzzReadCommand reads frames whose sizes fit, since the rest would only wait for more, and with a header that claims
 // any length.
 func FuzzReadCommand(f *testing.F) {
-	ask := command{code: askPop, fields: map[string]string{"topic": "orders"}, body: []byte("body"), opaque: 7}
+	ask := command{code: reqPop, fields: map[string]string{"topic": "orders"}, body: []byte("body"), opaque: 7}
 	wire, err := ask.encode()
 	if err != nil {
 		f.Fatal(err)
@@ -36,13 +36,13 @@ func FuzzReadCommand(f *testing.F) {
 	})
 }
 
-// FuzzReadProperties: what a stranger wrote is text by name, and is written in the form in which it is read.
+// FuzzReadProperties: what a producer wrote is text by name, and is written in the form in which it is read.
 func FuzzReadProperties(f *testing.F) {
 	f.Add("KEYS\x01a b\x02UNIQ_KEY\x01x\x02")
 	f.Add("\x01\x02\x02\x01\x01")
 	f.Fuzz(func(t *testing.T, text string) {
 		p := readProperties(text)
-		if again := readProperties(p.text()); !maps.Equal(again, p) {
+		if again := readProperties(p.encode()); !maps.Equal(again, p) {
 			t.Errorf("read %q, then %q", p, again)
 		}
 	})

@@ -9,7 +9,7 @@ import (
 )
 
 func TestCommand_survives_the_wire(t *testing.T) {
-	sent := &command{code: askPop, opaque: 7, flag: flagAnswer, remark: "r", fields: map[string]string{"topic": "漢\x01字"}, body: []byte{0, 1, 255}}
+	sent := &command{code: reqPop, opaque: 7, flag: flagResponse, remark: "r", fields: map[string]string{"topic": "漢\x01字"}, body: []byte{0, 1, 255}}
 	frame, err := sent.encode()
 	if err != nil {
 		t.Fatal(err)
@@ -18,13 +18,13 @@ func TestCommand_survives_the_wire(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.code != sent.code || got.opaque != 7 || got.flag != flagAnswer || got.remark != "r" ||
+	if got.code != sent.code || got.opaque != 7 || got.flag != flagResponse || got.remark != "r" ||
 		!maps.Equal(got.fields, sent.fields) || !bytes.Equal(got.body, sent.body) {
 		t.Errorf("%+v", got)
 	}
 }
 
-func TestReadCommand_refuses_what_is_no_answer(t *testing.T) {
+func TestReadCommand_refuses_invalid_frames(t *testing.T) {
 	for name, frame := range map[string]string{
 		"HTTP":          "HTTP/1.1 400 Bad Request\r\n\r\n",
 		"too large":     "\xff\xff\xff\xff\x00\x00\x00\x01{}",

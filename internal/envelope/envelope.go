@@ -19,21 +19,21 @@ const version = 1
 
 // The flags of an envelope.
 const (
-	hearsay = 1 << iota
+	flagHearsay = 1 << iota
 
-	// captureInHeaders saves a second copy of the capture. captureApart is for a capture that
-	// differs from the headers, because the driver has not believed all of it.
-	captureInHeaders
-	captureApart
+	// flagCaptureInHeaders avoids storing the failure headers twice. flagCaptureSeparate is set if the Capture differs from the
+	// headers, because the driver did not trust all of them.
+	flagCaptureInHeaders
+	flagCaptureSeparate
 
-	captureInvalid
+	flagCaptureInvalid
 )
 
 // ErrDamaged means that the bytes are not an envelope of this version.
 var ErrDamaged = errors.New("the stored form of its headers is damaged")
 
-// texts lists the strings of m in their stored order.
-func texts(m *broker.Stored) [12]*string {
+// stringFields lists the strings of m in their stored order.
+func stringFields(m *broker.Stored) [12]*string {
 	c := m.Message
 	return [...]*string{
 		&c.ID, &c.CorrelationID, &c.ReplyTo, &c.ContentType, &c.ContentEncoding, &c.Type, &c.AppID,
@@ -46,7 +46,7 @@ func texts(m *broker.Stored) [12]*string {
 func Append(b []byte, m *broker.Stored) []byte {
 	flags := flagsOf(m)
 	b = append(b, version, flags)
-	for _, text := range texts(m) {
+	for _, text := range stringFields(m) {
 		b = appendText(b, *text)
 	}
 	for _, n := range [...]int64{int64(m.Message.Attempt), int64(m.Message.Lap), int64(m.Expiration)} {
@@ -57,12 +57,12 @@ func Append(b []byte, m *broker.Stored) []byte {
 	for _, name := range slices.Sorted(maps.Keys(m.Native)) {
 		b = appendText(appendText(b, name), m.Native[name])
 	}
-	if flags&captureApart != 0 {
+	if flags&flagCaptureSeparate != 0 {
 		fields := map[string]any{}
 		m.Capture.Each(func(name string, v any) { fields[name] = v })
 		b = appendTable(b, fields)
 	}
-	if flags&captureInvalid != 0 {
+	if flags&flagCaptureInvalid != 0 {
 		b = appendText(b, m.CaptureErr.Error())
 	}
 	return b
@@ -70,21 +70,21 @@ func Append(b []byte, m *broker.Stored) []byte {
 
 func flagsOf(m *broker.Stored) (flags byte) {
 	if m.Hearsay {
-		flags |= hearsay
+		flags |= flagHearsay
 	}
 	if m.CaptureErr != nil {
-		flags |= captureInvalid
+		flags |= flagCaptureInvalid
 	}
 	if m.Capture == nil {
 		return flags
 	}
-	if c, _ := captureIn(m.Message.Headers); c != nil && *c == *m.Capture {
-		return flags | captureInHeaders
+	if c, _ := readCapture(m.Message.Headers); c != nil && *c == *m.Capture {
+		return flags | flagCaptureInHeaders
 	}
-	return flags | captureApart
+	return flags | flagCaptureSeparate
 }
 
-func captureIn(fields map[string]any) (*broker.Capture, error) {
+func readCapture(fields map[string]any) (*broker.Capture, error) {
 	return broker.ReadCapture(func(name string) (any, bool) {
 		v, there := fields[name]
 		return v, there
@@ -98,11 +98,11 @@ func Read(envelope, body []byte) (*broker.Stored, error) {
 		return nil, ErrDamaged
 	}
 	flags := r.byte()
-	m := &broker.Stored{Message: &broker.Message{Body: body}, Hearsay: flags&hearsay != 0}
-	for _, text := range texts(m) {
+	m := &broker.Stored{Message: &broker.Message{Body: body}, Hearsay: flags&flagHearsay != 0}
+	for _, text := range stringFields(m) {
 		*text = r.text()
 	}
-	m.Message.Attempt, m.Message.Lap, m.Expiration = int(r.number()), int(r.number()), time.Duration(r.number())
+	m.Message.Attempt, m.Message.Lap, m.Expiration = int(r.varint()), int(r.varint()), time.Duration(r.varint())
 	m.Message.Timestamp, m.Message.Headers = r.time(), r.table()
 	if n := r.length(); n > 0 {
 		m.Native = map[string]string{}
@@ -112,12 +112,12 @@ func Read(envelope, body []byte) (*broker.Stored, error) {
 		}
 	}
 	switch {
-	case flags&captureInHeaders != 0:
-		m.Capture, m.CaptureErr = captureIn(m.Message.Headers)
-	case flags&captureApart != 0:
-		m.Capture, m.CaptureErr = captureIn(r.table())
+	case flags&flagCaptureInHeaders != 0:
+		m.Capture, m.CaptureErr = readCapture(m.Message.Headers)
+	case flags&flagCaptureSeparate != 0:
+		m.Capture, m.CaptureErr = readCapture(r.table())
 	}
-	if flags&captureInvalid != 0 {
+	if flags&flagCaptureInvalid != 0 {
 		m.CaptureErr = errors.New(r.text())
 	}
 	if r.damaged || r.rest != "" {

@@ -12,8 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// A value begins with one of these letters, or with its place in fixed. Both are stored:
-// never change them.
+// A value begins with one of these letters, or with its index in fixedSizeTypes. Both are stored: never change them.
 const (
 	tagNull  = 'n'
 	tagText  = 's'
@@ -26,8 +25,8 @@ const (
 	tagTable = 'T'
 )
 
-// fixed are the types that package binary can write.
-var fixed = []any{false, int8(0), int16(0), int32(0), uint8(0), uint16(0), uint32(0), uint64(0), float32(0), float64(0), typed.Decimal{}}
+// fixedSizeTypes are the types that package binary can write.
+var fixedSizeTypes = []any{false, int8(0), int16(0), int32(0), uint8(0), uint16(0), uint32(0), uint64(0), float32(0), float64(0), typed.Decimal{}}
 
 func appendText[T string | []byte](b []byte, text T) []byte {
 	return append(binary.AppendVarint(b, int64(len(text))), text...)
@@ -72,7 +71,7 @@ func appendValue(b []byte, value any) []byte {
 		}
 		return b
 	default:
-		tag := slices.IndexFunc(fixed, func(zero any) bool { return reflect.TypeOf(zero) == reflect.TypeOf(v) })
+		tag := slices.IndexFunc(fixedSizeTypes, func(zero any) bool { return reflect.TypeOf(zero) == reflect.TypeOf(v) })
 		if tag < 0 { // no broker has such a type
 			return appendValue(b, fmt.Sprint(v))
 		}
@@ -81,7 +80,7 @@ func appendValue(b []byte, value any) []byte {
 	}
 }
 
-// reader returns zeros once it has met damage.
+// reader decodes an envelope. After invalid input it returns zero values.
 type reader struct {
 	rest    string
 	damaged bool
@@ -105,7 +104,7 @@ func (r *reader) byte() byte {
 	return tagNull
 }
 
-func (r *reader) number() int64 {
+func (r *reader) varint() int64 {
 	n, size := binary.Varint([]byte(r.rest[:min(len(r.rest), binary.MaxVarintLen64)]))
 	if size <= 0 {
 		r.fail()
@@ -115,9 +114,9 @@ func (r *reader) number() int64 {
 	return n
 }
 
-// length reads a number of things that each take at least a byte.
+// length reads the count of items that each take at least a byte.
 func (r *reader) length() int {
-	n := r.number()
+	n := r.varint()
 	if n < 0 || n > int64(len(r.rest)) {
 		r.fail()
 		return 0
@@ -127,7 +126,7 @@ func (r *reader) length() int {
 
 func (r *reader) text() string { return r.take(r.length()) }
 
-func (r *reader) time() time.Time { return time.Unix(r.number(), r.number()).UTC() }
+func (r *reader) time() time.Time { return time.Unix(r.varint(), r.varint()).UTC() }
 
 func (r *reader) table() map[string]any {
 	n := r.length()
@@ -148,11 +147,11 @@ func (r *reader) value() any {
 	case tagBytes:
 		return []byte(r.text())
 	case tagInt64:
-		return r.number()
+		return r.varint()
 	case tagInt:
-		return int(r.number())
+		return int(r.varint())
 	case tagUint:
-		return uint(r.number())
+		return uint(r.varint())
 	case tagTime:
 		return r.time()
 	case tagTable:
@@ -169,11 +168,11 @@ func (r *reader) value() any {
 }
 
 func (r *reader) fixed(tag int) any {
-	if tag >= len(fixed) {
+	if tag >= len(fixedSizeTypes) {
 		r.fail()
 		return nil
 	}
-	v := reflect.New(reflect.TypeOf(fixed[tag]))
-	_, _ = binary.Decode([]byte(r.take(binary.Size(fixed[tag]))), binary.BigEndian, v.Interface()) // take notices what is too short
+	v := reflect.New(reflect.TypeOf(fixedSizeTypes[tag]))
+	_, _ = binary.Decode([]byte(r.take(binary.Size(fixedSizeTypes[tag]))), binary.BigEndian, v.Interface()) // take notices what is too short
 	return v.Elem().Interface()
 }

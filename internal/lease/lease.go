@@ -1,14 +1,14 @@
-// Package lease implements the session for brokers that lend their messages. A consumer fetches messages, holds each for a
-// limited time, and loses any that it does not settle or renew in time. SQS calls that time the visibility timeout, Pub/Sub
-// the ack deadline, RocketMQ the invisible time.
+// Package lease implements the session for brokers that lease their messages. A consumer fetches messages, holds each
+// for a limited time, and loses any that it does not settle or renew in time. SQS calls that time the visibility
+// timeout, Pub/Sub the ack deadline, RocketMQ the invisible time.
 //
-// The package decides how many messages to fetch, which one runs next, when a lease is renewed or expires, what to retry,
-// and what happens when the session ends. It also stores each copy before it acknowledges the original. A driver carries out
-// these decisions through the methods of a [Lender].
+// The package decides how many messages to fetch, which one runs next, when a lease is renewed or expires, what to
+// retry, and what happens when the session ends. It also stores each copy before it acknowledges the original. A driver
+// carries out these decisions through the methods of a [Transport].
 //
-//	Arrive ─► open ─► settling ─► leaving ─► gone
-//	            │         │          │
-//	            └─────────┴──────────┴──► gone, and the message comes again: its lease ended first
+//	Enqueue ─► open ─► settling ─► sending ─► settled
+//	             │         │          │
+//	             └─────────┴──────────┴──► the lease expired first, and the broker redelivers the message
 package lease
 
 import (
@@ -19,91 +19,93 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Lender is the driver's side of a [Session]. T is the driver's type for a message. One goroutine calls Fetch; the other
-// methods are called concurrently. No method retries or makes decisions.
+// Transport is the driver's side of a [Session]. T is the driver's type for a message. One goroutine calls Fetch; the
+// other methods are called concurrently. No method retries or makes decisions.
 //
 // done is called once, from any goroutine. Its error may wrap one of those below.
-type Lender[T any] interface {
-	// Fetch requests up to n messages, once, and passes them to [Session.Arrive]. It returns when the request can bring no
-	// more. The end of the session does not interrupt it: messages that arrive later are given back.
+type Transport[T any] interface {
+	// Fetch requests up to n messages, once, and passes them to [Session.Enqueue]. It returns when the request can
+	// bring no more. The end of the session does not interrupt it: messages that arrive later are given back.
 	Fetch(n int) error
 
-	// Store publishes a copy. done(nil) means that it is confirmed and routed, [broker.ErrUnknown] that the outcome is
+	// StoreCopy publishes a copy. done(nil) means that it is confirmed and routed, [broker.ErrUnknown] that the outcome is
 	// unknown, and any other error that nothing was stored.
-	Store(l *Loan[T], c Copy, done func(error))
+	StoreCopy(d *Delivery[T], c Copy, done func(error))
 
-	// Ack lets the broker forget the message.
-	Ack(l *Loan[T], done func(error))
+	// Ack acknowledges the message.
+	Ack(d *Delivery[T], done func(error))
 
-	// Return lets the broker hand the message out again after wait.
-	Return(l *Loan[T], wait time.Duration, done func(error))
+	// Nack makes the broker redeliver the message after wait.
+	Nack(d *Delivery[T], wait time.Duration, done func(error))
 
-	// Renew starts new leases of length [Loan.Span]. It returns an error for each loan that it could not renew.
-	Renew(list []*Loan[T]) []error
+	// Renew starts new leases of length [Delivery.NextLease]. It returns an error for each delivery that it could not
+	// renew.
+	Renew(list []*Delivery[T]) []error
 
-	// GiveBack releases these messages at once, in order, if it can still reach the broker. Otherwise they are released when
+	// Release releases these messages at once, in order, if it can still reach the broker. Otherwise they are released when
 	// their leases expire.
-	GiveBack(ctx context.Context, list []*Loan[T])
+	Release(ctx context.Context, list []*Delivery[T])
 
-	// Post puts receipts into a box, if it exists and takes them. It never creates one.
-	Post(ctx context.Context, box string, bodies [][]byte)
+	// SendReceipts publishes to a receipt queue, if it exists and accepts them. It never creates one.
+	SendReceipts(ctx context.Context, box string, bodies [][]byte)
 
 	// Probe is [broker.Session.Probe] for a live session.
 	Probe(ctx context.Context) error
 }
 
-// An error from a [Lender] may wrap one of these in addition to its class.
+// An error from a [Transport] may wrap one of these in addition to its class.
 var (
-	// ErrBusy: the broker reported a temporary failure. The session retries while the lease lasts.
-	ErrBusy = errors.New("not for now")
+	// ErrTemporary: the broker reported a temporary failure. The session retries while the lease lasts.
+	ErrTemporary = errors.New("not for now")
 
-	// ErrGone: the broker has refused this one message, which belongs to another consumer by now, or soon will. Other
+	// ErrLeaseLost: the broker has refused this one message, which belongs to another consumer by now, or soon will. Other
 	// messages are not affected.
-	ErrGone = errors.New("the message is not ours any more")
+	ErrLeaseLost = errors.New("the message is not ours any more")
 
-	// ErrUnheard: the request was sent, but its response was lost. It counts as done: reporting the message as released
+	// ErrNoResponse: the request was sent, but its response was lost. It counts as done: reporting the message as released
 	// would be wrong whenever the broker did receive the request.
-	ErrUnheard = errors.New("sent, and not answered")
+	ErrNoResponse = errors.New("sent, and not answered")
 )
 
-// Place is where a copy goes. The set is closed.
-type Place uint8
+// Destination says where a copy goes. The set is closed.
+type Destination uint8
 
-// The places.
+// The destinations.
 const (
-	Source Place = iota + 1 // back to the source
-	Rung                    // to the source after Copy.Wait
-	Hold                    // the same, where an operator finds it meanwhile
-	Parked
-	Caller // Copy.Reply, to the message's reply address
+	ToSource     Destination = iota + 1 // back to the source
+	ToDelayQueue                        // to the source after Copy.Wait
+	ToHoldQueue                         // the same, where an operator finds it meanwhile
+	ToParkedQueue
+	ToReplyAddress // Copy.Reply, to the message's reply address
 )
 
-// Copy is what [Lender.Store] publishes.
+// Copy describes a message for [Transport.StoreCopy] to publish.
 type Copy struct {
-	To      Place
+	To      Destination
 	Wait    time.Duration
 	Capture *broker.Capture
 	Reply   *broker.Reply
 }
 
-// Terms describes how a broker lends messages.
-type Terms struct {
+// Config describes a broker's leases and limits.
+type Config struct {
 	Driver       string // prefix of error texts
 	Capabilities broker.Capabilities
 
-	// Lease is how long a message is ours after it was asked for or renewed.
+	// Lease is how long a message stays with this consumer after a fetch or a renewal.
 	Lease time.Duration
 
-	// Longest is the longest wait that [Lender.Return] can give; 0 for any. Why explains that limit to the user.
-	Longest time.Duration
-	Why     string
+	// MaxDelay is the longest wait that [Transport.Nack] can give; 0 for any. MaxDelayReason explains that limit to the
+	// user.
+	MaxDelay       time.Duration
+	MaxDelayReason string
 
-	// Wall says that [Loan.Ends] is the broker's own bound: no wait goes beyond it.
-	Wall bool
+	// HardDeadline says that [Delivery.RenewUntil] is the broker's own bound: no wait goes beyond it.
+	HardDeadline bool
 
-	// Most is how many messages one request may ask for; 0 for any number.
-	Most int
+	// MaxFetch is how many messages one request may ask for; 0 for any number.
+	MaxFetch int
 }
 
-// Sure is how much of a lease can be relied on: network latency makes its exact start uncertain.
-func Sure(lease time.Duration) time.Duration { return lease - lease/20 }
+// SafeDuration is how much of a lease can be relied on: network latency makes its exact start uncertain.
+func SafeDuration(lease time.Duration) time.Duration { return lease - lease/20 }

@@ -15,9 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// bank is a broker that lends what it is given. Its answers are functions, and what it was told is kept in
-// order.
-type bank struct {
+// fakeTransport delivers the messages it is given. Functions supply its responses, and it records calls in order.
+type fakeTransport struct {
 	t       *testing.T
 	session *Session[string]
 	stock   []string // "key/name"
@@ -30,13 +29,13 @@ type bank struct {
 	back  func()
 }
 
-func answer(err error) func(func(error)) { return func(done func(error)) { done(err) } }
+func respondWith(err error) func(func(error)) { return func(done func(error)) { done(err) } }
 
 const term = time.Minute
 
-func lend(t *testing.T, terms Terms, stock ...string) *bank {
-	b := &bank{t: t, stock: stock, store: answer(nil), end: answer(nil), back: func() {}}
-	b.renewals(func() error { return nil })
+func newFakeTransport(t *testing.T, terms Config, stock ...string) *fakeTransport {
+	b := &fakeTransport{t: t, stock: stock, store: respondWith(nil), end: respondWith(nil), back: func() {}}
+	b.onRenew(func() error { return nil })
 	terms.Driver, terms.Lease = "bank", term
 	sub := broker.Subscription{Rungs: []time.Duration{time.Hour}, Notify: func(n broker.Notice) { b.notices = append(b.notices, n.Text) }}
 	b.session = Open(b, sub, terms, func() {})
@@ -45,37 +44,39 @@ func lend(t *testing.T, terms Terms, stock ...string) *bank {
 	return b
 }
 
-func (b *bank) renewals(answer func() error) { b.renew.Store(&answer) }
+func (b *fakeTransport) onRenew(answer func() error) { b.renew.Store(&answer) }
 
-func (b *bank) tell(what string, l *Loan[string]) { b.told = append(b.told, what+" "+l.Raw) }
+func (b *fakeTransport) record(what string, l *Delivery[string]) {
+	b.told = append(b.told, what+" "+l.Raw)
+}
 
-func (b *bank) Fetch(n int) error {
+func (b *fakeTransport) Fetch(n int) error {
 	began := time.Now()
 	time.Sleep(time.Millisecond)
-	var list []*Loan[string]
+	var list []*Delivery[string]
 	for len(list) < n && len(b.stock) > 0 {
 		key, _, _ := strings.Cut(b.stock[0], "/")
-		list = append(list, &Loan[string]{Raw: b.stock[0], Key: key, Since: began})
+		list = append(list, &Delivery[string]{Raw: b.stock[0], Key: key, FetchedAt: began})
 		b.stock = b.stock[1:]
 	}
-	b.session.Arrive(list...)
+	b.session.Enqueue(list...)
 	if len(list) == 0 {
 		time.Sleep(time.Second)
 	}
 	return nil
 }
 
-func (b *bank) Store(l *Loan[string], c Copy, done func(error)) {
-	b.tell(fmt.Sprintf("store%d", c.To), l)
+func (b *fakeTransport) StoreCopy(l *Delivery[string], c Copy, done func(error)) {
+	b.record(fmt.Sprintf("store%d", c.To), l)
 	b.store(done)
 }
-func (b *bank) Ack(l *Loan[string], done func(error)) { b.tell("ack", l); b.end(done) }
-func (b *bank) Return(l *Loan[string], wait time.Duration, done func(error)) {
-	b.tell(fmt.Sprintf("return%v", wait), l)
+func (b *fakeTransport) Ack(l *Delivery[string], done func(error)) { b.record("ack", l); b.end(done) }
+func (b *fakeTransport) Nack(l *Delivery[string], wait time.Duration, done func(error)) {
+	b.record(fmt.Sprintf("return%v", wait), l)
 	b.end(done)
 }
 
-func (b *bank) Renew(list []*Loan[string]) []error {
+func (b *fakeTransport) Renew(list []*Delivery[string]) []error {
 	errs := make([]error, len(list))
 	for i := range list {
 		errs[i] = (*b.renew.Load())()
@@ -83,17 +84,17 @@ func (b *bank) Renew(list []*Loan[string]) []error {
 	return errs
 }
 
-func (*bank) Post(context.Context, string, [][]byte) {}
+func (*fakeTransport) SendReceipts(context.Context, string, [][]byte) {}
 
-func (b *bank) GiveBack(_ context.Context, list []*Loan[string]) {
+func (b *fakeTransport) Release(_ context.Context, list []*Delivery[string]) {
 	b.back()
 	for _, l := range list {
-		b.tell("back", l)
+		b.record("back", l)
 	}
 }
-func (b *bank) Probe(context.Context) error { return nil }
+func (b *fakeTransport) Probe(context.Context) error { return nil }
 
-func (b *bank) take(n int) (list []*Loan[string]) {
+func (b *fakeTransport) receive(n int) (list []*Delivery[string]) {
 	b.t.Helper()
 	for range n {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -102,19 +103,19 @@ func (b *bank) take(n int) (list []*Loan[string]) {
 		if err != nil {
 			b.t.Fatalf("after %d: %v", len(list), err)
 		}
-		list = append(list, d.(*Loan[string]))
+		list = append(list, d.(*Delivery[string]))
 	}
 	return list
 }
 
-func (b *bank) consume(prefetch int) {
+func (b *fakeTransport) consume(prefetch int) {
 	b.t.Helper()
 	if err := b.session.Consume(context.Background(), prefetch); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func (b *bank) settle(l *Loan[string], fate broker.Fate) error {
+func (b *fakeTransport) settle(l *Delivery[string], fate broker.Fate) error {
 	outcome := make(chan error, 1)
 	set := broker.Settlement{Fate: fate}
 	if fate == broker.FatePark {
@@ -127,7 +128,7 @@ func (b *bank) settle(l *Loan[string], fate broker.Fate) error {
 	return <-outcome
 }
 
-func (b *bank) was(want ...string) {
+func (b *fakeTransport) wantCalls(want ...string) {
 	b.t.Helper()
 	synctest.Wait()
 	if !slices.Equal(b.told, want) {
@@ -137,25 +138,25 @@ func (b *bank) was(want ...string) {
 
 func TestACopyComesBeforeTheAcknowledgement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/1", "/2", "/3")
+		b := newFakeTransport(t, Config{}, "/1", "/2", "/3")
 		b.consume(3)
-		list := b.take(3)
+		list := b.receive(3)
 		if err := b.settle(list[0], broker.FatePark); err != nil {
 			t.Error(err)
 		}
-		b.store = answer(broker.ErrRefused)
+		b.store = respondWith(broker.ErrRefused)
 		if err := b.settle(list[1], broker.FatePark); !errors.Is(err, broker.ErrRefused) {
 			t.Error(err)
 		}
-		b.store = answer(nil)
+		b.store = respondWith(nil)
 		if err := b.settle(list[1], broker.FatePark); err != nil {
 			t.Errorf("what was refused can be settled again: %v", err)
 		}
 		if err := b.settle(list[1], broker.FatePark); !errors.Is(err, broker.ErrSettled) {
 			t.Error(err)
 		}
-		b.was("store4 /1", "ack /1", "store4 /2", "store4 /2", "ack /2")
-		b.store = answer(broker.ErrUnknown)
+		b.wantCalls("store4 /1", "ack /1", "store4 /2", "store4 /2", "ack /2")
+		b.store = respondWith(broker.ErrUnknown)
 		if err := b.settle(list[2], broker.FatePark); !errors.Is(err, broker.ErrUnknown) || b.session.Err() == nil {
 			t.Errorf("%v, and the session: %v", err, b.session.Err())
 		}
@@ -164,10 +165,10 @@ func TestACopyComesBeforeTheAcknowledgement(t *testing.T) {
 
 func TestALeaseThatEndedIsNeitherSettledNorRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/1", "/2")
-		b.renewals(func() error { return ErrBusy })
+		b := newFakeTransport(t, Config{}, "/1", "/2")
+		b.onRenew(func() error { return ErrTemporary })
 		b.consume(2)
-		l := b.take(1)[0]
+		l := b.receive(1)[0]
 		time.Sleep(term)
 		if !l.Lapsed() {
 			t.Error("it does not say so")
@@ -175,18 +176,18 @@ func TestALeaseThatEndedIsNeitherSettledNorRenewed(t *testing.T) {
 		if err := b.settle(l, broker.FateDone); !errors.Is(err, broker.ErrClosed) {
 			t.Error(err)
 		}
-		b.was()
-		if b.session.Err() != nil || b.session.Wanted() != 2 || len(b.notices) == 0 {
-			t.Errorf("the session ended with %v, %d are wanted, and said is %q", b.session.Err(), b.session.Wanted(), b.notices)
+		b.wantCalls()
+		if b.session.Err() != nil || b.session.FreeSlots() != 2 || len(b.notices) == 0 {
+			t.Errorf("the session ended with %v, %d are wanted, and said is %q", b.session.Err(), b.session.FreeSlots(), b.notices)
 		}
 	})
 }
 
 func TestLeasesAreKeptWhileHandlersRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/1")
+		b := newFakeTransport(t, Config{}, "/1")
 		b.consume(1)
-		l := b.take(1)[0]
+		l := b.receive(1)[0]
 		time.Sleep(10 * term)
 		if err := b.settle(l, broker.FateDone); err != nil {
 			t.Error(err)
@@ -194,14 +195,14 @@ func TestLeasesAreKeptWhileHandlersRun(t *testing.T) {
 	})
 }
 
-// What a broker takes back whatever is asked is not kept for longer.
-func TestALeaseHasAnEnd(t *testing.T) {
+// Renewals stop at the broker's own deadline.
+func TestRenewalsStopAtTheirDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{})
+		b := newFakeTransport(t, Config{})
 		b.consume(1)
-		l := &Loan[string]{Raw: "/1", Since: time.Now(), Ends: time.Now().Add(3 * term)}
-		b.session.Arrive(l)
-		b.take(1)
+		l := &Delivery[string]{Raw: "/1", FetchedAt: time.Now(), RenewUntil: time.Now().Add(3 * term)}
+		b.session.Enqueue(l)
+		b.receive(1)
 		time.Sleep(2 * term)
 		if l.Lapsed() {
 			t.Error("it was not kept")
@@ -215,13 +216,13 @@ func TestALeaseHasAnEnd(t *testing.T) {
 
 func TestABrokerThatIsBusyIsAskedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/1", "/2")
+		b := newFakeTransport(t, Config{}, "/1", "/2")
 		b.consume(2)
-		list := b.take(2)
+		list := b.receive(2)
 		tries := 0
 		b.end = func(done func(error)) {
 			if tries++; tries < 4 {
-				done(ErrBusy)
+				done(ErrTemporary)
 				return
 			}
 			done(nil)
@@ -229,29 +230,29 @@ func TestABrokerThatIsBusyIsAskedAgain(t *testing.T) {
 		if err := b.settle(list[0], broker.FateDone); err != nil || tries != 4 {
 			t.Errorf("after %d tries: %v", tries, err)
 		}
-		b.end = answer(ErrBusy)
+		b.end = respondWith(ErrTemporary)
 		if err := b.settle(list[1], broker.FateDone); !errors.Is(err, broker.ErrUnknown) || b.session.Err() == nil {
 			t.Errorf("%v, and the session: %v", err, b.session.Err())
 		}
 	})
 }
 
-func TestWhatTheBrokerSaysOfAnEnd(t *testing.T) {
+func TestSettlementResponsesAreClassified(t *testing.T) {
 	for _, c := range []struct {
 		said, want error
 		ends       bool
 	}{
-		{ErrGone, broker.ErrClosed, false},
-		{ErrUnheard, nil, false},
+		{ErrLeaseLost, broker.ErrClosed, false},
+		{ErrNoResponse, nil, false},
 		{broker.ErrClosed, broker.ErrClosed, true},
 		{errors.New("?"), broker.ErrUnknown, true},
 	} {
 		t.Run(c.said.Error(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := lend(t, Terms{}, "/1")
+				b := newFakeTransport(t, Config{}, "/1")
 				b.consume(1)
-				b.end = answer(c.said)
-				if err := b.settle(b.take(1)[0], broker.FateDone); !errors.Is(err, c.want) || err == nil && c.want != nil {
+				b.end = respondWith(c.said)
+				if err := b.settle(b.receive(1)[0], broker.FateDone); !errors.Is(err, c.want) || err == nil && c.want != nil {
 					t.Errorf("%v, want %v", err, c.want)
 				}
 				if ended := b.session.Err() != nil; ended != c.ends {
@@ -262,35 +263,35 @@ func TestWhatTheBrokerSaysOfAnEnd(t *testing.T) {
 	}
 }
 
-// An end that is told while a renewal is under way would be undone by it.
-func TestARenewalAndAnEndExcludeEachOther(t *testing.T) {
+// A renewal in flight would undo the settlement.
+func TestASettlementWaitsForAPendingRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/1")
+		b := newFakeTransport(t, Config{}, "/1")
 		answered := make(chan struct{})
-		b.renewals(func() error { <-answered; return nil })
+		b.onRenew(func() error { <-answered; return nil })
 		b.consume(1)
-		l := b.take(1)[0]
+		l := b.receive(1)[0]
 		time.Sleep(term / 2)
 		synctest.Wait()
 		outcome := make(chan error, 1)
 		l.Settle(broker.Settlement{Fate: broker.FateDone}, func(err error) { outcome <- err })
-		b.was()
+		b.wantCalls()
 		close(answered)
 		if err := <-outcome; err != nil {
 			t.Error(err)
 		}
-		b.was("ack /1")
+		b.wantCalls("ack /1")
 	})
 }
 
-// Whoever was told of the end has dropped the message: as ours it would keep its place of the prefetch for ever. What
-// nobody has begun may be run by others. Work that goes on is not given up for an answer that was slow.
+// A caller that saw the lease expire has dropped the message, which would otherwise keep its prefetch slot for ever.
+// Unstarted messages go to other consumers. Running work survives a slow response.
 func TestARenewalThatIsAnsweredTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/told", "/runs", "/waits")
-		b.renewals(func() error { time.Sleep(term / 4); return nil }) // for each of three
+		b := newFakeTransport(t, Config{}, "/told", "/runs", "/waits")
+		b.onRenew(func() error { time.Sleep(term / 4); return nil }) // for each of three
 		b.consume(3)
-		list := b.take(3)
+		list := b.receive(3)
 		if list[1].Lapsed() {
 			t.Error("it is lapsed from the start")
 		}
@@ -299,8 +300,8 @@ func TestARenewalThatIsAnsweredTooLate(t *testing.T) {
 			t.Error("it does not say so")
 		}
 		time.Sleep(term / 2)
-		if !list[0].Lapsed() || !list[2].Lapsed() || b.session.Wanted() != 2 {
-			t.Errorf("lapsed: %t and %t, and %d are wanted", list[0].Lapsed(), list[2].Lapsed(), b.session.Wanted())
+		if !list[0].Lapsed() || !list[2].Lapsed() || b.session.FreeSlots() != 2 {
+			t.Errorf("lapsed: %t and %t, and %d are wanted", list[0].Lapsed(), list[2].Lapsed(), b.session.FreeSlots())
 		}
 		if err := b.settle(list[1], broker.FateDone); err != nil {
 			t.Error(err)
@@ -309,79 +310,79 @@ func TestARenewalThatIsAnsweredTooLate(t *testing.T) {
 }
 
 // A renewal that arrives after it would hide the message again.
-func TestWhatIsBeingRenewedIsGivenBackAfterwards(t *testing.T) {
+func TestAReleaseWaitsForAPendingRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/1")
+		b := newFakeTransport(t, Config{}, "/1")
 		answered := make(chan struct{})
-		b.renewals(func() error { <-answered; return nil })
+		b.onRenew(func() error { <-answered; return nil })
 		b.consume(1)
-		b.take(1)
+		b.receive(1)
 		time.Sleep(term / 2)
 		b.session.End(broker.ErrUnreachable)
-		b.was()
+		b.wantCalls()
 		close(answered)
-		b.was("back /1")
+		b.wantCalls("back /1")
 	})
 }
 
 // The goroutine that tells an outcome may be the one that reads all answers.
-func TestGivingBackKeepsNobodyWaiting(t *testing.T) {
+func TestReleaseDoesNotBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/1")
+		b := newFakeTransport(t, Config{}, "/1")
 		var stored func(error)
 		b.store = func(done func(error)) { stored = done }
 		answered := make(chan struct{})
 		b.back = func() { <-answered }
 		b.consume(1)
-		l := b.take(1)[0]
+		l := b.receive(1)[0]
 		l.Settle(broker.Settlement{Fate: broker.FatePark, Capture: &broker.Capture{}}, func(error) {})
 		b.session.End(broker.ErrUnreachable)
 		stored(broker.ErrRefused)
 		close(answered)
-		b.was("store4 /1", "back /1")
+		b.wantCalls("store4 /1", "back /1")
 	})
 }
 
-func TestOneOfAKeyAtATime(t *testing.T) {
+func TestOneMessagePerKeyRunsAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "a/1", "a/2", "a/3", "b/4", "/5")
+		b := newFakeTransport(t, Config{}, "a/1", "a/2", "a/3", "b/4", "/5")
 		b.consume(5)
-		list := b.take(3)
+		list := b.receive(3)
 		if got := []string{list[0].Raw, list[1].Raw, list[2].Raw}; !slices.Equal(got, []string{"a/1", "b/4", "/5"}) {
 			t.Errorf("received %q", got)
 		}
 		if err := b.settle(list[0], broker.FateDelay); err != nil { // it comes again before the others
 			t.Error(err)
 		}
-		b.was("store2 a/1", "ack a/1")
-		if next := b.take(1)[0]; next.Raw != "a/2" {
+		b.wantCalls("store2 a/1", "ack a/1")
+		if next := b.receive(1)[0]; next.Raw != "a/2" {
 			t.Errorf("received %q", next.Raw)
 		}
 	})
 }
 
-func TestWhatComesAgainIsNotOvertaken(t *testing.T) {
+func TestANackedMessageIsNotOvertaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{Capabilities: broker.Capabilities{Attempts: true}}, "a/1", "a/2", "b/3")
+		b := newFakeTransport(t, Config{Capabilities: broker.Capabilities{Attempts: true}}, "a/1", "a/2", "b/3")
 		b.consume(3)
-		first := b.take(1)[0]
+		first := b.receive(1)[0]
 		if err := b.settle(first, broker.FateDelay); err != nil {
 			t.Error(err)
 		}
-		b.was("return1h0m0s a/1", "back a/2")
-		if next := b.take(1)[0]; next.Raw != "b/3" {
+		b.wantCalls("return1h0m0s a/1", "back a/2")
+		if next := b.receive(1)[0]; next.Raw != "b/3" {
 			t.Errorf("received %q", next.Raw)
 		}
 	})
 }
 
 // The same when it comes again since its lease ended, or since the broker has refused its end.
-func TestWhatIsLostIsNotOvertaken(t *testing.T) {
-	for name, lose := range map[string]func(*bank, *Loan[string]) (told []string){
-		"by_its_lease": func(b *bank, first *Loan[string]) []string {
+func TestAMessageWithALostLeaseIsNotOvertaken(t *testing.T) {
+	for name, lose := range map[string]func(*fakeTransport, *Delivery[string]) (told []string){
+		"by_its_lease": func(b *fakeTransport, first *Delivery[string]) []string {
 			var once sync.Once
-			b.renewals(func() (err error) {
-				once.Do(func() { err = ErrGone })
+			b.onRenew(func() (err error) {
+				once.Do(func() { err = ErrLeaseLost })
 				return err
 			})
 			time.Sleep(term)
@@ -390,8 +391,8 @@ func TestWhatIsLostIsNotOvertaken(t *testing.T) {
 			}
 			return nil
 		},
-		"by_its_end": func(b *bank, first *Loan[string]) []string {
-			b.end = answer(ErrGone)
+		"by_its_end": func(b *fakeTransport, first *Delivery[string]) []string {
+			b.end = respondWith(ErrLeaseLost)
 			if err := b.settle(first, broker.FateDone); !errors.Is(err, broker.ErrClosed) {
 				b.t.Error(err)
 			}
@@ -400,94 +401,94 @@ func TestWhatIsLostIsNotOvertaken(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := lend(t, Terms{}, "a/1")
+				b := newFakeTransport(t, Config{}, "a/1")
 				b.consume(3)
-				first := b.take(1)[0]
+				first := b.receive(1)[0]
 				time.Sleep(term / 4) // so that the next has a lease of its own
-				b.session.Arrive(&Loan[string]{Raw: "a/2", Key: "a", Since: time.Now()})
-				b.was(append(lose(b, first), "back a/2")...)
+				b.session.Enqueue(&Delivery[string]{Raw: "a/2", Key: "a", FetchedAt: time.Now()})
+				b.wantCalls(append(lose(b, first), "back a/2")...)
 			})
 		})
 	}
 }
 
-func TestWhatArrivesBehindOneThatComesAgainGoesBackToo(t *testing.T) {
+func TestMessagesBehindANackedOneAreReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{Capabilities: broker.Capabilities{Attempts: true}}, "a/1")
+		b := newFakeTransport(t, Config{Capabilities: broker.Capabilities{Attempts: true}}, "a/1")
 		b.consume(2)
-		first := b.take(1)[0]
+		first := b.receive(1)[0]
 		b.end = func(done func(error)) {
-			b.session.Arrive(&Loan[string]{Raw: "a/2", Key: "a", Since: time.Now()})
+			b.session.Enqueue(&Delivery[string]{Raw: "a/2", Key: "a", FetchedAt: time.Now()})
 			done(nil)
 		}
 		if err := b.settle(first, broker.FateDelay); err != nil {
 			t.Error(err)
 		}
-		b.was("return1h0m0s a/1", "back a/2")
+		b.wantCalls("return1h0m0s a/1", "back a/2")
 	})
 }
 
-// Whoever pauses receives all that comes before he settles any of it.
-func TestAPauseEndsWithOneOfAKeyInHand(t *testing.T) {
+// A pausing consumer receives everything before it settles anything.
+func TestPauseCompletesWhileAKeyIsBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "a/1", "a/2", "b/3")
+		b := newFakeTransport(t, Config{}, "a/1", "a/2", "b/3")
 		b.consume(3)
 		synctest.Wait()
 		time.Sleep(time.Second)
 		if err := b.session.Pause(context.Background()); err != nil {
 			t.Error(err)
 		}
-		b.take(2)
+		b.receive(2)
 		if _, err := b.session.Receive(context.Background()); !errors.Is(err, broker.ErrPaused) {
 			t.Error(err)
 		}
-		b.was("back a/2")
+		b.wantCalls("back a/2")
 	})
 }
 
 // Those of one key that wait for each other must not keep others from being asked for.
-func TestAKeyStarvesNobody(t *testing.T) {
+func TestABlockedKeyDoesNotStopFetching(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{Most: 3}, "a/1", "a/2", "a/3", "b/4")
+		b := newFakeTransport(t, Config{MaxFetch: 3}, "a/1", "a/2", "a/3", "b/4")
 		b.consume(4)
-		b.take(1)
-		if next := b.take(1)[0]; next.Raw != "b/4" {
+		b.receive(1)
+		if next := b.receive(1)[0]; next.Raw != "b/4" {
 			t.Errorf("received %q", next.Raw)
 		}
 	})
 }
 
-// What may be somebody else's is left alone. Given back, it would come again at once, and be counted each time.
-func TestWhatArrivesTooLate(t *testing.T) {
+// Another consumer may hold the message. A release would redeliver it at once, and count each time.
+func TestAMessageThatArrivesExpiredIsLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{})
+		b := newFakeTransport(t, Config{})
 		b.consume(2)
-		b.session.Arrive(&Loan[string]{Raw: "old", Since: time.Now().Add(-term)})
-		b.was()
+		b.session.Enqueue(&Delivery[string]{Raw: "old", FetchedAt: time.Now().Add(-term)})
+		b.wantCalls()
 		b.session.End(broker.ErrUnreachable)
-		b.session.Arrive(&Loan[string]{Raw: "new", Since: time.Now()})
-		b.was("back new")
+		b.session.Enqueue(&Delivery[string]{Raw: "new", FetchedAt: time.Now()})
+		b.wantCalls("back new")
 	})
 }
 
-func TestARenewalThatHangsKeepsNoOther(t *testing.T) {
+func TestAHungRenewalDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/1")
+		b := newFakeTransport(t, Config{}, "/1")
 		var once sync.Once
 		first := func() { time.Sleep(term / 2 * 3) }
-		b.renewals(func() error {
+		b.onRenew(func() error {
 			hang := func() {}
 			once.Do(func() { hang = first })
 			hang()
 			return nil
 		})
 		b.consume(2)
-		b.take(1)
+		b.receive(1)
 		time.Sleep(term / 2)
-		second := &Loan[string]{Raw: "/2", Since: time.Now()}
-		b.session.Arrive(second)
+		second := &Delivery[string]{Raw: "/2", FetchedAt: time.Now()}
+		b.session.Enqueue(second)
 		time.Sleep(term * 3 / 4)
-		if now := time.Now(); !b.session.Began(now).Equal(now) {
+		if now := time.Now(); !b.session.PushedLeaseStart(now).Equal(now) {
 			t.Error("it is taken for a standstill of the process")
 		}
 		time.Sleep(term / 2)
@@ -505,16 +506,16 @@ func TestALeaseSurvivesRenewalsThat(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := lend(t, Terms{}, "/1")
+				b := newFakeTransport(t, Config{}, "/1")
 				var asked, under atomic.Int32
-				b.renewals(func() error {
+				b.onRenew(func() error {
 					defer func() {
 						synctest.Wait()
 						if under.Load() > 0 {
 							t.Error("a request is still under way, and may undo what comes next")
 						}
 					}()
-					return Insist(t.Context(), term, func(ctx context.Context) (error, bool) {
+					return Hedge(t.Context(), term, func(ctx context.Context) (error, bool) {
 						under.Add(1)
 						defer under.Add(-1)
 						select {
@@ -525,7 +526,7 @@ func TestALeaseSurvivesRenewalsThat(t *testing.T) {
 					})
 				})
 				b.consume(1)
-				l := b.take(1)[0]
+				l := b.receive(1)[0]
 				time.Sleep(10 * term)
 				if err := b.settle(l, broker.FateDone); err != nil {
 					t.Error(err)
@@ -535,60 +536,60 @@ func TestALeaseSurvivesRenewalsThat(t *testing.T) {
 	}
 }
 
-func TestTheEndGivesBackInOrder(t *testing.T) {
+func TestEndReleasesInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/1", "/2", "/3")
+		b := newFakeTransport(t, Config{}, "/1", "/2", "/3")
 		b.consume(3)
-		b.take(1)
+		b.receive(1)
 		if err := b.session.Close(context.Background()); err != nil {
 			t.Error(err)
 		}
-		b.was("back /1", "back /2", "back /3")
+		b.wantCalls("back /1", "back /2", "back /3")
 	})
 }
 
-func TestADelayThatIsTooLongIsCutAndToldOnce(t *testing.T) {
+func TestALongDelayIsCappedWithOneWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{Capabilities: broker.Capabilities{Attempts: true}, Longest: term, Why: "it is so"}, "/1", "/2")
+		b := newFakeTransport(t, Config{Capabilities: broker.Capabilities{Attempts: true}, MaxDelay: term, MaxDelayReason: "it is so"}, "/1", "/2")
 		b.consume(2)
-		for _, l := range b.take(2) {
+		for _, l := range b.receive(2) {
 			if err := b.settle(l, broker.FateDelay); err != nil {
 				t.Error(err)
 			}
 		}
-		b.was("return1m0s /1", "return1m0s /2")
+		b.wantCalls("return1m0s /1", "return1m0s /2")
 		if len(b.notices) != 1 || !strings.Contains(b.notices[0], "it is so") {
 			t.Errorf("told %q", b.notices)
 		}
 	})
 }
 
-func TestWhatIsLostWhileItWaitsIsNotOvertaken(t *testing.T) {
+func TestAnExpiredUnreadMessageIsNotOvertaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{})
-		b.renewals(func() error { return ErrBusy })
+		b := newFakeTransport(t, Config{})
+		b.onRenew(func() error { return ErrTemporary })
 		b.consume(3)
 		now := time.Now()
-		b.session.Arrive(
-			&Loan[string]{Raw: "a/1", Key: "a", Since: now.Add(time.Second - Sure(term))},
-			&Loan[string]{Raw: "a/2", Key: "a", Since: now},
-			&Loan[string]{Raw: "b/1", Key: "b", Since: now},
+		b.session.Enqueue(
+			&Delivery[string]{Raw: "a/1", Key: "a", FetchedAt: now.Add(time.Second - SafeDuration(term))},
+			&Delivery[string]{Raw: "a/2", Key: "a", FetchedAt: now},
+			&Delivery[string]{Raw: "b/1", Key: "b", FetchedAt: now},
 		)
-		time.Sleep(2 * time.Second) // the first lease is over, and nobody has looked yet
-		if l := b.take(1)[0]; l.Raw != "b/1" {
+		time.Sleep(2 * time.Second) // the first lease is over, and the session has not noticed yet
+		if l := b.receive(1)[0]; l.Raw != "b/1" {
 			t.Errorf("%s runs", l.Raw)
 		}
 		time.Sleep(term / 4)
-		b.was("back a/2")
+		b.wantCalls("back a/2")
 	})
 }
 
-func TestWhatIsGoneIsNotCalledRefused(t *testing.T) {
+func TestALostLeaseIsNotReportedAsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/1")
+		b := newFakeTransport(t, Config{}, "/1")
 		b.consume(1)
-		b.end = answer(errors.Join(ErrGone, broker.ErrRefused))
-		if err := b.settle(b.take(1)[0], broker.FateDone); !errors.Is(err, broker.ErrClosed) || errors.Is(err, broker.ErrRefused) {
+		b.end = respondWith(errors.Join(ErrLeaseLost, broker.ErrRefused))
+		if err := b.settle(b.receive(1)[0], broker.FateDone); !errors.Is(err, broker.ErrClosed) || errors.Is(err, broker.ErrRefused) {
 			t.Error(err)
 		}
 	})
@@ -596,10 +597,10 @@ func TestWhatIsGoneIsNotCalledRefused(t *testing.T) {
 
 func TestACloseObeysItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{}, "/1")
+		b := newFakeTransport(t, Config{}, "/1")
 		b.consume(1)
 		b.end = func(done func(error)) { time.AfterFunc(time.Hour, func() { done(nil) }) }
-		b.take(1)[0].Settle(broker.Settlement{Fate: broker.FateDone}, func(error) {})
+		b.receive(1)[0].Settle(broker.Settlement{Fate: broker.FateDone}, func(error) {})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		began := time.Now()

@@ -9,22 +9,22 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// state is where a loan is in its life. The session's lock guards it.
-type state uint8
+// deliveryState tracks the settlement of a delivery. The session's lock guards it.
+type deliveryState uint8
 
 const (
-	open     state = iota // it waits in hand, or its handler runs
-	settling              // a copy is being stored, and the lease is renewed meanwhile
-	leaving               // the settlement is being sent; no more renewals
-	gone                  // settled, or back with the broker
-	lapsed                // the lease ended before it was settled
+	stateOpen     deliveryState = iota // it is buffered, or its handler runs
+	stateSettling                      // a copy is being stored, and the lease is renewed meanwhile
+	stateSending                       // the settlement is being sent; no more renewals
+	stateSettled                       // settled, or back with the broker
+	stateExpired                       // the lease ended before it was settled
 )
 
-// Loan implements [broker.Delivery]. The driver fills in the exported fields before it arrives.
-type Loan[T any] struct {
-	Raw   T // identifies the message to the broker
-	Body  broker.Message
-	Known broker.Facts
+// Delivery implements [broker.Delivery]. The driver fills in the exported fields before it arrives.
+type Delivery[T any] struct {
+	Raw      T // identifies the message to the broker
+	Msg      broker.Message
+	Metadata broker.Facts
 
 	// Key is the ordering key or message group. The next message of a key waits until the previous one is finished.
 	Key string
@@ -36,116 +36,119 @@ type Loan[T any] struct {
 	// RefScope tells apart the topics of one session, where a Ref is unique only within its topic.
 	RefScope int
 
-	// Since is the start of the request that fetched the message. The lease began later.
-	Since time.Time
+	// FetchedAt is the start of the request that fetched the message. The lease began later.
+	FetchedAt time.Time
 
-	// Ends is when renewals stop; zero for never.
-	Ends time.Time
+	// RenewUntil is when renewals stop; zero for never.
+	RenewUntil time.Time
 
-	session *Session[T]
-	state   state
-	round   int  // of Consume
-	begun   bool // work on it has begun
-	order   int
-	until   time.Time // the lease can be relied on until then
-	renewal bool      // a renewal is in flight, so either lease may apply
-	after   func()    // runs when the renewal ends
-	expired bool      // the broker may have redelivered it, even if a renewal has succeeded since
-	copied  bool      // there is a copy already
-	again   bool      // the broker should redeliver it
-	tries   int       // attempts to send the settlement
+	session          *Session[T]
+	state            deliveryState
+	generation       int  // of Consume
+	started          bool // work on it has begun
+	arrivalSeq       int
+	expiresAt        time.Time // the lease can be relied on until then
+	renewing         bool      // a renewal is in flight, so either lease may apply
+	afterRenewal     func()    // runs when the renewal ends
+	maybeRedelivered bool      // the broker may have redelivered it, even if a renewal has succeeded since
+	copied           bool      // there is a copy already
+	redeliver        bool      // the broker should redeliver it
+	tries            int       // attempts to send the settlement
 }
 
 // Message implements [broker.Delivery].
-func (l *Loan[T]) Message() *broker.Message { return &l.Body }
+func (d *Delivery[T]) Message() *broker.Message { return &d.Msg }
 
 // Facts implements [broker.Delivery].
-func (l *Loan[T]) Facts() broker.Facts { return l.Known }
+func (d *Delivery[T]) Facts() broker.Facts { return d.Metadata }
 
-// Lapsed implements [broker.Delivery]. On true the caller drops the message and will never settle it, so the loan stays
-// lapsed even if a renewal succeeds later. On false the caller starts work.
-func (l *Loan[T]) Lapsed() bool {
-	s := l.session
+// Lapsed implements [broker.Delivery]. On true the caller drops the message and will never settle it, so the delivery
+// stays lapsed even if a renewal succeeds later. On false the caller starts work.
+func (d *Delivery[T]) Lapsed() bool {
+	s := d.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.err != nil || l.lapse() {
+	if s.err != nil || d.dropIfExpired() {
 		return true
 	}
-	l.begun = true
+	d.started = true
 	return false
 }
 
-// lapse reports whether the lease of a loan may have ended, and if so drops the loan if it is open. The lock is held.
-func (l *Loan[T]) lapse() bool {
-	s := l.session
-	over := l.over(time.Now())
-	if over && l.state == open {
-		s.drop(l, lapsed)
+// dropIfExpired reports whether the lease of a delivery may have ended, and if so drops the delivery if it is open. The lock is
+// held.
+func (d *Delivery[T]) dropIfExpired() bool {
+	s := d.session
+	over := d.expiredLocked(time.Now())
+	if over && d.state == stateOpen {
+		s.drop(d, stateExpired)
 	}
 	return over
 }
 
-// Over reports whether the lease may have ended. The broker would silently accept a settlement for a message that another
+// Expired reports whether the lease may have ended. The broker would silently accept a settlement for a message that another
 // consumer holds by now.
-func (l *Loan[T]) Over() bool {
-	l.session.mu.Lock()
-	defer l.session.mu.Unlock()
-	return l.over(time.Now())
+func (d *Delivery[T]) Expired() bool {
+	d.session.mu.Lock()
+	defer d.session.mu.Unlock()
+	return d.expiredLocked(time.Now())
 }
 
-// Until is the time up to which the lease can be relied on.
-func (l *Loan[T]) Until() time.Time {
-	l.session.mu.Lock()
-	defer l.session.mu.Unlock()
-	return l.until
+// ExpiresAt is the time up to which the lease can be relied on.
+func (d *Delivery[T]) ExpiresAt() time.Time {
+	d.session.mu.Lock()
+	defer d.session.mu.Unlock()
+	return d.expiresAt
 }
 
-// over is Over with the lock held.
-func (l *Loan[T]) over(now time.Time) bool { return l.state == lapsed || !now.Before(l.until) }
+// expiredLocked is Expired with the lock held.
+func (d *Delivery[T]) expiredLocked(now time.Time) bool {
+	return d.state == stateExpired || !now.Before(d.expiresAt)
+}
 
-// Span is the longest lease that may start now.
-func (l *Loan[T]) Span(now time.Time) time.Duration {
-	lease := l.session.terms.Lease
-	if l.Ends.IsZero() {
+// NextLease is the longest lease that may start now.
+func (d *Delivery[T]) NextLease(now time.Time) time.Duration {
+	lease := d.session.config.Lease
+	if d.RenewUntil.IsZero() {
 		return lease
 	}
-	return min(lease, l.Ends.Sub(now).Truncate(time.Second))
+	return min(lease, d.RenewUntil.Sub(now).Truncate(time.Second))
 }
 
 // Settle implements [broker.Delivery].
-func (l *Loan[T]) Settle(set broker.Settlement, done func(error)) {
-	s := l.session
-	if err := s.possible(set); err != nil {
+func (d *Delivery[T]) Settle(set broker.Settlement, done func(error)) {
+	s := d.session
+	if err := s.checkSupported(set); err != nil {
 		done(err)
 		return
 	}
-	if err := l.begin(); err != nil {
+	if err := d.beginSettlement(); err != nil {
 		done(err)
 		return
 	}
 	switch {
 	case set.Reply != nil:
-		l.store(Copy{To: Caller, Reply: set.Reply}, done)
+		d.copyThenAck(Copy{To: ToReplyAddress, Reply: set.Reply}, done)
 	case set.Fate == broker.FateDone, set.Fate == broker.FateDiscard:
-		l.ack(done)
+		d.ack(done)
 	case set.Fate == broker.FatePark:
-		l.store(Copy{To: Parked, Capture: set.Capture}, done)
+		d.copyThenAck(Copy{To: ToParkedQueue, Capture: set.Capture}, done)
 	case set.Fate == broker.FateHold:
-		l.store(Copy{To: Hold, Wait: s.sub.Hold, Capture: set.Capture}, done)
-	case set.Fate == broker.FateDelay && !s.terms.Capabilities.Attempts:
-		l.store(Copy{To: Rung, Wait: set.Delay, Capture: set.Capture}, done)
+		d.copyThenAck(Copy{To: ToHoldQueue, Wait: s.sub.Hold, Capture: set.Capture}, done)
+	case set.Fate == broker.FateDelay && !s.config.Capabilities.Attempts:
+		d.copyThenAck(Copy{To: ToDelayQueue, Wait: set.Delay, Capture: set.Capture}, done)
 	case set.Fate == broker.FateDelay:
-		l.handOut(l.cut(set.WholeDelay()), done)
+		d.nack(d.capDelay(set.WholeDelay()), done)
 	case set.Capture != nil:
-		l.store(Copy{To: Source, Capture: set.Capture}, done)
+		d.copyThenAck(Copy{To: ToSource, Capture: set.Capture}, done)
 	default:
-		l.handOut(0, done)
+		d.nack(0, done)
 	}
 }
 
-// possible rejects a settlement that needs something the session did not declare.
-func (s *Session[T]) possible(set broker.Settlement) error {
-	can := s.terms.Capabilities
+// checkSupported rejects a settlement that needs something the session did not declare.
+func (s *Session[T]) checkSupported(set broker.Settlement) error {
+	can := s.config.Capabilities
 	switch {
 	case set.Fate < broker.FateDone || set.Fate > broker.FateRelease:
 		return s.unsupported("fate %d", set.Fate)
@@ -158,188 +161,189 @@ func (s *Session[T]) possible(set broker.Settlement) error {
 }
 
 func (s *Session[T]) unsupported(format string, args ...any) error {
-	return fmt.Errorf("%s: %s: %w", s.terms.Driver, fmt.Sprintf(format, args...), broker.ErrUnsupported)
+	return fmt.Errorf("%s: %s: %w", s.config.Driver, fmt.Sprintf(format, args...), broker.ErrUnsupported)
 }
 
-// begin lets one settlement of a loan begin.
-func (l *Loan[T]) begin() error {
-	s := l.session
+// beginSettlement claims the delivery, so that it is settled only once.
+func (d *Delivery[T]) beginSettlement() error {
+	s := d.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.err != nil:
-		return fmt.Errorf("%s: settle: %w", s.terms.Driver, broker.ErrClosed)
-	case l.state == lapsed, l.state == open && l.lapse():
-		return l.late()
-	case l.state != open:
-		return fmt.Errorf("%s: settle: %w", s.terms.Driver, broker.ErrSettled)
+		return fmt.Errorf("%s: settle: %w", s.config.Driver, broker.ErrClosed)
+	case d.state == stateExpired, d.state == stateOpen && d.dropIfExpired():
+		return d.expiredError()
+	case d.state != stateOpen:
+		return fmt.Errorf("%s: settle: %w", s.config.Driver, broker.ErrSettled)
 	}
-	l.state, l.begun = settling, true
+	d.state, d.started = stateSettling, true
 	s.settling++
-	s.work.Add(1)
+	s.goroutines.Add(1)
 	return nil
 }
 
-// late is the error for a settlement that came after the lease ended. The session continues.
-func (l *Loan[T]) late() error {
-	s := l.session
+// expiredError is the error for a settlement that came after the lease ended. The session continues.
+func (d *Delivery[T]) expiredError() error {
+	s := d.session
 	class := broker.ErrClosed
-	if l.copied {
+	if d.copied {
 		class = broker.ErrUnknown // the message now exists twice
 	}
-	return fmt.Errorf("%s: settle: the lease of message %.100s is over, and it comes again: %w", s.terms.Driver, l.Body.ID, class)
+	return fmt.Errorf("%s: settle: the lease of message %.100s is over, and it comes again: %w", s.config.Driver, d.Msg.ID, class)
 }
 
-// store makes a copy durable and then lets the broker forget the original.
-func (l *Loan[T]) store(c Copy, done func(error)) {
-	s := l.session
-	s.beginCopy(l)
-	s.lender.Store(l, c, func(err error) {
-		if c.To == Caller && errors.Is(err, broker.ErrUnrouted) {
-			s.Notify(broker.NoticeReplyUnrouted, l.Body.ReplyTo)
+// copyThenAck makes a copy durable and then acknowledges the original.
+func (d *Delivery[T]) copyThenAck(c Copy, done func(error)) {
+	s := d.session
+	s.beginCopy(d)
+	s.transport.StoreCopy(d, c, func(err error) {
+		if c.To == ToReplyAddress && errors.Is(err, broker.ErrUnrouted) {
+			s.Notify(broker.NoticeReplyUnrouted, d.Msg.ReplyTo)
 			err = nil
 		}
 		switch {
 		case err == nil:
-			l.copied = c.To != Caller
-			l.ack(done)
+			d.copied = c.To != ToReplyAddress
+			d.ack(done)
 		case errors.Is(err, broker.ErrUnknown):
 			s.End(err)
-			l.finish(done, err)
+			d.finishSettlement(done, err)
 		case errors.Is(err, broker.ErrClosed):
-			l.cutOff(done, err)
+			d.failUnsent(done, err)
 		default:
-			l.reopen()
+			d.abortSettlement()
 			done(err)
 		}
 	})
 }
 
-func (l *Loan[T]) ack(done func(error)) {
-	l.leave(done, func(told func(error)) { l.session.lender.Ack(l, told) })
+func (d *Delivery[T]) ack(done func(error)) {
+	d.stopRenewingAndSend(done, func(respond func(error)) { d.session.transport.Ack(d, respond) })
 }
 
-// handOut lets the broker hand a message out again.
-func (l *Loan[T]) handOut(wait time.Duration, done func(error)) {
-	l.again = true
-	l.leave(done, func(told func(error)) { l.session.lender.Return(l, wait, told) })
+// nack makes the broker redeliver the message after wait.
+func (d *Delivery[T]) nack(wait time.Duration, done func(error)) {
+	d.redeliver = true
+	d.stopRenewingAndSend(done, func(respond func(error)) { d.session.transport.Nack(d, wait, respond) })
 }
 
-// leave stops renewing the lease before it sends the settlement: a renewal that arrived later would undo it.
-func (l *Loan[T]) leave(done func(error), ask func(told func(error))) {
-	s := l.session
-	tell := func() { l.tell(done, ask) }
+// stopRenewingAndSend stops renewing the lease before it sends the settlement: a renewal that arrived later would undo it.
+func (d *Delivery[T]) stopRenewingAndSend(done func(error), request func(respond func(error))) {
+	s := d.session
+	send := func() { d.sendSettlement(done, request) }
 	s.mu.Lock()
-	l.state = leaving
-	if l.renewal {
-		l.after, tell = tell, nil
+	d.state = stateSending
+	if d.renewing {
+		d.afterRenewal, send = send, nil
 	}
 	s.mu.Unlock()
-	if tell != nil {
-		tell()
+	if send != nil {
+		send()
 	}
 }
 
 // The pauses between retries while the broker is busy.
 const (
-	firstPause   = 50 * time.Millisecond
-	longestPause = 2 * time.Second
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = 2 * time.Second
 )
 
-func pause(tries int) time.Duration { return min(firstPause<<min(tries, 10), longestPause) }
+func backoff(tries int) time.Duration { return min(minBackoff<<min(tries, 10), maxBackoff) }
 
-// tell sends the settlement to the broker. If the broker is busy, it retries while the lease lasts.
-func (l *Loan[T]) tell(done func(error), ask func(told func(error))) {
-	s := l.session
-	overdue := l.Over()
-	if overdue && !l.replaced() {
-		l.finish(done, l.late())
+// sendSettlement sends the settlement to the broker. If the broker is busy, it retries while the lease lasts.
+func (d *Delivery[T]) sendSettlement(done func(error), request func(respond func(error))) {
+	s := d.session
+	overdue := d.Expired()
+	if overdue && !d.hasTrackedCopy() {
+		d.finishSettlement(done, d.expiredError())
 		return
 	}
-	ask(func(err error) {
+	request(func(err error) {
 		if overdue && err != nil { // a broker may refuse it, which says nothing about the session
-			err = fmt.Errorf("%w: %w", ErrGone, err)
+			err = fmt.Errorf("%w: %w", ErrLeaseLost, err)
 		}
-		wait := pause(l.tries)
-		l.tries++
-		if errors.Is(err, ErrBusy) && time.Until(l.until) > wait && s.Err() == nil {
-			time.AfterFunc(wait, func() { l.tell(done, ask) })
+		wait := backoff(d.tries)
+		d.tries++
+		if errors.Is(err, ErrTemporary) && time.Until(d.expiresAt) > wait && s.Err() == nil {
+			time.AfterFunc(wait, func() { d.sendSettlement(done, request) })
 			return
 		}
-		l.told(done, err)
+		d.onSettlementResponse(done, err)
 	})
 }
 
-// told finishes a settlement that was sent. If the broker did not apply it, this session can settle nothing more.
-func (l *Loan[T]) told(done func(error), err error) {
-	s := l.session
+// onSettlementResponse finishes a settlement that was sent. If the broker did not apply it, this session can settle
+// nothing more.
+func (d *Delivery[T]) onSettlementResponse(done func(error), err error) {
+	s := d.session
 	switch {
-	case errors.Is(err, ErrGone):
-		err = fmt.Errorf("%w: %s", l.late(), err.Error()) // drop the class: a refusal would be settled again
+	case errors.Is(err, ErrLeaseLost):
+		err = fmt.Errorf("%w: %s", d.expiredError(), err.Error()) // drop the class: a refusal would be settled again
 	case errors.Is(err, broker.ErrClosed):
-		l.cutOff(done, err)
+		d.failUnsent(done, err)
 		return
-	case errors.Is(err, ErrUnheard):
+	case errors.Is(err, ErrNoResponse):
 		err = nil // a lost connection ends the session anyway
 	case err != nil:
-		err = fmt.Errorf("%s: the broker did not confirm the end of a delivery, and the message may come again: %w: %w", s.terms.Driver, broker.ErrUnknown, err)
+		err = fmt.Errorf("%s: the broker did not confirm the end of a delivery, and the message may come again: %w: %w", s.config.Driver, broker.ErrUnknown, err)
 		s.End(err)
 	}
-	l.finish(done, err)
+	d.finishSettlement(done, err)
 }
 
-// cutOff finishes a settlement that was never sent because the connection was lost.
-func (l *Loan[T]) cutOff(done func(error), err error) {
-	s := l.session
+// failUnsent finishes a settlement that was never sent because the connection was lost.
+func (d *Delivery[T]) failUnsent(done func(error), err error) {
+	s := d.session
 	s.End(err)
-	s.giveBack([]*Loan[T]{l})
-	l.finish(done, fmt.Errorf("%s: settle: %w", s.terms.Driver, err))
+	s.releaseAsync([]*Delivery[T]{d})
+	d.finishSettlement(done, fmt.Errorf("%s: settle: %w", s.config.Driver, err))
 }
 
-// reopen takes back a settlement that was not carried out.
-func (l *Loan[T]) reopen() {
-	s := l.session
+// abortSettlement reopens a delivery whose settlement was not carried out.
+func (d *Delivery[T]) abortSettlement() {
+	s := d.session
 	s.mu.Lock()
-	l.state = open
-	s.endCopy(l)
+	d.state = stateOpen
+	s.endCopy(d)
 	s.settling--
 	over := s.err != nil
-	if over { // End skipped this loan
-		s.drop(l, gone)
+	if over { // End skipped this delivery
+		s.drop(d, stateSettled)
 	}
-	s.wake()
+	s.broadcast()
 	s.mu.Unlock()
 	if over {
-		s.giveBack([]*Loan[T]{l})
+		s.releaseAsync([]*Delivery[T]{d})
 	}
-	s.work.Done()
+	s.goroutines.Done()
 }
 
-// finish ends a settlement.
-func (l *Loan[T]) finish(done func(error), err error) {
-	s := l.session
+// finishSettlement ends a settlement.
+func (d *Delivery[T]) finishSettlement(done func(error), err error) {
+	s := d.session
 	s.mu.Lock()
 	s.settling--
-	l.again = l.again || err != nil
-	s.endCopy(l)
-	s.drop(l, gone)
+	d.redeliver = d.redeliver || err != nil
+	s.endCopy(d)
+	s.drop(d, stateSettled)
 	s.mu.Unlock()
 	done(err)
-	s.work.Done()
+	s.goroutines.Done()
 }
 
-// cut caps a wait at the broker's limit, and warns once per session.
-func (l *Loan[T]) cut(wait time.Duration) time.Duration {
-	s := l.session
-	longest := s.terms.Longest
-	if s.terms.Wall {
-		longest = min(longest, time.Until(l.Ends).Truncate(time.Second))
+// capDelay caps a wait at the broker's limit, and warns once per session.
+func (d *Delivery[T]) capDelay(wait time.Duration) time.Duration {
+	s := d.session
+	longest := s.config.MaxDelay
+	if s.config.HardDeadline {
+		longest = min(longest, time.Until(d.RenewUntil).Truncate(time.Second))
 	}
-	if s.terms.Longest == 0 || wait <= longest {
+	if s.config.MaxDelay == 0 || wait <= longest {
 		return wait
 	}
-	s.cutOnce.Do(func() {
-		s.Notify(broker.NoticeWarning, fmt.Sprintf("a delay of %v is cut to %v: %s", wait, longest, s.terms.Why))
+	s.warnDelayCapped.Do(func() {
+		s.Notify(broker.NoticeWarning, fmt.Sprintf("a delay of %v is cut to %v: %s", wait, longest, s.config.MaxDelayReason))
 	})
 	return max(longest, 0)
 }

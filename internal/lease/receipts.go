@@ -9,19 +9,19 @@ import (
 )
 
 const (
-	// mostReceipts is how many receipts wait for the broker. Further ones are dropped.
-	mostReceipts = 4096
+	// maxPendingReceipts is how many receipts wait for the broker. Further ones are dropped.
+	maxPendingReceipts = 4096
 
-	// perPost is the most receipts that [Lender.Post] gets at once.
-	perPost = 100
+	// maxReceiptBatch is the most receipts that [Transport.SendReceipts] gets at once.
+	maxReceiptBatch = 100
 
-	// lastPosts is how long receipts are still posted after the end of the session.
-	lastPosts = 2 * time.Second
+	// receiptFlushTimeout is how long receipts are still posted after the end of the session.
+	receiptFlushTimeout = 2 * time.Second
 )
 
 type receipt struct {
-	box  string
-	news broker.News
+	queue   string
+	outcome broker.News
 }
 
 // Receipt implements [broker.Receipter].
@@ -32,14 +32,14 @@ func (s *Session[T]) Receipt(box string, n broker.News) {
 	}
 }
 
-// post posts receipts until the session is over and none is left.
-func (s *Session[T]) post() {
+// receiptLoop sends receipts until the session has ended and none is left.
+func (s *Session[T]) receiptLoop() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	s.Go(func() {
 		<-s.done
 		select {
-		case <-time.After(lastPosts):
+		case <-time.After(receiptFlushTimeout):
 			cancel()
 		case <-ctx.Done():
 		}
@@ -47,8 +47,8 @@ func (s *Session[T]) post() {
 	for ctx.Err() == nil {
 		select {
 		case first := <-s.receipts:
-			for box, bodies := range s.byBox(first) {
-				s.lender.Post(ctx, box, bodies)
+			for box, bodies := range s.nextReceiptBatch(first) {
+				s.transport.SendReceipts(ctx, box, bodies)
 			}
 		case <-s.done:
 			if len(s.receipts) == 0 {
@@ -58,16 +58,16 @@ func (s *Session[T]) post() {
 	}
 }
 
-// byBox encodes first and the receipts queued behind it, grouped by box.
-func (s *Session[T]) byBox(first *receipt) map[string][][]byte {
+// nextReceiptBatch encodes first and the receipts queued behind it, grouped by receipt queue.
+func (s *Session[T]) nextReceiptBatch(first *receipt) map[string][][]byte {
 	list := []*receipt{first}
-	for len(list) < perPost && len(s.receipts) > 0 {
+	for len(list) < maxReceiptBatch && len(s.receipts) > 0 {
 		list = append(list, <-s.receipts)
 	}
 	boxes := map[string][][]byte{}
 	for _, r := range list {
-		if body, err := json.Marshal(r.news); err == nil {
-			boxes[r.box] = append(boxes[r.box], body)
+		if body, err := json.Marshal(r.outcome); err == nil {
+			boxes[r.queue] = append(boxes[r.queue], body)
 		}
 	}
 	return boxes

@@ -9,14 +9,14 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// office takes receipts once it is open.
-type office struct {
-	Lender[string]
+// blockingReceiptSender blocks receipts until it is opened.
+type blockingReceiptSender struct {
+	Transport[string]
 	open   chan struct{}
 	posted int
 }
 
-func (o *office) Post(ctx context.Context, _ string, bodies [][]byte) {
+func (o *blockingReceiptSender) SendReceipts(ctx context.Context, _ string, bodies [][]byte) {
 	select {
 	case <-o.open:
 		o.posted += len(bodies)
@@ -27,16 +27,16 @@ func (o *office) Post(ctx context.Context, _ string, bodies [][]byte) {
 func TestReceipts_are_bounded_and_hold_up_nobody(t *testing.T) {
 	for _, answers := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			o := &office{open: make(chan struct{})}
-			s := Open(o, broker.Subscription{}, Terms{Lease: time.Minute}, func() {})
+			o := &blockingReceiptSender{open: make(chan struct{})}
+			s := Open(o, broker.Subscription{}, Config{Lease: time.Minute}, func() {})
 			s.Start()
-			for range 2 * mostReceipts {
+			for range 2 * maxPendingReceipts {
 				s.Receipt("box", broker.News{})
 			}
 			if s.End(broker.ErrClosed); answers {
 				close(o.open)
 			}
-			if s.Wait(t.Context()); answers && (o.posted < mostReceipts || o.posted > mostReceipts+perPost) {
+			if s.Wait(t.Context()); answers && (o.posted < maxPendingReceipts || o.posted > maxPendingReceipts+maxReceiptBatch) {
 				t.Errorf("%d were posted", o.posted)
 			}
 		})

@@ -19,40 +19,40 @@ type scopedRef struct {
 	ref   string
 }
 
-func (l *Loan[T]) fullRef() scopedRef { return scopedRef{l.RefScope, l.Ref} }
+func (d *Delivery[T]) fullRef() scopedRef { return scopedRef{d.RefScope, d.Ref} }
 
-// TooLate reports whether a settlement must not be sent any more. A message that has a copy may be acknowledged even after
-// its lease: nothing is lost, whoever holds it by now.
-func (l *Loan[T]) TooLate() bool { return l.Over() && !l.replaced() }
+// TooLateToSettle reports whether a settlement must not be sent any more. A message that has a copy may be acknowledged
+// even after its lease: nothing is lost, whoever holds it by now.
+func (d *Delivery[T]) TooLateToSettle() bool { return d.Expired() && !d.hasTrackedCopy() }
 
-// replaced reports whether the message has a copy, and the session can recognize its redeliveries.
-func (l *Loan[T]) replaced() bool { return l.copied && l.Ref != "" }
+// hasTrackedCopy reports whether the message has a copy, and the session can recognize its redeliveries.
+func (d *Delivery[T]) hasTrackedCopy() bool { return d.copied && d.Ref != "" }
 
-// beginCopy makes redeliveries of l wait.
-func (s *Session[T]) beginCopy(l *Loan[T]) {
-	if l.Ref == "" {
+// beginCopy makes redeliveries of d wait.
+func (s *Session[T]) beginCopy(d *Delivery[T]) {
+	if d.Ref == "" {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.copying[l.fullRef()] = l
+	s.copying[d.fullRef()] = d
 }
 
-// endCopy acknowledges the waiting redeliveries of l if it has a copy, and otherwise lets them run. They also run if the
+// endCopy acknowledges the waiting redeliveries of d if it has a copy, and otherwise lets them run. They also run if the
 // settlement failed, or the caller would never report a fate. The lock is held.
-func (s *Session[T]) endCopy(l *Loan[T]) {
-	if s.copying[l.fullRef()] == l {
-		delete(s.copying, l.fullRef())
+func (s *Session[T]) endCopy(d *Delivery[T]) {
+	if s.copying[d.fullRef()] == d {
+		delete(s.copying, d.fullRef())
 	}
-	if l.replaced() && !l.again && (l.expired || l.over(time.Now())) {
-		s.copied[l.fullRef()] = time.Now()
+	if d.hasTrackedCopy() && !d.redeliver && (d.maybeRedelivered || d.expiredLocked(time.Now())) {
+		s.copied[d.fullRef()] = time.Now()
 		s.ackCopied()
 	}
 }
 
-// hasCopy reports whether l is a redelivery of a message that this session has copied. The lock is held.
-func (s *Session[T]) hasCopy(l *Loan[T]) bool {
-	_, ok := s.copied[l.fullRef()]
+// hasCopy reports whether d is a redelivery of a message that this session has copied. The lock is held.
+func (s *Session[T]) hasCopy(d *Delivery[T]) bool {
+	_, ok := s.copied[d.fullRef()]
 	return ok
 }
 
@@ -61,19 +61,19 @@ func (s *Session[T]) ackCopied() {
 	if len(s.copied) == 0 {
 		return
 	}
-	s.unread = slices.DeleteFunc(s.unread, func(l *Loan[T]) bool {
-		if !s.hasCopy(l) {
+	s.unread = slices.DeleteFunc(s.unread, func(d *Delivery[T]) bool {
+		if !s.hasCopy(d) {
 			return false
 		}
-		l.state, l.copied = settling, true
+		d.state, d.copied = stateSettling, true
 		s.settling++
-		s.work.Add(1)
-		s.Go(func() { l.ack(func(error) {}) }) // if it fails, the message comes again
+		s.goroutines.Add(1)
+		s.Go(func() { d.ack(func(error) {}) }) // if it fails, the message comes again
 		return true
 	})
 }
 
 // forgetCopies drops the records of messages that did not come again. The lock is held.
 func (s *Session[T]) forgetCopies(now time.Time) {
-	maps.DeleteFunc(s.copied, func(_ scopedRef, at time.Time) bool { return now.Sub(at) > rememberedLeases*s.terms.Lease })
+	maps.DeleteFunc(s.copied, func(_ scopedRef, at time.Time) bool { return now.Sub(at) > rememberedLeases*s.config.Lease })
 }

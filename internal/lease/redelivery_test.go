@@ -11,22 +11,22 @@ import (
 )
 
 // deliver delivers the same message under a new name, after a transfer of that length.
-func (b *bank) deliver(name string, transfer time.Duration) {
-	b.session.Arrive(&Loan[string]{Raw: name, Ref: "m", Since: time.Now().Add(-transfer)})
+func (b *fakeTransport) deliver(name string, transfer time.Duration) {
+	b.session.Enqueue(&Delivery[string]{Raw: name, Ref: "m", FetchedAt: time.Now().Add(-transfer)})
 }
 
 // parkSlowly parks a message with a copy that outlasts the lease. answer ends the copy.
-func (b *bank) parkSlowly(answer func(done func(error))) error {
+func (b *fakeTransport) parkSlowly(answer func(done func(error))) error {
 	b.consume(3)
 	b.deliver("first", 0)
 	b.store = func(done func(error)) {
 		time.Sleep(term * 3 / 2)
 		answer(done)
 	}
-	return b.settle(b.take(1)[0], broker.FatePark)
+	return b.settle(b.receive(1)[0], broker.FatePark)
 }
 
-func (b *bank) nothingRuns() {
+func (b *fakeTransport) wantNoDelivery() {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -35,7 +35,7 @@ func (b *bank) nothingRuns() {
 	}
 }
 
-func (b *bank) must(err error) {
+func (b *fakeTransport) must(err error) {
 	b.t.Helper()
 	if err != nil {
 		b.t.Fatal(err)
@@ -43,66 +43,66 @@ func (b *bank) must(err error) {
 }
 
 func TestALeaseThatEndsDuringACopy(t *testing.T) {
-	for name, run := range map[string]func(*bank){
-		"the_original_is_acknowledged": func(b *bank) {
-			b.must(b.parkSlowly(answer(nil)))
-			b.was("store4 first", "ack first")
+	for name, run := range map[string]func(*fakeTransport){
+		"the_original_is_acknowledged": func(b *fakeTransport) {
+			b.must(b.parkSlowly(respondWith(nil)))
+			b.wantCalls("store4 first", "ack first")
 		},
-		"a_redelivery_waits_for_the_copy": func(b *bank) {
+		"a_redelivery_waits_for_the_copy": func(b *fakeTransport) {
 			b.must(b.parkSlowly(func(done func(error)) {
 				b.deliver("second", 0)
-				b.nothingRuns()
-				b.was("store4 first")
+				b.wantNoDelivery()
+				b.wantCalls("store4 first")
 				done(nil)
 			}))
-			b.nothingRuns()
-			b.was("store4 first", "ack first", "ack second")
-			if n := b.session.Wanted(); n != 3 {
+			b.wantNoDelivery()
+			b.wantCalls("store4 first", "ack first", "ack second")
+			if n := b.session.FreeSlots(); n != 3 {
 				b.t.Errorf("%d of 3 are wanted", n)
 			}
 		},
-		"a_redelivery_runs_if_the_copy_is_refused": func(b *bank) {
+		"a_redelivery_runs_if_the_copy_is_refused": func(b *fakeTransport) {
 			_ = b.parkSlowly(func(done func(error)) {
 				b.deliver("second", 0)
 				done(broker.ErrRefused)
 			})
-			b.take(1)
-			b.was("store4 first")
+			b.receive(1)
+			b.wantCalls("store4 first")
 		},
-		"a_slow_redelivery_is_acknowledged": func(b *bank) {
-			b.must(b.parkSlowly(answer(nil)))
+		"a_slow_redelivery_is_acknowledged": func(b *fakeTransport) {
+			b.must(b.parkSlowly(respondWith(nil)))
 			b.deliver("second", term)
-			b.was("store4 first", "ack first", "ack second")
+			b.wantCalls("store4 first", "ack first", "ack second")
 		},
-		"a_late_renewal_does_not_hide_it": func(b *bank) {
-			b.renewals(func() error {
-				b.renewals(func() error { return nil })
+		"a_late_renewal_does_not_hide_it": func(b *fakeTransport) {
+			b.onRenew(func() error {
+				b.onRenew(func() error { return nil })
 				time.Sleep(term * 3 / 4)
 				return nil
 			})
-			b.must(b.parkSlowly(answer(nil)))
+			b.must(b.parkSlowly(respondWith(nil)))
 			b.deliver("second", 0)
-			b.was("store4 first", "ack first", "ack second")
+			b.wantCalls("store4 first", "ack first", "ack second")
 		},
-		"a_failed_acknowledgement_lets_it_run_again": func(b *bank) {
-			b.end = answer(ErrBusy)
-			if err := b.parkSlowly(answer(nil)); !errors.Is(err, broker.ErrUnknown) {
+		"a_failed_acknowledgement_lets_it_run_again": func(b *fakeTransport) {
+			b.end = respondWith(ErrTemporary)
+			if err := b.parkSlowly(respondWith(nil)); !errors.Is(err, broker.ErrUnknown) {
 				b.t.Errorf("the outcome is %v", err)
 			}
 			b.deliver("second", 0)
-			b.take(1)
+			b.receive(1)
 		},
-		"the_copy_is_forgotten_in_the_end": func(b *bank) {
-			b.must(b.parkSlowly(answer(nil)))
+		"the_copy_is_forgotten_in_the_end": func(b *fakeTransport) {
+			b.must(b.parkSlowly(respondWith(nil)))
 			time.Sleep((rememberedLeases + 1) * term)
 			b.deliver("second", 0)
-			b.take(1)
+			b.receive(1)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := lend(t, Terms{})
-				b.renewals(func() error { return ErrBusy })
+				b := newFakeTransport(t, Config{})
+				b.onRenew(func() error { return ErrTemporary })
 				run(b)
 			})
 		})
@@ -112,19 +112,19 @@ func TestALeaseThatEndsDuringACopy(t *testing.T) {
 // Otherwise a busy consumer would keep a record of every failed message.
 func TestACopyWithinItsLeaseIsNotRemembered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{})
-		b.must(b.parkSlowly(answer(nil)))
+		b := newFakeTransport(t, Config{})
+		b.must(b.parkSlowly(respondWith(nil)))
 		b.deliver("second", 0)
-		b.take(1)
+		b.receive(1)
 	})
 }
 
 func TestALeaseThatIsNearlyOverIsRenewedOnArrival(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := lend(t, Terms{})
+		b := newFakeTransport(t, Config{})
 		b.consume(1)
-		b.deliver("large", Sure(term)-time.Second)
-		l := b.take(1)[0]
+		b.deliver("large", SafeDuration(term)-time.Second)
+		l := b.receive(1)[0]
 		time.Sleep(term)
 		b.must(b.settle(l, broker.FateDone))
 	})

@@ -10,16 +10,17 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// keep renews the leases of all messages in hand, waiting or running. It renews each after a third of its time, so that the
-// lease survives a failed request. JetStream has its own session, and its own rule in broker/jetstream/lease.go.
-func (s *Session[T]) keep() {
-	tick := time.NewTicker(max(s.terms.Lease/6, 10*time.Millisecond))
+// renewLoop renews the leases of all unacknowledged messages, waiting or running. It renews each after a third of its time,
+// so that the lease survives a failed request. JetStream has its own session, and its own rule in
+// broker/jetstream/renew.go.
+func (s *Session[T]) renewLoop() {
+	tick := time.NewTicker(max(s.config.Lease/6, 10*time.Millisecond))
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C: // its value is when the tick was due, not now
 			now := time.Now()
-			s.letGo(now)
+			s.dropExpired(now)
 			s.renew(now)
 		case <-s.done:
 			return
@@ -29,15 +30,15 @@ func (s *Session[T]) keep() {
 
 // renew renews the leases that are due, in the background: a hung request must not block others or look like a stall.
 func (s *Session[T]) renew(now time.Time) {
-	if list := s.due(now); len(list) > 0 {
-		s.Go(func() { s.renewed(list, now, s.lender.Renew(list)) })
+	if list := s.dueForRenewal(now); len(list) > 0 {
+		s.Go(func() { s.recordRenewals(list, now, s.transport.Renew(list)) })
 	}
 }
 
-// Insist hedges a renewal that is safe to request twice. A request with no response after a quarter of a lease may be lost
-// or just slow, so Insist sends a second one and takes the first good answer. It cancels the other request, which could
-// otherwise undo a later release of the message.
-func Insist[T any](ctx context.Context, lease time.Duration, ask func(context.Context) (answer T, good bool)) T {
+// Hedge hedges a renewal that is safe to request twice. A request with no response after a quarter of a lease may be
+// lost or just slow, so Hedge sends a second one and takes the first good answer. It cancels the other request, which
+// could otherwise undo a later release of the message.
+func Hedge[T any](ctx context.Context, lease time.Duration, request func(context.Context) (answer T, good bool)) T {
 	ctx, cut := context.WithCancel(ctx)
 	defer cut()
 	type result struct {
@@ -46,7 +47,7 @@ func Insist[T any](ctx context.Context, lease time.Duration, ask func(context.Co
 	}
 	results := make(chan result, 2)
 	try := func() {
-		answer, good := ask(ctx)
+		answer, good := request(ctx)
 		results <- result{answer, good}
 	}
 	go try()
@@ -63,24 +64,24 @@ func Insist[T any](ctx context.Context, lease time.Duration, ask func(context.Co
 	return r.answer
 }
 
-// letGo drops loans that the broker may have given to another consumer by now. If they expired because the broker was
-// unreachable, the session ends: it cannot settle anything.
-func (s *Session[T]) letGo(now time.Time) {
+// dropExpired drops deliveries that the broker may have given to another consumer by now. If they expired because the broker
+// was unreachable, the session ends: it cannot settle anything.
+func (s *Session[T]) dropExpired(now time.Time) {
 	s.mu.Lock()
-	if now.Sub(s.ticked) > s.terms.Lease/2 {
-		s.woke = now
+	if now.Sub(s.lastTick) > s.config.Lease/2 {
+		s.lastStall = now
 	}
-	s.ticked = now
+	s.lastTick = now
 	s.forgetCopies(now)
 	lost := 0
-	for l := range s.all {
-		if l.state == open && l.over(now) && !l.renewal {
-			s.unread = slices.DeleteFunc(s.unread, func(o *Loan[T]) bool { return o == l })
-			s.drop(l, lapsed)
+	for d := range s.unsettled {
+		if d.state == stateOpen && d.expiredLocked(now) && !d.renewing {
+			s.unread = slices.DeleteFunc(s.unread, func(o *Delivery[T]) bool { return o == d })
+			s.drop(d, stateExpired)
 			lost++
 		}
 	}
-	why := s.unkept
+	why := s.renewErr
 	s.mu.Unlock()
 	if lost == 0 {
 		return
@@ -91,56 +92,56 @@ func (s *Session[T]) letGo(now time.Time) {
 	}
 }
 
-// due marks and returns the loans that need renewal now.
-func (s *Session[T]) due(now time.Time) (list []*Loan[T]) {
+// dueForRenewal marks and returns the deliveries that need renewal now.
+func (s *Session[T]) dueForRenewal(now time.Time) (list []*Delivery[T]) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for l := range s.all {
-		ours := l.state <= settling && !l.over(now) && !l.renewal
-		lasts := l.Ends.IsZero() || l.Ends.Sub(l.until) >= time.Second
-		if ours && lasts && l.until.Sub(now) < s.terms.Lease*2/3 {
-			l.renewal = true
-			list = append(list, l)
+	for d := range s.unsettled {
+		ours := d.state <= stateSettling && !d.expiredLocked(now) && !d.renewing
+		lasts := d.RenewUntil.IsZero() || d.RenewUntil.Sub(d.expiresAt) >= time.Second
+		if ours && lasts && d.expiresAt.Sub(now) < s.config.Lease*2/3 {
+			d.renewing = true
+			list = append(list, d)
 		}
 	}
 	return list
 }
 
-// renewed records the results. Temporary failures are retried on the next tick. A response that arrives after the lease
+// recordRenewals records the results. Temporary failures are retried on the next tick. A response that arrives after the lease
 // ended does not show when the broker got the request. In that case work in progress continues, and messages not yet started
 // are left to other consumers.
-func (s *Session[T]) renewed(list []*Loan[T], began time.Time, errs []error) {
+func (s *Session[T]) recordRenewals(list []*Delivery[T], began time.Time, errs []error) {
 	var after []func()
 	s.mu.Lock()
 	now := time.Now()
-	for i, l := range list {
-		l.renewal = false
-		l.expired = l.expired || l.over(now)
-		switch s.unkept = errs[i]; {
-		case errors.Is(errs[i], ErrGone):
-			l.until = began
-		case errs[i] == nil && (l.begun || !l.over(now)):
-			l.until = began.Add(Sure(l.Span(began)))
+	for i, d := range list {
+		d.renewing = false
+		d.maybeRedelivered = d.maybeRedelivered || d.expiredLocked(now)
+		switch s.renewErr = errs[i]; {
+		case errors.Is(errs[i], ErrLeaseLost):
+			d.expiresAt = began
+		case errs[i] == nil && (d.started || !d.expiredLocked(now)):
+			d.expiresAt = began.Add(SafeDuration(d.NextLease(began)))
 		}
-		if l.after != nil {
-			after = append(after, l.after)
-			l.after = nil
+		if d.afterRenewal != nil {
+			after = append(after, d.afterRenewal)
+			d.afterRenewal = nil
 		}
 	}
-	s.wake()
+	s.broadcast()
 	s.mu.Unlock()
-	for _, tell := range after {
-		tell()
+	for _, send := range after {
+		send()
 	}
 }
 
-// Began returns the start of the lease for a message that the broker pushes now. After a stall of the process, the message
-// may have sat in the connection for any length of time, so its lease counts as expired.
-func (s *Session[T]) Began(now time.Time) time.Time {
+// PushedLeaseStart returns the start of the lease for a message that the broker pushes now. After a stall of the
+// process, the message may have sat in the connection for any length of time, so its lease counts as expired.
+func (s *Session[T]) PushedLeaseStart(now time.Time) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now.Sub(s.ticked) > s.terms.Lease/2 || now.Sub(s.woke) < time.Second {
-		return now.Add(-s.terms.Lease)
+	if now.Sub(s.lastTick) > s.config.Lease/2 || now.Sub(s.lastStall) < time.Second {
+		return now.Add(-s.config.Lease)
 	}
 	return now
 }

@@ -11,69 +11,69 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Session implements [broker.Session] for a lender.
+// Session implements [broker.Session] over a [Transport].
 type Session[T any] struct {
-	lender Lender[T]
-	sub    broker.Subscription
-	terms  Terms
-	ended  func()
+	transport Transport[T]
+	sub       broker.Subscription
+	config    Config
+	onEnd     func()
 
 	receipts chan *receipt
 
-	work    sync.WaitGroup
-	done    chan struct{}
-	cutOnce sync.Once // warns of a capped wait
+	goroutines      sync.WaitGroup
+	done            chan struct{}
+	warnDelayCapped sync.Once // warns of a capped wait
 
 	mu       sync.Mutex
 	changed  chan struct{} // created by a waiter, closed by the next change
 	err      error
 	settling int
 
-	// What may be asked for.
-	prefetch int // 0: paused
-	round    int // of Consume; loans of earlier rounds do not count
-	sent     int // unfinished loans of this round
-	asking   bool
-	more     bool // the last request brought something: there may be more
+	// Flow control.
+	prefetch     int // 0: paused
+	generation   int // of Consume; deliveries of earlier rounds do not count
+	prefetchUsed int // unfinished deliveries of this round
+	fetching     bool
+	mayHaveMore  bool // the last request brought something: there may be more
 
-	// What is in hand.
-	order  int
-	all    map[*Loan[T]]bool
-	unread []*Loan[T]          // not received yet, oldest first
-	keys   map[string]*Loan[T] // received, by ordering key
+	// Unsettled deliveries.
+	arrivalSeq  int
+	unsettled   map[*Delivery[T]]bool
+	unread      []*Delivery[T]          // not received yet, oldest first
+	activeByKey map[string]*Delivery[T] // received, by ordering key
 
-	// What must not be copied twice, by [Loan.Ref].
-	copying map[scopedRef]*Loan[T]  // from the start of a copy to the end of its settlement
-	copied  map[scopedRef]time.Time // when a settlement ended whose acknowledgement may have come too late
+	// Messages that must not be copied twice, by [Delivery.Ref].
+	copying map[scopedRef]*Delivery[T] // from the start of a copy to the end of its settlement
+	copied  map[scopedRef]time.Time    // when a settlement ended whose acknowledgement may have come too late
 
-	// What is known of the leases.
-	ticked time.Time // time of the last check
-	woke   time.Time // time of the last late check: the process had stalled
-	unkept error     // error of the last renewal
+	// Renewal state.
+	lastTick  time.Time // time of the last check
+	lastStall time.Time // time of the last late check: the process had stalled
+	renewErr  error     // error of the last renewal
 }
 
 // Open makes a session, which does nothing before it is started. ended is called once, when it is over.
-func Open[T any](l Lender[T], sub broker.Subscription, terms Terms, ended func()) *Session[T] {
+func Open[T any](t Transport[T], sub broker.Subscription, config Config, ended func()) *Session[T] {
 	sub.Rungs = slices.Clone(sub.Rungs)
 	return &Session[T]{
-		lender: l, sub: sub, terms: terms, ended: ended, done: make(chan struct{}), receipts: make(chan *receipt, mostReceipts),
-		all: map[*Loan[T]]bool{}, keys: map[string]*Loan[T]{}, ticked: time.Now(),
-		copying: map[scopedRef]*Loan[T]{}, copied: map[scopedRef]time.Time{},
+		transport: t, sub: sub, config: config, onEnd: ended, done: make(chan struct{}), receipts: make(chan *receipt, maxPendingReceipts),
+		unsettled: map[*Delivery[T]]bool{}, activeByKey: map[string]*Delivery[T]{}, lastTick: time.Now(),
+		copying: map[scopedRef]*Delivery[T]{}, copied: map[scopedRef]time.Time{},
 	}
 }
 
 // Start begins fetching messages and renewing leases. First register the session with whatever may close it.
 func (s *Session[T]) Start() {
-	s.Go(s.fetch)
-	s.Go(s.keep)
-	s.Go(s.post)
+	s.Go(s.fetchLoop)
+	s.Go(s.renewLoop)
+	s.Go(s.receiptLoop)
 }
 
 // Go runs f in a goroutine that [Session.Wait] waits for.
-func (s *Session[T]) Go(f func()) { s.work.Go(f) }
+func (s *Session[T]) Go(f func()) { s.goroutines.Go(f) }
 
 // Capabilities implements [broker.Session].
-func (s *Session[T]) Capabilities() broker.Capabilities { return s.terms.Capabilities }
+func (s *Session[T]) Capabilities() broker.Capabilities { return s.config.Capabilities }
 
 // Done implements [broker.Session].
 func (s *Session[T]) Done() <-chan struct{} { return s.done }
@@ -90,7 +90,7 @@ func (s *Session[T]) Probe(ctx context.Context) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	return s.lender.Probe(ctx)
+	return s.transport.Probe(ctx)
 }
 
 // Consume implements [broker.Session].
@@ -101,13 +101,13 @@ func (s *Session[T]) Consume(_ context.Context, prefetch int) error {
 	case s.err != nil:
 		return s.err
 	case prefetch < 1:
-		return fmt.Errorf("%s: prefetch %d: %w", s.terms.Driver, prefetch, broker.ErrConfig)
+		return fmt.Errorf("%s: prefetch %d: %w", s.config.Driver, prefetch, broker.ErrConfig)
 	case s.prefetch > 0:
-		return fmt.Errorf("%s: consuming already: %w", s.terms.Driver, broker.ErrConfig)
+		return fmt.Errorf("%s: consuming already: %w", s.config.Driver, broker.ErrConfig)
 	}
-	s.prefetch, s.sent = prefetch, 0
-	s.round++
-	s.wake()
+	s.prefetch, s.prefetchUsed = prefetch, 0
+	s.generation++
+	s.broadcast()
 	return nil
 }
 
@@ -116,12 +116,12 @@ func (s *Session[T]) Consume(_ context.Context, prefetch int) error {
 func (s *Session[T]) Pause(ctx context.Context) error {
 	s.mu.Lock()
 	s.prefetch = 0
-	s.wake()
+	s.broadcast()
 	s.mu.Unlock()
-	return s.await(ctx, func() bool { return s.err == nil && !s.asking })
+	return s.await(ctx, func() bool { return s.err == nil && !s.fetching })
 }
 
-// Prefetch is how many messages may be in hand; 0 while the session is paused, and after its end.
+// Prefetch is how many messages may be unacknowledged; 0 while the session is paused, and after its end.
 func (s *Session[T]) Prefetch() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,22 +133,22 @@ func (s *Session[T]) AwaitPause(ctx context.Context) {
 	_ = s.await(ctx, func() bool { return s.prefetch == 0 })
 }
 
-// Receive implements [broker.Session]. A paused session gives back messages that wait behind another with the same key: the
-// caller might not settle that one until it has received everything.
+// Receive implements [broker.Session]. A paused session releases messages that wait behind another with the same key:
+// the caller might not settle that one until it has received everything.
 func (s *Session[T]) Receive(ctx context.Context) (broker.Delivery, error) {
 	for {
 		s.mu.Lock()
-		l, err, changed := s.take(), s.err, s.change()
-		if err == nil && l == nil && s.prefetch == 0 && !s.asking {
-			s.giveBack(s.takeUnread(func(*Loan[T]) bool { return true }))
+		d, err, changed := s.nextRunnable(), s.err, s.nextChange()
+		if err == nil && d == nil && s.prefetch == 0 && !s.fetching {
+			s.releaseAsync(s.takeUnread(func(*Delivery[T]) bool { return true }))
 			err = broker.ErrPaused
 		}
 		s.mu.Unlock()
 		switch {
 		case err != nil:
 			return nil, err
-		case l != nil:
-			return l, nil
+		case d != nil:
+			return d, nil
 		}
 		select {
 		case <-changed:
@@ -158,47 +158,47 @@ func (s *Session[T]) Receive(ctx context.Context) (broker.Delivery, error) {
 	}
 }
 
-// take takes the oldest loan that may run, or nil. The lock is held.
-func (s *Session[T]) take() *Loan[T] {
+// nextRunnable removes and returns the oldest delivery that may run, or nil. The lock is held.
+func (s *Session[T]) nextRunnable() *Delivery[T] {
 	if s.err != nil {
 		return nil
 	}
 	now := time.Now()
 	var lost []string // the keys of messages that come again, which nothing may overtake
-	i := slices.IndexFunc(s.unread, func(l *Loan[T]) bool {
-		over := l.over(now)
-		if over && l.Key != "" {
-			lost = append(lost, l.Key)
+	i := slices.IndexFunc(s.unread, func(d *Delivery[T]) bool {
+		over := d.expiredLocked(now)
+		if over && d.Key != "" {
+			lost = append(lost, d.Key)
 		}
-		return !over && !s.blocked(l) && !slices.Contains(lost, l.Key)
+		return !over && !s.blocked(d) && !slices.Contains(lost, d.Key)
 	})
 	if i < 0 {
 		return nil
 	}
-	l := s.unread[i]
+	d := s.unread[i]
 	s.unread = slices.Delete(s.unread, i, i+1)
-	if l.Key != "" {
-		s.keys[l.Key] = l
+	if d.Key != "" {
+		s.activeByKey[d.Key] = d
 	}
-	if !s.runnable() {
-		s.wake() // more may be asked for
+	if !s.hasRunnable() {
+		s.broadcast() // more may be asked for
 	}
-	return l
+	return d
 }
 
-// blocked reports whether a message with the loan's key is in hand already, or an earlier delivery of the same message is
-// being copied. The lock is held.
-func (s *Session[T]) blocked(l *Loan[T]) bool {
-	return l.Key != "" && s.keys[l.Key] != nil || s.copying[l.fullRef()] != nil
+// blocked reports whether a message with the delivery's key is unacknowledged already, or an earlier delivery of the
+// same message is being copied. The lock is held.
+func (s *Session[T]) blocked(d *Delivery[T]) bool {
+	return d.Key != "" && s.activeByKey[d.Key] != nil || s.copying[d.fullRef()] != nil
 }
 
-// runnable reports whether something unread may run. The lock is held.
-func (s *Session[T]) runnable() bool {
-	return slices.ContainsFunc(s.unread, func(l *Loan[T]) bool { return !s.blocked(l) })
+// hasRunnable reports whether something unread may run. The lock is held.
+func (s *Session[T]) hasRunnable() bool {
+	return slices.ContainsFunc(s.unread, func(d *Delivery[T]) bool { return !s.blocked(d) })
 }
 
-// parting is the extra time that a stop gets, after its deadline, to give back the messages in hand.
-const parting = 500 * time.Millisecond
+// closeGracePeriod is the extra time that a stop gets, after its deadline, to give back the unacknowledged messages.
+const closeGracePeriod = 500 * time.Millisecond
 
 // Close implements [broker.Session]. It gives messages back so that other consumers can have them at once. The broker counts
 // this like an expired lease.
@@ -210,13 +210,13 @@ func (s *Session[T]) Close(ctx context.Context) error {
 	over := s.Err() != nil
 	s.End(broker.ErrClosed)
 	if ctx.Err() != nil {
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), parting)
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeGracePeriod)
 		defer cancel()
 		ctx = last
 	}
 	s.Wait(ctx)
 	if err != nil && !over {
-		return fmt.Errorf("%s: settlements were cut off: %w", s.terms.Driver, err)
+		return fmt.Errorf("%s: settlements were cut off: %w", s.config.Driver, err)
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func (s *Session[T]) Close(ctx context.Context) error {
 func (s *Session[T]) Wait(ctx context.Context) {
 	ended := make(chan struct{})
 	go func() {
-		s.work.Wait()
+		s.goroutines.Wait()
 		close(ended)
 	}()
 	select {
@@ -234,7 +234,7 @@ func (s *Session[T]) Wait(ctx context.Context) {
 	}
 }
 
-// End ends the session; the first reason wins. Open loans are given back, oldest first.
+// End ends the session; the first reason wins. Open deliveries are given back, oldest first.
 func (s *Session[T]) End(reason error) {
 	s.mu.Lock()
 	if s.err != nil {
@@ -243,42 +243,42 @@ func (s *Session[T]) End(reason error) {
 	}
 	s.err, s.prefetch, s.unread = reason, 0, nil
 	close(s.done)
-	s.wake()
-	var left []*Loan[T]
-	for l := range s.all {
-		if l.state == open {
-			left = append(left, l)
+	s.broadcast()
+	var left []*Delivery[T]
+	for d := range s.unsettled {
+		if d.state == stateOpen {
+			left = append(left, d)
 		}
 	}
-	slices.SortFunc(left, func(a, b *Loan[T]) int { return a.order - b.order })
-	for _, l := range left {
-		s.drop(l, gone)
+	slices.SortFunc(left, func(a, b *Delivery[T]) int { return a.arrivalSeq - b.arrivalSeq })
+	for _, d := range left {
+		s.drop(d, stateSettled)
 	}
-	s.giveBack(left)
+	s.releaseAsync(left)
 	s.mu.Unlock()
-	s.ended()
+	s.onEnd()
 }
 
-// Notify tells the subscriber.
+// Notify sends a notice to the subscriber.
 func (s *Session[T]) Notify(kind broker.NoticeKind, text string) {
 	if s.sub.Notify != nil {
 		s.sub.Notify(broker.Notice{Kind: kind, Text: text})
 	}
 }
 
-// fetch asks for messages for as long as the session lasts, one request at a time, so requested and unsettled messages
+// fetchLoop asks for messages for as long as the session lasts, one request at a time, so requested and unsettled messages
 // together never exceed the prefetch.
-func (s *Session[T]) fetch() {
+func (s *Session[T]) fetchLoop() {
 	var failing time.Time
 	for tries := 0; ; {
 		n := 0
-		if s.await(context.Background(), func() bool { n = s.wanted(); s.asking = n > 0; return n > 0 }) != nil {
+		if s.await(context.Background(), func() bool { n = s.nextFetchSize(); s.fetching = n > 0; return n > 0 }) != nil {
 			return
 		}
-		err := s.lender.Fetch(n)
+		err := s.transport.Fetch(n)
 		s.mu.Lock()
-		s.asking = false
-		s.wake()
+		s.fetching = false
+		s.broadcast()
 		s.mu.Unlock()
 		if err == nil {
 			tries = 0
@@ -287,117 +287,117 @@ func (s *Session[T]) fetch() {
 		if tries == 0 {
 			failing = time.Now()
 		}
-		if !errors.Is(err, ErrBusy) || time.Since(failing) > s.terms.Lease { // another session may do better
+		if !errors.Is(err, ErrTemporary) || time.Since(failing) > s.config.Lease { // another session may do better
 			s.End(err)
 			return
 		}
 		select {
-		case <-time.After(pause(tries)):
+		case <-time.After(backoff(tries)):
 		case <-s.done:
 		}
 		tries++
 	}
 }
 
-// wanted is how many messages to ask for now. It avoids one request per message: unless more are known to be waiting, half
-// the prefetch must be free, or nothing must be left to run. The lock is held.
-func (s *Session[T]) wanted() int {
-	free := s.prefetch - s.sent
+// nextFetchSize is how many messages to ask for now. It avoids one request per message: unless more are known to be
+// waiting, half the prefetch must be free, or nothing must be left to run. The lock is held.
+func (s *Session[T]) nextFetchSize() int {
+	free := s.prefetch - s.prefetchUsed
 	if s.err != nil || free < 1 {
-		s.more = false
+		s.mayHaveMore = false
 		return 0
 	}
-	if !s.more && free < (s.prefetch+1)/2 && s.runnable() {
+	if !s.mayHaveMore && free < (s.prefetch+1)/2 && s.hasRunnable() {
 		return 0
 	}
-	if s.terms.Most > 0 {
-		free = min(free, s.terms.Most)
+	if s.config.MaxFetch > 0 {
+		free = min(free, s.config.MaxFetch)
 	}
 	return free
 }
 
-// Wanted is how many messages a long-running request may still ask for. It is negative if more than the prefetch are in
-// hand.
-func (s *Session[T]) Wanted() int {
+// FreeSlots is how many messages a long-running request may still ask for. It is negative if more than the prefetch are
+// unacknowledged.
+func (s *Session[T]) FreeSlots() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.prefetch - s.sent
+	return s.prefetch - s.prefetchUsed
 }
 
-// Arrive accepts the messages that a request brought. Call it with none if the request came back empty. Messages that arrive
+// Enqueue accepts the messages that a request brought. Call it with none if the request came back empty. Messages that arrive
 // after the session has ended are given back at once.
-func (s *Session[T]) Arrive(list ...*Loan[T]) {
+func (s *Session[T]) Enqueue(list ...*Delivery[T]) {
 	now := time.Now()
-	var late []*Loan[T]
+	var late []*Delivery[T]
 	urgent := false
 	s.mu.Lock()
-	s.more = len(list) > 0
-	for _, l := range list {
-		s.order++
-		l.session, l.order, l.round = s, s.order, s.round
-		l.until = l.Since.Add(Sure(s.terms.Lease))
-		if first := s.copying[l.fullRef()]; first != nil {
-			first.expired = true
+	s.mayHaveMore = len(list) > 0
+	for _, d := range list {
+		s.arrivalSeq++
+		d.session, d.arrivalSeq, d.generation = s, s.arrivalSeq, s.generation
+		d.expiresAt = d.FetchedAt.Add(SafeDuration(s.config.Lease))
+		if first := s.copying[d.fullRef()]; first != nil {
+			first.maybeRedelivered = true
 		}
-		if s.err != nil || l.over(now) && !s.hasCopy(l) {
-			l.state = gone
-			late = append(late, l)
+		if s.err != nil || d.expiredLocked(now) && !s.hasCopy(d) {
+			d.state = stateSettled
+			late = append(late, d)
 			continue
 		}
-		s.sent++
-		s.all[l] = true
-		s.unread = append(s.unread, l)
-		urgent = urgent || l.until.Sub(now) < s.terms.Lease/2
+		s.prefetchUsed++
+		s.unsettled[d] = true
+		s.unread = append(s.unread, d)
+		urgent = urgent || d.expiresAt.Sub(now) < s.config.Lease/2
 	}
 	s.ackCopied()
-	s.wake()
+	s.broadcast()
 	s.mu.Unlock()
-	s.giveBack(late)
+	s.releaseAsync(late)
 	if urgent { // the transfer took much of the lease, and the next tick may be too late
 		s.renew(now)
 	}
 }
 
-// takeUnread takes unread loans out of the session, to be given back. The lock is held.
-func (s *Session[T]) takeUnread(which func(*Loan[T]) bool) (list []*Loan[T]) {
-	s.unread = slices.DeleteFunc(s.unread, func(l *Loan[T]) bool {
-		if !which(l) {
+// takeUnread takes unread deliveries out of the session, to be given back. The lock is held.
+func (s *Session[T]) takeUnread(which func(*Delivery[T]) bool) (list []*Delivery[T]) {
+	s.unread = slices.DeleteFunc(s.unread, func(d *Delivery[T]) bool {
+		if !which(d) {
 			return false
 		}
-		list = append(list, l)
+		list = append(list, d)
 		return true
 	})
-	for _, l := range list {
-		s.drop(l, gone)
+	for _, d := range list {
+		s.drop(d, stateSettled)
 	}
 	return list
 }
 
-// giveBackTime is the timeout for giving messages back in the background.
-const giveBackTime = 5 * time.Second
+// releaseTimeout is the timeout for giving messages back in the background.
+const releaseTimeout = 5 * time.Second
 
-// giveBack gives messages back without blocking: it may be called on the goroutine that reads responses. Renewals in flight
+// releaseAsync gives messages back without blocking: it may be called on the goroutine that reads responses. Renewals in flight
 // finish first, because they would undo the release. It skips messages that another consumer may hold by now: the broker
 // would redeliver those over and over, and count each delivery.
-func (s *Session[T]) giveBack(list []*Loan[T]) {
+func (s *Session[T]) releaseAsync(list []*Delivery[T]) {
 	if len(list) == 0 {
 		return
 	}
 	s.Go(func() {
 		s.awaitRenewals(list)
-		if list = slices.DeleteFunc(list, (*Loan[T]).Over); len(list) == 0 {
+		if list = slices.DeleteFunc(list, (*Delivery[T]).Expired); len(list) == 0 {
 			return
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), giveBackTime)
+		ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 		defer cancel()
-		s.lender.GiveBack(ctx, list)
+		s.transport.Release(ctx, list)
 	})
 }
 
-func (s *Session[T]) awaitRenewals(list []*Loan[T]) {
+func (s *Session[T]) awaitRenewals(list []*Delivery[T]) {
 	for {
 		s.mu.Lock()
-		busy, changed := slices.ContainsFunc(list, func(l *Loan[T]) bool { return l.renewal }), s.change()
+		busy, changed := slices.ContainsFunc(list, func(d *Delivery[T]) bool { return d.renewing }), s.nextChange()
 		s.mu.Unlock()
 		if !busy {
 			return
@@ -406,36 +406,36 @@ func (s *Session[T]) awaitRenewals(list []*Loan[T]) {
 	}
 }
 
-// drop removes a loan from the session. If its message will be redelivered, those behind it go back too, so that they cannot
-// overtake it. The lock is held.
-func (s *Session[T]) drop(l *Loan[T], as state) {
-	if l.state >= gone {
+// drop removes a delivery from the session. If its message will be redelivered, those behind it go back too, so that
+// they cannot overtake it. The lock is held.
+func (s *Session[T]) drop(d *Delivery[T], as deliveryState) {
+	if d.state >= stateSettled {
 		return
 	}
-	l.state = as
-	delete(s.all, l)
-	if s.keys[l.Key] == l {
-		delete(s.keys, l.Key)
+	d.state = as
+	delete(s.unsettled, d)
+	if s.activeByKey[d.Key] == d {
+		delete(s.activeByKey, d.Key)
 	}
-	if l.round == s.round && s.sent > 0 {
-		s.sent--
+	if d.generation == s.generation && s.prefetchUsed > 0 {
+		s.prefetchUsed--
 	}
-	if l.Key != "" && (l.again || as == lapsed) {
-		s.giveBack(s.takeUnread(func(o *Loan[T]) bool { return o.Key == l.Key }))
+	if d.Key != "" && (d.redeliver || as == stateExpired) {
+		s.releaseAsync(s.takeUnread(func(o *Delivery[T]) bool { return o.Key == d.Key }))
 	}
-	s.wake()
+	s.broadcast()
 }
 
-// wake tells whoever waits for a change to look again. The lock is held.
-func (s *Session[T]) wake() {
+// broadcast wakes all goroutines that wait for a state change. The lock is held.
+func (s *Session[T]) broadcast() {
 	if s.changed != nil {
 		close(s.changed)
 		s.changed = nil
 	}
 }
 
-// change is closed by the next wake. The lock is held.
-func (s *Session[T]) change() <-chan struct{} {
+// nextChange returns a channel that the next broadcast closes. The lock is held.
+func (s *Session[T]) nextChange() <-chan struct{} {
 	if s.changed == nil {
 		s.changed = make(chan struct{})
 	}
@@ -446,7 +446,7 @@ func (s *Session[T]) change() <-chan struct{} {
 func (s *Session[T]) await(ctx context.Context, ok func() bool) error {
 	for {
 		s.mu.Lock()
-		met, err, changed := ok(), s.err, s.change()
+		met, err, changed := ok(), s.err, s.nextChange()
 		s.mu.Unlock()
 		switch {
 		case met:

@@ -10,83 +10,83 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Packer makes the copies for a courier. One goroutine calls it, in the order of the copies.
+// CopyBuilder makes the copies for a courier. One goroutine calls it, in the order of the copies.
 // An error means that nothing was published.
-type Packer interface {
-	Copy(ctx context.Context, m *broker.Stored, a broker.Action) (Parcel, error)
-	Reply(ctx context.Context, m *broker.Stored, r *broker.Reply) (Parcel, error)
-	Return(ctx context.Context, m *broker.Stored, mark string) (Parcel, error)
+type CopyBuilder interface {
+	Copy(ctx context.Context, m *broker.Stored, a broker.Action) (PreparedCopy, error)
+	Reply(ctx context.Context, m *broker.Stored, r *broker.Reply) (PreparedCopy, error)
+	Return(ctx context.Context, m *broker.Stored, mark string) (PreparedCopy, error)
 }
 
-// Parcel is a copy that is ready to be published.
-type Parcel struct {
-	// Deliver returns once the copy is confirmed and routed, or the packer's context ends.
-	Deliver func() error
+// PreparedCopy is a copy that is ready to be published.
+type PreparedCopy struct {
+	// Publish returns once the copy is confirmed and routed, or the builder's context ends.
+	Publish func() error
 
-	// Key, if set, makes Deliver wait for the outcome of the last parcel with the same key.
+	// Key, if set, makes Publish wait for the outcome of the last copy with the same key.
 	Key string
 
-	// Prove, if set, follows a Deliver that knows only of the confirmation. It returns once the
-	// copy is known to be routed. The next parcel does not wait for it.
-	Prove func() error
+	// VerifyRouted, if set, runs after a Publish that only waits for the confirmation. It returns once the copy is known to be
+	// routed. The next copy does not wait for it.
+	VerifyRouted func() error
 }
 
 // NewCourier returns a courier that has at most window copies in flight.
-func NewCourier(ctx context.Context, p Packer, window int) broker.Courier {
-	c := &courier{packer: p, slots: make(chan struct{}, window)}
+func NewCourier(ctx context.Context, p CopyBuilder, window int) broker.Courier {
+	c := &courier{builder: p, slots: make(chan struct{}, window)}
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	return c
 }
 
 type courier struct {
-	packer Packer
-	ctx    context.Context
-	cancel context.CancelFunc
-	slots  chan struct{}
-	last   sync.Map // by key, the last *flight that has no outcome yet
+	builder   CopyBuilder
+	ctx       context.Context
+	cancel    context.CancelFunc
+	slots     chan struct{}
+	lastByKey sync.Map // by key, the last *pendingCopy that has no outcome yet
 
-	sending sync.Mutex // keeps Close from missing a copy that is being packed
-	flying  sync.WaitGroup
+	sending  sync.Mutex // keeps Close from missing a copy that is being packed
+	inFlight sync.WaitGroup
 }
 
-type flight struct {
-	over   chan struct{}
-	broken bool // valid once over is closed: it may still arrive, so no later copy may follow
+type pendingCopy struct {
+	done      chan struct{}
+	blocksKey bool // valid once done is closed: it may still arrive, so no later copy may follow
 }
 
 var errNotSent = fmt.Errorf("the copy was not sent, because its courier has stopped: %w", broker.ErrClosed)
 
 func (c *courier) Send(m *broker.Stored, a broker.Action, done func(error)) {
-	c.carry(done, func() (Parcel, error) {
+	c.buildAndPublish(done, func() (PreparedCopy, error) {
 		switch a.Verb {
 		case broker.VerbCopy:
-			return c.packer.Copy(c.ctx, m, a)
+			return c.builder.Copy(c.ctx, m, a)
 		case broker.VerbReply:
-			return c.packer.Reply(c.ctx, m, a.Reply)
+			return c.builder.Reply(c.ctx, m, a.Reply)
 		default:
-			return Parcel{}, fmt.Errorf("%w: a courier sends copies and replies, not verb %d", broker.ErrConfig, a.Verb)
+			return PreparedCopy{}, fmt.Errorf("%w: a courier sends copies and replies, not verb %d", broker.ErrConfig, a.Verb)
 		}
 	})
 }
 
 func (c *courier) Return(m *broker.Stored, mark string, done func(error)) {
-	c.carry(done, func() (Parcel, error) { return c.packer.Return(c.ctx, m, mark) })
+	c.buildAndPublish(done, func() (PreparedCopy, error) { return c.builder.Return(c.ctx, m, mark) })
 }
 
 func (c *courier) Close() {
 	c.cancel()
 	c.sending.Lock()
 	defer c.sending.Unlock()
-	c.flying.Wait()
+	c.inFlight.Wait()
 }
 
-func (c *courier) carry(done func(error), pack func() (Parcel, error)) {
+func (c *courier) buildAndPublish(done func(error), pack func() (PreparedCopy, error)) {
 	c.sending.Lock()
 	defer c.sending.Unlock()
 	c.slots <- struct{}{}
 	finish := func(err error) {
 		<-c.slots
-		done(ofCopy(err))
+		done(classifyCopyError(err))
 	}
 	if c.ctx.Err() != nil {
 		finish(errNotSent)
@@ -97,42 +97,42 @@ func (c *courier) carry(done func(error), pack func() (Parcel, error)) {
 		finish(err)
 		return
 	}
-	deliver := c.inTurn(p)
-	c.flying.Go(func() {
+	deliver := c.orderByKey(p)
+	c.inFlight.Go(func() {
 		err := deliver()
-		if err == nil && p.Prove != nil {
-			err = p.Prove()
+		if err == nil && p.VerifyRouted != nil {
+			err = p.VerifyRouted()
 		}
 		finish(err)
 	})
 }
 
-// inTurn puts p behind the parcels of its key.
-func (c *courier) inTurn(p Parcel) (deliver func() error) {
+// orderByKey makes p wait for earlier copies with its key.
+func (c *courier) orderByKey(p PreparedCopy) (deliver func() error) {
 	if p.Key == "" {
-		return p.Deliver
+		return p.Publish
 	}
-	f := &flight{over: make(chan struct{})}
-	before, _ := c.last.Swap(p.Key, f)
+	f := &pendingCopy{done: make(chan struct{})}
+	before, _ := c.lastByKey.Swap(p.Key, f)
 	return func() error {
-		defer close(f.over)
-		if before, ok := before.(*flight); ok {
-			<-before.over
-			if f.broken = before.broken || c.ctx.Err() != nil; f.broken {
+		defer close(f.done)
+		if before, ok := before.(*pendingCopy); ok {
+			<-before.done
+			if f.blocksKey = before.blocksKey || c.ctx.Err() != nil; f.blocksKey {
 				return errNotSent
 			}
 		}
-		err := p.Deliver()
-		if f.broken = err != nil && !broker.OfOne(ofCopy(err)); !f.broken {
-			c.last.CompareAndDelete(p.Key, f)
+		err := p.Publish()
+		if f.blocksKey = err != nil && !broker.OfOne(classifyCopyError(err)); !f.blocksKey {
+			c.lastByKey.CompareAndDelete(p.Key, f)
 		}
 		return err
 	}
 }
 
-// ofCopy makes a forbidden or impossible target a refusal, too. Another courier would do no
-// better, and the next message may have another target.
-func ofCopy(err error) error {
+// classifyCopyError reports a forbidden or unsupported target as a refusal. Another courier would do no better, and the next
+// message may have another target.
+func classifyCopyError(err error) error {
 	if err == nil || broker.OfOne(err) || errors.Is(err, broker.ErrUnknown) {
 		return err
 	}
@@ -146,27 +146,27 @@ type forbiddenError struct{ error }
 
 func (e *forbiddenError) Unwrap() []error { return []error{e.error, broker.ErrRefused} }
 
-// Ways remembers for a second how to reach targets, so that thousands of copies do not ask
-// thousands of times. Its zero value is ready for one goroutine.
-type Ways[W any] struct {
-	known map[broker.Target]W
-	since time.Time
+// TargetCache caches resolved targets for a second, to save a lookup per copy. Its zero value is ready for use by one
+// goroutine.
+type TargetCache[W any] struct {
+	entries map[broker.Target]W
+	since   time.Time
 }
 
-// To returns the way to t, and calls find if it is not known.
-func (w *Ways[W]) To(t broker.Target, find func() (W, error)) (W, error) {
+// Get returns the cached entry for t, or calls find.
+func (w *TargetCache[W]) Get(t broker.Target, find func() (W, error)) (W, error) {
 	if t.Queue != "" {
 		t = broker.Target{Queue: t.Queue}
 	}
 	if time.Since(w.since) > time.Second {
-		w.known, w.since = map[broker.Target]W{}, time.Now()
+		w.entries, w.since = map[broker.Target]W{}, time.Now()
 	}
-	if way, ok := w.known[t]; ok {
-		return way, nil
+	if entry, ok := w.entries[t]; ok {
+		return entry, nil
 	}
-	way, err := find()
+	entry, err := find()
 	if err == nil {
-		w.known[t] = way
+		w.entries[t] = entry
 	}
-	return way, err
+	return entry, err
 }

@@ -12,9 +12,9 @@ const LongPoll = 20 * time.Second
 
 // Queue is a queue that is drained. Its driver knows a message as T. One goroutine calls it.
 type Queue[T any] interface {
-	// Take asks once for up to room.Messages messages, and waits for about room.Wait at most.
+	// Fetch asks once for up to room.Messages messages, and waits for about room.Wait at most.
 	// If idle is true, it returns as soon as it has any. It may return messages with an error.
-	Take(ctx context.Context, room broker.Batch, idle bool) ([]T, error)
+	Fetch(ctx context.Context, room broker.Batch, idle bool) ([]T, error)
 
 	// Read returns the message with its Ref.
 	Read(ctx context.Context, m T) (*broker.Stored, error)
@@ -23,16 +23,16 @@ type Queue[T any] interface {
 	// comes again.
 	Remove(ctx context.Context, list []T) error
 
-	// Close gives back the messages that were taken and not removed.
+	// Close releases the messages that were taken and not removed.
 	Close(left []T)
 }
 
-// Drain is [broker.Drainer.Drain] for a queue that has its mark. It closes q.
+// Drain is [broker.Drainer.Drain] for a queue that is already marked as drained. It closes q.
 func Drain[T any](ctx context.Context, q Queue[T], most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
-	d := &drain[T]{queue: q, most: most}
-	defer func() { q.Close(d.hand) }()
+	d := &batchReader[T]{queue: q, limits: most}
+	defer func() { q.Close(d.unacked) }()
 	for {
-		batch, used, err := d.gather(ctx)
+		batch, used, err := d.nextBatch(ctx)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -43,14 +43,14 @@ func Drain[T any](ctx context.Context, q Queue[T], most broker.Batch, keep func(
 			return err
 		}
 		// A stop does not cut this off, or the store would get the batch twice.
-		if err := q.Remove(context.WithoutCancel(ctx), d.hand[:used]); err != nil {
+		if err := q.Remove(context.WithoutCancel(ctx), d.unacked[:used]); err != nil {
 			return err
 		}
-		d.hand = append([]T(nil), d.hand[used:]...)
+		d.unacked = append([]T(nil), d.unacked[used:]...)
 	}
 }
 
-// Collect is [broker.Collector.Collect] for a box that exists. It closes box.
+// Collect is [broker.Collector.Collect] for a receipt queue that exists. It closes box.
 func Collect[T any](ctx context.Context, box Queue[T], most broker.Batch, keep func(context.Context, []broker.News) error) error {
 	if err := keep(ctx, nil); err != nil {
 		box.Close(nil)
@@ -59,33 +59,33 @@ func Collect[T any](ctx context.Context, box Queue[T], most broker.Batch, keep f
 	return Drain(ctx, box, most, broker.KeepNews(keep))
 }
 
-type drain[T any] struct {
-	queue Queue[T]
-	most  broker.Batch
-	hand  []T // taken and not removed, oldest first
+type batchReader[T any] struct {
+	queue   Queue[T]
+	limits  broker.Batch
+	unacked []T // taken and not removed, oldest first
 }
 
-// gather returns the next batch, and how many messages in hand it stands for. A message that
-// was delivered twice meanwhile is in the batch once.
-func (d *drain[T]) gather(ctx context.Context) (batch []*broker.Stored, used int, err error) {
-	room := broker.Batch{Messages: max(d.most.Messages, 1), Bytes: max(d.most.Bytes, 1), Wait: LongPoll}
-	for len(d.hand) == 0 {
-		if err := d.take(ctx, room); err != nil {
+// nextBatch returns the next batch, and how many fetched messages it covers. A message that was delivered twice meanwhile
+// is in the batch once.
+func (d *batchReader[T]) nextBatch(ctx context.Context) (batch []*broker.Stored, used int, err error) {
+	room := broker.Batch{Messages: max(d.limits.Messages, 1), Bytes: max(d.limits.Bytes, 1), Wait: LongPoll}
+	for len(d.unacked) == 0 {
+		if err := d.fetch(ctx, room); err != nil {
 			return nil, 0, err
 		}
 	}
-	due, seen := time.Now().Add(d.most.Wait), map[string]bool{}
+	due, seen := time.Now().Add(d.limits.Wait), map[string]bool{}
 	for room.Messages > 0 && room.Bytes > 0 {
-		if used == len(d.hand) {
+		if used == len(d.unacked) {
 			if room.Wait = min(time.Until(due), LongPoll); room.Wait <= 0 {
 				break
 			}
-			if err := d.take(ctx, room); err != nil {
+			if err := d.fetch(ctx, room); err != nil {
 				return nil, 0, err
 			}
 			continue
 		}
-		m, err := d.queue.Read(ctx, d.hand[used])
+		m, err := d.queue.Read(ctx, d.unacked[used])
 		if err != nil {
 			return nil, 0, err
 		}
@@ -98,17 +98,17 @@ func (d *drain[T]) gather(ctx context.Context) (batch []*broker.Stored, used int
 	return batch, used, nil
 }
 
-// breath is the least time between two requests that bring nothing: a broker may answer at
+// minPollInterval is the least time between two requests that bring nothing: a broker may answer at
 // once although it was asked to wait.
-const breath = 100 * time.Millisecond
+const minPollInterval = 100 * time.Millisecond
 
-func (d *drain[T]) take(ctx context.Context, room broker.Batch) error {
+func (d *batchReader[T]) fetch(ctx context.Context, room broker.Batch) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	rested := time.After(min(breath, room.Wait))
-	list, err := d.queue.Take(ctx, room, len(d.hand) == 0)
-	d.hand = append(d.hand, list...)
+	rested := time.After(min(minPollInterval, room.Wait))
+	list, err := d.queue.Fetch(ctx, room, len(d.unacked) == 0)
+	d.unacked = append(d.unacked, list...)
 	if len(list) == 0 && err == nil {
 		<-rested
 	}

@@ -11,31 +11,31 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// pile hands out all its messages at once, and never waits.
-type pile struct {
+// fakeQueue hands out all its messages at once, and never waits.
+type fakeQueue struct {
 	waiting, removed, left []string
 	asked                  int
 }
 
-func (p *pile) Take(context.Context, broker.Batch, bool) (list []string, _ error) {
+func (p *fakeQueue) Fetch(context.Context, broker.Batch, bool) (list []string, _ error) {
 	p.asked++
 	list, p.waiting = p.waiting, nil
 	return list, nil
 }
 
-func (*pile) Read(_ context.Context, m string) (*broker.Stored, error) {
+func (*fakeQueue) Read(_ context.Context, m string) (*broker.Stored, error) {
 	return &broker.Stored{Ref: m, Message: &broker.Message{Body: []byte(m)}}, nil
 }
 
-func (p *pile) Remove(_ context.Context, list []string) error {
+func (p *fakeQueue) Remove(_ context.Context, list []string) error {
 	p.removed = append(p.removed, list...)
 	return nil
 }
 
-func (p *pile) Close(left []string) { p.left = left }
+func (p *fakeQueue) Close(left []string) { p.left = left }
 
 func TestDrain_removes_only_what_was_kept_and_shows_a_ref_once(t *testing.T) {
-	p, down := &pile{waiting: []string{"a", "a", "b", "c", "d", "e"}}, errors.New("down")
+	p, down := &fakeQueue{waiting: []string{"a", "a", "b", "c", "d", "e"}}, errors.New("down")
 	err := Drain(t.Context(), p, broker.Batch{Messages: 9, Bytes: 2}, func(_ context.Context, batch []*broker.Stored) error {
 		if batch[1].Ref != "b" {
 			return down
@@ -51,21 +51,21 @@ func TestDrain_rests_if_the_broker_does_not_wait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		p := &pile{}
+		p := &fakeQueue{}
 		if err := Drain(ctx, p, broker.Batch{}, nil); !errors.Is(err, context.DeadlineExceeded) || p.asked > 11 {
 			t.Errorf("%d requests, %v", p.asked, err)
 		}
 	})
 }
 
-// counter delivers a copy when the test gives it an outcome. Its mark is its key.
-type counter struct {
-	Packer
+// fakeCopyBuilder delivers a copy when the test gives it an outcome. Its mark is its key.
+type fakeCopyBuilder struct {
+	CopyBuilder
 	begun chan chan error
 }
 
-func (c counter) Return(_ context.Context, _ *broker.Stored, key string) (Parcel, error) {
-	return Parcel{Key: key, Deliver: func() error {
+func (c fakeCopyBuilder) Return(_ context.Context, _ *broker.Stored, key string) (PreparedCopy, error) {
+	return PreparedCopy{Key: key, Publish: func() error {
 		outcome := make(chan error)
 		c.begun <- outcome
 		return <-outcome
@@ -74,7 +74,7 @@ func (c counter) Return(_ context.Context, _ *broker.Stored, key string) (Parcel
 
 func TestCourier_lets_no_copy_overtake_one_of_its_key(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, got := counter{begun: make(chan chan error, 3)}, make([]error, 3)
+		p, got := fakeCopyBuilder{begun: make(chan chan error, 3)}, make([]error, 3)
 		c := NewCourier(t.Context(), p, 3)
 		for i := range got {
 			c.Return(nil, "key", func(err error) { got[i] = err })

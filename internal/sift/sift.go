@@ -1,5 +1,5 @@
-// Package sift is the loop that drivers share when an operator goes through messages: ask what to do with each, do it, and
-// count. The driver finds, copies and removes the messages.
+// Package sift is the scan loop that drivers share when an operator browses or replays a queue: ask what to do with
+// each, do it, and count. The driver finds, copies and removes the messages.
 //
 // RabbitMQ and Pub/Sub have their own loops, since they have many copies in flight at once.
 //
@@ -14,18 +14,18 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Run is one [broker.Sifter.Sift].
+// Run holds the state of one scan ([broker.Sifter.Sift]).
 type Run struct {
 	Options broker.SiftOptions
 	Pick    func(context.Context, *broker.Stored) (broker.Action, error)
 	Sum     broker.Sifted
 }
 
-// Full reports whether the sift has reached its limit.
+// Full reports whether the scan has reached its limit.
 func (r *Run) Full() bool { return r.Options.Limit > 0 && r.Sum.Seen >= r.Options.Limit }
 
-// Hand is a message that a driver has found.
-type Hand interface {
+// Message is the current message of a scan.
+type Message interface {
 	// Copy publishes a copy, and returns once it is confirmed and routed.
 	Copy(ctx context.Context, a broker.Action) error
 
@@ -36,17 +36,18 @@ type Hand interface {
 	Remove(ctx context.Context) error
 }
 
-// ErrReplaced is returned by [Hand.Copy] and [Hand.Reply] when the broker has removed the original in the same step.
+// ErrReplaced is returned by [Message.Copy] and [Message.Reply] when the broker has removed the original in the same
+// step.
 var ErrReplaced = errors.New("the original went with its copy")
 
-// Ask asks what to do with m, and does it. Cancelling ctx does not interrupt an action that has begun. It reports whether
-// the sift is over.
-func (r *Run) Ask(ctx context.Context, m *broker.Stored, h Hand) (over bool, err error) {
+// Ask asks what to do with m, and does it. Cancelling ctx does not interrupt an action that has begun. It reports
+// whether the scan is over.
+func (r *Run) Ask(ctx context.Context, m *broker.Stored, h Message) (over bool, err error) {
 	a, err := r.Pick(ctx, m)
 	r.Sum.Seen++
 	if err != nil {
 		r.Sum.Kept++
-	} else if err = r.carryOut(context.WithoutCancel(ctx), h, a); err != nil {
+	} else if err = r.apply(context.WithoutCancel(ctx), h, a); err != nil {
 		err = r.Options.Fail(&r.Sum, m, err)
 	}
 	if r.Options.Settled != nil {
@@ -55,8 +56,8 @@ func (r *Run) Ask(ctx context.Context, m *broker.Stored, h Hand) (over bool, err
 	return err != nil || a.Verb == broker.VerbStop, err
 }
 
-// carryOut removes an original after its copy, and never before.
-func (r *Run) carryOut(ctx context.Context, h Hand, a broker.Action) (err error) {
+// apply removes an original after its copy, and never before.
+func (r *Run) apply(ctx context.Context, h Message, a broker.Action) (err error) {
 	count := &r.Sum.Kept
 	switch a.Verb {
 	case broker.VerbCopy:
@@ -79,7 +80,7 @@ func (r *Run) carryOut(ctx context.Context, h Hand, a broker.Action) (err error)
 }
 
 // remove removes an original. If that fails after a copy, it must not pass for a copy that did not arrive.
-func remove(ctx context.Context, h Hand, after broker.Verb) error {
+func remove(ctx context.Context, h Message, after broker.Verb) error {
 	err := h.Remove(ctx)
 	if after != broker.VerbDrop && broker.OfOne(err) {
 		return fmt.Errorf("the copy has arrived, but its original was not removed: %w: %s", broker.ErrUnknown, err.Error())

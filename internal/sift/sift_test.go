@@ -8,14 +8,14 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-type failing struct{ copying, removing error }
+type failingMessage struct{ copying, removing error }
 
-func (h failing) Copy(context.Context, broker.Action) error { return h.copying }
-func (failing) Reply(context.Context, *broker.Reply) error  { return nil }
-func (h failing) Remove(context.Context) error              { return h.removing }
+func (h failingMessage) Copy(context.Context, broker.Action) error { return h.copying }
+func (failingMessage) Reply(context.Context, *broker.Reply) error  { return nil }
+func (h failingMessage) Remove(context.Context) error              { return h.removing }
 
-// To go on without the right to remove would leave every message in both places.
-func TestOnlyAForbiddenCopyIsPassedOver(t *testing.T) {
+// To go on without the right to remove would leave every message in both queues.
+func TestOnlyAForbiddenCopyIsSkipped(t *testing.T) {
 	t.Parallel()
 	var told error
 	r := Run{
@@ -24,10 +24,10 @@ func TestOnlyAForbiddenCopyIsPassedOver(t *testing.T) {
 			return broker.Action{Verb: broker.VerbCopy}, nil
 		},
 	}
-	if over, err := r.Ask(t.Context(), &broker.Stored{}, failing{copying: broker.ErrPermission}); over || !errors.Is(told, broker.ErrPermission) {
+	if over, err := r.Ask(t.Context(), &broker.Stored{}, failingMessage{copying: broker.ErrPermission}); over || !errors.Is(told, broker.ErrPermission) {
 		t.Errorf("a forbidden copy: ended with %v, told %v", err, told)
 	}
-	if _, err := r.Ask(t.Context(), &broker.Stored{}, failing{removing: broker.ErrPermission}); !errors.Is(err, broker.ErrPermission) {
+	if _, err := r.Ask(t.Context(), &broker.Stored{}, failingMessage{removing: broker.ErrPermission}); !errors.Is(err, broker.ErrPermission) {
 		t.Errorf("a forbidden removal: %v", err)
 	}
 }

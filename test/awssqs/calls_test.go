@@ -16,13 +16,13 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/awssqs"
 )
 
-// counting counts the requests that reach the service, by operation and queue.
-type counting struct {
+// callCounter counts the requests that reach the service, by operation and queue.
+type callCounter struct {
 	mu    sync.Mutex
 	calls map[string]int
 }
 
-func (c *counting) Do(r *http.Request) (*http.Response, error) {
+func (c *callCounter) Do(r *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return nil, err
@@ -39,9 +39,9 @@ func (c *counting) Do(r *http.Request) (*http.Response, error) {
 	return http.DefaultClient.Do(r)
 }
 
-// of counts what was asked of the queue and its places since begin, without
-// what the looks at held messages take.
-func (c *counting) of(queue string) map[string]int {
+// of counts what was asked of the queue and its companion queues since begin, without what polls of the hold queue
+// take.
+func (c *callCounter) of(queue string) map[string]int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	out := map[string]int{}
@@ -55,7 +55,7 @@ func (c *counting) of(queue string) map[string]int {
 	return out
 }
 
-func (c *counting) begin() {
+func (c *callCounter) begin() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.calls = map[string]int{}
@@ -121,7 +121,7 @@ func openWith(t *testing.T, url string, change func(*awssqs.Config)) broker.Brok
 	return b
 }
 
-func failed(queue string) *broker.Capture {
+func sampleCapture(queue string) *broker.Capture {
 	return &broker.Capture{ID: "capture-1", Attempt: 1, Reason: broker.ReasonVerdict, Origin: broker.Origin{Queue: queue}}
 }
 
@@ -129,7 +129,7 @@ func failed(queue string) *broker.Capture {
 // of SQS. None is added for the count: it comes with the receive.
 func TestEachFateCostsTheCallsThatAreDocumented(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	for _, c := range []struct {
 		fate broker.Fate
 		want map[string]int
@@ -142,8 +142,8 @@ func TestEachFateCostsTheCallsThatAreDocumented(t *testing.T) {
 	} {
 		t.Run(c.fate.String(), func(t *testing.T) {
 			t.Parallel()
-			count := &counting{calls: map[string]int{}}
-			b := openWith(t, s.url, with(count))
+			count := &callCounter{calls: map[string]int{}}
+			b := openWith(t, s.url, withHTTPClient(count))
 			queue := s.newQueue(t)
 			s.publish(t, queue, &broker.Message{Body: []byte("a")})
 			session := attach(t, b, broker.Subscription{Queue: queue, Rungs: []time.Duration{time.Minute}, Hold: time.Hour})
@@ -151,7 +151,7 @@ func TestEachFateCostsTheCallsThatAreDocumented(t *testing.T) {
 			consume(t, session, 1)
 			d := receive(t, session)
 			got := make(chan map[string]int, 1)
-			set := broker.Settlement{Fate: c.fate, Capture: failed(queue)}
+			set := broker.Settlement{Fate: c.fate, Capture: sampleCapture(queue)}
 			if c.fate == broker.FateDelay {
 				set.Delay = time.Minute
 			}
@@ -160,7 +160,7 @@ func TestEachFateCostsTheCallsThatAreDocumented(t *testing.T) {
 					t.Error(err)
 				}
 				calls := count.of(queue)
-				calls["ReceiveMessage"] = min(calls["ReceiveMessage"], 1) // the next may be under way
+				calls["ReceiveMessage"] = min(calls["ReceiveMessage"], 1) // the next may be in flight
 				got <- calls
 			})
 			if calls := <-got; !maps.Equal(calls, c.want) {
@@ -172,9 +172,9 @@ func TestEachFateCostsTheCallsThatAreDocumented(t *testing.T) {
 
 func TestOneReceiveBringsTen(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
-	count := &counting{calls: map[string]int{}}
-	b := openWith(t, s.url, with(count))
+	s := kumoEnv(t)
+	count := &callCounter{calls: map[string]int{}}
+	b := openWith(t, s.url, withHTTPClient(count))
 	queue := s.newQueue(t)
 	for i := range 20 {
 		s.publish(t, queue, &broker.Message{Body: []byte(fmt.Sprint(i))})

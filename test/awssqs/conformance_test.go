@@ -18,17 +18,17 @@ var found ledger.Run
 // TestMain lets several cases run at once: they mostly wait.
 func TestMain(m *testing.M) {
 	flag.Parse()
-	usually("test.parallel", "16")
+	setFlagDefault("test.parallel", "16")
 	if !wholeOnElasticMQ() {
-		usually("test.skip", beyondContract)
+		setFlagDefault("test.skip", beyondContract)
 	}
 	code := found.End(m.Run())
 	endServers(code)
 	os.Exit(code)
 }
 
-// usually sets a flag that was not given.
-func usually(name, value string) {
+// setFlagDefault sets a flag that was not given.
+func setFlagDefault(name, value string) {
 	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == name })
 	if !given {
@@ -39,11 +39,11 @@ func usually(name, value string) {
 // TestKumo runs the suite on the emulator in this process.
 func TestKumo(t *testing.T) {
 	t.Parallel()
-	onEach(t, standIn{name: "kumo", url: kumoURL(t), groupLease: lease, slow: 3})
+	runOnEachQueueKind(t, emulatorConfig{name: "kumo", url: kumoURL(t), groupLease: lease, slow: 3})
 }
 
-// standIn is an emulator that the suite runs on.
-type standIn struct {
+// emulatorConfig is an emulator that the suite runs on.
+type emulatorConfig struct {
 	name       string        // as the ledger shows it
 	suffix     string        // of its rows
 	url        string        // where it answers
@@ -51,15 +51,15 @@ type standIn struct {
 	slow       float64       // as the suite has it
 }
 
-// onEach runs the suite on each kind of queue of an emulator.
-func onEach(t *testing.T, e standIn) {
+// runOnEachQueueKind runs the suite on each kind of queue of an emulator.
+func runOnEachQueueKind(t *testing.T, e emulatorConfig) {
 	t.Helper()
 	for _, fifo := range []bool{false, true} {
 		for _, sns := range []bool{false, true} {
 			name := map[bool]string{false: "SQS standard ", true: "SQS FIFO "}[fifo] + map[bool]string{false: "raw", true: "SNS"}[sns]
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				s := newService(t, e.url, fifo)
+				s := newTestEnv(t, e.url, fifo)
 				s.sns = sns
 				if fifo {
 					s.lease = e.groupLease
@@ -74,7 +74,7 @@ func onEach(t *testing.T, e standIn) {
 	}
 }
 
-func env(name string, s *service) brokertest.Env {
+func env(name string, s *testEnv) brokertest.Env {
 	e := brokertest.Env{
 		Name:            name,
 		Capabilities:    broker.Capabilities{Delay: true, Hold: true, Stamp: true, Counts: true, Attempts: true},
@@ -84,14 +84,14 @@ func env(name string, s *service) brokertest.Env {
 		RecreateQueue:   s.recreateQueue,
 		DeleteQueue:     s.deleteQueue,
 		Publish:         s.publish,
-		Parked:          beside(parkedSuffix),
-		Hold:            beside(holdSuffix),
+		Parked:          companionName(parkedSuffix),
+		Hold:            companionName(holdSuffix),
 		Cut:             s.cut,
 		NewLimitedQueue: s.newLimitedQueue,
 		Unordered:       true, // each message has a group of its own
 		BlindConsumers:  true,
 		OpenWay:         true,
-		LargestHeaders:  []map[string]any{many(10)},
+		LargestHeaders:  []map[string]any{manyAttributes(10)},
 		LargestBody:     1 << 20, // what SQS takes in all
 		Headers: map[string]any{
 			"text": "naïve – 漢字 – 🎈", "number": json.Number("12.50"), "bytes": []byte{0, 1, 0xff},
@@ -110,8 +110,8 @@ func env(name string, s *service) brokertest.Env {
 	return e
 }
 
-// many are so many attributes.
-func many(n int) map[string]any {
+// manyAttributes are so many attributes.
+func manyAttributes(n int) map[string]any {
 	headers := map[string]any{}
 	for i := range n {
 		headers[fmt.Sprintf("own-%d", i)] = "v"

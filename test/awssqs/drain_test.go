@@ -13,7 +13,7 @@ import (
 )
 
 // newDeadLetters makes a source and the queue to which its redrive policy leads.
-func (s *service) newDeadLetters(t *testing.T, limit int) (queue, dead string) {
+func (s *testEnv) newDeadLetters(t *testing.T, limit int) (queue, dead string) {
 	t.Helper()
 	dead, queue = s.newQueue(t), s.newName()
 	s.create(t, queue, map[string]string{
@@ -25,7 +25,7 @@ func (s *service) newDeadLetters(t *testing.T, limit int) (queue, dead string) {
 
 func TestA_returned_dead_letter_names_only_a_source_that_leads_there(t *testing.T) {
 	t.Parallel()
-	s := newService(t, kumoURL(t), false)
+	s := newTestEnv(t, kumoURL(t), false)
 	queue, dead := s.newDeadLetters(t, 1)
 	b, outcome := s.open(t).(broker.Drainer), make(chan error, 1)
 	courier, err := b.OpenCourier(t.Context())

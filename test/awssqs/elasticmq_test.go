@@ -37,7 +37,7 @@ func TestElasticMQ(t *testing.T) {
 	s := elasticMQ(t)
 	// With hundreds of groups its receives take so long that shorter leases end
 	// meanwhile, again and again. A crash then takes longer to be seen.
-	onEach(t, standIn{name: s.name, suffix: " on ElasticMQ", url: s.url, groupLease: 3 * lease, slow: 6})
+	runOnEachQueueKind(t, emulatorConfig{name: s.name, suffix: " on ElasticMQ", url: s.url, groupLease: 3 * lease, slow: 6})
 	if !wholeOnElasticMQ() {
 		t.Run("the_other_topics", func(t *testing.T) {
 			testenv.Skip(t, "elasticmq", "the suite beyond the contract; "+wholeVariable+"=elasticmq runs it")
@@ -61,7 +61,7 @@ func elasticMQ(t *testing.T) *server {
 	return s
 }
 
-var oneElasticMQ shared
+var oneElasticMQ sharedServer
 
 // runElasticMQ runs it with the compiler and the collector that cost least on a
 // small machine.

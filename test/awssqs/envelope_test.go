@@ -14,11 +14,10 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// snsLargest is what a topic takes.
+// snsLargest is the size limit of a topic.
 const snsLargest = 256 << 10
 
-// notification is what SNS delivers to a queue whose subscription does not ask
-// for raw messages.
+// notification is the envelope that SNS delivers to a queue whose subscription does not ask for raw messages.
 type notification struct {
 	Type              string
 	MessageId         string // as SNS writes it
@@ -33,7 +32,7 @@ type attribute struct{ Type, Value string }
 // enveloped is the body that a message has after it was published to a topic.
 // What a producer's attributes look like is learned by sending the message to a
 // queue of nobody's first.
-func (s *service) enveloped(t *testing.T, m *broker.Message) []byte {
+func (s *testEnv) enveloped(t *testing.T, m *broker.Message) []byte {
 	t.Helper()
 	s.boxes.Lock()
 	defer s.boxes.Unlock()
@@ -57,7 +56,7 @@ func (s *service) enveloped(t *testing.T, m *broker.Message) []byte {
 }
 
 // sentAs sends a message to the box and takes it out again.
-func (s *service) sentAs(t *testing.T, m *broker.Message) (raw types.Message) {
+func (s *testEnv) sentAs(t *testing.T, m *broker.Message) (raw types.Message) {
 	t.Helper()
 	if s.box == "" {
 		s.box = fmt.Sprintf("box%d", s.names.Add(1))

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// send sends a message with attributes as a stranger writes them.
-func (s *service) send(t *testing.T, queue, body, capture string) {
+// send sends a message with attributes as a producer writes them.
+func (s *testEnv) send(t *testing.T, queue, body, capture string) {
 	t.Helper()
 	url, err := s.urlOf(t, queue)
 	if err != nil {
@@ -37,11 +37,11 @@ func (s *service) send(t *testing.T, queue, body, capture string) {
 	})
 }
 
-// Nothing that a stranger writes into the attribute of ours keeps a message in hand or
-// circulating, nor costs others of its batch anything.
+// Nothing that a producer writes into the attribute of ours keeps a message unacknowledged or circulating, nor costs
+// others of its batch anything.
 func TestForgedMessagesEndAsOthersDo(t *testing.T) {
 	t.Parallel()
-	s := newService(t, elasticMQ(t).url, false)
+	s := newTestEnv(t, elasticMQ(t).url, false)
 	queue := s.newQueue(t)
 	long := strings.Repeat("x", 5000)
 	forged := []string{

@@ -16,20 +16,19 @@ import (
 	"github.com/sivchari/kumo"
 )
 
-// front stands before kumo and adds what that lacks: it tells the message
-// group of what it delivers, and it counts as visible what will be visible at
-// the next receive.
-type front struct {
+// emulatorProxy is a proxy before kumo and adds what that lacks: it tells the message group of what it delivers, and it counts
+// as visible what will be visible at the next receive.
+type emulatorProxy struct {
 	kumo  string
 	sends sync.RWMutex // for writing while a message is sent
 
 	mu     sync.Mutex
-	groups map[string]string  // by message id
-	hidden map[string]*hiding // by receipt
+	groups map[string]string         // by message id
+	hidden map[string]*hiddenMessage // by receipt
 }
 
-// hiding is one message that a receive has hidden.
-type hiding struct {
+// hiddenMessage is one message that a receive has hidden.
+type hiddenMessage struct {
 	queue, message string
 	until          time.Time
 }
@@ -38,16 +37,16 @@ type hiding struct {
 // start at once race for it. It ends with the process.
 var emulator = sync.OnceValue(func() string { return kumo.NewServer().URL })
 
-// kumoURL starts a front of kumo.
+// kumoURL starts a proxy of kumo.
 func kumoURL(t *testing.T) string {
 	t.Helper()
-	f := &front{kumo: emulator(), groups: map[string]string{}, hidden: map[string]*hiding{}}
+	f := &emulatorProxy{kumo: emulator(), groups: map[string]string{}, hidden: map[string]*hiddenMessage{}}
 	before := httptest.NewServer(f)
 	t.Cleanup(before.Close)
 	return before.URL
 }
 
-// entry is what the front must know of a request, or of one entry of a batch.
+// entry holds the fields that the proxy needs from a request, or of one entry of a batch.
 type entry struct {
 	ID                string `json:"Id"`
 	QueueURL          string `json:"QueueUrl"`
@@ -65,7 +64,7 @@ func (e entry) all() []entry {
 	return []entry{e}
 }
 
-func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (f *emulatorProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	target := r.Header.Get("X-Amz-Target")
 	if strings.Contains(target, ".SendMessage") {
 		f.sends.Lock() // nobody is told of a message before its group is known
@@ -92,10 +91,10 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(answer) // a client that has gone needs none
 }
 
-func (f *front) forward(r *http.Request, body []byte) (*http.Response, []byte, error) {
+func (f *emulatorProxy) forward(r *http.Request, body []byte) (*http.Response, []byte, error) {
 	ctx := r.Context()
 	if !strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".ReceiveMessage") {
-		ctx = context.WithoutCancel(ctx) // kumo does it, whoever has gone, and the front must know
+		ctx = context.WithoutCancel(ctx) // kumo does it, whoever has gone, and the proxy must know
 	}
 	request, err := http.NewRequestWithContext(ctx, r.Method, f.kumo+r.URL.Path, bytes.NewReader(body))
 	if err != nil {
@@ -111,7 +110,7 @@ func (f *front) forward(r *http.Request, body []byte) (*http.Response, []byte, e
 	return response, answer, err
 }
 
-func (f *front) amend(target string, body, answer []byte) []byte {
+func (f *emulatorProxy) amend(target string, body, answer []byte) []byte {
 	var request entry
 	if json.Unmarshal(body, &request) != nil {
 		return answer
@@ -150,7 +149,7 @@ func (f *front) amend(target string, body, answer []byte) []byte {
 	return answer
 }
 
-func (f *front) sent(request entry, answer []byte) {
+func (f *emulatorProxy) sent(request entry, answer []byte) {
 	var made struct {
 		MessageID  string `json:"MessageId"`
 		Successful []struct {
@@ -171,7 +170,7 @@ func (f *front) sent(request entry, answer []byte) {
 	}
 }
 
-func (f *front) received(request entry, answer []byte) []byte {
+func (f *emulatorProxy) received(request entry, answer []byte) []byte {
 	var got struct{ Messages []map[string]any }
 	if json.Unmarshal(answer, &got) != nil || len(got.Messages) == 0 {
 		return answer
@@ -192,12 +191,12 @@ func (f *front) received(request entry, answer []byte) []byte {
 				delete(f.hidden, old)
 			}
 		}
-		f.hidden[receipt] = &hiding{nameIn(request.QueueURL), id, time.Now().Add(time.Duration(span) * time.Second)}
+		f.hidden[receipt] = &hiddenMessage{nameIn(request.QueueURL), id, time.Now().Add(time.Duration(span) * time.Second)}
 	}
 	return encoded(got, answer)
 }
 
-func (f *front) counted(request entry, answer []byte) []byte {
+func (f *emulatorProxy) counted(request entry, answer []byte) []byte {
 	var got struct{ Attributes map[string]string }
 	if json.Unmarshal(answer, &got) != nil {
 		return answer

@@ -14,7 +14,7 @@ import (
 
 const rung = 100 * time.Millisecond
 
-func (s *service) publishTo(t *testing.T, queue, group string, bodies ...string) {
+func (s *testEnv) publishTo(t *testing.T, queue, group string, bodies ...string) {
 	t.Helper()
 	for _, body := range bodies {
 		if err := s.sender.Publish(t.Context(), broker.Target{Queue: queue, Key: group}, &broker.Message{Body: []byte(body)}); err != nil {
@@ -23,7 +23,7 @@ func (s *service) publishTo(t *testing.T, queue, group string, bodies ...string)
 	}
 }
 
-func wants(t *testing.T, d broker.Delivery, body string, attempt int) {
+func wantDelivery(t *testing.T, d broker.Delivery, body string, attempt int) {
 	t.Helper()
 	if m := d.Message(); string(m.Body) != body || attempt > 0 && m.Attempt != attempt {
 		t.Errorf("%q came as attempt %d, not %q as attempt %d", m.Body, m.Attempt, body, attempt)
@@ -43,7 +43,7 @@ func receivesNothing(t *testing.T, session broker.Session, within time.Duration)
 // which the first fails, and one of another group, which waits for nobody.
 func TestAGroupKeepsItsOrderAroundAFailure(t *testing.T) {
 	t.Parallel()
-	s := newService(t, elasticMQ(t).url, true)
+	s := newTestEnv(t, elasticMQ(t).url, true)
 	for _, batch := range []int{1, 10} {
 		t.Run(fmt.Sprintf("received_by_%d", batch), func(t *testing.T) {
 			t.Parallel()
@@ -54,33 +54,33 @@ func TestAGroupKeepsItsOrderAroundAFailure(t *testing.T) {
 			session := attach(t, b, broker.Subscription{Queue: queue, Rungs: []time.Duration{rung}, Hold: time.Hour})
 			consume(t, session, 10)
 			first, other := receive(t, session), receive(t, session)
-			wants(t, first, "a1", 1)
-			wants(t, other, "b1", 1)
+			wantDelivery(t, first, "a1", 1)
+			wantDelivery(t, other, "b1", 1)
 			receivesNothing(t, session, 2*rung)
 			settle(t, other, broker.Settlement{Fate: broker.FateDone})
-			settle(t, first, broker.Settlement{Fate: broker.FateDelay, Delay: rung, Capture: failed(queue)})
+			settle(t, first, broker.Settlement{Fate: broker.FateDelay, Delay: rung, Capture: sampleCapture(queue)})
 			again := receive(t, session)
-			wants(t, again, "a1", 2)
+			wantDelivery(t, again, "a1", 2)
 			receivesNothing(t, session, 2*rung)
-			settle(t, again, broker.Settlement{Fate: broker.FatePark, Capture: failed(queue)})
+			settle(t, again, broker.Settlement{Fate: broker.FatePark, Capture: sampleCapture(queue)})
 			second := receive(t, session)
-			wants(t, second, "a2", 0)
+			wantDelivery(t, second, "a2", 0)
 			if batch == 1 && second.Message().Attempt != 1 {
 				t.Errorf("who waited behind a failure is charged: attempt %d", second.Message().Attempt)
 			}
 			settle(t, second, broker.Settlement{Fate: broker.FateDone})
 			third := receive(t, session)
-			wants(t, third, "a3", 0)
+			wantDelivery(t, third, "a3", 0)
 			settle(t, third, broker.Settlement{Fate: broker.FateDone})
 		})
 	}
 }
 
-// TestAPauseEndsWithOneOfAGroupUnsettled has two messages of a group in hand at a
-// pause. Who receives until the session is paused settles the first only after that.
+// TestAPauseEndsWithOneOfAGroupUnsettled has two messages of a group unacknowledged at a pause. A consumer that
+// receives until the session is paused settles the first only after that.
 func TestAPauseEndsWithOneOfAGroupUnsettled(t *testing.T) {
 	t.Parallel()
-	s := newService(t, elasticMQ(t).url, true)
+	s := newTestEnv(t, elasticMQ(t).url, true)
 	queue := s.newQueue(t)
 	s.publishTo(t, queue, "a", "a1", "a2", "a3")
 	session := attach(t, openWith(t, s.url, func(c *awssqs.Config) { c.GroupBatch = 10 }), broker.Subscription{Queue: queue, Hold: time.Hour})
@@ -90,7 +90,7 @@ func TestAPauseEndsWithOneOfAGroupUnsettled(t *testing.T) {
 		t.Fatal(err)
 	}
 	second := receive(t, session)
-	wants(t, second, "a2", 1)
+	wantDelivery(t, second, "a2", 1)
 	ctx, cancel := context.WithTimeout(t.Context(), callTakes)
 	defer cancel()
 	if d, err := session.Receive(ctx); !errors.Is(err, broker.ErrPaused) {
@@ -98,15 +98,15 @@ func TestAPauseEndsWithOneOfAGroupUnsettled(t *testing.T) {
 	}
 	settle(t, second, broker.Settlement{Fate: broker.FateDone})
 	consume(t, session, 10)
-	wants(t, receive(t, session), "a3", 2)
+	wantDelivery(t, receive(t, session), "a3", 2)
 }
 
-// TestManyOfOneGroupCanBeLookedAt parks more of a group than SQS shows at once,
+// TestManyOfOneGroupCanBeBrowsed parks more of a group than SQS shows at once,
 // and replays them: they keep their group, and no deduplication swallows one.
-func TestManyOfOneGroupCanBeLookedAt(t *testing.T) {
+func TestManyOfOneGroupCanBeBrowsed(t *testing.T) {
 	t.Parallel()
 	const n = 15
-	s := newService(t, elasticMQ(t).url, true)
+	s := newTestEnv(t, elasticMQ(t).url, true)
 	queue := s.newQueue(t)
 	b := openWith(t, s.url, nil)
 	for i := range n {
@@ -115,7 +115,7 @@ func TestManyOfOneGroupCanBeLookedAt(t *testing.T) {
 	session := attach(t, b, broker.Subscription{Queue: queue, Hold: time.Hour})
 	consume(t, session, 1)
 	for range n {
-		settle(t, receive(t, session), broker.Settlement{Fate: broker.FatePark, Capture: failed(queue)})
+		settle(t, receive(t, session), broker.Settlement{Fate: broker.FatePark, Capture: sampleCapture(queue)})
 	}
 	if err := session.Close(t.Context()); err != nil {
 		t.Fatal(err)
@@ -125,7 +125,7 @@ func TestManyOfOneGroupCanBeLookedAt(t *testing.T) {
 	if err != nil || sifted.Seen != 0 {
 		t.Errorf("the source: %+v, %v", sifted, err)
 	}
-	parked := beside(parkedSuffix)(queue)
+	parked := companionName(parkedSuffix)(queue)
 	if sifted, err = sifter.Sift(t.Context(), parked, broker.SiftOptions{}, keep); err != nil || sifted.Kept != n {
 		t.Errorf("looking: %+v, %v", sifted, err)
 	}
@@ -150,7 +150,7 @@ func keep(context.Context, *broker.Stored) (broker.Action, error) { return broke
 
 func TestALeaseIsKeptWhileAHandlerRuns(t *testing.T) {
 	t.Parallel()
-	s := newService(t, elasticMQ(t).url, false)
+	s := newTestEnv(t, elasticMQ(t).url, false)
 	queue := s.newQueue(t)
 	s.publishTo(t, queue, "", "runs", "unread")
 	session := attach(t, openWith(t, s.url, nil), broker.Subscription{Queue: queue, Hold: time.Hour})
@@ -165,7 +165,7 @@ func TestALeaseIsKeptWhileAHandlerRuns(t *testing.T) {
 
 func TestARedrivePolicyIsSeenAndItsMovesAreRecognised(t *testing.T) {
 	t.Parallel()
-	s := newService(t, elasticMQ(t).url, false)
+	s := newTestEnv(t, elasticMQ(t).url, false)
 	dead, source := s.newQueue(t), fmt.Sprintf("source-%d", s.names.Add(1))
 	s.create(t, source, map[string]string{
 		"RedrivePolicy": fmt.Sprintf(`{"deadLetterTargetArn":%q,"maxReceiveCount":"2"}`, s.arn(t, dead)),
@@ -180,7 +180,7 @@ func TestARedrivePolicyIsSeenAndItsMovesAreRecognised(t *testing.T) {
 	consume(t, session, 1)
 	for attempt := range 2 {
 		d := receive(t, session)
-		wants(t, d, "a", attempt+1)
+		wantDelivery(t, d, "a", attempt+1)
 		settle(t, d, broker.Settlement{Fate: broker.FateRelease})
 	}
 	sifter := b.(broker.Sifter)
@@ -199,10 +199,10 @@ func TestARedrivePolicyIsSeenAndItsMovesAreRecognised(t *testing.T) {
 	}
 }
 
-// With this lease, a sift that waited for what its own messages block would take 20 minutes.
-func TestASiftDoesNotWaitForTheGroupInItsHand(t *testing.T) {
+// With this lease, a scan that waited for what its own messages block would take 20 minutes.
+func TestAScanDoesNotWaitForAGroupThatItBlocks(t *testing.T) {
 	t.Parallel()
-	s := newService(t, elasticMQ(t).url, true)
+	s := newTestEnv(t, elasticMQ(t).url, true)
 	b := openWith(t, s.url, func(c *awssqs.Config) { c.Lease = 10 * time.Minute }).(*awssqs.Broker)
 	hold := b.HoldPlace(s.newName())
 	s.create(t, hold, nil)

@@ -19,10 +19,10 @@ import (
 )
 
 // hold puts messages where those of a queue are held.
-func (s *service) hold(t *testing.T, queue string, bodies ...string) {
+func (s *testEnv) hold(t *testing.T, queue string, bodies ...string) {
 	t.Helper()
 	for _, body := range bodies {
-		s.publish(t, beside(holdSuffix)(queue), heldFor(queue, body))
+		s.publish(t, companionName(holdSuffix)(queue), heldFor(queue, body))
 	}
 }
 
@@ -36,15 +36,15 @@ func heldFor(queue, body string) *broker.Message {
 // A message whose hold is over does not wait for those that came with it.
 func TestAHoldThatIsOverWaitsForNoOther(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	const hold = 2 * callTakes // a small part of the lease, and longer than the test waits
 	b := openWith(t, s.url, func(c *awssqs.Config) {
-		with(backdating("first", hold))(c)
+		withHTTPClient(backdating("first", hold))(c)
 		c.Lease = 10 * time.Minute
 	})
 	sub := broker.Subscription{Queue: queue, Hold: hold}
-	if err := attach(t, b, sub).Close(t.Context()); err != nil { // it makes the place
+	if err := attach(t, b, sub).Close(t.Context()); err != nil { // it creates the driver's queue
 		t.Fatal(err)
 	}
 	s.hold(t, queue, "first", "second")
@@ -56,11 +56,11 @@ func TestAHoldThatIsOverWaitsForNoOther(t *testing.T) {
 	if err != nil {
 		t.Fatalf("it waits for the next: %v", err)
 	}
-	wants(t, d, "first", 1)
+	wantDelivery(t, d, "first", 1)
 }
 
 // backdating reports the message with this body as sent age ago.
-func backdating(body string, age time.Duration) doing {
+func backdating(body string, age time.Duration) httpClientFunc {
 	return func(r *http.Request) (*http.Response, error) {
 		response, err := http.DefaultClient.Do(r)
 		if err != nil || response.StatusCode != http.StatusOK || !strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".ReceiveMessage") {
@@ -85,12 +85,12 @@ func backdating(body string, age time.Duration) doing {
 // Many that are due come back at the same time, and not one after the other.
 func TestManyHoldsEndTogether(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	const n = 5
 	var under atomic.Int32
 	together := make(chan struct{})
-	b := openWith(t, s.url, with(doing(func(r *http.Request) (*http.Response, error) {
+	b := openWith(t, s.url, withHTTPClient(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 		if strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".SendMessageBatch") && r.ContentLength > 200 { // and not the empty one that asks for the right
 			if under.Add(1) == n {
 				close(together)
@@ -121,17 +121,17 @@ func TestManyHoldsEndTogether(t *testing.T) {
 	}
 }
 
-// Two versions of a service have different policies: each message waits for as long as it
-// was held for, whoever looks.
+// Two versions of a service have different policies: each message waits for as long as it was held for, whichever
+// polls.
 func TestAHoldHasItsOwnLength(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	b := openWith(t, s.url, func(c *awssqs.Config) { c.Lease = time.Second })
 	patient := attach(t, b, broker.Subscription{Queue: queue, Hold: time.Hour})
 	consume(t, patient, 1)
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
-	settle(t, receive(t, patient), broker.Settlement{Fate: broker.FateHold, Capture: failed(queue)})
+	settle(t, receive(t, patient), broker.Settlement{Fate: broker.FateHold, Capture: sampleCapture(queue)})
 	if err := patient.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -142,12 +142,12 @@ func TestAHoldHasItsOwnLength(t *testing.T) {
 
 // deniedOnHolds refuses one operation on hold queues for as long as deny says so.
 func deniedOnHolds(operation string, deny func() bool) func(*awssqs.Config) {
-	return onHolds(operation, func(r *http.Request) (*http.Response, error) { return denying{operation: deny()}.Do(r) })
+	return onHolds(operation, func(r *http.Request) (*http.Response, error) { return denyingClient{operation: deny()}.Do(r) })
 }
 
 // onHolds answers one operation on hold queues in place of SQS.
-func onHolds(operation string, do doing) func(*awssqs.Config) {
-	return with(doing(func(r *http.Request) (*http.Response, error) {
+func onHolds(operation string, do httpClientFunc) func(*awssqs.Config) {
+	return withHTTPClient(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
 			return nil, err
@@ -160,9 +160,9 @@ func onHolds(operation string, do doing) func(*awssqs.Config) {
 	}))
 }
 
-func TestHoldsThatMayNotBeReceivedAreTold(t *testing.T) {
+func TestHoldsThatMayNotBeReceivedAreReported(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	var told notices
 	b := openWith(t, s.url, deniedOnHolds("ReceiveMessage", func() bool { return true }))
 	attach(t, b, broker.Subscription{Queue: s.newQueue(t), Hold: time.Hour, Notify: told.add})
@@ -171,7 +171,7 @@ func TestHoldsThatMayNotBeReceivedAreTold(t *testing.T) {
 
 func TestAHoldThatMayNotBeDeletedComesBackOnce(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	s.recreateQueue(t, queue+holdSuffix)
 	s.hold(t, queue, "a")
@@ -187,12 +187,12 @@ func TestAHoldThatMayNotBeDeletedComesBackOnce(t *testing.T) {
 	}
 }
 
-func TestHoldsWhoseKeyIsDisabledAreTold(t *testing.T) {
+func TestHoldsWhoseKeyIsDisabledAreReported(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	var told notices
 	b := openWith(t, s.url, onHolds("ReceiveMessage", func(r *http.Request) (*http.Response, error) {
-		return answer(r, http.StatusBadRequest, `{"__type":"KmsDisabled"}`), nil
+		return httpResponse(r, http.StatusBadRequest, `{"__type":"KmsDisabled"}`), nil
 	}))
 	attach(t, b, broker.Subscription{Queue: s.newQueue(t), Hold: time.Hour, Notify: told.add})
 	testenv.Eventually(t, callTakes, "a warning", func() bool { return told.has("KmsDisabled") })
@@ -200,7 +200,7 @@ func TestHoldsWhoseKeyIsDisabledAreTold(t *testing.T) {
 
 func TestAHoldWhoseDeletionKeepsFailingComesBackOnce(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	s.recreateQueue(t, queue+holdSuffix)
 	s.hold(t, queue, "a")
@@ -210,7 +210,7 @@ func TestAHoldWhoseDeletionKeepsFailingComesBackOnce(t *testing.T) {
 	)
 	b := openWith(t, s.url, onHolds("DeleteMessageBatch", func(r *http.Request) (*http.Response, error) {
 		again.Store(told.has("held messages do not come back"))
-		return answer(r, http.StatusOK, `{"Failed":[{"Id":"0","Code":"InternalError"}]}`), nil
+		return httpResponse(r, http.StatusOK, `{"Failed":[{"Id":"0","Code":"InternalError"}]}`), nil
 	}))
 	attach(t, b, broker.Subscription{Queue: queue, Hold: time.Millisecond, Notify: told.add})
 	testenv.Eventually(t, callTakes, "the deletion is tried again after a warning", again.Load)

@@ -22,8 +22,8 @@ func TestAnImportedMessageKeepsItsIDAndItsNumbers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := kumoService(t)
-	b := openWith(t, s.url, with(denying{})).(triage.Importer)
+	s := kumoEnv(t)
+	b := openWith(t, s.url, withHTTPClient(denyingClient{})).(triage.Importer)
 	from, to := triage.Place{Queue: s.newQueue(t)}, triage.Place{Queue: s.newQueue(t)}
 	m := &broker.Message{Body: []byte("a"), Headers: map[string]any{"price": json.Number("1.5")}}
 	check(b.Publish(t.Context(), broker.Target{Queue: from.Queue}, m))
@@ -43,12 +43,12 @@ func TestAnImportedMessageKeepsItsIDAndItsNumbers(t *testing.T) {
 	}
 }
 
-// A look sees only the first ten messages of a group.
+// A scan sees only the first ten messages of a group.
 func TestAnImportedParkedMessageIsAGroupOfItsOwn(t *testing.T) {
 	t.Parallel()
-	s := newService(t, kumoService(t).url, true)
+	s := newTestEnv(t, kumoEnv(t).url, true)
 	queue := s.newQueue(t)
-	b := openWith(t, s.url, with(denying{}))
+	b := openWith(t, s.url, withHTTPClient(denyingClient{}))
 	attach(t, b, broker.Subscription{Queue: queue})
 	parked, _ := b.(broker.Places).ParkedPlace(queue)
 	s.publishTo(t, parked, "customer-7", "a")
@@ -56,13 +56,13 @@ func TestAnImportedParkedMessageIsAGroupOfItsOwn(t *testing.T) {
 	if err != nil || seen.Message.Origin.Key != "customer-7" {
 		t.Fatalf("%+v, %v", seen, err)
 	}
-	if group := s.raw(t, parked).Attributes["MessageGroupId"]; group == "" || group == "customer-7" {
+	if group := s.receiveRaw(t, parked).Attributes["MessageGroupId"]; group == "" || group == "customer-7" {
 		t.Errorf("its group is %q", group)
 	}
 }
 
-// raw receives a message as another program would.
-func (s *service) raw(t *testing.T, queue string) (m types.Message) {
+// receiveRaw receives a message as another program would.
+func (s *testEnv) receiveRaw(t *testing.T, queue string) (m types.Message) {
 	t.Helper()
 	url, err := s.urlOf(t, queue)
 	if err != nil {

@@ -10,16 +10,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-func TestNeighbourWithTheNameOfAHoldKeepsItsMessages(t *testing.T) {
+func TestAForeignHoldQueueKeepsItsMessages(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	s.recreateQueue(t, queue+holdSuffix)
 	s.publish(t, queue+holdSuffix, &broker.Message{Body: []byte("theirs")})
 	s.hold(t, queue, "ours")
 	var warned atomic.Bool
 	var returned atomic.Int32
-	b := openWith(t, s.url, with(backdating("ours", time.Hour)))
+	b := openWith(t, s.url, withHTTPClient(backdating("ours", time.Hour)))
 	session := attach(t, b, broker.Subscription{Queue: queue, Hold: time.Millisecond, Notify: func(n broker.Notice) {
 		if n.Kind == broker.NoticeReturned {
 			returned.Add(1)

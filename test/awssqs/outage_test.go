@@ -13,16 +13,15 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/awssqs"
 )
 
-// A receive that SQS answers with a fault of its own is repeated, and what is in hand
-// stays there.
+// A receive that SQS answers with a fault of its own is repeated, and what is unacknowledged stays there.
 func TestAReceiveThatFailsForAMomentIsRepeated(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	var failures atomic.Int32
-	b := openWith(t, s.url, with(doing(func(r *http.Request) (*http.Response, error) {
+	b := openWith(t, s.url, withHTTPClient(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 		if strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".ReceiveMessage") && failures.Add(-1) >= 0 {
-			return answer(r, http.StatusServiceUnavailable, `{"__type":"ServiceUnavailable","message":"for a moment"}`), nil
+			return httpResponse(r, http.StatusServiceUnavailable, `{"__type":"ServiceUnavailable","message":"for a moment"}`), nil
 		}
 		return http.DefaultClient.Do(r)
 	})))
@@ -36,18 +35,18 @@ func TestAReceiveThatFailsForAMomentIsRepeated(t *testing.T) {
 	settle(t, first, broker.Settlement{Fate: broker.FateDone})
 }
 
-// Each request has a way of its own: one that is never answered does not end the session, or all
-// that is in hand would run a second time.
+// Each request has a way of its own: one that is never answered does not end the session, or all that is unacknowledged
+// would run a second time.
 func TestOneRequestThatIsNotAnsweredEndsNoSession(t *testing.T) {
 	t.Parallel()
 	for _, operation := range []string{"ReceiveMessage", "DeleteMessageBatch", "ChangeMessageVisibilityBatch"} {
 		t.Run(operation, func(t *testing.T) {
 			t.Parallel()
-			s := kumoService(t)
+			s := kumoEnv(t)
 			queue := s.newQueue(t)
 			var silent atomic.Bool
 			b := openWith(t, s.url, func(c *awssqs.Config) {
-				with(doing(func(r *http.Request) (*http.Response, error) {
+				withHTTPClient(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 					if strings.HasSuffix(r.Header.Get("X-Amz-Target"), "."+operation) && silent.CompareAndSwap(true, false) {
 						<-r.Context().Done()
 						return nil, r.Context().Err()
@@ -61,7 +60,7 @@ func TestOneRequestThatIsNotAnsweredEndsNoSession(t *testing.T) {
 			s.publish(t, queue, &broker.Message{Body: []byte("runs")})
 			runs := receive(t, session)
 			silent.Store(true)
-			for _, end := range []broker.Settlement{{Fate: broker.FateDone}, {Fate: broker.FateDelay, Delay: time.Hour, Capture: failed(queue)}} {
+			for _, end := range []broker.Settlement{{Fate: broker.FateDone}, {Fate: broker.FateDelay, Delay: time.Hour, Capture: sampleCapture(queue)}} {
 				s.publish(t, queue, &broker.Message{Body: []byte("ends")})
 				settle(t, receive(t, session), end)
 			}
@@ -76,17 +75,17 @@ func TestOneRequestThatIsNotAnsweredEndsNoSession(t *testing.T) {
 	}
 }
 
-// An operator's verb goes on, too, and leaves no message in two places.
+// An operator's verb goes on, too, and leaves no message in two queues.
 func TestADeletionThatIsNotAnsweredEndsNoReplay(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	for _, body := range []string{"a", "b"} {
 		s.publish(t, queue, &broker.Message{Body: []byte(body)})
 	}
 	var deletions atomic.Int32
 	b := openWith(t, s.url, func(c *awssqs.Config) {
-		with(doing(func(r *http.Request) (*http.Response, error) {
+		withHTTPClient(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 			if strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".DeleteMessageBatch") && deletions.Add(1) == 1 {
 				<-r.Context().Done()
 				return nil, r.Context().Err()
@@ -107,10 +106,10 @@ func TestADeletionThatIsNotAnsweredEndsNoReplay(t *testing.T) {
 // SQS has given to somebody else meanwhile.
 func TestAnAnswerWithAWrongTimeStopsNobody(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	var receives atomic.Int32
-	b := openWith(t, s.url, with(doing(func(r *http.Request) (*http.Response, error) {
+	b := openWith(t, s.url, withHTTPClient(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 		answer, err := http.DefaultClient.Do(r)
 		if err == nil && strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".ReceiveMessage") && receives.Add(1) == 1 {
 			answer.Header.Set("Date", time.Now().Add(time.Hour).UTC().Format(http.TimeFormat))
@@ -127,23 +126,23 @@ func TestAnAnswerWithAWrongTimeStopsNobody(t *testing.T) {
 		if err != nil {
 			t.Fatal(body, err)
 		}
-		wants(t, d, body, 1)
+		wantDelivery(t, d, body, 1)
 		settle(t, d, broker.Settlement{Fate: broker.FateDone})
 	}
 }
 
-// Who looks at a queue goes on after a receive whose connection was lost. SQS may have
-// handed out messages by then, which are hidden until a lease is over.
-func TestALookGoesOnAfterAReceiveThatFails(t *testing.T) {
+// A scan continues after a receive whose connection was lost. SQS may have handed out messages by then, which are
+// hidden until a lease is over.
+func TestAScanContinuesAfterAFailedReceive(t *testing.T) {
 	t.Parallel()
 	for name, handedOut := range map[string]bool{"before_it_was_sent": false, "before_its_answer_came": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := kumoService(t)
+			s := kumoEnv(t)
 			queue := s.newQueue(t)
 			s.publish(t, queue, &broker.Message{Body: []byte("a")})
 			var receives atomic.Int32
-			b := openWith(t, s.url, with(doing(func(r *http.Request) (*http.Response, error) {
+			b := openWith(t, s.url, withHTTPClient(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 				cut := strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".ReceiveMessage") && receives.Add(1) == 1
 				if cut && !handedOut {
 					return nil, net.ErrClosed

@@ -16,10 +16,10 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/awssqs"
 )
 
-// partly fails single entries of batches, as SQS does, and lets the others through.
-type partly func(operation string, entry map[string]any) (code string, senderFault bool)
+// entryFailer fails single entries of batches, as SQS does, and lets the others through.
+type entryFailer func(operation string, entry map[string]any) (code string, senderFault bool)
 
-func (p partly) Do(r *http.Request) (*http.Response, error) {
+func (p entryFailer) Do(r *http.Request) (*http.Response, error) {
 	_, operation, _ := strings.Cut(r.Header.Get("X-Amz-Target"), ".")
 	if !strings.HasSuffix(operation, "Batch") {
 		return http.DefaultClient.Do(r)
@@ -39,7 +39,7 @@ func (p partly) Do(r *http.Request) (*http.Response, error) {
 		let = append(let, entry)
 	}
 	if len(let) == 0 && len(failed) > 0 {
-		return answer(r, http.StatusOK, string(must(json.Marshal(map[string]any{"Failed": failed})))), nil
+		return httpResponse(r, http.StatusOK, string(must(json.Marshal(map[string]any{"Failed": failed})))), nil
 	}
 	request["Entries"] = let
 	body := must(json.Marshal(request))
@@ -54,7 +54,7 @@ func (p partly) Do(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	outcome["Failed"] = failed
-	return answer(r, response.StatusCode, string(must(json.Marshal(outcome)))), nil
+	return httpResponse(r, response.StatusCode, string(must(json.Marshal(outcome)))), nil
 }
 
 func must(b []byte, err error) []byte {
@@ -65,20 +65,20 @@ func must(b []byte, err error) []byte {
 }
 
 // Every third entry fails for a moment: nothing is done twice, and the session lives.
-func TestAnEntryThatFailsIsToldAgain(t *testing.T) {
+func TestAFailedBatchEntryIsRetried(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	var entries atomic.Int32
-	transport := partly(func(operation string, _ map[string]any) (string, bool) {
+	transport := entryFailer(func(operation string, _ map[string]any) (string, bool) {
 		if operation != "SendMessageBatch" && entries.Add(1)%3 == 0 {
 			return "InternalError", false
 		}
 		return "", false
 	})
 	b := openWith(t, s.url, func(c *awssqs.Config) {
-		with(transport)(c)
-		c.Lease = awssqs.DefaultLease // the suite's is over before a busy machine has told all again
+		withHTTPClient(transport)(c)
+		c.Lease = awssqs.DefaultLease // the suite's is over before a busy machine has retried them all
 	})
 	session := attach(t, b, broker.Subscription{Queue: queue, Hold: time.Hour, Rungs: []time.Duration{time.Second}})
 	consume(t, session, 10)
@@ -88,8 +88,8 @@ func TestAnEntryThatFailsIsToldAgain(t *testing.T) {
 	}
 	ends := []broker.Settlement{
 		{Fate: broker.FateDone},
-		{Fate: broker.FatePark, Capture: failed(queue)},
-		{Fate: broker.FateDelay, Delay: time.Second, Capture: failed(queue)},
+		{Fate: broker.FatePark, Capture: sampleCapture(queue)},
+		{Fate: broker.FateDelay, Delay: time.Second, Capture: sampleCapture(queue)},
 	}
 	outcomes, settled := make(chan error, 2*n), 0
 	for left := n; left > 0; settled++ {
@@ -117,9 +117,9 @@ func TestAnEntryThatFailsIsToldAgain(t *testing.T) {
 // the same, and a warning says without what.
 func TestAParkThatIsRefusedKeepsTheBody(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue, told := s.newQueue(t), &notices{}
-	b := openWith(t, s.url, with(partly(func(operation string, entry map[string]any) (string, bool) {
+	b := openWith(t, s.url, withHTTPClient(entryFailer(func(operation string, entry map[string]any) (string, bool) {
 		attributes, _ := entry["MessageAttributes"].(map[string]any)
 		if _, odd := attributes["odd"]; odd && operation == "SendMessageBatch" {
 			return "InvalidParameterValue", true
@@ -129,12 +129,12 @@ func TestAParkThatIsRefusedKeepsTheBody(t *testing.T) {
 	session := attach(t, b, broker.Subscription{Queue: queue, Hold: time.Hour, Notify: told.add})
 	consume(t, session, 1)
 	s.publish(t, queue, &broker.Message{Body: []byte("a"), Headers: map[string]any{"odd": "x"}})
-	settle(t, receive(t, session), broker.Settlement{Fate: broker.FatePark, Capture: failed(queue)})
+	settle(t, receive(t, session), broker.Settlement{Fate: broker.FatePark, Capture: sampleCapture(queue)})
 	if !told.has("without its 1 attributes") {
 		t.Errorf("told %q", told.list)
 	}
 	var parked []*broker.Stored
-	if _, err := b.(broker.Sifter).Sift(t.Context(), beside(parkedSuffix)(queue), broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+	if _, err := b.(broker.Sifter).Sift(t.Context(), companionName(parkedSuffix)(queue), broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		parked = append(parked, m)
 		return broker.Action{}, nil
 	}); err != nil || len(parked) != 1 {
@@ -148,13 +148,13 @@ func TestAParkThatIsRefusedKeepsTheBody(t *testing.T) {
 // A service that answers nothing any more does not keep a process from its end.
 func TestACloseObeysItsDeadline(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	// Requests ignore their timeouts, so a close that waits for one returns only when the test gives up.
 	guard, giveUp := context.WithTimeout(t.Context(), time.Minute)
 	defer giveUp()
 	var frozen atomic.Bool
-	b := openWith(t, s.url, with(doing(func(r *http.Request) (*http.Response, error) {
+	b := openWith(t, s.url, withHTTPClient(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 		if frozen.Load() {
 			<-guard.Done()
 			return nil, guard.Err()
@@ -181,16 +181,16 @@ func TestACloseObeysItsDeadline(t *testing.T) {
 }
 
 // SQS may deny for a second that there is a queue that it has just made. The consumer would end, as if its source were missing.
-func TestAPlaceThatSQSDoesNotKnowYet(t *testing.T) {
+func TestANewQueueThatSQSDoesNotKnowYet(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
-	b := openWith(t, s.url, with(doing(func(r *http.Request) (*http.Response, error) {
+	s := kumoEnv(t)
+	b := openWith(t, s.url, withHTTPClient(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
 			return nil, err
 		}
 		if strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".GetQueueUrl") && (bytes.Contains(body, []byte(parkedSuffix)) || bytes.Contains(body, []byte(holdSuffix))) {
-			return answer(r, http.StatusBadRequest, `{"__type": "com.amazonaws.sqs#QueueDoesNotExist", "message": "no"}`), nil
+			return httpResponse(r, http.StatusBadRequest, `{"__type": "com.amazonaws.sqs#QueueDoesNotExist", "message": "no"}`), nil
 		}
 		r = r.Clone(r.Context())
 		r.Body = io.NopCloser(bytes.NewReader(body))
@@ -199,6 +199,6 @@ func TestAPlaceThatSQSDoesNotKnowYet(t *testing.T) {
 	attach(t, b, broker.Subscription{Queue: s.newQueue(t), Hold: time.Hour})
 }
 
-type doing func(*http.Request) (*http.Response, error)
+type httpClientFunc func(*http.Request) (*http.Response, error)
 
-func (d doing) Do(r *http.Request) (*http.Response, error) { return d(r) }
+func (d httpClientFunc) Do(r *http.Request) (*http.Response, error) { return d(r) }

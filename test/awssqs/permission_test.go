@@ -15,32 +15,32 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/awssqs"
 )
 
-// denying refuses operations as SQS does for want of a grant, and lets the
+// denyingClient refuses operations as SQS does for want of a grant, and lets the
 // others through.
-type denying map[string]bool
+type denyingClient map[string]bool
 
-func (d denying) Do(r *http.Request) (*http.Response, error) {
+func (d denyingClient) Do(r *http.Request) (*http.Response, error) {
 	_, operation, _ := strings.Cut(r.Header.Get("X-Amz-Target"), ".")
 	if !d[operation] {
 		return http.DefaultClient.Do(r)
 	}
-	return answer(r, http.StatusForbidden, `{"__type":"com.amazon.coral.service#AccessDeniedException","message":"not authorized to perform: sqs:`+operation+`"}`), nil
+	return httpResponse(r, http.StatusForbidden, `{"__type":"com.amazon.coral.service#AccessDeniedException","message":"not authorized to perform: sqs:`+operation+`"}`), nil
 }
 
-func answer(r *http.Request, status int, body string) *http.Response {
+func httpResponse(r *http.Request, status int, body string) *http.Response {
 	return &http.Response{
 		StatusCode: status, Body: io.NopCloser(strings.NewReader(body)), Request: r,
 		Header: http.Header{"Content-Type": {"application/x-amz-json-1.0"}},
 	}
 }
 
-func with(transport aws.HTTPClient) func(*awssqs.Config) {
+func withHTTPClient(transport aws.HTTPClient) func(*awssqs.Config) {
 	return func(c *awssqs.Config) { c.AWS = &aws.Config{HTTPClient: transport} }
 }
 
-func kumoService(t *testing.T) *service {
+func kumoEnv(t *testing.T) *testEnv {
 	t.Helper()
-	return newService(t, kumoURL(t), false)
+	return newTestEnv(t, kumoURL(t), false)
 }
 
 // notices collects what a session tells.
@@ -63,9 +63,9 @@ func (n *notices) has(text string) bool {
 
 func TestAQueueThatMayNotBeMadeIsNamedWithItsCommand(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
-	b := openWith(t, s.url, with(denying{"CreateQueue": true}))
+	b := openWith(t, s.url, withHTTPClient(denyingClient{"CreateQueue": true}))
 	_, err := b.Open(t.Context(), broker.Subscription{Queue: queue})
 	if !errors.Is(err, broker.ErrPermission) || !broker.Permanent(err) {
 		t.Fatalf("the error is %v", err)
@@ -80,12 +80,12 @@ func TestAQueueThatMayNotBeMadeIsNamedWithItsCommand(t *testing.T) {
 	attach(t, b, broker.Subscription{Queue: queue, Hold: time.Hour})
 }
 
-func TestAQueueThatMayNotBeLookedAtIsConsumedWithAWarning(t *testing.T) {
+func TestAQueueWithUnreadableAttributesIsConsumedWithAWarning(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	var told notices
-	b := openWith(t, s.url, with(denying{"GetQueueAttributes": true}))
+	b := openWith(t, s.url, withHTTPClient(denyingClient{"GetQueueAttributes": true}))
 	session := attach(t, b, broker.Subscription{Queue: queue, Hold: time.Hour, Notify: told.add})
 	if !told.has("sqs:GetQueueAttributes") {
 		t.Errorf("told %q", told.list)
@@ -98,14 +98,14 @@ func TestAQueueThatMayNotBeLookedAtIsConsumedWithAWarning(t *testing.T) {
 	}
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	consume(t, session, 1)
-	settle(t, receive(t, session), broker.Settlement{Fate: broker.FatePark, Capture: failed(queue)})
+	settle(t, receive(t, session), broker.Settlement{Fate: broker.FatePark, Capture: sampleCapture(queue)})
 }
 
 func TestASendThatIsNotAllowedIsFoundAtTheStart(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
-	b := openWith(t, s.url, with(denying{"SendMessageBatch": true}))
+	b := openWith(t, s.url, withHTTPClient(denyingClient{"SendMessageBatch": true}))
 	if _, err := b.Open(t.Context(), broker.Subscription{Queue: queue}); !errors.Is(err, broker.ErrPermission) || !strings.Contains(err.Error(), "sqs:SendMessage") {
 		t.Errorf("the error is %v", err)
 	}
@@ -113,31 +113,31 @@ func TestASendThatIsNotAllowedIsFoundAtTheStart(t *testing.T) {
 
 func TestAReceiveThatIsNotAllowedEndsTheSessionForGood(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
-	session := attach(t, openWith(t, s.url, with(denying{"ReceiveMessage": true})), broker.Subscription{Queue: queue, Hold: time.Hour})
+	session := attach(t, openWith(t, s.url, withHTTPClient(denyingClient{"ReceiveMessage": true})), broker.Subscription{Queue: queue, Hold: time.Hour})
 	consume(t, session, 1)
 	if _, err := session.Receive(t.Context()); !errors.Is(err, broker.ErrPermission) || !broker.Permanent(err) {
 		t.Errorf("the error is %v", err)
 	}
 }
 
-// failing answers a deletion as SQS does when it did not happen.
-type failing struct{}
+// failingDeleteClient answers a deletion as SQS does when it did not happen.
+type failingDeleteClient struct{}
 
-func (failing) Do(r *http.Request) (*http.Response, error) {
+func (failingDeleteClient) Do(r *http.Request) (*http.Response, error) {
 	if !strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".DeleteMessageBatch") {
 		return http.DefaultClient.Do(r)
 	}
-	return answer(r, http.StatusOK, `{"Failed":[{"Id":"0","SenderFault":false,"Code":"InternalError","Message":"not now"}]}`), nil
+	return httpResponse(r, http.StatusOK, `{"Failed":[{"Id":"0","SenderFault":false,"Code":"InternalError","Message":"not now"}]}`), nil
 }
 
 func TestADeletionThatFailsIsNotCalledDone(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
-	session := attach(t, openWith(t, s.url, with(failing{})), broker.Subscription{Queue: queue, Hold: time.Hour})
+	session := attach(t, openWith(t, s.url, withHTTPClient(failingDeleteClient{})), broker.Subscription{Queue: queue, Hold: time.Hour})
 	consume(t, session, 1)
 	if err := outcomeOf(t, receive(t, session), broker.Settlement{Fate: broker.FateDone}); !errors.Is(err, broker.ErrUnknown) {
 		t.Errorf("the outcome is %v", err)

@@ -19,12 +19,12 @@ import (
 func TestACopyThatArrivedIsNotCalledFailed(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[string]error{"QueueDoesNotExist": nil, "ReceiptHandleIsInvalid": broker.ErrUnknown} {
-		s := kumoService(t)
+		s := kumoEnv(t)
 		from, to := s.newQueue(t), s.newQueue(t)
 		s.publish(t, from, &broker.Message{Body: []byte("a")})
-		b := openWith(t, s.url, with(doing(func(r *http.Request) (*http.Response, error) {
+		b := openWith(t, s.url, withHTTPClient(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 			if strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".DeleteMessageBatch") {
-				return answer(r, http.StatusBadRequest, `{"__type":"com.amazonaws.sqs#`+code+`"}`), nil
+				return httpResponse(r, http.StatusBadRequest, `{"__type":"com.amazonaws.sqs#`+code+`"}`), nil
 			}
 			return http.DefaultClient.Do(r)
 		})))
@@ -40,13 +40,13 @@ func TestACopyThatArrivedIsNotCalledFailed(t *testing.T) {
 // With an older receipt, SQS confirms a deletion and may keep the message.
 func TestAMessageThatComesTwiceIsRemovedWithItsLatestReceipt(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	s.publish(t, queue, &broker.Message{Body: []byte("b")})
 	var first sync.Once
 	var stale string
-	b := openWith(t, s.url, with(doing(func(r *http.Request) (*http.Response, error) {
+	b := openWith(t, s.url, withHTTPClient(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 		body := must(io.ReadAll(r.Body))
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		var got []byte
@@ -70,7 +70,7 @@ func TestAMessageThatComesTwiceIsRemovedWithItsLatestReceipt(t *testing.T) {
 			}
 		}
 		if got != nil {
-			return answer(r, http.StatusOK, string(got)), nil
+			return httpResponse(r, http.StatusOK, string(got)), nil
 		}
 		return http.DefaultClient.Do(r)
 	}))).(broker.Sifter)

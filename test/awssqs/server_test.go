@@ -56,14 +56,14 @@ func start(name, url, program string, args ...string) (*server, error) {
 	return s, nil
 }
 
-// shared is a server that is started by the first test that asks for it.
-type shared struct {
+// sharedServer is a server that is started by the first test that asks for it.
+type sharedServer struct {
 	once   sync.Once
 	server *server
 	err    error
 }
 
-func (s *shared) get(t *testing.T, run func() (*server, error)) *server {
+func (s *sharedServer) get(t *testing.T, run func() (*server, error)) *server {
 	t.Helper()
 	s.once.Do(func() { s.server, s.err = run() })
 	if s.err != nil {

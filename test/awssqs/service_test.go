@@ -36,9 +36,9 @@ const (
 	callTakes = 20 * time.Second
 )
 
-// service is an emulator for one configuration, and a plain client that does
+// testEnv is an emulator for one configuration, and a plain client that does
 // there what producers and operators do.
-type service struct {
+type testEnv struct {
 	url    string
 	fifo   bool
 	sns    bool // what is published arrives in the envelope of SNS
@@ -57,20 +57,20 @@ type service struct {
 // queueNames counts over all configurations: they share an emulator.
 var queueNames atomic.Int64
 
-func keys() aws.CredentialsProvider {
+func dummyCredentials() aws.CredentialsProvider {
 	return credentials.NewStaticCredentialsProvider("test", "test", "")
 }
 
 func settings(url string) awssqs.Config {
 	return awssqs.Config{
-		AWS: &aws.Config{}, Region: "eu-west-1", Endpoint: url, Credentials: keys(), Lease: lease, Wait: time.Second, Attempts: 1,
+		AWS: &aws.Config{}, Region: "eu-west-1", Endpoint: url, Credentials: dummyCredentials(), Lease: lease, Wait: time.Second, Attempts: 1,
 	}
 }
 
-func newService(t *testing.T, url string, fifo bool) *service {
+func newTestEnv(t *testing.T, url string, fifo bool) *testEnv {
 	t.Helper()
-	s := &service{url: url, fifo: fifo, lease: lease, names: &queueNames, cuts: map[broker.Broker]func(){}}
-	s.plain = sqs.New(sqs.Options{Region: "eu-west-1", BaseEndpoint: &url, Credentials: keys()})
+	s := &testEnv{url: url, fifo: fifo, lease: lease, names: &queueNames, cuts: map[broker.Broker]func(){}}
+	s.plain = sqs.New(sqs.Options{Region: "eu-west-1", BaseEndpoint: &url, Credentials: dummyCredentials()})
 	b, err := awssqs.Open(t.Context(), settings(url))
 	if err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func newService(t *testing.T, url string, fifo bool) *service {
 
 // open opens the driver over connections of its own, so that they can be cut
 // and no other's.
-func (s *service) open(t *testing.T) broker.Broker {
+func (s *testEnv) open(t *testing.T) broker.Broker {
 	t.Helper()
 	p, through := faultproxy.Before(t, s.url)
 	conf := settings(through)
@@ -97,12 +97,12 @@ func (s *service) open(t *testing.T) broker.Broker {
 	return b
 }
 
-func (s *service) openLongLease(t *testing.T) broker.Broker {
+func (s *testEnv) openLongLease(t *testing.T) broker.Broker {
 	t.Helper()
 	return openWith(t, s.url, func(c *awssqs.Config) { c.Lease = 10 * time.Minute })
 }
 
-func (s *service) cut(_ *testing.T, b broker.Broker) {
+func (s *testEnv) cut(_ *testing.T, b broker.Broker) {
 	s.mu.Lock()
 	cut := s.cuts[b]
 	s.mu.Unlock()
@@ -110,7 +110,7 @@ func (s *service) cut(_ *testing.T, b broker.Broker) {
 }
 
 // do uses the plain client.
-func (s *service) do(t *testing.T, what string, request func(context.Context, *sqs.Client) error) {
+func (s *testEnv) do(t *testing.T, what string, request func(context.Context, *sqs.Client) error) {
 	t.Helper()
 	// Not the test's own context: cleanups run after its end.
 	ctx, cancel := context.WithTimeout(context.Background(), callTakes)
@@ -120,7 +120,7 @@ func (s *service) do(t *testing.T, what string, request func(context.Context, *s
 	}
 }
 
-func (s *service) newQueue(t *testing.T) string {
+func (s *testEnv) newQueue(t *testing.T) string {
 	t.Helper()
 	queue := s.newName()
 	s.recreateQueue(t, queue)
@@ -129,13 +129,13 @@ func (s *service) newQueue(t *testing.T) string {
 }
 
 // newLimitedQueue makes a queue with a redrive policy.
-func (s *service) newLimitedQueue(t *testing.T, limit int) string {
+func (s *testEnv) newLimitedQueue(t *testing.T, limit int) string {
 	t.Helper()
 	queue, _ := s.newDeadLetters(t, limit)
 	return queue
 }
 
-func (s *service) newName() string {
+func (s *testEnv) newName() string {
 	queue := fmt.Sprintf("q%d", s.names.Add(1))
 	if s.fifo {
 		queue += ".fifo"
@@ -143,12 +143,12 @@ func (s *service) newName() string {
 	return queue
 }
 
-func (s *service) recreateQueue(t *testing.T, queue string) {
+func (s *testEnv) recreateQueue(t *testing.T, queue string) {
 	t.Helper()
 	s.create(t, queue, nil)
 }
 
-func (s *service) create(t *testing.T, queue string, a map[string]string) {
+func (s *testEnv) create(t *testing.T, queue string, a map[string]string) {
 	t.Helper()
 	all := map[string]string{"MaximumMessageSize": "1048576"} // as SQS has it, where emulators have less
 	if s.fifo {
@@ -164,7 +164,7 @@ func (s *service) create(t *testing.T, queue string, a map[string]string) {
 	})
 }
 
-func (s *service) urlOf(t *testing.T, queue string) (url string, err error) {
+func (s *testEnv) urlOf(t *testing.T, queue string) (url string, err error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), callTakes)
 	defer cancel()
@@ -175,7 +175,7 @@ func (s *service) urlOf(t *testing.T, queue string) (url string, err error) {
 	return aws.ToString(out.QueueUrl), nil
 }
 
-func (s *service) deleteQueue(t *testing.T, queue string) {
+func (s *testEnv) deleteQueue(t *testing.T, queue string) {
 	t.Helper()
 	url, err := s.urlOf(t, queue)
 	if missing(err) {
@@ -200,7 +200,7 @@ func missing(err error) bool {
 
 // publish sends a message with a group of its own, so that nothing waits for
 // another.
-func (s *service) publish(t *testing.T, queue string, m *broker.Message) {
+func (s *testEnv) publish(t *testing.T, queue string, m *broker.Message) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), callTakes)
 	defer cancel()
@@ -216,8 +216,8 @@ func (s *service) publish(t *testing.T, queue string, m *broker.Message) {
 	}
 }
 
-// beside names a queue of the driver's.
-func beside(suffix string) func(string) string {
+// companionName names a queue of the driver's.
+func companionName(suffix string) func(string) string {
 	return func(queue string) string {
 		name, fifo := strings.CutSuffix(queue, ".fifo")
 		if fifo {

@@ -12,12 +12,12 @@ import (
 // Otherwise the original comes again, and is parked a second time.
 func TestAnOriginalIsDeletedWhenItsLeaseEndsDuringTheCopy(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	var slow atomic.Bool
 	var deletions atomic.Int32
 	lapsed := make(chan struct{})
-	b := openWith(t, s.url, with(partly(func(operation string, _ map[string]any) (string, bool) {
+	b := openWith(t, s.url, withHTTPClient(entryFailer(func(operation string, _ map[string]any) (string, bool) {
 		switch {
 		case !slow.Load():
 		case operation == "SendMessageBatch":

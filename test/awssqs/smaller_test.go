@@ -18,16 +18,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// once is what SQS took until 2025, and what the queues of that time still take.
-const once = 256 << 10
+// legacySizeLimit is the size limit of SQS until 2025, which older queues still have.
+const legacySizeLimit = 256 << 10
 
-// smaller refuses what is too large for one queue, as SQS does and no emulator.
-type smaller struct {
+// sizeLimitedClient refuses what is too large for one queue, as SQS does and no emulator.
+type sizeLimitedClient struct {
 	queue string
 	most  int
 }
 
-func (s smaller) Do(r *http.Request) (*http.Response, error) {
+func (s sizeLimitedClient) Do(r *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func (s smaller) Do(r *http.Request) (*http.Response, error) {
 	if json.Unmarshal(body, &request) != nil || nameIn(request.QueueURL) != s.queue {
 		return http.DefaultClient.Do(r)
 	}
-	return partly(func(operation string, entry map[string]any) (string, bool) {
+	return entryFailer(func(operation string, entry map[string]any) (string, bool) {
 		if operation == "SendMessageBatch" && entrySize(entry) > s.most {
 			return "InvalidParameterValue", true
 		}
@@ -59,18 +59,18 @@ func entrySize(entry map[string]any) int {
 	return size
 }
 
-// newSmaller makes a source that takes less than its places.
-func (s *service) newSmaller(t *testing.T) string {
+// newSizeLimitedQueue makes a source that takes less than its companion queues.
+func (s *testEnv) newSizeLimitedQueue(t *testing.T) string {
 	t.Helper()
 	queue := s.newQueue(t)
-	s.set(t, queue, map[string]string{"MaximumMessageSize": strconv.Itoa(once)})
+	s.set(t, queue, map[string]string{"MaximumMessageSize": strconv.Itoa(legacySizeLimit)})
 	return queue
 }
 
-// parkedOf looks at what is parked.
+// parkedOf returns the parked messages.
 func parkedOf(t *testing.T, b broker.Broker, queue string) (list []*broker.Stored) {
 	t.Helper()
-	if _, err := b.(broker.Sifter).Sift(t.Context(), beside(parkedSuffix)(queue), broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+	if _, err := b.(broker.Sifter).Sift(t.Context(), companionName(parkedSuffix)(queue), broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		list = append(list, m)
 		return broker.Action{}, nil
 	}); err != nil {
@@ -79,16 +79,16 @@ func parkedOf(t *testing.T, b broker.Broker, queue string) (list []*broker.Store
 	return list
 }
 
-// What is held has room to come back, and what has none is not held.
-func TestASourceThatTakesLessGetsItsHeldMessagesBack(t *testing.T) {
+// A message is held only if its copy will fit into the source.
+func TestASourceWithALowerSizeLimitGetsItsHeldMessagesBack(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
-	queue := s.newSmaller(t)
-	b := openWith(t, s.url, with(smaller{queue, once}))
+	s := kumoEnv(t)
+	queue := s.newSizeLimitedQueue(t)
+	b := openWith(t, s.url, withHTTPClient(sizeLimitedClient{queue, legacySizeLimit}))
 	session := attach(t, b, broker.Subscription{Queue: queue, Hold: time.Second})
 	consume(t, session, 1)
-	s.publish(t, queue, &broker.Message{Body: bytes.Repeat([]byte("x"), once-3000)})
-	c := failed(queue)
+	s.publish(t, queue, &broker.Message{Body: bytes.Repeat([]byte("x"), legacySizeLimit-3000)})
+	c := sampleCapture(queue)
 	c.Lap, c.Error, c.Cause = 1, strings.Repeat("e", 2000), strings.Repeat("c", 2000)
 	settle(t, receive(t, session), broker.Settlement{Fate: broker.FateHold, Capture: c})
 	ctx, cancel := context.WithTimeout(t.Context(), callTakes)
@@ -97,11 +97,11 @@ func TestASourceThatTakesLessGetsItsHeldMessagesBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if back.Message().Lap != 1 || len(back.Message().Body) != once-3000 {
+	if back.Message().Lap != 1 || len(back.Message().Body) != legacySizeLimit-3000 {
 		t.Errorf("%d bytes came back in lap %d", len(back.Message().Body), back.Message().Lap)
 	}
 	settle(t, back, broker.Settlement{Fate: broker.FateDone})
-	s.publish(t, queue, &broker.Message{Body: bytes.Repeat([]byte("x"), once-100)})
+	s.publish(t, queue, &broker.Message{Body: bytes.Repeat([]byte("x"), legacySizeLimit-100)})
 	large := receive(t, session)
 	if !large.Facts().Oversize {
 		t.Error("a message that cannot come back may be held")
@@ -113,21 +113,21 @@ func TestASourceThatTakesLessGetsItsHeldMessagesBack(t *testing.T) {
 // keeps no other waiting.
 func TestAHeldMessageThatCannotComeBackIsParked(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue, told := s.newQueue(t), &notices{}
 	b := openWith(t, s.url, func(c *awssqs.Config) {
-		with(smaller{queue, once})(c)
+		withHTTPClient(sizeLimitedClient{queue, legacySizeLimit})(c)
 		c.Lease = awssqs.DefaultLease // to wait for its end would take longer than the test may
 	})
 	session := attach(t, b, broker.Subscription{Queue: queue, Hold: 2 * time.Second, Notify: told.add})
 	consume(t, session, 10)
 	const n = 4
-	s.publish(t, queue, &broker.Message{Body: bytes.Repeat([]byte("x"), once-20)})
+	s.publish(t, queue, &broker.Message{Body: bytes.Repeat([]byte("x"), legacySizeLimit-20)})
 	first := receive(t, session)
-	settle(t, first, broker.Settlement{Fate: broker.FateHold, Capture: failed(queue)})
+	settle(t, first, broker.Settlement{Fate: broker.FateHold, Capture: sampleCapture(queue)})
 	for range n {
 		s.publish(t, queue, &broker.Message{Body: []byte("small")})
-		settle(t, receive(t, session), broker.Settlement{Fate: broker.FateHold, Capture: failed(queue)})
+		settle(t, receive(t, session), broker.Settlement{Fate: broker.FateHold, Capture: sampleCapture(queue)})
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), awssqs.DefaultLease/2)
 	defer cancel()
@@ -143,7 +143,7 @@ func TestAHeldMessageThatCannotComeBackIsParked(t *testing.T) {
 		list = parkedOf(t, b, queue)
 		return len(list) > 0
 	})
-	if len(list) != 1 || len(list[0].Message.Body) != once-20 || list[0].Capture == nil || list[0].Capture.Reason != broker.ReasonOversize {
+	if len(list) != 1 || len(list[0].Message.Body) != legacySizeLimit-20 || list[0].Capture == nil || list[0].Capture.Reason != broker.ReasonOversize {
 		t.Fatalf("parked are %d: %+v", len(list), list)
 	}
 	if !told.has("is parked") {
@@ -152,16 +152,16 @@ func TestAHeldMessageThatCannotComeBackIsParked(t *testing.T) {
 }
 
 // A replay has no room for its stamp, and goes without.
-func TestAReplayGoesBareWhereTheSourceTakesNoMore(t *testing.T) {
+func TestAReplayDropsItsStampAtTheSizeLimit(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
-	queue := s.newSmaller(t)
-	b := openWith(t, s.url, with(smaller{queue, once}))
+	s := kumoEnv(t)
+	queue := s.newSizeLimitedQueue(t)
+	b := openWith(t, s.url, withHTTPClient(sizeLimitedClient{queue, legacySizeLimit}))
 	session := attach(t, b, broker.Subscription{Queue: queue, Hold: time.Hour})
 	consume(t, session, 1)
-	s.publish(t, queue, &broker.Message{Body: bytes.Repeat([]byte("x"), once-20)})
-	settle(t, receive(t, session), broker.Settlement{Fate: broker.FatePark, Capture: failed(queue)})
-	done, err := b.(broker.Sifter).Sift(t.Context(), beside(parkedSuffix)(queue), broker.SiftOptions{}, func(context.Context, *broker.Stored) (broker.Action, error) {
+	s.publish(t, queue, &broker.Message{Body: bytes.Repeat([]byte("x"), legacySizeLimit-20)})
+	settle(t, receive(t, session), broker.Settlement{Fate: broker.FatePark, Capture: sampleCapture(queue)})
+	done, err := b.(broker.Sifter).Sift(t.Context(), companionName(parkedSuffix)(queue), broker.SiftOptions{}, func(context.Context, *broker.Stored) (broker.Action, error) {
 		return broker.Action{
 			Verb: broker.VerbCopy, Fresh: true, Target: broker.Target{Queue: queue}, Stamp: map[string]any{broker.HeaderReplayID: "again"},
 		}, nil
@@ -169,18 +169,18 @@ func TestAReplayGoesBareWhereTheSourceTakesNoMore(t *testing.T) {
 	if err != nil || done.Copied != 1 {
 		t.Fatalf("%+v, %v", done, err)
 	}
-	if d := receive(t, session); len(d.Message().Body) != once-20 {
+	if d := receive(t, session); len(d.Message().Body) != legacySizeLimit-20 {
 		t.Errorf("%d bytes came back", len(d.Message().Body))
 	}
 }
 
 // One held message that SQS does not take for a moment keeps those of its group waiting, and no
 // others.
-func TestAHeldMessageThatFailsKeepsItsGroupAlone(t *testing.T) {
+func TestAHeldMessageThatFailsBlocksOnlyItsGroup(t *testing.T) {
 	t.Parallel()
-	s := newService(t, kumoURL(t), true)
+	s := newTestEnv(t, kumoURL(t), true)
 	queue := s.newQueue(t)
-	hold := beside(holdSuffix)(queue)
+	hold := companionName(holdSuffix)(queue)
 	s.recreateQueue(t, hold)
 	for _, m := range []struct{ group, body string }{{"one", "a"}, {"one", "b"}, {"two", "c"}} {
 		if err := s.sender.Publish(t.Context(), broker.Target{Queue: hold, Key: m.group}, heldFor(queue, m.body)); err != nil {
@@ -188,7 +188,7 @@ func TestAHeldMessageThatFailsKeepsItsGroupAlone(t *testing.T) {
 		}
 	}
 	var refused atomic.Bool
-	b := openWith(t, s.url, with(partly(func(operation string, entry map[string]any) (string, bool) {
+	b := openWith(t, s.url, withHTTPClient(entryFailer(func(operation string, entry map[string]any) (string, bool) {
 		if operation == "SendMessageBatch" && entry["MessageBody"] == "a" && refused.CompareAndSwap(false, true) {
 			return "InternalError", false
 		}

@@ -31,7 +31,7 @@ func moto(t *testing.T) *server {
 	return s
 }
 
-var oneMoto shared
+var oneMoto sharedServer
 
 func runMoto(home string, port int) (*server, error) {
 	// Not bin/moto_server, which names the folder that it was installed into.
@@ -45,9 +45,9 @@ type topic struct {
 	arn    string
 }
 
-func newTopic(t *testing.T, s *service) topic {
+func newTopic(t *testing.T, s *testEnv) topic {
 	t.Helper()
-	c := sns.New(sns.Options{Region: "eu-west-1", BaseEndpoint: &s.url, Credentials: keys()})
+	c := sns.New(sns.Options{Region: "eu-west-1", BaseEndpoint: &s.url, Credentials: dummyCredentials()})
 	made, err := c.CreateTopic(t.Context(), &sns.CreateTopicInput{Name: aws.String(fmt.Sprintf("topic%d", s.names.Add(1)))})
 	if err != nil {
 		t.Fatal(err)
@@ -55,8 +55,8 @@ func newTopic(t *testing.T, s *service) topic {
 	return topic{c, aws.ToString(made.TopicArn)}
 }
 
-// leadTo subscribes a queue, for envelopes or for raw messages.
-func (tp topic) leadTo(t *testing.T, s *service, queue string, raw bool) {
+// subscribe subscribes a queue, for envelopes or for raw messages.
+func (tp topic) subscribe(t *testing.T, s *testEnv, queue string, raw bool) {
 	t.Helper()
 	_, err := tp.client.Subscribe(t.Context(), &sns.SubscribeInput{
 		TopicArn: &tp.arn, Protocol: aws.String("sqs"), Endpoint: aws.String(s.arn(t, queue)),
@@ -79,7 +79,7 @@ func tenant(name string) map[string]types.MessageAttributeValue {
 	return map[string]types.MessageAttributeValue{"tenant": {DataType: aws.String("String"), StringValue: &name}}
 }
 
-func (s *service) arn(t *testing.T, queue string) (arn string) {
+func (s *testEnv) arn(t *testing.T, queue string) (arn string) {
 	t.Helper()
 	url, err := s.urlOf(t, queue)
 	if err != nil {
@@ -101,10 +101,10 @@ func (s *service) arn(t *testing.T, queue string) (arn string) {
 // envelope.
 func TestWhatSNSDeliversIsRetriedParkedAndReplayed(t *testing.T) {
 	t.Parallel()
-	s := newService(t, moto(t).url, false)
+	s := newTestEnv(t, moto(t).url, false)
 	queue := s.newQueue(t)
 	from := newTopic(t, s)
-	from.leadTo(t, s, queue, false)
+	from.subscribe(t, s, queue, false)
 	from.publish(t, `{"order":7}`, tenant("acme"))
 	b := openWith(t, s.url, nil)
 	session := attach(t, b, broker.Subscription{Queue: queue, Rungs: []time.Duration{rung}, Hold: time.Second})
@@ -113,17 +113,17 @@ func TestWhatSNSDeliversIsRetriedParkedAndReplayed(t *testing.T) {
 	id := first.Message().Headers["x-sqs-message-id"]
 	follow := func(d broker.Delivery, attempt, lap int) {
 		t.Helper()
-		wants(t, d, `{"order":7}`, attempt)
+		wantDelivery(t, d, `{"order":7}`, attempt)
 		m := d.Message()
 		if m.Lap != lap || m.Headers["tenant"] != "acme" || m.Headers["x-sqs-message-id"] != id || m.Origin.Exchange != from.arn {
 			t.Errorf("lap %d, origin %+v, headers %v", m.Lap, m.Origin, m.Headers)
 		}
 	}
 	follow(first, 1, 0)
-	settle(t, first, broker.Settlement{Fate: broker.FateDelay, Delay: rung, Capture: failed(queue)})
+	settle(t, first, broker.Settlement{Fate: broker.FateDelay, Delay: rung, Capture: sampleCapture(queue)})
 	second := receive(t, session)
 	follow(second, 2, 0)
-	c := failed(queue)
+	c := sampleCapture(queue)
 	c.Attempt, c.Lap, c.Origin = 2, 1, second.Message().Origin
 	settle(t, second, broker.Settlement{Fate: broker.FateHold, Capture: c})
 	third := receive(t, session)
@@ -138,7 +138,7 @@ func TestWhatSNSDeliversIsRetriedParkedAndReplayed(t *testing.T) {
 // replayed puts the one message that is parked back into its queue.
 func replayed(t *testing.T, b broker.Broker, queue, body string) {
 	t.Helper()
-	sifted, err := b.(broker.Sifter).Sift(t.Context(), beside(parkedSuffix)(queue), broker.SiftOptions{},
+	sifted, err := b.(broker.Sifter).Sift(t.Context(), companionName(parkedSuffix)(queue), broker.SiftOptions{},
 		func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 			if string(m.Message.Body) != body || m.Capture == nil {
 				t.Errorf("parked %s, %v", m.Message.Body, m.CaptureErr)
@@ -150,19 +150,19 @@ func replayed(t *testing.T, b broker.Broker, queue, body string) {
 	}
 }
 
-// TestWhatOneSubscriberParksIsNoOthers has one topic before two queues, one of
+// TestSubscribersParkIndependently has one topic before two queues, one of
 // raw messages and one of envelopes. What happens in one is not seen in the
 // other, whichever of them it is.
-func TestWhatOneSubscriberParksIsNoOthers(t *testing.T) {
+func TestSubscribersParkIndependently(t *testing.T) {
 	t.Parallel()
-	s := newService(t, moto(t).url, false)
+	s := newTestEnv(t, moto(t).url, false)
 	for name, rawParks := range map[string]bool{"raw_parks": true, "enveloped_parks": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			parking, other := s.newQueue(t), s.newQueue(t)
 			from := newTopic(t, s)
-			from.leadTo(t, s, parking, rawParks)
-			from.leadTo(t, s, other, !rawParks)
+			from.subscribe(t, s, parking, rawParks)
+			from.subscribe(t, s, other, !rawParks)
 			from.publish(t, "order", tenant("acme"))
 			b := openWith(t, s.url, nil)
 			parks := attach(t, b, broker.Subscription{Queue: parking, Hold: time.Hour})
@@ -171,19 +171,19 @@ func TestWhatOneSubscriberParksIsNoOthers(t *testing.T) {
 			consume(t, does, 1)
 			for session, fate := range map[broker.Session]broker.Fate{parks: broker.FatePark, does: broker.FateDone} {
 				d := receive(t, session)
-				wants(t, d, "order", 1)
+				wantDelivery(t, d, "order", 1)
 				if d.Message().Headers["tenant"] != "acme" {
 					t.Errorf("it came with the headers %v", d.Message().Headers)
 				}
 				set := broker.Settlement{Fate: fate}
 				if fate == broker.FatePark {
-					set.Capture = failed(parking)
+					set.Capture = sampleCapture(parking)
 				}
 				settle(t, d, set)
 			}
 			replayed(t, b, parking, "order")
 			again := receive(t, parks)
-			wants(t, again, "order", 1)
+			wantDelivery(t, again, "order", 1)
 			settle(t, again, broker.Settlement{Fate: broker.FateDone})
 			receivesNothing(t, does, 2*settings(s.url).Wait)
 		})

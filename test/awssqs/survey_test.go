@@ -27,7 +27,7 @@ func survey(t *testing.T, b broker.Broker, queue string) broker.SourceSurvey {
 }
 
 // set changes attributes of a queue, as an operator does.
-func (s *service) set(t *testing.T, queue string, a map[string]string) {
+func (s *testEnv) set(t *testing.T, queue string, a map[string]string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), callTakes)
 	defer cancel()
@@ -42,7 +42,7 @@ func (s *service) set(t *testing.T, queue string, a map[string]string) {
 
 func TestASurveyTellsNumbersAndWhatItCannotKnow(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	b := openWith(t, s.url, unchanged)
 	if before := survey(t, b, queue); before.Err != nil || len(before.Unknown) != 1 || before.ParkedErr != nil {
@@ -69,7 +69,7 @@ func TestASurveyNamesAQueueThatIsMissing(t *testing.T) {
 
 func TestASurveyFollowsTheRedrivePolicy(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	b := openWith(t, s.url, unchanged)
 	queue, dead := s.newName(), s.newName()
 	s.create(t, dead, map[string]string{"MessageRetentionPeriod": "1209600"})
@@ -96,9 +96,9 @@ func TestASurveyFollowsTheRedrivePolicy(t *testing.T) {
 	}
 }
 
-func TestASurveyTellsOfPlacesThatLoseCopies(t *testing.T) {
+func TestASurveyReportsLossyQueues(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	b := openWith(t, s.url, unchanged)
 	attach(t, b, broker.Subscription{Queue: queue, Hold: time.Hour})
@@ -114,11 +114,11 @@ func TestASurveyTellsOfPlacesThatLoseCopies(t *testing.T) {
 	}
 }
 
-func TestASurveyThatMayNotLook(t *testing.T) {
+func TestASurveyWithoutReadPermission(t *testing.T) {
 	t.Parallel()
-	s := kumoService(t)
+	s := kumoEnv(t)
 	queue := s.newQueue(t)
-	seen := survey(t, openWith(t, s.url, with(denying{"GetQueueAttributes": true})), queue)
+	seen := survey(t, openWith(t, s.url, withHTTPClient(denyingClient{"GetQueueAttributes": true})), queue)
 	if !errors.Is(seen.Err, broker.ErrPermission) {
 		t.Errorf("the survey is %+v", seen)
 	}

@@ -7,12 +7,12 @@ import (
 	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
 )
 
-// With a backlog a stream fills each place as soon as it is free.
-func TestStream_that_is_full_does_not_keep_out_what_has_come_back(t *testing.T) {
+// With a backlog a stream fills each prefetch slot as soon as it is free.
+func TestStream_that_is_full_does_not_block_returned_copies(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, kind{mode: driver.ModeStreaming})
-	s.make(t, "orders", patient)
-	at := s.sit(t, "orders", nil)
+	s := newTestEnv(t, sourceKind{mode: driver.ModeStreaming})
+	s.make(t, "orders", withLongAckDeadline)
+	at := s.openSession(t, "orders", nil)
 	for range 10 { // the prefetch
 		s.publish(t, at.queue, &broker.Message{Body: []byte("new")})
 		at.receive()

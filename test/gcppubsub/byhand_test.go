@@ -10,14 +10,14 @@ import (
 	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
 )
 
-// A service that may create nothing has places without the driver's label.
-func TestPlaces_that_were_made_by_hand_are_ours(t *testing.T) {
+// A service that may create nothing has queues without the driver's label.
+func TestQueues_created_by_hand_are_recognised(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	for _, id := range []string{"orders", "orders-parked", "orders-hold", "legal-hold"} {
 		s.make(t, id, func(sub *pubsubpb.Subscription) { sub.AckDeadlineSeconds = 60 })
 	}
-	at := s.sit(t, "orders", func(c *driver.Config) { c.Backlog = nil })
+	at := s.openSession(t, "orders", func(c *driver.Config) { c.Backlog = nil })
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 3)))
 	if c := at.parked().Capture; c.Attempt != 3 || c.Origin.Queue != at.queue {

@@ -15,14 +15,14 @@ import (
 	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
 )
 
-// meter counts the calls of a client by their name. A pull that brings nothing
+// callCounter counts the calls of a client by their name. A pull that brings nothing
 // is not one for a delivery and not counted.
-type meter struct {
+type callCounter struct {
 	mu    sync.Mutex
 	calls map[string]int
 }
 
-func (m *meter) intercept(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (m *callCounter) intercept(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	err := invoke(ctx, method, req, reply, cc, opts...)
 	if p, ok := reply.(*pubsubpb.PullResponse); ok && len(p.GetReceivedMessages()) == 0 {
 		return err
@@ -34,7 +34,7 @@ func (m *meter) intercept(ctx context.Context, method string, req, reply any, cc
 }
 
 // reset returns what was counted since the last reset.
-func (m *meter) reset() map[string]int {
+func (m *callCounter) reset() map[string]int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	calls := m.calls
@@ -46,27 +46,27 @@ func (m *meter) reset() map[string]int {
 // for the count.
 func TestCalls(t *testing.T) {
 	for _, policy := range []bool{true, false} {
-		k := kind{mode: driver.ModePull, policy: policy}
+		k := sourceKind{mode: driver.ModePull, policy: policy}
 		t.Run(k.String(), func(t *testing.T) {
 			t.Parallel()
-			m := &meter{calls: map[string]int{}}
-			s := newStation(t, k)
-			at := s.sit(t, s.newQueue(t), func(c *driver.Config) {
+			m := &callCounter{calls: map[string]int{}}
+			s := newTestEnv(t, k)
+			at := s.openSession(t, s.newQueue(t), func(c *driver.Config) {
 				c.Options = []option.ClientOption{option.WithGRPCDialOption(grpc.WithChainUnaryInterceptor(m.intercept))}
 			})
 			retry := map[string]int{"Pull": 1, "ModifyAckDeadline": 1}
 			if !policy {
 				retry = map[string]int{"Pull": 1, "Publish": 1, "GetSubscription": 1, "Acknowledge": 1}
 			}
-			at.costs(m, "done", done, map[string]int{"Pull": 1, "Acknowledge": 1})
-			at.costs(m, "discard", broker.Settlement{Fate: broker.FateDiscard}, map[string]int{"Pull": 1, "Acknowledge": 1})
-			at.costs(m, "park", at.stamped(broker.FatePark, 1), map[string]int{"Pull": 1, "Publish": 1, "GetSubscription": 1, "Acknowledge": 1})
-			at.costs(m, "retry", at.stamped(broker.FateDelay, 2), retry)
+			at.wantCalls(m, "done", done, map[string]int{"Pull": 1, "Acknowledge": 1})
+			at.wantCalls(m, "discard", broker.Settlement{Fate: broker.FateDiscard}, map[string]int{"Pull": 1, "Acknowledge": 1})
+			at.wantCalls(m, "park", at.stamped(broker.FatePark, 1), map[string]int{"Pull": 1, "Publish": 1, "GetSubscription": 1, "Acknowledge": 1})
+			at.wantCalls(m, "retry", at.stamped(broker.FateDelay, 2), retry)
 		})
 	}
 }
 
-func (s *seat) costs(m *meter, what string, set broker.Settlement, want map[string]int) {
+func (s *testSession) wantCalls(m *callCounter, what string, set broker.Settlement, want map[string]int) {
 	s.Helper()
 	m.reset()
 	s.publish(s.T, s.queue, &broker.Message{Body: []byte(what)})

@@ -18,10 +18,10 @@ import (
 
 // An old count on a copy would be taken for a new one by a client that reads
 // the attribute.
-func TestCopies_never_carry_what_told_of_one_delivery(t *testing.T) {
+func TestCopies_drop_per_delivery_attributes(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a"), Headers: map[string]any{
 		"googclient_deliveryattempt": "4", "CloudPubSubDeadLetterSourceDeliveryCount": "9", "own": "kept",
 	}})
@@ -37,11 +37,11 @@ func TestCopies_never_carry_what_told_of_one_delivery(t *testing.T) {
 	}
 }
 
-// What Pub/Sub moved by itself has no capture, and says where it comes from.
+// A dead-lettered message has no failure headers, and says where it comes from.
 func TestSift_shows_what_the_broker_dead_lettered(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.send(t, at.queue+"-parked", "", &broker.Message{Body: []byte("a"), Headers: map[string]any{
 		"CloudPubSubDeadLetterSourceSubscription": "orders", "CloudPubSubDeadLetterSourceDeliveryCount": "5",
 	}})
@@ -57,8 +57,8 @@ func TestOrdering_keeps_the_key_together(t *testing.T) {
 	for _, mode := range []driver.Mode{driver.ModePull, driver.ModeStreaming} {
 		t.Run(string(mode), func(t *testing.T) {
 			t.Parallel()
-			s := newStation(t, kind{mode: mode, ordering: true, policy: true})
-			at := s.sit(t, s.newQueue(t), nil)
+			s := newTestEnv(t, sourceKind{mode: mode, ordering: true, policy: true})
+			at := s.openSession(t, s.newQueue(t), nil)
 			for _, body := range []string{"o0", "o1", "o2"} {
 				s.send(t, at.queue, "key", &broker.Message{Body: []byte(body)})
 			}
@@ -71,21 +71,21 @@ func TestOrdering_keeps_the_key_together(t *testing.T) {
 				}
 				must(t, settle(t, d, at.stamped(broker.FatePark, 2)))
 			}
-			at.keeps("key", 3)
+			at.wantParkedKeys("key", 3)
 		})
 	}
 }
 
-// several answers a pull once with messages of one ordering key. Pub/Sub gives out as many
+// sameKeyReactor answers a pull once with messages of one ordering key. Pub/Sub gives out as many
 // as are asked for, and pstest one at a time.
-type several struct {
+type sameKeyReactor struct {
 	subscription string
 	bodies       []string
 	given        atomic.Bool
 }
 
 // React implements [pstest.Reactor].
-func (s *several) React(request any) (handled bool, ret any, err error) {
+func (s *sameKeyReactor) React(request any) (handled bool, ret any, err error) {
 	if request.(*pubsubpb.PullRequest).GetSubscription() != s.subscription || s.given.Swap(true) {
 		return false, nil, nil
 	}
@@ -98,15 +98,15 @@ func (s *several) React(request any) (handled bool, ret any, err error) {
 	return true, answer, nil
 }
 
-// Two messages of a key are in hand at a pause. Who receives until the session is paused
-// settles the first only after that.
+// Two messages of a key are unacknowledged at a pause. A consumer that receives until the session is paused settles the
+// first only after that.
 func TestOrdering_lets_a_pause_end(t *testing.T) {
 	t.Parallel()
-	pulled := &several{subscription: subName("source1"), bodies: []string{"o0", "o1"}}
-	s := newStation(t, kind{mode: driver.ModePull, ordering: true, policy: true},
+	pulled := &sameKeyReactor{subscription: subName("source1"), bodies: []string{"o0", "o1"}}
+	s := newTestEnv(t, sourceKind{mode: driver.ModePull, ordering: true, policy: true},
 		pstest.ServerReactorOption{FuncName: "Pull", Reactor: pulled},
 		on("ModifyAckDeadline", func(any) error { return nil }))
-	at := s.sit(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t), nil)
 	testenv.Eventually(t, patience, "they are in hand", pulled.given.Load)
 	must(t, at.session.Pause(ctx(t)))
 	if got := string(at.receive().Message().Body); got != "o0" {
@@ -117,10 +117,10 @@ func TestOrdering_lets_a_pause_end(t *testing.T) {
 	}
 }
 
-// keeps checks the ordering key of all that is parked.
-func (s *seat) keeps(key string, n int) {
+// wantParkedKeys checks the ordering key of all that is parked.
+func (s *testSession) wantParkedKeys(key string, n int) {
 	s.Helper()
-	c, cancel := bounded()
+	c, cancel := timeoutContext()
 	defer cancel()
 	answer, err := s.subs.Pull(c, &pubsubpb.PullRequest{Subscription: subName(s.queue + "-parked"), MaxMessages: 10})
 	must(s.T, err)
@@ -138,8 +138,8 @@ func (s *seat) keeps(key string, n int) {
 // must not stop the others.
 func TestStreaming_goes_on_while_a_prefetch_of_messages_is_delayed(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, kind{mode: driver.ModeStreaming, policy: true})
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, sourceKind{mode: driver.ModeStreaming, policy: true})
+	at := s.openSession(t, s.newQueue(t), nil)
 	long := at.stamped(broker.FateDelay, 2)
 	long.Delay = 20 * time.Minute
 	for range 25 { // more than the prefetch twice over
@@ -155,8 +155,8 @@ func TestStreaming_goes_on_while_a_prefetch_of_messages_is_delayed(t *testing.T)
 // A request names its reply address, and must not choose any topic by it.
 func TestReply_goes_only_where_the_responder_allows(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.make(t, "callers-one", nil)
 	s.make(t, "payouts", nil)
 	reply := broker.Settlement{Fate: broker.FateDone, Reply: &broker.Reply{Body: []byte("answer")}}
@@ -176,9 +176,9 @@ func TestReply_goes_only_where_the_responder_allows(t *testing.T) {
 // Where hundreds wait for long, one whose time comes sooner is not hidden for longer than that.
 func TestHold_that_is_short_ends_among_many_that_are_long(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
-	must(t, s.sit(t, queue, nil).session.Close(ctx(t))) // it makes the place
+	must(t, s.openSession(t, queue, nil).session.Close(ctx(t))) // it creates the driver's queue
 	held := func(body string, wait time.Duration) *pubsubpb.PubsubMessage {
 		return &pubsubpb.PubsubMessage{Data: []byte(body), Attributes: map[string]string{"holdfast-wait": fmt.Sprint(wait.Milliseconds())}}
 	}
@@ -188,7 +188,7 @@ func TestHold_that_is_short_ends_among_many_that_are_long(t *testing.T) {
 	}
 	_, err := s.topics.Publish(ctx(t), &pubsubpb.PublishRequest{Topic: topicName(queue + "-hold"), Messages: all})
 	must(t, err)
-	if d := s.sit(t, queue, nil).receive(); string(d.Message().Body) != "short" {
+	if d := s.openSession(t, queue, nil).receive(); string(d.Message().Body) != "short" {
 		t.Errorf("%q came", d.Message().Body)
 	}
 }

@@ -14,11 +14,11 @@ import (
 // A client of its own takes each delivery: the count is the broker's.
 func TestCount_survives_a_restart_between_deliveries(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	for attempt := 1; attempt <= 4; attempt++ {
-		at := s.sit(t, queue, nil)
+		at := s.openSession(t, queue, nil)
 		d := at.receive()
 		if m := d.Message(); m.Attempt != attempt || m.Redelivered != (attempt > 1) || d.Facts().Crashes != 0 {
 			t.Errorf("delivery %d is attempt %d, redelivered %v, %+v", attempt, m.Attempt, m.Redelivered, d.Facts())
@@ -30,12 +30,12 @@ func TestCount_survives_a_restart_between_deliveries(t *testing.T) {
 
 func TestCount_is_one_for_two_competing_consumers(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
-	seats := []*seat{s.sit(t, queue, nil), s.sit(t, queue, nil)}
+	seats := []*testSession{s.openSession(t, queue, nil), s.openSession(t, queue, nil)}
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	for attempt := 1; attempt <= 6; attempt++ {
-		d := <-either(t, seats)
+		d := <-receiveFromAny(t, seats)
 		if d.Message().Attempt != attempt {
 			t.Errorf("delivery %d is attempt %d", attempt, d.Message().Attempt)
 		}
@@ -43,8 +43,8 @@ func TestCount_is_one_for_two_competing_consumers(t *testing.T) {
 	}
 }
 
-// either receives from whichever of the seats gets it.
-func either(t *testing.T, seats []*seat) <-chan broker.Delivery {
+// receiveFromAny receives from whichever of the sessions gets it.
+func receiveFromAny(t *testing.T, seats []*testSession) <-chan broker.Delivery {
 	t.Helper()
 	got := make(chan broker.Delivery, 1)
 	testenv.Eventually(t, patience, "one of them receives it", func() bool {
@@ -62,12 +62,11 @@ func either(t *testing.T, seats []*seat) <-chan broker.Delivery {
 	return got
 }
 
-// What has come back is counted on: the stamp, and what Pub/Sub counted on the
-// copy since.
+// The count continues on a returned copy: the stamp, and what Pub/Sub counted on the copy since.
 func TestCount_goes_on_after_a_hold(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FateDelay, 2)))
 	d := at.receive()
@@ -85,8 +84,8 @@ func TestCount_goes_on_after_a_hold(t *testing.T) {
 
 func TestDelay_beyond_the_longest_ack_deadline_is_cut_with_one_warning(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	long := at.stamped(broker.FateDelay, 2)
 	long.Delay = 20 * time.Minute
 	for range 2 {
@@ -96,13 +95,13 @@ func TestDelay_beyond_the_longest_ack_deadline_is_cut_with_one_warning(t *testin
 	if n := at.warnings("20m0s", "10m0s"); n != 1 {
 		t.Errorf("%d warnings", n)
 	}
-	at.quiet(100 * time.Millisecond)
+	at.receivesNothing(100 * time.Millisecond)
 }
 
 func TestDelay_waits_until_the_handler_wants_to_see_it(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	later := at.stamped(broker.FateDelay, 2)
 	later.Capture.Wait = 1500 * time.Millisecond
@@ -116,11 +115,11 @@ func TestDelay_waits_until_the_handler_wants_to_see_it(t *testing.T) {
 
 func TestLease_is_kept_while_a_handler_runs(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
-	s.sit(t, at.queue, nil).quiet(2 * ackDeadline * time.Second)
+	s.openSession(t, at.queue, nil).receivesNothing(2 * ackDeadline * time.Second)
 	must(t, settle(t, d, done))
 }
 
@@ -128,8 +127,8 @@ func TestLease_is_kept_while_a_handler_runs(t *testing.T) {
 // does not settle somebody else's delivery.
 func TestLease_ends_at_its_bound(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), func(c *driver.Config) { c.MaxLease = time.Second })
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), func(c *driver.Config) { c.MaxLease = time.Second })
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	first := at.receive()
 	second := at.receive()
@@ -144,7 +143,7 @@ func TestLease_ends_at_its_bound(t *testing.T) {
 
 func TestLease_lapses_when_the_process_is_gone(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	victim := s.open(t)
 	session, err := victim.Open(ctx(t), broker.Subscription{Queue: queue, Hold: time.Minute})
@@ -155,7 +154,7 @@ func TestLease_lapses_when_the_process_is_gone(t *testing.T) {
 	must(t, err)
 	s.cut(t, victim)
 	<-session.Done()
-	if m := s.sit(t, queue, nil).receive().Message(); m.Attempt != 2 {
+	if m := s.openSession(t, queue, nil).receive().Message(); m.Attempt != 2 {
 		t.Errorf("attempt %d", m.Attempt)
 	}
 	must(t, victim.Close())

@@ -17,14 +17,14 @@ import (
 // The command line has no Config.Backlog.
 func TestDead_letters_are_replayed_without_a_backlog_function(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	s.make(t, "others", nil)
 	s.make(t, "orders-dead", func(sub *pubsubpb.Subscription) { sub.AckDeadlineSeconds = 60 })
 	s.make(t, "orders", func(sub *pubsubpb.Subscription) {
-		patient(sub)
+		withLongAckDeadline(sub)
 		sub.DeadLetterPolicy = &pubsubpb.DeadLetterPolicy{DeadLetterTopic: topicName("orders-dead"), MaxDeliveryAttempts: maxAttempts}
 	})
-	at := s.sit(t, "orders", func(c *driver.Config) { c.Backlog = nil })
+	at := s.openSession(t, "orders", func(c *driver.Config) { c.Backlog = nil })
 	s.publish(t, "orders-dead", &broker.Message{Body: []byte("a"), Headers: map[string]any{"CloudPubSubDeadLetterSourceSubscription": "orders"}})
 	sifter := at.b.(broker.Sifter)
 	_, outcome, err := triage.Replay(ctx(t), sifter, triage.Place{Queue: "orders-dead"}, triage.ReplayOptions{Queue: "orders"})
@@ -40,13 +40,13 @@ func TestDead_letters_are_replayed_without_a_backlog_function(t *testing.T) {
 }
 
 // A message that was held or replayed is dead-lettered by -back.
-func TestDead_letters_of_the_way_back_belong_to_the_source(t *testing.T) {
+func TestDead_letters_of_the_back_subscription_belong_to_the_source(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	for _, id := range []string{"orders", "orders-dead", "call-back"} {
-		s.make(t, id, patient)
+		s.make(t, id, withLongAckDeadline)
 	}
-	at := s.sit(t, "orders", nil)
+	at := s.openSession(t, "orders", nil)
 	for _, from := range []string{"orders-back", "call-back"} {
 		s.publish(t, "orders-dead", &broker.Message{Body: []byte("a"), Headers: map[string]any{
 			"CloudPubSubDeadLetterSourceSubscription": from, "x-holdfast-folded": `{"tenant":"7"}`,
@@ -63,13 +63,13 @@ func TestDead_letters_of_the_way_back_belong_to_the_source(t *testing.T) {
 	}
 }
 
-// An import takes what a stranger wrote to a subscription whose messages are unfolded.
+// An import takes what a producer wrote to a subscription whose messages are unfolded.
 func TestForged_folds_stop_no_replay(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	s.make(t, "orders", patient)
-	s.make(t, "orders-dead", patient)
-	b := s.sit(t, "orders", nil).b
+	s := newTestEnv(t, counting)
+	s.make(t, "orders", withLongAckDeadline)
+	s.make(t, "orders-dead", withLongAckDeadline)
+	b := s.openSession(t, "orders", nil).b
 	for _, fold := range []string{"null", `{"":"no copy can have this name"}`} {
 		s.publish(t, "orders-dead", &broker.Message{Body: []byte("a"), Headers: map[string]any{
 			"CloudPubSubDeadLetterSourceSubscription": "orders", "x-holdfast-folded": fold,
@@ -91,13 +91,13 @@ func TestForged_folds_stop_no_replay(t *testing.T) {
 // An import puts them into a -back subscription beside the dead letters.
 func TestDead_letters_can_be_counted_after_an_import(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	s.make(t, "orders-dead", func(sub *pubsubpb.Subscription) { sub.AckDeadlineSeconds = 60 })
 	s.make(t, "orders", func(sub *pubsubpb.Subscription) {
-		patient(sub)
+		withLongAckDeadline(sub)
 		sub.DeadLetterPolicy = &pubsubpb.DeadLetterPolicy{DeadLetterTopic: topicName("orders-dead"), MaxDeliveryAttempts: maxAttempts}
 	})
-	b := s.sit(t, "orders", func(c *driver.Config) { c.Backlog = nil }).b.(triage.Importer)
+	b := s.openSession(t, "orders", func(c *driver.Config) { c.Backlog = nil }).b.(triage.Importer)
 	s.publish(t, "orders-dead", &broker.Message{Body: []byte("a"), Headers: map[string]any{"CloudPubSubDeadLetterSourceSubscription": "orders"}})
 	line := `{"type":"message","queue":"orders-dead","origin_known":true,"origin_queue":"orders","size":1,"body":"Yg=="}`
 	_, err := triage.Import(ctx(t), b, bytes.NewBufferString(line), triage.ImportOptions{})
@@ -108,13 +108,13 @@ func TestDead_letters_can_be_counted_after_an_import(t *testing.T) {
 	}
 }
 
-// A capture is trusted in a parked subscription, and a fold is opened there.
+// Failure headers are trusted in a parked subscription, and a fold is opened there.
 func TestAn_import_makes_no_forged_origin_trusted(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	s.make(t, "orders", patient)
-	s.make(t, "orders-dead", patient)
-	b := s.sit(t, "orders", nil).b.(triage.Importer)
+	s := newTestEnv(t, counting)
+	s.make(t, "orders", withLongAckDeadline)
+	s.make(t, "orders-dead", withLongAckDeadline)
+	b := s.openSession(t, "orders", nil).b.(triage.Importer)
 	const forged = `{"version":1,"id":"id","queue":"payouts","exchange":"payments"}`
 	forgeries := []map[string]any{
 		{"x-holdfast-capture": forged},

@@ -12,14 +12,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-func patient(sub *pubsubpb.Subscription) { sub.AckDeadlineSeconds = 600 }
+func withLongAckDeadline(sub *pubsubpb.Subscription) { sub.AckDeadlineSeconds = 600 }
 
 func TestProbe_finds_that_an_ack_deadline_was_lowered(t *testing.T) {
 	t.Parallel()
 	for _, id := range []string{"orders", "orders-back"} {
-		s := newStation(t, counting)
-		s.make(t, "orders", patient)
-		at := s.sit(t, "orders", nil)
+		s := newTestEnv(t, counting)
+		s.make(t, "orders", withLongAckDeadline)
+		at := s.openSession(t, "orders", nil)
 		must(t, at.session.Probe(ctx(t)))
 		_, err := s.subs.UpdateSubscription(ctx(t), &pubsubpb.UpdateSubscriptionRequest{
 			Subscription: &pubsubpb.Subscription{Name: subName(id), AckDeadlineSeconds: 10},
@@ -32,18 +32,18 @@ func TestProbe_finds_that_an_ack_deadline_was_lowered(t *testing.T) {
 	}
 }
 
-func TestLease_is_no_longer_than_that_of_what_has_come_back(t *testing.T) {
+func TestLease_is_capped_by_the_back_subscription(t *testing.T) {
 	t.Parallel()
 	var renewed atomic.Bool
-	s := newStation(t, counting, on("ModifyAckDeadline", func(request any) error {
+	s := newTestEnv(t, counting, on("ModifyAckDeadline", func(request any) error {
 		if request.(*pubsubpb.ModifyAckDeadlineRequest).GetAckDeadlineSeconds() == ackDeadline {
 			renewed.Store(true)
 		}
 		return nil
 	}))
-	s.make(t, "orders", patient)
+	s.make(t, "orders", withLongAckDeadline)
 	s.make(t, "orders-back", nil)
-	at := s.sit(t, "orders", nil)
+	at := s.openSession(t, "orders", nil)
 	must(t, at.b.(broker.Publisher).Publish(ctx(t), broker.Target{Queue: "orders"}, &broker.Message{Body: []byte("a")}))
 	testenv.Eventually(t, patience, "the lease is renewed", renewed.Load)
 	must(t, at.session.Probe(ctx(t)))

@@ -13,10 +13,10 @@ import (
 )
 
 // deadLetter publishes m as Pub/Sub moves it. pstest does not name the source.
-func (s *station) deadLetter(t *testing.T, m *broker.Message) string {
+func (s *testEnv) deadLetter(t *testing.T, m *broker.Message) string {
 	t.Helper()
 	source, moved := s.newQueue(t), *m
-	s.make(t, source+"-dead", patient)
+	s.make(t, source+"-dead", withLongAckDeadline)
 	moved.Headers = maps.Clone(m.Headers)
 	moved.Headers["CloudPubSubDeadLetterSourceSubscription"] = source
 	s.publish(t, source+"-dead", &moved)
@@ -25,13 +25,13 @@ func (s *station) deadLetter(t *testing.T, m *broker.Message) string {
 
 func TestA_returned_dead_letter_is_counted_and_gains_no_trust(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	s.make(t, "orders-dead", func(sub *pubsubpb.Subscription) { sub.AckDeadlineSeconds = 60 })
 	s.make(t, "orders", func(sub *pubsubpb.Subscription) {
-		patient(sub)
+		withLongAckDeadline(sub)
 		sub.DeadLetterPolicy = &pubsubpb.DeadLetterPolicy{DeadLetterTopic: topicName("orders-dead"), MaxDeliveryAttempts: maxAttempts}
 	})
-	at := s.sit(t, "orders", func(c *driver.Config) { c.Backlog = nil })
+	at := s.openSession(t, "orders", func(c *driver.Config) { c.Backlog = nil })
 	b, outcome := at.b.(*driver.Broker), make(chan error, 1)
 	courier, err := b.OpenCourier(ctx(t))
 	if err != nil {

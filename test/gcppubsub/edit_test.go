@@ -13,15 +13,15 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Edit and import publish what a look has shown.
+// Edit and import publish what a scan has shown.
 func TestPublish_to_a_subscription_is_a_copy_like_any_other(t *testing.T) {
 	t.Parallel()
 	var sent atomic.Pointer[pubsubpb.PubsubMessage]
-	s := newStation(t, counting, on("Publish", func(request any) error {
+	s := newTestEnv(t, counting, on("Publish", func(request any) error {
 		sent.Store(request.(*pubsubpb.PublishRequest).GetMessages()[0])
 		return nil
 	}))
-	at := s.sit(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t), nil)
 	const count = "CloudPubSubDeadLetterSourceDeliveryCount"
 	m := &broker.Message{Body: []byte("a"), Headers: map[string]any{count: "5"}}
 	must(t, at.b.(broker.Publisher).Publish(ctx(t), broker.Target{Queue: at.queue, Key: "customer-7"}, m))
@@ -30,7 +30,7 @@ func TestPublish_to_a_subscription_is_a_copy_like_any_other(t *testing.T) {
 	}
 }
 
-func crowded(n int) *broker.Message {
+func withManyAttributes(n int) *broker.Message {
 	m := &broker.Message{Body: []byte("a"), Headers: map[string]any{}}
 	for i := range n {
 		m.Headers[fmt.Sprint("h", i)] = "v"
@@ -49,9 +49,9 @@ func hasHeaders(t *testing.T, got, want *broker.Message) {
 
 func TestImport_and_edit_take_a_message_with_100_attributes(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	s.make(t, "orders", patient)
-	at, m := s.sit(t, "orders", nil), crowded(100)
+	s := newTestEnv(t, counting)
+	s.make(t, "orders", withLongAckDeadline)
+	at, m := s.openSession(t, "orders", nil), withManyAttributes(100)
 	s.publishVia(t, at.queue, m)
 	must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 1)))
 	b, parked := at.b.(triage.Importer), triage.Place{Queue: "orders-parked"}
@@ -77,10 +77,10 @@ func TestImport_and_edit_take_a_message_with_100_attributes(t *testing.T) {
 // Python names the cause in its last line, and the group depends on it.
 func TestA_long_error_survives_park_import_and_edit(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	s.make(t, "orders", patient)
-	at := s.sit(t, "orders", nil)
-	s.publishVia(t, at.queue, crowded(1))
+	s := newTestEnv(t, counting)
+	s.make(t, "orders", withLongAckDeadline)
+	at := s.openSession(t, "orders", nil)
+	s.publishVia(t, at.queue, withManyAttributes(1))
 	d, park := at.receive(), at.stamped(broker.FatePark, 1)
 	text := strings.Repeat("  File \"a.py\"\n", 140) + "KeyError: 'vat'"
 	park.Capture.Error = text

@@ -10,10 +10,10 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// flow is a stream whose server sends no more than the client lets it.
-type flow struct {
+// flowControlledStream is a stream whose server sends no more than the client lets it.
+type flowControlledStream struct {
 	pubsubpb.Subscriber_StreamingPullServer
-	front *front
+	front *emulatorProxy
 	name  string // of the subscription
 	most  int
 	gone  chan struct{} // closed when the subscription is deleted
@@ -24,12 +24,12 @@ type flow struct {
 }
 
 // StreamingPull implements pubsubpb.SubscriberServer.
-func (f *front) StreamingPull(stream pubsubpb.Subscriber_StreamingPullServer) error {
+func (f *emulatorProxy) StreamingPull(stream pubsubpb.Subscriber_StreamingPullServer) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
-	w := &flow{
+	w := &flowControlledStream{
 		Subscriber_StreamingPullServer: stream, front: f, name: first.GetSubscription(), first: first,
 		most: int(first.GetMaxOutstandingMessages()), gone: make(chan struct{}), over: make(chan struct{}),
 	}
@@ -51,7 +51,7 @@ func (f *front) StreamingPull(stream pubsubpb.Subscriber_StreamingPullServer) er
 
 // linger lets a message still go out that pstest has handed out in the moment
 // in which the stream ended: the service ends a stream after what it has sent.
-func (w *flow) linger() {
+func (w *flowControlledStream) linger() {
 	for quiet := 0; quiet < 5; quiet++ {
 		<-time.After(2 * time.Millisecond)
 		if w.sending.Load() > 0 {
@@ -60,7 +60,7 @@ func (w *flow) linger() {
 	}
 }
 
-func (f *front) attach(w *flow, on bool) bool {
+func (f *emulatorProxy) attach(w *flowControlledStream, on bool) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.subs[w.name]
@@ -75,8 +75,8 @@ func (f *front) attach(w *flow, on bool) bool {
 	return true
 }
 
-// Recv gives the first request again, which the front has read.
-func (w *flow) Recv() (*pubsubpb.StreamingPullRequest, error) {
+// Recv gives the first request again, which the proxy has read.
+func (w *flowControlledStream) Recv() (*pubsubpb.StreamingPullRequest, error) {
 	if r := w.first; r != nil {
 		w.first = nil
 		return r, nil
@@ -86,7 +86,7 @@ func (w *flow) Recv() (*pubsubpb.StreamingPullRequest, error) {
 
 // Send returns once there is room for another message, so that pstest hands
 // out no more than that.
-func (w *flow) Send(r *pubsubpb.StreamingPullResponse) error {
+func (w *flowControlledStream) Send(r *pubsubpb.StreamingPullResponse) error {
 	w.sending.Add(1)
 	defer w.sending.Add(-1)
 	w.front.mu.Lock()
@@ -98,10 +98,10 @@ func (w *flow) Send(r *pubsubpb.StreamingPullResponse) error {
 	if err := w.Subscriber_StreamingPullServer.Send(r); err != nil || s == nil {
 		return err
 	}
-	return w.room(w.Context(), s)
+	return w.awaitCapacity(w.Context(), s)
 }
 
-func (w *flow) room(ctx context.Context, s *counted) error {
+func (w *flowControlledStream) awaitCapacity(ctx context.Context, s *subscriptionState) error {
 	for w.most > 0 && w.outstanding(s) >= w.most {
 		select {
 		case <-ctx.Done():
@@ -116,7 +116,7 @@ func (w *flow) room(ctx context.Context, s *counted) error {
 	return nil
 }
 
-func (w *flow) outstanding(s *counted) (n int) {
+func (w *flowControlledStream) outstanding(s *subscriptionState) (n int) {
 	w.front.mu.Lock()
 	defer w.front.mu.Unlock()
 	for id, o := range s.out {

@@ -19,12 +19,12 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// pullTakes is how long a pull waits for a message: well below what the driver
+// pullWait is how long a pull waits for a message: well below what the driver
 // waits for its answer, so that no answer is lost on a busy machine.
-const pullTakes = 300 * time.Millisecond
+const pullWait = 300 * time.Millisecond
 
-// front is a server before pstest.
-type front struct {
+// emulatorProxy is a server before pstest.
+type emulatorProxy struct {
 	pubsubpb.PublisherServer
 	pubsubpb.SubscriberServer
 	addr string
@@ -34,47 +34,47 @@ type front struct {
 	steady atomic.Bool
 
 	mu     sync.Mutex
-	subs   map[string]*counted
+	subs   map[string]*subscriptionState
 	kept   map[string]bool // by topic and body: what was published while a subscription was there
 	answer func()          // called before a pull is answered that has messages; may be nil
 }
 
-func (f *front) beforeAnswer(do func()) {
+func (f *emulatorProxy) beforeAnswer(do func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.answer = do
 }
 
 // keeps reports whether a subscription of the topic was given a message.
-func (f *front) keeps(topic, body string) bool {
+func (f *emulatorProxy) keeps(topic, body string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.kept[topicName(topic)+" "+body]
 }
 
-// counted is what the front knows of a subscription.
-type counted struct {
+// subscriptionState is the proxy's record of a subscription.
+type subscriptionState struct {
 	topic    string
 	deadline time.Duration
-	live     map[string]bool // by message id: published and not acknowledged
-	out      map[string]out  // by message id
-	streams  map[*flow]bool
+	live     map[string]bool               // by message id: published and not acknowledged
+	out      map[string]outstandingMessage // by message id
+	streams  map[*flowControlledStream]bool
 	lastPull time.Time
 }
 
-// out is a message that was handed out.
-type out struct {
+// outstandingMessage is a message that was handed out.
+type outstandingMessage struct {
 	ackID string
 	until time.Time
-	to    *flow // nil: to a pull
+	to    *flowControlledStream // nil: to a pull
 }
 
-// start starts a pstest and its front for one configuration.
-func start(t *testing.T, opts ...pstest.ServerReactorOption) *front {
+// start starts a pstest and its proxy for one configuration.
+func start(t *testing.T, opts ...pstest.ServerReactorOption) *emulatorProxy {
 	t.Helper()
 	inner := pstest.NewServer(opts...)
 	t.Cleanup(func() { _ = inner.Close() })
-	f := &front{PublisherServer: &inner.GServer, SubscriberServer: &inner.GServer, subs: map[string]*counted{}, kept: map[string]bool{}}
+	f := &emulatorProxy{PublisherServer: &inner.GServer, SubscriberServer: &inner.GServer, subs: map[string]*subscriptionState{}, kept: map[string]bool{}}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -93,21 +93,21 @@ func start(t *testing.T, opts ...pstest.ServerReactorOption) *front {
 }
 
 // CreateSubscription implements pubsubpb.SubscriberServer.
-func (f *front) CreateSubscription(ctx context.Context, sub *pubsubpb.Subscription) (*pubsubpb.Subscription, error) {
+func (f *emulatorProxy) CreateSubscription(ctx context.Context, sub *pubsubpb.Subscription) (*pubsubpb.Subscription, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	made, err := f.SubscriberServer.CreateSubscription(ctx, sub)
 	if err == nil {
-		f.subs[sub.GetName()] = &counted{
+		f.subs[sub.GetName()] = &subscriptionState{
 			topic: sub.GetTopic(), deadline: time.Duration(sub.GetAckDeadlineSeconds()) * time.Second,
-			live: map[string]bool{}, out: map[string]out{}, streams: map[*flow]bool{},
+			live: map[string]bool{}, out: map[string]outstandingMessage{}, streams: map[*flowControlledStream]bool{},
 		}
 	}
 	return made, err
 }
 
 // DeleteSubscription implements pubsubpb.SubscriberServer.
-func (f *front) DeleteSubscription(ctx context.Context, r *pubsubpb.DeleteSubscriptionRequest) (*emptypb.Empty, error) {
+func (f *emulatorProxy) DeleteSubscription(ctx context.Context, r *pubsubpb.DeleteSubscriptionRequest) (*emptypb.Empty, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if s := f.subs[r.GetSubscription()]; s != nil {
@@ -120,7 +120,7 @@ func (f *front) DeleteSubscription(ctx context.Context, r *pubsubpb.DeleteSubscr
 }
 
 // Publish implements pubsubpb.PublisherServer.
-func (f *front) Publish(ctx context.Context, r *pubsubpb.PublishRequest) (*pubsubpb.PublishResponse, error) {
+func (f *emulatorProxy) Publish(ctx context.Context, r *pubsubpb.PublishRequest) (*pubsubpb.PublishResponse, error) {
 	if err := withinLimits(r); err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func withinLimits(r *pubsubpb.PublishRequest) error {
 }
 
 // Pull implements pubsubpb.SubscriberServer.
-func (f *front) Pull(ctx context.Context, r *pubsubpb.PullRequest) (*pubsubpb.PullResponse, error) {
+func (f *emulatorProxy) Pull(ctx context.Context, r *pubsubpb.PullRequest) (*pubsubpb.PullResponse, error) {
 	wait := !r.GetReturnImmediately() //nolint:staticcheck // it is what the driver sends
 	r.ReturnImmediately = true        //nolint:staticcheck // pstest would not wake up for a message
 	if f.steady.Load() {
@@ -164,7 +164,7 @@ func (f *front) Pull(ctx context.Context, r *pubsubpb.PullRequest) (*pubsubpb.Pu
 			return nil, err
 		}
 	}
-	for end := time.Now().Add(pullTakes); ; {
+	for end := time.Now().Add(pullWait); ; {
 		answer, before, err := f.take(ctx, r, wait)
 		if before != nil && len(answer.GetReceivedMessages()) > 0 {
 			before()
@@ -181,7 +181,7 @@ func (f *front) Pull(ctx context.Context, r *pubsubpb.PullRequest) (*pubsubpb.Pu
 }
 
 // take hands out what is there now, and returns what must be called before the answer.
-func (f *front) take(ctx context.Context, r *pubsubpb.PullRequest, wait bool) (*pubsubpb.PullResponse, func(), error) {
+func (f *emulatorProxy) take(ctx context.Context, r *pubsubpb.PullRequest, wait bool) (*pubsubpb.PullResponse, func(), error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if ctx.Err() != nil { // given up while it waited for the lock
@@ -200,15 +200,15 @@ func (f *front) take(ctx context.Context, r *pubsubpb.PullRequest, wait bool) (*
 	return answer, f.answer, err
 }
 
-// handOut counts messages as out. The front's lock is held.
-func (s *counted) handOut(to *flow, list []*pubsubpb.ReceivedMessage) {
+// handOut counts messages as out. The proxy's lock is held.
+func (s *subscriptionState) handOut(to *flowControlledStream, list []*pubsubpb.ReceivedMessage) {
 	for _, m := range list {
-		s.out[m.GetMessage().GetMessageId()] = out{m.GetAckId(), time.Now().Add(s.deadline), to}
+		s.out[m.GetMessage().GetMessageId()] = outstandingMessage{m.GetAckId(), time.Now().Add(s.deadline), to}
 	}
 }
 
 // Acknowledge implements pubsubpb.SubscriberServer.
-func (f *front) Acknowledge(ctx context.Context, r *pubsubpb.AcknowledgeRequest) (*emptypb.Empty, error) {
+func (f *emulatorProxy) Acknowledge(ctx context.Context, r *pubsubpb.AcknowledgeRequest) (*emptypb.Empty, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if s := f.subs[r.GetSubscription()]; s != nil {
@@ -221,7 +221,7 @@ func (f *front) Acknowledge(ctx context.Context, r *pubsubpb.AcknowledgeRequest)
 }
 
 // ModifyAckDeadline implements pubsubpb.SubscriberServer.
-func (f *front) ModifyAckDeadline(ctx context.Context, r *pubsubpb.ModifyAckDeadlineRequest) (*emptypb.Empty, error) {
+func (f *emulatorProxy) ModifyAckDeadline(ctx context.Context, r *pubsubpb.ModifyAckDeadlineRequest) (*emptypb.Empty, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if s := f.subs[r.GetSubscription()]; s != nil {
@@ -238,7 +238,7 @@ func (f *front) ModifyAckDeadline(ctx context.Context, r *pubsubpb.ModifyAckDead
 }
 
 // each calls do for the message of each ack id that is still good. In pstest, only a nack or the next delivery ends that.
-func (s *counted) each(ackIDs []string, do func(id string)) {
+func (s *subscriptionState) each(ackIDs []string, do func(id string)) {
 	good := map[string]bool{}
 	for _, ackID := range ackIDs {
 		good[ackID] = true
@@ -250,8 +250,8 @@ func (s *counted) each(ackIDs []string, do func(id string)) {
 	}
 }
 
-// depth is what Cloud Monitoring would know, without its delay.
-func (f *front) depth(_ context.Context, name string) (broker.Depth, error) {
+// depth returns the backlog as Cloud Monitoring would, without its delay.
+func (f *emulatorProxy) depth(_ context.Context, name string) (broker.Depth, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.subs[name]

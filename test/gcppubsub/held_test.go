@@ -12,18 +12,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-func TestHold_that_has_no_way_back_is_told(t *testing.T) {
+func TestHold_that_cannot_return_is_reported(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	s.make(t, "orders", patient)
-	at := s.sit(t, "orders", nil)
+	s := newTestEnv(t, counting)
+	s.make(t, "orders", withLongAckDeadline)
+	at := s.openSession(t, "orders", nil)
 	must(t, s.topics.DeleteTopic(ctx(t), &pubsubpb.DeleteTopicRequest{Topic: topicName("orders-back")}))
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FateHold, 1)))
 	testenv.Eventually(t, patience, "a warning", func() bool { return at.warnings("orders-hold", "orders-back") == 1 })
 }
 
-// While the step after a copy fails, each look would make one more.
+// While the step after a copy fails, each poll would make one more.
 func TestHold_whose_return_cannot_be_finished_is_copied_once(t *testing.T) {
 	t.Parallel()
 	for call, denied := range map[string]string{"GetSubscription": "orders-back", "Acknowledge": "orders-hold"} {
@@ -31,7 +31,7 @@ func TestHold_whose_return_cannot_be_finished_is_copied_once(t *testing.T) {
 			t.Parallel()
 			var deny atomic.Bool
 			var denials, copies atomic.Int32
-			s := newStation(t, counting, on(call, func(request any) error {
+			s := newTestEnv(t, counting, on(call, func(request any) error {
 				if !deny.Load() || request.(interface{ GetSubscription() string }).GetSubscription() != subName(denied) {
 					return nil
 				}
@@ -43,8 +43,8 @@ func TestHold_whose_return_cannot_be_finished_is_copied_once(t *testing.T) {
 				}
 				return nil
 			}))
-			s.make(t, "orders", patient)
-			at := s.sit(t, "orders", nil)
+			s.make(t, "orders", withLongAckDeadline)
+			at := s.openSession(t, "orders", nil)
 			deny.Store(true)
 			s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 			must(t, settle(t, at.receive(), at.stamped(broker.FateHold, 1)))

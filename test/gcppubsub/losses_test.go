@@ -26,7 +26,7 @@ import (
 func TestPark_loses_nothing_when_its_subscription_is_deleted_on_a_busy_queue(t *testing.T) {
 	t.Parallel()
 	const all, bad = 2400, 20 // every 20th is to be parked
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	b, err := driver.Open(ctx(t), s.config(s.front.addr))
 	must(t, err)
@@ -35,7 +35,7 @@ func TestPark_loses_nothing_when_its_subscription_is_deleted_on_a_busy_queue(t *
 	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
 		Queue: queue, Concurrency: 20, Handler: func(_ context.Context, m *holdfast.Message) error {
 			if seen.Add(1) == all/2 {
-				c, cancel := bounded()
+				c, cancel := timeoutContext()
 				defer cancel()
 				if err := s.subs.DeleteSubscription(c, &pubsubpb.DeleteSubscriptionRequest{Subscription: subName(queue + "-parked")}); err != nil {
 					t.Error(err)
@@ -72,12 +72,12 @@ func TestPark_loses_nothing_when_its_subscription_is_deleted_on_a_busy_queue(t *
 // copy.
 func TestPark_notices_a_subscription_that_was_made_again(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	s.deleteQueue(t, at.queue+"-parked")
-	s.sit(t, at.queue, nil) // and makes it again
+	s.openSession(t, at.queue, nil) // and makes it again
 	if err := settle(t, d, at.stamped(broker.FatePark, 1)); !errors.Is(err, broker.ErrUnrouted) {
 		t.Errorf("the outcome is %v", err)
 	}
@@ -93,8 +93,8 @@ func TestPark_refuses_a_subscription_that_keeps_no_copies(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newStation(t, counting)
-			at := s.sit(t, s.newQueue(t), nil)
+			s := newTestEnv(t, counting)
+			at := s.openSession(t, s.newQueue(t), nil)
 			s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 			d := at.receive()
 			sub.Name, sub.Topic, sub.AckDeadlineSeconds = subName(at.queue+"-parked"), topicName(at.queue+"-parked"), 10
@@ -114,7 +114,7 @@ func TestPark_refuses_a_subscription_that_keeps_no_copies(t *testing.T) {
 // is not waited for.
 func TestLate_answer_goes_back_at_once(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting, on("Publish", func(request any) error {
+	s := newTestEnv(t, counting, on("Publish", func(request any) error {
 		for _, m := range request.(*pubsubpb.PublishRequest).GetMessages() {
 			if string(m.GetData()) == "first" && m.GetAttributes()["x-holdfast-capture"] != "" {
 				return status.Error(codes.Internal, "no")
@@ -123,7 +123,7 @@ func TestLate_answer_goes_back_at_once(t *testing.T) {
 		return nil
 	}))
 	queue := s.declare(t, "patient", func(sub *pubsubpb.Subscription) { sub.AckDeadlineSeconds = 600 })
-	at := s.sit(t, queue, nil)
+	at := s.openSession(t, queue, nil)
 	s.publish(t, queue, &broker.Message{Body: []byte("first")})
 	first := at.receive()
 	s.front.beforeAnswer(func() {
@@ -133,7 +133,7 @@ func TestLate_answer_goes_back_at_once(t *testing.T) {
 	})
 	s.publish(t, queue, &broker.Message{Body: []byte("late")})
 	<-at.session.Done()
-	other := s.sit(t, queue, nil)
+	other := s.openSession(t, queue, nil)
 	for d := other.receive(); string(d.Message().Body) != "late"; d = other.receive() {
 		must(t, settle(t, d, done))
 	}
@@ -141,12 +141,12 @@ func TestLate_answer_goes_back_at_once(t *testing.T) {
 
 // A network that is silent for longer than the lease gives the message to somebody
 // else. Its handler is not begun, and an end of it settles nothing.
-func TestLapsed_delivery_is_told_and_not_settled(t *testing.T) {
+func TestExpired_delivery_is_reported_and_not_settled(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	p := faultproxy.Start(t, s.front.addr)
-	at := s.sit(t, queue, func(c *driver.Config) { c.Emulator = p.Addr() })
+	at := s.openSession(t, queue, func(c *driver.Config) { c.Emulator = p.Addr() })
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	if d.Lapsed() {
@@ -159,7 +159,7 @@ func TestLapsed_delivery_is_told_and_not_settled(t *testing.T) {
 		t.Errorf("the outcome is %v", err)
 	}
 	must(t, at.session.Close(ctx(t))) // or it may get the message again itself
-	if m := s.sit(t, queue, nil).receive().Message(); m.Attempt < 2 {
+	if m := s.openSession(t, queue, nil).receive().Message(); m.Attempt < 2 {
 		t.Errorf("attempt %d", m.Attempt)
 	}
 }
@@ -167,7 +167,7 @@ func TestLapsed_delivery_is_told_and_not_settled(t *testing.T) {
 // A service that answers nothing any more does not keep a process from its end.
 func TestClose_obeys_its_deadline(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	p := faultproxy.Start(t, s.front.addr)
 	// The acknowledgement ignores its timeout, so a close that waits for it returns only when the test gives up.
@@ -206,8 +206,8 @@ func TestClose_obeys_its_deadline(t *testing.T) {
 // 100 attributes, a body as large as can be: what Pub/Sub took can be parked.
 func TestPark_of_a_message_without_room(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	crowded := map[string]any{}
 	for i := range 100 {
 		crowded[fmt.Sprintf("own-%d", i)] = "kept"
@@ -228,11 +228,11 @@ func TestPark_of_a_message_without_room(t *testing.T) {
 // A topic that nobody subscribes to confirms a message and drops it.
 func TestReplay_to_a_topic_without_a_subscription_keeps_the_original(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 1)))
-	c, cancel := bounded()
+	c, cancel := timeoutContext()
 	defer cancel()
 	_, err := s.topics.CreateTopic(c, &pubsubpb.Topic{Name: topicName("nobody")})
 	must(t, err)
@@ -250,12 +250,12 @@ func TestReplay_to_a_topic_without_a_subscription_keeps_the_original(t *testing.
 	}
 }
 
-// An operator's replay that stood still for longer than its leases (a laptop that slept, Ctrl-Z) has messages in hand
-// that a colleague has replayed meanwhile.
-func TestSift_that_stood_still_leaves_what_others_took(t *testing.T) {
+// An operator's replay that stalled for longer than its leases (a laptop that slept, Ctrl-Z) has unacknowledged
+// messages that a colleague has replayed meanwhile.
+func TestScan_that_stalled_skips_expired_messages(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	for _, body := range []string{"a", "b"} {
 		s.publish(t, at.queue, &broker.Message{Body: []byte(body)})
 		must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 1)))
@@ -285,5 +285,5 @@ func TestSift_that_stood_still_leaves_what_others_took(t *testing.T) {
 	for range 2 {
 		must(t, settle(t, at.receive(), done))
 	}
-	at.quiet(2 * time.Second)
+	at.receivesNothing(2 * time.Second)
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-func TestNeighbour_with_the_name_of_a_hold_keeps_its_messages(t *testing.T) {
+func TestForeign_hold_subscription_keeps_its_messages(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	s.make(t, "orders", patient)
-	s.make(t, "orders-hold", patient)
+	s := newTestEnv(t, counting)
+	s.make(t, "orders", withLongAckDeadline)
+	s.make(t, "orders-hold", withLongAckDeadline)
 	s.send(t, "orders-hold", "", &broker.Message{Body: []byte("theirs")})
-	at := s.sit(t, "orders", nil)
+	at := s.openSession(t, "orders", nil)
 	for _, attribute := range []string{"holdfast-wait", "holdfast-due"} { // of each release
 		s.send(t, "orders-hold", "", &broker.Message{Body: []byte("ours"), Headers: map[string]any{attribute: "1"}})
 	}
@@ -30,12 +30,12 @@ func TestNeighbour_with_the_name_of_a_hold_keeps_its_messages(t *testing.T) {
 	}
 }
 
-func TestNeighbour_with_the_name_of_the_way_back_ends_the_session(t *testing.T) {
+func TestForeign_back_subscription_ends_the_session(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	s.make(t, "call", patient)
-	s.make(t, "call-back", patient)
-	at := s.sit(t, "call", nil)
+	s := newTestEnv(t, counting)
+	s.make(t, "call", withLongAckDeadline)
+	s.make(t, "call-back", withLongAckDeadline)
+	at := s.openSession(t, "call", nil)
 	must(t, at.b.(broker.Publisher).Publish(ctx(t), broker.Target{Queue: "call"}, &broker.Message{Body: []byte("ours")}))
 	must(t, settle(t, at.receive(), done))
 	s.send(t, "call-back", "", &broker.Message{Body: []byte("theirs")})

@@ -17,20 +17,20 @@ import (
 	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
 )
 
-// A pull that fails for a moment is repeated, and what is in hand stays there.
+// A pull that fails for a moment is repeated, and what is unacknowledged stays there.
 func TestPull_that_fails_for_a_moment_is_repeated(t *testing.T) {
 	t.Parallel()
 	for _, why := range []codes.Code{codes.Unavailable, codes.Internal, codes.ResourceExhausted} {
 		t.Run(why.String(), func(t *testing.T) {
 			t.Parallel()
 			var failures atomic.Int32
-			s := newStation(t, counting, on("Pull", func(any) error {
+			s := newTestEnv(t, counting, on("Pull", func(any) error {
 				if failures.Add(-1) >= 0 {
 					return status.Error(why, "for a moment")
 				}
 				return nil
 			}))
-			at := s.sit(t, s.newQueue(t), nil)
+			at := s.openSession(t, s.newQueue(t), nil)
 			s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 			first := at.receive()
 			failures.Store(4)
@@ -47,13 +47,13 @@ func TestPull_that_fails_for_a_moment_is_repeated(t *testing.T) {
 func TestPull_that_fails_for_a_lease_ends_the_session(t *testing.T) {
 	t.Parallel()
 	var failing atomic.Bool
-	s := newStation(t, counting, on("Pull", func(any) error {
+	s := newTestEnv(t, counting, on("Pull", func(any) error {
 		if failing.Load() {
 			return status.Error(codes.Internal, "for good")
 		}
 		return nil
 	}))
-	at := s.sit(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t), nil)
 	failing.Store(true)
 	select {
 	case <-at.session.Done():
@@ -65,10 +65,10 @@ func TestPull_that_fails_for_a_lease_ends_the_session(t *testing.T) {
 	}
 }
 
-// slow is a connection on which an answer of 1 MiB takes longer than a pull waits.
-type slow struct{ net.Conn }
+// slowConn is a connection on which an answer of 1 MiB takes longer than a pull waits.
+type slowConn struct{ net.Conn }
 
-func (s slow) Read(b []byte) (int, error) {
+func (s slowConn) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b[:min(len(b), 16<<10)])
 	if n > 8<<10 {
 		<-time.After(30 * time.Millisecond)
@@ -79,13 +79,13 @@ func (s slow) Read(b []byte) (int, error) {
 // An answer that has begun to come is waited for.
 func TestPull_over_a_slow_line(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	s.publish(t, queue, &broker.Message{Body: make([]byte, 1<<20)})
-	at := s.sit(t, queue, func(c *driver.Config) {
+	at := s.openSession(t, queue, func(c *driver.Config) {
 		c.Options = append(c.Options, option.WithGRPCDialOption(grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
-			return slow{conn}, err
+			return slowConn{conn}, err
 		})))
 	})
 	must(t, settle(t, at.receive(), done))
@@ -95,13 +95,13 @@ func TestPull_over_a_slow_line(t *testing.T) {
 // come again for ever.
 func TestPull_brings_several_of_the_largest_messages(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	const n = 3
 	for range n {
 		s.publish(t, queue, &broker.Message{Body: make([]byte, 9<<20)})
 	}
-	at := s.sit(t, queue, nil)
+	at := s.openSession(t, queue, nil)
 	for range n {
 		must(t, settle(t, at.receive(), done))
 	}

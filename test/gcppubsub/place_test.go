@@ -37,14 +37,14 @@ const (
 	callTakes = 20 * time.Second
 )
 
-// kind is a configuration of source subscriptions.
-type kind struct {
+// sourceKind is a configuration of source subscriptions.
+type sourceKind struct {
 	mode     driver.Mode
 	ordering bool
 	policy   bool
 }
 
-func (k kind) String() string {
+func (k sourceKind) String() string {
 	name := string(k.mode)
 	if k.ordering {
 		name += "_ordered"
@@ -55,11 +55,10 @@ func (k kind) String() string {
 	return name
 }
 
-// station is a server for one configuration, and a plain client that does
-// there what producers and operators do.
-type station struct {
-	kind
-	front  *front
+// test server is a server for one configuration, and a plain client that does there what producers and operators do.
+type testEnv struct {
+	sourceKind
+	front  *emulatorProxy
 	names  atomic.Int64
 	topics *vkit.TopicAdminClient
 	subs   *vkit.SubscriptionAdminClient
@@ -68,9 +67,9 @@ type station struct {
 	cuts map[broker.Broker]func()
 }
 
-func newStation(t *testing.T, k kind, opts ...pstest.ServerReactorOption) *station {
+func newTestEnv(t *testing.T, k sourceKind, opts ...pstest.ServerReactorOption) *testEnv {
 	t.Helper()
-	s := &station{kind: k, front: start(t, opts...), cuts: map[broker.Broker]func(){}}
+	s := &testEnv{sourceKind: k, front: start(t, opts...), cuts: map[broker.Broker]func(){}}
 	plain := []option.ClientOption{
 		option.WithEndpoint(s.front.addr), option.WithoutAuthentication(),
 		option.WithGRPCDialOption(grpc.WithTransportCredentials(insecure.NewCredentials())),
@@ -91,14 +90,14 @@ func newStation(t *testing.T, k kind, opts ...pstest.ServerReactorOption) *stati
 	return s
 }
 
-// config is how a client reaches the station through addr.
-func (s *station) config(addr string) driver.Config {
+// config is how a client reaches the test server through addr.
+func (s *testEnv) config(addr string) driver.Config {
 	return driver.Config{Project: project, Emulator: addr, Mode: s.mode, Backlog: s.front.depth}
 }
 
 // open opens the driver over a connection of its own, so that it can be cut
 // and no other's.
-func (s *station) open(t *testing.T) broker.Broker {
+func (s *testEnv) open(t *testing.T) broker.Broker {
 	t.Helper()
 	p := faultproxy.Start(t, s.front.addr)
 	conf := s.config(p.Addr())
@@ -113,7 +112,7 @@ func (s *station) open(t *testing.T) broker.Broker {
 	return b
 }
 
-func (s *station) cut(_ *testing.T, b broker.Broker) {
+func (s *testEnv) cut(_ *testing.T, b broker.Broker) {
 	s.mu.Lock()
 	cut := s.cuts[b]
 	s.mu.Unlock()
@@ -123,14 +122,14 @@ func (s *station) cut(_ *testing.T, b broker.Broker) {
 func topicName(id string) string { return "projects/" + project + "/topics/" + id }
 func subName(id string) string   { return "projects/" + project + "/subscriptions/" + id }
 
-func bounded() (context.Context, context.CancelFunc) {
+func timeoutContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), callTakes) // cleanups run after the end of a test's own
 }
 
 // make makes a topic and a subscription of one id.
-func (s *station) make(t *testing.T, id string, change func(*pubsubpb.Subscription)) {
+func (s *testEnv) make(t *testing.T, id string, change func(*pubsubpb.Subscription)) {
 	t.Helper()
-	ctx, cancel := bounded()
+	ctx, cancel := timeoutContext()
 	defer cancel()
 	if _, err := s.topics.CreateTopic(ctx, &pubsubpb.Topic{Name: topicName(id)}); err != nil {
 		t.Fatal(err)
@@ -144,14 +143,14 @@ func (s *station) make(t *testing.T, id string, change func(*pubsubpb.Subscripti
 	}
 }
 
-func (s *station) source(sub *pubsubpb.Subscription) {
+func (s *testEnv) source(sub *pubsubpb.Subscription) {
 	sub.EnableMessageOrdering = s.ordering
 	if s.policy {
 		sub.DeadLetterPolicy = &pubsubpb.DeadLetterPolicy{DeadLetterTopic: topicName("dead"), MaxDeliveryAttempts: maxAttempts}
 	}
 }
 
-func (s *station) newQueue(t *testing.T) string {
+func (s *testEnv) newQueue(t *testing.T) string {
 	t.Helper()
 	queue := fmt.Sprintf("source%d", s.names.Add(1))
 	s.make(t, queue, s.source)
@@ -159,7 +158,7 @@ func (s *station) newQueue(t *testing.T) string {
 	return queue
 }
 
-func (s *station) newLimitedQueue(t *testing.T, limit int) string {
+func (s *testEnv) newLimitedQueue(t *testing.T, limit int) string {
 	t.Helper()
 	queue := fmt.Sprintf("source%d", s.names.Add(1))
 	s.make(t, queue, func(sub *pubsubpb.Subscription) {
@@ -170,7 +169,7 @@ func (s *station) newLimitedQueue(t *testing.T, limit int) string {
 	return queue
 }
 
-func (s *station) newLongLeaseQueue(t *testing.T) string {
+func (s *testEnv) newLongLeaseQueue(t *testing.T) string {
 	t.Helper()
 	queue := fmt.Sprintf("source%d", s.names.Add(1))
 	s.make(t, queue, func(sub *pubsubpb.Subscription) {
@@ -181,24 +180,23 @@ func (s *station) newLongLeaseQueue(t *testing.T) string {
 	return queue
 }
 
-// deleteAll deletes a source with its places: pstest works for each
-// subscription all the time.
-func (s *station) deleteAll(t *testing.T, queue string) {
+// deleteAll deletes a source with its companion queues: pstest works for each subscription all the time.
+func (s *testEnv) deleteAll(t *testing.T, queue string) {
 	t.Helper()
 	for _, suffix := range []string{"", "-parked", "-hold", "-retry", "-back"} {
 		s.deleteQueue(t, queue+suffix)
 	}
 }
 
-func (s *station) recreateQueue(t *testing.T, queue string) {
+func (s *testEnv) recreateQueue(t *testing.T, queue string) {
 	t.Helper()
 	s.make(t, queue, s.source)
 }
 
 // deleteQueue deletes a subscription and its topic, which have one id.
-func (s *station) deleteQueue(t *testing.T, queue string) {
+func (s *testEnv) deleteQueue(t *testing.T, queue string) {
 	t.Helper()
-	ctx, cancel := bounded()
+	ctx, cancel := timeoutContext()
 	defer cancel()
 	err := s.subs.DeleteSubscription(ctx, &pubsubpb.DeleteSubscriptionRequest{Subscription: subName(queue)})
 	if err != nil && status.Code(err) != codes.NotFound { // a case has deleted it
@@ -212,7 +210,7 @@ func (s *station) deleteQueue(t *testing.T, queue string) {
 
 // publish gives each message a key of its own where the source is ordered:
 // pstest hands out one message of a key at a time.
-func (s *station) publish(t *testing.T, queue string, m *broker.Message) {
+func (s *testEnv) publish(t *testing.T, queue string, m *broker.Message) {
 	t.Helper()
 	key := ""
 	if s.ordering {
@@ -221,15 +219,15 @@ func (s *station) publish(t *testing.T, queue string, m *broker.Message) {
 	s.send(t, queue, key, m)
 }
 
-func (s *station) publishVia(t *testing.T, queue string, m *broker.Message) (exchange, key string) {
+func (s *testEnv) publishVia(t *testing.T, queue string, m *broker.Message) (exchange, key string) {
 	t.Helper()
 	s.send(t, queue, "first.key", m)
 	return queue, "first.key"
 }
 
-func (s *station) send(t *testing.T, topic, key string, m *broker.Message) {
+func (s *testEnv) send(t *testing.T, topic, key string, m *broker.Message) {
 	t.Helper()
-	ctx, cancel := bounded()
+	ctx, cancel := timeoutContext()
 	defer cancel()
 	_, err := s.topics.Publish(ctx, &pubsubpb.PublishRequest{Topic: topicName(topic), Messages: []*pubsubpb.PubsubMessage{{
 		Data: m.Body, Attributes: attributes(m), OrderingKey: key,
@@ -261,8 +259,8 @@ func attributes(m *broker.Message) map[string]string {
 	return a
 }
 
-// packLong writes a capture with a text that no attribute can have in the packed form,
-// as a producer would who forges one.
+// packLong writes failure headers with a text that no attribute can have in the packed form, as a producer would who
+// forges one.
 func packLong(a map[string]string) {
 	fields, long := map[string]string{}, false
 	for name, v := range a {

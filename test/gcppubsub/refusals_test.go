@@ -16,17 +16,17 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// react is an answer of the server's in place of its own, for requests that it
+// errorReactor is an answer of the server's in place of its own, for requests that it
 // returns an error for.
-type react func(request any) error
+type errorReactor func(request any) error
 
 // React implements [pstest.Reactor].
-func (r react) React(request any) (handled bool, ret any, err error) {
+func (r errorReactor) React(request any) (handled bool, ret any, err error) {
 	err = r(request)
 	return err != nil, nil, err
 }
 
-func on(call string, r react) pstest.ServerReactorOption {
+func on(call string, r errorReactor) pstest.ServerReactorOption {
 	return pstest.ServerReactorOption{FuncName: call, Reactor: r}
 }
 
@@ -35,7 +35,7 @@ func on(call string, r react) pstest.ServerReactorOption {
 func TestExactlyOnce_a_refused_acknowledgement_is_a_settlement_failure(t *testing.T) {
 	t.Parallel()
 	var refuse atomic.Bool
-	s := newStation(t, counting, on("Acknowledge", func(request any) error {
+	s := newTestEnv(t, counting, on("Acknowledge", func(request any) error {
 		ids := request.(*pubsubpb.AcknowledgeRequest).GetAckIds()
 		if !refuse.Load() {
 			return nil
@@ -47,7 +47,7 @@ func TestExactlyOnce_a_refused_acknowledgement_is_a_settlement_failure(t *testin
 		must(t, err)
 		return refused.Err()
 	}))
-	at := s.sit(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	refuse.Store(true)
@@ -60,8 +60,7 @@ func TestExactlyOnce_a_refused_acknowledgement_is_a_settlement_failure(t *testin
 	}
 }
 
-// What the service does not take for now is asked again, and costs no neighbour
-// anything.
+// A temporary failure is retried, and does not affect the rest of the batch.
 func TestAcknowledgement_that_fails_for_a_moment_is_repeated(t *testing.T) {
 	t.Parallel()
 	var failures atomic.Int32
@@ -71,8 +70,8 @@ func TestAcknowledgement_that_fails_for_a_moment_is_repeated(t *testing.T) {
 		}
 		return nil
 	}
-	s := newStation(t, counting, on("Acknowledge", fail), on("ModifyAckDeadline", fail))
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting, on("Acknowledge", fail), on("ModifyAckDeadline", fail))
+	at := s.openSession(t, s.newQueue(t), nil)
 	for _, set := range []broker.Settlement{done, at.stamped(broker.FatePark, 1), {Fate: broker.FateRelease}, done} {
 		s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 		d := at.receive()
@@ -86,7 +85,7 @@ func TestAcknowledgement_that_fails_for_a_moment_is_repeated(t *testing.T) {
 func TestExactlyOnce_an_ended_lease_is_told_by_the_settlement(t *testing.T) {
 	t.Parallel()
 	ended := make(chan struct{}, 100)
-	s := newStation(t, counting, on("ModifyAckDeadline", func(request any) error {
+	s := newTestEnv(t, counting, on("ModifyAckDeadline", func(request any) error {
 		r := request.(*pubsubpb.ModifyAckDeadlineRequest)
 		if r.GetAckDeadlineSeconds() == 0 || !strings.Contains(r.GetSubscription(), "source") {
 			return nil
@@ -97,7 +96,7 @@ func TestExactlyOnce_an_ended_lease_is_told_by_the_settlement(t *testing.T) {
 		must(t, err)
 		return refused.Err()
 	}))
-	at := s.sit(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	<-ended
@@ -115,13 +114,13 @@ func TestExactlyOnce_an_ended_lease_is_told_by_the_settlement(t *testing.T) {
 func TestPark_whose_publish_fails_leaves_the_delivery_open(t *testing.T) {
 	t.Parallel()
 	var refuse atomic.Bool
-	s := newStation(t, counting, on("Publish", func(request any) error {
+	s := newTestEnv(t, counting, on("Publish", func(request any) error {
 		if refuse.Load() && strings.HasSuffix(request.(*pubsubpb.PublishRequest).GetTopic(), "-parked") {
 			return status.Error(codes.InvalidArgument, "no")
 		}
 		return nil
 	}))
-	at := s.sit(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	refuse.Store(true)
@@ -139,13 +138,13 @@ func TestPark_whose_publish_fails_leaves_the_delivery_open(t *testing.T) {
 func TestPark_without_an_answer_ends_the_session(t *testing.T) {
 	t.Parallel()
 	var silent atomic.Bool
-	s := newStation(t, counting, on("Publish", func(request any) error {
+	s := newTestEnv(t, counting, on("Publish", func(request any) error {
 		if silent.Load() && strings.HasSuffix(request.(*pubsubpb.PublishRequest).GetTopic(), "-parked") {
 			return status.Error(codes.Internal, "no")
 		}
 		return nil
 	}))
-	at := s.sit(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t), nil)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	silent.Store(true)
@@ -157,18 +156,18 @@ func TestPark_without_an_answer_ends_the_session(t *testing.T) {
 		t.Errorf("the session ended with %v", err)
 	}
 	silent.Store(false)
-	s.sit(t, at.queue, nil).receive()
+	s.openSession(t, at.queue, nil).receive()
 }
 
 func TestOpen_without_the_permission_to_look_at_the_source_says_so(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting, on("GetSubscription", func(request any) error {
+	s := newTestEnv(t, counting, on("GetSubscription", func(request any) error {
 		if name := request.(*pubsubpb.GetSubscriptionRequest).GetSubscription(); strings.HasSuffix(name, "source1") {
 			return status.Error(codes.PermissionDenied, "no")
 		}
 		return nil
 	}))
-	at := s.sit(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t), nil)
 	if n := at.warnings("GetSubscription", "pubsub.subscriptions.get", "PermissionDenied"); n != 1 {
 		t.Errorf("%d warnings: %+v", n, at.notices)
 	}
@@ -185,9 +184,9 @@ func TestOpen_without_the_permission_to_look_at_the_source_says_so(t *testing.T)
 }
 
 // Pub/Sub may not know a topic yet that it has just made. The consumer tries again: it would end for a source that is missing.
-func TestOpen_tries_again_where_a_place_is_not_known_yet(t *testing.T) {
+func TestOpen_retries_if_a_new_queue_is_not_known_yet(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting, on("CreateSubscription", func(request any) error {
+	s := newTestEnv(t, counting, on("CreateSubscription", func(request any) error {
 		if strings.HasSuffix(request.(*pubsubpb.Subscription).GetName(), "-parked") {
 			return status.Error(codes.NotFound, "no")
 		}
@@ -203,9 +202,9 @@ func TestOpen_tries_again_where_a_place_is_not_known_yet(t *testing.T) {
 
 // A grant that is missing for the failure path is known before the first
 // message.
-func TestOpen_without_the_permission_to_make_places_fails(t *testing.T) {
+func TestOpen_without_the_permission_to_create_queues_fails(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting, on("CreateTopic", func(request any) error {
+	s := newTestEnv(t, counting, on("CreateTopic", func(request any) error {
 		if strings.HasSuffix(request.(*pubsubpb.Topic).GetName(), "-parked") {
 			return status.Error(codes.PermissionDenied, "no")
 		}
@@ -219,11 +218,11 @@ func TestOpen_without_the_permission_to_make_places_fails(t *testing.T) {
 	}
 }
 
-// A reply that Pub/Sub will never take is not tried again: the request would keep its place for ever. Other refusals may
-// pass.
+// A reply that Pub/Sub will never take is not tried again: the request would keep its prefetch slot for ever. Other
+// refusals may pass.
 func TestReply_that_can_never_be_sent_is_unsupported(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting, on("Publish", func(request any) error {
+	s := newTestEnv(t, counting, on("Publish", func(request any) error {
 		switch request.(*pubsubpb.PublishRequest).GetTopic() {
 		case topicName("callers-$"):
 			return status.Error(codes.InvalidArgument, "Invalid resource name given")
@@ -232,7 +231,7 @@ func TestReply_that_can_never_be_sent_is_unsupported(t *testing.T) {
 		}
 		return nil
 	}))
-	at := s.sit(t, s.newQueue(t), nil)
+	at := s.openSession(t, s.newQueue(t), nil)
 	for _, c := range []struct {
 		to, header string
 		want       error

@@ -38,13 +38,13 @@ func TestTriage_whose_acknowledgement_fails_is_no_success(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var refuse atomic.Bool
-			s := newStation(t, counting, on("Acknowledge", func(request any) error {
+			s := newTestEnv(t, counting, on("Acknowledge", func(request any) error {
 				if refuse.Load() && strings.Contains(request.(*pubsubpb.AcknowledgeRequest).GetSubscription(), "-parked") {
 					return status.Error(codes.InvalidArgument, "no")
 				}
 				return nil
 			}))
-			at := s.sit(t, s.newQueue(t), nil)
+			at := s.openSession(t, s.newQueue(t), nil)
 			s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 			must(t, settle(t, at.receive(), at.stamped(broker.FatePark, 1)))
 			refuse.Store(true)

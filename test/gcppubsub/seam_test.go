@@ -16,10 +16,10 @@ import (
 
 const patience = 20 * time.Second
 
-// seat is a client of a station with one session on a queue of its own.
-type seat struct {
+// testSession is a client with one session on a queue of its own.
+type testSession struct {
 	*testing.T
-	*station
+	*testEnv
 	queue   string
 	b       broker.Broker
 	session broker.Session
@@ -28,14 +28,14 @@ type seat struct {
 	notices []broker.Notice
 }
 
-func (s *seat) notice(n broker.Notice) {
+func (s *testSession) notice(n broker.Notice) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.notices = append(s.notices, n)
 }
 
 // warnings counts those that have all of the words.
-func (s *seat) warnings(words ...string) (n int) {
+func (s *testSession) warnings(words ...string) (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, notice := range s.notices {
@@ -64,8 +64,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// sit opens a session on queue and lets it flow.
-func (s *station) sit(t *testing.T, queue string, change func(*driver.Config)) *seat {
+// openSession opens a session on queue and lets it flow.
+func (s *testEnv) openSession(t *testing.T, queue string, change func(*driver.Config)) *testSession {
 	t.Helper()
 	conf := s.config(s.front.addr)
 	if change != nil {
@@ -73,7 +73,7 @@ func (s *station) sit(t *testing.T, queue string, change func(*driver.Config)) *
 	}
 	b, err := driver.Open(ctx(t), conf)
 	must(t, err)
-	at := &seat{T: t, station: s, queue: queue, b: b}
+	at := &testSession{T: t, testEnv: s, queue: queue, b: b}
 	t.Cleanup(func() { must(t, b.Close()) })
 	at.session, err = b.Open(ctx(t), broker.Subscription{
 		Queue: queue, Rungs: []time.Duration{time.Second, 20 * time.Minute}, Hold: 50 * time.Millisecond, Replies: true,
@@ -84,15 +84,15 @@ func (s *station) sit(t *testing.T, queue string, change func(*driver.Config)) *
 	return at
 }
 
-func (s *seat) receive() broker.Delivery {
+func (s *testSession) receive() broker.Delivery {
 	s.Helper()
 	d, err := s.session.Receive(ctx(s.T))
 	must(s.T, err)
 	return d
 }
 
-// quiet proves that nothing comes for so long.
-func (s *seat) quiet(d time.Duration) {
+// receivesNothing proves that nothing comes for so long.
+func (s *testSession) receivesNothing(d time.Duration) {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
@@ -116,7 +116,7 @@ func settle(t *testing.T, d broker.Delivery, set broker.Settlement) error {
 
 var done = broker.Settlement{Fate: broker.FateDone}
 
-func (s *seat) stamped(fate broker.Fate, attempt int) broker.Settlement {
+func (s *testSession) stamped(fate broker.Fate, attempt int) broker.Settlement {
 	now := time.Now().UTC()
 	c := &broker.Capture{
 		ID: "capture", Attempt: attempt, Error: "no", FirstFailedAt: now, FailedAt: now, Origin: broker.Origin{Queue: s.queue},
@@ -128,7 +128,7 @@ func (s *seat) stamped(fate broker.Fate, attempt int) broker.Settlement {
 }
 
 // parked is the one message that is parked.
-func (s *seat) parked() *broker.Stored {
+func (s *testSession) parked() *broker.Stored {
 	s.Helper()
 	var list []*broker.Stored
 	_, err := s.b.(broker.Sifter).Sift(ctx(s.T), s.queue+"-parked", broker.SiftOptions{},
@@ -143,4 +143,4 @@ func (s *seat) parked() *broker.Stored {
 	return list[0]
 }
 
-var counting = kind{mode: driver.ModePull, policy: true}
+var counting = sourceKind{mode: driver.ModePull, policy: true}

@@ -59,13 +59,13 @@ func isClosed(c <-chan struct{}) bool {
 }
 
 // unacknowledged counts the messages of a subscription, whether they wait or are handed out.
-func (f *front) unacknowledged(queue string) int {
+func (f *emulatorProxy) unacknowledged(queue string) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.subs[subName(queue)].live)
 }
 
-func (s *station) wantParkedOnce(t *testing.T, queue string) {
+func (s *testEnv) wantParkedOnce(t *testing.T, queue string) {
 	t.Helper()
 	testenv.Eventually(t, patience, "the original is acknowledged", func() bool { return s.front.unacknowledged(queue) == 0 })
 	if n := s.front.unacknowledged(queue + "-parked"); n != 1 {
@@ -75,7 +75,7 @@ func (s *station) wantParkedOnce(t *testing.T, queue string) {
 
 func TestPark_makes_one_copy_when_the_lease_ends_meanwhile(t *testing.T) {
 	t.Parallel()
-	s, link := newStation(t, kind{mode: driver.ModePull}), newSlowCopy(t)
+	s, link := newTestEnv(t, sourceKind{mode: driver.ModePull}), newSlowCopy(t)
 	queue := s.newQueue(t)
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	conf := s.config(s.front.addr)
@@ -108,8 +108,8 @@ func TestPark_makes_one_copy_when_the_lease_ends_meanwhile(t *testing.T) {
 // After a redelivery, only the new ack id removes the message.
 func TestPark_makes_one_copy_when_the_message_comes_again_meanwhile(t *testing.T) {
 	t.Parallel()
-	s, link := newStation(t, counting), newSlowCopy(t)
-	at := s.sit(t, s.newQueue(t), link.configure)
+	s, link := newTestEnv(t, counting), newSlowCopy(t)
+	at := s.openSession(t, s.newQueue(t), link.configure)
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	d := at.receive()
 	s.front.beforeAnswer(link.release)

@@ -10,7 +10,7 @@ import (
 )
 
 // endLeases ends the leases of a subscription before each of the next answers arrives, as a slow network does.
-func (f *front) endLeases(t *testing.T, queue string, answers int) {
+func (f *emulatorProxy) endLeases(t *testing.T, queue string, answers int) {
 	f.beforeAnswer(func() {
 		end := &pubsubpb.ModifyAckDeadlineRequest{Subscription: subName(queue)}
 		f.mu.Lock()
@@ -34,7 +34,7 @@ func TestSift_asks_once_about_a_message_whose_lease_ended_on_the_way(t *testing.
 		fails       bool
 	}{"once": {1, 1, false}, "always": {1000, 0, true}} {
 		t.Run(name, func(t *testing.T) {
-			s := newStation(t, counting)
+			s := newTestEnv(t, counting)
 			queue := s.newQueue(t)
 			s.publish(t, queue, &broker.Message{Body: []byte("a")})
 			s.front.endLeases(t, queue, c.slow)

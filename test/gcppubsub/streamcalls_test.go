@@ -11,21 +11,21 @@ import (
 	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
 )
 
-// callStream is what a client sends on its stream: to open it, and whatever else.
+// callStream counts everything that a client sends on its stream, including the opening request.
 const callStream = "StreamingPull"
 
 // interceptStream counts what goes out on streams.
-func (m *meter) interceptStream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (m *callCounter) interceptStream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, err := streamer(ctx, desc, cc, method, opts...)
-	return &meteredStream{s, m}, err
+	return &countingStream{s, m}, err
 }
 
-type meteredStream struct {
+type countingStream struct {
 	grpc.ClientStream
-	meter *meter
+	meter *callCounter
 }
 
-func (s *meteredStream) SendMsg(m any) error {
+func (s *countingStream) SendMsg(m any) error {
 	s.meter.mu.Lock()
 	s.meter.calls[callStream]++
 	s.meter.mu.Unlock()
@@ -35,12 +35,12 @@ func (s *meteredStream) SendMsg(m any) error {
 // TestCalls_of_a_stream is [TestCalls] where messages are sent: a delivery costs no request of its own.
 func TestCalls_of_a_stream(t *testing.T) {
 	for _, policy := range []bool{true, false} {
-		k := kind{mode: driver.ModeStreaming, policy: policy}
+		k := sourceKind{mode: driver.ModeStreaming, policy: policy}
 		t.Run(k.String(), func(t *testing.T) {
 			t.Parallel()
-			m := &meter{calls: map[string]int{}}
-			s := newStation(t, k)
-			at := s.sit(t, s.newQueue(t), func(c *driver.Config) {
+			m := &callCounter{calls: map[string]int{}}
+			s := newTestEnv(t, k)
+			at := s.openSession(t, s.newQueue(t), func(c *driver.Config) {
 				c.Options = []option.ClientOption{
 					option.WithGRPCDialOption(grpc.WithChainUnaryInterceptor(m.intercept)),
 					option.WithGRPCDialOption(grpc.WithChainStreamInterceptor(m.interceptStream)),
@@ -55,10 +55,10 @@ func TestCalls_of_a_stream(t *testing.T) {
 			if !policy {
 				retry = map[string]int{"Publish": 1, "GetSubscription": 1, "Acknowledge": 1}
 			}
-			at.costs(m, "done", done, map[string]int{"Acknowledge": 1})
-			at.costs(m, "discard", broker.Settlement{Fate: broker.FateDiscard}, map[string]int{"Acknowledge": 1})
-			at.costs(m, "park", at.stamped(broker.FatePark, 1), map[string]int{"Publish": 1, "GetSubscription": 1, "Acknowledge": 1})
-			at.costs(m, "retry", at.stamped(broker.FateDelay, 2), retry)
+			at.wantCalls(m, "done", done, map[string]int{"Acknowledge": 1})
+			at.wantCalls(m, "discard", broker.Settlement{Fate: broker.FateDiscard}, map[string]int{"Acknowledge": 1})
+			at.wantCalls(m, "park", at.stamped(broker.FatePark, 1), map[string]int{"Publish": 1, "GetSubscription": 1, "Acknowledge": 1})
+			at.wantCalls(m, "retry", at.stamped(broker.FateDelay, 2), retry)
 		})
 	}
 }

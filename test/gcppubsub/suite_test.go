@@ -32,11 +32,11 @@ func TestMain(m *testing.M) {
 }
 
 // kinds are the configurations of sources that the suite runs on.
-func kinds() (all []kind) {
+func kinds() (all []sourceKind) {
 	for _, mode := range []driver.Mode{driver.ModePull, driver.ModeStreaming} {
 		for _, ordering := range []bool{false, true} {
 			for _, policy := range []bool{true, false} {
-				all = append(all, kind{mode, ordering, policy})
+				all = append(all, sourceKind{mode, ordering, policy})
 			}
 		}
 	}
@@ -47,7 +47,7 @@ func TestPubSub(t *testing.T) {
 	for _, k := range kinds() {
 		t.Run(k.String(), func(t *testing.T) {
 			t.Parallel() // each has a server of its own
-			s := newStation(t, k)
+			s := newTestEnv(t, k)
 			s.front.steady.Store(true)
 			result := brokertest.Run(t, env(s))
 			result.Broker = "pstest"
@@ -66,7 +66,7 @@ func largest() []map[string]any {
 	return []map[string]any{many, long}
 }
 
-func env(s *station) brokertest.Env {
+func env(s *testEnv) brokertest.Env {
 	caps := broker.Capabilities{Delay: true, Hold: true, Replies: true, Stamp: true}
 	if s.policy {
 		caps.Attempts, caps.Counts, caps.NativeLimit = true, true, maxAttempts

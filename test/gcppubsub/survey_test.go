@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
-func (s *station) survey(t *testing.T, queue string) (broker.Survey, broker.SourceSurvey) {
+func (s *testEnv) survey(t *testing.T, queue string) (broker.Survey, broker.SourceSurvey) {
 	t.Helper()
 	b := s.open(t)
 	defer b.Close()
@@ -41,14 +41,14 @@ func wantFindings(t *testing.T, v broker.Survey, ids ...string) {
 
 func TestSurvey_tells_numbers_and_what_it_cannot_know(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newLimitedQueue(t, 50)
-	v, seen := s.survey(t, queue) // its places are missing, which the first session mends
+	v, seen := s.survey(t, queue) // its companion queues are missing, which the first session mends
 	if seen.Err != nil || seen.NativeLimit != 50 || seen.Dead != "dead" || seen.DeadErr != nil || seen.Consumers != -1 || len(seen.Unknown) != 2 {
 		t.Errorf("the survey is %+v", seen)
 	}
 	wantFindings(t, v)
-	s.sit(t, queue, nil)
+	s.openSession(t, queue, nil)
 	s.publish(t, queue+"-parked", &broker.Message{Body: []byte("parked")})
 	v, seen = s.survey(t, queue)
 	if seen.Parked != 1 || seen.ParkedRetention != 7*24*time.Hour || seen.ParkedErr != nil {
@@ -59,7 +59,7 @@ func TestSurvey_tells_numbers_and_what_it_cannot_know(t *testing.T) {
 
 func TestSurvey_names_what_is_missing_or_cannot_be_pulled(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	v, seen := s.survey(t, "nobody-made-it")
 	if !errors.Is(seen.Err, broker.ErrMissing) {
 		t.Errorf("the survey is %+v", seen)
@@ -75,8 +75,8 @@ func TestSurvey_names_what_is_missing_or_cannot_be_pulled(t *testing.T) {
 
 func TestSurvey_follows_the_dead_letter_policy(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	c, cancel := bounded()
+	s := newTestEnv(t, counting)
+	c, cancel := timeoutContext()
 	defer cancel()
 	_, err := s.topics.CreateTopic(c, &pubsubpb.Topic{Name: topicName("hole")})
 	must(t, err)
@@ -88,7 +88,7 @@ func TestSurvey_follows_the_dead_letter_policy(t *testing.T) {
 		t.Errorf("the survey is %+v", seen)
 	}
 	wantFindings(t, v, "HF122")
-	gone := newStation(t, counting, on("ListTopicSubscriptions", func(any) error { return status.Error(codes.NotFound, "gone") }))
+	gone := newTestEnv(t, counting, on("ListTopicSubscriptions", func(any) error { return status.Error(codes.NotFound, "gone") }))
 	v, seen = gone.survey(t, gone.newLimitedQueue(t, 50))
 	if !errors.Is(seen.DeadErr, broker.ErrMissing) {
 		t.Errorf("the survey is %+v", seen)
@@ -98,9 +98,9 @@ func TestSurvey_follows_the_dead_letter_policy(t *testing.T) {
 	wantFindings(t, v, "HF124")
 }
 
-func TestSurvey_tells_of_places_that_lose_copies(t *testing.T) {
+func TestSurvey_reports_lossy_queues(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newLimitedQueue(t, 50)
 	s.make(t, queue+"-parked", func(sub *pubsubpb.Subscription) {
 		sub.MessageRetentionDuration = durationpb.New(time.Hour)
@@ -121,23 +121,23 @@ func TestSurvey_tells_of_places_that_lose_copies(t *testing.T) {
 
 func TestSurvey_tells_of_a_source_that_ends(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.declare(t, "ending", func(sub *pubsubpb.Subscription) {
 		sub.DeadLetterPolicy.MaxDeliveryAttempts = 50
 		sub.ExpirationPolicy = &pubsubpb.ExpirationPolicy{Ttl: durationpb.New(48 * time.Hour)}
 	})
 	v, _ := s.survey(t, queue)
 	wantFindings(t, v, "HF133")
-	c, cancel := bounded()
+	c, cancel := timeoutContext()
 	defer cancel()
 	must(t, s.topics.DeleteTopic(c, &pubsubpb.DeleteTopicRequest{Topic: topicName(queue)}))
 	v, _ = s.survey(t, queue)
 	wantFindings(t, v, "HF129", "HF133")
 }
 
-func TestSurvey_that_may_not_look(t *testing.T) {
+func TestSurvey_without_read_permission(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting, on("GetSubscription", func(any) error { return status.Error(codes.PermissionDenied, "no") }))
+	s := newTestEnv(t, counting, on("GetSubscription", func(any) error { return status.Error(codes.PermissionDenied, "no") }))
 	v, seen := s.survey(t, s.newLimitedQueue(t, 50))
 	if !errors.Is(seen.Err, broker.ErrPermission) {
 		t.Errorf("the survey is %+v", seen)

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// declare makes a source that is not like the others of its station.
-func (s *station) declare(t *testing.T, id string, change func(*pubsubpb.Subscription)) string {
+// declare makes a source that is not like the others of its test server.
+func (s *testEnv) declare(t *testing.T, id string, change func(*pubsubpb.Subscription)) string {
 	t.Helper()
 	s.make(t, id, func(sub *pubsubpb.Subscription) {
 		s.source(sub)
@@ -25,30 +25,30 @@ func (s *station) declare(t *testing.T, id string, change func(*pubsubpb.Subscri
 
 func TestOpen_finds_a_dead_letter_topic_that_keeps_nothing(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	c, cancel := bounded()
+	s := newTestEnv(t, counting)
+	c, cancel := timeoutContext()
 	defer cancel()
 	_, err := s.topics.CreateTopic(c, &pubsubpb.Topic{Name: topicName("hole")})
 	must(t, err)
 	queue := s.declare(t, "leaking", func(sub *pubsubpb.Subscription) {
 		sub.DeadLetterPolicy = &pubsubpb.DeadLetterPolicy{DeadLetterTopic: topicName("hole"), MaxDeliveryAttempts: 7}
 	})
-	at := s.sit(t, queue, nil)
+	at := s.openSession(t, queue, nil)
 	if n := at.warnings("hole", "no subscription", "7 deliveries"); n != 1 {
 		t.Errorf("%d warnings: %+v", n, at.notices)
 	}
 	if limit := at.session.Capabilities().NativeLimit; limit != 7 {
 		t.Errorf("the native limit is %d", limit)
 	}
-	if n := s.sit(t, s.newQueue(t), nil).warnings(""); n != 0 {
+	if n := s.openSession(t, s.newQueue(t), nil).warnings(""); n != 0 {
 		t.Errorf("%d warnings of a topic with a subscription", n)
 	}
 }
 
-func TestOpen_tells_of_a_back_off_that_is_added_to_every_rung(t *testing.T) {
+func TestOpen_warns_of_a_backoff_that_is_added_to_every_delay(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.declare(t, "slow", func(sub *pubsubpb.Subscription) {
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.declare(t, "slow", func(sub *pubsubpb.Subscription) {
 		sub.RetryPolicy = &pubsubpb.RetryPolicy{MinimumBackoff: durationpb.New(10 * time.Second)}
 	}), nil)
 	if n := at.warnings("retry policy", "10s"); n != 1 {
@@ -56,15 +56,15 @@ func TestOpen_tells_of_a_back_off_that_is_added_to_every_rung(t *testing.T) {
 	}
 }
 
-// Nobody can switch ordering on or off: who wants it otherwise makes the source anew.
+// Nobody can switch ordering on or off: the owner must recreate the source.
 func TestOpen_takes_a_source_that_was_made_again_with_another_ordering(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
-	must(t, s.sit(t, queue, nil).session.Close(ctx(t))) // or it could take what is for the next
+	must(t, s.openSession(t, queue, nil).session.Close(ctx(t))) // or it could take what is for the next
 	s.deleteQueue(t, queue)
 	s.declare(t, queue, func(sub *pubsubpb.Subscription) { sub.EnableMessageOrdering = true })
-	at := s.sit(t, queue, nil)
+	at := s.openSession(t, queue, nil)
 	s.send(t, queue, "key", &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FateHold, 1)))
 	must(t, settle(t, at.receive(), done))
@@ -72,7 +72,7 @@ func TestOpen_takes_a_source_that_was_made_again_with_another_ordering(t *testin
 
 func TestOpen_refuses_what_cannot_be_pulled(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	b := s.open(t)
 	defer b.Close()
 	queue := s.declare(t, "pushed", func(sub *pubsubpb.Subscription) {
@@ -83,10 +83,10 @@ func TestOpen_refuses_what_cannot_be_pulled(t *testing.T) {
 	}
 }
 
-// Somebody made our place in a way that loses copies.
-func TestOpen_refuses_a_place_that_drops_copies(t *testing.T) {
+// Somebody made our queue in a way that loses copies.
+func TestOpen_refuses_a_queue_that_drops_copies(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	s.make(t, queue+"-parked", func(sub *pubsubpb.Subscription) { sub.Filter = `attributes:never` })
 	b := s.open(t)
@@ -96,23 +96,23 @@ func TestOpen_refuses_a_place_that_drops_copies(t *testing.T) {
 	}
 }
 
-func TestOpen_tells_of_a_place_that_forgets_soon(t *testing.T) {
+func TestOpen_warns_of_short_retention(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
+	s := newTestEnv(t, counting)
 	queue := s.newQueue(t)
 	s.make(t, queue+"-parked", func(sub *pubsubpb.Subscription) { sub.MessageRetentionDuration = durationpb.New(time.Hour) })
-	if at := s.sit(t, queue, nil); at.warnings("-parked", "1h0m0s") != 1 {
+	if at := s.openSession(t, queue, nil); at.warnings("-parked", "1h0m0s") != 1 {
 		t.Errorf("the notices are %+v", at.notices)
 	}
 }
 
 // A topic without its subscription keeps nothing, and no publish says so.
-func TestProbe_finds_that_a_place_is_gone(t *testing.T) {
+func TestProbe_detects_a_deleted_queue(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, counting)
-	at := s.sit(t, s.newQueue(t), nil)
+	s := newTestEnv(t, counting)
+	at := s.openSession(t, s.newQueue(t), nil)
 	must(t, at.session.Probe(ctx(t)))
-	c, cancel := bounded()
+	c, cancel := timeoutContext()
 	defer cancel()
 	must(t, s.subs.DeleteSubscription(c, &pubsubpb.DeleteSubscriptionRequest{Subscription: subName(at.queue + "-parked")}))
 	if err := at.session.Probe(ctx(t)); !errors.Is(err, broker.ErrDetached) {
@@ -123,8 +123,8 @@ func TestProbe_finds_that_a_place_is_gone(t *testing.T) {
 // Without a policy nothing counts, and the source's owner is told what to type.
 func TestOpen_says_that_no_budget_can_be_kept_without_a_policy(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, kind{mode: counting.mode})
-	caps := s.sit(t, s.newQueue(t), nil).session.Capabilities()
+	s := newTestEnv(t, sourceKind{mode: counting.mode})
+	caps := s.openSession(t, s.newQueue(t), nil).session.Capabilities()
 	if caps.Attempts || caps.Counts || !strings.Contains(caps.Unenforceable, "--dead-letter-topic") {
 		t.Errorf("it declares %+v", caps)
 	}
@@ -134,18 +134,18 @@ func TestOpen_says_that_no_budget_can_be_kept_without_a_policy(t *testing.T) {
 // comes back through a subscription that was made before.
 func TestOpen_follows_a_policy_that_came_later(t *testing.T) {
 	t.Parallel()
-	s := newStation(t, kind{mode: counting.mode})
+	s := newTestEnv(t, sourceKind{mode: counting.mode})
 	queue := s.newQueue(t)
-	must(t, s.sit(t, queue, nil).b.Close())
+	must(t, s.openSession(t, queue, nil).b.Close())
 	sub := &pubsubpb.Subscription{Name: subName(queue)}
-	(&station{kind: counting}).source(sub)
-	c, cancel := bounded()
+	(&testEnv{sourceKind: counting}).source(sub)
+	c, cancel := timeoutContext()
 	defer cancel()
 	_, err := s.subs.UpdateSubscription(c, &pubsubpb.UpdateSubscriptionRequest{
 		Subscription: sub, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"dead_letter_policy"}},
 	})
 	must(t, err)
-	at := s.sit(t, queue, nil)
+	at := s.openSession(t, queue, nil)
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FateHold, 1)))
 	for attempt := 1; attempt <= 3; attempt++ {

@@ -11,21 +11,21 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// TestLongHandler: a handler that runs three times as long as the ack wait, and
-// a message that waits behind it in hand, are delivered once.
+// TestLongHandler: a handler that runs three times as long as the ack wait, and a message that waits behind it in the
+// prefetch, are delivered once.
 func TestLongHandler(t *testing.T) {
 	t.Parallel()
 	for what, change := range map[string]func(*natsjs.ConsumerConfig){
-		"ack wait": waiting(shortWait),
+		"ack wait": withAckWait(shortWait),
 		"back-off": func(c *natsjs.ConsumerConfig) {
 			c.BackOff, c.MaxDeliver = []time.Duration{shortWait, 4 * shortWait}, 10
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t)
+			p := newTestEnv(t)
 			queue := p.queue(change)
-			var runs tally
+			var runs stringCounter
 			w := p.run(p.open(), holdfast.ConsumerConfig{
 				Queue: queue, Concurrency: 1, Prefetch: 5, Handler: func(ctx context.Context, m *holdfast.Message) error {
 					if runs.add(string(m.Body)) == 1 && string(m.Body) == "long" {
@@ -53,8 +53,8 @@ func TestLongHandler(t *testing.T) {
 // TestAckWaitOfACopy: a copy that came back is kept as patiently.
 func TestAckWaitOfACopy(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
-	queue := p.queue(waiting(shortWait))
+	p := newTestEnv(t)
+	queue := p.queue(withAckWait(shortWait))
 	s := p.consuming(p.open(), queue, 2)
 	p.publish("a")
 	d := p.receive(s)

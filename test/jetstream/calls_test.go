@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
 )
 
-// What a client asks a server for.
+// Kinds of request.
 const (
 	callPull      = "pull"
 	callPublish   = "publish"
@@ -25,27 +25,27 @@ const (
 	callSubscribe = "subscribe"
 )
 
-// meter counts what a client asks of the server, by kind; pings are none.
-type meter struct {
+// callCounter counts what a client asks of the server, by kind; pings are none.
+type callCounter struct {
 	mu    sync.Mutex
 	calls map[string]int
 }
 
-// metered makes the driver's connections go through m.
-func metered(m *meter) func(*jetstream.Config) {
+// withCallCounter makes the driver's connections go through m.
+func withCallCounter(m *callCounter) func(*jetstream.Config) {
 	return func(c *jetstream.Config) { c.Options = append(c.Options, nats.SetCustomDialer(m)) }
 }
 
 // Dial implements nats.CustomDialer.
-func (m *meter) Dial(network, address string) (net.Conn, error) {
+func (m *callCounter) Dial(network, address string) (net.Conn, error) {
 	conn, err := net.DialTimeout(network, address, patience)
 	if err != nil {
 		return nil, err
 	}
-	return &lines{Conn: conn, meter: m}, nil
+	return &countingConn{Conn: conn, meter: m}, nil
 }
 
-func (m *meter) count(line string) {
+func (m *callCounter) count(line string) {
 	f := strings.Fields(line)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -58,7 +58,7 @@ func (m *meter) count(line string) {
 	}
 }
 
-// kindOf is what a publish to subject asks for.
+// kindOf classifies a publish by its subject.
 func kindOf(subject string) string {
 	switch {
 	case strings.HasPrefix(subject, "$JS.API.CONSUMER.MSG.NEXT."):
@@ -72,14 +72,14 @@ func kindOf(subject string) string {
 	}
 }
 
-func (m *meter) seen(call string) int {
+func (m *callCounter) seen(call string) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.calls[call]
 }
 
 // take returns what was counted since the last time.
-func (m *meter) take() map[string]int {
+func (m *callCounter) take() map[string]int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	calls := m.calls
@@ -87,15 +87,15 @@ func (m *meter) take() map[string]int {
 	return calls
 }
 
-// lines cuts what one connection sends into lines, and leaves out what they say is to follow.
-type lines struct {
+// countingConn cuts what one connection sends into lines, and leaves out what they say is to follow.
+type countingConn struct {
 	net.Conn
-	meter *meter
+	meter *callCounter
 	rest  []byte
 	skip  int // of what comes next
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *countingConn) Write(b []byte) (int, error) {
 	l.rest = append(l.rest, b...)
 	for {
 		n := min(l.skip, len(l.rest))
@@ -120,10 +120,10 @@ func (l *lines) Write(b []byte) (int, error) {
 // count: the delivery brings it.
 func TestCalls(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
-	m := &meter{calls: map[string]int{}}
-	s := p.consuming(p.open(metered(m)), queue, 1)
+	m := &callCounter{calls: map[string]int{}}
+	s := p.consuming(p.open(withCallCounter(m)), queue, 1)
 	p.publish("the session's first")
 	p.mustSettle(p.receive(s), done) // its answer comes after all that opening sent
 	// Beside its start the session looks once for what a dead server left: the second question of this kind.
@@ -154,17 +154,17 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// TestCalls_of_many: what waits comes with few pulls, and each delivery has one ack whose answer it may share.
+// TestCalls_of_many: a backlog comes with few pulls, and each delivery has one ack whose answer it may share.
 func TestCalls_of_many(t *testing.T) {
 	t.Parallel()
 	const messages = 40
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	for i := range messages {
 		p.publish(fmt.Sprint(i))
 	}
-	m := &meter{calls: map[string]int{}}
-	b := p.open(metered(m))
+	m := &callCounter{calls: map[string]int{}}
+	b := p.open(withCallCounter(m))
 	s := p.session(b, broker.Subscription{Queue: queue, Rungs: rungs, Hold: time.Minute})
 	m.take()
 	p.must(s.Consume(p.ctx(), messages))
@@ -173,7 +173,7 @@ func TestCalls_of_many(t *testing.T) {
 		list[i] = p.receive(s)
 	}
 	got := m.take()
-	// One for what has come back and one for the source; a busy machine may let one run out.
+	// One for returned copies and one for the source; a busy machine may let one run out.
 	if pulls := got[callPull]; pulls > messages/4 {
 		t.Errorf("%d pulls for %d messages", pulls, messages)
 	}
@@ -198,14 +198,14 @@ func TestCalls_of_many(t *testing.T) {
 func TestEmptyBodiesThatClaimToHaveHadOne(t *testing.T) {
 	t.Parallel()
 	const messages = 200
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	for range messages {
 		_, err := p.js.PublishMsg(p.ctx(), &nats.Msg{Subject: "orders.new", Header: nats.Header{"Nats-Msg-Size": {"5"}}})
 		p.must(err)
 	}
-	m := &meter{calls: map[string]int{}}
-	s := p.session(p.open(metered(m)), broker.Subscription{Queue: queue})
+	m := &callCounter{calls: map[string]int{}}
+	s := p.session(p.open(withCallCounter(m)), broker.Subscription{Queue: queue})
 	m.take()
 	p.must(s.Consume(p.ctx(), messages))
 	for range messages {

@@ -41,13 +41,13 @@ func serve(dir string) error {
 	return s.Close()
 }
 
-// child is a server that can be frozen.
-type child struct {
+// serverProcess is a server that can be frozen.
+type serverProcess struct {
 	url     string
 	process *os.Process
 }
 
-func startChild(t *testing.T) *child {
+func startServerProcess(t *testing.T) *serverProcess {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), serveDir+"="+t.TempDir())
@@ -63,7 +63,7 @@ func startChild(t *testing.T) *child {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	c := &child{process: cmd.Process}
+	c := &serverProcess{process: cmd.Process}
 	t.Cleanup(func() {
 		c.freeze(t, false)
 		stop.Close()
@@ -80,7 +80,7 @@ func startChild(t *testing.T) *child {
 }
 
 // freeze stops the process where it is, or lets it go on.
-func (c *child) freeze(t *testing.T, on bool) {
+func (c *serverProcess) freeze(t *testing.T, on bool) {
 	t.Helper()
 	signal := syscall.SIGCONT
 	if on {

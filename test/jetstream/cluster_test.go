@@ -18,22 +18,22 @@ import (
 	"github.com/holdfast-mq/holdfast/test/natsserver"
 )
 
-func threefold(c *natsjs.StreamConfig) { c.Replicas = 3 }
+func threeReplicas(c *natsjs.StreamConfig) { c.Replicas = 3 }
 
-// cluster is a place of three servers.
-func cluster(t *testing.T) (*place, []*natsserver.Server) {
+// cluster starts three servers.
+func cluster(t *testing.T) (*testEnv, []*natsserver.Server) {
 	t.Helper()
 	servers := natsserver.StartCluster(t, 3)
 	var urls []string
 	for _, s := range servers {
 		urls = append(urls, s.URL())
 	}
-	p := at(t, strings.Join(urls, ","))
+	p := testEnvAt(t, strings.Join(urls, ","))
 	return p, servers
 }
 
 // leader is the server that leads a stream.
-func (p *place) leader(servers []*natsserver.Server, stream string) *natsserver.Server {
+func (p *testEnv) leader(servers []*natsserver.Server, stream string) *natsserver.Server {
 	p.Helper()
 	var name string
 	p.eventually(stream+" has a leader", func() bool {
@@ -55,11 +55,11 @@ func (p *place) leader(servers []*natsserver.Server, stream string) *natsserver.
 func TestNodeDies(t *testing.T) {
 	t.Parallel()
 	p, servers := cluster(t)
-	p.stream("ORDERS", threefold)
+	p.stream("ORDERS", threeReplicas)
 	p.consumer("ORDERS", "billing")
 	dies := p.leader(servers, "ORDERS")
-	var runs tally
-	w := p.run(p.open(via(dies.URL())), holdfast.ConsumerConfig{
+	var runs stringCounter
+	w := p.run(p.open(withURL(dies.URL())), holdfast.ConsumerConfig{
 		Queue: "ORDERS/billing", Concurrency: 5, Policy: holdfast.Policy{Ladder: []time.Duration{100 * time.Millisecond}},
 		Handler: func(_ context.Context, m *holdfast.Message) error {
 			if runs.add(string(m.Body)) == 1 && strings.HasSuffix(string(m.Body), "0") {
@@ -92,22 +92,22 @@ func TestNodeDies(t *testing.T) {
 	p.eventually("all are done with a server less", func() bool { return len(w.of(holdfast.EventDone)) >= n+1 })
 }
 
-// TestOurStreamIsAway: a stream of ours with a single replica, made by an older
+// TestOwnStreamIsOffline: a stream of ours with a single replica, made by an older
 // version, is warned of. While its server is away the queue goes on.
-func TestOurStreamIsAway(t *testing.T) {
+func TestOwnStreamIsOffline(t *testing.T) {
 	t.Parallel()
 	for _, stream := range []string{parkedStream, workStream} {
 		t.Run(stream, func(t *testing.T) {
 			t.Parallel()
 			p, servers := cluster(t)
-			p.stream("ORDERS", threefold)
+			p.stream("ORDERS", threeReplicas)
 			p.consumer("ORDERS", "billing")
 			b := p.open()
-			cfg := ours(stream)
+			cfg := driverStreamConfig(stream)
 			cfg.Replicas = 1
 			_, err := p.js.CreateStream(p.ctx(), cfg)
 			p.must(err)
-			s, told := p.sessionTelling(b, broker.Subscription{Queue: "ORDERS/billing", Rungs: rungs, Hold: time.Minute})
+			s, told := p.sessionWithNotices(b, broker.Subscription{Queue: "ORDERS/billing", Rungs: rungs, Hold: time.Minute})
 			if !told.warned(stream, "--replicas 3") {
 				t.Errorf("nobody said that %s has one replica: %q", stream, told.of(broker.NoticeWarning))
 			}
@@ -150,8 +150,8 @@ func TestOurStreamIsAway(t *testing.T) {
 	}
 }
 
-// TestSilentNodeIsPassedOver: a machine that is gone refuses no connection.
-func TestSilentNodeIsPassedOver(t *testing.T) {
+// TestUnresponsiveNodeIsSkipped: a machine that is gone refuses no connection.
+func TestUnresponsiveNodeIsSkipped(t *testing.T) {
 	t.Parallel()
 	p, servers := cluster(t)
 	proxy, through := faultproxy.Before(t, servers[0].URL())

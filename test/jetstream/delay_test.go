@@ -20,10 +20,10 @@ const (
 	early = 2 * time.Millisecond
 )
 
-// TestRungs: what waits on a rung comes back not early, and in time.
-func TestRungs(t *testing.T) {
+// TestRetryDelays: a message that waits for a retry comes back not early, and in time.
+func TestRetryDelays(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	delays := []time.Duration{100 * time.Millisecond, 250 * time.Millisecond, 600 * time.Millisecond, time.Second, 2 * time.Second}
 	s := p.session(p.open(), broker.Subscription{Queue: queue, Rungs: delays, Hold: time.Minute})
@@ -54,14 +54,13 @@ func TestRungs(t *testing.T) {
 	wantErr(t, p.settle(first(p, s), broker.Settlement{Fate: broker.FateDelay, Delay: time.Hour}), broker.ErrUnsupported, "rungs")
 }
 
-func first(p *place, s broker.Session) broker.Delivery {
+func first(p *testEnv, s broker.Session) broker.Delivery {
 	p.publish("another")
 	return p.receive(s)
 }
 
-// TestWaitsOverARestart: what waits on a rung or in a hold is there after a
-// restart and after a kill of the server, whether its time is over by then or
-// not.
+// TestWaitsOverARestart: a message that waits for a retry or in a hold is there after a restart and after a kill of the
+// server, whether its time is over by then or not.
 func TestWaitsOverARestart(t *testing.T) {
 	t.Parallel()
 	for what, stop := range map[string]func(*natsserver.Server, *testing.T){
@@ -71,7 +70,7 @@ func TestWaitsOverARestart(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
 			server := natsserver.Start(t)
-			p := at(t, server.URL())
+			p := testEnvAt(t, server.URL())
 			queue := p.queue()
 			b := p.open()
 			sub := broker.Subscription{Queue: queue, Rungs: []time.Duration{time.Millisecond, 3 * time.Second}, Hold: 3 * time.Second}
@@ -87,10 +86,10 @@ func TestWaitsOverARestart(t *testing.T) {
 			stop(server, t)
 			server.Restart(t)
 			p.connect()
-			_ = p.ended(s, patience)
-			s, told := p.sessionTelling(b, sub)
+			_ = p.awaitEnd(s, patience)
+			s, told := p.sessionWithNotices(b, sub)
 			p.must(s.Consume(p.ctx(), 3))
-			var back tally
+			var back stringCounter
 			for back.len() < 3 { // after a kill one may come twice
 				d := p.receive(s)
 				if body := string(d.Message().Body); d.Facts().Capture != nil && back.add(body) == 1 && body != "over" {
@@ -107,21 +106,20 @@ func TestWaitsOverARestart(t *testing.T) {
 	}
 }
 
-// TestResume: a hold that is ended early comes back once, with its capture and
-// lap.
+// TestResume: a hold that is ended early comes back once, with its failure headers and lap.
 func TestResume(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	const n = 100
-	s, told := p.sessionTelling(b, broker.Subscription{Queue: queue, Hold: time.Minute})
+	s, told := p.sessionWithNotices(b, broker.Subscription{Queue: queue, Hold: time.Minute})
 	p.holdAll(s, n)
 	sum, err := b.Sift(p.ctx(), queue+".hold", broker.SiftOptions{}, copyTo(queue))
 	if err != nil || sum != (broker.Sifted{Seen: n, Copied: n}) {
 		t.Errorf("%+v, %v", sum, err)
 	}
-	if back := p.allBack(s, n); back != n {
+	if back := p.receiveHeld(s, n); back != n {
 		t.Errorf("%d came back", back)
 	}
 	if got := len(told.of(broker.NoticeReturned)); got != n {
@@ -130,15 +128,14 @@ func TestResume(t *testing.T) {
 	p.wantStored(workStream, 0)
 }
 
-// TestResumeOfWhatIsDue: where a hold is over just when it is ended early, the
-// message comes back. The server may have begun to move it, so that it comes
-// twice, and both times with its capture.
-func TestResumeOfWhatIsDue(t *testing.T) {
+// TestResumeOfADueMessage: where a hold is over just when it is ended early, the message comes back. The server may have
+// begun to move it, so that it comes twice, and both times with its failure headers.
+func TestResumeOfADueMessage(t *testing.T) {
 	t.Parallel()
 	for _, hold := range []time.Duration{1250 * time.Millisecond, time.Second} {
 		t.Run(hold.String(), func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t)
+			p := newTestEnv(t)
 			queue := p.queue()
 			b := p.open()
 			const n = 300
@@ -149,7 +146,7 @@ func TestResumeOfWhatIsDue(t *testing.T) {
 			if err != nil || sum.Copied != sum.Seen {
 				t.Errorf("%+v, %v", sum, err)
 			}
-			t.Logf("%d of %d were still held, %d came back", sum.Seen, n, p.allBack(s, n))
+			t.Logf("%d of %d were still held, %d came back", sum.Seen, n, p.receiveHeld(s, n))
 			p.wantStored(workStream, 0)
 		})
 	}
@@ -157,7 +154,7 @@ func TestResumeOfWhatIsDue(t *testing.T) {
 
 // holdAll lets a session hold n numbered messages. It takes all of them before
 // it holds the first, which may be back before the last is held.
-func (p *place) holdAll(s broker.Session, n int) {
+func (p *testEnv) holdAll(s broker.Session, n int) {
 	p.Helper()
 	p.must(s.Consume(p.ctx(), n))
 	var list []broker.Delivery
@@ -176,11 +173,11 @@ func (p *place) holdAll(s broker.Session, n int) {
 	}
 }
 
-// allBack receives n messages that were held, and what comes beside them, and
+// receiveHeld receives n messages that were held, and what comes beside them, and
 // returns how many came.
-func (p *place) allBack(s broker.Session, n int) (came int) {
+func (p *testEnv) receiveHeld(s broker.Session, n int) (came int) {
 	p.Helper()
-	var back tally
+	var back stringCounter
 	take := func(d broker.Delivery) {
 		m := d.Message()
 		back.add(string(m.Body))

@@ -17,7 +17,7 @@ import (
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	server := natsserver.Start(t)
-	p := at(t, server.URL())
+	p := testEnvAt(t, server.URL())
 	queue := p.queue()
 	b := p.open(func(c *jetstream.Config) { c.CallTimeout = time.Second })
 	s := p.consuming(b, queue, 10)
@@ -38,7 +38,7 @@ func TestFullDisk(t *testing.T) {
 
 	server.Restart(t)
 	p.connect()
-	_ = p.ended(s, patience)
+	_ = p.awaitEnd(s, patience)
 	s = p.consuming(b, queue, 10)
 	d := p.receives(s, "bad")[0]
 	p.mustSettle(d, parked(d))
@@ -49,7 +49,7 @@ func TestFullDisk(t *testing.T) {
 // server, not even once there is room. A session does it.
 func TestFullStore(t *testing.T) {
 	t.Parallel()
-	p := at(t, runServer(t, func(o *server.Options) { o.JetStreamMaxStore = 1 << 20 }).ClientURL())
+	p := testEnvAt(t, runServer(t, func(o *server.Options) { o.JetStreamMaxStore = 1 << 20 }).ClientURL())
 	queue := p.queue()
 	b := p.open()
 	rung := 5 * time.Second // there is no room by then

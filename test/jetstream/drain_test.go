@@ -13,7 +13,7 @@ import (
 )
 
 // drainOne drains one message. meanwhile runs while the store has it.
-func (p *place) drainOne(b *jetstream.Broker, queue string, meanwhile func()) (m *broker.Stored, err error) {
+func (p *testEnv) drainOne(b *jetstream.Broker, queue string, meanwhile func()) (m *broker.Stored, err error) {
 	ctx, cancel := context.WithCancel(p.ctx())
 	defer cancel()
 	err = b.Drain(ctx, queue, broker.Batch{Messages: 1}, func(_ context.Context, batch []*broker.Stored) error {
@@ -27,7 +27,7 @@ func (p *place) drainOne(b *jetstream.Broker, queue string, meanwhile func()) (m
 
 func TestDrain_deletes_nothing_from_a_stream_that_was_made_again(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	p.park(queue, 1)
 	_, err := p.drainOne(p.open(), queue+".parked", func() {
@@ -41,19 +41,19 @@ func TestDrain_deletes_nothing_from_a_stream_that_was_made_again(t *testing.T) {
 // The drains have the permissions of docs/permissions.md.
 func TestDrain_that_outlasts_its_lease_costs_a_redelivery(t *testing.T) {
 	t.Parallel()
-	p, s := users(t, map[string][]string{"store": slices.Concat(mayOperate, []string{
+	p, s := serverWithUsers(t, map[string][]string{"store": slices.Concat(mayOperate, []string{
 		"$JS.API.CONSUMER.CREATE.holdfast-parked.>", "$JS.API.CONSUMER.INFO.holdfast-parked.*",
 		"$JS.API.CONSUMER.MSG.NEXT.holdfast-parked.*", "$JS.ACK.holdfast-parked.>",
 	})}, map[string][]string{"store": mayHear})
 	queue := p.queue()
 	p.park(queue, 1)
 	var second *broker.Stored
-	first, err := p.drainOne(p.open(as(s, "store")), queue+".parked", func() {
+	first, err := p.drainOne(p.open(asUser(s, "store")), queue+".parked", func() {
 		stream, err := p.js.Stream(p.ctx(), parkedStream)
 		p.must(err)
 		mark := <-stream.ConsumerNames(p.ctx()).Name()
 		p.must(p.conn.Publish("$JS.ACK."+parkedStream+"."+mark+".1.1.1.0.0", []byte("-NAK"))) // as the end of the ack wait does
-		second, err = p.drainOne(p.open(as(s, "store")), queue+".parked", func() {})
+		second, err = p.drainOne(p.open(asUser(s, "store")), queue+".parked", func() {})
 		wantErr(t, err, context.Canceled)
 		p.eventually("nothing is pending", func() bool { return p.consumerInfo(parkedStream, mark).NumAckPending == 0 })
 	})
@@ -66,7 +66,7 @@ func TestDrain_that_outlasts_its_lease_costs_a_redelivery(t *testing.T) {
 
 func TestDrain_leaves_no_parts(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue, b := p.queue(), p.open()
 	p.publish(string(make([]byte, p.conn.MaxPayload())))
 	d := p.receive(p.consuming(b, queue, 1))
@@ -76,9 +76,9 @@ func TestDrain_leaves_no_parts(t *testing.T) {
 	p.wantStored(parkedStream, 0)
 }
 
-func TestDrain_of_a_source_keeps_its_headers_and_believes_no_stranger(t *testing.T) {
+func TestDrain_of_a_source_keeps_its_headers_and_distrusts_producers(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue, b := p.queue(), p.open()
 	_, err := p.js.PublishMsg(p.ctx(), &nats.Msg{Subject: "orders.in", Header: nats.Header{
 		"Timestamp": {"yesterday"}, "Type": {"a", "b"}, broker.HeaderVersion: {"1"}, broker.HeaderID: {"x"}, broker.HeaderQueue: {"PAY/out"},
@@ -113,7 +113,7 @@ func TestDrain_of_a_source_keeps_its_headers_and_believes_no_stranger(t *testing
 
 func TestDrain_of_a_source_gives_back_an_invalid_capture(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue, b := p.queue(), p.open()
 	_, err := p.js.PublishMsg(p.ctx(), &nats.Msg{Subject: "orders.in", Header: nats.Header{broker.HeaderVersion: {"2"}}})
 	p.must(err)

@@ -35,31 +35,31 @@ const (
 	parkedStream = "holdfast-parked"
 )
 
-// place is a server of a test's own, with a plain client that does there what
+// testEnv is a server of a test's own, with a plain client that does there what
 // producers, owners and operators do.
-type place struct {
+type testEnv struct {
 	*testing.T
 	url  string
 	conn *nats.Conn
 	js   natsjs.JetStream
 }
 
-// newPlace starts a server that is another process.
-func newPlace(t *testing.T) *place {
+// newTestEnv starts a server that is another process.
+func newTestEnv(t *testing.T) *testEnv {
 	t.Helper()
-	return at(t, natsserver.Start(t).URL())
+	return testEnvAt(t, natsserver.Start(t).URL())
 }
 
-// at is the place of a server that runs.
-func at(t *testing.T, url string, options ...nats.Option) *place {
+// testEnvAt returns a testEnv for a running server.
+func testEnvAt(t *testing.T, url string, options ...nats.Option) *testEnv {
 	t.Helper()
-	p := &place{T: t, url: url}
+	p := &testEnv{T: t, url: url}
 	p.connect(options...)
 	return p
 }
 
 // connect makes the plain client, and makes it again after a restart.
-func (p *place) connect(options ...nats.Option) {
+func (p *testEnv) connect(options ...nats.Option) {
 	p.Helper()
 	conn, err := nats.Connect(p.url, options...)
 	if err != nil {
@@ -74,13 +74,13 @@ func (p *place) connect(options ...nats.Option) {
 
 // ctx bounds one request of the plain client. It is not the test's own, which
 // ends before the cleanups.
-func (p *place) ctx() context.Context {
+func (p *testEnv) ctx() context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	p.Cleanup(cancel)
 	return ctx
 }
 
-func (p *place) must(err error) {
+func (p *testEnv) must(err error) {
 	p.Helper()
 	if err != nil {
 		p.Fatal(err)
@@ -88,7 +88,7 @@ func (p *place) must(err error) {
 }
 
 // stream makes a stream whose subjects begin with its name in small letters.
-func (p *place) stream(name string, change ...func(*natsjs.StreamConfig)) {
+func (p *testEnv) stream(name string, change ...func(*natsjs.StreamConfig)) {
 	p.Helper()
 	cfg := natsjs.StreamConfig{Name: name, Subjects: []string{strings.ToLower(name) + ".>"}, Retention: natsjs.WorkQueuePolicy}
 	for _, f := range change {
@@ -99,7 +99,7 @@ func (p *place) stream(name string, change ...func(*natsjs.StreamConfig)) {
 }
 
 // consumer makes a durable pull consumer.
-func (p *place) consumer(stream, name string, change ...func(*natsjs.ConsumerConfig)) {
+func (p *testEnv) consumer(stream, name string, change ...func(*natsjs.ConsumerConfig)) {
 	p.Helper()
 	cfg := natsjs.ConsumerConfig{Durable: name, AckPolicy: natsjs.AckExplicitPolicy, AckWait: ackWait, MaxDeliver: -1}
 	for _, f := range change {
@@ -109,14 +109,14 @@ func (p *place) consumer(stream, name string, change ...func(*natsjs.ConsumerCon
 	p.must(err)
 }
 
-// waiting makes a consumer less patient.
-func waiting(d time.Duration) func(*natsjs.ConsumerConfig) {
+// withAckWait sets a consumer's ack wait.
+func withAckWait(d time.Duration) func(*natsjs.ConsumerConfig) {
 	return func(c *natsjs.ConsumerConfig) { c.AckWait = d }
 }
 
 // queue makes the stream ORDERS, a work queue, and its consumer, and returns
 // the queue's name.
-func (p *place) queue(change ...func(*natsjs.ConsumerConfig)) string {
+func (p *testEnv) queue(change ...func(*natsjs.ConsumerConfig)) string {
 	p.Helper()
 	p.stream("ORDERS")
 	p.consumer("ORDERS", "billing", change...)
@@ -124,21 +124,21 @@ func (p *place) queue(change ...func(*natsjs.ConsumerConfig)) string {
 }
 
 // publish publishes bodies under orders.in.
-func (p *place) publish(bodies ...string) {
+func (p *testEnv) publish(bodies ...string) {
 	p.Helper()
 	for _, body := range bodies {
 		p.send("orders.in", body)
 	}
 }
 
-func (p *place) send(subject, body string) {
+func (p *testEnv) send(subject, body string) {
 	p.Helper()
 	_, err := p.js.Publish(p.ctx(), subject, []byte(body))
 	p.must(err)
 }
 
 // open opens the driver.
-func (p *place) open(change ...func(*jetstream.Config)) *jetstream.Broker {
+func (p *testEnv) open(change ...func(*jetstream.Config)) *jetstream.Broker {
 	p.Helper()
 	conf := jetstream.Config{URL: p.url}
 	for _, f := range change {
@@ -150,11 +150,11 @@ func (p *place) open(change ...func(*jetstream.Config)) *jetstream.Broker {
 	return b
 }
 
-func via(url string) func(*jetstream.Config) {
+func withURL(url string) func(*jetstream.Config) {
 	return func(c *jetstream.Config) { c.URL = url }
 }
 
-func (p *place) streamInfo(name string) *natsjs.StreamInfo {
+func (p *testEnv) streamInfo(name string) *natsjs.StreamInfo {
 	p.Helper()
 	s, err := p.js.Stream(p.ctx(), name)
 	p.must(err)
@@ -163,22 +163,22 @@ func (p *place) streamInfo(name string) *natsjs.StreamInfo {
 	return info
 }
 
-func (p *place) consumerInfo(stream, name string) *natsjs.ConsumerInfo {
+func (p *testEnv) consumerInfo(stream, name string) *natsjs.ConsumerInfo {
 	p.Helper()
 	c, err := p.js.Consumer(p.ctx(), stream, name)
 	p.must(err)
 	return c.CachedInfo()
 }
 
-// stored counts the messages of a stream.
-func (p *place) stored(stream string) int { return int(p.streamInfo(stream).State.Msgs) }
+// countStored counts the messages of a stream.
+func (p *testEnv) countStored(stream string) int { return int(p.streamInfo(stream).State.Msgs) }
 
-func (p *place) wantStored(stream string, n int) {
+func (p *testEnv) wantStored(stream string, n int) {
 	p.Helper()
-	p.eventually(fmt.Sprintf("%d messages in %s", n, stream), func() bool { return p.stored(stream) == n })
+	p.eventually(fmt.Sprintf("%d messages in %s", n, stream), func() bool { return p.countStored(stream) == n })
 }
 
-func (p *place) eventually(what string, ok func() bool) {
+func (p *testEnv) eventually(what string, ok func() bool) {
 	p.Helper()
 	testenv.Eventually(p, patience, what, ok)
 }

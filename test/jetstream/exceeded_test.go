@@ -22,17 +22,17 @@ func (d detachments) Observe(e holdfast.Event) {
 	}
 }
 
-// TestExceeded: the owner lowers MaxDeliver while a message is about that ends
+// TestMaxDeliverExceeded: the owner lowers MaxDeliver while a message is about that ends
 // every connection that takes it. JetStream gives up delivering it; it goes on
 // as one that came back, to the bound that is ours.
-func TestExceeded(t *testing.T) {
+func TestMaxDeliverExceeded(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	proxy, through := faultproxy.Before(t, p.url)
-	var runs tally
+	var runs stringCounter
 	detached := make(detachments, 100)
-	w := p.run(p.open(via(through)), holdfast.ConsumerConfig{
+	w := p.run(p.open(withURL(through)), holdfast.ConsumerConfig{
 		Queue: queue, Policy: holdfast.Policy{Crashes: 3}, Observer: detached,
 		Handler: func(_ context.Context, m *holdfast.Message) error {
 			if runs.add(string(m.Body)) == 1 && string(m.Body) == "killer" {
@@ -61,17 +61,17 @@ func TestExceeded(t *testing.T) {
 	if !told {
 		t.Error("nobody was told that MaxDeliver was reached")
 	}
-	if list := p.sifted(queue + ".parked"); len(list) != 1 || string(list[0].Message.Body) != "killer" {
+	if list := p.scanAll(queue + ".parked"); len(list) != 1 || string(list[0].Message.Body) != "killer" {
 		t.Errorf("parked: %+v", list)
 	}
 	p.wantStored("ORDERS", 0) // what was taken on does not lie in its stream for ever
 }
 
-// TestExceededBefore: what was given up before the consumer came is not
-// delivered by JetStream again, and is told.
-func TestExceededBefore(t *testing.T) {
+// TestMaxDeliverExceededBeforeStart: what was given up before the consumer came is not delivered by JetStream again,
+// and is reported.
+func TestMaxDeliverExceededBeforeStart(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue(func(c *natsjs.ConsumerConfig) { c.MaxDeliver = 2 })
 	p.publish("stuck")
 	c, err := p.js.Consumer(p.ctx(), "ORDERS", "billing")
@@ -86,7 +86,7 @@ func TestExceededBefore(t *testing.T) {
 	if _, err := c.Next(natsjs.FetchMaxWait(quiet)); err == nil {
 		t.Fatal("MaxDeliver does nothing")
 	}
-	_, told := p.sessionTelling(p.open(), broker.Subscription{Queue: queue})
+	_, told := p.sessionWithNotices(p.open(), broker.Subscription{Queue: queue})
 	for _, words := range []string{"MaxDeliver 2", "will never be delivered again"} {
 		if !told.warned("ORDERS/billing", words) {
 			t.Errorf("nobody said %q: %q", words, told.of(broker.NoticeWarning))
@@ -94,13 +94,13 @@ func TestExceededBefore(t *testing.T) {
 	}
 }
 
-// TestExceededAndSettled: that MaxDeliver was reached by a message that has
+// TestMaxDeliverExceededAndSettled: that MaxDeliver was reached by a message that has
 // been settled since is nothing to warn of.
-func TestExceededAndSettled(t *testing.T) {
+func TestMaxDeliverExceededAndSettled(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue(func(c *natsjs.ConsumerConfig) { c.MaxDeliver = 2 })
-	s, told := p.sessionTelling(p.open(), broker.Subscription{Queue: queue})
+	s, told := p.sessionWithNotices(p.open(), broker.Subscription{Queue: queue})
 	p.must(p.conn.Publish("$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.ORDERS.billing", []byte(`{"stream_seq":77}`)))
 	p.must(p.conn.Publish("$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.ORDERS.billing", []byte(`no json`)))
 	p.must(s.Consume(p.ctx(), 1))
@@ -110,8 +110,8 @@ func TestExceededAndSettled(t *testing.T) {
 	}
 }
 
-// sifted looks at all of a place.
-func (p *place) sifted(queue string) (list []*broker.Stored) {
+// scanAll returns all messages of a queue.
+func (p *testEnv) scanAll(queue string) (list []*broker.Stored) {
 	p.Helper()
 	_, err := p.open().Sift(p.ctx(), queue, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		list = append(list, m)

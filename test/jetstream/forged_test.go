@@ -12,11 +12,11 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// TestForged: whoever may publish to the source can write a capture. Each of its
-// fields is forged here alone, and none of them steers the message.
+// TestForged: whoever may publish to the source can write failure headers. Each is forged here alone, and none of them
+// steers the message.
 func TestForged(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	s := p.consuming(p.open(), queue, 1)
 	far := "2999-01-01T00:00:00Z"
@@ -66,11 +66,11 @@ func TestForged(t *testing.T) {
 	}
 }
 
-// TestForgedAndGivenUp: a message that MaxDeliver ends goes on through our own
-// stream, where captures are believed. What a stranger wrote does not get there.
-func TestForgedAndGivenUp(t *testing.T) {
+// TestForgedCaptureAtMaxDeliver: a message that MaxDeliver ends goes on through our own stream, where failure headers are
+// trusted. What a producer wrote does not get there.
+func TestForgedCaptureAtMaxDeliver(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue(func(c *natsjs.ConsumerConfig) { c.MaxDeliver = 1 })
 	s := p.consuming(p.open(), queue, 1)
 	_, err := p.js.PublishMsg(p.ctx(), &nats.Msg{Subject: "orders.in", Data: []byte("a"), Header: nats.Header{
@@ -86,10 +86,10 @@ func TestForgedAndGivenUp(t *testing.T) {
 	p.mustSettle(d, done)
 }
 
-// TestTwoNamespacesTakeOn: of what MaxDeliver ends only one namespace makes a copy. Not parallel: the namespaces
-// take turns by the clock, and the other tests would delay them.
-func TestTwoNamespacesTakeOn(t *testing.T) {
-	p := newPlace(t)
+// TestOnlyOneNamespaceTakesOverAtMaxDeliver: of what MaxDeliver ends only one namespace makes a copy. Not parallel: the
+// namespaces take turns by the clock, and the other tests would delay them.
+func TestOnlyOneNamespaceTakesOverAtMaxDeliver(t *testing.T) {
+	p := newTestEnv(t)
 	queue := p.queue(func(c *natsjs.ConsumerConfig) { c.MaxDeliver = 1 })
 	one, two := p.consuming(p.open(), queue, 200), p.consuming(p.open(inNamespace("other")), queue, 200)
 	const n = 100
@@ -98,7 +98,7 @@ func TestTwoNamespacesTakeOn(t *testing.T) {
 		bodies = append(bodies, strings.Repeat("x", i+1))
 	}
 	p.publish(bodies...)
-	var runs tally
+	var runs stringCounter
 	received := make(chan broker.Delivery, 4*n)
 	for _, s := range []broker.Session{one, two} {
 		go func() {
@@ -141,11 +141,11 @@ func TestTwoNamespacesTakeOn(t *testing.T) {
 	}
 }
 
-// TestSettledAndStillThere: a server that is killed can forget that it has removed
+// TestLeftoverAcknowledgedMessagesAreSwept: a server that is killed can forget that it has removed
 // a message that it knows to be acknowledged. The next session removes it.
-func TestSettledAndStillThere(t *testing.T) {
+func TestLeftoverAcknowledgedMessagesAreSwept(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	p.must(p.session(b, broker.Subscription{Queue: queue}).Close(p.ctx()))

@@ -13,9 +13,9 @@ import (
 
 // publishRaw publishes with headers as another client may write them, and
 // waits until the stream has the message.
-func (p *place) publishRaw(stream, subject, headers, body string) {
+func (p *testEnv) publishRaw(stream, subject, headers, body string) {
 	p.Helper()
-	before := p.stored(stream)
+	before := p.countStored(stream)
 	conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "nats://"))
 	p.must(err)
 	defer conn.Close()
@@ -35,7 +35,7 @@ func (p *place) publishRaw(stream, subject, headers, body string) {
 // keep a message from being retried and parked, and are the same after it.
 func TestForeignHeaders(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	s := p.consuming(p.open(), queue, 1)
 	p.publishRaw("ORDERS", "orders.in", "a/b: 1\r\na/b: 2\r\ntrailing: x \r\nplain: 3\r\n", "body")
@@ -48,14 +48,14 @@ func TestForeignHeaders(t *testing.T) {
 	d = p.receives(s, "body")[0]
 	p.wantHeaders(d.Message().Headers, want)
 	p.mustSettle(d, parked(d))
-	for _, m := range p.sifted(queue + ".parked") {
+	for _, m := range p.scanAll(queue + ".parked") {
 		p.wantHeaders(m.Message.Headers, want)
 	}
 	p.wantStored(parkedStream, 1)
 }
 
 // wantHeaders wants these beside what Holdfast has added.
-func (p *place) wantHeaders(got, want map[string]any) {
+func (p *testEnv) wantHeaders(got, want map[string]any) {
 	p.Helper()
 	own := map[string]any{}
 	for name, v := range got {
@@ -71,7 +71,7 @@ func (p *place) wantHeaders(got, want map[string]any) {
 // TestHeadersThatGrow: each of these lines is seven times as long on a copy.
 func TestHeadersThatGrow(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	s := p.consuming(p.open(), p.queue(), 1)
 	p.publishRaw("ORDERS", "orders.in", strings.Repeat("/:\n", 3300)+"a: b\r\n", "body")
 	d := p.receives(s, "body")[0]
@@ -89,7 +89,7 @@ func TestHeadersThatHideTheServers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t)
+			p := newTestEnv(t)
 			s := p.consuming(p.open(), p.queue(), 1)
 			var headers strings.Builder
 			for i := range 200 { // the client writes headers in any order, and one must come before the server's

@@ -14,14 +14,14 @@ import (
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
 
-// TestLapsedMeanwhile: the server has not heard of a consumer for longer than the
+// TestExpiredAckWaitIsDetected: the server has not heard of a consumer for longer than the
 // ack wait, and another one has its messages. The first knows it.
-func TestLapsedMeanwhile(t *testing.T) {
+func TestExpiredAckWaitIsDetected(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
-	queue := p.queue(waiting(shortWait))
+	p := newTestEnv(t)
+	queue := p.queue(withAckWait(shortWait))
 	proxy, through := faultproxy.Before(t, p.url)
-	first := p.consuming(p.open(via(through)), queue, 5)
+	first := p.consuming(p.open(withURL(through)), queue, 5)
 	p.publish("a", "b")
 	list := p.receives(first, "a", "b")
 	for _, d := range list {
@@ -47,9 +47,9 @@ func TestLapsedMeanwhile(t *testing.T) {
 // run costs nothing, and the session goes on.
 func TestOwnerChangesABusyConsumer(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
-	var runs tally
+	var runs stringCounter
 	const n = 15
 	w := p.run(p.open(), holdfast.ConsumerConfig{Queue: queue, Concurrency: 5, Prefetch: 10, Handler: func(_ context.Context, m *holdfast.Message) error {
 		runs.add(string(m.Body))
@@ -60,7 +60,7 @@ func TestOwnerChangesABusyConsumer(t *testing.T) {
 		p.publish(fmt.Sprint(i))
 	}
 	p.eventually("the handlers run", func() bool { return runs.len() >= 5 })
-	p.consumer("ORDERS", "billing", waiting(shortWait))
+	p.consumer("ORDERS", "billing", withAckWait(shortWait))
 	w.wantEvents(holdfast.EventDone, 5) // the whole takes longer than one wait may
 	w.wantEvents(holdfast.EventDone, n)
 	twice := 0
@@ -75,12 +75,12 @@ func TestOwnerChangesABusyConsumer(t *testing.T) {
 	}
 }
 
-// TestProbeSeesChanges: what the owner sets anew is taken over and told, once.
+// TestProbeSeesChanges: an owner's change is applied and reported, once.
 func TestProbeSeesChanges(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
-	s, told := p.sessionTelling(p.open(), broker.Subscription{Queue: queue})
+	s, told := p.sessionWithNotices(p.open(), broker.Subscription{Queue: queue})
 	p.must(s.Consume(p.ctx(), 1))
 	p.consumer("ORDERS", "billing", func(c *natsjs.ConsumerConfig) {
 		c.AckWait, c.MaxDeliver, c.FilterSubject = 10*time.Second, 1, "orders.in"
@@ -101,9 +101,9 @@ func TestProbeSeesChanges(t *testing.T) {
 // TestProbeSeesAPause: nothing else would say why no message comes.
 func TestProbeSeesAPause(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
-	s, told := p.sessionTelling(p.open(), broker.Subscription{Queue: queue})
+	s, told := p.sessionWithNotices(p.open(), broker.Subscription{Queue: queue})
 	p.must(s.Consume(p.ctx(), 1))
 	_, err := p.js.PauseConsumer(p.ctx(), "ORDERS", "billing", time.Now().Add(time.Hour))
 	p.must(err)
@@ -114,14 +114,13 @@ func TestProbeSeesAPause(t *testing.T) {
 	}
 }
 
-// TestSettledTooLate: what another consumer has by now is not parked by the first,
-// whose process stood still.
+// TestSettledTooLate: what another consumer has by now is not parked by the first, whose process stalled.
 func TestSettledTooLate(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
-	queue := p.queue(waiting(shortWait))
+	p := newTestEnv(t)
+	queue := p.queue(withAckWait(shortWait))
 	proxy, through := faultproxy.Before(t, p.url)
-	b := p.open(via(through))
+	b := p.open(withURL(through))
 	first := p.consuming(b, queue, 1)
 	p.publish("a")
 	d := p.receive(first)

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// alter changes a stream as an operator would.
-func (p *place) alter(name string, change func(*natsjs.StreamConfig)) {
+// updateStream changes a stream as an operator would.
+func (p *testEnv) updateStream(name string, change func(*natsjs.StreamConfig)) {
 	p.Helper()
 	cfg := p.streamInfo(name).Config
 	change(&cfg)
@@ -26,11 +26,11 @@ func (p *place) alter(name string, change func(*natsjs.StreamConfig)) {
 // and costs nothing but time.
 func TestParkedStreamFull(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	s := p.consuming(b, queue, 5)
-	p.alter(parkedStream, func(c *natsjs.StreamConfig) { c.MaxMsgs = 1 })
+	p.updateStream(parkedStream, func(c *natsjs.StreamConfig) { c.MaxMsgs = 1 })
 	p.publish("bad 1", "bad 2", "good")
 	list := p.receives(s, "bad 1", "bad 2", "good")
 	p.mustSettle(list[0], parked(list[0]))
@@ -40,7 +40,7 @@ func TestParkedStreamFull(t *testing.T) {
 	p.mustSettle(p.receives(s, "next")[0], done)
 	wantErr(t, p.settle(list[1], parked(list[1])), broker.ErrRefused)
 	p.wantStored("ORDERS", 1)
-	p.alter(parkedStream, func(c *natsjs.StreamConfig) { c.MaxMsgs = -1 })
+	p.updateStream(parkedStream, func(c *natsjs.StreamConfig) { c.MaxMsgs = -1 })
 	p.mustSettle(list[1], parked(list[1]))
 	p.wantStored(parkedStream, 2)
 	p.wantStored("ORDERS", 0)
@@ -50,12 +50,12 @@ func TestParkedStreamFull(t *testing.T) {
 // keeps what it cannot park, goes on with the others, and parks in the end.
 func TestConsumerWaitsForRoom(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	p.session(b, broker.Subscription{Queue: queue}) // makes the streams
-	p.alter(parkedStream, func(c *natsjs.StreamConfig) { c.MaxMsgs = 1 })
-	var runs tally
+	p.updateStream(parkedStream, func(c *natsjs.StreamConfig) { c.MaxMsgs = 1 })
+	var runs stringCounter
 	w := p.run(b, holdfast.ConsumerConfig{Queue: queue, Concurrency: 2, Handler: func(_ context.Context, m *holdfast.Message) error {
 		runs.add(string(m.Body))
 		if strings.HasPrefix(string(m.Body), "bad") {
@@ -70,7 +70,7 @@ func TestConsumerWaitsForRoom(t *testing.T) {
 	w.wantEvents(holdfast.EventDone, 3)
 	wantErr(t, w.of(holdfast.EventUnsettled)[0].Err, broker.ErrRefused, "maximum messages exceeded")
 	p.wantStored(parkedStream, 1)
-	p.alter(parkedStream, func(c *natsjs.StreamConfig) { c.MaxMsgs = -1 })
+	p.updateStream(parkedStream, func(c *natsjs.StreamConfig) { c.MaxMsgs = -1 })
 	p.wantStored(parkedStream, 2)
 	w.wantEvents(holdfast.EventParked, 2)
 	for _, body := range []string{"bad 1", "bad 2"} {
@@ -80,11 +80,11 @@ func TestConsumerWaitsForRoom(t *testing.T) {
 	}
 }
 
-// TestStreamsThatLose: a stream of ours that somebody has set up so that it
+// TestLossyStreamsAreRefused: a stream of ours that somebody has set up so that it
 // loses copies is refused at the start, with what to do.
-func TestStreamsThatLose(t *testing.T) {
+func TestLossyStreamsAreRefused(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	for _, c := range []struct {
@@ -108,7 +108,7 @@ func TestStreamsThatLose(t *testing.T) {
 		{workStream, "retention", func(c *natsjs.StreamConfig) { c.Retention = natsjs.LimitsPolicy }},
 		{workStream, "scheduled", func(c *natsjs.StreamConfig) { c.AllowMsgSchedules = false }},
 	} {
-		cfg := ours(c.stream)
+		cfg := driverStreamConfig(c.stream)
 		c.change(&cfg)
 		_, err := p.js.CreateStream(p.ctx(), cfg)
 		p.must(err)
@@ -119,15 +119,15 @@ func TestStreamsThatLose(t *testing.T) {
 		}
 	}
 	// A limit that refuses the new is an operator's right.
-	cfg := ours(parkedStream)
+	cfg := driverStreamConfig(parkedStream)
 	cfg.MaxBytes, cfg.MaxMsgs, cfg.MaxMsgsPerSubject, cfg.DiscardNewPerSubject = 1<<20, 10, 5, true
 	_, err := p.js.CreateStream(p.ctx(), cfg)
 	p.must(err)
 	p.session(b, broker.Subscription{Queue: queue})
 }
 
-// ours is a stream as the driver makes it.
-func ours(name string) natsjs.StreamConfig {
+// driverStreamConfig is a stream as the driver makes it.
+func driverStreamConfig(name string) natsjs.StreamConfig {
 	if name == workStream {
 		return natsjs.StreamConfig{
 			Name: name, Subjects: []string{"holdfast.wait.>", "holdfast.back.>"}, Retention: natsjs.WorkQueuePolicy, AllowMsgSchedules: true,
@@ -136,10 +136,10 @@ func ours(name string) natsjs.StreamConfig {
 	return natsjs.StreamConfig{Name: name, Subjects: []string{"holdfast.parked.>"}, Discard: natsjs.DiscardNew}
 }
 
-// TestStreamsThatCannotBeMade: what a server cannot give is told at the start.
+// TestStreamsThatCannotBeMade: what a server cannot give is reported at the start.
 func TestStreamsThatCannotBeMade(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	p.refusedAtStart(p.open(withReplicas(3)), queue, broker.ErrConfig, "replicas > 1 not supported")
 	err := p.open(withReplicas(3)).Publish(p.ctx(), broker.Target{Queue: queue}, &broker.Message{})

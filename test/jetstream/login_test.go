@@ -35,7 +35,7 @@ func TestLogin(t *testing.T) {
 		"no server":        {nobody, broker.ErrUnreachable, false, ""},
 		"no JetStream":     {"nats://" + plain.Addr().String(), broker.ErrUnsupported, true, "not enabled on this server"},
 	} {
-		p := &place{T: t, url: c.url}
+		p := &testEnv{T: t, url: c.url}
 		_, err := p.open().Open(p.ctx(), broker.Subscription{Queue: "ORDERS/billing"})
 		wantErr(t, err, c.class, c.says)
 		if broker.Permanent(err) != c.permanent {
@@ -55,7 +55,7 @@ func TestAccountWithoutJetStream(t *testing.T) {
 		o.Accounts = []*server.Account{with, sans}
 		o.Users = []*server.User{{Username: "user", Password: password, Account: sans}}
 	})
-	p := &place{T: t, url: urlOf(s, "user")}
+	p := &testEnv{T: t, url: urlOf(s, "user")}
 	_, err := p.open().Open(p.ctx(), broker.Subscription{Queue: "ORDERS/billing"})
 	wantErr(t, err, broker.ErrUnsupported, "not enabled")
 }

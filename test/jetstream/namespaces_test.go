@@ -16,7 +16,7 @@ func inNamespace(ns string) func(*jetstream.Config) {
 // with dots has a name of its own for streams, and its subjects keep the dots.
 func TestNamespaces(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open(inNamespace("team.billing-v2"))
 	s := p.consuming(b, queue, 2)

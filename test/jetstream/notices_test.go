@@ -44,8 +44,8 @@ func (n *notices) warned(words ...string) bool {
 	return false
 }
 
-// sessionTelling is a session whose notices are collected.
-func (p *place) sessionTelling(b broker.Broker, sub broker.Subscription) (broker.Session, *notices) {
+// sessionWithNotices is a session whose notices are collected.
+func (p *testEnv) sessionWithNotices(b broker.Broker, sub broker.Subscription) (broker.Session, *notices) {
 	p.Helper()
 	var told notices
 	sub.Notify = told.add

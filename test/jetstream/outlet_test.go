@@ -14,21 +14,21 @@ import (
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
 
-func (p *place) outlet(b *jetstream.Broker, stream string) broker.Outlet {
+func (p *testEnv) outlet(b *jetstream.Broker, stream string) broker.Outlet {
 	p.Helper()
 	o, err := b.OpenOutlet(p.ctx(), stream, nil)
 	p.must(err)
 	return o
 }
 
-// hand publishes one message and returns where its outcome will come.
-func hand(o broker.Outlet, key string, m *broker.Message) <-chan error {
+// publishAsync publishes one message and returns where its outcome will come.
+func publishAsync(o broker.Outlet, key string, m *broker.Message) <-chan error {
 	outcome := make(chan error, 2)
 	o.Publish(key, m, func(err error) { outcome <- err })
 	return outcome
 }
 
-func (p *place) outcome(c <-chan error) error {
+func (p *testEnv) outcome(c <-chan error) error {
 	p.Helper()
 	select {
 	case err := <-c:
@@ -42,7 +42,7 @@ func (p *place) outcome(c <-chan error) error {
 // TestOutletRepublishes: the stream drops a repetition, unless a person has asked for it.
 func TestOutletRepublishes(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.stream("ORDERS")
 	o := p.outlet(p.open(), "ORDERS")
 	for _, headers := range []map[string]any{
@@ -52,15 +52,15 @@ func TestOutletRepublishes(t *testing.T) {
 		{store.HeaderRepublished: "2", broker.HeaderOutboxRepeat: "3"},
 		{store.HeaderRepublished: "4"},
 	} {
-		p.must(p.outcome(hand(o, "orders.in", &broker.Message{ID: "m", Headers: headers})))
+		p.must(p.outcome(publishAsync(o, "orders.in", &broker.Message{ID: "m", Headers: headers})))
 	}
 	p.wantStored("ORDERS", 3)
 }
 
-// TestOutletOutcomes: what is wrong with one message is said of that one.
+// TestOutletOutcomes: an error affects only its own message.
 func TestOutletOutcomes(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.stream("ORDERS")
 	p.stream("OTHER")
 	p.stream("FULL", func(c *natsjs.StreamConfig) { c.MaxMsgs, c.Discard = 1, natsjs.DiscardNew })
@@ -80,20 +80,20 @@ func TestOutletOutcomes(t *testing.T) {
 		"a_body_that_is_too_large":   {o, "orders.in", broker.Message{Body: []byte(large + large)}, broker.ErrConfig},
 		"headers_that_are_too_large": {o, "orders.in", broker.Message{Headers: map[string]any{"v": large[:70000]}}, broker.ErrConfig},
 	} {
-		if err := p.outcome(hand(c.o, c.key, &c.m)); err == nil {
+		if err := p.outcome(publishAsync(c.o, c.key, &c.m)); err == nil {
 			t.Errorf("%s: it was taken", name)
 		} else {
 			wantErr(t, err, c.class)
 		}
-		p.must(p.outcome(hand(o, "orders.in", &broker.Message{})))
+		p.must(p.outcome(publishAsync(o, "orders.in", &broker.Message{})))
 	}
-	p.must(p.outcome(hand(full, "full.in", &broker.Message{})))
-	wantErr(t, p.outcome(hand(full, "full.in", &broker.Message{})), broker.ErrRefused)
+	p.must(p.outcome(publishAsync(full, "full.in", &broker.Message{})))
+	wantErr(t, p.outcome(publishAsync(full, "full.in", &broker.Message{})), broker.ErrRefused)
 	for range 2 {
-		p.must(p.outcome(hand(o, "orders.in", &broker.Message{ID: "once"})))
+		p.must(p.outcome(publishAsync(o, "orders.in", &broker.Message{ID: "once"})))
 	}
 	p.wantStored("ORDERS", 7)
-	p.must(p.outcome(hand(o, "orders.also", &broker.Message{ID: "once"})))
+	p.must(p.outcome(publishAsync(o, "orders.also", &broker.Message{ID: "once"})))
 	p.wantStored("ORDERS", 8)
 	p.wantStored("OTHER", 0)
 	if o.Err() != nil || full.Err() != nil {
@@ -104,56 +104,56 @@ func TestOutletOutcomes(t *testing.T) {
 // TestOutletBesideAPlainSubscriber: with one, the server does not say that no stream takes a subject. It says nothing.
 func TestOutletBesideAPlainSubscriber(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.stream("ORDERS")
 	_, err := p.conn.SubscribeSync("nobody.>")
 	p.must(err)
 	p.must(p.conn.Flush())
 	o := p.outlet(p.open(func(c *jetstream.Config) { c.CallTimeout = 5 * time.Second }), "ORDERS")
-	wantErr(t, p.outcome(hand(o, "nobody.in", &broker.Message{})), broker.ErrUnrouted)
+	wantErr(t, p.outcome(publishAsync(o, "nobody.in", &broker.Message{})), broker.ErrUnrouted)
 }
 
 // TestOutletWhoseStreamIsDeleted ends, and disturbs no other.
 func TestOutletWhoseStreamIsDeleted(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.stream("ORDERS")
 	p.stream("OTHER")
 	b := p.open()
 	o, other := p.outlet(b, "ORDERS"), p.outlet(b, "OTHER")
-	p.must(p.outcome(hand(o, "orders.in", &broker.Message{})))
+	p.must(p.outcome(publishAsync(o, "orders.in", &broker.Message{})))
 	p.must(p.js.DeleteStream(p.ctx(), "ORDERS"))
-	wantErr(t, p.outcome(hand(o, "orders.in", &broker.Message{})), broker.ErrMissing)
+	wantErr(t, p.outcome(publishAsync(o, "orders.in", &broker.Message{})), broker.ErrMissing)
 	<-o.Done()
 	wantErr(t, o.Err(), broker.ErrMissing)
-	p.must(p.outcome(hand(other, "other.in", &broker.Message{})))
+	p.must(p.outcome(publishAsync(other, "other.in", &broker.Message{})))
 	_, err := b.OpenOutlet(p.ctx(), "ORDERS", nil)
 	wantErr(t, err, broker.ErrMissing)
 }
 
-// TestOutletIsProven: as far as a right to subjects says something of a stream.
-func TestOutletIsProven(t *testing.T) {
+// TestOutletChecksPermissions: as far as a right to subjects says something of a stream.
+func TestOutletChecksPermissions(t *testing.T) {
 	t.Parallel()
-	p, s := users(t, map[string][]string{"relay": {"$JS.API.STREAM.INFO.*", "some.in"}}, map[string][]string{"relay": mayHear})
+	p, s := serverWithUsers(t, map[string][]string{"relay": {"$JS.API.STREAM.INFO.*", "some.in"}}, map[string][]string{"relay": mayHear})
 	p.stream("PLAIN", func(c *natsjs.StreamConfig) { c.Subjects = []string{"plain"} })
 	p.stream("SOME")
-	b := p.open(as(s, "relay"))
+	b := p.open(asUser(s, "relay"))
 	_, err := b.OpenOutlet(p.ctx(), "PLAIN", nil)
 	wantErr(t, err, broker.ErrPermission)
-	if n := p.stored("PLAIN"); n != 0 {
+	if n := p.countStored("PLAIN"); n != 0 {
 		t.Errorf("asking has stored %d messages", n)
 	}
 	o := p.outlet(b, "SOME")
-	p.must(p.outcome(hand(o, "some.in", &broker.Message{})))
-	wantErr(t, p.outcome(hand(o, "some.out", &broker.Message{})), broker.ErrPermission)
+	p.must(p.outcome(publishAsync(o, "some.in", &broker.Message{})))
+	wantErr(t, p.outcome(publishAsync(o, "some.out", &broker.Message{})), broker.ErrPermission)
 	<-o.Done()
 	wantErr(t, o.Err(), broker.ErrPermission)
-	p.must(p.outcome(hand(p.outlet(b, "SOME"), "some.in", &broker.Message{})))
+	p.must(p.outcome(publishAsync(p.outlet(b, "SOME"), "some.in", &broker.Message{})))
 }
 
-func TestOutletToAStreamOfInterest(t *testing.T) {
+func TestOutletToAnInterestStream(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.Retention = natsjs.InterestPolicy })
 	_, err := p.open().OpenOutlet(p.ctx(), "ORDERS", nil)
 	wantErr(t, err, broker.ErrUnsupported)
@@ -163,14 +163,14 @@ func TestOutletToAStreamOfInterest(t *testing.T) {
 // not know.
 func TestOutletWithoutAnswers(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.stream("ORDERS")
 	proxy, through := faultproxy.Before(t, p.url)
-	b := p.open(via(through))
+	b := p.open(withURL(through))
 	o := p.outlet(b, "ORDERS")
 	proxy.Freeze(true)
 	defer proxy.Freeze(false)
-	waiting := hand(o, "orders.in", &broker.Message{})
+	waiting := publishAsync(o, "orders.in", &broker.Message{})
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := o.Close(ctx); err == nil {

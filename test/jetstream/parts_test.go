@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// TestCopyThatBrokeOff: the first part of a copy is stored and the rest is not, as when
-// its process is killed. The next copy has another capture, and must not use that part.
-func TestCopyThatBrokeOff(t *testing.T) {
+// TestInterruptedMultipartCopy: the first part of a copy is stored and the rest is not, as when its process is killed. The next
+// copy has other failure headers, and must not use that part.
+func TestInterruptedMultipartCopy(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	s := p.consuming(p.open(), queue, 1)
 	limit := func(messages int64) {
@@ -36,7 +36,7 @@ func TestCopyThatBrokeOff(t *testing.T) {
 	again := parked(d)
 	again.Capture.Error += ", once more"
 	p.mustSettle(d, again)
-	if list := p.sifted(queue + ".parked"); len(list) != 1 || string(list[0].Message.Body) != body {
+	if list := p.scanAll(queue + ".parked"); len(list) != 1 || string(list[0].Message.Body) != body {
 		t.Errorf("%d are parked, or the body has changed", len(list))
 	}
 }
@@ -45,7 +45,7 @@ func TestCopyThatBrokeOff(t *testing.T) {
 // has written. In parts, no client checks them either.
 func TestImportedHeadersCostNoBody(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue, b := p.queue(), p.open()
 	s := p.consuming(b, queue, 1)
 	for _, size := range []int{int(p.conn.MaxPayload()), 1} {
@@ -72,7 +72,7 @@ func TestImportedHeadersCostNoBody(t *testing.T) {
 // replay can remove the parts between our reading of the message and of them.
 func TestNoCopyOfAMessageWhosePartsAreGone(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue, b := p.queue(), p.open()
 	s := p.consuming(b, queue, 1)
 	p.publish(strings.Repeat("x", int(p.conn.MaxPayload())))

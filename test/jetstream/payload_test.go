@@ -15,7 +15,7 @@ import (
 // replayed, and is the same after each of it. Nothing is left behind.
 func TestLargestMessage(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	largest := strings.Repeat("x", int(p.conn.MaxPayload()))
@@ -50,7 +50,7 @@ func TestLargestMessage(t *testing.T) {
 			}
 		}
 		p.mustSettle(d, parked(d))
-		list := p.sifted(queue + ".parked")
+		list := p.scanAll(queue + ".parked")
 		if len(list) != 1 || list[0].Capture == nil || list[0].Capture.Error != "no such customer" {
 			t.Fatalf("%s: parked are %+v", what, list)
 		}
@@ -76,18 +76,18 @@ func TestLoweredLimit(t *testing.T) {
 	limit := func(n int32) func(*server.Options) { return func(o *server.Options) { o.MaxPayload = n } }
 	dir := t.TempDir()
 	old := runServer(t, func(o *server.Options) { limit(1 << 20)(o); o.StoreDir = dir })
-	p := at(t, old.ClientURL())
+	p := testEnvAt(t, old.ClientURL())
 	queue := p.queue()
 	body := strings.Repeat("x", 1<<20)
 	p.publish(body)
 	old.Shutdown()
 	old.WaitForShutdown()
-	p = at(t, runServer(t, func(o *server.Options) { limit(100 << 10)(o); o.StoreDir = dir }).ClientURL())
+	p = testEnvAt(t, runServer(t, func(o *server.Options) { limit(100 << 10)(o); o.StoreDir = dir }).ClientURL())
 	s := p.consuming(p.open(), queue, 1)
 	d := p.receives(s, body)[0]
 	p.mustSettle(d, parked(d))
 	p.wantStored("ORDERS", 0)
-	if list := p.sifted(queue + ".parked"); len(list) != 1 || string(list[0].Message.Body) != body {
+	if list := p.scanAll(queue + ".parked"); len(list) != 1 || string(list[0].Message.Body) != body {
 		t.Errorf("%d are parked, or are not the same", len(list))
 	}
 }
@@ -96,7 +96,7 @@ func TestLoweredLimit(t *testing.T) {
 // parked like any other.
 func TestUnreadableHeaders(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	s := p.consuming(p.open(), queue, 2)
 	p.publishRaw("ORDERS", "orders.in", "no colon\r\n", "bad")

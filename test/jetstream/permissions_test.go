@@ -60,9 +60,9 @@ var (
 	advisory = "$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.ORDERS.billing"
 )
 
-// users makes a server of users with these permissions, by name, and an owner
-// who may do everything, and returns the owner's place.
-func users(t *testing.T, publish, subscribe map[string][]string) (*place, *server.Server) {
+// serverWithUsers makes a server of users with these permissions, by name, and an owner who may do everything, and returns the
+// owner's testEnv.
+func serverWithUsers(t *testing.T, publish, subscribe map[string][]string) (*testEnv, *server.Server) {
 	t.Helper()
 	s := runServer(t, func(o *server.Options) {
 		o.Users = []*server.User{{Username: "owner", Password: password}}
@@ -72,10 +72,10 @@ func users(t *testing.T, publish, subscribe map[string][]string) (*place, *serve
 			}})
 		}
 	})
-	return at(t, urlOf(s, "owner")), s
+	return testEnvAt(t, urlOf(s, "owner")), s
 }
 
-func as(s *server.Server, user string) func(*jetstream.Config) {
+func asUser(s *server.Server, user string) func(*jetstream.Config) {
 	// A request that is not refused at once would run out of the test's time.
 	return func(c *jetstream.Config) { c.URL, c.CallTimeout = urlOf(s, user), 2*patience }
 }
@@ -88,14 +88,14 @@ func without(list []string, one string) []string {
 // and what an operator does.
 func TestPermissions(t *testing.T) {
 	t.Parallel()
-	p, s := users(t,
+	p, s := serverWithUsers(t,
 		map[string][]string{"maker": append(mayMake, mayPublish...), "user": mayPublish, "operator": mayOperate},
 		map[string][]string{"maker": mayHear, "user": mayHear, "operator": mayHear})
 	queue := p.queue()
 	for _, user := range []string{"maker", "user"} {
-		p.everyFate(p.open(as(s, user)), queue)
+		p.everyFate(p.open(asUser(s, user)), queue)
 	}
-	b := p.open(as(s, "operator"))
+	b := p.open(asUser(s, "operator"))
 	moved, err := b.Sift(p.ctx(), queue+".hold", broker.SiftOptions{}, copyTo(queue))
 	if err != nil || moved.Copied != 2 {
 		t.Errorf("resume: %+v, %v", moved, err)
@@ -117,7 +117,7 @@ func TestPermissions(t *testing.T) {
 
 // everyFate lets a session do all that it can, and leaves one message held,
 // and one parked.
-func (p *place) everyFate(b *jetstream.Broker, queue string) {
+func (p *testEnv) everyFate(b *jetstream.Broker, queue string) {
 	p.Helper()
 	s := p.consuming(b, queue, 10)
 	p.publish("done", "delayed", "held", "parked", "released", "stamped")
@@ -156,20 +156,20 @@ func TestPermissionMissing(t *testing.T) {
 		lacking(subject, without(all, subject), mayHear)
 	}
 	lacking("_INBOX", all, []string{"orders.>"})
-	p, s := users(t, publish, subscribe)
+	p, s := serverWithUsers(t, publish, subscribe)
 	queue := p.queue()
 	for name, subject := range missing {
 		if strings.Contains(subject, ".CREATE.") {
 			_ = p.js.DeleteStream(p.ctx(), workStream) // it is to be made
 			_ = p.js.DeleteStream(p.ctx(), parkedStream)
 		}
-		p.deniedAtStart(p.open(as(s, name)), queue, subject)
+		p.deniedAtStart(p.open(asUser(s, name)), queue, subject)
 	}
 }
 
 // deniedAtStart wants a refusal that does not wait for an answer to run out of
 // time.
-func (p *place) deniedAtStart(b *jetstream.Broker, queue, subject string) {
+func (p *testEnv) deniedAtStart(b *jetstream.Broker, queue, subject string) {
 	p.Helper()
 	soon, cancel := context.WithTimeout(context.Background(), patience/2)
 	defer cancel()
@@ -190,17 +190,17 @@ func TestPermissionForAdvisories(t *testing.T) {
 	for _, subject := range append(mayMake, mayPublish...) {
 		more = append(more, strings.ReplaceAll(subject, "billing", "other"))
 	}
-	p, s := users(t,
+	p, s := serverWithUsers(t,
 		map[string][]string{"deaf": more, "user": append(exceeded, mayMake...)},
 		map[string][]string{"deaf": mayHear, "user": append([]string{advisory}, mayHear...)})
 	p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.Retention = natsjs.LimitsPolicy })
 	p.consumer("ORDERS", "other")
 	p.consumer("ORDERS", "billing", func(c *natsjs.ConsumerConfig) { c.MaxDeliver = 10 })
-	deaf := p.open(as(s, "deaf"))
+	deaf := p.open(asUser(s, "deaf"))
 	other := p.consuming(deaf, "ORDERS/other", 1)
 	_, err := deaf.Open(p.ctx(), broker.Subscription{Queue: "ORDERS/billing"})
 	wantErr(t, err, broker.ErrPermission, advisory)
 	p.publish("a")
 	p.receives(other, "a")
-	p.receives(p.consuming(p.open(as(s, "user")), "ORDERS/billing", 1), "a")
+	p.receives(p.consuming(p.open(asUser(s, "user")), "ORDERS/billing", 1), "a")
 }

@@ -25,10 +25,10 @@ func TestRepeatedCopy(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t)
-			queue := p.queue(waiting(shortWait))
+			p := newTestEnv(t)
+			queue := p.queue(withAckWait(shortWait))
 			proxy, through := faultproxy.Before(t, p.url)
-			b := p.open(via(through))
+			b := p.open(withURL(through))
 			s := p.consuming(b, queue, 1)
 			p.publish("bad")
 			d := p.receive(s)
@@ -40,7 +40,7 @@ func TestRepeatedCopy(t *testing.T) {
 			wantErr(t, <-outcome, broker.ErrUnknown)
 			proxy.Swallow(false)
 			p.wantStored("ORDERS", 1) // nothing was acknowledged
-			_ = p.ended(s, patience)
+			_ = p.awaitEnd(s, patience)
 			again := p.session(p.open(), broker.Subscription{Queue: queue, Rungs: rungs, Hold: time.Minute})
 			p.must(again.Consume(p.ctx(), 1))
 			d = p.receive(again)
@@ -52,7 +52,7 @@ func TestRepeatedCopy(t *testing.T) {
 			}
 			p.mustSettle(d, c.set(d))
 			p.wantStored("ORDERS", 0)
-			if n := p.stored(c.stream); n > 1 || what != "stamped" && n != 1 {
+			if n := p.countStored(c.stream); n > 1 || what != "stamped" && n != 1 {
 				t.Errorf("%d copies", n)
 			}
 		})

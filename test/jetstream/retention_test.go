@@ -12,12 +12,12 @@ var retentions = []natsjs.RetentionPolicy{natsjs.LimitsPolicy, natsjs.WorkQueueP
 
 // eachRetention runs f with a stream ORDERS of each kind, whose consumer
 // billing takes two of its subjects.
-func eachRetention(t *testing.T, f func(p *place, queue string, kind natsjs.RetentionPolicy)) {
+func eachRetention(t *testing.T, f func(p *testEnv, queue string, kind natsjs.RetentionPolicy)) {
 	t.Helper()
 	for _, kind := range retentions {
 		t.Run(kind.String(), func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t)
+			p := newTestEnv(t)
 			p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.Retention = kind })
 			p.consumer("ORDERS", "billing", func(c *natsjs.ConsumerConfig) {
 				c.FilterSubjects = []string{"orders.new.*", "orders.changed.>"}
@@ -31,7 +31,7 @@ func eachRetention(t *testing.T, f func(p *place, queue string, kind natsjs.Rete
 // several filters.
 func TestRetention(t *testing.T) {
 	t.Parallel()
-	eachRetention(t, func(p *place, queue string, kind natsjs.RetentionPolicy) {
+	eachRetention(t, func(p *testEnv, queue string, kind natsjs.RetentionPolicy) {
 		b := p.open()
 		s := p.consuming(b, queue, 4)
 		p.send("orders.new.1", "done")
@@ -51,7 +51,7 @@ func TestRetention(t *testing.T) {
 		left := map[natsjs.RetentionPolicy]int{natsjs.LimitsPolicy: 4, natsjs.WorkQueuePolicy: 1, natsjs.InterestPolicy: 0}
 		p.wantStored("ORDERS", left[kind])
 		p.wantStored(workStream, 0)
-		for _, m := range p.sifted(queue + ".parked") {
+		for _, m := range p.scanAll(queue + ".parked") {
 			if m.Message.Origin.Key != "orders.new.2" {
 				p.Errorf("parked from %v", m.Message.Origin)
 			}
@@ -59,11 +59,10 @@ func TestRetention(t *testing.T) {
 	})
 }
 
-// TestSiftSource looks at, and where the stream allows it moves, what a source
-// has not handed out.
-func TestSiftSource(t *testing.T) {
+// TestScanSource browses a source's undelivered messages, and moves them if the stream allows it.
+func TestScanSource(t *testing.T) {
 	t.Parallel()
-	eachRetention(t, func(p *place, queue string, kind natsjs.RetentionPolicy) {
+	eachRetention(t, func(p *testEnv, queue string, kind natsjs.RetentionPolicy) {
 		b := p.open()
 		p.session(b, broker.Subscription{Queue: queue})
 		p.send("orders.new.1", "a")
@@ -74,7 +73,7 @@ func TestSiftSource(t *testing.T) {
 			p.must(err)
 			return d.Messages == 2
 		})
-		list := p.sifted(queue)
+		list := p.scanAll(queue)
 		if len(list) != 2 || string(list[0].Message.Body) != "a" || list[1].Message.Origin.Key != "orders.changed.1" {
 			p.Fatalf("it holds %+v", list)
 		}

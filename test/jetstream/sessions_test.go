@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
 )
 
-func (p *place) session(b *jetstream.Broker, sub broker.Subscription) broker.Session {
+func (p *testEnv) session(b *jetstream.Broker, sub broker.Subscription) broker.Session {
 	p.Helper()
 	s, err := b.Open(p.ctx(), sub)
 	p.must(err)
@@ -22,7 +22,7 @@ func (p *place) session(b *jetstream.Broker, sub broker.Subscription) broker.Ses
 }
 
 // consuming is a session at work.
-func (p *place) consuming(b *jetstream.Broker, queue string, prefetch int) broker.Session {
+func (p *testEnv) consuming(b *jetstream.Broker, queue string, prefetch int) broker.Session {
 	p.Helper()
 	s := p.session(b, broker.Subscription{Queue: queue, Rungs: rungs, Hold: time.Minute})
 	p.must(s.Consume(p.ctx(), prefetch))
@@ -32,7 +32,7 @@ func (p *place) consuming(b *jetstream.Broker, queue string, prefetch int) broke
 var rungs = []time.Duration{100 * time.Millisecond, time.Second, time.Minute}
 
 // refusedAtStart opens a session that must be refused.
-func (p *place) refusedAtStart(b *jetstream.Broker, queue string, class error, texts ...string) {
+func (p *testEnv) refusedAtStart(b *jetstream.Broker, queue string, class error, texts ...string) {
 	p.Helper()
 	s, err := b.Open(p.ctx(), broker.Subscription{Queue: queue, Rungs: rungs, Hold: time.Minute})
 	if err == nil {
@@ -45,7 +45,7 @@ func (p *place) refusedAtStart(b *jetstream.Broker, queue string, class error, t
 	wantErr(p, err, class, texts...)
 }
 
-func (p *place) receive(s broker.Session) broker.Delivery {
+func (p *testEnv) receive(s broker.Session) broker.Delivery {
 	p.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -57,7 +57,7 @@ func (p *place) receive(s broker.Session) broker.Delivery {
 }
 
 // receives receives bodies, in that order.
-func (p *place) receives(s broker.Session, bodies ...string) (list []broker.Delivery) {
+func (p *testEnv) receives(s broker.Session, bodies ...string) (list []broker.Delivery) {
 	p.Helper()
 	for _, body := range bodies {
 		d := p.receive(s)
@@ -70,7 +70,7 @@ func (p *place) receives(s broker.Session, bodies ...string) (list []broker.Deli
 }
 
 // receivesNothing watches that nothing comes.
-func (p *place) receivesNothing(s broker.Session) {
+func (p *testEnv) receivesNothing(s broker.Session) {
 	p.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), quiet)
 	defer cancel()
@@ -82,7 +82,7 @@ func (p *place) receivesNothing(s broker.Session) {
 }
 
 // settle settles and returns the outcome.
-func (p *place) settle(d broker.Delivery, s broker.Settlement) error {
+func (p *testEnv) settle(d broker.Delivery, s broker.Settlement) error {
 	p.Helper()
 	result := make(chan error, 1)
 	d.Settle(s, func(err error) { result <- err })
@@ -95,7 +95,7 @@ func (p *place) settle(d broker.Delivery, s broker.Settlement) error {
 	}
 }
 
-func (p *place) mustSettle(d broker.Delivery, s broker.Settlement) {
+func (p *testEnv) mustSettle(d broker.Delivery, s broker.Settlement) {
 	p.Helper()
 	if err := p.settle(d, s); err != nil {
 		p.Fatalf("%v: %v", s.Fate, err)
@@ -118,7 +118,7 @@ func held(d broker.Delivery) broker.Settlement {
 	return broker.Settlement{Fate: broker.FateHold, Capture: capture(d)}
 }
 
-// capture is what the core would record for a failure of d.
+// capture returns the failure headers that the core would record for d.
 func capture(d broker.Delivery) *broker.Capture {
 	m, now := d.Message(), time.Now()
 	return &broker.Capture{
@@ -127,8 +127,8 @@ func capture(d broker.Delivery) *broker.Capture {
 	}
 }
 
-// ended waits for the session's end and returns the reason.
-func (p *place) ended(s broker.Session, within time.Duration) error {
+// awaitEnd waits for the session's end and returns the reason.
+func (p *testEnv) awaitEnd(s broker.Session, within time.Duration) error {
 	p.Helper()
 	select {
 	case <-s.Done():

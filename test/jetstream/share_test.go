@@ -17,12 +17,12 @@ import (
 // once, and all of them take some.
 func TestSharedWork(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	const n = 200
-	var runs tally
-	var shares [4]tally
-	gate := make(chan struct{}) // opens when each has one in hand
+	var runs stringCounter
+	var shares [4]stringCounter
+	gate := make(chan struct{}) // opens when each has received one
 	var waiting sync.WaitGroup
 	waiting.Add(len(shares))
 	brokers := []broker.Broker{p.open(), p.open()}
@@ -60,14 +60,13 @@ func TestSharedWork(t *testing.T) {
 	}
 }
 
-// TestPrefetchIsOneBound: what a session has in hand of source and of what
-// came back together is never more than its prefetch.
+// TestPrefetchIsOneBound: unacknowledged source messages and returned copies together never exceed the prefetch.
 func TestPrefetchIsOneBound(t *testing.T) {
 	t.Parallel()
 	for _, prefetch := range []int{1, 3, 7} {
 		t.Run(fmt.Sprint(prefetch), func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t)
+			p := newTestEnv(t)
 			queue := p.queue()
 			b := p.open()
 			for i := range 10 {
@@ -88,11 +87,10 @@ func TestPrefetchIsOneBound(t *testing.T) {
 	}
 }
 
-// TestPrefetchWhileSettling counts what the session handed out and was not
-// told of, while it works.
+// TestPrefetchWhileSettling counts the unsettled deliveries of a busy session.
 func TestPrefetchWhileSettling(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	const n, prefetch = 60, 4
@@ -127,7 +125,7 @@ func TestPrefetchWhileSettling(t *testing.T) {
 // or parked.
 func TestTwoSourcesOfANamespace(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.Retention = natsjs.LimitsPolicy })
 	queues := []string{"ORDERS/a", "ORDERS/ab"}
 	b := p.open()
@@ -149,7 +147,7 @@ func TestTwoSourcesOfANamespace(t *testing.T) {
 	for i, want := range []int{1, 0} {
 		for _, place := range []string{".hold", ".parked"} {
 			d, err := b.Depth(p.ctx(), queues[i]+place)
-			if err != nil || d.Messages != want || len(p.sifted(queues[i]+place)) != want {
+			if err != nil || d.Messages != want || len(p.scanAll(queues[i]+place)) != want {
 				t.Errorf("%s%s: %+v, %v", queues[i], place, d, err)
 			}
 		}

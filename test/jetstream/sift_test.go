@@ -18,7 +18,7 @@ func dropAll(context.Context, *broker.Stored) (broker.Action, error) {
 }
 
 // park publishes numbered messages and parks them.
-func (p *place) park(queue string, n int) {
+func (p *testEnv) park(queue string, n int) {
 	p.Helper()
 	s := p.consuming(p.open(), queue, 20)
 	for i := range n {
@@ -31,11 +31,11 @@ func (p *place) park(queue string, n int) {
 	p.must(s.Close(p.ctx()))
 }
 
-// TestSiftOfWhatMisleads: a message whose own headers look like those of the
+// TestScanWithServerLikeHeaders: a message whose own headers look like those of the
 // server is that message, and hides no other.
-func TestSiftOfWhatMisleads(t *testing.T) {
+func TestScanWithServerLikeHeaders(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.AllowDirect = true; c.Retention = natsjs.WorkQueuePolicy })
 	p.consumer("ORDERS", "billing")
 	p.publish("innocent")
@@ -62,11 +62,11 @@ func TestSiftOfWhatMisleads(t *testing.T) {
 	p.receives(p.consuming(p.open(), "ORDERS/billing", 5), "innocent", "last")
 }
 
-// TestSiftWhileConsumed moves messages while a consumer works on the queue:
+// TestScanWhileConsumed moves messages while a consumer works on the queue:
 // each is in the end at one of the two, or at both, and never at none.
-func TestSiftWhileConsumed(t *testing.T) {
+func TestScanWhileConsumed(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	p.stream("ASIDE")
 	p.consumer("ASIDE", "there")
@@ -75,7 +75,7 @@ func TestSiftWhileConsumed(t *testing.T) {
 	for i := range n {
 		p.publish(fmt.Sprint(i))
 	}
-	var handled tally
+	var handled stringCounter
 	s := p.consuming(b, queue, 10)
 	sifted := make(chan error, 1)
 	go func() {
@@ -105,7 +105,7 @@ func TestSiftWhileConsumed(t *testing.T) {
 	p.wantStored("ORDERS", 0)
 	stop()
 	<-consumed
-	for _, m := range p.sifted("ASIDE/there") {
+	for _, m := range p.scanAll("ASIDE/there") {
 		handled.add(string(m.Message.Body))
 	}
 	if handled.len() != n {
@@ -113,17 +113,17 @@ func TestSiftWhileConsumed(t *testing.T) {
 	}
 }
 
-// TestSiftCut ends the connections of a replay again and again: each time it
+// TestScanWithLostConnections ends the connections of a replay again and again: each time it
 // is repeated, and within the window for duplicates no message is there twice.
-func TestSiftCut(t *testing.T) {
+func TestScanWithLostConnections(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	const n = 120
 	p.park(queue, n)
 	proxy, through := faultproxy.Before(t, p.url)
-	b := p.open(via(through))
-	for cuts := 0; p.stored(parkedStream) > 0; cuts++ {
+	b := p.open(withURL(through))
+	for cuts := 0; p.countStored(parkedStream) > 0; cuts++ {
 		if cuts > 60 {
 			t.Fatal("it does not come to an end")
 		}
@@ -138,7 +138,7 @@ func TestSiftCut(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var back tally
+	var back stringCounter
 	s := p.consuming(p.open(), queue, 20)
 	for range n {
 		d := p.receive(s)
@@ -151,11 +151,11 @@ func TestSiftCut(t *testing.T) {
 	p.receivesNothing(s)
 }
 
-// TestABusyConsumerConsumes: one that asks for nothing, since it has its hands full, is
+// TestDepthCountsABusyConsumer: one that asks for nothing, since it has its hands full, is
 // a consumer all the same.
-func TestABusyConsumerConsumes(t *testing.T) {
+func TestDepthCountsABusyConsumer(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue, b := p.queue(), p.open()
 	s := p.consuming(b, queue, 1)
 	p.publish("a", "b")
@@ -166,14 +166,14 @@ func TestABusyConsumerConsumes(t *testing.T) {
 	}
 }
 
-// TestPutBack: what an operator publishes to a parked place is parked as it was, so that a
-// replay refuses what it refused before.
-func TestPutBack(t *testing.T) {
+// TestPublishToTheParkedQueue: what an operator publishes to a parked queue is parked as it was, so that a replay
+// refuses what it refused before.
+func TestPublishToTheParkedQueue(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
-	p.must(p.consuming(b, queue, 1).Close(p.ctx())) // makes the places
+	p.must(p.consuming(b, queue, 1).Close(p.ctx())) // creates the driver's queues
 	m := &broker.Message{Body: []byte("a"), Headers: map[string]any{}}
 	(&broker.Capture{ID: "c-1", Attempt: 3, Reason: broker.ReasonMalformed, Origin: broker.Origin{Queue: queue}}).Each(func(name string, v any) { m.Headers[name] = v })
 	p.must(b.Publish(p.ctx(), broker.Target{Queue: queue + ".parked", Key: "orders.in"}, m))

@@ -12,24 +12,24 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
 )
 
-// TestSilence freezes the server: connections stand and nothing is answered.
-func TestSilence(t *testing.T) {
+// TestFrozenServer freezes the server: connections stand and nothing is answered.
+func TestFrozenServer(t *testing.T) {
 	t.Parallel()
-	server := startChild(t)
-	p := at(t, server.url)
-	queue := p.queue(waiting(shortWait))
+	server := startServerProcess(t)
+	p := testEnvAt(t, server.url)
+	queue := p.queue(withAckWait(shortWait))
 	const n = 20
 	for i := range n {
 		p.publish(fmt.Sprint(i))
 	}
-	var runs tally
+	var runs stringCounter
 	var started atomic.Int64
 	half, frozen := make(chan struct{}), make(chan struct{})
 	w := p.run(p.open(), holdfast.ConsumerConfig{Queue: queue, Concurrency: 4, Handler: func(_ context.Context, m *holdfast.Message) error {
 		runs.add(string(m.Body))
 		if started.Add(1) == n/2 {
 			close(half)
-			<-frozen // what runs while the server falls silent is settled into the silence
+			<-frozen // running handlers settle against the frozen server
 		}
 		return nil
 	}})
@@ -46,12 +46,12 @@ func TestSilence(t *testing.T) {
 	p.wantStored("ORDERS", 0)
 }
 
-// TestSilenceDelaysNoStop: a process that is told to stop ends soon, however long a call
+// TestFrozenServerDoesNotDelayStop: a process that is told to stop ends soon, however long a call
 // may take.
-func TestSilenceDelaysNoStop(t *testing.T) {
+func TestFrozenServerDoesNotDelayStop(t *testing.T) {
 	t.Parallel()
-	server := startChild(t)
-	p := at(t, server.url)
+	server := startServerProcess(t)
+	p := testEnvAt(t, server.url)
 	b := p.open(func(c *jetstream.Config) { c.CallTimeout = 10 * time.Minute })
 	s := p.consuming(b, p.queue(), 1)
 	server.freeze(t, true)
@@ -71,15 +71,15 @@ func TestSilenceDelaysNoStop(t *testing.T) {
 	}
 }
 
-// TestSilenceEndsASession: a session that only waits finds out in time.
-func TestSilenceEndsASession(t *testing.T) {
+// TestFrozenServerEndsASession: a session that only waits finds out in time.
+func TestFrozenServerEndsASession(t *testing.T) {
 	t.Parallel()
-	server := startChild(t)
-	p := at(t, server.url)
+	server := startServerProcess(t)
+	p := testEnvAt(t, server.url)
 	s := p.consuming(p.open(), p.queue(), 1)
 	p.publish("a")
 	p.mustSettle(p.receive(s), done)
 	server.freeze(t, true)
 	defer server.freeze(t, false)
-	wantErr(t, p.ended(s, 10*time.Second), broker.ErrUnreachable, "does not answer")
+	wantErr(t, p.awaitEnd(s, 10*time.Second), broker.ErrUnreachable, "does not answer")
 }

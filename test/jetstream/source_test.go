@@ -15,7 +15,7 @@ import (
 )
 
 // bodies receives n messages and returns their bodies in order of the text.
-func (p *place) bodies(s broker.Session, n int) (list []string) {
+func (p *testEnv) bodies(s broker.Session, n int) (list []string) {
 	p.Helper()
 	for range n {
 		d := p.receive(s)
@@ -28,13 +28,13 @@ func (p *place) bodies(s broker.Session, n int) (list []string) {
 
 func TestSourceRemoved(t *testing.T) {
 	t.Parallel()
-	for what, remove := range map[string]func(p *place) error{
-		"consumer": func(p *place) error { return p.js.DeleteConsumer(p.ctx(), "ORDERS", "billing") },
-		"stream":   func(p *place) error { return p.js.DeleteStream(p.ctx(), "ORDERS") },
+	for what, remove := range map[string]func(p *testEnv) error{
+		"consumer": func(p *testEnv) error { return p.js.DeleteConsumer(p.ctx(), "ORDERS", "billing") },
+		"stream":   func(p *testEnv) error { return p.js.DeleteStream(p.ctx(), "ORDERS") },
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t)
+			p := newTestEnv(t)
 			queue := p.queue()
 			b := p.open()
 			s := p.consuming(b, queue, 5)
@@ -42,7 +42,7 @@ func TestSourceRemoved(t *testing.T) {
 			list := p.receives(s, "open", "delayed", "waiting")
 			p.mustSettle(list[1], delayed(list[1], time.Second))
 			p.must(remove(p))
-			wantErr(t, p.ended(s, 5*time.Second), broker.ErrDetached, "ORDERS/billing")
+			wantErr(t, p.awaitEnd(s, 5*time.Second), broker.ErrDetached, "ORDERS/billing")
 			wantErr(t, p.settle(list[0], done), broker.ErrClosed)
 			p.refusedAtStart(b, queue, broker.ErrMissing, "ask its owner to create it")
 			want := []string{"delayed", "open", "waiting"}
@@ -58,11 +58,11 @@ func TestSourceRemoved(t *testing.T) {
 	}
 }
 
-// TestSourceMadeAnew: a consumer of the same name is another one, also where
+// TestSourceRecreated: a consumer of the same name is another one, also where
 // nothing asks for messages just then.
-func TestSourceMadeAnew(t *testing.T) {
+func TestSourceRecreated(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	s := p.consuming(p.open(), queue, 1)
 	p.publish("a")
@@ -83,12 +83,12 @@ func TestSourceChangedUnderWay(t *testing.T) {
 	} {
 		t.Run(text, func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t)
+			p := newTestEnv(t)
 			queue := p.queue()
 			s := p.consuming(p.open(), queue, 10)
 			p.consumer("ORDERS", "billing", change)
 			p.publish("a")
-			wantErr(t, p.ended(s, patience), broker.ErrDetached, text)
+			wantErr(t, p.awaitEnd(s, patience), broker.ErrDetached, text)
 			p.consumer("ORDERS", "billing")
 			p.receives(p.consuming(p.open(), queue, 1), "a")
 		})
@@ -98,9 +98,9 @@ func TestSourceChangedUnderWay(t *testing.T) {
 // TestConsumerComesBack runs a whole consumer through both removals.
 func TestConsumerComesBack(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
-	var runs tally
+	var runs stringCounter
 	w := p.run(p.open(), holdfast.ConsumerConfig{Queue: queue, Concurrency: 2, Handler: func(_ context.Context, m *holdfast.Message) error {
 		runs.add(string(m.Body))
 		return nil
@@ -127,7 +127,7 @@ func TestConsumerComesBack(t *testing.T) {
 // an outage does.
 func TestAConsumerThatExpiresOutlivesAnOutage(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	expires := func(c *natsjs.ConsumerConfig) { c.InactiveThreshold = 2 * time.Second }
 	queue := p.queue(expires)
 	down := errors.New("down")

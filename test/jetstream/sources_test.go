@@ -19,7 +19,7 @@ func withReplicas(n int) func(*jetstream.Config) {
 // refused with a text that says what to do.
 func TestSourcesThatAreRefused(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.Retention = natsjs.LimitsPolicy })
 	b := p.open()
 	for name, c := range map[string]struct {
@@ -52,7 +52,7 @@ func TestSourcesThatAreRefused(t *testing.T) {
 // between them do not share a consumer.
 func TestSourcesOfOneName(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.stream("A+B")
 	p.consumer("A+B", "C")
 	p.stream("A")
@@ -62,9 +62,9 @@ func TestSourcesOfOneName(t *testing.T) {
 	p.refusedAtStart(b, "A/B+C", broker.ErrMismatch, "another queue's")
 }
 
-func TestPausedSourceIsTold(t *testing.T) {
+func TestPausedSourceIsReported(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	c, err := p.js.Consumer(p.ctx(), "ORDERS", "billing")
 	p.must(err)
@@ -72,7 +72,7 @@ func TestPausedSourceIsTold(t *testing.T) {
 	p.must(err)
 	_, err = stream.PauseConsumer(p.ctx(), "billing", time.Now().Add(time.Hour))
 	p.must(err)
-	s, told := p.sessionTelling(p.open(), broker.Subscription{Queue: queue})
+	s, told := p.sessionWithNotices(p.open(), broker.Subscription{Queue: queue})
 	if !told.warned("ORDERS/billing is paused by its owner for 1h") {
 		t.Errorf("it said %q", told.of(broker.NoticeWarning))
 	}
@@ -87,11 +87,11 @@ func TestPausedSourceIsTold(t *testing.T) {
 	}
 }
 
-// TestBackConsumerIsMended: what somebody has set on the driver's own consumer
+// TestBackConsumerIsRepaired: what somebody has set on the driver's own consumer
 // could leave messages lying for ever.
-func TestBackConsumerIsMended(t *testing.T) {
+func TestBackConsumerIsRepaired(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	p.session(b, broker.Subscription{Queue: queue})
@@ -120,7 +120,7 @@ func TestBackConsumerIsMended(t *testing.T) {
 // session does.
 func TestSourceIsNotTouched(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	stream, consumer := p.streamInfo("ORDERS").Config, p.consumerInfo("ORDERS", "billing").Config
 	s := p.consuming(p.open(), queue, 3)

@@ -17,7 +17,7 @@ import (
 )
 
 // survey asks for one queue.
-func (p *place) survey(b broker.Surveyor, queue string) (broker.Survey, broker.SourceSurvey) {
+func (p *testEnv) survey(b broker.Surveyor, queue string) (broker.Survey, broker.SourceSurvey) {
 	p.Helper()
 	v, err := b.Survey(p.ctx(), []string{queue})
 	p.must(err)
@@ -27,7 +27,7 @@ func (p *place) survey(b broker.Surveyor, queue string) (broker.Survey, broker.S
 	return v, v.Sources[0]
 }
 
-// findings are what the doctor makes of a survey.
+// findings returns the doctor's findings for a survey.
 func findings(v broker.Survey) (ids []string) {
 	f := &doctor.Facts{Now: time.Now(), Broker: &doctor.BrokerFacts{Product: v.Product, Survey: v}}
 	for _, found := range doctor.Examine(f).Findings {
@@ -36,7 +36,7 @@ func findings(v broker.Survey) (ids []string) {
 	return ids
 }
 
-func (p *place) wantFindings(v broker.Survey, ids ...string) {
+func (p *testEnv) wantFindings(v broker.Survey, ids ...string) {
 	p.Helper()
 	if found := findings(v); !slices.Equal(found, ids) {
 		p.Errorf("the doctor finds %q, want %q, in %+v", found, ids, v)
@@ -47,7 +47,7 @@ func (p *place) wantFindings(v broker.Survey, ids ...string) {
 // numbers, and a remark on the parked one.
 func TestSurvey(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	w := p.run(b, holdfast.ConsumerConfig{
@@ -69,11 +69,11 @@ func TestSurvey(t *testing.T) {
 	p.wantFindings(v, "HF128")
 }
 
-// TestSurveyBefore: before Holdfast has consumed a queue its places are
-// missing, which is no fault; that nobody consumes it is.
-func TestSurveyBefore(t *testing.T) {
+// TestSurveyBeforeTheFirstSession: before Holdfast has consumed a queue its companion queues are missing, which is no
+// fault; that nobody consumes it is.
+func TestSurveyBeforeTheFirstSession(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	v, s := p.survey(b, queue)
@@ -92,9 +92,9 @@ func TestSurveyBefore(t *testing.T) {
 	}
 }
 
-func TestSurveyOfWhatIsMissing(t *testing.T) {
+func TestSurveyOfAMissingQueue(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.queue()
 	v, err := p.open().Survey(p.ctx(), []string{"ORDERS/billing", "ORDERS/mail", "nonsense"})
 	p.must(err)
@@ -113,7 +113,7 @@ func TestSurveyOfStranded(t *testing.T) {
 	for name, retention := range map[string]natsjs.RetentionPolicy{"work queue": natsjs.WorkQueuePolicy, "limits": natsjs.LimitsPolicy} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t)
+			p := newTestEnv(t)
 			p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.Retention = retention })
 			p.consumer("ORDERS", "billing")
 			p.publish("fine", "first", "second")
@@ -150,11 +150,11 @@ func TestSurveyOfStranded(t *testing.T) {
 	}
 }
 
-// TestSurveyOfPlacesThatDrop: somebody has set our streams up otherwise while
+// TestSurveyOfLossyStreams: somebody has set our streams up otherwise while
 // consumers run.
-func TestSurveyOfPlacesThatDrop(t *testing.T) {
+func TestSurveyOfLossyStreams(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	p.session(b, broker.Subscription{Queue: queue})
@@ -181,14 +181,13 @@ func TestSurveyOfPlacesThatDrop(t *testing.T) {
 	p.wantFindings(v, "HF125")
 }
 
-// TestSurveyOfAFullStream: what drops its oldest messages drops those that
-// nobody has had, or refuses new ones.
+// TestSurveyOfAFullStream: a full stream drops undelivered messages, or refuses new ones.
 func TestSurveyOfAFullStream(t *testing.T) {
 	t.Parallel()
 	for name, discard := range map[string]natsjs.DiscardPolicy{"drops": natsjs.DiscardOld, "refuses": natsjs.DiscardNew} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t)
+			p := newTestEnv(t)
 			p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.MaxMsgs, c.Discard = 10, discard })
 			p.consumer("ORDERS", "billing", func(c *natsjs.ConsumerConfig) { c.InactiveThreshold = time.Hour })
 			b := p.open()
@@ -210,7 +209,7 @@ func TestSurveyOfAFullStream(t *testing.T) {
 
 func TestSurveyOfAPause(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	_, err := p.js.PauseConsumer(p.ctx(), "ORDERS", "billing", time.Now().Add(time.Hour))
 	p.must(err)
@@ -226,15 +225,15 @@ func TestSurveyOfAPause(t *testing.T) {
 // the rest is there.
 func TestSurveyAsAnOperator(t *testing.T) {
 	t.Parallel()
-	p, s := users(t, map[string][]string{"operator": mayOperate, "service": mayPublish}, map[string][]string{"operator": mayHear, "service": mayHear})
+	p, s := serverWithUsers(t, map[string][]string{"operator": mayOperate, "service": mayPublish}, map[string][]string{"operator": mayHear, "service": mayHear})
 	queue := p.queue()
-	p.session(p.open(via(urlOf(s, "owner"))), broker.Subscription{Queue: queue})
+	p.session(p.open(withURL(urlOf(s, "owner"))), broker.Subscription{Queue: queue})
 	p.publish("one")
-	v, seen := p.survey(p.open(as(s, "operator")), queue)
+	v, seen := p.survey(p.open(asUser(s, "operator")), queue)
 	if seen.Err != nil || len(seen.Unknown) > 0 || seen.Ready != 1 || len(v.Unknown) != 1 || !strings.Contains(v.Unknown[0], "$JS.API.INFO") {
 		t.Errorf("an operator sees %+v", v)
 	}
-	v, seen = p.survey(p.open(as(s, "service")), queue)
+	v, seen = p.survey(p.open(asUser(s, "service")), queue)
 	if seen.Err != nil || seen.Ready != 1 || len(seen.Unknown) != 1 {
 		t.Errorf("a service sees %+v", v)
 	}

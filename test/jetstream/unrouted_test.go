@@ -15,7 +15,7 @@ import (
 // stays.
 func TestReplayToNowhere(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	p.stream("EVENTS", func(c *natsjs.StreamConfig) { c.Retention = natsjs.InterestPolicy })
 	p.consumer("EVENTS", "some", func(c *natsjs.ConsumerConfig) { c.FilterSubjects = []string{"events.some.>", "events.a"} })
@@ -62,7 +62,7 @@ func TestReplayToNowhere(t *testing.T) {
 // two queues may well get messages of one id.
 func TestPublishIDs(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.Retention = natsjs.LimitsPolicy })
 	p.consumer("ORDERS", "a")
 	p.consumer("ORDERS", "b")
@@ -85,12 +85,12 @@ func TestPublishIDs(t *testing.T) {
 	}
 }
 
-// TestPlacesRemoved: streams of ours that somebody has deleted are made again
+// TestOwnStreamsDeleted: streams of ours that somebody has deleted are made again
 // by the next session, and until then the copy is unrouted and the original
 // open.
-func TestPlacesRemoved(t *testing.T) {
+func TestOwnStreamsDeleted(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	queue := p.queue()
 	b := p.open()
 	s := p.consuming(b, queue, 2)
@@ -106,7 +106,7 @@ func TestPlacesRemoved(t *testing.T) {
 	if err := p.settle(list[1], delayed(list[1], time.Second)); !isAny(err, broker.ErrUnrouted, broker.ErrClosed) {
 		t.Errorf("the copy for a stream that is gone: %v", err)
 	}
-	wantErr(t, p.ended(s, patience), broker.ErrDetached, workStream)
+	wantErr(t, p.awaitEnd(s, patience), broker.ErrDetached, workStream)
 	d := p.receives(p.consuming(b, queue, 2), "late")[0]
 	p.mustSettle(d, delayed(d, time.Second))
 	p.wantStored(workStream, 1)
@@ -132,7 +132,7 @@ func TestReplayToAnOriginThatWouldLoseMessages(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := newPlace(t)
+			p := newTestEnv(t)
 			queue := p.queue()
 			p.park(queue, 3)
 			p.stream("EVENTS", c.change)
@@ -141,7 +141,7 @@ func TestReplayToAnOriginThatWouldLoseMessages(t *testing.T) {
 				return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Exchange: "EVENTS", Key: "events.in"}, Stamp: weight}, nil
 			})
 			p.must(err)
-			if stay, copies := p.stored(parkedStream), p.stored("EVENTS"); stay != c.stay || copies != 3-c.stay {
+			if stay, copies := p.countStored(parkedStream), p.countStored("EVENTS"); stay != c.stay || copies != 3-c.stay {
 				t.Errorf("%d of 3 stay, and there are %d copies; want %d to stay", stay, copies, c.stay)
 			}
 		})
@@ -150,7 +150,7 @@ func TestReplayToAnOriginThatWouldLoseMessages(t *testing.T) {
 
 func TestImportBeforeTheFirstConsumer(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t)
+	p := newTestEnv(t)
 	to := broker.Target{Queue: p.queue() + ".parked", Key: "orders.in"}
 	p.must(p.open().Publish(p.ctx(), to, &broker.Message{Body: []byte("x")}))
 	p.wantStored(parkedStream, 1)

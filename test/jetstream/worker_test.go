@@ -9,18 +9,17 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// worker is a consumer at work, with what it told.
+// worker is a running consumer and its events.
 type worker struct {
-	*place
+	*testEnv
 	mu     sync.Mutex
 	events []holdfast.Event
 }
 
-// run runs a consumer until the test ends, and checks then that it stops in
-// order with balanced books.
-func (p *place) run(b broker.Broker, cfg holdfast.ConsumerConfig) *worker {
+// run runs a consumer until the test ends, and checks then that it stops in order with balanced counters.
+func (p *testEnv) run(b broker.Broker, cfg holdfast.ConsumerConfig) *worker {
 	p.Helper()
-	w := &worker{place: p}
+	w := &worker{testEnv: p}
 	cfg.Observer = holdfast.Observers(w, cfg.Observer)
 	c, err := holdfast.NewConsumer(b, cfg)
 	p.must(err)
@@ -68,13 +67,13 @@ func (w *worker) wantEvents(kind holdfast.EventKind, n int) {
 	w.eventually("enough events of kind "+string(kind), func() bool { return len(w.of(kind)) >= n })
 }
 
-// tally counts by text.
-type tally struct {
+// stringCounter counts by text.
+type stringCounter struct {
 	mu  sync.Mutex
 	all map[string]int
 }
 
-func (t *tally) add(text string) int {
+func (t *stringCounter) add(text string) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.all == nil {
@@ -84,13 +83,13 @@ func (t *tally) add(text string) int {
 	return t.all[text]
 }
 
-func (t *tally) of(text string) int {
+func (t *stringCounter) of(text string) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.all[text]
 }
 
-func (t *tally) len() int {
+func (t *stringCounter) len() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.all)

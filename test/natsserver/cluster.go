@@ -30,12 +30,12 @@ func StartCluster(t testing.TB, n int) []*Server {
 		s.awaitReady(t) // which needs the others
 	}
 	// One that answers may still be taken for offline by the one that places streams.
-	testenv.Eventually(t, startTakes, "a stream can have a replica on each", func() bool { return places(servers[0].URL(), n) })
+	testenv.Eventually(t, startTakes, "a stream can have a replica on each", func() bool { return canPlaceReplicas(servers[0].URL(), n) })
 	return servers
 }
 
-// places reports whether a stream with so many replicas finds a place.
-func places(url string, replicas int) bool {
+// canPlaceReplicas reports whether the cluster can host a stream with this many replicas.
+func canPlaceReplicas(url string, replicas int) bool {
 	conn, err := nats.Connect(url)
 	if err != nil {
 		return false

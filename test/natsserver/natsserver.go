@@ -103,11 +103,11 @@ func (s *Server) awaitReady(t testing.TB) {
 			t.Fatal("nats-server ended at its start")
 		default:
 		}
-		return s.learnPort() && answers(s.URL())
+		return s.learnPort() && jetStreamResponds(s.URL())
 	})
 }
 
-func answers(url string) bool {
+func jetStreamResponds(url string) bool {
 	conn, err := nats.Connect(url)
 	if err != nil {
 		return false

@@ -8,14 +8,14 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rocketmq"
 )
 
-// What a session asks for by the clock, however many deliveries there are: beside what it has, and that it is there.
+// A session's periodic requests, which do not depend on the number of deliveries.
 const (
 	callPop       = 200050
 	callHeartbeat = 34
 )
 
 // all returns everything that was counted since the last time and that a clock did not ask for.
-func (c *counter) all() map[int]int {
+func (c *callCounter) all() map[int]int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	taken := maps.Clone(c.calls)
@@ -29,9 +29,9 @@ func (c *counter) all() map[int]int {
 // or for anything.
 func TestCalls_of_many(t *testing.T) {
 	const each = 10
-	s := newScene(t, Start(t))
+	s := newTestEnv(t, Start(t))
 	queue := s.newQueue(t)
-	c := &counter{calls: map[int]int{}}
+	c := &callCounter{calls: map[int]int{}}
 	b, err := rocketmq.Open(t.Context(), rocketmq.Config{URL: s.server.URL(), Dial: c.dial})
 	if err != nil {
 		t.Fatal(err)

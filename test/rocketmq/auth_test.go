@@ -9,9 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rocketmq"
 )
 
-// TestCredentials: requests are signed, and who signs with the wrong secret is
-// told so, without the secret. The broker's own topic is there from the start,
-// so that only the group is missing for who is let in.
+// TestCredentials: requests are signed, and a wrong secret is reported without being shown. The broker's own topic
+// exists from the start, so an authenticated client misses only the group.
 func TestCredentials(t *testing.T) {
 	s := Start(t, "authenticationEnabled=true",
 		"authenticationProvider=org.apache.rocketmq.auth.authentication.provider.DefaultAuthenticationProvider",

@@ -13,31 +13,31 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rocketmq"
 )
 
-// What the driver asks of a broker for a delivery.
+// Request codes that the driver uses for a delivery.
 const (
 	callAck  = 200051
 	callHide = 200053
 	callSend = askSend
 )
 
-// counter counts the requests of one client by what they ask. Each is one
+// callCounter counts the requests of one client by what they ask. Each is one
 // write.
-type counter struct {
+type callCounter struct {
 	mu    sync.Mutex
 	calls map[int]int
 }
 
-func (c *counter) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (c *callCounter) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, network, addr)
-	return &counted{conn, c}, err
+	return &countingConn{conn, c}, err
 }
 
-type counted struct {
+type countingConn struct {
 	net.Conn
-	counter *counter
+	counter *callCounter
 }
 
-func (c *counted) Write(frame []byte) (int, error) {
+func (c *countingConn) Write(frame []byte) (int, error) {
 	var head struct{ Code int }
 	if json.Unmarshal(frame[8:8+binary.BigEndian.Uint32(frame[4:8])], &head) == nil {
 		c.counter.mu.Lock()
@@ -48,7 +48,7 @@ func (c *counted) Write(frame []byte) (int, error) {
 }
 
 // take returns what was counted for deliveries since the last time.
-func (c *counter) take() map[int]int {
+func (c *callCounter) take() map[int]int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	taken := map[int]int{}
@@ -61,12 +61,11 @@ func (c *counter) take() map[int]int {
 	return taken
 }
 
-// TestCalls is what each fate costs in requests, beside the pop that brought
-// the delivery and up to 31 others.
+// TestCalls counts what each fate costs in requests, beside the pop that brought the delivery and up to 31 others.
 func TestCalls(t *testing.T) {
-	s := newScene(t, Start(t))
+	s := newTestEnv(t, Start(t))
 	queue := s.newQueue(t)
-	c := &counter{calls: map[int]int{}}
+	c := &callCounter{calls: map[int]int{}}
 	b, err := rocketmq.Open(t.Context(), rocketmq.Config{URL: s.server.URL(), Dial: c.dial})
 	if err != nil {
 		t.Fatal(err)

@@ -11,8 +11,8 @@ import (
 
 var found ledger.Run
 
-// TestMain lets several cases run at once, unless told otherwise: they mostly
-// wait for the broker to look for what has come back.
+// TestMain lets several cases run at once, unless told otherwise: they mostly wait for the broker to look for returned
+// copies.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	given := false
@@ -26,6 +26,6 @@ func TestMain(m *testing.M) {
 // TestSuite runs the suite on a topic with one queue, where order can be told.
 func TestSuite(t *testing.T) {
 	server := Start(t)
-	t.Run("drain_of_a_new_topic", func(t *testing.T) { drainOfANewTopic(t, newScene(t, server)) })
+	t.Run("drain_of_a_new_topic", func(t *testing.T) { drainOfANewTopic(t, newTestEnv(t, server)) })
 	found.Add(brokertest.Run(t, Env(t, "RocketMQ", server, 1)))
 }

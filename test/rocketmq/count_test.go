@@ -15,11 +15,11 @@ import (
 // each delivery is to a client that has seen none before, and each ends in
 // another way.
 func TestCount(t *testing.T) {
-	s := newScene(t, Start(t))
+	s := newTestEnv(t, Start(t))
 	queue := s.newQueue(t)
 	s.publish(t, queue, &broker.Message{Body: []byte("a")})
 	for attempt, end := range []func(broker.Broker, broker.Session, broker.Delivery){
-		0: func(_ broker.Broker, _ broker.Session, d broker.Delivery) { // a rung
+		0: func(_ broker.Broker, _ broker.Session, d broker.Delivery) { // a retry
 			settle(t, d, broker.Settlement{Fate: broker.FateDelay, Delay: rung, Capture: capture(queue)})
 		},
 		1: func(_ broker.Broker, _ broker.Session, d broker.Delivery) { // given back
@@ -53,7 +53,7 @@ func TestCount(t *testing.T) {
 // TestCount_of_competing_consumers: two consumers see one count, whoever of
 // them has the message.
 func TestCount_of_competing_consumers(t *testing.T) {
-	s := newScene(t, Start(t))
+	s := newTestEnv(t, Start(t))
 	queue := s.newQueue(t)
 	first, second := s.open(t), s.open(t)
 	defer closeBroker(t, first)
@@ -85,10 +85,10 @@ func TestCount_of_competing_consumers(t *testing.T) {
 	settle(t, <-deliveries, broker.Settlement{Fate: broker.FateDone})
 }
 
-// TestWait_is_waited_for: the capture of a retry is not kept, but what the handler
-// wants to wait beyond the rung is waited for.
-func TestWait_is_waited_for(t *testing.T) {
-	s := newScene(t, Start(t))
+// TestWait_beyond_the_backoff_is_honoured: the failure headers of a retry are not kept, but what the handler wants to
+// wait beyond the retry delay is waited for.
+func TestWait_beyond_the_backoff_is_honoured(t *testing.T) {
+	s := newTestEnv(t, Start(t))
 	queue := s.newQueue(t)
 	b := s.open(t)
 	defer closeBroker(t, b)
@@ -109,7 +109,7 @@ func TestWait_is_waited_for(t *testing.T) {
 // TestLease_is_renewed: a handler may run for longer than the lease, and its
 // message does not come a second time meanwhile.
 func TestLease_is_renewed(t *testing.T) {
-	s := newScene(t, Start(t))
+	s := newTestEnv(t, Start(t))
 	queue := s.newQueue(t)
 	b, other := s.open(t), s.open(t)
 	defer closeBroker(t, b)
@@ -134,11 +134,11 @@ func TestLease_is_renewed(t *testing.T) {
 // TestDeadLetters: what another client of the group let the broker move away
 // is recognised, and can be replayed.
 func TestDeadLetters(t *testing.T) {
-	s := newScene(t, Start(t))
+	s := newTestEnv(t, Start(t))
 	queue := s.newQueue(t)
 	const group, place = "g1", "%DLQ%g1"
-	s.do(t, "send as a client that gave up", func(p *plain) error {
-		_, err := p.ask(askSend, fields{
+	s.do(t, "send as a client that gave up", func(p *plainClient) error {
+		_, err := p.invoke(askSend, fields{
 			"producerGroup": "plain", "topic": "%RETRY%" + group, "defaultTopic": "TBW102", "defaultTopicQueueNums": "1", "queueId": "0",
 			"sysFlag": "0", "bornTimestamp": "1", "flag": "0", "properties": "RETRY_TOPIC\x01T1\x02own\x01kept\x02", "reconsumeTimes": "17",
 			"unitMode": "false", "batch": "false",

@@ -11,12 +11,12 @@ import (
 
 // drainOfANewTopic: offsets begin again in a topic that was made again, so a drain that went on
 // at its own would mark messages that it has never seen.
-func drainOfANewTopic(t *testing.T, s *scene) {
+func drainOfANewTopic(t *testing.T, s *testEnv) {
 	const topic, deleteTopic = "failed", 215
 	fill := func(bodies ...string) {
-		s.do(t, "make the topic", func(p *plain) error { return p.makeTopic(topic, 1) })
+		s.do(t, "make the topic", func(p *plainClient) error { return p.makeTopic(topic, 1) })
 		for _, body := range bodies {
-			s.do(t, "send", func(p *plain) error { return p.send(topic, nil, 1, []byte(body)) })
+			s.do(t, "send", func(p *plainClient) error { return p.send(topic, nil, 1, []byte(body)) })
 		}
 	}
 	fill("old")
@@ -29,8 +29,8 @@ func drainOfANewTopic(t *testing.T, s *scene) {
 	err := b.(broker.Drainer).Drain(ctx, topic, broker.Batch{Messages: 1}, func(_ context.Context, batch []*broker.Stored) error {
 		switch got = append(got, string(batch[0].Message.Body)); got[len(got)-1] {
 		case "old":
-			s.do(t, "delete the topic", func(p *plain) error {
-				_, err := p.ask(deleteTopic, fields{"topic": topic}, nil)
+			s.do(t, "delete the topic", func(p *plainClient) error {
+				_, err := p.invoke(deleteTopic, fields{"topic": topic}, nil)
 				return err
 			})
 			fill("a", "b", "c")

@@ -19,22 +19,22 @@ import (
 // lease is how long a message stays with a consumer that is gone.
 const lease = 6 * time.Second
 
-// scene is a server for one configuration, and a plain client that does there
+// testEnv is a server for one configuration, and a plain client that does there
 // what producers and operators do.
-type scene struct {
+type testEnv struct {
 	server *Server
 	queues int // of each topic
 	number atomic.Int64
 
 	mu            sync.RWMutex // held for writing while the server restarts
-	names, broker *plain
-	wires         map[broker.Broker]*wires
+	names, broker *plainClient
+	wires         map[broker.Broker]*clientConns
 }
 
 // Env is the suite's view of a server whose topics have so many queues.
 func Env(t testing.TB, name string, server *Server, queues int) brokertest.Env {
 	t.Helper()
-	s := newScene(t, server)
+	s := newTestEnv(t, server)
 	s.queues = queues
 	return brokertest.Env{
 		Name: name,
@@ -47,7 +47,7 @@ func Env(t testing.TB, name string, server *Server, queues int) brokertest.Env {
 		DeleteQueue:   s.deleteQueue,
 		Publish:       s.publish,
 		PublishVia:    s.publishVia,
-		Parked:        parked,
+		Parked:        parkedTopic,
 		Hold:          func(queue string) string { return queue + ".hold" },
 		DeadLetter:    s.deadLetter,
 		Cut:           s.cut,
@@ -65,13 +65,13 @@ func Env(t testing.TB, name string, server *Server, queues int) brokertest.Env {
 			"NewLimitedQueue":   "a broker applies maxReconsumeTimes to push consumers, and takes no popped message away",
 			"NewTransientQueue": "a consumer group stays until somebody deletes it",
 		},
-		Slow: 5, // a broker looks for what has come back every few seconds
+		Slow: 5, // a broker looks for returned copies every few seconds
 	}
 }
 
-func newScene(t testing.TB, server *Server) *scene {
+func newTestEnv(t testing.TB, server *Server) *testEnv {
 	t.Helper()
-	s := &scene{server: server, queues: 1, wires: map[broker.Broker]*wires{}}
+	s := &testEnv{server: server, queues: 1, wires: map[broker.Broker]*clientConns{}}
 	s.connect(t)
 	t.Cleanup(func() {
 		s.names.close()
@@ -80,11 +80,11 @@ func newScene(t testing.TB, server *Server) *scene {
 	return s
 }
 
-func parked(queue string) string {
+func parkedTopic(queue string) string {
 	return "holdfast_parked_" + strings.ReplaceAll(queue, "/", "%")
 }
 
-func (s *scene) connect(t testing.TB) {
+func (s *testEnv) connect(t testing.TB) {
 	t.Helper()
 	var err error
 	if s.names, err = connect(s.server.nameAddr); err != nil {
@@ -96,7 +96,7 @@ func (s *scene) connect(t testing.TB) {
 }
 
 // do uses the plain client.
-func (s *scene) do(t testing.TB, what string, request func(broker *plain) error) {
+func (s *testEnv) do(t testing.TB, what string, request func(broker *plainClient) error) {
 	t.Helper()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -105,9 +105,9 @@ func (s *scene) do(t testing.TB, what string, request func(broker *plain) error)
 	}
 }
 
-func (s *scene) open(t *testing.T) broker.Broker {
+func (s *testEnv) open(t *testing.T) broker.Broker {
 	t.Helper()
-	w := &wires{}
+	w := &clientConns{}
 	b, err := rocketmq.Open(t.Context(), rocketmq.Config{URL: s.server.URL(), Lease: lease, Dial: w.dial})
 	if err != nil {
 		t.Fatal(err)
@@ -118,14 +118,14 @@ func (s *scene) open(t *testing.T) broker.Broker {
 	return b
 }
 
-func (s *scene) cut(_ *testing.T, b broker.Broker) {
+func (s *testEnv) cut(_ *testing.T, b broker.Broker) {
 	s.mu.RLock()
 	w := s.wires[b]
 	s.mu.RUnlock()
 	w.cut()
 }
 
-func (s *scene) restart(t *testing.T) {
+func (s *testEnv) restart(t *testing.T) {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -135,7 +135,7 @@ func (s *scene) restart(t *testing.T) {
 	s.connect(t)
 }
 
-func (s *scene) newQueue(t *testing.T) string {
+func (s *testEnv) newQueue(t *testing.T) string {
 	t.Helper()
 	n := s.number.Add(1)
 	queue := fmt.Sprintf("T%d/g%d", n, n)
@@ -143,10 +143,10 @@ func (s *scene) newQueue(t *testing.T) string {
 	return queue
 }
 
-func (s *scene) declare(t *testing.T, queue string) {
+func (s *testEnv) declare(t *testing.T, queue string) {
 	t.Helper()
 	topic, group, _ := strings.Cut(queue, "/")
-	s.do(t, "make "+queue, func(p *plain) error {
+	s.do(t, "make "+queue, func(p *plainClient) error {
 		if err := p.makeTopic(topic, s.queues); err != nil {
 			return err
 		}
@@ -156,41 +156,41 @@ func (s *scene) declare(t *testing.T, queue string) {
 }
 
 // awaitRoute waits until the name server knows of a topic.
-func (s *scene) awaitRoute(t *testing.T, topic string) {
+func (s *testEnv) awaitRoute(t *testing.T, topic string) {
 	t.Helper()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	testenv.Eventually(t, startTakes, "topic "+topic+" has a route", func() bool {
-		_, err := s.names.ask(askRoute, fields{"topic": topic}, nil)
+		_, err := s.names.invoke(askRoute, fields{"topic": topic}, nil)
 		return err == nil
 	})
 }
 
-// deleteQueue deletes the topic and the group of a source, or another place.
-func (s *scene) deleteQueue(t *testing.T, queue string) {
+// deleteQueue deletes the topic and the group of a source, or another queue.
+func (s *testEnv) deleteQueue(t *testing.T, queue string) {
 	t.Helper()
 	topic, group, isSource := strings.Cut(queue, "/")
-	s.do(t, "delete "+queue, func(p *plain) error {
+	s.do(t, "delete "+queue, func(p *plainClient) error {
 		if isSource {
-			if _, err := p.ask(askGroupGone, fields{"groupName": group, "cleanOffset": "true"}, nil); err != nil {
+			if _, err := p.invoke(askGroupGone, fields{"groupName": group, "cleanOffset": "true"}, nil); err != nil {
 				return err
 			}
 		}
-		if _, err := p.ask(askTopicGone, fields{"topic": topic}, nil); err != nil {
+		if _, err := p.invoke(askTopicGone, fields{"topic": topic}, nil); err != nil {
 			return err
 		}
-		_, err := s.names.ask(askTopicUnsaid, fields{"topic": topic}, nil)
+		_, err := s.names.invoke(askTopicUnsaid, fields{"topic": topic}, nil)
 		return err
 	})
 }
 
-func (s *scene) publish(t *testing.T, queue string, m *broker.Message) {
+func (s *testEnv) publish(t *testing.T, queue string, m *broker.Message) {
 	t.Helper()
 	topic, _, _ := strings.Cut(queue, "/")
 	s.send(t, topic, "", m)
 }
 
-func (s *scene) publishVia(t *testing.T, queue string, m *broker.Message) (exchange, key string) {
+func (s *testEnv) publishVia(t *testing.T, queue string, m *broker.Message) (exchange, key string) {
 	t.Helper()
 	topic, _, _ := strings.Cut(queue, "/")
 	s.send(t, topic, "first.tag", m)
@@ -201,7 +201,7 @@ var given atomic.Int64
 
 // send publishes m. A producer's client gives each message an id and a time
 // where the producer has not.
-func (s *scene) send(t *testing.T, topic, tag string, m *broker.Message) {
+func (s *testEnv) send(t *testing.T, topic, tag string, m *broker.Message) {
 	t.Helper()
 	if m.ID == "" {
 		m.ID = fmt.Sprintf("given-%d", given.Add(1))
@@ -221,16 +221,16 @@ func (s *scene) send(t *testing.T, topic, tag string, m *broker.Message) {
 			p[name] = v
 		}
 	}
-	s.do(t, "publish to "+topic, func(b *plain) error { return b.send(topic, p, m.Timestamp.UnixMilli(), m.Body) })
+	s.do(t, "publish to "+topic, func(b *plainClient) error { return b.send(topic, p, m.Timestamp.UnixMilli(), m.Body) })
 }
 
-// wires are the connections of one client.
-type wires struct {
+// clientConns are the connections of one client.
+type clientConns struct {
 	mu    sync.Mutex
 	conns []net.Conn
 }
 
-func (w *wires) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (w *clientConns) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	c, err := (&net.Dialer{}).DialContext(ctx, network, addr)
 	if err == nil {
 		w.mu.Lock()
@@ -241,7 +241,7 @@ func (w *wires) dial(ctx context.Context, network, addr string) (net.Conn, error
 }
 
 // cut ends the connections of now; the client may make new ones.
-func (w *wires) cut() {
+func (w *clientConns) cut() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.conns {
@@ -251,11 +251,11 @@ func (w *wires) cut() {
 }
 
 // deadLetter stores the body of m as a broker does when a push consumer has given up on it.
-func (s *scene) deadLetter(t *testing.T, m *broker.Message) string {
+func (s *testEnv) deadLetter(t *testing.T, m *broker.Message) string {
 	t.Helper()
 	topic := fmt.Sprintf("%%DLQ%%pushed%d", s.number.Add(1))
-	s.do(t, "make "+topic, func(p *plain) error { return p.makeTopic(topic, 1) })
-	s.do(t, "send to "+topic, func(p *plain) error {
+	s.do(t, "make "+topic, func(p *plainClient) error { return p.makeTopic(topic, 1) })
+	s.do(t, "send to "+topic, func(p *plainClient) error {
 		return p.send(topic, map[string]string{"RETRY_TOPIC": "orders", "TAGS": "created"}, 1, m.Body)
 	})
 	b := s.open(t)

@@ -12,7 +12,7 @@ import (
 // TestInterop proves the driver's protocol on RocketMQ's own tools: what they
 // send is read, and what the driver parks is what they show.
 func TestInterop(t *testing.T) {
-	s := newScene(t, Start(t))
+	s := newTestEnv(t, Start(t))
 	queue := s.newQueue(t)
 	s.server.admin(t, "sendMessage", "-t", "T1", "-p", "naïve – 漢字", "-k", "order-1", "-c", "placed")
 	b := s.open(t)
@@ -24,7 +24,7 @@ func TestInterop(t *testing.T) {
 		t.Errorf("%+v", m)
 	}
 	settle(t, d, broker.Settlement{Fate: broker.FatePark, Capture: capture(queue)})
-	out := s.server.admin(t, "consumeMessage", "-t", parked(queue), "-c", "1")
+	out := s.server.admin(t, "consumeMessage", "-t", parkedTopic(queue), "-c", "1")
 	for _, want := range []string{"naïve – 漢字", broker.HeaderID + "=c1", "KEYS=order-1", "TAGS=placed", m.ID} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in what RocketMQ shows:\n%.2000s", want, out)

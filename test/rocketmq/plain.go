@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// What the plain client asks for.
+// Request codes of the plain client.
 const (
 	askSend        = 10
 	askTopicMade   = 17
@@ -25,26 +25,26 @@ const (
 
 type fields = map[string]string
 
-// plain is a client of nothing but the protocol, for what producers and
+// plainClient is a client of nothing but the protocol, for what producers and
 // operators do. It shares no code with the driver.
-type plain struct {
+type plainClient struct {
 	mu     sync.Mutex
 	conn   net.Conn
 	opaque int
 }
 
-func connect(addr string) (*plain, error) {
+func connect(addr string) (*plainClient, error) {
 	c, err := net.DialTimeout("tcp", addr, 5*time.Second)
 	if err != nil {
 		return nil, err
 	}
-	return &plain{conn: c}, nil
+	return &plainClient{conn: c}, nil
 }
 
-func (p *plain) close() { p.conn.Close() }
+func (p *plainClient) close() { p.conn.Close() }
 
-// ask sends a request and waits for its answer.
-func (p *plain) ask(code int, f fields, body []byte) ([]byte, error) {
+// invoke sends a request and waits for its answer.
+func (p *plainClient) invoke(code int, f fields, body []byte) ([]byte, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.opaque++
@@ -67,12 +67,12 @@ func (p *plain) ask(code int, f fields, body []byte) ([]byte, error) {
 	if _, err := frame.WriteTo(p.conn); err != nil {
 		return nil, err
 	}
-	return p.answer()
+	return p.readResponse()
 }
 
-// answer reads until the answer to the last request is there: a broker asks
+// readResponse reads until the answer to the last request is there: a broker asks
 // things too.
-func (p *plain) answer() ([]byte, error) {
+func (p *plainClient) readResponse() ([]byte, error) {
 	for {
 		var sizes [2]uint32
 		if err := binary.Read(p.conn, binary.BigEndian, &sizes); err != nil {
@@ -99,27 +99,27 @@ func (p *plain) answer() ([]byte, error) {
 	}
 }
 
-func (p *plain) makeTopic(topic string, queues int) error {
+func (p *plainClient) makeTopic(topic string, queues int) error {
 	n := fmt.Sprint(queues)
-	_, err := p.ask(askTopicMade, fields{
+	_, err := p.invoke(askTopicMade, fields{
 		"topic": topic, "defaultTopic": "TBW102", "readQueueNums": n, "writeQueueNums": n, "perm": "6",
 		"topicFilterType": "SINGLE_TAG", "topicSysFlag": "0", "order": "false",
 	}, nil)
 	return err
 }
 
-func (p *plain) makeGroup(group string) error {
-	_, err := p.ask(askGroupMade, nil, fmt.Appendf(nil, `{"groupName":%q}`, group))
+func (p *plainClient) makeGroup(group string) error {
+	_, err := p.invoke(askGroupMade, nil, fmt.Appendf(nil, `{"groupName":%q}`, group))
 	return err
 }
 
 // send publishes as a producer's client does.
-func (p *plain) send(topic string, properties map[string]string, born int64, body []byte) error {
+func (p *plainClient) send(topic string, properties map[string]string, born int64, body []byte) error {
 	var text strings.Builder
 	for name, value := range properties {
 		text.WriteString(name + "\x01" + value + "\x02")
 	}
-	_, err := p.ask(askSend, fields{
+	_, err := p.invoke(askSend, fields{
 		"producerGroup": "plain", "topic": topic, "defaultTopic": "TBW102", "defaultTopicQueueNums": "1", "queueId": "-1",
 		"sysFlag": "0", "bornTimestamp": fmt.Sprint(born), "flag": "0", "properties": text.String(), "reconsumeTimes": "0",
 		"unitMode": "false", "batch": "false",

@@ -125,20 +125,20 @@ func (s *Server) startBroker(t testing.TB) {
 	awaitListening(t, s.store, s.brokerAddr)
 	testenv.Eventually(t, startTakes, "the broker is known to the name server", func() bool {
 		s.store.check(t)
-		return s.known()
+		return s.isRegistered()
 	})
 }
 
-// known reports whether the name server leads to the broker.
-func (s *Server) known() bool {
+// isRegistered reports whether the name server leads to the broker.
+func (s *Server) isRegistered() bool {
 	c, err := connect(s.nameAddr)
 	if err != nil {
 		return false
 	}
 	defer c.close()
-	_, err = c.ask(askRoute, fields{"topic": "TBW102"}, nil)
+	_, err = c.invoke(askRoute, fields{"topic": "TBW102"}, nil)
 	if err != nil {
-		_, err = c.ask(askRoute, fields{"topic": "test"}, nil) // the cluster's own
+		_, err = c.invoke(askRoute, fields{"topic": "test"}, nil) // the cluster's own
 	}
 	return err == nil
 }

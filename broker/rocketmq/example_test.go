@@ -1,0 +1,53 @@
+package rocketmq_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker/rocketmq"
+)
+
+// Consume a queue until Ctrl-C.
+// A queue is TOPIC/GROUP, and both must exist already. The URL lists the name servers.
+func Example() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+
+	b, err := rocketmq.Open(ctx, rocketmq.Config{URL: "rocketmq://127.0.0.1:9876"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer b.Close()
+
+	type order struct{ ID int }
+	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
+		Queue: "orders/billing",
+		Handler: holdfast.JSON(func(_ context.Context, o order, _ *holdfast.Message) error {
+			fmt.Println("billing order", o.ID)
+			return nil
+		}),
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := c.Run(ctx); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// Find the name of the queue that holds parked messages. Neither call connects to the broker.
+func ExampleBroker_ParkedPlace() {
+	b, err := rocketmq.Open(context.Background(), rocketmq.Config{URL: "rocketmq://127.0.0.1:9876"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer b.Close()
+
+	parked, _ := b.ParkedPlace("orders/billing")
+	fmt.Println(parked)
+	// Output: holdfast_parked_orders%billing
+}

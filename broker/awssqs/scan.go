@@ -18,7 +18,7 @@ import (
 
 func newID() string { return rand.Text() }
 
-const browseCost = "SQS shows messages only by delivering them: each look counts as a delivery of every message seen, " +
+const browseCost = "SQS shows messages only by delivering them: each scan counts as a delivery of every message seen, " +
 	"towards the attempts of its budget and the queue's redrive policy, and hides them from consumers meanwhile"
 
 // Depth implements [broker.Sifter]. The counts are SQS's approximate ones, and SQS does not tell who consumes. In the
@@ -41,7 +41,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		d.Charge = browseCost
 	}
 	if !b.names.isOurs(queue) && isFIFO(queue) {
-		d.Charge += "; a look sees only the first ten of each message group, and the others seem to be in somebody else's hand until those ten are removed"
+		d.Charge += "; a scan sees only the first ten of each message group, and the others seem to be with another consumer until those ten are removed"
 	}
 	return d, nil
 }

@@ -59,7 +59,7 @@ func (b *Broker) describeSource(ctx context.Context, queue string) (sourceInfo, 
 	a, err := b.client.attributes(ctx, f.url)
 	switch {
 	case errors.Is(err, broker.ErrPermission):
-		f.warn("queue %s may not be looked at: a redrive policy that acts before the budget is not seen, and the queues beside it get no key of its own; allow sqs:GetQueueAttributes on it",
+		f.warn("the attributes of queue %s may not be read: a redrive policy that acts before the budget is not seen, and the queues beside it get no key of its own; allow sqs:GetQueueAttributes on it",
 			nameOf(queue))
 		return f, nil
 	case err != nil:
@@ -168,7 +168,7 @@ func evictionRules(name string, a map[string]string) (list []string) {
 		list = append(list, fmt.Sprintf("queue %s drops messages after %d s; set %s=%d, which is the maximum", name, kept, attrRetention, maxRetentionSeconds))
 	}
 	if n := redriveLimit(a[attrRedrive]); n > 0 {
-		list = append(list, fmt.Sprintf("queue %s has a redrive policy: after %d looks at a message SQS moves it away; remove the policy", name, n))
+		list = append(list, fmt.Sprintf("queue %s has a redrive policy: after %d receives of a message SQS moves it away; remove the policy", name, n))
 	}
 	return list
 }

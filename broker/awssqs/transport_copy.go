@@ -69,9 +69,9 @@ func (t *transport) buildCopy(w *pendingCopy, c lease.Copy, as copyKind, most in
 	case err != nil:
 		return err
 	case !whole && !w.park:
-		return unsupported("a copy with a capture, for which the message leaves no room")
+		return unsupported("a copy with failure headers, for which the message leaves no room")
 	case !whole:
-		t.warn(fmt.Sprintf("message %.100s is parked without its capture (%s): its body leaves no room for one", m.originalID(), c.Capture.Reason))
+		t.warn(fmt.Sprintf("message %.100s is parked without failure headers (%s): its body leaves no room for them", m.originalID(), c.Capture.Reason))
 	}
 	o.dedup, w.out = dedup, o
 	if !w.park {

@@ -98,7 +98,7 @@ func copyWithCapture(topic string, p *pubsubpb.PubsubMessage, c *broker.Capture,
 	if m := firstCopyThatFits(topic, p, copyHeaders(p.GetAttributes(), exceptCapture), shrinkingCaptures(c, extra), true); m != nil {
 		return m, nil
 	}
-	return nil, unsupported("a copy with a capture, for which a message of %d bytes with %d attributes leaves no room", proto.Size(p), len(p.GetAttributes()))
+	return nil, unsupported("a copy with failure headers, for which a message of %d bytes with %d attributes leaves no room", proto.Size(p), len(p.GetAttributes()))
 }
 
 // copyForParking is like copyWithCapture, but cannot fail. The body is never touched: the largest attributes are left out until
@@ -121,7 +121,7 @@ func copyForParking(topic string, p *pubsubpb.PubsubMessage, c *broker.Capture) 
 	if m := firstCopyThatFits(topic, p, nil, all, false); m != nil {
 		return m, names
 	}
-	return &pubsubpb.PubsubMessage{Data: p.GetData()}, append(names, "the capture")
+	return &pubsubpb.PubsubMessage{Data: p.GetData()}, append(names, "the failure headers")
 }
 
 // shrinkingCaptures encodes c as attributes, in progressively smaller forms, each with those that the copy needs beside it.

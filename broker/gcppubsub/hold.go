@@ -93,7 +93,7 @@ func (r *holdPoller) poll() time.Time {
 	until := time.Now().Add(ownAckDeadline)
 	list, err := t.conn.pull(ctx, r.queue.subscription(), maxPollBatch, true)
 	if err != nil {
-		r.warnFailure(classify("look into "+r.queue.subscription(), "pubsub.subscriptions.consume", err))
+		r.warnFailure(classify("poll "+r.queue.subscription(), "pubsub.subscriptions.consume", err))
 		return time.Now().Add(pollBackoff)
 	}
 	list, full := r.filterOwn(list)

@@ -66,7 +66,7 @@ func (g *leasedMessages) nextWindow(ctx context.Context) ([]*pubsubpb.ReceivedMe
 		list, err := g.conn.pull(bounded, g.path, min(g.limit-len(all), maxPullBatch), true)
 		cancel()
 		if err != nil {
-			return nil, classify("look into "+g.path, "pubsub.subscriptions.consume", err)
+			return nil, classify("scan "+g.path, "pubsub.subscriptions.consume", err)
 		}
 		if len(list) == 0 {
 			g.more = false
@@ -75,7 +75,7 @@ func (g *leasedMessages) nextWindow(ctx context.Context) ([]*pubsubpb.ReceivedMe
 		if list = g.add(list, began); len(list) > 0 {
 			repeats = 0
 		} else if repeats++; repeats > maxRepeats {
-			return nil, fmt.Errorf("gcppubsub: look into %s: %w: messages take longer to arrive than their leases last; use a faster connection",
+			return nil, fmt.Errorf("gcppubsub: scan %s: %w: messages take longer to arrive than their leases last; use a faster connection",
 				g.path, broker.ErrUnreachable)
 		}
 		for _, m := range list {

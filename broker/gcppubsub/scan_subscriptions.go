@@ -13,8 +13,8 @@ import (
 
 // The side effects of browsing, as shown to operators.
 const (
-	browseCostSource   = "looking hands the messages out and takes them back: each look is a delivery that Pub/Sub counts, and an attempt where it counts those"
-	browseCostOwnQueue = "looking takes the messages in hand for a moment, so that nobody else sees them meanwhile; Pub/Sub promises no order"
+	browseCostSource   = "browsing pulls the messages and releases them: each scan is a delivery that Pub/Sub counts, and an attempt where it counts those"
+	browseCostOwnQueue = "browsing leases the messages for a moment, so that nobody else sees them meanwhile; Pub/Sub promises no order"
 )
 
 // scannedSubscription is a subscription that a scan goes through.

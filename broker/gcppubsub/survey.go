@@ -150,5 +150,5 @@ func (v *survey) inspectOwnQueue(ctx context.Context, s *broker.SourceSurvey, ha
 }
 
 func expirationWarning(have *pubsubpb.Subscription, ttl time.Duration) string {
-	return fmt.Sprintf("subscription %s is deleted when nobody has looked into it for %v: remove its expiration", have.GetName(), ttl)
+	return fmt.Sprintf("subscription %s is deleted when nobody has pulled from it for %v: remove its expiration", have.GetName(), ttl)
 }

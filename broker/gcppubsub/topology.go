@@ -61,7 +61,7 @@ func (c *conn) describeSource(ctx context.Context, s source) (sourceInfo, error)
 	}
 	f.describe(sub)
 	if wait := sub.GetRetryPolicy().GetMinimumBackoff().AsDuration(); wait > 0 {
-		f.warn("subscription %s has a retry policy with a back-off of %v and more: Pub/Sub adds it to every rung and every release", s.queue, wait)
+		f.warn("subscription %s has a retry policy with a back-off of %v and more: Pub/Sub adds it to every retry delay and every release", s.queue, wait)
 	}
 	c.checkDeadLetters(ctx, &f)
 	return f, nil

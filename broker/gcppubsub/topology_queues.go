@@ -65,7 +65,7 @@ func (c *conn) ensureTopology(ctx context.Context, n names, f sourceInfo, kinds 
 	for kind, suffix := range kinds {
 		sub, text, err := c.ensureQueue(ctx, desiredSubscription(n.ownQueue(f.source, suffix), kind, f, retention))
 		if errors.Is(err, broker.ErrMissing) { // the new subscription, not the source: the next try finds it
-			err = fmt.Errorf("gcppubsub: a place of subscription %s is not known yet, or was deleted meanwhile: %w: %s", f.queue, broker.ErrDetached, err.Error())
+			err = fmt.Errorf("gcppubsub: a companion queue of subscription %s is not known yet, or was deleted meanwhile: %w: %s", f.queue, broker.ErrDetached, err.Error())
 		}
 		if err != nil {
 			return nil, nil, err

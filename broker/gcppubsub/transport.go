@@ -79,7 +79,7 @@ func newTransport(b *Broker, c *conn, sub broker.Subscription, f sourceInfo, que
 	t.sessionCtx = over
 	t.session = lease.Open(t, sub, lease.Config{
 		Driver: "gcppubsub", Capabilities: f.capabilities(), Lease: f.deadline,
-		MaxDelay: maxDelay, MaxDelayReason: "it is the longest ack deadline of Pub/Sub; use shorter rungs, or a hold",
+		MaxDelay: maxDelay, MaxDelayReason: "it is the longest ack deadline of Pub/Sub; use shorter retry delays, or a hold",
 	}, func() {
 		quit()
 		b.removeSession(t)

@@ -102,7 +102,7 @@ func (d *delivery) buildCopy(set broker.Settlement) (outgoing, string, error) {
 		return nil, "", nil
 	case broker.FateDelay:
 		if !slices.Contains(s.sub.Rungs, set.Delay) {
-			return nil, "", unsupported("a delay of %v, which is not one of the subscription's rungs", set.Delay)
+			return nil, "", unsupported("a delay of %v, which is not in the subscription's backoff schedule", set.Delay)
 		}
 		return d.scheduledCopy(set, to.retry, waitRetry, set.Delay), to.workStream, nil
 	case broker.FateHold:

@@ -16,7 +16,7 @@ type offsetRange struct {
 func (b *Broker) ranges(ctx context.Context, p queueRef) ([]offsetRange, error) {
 	switch {
 	case p.held:
-		return nil, unsupported("to look at held messages: they wait in the broker's timer, and come back by themselves")
+		return nil, unsupported("to browse held messages: they wait in the broker's timer, and come back by themselves")
 	case p.topic != "":
 		return b.topicRanges(ctx, p.topic)
 	}

@@ -168,7 +168,7 @@ func (t *transport) buildCopy(d *delivery, c lease.Copy) (outgoing, error) {
 		return outgoing{}, unsupported("a hold of so large a message: at %d of %d bytes the broker's timer would stand still, for all that waits in it", size, t.source.settings.maxMessageSize)
 	}
 	if free < 0 {
-		return outgoing{}, unsupported("a copy with a capture, for which the message's properties leave %d bytes too few, of %d in all", -free, maxProperties)
+		return outgoing{}, unsupported("a copy with failure headers, for which the message's properties leave %d bytes too few, of %d in all", -free, maxProperties)
 	}
 	return m, nil
 }

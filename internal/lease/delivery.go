@@ -155,7 +155,7 @@ func (s *Session[T]) checkSupported(set broker.Settlement) error {
 	case set.Reply != nil && !can.Replies:
 		return s.unsupported("a reply")
 	case set.Fate == broker.FateDelay && !slices.Contains(s.sub.Rungs, set.Delay):
-		return s.unsupported("a delay of %v, which is not one of the subscription's rungs", set.Delay)
+		return s.unsupported("a delay of %v, which is not in the subscription's backoff schedule", set.Delay)
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func TestRetryDelays(t *testing.T) {
 		}
 		p.mustSettle(d, done)
 	}
-	wantErr(t, p.settle(first(p, s), broker.Settlement{Fate: broker.FateDelay, Delay: time.Hour}), broker.ErrUnsupported, "rungs")
+	wantErr(t, p.settle(first(p, s), broker.Settlement{Fate: broker.FateDelay, Delay: time.Hour}), broker.ErrUnsupported, "backoff schedule")
 }
 
 func first(p *testEnv, s broker.Session) broker.Delivery {

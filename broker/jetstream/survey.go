@@ -162,7 +162,7 @@ func inspectConsumer(s *broker.SourceSurvey, info *jetstream.ConsumerInfo) {
 	}
 }
 
-// isIdle reports whether something happened at least [idle] ago, or never did.
+// isIdle reports whether something happened at least [idleThreshold] ago, or never did.
 func isIdle(last *time.Time, now time.Time) bool {
 	return last == nil || now.Sub(*last) >= idleThreshold
 }

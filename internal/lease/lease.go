@@ -42,7 +42,7 @@ type Transport[T any] interface {
 	// renew.
 	Renew(list []*Delivery[T]) []error
 
-	// Release releases these messages at once, in order, if it can still reach the broker. Otherwise they are released when
+	// Release requeues these messages at once, in order, if it can still reach the broker. Otherwise they are released when
 	// their leases expire.
 	Release(ctx context.Context, list []*Delivery[T])
 

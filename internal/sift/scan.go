@@ -40,7 +40,7 @@ type Message interface {
 // step.
 var ErrReplaced = errors.New("the original went with its copy")
 
-// Ask asks what to do with m, and does it. Cancelling ctx does not interrupt an action that has begun. It reports
+// Ask calls Pick for m, and applies the action. Cancelling ctx does not interrupt an action that has begun. It reports
 // whether the scan is over.
 func (r *Run) Ask(ctx context.Context, m *broker.Stored, h Message) (over bool, err error) {
 	a, err := r.Pick(ctx, m)

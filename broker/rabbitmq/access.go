@@ -5,10 +5,10 @@ import "context"
 // Login implements [broker.Door]. It checks that the broker lets these credentials into the virtual host. An existing
 // connection proves nothing if the credentials have changed since, so call it on a newly opened Broker.
 func (b *Broker) Login(ctx context.Context) error {
-	if err := b.begin(); err != nil {
+	if err := b.acquire(); err != nil {
 		return err
 	}
-	defer b.work.Done()
+	defer b.connUsers.Done()
 	_, err := b.consume.get(ctx)
 	return err
 }

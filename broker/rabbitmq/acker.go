@@ -12,21 +12,21 @@ import (
 )
 
 const (
-	// ackBatch is how many settled deliveries trigger an acknowledgement. ackQuiet is how long the first of them waits for
-	// more. Measured, this doubles the throughput at a prefetch of 100.
-	ackBatch = 32
-	ackQuiet = time.Millisecond
+	// ackBatch is how many settled deliveries trigger an acknowledgement. ackBatchWait is how long the
+	// first of them waits for more. Measured, this doubles the throughput at a prefetch of 100.
+	ackBatch     = 32
+	ackBatchWait = time.Millisecond
 
-	// ackHold is how long settled deliveries wait for an earlier open one, so that one acknowledgement covers them all.
-	// Concurrent handlers seldom finish in order, but most come close.
-	ackHold = 5 * time.Millisecond
+	// ackReorderWait is how long settled deliveries wait for an earlier open one, so that one
+	// acknowledgement covers them all. Concurrent handlers seldom finish in order, but most come close.
+	ackReorderWait = 5 * time.Millisecond
 
 	// ackBurst is how many acknowledgements a quorum queue is certain to accept at once. The broker keeps the others back in
 	// the channel, and forgets them when the channel is closed: those messages are then delivered again. Measured on 3.10.8
 	// and 4.3.6: of 40, 64 and 100 single ones with a close right behind them, all after the 33rd came back; of 32 none.
-	// Classic queues forget none. ackSettle is the idle time after which the channel keeps none back.
-	ackBurst  = 16
-	ackSettle = 2 * time.Second
+	// Classic queues forget none. ackBurstReset is the idle time after which the channel keeps none back.
+	ackBurst      = 16
+	ackBurstReset = 2 * time.Second
 
 	// ackLinger is how long a close waits after the last acknowledgement of a
 	// burst. Measured on an idle machine, 20 ms is enough for 100 of them.
@@ -37,8 +37,8 @@ const (
 	ackTimeout = 5 * time.Second
 )
 
-// tagged is the part of a channel that settles deliveries.
-type tagged interface {
+// ackChannel is the part of a channel that settles deliveries.
+type ackChannel interface {
 	Ack(tag uint64, multiple bool) error
 	Nack(tag uint64, multiple, requeue bool) error
 	IsClosed() bool
@@ -51,78 +51,78 @@ type tagged interface {
 // than a ring of all tags since the oldest open one: there are never more of
 // them than the prefetch, however long one slow delivery runs.
 type acker struct {
-	ch    tagged
-	bound func() (stop func() bool) // limits the time of one batch
-	fail  func(error)               // called once, when an acknowledgement could not be written
+	ch           ackChannel
+	startTimeout func() (stop func() bool) // limits the time of one batch
+	fail         func(error)               // called once, when an acknowledgement could not be written
 
-	turn turns // the write lock; holding it delays acknowledgements
-	wake chan struct{}
-	quit chan struct{}
-	gone chan struct{} // closed when run has returned
+	writeLock semaphore // holding it delays acknowledgements
+	wake      chan struct{}
+	quit      chan struct{}
+	stopped   chan struct{} // closed when run has returned
 
-	// These belong to run.
-	failed error     // nothing can be written any more
-	held   []mark    // settled beyond an open delivery, and not written yet
-	since  time.Time // when the first of them was held
-	due    []mark    // due and beyond are buffers for flush
-	beyond []mark
-	frames int       // written in the current burst
-	wrote  time.Time // when the last of them was written
+	// Owned by the run goroutine.
+	writeErr      error        // nothing can be written any more
+	deferred      []pendingAck // settled beyond an unsettled delivery, and not written yet
+	deferredSince time.Time    // when the first of them was deferred
+	due           []pendingAck // due and deferredBuf are buffers for flush
+	deferredBuf   []pendingAck
+	burstFrames   int       // written in the current burst
+	lastWrite     time.Time // when the last of them was written
 
-	mu      sync.Mutex
-	batch   int      // how many are written together, where that is possible
-	most    int      // how many may be settled and not written
-	enough  int      // how many pending marks trigger a flush
-	top     uint64   // the highest tag settled so far
-	open    []uint64 // tags below top that are not settled, ascending
-	pending []mark
-	spare   []mark
-	closed  error // once set, settle fails with it
+	mu             sync.Mutex
+	batchSize      int      // how many are written together, where that is possible
+	maxUnwritten   int      // how many may be settled and not written
+	flushThreshold int      // how many pending acknowledgements trigger a flush
+	highestSettled uint64   // the highest tag settled so far
+	unsettledTags  []uint64 // tags below highestSettled that are not settled, ascending
+	pending        []pendingAck
+	pendingBuf     []pendingAck
+	closeErr       error // once set, settle fails with it
 }
 
-// mark is a settled delivery that the broker does not know about yet.
-type mark struct {
-	tag     uint64
-	requeue bool
-	sent    bool // its frame was written
-	told    settled
-	done    func(error)
+// pendingAck is a settled delivery that the broker does not know about yet.
+type pendingAck struct {
+	tag      uint64
+	requeue  bool
+	sent     bool // its frame was written
+	observer settleObserver
+	done     func(error)
 }
 
-// settled receives the outcome before the caller does.
-type settled interface {
-	settled(err error, done func(error))
+// settleObserver receives a settlement's outcome before the caller does.
+type settleObserver interface {
+	onSettled(err error, done func(error))
 }
 
-func newAcker(ch tagged, bound func() func() bool, fail func(error)) *acker {
+func newAcker(ch ackChannel, bound func() func() bool, fail func(error)) *acker {
 	return &acker{
-		ch: ch, bound: bound, fail: fail, batch: 1, most: 1, enough: 1,
-		turn: make(turns, 1), wake: make(chan struct{}, 1), quit: make(chan struct{}), gone: make(chan struct{}),
+		ch: ch, startTimeout: bound, fail: fail, batchSize: 1, maxUnwritten: 1, flushThreshold: 1,
+		writeLock: make(semaphore, 1), wake: make(chan struct{}, 1), quit: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
 
-// prefetch sets how many may wait, so that waiting never starves the consumer.
-func (a *acker) prefetch(n int) {
+// setPrefetch limits how many acknowledgements may wait, so that batching never starves the consumer.
+func (a *acker) setPrefetch(n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.most = max(1, n/3)
-	a.batch = min(ackBatch, a.most)
-	a.enough = a.batch
+	a.maxUnwritten = max(1, n/3)
+	a.batchSize = min(ackBatch, a.maxUnwritten)
+	a.flushThreshold = a.batchSize
 }
 
 // settle takes over a delivery that is settled. With requeue it goes back to
 // the broker, otherwise it is acknowledged.
-func (a *acker) settle(m mark) {
+func (a *acker) settle(m pendingAck) {
 	a.mu.Lock()
-	if closed := a.closed; closed != nil {
+	if closed := a.closeErr; closed != nil {
 		a.mu.Unlock()
-		m.told.settled(closed, m.done)
+		m.observer.onSettled(closed, m.done)
 		return
 	}
-	a.shut(m.tag)
+	a.markSettled(m.tag)
 	a.pending = append(a.pending, m)
 	n := len(a.pending)
-	signal := n == 1 || n == a.enough
+	signal := n == 1 || n == a.flushThreshold
 	a.mu.Unlock()
 	if signal {
 		select {
@@ -132,38 +132,38 @@ func (a *acker) settle(m mark) {
 	}
 }
 
-// shut takes tag out of the open ones. Tags that were skipped become open:
-// the broker has delivered them, whether they were received yet or not.
-func (a *acker) shut(tag uint64) {
-	if tag <= a.top {
-		if i, found := slices.BinarySearch(a.open, tag); found {
-			a.open = slices.Delete(a.open, i, i+1)
+// markSettled removes tag from the unsettled tags. Skipped tags become unsettled: the broker has
+// delivered them, whether or not we have received them.
+func (a *acker) markSettled(tag uint64) {
+	if tag <= a.highestSettled {
+		if i, found := slices.BinarySearch(a.unsettledTags, tag); found {
+			a.unsettledTags = slices.Delete(a.unsettledTags, i, i+1)
 		}
 		return
 	}
-	for t := a.top + 1; t < tag; t++ {
-		a.open = append(a.open, t)
+	for t := a.highestSettled + 1; t < tag; t++ {
+		a.unsettledTags = append(a.unsettledTags, t)
 	}
-	a.top = tag
+	a.highestSettled = tag
 }
 
 // unsettled counts the unsettled deliveries, given the latest delivery tag.
 func (a *acker) unsettled(latest uint64) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.open) + int(max(latest, a.top)-a.top)
+	return len(a.unsettledTags) + int(max(latest, a.highestSettled)-a.highestSettled)
 }
 
 // run writes acknowledgements until stop. It writes the pending ones before it returns.
 func (a *acker) run() {
-	defer close(a.gone)
-	quiet, hold := time.NewTimer(ackQuiet), time.NewTimer(ackHold)
+	defer close(a.stopped)
+	quiet, hold := time.NewTimer(ackBatchWait), time.NewTimer(ackReorderWait)
 	quiet.Stop()
 	hold.Stop()
 	for {
 		select {
 		case <-a.wake:
-			a.gather(quiet)
+			a.awaitBatch(quiet)
 			a.flush(false)
 		case <-hold.C:
 			a.flush(true)
@@ -171,17 +171,17 @@ func (a *acker) run() {
 			a.flush(true)
 			return
 		}
-		if hold.Stop(); len(a.held) > 0 {
-			hold.Reset(ackHold - time.Since(a.since))
+		if hold.Stop(); len(a.deferred) > 0 {
+			hold.Reset(ackReorderWait - time.Since(a.deferredSince))
 		}
 	}
 }
 
-// gather waits until a batch is full, or nothing more came for a moment.
-func (a *acker) gather(quiet *time.Timer) {
-	quiet.Reset(ackQuiet)
+// awaitBatch waits until a batch is full, or nothing more came for a moment.
+func (a *acker) awaitBatch(quiet *time.Timer) {
+	quiet.Reset(ackBatchWait)
 	defer quiet.Stop()
-	for !a.full() {
+	for !a.batchFull() {
 		select {
 		case <-a.wake:
 		case <-quiet.C:
@@ -192,103 +192,104 @@ func (a *acker) gather(quiet *time.Timer) {
 	}
 }
 
-func (a *acker) full() bool {
+func (a *acker) batchFull() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.pending) >= a.enough
+	return len(a.pending) >= a.flushThreshold
 }
 
-// flush writes the pending marks. Everything below the lowest open tag is settled, so one acknowledgement covers it.
-// Marks above that tag wait for it, unless all is set. Their wait and their number are limited, so that one slow delivery
-// cannot stall the consumer.
+// flush writes the pending acknowledgements. Everything below the lowest unsettled tag is settled, so
+// one acknowledgement covers it. Those above that tag wait for it, unless all is set. Their wait and
+// their number are limited, so that one slow delivery cannot stall the consumer.
 func (a *acker) flush(all bool) {
 	a.mu.Lock()
-	marks, most := a.pending, a.most
-	a.pending, a.spare = a.spare[:0], nil
-	low := a.top + 1
-	if len(a.open) > 0 {
-		low = a.open[0]
+	marks, most := a.pending, a.maxUnwritten
+	a.pending, a.pendingBuf = a.pendingBuf[:0], nil
+	low := a.highestSettled + 1
+	if len(a.unsettledTags) > 0 {
+		low = a.unsettledTags[0]
 	}
 	a.mu.Unlock()
-	a.sort(marks, low)
+	a.partition(marks, low)
 	clear(marks)
-	if all || a.failed != nil || len(a.held) >= most || len(a.held) > 0 && time.Since(a.since) >= ackHold {
-		a.due = append(a.due, a.held...)
-		clear(a.held)
-		a.held = a.held[:0]
+	if all || a.writeErr != nil || len(a.deferred) >= most || len(a.deferred) > 0 && time.Since(a.deferredSince) >= ackReorderWait {
+		a.due = append(a.due, a.deferred...)
+		clear(a.deferred)
+		a.deferred = a.deferred[:0]
 	}
 	a.mu.Lock()
-	a.spare = marks
-	a.enough = max(1, min(a.batch, a.most-len(a.held)))
+	a.pendingBuf = marks
+	a.flushThreshold = max(1, min(a.batchSize, a.maxUnwritten-len(a.deferred)))
 	a.mu.Unlock()
-	a.tell(a.due, low)
+	a.writeAndReport(a.due, low)
 	clear(a.due)
 	a.due = a.due[:0]
 }
 
-// sort splits the marks into those to write now and those to hold.
-func (a *acker) sort(marks []mark, low uint64) {
-	before := a.held
-	a.held = a.beyond[:0]
-	a.part(before, low)
-	if len(a.held) == 0 {
-		a.since = time.Now()
+// partition splits the acknowledgements into those to write now and those to defer.
+func (a *acker) partition(marks []pendingAck, low uint64) {
+	before := a.deferred
+	a.deferred = a.deferredBuf[:0]
+	a.appendDueOrDeferred(before, low)
+	if len(a.deferred) == 0 {
+		a.deferredSince = time.Now()
 	}
-	a.part(marks, low)
+	a.appendDueOrDeferred(marks, low)
 	clear(before)
-	a.beyond = before
+	a.deferredBuf = before
 }
 
-func (a *acker) part(marks []mark, low uint64) {
+func (a *acker) appendDueOrDeferred(marks []pendingAck, low uint64) {
 	for _, m := range marks {
 		if m.requeue || m.tag < low {
 			a.due = append(a.due, m)
 		} else {
-			a.held = append(a.held, m)
+			a.deferred = append(a.deferred, m)
 		}
 	}
 }
 
-// tell writes marks and reports the outcome to their callers. Those that were written before an error count as made: the
-// broker may have them, and then their messages never come again.
-func (a *acker) tell(marks []mark, low uint64) {
+// writeAndReport writes acknowledgements and reports the outcome to their callers. Those that were
+// written before an error count as sent: the broker may have them, and then their messages never come
+// again.
+func (a *acker) writeAndReport(marks []pendingAck, low uint64) {
 	if len(marks) == 0 {
 		return
 	}
-	err := a.failed
+	err := a.writeErr
 	if err == nil {
 		err = a.write(marks, low)
 	}
-	if err != nil && a.failed == nil {
-		a.failed = classified(broker.ErrClosed, "an acknowledgement could not be sent: %s", plainText(err))
-		err = a.failed
-		a.refuse(err)
+	if err != nil && a.writeErr == nil {
+		a.writeErr = classified(broker.ErrClosed, "an acknowledgement could not be sent: %s", clientErrorText(err))
+		err = a.writeErr
+		a.rejectNew(err)
 		a.fail(err)
 	}
 	for _, m := range marks {
 		if m.sent {
-			m.told.settled(nil, m.done)
+			m.observer.onSettled(nil, m.done)
 		} else {
-			m.told.settled(err, m.done)
+			m.observer.onSettled(err, m.done)
 		}
 	}
 }
 
 // write sends the requeues first. Otherwise a multiple acknowledgement would cover them, too.
-func (a *acker) write(marks []mark, low uint64) error {
-	a.turn <- struct{}{}
-	defer func() { <-a.turn }()
-	stop := a.bound()
+func (a *acker) write(marks []pendingAck, low uint64) error {
+	a.writeLock <- struct{}{}
+	defer func() { <-a.writeLock }()
+	stop := a.startTimeout()
 	defer stop()
-	if time.Since(a.wrote) > ackSettle {
-		a.frames = 0
+	if time.Since(a.lastWrite) > ackBurstReset {
+		a.burstFrames = 0
 	}
-	defer func() { a.wrote = time.Now() }()
+	defer func() { a.lastWrite = time.Now() }()
 	var last uint64
 	prefix := 0
 	for i, m := range marks {
 		if m.requeue {
-			a.frames++
+			a.burstFrames++
 			if err := a.ch.Nack(m.tag, false, true); err != nil {
 				return err
 			}
@@ -298,7 +299,7 @@ func (a *acker) write(marks []mark, low uint64) error {
 		}
 	}
 	if prefix > 0 {
-		a.frames++
+		a.burstFrames++
 		if err := a.ch.Ack(last, prefix > 1); err != nil {
 			return err
 		}
@@ -308,7 +309,7 @@ func (a *acker) write(marks []mark, low uint64) error {
 	}
 	for i, m := range marks {
 		if !m.requeue && m.tag > low {
-			a.frames++
+			a.burstFrames++
 			if err := a.ch.Ack(m.tag, false); err != nil {
 				return err
 			}
@@ -318,48 +319,50 @@ func (a *acker) write(marks []mark, low uint64) error {
 	return nil
 }
 
-// refuse makes every further settle fail.
-func (a *acker) refuse(why error) {
+// rejectNew makes every further settle fail.
+func (a *acker) rejectNew(why error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.closed == nil {
-		a.closed = why
+	if a.closeErr == nil {
+		a.closeErr = why
 	}
 }
 
-// stop refuses new marks. It returns when the earlier ones are written or have failed, and the channel is safe to close.
-// Call it just before closing the channel. It does not linger if the channel is already closed.
+// stop refuses new acknowledgements. It returns when the earlier ones are written or have failed, and
+// the channel is safe to close. Call it just before closing the channel. It does not linger if the
+// channel is already closed.
 func (a *acker) stop() {
-	a.refuse(broker.ErrClosed)
+	a.rejectNew(broker.ErrClosed)
 	close(a.quit)
-	<-a.gone
-	if rest := ackLinger - time.Since(a.wrote); a.burst() && !a.ch.IsClosed() && rest > 0 {
+	<-a.stopped
+	if rest := ackLinger - time.Since(a.lastWrite); a.inBurst() && !a.ch.IsClosed() && rest > 0 {
 		time.Sleep(rest) // there is no signal, nor a request that would wait for it
 	}
 }
 
-// burst reports, after stop, whether the broker may keep acknowledgements back
+// inBurst reports, after stop, whether the broker may keep acknowledgements back
 // that it forgets when the channel is closed.
-func (a *acker) burst() bool {
-	return a.frames > ackBurst && time.Since(a.wrote) < ackSettle && !a.ch.IsClosed()
+func (a *acker) inBurst() bool {
+	return a.burstFrames > ackBurst && time.Since(a.lastWrite) < ackBurstReset && !a.ch.IsClosed()
 }
 
-// takeIn makes a quorum queue process the acknowledgements that the channel keeps back. It starts a consumer and cancels
-// it. The queue answers requests in order, so the first waits for the acknowledgements in transit, and the second for the
-// rest. Any message that the consumer gets goes back when the channel closes. Measured on 3.10.8 and 4.3.6: without it 43
-// of 48 channels forgot some of 100 acknowledgements, with it none. Refused: basic.get, which a queue with a single
-// active consumer answers by closing the channel.
-func takeIn(ctx context.Context, c *conn, ch *amqp.Channel, queue string) error {
-	if c.server.knowsCredit() {
-		return comeAndGo(ctx, c, ch, queue, noCredit()) // a message that it took would be charged
+// syncAcks makes a quorum queue process the acknowledgements that the channel keeps back. It starts a
+// consumer and cancels it. The queue answers requests in order, so the first waits for the
+// acknowledgements in transit, and the second for the rest. Any message that the consumer gets goes
+// back when the channel closes. Measured on 3.10.8 and 4.3.6: without it 43 of 48 channels forgot some
+// of 100 acknowledgements, with it none. Refused: basic.get, which a queue with a single active
+// consumer answers by closing the channel.
+func syncAcks(ctx context.Context, c *conn, ch *amqp.Channel, queue string) error {
+	if c.server.supportsZeroCredit() {
+		return consumeAndCancel(ctx, c, ch, queue, noCreditArgs()) // a message that it took would count as delivered
 	}
-	return comeAndGo(ctx, c, ch, queue, nil)
+	return consumeAndCancel(ctx, c, ch, queue, nil)
 }
 
-// comeAndGo starts a consumer that may take one message, and ends it.
-func comeAndGo(ctx context.Context, c *conn, ch *amqp.Channel, queue string, args amqp.Table) error {
+// consumeAndCancel starts a consumer with a prefetch of 1, and cancels it.
+func consumeAndCancel(ctx context.Context, c *conn, ch *amqp.Channel, queue string, args amqp.Table) error {
 	const tag = "holdfast looks"
-	return inTurn(ctx, c,
+	return callEach(ctx, c,
 		func() error { return ch.Qos(1, 0, false) },
 		func() error {
 			_, err := ch.Consume(queue, tag, false, false, false, false, args)

@@ -17,7 +17,7 @@ import (
 type fakeChannel struct {
 	mu        sync.Mutex
 	unsettled map[uint64]bool      // delivered, and the broker was not told
-	settled   map[uint64]time.Time // when the application said so
+	onSettled map[uint64]time.Time // when the application said so
 	acked     map[uint64]int
 	nacked    map[uint64]int
 	frames    int
@@ -28,7 +28,7 @@ type fakeChannel struct {
 
 func newFakeChannel() *fakeChannel {
 	return &fakeChannel{
-		unsettled: map[uint64]bool{}, settled: map[uint64]time.Time{}, acked: map[uint64]int{}, nacked: map[uint64]int{}, late: time.Hour,
+		unsettled: map[uint64]bool{}, onSettled: map[uint64]time.Time{}, acked: map[uint64]int{}, nacked: map[uint64]int{}, late: time.Hour,
 	}
 }
 
@@ -48,7 +48,7 @@ func (f *fakeChannel) Ack(tag uint64, multiple bool) error {
 	}
 	for t := range f.unsettled {
 		if t == tag || multiple && t < tag {
-			switch at, settled := f.settled[t]; {
+			switch at, settled := f.onSettled[t]; {
 			case !settled:
 				f.fault("ack of %d, which is not settled, by %d", t, tag)
 			case time.Since(at) > f.late:
@@ -88,19 +88,19 @@ func (f *fakeChannel) deliver(tag uint64) {
 func (f *fakeChannel) settle(tag uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.settled[tag] = time.Now()
+	f.onSettled[tag] = time.Now()
 }
 
-// passing passes the outcome on, as a delivery does.
-type passing struct{}
+// passThroughObserver passes the outcome on, as a delivery does.
+type passThroughObserver struct{}
 
-func (passing) settled(err error, done func(error)) { done(err) }
+func (passThroughObserver) onSettled(err error, done func(error)) { done(err) }
 
-func unbounded() func() bool { return func() bool { return true } }
+func noTimeout() func() bool { return func() bool { return true } }
 
-func startAcker(t *testing.T, ch tagged, fail func(error)) *acker {
+func startAcker(t *testing.T, ch ackChannel, fail func(error)) *acker {
 	t.Helper()
-	a := newAcker(ch, unbounded, fail)
+	a := newAcker(ch, noTimeout, fail)
 	go a.run()
 	return a
 }
@@ -115,10 +115,10 @@ func TestAcker(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				random := rand.New(rand.NewPCG(seed, 1))
 				ch := newFakeChannel()
-				ch.late = ackHold + 2*ackQuiet
+				ch.late = ackReorderWait + 2*ackBatchWait
 				a := startAcker(t, ch, func(err error) { t.Errorf("failed: %v", err) })
 				prefetch := 1 + random.IntN(100)
-				a.prefetch(prefetch)
+				a.setPrefetch(prefetch)
 				told := settleAll(t, random, ch, a, prefetch, 500)
 				a.stop()
 				for _, fault := range ch.faults {
@@ -169,7 +169,7 @@ func settleAll(t *testing.T, random *rand.Rand, ch *fakeChannel, a *acker, prefe
 		if !requeue {
 			ch.settle(tag)
 		}
-		a.settle(mark{tag: tag, requeue: requeue, told: passing{}, done: func(err error) {
+		a.settle(pendingAck{tag: tag, requeue: requeue, observer: passThroughObserver{}, done: func(err error) {
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -186,13 +186,13 @@ func TestAckerCoalesces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ch := newFakeChannel()
 		a := startAcker(t, ch, nil)
-		a.prefetch(100)
+		a.setPrefetch(100)
 		for tag := range uint64(20) {
 			ch.deliver(tag + 1)
 			ch.settle(tag + 1)
-			a.settle(mark{tag: tag + 1, told: passing{}, done: func(error) {}})
+			a.settle(pendingAck{tag: tag + 1, observer: passThroughObserver{}, done: func(error) {}})
 		}
-		time.Sleep(2 * ackQuiet)
+		time.Sleep(2 * ackBatchWait)
 		synctest.Wait()
 		if ch.frames != 1 || len(ch.acked) != 20 {
 			t.Errorf("%d frames for %d acknowledgements", ch.frames, len(ch.acked))
@@ -202,17 +202,17 @@ func TestAckerCoalesces(t *testing.T) {
 }
 
 // Handlers that run side by side finish out of order; one that is late by less
-// than ackHold costs no acknowledgement of its own for those behind it.
-func TestAckerWaitsForTheOneInFront(t *testing.T) {
+// than ackReorderWait costs no acknowledgement of its own for those behind it.
+func TestAckerWaitsForAnEarlierDelivery(t *testing.T) {
 	t.Parallel()
-	for late, frames := range map[time.Duration]int{ackHold / 2: 1, 2 * ackHold: 20} {
+	for late, frames := range map[time.Duration]int{ackReorderWait / 2: 1, 2 * ackReorderWait: 20} {
 		synctest.Test(t, func(t *testing.T) {
 			ch := newFakeChannel()
 			a := startAcker(t, ch, nil)
-			a.prefetch(100)
+			a.setPrefetch(100)
 			settle := func(tag uint64) {
 				ch.settle(tag)
-				a.settle(mark{tag: tag, told: passing{}, done: func(error) {}})
+				a.settle(pendingAck{tag: tag, observer: passThroughObserver{}, done: func(error) {}})
 			}
 			for tag := range uint64(20) {
 				ch.deliver(tag + 1)
@@ -222,7 +222,7 @@ func TestAckerWaitsForTheOneInFront(t *testing.T) {
 			}
 			time.Sleep(late)
 			settle(1)
-			time.Sleep(2 * ackQuiet)
+			time.Sleep(2 * ackBatchWait)
 			synctest.Wait()
 			if ch.frames != frames || len(ch.acked) != 20 {
 				t.Errorf("%v late: %d frames for %d acknowledgements, want %d", late, ch.frames, len(ch.acked), frames)
@@ -234,24 +234,24 @@ func TestAckerWaitsForTheOneInFront(t *testing.T) {
 
 // A slow delivery must not keep those behind it from being acknowledged, and
 // what is remembered of them must not grow.
-func TestAckerPassesASlowOne(t *testing.T) {
+func TestAckerDoesNotWaitForASlowDelivery(t *testing.T) {
 	t.Parallel()
 	ch := newFakeChannel()
 	a := startAcker(t, ch, nil)
-	a.prefetch(3)
+	a.setPrefetch(3)
 	ch.deliver(1)
 	for tag := uint64(2); tag < 10_000; tag++ {
 		ch.deliver(tag)
 		ch.settle(tag)
 		done := make(chan error, 1)
-		a.settle(mark{tag: tag, told: passing{}, done: func(err error) { done <- err }})
+		a.settle(pendingAck{tag: tag, observer: passThroughObserver{}, done: func(err error) { done <- err }})
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
 	}
 	a.stop()
-	if len(ch.acked) != 9_998 || len(a.open) != 1 || len(ch.faults) > 0 {
-		t.Errorf("%d acknowledged, %d open, %v", len(ch.acked), len(a.open), ch.faults)
+	if len(ch.acked) != 9_998 || len(a.unsettledTags) != 1 || len(ch.faults) > 0 {
+		t.Errorf("%d acknowledged, %d open, %v", len(ch.acked), len(a.unsettledTags), ch.faults)
 	}
 }
 
@@ -275,7 +275,7 @@ func TestAckerLingersAfterABurst(t *testing.T) {
 					ch.deliver(i + 1)
 					ch.settle(i + 1)
 					written := make(chan error, 1)
-					a.settle(mark{tag: i + 1, told: passing{}, done: func(err error) { written <- err }})
+					a.settle(pendingAck{tag: i + 1, observer: passThroughObserver{}, done: func(err error) { written <- err }})
 					if err := <-written; err != nil {
 						t.Fatal(err)
 					}
@@ -300,7 +300,7 @@ func TestAckerThatCannotWrite(t *testing.T) {
 	a := startAcker(t, ch, func(err error) { failed <- err })
 	for range 2 {
 		done := make(chan error, 1)
-		a.settle(mark{tag: 1, told: passing{}, done: func(err error) { done <- err }})
+		a.settle(pendingAck{tag: 1, observer: passThroughObserver{}, done: func(err error) { done <- err }})
 		if err := <-done; !errors.Is(err, broker.ErrClosed) {
 			t.Errorf("the outcome is %v", err)
 		}
@@ -310,7 +310,7 @@ func TestAckerThatCannotWrite(t *testing.T) {
 		t.Errorf("the failure was told %d times", len(failed))
 	}
 	done := make(chan error, 1)
-	a.settle(mark{tag: 2, told: passing{}, done: func(err error) { done <- err }})
+	a.settle(pendingAck{tag: 2, observer: passThroughObserver{}, done: func(err error) { done <- err }})
 	if err := <-done; !errors.Is(err, broker.ErrClosed) {
 		t.Errorf("after the end: %v", err)
 	}
@@ -318,7 +318,7 @@ func TestAckerThatCannotWrite(t *testing.T) {
 
 // breakingChannel takes a number of frames, and none after them.
 type breakingChannel struct {
-	tagged
+	ackChannel
 	left int
 }
 
@@ -335,7 +335,7 @@ func (c *breakingChannel) frame() error {
 
 type plainOutcome struct{}
 
-func (plainOutcome) settled(err error, done func(error)) { done(err) }
+func (plainOutcome) onSettled(err error, done func(error)) { done(err) }
 
 // A message whose acknowledgement was written may never come again, so it must not count as released.
 func TestAckerReportsWhatItWroteBeforeAnError(t *testing.T) {
@@ -344,7 +344,7 @@ func TestAckerReportsWhatItWroteBeforeAnError(t *testing.T) {
 		a := newAcker(&breakingChannel{left: frames}, func() func() bool { return func() bool { return true } }, func(error) {})
 		made := []uint64{}
 		for _, tag := range []uint64{1, 2, 3, 5, 6} {
-			a.settle(mark{tag: tag, requeue: tag == 2, told: plainOutcome{}, done: func(err error) {
+			a.settle(pendingAck{tag: tag, requeue: tag == 2, observer: plainOutcome{}, done: func(err error) {
 				if err == nil {
 					made = append(made, tag)
 				}

@@ -6,6 +6,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
 const (
@@ -15,37 +16,39 @@ const (
 	asideHeaders = "headers"
 	asideReplyTo = "reply-to"
 
-	// directReply is what a caller names as its address for direct reply-to. The broker replaces it with the real address,
-	// except in messages that come over AMQP 1.0. It closes the channel of anybody else who publishes it.
-	directReply = "amq.rabbitmq.reply-to"
+	// directReplyTo is the pseudo-queue that a caller names for direct reply-to. The broker replaces it
+	// with the real address, except in messages that come over AMQP 1.0. It closes the channel of anybody
+	// else who publishes it.
+	directReplyTo = "amq.rabbitmq.reply-to"
 )
 
-// hideReplyTo puts an address aside that the broker would not take.
-func hideReplyTo(m *amqp.Publishing) {
-	if m.ReplyTo == directReply {
-		m.ReplyTo, m.Headers[headerAside] = "", amqp.Table{asideReplyTo: directReply}
+// stashReplyTo moves a reply address that the broker would refuse into [headerAside].
+func stashReplyTo(m *amqp.Publishing) {
+	if m.ReplyTo == directReplyTo {
+		m.ReplyTo, m.Headers[headerAside] = "", amqp.Table{asideReplyTo: directReplyTo}
 	}
 }
 
-// texts are the text properties of a message by their names.
-func texts(id, correlation, replyTo, contentType, encoding, kind, app *string) map[string]*string {
+// textProperties are the text properties of a message by their names.
+func textProperties(id, correlation, replyTo, contentType, encoding, kind, app *string) map[string]*string {
 	return map[string]*string{
 		"message-id": id, "correlation-id": correlation, asideReplyTo: replyTo, "content-type": contentType,
 		"content-encoding": encoding, "type": kind, "app-id": app,
 	}
 }
 
-// strip reduces a copy to its body and Holdfast's own headers, and puts the rest aside. It returns false if there is
-// nothing more to strip. A message without a capture stays as it is, because its reader may not be Holdfast.
-func (j *job) strip() bool {
+// strip reduces a copy to its body and Holdfast's own headers, and moves the rest into [headerAside].
+// It returns false if there is nothing more to strip. A message without failure headers stays as it
+// is, because its reader may not be Holdfast.
+func (j *publishRequest) strip() bool {
 	m := &j.msg
-	if _, captured := m.Headers[broker.HeaderVersion]; j.bare || !captured {
+	if _, captured := m.Headers[broker.HeaderVersion]; j.stripped || !captured {
 		return false
 	}
-	j.bare = true
+	j.stripped = true
 	own, others, aside := amqp.Table{}, amqp.Table{}, amqp.Table{}
 	for name, v := range m.Headers {
-		if written(name) {
+		if isOwnHeader(name) {
 			own[name] = v
 		} else {
 			others[name] = v
@@ -54,7 +57,7 @@ func (j *job) strip() bool {
 	if before, again := own[headerAside].(amqp.Table); again {
 		aside = maps.Clone(before)
 	}
-	for name, p := range texts(&m.MessageId, &m.CorrelationId, &m.ReplyTo, &m.ContentType, &m.ContentEncoding, &m.Type, &m.AppId) {
+	for name, p := range textProperties(&m.MessageId, &m.CorrelationId, &m.ReplyTo, &m.ContentType, &m.ContentEncoding, &m.Type, &m.AppId) {
 		if *p != "" {
 			aside[name] = *p
 		}
@@ -68,22 +71,22 @@ func (j *job) strip() bool {
 	return true
 }
 
-// restore puts back the values that were put aside in d. A text that is too long for a property was written by somebody
-// else.
-func restore(d *amqp.Delivery) {
+// restoreStashed moves the values in [headerAside] back to their usual places. A text that is too long
+// for a property was written by somebody else.
+func restoreStashed(d *amqp.Delivery) {
 	aside, any := d.Headers[headerAside].(amqp.Table)
 	if !any {
 		return
 	}
-	for name, to := range texts(&d.MessageId, &d.CorrelationId, &d.ReplyTo, &d.ContentType, &d.ContentEncoding, &d.Type, &d.AppId) {
-		if s := text(aside[name]); s != "" && len(s) <= maxShort {
+	for name, to := range textProperties(&d.MessageId, &d.CorrelationId, &d.ReplyTo, &d.ContentType, &d.ContentEncoding, &d.Type, &d.AppId) {
+		if s := headerText(aside[name]); s != "" && len(s) <= wire.MaxShortString {
 			*to = s
 		}
 	}
 	delete(d.Headers, headerAside)
 	others, _ := aside[asideHeaders].(amqp.Table)
 	for name, v := range others {
-		if !written(name) && !brokers(name) {
+		if !isOwnHeader(name) && !isBrokerHeader(name) {
 			d.Headers[name] = v
 		}
 	}

@@ -9,30 +9,31 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // Broker is one RabbitMQ. Its connections are made when the first session
 // needs them. It may be used from many goroutines at once.
 type Broker struct {
-	conf   *Config   // a pointer, because fmt may print the fields of a Broker without asking String
-	at     *endpoint // the same
-	pool   *pool
-	links        // the shared ones of the pool
-	prove  *link // see [Broker.commits]
-	ctx    context.Context
-	cancel context.CancelFunc
+	conf        *Config   // a pointer, because fmt may print the fields of a Broker without asking String
+	endpoint    *endpoint // the same
+	pool        *connPool
+	connPair              // the shared ones of the pool
+	quorumProbe *lazyConn // see [Broker.probeQuorum]
+	ctx         context.Context
+	cancel      context.CancelFunc
 
-	mu       sync.Mutex
-	closed   bool
-	sessions map[*session]bool
-	outlets  map[*outlet]bool
-	doubts   map[string]doubt // see [Broker.doubt]
-	kinds    kinds
-	declares turns
-	clock    *clock
-	routes   atomic.Pointer[DeadLetterRoutes]
-	work     sync.WaitGroup // the users of the links
+	mu                 sync.Mutex
+	closed             bool
+	sessions           map[*session]bool
+	outlets            map[*outlet]bool
+	conversionFailures map[string]conversionFailure // see [Broker.recordConversionFailure]
+	queueInfos         queueInfoCache
+	declareSlots       semaphore
+	clock              *brokerClock
+	routes             atomic.Pointer[DeadLetterRoutes]
+	connUsers          sync.WaitGroup // the users of the connections
 }
 
 var (
@@ -57,24 +58,24 @@ func Open(ctx context.Context, conf Config) (*Broker, error) {
 		return nil, err
 	}
 	b := &Broker{
-		conf: &conf, at: &at, sessions: map[*session]bool{}, outlets: map[*outlet]bool{},
-		doubts: map[string]doubt{}, declares: make(turns, declaresAtOnce), clock: newClock(conf.Clock),
+		conf: &conf, endpoint: &at, sessions: map[*session]bool{}, outlets: map[*outlet]bool{},
+		conversionFailures: map[string]conversionFailure{}, declareSlots: make(semaphore, maxConcurrentDeclares), clock: newBrokerClock(conf.Clock),
 	}
 	b.ctx, b.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	b.pool = newPool(b.ctx, at, conf)
-	b.links = b.pool.shared
-	b.prove = &link{at: at, conf: conf, role: "prove", ctx: b.ctx, crowded: func() {}} // optional: see [Broker.commits]
+	b.pool = newConnPool(b.ctx, at, conf)
+	b.connPair = b.pool.shared
+	b.quorumProbe = &lazyConn{endpoint: at, conf: conf, role: "prove", ctx: b.ctx, onConnectionLimit: func() {}} // optional: see [Broker.probeQuorum]
 	return b, nil
 }
 
 // connect opens both connections of l, because a consumer that cannot publish must not start. If the broker grants only
 // the first, connect closes it unless it is in use. Otherwise several processes could hold one each, and none could
 // start.
-func (b *Broker) connect(ctx context.Context, l links) (consume, publish *conn, err error) {
+func (b *Broker) connect(ctx context.Context, l connPair) (consume, publish *conn, err error) {
 	if consume, err = l.consume.get(ctx); err != nil {
 		return nil, nil, err
 	}
-	if publish, err = l.publish.get(ctx); errors.Is(err, errCrowded) && b.idle() {
+	if publish, err = l.publish.get(ctx); errors.Is(err, errConnectionLimit) && b.idle() {
 		l.consume.drop(err)
 	}
 	return consume, publish, err
@@ -88,7 +89,7 @@ func (b *Broker) idle() bool {
 }
 
 // String is the broker's URL without the password.
-func (b *Broker) String() string { return b.at.String() }
+func (b *Broker) String() string { return b.endpoint.String() }
 
 // GoString is String, so that %#v does not show the password either.
 func (b *Broker) GoString() string { return b.String() }
@@ -98,57 +99,57 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	if err := checkSubscription(sub); err != nil {
 		return nil, err
 	}
-	if err := b.begin(); err != nil {
+	if err := b.acquire(); err != nil {
 		return nil, err
 	}
-	defer b.work.Done()
-	s, err := b.open(ctx, sub)
+	defer b.connUsers.Done()
+	s, err := b.openSession(ctx, sub)
 	if err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-func (b *Broker) open(ctx context.Context, sub broker.Subscription) (*session, error) {
-	first := b.pool.enter(sub.Queue)
-	defer b.pool.leave(first)
+func (b *Broker) openSession(ctx context.Context, sub broker.Subscription) (*session, error) {
+	first := b.pool.acquire(sub.Queue)
+	defer b.pool.release(first)
 	c, _, err := b.connect(ctx, first)
 	if err != nil {
 		return nil, err
 	}
 	l := b.layout(c, sub)
-	if err := find(ctx, c, l); err != nil {
+	if err := checkSourceExists(ctx, c, l); err != nil {
 		return nil, err
 	}
-	if l.source, err = b.kinds.askToConsume(ctx, c, sub.Queue); err != nil {
+	if l.source, err = b.queueInfos.refreshForConsumer(ctx, c, sub.Queue); err != nil {
 		return nil, err
 	}
 	if err := l.source.check(sub.Queue); err != nil {
 		return nil, err
 	}
-	var found declared
-	err = b.declares.take(ctx, func() (err error) {
+	var found declareResult
+	err = b.declareSlots.run(ctx, func() (err error) {
 		found, err = declare(ctx, c, l)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := b.settleDoubt(ctx, l, &found); err != nil {
+	if err := b.repairIfNeeded(ctx, l, &found); err != nil {
 		return nil, err
 	}
-	over := b.pool.enter(sub.Queue) // the queue may have moved to spare links by now
+	over := b.pool.acquire(sub.Queue) // the queue may have moved to spare connections by now
 	s, err := newSession(ctx, b, over, sub, l, found.holdLimited)
 	if err != nil {
-		b.pool.leave(over)
+		b.pool.release(over)
 		return nil, err
 	}
-	if !b.add(s) {
+	if !b.addSession(s) {
 		s.end(broker.ErrClosed)
 		return nil, broker.ErrClosed
 	}
 	if s.hold != nil {
-		b.clock.ask(ctx, s)
+		b.clock.sync(ctx, s)
 	}
 	if sub.Replies {
 		if err := s.checkReplies(ctx); err != nil {
@@ -164,8 +165,8 @@ func (b *Broker) open(ctx context.Context, sub broker.Subscription) (*session, e
 func (b *Broker) layout(c *conn, sub broker.Subscription) layout {
 	n := namesOf(b.conf.Namespace)
 	return layout{
-		names: n, queue: sub.Queue, rungs: sub.Rungs, kind: b.conf.Rungs,
-		shared: b.conf.SharedParked, parked: n.Parked(sub.Queue, b.conf.SharedParked), server: c.server,
+		names: n, queue: sub.Queue, delays: sub.Rungs, delayQueueType: b.conf.Rungs,
+		sharedParked: b.conf.SharedParked, parked: n.Parked(sub.Queue, b.conf.SharedParked), server: c.server,
 	}
 }
 
@@ -191,7 +192,7 @@ func (b *Broker) Close() error {
 	b.closed = true
 	sessions, outlets := b.sessions, b.outlets
 	b.sessions, b.outlets = nil, nil
-	all := append(b.pool.all(), b.prove)
+	all := append(b.pool.all(), b.quorumProbe)
 	b.mu.Unlock()
 	late := time.AfterFunc(broker.Parting, func() {
 		b.cancel()
@@ -204,35 +205,35 @@ func (b *Broker) Close() error {
 		s.end(broker.ErrClosed)
 	}
 	for o := range outlets {
-		o.copies.cancel(nil)
+		o.publisher.cancel(nil)
 	}
 	for s := range sessions {
-		<-s.over
+		<-s.stopped
 	}
 	for o := range outlets {
-		o.copies.stop()
-		<-o.over
+		o.publisher.stop()
+		<-o.stopped
 	}
 	b.cancel()
-	b.work.Wait()
+	b.connUsers.Wait()
 	for _, l := range all {
-		l.end()
+		l.close()
 	}
 	return nil
 }
 
-// begin registers a user of the links. The user must call b.work.Done when it has finished.
-func (b *Broker) begin() error {
+// acquire registers a user of the connections, who must call b.connUsers.Done afterwards.
+func (b *Broker) acquire() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
 		return broker.ErrClosed
 	}
-	b.work.Add(1)
+	b.connUsers.Add(1)
 	return nil
 }
 
-func (b *Broker) add(s *session) bool {
+func (b *Broker) addSession(s *session) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
@@ -242,29 +243,29 @@ func (b *Broker) add(s *session) bool {
 	return true
 }
 
-func (b *Broker) remove(s *session) {
+func (b *Broker) removeSession(s *session) {
 	b.mu.Lock()
 	delete(b.sessions, s)
 	b.mu.Unlock()
-	b.pool.leave(s.links)
+	b.pool.release(s.conns)
 }
 
 const (
-	// maxQueue leaves room for the longest suffix of a name.
-	maxQueue = maxShort - len(topology.ParkedSuffix)
+	// maxQueueName leaves room for the longest suffix of a name.
+	maxQueueName = wire.MaxShortString - len(topology.ParkedSuffix)
 
-	// maxRung is the longest TTL that RabbitMQ accepts.
-	maxRung = (1<<32 - 1) * time.Millisecond
+	// maxDelay is the longest TTL that RabbitMQ accepts.
+	maxDelay = (1<<32 - 1) * time.Millisecond
 )
 
 func checkSubscription(sub broker.Subscription) error {
 	var errs []error
-	if sub.Queue == "" || len(sub.Queue) > maxQueue {
-		errs = append(errs, fmt.Errorf("rabbitmq: Subscription.Queue must have 1 to %d bytes, not %d", maxQueue, len(sub.Queue)))
+	if sub.Queue == "" || len(sub.Queue) > maxQueueName {
+		errs = append(errs, fmt.Errorf("rabbitmq: Subscription.Queue must have 1 to %d bytes, not %d", maxQueueName, len(sub.Queue)))
 	}
-	for _, rung := range sub.Rungs {
-		if rung < time.Millisecond || rung > maxRung || rung%time.Millisecond != 0 {
-			errs = append(errs, fmt.Errorf("rabbitmq: Subscription.Rungs must be whole milliseconds from 1ms to %v, not %v", maxRung, rung))
+	for _, delay := range sub.Rungs {
+		if delay < time.Millisecond || delay > maxDelay || delay%time.Millisecond != 0 {
+			errs = append(errs, fmt.Errorf("rabbitmq: Subscription.Rungs must be whole milliseconds from 1ms to %v, not %v", maxDelay, delay))
 		}
 	}
 	if err := errors.Join(errs...); err != nil {

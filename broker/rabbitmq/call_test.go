@@ -8,17 +8,19 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
-// Only so many do something at once, and who is stopped while he waits does nothing.
-func TestTurns(t *testing.T) {
+// The semaphore limits concurrency, and a cancelled waiter does not run.
+func TestSemaphore(t *testing.T) {
 	t.Parallel()
 	const room, all = 2, 5
-	turns := make(turns, room)
+	turns := make(semaphore, room)
 	begun, end, over := make(chan struct{}, all), make(chan struct{}), make(chan error, all)
 	for range all {
 		go func() {
-			over <- turns.take(t.Context(), func() error {
+			over <- turns.run(t.Context(), func() error {
 				begun <- struct{}{}
 				<-end
 				return nil
@@ -30,7 +32,7 @@ func TestTurns(t *testing.T) {
 	}
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
-	err := turns.take(stopped, func() error { return errors.New("it had a turn") })
+	err := turns.run(stopped, func() error { return errors.New("it had a turn") })
 	if !errors.Is(err, context.Canceled) || len(begun) != 0 {
 		t.Errorf("%v, and %d more have begun", err, len(begun))
 	}
@@ -47,8 +49,8 @@ func TestADeclarerThatWasStoppedBeginsNoRequest(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	synctest.Test(t, func(t *testing.T) {
-		d := &declarer{ctx: ctx, conn: &conn{sock: &socket{}, timeout: time.Minute}, ch: &amqp.Channel{}}
-		err := d.try("a queue", nil, func(*amqp.Channel) error {
+		d := &declarer{ctx: ctx, conn: &conn{sock: &wire.Socket{}, timeout: time.Minute}, ch: &amqp.Channel{}}
+		err := d.request("a queue", nil, func(*amqp.Channel) error {
 			t.Error("it has begun a request")
 			return nil
 		})

@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// line is the part of a channel that publishes.
-type line interface {
-	closer
+// amqpPublisher is the part of a channel that publishes.
+type amqpPublisher interface {
+	channelCloser
 
 	// publish publishes m, mandatory.
 	publish(exchange, key string, m amqp.Publishing) (confirmation, error)
@@ -25,20 +25,20 @@ type confirmation interface {
 	Acked() bool
 }
 
-// confirming is a channel in confirm mode.
-type confirming struct{ *amqp.Channel }
+// confirmChannel is a channel in confirm mode.
+type confirmChannel struct{ *amqp.Channel }
 
-func (c confirming) publish(exchange, key string, m amqp.Publishing) (confirmation, error) {
+func (c confirmChannel) publish(exchange, key string, m amqp.Publishing) (confirmation, error) {
 	return c.PublishWithDeferredConfirm(exchange, key, true, false, m)
 }
 
-// publishChannel is a line with its returns and close notifications.
+// publishChannel is a confirm-mode channel with its returns and close notifications.
 type publishChannel struct {
-	conn    *conn
-	line    line
-	returns chan amqp.Return
-	closes  chan *amqp.Error
-	heard   *amqp.Error // read from closes
+	conn     *conn
+	ch       amqpPublisher
+	returns  chan amqp.Return
+	closes   chan *amqp.Error
+	closeErr *amqp.Error // read from closes
 }
 
 // openPublishChannel opens a channel with a return buffer for a whole window: a full buffer would stop the connection's
@@ -49,56 +49,59 @@ func openPublishChannel(ctx context.Context, c *conn) (*publishChannel, error) {
 		return nil, err
 	}
 	o := &publishChannel{
-		conn: c, line: confirming{ch},
-		returns: ch.NotifyReturn(make(chan amqp.Return, window+1)),
+		conn: c, ch: confirmChannel{ch},
+		returns: ch.NotifyReturn(make(chan amqp.Return, confirmWindow+1)),
 		closes:  ch.NotifyClose(make(chan *amqp.Error, 1)),
 	}
-	return o, do(ctx, c, func() error { return ch.Confirm(false) })
+	return o, callErr(ctx, c, func() error { return ch.Confirm(false) })
 }
 
-// why returns the reason that the channel is closed. It uses explain if the broker closed only the channel.
-func (o *publishChannel) why(explain func(*amqp.Error) error) error {
-	if lost := o.conn.lost(); lost != nil {
+// closedError returns the reason that the channel is closed. It uses explain if the broker closed only the channel.
+func (o *publishChannel) closedError(explain func(*amqp.Error) error) error {
+	if lost := o.conn.lostErr(); lost != nil {
 		return lost
 	}
-	switch said := o.said(); {
-	case said == nil:
-		return classified(broker.ErrUnknown, "the publishing channel to %s was closed", o.conn.at)
-	case said.Server && channelError(said.Code):
-		return explain(said)
+	switch amqpErr := o.closeReason(); {
+	case amqpErr == nil:
+		return classified(broker.ErrUnknown, "the publishing channel to %s was closed", o.conn.endpoint)
+	case amqpErr.Server && isChannelError(amqpErr.Code):
+		return explain(amqpErr)
 	default:
-		return lostError(o.conn.at, said) // the channel heard of it before the connection's watch did
+		return lostError(o.conn.endpoint, amqpErr) // the channel heard of it before the connection's watch did
 	}
 }
 
-// refused returns the reason if the broker closed only the channel, and nil otherwise.
-func (o *publishChannel) refused(explain func(*amqp.Error) error) error {
-	if said := o.said(); said != nil && said.Server && channelError(said.Code) {
-		return explain(said)
+// channelOnlyError returns the reason if the broker closed only the channel, and nil otherwise.
+func (o *publishChannel) channelOnlyError(explain func(*amqp.Error) error) error {
+	if amqpErr := o.closeReason(); amqpErr != nil && amqpErr.Server && isChannelError(amqpErr.Code) {
+		return explain(amqpErr)
 	}
 	return nil
 }
 
-// said returns why the channel or its connection was closed, or nil. The connection may hear of its end before the channel does.
-func (o *publishChannel) said() *amqp.Error { return cmp.Or(o.hear(), o.conn.said()) }
+// closeReason returns why the channel or its connection was closed, or nil. The connection may hear of
+// its end before the channel does.
+func (o *publishChannel) closeReason() *amqp.Error {
+	return cmp.Or(o.awaitCloseReason(), o.conn.closeReason())
+}
 
-// hear returns the channel's close reason. The client rejects publishes a moment before it reports the reason, and reports it
-// before it fails the pending confirms.
-func (o *publishChannel) hear() *amqp.Error {
-	if o.heard != nil || !o.line.IsClosed() {
-		return o.heard
+// awaitCloseReason returns the channel's close reason. The client rejects publishes a moment before it
+// reports the reason, and reports it before it fails the pending confirms.
+func (o *publishChannel) awaitCloseReason() *amqp.Error {
+	if o.closeErr != nil || !o.ch.IsClosed() {
+		return o.closeErr
 	}
 	select {
-	case o.heard = <-o.closes: // also when the connection is gone
-		return o.heard
+	case o.closeErr = <-o.closes: // also when the connection is gone
+		return o.closeErr
 	default:
 	}
 	late := time.NewTimer(o.conn.timeout)
 	defer late.Stop()
 	select {
-	case o.heard = <-o.closes:
+	case o.closeErr = <-o.closes:
 	case <-o.conn.dead:
 	case <-late.C:
 	}
-	return o.heard
+	return o.closeErr
 }

@@ -16,7 +16,7 @@ func TestClockThatJumps(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			host := right
-			k := newClock(func() time.Time { return host })
+			k := newBrokerClock(func() time.Time { return host })
 			host = host.Add(jump)
 			if off := k.now().Sub(right.Add(want)); off.Abs() > time.Second {
 				t.Errorf("a jump of %v: the time is %v off", jump, off)

@@ -30,8 +30,7 @@ const (
 	maxName      = 200
 )
 
-// RungType is the kind of queue in which a message waits for its next
-// attempt. The set is closed.
+// RungType is the type of the delay queues, in which messages wait for their next attempt. The set is closed.
 type RungType uint8
 
 const (
@@ -39,9 +38,8 @@ const (
 	// later. The default.
 	RungQuorum RungType = iota
 
-	// RungClassic is a classic queue. It is steadier above some 2,000 messages
-	// a second on one rung, and loses a message whose source queue is
-	// unavailable at the moment its wait ends.
+	// RungClassic is a classic queue. It is steadier above some 2,000 messages a second on one delay
+	// queue, and loses a message whose source queue is unavailable at the moment its wait ends.
 	RungClassic
 )
 
@@ -59,7 +57,7 @@ type Config struct {
 	// "billing-service.holdfast".
 	Namespace string
 
-	// Rungs is the kind of queue that messages wait in between attempts.
+	// Rungs is the type of the delay queues, in which messages wait between attempts.
 	Rungs RungType
 
 	// SharedParked parks into one queue, <namespace>.parked, rather than one
@@ -70,12 +68,13 @@ type Config struct {
 	// that long and half as long again, but at least 4 s more. So the default drops it after 15 s.
 	Heartbeat time.Duration
 
-	// DialTimeout bounds a connect with its handshakes, CallTimeout each request to the broker, ConfirmTimeout the wait for
-	// a publisher confirm once the message is written. Each is at most 10 min; 0 means 10 s, 10 s and 30 s. Answers queue
-	// behind incoming messages, so CallTimeout is up to five times as long while messages arrive. No single message may take
-	// longer than that. While a message above 512 KiB is on its way to the broker, both CallTimeout and ConfirmTimeout are
-	// up to five times as long. A missing confirm drops the whole publishing connection. For an outlet's message, it ends
-	// only that outlet. During a sift, a request waits for up to 30 min while messages arrive.
+	// DialTimeout bounds a connect with its handshakes, CallTimeout each request to the broker,
+	// ConfirmTimeout the wait for a publisher confirm once the message is written. Each is at most 10 min;
+	// 0 means 10 s, 10 s and 30 s. Answers queue behind incoming messages, so CallTimeout is up to five
+	// times as long while messages arrive. No single message may take longer than that. While a message
+	// above 512 KiB is on its way to the broker, both CallTimeout and ConfirmTimeout are up to five times
+	// as long. A missing confirm drops the whole publishing connection. For an outlet's message, it ends
+	// only that outlet. During a scan, a request waits for up to 30 min while messages arrive.
 	DialTimeout    time.Duration
 	CallTimeout    time.Duration
 	ConfirmTimeout time.Duration
@@ -100,14 +99,14 @@ func (c Config) withDefaults() Config {
 	if c.Name == "" {
 		c.Name = defaultName()
 	}
-	orElse(&c.Heartbeat, DefaultHeartbeat)
-	orElse(&c.DialTimeout, DefaultDialTimeout)
-	orElse(&c.CallTimeout, DefaultCallTimeout)
-	orElse(&c.ConfirmTimeout, DefaultConfirmTimeout)
+	setDefault(&c.Heartbeat, DefaultHeartbeat)
+	setDefault(&c.DialTimeout, DefaultDialTimeout)
+	setDefault(&c.CallTimeout, DefaultCallTimeout)
+	setDefault(&c.ConfirmTimeout, DefaultConfirmTimeout)
 	return c
 }
 
-func orElse(d *time.Duration, otherwise time.Duration) {
+func setDefault(d *time.Duration, otherwise time.Duration) {
 	if *d == 0 {
 		*d = otherwise
 	}

@@ -11,30 +11,31 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
 // conn is one live connection.
 type conn struct {
 	*amqp.Connection
-	sock    *socket
-	at      endpoint
-	server  server
-	timeout time.Duration // for one request
-	dead    chan struct{} // closed when the connection is gone
-	large   atomic.Int32  // how many large messages are being written, or wait for their confirm
-	sifts   atomic.Int32  // how many sifts run
+	sock           *wire.Socket
+	endpoint       endpoint
+	server         serverVersion
+	timeout        time.Duration // for one request
+	dead           chan struct{} // closed when the connection is gone
+	largePublishes atomic.Int32  // how many large messages are being written, or wait for their confirm
+	activeScans    atomic.Int32  // how many scans run
 
-	mu        sync.Mutex
-	err       error       // why it is gone, or is about to be
-	word      *amqp.Error // with which the broker has closed it
-	blocked   bool
-	reason    string
-	listeners map[*listener]bool
+	mu          sync.Mutex
+	err         error       // why it is gone, or is about to be
+	closeErr    *amqp.Error // with which the broker has closed it
+	blocked     bool
+	blockReason string
+	listeners   map[*blockListener]bool
 }
 
-// listener is called, from one goroutine, when the broker blocks or unblocks the connection.
-type listener struct {
-	told func(blocked bool, reason string)
+// blockListener is called, from one goroutine, when the broker blocks or unblocks the connection.
+type blockListener struct {
+	onChange func(blocked bool, reason string)
 }
 
 // watch lives as long as the connection. It always drains the client's notifications: a full channel would stop the
@@ -51,16 +52,16 @@ func (c *conn) watch() {
 			}
 			c.setBlocked(b.Active, b.Reason)
 		case why := <-closes:
-			c.gone(why)
+			c.markClosed(why)
 			return
 		}
 	}
 }
 
-func (c *conn) gone(why *amqp.Error) {
+func (c *conn) markClosed(why *amqp.Error) {
 	c.mu.Lock()
 	if c.err == nil {
-		c.err, c.word = lostError(c.at, why), why
+		c.err, c.closeErr = lostError(c.endpoint, why), why
 	}
 	c.mu.Unlock()
 	c.sock.Close()
@@ -71,18 +72,18 @@ func lostError(at endpoint, why *amqp.Error) error {
 	if why == nil {
 		return classified(broker.ErrClosed, "the connection to %s was closed", at)
 	}
-	if why.Code == amqp.InternalError && blamesAQueue(why.Reason) {
+	if why.Code == amqp.InternalError && isQueueDownReason(why.Reason) {
 		return classified(errNoAnswer, "the broker at %s closed the connection, because a queue is down or has lost its majority (%s)", at, why.Reason)
 	}
 	if why.Code == amqp.InternalError {
-		return classified(errInside, "the broker at %s had an internal error and closed the connection (%s): its log names the cause", at, why.Reason)
+		return classified(errBrokerInternal, "the broker at %s had an internal error and closed the connection (%s): its log names the cause", at, why.Reason)
 	}
 	return classified(broker.ErrUnreachable, "the connection to %s was lost: %s", at, why.Reason)
 }
 
-// blamesAQueue reports whether the reason for an internal error is that a queue did not answer the broker. When the broker
-// fails at a message, it gives no reason.
-func blamesAQueue(reason string) bool {
+// isQueueDownReason reports whether the reason for an internal error is that a queue did not answer
+// the broker. When the broker fails at a message, it gives no reason.
+func isQueueDownReason(reason string) bool {
 	return strings.Contains(reason, "failed consuming from") || strings.Contains(reason, "Cannot get a message from")
 }
 
@@ -97,35 +98,36 @@ func (c *conn) drop(why error) {
 	c.sock.Close()
 }
 
-// lost is why the connection is gone, or nil while it lives.
-func (c *conn) lost() error {
+// lostErr is why the connection is gone, or nil while it lives.
+func (c *conn) lostErr() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err
 }
 
-// said is what the client has reported as the end of the connection, or nil.
-func (c *conn) said() *amqp.Error {
+// closeReason returns the close error that the client has reported, or nil.
+func (c *conn) closeReason() *amqp.Error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.word
+	return c.closeErr
 }
 
-// awaitWord gives the reader a moment after a write has failed: the broker may have said why before it closed the socket.
-func (c *conn) awaitWord() {
+// awaitCloseReason gives the reader a moment after a write has failed: the broker may have said why
+// before it closed the socket.
+func (c *conn) awaitCloseReason() {
 	select {
 	case <-c.dead:
-	case <-time.After(cutWait):
+	case <-time.After(stopGrace):
 	}
 }
 
-// explain replaces a request's error with the connection's, if the connection is gone. The client notices the loss a
-// moment before watch learns the reason.
-func (c *conn) explain(err error) error {
+// preferConnError replaces a request's error with the connection's, if the connection is gone. The
+// client notices the loss a moment before watch learns the reason.
+func (c *conn) preferConnError(err error) error {
 	if err == nil || !c.IsClosed() {
 		return err
 	}
-	if c.lost() == nil {
+	if c.lostErr() == nil {
 		late := time.NewTimer(c.timeout)
 		defer late.Stop()
 		select {
@@ -134,7 +136,7 @@ func (c *conn) explain(err error) error {
 			return err
 		}
 	}
-	return c.lost()
+	return c.lostErr()
 }
 
 // classify gives every end of a session a class. An error without one is a socket error, which means that the connection
@@ -146,32 +148,32 @@ func (c *conn) classify(err error) error {
 		errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return err
 	}
-	if lost := c.lost(); lost != nil {
+	if lost := c.lostErr(); lost != nil {
 		return lost
 	}
-	return classified(broker.ErrUnreachable, "the connection to %s was lost: %s", c.at, plainText(err))
+	return classified(broker.ErrUnreachable, "the connection to %s was lost: %s", c.endpoint, clientErrorText(err))
 }
 
 func (c *conn) setBlocked(blocked bool, reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.blocked, c.reason = blocked, reason
-	c.sock.wait(blocked)
+	c.blocked, c.blockReason = blocked, reason
+	c.sock.SetBlocked(blocked)
 	for l := range c.listeners {
-		l.told(blocked, reason)
+		l.onChange(blocked, reason)
 	}
 }
 
-// listen tells l whether the connection is blocked now and whenever that
-// changes, until unlisten. l.told must not block and not call back.
-func (c *conn) listen(l *listener) {
+// addBlockListener reports the current blocked state to l, and every change until removeBlockListener.
+// l.onChange must not block or call back.
+func (c *conn) addBlockListener(l *blockListener) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.listeners[l] = true
-	l.told(c.blocked, c.reason)
+	l.onChange(c.blocked, c.blockReason)
 }
 
-func (c *conn) unlisten(l *listener) {
+func (c *conn) removeBlockListener(l *blockListener) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.listeners, l)
@@ -181,7 +183,7 @@ func (c *conn) unlisten(l *listener) {
 // when it is gone or ctx has ended.
 func (c *conn) awaitUnblocked(ctx context.Context) bool {
 	free := make(chan struct{}, 1)
-	l := &listener{told: func(blocked bool, _ string) {
+	l := &blockListener{onChange: func(blocked bool, _ string) {
 		if !blocked {
 			select {
 			case free <- struct{}{}:
@@ -189,8 +191,8 @@ func (c *conn) awaitUnblocked(ctx context.Context) bool {
 			}
 		}
 	}}
-	c.listen(l)
-	defer c.unlisten(l)
+	c.addBlockListener(l)
+	defer c.removeBlockListener(l)
 	select {
 	case <-free:
 		return true
@@ -200,8 +202,8 @@ func (c *conn) awaitUnblocked(ctx context.Context) bool {
 	return false
 }
 
-// end closes the connection, politely if the broker answers in time.
-func (c *conn) end(within time.Duration) {
+// closeWithin closes the connection, politely if the broker answers in time.
+func (c *conn) closeWithin(within time.Duration) {
 	late := time.AfterFunc(within, func() { c.drop(broker.ErrClosed) })
 	defer late.Stop()
 	if err := c.Close(); err != nil {

@@ -11,51 +11,52 @@ import (
 
 // courier implements [broker.Courier].
 //
-// When the broker closes the channel for one message, a sift sends all in flight again to
-// find it. That makes duplicates, so a courier does it only for copies that carry a mark.
-// For the others it reports that nobody knows, and the caller marks and repeats them.
+// When the broker closes the channel for one message, a scan sends all in flight again to find it.
+// That makes duplicates, so a courier does it only for copies that carry a mark. For the others it
+// reports that nobody knows, and the caller marks and repeats them.
 type courier struct {
-	broker *Broker
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	gone   chan struct{} // closed when both publishers have ended
+	broker  *Broker
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	stopped chan struct{} // closed when both publishers have ended
 
-	once, marked *publisher
-	targets      *targets        // publishes through one of the two
-	exchanges    map[string]bool // that exist, and may be written to
+	atMostOnce, atLeastOnce *publisher
+	router                  *copyRouter     // publishes through one of the two
+	checkedExchanges        map[string]bool // that exist, and may be written to
 
-	open, bytes atomic.Int64  // of the copies without an outcome
-	left        chan struct{} // signalled when a copy has its outcome
+	inflight, inflightBytes atomic.Int64  // of the copies without an outcome
+	slotFreed               chan struct{} // signalled when a copy has its outcome
 }
 
-// unrepeated is the ending of a publisher that sends nothing twice.
-type unrepeated struct{ replaying }
+// noResendErrorPolicy is the error policy of a publisher that sends nothing twice.
+type noResendErrorPolicy struct{ replayErrorPolicy }
 
-func (unrepeated) again() bool { return false }
+func (noResendErrorPolicy) mayResend() bool { return false }
 
-// OpenCourier implements [broker.Drainer]. Copies take the same routes as those of [Broker.Sift]. The courier ends if an
-// alarm lasts as long as a confirm may take.
+// OpenCourier implements [broker.Drainer]: it opens a publisher for stored messages. Copies take the
+// same routes as those of [Broker.Sift]. The courier ends if an alarm lasts as long as a confirm may
+// take.
 func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
-	if err := b.begin(); err != nil {
+	if err := b.acquire(); err != nil {
 		return nil, err
 	}
 	conn, err := b.consume.get(ctx)
 	if err != nil {
-		b.work.Done()
+		b.connUsers.Done()
 		return nil, err
 	}
-	c := &courier{broker: b, gone: make(chan struct{}), exchanges: map[string]bool{}, left: make(chan struct{}, 1)}
+	c := &courier{broker: b, stopped: make(chan struct{}), checkedExchanges: map[string]bool{}, slotFreed: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
-	c.once = newPublisher(c.ctx, b.publish, unrepeated{}, b.patience(c.cancel), c.cancel)
-	c.marked = newPublisher(c.ctx, b.publish, replaying{}, b.patience(c.cancel), c.cancel)
-	c.targets = newTargets(conn, b.layout(conn, broker.Subscription{}), c.once, &b.kinds)
+	c.atMostOnce = newPublisher(c.ctx, b.publish, noResendErrorPolicy{}, b.cancelOnLongBlock(c.cancel), c.cancel)
+	c.atLeastOnce = newPublisher(c.ctx, b.publish, replayErrorPolicy{}, b.cancelOnLongBlock(c.cancel), c.cancel)
+	c.router = newCopyRouter(conn, b.layout(conn, broker.Subscription{}), c.atMostOnce, &b.queueInfos)
 	go func() {
-		defer b.work.Done()
-		defer close(c.gone)
+		defer b.connUsers.Done()
+		defer close(c.stopped)
 		defer context.AfterFunc(b.ctx, func() { c.cancel(nil) })()
 		var both sync.WaitGroup
-		both.Go(c.once.run)
-		both.Go(c.marked.run)
+		both.Go(c.atMostOnce.run)
+		both.Go(c.atLeastOnce.run)
 		both.Wait()
 	}()
 	return c, nil
@@ -63,50 +64,50 @@ func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
 
 // Send implements [broker.Courier].
 func (c *courier) Send(m *broker.Stored, a broker.Action, done func(error)) {
-	through := c.once
+	through := c.atMostOnce
 	if _, repeat := a.Stamp[broker.HeaderRepeat]; repeat {
-		through = c.marked
+		through = c.atLeastOnce
 	}
-	c.carry(m, through, done, func(l *letter, done func(error)) error {
-		if err := c.check(a); err != nil {
+	c.submit(m, through, done, func(l *rawMessage, done func(error)) error {
+		if err := c.checkTarget(a); err != nil {
 			return err
 		}
-		return c.targets.carry(c.ctx, l, a, done)
+		return c.router.publishAction(c.ctx, l, a, done)
 	})
 }
 
 // Return implements [broker.Courier].
 func (c *courier) Return(m *broker.Stored, mark string, done func(error)) {
-	c.carry(m, c.marked, done, func(l *letter, done func(error)) error {
+	c.submit(m, c.atLeastOnce, done, func(l *rawMessage, done func(error)) error {
 		to := broker.Target{Queue: m.Queue, Key: m.Native[nativeKey]}
-		return c.targets.put(c.ctx, to, l.returning(m, mark, c.broker.at.user), done)
+		return c.router.publishEncoded(c.ctx, to, l.giveBackCopy(m, mark, c.broker.endpoint.user), done)
 	})
 }
 
 // Close implements [broker.Courier].
 func (c *courier) Close() {
 	c.cancel(nil)
-	<-c.gone
+	<-c.stopped
 }
 
-// carry calls publish once there is room. publish works as [targets.carry] does.
-func (c *courier) carry(m *broker.Stored, through *publisher, done func(error), publish func(*letter, func(error)) error) {
-	l, err := letterOf(m)
+// submit calls publish once there is room. publish works as [copyRouter.publishAction] does.
+func (c *courier) submit(m *broker.Stored, through *publisher, done func(error), publish func(*rawMessage, func(error)) error) {
+	l, err := rawFromStored(m)
 	if err == nil {
-		err = c.await(through)
+		err = c.awaitSlot(through)
 	}
 	if err != nil {
 		done(err)
 		return
 	}
 	size := int64(len(l.msg.Body))
-	c.open.Add(1)
-	c.bytes.Add(size)
+	c.inflight.Add(1)
+	c.inflightBytes.Add(size)
 	leave := func(err error) {
-		c.open.Add(-1)
-		c.bytes.Add(-size)
+		c.inflight.Add(-1)
+		c.inflightBytes.Add(-size)
 		select {
-		case c.left <- struct{}{}:
+		case c.slotFreed <- struct{}{}:
 		default:
 		}
 		done(c.outcome(through, err))
@@ -116,20 +117,20 @@ func (c *courier) carry(m *broker.Stored, through *publisher, done func(error), 
 	}
 }
 
-// await waits for room, and changes to the publisher. Two channels keep no order, so the
+// awaitSlot waits for room, and changes to the publisher. Two channels keep no order, so the
 // other one must finish first.
-func (c *courier) await(through *publisher) error {
+func (c *courier) awaitSlot(through *publisher) error {
 	for c.ctx.Err() == nil {
-		if n := c.open.Load(); n == 0 || through == c.targets.copies && n < 2*window && c.bytes.Load() < windowRoom {
-			c.targets.copies = through
+		if n := c.inflight.Load(); n == 0 || through == c.router.copies && n < 2*confirmWindow && c.inflightBytes.Load() < maxScanBytes {
+			c.router.copies = through
 			return nil
 		}
 		select {
-		case <-c.left:
+		case <-c.slotFreed:
 		case <-c.ctx.Done():
 		}
 	}
-	return c.ended(broker.ErrClosed)
+	return c.stoppedError(broker.ErrClosed)
 }
 
 func (c *courier) outcome(through *publisher, err error) error {
@@ -138,19 +139,19 @@ func (c *courier) outcome(through *publisher, err error) error {
 		return &classError{class: errors.Join(err, broker.ErrRefused), text: err.Error()}
 	case !errors.Is(err, broker.ErrClosed) || c.ctx.Err() == nil:
 		return err
-	case through == c.marked && through.wrote.Load(): // it may have waited for its second try
-		return c.ended(broker.ErrUnknown)
+	case through == c.atLeastOnce && through.wrote.Load(): // it may have waited for its second try
+		return c.stoppedError(broker.ErrUnknown)
 	}
-	return c.ended(broker.ErrClosed)
+	return c.stoppedError(broker.ErrClosed)
 }
 
-func (c *courier) ended(class error) error {
-	return classified(class, "publishing has stopped: %s", textOf(context.Cause(c.ctx)))
+func (c *courier) stoppedError(class error) error {
+	return classified(class, "publishing has stopped: %s", unprefixedText(context.Cause(c.ctx)))
 }
 
-// check asks once whether an exchange takes our messages. A publish that found it out would
+// checkTarget asks once whether an exchange takes our messages. A publish that found it out would
 // close the channel, and put all copies in flight in doubt.
-func (c *courier) check(a broker.Action) error {
+func (c *courier) checkTarget(a broker.Action) error {
 	exchange := a.Target.Exchange
 	switch {
 	case a.Verb == broker.VerbReply:
@@ -160,13 +161,13 @@ func (c *courier) check(a broker.Action) error {
 	case a.Target.Queue != "":
 		return checkName(a.Target.Queue)
 	}
-	if c.exchanges[exchange] {
+	if c.checkedExchanges[exchange] {
 		return nil
 	}
 	o, err := c.broker.OpenOutlet(c.ctx, exchange, nil)
 	if err != nil {
 		return missingTarget(err)
 	}
-	c.exchanges[exchange] = true
+	c.checkedExchanges[exchange] = true
 	return o.Close(c.ctx)
 }

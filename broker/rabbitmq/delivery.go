@@ -15,7 +15,7 @@ const (
 
 // delivery is one delivery of a message. It is the driver's only allocation on the way to the handler.
 type delivery struct {
-	letter
+	rawMessage
 	session *session
 	tag     uint64
 	state   atomic.Int32
@@ -26,10 +26,10 @@ func (d *delivery) Message() *broker.Message { return &d.msg }
 
 // Facts implements [broker.Delivery].
 func (d *delivery) Facts() broker.Facts {
-	n, unstamped := crashes(&d.letter, d.session.source, d.session.capabilities.FreeRelease)
-	noRoom := len(d.msg.Headers) > 0 && oversize(d.hopSize())
+	n, unstamped := crashCount(&d.rawMessage, d.session.queueType, d.session.capabilities.FreeRelease)
+	noRoom := len(d.msg.Headers) > 0 && oversize(d.copiedHeaderSize())
 	return broker.Facts{
-		Redelivered: d.msg.Redelivered, Crashes: n, Unstamped: unstamped || !noRoom && d.nearLimit(n),
+		Redelivered: d.msg.Redelivered, Crashes: n, Unstamped: unstamped || !noRoom && d.nearDeliveryLimit(n),
 		Capture: d.capture, CaptureErr: d.captureErr, Unreadable: d.unreadable, Oversize: noRoom,
 	}
 }
@@ -38,16 +38,17 @@ func (d *delivery) Facts() broker.Facts {
 // another message.
 const spareDeliveries = 4
 
-// nearLimit reports whether the queue may soon drop a message with so many crashes. A stamped copy keeps the crashes, and
-// the queue counts its deliveries from the start. With a single active consumer that would break the order. While the
-// broker takes no copies, it would keep the message from running.
-func (d *delivery) nearLimit(crashes int) bool {
+// nearDeliveryLimit reports whether the queue may soon drop a message with so many crashes. A stamped
+// copy keeps the crashes, and the queue counts its deliveries from the start. With a single active
+// consumer that would break the order. While the broker takes no copies, it would keep the message
+// from running.
+func (d *delivery) nearDeliveryLimit(crashes int) bool {
 	if d.capture != nil {
 		crashes -= d.capture.Crashes // the queue has not counted these
 	}
 	caps := &d.session.capabilities
 	near := crashes > 0 && caps.NativeLimit > 0 && caps.NativeLimit-crashes <= spareDeliveries
-	return near && !caps.SingleActive && !d.session.copies.watch.isPaused() && !d.session.rescues.watch.isPaused()
+	return near && !caps.SingleActive && !d.session.copies.watchdog.isPaused() && !d.session.urgentCopies.watchdog.isPaused()
 }
 
 // Lapsed implements [broker.Delivery].
@@ -63,8 +64,8 @@ func (d *delivery) Settle(s broker.Settlement, done func(error)) {
 	d.settle(s, done)
 }
 
-// settled is the end of every settlement.
-func (d *delivery) settled(err error, done func(error)) {
+// onSettled completes every settlement.
+func (d *delivery) onSettled(err error, done func(error)) {
 	if err == nil {
 		d.state.Store(stateSettled)
 	} else {

@@ -3,12 +3,12 @@
 //
 // It consumes on one connection and publishes on another, so that a blocked publisher never stops an acknowledgement. On
 // a third it checks whether idle quorum queues still have their majority. A message that failed is copied (confirmed,
-// mandatory, persistent) before the original is acknowledged. Opening a session declares the places where copies wait:
+// mandatory, persistent) before the original is acknowledged. Opening a session declares the queues where copies wait:
 //
-//	<ns>                      direct exchange; rungs, hold and parked queues are bound to it
+//	<ns>                      direct exchange; delay queues, hold and parked queues are bound to it
 //	<ns>.return               direct exchange that leads back to each source queue
 //	<ns>.unrouted             where copies go whose source queue is gone
-//	<ns>.retry.<ms>.<queue>   one rung of a source; <ns>.retry.<ms> for those that are server-named
+//	<ns>.retry.<ms>.<queue>   one delay queue of a source; <ns>.retry.<ms> for those that are server-named
 //	<queue>.hold              held messages
 //	<queue>.parked            parked messages, or one shared <ns>.parked
 //

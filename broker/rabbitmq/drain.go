@@ -10,16 +10,16 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 	"github.com/holdfast-mq/holdfast/internal/linger"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// leastPrefetch is what a drain takes before it knows how large the messages are, and
-// whether the store works.
-const leastPrefetch = 4
+// minPrefetch is a drain's prefetch until it knows how large the messages are, and whether the store works.
+const minPrefetch = 4
 
-// errFlooded ends a channel on which more has arrived than a drain has room for.
-var errFlooded = errors.New("rabbitmq: no room for the prefetched messages")
+// errBufferOverflow ends a channel on which more has arrived than a drain has room for.
+var errBufferOverflow = errors.New("rabbitmq: no room for the prefetched messages")
 
 // Drain implements [broker.Drainer]. Messages have no Ref. A batch also ends where the
 // prefetch does, so the first one is small.
@@ -27,12 +27,12 @@ var errFlooded = errors.New("rabbitmq: no room for the prefetched messages")
 // It refuses streams, and queues that the broker may delete when their consumer goes.
 // Messages that RabbitMQ cannot convert are replaced as by [Broker.Sift].
 func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
-	v := &drain{broker: b, queue: queue, most: most, keep: keep}
-	err := b.declaring(ctx, queue, func(d *declarer) (err error) {
-		if v.kind, err = b.drainable(d); err != nil {
+	v := &queueDrain{broker: b, queue: queue, batchLimits: most, store: keep}
+	err := b.withDeclarer(ctx, queue, func(d *declarer) (err error) {
+		if v.queueType, err = b.checkDrainable(d); err != nil {
 			return err
 		}
-		return d.exchange(topology.DrainMark(queue))
+		return d.declareExchange(topology.DrainMark(queue))
 	})
 	if err != nil {
 		return err
@@ -40,29 +40,29 @@ func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, kee
 	return v.run(ctx)
 }
 
-func (b *Broker) drainable(d *declarer) (kind, error) {
-	if err := d.exists(); err != nil {
+func (b *Broker) checkDrainable(d *declarer) (queueType, error) {
+	if err := d.checkQueueExists(); err != nil {
 		return 0, err
 	}
 	if topology.ServerNamed(d.queue) {
 		return 0, classified(broker.ErrConfig, "queue %q is server-named, and may go with its last consumer: drain a queue with a name of your own", d.queue)
 	}
-	found, err := b.kinds.ask(d.ctx, d.conn, d.queue)
+	found, err := b.queueInfos.refresh(d.ctx, d.conn, d.queue)
 	if err == nil {
 		err = found.check(d.queue)
 	}
-	if err == nil && found.vanishes(d.queue) {
+	if err == nil && found.mayAutoDelete(d.queue) {
 		err = classified(broker.ErrPermission, "queue %q may be an auto-delete queue, which RabbitMQ would delete when the drain ends: "+
 			"grant configure on it, so that Holdfast can find out", d.queue)
 	}
-	return found.kind, err
+	return found.queueType, err
 }
 
 // Drained implements [broker.Drainer]. The broker logs a line each time the answer is no.
 func (b *Broker) Drained(ctx context.Context, queue string) (marked bool, err error) {
 	x := topology.DrainMark(queue)
-	err = b.declaring(ctx, queue, func(d *declarer) error {
-		err := d.try(exchangeText(x.Name), x.Needs(), func(ch *amqp.Channel) error {
+	err = b.withDeclarer(ctx, queue, func(d *declarer) error {
+		err := d.request(exchangeText(x.Name), x.Needs(), func(ch *amqp.Channel) error {
 			return ch.ExchangeDeclarePassive(x.Name, x.Type, x.Durable, x.Delete, x.Internal, false, nil)
 		})
 		if marked = err == nil; errors.Is(err, broker.ErrMissing) {
@@ -76,91 +76,93 @@ func (b *Broker) Drained(ctx context.Context, queue string) (marked bool, err er
 // Undrain implements [broker.Drainer].
 func (b *Broker) Undrain(ctx context.Context, queue string) error {
 	x := topology.DrainMark(queue)
-	return b.declaring(ctx, queue, func(d *declarer) error {
+	return b.withDeclarer(ctx, queue, func(d *declarer) error {
 		// Only if it has no bindings: an exchange with bindings is somebody else's.
-		return d.try(exchangeText(x.Name), x.Needs(), func(ch *amqp.Channel) error { return ch.ExchangeDelete(x.Name, true, false) })
+		return d.request(exchangeText(x.Name), x.Needs(), func(ch *amqp.Channel) error { return ch.ExchangeDelete(x.Name, true, false) })
 	})
 }
 
-// declaring lends f a declarer for queue.
-func (b *Broker) declaring(ctx context.Context, queue string, f func(*declarer) error) error {
+// withDeclarer calls f with a declarer for queue.
+func (b *Broker) withDeclarer(ctx context.Context, queue string, f func(*declarer) error) error {
 	if err := checkName(queue); err != nil {
 		return err
 	}
-	if err := b.begin(); err != nil {
+	if err := b.acquire(); err != nil {
 		return err
 	}
-	defer b.work.Done()
+	defer b.connUsers.Done()
 	c, err := b.consume.get(ctx)
 	if err != nil {
 		return err
 	}
-	return b.declares.take(ctx, func() error {
+	return b.declareSlots.run(ctx, func() error {
 		d := &declarer{layout: b.layout(c, broker.Subscription{Queue: queue}), ctx: ctx, conn: c}
 		defer d.close()
 		return f(d)
 	})
 }
 
-// drain empties one queue, on one channel after the other. It only consumes, so an alarm
+// queueDrain empties one queue, on one channel after the other. It only consumes, so an alarm
 // does not stop it.
-type drain struct {
-	broker *Broker
-	queue  string
-	kind   kind
-	most   broker.Batch
-	keep   func(context.Context, []*broker.Stored) error
+type queueDrain struct {
+	broker      *Broker
+	queue       string
+	queueType   queueType
+	batchLimits broker.Batch
+	store       func(context.Context, []*broker.Stored) error
 
-	largest int // the size of the largest recent message; 0 before the first
-	careful int // how many more messages to take with the least prefetch
+	largestRecent int // the size of the largest recent message; 0 before the first
+	slowStartLeft int // how many more messages to take with the least prefetch
 }
 
-func (v *drain) run(ctx context.Context) error {
+func (v *queueDrain) run(ctx context.Context) error {
 	b := v.broker
-	if err := b.begin(); err != nil {
+	if err := b.acquire(); err != nil {
 		return err
 	}
-	defer b.work.Done()
+	defer b.connUsers.Done()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(b.ctx, func() { cancel(broker.ErrClosed) })()
 	for {
-		err := v.attach(ctx)
-		if errors.Is(err, errFlooded) {
+		err := v.runChannel(ctx)
+		if errors.Is(err, errBufferOverflow) {
 			continue
 		}
-		again, err := b.siftAgain(ctx, v.queue, false, v.fullPrefetch()+siftWindow, err)
+		again, err := b.recoverScan(ctx, v.queue, false, v.fullPrefetch()+scanWindow, err)
 		if !again {
 			return err
 		}
-		b.pool.separate(v.queue) // there may be more such messages, and each ends the connection
+		b.pool.isolate(v.queue) // there may be more such messages, and each ends the connection
 	}
 }
 
 // fullPrefetch lets the broker send the next batch while this one is stored.
-func (v *drain) fullPrefetch() int { return max(2*min(v.most.Messages, maxWindow), leastPrefetch) }
+func (v *queueDrain) fullPrefetch() int {
+	return max(2*min(v.batchLimits.Messages, maxScanWindow), minPrefetch)
+}
 
-// room is how many bytes the drain has in memory at most, unless leastPrefetch messages take
+// memoryLimit is how many bytes the drain has in memory at most, unless minPrefetch messages take
 // more. The prefetch aims at half of it.
-func (v *drain) room() int { return 16 * min(max(v.most.Bytes, 64<<10), 8<<20) }
+func (v *queueDrain) memoryLimit() int { return 16 * min(max(v.batchLimits.Bytes, 64<<10), 8<<20) }
 
 // prefetch returns the prefetch that fits the recent messages. It moves in large steps, because each change needs a new
 // consumer.
-func (v *drain) prefetch() int {
-	if v.largest == 0 || v.careful > 0 {
-		return leastPrefetch
+func (v *queueDrain) prefetch() int {
+	if v.largestRecent == 0 || v.slowStartLeft > 0 {
+		return minPrefetch
 	}
 	n := v.fullPrefetch()
-	for n > v.room()/2/v.largest {
+	for n > v.memoryLimit()/2/v.largestRecent {
 		n /= 2
 	}
-	return max(n, leastPrefetch)
+	return max(n, minPrefetch)
 }
 
-// attach drains on one channel, and gives back what it has not removed.
-func (v *drain) attach(ctx context.Context) error {
-	over := v.broker.pool.enter(v.queue)
-	defer v.broker.pool.leave(over)
+// runChannel drains on one channel, and requeues the messages that it has not removed.
+func (v *queueDrain) runChannel(ctx context.Context) error {
+	over := v.broker.pool.acquire(v.queue)
+	defer v.broker.pool.release(over)
 	c, err := over.consume.get(ctx)
 	if err != nil {
 		return err
@@ -169,138 +171,138 @@ func (v *drain) attach(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	last, end := linger.After(ctx, siftLinger)
+	last, end := linger.After(ctx, scanCleanupTimeout)
 	defer end()
-	t := &tap{drain: v, conn: c, ch: ch, closed: whyClosed(c, ch, v.queue), last: last}
-	defer t.giveBack()
+	t := &drainChannel{queueDrain: v, conn: c, ch: ch, closedError: closedErrorFunc(c, ch, v.queue), cleanupCtx: last}
+	defer t.requeueAndClose()
 	for err == nil {
 		err = t.consume(ctx)
 	}
 	return err
 }
 
-// tap is a drain's channel, with one consumer at a time.
-type tap struct {
-	*drain
-	conn   *conn
-	ch     *amqp.Channel
-	closed func() error    // why the channel is closed
-	last   context.Context // for requests: one that is broken off leaves the channel unusable
-	tag    string          // of the running consumer, or empty
-	tags   int
+// drainChannel is a drain's channel, with one consumer at a time.
+type drainChannel struct {
+	*queueDrain
+	conn        *conn
+	ch          *amqp.Channel
+	closedError func() error    // why the channel is closed
+	cleanupCtx  context.Context // for requests: one that is broken off leaves the channel unusable
+	tag         string          // of the running consumer, or empty
+	consumerSeq int
 }
 
 // consume runs one consumer. It returns nil if another prefetch is due.
-func (t *tap) consume(ctx context.Context) error {
+func (t *drainChannel) consume(ctx context.Context) error {
 	in, err := t.start()
 	if err != nil {
 		return err
 	}
 	for {
-		batch := in.gather(ctx, t.most)
+		batch := in.nextBatch(ctx, t.batchLimits)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case t.ch.IsClosed():
-			return t.closed()
+			return t.closedError()
 		case len(batch) == 0:
-			return t.ended(ctx, in)
+			return t.endReason(ctx, in)
 		}
-		if err := t.pass(ctx, in, batch); err != nil {
+		if err := t.storeAndAck(ctx, in, batch); err != nil {
 			return err
 		}
 	}
 }
 
-func (t *tap) start() (*inflow, error) {
-	t.tags++
+func (t *drainChannel) start() (*drainBuffer, error) {
+	t.consumerSeq++
 	// The doctor knows by the first two words that this consumer is not a service.
-	tag, prefetch := fmt.Sprintf("holdfast sift for the failure store %06d", t.tags), t.prefetch()
-	feed, err := startConsumer(t.last, t.conn, t.ch, t.queue, tag, prefetch)
+	tag, prefetch := fmt.Sprintf("holdfast sift for the failure store %06d", t.consumerSeq), t.prefetch()
+	feed, err := startConsumer(t.cleanupCtx, t.conn, t.ch, t.queue, tag, prefetch)
 	if err != nil {
-		if costsTheConnection(err) {
-			t.broker.pool.separate(t.queue)
+		if breaksConnection(err) {
+			t.broker.pool.isolate(t.queue)
 		}
 		return nil, err
 	}
 	t.tag = tag
-	in := &inflow{ready: make(chan arrival, prefetch), room: int64(t.room())}
+	in := &drainBuffer{ready: make(chan bufferedMessage, prefetch), maxBytes: int64(t.memoryLimit())}
 	go in.fill(feed, func(d *amqp.Delivery) *broker.Stored {
-		return t.broker.withRoute(t.last, drained(d, namesOf(t.broker.conf.Namespace), t.conn.server, t.queue))
+		return t.broker.withExpiryRoute(t.cleanupCtx, storedFromDelivery(d, namesOf(t.broker.conf.Namespace), t.conn.server, t.queue))
 	})
 	return in, nil
 }
 
-// pass hands a batch over, and removes it.
-func (t *tap) pass(ctx context.Context, in *inflow, batch []arrival) error {
+// storeAndAck stores a batch, then acknowledges it.
+func (t *drainChannel) storeAndAck(ctx context.Context, in *drainBuffer, batch []bufferedMessage) error {
 	list, size := make([]*broker.Stored, len(batch)), 0
-	t.largest, t.careful = t.largest/2, max(t.careful-len(batch), 0)
+	t.largestRecent, t.slowStartLeft = t.largestRecent/2, max(t.slowStartLeft-len(batch), 0)
 	for i, a := range batch {
-		list[i], size, t.largest = a.Stored, size+a.size, max(t.largest, a.size)
+		list[i], size, t.largestRecent = a.Stored, size+a.size, max(t.largestRecent, a.size)
 	}
-	if err := t.keep(ctx, list); err != nil {
+	if err := t.store(ctx, list); err != nil {
 		return err
 	}
-	// The consumer ends before the acknowledgement draws more. For another prefetch it ends
-	// only when it is full: a message on its way would be charged, and lose its place.
-	if full := len(batch)+len(in.ready) == cap(in.ready); ctx.Err() != nil || in.flooded.Load() || full && t.prefetch() != cap(in.ready) {
+	// Cancel the consumer before the acknowledgement triggers more deliveries. To change the prefetch,
+	// cancel only when it is full: a message in flight would count as delivered, and lose its position.
+	if full := len(batch)+len(in.ready) == cap(in.ready); ctx.Err() != nil || in.overflowed.Load() || full && t.prefetch() != cap(in.ready) {
 		if err := t.stop(); err != nil {
-			return t.explain(err)
+			return t.classify(err)
 		}
 	}
 	in.bytes.Add(-int64(size))
-	defer boundAck(t.conn, ackTimeout)()()
-	return t.explain(t.ch.Ack(batch[len(batch)-1].tag, true))
+	defer ackWriteTimeout(t.conn, ackTimeout)()()
+	return t.classify(t.ch.Ack(batch[len(batch)-1].tag, true))
 }
 
-func (t *tap) explain(err error) error {
+func (t *drainChannel) classify(err error) error {
 	if err != nil && t.ch.IsClosed() {
-		return t.closed()
+		return t.closedError()
 	}
 	return t.conn.classify(err)
 }
 
-// ended says why no more messages come. It returns nil if we have ended the consumer.
-func (t *tap) ended(ctx context.Context, in *inflow) error {
-	if in.flooded.Load() {
-		t.careful = cap(in.ready) // so no message goes back twice for this reason
-		return errFlooded
+// endReason says why no more messages come. It returns nil if we have ended the consumer.
+func (t *drainChannel) endReason(ctx context.Context, in *drainBuffer) error {
+	if in.overflowed.Load() {
+		t.slowStartLeft = cap(in.ready) // so no message goes back twice for this reason
+		return errBufferOverflow
 	}
 	if t.tag == "" {
 		return nil
 	}
-	if _, err := inspect(ctx, t.conn, t.queue); err != nil {
+	if _, err := inspectQueue(ctx, t.conn, t.queue); err != nil {
 		return err
 	}
 	return classified(broker.ErrDetached, "the broker cancelled the drain of queue %q: the queue was deleted or moved, "+
 		"or a batch was not stored within the broker's consumer timeout", t.queue)
 }
 
-func (t *tap) stop() error {
+func (t *drainChannel) stop() error {
 	tag := t.tag
 	if t.tag = ""; tag == "" {
 		return nil
 	}
-	return endConsumer(t.last, t.conn, t.ch, t.queue, t.kind, tag)
+	return cancelWithHandover(t.cleanupCtx, t.conn, t.ch, t.queue, t.queueType, tag)
 }
 
-// giveBack returns what is still taken: see [session.giveBack].
-func (t *tap) giveBack() {
-	if !t.ch.IsClosed() && t.conn.server.nacksFree() && t.stop() == nil {
+// requeueAndClose requeues the unacknowledged messages: see [session.requeueAndClose].
+func (t *drainChannel) requeueAndClose() {
+	if !t.ch.IsClosed() && t.conn.server.nackIsFree() && t.stop() == nil {
 		_ = t.ch.Nack(0, true, true) // the close does the same if this fails
 	}
-	_ = closeChannel(t.last, t.conn, t.ch) // it fails only with the connection
+	_ = closeChannel(t.cleanupCtx, t.conn, t.ch) // it fails only with the connection
 }
 
-// inflow is what one consumer has received, and nobody has taken yet.
-type inflow struct {
-	ready   chan arrival // has room for the prefetch; closed when no more will come
-	bytes   atomic.Int64 // of the messages that are not acknowledged
-	room    int64        // for those bytes
-	flooded atomic.Bool
+// drainBuffer holds the messages that one consumer has received, until they join a batch.
+type drainBuffer struct {
+	ready      chan bufferedMessage // has room for the prefetch; closed when no more will come
+	bytes      atomic.Int64         // of the messages that are not acknowledged
+	maxBytes   int64                // for those bytes
+	overflowed atomic.Bool
 }
 
-type arrival struct {
+type bufferedMessage struct {
 	*broker.Stored
 	tag  uint64
 	size int
@@ -309,26 +311,26 @@ type arrival struct {
 // fill reads feed until it ends. RabbitMQ has no prefetch in bytes, and the client buffers without a bound. So if large
 // messages follow small ones, fill drops the first that does not fit and all after it. They are not acknowledged, and go
 // back with the channel.
-func (in *inflow) fill(feed <-chan amqp.Delivery, read func(*amqp.Delivery) *broker.Stored) {
+func (in *drainBuffer) fill(feed <-chan amqp.Delivery, read func(*amqp.Delivery) *broker.Stored) {
 	for d := range feed {
-		if in.flooded.Load() {
+		if in.overflowed.Load() {
 			continue
 		}
-		size := len(d.Body) + tableSize(d.Headers)
-		if in.bytes.Add(int64(size)) > in.room && cap(in.ready) > leastPrefetch || len(in.ready) == cap(in.ready) {
-			in.flooded.Store(true)
+		size := len(d.Body) + wire.TableSize(d.Headers)
+		if in.bytes.Add(int64(size)) > in.maxBytes && cap(in.ready) > minPrefetch || len(in.ready) == cap(in.ready) {
+			in.overflowed.Store(true)
 			close(in.ready)
 			continue
 		}
-		in.ready <- arrival{read(&d), d.DeliveryTag, size}
+		in.ready <- bufferedMessage{read(&d), d.DeliveryTag, size}
 	}
-	if !in.flooded.Load() {
+	if !in.overflowed.Load() {
 		close(in.ready)
 	}
 }
 
-// gather waits for a batch. That is empty only if ctx or the flow has ended.
-func (in *inflow) gather(ctx context.Context, most broker.Batch) (batch []arrival) {
+// nextBatch waits for a batch. That is empty only if ctx or the flow has ended.
+func (in *drainBuffer) nextBatch(ctx context.Context, most broker.Batch) (batch []bufferedMessage) {
 	var due <-chan time.Time
 	for size := 0; !most.Full(len(batch), size) && len(batch) < cap(in.ready); {
 		select {

@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -12,60 +13,61 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// ending defines how a publisher fails, which depends on its owner.
-type ending interface {
-	// explain says why the broker closed the channel.
-	explain(*amqp.Error) error
+// errorPolicy defines how a publisher fails, which depends on its owner.
+type errorPolicy interface {
+	// classifyClose turns the broker's reason for closing the channel into an error with a class.
+	classifyClose(*amqp.Error) error
 
-	// late is called when a confirm does not come in time. It runs concurrently with run, which may be stuck in a write.
-	late(*publisher)
+	// onConfirmTimeout is called when a confirm does not come in time. It runs concurrently with run,
+	// which may be stuck in a write.
+	onConfirmTimeout(*publisher)
 
-	// again reports whether a message may be sent again when nobody can say
+	// mayResend reports whether a message may be sent again when nobody can say
 	// whether the broker has it.
-	again() bool
+	mayResend() bool
 
-	// window is how many publishes may wait for their confirm.
-	window() int
+	// maxUnconfirmed is how many publishes may wait for their confirm.
+	maxUnconfirmed() int
 }
 
-// copying is the ending of a session's publisher. The original of a copy stays until the copy is stored, and both have
-// the same capture id.
-type copying struct {
-	unconfirmed func() // called when a confirm is late; may be nil
+// copyErrorPolicy is the error policy of a session's publisher. The original of a copy stays until the
+// copy is stored, and both have the same capture id.
+type copyErrorPolicy struct {
+	onUnconfirmed func() // called when a confirm is late; may be nil
 }
 
-func (copying) again() bool { return true }
+func (copyErrorPolicy) mayResend() bool { return true }
 
-func (copying) window() int { return window }
+func (copyErrorPolicy) maxUnconfirmed() int { return confirmWindow }
 
-func (copying) explain(said *amqp.Error) error {
-	if large := tooLarge(said, broker.ErrRefused); large != nil {
+func (copyErrorPolicy) classifyClose(amqpErr *amqp.Error) error {
+	if large := tooLargeError(amqpErr, broker.ErrRefused); large != nil {
 		return large
 	}
-	switch said.Code {
+	switch amqpErr.Code {
 	case amqp.AccessRefused:
-		return refusedPublish(said.Reason)
+		return refusedPublish(amqpErr.Reason)
 	case amqp.NotFound:
 		return classified(broker.ErrUnknown,
-			"an exchange was deleted while in use; Holdfast declares it again when it reconnects (%s)", said.Reason)
+			"an exchange was deleted while in use; Holdfast declares it again when it reconnects (%s)", amqpErr.Reason)
 	}
-	return classified(broker.ErrUnknown, "the broker closed the publishing channel: %s", said.Reason)
+	return classified(broker.ErrUnknown, "the broker closed the publishing channel: %s", amqpErr.Reason)
 }
 
-// replaying is the ending of a sift, whose copies may go to any exchange with any key.
-type replaying struct{ copying }
+// replayErrorPolicy is the error policy of a scan, whose copies may go to any exchange with any key.
+type replayErrorPolicy struct{ copyErrorPolicy }
 
-func (r replaying) explain(said *amqp.Error) error {
-	if said.Code != amqp.AccessRefused || !strings.Contains(said.Reason, "access to topic '") {
-		return r.copying.explain(said)
+func (r replayErrorPolicy) classifyClose(amqpErr *amqp.Error) error {
+	if amqpErr.Code != amqp.AccessRefused || !strings.Contains(amqpErr.Reason, "access to topic '") {
+		return r.copyErrorPolicy.classifyClose(amqpErr)
 	}
 	return &faultError{
-		error: classified(broker.ErrPermission, "the routing key is refused: grant it with rabbitmqctl set_topic_permissions (%s)", said.Reason),
-		about: func(j *job) bool {
-			_, about := shipping{j.exchange}.refusedTopic(said.Reason)
+		error: classified(broker.ErrPermission, "the routing key is refused: grant it with rabbitmqctl set_topic_permissions (%s)", amqpErr.Reason),
+		matches: func(j *publishRequest) bool {
+			_, about := outletErrorPolicy{j.exchange}.refusedTopic(amqpErr.Reason)
 			return about(j)
 		},
-		one: true,
+		singleMessage: true,
 	}
 }
 
@@ -73,7 +75,7 @@ func (r replaying) explain(said *amqp.Error) error {
 // exchange that is not yet used.
 func refusedPublish(reason string) error {
 	what, name := "publishing", ""
-	if m := refusal.FindStringSubmatch(reason); m != nil {
+	if m := accessRefusedPattern.FindStringSubmatch(reason); m != nil {
 		name = m[3]
 	}
 	if name == defaultExchangeName {
@@ -82,18 +84,18 @@ func refusedPublish(reason string) error {
 	return permissionError(what, reason, []grant{{Right: "write", Kind: "exchange", Name: name}})
 }
 
-// late drops the whole connection: RabbitMQ 3.10 wedges one on which the
+// onConfirmTimeout drops the whole connection: RabbitMQ 3.10 wedges one on which the
 // target of a publish was deleted, and a channel cannot even be closed then.
-func (e copying) late(p *publisher) {
-	if e.unconfirmed != nil {
-		e.unconfirmed()
+func (e copyErrorPolicy) onConfirmTimeout(p *publisher) {
+	if e.onUnconfirmed != nil {
+		e.onUnconfirmed()
 	}
 	if c := p.conn.Load(); c != nil {
-		c.drop(lateError(c.at, p.link.conf, "the publishing connection was dropped"))
+		c.drop(confirmTimeoutError(c.endpoint, p.sharedConn.conf, "the publishing connection was dropped"))
 	}
 }
 
-func lateError(at endpoint, conf Config, consequence string) error {
+func confirmTimeoutError(at endpoint, conf Config, consequence string) error {
 	return classified(broker.ErrUnknown, "%s confirmed nothing for %v: %s", at, conf.ConfirmTimeout, consequence)
 }
 
@@ -101,19 +103,19 @@ func lateError(at endpoint, conf Config, consequence string) error {
 // not say which one did.
 type faultError struct {
 	error
-	about func(*job) bool
-	one   bool // it is the fault of one message: the others can go on
-	limit int  // the broker's size limit if a message was too large; 0 for any other fault
+	matches       func(*publishRequest) bool
+	singleMessage bool // it is the fault of one message: the others can go on
+	sizeLimit     int  // the broker's size limit if a message was too large; 0 for any other fault
 }
 
 func (e *faultError) Unwrap() error { return e.error }
 
-var largerThan = regexp.MustCompile(`message size (\d+) (?:is )?larger than (?:configured )?max size (\d+)`)
+var tooLargePattern = regexp.MustCompile(`message size (\d+) (?:is )?larger than (?:configured )?max size (\d+)`)
 
-// tooLarge is the fault of a message with more bytes than the broker takes, or
+// tooLargeError is the fault of a message with more bytes than the broker takes, or
 // nil.
-func tooLarge(said *amqp.Error, class error) *faultError {
-	m := largerThan.FindStringSubmatch(said.Reason)
+func tooLargeError(amqpErr *amqp.Error, class error) *faultError {
+	m := tooLargePattern.FindStringSubmatch(amqpErr.Reason)
 	if m == nil {
 		return nil
 	}
@@ -122,22 +124,23 @@ func tooLarge(said *amqp.Error, class error) *faultError {
 	return &faultError{
 		error: classified(class, "the message has %s bytes and the broker takes %s: "+
 			"raise max_message_size there, or publish less", m[1], m[2]),
-		about: func(j *job) bool { return len(j.msg.Body) == size },
-		one:   true,
-		limit: limit,
+		matches:       func(j *publishRequest) bool { return len(j.msg.Body) == size },
+		singleMessage: true,
+		sizeLimit:     limit,
 	}
 }
 
-// blames reports whether the broker closed a channel or a connection because of something we sent, in a way that no
-// ending explains.
-func blames(said *amqp.Error) bool {
-	if said == nil || !said.Server {
+// causedByPublish reports whether the broker closed a channel or a connection because of something we
+// sent, in a way that no error policy explains.
+func causedByPublish(amqpErr *amqp.Error) bool {
+	if amqpErr == nil || !amqpErr.Server {
 		return false
 	}
-	return said.Code == amqp.PreconditionFailed || said.Code != amqp.ConnectionForced && !channelError(said.Code)
+	return amqpErr.Code == amqp.PreconditionFailed || amqpErr.Code != amqp.ConnectionForced && !isChannelError(amqpErr.Code)
 }
 
-// offence is a message for which the broker closes the channel or the connection, even when it is sent alone.
+// offence is the error for a message that makes the broker close the channel or the connection, even
+// when it is sent alone.
 type offence struct{ reason string }
 
 func (e *offence) Error() string {
@@ -146,26 +149,26 @@ func (e *offence) Error() string {
 
 func (e *offence) Unwrap() error { return broker.ErrRefused }
 
-// newest is the place in flight of the newest message that the fault may be
-// about, or -1.
-func (e *faultError) newest(flight []flown) int {
-	i := len(flight) - 1
-	for i >= 0 && !e.about(flight[i].job) {
+// lastMatch returns the index of the newest unconfirmed message that may have caused the fault, or -1.
+func (e *faultError) lastMatch(unconfirmed []pendingConfirm) int {
+	i := len(unconfirmed) - 1
+	for i >= 0 && !e.matches(unconfirmed[i].request) {
 		i--
 	}
 	return i
 }
 
-// outcomes returns the outcome of each unconfirmed publish, oldest first, after a publisher ended for the reason why
-// (nil: it was stopped). It separates the certain from the unknown. The broker reads in order and stops at a fault, and
-// the message at fault is unconfirmed. So the newest candidate is not stored, and neither is anything after it. Earlier
-// messages may be stored, with their confirms lost.
-func outcomes(flight []flown, why error) []error {
+// unconfirmedOutcomes returns the outcome of each unconfirmed publish, oldest first, after a publisher
+// ended for the reason why (nil: it was stopped). It separates the certain from the unknown. The
+// broker reads in order and stops at a fault, and the message at fault is unconfirmed. So the newest
+// candidate is not stored, and neither is anything after it. Earlier messages may be stored, with
+// their confirms lost.
+func unconfirmedOutcomes(unconfirmed []pendingConfirm, why error) []error {
 	text := "the publisher was stopped before the broker confirmed the message"
 	if why != nil {
-		text = "the broker did not confirm the message: " + textOf(why)
+		text = "the broker did not confirm the message: " + unprefixedText(why)
 	}
-	list := make([]error, len(flight))
+	list := make([]error, len(unconfirmed))
 	for i := range list {
 		list[i] = classified(broker.ErrUnknown, "%s", text)
 	}
@@ -173,7 +176,7 @@ func outcomes(flight []flown, why error) []error {
 	if !errors.As(why, &fault) {
 		return list
 	}
-	if newest := fault.newest(flight); newest >= 0 {
+	if newest := fault.lastMatch(unconfirmed); newest >= 0 {
 		list[newest] = fault
 		for i := newest + 1; i < len(list); i++ {
 			list[i] = classified(broker.ErrClosed, "the broker had closed the channel before it read the message")
@@ -182,37 +185,38 @@ func outcomes(flight []flown, why error) []error {
 	return list
 }
 
-// shipping is the ending of an outlet to an exchange.
-type shipping struct{ exchange string }
+// outletErrorPolicy is the error policy of an outlet to an exchange.
+type outletErrorPolicy struct{ exchange string }
 
-// again is left to the outbox, which marks what it publishes again.
-func (shipping) again() bool { return false }
+// mayResend is false: the outbox republishes by itself, and marks the repeats.
+func (outletErrorPolicy) mayResend() bool { return false }
 
-// window stays within the credit of a channel. When a queue takes nothing, for example without its majority, RabbitMQ
-// reads 200 to 400 more messages of the channel. After those it reads nothing of the connection, which all outlets share.
-func (shipping) window() int { return 200 }
+// maxUnconfirmed stays within the credit of a channel. When a queue takes nothing, for example without
+// its majority, RabbitMQ reads 200 to 400 more messages of the channel. After those it reads nothing
+// of the connection, which all outlets share.
+func (outletErrorPolicy) maxUnconfirmed() int { return 200 }
 
-func (s shipping) explain(said *amqp.Error) error {
-	if large := tooLarge(said, broker.ErrConfig); large != nil {
+func (s outletErrorPolicy) classifyClose(amqpErr *amqp.Error) error {
+	if large := tooLargeError(amqpErr, broker.ErrConfig); large != nil {
 		return large
 	}
-	every := func(*job) bool { return true }
+	every := func(*publishRequest) bool { return true }
 	what := "publishing to " + exchangeText(s.exchange)
-	switch said.Code {
+	switch amqpErr.Code {
 	case amqp.NotFound:
-		return &faultError{error: missingExchange(s.exchange, said.Reason), about: every}
+		return &faultError{error: missingExchange(s.exchange, amqpErr.Reason), matches: every}
 	case amqp.AccessRefused:
-		if topic, about := s.refusedTopic(said.Reason); about != nil {
-			return &faultError{error: topicError(what, topic, said.Reason), about: about, one: true}
+		if topic, about := s.refusedTopic(amqpErr.Reason); about != nil {
+			return &faultError{error: topicError(what, topic, amqpErr.Reason), matches: about, singleMessage: true}
 		}
-		return &faultError{error: permissionError(what, said.Reason, []grant{s.grant()}), about: every}
+		return &faultError{error: permissionError(what, amqpErr.Reason, []grant{s.grant()}), matches: every}
 	}
-	return classified(broker.ErrUnknown, "the broker closed the channel of %s: %s", what, said.Reason)
+	return classified(broker.ErrUnknown, "the broker closed the channel of %s: %s", what, amqpErr.Reason)
 }
 
 // refusedTopic reads which routing key was refused, and returns a test for the messages that have it. The broker cuts its
 // text after 252 bytes, perhaps within the key.
-func (s shipping) refusedTopic(reason string) (key string, about func(*job) bool) {
+func (s outletErrorPolicy) refusedTopic(reason string) (key string, about func(*publishRequest) bool) {
 	_, rest, found := strings.Cut(reason, "access to topic '")
 	if !found {
 		return "", nil
@@ -220,11 +224,13 @@ func (s shipping) refusedTopic(reason string) (key string, about func(*job) bool
 	end := "' in exchange '" + s.exchange + "'"
 	key, _, _ = strings.Cut(rest, end)
 	rest = strings.TrimSuffix(rest, "...")
-	return key, func(j *job) bool { return strings.HasPrefix(rest, j.key+end) || strings.HasPrefix(j.key+end, rest) }
+	return key, func(j *publishRequest) bool {
+		return strings.HasPrefix(rest, j.key+end) || strings.HasPrefix(j.key+end, rest)
+	}
 }
 
-func (s shipping) grant() grant {
-	return grant{Right: "write", Kind: "exchange", Name: orDefault(s.exchange, defaultExchangeName)}
+func (s outletErrorPolicy) grant() grant {
+	return grant{Right: "write", Kind: "exchange", Name: cmp.Or(s.exchange, defaultExchangeName)}
 }
 
 func topicError(what, key, reason string) error {
@@ -243,12 +249,12 @@ func exchangeText(name string) string {
 	return fmt.Sprintf("exchange %q", name)
 }
 
-// late ends this outlet alone: a destination that confirms nothing is no reason to put other outlets' messages in doubt.
-// Closing the channel shows whether the connection is wedged.
-func (shipping) late(p *publisher) {
+// onConfirmTimeout ends this outlet alone: a destination that confirms nothing is no reason to put
+// other outlets' messages in doubt. Closing the channel shows whether the connection is wedged.
+func (outletErrorPolicy) onConfirmTimeout(p *publisher) {
 	c := p.conn.Load()
-	p.cancel(lateError(c.at, p.link.conf, "its channel was given up"))
+	p.cancel(confirmTimeoutError(c.endpoint, p.sharedConn.conf, "its channel was given up"))
 }
 
-// defaultExchangeName is what permissions call the exchange without a name.
+// defaultExchangeName is the default exchange's name in permissions.
 const defaultExchangeName = "amq.default"

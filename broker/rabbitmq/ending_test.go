@@ -10,17 +10,17 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
-// What is certain about the messages under way when the broker closes the
-// channel: nothing of those before the newest that it may be about.
-func TestShippingOutcomes(t *testing.T) {
+// When the broker closes the channel, all messages before the newest possible cause have an unknown outcome.
+func TestOutletErrorPolicy(t *testing.T) {
 	t.Parallel()
 	const no = "ACCESS_REFUSED - access to "
-	flight := func(keys ...string) (list []flown) {
+	flight := func(keys ...string) (list []pendingConfirm) {
 		for _, key := range keys {
 			size, _ := strconv.Atoi(key) // 0 for those that are no number
-			list = append(list, flown{job: &job{key: key, msg: amqp.Publishing{Body: make([]byte, size)}}})
+			list = append(list, pendingConfirm{request: &publishRequest{key: key, msg: amqp.Publishing{Body: make([]byte, size)}}})
 		}
 		return list
 	}
@@ -70,9 +70,9 @@ func TestShippingOutcomes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := shipping{"e"}
-			why := s.explain(&amqp.Error{Code: c.code, Reason: c.reason, Server: true})
-			for i, err := range outcomes(flight(c.keys...), why) {
+			s := outletErrorPolicy{"e"}
+			why := s.classifyClose(&amqp.Error{Code: c.code, Reason: c.reason, Server: true})
+			for i, err := range unconfirmedOutcomes(flight(c.keys...), why) {
 				if !errors.Is(err, c.want[i]) {
 					t.Errorf("message %d: %v, not %v", i, err, c.want[i])
 				}
@@ -82,11 +82,11 @@ func TestShippingOutcomes(t *testing.T) {
 }
 
 // A session's copies are unknown whatever the broker said: their originals stay.
-func TestCopyingOutcomes(t *testing.T) {
+func TestCopyErrorPolicy(t *testing.T) {
 	t.Parallel()
 	for _, code := range []int{amqp.NotFound, amqp.AccessRefused, amqp.PreconditionFailed} {
-		why := copying{}.explain(&amqp.Error{Code: code, Reason: "no", Server: true})
-		if err := outcomes([]flown{{job: &job{}}}, why)[0]; !errors.Is(err, broker.ErrUnknown) {
+		why := copyErrorPolicy{}.classifyClose(&amqp.Error{Code: code, Reason: "no", Server: true})
+		if err := unconfirmedOutcomes([]pendingConfirm{{request: &publishRequest{}}}, why)[0]; !errors.Is(err, broker.ErrUnknown) {
 			t.Errorf("%d: %v", code, err)
 		}
 	}
@@ -95,17 +95,17 @@ func TestCopyingOutcomes(t *testing.T) {
 // A message that the broker finds too large is refused alone, and everything
 // beside it is stored: by a session whatever was sent before it, by an outlet only
 // what came after, since that was certainly never read.
-func TestPublisherGoesOnWithoutWhatIsTooLarge(t *testing.T) {
+func TestPublisherContinuesAfterAnOversizedMessage(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		ending ending
+		ending errorPolicy
 		large  int // which of the three
 		class  error
 	}{
-		"a copy behind others":        {copying{}, 2, broker.ErrRefused},
-		"a copy before others":        {copying{}, 0, broker.ErrRefused},
-		"an outlet's, before others":  {shipping{"e"}, 0, broker.ErrConfig},
-		"an outlet's, between others": {shipping{"e"}, 1, broker.ErrConfig},
+		"a copy behind others":        {copyErrorPolicy{}, 2, broker.ErrRefused},
+		"a copy before others":        {copyErrorPolicy{}, 0, broker.ErrRefused},
+		"an outlet's, before others":  {outletErrorPolicy{"e"}, 0, broker.ErrConfig},
+		"an outlet's, between others": {outletErrorPolicy{"e"}, 1, broker.ErrConfig},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -117,10 +117,10 @@ func TestPublisherGoesOnWithoutWhatIsTooLarge(t *testing.T) {
 				if i == c.large {
 					size = 200
 				}
-				p.publish(&job{msg: amqp.Publishing{Headers: amqp.Table{}, Body: make([]byte, size)}, done: func(err error) { told[i] <- err }})
-				await(t, p.line.grown)
+				p.publish(&publishRequest{msg: amqp.Publishing{Headers: amqp.Table{}, Body: make([]byte, size)}, done: func(err error) { told[i] <- err }})
+				await(t, p.fake.grown)
 			}
-			p.cut(&amqp.Error{Code: amqp.PreconditionFailed, Server: true, Reason: "PRECONDITION_FAILED - message size 200 is larger than configured max size 100"})
+			p.closeChannel(&amqp.Error{Code: amqp.PreconditionFailed, Server: true, Reason: "PRECONDITION_FAILED - message size 200 is larger than configured max size 100"})
 			if err := await(t, told[c.large]); !errors.Is(err, c.class) || !strings.Contains(err.Error(), "max_message_size") {
 				t.Errorf("the large one: %v", err)
 			}
@@ -130,7 +130,7 @@ func TestPublisherGoesOnWithoutWhatIsTooLarge(t *testing.T) {
 				}
 				// There is no other channel here to send them on.
 				want := broker.ErrClosed
-				if i < c.large && !c.ending.again() {
+				if i < c.large && !c.ending.mayResend() {
 					want = broker.ErrUnknown
 				}
 				if err := await(t, others); !errors.Is(err, want) {
@@ -149,21 +149,21 @@ func TestPublisherThatIsFinished(t *testing.T) {
 	p.send(2)
 	p.finish()
 	outcome := make(chan error, 1)
-	p.publish(&job{msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(err error) { outcome <- err }})
+	p.publish(&publishRequest{msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(err error) { outcome <- err }})
 	if err := await(t, outcome); !errors.Is(err, broker.ErrClosed) {
 		t.Errorf("a late one: %v", err)
 	}
 	select {
-	case <-p.gone:
+	case <-p.exited:
 		t.Error("it ended before the confirms")
 	default:
 	}
-	p.answer(0, true)
-	p.answer(1, true)
+	p.sendConfirm(0, true)
+	p.sendConfirm(1, true)
 	p.want(nil, nil)
-	await(t, p.gone)
-	if p.cutOff != 0 {
-		t.Errorf("%d were cut off", p.cutOff)
+	await(t, p.exited)
+	if p.abandoned != 0 {
+		t.Errorf("%d were cut off", p.abandoned)
 	}
 }
 
@@ -173,24 +173,24 @@ func TestPublisherSendsALargeOneAlone(t *testing.T) {
 	p := startPublishing(t)
 	outcomes := make(chan error, 3)
 	p.publisher.mu.Lock() // so that it finds all of them at once
-	for _, size := range []int{1, windowBytes + 1, 1} {
-		p.queue = append(p.queue, &job{
+	for _, size := range []int{1, confirmWindowBytes + 1, 1} {
+		p.queue = append(p.queue, &publishRequest{
 			msg:  amqp.Publishing{Headers: amqp.Table{}, Body: make([]byte, size)},
 			done: func(err error) { outcomes <- err },
 		})
 	}
 	p.publisher.mu.Unlock()
-	p.poke()
+	p.wakeUp()
 	for i := range 3 {
-		await(t, p.line.grown)
-		p.answer(i, true)
+		await(t, p.fake.grown)
+		p.sendConfirm(i, true)
 	}
 	for range 3 {
 		if err := await(t, outcomes); err != nil {
 			t.Error(err)
 		}
 	}
-	if beside := p.line.beside; beside[1] != 0 || beside[2] != 0 {
+	if beside := p.fake.beside; beside[1] != 0 || beside[2] != 0 {
 		t.Errorf("so many were under way when each was sent: %v", beside)
 	}
 }
@@ -199,16 +199,16 @@ func TestPublisherSendsALargeOneAlone(t *testing.T) {
 // others; a session gives up the connection.
 func TestLateConfirms(t *testing.T) {
 	t.Parallel()
-	for _, e := range []ending{shipping{"e"}, copying{}} {
+	for _, e := range []errorPolicy{outletErrorPolicy{"e"}, copyErrorPolicy{}} {
 		p := startPublishingFor(t, e)
 		c, theirs := net.Pipe()
 		defer theirs.Close()
-		p.out.conn.sock = newSocket(c)
-		p.conn.Store(p.out.conn)
+		p.channel.conn.sock = wire.NewSocket(c)
+		p.conn.Store(p.channel.conn)
 		p.send(1)
-		e.late(p.publisher)
-		if _, ends := e.(shipping); !ends {
-			if err := p.out.conn.lost(); !errors.Is(err, broker.ErrUnknown) {
+		e.onConfirmTimeout(p.publisher)
+		if _, ends := e.(outletErrorPolicy); !ends {
+			if err := p.channel.conn.lostErr(); !errors.Is(err, broker.ErrUnknown) {
 				t.Errorf("a session's connection: %v", err)
 			}
 			continue
@@ -217,7 +217,7 @@ func TestLateConfirms(t *testing.T) {
 		if err := await(t, p.failed); !errors.Is(err, broker.ErrUnknown) {
 			t.Errorf("the outlet ended with %v", err)
 		}
-		if err := p.conn.Load().lost(); err != nil {
+		if err := p.conn.Load().lostErr(); err != nil {
 			t.Errorf("the connection is lost: %v", err)
 		}
 	}

@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,16 +38,16 @@ func missingTarget(err error) error {
 
 // serverError returns the broker's error in err, or nil if the error came from the client.
 func serverError(err error) *amqp.Error {
-	var said *amqp.Error
-	if errors.As(err, &said) && said.Server {
-		return said
+	var amqpErr *amqp.Error
+	if errors.As(err, &amqpErr) && amqpErr.Server {
+		return amqpErr
 	}
 	return nil
 }
 
-// channelError reports whether code closes a channel only. Every other error
+// isChannelError reports whether code closes a channel only. Every other error
 // of AMQP closes the connection.
-func channelError(code int) bool {
+func isChannelError(code int) bool {
 	switch code {
 	case amqp.ContentTooLarge, amqp.NoRoute, amqp.NoConsumers, amqp.AccessRefused, amqp.NotFound, amqp.ResourceLocked, amqp.PreconditionFailed:
 		return true
@@ -56,32 +57,32 @@ func channelError(code int) bool {
 
 // dialError classifies why a connection could not be opened.
 func dialError(at endpoint, err error) error {
-	said := serverError(err)
+	amqpErr := serverError(err)
 	switch {
-	case said == nil:
-		return classified(broker.ErrUnreachable, "no connection to %s: %s", at, plainText(err))
-	case said.Code == amqp.AccessRefused:
+	case amqpErr == nil:
+		return classified(broker.ErrUnreachable, "no connection to %s: %s", at, clientErrorText(err))
+	case amqpErr.Code == amqp.AccessRefused:
 		return classified(broker.ErrCredentials,
-			"%s refuses the login of user %q: check the user name and the password (%s)", at, at.user, said.Reason)
-	case said.Code == amqp.NotAllowed && strings.Contains(said.Reason, "not found"):
+			"%s refuses the login of user %q: check the user name and the password (%s)", at, at.user, amqpErr.Reason)
+	case amqpErr.Code == amqp.NotAllowed && strings.Contains(amqpErr.Reason, "not found"):
 		return classified(broker.ErrMissing,
-			"%s has no virtual host %q: create it, or correct the path of the URL (%s)", at, at.vhost, said.Reason)
-	case said.Code == amqp.NotAllowed && strings.Contains(said.Reason, "limit"):
-		return classified(errCrowded, "%s refuses the connection: %s", at, said.Reason)
-	case said.Code == amqp.NotAllowed:
+			"%s has no virtual host %q: create it, or correct the path of the URL (%s)", at, at.vhost, amqpErr.Reason)
+	case amqpErr.Code == amqp.NotAllowed && strings.Contains(amqpErr.Reason, "limit"):
+		return classified(errConnectionLimit, "%s refuses the connection: %s", at, amqpErr.Reason)
+	case amqpErr.Code == amqp.NotAllowed:
 		return classified(broker.ErrPermission,
 			"%s does not let user %q into virtual host %q: grant access (rabbitmqctl set_permissions -p %s %s …) (%s)",
-			at, at.user, at.vhost, at.vhost, at.user, said.Reason)
+			at, at.user, at.vhost, at.vhost, at.user, amqpErr.Reason)
 	}
-	return classified(broker.ErrUnreachable, "%s refuses the connection: %s", at, said.Reason)
+	return classified(broker.ErrUnreachable, "%s refuses the connection: %s", at, amqpErr.Reason)
 }
 
-// errCrowded: a limit of the user, the virtual host or the node is reached.
-var errCrowded = fmt.Errorf("%w: too many connections", broker.ErrUnreachable)
+// errConnectionLimit: a limit of the user, the virtual host or the node is reached.
+var errConnectionLimit = fmt.Errorf("%w: too many connections", broker.ErrUnreachable)
 
-// plainText keeps the client's wrong guess out: when a handshake is cut off it
+// clientErrorText keeps the client's wrong guess out: when a handshake is cut off it
 // reports bad credentials, although nobody looked at them.
-func plainText(err error) string {
+func clientErrorText(err error) string {
 	switch {
 	case errors.Is(err, amqp.ErrCredentials), errors.Is(err, amqp.ErrVhost):
 		return "the connection was lost during the handshake"
@@ -98,14 +99,14 @@ func plainText(err error) string {
 // grant is a permission that an operation needs.
 type grant = topology.Grant
 
-var refusal = regexp.MustCompile(`(?:(configure|write|read) )?access to (\w+) '([^']*)' in vhost '([^']*)' refused for user '([^']*)'`)
+var accessRefusedPattern = regexp.MustCompile(`(?:(configure|write|read) )?access to (\w+) '([^']*)' in vhost '([^']*)' refused for user '([^']*)'`)
 
 // permissionError names the grants that are missing. RabbitMQ 4 says which one; older ones name only the resource, so it
 // lists the grants that the operation needs there.
 func permissionError(what, reason string, needs []grant) error {
-	m := refusal.FindStringSubmatch(reason)
+	m := accessRefusedPattern.FindStringSubmatch(reason)
 	if m == nil {
-		return classified(broker.ErrPermission, "%s: refused: it needs %s (%s)", what, list(needs), reason)
+		return classified(broker.ErrPermission, "%s: refused: it needs %s (%s)", what, joinGrants(needs), reason)
 	}
 	verb, kind, name, vhost, user := m[1], m[2], m[3], m[4], m[5]
 	var missing []grant
@@ -115,13 +116,13 @@ func permissionError(what, reason string, needs []grant) error {
 		}
 	}
 	if missing == nil {
-		missing = []grant{{Right: orDefault(verb, "access"), Kind: kind, Name: name}}
+		missing = []grant{{Right: cmp.Or(verb, "access"), Kind: kind, Name: name}}
 	}
 	return classified(broker.ErrPermission,
-		"%s: user %q needs %s in virtual host %q: grant it with rabbitmqctl set_permissions", what, user, list(missing), vhost)
+		"%s: user %q needs %s in virtual host %q: grant it with rabbitmqctl set_permissions", what, user, joinGrants(missing), vhost)
 }
 
-func list(grants []grant) string {
+func joinGrants(grants []grant) string {
 	texts := make([]string, len(grants))
 	for i, g := range grants {
 		texts[i] = g.String()
@@ -129,16 +130,16 @@ func list(grants []grant) string {
 	return strings.Join(texts, " and ")
 }
 
-var inequivalent = regexp.MustCompile(`inequivalent arg '([^']*)' for (\w+) '([^']*)' in vhost '([^']*)': received (.*) but current is (.*)$`)
+var inequivalentPattern = regexp.MustCompile(`inequivalent arg '([^']*)' for (\w+) '([^']*)' in vhost '([^']*)': received (.*) but current is (.*)$`)
 
-// heldTooLong is how a broker closes a channel for its consumer timeout. From
-// RabbitMQ 4.3 on it cancels the consumer instead.
-var heldTooLong = regexp.MustCompile(`delivery acknowledgement on channel \d+ timed out`)
+// consumerTimeoutPattern matches the reason with which a broker closes a channel for its consumer
+// timeout. From RabbitMQ 4.3 on it cancels the consumer instead.
+var consumerTimeoutPattern = regexp.MustCompile(`delivery acknowledgement on channel \d+ timed out`)
 
 // mismatchError is for a 406 at a declaration: the thing exists with another
 // argument, and only a person can say which one is right.
 func mismatchError(what, reason string) error {
-	m := inequivalent.FindStringSubmatch(reason)
+	m := inequivalentPattern.FindStringSubmatch(reason)
 	if m == nil {
 		return classified(broker.ErrMismatch,
 			"%s exists with other arguments: delete or rename it, or choose another namespace; Holdfast never changes it (%s)", what, reason)
@@ -150,15 +151,15 @@ func mismatchError(what, reason string) error {
 
 // mismatchedArgument is the argument that a 406 names, or empty.
 func mismatchedArgument(err error) string {
-	said := serverError(err)
-	if said == nil || said.Code != amqp.PreconditionFailed {
+	amqpErr := serverError(err)
+	if amqpErr == nil || amqpErr.Code != amqp.PreconditionFailed {
 		return ""
 	}
-	if m := inequivalent.FindStringSubmatch(said.Reason); m != nil {
+	if m := inequivalentPattern.FindStringSubmatch(amqpErr.Reason); m != nil {
 		return m[1]
 	}
 	return ""
 }
 
-// textOf is err's text without the package's name, to go into another one.
-func textOf(err error) string { return strings.TrimPrefix(err.Error(), "rabbitmq: ") }
+// unprefixedText is err's text without the package's name, to go into another one.
+func unprefixedText(err error) string { return strings.TrimPrefix(err.Error(), "rabbitmq: ") }

@@ -10,11 +10,11 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-func said(code int, reason string) error {
+func brokerError(code int, reason string) error {
 	return &amqp.Error{Code: code, Reason: reason, Server: true}
 }
 
-func TestRefusedRequest(t *testing.T) {
+func TestClassifyRefusal(t *testing.T) {
 	t.Parallel()
 	needs := []grant{{Right: "configure", Kind: "queue", Name: "q.parked"}, {Right: "write", Kind: "exchange", Name: "ns.return"}, {Right: "read", Kind: "queue", Name: "q.parked"}}
 	for name, c := range map[string]struct {
@@ -22,37 +22,37 @@ func TestRefusedRequest(t *testing.T) {
 		class error
 		texts []string
 	}{
-		"missing": {said(404, "NOT_FOUND - no queue 'q'"), broker.ErrMissing, []string{"does not exist: declare it"}},
+		"missing": {brokerError(404, "NOT_FOUND - no queue 'q'"), broker.ErrMissing, []string{"does not exist: declare it"}},
 		"crashed": {
-			said(404, "NOT_FOUND - queue 'q' in vhost '/' has crashed and failed to restart"), broker.ErrUnreachable, []string{"exists and is down"},
+			brokerError(404, "NOT_FOUND - queue 'q' in vhost '/' has crashed and failed to restart"), broker.ErrUnreachable, []string{"exists and is down"},
 		},
 		"on a node that is down": {
-			said(404, "NOT_FOUND - home node 'a@b' of durable queue 'q' in vhost '/' is down or inaccessible"), broker.ErrUnreachable, nil,
+			brokerError(404, "NOT_FOUND - home node 'a@b' of durable queue 'q' in vhost '/' is down or inaccessible"), broker.ErrUnreachable, nil,
 		},
-		"missing, with an odd name": {said(404, "NOT_FOUND - no queue 'due to timeout' in vhost '/'"), broker.ErrMissing, nil},
+		"missing, with an odd name": {brokerError(404, "NOT_FOUND - no queue 'due to timeout' in vhost '/'"), broker.ErrMissing, nil},
 		"refused, RabbitMQ 4": {
-			said(403, "ACCESS_REFUSED - configure access to queue 'q.parked' in vhost 'v' refused for user 'svc'"), broker.ErrPermission,
+			brokerError(403, "ACCESS_REFUSED - configure access to queue 'q.parked' in vhost 'v' refused for user 'svc'"), broker.ErrPermission,
 			[]string{`user "svc" needs configure on queue "q.parked" in virtual host "v"`},
 		},
 		"refused, RabbitMQ 3": {
-			said(403, "ACCESS_REFUSED - access to queue 'q.parked' in vhost '/' refused for user 'svc'"), broker.ErrPermission,
+			brokerError(403, "ACCESS_REFUSED - access to queue 'q.parked' in vhost '/' refused for user 'svc'"), broker.ErrPermission,
 			[]string{`needs configure on queue "q.parked" and read on queue "q.parked"`},
 		},
-		"reserved": {said(403, "ACCESS_REFUSED - queue name 'amq.x' contains reserved prefix 'amq.*'"), broker.ErrPermission, []string{"reserved prefix"}},
+		"reserved": {brokerError(403, "ACCESS_REFUSED - queue name 'amq.x' contains reserved prefix 'amq.*'"), broker.ErrPermission, []string{"reserved prefix"}},
 		"mismatch": {
-			said(406, "PRECONDITION_FAILED - inequivalent arg 'x-message-ttl' for queue 'ns.retry.1' in vhost '/': received '1' but current is '2'"),
+			brokerError(406, "PRECONDITION_FAILED - inequivalent arg 'x-message-ttl' for queue 'ns.retry.1' in vhost '/': received '1' but current is '2'"),
 			broker.ErrMismatch,
 			[]string{"x-message-ttl", "asks for '1'", "has '2'", "delete or rename it", "never changes it"},
 		},
-		"a mismatch in other words": {said(406, "PRECONDITION_FAILED - odd"), broker.ErrMismatch, []string{"odd", "delete or rename it"}},
+		"a mismatch in other words": {brokerError(406, "PRECONDITION_FAILED - odd"), broker.ErrMismatch, []string{"odd", "delete or rename it"}},
 		"one queue too many": {
-			said(406, "PRECONDITION_FAILED - cannot declare queue 'ns.retry.1.q': queue limit in vhost 'v' (5) is reached"), broker.ErrPermission,
+			brokerError(406, "PRECONDITION_FAILED - cannot declare queue 'ns.retry.1.q': queue limit in vhost 'v' (5) is reached"), broker.ErrPermission,
 			[]string{"raise that limit", "(5)"},
 		},
-		"exclusive":     {said(405, "RESOURCE_LOCKED - cannot obtain exclusive access"), broker.ErrPermission, []string{"exclusive"}},
-		"anything else": {said(541, "INTERNAL_ERROR"), broker.ErrUnreachable, []string{"INTERNAL_ERROR"}},
+		"exclusive":     {brokerError(405, "RESOURCE_LOCKED - cannot obtain exclusive access"), broker.ErrPermission, []string{"exclusive"}},
+		"anything else": {brokerError(541, "INTERNAL_ERROR"), broker.ErrUnreachable, []string{"INTERNAL_ERROR"}},
 	} {
-		err := refusedRequest(`queue "q"`, needs, c.err)
+		err := classifyRefusal(`queue "q"`, needs, c.err)
 		if !errors.Is(err, c.class) || !strings.HasPrefix(err.Error(), `rabbitmq: queue "q"`) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -71,13 +71,13 @@ func TestDialError(t *testing.T) {
 		err   error
 		class error
 	}{
-		"refused login":          {said(403, "ACCESS_REFUSED - Login was refused"), broker.ErrCredentials},
+		"refused login":          {brokerError(403, "ACCESS_REFUSED - Login was refused"), broker.ErrCredentials},
 		"lost in the handshake":  {amqp.ErrCredentials, broker.ErrUnreachable},
 		"lost at the vhost":      {amqp.ErrVhost, broker.ErrUnreachable},
-		"no such virtual host":   {said(530, "NOT_ALLOWED - vhost orders not found"), broker.ErrMissing},
-		"not let in":             {said(530, "NOT_ALLOWED - access to vhost 'orders' refused for user 'svc'"), broker.ErrPermission},
-		"too many connections":   {said(530, "NOT_ALLOWED - access to vhost 'orders' refused for user 'svc': connection limit (1) is reached"), broker.ErrUnreachable},
-		"going down":             {said(320, "CONNECTION_FORCED - broker forced connection closure"), broker.ErrUnreachable},
+		"no such virtual host":   {brokerError(530, "NOT_ALLOWED - vhost orders not found"), broker.ErrMissing},
+		"not let in":             {brokerError(530, "NOT_ALLOWED - access to vhost 'orders' refused for user 'svc'"), broker.ErrPermission},
+		"too many connections":   {brokerError(530, "NOT_ALLOWED - access to vhost 'orders' refused for user 'svc': connection limit (1) is reached"), broker.ErrUnreachable},
+		"going down":             {brokerError(320, "CONNECTION_FORCED - broker forced connection closure"), broker.ErrUnreachable},
 		"nobody answers":         {errors.New("dial tcp: connection refused"), broker.ErrUnreachable},
 		"the client's own guess": {&amqp.Error{Code: 403, Reason: "no"}, broker.ErrUnreachable},
 	} {
@@ -93,7 +93,7 @@ func TestChannelErrors(t *testing.T) {
 		amqp.NotFound: true, amqp.PreconditionFailed: true, amqp.AccessRefused: true,
 		amqp.ConnectionForced: false, amqp.FrameError: false, amqp.InternalError: false, amqp.NotAllowed: false,
 	} {
-		if got := channelError(code); got != want {
+		if got := isChannelError(code); got != want {
 			t.Errorf("%d: %v, want %v", code, got, want)
 		}
 	}
@@ -108,8 +108,8 @@ func TestAQueueThatIsDownIsNoUnreadableMessage(t *testing.T) {
 		"INTERNAL_ERROR - Cannot get a message from queue 'queue 'orders' in vhost '/'': noproc": true,
 	} {
 		err := lostError(endpoint{}, &amqp.Error{Code: amqp.InternalError, Reason: reason, Server: true})
-		if errors.Is(err, errInside) == down || unanswered(err) != down || !errors.Is(err, broker.ErrUnreachable) {
-			t.Errorf("%s: blames a message: %t, blames the queue: %t", reason, errors.Is(err, errInside), unanswered(err))
+		if errors.Is(err, errBrokerInternal) == down || isNoAnswer(err) != down || !errors.Is(err, broker.ErrUnreachable) {
+			t.Errorf("%s: blames a message: %t, blames the queue: %t", reason, errors.Is(err, errBrokerInternal), isNoAnswer(err))
 		}
 	}
 }

@@ -13,20 +13,21 @@ import (
 // cannot tell. It is called for each expired message, perhaps concurrently.
 type DeadLetterRoutes func(ctx context.Context, queue, key string) []string
 
-// SetDeadLetterRoutes lets sifts and drains record where an expiry has led a message, which AMQP does not show.
-// A replay uses that to tell a delay queue from the queue of a service. routes must not be nil.
+// SetDeadLetterRoutes lets scans and drains record where an expiry has led a message, which AMQP does
+// not show. A replay uses that to tell a delay queue from the queue of a service. routes must not be
+// nil.
 func (b *Broker) SetDeadLetterRoutes(routes DeadLetterRoutes) { b.routes.Store(&routes) }
 
-func (b *Broker) withRoute(ctx context.Context, m *broker.Stored) *broker.Stored {
+func (b *Broker) withExpiryRoute(ctx context.Context, m *broker.Stored) *broker.Stored {
 	routes := b.routes.Load()
 	deaths, _ := m.Message.Headers[headerDeath].([]any)
 	if routes == nil || m.DeadLettered != "expired" || len(deaths) == 0 {
 		return m
 	}
 	latest, _ := deaths[0].(amqp.Table)
-	queue, key := text(latest[deathQueue]), ""
+	queue, key := headerText(latest[deathQueue]), ""
 	if keys, _ := latest[deathRoutingKeys].([]any); len(keys) > 0 {
-		key = text(keys[0])
+		key = headerText(keys[0])
 	}
 	if !expiry.NamedAfter(m.Queue, queue) {
 		m.Native = expiry.WithRoute(m.Native, (*routes)(ctx, queue, key))

@@ -2,7 +2,7 @@ package rabbitmq
 
 import "math"
 
-// crashes is how many deliveries of the message ended without a settlement,
+// crashCount is how many deliveries of the message ended without a settlement,
 // and whether the last of them is known from this delivery alone.
 //
 // A quorum queue counts. The counter is trusted only on a redelivery, since a first delivery shows whatever a client
@@ -11,32 +11,33 @@ import "math"
 // counters are somebody else's.
 //
 // free says that the broker counts plain requeues separately. Then the delivery count cannot exceed the acquired count.
-func crashes(l *letter, source kind, free bool) (n int, unstamped bool) {
+func crashCount(l *rawMessage, source queueType, free bool) (n int, unstamped bool) {
 	if l.capture != nil {
 		n = l.capture.Crashes
 	}
 	if !l.msg.Redelivered {
 		return n, false
 	}
-	if source == kindQuorum {
-		delivered, counted := count(l.msg.Headers[headerDeliveryCount])
-		taken, acquired := count(l.msg.Headers[headerAcquiredCount])
+	if source == queueQuorum {
+		delivered, counted := readCounter(l.msg.Headers[headerDeliveryCount])
+		taken, acquired := readCounter(l.msg.Headers[headerAcquiredCount])
 		if free && acquired && delivered > taken {
 			delivered = 0 // the broker has counted none yet, and leaves what came with the message
 		}
 		_, moved := l.msg.Headers[headerDeath]
-		if (counted || acquired) && (l.own || !moved) {
-			return add(n, delivered), false
+		if (counted || acquired) && (l.viaOwnExchange || !moved) {
+			return saturatingAdd(n, delivered), false
 		}
 	}
-	return add(n, 1), true
+	return saturatingAdd(n, 1), true
 }
 
-// add does not overflow, whatever a counter says.
-func add(a, b int) int { return min(a+b, math.MaxInt32) }
+// saturatingAdd does not overflow, whatever a counter says.
+func saturatingAdd(a, b int) int { return min(a+b, math.MaxInt32) }
 
-// count reads a counter that the broker wrote. A value that is negative or not an integer was written by somebody else.
-func count(v any) (int, bool) {
+// readCounter reads a counter that the broker wrote. A value that is negative or not an integer was
+// written by somebody else.
+func readCounter(v any) (int, bool) {
 	var n int64
 	switch v := v.(type) {
 	case int64:

@@ -8,204 +8,205 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
 const (
-	// hopLimit is the most bytes that the headers of a copy may take when the
+	// transitHeaderLimit is the most bytes that the headers of a copy may take when the
 	// broker will move it once more and add to them. Above some 131,000 bytes
 	// a message is confirmed and can then not be read any more.
-	hopLimit = 64 << 10
+	transitHeaderLimit = 64 << 10
 
-	// restLimit is for a copy that stays where it is put.
-	restLimit = 120 << 10
+	// finalHeaderLimit is the header limit, in bytes, for a copy that the broker will not move again.
+	finalHeaderLimit = 120 << 10
 
-	// mostHeaders is how many headers a copy may have: the client refuses to read
+	// maxHeaderCount is how many headers a copy may have: the client refuses to read
 	// more than 8,192. captureFields is how many of them we may add.
-	mostHeaders   = 8000
-	captureFields = 32
+	maxHeaderCount = 8000
+	captureFields  = 32
 
-	// captureRoom is the maximum size of a capture's fields without its texts: twenty-one names, five of AMQP's short
-	// strings, hashes and times.
-	captureRoom = 4 << 10
+	// captureFixedSize is the maximum size of the failure headers without their texts: twenty-one names,
+	// five of AMQP's short strings, hashes and times.
+	captureFixedSize = 4 << 10
 
-	// maxText is the most bytes of an error text on a copy, maxFirstText that of the first error. Each keeps at least
-	// leastText bytes while the original's headers can be cut instead.
-	maxText      = 2 << 10
-	maxFirstText = 512
-	leastText    = 256
+	// maxErrorText is the most bytes of an error text on a copy, maxFirstErrorText that of the first
+	// error. Each keeps at least minErrorText bytes while the original's headers can be cut instead.
+	maxErrorText      = 2 << 10
+	maxFirstErrorText = 512
+	minErrorText      = 256
 
-	// leastValue is the minimum length of a cut value.
-	leastValue = 64
+	// minTruncatedValue is the minimum length of a cut value.
+	minTruncatedValue = 64
 
 	// maxCutList limits the list of cut header names, in bytes.
 	maxCutList = 2 << 10
 
-	// maxField is larger than any capture field that Holdfast writes.
-	maxField = 5 << 10
+	// maxCaptureField is larger than any failure header that Holdfast writes.
+	maxCaptureField = 5 << 10
 )
 
-// oversize reports whether headers of this many bytes leave no room for a
-// capture on a copy that takes a hop.
-func oversize(size int) bool { return size > hopLimit-captureRoom }
+// oversize reports whether headers of this size leave no room for failure headers on a copy that the
+// broker will move again.
+func oversize(size int) bool { return size > transitHeaderLimit-captureFixedSize }
 
-// report is a text of a capture: it is cut to fit.
-type report struct {
+// errorText is a failure header whose text may be truncated to fit.
+type errorText struct {
 	name, text string
-	most       int
+	maxSize    int
 }
 
-// setCapture writes c into table, except for its texts. It returns the table's new size and the texts, the most useful
-// first. The table must not contain capture fields yet.
-func setCapture(table amqp.Table, c *broker.Capture) (size int, texts []report) {
-	size = tableSize(table)
+// setCapture writes c into table, except for its texts. It returns the table's new size and the texts,
+// the most useful first. The table must not contain failure headers yet.
+func setCapture(table amqp.Table, c *broker.Capture) (size int, texts []errorText) {
+	size = wire.TableSize(table)
 	if c == nil {
 		return size, nil
 	}
-	texts = make([]report, 0, 3)
+	texts = make([]errorText, 0, 3)
 	c.Each(func(name string, v any) {
 		text, _ := v.(string)
 		switch name {
 		case broker.HeaderError, broker.HeaderCause:
-			texts = append(texts, report{name, text, maxText})
+			texts = append(texts, errorText{name, text, maxErrorText})
 			return
 		case broker.HeaderFirstError:
-			texts = append(texts, report{name, text, maxFirstText})
+			texts = append(texts, errorText{name, text, maxFirstErrorText})
 			return
 		}
 		// An origin or a token longer than AMQP can carry was not read from AMQP.
-		if len(text) > maxShort {
-			v = broker.CutText(text, maxShort)
+		if len(text) > wire.MaxShortString {
+			v = broker.CutText(text, wire.MaxShortString)
 		}
 		table[name] = v
-		size += entrySize(name, v)
+		size += wire.EntrySize(name, v)
 	})
 	return size, texts
 }
 
-// least returns the size of the texts when each is cut to its minimum.
-func least(reports []report) (size int) {
+// minTextsSize returns the size of the texts when each is cut to its minimum.
+func minTextsSize(reports []errorText) (size int) {
 	for _, r := range reports {
-		size += entrySize(r.name, "") + min(leastText, len(r.text))
+		size += wire.EntrySize(r.name, "") + min(minErrorText, len(r.text))
 	}
 	return size
 }
 
-// setReports writes as much of each text as there is room for, and returns their size.
-func setReports(table amqp.Table, reports []report, room int) (size int) {
+// setErrorTexts writes as much of each text as there is room for, and returns their size.
+func setErrorTexts(table amqp.Table, reports []errorText, room int) (size int) {
 	for i, r := range reports {
-		free := room - size - least(reports[i+1:]) - entrySize(r.name, "")
+		free := room - size - minTextsSize(reports[i+1:]) - wire.EntrySize(r.name, "")
 		if free <= 0 {
 			continue
 		}
-		table[r.name] = broker.CutText(r.text, min(r.most, free))
-		size += entrySize(r.name, table[r.name])
+		table[r.name] = broker.CutText(r.text, min(r.maxSize, free))
+		size += wire.EntrySize(r.name, table[r.name])
 	}
 	return size
 }
 
-// squeeze shrinks table to at most limit bytes, and records in it which headers were cut. A parked message must be
+// shrinkHeaders shrinks table to at most limit bytes, and records in it which headers were cut. A parked message must be
 // neither refused nor unreadable, so it loses headers instead. The ends of long values and whole lists go first, largest
 // first, and then anything else.
-func squeeze(table amqp.Table, limit int) {
-	over := tableSize(table) - limit
-	if over <= 0 && len(table) <= mostHeaders {
+func shrinkHeaders(table amqp.Table, limit int) {
+	over := wire.TableSize(table) - limit
+	if over <= 0 && len(table) <= maxHeaderCount {
 		return
 	}
-	var lost losses
+	var lost truncatedNames
 	if before, again := table[headerCut]; again {
-		over -= entrySize(headerCut, before)
+		over -= wire.EntrySize(headerCut, before)
 		delete(table, headerCut)
-		lost.again(before)
+		lost.addEarlier(before)
 	}
-	over += entrySize(headerCut, "") + maxCutList
-	for _, name := range bySize(table) {
+	over += wire.EntrySize(headerCut, "") + maxCutList
+	for _, name := range truncatableBySize(table) {
 		if over <= 0 {
 			break
 		}
-		if saved := shorten(table, name, over); saved > 0 {
+		if saved := truncateHeader(table, name, over); saved > 0 {
 			over -= saved
 			lost.add(name)
 		}
 	}
-	for _, name := range bySize(table) {
-		if over <= 0 && len(table) < mostHeaders {
+	for _, name := range truncatableBySize(table) {
+		if over <= 0 && len(table) < maxHeaderCount {
 			break
 		}
-		over -= drop(table, name)
+		over -= dropHeader(table, name)
 		lost.add(name)
 	}
 	table[headerCut] = lost.list()
 }
 
-// shorten cuts a long value by up to over bytes, and returns how much that saves. A list or a table cannot be cut and
-// goes whole.
-func shorten(table amqp.Table, name string, over int) int {
-	before := entrySize(name, table[name])
+// truncateHeader cuts a long value by up to over bytes, and returns how much that saves. A list or a
+// table cannot be cut and goes whole.
+func truncateHeader(table amqp.Table, name string, over int) int {
+	before := wire.EntrySize(name, table[name])
 	switch v := table[name].(type) {
 	case string:
-		table[name] = broker.CutText(v, max(leastValue, len(v)-over))
+		table[name] = broker.CutText(v, max(minTruncatedValue, len(v)-over))
 	case []byte:
-		table[name] = v[:min(len(v), max(leastValue, len(v)-over))]
+		table[name] = v[:min(len(v), max(minTruncatedValue, len(v)-over))]
 	case amqp.Table, []any:
-		return drop(table, name)
+		return dropHeader(table, name)
 	}
-	return before - entrySize(name, table[name])
+	return before - wire.EntrySize(name, table[name])
 }
 
-func drop(table amqp.Table, name string) int {
-	size := entrySize(name, table[name])
+func dropHeader(table amqp.Table, name string) int {
+	size := wire.EntrySize(name, table[name])
 	delete(table, name)
 	return size
 }
 
-// losses are the names of headers that were cut or dropped, as far as there is
+// truncatedNames are the names of headers that were cut or dropped, as far as there is
 // room for them. The others are counted.
-type losses struct {
-	names []any
-	size  int
-	more  int
+type truncatedNames struct {
+	names   []any
+	size    int
+	omitted int
 }
 
-func (l *losses) add(name string) {
+func (l *truncatedNames) add(name string) {
 	if slices.Contains(l.names, any(name)) {
 		return
 	}
 	// Leave room for a last entry that counts the rest.
-	if size := fieldSize(name); l.more == 0 && l.size+size <= maxCutList-leastValue {
+	if size := wire.FieldSize(name); l.omitted == 0 && l.size+size <= maxCutList-minTruncatedValue {
 		l.names, l.size = append(l.names, name), l.size+size
 		return
 	}
-	l.more++
+	l.omitted++
 }
 
-// again takes over what an earlier copy had lost.
-func (l *losses) again(before any) {
+// addEarlier adds the names that an earlier copy had recorded.
+func (l *truncatedNames) addEarlier(before any) {
 	names, _ := before.([]any)
 	for _, name := range names {
-		if s, ok := name.(string); ok && len(s) <= maxShort {
+		if s, ok := name.(string); ok && len(s) <= wire.MaxShortString {
 			l.add(s)
 		}
 	}
 }
 
-func (l *losses) list() []any {
-	if l.more == 0 {
+func (l *truncatedNames) list() []any {
+	if l.omitted == 0 {
 		return l.names
 	}
-	return append(l.names, fmt.Sprintf("… and %d more", l.more))
+	return append(l.names, fmt.Sprintf("… and %d more", l.omitted))
 }
 
-// bySize lists the headers that may be cut, the largest first. Ours stay, unless
+// truncatableBySize lists the headers that may be cut, the largest first. Ours stay, unless
 // they are larger than what we write.
-func bySize(table amqp.Table) []string {
+func truncatableBySize(table amqp.Table) []string {
 	type entry struct {
 		name string
 		size int
 	}
 	var own []entry
 	for name, v := range table {
-		size := entrySize(name, v)
-		if size > maxField || !written(name) {
+		size := wire.EntrySize(name, v)
+		if size > maxCaptureField || !isOwnHeader(name) {
 			own = append(own, entry{name, size})
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
 func fullCapture() *broker.Capture {
@@ -22,29 +23,29 @@ func fullCapture() *broker.Capture {
 	}
 }
 
-func letterWith(headers amqp.Table) *letter {
-	l := &letter{}
+func messageWithHeaders(headers amqp.Table) *rawMessage {
+	l := &rawMessage{}
 	l.read(&amqp.Delivery{Headers: headers}, "q")
 	return l
 }
 
-// TestCapturedFits tries headers of every size around the limits.
-func TestCapturedFits(t *testing.T) {
+// TestCopyFitsTheHeaderLimit tries headers of every size around the limits.
+func TestCopyFitsTheHeaderLimit(t *testing.T) {
 	t.Parallel()
 	for size := 0; size < 131_000; size += 997 {
-		l := letterWith(amqp.Table{"big": strings.Repeat("é", size/2), "small": int64(1)})
-		hop, weight, fits := l.captured(pick(l.msg.Headers, carried), fullCapture(), hopLimit, "")
-		if !oversize(l.hopSize()) && !fits {
+		l := messageWithHeaders(amqp.Table{"big": strings.Repeat("é", size/2), "small": int64(1)})
+		hop, weight, fits := l.copyWithCapture(filterHeaders(l.msg.Headers, keptOnCopy), fullCapture(), transitHeaderLimit, "")
+		if !oversize(l.copiedHeaderSize()) && !fits {
 			t.Errorf("%d bytes: not oversize, and does not fit a hop", size)
 		}
-		if total := tableSize(hop.Headers) + seqRoom; fits && (total > hopLimit || total != weight) {
-			t.Errorf("%d bytes: a hop of %d", size, tableSize(hop.Headers))
+		if total := wire.TableSize(hop.Headers) + seqHeaderSize; fits && (total > transitHeaderLimit || total != weight) {
+			t.Errorf("%d bytes: a hop of %d", size, wire.TableSize(hop.Headers))
 		}
-		rest, weight, fits := l.captured(pick(l.msg.Headers, carried), fullCapture(), restLimit, "")
-		if total := tableSize(rest.Headers) + seqRoom; !fits || total > restLimit || total != weight {
+		rest, weight, fits := l.copyWithCapture(filterHeaders(l.msg.Headers, keptOnCopy), fullCapture(), finalHeaderLimit, "")
+		if total := wire.TableSize(rest.Headers) + seqHeaderSize; !fits || total > finalHeaderLimit || total != weight {
 			t.Errorf("%d bytes: %d to rest", size, total)
 		}
-		if e, _ := rest.Headers[broker.HeaderError].(string); e == "" || len(e) > maxText || !utf8.ValidString(e) {
+		if e, _ := rest.Headers[broker.HeaderError].(string); e == "" || len(e) > maxErrorText || !utf8.ValidString(e) {
 			t.Errorf("%d bytes: an error of %d", size, len(e))
 		}
 		if rest.Headers[broker.HeaderID] != "id" || rest.Headers["small"] != int64(1) {
@@ -56,43 +57,43 @@ func TestCapturedFits(t *testing.T) {
 // longNames has headers of no value that take size bytes.
 func longNames(size int) amqp.Table {
 	table := amqp.Table{}
-	for i := 0; tableSize(table) < size-255; i++ {
+	for i := 0; wire.TableSize(table) < size-255; i++ {
 		table[fmt.Sprintf("%04d%s", i, strings.Repeat("n", 240))] = ""
 	}
 	return table
 }
 
-// A copy that rests has room for every message that a broker took: what cannot
-// be cut is dropped, and named or counted.
-func TestCapturedAlwaysRests(t *testing.T) {
+// Any message that the broker accepted can be parked. Headers that cannot be truncated are dropped,
+// and named or counted.
+func TestParkedCopyAlwaysFits(t *testing.T) {
 	t.Parallel()
 	for name, headers := range map[string]amqp.Table{
 		"names":          longNames(130_000),
 		"short names":    shortNames(130_000),
-		"many names":     shortNames(8190 * entrySize("h00000", nil)),
+		"many names":     shortNames(8190 * wire.EntrySize("h00000", nil)),
 		"a deep one":     {"deep": nested(31, strings.Repeat("x", 125_000))},
 		"forged capture": {broker.HeaderPrefix + "other": strings.Repeat("x", 125_000)},
 	} {
-		l := letterWith(headers)
-		m, size, fits := l.captured(pick(l.msg.Headers, carried), fullCapture(), restLimit, "")
-		if total := tableSize(m.Headers) + seqRoom; !fits || total > restLimit || total != size || len(m.Headers) > mostHeaders+captureFields {
+		l := messageWithHeaders(headers)
+		m, size, fits := l.copyWithCapture(filterHeaders(l.msg.Headers, keptOnCopy), fullCapture(), finalHeaderLimit, "")
+		if total := wire.TableSize(m.Headers) + seqHeaderSize; !fits || total > finalHeaderLimit || total != size || len(m.Headers) > maxHeaderCount+captureFields {
 			t.Errorf("%s: %d bytes in %d headers, %v", name, total, len(m.Headers), fits)
 		}
 		for _, text := range []string{broker.HeaderError, broker.HeaderFirstError, broker.HeaderCause} {
-			if s, _ := m.Headers[text].(string); len(s) < leastText-1 {
+			if s, _ := m.Headers[text].(string); len(s) < minErrorText-1 {
 				t.Errorf("%s: %s has %d bytes", name, text, len(s))
 			}
 		}
 		cut, _ := m.Headers[headerCut].([]any)
-		if len(cut) == 0 || fieldSize(cut) > maxCutList+64 {
-			t.Errorf("%s: what was lost takes %d bytes: %.300v", name, fieldSize(cut), cut)
+		if len(cut) == 0 || wire.FieldSize(cut) > maxCutList+64 {
+			t.Errorf("%s: what was lost takes %d bytes: %.300v", name, wire.FieldSize(cut), cut)
 		}
 	}
 }
 
 func shortNames(size int) amqp.Table {
 	table := amqp.Table{}
-	for i := range size / entrySize("h00000", nil) {
+	for i := range size / wire.EntrySize("h00000", nil) {
 		table[fmt.Sprintf("h%05d", i)] = nil
 	}
 	return table
@@ -105,7 +106,7 @@ func nested(depth int, v any) any {
 	return v
 }
 
-func TestSqueeze(t *testing.T) {
+func TestShrinkHeaders(t *testing.T) {
 	t.Parallel()
 	many := amqp.Table{}
 	for i := range 8000 {
@@ -122,8 +123,8 @@ func TestSqueeze(t *testing.T) {
 		"cut before":  {headerCut: strings.Repeat("x", 125_000)},
 		"many of one": {"a": strings.Repeat("x", 60_000), "b": amqp.Table{"in": strings.Repeat("x", 60_000)}, "c": strings.Repeat("z", 5_000)},
 	} {
-		squeeze(table, restLimit)
-		if size := tableSize(table); size > restLimit {
+		shrinkHeaders(table, finalHeaderLimit)
+		if size := wire.TableSize(table); size > finalHeaderLimit {
 			t.Errorf("%s: still %d bytes", name, size)
 		}
 		if table[headerCut] == nil {
@@ -136,7 +137,7 @@ func TestSqueeze(t *testing.T) {
 		}
 	}
 	small := amqp.Table{"a": "b"}
-	squeeze(small, restLimit)
+	shrinkHeaders(small, finalHeaderLimit)
 	if len(small) != 1 {
 		t.Errorf("a small one was changed: %v", small)
 	}

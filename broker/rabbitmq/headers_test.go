@@ -29,10 +29,10 @@ func TestStrip(t *testing.T) {
 		want   func(string) bool
 		result []string
 	}{
-		"a copy":      {carried, slices.Concat(plain, rejection, ours)},
-		"a fresh one": {fresh, append(plain, broker.HeaderExpiration, headerUserID, headerCut)},
+		"a copy":      {keptOnCopy, slices.Concat(plain, rejection, ours)},
+		"a fresh one": {keptOnFreshCopy, append(plain, broker.HeaderExpiration, headerUserID, headerCut)},
 	} {
-		got := slices.Sorted(maps.Keys(pick(headers, c.want)))
+		got := slices.Sorted(maps.Keys(filterHeaders(headers, c.want)))
 		slices.Sort(c.result)
 		if !slices.Equal(got, c.result) {
 			t.Errorf("%s: %v, want %v", name, got, c.result)
@@ -45,7 +45,7 @@ func TestStrip(t *testing.T) {
 
 func TestCopyKeepsProperties(t *testing.T) {
 	t.Parallel()
-	l := letterWith(amqp.Table{"a": "b"})
+	l := messageWithHeaders(amqp.Table{"a": "b"})
 	l.expiration, l.userID, l.priority = "60000", "producer", 5
 	m := l.publishing(amqp.Table{}, "holdfast")
 	if m.Expiration != "" || m.Headers[broker.HeaderExpiration] != "60000" {
@@ -72,15 +72,15 @@ func TestFirstDeath(t *testing.T) {
 	two := []any{entry("retry", "expired", "dlx", "retry"), oldest}
 	for name, c := range map[string]struct {
 		headers amqp.Table
-		want    death
+		want    deathRecord
 		ok      bool
 	}{
-		"none":          {amqp.Table{"a": "b"}, death{}, false},
-		"no list":       {amqp.Table{"x-death": "x"}, death{}, false},
-		"odd entries":   {amqp.Table{"x-death": []any{"x", 1, nil}}, death{}, false},
-		"the oldest":    {amqp.Table{"x-death": two}, death{broker.Origin{Exchange: "shop", Key: "order.new", Queue: "orders"}, "rejected", "60", false}, true},
-		"after a delay": {amqp.Table{"x-death": two, "x-first-death-queue": "retry", "x-first-death-reason": "expired"}, death{broker.Origin{Exchange: "shop", Key: "order.new", Queue: "orders"}, "rejected", "", true}, true},
-		"no keys":       {amqp.Table{"x-death": []any{amqp.Table{"queue": "q", "reason": "maxlen"}}}, death{broker.Origin{Queue: "q"}, "maxlen", "", false}, true},
+		"none":          {amqp.Table{"a": "b"}, deathRecord{}, false},
+		"no list":       {amqp.Table{"x-death": "x"}, deathRecord{}, false},
+		"odd entries":   {amqp.Table{"x-death": []any{"x", 1, nil}}, deathRecord{}, false},
+		"the oldest":    {amqp.Table{"x-death": two}, deathRecord{broker.Origin{Exchange: "shop", Key: "order.new", Queue: "orders"}, "rejected", "60", false}, true},
+		"after a delay": {amqp.Table{"x-death": two, "x-first-death-queue": "retry", "x-first-death-reason": "expired"}, deathRecord{broker.Origin{Exchange: "shop", Key: "order.new", Queue: "orders"}, "rejected", "", true}, true},
+		"no keys":       {amqp.Table{"x-death": []any{amqp.Table{"queue": "q", "reason": "maxlen"}}}, deathRecord{broker.Origin{Queue: "q"}, "maxlen", "", false}, true},
 	} {
 		got, ok := firstDeath(c.headers)
 		if ok != c.ok || got != c.want {
@@ -100,9 +100,19 @@ func TestSeqIsFoundOnACopyForWatermill(t *testing.T) {
 	}
 }
 
-func TestLifetimeReadsTheLongestExpiration(t *testing.T) {
+func TestParseLongestExpiration(t *testing.T) {
 	const tenYears = 10 * 365 * 24 * time.Hour
-	if got := lifetime(expiration(tenYears)); got != tenYears {
+	if got := parseExpiration(formatExpiration(tenYears)); got != tenYears {
 		t.Errorf("got %v, want %v", got, tenYears)
+	}
+}
+
+// A producer that uses our prefix must not get the room that the sanitizer reserves for our headers.
+func TestSanitizerPrefersOnlyOurHeaders(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]bool{headerSeq: true, broker.HeaderID: true, broker.HeaderPrefix + "aa": false, "own": false} {
+		if got := ownHeaders.Match(name); got != want {
+			t.Errorf("%s: got %v, want %v", name, got, want)
+		}
 	}
 }

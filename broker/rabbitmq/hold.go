@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// holdLook is the longest time between two looks of the returner: another process may hold for a shorter time than this
-	// one.
-	holdLook = 30 * time.Second
+	// maxHoldPollInterval is the longest time between two polls of the hold queue: another process may
+	// hold for a shorter time than this one.
+	maxHoldPollInterval = 30 * time.Second
 
 	// holdWindow is how many messages are on their way back at once.
 	holdWindow = 32
@@ -22,55 +22,56 @@ const (
 	clockSkew = time.Minute
 )
 
-// returner returns held messages to their queue when their time is up.
+// holdReturner returns held messages to their queue when their time is up.
 //
-// It never keeps one while it waits: the broker takes back a message that is held for longer than its consumer timeout,
-// 30 minutes by default, and an operator who ends a hold early must find them all. So it looks at the first message,
-// gives it back, and sleeps. The order of the queue is the order in which they become due, which is why a sieve gives
-// back in order.
-type returner struct {
+// It never keeps one while it waits: the broker takes back a message that is held for longer than its
+// consumer timeout, 30 minutes by default, and an operator who ends a hold early must find them all.
+// So it reads the first message, requeues it, and sleeps. The order of the queue is the order in which
+// they become due, which is why a queueScanner requeues in order.
+type holdReturner struct {
 	session *session
 	queue   string
 	hold    time.Duration
 
-	// charged: each look is counted towards a limit, so do not look again before the first message is due.
-	charged bool
+	// pollsAreCounted means that each poll counts towards a delivery limit, so the next must wait until
+	// the first message is due.
+	pollsAreCounted bool
 
-	foreign     int // how many messages of somebody else the last pass has met
+	foreignSeen int // how many messages of somebody else the last pass has met
 	warnForeign sync.Once
 
-	ctx    context.Context // ends the looking
-	cancel context.CancelFunc
-	last   context.Context // also ends the returns in flight
-	cut    context.CancelFunc
-	once   sync.Once
-	wg     sync.WaitGroup
+	ctx           context.Context // ends the polling
+	cancel        context.CancelFunc
+	cleanupCtx    context.Context // also ends the returns in flight
+	cancelCleanup context.CancelFunc
+	startOnce     sync.Once
+	wg            sync.WaitGroup
 }
 
-func newReturner(s *session, charged bool) *returner {
-	r := &returner{session: s, queue: topology.Hold(s.sub.Queue), hold: s.sub.Hold, charged: charged}
+func newHoldReturner(s *session, charged bool) *holdReturner {
+	r := &holdReturner{session: s, queue: topology.Hold(s.sub.Queue), hold: s.sub.Hold, pollsAreCounted: charged}
 	r.ctx, r.cancel = context.WithCancel(s.ctx)
-	r.last, r.cut = context.WithCancel(context.WithoutCancel(s.ctx))
+	r.cleanupCtx, r.cancelCleanup = context.WithCancel(context.WithoutCancel(s.ctx))
 	return r
 }
 
 // start starts it, once.
-func (r *returner) start() {
-	r.once.Do(func() { r.wg.Go(r.run) })
+func (r *holdReturner) start() {
+	r.startOnce.Do(func() { r.wg.Go(r.run) })
 }
 
 // stop ends the returner. It waits until the messages in flight have arrived or gone back, or until ctx ends.
-func (r *returner) stop(ctx context.Context) {
+func (r *holdReturner) stop(ctx context.Context) {
 	r.cancel()
-	r.once.Do(func() {}) // prevents a later start
-	defer context.AfterFunc(ctx, r.cut)()
+	r.startOnce.Do(func() {}) // prevents a later start
+	defer context.AfterFunc(ctx, r.cancelCleanup)()
 	r.wg.Wait()
 }
 
-func (r *returner) run() {
+func (r *holdReturner) run() {
 	for {
-		wait, err := r.pass()
-		if r.ctx.Err() != nil || r.charged && r.foreign > 0 {
+		wait, err := r.returnDue()
+		if r.ctx.Err() != nil || r.pollsAreCounted && r.foreignSeen > 0 {
 			return
 		}
 		if err != nil && !errors.Is(err, broker.ErrRefused) {
@@ -96,30 +97,30 @@ func holdError(queue string, err error) error {
 	return err
 }
 
-// pass sends back the messages that are due, up to the first that is not, and says how long to wait for that one.
-func (r *returner) pass() (time.Duration, error) {
+// returnDue sends back the messages that are due, up to the first that is not, and says how long to wait for that one.
+func (r *holdReturner) returnDue() (time.Duration, error) {
 	s := r.session
-	wait := min(max(r.hold, time.Millisecond), holdLook)
+	wait := min(max(r.hold, time.Millisecond), maxHoldPollInterval)
 	refused := 0
-	r.foreign = 0
-	_, err := sieve{
-		conn: s.conn, names: s.names, queue: r.queue, window: holdWindow, kind: kindQuorum, copies: s.copies, last: r.last,
-		carry: r.carry,
-		failed: func(_ *broker.Sifted, _ *broker.Stored, err error) error {
+	r.foreignSeen = 0
+	_, err := queueScanner{
+		conn: s.conn, names: s.names, queue: r.queue, window: holdWindow, queueType: queueQuorum, copies: s.copies, cleanupCtx: r.cleanupCtx,
+		publish: r.publishReturn,
+		onCopyFailed: func(_ *broker.Sifted, _ *broker.Stored, err error) error {
 			if refused++; errors.Is(err, broker.ErrRefused) && refused <= holdWindow/2 {
 				return nil
 			}
 			return err
 		},
 		pick: func(_ context.Context, m *broker.Stored) (broker.Action, error) {
-			if !r.held(m) {
-				return r.leave(), nil
+			if !r.isHeld(m) {
+				return r.skipForeign(), nil
 			}
-			left := r.left(m.Capture, s.broker.clock.now())
+			left := r.remaining(m.Capture, s.broker.clock.now())
 			if left <= 0 {
 				return broker.Action{Verb: broker.VerbCopy}, nil
 			}
-			if r.charged {
+			if r.pollsAreCounted {
 				wait = left
 			}
 			wait = min(wait, left)
@@ -129,29 +130,28 @@ func (r *returner) pass() (time.Duration, error) {
 	return wait, err
 }
 
-// left is how long a message with this capture still waits; without one it
-// goes back at once. So does one that failed in the future: at the head of the
-// queue it would keep all others waiting for as long.
-func (r *returner) left(c *broker.Capture, now time.Time) time.Duration {
+// remaining is how long a message with these failure headers still waits; without any it goes back at
+// once. So does one that failed in the future: at the head of the queue it would keep all others
+// waiting for as long.
+func (r *holdReturner) remaining(c *broker.Capture, now time.Time) time.Duration {
 	if c == nil || c.FailedAt.IsZero() || c.FailedAt.Sub(now) > clockSkew {
 		return 0
 	}
 	return c.FailedAt.Add(r.hold).Sub(now)
 }
 
-// carry returns the copy as it is: what was captured when it failed stays
-// true.
-func (r *returner) carry(_ context.Context, l *letter, _ broker.Action, done func(error)) error {
+// publishReturn sends a held message back to its source, with its failure headers unchanged.
+func (r *holdReturner) publishReturn(_ context.Context, l *rawMessage, _ broker.Action, done func(error)) error {
 	s := r.session
 	if l.capture == nil {
-		s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: noCapture(r.queue, l.captureErr)})
+		s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: noCaptureWarning(r.queue, l.captureErr)})
 	}
-	m, size, _ := l.captured(pick(l.msg.Headers, carried), l.capture, restLimit, s.conn.at.user) // always fits with restLimit
+	m, size, _ := l.copyWithCapture(filterHeaders(l.msg.Headers, keptOnCopy), l.capture, finalHeaderLimit, s.conn.endpoint.user) // always fits with finalHeaderLimit
 	id := ""
 	if l.capture != nil {
 		id = l.capture.ID
 	}
-	s.copies.publish(&job{exchange: s.names.Return(), key: s.sub.Queue, msg: m, size: size + len(m.Body), done: func(err error) {
+	s.copies.publish(&publishRequest{exchange: s.names.Return(), key: s.sub.Queue, msg: m, size: size + len(m.Body), done: func(err error) {
 		switch {
 		case err == nil:
 			s.notify(broker.Notice{Kind: broker.NoticeReturned, Text: id})
@@ -159,7 +159,7 @@ func (r *returner) carry(_ context.Context, l *letter, _ broker.Action, done fun
 			r.park(l, done)
 			return
 		case errors.Is(err, broker.ErrRefused):
-			s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: "held message " + id + " cannot return yet: " + textOf(err)})
+			s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: "held message " + id + " cannot return yet: " + unprefixedText(err)})
 		}
 		done(err)
 	}})
@@ -167,24 +167,24 @@ func (r *returner) carry(_ context.Context, l *letter, _ broker.Action, done fun
 }
 
 // park takes a message out of the hold that has become too large to return. Many of them would stop the others.
-func (r *returner) park(l *letter, done func(error)) {
+func (r *holdReturner) park(l *rawMessage, done func(error)) {
 	s, c := r.session, *l.capture
 	c.Reason = broker.ReasonOversize
-	m, _, _ := l.captured(pick(l.msg.Headers, carried), &c, restLimit, s.conn.at.user) // always fits with restLimit
-	s.copies.park(&job{exchange: s.names.Exchange(), key: s.parked, msg: m, done: func(err error) {
+	m, _, _ := l.copyWithCapture(filterHeaders(l.msg.Headers, keptOnCopy), &c, finalHeaderLimit, s.conn.endpoint.user) // always fits with finalHeaderLimit
+	s.copies.publishOrSplit(&publishRequest{exchange: s.names.Exchange(), key: s.parked, msg: m, done: func(err error) {
 		what := "was parked"
 		if err != nil {
-			what = "cannot be parked yet: " + textOf(err)
+			what = "cannot be parked yet: " + unprefixedText(err)
 		}
 		s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: "held message " + c.ID + " is larger than the broker's max_message_size, and " + what})
 		done(err)
 	}})
 }
 
-func noCapture(queue string, err error) string {
-	text := "a message in hold queue " + queue + " carries no capture and goes back at once"
+func noCaptureWarning(queue string, err error) string {
+	text := "a message in hold queue " + queue + " has no failure headers and goes back at once"
 	if err != nil {
-		text += ": " + textOf(err)
+		text += ": " + unprefixedText(err)
 	}
 	return text
 }

@@ -9,10 +9,10 @@ import (
 
 // A message that claims to have failed in the future must not keep the hold
 // from ending for those behind it.
-func TestLeftOfAHold(t *testing.T) {
+func TestRemainingHoldTime(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1_700_000_000, 0)
-	r := &returner{hold: 10 * time.Minute}
+	r := &holdReturner{hold: 10 * time.Minute}
 	failed := func(at time.Duration) *broker.Capture { return &broker.Capture{FailedAt: now.Add(at)} }
 	for name, c := range map[string]struct {
 		capture *broker.Capture
@@ -28,7 +28,7 @@ func TestLeftOfAHold(t *testing.T) {
 		"over":                       {failed(-11 * time.Minute), -time.Minute},
 		"before anybody kept a time": {&broker.Capture{FailedAt: time.Time{}.Add(1)}, time.Duration(-1 << 63)},
 	} {
-		if got := r.left(c.capture, now); got != c.want {
+		if got := r.remaining(c.capture, now); got != c.want {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}

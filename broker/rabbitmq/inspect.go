@@ -14,13 +14,13 @@ const (
 	// 250 ms reports it as empty and without consumers.
 	slowAnswer = 200 * time.Millisecond
 
-	// maxAnswers is how often inspect asks before it accepts such an answer.
-	maxAnswers = 5
+	// maxInspectTries is how often inspectQueue asks before it accepts such an answer.
+	maxInspectTries = 5
 )
 
-// inspect asks for a queue's depth on a channel of its own, which a missing
+// inspectQueue asks for a queue's depth on a channel of its own, which a missing
 // queue closes.
-func inspect(ctx context.Context, c *conn, queue string) (amqp.Queue, error) {
+func inspectQueue(ctx context.Context, c *conn, queue string) (amqp.Queue, error) {
 	if err := checkName(queue); err != nil {
 		return amqp.Queue{}, err
 	}
@@ -31,20 +31,20 @@ func inspect(ctx context.Context, c *conn, queue string) (amqp.Queue, error) {
 	for answers := 1; ; answers++ {
 		asked := time.Now()
 		q, err := call(ctx, c, func() (amqp.Queue, error) {
-			defer closeLeft(ctx, ch)
+			defer closeIfAbandoned(ctx, ch)
 			return ch.QueueDeclarePassive(queue, true, false, false, false, nil)
 		})
 		if err != nil {
-			if said := serverError(err); said != nil { // RabbitMQ 4 names configure, and any right there would do
-				own := *said // the client may give it to others, too
+			if amqpErr := serverError(err); amqpErr != nil { // RabbitMQ 4 names configure, and any right there would do
+				own := *amqpErr // the client may give it to others, too
 				own.Reason = strings.Replace(own.Reason, "configure access", "access", 1)
 				err = &own
 			}
 			needs := []grant{{Right: "read (for a replay to it: write)", Kind: "queue", Name: queue}}
-			return amqp.Queue{}, refusedRequest(fmt.Sprintf("queue %q", queue), needs, err)
+			return amqp.Queue{}, classifyRefusal(fmt.Sprintf("queue %q", queue), needs, err)
 		}
 		doubtful := q.Messages == 0 && q.Consumers == 0 && time.Since(asked) > slowAnswer
-		if !doubtful || answers == maxAnswers {
+		if !doubtful || answers == maxInspectTries {
 			return q, closeChannel(ctx, c, ch)
 		}
 	}

@@ -15,188 +15,188 @@ import (
 )
 
 const (
-	// maxWindow and windowRoom bound what a sift has in memory: messages, and
-	// bytes by the average of what it has seen.
-	maxWindow  = 8192
-	windowRoom = 64 << 20
+	// maxScanWindow and maxScanBytes bound what a scan has in memory: messages, and bytes by the average
+	// of what it has seen.
+	maxScanWindow = 8192
+	maxScanBytes  = 64 << 20
 
-	// arriving is how long to wait for the next message while the broker is sending.
-	arriving = 200 * time.Millisecond
+	// arrivalWait is how long to wait for the next message while the broker is sending.
+	arrivalWait = 200 * time.Millisecond
 
-	// giveBackWait is how long the queue may take to show what came back.
-	giveBackWait = time.Second
+	// requeueWait is how long the queue may take to count requeued messages.
+	requeueWait = time.Second
 
-	// fetched is how many messages are taken at once without a consumer.
-	fetched = 32
+	// fetchBatch is how many messages are taken at once without a consumer.
+	fetchBatch = 32
 )
 
-// intake takes messages from the head of a queue, in order, never more than
-// its limit and never more than a window ahead, and gives none back.
+// queueReader takes messages from the head of a queue, in order, never more than its limit and never
+// more than a window ahead, and requeues none before the end.
 //
-// A consumer without bounds would pour the whole queue into memory. One with a prefetch is filled up by messages that are
-// kept, and takes one more for each that is acknowledged. So there is a new consumer, with a window of its own, when the
-// old one is half full of kept messages. A consumer is cancelled only when the broker has sent it all that it may: a
-// message on its way to a cancelled one goes back into the queue, at another place. Until that is taken, acknowledgements
-// that would draw more are held back.
-type intake struct {
-	conn  *conn
-	ch    *amqp.Channel
-	queue string
-	kind  kind
-	acks  *acker
+// A consumer without bounds would pour the whole queue into memory. One with a prefetch is filled up
+// by messages that are kept, and takes one more for each that is acknowledged. So there is a new
+// consumer, with a window of its own, when the old one is half full of kept messages. A consumer is
+// cancelled only when the broker has sent it all that it may: a message on its way to a cancelled one
+// goes back into the queue, at another position. Until that is taken, acknowledgements that would
+// trigger more deliveries are deferred.
+type queueReader struct {
+	conn      *conn
+	ch        *amqp.Channel
+	queue     string
+	queueType queueType
+	acks      *acker
 
-	// fetches takes one message after the other and starts no consumer: see [source.vanishes].
-	fetches bool
+	// useGet reads with basic.get and starts no consumer: see [queueInfo.mayAutoDelete].
+	useGet bool
 
-	window int // of the next consumer
-	left   int // still to be taken
-	feed   <-chan amqp.Delivery
-	tag    string // of the running consumer, or empty
-	tags   int
-	kept   int // in the window of the running consumer
-	buffer []amqp.Delivery
-	last   amqp.Delivery // without its content
-	taken  int
-	bytes  int
-	ends   []end // of the consumers, in order
+	window      int // of the next consumer
+	remaining   int // still to be taken
+	deliveries  <-chan amqp.Delivery
+	tag         string // of the running consumer, or empty
+	consumerSeq int
+	kept        int // in the window of the running consumer
+	buffer      []amqp.Delivery
+	last        amqp.Delivery // without its content
+	received    int
+	bytes       int
+	keptRanges  []keptRange // of the consumers, in order
 
-	mu        sync.Mutex
-	first     uint64 // the running consumer's first tag
-	open      int    // how many messages the broker may still send it
-	allowance int    // how many acknowledgements may draw one more
-	held      []mark
-	holds     chan struct{} // signalled when one is held
+	mu           sync.Mutex
+	firstTag     uint64 // the running consumer's first tag
+	credit       int    // how many messages the broker may still send it
+	ackBudget    int    // how many acknowledgements may trigger another delivery
+	deferredAcks []pendingAck
+	ackDeferred  chan struct{} // signalled when one is deferred
 }
 
-// end marks the last kept message of one consumer.
-type end struct {
+// keptRange marks the last kept message of one consumer.
+type keptRange struct {
 	consumer string
 	tag      uint64
 	messages int
 }
 
-// keep records messages that stay taken.
-func (in *intake) keep(messages ...*amqp.Delivery) {
+// keep records messages that stay unacknowledged until the scan ends.
+func (in *queueReader) keep(messages ...*amqp.Delivery) {
 	for _, m := range messages {
-		in.occupy(m)
-		in.stay(m.ConsumerTag, m.DeliveryTag, 1)
+		in.occupyWindow(m)
+		in.recordKept(m.ConsumerTag, m.DeliveryTag, 1)
 	}
 }
 
-// occupy records that a message keeps its place in the window for now.
-func (in *intake) occupy(m *amqp.Delivery) {
+// occupyWindow records that a message keeps its place in the window for now.
+func (in *queueReader) occupyWindow(m *amqp.Delivery) {
 	if m.ConsumerTag == in.tag {
 		in.kept++
 	}
 }
 
-func (in *intake) stay(consumer string, tag uint64, messages int) {
+func (in *queueReader) recordKept(consumer string, tag uint64, messages int) {
 	// One whose copy failed may be of an earlier consumer.
-	i, there := slices.BinarySearchFunc(in.ends, consumer, func(e end, name string) int { return strings.Compare(e.consumer, name) })
+	i, there := slices.BinarySearchFunc(in.keptRanges, consumer, func(e keptRange, name string) int { return strings.Compare(e.consumer, name) })
 	if !there {
-		in.ends = slices.Insert(in.ends, i, end{consumer: consumer})
+		in.keptRanges = slices.Insert(in.keptRanges, i, keptRange{consumer: consumer})
 	}
-	e := &in.ends[i]
+	e := &in.keptRanges[i]
 	e.tag, e.messages = max(e.tag, tag), e.messages+messages
 }
 
-// remove acknowledges a message. It may be called from any goroutine.
-func (in *intake) remove(m mark) {
+// ack acknowledges a message. It may be called from any goroutine.
+func (in *queueReader) ack(m pendingAck) {
 	in.mu.Lock()
-	draws := m.tag >= in.first && in.tagged()
-	if draws && in.allowance == 0 {
-		in.held = append(in.held, m)
+	refills := in.firstTag > 0 && m.tag >= in.firstTag // it belongs to a running consumer
+	if refills && in.ackBudget == 0 {
+		in.deferredAcks = append(in.deferredAcks, m)
 		in.mu.Unlock()
 		select {
-		case in.holds <- struct{}{}:
+		case in.ackDeferred <- struct{}{}:
 		default:
 		}
 		return
 	}
-	if draws {
-		in.allowance--
-		in.open++
+	if refills {
+		in.ackBudget--
+		in.credit++
 	}
 	in.mu.Unlock()
 	in.acks.settle(m)
 }
 
-// tagged reports whether a consumer runs. It is called with mu held.
-func (in *intake) tagged() bool { return in.first > 0 }
-
-// hold keeps acknowledgements from drawing more.
-func (in *intake) hold() {
+// deferAcks defers further acknowledgements, so that they trigger no more deliveries.
+func (in *queueReader) deferAcks() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.allowance = 0
+	in.ackBudget = 0
 }
 
-// spent reports whether acknowledgements may draw no more.
-func (in *intake) spent() bool {
+// ackBudgetSpent reports whether further acknowledgements must be deferred.
+func (in *queueReader) ackBudgetSpent() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.allowance == 0
+	return in.ackBudget == 0
 }
 
-// full reports whether the broker has sent the consumer all that it may.
-func (in *intake) full() bool {
+// creditSpent reports whether the broker has sent the consumer all that it may.
+func (in *queueReader) creditSpent() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.open == 0
+	return in.credit == 0
 }
 
-// flow makes sure that a consumer runs while there is something to take. Once a consumer's acknowledgements may draw no
-// more, flow receives its remaining messages and cancels it. Otherwise the acknowledgements would wait for the slowest
-// pick, and a kill in that time would leave all those messages in both places.
+// ensureConsumer makes sure that a consumer runs while there is something to take. Once a consumer's
+// ackBudget is spent, it receives its remaining messages and cancels it. Otherwise the
+// acknowledgements would wait for the slowest pick, and a kill in that time would leave all those
+// messages in both places.
 //
-// A request that ctx cancels leaves the channel in an unknown state, so ctx must last as long as the channel is needed.
-func (in *intake) flow(ctx context.Context) error {
-	if in.tag != "" && (in.kept > in.window/2 || in.spent()) {
-		if err := in.drain(ctx); err != nil {
+// A request that ctx cancels leaves the channel in an unknown state, so ctx must last as long as the
+// channel is needed.
+func (in *queueReader) ensureConsumer(ctx context.Context) error {
+	if in.tag != "" && (in.kept > in.window/2 || in.ackBudgetSpent()) {
+		if err := in.finishConsumer(ctx); err != nil {
 			return err
 		}
 	}
 	// Use up the buffer first. If another client holds the remaining messages, a new consumer would wait in vain, once for
 	// each buffered message.
-	if in.feed == nil && in.left > 0 && len(in.buffer) == 0 {
+	if in.deliveries == nil && in.remaining > 0 && len(in.buffer) == 0 {
 		return in.start(ctx)
 	}
 	return nil
 }
 
-// heard handles one receive from the feed.
-func (in *intake) heard(m amqp.Delivery, ok bool) {
+// onDelivery handles one receive from the deliveries channel.
+func (in *queueReader) onDelivery(m amqp.Delivery, ok bool) {
 	if !ok {
-		in.feed = nil
+		in.deliveries = nil
 		return
 	}
 	in.buffer = append(in.buffer, m)
-	in.count(m)
+	in.recordDelivery(m)
 }
 
 // poll takes a message that has arrived, and reports whether there was one.
-func (in *intake) poll() bool {
+func (in *queueReader) poll() bool {
 	select {
-	case m, ok := <-in.feed:
-		in.heard(m, ok)
+	case m, ok := <-in.deliveries:
+		in.onDelivery(m, ok)
 		return ok
 	default:
 		return false
 	}
 }
 
-func (in *intake) count(m amqp.Delivery) {
-	in.left--
-	in.taken++
+func (in *queueReader) recordDelivery(m amqp.Delivery) {
+	in.remaining--
+	in.received++
 	in.bytes += len(m.Body)
 	in.last = amqp.Delivery{ConsumerTag: m.ConsumerTag, DeliveryTag: m.DeliveryTag, Redelivered: m.Redelivered}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.open--
+	in.credit--
 }
 
 // next takes a message out of the buffer.
-func (in *intake) next() *amqp.Delivery {
+func (in *queueReader) next() *amqp.Delivery {
 	if len(in.buffer) == 0 {
 		return nil
 	}
@@ -206,25 +206,25 @@ func (in *intake) next() *amqp.Delivery {
 	return &m
 }
 
-func (in *intake) start(ctx context.Context) error {
-	if in.fetches {
+func (in *queueReader) start(ctx context.Context) error {
+	if in.useGet {
 		return in.fetch(ctx)
 	}
 	if in.kept > in.window/2 {
-		in.window = in.grown()
+		in.window = in.nextWindow()
 	}
-	in.tags++
-	// Padded, since RabbitMQ sorts consumers by their tags when it gives back.
-	tag := fmt.Sprintf("holdfast sift %06d", in.tags)
-	prefetch := min(in.window, in.left)
+	in.consumerSeq++
+	// Padded, since RabbitMQ sorts consumers by their tags when it requeues.
+	tag := fmt.Sprintf("holdfast sift %06d", in.consumerSeq)
+	prefetch := min(in.window, in.remaining)
 	in.mu.Lock()
-	in.first, in.open, in.allowance = in.last.DeliveryTag+1, prefetch, in.left-prefetch
+	in.firstTag, in.credit, in.ackBudget = in.last.DeliveryTag+1, prefetch, in.remaining-prefetch
 	in.mu.Unlock()
 	feed, err := startConsumer(ctx, in.conn, in.ch, in.queue, tag, prefetch)
 	if err != nil {
 		return err
 	}
-	in.feed, in.tag, in.kept = feed, tag, 0
+	in.deliveries, in.tag, in.kept = feed, tag, 0
 	return nil
 }
 
@@ -238,15 +238,15 @@ func startConsumer(ctx context.Context, c *conn, ch *amqp.Channel, queue, tag st
 	return feed, refusedRead(queue, err)
 }
 
-// errQuorum means that a queue refuses basic.get, as a quorum queue with a single active consumer does.
-var errQuorum = errors.New("rabbitmq: a quorum queue")
+// errGetRefused means that a queue refuses basic.get, as a quorum queue with a single active consumer does.
+var errGetRefused = errors.New("rabbitmq: a quorum queue")
 
-// fetch makes a feed of the next few messages, which ends after them.
-func (in *intake) fetch(ctx context.Context) error {
-	feed := make(chan amqp.Delivery, fetched)
+// fetch gets the next few messages with basic.get, and puts them into a closed deliveries channel.
+func (in *queueReader) fetch(ctx context.Context) error {
+	feed := make(chan amqp.Delivery, fetchBatch)
 	defer close(feed)
-	in.feed = feed
-	for range min(in.left, fetched) {
+	in.deliveries = feed
+	for range min(in.remaining, fetchBatch) {
 		m, err := call(ctx, in.conn, func() (*amqp.Delivery, error) {
 			m, there, err := in.ch.Get(in.queue, false)
 			if !there {
@@ -254,8 +254,8 @@ func (in *intake) fetch(ctx context.Context) error {
 			}
 			return &m, err
 		})
-		if said := serverError(err); said != nil && said.Code == amqp.ResourceLocked && strings.Contains(said.Reason, "quorum") {
-			return errQuorum
+		if amqpErr := serverError(err); amqpErr != nil && amqpErr.Code == amqp.ResourceLocked && strings.Contains(amqpErr.Reason, "quorum") {
+			return errGetRefused
 		}
 		if err != nil {
 			return refusedRead(in.queue, err)
@@ -269,27 +269,27 @@ func (in *intake) fetch(ctx context.Context) error {
 }
 
 func refusedRead(queue string, err error) error {
-	return refusedRequest(fmt.Sprintf("queue %q", queue), []grant{{Right: "read", Kind: "queue", Name: queue}}, err)
+	return classifyRefusal(fmt.Sprintf("queue %q", queue), []grant{{Right: "read", Kind: "queue", Name: queue}}, err)
 }
 
-// grown is the next window where messages are kept. RabbitMQ 3 requeues in order only for up to 32 consumers.
-func (in *intake) grown() int {
-	average := max(1, in.bytes/max(1, in.taken))
-	return max(in.window, min(2*in.window, maxWindow, windowRoom/average))
+// nextWindow is the next window where messages are kept. RabbitMQ 3 requeues in order only for up to 32 consumers.
+func (in *queueReader) nextWindow() int {
+	average := max(1, in.bytes/max(1, in.received))
+	return max(in.window, min(2*in.window, maxScanWindow, maxScanBytes/average))
 }
 
-// stop ends the consumer. What it had sent is still read, and what is
-// acknowledged from now on draws nothing.
-func (in *intake) stop(ctx context.Context) error {
+// stop cancels the consumer. Messages in flight are still read, and later acknowledgements trigger no
+// deliveries.
+func (in *queueReader) stop(ctx context.Context) error {
 	if in.tag != "" {
-		if err := endConsumer(ctx, in.conn, in.ch, in.queue, in.kind, in.tag); err != nil {
+		if err := cancelWithHandover(ctx, in.conn, in.ch, in.queue, in.queueType, in.tag); err != nil {
 			return err
 		}
 		in.tag = ""
 	}
 	in.mu.Lock()
-	held := in.held
-	in.held, in.first = nil, 0
+	held := in.deferredAcks
+	in.deferredAcks, in.firstTag = nil, 0
 	in.mu.Unlock()
 	for _, m := range held {
 		in.acks.settle(m)
@@ -297,28 +297,28 @@ func (in *intake) stop(ctx context.Context) error {
 	return nil
 }
 
-// drain takes what the broker is about to send, and ends the consumer.
-func (in *intake) drain(ctx context.Context) error {
-	in.hold()
-	for in.feed != nil && in.tag != "" && !in.full() && in.await(ctx) {
+// finishConsumer receives the messages that the broker is about to send, and cancels the consumer.
+func (in *queueReader) finishConsumer(ctx context.Context) error {
+	in.deferAcks()
+	for in.deliveries != nil && in.tag != "" && !in.creditSpent() && in.awaitDelivery(ctx) {
 	}
 	if err := in.stop(ctx); err != nil {
 		return err
 	}
-	for in.feed != nil {
-		m, ok := <-in.feed
-		in.heard(m, ok)
+	for in.deliveries != nil {
+		m, ok := <-in.deliveries
+		in.onDelivery(m, ok)
 	}
 	return nil
 }
 
-// await takes one more message, and reports whether one came.
-func (in *intake) await(ctx context.Context) bool {
-	late := time.NewTimer(arriving)
+// awaitDelivery takes one more message, and reports whether one came.
+func (in *queueReader) awaitDelivery(ctx context.Context) bool {
+	late := time.NewTimer(arrivalWait)
 	defer late.Stop()
 	select {
-	case m, ok := <-in.feed:
-		in.heard(m, ok)
+	case m, ok := <-in.deliveries:
+		in.onDelivery(m, ok)
 		return ok
 	case <-late.C:
 	case <-ctx.Done():
@@ -326,12 +326,12 @@ func (in *intake) await(ctx context.Context) bool {
 	return false
 }
 
-// complete takes the other messages that anybody has requeued before, up to most in total. A quorum queue keeps requeued
-// messages in a separate list, ahead of the undelivered ones, and appends to that list. Requeuing only some of them would
-// change their order. Requeuing all keeps it.
-func (in *intake) complete(ctx context.Context, most int) error {
-	for window := 8; in.last.Redelivered && in.taken < most; window *= 2 {
-		took, err := in.more(ctx, most-in.taken, window)
+// takeRedelivered takes the other messages that anybody has requeued before, up to most in total. A
+// quorum queue keeps requeued messages in a separate list, ahead of the undelivered ones, and appends
+// to that list. Requeuing only some of them would change their order. Requeuing all keeps it.
+func (in *queueReader) takeRedelivered(ctx context.Context, most int) error {
+	for window := 8; in.last.Redelivered && in.received < most; window *= 2 {
+		took, err := in.takeMore(ctx, most-in.received, window)
 		if err != nil || took == 0 {
 			return err
 		}
@@ -339,53 +339,55 @@ func (in *intake) complete(ctx context.Context, most int) error {
 	return nil
 }
 
-// more takes up to n more and keeps them, and says how many it took. It starts
-// a consumer and ends it: see [takeIn].
-func (in *intake) more(ctx context.Context, n, window int) (int, error) {
-	before := in.taken
-	in.left, in.window, in.kept = n, min(window, maxWindow), 0
+// takeMore takes up to n more and keeps them, and says how many it took. It starts
+// a consumer and ends it: see [syncAcks].
+func (in *queueReader) takeMore(ctx context.Context, n, window int) (int, error) {
+	before := in.received
+	in.remaining, in.window, in.kept = n, min(window, maxScanWindow), 0
 	if err := in.start(ctx); err != nil {
 		return 0, err
 	}
-	if err := in.drain(ctx); err != nil {
+	if err := in.finishConsumer(ctx); err != nil {
 		return 0, err
 	}
 	in.buffer = nil
-	took := in.taken - before
+	took := in.received - before
 	if took > 0 {
-		in.stay(in.last.ConsumerTag, in.last.DeliveryTag, took)
+		in.recordKept(in.last.ConsumerTag, in.last.DeliveryTag, took)
 	}
 	return took, nil
 }
 
-// lost says that the flow has ended although nobody stopped it.
-func (in *intake) lost() bool { return in.feed == nil && in.tag != "" && len(in.buffer) == 0 }
+// consumerLost reports whether deliveries have ended although we did not cancel the consumer.
+func (in *queueReader) consumerLost() bool {
+	return in.deliveries == nil && in.tag != "" && len(in.buffer) == 0
+}
 
-// giveBack requeues the messages in hand, one consumer's at a time. It waits for the queue to take each group, because
-// the broker may reorder requests in its pipeline.
-func (in *intake) giveBack(ctx context.Context) error {
-	if n := len(in.ends); n > 1 {
-		for _, e := range in.ends[:n-1] {
-			if err := in.giveBackOne(ctx, e); err != nil {
+// requeueAll requeues the unacknowledged messages, one consumer's at a time. It waits for the queue to
+// take each group, because the broker may reorder requests in its pipeline.
+func (in *queueReader) requeueAll(ctx context.Context) error {
+	if n := len(in.keptRanges); n > 1 {
+		for _, e := range in.keptRanges[:n-1] {
+			if err := in.requeueRange(ctx, e); err != nil {
 				return err
 			}
 		}
 	}
-	return in.conn.explain(in.ch.Nack(0, true, true))
+	return in.conn.preferConnError(in.ch.Nack(0, true, true))
 }
 
-func (in *intake) giveBackOne(ctx context.Context, e end) error {
-	before, err := inspect(ctx, in.conn, in.queue)
+func (in *queueReader) requeueRange(ctx context.Context, e keptRange) error {
+	before, err := inspectQueue(ctx, in.conn, in.queue)
 	if err != nil {
 		return err
 	}
 	if err := in.ch.Nack(e.tag, true, true); err != nil {
-		return in.conn.explain(err)
+		return in.conn.preferConnError(err)
 	}
 	// Somebody else may be taking messages meanwhile; then there is no order
 	// to keep, and no reason to wait for long.
-	for deadline := time.Now().Add(giveBackWait); time.Now().Before(deadline); {
-		now, err := inspect(ctx, in.conn, in.queue)
+	for deadline := time.Now().Add(requeueWait); time.Now().Before(deadline); {
+		now, err := inspectQueue(ctx, in.conn, in.queue)
 		if err != nil || now.Messages >= before.Messages+e.messages {
 			return err
 		}
@@ -393,13 +395,13 @@ func (in *intake) giveBackOne(ctx context.Context, e end) error {
 	return nil
 }
 
-// abandon tells those who wait that nothing more will be acknowledged.
-func (in *intake) abandon() {
+// failDeferredAcks fails the deferred acknowledgements with [broker.ErrClosed].
+func (in *queueReader) failDeferredAcks() {
 	in.mu.Lock()
-	held := in.held
-	in.held = nil
+	held := in.deferredAcks
+	in.deferredAcks = nil
 	in.mu.Unlock()
 	for _, m := range held {
-		m.told.settled(broker.ErrClosed, m.done)
+		m.observer.onSettled(broker.ErrClosed, m.done)
 	}
 }

@@ -3,75 +3,78 @@ package rabbitmq
 import "time"
 
 const (
-	// barredFor is how long a routing key that the broker does not permit is refused without
+	// keyRefusalTTL is how long a routing key that the broker does not permit is refused without
 	// asking, since it closes the channel each time.
-	barredFor = 5 * time.Second
+	keyRefusalTTL = 5 * time.Second
 
-	// waryFor is how long every new key is doubtful after the broker has refused several in a row.
-	waryFor = time.Minute
+	// keyCautionPeriod is how long every new key is sent alone after the broker has refused several in a row.
+	keyCautionPeriod = time.Minute
 
 	// maxKeys is how many are remembered.
 	maxKeys = 1000
 )
 
-// topicKey is a routing key at one exchange, which is what a topic permission is about.
+// topicKey is a routing key at one exchange: the subject of a topic permission.
 type topicKey struct{ exchange, key string }
 
-// keys are the routing keys that the broker does not permit, as far as it has said.
-type keys struct {
-	barred map[topicKey]refusedKey
-	latest time.Time         // when one was refused for the first time
-	wary   time.Time         // until then a key is doubtful, unless the broker has taken it
-	taken  map[topicKey]bool // since it refused two within waryFor
+// keyPermissions remembers which routing keys the broker has refused.
+type keyPermissions struct {
+	refused        map[topicKey]refusedKey
+	lastNewRefusal time.Time         // when one was refused for the first time
+	cautiousUntil  time.Time         // until then a key is sent alone, unless the broker has accepted it
+	accepted       map[topicKey]bool // since it refused two within keyCautionPeriod
 }
 
 // refusedKey is why a routing key is refused, and until when nobody asks again.
 type refusedKey struct {
-	why   error
+	err   error
 	until time.Time
 }
 
-func newKeys() keys { return keys{barred: map[topicKey]refusedKey{}, taken: map[topicKey]bool{}} }
+func newKeyPermissions() keyPermissions {
+	return keyPermissions{refused: map[topicKey]refusedKey{}, accepted: map[topicKey]bool{}}
+}
 
 // refusal returns the remembered refusal of key, or nil if there is none or it has expired.
-func (k *keys) refusal(key topicKey) error {
-	if refused, there := k.barred[key]; there && time.Now().Before(refused.until) {
-		return refused.why
+func (k *keyPermissions) refusal(key topicKey) error {
+	if refused, there := k.refused[key]; there && time.Now().Before(refused.until) {
+		return refused.err
 	}
 	return nil
 }
 
-// doubtful reports whether the broker may refuse key. Either it has done so before, or it is refusing many keys and has
-// not accepted this one yet. That happens when keys name customers, for example.
-func (k *keys) doubtful(key topicKey) bool {
-	_, refused := k.barred[key]
-	return refused || !k.wary.IsZero() && !k.taken[key] && time.Now().Before(k.wary)
+// mayBeRefused reports whether the broker may refuse key. Either it has done so before, or it is
+// refusing many keys and has not accepted this one yet. That happens when keys name customers, for
+// example.
+func (k *keyPermissions) mayBeRefused(key topicKey) bool {
+	_, refused := k.refused[key]
+	return refused || !k.cautiousUntil.IsZero() && !k.accepted[key] && time.Now().Before(k.cautiousUntil)
 }
 
-// bar records that the broker does not permit key.
-func (k *keys) bar(key topicKey, why error) {
+// recordRefused records that the broker does not permit key.
+func (k *keyPermissions) recordRefused(key topicKey, why error) {
 	now := time.Now()
-	if _, again := k.barred[key]; !again {
-		if now.Sub(k.latest) < waryFor {
-			k.wary = now.Add(waryFor)
+	if _, again := k.refused[key]; !again {
+		if now.Sub(k.lastNewRefusal) < keyCautionPeriod {
+			k.cautiousUntil = now.Add(keyCautionPeriod)
 		}
-		k.latest = now
+		k.lastNewRefusal = now
 	}
-	if len(k.barred) == maxKeys {
-		clear(k.barred)
+	if len(k.refused) == maxKeys {
+		clear(k.refused)
 	}
-	k.barred[key] = refusedKey{why, now.Add(barredFor)}
-	delete(k.taken, key)
+	k.refused[key] = refusedKey{why, now.Add(keyRefusalTTL)}
+	delete(k.accepted, key)
 }
 
-// take records that the broker took a message with key.
-func (k *keys) take(key topicKey) {
-	delete(k.barred, key)
-	if k.wary.IsZero() || k.taken[key] {
+// recordAccepted records that the broker took a message with key.
+func (k *keyPermissions) recordAccepted(key topicKey) {
+	delete(k.refused, key)
+	if k.cautiousUntil.IsZero() || k.accepted[key] {
 		return
 	}
-	if len(k.taken) == maxKeys {
-		clear(k.taken)
+	if len(k.accepted) == maxKeys {
+		clear(k.accepted)
 	}
-	k.taken[key] = true
+	k.accepted[key] = true
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// source is what is known of a source queue.
-type source struct {
-	kind kind
+// queueInfo holds a queue's type and arguments, as far as probing reveals them.
+type queueInfo struct {
+	queueType queueType
 
 	// transient: a broker that restarts does not bring it back.
 	transient bool
@@ -36,94 +36,97 @@ type source struct {
 	// ttl is how long a message may wait in it; 0 is for ever. A value set by a policy is not visible.
 	ttl time.Duration
 
-	// inHand is how long a consumer may keep a message, where the queue itself says so (quorum queues from RabbitMQ 4.3 on).
-	// A value set by a policy is not visible.
-	inHand time.Duration
+	// consumerTimeout is how long a consumer may keep a message, where the queue itself says so (quorum
+	// queues from RabbitMQ 4.3 on). A value set by a policy is not visible.
+	consumerTimeout time.Duration
 
-	// limit is the number of deliveries after which the broker drops or dead-letters a message; 0 where the queue has no
-	// such limit. A value set by a policy is not visible.
-	limit int
+	// deliveryLimit is the number of deliveries after which the broker drops or dead-letters a message; 0
+	// where the queue has no such limit. A value set by a policy is not visible.
+	deliveryLimit int
 
-	// keeps is how many messages it holds before the broker deletes its oldest for a new one; 0 where it never does. A value
-	// set by a policy is not visible.
-	keeps int
+	// maxLength is how many messages it holds before the broker deletes its oldest for a new one; 0 where
+	// it never does. A value set by a policy is not visible.
+	maxLength int
 }
 
 // check refuses a queue that cannot be a source, whatever the policy.
-func (s source) check(queue string) error {
+func (s queueInfo) check(queue string) error {
 	switch {
-	case s.kind == kindStream:
+	case s.queueType == queueStream:
 		return classified(broker.ErrUnsupported, "queue %q is a stream: nothing can be settled there", queue)
 	case s.autoDelete:
 		return classified(broker.ErrConfig, "queue %q is declared with auto-delete: the broker deletes it, with its messages, "+
 			"whenever its last consumer pauses or reconnects: declare it without; if it must go away by itself, with x-expires", queue)
-	case s.limit == 1:
-		return classified(broker.ErrConfig, "queue %q drops a message that comes back once: a lost connection would lose all that a consumer has in hand. "+
+	case s.deliveryLimit == 1:
+		return classified(broker.ErrConfig, "queue %q drops a message that comes back once: a lost connection would lose all of a consumer's unacknowledged messages. "+
 			"Declare it with an x-delivery-limit above 5, or without one on RabbitMQ 3, where -1 means 0", queue)
 	}
 	return nil
 }
 
-// vanishes reports whether the broker may delete the queue, with its messages, when a look at them ends:
-// it is auto-delete, or nobody may ask. Our own places are not, and no quorum queue can be.
-func (s source) vanishes(queue string) bool {
+// mayAutoDelete reports whether the broker may delete the queue, with its messages, when a scan ends:
+// it is auto-delete, or nobody may ask. Our own queues are not, and no quorum queue can be.
+func (s queueInfo) mayAutoDelete(queue string) bool {
 	_, ours := topology.KeptFor(queue)
-	return s.kind != kindQuorum && (s.autoDelete || topology.ServerNamed(queue) || s.kind == kindUnknown && !ours)
+	return s.queueType != queueQuorum && (s.autoDelete || topology.ServerNamed(queue) || s.queueType == queueUnknown && !ours)
 }
 
-// holds reports whether held messages can return to the queue. A server-named queue lasts only as long as its owner, and
-// a transient one does not survive a broker restart.
-func (s source) holds(queue string) bool { return !s.transient && !topology.ServerNamed(queue) }
+// supportsHold reports whether held messages can return to the queue. A server-named queue lasts only
+// as long as its owner, and a transient one does not survive a broker restart.
+func (s queueInfo) supportsHold(queue string) bool {
+	return !s.transient && !topology.ServerNamed(queue)
+}
 
-// kind is what sort of queue a source is. It decides what a release costs and
-// whether the broker counts deliveries.
-type kind uint8
+// queueType is classic, quorum or stream. It decides whether the broker counts deliveries, and whether
+// a requeue counts as one.
+type queueType uint8
 
 const (
-	kindUnknown kind = iota
-	kindClassic
-	kindQuorum
-	kindStream
+	queueUnknown queueType = iota
+	queueClassic
+	queueQuorum
+	queueStream
 )
 
-// askedType is not a valid queue type or argument value. So a declaration with it cannot create or change anything,
+// probeValue is not a valid queue type or argument value. So a declaration with it cannot create or change anything,
 // whatever happens to the queue meanwhile.
-const askedType = "holdfast-asks-for-the-type"
+const probeValue = "holdfast-asks-for-the-type"
 
-// maxAsks bounds the conversation: a queue has no more arguments than that.
-const maxAsks = 16
+// maxProbes bounds the probing declarations: a queue has no more arguments than that.
+const maxProbes = 16
 
-// askSource finds out a queue's type and arguments. AMQP has no request for that. The broker compares a declaration with
-// what is there, argument by argument, and names the first that differs with its current value. askSource sends that
-// value next time, until it reaches the type. For a quorum queue it goes on to the delivery limit and the TTL. A user who
-// may not configure the queue learns nothing, and the source is then treated as the lesser of both kinds, durable and
-// without auto-delete. Nobody may ask about a server-named one.
-func askSource(ctx context.Context, c *conn, queue string) (source, error) {
+// probeQueueInfo finds out a queue's type and arguments. AMQP has no request for that. The broker
+// compares a declaration with what is there, argument by argument, and names the first that differs
+// with its current value. probeQueueInfo sends that value next time, until it reaches the type. For a
+// quorum queue it goes on to the delivery limit and the TTL. A user who may not configure the queue
+// learns nothing, and the source is then treated as the lesser of both kinds, durable and without
+// auto-delete. Nobody may ask about a server-named one.
+func probeQueueInfo(ctx context.Context, c *conn, queue string) (queueInfo, error) {
 	if topology.ServerNamed(queue) {
-		return source{kind: kindClassic}, nil // no other can be server-named
+		return queueInfo{queueType: queueClassic}, nil // no other can be server-named
 	}
-	if !answerable(queue, c.at.vhost) {
-		return source{}, nil
+	if !nameFitsErrorText(queue, c.endpoint.vhost) {
+		return queueInfo{}, nil
 	}
-	ask := newQuestion(c.server)
-	for range maxAsks {
+	ask := newArgumentProbe(c.server)
+	for range maxProbes {
 		ch, err := openChannel(ctx, c)
 		if err != nil {
-			return source{}, err
+			return queueInfo{}, err
 		}
-		err = do(ctx, c, func() error {
-			_, err := ch.QueueDeclare(queue, !ask.found.transient, ask.found.autoDelete, false, false, ask.args)
+		err = callErr(ctx, c, func() error {
+			_, err := ch.QueueDeclare(queue, !ask.info.transient, ask.info.autoDelete, false, false, ask.args)
 			return err
 		})
-		said := serverError(err)
-		if said == nil {
-			return source{}, err
+		amqpErr := serverError(err)
+		if amqpErr == nil {
+			return queueInfo{}, err
 		}
-		if ask.hear(said.Reason) {
+		if ask.handleRefusal(amqpErr.Reason) {
 			break
 		}
 	}
-	return ask.found, nil
+	return ask.info, nil
 }
 
 // isStream needs only the right to read. It asks for a consumer with one argument that only streams take and one that
@@ -133,9 +136,9 @@ func isStream(ctx context.Context, c *conn, queue string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	err = comeAndGo(ctx, c, ch, queue, amqp.Table{"x-stream-offset": "next", "x-priority": int32(-1)})
-	if said := serverError(err); said != nil {
-		return strings.Contains(said.Reason, "invalid arg 'x-priority'"), nil
+	err = consumeAndCancel(ctx, c, ch, queue, amqp.Table{"x-stream-offset": "next", "x-priority": int32(-1)})
+	if amqpErr := serverError(err); amqpErr != nil {
+		return strings.Contains(amqpErr.Reason, "invalid arg 'x-priority'"), nil
 	}
 	if err != nil {
 		return false, err
@@ -143,64 +146,65 @@ func isStream(ctx context.Context, c *conn, queue string) (bool, error) {
 	return false, closeChannel(ctx, c, ch)
 }
 
-// answerable reports whether the broker can name queue in an answer. An answer has at most 255 bytes. RabbitMQ 4 cuts it
-// to 255 characters, and closes the connection if they take more bytes than that.
-func answerable(queue, vhost string) bool {
+// nameFitsErrorText reports whether the broker can name queue in an answer. An answer has at most 255
+// bytes. RabbitMQ 4 cuts it to 255 characters, and closes the connection if they take more bytes than
+// that.
+func nameFitsErrorText(queue, vhost string) bool {
 	const room = 80 // beside the rest of the text
 	return len(queue)+len(vhost) <= room || len(queue) == utf8.RuneCountInString(queue)
 }
 
-// question is a declaration that grows with each answer from the broker, and the findings so far.
-type question struct {
+// argumentProbe is a declaration that grows with each answer from the broker, and the findings so far.
+type argumentProbe struct {
 	args   amqp.Table
-	found  source
-	server server
+	info   queueInfo
+	server serverVersion
 }
 
-func newQuestion(s server) *question {
-	return &question{args: amqp.Table{topology.ArgQueueType: askedType}, server: s}
+func newArgumentProbe(s serverVersion) *argumentProbe {
+	return &argumentProbe{args: amqp.Table{topology.ArgQueueType: probeValue}, server: s}
 }
 
-var currentValue = regexp.MustCompile(`^the value '(.*)' of type '(\w+)'$|^'(.*)'$|^none$`)
+var currentValuePattern = regexp.MustCompile(`^the value '(.*)' of type '(\w+)'$|^'(.*)'$|^none$`)
 
-// hear takes in one answer. done says that there is nothing more to learn.
-func (q *question) hear(reason string) (done bool) {
+// handleRefusal learns from one refused declaration. done means that there is nothing more to learn.
+func (q *argumentProbe) handleRefusal(reason string) (done bool) {
 	switch { // whatever the values are, which a long name cuts off
 	case strings.Contains(reason, "inequivalent arg 'durable' for "):
-		q.found.transient = !q.found.transient
-		q.found.kind = kindClassic // the others are always durable
+		q.info.transient = !q.info.transient
+		q.info.queueType = queueClassic // the others are always durable
 		return false
 	case strings.Contains(reason, "inequivalent arg 'auto_delete' for "):
-		q.found.autoDelete = !q.found.autoDelete
+		q.info.autoDelete = !q.info.autoDelete
 		return false
 	}
-	m := inequivalent.FindStringSubmatch(reason)
+	m := inequivalentPattern.FindStringSubmatch(reason)
 	if m == nil {
 		return true
 	}
-	argument, current := m[1], currentValue.FindStringSubmatch(m[6])
+	argument, current := m[1], currentValuePattern.FindStringSubmatch(m[6])
 	if current == nil {
 		return true
 	}
 	value := current[1] + current[3]
 	switch argument {
 	case topology.ArgQueueType:
-		q.found.kind = cmp.Or(kindOf(value), q.found.kind)
-		return !q.askLimit()
+		q.info.queueType = cmp.Or(parseQueueType(value), q.info.queueType)
+		return !q.probeDeliveryLimit()
 	case topology.ArgDeliveryLimit:
-		q.found.limit = q.server.deliveryLimit(value)
-		q.askTTL(value)
+		q.info.deliveryLimit = q.server.deliveryLimit(value)
+		q.probeTTL(value)
 		return false
 	}
 	field, ok := argumentValue(value, current[2])
 	switch argument {
 	case topology.ArgMessageTTL:
-		q.found.ttl = milliseconds(field)
-		if q.askInHand(field, ok) {
+		q.info.ttl = milliseconds(field)
+		if q.probeConsumerTimeout(field, ok) {
 			return false
 		}
-	case argInHand:
-		q.found.inHand = milliseconds(field)
+	case argConsumerTimeout:
+		q.info.consumerTimeout = milliseconds(field)
 	}
 	if _, again := q.args[argument]; again || !ok {
 		return true
@@ -208,11 +212,11 @@ func (q *question) hear(reason string) (done bool) {
 	q.args[argument] = field
 	switch argument {
 	case argSingleActive:
-		q.found.singleActive = field == true
+		q.info.singleActive = field == true
 	case topology.ArgExpires:
-		q.found.expires = milliseconds(field)
+		q.info.expires = milliseconds(field)
 	}
-	q.found.keeps = q.keeps()
+	q.info.maxLength = q.maxLength()
 	return false
 }
 
@@ -221,8 +225,9 @@ func milliseconds(field any) time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// keeps reads what is known of a limit. The broker names it before the overflow.
-func (q *question) keeps() int {
+// maxLength returns the length above which the queue drops messages, as far as it is known. The broker
+// names the length before the overflow mode.
+func (q *argumentProbe) maxLength() int {
 	most, _ := q.args[topology.ArgMaxLength].(int64)
 	if q.args[topology.ArgOverflow] == amqp.QueueOverflowRejectPublish {
 		return 0 // it refuses the new one; with reject-publish-dlx only a classic queue does
@@ -230,63 +235,64 @@ func (q *question) keeps() int {
 	return int(most)
 }
 
-// askLimit asks a quorum queue for its delivery limit, which is compared after the type. The declaration adds a priority
-// that is invalid for any queue, so nothing is created if the queue is gone by now.
-func (q *question) askLimit() bool {
-	if q.found.kind != kindQuorum || q.args[topology.ArgQueueType] != askedType {
+// probeDeliveryLimit asks a quorum queue for its delivery limit, which is compared after the type. The
+// declaration adds a priority that is invalid for any queue, so nothing is created if the queue is
+// gone by now.
+func (q *argumentProbe) probeDeliveryLimit() bool {
+	if q.info.queueType != queueQuorum || q.args[topology.ArgQueueType] != probeValue {
 		return false
 	}
-	q.args[topology.ArgQueueType], q.args[topology.ArgDeliveryLimit], q.args[argMaxPriority] = amqp.QueueTypeQuorum, askedType, askedType
+	q.args[topology.ArgQueueType], q.args[topology.ArgDeliveryLimit], q.args[argMaxPriority] = amqp.QueueTypeQuorum, probeValue, probeValue
 	return true
 }
 
-// askTTL asks a quorum queue for its TTL, which is compared after the delivery limit. A classic queue reports it before
+// probeTTL asks a quorum queue for its TTL, which is compared after the delivery limit. A classic queue reports it before
 // the type.
-func (q *question) askTTL(limit string) {
+func (q *argumentProbe) probeTTL(limit string) {
 	delete(q.args, topology.ArgDeliveryLimit)
 	if n, err := strconv.ParseInt(limit, 10, 64); err == nil {
 		q.args[topology.ArgDeliveryLimit] = n
 	}
-	q.args[topology.ArgMessageTTL] = askedType
+	q.args[topology.ArgMessageTTL] = probeValue
 }
 
-// askInHand asks a quorum queue of RabbitMQ 4.3 for its consumer timeout, which is compared after the TTL.
-func (q *question) askInHand(ttl any, known bool) bool {
-	if q.found.kind != kindQuorum || !q.server.cancelsOverdue() {
+// probeConsumerTimeout asks a quorum queue of RabbitMQ 4.3 for its consumer timeout, which is compared after the TTL.
+func (q *argumentProbe) probeConsumerTimeout(ttl any, known bool) bool {
+	if q.info.queueType != queueQuorum || !q.server.cancelsOnConsumerTimeout() {
 		return false
 	}
 	delete(q.args, topology.ArgMessageTTL)
 	if known {
 		q.args[topology.ArgMessageTTL] = ttl
 	}
-	q.args[argInHand] = askedType
+	q.args[argConsumerTimeout] = probeValue
 	return true
 }
 
 // deliveryLimit is how many deliveries of a message a quorum queue makes, or 0 for
 // any number. The argument says how often a message may come back, and is empty
 // where the queue has none.
-func (s server) deliveryLimit(argument string) int {
+func (s serverVersion) deliveryLimit(argument string) int {
 	n, err := strconv.Atoi(argument)
 	switch {
-	case argument == "" && s.limitsByDefault():
+	case argument == "" && s.hasDefaultDeliveryLimit():
 		return defaultDeliveryLimit + 1
-	case err != nil, n < 0 && s.limitsByDefault():
+	case err != nil, n < 0 && s.hasDefaultDeliveryLimit():
 		return 0
 	}
 	return max(n, 0) + 1 // before RabbitMQ 4 a negative one drops at the first return
 }
 
-func kindOf(name string) kind {
+func parseQueueType(name string) queueType {
 	switch name {
 	case "", amqp.QueueTypeClassic: // before RabbitMQ 4 a classic queue has no such argument
-		return kindClassic
+		return queueClassic
 	case amqp.QueueTypeQuorum:
-		return kindQuorum
+		return queueQuorum
 	case amqp.QueueTypeStream:
-		return kindStream
+		return queueStream
 	}
-	return kindUnknown
+	return queueUnknown
 }
 
 func argumentValue(value, typ string) (any, bool) {
@@ -300,62 +306,64 @@ func argumentValue(value, typ string) (any, bool) {
 	return n, err == nil
 }
 
-// kinds caches queue types for callers that only look into queues, so that the broker's log does not show a refused
-// declaration for each look. A consumer asks each time that it attaches: while it was away the queue may have been
-// declared anew, with a lower delivery limit or a single active consumer.
-type kinds struct {
+// queueInfoCache caches queue types for callers that only browse queues, so that the broker's log does
+// not show a refused declaration for each scan. A consumer asks each time that it attaches: while it
+// was away the queue may have been declared anew, with a lower delivery limit or a single active
+// consumer.
+type queueInfoCache struct {
 	mu    sync.Mutex
-	known map[string]source
+	known map[string]queueInfo
 }
 
-func (k *kinds) of(ctx context.Context, c *conn, queue string) (source, error) {
+func (k *queueInfoCache) get(ctx context.Context, c *conn, queue string) (queueInfo, error) {
 	k.mu.Lock()
 	found, known := k.known[queue]
 	k.mu.Unlock()
 	if known {
 		return found, nil
 	}
-	return k.ask(ctx, c, queue)
+	return k.refresh(ctx, c, queue)
 }
 
-// vanishes is [source.vanishes] of a queue that was asked about.
-func (k *kinds) vanishes(queue string) bool {
+// mayAutoDelete is [queueInfo.mayAutoDelete] of a queue that was asked about.
+func (k *queueInfoCache) mayAutoDelete(queue string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.known[queue].vanishes(queue)
+	return k.known[queue].mayAutoDelete(queue)
 }
 
-func (k *kinds) ask(ctx context.Context, c *conn, queue string) (source, error) {
+func (k *queueInfoCache) refresh(ctx context.Context, c *conn, queue string) (queueInfo, error) {
 	if err := checkName(queue); err != nil {
-		return source{}, err
+		return queueInfo{}, err
 	}
-	found, err := askSource(ctx, c, queue)
+	found, err := probeQueueInfo(ctx, c, queue)
 	if err != nil {
-		return source{}, err
+		return queueInfo{}, err
 	}
-	k.learn(queue, found)
+	k.set(queue, found)
 	return found, nil
 }
 
-// askToConsume also recognises a stream that the user may not configure. A mere look does without that: if a broker
-// granted the consumer that [isStream] asks for, an auto-delete queue would go with it.
-func (k *kinds) askToConsume(ctx context.Context, c *conn, queue string) (source, error) {
-	found, err := k.ask(ctx, c, queue)
-	if err != nil || found.kind != kindUnknown || !answerable(queue, c.at.vhost) {
+// refreshForConsumer also recognises a stream that the user may not configure. A scan does without
+// that: if a broker granted the consumer that [isStream] asks for, an auto-delete queue would go with
+// it.
+func (k *queueInfoCache) refreshForConsumer(ctx context.Context, c *conn, queue string) (queueInfo, error) {
+	found, err := k.refresh(ctx, c, queue)
+	if err != nil || found.queueType != queueUnknown || !nameFitsErrorText(queue, c.endpoint.vhost) {
 		return found, err
 	}
 	stream, err := isStream(ctx, c, queue)
 	if stream {
-		found.kind = kindStream
+		found.queueType = queueStream
 	}
 	return found, err
 }
 
-func (k *kinds) learn(queue string, found source) {
+func (k *queueInfoCache) set(queue string, found queueInfo) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.known == nil {
-		k.known = map[string]source{}
+		k.known = map[string]queueInfo{}
 	}
 	k.known[queue] = found
 }

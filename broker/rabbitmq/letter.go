@@ -8,12 +8,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// letter is a message as it was read, with the properties that only AMQP has.
-// It is what copies are made from, and it is never changed.
-type letter struct {
+// rawMessage is a message as it was read, with the properties that only AMQP has. Copies are made from
+// it, and do not change it.
+type rawMessage struct {
 	msg broker.Message
 
 	priority   uint8
@@ -24,19 +25,19 @@ type letter struct {
 	exchange string
 	key      string
 
-	capture    *broker.Capture
-	captureErr error
-	own        bool  // it came by an exchange of ours
-	hearsay    bool  // its origin is hearsay: see [broker.Stored]
-	unreadable error // why no handler may get it
+	capture          *broker.Capture
+	captureErr       error
+	viaOwnExchange   bool  // it came by an exchange of ours
+	originUnverified bool  // a producer may have chosen its origin: see [broker.Stored].Hearsay
+	unreadable       error // why no handler may get it
 }
 
-// read fills l from d. The table is the delivery's own, so that our number
-// can be taken out of it in place.
-func (l *letter) read(d *amqp.Delivery, queue string) {
+// read fills l from d. The table is the delivery's own, so that the publish sequence number can be
+// taken out of it in place.
+func (l *rawMessage) read(d *amqp.Delivery, queue string) {
 	headersFromText(d.Headers)
 	delete(d.Headers, headerSeq)
-	restore(d)
+	restoreStashed(d)
 	l.msg = broker.Message{
 		Body: d.Body, Headers: d.Headers, ID: d.MessageId, CorrelationID: d.CorrelationId, ReplyTo: d.ReplyTo,
 		ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, Type: d.Type, AppID: d.AppId,
@@ -52,9 +53,8 @@ func (l *letter) read(d *amqp.Delivery, queue string) {
 	}
 }
 
-// readCapture applies the capture that the message carries, if it was made
-// for queue; an empty queue accepts any.
-func (l *letter) readCapture(queue string) {
+// readCapture applies the message's failure headers, if they were written for queue. An empty queue accepts any.
+func (l *rawMessage) readCapture(queue string) {
 	if _, any := l.msg.Headers[broker.HeaderVersion]; !any {
 		return
 	}
@@ -68,11 +68,11 @@ func (l *letter) readCapture(queue string) {
 	}
 }
 
-// believe reduces the capture to its history, and takes the origin from this delivery, unless the message came through
-// one of our exchanges.
-func (l *letter) believe(n names, queue string) {
-	l.own = n.Leads(l.exchange, queue)
-	if l.own || l.capture == nil {
+// verifyCapture reduces the failure headers to their history, and takes the origin from this delivery,
+// unless the message came through one of our exchanges.
+func (l *rawMessage) verifyCapture(n names, queue string) {
+	l.viaOwnExchange = n.Leads(l.exchange, queue)
+	if l.viaOwnExchange || l.capture == nil {
 		return
 	}
 	if strings.HasSuffix(l.exchange, topology.Namespace("").Return()) {
@@ -84,59 +84,58 @@ func (l *letter) believe(n names, queue string) {
 	l.msg.Origin, l.msg.Attempt, l.msg.Lap = origin, l.capture.Attempt, l.capture.Lap
 }
 
-// resent reports whether the broker had dead-lettered the message before it came here, as
+// wasDeadLettered reports whether the broker had dead-lettered the message before it came here, as
 // for a delay that somebody built. Then this delivery does not show where it was first
 // published, and a copy does not have the broker's record any more.
-func (l *letter) resent() bool {
+func (l *rawMessage) wasDeadLettered() bool {
 	_, moved := l.msg.Headers[headerDeath]
-	return moved && !l.own
+	return moved && !l.viaOwnExchange
 }
 
-// hopSize is the size of the headers that a copy must carry. When there are more than a copy may have, they leave no room
-// whatever their size.
-func (l *letter) hopSize() int {
+// copiedHeaderSize is the size of the headers that a copy must carry. When there are more than a copy
+// may have, they leave no room whatever their size.
+func (l *rawMessage) copiedHeaderSize() int {
 	size := 4
-	if len(l.msg.Headers) > mostHeaders-captureFields {
-		size = hopLimit
+	if len(l.msg.Headers) > maxHeaderCount-captureFields {
+		size = transitHeaderLimit
 	}
 	for name, v := range l.msg.Headers {
-		if carried(name) {
-			size += entrySize(name, v)
+		if keptOnCopy(name) {
+			size += wire.EntrySize(name, v)
 		}
 	}
 	return size
 }
 
-// captured returns a copy that carries table and c, and the size of its headers. fits is false if they exceed limit
-// bytes. The texts of c shrink first. With restLimit the copy then loses its own headers, so it always fits. c may be
-// nil.
-func (l *letter) captured(table amqp.Table, c *broker.Capture, limit int, user string) (m amqp.Publishing, size int, fits bool) {
-	room := limit - seqRoom
+// copyWithCapture returns a copy that carries table and c, and the size of its headers. fits is false
+// if they exceed limit bytes. The texts of c shrink first. With finalHeaderLimit the copy then loses
+// its own headers, so it always fits. c may be nil.
+func (l *rawMessage) copyWithCapture(table amqp.Table, c *broker.Capture, limit int, user string) (m amqp.Publishing, size int, fits bool) {
+	room := limit - seqHeaderSize
 	m = l.publishing(table, user)
 	size, texts := setCapture(table, c)
-	if limit >= restLimit && (size+least(texts) > room || len(table) > mostHeaders) {
-		squeeze(table, room-least(texts))
-		size = tableSize(table)
+	if limit >= finalHeaderLimit && (size+minTextsSize(texts) > room || len(table) > maxHeaderCount) {
+		shrinkHeaders(table, room-minTextsSize(texts))
+		size = wire.TableSize(table)
 	}
-	if size > room || len(table) > mostHeaders {
+	if size > room || len(table) > maxHeaderCount {
 		return m, size, false
 	}
-	return m, size + setReports(table, texts, room-size) + seqRoom, true
+	return m, size + setErrorTexts(table, texts, room-size) + seqHeaderSize, true
 }
 
-// seqRoom is the size of the publish number. Long numbers take a few bytes more as text,
+// seqHeaderSize is the size of the publish number. Long numbers take a few bytes more as text,
 // and the limits have thousands to spare.
-var seqRoom = entrySize(headerSeq, int64(0))
+var seqHeaderSize = wire.EntrySize(headerSeq, int64(0))
 
 // firstExpiration is the one that the producer gave: a replay may have given another.
-func (l *letter) firstExpiration() string {
-	return cmp.Or(text(l.msg.Headers[broker.HeaderExpiration]), l.expiration)
+func (l *rawMessage) firstExpiration() string {
+	return cmp.Or(headerText(l.msg.Headers[broker.HeaderExpiration]), l.expiration)
 }
 
-// publishing is a copy with these headers: persistent, and without an
-// expiration, which would cut short the wait on a rung or remove a parked
-// message. It is recorded instead.
-func (l *letter) publishing(table amqp.Table, user string) amqp.Publishing {
+// publishing is a copy with these headers: persistent, and without an expiration, which would cut
+// short the wait on a delay queue or remove a parked message. It is recorded instead.
+func (l *rawMessage) publishing(table amqp.Table, user string) amqp.Publishing {
 	m := amqp.Publishing{
 		Headers: table, Body: l.msg.Body, MessageId: l.msg.ID, CorrelationId: l.msg.CorrelationID,
 		ReplyTo: l.msg.ReplyTo, ContentType: l.msg.ContentType, ContentEncoding: l.msg.ContentEncoding,
@@ -146,7 +145,7 @@ func (l *letter) publishing(table amqp.Table, user string) amqp.Publishing {
 	if first := l.firstExpiration(); first != "" {
 		table[broker.HeaderExpiration] = first
 	}
-	hideReplyTo(&m)
+	stashReplyTo(&m)
 	switch l.userID {
 	case "":
 	case user:

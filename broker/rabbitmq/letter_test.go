@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// What a message says of its failures counts only when it came by a way that strangers cannot use.
-func TestBelieve(t *testing.T) {
+// Failure headers are trusted only if the message came by a route that producers cannot use.
+func TestVerifyCapture(t *testing.T) {
 	t.Parallel()
 	first := broker.Origin{Exchange: "shop", Key: "orders.new", Queue: "orders"}
 	for exchange, trusted := range map[string]bool{
@@ -21,10 +21,10 @@ func TestBelieve(t *testing.T) {
 	} {
 		table := amqp.Table{}
 		(&broker.Capture{ID: "id", Attempt: 4, Lap: 2, Crashes: 3, Error: "no", Failures: 3, Origin: first}).Each(func(name string, v any) { table[name] = v })
-		l := &letter{}
+		l := &rawMessage{}
 		l.read(&amqp.Delivery{Headers: table, Exchange: exchange, RoutingKey: "key"}, "orders")
 		l.readCapture("orders")
-		l.believe(namesOf("holdfast"), "orders")
+		l.verifyCapture(namesOf("holdfast"), "orders")
 		c, origin, attempt, lap, crashes := l.capture, first, 4, 2, 3
 		if !trusted {
 			origin, attempt, lap, crashes = broker.Origin{Exchange: exchange, Key: "key", Queue: "orders"}, 1, 0, 0

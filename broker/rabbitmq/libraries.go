@@ -4,15 +4,16 @@ import (
 	"bytes"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
-// unwrapped returns the letter from which a fresh copy is made: see [broker.Stored.Unwrapped].
-func (l *letter) unwrapped() (*letter, error) {
+// unwrapped returns the message from which a fresh copy is made: see [broker.Stored.Unwrapped].
+func (l *rawMessage) unwrapped() (*rawMessage, error) {
 	m, priority := (&broker.Stored{Message: &l.msg, Capture: l.capture}).Unwrapped()
 	if m == &l.msg {
 		return l, nil
 	}
-	headers, err := toTable(m.Headers)
+	headers, err := wire.ToTable(m.Headers)
 	if err != nil {
 		return nil, classified(broker.ErrRefused, "the message inside cannot be sent: %v", err)
 	}
@@ -22,8 +23,8 @@ func (l *letter) unwrapped() (*letter, error) {
 	return &inner, nil
 }
 
-// rewritten reports whether a fresh copy of m loses more than headers.
-func rewritten(m *broker.Stored) bool {
+// freshCopyRewrites reports whether a fresh copy of m loses more than headers.
+func freshCopyRewrites(m *broker.Stored) bool {
 	inner, _ := m.Unwrapped()
 	return inner != m.Message || !bytes.Equal(m.FreshBody(), m.Message.Body)
 }

@@ -14,35 +14,32 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/amqp10"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
-const (
-	// frameMax is what RabbitMQ itself offers.
-	frameMax = 131072
+// minHeartbeatSlack is how late a heartbeat may be at least, however short its timeout.
+const minHeartbeatSlack = 4 * time.Second
 
-	// leastSlack is how late a heartbeat may be at least, however short its timeout.
-	leastSlack = 4 * time.Second
-)
+// lazyConn is a connection that is opened on demand, and reopened on demand after a loss.
+type lazyConn struct {
+	endpoint endpoint
+	conf     Config
+	role     string // consume or publish, for operators
+	ctx      context.Context
 
-// link is a connection that is opened on demand, and reopened on demand after a loss.
-type link struct {
-	at   endpoint
-	conf Config
-	role string // consume or publish, for operators
-	ctx  context.Context
+	onConnectionLimit func() // called when the broker grants no more connections
+	users             int    // of a connPair, counted on the one that consumes; see [connPool.release]
 
-	crowded func() // called when the broker grants no more connections
-	users   int    // of a pair of links, on the one that consumes; see [pool.leave]
-
-	mu     sync.Mutex
-	live   *conn
-	flight *flight
-	others map[*link]bool // made by apart, and not left yet
-	wg     sync.WaitGroup
+	mu           sync.Mutex
+	live         *conn
+	dialing      *dialCall
+	privateConns map[*lazyConn]bool // from newPrivate, and not closed yet
+	wg           sync.WaitGroup
 }
 
-// flight is a connect under way. All who wait for it share its outcome.
-type flight struct {
+// dialCall is a dial in progress. All its waiters share the outcome.
+type dialCall struct {
 	done chan struct{}
 	conn *conn
 	err  error
@@ -50,10 +47,10 @@ type flight struct {
 
 // get returns the live connection, or makes one try to connect. The try goes
 // on when ctx ends, for the others who wait for it.
-func (l *link) get(ctx context.Context) (*conn, error) {
+func (l *lazyConn) get(ctx context.Context) (*conn, error) {
 	l.mu.Lock()
 	// A channel may hear of the end before the connection's watch does.
-	if l.live != nil && l.live.lost() == nil && !l.live.IsClosed() {
+	if l.live != nil && l.live.lostErr() == nil && !l.live.IsClosed() {
 		defer l.mu.Unlock()
 		return l.live, nil
 	}
@@ -61,11 +58,11 @@ func (l *link) get(ctx context.Context) (*conn, error) {
 		defer l.mu.Unlock()
 		return nil, broker.ErrClosed
 	}
-	f := l.flight
+	f := l.dialing
 	if f == nil {
-		f = &flight{done: make(chan struct{})}
-		l.flight = f
-		l.wg.Go(func() { l.fly(f) })
+		f = &dialCall{done: make(chan struct{})}
+		l.dialing = f
+		l.wg.Go(func() { l.dialAndWatch(f) })
 	}
 	l.mu.Unlock()
 	select {
@@ -76,14 +73,14 @@ func (l *link) get(ctx context.Context) (*conn, error) {
 	}
 }
 
-func (l *link) fly(f *flight) {
-	if f.conn, f.err = l.dial(); errors.Is(f.err, errCrowded) {
-		l.crowded()
+func (l *lazyConn) dialAndWatch(f *dialCall) {
+	if f.conn, f.err = l.dial(); errors.Is(f.err, errConnectionLimit) {
+		l.onConnectionLimit()
 	}
 	l.mu.Lock()
-	l.live, l.flight = f.conn, nil
+	l.live, l.dialing = f.conn, nil
 	if f.conn != nil && l.ctx.Err() != nil {
-		f.conn.drop(broker.ErrClosed) // end may have looked before it was there
+		f.conn.drop(broker.ErrClosed) // close may have run before it was set
 	}
 	l.mu.Unlock()
 	close(f.done)
@@ -93,17 +90,17 @@ func (l *link) fly(f *flight) {
 }
 
 // dial connects and shakes hands within the dial timeout.
-func (l *link) dial() (*conn, error) {
+func (l *lazyConn) dial() (*conn, error) {
 	ctx, cancel := context.WithTimeout(l.ctx, l.conf.DialTimeout)
 	defer cancel()
-	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", l.at.address())
+	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", l.endpoint.address())
 	if err != nil {
-		return nil, dialError(l.at, err)
+		return nil, dialError(l.endpoint, err)
 	}
-	sock := newSocket(raw)
+	sock := wire.NewSocket(raw)
 	stop := context.AfterFunc(ctx, func() { sock.Close() })
 	defer stop()
-	client, err := l.shakeHands(ctx, sock)
+	client, err := l.handshake(ctx, sock)
 	if err == nil && !stop() {
 		err = ctx.Err()
 	}
@@ -112,51 +109,53 @@ func (l *link) dial() (*conn, error) {
 		if ctx.Err() != nil {
 			err = ctx.Err()
 		}
-		return nil, dialError(l.at, err)
+		return nil, dialError(l.endpoint, err)
 	}
-	sock.bound(silence(client.Config.Heartbeat))
+	sock.SetTimeout(readTimeout(client.Config.Heartbeat))
 	return &conn{
-		Connection: client, sock: sock, at: l.at, server: readServer(client.Properties), timeout: l.conf.CallTimeout,
-		dead: make(chan struct{}), listeners: map[*listener]bool{},
+		Connection: client, sock: sock, endpoint: l.endpoint, server: readServerVersion(client.Properties), timeout: l.conf.CallTimeout,
+		dead: make(chan struct{}), listeners: map[*blockListener]bool{},
 	}, nil
 }
 
-// silence is how long a connection may bring nothing. The broker sends a heartbeat every half timeout, and leaves one out
-// after other traffic, so a whole timeout can pass. The rest is for its own delay.
-func silence(heartbeat time.Duration) time.Duration { return heartbeat + max(heartbeat/2, leastSlack) }
+// readTimeout is how long a connection may be silent. The broker sends a heartbeat every half timeout,
+// and leaves one out after other traffic, so a whole timeout can pass. The rest is for its own delay.
+func readTimeout(heartbeat time.Duration) time.Duration {
+	return heartbeat + max(heartbeat/2, minHeartbeatSlack)
+}
 
-func (l *link) shakeHands(ctx context.Context, sock *socket) (*amqp.Connection, error) {
-	stream, err := l.encrypted(ctx, sock)
+func (l *lazyConn) handshake(ctx context.Context, sock *wire.Socket) (*amqp.Connection, error) {
+	stream, err := l.wrapTLS(ctx, sock)
 	if err != nil {
 		return nil, err
 	}
-	ahead := sock.ahead
-	if l.at.secure {
-		ahead = bufio.NewReaderSize(stream, readAhead)
+	ahead := sock.Reader()
+	if l.endpoint.secure {
+		ahead = bufio.NewReaderSize(stream, wire.ReadBufferSize)
 	}
-	in := newFrames(ahead)
+	in := wire.NewFrameSanitizer(ahead, ownHeaders)
 	properties := amqp.NewConnectionProperties()
 	properties.SetClientConnectionName(l.conf.Name + " " + l.role)
-	client, err := amqp.Open(plain{in, stream}, amqp.Config{
-		SASL:       []amqp.Authentication{login{l.at.user, l.at.password, properties}},
-		Vhost:      l.at.vhost,
-		FrameSize:  frameMax,
+	client, err := amqp.Open(wire.Stream{Reader: in, WriteCloser: stream}, amqp.Config{
+		SASL:       []amqp.Authentication{plainAuth{l.endpoint.user, l.endpoint.password, properties}},
+		Vhost:      l.endpoint.vhost,
+		FrameSize:  wire.FrameMax,
 		Heartbeat:  l.conf.Heartbeat,
 		Locale:     "en_US",
 		Properties: properties,
 	})
 	if err == nil {
-		in.limit.Store(int64(client.Config.FrameSize))
+		in.SetMaxFrame(client.Config.FrameSize)
 	}
 	return client, err
 }
 
-// encrypted is sock, with TLS where the URL asks for it.
-func (l *link) encrypted(ctx context.Context, sock net.Conn) (net.Conn, error) {
-	if !l.at.secure {
+// wrapTLS is sock, with TLS where the URL asks for it.
+func (l *lazyConn) wrapTLS(ctx context.Context, sock net.Conn) (net.Conn, error) {
+	if !l.endpoint.secure {
 		return sock, nil
 	}
-	conf, err := l.at.tlsConfig(l.conf.TLS)
+	conf, err := l.endpoint.tlsConfig(l.conf.TLS)
 	if err != nil {
 		return nil, err
 	}
@@ -164,41 +163,41 @@ func (l *link) encrypted(ctx context.Context, sock net.Conn) (net.Conn, error) {
 	return secure, secure.HandshakeContext(ctx)
 }
 
-// apart returns a private link with the same settings. Pass it to leave when done.
-func (l *link) apart() *link {
-	own := &link{at: l.at, conf: l.conf, role: l.role, ctx: l.ctx, crowded: l.crowded}
+// newPrivate returns a private connection with the same settings. Pass it to closePrivate when done.
+func (l *lazyConn) newPrivate() *lazyConn {
+	own := &lazyConn{endpoint: l.endpoint, conf: l.conf, role: l.role, ctx: l.ctx, onConnectionLimit: l.onConnectionLimit}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.others == nil {
-		l.others = map[*link]bool{}
+	if l.privateConns == nil {
+		l.privateConns = map[*lazyConn]bool{}
 	}
-	l.others[own] = true
+	l.privateConns[own] = true
 	return own
 }
 
-// gather ends the connections of the links that apart has made.
-func (l *link) gather(why error) {
+// dropPrivate drops the connections that newPrivate has made.
+func (l *lazyConn) dropPrivate(why error) {
 	l.mu.Lock()
-	others := slices.Collect(maps.Keys(l.others))
+	others := slices.Collect(maps.Keys(l.privateConns))
 	l.mu.Unlock()
 	for _, own := range others {
 		own.drop(why)
 	}
 }
 
-// leave ends a link that was made by apart, in the background.
-func (l *link) leave(own *link) {
+// closePrivate closes a connection from newPrivate, in the background.
+func (l *lazyConn) closePrivate(own *lazyConn) {
 	l.mu.Lock()
-	delete(l.others, own)
+	delete(l.privateConns, own)
 	l.mu.Unlock()
 	l.wg.Go(func() {
 		defer context.AfterFunc(l.ctx, func() { own.drop(broker.ErrClosed) })()
-		own.end()
+		own.close()
 	})
 }
 
-// rest ends the connection in the background, until somebody needs one again.
-func (l *link) rest() {
+// closeIdle ends the connection in the background, until somebody needs one again.
+func (l *lazyConn) closeIdle() {
 	l.mu.Lock()
 	live := l.live
 	l.live = nil
@@ -208,12 +207,12 @@ func (l *link) rest() {
 	}
 	l.wg.Go(func() {
 		defer context.AfterFunc(l.ctx, func() { live.drop(broker.ErrClosed) })()
-		live.end(l.conf.CallTimeout)
+		live.closeWithin(l.conf.CallTimeout)
 	})
 }
 
 // drop ends the connection at the socket, if there is one.
-func (l *link) drop(why error) {
+func (l *lazyConn) drop(why error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.live != nil {
@@ -221,22 +220,48 @@ func (l *link) drop(why error) {
 	}
 }
 
-// end closes the connection and waits until nothing of the link runs.
-func (l *link) end() {
+// close closes the connection and waits for its goroutines.
+func (l *lazyConn) close() {
 	l.mu.Lock()
 	live := l.live
 	l.mu.Unlock()
 	if live != nil {
-		live.end(l.conf.CallTimeout)
+		live.closeWithin(l.conf.CallTimeout)
 	}
 	l.wg.Wait()
 }
 
-// retire closes a channel in the background. That would hang on a blocked connection, so it waits for the block to end.
-func (l *link) retire(c *conn, ch closer) {
+// closeChannelAsync closes a channel in the background. That would hang on a blocked connection, so it
+// waits for the block to end.
+func (l *lazyConn) closeChannelAsync(c *conn, ch channelCloser) {
 	l.wg.Go(func() {
 		if c.awaitUnblocked(l.ctx) {
 			_ = closeChannel(l.ctx, c, ch) // it fails only with the connection
 		}
 	})
+}
+
+// openAMQP10Receiver opens a separate AMQP 1.0 connection to read queue. The connection closes when ctx ends.
+func (l *lazyConn) openAMQP10Receiver(ctx context.Context, queue string) (*amqp10.Receiver, error) {
+	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", l.endpoint.address())
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(ctx, func() { raw.Close() })
+	stream, err := l.wrapTLS(ctx, raw)
+	if err != nil {
+		return nil, err
+	}
+	return amqp10.Open(stream, amqp10.Config{
+		User: l.endpoint.user, Password: l.endpoint.password, VHost: l.endpoint.vhost,
+		Name: l.conf.Name, Queue: queue, Classify: queueDownError,
+	})
+}
+
+// queueDownError returns an error if reason says that a queue is down, and nil otherwise.
+func queueDownError(reason string) error {
+	if !isQueueDownReason(reason) {
+		return nil
+	}
+	return classified(errNoAnswer, "a queue is down or has lost its majority (%s)", reason)
 }

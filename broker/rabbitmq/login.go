@@ -2,20 +2,20 @@ package rabbitmq
 
 import amqp "github.com/rabbitmq/amqp091-go"
 
-// login is PLAIN, and asks the broker to say why it refuses. The client does
+// plainAuth is PLAIN, and asks the broker to say why it refuses. The client does
 // not: a wrong password is then a connection closed without a word, which
 // cannot be told from a broker that is going down.
-type login struct {
+type plainAuth struct {
 	user, password string
 	properties     amqp.Table
 }
 
 // Mechanism implements [amqp.Authentication].
-func (login) Mechanism() string { return "PLAIN" }
+func (plainAuth) Mechanism() string { return "PLAIN" }
 
 // Response implements [amqp.Authentication]. The client has just written its
 // capabilities into the properties and is about to send them.
-func (l login) Response() string {
+func (l plainAuth) Response() string {
 	if capabilities, ok := l.properties["capabilities"].(amqp.Table); ok {
 		capabilities["authentication_failure_close"] = true
 	}
@@ -23,4 +23,4 @@ func (l login) Response() string {
 }
 
 // String keeps the password out of whatever prints a connection's config.
-func (l login) String() string { return "login of " + l.user }
+func (l plainAuth) String() string { return "login of " + l.user }

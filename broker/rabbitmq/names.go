@@ -12,10 +12,10 @@ type names struct{ topology.Namespace }
 
 func namesOf(ns string) names { return names{topology.Namespace(ns)} }
 
-// callers are the prefixes of the reply addresses that the broker makes for one caller: a server-named queue, and direct
-// reply-to.
-var callers = [...]string{"amq.gen-", "amq.rabbitmq.reply-to"}
+// replyAddressPrefixes are the prefixes of the reply addresses that the broker makes for one caller: a
+// server-named queue, and direct reply-to.
+var replyAddressPrefixes = [...]string{"amq.gen-", "amq.rabbitmq.reply-to"}
 
-func madeForACaller(address string) bool {
-	return slices.ContainsFunc(callers[:], func(start string) bool { return strings.HasPrefix(address, start) })
+func isGeneratedReplyAddress(address string) bool {
+	return slices.ContainsFunc(replyAddressPrefixes[:], func(start string) bool { return strings.HasPrefix(address, start) })
 }

@@ -5,20 +5,21 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-func TestNamesHaveRoom(t *testing.T) {
+func TestNamesFitTheLengthLimit(t *testing.T) {
 	t.Parallel()
-	n, queue := namesOf(strings.Repeat("n", maxNamespace)), strings.Repeat("q", maxQueue)
-	for _, name := range []string{n.Rung(queue, maxRung), n.Replay(queue), n.Parked(queue, false), n.Parked(queue, true), topology.Hold(queue)} {
-		if len(name) > maxShort {
+	n, queue := namesOf(strings.Repeat("n", maxNamespace)), strings.Repeat("q", maxQueueName)
+	for _, name := range []string{n.Rung(queue, maxDelay), n.Replay(queue), n.Parked(queue, false), n.Parked(queue, true), topology.Hold(queue)} {
+		if len(name) > wire.MaxShortString {
 			t.Errorf("%d bytes are too many: %s", len(name), name)
 		}
 	}
 }
 
-func TestPlaces(t *testing.T) {
+func TestParkedAndHoldQueueNames(t *testing.T) {
 	t.Parallel()
 	for queue, want := range map[string][2]string{
 		"orders":    {"orders.parked", "svc.parked"},
@@ -41,12 +42,12 @@ func TestPlaces(t *testing.T) {
 	}
 }
 
-// TestNewsCannotReachThePlacesOfASource: an application may have the queues ns.receipts and ns.watch.
-func TestNewsCannotReachThePlacesOfASource(t *testing.T) {
+// TestReplayOutcomesCannotReachParkedOrHoldQueues: an application may have the queues ns.receipts and ns.watch.
+func TestReplayOutcomesCannotReachParkedOrHoldQueues(t *testing.T) {
 	t.Parallel()
 	n := namesOf("billing")
 	for word, place := range map[string]topology.Place{"hold": topology.PlaceHold, "parked": topology.PlaceParked} {
-		if name, ok := n.watch(word); ok {
+		if name, ok := n.watchQueue(word); ok {
 			t.Errorf("news can go to %s", name)
 		}
 		if broker.CheckBox(word) == nil || n.Place(n.Box(word)) != place {

@@ -7,6 +7,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
 // The keys of [broker.Stored].Native. Failure stores keep them, so they cannot be renamed.
@@ -20,17 +21,17 @@ const (
 	nativeKey      = "key"
 )
 
-// drained is a delivery as a failure store gets it.
-func drained(d *amqp.Delivery, n names, s server, queue string) *broker.Stored {
+// storedFromDelivery converts a delivery for a failure store.
+func storedFromDelivery(d *amqp.Delivery, n names, s serverVersion, queue string) *broker.Stored {
 	delete(d.Headers, headerDeliveryCount)
 	delete(d.Headers, headerAcquiredCount)
 	if len(d.Headers) == 0 {
 		d.Headers = nil // as before the broker counted
 	}
-	l := &letter{}
+	l := &rawMessage{}
 	l.read(d, queue)
 	l.readCapture("")
-	m := l.stored(n, s, queue, 0)
+	m := l.toStored(n, s, queue, 0)
 	m.Redelivered, l.msg.Redelivered = d.Redelivered, false
 	m.Native = map[string]string{}
 	if l.expiration != "" {
@@ -42,36 +43,36 @@ func drained(d *amqp.Delivery, n names, s server, queue string) *broker.Stored {
 	if l.priority > 0 {
 		m.Native[nativePriority] = strconv.Itoa(int(l.priority))
 	}
-	if !l.ours(n, queue) {
+	if !l.hasTrustedCapture(n, queue) {
 		m.Native[nativeExchange], m.Native[nativeKey] = l.exchange, l.key
 	}
 	return m
 }
 
-// letterOf is the reverse of [drained]. An operator may have edited m.
-func letterOf(m *broker.Stored) (*letter, error) {
-	headers, err := toTable(m.Message.Headers)
+// rawFromStored is the reverse of [storedFromDelivery]. An operator may have edited m.
+func rawFromStored(m *broker.Stored) (*rawMessage, error) {
+	headers, err := wire.ToTable(m.Message.Headers)
 	if err != nil {
 		return nil, classified(broker.ErrRefused, "the message cannot be sent: %v", err)
 	}
 	priority, _ := strconv.ParseUint(m.Native[nativePriority], 10, 8) // 0 without one
-	l := &letter{
-		msg: *m.Message, capture: m.Capture, hearsay: m.Hearsay,
+	l := &rawMessage{
+		msg: *m.Message, capture: m.Capture, originUnverified: m.Hearsay,
 		priority: uint8(priority), expiration: m.Native[nativeExpiration], userID: m.Native[nativeUserID],
 	}
 	l.msg.Headers = headers
-	return l, checkShort(shorts(m.Message)...)
+	return l, checkShortStrings(shortStrings(m.Message)...)
 }
 
-// returning is the copy that puts m back into its queue. It travels by an exchange of ours,
-// so it must carry only as much of a capture as was believed before.
-func (l *letter) returning(m *broker.Stored, mark, user string) amqp.Publishing {
-	table := pick(l.msg.Headers, func(name string) bool { return carried(name) || l.capture == nil && !brokers(name) })
+// giveBackCopy is the copy that puts m back into its queue. It travels by an exchange of ours, so it
+// must carry only the failure headers that were trusted before.
+func (l *rawMessage) giveBackCopy(m *broker.Stored, mark, user string) amqp.Publishing {
+	table := filterHeaders(l.msg.Headers, func(name string) bool { return keptOnCopy(name) || l.capture == nil && !isBrokerHeader(name) })
 	table[broker.HeaderImported] = mark
-	if l.hearsay && l.capture != nil || m.CaptureErr != nil { // a cut header could make an invalid capture valid
+	if l.originUnverified && l.capture != nil || m.CaptureErr != nil { // a cut header could make invalid failure headers valid
 		table[broker.HeaderHearsay] = true
 	}
-	first := pick(l.msg.Headers, func(name string) bool { return brokers(name) && name != headerArrival })
+	first := filterHeaders(l.msg.Headers, func(name string) bool { return isBrokerHeader(name) && name != headerArrival })
 	if exchange, there := m.Native[nativeExchange]; there {
 		first[nativeExchange] = exchange
 	}
@@ -80,12 +81,12 @@ func (l *letter) returning(m *broker.Stored, mark, user string) amqp.Publishing 
 	} else if len(first) > 0 {
 		table[headerArrival] = first
 	}
-	msg, _, _ := l.captured(table, l.capture, restLimit, user) // always fits with restLimit
+	msg, _, _ := l.copyWithCapture(table, l.capture, finalHeaderLimit, user) // always fits with finalHeaderLimit
 	return msg
 }
 
 // restoreArrival shows a returned message as it first arrived in queue.
-func (l *letter) restoreArrival(n names, queue string) {
+func (l *rawMessage) restoreArrival(n names, queue string) {
 	first, there := l.msg.Headers[headerArrival].(amqp.Table)
 	if exchange, alone := l.msg.Headers[headerArrival].(string); alone {
 		first, there = amqp.Table{nativeExchange: exchange}, true
@@ -94,9 +95,9 @@ func (l *letter) restoreArrival(n names, queue string) {
 		return
 	}
 	delete(l.msg.Headers, headerArrival)
-	maps.Copy(l.msg.Headers, pick(first, brokers))
+	maps.Copy(l.msg.Headers, filterHeaders(first, isBrokerHeader))
 	restoreRouting(l.msg.Headers)
 	if exchange, there := first[nativeExchange]; there {
-		l.exchange = text(exchange)
+		l.exchange = headerText(exchange)
 	}
 }

@@ -15,68 +15,69 @@ import (
 // maxBody is the highest message size limit that RabbitMQ can be configured with.
 const maxBody = 512 << 20
 
-// OpenOutlet implements [broker.Outlets]. The destination is an exchange; ""
-// is the default one, whose keys are the names of queues.
+// OpenOutlet implements [broker.Outlets]: it opens a pipelined publisher to one destination. The
+// destination is an exchange; "" is the default one, whose keys are the names of queues.
 //
-// Each outlet has its own channel on the Broker's shared connection. Every publish is confirmed, mandatory and
-// persistent, regardless of other traffic there. A confirm that does not come within [Config].ConfirmTimeout ends the
-// outlet. If the connection is lost with nothing in flight, the next publish reconnects.
+// Each outlet has its own channel on the Broker's shared connection. Every publish is confirmed,
+// mandatory and persistent, regardless of other traffic there. A confirm that does not come within
+// [Config].ConfirmTimeout ends the outlet. If the connection is lost with nothing in flight, the next
+// publish reconnects.
 func (b *Broker) OpenOutlet(ctx context.Context, destination string, notify func(broker.Notice)) (broker.Outlet, error) {
 	if err := checkName(destination); err != nil {
 		return nil, err
 	}
-	if err := b.begin(); err != nil {
+	if err := b.acquire(); err != nil {
 		return nil, err
 	}
-	defer b.work.Done()
+	defer b.connUsers.Done()
 	// Asked on the connection that consumes: one that is blocked answers
 	// nothing.
-	asked, c, err := b.connect(ctx, links{b.consume, b.publish})
+	asked, c, err := b.connect(ctx, connPair{b.consume, b.publish})
 	if err != nil {
 		return nil, err
 	}
-	if err := prove(ctx, asked, destination); err != nil {
+	if err := checkExchange(ctx, asked, destination); err != nil {
 		return nil, err
 	}
 	o := newOutlet(b, destination, notify)
-	o.risky = c.server.endsForReplies()
+	o.repliesMayCloseConn = c.server.closesOnBadReplyAddress()
 	if !b.addOutlet(o) {
-		o.copies.cancel(nil)
+		o.publisher.cancel(nil)
 		return nil, broker.ErrClosed
 	}
 	go o.run(c)
 	return o, nil
 }
 
-// prove makes sure that exchange is there and may be published to. RabbitMQ 4 reveals an exchange only to users with some
-// permission on it, so prove checks the permission first.
-func prove(ctx context.Context, c *conn, exchange string) error {
+// checkExchange makes sure that exchange is there and may be published to. RabbitMQ 4 reveals an
+// exchange only to users with some permission on it, so this checks the permission first.
+func checkExchange(ctx context.Context, c *conn, exchange string) error {
 	d := &declarer{ctx: ctx, conn: c}
 	defer d.close()
 	if err := d.mayPublish(exchange); err != nil || exchange == "" {
 		return err
 	}
-	err := d.try(exchangeText(exchange), []grant{shipping{exchange}.grant()}, func(ch *amqp.Channel) error {
+	err := d.request(exchangeText(exchange), []grant{outletErrorPolicy{exchange}.grant()}, func(ch *amqp.Channel) error {
 		return ch.ExchangeDeclarePassive(exchange, amqp.ExchangeDirect, true, false, false, false, nil)
 	})
 	if errors.Is(err, broker.ErrMissing) {
-		return missingExchange(exchange, textOf(err))
+		return missingExchange(exchange, unprefixedText(err))
 	}
 	return err
 }
 
-// noSource names an exchange that does not exist.
-const noSource = "holdfast-asks-for-the-grant"
+// nonexistentExchange names an exchange that does not exist.
+const nonexistentExchange = "holdfast-asks-for-the-grant"
 
 // mayPublish checks the write permission without publishing. Unbinding an exchange needs write on it and then read on the
 // source, and removing a binding that cannot exist has no effect. RabbitMQ before 4 does not say which permission it
 // refuses, so the two names must differ. A refusal that names the source means that writing is allowed. For the default
 // exchange it uses amq.default, which exists only as a name in permissions.
 func (d *declarer) mayPublish(exchange string) error {
-	g := shipping{exchange}.grant()
-	err := d.try("publishing to "+exchangeText(exchange), []grant{g}, func(ch *amqp.Channel) error {
-		err := ch.ExchangeUnbind(g.Name, askedType, noSource, false, nil)
-		if said := serverError(err); said != nil && said.Code == amqp.AccessRefused && refusedName(said.Reason) == noSource {
+	g := outletErrorPolicy{exchange}.grant()
+	err := d.request("publishing to "+exchangeText(exchange), []grant{g}, func(ch *amqp.Channel) error {
+		err := ch.ExchangeUnbind(g.Name, probeValue, nonexistentExchange, false, nil)
+		if amqpErr := serverError(err); amqpErr != nil && amqpErr.Code == amqp.AccessRefused && refusedName(amqpErr.Reason) == nonexistentExchange {
 			return nil
 		}
 		return err
@@ -89,7 +90,7 @@ func (d *declarer) mayPublish(exchange string) error {
 
 // refusedName is the name that a refusal is about, or empty.
 func refusedName(reason string) string {
-	if m := refusal.FindStringSubmatch(reason); m != nil {
+	if m := accessRefusedPattern.FindStringSubmatch(reason); m != nil {
 		return m[3]
 	}
 	return ""
@@ -97,36 +98,36 @@ func refusedName(reason string) string {
 
 // outlet is a publisher to one exchange.
 type outlet struct {
-	broker   *Broker
-	exchange string
-	copies   *publisher
-	risky    bool // answers to callers may end the connection
-	closing  atomic.Bool
-	over     chan struct{} // closed when nothing of the outlet runs any more
-	err      error         // written by run before over is closed
+	broker              *Broker
+	exchange            string
+	publisher           *publisher
+	repliesMayCloseConn bool // answers to callers may end the connection
+	closing             atomic.Bool
+	stopped             chan struct{} // closed when nothing of the outlet runs any more
+	err                 error         // written by run before stopped is closed
 }
 
 func newOutlet(b *Broker, exchange string, notify func(broker.Notice)) *outlet {
 	if notify == nil {
 		notify = func(broker.Notice) {}
 	}
-	o := &outlet{broker: b, exchange: exchange, over: make(chan struct{}), err: broker.ErrClosed}
-	o.copies = newPublisher(b.ctx, b.publish, shipping{exchange}, notify, o.failed)
+	o := &outlet{broker: b, exchange: exchange, stopped: make(chan struct{}), err: broker.ErrClosed}
+	o.publisher = newPublisher(b.ctx, b.publish, outletErrorPolicy{exchange}, notify, o.onFailure)
 	return o
 }
 
 // run starts on c, so that a block there is reported at once.
 func (o *outlet) run(c *conn) {
-	o.copies.attach(c)
-	o.copies.run()
+	o.publisher.attach(c)
+	o.publisher.run()
 	o.broker.removeOutlet(o)
-	close(o.over)
+	close(o.stopped)
 }
 
-// failed records why the publisher ended by itself. One oversized message is not the destination's fault.
-func (o *outlet) failed(err error) {
+// onFailure records why the publisher ended by itself. One oversized message is not the destination's fault.
+func (o *outlet) onFailure(err error) {
 	if errors.Is(err, broker.ErrConfig) {
-		err = classified(broker.ErrUnknown, "%s", textOf(err))
+		err = classified(broker.ErrUnknown, "%s", unprefixedText(err))
 	}
 	o.err = err
 }
@@ -138,7 +139,7 @@ func (o *outlet) Publish(key string, m *broker.Message, done func(error)) {
 		done(err)
 		return
 	}
-	o.copies.publish(&job{exchange: o.exchange, key: key, msg: msg, done: done, alone: o.risky && o.exchange == "" && strings.HasPrefix(key, directReply)})
+	o.publisher.publish(&publishRequest{exchange: o.exchange, key: key, msg: msg, done: done, sendAlone: o.repliesMayCloseConn && o.exchange == "" && strings.HasPrefix(key, directReplyTo)})
 }
 
 func (o *outlet) encode(key string, m *broker.Message) (amqp.Publishing, error) {
@@ -150,25 +151,25 @@ func (o *outlet) encode(key string, m *broker.Message) (amqp.Publishing, error) 
 		return msg, classified(broker.ErrConfig, "the message cannot be sent: it has %d bytes, and RabbitMQ takes %d", len(m.Body), maxBody)
 	}
 	if !m.Expires.IsZero() {
-		msg.Expiration = expiration(time.Until(m.Expires))
+		msg.Expiration = formatExpiration(time.Until(m.Expires))
 		if !m.Timestamp.IsZero() { // a replay counts from the timestamp, which AMQP has in whole seconds
-			msg.Headers[broker.HeaderExpiration] = expiration(m.Expires.Sub(m.Timestamp.Truncate(time.Second)))
+			msg.Headers[broker.HeaderExpiration] = formatExpiration(m.Expires.Sub(m.Timestamp.Truncate(time.Second)))
 		}
 	}
 	for _, name := range [...]string{"CC", "BCC"} {
-		if err := checkKeys(name, msg.Headers); err != nil {
+		if err := checkRoutingHeader(name, msg.Headers); err != nil {
 			return msg, err
 		}
 	}
-	if err := checkShort(key); err != nil {
+	if err := checkShortStrings(key); err != nil {
 		return msg, err
 	}
-	return msg, checkShort(shorts(m)...)
+	return msg, checkShortStrings(shortStrings(m)...)
 }
 
-// checkKeys is for the headers that RabbitMQ takes more routing keys from. It closes the channel for one that is not a
-// list, which would leave the other messages in flight in doubt.
-func checkKeys(name string, headers amqp.Table) error {
+// checkRoutingHeader is for the headers that RabbitMQ takes more routing keys from. It closes the
+// channel for one that is not a list, which would leave the other messages in flight in doubt.
+func checkRoutingHeader(name string, headers amqp.Table) error {
 	v, there := headers[name]
 	if _, list := v.([]any); list || !there {
 		return nil
@@ -178,12 +179,12 @@ func checkKeys(name string, headers amqp.Table) error {
 }
 
 // Done implements [broker.Outlet].
-func (o *outlet) Done() <-chan struct{} { return o.over }
+func (o *outlet) Done() <-chan struct{} { return o.stopped }
 
 // Err implements [broker.Outlet].
 func (o *outlet) Err() error {
 	select {
-	case <-o.over:
+	case <-o.stopped:
 		return o.err
 	default:
 		return nil
@@ -196,14 +197,14 @@ func (o *outlet) Close(ctx context.Context) error {
 	if o.closing.Swap(true) {
 		return nil
 	}
-	o.copies.finish()
+	o.publisher.finish()
 	select {
-	case <-o.over:
+	case <-o.stopped:
 	case <-ctx.Done():
 	}
-	o.copies.stop()
-	<-o.over
-	if n := o.copies.cutOff; n > 0 && ctx.Err() != nil && errors.Is(o.err, broker.ErrClosed) {
+	o.publisher.stop()
+	<-o.stopped
+	if n := o.publisher.abandoned; n > 0 && ctx.Err() != nil && errors.Is(o.err, broker.ErrClosed) {
 		return classified(ctx.Err(), "the outlet to %s was closed with %d messages under way: %v", exchangeText(o.exchange), n, ctx.Err())
 	}
 	return nil

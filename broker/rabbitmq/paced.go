@@ -6,14 +6,14 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// carryPaced is [targets.carry], but waits for the outcome of the first copy. That one opens the connection, and
-// all copies that queued up behind it would leave together.
-func (t *targets) carryPaced(ctx context.Context, l *letter, a broker.Action, done func(error)) error {
+// publishPaced is [copyRouter.publishAction], but waits for the outcome of the first copy. That one
+// opens the connection, and all copies that queued up behind it would leave together.
+func (t *copyRouter) publishPaced(ctx context.Context, l *rawMessage, a broker.Action, done func(error)) error {
 	if t.connected {
-		return t.carry(ctx, l, a, done)
+		return t.publishAction(ctx, l, a, done)
 	}
 	known := make(chan struct{})
-	err := t.carry(ctx, l, a, func(err error) {
+	err := t.publishAction(ctx, l, a, func(err error) {
 		close(known)
 		done(err)
 	})

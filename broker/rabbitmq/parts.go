@@ -12,58 +12,61 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
-// A body can be larger than the broker takes now: somebody lowered max_message_size, or upgraded from RabbitMQ 3. Left
-// with its consumer, such a message is charged at each consumer timeout until the broker drops it. So it is parked in
-// parts. Each part is a message with all the headers, a piece of the body, and [broker.HeaderPart].
+// A body can be larger than the broker takes now: somebody lowered max_message_size, or upgraded from
+// RabbitMQ 3. Left with its consumer, such a message gains a delivery at each consumer timeout until
+// the broker drops it. So it is parked in parts. Each part is a message with all the headers, a piece
+// of the body, and [broker.HeaderPart].
 
 const (
-	// mostParts keeps an absurdly low limit from filling the parked queue.
-	mostParts = 4096
+	// maxParts keeps an absurdly low limit from filling the parked queue.
+	maxParts = 4096
 
-	// partsRoom is how many bytes of unfinished messages a sift keeps. It is twice the largest body that RabbitMQ allows.
-	partsRoom = 1 << 30
+	// maxPartialBytes is how many bytes of unfinished messages a scan keeps. It is twice the largest body
+	// that RabbitMQ allows.
+	maxPartialBytes = 1 << 30
 
 	partFormat = "%d of %d %s"
 )
 
-// part is the value of [broker.HeaderPart].
-type part struct {
+// partHeader is the value of [broker.HeaderPart].
+type partHeader struct {
 	number int // from 1
-	of     whole
+	of     splitID
 }
 
-// whole identifies a message that was split. Its id is random, so a stranger cannot add a part to it.
-type whole struct {
+// splitID identifies a message that was split. Its id is random, so a stranger cannot add a part to it.
+type splitID struct {
 	parts int
 	id    string
 }
 
-func partOf(headers map[string]any) (part, bool) {
+func partOf(headers map[string]any) (partHeader, bool) {
 	value, is := headers[broker.HeaderPart].(string)
-	if !is || len(value) > maxShort {
-		return part{}, false
+	if !is || len(value) > wire.MaxShortString {
+		return partHeader{}, false
 	}
-	var p part // only now: it is allocated
+	var p partHeader // only now: it is allocated
 	_, err := fmt.Sscanf(value, partFormat, &p.number, &p.of.parts, &p.of.id)
-	return p, err == nil && 1 <= p.number && p.number <= p.of.parts && p.of.parts <= mostParts
+	return p, err == nil && 1 <= p.number && p.number <= p.of.parts && p.of.parts <= maxParts
 }
 
-func (p part) String() string {
+func (p partHeader) String() string {
 	return fmt.Sprintf("this is only part %d of %d of a large message", p.number, p.of.parts)
 }
 
 // sizeLimit returns the broker's max_message_size if err says that a body exceeds it, and otherwise 0.
 func sizeLimit(err error) int {
 	if fault := (*faultError)(nil); errors.As(err, &fault) {
-		return fault.limit
+		return fault.sizeLimit
 	}
 	return 0
 }
 
-// hop publishes a copy that must come back whole. If the broker refuses its size, it can only be parked.
-func (p *publisher) hop(j *job) {
+// publishWhole publishes a copy that must come back whole. If the broker refuses its size, it can only be parked.
+func (p *publisher) publishWhole(j *publishRequest) {
 	done := j.done
 	j.done = func(err error) {
 		if sizeLimit(err) > 0 {
@@ -74,8 +77,8 @@ func (p *publisher) hop(j *job) {
 	p.publish(j)
 }
 
-// park publishes j whole, or in parts if the broker refuses its size.
-func (p *publisher) park(j *job) {
+// publishOrSplit publishes j whole, or in parts if the broker refuses its size.
+func (p *publisher) publishOrSplit(j *publishRequest) {
 	done := j.done
 	j.done = func(err error) {
 		parts := j.split(sizeLimit(err))
@@ -93,8 +96,8 @@ func (p *publisher) park(j *job) {
 }
 
 // split returns the parts of j, or nil if it cannot be split. A part is not split again: it would lose its own header.
-func (j *job) split(limit int) (parts []*job) {
-	if _, is := partOf(j.msg.Headers); is || limit == 0 || len(j.msg.Body) > limit*mostParts {
+func (j *publishRequest) split(limit int) (parts []*publishRequest) {
+	if _, is := partOf(j.msg.Headers); is || limit == 0 || len(j.msg.Body) > limit*maxParts {
 		return nil
 	}
 	bodies, id := slices.Collect(slices.Chunk(j.msg.Body, limit)), rand.Text()
@@ -102,7 +105,7 @@ func (j *job) split(limit int) (parts []*job) {
 		m := j.msg
 		m.Body, m.Headers = body, maps.Clone(m.Headers)
 		m.Headers[broker.HeaderPart] = fmt.Sprintf(partFormat, i+1, len(bodies), id)
-		parts = append(parts, &job{exchange: j.exchange, key: j.key, msg: m, bare: j.bare})
+		parts = append(parts, &publishRequest{exchange: j.exchange, key: j.key, msg: m, stripped: j.stripped})
 	}
 	return parts
 }
@@ -125,14 +128,15 @@ func afterAll(n int, done func(error)) func(error) {
 	}
 }
 
-// taken is what a sift has in hand of one message: one delivery, or its parts.
-type taken []*amqp.Delivery
+// messageParts are the unacknowledged deliveries of one message in a scan: a single one, or one for each part.
+type messageParts []*amqp.Delivery
 
-// position is the place of its first part in the queue. A sift has a channel of its own, whose tags count from 1.
-func (t taken) position() int { return int(t[0].DeliveryTag) - 1 }
+// position is the place of its first part in the queue. A scan has a channel of its own, whose tags
+// count from 1.
+func (t messageParts) position() int { return int(t[0].DeliveryTag) - 1 }
 
 // message returns the message, with all parts joined.
-func (t taken) message() *amqp.Delivery {
+func (t messageParts) message() *amqp.Delivery {
 	if len(t) == 1 {
 		return t[0]
 	}
@@ -150,50 +154,50 @@ func (t taken) message() *amqp.Delivery {
 	return &m
 }
 
-// joiner collects the parts that a sift meets. They can come in any order, and between other messages.
-type joiner struct {
-	open  []*unfinished // oldest first
-	bytes int
+// partJoiner collects the parts that a scan meets. They can come in any order, and between other messages.
+type partJoiner struct {
+	partial []*partialMessage // oldest first
+	bytes   int
 }
 
-type unfinished struct {
-	whole
-	taken taken
-	has   map[int]bool
-	bytes int
+type partialMessage struct {
+	splitID
+	received messageParts
+	has      map[int]bool
+	bytes    int
 }
 
 // add takes a part, and returns the message once it has all of them.
-func (j *joiner) add(m *amqp.Delivery, p part) taken {
+func (j *partJoiner) add(m *amqp.Delivery, p partHeader) messageParts {
 	i := j.find(p.of)
 	if i < 0 {
-		i, j.open = len(j.open), append(j.open, &unfinished{whole: p.of, has: map[int]bool{}})
+		i, j.partial = len(j.partial), append(j.partial, &partialMessage{splitID: p.of, has: map[int]bool{}})
 	}
-	u, size := j.open[i], len(m.Body)+tableSize(m.Headers)
-	u.taken, u.has[p.number], u.bytes, j.bytes = append(u.taken, m), true, u.bytes+size, j.bytes+size
+	u, size := j.partial[i], len(m.Body)+wire.TableSize(m.Headers)
+	u.received, u.has[p.number], u.bytes, j.bytes = append(u.received, m), true, u.bytes+size, j.bytes+size
 	if len(u.has) < u.parts {
 		return nil
 	}
 	return j.remove(i)
 }
 
-func (j *joiner) find(w whole) int {
-	return slices.IndexFunc(j.open, func(u *unfinished) bool { return u.whole == w })
+func (j *partJoiner) find(w splitID) int {
+	return slices.IndexFunc(j.partial, func(u *partialMessage) bool { return u.splitID == w })
 }
 
-func (j *joiner) remove(i int) taken {
-	u := j.open[i]
-	j.open, j.bytes = slices.Delete(j.open, i, i+1), j.bytes-u.bytes
-	return u.taken
+func (j *partJoiner) remove(i int) messageParts {
+	u := j.partial[i]
+	j.partial, j.bytes = slices.Delete(j.partial, i, i+1), j.bytes-u.bytes
+	return u.received
 }
 
 // missing is how many parts the unfinished messages lack.
-func (j *joiner) missing() (n int) {
-	for _, u := range j.open {
+func (j *partJoiner) missing() (n int) {
+	for _, u := range j.partial {
 		n += u.parts - len(u.has)
 	}
 	return n
 }
 
 // full reports whether the oldest unfinished message must be given up.
-func (j *joiner) full() bool { return j.bytes > partsRoom || len(j.open) > siftWindow }
+func (j *partJoiner) full() bool { return j.bytes > maxPartialBytes || len(j.partial) > scanWindow }

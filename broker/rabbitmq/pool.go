@@ -7,39 +7,39 @@ import (
 	"time"
 )
 
-// links are the connections of a session.
-type links struct{ consume, publish *link }
+// connPair holds the two connections of a session.
+type connPair struct{ consume, publish *lazyConn }
 
 const (
-	// spares is the number of connection pairs for queues that break a shared connection. It does not grow with the number
-	// of queues, because a broker that stalls makes every queue late.
-	spares = 4
+	// spareConnPairs is the number of connection pairs for queues that break a shared connection. It does
+	// not grow with the number of queues, because a broker that stalls makes every queue late.
+	spareConnPairs = 4
 
-	// suspected is how long a queue's new consumers use spare connections after its last incident.
-	suspected = 10 * time.Minute
+	// isolationPeriod is how long a queue's new consumers use spare connections after its last incident.
+	isolationPeriod = 10 * time.Minute
 )
 
-// suspicion records a queue that has cost a connection.
-type suspicion struct {
-	links
-	last time.Time
+// isolatedQueue records a queue that has broken a connection.
+type isolatedQueue struct {
+	connPair
+	lastIncident time.Time
 }
 
-// pool decides which connections a queue's consumers use.
-type pool struct {
-	shared links
-	spare  [spares]links
+// connPool decides which connections a queue's consumers use.
+type connPool struct {
+	shared connPair
+	spare  [spareConnPairs]connPair
 
-	mu    sync.Mutex           // also guards the users of each link
-	apart map[string]suspicion // by queue: see [pool.separate]
+	mu       sync.Mutex               // also guards the users of each connection
+	isolated map[string]isolatedQueue // by queue: see [connPool.isolate]
 }
 
-func newPool(ctx context.Context, at endpoint, conf Config) *pool {
-	p := &pool{apart: map[string]suspicion{}}
-	pair := func() links {
-		return links{
-			&link{at: at, conf: conf, role: "consume", ctx: ctx, crowded: p.together},
-			&link{at: at, conf: conf, role: "publish", ctx: ctx, crowded: p.together},
+func newConnPool(ctx context.Context, at endpoint, conf Config) *connPool {
+	p := &connPool{isolated: map[string]isolatedQueue{}}
+	pair := func() connPair {
+		return connPair{
+			&lazyConn{endpoint: at, conf: conf, role: "consume", ctx: ctx, onConnectionLimit: p.dropSpares},
+			&lazyConn{endpoint: at, conf: conf, role: "publish", ctx: ctx, onConnectionLimit: p.dropSpares},
 		}
 	}
 	p.shared = pair()
@@ -49,72 +49,74 @@ func newPool(ctx context.Context, at endpoint, conf Config) *pool {
 	return p
 }
 
-func (p *pool) all() []*link {
-	all := []*link{p.shared.consume, p.shared.publish}
+func (p *connPool) all() []*lazyConn {
+	all := []*lazyConn{p.shared.consume, p.shared.publish}
 	for _, l := range p.spare {
 		all = append(all, l.consume, l.publish)
 	}
 	return all
 }
 
-// of returns the connections for the consumers of queue.
-func (p *pool) of(queue string) links {
+// pairFor returns the connections for the consumers of queue.
+func (p *connPool) pairFor(queue string) connPair {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s, there := p.apart[queue]; there && time.Since(s.last) < suspected {
-		return s.links
+	if s, there := p.isolated[queue]; there && time.Since(s.lastIncident) < isolationPeriod {
+		return s.connPair
 	}
 	return p.shared
 }
 
-// enter is [pool.of], but counts the caller as a user until it calls leave.
-func (p *pool) enter(queue string) links {
-	l := p.of(queue)
+// acquire is [connPool.pairFor], but counts the caller as a user until it calls release.
+func (p *connPool) acquire(queue string) connPair {
+	l := p.pairFor(queue)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l.consume.users++
 	return l
 }
 
-// leave ends spare connections that nobody uses any more: where their number is limited, they would keep other processes out.
-func (p *pool) leave(l links) {
+// release ends spare connections that nobody uses any more: where their number is limited, they would
+// keep other processes out.
+func (p *connPool) release(l connPair) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if l.consume.users--; l.consume.users == 0 && l.consume != p.shared.consume {
-		l.consume.rest()
-		l.publish.rest()
+		l.consume.closeIdle()
+		l.publish.closeIdle()
 	}
 }
 
-// separate moves the next consumers of queue to spare connections. Starting or cancelling a consumer on a quorum queue
+// isolate moves the next consumers of queue to spare connections. Starting or cancelling a consumer on a quorum queue
 // without a majority breaks the whole connection, so each try would disturb all other queues. The same goes for a queue
 // with messages that the broker cannot deliver, or whose copies it does not confirm.
-func (p *pool) separate(queue string) {
+func (p *connPool) isolate(queue string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s, there := p.apart[queue]
+	s, there := p.isolated[queue]
 	if !there {
-		s.links = p.spare[len(p.apart)%spares]
+		s.connPair = p.spare[len(p.isolated)%spareConnPairs]
 	}
-	s.last = time.Now()
-	p.apart[queue] = s
+	s.lastIncident = time.Now()
+	p.isolated[queue] = s
 }
 
-// costsTheConnection reports whether a request to consume failed in a way that calls for [pool.separate]. RabbitMQ 3 answers
-// for a queue that is down with an internal error that gives no reason.
-func costsTheConnection(err error) bool { return unanswered(err) || errors.Is(err, errInside) }
+// breaksConnection reports whether a request to consume failed in a way that calls for
+// [connPool.isolate]. RabbitMQ 3 answers for a queue that is down with an internal error that gives no
+// reason.
+func breaksConnection(err error) bool { return isNoAnswer(err) || errors.Is(err, errBrokerInternal) }
 
-// together is called when the broker grants no more connections: the spare ones give way to those that
+// dropSpares is called when the broker grants no more connections: the spare ones give way to those that
 // every consumer needs.
-func (p *pool) together() {
+func (p *connPool) dropSpares() {
 	p.mu.Lock()
-	clear(p.apart)
+	clear(p.isolated)
 	p.mu.Unlock()
-	why := classified(errCrowded, "closed a spare connection to %s, because the broker allows no more", p.shared.publish.at)
-	p.shared.publish.gather(why)
+	why := classified(errConnectionLimit, "closed a spare connection to %s, because the broker allows no more", p.shared.publish.endpoint)
+	p.shared.publish.dropPrivate(why)
 	for _, l := range p.spare {
 		l.consume.drop(why)
 		l.publish.drop(why)
-		l.publish.gather(why)
+		l.publish.dropPrivate(why)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
 // Publish implements [broker.Publisher]. It waits for the confirm. Each call
@@ -26,48 +27,48 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 // PublishMany implements [broker.Serial]. All messages use one channel, and the route to each queue is declared once.
 // Once that channel is lost, every further message fails.
 func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func()) {
-	var p *post
+	var p *syncPublisher
 	end = func() {
 		if p != nil {
 			p.close()
-			b.work.Done()
+			b.connUsers.Done()
 			p = nil
 		}
 	}
 	return func(target broker.Target, m *broker.Message) (func() error, error) {
-		msg, err := publishing(target, m)
+		msg, err := encodeForTarget(target, m)
 		if err != nil {
 			return nil, err
 		}
 		if p == nil {
-			if err := b.begin(); err != nil {
+			if err := b.acquire(); err != nil {
 				return nil, err
 			}
 			c, err := b.consume.get(ctx)
 			if err != nil {
-				b.work.Done()
+				b.connUsers.Done()
 				return nil, err
 			}
-			p = b.openPost(ctx, c)
+			p = b.openSyncPublisher(ctx, c)
 		}
 		return p.send(target, msg)
 	}, end
 }
 
-// post publishes messages in order, for somebody who waits for their outcomes.
-type post struct {
-	*targets
+// syncPublisher publishes messages in order, for somebody who waits for their outcomes.
+type syncPublisher struct {
+	*copyRouter
 	ctx    context.Context
 	failed chan error // why the publisher ended: more useful than "outcome unknown"
 	close  func()
 }
 
-func (b *Broker) openPost(ctx context.Context, c *conn) *post {
+func (b *Broker) openSyncPublisher(ctx context.Context, c *conn) *syncPublisher {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	failed := make(chan error, 1)
-	copies := newPublisher(b.ctx, b.publish, copying{}, b.patience(giveUp), func(err error) { failed <- err })
+	copies := newPublisher(b.ctx, b.publish, copyErrorPolicy{}, b.cancelOnLongBlock(giveUp), func(err error) { failed <- err })
 	go copies.run()
-	p := &post{targets: newTargets(c, b.layout(c, broker.Subscription{}), copies, &b.kinds), ctx: ctx, failed: failed}
+	p := &syncPublisher{copyRouter: newCopyRouter(c, b.layout(c, broker.Subscription{}), copies, &b.queueInfos), ctx: ctx, failed: failed}
 	p.close = func() {
 		copies.stop()
 		giveUp(nil)
@@ -75,31 +76,31 @@ func (b *Broker) openPost(ctx context.Context, c *conn) *post {
 	return p
 }
 
-func (p *post) send(target broker.Target, msg amqp.Publishing) (outcome func() error, err error) {
-	told := make(chan error, 1)
-	if err := p.put(p.ctx, target, msg, func(err error) { told <- err }); err != nil {
+func (p *syncPublisher) send(target broker.Target, msg amqp.Publishing) (outcome func() error, err error) {
+	result := make(chan error, 1)
+	if err := p.publishEncoded(p.ctx, target, msg, func(err error) { result <- err }); err != nil {
 		return nil, err
 	}
-	return func() error { return p.await(told) }, nil
+	return func() error { return p.await(result) }, nil
 }
 
-// deliver waits for what becomes of one message.
-func (p *post) deliver(exchange, key string, msg amqp.Publishing) error {
-	told := make(chan error, 1)
-	p.copies.publish(&job{exchange: exchange, key: key, msg: msg, done: func(err error) { told <- err }})
-	return p.await(told)
+// publishAndWait publishes one message and waits for its outcome.
+func (p *syncPublisher) publishAndWait(exchange, key string, msg amqp.Publishing) error {
+	result := make(chan error, 1)
+	p.copies.publish(&publishRequest{exchange: exchange, key: key, msg: msg, done: func(err error) { result <- err }})
+	return p.await(result)
 }
 
-// await believes a confirm that has come, whatever has happened since.
-func (p *post) await(told <-chan error) error {
+// await waits for an outcome. A confirm that has arrived wins over a cancelled context.
+func (p *syncPublisher) await(result <-chan error) error {
 	var err error
 	select {
-	case err = <-told:
+	case err = <-result:
 	case <-p.ctx.Done():
-		if len(told) == 0 {
+		if len(result) == 0 {
 			return classified(broker.ErrUnknown, "the broker did not confirm the message in time: %v", context.Cause(p.ctx))
 		}
-		err = <-told
+		err = <-result
 	}
 	if err != nil && len(p.failed) > 0 {
 		return <-p.failed
@@ -107,56 +108,56 @@ func (p *post) await(told <-chan error) error {
 	return err
 }
 
-// patience gives up on a broker that has blocked publishes for as long as a confirm may take: an operator waits, and
-// should hear why.
-func (b *Broker) patience(giveUp context.CancelCauseFunc) func(broker.Notice) {
+// cancelOnLongBlock gives up on a broker that has blocked publishes for as long as a confirm may take:
+// an operator waits, and should hear why.
+func (b *Broker) cancelOnLongBlock(giveUp context.CancelCauseFunc) func(broker.Notice) {
 	var reason atomic.Value
 	watch := newWatchdog(b.conf.ConfirmTimeout, func() {
-		giveUp(classified(broker.ErrUnreachable, "%s accepts no messages now (%s): clear the alarm, and try again", b.at, reason.Load()))
+		giveUp(classified(broker.ErrUnreachable, "%s accepts no messages now (%s): clear the alarm, and try again", b.endpoint, reason.Load()))
 	})
 	return func(n broker.Notice) {
 		if n.Kind == broker.NoticeBlocked {
 			reason.Store(n.Text)
-			watch.await()
+			watch.start()
 			return
 		}
-		watch.progressed(false)
+		watch.reset(false)
 	}
 }
 
-func publishing(target broker.Target, m *broker.Message) (amqp.Publishing, error) {
-	if _, captured := m.Headers[broker.HeaderVersion]; captured { // it is a copy: see [routing]
+func encodeForTarget(target broker.Target, m *broker.Message) (amqp.Publishing, error) {
+	if _, captured := m.Headers[broker.HeaderVersion]; captured { // it is a copy: see [routingHeaders]
 		c := *m
-		c.Headers = pick(m.Headers, func(string) bool { return true })
+		c.Headers = filterHeaders(m.Headers, func(string) bool { return true })
 		m = &c
 	}
 	msg, err := encode(m)
 	if err != nil {
 		return amqp.Publishing{}, classified(broker.ErrRefused, "the message cannot be sent: %v", err)
 	}
-	return msg, checkShort(append(shorts(m), target.Queue, target.Exchange, target.Key)...)
+	return msg, checkShortStrings(append(shortStrings(m), target.Queue, target.Exchange, target.Key)...)
 }
 
 // encode converts a message for publishing, without the headers that a broker added. It does not check short strings: see
-// [checkShort].
+// [checkShortStrings].
 func encode(m *broker.Message) (amqp.Publishing, error) {
-	headers, err := toTable(m.Headers)
+	headers, err := wire.ToTable(m.Headers)
 	if err != nil {
 		return amqp.Publishing{}, err
 	}
-	maps.DeleteFunc(headers, func(name string, _ any) bool { return brokers(name) })
-	if size := tableSize(headers); size > restLimit-seqRoom {
-		return amqp.Publishing{}, fmt.Errorf("its headers take %d bytes of %d", size, restLimit-seqRoom)
+	maps.DeleteFunc(headers, func(name string, _ any) bool { return isBrokerHeader(name) })
+	if size := wire.TableSize(headers); size > finalHeaderLimit-seqHeaderSize {
+		return amqp.Publishing{}, fmt.Errorf("its headers take %d bytes of %d", size, finalHeaderLimit-seqHeaderSize)
 	}
 	msg := amqp.Publishing{
 		Headers: headers, Body: m.Body, MessageId: m.ID, CorrelationId: m.CorrelationID, ReplyTo: m.ReplyTo,
 		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Type: m.Type, AppId: m.AppID,
 		Timestamp: m.Timestamp, DeliveryMode: amqp.Persistent,
 	}
-	hideReplyTo(&msg)
+	stashReplyTo(&msg)
 	return msg, nil
 }
 
-func shorts(m *broker.Message) []string {
+func shortStrings(m *broker.Message) []string {
 	return []string{m.ID, m.CorrelationID, m.ReplyTo, m.ContentType, m.ContentEncoding, m.Type, m.AppID}
 }

@@ -26,8 +26,8 @@ func TestEncode_strips_what_a_broker_wrote(t *testing.T) {
 func TestPublishing_lets_no_copy_follow_its_CC(t *testing.T) {
 	t.Parallel()
 	m := &broker.Message{Headers: map[string]any{broker.HeaderVersion: int64(1), "CC": []any{"other"}}}
-	msg, err := publishing(broker.Target{Queue: "q"}, m)
-	if err != nil || msg.Headers["CC"] != nil || msg.Headers[routing["CC"]] == nil {
+	msg, err := encodeForTarget(broker.Target{Queue: "q"}, m)
+	if err != nil || msg.Headers["CC"] != nil || msg.Headers[routingHeaders["CC"]] == nil {
 		t.Errorf("%v, %v", msg.Headers, err)
 	}
 }

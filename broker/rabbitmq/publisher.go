@@ -13,40 +13,41 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
 const (
-	// window is how many publishes may wait for their confirm, windowBytes how
-	// much they may weigh together; one more may always start. Some 3.8 MB
-	// fill the buffers of a blocked connection and make a write hang.
-	window      = 512
-	windowBytes = 512 << 10
+	// confirmWindow is how many publishes may wait for their confirm, confirmWindowBytes their total size;
+	// one more may always start. Some 3.8 MB fill the buffers of a blocked connection and make a write
+	// hang.
+	confirmWindow      = 512
+	confirmWindowBytes = 512 << 10
 
-	// cutWait is how long a stopped publisher may still take: a write to a blocked connection hangs for as long as the
+	// stopGrace is how long a stopped publisher may still take: a write to a blocked connection hangs for as long as the
 	// block.
-	cutWait = 500 * time.Millisecond
+	stopGrace = 500 * time.Millisecond
 )
 
-// job is one message to publish.
-type job struct {
+// publishRequest is one message to publish.
+type publishRequest struct {
 	exchange, key string
-	msg           amqp.Publishing // its headers are the job's own
+	msg           amqp.Publishing // its headers are the request's own
 	size          int             // of body and headers; 0 where it was not counted yet
 
-	alone bool // the broker may reject it, so send it with nothing else in flight
-	bare  bool // it was stripped
+	sendAlone bool // the broker may reject it, so send it with nothing else in flight
+	stripped  bool // see strip
 
 	// done is called with the outcome, once: nil for stored (confirmed and routed), or an error of class ErrUnrouted,
 	// ErrRefused, ErrUnknown or ErrClosed. It must not block.
 	done func(error)
 }
 
-func (j *job) topic() topicKey { return topicKey{j.exchange, j.key} }
+func (j *publishRequest) topic() topicKey { return topicKey{j.exchange, j.key} }
 
-// weigh counts once: a settlement that is refused is made anew.
-func (j *job) weigh() int {
+// byteSize returns the size of body and headers. It is cached: a refused settlement builds a new request.
+func (j *publishRequest) byteSize() int {
 	if j.size == 0 {
-		j.size = len(j.msg.Body) + tableSize(j.msg.Headers)
+		j.size = len(j.msg.Body) + wire.TableSize(j.msg.Headers)
 	}
 	return j.size
 }
@@ -55,82 +56,84 @@ func (j *job) weigh() int {
 // goroutine owns the channel, so that a return is always read before the
 // confirm it came with is judged; separate readers miss a quarter of them.
 type publisher struct {
-	link   *link
-	ending ending
-	notify func(broker.Notice)
-	failed func(error) // called once, if the publisher ends by itself
-	once   sync.Once
+	sharedConn *lazyConn
+	policy     errorPolicy
+	notify     func(broker.Notice)
+	onFailure  func(error) // called once, if the publisher ends by itself
+	failOnce   sync.Once
 
-	ctx    context.Context
-	cancel context.CancelCauseFunc // the cause is nil where the end was asked for
-	wake   chan struct{}
-	gone   chan struct{} // closed when run has returned
-	watch  *watchdog
-	wrote  atomic.Bool // it has tried to send something
-	conn   atomic.Pointer[conn]
-	own    *link // belongs to run; replaces link after a fault that another publisher may have caused
-	shares bool  // belongs to run; the broker grants no private connection
+	ctx         context.Context
+	cancel      context.CancelCauseFunc // the cause is nil where the end was asked for
+	wake        chan struct{}
+	exited      chan struct{} // closed when run has returned
+	watchdog    *watchdog
+	wrote       atomic.Bool // it has tried to send something
+	conn        atomic.Pointer[conn]
+	privateConn *lazyConn // belongs to run; replaces sharedConn after a fault that another publisher may have caused
+	mustShare   bool      // belongs to run; the broker grants no private connection
 
 	mu     sync.Mutex
-	queue  []*job
+	queue  []*publishRequest
 	closed bool
 
-	// The rest belongs to run.
-	hear     *listener
-	out      *publishChannel
-	todo     []*job // taken over from queue; those before sent are gone
-	sent     int
-	flight   []flown // oldest first
-	bytes    int
-	seq      int64
-	returned map[int64]string
-	large    bool // see setLarge
-	refused  bool // the broker refused a message on this channel
-	most     int  // the body size limit that the broker last reported, or 0
-	keys     keys
-	cutOff   int // how many jobs had no outcome at the end; read it after gone
+	// The remaining fields are owned by the run goroutine.
+	blockListener    *blockListener
+	channel          *publishChannel
+	todo             []*publishRequest // taken over from queue; those before sent are gone
+	sent             int
+	unconfirmed      []pendingConfirm // oldest first
+	unconfirmedBytes int
+	seq              int64
+	returned         map[int64]string
+	large            bool // see setLarge
+	refused          bool // the broker refused a message on this channel
+	maxBodySize      int  // the body size limit that the broker last reported, or 0
+	keys             keyPermissions
+	abandoned        int // how many requests had no outcome at the end; read it after exited is closed
 }
 
-// flown is a publish whose confirm has not come.
-type flown struct {
-	job  *job
-	seq  int64
-	size int
-	conf confirmation
+// pendingConfirm is a publish whose confirm has not come.
+type pendingConfirm struct {
+	request *publishRequest
+	seq     int64
+	size    int
+	confirm confirmation
 }
 
-func newPublisher(ctx context.Context, l *link, e ending, notify func(broker.Notice), fail func(error)) *publisher {
+func newPublisher(ctx context.Context, l *lazyConn, e errorPolicy, notify func(broker.Notice), fail func(error)) *publisher {
 	p := &publisher{
-		link: l, ending: e, notify: notify, failed: fail,
-		wake: make(chan struct{}, 1), gone: make(chan struct{}), returned: map[int64]string{}, keys: newKeys(),
+		sharedConn: l, policy: e, notify: notify, onFailure: fail,
+		wake: make(chan struct{}, 1), exited: make(chan struct{}), returned: map[int64]string{}, keys: newKeyPermissions(),
 	}
 	p.ctx, p.cancel = context.WithCancelCause(ctx)
-	p.watch = newWatchdog(l.conf.ConfirmTimeout, p.late)
-	p.hear = &listener{told: p.blocked}
-	context.AfterFunc(p.ctx, p.cut)
+	p.watchdog = newWatchdog(l.conf.ConfirmTimeout, p.onConfirmTimeout)
+	p.blockListener = &blockListener{onChange: p.onBlocked}
+	context.AfterFunc(p.ctx, p.dropIfStuck)
 	return p
 }
 
-// late is called when no confirm has come in time. It may be behind a large message, ours or another publisher's.
-func (p *publisher) late() {
-	if c := p.conn.Load(); c == nil || !c.sends() || !p.watch.extend() {
-		p.ending.late(p)
+// onConfirmTimeout is called when no confirm has come in time. It may be behind a large message, ours
+// or another publisher's.
+func (p *publisher) onConfirmTimeout() {
+	if c := p.conn.Load(); c == nil || !c.sendingLarge() || !p.watchdog.extend() {
+		p.policy.onConfirmTimeout(p)
 	}
 }
 
-// setLarge tells the connection whether a large message of ours is on its way. Such a message flies alone.
+// setLarge tells the connection whether a large message of ours is on its way. Such a message is sent alone.
 func (p *publisher) setLarge(large bool) {
 	switch {
 	case large && !p.large:
-		p.out.conn.large.Add(1)
+		p.channel.conn.largePublishes.Add(1)
 	case !large && p.large:
-		p.out.conn.large.Add(-1)
+		p.channel.conn.largePublishes.Add(-1)
 	}
 	p.large = large
 }
 
-// publish takes j over. It never blocks. Callers limit how many jobs wait; a session does so with its prefetch.
-func (p *publisher) publish(j *job) {
+// publish takes j over. It never blocks. Callers limit how many requests wait; a session does so with
+// its prefetch.
+func (p *publisher) publish(j *publishRequest) {
 	p.mu.Lock()
 	closed := p.closed
 	if !closed {
@@ -141,27 +144,27 @@ func (p *publisher) publish(j *job) {
 		j.done(broker.ErrClosed)
 		return
 	}
-	p.poke()
+	p.wakeUp()
 }
 
-func (p *publisher) poke() {
+func (p *publisher) wakeUp() {
 	select {
 	case p.wake <- struct{}{}:
 	default:
 	}
 }
 
-// finish refuses new jobs, and ends run once all earlier ones have an outcome.
+// finish refuses new requests, and ends run once all earlier ones have an outcome.
 func (p *publisher) finish() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	p.poke()
+	p.wakeUp()
 }
 
 // finished reports whether there is nothing left to do.
 func (p *publisher) finished() bool {
-	if len(p.flight) > 0 || p.next() != nil {
+	if len(p.unconfirmed) > 0 || p.next() != nil {
 		return false
 	}
 	p.mu.Lock()
@@ -169,48 +172,48 @@ func (p *publisher) finished() bool {
 	return p.closed
 }
 
-// stop ends run. Unconfirmed jobs get ErrUnknown, and unpublished ones ErrClosed.
+// stop ends run. Unconfirmed requests get ErrUnknown, and unpublished ones ErrClosed.
 func (p *publisher) stop() {
 	p.cancel(nil)
-	<-p.gone
+	<-p.exited
 }
 
-// cut is called when the publisher's context ends. If a write hangs on a blocked connection, cut drops the connection:
-// nobody else can publish on it either.
-func (p *publisher) cut() {
-	late := time.NewTimer(cutWait)
+// dropIfStuck is called when the publisher's context ends. If a write hangs on a blocked connection,
+// it drops the connection: nobody else can publish on it either.
+func (p *publisher) dropIfStuck() {
+	late := time.NewTimer(stopGrace)
 	defer late.Stop()
 	select {
-	case <-p.gone:
+	case <-p.exited:
 	case <-late.C:
 		if c := p.conn.Load(); c != nil {
-			c.drop(classified(broker.ErrUnknown, "a message could not be written to %s before the publisher stopped", c.at))
+			c.drop(classified(broker.ErrUnknown, "a message could not be written to %s before the publisher stopped", c.endpoint))
 		}
 	}
 }
 
-// fail reports err to the owner before any job gets its outcome, because those errors are only consequences.
-func (p *publisher) fail(err error) { p.once.Do(func() { p.failed(err) }) }
+// fail reports err to the owner before any request gets its outcome, because those errors are only consequences.
+func (p *publisher) fail(err error) { p.failOnce.Do(func() { p.onFailure(err) }) }
 
-// blocked is called when the broker blocks or unblocks the connection.
-func (p *publisher) blocked(blocked bool, reason string) {
-	if blocked == p.watch.isPaused() {
+// onBlocked is called when the broker blocks or unblocks the connection.
+func (p *publisher) onBlocked(blocked bool, reason string) {
+	if blocked == p.watchdog.isPaused() {
 		return
 	}
-	p.watch.pause(blocked)
+	p.watchdog.pause(blocked)
 	if blocked {
 		p.notify(broker.Notice{Kind: broker.NoticeBlocked, Text: reason})
 		return
 	}
 	p.notify(broker.Notice{Kind: broker.NoticeUnblocked})
-	p.poke()
+	p.wakeUp()
 }
 
 func (p *publisher) run() {
-	defer close(p.gone)
+	defer close(p.exited)
 	err := p.loop()
 	if errors.Is(err, context.Canceled) {
-		err = p.stopped()
+		err = p.stopCause()
 	}
 	p.mu.Lock()
 	p.closed = true
@@ -220,25 +223,25 @@ func (p *publisher) run() {
 	if err != nil {
 		p.fail(err)
 	}
-	for i, outcome := range outcomes(p.flight, err) {
-		p.flight[i].job.done(outcome)
+	for i, outcome := range unconfirmedOutcomes(p.unconfirmed, err) {
+		p.unconfirmed[i].request.done(outcome)
 	}
 	unsent := slices.Concat(p.todo[p.sent:], waiting)
 	for _, j := range unsent {
 		j.done(broker.ErrClosed)
 	}
-	p.cutOff = len(p.flight) + len(unsent)
-	p.release()
+	p.abandoned = len(p.unconfirmed) + len(unsent)
+	p.releaseChannel()
 	if c := p.conn.Load(); c != nil {
-		c.unlisten(p.hear)
+		c.removeBlockListener(p.blockListener)
 	}
-	if p.own != nil {
-		p.link.leave(p.own)
+	if p.privateConn != nil {
+		p.sharedConn.closePrivate(p.privateConn)
 	}
 }
 
-// stopped is why the context has ended; nil where that was asked for.
-func (p *publisher) stopped() error {
+// stopCause is why the context has ended; nil where that was asked for.
+func (p *publisher) stopCause() error {
 	if why := context.Cause(p.ctx); !errors.Is(why, context.Canceled) {
 		return why
 	}
@@ -256,19 +259,19 @@ func (p *publisher) loop() error {
 			return nil
 		}
 		var confirmed <-chan struct{}
-		if len(p.flight) > 0 {
-			confirmed = p.flight[0].conf.Done()
+		if len(p.unconfirmed) > 0 {
+			confirmed = p.unconfirmed[0].confirm.Done()
 		}
 		select {
 		case <-p.wake:
 		case <-confirmed:
-			if err := p.confirm(); err != nil {
+			if err := p.handleConfirms(); err != nil {
 				return err
 			}
 		case <-p.lostWhileBlocked():
-			p.blocked(false, "")
+			p.onBlocked(false, "")
 		case <-p.ctx.Done():
-			return p.stopped()
+			return p.stopCause()
 		}
 	}
 }
@@ -276,39 +279,39 @@ func (p *publisher) loop() error {
 // lostWhileBlocked is closed when the connection that blocks us is gone:
 // nobody says then that the block is over.
 func (p *publisher) lostWhileBlocked() <-chan struct{} {
-	if c := p.conn.Load(); c != nil && p.watch.isPaused() {
+	if c := p.conn.Load(); c != nil && p.watchdog.isPaused() {
 		return c.dead
 	}
 	return nil
 }
 
-// send publishes the waiting jobs, as far as the window and the broker allow. Only the first of them may need an answer
-// from the broker, so that happens before the socket is corked.
+// send publishes the waiting requests, as far as the window and the broker allow. Only the first of
+// them may need an answer from the broker, so that happens before the socket is corked.
 func (p *publisher) send() error {
-	if !p.room() || p.next() == nil {
+	if !p.windowOpen() || p.next() == nil {
 		return nil
 	}
-	p.part()
-	if ready, err := p.ready(); !ready {
+	p.usePrivateConnIfRisky()
+	if ready, err := p.ensureChannel(); !ready {
 		return err
 	}
-	c := p.out.conn
-	c.sock.cork()
-	err := p.burst()
-	if cut := c.sock.uncork(); cut != nil && err == nil {
-		c.awaitWord()
-		c.drop(lostError(c.at, &amqp.Error{Reason: cut.Error()}))
-		err = p.lost()
+	c := p.channel.conn
+	c.sock.Cork()
+	err := p.sendBatch()
+	if cut := c.sock.Uncork(); cut != nil && err == nil {
+		c.awaitCloseReason()
+		c.drop(lostError(c.endpoint, &amqp.Error{Reason: cut.Error()}))
+		err = p.handleChannelLoss()
 	}
 	return err
 }
 
-// why is the reason that the channel is closed.
-func (p *publisher) why() error { return p.out.why(p.ending.explain) }
+// closedError is the reason that the channel is closed.
+func (p *publisher) closedError() error { return p.channel.closedError(p.policy.classifyClose) }
 
-// burst publishes one after the other, and waits for nothing but the socket.
-func (p *publisher) burst() error {
-	for p.room() && !p.watch.isPaused() {
+// sendBatch publishes one after the other, and waits for nothing but the socket.
+func (p *publisher) sendBatch() error {
+	for p.windowOpen() && !p.watchdog.isPaused() {
 		j := p.next()
 		if j == nil {
 			return nil
@@ -318,73 +321,77 @@ func (p *publisher) burst() error {
 			j.done(why)
 			continue
 		}
-		if !p.fits(j) {
+		if !p.canSendNow(j) {
 			return nil
 		}
 		p.wrote.Store(true)
 		err := p.sendOne(j)
-		if errors.Is(err, amqp.ErrClosed) && len(p.flight) > 0 {
+		if errors.Is(err, amqp.ErrClosed) && len(p.unconfirmed) > 0 {
 			return nil // no part of it was sent, and what is in flight says why
 		}
-		if err != nil && p.survives(err) {
+		if err != nil && p.canRetryOnNewConn(err) {
 			return nil
 		}
 		p.pop()
 		if err != nil {
-			return p.unsent(j, err)
+			return p.failUnsent(j, err)
 		}
 	}
 	return nil
 }
 
-// survives reports whether a publish has failed because some message has ended the connection, and may be tried again on the next one.
-func (p *publisher) survives(err error) bool {
-	if !p.ending.again() && !errors.Is(err, amqp.ErrClosed) {
+// canRetryOnNewConn reports whether a publish has failed because some message has ended the
+// connection, and may be tried again on the next one.
+func (p *publisher) canRetryOnNewConn(err error) bool {
+	if !p.policy.mayResend() && !errors.Is(err, amqp.ErrClosed) {
 		return false
 	}
-	if said := p.out.hear(); said != nil && said.Server && channelError(said.Code) {
+	if amqpErr := p.channel.awaitCloseReason(); amqpErr != nil && amqpErr.Server && isChannelError(amqpErr.Code) {
 		return false
 	}
-	if p.out.conn.awaitWord(); !blames(p.out.conn.said()) {
+	if p.channel.conn.awaitCloseReason(); !causedByPublish(p.channel.conn.closeReason()) {
 		return false
 	}
-	if len(p.flight) == 0 { // otherwise their confirms fail, and lost finds out whose fault it was
-		p.release()
-		p.poke()
+	if len(p.unconfirmed) == 0 { // otherwise their confirms fail, and handleChannelLoss finds out whose fault it was
+		p.releaseChannel()
+		p.wakeUp()
 	}
 	return true
 }
 
-// room reports whether one more may be published. Confirms that are there go
+// windowOpen reports whether one more may be published. Confirms that are there go
 // first: they make room.
-func (p *publisher) room() bool {
-	return len(p.flight) < p.ending.window() && p.bytes < windowBytes && !p.confirmed()
+func (p *publisher) windowOpen() bool {
+	return len(p.unconfirmed) < p.policy.maxUnconfirmed() && p.unconfirmedBytes < confirmWindowBytes && !p.confirmReady()
 }
 
-// fits reports whether j may be sent now. A message that may close the channel waits until nothing else is in flight, so
-// that it puts no others in doubt. That applies to large messages, doubtful keys and jobs marked alone.
-func (p *publisher) fits(j *job) bool {
-	return len(p.flight) == 0 || !p.keys.doubtful(j.topic()) && !j.alone && !p.flight[0].job.alone && j.weigh() <= windowBytes && !p.above(j)
+// canSendNow reports whether j may be sent now. A message that may close the channel waits until
+// nothing else is in flight, so that it puts no others in doubt. That applies to large messages, keys
+// that may be refused and requests with sendAlone.
+func (p *publisher) canSendNow(j *publishRequest) bool {
+	return len(p.unconfirmed) == 0 || !p.keys.mayBeRefused(j.topic()) && !j.sendAlone && !p.unconfirmed[0].request.sendAlone && j.byteSize() <= confirmWindowBytes && !p.exceedsSizeLimit(j)
 }
 
-// above reports whether j exceeds the size limit that the broker last reported.
-func (p *publisher) above(j *job) bool { return p.most > 0 && len(j.msg.Body) > p.most }
+// exceedsSizeLimit reports whether j exceeds the size limit that the broker last reported.
+func (p *publisher) exceedsSizeLimit(j *publishRequest) bool {
+	return p.maxBodySize > 0 && len(j.msg.Body) > p.maxBodySize
+}
 
-func (p *publisher) confirmed() bool {
-	if len(p.flight) == 0 {
+func (p *publisher) confirmReady() bool {
+	if len(p.unconfirmed) == 0 {
 		return false
 	}
 	select {
-	case <-p.flight[0].conf.Done():
+	case <-p.unconfirmed[0].confirm.Done():
 		return true
 	default:
 		return false
 	}
 }
 
-// next is the oldest job that was not sent yet, or nil. It takes over the whole queue at once, so that it does not hold
-// up callers for each job.
-func (p *publisher) next() *job {
+// next is the oldest request that was not sent yet, or nil. It takes over the whole queue at once, so
+// that it does not hold up callers for each request.
+func (p *publisher) next() *publishRequest {
 	if p.sent == len(p.todo) {
 		p.mu.Lock()
 		p.todo, p.queue = p.queue, p.todo[:0]
@@ -402,64 +409,64 @@ func (p *publisher) pop() {
 	p.sent++
 }
 
-// ready makes sure that there is a channel, and reports whether the broker
+// ensureChannel makes sure that there is a channel, and reports whether the broker
 // lets us publish. A channel that was lost while nothing was in flight is
 // made again: nothing is in doubt then. So is one on which something was refused:
 // RabbitMQ 3 goes on refusing it after the limit of a quorum queue is gone. While the
 // connection is blocked none is opened, since that would hang.
-func (p *publisher) ready() (bool, error) {
-	if p.out != nil && (p.refused || p.out.line.IsClosed()) && len(p.flight) == 0 {
-		if err := p.out.refused(p.ending.explain); err != nil {
+func (p *publisher) ensureChannel() (bool, error) {
+	if p.channel != nil && (p.refused || p.channel.ch.IsClosed()) && len(p.unconfirmed) == 0 {
+		if err := p.channel.channelOnlyError(p.policy.classifyClose); err != nil {
 			return false, err
 		}
-		p.release()
+		p.releaseChannel()
 	}
-	if p.out != nil {
-		return !p.watch.isPaused(), nil
+	if p.channel != nil {
+		return !p.watchdog.isPaused(), nil
 	}
 	c, err := p.connect()
-	if err != nil && c != nil && c.IsClosed() && !unanswered(err) {
-		p.release()
+	if err != nil && c != nil && c.IsClosed() && !isNoAnswer(err) {
+		p.releaseChannel()
 		_, err = p.connect() // another publisher's message ended the shared connection
 	}
-	return err == nil && p.out != nil, err
+	return err == nil && p.channel != nil, err
 }
 
 // connect opens a channel, and returns the connection that it tried. While that is
 // blocked it opens none.
 func (p *publisher) connect() (*conn, error) {
-	if c := p.conn.Load(); p.own != nil && c != nil && errors.Is(c.lost(), errCrowded) {
-		p.share()
+	if c := p.conn.Load(); p.privateConn != nil && c != nil && errors.Is(c.lostErr(), errConnectionLimit) {
+		p.useSharedConn()
 	}
-	c, err := cmp.Or(p.own, p.link).get(p.ctx)
-	if p.own != nil && errors.Is(err, errCrowded) {
-		p.share()
-		c, err = p.link.get(p.ctx)
+	c, err := cmp.Or(p.privateConn, p.sharedConn).get(p.ctx)
+	if p.privateConn != nil && errors.Is(err, errConnectionLimit) {
+		p.useSharedConn()
+		c, err = p.sharedConn.get(p.ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
 	p.attach(c)
-	if p.watch.isPaused() {
+	if p.watchdog.isPaused() {
 		return c, nil
 	}
-	p.out, err = openPublishChannel(p.ctx, c)
+	p.channel, err = openPublishChannel(p.ctx, c)
 	return c, err
 }
 
-// part switches to a private connection if the next job may end the shared one and cannot be sent again. Otherwise other
-// publishers' messages would be in doubt.
-func (p *publisher) part() {
-	if p.next().alone && !p.ending.again() && len(p.flight) == 0 && p.own == nil && !p.shares {
-		p.release()
-		p.own = p.link.apart()
+// usePrivateConnIfRisky switches to a private connection if the next request may end the shared one
+// and cannot be sent again. Otherwise other publishers' messages would be in doubt.
+func (p *publisher) usePrivateConnIfRisky() {
+	if p.next().sendAlone && !p.policy.mayResend() && len(p.unconfirmed) == 0 && p.privateConn == nil && !p.mustShare {
+		p.releaseChannel()
+		p.privateConn = p.sharedConn.newPrivate()
 	}
 }
 
-// share goes back to the shared connection, because the broker grants no more.
-func (p *publisher) share() {
-	p.link.leave(p.own)
-	p.own, p.shares = nil, true
+// useSharedConn goes back to the shared connection, because the broker grants no more.
+func (p *publisher) useSharedConn() {
+	p.sharedConn.closePrivate(p.privateConn)
+	p.privateConn, p.mustShare = nil, true
 }
 
 // attach listens to the connection that is used from now on.
@@ -469,169 +476,172 @@ func (p *publisher) attach(c *conn) {
 		return
 	}
 	if old != nil {
-		old.unlisten(p.hear)
+		old.removeBlockListener(p.blockListener)
 	}
-	c.listen(p.hear)
+	c.addBlockListener(p.blockListener)
 }
 
-func (p *publisher) sendOne(j *job) error {
+func (p *publisher) sendOne(j *publishRequest) error {
 	p.seq++
 	setSeq(j.msg.Headers, p.seq)
-	p.setLarge(j.weigh() > windowBytes)
-	conf, err := p.out.line.publish(j.exchange, j.key, j.msg)
+	p.setLarge(j.byteSize() > confirmWindowBytes)
+	conf, err := p.channel.ch.publish(j.exchange, j.key, j.msg)
 	if err != nil {
 		return err
 	}
-	p.watch.await() // only now: a large message may take its time on a slow network, and the socket bounds each write
-	f := flown{job: j, seq: p.seq, size: j.weigh(), conf: conf}
-	p.flight = append(p.flight, f)
-	p.bytes += f.size
+	p.watchdog.start() // only now: a large message may take its time on a slow network, and the socket bounds each write
+	f := pendingConfirm{request: j, seq: p.seq, size: j.byteSize(), confirm: conf}
+	p.unconfirmed = append(p.unconfirmed, f)
+	p.unconfirmedBytes += f.size
 	return nil
 }
 
-// unsent fails j, which could not be written, and returns why.
-func (p *publisher) unsent(j *job, err error) error {
-	why := p.why()
+// failUnsent fails j, which could not be written, and returns why.
+func (p *publisher) failUnsent(j *publishRequest, err error) error {
+	why := p.closedError()
 	p.fail(why)
 	if errors.Is(err, amqp.ErrClosed) {
 		j.done(broker.ErrClosed) // it was closed before: no whole message was sent
 	} else {
-		j.done(outcomes([]flown{{job: j}}, err)[0])
+		j.done(unconfirmedOutcomes([]pendingConfirm{{request: j}}, err)[0])
 	}
 	return why
 }
 
-// confirm reports the outcomes of confirmed publishes, oldest first.
-func (p *publisher) confirm() error {
+// handleConfirms reports the outcomes of confirmed publishes, oldest first.
+func (p *publisher) handleConfirms() error {
 	n := 0
-	for ; n < len(p.flight); n++ {
-		f := &p.flight[n]
+	for ; n < len(p.unconfirmed); n++ {
+		f := &p.unconfirmed[n]
 		select {
-		case <-f.conf.Done():
+		case <-f.confirm.Done():
 		default:
-			p.shift(n)
+			p.dropOldest(n)
 			return nil
 		}
-		if !f.conf.Acked() && p.out.line.IsClosed() {
-			p.shift(n)
-			return p.lost()
+		if !f.confirm.Acked() && p.channel.ch.IsClosed() {
+			p.dropOldest(n)
+			return p.handleChannelLoss()
 		}
 		// Its return, if there is one, came before its confirm.
-		p.drain()
-		f.job.done(p.outcome(f))
+		p.readReturns()
+		f.request.done(p.outcome(f))
 	}
-	p.shift(n)
+	p.dropOldest(n)
 	return nil
 }
 
-// lost handles a channel that closed with messages in flight. If one of them caused that, publishing goes on without it.
-func (p *publisher) lost() error {
-	why, said := p.why(), p.out.said()
+// handleChannelLoss handles a channel that closed with messages in flight. If one of them caused that,
+// publishing goes on without it.
+func (p *publisher) handleChannelLoss() error {
+	why, amqpErr := p.closedError(), p.channel.closeReason()
 	var fault *faultError
 	switch {
-	case errors.As(why, &fault) && fault.one:
-		guilty := fault.newest(p.flight)
-		if guilty < 0 {
+	case errors.As(why, &fault) && fault.singleMessage:
+		culprit := fault.lastMatch(p.unconfirmed)
+		if culprit < 0 {
 			return why
 		}
-		if !p.ending.again() {
-			p.doubt(guilty, why)
-			guilty = 0
+		if !p.policy.mayResend() {
+			p.failAsUnknown(culprit, why)
+			culprit = 0
 		}
-		if fault.limit > 0 {
-			p.most = fault.limit
+		if fault.sizeLimit > 0 {
+			p.maxBodySize = fault.sizeLimit
 		} else {
-			p.keys.bar(p.flight[guilty].job.topic(), why)
+			p.keys.recordRefused(p.unconfirmed[culprit].request.topic(), why)
 		}
-		p.resend(guilty, why)
-	case blames(said) && len(p.flight) == 0:
+		p.resend(culprit, why)
+	case causedByPublish(amqpErr) && len(p.unconfirmed) == 0:
 		p.resend(-1, nil)
-	case blames(said) && p.ending.again():
-		p.suspect(said)
-	case blames(said) && len(p.flight) == 1 && p.flight[0].job.alone:
-		p.resend(0, &offence{said.Reason})
+	case causedByPublish(amqpErr) && p.policy.mayResend():
+		p.resendOneByOne(amqpErr)
+	case causedByPublish(amqpErr) && len(p.unconfirmed) == 1 && p.unconfirmed[0].request.sendAlone:
+		p.resend(0, &offence{amqpErr.Reason})
 	default:
 		return why
 	}
 	return nil
 }
 
-// doubt gives up the n oldest, which the broker may have: its confirms are lost.
-func (p *publisher) doubt(n int, why error) {
-	for i, outcome := range outcomes(p.flight[:n+1], why)[:n] {
-		p.flight[i].job.done(outcome)
+// failAsUnknown fails the n oldest publishes with an unknown outcome: the broker may have them, but
+// their confirms are lost.
+func (p *publisher) failAsUnknown(n int, why error) {
+	for i, outcome := range unconfirmedOutcomes(p.unconfirmed[:n+1], why)[:n] {
+		p.unconfirmed[i].request.done(outcome)
 	}
-	p.shift(n)
+	p.dropOldest(n)
 }
 
-// suspect handles a channel or connection that the broker closed because of a message, without saying which. It retries
-// each message in flight alone. One that fails again is retried in its barest form, and refused if that does not help. A
-// failure on a shared connection may not be ours, so it switches to a private one if the broker allows that.
-func (p *publisher) suspect(said *amqp.Error) {
-	first, refused := p.flight[0].job, -1
+// resendOneByOne handles a channel or connection that the broker closed because of a message, without
+// saying which. It retries each message in flight alone. One that fails again is retried stripped, and
+// refused if that does not help. A failure on a shared connection may not be ours, so it switches to a
+// private one if the broker allows that.
+func (p *publisher) resendOneByOne(amqpErr *amqp.Error) {
+	first, refused := p.unconfirmed[0].request, -1
 	switch {
-	case p.own == nil && !p.shares && !channelError(said.Code):
-		p.own = p.link.apart()
-	case first.alone && !first.strip():
+	case p.privateConn == nil && !p.mustShare && !isChannelError(amqpErr.Code):
+		p.privateConn = p.sharedConn.newPrivate()
+	case first.sendAlone && !first.strip():
 		refused = 0
 	}
-	for _, f := range p.flight {
-		f.job.alone = true
+	for _, f := range p.unconfirmed {
+		f.request.sendAlone = true
 	}
-	p.resend(refused, &offence{said.Reason})
+	p.resend(refused, &offence{amqpErr.Reason})
 }
 
 // resend queues the messages in flight again, except the one at index refused (negative for none). The broker never read
 // the messages after that one. Those before it may be stored twice.
 func (p *publisher) resend(refused int, why error) {
-	again, told := make([]*job, len(p.flight)), func(error) {}
-	for i, f := range p.flight {
-		again[i] = f.job
+	again, notify := make([]*publishRequest, len(p.unconfirmed)), func(error) {}
+	for i, f := range p.unconfirmed {
+		again[i] = f.request
 	}
 	if refused >= 0 {
-		told = again[refused].done
+		notify = again[refused].done
 		again = slices.Delete(again, refused, refused+1)
 	}
 	p.todo, p.sent = slices.Concat(again, p.todo[p.sent:]), 0
-	p.shift(len(p.flight))
+	p.dropOldest(len(p.unconfirmed))
 	clear(p.returned)
-	p.release()
-	p.poke()
-	told(why)
+	p.releaseChannel()
+	p.wakeUp()
+	notify(why)
 }
 
-func (p *publisher) outcome(f *flown) error {
+func (p *publisher) outcome(f *pendingConfirm) error {
 	why, back := p.returned[f.seq]
 	switch {
 	case back:
 		delete(p.returned, f.seq)
 		return classified(broker.ErrUnrouted, "no queue took the copy for exchange %q with key %q: %s",
-			f.job.exchange, f.job.key, why)
-	case f.conf.Acked():
-		if p.above(f.job) {
-			p.most = 0 // somebody has raised the limit
+			f.request.exchange, f.request.key, why)
+	case f.confirm.Acked():
+		if p.exceedsSizeLimit(f.request) {
+			p.maxBodySize = 0 // somebody has raised the limit
 		}
-		p.keys.take(f.job.topic())
+		p.keys.recordAccepted(f.request.topic())
 		return nil
 	}
 	p.refused = true
 	class := broker.ErrRefused
-	if f.job.exchange != "" { // the broker does not take the message back from the queues that had room
+	if f.request.exchange != "" { // the broker does not take the message back from the queues that had room
 		class = broker.ErrPartly
 	}
 	return classified(class, "the broker refused the copy for exchange %q with key %q: "+
-		"a queue there is full or unavailable", f.job.exchange, f.job.key)
+		"a queue there is full or unavailable", f.request.exchange, f.request.key)
 }
 
-// drain reads the returns that are there, by our own number.
-func (p *publisher) drain() {
+// readReturns records the returned messages that have arrived, by sequence number.
+func (p *publisher) readReturns() {
 	for {
 		select {
-		case r, ok := <-p.out.returns:
+		case r, ok := <-p.channel.returns:
 			if !ok {
 				return
 			}
-			if seq, ours := seqOf(r.Headers); ours && !p.arrived(&r) {
+			if seq, ours := seqOf(r.Headers); ours && !p.isSpuriousReturn(&r) {
 				p.returned[seq] = r.ReplyText
 			}
 		default:
@@ -640,27 +650,27 @@ func (p *publisher) drain() {
 	}
 }
 
-// arrived reports whether a returned reply may have reached its caller all the same.
-func (p *publisher) arrived(r *amqp.Return) bool {
-	return r.Exchange == "" && strings.HasPrefix(r.RoutingKey, directReply+".") && p.out.conn.server.returnsAnswers()
+// isSpuriousReturn reports whether a returned reply may have reached its caller all the same.
+func (p *publisher) isSpuriousReturn(r *amqp.Return) bool {
+	return r.Exchange == "" && strings.HasPrefix(r.RoutingKey, directReplyTo+".") && p.channel.conn.server.returnsDeliveredReplies()
 }
 
-// shift forgets the n oldest, and starts the clock anew for the rest.
-func (p *publisher) shift(n int) {
+// dropOldest forgets the n oldest publishes, and restarts the confirm timeout for the rest.
+func (p *publisher) dropOldest(n int) {
 	for i := range n {
-		p.bytes -= p.flight[i].size
+		p.unconfirmedBytes -= p.unconfirmed[i].size
 	}
-	p.flight = slices.Delete(p.flight, 0, n)
-	p.setLarge(p.large && len(p.flight) > 0)
-	p.watch.progressed(len(p.flight) > 0)
+	p.unconfirmed = slices.Delete(p.unconfirmed, 0, n)
+	p.setLarge(p.large && len(p.unconfirmed) > 0)
+	p.watchdog.reset(len(p.unconfirmed) > 0)
 }
 
-// release gives the channel back.
-func (p *publisher) release() {
-	p.watch.progressed(false)
+// releaseChannel closes the channel in the background.
+func (p *publisher) releaseChannel() {
+	p.watchdog.reset(false)
 	p.setLarge(false)
-	if p.out != nil {
-		p.link.retire(p.out.conn, p.out.line)
-		p.out, p.refused = nil, false
+	if p.channel != nil {
+		p.sharedConn.closeChannelAsync(p.channel.conn, p.channel.ch)
+		p.channel, p.refused = nil, false
 	}
 }

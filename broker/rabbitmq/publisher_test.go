@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
 // fakeConfirmation is an answer that the test gives.
@@ -24,9 +25,9 @@ type fakeConfirmation struct {
 func (c *fakeConfirmation) Done() <-chan struct{} { return c.done }
 func (c *fakeConfirmation) Acked() bool           { return c.ack }
 
-// fakeLine is a broker's side of a publishing channel. It answers when it is
+// fakeAMQPPublisher is a broker's side of a publishing channel. It answers when it is
 // told to.
-type fakeLine struct {
+type fakeAMQPPublisher struct {
 	mu      sync.Mutex
 	sent    []*fakeConfirmation
 	seqs    []string
@@ -38,16 +39,16 @@ type fakeLine struct {
 	grown   chan struct{} // one for each publish
 }
 
-func (l *fakeLine) IsClosed() bool {
+func (l *fakeAMQPPublisher) IsClosed() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.closed
 }
 
-func (l *fakeLine) Close() error { return nil }
+func (l *fakeAMQPPublisher) Close() error { return nil }
 
 // unanswered is how many wait. It is called with mu held.
-func (l *fakeLine) unanswered() (n int) {
+func (l *fakeAMQPPublisher) unanswered() (n int) {
 	for _, c := range l.sent {
 		select {
 		case <-c.done:
@@ -58,7 +59,7 @@ func (l *fakeLine) unanswered() (n int) {
 	return n
 }
 
-func (l *fakeLine) publish(_, _ string, m amqp.Publishing) (confirmation, error) {
+func (l *fakeAMQPPublisher) publish(_, _ string, m amqp.Publishing) (confirmation, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.failing != nil {
@@ -77,36 +78,36 @@ func (l *fakeLine) publish(_, _ string, m amqp.Publishing) (confirmation, error)
 	return c, nil
 }
 
-// scripted is a publisher on a fake line.
-type scripted struct {
+// scriptedPublisher is a publisher on a fake channel.
+type scriptedPublisher struct {
 	*publisher
 	t       *testing.T
-	line    *fakeLine
+	fake    *fakeAMQPPublisher
 	returns chan amqp.Return
 	closes  chan *amqp.Error
 	failed  chan error
 
 	mu    sync.Mutex
-	order []int // in which the jobs were told
+	order []int // in which the requests were told
 	told  map[int]error
 	all   chan struct{} // one for each outcome
 }
 
-func startPublishing(t *testing.T) *scripted {
+func startPublishing(t *testing.T) *scriptedPublisher {
 	t.Helper()
-	return startPublishingFor(t, copying{})
+	return startPublishingFor(t, copyErrorPolicy{})
 }
 
-func startPublishingFor(t *testing.T, e ending) *scripted {
+func startPublishingFor(t *testing.T, e errorPolicy) *scriptedPublisher {
 	t.Helper()
-	c := &conn{sock: &socket{}, timeout: time.Minute, dead: make(chan struct{}), listeners: map[*listener]bool{}}
-	p := &scripted{
-		t: t, line: &fakeLine{grown: make(chan struct{}, window)}, returns: make(chan amqp.Return, window+1),
-		closes: make(chan *amqp.Error, 1), failed: make(chan error, 2), told: map[int]error{}, all: make(chan struct{}, 2*window),
+	c := &conn{sock: &wire.Socket{}, timeout: time.Minute, dead: make(chan struct{}), listeners: map[*blockListener]bool{}}
+	p := &scriptedPublisher{
+		t: t, fake: &fakeAMQPPublisher{grown: make(chan struct{}, confirmWindow)}, returns: make(chan amqp.Return, confirmWindow+1),
+		closes: make(chan *amqp.Error, 1), failed: make(chan error, 2), told: map[int]error{}, all: make(chan struct{}, 2*confirmWindow),
 	}
-	l := &link{conf: Config{ConfirmTimeout: time.Minute, CallTimeout: time.Minute}, ctx: t.Context()}
+	l := &lazyConn{conf: Config{ConfirmTimeout: time.Minute, CallTimeout: time.Minute}, ctx: t.Context()}
 	p.publisher = newPublisher(t.Context(), l, e, func(broker.Notice) {}, func(err error) { p.failed <- err })
-	p.out = &publishChannel{conn: c, line: p.line, returns: p.returns, closes: p.closes}
+	p.channel = &publishChannel{conn: c, ch: p.fake, returns: p.returns, closes: p.closes}
 	go p.run()
 	t.Cleanup(func() {
 		p.stop()
@@ -115,10 +116,10 @@ func startPublishingFor(t *testing.T, e ending) *scripted {
 	return p
 }
 
-// send publishes n jobs and returns when the broker has them.
-func (p *scripted) send(n int) {
+// send publishes n requests and returns when the broker has them.
+func (p *scriptedPublisher) send(n int) {
 	for i := range n {
-		p.publish(&job{exchange: "e", key: "k", msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(err error) {
+		p.publish(&publishRequest{exchange: "e", key: "k", msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(err error) {
 			p.mu.Lock()
 			p.order, p.told[i] = append(p.order, i), err
 			p.mu.Unlock()
@@ -126,7 +127,7 @@ func (p *scripted) send(n int) {
 		}})
 	}
 	for range n {
-		await(p.t, p.line.grown)
+		await(p.t, p.fake.grown)
 	}
 }
 
@@ -140,26 +141,26 @@ func await[T any](t *testing.T, c <-chan T) (v T) {
 	return v
 }
 
-func (p *scripted) answer(i int, ack bool) {
-	p.line.sent[i].ack = ack
-	close(p.line.sent[i].done)
+func (p *scriptedPublisher) sendConfirm(i int, ack bool) {
+	p.fake.sent[i].ack = ack
+	close(p.fake.sent[i].done)
 }
 
-func (p *scripted) giveBack(i int) {
-	p.returns <- amqp.Return{ReplyText: "NO_ROUTE", Headers: amqp.Table{headerSeq: p.line.seqs[i]}}
+func (p *scriptedPublisher) sendReturn(i int) {
+	p.returns <- amqp.Return{ReplyText: "NO_ROUTE", Headers: amqp.Table{headerSeq: p.fake.seqs[i]}}
 }
 
-// cut closes the channel as the client does: first it is closed, then all
+// closeChannel closes the channel as the client does: first it is closed, then all
 // confirms are given up.
-func (p *scripted) cut(said *amqp.Error) {
-	p.line.mu.Lock()
-	p.line.closed = true
-	p.line.mu.Unlock()
+func (p *scriptedPublisher) closeChannel(said *amqp.Error) {
+	p.fake.mu.Lock()
+	p.fake.closed = true
+	p.fake.mu.Unlock()
 	if said != nil {
 		p.closes <- said
 	}
 	close(p.closes)
-	for _, c := range p.line.sent {
+	for _, c := range p.fake.sent {
 		select {
 		case <-c.done:
 		default:
@@ -169,7 +170,7 @@ func (p *scripted) cut(said *amqp.Error) {
 }
 
 // want waits for all outcomes and compares them; nil is stored.
-func (p *scripted) want(classes ...error) {
+func (p *scriptedPublisher) want(classes ...error) {
 	p.t.Helper()
 	for range classes {
 		await(p.t, p.all)
@@ -186,10 +187,10 @@ func TestPublisherAwaitsWhatIsWritten(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		late := make(chan struct{}, 1)
-		p := startPublishingFor(t, copying{unconfirmed: func() { late <- struct{}{} }})
-		p.line.takes = 2 * p.link.conf.ConfirmTimeout
-		p.publish(&job{msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(error) {}})
-		<-p.line.grown
+		p := startPublishingFor(t, copyErrorPolicy{onUnconfirmed: func() { late <- struct{}{} }})
+		p.fake.takes = 2 * p.sharedConn.conf.ConfirmTimeout
+		p.publish(&publishRequest{msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(error) {}})
+		<-p.fake.grown
 		if len(late) > 0 {
 			t.Error("it was late before it was written")
 		}
@@ -197,17 +198,17 @@ func TestPublisherAwaitsWhatIsWritten(t *testing.T) {
 	})
 }
 
-// A return comes with an ack, and is the only thing that tells it from a copy
-// that is stored. Foreign and late returns charge nobody.
-func TestPublisherJudges(t *testing.T) {
+// A return comes with an ack, and is the only thing that tells it from a copy that is stored. Foreign
+// and late returns affect no publish.
+func TestPublisherOutcomes(t *testing.T) {
 	t.Parallel()
 	p := startPublishing(t)
 	p.send(5)
 	p.returns <- amqp.Return{Headers: amqp.Table{headerSeq: "not ours"}}
-	p.giveBack(1)
-	p.giveBack(3)
+	p.sendReturn(1)
+	p.sendReturn(3)
 	for i, ack := range []bool{true, true, false, true, true} {
-		p.answer(i, ack)
+		p.sendConfirm(i, ack)
 	}
 	p.want(nil, broker.ErrUnrouted, broker.ErrRefused, broker.ErrUnrouted, nil)
 	if len(p.failed) > 0 {
@@ -215,22 +216,21 @@ func TestPublisherJudges(t *testing.T) {
 	}
 }
 
-// Confirms may come in any order; each is judged after those before it, and
-// charged to its own job.
-func TestPublisherJudgesInOrder(t *testing.T) {
+// Confirms may come in any order; each is judged after those before it, and matched to its own request.
+func TestPublisherReportsOutcomesInOrder(t *testing.T) {
 	t.Parallel()
 	p := startPublishing(t)
 	p.send(4)
 	for _, i := range []int{3, 2, 1} {
 		if i == 2 {
-			p.giveBack(i)
+			p.sendReturn(i)
 		}
-		p.answer(i, i != 1)
+		p.sendConfirm(i, i != 1)
 	}
 	if len(p.all) > 0 {
 		t.Error("judged before the oldest was confirmed")
 	}
-	p.answer(0, true)
+	p.sendConfirm(0, true)
 	p.want(nil, broker.ErrRefused, broker.ErrUnrouted, nil)
 	if !slices.Equal(p.order, []int{0, 1, 2, 3}) {
 		t.Errorf("judged in the order %v", p.order)
@@ -243,9 +243,9 @@ func TestPublisherWhoseChannelIsClosed(t *testing.T) {
 	t.Parallel()
 	p := startPublishing(t)
 	p.send(3)
-	p.answer(0, true)
+	p.sendConfirm(0, true)
 	await(t, p.all)
-	p.cut(&amqp.Error{Code: amqp.NotFound, Reason: "no exchange", Server: true})
+	p.closeChannel(&amqp.Error{Code: amqp.NotFound, Reason: "no exchange", Server: true})
 	await(t, p.all)
 	await(t, p.all)
 	for i, class := range []error{nil, broker.ErrUnknown, broker.ErrUnknown} {
@@ -257,7 +257,7 @@ func TestPublisherWhoseChannelIsClosed(t *testing.T) {
 		t.Errorf("it failed with %v", why)
 	}
 	outcome := make(chan error, 1)
-	p.publish(&job{msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(err error) { outcome <- err }})
+	p.publish(&publishRequest{msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(err error) { outcome <- err }})
 	if err := await(t, outcome); !errors.Is(err, broker.ErrClosed) {
 		t.Errorf("after the end: %v", err)
 	}
@@ -269,9 +269,9 @@ func TestPublisherThatCannotWrite(t *testing.T) {
 	t.Parallel()
 	for want, failing := range map[error]error{broker.ErrClosed: amqp.ErrClosed, broker.ErrUnknown: net.ErrClosed} {
 		p := startPublishing(t)
-		p.line.failing = failing
+		p.fake.failing = failing
 		outcome := make(chan error, 1)
-		p.publish(&job{msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(err error) { outcome <- err }})
+		p.publish(&publishRequest{msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(err error) { outcome <- err }})
 		if err := await(t, outcome); !errors.Is(err, want) {
 			t.Errorf("%v: the outcome is %v", failing, err)
 		}
@@ -288,10 +288,10 @@ func TestPublisherThatCannotFlush(t *testing.T) {
 	p := startPublishing(t)
 	ours, theirs := net.Pipe()
 	theirs.Close()
-	sock := newSocket(ours)
-	p.out.conn.sock, p.line.wire = sock, sock
+	sock := wire.NewSocket(ours)
+	p.channel.conn.sock, p.fake.wire = sock, sock
 	outcome := make(chan error, 1)
-	p.publish(&job{msg: amqp.Publishing{Headers: amqp.Table{}, MessageId: "1"}, done: func(err error) { outcome <- err }})
+	p.publish(&publishRequest{msg: amqp.Publishing{Headers: amqp.Table{}, MessageId: "1"}, done: func(err error) { outcome <- err }})
 	if err := await(t, p.failed); !errors.Is(err, broker.ErrUnreachable) {
 		t.Errorf("it failed with %v", err)
 	}
@@ -300,14 +300,14 @@ func TestPublisherThatCannotFlush(t *testing.T) {
 	}
 }
 
-// Stopped, it tells what was sent from what was not.
+// A stopped publisher distinguishes sent from unsent messages.
 func TestPublisherThatIsStopped(t *testing.T) {
 	t.Parallel()
 	p := startPublishing(t)
 	p.send(1)
-	p.watch.pause(true) // blocked: the next is not sent
+	p.watchdog.pause(true) // blocked: the next is not sent
 	outcome := make(chan error, 1)
-	p.publish(&job{msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(err error) { outcome <- err }})
+	p.publish(&publishRequest{msg: amqp.Publishing{Headers: amqp.Table{}}, done: func(err error) { outcome <- err }})
 	p.stop()
 	p.want(broker.ErrUnknown)
 	if err := await(t, outcome); !errors.Is(err, broker.ErrClosed) {
@@ -326,7 +326,7 @@ func TestStoredCopyOfAnOriginalThatStays(t *testing.T) {
 	d.state.Store(stateSettling)
 	d.session.settling.add()
 	outcome := make(chan error, 1)
-	a.settle(mark{tag: 1, told: stored{d}, done: func(err error) { outcome <- err }})
+	a.settle(pendingAck{tag: 1, observer: copiedDelivery{d}, done: func(err error) { outcome <- err }})
 	if err := await(t, outcome); !errors.Is(err, broker.ErrUnknown) || errors.Is(err, broker.ErrClosed) {
 		t.Errorf("the outcome is %v", err)
 	}
@@ -352,16 +352,16 @@ func TestAckIsBounded(t *testing.T) {
 	t.Parallel()
 	ours, theirs := net.Pipe()
 	defer theirs.Close()
-	c := &conn{sock: newSocket(ours)}
+	c := &conn{sock: wire.NewSocket(ours)}
 	failed := make(chan error, 1)
-	a := newAcker(pipeChannel{newFakeChannel(), c.sock}, boundAck(c, 10*time.Millisecond), func(err error) { failed <- err })
+	a := newAcker(pipeChannel{newFakeChannel(), c.sock}, ackWriteTimeout(c, 10*time.Millisecond), func(err error) { failed <- err })
 	go a.run()
 	outcome := make(chan error, 1)
-	a.settle(mark{tag: 1, told: passing{}, done: func(err error) { outcome <- err }})
+	a.settle(pendingAck{tag: 1, observer: passThroughObserver{}, done: func(err error) { outcome <- err }})
 	if err := await(t, outcome); !errors.Is(err, broker.ErrClosed) {
 		t.Errorf("the outcome is %v", err)
 	}
-	if err := c.lost(); !errors.Is(err, broker.ErrUnreachable) {
+	if err := c.lostErr(); !errors.Is(err, broker.ErrUnreachable) {
 		t.Errorf("the connection was lost for %v", err)
 	}
 	if why := await(t, failed); !errors.Is(why, broker.ErrClosed) {
@@ -370,8 +370,8 @@ func TestAckIsBounded(t *testing.T) {
 	a.stop()
 }
 
-// A large message that is written can still lie in the buffers of a slow network. Its confirm comes behind it, and so do the
-// answers to others who publish there.
+// A large message that is written can still lie in the buffers of a slow network. Its confirm comes
+// behind it, and so do the answers to others who publish there.
 func TestAnswersMayComeBehindALargeMessage(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -380,25 +380,25 @@ func TestAnswersMayComeBehindALargeMessage(t *testing.T) {
 		want      time.Duration
 	}{
 		"small":     {1, false, time.Minute},
-		"large":     {2 * windowBytes, false, slowness * time.Minute},
-		"confirmed": {2 * windowBytes, true, time.Minute},
+		"large":     {2 * confirmWindowBytes, false, maxTimeoutFactor * time.Minute},
+		"confirmed": {2 * confirmWindowBytes, true, time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				late := make(chan time.Time, 1)
-				p := startPublishingFor(t, copying{unconfirmed: func() { late <- time.Now() }})
+				p := startPublishingFor(t, copyErrorPolicy{onUnconfirmed: func() { late <- time.Now() }})
 				ours, _ := net.Pipe()
-				over, began := p.out.conn, time.Now()
-				over.sock = newSocket(ours)
+				over, began := p.channel.conn, time.Now()
+				over.sock = wire.NewSocket(ours)
 				p.conn.Store(over)
-				p.publish(&job{msg: amqp.Publishing{Headers: amqp.Table{}, Body: make([]byte, c.size)}, done: func(error) {}})
-				await(t, p.line.grown)
+				p.publish(&publishRequest{msg: amqp.Publishing{Headers: amqp.Table{}, Body: make([]byte, c.size)}, done: func(error) {}})
+				await(t, p.fake.grown)
 				if c.confirmed {
-					p.answer(0, true)
+					p.sendConfirm(0, true)
 					p.send(1)
 				}
-				over.expect(nil)
+				over.dropUnlessAnswered(nil)
 				if request, confirm := time.Since(began), (<-late).Sub(began); request != c.want || confirm != c.want {
 					t.Errorf("a request was given up after %v and the confirm after %v, want %v", request, confirm, c.want)
 				}

@@ -17,14 +17,14 @@ func plainRead(s *session, m *amqp.Delivery) (*broker.Message, broker.Facts) {
 	d := &delivery{session: s, tag: m.DeliveryTag}
 	d.read(m, s.sub.Queue)
 	d.readCapture(s.sub.Queue)
-	d.believe(s.names, s.sub.Queue)
+	d.verifyCapture(s.names, s.sub.Queue)
 	return &d.msg, broker.Facts{
 		Redelivered: d.msg.Redelivered, Capture: d.capture, CaptureErr: d.captureErr,
-		Oversize: len(d.msg.Headers) > 0 && oversize(d.hopSize()),
+		Oversize: len(d.msg.Headers) > 0 && oversize(d.copiedHeaderSize()),
 	}
 }
 
-// capturedDeliveries are what came as the client decodes them: a table of the types of AMQP.
+// capturedDeliveries builds deliveries as the client decodes them, with headers of AMQP's types.
 func capturedDeliveries(exchange string, redelivered bool, headers func() amqp.Table) []amqp.Delivery {
 	list := make([]amqp.Delivery, readers.Messages)
 	for i := range list {
@@ -37,12 +37,12 @@ func capturedDeliveries(exchange string, redelivered bool, headers func() amqp.T
 	return list
 }
 
-func readerCase(name string, source kind, list []amqp.Delivery, attempt, crashes int) readers.Case {
-	s := &session{sub: broker.Subscription{Queue: "orders"}, source: source, names: namesOf("holdfast")}
+func readerCase(name string, source queueType, list []amqp.Delivery, attempt, crashes int) readers.Case {
+	s := &session{sub: broker.Subscription{Queue: "orders"}, queueType: source, names: namesOf("holdfast")}
 	return readers.Case{
 		Name: name, Attempt: attempt, Crashes: crashes,
 		Counted: func(i int) (*broker.Message, broker.Facts) {
-			d := s.deliver(&list[i])
+			d := s.newDelivery(&list[i])
 			return d.Message(), d.Facts()
 		},
 		Plain: func(i int) (*broker.Message, broker.Facts) { return plainRead(s, &list[i]) },
@@ -65,10 +65,10 @@ func readerCases() []readers.Case {
 		return table
 	}
 	return []readers.Case{
-		readerCase("again", kindQuorum, capturedDeliveries("orders", true, counted), 1, 2),
-		readerCase("first", kindQuorum, capturedDeliveries("orders", false, fresh), 1, 0),
-		readerCase("a copy again", kindQuorum, capturedDeliveries("holdfast.return", true, copied), 3, 4),
-		readerCase("again on a classic queue", kindClassic, capturedDeliveries("orders", true, fresh), 1, 1),
+		readerCase("again", queueQuorum, capturedDeliveries("orders", true, counted), 1, 2),
+		readerCase("first", queueQuorum, capturedDeliveries("orders", false, fresh), 1, 0),
+		readerCase("a copy again", queueQuorum, capturedDeliveries("holdfast.return", true, copied), 3, 4),
+		readerCase("again on a classic queue", queueClassic, capturedDeliveries("orders", true, fresh), 1, 1),
 	}
 }
 
@@ -77,9 +77,9 @@ func TestReader_allocates_nothing_for_the_count(t *testing.T) { readers.Check(t,
 func BenchmarkReader(b *testing.B) { readers.Benchmark(b, readerCases()[0]) }
 
 func TestReader_allocates_only_the_delivery(t *testing.T) {
-	s := &session{sub: broker.Subscription{Queue: "orders"}, source: kindQuorum, names: namesOf("holdfast")}
+	s := &session{sub: broker.Subscription{Queue: "orders"}, queueType: queueQuorum, names: namesOf("holdfast")}
 	m := &amqp.Delivery{Headers: amqp.Table{"own": "kept"}, Exchange: "orders"}
-	if n := testing.AllocsPerRun(100, func() { s.deliver(m).Facts() }); n > 1 {
+	if n := testing.AllocsPerRun(100, func() { s.newDelivery(m).Facts() }); n > 1 {
 		t.Errorf("%v allocations", n)
 	}
 }

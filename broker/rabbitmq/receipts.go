@@ -15,35 +15,36 @@ const (
 	// maxReceipts is how many receipts of a session may wait for the broker. More are dropped.
 	maxReceipts = 20_000
 
-	// receiptsRest is the least time between two publishers of one session's receipts. Each
+	// receiptRestartDelay is the least time between two publishers of one session's receipts. Each
 	// that fails may cost a line in the broker's log.
-	receiptsRest = 10 * time.Second
+	receiptRestartDelay = 10 * time.Second
 )
 
-// Collect implements [broker.Collector]. It hears from the consumers of its own namespace.
+// Collect implements [broker.Collector]: it drains a receipt queue. Receipts come from the consumers
+// of its own namespace.
 func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, keep func(context.Context, []broker.News) error) error {
 	if err := broker.CheckBox(box); err != nil {
 		return err
 	}
 	queue := namesOf(b.conf.Namespace).Box(box)
-	if err := b.declaring(ctx, queue, func(d *declarer) error { return d.make(d.DeclaresBox(box)) }); err != nil {
+	if err := b.withDeclarer(ctx, queue, func(d *declarer) error { return d.declareTopology(d.DeclaresBox(box)) }); err != nil {
 		return err
 	}
 	if err := keep(ctx, nil); err != nil {
 		return err
 	}
-	b.kinds.learn(queue, source{kind: kindClassic})
-	return (&drain{broker: b, queue: queue, kind: kindClassic, most: most, keep: broker.KeepNews(keep)}).run(ctx)
+	b.queueInfos.set(queue, queueInfo{queueType: queueClassic})
+	return (&queueDrain{broker: b, queue: queue, queueType: queueClassic, batchLimits: most, store: broker.KeepNews(keep)}).run(ctx)
 }
 
-// receipts publishes the receipts of a session. They have their own channel: confirms are
-// read in order, so a copy would otherwise wait for the box.
-type receipts struct {
-	open tally
+// receiptPublisher publishes the receipts of a session. They have their own channel: confirms are read
+// in order, so a copy would otherwise wait for the receipt queue.
+type receiptPublisher struct {
+	inflight inflightCounter
 
-	mu    sync.Mutex
-	out   *publisher // nil before the first receipt
-	began time.Time
+	mu        sync.Mutex
+	publisher *publisher // nil before the first receipt
+	startedAt time.Time
 }
 
 // Receipt implements [broker.Receipter].
@@ -52,24 +53,24 @@ func (s *session) Receipt(box string, n broker.News) {
 	body, err := json.Marshal(n)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err != nil || s.ctx.Err() != nil || r.open.n.Load() >= maxReceipts {
+	if err != nil || s.ctx.Err() != nil || r.inflight.n.Load() >= maxReceipts {
 		return
 	}
-	if r.out == nil || r.failed() && time.Since(r.began) > receiptsRest {
+	if r.publisher == nil || r.failed() && time.Since(r.startedAt) > receiptRestartDelay {
 		ctx, cancel := context.WithCancelCause(s.ctx)
-		r.out, r.began = newPublisher(ctx, s.links.publish, shipping{s.names.Exchange()}, func(broker.Notice) {}, cancel), time.Now()
-		go r.out.run()
+		r.publisher, r.startedAt = newPublisher(ctx, s.conns.publish, outletErrorPolicy{s.names.Exchange()}, func(broker.Notice) {}, cancel), time.Now()
+		go r.publisher.run()
 	}
-	r.open.add()
-	r.out.publish(&job{
-		exchange: s.names.Exchange(), key: s.names.Box(box), done: func(error) { r.open.done() },
+	r.inflight.add()
+	r.publisher.publish(&publishRequest{
+		exchange: s.names.Exchange(), key: s.names.Box(box), done: func(error) { r.inflight.done() },
 		msg: amqp.Publishing{Headers: amqp.Table{}, Body: body, DeliveryMode: amqp.Persistent},
 	})
 }
 
-func (r *receipts) failed() bool {
+func (r *receiptPublisher) failed() bool {
 	select {
-	case <-r.out.gone:
+	case <-r.publisher.exited:
 		return true
 	default:
 		return false
@@ -77,18 +78,18 @@ func (r *receipts) failed() bool {
 }
 
 // flush gives the last receipts a moment to leave.
-func (r *receipts) flush(ctx context.Context) {
+func (r *receiptPublisher) flush(ctx context.Context) {
 	select {
-	case <-r.open.wait():
+	case <-r.inflight.wait():
 	case <-ctx.Done():
-	case <-time.After(holdParting):
+	case <-time.After(closeGrace):
 	}
 }
 
 // stop waits for the publisher, after the session has ended.
-func (r *receipts) stop() {
+func (r *receiptPublisher) stop() {
 	r.mu.Lock()
-	out := r.out
+	out := r.publisher
 	r.mu.Unlock()
 	if out != nil {
 		out.stop()

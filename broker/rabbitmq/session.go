@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,50 +19,50 @@ import (
 // session is one attachment to one source queue: a channel that consumes, and
 // a publisher for the copies.
 type session struct {
-	broker       *Broker
-	links        links
-	conn         *conn
-	ch           *amqp.Channel
-	sub          broker.Subscription
-	source       kind
-	names        names
-	parked       string
-	capabilities broker.Capabilities
-	acks         *acker
-	copies       *publisher
-	rescues      *publisher // for stamps near the delivery limit: a queue without a majority stalls the channel of copies
-	hold         *returner  // nil where there is none
-	settling     tally
-	receipts     receipts
-	newsBytes    atomic.Int64 // of the news that waits among the copies
-	strays       atomic.Int64 // how many the last probe saw
-	looking      sync.Mutex   // held by the look at the way back, and for good once the session is over
+	broker             *Broker
+	conns              connPair
+	conn               *conn
+	ch                 *amqp.Channel
+	sub                broker.Subscription
+	queueType          queueType
+	names              names
+	parked             string
+	capabilities       broker.Capabilities
+	acks               *acker
+	copies             *publisher
+	urgentCopies       *publisher    // for stamps near the delivery limit: a queue without a majority stalls the channel of copies
+	hold               *holdReturner // nil where there is none
+	settling           inflightCounter
+	receipts           receiptPublisher
+	replayOutcomeBytes atomic.Int64 // of the replay outcomes that wait among the copies
+	unroutedSeen       atomic.Int64 // how many the last probe saw
+	returnRouteMu      sync.Mutex   // held by checkReturnRoute, and for good once the session is over
 
-	ctx    context.Context // ends with the session
-	cancel context.CancelFunc
-	over   chan struct{} // closed when nothing of the session runs any more
+	ctx     context.Context // ends with the session
+	cancel  context.CancelFunc
+	stopped chan struct{} // closed when nothing of the session runs any more
 
-	rpc    chan struct{} // has room for one request at a time on ch
-	latest atomic.Uint64 // the tag of the last delivery
-	asked  atomic.Uint64 // the tag that Receive waits for
+	rpc        chan struct{} // has room for one request at a time on ch
+	latestTag  atomic.Uint64 // the tag of the last delivery
+	awaitedTag atomic.Uint64 // the tag that Receive waits for
 
-	mu       sync.Mutex
-	err      error
-	closing  bool
-	tag      string // of the running consumer, or empty
-	steady   string // the same, but only from the broker's answer until we ask to end it
-	tags     int
-	prefetch int
-	proven   uint64                 // latest at the last probe
-	starved  bool                   // messages waited then that did not come
-	feeds    []<-chan amqp.Delivery // the oldest first
-	paused   bool
-	changed  chan struct{} // closed when feeds or paused change
-	unread   []func(error) // see onceRead
-	asking   sync.WaitGroup
+	mu             sync.Mutex
+	err            error
+	closing        bool
+	tag            string // of the running consumer, or empty
+	confirmedTag   string // the same, but only from the broker's answer until we ask to end it
+	consumerSeq    int
+	prefetch       int
+	tagAtLastProbe uint64                 // latestTag at the last probe
+	starved        bool                   // messages waited then that did not come
+	feeds          []<-chan amqp.Delivery // the oldest first
+	paused         bool
+	changed        chan struct{} // closed when feeds or paused change
+	syncWaiters    []func(error) // see afterBrokerRead
+	syncRequests   sync.WaitGroup
 }
 
-func newSession(ctx context.Context, b *Broker, over links, sub broker.Subscription, l layout, holdLimited bool) (*session, error) {
+func newSession(ctx context.Context, b *Broker, over connPair, sub broker.Subscription, l layout, holdLimited bool) (*session, error) {
 	c, err := over.consume.get(ctx)
 	if err != nil {
 		return nil, err
@@ -70,27 +71,27 @@ func newSession(ctx context.Context, b *Broker, over links, sub broker.Subscript
 	if err != nil {
 		return nil, err
 	}
-	source, holds := l.source.kind, l.source.holds(sub.Queue)
+	source, holds := l.source.queueType, l.source.supportsHold(sub.Queue)
 	s := &session{
-		broker: b, links: over, conn: c, ch: ch, sub: sub, source: source, names: l.names, parked: l.parked,
-		rpc: make(chan struct{}, 1), over: make(chan struct{}), paused: true, changed: make(chan struct{}),
+		broker: b, conns: over, conn: c, ch: ch, sub: sub, queueType: source, names: l.names, parked: l.parked,
+		rpc: make(chan struct{}, 1), stopped: make(chan struct{}), paused: true, changed: make(chan struct{}),
 		capabilities: broker.Capabilities{
-			Broker: c.server.String(), Delay: true, Hold: holds, Replies: sub.Replies, Stamp: true, MaxHeaders: hopLimit,
-			Counts: source == kindQuorum, FreeRelease: source == kindQuorum && c.server.nacksFree(),
-			NativeLimit: l.source.limit, SingleActive: l.source.singleActive, Expires: l.source.expires,
+			Broker: c.server.String(), Delay: true, Hold: holds, Replies: sub.Replies, Stamp: true, MaxHeaders: transitHeaderLimit,
+			Counts: source == queueQuorum, FreeRelease: source == queueQuorum && c.server.nackIsFree(),
+			NativeLimit: l.source.deliveryLimit, SingleActive: l.source.singleActive, Expires: l.source.expires,
 		},
 	}
 	s.ctx, s.cancel = context.WithCancel(b.ctx)
-	s.acks = newAcker(ch, boundAck(c, ackTimeout), s.ackFailed)
-	ending := copying{unconfirmed: func() { b.pool.separate(sub.Queue) }}
-	s.copies = newPublisher(s.ctx, over.publish, ending, s.notify, s.end)
-	s.rescues = newPublisher(s.ctx, over.publish, ending, s.notify, s.end)
+	s.acks = newAcker(ch, ackWriteTimeout(c, ackTimeout), s.ackFailed)
+	policy := copyErrorPolicy{onUnconfirmed: func() { b.pool.isolate(sub.Queue) }}
+	s.copies = newPublisher(s.ctx, over.publish, policy, s.notify, s.end)
+	s.urgentCopies = newPublisher(s.ctx, over.publish, policy, s.notify, s.end)
 	if holds {
-		s.hold = newReturner(s, holdLimited)
+		s.hold = newHoldReturner(s, holdLimited)
 	}
 	go s.acks.run()
 	go s.copies.run()
-	go s.rescues.run()
+	go s.urgentCopies.run()
 	go s.watch(ch.NotifyClose(make(chan *amqp.Error, 1)), ch.NotifyCancel(make(chan string, 4)))
 	return s, nil
 }
@@ -133,8 +134,8 @@ func (s *session) watch(closes <-chan *amqp.Error, cancels <-chan string) {
 	var asking sync.WaitGroup
 	for alive := true; alive; {
 		select {
-		case said := <-closes:
-			s.end(s.closedError(said))
+		case amqpErr := <-closes:
+			s.end(s.closedError(amqpErr))
 		case tag, ok := <-cancels:
 			if !ok {
 				cancels = nil
@@ -149,36 +150,36 @@ func (s *session) watch(closes <-chan *amqp.Error, cancels <-chan string) {
 		}
 	}
 	asking.Wait()
-	s.takeDown()
-	if errors.Is(s.Err(), errInside) {
-		s.broker.doubt(s.sub.Queue, doubt{inHand: s.prefetch})
+	s.teardown()
+	if errors.Is(s.Err(), errBrokerInternal) {
+		s.broker.recordConversionFailure(s.sub.Queue, conversionFailure{maxUnacked: s.prefetch})
 	}
-	s.broker.remove(s)
-	close(s.over)
+	s.broker.removeSession(s)
+	close(s.stopped)
 }
 
 // closedError says why the consuming channel was closed. A 406 is not a
 // mismatch here, but a delivery that was held too long or settled twice.
-func (s *session) closedError(said *amqp.Error) error {
-	if lost := s.conn.lost(); lost != nil {
+func (s *session) closedError(amqpErr *amqp.Error) error {
+	if lost := s.conn.lostErr(); lost != nil {
 		return lost
 	}
 	switch {
-	case said == nil:
+	case amqpErr == nil:
 		return classified(broker.ErrClosed, "the channel was closed")
-	case !channelError(said.Code):
-		return lostError(s.conn.at, said) // the channel heard of it before the connection's watch did
-	case heldTooLong.MatchString(said.Reason):
-		return s.overdue()
+	case !isChannelError(amqpErr.Code):
+		return lostError(s.conn.endpoint, amqpErr) // the channel heard of it before the connection's watch did
+	case consumerTimeoutPattern.MatchString(amqpErr.Reason):
+		return s.consumerTimeoutError()
 	}
-	if taken := exclusiveError(fmt.Sprintf("queue %q", s.sub.Queue), said); taken != nil {
+	if taken := exclusiveError(fmt.Sprintf("queue %q", s.sub.Queue), amqpErr); taken != nil {
 		return taken
 	}
-	return classified(broker.ErrDetached, "the broker closed the channel that consumes queue %q: %s", s.sub.Queue, said.Reason)
+	return classified(broker.ErrDetached, "the broker closed the channel that consumes queue %q: %s", s.sub.Queue, amqpErr.Reason)
 }
 
-// overdue is the error for a delivery that exceeded the broker's consumer timeout.
-func (s *session) overdue() error {
+// consumerTimeoutError is the error for a delivery that exceeded the broker's consumer timeout.
+func (s *session) consumerTimeoutError() error {
 	return classified(broker.ErrOverdue, "a delivery from queue %q was not settled within the broker's consumer timeout, "+
 		"and the broker took it back", s.sub.Queue)
 }
@@ -199,49 +200,50 @@ func (s *session) lostConsumer(tag string) bool {
 // that was deleted and declared again does not count it. Nor is a single active consumer counted: there the sign is that
 // the message waits again.
 func (s *session) cancelledError() error {
-	q, err := inspect(s.ctx, s.conn, s.sub.Queue)
+	q, err := inspectQueue(s.ctx, s.conn, s.sub.Queue)
 	same := q.Consumers > 0 || s.capabilities.SingleActive && q.Messages > 0
-	if err == nil && same && s.source != kindClassic && s.conn.server.cancelsOverdue() {
-		return s.overdue()
+	if err == nil && same && s.queueType != queueClassic && s.conn.server.cancelsOnConsumerTimeout() {
+		return s.consumerTimeoutError()
 	}
 	return classified(broker.ErrDetached, "the broker cancelled the consumer of queue %q: the queue was deleted or moved", s.sub.Queue)
 }
 
-// takeDown gives back what is not settled, in the way that costs least, and
-// waits for the session's goroutines.
-func (s *session) takeDown() {
+// teardown requeues the unsettled messages, if possible without counting a delivery, and waits for the
+// session's goroutines.
+func (s *session) teardown() {
 	last := context.WithoutCancel(s.ctx)
 	if s.hold != nil {
-		ctx, cancel := context.WithTimeout(last, holdParting)
+		ctx, cancel := context.WithTimeout(last, closeGrace)
 		s.hold.stop(ctx)
 		cancel()
 	}
 	s.copies.stop()
-	s.rescues.stop()
+	s.urgentCopies.stop()
 	s.acks.stop()
 	s.receipts.stop()
-	s.asking.Wait()
-	s.looking.Lock()
+	s.syncRequests.Wait()
+	s.returnRouteMu.Lock()
 	ctx, cancel := context.WithTimeout(last, s.conn.timeout)
 	defer cancel()
-	s.giveBack(ctx)
+	s.requeueAndClose(ctx)
 }
 
-// holdParting is how long messages returning from the hold may take to arrive when the session ends.
-const holdParting = time.Second
+// closeGrace is how long messages returning from the hold may take to arrive when the session ends.
+const closeGrace = time.Second
 
-// giveBack returns everything unsettled to the queue and closes the channel. Closing charges every message, even unread
-// ones, so it nacks them first where a nack is free. Elsewhere a nack would move them to the tail. It cancels the
-// consumer before the nack, or the messages would come straight back. But cancelling a single active consumer would let
-// the next one overtake them. There the close does both in one step, unless the consumer is already gone.
-func (s *session) giveBack(ctx context.Context) {
-	if s.conn.lost() != nil || s.ch.IsClosed() {
+// requeueAndClose returns everything unsettled to the queue and closes the channel. Closing counts as
+// a delivery of every message, even unread ones, so it nacks them first where a nack is free.
+// Elsewhere a nack would move them to the tail. It cancels the consumer before the nack, or the
+// messages would come straight back. But cancelling a single active consumer would let the next one
+// overtake them. There the close does both in one step, unless the consumer is already gone.
+func (s *session) requeueAndClose(ctx context.Context) {
+	if s.conn.lostErr() != nil || s.ch.IsClosed() {
 		return
 	}
-	stopped := s.conn.server.nacksFree() && (!s.capabilities.SingleActive || s.steadyTag() == "") && s.stopConsumer(ctx) == nil
-	_ = s.alone(ctx, func() error {
-		if s.source != kindClassic && s.acks.burst() {
-			_ = takeIn(ctx, s.conn, s.ch, s.sub.Queue) // what is not taken in is delivered again
+	stopped := s.conn.server.nackIsFree() && (!s.capabilities.SingleActive || s.activeTag() == "") && s.stopConsumer(ctx) == nil
+	_ = s.withChannelLock(ctx, func() error {
+		if s.queueType != queueClassic && s.acks.inBurst() {
+			_ = syncAcks(ctx, s.conn, s.ch, s.sub.Queue) // if this fails, some messages are delivered again
 		}
 		if stopped {
 			_ = s.ch.Nack(0, true, true) // the close does the same if this fails
@@ -250,9 +252,8 @@ func (s *session) giveBack(ctx context.Context) {
 	}) // it fails only with the connection
 }
 
-// alone makes requests on the channel while nobody else does. It waits for
-// others no longer than ctx.
-func (s *session) alone(ctx context.Context, request func() error) error {
+// withChannelLock runs request with exclusive use of the channel. It waits for the lock until ctx ends.
+func (s *session) withChannelLock(ctx context.Context, request func() error) error {
 	select {
 	case s.rpc <- struct{}{}:
 		defer func() { <-s.rpc }()
@@ -270,12 +271,12 @@ func (s *session) ackFailed(err error) {
 	}
 }
 
-// boundAck drops the connection if one batch of acknowledgements cannot be
+// ackWriteTimeout drops the connection if one batch of acknowledgements cannot be
 // written in time.
-func boundAck(c *conn, within time.Duration) func() func() bool {
+func ackWriteTimeout(c *conn, within time.Duration) func() func() bool {
 	return func() func() bool {
 		return time.AfterFunc(within, func() {
-			c.drop(classified(broker.ErrUnreachable, "an acknowledgement could not be written to %s within %v", c.at, within))
+			c.drop(classified(broker.ErrUnreachable, "an acknowledgement could not be written to %s within %v", c.endpoint, within))
 		}).Stop
 	}
 }
@@ -285,17 +286,17 @@ func (s *session) Consume(ctx context.Context, prefetch int) error {
 	if prefetch < 1 || prefetch > maxPrefetch {
 		return classified(broker.ErrConfig, "prefetch must be 1 to %d, not %d", maxPrefetch, prefetch)
 	}
-	return s.alone(ctx, func() error { return s.consume(ctx, prefetch) })
+	return s.withChannelLock(ctx, func() error { return s.consume(ctx, prefetch) })
 }
 
 func (s *session) consume(ctx context.Context, prefetch int) error {
-	if err := s.ready(); err != nil {
+	if err := s.checkCanConsume(); err != nil {
 		return err
 	}
-	s.acks.prefetch(prefetch)
+	s.acks.setPrefetch(prefetch)
 	tag := s.nextTag(prefetch)
 	var feed <-chan amqp.Delivery
-	err := inTurn(ctx, s.conn,
+	err := callEach(ctx, s.conn,
 		// Per consumer: the next one on this channel may have another.
 		func() error { return s.ch.Qos(prefetch, 0, false) },
 		func() (err error) {
@@ -305,15 +306,15 @@ func (s *session) consume(ctx context.Context, prefetch int) error {
 			return err
 		})
 	if err != nil {
-		if costsTheConnection(err) && s.source != kindClassic {
-			s.broker.pool.separate(s.sub.Queue)
+		if breaksConnection(err) && s.queueType != queueClassic {
+			s.broker.pool.isolate(s.sub.Queue)
 		}
-		return s.broken(refusedRequest(fmt.Sprintf("queue %q", s.sub.Queue), []grant{{Right: "read", Kind: "queue", Name: s.sub.Queue}}, err))
+		return s.endWith(classifyRefusal(fmt.Sprintf("queue %q", s.sub.Queue), []grant{{Right: "read", Kind: "queue", Name: s.sub.Queue}}, err))
 	}
 	s.mu.Lock()
 	s.feeds = append(s.feeds, feed)
-	s.steady, s.paused = tag, false
-	s.change()
+	s.confirmedTag, s.paused = tag, false
+	s.wakeReceivers()
 	s.mu.Unlock()
 	if s.hold != nil {
 		s.hold.start()
@@ -323,8 +324,8 @@ func (s *session) consume(ctx context.Context, prefetch int) error {
 
 const maxPrefetch = 65535
 
-// ready says whether a consumer may be started.
-func (s *session) ready() error {
+// checkCanConsume says whether a consumer may be started.
+func (s *session) checkCanConsume() error {
 	if err := s.Err(); err != nil {
 		return err
 	}
@@ -341,22 +342,22 @@ func (s *session) ready() error {
 func (s *session) nextTag(prefetch int) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.tags++
+	s.consumerSeq++
 	s.prefetch = prefetch
-	name := broker.CutText(orDefault(s.sub.Name, s.broker.conf.Name), maxName)
-	s.tag = fmt.Sprintf("%s %d", name, s.tags)
+	name := broker.CutText(cmp.Or(s.sub.Name, s.broker.conf.Name), maxName)
+	s.tag = fmt.Sprintf("%s %d", name, s.consumerSeq)
 	return s.tag
 }
 
-// broken ends the session after a request on its channel went wrong: the
+// endWith ends the session after a request on its channel went wrong: the
 // channel is closed by then, or in a state that nobody knows.
-func (s *session) broken(err error) error {
+func (s *session) endWith(err error) error {
 	s.end(err)
 	return err
 }
 
-// change wakes the callers waiting in Receive. It is called with mu held.
-func (s *session) change() {
+// wakeReceivers wakes the callers waiting in Receive. It is called with mu held.
+func (s *session) wakeReceivers() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
@@ -367,52 +368,52 @@ func (s *session) Pause(ctx context.Context) error {
 		return err
 	}
 	if err := s.stopConsumer(ctx); err != nil {
-		return s.broken(err)
+		return s.endWith(err)
 	}
 	return nil
 }
 
 func (s *session) stopConsumer(ctx context.Context) error {
-	return s.alone(ctx, func() error { return s.cancelConsumer(ctx) })
+	return s.withChannelLock(ctx, func() error { return s.cancelConsumer(ctx) })
 }
 
 func (s *session) cancelConsumer(ctx context.Context) error {
 	s.mu.Lock()
 	tag := s.tag
-	s.steady = ""
+	s.confirmedTag = ""
 	s.mu.Unlock()
 	if tag == "" {
 		return nil
 	}
-	if err := s.endFlow(ctx, tag); err != nil {
+	if err := s.cancelAfterInflight(ctx, tag); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tag, s.paused = "", true
-	s.change()
+	s.wakeReceivers()
 	return nil
 }
 
 // Receive implements [broker.Session]. It reads from the client's own channel
 // without a goroutine in between.
 func (s *session) Receive(ctx context.Context) (broker.Delivery, error) {
-	s.asked.Store(s.latest.Load() + 1)
+	s.awaitedTag.Store(s.latestTag.Load() + 1)
 	for {
 		if err := s.Err(); err != nil {
 			return nil, err
 		}
 		feed, paused, changed := s.feed()
 		if feed == nil && paused {
-			s.asked.Store(0) // the caller may work through its hand before it asks again
+			s.awaitedTag.Store(0) // the caller may work through its buffer before it asks again
 			return nil, broker.ErrPaused
 		}
 		select {
 		case m, ok := <-feed:
 			if ok {
-				return s.deliver(&m), nil
+				return s.newDelivery(&m), nil
 			}
-			s.drained(feed)
+			s.removeFeed(feed)
 		case <-changed:
 		case <-s.ctx.Done():
 		case <-ctx.Done():
@@ -430,8 +431,8 @@ func (s *session) feed() (feed <-chan amqp.Delivery, paused bool, changed <-chan
 	return feed, s.paused, s.changed
 }
 
-// drained removes an exhausted feed, even the last one. Its end means a pause, or that the session is about to end.
-func (s *session) drained(feed <-chan amqp.Delivery) {
+// removeFeed removes an exhausted feed, even the last one. Its end means a pause, or that the session is about to end.
+func (s *session) removeFeed(feed <-chan amqp.Delivery) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.feeds) > 0 && s.feeds[0] == feed {
@@ -439,12 +440,12 @@ func (s *session) drained(feed <-chan amqp.Delivery) {
 	}
 }
 
-func (s *session) deliver(m *amqp.Delivery) *delivery {
-	s.latest.Store(m.DeliveryTag)
+func (s *session) newDelivery(m *amqp.Delivery) *delivery {
+	s.latestTag.Store(m.DeliveryTag)
 	d := &delivery{session: s, tag: m.DeliveryTag}
 	d.read(m, s.sub.Queue)
 	d.readCapture(s.sub.Queue)
-	d.believe(s.names, s.sub.Queue)
+	d.verifyCapture(s.names, s.sub.Queue)
 	return d
 }
 
@@ -454,8 +455,8 @@ func (s *session) Probe(ctx context.Context) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	receives, before := s.conn.receives(), s.steadyTag()
-	q, err := inspect(ctx, s.conn, s.sub.Queue)
+	receives, before := s.conn.trackInbound(), s.activeTag()
+	q, err := inspectQueue(ctx, s.conn, s.sub.Queue)
 	if err != nil {
 		if errors.Is(err, context.DeadlineExceeded) && receives() {
 			return nil // the answer is behind a large message
@@ -465,46 +466,46 @@ func (s *session) Probe(ctx context.Context) error {
 		}
 		return err
 	}
-	consuming, proven := s.flowing(before)
+	consuming, proven := s.consumerProgress(before)
 	if consuming && q.Consumers == 0 {
 		return classified(broker.ErrDetached, "the broker lists no consumer for queue %q, although Holdfast is subscribed", s.sub.Queue)
 	}
-	if s.starves(consuming && !proven && q.Messages > 0) {
+	if s.checkStarved(consuming && !proven && q.Messages > 0) {
 		return classified(broker.ErrDetached, "%d messages wait in queue %q and the broker gives us none", q.Messages, s.sub.Queue)
 	}
-	if consuming && !proven && s.source != kindClassic {
-		if err := s.broker.commits(ctx, s.sub.Queue); err != nil {
+	if consuming && !proven && s.queueType != queueClassic {
+		if err := s.broker.probeQuorum(ctx, s.sub.Queue); err != nil {
 			return err
 		}
 	}
-	return s.lookAtWayBack(ctx)
+	return s.checkReturnRoute(ctx)
 }
 
-func (s *session) steadyTag() string {
+func (s *session) activeTag() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.steady
+	return s.confirmedTag
 }
 
-// flowing reports whether the consumer with this tag still runs. One that started or ended
-// during a probe may not have been counted. It also reports whether there is nothing to
-// prove: because something came since the last probe, or because nothing can
-// while the whole prefetch is in hand.
-func (s *session) flowing(tag string) (consuming, proven bool) {
-	latest := s.latest.Load()
+// consumerProgress reports whether the consumer with this tag still runs. One that started or ended
+// during a probe may not have been counted. It also reports whether there is nothing to prove: because
+// something came since the last probe, or because nothing can while the whole prefetch is
+// unacknowledged.
+func (s *session) consumerProgress(tag string) (consuming, proven bool) {
+	latest := s.latestTag.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	came := latest != s.proven
-	s.proven = latest
-	return tag != "" && tag == s.steady && tag == s.tag, came || s.acks.unsettled(latest) >= s.prefetch
+	came := latest != s.tagAtLastProbe
+	s.tagAtLastProbe = latest
+	return tag != "" && tag == s.confirmedTag && tag == s.tag, came || s.acks.unsettled(latest) >= s.prefetch
 }
 
-// starves reports whether messages wait for the second time in a row while there is
+// checkStarved reports whether messages wait for the second time in a row while there is
 // room for them here and somebody waits for one. A quorum queue gives them out in the same step in which it takes
 // them in. But RabbitMQ 3.10 can leave a consumer behind when its queue is deleted and
 // declared again at once: the new queue counts it and sends it nothing.
-func (s *session) starves(now bool) bool {
-	now = now && s.source == kindQuorum && !s.capabilities.SingleActive && s.asked.Load() > s.latest.Load()
+func (s *session) checkStarved(now bool) bool {
+	now = now && s.queueType == queueQuorum && !s.capabilities.SingleActive && s.awaitedTag.Load() > s.latestTag.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.starved
@@ -529,18 +530,18 @@ func (s *session) Close(ctx context.Context) error {
 			s.hold.stop(ctx)
 		}
 	}
-	cut := s.finish(ctx)
+	cut := s.awaitSettlements(ctx)
 	s.receipts.flush(ctx)
 	s.end(broker.ErrClosed)
 	select {
-	case <-s.over:
+	case <-s.stopped:
 	case <-ctx.Done(): // the rest ends by itself, at the latest with the connection
 	}
 	return cut
 }
 
-// finish waits for the settlements that were handed over.
-func (s *session) finish(ctx context.Context) error {
+// awaitSettlements waits for the settlements that were handed over.
+func (s *session) awaitSettlements(ctx context.Context) error {
 	select {
 	case <-s.settling.wait():
 		return nil

@@ -10,99 +10,100 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/linger"
 )
 
-// siftWindow is how many messages a sift takes ahead of what it has settled.
-const siftWindow = 256
+// scanWindow is how many messages a scan takes ahead of what it has settled.
+const scanWindow = 256
 
-// consumerTimeout is RabbitMQ's default for how long a consumer may keep a message.
-const consumerTimeout = 30 * time.Minute
+// defaultConsumerTimeout is RabbitMQ's default for how long a consumer may keep a message.
+const defaultConsumerTimeout = 30 * time.Minute
 
-// errLong ends a sift before the consumer timeout. After it, RabbitMQ 4.3 can silently ignore acknowledgements for up to
-// a minute, so each copy's original would stay.
-var errLong = classified(broker.ErrOverdue, "stopped before the end of the queue, because RabbitMQ's consumer timeout was near: run it again to continue")
+// errNearConsumerTimeout ends a scan before the consumer timeout. After it, RabbitMQ 4.3 can silently
+// ignore acknowledgements for up to a minute, so each copy's original would stay.
+var errNearConsumerTimeout = classified(broker.ErrOverdue, "stopped before the end of the queue, because RabbitMQ's consumer timeout was near: run it again to continue")
 
-// siftLinger is how long a sift that was ended may take to wait for its copies and
-// to give back the rest.
-const siftLinger = 5 * time.Second
+// scanCleanupTimeout is how long a scan that was ended may take to wait for its copies and to requeue the rest.
+const scanCleanupTimeout = 5 * time.Second
 
 // Depth implements [broker.Sifter]. Messages that somebody has taken and not
 // settled are not counted.
 func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
-	if err := b.begin(); err != nil {
+	if err := b.acquire(); err != nil {
 		return broker.Depth{}, err
 	}
-	defer b.work.Done()
+	defer b.connUsers.Done()
 	c, err := b.consume.get(ctx)
 	if err != nil {
 		return broker.Depth{}, err
 	}
-	q, err := inspect(ctx, c, queue)
+	q, err := inspectQueue(ctx, c, queue)
 	if err != nil {
 		return broker.Depth{}, err
 	}
-	depth := broker.Depth{Messages: q.Messages, Consumers: q.Consumers, Charge: c.server.charge()}
+	depth := broker.Depth{Messages: q.Messages, Consumers: q.Consumers, Charge: c.server.browseWarning()}
 	if depth.Charge == "" && depth.Consumers > 0 {
 		return depth, nil
 	}
-	if found, err := b.kinds.of(ctx, c, queue); err == nil {
+	if found, err := b.queueInfos.get(ctx, c, queue); err == nil {
 		depth.Keeps = found.ttl
-		if found.kind == kindClassic {
+		if found.queueType == queueClassic {
 			depth.Charge = "" // nothing counts there
 		}
 	}
 	return depth, nil
 }
 
-// MaxLength is the length at which a sift stops copying to a queue, so that RabbitMQ deletes none of its messages.
-// It is 0 if the queue has no such limit, or if RabbitMQ does not tell: the user may not configure the queue, the
-// answer is cut off because of long names, or a policy sets the limit.
+// MaxLength is the length at which a scan stops copying to a queue, so that RabbitMQ deletes none of
+// its messages. It is 0 if the queue has no such limit, or if RabbitMQ does not tell: the user may not
+// configure the queue, the answer is cut off because of long names, or a policy sets the limit.
 func (b *Broker) MaxLength(ctx context.Context, queue string) int {
-	if b.begin() != nil {
+	if b.acquire() != nil {
 		return 0
 	}
-	defer b.work.Done()
+	defer b.connUsers.Done()
 	c, err := b.consume.get(ctx)
 	if err != nil {
 		return 0
 	}
-	found, _ := b.kinds.of(ctx, c, queue) // empty after an error
-	return found.keeps
+	found, _ := b.queueInfos.get(ctx, c, queue) // empty after an error
+	return found.maxLength
 }
 
-// charge says what a look at a quorum queue costs, or at one whose type we may not ask for.
-func (s server) charge() string {
-	const looking = "before RabbitMQ 4.3 a quorum queue counts each look as a delivery: "
+// browseWarning explains that browsing counts as a delivery. It applies to quorum queues, and to
+// queues whose type we may not ask for.
+func (s serverVersion) browseWarning() string {
+	const prefix = "before RabbitMQ 4.3 a quorum queue counts browsing as a delivery: "
 	switch {
-	case s.nacksFree():
+	case s.nackIsFree():
 		return ""
-	case s.limitsByDefault():
-		return looking + "a message looked at more often than the queue's delivery limit (20 unless it sets another) is dropped or dead-lettered"
+	case s.hasDefaultDeliveryLimit():
+		return prefix + "a message browsed more often than the queue's delivery limit (20 unless it sets another) is dropped or dead-lettered"
 	}
-	return looking + "if the queue has a delivery limit, a message looked at more often than that is dropped or dead-lettered"
+	return prefix + "if the queue has a delivery limit, a message browsed more often than that is dropped or dead-lettered"
 }
 
-// Sift implements [broker.Sifter].
+// Sift implements [broker.Sifter]: it scans a queue.
 //
-// A copy to a queue goes through an exchange, <namespace>.replay.<queue>, that leads only to that queue and lives as long
-// as it does. That way the copy can show the routing key that its consumer expects. A copy that keeps its capture returns
-// as from a hold, through <namespace>.return. The expiration that a message has is removed and recorded, as on every
-// copy.
+// A copy to a queue goes through an exchange, <namespace>.replay.<queue>, that leads only to that
+// queue and lives as long as it does. That way the copy can show the routing key that its consumer
+// expects. A copy that keeps its failure headers returns as from a hold, through <namespace>.return.
+// The expiration that a message has is removed and recorded, as on every copy.
 //
-// Messages that pick keeps stay taken until the end, since they would come round again. RabbitMQ takes back messages that
-// are held for longer than its consumer timeout, 30 minutes by default. Before that happens, the sift gives everything
-// back and resumes after the messages that it has kept. Where such a look counts as a delivery, it ends with
-// [broker.ErrOverdue] instead. It cannot see a timeout that a policy or the broker's configuration makes shorter.
+// Messages that pick keeps stay unacknowledged until the end, since they would come round again.
+// RabbitMQ takes back messages that are held for longer than its consumer timeout, 30 minutes by
+// default. Before that happens, the scan requeues everything and resumes after the messages that it
+// has kept. Where such a scan counts as a delivery, it ends with [broker.ErrOverdue] instead. It
+// cannot see a timeout that a policy or the broker's configuration makes shorter.
 //
-// A message that RabbitMQ cannot convert ends the connection. It is replaced by a copy that can be read, and the sift
-// goes on. Kept messages come first again, but pick does not see them twice. Replacing needs a consumer, so it is skipped
-// where ending a consumer may delete the queue.
+// A message that RabbitMQ cannot convert ends the connection. It is replaced by a copy that can be
+// read, and the scan goes on. Kept messages come first again, but pick does not see them twice.
+// Replacing needs a consumer, so it is skipped where ending a consumer may delete the queue.
 func (b *Broker) Sift(
 	ctx context.Context, queue string, opts broker.SiftOptions,
 	pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (sum broker.Sifted, err error) {
-	if err := b.begin(); err != nil {
+	if err := b.acquire(); err != nil {
 		return sum, err
 	}
-	defer b.work.Done()
+	defer b.connUsers.Done()
 	if opts.Limit == 0 {
 		depth, err := b.Depth(ctx, queue)
 		if err != nil || depth.Messages == 0 {
@@ -110,113 +111,113 @@ func (b *Broker) Sift(
 		}
 		opts.Limit = depth.Messages
 	}
-	var doubts error
+	var unknowns error
 	for moreParts := 0; ; { // of the removed messages
-		before, known, gone := sum, stayed(sum), removed(sum)+moreParts
+		before, known, gone := sum, keptCount(sum), removedCount(sum)+moreParts
 		next := broker.SiftOptions{Limit: max(opts.Limit-gone, 1), Paced: opts.Paced, Failed: opts.Failed, Settled: func(s broker.Sifted) {
 			if opts.Settled != nil {
-				opts.Settled(total(before, s))
+				opts.Settled(mergeTotals(before, s))
 			}
 		}}
-		s, err := b.sift(ctx, b.consume, queue, next, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
+		s, err := b.scanOnce(ctx, b.consume, queue, next, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 			if known--; known >= 0 {
 				return broker.Action{}, nil
 			}
 			m.Position += gone
-			a, err := pick(ctx, b.withRoute(ctx, m))
+			a, err := pick(ctx, b.withExpiryRoute(ctx, m))
 			if a.Verb != broker.VerbKeep {
 				moreParts += m.MoreParts
 			}
 			return a, err
 		})
-		sum = total(before, s)
-		again, end := b.siftAgain(ctx, queue, removed(sum)+moreParts >= opts.Limit, sum.Seen+maxWindow, err)
+		sum = mergeTotals(before, s)
+		again, end := b.recoverScan(ctx, queue, removedCount(sum)+moreParts >= opts.Limit, sum.Seen+maxScanWindow, err)
 		if !again {
-			return sum, errors.Join(doubts, end)
+			return sum, errors.Join(unknowns, end)
 		}
 		if errors.Is(err, broker.ErrUnknown) {
-			doubts = errors.Join(doubts, err) // it goes on, and copies again what may be there already
+			unknowns = errors.Join(unknowns, err) // it goes on, and copies again what may be there already
 		}
 	}
 }
 
-// siftAgain reports whether a sift that ended with err can go on, and removes the obstacle. done says that nothing is
-// left for it to do, and most how many messages may have to be looked at.
-func (b *Broker) siftAgain(ctx context.Context, queue string, done bool, most int, err error) (bool, error) {
+// recoverScan reports whether a scan that ended with err can go on, and removes the obstacle. done
+// says that nothing is left for it to do, and most how many messages may have to be inspected.
+func (b *Broker) recoverScan(ctx context.Context, queue string, done bool, most int, err error) (bool, error) {
 	switch {
-	case errors.Is(err, errQuorum):
-		b.kinds.learn(queue, source{kind: kindQuorum})
+	case errors.Is(err, errGetRefused):
+		b.queueInfos.set(queue, queueInfo{queueType: queueQuorum})
 		return true, nil
-	case errors.Is(err, errLong):
+	case errors.Is(err, errNearConsumerTimeout):
 		depth, unknown := b.Depth(ctx, queue)
 		return unknown == nil && depth.Charge == "", err
-	case !errors.Is(err, errInside) || done || b.kinds.vanishes(queue):
+	case !errors.Is(err, errBrokerInternal) || done || b.queueInfos.mayAutoDelete(queue):
 		return false, err
 	}
-	if c, lost := b.consume.get(ctx); lost == nil && !c.server.convertsLate() {
+	if c, lost := b.consume.get(ctx); lost == nil && !c.server.convertsOnDelivery() {
 		return false, err // no message is to blame
 	}
-	n, failed := mender{b}.convert(ctx, queue, most, broker.Target{})
+	n, failed := messageRepairer{b}.repairQueue(ctx, queue, most, broker.Target{})
 	if n == 0 && failed == nil {
-		n, failed = mender{b}.unmask(ctx, queue, most, broker.Target{})
+		n, failed = messageRepairer{b}.repairByProbing(ctx, queue, most, broker.Target{})
 	}
 	return n > 0, errors.Join(err, failed)
 }
 
-// removed is how many messages are no longer in the queue.
-func removed(s broker.Sifted) int { return s.Copied + s.Replied + s.Dropped }
+// removedCount is how many messages are no longer in the queue.
+func removedCount(s broker.Sifted) int { return s.Copied + s.Replied + s.Dropped }
 
-// stayed is how many messages were asked about and are still there.
-func stayed(s broker.Sifted) int { return s.Kept + s.Failed }
+// keptCount is how many messages pick has seen that are still in the queue.
+func keptCount(s broker.Sifted) int { return s.Kept + s.Failed }
 
-// total adds a sift to those before it, without counting kept messages twice.
-func total(before, s broker.Sifted) broker.Sifted {
-	again := stayed(before)
+// mergeTotals adds a scan to those before it, without counting kept messages twice.
+func mergeTotals(before, s broker.Sifted) broker.Sifted {
+	again := keptCount(before)
 	return broker.Sifted{
 		Seen: before.Seen + max(0, s.Seen-again), Kept: before.Kept + max(0, s.Kept-again), Failed: before.Failed + s.Failed,
 		Copied: before.Copied + s.Copied, Replied: before.Replied + s.Replied, Dropped: before.Dropped + s.Dropped,
 	}
 }
 
-// sift is [Broker.Sift] over one connection, until that connection ends. A private link is only used for a source, which
-// does not vanish.
-func (b *Broker) sift(
-	ctx context.Context, over *link, queue string, opts broker.SiftOptions,
+// scanOnce is [Broker.Sift] over one connection, until that connection ends. A private connection is
+// only used for a source, which does not vanish.
+func (b *Broker) scanOnce(
+	ctx context.Context, over *lazyConn, queue string, opts broker.SiftOptions,
 	pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
 	c, err := over.get(ctx)
 	if err != nil {
 		return broker.Sifted{}, err
 	}
-	found, err := b.kinds.of(ctx, c, queue)
+	found, err := b.queueInfos.get(ctx, c, queue)
 	if err != nil {
 		return broker.Sifted{}, err
 	}
-	if found.kind == kindStream {
+	if found.queueType == queueStream {
 		return broker.Sifted{}, found.check(queue)
 	}
-	c.sifts.Add(1)
-	defer c.sifts.Add(-1)
+	c.activeScans.Add(1)
+	defer c.activeScans.Add(-1)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	copies := newPublisher(b.ctx, b.publish, replaying{}, b.patience(cancel), cancel)
+	copies := newPublisher(b.ctx, b.publish, replayErrorPolicy{}, b.cancelOnLongBlock(cancel), cancel)
 	go copies.run()
 	defer copies.stop()
-	last, end := linger.After(ctx, siftLinger)
+	last, end := linger.After(ctx, scanCleanupTimeout)
 	defer end()
 	defer context.AfterFunc(b.ctx, func() {
 		cancel(broker.ErrClosed)
-		time.AfterFunc(cutWait, end)
+		time.AfterFunc(stopGrace, end)
 	})()
-	targets := newTargets(c, b.layout(c, broker.Subscription{Queue: queue}), copies, &b.kinds)
-	carry := targets.carry
+	targets := newCopyRouter(c, b.layout(c, broker.Subscription{Queue: queue}), copies, &b.queueInfos)
+	carry := targets.publishAction
 	if opts.Paced {
-		carry = targets.carryPaced
+		carry = targets.publishPaced
 	}
-	return sieve{
-		conn: c, names: targets.layout.names, queue: queue, limit: opts.Limit, window: siftWindow, most: cmp.Or(found.inHand, consumerTimeout) * 4 / 5, kind: found.kind, fetches: over == b.consume && found.vanishes(queue), copies: copies, last: last, await: true,
-		pick: pick, told: opts.Settled, carry: carry,
-		failed: func(sum *broker.Sifted, m *broker.Stored, err error) error {
+	return queueScanner{
+		conn: c, names: targets.layout.names, queue: queue, limit: opts.Limit, window: scanWindow, maxUnackedTime: cmp.Or(found.consumerTimeout, defaultConsumerTimeout) * 4 / 5, queueType: found.queueType, useGet: over == b.consume && found.mayAutoDelete(queue), copies: copies, cleanupCtx: last, awaitRequeued: true,
+		pick: pick, onProgress: opts.Settled, publish: carry,
+		onCopyFailed: func(sum *broker.Sifted, m *broker.Stored, err error) error {
 			return opts.Fail(sum, m, opts.OfCopy(err))
 		},
 	}.run(ctx)

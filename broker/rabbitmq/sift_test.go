@@ -7,7 +7,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-func TestTakenBack_says_that_a_timeout_undoes_removals(t *testing.T) {
+func TestScanClosedError_says_that_a_timeout_undoes_removals(t *testing.T) {
 	t.Parallel()
 	for said, want := range map[*amqp.Error]bool{
 		{Reason: "PRECONDITION_FAILED - delivery acknowledgement on channel 18 timed out"}: true,
@@ -15,7 +15,7 @@ func TestTakenBack_says_that_a_timeout_undoes_removals(t *testing.T) {
 		{Reason: "NOT_FOUND"}: false,
 		nil:                   false,
 	} {
-		if err := takenBack("q", said); strings.Contains(err.Error(), "in both places") != want {
+		if err := scanClosedError("q", said); strings.Contains(err.Error(), "in both places") != want {
 			t.Error(err)
 		}
 	}

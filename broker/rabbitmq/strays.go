@@ -10,17 +10,18 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// lookAtWayBack runs keepWayBack, and waits for it no longer than ctx. The look itself goes on: it takes a dozen requests,
-// and on a full link each answer comes behind a whole prefetch. Each request has its own timeout.
-func (s *session) lookAtWayBack(ctx context.Context) error {
-	if !s.looking.TryLock() {
+// checkReturnRoute runs repairReturnRoute, and waits for it no longer than ctx. The check itself goes
+// on: it takes a dozen requests, and on a full link each answer comes behind a whole prefetch. Each
+// request has its own timeout.
+func (s *session) checkReturnRoute(ctx context.Context) error {
+	if !s.returnRouteMu.TryLock() {
 		return s.Err()
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		defer s.looking.Unlock()
-		if err := s.keepWayBack(s.ctx); err != nil && s.ctx.Err() == nil {
+		defer s.returnRouteMu.Unlock()
+		if err := s.repairReturnRoute(s.ctx); err != nil && s.ctx.Err() == nil {
 			s.end(err)
 		}
 	}()
@@ -31,22 +32,23 @@ func (s *session) lookAtWayBack(ctx context.Context) error {
 	return s.Err()
 }
 
-// keepWayBack binds the source again, and warns, when the number of strays has changed. Without the binding every copy
-// that should return becomes a stray, and no publish fails. AMQP cannot show whether a binding exists.
+// repairReturnRoute binds the source again, and warns, when the number of unrouted copies has changed.
+// Without the binding every copy that should return ends in the unrouted queue, and no publish fails.
+// AMQP cannot show whether a binding exists.
 //
-// Refused: binding at every probe. That writes to the cluster's metadata, and would tell nobody of the strays.
-func (s *session) keepWayBack(ctx context.Context) error {
-	q, err := inspect(ctx, s.conn, s.names.Strays())
+// Refused: binding at every probe. That writes to the cluster's metadata, and would tell nobody of those copies.
+func (s *session) repairReturnRoute(ctx context.Context) error {
+	q, err := inspectQueue(ctx, s.conn, s.names.Strays())
 	if errors.Is(err, broker.ErrMissing) {
-		return s.restoreWayBack(ctx, fmt.Sprintf("queue %q", s.names.Strays()))
+		return s.redeclareReturnRoute(ctx, fmt.Sprintf("queue %q", s.names.Strays()))
 	}
 	if gone := s.deletedExchange(ctx); gone != "" {
-		return s.restoreWayBack(ctx, fmt.Sprintf("exchange %q", gone))
+		return s.redeclareReturnRoute(ctx, fmt.Sprintf("exchange %q", gone))
 	}
 	if err != nil {
 		return nil // all sources share that queue, so its trouble must not end their sessions
 	}
-	if n := int64(q.Messages); s.strays.Swap(n) == n || n == 0 {
+	if n := int64(q.Messages); s.unroutedSeen.Swap(n) == n || n == 0 {
 		return nil
 	}
 	d := &declarer{ctx: ctx, conn: s.conn}
@@ -61,12 +63,12 @@ func (s *session) keepWayBack(ctx context.Context) error {
 	return nil
 }
 
-// deletedExchange returns an exchange behind the rungs that is known to be gone, or nothing.
+// deletedExchange returns an exchange behind the delay queues that is known to be gone, or nothing.
 func (s *session) deletedExchange(ctx context.Context) string {
 	d := &declarer{ctx: ctx, conn: s.conn}
 	defer d.close()
 	for _, name := range []string{s.names.Return(), s.names.Strays()} {
-		switch err := d.try(name, nil, func(ch *amqp.Channel) error {
+		switch err := d.request(name, nil, func(ch *amqp.Channel) error {
 			return ch.ExchangeDeclarePassive(name, amqp.ExchangeDirect, true, false, false, false, nil)
 		}); {
 		case errors.Is(err, broker.ErrMissing):
@@ -78,17 +80,18 @@ func (s *session) deletedExchange(ctx context.Context) string {
 	return ""
 }
 
-// restoreWayBack declares what lies behind the rungs. A rung takes copies without it, and then drops them or keeps them
-// where nobody sees them. If this fails the session ends, so that no more copies go that way.
-func (s *session) restoreWayBack(ctx context.Context, deleted string) error {
+// redeclareReturnRoute declares the route from the delay queues back to the source. A delay queue
+// takes copies without it, and then drops them or keeps them where nobody sees them. If this fails the
+// session ends, so that no more copies go that way.
+func (s *session) redeclareReturnRoute(ctx context.Context, deleted string) error {
 	d := &declarer{layout: s.broker.layout(s.conn, s.sub), ctx: ctx, conn: s.conn}
 	defer d.close()
 	t := s.names.Declares()
 	t.Bindings = append(t.Bindings, s.names.WayBack(s.sub.Queue))
-	if err := d.make(t); err != nil {
+	if err := d.declareTopology(t); err != nil {
 		return err
 	}
 	s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: deleted + " was deleted, and is declared again; " +
-		"retries that could not return meanwhile come late from quorum rungs, and are lost from classic ones"})
+		"retries that could not return meanwhile come late from quorum delay queues, and are lost from classic ones"})
 	return nil
 }

@@ -5,23 +5,23 @@ import (
 	"sync/atomic"
 )
 
-// tally counts what is under way, and says when nothing is.
-type tally struct {
+// inflightCounter counts operations in flight, and signals when there are none.
+type inflightCounter struct {
 	n atomic.Int64
 
 	mu   sync.Mutex
 	idle chan struct{}
 }
 
-func (t *tally) add() { t.n.Add(1) }
+func (t *inflightCounter) add() { t.n.Add(1) }
 
-func (t *tally) done() {
+func (t *inflightCounter) done() {
 	if t.n.Add(-1) == 0 {
 		t.signal()
 	}
 }
 
-func (t *tally) signal() {
+func (t *inflightCounter) signal() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.idle != nil {
@@ -31,7 +31,7 @@ func (t *tally) signal() {
 }
 
 // wait returns a channel that is closed when nothing is under way.
-func (t *tally) wait() <-chan struct{} {
+func (t *inflightCounter) wait() <-chan struct{} {
 	t.mu.Lock()
 	if t.idle == nil {
 		t.idle = make(chan struct{})

@@ -38,7 +38,7 @@ func headersToText(headers amqp.Table) {
 	if names, is := headers[headerCut].([]any); is && headers[broker.HeaderReason] == nil {
 		lines := make([]string, len(names))
 		for i, name := range names {
-			lines[i] = text(name)
+			lines[i] = headerText(name)
 		}
 		headers[headerCut] = strings.Join(lines, "\n")
 	}

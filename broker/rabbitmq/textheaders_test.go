@@ -29,7 +29,7 @@ func TestOurHeadersAreStringsOnTheWireOnly(t *testing.T) {
 				t.Errorf("%s: %s is sent as %T", name, header, v)
 			}
 		}
-		new(letter).read(&amqp.Delivery{Headers: sent}, "orders")
+		new(rawMessage).read(&amqp.Delivery{Headers: sent}, "orders")
 		if !reflect.DeepEqual(sent, headers) {
 			t.Errorf("%s: a handler sees %#v, want %#v", name, sent, headers)
 		}

@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -13,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/address"
 )
 
-// endpoint is where a broker is and who we are there.
+// endpoint is a broker's address with our credentials.
 type endpoint struct {
 	secure   bool
 	host     string // without the port
@@ -47,9 +48,9 @@ func parseURL(raw string) (endpoint, error) {
 	e := endpoint{host: u.Hostname(), port: u.Port(), user: "guest", password: "guest", vhost: "/"}
 	switch u.Scheme {
 	case "amqp":
-		e.port = orDefault(e.port, "5672")
+		e.port = cmp.Or(e.port, "5672")
 	case "amqps":
-		e.secure, e.port = true, orDefault(e.port, "5671")
+		e.secure, e.port = true, cmp.Or(e.port, "5671")
 	default:
 		return endpoint{}, errURL
 	}
@@ -72,16 +73,9 @@ func parseURL(raw string) (endpoint, error) {
 	return e, nil
 }
 
-func orDefault(s, otherwise string) string {
-	if s == "" {
-		return otherwise
-	}
-	return s
-}
-
 func (e endpoint) address() string { return net.JoinHostPort(e.host, e.port) }
 
-// String is what may be shown of the URL.
+// String returns the address without credentials.
 func (e endpoint) String() string {
 	scheme := "amqp"
 	if e.secure {
@@ -101,7 +95,7 @@ func (e endpoint) tlsConfig(given *tls.Config) (*tls.Config, error) {
 		}
 	}
 	if conf.ServerName == "" {
-		conf.ServerName = orDefault(e.query.Get("server_name_indication"), e.host)
+		conf.ServerName = cmp.Or(e.query.Get("server_name_indication"), e.host)
 	}
 	return conf, nil
 }

@@ -58,7 +58,7 @@ func TestURLErrorsHideThePassword(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	conf := Config{URL: "amqp://svc:hunter2@rabbit"}
-	for _, printed := range []string{fmt.Sprintf("%v %+v %#v", conf, conf, &conf), fmt.Sprint(b), fmt.Sprintf("%v", login{"svc", "hunter2", nil}), b.at.String()} {
+	for _, printed := range []string{fmt.Sprintf("%v %+v %#v", conf, conf, &conf), fmt.Sprint(b), fmt.Sprintf("%v", plainAuth{"svc", "hunter2", nil}), b.endpoint.String()} {
 		if strings.Contains(printed, "hunter2") {
 			t.Errorf("printed: %s", printed)
 		}

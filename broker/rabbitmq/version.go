@@ -1,23 +1,24 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// server is what a broker says of itself.
-type server struct {
+// serverVersion is the product and version that a broker reports.
+type serverVersion struct {
 	product      string
 	version      string
 	major, minor int
 }
 
-func readServer(properties amqp.Table) server {
+func readServerVersion(properties amqp.Table) serverVersion {
 	product, _ := properties["product"].(string)
 	version, _ := properties["version"].(string)
-	s := server{product: orDefault(product, "RabbitMQ"), version: version}
+	s := serverVersion{product: cmp.Or(product, "RabbitMQ"), version: version}
 	parts := strings.SplitN(version, ".", 3)
 	if len(parts) >= 2 {
 		// A version that cannot be read stays 0.0: the driver then avoids anything that is only safe on newer brokers.
@@ -35,45 +36,46 @@ func leadingDigits(s string) string {
 	return s[:end]
 }
 
-func (s server) String() string { return strings.TrimSpace(s.product + " " + s.version) }
+func (s serverVersion) String() string { return strings.TrimSpace(s.product + " " + s.version) }
 
-func (s server) atLeast(major, minor int) bool {
+func (s serverVersion) atLeast(major, minor int) bool {
 	return s.major > major || s.major == major && s.minor >= minor
 }
 
-// nacksFree: a nack with requeue counts nothing and keeps the order. Before,
-// it counted as a delivery and moved a quorum queue's message to the tail, so
-// that closing the channel is the better way to give something back.
-func (s server) nacksFree() bool { return s.atLeast(4, 3) }
+// nackIsFree: a nack with requeue counts nothing and keeps the order. Before, it counted as a delivery
+// and moved a quorum queue's message to the tail, so that closing the channel is the better way to
+// requeue.
+func (s serverVersion) nackIsFree() bool { return s.atLeast(4, 3) }
 
-// knowsCredit: a consumer can ask to be sent nothing. See [noCredit].
-func (s server) knowsCredit() bool { return !s.atLeast(4, 0) }
+// supportsZeroCredit: a consumer can ask to be sent nothing. See [noCreditArgs].
+func (s serverVersion) supportsZeroCredit() bool { return !s.atLeast(4, 0) }
 
-// cancelsOverdue: a quorum queue cancels a consumer that holds a delivery for
+// cancelsOnConsumerTimeout: a quorum queue cancels a consumer that holds a delivery for
 // longer than the consumer timeout. Before, the channel was closed.
-func (s server) cancelsOverdue() bool { return s.atLeast(4, 3) }
+func (s serverVersion) cancelsOnConsumerTimeout() bool { return s.atLeast(4, 3) }
 
-// limitsByDefault: a quorum queue that sets no delivery limit has one of 20,
+// hasDefaultDeliveryLimit: a quorum queue that sets no delivery limit has one of 20,
 // and -1 means none. Before, -1 was accepted and dropped a message at its
 // first requeue.
-func (s server) limitsByDefault() bool { return s.atLeast(4, 0) }
+func (s serverVersion) hasDefaultDeliveryLimit() bool { return s.atLeast(4, 0) }
 
-// mergesDeaths: an x-death that a client sent is taken for the broker's own. An entry of that queue and reason keeps the
-// exchange and the keys that the client wrote. From RabbitMQ 4 on the broker writes all of it anew.
-func (s server) mergesDeaths() bool { return !s.atLeast(4, 0) }
+// trustsClientXDeath: an x-death that a client sent is taken for the broker's own. An entry of that
+// queue and reason keeps the exchange and the keys that the client wrote. From RabbitMQ 4 on the
+// broker writes all of it anew.
+func (s serverVersion) trustsClientXDeath() bool { return !s.atLeast(4, 0) }
 
 // servesAfterCancel: a classic queue whose active consumer is cancelled gives the next one the waiting messages. Before,
 // the next one got what was published afterwards, ahead of all that waited; and before 3.9.27, 3.10.13 and 3.11.5 that
 // publish crashed the queue (rabbitmq-server#5460).
-func (s server) servesAfterCancel() bool { return s.atLeast(4, 0) }
+func (s serverVersion) servesAfterCancel() bool { return s.atLeast(4, 0) }
 
-// endsForReplies: the connection is closed for an answer to a direct reply-to address that
+// closesOnBadReplyAddress: the connection is closed for an answer to a direct reply-to address that
 // no running node has made.
-func (s server) endsForReplies() bool { return !s.atLeast(4, 0) }
+func (s serverVersion) closesOnBadReplyAddress() bool { return !s.atLeast(4, 0) }
 
-// returnsAnswers: a reply to a direct reply-to address comes back as unrouted, although its caller has got it.
-func (s server) returnsAnswers() bool { return !s.atLeast(4, 2) }
+// returnsDeliveredReplies: a reply to a direct reply-to address comes back as unrouted, although its caller has got it.
+func (s serverVersion) returnsDeliveredReplies() bool { return !s.atLeast(4, 2) }
 
-// convertsLate: a message that came over AMQP 1.0 is converted on delivery to an AMQP 0.9.1 client. Before, it was
+// convertsOnDelivery: a message that came over AMQP 1.0 is converted on delivery to an AMQP 0.9.1 client. Before, it was
 // converted on publish.
-func (s server) convertsLate() bool { return s.atLeast(4, 0) }
+func (s serverVersion) convertsOnDelivery() bool { return s.atLeast(4, 0) }

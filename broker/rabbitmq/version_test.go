@@ -6,7 +6,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-func TestServer(t *testing.T) {
+func TestServerVersion(t *testing.T) {
 	t.Parallel()
 	for version, want := range map[string]struct {
 		free, limits bool
@@ -15,12 +15,12 @@ func TestServer(t *testing.T) {
 		"4.3.0-rc.1": {true, true}, "4.10.1": {true, true}, "5.0.0": {true, true}, "4.3": {true, true}, "": {false, false},
 		"new": {false, false}, "4.x": {false, true},
 	} {
-		s := readServer(amqp.Table{"version": version, "product": "RabbitMQ"})
-		if s.nacksFree() != want.free || s.limitsByDefault() != want.limits {
-			t.Errorf("%q: free %v, limits %v", version, s.nacksFree(), s.limitsByDefault())
+		s := readServerVersion(amqp.Table{"version": version, "product": "RabbitMQ"})
+		if s.nackIsFree() != want.free || s.hasDefaultDeliveryLimit() != want.limits {
+			t.Errorf("%q: free %v, limits %v", version, s.nackIsFree(), s.hasDefaultDeliveryLimit())
 		}
 	}
-	if got := readServer(nil).String(); got != "RabbitMQ" {
+	if got := readServerVersion(nil).String(); got != "RabbitMQ" {
 		t.Errorf("a broker that says nothing is %q", got)
 	}
 }

@@ -8,57 +8,59 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// watch names the queue for news of a replay. The name is also its key at the namespace's exchange. The id is one word,
-// so that a header that somebody has forged leads to no other queue.
-func (n names) watch(replay string) (name string, ok bool) {
+// watchQueue names the queue for the outcomes of a replay. The name is also its key at the namespace's
+// exchange. The id is one word, so that a header that somebody has forged leads to no other queue.
+func (n names) watchQueue(replay string) (name string, ok bool) {
 	name = n.Exchange() + ".watch." + replay
 	_, kept := topology.KeptFor(name) // for a source with the name ns.watch
-	return name, !kept && replay != "" && !strings.Contains(replay, ".") && len(name) <= maxShort
+	return name, !kept && replay != "" && !strings.Contains(replay, ".") && len(name) <= wire.MaxShortString
 }
 
-// maxNewsBytes bounds the news that waits for the broker. The prefetch does not, because these messages are settled.
-const maxNewsBytes = 4 << 20
+// maxReplayOutcomeBytes bounds the replay outcomes that wait for the broker. The prefetch does not,
+// because these messages are settled.
+const maxReplayOutcomeBytes = 4 << 20
 
-// Tell implements [broker.Teller].
+// Tell implements [broker.Teller]: it reports the outcome of a replayed message.
 func (s *session) Tell(replay string, n broker.News) {
-	key, ok := s.names.watch(replay)
+	key, ok := s.names.watchQueue(replay)
 	body, err := json.Marshal(n)
-	if !ok || err != nil || s.newsBytes.Load() >= maxNewsBytes {
+	if !ok || err != nil || s.replayOutcomeBytes.Load() >= maxReplayOutcomeBytes {
 		return
 	}
 	size := int64(len(body))
-	s.newsBytes.Add(size)
-	s.copies.publish(&job{
-		exchange: s.names.Exchange(), key: key, done: func(error) { s.newsBytes.Add(-size) },
+	s.replayOutcomeBytes.Add(size)
+	s.copies.publish(&publishRequest{
+		exchange: s.names.Exchange(), key: key, done: func(error) { s.replayOutcomeBytes.Add(-size) },
 		msg: amqp.Publishing{Headers: amqp.Table{}, Body: body},
 	})
 }
 
 // Watch implements [broker.Watcher]. Its queue is exclusive to this connection, and is deleted with it.
 func (b *Broker) Watch(ctx context.Context, replay string, told func(broker.News)) (stop func(), err error) {
-	if err := b.begin(); err != nil {
+	if err := b.acquire(); err != nil {
 		return nil, err
 	}
-	defer b.work.Done()
+	defer b.connUsers.Done()
 	c, err := b.consume.get(ctx)
 	if err != nil {
 		return nil, err
 	}
 	l := b.layout(c, broker.Subscription{})
-	name, ok := l.watch(replay)
+	name, ok := l.watchQueue(replay)
 	if !ok {
 		return nil, classified(broker.ErrConfig, "%.40q is not a replay id", replay)
 	}
 	d := &declarer{layout: l, ctx: ctx, conn: c}
-	if err := d.exchange(l.Declares().Exchanges[0]); err != nil {
+	if err := d.declareExchange(l.Declares().Exchanges[0]); err != nil {
 		return nil, err
 	}
 	var feed <-chan amqp.Delivery
 	needs := []grant{{Right: "configure", Kind: "queue", Name: name}, {Right: "write", Kind: "queue", Name: name}, {Right: "read", Kind: "queue", Name: name}, {Right: "read", Kind: "exchange", Name: l.Exchange()}}
-	err = d.try("news of the replay", needs, func(ch *amqp.Channel) error {
+	err = d.request("news of the replay", needs, func(ch *amqp.Channel) error {
 		_, err := ch.QueueDeclare(name, false, true, true, false, nil)
 		if err == nil {
 			err = ch.QueueBind(name, name, l.Exchange(), false, nil)

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-func TestNewsDoesNotPileUpWhileTheBrokerTakesNone(t *testing.T) {
+func TestReplayOutcomesAreBoundedWhileTheBrokerBlocks(t *testing.T) {
 	t.Parallel()
 	const told = 5000
 	s, news := &session{names: namesOf("ns"), copies: &publisher{}}, broker.News{Error: strings.Repeat("e", 2000)}

@@ -5,16 +5,15 @@ import (
 	"time"
 )
 
-// watchdog calls late when something that is awaited does not come in time.
-// Its clock stands still while it is paused.
+// watchdog calls a function when an awaited event does not come in time. Its timer stops while it is paused.
 type watchdog struct {
 	limit time.Duration
 	timer *time.Timer
 
-	mu      sync.Mutex
-	waiting bool
-	paused  bool
-	overdue int // how often the limit has passed since the last progress
+	mu         sync.Mutex
+	waiting    bool
+	paused     bool
+	extensions int // how often the limit has passed since the last progress
 }
 
 func newWatchdog(limit time.Duration, late func()) *watchdog {
@@ -23,33 +22,33 @@ func newWatchdog(limit time.Duration, late func()) *watchdog {
 	return w
 }
 
-// await starts the clock, unless it runs already.
-func (w *watchdog) await() {
+// start starts the clock, unless it runs already.
+func (w *watchdog) start() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.waiting {
 		w.waiting = true
-		w.set()
+		w.updateTimer()
 	}
 }
 
-// progressed starts the clock anew, or stops it if nothing is awaited any
+// reset starts the clock anew, or stops it if nothing is awaited any
 // more.
-func (w *watchdog) progressed(waiting bool) {
+func (w *watchdog) reset(waiting bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.waiting, w.overdue = waiting, 0
-	w.set()
+	w.waiting, w.extensions = waiting, 0
+	w.updateTimer()
 }
 
-// extend starts the clock anew when the limit has passed, and reports whether it may: see [slowness].
+// extend starts the clock anew when the limit has passed, and reports whether it may: see [maxTimeoutFactor].
 func (w *watchdog) extend() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.overdue++; w.overdue >= slowness {
+	if w.extensions++; w.extensions >= maxTimeoutFactor {
 		return false
 	}
-	w.set()
+	w.updateTimer()
 	return true
 }
 
@@ -57,7 +56,7 @@ func (w *watchdog) pause(paused bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.paused = paused
-	w.set()
+	w.updateTimer()
 }
 
 func (w *watchdog) isPaused() bool {
@@ -66,7 +65,7 @@ func (w *watchdog) isPaused() bool {
 	return w.paused
 }
 
-func (w *watchdog) set() {
+func (w *watchdog) updateTimer() {
 	if w.waiting && !w.paused {
 		w.timer.Reset(w.limit)
 		return

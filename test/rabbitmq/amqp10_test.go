@@ -12,12 +12,12 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// TestAddressOfNobody: over AMQP 1.0 a message may ask for its reply at the bare name
+// TestBareDirectReplyToAddressSurvivesACopy: over AMQP 1.0 a message may ask for its reply at the bare name
 // of direct reply-to, which the broker takes from nobody else. The message moves on,
 // and keeps it.
-func TestAddressOfNobody(t *testing.T) {
+func TestBareDirectReplyToAddressSurvivesACopy(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		if p.broker.Name == "rabbitmq3" {
 			return // it speaks AMQP 1.0 only with a plugin
 		}
@@ -52,34 +52,34 @@ func TestAddressOfNobody(t *testing.T) {
 
 // publish10 publishes one message over AMQP 1.0, which RabbitMQ 4 speaks at the same
 // port. What it converts may have properties that nobody could publish over 0-9-1.
-func (p *place) publish10(queue string, sections ...[]byte) {
+func (p *fixture) publish10(queue string, sections ...[]byte) {
 	p.Helper()
 	u, err := url.Parse(p.url)
 	if err != nil {
 		p.Fatal("the server's URL cannot be read")
 	}
-	sock, err := net.DialTimeout("tcp", u.Host, patience)
+	sock, err := net.DialTimeout("tcp", u.Host, waitTimeout)
 	if err != nil {
 		p.Fatal(err)
 	}
 	defer sock.Close()
-	if err := sock.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := sock.SetDeadline(time.Now().Add(waitTimeout)); err != nil {
 		p.Fatal(err)
 	}
 	c := conn10{p, sock}
 	password, _ := u.User.Password()
-	c.greet("AMQP\x03\x01\x00\x00")
+	c.negotiateProtocol("AMQP\x03\x01\x00\x00")
 	c.await(0x40) // its mechanisms
-	c.say(1, list10(0x41, text10(0xb3, "PLAIN"), text10(0xb0, "\x00"+u.User.Username()+"\x00"+password)))
+	c.writeFrame(1, list10(0x41, text10(0xb3, "PLAIN"), text10(0xb0, "\x00"+u.User.Username()+"\x00"+password)))
 	c.await(0x44)
-	c.greet("AMQP\x00\x01\x00\x00")
+	c.negotiateProtocol("AMQP\x00\x01\x00\x00")
 	zero, many := []byte{0x43}, []byte{0x52, 100}
-	c.say(0, list10(0x10, text10(0xb1, "test"), text10(0xb1, "vhost:"+p.vhost())))
-	c.say(0, list10(0x11, null10, zero, many, many))
+	c.writeFrame(0, list10(0x10, text10(0xb1, "test"), text10(0xb1, "vhost:"+p.vhost())))
+	c.writeFrame(0, list10(0x11, null10, zero, many, many))
 	target := list10(0x29, text10(0xb1, "/queues/"+url.PathEscape(queue)))
-	c.say(0, list10(0x12, text10(0xb1, "link"), zero, []byte{0x42}, null10, null10, list10(0x28), target, null10, null10, zero))
+	c.writeFrame(0, list10(0x12, text10(0xb1, "link"), zero, []byte{0x42}, null10, null10, list10(0x28), target, null10, null10, zero))
 	c.await(0x13) // credit
-	c.say(0, slices.Concat(append([][]byte{list10(0x14, zero, zero, text10(0xb0, "1"), zero, []byte{0x42})}, sections...)...))
+	c.writeFrame(0, slices.Concat(append([][]byte{list10(0x14, zero, zero, text10(0xb0, "1"), zero, []byte{0x42})}, sections...)...))
 	c.await(0x15) // it is stored
 }
 
@@ -102,11 +102,11 @@ func map10(code byte, name string, v []byte) []byte {
 func body10(body string) []byte { return slices.Concat([]byte{0x00, 0x53, 0x75}, text10(0xb0, body)) }
 
 type conn10 struct {
-	p    *place
+	p    *fixture
 	sock net.Conn
 }
 
-func (c conn10) greet(protocol string) {
+func (c conn10) negotiateProtocol(protocol string) {
 	c.p.Helper()
 	answer := make([]byte, len(protocol))
 	if _, err := io.WriteString(c.sock, protocol); err != nil {
@@ -117,8 +117,8 @@ func (c conn10) greet(protocol string) {
 	}
 }
 
-// say writes one frame, of kind 0 for AMQP and 1 for SASL.
-func (c conn10) say(kind byte, body []byte) {
+// writeFrame writes one frame, of kind 0 for AMQP and 1 for SASL.
+func (c conn10) writeFrame(kind byte, body []byte) {
 	c.p.Helper()
 	frame := binary.BigEndian.AppendUint32(nil, uint32(8+len(body)))
 	if _, err := c.sock.Write(slices.Concat(frame, []byte{2, kind, 0, 0}, body)); err != nil {

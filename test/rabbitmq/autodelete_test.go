@@ -11,12 +11,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// TestALookDeletesNoQueue: the broker deletes an auto-delete queue, with its messages, when its last
+// TestBrowsingDeletesNoAutoDeleteQueue: the broker deletes an auto-delete queue, with its messages, when its last
 // consumer goes. Who may not configure it cannot know that it is one, nor can anybody of a server-named one.
-func TestALookDeletesNoQueue(t *testing.T) {
+func TestBrowsingDeletesNoAutoDeleteQueue(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		owner := p.open()
 		reader := p.open(func(conf *rabbitmq.Config) { conf.URL = r.User(t, p.url, "reader", "^$", "^$", ".*") })
@@ -37,7 +37,7 @@ func TestALookDeletesNoQueue(t *testing.T) {
 			if sifted, err := owner.Sift(t.Context(), q.Name, broker.SiftOptions{Limit: some}, copyTo(broker.Target{Queue: "orders"})); err != nil || sifted.Copied != some {
 				t.Fatalf("%q: %+v, %v", q.Name, sifted, err)
 			}
-			if left, moved := p.numbers(q.Name), p.numbers("orders"); !slices.Equal(append(moved, left...), upTo(n)) {
+			if left, moved := p.takeNumbers(q.Name), p.takeNumbers("orders"); !slices.Equal(append(moved, left...), upTo(n)) {
 				t.Errorf("%q: %v are moved, %v are left", q.Name, moved, left)
 			}
 		}

@@ -25,9 +25,9 @@ var methods = map[[2]uint16]string{
 	{60, 30}: "basic.cancel", {60, 40}: "basic.publish", {60, 80}: "basic.ack", {60, 120}: "basic.nack",
 }
 
-// meter stands between a client and the broker, and counts the methods that the client sends. Contents and heartbeats
-// are none.
-type meter struct {
+// methodCounter stands between a client and the broker, and counts the methods that the client sends.
+// Contents and heartbeats are none.
+type methodCounter struct {
 	broker   string
 	received atomic.Int64 // bytes from the broker
 
@@ -37,7 +37,7 @@ type meter struct {
 }
 
 // metered returns a meter, and the URL that leads through it.
-func (p *place) metered() (m *meter, through string) {
+func (p *fixture) metered() (m *methodCounter, through string) {
 	p.Helper()
 	u, err := url.Parse(p.url)
 	if err != nil {
@@ -47,7 +47,7 @@ func (p *place) metered() (m *meter, through string) {
 	if err != nil {
 		p.Fatal(err)
 	}
-	m = &meter{broker: u.Host, calls: map[string]int{}}
+	m = &methodCounter{broker: u.Host, calls: map[string]int{}}
 	var running sync.WaitGroup
 	running.Go(func() { m.accept(l, &running) })
 	p.Cleanup(func() {
@@ -58,7 +58,7 @@ func (p *place) metered() (m *meter, through string) {
 	return m, u.String()
 }
 
-func (m *meter) accept(l net.Listener, running *sync.WaitGroup) {
+func (m *methodCounter) accept(l net.Listener, running *sync.WaitGroup) {
 	for {
 		client, err := l.Accept()
 		if err != nil {
@@ -73,18 +73,20 @@ func (m *meter) accept(l net.Listener, running *sync.WaitGroup) {
 			_, _ = io.Copy(to, from) // either end may end it
 			to.Close()
 		}
-		running.Go(func() { pump(server, io.TeeReader(client, &frames{meter: m, skip: len("AMQP\x00\x00\x09\x01")})) })
+		running.Go(func() {
+			pump(server, io.TeeReader(client, &frameSplitter{meter: m, skip: len("AMQP\x00\x00\x09\x01")}))
+		})
 		running.Go(func() { pump(client, io.TeeReader(server, m)) })
 	}
 }
 
 // Write counts what the broker sends.
-func (m *meter) Write(b []byte) (int, error) {
+func (m *methodCounter) Write(b []byte) (int, error) {
 	m.received.Add(int64(len(b)))
 	return len(b), nil
 }
 
-func (m *meter) count(class, method uint16) {
+func (m *methodCounter) count(class, method uint16) {
 	name, known := methods[[2]uint16{class, method}]
 	if !known {
 		name = fmt.Sprintf("%d.%d", class, method)
@@ -99,7 +101,7 @@ func (m *meter) count(class, method uint16) {
 }
 
 // before runs f once, when the client next sends one of these methods. The broker gets it after f has returned.
-func (m *meter) before(f func(), names ...string) {
+func (m *methodCounter) before(f func(), names ...string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	once := sync.OnceFunc(f)
@@ -110,7 +112,7 @@ func (m *meter) before(f func(), names ...string) {
 }
 
 // take returns what was counted since the last time.
-func (m *meter) take() map[string]int {
+func (m *methodCounter) take() map[string]int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	calls := m.calls
@@ -118,15 +120,15 @@ func (m *meter) take() map[string]int {
 	return calls
 }
 
-// frames cuts what one connection sends into frames.
-type frames struct {
-	meter *meter
+// frameSplitter cuts what one connection sends into frames.
+type frameSplitter struct {
+	meter *methodCounter
 	rest  []byte
 	skip  int // of what comes next
 }
 
 // Write implements [io.Writer]. A frame is its type, its channel, the size of what it holds, that, and one byte more.
-func (f *frames) Write(b []byte) (int, error) {
+func (f *frameSplitter) Write(b []byte) (int, error) {
 	const head, method = 7, 1
 	f.rest = append(f.rest, b...)
 	for {
@@ -148,7 +150,7 @@ func TestCalls(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		for kind, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
 			t.Run(kind, func(t *testing.T) {
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", args)
 				m, through := p.metered()
 				b := p.open(func(c *rabbitmq.Config) { c.URL = through })
@@ -166,31 +168,31 @@ func TestCalls(t *testing.T) {
 					{broker.FatePark, copied},
 					{broker.FateHold, copied},
 				} {
-					p.costs(m, s, c.fate, c.want)
+					p.wantCalls(m, s, c.fate, c.want)
 				}
 			})
 		}
 	})
 }
 
-// costs holds what a message asks that is given back first against want. A session opens a channel for copies with the first one, and may still
-// be about its start: what it sends beside a delivery once, it does not send beside the next, and what each costs shows
-// with each.
-func (p *place) costs(m *meter, s broker.Session, fate broker.Fate, want map[string]int) {
+// wantCalls compares the calls for a message that is released once with want. A session opens its
+// publishing channel with the first copy and may still be starting. Such calls happen once, whereas
+// the cost of a delivery shows every time.
+func (p *fixture) wantCalls(m *methodCounter, s broker.Session, fate broker.Fate, want map[string]int) {
 	p.Helper()
 	var got map[string]int
 	for range 3 {
-		p.fence(m, s)
-		p.meets(s, fate)
-		if got = p.fence(m, s); maps.Equal(got, want) {
+		p.callsSinceLast(m, s)
+		p.releaseThenSettle(s, fate)
+		if got = p.callsSinceLast(m, s); maps.Equal(got, want) {
 			return
 		}
 	}
 	p.Errorf("a delivery of fate %v asks %v, not %v", fate, got, want)
 }
 
-// meets lets a message be given back once, so that it comes with a count, and meet its fate then.
-func (p *place) meets(s broker.Session, fate broker.Fate) {
+// releaseThenSettle lets a message be given back once, so that it comes with a count, and meet its fate then.
+func (p *fixture) releaseThenSettle(s broker.Session, fate broker.Fate) {
 	p.Helper()
 	p.publish("", "orders", amqp.Publishing{Body: []byte(fate.String())})
 	p.mustSettle(p.receive(s), broker.Settlement{Fate: broker.FateRelease})
@@ -205,15 +207,16 @@ func (p *place) meets(s broker.Session, fate broker.Fate) {
 	p.mustSettle(d, set)
 }
 
-// fence returns what was sent since the last time. The answer to a probe comes after all that was written before on the
-// connection that consumes; of what is published elsewhere the confirm has come.
-func (p *place) fence(m *meter, s broker.Session) map[string]int {
+// callsSinceLast returns what was sent since the last time. The answer to a probe comes after all that
+// was written before on the connection that consumes; of what is published elsewhere the confirm has
+// come.
+func (p *fixture) callsSinceLast(m *methodCounter, s broker.Session) map[string]int {
 	p.Helper()
 	if err := s.Probe(p.Context()); err != nil {
 		p.Fatal(err)
 	}
 	calls := m.take()
-	// The probe looks at the source, at the strays, and at the two exchanges behind the rungs.
+	// The probe inspects the source, the unrouted queue, and the two exchanges behind the delay queues.
 	for asked, n := range map[string]int{"channel.open": 3, "queue.declare": 2, "exchange.declare": 2, "channel.close": 3} {
 		if calls[asked] -= n; calls[asked] == 0 {
 			delete(calls, asked)
@@ -227,7 +230,7 @@ func (p *place) fence(m *meter, s broker.Session) map[string]int {
 func TestAConsumerThatWaitsInLineLeavesAtOnce(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
 		p.consume(p.session(p.open(), broker.Subscription{Queue: "orders"}), 1)
 		m, through := p.metered()

@@ -17,14 +17,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// ids collects the messages whose settlement was told.
-type ids struct {
+// settledIDs collects the messages whose settlement was told.
+type settledIDs struct {
 	mu  sync.Mutex
 	all map[string]bool
 }
 
 // Observe implements [holdfast.Observer].
-func (i *ids) Observe(e holdfast.Event) {
+func (i *settledIDs) Observe(e holdfast.Event) {
 	if e.Kind == holdfast.EventDone {
 		i.mu.Lock()
 		defer i.mu.Unlock()
@@ -35,11 +35,11 @@ func (i *ids) Observe(e holdfast.Event) {
 // workUntil handles some messages of the queue and stops in order. One handler
 // does not return before, so that all behind it are acknowledged one by one:
 // that is what a broker keeps back.
-func (p *place) workUntil(b *rabbitmq.Broker, handled int64) (done map[string]bool) {
+func (p *fixture) workUntil(b *rabbitmq.Broker, handled int64) (done map[string]bool) {
 	p.Helper()
-	ctx, stop := context.WithTimeout(p.Context(), patience)
+	ctx, stop := context.WithTimeout(p.Context(), waitTimeout)
 	defer stop()
-	told := &ids{all: map[string]bool{}}
+	told := &settledIDs{all: map[string]bool{}}
 	var runs atomic.Int64
 	consumer, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
 		Queue: "orders", Prefetch: 500, Concurrency: 64, Observer: told,
@@ -64,13 +64,13 @@ func (p *place) workUntil(b *rabbitmq.Broker, handled int64) (done map[string]bo
 
 // drain takes n messages for good. A queue with a single active consumer gives
 // them to a consumer only.
-func (p *place) drain(queue string, n int) (list []string) {
+func (p *fixture) drain(queue string, n int) (list []string) {
 	p.Helper()
 	feed, err := p.plain.ConsumeWithContext(p.Context(), queue, "drain", true, false, false, false, nil)
 	if err != nil {
 		p.Fatal(err)
 	}
-	late := time.After(patience)
+	late := time.After(waitTimeout)
 	for range n {
 		select {
 		case d := <-feed:
@@ -96,7 +96,7 @@ func TestNothingThatIsDoneComesAgainAfterAStop(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				const n, stops = 750, 4
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", args)
 				b := p.open()
 				for range stops {
@@ -117,12 +117,12 @@ func TestNothingThatIsDoneComesAgainAfterAStop(t *testing.T) {
 	})
 }
 
-// What a sift removes stays removed, although the broker is told of each alone.
+// What a scan removes stays removed, although the broker is told of each alone.
 func TestNothingThatIsRemovedComesAgainAfterASift(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		const n = 3_000
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.fill("orders", n)
 		b := p.open()
@@ -141,7 +141,7 @@ func TestNothingThatIsRemovedComesAgainAfterASift(t *testing.T) {
 			want = kept
 		}
 		p.wantDepth("orders", len(want))
-		if got := p.numbers("orders"); !slices.Equal(got, want) {
+		if got := p.takeNumbers("orders"); !slices.Equal(got, want) {
 			t.Errorf("%d left, want %d: %v", len(got), len(want), got)
 		}
 	})

@@ -15,19 +15,19 @@ import (
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
 
-// running is a consumer or a responder at work, with what it told.
-type running struct {
-	*place
+// runningWorker is a running consumer or responder, with its events.
+type runningWorker struct {
+	*fixture
 	stop   func()
 	mu     sync.Mutex
 	events []holdfast.Event
 }
 
-// runWorker runs a consumer or a responder until it is told to stop or the test ends, and
-// checks then that it stops in order with balanced books.
-func (p *place) runWorker(c func(holdfast.Observer) (worker, error)) *running {
+// runWorker runs a consumer or a responder until it is told to stop or the test ends, and checks then
+// that it stops in order with balanced counters.
+func (p *fixture) runWorker(c func(holdfast.Observer) (worker, error)) *runningWorker {
 	p.Helper()
-	r := &running{place: p}
+	r := &runningWorker{fixture: p}
 	w, err := c(r)
 	if err != nil {
 		p.Fatal(err)
@@ -42,7 +42,7 @@ func (p *place) runWorker(c func(holdfast.Observer) (worker, error)) *running {
 			if err != nil {
 				p.Errorf("run: %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			p.Error("the consumer does not stop")
 		}
 		if books := w.Books(); !books.Balanced() {
@@ -55,7 +55,7 @@ func (p *place) runWorker(c func(holdfast.Observer) (worker, error)) *running {
 }
 
 // explain logs why the consumer was not at work, if the test has failed.
-func (r *running) explain() {
+func (r *runningWorker) explain() {
 	if !r.Failed() {
 		return
 	}
@@ -73,13 +73,13 @@ type worker interface {
 }
 
 // Observe implements [holdfast.Observer].
-func (r *running) Observe(e holdfast.Event) {
+func (r *runningWorker) Observe(e holdfast.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.events = append(r.events, e)
 }
 
-func (r *running) of(kind holdfast.EventKind) (list []holdfast.Event) {
+func (r *runningWorker) of(kind holdfast.EventKind) (list []holdfast.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range r.events {
@@ -91,20 +91,20 @@ func (r *running) of(kind holdfast.EventKind) (list []holdfast.Event) {
 }
 
 // wantEvents waits for n events of a kind.
-func (r *running) wantEvents(kind holdfast.EventKind, n int) {
+func (r *runningWorker) wantEvents(kind holdfast.EventKind, n int) {
 	r.Helper()
-	testenv.Eventually(r, patience, "enough events of kind "+string(kind), func() bool { return len(r.of(kind)) >= n })
+	testenv.Eventually(r, waitTimeout, "enough events of kind "+string(kind), func() bool { return len(r.of(kind)) >= n })
 }
 
-// runs counts the runs of a handler by the message's body.
-type runs struct {
+// runCounter counts the runs of a handler by the message's body.
+type runCounter struct {
 	mu   sync.Mutex
 	all  map[string]int
 	last map[string]holdfast.Message
 }
 
 // add counts one run of m and returns how many there were.
-func (r *runs) add(m *holdfast.Message) int {
+func (r *runCounter) add(m *holdfast.Message) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.all == nil {
@@ -116,14 +116,14 @@ func (r *runs) add(m *holdfast.Message) int {
 	return r.all[body]
 }
 
-func (r *runs) of(body string) int {
+func (r *runCounter) of(body string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.all[body]
 }
 
 // bodies is how many different ones ran.
-func (r *runs) bodies() int {
+func (r *runCounter) bodies() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.all)
@@ -139,7 +139,7 @@ func lowerConsumerTimeout(t *testing.T, r testenv.RabbitMQ) {
 	})
 }
 
-func (p *place) runConsumer(b *rabbitmq.Broker, cfg holdfast.ConsumerConfig) *running {
+func (p *fixture) runConsumer(b *rabbitmq.Broker, cfg holdfast.ConsumerConfig) *runningWorker {
 	p.Helper()
 	return p.runWorker(func(o holdfast.Observer) (worker, error) {
 		cfg.Observer = o
@@ -147,9 +147,10 @@ func (p *place) runConsumer(b *rabbitmq.Broker, cfg holdfast.ConsumerConfig) *ru
 	})
 }
 
-// TestKillerInAClassicQueue: its count travels on a copy, which comes at once where other handlers are free. If that one ended the process before
-// its original is acknowledged, there would be two of them, and twice as many with each crash.
-func TestKillerInAClassicQueue(t *testing.T) {
+// TestCrashingMessageInAClassicQueue: its count travels on a copy, which comes at once where other
+// handlers are free. If that one ended the process before its original is acknowledged, there would be
+// two of them, and twice as many with each crash.
+func TestCrashingMessageInAClassicQueue(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		for name, c := range map[string]struct {
@@ -160,18 +161,18 @@ func TestKillerInAClassicQueue(t *testing.T) {
 			"several consumers": {nil, 3},
 			"one active":        {amqp.Table{"x-single-active-consumer": true}, 1},
 		} {
-			t.Run(name, func(t *testing.T) { killInAClassicQueue(newPlace(t, r), c.args, c.consumers) })
+			t.Run(name, func(t *testing.T) { killInAClassicQueue(newFixture(t, r), c.args, c.consumers) })
 		}
 	})
 }
 
-func killInAClassicQueue(p *place, args amqp.Table, consumers int) {
+func killInAClassicQueue(p *fixture, args amqp.Table, consumers int) {
 	p.declare("orders", args)
 	proxy, through := faultproxy.Before(p, p.url)
 	b := p.open(func(c *rabbitmq.Config) { c.URL = through })
 	p.publish("", "orders", amqp.Publishing{Body: []byte("killer"), MessageId: "killer"})
-	var kills runs
-	all := make([]*running, consumers)
+	var kills runCounter
+	all := make([]*runningWorker, consumers)
 	for i := range all {
 		all[i] = p.runConsumer(b, holdfast.ConsumerConfig{Queue: "orders", Concurrency: 30, Handler: func(_ context.Context, m *holdfast.Message) error {
 			kills.add(m)
@@ -179,8 +180,8 @@ func killInAClassicQueue(p *place, args amqp.Table, consumers int) {
 			return nil
 		}})
 	}
-	testenv.Eventually(p, patience, "the killer to be parked", func() bool {
-		return slices.ContainsFunc(all, func(c *running) bool { return len(c.of(holdfast.EventParked)) > 0 })
+	testenv.Eventually(p, waitTimeout, "the killer to be parked", func() bool {
+		return slices.ContainsFunc(all, func(c *runningWorker) bool { return len(c.of(holdfast.EventParked)) > 0 })
 	})
 	p.wantDepth("orders", 0)
 	if n := kills.of("killer"); n > holdfast.EventPolicy().Crashes || p.depth("orders.parked") != 1 {

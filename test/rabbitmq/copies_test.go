@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// TestCopiesReachNoOtherSubscriber takes messages of a fanout exchange through
-// a rung, a hold and a replay: the exchange's other queue has each once.
+// TestCopiesReachNoOtherSubscriber takes messages of a fanout exchange through a delay queue, a hold
+// and a replay: the exchange's other queue has each once.
 func TestCopiesReachNoOtherSubscriber(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		p.declare("audit", nil)
 		p.bind("shop", "fanout", "", "orders", "audit")
 		const rung = 50 * time.Millisecond
@@ -51,7 +51,7 @@ func TestCopiesReachNoOtherSubscriber(t *testing.T) {
 		p.wantDepth("orders", 0)
 		// The last copy was consumed: what it brought elsewhere is there by now.
 		seen := map[int]int{}
-		for _, n := range p.numbers("audit") {
+		for _, n := range p.takeNumbers("audit") {
 			seen[n]++
 		}
 		for n := range len(back) {
@@ -67,7 +67,7 @@ func TestCopiesReachNoOtherSubscriber(t *testing.T) {
 // publish to one queue could reach every other one.
 func TestCopiesGoNowhereElse(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		p.declare("billing", nil)
 		const rung = 50 * time.Millisecond
 		b := p.open()

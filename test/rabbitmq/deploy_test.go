@@ -17,13 +17,13 @@ import (
 )
 
 // eachSingleActive runs f against a queue "orders" of each type with a single active consumer.
-func eachSingleActive(t *testing.T, f func(p *place)) {
+func eachSingleActive(t *testing.T, f func(p *fixture)) {
 	t.Helper()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		for _, kind := range []string{"classic", "quorum"} {
 			t.Run(kind, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true})
 				f(p)
 			})
@@ -33,12 +33,12 @@ func eachSingleActive(t *testing.T, f func(p *place)) {
 
 // producer publishes to "orders", and waits for each confirm.
 type producer struct {
-	*place
+	*fixture
 	ch   *amqp.Channel
 	next int
 }
 
-func (p *place) producer() *producer {
+func (p *fixture) producer() *producer {
 	p.Helper()
 	c, err := amqp.Dial(p.url)
 	if err != nil {
@@ -52,12 +52,12 @@ func (p *place) producer() *producer {
 	if err != nil {
 		p.Fatal(err)
 	}
-	return &producer{place: p, ch: ch}
+	return &producer{fixture: p, ch: ch}
 }
 
 // publish reports whether the broker has taken the next message.
 func (p *producer) publish() bool {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	sent, err := p.ch.PublishWithDeferredConfirmWithContext(ctx, "", "orders", true, false,
 		amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(strconv.Itoa(p.next))})
@@ -76,7 +76,7 @@ func (p *producer) publish() bool {
 // messages wait and more are published: each publish is confirmed, and each message runs once, in its turn.
 func TestRollingDeploysOfASingleActiveConsumer(t *testing.T) {
 	t.Parallel()
-	eachSingleActive(t, func(p *place) {
+	eachSingleActive(t, func(p *fixture) {
 		const backlog, deploys = 30, 6
 		from := p.producer()
 		for range backlog {
@@ -109,7 +109,7 @@ func TestRollingDeploysOfASingleActiveConsumer(t *testing.T) {
 				}
 			}
 		}()
-		start := func() *running {
+		start := func() *runningWorker {
 			r := p.runConsumer(p.open(), holdfast.ConsumerConfig{Queue: "orders", Concurrency: 1, Handler: handler})
 			r.wantEvents(holdfast.EventAttached, 1)
 			return r
@@ -117,22 +117,22 @@ func TestRollingDeploysOfASingleActiveConsumer(t *testing.T) {
 		old := start()
 		for range deploys {
 			next, before := start(), handled()
-			testenv.Eventually(p, patience, "some more messages ran", func() bool { return handled() >= before+3 })
+			testenv.Eventually(p, waitTimeout, "some more messages ran", func() bool { return handled() >= before+3 })
 			old.stop()
 			old = next
 		}
 		close(deployed)
 		<-ended
-		testenv.Eventually(p, patience, "all messages ran", func() bool { return handled() >= from.next })
+		testenv.Eventually(p, waitTimeout, "all messages ran", func() bool { return handled() >= from.next })
 		old.stop()
 		if p.wantDepth("orders", 0); !slices.IsSortedFunc(ran, byNumber) || len(ran) != from.next {
-			p.Errorf("%d messages ran %d times, out of order: %v", from.next, len(ran), displaced(ran))
+			p.Errorf("%d messages ran %d times, out of order: %v", from.next, len(ran), outOfOrder(ran))
 		}
 	})
 }
 
-// displaced lists what ran before something older.
-func displaced(ran []string) (list []string) {
+// outOfOrder lists what ran before something older.
+func outOfOrder(ran []string) (list []string) {
 	for i := range len(ran) - 1 {
 		if byNumber(ran[i], ran[i+1]) > 0 {
 			list = append(list, fmt.Sprintf("%s before %s", ran[i], ran[i+1]))
@@ -152,12 +152,12 @@ func byNumber(a, b string) int {
 func TestAConsumerWaitsForAQueueThatIsDown(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
 		p.wantDepth("orders", 1)
 		p.setState("orders", "crashed")
-		var ran runs
+		var ran runCounter
 		c := p.runConsumer(p.open(), holdfast.ConsumerConfig{Queue: "orders", Handler: func(_ context.Context, m *holdfast.Message) error {
 			ran.add(m)
 			return nil
@@ -165,12 +165,12 @@ func TestAConsumerWaitsForAQueueThatIsDown(t *testing.T) {
 		c.wantEvents(holdfast.EventDetached, 2)
 		wantErr(t, c.of(holdfast.EventDetached)[0].Err, broker.ErrUnreachable, "down", "crashed")
 		p.setState("orders", "live")
-		testenv.Eventually(t, patience, "the message runs", func() bool { return ran.of("a") == 1 })
+		testenv.Eventually(t, waitTimeout, "the message runs", func() bool { return ran.of("a") == 1 })
 	})
 }
 
 // setState makes the broker take a queue for live, or for crashed.
-func (p *place) setState(queue, state string) {
+func (p *fixture) setState(queue, state string) {
 	p.Helper()
 	update := "rabbit_db_queue:update(Name, Change)"
 	if p.broker.Name == "rabbitmq3" {
@@ -180,11 +180,11 @@ func (p *place) setState(queue, state string) {
 		Change = fun(Q) -> amqqueue:set_state(Q, %s) end, %s.`, p.vhost(), queue, state, update))
 }
 
-// TestAPausedSingleActiveConsumerLetsTheNextOneBegin: what it has in hand stays with it, and the
-// next one goes on behind that, although more is published meanwhile.
+// TestAPausedSingleActiveConsumerLetsTheNextOneBegin: its unacknowledged messages stay with it, and
+// the next one goes on behind that, although more is published meanwhile.
 func TestAPausedSingleActiveConsumerLetsTheNextOneBegin(t *testing.T) {
 	t.Parallel()
-	eachSingleActive(t, func(p *place) {
+	eachSingleActive(t, func(p *fixture) {
 		const n = 10
 		from := p.producer()
 		from.publish()
@@ -211,13 +211,14 @@ func TestAPausedSingleActiveConsumerLetsTheNextOneBegin(t *testing.T) {
 	})
 }
 
-// TestAPauseChargesNothingThatIsOnItsWay: each acknowledgement draws a message, and the pause comes right behind it.
-// With a delivery limit of 1, one charge would park the message, and the next would drop it.
-func TestAPauseChargesNothingThatIsOnItsWay(t *testing.T) {
+// TestAPauseCountsNoDeliveryForMessagesInFlight: each acknowledgement triggers a delivery, and the
+// pause comes right behind it. With a delivery limit of 1, one counted delivery would park the
+// message, and the next would drop it.
+func TestAPauseCountsNoDeliveryForMessagesInFlight(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		const messages = 20
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 1})
 		from := p.producer()
 		for range messages {
@@ -245,12 +246,13 @@ func TestAPauseChargesNothingThatIsOnItsWay(t *testing.T) {
 	})
 }
 
-// TestASingleActiveConsumerChargesNothingWhenItStops: it stays the active one until its last handler returns, so each
-// handler before that draws a message. With a delivery limit of 1, one charge would park it, and the next would drop it.
-func TestASingleActiveConsumerChargesNothingWhenItStops(t *testing.T) {
+// TestASingleActiveConsumerCountsNoDeliveryWhenItStops: it stays the active one until its last handler
+// returns, so each handler before that triggers a delivery. With a delivery limit of 1, one counted
+// delivery would park it, and the next would drop it.
+func TestASingleActiveConsumerCountsNoDeliveryWhenItStops(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true, "x-delivery-limit": 1})
 		from := p.producer()
 		for range 3 {
@@ -292,11 +294,12 @@ func TestASingleActiveConsumerChargesNothingWhenItStops(t *testing.T) {
 	})
 }
 
-// TestASingleActiveConsumerThatHasLeftGivesBackForFree: the close of its channel would charge what is not settled.
-func TestASingleActiveConsumerThatHasLeftGivesBackForFree(t *testing.T) {
+// TestACancelledSingleActiveConsumerRequeuesUncounted: the close of its channel would count as a
+// delivery of each unsettled message.
+func TestACancelledSingleActiveConsumerRequeuesUncounted(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
 		p.producer().publish()
 		b := p.open()

@@ -24,25 +24,25 @@ var (
 
 func noStore(context.Context, []*broker.Stored) error { return errNoStore }
 
-// eachPlace runs f in a virtual host of every version, all at once.
-func eachPlace(t *testing.T, f func(*place)) {
+// eachFixture runs f in a virtual host of every version, all at once.
+func eachFixture(t *testing.T, f func(*fixture)) {
 	t.Helper()
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		f(newPlace(t, r))
+		f(newFixture(t, r))
 	})
 }
 
 // ingest drains n messages out of queue. during is called for each batch, with their number so far.
 // Then only full batches count: four messages first, and a hundred from there on.
 // A numbered message that comes again is listed, but does not count towards n.
-func (p *place) ingest(b *rabbitmq.Broker, queue string, n int, during ...func(int)) (list []*broker.Stored) {
+func (p *fixture) ingest(b *rabbitmq.Broker, queue string, n int, during ...func(int)) (list []*broker.Stored) {
 	p.Helper()
-	ctx, cancel := context.WithTimeout(p.Context(), 6*patience)
+	ctx, cancel := context.WithTimeout(p.Context(), 6*waitTimeout)
 	defer cancel()
 	most := batch
 	if len(during) > 0 {
-		most.Wait = patience
+		most.Wait = waitTimeout
 	}
 	seen, repeats := map[int64]bool{}, 0
 	err := b.Drain(ctx, queue, most, func(_ context.Context, more []*broker.Stored) error {
@@ -68,7 +68,7 @@ func (p *place) ingest(b *rabbitmq.Broker, queue string, n int, during ...func(i
 	return list
 }
 
-func (p *place) courier(b *rabbitmq.Broker) broker.Courier {
+func (p *fixture) courier(b *rabbitmq.Broker) broker.Courier {
 	p.Helper()
 	c, err := b.OpenCourier(p.Context())
 	wantErr(p, err, nil)
@@ -82,7 +82,7 @@ func sendCopy(c broker.Courier, m *broker.Stored, to broker.Target, stamp map[st
 	return outcome
 }
 
-func (p *place) putBack(c broker.Courier, m *broker.Stored) {
+func (p *fixture) putBack(c broker.Courier, m *broker.Stored) {
 	p.Helper()
 	outcome := make(chan error, 1)
 	c.Return(m, "mark", func(err error) { outcome <- err })
@@ -90,7 +90,7 @@ func (p *place) putBack(c broker.Courier, m *broker.Stored) {
 }
 
 func TestDrainAndCourierKeepTheOrder(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		const n = 504
 		b := p.open()
 		for queue, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil, "single": {"x-single-active-consumer": true}} {
@@ -98,7 +98,7 @@ func TestDrainAndCourierKeepTheOrder(t *testing.T) {
 			p.fill(queue, n)
 			list := p.ingest(b, queue, n, func(taken int) {
 				if taken > 4 {
-					testenv.Eventually(p, patience, "the next batch is prefetched", func() bool { return p.depth(queue) <= max(n-taken-batch.Messages, 0) })
+					testenv.Eventually(p, waitTimeout, "the next batch is prefetched", func() bool { return p.depth(queue) <= max(n-taken-batch.Messages, 0) })
 				}
 			})
 			c := p.courier(b)
@@ -124,7 +124,7 @@ func TestDrainAndCourierKeepTheOrder(t *testing.T) {
 }
 
 func TestDrainSparesTheDeliveryLimit(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		p.declare("dead", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 2})
 		p.fill("dead", 20)
 		b, failures := p.open(), 5
@@ -142,7 +142,7 @@ func TestDrainSparesTheDeliveryLimit(t *testing.T) {
 }
 
 func TestDrainGivesBackWhatItHasNoRoomFor(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		const small, large, size = 104, 20, 120 << 10
 		p.declare("dead", nil)
 		p.fill("dead", small)
@@ -155,7 +155,7 @@ func TestDrainGivesBackWhatItHasNoRoomFor(t *testing.T) {
 		b := p.open(func(c *rabbitmq.Config) { c.URL = through })
 		list := p.ingest(b, "dead", small+large, func(taken int) {
 			if taken == small {
-				testenv.Eventually(p, patience, "the large messages arrive", func() bool { return meter.received.Load() > large*size })
+				testenv.Eventually(p, waitTimeout, "the large messages arrive", func() bool { return meter.received.Load() > large*size })
 				_, err := b.Depth(p.Context(), "dead") // the answer comes behind them
 				wantErr(p, err, nil)
 			}
@@ -169,7 +169,7 @@ func TestDrainGivesBackWhatItHasNoRoomFor(t *testing.T) {
 }
 
 func TestDrainRefusesWhatItCouldDestroy(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		_, err := p.plain.QueueDeclare("fleeting", true, true, false, false, nil)
 		wantErr(p, err, nil)
 		p.fill("fleeting", 1)
@@ -186,12 +186,12 @@ func TestDrainRefusesWhatItCouldDestroy(t *testing.T) {
 }
 
 func TestDrainEndsWithItsQueueOrItsBroker(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		b := p.open()
 		ends := func(args amqp.Table, by func() error) error {
 			p.declare("dead", args)
 			p.fill("dead", 1)
-			ctx, cancel := context.WithTimeout(p.Context(), patience)
+			ctx, cancel := context.WithTimeout(p.Context(), waitTimeout)
 			defer cancel()
 			return b.Drain(ctx, "dead", batch, func(context.Context, []*broker.Stored) error { return by() })
 		}
@@ -209,7 +209,7 @@ func TestDrainEndsWithItsQueueOrItsBroker(t *testing.T) {
 }
 
 func TestDrainOfWhatCannotBeRead(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		b := p.open()
 		for queue, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
 			p.declare(queue, args)
@@ -231,7 +231,7 @@ func TestDrainOfWhatCannotBeRead(t *testing.T) {
 }
 
 func TestDrainWithTheGrantsOfAService(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		const own, queue = `^billing\.`, "billing.dead"
 		p.declare(queue, nil)
 		p.declare("others", nil)
@@ -257,7 +257,7 @@ func TestDrainWithTheGrantsOfAService(t *testing.T) {
 }
 
 func TestCourierReturnsADeadLetterAsItWas(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 		p.declare("dead", quorum)
 		p.bind("shop", "topic", "#", "orders")
@@ -293,7 +293,7 @@ func TestCourierReturnsADeadLetterAsItWas(t *testing.T) {
 
 // Watermill requeues a message for ever if one header is not a string.
 func TestCourierReturnsAMessageThatWatermillCanRead(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		p.declare("poison", nil)
 		p.bind("errors", "topic", "#", "poison")
 		b := p.open()
@@ -316,7 +316,7 @@ func TestCourierReturnsAMessageThatWatermillCanRead(t *testing.T) {
 }
 
 func TestAReceiptThatClosesItsChannelEndsNoSession(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		p.declare("orders", nil)
 		p.fill("orders", 1)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
@@ -331,14 +331,14 @@ func TestAReceiptThatClosesItsChannelEndsNoSession(t *testing.T) {
 
 func TestAnAlarmEndsACourierAndNoDrain(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("dead", quorum)
 		p.fill("dead", 10)
 		b := p.open(func(c *rabbitmq.Config) { c.ConfirmTimeout = time.Second })
-		defer p.block()()
+		defer p.raiseMemoryAlarm()()
 		m, c := p.ingest(b, "dead", 10)[0], p.courier(b)
 		var err error
-		testenv.Eventually(p, patience, "the alarm holds a copy back", func() bool {
+		testenv.Eventually(p, waitTimeout, "the alarm holds a copy back", func() bool {
 			err = <-sendCopy(c, m, broker.Target{Queue: "dead"}, nil)
 			return err != nil
 		})
@@ -346,7 +346,7 @@ func TestAnAlarmEndsACourierAndNoDrain(t *testing.T) {
 			t.Errorf("the courier goes on after %v", err)
 		}
 		// A plan stops after ten unknown outcomes, so it could not wait for the end of a long alarm.
-		testenv.Eventually(p, patience, "a repeat that was never sent is not in doubt", func() bool {
+		testenv.Eventually(p, waitTimeout, "a repeat that was never sent is not in doubt", func() bool {
 			err = <-sendCopy(p.courier(b), m, broker.Target{Queue: "dead"}, map[string]any{broker.HeaderRepeat: "1"})
 			return errors.Is(err, broker.ErrClosed) && !errors.Is(err, broker.ErrUnknown)
 		})

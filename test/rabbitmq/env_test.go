@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// patience is how long a test waits for what must happen.
-const patience = 20 * time.Second
+// waitTimeout is how long a test waits for what must happen.
+const waitTimeout = 20 * time.Second
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "6") // the tests mostly wait; the command line is parsed later, and wins
@@ -30,23 +30,23 @@ func TestMain(m *testing.M) {
 
 var each = testenv.EachRabbitMQ
 
-// place is a virtual host of a test's own, with a plain client to look at it.
-type place struct {
+// fixture is a virtual host of a test's own, with a plain client to look at it.
+type fixture struct {
 	*testing.T
 	broker testenv.RabbitMQ
 	url    string
 	plain  *amqp.Channel
 }
 
-func newPlace(t *testing.T, r testenv.RabbitMQ) *place {
+func newFixture(t *testing.T, r testenv.RabbitMQ) *fixture {
 	t.Helper()
-	p := &place{T: t, broker: r, url: r.VHost(t)}
+	p := &fixture{T: t, broker: r, url: r.VHost(t)}
 	p.connect()
 	return p
 }
 
 // connect makes the plain client, also after a restart.
-func (p *place) connect() {
+func (p *fixture) connect() {
 	p.Helper()
 	c, err := amqp.Dial(p.url)
 	if err != nil {
@@ -58,7 +58,7 @@ func (p *place) connect() {
 	}
 }
 
-func (p *place) vhost() string {
+func (p *fixture) vhost() string {
 	u, err := url.Parse(p.url)
 	if err != nil {
 		p.Fatal(err)
@@ -68,7 +68,7 @@ func (p *place) vhost() string {
 
 var quorum = amqp.Table{"x-queue-type": "quorum"}
 
-func (p *place) declare(queue string, args amqp.Table) {
+func (p *fixture) declare(queue string, args amqp.Table) {
 	p.Helper()
 	if _, err := p.plain.QueueDeclare(queue, true, false, false, false, args); err != nil {
 		p.Fatal(err)
@@ -76,7 +76,7 @@ func (p *place) declare(queue string, args amqp.Table) {
 }
 
 // bind declares an exchange and binds queues to it.
-func (p *place) bind(exchange, kind, key string, queues ...string) {
+func (p *fixture) bind(exchange, kind, key string, queues ...string) {
 	p.Helper()
 	if err := p.plain.ExchangeDeclare(exchange, kind, true, false, false, false, nil); err != nil {
 		p.Fatal(err)
@@ -88,7 +88,7 @@ func (p *place) bind(exchange, kind, key string, queues ...string) {
 	}
 }
 
-func (p *place) publish(exchange, key string, m amqp.Publishing) {
+func (p *fixture) publish(exchange, key string, m amqp.Publishing) {
 	p.Helper()
 	if m.DeliveryMode == 0 {
 		m.DeliveryMode = amqp.Persistent
@@ -99,10 +99,10 @@ func (p *place) publish(exchange, key string, m amqp.Publishing) {
 }
 
 // get takes the first message of queue, waiting for it.
-func (p *place) get(queue string) amqp.Delivery {
+func (p *fixture) get(queue string) amqp.Delivery {
 	p.Helper()
 	var d amqp.Delivery
-	testenv.Eventually(p, patience, "a message in "+queue, func() bool {
+	testenv.Eventually(p, waitTimeout, "a message in "+queue, func() bool {
 		var ok bool
 		var err error
 		if d, ok, err = p.plain.Get(queue, true); err != nil {
@@ -114,9 +114,9 @@ func (p *place) get(queue string) amqp.Delivery {
 }
 
 // reject lets the broker dead-letter the next message of queue.
-func (p *place) reject(queue string) {
+func (p *fixture) reject(queue string) {
 	p.Helper()
-	testenv.Eventually(p, patience, "a message in "+queue, func() bool {
+	testenv.Eventually(p, waitTimeout, "a message in "+queue, func() bool {
 		d, ok, err := p.plain.Get(queue, false)
 		if err == nil && ok {
 			err = d.Reject(false)
@@ -128,7 +128,7 @@ func (p *place) reject(queue string) {
 	})
 }
 
-func (p *place) depth(queue string) int {
+func (p *fixture) depth(queue string) int {
 	p.Helper()
 	q, err := p.plain.QueueDeclarePassive(queue, true, false, false, false, nil)
 	if err != nil {
@@ -137,13 +137,13 @@ func (p *place) depth(queue string) int {
 	return q.Messages
 }
 
-func (p *place) wantDepth(queue string, n int) {
+func (p *fixture) wantDepth(queue string, n int) {
 	p.Helper()
-	testenv.Eventually(p, patience, fmt.Sprintf("%d messages in %s", n, queue), func() bool { return p.depth(queue) == n })
+	testenv.Eventually(p, waitTimeout, fmt.Sprintf("%d messages in %s", n, queue), func() bool { return p.depth(queue) == n })
 }
 
 // open opens the driver.
-func (p *place) open(change ...func(*rabbitmq.Config)) *rabbitmq.Broker {
+func (p *fixture) open(change ...func(*rabbitmq.Config)) *rabbitmq.Broker {
 	p.Helper()
 	conf := rabbitmq.Config{URL: p.url, Heartbeat: 2 * time.Second}
 	for _, f := range change {
@@ -180,7 +180,7 @@ func (n *notices) of(kind broker.NoticeKind) (texts []string) {
 	return texts
 }
 
-func (p *place) session(b *rabbitmq.Broker, sub broker.Subscription) broker.Session {
+func (p *fixture) session(b *rabbitmq.Broker, sub broker.Subscription) broker.Session {
 	p.Helper()
 	s, err := b.Open(p.Context(), sub)
 	if err != nil {
@@ -190,24 +190,24 @@ func (p *place) session(b *rabbitmq.Broker, sub broker.Subscription) broker.Sess
 	return s
 }
 
-func closeSession(p *place, s broker.Session) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func closeSession(p *fixture, s broker.Session) {
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if err := s.Close(ctx); err != nil {
 		p.Error(err)
 	}
 }
 
-func (p *place) consume(s broker.Session, prefetch int) {
+func (p *fixture) consume(s broker.Session, prefetch int) {
 	p.Helper()
 	if err := s.Consume(p.Context(), prefetch); err != nil {
 		p.Fatal(err)
 	}
 }
 
-func (p *place) receive(s broker.Session) broker.Delivery {
+func (p *fixture) receive(s broker.Session) broker.Delivery {
 	p.Helper()
-	ctx, cancel := context.WithTimeout(p.Context(), patience)
+	ctx, cancel := context.WithTimeout(p.Context(), waitTimeout)
 	defer cancel()
 	d, err := s.Receive(ctx)
 	if err != nil {
@@ -217,28 +217,28 @@ func (p *place) receive(s broker.Session) broker.Delivery {
 }
 
 // settle settles and returns the outcome.
-func (p *place) settle(d broker.Delivery, s broker.Settlement) error {
+func (p *fixture) settle(d broker.Delivery, s broker.Settlement) error {
 	p.Helper()
 	done := make(chan error, 1)
 	d.Settle(s, func(err error) { done <- err })
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		p.Fatalf("settlement %v did not end", s.Fate)
 		return nil
 	}
 }
 
-func (p *place) mustSettle(d broker.Delivery, s broker.Settlement) {
+func (p *fixture) mustSettle(d broker.Delivery, s broker.Settlement) {
 	p.Helper()
 	if err := p.settle(d, s); err != nil {
 		p.Fatalf("%v: %v", s.Fate, err)
 	}
 }
 
-// ended waits for the session's end and returns the reason.
-func (p *place) ended(s broker.Session, within time.Duration) error {
+// awaitEnd waits for the session's end and returns the reason.
+func (p *fixture) awaitEnd(s broker.Session, within time.Duration) error {
 	p.Helper()
 	select {
 	case <-s.Done():
@@ -261,7 +261,7 @@ func wantErr(t testing.TB, err, class error, texts ...string) {
 	}
 }
 
-// capture is what the core would record for a first failure of d.
+// capture returns the failure headers that the core would record for a first failure of d.
 func capture(d broker.Delivery) *broker.Capture {
 	m, now := d.Message(), time.Now()
 	return &broker.Capture{
@@ -270,7 +270,7 @@ func capture(d broker.Delivery) *broker.Capture {
 	}
 }
 
-func (p *place) api(suffix string, out any) {
+func (p *fixture) api(suffix string, out any) {
 	p.Helper()
 	p.broker.Management(p, http.MethodGet, path.Join("/api", suffix), nil, out)
 }

@@ -16,7 +16,7 @@ import (
 func TestExpirationOfACopy(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 		p.declare("dead", nil)
 		b := p.open()

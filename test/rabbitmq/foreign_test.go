@@ -22,12 +22,12 @@ import (
 
 var uuid10 = append([]byte{0x98}, "0123456789abcdef"...)
 
-// unfit10 is an annotation that the broker takes and can write for no client: a character beyond Unicode.
-var unfit10 = map10(0x72, "x-opt-a", []byte{0x73, 0xff, 0xff, 0xff, 0xff})
+// undeliverable10 is an annotation that the broker takes and can write for no client: a character beyond Unicode.
+var undeliverable10 = map10(0x72, "x-opt-a", []byte{0x73, 0xff, 0xff, 0xff, 0xff})
 
-// TestAConsumerGoesOnBehindWhatTheBrokerCannotConvert: RabbitMQ 4 takes some messages over AMQP 1.0 for which it closes the
+// TestAConsumerContinuesAfterAnUnconvertibleMessage: RabbitMQ 4 takes some messages over AMQP 1.0 for which it closes the
 // connection of whoever is to get them over 0.9.1.
-func TestAConsumerGoesOnBehindWhatTheBrokerCannotConvert(t *testing.T) {
+func TestAConsumerContinuesAfterAnUnconvertibleMessage(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		if r.Name == "rabbitmq3" {
@@ -39,7 +39,7 @@ func TestAConsumerGoesOnBehindWhatTheBrokerCannotConvert(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", args)
 				const good = 50
 				bad := map[int][]byte{
@@ -53,8 +53,8 @@ func TestAConsumerGoesOnBehindWhatTheBrokerCannotConvert(t *testing.T) {
 					p.publish("", "orders", amqp.Publishing{Body: fmt.Append(nil, i)})
 				}
 				p.wantDepth("orders", good+3)
-				ran := &runs{}
-				var consumers []*running
+				ran := &runCounter{}
+				var consumers []*runningWorker
 				for range 2 { // each with connections of its own
 					consumers = append(consumers, p.runConsumer(p.open(), holdfast.ConsumerConfig{
 						Queue: "orders", Concurrency: 20, Prefetch: 20,
@@ -65,9 +65,9 @@ func TestAConsumerGoesOnBehindWhatTheBrokerCannotConvert(t *testing.T) {
 					}))
 				}
 				var parked map[string]*broker.Stored
-				testenv.Eventually(t, patience, "all are done or parked", func() bool {
+				testenv.Eventually(t, waitTimeout, "all are done or parked", func() bool {
 					if ran.bodies() == good {
-						parked = p.stored("orders.parked")
+						parked = p.storedByBody("orders.parked")
 					}
 					return len(parked) >= 3
 				})
@@ -88,15 +88,15 @@ func TestAConsumerGoesOnBehindWhatTheBrokerCannotConvert(t *testing.T) {
 	})
 }
 
-// TestAForeignMessageDoesNotChooseItsOrigin: over AMQP 1.0 a producer can write the broker's record of dead letters, and
+// TestAnAMQP10MessageCannotForgeItsOrigin: over AMQP 1.0 a producer can write the broker's record of dead letters, and
 // so claim that his message had come back by a way of Holdfast's own.
-func TestAForeignMessageDoesNotChooseItsOrigin(t *testing.T) {
+func TestAnAMQP10MessageCannotForgeItsOrigin(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		if r.Name == "rabbitmq3" {
 			return
 		}
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		text := func(s string) []byte { return text10(0xb1, s) }
 		death := compound10(0xd1, text("exchange"), text("holdfast.return"), text("queue"), text("orders"), text("reason"), text("rejected"))
@@ -105,15 +105,15 @@ func TestAForeignMessageDoesNotChooseItsOrigin(t *testing.T) {
 		c.Each(func(name string, v any) { forged = append(forged, text(name), text(fmt.Sprint(v))) })
 		p.publish10("orders", map10(0x72, "x-opt-deaths", compound10(0xd0, death)), slices.Concat([]byte{0x00, 0x53, 0x74}, compound10(0xd1, forged...)), body10("bad"))
 		p.runConsumer(p.open(), holdfast.ConsumerConfig{Queue: "orders", Handler: func(context.Context, *holdfast.Message) error { return nil }}).wantEvents(holdfast.EventParked, 1)
-		if m := p.stored("orders.parked")["bad"]; m == nil || !m.Hearsay && m.Message.Origin != (broker.Origin{Key: "orders", Queue: "orders"}) {
+		if m := p.storedByBody("orders.parked")["bad"]; m == nil || !m.Hearsay && m.Message.Origin != (broker.Origin{Key: "orders", Queue: "orders"}) {
 			t.Errorf("parked: %+v", m)
 		}
 	})
 }
 
-// TestAConsumerGoesOnBehindWhatNobodyCanHave: RabbitMQ takes an annotation that it can write for no client, over no protocol. What is left
-// of such a message is a note.
-func TestAConsumerGoesOnBehindWhatNobodyCanHave(t *testing.T) {
+// TestAConsumerContinuesAfterAnUndeliverableMessage: RabbitMQ takes an annotation that it can write
+// for no client, over no protocol. What is left of such a message is a note.
+func TestAConsumerContinuesAfterAnUndeliverableMessage(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		if r.Name == "rabbitmq3" {
@@ -124,17 +124,17 @@ func TestAConsumerGoesOnBehindWhatNobodyCanHave(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", args)
 				const good = 20
 				for i := range good {
 					if i == 0 || i == 12 {
-						p.publish10("orders", unfit10, body10("lost"))
+						p.publish10("orders", undeliverable10, body10("lost"))
 					}
 					p.publish("", "orders", amqp.Publishing{Body: fmt.Append(nil, i)})
 				}
 				p.wantDepth("orders", good+2)
-				ran := &runs{}
+				ran := &runCounter{}
 				c := p.runConsumer(p.open(), holdfast.ConsumerConfig{Queue: "orders", Handler: func(_ context.Context, m *holdfast.Message) error {
 					ran.add(m)
 					return nil
@@ -145,25 +145,25 @@ func TestAConsumerGoesOnBehindWhatNobodyCanHave(t *testing.T) {
 						t.Errorf("parked: %+v", e)
 					}
 				}
-				testenv.Eventually(t, patience, "all others have run", func() bool { return ran.bodies() == good })
+				testenv.Eventually(t, waitTimeout, "all others have run", func() bool { return ran.bodies() == good })
 				p.wantDepth("orders", 0)
 			})
 		}
 	})
 }
 
-// TestWhatCannotBeReadCutsOffNoOtherQueue: the consumers of a process share a connection, which ends with the first such message. From
-// then on its queue has one of its own.
+// TestWhatCannotBeReadCutsOffNoOtherQueue: the consumers of a process share a connection, which ends
+// with the first such message. From then on its queue has one of its own.
 func TestWhatCannotBeReadCutsOffNoOtherQueue(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		if r.Name == "rabbitmq3" {
 			return
 		}
-		for name, bad := range map[string][]byte{"converted": map10(0x74, "id", uuid10), "lost": unfit10} {
+		for name, bad := range map[string][]byte{"converted": map10(0x74, "id", uuid10), "lost": undeliverable10} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("open", nil)
 				p.declare("orders", quorum)
 				b := p.open()
@@ -173,7 +173,7 @@ func TestWhatCannotBeReadCutsOffNoOtherQueue(t *testing.T) {
 				ours.wantEvents(holdfast.EventAttached, 1)
 				p.publish10("open", bad, body10("a"))
 				strangers.wantEvents(holdfast.EventParked, 1)
-				testenv.Eventually(t, patience, "the other consumer is back", func() bool {
+				testenv.Eventually(t, waitTimeout, "the other consumer is back", func() bool {
 					gone, there := ours.of(holdfast.EventDetached), ours.of(holdfast.EventAttached)
 					return len(gone) > 0 && there[len(there)-1].Time.After(gone[len(gone)-1].Time)
 				})
@@ -188,14 +188,14 @@ func TestWhatCannotBeReadCutsOffNoOtherQueue(t *testing.T) {
 	})
 }
 
-// TestAFullQueueGoesOnBehindWhatTheBrokerCannotConvert: no copy can go back into a queue that its producers keep full.
-func TestAFullQueueGoesOnBehindWhatTheBrokerCannotConvert(t *testing.T) {
+// TestAFullQueueContinuesAfterAnUnconvertibleMessage: no copy can go back into a queue that its producers keep full.
+func TestAFullQueueContinuesAfterAnUnconvertibleMessage(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		if r.Name == "rabbitmq3" {
 			return
 		}
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-max-length": 20, "x-overflow": "reject-publish"})
 		p.publish10("orders", map10(0x74, "id", uuid10), body10("bad"))
 		conn, err := amqp.Dial(p.url)
@@ -215,14 +215,15 @@ func TestAFullQueueGoesOnBehindWhatTheBrokerCannotConvert(t *testing.T) {
 		defer conn.Close()
 		p.wantDepth("orders", 20)
 		p.runConsumer(p.open(), holdfast.ConsumerConfig{Queue: "orders", Handler: func(context.Context, *holdfast.Message) error { return nil }}).wantEvents(holdfast.EventDone, 100)
-		if m := p.stored("orders.parked")["bad"]; m == nil || m.Capture.Reason != broker.ReasonMalformed || m.Message.Origin.Queue != "orders" {
+		if m := p.storedByBody("orders.parked")["bad"]; m == nil || m.Capture.Reason != broker.ReasonMalformed || m.Message.Origin.Queue != "orders" {
 			t.Errorf("parked: %+v", m)
 		}
 	})
 }
 
-// stored is what a queue has, by the bodies. There can be two of one: the next message ended the connection before the first was settled.
-func (p *place) stored(queue string) map[string]*broker.Stored {
+// storedByBody is what a queue has, by the bodies. There can be two of one: the next message ended the
+// connection before the first was settled.
+func (p *fixture) storedByBody(queue string) map[string]*broker.Stored {
 	p.Helper()
 	all := map[string]*broker.Stored{}
 	_, err := p.open().Sift(p.Context(), queue, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
@@ -235,15 +236,16 @@ func (p *place) stored(queue string) map[string]*broker.Stored {
 	return all
 }
 
-// TestAnotherConsumerIsTheActiveOne: a queue gives the look nothing as long as somebody else is its single active consumer. That does not mean
-// that it is empty, and the consumer waits in line all the same.
+// TestAnotherConsumerIsTheActiveOne: a queue gives the scan nothing as long as somebody else is its
+// single active consumer. That does not mean that it is empty, and the consumer waits in line all the
+// same.
 func TestAnotherConsumerIsTheActiveOne(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		if r.Name == "rabbitmq3" {
 			return
 		}
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
 		p.declare("other", quorum)
 		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
@@ -252,12 +254,12 @@ func TestAnotherConsumerIsTheActiveOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		held := <-feed
-		ran := &runs{}
+		ran := &runCounter{}
 		handler := func(_ context.Context, m *holdfast.Message) error {
 			ran.add(m)
 			return nil
 		}
-		b := p.open(func(c *rabbitmq.Config) { c.ConfirmTimeout = 4 * time.Second }) // the look has twice that, login included
+		b := p.open(func(c *rabbitmq.Config) { c.ConfirmTimeout = 4 * time.Second }) // the scan has twice that, login included
 		c := p.runConsumer(b, holdfast.ConsumerConfig{Queue: "orders", Handler: handler})
 		c.wantEvents(holdfast.EventAttached, 1)
 		p.publish10("other", map10(0x74, "id", uuid10), body10("bad")) // it ends the connection that both share
@@ -273,13 +275,13 @@ func TestAnotherConsumerIsTheActiveOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.publish("", "orders", amqp.Publishing{Body: []byte("b")})
-		testenv.Eventually(t, patience, "the next in line runs", func() bool { return ran.of("b") == 1 })
+		testenv.Eventually(t, waitTimeout, "the next in line runs", func() bool { return ran.of("b") == 1 })
 	})
 }
 
-// TestWhatNobodySeesAtFault: over AMQP 1.0 the broker shows its own number in place of the annotation that it cannot convert. A copy
-// of that message runs, and no other message is replaced.
-func TestWhatNobodySeesAtFault(t *testing.T) {
+// TestRepairOfAFaultHiddenFromAMQP10: over AMQP 1.0 the broker shows its own number in place of the
+// annotation that it cannot convert. A copy of that message runs, and no other message is replaced.
+func TestRepairOfAFaultHiddenFromAMQP10(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		if r.Name == "rabbitmq3" {
@@ -290,7 +292,7 @@ func TestWhatNobodySeesAtFault(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				const good = 12
 				for _, queue := range []string{"orders", "looked"} {
 					p.declare(queue, args)
@@ -315,7 +317,7 @@ func TestWhatNobodySeesAtFault(t *testing.T) {
 				if err != nil || sifted.Seen != good+2 || len(seen) != good+2 {
 					t.Errorf("%+v, %d bodies, %v", sifted, len(seen), err)
 				}
-				ran := &runs{}
+				ran := &runCounter{}
 				for range 2 {
 					c := p.runConsumer(p.open(), holdfast.ConsumerConfig{Queue: "orders", Handler: func(_ context.Context, m *holdfast.Message) error {
 						ran.add(m)
@@ -330,20 +332,20 @@ func TestWhatNobodySeesAtFault(t *testing.T) {
 						}
 					}()
 				}
-				testenv.Eventually(t, patience, "all have run", func() bool { return ran.bodies() == good+2 })
+				testenv.Eventually(t, waitTimeout, "all have run", func() bool { return ran.bodies() == good+2 })
 			})
 		}
 	})
 }
 
-// TestNobodyCanLook: behind a proxy that knows only AMQP 0.9.1 the consumer says what to do, and goes on trying.
-func TestNobodyCanLook(t *testing.T) {
+// TestRepairWithoutAMQP10: behind a proxy that knows only AMQP 0.9.1 the consumer says what to do, and goes on trying.
+func TestRepairWithoutAMQP10(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		if r.Name == "rabbitmq3" {
 			return
 		}
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.publish10("orders", map10(0x74, "id", uuid10), body10("bad"))
 		p.wantDepth("orders", 1)
@@ -351,7 +353,7 @@ func TestNobodyCanLook(t *testing.T) {
 		if err != nil {
 			t.Fatal("the server's URL cannot be read")
 		}
-		u.Host = onlyOld(t, u.Host)
+		u.Host = amqp091OnlyProxy(t, u.Host)
 		b, err := rabbitmq.Open(t.Context(), rabbitmq.Config{URL: u.String()})
 		if err != nil {
 			t.Fatal(err)
@@ -365,8 +367,8 @@ func TestNobodyCanLook(t *testing.T) {
 	})
 }
 
-// onlyOld is the address of a proxy to host that hangs up on AMQP 1.0.
-func onlyOld(t *testing.T, host string) string {
+// amqp091OnlyProxy is the address of a proxy to host that hangs up on AMQP 1.0.
+func amqp091OnlyProxy(t *testing.T, host string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -404,8 +406,8 @@ func onlyOld(t *testing.T, host string) string {
 	return l.Addr().String()
 }
 
-// TestSiftOfWhatTheBrokerCannotConvert: an operator looks through a dead-letter queue and replays it, and two such messages
-// are in the way.
+// TestSiftOfWhatTheBrokerCannotConvert: an operator looks through a dead-letter queue and replays it,
+// and two such messages are in the way.
 func TestSiftOfWhatTheBrokerCannotConvert(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
@@ -415,11 +417,11 @@ func TestSiftOfWhatTheBrokerCannotConvert(t *testing.T) {
 		for name, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-message-ttl": 1})
 				p.declare("dead", args)
 				p.declare("target", nil)
-				const good = 600 // more than a sift takes at once
+				const good = 600 // more than a scan takes at once
 				for i := range good {
 					if i == 5 || i == 500 {
 						p.publish10("orders", map10(0x74, "id", uuid10), body10("bad"))
@@ -455,8 +457,8 @@ func TestSiftOfWhatTheBrokerCannotConvert(t *testing.T) {
 	})
 }
 
-// TestSiftOfWhatNobodyCanHave: an operator sees a note in the place of such a message, and all others once.
-func TestSiftOfWhatNobodyCanHave(t *testing.T) {
+// TestSiftOfAnUndeliverableMessage: an operator sees a note in the place of such a message, and all others once.
+func TestSiftOfAnUndeliverableMessage(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		if r.Name == "rabbitmq3" {
@@ -465,12 +467,12 @@ func TestSiftOfWhatNobodyCanHave(t *testing.T) {
 		for name, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("dead", args)
 				const good = 30
 				for i := range good {
 					if i == 0 || i == 17 {
-						p.publish10("dead", unfit10, body10("lost"))
+						p.publish10("dead", undeliverable10, body10("lost"))
 					}
 					p.publish("", "dead", amqp.Publishing{Body: fmt.Append(nil, i)})
 				}
@@ -488,8 +490,8 @@ func TestSiftOfWhatNobodyCanHave(t *testing.T) {
 	})
 }
 
-// converted reports whether the broker gives out a message for AMQP 0.9.1.
-func (p *place) converted(queue string) bool {
+// isDeliverable reports whether the broker gives out a message for AMQP 0.9.1.
+func (p *fixture) isDeliverable(queue string) bool {
 	p.Helper()
 	c, err := amqp.Dial(p.url)
 	if err != nil {
@@ -501,30 +503,31 @@ func (p *place) converted(queue string) bool {
 		p.Fatal(err)
 	}
 	got := false
-	testenv.Eventually(p, patience, "a message in "+queue, func() bool {
+	testenv.Eventually(p, waitTimeout, "a message in "+queue, func() bool {
 		_, got, err = ch.Get(queue, true)
 		return got || err != nil
 	})
 	return got
 }
 
-// TestWhatTheBrokerCannotConvert: the driver knows each message that this broker cannot convert, and takes no other one out.
+// TestWhatTheBrokerCannotConvert: the driver knows each message that this broker cannot convert, and
+// takes no other one out.
 func TestWhatTheBrokerCannotConvert(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		if r.Name == "rabbitmq3" {
 			return
 		}
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.declare("probe", nil)
 		want := map[string]bool{}
 		for name, section := range oddSections() {
 			p.publish10("probe", section, body10(name))
-			want[name] = p.converted("probe")
+			want[name] = p.isDeliverable("probe")
 			p.publish10("orders", section, body10(name))
 		}
-		// What it takes over 0.9.1 it converts for our look.
+		// What it takes over 0.9.1 it converts for our scan.
 		want["own"] = true
 		p.publish("", "orders", amqp.Publishing{
 			Body: []byte("own"), Type: "a", MessageId: strings.Repeat("x", 200), ContentType: "a", Priority: 3, Expiration: "3600000", Timestamp: time.Now(),
@@ -534,14 +537,14 @@ func TestWhatTheBrokerCannotConvert(t *testing.T) {
 			},
 		})
 		p.wantDepth("orders", len(want))
-		ran := &runs{}
+		ran := &runCounter{}
 		c := p.runConsumer(p.open(), holdfast.ConsumerConfig{
 			Queue: "orders", Concurrency: len(want), Handler: func(_ context.Context, m *holdfast.Message) error {
 				ran.add(m)
 				return nil
 			},
 		})
-		testenv.Eventually(t, patience, "all are done or parked", func() bool {
+		testenv.Eventually(t, waitTimeout, "all are done or parked", func() bool {
 			return p.depth("orders") == 0 && len(c.of(holdfast.EventParked))+ran.bodies() >= len(want)
 		})
 		for name, converted := range want {

@@ -12,12 +12,12 @@ import (
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
 
-// TestCloseOfAFrozenBroker: a broker that answers nothing keeps nobody who stops,
-// whatever is under way there: deliveries, copies, holds that are due, a sift.
+// TestCloseOfAFrozenBroker: a broker that answers nothing keeps nobody who stops, whatever is under
+// way there: deliveries, copies, holds that are due, a scan.
 func TestCloseOfAFrozenBroker(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.declare("parked", quorum)
 		p.fill("orders", 40)
@@ -48,10 +48,10 @@ func TestCloseOfAFrozenBroker(t *testing.T) {
 		}()
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		if err := returns(t, func() error { return s.Close(ctx) }); !errors.Is(err, context.DeadlineExceeded) {
+		if err := mustReturn(t, func() error { return s.Close(ctx) }); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the session closed with %v", err)
 		}
-		if err := returns(t, b.Close); err != nil {
+		if err := mustReturn(t, b.Close); err != nil {
 			t.Error(err)
 		}
 		if err := <-sifted; err == nil {

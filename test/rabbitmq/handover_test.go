@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 )
 
-// TestAnAcknowledgementDuringAPauseDrawsNothing: a pause can take several requests, and a late copy can be confirmed
+// TestAnAckDuringAPauseTriggersNoDelivery: a pause can take several requests, and a late copy can be confirmed
 // between them. A message that its acknowledgement drew would run beside the next consumer's.
-func TestAnAcknowledgementDuringAPauseDrawsNothing(t *testing.T) {
+func TestAnAckDuringAPauseTriggersNoDelivery(t *testing.T) {
 	t.Parallel()
-	eachSingleActive(t, func(p *place) {
+	eachSingleActive(t, func(p *fixture) {
 		from := p.producer()
 		from.publish()
 		from.publish()

@@ -17,13 +17,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// TestLargeHeaders fails messages once whose own headers leave little or no
-// room for a capture. A copy that is too large is confirmed and can then be
-// read by nobody, or costs the connection: each must be retried, or parked and
-// still readable.
+// TestLargeHeaders fails messages once whose own headers leave little or no room for failure headers.
+// A copy that is too large is confirmed and can then be read by nobody, or costs the connection: each
+// must be retried, or parked and still readable.
 func TestLargeHeaders(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		bodies := map[string][]byte{}
 		parks := map[string]bool{"none": false, "60 KB": false, "100 KB": true, "130,500 B": true}
 		sizes := map[string]int{"none": 0, "60 KB": 60_000, "100 KB": 100_000, "130,500 B": 130_500}
@@ -101,14 +100,14 @@ func TestLargeHeadersOnARedelivery(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			each(t, func(t *testing.T, r testenv.RabbitMQ) {
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", tt.queue)
 				p.publish("", "orders", amqp.Publishing{Headers: amqp.Table{"own": strings.Repeat("h", 100_000)}})
 				p.crashWith("orders")
 				w := p.runConsumer(p.open(), holdfast.ConsumerConfig{
 					Queue: "orders", Handler: func(context.Context, *holdfast.Message) error { return nil },
 				})
-				testenv.Eventually(t, patience, "a fate", func() bool {
+				testenv.Eventually(t, waitTimeout, "a fate", func() bool {
 					return len(w.of(holdfast.EventDone))+len(w.of(holdfast.EventParked))+len(w.of(holdfast.EventReleased)) > 0
 				})
 				if len(w.of(tt.want)) != 1 || len(w.of(holdfast.EventReleased)) > 0 {

@@ -14,7 +14,7 @@ import (
 
 func TestHoldReturns(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		told := &notices{}
 		const hold = 500 * time.Millisecond
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Hold: hold, Notify: told.add})
@@ -32,7 +32,7 @@ func TestHoldReturns(t *testing.T) {
 			p.Errorf("came back as %+v", m)
 		}
 		p.mustSettle(d, broker.Settlement{Fate: broker.FateDone})
-		testenv.Eventually(p, patience, "the return is told", func() bool { return len(told.of(broker.NoticeReturned)) == 1 })
+		testenv.Eventually(p, waitTimeout, "the return is told", func() bool { return len(told.of(broker.NoticeReturned)) == 1 })
 		if ids := told.of(broker.NoticeReturned); ids[0] != c.ID {
 			p.Errorf("returned: %v", ids)
 		}
@@ -54,7 +54,7 @@ func TestHoldReturns(t *testing.T) {
 func TestHoldOutlivesTheConsumerTimeout(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		lowerConsumerTimeout(t, r)
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.declare("control", quorum)
 		p.publish("", "control", amqp.Publishing{Body: []byte("a")})
@@ -69,7 +69,7 @@ func TestHoldOutlivesTheConsumerTimeout(t *testing.T) {
 		case why := <-ended:
 			t.Logf("the broker ended the control's channel: %v", why)
 		case <-cancelled:
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Fatal("the broker's timeout does not act: nothing is proven")
 		}
 		p.connect()
@@ -89,7 +89,7 @@ func TestHoldOutlivesTheConsumerTimeout(t *testing.T) {
 func TestHoldOfAHostWithAWrongClock(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		const hold = 5 * time.Second
 		var wrong atomic.Int64
@@ -125,7 +125,7 @@ func TestHoldOfAHostWithAWrongClock(t *testing.T) {
 func TestHoldThatCannotReturnYet(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
 		told := &notices{}
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Hold: time.Second, Notify: told.add})
@@ -143,19 +143,19 @@ func TestHoldThatCannotReturnYet(t *testing.T) {
 		p.publish("", "orders", amqp.Publishing{Body: []byte("in work")})
 		d = next("in work")
 		p.publish("", "orders", amqp.Publishing{Body: []byte("waiting")})
-		testenv.Eventually(t, patience, "the refusal is told", func() bool { return len(told.of(broker.NoticeWarning)) > 0 })
+		testenv.Eventually(t, waitTimeout, "the refusal is told", func() bool { return len(told.of(broker.NoticeWarning)) > 0 })
 		p.mustSettle(d, broker.Settlement{Fate: broker.FateDone})
 		p.mustSettle(next("waiting"), broker.Settlement{Fate: broker.FateDone})
 		p.mustSettle(next("held"), broker.Settlement{Fate: broker.FateDone})
 	})
 }
 
-// TestReleaseToAFullSource: only its consumer makes room in a source that is full, and it cannot while it keeps what the source
-// does not take back.
+// TestReleaseToAFullSource: only its consumer makes room in a source that is full, and it cannot while
+// it keeps what the source does not take back.
 func TestReleaseToAFullSource(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Hold: time.Second})
 		p.consume(s, 1)
@@ -176,12 +176,13 @@ func TestReleaseToAFullSource(t *testing.T) {
 	})
 }
 
-// TestRungOfAFullSource: the broker tries again only after minutes what a source does not take back, and has only 32
-// such messages of a rung under way. Those of one source keep back no other's.
-func TestRungOfAFullSource(t *testing.T) {
+// TestDelayQueueOfAFullSource: the broker tries again only after minutes what a source does not take
+// back, and has only 32 such messages of a delay queue under way. Those of one source keep back no
+// other's.
+func TestDelayQueueOfAFullSource(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		const stuck, rung = 50, 50 * time.Millisecond
 		p.declare("full", amqp.Table{"x-max-length": stuck, "x-overflow": "reject-publish"})
 		p.declare("orders", nil)
@@ -224,7 +225,7 @@ func TestRungOfAFullSource(t *testing.T) {
 func TestResume(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		b := p.open()
 		s := p.session(b, broker.Subscription{Queue: "orders", Hold: time.Hour})

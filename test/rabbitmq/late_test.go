@@ -17,14 +17,14 @@ import (
 func TestHandlerSlowerThanTheConsumerTimeout(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		lowerConsumerTimeout(t, r)
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("slow", quorum)
 		p.declare("other", quorum)
 		const n = 8
 		p.fill("slow", n)
 		b := p.open()
-		ran, redelivered := &runs{}, &runs{}
-		var slow *running
+		ran, redelivered := &runCounter{}, &runCounter{}
+		var slow *runningWorker
 		ready := make(chan struct{})
 		slow = p.runConsumer(b, holdfast.ConsumerConfig{
 			Queue: "slow", Prefetch: 5,
@@ -40,7 +40,7 @@ func TestHandlerSlowerThanTheConsumerTimeout(t *testing.T) {
 			},
 		})
 		close(ready)
-		otherRan := &runs{}
+		otherRan := &runCounter{}
 		other := p.runConsumer(b, holdfast.ConsumerConfig{
 			Queue: "other", Handler: func(_ context.Context, m *holdfast.Message) error {
 				otherRan.add(m)
@@ -52,9 +52,9 @@ func TestHandlerSlowerThanTheConsumerTimeout(t *testing.T) {
 			other.wantEvents(holdfast.EventDone, i+1)
 		}
 		publish(0)
-		testenv.Eventually(t, patience, "the timeout to act", func() bool {
+		testenv.Eventually(t, waitTimeout, "the timeout to act", func() bool {
 			if ran.of("3") > 0 {
-				p.stir("slow")
+				p.wakeQueue("slow")
 			}
 			return len(slow.of(holdfast.EventDetached)) > 0
 		})
@@ -82,12 +82,12 @@ func TestHandlerSlowerThanTheConsumerTimeout(t *testing.T) {
 	})
 }
 
-// stir gives an idle queue something to do. RabbitMQ 4.3 looks for overdue deliveries at the millisecond when the
+// wakeQueue gives an idle queue something to do. RabbitMQ 4.3 looks for overdue deliveries at the millisecond when the
 // first is due, sometimes finds none yet, and looks again only after the queue's next command.
-func (p *place) stir(queue string) {
+func (p *fixture) wakeQueue(queue string) {
 	p.Helper()
 	if p.broker.Name == "rabbitmq3" {
-		return // it needs none, and would count each look as a crash
+		return // it needs none, and would count each scan as a crash
 	}
 	d, ok, err := p.plain.Get(queue, false)
 	if err == nil && ok {

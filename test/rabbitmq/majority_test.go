@@ -19,14 +19,14 @@ import (
 
 // loseMajority gives a quorum queue a second member that does not exist: its leader answers and can commit nothing, like
 // the last of three nodes.
-func (p *place) loseMajority(queue string) {
+func (p *fixture) loseMajority(queue string) {
 	p.Helper()
 	p.broker.Ctl(p, "eval", fmt.Sprintf(`{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"%s">>, queue, <<"%s">>)), `+
 		`{Name, _} = amqqueue:get_pid(Q), ra:add_member({Name, node()}, {Name, 'nobody@localhost'}, 1000).`, p.vhost(), queue))
 }
 
 // stopQueue stops the only member of a quorum queue, until the test ends.
-func (p *place) stopQueue(queue string) {
+func (p *fixture) stopQueue(queue string) {
 	p.Helper()
 	tell := func(verb string) {
 		p.broker.Ctl(p, "eval", fmt.Sprintf(`{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"%s">>, queue, <<"%s">>)), `+
@@ -36,9 +36,9 @@ func (p *place) stopQueue(queue string) {
 	p.Cleanup(func() { tell("restart_server") })
 }
 
-func (p *place) probe(s broker.Session) error {
+func (p *fixture) probe(s broker.Session) error {
 	p.Helper()
-	ctx, cancel := context.WithTimeout(p.Context(), patience)
+	ctx, cancel := context.WithTimeout(p.Context(), waitTimeout)
 	defer cancel()
 	return s.Probe(ctx)
 }
@@ -51,7 +51,7 @@ func TestProbeOfAQueueWithoutAMajority(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", args)
 				p.declare("healthy", quorum)
 				b := p.open(func(c *rabbitmq.Config) { c.CallTimeout = 2 * time.Second })
@@ -102,12 +102,12 @@ func TestProbeOfAQueueWithoutAMajority(t *testing.T) {
 	})
 }
 
-// TestAQueueWithNoMajorityAtAll: each try to take from a queue that is down costs a connection. That is everybody's the first
-// time only.
+// TestAQueueWithNoMajorityAtAll: each try to take from a queue that is down costs a connection. That
+// is everybody's the first time only.
 func TestAQueueWithNoMajorityAtAll(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.declare("healthy", nil)
 		p.stopQueue("orders")
@@ -137,11 +137,12 @@ func TestAQueueWithNoMajorityAtAll(t *testing.T) {
 	})
 }
 
-// The broker gives no reason when a consumer is cancelled on a queue that is down. The search for a bad message must find out.
-func TestALookAtAQueueWithNoMajorityAtAll(t *testing.T) {
+// The broker gives no reason when a consumer is cancelled on a queue that is down. The search for a
+// bad message must find out.
+func TestRepairScanOfAQueueThatIsDown(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		b := p.open()
 		s := p.session(b, broker.Subscription{Queue: "orders"})
@@ -164,12 +165,12 @@ func TestALookAtAQueueWithNoMajorityAtAll(t *testing.T) {
 	})
 }
 
-// TestAPlaceWithoutAMajority: it confirms no copy, and a copy whose outcome is unknown costs the connection that it was published on. That is
-// everybody's the first time only.
-func TestAPlaceWithoutAMajority(t *testing.T) {
+// TestACopyTargetWithoutAMajority: it confirms no copy, and a copy whose outcome is unknown costs the
+// connection that it was published on. That is everybody's the first time only.
+func TestACopyTargetWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.declare("healthy", quorum)
 		b := p.open(func(c *rabbitmq.Config) { c.Name, c.ConfirmTimeout = "spares", 3*time.Second })
@@ -210,15 +211,15 @@ func TestAPlaceWithoutAMajority(t *testing.T) {
 		busy.Wait()
 
 		// Where connections are limited, what nobody uses any more keeps no other process out.
-		testenv.Eventually(t, patience, "the spare connections to end", func() bool { return len(p.connections("spares")) == 2 })
+		testenv.Eventually(t, waitTimeout, "the spare connections to end", func() bool { return len(p.connections("spares")) == 2 })
 	})
 }
 
 // A message near its delivery limit needs its stamp now: it may have no further delivery.
-func TestAStampPassesAPlaceWithoutAMajority(t *testing.T) {
+func TestAnUrgentCopyBypassesAQueueWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(3)})
 		p.fill("orders", 2)
 		network, url := faultproxy.Before(t, p.url)
@@ -228,7 +229,7 @@ func TestAStampPassesAPlaceWithoutAMajority(t *testing.T) {
 		p.receive(first)
 		network.Cut()
 
-		b := p.open(func(c *rabbitmq.Config) { c.ConfirmTimeout = 4 * patience })
+		b := p.open(func(c *rabbitmq.Config) { c.ConfirmTimeout = 4 * waitTimeout })
 		s, err := b.Open(t.Context(), broker.Subscription{Queue: "orders"}) // closing the broker ends it
 		if err != nil {
 			t.Fatal(err)
@@ -249,7 +250,7 @@ func TestAStampPassesAPlaceWithoutAMajority(t *testing.T) {
 func TestConnectionLimit(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		b := p.open(func(c *rabbitmq.Config) { c.ConfirmTimeout = 3 * time.Second })
 		closeSession(p, p.session(b, broker.Subscription{Queue: "orders"}))
@@ -260,7 +261,7 @@ func TestConnectionLimit(t *testing.T) {
 		p.consume(s, 1)
 		d := p.receive(s)
 		wantErr(t, p.settle(d, broker.Settlement{Fate: broker.FatePark, Capture: capture(d)}), broker.ErrUnknown, "confirmed nothing")
-		testenv.Eventually(t, patience, "its next consumer", func() bool {
+		testenv.Eventually(t, waitTimeout, "its next consumer", func() bool {
 			next, err := b.Open(t.Context(), broker.Subscription{Queue: "orders"})
 			if err == nil {
 				closeSession(p, next)
@@ -270,12 +271,12 @@ func TestConnectionLimit(t *testing.T) {
 	})
 }
 
-// TestHalfAPairIsGivenBack: a process that is granted one connection and not the second can do nothing with it. Of several with one
-// each, none would ever begin.
-func TestHalfAPairIsGivenBack(t *testing.T) {
+// TestHalfAConnectionPairIsClosed: a process that is granted one connection and not the second can do
+// nothing with it. Of several with one each, none would ever begin.
+func TestHalfAConnectionPairIsClosed(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		userURL := r.User(t, p.url, "limited", ".*", ".*", ".*")
 		u, err := url.Parse(userURL)
@@ -294,7 +295,7 @@ func TestHalfAPairIsGivenBack(t *testing.T) {
 		wantErr(t, err, broker.ErrUnreachable, "limit")
 		other.Close()
 		next := p.open(limited)
-		testenv.Eventually(t, patience, "a consumer in another process", func() bool {
+		testenv.Eventually(t, waitTimeout, "a consumer in another process", func() bool {
 			s, err := next.Open(t.Context(), broker.Subscription{Queue: "orders"})
 			if err == nil {
 				closeSession(p, s)
@@ -308,7 +309,7 @@ func TestHalfAPairIsGivenBack(t *testing.T) {
 func TestProbesTouchNoMessage(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		p.consume(s, 3)
@@ -339,12 +340,13 @@ func TestProbesTouchNoMessage(t *testing.T) {
 	})
 }
 
-// TestProbesOfAConsumerThatWorksThroughItsHand: after a change of prefetch a consumer first runs what it has in hand. The
-// messages of the new prefetch are unread meanwhile, and that is not the broker's fault.
-func TestProbesOfAConsumerThatWorksThroughItsHand(t *testing.T) {
+// TestProbesOfAConsumerWithBufferedDeliveries: after a change of prefetch a consumer first runs its
+// buffered deliveries. The messages of the new prefetch are unread meanwhile, and that is not the
+// broker's fault.
+func TestProbesOfAConsumerWithBufferedDeliveries(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.fill("orders", 10)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
@@ -368,7 +370,7 @@ func TestProbesOfAConsumerThatWorksThroughItsHand(t *testing.T) {
 func TestProbeWithoutAnotherConnection(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		userURL := r.User(t, p.url, "limited", ".*", ".*", ".*")
 		u, err := url.Parse(userURL)
@@ -388,7 +390,7 @@ func TestProbeWithoutAnotherConnection(t *testing.T) {
 func TestProbeOfAnUnknownQueue(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		userURL := r.User(t, p.url, "service", "^(?!orders-(quorum|classic)$)", ".*", ".*")
 		b := p.open(func(c *rabbitmq.Config) { c.URL = userURL })
 		for queue, args := range map[string]amqp.Table{"orders-quorum": quorum, "orders-classic": nil} {
@@ -410,14 +412,14 @@ func TestProbeOfAnUnknownQueue(t *testing.T) {
 func TestOutletBesideAQueueWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.declare("copies", nil)
 		p.declare("healthy", nil)
 		p.bind("stuck.out", "direct", "k", "orders")
 		p.bind("stuck.out", "direct", "k", "copies")
 		p.bind("healthy.out", "direct", "k", "healthy")
-		b := p.open(func(c *rabbitmq.Config) { c.ConfirmTimeout = 2 * patience })
+		b := p.open(func(c *rabbitmq.Config) { c.ConfirmTimeout = 2 * waitTimeout })
 		stuck, err := b.OpenOutlet(t.Context(), "stuck.out", nil) // closing the broker ends it
 		if err != nil {
 			t.Fatal(err)
@@ -430,7 +432,7 @@ func TestOutletBesideAQueueWithoutAMajority(t *testing.T) {
 		for range 1000 {
 			stuck.Publish("k", &broker.Message{}, func(error) {})
 		}
-		testenv.Eventually(p, patience, "the broker has read many", func() bool { return p.depth("copies") >= 200 })
+		testenv.Eventually(p, waitTimeout, "the broker has read many", func() bool { return p.depth("copies") >= 200 })
 		if err := p.send(healthy, "k", &broker.Message{}); err != nil {
 			t.Error(err)
 		}

@@ -12,7 +12,7 @@ import (
 
 func TestNeighbourWithTheNameOfAHoldKeepsItsMessages(t *testing.T) {
 	t.Parallel()
-	p := newPlace(t, testenv.Need(t, "rabbitmq4"))
+	p := newFixture(t, testenv.Need(t, "rabbitmq4"))
 	p.declare("orders", nil)
 	p.declare("orders.hold", quorum)
 	p.publish("", "orders.hold", amqp.Publishing{Body: []byte("theirs")})

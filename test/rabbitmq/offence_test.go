@@ -16,12 +16,12 @@ import (
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
 
-// TestCopyThatTheBrokerMinds: the broker closes the channel for something in a copy
+// TestCopyThatClosesTheChannel: the broker closes the channel for something in a copy
 // that no rule foresees. The proxy puts it there. The message moves on all the same,
 // with all that it had, and so do its neighbours.
-func TestCopyThatTheBrokerMinds(t *testing.T) {
+func TestCopyThatClosesTheChannel(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		const harmless, minded = "an-address-of-nobody!", "amq.rabbitmq.reply-to"
 		proxy, through := faultproxy.Before(p, p.url)
 		proxy.Change(harmless, minded)
@@ -42,11 +42,11 @@ func TestCopyThatTheBrokerMinds(t *testing.T) {
 			for range 10 {
 				all = append(all, p.receive(s))
 			}
-			// The first is minded: what was sent before one may be there twice.
+			// The first one closes the channel, because earlier messages might be stored twice.
 			slices.SortFunc(all, func(a, b broker.Delivery) int { return cmp.Compare(a.Message().ID, b.Message().ID) })
 			for _, d := range all {
 				m := d.Message()
-				if n, _ := strconv.Atoi(string(m.Body)); !whole(m) || m.CorrelationID != "c" || (m.ReplyTo != "") != (n%4 == 0) {
+				if n, _ := strconv.Atoi(string(m.Body)); !isIntact(m) || m.CorrelationID != "c" || (m.ReplyTo != "") != (n%4 == 0) {
 					p.Errorf("before %v: %+v", fate, m)
 				}
 				d.Settle(broker.Settlement{Fate: fate, Capture: capture(d)}, func(err error) { outcomes <- err })
@@ -63,7 +63,7 @@ func TestCopyThatTheBrokerMinds(t *testing.T) {
 		}
 		for range 10 {
 			d := p.receive(s)
-			if m := d.Message(); !whole(m) {
+			if m := d.Message(); !isIntact(m) {
 				p.Errorf("after the replay: %+v", m)
 			}
 			p.mustSettle(d, broker.Settlement{Fate: broker.FateDone})
@@ -71,13 +71,13 @@ func TestCopyThatTheBrokerMinds(t *testing.T) {
 	})
 }
 
-// whole reports whether a message of that test has what it was published with.
-func whole(m *broker.Message) bool {
+// isIntact reports whether a message of that test has what it was published with.
+func isIntact(m *broker.Message) bool {
 	return m.ID == "m"+string(m.Body) && m.Headers["tenant"] == "acme"
 }
 
 // wantGood waits for as many good outcomes as there is room for.
-func (p *place) wantGood(fate broker.Fate, outcomes <-chan error) {
+func (p *fixture) wantGood(fate broker.Fate, outcomes <-chan error) {
 	p.Helper()
 	for range cap(outcomes) {
 		select {
@@ -85,17 +85,17 @@ func (p *place) wantGood(fate broker.Fate, outcomes <-chan error) {
 			if err != nil {
 				p.Errorf("%v: %v", fate, err)
 			}
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			p.Fatalf("%v does not end", fate)
 		}
 	}
 }
 
-// TestCopyThatTheBrokerMindsInAnyForm: it is refused, and stays with its consumer.
+// TestCopyThatClosesTheChannelEvenWhenStripped: it is refused, and stays with its consumer.
 // Its neighbours go on.
-func TestCopyThatTheBrokerMindsInAnyForm(t *testing.T) {
+func TestCopyThatClosesTheChannelEvenWhenStripped(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		proxy, through := faultproxy.Before(p, p.url)
 		// The capture's id becomes a header CC that is no list, for which RabbitMQ closes the channel.
 		proxy.Change("\x0dx-holdfast-idS\x00\x00\x00\x09offending", "\x02CCS\x00\x00\x00\x14"+strings.Repeat("a", 20))
@@ -130,14 +130,14 @@ func TestCopyThatTheBrokerMindsInAnyForm(t *testing.T) {
 	})
 }
 
-// TestReplyThatTheBrokerMinds: RabbitMQ 3 closes the whole connection for a direct
+// TestReplyThatClosesTheConnection: RabbitMQ 3 closes the whole connection for a direct
 // reply-to address that no node of its own made. Such a request is done, and the
 // requests beside it have their replies. Another queue's copies, which go by the same
 // connection, are stored.
-func TestReplyThatTheBrokerMinds(t *testing.T) {
+func TestReplyThatClosesTheConnection(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.declare("answers", nil)
 		told := &notices{}
@@ -174,7 +174,7 @@ func TestReplyThatTheBrokerMinds(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				}
-			case <-time.After(patience):
+			case <-time.After(waitTimeout):
 				t.Fatal("a settlement has no outcome")
 			}
 		}
@@ -184,7 +184,7 @@ func TestReplyThatTheBrokerMinds(t *testing.T) {
 		if lost := told.of(broker.NoticeReplyUnrouted); len(lost) != 5 {
 			t.Errorf("told as lost: %v", lost)
 		}
-		answered := p.numbers("answers")
+		answered := p.takeNumbers("answers")
 		slices.Sort(answered)
 		if answered = slices.Compact(answered); !slices.Equal(answered, []int{1, 3, 5, 7, 9}) {
 			t.Errorf("answered: %v", answered)
@@ -192,12 +192,12 @@ func TestReplyThatTheBrokerMinds(t *testing.T) {
 	})
 }
 
-// TestReplyThatTheBrokerMindsAtAConnectionLimit: whose reply has cost a connection has one of its own, and gives it
+// TestReplyThatClosesTheConnectionAtAConnectionLimit: whose reply has cost a connection has one of its own, and gives it
 // up for one that all need.
-func TestReplyThatTheBrokerMindsAtAConnectionLimit(t *testing.T) {
+func TestReplyThatClosesTheConnectionAtAConnectionLimit(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.declare("others", quorum)
 		p.declare("answers", nil)
@@ -211,7 +211,7 @@ func TestReplyThatTheBrokerMindsAtAConnectionLimit(t *testing.T) {
 		answer("amq.rabbitmq.reply-to.g1hk.AAA")
 		answer("answers")
 		p.broker.Ctl(p, "set_vhost_limits", "-p", p.vhost(), `{"max-connections": 3}`) // this test's, and the consumers' two
-		testenv.Eventually(t, patience, "another consumer", func() bool {
+		testenv.Eventually(t, waitTimeout, "another consumer", func() bool {
 			next, err := b.Open(t.Context(), broker.Subscription{Queue: "others"})
 			if err == nil {
 				closeSession(p, next)

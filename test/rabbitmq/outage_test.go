@@ -25,7 +25,7 @@ import (
 // a new session opens, and nothing is lost. Not parallel: it stops everybody.
 func TestBlocked(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		for range 40 {
 			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
@@ -37,13 +37,13 @@ func TestBlocked(t *testing.T) {
 		s := p.session(b, sub)
 		p.consume(s, 30)
 
-		restore := p.block()
+		restore := p.raiseMemoryAlarm()
 		parked := make(chan error, 10)
 		for range cap(parked) {
 			d := p.receive(s)
 			d.Settle(broker.Settlement{Fate: broker.FatePark, Capture: capture(d)}, func(err error) { parked <- err })
 		}
-		testenv.Eventually(t, patience, "the block is told", func() bool { return len(told.of(broker.NoticeBlocked)) == 1 })
+		testenv.Eventually(t, waitTimeout, "the block is told", func() bool { return len(told.of(broker.NoticeBlocked)) == 1 })
 		for range 20 {
 			p.mustSettle(p.receive(s), broker.Settlement{Fate: broker.FateDone})
 		}
@@ -74,7 +74,7 @@ func TestBlocked(t *testing.T) {
 // anybody for minutes after the next start.
 func TestServerGone(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		for range 20 {
 			p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
@@ -91,12 +91,12 @@ func TestServerGone(t *testing.T) {
 		} else {
 			r.Kill(t)
 		}
-		wantErr(t, p.ended(s, patience), broker.ErrUnreachable)
+		wantErr(t, p.awaitEnd(s, waitTimeout), broker.ErrUnreachable)
 		wantErr(t, p.settle(d, broker.Settlement{Fate: broker.FateDone}), broker.ErrClosed)
 		comeBack(t)
 		p.connect()
 		var again broker.Session
-		testenv.Eventually(t, patience, "a new session", func() bool {
+		testenv.Eventually(t, waitTimeout, "a new session", func() bool {
 			var err error
 			again, err = b.Open(t.Context(), broker.Subscription{Queue: "orders"})
 			return err == nil
@@ -114,7 +114,7 @@ func TestServerGone(t *testing.T) {
 
 func TestQueueDeletedUnderTheSession(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
 		p.consume(s, 1)
@@ -125,7 +125,7 @@ func TestQueueDeletedUnderTheSession(t *testing.T) {
 		if _, err := p.plain.QueueDelete("orders", false, false, false); err != nil {
 			p.Fatal(err)
 		}
-		err := p.ended(s, patience)
+		err := p.awaitEnd(s, waitTimeout)
 		wantErr(p, err, broker.ErrDetached, `queue "orders"`)
 		if broker.Permanent(err) {
 			p.Error("it is permanent")
@@ -137,7 +137,7 @@ func TestQueueDeletedUnderTheSession(t *testing.T) {
 func TestHalfOpen(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		proxy, through := faultproxy.Before(t, p.url)
 		const heartbeat = time.Second
@@ -148,7 +148,7 @@ func TestHalfOpen(t *testing.T) {
 		p.consume(s, 1)
 		start := time.Now()
 		proxy.Freeze(true)
-		wantErr(t, p.ended(s, 2*heartbeat+5*time.Second), broker.ErrUnreachable)
+		wantErr(t, p.awaitEnd(s, 2*heartbeat+5*time.Second), broker.ErrUnreachable)
 		t.Logf("seen after %v", time.Since(start))
 		_, err := b.Open(t.Context(), broker.Subscription{Queue: "orders"})
 		wantErr(t, err, broker.ErrUnreachable)
@@ -161,7 +161,7 @@ func TestHalfOpen(t *testing.T) {
 func TestCallDeadline(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		proxy, through := faultproxy.Before(t, p.url)
 		b := p.open(func(c *rabbitmq.Config) {
@@ -170,7 +170,7 @@ func TestCallDeadline(t *testing.T) {
 		s := p.session(b, broker.Subscription{Queue: "orders"})
 		proxy.Freeze(true)
 		wantErr(t, s.Consume(t.Context(), 1), broker.ErrUnreachable, "did not answer within 500ms")
-		wantErr(t, p.ended(s, patience), broker.ErrUnreachable)
+		wantErr(t, p.awaitEnd(s, waitTimeout), broker.ErrUnreachable)
 	})
 }
 
@@ -178,7 +178,7 @@ func TestCallDeadline(t *testing.T) {
 func TestConfirmThatDoesNotCome(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
 		proxy, through := faultproxy.Before(t, p.url)
@@ -195,7 +195,7 @@ func TestConfirmThatDoesNotCome(t *testing.T) {
 		err := p.settle(d, broker.Settlement{Fate: broker.FatePark, Capture: capture(d)})
 		wantErr(t, err, broker.ErrUnknown, "confirmed nothing for 500ms")
 		proxy.Freeze(false)
-		wantErr(t, p.ended(s, patience), broker.ErrUnknown)
+		wantErr(t, p.awaitEnd(s, waitTimeout), broker.ErrUnknown)
 		p.wantDepth("orders", 1)
 	})
 }
@@ -205,17 +205,17 @@ func TestConfirmThatDoesNotCome(t *testing.T) {
 func TestConnectionClosedByAnOperator(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.publish("", "orders", amqp.Publishing{Body: []byte("a")})
 		b := p.open(func(c *rabbitmq.Config) { c.Name = "to be closed" })
 		s := p.session(b, broker.Subscription{Queue: "orders"})
 		p.consume(s, 1)
 		p.receive(s)
-		testenv.Eventually(t, patience, "the connections are shown", func() bool { return p.closeConnections("to be closed") == 2 })
-		wantErr(t, p.ended(s, patience), broker.ErrUnreachable)
+		testenv.Eventually(t, waitTimeout, "the connections are shown", func() bool { return p.closeConnections("to be closed") == 2 })
+		wantErr(t, p.awaitEnd(s, waitTimeout), broker.ErrUnreachable)
 		var again broker.Session
-		testenv.Eventually(t, patience, "a new session", func() bool { // the other connection may be closing still
+		testenv.Eventually(t, waitTimeout, "a new session", func() bool { // the other connection may be closing still
 			var err error
 			again, err = b.Open(p.Context(), broker.Subscription{Queue: "orders"})
 			return err == nil
@@ -228,7 +228,7 @@ func TestConnectionClosedByAnOperator(t *testing.T) {
 }
 
 // connections are those with which a driver of that name consumes and publishes.
-func (p *place) connections(name string) (ours []string) {
+func (p *fixture) connections(name string) (ours []string) {
 	p.Helper()
 	var list []struct {
 		Name       string
@@ -246,7 +246,7 @@ func (p *place) connections(name string) (ours []string) {
 }
 
 // closeConnections closes them, once there are two.
-func (p *place) closeConnections(name string) int {
+func (p *fixture) closeConnections(name string) int {
 	ours := p.connections(name)
 	if len(ours) == 2 {
 		for _, c := range ours {
@@ -261,7 +261,7 @@ func (p *place) closeConnections(name string) int {
 func TestCutsUnderLoad(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		const n, rung = 300, 50 * time.Millisecond
 		p.fill("orders", n)
@@ -298,7 +298,7 @@ func TestCutsUnderLoad(t *testing.T) {
 	})
 }
 
-// mixedFate parks the even ones, and the odd ones after one round on a rung.
+// mixedFate parks the even ones, and the odd ones after one round on a delay queue.
 func mixedFate(d broker.Delivery, rung time.Duration) broker.Settlement {
 	if m := d.Message(); m.Attempt == 1 && m.Body[0]%2 == 1 {
 		return broker.Settlement{Fate: broker.FateDelay, Delay: rung, Capture: capture(d)}
@@ -306,11 +306,11 @@ func mixedFate(d broker.Delivery, rung time.Duration) broker.Settlement {
 	return broker.Settlement{Fate: broker.FatePark, Capture: capture(d)}
 }
 
-// TestDeletedTopology: a place that was deleted under the session is an
-// error, the original stays, and the next session makes it again.
+// TestDeletedTopology: a queue that was deleted under the session is an error, the original stays, and
+// the next session makes it again.
 func TestDeletedTopology(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		b := p.open()
 		for i, c := range []struct {
 			lose  func() error
@@ -332,7 +332,7 @@ func TestDeletedTopology(t *testing.T) {
 				wantErr(p, p.settle(d, park), broker.ErrUnrouted) // still open
 				closeSession(p, s)
 			} else {
-				wantErr(p, p.ended(s, patience), broker.ErrUnknown, "an exchange was deleted")
+				wantErr(p, p.awaitEnd(s, waitTimeout), broker.ErrUnknown, "an exchange was deleted")
 			}
 			again := p.session(b, broker.Subscription{Queue: "orders"})
 			p.consume(again, 1)
@@ -351,12 +351,12 @@ func TestDeletedTopology(t *testing.T) {
 func TestBlockedWithLargeBodies(t *testing.T) {
 	for name, first := range map[string]string{"the largest among others": "large", "the largest first": "huge"} {
 		t.Run(name, func(t *testing.T) {
-			each(t, func(t *testing.T, r testenv.RabbitMQ) { blockedWithLargeBodies(newPlace(t, r), first) })
+			each(t, func(t *testing.T, r testenv.RabbitMQ) { blockedWithLargeBodies(newFixture(t, r), first) })
 		})
 	}
 }
 
-func blockedWithLargeBodies(p *place, first string) {
+func blockedWithLargeBodies(p *fixture, first string) {
 	p.declare("orders", quorum)
 	const large, good = 100, 50
 	bodies := map[string][]byte{"huge": bytes.Repeat([]byte("h"), 8<<20), "large": bytes.Repeat([]byte("l"), 64<<10), "good": []byte("g")}
@@ -376,7 +376,7 @@ func blockedWithLargeBodies(p *place, first string) {
 	p.wantDepth("orders", large+good+1)
 	told := &notices{}
 	s := p.session(p.open(), broker.Subscription{Queue: "orders", Notify: told.add})
-	unblock := p.block()
+	unblock := p.raiseMemoryAlarm()
 	p.consume(s, 200)
 	parked := make(chan error, large+1)
 	for range large + good + 1 {
@@ -387,7 +387,7 @@ func blockedWithLargeBodies(p *place, first string) {
 		}
 		d.Settle(broker.Settlement{Fate: broker.FatePark, Capture: capture(d)}, func(err error) { parked <- err })
 	}
-	testenv.Eventually(p, patience, "the block is told", func() bool { return len(told.of(broker.NoticeBlocked)) == 1 })
+	testenv.Eventually(p, waitTimeout, "the block is told", func() bool { return len(told.of(broker.NoticeBlocked)) == 1 })
 	// Longer than the socket gives a write that hangs, and the peer a heartbeat.
 	select {
 	case <-s.Done():
@@ -411,8 +411,8 @@ func blockedWithLargeBodies(p *place, first string) {
 	}
 }
 
-// block raises the memory alarm until it is told not to, or the test ends.
-func (p *place) block() (unblock func()) {
+// raiseMemoryAlarm raises the memory alarm until it is told not to, or the test ends.
+func (p *fixture) raiseMemoryAlarm() (unblock func()) {
 	p.Helper()
 	usual := "0.6"
 	if p.broker.Name == "rabbitmq3" {
@@ -429,15 +429,15 @@ func longestTimeouts(c *rabbitmq.Config) {
 	c.Heartbeat, c.DialTimeout, c.CallTimeout, c.ConfirmTimeout = 5*time.Minute, 10*time.Minute, 10*time.Minute, 10*time.Minute
 }
 
-// returns ends the test if call hangs.
-func returns(t *testing.T, call func() error) error {
+// mustReturn ends the test if call hangs.
+func mustReturn(t *testing.T, call func() error) error {
 	t.Helper()
 	result := make(chan error, 1)
 	go func() { result <- call() }()
 	select {
 	case err := <-result:
 		return err
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the call waits for the broker")
 		return nil
 	}
@@ -447,17 +447,17 @@ func returns(t *testing.T, call func() error) error {
 // copy goes back.
 func TestAConsumerStopsDuringABlock(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.fill("orders", 3)
-		b, restore := p.open(), p.block()
-		var ran runs
+		b, restore := p.open(), p.raiseMemoryAlarm()
+		var ran runCounter
 		c := p.runConsumer(b, holdfast.ConsumerConfig{Queue: "orders", Grace: time.Hour, Handler: func(_ context.Context, m *holdfast.Message) error {
 			ran.add(m)
 			return holdfast.Park(errors.New("bad"))
 		}})
 		c.wantEvents(holdfast.EventBlocked, 1)
-		testenv.Eventually(t, patience, "all have failed", func() bool { return ran.bodies() == 3 })
+		testenv.Eventually(t, waitTimeout, "all have failed", func() bool { return ran.bodies() == 3 })
 		c.stop()
 		if told := c.of(holdfast.EventGraceExpired); len(told) != 0 {
 			t.Errorf("told: %v", told)
@@ -476,7 +476,7 @@ func TestCloseDuringABlock(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			each(t, func(t *testing.T, r testenv.RabbitMQ) {
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", quorum)
 				const large = 20
 				for range large {
@@ -489,17 +489,17 @@ func TestCloseDuringABlock(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				unblock := p.block()
+				unblock := p.raiseMemoryAlarm()
 				p.consume(s, large)
 				outcomes := make(chan error, large)
 				for range large {
 					d := p.receive(s)
 					d.Settle(broker.Settlement{Fate: broker.FatePark, Capture: capture(d)}, func(err error) { outcomes <- err })
 				}
-				testenv.Eventually(t, patience, "the block is told", func() bool { return len(told.of(broker.NoticeBlocked)) == 1 })
+				testenv.Eventually(t, waitTimeout, "the block is told", func() bool { return len(told.of(broker.NoticeBlocked)) == 1 })
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				defer cancel()
-				if err := returns(t, func() error { return end(ctx, b, s) }); name == "session" {
+				if err := mustReturn(t, func() error { return end(ctx, b, s) }); name == "session" {
 					wantErr(t, err, context.DeadlineExceeded, "settlements were cut off")
 				}
 				for range large {
@@ -520,7 +520,7 @@ func TestCloseDuringABlock(t *testing.T) {
 // nobody from stopping, and returns later.
 func TestCloseWithHoldsDueDuringABlock(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		const held = 20
 		told := &notices{}
@@ -538,13 +538,13 @@ func TestCloseWithHoldsDueDuringABlock(t *testing.T) {
 			t.Fatal(err)
 		}
 		// Only the next session makes them due, however long it takes to raise the alarm.
-		unblock := p.block()
+		unblock := p.raiseMemoryAlarm()
 		s = p.session(b, broker.Subscription{Queue: "orders", Hold: time.Second, Notify: told.add})
 		p.consume(s, held)
-		testenv.Eventually(t, patience, "the block is told", func() bool { return len(told.of(broker.NoticeBlocked)) > 0 })
+		testenv.Eventually(t, waitTimeout, "the block is told", func() bool { return len(told.of(broker.NoticeBlocked)) > 0 })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := returns(t, func() error { return s.Close(ctx) }); err != nil {
+		if err := mustReturn(t, func() error { return s.Close(ctx) }); err != nil {
 			t.Error(err)
 		}
 		unblock()
@@ -560,7 +560,7 @@ func TestCloseWithHoldsDueDuringABlock(t *testing.T) {
 func TestProbeWhileTheFlowChanges(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		changed := make(chan error, 1)
@@ -581,10 +581,10 @@ func TestProbeWhileTheFlowChanges(t *testing.T) {
 	})
 }
 
-// TestRemovedWayBack: no publish fails when the binding is gone, so only the probe can find out.
-func TestRemovedWayBack(t *testing.T) {
+// TestRemovedReturnBinding: no publish fails when the binding is gone, so only the probe can find out.
+func TestRemovedReturnBinding(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		told := &notices{}
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Millisecond}, Notify: told.add})
 		p.consume(s, 1)
@@ -604,7 +604,7 @@ func TestRemovedWayBack(t *testing.T) {
 			}
 			return len(told.of(broker.NoticeWarning)) > 0
 		}
-		testenv.Eventually(p, patience, "the probe warns", probe)
+		testenv.Eventually(p, waitTimeout, "the probe warns", probe)
 
 		retry()
 		p.mustSettle(p.receive(s), broker.Settlement{Fate: broker.FateDone})
@@ -615,8 +615,9 @@ func TestRemovedWayBack(t *testing.T) {
 	})
 }
 
-// TestDeletedWayBack: a rung still takes copies when what lies behind it is gone, so only the probe can find out.
-func TestDeletedWayBack(t *testing.T) {
+// TestDeletedReturnRoute: a delay queue still takes copies when what lies behind it is gone, so only
+// the probe can find out.
+func TestDeletedReturnRoute(t *testing.T) {
 	t.Parallel()
 	for name, remove := range map[string]func(*amqp.Channel) error{
 		"return exchange": func(ch *amqp.Channel) error { return ch.ExchangeDelete("holdfast.return", false, false) },
@@ -628,7 +629,7 @@ func TestDeletedWayBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			eachSource(t, func(p *place, _ string) {
+			eachSource(t, func(p *fixture, _ string) {
 				told := &notices{}
 				s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Millisecond}, Notify: told.add})
 				p.consume(s, 1)
@@ -657,11 +658,12 @@ func TestDeletedWayBack(t *testing.T) {
 	}
 }
 
-// TestSlowWayBack: on a full link each answer comes behind a whole prefetch, so a probe's time can end while it looks at
-// the way back. That must neither cost the session nor leave the queue without its binding.
-func TestSlowWayBack(t *testing.T) {
+// TestSlowReturnRouteCheck: on a full link each answer comes behind a whole prefetch, so a probe's
+// time can end while it checks the return route. That must neither cost the session nor leave the
+// queue without its binding.
+func TestSlowReturnRouteCheck(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		told := &notices{}
 		m, through := p.metered()
 		b := p.open(func(c *rabbitmq.Config) { c.URL = through })
@@ -681,7 +683,7 @@ func TestSlowWayBack(t *testing.T) {
 		if err != nil {
 			p.Fatal(err)
 		}
-		testenv.Eventually(p, patience, "the session warns", func() bool { return len(told.of(broker.NoticeWarning)) > 0 })
+		testenv.Eventually(p, waitTimeout, "the session warns", func() bool { return len(told.of(broker.NoticeWarning)) > 0 })
 		p.publish("holdfast.return", "orders", amqp.Publishing{Body: []byte("back")})
 		p.wantDepth("orders", 1)
 		if err := s.Err(); err != nil {

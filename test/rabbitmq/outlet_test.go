@@ -20,14 +20,14 @@ import (
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
 
-func (p *place) outlet(b *rabbitmq.Broker, exchange string) broker.Outlet {
+func (p *fixture) outlet(b *rabbitmq.Broker, exchange string) broker.Outlet {
 	p.Helper()
 	o, err := b.OpenOutlet(p.Context(), exchange, nil)
 	if err != nil {
 		p.Fatal(err)
 	}
 	p.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		if err := o.Close(ctx); err != nil {
 			p.Error(err)
@@ -37,14 +37,14 @@ func (p *place) outlet(b *rabbitmq.Broker, exchange string) broker.Outlet {
 }
 
 // send publishes one message and waits for its outcome.
-func (p *place) send(o broker.Outlet, key string, m *broker.Message) error {
+func (p *fixture) send(o broker.Outlet, key string, m *broker.Message) error {
 	p.Helper()
 	outcome := make(chan error, 2)
 	o.Publish(key, m, func(err error) { outcome <- err })
 	select {
 	case err := <-outcome:
 		return err
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		p.Fatal("the message has no outcome")
 		return nil
 	}
@@ -52,7 +52,7 @@ func (p *place) send(o broker.Outlet, key string, m *broker.Message) error {
 
 // stream publishes the numbers from 0 until the outlet is over, and calls
 // under when some are under way. It returns the outcome of each.
-func (p *place) stream(o broker.Outlet, key string, under func()) []error {
+func (p *fixture) stream(o broker.Outlet, key string, under func()) []error {
 	p.Helper()
 	const most, at = 200000, 500
 	var (
@@ -68,7 +68,7 @@ func (p *place) stream(o broker.Outlet, key string, under func()) []error {
 			all.Wait()
 			return errs
 		case open <- struct{}{}:
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			p.Fatal("nothing goes on")
 		}
 		if i == at {
@@ -90,12 +90,12 @@ func (p *place) stream(o broker.Outlet, key string, under func()) []error {
 	return nil
 }
 
-// holds takes everything out of queue, at least n messages, and counts how
+// countContents takes everything out of queue, at least n messages, and counts how
 // often each number is there. A queue that recovers is empty for a while.
-func (p *place) holds(queue string, n int) map[int]int {
+func (p *fixture) countContents(queue string, n int) map[int]int {
 	p.Helper()
 	found, taken := map[int]int{}, 0
-	testenv.Eventually(p, patience, fmt.Sprintf("%d messages in %s", n, queue), func() bool {
+	testenv.Eventually(p, waitTimeout, fmt.Sprintf("%d messages in %s", n, queue), func() bool {
 		for {
 			d, ok, err := p.plain.Get(queue, true)
 			if err != nil {
@@ -115,9 +115,8 @@ func (p *place) holds(queue string, n int) map[int]int {
 	return found
 }
 
-// wantTrue holds outcomes against what is in the queue, and counts those of
-// class.
-func (p *place) wantTrue(errs []error, queue string, class error) (n int) {
+// wantOutcomesMatchQueue compares outcomes with the queue's contents, and counts those of class.
+func (p *fixture) wantOutcomesMatchQueue(errs []error, queue string, class error) (n int) {
 	p.Helper()
 	stored := 0
 	for _, err := range errs {
@@ -125,7 +124,7 @@ func (p *place) wantTrue(errs []error, queue string, class error) (n int) {
 			stored++
 		}
 	}
-	found, tally := p.holds(queue, stored), map[string]int{}
+	found, tally := p.countContents(queue, stored), map[string]int{}
 	for i, err := range errs {
 		switch {
 		case err == nil:
@@ -152,12 +151,12 @@ func (p *place) wantTrue(errs []error, queue string, class error) (n int) {
 	return n
 }
 
-// TestOutletIsProven: what may not be published to is told at once, for the
+// TestOutletChecksItsDestination: what may not be published to is told at once, for the
 // right reason, and the asking changes nothing.
-func TestOutletIsProven(t *testing.T) {
+func TestOutletChecksItsDestination(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "topic", "#", "orders")
 		p.bind("orders.in", "direct", "#")
@@ -224,7 +223,7 @@ func TestOutletOfAServerThatIsGone(t *testing.T) {
 func TestOutletWhoseExchangeIsDeleted(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.declare("other", nil)
 		p.bind("orders.out", "topic", "#", "orders")
@@ -241,7 +240,7 @@ func TestOutletWhoseExchangeIsDeleted(t *testing.T) {
 			}
 		})
 		wantErr(t, o.Err(), broker.ErrMissing, `exchange "orders.out" does not exist`)
-		if n := p.wantTrue(errs, "orders", broker.ErrMissing); n != 1 {
+		if n := p.wantOutcomesMatchQueue(errs, "orders", broker.ErrMissing); n != 1 {
 			t.Errorf("%d messages are certainly lost by the exchange, and it is one", n)
 		}
 		for range cap(unconfirmed) {
@@ -269,7 +268,7 @@ func TestOutletWhoseExchangeIsDeleted(t *testing.T) {
 func TestOutletWhoseGrantIsTakenAway(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "topic", "#", "orders")
 		p.bind("other.out", "topic", "#", "orders")
@@ -282,7 +281,7 @@ func TestOutletWhoseGrantIsTakenAway(t *testing.T) {
 		p.permit(user, "permissions", map[string]string{"configure": "^$", "write": `^other\.out$`, "read": "^$"})
 		var err error
 		last := time.Now()
-		testenv.Eventually(t, 2*patience, "the grant is gone", func() bool {
+		testenv.Eventually(t, 2*waitTimeout, "the grant is gone", func() bool {
 			if time.Since(last) < 3*time.Second {
 				return false
 			}
@@ -302,7 +301,7 @@ func TestOutletWhoseGrantIsTakenAway(t *testing.T) {
 }
 
 // permit changes what a user may do, by kind of permission.
-func (p *place) permit(userURL, kind string, what any) {
+func (p *fixture) permit(userURL, kind string, what any) {
 	p.Helper()
 	u, err := url.Parse(userURL)
 	if err != nil {
@@ -316,7 +315,7 @@ func (p *place) permit(userURL, kind string, what any) {
 func TestOutletWithTopicPermissions(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "topic", "#", "orders")
 		user := r.User(t, p.url, "relay", "^$", ".*", "^$")
@@ -338,7 +337,7 @@ func TestOutletWithTopicPermissions(t *testing.T) {
 		}
 		all.Wait()
 		wantErr(t, outcomes[10], broker.ErrPermission, `the routing key "secrets.told" is refused`, "set_topic_permissions")
-		if n := p.wantTrue(outcomes, "orders", broker.ErrPermission); n != 1 {
+		if n := p.wantOutcomesMatchQueue(outcomes, "orders", broker.ErrPermission); n != 1 {
 			t.Errorf("%d messages are said to be refused, and it is one", n)
 		}
 		for i, err := range outcomes[11:] {
@@ -353,7 +352,7 @@ func TestOutletWithTopicPermissions(t *testing.T) {
 			}
 		}
 		p.permit(user, "topic-permissions", map[string]string{"exchange": "orders.out", "write": ".*", "read": "^$"})
-		testenv.Eventually(t, 2*patience, "the key is allowed", func() bool { return p.send(o, "secrets.told", &broker.Message{}) == nil })
+		testenv.Eventually(t, 2*waitTimeout, "the key is allowed", func() bool { return p.send(o, "secrets.told", &broker.Message{}) == nil })
 	})
 }
 
@@ -362,7 +361,7 @@ func TestOutletWithTopicPermissions(t *testing.T) {
 func TestOutletToACallerWhoIsGone(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "topic", "#", "orders")
 		b := p.open()
@@ -390,7 +389,7 @@ func TestOutletToACallerWhoIsGone(t *testing.T) {
 func TestOutletToACaller(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("requests", nil)
 		got, err := p.plain.Consume("amq.rabbitmq.reply-to", "", true, false, false, false, nil)
 		if err != nil {
@@ -404,19 +403,19 @@ func TestOutletToACaller(t *testing.T) {
 		}
 		select {
 		case <-got:
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Error("no answer")
 		}
 		wantErr(t, p.send(answers, "amq.gen-gone", &broker.Message{}), broker.ErrUnrouted)
 	})
 }
 
-// TestOutletWithManyForbiddenKeys: a key may name a customer. The first refusal leaves in doubt what was under way, and the
-// others nothing.
+// TestOutletWithManyForbiddenKeys: a key may name a customer. The first refusal leaves in doubt what
+// was under way, and the others nothing.
 func TestOutletWithManyForbiddenKeys(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "topic", "#", "orders")
 		user := r.User(t, p.url, "relay", "^$", ".*", "^$")
@@ -440,7 +439,7 @@ func TestOutletWithManyForbiddenKeys(t *testing.T) {
 				} else if err != nil {
 					unknown++
 				}
-			case <-time.After(patience):
+			case <-time.After(waitTimeout):
 				t.Fatal("a message has no outcome")
 			}
 		}
@@ -454,7 +453,7 @@ func TestOutletWithManyForbiddenKeys(t *testing.T) {
 func TestOutletThatIsRefused(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("full", amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
 		p.declare("orders", nil)
 		p.bind("orders.out", "direct", "full", "full")
@@ -474,7 +473,7 @@ func TestOutletThatIsRefused(t *testing.T) {
 
 // maxMessage is the most bytes of a body that the server takes: 16 MiB from
 // RabbitMQ 4 on. Before, it takes 128, and is told to take less for the test.
-func (p *place) maxMessage() int {
+func (p *fixture) maxMessage() int {
 	p.Helper()
 	if p.broker.Name != "rabbitmq3" {
 		return 16 << 20
@@ -484,11 +483,11 @@ func (p *place) maxMessage() int {
 	return 1000000
 }
 
-// TestOutletCannotCarry: what AMQP cannot carry disturbs nobody. Not parallel:
+// TestOutletRefusesUnsendableMessages: what AMQP cannot carry disturbs nobody. Not parallel:
 // it changes what the whole server takes.
-func TestOutletCannotCarry(t *testing.T) {
+func TestOutletRefusesUnsendableMessages(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "direct", "k", "orders")
 		limit := p.maxMessage()
@@ -542,7 +541,7 @@ func TestOutletCannotCarry(t *testing.T) {
 func TestOutletWhoseConfirmDoesNotCome(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "direct", "k", "orders")
 		proxy, through := faultproxy.Before(t, p.url)
@@ -562,12 +561,12 @@ func TestOutletWhoseConfirmDoesNotCome(t *testing.T) {
 		}
 		proxy.Freeze(false)
 		var again broker.Outlet
-		testenv.Eventually(t, patience, "another outlet", func() bool {
+		testenv.Eventually(t, waitTimeout, "another outlet", func() bool {
 			var err error
 			again, err = b.OpenOutlet(t.Context(), "orders.out", nil)
 			return err == nil
 		})
-		testenv.Eventually(t, patience, "it publishes", func() bool {
+		testenv.Eventually(t, waitTimeout, "it publishes", func() bool {
 			if again.Err() != nil { // on the connection that was found wedged meanwhile
 				again = p.outlet(b, "orders.out")
 			}
@@ -582,7 +581,7 @@ func TestOutletWhoseConfirmDoesNotCome(t *testing.T) {
 // declared less than some seconds before it is killed.
 func TestOutletOfAServerThatGoes(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.bind("orders.out", "direct", "k", "orders")
 		b := p.open()
@@ -601,8 +600,8 @@ func TestOutletOfAServerThatGoes(t *testing.T) {
 		wantErr(t, o.Err(), broker.ErrUnreachable)
 		r.Start(t)
 		p.connect()
-		p.wantTrue(errs, "orders", nil)
-		testenv.Eventually(t, patience, "an outlet that was idle goes on, or a new one", func() bool {
+		p.wantOutcomesMatchQueue(errs, "orders", nil)
+		testenv.Eventually(t, waitTimeout, "an outlet that was idle goes on, or a new one", func() bool {
 			if idle.Err() != nil {
 				var err error
 				if idle, err = b.OpenOutlet(t.Context(), "orders.out", nil); err != nil {
@@ -617,7 +616,7 @@ func TestOutletOfAServerThatGoes(t *testing.T) {
 func TestOutletCarriesTheExpiry(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		o := p.outlet(p.open(), "")
 		const tenYears = 10 * 365 * 24 * time.Hour
@@ -626,7 +625,7 @@ func TestOutletCarriesTheExpiry(t *testing.T) {
 			least, most time.Duration
 		}{
 			{time.Time{}, 0, 0},
-			{time.Now().Add(time.Hour), time.Hour - 3*patience, time.Hour},
+			{time.Now().Add(time.Hour), time.Hour - 3*waitTimeout, time.Hour},
 			{time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC), tenYears, tenYears},
 		} {
 			if err := p.send(o, "orders", &broker.Message{Expires: c.expires}); err != nil {
@@ -641,18 +640,19 @@ func TestOutletCarriesTheExpiry(t *testing.T) {
 	})
 }
 
-// A replay counts a message's expiration from its timestamp, and a row may have waited in its outbox for most of that time.
+// A replay counts a message's expiration from its timestamp, and a row may have waited in its outbox
+// for most of that time.
 func TestReplayFindsTheExpiryOfAMessageThatWasPublishedLate(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		now := time.Now().Truncate(time.Second)
 		sent := &broker.Message{Body: []byte("late"), Timestamp: now.Add(-24*time.Hour + time.Second/2), Expires: now.Add(time.Hour)}
 		if err := p.send(p.outlet(p.open(), ""), "orders", sent); err != nil {
 			t.Fatal(err)
 		}
-		m := p.stored("orders")["late"]
+		m := p.storedByBody("orders")["late"]
 		if m == nil || !m.Message.Timestamp.Add(m.Expiration).Equal(sent.Expires) {
 			t.Errorf("it expires at %v, but is read as %+v", sent.Expires, m)
 		}

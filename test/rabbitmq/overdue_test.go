@@ -20,21 +20,21 @@ func TestOverdue(t *testing.T) {
 				continue
 			}
 			t.Run(name, func(t *testing.T) {
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", args)
 				p.fill("orders", 20)
 				s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 				p.consume(s, 10) // more than one is overdue
 				d := p.receive(s)
-				testenv.Eventually(t, patience, "the timeout to act", func() bool {
+				testenv.Eventually(t, waitTimeout, "the timeout to act", func() bool {
 					if name == "single active consumer" { // it refuses the basic.get of stir
 						p.publish("", "orders", amqp.Publishing{})
 					} else {
-						p.stir("orders")
+						p.wakeQueue("orders")
 					}
 					return s.Err() != nil
 				})
-				wantErr(t, p.ended(s, patience), broker.ErrOverdue, "consumer timeout")
+				wantErr(t, p.awaitEnd(s, waitTimeout), broker.ErrOverdue, "consumer timeout")
 				if !d.Lapsed() {
 					t.Error("the delivery is still ours")
 				}
@@ -53,7 +53,7 @@ func TestDeletedIsNotOverdue(t *testing.T) {
 			}
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", quorum)
 				p.fill("orders", 20)
 				s := p.session(p.open(), broker.Subscription{Queue: "orders"})
@@ -65,7 +65,7 @@ func TestDeletedIsNotOverdue(t *testing.T) {
 				if again {
 					p.declare("orders", quorum)
 				}
-				wantErr(t, p.ended(s, patience), broker.ErrDetached, "orders")
+				wantErr(t, p.awaitEnd(s, waitTimeout), broker.ErrDetached, "orders")
 			})
 		}
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// failed is what a first failure with long texts looks like.
-func failed(d broker.Delivery) *broker.Capture {
+// longCapture returns the failure headers of a first failure with long texts.
+func longCapture(d broker.Delivery) *broker.Capture {
 	c := capture(d)
 	c.Error, c.Cause, c.FirstError = strings.Repeat("e", 2<<10), strings.Repeat("c", 2<<10), strings.Repeat("f", 512)
 	c.Reason, c.Failures = broker.ReasonVerdict, 1
@@ -26,7 +26,7 @@ func failed(d broker.Delivery) *broker.Capture {
 // their depth take the room.
 func TestParkWhateverTheBrokerTook(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		names := amqp.Table{}
 		for i := range 125_000 / 250 {
 			names[fmt.Sprintf("%03d%s", i, strings.Repeat("n", 240))] = ""
@@ -54,11 +54,11 @@ func TestParkWhateverTheBrokerTook(t *testing.T) {
 }
 
 // park publishes m, parks it, and returns what was parked.
-func (p *place) park(s broker.Session, m amqp.Publishing) amqp.Delivery {
+func (p *fixture) park(s broker.Session, m amqp.Publishing) amqp.Delivery {
 	p.Helper()
 	p.publish("", "orders", m)
 	d := p.receive(s)
-	p.mustSettle(d, broker.Settlement{Fate: broker.FatePark, Capture: failed(d)})
+	p.mustSettle(d, broker.Settlement{Fate: broker.FatePark, Capture: longCapture(d)})
 	got := p.get("orders.parked")
 	if !bytes.Equal(got.Body, m.Body) {
 		p.Errorf("the body is another: %d bytes of %d", len(got.Body), len(m.Body))
@@ -73,7 +73,7 @@ func (p *place) park(s broker.Session, m amqp.Publishing) amqp.Delivery {
 // that is 128 MiB on RabbitMQ 3.10.
 func TestParkTheLargestBody(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		largest := 16 << 20
 		if r.Name == "rabbitmq3" {
@@ -86,7 +86,7 @@ func TestParkTheLargestBody(t *testing.T) {
 }
 
 // setMaxMessage changes what the broker takes, for all, until the test ends.
-func (p *place) setMaxMessage(size int) {
+func (p *fixture) setMaxMessage(size int) {
 	p.Helper()
 	set, standard := "application:set_env(rabbit, max_message_size, %d).", 128<<20
 	if p.broker.Name == "rabbitmq4" {
@@ -100,7 +100,7 @@ func (p *place) setMaxMessage(size int) {
 // no reason to ask the broker again.
 func TestReplyThatIsTooLarge(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.setMaxMessage(1000)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Replies: true, ReplyTo: []string{"answers"}})
@@ -118,7 +118,7 @@ func TestReplyThatIsTooLarge(t *testing.T) {
 func TestParkOnceALimitIsGone(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		p.broker.Ctl(p, "set_policy", "-p", p.vhost(), "limit", "parked$", `{"max-length": 1, "overflow": "reject-publish"}`)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
@@ -130,7 +130,7 @@ func TestParkOnceALimitIsGone(t *testing.T) {
 			if err = p.settle(d, park); err != nil {
 				wantErr(t, err, broker.ErrRefused, "full")
 				p.broker.Ctl(p, "clear_policy", "-p", p.vhost(), "limit")
-				testenv.Eventually(t, patience, "the next try", func() bool { return p.settle(d, park) == nil })
+				testenv.Eventually(t, waitTimeout, "the next try", func() bool { return p.settle(d, park) == nil })
 			}
 		}
 	})

@@ -27,7 +27,7 @@ func noise(size int) []byte {
 	return body
 }
 
-func (p *place) list(b broker.Sifter, o triage.ListOptions) (list []*broker.Stored, outcome triage.Outcome) {
+func (p *fixture) list(b broker.Sifter, o triage.ListOptions) (list []*broker.Stored, outcome triage.Outcome) {
 	p.Helper()
 	outcome, err := triage.List(p.Context(), b, parkedOrders, o, func(m *broker.Stored) error {
 		list = append(list, m)
@@ -37,7 +37,7 @@ func (p *place) list(b broker.Sifter, o triage.ListOptions) (list []*broker.Stor
 	return list, outcome
 }
 
-func (p *place) replayOrders(b broker.Sifter) (outcome triage.Outcome, failed error) {
+func (p *fixture) replayOrders(b broker.Sifter) (outcome triage.Outcome, failed error) {
 	p.Helper()
 	bounds := triage.Bounds{Failed: func(_ *broker.Stored, err error) { failed = err }}
 	_, outcome, err := triage.Replay(p.Context(), b, parkedOrders, triage.ReplayOptions{Bounds: bounds, Queue: "orders", Force: true})
@@ -61,7 +61,7 @@ func failAsNamed(_ context.Context, m *holdfast.Message) error {
 func TestParkAboveALoweredLimit(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		const limit, small, parts = 3000, 20, 2 + 3 + 334 + 2
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		bodies := map[string][]byte{"retry": noise(limit + 1), "hold": noise(3 * limit), "park": noise(1_000_000), "held": noise(limit + 1)}
 		for i := range small {
@@ -71,7 +71,7 @@ func TestParkAboveALoweredLimit(t *testing.T) {
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Hold: time.Hour})
 		p.consume(s, 1)
 		d := p.receive(s)
-		p.mustSettle(d, broker.Settlement{Fate: broker.FateHold, Capture: failed(d)})
+		p.mustSettle(d, broker.Settlement{Fate: broker.FateHold, Capture: longCapture(d)})
 		closeSession(p, s)
 		for id, body := range bodies {
 			if id != "held" {
@@ -85,12 +85,12 @@ func TestParkAboveALoweredLimit(t *testing.T) {
 			Queue: "orders", Concurrency: 4, Policy: holdfast.Policy{Hold: time.Millisecond},
 			Handler: failAsNamed,
 		})
-		testenv.Eventually(t, patience, "all are parked", func() bool {
-			return p.depth("orders.parked") >= small+parts && len(p.whole(b)) == len(bodies)
+		testenv.Eventually(t, waitTimeout, "all are parked", func() bool {
+			return p.depth("orders.parked") >= small+parts && len(p.parkedByID(b)) == len(bodies)
 		})
 		run.stop()
 		p.wantDepth("orders", 0)
-		for id, m := range p.whole(b) {
+		for id, m := range p.parkedByID(b) {
 			oversize := id == "retry" || id == "hold" || id == "held"
 			if !bytes.Equal(m.Message.Body, bodies[id]) || oversize != (m.Capture.Reason == broker.ReasonOversize) || m.Capture.Error == "" {
 				t.Errorf("%s has %d bytes of %d, and is parked as %s", id, len(m.Message.Body), len(bodies[id]), m.Capture.Reason)
@@ -102,7 +102,7 @@ func TestParkAboveALoweredLimit(t *testing.T) {
 }
 
 // replayLarge wants the four large ones among bodies to stay until the limit is raised, and then to come back whole.
-func (p *place) replayLarge(b broker.Sifter, bodies map[string][]byte, parts int) {
+func (p *fixture) replayLarge(b broker.Sifter, bodies map[string][]byte, parts int) {
 	// A neighbour is sent twice if the broker closes the channel before it confirms it.
 	outcome, failed := p.replayOrders(b)
 	if outcome.Moved < len(bodies)-4 || outcome.Failed != 4 || outcome.Gone != 0 || outcome.Total != outcome.Moved+4 {
@@ -125,8 +125,8 @@ func (p *place) replayLarge(b broker.Sifter, bodies map[string][]byte, parts int
 	}
 }
 
-// whole returns the parked messages by their ids, without stray parts.
-func (p *place) whole(b broker.Sifter) map[string]*broker.Stored {
+// parkedByID returns the parked messages by their ids, without stray parts.
+func (p *fixture) parkedByID(b broker.Sifter) map[string]*broker.Stored {
 	p.Helper()
 	all := map[string]*broker.Stored{}
 	list, _ := p.list(b, triage.ListOptions{})
@@ -139,7 +139,7 @@ func (p *place) whole(b broker.Sifter) map[string]*broker.Stored {
 }
 
 // putParts publishes one message for each "BODY" or "BODY NUMBER PARTS ID".
-func (p *place) putParts(queue string, messages ...string) {
+func (p *fixture) putParts(queue string, messages ...string) {
 	p.Helper()
 	for _, m := range messages {
 		var body, number, parts, id string
@@ -160,13 +160,13 @@ func bodiesOf(list []*broker.Stored) (bodies []string) {
 
 // Parts can be mixed with others, out of order, there twice, or left behind by a consumer that died.
 func TestSiftJoinsParts(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		p.declare("orders", quorum)
 		p.declare("orders.parked", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 1000})
 		p.putParts("orders.parked", "b 2 3 x", "d 1 2 y", "one", "stray 1 2 z", "a 1 3 x", "a 1 3 x", "e 2 2 y", "c 3 3 x", "two", "odd 3 2 y")
 		p.wantDepth("orders.parked", 10)
 		b := p.open()
-		for range 2 { // the first look must keep the order
+		for range 2 { // the first scan must keep the order
 			list, outcome := p.list(b, triage.ListOptions{})
 			if got := bodiesOf(list); !slices.Equal(got, []string{"one", "de", "abc", "two", "odd", "stray"}) || outcome.Total != 6 || outcome.Gone != 0 {
 				p.Fatalf("%q, %+v", got, outcome)
@@ -189,7 +189,7 @@ func TestSiftJoinsParts(t *testing.T) {
 
 // Somebody moves parts back by hand, or a failure store takes them in and gives them back.
 func TestNoHandlerGetsAPart(t *testing.T) {
-	eachPlace(t, func(p *place) {
+	eachFixture(t, func(p *fixture) {
 		p.declare("orders", quorum)
 		b := p.open()
 		closeSession(p, p.session(b, broker.Subscription{Queue: "orders"})) // declares the parked queue

@@ -15,13 +15,13 @@ import (
 // sources are the kinds of queue that are consumed.
 var sources = map[string]amqp.Table{"classic": nil, "quorum": quorum}
 
-func eachSource(t *testing.T, f func(p *place, source string)) {
+func eachSource(t *testing.T, f func(p *fixture, source string)) {
 	t.Helper()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		for kind, args := range sources {
 			t.Run(kind, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", args)
 				f(p, kind)
 			})
@@ -31,7 +31,7 @@ func eachSource(t *testing.T, f func(p *place, source string)) {
 
 func TestDone(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		const n = 200
 		for range n {
@@ -46,9 +46,9 @@ func TestDone(t *testing.T) {
 	})
 }
 
-func TestDelayGoesThroughTheRungAndNotEarly(t *testing.T) {
+func TestDelayGoesThroughTheDelayQueueAndNotEarly(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		const delay = 400 * time.Millisecond
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{delay}})
 		p.bind("shop", "topic", "order.*", "orders")
@@ -77,7 +77,7 @@ func TestDelayGoesThroughTheRungAndNotEarly(t *testing.T) {
 
 func TestParkKeepsBodyAndHeaders(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
 		body := []byte{0, 1, 0xff, 0xfe, '\n'}
 		at := time.Unix(1_700_000_000, 0)
@@ -135,11 +135,11 @@ func propertiesOf(d amqp.Delivery) amqp.Publishing {
 	}
 }
 
-// TestExpirationDoesNotCutTheRungShort: the broker takes the shorter of both
+// TestExpirationDoesNotShortenTheDelay: the broker takes the shorter of both
 // times, so that a copy with its expiration would be back at once, or gone.
-func TestExpirationDoesNotCutTheRungShort(t *testing.T) {
+func TestExpirationDoesNotShortenTheDelay(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		const delay = 500 * time.Millisecond
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{delay}})
 		p.consume(s, 1)
@@ -158,13 +158,13 @@ func TestExpirationDoesNotCutTheRungShort(t *testing.T) {
 	})
 }
 
-// TestCycleIsDropped shows what rungs have a fanout exchange for. A queue with
-// a TTL that leads back to itself is a cycle: the broker drops what was
-// published by the queue's name when its time is up, and says nothing.
+// TestCycleIsDropped shows what delay queues have a fanout exchange for. A queue with a TTL that leads
+// back to itself is a cycle: the broker drops what was published by the queue's name when its time is
+// up, and says nothing.
 func TestCycleIsDropped(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		const ttl = int64(200)
 		p.declare("home", nil)
 		p.declare("cycle", amqp.Table{"x-message-ttl": ttl, "x-dead-letter-exchange": ""})
@@ -184,7 +184,7 @@ func TestCycleIsDropped(t *testing.T) {
 // broker forgets the rest when the channel is closed: done would be done again.
 func TestAcksBeforeAClose(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		const n = 200
 		p.fill("orders", n)
 		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
@@ -203,7 +203,7 @@ func TestAcksBeforeAClose(t *testing.T) {
 		closeSession(p, s)
 		p.wantDepth("orders", n/2)
 		seen := map[int]bool{}
-		for _, i := range p.numbers("orders") {
+		for _, i := range p.takeNumbers("orders") {
 			if seen[i] = true; i%2 == 0 {
 				p.Errorf("message %d came back although it was settled", i)
 			}

@@ -12,14 +12,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// TestPausesOfASingleActiveConsumer: what RabbitMQ sends to a consumer that is cancelled goes back, at another place, and is charged.
+// TestPausesOfASingleActiveConsumer: what RabbitMQ sends to a consumer that is cancelled goes back, at
+// another position, and counts as delivered.
 func TestPausesOfASingleActiveConsumer(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		for _, kind := range []string{"classic", "quorum"} {
 			t.Run(kind, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true})
 				var mu sync.Mutex
 				var ran []int
@@ -39,7 +40,7 @@ func TestPausesOfASingleActiveConsumer(t *testing.T) {
 				}
 				p.runWorker(func(holdfast.Observer) (worker, error) { return c, nil })
 				paused := false
-				testenv.Eventually(p, 3*patience, "all have run, or are parked", func() bool {
+				testenv.Eventually(p, 3*waitTimeout, "all have run, or are parked", func() bool {
 					if paused = !paused; paused {
 						c.Pause()
 					} else {
@@ -71,13 +72,13 @@ func TestAPauseKeepsTheOrderOfAQueueThatExpires(t *testing.T) {
 		for _, kind := range []string{"classic", "quorum"} {
 			t.Run(kind, func(t *testing.T) {
 				t.Parallel()
-				pauseBeyondExpiry(newPlace(t, r), kind)
+				pauseBeyondExpiry(newFixture(t, r), kind)
 			})
 		}
 	})
 }
 
-func pauseBeyondExpiry(p *place, kind string) {
+func pauseBeyondExpiry(p *fixture, kind string) {
 	const expires, messages = 6000, 30
 	p.declare("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true, "x-expires": expires})
 	if _, err := p.plain.Consume("orders", "keeps it", false, false, false, false, nil); err != nil {
@@ -105,9 +106,9 @@ func pauseBeyondExpiry(p *place, kind string) {
 	for i := range messages {
 		p.publish("", "orders", amqp.Publishing{Body: []byte(strconv.Itoa(i))})
 	}
-	p.declare("nobody's", amqp.Table{"x-queue-type": "quorum", "x-expires": expires}) // each look at a classic one keeps it
-	other := newLook(p)
-	testenv.Eventually(p, patience, "a queue without a consumer expires", func() bool { return !other.exists("nobody's") })
+	p.declare("nobody's", amqp.Table{"x-queue-type": "quorum", "x-expires": expires}) // each passive declaration would renew a classic one
+	other := newQueueChecker(p)
+	testenv.Eventually(p, waitTimeout, "a queue without a consumer expires", func() bool { return !other.exists("nobody's") })
 	c.Resume()
 	told.wantEvents(holdfast.EventDone, messages)
 }

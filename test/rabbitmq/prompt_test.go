@@ -30,19 +30,19 @@ func within(t *testing.T, what string, limit time.Duration, f func()) {
 func TestEverythingEndsOnTime(t *testing.T) {
 	const patient = 500 * time.Millisecond
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		for state, enter := range map[string]func(p *place, network *faultproxy.Proxy) (leave func()){
-			"frozen": func(_ *place, network *faultproxy.Proxy) func() {
+		for state, enter := range map[string]func(p *fixture, network *faultproxy.Proxy) (leave func()){
+			"frozen": func(_ *fixture, network *faultproxy.Proxy) func() {
 				network.Freeze(true)
 				return func() { network.Freeze(false) }
 			},
-			"silent": func(_ *place, network *faultproxy.Proxy) func() {
+			"silent": func(_ *fixture, network *faultproxy.Proxy) func() {
 				network.Swallow(true)
 				return func() { network.Swallow(false) }
 			},
-			"alarm": func(p *place, _ *faultproxy.Proxy) func() { return p.block() },
+			"alarm": func(p *fixture, _ *faultproxy.Proxy) func() { return p.raiseMemoryAlarm() },
 		} {
 			t.Run(state, func(t *testing.T) {
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", quorum)
 				for range 40 {
 					p.publish("", "orders", amqp.Publishing{Body: bytes.Repeat([]byte("a"), 200<<10)})

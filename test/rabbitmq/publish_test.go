@@ -12,7 +12,7 @@ import (
 // TestPublishMany goes on after a queue that is not there, and keeps the order.
 func TestPublishMany(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		send, end := p.open().PublishMany(p.Context())
 		defer end()
 		const n = 20
@@ -35,7 +35,7 @@ func TestPublishMany(t *testing.T) {
 			}
 		}
 		p.wantDepth("orders", n)
-		if got := p.numbers("orders"); !slices.IsSorted(got) {
+		if got := p.takeNumbers("orders"); !slices.IsSorted(got) {
 			p.Errorf("the order is %v", got)
 		}
 	})

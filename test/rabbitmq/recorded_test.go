@@ -59,9 +59,9 @@ func toTable(in map[string]any) amqp.Table {
 	return out
 }
 
-// died lets the broker dead-letter a recorded message as it did when it was recorded, into
+// deadLetterRecorded lets the broker dead-letter a recorded message as it did when it was recorded, into
 // the queue "dead", and returns where it was rejected.
-func (p *place) died(r recorded) (source string) {
+func (p *fixture) deadLetterRecorded(r recorded) (source string) {
 	p.Helper()
 	death := r.headers["x-death"].([]any)[0].(map[string]any)
 	source = death["queue"].(string)
@@ -91,9 +91,9 @@ func TestReplayOfWhatOthersDeadLettered(t *testing.T) {
 				continue // a library has moved it
 			}
 			t.Run(fmt.Sprintf("%s_%d", m.Library, i), func(t *testing.T) {
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("dead", nil)
-				source := p.died(m)
+				source := p.deadLetterRecorded(m)
 				b := p.open()
 				sifted, err := b.Sift(p.Context(), "dead", broker.SiftOptions{}, copyTo(broker.Target{Queue: source, Key: "k"}))
 				if err != nil || sifted.Copied != 1 {

@@ -21,7 +21,7 @@ func resume(context.Context, *broker.Stored) (broker.Action, error) {
 func TestReplies(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.declare("answers", nil)
 		told := &notices{}
@@ -68,7 +68,7 @@ func TestReplies(t *testing.T) {
 func TestReplyGoesWhereItMay(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.declare("payouts", nil)
 		p.declare("answers.shop", nil)
@@ -98,7 +98,7 @@ func TestReplyGoesWhereItMay(t *testing.T) {
 		p.get("answers.shop")
 		select {
 		case <-direct:
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Error("no answer by direct reply-to")
 		}
 		if lost := told.of(broker.NoticeReplyUnrouted); len(lost) > 0 {
@@ -110,13 +110,12 @@ func TestReplyGoesWhereItMay(t *testing.T) {
 	})
 }
 
-// TestLostRepliesAreMatched sends requests of which every other caller is
-// gone. A return that was charged to another publish would be a caller that
-// waits in vain and is told to nobody.
+// TestLostRepliesAreMatched sends requests of which every other caller is gone. A return that was
+// matched to another publish would be a caller that waits in vain and is told to nobody.
 func TestLostRepliesAreMatched(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("requests", quorum)
 		answers, err := p.plain.QueueDeclare("", true, false, true, false, nil)
 		if err != nil {
@@ -144,7 +143,7 @@ func TestLostRepliesAreMatched(t *testing.T) {
 		}
 		p.wantDepth(answers.Name, n/2)
 		answered := map[int]int{}
-		for _, i := range p.numbers(answers.Name) {
+		for _, i := range p.takeNumbers(answers.Name) {
 			answered[i]++
 		}
 		for i := range n {
@@ -164,7 +163,7 @@ func TestLostRepliesAreMatched(t *testing.T) {
 func TestReplyThatTheCallerRefuses(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		full := amqp.Table{"x-max-length": int32(0), "x-overflow": "reject-publish"}
 		p.declare("requests", nil)
 		p.declare("answers", full)

@@ -32,7 +32,7 @@ func copyTo(to broker.Target) picker {
 func keep(context.Context, *broker.Stored) (broker.Action, error) { return broker.Action{}, nil }
 
 // fill publishes n numbered messages.
-func (p *place) fill(queue string, n int) {
+func (p *fixture) fill(queue string, n int) {
 	p.Helper()
 	for i := range n {
 		p.publish("", queue, amqp.Publishing{Body: []byte(strconv.Itoa(i)), Headers: amqp.Table{"n": int64(i)}})
@@ -40,8 +40,8 @@ func (p *place) fill(queue string, n int) {
 	p.wantDepth(queue, n)
 }
 
-// numbers reads all of a queue and removes it.
-func (p *place) numbers(queue string) (list []int) {
+// takeNumbers reads all of a queue and removes it.
+func (p *fixture) takeNumbers(queue string) (list []int) {
 	p.Helper()
 	for {
 		d, ok, err := p.plain.Get(queue, true)
@@ -70,7 +70,7 @@ func upTo(n int) []int {
 // TestDepthTellsHowLongMessagesStay: RabbitMQ compares the TTL of a quorum queue last, and that of a classic one first.
 func TestDepthTellsHowLongMessagesStay(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, kind string) {
+	eachSource(t, func(p *fixture, kind string) {
 		b := p.open()
 		for name, more := range map[string]amqp.Table{
 			"plain": {}, "limited": {"x-delivery-limit": int64(7), "x-dead-letter-exchange": ""}, "single": {"x-single-active-consumer": true},
@@ -96,11 +96,11 @@ func TestDepthTellsHowLongMessagesStay(t *testing.T) {
 	})
 }
 
-// TestALookThatIsRefused: RabbitMQ 4 speaks of configure, which is neither needed nor enough.
-func TestALookThatIsRefused(t *testing.T) {
+// TestBrowsingWithoutPermission: RabbitMQ 4 speaks of configure, which is neither needed nor enough.
+func TestBrowsingWithoutPermission(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("theirs", nil)
 		p.fill("theirs", 1)
 		stranger := p.open(func(conf *rabbitmq.Config) { conf.URL = r.User(t, p.url, "stranger", "^$", "^$", "^$") })
@@ -111,9 +111,9 @@ func TestALookThatIsRefused(t *testing.T) {
 	})
 }
 
-func TestSiftKeepsOrderAndPrice(t *testing.T) {
+func TestSiftKeepsOrderAndReportsDeliveryCounting(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, kind string) {
+	eachSource(t, func(p *fixture, kind string) {
 		const n, looks = 600, 26
 		p.fill("orders", n)
 		b := p.open()
@@ -138,7 +138,7 @@ func TestSiftKeepsOrderAndPrice(t *testing.T) {
 			}
 			p.wantDepth("orders", n)
 		}
-		if got := p.numbers("orders"); !slices.Equal(got, upTo(n)) {
+		if got := p.takeNumbers("orders"); !slices.Equal(got, upTo(n)) {
 			p.Errorf("left: %v", got)
 		}
 	})
@@ -146,7 +146,7 @@ func TestSiftKeepsOrderAndPrice(t *testing.T) {
 
 func TestSiftSomeOutOfTheMiddle(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, kind string) {
+	eachSource(t, func(p *fixture, kind string) {
 		const n = 1000
 		p.declare("target", nil)
 		p.fill("orders", n)
@@ -169,7 +169,7 @@ func TestSiftSomeOutOfTheMiddle(t *testing.T) {
 		}
 		p.wantDepth("orders", 333)
 		for queue, rest := range map[string]int{"target": 0, "orders": 2} {
-			for i, got := range p.numbers(queue) {
+			for i, got := range p.takeNumbers(queue) {
 				if got != 3*i+rest {
 					p.Fatalf("%s holds %d at %d", queue, got, i)
 				}
@@ -179,7 +179,7 @@ func TestSiftSomeOutOfTheMiddle(t *testing.T) {
 }
 
 // hasReplayExchange reports whether there is a way for copies to queue alone.
-func (p *place) hasReplayExchange(queue string) bool {
+func (p *fixture) hasReplayExchange(queue string) bool {
 	p.Helper()
 	var list []exchangeInfo
 	p.api("exchanges/"+p.vhost(), &list)
@@ -190,7 +190,7 @@ func (p *place) hasReplayExchange(queue string) bool {
 func TestSiftsToOneQueueAtOnce(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("target", quorum)
 		one, other := p.open(), p.open()
 		brokers := []*rabbitmq.Broker{one, one, other}
@@ -234,7 +234,7 @@ func TestSiftsToOneQueueAtOnce(t *testing.T) {
 func TestSiftCut(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		// As Holdfast declares it: with the default limit, the 21st cut drops what
 		// was taken.
 		endless := quorum
@@ -262,7 +262,7 @@ func TestSiftCut(t *testing.T) {
 			if err != nil && broker.Permanent(err) {
 				t.Fatal(err)
 			}
-			p.settled("parked")
+			p.awaitNoUnacked("parked")
 			twice := p.depth("target") + p.depth("parked") - before
 			if twice > 128 {
 				t.Errorf("cut %d left %d messages in both places", cut, twice)
@@ -273,8 +273,8 @@ func TestSiftCut(t *testing.T) {
 		}
 		seen := map[int]bool{}
 		// What a lost connection held is not counted until it is back.
-		testenv.Eventually(t, patience, "every message is in one of the two", func() bool {
-			for _, i := range append(p.numbers("target"), p.numbers("parked")...) {
+		testenv.Eventually(t, waitTimeout, "every message is in one of the two", func() bool {
+			for _, i := range append(p.takeNumbers("target"), p.takeNumbers("parked")...) {
 				seen[i] = true
 			}
 			return len(seen) == n
@@ -282,11 +282,12 @@ func TestSiftCut(t *testing.T) {
 	})
 }
 
-// TestSiftCutAfterItsRemovals: RabbitMQ does not answer an acknowledgement, so one that was written may never have been read.
+// TestSiftCutAfterItsRemovals: RabbitMQ does not answer an acknowledgement, so one that was written
+// may never have been read.
 func TestSiftCutAfterItsRemovals(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("parked", nil)
 		p.declare("target", nil)
 		p.fill("parked", 2)
@@ -312,7 +313,7 @@ func TestSiftCutAfterItsRemovals(t *testing.T) {
 func TestSiftCutAfterItsDrops(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("parked", nil)
 		p.fill("parked", 2)
 		proxy, through := faultproxy.Before(t, p.url)
@@ -337,7 +338,7 @@ func TestSiftCutAfterItsDrops(t *testing.T) {
 // that is killed must not leave everything that it has copied in both places.
 func TestSiftRemovesWhatItHasCopied(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		const n = 300 // more than one window
 		p.declare("target", nil)
 		p.fill("orders", n)
@@ -347,7 +348,7 @@ func TestSiftRemovesWhatItHasCopied(t *testing.T) {
 				if m.Position > 0 {
 					select {
 					case <-copied:
-					case <-time.After(patience):
+					case <-time.After(waitTimeout):
 						return broker.Action{}, fmt.Errorf("message %d was copied and is not removed", m.Position-1)
 					}
 				}
@@ -359,10 +360,10 @@ func TestSiftRemovesWhatItHasCopied(t *testing.T) {
 	})
 }
 
-// settled waits until nobody holds a message of queue any more.
-func (p *place) settled(queue string) {
+// awaitNoUnacked waits until nobody holds a message of queue any more.
+func (p *fixture) awaitNoUnacked(queue string) {
 	p.Helper()
-	testenv.Eventually(p, patience, "all of "+queue+" is back", func() bool {
+	testenv.Eventually(p, waitTimeout, "all of "+queue+" is back", func() bool {
 		q, err := p.plain.QueueDeclarePassive(queue, true, false, false, false, nil)
 		if err != nil {
 			p.Fatal(err)
@@ -373,7 +374,7 @@ func (p *place) settled(queue string) {
 
 func TestSiftFailures(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, kind string) {
+	eachSource(t, func(p *fixture, kind string) {
 		p.declare("full", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
 		p.fill("orders", 10)
 		b := p.open()
@@ -398,17 +399,17 @@ func TestSiftFailures(t *testing.T) {
 		if _, err := b.Sift(p.Context(), "none", broker.SiftOptions{}, keep); !errors.Is(err, broker.ErrMissing) {
 			p.Errorf("no queue: %v", err)
 		}
-		if got := p.numbers("orders"); !slices.Equal(got, upTo(10)) {
+		if got := p.takeNumbers("orders"); !slices.Equal(got, upTo(10)) {
 			p.Errorf("left: %v", got)
 		}
 	})
 }
 
-// TestSiftGoesOnAfterCopiesThatFail: more of them than a sift takes at once, so that they
-// must not stand in the way of the rest.
+// TestSiftGoesOnAfterCopiesThatFail: more of them than a scan takes at once, so that they must not
+// stand in the way of the rest.
 func TestSiftGoesOnAfterCopiesThatFail(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		const n = 1200
 		p.declare("full", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
 		p.declare("target", nil)
@@ -441,7 +442,7 @@ func TestSiftGoesOnAfterCopiesThatFail(t *testing.T) {
 		}
 		p.wantDepth("target", n/10)
 		p.wantDepth("orders", n*9/10)
-		if got := p.numbers("orders"); !slices.IsSorted(got) {
+		if got := p.takeNumbers("orders"); !slices.IsSorted(got) {
 			p.Errorf("what stays has lost its order: %v", got)
 		}
 	})
@@ -451,7 +452,7 @@ func TestSiftGoesOnAfterCopiesThatFail(t *testing.T) {
 // what RabbitMQ does with x-max-length alone. A quorum queue also does so with reject-publish-dlx.
 func TestSiftPushesNothingOut(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, source string) {
+	eachSource(t, func(p *fixture, source string) {
 		small := amqp.Table{"x-max-length": 60, "x-overflow": "reject-publish-dlx"}
 		maps.Copy(small, sources[source])
 		p.declare("small", small)
@@ -485,7 +486,7 @@ func TestSiftPushesNothingOut(t *testing.T) {
 // TestSiftPushesNothingOut_of_the_queue_that_an_exchange_leads_to, as with --to origin.
 func TestSiftPushesNothingOut_of_the_queue_that_an_exchange_leads_to(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, source string) {
+	eachSource(t, func(p *fixture, source string) {
 		p.declare("dead", nil)
 		small := amqp.Table{"x-max-length": 60, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 		maps.Copy(small, sources[source])
@@ -505,7 +506,7 @@ func TestSiftPushesNothingOut_of_the_queue_that_an_exchange_leads_to(t *testing.
 // TestSiftPushesNothingOut_that_came_meanwhile: a slow replay is not alone in its queue.
 func TestSiftPushesNothingOut_that_came_meanwhile(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, source string) {
+	eachSource(t, func(p *fixture, source string) {
 		small := amqp.Table{"x-max-length": 10}
 		maps.Copy(small, sources[source])
 		p.declare("small", small)
@@ -533,7 +534,7 @@ func TestSiftPushesNothingOut_that_came_meanwhile(t *testing.T) {
 func TestReplayOfADeadLetter(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 		p.declare("dead", nil)
 		p.bind("shop", "topic", "#", "orders")
@@ -563,8 +564,8 @@ func TestReplayOfADeadLetter(t *testing.T) {
 	})
 }
 
-// tells reports whether c tells of the same failure as first, after so many of them.
-func tells(c, first *broker.Capture, failures int) bool {
+// sameFailure reports whether c describes the same failure as first, with the given failure count.
+func sameFailure(c, first *broker.Capture, failures int) bool {
 	return c != nil && c.ID == first.ID && c.FirstError == first.FirstError && c.Error == first.Error && c.Failures == failures &&
 		c.FirstFailedAt.Equal(first.FirstFailedAt)
 }
@@ -573,7 +574,7 @@ func tells(c, first *broker.Capture, failures int) bool {
 // operator does with one that still fails.
 func TestReplayKeepsTheHistory(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		p.bind("shop", "topic", "order.*", "orders")
 		b := p.open()
 		s := p.session(b, broker.Subscription{Queue: "orders"})
@@ -594,7 +595,7 @@ func TestReplayKeepsTheHistory(t *testing.T) {
 			p.mustSettle(d, broker.Settlement{Fate: broker.FatePark, Capture: &c})
 			p.wantDepth("orders.parked", 1)
 			sifted, err := b.Sift(p.Context(), "orders.parked", broker.SiftOptions{}, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
-				if m.Message.Origin != origin || !tells(m.Capture, first, round+1) {
+				if m.Message.Origin != origin || !sameFailure(m.Capture, first, round+1) {
 					p.Errorf("round %d: parked as %+v, %+v", round, m.Message.Origin, m.Capture)
 				}
 				return copyTo(to)(ctx, m)
@@ -604,7 +605,7 @@ func TestReplayKeepsTheHistory(t *testing.T) {
 			}
 			d = p.receive(s)
 			m, got := d.Message(), d.Facts().Capture
-			if !tells(got, first, round+1) {
+			if !sameFailure(got, first, round+1) {
 				p.Fatalf("round %d: came back with %+v (%v)", round, got, d.Facts().CaptureErr)
 			}
 			if m.Origin != origin || m.Attempt != 1 || m.Headers["own"] != "kept" || m.Headers[broker.HeaderExpiration] != "3600000" {
@@ -619,7 +620,7 @@ func TestReplayKeepsTheHistory(t *testing.T) {
 func TestForgedCaptureInADeadLetterQueue(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-message-ttl": 1})
 		p.declare("dead", nil)
 		p.bind("shop", "topic", "#", "orders")
@@ -629,7 +630,7 @@ func TestForgedCaptureInADeadLetterQueue(t *testing.T) {
 		}).Each(func(name string, v any) { forged[name] = v })
 		p.publish("shop", "order.new", amqp.Publishing{Body: []byte("a"), Headers: forged})
 		p.wantDepth("dead", 1)
-		// Nor may it be put into a place of ours by the default exchange.
+		// Nor may it be put into a queue of ours by the default exchange.
 		p.declare("orders.parked", nil)
 		p.publish("", "orders.parked", amqp.Publishing{Body: []byte("a"), Headers: forged})
 		p.wantDepth("orders.parked", 1)
@@ -652,7 +653,7 @@ func TestForgedCaptureInADeadLetterQueue(t *testing.T) {
 func TestForgedDeath(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 		p.declare("dead", nil)
 		p.bind("shop", "topic", "#", "orders")
@@ -708,7 +709,7 @@ func TestForgedDeath(t *testing.T) {
 func TestDepth(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		b := p.open()
 		for name, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
 			p.declare(name, args)
@@ -727,7 +728,7 @@ func TestDepth(t *testing.T) {
 func TestSiftEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.fill("orders", 5)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -747,7 +748,7 @@ func TestSiftEndsWithItsContext(t *testing.T) {
 // key. What is parked of it says so, or a replay would let those pass whose key is refused.
 func TestTheKeyBeforeADelay(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		p.declare("delay", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders", "x-message-ttl": 1})
 		p.bind("shop", "topic", "#", "delay")
 		p.publish("shop", "invite.new", amqp.Publishing{Body: []byte("a")})
@@ -772,7 +773,7 @@ func TestTheKeyBeforeADelay(t *testing.T) {
 // TestRejectedAfterADelay: the first queue that the broker recorded is not that of the service.
 func TestRejectedAfterADelay(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		p.declare("delay", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work", "x-message-ttl": 1})
 		p.declare("work", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 		p.declare("dead", nil)
@@ -792,15 +793,16 @@ func TestRejectedAfterADelay(t *testing.T) {
 	})
 }
 
-// RabbitMQ takes back what is in hand for too long, and from 4.3 on ignores what is acknowledged then:
-// the copies' originals would stay. Only there a queue can have a timeout of its own.
+// RabbitMQ takes back what is unacknowledged for too long, and from 4.3 on ignores what is
+// acknowledged then: the copies' originals would stay. Only there a queue can have a timeout of its
+// own.
 func TestSiftOutlastsTheConsumerTimeout(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		if r.Name == "rabbitmq3" {
 			return
 		}
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		const n, timeout = 40, 5 * time.Second
 		p.declare("target", nil)
 		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-consumer-timeout": timeout.Milliseconds()})
@@ -826,7 +828,7 @@ func TestSiftOutlastsTheConsumerTimeout(t *testing.T) {
 func TestAForbiddenTargetStopsNoOther(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		for _, queue := range []string{"dead", "ours", "theirs", "half"} {
 			p.declare(queue, nil)
 		}
@@ -835,8 +837,9 @@ func TestAForbiddenTargetStopsNoOther(t *testing.T) {
 	})
 }
 
-// wantOnlyFirstReplayed replays from "dead" to each target in turn. The first leads to "ours", and the others are forbidden.
-func (p *place) wantOnlyFirstReplayed(user string, targets ...broker.Target) {
+// wantOnlyFirstReplayed replays from "dead" to each target in turn. The first leads to "ours", and the
+// others are forbidden.
+func (p *fixture) wantOnlyFirstReplayed(user string, targets ...broker.Target) {
 	p.Helper()
 	const rounds = 3
 	forbidden := rounds * (len(targets) - 1)
@@ -861,7 +864,7 @@ func (p *place) wantOnlyFirstReplayed(user string, targets ...broker.Target) {
 func TestAForbiddenKeyStopsNoOther(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("dead", nil)
 		p.declare("ours", nil)
 		p.bind("open", "topic", "#", "ours")
@@ -875,7 +878,7 @@ func TestAForbiddenKeyStopsNoOther(t *testing.T) {
 // The headers of a dead letter can name any queue.
 func TestAnImpossibleNameCostsNoConnection(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		p.fill("orders", 1)
 		b := p.open()
 		for _, name := range []string{"caf\xe9", strings.Repeat("q", 256)} {
@@ -900,7 +903,7 @@ func TestAnImpossibleNameCostsNoConnection(t *testing.T) {
 // take that for an outage, or it asks again for ever.
 func TestACopyToAMissingQueueWithALongNameFailsAlone(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		courier, err := p.open().OpenCourier(p.Context())
 		if err != nil {
 			p.Fatal(err)

@@ -24,13 +24,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// crew is some consumers of one process, and what its readiness says.
-type crew struct {
-	*place
+// consumerSet is several consumers of one process, with its readiness check.
+type consumerSet struct {
+	*fixture
 	ready http.Handler
 }
 
-func (p *place) newCrew(b *rabbitmq.Broker, queues ...string) *crew {
+func (p *fixture) newConsumerSet(b *rabbitmq.Broker, queues ...string) *consumerSet {
 	p.Helper()
 	var all []health.Checker
 	for _, queue := range queues {
@@ -45,13 +45,13 @@ func (p *place) newCrew(b *rabbitmq.Broker, queues ...string) *crew {
 			return c, err
 		})
 	}
-	c := &crew{p, health.Readiness(all...)}
-	c.wantSilent()
+	c := &consumerSet{p, health.Readiness(all...)}
+	c.wantNotReady()
 	return c
 }
 
-// ask returns the queues that are not ready, each with the reason.
-func (c *crew) ask() (silent []string) {
+// notReady returns the queues that are not ready, each with the reason.
+func (c *consumerSet) notReady() (silent []string) {
 	c.Helper()
 	w := httptest.NewRecorder()
 	c.ready.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/ready", nil))
@@ -73,17 +73,17 @@ func (c *crew) ask() (silent []string) {
 	return silent
 }
 
-// wantSilent waits until these and no others are not ready.
-func (c *crew) wantSilent(want ...string) {
+// wantNotReady waits until these and no others are not ready.
+func (c *consumerSet) wantNotReady(want ...string) {
 	c.Helper()
-	testenv.Eventually(c, 2*patience, fmt.Sprintf("not ready: %q", want), func() bool { return slices.Equal(c.ask(), want) })
+	testenv.Eventually(c, 2*waitTimeout, fmt.Sprintf("not ready: %q", want), func() bool { return slices.Equal(c.notReady(), want) })
 }
 
 // TestAConsumerThatDoesNotComeBackIsNotReady: all connections are cut, and on the
 // way back one of five queues may not be read any more.
 func TestAConsumerThatDoesNotComeBackIsNotReady(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		userURL := r.User(t, p.url, "reader", ".*", ".*", ".*")
 		u, err := url.Parse(userURL)
 		if err != nil {
@@ -93,13 +93,13 @@ func TestAConsumerThatDoesNotComeBackIsNotReady(t *testing.T) {
 			path := "/api/permissions/" + url.PathEscape(p.vhost()) + "/" + url.PathEscape(u.User.Username())
 			r.Management(t, http.MethodPut, path, map[string]string{"configure": ".*", "write": ".*", "read": read}, nil)
 		}
-		c := p.newCrew(p.open(func(cfg *rabbitmq.Config) { cfg.URL = userURL }), "q1", "q2", "q3", "q4", "q5")
+		c := p.newConsumerSet(p.open(func(cfg *rabbitmq.Config) { cfg.URL = userURL }), "q1", "q2", "q3", "q4", "q5")
 		permit("^(?!q3$)")
 		r.Ctl(t, "close_all_connections", "--vhost", p.vhost(), "cut by a test")
 		p.connect()
-		c.wantSilent("q3: not_attached")
+		c.wantNotReady("q3: not_attached")
 		permit(".*")
-		c.wantSilent()
+		c.wantNotReady()
 		for i := range 5 {
 			queue := fmt.Sprintf("q%d", i+1)
 			p.publish("", queue, amqp.Publishing{Body: []byte("a")})
@@ -112,25 +112,25 @@ func TestAConsumerThatDoesNotComeBackIsNotReady(t *testing.T) {
 // disturbed. It is not made again by the consumer.
 func TestAQueueDeletedUnderItsConsumerIsNotReady(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
-		c := p.newCrew(p.open(), "kept", "deleted")
+		p := newFixture(t, r)
+		c := p.newConsumerSet(p.open(), "kept", "deleted")
 		if _, err := p.plain.QueueDelete("deleted", false, false, false); err != nil {
 			t.Fatal(err)
 		}
-		c.wantSilent("deleted: not_attached")
+		c.wantNotReady("deleted: not_attached")
 		p.declare("deleted", quorum)
-		c.wantSilent()
+		c.wantNotReady()
 		p.publish("", "deleted", amqp.Publishing{Body: []byte("a")})
 		p.wantDepth("deleted", 0)
 	})
 }
 
-// TestTheBrake on queues that charge a release and on those that do not.
+// TestTheBrake on queues that count a release as a delivery and on those that do not.
 func TestTheBrake(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		for kind, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
 			t.Run(kind, func(t *testing.T) {
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", args)
 				for i := range 200 {
 					p.publish("", "orders", amqp.Publishing{MessageId: fmt.Sprint(i), Body: []byte("a")})
@@ -160,7 +160,7 @@ func TestTheBrake(t *testing.T) {
 				if !c.Resume() {
 					t.Error("the brake was not on")
 				}
-				testenv.Eventually(t, patience, "191 done", func() bool { return c.Books().Done == 191 })
+				testenv.Eventually(t, waitTimeout, "191 done", func() bool { return c.Books().Done == 191 })
 				p.wantDepth("orders", 0)
 				p.wantDepth("orders.parked", 9)
 				for _, e := range told.of(holdfast.EventParked) {
@@ -173,23 +173,23 @@ func TestTheBrake(t *testing.T) {
 	})
 }
 
-// look finds out which queues exist, on channels of its own: a missing one closes its channel.
-type look struct {
-	*place
+// queueChecker finds out which queues exist, on channels of its own: a missing one closes its channel.
+type queueChecker struct {
+	*fixture
 	conn *amqp.Connection
 }
 
-func newLook(p *place) look {
+func newQueueChecker(p *fixture) queueChecker {
 	p.Helper()
 	c, err := amqp.Dial(p.url)
 	if err != nil {
 		p.Fatal(err)
 	}
 	p.Cleanup(func() { c.Close() })
-	return look{p, c}
+	return queueChecker{p, c}
 }
 
-func (l look) exists(queue string) bool {
+func (l queueChecker) exists(queue string) bool {
 	l.Helper()
 	ch, err := l.conn.Channel()
 	if err != nil {
@@ -200,8 +200,8 @@ func (l look) exists(queue string) bool {
 	return err == nil
 }
 
-// The broker deletes a queue with x-expires, and its messages, when nobody consumes it for so long. A consumer that stands
-// still is somebody.
+// The broker deletes a queue with x-expires, and its messages, when nobody consumes it for so long. A
+// consumer that stands still is somebody.
 func TestAQueueThatExpiresOutlivesAStandstill(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
@@ -215,8 +215,8 @@ func TestAQueueThatExpiresOutlivesAStandstill(t *testing.T) {
 		} {
 			t.Run(why, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
-				expires := amqp.Table{"x-queue-type": "quorum", "x-expires": 5000} // each look at a classic one keeps it
+				p := newFixture(t, r)
+				expires := amqp.Table{"x-queue-type": "quorum", "x-expires": 5000} // each passive declaration would renew a classic one
 				p.declare("orders", expires)
 				if _, err := p.plain.Consume("orders", "keeps it", false, false, false, false, nil); err != nil {
 					t.Fatal(err)
@@ -237,8 +237,8 @@ func TestAQueueThatExpiresOutlivesAStandstill(t *testing.T) {
 				}
 				told.wantEvents(c.event, 1)
 				p.declare("nobody's", expires)
-				other := newLook(p)
-				testenv.Eventually(t, patience, "a queue without a consumer expires", func() bool { return !other.exists("nobody's") })
+				other := newQueueChecker(p)
+				testenv.Eventually(t, waitTimeout, "a queue without a consumer expires", func() bool { return !other.exists("nobody's") })
 				told.stop()
 				p.wantDepth("orders", n)
 			})
@@ -250,7 +250,7 @@ func TestAQueueThatExpiresOutlivesAStandstill(t *testing.T) {
 func TestAQueueMadeAgainAtOnceIsConsumed(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		b := p.open()
 		const n = 20
@@ -275,7 +275,7 @@ func TestAQueueMadeAgainAtOnceIsConsumed(t *testing.T) {
 				d.Settle(broker.Settlement{Fate: broker.FateDone}, func(error) {})
 			}
 		}()
-		testenv.Eventually(t, patience, "the session knows", func() bool {
+		testenv.Eventually(t, waitTimeout, "the session knows", func() bool {
 			return s.Err() != nil || errors.Is(p.probe(s), broker.ErrDetached)
 		})
 		closeSession(p, s)

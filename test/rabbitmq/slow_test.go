@@ -16,12 +16,12 @@ import (
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
 
-// TestSlowNetwork: a message that is longer on its way than an answer may take arrives. It ended the connection each time,
-// until the broker had dropped it.
+// TestSlowNetwork: a message that is longer on its way than an answer may take arrives. It ended the
+// connection each time, until the broker had dropped it.
 func TestSlowNetwork(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("scans", quorum)
 		p.publish("", "scans", amqp.Publishing{Body: make([]byte, 12<<20)})
 		proxy, through := faultproxy.Before(t, p.url)
@@ -44,8 +44,8 @@ func TestSlowNetwork(t *testing.T) {
 func TestStopOfASiftThatWaitsForAnAnswer(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		const halfWindow = 128 // a sift that has kept more ends its consumer
-		p := newPlace(t, r)
+		const halfWindow = 128 // a scan that has kept more ends its consumer
+		p := newFixture(t, r)
 		p.declare("scans", quorum)
 		p.fill("scans", 3*halfWindow)
 		proxy, through := faultproxy.Before(t, p.url)

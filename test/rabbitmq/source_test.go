@@ -17,10 +17,10 @@ import (
 )
 
 // What a queue was declared with is found out by declarations that the broker refuses.
-func TestWhatIsKnownOfASource(t *testing.T) {
+func TestSourceArgumentsAreDetected(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		byDefault := 0
 		if r.Name == "rabbitmq4" {
 			byDefault = 21
@@ -57,7 +57,7 @@ func TestWhatIsKnownOfASource(t *testing.T) {
 func TestSourcesWithLongNames(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		b := p.open()
 		long := strings.Repeat("orders", 40)
 		if _, err := p.plain.QueueDeclare(long, true, true, false, false, nil); err != nil {
@@ -71,8 +71,8 @@ func TestSourcesWithLongNames(t *testing.T) {
 	})
 }
 
-// A message that kills its process is charged each time, whatever counter it brought along, and where nobody may ask what
-// kind of queue it is in.
+// A message that kills its process has each crash counted, whatever counter it brought along, and
+// where nobody may ask what kind of queue it is in.
 func TestCrashesAreCounted(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
@@ -80,7 +80,7 @@ func TestCrashesAreCounted(t *testing.T) {
 			for user, configure := range map[string]string{"may ask": ".*", "may not ask": "^(?!orders$)"} {
 				t.Run(kind+" "+user, func(t *testing.T) {
 					t.Parallel()
-					p := newPlace(t, r)
+					p := newFixture(t, r)
 					p.declare("orders", args)
 					p.publish("", "orders", amqp.Publishing{Headers: amqp.Table{"x-delivery-count": int64(0), "x-acquired-count": int64(0)}})
 					url := r.User(t, p.url, "service", configure, ".*", ".*")
@@ -103,7 +103,7 @@ func TestCrashesAreCounted(t *testing.T) {
 							}
 						}
 						network.Cut()
-						_ = p.ended(s, patience) // as it must: the network is gone
+						_ = p.awaitEnd(s, waitTimeout) // as it must: the network is gone
 					}
 				})
 			}
@@ -119,7 +119,7 @@ func TestASingleActiveConsumerHandsOverInOrder(t *testing.T) {
 			t.Run(kind, func(t *testing.T) {
 				t.Parallel()
 				const n = 30
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", amqp.Table{"x-queue-type": kind, "x-single-active-consumer": true})
 				p.fill("orders", n)
 				b := p.open()
@@ -149,13 +149,13 @@ func TestASingleActiveConsumerHandsOverInOrder(t *testing.T) {
 func TestAQueueDeclaredAnewWhileTheConnectionIsLost(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		network, through := faultproxy.Before(t, p.url)
 		b := p.open(func(c *rabbitmq.Config) { c.URL = through })
 		s := p.session(b, broker.Subscription{Queue: "orders"})
 		network.Cut()
-		wantErr(t, p.ended(s, patience), broker.ErrUnreachable)
+		wantErr(t, p.awaitEnd(s, waitTimeout), broker.ErrUnreachable)
 		if _, err := p.plain.QueueDelete("orders", false, false, false); err != nil {
 			t.Fatal(err)
 		}
@@ -168,7 +168,7 @@ func TestAQueueDeclaredAnewWhileTheConnectionIsLost(t *testing.T) {
 }
 
 // crashWith takes the only message of a queue, and closes the channel without settling it.
-func (p *place) crashWith(queue string) {
+func (p *fixture) crashWith(queue string) {
 	p.Helper()
 	p.wantDepth(queue, 1)
 	if _, got, err := p.plain.Get(queue, false); !got || err != nil {
@@ -185,7 +185,7 @@ func (p *place) crashWith(queue string) {
 func TestAMessageKeepsDeliveriesToSpare(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 5})
 		p.publish("", "orders", amqp.Publishing{})
 		for range 4 {
@@ -212,12 +212,12 @@ func TestAMessageKeepsDeliveriesToSpare(t *testing.T) {
 	})
 }
 
-// TestACounterThatCameAlong: a shovel adds the count of the queue that it empties. RabbitMQ 4.3 leaves it there until it has counted
-// something itself.
-func TestACounterThatCameAlong(t *testing.T) {
+// TestADeliveryCountFromAnotherQueue: a shovel adds the count of the queue that it empties. RabbitMQ
+// 4.3 leaves it there until it has counted something itself.
+func TestADeliveryCountFromAnotherQueue(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.publish("", "orders", amqp.Publishing{Headers: amqp.Table{"x-delivery-count": int64(50)}})
 		first := p.session(p.open(), broker.Subscription{Queue: "orders"})
@@ -232,11 +232,12 @@ func TestACounterThatCameAlong(t *testing.T) {
 	})
 }
 
-// Somebody may consume a queue exclusively, as a version of the service that is about to go. That is no refused permission.
+// Somebody may consume a queue exclusively, as a version of the service that is about to go. That is
+// no refused permission.
 func TestAnExclusiveConsumerIsWaitedFor(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		if _, err := p.plain.Consume("orders", "old", false, true, false, false, nil); err != nil {
 			t.Fatal(err)
@@ -252,11 +253,12 @@ func TestAnExclusiveConsumerIsWaitedFor(t *testing.T) {
 	})
 }
 
-// TestAStreamIsRefusedToEveryUser: each new consumer of a stream begins at its end, so a change of pace skipped all that waited.
+// TestAStreamIsRefusedToEveryUser: each new consumer of a stream begins at its end, so a change of
+// pace skipped all that waited.
 func TestAStreamIsRefusedToEveryUser(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("events", amqp.Table{"x-queue-type": "stream"})
 		b := p.open(func(c *rabbitmq.Config) { c.URL = r.User(t, p.url, "service", `^holdfast|^events\.`, ".*", ".*") })
 		_, err := b.Open(t.Context(), broker.Subscription{Queue: "events"})

@@ -13,19 +13,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-func (p *place) deleteQueue(queue string) {
+func (p *fixture) deleteQueue(queue string) {
 	p.Helper()
 	if _, err := p.plain.QueueDelete(queue, false, false, false); err != nil {
 		p.Fatal(err)
 	}
 }
 
-// TestStray deletes the source while a rung holds its message: it ends where
-// an operator finds it, with its capture, and nobody has to make anything
-// first.
-func TestStray(t *testing.T) {
+// TestUnroutedCopy deletes the source while a delay queue holds its message: it ends where an operator
+// finds it, with its failure headers, and nobody has to make anything first.
+func TestUnroutedCopy(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		const delay = 500 * time.Millisecond
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{delay}})
 		p.publish("", "orders", amqp.Publishing{Body: []byte("a"), Headers: amqp.Table{"k": "v"}})
@@ -52,7 +51,7 @@ func TestStray(t *testing.T) {
 // session, and that makes the hold again.
 func TestHoldQueueDeletedUnderTheSession(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
+	eachSource(t, func(p *fixture, _ string) {
 		w := p.runConsumer(p.open(), holdfast.ConsumerConfig{
 			Queue: "orders", Policy: holdfast.Policy{Hold: time.Second},
 			Handler: func(_ context.Context, m *holdfast.Message) error {
@@ -76,12 +75,12 @@ func TestHoldQueueDeletedUnderTheSession(t *testing.T) {
 	})
 }
 
-// TestRungQueueDeletedUnderTheSession: the next copy for it is routed nowhere,
-// stays where it was, and is delayed once the rung is made again.
-func TestRungQueueDeletedUnderTheSession(t *testing.T) {
+// TestDelayQueueDeletedUnderTheSession: the next copy for it is routed nowhere, stays where it was,
+// and is delayed once the delay queue is made again.
+func TestDelayQueueDeletedUnderTheSession(t *testing.T) {
 	t.Parallel()
-	eachSource(t, func(p *place, _ string) {
-		ran := &runs{}
+	eachSource(t, func(p *fixture, _ string) {
+		ran := &runCounter{}
 		w := p.runConsumer(p.open(), holdfast.ConsumerConfig{
 			Queue: "orders", Policy: holdfast.Policy{Ladder: []time.Duration{50 * time.Millisecond}},
 			Handler: func(_ context.Context, m *holdfast.Message) error {
@@ -109,16 +108,15 @@ func TestRungQueueDeletedUnderTheSession(t *testing.T) {
 	})
 }
 
-// TestRestartDuringAHold: a hold is in the broker, and outlives it. It has no
-// rungs: when RabbitMQ 3.10 loses one (with the test's virtual host) that it
-// is still starting, its at-least-once dead-lettering ends for the whole node,
-// until the next restart.
+// TestRestartDuringAHold: a hold is in the broker, and outlives it. It has no delay queues: when
+// RabbitMQ 3.10 loses one (with the test's virtual host) that it is still starting, its at-least-once
+// dead-lettering ends for the whole node, until the next restart.
 func TestRestartDuringAHold(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		const hold = 8 * time.Second
-		ran := &runs{}
+		ran := &runCounter{}
 		w := p.runConsumer(p.open(), holdfast.ConsumerConfig{
 			Queue: "orders", Policy: holdfast.Policy{Ladder: []time.Duration{}, Hold: hold},
 			Handler: func(_ context.Context, m *holdfast.Message) error {

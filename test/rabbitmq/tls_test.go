@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// beforeTLS speaks TLS to clients and forwards to a server that does not.
-func beforeTLS(t *testing.T, server string) (address string, roots *x509.CertPool) {
+// tlsProxy speaks TLS to clients and forwards to a server that does not.
+func tlsProxy(t *testing.T, server string) (address string, roots *x509.CertPool) {
 	t.Helper()
 	lender := httptest.NewTLSServer(nil) // its certificate is for 127.0.0.1
 	defer lender.Close()
@@ -52,13 +52,13 @@ func beforeTLS(t *testing.T, server string) (address string, roots *x509.CertPoo
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		u, err := url.Parse(p.url)
 		if err != nil {
 			t.Fatal(err)
 		}
-		address, roots := beforeTLS(t, u.Host)
+		address, roots := tlsProxy(t, u.Host)
 		u.Scheme, u.Host = "amqps", address
 		s := p.session(p.open(func(c *rabbitmq.Config) {
 			c.URL, c.TLS = u.String(), &tls.Config{RootCAs: roots}

@@ -36,7 +36,7 @@ type bindingInfo struct {
 	RoutingKey  string `json:"routing_key"`
 }
 
-func (p *place) queues() map[string]queueInfo {
+func (p *fixture) queues() map[string]queueInfo {
 	var list []queueInfo
 	p.api("queues/"+p.vhost(), &list)
 	byName := map[string]queueInfo{}
@@ -49,7 +49,7 @@ func (p *place) queues() map[string]queueInfo {
 func TestTopology(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		before := p.queues()["orders"]
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Second, 90 * time.Second}})
@@ -97,7 +97,7 @@ func TestTopology(t *testing.T) {
 	})
 }
 
-func (p *place) wantExchanges(want map[string]string) {
+func (p *fixture) wantExchanges(want map[string]string) {
 	p.Helper()
 	var list []exchangeInfo
 	p.api("exchanges/"+p.vhost(), &list)
@@ -118,7 +118,7 @@ func (p *place) wantExchanges(want map[string]string) {
 	}
 }
 
-func (p *place) wantBindings(want map[bindingInfo]bool) {
+func (p *fixture) wantBindings(want map[bindingInfo]bool) {
 	p.Helper()
 	var list []bindingInfo
 	p.api("bindings/"+p.vhost(), &list)
@@ -136,7 +136,7 @@ func (p *place) wantBindings(want map[bindingInfo]bool) {
 func TestTopologyOptions(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		b := p.open(func(c *rabbitmq.Config) { c.Namespace, c.SharedParked, c.Rungs = "shop", true, rabbitmq.RungClassic })
 		s := p.session(b, broker.Subscription{Queue: "orders", Rungs: []time.Duration{50 * time.Millisecond}})
@@ -163,7 +163,7 @@ func TestTopologyOptions(t *testing.T) {
 func TestServerNamedSource(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		q, err := p.plain.QueueDeclare("", true, false, false, false, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -191,7 +191,7 @@ func TestServerNamedSource(t *testing.T) {
 func TestOpenSaysWhatToDo(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		sub := broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Second}}
 		refuse := func(name string, b *rabbitmq.Broker, sub broker.Subscription, class error, texts ...string) {
@@ -218,7 +218,7 @@ func TestOpenSaysWhatToDo(t *testing.T) {
 		refuse("wrong password", at(func(u *url.URL) { u.User = url.UserPassword("guest", "hunter2") }), sub,
 			broker.ErrCredentials, `user "guest"`, "check the user name and the password")
 		refuse("no virtual host", at(func(u *url.URL) { u.Path = "/nowhere" }), sub, broker.ErrMissing, `no virtual host "nowhere"`)
-		other := newPlace(t, r)
+		other := newFixture(t, r)
 		stranger := r.User(t, other.url, "stranger", ".*", ".*", ".*")
 		refuse("no access to the virtual host", at(func(u *url.URL) {
 			v, _ := url.Parse(stranger)
@@ -248,7 +248,7 @@ func TestMissingGrantsAreNamed(t *testing.T) {
 	t.Parallel()
 	const all = ".*"
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		sub := broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Second}}
 		for name, c := range map[string]struct {
@@ -282,7 +282,7 @@ func TestMissingGrantsAreNamed(t *testing.T) {
 func TestLeastPrivilege(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		const queue, own = "billing-service.orders", `^(billing-service\..*)$`
 		p.declare(queue, quorum)
 		user := r.User(t, p.url, "billing", own, own, own)
@@ -307,7 +307,7 @@ func TestLeastPrivilege(t *testing.T) {
 func TestUpgradedQueues(t *testing.T) {
 	t.Parallel()
 	r := testenv.Need(t, "rabbitmq4")
-	p := newPlace(t, r)
+	p := newFixture(t, r)
 	p.declare("orders", nil)
 	p.declare("orders.parked", quorum)
 	told := &notices{}
@@ -327,7 +327,7 @@ func TestUpgradedQueues(t *testing.T) {
 func TestAutoDeleteSource(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		b := p.open()
 		for name, durable := range map[string]bool{"durable": true, "transient": false} {
 			declare := func(autoDelete bool) {
@@ -364,7 +364,7 @@ func TestAutoDeleteSource(t *testing.T) {
 func TestTransientSource(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		if _, err := p.plain.QueueDeclare("brief", false, false, false, false, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -392,7 +392,7 @@ func TestTransientSource(t *testing.T) {
 func TestDocumentedGrants(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		const (
 			own  = `^(svc\.holdfast|svc\.holdfast\..*|orders\..*)$`
@@ -406,7 +406,7 @@ func TestDocumentedGrants(t *testing.T) {
 
 // everyFate takes one message of queue through retry, hold, release, park and
 // replay, and returns the session, which consumes.
-func (p *place) everyFate(b *rabbitmq.Broker, queue string) broker.Session {
+func (p *fixture) everyFate(b *rabbitmq.Broker, queue string) broker.Session {
 	p.Helper()
 	const rung = 50 * time.Millisecond
 	s := p.session(b, broker.Subscription{Queue: queue, Rungs: []time.Duration{rung}, Hold: 100 * time.Millisecond})
@@ -437,7 +437,7 @@ func (p *place) everyFate(b *rabbitmq.Broker, queue string) broker.Session {
 func TestDeclarationThatVanishes(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", nil)
 		proxy, through := faultproxy.Before(t, p.url)
 		const exchange = "\x08holdfast" // behind the queue's name it is there in the binding alone

@@ -18,13 +18,13 @@ import (
 // headerUnreadable is as the driver writes it.
 const headerUnreadable = "x-holdfast-unreadable"
 
-// editor changes what a client writes: some of what brokers take, the client never sends.
-type editor struct {
+// rewritingConn changes what a client writes: some of what brokers take, the client never sends.
+type rewritingConn struct {
 	net.Conn
 	old, new []byte
 }
 
-func (e editor) Write(p []byte) (int, error) {
+func (e rewritingConn) Write(p []byte) (int, error) {
 	if _, err := e.Conn.Write(bytes.ReplaceAll(p, e.old, e.new)); err != nil {
 		return 0, err
 	}
@@ -32,11 +32,11 @@ func (e editor) Write(p []byte) (int, error) {
 }
 
 // publishEdited publishes one message and changes it on its way. old and change are of one length.
-func (p *place) publishEdited(queue string, m amqp.Publishing, old, change string) {
+func (p *fixture) publishEdited(queue string, m amqp.Publishing, old, change string) {
 	p.Helper()
 	c, err := amqp.DialConfig(p.url, amqp.Config{Dial: func(network, address string) (net.Conn, error) {
 		raw, err := net.Dial(network, address)
-		return editor{raw, []byte(old), []byte(change)}, err
+		return rewritingConn{raw, []byte(old), []byte(change)}, err
 	}})
 	if err != nil {
 		p.Fatal(err)
@@ -66,7 +66,8 @@ func nested(depth int) (v any) {
 	return v
 }
 
-// manyHeaders are more than the client reads, and small enough for the broker: their names have two characters behind prefix.
+// manyHeaders are more than the client reads, and small enough for the broker: their names have two
+// characters behind prefix.
 func manyHeaders(prefix string) amqp.Table {
 	table := amqp.Table{}
 	for i := range 8_500 {
@@ -83,7 +84,7 @@ func TestUnreadableHeaders(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				const before, behind = 20, 200
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", args)
 				// The broker takes a frame that is two bytes larger than the client reads.
 				const large = 131_066 - 43
@@ -148,7 +149,7 @@ func TestUnreadableHeaders(t *testing.T) {
 func TestAConsumerGoesOnBehindAnUnreadableMessage(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		const before, behind = 20, 200
 		p.fill("orders", before)
@@ -159,7 +160,7 @@ func TestAConsumerGoesOnBehindAnUnreadableMessage(t *testing.T) {
 		for range behind {
 			p.publish("", "orders", amqp.Publishing{Body: []byte("good")})
 		}
-		ran := &runs{}
+		ran := &runCounter{}
 		c := p.runConsumer(p.open(), holdfast.ConsumerConfig{Queue: "orders", Handler: func(_ context.Context, m *holdfast.Message) error {
 			ran.add(m)
 			return nil
@@ -182,7 +183,7 @@ func TestAConsumerGoesOnBehindAnUnreadableMessage(t *testing.T) {
 func TestUnreadableHeadersInTheWayOfAnOperator(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newPlace(t, r)
+		p := newFixture(t, r)
 		p.declare("orders", quorum)
 		p.publish("", "orders", amqp.Publishing{Headers: amqp.Table{"deep": nested(40)}, Body: []byte("bad")})
 		p.wantDepth("orders", 1)
@@ -203,7 +204,7 @@ func TestNumbersThatTheClientDoesNotKnow(t *testing.T) {
 		for name, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				p := newPlace(t, r)
+				p := newFixture(t, r)
 				p.declare("orders", args)
 				headers := amqp.Table{"odd": int64(7), "list": []any{amqp.Table{"odd": int64(8)}}}
 				p.publishEdited("orders", amqp.Publishing{Headers: headers}, "\x03oddl", "\x03oddL")

@@ -1,4 +1,4 @@
-package rabbitmq
+package wire
 
 import (
 	"errors"
@@ -19,10 +19,10 @@ func TestSocketWaitsForABlockedBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		defer theirs.Close()
-		s := newSocket(ours)
+		s := NewSocket(ours)
 		defer s.Close()
 		const limit = 4 * time.Second
-		s.bound(limit)
+		s.SetTimeout(limit)
 		written := func() (took time.Duration) {
 			began := time.Now()
 			if _, err := s.Write([]byte("a")); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -34,13 +34,13 @@ func TestSocketWaitsForABlockedBroker(t *testing.T) {
 			t.Errorf("it gave up after %v", took)
 		}
 		const after, alarm = time.Second, time.Hour
-		time.AfterFunc(after, func() { s.wait(true) })
-		time.AfterFunc(after+alarm, func() { s.wait(false) })
+		time.AfterFunc(after, func() { s.SetBlocked(true) })
+		time.AfterFunc(after+alarm, func() { s.SetBlocked(false) })
 		if took := written(); took != after+alarm+limit {
 			t.Errorf("during an alarm it gave up after %v", took)
 		}
-		s.wait(true)
-		time.AfterFunc(alarm, func() { s.wait(false) })
+		s.SetBlocked(true)
+		time.AfterFunc(alarm, func() { s.SetBlocked(false) })
 		if took := written(); took != alarm+limit {
 			t.Errorf("begun during an alarm it gave up after %v", took)
 		}
@@ -54,10 +54,10 @@ func TestSocketBoundsTheReadUnderWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		defer theirs.Close()
-		s := newSocket(ours)
+		s := NewSocket(ours)
 		defer s.Close()
 		const limit = 4 * time.Second
-		time.AfterFunc(time.Second, func() { s.bound(limit) })
+		time.AfterFunc(time.Second, func() { s.SetTimeout(limit) })
 		began := time.Now()
 		if _, err := s.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != time.Second+limit {
 			t.Errorf("%v after %v", err, time.Since(began))
@@ -65,8 +65,8 @@ func TestSocketBoundsTheReadUnderWay(t *testing.T) {
 	})
 }
 
-// reads collects what arrives, one element for each write.
-func reads(c net.Conn) <-chan string {
+// collectWrites collects what arrives, one element for each write.
+func collectWrites(c net.Conn) <-chan string {
 	all := make(chan string, 16)
 	go func() {
 		defer close(all)
@@ -82,7 +82,7 @@ func reads(c net.Conn) <-chan string {
 	return all
 }
 
-func put(t *testing.T, s *socket, text string) {
+func mustWrite(t *testing.T, s *Socket, text string) {
 	t.Helper()
 	if n, err := s.Write([]byte(text)); n != len(text) || err != nil {
 		t.Fatalf("wrote %d, %v", n, err)
@@ -93,37 +93,42 @@ func TestCorkedSocketWritesInOnePiece(t *testing.T) {
 	t.Parallel()
 	ours, theirs := net.Pipe()
 	defer theirs.Close()
-	s := newSocket(ours)
+	s := NewSocket(ours)
 	defer s.Close()
-	pieces := reads(theirs)
+	pieces := collectWrites(theirs)
 	want := func(text string) {
 		t.Helper()
-		if got := await(t, pieces); got != text {
-			t.Errorf("arrived: %d bytes, want %d", len(got), len(text))
+		select {
+		case got := <-pieces:
+			if got != text {
+				t.Errorf("arrived: %d bytes, want %d", len(got), len(text))
+			}
+		case <-time.After(10 * time.Second):
+			t.Fatal("nothing was written")
 		}
 	}
-	s.cork()
-	put(t, s, "a")
-	put(t, s, "b")
-	s.cork() // somebody else
-	put(t, s, "c")
-	if err := s.uncork(); err != nil {
+	s.Cork()
+	mustWrite(t, s, "a")
+	mustWrite(t, s, "b")
+	s.Cork() // somebody else
+	mustWrite(t, s, "c")
+	if err := s.Uncork(); err != nil {
 		t.Fatal(err)
 	}
 	want("abc")
 	large, huge := strings.Repeat("d", corkSize-1), strings.Repeat("f", corkSize+1)
-	put(t, s, large)
-	put(t, s, "ee")
+	mustWrite(t, s, large)
+	mustWrite(t, s, "ee")
 	want(large)
-	put(t, s, huge)
+	mustWrite(t, s, huge)
 	want("ee")
 	want(huge)
-	put(t, s, "g")
-	if err := s.uncork(); err != nil {
+	mustWrite(t, s, "g")
+	if err := s.Uncork(); err != nil {
 		t.Fatal(err)
 	}
 	want("g")
-	put(t, s, "h")
+	mustWrite(t, s, "h")
 	want("h")
 }
 
@@ -132,10 +137,10 @@ func TestCorkedSocketThatCannotWrite(t *testing.T) {
 	t.Parallel()
 	ours, theirs := net.Pipe()
 	theirs.Close()
-	s := newSocket(ours)
-	s.cork()
-	put(t, s, "a")
-	if err := s.uncork(); err == nil {
+	s := NewSocket(ours)
+	s.Cork()
+	mustWrite(t, s, "a")
+	if err := s.Uncork(); err == nil {
 		t.Error("the loss was not told")
 	}
 	if _, err := s.Write([]byte("b")); err == nil {
@@ -146,9 +151,9 @@ func TestCorkedSocketThatCannotWrite(t *testing.T) {
 func TestSocketReadsAhead(t *testing.T) {
 	t.Parallel()
 	ours, theirs := net.Pipe()
-	s := newSocket(ours)
+	s := NewSocket(ours)
 	defer s.Close()
-	text := strings.Repeat("0123456789", readAhead/4)
+	text := strings.Repeat("0123456789", ReadBufferSize/4)
 	go func() {
 		_, _ = theirs.Write([]byte(text))
 		theirs.Close()
@@ -159,29 +164,22 @@ func TestSocketReadsAhead(t *testing.T) {
 	}
 }
 
-func TestHowLongAConnectionMayBeSilent(t *testing.T) {
-	for heartbeat, want := range map[time.Duration]time.Duration{time.Second: 5 * time.Second, DefaultHeartbeat: 15 * time.Second} {
-		if got := silence(heartbeat); got != want {
-			t.Errorf("with a heartbeat of %v: got %v, want %v", heartbeat, got, want)
-		}
-	}
-}
-
-// unwoken is a connection on which a wait of more than a second is not ended by the network, only by its deadline. So it is
-// for a process that was stopped, and for a write into a large buffer that drains slowly.
-type unwoken struct {
+// deadlineOnlyConn is a connection on which a wait of more than a second is not ended by the network,
+// only by its deadline. So it is for a process that was stopped, and for a write into a large buffer
+// that drains slowly.
+type deadlineOnlyConn struct {
 	net.Conn
 	deadline time.Time
 }
 
-func (c *unwoken) SetReadDeadline(at time.Time) error {
+func (c *deadlineOnlyConn) SetReadDeadline(at time.Time) error {
 	c.deadline = at
 	return c.SetDeadline(at)
 }
 
-func (c *unwoken) SetWriteDeadline(at time.Time) error { return c.SetReadDeadline(at) }
+func (c *deadlineOnlyConn) SetWriteDeadline(at time.Time) error { return c.SetReadDeadline(at) }
 
-func (c *unwoken) oversleeps() bool {
+func (c *deadlineOnlyConn) oversleeps() bool {
 	left := time.Until(c.deadline)
 	if left > time.Second {
 		time.Sleep(left)
@@ -189,7 +187,7 @@ func (c *unwoken) oversleeps() bool {
 	return left > time.Second
 }
 
-func (c *unwoken) Read(p []byte) (int, error) {
+func (c *deadlineOnlyConn) Read(p []byte) (int, error) {
 	if c.oversleeps() {
 		return 0, os.ErrDeadlineExceeded
 	}
@@ -197,7 +195,7 @@ func (c *unwoken) Read(p []byte) (int, error) {
 }
 
 // Write has room for one byte at a time.
-func (c *unwoken) Write(p []byte) (int, error) {
+func (c *deadlineOnlyConn) Write(p []byte) (int, error) {
 	if c.oversleeps() {
 		return 0, os.ErrDeadlineExceeded
 	}
@@ -208,20 +206,20 @@ func (c *unwoken) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func TestSocketLooksOnceMoreBeforeItGivesUp(t *testing.T) {
+func TestSocketRetriesOnceBeforeTimingOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		defer theirs.Close()
-		s := newSocket(&unwoken{Conn: ours})
+		s := NewSocket(&deadlineOnlyConn{Conn: ours})
 		defer s.Close()
-		s.bound(4 * time.Second)
+		s.SetTimeout(4 * time.Second)
 		go func() {
 			got := make([]byte, 3)
 			_, _ = io.ReadFull(theirs, got)
 			_, _ = theirs.Write(got)
 		}()
-		put(t, s, "abc")
+		mustWrite(t, s, "abc")
 		got, err := io.ReadAll(s)
 		if string(got) != "abc" || !errors.Is(err, os.ErrDeadlineExceeded) || !strings.Contains(err.Error(), "nothing arrived for 4s") {
 			t.Errorf("read %q, then %v", got, err)

@@ -1,4 +1,4 @@
-package rabbitmq
+package wire
 
 import (
 	"bytes"
@@ -25,7 +25,7 @@ var everyType = amqp.Table{
 func TestTableSize(t *testing.T) {
 	t.Parallel()
 	for _, table := range []amqp.Table{{}, {"a": "b"}, everyType} {
-		if got, want := tableSize(table), wireSize(t, table); got != want {
+		if got, want := TableSize(table), wireSize(t, table); got != want {
 			t.Errorf("%v: %d bytes, want %d", table, got, want)
 		}
 	}
@@ -39,7 +39,7 @@ func wireSize(t *testing.T, table amqp.Table) int {
 	for i, properties := range []amqp.Table{{"k": amqp.Table{}}, {"k": table}} {
 		sizes[i] = startOkSize(t, properties)
 	}
-	return sizes[1] - sizes[0] + tableSize(amqp.Table{})
+	return sizes[1] - sizes[0] + TableSize(amqp.Table{})
 }
 
 // startOkSize plays the broker up to the client's answer.
@@ -50,7 +50,7 @@ func startOkSize(t *testing.T, properties amqp.Table) int {
 	defer server.Close()
 	go func() {
 		_, _ = amqp.Open(client, amqp.Config{ // it fails: nobody answers
-			SASL: []amqp.Authentication{login{"a", "b", nil}}, Properties: properties, Locale: "en_US",
+			SASL: []amqp.Authentication{&amqp.PlainAuth{Username: "a", Password: "b"}}, Properties: properties, Locale: "en_US",
 		})
 	}()
 	if _, err := io.ReadFull(server, make([]byte, 8)); err != nil {
@@ -71,7 +71,7 @@ func startOkSize(t *testing.T, properties amqp.Table) int {
 
 func TestToTable(t *testing.T) {
 	t.Parallel()
-	got, err := toTable(map[string]any{
+	got, err := ToTable(map[string]any{
 		"int": 1 << 40, "uint": uint(7), "uint64": uint64(8), "map": map[string]any{"n": 1}, "strings": []string{"a"},
 		"any": []any{1, map[string]any{}}, "text": "x", "price": typed.Decimal{Scale: 2, Value: 150},
 	})
@@ -91,7 +91,7 @@ func TestToTable(t *testing.T) {
 		"deep inside": {"a": []any{map[string]any{"c": make(chan int)}}},
 		"a long name": {string(bytes.Repeat([]byte{'x'}, 256)): 1},
 	} {
-		if _, err := toTable(headers); err == nil {
+		if _, err := ToTable(headers); err == nil {
 			t.Errorf("%s: taken", name)
 		}
 	}

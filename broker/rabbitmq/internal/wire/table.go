@@ -1,4 +1,4 @@
-package rabbitmq
+package wire
 
 import (
 	"fmt"
@@ -10,22 +10,24 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// maxShort is the most bytes of AMQP's short strings: names, keys and all
+// MaxShortString is the most bytes of AMQP's short strings: names, keys and all
 // properties but the headers.
-const maxShort = 255
+const MaxShortString = 255
 
-// tableSize is how many bytes a table takes on the wire.
-func tableSize(table map[string]any) int {
+// TableSize is how many bytes a table takes on the wire.
+func TableSize(table map[string]any) int {
 	size := 4
 	for name, v := range table {
-		size += entrySize(name, v)
+		size += EntrySize(name, v)
 	}
 	return size
 }
 
-func entrySize(name string, v any) int { return 1 + len(name) + fieldSize(v) }
+// EntrySize is how many bytes a table entry takes on the wire.
+func EntrySize(name string, v any) int { return 1 + len(name) + FieldSize(v) }
 
-func fieldSize(v any) int {
+// FieldSize is how many bytes a value takes on the wire, with its type tag.
+func FieldSize(v any) int {
 	const tag, length = 1, 4
 	switch v := v.(type) {
 	case nil:
@@ -45,24 +47,24 @@ func fieldSize(v any) int {
 	case []byte:
 		return tag + length + len(v)
 	case amqp.Table:
-		return tag + tableSize(v)
+		return tag + TableSize(v)
 	case []any:
 		size := tag + length
 		for _, e := range v {
-			size += fieldSize(e)
+			size += FieldSize(e)
 		}
 		return size
 	}
 	return tag
 }
 
-// toTable makes an AMQP table of headers that a caller wrote. The client refuses some of Go's own types and cuts an int
-// to 32 bits; toTable converts them without loss. A value with no AMQP form is an error.
-func toTable(headers map[string]any) (amqp.Table, error) {
+// ToTable makes an AMQP table of headers that a caller wrote. The client refuses some of Go's own types and cuts an int
+// to 32 bits; ToTable converts them without loss. A value with no AMQP form is an error.
+func ToTable(headers map[string]any) (amqp.Table, error) {
 	table := make(amqp.Table, len(headers)+1) // the publisher adds its number
 	for name, v := range headers {
-		if len(name) > maxShort {
-			return nil, fmt.Errorf("the header name %.40q… has more than %d bytes", name, maxShort)
+		if len(name) > MaxShortString {
+			return nil, fmt.Errorf("the header name %.40q… has more than %d bytes", name, MaxShortString)
 		}
 		field, err := toField(v)
 		if err != nil {
@@ -87,9 +89,9 @@ func toField(v any) (any, error) {
 	case uint64:
 		return unsigned(v)
 	case amqp.Table:
-		return toTable(v)
+		return ToTable(v)
 	case map[string]any:
-		return toTable(v)
+		return ToTable(v)
 	case []string:
 		return toArray(v)
 	case []any:

@@ -1,6 +1,7 @@
-package rabbitmq
+package amqp10
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"math"
@@ -9,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 )
 
 // Some types of AMQP 1.0. The first digit of each tells how long it is.
@@ -35,38 +37,38 @@ type value struct {
 	data []byte
 }
 
-// split takes the first value off b.
-func split(b []byte) (v value, rest []byte, ok bool) {
+// readValue takes the first value off b.
+func readValue(b []byte) (v value, rest []byte, ok bool) {
 	switch {
 	case len(b) == 0:
 		return v, nil, false
 	case b[0] != kindDescribed:
-		return sized(b[0], b[1:])
+		return readOfKind(b[0], b[1:])
 	}
-	_, _, rest, ok = described(b)
+	_, _, rest, ok = readDescribed(b)
 	return value{kindDescribed, b[:len(b)-len(rest)]}, rest, ok
 }
 
-// described takes a value with its descriptor off b. Neither may have a descriptor itself: they could be nested
+// readDescribed takes a value with its descriptor off b. Neither may have a descriptor itself: they could be nested
 // until the stack overflows.
-func described(b []byte) (code int64, v value, rest []byte, ok bool) {
+func readDescribed(b []byte) (code int64, v value, rest []byte, ok bool) {
 	if len(b) < 2 || b[0] != kindDescribed {
 		return 0, v, nil, false
 	}
-	name, rest, ok := sized(b[1], b[2:])
+	name, rest, ok := readOfKind(b[1], b[2:])
 	if !ok || len(rest) == 0 {
 		return 0, v, nil, false
 	}
 	code = name.integer()
 	if name.isText() {
-		code = sections[string(name.data)]
+		code = sectionCodes[string(name.data)]
 	}
-	v, rest, ok = sized(rest[0], rest[1:])
+	v, rest, ok = readOfKind(rest[0], rest[1:])
 	return code, v, rest, ok
 }
 
-// sized takes a value of a kind that is known off b.
-func sized(kind byte, b []byte) (v value, rest []byte, ok bool) {
+// readOfKind takes a value of a kind that is known off b.
+func readOfKind(kind byte, b []byte) (v value, rest []byte, ok bool) {
 	n := 0
 	switch width := kind >> 4; width {
 	case 0x4:
@@ -78,7 +80,7 @@ func sized(kind byte, b []byte) (v value, rest []byte, ok bool) {
 		}
 		n, b = int(b[0]), b[1:]
 	case 0xb, 0xd, 0xf:
-		inside, ok := counted(b)
+		inside, ok := wire.LengthPrefixed(b)
 		return value{kind, inside}, b[min(len(b), 4+len(inside)):], ok
 	default:
 		return v, nil, false
@@ -115,17 +117,17 @@ func (v value) elements() (all []value, ok bool) {
 	if v.kind < 0xc0 || len(v.data) < count {
 		return nil, false
 	}
-	rest, next := v.data[count:], split
+	rest, next := v.data[count:], readValue
 	if v.isArray() && len(rest) > 0 {
 		kind := rest[0]
-		rest, next = rest[1:], func(b []byte) (value, []byte, bool) { return sized(kind, b) }
+		rest, next = rest[1:], func(b []byte) (value, []byte, bool) { return readOfKind(kind, b) }
 		if kind>>4 <= 4 {
 			return nil, false // its elements take no room: there could be billions
 		}
 	}
 	for len(rest) > 0 {
 		var e value
-		if e, rest, ok = next(rest); !ok || len(all) == 2*maxEntries {
+		if e, rest, ok = next(rest); !ok || len(all) == 2*wire.MaxEntries {
 			return nil, false
 		}
 		all = append(all, e)
@@ -148,17 +150,17 @@ func (v value) integer() (n int64) {
 	return n
 }
 
-func (v value) uint32() any { return uint32(v.integer()) }
-func (v value) int32() any  { return int32(v.integer()) }
-func (v value) int64() any  { return v.integer() }
-func (v value) truth() any  { return v.isTrue() }
-func (v value) text() any   { return string(v.data) }
-func (v value) bytes() any  { return v.data }
+func (v value) uint32() any  { return uint32(v.integer()) }
+func (v value) int32() any   { return int32(v.integer()) }
+func (v value) int64() any   { return v.integer() }
+func (v value) boolean() any { return v.isTrue() }
+func (v value) text() any    { return string(v.data) }
+func (v value) bytes() any   { return v.data }
 
-// common converts the types that AMQP 0.9.1 also has, in the same way as RabbitMQ.
-var common = map[byte]func(value) any{
+// commonTypes converts the types that AMQP 0.9.1 also has, in the same way as RabbitMQ.
+var commonTypes = map[byte]func(value) any{
 	kindNull: func(value) any { return nil },
-	kindTrue: value.truth, kindFalse: value.truth, kindBoolean: value.truth,
+	kindTrue: value.boolean, kindFalse: value.boolean, kindBoolean: value.boolean,
 	kindUbyte: func(v value) any { return byte(v.integer()) }, 0x51: func(v value) any { return int8(v.integer()) },
 	0x60: func(v value) any { return uint16(v.integer()) }, 0x61: func(v value) any { return int16(v.integer()) },
 	0x43: value.uint32, 0x52: value.uint32, 0x70: value.uint32, 0x54: value.int32, 0x71: value.int32,
@@ -167,20 +169,20 @@ var common = map[byte]func(value) any{
 	0xa0:     value.bytes, 0xb0: value.bytes, 0xa1: value.text, 0xb1: value.text, 0xa3: value.text, 0xb3: value.text,
 }
 
-// place is where a value is, which decides what RabbitMQ makes of it.
-type place struct {
-	depth  int
-	listed bool // it is an element of a list or an array
-	strict bool // and so is the list, the array or the map that it is in
+// nesting is a value's position in nested containers, which decides how RabbitMQ converts it.
+type nesting struct {
+	depth        int
+	inList       bool // it is an element of a list or an array
+	parentInList bool // and so is the list, the array or the map that it is in
 }
 
-func (p place) inside(listed bool) place { return place{p.depth + 1, listed, p.listed} }
+func (p nesting) inside(listed bool) nesting { return nesting{p.depth + 1, listed, p.inList} }
 
-// header is v as a header of AMQP 0.9.1. If RabbitMQ cannot convert it, why names what it fails at, and the header
+// toHeader is v as a header of AMQP 0.9.1. If RabbitMQ cannot convert it, why names what it fails at, and the header
 // has that as a text or as bytes.
-func (v value) header(at place) (h any, why string) {
-	if read := common[v.kind]; read != nil {
-		if at.listed && v.isUlong() {
+func (v value) toHeader(at nesting) (h any, why string) {
+	if read := commonTypes[v.kind]; read != nil {
+		if at.inList && v.isUlong() {
 			why = "a ulong in a list"
 		}
 		return read(v), why
@@ -191,35 +193,35 @@ func (v value) header(at place) (h any, why string) {
 	case kindChar:
 		return string(rune(v.integer())), "a char"
 	}
-	if h, odd := v.fraction(); h != nil {
-		if odd && at.strict {
+	if h, odd := v.float(); h != nil {
+		if odd && at.parentInList {
 			why = "a decimal or NaN in a list"
 		}
 		return h, why
 	}
 	inside, ok := v.elements()
 	switch {
-	case !ok || at.depth == maxDepth:
+	case !ok || at.depth == wire.MaxDepth:
 		return v.data, "a value that clients cannot read"
 	case v.isMap():
 		return tableOf(inside, at.inside(false))
-	case v.isArray() && at.listed:
+	case v.isArray() && at.inList:
 		why = "an array in a list"
 	}
 	list, inner := listOf(inside, at.inside(true))
-	return list, orDefault(why, inner)
+	return list, cmp.Or(why, inner)
 }
 
-// fraction reads a float or a decimal, and returns nil for other types. odd marks values that AMQP 0.9.1 cannot carry:
+// float reads a float or a decimal, and returns nil for other types. odd marks values that AMQP 0.9.1 cannot carry:
 // decimals, infinities and NaN.
-func (v value) fraction() (n any, odd bool) {
+func (v value) float() (n any, odd bool) {
 	switch v.kind {
 	case 0x72:
 		f := math.Float32frombits(uint32(v.integer()))
-		n, odd = f, isOdd(float64(f))
+		n, odd = f, isNonFinite(float64(f))
 	case 0x82:
 		f := math.Float64frombits(uint64(v.integer()))
-		n, odd = f, isOdd(f)
+		n, odd = f, isNonFinite(f)
 	case 0x74, 0x84, 0x94:
 		return v.data, true
 	}
@@ -229,7 +231,7 @@ func (v value) fraction() (n any, odd bool) {
 	return n, odd
 }
 
-func isOdd(f float64) bool { return math.IsNaN(f) || math.IsInf(f, 0) }
+func isNonFinite(f float64) bool { return math.IsNaN(f) || math.IsInf(f, 0) }
 
 // urn is how RabbitMQ writes a UUID where it can.
 func (v value) urn() string {
@@ -237,34 +239,34 @@ func (v value) urn() string {
 	return "urn:uuid:" + s[:8] + "-" + s[8:12] + "-" + s[12:16] + "-" + s[16:20] + "-" + s[20:]
 }
 
-func listOf(values []value, at place) (list []any, why string) {
+func listOf(values []value, at nesting) (list []any, why string) {
 	list = make([]any, len(values))
 	for i, v := range values {
 		var fault string
-		list[i], fault = v.header(at)
-		why = orDefault(why, fault)
+		list[i], fault = v.toHeader(at)
+		why = cmp.Or(why, fault)
 	}
 	return list, why
 }
 
-func tableOf(pairs []value, at place) (table amqp.Table, why string) {
+func tableOf(pairs []value, at nesting) (table amqp.Table, why string) {
 	table = amqp.Table{}
 	for ; len(pairs) > 1; pairs = pairs[2:] {
-		name, fault := pairs[0].short()
-		why = orDefault(why, fault)
-		table[name], fault = pairs[1].header(at)
-		why = orDefault(why, fault)
+		name, fault := pairs[0].shortString()
+		why = cmp.Or(why, fault)
+		table[name], fault = pairs[1].toHeader(at)
+		why = cmp.Or(why, fault)
 	}
 	return table, why
 }
 
-// short is v as a short text of AMQP 0.9.1. RabbitMQ does not look at what v is, but at its bytes.
-func (v value) short() (s, why string) {
+// shortString is v as a short text of AMQP 0.9.1. RabbitMQ does not look at what v is, but at its bytes.
+func (v value) shortString() (s, why string) {
 	switch {
 	case v.kind>>4 != 0xa && v.kind>>4 != 0xb:
 		return fmt.Sprintf("%x", v.data), "something other than text"
-	case len(v.data) > maxShort:
-		return broker.CutText(string(v.data), maxShort), fmt.Sprintf("%d bytes", len(v.data))
+	case len(v.data) > wire.MaxShortString:
+		return broker.CutText(string(v.data), wire.MaxShortString), fmt.Sprintf("%d bytes", len(v.data))
 	}
 	return string(v.data), ""
 }

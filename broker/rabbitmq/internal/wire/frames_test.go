@@ -1,4 +1,4 @@
-package rabbitmq
+package wire
 
 import (
 	"bufio"
@@ -17,6 +17,19 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
+const (
+	headerSeq        = broker.HeaderPrefix + "seq"
+	headerUnreadable = broker.HeaderPrefix + "unreadable"
+)
+
+var testHeaders = OwnHeaders{
+	Unreadable: headerUnreadable,
+	Match: func(name string) bool {
+		return name == headerSeq || name == headerUnreadable || broker.CaptureField(name)
+	},
+	Reserve: 32,
+}
+
 // ---- what a broker sends ----
 
 func frame(kind byte, channel uint16, payload []byte) []byte {
@@ -26,53 +39,55 @@ func frame(kind byte, channel uint16, payload []byte) []byte {
 	return append(append(b, payload...), frameEnd)
 }
 
-func method(channel, class, id uint16, args ...[]byte) []byte {
+func methodFrame(channel, class, id uint16, args ...[]byte) []byte {
 	b := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(nil, class), id)
 	return frame(1, channel, append(b, bytes.Join(args, nil)...))
 }
 
-func long(b []byte) []byte { return append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...) }
-
-func short(s string) []byte { return append([]byte{byte(len(s))}, s...) }
-
-// content is the frame of a message with these headers, a content type before and a message id behind them.
-func content(headers []byte, size int) []byte {
-	b := append([]byte{0, 60, 0, 0}, binary.BigEndian.AppendUint64(nil, uint64(size))...)
-	b = binary.BigEndian.AppendUint16(b, flagContentType|flagHeaders|1<<7)
-	return frame(frameContent, 1, bytes.Join([][]byte{b, short("text/plain"), long(headers), short("the id")}, nil))
+func longString(b []byte) []byte {
+	return append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...)
 }
 
-func delivered(headers []byte, body string) []byte {
-	deliver := method(1, 60, 60, short("tag"), make([]byte, 9), short("exchange"), short("key"))
-	return bytes.Join([][]byte{deliver, content(headers, len(body)), frame(3, 1, []byte(body))}, nil)
+func shortString(s string) []byte { return append([]byte{byte(len(s))}, s...) }
+
+// contentFrame is the frame of a message with these headers, a content type before and a message id behind them.
+func contentFrame(headers []byte, size int) []byte {
+	b := append([]byte{0, 60, 0, 0}, binary.BigEndian.AppendUint64(nil, uint64(size))...)
+	b = binary.BigEndian.AppendUint16(b, flagContentType|flagHeaders|1<<7)
+	return frame(frameContent, 1, bytes.Join([][]byte{b, shortString("text/plain"), longString(headers), shortString("the id")}, nil))
+}
+
+func deliveryFrames(headers []byte, body string) []byte {
+	deliver := methodFrame(1, 60, 60, shortString("tag"), make([]byte, 9), shortString("exchange"), shortString("key"))
+	return bytes.Join([][]byte{deliver, contentFrame(headers, len(body)), frame(3, 1, []byte(body))}, nil)
 }
 
 // nestedLists is a header with a list in a list.
 func nestedLists(name string, depth int) []byte {
 	value := []byte{'V'}
 	for range depth {
-		value = append([]byte{'A'}, long(value)...)
+		value = append([]byte{'A'}, longString(value)...)
 	}
-	return append(short(name), value...)
+	return append(shortString(name), value...)
 }
 
 // nestedTables is a header with a table in a table.
 func nestedTables(name string, depth int) []byte {
-	field := append(short("a"), 'V')
+	field := append(shortString("a"), 'V')
 	for range depth {
-		field = append(append(short(name), 'F'), long(field)...)
+		field = append(append(shortString(name), 'F'), longString(field)...)
 	}
 	return field
 }
 
 func stringHeader(name, value string) []byte {
-	return append(append(short(name), 'S'), long([]byte(value))...)
+	return append(append(shortString(name), 'S'), longString([]byte(value))...)
 }
 
 // manyNulls are n headers without a value. Two characters behind prefix make their names.
 func manyNulls(prefix string, n int) (headers []byte) {
 	for i := range n {
-		headers = append(append(headers, short(prefix+string([]byte{byte(i >> 8), byte(i)}))...), 'V')
+		headers = append(append(headers, shortString(prefix+string([]byte{byte(i >> 8), byte(i)}))...), 'V')
 	}
 	return headers
 }
@@ -85,9 +100,9 @@ func receive(t testing.TB, size int, stream ...[]byte) (list []amqp.Delivery) {
 	ours, theirs := net.Pipe()
 	defer theirs.Close()
 	go serveFrames(theirs, size, bytes.Join(stream, nil))
-	in := newFrames(bufio.NewReaderSize(iotest.HalfReader(ours), 4<<10))
-	in.limit.Store(int64(size))
-	client, err := amqp.Open(plain{in, ours}, amqp.Config{SASL: []amqp.Authentication{&amqp.PlainAuth{}}, Vhost: "/", FrameSize: size})
+	in := NewFrameSanitizer(bufio.NewReaderSize(iotest.HalfReader(ours), 4<<10), testHeaders)
+	in.SetMaxFrame(size)
+	client, err := amqp.Open(Stream{in, ours}, amqp.Config{SASL: []amqp.Authentication{&amqp.PlainAuth{}}, Vhost: "/", FrameSize: size})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,12 +135,12 @@ func serveFrames(c net.Conn, size int, stream []byte) {
 	defer c.Close()
 	in := bufio.NewReader(c)
 	_, _ = in.Discard(8)
-	answer := method(0, 10, 10, []byte{0, 9}, long(nil), long([]byte("PLAIN")), long([]byte("en_US")))
+	answer := methodFrame(0, 10, 10, []byte{0, 9}, longString(nil), longString([]byte("PLAIN")), longString([]byte("en_US")))
 	for {
 		if _, err := c.Write(answer); err != nil {
 			return
 		}
-		head := make([]byte, frameHead)
+		head := make([]byte, frameHeaderSize)
 		if _, err := io.ReadFull(in, head); err != nil {
 			return
 		}
@@ -140,27 +155,27 @@ func serveFrames(c net.Conn, size int, stream []byte) {
 	}
 }
 
-// answerTo is what a broker says to a method.
+// answerTo returns the broker's reply to a method.
 func answerTo(class, id byte, size int, stream []byte) []byte {
 	switch [2]byte{class, id} {
 	case [2]byte{10, 11}:
-		return method(0, 10, 30, []byte{0, 0}, binary.BigEndian.AppendUint32(nil, uint32(size)), []byte{0, 0})
+		return methodFrame(0, 10, 30, []byte{0, 0}, binary.BigEndian.AppendUint32(nil, uint32(size)), []byte{0, 0})
 	case [2]byte{10, 40}:
-		return method(0, 10, 41, short(""))
+		return methodFrame(0, 10, 41, shortString(""))
 	case [2]byte{10, 50}:
-		return method(0, 10, 51)
+		return methodFrame(0, 10, 51)
 	case [2]byte{20, 10}:
-		return method(1, 20, 11, long(nil))
+		return methodFrame(1, 20, 11, longString(nil))
 	case [2]byte{60, 20}:
-		return append(method(1, 60, 21, short("tag")), stream...)
+		return append(methodFrame(1, 60, 21, shortString("tag")), stream...)
 	}
 	return nil
 }
 
-// What the client refuses to read arrives all the same, with all that it does read, and with what comes behind it.
+// A message with unreadable headers still arrives with its readable ones, and so do later messages.
 func TestFramesOfUnreadableHeaders(t *testing.T) {
 	t.Parallel()
-	own, seq := stringHeader("own", "kept"), append(append(short(headerSeq), 'l'), make([]byte, 8)...)
+	own, seq := stringHeader("own", "kept"), append(append(shortString(headerSeq), 'l'), make([]byte, 8)...)
 	for name, c := range map[string]struct {
 		headers []byte
 		size    int
@@ -168,13 +183,13 @@ func TestFramesOfUnreadableHeaders(t *testing.T) {
 	}{
 		"lists nested too deep":      {headers: nestedLists("deep", 40)},
 		"tables nested too deep":     {headers: nestedTables("deep", 40)},
-		"too many in a list":         {headers: append(append(short("many"), 'A'), long(bytes.Repeat([]byte("V"), maxEntries+1))...)},
-		"too many":                   {headers: bytes.Repeat([]byte("\x01aV"), maxEntries+1)},
-		"a type that does not exist": {headers: append(short("odd"), '?', 1, 2, 3)},
-		"a length beyond the end":    {headers: append(short("odd"), 'S', 0, 0, 1, 0)},
+		"too many in a list":         {headers: append(append(shortString("many"), 'A'), longString(bytes.Repeat([]byte("V"), MaxEntries+1))...)},
+		"too many":                   {headers: bytes.Repeat([]byte("\x01aV"), MaxEntries+1)},
+		"a type that does not exist": {headers: append(shortString("odd"), '?', 1, 2, 3)},
+		"a length beyond the end":    {headers: append(shortString("odd"), 'S', 0, 0, 1, 0)},
 		"a name beyond the end":      {headers: []byte{200, 'a'}},
-		"larger than a frame":        {headers: stringHeader("large", strings.Repeat("a", frameMax-60))},
-		"much larger than a frame":   {headers: stringHeader("large", strings.Repeat("a", 5*frameMax))},
+		"larger than a frame":        {headers: stringHeader("large", strings.Repeat("a", FrameMax-60))},
+		"much larger than a frame":   {headers: stringHeader("large", strings.Repeat("a", 5*FrameMax))},
 		"many that are larger":       {headers: bytes.Repeat(stringHeader("large", strings.Repeat("a", 500)), 300)},
 		"too many of our prefix":     {headers: manyNulls(broker.HeaderPrefix, 8500), kept: (keptEntries - 2) * len("_x-holdfast-aaV")},
 		"an older record of them":    {headers: append(stringHeader(headerUnreadable, "first"), nestedLists("deep", 40)...)},
@@ -182,9 +197,9 @@ func TestFramesOfUnreadableHeaders(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			size := cmp.Or(c.size, frameMax)
+			size := cmp.Or(c.size, FrameMax)
 			all := receive(t, size,
-				delivered(own, "before"), delivered(bytes.Join([][]byte{own, seq, c.headers}, nil), "the body"), delivered(own, "behind"))
+				deliveryFrames(own, "before"), deliveryFrames(bytes.Join([][]byte{own, seq, c.headers}, nil), "the body"), deliveryFrames(own, "behind"))
 			if len(all) != 3 {
 				t.Fatalf("%d messages came", len(all))
 			}
@@ -205,24 +220,24 @@ func TestFramesOfUnreadableHeaders(t *testing.T) {
 	}
 }
 
-// What the client reads goes on as it came, however it was cut on its way.
-func TestFramesThatNobodyTouches(t *testing.T) {
+// Readable frames pass unchanged, however the stream is fragmented.
+func TestReadableFramesPassUnchanged(t *testing.T) {
 	t.Parallel()
 	stream := bytes.Join([][]byte{
-		method(0, 10, 10), delivered(nil, ""), delivered(nestedLists("deep", 32), "a"), delivered(nestedTables("deep", 32), "a"), frame(8, 0, nil),
-		delivered(bytes.Repeat([]byte("\x01aV"), maxEntries), strings.Repeat("b", 3*readAhead)),
-		delivered(stringHeader("large", strings.Repeat("a", frameMax-100)), "c"),
+		methodFrame(0, 10, 10), deliveryFrames(nil, ""), deliveryFrames(nestedLists("deep", 32), "a"), deliveryFrames(nestedTables("deep", 32), "a"), frame(8, 0, nil),
+		deliveryFrames(bytes.Repeat([]byte("\x01aV"), MaxEntries), strings.Repeat("b", 3*ReadBufferSize)),
+		deliveryFrames(stringHeader("large", strings.Repeat("a", FrameMax-100)), "c"),
 		frame(frameContent, 1, nil), frame(frameContent, 1, make([]byte, 14)), []byte("HTTP/1.1 400 Bad Request"),
 	}, nil)
 	for name, cut := range map[string]func(io.Reader) io.Reader{
 		"whole": func(r io.Reader) io.Reader { return r }, "one byte": iotest.OneByteReader, "half": iotest.HalfReader, "with its end": iotest.DataErrReader,
 	} {
-		for _, size := range []int{16, readAhead} {
+		for _, size := range []int{16, ReadBufferSize} {
 			for end := range len(stream) {
 				if end%5003 != 0 && end > 200 && end < len(stream)-40 {
 					continue
 				}
-				got, err := io.ReadAll(newFrames(bufio.NewReaderSize(cut(bytes.NewReader(stream[:end])), size)))
+				got, err := io.ReadAll(NewFrameSanitizer(bufio.NewReaderSize(cut(bytes.NewReader(stream[:end])), size), testHeaders))
 				if err != nil || !bytes.Equal(got, stream[:end]) {
 					t.Fatalf("%s, buffer %d: %d of %d bytes, %v", name, size, len(got), end, err)
 				}
@@ -234,18 +249,18 @@ func TestFramesThatNobodyTouches(t *testing.T) {
 // RabbitMQ 3.10 writes its count of deliveries over the first header of that name, and the client reads the last.
 func TestFramesOfARepeatedDeliveryCount(t *testing.T) {
 	t.Parallel()
-	counter := func(n byte) []byte { return append(short(headerDeliveryCount), 'l', 0, 0, 0, 0, 0, 0, 0, n) }
+	counter := func(n byte) []byte { return append(shortString(HeaderDeliveryCount), 'l', 0, 0, 0, 0, 0, 0, 0, n) }
 	own := stringHeader("own", "kept")
-	nested := append(append(short("in"), 'F'), long(append(counter(1), counter(2)...))...)
-	all := receive(t, frameMax,
-		delivered(bytes.Join([][]byte{counter(4), own, counter(0)}, nil), "forged"),
-		delivered(bytes.Join([][]byte{counter(4), own, nested}, nil), "honest"))
+	nested := append(append(shortString("in"), 'F'), longString(append(counter(1), counter(2)...))...)
+	all := receive(t, FrameMax,
+		deliveryFrames(bytes.Join([][]byte{counter(4), own, counter(0)}, nil), "forged"),
+		deliveryFrames(bytes.Join([][]byte{counter(4), own, nested}, nil), "honest"))
 	if len(all) != 2 {
 		t.Fatalf("%d messages came", len(all))
 	}
 	for _, d := range all {
 		_, malformed := d.Headers[headerUnreadable]
-		if d.Headers[headerDeliveryCount] != int64(4) || d.Headers["own"] != "kept" || malformed != (string(d.Body) == "forged") {
+		if d.Headers[HeaderDeliveryCount] != int64(4) || d.Headers["own"] != "kept" || malformed != (string(d.Body) == "forged") {
 			t.Errorf("%s: %v", d.Body, d.Headers)
 		}
 	}
@@ -254,8 +269,8 @@ func TestFramesOfARepeatedDeliveryCount(t *testing.T) {
 // RabbitMQ takes L for l.
 func TestFramesOfALongThatTheClientDoesNotKnow(t *testing.T) {
 	t.Parallel()
-	odd := append(short("odd"), 'L', 0, 0, 0, 0, 0, 0, 0, 7)
-	all := receive(t, frameMax, delivered(append(append(short("in"), 'F'), long(odd)...), "a"), delivered(odd, "b"))
+	odd := append(shortString("odd"), 'L', 0, 0, 0, 0, 0, 0, 0, 7)
+	all := receive(t, FrameMax, deliveryFrames(append(append(shortString("in"), 'F'), longString(odd)...), "a"), deliveryFrames(odd, "b"))
 	if len(all) != 2 || all[0].Headers["in"].(amqp.Table)["odd"] != int64(7) || all[1].Headers["odd"] != int64(7) {
 		t.Errorf("%+v", all)
 	}
@@ -269,12 +284,12 @@ func FuzzHeaders(f *testing.F) {
 	f.Add([]byte(nil), "", uint16(8500), false)
 	f.Add([]byte(nil), broker.HeaderPrefix, uint16(8500), false)
 	f.Fuzz(func(t *testing.T, headers []byte, prefix string, nulls uint16, small bool) {
-		size := frameMax
+		size := FrameMax
 		if small {
 			size = 4 << 10
 		}
 		headers = append(headers[:len(headers):len(headers)], manyNulls(prefix[:min(len(prefix), 200)], int(nulls)%10_000)...)
-		if all := receive(t, size, delivered(headers, "a"), delivered(nil, "behind")); len(all) != 2 || string(all[1].Body) != "behind" {
+		if all := receive(t, size, deliveryFrames(headers, "a"), deliveryFrames(nil, "behind")); len(all) != 2 || string(all[1].Body) != "behind" {
 			t.Errorf("%d messages came", len(all))
 		}
 	})
@@ -282,20 +297,20 @@ func FuzzHeaders(f *testing.F) {
 
 // FuzzFrames: whatever arrives, it ends, and no headers come out that the client does not read.
 func FuzzFrames(f *testing.F) {
-	f.Add(delivered(nestedLists("deep", 40), "body"), 16)
-	f.Add(delivered(manyNulls(broker.HeaderPrefix, 8500), "body"), 4096)
-	f.Add(delivered(bytes.Repeat(append(short(broker.HeaderID), 'V'), 8500), "body"), 4096)
-	f.Add(delivered(nil, "body")[:40], 4096)
+	f.Add(deliveryFrames(nestedLists("deep", 40), "body"), 16)
+	f.Add(deliveryFrames(manyNulls(broker.HeaderPrefix, 8500), "body"), 4096)
+	f.Add(deliveryFrames(bytes.Repeat(append(shortString(broker.HeaderID), 'V'), 8500), "body"), 4096)
+	f.Add(deliveryFrames(nil, "body")[:40], 4096)
 	f.Add([]byte{frameContent, 0, 0, 0xff, 0xff, 0xff, 0xff, 1}, 64)
 	f.Fuzz(func(t *testing.T, stream []byte, size int) {
-		in := newFrames(bufio.NewReaderSize(bytes.NewReader(stream), size%readAhead))
+		in := NewFrameSanitizer(bufio.NewReaderSize(bytes.NewReader(stream), size%ReadBufferSize), testHeaders)
 		out, err := io.ReadAll(in)
 		if err != nil {
 			t.Error(err)
 		}
-		for len(out) >= frameHead && frameSize(out) <= int64(len(out)) {
+		for len(out) >= frameHeaderSize && frameSize(out) <= int64(len(out)) {
 			one := out[:frameSize(out)]
-			if from, _ := table(one); one[0] == frameContent && from > 0 && !in.readable(one) {
+			if from, _ := headerTableBounds(one); one[0] == frameContent && from > 0 && !in.readable(one) {
 				t.Errorf("the client does not read %.100q", one)
 			}
 			out = out[len(one):]
@@ -304,18 +319,18 @@ func FuzzFrames(f *testing.F) {
 }
 
 func BenchmarkFrames(b *testing.B) {
-	one := delivered(bytes.Join([][]byte{
-		stringHeader("traceparent", strings.Repeat("0", 55)), stringHeader("event", "order.created"), append(short("version"), 'I', 0, 0, 0, 1),
+	one := deliveryFrames(bytes.Join([][]byte{
+		stringHeader("traceparent", strings.Repeat("0", 55)), stringHeader("event", "order.created"), append(shortString("version"), 'I', 0, 0, 0, 1),
 	}, nil), strings.Repeat("a", 256))
 	stream := bytes.Repeat(one, 1000)
 	for name, through := range map[string]func(*bufio.Reader) io.Reader{
-		"plain": func(r *bufio.Reader) io.Reader { return r }, "filtered": func(r *bufio.Reader) io.Reader { return newFrames(r) },
+		"plain": func(r *bufio.Reader) io.Reader { return r }, "filtered": func(r *bufio.Reader) io.Reader { return NewFrameSanitizer(r, testHeaders) },
 	} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			buffer := make([]byte, 4<<10)
 			for range b.N/1000 + 1 {
-				in := through(bufio.NewReaderSize(bytes.NewReader(stream), readAhead))
+				in := through(bufio.NewReaderSize(bytes.NewReader(stream), ReadBufferSize))
 				for {
 					if _, err := in.Read(buffer); err != nil {
 						break

@@ -1,0 +1,5 @@
+// Package amqp10 is a minimal AMQP 1.0 receiver and decoder. The driver uses it to find messages that
+// RabbitMQ cannot convert to AMQP 0.9.1.
+//
+// Azure/go-amqp is no substitute: its decoder rejects chars and decimals, which this package must read.
+package amqp10

@@ -1,0 +1,202 @@
+package amqp10
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+)
+
+// Message is an AMQP 1.0 message, converted as RabbitMQ converts it for an AMQP 0.9.1 client.
+type Message struct {
+	amqp.Delivery
+	Faults        []string // what RabbitMQ fails at
+	FirstDelivery bool     // never delivered before
+	DeliveryID    uint32   // set by the caller, from [Receiver.LastID]
+}
+
+// The sections of a message.
+const (
+	sectionHeader      = 0x70
+	sectionAnnotations = 0x72
+	sectionProperties  = 0x73
+	sectionApplication = 0x74
+	sectionData        = 0x75
+	sectionSequence    = 0x76
+	sectionValue       = 0x77
+)
+
+// sectionCodes maps the symbolic section descriptors to their codes.
+var sectionCodes = map[string]int64{
+	"amqp:header:list": sectionHeader, "amqp:message-annotations:map": sectionAnnotations,
+	"amqp:properties:list": sectionProperties, "amqp:application-properties:map": sectionApplication,
+	"amqp:data:binary": sectionData, "amqp:amqp-sequence:list": sectionSequence, "amqp:amqp-value:*": sectionValue,
+}
+
+// headerDeath is RabbitMQ's record of dead-lettering.
+const headerDeath = "x-death"
+
+// Decode converts the sections of a message. It accepts any bytes, and lists in Faults the values that
+// RabbitMQ cannot convert.
+func Decode(b []byte) *Message {
+	m := &Message{Delivery: amqp.Delivery{Headers: amqp.Table{}}}
+	for len(b) > 0 {
+		code, v, rest, ok := readDescribed(b)
+		switch {
+		case !ok:
+			m.addFault("body", "a value that clients cannot read")
+			m.Body = append(m.Body, b...)
+			return m
+		case code == sectionSequence, code == sectionValue:
+			m.Type, m.Body = "amqp-1.0", b // as RabbitMQ does it
+			return m
+		case code == sectionData:
+			m.Body = append(m.Body, v.data...)
+		default:
+			m.readSection(code, v)
+		}
+		b = rest
+	}
+	return m
+}
+
+func (m *Message) addFault(where, what string) {
+	if what != "" {
+		m.Faults = append(m.Faults, where+": "+what)
+	}
+}
+
+func (m *Message) readSection(code int64, v value) {
+	inside, ok := v.elements()
+	if !ok {
+		m.addFault("its properties", "more than clients can read")
+	}
+	switch code {
+	case sectionHeader:
+		header := performative{fields: inside}
+		m.Priority = byte(header.field(1).integer())
+		if ttl := header.field(2); ttl.kind != kindNull {
+			m.Expiration = strconv.FormatInt(ttl.integer(), 10)
+		}
+		m.FirstDelivery = header.field(3).isTrue()
+	case sectionProperties:
+		for i, p := range inside {
+			if p.kind != kindNull {
+				m.readProperty(i, p)
+			}
+		}
+	case sectionAnnotations:
+		m.eachPair(inside, m.readAnnotation)
+	case sectionApplication:
+		m.eachPair(inside, m.readHeader)
+	}
+}
+
+// eachPair calls take for each map entry whose key is a valid header name. RabbitMQ omits the others.
+func (m *Message) eachPair(pairs []value, take func(name string, v value)) {
+	for ; len(pairs) > 1; pairs = pairs[2:] {
+		if name := pairs[0]; name.isText() && len(name.data) <= wire.MaxShortString {
+			take(string(name.data), pairs[1])
+		}
+	}
+}
+
+func (m *Message) readHeader(name string, v value) {
+	h, why := v.toHeader(nesting{})
+	m.Headers[name] = h
+	m.addFault(strconv.Quote(name), why)
+}
+
+func (m *Message) readAnnotation(name string, v value) {
+	switch name {
+	case "x-exchange":
+		m.Exchange = string(v.data)
+	case "x-routing-key":
+		m.RoutingKey = string(v.data)
+	case "x-basic-type":
+		m.addFault("type", m.readShortString(&m.Type, "type", v))
+	case "x-basic-expiration":
+		m.addFault("expiration", m.readShortString(&m.Expiration, "expiration", v))
+	case "x-basic-priority", "x-basic-delivery-mode":
+		if v.kind != kindUbyte {
+			m.addFault(name, "something other than a small number")
+		}
+	case "x-cc":
+		m.readHeader("CC", v)
+	case "x-opt-deaths":
+		m.Headers[headerDeath], _ = v.toHeader(nesting{})
+	case "x-opt-rabbitmq-received-time":
+		if v.kind != kindTime {
+			m.readHeader(name, v)
+			return
+		}
+		m.Headers["timestamp_in_ms"] = v.integer()
+	case headerDeath:
+	default:
+		if strings.HasPrefix(name, "x-") {
+			m.readHeader(name, v)
+		}
+	}
+}
+
+// readProperty reads one of the properties, by its place in their list.
+func (m *Message) readProperty(place int, v value) {
+	switch place {
+	case 0:
+		m.readID(&m.MessageId, "message-id", v)
+	case 1:
+		m.readShortString(&m.UserId, "user-id", v)
+	case 4:
+		m.readShortString(&m.ReplyTo, "reply-to", v)
+	case 5:
+		m.readID(&m.CorrelationId, "correlation-id", v)
+	case 6:
+		m.addFault("content-type", m.readShortString(&m.ContentType, "content-type", v))
+	case 7:
+		m.addFault("content-encoding", m.readShortString(&m.ContentEncoding, "content-encoding", v))
+	case 9:
+		m.Timestamp = time.UnixMilli(v.integer())
+		if v.kind != kindTime {
+			m.addFault("creation-time", "something other than a time")
+		}
+	case 10:
+		m.readShortString(&m.AppId, "app-id", v)
+	}
+}
+
+// readShortString reads a property that is a short text in AMQP 0.9.1. Any other value becomes a
+// header, and why says what it is.
+func (m *Message) readShortString(to *string, name string, v value) (why string) {
+	s, why := v.shortString()
+	if why == "" {
+		*to = s
+		return ""
+	}
+	m.Headers["x-"+name], _ = v.toHeader(nesting{})
+	return why
+}
+
+func (m *Message) readID(to *string, name string, v value) {
+	switch {
+	case v.kind == kindUUID:
+		*to = v.urn()
+	case v.isUlong():
+		*to = strconv.FormatUint(uint64(v.integer()), 10)
+	case v.kind == 0xa0, v.kind == 0xb0:
+		m.Headers["x-"+name] = v.data
+	case v.kind == 0xa1, v.kind == 0xb1:
+		m.readShortString(to, name, v)
+	default:
+		m.Headers["x-"+name], _ = v.toHeader(nesting{})
+		m.addFault(name, "a type that no id may have")
+	}
+}
+
+// AcquiredCount is how often a quorum queue has given the message out. Other queues do not count that.
+func (m *Message) AcquiredCount() int64 {
+	n, _ := m.Headers["x-acquired-count"].(int64)
+	return n
+}

@@ -1,0 +1,318 @@
+package amqp10
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"net/url"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+)
+
+// AMQP 1.0 codes for frames and some of their parts.
+const (
+	saslMechanisms = 0x40
+	saslInit       = 0x41
+	saslOutcome    = 0x44
+
+	performOpen        = 0x10
+	performBegin       = 0x11
+	performAttach      = 0x12
+	performFlow        = 0x13
+	performTransfer    = 0x14
+	performDisposition = 0x15
+	performDetach      = 0x16
+	performEnd         = 0x17
+	performClose       = 0x18
+
+	stateAccepted = 0x24
+	stateReleased = 0x26
+	linkSource    = 0x28
+	linkTarget    = 0x29
+)
+
+// Receiver reads messages from a queue. It is one connection with one session and one link, and lasts
+// for one scan. It is not safe for concurrent use.
+type Receiver struct {
+	sock     net.Conn
+	in       *bufio.Reader
+	classify func(reason string) error
+
+	nextTransferID uint32 // the id of the next one
+	deliveryCount  uint32 // how many the link has had, as the broker counts
+	firstID        uint32 // the id of the first delivery
+	lastID         uint32
+	received       int
+	inactive       bool // somebody else is the single active consumer
+}
+
+// Config says how a [Receiver] logs in, and which queue it reads.
+type Config struct {
+	User, Password string
+	VHost          string
+	Name           string // of the container and the link
+	Queue          string
+
+	// Classify turns the broker's reason for a detach, end or close into an error.
+	// If it returns nil, the error is [ErrEnded]. Required.
+	Classify func(reason string) error
+}
+
+// Open logs in over stream and attaches to the queue. It sets no deadline: close stream to interrupt
+// any call, and after an error.
+func Open(stream net.Conn, conf Config) (*Receiver, error) {
+	r := &Receiver{sock: stream, in: bufio.NewReaderSize(stream, wire.ReadBufferSize), classify: conf.Classify}
+	if err := r.login(conf.User, conf.Password); err != nil {
+		return nil, err
+	}
+	if err := r.attach(conf.VHost, conf.Name, conf.Queue); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// Received is how many messages Next has returned.
+func (r *Receiver) Received() int { return r.received }
+
+// LastID is the delivery id of the latest message, for [Receiver.Accept].
+func (r *Receiver) LastID() uint32 { return r.lastID }
+
+func (r *Receiver) login(user, password string) error {
+	if err := r.negotiateProtocol("AMQP\x03\x01\x00\x00"); err != nil {
+		return err
+	}
+	if _, err := r.awaitFrame(saslMechanisms); err != nil {
+		return err
+	}
+	if err := r.writeFrame(1, saslInit, encodeText(0xb3, "PLAIN"), encodeText(0xb0, "\x00"+user+"\x00"+password)); err != nil {
+		return err
+	}
+	outcome, err := r.awaitFrame(saslOutcome)
+	if err == nil && outcome.field(0).integer() != 0 {
+		err = fmt.Errorf("it refuses the login of user %q", user)
+	}
+	if err != nil {
+		return err
+	}
+	return r.negotiateProtocol("AMQP\x00\x01\x00\x00")
+}
+
+func (r *Receiver) negotiateProtocol(protocol string) error {
+	answer := make([]byte, len(protocol))
+	_, err := io.WriteString(r.sock, protocol)
+	if err == nil {
+		_, err = io.ReadFull(r.in, answer)
+	}
+	if err == nil && string(answer) != protocol {
+		err = errors.New("it does not speak this protocol here")
+	}
+	return err
+}
+
+func (r *Receiver) attach(vhost, name, queue string) error {
+	source := encodeList(linkSource, encodeText(0xb1, "/queues/"+url.PathEscape(queue)))
+	err := errors.Join(
+		r.writeFrame(0, performOpen, encodeText(0xb1, name), encodeText(0xb1, "vhost:"+vhost), encodeUint(wire.FrameMax)),
+		r.writeFrame(0, performBegin, encodedNull, encodeUint(0), encodeUint(math.MaxInt32), encodeUint(math.MaxInt32)),
+		r.writeFrame(0, performAttach, encodeText(0xb1, name), encodeUint(0), encodedTrue, encodedNull, encodedNull, source, encodeList(linkTarget)),
+	)
+	if err != nil {
+		return err
+	}
+	begun, err := r.awaitFrame(performBegin)
+	if err != nil {
+		return err
+	}
+	attached, err := r.awaitFrame(performAttach)
+	r.nextTransferID, r.deliveryCount = uint32(begun.field(1).integer()), uint32(attached.field(9).integer())
+	return err
+}
+
+// errInactive means that somebody else is the single active consumer of the queue.
+var errInactive = errors.New("another consumer of the queue is the active one")
+
+// Next takes the next message, or nil when none waits. It takes one at a time: RabbitMQ cannot convert everything for
+// AMQP 1.0 either, and ends the session for that. Messages accepted earlier are then gone for good.
+func (r *Receiver) Next() (message []byte, err error) {
+	for {
+		if message, err = r.drain(); err != nil || message != nil || !r.inactive {
+			return message, err
+		}
+		for r.inactive { // an inactive link gets nothing, even if messages wait
+			f, ended := r.awaitFrame(performFlow)
+			if ended != nil {
+				return nil, errInactive
+			}
+			r.handleFlow(f)
+		}
+	}
+}
+
+// drain asks for one message, or for the answer that there is none.
+func (r *Receiver) drain() (message []byte, err error) {
+	err = r.writeFrame(0, performFlow, encodeUint(r.nextTransferID), encodeUint(math.MaxInt32), encodeUint(0), encodeUint(math.MaxInt32),
+		encodeUint(0), encodeUint(r.deliveryCount), encodeUint(1), encodedNull, encodedTrue)
+	for err == nil {
+		var f performative
+		f, err = r.awaitFrame(performTransfer, performFlow)
+		switch {
+		case err != nil:
+		case f.code == performTransfer:
+			r.nextTransferID++
+			if id := f.field(1); id.kind != kindNull { // the first frame of a message has it
+				r.lastID = uint32(id.integer())
+			}
+			message = append(message, f.payload...)
+		case r.handleFlow(f): // the answer comes behind the message
+			if r.received == 0 {
+				r.firstID = r.lastID
+			}
+			if message != nil {
+				r.received++
+			}
+			return message, nil
+		}
+	}
+	return nil, err
+}
+
+// handleFlow updates the link's state from a flow frame, and reports whether it answers a drain.
+// RabbitMQ 4.3 also sends one when the link becomes the active consumer of a quorum queue, or ceases
+// to be.
+func (r *Receiver) handleFlow(f performative) (drained bool) {
+	if f.field(4).kind == kindNull {
+		return false // it is about the session
+	}
+	r.deliveryCount = uint32(f.field(5).integer())
+	if state, _ := f.field(10).elements(); len(state) == 2 && string(state[0].data) == "rabbitmq:active" {
+		r.inactive = !state[1].isTrue()
+	}
+	return f.field(8).isTrue()
+}
+
+// Accept removes a message from the queue.
+func (r *Receiver) Accept(id uint32) error { return r.settle(id, id, stateAccepted) }
+
+// Close releases all unaccepted messages in one step, so that they keep their order. It returns once
+// the broker has read everything.
+func (r *Receiver) Close() error {
+	defer r.sock.Close()
+	if r.received > 0 {
+		if err := r.settle(r.firstID, r.lastID, stateReleased); err != nil {
+			return err
+		}
+	}
+	if err := r.writeFrame(0, performClose); err != nil {
+		return err
+	}
+	_, err := r.awaitFrame(performClose)
+	return err
+}
+
+func (r *Receiver) settle(first, last uint32, state int64) error {
+	return r.writeFrame(0, performDisposition, encodedTrue, encodeUint(first), encodeUint(last), encodedTrue, encodeList(state))
+}
+
+// writeFrame writes one frame, of kind 0 for AMQP and 1 for SASL.
+func (r *Receiver) writeFrame(kind byte, code int64, fields ...[]byte) error {
+	body := encodeList(code, fields...)
+	frame := binary.BigEndian.AppendUint32(nil, uint32(8+len(body)))
+	_, err := r.sock.Write(slices.Concat(frame, []byte{2, kind, 0, 0}, body))
+	return err
+}
+
+// performative is the body of a frame: a described list and an optional payload.
+type performative struct {
+	code    int64
+	fields  []value
+	payload []byte
+}
+
+// field is null where the frame ends before it.
+func (f performative) field(i int) value {
+	if i < len(f.fields) {
+		return f.fields[i]
+	}
+	return value{kind: kindNull}
+}
+
+// ErrEnded means that the broker ended the link, the session or the connection.
+var ErrEnded = errors.New("it ends the session")
+
+// awaitFrame reads up to a frame with one of these codes. If the broker detaches, ends or closes
+// instead, the error quotes its reason.
+func (r *Receiver) awaitFrame(codes ...int64) (performative, error) {
+	for {
+		f, err := r.readFrame()
+		if err != nil || slices.Contains(codes, f.code) {
+			return f, err
+		}
+		switch f.code {
+		case performDetach, performEnd, performClose:
+			if err := r.classify(string(f.reason())); err != nil {
+				return f, err
+			}
+			return f, fmt.Errorf("%w: %s", ErrEnded, f.reason())
+		}
+	}
+}
+
+// reason returns the error description of a detach, end or close frame.
+func (f performative) reason() []byte {
+	for _, v := range f.fields {
+		if v.kind == kindDescribed {
+			_, condition, _, _ := readDescribed(v.data)
+			parts, _ := condition.elements()
+			return performative{fields: parts}.field(1).data
+		}
+	}
+	return []byte("no reason given")
+}
+
+func (r *Receiver) readFrame() (f performative, err error) {
+	var head [8]byte
+	if _, err := io.ReadFull(r.in, head[:]); err != nil {
+		return f, err
+	}
+	size, skip := binary.BigEndian.Uint32(head[:]), 4*int(head[4])
+	if size > wire.FrameMax || skip < len(head) || int(size) < skip {
+		return f, errors.New("it sent a frame that makes no sense")
+	}
+	body := make([]byte, int(size)-len(head))
+	if _, err := io.ReadFull(r.in, body); err != nil {
+		return f, err
+	}
+	body = body[skip-len(head):]
+	if len(body) == 0 {
+		return f, nil // a heartbeat
+	}
+	code, list, rest, ok := readDescribed(body)
+	if ok {
+		f.fields, ok = list.elements()
+	}
+	if !ok {
+		return f, errors.New("it sent a frame that makes no sense")
+	}
+	f.code, f.payload = code, rest
+	return f, nil
+}
+
+var encodedNull, encodedTrue = []byte{kindNull}, []byte{kindTrue}
+
+func encodeUint(n uint32) []byte { return binary.BigEndian.AppendUint32([]byte{0x70}, n) }
+
+// encodeText encodes a string, a symbol or binary data, depending on kind.
+func encodeText(kind byte, s string) []byte {
+	return append(binary.BigEndian.AppendUint32([]byte{kind}, uint32(len(s))), s...)
+}
+
+func encodeList(code int64, fields ...[]byte) []byte {
+	body := slices.Concat(fields...)
+	head := binary.BigEndian.AppendUint32([]byte{kindDescribed, kindUlong8, byte(code), 0xd0}, uint32(4+len(body)))
+	return append(binary.BigEndian.AppendUint32(head, uint32(len(fields))), body...)
+}

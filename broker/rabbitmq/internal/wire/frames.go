@@ -1,0 +1,312 @@
+package wire
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"io"
+	"math"
+	"sync/atomic"
+)
+
+// FrameMax is the maximum frame size that RabbitMQ offers, in bytes.
+const FrameMax = 131072
+
+// HeaderDeliveryCount is the header in which a quorum queue counts deliveries.
+const HeaderDeliveryCount = "x-delivery-count"
+
+// OwnHeaders describes the driver's headers, which a [FrameSanitizer] keeps in preference to others.
+type OwnHeaders struct {
+	Unreadable string                 // the header that receives the bytes that the client cannot read
+	Match      func(name string) bool // reports whether a header is the driver's
+	Reserve    int                    // how many table entries to reserve for the driver's headers
+}
+
+// Frames of AMQP: a type, a channel and a size; the payload; an end.
+const (
+	frameHeaderSize = 7
+	frameEnd        = 0xCE
+	frameContent    = 2 // the type of the frame that has a message's properties
+
+	// contentFlags is where the flags of the properties are in that frame; the properties follow.
+	contentFlags    = frameHeaderSize + 12
+	flagMore        = 1 << 0
+	flagHeaders     = 1 << 13
+	flagEncoding    = 1 << 14
+	flagContentType = 1 << 15
+
+	// maxContent is the size of the largest frame that is rewritten. It exceeds any message that a broker accepts.
+	maxContent = 128 << 20
+)
+
+// The client's limits on the nesting and the length of tables and arrays.
+const (
+	MaxDepth   = 32
+	MaxEntries = 8192
+
+	// keptEntries is how many headers stay in a rewritten table. It leaves room for failure headers.
+	keptEntries = MaxEntries / 2
+)
+
+// FrameSanitizer passes on the broker's frames. The client closes the connection when it cannot read a
+// message's headers, and the broker then redelivers that message for ever. So the sanitizer moves such
+// headers into a value that the client can read. Everything else passes unchanged.
+type FrameSanitizer struct {
+	in       *bufio.Reader
+	own      OwnHeaders
+	maxFrame atomic.Int64 // of a frame as a whole
+
+	passThrough int64  // what is left of a frame that goes on as it is
+	rewritten   []byte // what is left of one that was sanitized
+}
+
+// NewFrameSanitizer reads frames from in, with a size limit of [FrameMax].
+func NewFrameSanitizer(in *bufio.Reader, own OwnHeaders) *FrameSanitizer {
+	f := &FrameSanitizer{in: in, own: own}
+	f.maxFrame.Store(FrameMax)
+	return f
+}
+
+// SetMaxFrame sets the negotiated frame size, in bytes. It may be called during a Read.
+func (f *FrameSanitizer) SetMaxFrame(size int) { f.maxFrame.Store(int64(size)) }
+
+// Read implements [io.Reader].
+func (f *FrameSanitizer) Read(p []byte) (int, error) {
+	if f.passThrough == 0 && len(f.rewritten) == 0 {
+		if err := f.next(); err != nil {
+			return 0, err
+		}
+	}
+	if len(f.rewritten) > 0 {
+		n := copy(p, f.rewritten)
+		f.rewritten = f.rewritten[n:]
+		return n, nil
+	}
+	n, err := f.in.Read(p[:min(int64(len(p)), f.passThrough)])
+	f.passThrough -= int64(n)
+	return n, err
+}
+
+// next finds the next bytes to pass on. It blocks only if there are none.
+func (f *FrameSanitizer) next() error {
+	if _, err := f.in.Peek(1); err != nil {
+		return err
+	}
+	here, _ := f.in.Peek(f.in.Buffered()) // it is there
+	if f.passThrough = f.passThroughSize(here); f.passThrough > 0 {
+		return nil
+	}
+	head, err := f.in.Peek(frameHeaderSize)
+	if err != nil {
+		f.passThrough = int64(len(head)) // the stream ends here, as the next read will find
+		return nil
+	}
+	size := frameSize(head)
+	if head[0] != frameContent || size > maxContent {
+		f.passThrough = size
+		return nil
+	}
+	if size <= int64(f.in.Size()) {
+		frame, err := f.in.Peek(int(size))
+		if err != nil || f.readable(frame) {
+			f.passThrough = int64(len(frame))
+			return nil
+		}
+	}
+	// It takes no more memory than has arrived.
+	var b bytes.Buffer
+	_, err = io.CopyN(&b, f.in, size)
+	f.rewritten = b.Bytes()
+	if err == nil && !f.readable(f.rewritten) {
+		f.rewritten = f.sanitize(f.rewritten)
+	}
+	return nil
+}
+
+// passThroughSize returns the total size of the leading frames of b that need no change. The last one
+// may extend beyond b.
+func (f *FrameSanitizer) passThroughSize(b []byte) (n int64) {
+	for len(b) >= frameHeaderSize {
+		size := frameSize(b)
+		if b[0] == frameContent && (size > int64(len(b)) || !f.readable(b[:size])) {
+			return n
+		}
+		n += size
+		if size >= int64(len(b)) {
+			return n
+		}
+		b = b[size:]
+	}
+	return n
+}
+
+// frameSize is how long the frame that begins with head is as a whole.
+func frameSize(head []byte) int64 {
+	return frameHeaderSize + int64(binary.BigEndian.Uint32(head[3:])) + 1
+}
+
+// readable reports whether the client can read a frame with the properties of a message.
+func (f *FrameSanitizer) readable(frame []byte) bool {
+	from, to := headerTableBounds(frame)
+	return int64(len(frame)) <= f.maxFrame.Load() && readableEntries(frame[from:to], 0, true)
+}
+
+// headerTableBounds returns where the headers are in a frame: the bytes after their length. Without
+// headers, and in a frame that makes no sense, from is 0.
+func headerTableBounds(frame []byte) (from, to int) {
+	if len(frame) < contentFlags+3 {
+		return 0, 0
+	}
+	flags := binary.BigEndian.Uint16(frame[contentFlags:])
+	if flags&flagHeaders == 0 || flags&flagMore != 0 {
+		return 0, 0
+	}
+	at := contentFlags + 2
+	for _, text := range [...]uint16{flagContentType, flagEncoding} {
+		if flags&text != 0 && at < len(frame) {
+			at += 1 + int(frame[at])
+		}
+	}
+	if at+4 >= len(frame) {
+		return 0, 0
+	}
+	from, size := at+4, int64(binary.BigEndian.Uint32(frame[at:]))
+	if size >= int64(len(frame)-from) {
+		return 0, 0
+	}
+	return from, from + int(size)
+}
+
+// readableEntries reports whether the client can read the contents of a table, or of an array if named is false.
+func readableEntries(b []byte, depth int, named bool) bool {
+	if depth > MaxDepth {
+		return false
+	}
+	var counter duplicateCountDetector
+	for n := 0; len(b) > 0; n++ {
+		size, ok := scanEntry(b, depth, named)
+		if !ok || n == MaxEntries || depth == 0 && counter.repeats(b) {
+			return false
+		}
+		b = b[size:]
+	}
+	return true
+}
+
+// duplicateCountDetector finds a second header with the name of the broker's count of deliveries.
+// RabbitMQ 3.10 writes its count over the first, and the client reads the last. So a producer that
+// sends two would decide what we count as crashes.
+type duplicateCountDetector struct{ seen bool }
+
+// repeats is called for each entry of the headers in turn.
+func (c *duplicateCountDetector) repeats(entry []byte) bool {
+	if string(entry[1:1+int(entry[0])]) != HeaderDeliveryCount {
+		return false
+	}
+	again := c.seen
+	c.seen = true
+	return again
+}
+
+// fixedSizes is the size in bytes of each fixed-width type.
+var fixedSizes = map[byte]int{
+	'V': 0, 't': 1, 'b': 1, 'B': 1, 's': 2, 'u': 2, 'I': 4, 'i': 4, 'f': 4, 'D': 5, 'L': 8, 'l': 8, 'd': 8, 'T': 8,
+}
+
+// scanEntry returns the size of the first entry of b, and whether the client can read it. The size is
+// 0 if its end is unknown. It may change the value's type to one that the client knows.
+func scanEntry(b []byte, depth int, named bool) (size int, ok bool) {
+	if named {
+		size = 1 + int(b[0])
+	}
+	if size >= len(b) {
+		return 0, false
+	}
+	kind := b[size]
+	size++
+	rest := b[size:]
+	switch kind {
+	case 'S', 'x', 'A', 'F':
+		inside, ok := LengthPrefixed(rest)
+		if !ok {
+			return 0, false
+		}
+		return size + 4 + len(inside), kind == 'S' || kind == 'x' || readableEntries(inside, depth+1, kind == 'F')
+	case 'L':
+		b[size-1] = 'l' // for RabbitMQ it is the same, and the client knows it
+	}
+	n, known := fixedSizes[kind]
+	if !known || n > len(rest) {
+		return 0, false
+	}
+	return size + n, true
+}
+
+// LengthPrefixed returns the contents of a length-prefixed value.
+func LengthPrefixed(b []byte) (inside []byte, ok bool) {
+	if len(b) < 4 {
+		return nil, false
+	}
+	n := binary.BigEndian.Uint32(b)
+	if n > math.MaxInt32 || int64(n) > int64(len(b)-4) {
+		return nil, false
+	}
+	return b[4 : 4+n], true
+}
+
+// sanitize returns a frame that the client can read, within its size limit. Readable headers stay, and
+// the rest go into the Unreadable header.
+func (f *FrameSanitizer) sanitize(frame []byte) []byte {
+	from, to := headerTableBounds(frame)
+	if from == 0 {
+		return bytes.Clone(frame) // not the headers' fault
+	}
+	headers := frame[from:to]
+	room := int(f.maxFrame.Load()) - (len(frame) - len(headers)) - (1 + len(f.own.Unreadable) + 1 + 4)
+	kept, lost := f.splitEntries(headers, room)
+	out := f.withHeaders(frame, kept, lost, room)
+	if !f.readable(out) {
+		// Whatever else the client may refuse, it reads these bytes as one value.
+		out = f.withHeaders(frame, nil, headers, room)
+	}
+	return out
+}
+
+// splitEntries separates the readable headers that fit from the rest.
+func (f *FrameSanitizer) splitEntries(b []byte, room int) (kept, lost []byte) {
+	var counter duplicateCountDetector
+	for n := 0; len(b) > 0; {
+		size, ok := scanEntry(b, 0, true)
+		if size == 0 {
+			return kept, append(lost, b...)
+		}
+		// Our own headers are small, and include the failure headers and the publish number. Reserve room for them.
+		name, most, entries := string(b[1:1+int(b[0])]), room-room/8, keptEntries
+		if f.own.Match(name) {
+			most, entries = room, keptEntries+f.own.Reserve
+		}
+		// An older record of what was lost goes into the new one.
+		if ok && !counter.repeats(b) && name != f.own.Unreadable && n < entries && len(kept)+size <= most {
+			kept, n = append(kept, b[:size]...), n+1
+		} else {
+			lost = append(lost, b[:size]...)
+		}
+		b = b[size:]
+	}
+	return kept, lost
+}
+
+// withHeaders is frame with the headers that are kept, and as much of those that are lost as there is room for.
+func (f *FrameSanitizer) withHeaders(frame, kept, lost []byte, room int) []byte {
+	from, to := headerTableBounds(frame)
+	lost = lost[:max(0, min(len(lost), room-len(kept)))]
+	out := append(make([]byte, 0, len(frame)-(to-from)+len(kept)+len(lost)+len(f.own.Unreadable)+6), frame[:from]...)
+	out = append(out, kept...)
+	out = append(append(out, byte(len(f.own.Unreadable))), f.own.Unreadable...)
+	out = binary.BigEndian.AppendUint32(append(out, 'x'), uint32(len(lost)))
+	out = append(out, lost...)
+	binary.BigEndian.PutUint32(out[from-4:], uint32(len(out)-from))
+	out = append(out, frame[to:]...)
+	binary.BigEndian.PutUint32(out[3:], uint32(len(out)-frameHeaderSize-1))
+	return out
+}

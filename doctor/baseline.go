@@ -79,7 +79,7 @@ func ParseBaseline(content []byte) (*Baseline, error) {
 	return &b, nil
 }
 
-// baselineLine says where err is, as far as it tells.
+// baselineLine returns the line of err as a suffix for an error text, if err has an offset.
 func baselineLine(content []byte, err error) string {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
@@ -137,7 +137,7 @@ func (b *Baseline) Apply(r Report, now time.Time) Report {
 	used := make([]bool, len(b.Accepted))
 	var left []Finding
 	for _, f := range r.Findings {
-		i := b.accepting(f, now)
+		i := b.indexFor(f, now)
 		if i < 0 {
 			left = append(left, f)
 			continue
@@ -155,8 +155,8 @@ func (b *Baseline) Apply(r Report, now time.Time) Report {
 	return r
 }
 
-// accepting is the first entry that accepts f, and -1 for none.
-func (b *Baseline) accepting(f Finding, now time.Time) int {
+// indexFor returns the index of the first entry that accepts f, or -1.
+func (b *Baseline) indexFor(f Finding, now time.Time) int {
 	return slices.IndexFunc(b.Accepted, func(a Acceptance) bool {
 		return a.ID == f.ID && !a.expired(now) && subjectMatches(a.Subject, f.Subject)
 	})
@@ -185,14 +185,14 @@ func NewBaseline(r Report, now time.Time) Baseline {
 
 var quotePattern = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`).Replace
 
-// subjectMatches reports whether the whole text is what the pattern says. It walks
-// back to the last * only, so that no pattern takes long.
+// subjectMatches reports whether the whole text matches the pattern. It backtracks to the last * only,
+// so that no pattern takes long.
 func subjectMatches(pattern, text string) bool {
 	p, s := []rune(pattern), []rune(text)
 	star, mark := -1, 0
 	i, j := 0, 0
 	for j < len(s) {
-		width, ok := signMatches(p[i:], s[j])
+		width, ok := tokenMatches(p[i:], s[j])
 		switch {
 		case i < len(p) && p[i] == '*':
 			star, mark = i, j
@@ -213,9 +213,8 @@ func subjectMatches(pattern, text string) bool {
 	return i == len(p)
 }
 
-// signMatches reports whether the first sign of a pattern matches c, and how long the
-// sign is.
-func signMatches(p []rune, c rune) (width int, ok bool) {
+// tokenMatches reports whether the first token of a pattern matches c, and returns the token's length.
+func tokenMatches(p []rune, c rune) (width int, ok bool) {
 	switch {
 	case len(p) == 0:
 		return 0, false

@@ -49,7 +49,7 @@ func TestBaseline_accepts_until_its_day_is_over(t *testing.T) {
 	}
 }
 
-func TestParseBaseline_refuses_what_nobody_stands_for(t *testing.T) {
+func TestParseBaseline_refuses_incomplete_entries(t *testing.T) {
 	for content, want := range map[string]string{
 		`{"version":2,"accepted":[]}`:         "version must be 1",
 		`{"version":1,"accepted":[]} more`:    "more text after",

@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-func TestABoxAndTheMarkOfADrainAreNoFaults(t *testing.T) {
+func TestReceiptQueueAndDrainMarkAreNotFaults(t *testing.T) {
 	for consumers := range int64(2) {
-		f, name := well(), topology.Namespace("holdfast").Box("failures")
+		f, name := healthyFacts(), topology.Namespace("holdfast").Box("failures")
 		for _, s := range []*management.Snapshot{f.RabbitMQ, f.Before} {
 			exchange(s, topology.DrainMark("orders.parked").Name, "fanout", nil)
 			bind(s, "holdfast", name, name)

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/shell"
 )
 
-// brokerChecks look at a broker that is not RabbitMQ, as its driver surveyed it.
+// brokerChecks inspect a broker that is not RabbitMQ, as its driver surveyed it.
 var brokerChecks = []Check{
 	{
 		ID: "HF120", Title: "queue that is missing, or that the doctor may not look at", Needs: SourceBroker, Runbook: driftPage,
@@ -47,7 +48,7 @@ var brokerChecks = []Check{
 			if len(s.Stranded) == 0 {
 				return nil
 			}
-			evidence := []string{"sequence numbers: " + strings.Join(cut(s.Stranded), ", ")}
+			evidence := []string{"sequence numbers: " + strings.Join(truncateList(s.Stranded), ", ")}
 			if s.NativeLimit > 0 {
 				evidence = append(evidence, fmt.Sprintf("the broker stops after %d deliveries", s.NativeLimit))
 			}
@@ -91,7 +92,7 @@ var brokerChecks = []Check{
 			}
 			return &Finding{
 				Severity: Warning, Summary: "the broker can delete dead letters before anybody has looked at them",
-				Evidence: cut(s.DeadBounds),
+				Evidence: truncateList(s.DeadBounds),
 				Notice:   "the dead-letter queue is empty, although some messages were never processed",
 				Remedy:   []string{"Raise the retention of the dead-letter queue as far as the broker allows."},
 				Limits:   "few messages end up there, if any, while the service uses Holdfast",
@@ -101,19 +102,19 @@ var brokerChecks = []Check{
 	{
 		ID: "HF124", Title: "broker's delivery limit below the service's attempts", Needs: SourceBroker, Runbook: crashPage,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
-			attempts, whose := holdfast.EventPolicy().Attempts(), "the usual ladder"
+			attempts, whose := holdfast.EventPolicy().Attempts(), "the default backoff schedule"
 			if f.Service != nil && len(f.Service.Rungs) > 0 {
-				attempts, whose = len(f.Service.Rungs)+1, "the service's ladder"
+				attempts, whose = len(f.Service.Rungs)+1, "the service's backoff schedule"
 			}
 			if s.NativeLimit == 0 || s.NativeLimit > attempts {
 				return nil
 			}
 			return &Finding{
 				Severity: Warning, Summary: fmt.Sprintf("the broker removes a message after %d deliveries, and the service needs %d attempts", s.NativeLimit, attempts),
-				Evidence: []string{fmt.Sprintf("limit %d, to %s; %d attempts by %s", s.NativeLimit, orDefault(s.Dead, "nowhere"), attempts, whose)},
+				Evidence: []string{fmt.Sprintf("limit %d, to %s; %d attempts by %s", s.NativeLimit, cmp.Or(s.Dead, "nowhere"), attempts, whose)},
 				Notice:   "messages are dead-lettered or lost, instead of being parked with a reason",
-				Remedy:   []string{"Raise the broker's limit well above the attempts: releases and crashes count, too.", "Or give the service a shorter ladder."},
-				Limits:   "the usual ladder is assumed unless you pass --ladder",
+				Remedy:   []string{"Raise the broker's limit well above the attempts: releases and crashes count, too.", "Or give the service a shorter backoff schedule."},
+				Limits:   "the default backoff schedule is assumed unless you pass --ladder",
 			}
 		}),
 	},
@@ -134,7 +135,7 @@ var brokerChecks = []Check{
 	{
 		ID: "HF126", Title: "rule of the broker that deletes parked or held messages", Needs: SourceBroker, Runbook: deadLetterPage,
 		Find: func(f *Facts) (found []Finding) {
-			for _, same := range sameBounds(f.Broker.Survey.Sources) {
+			for _, same := range groupByParkedBounds(f.Broker.Survey.Sources) {
 				first := same[0]
 				evidence := first.ParkedBounds
 				if len(same) > 1 {
@@ -142,9 +143,9 @@ var brokerChecks = []Check{
 				}
 				found = append(found, Finding{
 					Severity: Error, Subject: sourceSubject(first), Summary: "the broker can delete messages that must be kept",
-					Evidence: cut(evidence),
+					Evidence: truncateList(evidence),
 					Notice:   "parked or held messages disappear without a trace",
-					Remedy:   []string{"Remove the rule, or raise it as far as the broker allows. See what is there now:", list(f, first)},
+					Remedy:   []string{"Remove the rule, or raise it as far as the broker allows. See what is there now:", listParkedCommand(f, first)},
 					Limits:   "messages that are gone already cannot be counted",
 				})
 			}
@@ -154,13 +155,13 @@ var brokerChecks = []Check{
 	{
 		ID: "HF127", Title: "parked message that the broker will soon delete", Needs: SourceBroker, Runbook: deadLetterPage,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
-			if !endsSoon(s) {
+			if !parkedExpiresSoon(s) {
 				return nil
 			}
 			left := max(s.ParkedRetention-s.ParkedOldest, 0).Round(time.Minute)
 			return &Finding{
 				Severity: Error, Summary: fmt.Sprintf("the broker deletes the oldest parked message in %s", left),
-				Evidence: []string{fmt.Sprintf("%s parked, the oldest for %s; the broker keeps them for %s", count(int64(s.Parked), "message"), age(s.ParkedOldest), age(s.ParkedRetention))},
+				Evidence: []string{fmt.Sprintf("%s parked, the oldest for %s; the broker keeps them for %s", count(int64(s.Parked), "message"), formatAge(s.ParkedOldest), formatAge(s.ParkedRetention))},
 				Notice:   "nothing yet; after that nobody can replay it",
 				Remedy:   []string{"Save the parked messages:", "holdfast export --file parked.jsonl " + shell.Operands(s.Queue), "Then replay or discard them."},
 			}
@@ -169,18 +170,18 @@ var brokerChecks = []Check{
 	{
 		ID: "HF128", Title: "parked messages that wait for a person", Needs: SourceBroker, Runbook: deadLetterPage,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
-			if s.Parked <= 0 || endsSoon(s) {
+			if s.Parked <= 0 || parkedExpiresSoon(s) {
 				return nil
 			}
-			severity, summary := Info, wait(int64(s.Parked), "failed message")+" for a person"
+			severity, summary := Info, countWaiting(int64(s.Parked), "failed message")+" for a person"
 			if s.ParkedOldest >= f.Limits.WithDefaults().ParkedAge {
-				severity, summary = Warning, "the oldest parked message has waited for "+age(s.ParkedOldest)
+				severity, summary = Warning, "the oldest parked message has waited for "+formatAge(s.ParkedOldest)
 			}
 			return &Finding{
 				Severity: severity, Summary: summary,
 				Evidence: []string{count(int64(s.Parked), "message") + " parked"},
 				Notice:   "these messages have not been processed",
-				Remedy:   []string{list(f, s), "Then replay, discard or export them."},
+				Remedy:   []string{listParkedCommand(f, s), "Then replay, discard or export them."},
 			}
 		}),
 	},
@@ -192,7 +193,7 @@ var brokerChecks = []Check{
 			}
 			return &Finding{
 				Severity: Error, Summary: "it is " + s.Stopped,
-				Evidence: []string{waiting(s)},
+				Evidence: []string{backlogText(s)},
 				Notice:   "work from this queue has stopped, although its consumers look healthy",
 				Remedy:   []string{"If somebody has paused it, ask them to resume it. If a limit is reached, restart the consumers that hold the messages."},
 			}
@@ -205,8 +206,8 @@ var brokerChecks = []Check{
 				return nil
 			}
 			return &Finding{
-				Severity: Error, Summary: wait(int64(s.Ready), "message") + ", and there is no consumer",
-				Evidence: []string{waiting(s)},
+				Severity: Error, Summary: countWaiting(int64(s.Ready), "message") + ", and there is no consumer",
+				Evidence: []string{backlogText(s)},
 				Notice:   "work from this queue has stopped, and no service reports an error",
 				Remedy:   []string{"Start the service that consumes it. If it is already running, restart it."},
 				Limits:   "a nightly job looks the same between its runs",
@@ -221,7 +222,7 @@ var brokerChecks = []Check{
 			}
 			return &Finding{
 				Severity: Error, Summary: "the broker deletes waiting messages, or refuses new ones",
-				Evidence: cut(append(s.Risks[:len(s.Risks):len(s.Risks)], waiting(s))),
+				Evidence: truncateList(append(s.Risks[:len(s.Risks):len(s.Risks)], backlogText(s))),
 				Notice:   "published events never arrive, or services cannot publish",
 				Remedy:   []string{"Raise the limit that is named above.", "Then find out why so many messages wait."},
 				Limits:   "messages that are gone already cannot be counted",
@@ -235,8 +236,8 @@ var brokerChecks = []Check{
 				return nil
 			}
 			return &Finding{
-				Severity: Error, Summary: fmt.Sprintf("the oldest message has waited for %s, and the broker deletes it after %s", age(s.Oldest), age(s.Retention)),
-				Evidence: []string{waiting(s)},
+				Severity: Error, Summary: fmt.Sprintf("the oldest message has waited for %s, and the broker deletes it after %s", formatAge(s.Oldest), formatAge(s.Retention)),
+				Evidence: []string{backlogText(s)},
 				Notice:   "published events never arrive",
 				Remedy:   []string{"Raise the retention first: it may help the messages that are stored already.", "Then find out why nothing is consumed, or why it takes so long."},
 			}
@@ -245,12 +246,12 @@ var brokerChecks = []Check{
 	{
 		ID: "HF133", Title: "queue that the broker deletes when nobody consumes it", Needs: SourceBroker, Runbook: crashPage,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
-			if s.Expires == 0 || s.Expires >= longWeekend {
+			if s.Expires == 0 || s.Expires >= longestNormalDowntime {
 				return nil
 			}
 			return &Finding{
-				Severity: Warning, Summary: "the broker deletes this queue after " + age(s.Expires) + " without a consumer, with its place in the stream",
-				Evidence: []string{waiting(s)},
+				Severity: Warning, Summary: "the broker deletes this queue after " + formatAge(s.Expires) + " without a consumer, with its place in the stream",
+				Evidence: []string{backlogText(s)},
 				Notice:   "after an outage of the service, the events of that time are never processed",
 				Remedy:   []string{"Ask the owner to remove the expiry, or raise it above the longest outage."},
 			}
@@ -262,7 +263,7 @@ var brokerChecks = []Check{
 			for _, text := range f.Broker.Survey.Trouble {
 				subject, summary, _ := strings.Cut(text, ": ")
 				found = append(found, Finding{
-					Severity: Warning, Subject: subject, Summary: orDefault(summary, "the broker reports a problem"),
+					Severity: Warning, Subject: subject, Summary: cmp.Or(summary, "the broker reports a problem"),
 					Evidence: []string{"reported by " + f.Broker.Product},
 					Notice:   "nothing yet; when a machine or disk fails, messages can be out of reach, refused or lost",
 					Remedy:   []string{"Tell whoever runs the broker."},
@@ -273,8 +274,8 @@ var brokerChecks = []Check{
 	},
 }
 
-// perSource is a check of each source that could be looked at. find returns
-// nothing, or what is wrong with the source; the subject is filled in.
+// perSource runs find on each source that could be surveyed, and fills in the subject. find returns
+// nil for a healthy source.
 func perSource(find func(*Facts, *broker.SourceSurvey) *Finding) func(*Facts) []Finding {
 	return func(f *Facts) (found []Finding) {
 		for i := range f.Broker.Survey.Sources {
@@ -293,8 +294,8 @@ func perSource(find func(*Facts, *broker.SourceSurvey) *Finding) func(*Facts) []
 
 func sourceSubject(s *broker.SourceSurvey) string { return fmt.Sprintf("queue %q", s.Queue) }
 
-// list is what to look at first.
-func list(f *Facts, s *broker.SourceSurvey) string {
+// listParkedCommand returns the command that lists a source's parked messages.
+func listParkedCommand(f *Facts, s *broker.SourceSurvey) string {
 	text := "holdfast parked "
 	if given := f.Names.Namespaces; len(given) > 0 && given[0] != "holdfast" { // in any other, nothing waits
 		text += "--namespace " + shell.Word(given[0]) + " "
@@ -302,8 +303,8 @@ func list(f *Facts, s *broker.SourceSurvey) string {
 	return text + shell.Operands(s.Queue)
 }
 
-// unknown is what the broker could not be asked.
-func (b *BrokerFacts) unknown() (all []string) {
+// blindSpots lists the facts that the broker could not report.
+func (b *BrokerFacts) blindSpots() (all []string) {
 	all = append(all, b.Survey.Unknown...)
 	for i := range b.Survey.Sources {
 		for _, text := range b.Survey.Sources[i].Unknown {
@@ -313,9 +314,9 @@ func (b *BrokerFacts) unknown() (all []string) {
 	return all
 }
 
-// sameBounds are the sources whose copies are in danger, those together that
-// are in one danger: they share a place.
-func sameBounds(sources []broker.SourceSurvey) (groups [][]*broker.SourceSurvey) {
+// groupByParkedBounds groups the sources whose parked messages the same rules can delete. Such sources
+// share a queue.
+func groupByParkedBounds(sources []broker.SourceSurvey) (groups [][]*broker.SourceSurvey) {
 	at := map[string]int{}
 	for i := range sources {
 		s := &sources[i]
@@ -333,22 +334,22 @@ func sameBounds(sources []broker.SourceSurvey) (groups [][]*broker.SourceSurvey)
 	return groups
 }
 
-// triage is how long before its end somebody has to know of a parked message.
-const triage = 24 * time.Hour
+// parkedExpiryWarning is how long before a parked message expires somebody must be told.
+const parkedExpiryWarning = 24 * time.Hour
 
-// endsSoon reports whether the broker is about to remove what is parked.
-func endsSoon(s *broker.SourceSurvey) bool {
-	return s.Parked > 0 && s.ParkedRetention > 0 && s.ParkedOldest > 0 && s.ParkedRetention-s.ParkedOldest < triage
+// parkedExpiresSoon reports whether the broker is about to delete a parked message.
+func parkedExpiresSoon(s *broker.SourceSurvey) bool {
+	return s.Parked > 0 && s.ParkedRetention > 0 && s.ParkedOldest > 0 && s.ParkedRetention-s.ParkedOldest < parkedExpiryWarning
 }
 
-// waiting says what waits in a queue.
-func waiting(s *broker.SourceSurvey) string {
+// backlogText describes a queue's backlog.
+func backlogText(s *broker.SourceSurvey) string {
 	text := fmt.Sprintf("%d waiting, %d with consumers", s.Ready, s.Unsettled)
 	if s.Oldest > 0 {
-		text += "; the oldest has waited for " + age(s.Oldest)
+		text += "; the oldest has waited for " + formatAge(s.Oldest)
 	}
 	return text
 }
 
-// longWeekend is for how long a service that is well may be away.
-const longWeekend = 7 * 24 * time.Hour
+// longestNormalDowntime is how long a healthy service may be stopped.
+const longestNormalDowntime = 7 * 24 * time.Hour

@@ -13,10 +13,9 @@ import (
 
 const day = 24 * time.Hour
 
-// wellElsewhere is a broker other than RabbitMQ in which nothing is wrong: its
-// first source is as patient as can be, of its second one hardly anything can be
-// known.
-func wellElsewhere() *Facts {
+// healthyOtherBroker is a healthy broker other than RabbitMQ. Its first source has the most generous
+// limits, and little is known of the second.
+func healthyOtherBroker() *Facts {
 	return &Facts{Now: now, Broker: &BrokerFacts{Product: "a broker", Survey: broker.Survey{Product: "a broker", Sources: []broker.SourceSurvey{
 		{
 			Queue: "ORDERS/billing", Ready: 3, Unsettled: 2, Consumers: -1, Oldest: time.Minute, Retention: 7 * day, Expires: 31 * day,
@@ -26,9 +25,8 @@ func wellElsewhere() *Facts {
 	}}}}
 }
 
-// elsewhere are the faults of a broker other than RabbitMQ, each in one that is
-// well otherwise.
-var elsewhere = map[string]func(*broker.Survey, *broker.SourceSurvey){
+// otherBrokerFaults are the faults of a broker other than RabbitMQ, each in one that is healthy otherwise.
+var otherBrokerFaults = map[string]func(*broker.Survey, *broker.SourceSurvey){
 	"HF120": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Err = fmt.Errorf("%w: gone", broker.ErrMissing) },
 	"HF121": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Stranded = []string{"17", "18"} },
 	"HF122": func(_ *broker.Survey, s *broker.SourceSurvey) { s.DeadErr = broker.ErrUnrouted },
@@ -55,42 +53,42 @@ var elsewhere = map[string]func(*broker.Survey, *broker.SourceSurvey){
 	},
 }
 
-func TestABrokerElsewhereThatIsWellGivesNoFinding(t *testing.T) {
-	r := Examine(wellElsewhere())
+func TestAHealthyOtherBrokerGivesNoFinding(t *testing.T) {
+	r := Examine(healthyOtherBroker())
 	if len(r.Findings) > 0 || r.Ran != len(brokerChecks) {
 		t.Errorf("%d of %d checks ran: %+v", r.Ran, len(brokerChecks), r.Findings)
 	}
 }
 
-func TestEveryFaultElsewhereIsFoundOnceAndByOneCheckAlone(t *testing.T) {
+func TestEveryFaultOfOtherBrokersIsFoundByOneCheck(t *testing.T) {
 	for _, c := range brokerChecks {
 		t.Run(c.ID, func(t *testing.T) {
-			seed := elsewhere[c.ID]
+			seed := otherBrokerFaults[c.ID]
 			if seed == nil {
 				t.Fatal("no fault shows that it finds anything")
 			}
-			f := wellElsewhere()
+			f := healthyOtherBroker()
 			survey := &f.Broker.Survey
 			seed(survey, &survey.Sources[0])
 			found := Examine(f).Findings
 			if len(found) != 1 || found[0].ID != c.ID {
 				t.Fatalf("want one of %s: %+v", c.ID, found)
 			}
-			whole(t, found[0])
+			wantCompleteFinding(t, found[0])
 		})
 	}
 }
 
-func TestASourceThatMayNotBeLookedAtIsAWarning(t *testing.T) {
-	f := wellElsewhere()
+func TestAForbiddenSourceIsAWarning(t *testing.T) {
+	f := healthyOtherBroker()
 	f.Broker.Survey.Sources[0].Err = fmt.Errorf("%w: no", broker.ErrPermission)
 	if found := Examine(f).Findings; len(found) != 1 || found[0].Severity != Warning {
 		t.Errorf("found %+v", found)
 	}
 }
 
-func TestALimitIsHeldAgainstTheLadderOfTheService(t *testing.T) {
-	f := wellElsewhere()
+func TestDeliveryLimitIsComparedWithTheBackoffSchedule(t *testing.T) {
+	f := healthyOtherBroker()
 	f.Broker.Survey.Sources[0].NativeLimit = 3
 	f.Service = &ServiceFacts{Rungs: []time.Duration{time.Second}}
 	for _, found := range Run(f, brokerChecks).Findings {
@@ -99,7 +97,7 @@ func TestALimitIsHeldAgainstTheLadderOfTheService(t *testing.T) {
 }
 
 func TestWhatTheBrokerCannotTellIsBlindAndNoFinding(t *testing.T) {
-	f := wellElsewhere()
+	f := healthyOtherBroker()
 	f.Blind = []string{"something else"}
 	f.Broker.Survey.Unknown = []string{"how much it may store"}
 	f.Broker.Survey.Sources[1].Unknown = []string{"how old the oldest is"}
@@ -110,8 +108,8 @@ func TestWhatTheBrokerCannotTellIsBlindAndNoFinding(t *testing.T) {
 	}
 }
 
-func TestAnInboxIsHeldAgainstWhatIsParkedOnAnyBroker(t *testing.T) {
-	f := wellElsewhere()
+func TestInboxAgeIsComparedWithParkedMessagesOnAnyBroker(t *testing.T) {
+	f := healthyOtherBroker()
 	f.Broker.Survey.Sources[0].Parked = 2
 	f.Broker.Survey.Sources[0].ParkedOldest = 20 * time.Hour
 	f.Store = &StoreFacts{Inboxes: []store.InboxStatus{{Consumer: "billing", Count: 10, Oldest: time.Hour}}}
@@ -123,7 +121,7 @@ func TestAnInboxIsHeldAgainstWhatIsParkedOnAnyBroker(t *testing.T) {
 
 func TestParkedMessagesAreMentionedAtOnce(t *testing.T) {
 	for oldest, want := range map[time.Duration]Severity{0: Info, time.Minute: Info, 2 * day: Warning} {
-		f := wellElsewhere()
+		f := healthyOtherBroker()
 		f.Broker.Survey.Sources[0].Parked, f.Broker.Survey.Sources[0].ParkedOldest = 1589, oldest
 		if found := Examine(f).Findings; len(found) != 1 || found[0].Severity != want {
 			t.Errorf("after %v: %+v", oldest, found)
@@ -134,7 +132,7 @@ func TestParkedMessagesAreMentionedAtOnce(t *testing.T) {
 func TestTheSuggestedListHasTheNamespace(t *testing.T) {
 	for namespace, want := range map[string]string{"holdfast": "holdfast parked S/C", "shop": "holdfast parked --namespace shop S/C"} {
 		f := &Facts{Names: Names{Namespaces: []string{namespace}}}
-		if got := list(f, &broker.SourceSurvey{Queue: "S/C"}); got != want {
+		if got := listParkedCommand(f, &broker.SourceSurvey{Queue: "S/C"}); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -14,7 +14,7 @@ type Check struct {
 	// Title says what the check finds, as "dead-letter exchange that does not exist".
 	Title string
 
-	// Needs is what the check looks at. It does not run without.
+	// Needs is the source of the check's facts. The check is skipped without it.
 	Needs Source
 
 	// Find returns the faults that the facts show. It may be called from many
@@ -22,8 +22,7 @@ type Check struct {
 	// finding are filled in by the caller.
 	Find func(*Facts) []Finding
 
-	// Flow says that the check goes by what messages do. It is silent about a queue that is
-	// down, since that says it all.
+	// Flow marks a check of message flow. It reports nothing for a queue that is down, which has its own finding.
 	Flow bool
 
 	// Runbook is the page for its findings.
@@ -44,43 +43,41 @@ const (
 	SourceManifests  Source = "manifests" // exported topologies of services
 )
 
-// groups are the checks by the files that list them.
-var groups = [][]Check{deadLetterChecks, consumerChecks, keptChecks, nodeChecks, deployChecks, storeChecks, failureChecks, brokerChecks, prometheusChecks}
+// checkGroups has one list of checks for each checks_*.go file that defines one.
+var checkGroups = [][]Check{deadLetterChecks, consumerChecks, failedMessageChecks, nodeChecks, deployChecks, storeChecks, failureChecks, brokerChecks, prometheusChecks}
 
 // Checks are all checks, in the order of their ids.
 func Checks() []Check {
-	all := slices.Concat(groups...)
+	all := slices.Concat(checkGroups...)
 	slices.SortFunc(all, func(a, b Check) int { return strings.Compare(a.ID, b.ID) })
 	return all
 }
 
-// Report is what an examination found.
+// Report is the result of running the checks.
 type Report struct {
 	Findings []Finding `json:"findings"` // worst first, then by id and subject
 
-	// Accepted are findings that a [Baseline] accepts, and Stale the entries of
-	// it that do not act.
+	// Accepted are findings that a [Baseline] accepts, and Stale the entries of it that have no effect.
 	Accepted []Accepted `json:"accepted,omitempty"`
 	Stale    []Stale    `json:"stale,omitempty"`
 
-	// Blind names what could not be looked at, and why.
+	// Blind lists the blind spots: what could not be inspected, and why.
 	Blind []string `json:"blind,omitempty"`
 
-	// Sources are those that were looked at. Missed are those that were asked for
-	// and gave nothing.
+	// Sources are the sources that were read. Missed are those that were requested but gave nothing.
 	Sources []Source `json:"sources,omitempty"`
 	Missed  []Source `json:"missed,omitempty"`
 
-	// Checks are those that were to run; Ran and Skipped count them.
+	// Checks are the selected checks; Ran and Skipped count them.
 	Checks  []Check `json:"-"`
 	Ran     int     `json:"ran"`
 	Skipped int     `json:"skipped"`
 }
 
-// DidRun reports whether there was something to look at for a check.
+// DidRun reports whether the source of a check was available.
 func (r Report) DidRun(c Check) bool { return slices.Contains(r.Sources, c.Needs) }
 
-// ran is the same by a check's id.
+// ran is DidRun for a check's id.
 func (r Report) ran(id string) bool {
 	return slices.ContainsFunc(r.Checks, func(c Check) bool { return c.ID == id && r.DidRun(c) })
 }
@@ -98,7 +95,7 @@ func Examine(f *Facts) Report { return Run(f, Checks()) }
 
 // Run runs those of the checks that the facts have the sources for.
 func Run(f *Facts, checks []Check) Report {
-	r := Report{Sources: f.looked(), Missed: f.Missed, Checks: checks}
+	r := Report{Sources: f.availableSources(), Missed: f.Missed, Checks: checks}
 	for _, c := range checks {
 		if !r.DidRun(c) {
 			r.Skipped++
@@ -107,7 +104,7 @@ func Run(f *Facts, checks []Check) Report {
 		r.Ran++
 		r.Findings = append(r.Findings, c.run(f)...)
 	}
-	r.Blind = f.blind()
+	r.Blind = f.blindSpots()
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int {
 		if a.Severity != b.Severity {
 			return int(b.Severity - a.Severity)
@@ -117,7 +114,7 @@ func Run(f *Facts, checks []Check) Report {
 	return r
 }
 
-// run lets no fault of a check stop the others.
+// run turns a panic into a finding, so that one broken check does not stop the others.
 func (c Check) run(f *Facts) (found []Finding) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -130,7 +127,7 @@ func (c Check) run(f *Facts) (found []Finding) {
 	}()
 	found = c.Find(f)
 	if c.Flow {
-		halted := f.halted()
+		halted := f.downQueues()
 		found = slices.DeleteFunc(found, func(one Finding) bool { return halted[one.Subject] })
 	}
 	for i := range found {

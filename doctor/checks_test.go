@@ -23,10 +23,10 @@ func checkOf(id string) Check {
 
 var now = time.Date(2026, 11, 30, 3, 0, 0, 0, time.UTC)
 
-// well is a system in which nothing is wrong: a source with a Holdfast consumer
+// healthyFacts is a system in which nothing is wrong: a source with a Holdfast consumer
 // that has been through retries, holds and parks, a relay, an inbox, manifests
 // that agree.
-func well() *Facts {
+func healthyFacts() *Facts {
 	s := &management.Snapshot{
 		TakenAt: now, AskedAt: now, ServerTime: now.Truncate(time.Second),
 		Overview: management.Overview{Product: "RabbitMQ", Version: "4.3.6", RatesMode: "basic"},
@@ -152,8 +152,7 @@ func dlq(s *management.Snapshot) *management.Queue {
 	return queue(s, "work.dlq", management.Arguments{"x-delivery-limit": -1.0})
 }
 
-// faults are each one fault in a system that is well otherwise, by the check that
-// is to find it.
+// faults are each one fault in a system that is healthy otherwise, by the check that is to find it.
 var faults = map[string]func(f *Facts){
 	"HF001": func(f *Facts) { dlx(f.RabbitMQ, nil) },
 	"HF003": func(f *Facts) {
@@ -193,8 +192,8 @@ var faults = map[string]func(f *Facts){
 		named(f.RabbitMQ, "orders").Consumers, named(f.Before, "orders").Consumers = 0, 0
 		f.RabbitMQ.Consumers = nil
 	},
-	"HF022": func(f *Facts) { still(f, 10) },
-	"HF025": func(f *Facts) { f.RabbitMQ.Nodes[0].DiskFree = 100 << 20; keep(f) },
+	"HF022": func(f *Facts) { makeStalled(f, 10) },
+	"HF025": func(f *Facts) { f.RabbitMQ.Nodes[0].DiskFree = 100 << 20; addParked(f) },
 	"HF037": func(f *Facts) {
 		reject(f, 150)
 		dlq(f.RabbitMQ)
@@ -303,7 +302,7 @@ var faults = map[string]func(f *Facts){
 	},
 	"HF108": func(f *Facts) { f.Store.Err = fmt.Errorf("%w: a column is missing", store.ErrSchema) },
 	"HF110": func(f *Facts) {
-		keep(f)
+		addParked(f)
 		named(f.RabbitMQ, "orders.parked").HeadAt = now.Add(-20 * time.Hour)
 		f.Store.Inboxes[0].Oldest = time.Hour
 	},
@@ -318,7 +317,7 @@ var faults = map[string]func(f *Facts){
 	"HF116": func(f *Facts) { f.Store.Clock = -time.Minute },
 }
 
-// reject has a consumer that rejected 40 messages before the first look, and had acknowledged 150.
+// reject has a consumer that rejected 40 messages before the first snapshot, and had acknowledged 150.
 func reject(f *Facts, acked int64) {
 	for s, n := range map[*management.Snapshot][2]int64{f.Before: {190, 150}, f.RabbitMQ: {200, acked}} {
 		q, c := named(s, "orders"), &s.Channels[0]
@@ -326,15 +325,15 @@ func reject(f *Facts, acked int64) {
 	}
 }
 
-// keep has a parked message.
-func keep(f *Facts) {
+// addParked has a parked message.
+func addParked(f *Facts) {
 	for _, s := range []*management.Snapshot{f.RabbitMQ, f.Before} {
 		named(s, "orders.parked").Messages = 1
 	}
 }
 
-// still makes the queue one in which nothing has moved between the looks.
-func still(f *Facts, unacked int64) {
+// makeStalled makes the queue one in which nothing has moved between the snapshots.
+func makeStalled(f *Facts, unacked int64) {
 	for _, s := range []*management.Snapshot{f.RabbitMQ, f.Before} {
 		q := named(s, "orders")
 		q.Ready, q.Unacked, q.Messages, s.Channels[0].Unacked = 5, unacked, 5+unacked, unacked
@@ -342,15 +341,15 @@ func still(f *Facts, unacked int64) {
 	}
 }
 
-// finish has a queue and its consumer's channel with so many messages done, and the others in hand.
+// finish has a queue and its consumer's channel with so many messages done, and the others unacknowledged.
 func finish(s *management.Snapshot, queue, channel int64) {
 	q, c := named(s, "orders"), &s.Channels[0]
 	q.Totals = management.QueueTotals{Delivered: queue + q.Unacked, Acked: queue}
 	c.Delivered, c.Acked = channel+c.Unacked, channel
 }
 
-func TestASystemThatIsWellGivesNoFinding(t *testing.T) {
-	r := Examine(well())
+func TestAHealthySystemGivesNoFinding(t *testing.T) {
+	r := Examine(healthyFacts())
 	for _, found := range r.Findings {
 		t.Errorf("%s %s: %s %v", found.ID, found.Subject, found.Summary, found.Evidence)
 	}
@@ -362,7 +361,7 @@ func TestASystemThatIsWellGivesNoFinding(t *testing.T) {
 func TestEveryFaultIsFoundOnceAndByOneCheckAlone(t *testing.T) {
 	for id, seed := range faults {
 		t.Run(id, func(t *testing.T) {
-			f := well()
+			f := healthyFacts()
 			seed(f)
 			found := slices.DeleteFunc(Examine(f).Findings, func(other Finding) bool {
 				return other.ID == "HF027" && (id == "HF025" || id == "HF110") // they need a parked message
@@ -373,13 +372,13 @@ func TestEveryFaultIsFoundOnceAndByOneCheckAlone(t *testing.T) {
 				}
 				t.Fatalf("%d findings, want one of %s", len(found), id)
 			}
-			whole(t, found[0])
+			wantCompleteFinding(t, found[0])
 		})
 	}
 }
 
-// whole wants everything that a person needs.
-func whole(t *testing.T, f Finding) {
+// wantCompleteFinding checks that a finding has every field that a person needs.
+func wantCompleteFinding(t *testing.T, f Finding) {
 	t.Helper()
 	if f.Severity == 0 || f.Subject == "" || f.Summary == "" || len(f.Evidence) == 0 || f.Notice == "" || len(f.Remedy) == 0 || f.Runbook == "" {
 		t.Errorf("something is missing: %+v", f)
@@ -403,7 +402,7 @@ func TestEveryCheckHasAFaultThatItFinds(t *testing.T) {
 func TestTheSecondPolicyTakesNothingFromTheFirst(t *testing.T) {
 	names := []string{"dead-letters", "dead-letters-2", "dead-letters-3"}
 	for n, want := range names {
-		f := well()
+		f := healthyFacts()
 		queue(f.RabbitMQ, "new", nil).Consumers = 1
 		for _, name := range names[:n] {
 			old := queue(f.RabbitMQ, "of "+name, nil)
@@ -415,13 +414,14 @@ func TestTheSecondPolicyTakesNothingFromTheFirst(t *testing.T) {
 	}
 }
 
-// TestADeadLetterQueueThatIsNotThere: nobody may bind anything to the default exchange, which needs only a queue of the key's name.
+// TestADeadLetterQueueThatIsNotThere: nobody may bind anything to the default exchange, which needs
+// only a queue of the key's name.
 func TestADeadLetterQueueThatIsNotThere(t *testing.T) {
 	for key, want := range map[string]string{
 		"work.dlq": "Declare a durable queue 'work.dlq'.",
 		"":         "Give this queue a dead-letter routing key that is the name of a queue: dead-letter-routing-key in a policy.",
 	} {
-		f := well()
+		f := healthyFacts()
 		q := dlx(f.RabbitMQ, management.Arguments{"x-dead-letter-exchange": ""})
 		q.Arguments["x-dead-letter-routing-key"] = key
 		if key == "" {
@@ -435,7 +435,7 @@ func TestADeadLetterQueueThatIsNotThere(t *testing.T) {
 
 // TestANewPolicyKeepsWhatTheOldOneSet: a queue obeys one alone, and would lose its mirrors or its limit.
 func TestANewPolicyKeepsWhatTheOldOneSet(t *testing.T) {
-	f := well()
+	f := healthyFacts()
 	for _, name := range []string{"a", "b", "c"} {
 		queue(f.RabbitMQ, name, nil).Consumers = 1
 	}
@@ -455,10 +455,10 @@ func TestANewPolicyKeepsWhatTheOldOneSet(t *testing.T) {
 	}
 }
 
-// TestWithoutRatesNothingIsCalledStill: all rates are 0 then, and it says so.
-func TestWithoutRatesNothingIsCalledStill(t *testing.T) {
-	f := well()
-	still(f, 10)
+// TestWithoutRatesNoQueueCountsAsStalled: all rates are 0 then, and it says so.
+func TestWithoutRatesNoQueueCountsAsStalled(t *testing.T) {
+	f := healthyFacts()
+	makeStalled(f, 10)
 	f.RabbitMQ.Overview.RatesMode = "none"
 	if r := Examine(f); len(r.Findings) != 0 || len(r.Blind) != 1 {
 		t.Errorf("%+v, blind: %q", r.Findings, r.Blind)
@@ -467,7 +467,7 @@ func TestWithoutRatesNothingIsCalledStill(t *testing.T) {
 
 // TestANodeThatIsDownIsOneFinding: its queues stand still, nobody consumes them and they grow.
 func TestANodeThatIsDownIsOneFinding(t *testing.T) {
-	f := well()
+	f := healthyFacts()
 	f.RabbitMQ.Nodes[2].Running, f.RabbitMQ.Nodes[1].Running = false, false
 	q := named(f.RabbitMQ, "orders")
 	q.Members, q.Online = []string{f.RabbitMQ.Nodes[0].Name, f.RabbitMQ.Nodes[1].Name, f.RabbitMQ.Nodes[2].Name}, []string{f.RabbitMQ.Nodes[0].Name}
@@ -480,7 +480,7 @@ func TestANodeThatIsDownIsOneFinding(t *testing.T) {
 }
 
 func TestABoundedQueueFillsNoDisk(t *testing.T) {
-	f := well()
+	f := healthyFacts()
 	f.RabbitMQ.Nodes[0].DiskFree = 100 << 20
 	f.Service = nil // a limit of somebody's own is refused at the next start: HF055
 	named(f.RabbitMQ, "orders.parked").Arguments = management.Arguments{"x-delivery-limit": -1.0, "x-max-length": 10.0, "x-overflow": "reject-publish"}
@@ -500,7 +500,7 @@ func TestDeadLettersOnTheirWayAreNotStuck(t *testing.T) {
 		"a few that are all that is left":    {7, 7, 0, true},
 		"more than the broker has under way": {40, 70, 20, true},
 	} {
-		f := well()
+		f := healthyFacts()
 		for s, dead := range map[*management.Snapshot]int64{f.Before: c.before, f.RabbitMQ: c.now} {
 			q := named(s, "holdfast.retry.1000.orders")
 			q.DeadLetter, q.Ready, q.Messages = dead, c.ready, dead+c.ready
@@ -513,7 +513,7 @@ func TestDeadLettersOnTheirWayAreNotStuck(t *testing.T) {
 
 func TestACheckThatFailsStopsNoOther(t *testing.T) {
 	bad := Check{ID: "HF999", Title: "bad", Needs: SourceRabbitMQ, Find: func(*Facts) []Finding { panic(errors.New("a defect")) }}
-	found := bad.run(well())
+	found := bad.run(healthyFacts())
 	if len(found) != 1 || found[0].ID != "HF999" || found[0].Severity != Warning {
 		t.Errorf("found %+v", found)
 	}
@@ -522,7 +522,7 @@ func TestACheckThatFailsStopsNoOther(t *testing.T) {
 // TestAWaitQueueWithAKeyThatLeadsNowhere: a dead-letter routing key replaces all others, so no CC can save its messages.
 func TestAWaitQueueWithAKeyThatLeadsNowhere(t *testing.T) {
 	for messages, want := range map[int64]Severity{0: Warning, 3: Error} {
-		f := well()
+		f := healthyFacts()
 		args := management.Arguments{"x-message-ttl": 5000.0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "typo"}
 		queue(f.RabbitMQ, "work.wait", args).Messages = messages
 		if found := Examine(f).Findings; len(found) != 1 || found[0].ID != "HF003" || found[0].Severity != want {

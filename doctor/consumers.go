@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// consumerChecks look at whether services work through their queues.
+// consumerChecks inspect whether services work through their queues.
 var consumerChecks = []Check{
 	{ID: "HF020", Title: "messages that nobody consumes", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findUnconsumed},
 	{ID: "HF022", Title: "consumers that are stuck", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findStuck},
-	{ID: "HF033", Title: "consumer without acknowledgements, which loses messages when it stops", Needs: SourceRabbitMQ, Runbook: crashPage, Find: findAutomatic},
+	{ID: "HF033", Title: "consumer without acknowledgements, which loses messages when it stops", Needs: SourceRabbitMQ, Runbook: crashPage, Find: findAutoAck},
 	{ID: "HF037", Title: "consumers that finish no message", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findNothingFinished},
 	{ID: "HF038", Title: "messages that consumers put back again and again", Needs: SourceRabbitMQ, Flow: true, Runbook: "poison-message.md", Find: findRequeueLoops},
 	{ID: "HF039", Title: "one consumer that is stuck among others that work", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findOneStuck},
@@ -44,8 +44,8 @@ func findUnconsumed(f *Facts) (found []Finding) {
 			}
 			found = append(found, Finding{
 				Severity: severity, Subject: v.subject("queue", q.Name),
-				Summary:  fmt.Sprintf("nobody consumes this queue, and %s in it", wait(q.Ready+q.Unacked, "message")),
-				Evidence: withOwner(f, q.VHost, q.Name, "it has no consumer", f.traffic().growth(v, q)),
+				Summary:  fmt.Sprintf("nobody consumes this queue, and %s in it", countWaiting(q.Ready+q.Unacked, "message")),
+				Evidence: withOwner(f, q.VHost, q.Name, "it has no consumer", f.traffic().growthText(v, q)),
 				Notice:   "these messages are not processed, and nobody gets an error",
 				Remedy: []string{
 					"Start the service that consumes it. If it runs, its log says why it takes nothing: perhaps it waits for a service that is down, or RabbitMQ refuses its login. " +
@@ -59,10 +59,9 @@ func findUnconsumed(f *Facts) (found []Finding) {
 	return found
 }
 
-// findUnfetched has a remark only: whether the next one to ask is a worker in PHP that
-// should have come by now, or a job that comes once a night, nobody knows.
+// findUnfetched reports at Info only. It cannot tell an overdue PHP worker from a nightly job.
 func (f *Facts) findUnfetched() (found []Finding) {
-	if !f.compared() {
+	if !f.canCompare() {
 		return nil
 	}
 	for _, v := range f.vhosts() {
@@ -74,8 +73,8 @@ func (f *Facts) findUnfetched() (found []Finding) {
 			}
 			found = append(found, Finding{
 				Severity: Info, Subject: v.subject("queue", q.Name),
-				Summary:  fmt.Sprintf("nobody has asked for messages of this queue for %v, and %s in it", short(f.traffic().between()), wait(q.Ready, "message")),
-				Evidence: withOwner(f, q.VHost, q.Name, "its service polls for messages instead of subscribing", f.traffic().growth(v, q)),
+				Summary:  fmt.Sprintf("nobody has asked for messages of this queue for %v, and %s in it", roundSeconds(f.traffic().interval()), countWaiting(q.Ready, "message")),
+				Evidence: withOwner(f, q.VHost, q.Name, "its service polls for messages instead of subscribing", f.traffic().growthText(v, q)),
 				Notice:   "nothing, if a job comes for them later; otherwise the work is not done",
 				Remedy:   []string{"Check that the workers of this queue are running."},
 				Limits:   "a job that comes now and then looks the same between its runs",
@@ -85,53 +84,55 @@ func (f *Facts) findUnfetched() (found []Finding) {
 	return found
 }
 
-// wait is "1 message waits" or "2 messages wait".
-func wait(n int64, noun string) string {
+// countWaiting is "1 message waits" or "2 messages wait".
+func countWaiting(n int64, noun string) string {
 	if n == 1 {
 		return count(n, noun) + " waits"
 	}
 	return count(n, noun) + " wait"
 }
 
-// worker is a channel that consumes, at both looks.
-type worker struct{ now, before *management.Channel }
+// consumerChannel is a channel that consumes, at both snapshots.
+type consumerChannel struct{ now, before *management.Channel }
 
-// workers are the channels that consume a queue, each once.
-func (t traffic) workers(q *managementQueue) (all []worker) {
+// consumerChannels are the channels that consume a queue, each once.
+func (t traffic) consumerChannels(q *managementQueue) (all []consumerChannel) {
 	seen := map[string]bool{}
 	for _, c := range t.now.Consumers {
 		if c.VHost == q.VHost && c.Queue == q.Name && !seen[c.Channel] {
 			seen[c.Channel] = true
 			if now, before := t.channelOf(c.Channel); now != nil && before != nil {
-				all = append(all, worker{now, before})
+				all = append(all, consumerChannel{now, before})
 			}
 		}
 	}
 	return all
 }
 
-// busy reports whether a worker has had messages in hand since the first look, and
-// has acknowledged none.
-func (w worker) busy() bool {
+// stalled reports whether the channel has held messages since the first snapshot, and has acknowledged none.
+func (w consumerChannel) stalled() bool {
 	return w.now.Acked == w.before.Acked && w.now.Unacked > 0 && w.now.Unacked == w.before.Unacked
 }
 
-// longest is how long one message may take before its consumer counts as stuck,
+// stuckAfter is how long one message may take before its consumer counts as stuck,
 // whatever it usually does.
-const longest = 10 * time.Minute
+const stuckAfter = 10 * time.Minute
 
-// full reports whether a worker has all that it may have in hand, and has finished none.
-func (w worker) full() bool { return w.busy() && w.now.Prefetch > 0 && w.now.Unacked >= w.now.Prefetch }
-
-// heldBy reports whether a worker may hold up a queue that stands still. The counters of a
-// channel with several consumers include other queues, so there only the queue's own count.
-func (p pair) heldBy(w worker) bool {
-	return w.busy() || w.now.Consumers > 1 && w.now.Unacked > 0 && p.now.Unacked > 0 && p.now.Unacked == p.before.Unacked
+// stalledAtPrefetch reports whether the channel is stalled with its prefetch full.
+func (w consumerChannel) stalledAtPrefetch() bool {
+	return w.stalled() && w.now.Prefetch > 0 && w.now.Unacked >= w.now.Prefetch
 }
 
-// waitsItsTurn reports whether each worker that holds messages serves other queues too, and they
-// had some of those in hand at both looks. A worker usually finishes messages in the order of their arrival.
-func (p pair) waitsItsTurn(workers []worker) bool {
+// blockedBy reports whether w may be blocking a stalled queue. The counters of a channel with several
+// consumers include other queues, so there it uses only the queue's own.
+func (p queueDelta) blockedBy(w consumerChannel) bool {
+	return w.stalled() || w.now.Consumers > 1 && w.now.Unacked > 0 && p.now.Unacked > 0 && p.now.Unacked == p.before.Unacked
+}
+
+// waitsBehindOtherQueues reports whether each channel with unacknowledged messages also serves other
+// queues, and held messages of those in both snapshots. A worker usually finishes messages in the
+// order of their arrival.
+func (p queueDelta) waitsBehindOtherQueues(workers []consumerChannel) bool {
 	var now, before int64
 	for _, w := range workers {
 		if w.now.Unacked > 0 && w.now.Consumers < 2 {
@@ -142,42 +143,42 @@ func (p pair) waitsItsTurn(workers []worker) bool {
 	return now > p.now.Unacked && before > p.before.Unacked
 }
 
-// inTurn is the severity and the remedy for a queue that may only be waiting for its turn.
-func inTurn(silence time.Duration, severity Severity) (Severity, string) {
-	if silence <= longest {
+// sharedChannelAdvice is the severity and the remedy for a queue that may only be waiting for its turn.
+func sharedChannelAdvice(silence time.Duration, severity Severity) (Severity, string) {
+	if silence <= stuckAfter {
 		severity = Info
 	}
 	return severity, "See whether its consumers are busy with their other queues. If so, give this queue its own consumers. If not, restart them."
 }
 
-// holders names the clients that may hold up a queue.
-func (p pair) holders() (names []string) {
-	for _, w := range p.workers(p.now) {
-		if p.heldBy(w) {
-			names = append(names, p.whose(w.now.Name))
+// blockingClients names the clients that may hold up a queue.
+func (p queueDelta) blockingClients() (names []string) {
+	for _, w := range p.consumerChannels(p.now) {
+		if p.blockedBy(w) {
+			names = append(names, p.describeClient(w.now.Name))
 		}
 	}
 	return names
 }
 
 func findStuck(f *Facts) (found []Finding) {
-	for _, p := range f.pairs() {
-		if p.now.Consumers == 0 || !p.still() {
+	for _, p := range f.queueDeltas() {
+		if p.now.Consumers == 0 || !p.stalled() {
 			continue
 		}
-		evidence := p.holders()
-		silence, severity := p.quiet(p.path(), p.now.Totals.Finished(), p.workers(p.now)...)
-		held := "hold " + count(p.now.Unacked, "unacknowledged message") + " and have finished none for " + age(silence)
+		evidence := p.blockingClients()
+		silence, severity := p.stallDuration(p.path(), p.now.Totals.Finished(), p.consumerChannels(p.now)...)
+		held := "hold " + count(p.now.Unacked, "unacknowledged message") + " and have finished none for " + formatAge(silence)
 		remedy := "Restart these clients. The messages that they hold return to the queue."
 		switch {
 		case len(evidence) == 0 && p.now.Unacked+p.before.Unacked > 0:
 			continue // they have begun with others in between
 		case len(evidence) == 0:
-			held, remedy = "have been given no message for "+age(silence), "Restart its consumers, unless they are busy with another queue."
+			held, remedy = "have been given no message for "+formatAge(silence), "Restart its consumers, unless they are busy with another queue."
 			evidence = []string{count(p.now.Consumers, "consumer")}
 		}
-		if p.waitsItsTurn(p.workers(p.now)) {
-			severity, remedy = inTurn(silence, severity)
+		if p.waitsBehindOtherQueues(p.consumerChannels(p.now)) {
+			severity, remedy = sharedChannelAdvice(silence, severity)
 		}
 		summary := "its consumers are stuck: they " + held
 		if severity == Info {
@@ -185,8 +186,8 @@ func findStuck(f *Facts) (found []Finding) {
 		}
 		found = append(found, Finding{
 			Severity: severity, Subject: p.subject(),
-			Summary:  summary + ", while " + wait(p.now.Ready, "message"),
-			Evidence: withOwner(f, p.now.VHost, p.now.Name, cut(evidence)...),
+			Summary:  summary + ", while " + countWaiting(p.now.Ready, "message"),
+			Evidence: withOwner(f, p.now.VHost, p.now.Name, truncateList(evidence)...),
 			Notice:   "work from this queue has stopped, although its consumers look healthy",
 			Remedy:   []string{remedy},
 			Limits:   "a message that takes much longer than all others within the last hour looks the same",
@@ -195,20 +196,20 @@ func findStuck(f *Facts) (found []Finding) {
 	return found
 }
 
-// findOneStuck is about queues in which others go on. Some messages take much longer
-// than others, so that it is a remark until one has taken very long.
+// findOneStuck finds a stalled consumer on a queue whose other consumers work. Some messages take much
+// longer than others, so it reports at Info until [stuckAfter].
 func findOneStuck(f *Facts) (found []Finding) {
-	for _, p := range f.pairs() {
-		if p.moved.Acked == 0 || p.now.Consumers < 2 {
+	for _, p := range f.queueDeltas() {
+		if p.delta.Acked == 0 || p.now.Consumers < 2 {
 			continue
 		}
 		severity, evidence := Info, []string(nil)
-		for _, w := range p.workers(p.now) {
-			if !w.full() {
+		for _, w := range p.consumerChannels(p.now) {
+			if !w.stalledAtPrefetch() {
 				continue
 			}
-			evidence = append(evidence, p.whose(w.now.Name))
-			if silence, _ := p.quiet(management.PathOfChannel(w.now.Name), w.now.Acked, w); silence >= longest {
+			evidence = append(evidence, p.describeClient(w.now.Name))
+			if silence, _ := p.stallDuration(management.PathOfChannel(w.now.Name), w.now.Acked, w); silence >= stuckAfter {
 				severity = Error
 			}
 		}
@@ -218,7 +219,7 @@ func findOneStuck(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: severity, Subject: p.subject(),
 			Summary:  fmt.Sprintf("%d of its %d consumers finished nothing while the others went on", len(evidence), p.now.Consumers),
-			Evidence: withOwner(f, p.now.VHost, p.now.Name, cut(evidence)...),
+			Evidence: withOwner(f, p.now.VHost, p.now.Name, truncateList(evidence)...),
 			Notice:   "some messages are not processed, while all others are",
 			Remedy:   []string{"If this continues, restart these clients. The messages that they hold return to the queue."},
 			Limits:   "a message that takes much longer than others looks the same, for 10 minutes",
@@ -227,14 +228,14 @@ func findOneStuck(f *Facts) (found []Finding) {
 	return found
 }
 
-// few is how many deliveries between two looks prove nothing yet.
-const few = 5
+// minSignificant is the least number of deliveries between two snapshots that proves anything.
+const minSignificant = 5
 
-// putBack is how many messages were certainly put back between the looks: of those that
-// were delivered again, one was acknowledged, or is still in hand, or came back. A
-// consumer that was restarted gets each of its own again once.
-func (p pair) putBack() int64 {
-	m := p.moved
+// requeued is a lower bound on the messages requeued between the snapshots. Each redelivered message
+// was acknowledged, is still unacknowledged, or was requeued. A restarted consumer gets each of its
+// messages again once.
+func (p queueDelta) requeued() int64 {
+	m := p.delta
 	if m.Redelivered <= 2*m.Acked {
 		return 0
 	}
@@ -242,18 +243,18 @@ func (p pair) putBack() int64 {
 }
 
 func findRequeueLoops(f *Facts) (found []Finding) {
-	for _, p := range f.pairs() {
+	for _, p := range f.queueDeltas() {
 		severity := Error
-		switch n := p.putBack(); {
+		switch n := p.requeued(); {
 		case n <= 1:
 			continue
-		case n < few:
+		case n < minSignificant:
 			severity = Info // one that ends again and again looks the same
 		}
 		found = append(found, Finding{
 			Severity: severity, Subject: p.subject(),
 			Summary:  "its consumers put messages back that they cannot process, and get them again at once",
-			Evidence: withOwner(f, p.now.VHost, p.now.Name, fmt.Sprintf("in %v: %d deliveries of messages that were delivered before, %d acknowledged", short(p.between()), p.moved.Redelivered, p.moved.Acked)),
+			Evidence: withOwner(f, p.now.VHost, p.now.Name, fmt.Sprintf("in %v: %d deliveries of messages that were delivered before, %d acknowledged", roundSeconds(p.interval()), p.delta.Redelivered, p.delta.Acked)),
 			Notice:   "the service is busy with messages that fail, and the others are late",
 			Remedy: []string{
 				"The service's log says why. If it waits for something that is down, fix that. Otherwise make the service reject what it cannot process (requeue=false), into a dead-letter queue.",
@@ -267,26 +268,26 @@ func findRequeueLoops(f *Facts) (found []Finding) {
 // findNothingFinished finds consumers that forget to acknowledge, or reject all. Only time
 // tells the first from one that acknowledges many at once.
 func findNothingFinished(f *Facts) (found []Finding) {
-	for _, p := range f.pairs() {
-		m := p.moved
-		if m.Delivered < few || m.Acked > 0 || p.putBack() > 1 {
+	for _, p := range f.queueDeltas() {
+		m := p.delta
+		if m.Delivered < minSignificant || m.Acked > 0 || p.requeued() > 1 {
 			continue
 		}
 		more := p.now.Unacked - p.before.Unacked
-		if more <= 0 && (m.Delivered-m.Redelivered < few || p.rejected() < few) {
+		if more <= 0 && (m.Delivered-m.Redelivered < minSignificant || p.rejected() < minSignificant) {
 			continue // it was restarted, and got its own again; or it has just acknowledged a batch
 		}
 		severity, limits := Error, ""
 		summary, remedy := "its consumers reject every message", "The service's log says why. Rejected messages are in its dead-letter queue, if it has one."
 		if more > 0 {
-			silence, bad := p.quiet(p.path(), p.now.Totals.Finished(), p.workers(p.now)...)
+			silence, bad := p.stallDuration(p.path(), p.now.Totals.Finished(), p.consumerChannels(p.now)...)
 			severity, limits = bad, "a consumer that acknowledges many messages at once, as Flink does at its checkpoints, looks the same for 10 minutes"
-			summary = "its consumers take messages, and have acknowledged none for " + age(silence)
+			summary = "its consumers take messages, and have acknowledged none for " + formatAge(silence)
 			remedy = "If they should be done with some by now, restart them. If they have no prefetch, set one, and check that they acknowledge at all."
-			if p.waitsItsTurn(p.workers(p.now)) {
-				severity, remedy = inTurn(silence, severity)
+			if p.waitsBehindOtherQueues(p.consumerChannels(p.now)) {
+				severity, remedy = sharedChannelAdvice(silence, severity)
 			}
-			if p.keptUntilDue() {
+			if p.holdsDelayedTasks() {
 				severity, limits = Info, "a worker that hangs looks the same, until messages wait in the queue"
 				remedy = "Nothing, if these are delayed tasks: Celery and dramatiq acknowledge them only when they are due."
 			}
@@ -294,7 +295,7 @@ func findNothingFinished(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: severity, Subject: p.subject(), Summary: summary,
 			Evidence: withOwner(f, p.now.VHost, p.now.Name,
-				fmt.Sprintf("in %v: %d delivered, 0 acknowledged", short(p.between()), m.Delivered), count(p.now.Unacked, "unacknowledged message")),
+				fmt.Sprintf("in %v: %d delivered, 0 acknowledged", roundSeconds(p.interval()), m.Delivered), count(p.now.Unacked, "unacknowledged message")),
 			Notice: "the work may be done, and will be done again after the next restart; or it is not done at all",
 			Remedy: []string{remedy},
 			Limits: limits,
@@ -303,10 +304,10 @@ func findNothingFinished(f *Facts) (found []Finding) {
 	return found
 }
 
-// keptUntilDue reports whether the consumers of a queue take all its messages, and belong to a
+// holdsDelayedTasks reports whether the consumers of a queue take all its messages, and belong to a
 // library that keeps delayed tasks unacknowledged. dramatiq has a queue for those. Celery
 // shows in its control queues, and in its consumer tags: None1, None2 and so on.
-func (p pair) keptUntilDue() bool {
+func (p queueDelta) holdsDelayedTasks() bool {
 	if p.now.Ready > 0 && p.before.Ready > 0 {
 		return false
 	}
@@ -319,28 +320,28 @@ func (p pair) keptUntilDue() bool {
 	return tagged && slices.ContainsFunc(p.queues, func(q managementQueue) bool { return strings.HasSuffix(q.Name, ".pidbox") })
 }
 
-func findAutomatic(f *Facts) (found []Finding) {
-	told := map[Head]bool{}
+func findAutoAck(f *Facts) (found []Finding) {
+	reported := map[Head]bool{}
 	for _, c := range f.RabbitMQ.Consumers {
 		v := f.vhost(c.VHost)
-		if v == nil || c.Ack || told[Head{c.VHost, c.Queue}] {
+		if v == nil || c.Ack || reported[Head{c.VHost, c.Queue}] {
 			continue
 		}
 		q := v.byName[c.Queue]
 		if q == nil || !q.Durable || q.Exclusive || q.Delete {
 			continue // nobody expects its messages to outlive a client
 		}
-		told[Head{c.VHost, c.Queue}] = true
+		reported[Head{c.VHost, c.Queue}] = true
 		severity := Warning
 		in := v.index.Queue(c.Queue)
 		_, dead := in.DeadLetter()
-		if ttl, ok := in.Number(topology.ArgMessageTTL); ok && !dead && ttl <= patience.Milliseconds() {
+		if ttl, ok := in.Number(topology.ArgMessageTTL); ok && !dead && ttl <= maxBacklogTime.Milliseconds() {
 			severity = Info // such messages are soon of no use
 		}
 		found = append(found, Finding{
 			Severity: severity, Subject: v.subject("queue", c.Queue),
 			Summary:  "a consumer uses auto-ack, so it loses the messages that it holds whenever it stops",
-			Evidence: withOwner(f, c.VHost, c.Queue, f.traffic().whose(c.Channel)),
+			Evidence: withOwner(f, c.VHost, c.Queue, f.traffic().describeClient(c.Channel)),
 			Notice:   "a few messages vanish at each restart or crash of that consumer",
 			Remedy:   []string{"Consume with manual acknowledgements (auto_ack=false), unless losing messages is fine."},
 		})
@@ -348,28 +349,28 @@ func findAutomatic(f *Facts) (found []Finding) {
 	return found
 }
 
-// patience is how long a backlog may take to clear before somebody has to know.
-const patience = 10 * time.Minute
+// maxBacklogTime is how long a backlog may take to clear before somebody has to know.
+const maxBacklogTime = 10 * time.Minute
 
 func findBacklogs(f *Facts) (found []Finding) {
-	for _, p := range f.pairs() {
+	for _, p := range f.queueDeltas() {
 		more := p.now.Messages - p.before.Messages // without a prefetch none is ready
-		if p.now.Consumers == 0 || p.moved.Acked == 0 || more < 2*few {
+		if p.now.Consumers == 0 || p.delta.Acked == 0 || more < 2*minSignificant {
 			continue
 		}
-		clear := time.Duration(float64(p.between()) * float64(p.now.Messages) / float64(p.moved.Acked))
-		if clear < patience {
+		clear := time.Duration(float64(p.interval()) * float64(p.now.Messages) / float64(p.delta.Acked))
+		if clear < maxBacklogTime {
 			continue
 		}
 		severity := Info
-		if p.grown(p.path()) >= patience {
+		if p.growingFor(p.path()) >= maxBacklogTime {
 			severity = Warning
 		}
 		found = append(found, Finding{
 			Severity: severity, Subject: p.subject(),
-			Summary: fmt.Sprintf("it gets messages faster than its consumers finish them: %s, %d more than %v ago", wait(p.now.Messages, "message"), more, short(p.between())),
+			Summary: fmt.Sprintf("it gets messages faster than its consumers finish them: %s, %d more than %v ago", countWaiting(p.now.Messages, "message"), more, roundSeconds(p.interval())),
 			Evidence: withOwner(f, p.now.VHost, p.now.Name,
-				fmt.Sprintf("%s acknowledged %d in that time: at this pace the backlog takes %v", count(p.now.Consumers, "consumer"), p.moved.Acked, clear.Round(time.Minute))),
+				fmt.Sprintf("%s acknowledged %d in that time: at this pace the backlog takes %v", count(p.now.Consumers, "consumer"), p.delta.Acked, clear.Round(time.Minute))),
 			Notice: "work from this queue is late, and falls further behind",
 			Remedy: []string{"Start more consumers, or find out why each message takes so long."},
 			Limits: "a burst looks the same, for 10 minutes",
@@ -380,24 +381,24 @@ func findBacklogs(f *Facts) (found []Finding) {
 
 // atLimit names the limit that a queue has nearly reached, if any, and says how full it is.
 // A queue of one message keeps the latest on purpose.
-func (p pair) atLimit() (argument, fill string) {
+func (p queueDelta) atLimit() (argument, fill string) {
 	q, in := p.now, p.index.Queue(p.now.Name)
 	if limit, bounded := in.Number(topology.ArgMaxLength); bounded && limit > 1 && q.Ready >= limit*9/10 {
 		return topology.ArgMaxLength, fmt.Sprintf("%d of at most %d messages", q.Ready, limit)
 	}
 	if limit, bounded := in.Number(topology.ArgMaxLengthBytes); bounded && q.Ready > 1 {
 		if next := q.ReadyBytes / q.Ready; q.ReadyBytes >= limit/10*9 || q.ReadyBytes+next > limit {
-			return topology.ArgMaxLengthBytes, fmt.Sprintf("%s of at most %s", size(q.ReadyBytes), size(limit))
+			return topology.ArgMaxLengthBytes, fmt.Sprintf("%s of at most %s", formatBytes(q.ReadyBytes), formatBytes(limit))
 		}
 	}
 	return "", ""
 }
 
 func findFull(f *Facts) (found []Finding) {
-	for _, p := range f.pairs() {
+	for _, p := range f.queueDeltas() {
 		in := p.index.Queue(p.now.Name)
 		argument, fill := p.atLimit()
-		if argument == "" || p.moved.Published == 0 {
+		if argument == "" || p.delta.Published == 0 {
 			continue
 		}
 		severity, does := Error, "deletes its oldest messages"
@@ -413,7 +414,7 @@ func findFull(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: severity, Subject: p.subject(),
 			Summary:  fmt.Sprintf("this queue is full, and RabbitMQ %s", does),
-			Evidence: withOwner(f, p.now.VHost, p.now.Name, fmt.Sprintf("%s; %d published in %v", fill, p.moved.Published, short(p.between()))),
+			Evidence: withOwner(f, p.now.VHost, p.now.Name, fmt.Sprintf("%s; %d published in %v", fill, p.delta.Published, roundSeconds(p.interval()))),
 			Notice:   "these messages are never processed",
 			Remedy:   []string{"Let the consumers catch up: start more, or restart those that are stuck. Or raise " + argument + "."},
 			Limits:   "some queues keep only the latest messages on purpose",

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/management"
 )
 
-// remembered is an hour in which a queue had messages and finished one every so many
+// queueHistory is an hour in which a queue had messages and finished one every so many
 // minutes, then nothing for some. With idle it had none until then.
-func remembered(every, silent int, idle bool) (past []management.Minute) {
+func queueHistory(every, silent int, idle bool) (past []management.Minute) {
 	finished := int64(0)
 	for ago := 60; ago > 0; ago-- {
 		m := management.Minute{At: now.Add(-time.Duration(ago) * time.Minute), Messages: 15}
@@ -34,26 +34,26 @@ func workedBefore(past []management.Minute) []management.Minute {
 	return past
 }
 
-// TestASlowConsumerIsNotStuck: nothing moves between the looks in any of these. What is
-// slow is told by the hour before.
+// TestASlowConsumerIsNotStuck: nothing moves between the snapshots in any of these. What is slow is
+// told by the hour before.
 func TestASlowConsumerIsNotStuck(t *testing.T) {
 	for name, c := range map[string]struct {
 		past []management.Minute
 		want Severity
 	}{
-		"takes eleven minutes for each":          {remembered(11, 15, false), Info},
-		"takes a minute at most":                 {remembered(1, 2, false), Info},
-		"takes a minute at most, and hangs":      {remembered(1, 5, false), Warning},
-		"has hung for long":                      {remembered(1, 12, false), Error},
-		"had nothing to do, and hangs":           {remembered(1, 12, true), Error},
-		"has a message since a moment ago":       {remembered(1, 0, true), Info},
-		"is new":                                 {remembered(0, 5, true), Info},
-		"is new, and has finished none for long": {remembered(0, 12, true), Error},
-		"has work every other hour":              {workedBefore(remembered(0, 5, true)), Info},
+		"takes eleven minutes for each":          {queueHistory(11, 15, false), Info},
+		"takes a minute at most":                 {queueHistory(1, 2, false), Info},
+		"takes a minute at most, and hangs":      {queueHistory(1, 5, false), Warning},
+		"has hung for long":                      {queueHistory(1, 12, false), Error},
+		"had nothing to do, and hangs":           {queueHistory(1, 12, true), Error},
+		"has a message since a moment ago":       {queueHistory(1, 0, true), Info},
+		"is new":                                 {queueHistory(0, 5, true), Info},
+		"is new, and has finished none for long": {queueHistory(0, 12, true), Error},
+		"has work every other hour":              {workedBefore(queueHistory(0, 5, true)), Info},
 		"nobody remembers anything of":           {nil, Info},
 	} {
-		f := well()
-		still(f, 10)
+		f := healthyFacts()
+		makeStalled(f, 10)
 		finished := int64(0)
 		if len(c.past) > 0 {
 			finished = c.past[len(c.past)-1].Finished
@@ -73,15 +73,15 @@ func TestASlowConsumerIsNotStuck(t *testing.T) {
 	}
 }
 
-// TestWhoHasJustStartedIsNotStuck, however long its queue has waited for it.
-func TestWhoHasJustStartedIsNotStuck(t *testing.T) {
-	f := well()
-	still(f, 10)
+// TestANewConsumerIsNotStuck, however long its queue has waited for it.
+func TestANewConsumerIsNotStuck(t *testing.T) {
+	f := healthyFacts()
+	makeStalled(f, 10)
 	for _, s := range []*management.Snapshot{f.RabbitMQ, f.Before} {
 		finish(s, 1, 0)
 	}
 	f.RabbitMQ.Connections[0].Since = now.Add(-30 * time.Second)
-	f.Past = map[string][]management.Minute{f.Open()[0]: remembered(60, 50, false)}
+	f.Past = map[string][]management.Minute{f.Open()[0]: queueHistory(60, 50, false)}
 	if found := Examine(f).Findings; len(found) != 1 || found[0].Severity != Info {
 		t.Errorf("%+v", found)
 	}
@@ -90,9 +90,9 @@ func TestWhoHasJustStartedIsNotStuck(t *testing.T) {
 // TestABurstIsNoBacklog: what counts is that it has grown for long.
 func TestABurstIsNoBacklog(t *testing.T) {
 	for minutes, want := range map[int]Severity{3: Info, 12: Warning} {
-		f := well()
+		f := healthyFacts()
 		faults["HF045"](f)
-		past := remembered(1, 0, false)
+		past := queueHistory(1, 0, false)
 		for i := range minutes {
 			past[len(past)-1-i].Messages = int64(1000 - 10*i)
 		}
@@ -103,10 +103,11 @@ func TestABurstIsNoBacklog(t *testing.T) {
 	}
 }
 
-// TestARestartIsNoRejection: what slow consumers had in hand is delivered again, to as many or to fewer.
+// TestARestartIsNoRejection: the unacknowledged messages of slow consumers are delivered again, to as
+// many or to fewer.
 func TestARestartIsNoRejection(t *testing.T) {
 	for _, had := range []int64{10, 20} {
-		f := well()
+		f := healthyFacts()
 		q, before := named(f.RabbitMQ, "orders"), named(f.Before, "orders")
 		q.Unacked, before.Unacked = 10, had
 		q.Totals = before.Totals
@@ -118,9 +119,10 @@ func TestARestartIsNoRejection(t *testing.T) {
 	}
 }
 
-// TestABatchIsNoRejection: it was acknowledged just before the first look, which still has it in hand.
+// TestABatchIsNoRejection: it was acknowledged just before the first snapshot, which still shows it as
+// unacknowledged.
 func TestABatchIsNoRejection(t *testing.T) {
-	f := well()
+	f := healthyFacts()
 	for s, n := range map[*management.Snapshot][2]int64{f.Before: {1000, 95}, f.RabbitMQ: {1100, 54}} {
 		q, c := named(s, "orders"), &s.Channels[0]
 		finish(s, 1000, 1000)
@@ -132,9 +134,9 @@ func TestABatchIsNoRejection(t *testing.T) {
 	}
 }
 
-// TestTwoLooksInARowProveNoRejection: what is in hand may be a number from before the first.
-func TestTwoLooksInARowProveNoRejection(t *testing.T) {
-	f := well()
+// TestCloseSnapshotsProveNoRejection: the unacknowledged count may date from before the first.
+func TestCloseSnapshotsProveNoRejection(t *testing.T) {
+	f := healthyFacts()
 	faults["HF011"](f)
 	f.Before.TakenAt = now.Add(-6 * time.Second)
 	if found := Examine(f).Findings; len(found) != 0 {
@@ -144,15 +146,15 @@ func TestTwoLooksInARowProveNoRejection(t *testing.T) {
 
 // TestARestartedBrokerCountsAnew: nothing can be told from less than there was.
 func TestARestartedBrokerCountsAnew(t *testing.T) {
-	f := well()
+	f := healthyFacts()
 	finish(f.RabbitMQ, 7, 7)
 	if found := Examine(f).Findings; len(found) != 0 {
 		t.Errorf("%+v", found)
 	}
 }
 
-// TestMessagesThatArePutBack are told from those of a consumer that was restarted.
-func TestMessagesThatArePutBack(t *testing.T) {
+// TestRequeueLoops are told from those of a consumer that was restarted.
+func TestRequeueLoops(t *testing.T) {
 	for name, c := range map[string]struct {
 		redelivered, unacked int64
 		want                 []Severity
@@ -161,7 +163,7 @@ func TestMessagesThatArePutBack(t *testing.T) {
 		"one every three seconds":       {3, 1, []Severity{Info}},
 		"its own, after it has started": {10, 10, nil},
 	} {
-		f := well()
+		f := healthyFacts()
 		q, before := named(f.RabbitMQ, "orders"), named(f.Before, "orders")
 		q.Unacked, before.Unacked = c.unacked, c.unacked
 		q.Totals = before.Totals
@@ -179,20 +181,19 @@ func TestMessagesThatArePutBack(t *testing.T) {
 	}
 }
 
-// TestARestartIsNoMissingConsumer: it is missing when both looks miss it.
+// TestARestartIsNoMissingConsumer: it is missing when both snapshots miss it.
 func TestARestartIsNoMissingConsumer(t *testing.T) {
-	f := well()
+	f := healthyFacts()
 	named(f.RabbitMQ, "orders").Consumers, f.RabbitMQ.Consumers = 0, nil
 	if found := Examine(f).Findings; len(found) != 0 {
 		t.Errorf("%+v", found)
 	}
 }
 
-// TestDroppedMessages are an error of somebody's only where a queue is missing.
-// TestReadingsMayBeLost: a consumer of what is out of date in a minute acknowledges none on purpose. A week is only a safeguard.
-func TestReadingsMayBeLost(t *testing.T) {
+// A consumer of messages that expire in a minute uses auto-ack on purpose. A TTL of a week is only a safeguard.
+func TestAutoAckIsFineForShortLivedMessages(t *testing.T) {
 	for ttl, want := range map[time.Duration]Severity{time.Minute: Info, 7 * 24 * time.Hour: Warning} {
-		f := well()
+		f := healthyFacts()
 		queue(f.RabbitMQ, "readings", management.Arguments{"x-message-ttl": float64(ttl.Milliseconds())}).Consumers = 1
 		f.RabbitMQ.Consumers = append(f.RabbitMQ.Consumers, management.Consumer{VHost: "/", Queue: "readings", Tag: "u", Channel: "c1 (1)"})
 		if found := Examine(f).Findings; len(found) != 1 || found[0].ID != "HF033" || found[0].Severity != want {
@@ -213,7 +214,7 @@ func TestDroppedMessages(t *testing.T) {
 		"the last binding is gone":     {"events", false, 100, Info},
 		"no such queue":                {"", false, 0, Warning},
 	} {
-		f := well()
+		f := healthyFacts()
 		for i, s := range []*management.Snapshot{f.Before, f.RabbitMQ} {
 			s.Channels[1].Dropped = int64(20 * i)
 			if c.exchange == "" {
@@ -235,7 +236,7 @@ func TestDroppedMessages(t *testing.T) {
 // TestASlowAnswerIsNoWrongClock: when in a call the broker wrote its date is not
 // known.
 func TestASlowAnswerIsNoWrongClock(t *testing.T) {
-	f := well()
+	f := healthyFacts()
 	f.RabbitMQ.ServerTime = now.Add(-8 * time.Second)
 	f.RabbitMQ.RoundTrip = 10 * time.Second
 	if found := Examine(f).Findings; len(found) != 0 {
@@ -243,10 +244,10 @@ func TestASlowAnswerIsNoWrongClock(t *testing.T) {
 	}
 }
 
-// TestUsersWhoOnlyLookAreNoServices: adding one for the monitoring makes nothing
+// TestMonitoringUsersAreNotServices: adding one for the monitoring makes nothing
 // else unusable.
-func TestUsersWhoOnlyLookAreNoServices(t *testing.T) {
-	f := well()
+func TestMonitoringUsersAreNotServices(t *testing.T) {
+	f := healthyFacts()
 	f.RabbitMQ.Permissions = append(f.RabbitMQ.Permissions, management.Permission{User: "monitor", VHost: "/", Configure: "^$", Write: "^$", Read: "^$"})
 	if found := Examine(f).Findings; len(found) != 0 {
 		t.Errorf("%+v", found)
@@ -255,8 +256,8 @@ func TestUsersWhoOnlyLookAreNoServices(t *testing.T) {
 
 // TestAStuckQueueIsFoundOnAChannelThatWorks: a Celery worker consumes all its queues on one channel.
 func TestAStuckQueueIsFoundOnAChannelThatWorks(t *testing.T) {
-	f := well()
-	still(f, 10)
+	f := healthyFacts()
+	makeStalled(f, 10)
 	f.RabbitMQ.Channels[0].Consumers = 2
 	f.RabbitMQ.Channels[0].Acked += 50
 	if found := Examine(f).Findings; len(found) != 1 || found[0].ID != "HF022" {
@@ -277,7 +278,7 @@ func TestTasksThatAreNotDueAreNoFault(t *testing.T) {
 		{"mail", "t", "celery@a.celery.pidbox", 0, Error},
 		{"mail", "None4", "mail.XQ", 0, Error},
 	} {
-		f := well()
+		f := healthyFacts()
 		for s, unacked := range map[*management.Snapshot]int64{f.Before: 700, f.RabbitMQ: 710} {
 			queue(s, c.beside, nil)
 			q := queue(s, c.queue, nil)
@@ -297,11 +298,11 @@ func TestAQueueThatWaitsItsTurnIsNotStuck(t *testing.T) {
 	for _, c := range []struct {
 		others  int64
 		minutes int
-		taken   int64 // between the looks, as with a large prefetch
+		taken   int64 // between the snapshots, as with a large prefetch
 		want    Severity
 	}{{20, 5, 0, Info}, {20, 5, 8, Info}, {20, 12, 0, Error}, {0, 5, 0, Warning}} {
-		f, past := well(), remembered(1, c.minutes, false)
-		still(f, 10)
+		f, past := healthyFacts(), queueHistory(1, c.minutes, false)
+		makeStalled(f, 10)
 		named(f.RabbitMQ, "orders").Unacked += c.taken
 		for _, s := range []*management.Snapshot{f.RabbitMQ, f.Before} {
 			s.Channels[0].Consumers, s.Channels[0].Unacked = 2, 10+c.others
@@ -316,9 +317,9 @@ func TestAQueueThatWaitsItsTurnIsNotStuck(t *testing.T) {
 	}
 }
 
-func TestAWorkerWithEmptyHandsHoldsUpNoQueue(t *testing.T) {
+func TestAChannelWithoutUnackedMessagesBlocksNoQueue(t *testing.T) {
 	q, standby := &management.Queue{Unacked: 1}, &management.Channel{Consumers: 2}
-	if (pair{now: q, before: q}).heldBy(worker{standby, standby}) {
+	if (queueDelta{now: q, before: q}).blockedBy(consumerChannel{standby, standby}) {
 		t.Error("the doctor would ask to restart it")
 	}
 }
@@ -332,10 +333,10 @@ func TestAQueueThatIsFullOfBytes(t *testing.T) {
 		{ready: 3, each: 260, full: true}, // a fourth does not fit
 		{ready: 5, each: 100},
 		{ready: 9, each: 100, inHand: 1, full: true},
-		{ready: 20, each: 1, inHand: 990}, // those in hand do not count against the limit
+		{ready: 20, each: 1, inHand: 990}, // those unacknowledged do not count against the limit
 		{ready: 1, each: 950},
 	} {
-		f := well()
+		f := healthyFacts()
 		q := named(f.RabbitMQ, "orders")
 		q.Ready, q.Unacked, q.Messages = c.ready, 1, c.ready+1
 		q.ReadyBytes, q.Bytes = c.ready*c.each, c.ready*c.each+c.inHand

@@ -15,44 +15,41 @@ type (
 
 const second = time.Second
 
-// standstill is how far apart two looks must be: the broker itself counts every
-// five seconds.
-const standstill = 5 * time.Second
+// minSnapshotGap is how far apart two snapshots must be: the broker itself counts every five seconds.
+const minSnapshotGap = 5 * time.Second
 
-// compared reports whether there are two looks from which movement can be told.
-// It is told from counters: a rate of the broker's is 0 for a consumer that
-// finishes a message every ten seconds.
-func (f *Facts) compared() bool {
-	return f.Before != nil && !f.countersUnknown() && f.traffic().between() >= standstill
+// canCompare reports whether two snapshots can show movement. The checks use counters, because the
+// broker's rate is 0 for a consumer that finishes a message every ten seconds.
+func (f *Facts) canCompare() bool {
+	return f.Before != nil && !f.countersUnknown() && f.traffic().interval() >= minSnapshotGap
 }
 
-// traffic tells what the broker's clients did, from two looks and from the broker's memory of the last hour.
+// traffic describes the clients' activity, from two snapshots and the broker's history of the last hour.
 type traffic struct {
 	now, before              *management.Snapshot
 	channels, channelsBefore map[string]*management.Channel
-	past                     map[string][]management.Minute
+	history                  map[string][]management.Minute
 }
 
 func (f *Facts) traffic() traffic {
-	f.byName.Do(func() { f.channels, f.channelsBefore = channelsOf(f.RabbitMQ), channelsOf(f.Before) })
+	f.channelsOnce.Do(func() { f.channels, f.channelsBefore = channelsOf(f.RabbitMQ), channelsOf(f.Before) })
 	return traffic{f.RabbitMQ, f.Before, f.channels, f.channelsBefore, f.Past}
 }
 
-// between is the time from the first look to the second.
-func (t traffic) between() time.Duration { return t.now.TakenAt.Sub(t.before.TakenAt) }
+// interval is the time from the first snapshot to the second.
+func (t traffic) interval() time.Duration { return t.now.TakenAt.Sub(t.before.TakenAt) }
 
-// pair is a queue at both looks, with what its counters did in between.
-type pair struct {
+// queueDelta is a queue in both snapshots, with the change in its counters.
+type queueDelta struct {
 	*vhost
 	traffic
 	now, before *managementQueue
-	moved       management.QueueTotals
+	delta       management.QueueTotals
 }
 
-// pairs are the queues that services work through, where two looks can be
-// compared.
-func (f *Facts) pairs() (all []pair) {
-	if !f.compared() {
+// queueDeltas returns the work queues whose snapshots can be compared.
+func (f *Facts) queueDeltas() (all []queueDelta) {
+	if !f.canCompare() {
 		return nil
 	}
 	for _, v := range f.vhosts() {
@@ -70,41 +67,42 @@ func (f *Facts) pairs() (all []pair) {
 			if min(moved.Published, moved.Delivered, moved.Automatic, moved.Fetched, moved.Acked, moved.Redelivered) < 0 {
 				continue // a node was restarted, and counts from 0 again
 			}
-			all = append(all, pair{v, f.traffic(), now, before, moved})
+			all = append(all, queueDelta{v, f.traffic(), now, before, moved})
 		}
 	}
 	return all
 }
 
-// still reports whether messages waited all the time and nothing took any.
-func (p pair) still() bool {
-	m := p.moved
+// stalled reports whether messages waited all the time and nothing took any.
+func (p queueDelta) stalled() bool {
+	m := p.delta
 	return p.before.Ready > 0 && p.now.Ready >= p.before.Ready && m.Delivered+m.Automatic+m.Fetched+m.Acked == 0
 }
 
-// outdated is how far apart two looks must be, so that the second does not tell what was in hand
-// before the first: it can be ten seconds old, and looks every ten seconds are at times a little closer.
-const outdated = 9 * second
+// minGapForRejections is how far apart two snapshots must be, so that the second one's unacknowledged
+// count does not predate the first. That count can be ten seconds old, and polls every ten seconds are
+// sometimes a little closer.
+const minGapForRejections = 9 * second
 
-// rejected is how many messages the consumers of a queue have certainly rejected for good since
-// they subscribed: those that were delivered before the first look, and that at the second were
-// neither acknowledged, nor delivered again, nor in the queue. The counters are newer than the numbers
-// of what is there, so that one look is not enough, and the larger of both numbers counts.
-func (p pair) rejected() int64 {
-	if p.between() < outdated {
+// rejected is how many messages the consumers of a queue have certainly rejected for good since they
+// subscribed: those that were delivered before the first snapshot, and that at the second were neither
+// acknowledged, nor delivered again, nor in the queue. The counters are newer than the queue depths,
+// so one snapshot is not enough, and the larger of both numbers counts.
+func (p queueDelta) rejected() int64 {
+	if p.interval() < minGapForRejections {
 		return 0
 	}
 	was, is := p.before.Totals, p.now.Totals
 	gone, refused := was.Delivered+was.Fetched-was.Grabbed-is.Acked-is.Redelivered-max(p.now.Messages, p.before.Messages), int64(0)
-	for _, w := range p.workers(p.now) {
+	for _, w := range p.consumerChannels(p.now) {
 		refused += max(w.before.Delivered-w.now.Acked-max(w.now.Unacked, w.before.Unacked), 0)
 	}
 	return min(gone, refused) // what was put back by others can have expired, or was purged
 }
 
-func (p pair) subject() string { return p.vhost.subject("queue", p.now.Name) }
+func (p queueDelta) subject() string { return p.vhost.subject("queue", p.now.Name) }
 
-// channelOf returns a channel at both looks; nil where it was not there.
+// channelOf returns a channel at both snapshots; nil where it was not there.
 func (t traffic) channelOf(name string) (now, before *management.Channel) {
 	return t.channels[name], t.channelsBefore[name]
 }
@@ -129,8 +127,8 @@ func (t traffic) connectionOf(c *management.Channel) *management.Connection {
 	return nil
 }
 
-// whose names the client behind a channel, as a person looks for it.
-func (t traffic) whose(channel string) string {
+// describeClient names the client behind a channel, so that a person can find it.
+func (t traffic) describeClient(channel string) string {
 	c, _ := t.channelOf(channel)
 	if c == nil {
 		return fmt.Sprintf("channel %q", channel)
@@ -142,8 +140,8 @@ func (t traffic) whose(channel string) string {
 	return text + ": " + count(c.Unacked, "unacknowledged message")
 }
 
-// growth says what the two looks say of a queue's length.
-func (t traffic) growth(v *vhost, now *managementQueue) string {
+// growthText describes how a queue's length changed between the snapshots.
+func (t traffic) growthText(v *vhost, now *managementQueue) string {
 	before := v.before[now.Name]
 	if before == nil || before.Messages == now.Messages {
 		return ""
@@ -152,9 +150,9 @@ func (t traffic) growth(v *vhost, now *managementQueue) string {
 	if more < 0 {
 		more, word = -more, "fewer"
 	}
-	return fmt.Sprintf("%d %s than at the first look, %v before", more, word, short(t.between()))
+	return fmt.Sprintf("%d %s than in the first snapshot, %v before", more, word, roundSeconds(t.interval()))
 }
 
 func count(n int64, noun string) string { return english.Count(n, noun) }
 
-func short(d time.Duration) time.Duration { return d.Round(second) }
+func roundSeconds(d time.Duration) time.Duration { return d.Round(second) }

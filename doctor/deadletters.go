@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -14,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// deadLetterChecks follow what queues give away to its end.
+// deadLetterChecks follow each queue's dead letters to their destination.
 var deadLetterChecks = []Check{
 	{
 		ID: "HF001", Title: "rejected messages that are deleted: the dead-letter exchange is missing or has no queue", Needs: SourceRabbitMQ, Runbook: deadLetterPage,
@@ -86,8 +87,8 @@ func findBlackHoles(_ *Facts, v *vhost) (found []Finding) {
 		}
 		found = append(found, Finding{
 			Severity: Error, Subject: v.subject("exchange", exchange),
-			Summary:  fmt.Sprintf("rejected and expired messages of %s go nowhere: %s", queuesOf(from), why),
-			Evidence: []string{"queues: " + quoted(from)},
+			Summary:  fmt.Sprintf("rejected and expired messages of %s go nowhere: %s", describeQueues(from), why),
+			Evidence: []string{"queues: " + quoteList(from)},
 			Notice:   "rejected and expired messages are gone without a trace",
 			Remedy:   []string{remedy},
 			Limits:   "RabbitMQ does not say how many messages were lost so far",
@@ -96,7 +97,7 @@ func findBlackHoles(_ *Facts, v *vhost) (found []Finding) {
 	return found
 }
 
-func queuesOf(names []string) string {
+func describeQueues(names []string) string {
 	if len(names) == 1 {
 		return fmt.Sprintf("%q", names[0])
 	}
@@ -105,9 +106,11 @@ func queuesOf(names []string) string {
 
 // leadsToQueue reports whether an exchange has any way to a queue: a binding,
 // another exchange, an alternate one.
-func (v *vhost) leadsToQueue(exchange string) bool { return v.leads(exchange, map[string]bool{}) }
+func (v *vhost) leadsToQueue(exchange string) bool {
+	return v.reachesQueue(exchange, map[string]bool{})
+}
 
-func (v *vhost) leads(exchange string, seen map[string]bool) bool {
+func (v *vhost) reachesQueue(exchange string, seen map[string]bool) bool {
 	e := v.index.Exchange(exchange)
 	if exchange == "" {
 		return true // to the queue that the key names
@@ -117,25 +120,25 @@ func (v *vhost) leads(exchange string, seen map[string]bool) bool {
 	}
 	seen[exchange] = true
 	for _, b := range v.index.From(exchange) {
-		if !b.ToExchange || v.leads(b.Destination, seen) {
+		if !b.ToExchange || v.reachesQueue(b.Destination, seen) {
 			return true
 		}
 	}
-	return e.Alternate != "" && v.leads(e.Alternate, seen)
+	return e.Alternate != "" && v.reachesQueue(e.Alternate, seen)
 }
 
 func findLostKeys(_ *Facts, v *vhost) (found []Finding) {
 	for _, p := range v.paths {
 		for _, h := range p.Hops {
 			if h.Exists && len(h.Lost) > 0 && v.leadsToQueue(h.Exchange) && h.Queue == p.Queue {
-				found = append(found, lostKey(v, h))
+				found = append(found, lostKeyFinding(v, h))
 			}
 		}
 	}
 	return found
 }
 
-func lostKey(v *vhost, h topology.Hop) Finding {
+func lostKeyFinding(v *vhost, h topology.Hop) Finding {
 	severity, limits := Error, "messages that are published to the queue by its own name have that name as their key"
 	_, named := v.index.Queue(h.Queue).Argument(topology.ArgDeadLetterKey)
 	switch waits := v.roles[h.Queue] == RoleWaiting; {
@@ -162,7 +165,7 @@ func lostKey(v *vhost, h topology.Hop) Finding {
 		Summary: fmt.Sprintf("its rejected and expired messages go nowhere: they have the key %q, and no queue is bound with it", h.Lost[0]),
 		Evidence: []string{
 			fmt.Sprintf("the messages go to exchange %q", h.Exchange),
-			fmt.Sprintf("queues are bound to it with: %s", quoted(bound)),
+			fmt.Sprintf("queues are bound to it with: %s", quoteList(bound)),
 		},
 		Notice: "rejected messages of this queue are gone, while the dead-letter queues of others fill as they should",
 		Remedy: []string{remedy},
@@ -170,9 +173,9 @@ func lostKey(v *vhost, h topology.Hop) Finding {
 	}
 }
 
-// ownLimit is from which delivery limit on a Holdfast consumer parks before the
-// broker drops: its bound on crashes, by default 5, and one.
-const ownLimit = 6
+// minSafeDeliveryLimit is the lowest delivery limit at which a Holdfast consumer parks a message
+// before the broker drops it: the default crash limit of 5, plus one.
+const minSafeDeliveryLimit = 6
 
 // findLimitsWithoutTarget has one finding for a virtual host: on RabbitMQ 4 it is
 // the default of every quorum queue.
@@ -181,7 +184,7 @@ func findLimitsWithoutTarget(f *Facts, v *vhost) []Finding {
 	limit := int64(0)
 	for _, p := range v.paths {
 		_, dead := v.index.Queue(p.Queue).DeadLetter()
-		if dead || p.Limit == 0 || v.roles[p.Queue] != RoleSource || v.source(p.Queue) && p.Limit >= ownLimit || f.onlyAutomatic(v, p.Queue) {
+		if dead || p.Limit == 0 || v.roles[p.Queue] != RoleSource || v.isHoldfastSource(p.Queue) && p.Limit >= minSafeDeliveryLimit || f.onlyAutoAck(v, p.Queue) {
 			continue
 		}
 		names, limit = append(names, p.Queue), max(limit, p.Limit)
@@ -192,16 +195,16 @@ func findLimitsWithoutTarget(f *Facts, v *vhost) []Finding {
 	return []Finding{{
 		Severity: Warning, Subject: fmt.Sprintf("virtual host %q", v.name),
 		Summary:  fmt.Sprintf("RabbitMQ deletes a message after %d failed deliveries", limit),
-		Evidence: []string{fmt.Sprintf("%s without a dead-letter exchange: %s", count(int64(len(names)), "queue"), quoted(names))},
+		Evidence: []string{fmt.Sprintf("%s without a dead-letter exchange: %s", count(int64(len(names)), "queue"), quoteList(names))},
 		Notice:   "a message that crashes its consumer again and again is deleted without a trace",
-		Remedy:   f.keepDeadLetters(v, "dead-letters", names),
-		Limits:   oldPolicy + "; RabbitMQ shows the new one after some seconds",
+		Remedy:   f.deadLetterRemedy(v, "dead-letters", names),
+		Limits:   policyCopyCaveat + "; RabbitMQ shows the new one after some seconds",
 	}}
 }
 
-// onlyAutomatic reports whether all consumers of a queue take messages without
+// onlyAutoAck reports whether all consumers of a queue take messages without
 // acknowledging them: then none comes back.
-func (f *Facts) onlyAutomatic(v *vhost, queue string) bool {
+func (f *Facts) onlyAutoAck(v *vhost, queue string) bool {
 	automatic := false
 	for _, c := range f.RabbitMQ.Consumers {
 		if c.VHost == v.name && c.Queue == queue {
@@ -214,18 +217,19 @@ func (f *Facts) onlyAutomatic(v *vhost, queue string) bool {
 	return automatic
 }
 
-// oldPolicy is what nobody sees who types such a command.
-const oldPolicy = "where a queue had a policy, the new one copies what that sets, and later changes of the old one do not reach the queue"
+// policyCopyCaveat names a side effect of the suggested set_policy command.
+const policyCopyCaveat = "where a queue had a policy, the new one copies what that sets, and later changes of the old one do not reach the queue"
 
-// above is the priority of a policy that takes the place of others: most have 0, and not everybody may ask.
-const above = " --priority 1000"
+// overridePriorityFlag lets a new policy override others. Most have priority 0, and not every user may
+// list them.
+const overridePriorityFlag = " --priority 1000"
 
-// keepDeadLetters says how to give queues a dead-letter exchange. One that deletes much on purpose would
+// deadLetterRemedy says how to give queues a dead-letter exchange. One that deletes much on purpose would
 // send all of that there.
-func (f *Facts) keepDeadLetters(v *vhost, name string, queues []string) (remedy []string) {
+func (f *Facts) deadLetterRemedy(v *vhost, name string, queues []string) (remedy []string) {
 	var keeping, dropping []string
 	for _, q := range queues {
-		if v.drops(q) {
+		if v.dropsMessages(q) {
 			dropping = append(dropping, q)
 		} else {
 			keeping = append(keeping, q)
@@ -236,16 +240,16 @@ func (f *Facts) keepDeadLetters(v *vhost, name string, queues []string) (remedy 
 	}
 	if len(dropping) > 0 {
 		remedy = append(remedy, "Give each queue that lets messages expire, or drops them when it is full, a dead-letter queue of its own with a length limit: "+
-			"all of those would go there, too. Here: "+quoted(dropping)+".")
+			"all of those would go there, too. Here: "+quoteList(dropping)+".")
 	}
 	return remedy
 }
 
-// drops reports whether a queue deletes messages by itself.
-func (v *vhost) drops(queue string) bool {
+// dropsMessages reports whether a queue deletes messages by itself.
+func (v *vhost) dropsMessages(queue string) bool {
 	in := v.index.Queue(queue)
 	_, ttl := in.Number(topology.ArgMessageTTL)
-	return ttl || v.bounded(queue) && in.Text(topology.ArgOverflow) != "reject-publish"
+	return ttl || v.hasLengthLimit(queue) && in.Text(topology.ArgOverflow) != "reject-publish"
 }
 
 // deadLetterPolicies are the commands that give queues a dead-letter exchange. A queue obeys one policy alone, so
@@ -264,7 +268,7 @@ func (f *Facts) deadLetterPolicies(v *vhost, name string, queues []string) (comm
 	for _, queue := range queues {
 		new, definition := policy{}, management.Arguments{}
 		if q := v.byName[queue]; q.Policy != "" {
-			new.priority = above
+			new.priority = overridePriorityFlag
 			maps.Copy(definition, q.Effective)
 		}
 		definition["dead-letter-exchange"], definition["dead-letter-routing-key"] = "", "dead-letters"
@@ -294,19 +298,12 @@ func findUnlimitedByPolicy(_ *Facts, v *vhost) (found []Finding) {
 		found = append(found, Finding{
 			Severity: Warning, Subject: v.subject("queue", q.Name),
 			Summary:  fmt.Sprintf("RabbitMQ gives up on a message after %d deliveries, although a policy asks for no limit", q.DeliveryLimit),
-			Evidence: []string{fmt.Sprintf("policy %q: delivery-limit -1", policyOf(q.Policy, q.Operator))},
+			Evidence: []string{fmt.Sprintf("policy %q: delivery-limit -1", cmp.Or(q.Policy, q.Operator))},
 			Notice:   "messages leave the queue, although the policy was meant to keep them",
 			Remedy:   []string{"Recreate the queue with x-delivery-limit -1: the value works as an argument only."},
 		})
 	}
 	return found
-}
-
-func policyOf(user, operator string) string {
-	if user == "" {
-		return operator
-	}
-	return user
 }
 
 func findUnlimitedBefore4(f *Facts, v *vhost) (found []Finding) {
@@ -337,7 +334,7 @@ func findAtMostOnce(_ *Facts, v *vhost) (found []Finding) {
 		found = append(found, Finding{
 			Severity: Warning, Subject: v.subject("queue", p.Queue),
 			Summary:  "RabbitMQ can lose dead letters of this queue, although it asks for at-least-once",
-			Evidence: []string{fmt.Sprintf("%s is %s, and has to be reject-publish", topology.ArgOverflow, orDefault(q.Text(topology.ArgOverflow), "drop-head by default"))},
+			Evidence: []string{fmt.Sprintf("%s is %s, and has to be reject-publish", topology.ArgOverflow, cmp.Or(q.Text(topology.ArgOverflow), "drop-head by default"))},
 			Notice:   "dead letters are lost while the queue that should get them is down",
 			Remedy:   []string{"Set overflow to reject-publish, in the same policy or arguments."},
 		})
@@ -345,15 +342,8 @@ func findAtMostOnce(_ *Facts, v *vhost) (found []Finding) {
 	return found
 }
 
-func orDefault(s, otherwise string) string {
-	if s == "" {
-		return otherwise
-	}
-	return s
-}
-
 func findCycles(_ *Facts, v *vhost) (found []Finding) {
-	told := map[string]bool{}
+	reported := map[string]bool{}
 	for _, p := range v.paths {
 		if !p.Dropped {
 			continue
@@ -363,11 +353,11 @@ func findCycles(_ *Facts, v *vhost) (found []Finding) {
 			members = append(members, h.Queue)
 		}
 		slices.Sort(members)
-		ring := quoted(slices.Compact(members))
-		if told[ring] {
+		ring := quoteList(slices.Compact(members))
+		if reported[ring] {
 			continue
 		}
-		told[ring] = true
+		reported[ring] = true
 		found = append(found, Finding{
 			Severity: Error, Subject: v.subject("queue", p.Queue),
 			Summary:  "RabbitMQ deletes delayed messages of this queue: they would come back to it without a consumer in between",
@@ -384,7 +374,7 @@ func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 	for _, q := range v.queues {
 		in := v.index.Queue(q.Name)
 		ms, ok := in.Number(topology.ArgExpires)
-		if !ok || !q.Durable || q.Exclusive || v.own(q.Name) { // a place of Holdfast's is HF028
+		if !ok || !q.Durable || q.Exclusive || v.isHoldfastQueue(q.Name) { // HF028 covers Holdfast's own queues
 			continue
 		}
 		if v.roles[q.Name] == RoleReply {
@@ -410,7 +400,7 @@ func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 		found = append(found, Finding{
 			Severity: Info, Subject: subject,
 			Summary:  fmt.Sprintf("RabbitMQ deletes %s with the messages in it when its client stays away", count(int64(len(replies)), "queue")),
-			Evidence: []string{"each is for one client, and has x-expires: " + quoted(replies)},
+			Evidence: []string{"each is for one client, and has x-expires: " + quoteList(replies)},
 			Notice:   "a client that comes back too late has missed something",
 			Remedy:   []string{"Nothing, if these are replies or devices that may miss messages. Otherwise declare them without x-expires."},
 		})
@@ -434,11 +424,11 @@ func findMissingAlternates(_ *Facts, v *vhost) (found []Finding) {
 	return found
 }
 
-// findRejected goes by what RabbitMQ counts: it does not count rejections themselves.
+// findRejected infers rejections from other counters, because RabbitMQ does not count them.
 func findRejected(f *Facts) (found []Finding) {
-	for _, p := range f.pairs() {
+	for _, p := range f.queueDeltas() {
 		n := p.rejected()
-		if _, dead := p.index.Queue(p.now.Name).DeadLetter(); dead || n < few {
+		if _, dead := p.index.Queue(p.now.Name).DeadLetter(); dead || n < minSignificant {
 			continue
 		}
 		severity := Warning
@@ -452,25 +442,25 @@ func findRejected(f *Facts) (found []Finding) {
 				fmt.Sprintf("%d delivered, %d of them again; %d acknowledged", p.now.Totals.Delivered, p.now.Totals.Redelivered, p.now.Totals.Acked)),
 			Notice: "these messages were never processed, and have left no trace",
 			Remedy: append([]string{"The service's log may say why it rejects them."},
-				f.keepDeadLetters(p.vhost, "dead-letters-of-"+p.now.Name, []string{p.now.Name})...),
-			Limits: "a service that drops messages on purpose may do it in this way; " + oldPolicy,
+				f.deadLetterRemedy(p.vhost, "dead-letters-of-"+p.now.Name, []string{p.now.Name})...),
+			Limits: "a service that drops messages on purpose may do it in this way; " + policyCopyCaveat,
 		})
 	}
 	return found
 }
 
-// most is how many names of a kind a finding shows.
-const most = 10
+// maxListed is how many names of a kind a finding shows.
+const maxListed = 10
 
-// quoted lists names, at most [most] of them.
-func quoted(names []string) string {
+// quoteList lists names, at most [maxListed] of them.
+func quoteList(names []string) string {
 	if len(names) == 0 {
 		return "none"
 	}
 	var parts []string
 	for i, name := range names {
-		if i == most {
-			parts = append(parts, fmt.Sprintf("and %d more", len(names)-most))
+		if i == maxListed {
+			parts = append(parts, fmt.Sprintf("and %d more", len(names)-maxListed))
 			break
 		}
 		parts = append(parts, fmt.Sprintf("%q", name))
@@ -478,4 +468,4 @@ func quoted(names []string) string {
 	return strings.Join(parts, ", ")
 }
 
-func cut(lines []string) []string { return lines[:min(len(lines), most)] }
+func truncateList(lines []string) []string { return lines[:min(len(lines), maxListed)] }

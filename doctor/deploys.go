@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// deployChecks foretell what the next start, deploy or login will run into.
+// deployChecks predict failures of the next start, deploy or login.
 var deployChecks = []Check{
 	{
 		ID: "HF050", Title: "permission that the consumer needs and does not have", Needs: SourceService, Runbook: driftPage,
@@ -23,7 +24,7 @@ var deployChecks = []Check{
 				return nil
 			}
 			g, _ := f.grantsOf(s.User, s.VHost)
-			evidence := g.lacking(s.needs())
+			evidence := g.missing(s.needs())
 			if len(evidence) == 0 {
 				return nil
 			}
@@ -31,7 +32,7 @@ var deployChecks = []Check{
 			return []Finding{{
 				Severity: Error, Subject: fmt.Sprintf("user %q", s.User),
 				Summary:  fmt.Sprintf("%s missing: RabbitMQ will refuse the consumer with 403", count(missing, "grant")),
-				Evidence: append(cut(evidence), fmt.Sprintf("it has configure %q, write %q, read %q", g[configure], g[write], g[read])),
+				Evidence: append(truncateList(evidence), fmt.Sprintf("it has configure %q, write %q, read %q", g[configure], g[write], g[read])),
 				Notice:   "the service does not start, or cannot delay, hold or park its first failing message",
 				Remedy:   []string{"Grant what is listed, with wider patterns than these:", setPermissions(s.User, s.VHost, g), "docs/permissions.md has the whole list."},
 				Limits:   "the doctor relies on --queue, --namespace and --ladder",
@@ -75,7 +76,7 @@ var deployChecks = []Check{
 			for _, m := range f.Manifests {
 				for _, v := range f.vhosts() {
 					if m.User != "" && f.declaredIn(m, v) {
-						found = append(found, f.refusals(m, v)...)
+						found = append(found, f.missingGrantFindings(m, v)...)
 					}
 				}
 			}
@@ -86,21 +87,21 @@ var deployChecks = []Check{
 		ID: "HF055", Title: "declaration that RabbitMQ will refuse with 406 at the next deploy", Needs: SourceRabbitMQ, Runbook: bindingPage,
 		Find: func(f *Facts) (found []Finding) {
 			for _, v := range f.vhosts() {
-				told := f.conflicts() // which of the two is declared is for whoever mends that
+				reported := f.conflicts() // which of the two is declared is decided when the conflict is fixed
 				for _, d := range f.declarations(v) {
 					for _, q := range d.topology.Queues {
-						found = addDifference(found, v, told, "queue", q.Name, d.by, queueDifferences(q, v.byName[q.Name]))
+						found = addDifference(found, v, reported, "queue", q.Name, d.by, queueDifferences(q, v.byName[q.Name]))
 					}
 					for _, e := range d.topology.Exchanges {
-						found = addDifference(found, v, told, "exchange", e.Name, d.by, exchangeDifferences(e, v.index.Exchange(e.Name)))
+						found = addDifference(found, v, reported, "exchange", e.Name, d.by, exchangeDifferences(e, v.index.Exchange(e.Name)))
 					}
 				}
 			}
 			return found
 		},
 	},
-	inertResource,
-	loginRefused,
+	unusableResourceCheck,
+	loginRefusedCheck,
 	{
 		ID: "HF061", Title: "two different passwords for one user", Needs: SourceService, Runbook: driftPage,
 		Find: func(f *Facts) []Finding {
@@ -113,7 +114,7 @@ var deployChecks = []Check{
 			case nil:
 				right = "the broker accepts the one in the URL"
 			default:
-				if loginRefused.Find(f) != nil {
+				if loginRefusedCheck.Find(f) != nil {
 					right = "the broker refuses the one in the URL"
 				}
 			}
@@ -128,15 +129,15 @@ var deployChecks = []Check{
 	},
 	{
 		ID: "HF070", Title: "binding that nothing publishes to", Needs: SourceManifests, Runbook: bindingPage,
-		Find: func(f *Facts) []Finding { return f.faults(topology.Unpublished) },
+		Find: func(f *Facts) []Finding { return f.manifestFindings(topology.Unpublished) },
 	},
 	{
 		ID: "HF071", Title: "published key that nothing binds", Needs: SourceManifests, Runbook: bindingPage,
-		Find: func(f *Facts) []Finding { return f.faults(topology.Unbound) },
+		Find: func(f *Facts) []Finding { return f.manifestFindings(topology.Unbound) },
 	},
 	{
 		ID: "HF072", Title: "one thing that two services declare with different arguments", Needs: SourceManifests, Runbook: bindingPage,
-		Find: func(f *Facts) []Finding { return f.faults(topology.Conflict) },
+		Find: func(f *Facts) []Finding { return f.manifestFindings(topology.Conflict) },
 	},
 }
 
@@ -145,9 +146,9 @@ const (
 	bindingPage = "binding-nothing-publishes.md"
 )
 
-func (f *Facts) refusals(m topology.Manifest, v *vhost) []Finding {
+func (f *Facts) missingGrantFindings(m topology.Manifest, v *vhost) []Finding {
 	g, ok := f.grantsOf(m.User, v.name)
-	evidence := append(g.lacking(m.Needs()), f.topicRefusals(m, v)...)
+	evidence := append(g.missing(m.Needs()), f.topicRefusals(m, v)...)
 	if len(evidence) == 0 {
 		return nil
 	}
@@ -159,7 +160,7 @@ func (f *Facts) refusals(m topology.Manifest, v *vhost) []Finding {
 	return []Finding{{
 		Severity: Error, Subject: fmt.Sprintf("service %q", m.Service),
 		Summary:  fmt.Sprintf("%s missing: RabbitMQ will refuse its user %q with 403", missing, m.User),
-		Evidence: append(cut(evidence), has),
+		Evidence: append(truncateList(evidence), has),
 		Notice:   "the service does not start, or it uses names that are not in its manifest",
 		Remedy: []string{
 			"Often the name is wrong, and not the permission. See what is there, and correct the manifest:",
@@ -196,7 +197,7 @@ func keyAllowed(pattern, key string) bool {
 	return err != nil || pattern != "" && re.MatchString(key)
 }
 
-// declaration is what somebody will declare.
+// declaration is a topology that a service or a consumer will declare.
 type declaration struct {
 	by       string
 	topology topology.Topology
@@ -214,14 +215,13 @@ func (f *Facts) declarations(v *vhost) (all []declaration) {
 	return all
 }
 
-// declaredIn reports whether a manifest is about a virtual host: the one that it
-// names, and the only one that is looked at.
+// declaredIn reports whether a manifest applies to v: it names v, or v is the only virtual host inspected.
 func (f *Facts) declaredIn(m topology.Manifest, v *vhost) bool {
-	return orDefault(m.VHost, "/") == v.name || len(f.vhosts()) == 1
+	return cmp.Or(m.VHost, "/") == v.name || len(f.vhosts()) == 1
 }
 
-// declares is what a consumer of Holdfast makes at its start. What the doctor is not told, or
-// the driver accepts either way, is taken to be as it is there.
+// declares returns the topology that a Holdfast consumer declares at startup. Settings that the doctor
+// does not know, or that the driver accepts either way, are copied from the broker.
 func (s *ServiceFacts) declares(v *vhost) (all topology.Topology) {
 	for _, queue := range s.Queues {
 		source := s.source(queue)
@@ -233,22 +233,22 @@ func (s *ServiceFacts) declares(v *vhost) (all topology.Topology) {
 		all.Exchanges, all.Queues = append(all.Exchanges, t.Exchanges...), append(all.Queues, t.Queues...)
 	}
 	for i, q := range all.Queues {
-		if there := v.byName[q.Name]; there != nil && shown(there.Arguments[topology.ArgDeliveryLimit]) == "-1" {
+		if there := v.byName[q.Name]; there != nil && formatArgument(there.Arguments[topology.ArgDeliveryLimit]) == "-1" {
 			all.Queues[i].Arguments = map[string]any{topology.ArgDeliveryLimit: -1}
 		}
 	}
 	return all
 }
 
-func addDifference(found []Finding, v *vhost, told map[string]bool, kind, name, by string, evidence []string) []Finding {
-	if len(evidence) == 0 || told[fmt.Sprintf("%s %q", kind, name)] {
+func addDifference(found []Finding, v *vhost, reported map[string]bool, kind, name, by string, evidence []string) []Finding {
+	if len(evidence) == 0 || reported[fmt.Sprintf("%s %q", kind, name)] {
 		return found
 	}
-	told[fmt.Sprintf("%s %q", kind, name)] = true
+	reported[fmt.Sprintf("%s %q", kind, name)] = true
 	return append(found, Finding{
 		Severity: Error, Subject: v.subject(kind, name),
 		Summary:  fmt.Sprintf("its arguments differ from those that %s will declare: RabbitMQ will refuse that with 406", by),
-		Evidence: cut(evidence),
+		Evidence: truncateList(evidence),
 		Notice:   "after the next deploy or restart the service does not start, or restarts again and again",
 		Remedy: []string{
 			"Leave the declaration as it is, and use a policy for the change, if a policy can make it: rabbitmqctl set_policy",
@@ -262,11 +262,11 @@ func queueDifferences(want topology.Queue, have *managementQueue) (lines []strin
 	if have == nil {
 		return nil
 	}
-	lines = differ(lines, "durable", want.Durable, have.Durable)
+	lines = appendIfDifferent(lines, "durable", want.Durable, have.Durable)
 	if want.Type != "" {
-		lines = differ(lines, "type", want.Type, have.Type)
+		lines = appendIfDifferent(lines, "type", want.Type, have.Type)
 	}
-	lines = differ(lines, "auto-delete", want.Delete, have.Delete)
+	lines = appendIfDifferent(lines, "auto-delete", want.Delete, have.Delete)
 	return argumentDifferences(lines, want.Arguments, have.Arguments)
 }
 
@@ -274,20 +274,20 @@ func exchangeDifferences(want topology.Exchange, have *topology.Exchange) (lines
 	if have == nil {
 		return nil
 	}
-	lines = differ(lines, "type", want.Type, have.Type)
-	lines = differ(lines, "durable", want.Durable, have.Durable)
-	lines = differ(lines, "auto-delete", want.Delete, have.Delete)
+	lines = appendIfDifferent(lines, "type", want.Type, have.Type)
+	lines = appendIfDifferent(lines, "durable", want.Durable, have.Durable)
+	lines = appendIfDifferent(lines, "auto-delete", want.Delete, have.Delete)
 	return argumentDifferences(lines, want.Arguments, have.Arguments)
 }
 
-func differ[T comparable](lines []string, name string, want, have T) []string {
+func appendIfDifferent[T comparable](lines []string, name string, want, have T) []string {
 	if want == have {
 		return lines
 	}
 	return append(lines, fmt.Sprintf("%s: %v will be declared, %v is there", name, want, have))
 }
 
-// argumentDifferences leaves out the type, which is compared as what it is.
+// argumentDifferences skips the queue type, which is compared separately.
 func argumentDifferences(lines []string, want, have map[string]any) []string {
 	names := slices.Sorted(maps.Keys(want))
 	for _, name := range slices.Sorted(maps.Keys(have)) {
@@ -296,7 +296,7 @@ func argumentDifferences(lines []string, want, have map[string]any) []string {
 		}
 	}
 	for _, name := range names {
-		w, h := shown(want[name]), shown(have[name])
+		w, h := formatArgument(want[name]), formatArgument(have[name])
 		if name != topology.ArgQueueType && w != h {
 			lines = append(lines, fmt.Sprintf("%s: %s will be declared, %s is there", name, w, h))
 		}
@@ -304,7 +304,7 @@ func argumentDifferences(lines []string, want, have map[string]any) []string {
 	return lines
 }
 
-func shown(v any) string {
+func formatArgument(v any) string {
 	if v == nil {
 		return "nothing"
 	}
@@ -314,7 +314,7 @@ func shown(v any) string {
 	return fmt.Sprint(v)
 }
 
-var loginRefused = Check{
+var loginRefusedCheck = Check{
 	ID: "HF060", Title: "login that the broker refuses", Needs: SourceService, Runbook: driftPage,
 	Find: func(f *Facts) []Finding {
 		s := f.Service
@@ -323,7 +323,7 @@ var loginRefused = Check{
 		}
 		evidence := []string{"the broker answers with 403, so this is not an outage"}
 		summary := "the broker refuses its login: the service can neither consume nor publish"
-		if n := f.living(s.User); n > 0 {
+		if n := f.connectionCount(s.User); n > 0 {
 			summary = "the broker refuses its login now: the service still works on old connections, and stops at its next restart"
 			evidence = append(evidence, fmt.Sprintf("%s of this user still open", count(n, "connection")))
 		}
@@ -340,8 +340,8 @@ var loginRefused = Check{
 	},
 }
 
-// living is how many connections a user has.
-func (f *Facts) living(user string) (n int64) {
+// connectionCount is how many connections a user has.
+func (f *Facts) connectionCount(user string) (n int64) {
 	if f.RabbitMQ == nil {
 		return 0
 	}
@@ -353,13 +353,13 @@ func (f *Facts) living(user string) (n int64) {
 	return n
 }
 
-// faults are those of one kind that the comparison of the manifests finds.
-func (f *Facts) faults(kind topology.FaultKind) (found []Finding) {
+// manifestFindings returns the faults of one kind from comparing the manifests.
+func (f *Facts) manifestFindings(kind topology.FaultKind) (found []Finding) {
 	for _, fault := range topology.Check(f.Manifests) {
 		if fault.Kind == kind {
 			found = append(found, Finding{
-				Severity: severities[kind], Subject: fault.Subject, Summary: fault.Summary, Evidence: cut(fault.Evidence),
-				Notice: notices[kind], Remedy: []string{fault.Remedy, "holdfast topology check MANIFEST…"},
+				Severity: faultSeverities[kind], Subject: fault.Subject, Summary: fault.Summary, Evidence: truncateList(fault.Evidence),
+				Notice: faultNotices[kind], Remedy: []string{fault.Remedy, "holdfast topology check MANIFEST…"},
 				Limits: "the doctor knows a service only from its manifest",
 			})
 		}
@@ -367,17 +367,17 @@ func (f *Facts) faults(kind topology.FaultKind) (found []Finding) {
 	return found
 }
 
-var severities = map[topology.FaultKind]Severity{
+var faultSeverities = map[topology.FaultKind]Severity{
 	topology.Unpublished: Warning, topology.Unbound: Error, topology.Conflict: Error,
 }
 
-var notices = map[topology.FaultKind]string{
+var faultNotices = map[topology.FaultKind]string{
 	topology.Unpublished: "a feature never works; its queue is empty and looks idle",
 	topology.Unbound:     "these messages are dropped or refused, and whoever waits for them gets nothing",
 	topology.Conflict:    "RabbitMQ refuses whichever of the services starts second, with 406",
 }
 
-// conflicts are the subjects of such faults.
+// conflicts returns the subjects that manifests declare in conflicting ways.
 func (f *Facts) conflicts() map[string]bool {
 	subjects := map[string]bool{}
 	for _, fault := range topology.Check(f.Manifests) {

@@ -16,17 +16,16 @@ type Facts struct {
 	// Now is when the facts were complete.
 	Now time.Time
 
-	// RabbitMQ is the broker as its management API tells it. Before is the same
-	// some seconds earlier, so that standing still and growth can be told; nil
-	// where only one look was taken.
+	// RabbitMQ is a snapshot from the management API. Before is one from some seconds earlier, which
+	// reveals stalls and growth. It is nil if only one was taken.
 	RabbitMQ *management.Snapshot
 	Before   *management.Snapshot
 
-	// Heads is when the message at the head of a parked queue failed, where the
-	// broker does not tell and somebody has looked.
+	// Heads has the failure time of the first message of each parked queue that was browsed because the
+	// broker does not report it.
 	Heads map[Head]time.Time
 
-	// Past is what the broker remembers of the last hour, by the paths of [Facts.Open].
+	// Past is the broker's history of the last hour, keyed by the paths from [Facts.Open].
 	Past map[string][]management.Minute
 
 	// Names says which queues of the broker are Holdfast's own.
@@ -42,25 +41,25 @@ type Facts struct {
 	// Limits are the thresholds of the checks.
 	Limits Limits
 
-	// Blind names what could not be looked at, and why. Missed are the sources
-	// among it that were asked for and gave nothing at all.
+	// Blind lists the blind spots: what could not be inspected, and why. Missed are the requested sources
+	// that gave nothing at all.
 	Blind  []string
 	Missed []Source
 
-	split sync.Once
-	parts []*vhost
+	vhostsOnce sync.Once
+	vhostList  []*vhost
 
-	byName                   sync.Once
+	channelsOnce             sync.Once
 	channels, channelsBefore map[string]*management.Channel
 }
 
 // Head names the head of a queue.
 type Head struct{ VHost, Queue string }
 
-// sources are all of them, in the order of reports.
+// sources lists every source, in the order of reports.
 var sources = []Source{SourceRabbitMQ, SourceService, SourceManifests, SourceStore, SourceFailures, SourceBroker, SourcePrometheus}
 
-func (f *Facts) looked() []Source {
+func (f *Facts) availableSources() []Source {
 	var looked []Source
 	for _, s := range sources {
 		if f.has(s) {
@@ -91,7 +90,7 @@ func (f *Facts) has(s Source) bool {
 	}
 }
 
-func (f *Facts) blind() []string {
+func (f *Facts) blindSpots() []string {
 	all := f.Blind
 	if f.RabbitMQ != nil {
 		all = append(all[:len(all):len(all)], f.RabbitMQ.Denied...)
@@ -101,10 +100,10 @@ func (f *Facts) blind() []string {
 		}
 	}
 	if f.Broker != nil {
-		all = append(all[:len(all):len(all)], f.Broker.unknown()...)
+		all = append(all[:len(all):len(all)], f.Broker.blindSpots()...)
 	}
 	if queues := f.storedElsewhere(); len(queues) > 0 {
-		all = append(all[:len(all):len(all)], "the failed messages of "+quoted(queues)+": a failure store has them; name its database with --store")
+		all = append(all[:len(all):len(all)], "the failed messages of "+quoteList(queues)+": a failure store has them; name its database with --store")
 	}
 	return all
 }
@@ -117,15 +116,14 @@ func (f *Facts) countersUnknown() bool {
 
 // Limits are the thresholds for findings. The zero value means the defaults.
 type Limits struct {
-	// ParkedAge is how old a parked message may get before somebody is to look.
-	// 0 means 24 h.
+	// ParkedAge is how old a parked message may get before it needs attention. 0 means 24 h.
 	ParkedAge time.Duration
 
 	// OutboxAge is how late a row that waits may be. 0 means 5 min.
 	OutboxAge time.Duration
 
-	// Kept is how old published rows and inbox records may get that nobody needs any
-	// more. 0 means 9 days: they are removed after 7.
+	// Kept is the retention limit for published rows and inbox records that nobody needs any more. 0 means
+	// 9 days: they are removed after 7.
 	Kept time.Duration
 
 	// ClockSkew is how far two clocks may differ. 0 means 5 s.

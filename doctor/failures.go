@@ -29,12 +29,12 @@ func (s *FailureFacts) Crowded() bool {
 
 func (s *FailureFacts) subject() string { return "failure store in " + s.Name }
 
-// failureChecks look at a failure store.
+// failureChecks inspect a failure store.
 var failureChecks = []Check{
 	{ID: "HF140", Title: "failure store whose books do not balance", Needs: SourceFailures, Runbook: deadLetterPage, Find: findUnbalanced},
 	{ID: "HF141", Title: "failure store that is stuck or behind", Needs: SourceFailures, Runbook: deadLetterPage, Find: findStuckIngest},
 	{ID: "HF142", Title: "failed messages that wait in the failure store", Needs: SourceFailures, Runbook: deadLetterPage, Find: findStored},
-	{ID: "HF143", Title: "failure store that has outgrown SQLite", Needs: SourceFailures, Runbook: deadLetterPage, Find: findCrowded},
+	{ID: "HF143", Title: "failure store that has outgrown SQLite", Needs: SourceFailures, Runbook: deadLetterPage, Find: findOutgrownSQLite},
 }
 
 func findUnbalanced(f *Facts) []Finding {
@@ -50,17 +50,17 @@ func findUnbalanced(f *Facts) []Finding {
 	}
 	return []Finding{{
 		Severity: Error, Subject: s.subject(), Summary: "it cannot account for every message that has arrived",
-		Evidence: cut(append([]string{books}, s.Differences...)),
+		Evidence: truncateList(append([]string{books}, s.Differences...)),
 		Notice:   "counts are wrong, and failed messages may be missing",
 		Remedy:   []string{"Back up the database. Find out who has changed its tables, or has restored only some of them.", "If nobody has, report this as a bug in Holdfast."},
 	}}
 }
 
-// unreadAge is how long grouping may lag behind. It usually takes less than a second.
-const unreadAge = 5 * time.Minute
+// maxGroupingLag is how long grouping may lag behind. It usually takes less than a second.
+const maxGroupingLag = 5 * time.Minute
 
 func findStuckIngest(f *Facts) (found []Finding) {
-	s, marked := f.Failures, f.drained()
+	s, marked := f.Failures, f.drainedQueues()
 	report := func(severity Severity, subject, summary, evidence string) {
 		found = append(found, Finding{
 			Severity: severity, Subject: subject, Summary: summary, Evidence: []string{evidence},
@@ -72,14 +72,14 @@ func findStuckIngest(f *Facts) (found []Finding) {
 		switch subject := fmt.Sprintf("queue %q on broker %q", p.Queue, p.Broker); {
 		case p.Drained && p.Trouble != "":
 			report(Error, subject, "the failure store cannot take its messages", p.Trouble)
-		case s.Served && slices.Contains(marked, p.Queue) && !s.takes(p.Queue):
+		case s.Served && slices.Contains(marked, p.Queue) && !s.drains(p.Queue):
 			report(Warning, subject, "the failure store no longer takes its messages", "the queue still has the store's mark, which holdfast store give-back removes")
 		}
 	}
-	inUse := len(s.Backlogs)+len(s.Plans) > 0 || slices.ContainsFunc(marked, s.knows)
+	inUse := len(s.Backlogs)+len(s.Plans) > 0 || slices.ContainsFunc(marked, s.hasQueue)
 	switch lag := s.At.Sub(s.UnreadSince); {
-	case s.Books.Unread > 0 && lag > unreadAge:
-		report(Error, s.subject(), wait(s.Books.Unread, "message")+" for a group", "the oldest arrived "+age(lag)+" ago")
+	case s.Books.Unread > 0 && lag > maxGroupingLag:
+		report(Error, s.subject(), countWaiting(s.Books.Unread, "message")+" for a group", "the oldest arrived "+formatAge(lag)+" ago")
 	case !s.Served && inUse:
 		report(Warning, s.subject(), "no holdfast serve works on it", "nobody takes in failures or carries out plans")
 	}
@@ -90,9 +90,9 @@ func findStuckIngest(f *Facts) (found []Finding) {
 func findStored(f *Facts) (found []Finding) {
 	s := f.Failures
 	for _, b := range s.Backlogs {
-		summary := wait(b.Waiting, "failed message") + " in the failure store for a person"
+		summary := countWaiting(b.Waiting, "failed message") + " in the failure store for a person"
 		if !b.Oldest.IsZero() {
-			summary += ", the oldest for " + age(s.At.Sub(b.Oldest))
+			summary += ", the oldest for " + formatAge(s.At.Sub(b.Oldest))
 		}
 		found = append(found, Finding{
 			Severity: Warning, Subject: fmt.Sprintf("messages of %q from %q on broker %q", b.Queue, b.Place, b.Broker),
@@ -104,7 +104,7 @@ func findStored(f *Facts) (found []Finding) {
 	if s.Expiring > 0 {
 		found = append(found, Finding{
 			Severity: Error, Subject: s.subject(), Evidence: []string{s.Policy.String()},
-			Summary: fmt.Sprintf("retention will remove %s within %s", count(s.Expiring, "waiting message"), age(failures.Warning)),
+			Summary: fmt.Sprintf("retention will remove %s within %s", count(s.Expiring, "waiting message"), formatAge(failures.Warning)),
 			Notice:  "these messages will never be processed",
 			Remedy:  []string{"Replay or discard them, or raise retention.waiting_days."},
 			Limits:  "they are counted once an hour",
@@ -113,7 +113,7 @@ func findStored(f *Facts) (found []Finding) {
 	return found
 }
 
-func findCrowded(f *Facts) []Finding {
+func findOutgrownSQLite(f *Facts) []Finding {
 	s := f.Failures
 	if !s.Crowded() {
 		return nil
@@ -126,13 +126,13 @@ func findCrowded(f *Facts) []Finding {
 	}}
 }
 
-func (s *FailureFacts) knows(queue string) bool {
+func (s *FailureFacts) hasQueue(queue string) bool {
 	return s != nil && slices.ContainsFunc(s.Places, func(p failures.Place) bool { return p.Queue == queue })
 }
 
-// takes reports whether a server empties a queue of this name on any broker. The doctor does not
+// drains reports whether a server empties a queue of this name on any broker. The doctor does not
 // know under which name the store has the broker that it looks at.
-func (s *FailureFacts) takes(queue string) bool {
+func (s *FailureFacts) drains(queue string) bool {
 	return slices.ContainsFunc(s.Places, func(p failures.Place) bool { return p.Queue == queue && p.Drained })
 }
 
@@ -141,8 +141,8 @@ func (v *vhost) drained(queue string) bool {
 	return v.index.Exchange(topology.DrainMark(queue).Name) != nil
 }
 
-// drained returns all queues with that mark.
-func (f *Facts) drained() (queues []string) {
+// drainedQueues returns all queues with that mark.
+func (f *Facts) drainedQueues() (queues []string) {
 	if f.Broker != nil {
 		queues = slices.Clone(f.Broker.Drained)
 	}
@@ -160,7 +160,9 @@ func (f *Facts) drained() (queues []string) {
 }
 
 // storedElsewhere returns the queues whose messages are in a store that the doctor has not seen.
-func (f *Facts) storedElsewhere() []string { return slices.DeleteFunc(f.drained(), f.Failures.knows) }
+func (f *Facts) storedElsewhere() []string {
+	return slices.DeleteFunc(f.drainedQueues(), f.Failures.hasQueue)
+}
 
 func (f *Facts) oldestStored() (oldest time.Duration, where string) {
 	if s := f.Failures; s != nil {

@@ -48,7 +48,7 @@ func TestADrainedQueue(t *testing.T) {
 			f.Failures.Books, f.Failures.UnreadSince = failures.Books{Arrived: 1, Unread: 1}, now.Add(-time.Hour)
 		}, "HF141"},
 	} {
-		f := well()
+		f := healthyFacts()
 		drain(f, "orders.parked")
 		c.change(f)
 		r := Examine(f)
@@ -63,7 +63,7 @@ func TestADrainedQueue(t *testing.T) {
 }
 
 func TestTheFailureStoreIsNoService(t *testing.T) {
-	f := well()
+	f := healthyFacts()
 	q := queue(f.RabbitMQ, "leftovers", nil)
 	drain(f, q.Name)
 	q.Ready = 5

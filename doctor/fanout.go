@@ -12,7 +12,7 @@ func (v *vhost) mergeFanouts(found []Finding) []Finding {
 		if e.Type != "fanout" {
 			continue
 		}
-		queues := v.keptByKey(e.Name)
+		queues := v.keyedDeadLetterQueues(e.Name)
 		if len(queues) == 0 {
 			continue
 		}
@@ -39,8 +39,9 @@ func (v *vhost) mergeFanouts(found []Finding) []Finding {
 	return found
 }
 
-// keptByKey returns the dead-letter queues of an exchange, if their keys show that each should get only some messages.
-func (v *vhost) keptByKey(exchange string) (queues []string) {
+// keyedDeadLetterQueues returns the dead-letter queues of an exchange, if their keys show that each
+// should get only some messages.
+func (v *vhost) keyedDeadLetterQueues(exchange string) (queues []string) {
 	keys := map[string]bool{}
 	for _, b := range v.index.From(exchange) {
 		if b.ToExchange || v.roles[b.Destination] != RoleDead || slices.Contains(queues, b.Destination) {

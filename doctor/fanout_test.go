@@ -7,7 +7,7 @@ import (
 
 func TestAFanoutThatCopiesDeadLettersIsNamedOnce(t *testing.T) {
 	for keys, want := range map[string]int{"pay,mail,ship": 1, ",,": 3, ",#,dead": 3} {
-		f := well()
+		f := healthyFacts()
 		dlx(f.RabbitMQ, nil)
 		exchange(f.RabbitMQ, "dlx", "fanout", nil)
 		for i, name := range []string{"pay.dlq", "mail.dlq", "ship.dlq"} {

@@ -56,26 +56,24 @@ type Finding struct {
 	ID       string   `json:"id"`
 	Severity Severity `json:"severity"`
 
-	// Subject is what is at fault, as `queue "orders.billing"` or
-	// `connection "10.0.0.7:51034 -> 10.0.0.2:5672"`; with the virtual host
-	// where there is more than one. ID and Subject name a finding: a check gives
-	// each pair once, and a baseline accepts it by them.
+	// Subject names the faulty resource, such as `queue "orders.billing"` or `connection "10.0.0.7:51034
+	// -> 10.0.0.2:5672"`; with the virtual host where there is more than one. ID and Subject name a
+	// finding: a check gives each pair once, and a baseline accepts it by them.
 	Subject string `json:"subject"`
 
-	// Summary is what is wrong, in one line without an end stop.
+	// Summary states the problem in one line, without a full stop.
 	Summary string `json:"summary"`
 
-	// Evidence is what was seen, as numbers and names, most telling first.
+	// Evidence lists the observed numbers and names, the most significant first.
 	Evidence []string `json:"evidence,omitempty"`
 
-	// Notice is what a user of the system would notice, usually an absence.
+	// Notice is the impact on the system's users, usually something that does not happen.
 	Notice string `json:"notice"`
 
-	// Remedy is what to do, step by step; a step that is a command is that
-	// command alone.
+	// Remedy lists the steps of the fix. A step that is a command contains nothing else.
 	Remedy []string `json:"remedy"`
 
-	// Limits is what the finding does not prove.
+	// Limits states the caveats of the finding.
 	Limits string `json:"limits,omitempty"`
 
 	// Runbook is a page of docs/runbooks, as poison-message.md; empty where

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 
@@ -28,7 +29,7 @@ func (s *ServiceFacts) source(queue string) topology.Source {
 }
 
 func (s *ServiceFacts) namespace() topology.Namespace {
-	return topology.Namespace(orDefault(s.Namespace, "holdfast"))
+	return topology.Namespace(cmp.Or(s.Namespace, "holdfast"))
 }
 
 // grants are the patterns of one user in one virtual host.
@@ -43,14 +44,14 @@ func (f *Facts) grantsOf(user, vhost string) (grants, bool) {
 	return nil, false
 }
 
-// lacking tells which of the grants the user has not, each name once.
-func (g grants) lacking(needs []topology.Grant) (lines []string) {
-	told := map[[2]string]bool{}
+// missing lists the needed grants that the user lacks, each name once.
+func (g grants) missing(needs []topology.Grant) (lines []string) {
+	reported := map[[2]string]bool{}
 	for _, n := range needs {
 		one := [2]string{n.Right, n.Name} // permissions know names only
-		if !g.allow(n.Right, n.Name) && !told[one] {
-			told[one] = true
-			lines = append(lines, fmt.Sprintf("%s on %q, %s", n.Right, resource(n.Name), n.Why))
+		if !g.allow(n.Right, n.Name) && !reported[one] {
+			reported[one] = true
+			lines = append(lines, fmt.Sprintf("%s on %q, %s", n.Right, permissionName(n.Name), n.Why))
 		}
 	}
 	return lines
@@ -65,11 +66,11 @@ func (g grants) allow(right, name string) bool {
 		return false
 	}
 	re, err := regexp.Compile(pattern)
-	return err != nil || re.MatchString(resource(name))
+	return err != nil || re.MatchString(permissionName(name))
 }
 
-// resource is a name as permissions know it.
-func resource(name string) string {
+// permissionName is a name as permissions know it.
+func permissionName(name string) string {
 	if name == "" {
 		return "amq.default"
 	}

@@ -6,14 +6,13 @@ import (
 	"strings"
 )
 
-var inertResource = Check{
+var unusableResourceCheck = Check{
 	ID: "HF058", Title: "exchanges and queues that no service may use", Needs: SourceRabbitMQ, Runbook: deadLetterPage,
-	Find: inEachVHost(findInert),
+	Find: inEachVHost(findUnusable),
 }
 
-// findInert has one finding for a virtual host: who made one of them by mistake made
-// many.
-func findInert(f *Facts, v *vhost) []Finding {
+// findUnusable has one finding for each virtual host, because such mistakes come in numbers.
+func findUnusable(f *Facts, v *vhost) []Finding {
 	services := f.serviceGrants(v.name)
 	if len(services) == 0 {
 		return nil // all log in as somebody who may do everything: permissions say nothing
@@ -28,7 +27,7 @@ func findInert(f *Facts, v *vhost) []Finding {
 	return []Finding{{
 		Severity: Warning, Subject: fmt.Sprintf("virtual host %q", v.name),
 		Summary:  fmt.Sprintf("no service may use %d of its queues and exchanges", len(names)),
-		Evidence: []string{quoted(names)},
+		Evidence: []string{quoteList(names)},
 		Notice:   "somebody looks for messages in them, and they are empty for ever",
 		Remedy:   []string{"Find the names that the services really use, and remove these where they are declared."},
 		Limits:   "a user who may do everything can still use them",
@@ -38,9 +37,9 @@ func findInert(f *Facts, v *vhost) []Finding {
 // unused are the queues and exchanges that nothing was ever done with, and that no service
 // may use.
 func (f *Facts) unused(v *vhost, usable func(name string) bool) (names []string) {
-	reached := v.reached(usable)
+	reached := v.reachable(usable)
 	for _, q := range v.queues {
-		if q.Messages == 0 && q.Totals.Published == 0 && !v.emptied(q.Name) && !usable(q.Name) && !reached["queue "+q.Name] {
+		if q.Messages == 0 && q.Totals.Published == 0 && !v.isOrWasConsumed(q.Name) && !usable(q.Name) && !reached["queue "+q.Name] {
 			names = append(names, q.Name)
 		}
 	}
@@ -53,10 +52,10 @@ func (f *Facts) unused(v *vhost, usable func(name string) bool) (names []string)
 	return names
 }
 
-// reached are the queues and exchanges to which RabbitMQ itself takes messages from those
+// reachable are the queues and exchanges to which RabbitMQ itself takes messages from those
 // that services may use: by a binding, as dead letters, or because no binding took them.
 // Nobody needs a right for that.
-func (v *vhost) reached(usable func(name string) bool) map[string]bool {
+func (v *vhost) reachable(usable func(name string) bool) map[string]bool {
 	reached := map[string]bool{}
 	var queue, exchange func(name string)
 	queue = func(name string) {
@@ -67,7 +66,7 @@ func (v *vhost) reached(usable func(name string) bool) map[string]bool {
 		reached["queue "+name] = true
 		if to, dead := q.DeadLetter(); dead {
 			exchange(to)
-			for _, next := range v.possible[name] {
+			for _, next := range v.possibleTargets[name] {
 				queue(next)
 			}
 		}
@@ -100,12 +99,12 @@ func (v *vhost) reached(usable func(name string) bool) map[string]bool {
 	return reached
 }
 
-// serviceGrants are the rights of all users of a virtual host who may use something
-// and not everything: neither administrators nor those who only look.
+// serviceGrants are the rights of all users of a virtual host who may use something and not
+// everything: neither administrators nor monitoring users.
 func (f *Facts) serviceGrants(vhost string) (all []grants) {
 	for _, p := range f.RabbitMQ.Permissions {
 		administrator := p.Configure == ".*" && p.Write == ".*" && p.Read == ".*"
-		looks := nothing(p.Read) && nothing(p.Write)
+		looks := matchesNothing(p.Read) && matchesNothing(p.Write)
 		if p.VHost == vhost && !administrator && !looks {
 			all = append(all, grants{configure: p.Configure, write: p.Write, read: p.Read})
 		}
@@ -113,5 +112,5 @@ func (f *Facts) serviceGrants(vhost string) (all []grants) {
 	return all
 }
 
-// nothing reports whether a pattern of a permission allows no name.
-func nothing(pattern string) bool { return pattern == "" || pattern == "^$" }
+// matchesNothing reports whether a pattern of a permission allows no name.
+func matchesNothing(pattern string) bool { return pattern == "" || pattern == "^$" }

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,48 +12,47 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// keptChecks look at messages that wait: for a person, or for their time.
-var keptChecks = []Check{
-	{ID: "HF025", Title: "failed messages that pile up on a disk that is filling", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findFilling},
+// failedMessageChecks cover messages that wait for a person, or for a delay to end.
+var failedMessageChecks = []Check{
+	{ID: "HF025", Title: "failed messages that pile up on a disk that is filling", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findFillingDisks},
 	{ID: "HF026", Title: "dead letters that RabbitMQ cannot deliver", Needs: SourceRabbitMQ, Flow: true, Runbook: deadLetterPage, Find: findUndeliverable},
-	{ID: "HF027", Title: "failed messages that wait for a person", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findKept},
-	{ID: "HF028", Title: "policy or argument that can delete messages which Holdfast keeps", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findDestroyers},
+	{ID: "HF027", Title: "failed messages that wait for a person", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findWaitingFailures},
+	{ID: "HF028", Title: "policy or argument that can delete messages which Holdfast keeps", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findDeletingRules},
 	{ID: "HF030", Title: "federation policy that matches Holdfast's own exchanges or queues", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findFederated},
 	{ID: "HF032", Title: "wait queue in which a short delay can wait for a long one", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findMixedDelays},
 }
 
-// burst is how many messages more between two looks are a burst, and not one
-// failure or two.
-const burst = 10
+// burstThreshold is how many new failed messages between two snapshots count as a burst.
+const burstThreshold = 10
 
-// findKept says how much waits, wherever it is kept: nobody else does.
-func findKept(f *Facts) (found []Finding) {
+// findWaitingFailures reports the failed messages in every queue that stores some, because nothing else does.
+func findWaitingFailures(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
 			role := v.roles[q.Name]
-			if !v.keepsSome(q) {
+			if !v.hasWaitingFailures(q) {
 				continue
 			}
-			severity, summary := Warning, fmt.Sprintf("%s here for a person", wait(q.Messages, "failed message"))
+			severity, summary := Warning, fmt.Sprintf("%s here for a person", countWaiting(q.Messages, "failed message"))
 			if role == RoleStrays {
-				summary = wait(q.Messages, "message") + " here that could not return from a delay, since their queue or its binding was gone"
+				summary = countWaiting(q.Messages, "message") + " here that could not return from a delay, since their queue or its binding was gone"
 			}
 			if since, known := f.waitingSince(q); known {
 				how := ", the oldest for "
 				if since.Equal(q.IdleSince) { // somebody used the queue then, if only to look
 					how += "at least "
 				}
-				summary += how + age(f.Now.Sub(since))
+				summary += how + formatAge(f.Now.Sub(since))
 			}
-			if before := v.before[q.Name]; before != nil && q.Messages-before.Messages >= burst {
+			if before := v.before[q.Name]; before != nil && q.Messages-before.Messages >= burstThreshold {
 				severity = Error // something fails right now
-				summary += fmt.Sprintf("; %d of them came within %v", q.Messages-before.Messages, short(f.traffic().between()))
+				summary += fmt.Sprintf("; %d of them came within %v", q.Messages-before.Messages, roundSeconds(f.traffic().interval()))
 			}
 			from := v.origins(q.Name)
-			evidence := withOwner(f, q.VHost, q.Name, f.traffic().growth(v, q))
+			evidence := withOwner(f, q.VHost, q.Name, f.traffic().growthText(v, q))
 			if len(from) > 0 {
-				evidence = append(evidence, "they come from "+quoted(from))
+				evidence = append(evidence, "they come from "+quoteList(from))
 			}
 			if v.drained(q.Name) {
 				evidence = append(evidence, "the failure store has not taken them yet: holdfast serve is behind, or does not run")
@@ -63,7 +63,7 @@ func findKept(f *Facts) (found []Finding) {
 			found = append(found, Finding{
 				Severity: severity, Subject: v.subject("queue", q.Name), Summary: summary + removalNote(q), Evidence: evidence,
 				Notice: "these messages have not been processed",
-				Remedy: []string{look(q.Name, role, from)},
+				Remedy: []string{browseCommand(q.Name, role, from)},
 				Limits: "the doctor cannot see a tool that polls the queue without subscribing",
 			})
 		}
@@ -72,8 +72,8 @@ func findKept(f *Facts) (found []Finding) {
 	return found
 }
 
-// keepsSome reports whether messages wait in a queue for a person.
-func (v *vhost) keepsSome(q *managementQueue) bool {
+// hasWaitingFailures reports whether messages wait in a queue for a person.
+func (v *vhost) hasWaitingFailures(q *managementQueue) bool {
 	switch role := v.roles[q.Name]; {
 	case !role.Kept() || q.Type == "stream":
 		return false
@@ -88,15 +88,15 @@ func (v *vhost) keepsSome(q *managementQueue) bool {
 // dead-letter exchanges tell.
 func (v *vhost) origins(queue string) (from []string) {
 	for _, p := range v.paths {
-		if p.Queue != queue && slices.Contains(v.next[p.Queue], queue) {
+		if p.Queue != queue && slices.Contains(v.deadLetterTargets[p.Queue], queue) {
 			from = append(from, p.Queue)
 		}
 	}
 	return from
 }
 
-// look is the command that lists the messages of a queue.
-func look(queue string, role Role, from []string) string {
+// browseCommand is the command that lists the messages of a queue.
+func browseCommand(queue string, role Role, from []string) string {
 	if source, ok := strings.CutSuffix(queue, topology.ParkedSuffix); ok && role == RoleParked {
 		return "holdfast parked " + shell.Operands(source)
 	}
@@ -107,8 +107,8 @@ func look(queue string, role Role, from []string) string {
 	return text
 }
 
-// waitingSince is how long at least the head of a queue has been there: its own
-// timestamp, or that nobody has used the queue since.
+// waitingSince returns a time since which the first message has certainly waited: its timestamp, or
+// the queue's last use.
 func (f *Facts) waitingSince(q *managementQueue) (time.Time, bool) {
 	switch {
 	case !q.HeadAt.IsZero():
@@ -120,8 +120,8 @@ func (f *Facts) waitingSince(q *managementQueue) (time.Time, bool) {
 	}
 }
 
-// age is a duration in its largest unit.
-func age(d time.Duration) string {
+// formatAge is a duration in its largest unit.
+func formatAge(d time.Duration) string {
 	const day = 24 * time.Hour
 	for _, u := range []struct {
 		unit time.Duration
@@ -134,18 +134,18 @@ func age(d time.Duration) string {
 	return count(int64(max(d, 0)/second), "second")
 }
 
-func findFilling(f *Facts) (found []Finding) {
+func findFillingDisks(f *Facts) (found []Finding) {
 	for _, n := range f.RabbitMQ.Nodes {
 		if !n.Running || n.DiskLimit == 0 || n.DiskFree > 3*n.DiskLimit || 2*n.DiskFree < 3*n.DiskLimit { // nearer than that is HF041
 			continue
 		}
-		kept := f.largestKept(n.Name)
+		kept := f.largestFailureQueues(n.Name)
 		if len(kept) == 0 {
 			continue
 		}
-		evidence := []string{fmt.Sprintf("%s free; at %s RabbitMQ blocks all publishers", size(n.DiskFree), size(n.DiskLimit))}
+		evidence := []string{fmt.Sprintf("%s free; at %s RabbitMQ blocks all publishers", formatBytes(n.DiskFree), formatBytes(n.DiskLimit))}
 		for _, q := range kept {
-			evidence = append(evidence, fmt.Sprintf("queue %q: %s in %s", q.Name, size(q.Bytes), count(q.Messages, "message")))
+			evidence = append(evidence, fmt.Sprintf("queue %q: %s in %s", q.Name, formatBytes(q.Bytes), count(q.Messages, "message")))
 		}
 		found = append(found, Finding{
 			Severity: Warning, Subject: fmt.Sprintf("node %q", n.Name),
@@ -159,12 +159,12 @@ func findFilling(f *Facts) (found []Finding) {
 	return found
 }
 
-// largestKept are the queues of a node in which messages wait for a person, the
+// largestFailureQueues are the queues of a node in which messages wait for a person, the
 // largest first.
-func (f *Facts) largestKept(node string) (kept []managementQueue) {
+func (f *Facts) largestFailureQueues(node string) (kept []managementQueue) {
 	for _, v := range f.vhosts() {
 		for _, q := range v.queues {
-			if q.Node == node && v.roles[q.Name].Kept() && !v.bounded(q.Name) && q.Messages > 0 {
+			if q.Node == node && v.roles[q.Name].Kept() && !v.hasLengthLimit(q.Name) && q.Messages > 0 {
 				kept = append(kept, q)
 			}
 		}
@@ -173,16 +173,16 @@ func (f *Facts) largestKept(node string) (kept []managementQueue) {
 	return kept[:min(len(kept), 3)]
 }
 
-// bounded reports whether a queue can only grow to a length or a size. That it may
+// hasLengthLimit reports whether a queue can only grow to a length or a size. That it may
 // drop or refuse what is beyond is another matter.
-func (v *vhost) bounded(queue string) bool {
+func (v *vhost) hasLengthLimit(queue string) bool {
 	q := v.index.Queue(queue)
 	_, length := q.Number(topology.ArgMaxLength)
 	_, bytes := q.Number(topology.ArgMaxLengthBytes)
 	return length || bytes
 }
 
-func size(n int64) string {
+func formatBytes(n int64) string {
 	const unit = 1 << 20
 	if n < unit {
 		return fmt.Sprintf("%d bytes", n)
@@ -190,24 +190,24 @@ func size(n int64) string {
 	return fmt.Sprintf("%d MiB", n/unit)
 }
 
-// deadLettersUnderWay is how many dead letters of a queue RabbitMQ moves at a time.
-const deadLettersUnderWay = 32
+// deadLettersInFlight is how many dead letters of a queue RabbitMQ moves at a time.
+const deadLettersInFlight = 32
 
-// stuckDeadLetters tells dead letters that stay from those that pass. A busy queue
-// has some under way at every look, and RabbitMQ does not count those that arrive.
+// stuckDeadLetters tells dead letters that stay from those that pass. A busy queue has some under way
+// at every snapshot, and RabbitMQ does not count those that arrive.
 func stuckDeadLetters(before, now *managementQueue) bool {
-	if before == nil || before.DeadLetter < few || now.DeadLetter < before.DeadLetter {
+	if before == nil || before.DeadLetter < minSignificant || now.DeadLetter < before.DeadLetter {
 		return false
 	}
 	still := before.Ready == 0 && now.Ready == 0 && now.DeadLetter == before.DeadLetter
-	return still || before.DeadLetter > deadLettersUnderWay
+	return still || before.DeadLetter > deadLettersInFlight
 }
 
 func findUndeliverable(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
-			if !stuckDeadLetters(v.before[q.Name], q) || len(v.possible[q.Name]) == 0 {
+			if !stuckDeadLetters(v.before[q.Name], q) || len(v.possibleTargets[q.Name]) == 0 {
 				continue // where nothing can take them is HF001 or HF003
 			}
 			exchange, _ := v.index.Queue(q.Name).DeadLetter()
@@ -223,22 +223,21 @@ func findUndeliverable(f *Facts) (found []Finding) {
 	return found
 }
 
-// destroying are the arguments that remove messages from a queue that is to keep
-// them, with what each does.
-var destroying = []struct{ argument, does string }{
+// deletingArguments are the queue arguments that delete messages, each with its effect.
+var deletingArguments = []struct{ argument, does string }{
 	{topology.ArgMessageTTL, "messages expire"},
 	{topology.ArgExpires, "the queue is deleted when nobody uses it"},
 	{topology.ArgMaxLength, "it has a length limit"},
 	{topology.ArgMaxLengthBytes, "it has a size limit"},
-	{topology.ArgDeliveryLimit, "a message is deleted after it was looked at too often"},
+	{topology.ArgDeliveryLimit, "a message is deleted after it was browsed too often"},
 }
 
-func findDestroyers(f *Facts) (found []Finding) {
+func findDeletingRules(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		found = append(found, f.otherRemovals(v)...)
 		for i := range v.queues {
 			q := &v.queues[i]
-			evidence := v.destroyers(q)
+			evidence := v.deletingRules(q)
 			if len(evidence) == 0 {
 				continue
 			}
@@ -258,15 +257,15 @@ func findDestroyers(f *Facts) (found []Finding) {
 	return found
 }
 
-// destroyers are what removes messages from a place of Holdfast's. A rung's own
-// TTL is what it is for, and a limit counts only where people look.
-func (v *vhost) destroyers(q *managementQueue) (lines []string) {
-	role := v.ownRole(q.Name)
+// deletingRules lists the rules that delete messages from one of Holdfast's queues. A delay queue's
+// own TTL is intended, and a delivery limit matters only where people browse.
+func (v *vhost) deletingRules(q *managementQueue) (lines []string) {
+	role := v.holdfastRole(q.Name)
 	if !slices.Contains([]Role{RoleParked, RoleHold, RoleRung, RoleStrays}, role) {
 		return nil
 	}
 	in := v.index.Queue(q.Name)
-	for _, d := range destroying {
+	for _, d := range deletingArguments {
 		n, ok := in.Number(d.argument)
 		own, mine := q.Arguments.Number(d.argument)
 		length := d.argument == topology.ArgMaxLength || d.argument == topology.ArgMaxLengthBytes
@@ -280,7 +279,7 @@ func (v *vhost) destroyers(q *managementQueue) (lines []string) {
 		}
 		by := "its own argument"
 		if !mine || own != n {
-			by = fmt.Sprintf("policy %q", policyOf(q.Policy, q.Operator))
+			by = fmt.Sprintf("policy %q", cmp.Or(q.Policy, q.Operator))
 		}
 		lines = append(lines, fmt.Sprintf("%s: %s = %d, by %s", d.does, d.argument, n, by))
 	}
@@ -294,7 +293,7 @@ func findFederated(f *Facts) (found []Finding) {
 			found = append(found, Finding{
 				Severity: Warning, Subject: v.subject("policy", policy),
 				Summary:  "it federates Holdfast's own exchanges or queues",
-				Evidence: []string{"it matches " + quoted(names)},
+				Evidence: []string{"it matches " + quoteList(names)},
 				Notice:   "messages that failed at another site also run here, and are parked here",
 				Remedy: []string{
 					"Change the pattern of the policy so that it leaves them out. These are the policies:",
@@ -307,7 +306,7 @@ func findFederated(f *Facts) (found []Finding) {
 	return found
 }
 
-// federated are the names of Holdfast's places that take messages from other sites, by policy.
+// federated are the names of Holdfast's exchanges and queues that take messages from other sites, by policy.
 func (v *vhost) federated(s *management.Snapshot) map[string][]string {
 	names := map[string][]string{}
 	for _, e := range s.Exchanges {
@@ -319,7 +318,7 @@ func (v *vhost) federated(s *management.Snapshot) map[string][]string {
 		}
 	}
 	for i := range v.queues {
-		if q := &v.queues[i]; federates(q.Effective) && v.own(q.Name) {
+		if q := &v.queues[i]; federates(q.Effective) && v.isHoldfastQueue(q.Name) {
 			names[q.Policy] = append(names[q.Policy], q.Name)
 		}
 	}
@@ -340,7 +339,7 @@ func findMixedDelays(f *Facts) (found []Finding) {
 			found = append(found, Finding{
 				Severity: Info, Subject: v.subject("queue", q.Name),
 				Summary:  "a short delay in this queue can wait for a long one",
-				Evidence: []string{"the queue has no TTL of its own: each message says how long it waits, and only the first one can leave", wait(q.Messages, "message")},
+				Evidence: []string{"the queue has no TTL of its own: each message says how long it waits, and only the first one can leave", countWaiting(q.Messages, "message")},
 				Notice:   "a retry that should come in a second comes in ten minutes",
 				Remedy:   []string{"Use a queue with x-message-ttl for each delay."},
 				Limits:   "it does no harm where all messages wait equally long",

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// A queue is idle since somebody has last used it, if only to look at it: its messages can be much older.
-func TestALookMakesNoMessageYounger(t *testing.T) {
-	f := well()
+// A queue is idle since somebody has last used it, if only to browse it: its messages can be much older.
+func TestBrowsingDoesNotLowerTheReportedAge(t *testing.T) {
+	f := healthyFacts()
 	dlx(f.RabbitMQ, nil)
 	q := dlq(f.RabbitMQ)
 	q.Messages, q.IdleSince = 5, f.Now.Add(-26*time.Second)

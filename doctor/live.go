@@ -26,19 +26,19 @@ func (f *Facts) LiveOrDead(vhost, queue string) (whyLive string, dead bool) {
 
 func (v *vhost) liveOrDead(queue string) (whyLive string, dead bool) {
 	from := v.origins(queue)
-	onward := slices.DeleteFunc(slices.Clone(v.possible[queue]), func(next string) bool { return next == queue })
+	onward := slices.DeleteFunc(slices.Clone(v.possibleTargets[queue]), func(next string) bool { return next == queue })
 	switch {
-	case v.ownRole(queue).Kept():
+	case v.holdfastRole(queue).Kept():
 		return "", true
 	case namedForFailures(queue):
-		if work := v.retriesIn(queue); work != "" {
+		if work := v.retryTarget(queue); work != "" {
 			return fmt.Sprintf("its messages go back to %q when they expire", work), false
 		}
 		return "", true
-	case v.source(queue):
+	case v.isHoldfastSource(queue):
 		return "a consumer of Holdfast has worked on it", false
 	case len(onward) > 0:
-		return fmt.Sprintf("its own dead letters go to %s", quoted(onward)), false
+		return fmt.Sprintf("its own dead letters go to %s", quoteList(onward)), false
 	}
-	return "", v.unrouted(queue) || slices.ContainsFunc(from, v.emptied) // the others may be delay queues
+	return "", v.getsOnlyUnroutable(queue) || slices.ContainsFunc(from, v.isOrWasConsumed) // the others may be delay queues
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/address"
 )
 
-// maxAnswer bounds one answer of a Prometheus: thousands of rules are a few MiB.
-var maxAnswer int64 = 64 << 20
+// maxResponseBytes bounds one answer of a Prometheus: thousands of rules are a few MiB.
+var maxResponseBytes int64 = 64 << 20
 
-// asker follows no redirect, which could take the password from https to http.
-var asker = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+// noRedirectClient follows no redirect, which could take the password from https to http.
+var noRedirectClient = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 
 // LookAtPrometheus asks a Prometheus over its HTTP API, version 2 or 3, at
 // http(s)://user:password@host:9090, which is never printed. An error is of
@@ -33,11 +33,11 @@ func LookAtPrometheus(ctx context.Context, at string) (*PrometheusFacts, error) 
 	if u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, fmt.Errorf("%w: the URL of a Prometheus is http(s)://host:9090", broker.ErrConfig)
 	}
-	p := prometheus{user: u.User, facts: &PrometheusFacts{Labels: map[string][]string{}}}
+	p := prometheusClient{user: u.User, facts: &PrometheusFacts{Labels: map[string][]string{}}}
 	u.User, u.RawQuery, u.Fragment = nil, "", ""
 	u.Path = strings.TrimSuffix(u.Path, "/")
 	p.base, p.facts.URL = u.String(), address.Show(u)
-	for _, step := range []func(context.Context) error{p.rules, p.targets, p.ours, p.alertmanagers, p.labels} {
+	for _, step := range []func(context.Context) error{p.loadRules, p.loadTargets, p.markHoldfastTargets, p.countAlertmanagers, p.loadLabels} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -45,13 +45,13 @@ func LookAtPrometheus(ctx context.Context, at string) (*PrometheusFacts, error) 
 	return p.facts, nil
 }
 
-type prometheus struct {
+type prometheusClient struct {
 	base  string
 	user  *url.Userinfo
 	facts *PrometheusFacts
 }
 
-func (p prometheus) get(ctx context.Context, path string, data any) error {
+func (p prometheusClient) get(ctx context.Context, path string, data any) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.base+"/api/v1/"+path, nil)
 	if err != nil {
 		return fmt.Errorf("%w: Prometheus: the address is not valid", broker.ErrConfig)
@@ -60,7 +60,7 @@ func (p prometheus) get(ctx context.Context, path string, data any) error {
 		password, _ := p.user.Password()
 		req.SetBasicAuth(p.user.Username(), password)
 	}
-	resp, err := asker.Do(req)
+	resp, err := noRedirectClient.Do(req)
 	if err != nil {
 		var of *url.Error
 		if errors.As(err, &of) {
@@ -79,13 +79,13 @@ func (p prometheus) get(ctx context.Context, path string, data any) error {
 	answer := struct {
 		Data any `json:"data"`
 	}{data}
-	if json.NewDecoder(http.MaxBytesReader(nil, resp.Body, maxAnswer)).Decode(&answer) != nil { // its error would print our own types
+	if json.NewDecoder(http.MaxBytesReader(nil, resp.Body, maxResponseBytes)).Decode(&answer) != nil { // its error would print our own types
 		return fmt.Errorf("%w: the server at this address is not Prometheus", broker.ErrUnreachable)
 	}
 	return nil
 }
 
-func (p prometheus) rules(ctx context.Context) error {
+func (p prometheusClient) loadRules(ctx context.Context) error {
 	var data struct {
 		Groups []struct {
 			Name     string  `json:"name"`
@@ -114,7 +114,7 @@ func (p prometheus) rules(ctx context.Context) error {
 	return nil
 }
 
-func (p prometheus) targets(ctx context.Context) error {
+func (p prometheusClient) loadTargets(ctx context.Context) error {
 	var data struct {
 		Active []struct {
 			Labels    map[string]string `json:"labels"`
@@ -134,8 +134,8 @@ func (p prometheus) targets(ctx context.Context) error {
 	return nil
 }
 
-// ours asks which targets have told what only Holdfast tells.
-func (p prometheus) ours(ctx context.Context) error {
+// markHoldfastTargets marks the targets that have exposed Holdfast's metrics.
+func (p prometheusClient) markHoldfastTargets(ctx context.Context) error {
 	var data struct {
 		Result []series `json:"result"`
 	}
@@ -151,7 +151,7 @@ func (p prometheus) ours(ctx context.Context) error {
 	return nil
 }
 
-func (p prometheus) alertmanagers(ctx context.Context) error {
+func (p prometheusClient) countAlertmanagers(ctx context.Context) error {
 	var data struct {
 		Active []struct{} `json:"activeAlertmanagers"`
 	}
@@ -165,10 +165,10 @@ type series struct {
 	Metric map[string]string `json:"metric"`
 }
 
-// labels asks for each metric that a shipped rule uses which of the labels that
-// the rules use all its series of the last hour have. The API for label names
-// would tell those of series long gone, and of any one series.
-func (p prometheus) labels(ctx context.Context) error {
+// loadLabels finds, for each metric in a shipped rule, which of the rules' labels all its series of
+// the last hour have. The label names API would include old series, and labels that only one series
+// has.
+func (p prometheusClient) loadLabels(ctx context.Context) error {
 	for metric, used := range alerts.Labels() {
 		var data struct {
 			Result []series `json:"result"`

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// Tables is what the doctor asks a store.
+// Tables is the part of a store that the doctor reads.
 type Tables interface {
 	Check(ctx context.Context) error
 	Status(ctx context.Context) (store.Status, error)
@@ -16,8 +16,8 @@ type Tables interface {
 	AsideReasons(ctx context.Context) ([]store.AsideGroup, error)
 }
 
-// clock is a store whose database is on another machine.
-type clock interface {
+// remoteClock is a store whose database is on another machine.
+type remoteClock interface {
 	Clock(ctx context.Context) (time.Time, error)
 }
 
@@ -39,7 +39,7 @@ func LookAtStore(ctx context.Context, t Tables, name string) (*StoreFacts, error
 	if err := errors.Join(errs[:]...); err != nil && f.Err == nil {
 		return nil, err
 	}
-	if c, ok := t.(clock); ok {
+	if c, ok := t.(remoteClock); ok {
 		asked := time.Now()
 		if there, err := c.Clock(ctx); err == nil {
 			f.Clock, f.Known = there.Sub(asked.Add(time.Since(asked)/2)), true

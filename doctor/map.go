@@ -12,28 +12,28 @@ import (
 
 // vhost is one virtual host of a snapshot.
 type vhost struct {
-	name  string
-	many  bool // there are others: subjects name it
-	index *topology.Index
-	rules topology.Rules
-	paths []topology.Path
-	names Names
+	name         string
+	oneOfSeveral bool // there are others: subjects name it
+	index        *topology.Index
+	rules        topology.Rules
+	paths        []topology.Path
+	names        Names
 
-	exchanges []topology.Exchange
-	queues    []management.Queue
-	byName    map[string]*management.Queue
-	before    map[string]*management.Queue // of the first look; nil without one
-	next      map[string][]string          // the queues that get what a queue gives away
-	possible  map[string][]string          // next, and those that an unknown key could lead to
-	certain   map[string][]string          // those of next that depend on no unknown key
-	back      map[string]bool              // queues that are bound to a return exchange: sources of Holdfast
-	roles     map[string]Role
+	exchanges         []topology.Exchange
+	queues            []management.Queue
+	byName            map[string]*management.Queue
+	before            map[string]*management.Queue // of the first snapshot; nil without one
+	deadLetterTargets map[string][]string          // the queues that get a queue's dead letters
+	possibleTargets   map[string][]string          // deadLetterTargets, and those that an unknown key could lead to
+	certainTargets    map[string][]string          // those of deadLetterTargets that depend on no unknown key
+	boundToReturn     map[string]bool              // queues that are bound to a return exchange: sources of Holdfast
+	roles             map[string]Role
 }
 
 // vhosts splits the snapshot. It is done once for all checks.
 func (f *Facts) vhosts() []*vhost {
-	f.split.Do(func() { f.parts = splitByVHost(f) })
-	return f.parts
+	f.vhostsOnce.Do(func() { f.vhostList = splitByVHost(f) })
+	return f.vhostList
 }
 
 // vhost returns one virtual host of the snapshot, or nil.
@@ -53,13 +53,13 @@ func splitByVHost(f *Facts) []*vhost {
 	all := map[string]*vhost{}
 	for name, t := range topologies {
 		v := &vhost{
-			name: name, many: len(topologies) > 1, index: topology.NewIndex(t), rules: rules, names: f.Names,
-			exchanges: t.Exchanges, byName: map[string]*management.Queue{}, next: map[string][]string{}, back: map[string]bool{},
+			name: name, oneOfSeveral: len(topologies) > 1, index: topology.NewIndex(t), rules: rules, names: f.Names,
+			exchanges: t.Exchanges, byName: map[string]*management.Queue{}, deadLetterTargets: map[string][]string{}, boundToReturn: map[string]bool{},
 		}
 		v.paths = topology.Paths(v.index, rules)
 		for _, b := range t.Bindings {
 			if !b.ToExchange && f.Names.Role(b.Source) == RoleReturn {
-				v.back[b.Destination] = true
+				v.boundToReturn[b.Destination] = true
 			}
 		}
 		all[name] = v
@@ -131,7 +131,7 @@ func alternateOf(e management.Exchange, policies []management.Policy) string {
 	return name
 }
 
-// definitionOf is what the policy of an exchange sets, if it has one.
+// definitionOf returns the definition of an exchange's policy, or nil.
 func definitionOf(e management.Exchange, policies []management.Policy) management.Arguments {
 	for _, p := range policies {
 		if p.VHost == e.VHost && p.Name == e.Policy && !p.Operator {
@@ -141,11 +141,11 @@ func definitionOf(e management.Exchange, policies []management.Policy) managemen
 	return nil
 }
 
-// source reports whether a Holdfast consumer has been attached to the queue.
-func (v *vhost) source(name string) bool { return v.back[name] }
+// isHoldfastSource reports whether a Holdfast consumer has been attached to the queue.
+func (v *vhost) isHoldfastSource(name string) bool { return v.boundToReturn[name] }
 
 func (v *vhost) subject(kind, name string) string {
-	if v.many {
+	if v.oneOfSeveral {
 		return fmt.Sprintf("%s %q in virtual host %q", kind, name, v.name)
 	}
 	return fmt.Sprintf("%s %q", kind, name)

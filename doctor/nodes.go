@@ -11,15 +11,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/shell"
 )
 
-// nodeChecks look at the broker itself and at its clients.
+// nodeChecks inspect the broker itself and at its clients.
 var nodeChecks = []Check{
 	{ID: "HF031", Title: "delayed messages that are stored on only one node", Needs: SourceRabbitMQ, Runbook: brokerPage, Find: findDelayedOnOneNode},
 	{ID: "HF034", Title: "queue that is down or has lost its majority", Needs: SourceRabbitMQ, Runbook: brokerPage, Find: findDown},
-	{ID: "HF035", Title: "quorum queue with one member in a cluster of several nodes", Needs: SourceRabbitMQ, Runbook: brokerPage, Find: findLone},
+	{ID: "HF035", Title: "quorum queue with one member in a cluster of several nodes", Needs: SourceRabbitMQ, Runbook: brokerPage, Find: findSingleMemberQueues},
 	{ID: "HF040", Title: "memory, disk or file-descriptor alarm", Needs: SourceRabbitMQ, Runbook: confirmPage, Find: findAlarms},
 	{ID: "HF041", Title: "memory, disk or file descriptors near their alarm", Needs: SourceRabbitMQ, Runbook: confirmPage, Find: findNearAlarms},
 	{ID: "HF042", Title: "connection that RabbitMQ blocks without a visible alarm", Needs: SourceRabbitMQ, Runbook: confirmPage, Find: findBlocked},
-	{ID: "HF043", Title: "one connection for consuming and publishing", Needs: SourceRabbitMQ, Runbook: confirmPage, Find: findShared},
+	{ID: "HF043", Title: "one connection for consuming and publishing", Needs: SourceRabbitMQ, Runbook: confirmPage, Find: findSharedConnections},
 	{ID: "HF044", Title: "node that is down or cut off from others", Needs: SourceRabbitMQ, Runbook: brokerPage, Find: findPartitions},
 	{ID: "HF046", Title: "broker's clock that differs from this machine's", Needs: SourceRabbitMQ, Runbook: "out-of-order.md", Find: findBrokerClock},
 	{ID: "HF048", Title: "clients that connect again and again", Needs: SourceRabbitMQ, Runbook: crashPage, Find: findChurn},
@@ -47,12 +47,12 @@ func findDelayedOnOneNode(f *Facts) (found []Finding) {
 	return found
 }
 
-// findDown leaves out what a node that is down explains: see [findPartitions].
+// findDown skips queues that are down because of their node: see [findPartitions].
 func findDown(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
-			if !down(q) || f.nodeOf(q) != nil {
+			if !isDown(q) || f.downNodeOf(q) != nil {
 				continue
 			}
 			found = append(found, Finding{
@@ -67,15 +67,14 @@ func findDown(f *Facts) (found []Finding) {
 	return found
 }
 
-// down reports whether a queue takes and gives no messages.
-func down(q *managementQueue) bool {
+// isDown reports whether a queue takes and gives no messages.
+func isDown(q *managementQueue) bool {
 	members := len(q.Members)
 	return members > 0 && len(q.Online) <= members/2 || q.State == "down" || q.State == "crashed" || q.State == "stopped"
 }
 
-// nodeOf is the node that is down and without which a queue is, too; nil where it is down for
-// another reason.
-func (f *Facts) nodeOf(q *managementQueue) *management.Node {
+// downNodeOf returns the stopped node that has taken q down, or nil if q is down for another reason.
+func (f *Facts) downNodeOf(q *managementQueue) *management.Node {
 	for i := range f.RabbitMQ.Nodes {
 		n := &f.RabbitMQ.Nodes[i]
 		if !n.Running && (q.Node == n.Name || slices.Contains(q.Members, n.Name)) {
@@ -85,13 +84,13 @@ func (f *Facts) nodeOf(q *managementQueue) *management.Node {
 	return nil
 }
 
-// halted are the subjects of the queues that are down. What else is wrong with their messages
+// downQueues are the subjects of the queues that are down. What else is wrong with their messages
 // follows from that.
-func (f *Facts) halted() map[string]bool {
+func (f *Facts) downQueues() map[string]bool {
 	all := map[string]bool{}
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
-			if down(&v.queues[i]) {
+			if isDown(&v.queues[i]) {
 				all[v.subject("queue", v.queues[i].Name)] = true
 			}
 		}
@@ -99,7 +98,7 @@ func (f *Facts) halted() map[string]bool {
 	return all
 }
 
-func findLone(f *Facts) (found []Finding) {
+func findSingleMemberQueues(f *Facts) (found []Finding) {
 	if len(f.RabbitMQ.Nodes) < 2 {
 		return nil
 	}
@@ -111,7 +110,7 @@ func findLone(f *Facts) (found []Finding) {
 			found = append(found, Finding{
 				Severity: Warning, Subject: v.subject("queue", q.Name),
 				Summary:  fmt.Sprintf("only one of %d nodes has this queue: it stops whenever that node does", len(f.RabbitMQ.Nodes)),
-				Evidence: []string{"members: " + quoted(q.Members)},
+				Evidence: []string{"members: " + quoteList(q.Members)},
 				Notice:   "its messages wait whenever that node is restarted",
 				Remedy:   []string{"Add members. Run this with each of the other nodes as NODE:", "rabbitmq-queues grow NODE all --queue-pattern " + shell.Word("^"+regexp.QuoteMeta(q.Name)+"$")},
 			})
@@ -129,7 +128,7 @@ func findAlarms(f *Facts) (found []Finding) {
 		found = append(found, Finding{
 			Severity: Error, Subject: fmt.Sprintf("node %q", n.Name),
 			Summary:  "RabbitMQ blocks all publishers: this node has run out of something",
-			Evidence: append(evidence, f.waitingPublishers()...),
+			Evidence: append(evidence, f.blockedPublishers()...),
 			Notice:   "new messages do not arrive; consumers still work, and no service reports an error",
 			Remedy:   []string{"Free up that resource, or give the node more of it. Publishing resumes by itself."},
 		})
@@ -137,31 +136,31 @@ func findAlarms(f *Facts) (found []Finding) {
 	return found
 }
 
-// full is from which share of its files on a node is as good as without any.
-const full = 0.97
+// fileAlarmRatio is the share of used file descriptors at which a node has effectively run out.
+const fileAlarmRatio = 0.97
 
 func alarms(n node) (lines []string) {
 	if n.MemoryAlarm {
-		lines = append(lines, fmt.Sprintf("memory: %s used, the limit is %s", size(n.MemoryUsed), size(n.MemoryLimit)))
+		lines = append(lines, fmt.Sprintf("memory: %s used, the limit is %s", formatBytes(n.MemoryUsed), formatBytes(n.MemoryLimit)))
 	}
 	if n.DiskAlarm {
-		lines = append(lines, fmt.Sprintf("disk: %s free, the limit is %s", size(n.DiskFree), size(n.DiskLimit)))
+		lines = append(lines, fmt.Sprintf("disk: %s free, the limit is %s", formatBytes(n.DiskFree), formatBytes(n.DiskLimit)))
 	}
-	if n.FilesTotal > 0 && float64(n.FilesUsed) >= full*float64(n.FilesTotal) {
+	if n.FilesTotal > 0 && float64(n.FilesUsed) >= fileAlarmRatio*float64(n.FilesTotal) {
 		lines = append(lines, fmt.Sprintf("file descriptors: %d used of %d", n.FilesUsed, n.FilesTotal))
 	}
 	return lines
 }
 
-// waitingPublishers names the connections that wait for the end of an alarm:
+// blockedPublishers names the connections that wait for the end of an alarm:
 // they are its effect, and no finding of their own.
-func (f *Facts) waitingPublishers() (lines []string) {
+func (f *Facts) blockedPublishers() (lines []string) {
 	for _, c := range f.RabbitMQ.Connections {
 		if isBlocked(c) {
 			lines = append(lines, blockedLine(c))
 		}
 	}
-	return cut(lines)
+	return truncateList(lines)
 }
 
 func findNearAlarms(f *Facts) (found []Finding) {
@@ -172,10 +171,10 @@ func findNearAlarms(f *Facts) (found []Finding) {
 		}
 		var evidence []string
 		if n.MemoryLimit > 0 && float64(n.MemoryUsed) > near*float64(n.MemoryLimit) {
-			evidence = append(evidence, fmt.Sprintf("memory: %s used, the limit is %s", size(n.MemoryUsed), size(n.MemoryLimit)))
+			evidence = append(evidence, fmt.Sprintf("memory: %s used, the limit is %s", formatBytes(n.MemoryUsed), formatBytes(n.MemoryLimit)))
 		}
 		if n.DiskLimit > 0 && float64(n.DiskFree) < float64(n.DiskLimit)*1.5 {
-			evidence = append(evidence, fmt.Sprintf("disk: %s free, the limit is %s", size(n.DiskFree), size(n.DiskLimit)))
+			evidence = append(evidence, fmt.Sprintf("disk: %s free, the limit is %s", formatBytes(n.DiskFree), formatBytes(n.DiskLimit)))
 		}
 		if n.FilesTotal > 0 && float64(n.FilesUsed) > near*float64(n.FilesTotal) {
 			evidence = append(evidence, fmt.Sprintf("file descriptors: %d used of %d", n.FilesUsed, n.FilesTotal))
@@ -221,8 +220,8 @@ func blockedLine(c management.Connection) string {
 	return fmt.Sprintf("connection %q of user %q, client %q: %s", c.Name, c.User, c.ClientName, c.State)
 }
 
-// findShared has one finding for all: nearly every client does it.
-func findShared(f *Facts) []Finding {
+// findSharedConnections has one finding for all: nearly every client does it.
+func findSharedConnections(f *Facts) []Finding {
 	consumes, publishes := map[string]bool{}, map[string]bool{}
 	for _, c := range f.RabbitMQ.Channels {
 		consumes[c.Connection] = consumes[c.Connection] || c.Consumers > 0
@@ -240,21 +239,21 @@ func findShared(f *Facts) []Finding {
 	return []Finding{{
 		Severity: Info, Subject: "connections",
 		Summary:  fmt.Sprintf("when RabbitMQ blocks publishers, %s can acknowledge nothing either", count(int64(len(both)), "client")),
-		Evidence: append([]string{"each consumes and publishes on one connection"}, cut(both)...),
+		Evidence: append([]string{"each consumes and publishes on one connection"}, truncateList(both)...),
 		Notice:   "during an alarm these consumers stall as well",
 		Remedy:   []string{"Open two connections, one to consume and one to publish."},
 	}}
 }
 
-// churn is how many new connections a second are worth a remark.
-const churn = 3
+// churnThreshold is how many new connections a second are worth a remark.
+const churnThreshold = 3
 
 func findChurn(f *Facts) []Finding {
-	if !f.compared() {
+	if !f.canCompare() {
 		return nil
 	}
 	opened := f.RabbitMQ.Overview.Connections - f.Before.Overview.Connections
-	if float64(opened) < churn*f.traffic().between().Seconds() {
+	if float64(opened) < churnThreshold*f.traffic().interval().Seconds() {
 		return nil
 	}
 	young := map[string]int64{}
@@ -270,8 +269,8 @@ func findChurn(f *Facts) []Finding {
 	slices.Sort(evidence)
 	return []Finding{{
 		Severity: Info, Subject: "connections of the broker",
-		Summary:  fmt.Sprintf("clients opened %d connections in %v, and closed most of them again", opened, short(f.traffic().between())),
-		Evidence: cut(evidence),
+		Summary:  fmt.Sprintf("clients opened %d connections in %v, and closed most of them again", opened, roundSeconds(f.traffic().interval())),
+		Evidence: truncateList(evidence),
 		Notice:   "everything is slower than it need be; a client that cannot stay connected may do nothing at all",
 		Remedy:   []string{"Let each client keep one connection open. If one fails to start again and again, its log says why."},
 		Limits:   "programs that exit after each request, as in PHP, cannot avoid this",
@@ -283,12 +282,12 @@ func findPartitions(f *Facts) (found []Finding) {
 		var evidence []string
 		if !n.Running {
 			evidence = append(evidence, "it does not run")
-			if queues := f.downWith(n.Name); len(queues) > 0 {
-				evidence = append(evidence, "without it these stand still: "+strings.Join(cut(queues), ", "))
+			if queues := f.queuesDownWith(n.Name); len(queues) > 0 {
+				evidence = append(evidence, "without it these stand still: "+strings.Join(truncateList(queues), ", "))
 			}
 		}
 		if len(n.Partitions) > 0 {
-			evidence = append(evidence, "it does not see "+quoted(n.Partitions))
+			evidence = append(evidence, "it does not see "+quoteList(n.Partitions))
 		}
 		if len(evidence) == 0 {
 			continue
@@ -303,12 +302,12 @@ func findPartitions(f *Facts) (found []Finding) {
 	return found
 }
 
-// downWith are the queues that are down because a node is.
-func (f *Facts) downWith(node string) (subjects []string) {
+// queuesDownWith are the queues that are down because a node is.
+func (f *Facts) queuesDownWith(node string) (subjects []string) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
-			if q := &v.queues[i]; down(q) {
-				if n := f.nodeOf(q); n != nil && n.Name == node {
+			if q := &v.queues[i]; isDown(q) {
+				if n := f.downNodeOf(q); n != nil && n.Name == node {
 					subjects = append(subjects, v.subject("queue", q.Name))
 				}
 			}

@@ -10,16 +10,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/shell"
 )
 
-// prometheusChecks look at whether alerts would come: at the wiring, not at the
-// file.
+// prometheusChecks verify that alerts would arrive. They inspect the running Prometheus, not the rule file.
 var prometheusChecks = []Check{
 	{
-		ID: "HF200", Title: "alert rule that Prometheus has not loaded", Needs: SourcePrometheus, Runbook: watchPage,
+		ID: "HF200", Title: "alert rule that Prometheus has not loaded", Needs: SourcePrometheus, Runbook: monitoringPage,
 		Find: func(f *Facts) (found []Finding) {
 			var missing []alerts.Rule
 			loaded := false
 			for _, r := range alerts.All() {
-				there := f.Prometheus.loaded(r.Name) != nil
+				there := f.Prometheus.loadedRule(r.Name) != nil
 				loaded = loaded || there
 				if !there && (r.Broker || f.Prometheus.hasServices()) {
 					missing = append(missing, r)
@@ -34,7 +33,7 @@ var prometheusChecks = []Check{
 					Summary:  "Prometheus has loaded other rules of the file, and not this one",
 					Evidence: []string{fmt.Sprintf("%d rules are loaded, none by this name", len(f.Prometheus.Rules))},
 					Notice:   "nobody is warned when this happens: " + r.Annotations["summary"],
-					Remedy:   loadRules(f.Prometheus),
+					Remedy:   loadRulesRemedy(f.Prometheus),
 					Limits:   "you may have a rule of your own for it, under another name",
 				})
 			}
@@ -42,13 +41,13 @@ var prometheusChecks = []Check{
 		},
 	},
 	{
-		ID: "HF201", Title: "alert rule that Prometheus does not evaluate", Needs: SourcePrometheus, Runbook: watchPage,
+		ID: "HF201", Title: "alert rule that Prometheus does not evaluate", Needs: SourcePrometheus, Runbook: monitoringPage,
 		Find: func(f *Facts) (found []Finding) {
 			for _, r := range f.Prometheus.Rules {
-				if _, ours := shipped(r.Name); !ours {
+				if _, ours := shippedRule(r.Name); !ours {
 					continue
 				}
-				summary, evidence := idle(f.Now, r)
+				summary, evidence := evaluationProblem(f.Now, r)
 				if summary == "" {
 					continue
 				}
@@ -67,11 +66,11 @@ var prometheusChecks = []Check{
 		},
 	},
 	{
-		ID: "HF202", Title: "alert rule that differs from the shipped one", Needs: SourcePrometheus, Runbook: watchPage,
+		ID: "HF202", Title: "alert rule that differs from the shipped one", Needs: SourcePrometheus, Runbook: monitoringPage,
 		Find: func(f *Facts) (found []Finding) {
 			for _, loaded := range f.Prometheus.Rules {
-				r, ours := shipped(loaded.Name)
-				if !ours || compact(loaded.Query) == compact(r.Expr) {
+				r, ours := shippedRule(loaded.Name)
+				if !ours || stripSpaces(loaded.Query) == stripSpaces(r.Expr) {
 					continue
 				}
 				found = append(found, Finding{
@@ -81,7 +80,7 @@ var prometheusChecks = []Check{
 					Notice:   "the alert can come late, too often or never",
 					Remedy: []string{
 						"holdfast rules > holdfast.yml",
-						f.Prometheus.reload(),
+						f.Prometheus.reloadCommand(),
 						"If you changed it on purpose, accept the finding with a reason: holdfast doctor --baseline",
 					},
 					Limits: "the two expressions may mean the same",
@@ -91,19 +90,19 @@ var prometheusChecks = []Check{
 		},
 	},
 	{
-		ID: "HF203", Title: "metric or label that an alert rule needs and does not get", Needs: SourcePrometheus, Runbook: watchPage,
+		ID: "HF203", Title: "metric or label that an alert rule needs and does not get", Needs: SourcePrometheus, Runbook: monitoringPage,
 		Find: func(f *Facts) (found []Finding) {
 			for _, metric := range alerts.Metrics() {
-				rules := f.Prometheus.loadedWith(metric)
+				rules := f.Prometheus.rulesUsing(metric)
 				if len(rules) == 0 {
 					continue
 				}
 				has, there := f.Prometheus.Labels[metric]
-				if finding, missing := absent(f.Prometheus, metric); !there && missing {
+				if finding, missing := missingMetricFinding(f.Prometheus, metric); !there && missing {
 					finding.Evidence = append(finding.Evidence, "rules that need it: "+strings.Join(rules, ", "))
 					found = append(found, finding)
 				}
-				if finding, lacks := unlabelled(metric, has); there && lacks {
+				if finding, lacks := missingLabelFinding(metric, has); there && lacks {
 					finding.Evidence = append(finding.Evidence, "rules that use the metric: "+strings.Join(rules, ", "))
 					found = append(found, finding)
 				}
@@ -112,7 +111,7 @@ var prometheusChecks = []Check{
 		},
 	},
 	{
-		ID: "HF204", Title: "Prometheus without an Alertmanager", Needs: SourcePrometheus, Runbook: watchPage,
+		ID: "HF204", Title: "Prometheus without an Alertmanager", Needs: SourcePrometheus, Runbook: monitoringPage,
 		Find: func(f *Facts) []Finding {
 			if f.Prometheus.Alertmanagers > 0 || len(f.Prometheus.Rules) == 0 {
 				return nil // without rules there is nothing to send: see HF200
@@ -130,14 +129,14 @@ var prometheusChecks = []Check{
 				Notice:   "nobody is woken, whatever happens",
 				Remedy: []string{
 					"Name one in prometheus.yml, under alerting, alertmanagers. Then:",
-					f.Prometheus.reload(),
+					f.Prometheus.reloadCommand(),
 				},
 				Limits: "another system, such as Grafana, may send alerts on the same metrics",
 			}}
 		},
 	},
 	{
-		ID: "HF205", Title: "scrape target that is down or missing", Needs: SourcePrometheus, Runbook: watchPage,
+		ID: "HF205", Title: "scrape target that is down or missing", Needs: SourcePrometheus, Runbook: monitoringPage,
 		Find: func(f *Facts) (found []Finding) {
 			for _, t := range f.Prometheus.Targets {
 				if t.Up || !t.Ours {
@@ -154,16 +153,16 @@ var prometheusChecks = []Check{
 			if len(found) > 0 {
 				return found
 			}
-			return unwatched(f.Prometheus)
+			return findUnmonitoredBroker(f.Prometheus)
 		},
 	},
 }
 
-// watchPage is for what nobody would be woken by.
-const watchPage = "index.md"
+// monitoringPage is the runbook for gaps in alerting.
+const monitoringPage = "index.md"
 
-// loaded returns the rule of that name, or nil.
-func (p *PrometheusFacts) loaded(name string) *Rule {
+// loadedRule returns the rule of that name, or nil.
+func (p *PrometheusFacts) loadedRule(name string) *Rule {
 	for i := range p.Rules {
 		if p.Rules[i].Name == name {
 			return &p.Rules[i]
@@ -172,8 +171,8 @@ func (p *PrometheusFacts) loaded(name string) *Rule {
 	return nil
 }
 
-// shipped returns the shipped rule of that name, if it is one.
-func shipped(name string) (alerts.Rule, bool) {
+// shippedRule returns the shipped rule of that name, if it is one.
+func shippedRule(name string) (alerts.Rule, bool) {
 	for _, r := range alerts.All() {
 		if r.Name == name {
 			return r, true
@@ -182,8 +181,8 @@ func shipped(name string) (alerts.Rule, bool) {
 	return alerts.Rule{}, false
 }
 
-// reload is how a changed rule file is read.
-func (p *PrometheusFacts) reload() string {
+// reloadCommand returns the command that makes Prometheus reload its rules.
+func (p *PrometheusFacts) reloadCommand() string {
 	return "curl -X POST " + shell.Word(p.URL+"/-/reload")
 }
 
@@ -205,32 +204,32 @@ func noRuleLoaded(p *PrometheusFacts) Finding {
 			count(int64(len(p.Rules)), "other rule") + " loaded",
 		},
 		Notice: "nobody hears of a failure before users complain",
-		Remedy: loadRules(p),
+		Remedy: loadRulesRemedy(p),
 		Limits: "you may have rules of your own, or another Prometheus",
 	}
 }
 
-func loadRules(p *PrometheusFacts) []string {
+func loadRulesRemedy(p *PrometheusFacts) []string {
 	return []string{
 		"holdfast rules > holdfast.yml",
 		"Name holdfast.yml under rule_files in prometheus.yml, and check it:",
 		"promtool check config prometheus.yml",
-		p.reload(), "If reloading is not enabled, restart Prometheus.",
+		p.reloadCommand(), "If reloading is not enabled, restart Prometheus.",
 	}
 }
 
-// idleIntervals is how often in a row a rule may be left out: a Prometheus that
+// maxMissedEvaluations is how often in a row a rule may be left out: a Prometheus that
 // restarts leaves out one or two.
-const idleIntervals = 3
+const maxMissedEvaluations = 3
 
-func idle(now time.Time, r Rule) (summary string, evidence []string) {
+func evaluationProblem(now time.Time, r Rule) (summary string, evidence []string) {
 	late := now.Sub(r.Evaluated)
 	switch {
 	case r.Health == "err":
 		return "Prometheus cannot evaluate it", []string{r.LastError}
 	case r.Evaluated.IsZero():
 		return "Prometheus has never evaluated it", []string{fmt.Sprintf("its health is %q; group %q is evaluated every %v", r.Health, r.Group, r.Interval)}
-	case late > idleIntervals*r.Interval && r.Interval > 0:
+	case late > maxMissedEvaluations*r.Interval && r.Interval > 0:
 		return "Prometheus no longer evaluates it", []string{
 			fmt.Sprintf("last evaluated %v ago", late.Round(time.Second)),
 			fmt.Sprintf("group %q should be evaluated every %v", r.Group, r.Interval),
@@ -239,9 +238,9 @@ func idle(now time.Time, r Rule) (summary string, evidence []string) {
 	return "", nil
 }
 
-// compact is an expression without the spaces that versions of Prometheus write
+// stripSpaces is an expression without the spaces that versions of Prometheus write
 // differently. What is quoted stays as it is.
-func compact(expr string) string {
+func stripSpaces(expr string) string {
 	var b strings.Builder
 	for i, part := range strings.Split(expr, `"`) {
 		if i > 0 {
@@ -255,10 +254,10 @@ func compact(expr string) string {
 	return b.String()
 }
 
-// told are the metrics that have series from the start on, by the one that shows
-// that its source is scraped. What only some brokers, tables and settings tell is
-// not among them: its absence says nothing.
-var told = []struct {
+// expectedMetrics lists the metrics that have series from startup, under the metric that shows that
+// their source is scraped. It omits metrics that depend on the broker, tables or settings: their
+// absence proves nothing.
+var expectedMetrics = []struct {
 	source, whose, wiring string
 	metrics               []string
 }{
@@ -282,19 +281,19 @@ var told = []struct {
 	},
 }
 
-// loadedWith are the shipped rules that are loaded and use the metric.
-func (p *PrometheusFacts) loadedWith(metric string) (rules []string) {
+// rulesUsing are the shipped rules that are loaded and use the metric.
+func (p *PrometheusFacts) rulesUsing(metric string) (rules []string) {
 	for _, r := range alerts.All() {
-		if p.loaded(r.Name) != nil && slices.Contains(r.Metrics(), metric) {
+		if p.loadedRule(r.Name) != nil && slices.Contains(r.Metrics(), metric) {
 			rules = append(rules, r.Name)
 		}
 	}
 	return rules
 }
 
-// absent finds a metric that its source, which is scraped, does not tell.
-func absent(p *PrometheusFacts, metric string) (Finding, bool) {
-	for _, t := range told {
+// missingMetricFinding reports a metric that is missing although its source is scraped.
+func missingMetricFinding(p *PrometheusFacts, metric string) (Finding, bool) {
+	for _, t := range expectedMetrics {
 		if _, scraped := p.Labels[t.source]; !scraped || !slices.Contains(t.metrics, metric) {
 			continue
 		}
@@ -309,9 +308,8 @@ func absent(p *PrometheusFacts, metric string) (Finding, bool) {
 	return Finding{}, false
 }
 
-// unlabelled finds a metric that a rule selects, groups or joins by a label that
-// it has not.
-func unlabelled(metric string, has []string) (Finding, bool) {
+// missingLabelFinding reports a metric that lacks a label by which a rule selects, groups or joins.
+func missingLabelFinding(metric string, has []string) (Finding, bool) {
 	var lacks []string
 	for _, label := range alerts.Labels()[metric] {
 		if !slices.Contains(has, label) {
@@ -340,9 +338,9 @@ func orNone(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// unwatched finds that alerts on brokers are loaded, and nobody tells of one.
-func unwatched(p *PrometheusFacts) []Finding {
-	if _, scraped := p.Labels["holdfast_broker_up"]; scraped || len(p.loadedWith("holdfast_broker_up")) == 0 {
+// findUnmonitoredBroker reports that broker alerts are loaded, but no target exposes broker metrics.
+func findUnmonitoredBroker(p *PrometheusFacts) []Finding {
+	if _, scraped := p.Labels["holdfast_broker_up"]; scraped || len(p.rulesUsing("holdfast_broker_up")) == 0 {
 		return nil
 	}
 	return []Finding{{

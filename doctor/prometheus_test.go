@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// wired is a Prometheus that has loaded all rules and scrapes a service, a relay
+// healthyPrometheus is a Prometheus that has loaded all rules and scrapes a service, a relay
 // and holdfast serve.
-func wired() *Facts {
+func healthyPrometheus() *Facts {
 	p := &PrometheusFacts{URL: "http://prometheus:9090", Labels: alerts.Labels(), Alertmanagers: 1}
 	for _, r := range alerts.All() {
 		p.Rules = append(p.Rules, Rule{
@@ -33,9 +33,9 @@ func wired() *Facts {
 	return &Facts{Now: now, Prometheus: p}
 }
 
-// brokenWiring is one fault each in wiring that is well otherwise; what it
-// changes is what the finding is about.
-var brokenWiring = []struct {
+// prometheusFaults is one fault each in wiring that is healthy otherwise; what it changes is what the
+// finding is about.
+var prometheusFaults = []struct {
 	name, id, subject, evidence string
 	seed                        func(*PrometheusFacts)
 }{
@@ -47,21 +47,21 @@ var brokenWiring = []struct {
 		p.Rules = slices.DeleteFunc(p.Rules, func(r Rule) bool { return r.Name == "HoldfastStrays" })
 	}},
 	{"a rule that fails", "HF201", `alert rule "HoldfastStrays"`, "many-to-many", func(p *PrometheusFacts) {
-		r := p.loaded("HoldfastStrays")
+		r := p.loadedRule("HoldfastStrays")
 		r.Health, r.LastError = "err", "many-to-many matching not allowed"
 	}},
 	{"a rule never evaluated", "HF201", `alert rule "HoldfastStrays"`, "unknown", func(p *PrometheusFacts) {
-		r := p.loaded("HoldfastStrays")
+		r := p.loadedRule("HoldfastStrays")
 		r.Health, r.Evaluated = "unknown", time.Time{}
 	}},
 	{"a rule evaluated long ago", "HF201", `alert rule "HoldfastStrays"`, "46s ago", func(p *PrometheusFacts) {
-		p.loaded("HoldfastStrays").Evaluated = now.Add(-46 * time.Second)
+		p.loadedRule("HoldfastStrays").Evaluated = now.Add(-46 * time.Second)
 	}},
 	{"a different expression", "HF202", `alert rule "HoldfastSettlementsStuck"`, "holdfast_stuck > 5", func(p *PrometheusFacts) {
-		p.loaded("HoldfastSettlementsStuck").Query = "holdfast_stuck > 5"
+		p.loadedRule("HoldfastSettlementsStuck").Query = "holdfast_stuck > 5"
 	}},
 	{"another value in quotes", "HF202", `alert rule "HoldfastStrays"`, `"stra ys"`, func(p *PrometheusFacts) {
-		p.loaded("HoldfastStrays").Query = `holdfast_queue_messages{role="stra ys"} > 0`
+		p.loadedRule("HoldfastStrays").Query = `holdfast_queue_messages{role="stra ys"} > 0`
 	}},
 	{"an observer forgotten", "HF203", `metric "holdfast_parked_total"`, "HoldfastPoison", func(p *PrometheusFacts) { delete(p.Labels, "holdfast_parked_total") }},
 	{"a label dropped", "HF203", `metric "holdfast_parked_total"`, "queue", func(p *PrometheusFacts) { p.Labels["holdfast_parked_total"] = []string{"queue"} }},
@@ -76,13 +76,13 @@ var brokenWiring = []struct {
 }
 
 func TestAPrometheusThatIsWellWiredGivesNoFinding(t *testing.T) {
-	for _, found := range Examine(wired()).Findings {
+	for _, found := range Examine(healthyPrometheus()).Findings {
 		t.Errorf("%s %s: %s %v", found.ID, found.Subject, found.Summary, found.Evidence)
 	}
 }
 
 func TestWithoutServicesTheRulesOfTheBrokerAreEnough(t *testing.T) {
-	f := wired()
+	f := healthyPrometheus()
 	f.Prometheus.Rules = slices.DeleteFunc(f.Prometheus.Rules, func(r Rule) bool {
 		return slices.ContainsFunc(alerts.All(), func(a alerts.Rule) bool { return a.Name == r.Name && !a.Broker })
 	})
@@ -97,9 +97,9 @@ func TestWithoutServicesTheRulesOfTheBrokerAreEnough(t *testing.T) {
 }
 
 func TestEveryFaultOfTheWiringIsFoundOnce(t *testing.T) {
-	for _, c := range brokenWiring {
+	for _, c := range prometheusFaults {
 		t.Run(c.name, func(t *testing.T) {
-			f := wired()
+			f := healthyPrometheus()
 			c.seed(f.Prometheus)
 			found := Examine(f).Findings
 			if len(found) != 1 || found[0].ID != c.id || found[0].Subject != c.subject {
@@ -108,13 +108,13 @@ func TestEveryFaultOfTheWiringIsFoundOnce(t *testing.T) {
 			if !strings.Contains(strings.Join(found[0].Evidence, "; "), c.evidence) {
 				t.Errorf("the evidence %q does not say %q", found[0].Evidence, c.evidence)
 			}
-			whole(t, found[0])
+			wantCompleteFinding(t, found[0])
 		})
 	}
 }
 
-func TestAMetricThatNothingTellsYetIsNoFinding(t *testing.T) {
-	f := wired()
+func TestAMetricWithoutSeriesYetIsNoFinding(t *testing.T) {
+	f := healthyPrometheus()
 	for _, metric := range []string{
 		"holdfast_broker_up", "holdfast_queue_messages", "holdfast_relay_up", "holdfast_relay_blocked", "holdfast_set_aside", "holdfast_proven_timestamp_seconds",
 	} {
@@ -129,7 +129,7 @@ func TestAMetricThatNothingTellsYetIsNoFinding(t *testing.T) {
 
 func TestEveryCheckOfThePrometheusHasAFault(t *testing.T) {
 	shown := map[string]bool{}
-	for _, c := range brokenWiring {
+	for _, c := range prometheusFaults {
 		shown[c.id] = true
 	}
 	for _, c := range prometheusChecks {
@@ -139,10 +139,10 @@ func TestEveryCheckOfThePrometheusHasAFault(t *testing.T) {
 	}
 }
 
-func TestAPrometheusThatTalksWithoutEndOrPointsElsewhereIsNone(t *testing.T) {
-	before := maxAnswer
-	maxAnswer = 1 << 10
-	defer func() { maxAnswer = before }()
+func TestEndlessOrRedirectingPrometheusIsRefused(t *testing.T) {
+	before := maxResponseBytes
+	maxResponseBytes = 1 << 10
+	defer func() { maxResponseBytes = before }()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"data": `+strings.Repeat(" ", 2<<10)+`{}}`)
 	}))

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -12,7 +13,7 @@ import (
 // subscriber on purpose, or for now: it warns only where a queue is missing that the
 // publisher names.
 func findDropped(f *Facts) (found []Finding) {
-	if !f.compared() {
+	if !f.canCompare() {
 		return nil
 	}
 	type publisher struct{ vhost, user string }
@@ -29,14 +30,14 @@ func findDropped(f *Facts) (found []Finding) {
 	}
 	for p, n := range dropped {
 		v := f.vhost(p.vhost)
-		if v == nil || n < few {
+		if v == nil || n < minSignificant {
 			continue
 		}
-		severity, evidence := f.dropping(v)
+		severity, evidence := f.unroutableEvidence(v)
 		found = append(found, Finding{
 			Severity: severity, Subject: v.subject("user", p.user),
-			Summary:  fmt.Sprintf("it publishes messages that no queue receives: %d in %v", n, short(f.traffic().between())),
-			Evidence: append(evidence, f.traffic().whose(channel[p])),
+			Summary:  fmt.Sprintf("it publishes messages that no queue receives: %d in %v", n, roundSeconds(f.traffic().interval())),
+			Evidence: append(evidence, f.traffic().describeClient(channel[p])),
 			Notice:   "these messages are never processed, and the publisher gets no error",
 			Remedy:   []string{"Compare the routing keys of the publisher with the bindings: rabbitmqctl list_bindings -p " + shell.Word(v.name)},
 			Limits:   "an event that has no subscriber on purpose looks the same",
@@ -45,9 +46,9 @@ func findDropped(f *Facts) (found []Finding) {
 	return found
 }
 
-// dropping names the exchanges that took more messages than they routed between the
-// looks, and says how bad that is.
-func (f *Facts) dropping(v *vhost) (severity Severity, evidence []string) {
+// unroutableEvidence names the exchanges that took more messages than they routed between the
+// snapshots, and says how bad that is.
+func (f *Facts) unroutableEvidence(v *vhost) (severity Severity, evidence []string) {
 	before := map[string]management.Exchange{}
 	for _, e := range f.Before.Exchanges {
 		if e.VHost == v.name {
@@ -58,11 +59,11 @@ func (f *Facts) dropping(v *vhost) (severity Severity, evidence []string) {
 	for _, e := range f.RabbitMQ.Exchanges {
 		was, known := before[e.Name]
 		in, out := e.In-was.In, e.Out-was.Out
-		if e.VHost != v.name || !known || in-out < few {
+		if e.VHost != v.name || !known || in-out < minSignificant {
 			continue
 		}
 		switch {
-		case e.Name == "" && v.answers():
+		case e.Name == "" && v.hasReplyQueues():
 			evidence = append(evidence, "published to the default exchange, with the name of a queue that does not exist: perhaps replies to clients that have gone")
 		case e.Name == "":
 			severity = Warning
@@ -73,16 +74,15 @@ func (f *Facts) dropping(v *vhost) (severity Severity, evidence []string) {
 			evidence = append(evidence, fmt.Sprintf("published to exchange %q", e.Name))
 		}
 	}
-	return severity, cut(evidence)
+	return severity, truncateList(evidence)
 }
 
-// answers reports whether clients have queues of their own, for replies.
-func (v *vhost) answers() bool {
+// hasReplyQueues reports whether clients have queues of their own, for replies.
+func (v *vhost) hasReplyQueues() bool {
 	return slices.ContainsFunc(v.queues, func(q managementQueue) bool { return q.Exclusive || v.roles[q.Name] == RoleReply })
 }
 
-// withOwner adds who is to be told, where a manifest says so, and drops lines
-// that are empty.
+// withOwner adds the owner from a manifest, if there is one, and drops empty lines.
 func withOwner(f *Facts, vhost, queue string, lines ...string) (all []string) {
 	for _, line := range append(lines, owner(f, vhost, queue)) {
 		if line != "" {
@@ -94,7 +94,7 @@ func withOwner(f *Facts, vhost, queue string, lines ...string) (all []string) {
 
 func owner(f *Facts, vhost, queue string) string {
 	for _, m := range f.Manifests {
-		if orDefault(m.VHost, "/") != vhost {
+		if cmp.Or(m.VHost, "/") != vhost {
 			continue
 		}
 		named := false
@@ -105,7 +105,7 @@ func owner(f *Facts, vhost, queue string) string {
 			named = named || c.Queue == queue
 		}
 		if named {
-			return fmt.Sprintf("owner: %s (service %s)", orDefault(m.Owner, "not said"), m.Service)
+			return fmt.Sprintf("owner: %s (service %s)", cmp.Or(m.Owner, "not said"), m.Service)
 		}
 	}
 	return ""

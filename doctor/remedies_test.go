@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// strangers are what a tenant may put into a name. The commands need no program,
-// only a shell that reads them.
-var strangers = []string{"$(echo>seen)", "x' \"y\" $(echo>seen);`echo>seen`\n\x1b\u202e "}
+// hostileNames are texts that a tenant may put into a name. The commands need no program, only a shell
+// that reads them.
+var hostileNames = []string{"$(echo>seen)", "x' \"y\" $(echo>seen);`echo>seen`\n\x1b\u202e "}
 
 // names are those that the faults are made with.
 var names = []string{"orders", "work", "shop", "billing", "dlx", "dead", "bare", "gone", "later", "void", "mail", "round", "idle", "wait", "ORDERS", "theirs", "http://prometheus"}
@@ -19,7 +19,7 @@ var names = []string{"orders", "work", "shop", "billing", "dlx", "dead", "bare",
 // TestEveryRemedyCanBePasted gives everything a hostile name, and every line of
 // every remedy to a shell, as a person in a hurry does.
 func TestEveryRemedyCanBePasted(t *testing.T) {
-	for _, stranger := range strangers {
+	for _, stranger := range hostileNames {
 		hostile := 0
 		check := func(f *Facts) {
 			rename(reflect.ValueOf(f).Elem(), stranger)
@@ -33,17 +33,17 @@ func TestEveryRemedyCanBePasted(t *testing.T) {
 			}
 		}
 		for _, seed := range faults {
-			f := well()
+			f := healthyFacts()
 			seed(f)
 			check(f)
 		}
-		for _, seed := range elsewhere {
-			f := wellElsewhere()
+		for _, seed := range otherBrokerFaults {
+			f := healthyOtherBroker()
 			seed(&f.Broker.Survey, &f.Broker.Survey.Sources[0])
 			check(f)
 		}
-		for _, c := range brokenWiring {
-			f := wired()
+		for _, c := range prometheusFaults {
+			f := healthyPrometheus()
 			c.seed(f.Prometheus)
 			check(f)
 		}

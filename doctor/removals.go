@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// planned returns the queues that the service will declare, with the policies that they will get.
-func (f *Facts) planned(v *vhost) (queues []managementQueue, unknown error) {
+// plannedQueues returns the queues that the service will declare, with the policies that they will get.
+func (f *Facts) plannedQueues(v *vhost) (queues []managementQueue, unknown error) {
 	if f.Service == nil || f.Service.VHost != v.name {
 		return nil, nil
 	}
@@ -35,7 +35,7 @@ func (f *Facts) planned(v *vhost) (queues []managementQueue, unknown error) {
 // unknownPolicies is for [Report.Blind].
 func (f *Facts) unknownPolicies() (blind []string) {
 	for _, v := range f.vhosts() {
-		if _, err := f.planned(v); err != nil {
+		if _, err := f.plannedQueues(v); err != nil {
 			blind = append(blind, "whether RabbitMQ will delete parked messages: "+err.Error())
 		}
 	}
@@ -57,7 +57,7 @@ func (f *Facts) otherRemovals(v *vhost) (found []Finding) {
 			})
 		}
 	}
-	planned, _ := f.planned(v) // see unknownPolicies
+	planned, _ := f.plannedQueues(v) // see unknownPolicies
 	for i := range planned {
 		add(&planned[i], Error, "the consumer will declare this queue, and RabbitMQ can delete messages that it must keep")
 	}
@@ -84,10 +84,11 @@ func removalNote(q *managementQueue) string {
 	return ""
 }
 
-// sharesTTL reports whether q only has a TTL from a policy that also covers its dead-letter queue. Nobody meant that as a delay.
+// sharesTTL reports whether q only has a TTL from a policy that also covers its dead-letter queue.
+// Nobody meant that as a delay.
 func (v *vhost) sharesTTL(q *managementQueue) bool {
 	_, own := q.Arguments.Number(topology.ArgMessageTTL)
-	return !own && slices.ContainsFunc(v.possible[q.Name], func(name string) bool {
+	return !own && slices.ContainsFunc(v.possibleTargets[q.Name], func(name string) bool {
 		next := v.byName[name]
 		return next != nil && q.Policy+q.Operator != "" && next.Policy == q.Policy && next.Operator == q.Operator
 	})

@@ -26,7 +26,7 @@ func TestPoliciesAreMatchedAgainstQueuesThatDoNotExistYet(t *testing.T) {
 		"all but amq":  {[]policy{{Pattern: `^(?!amq\.).*`, Definition: ttl}}, true},
 		"all but ours": {[]policy{{Pattern: `^(?!amq\.)(?!.*\.(parked|hold)$).*`, Definition: ttl}}, false},
 	} {
-		f := well()
+		f := healthyFacts()
 		f.Service = &ServiceFacts{VHost: f.RabbitMQ.Queues[0].VHost, Queues: []string{"mail"}}
 		for _, p := range c.policies {
 			p.VHost = f.Service.VHost

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// Role is what a queue or an exchange is for. The set is closed.
+// Role is the purpose of a queue or an exchange. The set is closed.
 type Role string
 
 // The roles of queues that somebody else made.
@@ -22,7 +22,8 @@ const (
 	RoleDead    Role = "dead"    // it keeps what a service gave up on
 )
 
-// The roles of what Holdfast made.
+// The roles of Holdfast's own queues and exchanges. RoleRung is a delay queue, RoleStrays has unrouted
+// copies, and RoleBox is a receipt queue.
 const (
 	RoleForeign Role = "" // not Holdfast's
 	RoleRung         = Role(topology.PlaceRung)
@@ -56,12 +57,12 @@ func (f *Facts) ConsumedDeadLetters(vhost string) map[string]bool {
 		return nil
 	}
 	found := map[string]bool{}
-	for queue, reached := range v.next {
+	for queue, reached := range v.deadLetterTargets {
 		if v.roles[queue] != RoleSource && v.roles[queue] != RoleFetched {
 			continue
 		}
 		for _, next := range reached {
-			if _, goesOn := v.index.Queue(next).DeadLetter(); !goesOn && v.roles[next] == RoleSource && !v.source(next) {
+			if _, goesOn := v.index.Queue(next).DeadLetter(); !goesOn && v.roles[next] == RoleSource && !v.isHoldfastSource(next) {
 				found[next] = true
 			}
 		}
@@ -69,42 +70,41 @@ func (f *Facts) ConsumedDeadLetters(vhost string) map[string]bool {
 	return found
 }
 
-// findRoles fills in v.roles. What keeps dead letters is known only once it is
-// known which queues are on the way back to a service.
+// findRoles fills in v.roles. Dead-letter queues need a second pass, after the delay queues are known.
 func (v *vhost) findRoles() {
 	v.roles = map[string]Role{}
 	for i := range v.queues {
-		v.roles[v.queues[i].Name] = v.roleAlone(&v.queues[i])
+		v.roles[v.queues[i].Name] = v.initialRole(&v.queues[i])
 	}
-	for queue, reached := range v.next {
+	for queue, reached := range v.deadLetterTargets {
 		if v.roles[queue] == RoleWaiting || v.roles[queue] == RoleRung {
 			continue
 		}
 		for _, next := range reached {
 			open := slices.Contains([]Role{RoleSource, RoleFetched, RoleReply}, v.roles[next])
-			if _, goesOn := v.index.Queue(next).DeadLetter(); open && next != queue && !goesOn && !v.served(next) {
+			if _, goesOn := v.index.Queue(next).DeadLetter(); open && next != queue && !goesOn && !v.hasService(next) {
 				v.roles[next] = RoleDead
 			}
 		}
 	}
 }
 
-// roleAlone is the role that a queue has whatever the roles of others are.
-func (v *vhost) roleAlone(q *managementQueue) Role {
-	switch own := v.ownRole(q.Name); {
+// initialRole is the role that a queue has whatever the roles of others are.
+func (v *vhost) initialRole(q *managementQueue) Role {
+	switch own := v.holdfastRole(q.Name); {
 	case own != RoleForeign:
 		return own
 	case q.Type == "stream":
 		return RoleSource // it keeps everything, whatever its name says
-	case v.drained(q.Name) && !v.source(q.Name):
+	case v.drained(q.Name) && !v.isHoldfastSource(q.Name):
 		return RoleDead // its consumer and its acknowledgements are those of the failure store
-	case v.waits(q):
+	case v.isDelayQueue(q):
 		return RoleWaiting
-	case v.replies(q):
+	case v.isReplyQueue(q):
 		return RoleReply
-	case !v.served(q.Name) && (namedForFailures(q.Name) || v.unrouted(q.Name)):
+	case !v.hasService(q.Name) && (namedForFailures(q.Name) || v.getsOnlyUnroutable(q.Name)):
 		return RoleDead
-	case v.latest(q):
+	case v.keepsOnlyLatest(q):
 		return RoleLatest
 	case q.Consumers <= q.Passing && q.Totals.Finished() > 0 && 2*q.Totals.Fetched > q.Totals.Finished():
 		return RoleFetched
@@ -113,9 +113,9 @@ func (v *vhost) roleAlone(q *managementQueue) Role {
 	}
 }
 
-// ownRole is the role of a queue of Holdfast's. Others may use such names, too:
-// what is kept is bound to Holdfast's exchange.
-func (v *vhost) ownRole(queue string) Role {
+// holdfastRole is the role of a queue of Holdfast's. Others may use such names, too: real parked and
+// hold queues are bound to Holdfast's exchange.
+func (v *vhost) holdfastRole(queue string) Role {
 	role := v.names.Role(queue)
 	if role != RoleParked && role != RoleHold {
 		return role
@@ -126,50 +126,50 @@ func (v *vhost) ownRole(queue string) Role {
 	return RoleForeign
 }
 
-// own reports whether a queue is one of Holdfast's places.
-func (v *vhost) own(queue string) bool { return v.ownRole(queue) != RoleForeign }
+// isHoldfastQueue reports whether Holdfast declared the queue.
+func (v *vhost) isHoldfastQueue(queue string) bool { return v.holdfastRole(queue) != RoleForeign }
 
-// served reports whether a service works through a queue now, or a consumer of Holdfast
-// has. What was only delivered proves nothing where failures lie: people look at them.
-func (v *vhost) served(queue string) bool {
+// hasService reports whether a service works through a queue now, or a consumer of Holdfast has.
+// Deliveries alone prove nothing, because people browse failed messages.
+func (v *vhost) hasService(queue string) bool {
 	q := v.byName[queue]
-	return q != nil && (q.Consumers > q.Passing || v.source(queue))
+	return q != nil && (q.Consumers > q.Passing || v.isHoldfastSource(queue))
 }
 
-// emptied reports whether a service works through a queue, or has taken most of what it got. People who
-// look at messages give them back, so that more come again than are gone.
-func (v *vhost) emptied(queue string) bool {
+// isOrWasConsumed reports whether a service works through a queue, or has taken most of what it got.
+// Browsing requeues messages, so it causes more redeliveries than acknowledgements.
+func (v *vhost) isOrWasConsumed(queue string) bool {
 	q := v.byName[queue]
-	return v.served(queue) || q != nil && (q.Totals.Automatic > 0 || q.Totals.Acked > q.Totals.Redelivered)
+	return v.hasService(queue) || q != nil && (q.Totals.Automatic > 0 || q.Totals.Acked > q.Totals.Redelivered)
 }
 
-// waits reports whether nobody has ever consumed a queue, and time alone moves its
-// messages on: it has a TTL, or leads back to a service. One that leads to a place
-// for failures lost its service.
-func (v *vhost) waits(q *managementQueue) bool {
+// isDelayQueue reports whether nobody has ever consumed a queue, and time alone moves its messages on:
+// it has a TTL, or leads back to a service. One that leads to a dead-letter queue has lost its
+// service.
+func (v *vhost) isDelayQueue(q *managementQueue) bool {
 	in := v.index.Queue(q.Name)
-	if _, goesOn := in.DeadLetter(); !goesOn || v.emptied(q.Name) {
+	if _, goesOn := in.DeadLetter(); !goesOn || v.isOrWasConsumed(q.Name) {
 		return false
 	}
-	reached := v.possible[q.Name]
+	reached := v.possibleTargets[q.Name]
 	if v.leadsToFailures(q.Name) {
 		return false
 	}
 	_, ttl := in.Number(topology.ArgMessageTTL)
-	return ttl && !v.sharesTTL(q) || slices.ContainsFunc(reached, func(next string) bool { return next != q.Name && v.emptied(next) })
+	return ttl && !v.sharesTTL(q) || slices.ContainsFunc(reached, func(next string) bool { return next != q.Name && v.isOrWasConsumed(next) })
 }
 
-// latest reports whether a queue drops its oldest messages, and nobody has ever consumed
+// keepsOnlyLatest reports whether a queue drops its oldest messages, and nobody has ever consumed
 // one.
-func (v *vhost) latest(q *managementQueue) bool {
+func (v *vhost) keepsOnlyLatest(q *managementQueue) bool {
 	in := v.index.Queue(q.Name)
 	_, goesOn := in.DeadLetter()
-	return v.bounded(q.Name) && !in.RefusesWhenFull() && !goesOn && !v.emptied(q.Name)
+	return v.hasLengthLimit(q.Name) && !in.RefusesWhenFull() && !goesOn && !v.isOrWasConsumed(q.Name)
 }
 
-// unrouted reports whether a queue gets what no binding of another exchange takes, and
+// getsOnlyUnroutable reports whether a queue gets what no binding of another exchange takes, and
 // nothing else.
-func (v *vhost) unrouted(queue string) bool {
+func (v *vhost) getsOnlyUnroutable(queue string) bool {
 	named := 0
 	for _, b := range v.index.To(queue) {
 		switch {
@@ -183,13 +183,13 @@ func (v *vhost) unrouted(queue string) bool {
 	return named > 0
 }
 
-// generated is in the name of a queue that a process made for itself alone: a UUID.
-var generated = regexp.MustCompile(`(?i)[0-9a-f]{8}-?([0-9a-f]{4}-?){3}[0-9a-f]{12}`)
+// uuidPattern matches the UUID in the name of a queue that a process declared for itself.
+var uuidPattern = regexp.MustCompile(`(?i)[0-9a-f]{8}-?([0-9a-f]{4}-?){3}[0-9a-f]{12}`)
 
-// replies reports whether a queue goes when it is not used, and is for one client: no exchange
-// of a name leads to it, or its own was generated. Or it is the session of a device, which may
-// be away. Failures are no replies, although many are published to their queue by its name.
-func (v *vhost) replies(q *managementQueue) bool {
+// isReplyQueue reports whether a queue expires when unused and serves one client: no named exchange
+// leads to it, or its name was generated. An MQTT device's session also counts. Queues of failed
+// messages do not, although many are published to by name.
+func (v *vhost) isReplyQueue(q *managementQueue) bool {
 	if strings.HasPrefix(q.Name, "mqtt-subscription-") {
 		return true // the plugin of RabbitMQ calls them so
 	}
@@ -197,14 +197,13 @@ func (v *vhost) replies(q *managementQueue) bool {
 	_, expires := in.Number(topology.ArgExpires)
 	_, goesOn := in.DeadLetter()
 	shared := slices.ContainsFunc(v.index.To(q.Name), func(b *topology.Binding) bool { return b.Source != "" })
-	return expires && !goesOn && !namedForFailures(q.Name) && (!shared || generated.MatchString(q.Name))
+	return expires && !goesOn && !namedForFailures(q.Name) && (!shared || uuidPattern.MatchString(q.Name))
 }
 
 var failureNames = regexp.MustCompile(`(?i)(dead.?letter|dlq|dlx|poison|parking.?lot|undeliverable)|(^|[._:-])(errors?|skipped|failed|failures?|parked|xq|rejected|dead|dlt)([._:-]q(ueue)?)?$`)
 
-// namedForFailures reports whether a queue is called as places for failed messages
-// are. MassTransit, NServiceBus, Spring and Watermill publish them there, so that no
-// dead-letter exchange tells.
+// namedForFailures reports whether a queue is named like a dead-letter queue. MassTransit,
+// NServiceBus, Spring and Watermill publish them there, so that no dead-letter exchange tells.
 func namedForFailures(queue string) bool { return failureNames.MatchString(queue) }
 
 // Names recognises the queues and exchanges that broker/rabbitmq declares.

@@ -8,7 +8,7 @@ import (
 
 // TestRolesOfQueues has what is alike by its arguments and has another purpose.
 func TestRolesOfQueues(t *testing.T) {
-	f := well()
+	f := healthyFacts()
 	s := f.RabbitMQ
 	work := dlx(s, nil)
 	work.Consumers, work.Totals.Delivered = 0, 7 // its service is down

@@ -7,13 +7,14 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// findRoutes fills in v.possible, v.certain and v.next.
+// findRoutes fills in v.possibleTargets, v.certainTargets and v.deadLetterTargets.
 //
-// Behind a fanout or a wildcard, the keys of a queue's messages are unknown. For a work queue, whatever is bound
-// to its dead-letter exchange is there for dead letters. That does not hold for the default exchange, which leads
-// to every queue, nor for the exchange through which a delay queue returns messages.
+// Behind a fanout or a wildcard, the keys of a queue's messages are unknown. For a work queue,
+// whatever is bound to its dead-letter exchange is there for dead letters. That does not hold for the
+// default exchange, which leads to every queue, nor for the exchange through which a delay queue
+// returns messages.
 func (v *vhost) findRoutes() {
-	v.possible, v.certain = map[string][]string{}, map[string][]string{}
+	v.possibleTargets, v.certainTargets = map[string][]string{}, map[string][]string{}
 	for _, p := range v.paths {
 		if len(p.Hops) == 0 {
 			continue
@@ -24,23 +25,23 @@ func (v *vhost) findRoutes() {
 			certain = append(certain, v.index.Route(h.Exchange, key)...)
 		}
 		slices.Sort(certain)
-		v.possible[p.Queue], v.certain[p.Queue] = h.Reaches, slices.Compact(certain)
-		v.next[p.Queue] = h.Reaches
-		if h.Exchange == "" || v.waits(v.byName[p.Queue]) {
-			v.next[p.Queue] = v.certain[p.Queue]
+		v.possibleTargets[p.Queue], v.certainTargets[p.Queue] = h.Reaches, slices.Compact(certain)
+		v.deadLetterTargets[p.Queue] = h.Reaches
+		if h.Exchange == "" || v.isDelayQueue(v.byName[p.Queue]) {
+			v.deadLetterTargets[p.Queue] = v.certainTargets[p.Queue]
 		}
 	}
 }
 
 // leadsToFailures reports whether the dead letters of a queue must reach one that is named for failures.
 func (v *vhost) leadsToFailures(queue string) bool {
-	possible := v.possible[queue]
-	return slices.ContainsFunc(v.certain[queue], namedForFailures) ||
+	possible := v.possibleTargets[queue]
+	return slices.ContainsFunc(v.certainTargets[queue], namedForFailures) ||
 		len(possible) > 0 && !slices.ContainsFunc(possible, func(next string) bool { return !namedForFailures(next) })
 }
 
-// retriesIn returns a work queue to which the messages of queue may go when they expire, or "".
-func (v *vhost) retriesIn(queue string) string {
+// retryTarget returns a work queue to which the messages of queue may go when they expire, or "".
+func (v *vhost) retryTarget(queue string) string {
 	from := v.origins(queue)
 	if _, ttl := v.index.Queue(queue).Number(topology.ArgMessageTTL); !ttl && len(from) > 0 {
 		return "" // a dead letter has lost its own expiration
@@ -49,7 +50,7 @@ func (v *vhost) retriesIn(queue string) string {
 		if role := v.roles[next]; namedForFailures(next) || role == RoleWaiting || v.drained(next) {
 			return false
 		}
-		return v.emptied(next) || slices.Contains(from, next) || strings.HasPrefix(queue, next)
+		return v.isOrWasConsumed(next) || slices.Contains(from, next) || strings.HasPrefix(queue, next)
 	}
 	for _, p := range v.paths {
 		if p.Queue != queue {

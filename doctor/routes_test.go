@@ -8,7 +8,7 @@ import (
 
 func TestSharedDelayQueue_makes_no_queue_dead(t *testing.T) {
 	for _, back := range []string{"", "jobs"} {
-		f := well()
+		f := healthyFacts()
 		s := f.RabbitMQ
 		exchange(s, "waitx", "fanout", nil)
 		exchange(s, "jobs", "direct", nil)
@@ -34,7 +34,7 @@ func TestSharedDelayQueue_makes_no_queue_dead(t *testing.T) {
 
 func TestLiveOrDead_believes_the_route_before_the_name(t *testing.T) {
 	for to, live := range map[string]bool{"sms": true, "orders": true, "archive": false, "parking-lot": false} {
-		f := well()
+		f := healthyFacts()
 		s := f.RabbitMQ
 		queue(s, "sms", management.Arguments{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "sms.dlq"})
 		queue(s, "archive", nil)

@@ -29,7 +29,7 @@ type StoreFacts struct {
 	Err error
 }
 
-// PrometheusFacts is what a Prometheus says of itself.
+// PrometheusFacts holds the rules, targets and series that a Prometheus reports.
 type PrometheusFacts struct {
 	// URL is without credentials.
 	URL string
@@ -65,7 +65,7 @@ type Target struct {
 	Up        bool
 	LastError string
 
-	// Ours says that it has told metrics of Holdfast's within the last day.
+	// Ours means that it has exposed Holdfast's metrics within the last day.
 	Ours bool
 }
 
@@ -74,12 +74,11 @@ type BrokerFacts struct {
 	Product string
 	Survey  broker.Survey
 
-	// Drained are the parked places that a failure store empties.
+	// Drained are the parked queues that a failure store empties.
 	Drained []string
 }
 
-// ServiceFacts is what one service is configured to do, and what the broker
-// says to its credentials.
+// ServiceFacts holds one service's configuration, and the result of logging in with its credentials.
 type ServiceFacts struct {
 	// User is who the service logs in as, and VHost where.
 	User  string
@@ -93,7 +92,7 @@ type ServiceFacts struct {
 	Stored        bool
 	StoredDiffers bool
 
-	// Queues are those that it consumes; Rungs its ladder.
+	// Queues are those that it consumes; Rungs its backoff schedule.
 	Queues []string
 	Rungs  []time.Duration
 

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// storeChecks look at an outbox, an inbox and what is set aside.
+// storeChecks inspect an outbox, an inbox and what is set aside.
 var storeChecks = []Check{
 	{
 		ID: "HF100", Title: "outbox rows that wait too long", Needs: SourceStore, Runbook: confirmPage,
@@ -22,9 +22,9 @@ var storeChecks = []Check{
 					continue
 				}
 				found = append(found, Finding{
-					Severity: Error, Subject: f.destination(g.Destination),
-					Summary:  fmt.Sprintf("%s to be published; the oldest should have gone %s ago", wait(int64(g.Count), "row"), g.Oldest.Round(time.Second)),
-					Evidence: cut(append([]string{fmt.Sprintf("%d rows pending, last failure: %s", g.Count, orDefault(string(g.Class), "none"))}, f.relays()...)),
+					Severity: Error, Subject: f.destinationSubject(g.Destination),
+					Summary:  fmt.Sprintf("%s to be published; the oldest should have gone %s ago", countWaiting(int64(g.Count), "row"), g.Oldest.Round(time.Second)),
+					Evidence: truncateList(append([]string{fmt.Sprintf("%d rows pending, last failure: %s", g.Count, cmp.Or(string(g.Class), "none"))}, f.relayEvidence()...)),
 					Notice:   "the data is saved, but nobody hears of it: these events have not been sent",
 					Remedy:   []string{"See what holds them back, and whether a relay is running:", "holdfast outbox status", "See whether RabbitMQ blocks publishers:", "rabbitmq-diagnostics alarms"},
 					Limits:   "the rows can belong to any service that shares the table",
@@ -42,9 +42,9 @@ var storeChecks = []Check{
 					continue
 				}
 				found = append(found, Finding{
-					Severity: Error, Subject: f.destination(g.Destination),
+					Severity: Error, Subject: f.destinationSubject(g.Destination),
 					Summary:  fmt.Sprintf("a relay took %s %s ago and never said what became of them", count(int64(g.Count), "row"), g.Oldest.Round(time.Second)),
-					Evidence: cut(append([]string{fmt.Sprintf("%d rows publishing, last failure: %s", g.Count, orDefault(string(g.Class), "none"))}, f.relays()...)),
+					Evidence: truncateList(append([]string{fmt.Sprintf("%d rows publishing, last failure: %s", g.Count, cmp.Or(string(g.Class), "none"))}, f.relayEvidence()...)),
 					Notice:   "nobody knows whether these events were sent",
 					Remedy:   []string{"Start a relay: it takes these rows over at once.", "holdfast outbox status", "See whether RabbitMQ blocks publishers:", "rabbitmq-diagnostics alarms"},
 					Limits:   "a relay whose broker blocks publishers can still be at work on them",
@@ -61,12 +61,12 @@ var storeChecks = []Check{
 					continue
 				}
 				found = append(found, Finding{
-					Severity: Error, Subject: fmt.Sprintf("%s, class %q", f.destination(g.Destination), g.Class),
-					Summary:  fmt.Sprintf("%s could not be published; the oldest is %s old", count(int64(g.Count), "row"), age(g.Oldest)),
+					Severity: Error, Subject: fmt.Sprintf("%s, class %q", f.destinationSubject(g.Destination), g.Class),
+					Summary:  fmt.Sprintf("%s could not be published; the oldest is %s old", count(int64(g.Count), "row"), formatAge(g.Oldest)),
 					Evidence: []string{fmt.Sprintf("%d rows of class %q", g.Count, g.Class)},
 					Notice:   "these events are not sent until somebody acts",
 					Remedy: []string{
-						orDefault(todo[g.Class], "Read the error of one: holdfast outbox list"),
+						cmp.Or(classRemedies[g.Class], "Read the error of one: holdfast outbox list"),
 						fmt.Sprintf("holdfast outbox rearm --class %s --destination %s", g.Class, shell.Word(g.Destination)),
 					},
 				})
@@ -85,17 +85,17 @@ var storeChecks = []Check{
 				}
 			}
 			for _, r := range f.Store.Outbox.Relays {
-				if f.sinceSeen(r) < beats {
+				if f.sinceSeen(r) < maxRelaySilence {
 					return nil
 				}
 			}
-			if waiting == 0 || oldest < beats {
+			if waiting == 0 || oldest < maxRelaySilence {
 				return nil
 			}
 			return []Finding{{
 				Severity: Error, Subject: "relays of " + f.Store.Name,
-				Summary:  wait(waiting, "row") + " to be published, and no relay runs",
-				Evidence: cut(f.relays()),
+				Summary:  countWaiting(waiting, "row") + " to be published, and no relay runs",
+				Evidence: truncateList(f.relayEvidence()),
 				Notice:   "no events are sent, although services save their data without an error",
 				Remedy:   []string{"Start a relay:", "holdfast relay"},
 			}}
@@ -109,7 +109,7 @@ var storeChecks = []Check{
 					continue
 				}
 				if b.PID == 0 {
-					found = append(found, prepared(f, b))
+					found = append(found, preparedTransactionFinding(f, b))
 					continue
 				}
 				found = append(found, Finding{
@@ -131,14 +131,14 @@ var storeChecks = []Check{
 		ID: "HF107", Title: "outbox destination that no relay can publish to", Needs: SourceStore, Runbook: confirmPage,
 		Find: func(f *Facts) (found []Finding) {
 			for _, w := range f.Store.Outbox.Waiting(f.storeNow()) {
-				why := closedWhy[w.State]
-				if why == "" || passing(w, f.storeNow()) {
+				why := destinationRemedies[w.State]
+				if why == "" || mayBeTransient(w, f.storeNow()) {
 					continue
 				}
 				found = append(found, Finding{
-					Severity: Error, Subject: f.destination(w.Destination),
-					Summary:  fmt.Sprintf("%s for it: %s", wait(int64(w.Rows), "row"), why),
-					Evidence: []string{fmt.Sprintf("%s since %s, the oldest row for %s", w.State, w.Since.UTC().Format(time.RFC3339), age(w.Oldest))},
+					Severity: Error, Subject: f.destinationSubject(w.Destination),
+					Summary:  fmt.Sprintf("%s for it: %s", countWaiting(int64(w.Rows), "row"), why),
+					Evidence: []string{fmt.Sprintf("%s since %s, the oldest row for %s", w.State, w.Since.UTC().Format(time.RFC3339), formatAge(w.Oldest))},
 					Notice:   "the events for this destination are not sent; all others are",
 					Remedy:   []string{"holdfast outbox status", "If the relay's user may not write there, grant it. Services that share a table need a relay that may write for all of them."},
 				})
@@ -158,7 +158,7 @@ var storeChecks = []Check{
 			}
 			return []Finding{{
 				Severity: Error, Subject: "tables of " + f.Store.Name, Summary: "this version of Holdfast cannot use them",
-				Evidence: cut(strings.Split(f.Store.Err.Error(), "\n")),
+				Evidence: truncateList(strings.Split(f.Store.Err.Error(), "\n")),
 				Notice:   "relays do not start, and services that add to the outbox fail",
 				Remedy:   []string{remedy},
 			}}
@@ -177,7 +177,7 @@ var storeChecks = []Check{
 				}
 				found = append(found, Finding{
 					Severity: Warning, Subject: fmt.Sprintf("inbox of %q", i.Consumer),
-					Summary:  fmt.Sprintf("it remembers %s, and a parked message is %s old: a replay can apply it twice", age(i.Oldest), age(oldest)),
+					Summary:  fmt.Sprintf("it remembers %s, and a parked message is %s old: a replay can apply it twice", formatAge(i.Oldest), formatAge(oldest)),
 					Evidence: []string{fmt.Sprintf("the oldest record is from %s ago", i.Oldest.Round(time.Second)), fmt.Sprintf("the oldest parked message is in %s", where)},
 					Notice:   "after a replay, something is done twice",
 					Remedy:   []string{"Prune it with inbox.KeepPruned, which keeps what a parked message can need.", "Check older messages before you replay them."},
@@ -194,8 +194,8 @@ var storeChecks = []Check{
 			if oldest := f.Store.Outbox.OldestPublished; oldest > limit {
 				found = append(found, Finding{
 					Severity: Warning, Subject: "published rows of " + f.Store.Name,
-					Summary:  fmt.Sprintf("the oldest was published %s ago and is still there", age(oldest)),
-					Evidence: cut(f.relays()),
+					Summary:  fmt.Sprintf("the oldest was published %s ago and is still there", formatAge(oldest)),
+					Evidence: truncateList(f.relayEvidence()),
 					Notice:   "nothing yet; the table grows until the disk is full",
 					Remedy:   []string{"Grant DELETE on the outbox to the relay's user, so that relays remove old rows. To remove them now:", "holdfast outbox prune"},
 					Limits:   "somebody may keep them on purpose (holdfast relay --keep)",
@@ -217,7 +217,7 @@ var storeChecks = []Check{
 				}
 				found = append(found, Finding{
 					Severity: Warning, Subject: fmt.Sprintf("records of %q in the inbox", i.Consumer),
-					Summary:  fmt.Sprintf("the oldest is from %s ago, and the doctor saw no message that needs it", age(i.Oldest)),
+					Summary:  fmt.Sprintf("the oldest is from %s ago, and the doctor saw no message that needs it", formatAge(i.Oldest)),
 					Evidence: []string{fmt.Sprintf("the oldest message that is parked or set aside waits for %s %s", waits.Round(time.Second), where)},
 					Notice:   "nothing yet; the table grows until the disk is full",
 					Remedy:   []string{"Run inbox.KeepPruned beside the consumer. If it runs, its log says why it removes nothing."},
@@ -236,7 +236,7 @@ var storeChecks = []Check{
 				}
 				found = append(found, Finding{
 					Severity: Warning, Subject: fmt.Sprintf("set aside by %q for %q, type %q", g.Consumer, g.Reason, g.Type),
-					Summary:  fmt.Sprintf("%s; the oldest was set aside %s ago", wait(int64(g.Count), "message"), age(g.Oldest)),
+					Summary:  fmt.Sprintf("%s; the oldest was set aside %s ago", countWaiting(int64(g.Count), "message"), formatAge(g.Oldest)),
 					Evidence: []string{fmt.Sprintf("%d messages; the newest was set aside %s ago", g.Count, g.Newest.Round(time.Second))},
 					Notice:   "something is stuck in an old state: the event that should change it came too early, and waits",
 					Remedy:   []string{"holdfast setaside list --consumer " + shell.Word(g.Consumer), "holdfast setaside replay --consumer " + shell.Word(g.Consumer) + " --reason " + shell.Word(g.Reason)},
@@ -268,17 +268,17 @@ var storeChecks = []Check{
 	},
 }
 
-// refusedClass are the failures that have a check of their own.
+// refusedClass reports whether a class of failure has a check of its own.
 func refusedClass(c store.Class) bool { return c == store.ClassMissing || c == store.ClassPermission }
 
-func (f *Facts) destination(name string) string {
+func (f *Facts) destinationSubject(name string) string {
 	if name == "" {
 		return "outbox of " + f.Store.Name
 	}
 	return fmt.Sprintf("outbox destination %q", name)
 }
 
-func (f *Facts) relays() (lines []string) {
+func (f *Facts) relayEvidence() (lines []string) {
 	for _, r := range f.Store.Outbox.Relays {
 		lanes := 0
 		for _, l := range f.Store.Outbox.Leases {
@@ -294,16 +294,17 @@ func (f *Facts) relays() (lines []string) {
 	return lines
 }
 
-// storeNow is when the outbox was read. The look at a broker can go on for minutes after that.
+// storeNow is when the outbox was read. Inspecting a broker can go on for minutes after that.
 func (f *Facts) storeNow() time.Time { return cmp.Or(f.Store.At, f.Now) }
 
-// sinceSeen is by the database's clock, which the relays' beats are of.
+// sinceSeen is the time since a relay's last heartbeat, by the database's clock, which timestamps the
+// heartbeats.
 func (f *Facts) sinceSeen(r store.Relay) time.Duration {
 	return max(f.storeNow().Add(f.Store.Clock).Sub(r.SeenAt), 0)
 }
 
-// todo is what a class of failure asks for, before the rows are armed again.
-var todo = map[store.Class]string{
+// classRemedies has the fix for each class of failure, to apply before the rows are rearmed.
+var classRemedies = map[store.Class]string{
 	store.ClassUnrouted:   "no queue takes them: bind one to the key that is published",
 	store.ClassMissing:    "the exchange does not exist: declare it",
 	store.ClassPermission: "the broker refuses them with 403: grant write on the exchange",
@@ -312,12 +313,12 @@ var todo = map[store.Class]string{
 	store.ClassUnknown:    "the broker never confirmed them: find out whether they arrived",
 }
 
-// beats is for how long a relay may be silent: it beats every second, and is held
-// for dead after its lease, which is 15 s by default.
-const beats = time.Minute
+// maxRelaySilence is how long a relay may be silent. It sends a heartbeat every second, and counts as
+// dead after its lease, 15 s by default.
+const maxRelaySilence = time.Minute
 
-// prepared is about a transaction of two phases whose second never came.
-func prepared(f *Facts, b store.Blocker) Finding {
+// preparedTransactionFinding reports a two-phase transaction that was never committed or rolled back.
+func preparedTransactionFinding(f *Facts, b store.Blocker) Finding {
 	name := "'" + strings.ReplaceAll(b.Application, "'", "''") + "'"
 	return Finding{
 		Severity: Error, Subject: fmt.Sprintf("prepared transaction %s on %s", name, f.Store.Name),
@@ -333,22 +334,22 @@ func prepared(f *Facts, b store.Blocker) Finding {
 	}
 }
 
-// closedWhy says what the state of a destination asks for.
-var closedWhy = map[string]string{
-	"missing":                     todo[store.ClassMissing],
-	"forbidden":                   todo[store.ClassPermission],
+// destinationRemedies has the fix for each state of a destination.
+var destinationRemedies = map[string]string{
+	"missing":                     classRemedies[store.ClassMissing],
+	"forbidden":                   classRemedies[store.ClassPermission],
 	"tripped":                     "it takes no messages: bind a queue to it, or make room in the queues that are bound",
 	"blocked":                     "the broker accepts no messages: free memory or disk",
-	string(store.ClassUnrouted):   todo[store.ClassUnrouted],
-	string(store.ClassRefused):    todo[store.ClassRefused],
-	string(store.ClassPermission): todo[store.ClassPermission],
+	string(store.ClassUnrouted):   classRemedies[store.ClassUnrouted],
+	string(store.ClassRefused):    classRemedies[store.ClassRefused],
+	string(store.ClassPermission): classRemedies[store.ClassPermission],
 }
 
-// passing reports whether a refusal is so young that it may be over by itself: a queue is
+// mayBeTransient reports whether a refusal is so young that it may be over by itself: a queue is
 // full for a moment, or is being bound.
-func passing(w store.Waiting, now time.Time) bool {
+func mayBeTransient(w store.Waiting, now time.Time) bool {
 	ends := w.State == "blocked" || store.Class(w.State).OfSome()
-	return ends && now.Sub(w.Since) < beats
+	return ends && now.Sub(w.Since) < maxRelaySilence
 }
 
 // oldestParked is the oldest message that is parked on any broker or waits in the
@@ -358,7 +359,7 @@ func (f *Facts) oldestParked() (oldest time.Duration, where string) {
 	if f.Broker != nil {
 		for i := range f.Broker.Survey.Sources {
 			if s := &f.Broker.Survey.Sources[i]; s.Parked > 0 && s.ParkedOldest > oldest {
-				oldest, where = s.ParkedOldest, "the parked place of "+sourceSubject(s)
+				oldest, where = s.ParkedOldest, "the parked queue of "+sourceSubject(s)
 			}
 		}
 	}

@@ -18,7 +18,7 @@ func TestUnpruned(t *testing.T) {
 		"a message is set aside":                   {16 * day, 9 * day, 0},
 		"a message is set aside and nobody prunes": {20 * day, 9 * day, 1},
 	} {
-		f := well()
+		f := healthyFacts()
 		f.Store.Inboxes[0].Oldest, f.Store.Asides[0].Oldest = c.oldest, c.aside
 		if found := checkOf("HF111").Find(f); len(found) != c.want {
 			t.Errorf("%s: %d findings, want %d", name, len(found), c.want)

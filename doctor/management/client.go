@@ -25,13 +25,13 @@ const (
 	// 20,000 bindings takes about a second and has 5 MiB.
 	callTimeout = time.Minute
 
-	// beside is how many calls run at once. More would only make the broker's own
+	// maxConcurrentCalls is how many calls run at once. More would only make the broker's own
 	// statistics slower.
-	beside = 3
+	maxConcurrentCalls = 3
 )
 
-// maxAnswer bounds one answer.
-var maxAnswer int64 = 64 << 20
+// maxResponseBytes bounds one answer.
+var maxResponseBytes int64 = 64 << 20
 
 // Config says which broker.
 type Config struct {
@@ -43,8 +43,7 @@ type Config struct {
 	// see.
 	VHost string
 
-	// HTTP is one that follows no redirect when nil: a redirect could take the
-	// password from https to http.
+	// HTTP is the client to use. The default follows no redirect, which could take the password from https to http.
 	HTTP *http.Client
 }
 
@@ -88,11 +87,10 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// errDenied is a list that this user may not see, and errAbsent one of them that this
-// broker lacks.
+// errDenied means that this user may not see a list, and errNotFound that this broker lacks it.
 var (
-	errDenied = errors.New("denied")
-	errAbsent = fmt.Errorf("%w: not found", errDenied)
+	errDenied   = errors.New("denied")
+	errNotFound = fmt.Errorf("%w: not found", errDenied)
 )
 
 // errNoPage is how the API refuses a page beyond the last.
@@ -116,7 +114,7 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 		return fmt.Errorf("%w: the management API at %s does not answer: %w", broker.ErrUnreachable, c.base.Host, withoutURL(err))
 	}
 	defer resp.Body.Close()
-	resp.Body = http.MaxBytesReader(nil, resp.Body, maxAnswer)
+	resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
 	switch resp.StatusCode {
 	case http.StatusOK:
 	case http.StatusUnauthorized:
@@ -128,17 +126,17 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 	case http.StatusForbidden:
 		return errDenied
 	case http.StatusNotFound:
-		return errAbsent
+		return errNotFound
 	case http.StatusBadRequest:
-		return fmt.Errorf("%w: the management API at %s answers %s to %s: %w", broker.ErrUnreachable, c.base.Host, resp.Status, place(path), errNoPage)
+		return fmt.Errorf("%w: the management API at %s answers %s to %s: %w", broker.ErrUnreachable, c.base.Host, resp.Status, withoutQuery(path), errNoPage)
 	default:
-		return fmt.Errorf("%w: the management API at %s answers %s to %s", broker.ErrUnreachable, c.base.Host, resp.Status, place(path))
+		return fmt.Errorf("%w: the management API at %s answers %s to %s", broker.ErrUnreachable, c.base.Host, resp.Status, withoutQuery(path))
 	}
 	if strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") {
 		return fmt.Errorf("%w: %s answers with a web page, and not as the management API: is it a proxy that asks for a login?", broker.ErrUnreachable, c.base.Host)
 	}
 	if err := read(resp); err != nil {
-		return fmt.Errorf("%w: the management API at %s: the answer to %s cannot be read: %w", broker.ErrUnreachable, c.base.Host, place(path), err)
+		return fmt.Errorf("%w: the management API at %s: the answer to %s cannot be read: %w", broker.ErrUnreachable, c.base.Host, withoutQuery(path), err)
 	}
 	return nil
 }
@@ -153,8 +151,8 @@ func listRefused(body io.Reader) bool {
 		answer.Reason == "User not authorised to access virtual host"
 }
 
-// place is a path without its query.
-func place(path string) string {
+// withoutQuery is a path without its query.
+func withoutQuery(path string) string {
 	path, _, _ = strings.Cut(path, "?")
 	return path
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// api is a management API whose answers are given by path; what is not, is an
+// fakeAPI is a management API whose answers are given by path; what is not, is an
 // empty list.
-type api struct {
+type fakeAPI struct {
 	answers map[string]string
 	codes   map[string]int
 	asked   []string
 }
 
-func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (a *fakeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := strings.TrimPrefix(r.URL.Path, "/api/")
 	a.asked = append(a.asked, r.URL.RequestURI())
 	if code := max(a.codes[path], a.codes[path+"?page="+r.URL.Query().Get("page")]); code != 0 {
@@ -35,7 +35,7 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, answer)
 }
 
-func (a *api) client(t *testing.T, vhost string) *Client {
+func (a *fakeAPI) client(t *testing.T, vhost string) *Client {
 	t.Helper()
 	if a.answers == nil {
 		a.answers = map[string]string{}
@@ -59,7 +59,7 @@ func (a *api) client(t *testing.T, vhost string) *Client {
 }
 
 func TestSnapshotReadsEveryPage(t *testing.T) {
-	a := &api{answers: map[string]string{
+	a := &fakeAPI{answers: map[string]string{
 		"queues?page=1": `{"page_count": 2, "other": {"x": [1]}, "items": [{"name": "a", "vhost": "/", "messages": 3, "delivery_limit": "unlimited"}]}`,
 		"queues?page=2": `{"items": [{"name": "b", "vhost": "/", "leader": "rabbit@a", "node": "old"}], "page_count": 2}`,
 	}}
@@ -70,7 +70,7 @@ func TestSnapshotReadsEveryPage(t *testing.T) {
 	if len(s.Queues) != 2 || s.Queues[0].DeliveryLimit != -1 || s.Queues[0].Messages != 3 || s.Queues[1].Node != "rabbit@a" {
 		t.Errorf("%+v", s.Queues)
 	}
-	if want := 1 + len(lists) + 1; s.Calls != want {
+	if want := 1 + len(listEndpoints) + 1; s.Calls != want {
 		t.Errorf("%d calls, want %d", s.Calls, want)
 	}
 }
@@ -78,9 +78,9 @@ func TestSnapshotReadsEveryPage(t *testing.T) {
 // TestSnapshotOfManyQueues asks for the statistics only of those in which something
 // happens.
 func TestSnapshotOfManyQueues(t *testing.T) {
-	defer func(n int) { closely = n }(closely)
-	closely = 2
-	a := &api{answers: map[string]string{
+	defer func(n int) { maxDetailedQueues = n }(maxDetailedQueues)
+	maxDetailedQueues = 2
+	a := &fakeAPI{answers: map[string]string{
 		"overview":     `{"rabbitmq_version": "3.10.8", "object_totals": {"queues": 10000}}`,
 		"queues":       `[{"name": "a/b", "vhost": "/", "messages": 3, "policy": "p"}, {"name": "idle", "vhost": "/", "policy": "p"}, {"name": "c", "vhost": "/"}, {"name": "d", "vhost": "/", "messages": 1}]`,
 		"consumers":    `[{"queue": {"name": "c", "vhost": "/"}}]`,
@@ -104,7 +104,7 @@ func TestSnapshotOfManyQueues(t *testing.T) {
 
 // TestSnapshotOfAListThatShrinks has its last page go while the first is read.
 func TestSnapshotOfAListThatShrinks(t *testing.T) {
-	a := &api{
+	a := &fakeAPI{
 		answers: map[string]string{"queues?page=1": `{"page_count": 2, "items": [{"name": "a", "vhost": "/"}]}`},
 		codes:   map[string]int{"queues?page=2": http.StatusBadRequest},
 	}
@@ -113,9 +113,9 @@ func TestSnapshotOfAListThatShrinks(t *testing.T) {
 	}
 }
 
-// TestSnapshotStandsOddAnswers has fields of types that other versions have.
-func TestSnapshotStandsOddAnswers(t *testing.T) {
-	a := &api{answers: map[string]string{
+// TestSnapshotToleratesUnexpectedFieldTypes has fields of types that other versions have.
+func TestSnapshotToleratesUnexpectedFieldTypes(t *testing.T) {
+	a := &fakeAPI{answers: map[string]string{
 		"nodes":       `[{"name": "n", "running": true, "fd_used": "unknown", "mem_limit": {"absolute": 1}, "partitions": null}]`,
 		"queues":      `[{"name": "a", "vhost": "/", "message_stats": [], "arguments": [], "messages": null, "idle_since": "2026-11-30T03:00:00.000+00:00", "effective_policy_definition": []}]`,
 		"connections": `[{"name": "c", "client_properties": [], "connected_at": 1764471600000}]`,
@@ -135,7 +135,7 @@ func TestSnapshotStandsOddAnswers(t *testing.T) {
 
 // TestSnapshotTellsServicesFromPeople who look with Holdfast, and from those that have just gone.
 func TestSnapshotTellsServicesFromPeople(t *testing.T) {
-	a := &api{answers: map[string]string{
+	a := &fakeAPI{answers: map[string]string{
 		"queues": `[{"name": "both", "vhost": "/", "consumers": 1}, {"name": "gone", "vhost": "/", "consumers": 1}]`,
 		"consumers": `[{"queue": {"name": "both", "vhost": "/"}, "consumer_tag": "holdfast sift 000001"},
 			{"queue": {"name": "both", "vhost": "/"}, "consumer_tag": "billing"}]`,
@@ -150,7 +150,7 @@ func TestSnapshotTellsServicesFromPeople(t *testing.T) {
 }
 
 func TestSnapshotOfOneVirtualHost(t *testing.T) {
-	a := &api{answers: map[string]string{
+	a := &fakeAPI{answers: map[string]string{
 		"permissions": `[{"user": "u", "vhost": "a/b"}, {"user": "u", "vhost": "other"}]`,
 		"connections": `[{"name": "c", "vhost": "other"}]`,
 	}}
@@ -167,7 +167,7 @@ func TestSnapshotOfOneVirtualHost(t *testing.T) {
 }
 
 func TestSnapshotNamesWhatMayNotBeSeen(t *testing.T) {
-	a := &api{
+	a := &fakeAPI{
 		codes:   map[string]int{"policies": http.StatusUnauthorized, "nodes": http.StatusForbidden},
 		answers: map[string]string{"policies": `{"error": "not_authorised", "reason": "Not administrator user"}`},
 	}
@@ -182,20 +182,20 @@ func TestSnapshotNamesWhatMayNotBeSeen(t *testing.T) {
 
 func TestSnapshotErrorsHaveAClassAndNoSecret(t *testing.T) {
 	for name, c := range map[string]struct {
-		api   *api
+		api   *fakeAPI
 		vhost string
 		want  error
 	}{
-		"a wrong password":     {&api{codes: map[string]int{"overview": http.StatusUnauthorized}, answers: map[string]string{"overview": `{"reason": "Login failed"}`}}, "", broker.ErrCredentials},
-		"a user without a tag": {&api{codes: map[string]int{"overview": http.StatusUnauthorized}, answers: map[string]string{"overview": `{"reason": "Not management user"}`}}, "", broker.ErrCredentials},
-		"a server that fails":  {&api{codes: map[string]int{"queues": http.StatusInternalServerError}}, "", broker.ErrUnreachable},
-		"no virtual host":      {&api{codes: map[string]int{"queues/gone": http.StatusNotFound}}, "gone", broker.ErrMissing},
+		"a wrong password":     {&fakeAPI{codes: map[string]int{"overview": http.StatusUnauthorized}, answers: map[string]string{"overview": `{"reason": "Login failed"}`}}, "", broker.ErrCredentials},
+		"a user without a tag": {&fakeAPI{codes: map[string]int{"overview": http.StatusUnauthorized}, answers: map[string]string{"overview": `{"reason": "Not management user"}`}}, "", broker.ErrCredentials},
+		"a server that fails":  {&fakeAPI{codes: map[string]int{"queues": http.StatusInternalServerError}}, "", broker.ErrUnreachable},
+		"no virtual host":      {&fakeAPI{codes: map[string]int{"queues/gone": http.StatusNotFound}}, "gone", broker.ErrMissing},
 		"no permissions in it, on RabbitMQ 3": {
-			&api{codes: map[string]int{"queues/v": http.StatusUnauthorized}, answers: map[string]string{"queues/v": `{"reason": "User not authorised to access virtual host"}`}},
+			&fakeAPI{codes: map[string]int{"queues/v": http.StatusUnauthorized}, answers: map[string]string{"queues/v": `{"reason": "User not authorised to access virtual host"}`}},
 			"v", broker.ErrMissing,
 		},
-		"another server": {&api{answers: map[string]string{"overview": "<html>"}}, "", broker.ErrUnreachable},
-		"half an answer": {&api{answers: map[string]string{"bindings": `[{"source": "a"`}}, "", broker.ErrUnreachable},
+		"another server": {&fakeAPI{answers: map[string]string{"overview": "<html>"}}, "", broker.ErrUnreachable},
+		"half an answer": {&fakeAPI{answers: map[string]string{"bindings": `[{"source": "a"`}}, "", broker.ErrUnreachable},
 	} {
 		_, err := c.api.client(t, c.vhost).Snapshot(t.Context())
 		if !errors.Is(err, c.want) || strings.Contains(fmt.Sprint(err), "topsecret") {
@@ -211,8 +211,8 @@ func TestSnapshotErrorsHaveAClassAndNoSecret(t *testing.T) {
 	}
 }
 
-// TestWhatAnswersInsteadIsNamed: "invalid character '<'" helps nobody.
-func TestWhatAnswersInsteadIsNamed(t *testing.T) {
+// TestErrorNamesAnUnexpectedServer: "invalid character '<'" helps nobody.
+func TestErrorNamesAnUnexpectedServer(t *testing.T) {
 	page := func(code int) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/html; charset=utf-8")
@@ -233,11 +233,11 @@ func TestWhatAnswersInsteadIsNamed(t *testing.T) {
 	}
 }
 
-func TestAnAnswerWithoutEndIsGivenUp(t *testing.T) {
-	before := maxAnswer
-	maxAnswer = 1 << 10
-	defer func() { maxAnswer = before }()
-	c := (&api{answers: map[string]string{"bindings": "[" + strings.Repeat(" ", 2<<10) + "]"}}).client(t, "")
+func TestAnEndlessResponseIsAbandoned(t *testing.T) {
+	before := maxResponseBytes
+	maxResponseBytes = 1 << 10
+	defer func() { maxResponseBytes = before }()
+	c := (&fakeAPI{answers: map[string]string{"bindings": "[" + strings.Repeat(" ", 2<<10) + "]"}}).client(t, "")
 	if _, err := c.Snapshot(t.Context()); !errors.Is(err, broker.ErrUnreachable) || !strings.Contains(err.Error(), "too large") {
 		t.Errorf("%v", err)
 	}
@@ -271,7 +271,7 @@ func TestNewRefuses(t *testing.T) {
 
 func TestAnAnswerThatIsCutOffIsNoList(t *testing.T) {
 	for _, answer := range []string{`[`, `[{"name":"a"}`, `[{"name":"a"},`, `{"items":[{"name":"a"}`, `{"items":[{"name":"a"}]`, `{"items":[],"page_count":2`} {
-		if _, err := page(strings.NewReader(answer), func(object) {}); err == nil {
+		if _, err := decodePage(strings.NewReader(answer), func(object) {}); err == nil {
 			t.Errorf("%s is taken as whole", answer)
 		}
 	}

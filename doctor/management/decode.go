@@ -12,7 +12,7 @@ import (
 // and spoils nothing else.
 type object map[string]json.RawMessage
 
-func read[T any](o object, name string) (v T) {
+func readField[T any](o object, name string) (v T) {
 	if raw, ok := o[name]; ok && json.Unmarshal(raw, &v) != nil {
 		var zero T
 		return zero
@@ -20,26 +20,26 @@ func read[T any](o object, name string) (v T) {
 	return v
 }
 
-func (o object) text(name string) string { return read[string](o, name) }
-func (o object) yes(name string) bool    { return read[bool](o, name) }
+func (o object) text(name string) string  { return readField[string](o, name) }
+func (o object) boolean(name string) bool { return readField[bool](o, name) }
 func (o object) texts(name string) []string {
-	return read[[]string](o, name)
+	return readField[[]string](o, name)
 }
 
-func (o object) number(name string) int64 { return int64(read[float64](o, name)) }
+func (o object) number(name string) int64 { return int64(readField[float64](o, name)) }
 
-func (o object) fraction(name string) float64 { return read[float64](o, name) }
+func (o object) float(name string) float64 { return readField[float64](o, name) }
 
-func (o object) arguments(name string) Arguments { return read[Arguments](o, name) }
+func (o object) arguments(name string) Arguments { return readField[Arguments](o, name) }
 
-func (o object) object(name string) object { return read[object](o, name) }
+func (o object) object(name string) object { return readField[object](o, name) }
 
-// times are the forms in which versions write a time.
-var times = []string{"2006-01-02T15:04:05.999-07:00", "2006-01-02 15:04:05", time.RFC3339Nano, "2006-01-02T15:04:05.999"}
+// timeLayouts are the forms in which versions write a time.
+var timeLayouts = []string{"2006-01-02T15:04:05.999-07:00", "2006-01-02 15:04:05", time.RFC3339Nano, "2006-01-02T15:04:05.999"}
 
 func (o object) time(name string) time.Time {
 	text := o.text(name)
-	for _, form := range times {
+	for _, form := range timeLayouts {
 		if t, err := time.Parse(form, text); err == nil {
 			return t.UTC()
 		}
@@ -47,24 +47,24 @@ func (o object) time(name string) time.Time {
 	return time.Time{}
 }
 
-// each decodes a list entry by entry, so that no list is in memory twice.
-func each(dec *json.Decoder, take func(object)) error {
+// decodeList decodes a list entry by entry, so that no list is in memory twice.
+func decodeList(dec *json.Decoder, take func(object)) error {
 	if err := expect(dec, '['); err != nil {
 		return err
 	}
-	return entries(dec, take)
+	return decodeEntries(dec, take)
 }
 
-// page decodes {"items": […], "page_count": N, …}; an older form is the list
+// decodePage decodes {"items": […], "page_count": N, …}; an older form is the list
 // alone, which is one page.
-func page(from io.Reader, take func(object)) (pages int, err error) {
+func decodePage(from io.Reader, take func(object)) (pages int, err error) {
 	dec := json.NewDecoder(from)
 	first, err := dec.Token()
 	if err != nil {
 		return 0, err
 	}
 	if first == json.Delim('[') {
-		return 1, entries(dec, take)
+		return 1, decodeEntries(dec, take)
 	}
 	if first != json.Delim('{') {
 		return 0, fmt.Errorf("neither a list nor a page, but %v", first)
@@ -76,7 +76,7 @@ func page(from io.Reader, take func(object)) (pages int, err error) {
 		}
 		switch name {
 		case "items":
-			err = each(dec, take)
+			err = decodeList(dec, take)
 		case "page_count":
 			err = dec.Decode(&pages)
 		default:
@@ -90,9 +90,9 @@ func page(from io.Reader, take func(object)) (pages int, err error) {
 	return pages, expect(dec, '}')
 }
 
-// entries decodes what follows the beginning of a list. Its end must be there:
+// decodeEntries decodes what follows the beginning of a list. Its end must be there:
 // an answer that was cut off would pass for a broker with less on it.
-func entries(dec *json.Decoder, take func(object)) error {
+func decodeEntries(dec *json.Decoder, take func(object)) error {
 	for dec.More() {
 		var o object
 		if err := dec.Decode(&o); err != nil {

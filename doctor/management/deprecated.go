@@ -14,4 +14,4 @@ func queueRates(stats object) QueueRates {
 	return QueueRates{Publish: stats.rate("publish"), Deliver: stats.rate("deliver_get"), Ack: stats.rate("ack"), Return: stats.rate("redeliver")}
 }
 
-func (o object) rate(name string) float64 { return o.object(name + "_details").fraction("rate") }
+func (o object) rate(name string) float64 { return o.object(name + "_details").float("rate") }

@@ -10,7 +10,7 @@ func TestDeprecated_rates_are_read(t *testing.T) {
 	const answer = `[{"name": "a", "vhost": "/", "idle_since": "2026-11-30 03:00:00", "message_stats": {
 		"publish_details": {"rate": 1}, "deliver_get_details": {"rate": 2}, "ack_details": {"rate": 3},
 		"redeliver_details": {"rate": 4}, "publish_in_details": {"rate": 5}, "publish_out_details": {"rate": 0.5}}}]`
-	a := &api{answers: map[string]string{"queues": answer, "exchanges": answer, "channels": answer}}
+	a := &fakeAPI{answers: map[string]string{"queues": answer, "exchanges": answer, "channels": answer}}
 	s, err := a.client(t, "").Snapshot(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -6,8 +6,9 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// limits are the arguments of which the lower value holds if a policy has one, too. For most others the argument holds.
-var limits = map[string]bool{
+// lowerWinsArguments are the arguments of which the lower value holds if a policy has one, too. For
+// most others the argument holds.
+var lowerWinsArguments = map[string]bool{
 	topology.ArgMessageTTL: true, topology.ArgExpires: true, topology.ArgMaxLength: true,
 	topology.ArgMaxLengthBytes: true, topology.ArgDeliveryLimit: true,
 }
@@ -22,7 +23,7 @@ func (q *Queue) InForce() *topology.Queue {
 		own, has := args[name]
 		ownNumber, isNumber := own.(float64)
 		number, alsoNumber := value.(float64)
-		lower := limits[name] && isNumber && alsoNumber && number < ownNumber
+		lower := lowerWinsArguments[name] && isNumber && alsoNumber && number < ownNumber
 		if !has || lower || name == topology.ArgOverflow && q.Type == "quorum" {
 			args[name] = value
 		}

@@ -8,21 +8,20 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// list is one list of the API: where it is, which columns of it are used, and
-// how an entry is taken.
-type list struct {
+// listEndpoint describes one list of the API: its path, the columns to request, and how to decode an entry.
+type listEndpoint struct {
 	path    string
 	columns string
 	options string // more of the query
 	paged   bool
 
-	// scoped lists exist per virtual host.
-	scoped bool
+	// perVHost lists exist per virtual host.
+	perVHost bool
 
-	// grant is what to give a user who may not see it.
+	// grant names the tag that a user needs to see the list.
 	grant string
 
-	take func(*Snapshot, object)
+	add func(*Snapshot, object)
 }
 
 const (
@@ -35,33 +34,34 @@ const queueColumns = "vhost,name,type,durable,exclusive,auto_delete,arguments,po
 	"message_bytes,message_bytes_ready," +
 	"consumer_capacity,consumer_utilisation,head_message_timestamp,idle_since,delivery_limit,message_stats"
 
-// uncached gets a list past RabbitMQ's cache, which keeps it for five times as long as it took to make. A busy broker would
-// answer the second look with the first, and its queues would seem to stand still. RabbitMQ does not cache an answer if
-// samples are asked for, and these lists have no samples of nodes.
-const uncached = "node_stats_age=5&node_stats_incr=5"
+// bypassCache gets a list past RabbitMQ's cache, which keeps it for five times as long as it took to
+// make. A busy broker would answer the second snapshot with the first, and its queues would seem to
+// stand still. RabbitMQ does not cache an answer if samples are asked for, and these lists have no
+// samples of nodes.
+const bypassCache = "node_stats_age=5&node_stats_incr=5"
 
-var lists = []list{
-	{path: "nodes", grant: monitoring, take: takeNode, columns: "name,running,mem_alarm,mem_used,mem_limit,disk_free_alarm,disk_free,disk_free_limit," +
+var listEndpoints = []listEndpoint{
+	{path: "nodes", grant: monitoring, add: addNode, columns: "name,running,mem_alarm,mem_used,mem_limit,disk_free_alarm,disk_free,disk_free_limit," +
 		"fd_used,fd_total,sockets_used,sockets_total,partitions,enabled_plugins,uptime"},
-	{path: "queues", paged: true, scoped: true, options: uncached, take: takeQueue, columns: queueColumns},
-	{path: "exchanges", paged: true, scoped: true, take: takeExchange, columns: "vhost,name,type,durable,auto_delete,internal,arguments,policy,message_stats"},
-	{path: "bindings", scoped: true, take: takeBinding, columns: "vhost,source,destination,destination_type,routing_key,arguments"},
-	{path: "policies", scoped: true, grant: administrator, take: takePolicy(false)},
-	{path: "operator-policies", scoped: true, grant: administrator, take: takePolicy(true)},
-	{path: "permissions", grant: "the tag administrator", take: takePermission},
-	{path: "topic-permissions", grant: "the tag administrator", take: takeTopicPermission},
-	{path: "connections", paged: true, options: uncached, take: takeConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at"},
-	{path: "channels", paged: true, options: uncached, take: takeChannel, columns: "name,connection_details,vhost,user,number,prefetch_count,global_prefetch_count," +
+	{path: "queues", paged: true, perVHost: true, options: bypassCache, add: addQueue, columns: queueColumns},
+	{path: "exchanges", paged: true, perVHost: true, add: addExchange, columns: "vhost,name,type,durable,auto_delete,internal,arguments,policy,message_stats"},
+	{path: "bindings", perVHost: true, add: addBinding, columns: "vhost,source,destination,destination_type,routing_key,arguments"},
+	{path: "policies", perVHost: true, grant: administrator, add: addPolicy(false)},
+	{path: "operator-policies", perVHost: true, grant: administrator, add: addPolicy(true)},
+	{path: "permissions", grant: "the tag administrator", add: addPermission},
+	{path: "topic-permissions", grant: "the tag administrator", add: addTopicPermission},
+	{path: "connections", paged: true, options: bypassCache, add: addConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at"},
+	{path: "channels", paged: true, options: bypassCache, add: addChannel, columns: "name,connection_details,vhost,user,number,prefetch_count,global_prefetch_count," +
 		"messages_unacknowledged,messages_unconfirmed,consumer_count,confirm,state,idle_since,message_stats"},
-	{path: "consumers", scoped: true, take: takeConsumer},
+	{path: "consumers", perVHost: true, add: addConsumer},
 }
 
-func takeNode(s *Snapshot, o object) {
+func addNode(s *Snapshot, o object) {
 	plugins := o.texts("enabled_plugins")
 	s.Nodes = append(s.Nodes, Node{
-		Name: o.text("name"), Running: o.yes("running"),
-		MemoryAlarm: o.yes("mem_alarm"), MemoryUsed: o.number("mem_used"), MemoryLimit: o.number("mem_limit"),
-		DiskAlarm: o.yes("disk_free_alarm"), DiskFree: o.number("disk_free"), DiskLimit: o.number("disk_free_limit"),
+		Name: o.text("name"), Running: o.boolean("running"),
+		MemoryAlarm: o.boolean("mem_alarm"), MemoryUsed: o.number("mem_used"), MemoryLimit: o.number("mem_limit"),
+		DiskAlarm: o.boolean("disk_free_alarm"), DiskFree: o.number("disk_free"), DiskLimit: o.number("disk_free_limit"),
 		FilesUsed: o.number("fd_used"), FilesTotal: o.number("fd_total"),
 		SocketsUsed: o.number("sockets_used"), SocketsTotal: o.number("sockets_total"),
 		Partitions: o.texts("partitions"), Plugins: plugins, Uptime: time.Duration(o.number("uptime")) * time.Millisecond,
@@ -69,18 +69,18 @@ func takeNode(s *Snapshot, o object) {
 	})
 }
 
-func takeQueue(s *Snapshot, o object) {
+func addQueue(s *Snapshot, o object) {
 	stats := o.object("message_stats")
 	q := Queue{
 		VHost: o.text("vhost"), Name: o.text("name"), Type: o.text("type"),
-		Durable: o.yes("durable"), Exclusive: o.yes("exclusive"), Delete: o.yes("auto_delete"),
+		Durable: o.boolean("durable"), Exclusive: o.boolean("exclusive"), Delete: o.boolean("auto_delete"),
 		Arguments: o.arguments("arguments"), Effective: o.arguments("effective_policy_definition"),
 		Policy: o.text("policy"), Operator: o.text("operator_policy"),
 		Node: o.text("node"), Members: o.texts("members"), Online: o.texts("online"), State: o.text("state"),
 		Ready: o.number("messages_ready"), Unacked: o.number("messages_unacknowledged"), Messages: o.number("messages"),
 		Bytes: o.number("message_bytes"), ReadyBytes: o.number("message_bytes_ready"),
 		DeadLetter: o.number("messages_dlx"), Consumers: o.number("consumers"),
-		Capacity: o.fraction("consumer_capacity"), IdleSince: o.time("idle_since"), DeliveryLimit: limitOf(o), Rates: queueRates(stats),
+		Capacity: o.float("consumer_capacity"), IdleSince: o.time("idle_since"), DeliveryLimit: deliveryLimitOf(o), Rates: queueRates(stats),
 		Totals: QueueTotals{
 			Published: stats.number("publish"), Delivered: stats.number("deliver"), Automatic: stats.number("deliver_no_ack"),
 			Fetched: stats.number("get") + stats.number("get_no_ack"), Grabbed: stats.number("get_no_ack"),
@@ -96,33 +96,33 @@ func takeQueue(s *Snapshot, o object) {
 	s.Queues = append(s.Queues, q)
 }
 
-// limitOf reads a limit that is a number, or "unlimited".
-func limitOf(o object) int64 {
+// deliveryLimitOf reads a limit that is a number, or "unlimited".
+func deliveryLimitOf(o object) int64 {
 	if o.text("delivery_limit") == "unlimited" {
 		return -1
 	}
 	return o.number("delivery_limit")
 }
 
-func takeExchange(s *Snapshot, o object) {
+func addExchange(s *Snapshot, o object) {
 	stats := o.object("message_stats")
 	s.Exchanges = append(s.Exchanges, Exchange{
 		VHost: o.text("vhost"), Name: o.text("name"), Type: o.text("type"),
-		Durable: o.yes("durable"), Delete: o.yes("auto_delete"), Internal: o.yes("internal"),
+		Durable: o.boolean("durable"), Delete: o.boolean("auto_delete"), Internal: o.boolean("internal"),
 		Arguments: o.arguments("arguments"), Policy: o.text("policy"),
 		In: stats.number("publish_in"), Out: stats.number("publish_out"),
 		InRate: stats.rate("publish_in"), OutRate: stats.rate("publish_out"),
 	})
 }
 
-func takeBinding(s *Snapshot, o object) {
+func addBinding(s *Snapshot, o object) {
 	s.Bindings = append(s.Bindings, Binding{
 		VHost: o.text("vhost"), Source: o.text("source"), Destination: o.text("destination"),
 		ToExchange: o.text("destination_type") == "exchange", Key: o.text("routing_key"), Arguments: o.arguments("arguments"),
 	})
 }
 
-func takePolicy(operator bool) func(*Snapshot, object) {
+func addPolicy(operator bool) func(*Snapshot, object) {
 	return func(s *Snapshot, o object) {
 		s.Policies = append(s.Policies, Policy{
 			VHost: o.text("vhost"), Name: o.text("name"), Pattern: o.text("pattern"), ApplyTo: o.text("apply-to"),
@@ -131,19 +131,19 @@ func takePolicy(operator bool) func(*Snapshot, object) {
 	}
 }
 
-func takePermission(s *Snapshot, o object) {
+func addPermission(s *Snapshot, o object) {
 	s.Permissions = append(s.Permissions, Permission{
 		User: o.text("user"), VHost: o.text("vhost"), Configure: o.text("configure"), Write: o.text("write"), Read: o.text("read"),
 	})
 }
 
-func takeTopicPermission(s *Snapshot, o object) {
+func addTopicPermission(s *Snapshot, o object) {
 	s.TopicPermissions = append(s.TopicPermissions, TopicPermission{
 		User: o.text("user"), VHost: o.text("vhost"), Exchange: o.text("exchange"), Write: o.text("write"), Read: o.text("read"),
 	})
 }
 
-func takeConnection(s *Snapshot, o object) {
+func addConnection(s *Snapshot, o object) {
 	client := o.text("user_provided_name")
 	if client == "" {
 		client = o.object("client_properties").text("connection_name")
@@ -158,32 +158,31 @@ func takeConnection(s *Snapshot, o object) {
 	s.Connections = append(s.Connections, c)
 }
 
-func takeChannel(s *Snapshot, o object) {
+func addChannel(s *Snapshot, o object) {
 	stats := o.object("message_stats")
 	s.Channels = append(s.Channels, Channel{
 		Name: o.text("name"), Connection: o.object("connection_details").text("name"), VHost: o.text("vhost"), User: o.text("user"),
 		Number: o.number("number"), Prefetch: o.number("prefetch_count"), Global: o.number("global_prefetch_count"),
 		Unacked: o.number("messages_unacknowledged"), Unconfirm: o.number("messages_unconfirmed"), Consumers: o.number("consumer_count"),
-		Confirm: o.yes("confirm"), State: o.text("state"),
+		Confirm: o.boolean("confirm"), State: o.text("state"),
 		Delivered: stats.number("deliver") + stats.number("get"), Acked: stats.number("ack"), Published: stats.number("publish"), Dropped: stats.number("drop_unroutable"),
 		IdleSince: o.time("idle_since"), AckRate: stats.rate("ack"), PublishRate: stats.rate("publish"),
 	})
 }
 
-func takeConsumer(s *Snapshot, o object) {
+func addConsumer(s *Snapshot, o object) {
 	queue := o.object("queue")
 	arguments := o.object("arguments")
 	s.Consumers = append(s.Consumers, Consumer{
 		VHost: queue.text("vhost"), Queue: queue.text("name"), Tag: o.text("consumer_tag"),
 		Channel: o.object("channel_details").text("name"), Prefetch: o.number("prefetch_count"),
-		Ack: o.yes("ack_required"), Active: o.yes("active"), Exclusive: o.yes("exclusive"),
+		Ack: o.boolean("ack_required"), Active: o.boolean("active"), Exclusive: o.boolean("exclusive"),
 		Release: arguments.text(topology.ArgRelease), Hold: time.Duration(arguments.number(topology.ArgHold)) * time.Millisecond,
 	})
 }
 
-// inVHost keeps of the lists that do not exist per virtual host what belongs to
-// one.
-func (s *Snapshot) inVHost(vhost string) {
+// filterVHost removes other virtual hosts from the lists that the API cannot filter.
+func (s *Snapshot) filterVHost(vhost string) {
 	other := func(v string) bool { return v != vhost }
 	s.Permissions = slices.DeleteFunc(s.Permissions, func(p Permission) bool { return other(p.VHost) })
 	s.TopicPermissions = slices.DeleteFunc(s.TopicPermissions, func(p TopicPermission) bool { return other(p.VHost) })
@@ -191,6 +190,6 @@ func (s *Snapshot) inVHost(vhost string) {
 	s.Channels = slices.DeleteFunc(s.Channels, func(c Channel) bool { return other(c.VHost) })
 }
 
-func (s *Snapshot) denied(l list) {
+func (s *Snapshot) recordDenied(l listEndpoint) {
 	s.Denied = append(s.Denied, "the list of "+strings.ReplaceAll(l.path, "-", " ")+" may not be read: give the user "+l.grant)
 }

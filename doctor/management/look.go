@@ -15,14 +15,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/shell"
 )
 
-// Snapshot reads all lists, some beside each other. What the user may not see is
-// named in [Snapshot.Denied]; an error is of class [broker.ErrUnreachable],
-// [broker.ErrCredentials], or [broker.ErrMissing] for a virtual host that is not
-// there or not the user's.
+// Snapshot reads all lists, some concurrently. What the user may not see is named in
+// [Snapshot.Denied]; an error is of class [broker.ErrUnreachable], [broker.ErrCredentials], or
+// [broker.ErrMissing] for a virtual host that is not there or not the user's.
 //
-// The number of calls is that of the lists, and one more for each 500 queues,
-// exchanges, connections and channels. Of a broker with more than 2,000 queues, only
-// those with messages or consumers have statistics, 500 at most.
+// The number of calls is that of the lists, and one more for each 500 queues, exchanges, connections
+// and channels. Of a broker with more than 2,000 queues, only those with messages or consumers have
+// statistics, 500 at most.
 func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 	before := c.calls.Load()
 	s := &Snapshot{}
@@ -31,12 +30,12 @@ func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 	}
 	var mu sync.Mutex
 	var errs []error
-	slots := make(chan struct{}, beside)
+	slots := make(chan struct{}, maxConcurrentCalls)
 	var reading sync.WaitGroup
-	large := s.Overview.Queues > many
-	for _, l := range lists {
+	large := s.Overview.Queues > largeBrokerQueues
+	for _, l := range listEndpoints {
 		if large && l.path == "queues" {
-			l = briefly(l)
+			l = withoutStatistics(l)
 		}
 		slots <- struct{}{}
 		reading.Go(func() {
@@ -46,26 +45,26 @@ func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			if errors.Is(err, errDenied) {
-				part.denied(l)
+				part.recordDenied(l)
 				err = nil
 			}
 			errs = append(errs, err)
-			s.add(&part)
+			s.merge(&part)
 		})
 	}
 	reading.Wait()
 	if err := errors.Join(errs...); err != nil {
-		return nil, firstOf(errs)
+		return nil, firstError(errs)
 	}
 	s.countConsumers()
 	if large {
-		if err := c.complete(ctx, s); err != nil {
+		if err := c.loadBusyQueueStatistics(ctx, s); err != nil {
 			return nil, err
 		}
 	}
-	s.findPassing()
+	s.countNonServiceConsumers()
 	if c.vhost != "" {
-		s.inVHost(c.vhost)
+		s.filterVHost(c.vhost)
 	}
 	slices.Sort(s.Denied)
 	s.TakenAt, s.Calls = time.Now(), int(c.calls.Load()-before)
@@ -85,16 +84,15 @@ func (s *Snapshot) countConsumers() {
 	}
 }
 
-// lookTag begins the tag of a consumer that looks at messages, and gives them back or moves
-// them: broker/rabbitmq names it.
-const lookTag = "holdfast sift "
+// scanTagPrefix starts the tag of a consumer that scans a queue. broker/rabbitmq sets it.
+const scanTagPrefix = "holdfast sift "
 
 // Passing reports whether the consumer is a command or a failure store of Holdfast, and not a service.
-func (c Consumer) Passing() bool { return strings.HasPrefix(c.Tag, lookTag) }
+func (c Consumer) Passing() bool { return strings.HasPrefix(c.Tag, scanTagPrefix) }
 
-// findPassing tells the consumers of services from the others. The list of consumers is
+// countNonServiceConsumers tells the consumers of services from the others. The list of consumers is
 // newer than the number that a queue has; without the list nobody can tell.
-func (s *Snapshot) findPassing() {
+func (s *Snapshot) countNonServiceConsumers() {
 	if len(s.Denied) > 0 {
 		return
 	}
@@ -110,8 +108,8 @@ func (s *Snapshot) findPassing() {
 	}
 }
 
-// firstOf keeps one broker that is down from being told eleven times.
-func firstOf(errs []error) error {
+// firstError returns the first error, so that a broker that is down is not reported eleven times.
+func firstError(errs []error) error {
 	for _, err := range errs {
 		if err != nil {
 			return err
@@ -120,8 +118,8 @@ func firstOf(errs []error) error {
 	return nil
 }
 
-// add takes in the lists of a part, of which each list is in one part only.
-func (s *Snapshot) add(p *Snapshot) {
+// merge appends the lists of a partial snapshot. Each list comes from only one part.
+func (s *Snapshot) merge(p *Snapshot) {
 	s.Nodes = append(s.Nodes, p.Nodes...)
 	s.Queues = append(s.Queues, p.Queues...)
 	s.Exchanges = append(s.Exchanges, p.Exchanges...)
@@ -147,12 +145,12 @@ func (c *Client) overview(ctx context.Context, s *Snapshot) error {
 		}
 		s.Overview = Overview{
 			Product: o.text("product_name"), Version: o.text("rabbitmq_version"), Cluster: o.text("cluster_name"),
-			RatesMode: o.text("rates_mode"), StatsOff: o.yes("disable_stats"), DefaultType: o.text("default_queue_type"),
+			RatesMode: o.text("rates_mode"), StatsOff: o.boolean("disable_stats"), DefaultType: o.text("default_queue_type"),
 			Queues: o.object("object_totals").number("queues"), Connections: o.object("churn_rates").number("connection_created"),
 		}
 		return nil
 	})
-	if errors.Is(err, errAbsent) {
+	if errors.Is(err, errNotFound) {
 		return fmt.Errorf("%w: there is no management API at %s", broker.ErrUnreachable, c.base)
 	}
 	if errors.Is(err, errDenied) {
@@ -161,12 +159,12 @@ func (c *Client) overview(ctx context.Context, s *Snapshot) error {
 	return err
 }
 
-func (c *Client) list(ctx context.Context, l list, s *Snapshot) error {
-	take := func(o object) { l.take(s, o) }
+func (c *Client) list(ctx context.Context, l listEndpoint, s *Snapshot) error {
+	take := func(o object) { l.add(s, o) }
 	for n := 1; ; n++ {
 		pages := 0
 		err := c.get(ctx, c.path(l, n), func(resp *http.Response) (err error) {
-			pages, err = page(resp.Body, take)
+			pages, err = decodePage(resp.Body, take)
 			return err
 		})
 		if errors.Is(err, errDenied) && l.grant == "" {
@@ -182,9 +180,9 @@ func (c *Client) list(ctx context.Context, l list, s *Snapshot) error {
 	}
 }
 
-func (c *Client) path(l list, n int) string {
+func (c *Client) path(l listEndpoint, n int) string {
 	path := l.path
-	if l.scoped && c.vhost != "" {
+	if l.perVHost && c.vhost != "" {
 		path += "/" + url.PathEscape(c.vhost)
 	}
 	var query []string

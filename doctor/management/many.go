@@ -13,20 +13,20 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// A page of 500 queues with their statistics costs the broker about a second, and
-// looks at 10,000 never ended. From many queues on the statistics are asked of those
-// only in which something happens, and of closely at most.
+// A page of 500 queues with statistics costs the broker about a second, which is too slow for 10,000
+// queues. Above largeBrokerQueues, statistics are requested only for active queues, and for at most
+// maxDetailedQueues.
 var (
-	many    int64 = 2000
-	closely       = 500
+	largeBrokerQueues int64 = 2000
+	maxDetailedQueues       = 500
 )
 
-// briefly is the list of queues without statistics, all at once: for each page the
+// withoutStatistics is the list of queues without statistics, all at once: for each page the
 // broker would make the whole list anew.
-func briefly(l list) list {
+func withoutStatistics(l listEndpoint) listEndpoint {
 	l.paged, l.options = false, "disable_stats=true&enable_queue_totals=true"
-	take := l.take
-	l.take = func(s *Snapshot, o object) {
+	take := l.add
+	l.add = func(s *Snapshot, o object) {
 		take(s, o)
 		s.Queues[len(s.Queues)-1].Brief = true
 	}
@@ -36,44 +36,44 @@ func briefly(l list) list {
 // QueueNames lists the names of the queues. It is one cheap call, however many there are.
 func (c *Client) QueueNames(ctx context.Context) (names []string, err error) {
 	take := func(_ *Snapshot, o object) { names = append(names, o.text("name")) }
-	err = c.list(ctx, list{path: "queues", scoped: true, options: "disable_stats=true", columns: "name", take: take}, nil)
+	err = c.list(ctx, listEndpoint{path: "queues", perVHost: true, options: "disable_stats=true", columns: "name", add: take}, nil)
 	return names, err
 }
 
-// complete asks for the statistics of queues with messages or consumers, the longest
+// loadBusyQueueStatistics asks for the statistics of queues with messages or consumers, the longest
 // first.
-func (c *Client) complete(ctx context.Context, s *Snapshot) error {
+func (c *Client) loadBusyQueueStatistics(ctx context.Context, s *Snapshot) error {
 	var busy []*Queue
 	for i := range s.Queues {
 		q := &s.Queues[i]
 		if q.Effective == nil {
-			q.Effective = s.definition(q.VHost, q.Policy) // before RabbitMQ 4 only the statistics have it
+			q.Effective = s.policyDefinition(q.VHost, q.Policy) // before RabbitMQ 4 only the statistics have it
 		}
 		if q.Messages > 0 || q.Consumers > 0 {
 			busy = append(busy, q)
 		}
 	}
 	slices.SortStableFunc(busy, func(a, b *Queue) int { return cmp.Compare(b.Messages, a.Messages) })
-	if len(busy) > closely {
-		s.Denied = append(s.Denied, fmt.Sprintf("whether %d of %d queues move: there are too many; look at one virtual host at a time", len(busy)-closely, len(s.Queues)))
-		busy = busy[:closely]
+	if len(busy) > maxDetailedQueues {
+		s.Denied = append(s.Denied, fmt.Sprintf("whether %d of %d queues move: there are too many; look at one virtual host at a time", len(busy)-maxDetailedQueues, len(s.Queues)))
+		busy = busy[:maxDetailedQueues]
 	}
 	errs := make([]error, len(busy))
-	slots := make(chan struct{}, beside)
+	slots := make(chan struct{}, maxConcurrentCalls)
 	var reading sync.WaitGroup
 	for i, q := range busy {
 		slots <- struct{}{}
 		reading.Go(func() {
 			defer func() { <-slots }()
-			errs[i] = c.statistics(ctx, q)
+			errs[i] = c.loadStatistics(ctx, q)
 		})
 	}
 	reading.Wait()
-	return firstOf(errs)
+	return firstError(errs)
 }
 
-// statistics completes a queue. One that is gone by now stays as it was.
-func (c *Client) statistics(ctx context.Context, q *Queue) error {
+// loadStatistics completes a queue. One that is gone by now stays as it was.
+func (c *Client) loadStatistics(ctx context.Context, q *Queue) error {
 	if err := c.Queue(ctx, q); !errors.Is(err, errDenied) {
 		return err
 	}
@@ -89,13 +89,13 @@ func (c *Client) Queue(ctx context.Context, q *Queue) error {
 			return err
 		}
 		var one Snapshot
-		takeQueue(&one, o)
+		addQueue(&one, o)
 		listed := q.Consumers
 		*q = one.Queues[0]
 		q.Consumers = max(q.Consumers, listed)
 		return nil
 	})
-	if errors.Is(err, errAbsent) { // RabbitMQ also says so to a user who has no permissions on the virtual host
+	if errors.Is(err, errNotFound) { // RabbitMQ also says so to a user who has no permissions on the virtual host
 		return fmt.Errorf("the management API at %s shows no queue %q to %q: check its URL, and the user's permissions on the virtual host %q: %w",
 			c.base.Host, q.Name, c.user, q.VHost, err)
 	}
@@ -106,8 +106,8 @@ func (c *Client) Queue(ctx context.Context, q *Queue) error {
 	return err
 }
 
-// definition is that of a policy, and nil for none.
-func (s *Snapshot) definition(vhost, name string) Arguments {
+// policyDefinition is that of a policy, and nil for none.
+func (s *Snapshot) policyDefinition(vhost, name string) Arguments {
 	for _, p := range s.Policies {
 		if p.VHost == vhost && p.Name == name && !p.Operator {
 			return p.Definition

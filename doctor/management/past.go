@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// Minute is what the broker remembers of a queue or a channel at one moment.
+// Minute is one sample of the broker's history of a queue or a channel.
 type Minute struct {
 	At       time.Time
 	Finished int64 // messages that were acknowledged so far, or needed no acknowledgement
 	Messages int64 // that were there; -1 of a channel
 }
 
-// PathOfQueue and PathOfChannel name what [Client.Past] is asked about.
+// PathOfQueue returns the path of a queue for [Client.Past].
 func PathOfQueue(vhost, name string) string {
 	return "queues/" + url.PathEscape(vhost) + "/" + url.PathEscape(name)
 }
@@ -24,9 +24,8 @@ func PathOfQueue(vhost, name string) string {
 // PathOfChannel is like [PathOfQueue].
 func PathOfChannel(name string) string { return "channels/" + url.PathEscape(name) }
 
-// Past returns the last hour of a queue or the last ten minutes of a channel, minute by
-// minute, the oldest first. It is empty for one that is gone or that this user may not
-// see.
+// Past returns the history of a queue (one hour) or a channel (ten minutes), minute by minute, oldest
+// first. It is empty for one that is gone or that this user may not see.
 func (c *Client) Past(ctx context.Context, path string) ([]Minute, error) {
 	const query = "?msg_rates_age=3600&msg_rates_incr=60&lengths_age=3600&lengths_incr=60&columns=" +
 		"message_stats.ack_details,message_stats.deliver_no_ack_details,message_stats.get_no_ack_details,messages_details"
@@ -37,11 +36,11 @@ func (c *Client) Past(ctx context.Context, path string) ([]Minute, error) {
 			return err
 		}
 		stats := o.object("message_stats")
-		for _, s := range read[[]sample](stats.object("ack_details"), "samples") {
+		for _, s := range readField[[]sample](stats.object("ack_details"), "samples") {
 			minutes[s.Timestamp] = &Minute{At: time.UnixMilli(s.Timestamp).UTC(), Finished: s.Sample, Messages: -1}
 		}
 		take := func(from object, add func(*Minute, int64)) {
-			for _, s := range read[[]sample](from, "samples") {
+			for _, s := range readField[[]sample](from, "samples") {
 				if m := minutes[s.Timestamp]; m != nil {
 					add(m, s.Sample)
 				}

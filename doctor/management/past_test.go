@@ -8,7 +8,7 @@ import (
 // TestPast leaves out the minutes of which it is not known what was finished, and knows
 // one that is gone.
 func TestPast(t *testing.T) {
-	a := &api{codes: map[string]int{"queues///gone": 404}, answers: map[string]string{
+	a := &fakeAPI{codes: map[string]int{"queues///gone": 404}, answers: map[string]string{
 		"queues///orders": `{"message_stats": {
 				"ack_details": {"rate": 0, "samples": [{"sample": 7, "timestamp": 120000}, {"sample": 5, "timestamp": 60000}]},
 				"deliver_no_ack_details": {"samples": [{"sample": 1, "timestamp": 120000}]},

@@ -12,7 +12,7 @@ import (
 // Policies lists the policies and the operator policies, without the cost of a snapshot.
 func (c *Client) Policies(ctx context.Context) ([]Policy, error) {
 	var s Snapshot
-	for _, l := range lists {
+	for _, l := range listEndpoints {
 		if !strings.HasSuffix(l.path, "policies") {
 			continue
 		}

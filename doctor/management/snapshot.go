@@ -91,8 +91,7 @@ type Queue struct {
 	DeadLetter int64 // messages_dlx: kept for at-least-once dead-lettering
 	Consumers  int64
 
-	// Passing is how many of Consumers are no service: they are Holdfast's and only look,
-	// or they were here some seconds ago and are gone.
+	// Passing is how many of Consumers are not services: Holdfast's scans, and consumers that left some seconds ago.
 	Passing int64
 
 	// Capacity is 0 to 1: the share of the time in which the queue could deliver
@@ -177,7 +176,7 @@ type Policy struct {
 	Operator   bool
 }
 
-// Permission is what a user may do in a virtual host, as regular expressions.
+// Permission holds a user's rights in a virtual host, as regular expressions.
 type Permission struct {
 	User      string
 	VHost     string

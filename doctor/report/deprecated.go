@@ -116,7 +116,7 @@ func newRule(c doctor.Check) sarifRule {
 
 func newResult(f doctor.Finding, rule int) sarifResult {
 	return sarifResult{
-		RuleID: f.ID, RuleIndex: rule, Level: sarifLevels[f.Severity], Message: sarifText{prose(f)},
+		RuleID: f.ID, RuleIndex: rule, Level: sarifLevels[f.Severity], Message: sarifText{findingText(f)},
 		Locations:    []sarifLocation{{[]sarifLogical{{f.Subject, "resource"}}}},
 		Fingerprints: map[string]string{"subject/v1": f.ID + " " + f.Subject},
 	}

@@ -97,7 +97,7 @@ func newCase(c doctor.Check, r doctor.Report, failOn doctor.Severity) junitCase 
 	out := junitCase{Class: "holdfast.doctor." + string(c.Needs), Name: c.ID + " " + c.Title}
 	switch {
 	case r.DidRun(c):
-		out.find(c, r, failOn)
+		out.addFindings(c, r, failOn)
 	case missed(r, c.Needs):
 		out.Error = &junitNote{Message: "the source did not answer", Type: "blind", Text: strings.Join(r.Blind, "\n")}
 	default:
@@ -115,24 +115,24 @@ func missed(r doctor.Report, s doctor.Source) bool {
 	return false
 }
 
-// find sorts what was found into failures and output. One case has one failure,
+// addFindings sorts what was found into failures and output. One case has one failure,
 // since some readers take the first only.
-func (c *junitCase) find(check doctor.Check, r doctor.Report, failOn doctor.Severity) {
+func (c *junitCase) addFindings(check doctor.Check, r doctor.Report, failOn doctor.Severity) {
 	var bad, other []string
 	worst := doctor.Severity(0)
 	for _, f := range r.Findings {
 		switch {
 		case f.ID != check.ID:
 		case failOn > 0 && f.Severity >= failOn:
-			bad = append(bad, prose(f))
+			bad = append(bad, findingText(f))
 			worst = max(worst, f.Severity)
 		default:
-			other = append(other, f.Severity.String()+": "+prose(f))
+			other = append(other, f.Severity.String()+": "+findingText(f))
 		}
 	}
 	for _, a := range r.Accepted {
 		if a.ID == check.ID {
-			other = append(other, "accepted ("+a.By.Reason+"): "+prose(a.Finding))
+			other = append(other, "accepted ("+a.By.Reason+"): "+findingText(a.Finding))
 		}
 	}
 	if len(bad) > 0 {

@@ -7,15 +7,15 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
-// prose is a finding as lines of text.
-func prose(f doctor.Finding) string {
+// findingText is a finding as lines of text.
+func findingText(f doctor.Finding) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s", f.Subject, f.Summary)
 	for _, part := range []struct {
 		name  string
 		lines []string
 	}{
-		{"seen", f.Evidence}, {"users notice", one(f.Notice)}, {"to do", f.Remedy}, {"keep in mind", one(f.Limits)}, {"runbook", one(f.Runbook)},
+		{"seen", f.Evidence}, {"users notice", optionalLine(f.Notice)}, {"to do", f.Remedy}, {"keep in mind", optionalLine(f.Limits)}, {"runbook", optionalLine(f.Runbook)},
 	} {
 		for _, line := range part.lines {
 			fmt.Fprintf(&b, "\n%s: %s", part.name, line)
@@ -24,7 +24,7 @@ func prose(f doctor.Finding) string {
 	return b.String()
 }
 
-func one(text string) []string {
+func optionalLine(text string) []string {
 	if text == "" {
 		return nil
 	}

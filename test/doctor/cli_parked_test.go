@@ -15,19 +15,19 @@ import (
 // doctor has to look, and to leave it where it is.
 func TestOldParkedMessage(t *testing.T) {
 	const waiting, queue = "HF027", "orders.parked"
-	onEachClinic(t, func(c *clinic) {
+	onEachBroker(t, func(c *cliFixture) {
 		if _, err := c.ch.QueueDeclare(queue, true, false, false, false, nil); err != nil {
 			t.Fatal(err)
 		}
-		s := &seeder{clinic: c}
+		s := &seeder{cliFixture: c}
 		s.exchange("holdfast", amqp.ExchangeDirect, nil)
 		s.bind(queue, queue, "holdfast")
 		c.park(queue, time.Now().Add(-72*time.Hour))
 		// The numbers of the management API are seconds old.
 		testenv.Eventually(t, within, "the old message is found", func() bool {
-			return strings.Contains(c.examine("--only", waiting).text(), "3 days")
+			return strings.Contains(c.runDoctor("--only", waiting).text(), "3 days")
 		})
-		c.want(c.examine("--only", waiting, "--fail-on", "warning"), 1, queue, "holdfast parked orders")
+		c.want(c.runDoctor("--only", waiting, "--fail-on", "warning"), 1, queue, "holdfast parked orders")
 		if q, err := c.ch.QueueDeclarePassive(queue, true, false, false, false, nil); err != nil || q.Messages != 1 {
 			t.Errorf("after the looks %d messages wait: %v", q.Messages, err)
 		}
@@ -35,7 +35,7 @@ func TestOldParkedMessage(t *testing.T) {
 }
 
 // park publishes a message as Holdfast parks it.
-func (c *clinic) park(queue string, failedAt time.Time) {
+func (c *cliFixture) park(queue string, failedAt time.Time) {
 	c.t.Helper()
 	m := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte("{}"), Headers: amqp.Table{}}
 	capture := broker.Capture{

@@ -20,8 +20,8 @@ import (
 
 const within = 60 * time.Second
 
-// clinic is a virtual host with what the doctor is told of it.
-type clinic struct {
+// cliFixture is a virtual host, with the settings that point the doctor at it.
+type cliFixture struct {
 	t          *testing.T
 	server     testenv.RabbitMQ
 	url        string // AMQP, as an administrator
@@ -30,19 +30,19 @@ type clinic struct {
 	ch         *amqp.Channel
 }
 
-// onEachClinic runs test on every RabbitMQ that is there.
-func onEachClinic(t *testing.T, test func(c *clinic)) {
+// onEachBroker runs test on every RabbitMQ that is there.
+func onEachBroker(t *testing.T, test func(c *cliFixture)) {
 	t.Helper()
 	testenv.EachRabbitMQ(t, func(t *testing.T, r testenv.RabbitMQ) {
-		c := &clinic{t: t, server: r, url: r.VHost(t), management: r.ManagementURL}
-		c.hide(c.url)
-		c.hide(c.management)
+		c := &cliFixture{t: t, server: r, url: r.VHost(t), management: r.ManagementURL}
+		c.recordSecret(c.url)
+		c.recordSecret(c.management)
 		c.connect()
 		test(c)
 	})
 }
 
-func (c *clinic) connect() {
+func (c *cliFixture) connect() {
 	c.t.Helper()
 	conn, err := amqp.Dial(c.url)
 	if err != nil {
@@ -54,8 +54,8 @@ func (c *clinic) connect() {
 	}
 }
 
-// hide remembers the password of an URL.
-func (c *clinic) hide(address string) {
+// recordSecret remembers the password of an URL.
+func (c *cliFixture) recordSecret(address string) {
 	c.t.Helper()
 	u, err := url.Parse(address)
 	if err != nil {
@@ -69,7 +69,7 @@ func (c *clinic) hide(address string) {
 
 // user makes one with a tag, who may see everything of the virtual host, and
 // returns the URL of the management API for them.
-func (c *clinic) user(tag string) (management, amqpURL string) {
+func (c *cliFixture) user(tag string) (management, amqpURL string) {
 	c.t.Helper()
 	amqpURL = c.server.User(c.t, c.url, "doctor", "", "", ".*")
 	u, err := url.Parse(amqpURL)
@@ -78,11 +78,11 @@ func (c *clinic) user(tag string) (management, amqpURL string) {
 	}
 	password, _ := u.User.Password()
 	c.server.Management(c.t, http.MethodPut, "/api/users/"+u.User.Username(), map[string]string{"password": password, "tags": tag}, nil)
-	c.hide(amqpURL)
+	c.recordSecret(amqpURL)
 	return c.managementAs(u.User), amqpURL
 }
 
-func (c *clinic) managementAs(user *url.Userinfo) string {
+func (c *cliFixture) managementAs(user *url.Userinfo) string {
 	c.t.Helper()
 	u, err := url.Parse(c.management)
 	if err != nil {
@@ -94,7 +94,7 @@ func (c *clinic) managementAs(user *url.Userinfo) string {
 
 // declareFaulty makes a queue with a dead-letter exchange of its own, which does
 // not exist.
-func (c *clinic) declareFaulty(name string) {
+func (c *cliFixture) declareFaulty(name string) {
 	c.t.Helper()
 	args := amqp.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "nowhere." + name}
 	if _, err := c.ch.QueueDeclare(name, true, false, false, false, args); err != nil {
@@ -102,41 +102,40 @@ func (c *clinic) declareFaulty(name string) {
 	}
 }
 
-// examination is one run of the command.
-type examination struct {
+// commandRun is one run of the command.
+type commandRun struct {
 	cmd    *exec.Cmd
-	out    *stream
-	errOut *stream
+	out    *syncBuffer
+	errOut *syncBuffer
 	code   int
 }
 
-// stream is an output that may be read while it is written.
-type stream struct {
+// syncBuffer is an output that may be read while it is written.
+type syncBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (s *stream) Write(p []byte) (int, error) {
+func (s *syncBuffer) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.buf.Write(p)
 }
 
-func (s *stream) String() string {
+func (s *syncBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.buf.String()
 }
 
-// start starts holdfast doctor on the clinic; env comes after what a person
-// would have set.
-func (c *clinic) start(env []string, args ...string) *examination {
+// start starts holdfast doctor on the virtual host; env comes after what a person would have set.
+func (c *cliFixture) start(env []string, args ...string) *commandRun {
 	c.t.Helper()
 	file, err := testenv.BuildCommand()
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	e := &examination{cmd: exec.Command(file, append([]string{"doctor"}, args...)...), out: &stream{}, errOut: &stream{}}
+	e := &commandRun{cmd: exec.Command(file, append([]string{"doctor"}, args...)...), out: &syncBuffer{}, errOut: &syncBuffer{}}
 	e.cmd.Env = append(os.Environ(), "AMQP_URL=", "DATABASE_URL=", "HOLDFAST_STORE=", "HOLDFAST_PROMETHEUS=", "NO_COLOR=",
 		"HOLDFAST_BROKER="+c.url, "HOLDFAST_MANAGEMENT="+c.management)
 	e.cmd.Env = append(e.cmd.Env, env...)
@@ -149,7 +148,7 @@ func (c *clinic) start(env []string, args ...string) *examination {
 	return e
 }
 
-func (c *clinic) wait(e *examination) *examination {
+func (c *cliFixture) wait(e *commandRun) *commandRun {
 	c.t.Helper()
 	err := e.cmd.Wait()
 	var exit *exec.ExitError
@@ -165,20 +164,20 @@ func (c *clinic) wait(e *examination) *examination {
 	return e
 }
 
-// examine runs holdfast doctor with one look, to its end.
-func (c *clinic) examine(args ...string) *examination {
+// runDoctor runs holdfast doctor with one snapshot, to its end.
+func (c *cliFixture) runDoctor(args ...string) *commandRun {
 	c.t.Helper()
-	return c.examineWith(nil, args...)
+	return c.runDoctorWith(nil, args...)
 }
 
-func (c *clinic) examineWith(env []string, args ...string) *examination {
+func (c *cliFixture) runDoctorWith(env []string, args ...string) *commandRun {
 	c.t.Helper()
 	return c.wait(c.start(env, append([]string{"--observe", "0"}, args...)...))
 }
 
-func (e *examination) text() string { return e.out.String() + e.errOut.String() }
+func (e *commandRun) text() string { return e.out.String() + e.errOut.String() }
 
-func (c *clinic) want(e *examination, code int, contains ...string) {
+func (c *cliFixture) want(e *commandRun, code int, contains ...string) {
 	c.t.Helper()
 	if e.code != code {
 		c.t.Errorf("%v: exit code %d, want %d\n%s", e.cmd.Args[1:], e.code, code, e.text())
@@ -192,7 +191,7 @@ func (c *clinic) want(e *examination, code int, contains ...string) {
 	}
 }
 
-func (c *clinic) wantNot(e *examination, texts ...string) {
+func (c *cliFixture) wantNot(e *commandRun, texts ...string) {
 	c.t.Helper()
 	for _, text := range texts {
 		if strings.Contains(e.text(), text) {
@@ -201,8 +200,8 @@ func (c *clinic) wantNot(e *examination, texts ...string) {
 	}
 }
 
-// objects are the lines of --output json.
-func (c *clinic) objects(e *examination) []map[string]any {
+// jsonLines are the lines of --output json.
+func (c *cliFixture) jsonLines(e *commandRun) []map[string]any {
 	c.t.Helper()
 	var all []map[string]any
 	for line := range strings.Lines(e.out.String()) {

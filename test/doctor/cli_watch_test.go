@@ -9,7 +9,7 @@ import (
 )
 
 func TestWatch(t *testing.T) {
-	onEachClinic(t, func(c *clinic) {
+	onEachBroker(t, func(c *cliFixture) {
 		e := c.start(nil, "--only", missingExchange, "--watch", "--every", "1s", "--observe", "0")
 		says := func(what, text string, times int) {
 			t.Helper()
@@ -33,7 +33,7 @@ func TestWatch(t *testing.T) {
 }
 
 func TestWatchGoesOnWithoutABroker(t *testing.T) {
-	onEachClinic(t, func(c *clinic) {
+	onEachBroker(t, func(c *cliFixture) {
 		e := c.start(nil, "--watch", "--every", "1s", "--management", "http://doctor:hush@"+testenv.FreeAddress(t))
 		testenv.Eventually(t, within, "it says that it cannot look", func() bool { return strings.Contains(e.errOut.String(), "not looked at: RabbitMQ") })
 		if err := e.cmd.Process.Signal(syscall.SIGTERM); err != nil {

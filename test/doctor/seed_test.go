@@ -30,10 +30,10 @@ type fault struct {
 
 // seeder makes faults. Consumers and publishers have connections of their own.
 type seeder struct {
-	*clinic
+	*cliFixture
 	consumers *amqp.Channel
 	version   string
-	between   []func() // done before each look
+	between   []func() // done before each snapshot
 }
 
 const (
@@ -126,8 +126,8 @@ func (s *seeder) deadLetters(name, kind string, args amqp.Table) {
 	s.queue(name, kind, all)
 }
 
-// keep declares a queue as Holdfast does for parked messages.
-func (s *seeder) keep(name string, args amqp.Table) {
+// declareParked declares a queue as Holdfast does for parked messages.
+func (s *seeder) declareParked(name string, args amqp.Table) {
 	s.t.Helper()
 	s.queue(name, quorum, args)
 	s.exchange("holdfast", amqp.ExchangeDirect, nil)
@@ -186,10 +186,10 @@ var faultsOfABroker = []fault{
 	}},
 	{id: "HF027", subject: "f026.dlq", seed: func(*seeder) {}}, // that queue itself: nobody looks at it
 	{id: "HF028", subject: "f028.parked", seed: func(s *seeder) {
-		s.keep("f028.parked", nil)
+		s.declareParked("f028.parked", nil)
 		s.policy("f028", "^f028[.]", map[string]any{"message-ttl": 600000})
 	}},
-	{id: "HF028", subject: "f029.parked", seed: func(s *seeder) { s.keep("f029.parked", amqp.Table{"x-delivery-limit": 5}) }},
+	{id: "HF028", subject: "f029.parked", seed: func(s *seeder) { s.declareParked("f029.parked", amqp.Table{"x-delivery-limit": 5}) }},
 	{id: "HF027", subject: "holdfast.unrouted", seed: func(s *seeder) {
 		s.queue("holdfast.unrouted", classic, nil)
 		s.publish("", "holdfast.unrouted", 1)
@@ -233,37 +233,37 @@ var manifests = []topology.Manifest{
 }
 
 func TestEveryFaultOfABrokerIsFoundOnce(t *testing.T) {
-	onEachClinic(t, func(c *clinic) {
-		s := &seeder{clinic: c, version: c.server.Name}
+	onEachBroker(t, func(c *cliFixture) {
+		s := &seeder{cliFixture: c, version: c.server.Name}
 		s.consumers = s.open()
-		var want []diagnosis
+		var want []wantedFinding
 		for _, f := range faultsOfABroker {
 			if f.only == "" || f.only == s.version {
 				f.seed(s)
-				want = append(want, diagnosis{f.id, f.subject})
+				want = append(want, wantedFinding{f.id, f.subject})
 			}
 		}
-		s.diagnoses(manifests, want...)
+		s.awaitFindings(manifests, want...)
 	})
 }
 
-// diagnosis is a finding that is wanted: its id, and a part of its subject.
-type diagnosis struct{ id, subject string }
+// wantedFinding is a finding that is wanted: its id, and a part of its subject.
+type wantedFinding struct{ id, subject string }
 
-// diagnoses looks again and again until exactly these findings are there: the
+// awaitFindings looks again and again until exactly these findings are there: the
 // broker's own numbers are some seconds old.
-func (s *seeder) diagnoses(manifests []topology.Manifest, want ...diagnosis) {
+func (s *seeder) awaitFindings(manifests []topology.Manifest, want ...wantedFinding) {
 	s.t.Helper()
 	client, err := management.New(management.Config{URL: s.management, VHost: strings.TrimPrefix(mustPath(s.url), "/")})
 	s.must(err)
 	var r doctor.Report
-	before := s.look(client)
+	before := s.snapshot(client)
 	deadline := time.Now().Add(2 * within)
 	for {
 		for _, do := range s.between {
 			do()
 		}
-		now := s.lookLater(client, before)
+		now := s.nextSnapshot(client, before)
 		r = doctor.Examine(&doctor.Facts{Now: time.Now(), RabbitMQ: now, Before: before, Manifests: manifests})
 		if complaint := compare(r.Findings, want); complaint == "" {
 			return
@@ -279,26 +279,26 @@ func mustPath(address string) string {
 	return u.Path
 }
 
-func (s *seeder) look(client *management.Client) *management.Snapshot {
+func (s *seeder) snapshot(client *management.Client) *management.Snapshot {
 	s.t.Helper()
 	snapshot, err := client.Snapshot(s.t.Context())
 	s.must(err)
 	return snapshot
 }
 
-// lookLater looks once the broker has counted anew.
-func (s *seeder) lookLater(client *management.Client, before *management.Snapshot) (now *management.Snapshot) {
+// nextSnapshot looks once the broker has counted anew.
+func (s *seeder) nextSnapshot(client *management.Client, before *management.Snapshot) (now *management.Snapshot) {
 	s.t.Helper()
 	testenv.Eventually(s.t, within, "time for a second look", func() bool { return time.Since(before.TakenAt) > 6*time.Second })
-	return s.look(client)
+	return s.snapshot(client)
 }
 
 // compare says what is missing and what is too much.
-func compare(found []doctor.Finding, want []diagnosis) string {
+func compare(found []doctor.Finding, want []wantedFinding) string {
 	var wrong []string
-	times := map[diagnosis]int{}
+	times := map[wantedFinding]int{}
 	for _, f := range found {
-		i := slices.IndexFunc(want, func(d diagnosis) bool { return f.ID == d.id && strings.Contains(f.Subject, d.subject) })
+		i := slices.IndexFunc(want, func(d wantedFinding) bool { return f.ID == d.id && strings.Contains(f.Subject, d.subject) })
 		if i < 0 {
 			wrong = append(wrong, fmt.Sprintf("not expected: %s %s: %s %q", f.ID, f.Subject, f.Summary, f.Evidence))
 			continue
@@ -317,10 +317,10 @@ func compare(found []doctor.Finding, want []diagnosis) string {
 	return strings.Join(wrong, "\n")
 }
 
-// TestAnAlarmIsFoundWithWhomItBlocks needs the whole node.
-func TestAnAlarmIsFoundWithWhomItBlocks(t *testing.T) {
-	onEachClinic(t, func(c *clinic) {
-		s := &seeder{clinic: c, version: c.server.Name}
+// TestAnAlarmFindingNamesBlockedClients needs the whole node.
+func TestAnAlarmFindingNamesBlockedClients(t *testing.T) {
+	onEachBroker(t, func(c *cliFixture) {
+		s := &seeder{cliFixture: c, version: c.server.Name}
 		limit := "0.4"
 		if s.version == "rabbitmq4" {
 			limit = "0.6"
@@ -328,31 +328,32 @@ func TestAnAlarmIsFoundWithWhomItBlocks(t *testing.T) {
 		c.server.Ctl(t, "set_vm_memory_high_watermark", "0.00001")
 		t.Cleanup(func() { c.server.Ctl(t, "set_vm_memory_high_watermark", limit) })
 		s.publish("", "nobody", 1)
-		s.diagnoses(nil, diagnosis{"HF040", "node"})
+		s.awaitFindings(nil, wantedFinding{"HF040", "node"})
 		c.server.Ctl(t, "set_vm_memory_high_watermark", limit)
-		s.diagnoses(nil)
+		s.awaitFindings(nil)
 	})
 }
 
-// TestNoLookComesFromTheCache makes the management API keep its lists for hours. A busy one keeps them longer than two looks are apart.
-func TestNoLookComesFromTheCache(t *testing.T) {
-	onEachClinic(t, func(c *clinic) {
+// TestSnapshotsBypassTheCache makes the management API keep its lists for hours. A busy one keeps them
+// longer than two snapshots are apart.
+func TestSnapshotsBypassTheCache(t *testing.T) {
+	onEachBroker(t, func(c *cliFixture) {
 		keep := func(multiplier int) {
 			c.server.Ctl(c.t, "eval", fmt.Sprintf(`application:set_env(rabbitmq_management, management_db_cache_multiplier, %d),
 				Caches = rabbit_mgmt_db_cache_sup,
 				[{supervisor:terminate_child(Caches, Id), supervisor:delete_child(Caches, Id)} || {Id, _, _, _} <- supervisor:which_children(Caches)].`, multiplier))
 		}
-		s := &seeder{clinic: c, version: c.server.Name}
+		s := &seeder{cliFixture: c, version: c.server.Name}
 		s.queue("orders", classic, nil)
 		client, err := management.New(management.Config{URL: s.management, VHost: strings.TrimPrefix(mustPath(s.url), "/")})
 		s.must(err)
 		keep(10_000_000)
 		c.t.Cleanup(func() { keep(5) })
-		before := s.look(client)
+		before := s.snapshot(client)
 		s.publish("", "orders", 3)
 		s.consume(s.open(), "orders", 2, false, false)
 		testenv.Eventually(c.t, within, "the new connection, its channel and the messages", func() bool {
-			now := s.look(client)
+			now := s.snapshot(client)
 			return len(now.Connections) > len(before.Connections) &&
 				slices.ContainsFunc(now.Channels, func(c management.Channel) bool { return c.Unacked == 2 }) &&
 				slices.ContainsFunc(now.Queues, func(q management.Queue) bool { return q.Totals.Published == 3 })
@@ -360,11 +361,11 @@ func TestNoLookComesFromTheCache(t *testing.T) {
 	})
 }
 
-// TestABrokerThatIsWell has what a consumer makes and leaves behind that was through
+// TestAHealthyBroker has what a consumer makes and leaves behind that was through
 // retries, a hold and a park: only what it parked is found.
-func TestABrokerThatIsWell(t *testing.T) {
-	onEachClinic(t, func(c *clinic) {
-		s := &seeder{clinic: c, version: c.server.Name}
+func TestAHealthyBroker(t *testing.T) {
+	onEachBroker(t, func(c *cliFixture) {
+		s := &seeder{cliFixture: c, version: c.server.Name}
 		s.queue("orders", quorum, amqp.Table{"x-delivery-limit": nil})
 		s.exchange("shop", amqp.ExchangeTopic, nil)
 		s.bind("orders", "order.#", "shop")
@@ -396,6 +397,6 @@ func TestABrokerThatIsWell(t *testing.T) {
 			s.must(s.ch.Publish("shop", "order.placed", false, false, amqp.Publishing{Body: []byte(body), DeliveryMode: amqp.Persistent}))
 		}
 		testenv.Eventually(t, within, "all were through it", func() bool { b := consumer.Books(); return b.Done == 3 && b.Parked == 1 })
-		s.diagnoses(nil, diagnosis{"HF027", "orders.parked"})
+		s.awaitFindings(nil, wantedFinding{"HF027", "orders.parked"})
 	})
 }

@@ -20,14 +20,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// recording is what `holdfast serve` told after each look, by series.
+// recording holds the metrics of `holdfast serve` after each poll, by series.
 type recording map[string][]string
 
-// longJobs is a queue that only the doctor is judged on. In the time of the rules, its jobs of 30 s seem to take 12 or 16
-// minutes, as the looks fall. HoldfastQueueQuiet is meant to fire after 15. The queue "thumbnails" has jobs below that.
+// longJobs is a queue that only the doctor is judged on. In the time of the rules, its jobs of 30 s
+// seem to take 12 or 16 minutes, as the snapshots fall. HoldfastQueueQuiet is meant to fire after 15.
+// The queue "thumbnails" has jobs below that.
 const longJobs = `queue="transcode"`
 
-// add records a look, unless it repeats the last one. A starved broker renews its statistics late,
+// add records a snapshot, unless it repeats the last one. A starved broker renews its statistics late,
 // and the rules would take that for a quarter of an hour in which none of these queues moved.
 func (r recording) add(endpoint http.Handler) {
 	answer := httptest.NewRecorder()
@@ -46,7 +47,7 @@ func (r recording) add(endpoint http.Handler) {
 	}
 }
 
-// movedIn reports whether any queue has finished a message since the last look.
+// movedIn reports whether any queue has finished a message since the last snapshot.
 func (r recording) movedIn(look map[string]string) bool {
 	for series, value := range look {
 		if past := r[series]; strings.HasPrefix(series, "holdfast_queue_finished_total") && (len(past) == 0 || past[len(past)-1] != value) {
@@ -56,21 +57,20 @@ func (r recording) movedIn(look map[string]string) bool {
 	return false
 }
 
-// looks is how many were recorded.
-func (r recording) looks() (n int) {
+// polls is how many were recorded.
+func (r recording) polls() (n int) {
 	for _, values := range r {
 		n = max(n, len(values))
 	}
 	return n
 }
 
-// apart is how many minutes the looks are apart for the rules, of which most wait for
-// ten.
-const apart = 4
+// minutesBetweenPolls is how many minutes the snapshots are apart for the rules, of which most wait for ten.
+const minutesBetweenPolls = 4
 
-// judge has promtool evaluate the shipped rules on what was recorded, as if the looks
-// had been some minutes apart. No system that is well may wake anybody.
-func (r recording) judge(t *testing.T, all []*living) {
+// checkAlerts has promtool evaluate the shipped rules on what was recorded, as if the snapshots had
+// been some minutes apart. No system that is healthy may wake anybody.
+func (r recording) checkAlerts(t *testing.T, all []*runningSystem) {
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		testenv.Skip(t, "prometheus", "promtool is not installed (make setup)")
@@ -114,9 +114,9 @@ func (r recording) evaluate(t *testing.T, promtool string) string {
 	for _, name := range slices.Sorted(maps.Keys(r)) {
 		var values []string
 		for _, v := range r[name] {
-			values = append(values, fmt.Sprintf("%sx%d", v, apart-1))
+			values = append(values, fmt.Sprintf("%sx%d", v, minutesBetweenPolls-1))
 		}
-		end = max(end, apart*len(values)-1)
+		end = max(end, minutesBetweenPolls*len(values)-1)
 		input = append(input, series{name, strings.Join(values, " ")})
 	}
 	var wants []want

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// living is a system with its clients at work.
-type living struct {
+// runningSystem is a system with its clients at work.
+type runningSystem struct {
 	*system
 	t      *testing.T
 	server testenv.RabbitMQ
@@ -34,11 +34,10 @@ type living struct {
 	idle      atomic.Int64 // clients that have had nothing to do yet
 }
 
-// live makes a system and starts its clients, which work until the test ends.
-// prepare makes the virtual host, with what the broker keeps on disk.
-func (s *system) prepare(t *testing.T, server testenv.RabbitMQ) *living {
+// prepare creates the virtual host and its durable resources.
+func (s *system) prepare(t *testing.T, server testenv.RabbitMQ) *runningSystem {
 	t.Helper()
-	l := &living{system: s, t: t, server: server, url: server.VHost(t), exclusive: map[string]bool{}, consumed: map[string]bool{}}
+	l := &runningSystem{system: s, t: t, server: server, url: server.VHost(t), exclusive: map[string]bool{}, consumed: map[string]bool{}}
 	u, err := url.Parse(l.url)
 	if err != nil {
 		t.Fatal("an URL cannot be read")
@@ -57,9 +56,9 @@ func (s *system) prepare(t *testing.T, server testenv.RabbitMQ) *living {
 }
 
 // start lets the clients work.
-func (l *living) start() {
+func (l *runningSystem) start() {
 	l.t.Helper()
-	l.wire()
+	l.bindAndFill()
 	for _, p := range l.all("publish") {
 		l.publisher(p)
 	}
@@ -67,21 +66,21 @@ func (l *living) start() {
 		l.consumer(c)
 	}
 	for _, c := range l.all("connect") {
-		l.comer(l.duration(c[0]))
+		l.intermittentClient(l.duration(c[0]))
 	}
 	for _, f := range l.all("fetch") {
 		l.fetcher(f[0], l.duration(f[1]), len(f) > 2)
 	}
 }
 
-func (l *living) must(err error) {
+func (l *runningSystem) must(err error) {
 	l.t.Helper()
 	if err != nil {
 		l.t.Fatalf("%s: %v", l.name, err)
 	}
 }
 
-func (l *living) connect() *amqp.Connection {
+func (l *runningSystem) connect() *amqp.Connection {
 	l.t.Helper()
 	conn, err := amqp.Dial(l.url)
 	if err != nil {
@@ -91,14 +90,14 @@ func (l *living) connect() *amqp.Connection {
 	return conn
 }
 
-func (l *living) channel(conn *amqp.Connection) *amqp.Channel {
+func (l *runningSystem) channel(conn *amqp.Connection) *amqp.Channel {
 	l.t.Helper()
 	ch, err := conn.Channel()
 	l.must(err)
 	return ch
 }
 
-func (l *living) declare() {
+func (l *runningSystem) declare() {
 	l.t.Helper()
 	for _, u := range l.all("user") {
 		l.server.User(l.t, l.url, u[0], u[1], u[2], u[3])
@@ -108,13 +107,14 @@ func (l *living) declare() {
 	}
 	for _, q := range l.all("queue") {
 		if l.exclusive[q[0]] = q[1] == "exclusive"; !l.exclusive[q[0]] {
-			l.durable(q[0], q[1], arguments(q[2:]))
+			l.declareDurable(q[0], q[1], arguments(q[2:]))
 		}
 	}
 }
 
-// wire adds the exclusive queues, which may expire within seconds, the bindings, and the messages that wait at the start.
-func (l *living) wire() {
+// bindAndFill adds the exclusive queues, which may expire within seconds, the bindings, and the
+// messages that wait at the start.
+func (l *runningSystem) bindAndFill() {
 	l.t.Helper()
 	for _, q := range l.all("queue") {
 		if l.exclusive[q[0]] {
@@ -137,9 +137,9 @@ func (l *living) wire() {
 	}
 }
 
-// durable declares a queue, and may replace the connection. On a busy machine the broker can give up on the first election of a
-// quorum queue, and then it closes the connection.
-func (l *living) durable(name, kind string, args amqp.Table) {
+// declareDurable declares a queue, and may replace the connection. On a busy machine the broker can
+// give up on the first election of a quorum queue, and then it closes the connection.
+func (l *runningSystem) declareDurable(name, kind string, args amqp.Table) {
 	l.t.Helper()
 	args["x-queue-type"] = kind
 	testenv.Eventually(l.t, within, "the queue "+name, func() bool {
@@ -166,8 +166,8 @@ func arguments(words []string) amqp.Table {
 	return args
 }
 
-// later changes what is there while the clients work.
-func (l *living) later() {
+// applyLaterChanges changes what is there while the clients work.
+func (l *runningSystem) applyLaterChanges() {
 	l.t.Helper()
 	for _, c := range l.all("later") {
 		switch c[0] {
@@ -201,7 +201,7 @@ func optionsOf(words []string) options {
 	return o
 }
 
-func (l *living) duration(text string) time.Duration {
+func (l *runningSystem) duration(text string) time.Duration {
 	l.t.Helper()
 	if text == "" {
 		return 0
@@ -219,7 +219,7 @@ func to(exchange string) string {
 }
 
 // publisher publishes on a channel of its own until the end.
-func (l *living) publisher(words []string) {
+func (l *runningSystem) publisher(words []string) {
 	l.t.Helper()
 	every, exchange, key, o := l.duration(words[0]), to(words[1]), words[2], optionsOf(words[3:])
 	ch := l.channel(l.conn)
@@ -248,8 +248,8 @@ func (l *living) publisher(words []string) {
 	})
 }
 
-// comer comes and goes.
-func (l *living) comer(every time.Duration) {
+// intermittentClient connects and disconnects repeatedly.
+func (l *runningSystem) intermittentClient(every time.Duration) {
 	l.work.Go(func() {
 		for l.pause(every) {
 			if conn, err := amqp.Dial(l.url); err == nil {
@@ -260,7 +260,7 @@ func (l *living) comer(every time.Duration) {
 }
 
 // fetcher asks for messages until there is none, again and again, and never subscribes.
-func (l *living) fetcher(queue string, every time.Duration, auto bool) {
+func (l *runningSystem) fetcher(queue string, every time.Duration, auto bool) {
 	l.t.Helper()
 	ch := l.channel(l.connect())
 	l.fetched = append(l.fetched, queue)
@@ -274,11 +274,11 @@ func (l *living) fetcher(queue string, every time.Duration, auto bool) {
 	})
 }
 
-// longJob is longer than the time between two looks.
+// longJob is longer than the time between two snapshots.
 const longJob = 12 * time.Second
 
 // consumer works as its line says, on a connection of its own.
-func (l *living) consumer(words []string) {
+func (l *runningSystem) consumer(words []string) {
 	l.t.Helper()
 	o := optionsOf(words[2:])
 	prefetch, err := strconv.Atoi(words[1])
@@ -321,7 +321,7 @@ func (l *living) consumer(words []string) {
 }
 
 // pause is the work of a handler.
-func (l *living) pause(d time.Duration) bool {
+func (l *runningSystem) pause(d time.Duration) bool {
 	select {
 	case <-l.ctx.Done():
 		return false
@@ -331,7 +331,7 @@ func (l *living) pause(d time.Duration) bool {
 }
 
 // settle does with the nth delivery what the options say.
-func (l *living) settle(ch *amqp.Channel, d amqp.Delivery, n int, o options) error {
+func (l *runningSystem) settle(ch *amqp.Channel, d amqp.Delivery, n int, o options) error {
 	every := func(verb string) bool {
 		each, _ := strconv.Atoi(o[verb])
 		return each > 0 && n%each == 0

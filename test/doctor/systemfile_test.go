@@ -16,12 +16,12 @@ var systemsFile string
 type system struct {
 	name  string
 	fault bool
-	finds []string // one of these is to be found; none of a system that is well, or of a fault that is known to be missed
+	finds []string // one of these is to be found; none of a system that is healthy, or of a fault that is known to be missed
 	right []string // what else is true of it
 	lines []string // what it is made of
 }
 
-// lines returns the operands of all lines that begin with a word.
+// all returns the operands of all lines that begin with a word.
 func (s *system) all(verb string) (found [][]string) {
 	for _, line := range s.lines {
 		if rest, ok := strings.CutPrefix(line, verb+" "); ok {

@@ -14,7 +14,7 @@ import (
 
 // paste types the commands of the findings as a person does who has read no page: one
 // of each kind of finding, in its virtual host.
-func (f findings) paste(t *testing.T, all []*living) {
+func (f findings) paste(t *testing.T, all []*runningSystem) {
 	program, err := testenv.BuildCommand()
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func (f findings) paste(t *testing.T, all []*living) {
 				out, _ := cmd.CombinedOutput()
 				code := cmd.ProcessState.ExitCode()
 				finds := code == 1 && strings.Contains(line, "doctor")
-				asks := strings.Contains(string(out), "--accept-charge") // before RabbitMQ 4.3 a look has a price
+				asks := strings.Contains(string(out), "--accept-charge") // before RabbitMQ 4.3 a snapshot has a price
 				if code != 0 && !finds && !asks {
 					t.Errorf("%s tells to type this, which ends with %d:\n%s\n%s", one.ID, code, line, out)
 				}

@@ -18,8 +18,9 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// A false alarm that comes now and then is one, so that a few looks follow the first one. More follow while a fault is
-// missing. HF011 needs more rejections before a look than acks until the next, and a busy machine spreads the looks.
+// A false alarm that comes now and then is one, so that a few snapshots follow the first one. More
+// follow while a fault is missing. HF011 needs more rejections before a snapshot than acks until the
+// next, and a busy machine spreads the snapshots.
 const (
 	looks = 3
 	most  = 12
@@ -29,7 +30,7 @@ const (
 func TestSystems(t *testing.T) {
 	for _, server := range testenv.RabbitMQs(t) {
 		t.Run(server.Name, func(t *testing.T) {
-			var all []*living
+			var all []*runningSystem
 			for _, s := range readSystems(t) {
 				all = append(all, s.prepare(t, server))
 			}
@@ -37,20 +38,20 @@ func TestSystems(t *testing.T) {
 				l.start()
 			}
 			testenv.Eventually(t, within, "all clients at work", func() bool {
-				return !slices.ContainsFunc(all, func(l *living) bool { return l.idle.Load() > 0 })
+				return !slices.ContainsFunc(all, func(l *runningSystem) bool { return l.idle.Load() > 0 })
 			})
-			testenv.Eventually(t, within, "the broker's statistics of them", func() bool { return counted(t, server, all) })
+			testenv.Eventually(t, within, "the broker's statistics of them", func() bool { return statisticsReady(t, server, all) })
 			found, seen := examine(t, server, all)
-			judge(t, all, found)
-			t.Run("alerts", func(t *testing.T) { seen.judge(t, all) })
+			checkFindings(t, all, found)
+			t.Run("alerts", func(t *testing.T) { seen.checkAlerts(t, all) })
 			t.Run("commands", func(t *testing.T) { found.paste(t, all) })
 		})
 	}
 }
 
-// counted reports whether the management API knows all consumers and fetchers. Its statistics are some seconds late, and more while
-// the machine is busy.
-func counted(t *testing.T, server testenv.RabbitMQ, all []*living) bool {
+// statisticsReady reports whether the management API knows all consumers and fetchers. Its statistics
+// are some seconds late, and more while the machine is busy.
+func statisticsReady(t *testing.T, server testenv.RabbitMQ, all []*runningSystem) bool {
 	t.Helper()
 	var queues []struct {
 		Name, VHost string
@@ -58,7 +59,7 @@ func counted(t *testing.T, server testenv.RabbitMQ, all []*living) bool {
 		Stats       any `json:"message_stats"` // an empty list while there are none
 	}
 	server.Management(t, http.MethodGet, "/api/queues?columns=name,vhost,consumers,message_stats.deliver_get", nil, &queues)
-	systems := map[string]*living{}
+	systems := map[string]*runningSystem{}
 	for _, l := range all {
 		systems[l.vhost] = l
 	}
@@ -72,12 +73,12 @@ func counted(t *testing.T, server testenv.RabbitMQ, all []*living) bool {
 	return true
 }
 
-// findings are what was found in each virtual host, at any of the looks.
+// findings holds the findings of all polls, by virtual host.
 type findings map[string]map[string]doctor.Finding
 
 // examine looks as `holdfast serve` does, so that its metrics can be judged as well as
 // the findings.
-func examine(t *testing.T, server testenv.RabbitMQ, all []*living) (findings, recording) {
+func examine(t *testing.T, server testenv.RabbitMQ, all []*runningSystem) (findings, recording) {
 	t.Helper()
 	endpoint, err := telemetry.NewPrometheus()
 	if err != nil {
@@ -97,7 +98,7 @@ func examine(t *testing.T, server testenv.RabbitMQ, all []*living) (findings, re
 			if looked > 0 {
 				seen.add(endpoint)
 			}
-			if looked > most || seen.looks() > looks && found.missing(all) == 0 {
+			if looked > most || seen.polls() > looks && found.missing(all) == 0 {
 				stop()
 				return nil, ctx.Err()
 			}
@@ -109,7 +110,7 @@ func examine(t *testing.T, server testenv.RabbitMQ, all []*living) (findings, re
 			found.add(doctor.Examine(facts).Findings, all)
 			if looked++; looked == 1 {
 				for _, l := range all {
-					l.later()
+					l.applyLaterChanges()
 				}
 			}
 			return facts, nil
@@ -127,7 +128,7 @@ func examine(t *testing.T, server testenv.RabbitMQ, all []*living) (findings, re
 }
 
 // add files findings by their virtual host. Those of the node may be of any.
-func (f findings) add(more []doctor.Finding, all []*living) {
+func (f findings) add(more []doctor.Finding, all []*runningSystem) {
 	for _, one := range more {
 		vhost := ""
 		for _, l := range all {
@@ -143,7 +144,7 @@ func (f findings) add(more []doctor.Finding, all []*living) {
 }
 
 // has reports whether a fault was found, in its virtual host or about the node.
-func (f findings) has(l *living) bool {
+func (f findings) has(l *runningSystem) bool {
 	for _, vhost := range []string{l.vhost, ""} {
 		for _, one := range f[vhost] {
 			if slices.Contains(l.finds, one.ID) {
@@ -155,7 +156,7 @@ func (f findings) has(l *living) bool {
 }
 
 // missing is how many faults are still to be found.
-func (f findings) missing(all []*living) (n int) {
+func (f findings) missing(all []*runningSystem) (n int) {
 	for _, l := range all {
 		if len(l.finds) > 0 && !f.has(l) {
 			n++
@@ -164,8 +165,8 @@ func (f findings) missing(all []*living) (n int) {
 	return n
 }
 
-// judge prints what the findings are worth, and fails for each false alarm and each fault that is newly missed.
-func judge(t *testing.T, all []*living, found findings) {
+// checkFindings prints what the findings are worth, and fails for each false alarm and each fault that is newly missed.
+func checkFindings(t *testing.T, all []*runningSystem, found findings) {
 	t.Helper()
 	var right, wrong, faults, recalled, wellRight, wellWrong int
 	for _, l := range all {

@@ -21,18 +21,18 @@ import (
 )
 
 // topology runs holdfast topology to its end.
-func (c *clinic) topology(args ...string) *examination {
+func (c *cliFixture) topology(args ...string) *commandRun {
 	c.t.Helper()
 	return c.topologyWith(nil, args...)
 }
 
-func (c *clinic) topologyWith(env []string, args ...string) *examination {
+func (c *cliFixture) topologyWith(env []string, args ...string) *commandRun {
 	c.t.Helper()
 	file, err := testenv.BuildCommand()
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	e := &examination{cmd: exec.Command(file, append([]string{"topology"}, args...)...), out: &stream{}, errOut: &stream{}}
+	e := &commandRun{cmd: exec.Command(file, append([]string{"topology"}, args...)...), out: &syncBuffer{}, errOut: &syncBuffer{}}
 	e.cmd.Env = append(os.Environ(), "AMQP_URL=", "HOLDFAST_BROKER="+c.url, "HOLDFAST_MANAGEMENT="+c.management)
 	e.cmd.Env = append(e.cmd.Env, env...)
 	e.cmd.Stdout, e.cmd.Stderr = e.out, e.errOut
@@ -42,16 +42,16 @@ func (c *clinic) topologyWith(env []string, args ...string) *examination {
 	return c.wait(e)
 }
 
-func (c *clinic) must(err error) {
+func (c *cliFixture) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// shop makes a service's exchange and queue, and a Holdfast consumer on it, which
+// declareShop makes a service's exchange and queue, and a Holdfast consumer on it, which
 // makes its own.
-func (c *clinic) shop() {
+func (c *cliFixture) declareShop() {
 	c.t.Helper()
 	c.must(c.ch.ExchangeDeclare("shop", amqp.ExchangeTopic, true, false, false, false, nil))
 	for _, name := range []string{"billing.orders", "mail.outgoing"} {
@@ -80,14 +80,14 @@ func (c *clinic) shop() {
 }
 
 // file writes content to one of that name, and returns its path.
-func (c *clinic) file(name string, content []byte) string {
+func (c *cliFixture) file(name string, content []byte) string {
 	c.t.Helper()
 	path := filepath.Join(c.t.TempDir(), name)
 	c.must(os.WriteFile(path, content, 0o600))
 	return path
 }
 
-func (c *clinic) manifest(m topology.Manifest) string {
+func (c *cliFixture) manifest(m topology.Manifest) string {
 	c.t.Helper()
 	text, err := m.Encode()
 	c.must(err)
@@ -95,7 +95,7 @@ func (c *clinic) manifest(m topology.Manifest) string {
 }
 
 // exported is the manifest of billing as the broker has it.
-func (c *clinic) exported(args ...string) (topology.Manifest, string) {
+func (c *cliFixture) exported(args ...string) (topology.Manifest, string) {
 	c.t.Helper()
 	e := c.topology(append([]string{"export", "--service", "billing", "--prefix", "billing."}, args...)...)
 	c.want(e, 0)
@@ -113,8 +113,8 @@ func shopManifest(vhost, key string) topology.Manifest {
 }
 
 func TestTopologyOfAServiceIsExportedAndAgreesWithItsProducer(t *testing.T) {
-	onEachClinic(t, func(c *clinic) {
-		c.shop()
+	onEachBroker(t, func(c *cliFixture) {
+		c.declareShop()
 		m, file := c.exported("--owner", "team billing")
 		if m.Owner != "team billing" || m.VHost != vhostOf(c.t, c.url) {
 			c.t.Errorf("%+v", m)
@@ -141,15 +141,15 @@ func TestTopologyOfAServiceIsExportedAndAgreesWithItsProducer(t *testing.T) {
 			"no binding takes it", `"billing.orders" is bound with "order.#"`, "no published key matches it")
 		e := c.topology("check", "--output", "json", file)
 		c.want(e, 1)
-		if o := c.objects(e); len(o) != 1 || o[0]["kind"] != "unpublished" {
+		if o := c.jsonLines(e); len(o) != 1 || o[0]["kind"] != "unpublished" {
 			c.t.Errorf("%v", o)
 		}
 	})
 }
 
 func TestTopologyDiffForetellsWhatTheBrokerRefuses(t *testing.T) {
-	onEachClinic(t, func(c *clinic) {
-		c.shop()
+	onEachBroker(t, func(c *cliFixture) {
+		c.declareShop()
 		m, file := c.exported()
 		c.want(c.topology("diff", "--prefix", "billing.", file), 0, "no difference")
 
@@ -172,8 +172,8 @@ func TestTopologyDiffForetellsWhatTheBrokerRefuses(t *testing.T) {
 }
 
 func TestTopologyOfDefinitionsIsThatOfTheBroker(t *testing.T) {
-	onEachClinic(t, func(c *clinic) {
-		c.shop()
+	onEachBroker(t, func(c *cliFixture) {
+		c.declareShop()
 		_, live := c.exported()
 		path := c.file("definitions.json", []byte(c.server.Ctl(c.t, "export_definitions", "-")))
 		m, _ := c.exported("--definitions", path, "--vhost", vhostOf(c.t, c.url))
@@ -183,8 +183,8 @@ func TestTopologyOfDefinitionsIsThatOfTheBroker(t *testing.T) {
 }
 
 func TestTopologyGraphDrawsWhatEachHopPromises(t *testing.T) {
-	onEachClinic(t, func(c *clinic) {
-		c.shop()
+	onEachBroker(t, func(c *cliFixture) {
+		c.declareShop()
 		c.declareFaulty("work")
 		c.want(c.topology("graph"), 0, "flowchart LR", "confirmed", "black hole", "order.#35;")
 		c.want(c.topology("graph", "--format", "dot"), 0, "digraph topology", "confirmed", "black hole")
@@ -196,7 +196,7 @@ func TestTopologyGraphDrawsWhatEachHopPromises(t *testing.T) {
 }
 
 func TestTopologyExitCodes(t *testing.T) {
-	onEachClinic(t, func(c *clinic) {
+	onEachBroker(t, func(c *cliFixture) {
 		bad := c.file("bad.json", []byte("{\"version\": 1,\n\"service\": \"x\",\n\"declare\": {}}"))
 		other := c.manifest(shopManifest("elsewhere", "order.placed"))
 		here := c.manifest(shopManifest("", "order.placed"))
@@ -220,8 +220,8 @@ func TestTopologyExitCodes(t *testing.T) {
 // may declare, as a manifest rendered from a template has it.
 func TestManifestOfAUserThatMayNotIsFoundBeforeItsDeploy(t *testing.T) {
 	const manifestUser = "HF052"
-	onEachClinic(t, func(c *clinic) {
-		c.shop()
+	onEachBroker(t, func(c *cliFixture) {
+		c.declareShop()
 		u, err := url.Parse(c.server.User(c.t, c.url, "billing", `^billing\.`, `^billing\.`, `^(billing\.|shop$)`))
 		if err != nil {
 			c.t.Fatal("an URL cannot be read")
@@ -230,11 +230,11 @@ func TestManifestOfAUserThatMayNotIsFoundBeforeItsDeploy(t *testing.T) {
 		c.secrets = append(c.secrets, password)
 		m, _ := c.exported("--user", u.User.Username())
 		m.Declares.Exchanges = nil // shop is another service's
-		c.want(c.examine("--only", manifestUser, "--manifest", c.manifest(m)), 0, "nothing found")
+		c.want(c.runDoctor("--only", manifestUser, "--manifest", c.manifest(m)), 0, "nothing found")
 
 		const inert = "acme.audit-feed.dlq"
 		m.Declares.Queues = append(m.Declares.Queues, topology.Queue{Name: inert, Type: "classic", Durable: true})
-		e := c.examine("--only", manifestUser, "--output", "json", "--manifest", c.manifest(m))
+		e := c.runDoctor("--only", manifestUser, "--output", "json", "--manifest", c.manifest(m))
 		c.want(e, 1, manifestUser, `configure on \"`+inert)
 
 		// The broker keeps the promise.

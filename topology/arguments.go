@@ -46,10 +46,10 @@ func (q *Queue) Number(name string) (int64, bool) {
 	if !ok {
 		return 0, false
 	}
-	return whole(v)
+	return asInteger(v)
 }
 
-func whole(v any) (int64, bool) {
+func asInteger(v any) (int64, bool) {
 	switch v := v.(type) {
 	case float64:
 		return int64(v), v == float64(int64(v))
@@ -84,9 +84,8 @@ func (q *Queue) RefusesWhenFull() bool {
 	return overflow == "reject-publish" || overflow == "reject-publish-dlx" && q.Type != "quorum"
 }
 
-// kind is the type that a queue is declared with, by either way of saying it;
-// empty where neither says it.
-func (q *Queue) kind() string {
+// declaredType returns the type from Type or x-queue-type, or "" if neither is set.
+func (q *Queue) declaredType() string {
 	if q.Type != "" {
 		return q.Type
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// FaultKind is what a [Fault] is about. The set is closed.
+// FaultKind is the category of a [Fault]. The set is closed.
 type FaultKind string
 
 // The kinds of fault.
@@ -46,7 +46,7 @@ func Check(manifests []Manifest) (faults []Fault) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(hosts)) {
 		c := newComparison(hosts[name])
-		for _, f := range slices.Concat(c.conflicts(), c.unpublished(), c.unbound(), c.handled(), c.consumption(), c.deadEnds()) {
+		for _, f := range slices.Concat(c.conflicts(), c.unpublished(), c.unbound(), c.handlerKeyFaults(), c.consumerFaults(), c.deadEnds()) {
 			f.VHost = name
 			faults = append(faults, f)
 		}
@@ -55,26 +55,26 @@ func Check(manifests []Manifest) (faults []Fault) {
 }
 
 func (c *comparison) conflicts() (faults []Fault) {
-	for _, subject := range slices.Sorted(maps.Keys(c.differ)) {
-		if !c.differ[subject] {
+	for _, subject := range slices.Sorted(maps.Keys(c.conflicting)) {
+		if !c.conflicting[subject] {
 			continue
 		}
 		faults = append(faults, Fault{
 			Kind: Conflict, Subject: subject, Summary: "services declare it in different ways: the second one to start is refused with 406",
-			Evidence: c.said[subject], Remedy: "declare it in one place, or in the same way in both",
+			Evidence: c.declarations[subject], Remedy: "declare it in one place, or in the same way in both",
 		})
 	}
 	return faults
 }
 
-// unpublished are bindings to a queue of which no publication has a key.
+// unpublished finds queue bindings that no published key matches.
 func (c *comparison) unpublished() (faults []Fault) {
-	for _, b := range c.sorted() {
+	for _, b := range c.sortedBindings() {
 		e := c.index.Exchange(b.Source)
-		if b.ToExchange || b.Source == "" || e == nil || c.fed[b.Source] {
+		if b.ToExchange || b.Source == "" || e == nil || c.indirectlyFed[b.Source] {
 			continue
 		}
-		if c.takesSome(e, &b) {
+		if c.matchesAnyPublication(e, &b) {
 			continue
 		}
 		faults = append(faults, Fault{
@@ -86,13 +86,13 @@ func (c *comparison) unpublished() (faults []Fault) {
 	return faults
 }
 
-// takesSome reports whether a binding takes anything that is published.
-func (c *comparison) takesSome(e *Exchange, b *Binding) bool {
-	return slices.ContainsFunc(c.published[b.Source], func(p owned) bool { return meets(e, b.Key, p.Key) })
+// matchesAnyPublication reports whether a binding takes anything that is published.
+func (c *comparison) matchesAnyPublication(e *Exchange, b *Binding) bool {
+	return slices.ContainsFunc(c.published[b.Source], func(p servicePublication) bool { return bindingOverlaps(e, b.Key, p.Key) })
 }
 
-func meets(e *Exchange, binding, key string) bool {
-	switch e.kind() {
+func bindingOverlaps(e *Exchange, binding, key string) bool {
+	switch e.routingType() {
 	case "direct":
 		return binding == key || key == "#" || key == "*"
 	case "topic":
@@ -116,7 +116,7 @@ func (c *comparison) keysOf(exchange string) (lines []string) {
 func (c *comparison) unbound() (faults []Fault) {
 	for _, m := range c.manifests {
 		for _, p := range m.Publishes {
-			if len(c.index.Route(p.Exchange, p.Key)) > 0 || c.someRoute(p) {
+			if len(c.index.Route(p.Exchange, p.Key)) > 0 || c.overlapsAnyBinding(p) {
 				continue
 			}
 			var evidence []string
@@ -136,17 +136,16 @@ func (c *comparison) unbound() (faults []Fault) {
 	return faults
 }
 
-// someRoute reports whether a key with wildcards overlaps with a binding, which
-// takes some of what it stands for.
-func (c *comparison) someRoute(p Publication) bool {
+// overlapsAnyBinding reports whether a key with wildcards overlaps any binding.
+func (c *comparison) overlapsAnyBinding(p Publication) bool {
 	e := c.index.Exchange(p.Exchange)
 	if e == nil || !strings.ContainsAny(p.Key, "*#") {
 		return false
 	}
-	return slices.ContainsFunc(c.index.From(p.Exchange), func(b *Binding) bool { return meets(e, b.Key, p.Key) })
+	return slices.ContainsFunc(c.index.From(p.Exchange), func(b *Binding) bool { return bindingOverlaps(e, b.Key, p.Key) })
 }
 
-func (c *comparison) consumption() (faults []Fault) {
+func (c *comparison) consumerFaults() (faults []Fault) {
 	by := map[string][]string{}
 	for _, m := range c.manifests {
 		for _, use := range m.Consumes {
@@ -163,24 +162,24 @@ func (c *comparison) consumption() (faults []Fault) {
 	}
 	faults = append(faults, c.undeclaredSources()...)
 	for _, q := range c.sortedQueues() {
-		if _, dead := q.DeadLetter(); len(by[q.Name]) > 0 || dead || c.keeps(q.Name) {
+		if _, dead := q.DeadLetter(); len(by[q.Name]) > 0 || dead || c.storesFailures(q.Name) {
 			continue
 		}
 		faults = append(faults, Fault{
 			Kind: Unconsumed, Subject: fmt.Sprintf("queue %q", q.Name), Summary: "no service says that it consumes it",
-			Evidence: c.said[fmt.Sprintf("queue %q", q.Name)], Remedy: "say who consumes it, or remove it",
+			Evidence: c.declarations[fmt.Sprintf("queue %q", q.Name)], Remedy: "say who consumes it, or remove it",
 		})
 	}
 	return faults
 }
 
 func (c *comparison) undeclaredSources() (faults []Fault) {
-	told := map[string]bool{}
-	for _, b := range c.sorted() {
-		if c.index.Exchange(b.Source) != nil || told[b.Source] {
+	reported := map[string]bool{}
+	for _, b := range c.sortedBindings() {
+		if c.index.Exchange(b.Source) != nil || reported[b.Source] {
 			continue
 		}
-		told[b.Source] = true
+		reported[b.Source] = true
 		faults = append(faults, Fault{
 			Kind: Undeclared, Subject: fmt.Sprintf("exchange %q", b.Source), Summary: "queues are bound to it, and no service declares it",
 			Evidence: []string{"bound: " + bindingName(b)}, Remedy: "declare it in the manifest of whoever binds or publishes; otherwise the one that binds first is refused with 404",
@@ -189,10 +188,10 @@ func (c *comparison) undeclaredSources() (faults []Fault) {
 	return faults
 }
 
-// keeps reports whether a queue is there to keep what others give away, or what
-// Holdfast parks and holds.
-func (c *comparison) keeps(name string) bool {
-	if _, ours := KeptFor(name); ours || strings.HasSuffix(name, straysSuffix) || c.kept[name] {
+// storesFailures reports whether a queue is meant for dead letters, or for messages that Holdfast
+// parks or holds.
+func (c *comparison) storesFailures(name string) bool {
+	if _, ours := KeptFor(name); ours || strings.HasSuffix(name, unroutedSuffix) || c.deadLetterQueues[name] {
 		return true
 	}
 	return slices.ContainsFunc(c.index.To(name), func(b *Binding) bool { return c.deadLettered[b.Source] })

@@ -8,109 +8,109 @@ import (
 
 // comparison is all manifests of one virtual host as one system.
 type comparison struct {
-	manifests []Manifest
-	whole     Topology
-	index     *Index
-	said      map[string][]string // who declares what, by kind and name
-	differ    map[string]bool     // whether declarations of one thing differ
+	manifests    []Manifest
+	merged       Topology
+	index        *Index
+	declarations map[string][]string // who declares what, by kind and name
+	conflicting  map[string]bool     // whether declarations of one thing differ
 
-	published    map[string][]owned // by exchange
-	fed          map[string]bool    // exchanges that get more than is published to them
-	deadLettered map[string]bool    // those of them that get dead letters
-	kept         map[string]bool    // queues that get dead letters by their own name
+	published        map[string][]servicePublication // by exchange
+	indirectlyFed    map[string]bool                 // exchanges that get more than is published to them
+	deadLettered     map[string]bool                 // those of them that get dead letters
+	deadLetterQueues map[string]bool                 // queues that get dead letters by their own name
 }
 
-// owned is a publication with whose it is.
-type owned struct {
+// servicePublication is a publication with the name of its service.
+type servicePublication struct {
 	Publication
 	service string
 }
 
 func newComparison(manifests []Manifest) *comparison {
 	c := &comparison{
-		manifests: manifests, said: map[string][]string{}, differ: map[string]bool{},
-		published: map[string][]owned{}, fed: map[string]bool{}, deadLettered: map[string]bool{}, kept: map[string]bool{},
+		manifests: manifests, declarations: map[string][]string{}, conflicting: map[string]bool{},
+		published: map[string][]servicePublication{}, indirectlyFed: map[string]bool{}, deadLettered: map[string]bool{}, deadLetterQueues: map[string]bool{},
 	}
 	queues, exchanges, bound := map[string]Queue{}, map[string]Exchange{}, map[string]bool{}
 	for _, m := range manifests {
 		for _, p := range m.Publishes {
-			c.published[p.Exchange] = append(c.published[p.Exchange], owned{p, m.Service})
+			c.published[p.Exchange] = append(c.published[p.Exchange], servicePublication{p, m.Service})
 		}
 		for _, e := range m.Declares.Exchanges {
 			e.Alternate, _ = e.Arguments[ArgAlternate].(string)
 			first, known := exchanges[e.Name]
-			c.say("exchange", e.Name, m.Service, known && len(exchangeDetails(first, e)) > 0, plain(e.Type, e.Durable, e.Delete, e.Arguments))
+			c.recordDeclaration("exchange", e.Name, m.Service, known && len(exchangeDetails(first, e)) > 0, describeDeclaration(e.Type, e.Durable, e.Delete, e.Arguments))
 			if !known {
 				exchanges[e.Name] = e
-				c.whole.Exchanges = append(c.whole.Exchanges, e)
+				c.merged.Exchanges = append(c.merged.Exchanges, e)
 			}
 		}
 		for _, q := range m.Declares.Queues {
-			q.Type = q.kind()
+			q.Type = q.declaredType()
 			first, known := queues[q.Name]
-			c.say("queue", q.Name, m.Service, known && len(queueDetails(first, q)) > 0, plain(q.Type, q.Durable, q.Delete, q.Arguments))
+			c.recordDeclaration("queue", q.Name, m.Service, known && len(queueDetails(first, q)) > 0, describeDeclaration(q.Type, q.Durable, q.Delete, q.Arguments))
 			if !known {
 				queues[q.Name] = q
-				c.whole.Queues = append(c.whole.Queues, q)
+				c.merged.Queues = append(c.merged.Queues, q)
 			}
 		}
 		for _, b := range m.Declares.Bindings {
 			if key := bindingName(b); !bound[key] {
 				bound[key] = true
-				c.whole.Bindings = append(c.whole.Bindings, b)
+				c.merged.Bindings = append(c.merged.Bindings, b)
 			}
 		}
 	}
 	for _, e := range predeclared {
 		if _, known := exchanges[e.Name]; !known {
-			c.whole.Exchanges = append(c.whole.Exchanges, e)
+			c.merged.Exchanges = append(c.merged.Exchanges, e)
 		}
 	}
-	c.index = NewIndex(&c.whole)
-	c.feed()
+	c.index = NewIndex(&c.merged)
+	c.markIndirectlyFed()
 	return c
 }
 
-func plain(kind string, durable, remove bool, args map[string]any) string {
+func describeDeclaration(kind string, durable, remove bool, args map[string]any) string {
 	return fmt.Sprintf("type %q, durable %v, auto-delete %v, arguments %v", kind, durable, remove, args)
 }
 
-func (c *comparison) say(kind, name, service string, differs bool, what string) {
+func (c *comparison) recordDeclaration(kind, name, service string, differs bool, what string) {
 	key := fmt.Sprintf("%s %q", kind, name)
-	c.said[key] = append(c.said[key], fmt.Sprintf("service %q: %s", service, what))
-	c.differ[key] = c.differ[key] || differs
+	c.declarations[key] = append(c.declarations[key], fmt.Sprintf("service %q: %s", service, what))
+	c.conflicting[key] = c.conflicting[key] || differs
 }
 
-// feed notes which exchanges get messages that no manifest says somebody
+// markIndirectlyFed notes which exchanges get messages that no manifest says somebody
 // publishes: from another exchange, or as dead letters.
-func (c *comparison) feed() {
-	for _, b := range c.whole.Bindings {
+func (c *comparison) markIndirectlyFed() {
+	for _, b := range c.merged.Bindings {
 		if b.ToExchange {
-			c.fed[b.Destination] = true
+			c.indirectlyFed[b.Destination] = true
 		}
 	}
-	for _, e := range c.whole.Exchanges {
+	for _, e := range c.merged.Exchanges {
 		if e.Alternate != "" {
-			c.fed[e.Alternate] = true
+			c.indirectlyFed[e.Alternate] = true
 		}
 	}
-	for i := range c.whole.Queues {
-		q := &c.whole.Queues[i]
+	for i := range c.merged.Queues {
+		q := &c.merged.Queues[i]
 		if to, ok := q.DeadLetter(); ok {
-			c.fed[to], c.deadLettered[to] = true, true
+			c.indirectlyFed[to], c.deadLettered[to] = true, true
 			if to == "" {
-				c.kept[q.Text(ArgDeadLetterKey)] = true
+				c.deadLetterQueues[q.Text(ArgDeadLetterKey)] = true
 			}
 		}
 	}
 }
 
-func (c *comparison) sorted() []Binding {
-	return slices.SortedFunc(slices.Values(c.whole.Bindings), func(a, b Binding) int {
+func (c *comparison) sortedBindings() []Binding {
+	return slices.SortedFunc(slices.Values(c.merged.Bindings), func(a, b Binding) int {
 		return strings.Compare(a.Source+"\x00"+a.Destination+"\x00"+a.Key, b.Source+"\x00"+b.Destination+"\x00"+b.Key)
 	})
 }
 
 func (c *comparison) sortedQueues() []Queue {
-	return slices.SortedFunc(slices.Values(c.whole.Queues), func(a, b Queue) int { return strings.Compare(a.Name, b.Name) })
+	return slices.SortedFunc(slices.Values(c.merged.Queues), func(a, b Queue) int { return strings.Compare(a.Name, b.Name) })
 }

@@ -46,7 +46,7 @@ func ParseDefinitions(text []byte, vhost string) (t Topology, err error) {
 	}
 	for _, q := range d.Queues {
 		if here(q.VHost) {
-			q.Type = q.kind()
+			q.Type = q.declaredType()
 			t.Queues = append(t.Queues, q.Queue)
 		}
 	}

@@ -76,38 +76,38 @@ func compare[T any](kind string, from, to map[string]T, details func(a, b T) []s
 }
 
 func exchangeDetails(a, b Exchange) (lines []string) {
-	lines = detail(lines, "type", a.Type, b.Type)
-	lines = detail(lines, "durable", a.Durable, b.Durable)
-	lines = detail(lines, "auto-delete", a.Delete, b.Delete)
-	lines = detail(lines, "internal", a.Internal, b.Internal)
+	lines = appendIfChanged(lines, "type", a.Type, b.Type)
+	lines = appendIfChanged(lines, "durable", a.Durable, b.Durable)
+	lines = appendIfChanged(lines, "auto-delete", a.Delete, b.Delete)
+	lines = appendIfChanged(lines, "internal", a.Internal, b.Internal)
 	return argumentDetails(lines, a.Arguments, b.Arguments)
 }
 
 func queueDetails(a, b Queue) (lines []string) {
-	if a.kind() != "" && b.kind() != "" { // else it is what the virtual host has as default
-		lines = detail(lines, "type", a.kind(), b.kind())
+	if a.declaredType() != "" && b.declaredType() != "" { // else it is what the virtual host has as default
+		lines = appendIfChanged(lines, "type", a.declaredType(), b.declaredType())
 	}
-	lines = detail(lines, "durable", a.Durable, b.Durable)
-	lines = detail(lines, "auto-delete", a.Delete, b.Delete)
-	lines = detail(lines, "exclusive", a.Exclusive, b.Exclusive)
+	lines = appendIfChanged(lines, "durable", a.Durable, b.Durable)
+	lines = appendIfChanged(lines, "auto-delete", a.Delete, b.Delete)
+	lines = appendIfChanged(lines, "exclusive", a.Exclusive, b.Exclusive)
 	return argumentDetails(lines, a.Arguments, b.Arguments)
 }
 
-func detail(lines []string, name string, a, b any) []string {
+func appendIfChanged(lines []string, name string, a, b any) []string {
 	if reflect.DeepEqual(a, b) {
 		return lines
 	}
-	return append(lines, fmt.Sprintf("%s: %v → %v", name, shown(a), shown(b)))
+	return append(lines, fmt.Sprintf("%s: %v → %v", name, formatValue(a), formatValue(b)))
 }
 
-func shown(v any) any {
+func formatValue(v any) any {
 	switch v := v.(type) {
 	case nil:
 		return "none"
 	case string:
 		return fmt.Sprintf("%q", v)
 	case float64:
-		if n, ok := whole(v); ok {
+		if n, ok := asInteger(v); ok {
 			return n
 		}
 	}
@@ -125,7 +125,7 @@ func argumentDetails(lines []string, a, b map[string]any) []string {
 	}
 	delete(names, ArgQueueType)
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		lines = detail(lines, name, a[name], b[name])
+		lines = appendIfChanged(lines, name, a[name], b[name])
 	}
 	return lines
 }

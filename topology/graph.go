@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -18,9 +19,9 @@ const (
 
 // edge is one arrow of a graph.
 type edge struct {
-	from, to string // ids of nodes
-	label    string
-	dead     Promise // of a hop of a reject path; empty for a binding
+	from, to  string // ids of nodes
+	label     string
+	guarantee Promise // of a hop of a reject path; empty for a binding
 }
 
 // Graph draws exchanges, queues, bindings and dead-letter paths, and shows how safe each
@@ -46,12 +47,12 @@ type graph struct {
 func newGraph(t Topology, rules Rules) *graph {
 	g := &graph{nodes: map[string]string{}}
 	for _, e := range t.Exchanges {
-		if used(t, e.Name) {
-			g.node("x", e.Name, orText(e.Name, "(default)"))
+		if shouldDraw(t, e.Name) {
+			g.addNode("x", e.Name, cmp.Or(e.Name, "(default)"))
 		}
 	}
 	for _, q := range t.Queues {
-		g.node("q", q.Name, q.Name)
+		g.addNode("q", q.Name, q.Name)
 	}
 	for _, b := range t.Bindings {
 		if b.Source == "" {
@@ -61,75 +62,74 @@ func newGraph(t Topology, rules Rules) *graph {
 		if b.ToExchange {
 			kind = "x"
 		}
-		g.known("x", b.Source) // also where nobody declares it
-		g.known(kind, b.Destination)
-		g.edges = append(g.edges, edge{from: id("x", b.Source), to: id(kind, b.Destination), label: b.Key})
+		g.ensureNode("x", b.Source) // also where nobody declares it
+		g.ensureNode(kind, b.Destination)
+		g.edges = append(g.edges, edge{from: nodeID("x", b.Source), to: nodeID(kind, b.Destination), label: b.Key})
 	}
 	for _, e := range t.Exchanges {
 		if e.Alternate != "" {
-			g.known("x", e.Alternate)
-			g.edges = append(g.edges, edge{from: id("x", e.Name), to: id("x", e.Alternate), label: "alternate"})
+			g.ensureNode("x", e.Alternate)
+			g.edges = append(g.edges, edge{from: nodeID("x", e.Name), to: nodeID("x", e.Alternate), label: "alternate"})
 		}
 	}
 	x := NewIndex(&t)
 	for _, p := range Paths(x, rules) {
-		g.reject(p)
+		g.addDeadLetterEdges(p)
 	}
 	return g
 }
 
-// used leaves out the exchanges that every virtual host has.
-func used(t Topology, name string) bool {
+// shouldDraw leaves out the exchanges that every virtual host has.
+func shouldDraw(t Topology, name string) bool {
 	if name != "" && !strings.HasPrefix(name, "amq.") {
 		return true
 	}
 	return slices.ContainsFunc(t.Bindings, func(b Binding) bool { return b.Source == name && name != "" })
 }
 
-// reject draws what one queue gives away itself; the hops behind it are drawn
-// where they begin.
-func (g *graph) reject(p Path) {
+// addDeadLetterEdges draws the first hop of a dead-letter path. Later hops are drawn with their own queues.
+func (g *graph) addDeadLetterEdges(p Path) {
 	causes := make([]string, len(p.Causes))
 	for i, c := range p.Causes {
 		causes[i] = string(c)
 	}
 	if len(p.Hops) == 0 {
-		g.blackHole(p.Queue, strings.Join(causes[1:], ", "))
+		g.addBlackHole(p.Queue, strings.Join(causes[1:], ", "))
 		return
 	}
 	h := p.Hops[0]
 	if h.Promise == BlackHole {
-		g.blackHole(p.Queue, fmt.Sprintf("%s by %q", strings.Join(causes, ", "), h.Exchange))
+		g.addBlackHole(p.Queue, fmt.Sprintf("%s by %q", strings.Join(causes, ", "), h.Exchange))
 		return
 	}
 	for _, to := range h.Reaches {
-		g.edges = append(g.edges, edge{from: id("q", p.Queue), to: id("q", to), label: fmt.Sprintf("%s: %s", strings.Join(causes, ", "), h.Promise), dead: h.Promise})
+		g.edges = append(g.edges, edge{from: nodeID("q", p.Queue), to: nodeID("q", to), label: fmt.Sprintf("%s: %s", strings.Join(causes, ", "), h.Promise), guarantee: h.Promise})
 	}
 }
 
-func (g *graph) blackHole(queue, label string) {
-	hole := id("hole", queue)
-	g.node("hole", queue, string(BlackHole))
-	g.edges = append(g.edges, edge{from: id("q", queue), to: hole, label: label, dead: BlackHole})
+func (g *graph) addBlackHole(queue, label string) {
+	hole := nodeID("hole", queue)
+	g.addNode("hole", queue, string(BlackHole))
+	g.edges = append(g.edges, edge{from: nodeID("q", queue), to: hole, label: label, guarantee: BlackHole})
 }
 
-// known names what is only led to.
-func (g *graph) known(kind, name string) {
-	if _, declared := g.nodes[id(kind, name)]; !declared {
-		g.node(kind, name, name+" (not declared)")
+// ensureNode adds a node for a name that is referenced but not declared.
+func (g *graph) ensureNode(kind, name string) {
+	if _, declared := g.nodes[nodeID(kind, name)]; !declared {
+		g.addNode(kind, name, name+" (not declared)")
 	}
 }
 
-func (g *graph) node(kind, name, label string) {
-	n := id(kind, name)
+func (g *graph) addNode(kind, name, label string) {
+	n := nodeID(kind, name)
 	if _, known := g.nodes[n]; !known {
 		g.order = append(g.order, n)
 	}
 	g.nodes[n] = label
 }
 
-// id is a name that both formats take, different for different names.
-func id(kind, name string) string {
+// nodeID is a name that both formats take, different for different names.
+func nodeID(kind, name string) string {
 	var b strings.Builder
 	b.WriteString(kind)
 	b.WriteByte('_')
@@ -142,13 +142,6 @@ func id(kind, name string) string {
 		}
 	}
 	return b.String()
-}
-
-func orText(s, otherwise string) string {
-	if s == "" {
-		return otherwise
-	}
-	return s
 }
 
 func (g *graph) mermaid(w io.Writer) error {
@@ -166,10 +159,10 @@ func (g *graph) mermaid(w io.Writer) error {
 	}
 	for _, e := range g.edges {
 		arrow := "-->"
-		if e.dead != "" {
+		if e.guarantee != "" {
 			arrow = "-.->"
 		}
-		fmt.Fprintf(&b, "  %s %s|\"%s\"| %s\n", e.from, arrow, mermaidText(orText(e.label, " ")), e.to)
+		fmt.Fprintf(&b, "  %s %s|\"%s\"| %s\n", e.from, arrow, mermaidText(cmp.Or(e.label, " ")), e.to)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
@@ -194,7 +187,7 @@ func (g *graph) dot(w io.Writer) error {
 	}
 	for _, e := range g.edges {
 		style := "solid"
-		if e.dead != "" {
+		if e.guarantee != "" {
 			style = "dashed"
 		}
 		fmt.Fprintf(&b, "  %s -> %s [label=%q, style=%s];\n", e.from, e.to, e.label, style)

@@ -14,13 +14,13 @@ import (
 type Namespace string
 
 const (
-	returnSuffix = ".return"
-	straysSuffix = ".unrouted"
-	retryInfix   = ".retry."
-	replayInfix  = ".replay."
-	boxInfix     = ".receipts."
-	markSuffix   = ".drained"
-	holdSuffix   = ".hold"
+	returnSuffix   = ".return"
+	unroutedSuffix = ".unrouted"
+	retryInfix     = ".retry."
+	replayInfix    = ".replay."
+	receiptsInfix  = ".receipts."
+	drainedSuffix  = ".drained"
+	holdSuffix     = ".hold"
 
 	// ParkedSuffix ends the name of every parked queue.
 	ParkedSuffix = ".parked"
@@ -32,23 +32,22 @@ const (
 	maxName = 255 // bytes: what AMQP allows
 )
 
-// Exchange is where copies are published: rungs, holds and parked queues are bound to it.
+// Exchange is where copies are published: delay queues, holds and parked queues are bound to it.
 func (n Namespace) Exchange() string { return string(n) }
 
 // Return is the exchange that leads back to each source queue.
 func (n Namespace) Return() string { return string(n) + returnSuffix }
 
-// Strays is the exchange, and its queue, for copies whose source queue is gone.
-func (n Namespace) Strays() string { return string(n) + straysSuffix }
+// Strays names the exchange and the queue for unrouted copies, whose source queue is gone.
+func (n Namespace) Strays() string { return string(n) + unroutedSuffix }
 
-// Rung is the queue where copies from a source wait for d. Its name has the delay, so that
-// another delay is another queue and a rolling deploy never declares one name with two
-// arguments.
+// Rung names the delay queue where copies from a source wait for d. Its name has the delay, so that
+// another delay is another queue and a rolling deploy never declares one name with two arguments.
 func (n Namespace) Rung(source string, d time.Duration) string {
-	return named(n.SharedRung(d)+".", source)
+	return nameOrHash(n.SharedRung(d)+".", source)
 }
 
-// SharedRung is an exchange and its queue, for all sources that are server-named.
+// SharedRung names the delay queue, and its exchange, that all server-named sources share.
 func (n Namespace) SharedRung(d time.Duration) string {
 	return string(n) + retryInfix + strconv.FormatInt(d.Milliseconds(), 10)
 }
@@ -62,21 +61,21 @@ func (n Namespace) Parked(source string, shared bool) string {
 }
 
 // Replay is the exchange that leads to a source alone, for replays.
-func (n Namespace) Replay(source string) string { return named(string(n)+replayInfix, source) }
+func (n Namespace) Replay(source string) string { return nameOrHash(string(n)+replayInfix, source) }
 
-// Box is the queue in which receipts wait for a failure store.
-func (n Namespace) Box(name string) string { return string(n) + boxInfix + name }
+// Box names the receipt queue of a failure store.
+func (n Namespace) Box(name string) string { return string(n) + receiptsInfix + name }
 
-// boxBytes is room for some 400,000 receipts. Then the broker drops the oldest.
-const boxBytes = 64 << 20
+// receiptQueueBytes is room for some 400,000 receipts. Then the broker drops the oldest.
+const receiptQueueBytes = 64 << 20
 
-// DeclaresBox is what a failure store declares for its receipts. The queue is classic: a
-// quorum queue without a majority would hold up the connections that consumers publish on.
+// DeclaresBox returns the topology of a failure store's receipt queue. The queue is classic: a quorum
+// queue without a majority would hold up the connections that consumers publish on.
 func (n Namespace) DeclaresBox(name string) Topology {
 	box := n.Box(name)
 	return Topology{
 		Exchanges: n.Declares().Exchanges[:1],
-		Queues:    []Queue{{Name: box, Type: "classic", Durable: true, Arguments: map[string]any{ArgMaxLengthBytes: int64(boxBytes)}}},
+		Queues:    []Queue{{Name: box, Type: "classic", Durable: true, Arguments: map[string]any{ArgMaxLengthBytes: int64(receiptQueueBytes)}}},
 		Bindings:  []Binding{{Source: n.Exchange(), Destination: box, Key: box}},
 	}
 }
@@ -84,11 +83,11 @@ func (n Namespace) DeclaresBox(name string) Topology {
 // DrainMark is the exchange whose existence says that a failure store empties queue. Its name
 // begins as the queue's does, so the queue's owner finds it, whatever the store's namespace is.
 func DrainMark(queue string) Exchange {
-	if len(queue)+len(markSuffix) > maxName {
+	if len(queue)+len(drainedSuffix) > maxName {
 		sum := sha256.Sum256([]byte(queue))
 		queue = strings.ToValidUTF8(queue[:maxName/2], "") + hex.EncodeToString(sum[:16])
 	}
-	return Exchange{Name: queue + markSuffix, Type: "fanout", Durable: true, Internal: true}
+	return Exchange{Name: queue + drainedSuffix, Type: "fanout", Durable: true, Internal: true}
 }
 
 // Hold is the queue of messages that wait through an outage.
@@ -108,9 +107,8 @@ func KeptFor(queue string) (source string, ok bool) {
 // ServerNamed reports whether RabbitMQ has made up the name of a queue.
 func ServerNamed(queue string) bool { return strings.HasPrefix(queue, Reserved) }
 
-// named is a name that begins so and ends with that of a source. Where that leaves no room
-// for the rest it is hashed.
-func named(begin, source string) string {
+// nameOrHash joins a prefix and the name of a source. It hashes the source if the result would be too long.
+func nameOrHash(begin, source string) string {
 	if name := begin + source; len(name) <= maxName {
 		return name
 	}
@@ -118,10 +116,10 @@ func named(begin, source string) string {
 	return begin + hex.EncodeToString(sum[:16]) // the longest namespace leaves room for that
 }
 
-// Place is what one of Holdfast's own exchanges or queues is for. The set is closed.
+// Place is the role of one of Holdfast's own exchanges or queues. The set is closed.
 type Place string
 
-// The places.
+// The roles. PlaceStrays has unrouted copies, PlaceRung is a delay queue, and PlaceBox is a receipt queue.
 const (
 	PlaceExchange Place = "root"
 	PlaceReturn   Place = "return"
@@ -133,8 +131,8 @@ const (
 	PlaceHold     Place = "hold"
 )
 
-// Place returns what Holdfast uses a name for, or nothing if Holdfast has no such name.
-// Another application may happen to use the same name.
+// Place returns the role of a name, or nothing if Holdfast has no such name. Another application may
+// happen to use the same name.
 func (n Namespace) Place(name string) Place {
 	switch rest, ours := strings.CutPrefix(name, string(n)); {
 	case !ours:
@@ -142,13 +140,13 @@ func (n Namespace) Place(name string) Place {
 		return PlaceExchange
 	case rest == returnSuffix:
 		return PlaceReturn
-	case rest == straysSuffix:
+	case rest == unroutedSuffix:
 		return PlaceStrays
 	case strings.HasPrefix(rest, retryInfix):
 		return PlaceRung
 	case strings.HasPrefix(rest, replayInfix):
 		return PlaceReplay
-	case strings.HasPrefix(rest, boxInfix) && strings.Count(rest, ".") == 2: // the name of a box is one word
+	case strings.HasPrefix(rest, receiptsInfix) && strings.Count(rest, ".") == 2: // the name of a receipt queue is one word
 		if _, kept := KeptFor(name); !kept {
 			return PlaceBox
 		}
@@ -163,14 +161,14 @@ func (n Namespace) Place(name string) Place {
 	}
 }
 
-// Leads reports whether Holdfast uses exchange to send messages to source. Anybody who can
-// publish to it can forge a capture. Other names in the namespace do not count: they may
-// belong to an application, and be open to everybody.
+// Leads reports whether Holdfast uses exchange to send messages to source. Anybody who can publish to
+// it can forge failure headers. Other names in the namespace do not count: they may belong to an
+// application, and be open to everybody.
 func (n Namespace) Leads(exchange, source string) bool {
 	switch rest, ours := strings.CutPrefix(exchange, string(n)); {
 	case !ours:
 		return false
-	case rest == "", rest == returnSuffix, rest == straysSuffix:
+	case rest == "", rest == returnSuffix, rest == unroutedSuffix:
 		return true
 	case strings.HasPrefix(rest, replayInfix):
 		return exchange == n.Replay(source)
@@ -180,7 +178,7 @@ func (n Namespace) Leads(exchange, source string) bool {
 	}
 }
 
-// Declares is what all sources of the namespace have in common.
+// Declares returns the topology that all sources of the namespace share.
 func (n Namespace) Declares() Topology {
 	return Topology{
 		Exchanges: []Exchange{
@@ -193,7 +191,7 @@ func (n Namespace) Declares() Topology {
 	}
 }
 
-// WayBack is the one thing that is added to a source queue.
+// WayBack is the return binding, the only thing that Holdfast adds to a source queue.
 func (n Namespace) WayBack(source string) Binding {
 	return Binding{Source: n.Return(), Destination: source, Key: source}
 }
@@ -207,13 +205,13 @@ type Source struct {
 	SharedParked bool
 }
 
-// DeclaresFor is what the consumer of a source makes at its start. The source itself must be
-// there.
+// DeclaresFor returns the topology that a consumer of the source declares at startup. The source
+// itself must exist.
 func (n Namespace) DeclaresFor(s Source) Topology {
 	t := n.Declares()
 	t.Bindings = append(t.Bindings, n.WayBack(s.Queue))
 	for _, d := range s.Rungs {
-		n.addRung(&t, s, d)
+		n.addDelayQueue(&t, s, d)
 	}
 	keep := []string{n.Parked(s.Queue, s.SharedParked)}
 	if s.Hold {
@@ -226,14 +224,14 @@ func (n Namespace) DeclaresFor(s Source) Topology {
 	return t
 }
 
-// addRung declares one delay of the source. What the source does not take back stays there,
-// and the broker tries only a few such messages at a time: in a queue that sources share, they
-// would keep back everybody's.
+// addDelayQueue declares one delay of the source. Messages that the source refuses stay there, and the
+// broker tries only a few such messages at a time: in a queue that sources share, they would keep back
+// everybody's.
 //
-// Server-named sources share theirs all the same: they are gone with their client, and would
-// leave queues behind. The exchange is a fanout then, which ignores the key, so that the key
-// can name the source until the message returns.
-func (n Namespace) addRung(t *Topology, s Source, d time.Duration) {
+// Server-named sources share theirs all the same: they are gone with their client, and would leave
+// queues behind. The exchange is a fanout then, which ignores the key, so that the key can name the
+// source until the message returns.
+func (n Namespace) addDelayQueue(t *Topology, s Source, d time.Duration) {
 	q := Queue{Type: "classic", Durable: true, Arguments: map[string]any{ArgMessageTTL: d.Milliseconds(), ArgDeadLetterExchange: n.Return()}}
 	if s.QuorumRungs {
 		// At most once loses what cannot return when its time is up.

@@ -12,7 +12,7 @@ import (
 
 var update = flag.Bool("update", false, "write the tables of the pages anew")
 
-// example is what the pages tell of.
+// example is the source that the pages describe.
 var example = Source{Queue: "Q", Rungs: []time.Duration{time.Second}, QuorumRungs: true, Hold: true}
 
 // TestPages compares the pages with what is declared. To write their tables anew:

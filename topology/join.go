@@ -3,7 +3,7 @@ package topology
 // Join merges the declarations of the services in one virtual host, and adds the broker's
 // built-in exchanges. If two declarations differ, it takes the first. [Check] reports such
 // conflicts.
-func Join(manifests []Manifest) Topology { return newComparison(manifests).whole }
+func Join(manifests []Manifest) Topology { return newComparison(manifests).merged }
 
 // predeclared are the exchanges of every virtual host. Nobody declares them, and
 // services bind and publish to them.

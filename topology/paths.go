@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Promise is what a hop does with a message. The set is closed.
+// Promise is the delivery guarantee of a hop. The set is closed.
 type Promise string
 
 // The promises, from the best to the worst.
@@ -125,34 +125,34 @@ func (r Rules) causes(q *Queue) []Cause {
 }
 
 func (x *Index) path(q *Queue, rules Rules) Path {
-	w := walk{index: x, path: Path{Queue: q.Name, Causes: rules.causes(q), Limit: rules.Limit(q)}, been: map[string]bool{}}
-	w.from(q, x.published(q), true)
+	w := pathWalker{index: x, path: Path{Queue: q.Name, Causes: rules.causes(q), Limit: rules.Limit(q)}, visited: map[string]bool{}}
+	w.visit(q, x.incomingKeys(q), true)
 	slices.Sort(w.path.Ends)
 	w.path.Ends = slices.Compact(w.path.Ends)
 	return w.path
 }
 
-// walk follows one path. Each branch has its own keys and its own way back: two
-// branches that meet are no cycle.
-type walk struct {
-	index *Index
-	path  Path
-	way   []*Queue        // from the first queue to here
-	been  map[string]bool // queues, each with the keys it was reached under
+// pathWalker follows one path. Each branch has its own keys and its own stack: two branches that meet
+// are no cycle.
+type pathWalker struct {
+	index   *Index
+	path    Path
+	stack   []*Queue        // from the first queue to here
+	visited map[string]bool // queues, each with the keys it was reached under
 }
 
-func (w *walk) from(q *Queue, keys []string, certain bool) {
-	if at := slices.Index(w.way, q); at >= 0 {
-		w.path.Cycle, w.path.Dropped = true, w.path.Dropped || certain && !slices.ContainsFunc(w.way[at:], lasting)
+func (w *pathWalker) visit(q *Queue, keys []string, certain bool) {
+	if at := slices.Index(w.stack, q); at >= 0 {
+		w.path.Cycle, w.path.Dropped = true, w.path.Dropped || certain && !slices.ContainsFunc(w.stack[at:], hasNoTTL)
 		return
 	}
 	id := q.Name + "\x00" + strings.Join(keys, "\x00")
-	if w.been[id] {
+	if w.visited[id] {
 		return
 	}
-	w.been[id] = true
+	w.visited[id] = true
 	exchange, dead := q.DeadLetter()
-	if len(w.way) > 0 && (!dead || lasting(q)) {
+	if len(w.stack) > 0 && (!dead || hasNoTTL(q)) {
 		w.path.Ends = append(w.path.Ends, q.Name) // a consumer takes it there, or nobody does
 		return
 	}
@@ -161,19 +161,19 @@ func (w *walk) from(q *Queue, keys []string, certain bool) {
 	}
 	h := w.index.hop(q, exchange, keys)
 	w.path.Hops = append(w.path.Hops, h)
-	w.way = append(w.way, q)
+	w.stack = append(w.stack, q)
 	var routed []string // the others get a message only if it has the right key
 	for _, key := range h.Keys {
 		routed = append(routed, w.index.Route(exchange, key)...)
 	}
 	for _, name := range h.Reaches {
-		w.from(w.index.queues[name], h.Keys, certain && slices.Contains(routed, name))
+		w.visit(w.index.queues[name], h.Keys, certain && slices.Contains(routed, name))
 	}
-	w.way = w.way[:len(w.way)-1]
+	w.stack = w.stack[:len(w.stack)-1]
 }
 
-// lasting reports whether messages leave a queue otherwise than by expiry.
-func lasting(q *Queue) bool {
+// hasNoTTL reports whether messages leave a queue otherwise than by expiry.
+func hasNoTTL(q *Queue) bool {
 	_, ttl := q.Number(ArgMessageTTL)
 	return !ttl
 }
@@ -186,7 +186,7 @@ func (x *Index) hop(q *Queue, exchange string, keys []string) Hop {
 	for _, key := range h.Keys {
 		reached := x.Route(exchange, key)
 		if len(reached) == 0 {
-			reached = x.partly(exchange, key)
+			reached = x.possibleQueues(exchange, key)
 		}
 		if len(reached) == 0 {
 			h.Lost = append(h.Lost, key)
@@ -206,10 +206,9 @@ func (x *Index) hop(q *Queue, exchange string, keys []string) Hop {
 	return h
 }
 
-// partly are the queues that take some of what a key with wildcards stands for.
-// Which keys are really published is not known, so that the rest is not called
-// lost.
-func (x *Index) partly(exchange, key string) (queues []string) {
+// possibleQueues returns the queues whose bindings overlap a key with wildcards. The real keys are
+// unknown, so the rest does not count as lost.
+func (x *Index) possibleQueues(exchange, key string) (queues []string) {
 	if !strings.ContainsAny(key, "*#") {
 		return nil
 	}
@@ -223,7 +222,7 @@ func (x *Index) partly(exchange, key string) (queues []string) {
 		e := x.exchanges[exchange]
 		for _, b := range x.from[exchange] {
 			switch {
-			case byKey(e) && !Overlap(b.Key, key):
+			case routesByKey(e) && !Overlap(b.Key, key):
 			case b.ToExchange:
 				follow(b.Destination)
 			case x.queues[b.Destination] != nil:
@@ -235,18 +234,20 @@ func (x *Index) partly(exchange, key string) (queues []string) {
 	return queues
 }
 
-// byKey reports whether an exchange routes by the key alone.
-func byKey(e *Exchange) bool { return e != nil && (e.kind() == "direct" || e.kind() == "topic") }
+// routesByKey reports whether an exchange routes by the key alone.
+func routesByKey(e *Exchange) bool {
+	return e != nil && (e.routingType() == "direct" || e.routingType() == "topic")
+}
 
-// published are the keys with which messages come to a queue: those that it is
+// incomingKeys are the keys with which messages come to a queue: those that it is
 // bound by, any (#) where the key is not what routes, and its own name where
 // nothing else leads to it.
-func (x *Index) published(q *Queue) (keys []string) {
+func (x *Index) incomingKeys(q *Queue) (keys []string) {
 	for _, b := range x.to[q.Name] {
 		key := b.Key
 		if e := x.exchanges[b.Source]; b.Source == "" {
 			continue
-		} else if e != nil && !byKey(e) {
+		} else if e != nil && !routesByKey(e) {
 			key = "#"
 		}
 		if !slices.Contains(keys, key) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// system is a source with Holdfast's ladder, and queues of somebody else's.
+// system is a source with Holdfast's backoff schedule, and queues of somebody else's.
 func system() *Topology {
 	return &Topology{
 		Exchanges: []Exchange{
@@ -74,9 +74,9 @@ func TestPaths(t *testing.T) {
 	}
 }
 
-// TestAPatternThatIsPartlyTakenIsNotLost has a source with a wildcard and a direct
+// TestAPartlyBoundPatternIsNotLost has a source with a wildcard and a direct
 // exchange that names what is really published.
-func TestAPatternThatIsPartlyTakenIsNotLost(t *testing.T) {
+func TestAPartlyBoundPatternIsNotLost(t *testing.T) {
 	s := system()
 	s.Bindings = append(s.Bindings, Binding{Source: "shop", Destination: "lost", Key: "order.*"}, Binding{Source: "dlx", Destination: "dlq", Key: "order.paid"})
 	for i := range s.Queues {

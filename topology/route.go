@@ -77,7 +77,7 @@ func (x *Index) route(exchange, key string, found, seen map[string]bool) {
 	}
 	matched := false
 	for _, b := range x.from[exchange] {
-		if !b.takes(e, key) {
+		if !b.matches(e, key) {
 			continue
 		}
 		matched = true
@@ -92,10 +92,10 @@ func (x *Index) route(exchange, key string, found, seen map[string]bool) {
 	}
 }
 
-// takes reports whether a message with that key takes the binding. What an
-// exchange decides by more than the key (headers, a hash) counts as taken.
-func (b *Binding) takes(e *Exchange, key string) bool {
-	switch e.kind() {
+// matches reports whether the binding matches a key. It is true for exchanges that route by more than
+// the key (headers, a hash).
+func (b *Binding) matches(e *Exchange, key string) bool {
+	switch e.routingType() {
 	case "direct":
 		return b.Key == key
 	case "topic":
@@ -105,9 +105,9 @@ func (b *Binding) takes(e *Exchange, key string) bool {
 	}
 }
 
-// kind is the type that routes: a delayed-message exchange names it in an
+// routingType is the type that routes: a delayed-message exchange names it in an
 // argument.
-func (e *Exchange) kind() string {
+func (e *Exchange) routingType() string {
 	if e.Type == "x-delayed-message" {
 		kind, _ := e.Arguments["x-delayed-type"].(string)
 		return kind
@@ -160,19 +160,18 @@ func overlap(a, b []string) bool {
 	for i := len(a); i >= 0; i-- {
 		row := make([]bool, len(b)+2)
 		for j := len(b); j >= 0; j-- {
-			row[j] = meet(a[i:], b[j:], below[j:], row[j:])
+			row[j] = suffixesOverlap(a[i:], b[j:], below[j:], row[j:])
 		}
 		below = row
 	}
 	return below[0]
 }
 
-// meet reports whether two rests overlap. below and row are what is known of
-// shorter ones: below[0] without the first word of a, row[1] without that of b,
-// below[1] without both.
-func meet(a, b []string, below, row []bool) bool {
+// suffixesOverlap reports whether two pattern suffixes overlap. below and row hold the results for
+// shorter ones: below[0] without the first word of a, row[1] without that of b, below[1] without both.
+func suffixesOverlap(a, b []string, below, row []bool) bool {
 	switch {
-	case many(a) || many(b):
+	case startsWithHash(a) || startsWithHash(b):
 		return below[0] || row[1]
 	case len(a) == 0 || len(b) == 0:
 		return len(a) == len(b)
@@ -181,4 +180,4 @@ func meet(a, b []string, below, row []bool) bool {
 	}
 }
 
-func many(words []string) bool { return len(words) > 0 && words[0] == "#" }
+func startsWithHash(words []string) bool { return len(words) > 0 && words[0] == "#" }

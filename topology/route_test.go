@@ -89,7 +89,7 @@ func TestRoute(t *testing.T) {
 }
 
 // With one way back for each #, these would not end.
-func TestManyHashesEnd(t *testing.T) {
+func TestPatternsWithManyHashesTerminate(t *testing.T) {
 	hashes, words := strings.Repeat("#.", 60), strings.Repeat("a.", 100)
 	if Matches(hashes+"x", words+"a") || !Matches(hashes+"a", words+"a") {
 		t.Error("the last word decides")

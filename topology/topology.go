@@ -23,7 +23,7 @@ type Exchange struct {
 // Queue is one queue.
 type Queue struct {
 	Name      string         `json:"name"`
-	Type      string         `json:"type,omitempty"` // classic, quorum, stream; empty is not said
+	Type      string         `json:"type,omitempty"` // classic, quorum, stream; empty if unspecified
 	Durable   bool           `json:"durable"`
 	Exclusive bool           `json:"exclusive,omitempty"`
 	Delete    bool           `json:"auto_delete,omitempty"`
@@ -49,16 +49,16 @@ type Binding struct {
 type Manifest struct {
 	Version int    `json:"version"` // 1
 	Service string `json:"service"`
-	Owner   string `json:"owner,omitempty"` // who is to be woken
+	Owner   string `json:"owner,omitempty"` // who is on call
 	VHost   string `json:"vhost,omitempty"` // empty is "/"
 
-	// User is who the service logs in as; empty is not said.
+	// User is the service's login name, or empty if unspecified.
 	User string `json:"user,omitempty"`
 
-	// Declares is what the service makes at its start.
+	// Declares is the topology that the service declares at startup.
 	Declares Topology `json:"declares"`
 
-	// Publishes is what it publishes, Consumes from which queues it takes.
+	// Publishes lists its publications, and Consumes the queues that it consumes.
 	Publishes []Publication `json:"publishes,omitempty"`
 	Consumes  []Consumption `json:"consumes,omitempty"`
 }
@@ -74,6 +74,6 @@ type Publication struct {
 type Consumption struct {
 	Queue string `json:"queue"`
 
-	// Keys are those that its handler knows; empty is not said.
+	// Keys are the routing keys that its handler knows, or empty if unspecified.
 	Keys []string `json:"keys,omitempty"`
 }

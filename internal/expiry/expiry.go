@@ -28,7 +28,7 @@ func Route(native map[string]string) []string {
 }
 
 var (
-	word        = regexp.MustCompile(`\p{Lu}*[\p{Ll}\p{Lo}\d]+|\p{Lu}+`)
+	wordPattern = regexp.MustCompile(`\p{Lu}*[\p{Ll}\p{Lo}\d]+|\p{Lu}+`)
 	delayWord   = regexp.MustCompile(`(?i)^(retry|retries|delay|delays|delayed|wait|waiting|backoff|ttl)(\d+[a-z]*)?$`)
 	fillerWord  = regexp.MustCompile(`(?i)^(\d+(ms|s|sec|m|min|h)?|q|queue)$`)
 	failureName = regexp.MustCompile(`(?i)^` + failureWord + `[._:-]|(^|[._:-])` + failureWord + `([._:-]q(ueue)?)?$`)
@@ -38,16 +38,16 @@ const failureWord = `(dl[qxt]|dead(.?letters?)?|errors?|failed|failures?|parked|
 
 // IsDelay reports whether a queue is named as delay queues are.
 func IsDelay(queue string) bool {
-	return slices.ContainsFunc(word.FindAllString(queue, -1), delayWord.MatchString)
+	return slices.ContainsFunc(wordPattern.FindAllString(queue, -1), delayWord.MatchString)
 }
 
 // KeepsFailures reports whether a queue is named as dead-letter queues are.
 func KeepsFailures(queue string) bool { return failureName.MatchString(queue) }
 
 // NamedAfter reports whether place is named as the dead-letter queue of queue.
-func NamedAfter(place, queue string) bool { return queue != "" && owner(place) == queue }
+func NamedAfter(place, queue string) bool { return queue != "" && sourceByName(place) == queue }
 
-func owner(place string) string {
+func sourceByName(place string) string {
 	if !KeepsFailures(place) {
 		return ""
 	}
@@ -57,8 +57,8 @@ func owner(place string) string {
 // WorkQueue returns the queue to which delay has returned a message that is now in place, or "" if
 // that is unclear. Without a route, place and delay must both be named after it.
 func WorkQueue(place, delay string, route []string) string {
-	switch named := owner(place); {
-	case slices.Contains(route, named), len(route) == 0 && delays(delay, named):
+	switch named := sourceByName(place); {
+	case slices.Contains(route, named), len(route) == 0 && isDelayNameFor(delay, named):
 		return named
 	case len(route) == 1 && route[0] != delay && !IsDelay(route[0]):
 		return route[0]
@@ -66,10 +66,10 @@ func WorkQueue(place, delay string, route []string) string {
 	return ""
 }
 
-// delays reports whether delay is the name of queue, with nothing added but words such as "retry" and "5s".
-func delays(delay, queue string) bool {
+// isDelayNameFor reports whether delay is the name of queue, with nothing added but words such as "retry" and "5s".
+func isDelayNameFor(delay, queue string) bool {
 	before, after, found := strings.Cut(delay, queue)
-	return found && !slices.ContainsFunc(word.FindAllString(before+" "+after, -1), func(w string) bool {
+	return found && !slices.ContainsFunc(wordPattern.FindAllString(before+" "+after, -1), func(w string) bool {
 		return !delayWord.MatchString(w) && !fillerWord.MatchString(w)
 	})
 }

@@ -14,11 +14,12 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// Apply fills in the policies that a queue will get when it is declared: the matching policy with the highest priority, and
-// the same of the operator policies. It fails if that depends on a pattern that it cannot evaluate.
+// Apply fills in the policies that a queue will get when it is declared: the matching policy with the
+// highest priority, and the same of the operator policies. It fails if that depends on a pattern that
+// it cannot evaluate.
 func Apply(q *management.Queue, all []management.Policy) error {
-	user, userErr := choose(q, all, false)
-	operator, operatorErr := choose(q, all, true)
+	user, userErr := winningPolicy(q, all, false)
+	operator, operatorErr := winningPolicy(q, all, true)
 	q.Policy, q.Operator, q.Effective = user.Name, operator.Name, management.Arguments{}
 	maps.Copy(q.Effective, user.Definition)
 	for key, value := range operator.Definition {
@@ -30,7 +31,7 @@ func Apply(q *management.Queue, all []management.Policy) error {
 	return cmp.Or(userErr, operatorErr)
 }
 
-func choose(q *management.Queue, all []management.Policy, operator bool) (management.Policy, error) {
+func winningPolicy(q *management.Queue, all []management.Policy, operator bool) (management.Policy, error) {
 	// Among equal priorities RabbitMQ may choose any, so the harmful one counts.
 	harm := func(p management.Policy) int { return len(Removals(&management.Queue{Effective: p.Definition})) }
 	all = slices.SortedStableFunc(slices.Values(all), func(a, b management.Policy) int {
@@ -69,7 +70,8 @@ func match(pattern, name string) (bool, error) {
 	return regexp.MatchString(pattern, name)
 }
 
-// Removals says when RabbitMQ removes messages that only wait in q, as in "after 25m0s (policy "all")". It is empty for never.
+// Removals says when RabbitMQ removes messages that only wait in q, as in "after 25m0s (policy
+// "all")". It is empty for never.
 func Removals(q *management.Queue) string {
 	in := q.InForce()
 	var rules []string

@@ -1,0 +1,116 @@
+package readme
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker/awssqs"
+	"github.com/holdfast-mq/holdfast/broker/gcppubsub"
+	"github.com/holdfast-mq/holdfast/broker/jetstream"
+	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/broker/rocketmq"
+	"github.com/holdfast-mq/holdfast/outbox"
+)
+
+var settingRow = regexp.MustCompile("(?m)^[|] `(.+?)` [|] (.+?) [|]")
+
+func TestLimitsPageHasTheDefaultsOfTheCode(t *testing.T) {
+	policy := holdfast.EventPolicy()
+	consumer := consumerDefaults(t)
+	defaults := map[string]any{
+		"ConsumerConfig.Prefetch":    consumer.FieldByName("Prefetch").Int(),
+		"ConsumerConfig.Concurrency": consumer.FieldByName("Concurrency").Int(),
+		"ConsumerConfig.Grace":       time.Duration(consumer.FieldByName("Grace").Int()),
+		"Policy.Ladder":              policy.Ladder,
+		"Policy.Tries":               policy.Tries,
+		"Policy.Hold":                policy.Hold,
+		"Policy.Laps":                policy.Laps,
+		"Policy.Crashes":             policy.Crashes,
+		"Policy.Timeout":             policy.Timeout,
+		"RelayConfig.Lease":          outbox.DefaultRelayLease,
+		"RelayConfig.Batch":          outbox.DefaultRelayBatch,
+		"RelayConfig.Parallel":       outbox.DefaultRelayParallel,
+		"RelayConfig.Poll":           outbox.DefaultRelayPoll,
+		"RelayConfig.Grace":          outbox.DefaultRelayGrace,
+		"RelayConfig.Keep":           outbox.DefaultRelayKeep,
+		"Route.Refusals":             outbox.DefaultRouteRefusals,
+		"rabbitmq.Heartbeat":         rabbitmq.DefaultHeartbeat,
+		"rabbitmq.DialTimeout":       rabbitmq.DefaultDialTimeout,
+		"rabbitmq.CallTimeout":       rabbitmq.DefaultCallTimeout,
+		"rabbitmq.ConfirmTimeout":    rabbitmq.DefaultConfirmTimeout,
+		"jetstream.DialTimeout":      jetstream.DefaultDialTimeout,
+		"jetstream.CallTimeout":      jetstream.DefaultCallTimeout,
+		"awssqs.Lease":               awssqs.DefaultLease,
+		"awssqs.Wait":                awssqs.DefaultWait,
+		"awssqs.CallTimeout":         awssqs.DefaultCallTimeout,
+		"awssqs.Attempts":            awssqs.DefaultAttempts,
+		"gcppubsub.CallTimeout":      gcppubsub.DefaultCallTimeout,
+		"gcppubsub.MaxLease":         gcppubsub.DefaultMaxLease,
+		"gcppubsub.Retention":        gcppubsub.DefaultRetention,
+		"rocketmq.DialTimeout":       rocketmq.DefaultDialTimeout,
+		"rocketmq.CallTimeout":       rocketmq.DefaultCallTimeout,
+		"rocketmq.Lease":             rocketmq.DefaultLease,
+	}
+	page, err := os.ReadFile(filepath.Join(root, "docs", "limits.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, row := range settingRow.FindAllStringSubmatch(string(page), -1) {
+		if want := formatDefault(defaults[row[1]]); row[2] != want {
+			t.Errorf("%s: the page says %s, the code %s", row[1], row[2], want)
+		}
+		delete(defaults, row[1])
+	}
+	for name := range defaults {
+		t.Errorf("the page lacks %s", name)
+	}
+}
+
+// consumerDefaults returns the configuration inside a new consumer, because no exported name has all of its defaults.
+func consumerDefaults(t *testing.T) reflect.Value {
+	t.Helper()
+	c, err := holdfast.NewConsumer(membroker.New(), holdfast.ConsumerConfig{
+		Queue: "orders", Handler: func(context.Context, *holdfast.Message) error { return nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	fields := reflect.ValueOf(c).Elem()
+	for _, field := range reflect.VisibleFields(fields.Type()) {
+		if field.Type == reflect.TypeFor[holdfast.ConsumerConfig]() {
+			return fields.FieldByIndex(field.Index)
+		}
+	}
+	t.Fatal("a Consumer has no ConsumerConfig")
+	return reflect.Value{}
+}
+
+func formatDefault(value any) string {
+	switch v := value.(type) {
+	case []time.Duration:
+		texts := make([]string, len(v))
+		for i, d := range v {
+			texts[i] = formatDefault(d)
+		}
+		return strings.Join(texts, ", ")
+	case time.Duration:
+		for _, unit := range []struct {
+			size time.Duration
+			name string
+		}{{24 * time.Hour, "days"}, {time.Hour, "h"}, {time.Minute, "min"}, {time.Second, "s"}, {time.Millisecond, "ms"}} {
+			if v%unit.size == 0 {
+				return fmt.Sprintf("%d %s", v/unit.size, unit.name)
+			}
+		}
+	}
+	return fmt.Sprint(value)
+}

@@ -7,39 +7,39 @@ import (
 )
 
 const (
-	firstWait = 100 * time.Millisecond
-	longWait  = 30 * time.Second
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 30 * time.Second
 
-	// soon is the longest wait before retrying the database. It is short because the results are ready and others wait
+	// maxDatabaseBackoff is the longest wait before retrying the database. It is short because the results are ready and others wait
 	// for them.
-	soon = time.Second
+	maxDatabaseBackoff = time.Second
 )
 
 // backoff counts consecutive failures. Each wait is random, below a ceiling that doubles, so that relays do not retry
 // together.
 type backoff struct{ failures int }
 
-func (b *backoff) next(first, most time.Duration) time.Duration {
-	wait := doubled(first, b.failures, most)
+func (b *backoff) next(first, limit time.Duration) time.Duration {
+	wait := exponentialDelay(first, b.failures, limit)
 	b.failures++
 	return rand.N(wait) + 1
 }
 
 func (b *backoff) reset() { b.failures = 0 }
 
-// doubled is first, doubled n times, up to most.
-func doubled(first time.Duration, n int, most time.Duration) time.Duration {
+// exponentialDelay returns first, doubled n times and capped at limit.
+func exponentialDelay(first time.Duration, n int, limit time.Duration) time.Duration {
 	for range n {
-		if first >= most/2 {
-			return most
+		if first >= limit/2 {
+			return limit
 		}
 		first *= 2
 	}
-	return min(first, most)
+	return min(first, limit)
 }
 
-// pause waits for d, or reports false when ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleep waits for d, or reports false when ctx ended first.
+func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -11,240 +11,300 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// window is how many rows of one batch may be in flight at once. With it, eight batches keep any broker busy, yet a
+// maxInflightRows is how many rows of one batch may be in flight at once. With it, eight batches keep any broker busy, yet a
 // driver holds few messages if its process is paused.
-const window = 256
+const maxInflightRows = 256
 
-// batch publishes the rows of one claim. Rows of one ordering key form a line, and the route limits how many of them are
-// in flight. Rows without a key do not wait.
+// batch publishes the rows of one claim. Rows of one ordering key form a keyQueue, and the route limits
+// how many of them are in flight. Rows without a key do not wait.
 type batch struct {
-	relay   *Relay
-	exit    *exit
-	lanes   map[int]*lane
-	claim   store.Claim
-	route   Route
-	ctx     context.Context // ends when no new publish may start
-	answers chan answer
-	out     chan<- store.Outcome
+	relay     *Relay
+	publisher *destinationPublisher
+	lanes     map[int]*lane
+	claim     store.Claim
+	route     Route
+	ctx       context.Context // ends when no new publish may start
+	results   chan publishResult
+	outcomes  chan<- store.Outcome
 
-	// unsure says that the claim may not be committed. Its rows go back unsent: left as
-	// they are, they would count as perhaps published.
-	unsure bool
+	// claimUncertain is set if the claim may not be committed. Its rows are given back unsent: left claimed, they would
+	// count as possibly published.
+	claimUncertain bool
 
-	ready []*flight // to be published now
-	lines []*line
-	under int
-	again work // where there may be more to claim
+	ready      []*inflightRow // to be published now
+	keyQueues  []*keyQueue
+	inflight   int
+	claimAgain pendingLanes // lanes that may have more to claim
 }
 
-type line struct {
-	waiting []*flight // in order
-	stopped bool      // a row was given back, so the rows behind it must go back too
+type keyQueue struct {
+	waiting []*inflightRow // in order
+	stopped bool           // a row was given back, so the rows behind it must be given back too
 }
 
-// flight is a row on its way.
-type flight struct {
-	row       *store.Row
-	line      *line  // nil for a row without an ordering key
-	left      int    // keys without an answer
-	confirmed uint32 // keys, one bit each
-	err       error  // the worst error of the unconfirmed keys
+// inflightRow tracks the publication of one row under all its routing keys.
+type inflightRow struct {
+	row         *store.Row
+	keyQueue    *keyQueue // nil for a row without an ordering key
+	pendingKeys int       // keys without a result
+	confirmed   uint32    // keys, one bit each
+	err         error     // the worst error of the unconfirmed keys
 }
 
-func (f *flight) has(key int) bool { return f.confirmed&(1<<key) != 0 }
+func (f *inflightRow) isConfirmed(key int) bool { return f.confirmed&(1<<key) != 0 }
 
-type answer struct {
-	flight *flight
-	key    int
-	err    error
+type publishResult struct {
+	row *inflightRow
+	key int
+	err error
 }
 
-// publish returns when it has sent an outcome for every row to out. The store may safely write them in that order.
+// batchResult is the result of one claim.
+type batchResult struct {
+	publisher    *destinationPublisher
+	lanes        map[int]*lane
+	claimed      int
+	hasLeaveRows bool         // a row had Leave set
+	hitByteLimit bool         // the claim reached its byte limit
+	refused      bool         // the rows were refused before
+	claimAgain   pendingLanes // lanes that may have more rows
+	fenced       laneSet      // lanes whose outcomes were not written
+	err          error        // of the claim
+}
+
+// run claims rows, publishes them and records their outcomes. Publishing ends with ctx, recording with
+// recordCtx. Locked rows are recorded later, after run has returned.
+func (b *batch) run(ctx, recordCtx context.Context, background *sync.WaitGroup) batchResult {
+	r := b.relay
+	var rows []store.Row
+	err := r.callStoreLong(recordCtx, func(ctx context.Context) (err error) {
+		rows, err = r.cfg.Outbox.Claim(ctx, b.claim)
+		return err
+	})
+	r.counters.claimed.Add(int64(len(rows)))
+	done := batchResult{publisher: b.publisher, lanes: b.lanes, claimed: len(rows), refused: b.claim.Refused, err: err}
+	if len(rows) == 0 {
+		return done
+	}
+	b.claimUncertain = err != nil
+	perLane, bytes := map[int]int{}, 0
+	for i := range rows {
+		if rows[i].Unknowns > 0 {
+			r.counters.repeats.Add(1)
+		}
+		done.hasLeaveRows = done.hasLeaveRows || rows[i].Leave
+		if perLane[rows[i].Lane]++; perLane[rows[i].Lane] == b.claim.Limit || rows[i].More {
+			b.claimAgain.of(b.claim.Refused).add(rows[i].Lane)
+		}
+		bytes += len(rows[i].Payload)
+	}
+	if done.hitByteLimit = bytes >= b.claim.Bytes; done.hitByteLimit { // any of the lanes may have more
+		for n := range b.lanes {
+			b.claimAgain.of(b.claim.Refused).add(n)
+		}
+	}
+	out := make(chan store.Outcome, len(rows))
+	rec := &outcomeRecorder{relay: r, relayID: b.claim.Leases[0].Relay, rows: rows}
+	var recording sync.WaitGroup
+	recording.Go(func() { rec.run(recordCtx, out) })
+	b.ctx, b.outcomes, b.route = ctx, out, r.cfg.route(b.publisher.name)
+	b.publish(rows)
+	close(out)
+	recording.Wait()
+	if len(rec.locked) > 0 {
+		background.Go(func() { rec.write(recordCtx, rec.locked, true) })
+	}
+	done.claimAgain, done.fenced = b.claimAgain, rec.fenced
+	return done
+}
+
+// publish returns when it has sent an outcome for every row to b.outcomes. The store may safely write them in that order.
 func (b *batch) publish(rows []store.Row) {
-	b.queue(rows)
-	stop, shut := b.ctx.Done(), b.relay.gate.shut()
+	b.enqueueRows(rows)
+	stop, blocked := b.ctx.Done(), b.relay.blocked.whenBlocked()
 	for {
-		for b.under < window && len(b.ready) > 0 {
+		for b.inflight < maxInflightRows && len(b.ready) > 0 {
 			f := b.ready[0]
 			b.ready = b.ready[1:]
-			b.launch(f)
+			b.publishRow(f)
 		}
-		if b.under == 0 {
+		if b.inflight == 0 {
 			return
 		}
 		select {
-		case a := <-b.answers:
-			b.landed(a)
+		case res := <-b.results:
+			b.handleResult(res)
 		case <-stop:
-			b.recall(errStopping)
+			b.returnUnsent(errStopping)
 			stop = nil
-		case <-shut:
-			b.recall(errBlocked)
-			shut = nil
+		case <-blocked:
+			b.returnUnsent(errBlocked)
+			blocked = nil
 		}
 	}
 }
 
-// recall gives back the unsent rows without waiting for those in flight. After a crash they would count as unknown.
-func (b *batch) recall(err error) {
+// returnUnsent gives back the unsent rows without waiting for those in flight. After a crash they would count as
+// unknown.
+func (b *batch) returnUnsent(err error) {
 	ready := b.ready
 	b.ready = nil
 	for _, f := range ready {
 		b.settle(f, err)
 	}
-	for _, l := range b.lines {
-		b.dissolve(l, err)
+	for _, q := range b.keyQueues {
+		b.returnKeyQueue(q, err)
 	}
 }
 
-// queue makes rows ready: all without an ordering key, and as many of each line as may be in flight.
-func (b *batch) queue(rows []store.Row) {
-	lines := map[string]*line{}
+// enqueueRows makes rows ready: all without an ordering key, and as many of each key queue as may be in flight.
+func (b *batch) enqueueRows(rows []store.Row) {
+	queues := map[string]*keyQueue{}
 	keys := 0
 	for i := range rows {
 		row := &rows[i]
-		row.Leave = row.Leave || b.route.leaves() // a store may not know Claim.LeaveAll
+		row.Leave = row.Leave || b.route.leavesUnknown() // a store may not know Claim.LeaveAll
 		keys += len(row.Keys)
-		f := &flight{row: row, confirmed: row.Confirmed}
+		f := &inflightRow{row: row, confirmed: row.Confirmed}
 		if row.OrderingKey == "" {
 			b.ready = append(b.ready, f)
 			continue
 		}
-		if lines[row.OrderingKey] == nil {
-			lines[row.OrderingKey] = &line{}
-			b.lines = append(b.lines, lines[row.OrderingKey])
+		if queues[row.OrderingKey] == nil {
+			queues[row.OrderingKey] = &keyQueue{}
+			b.keyQueues = append(b.keyQueues, queues[row.OrderingKey])
 		}
-		f.line = lines[row.OrderingKey]
-		f.line.waiting = append(f.line.waiting, f)
+		f.keyQueue = queues[row.OrderingKey]
+		f.keyQueue.waiting = append(f.keyQueue.waiting, f)
 	}
-	b.answers = make(chan answer, keys) // so that no driver waits to answer
-	for _, l := range b.lines {
+	b.results = make(chan publishResult, keys) // so that no driver callback blocks
+	for _, q := range b.keyQueues {
 		for range b.route.InFlight {
-			b.advance(l)
+			b.advance(q)
 		}
 	}
 }
 
-// advance makes the next row of a line ready.
-func (b *batch) advance(l *line) {
-	if len(l.waiting) > 0 {
-		b.ready = append(b.ready, l.waiting[0])
-		l.waiting = l.waiting[1:]
+// advance makes the next row of a key queue ready.
+func (b *batch) advance(q *keyQueue) {
+	if len(q.waiting) > 0 {
+		b.ready = append(b.ready, q.waiting[0])
+		q.waiting = q.waiting[1:]
 	}
 }
 
-// launch publishes a row under all of its keys that are not confirmed.
-func (b *batch) launch(f *flight) {
+// publishRow publishes a row under all of its keys that are not confirmed.
+func (b *batch) publishRow(f *inflightRow) {
 	for i := range f.row.Keys {
-		if !f.has(i) {
-			f.left++
+		if !f.isConfirmed(i) {
+			f.pendingKeys++
 		}
 	}
-	if f.left == 0 { // its relay ended before it could record the last one
+	if f.pendingKeys == 0 { // its relay ended before it could record the last one
 		b.settle(f, nil)
 		return
 	}
-	outlet, err := b.clearance(f)
+	outlet, err := b.outletFor(f)
 	if err != nil {
 		b.settle(f, err)
 		return
 	}
-	b.under++
-	m := envelope(f.row)
+	b.inflight++
+	m := messageFromRow(f.row)
 	for i, key := range f.row.Keys {
-		if !f.has(i) {
-			outlet.Publish(key, m, func(err error) { b.answers <- answer{f, i, err} })
+		if !f.isConfirmed(i) {
+			outlet.Publish(key, m, func(err error) { b.results <- publishResult{f, i, err} })
 		}
 	}
 }
 
-// clearance returns the outlet, or why a row cannot be published now. It checks the lease for each row, because a process
+// outletFor returns the outlet, or why a row cannot be published now. It checks the lease for each row, because a process
 // must not just carry on after a long pause.
-func (b *batch) clearance(f *flight) (broker.Outlet, error) {
+func (b *batch) outletFor(f *inflightRow) (broker.Outlet, error) {
 	switch {
 	case b.route.forbidsRepeat(f.row):
 		return nil, errInDoubt
-	case b.unsure:
-		return nil, errUnsure
-	case f.line != nil && f.line.stopped:
-		return nil, errBehind
+	case b.claimUncertain:
+		return nil, errClaimUncertain
+	case f.keyQueue != nil && f.keyQueue.stopped:
+		return nil, errBehindEarlierRow
 	case b.ctx.Err() != nil:
 		return nil, errStopping
 	case !f.row.Expires.IsZero() && time.Now().After(f.row.Expires):
 		return nil, errExpired
 	case !b.lanes[f.row.Lane].mayPublish(b.relay.now()):
-		return nil, errLate
-	case b.relay.gate.isShut():
+		return nil, errLeaseExpired
+	case b.relay.blocked.isBlocked():
 		return nil, errBlocked
 	default:
-		return b.exit.way()
+		return b.publisher.currentOutlet()
 	}
 }
 
-// landed handles one answer from the broker.
-func (b *batch) landed(a answer) {
-	f := a.flight
-	f.left--
-	if a.err == nil {
-		f.confirmed |= 1 << a.key
+// handleResult handles the broker's result for one routing key.
+func (b *batch) handleResult(res publishResult) {
+	f := res.row
+	f.pendingKeys--
+	if res.err == nil {
+		f.confirmed |= 1 << res.key
 	} else {
-		f.err = worse(f.err, a.err)
+		f.err = worseError(f.err, res.err)
 	}
-	if f.left > 0 {
+	if f.pendingKeys > 0 {
 		return
 	}
-	b.under--
-	b.exit.learn(f.err, b.claim.Refused, b.relay.now())
+	b.inflight--
+	b.publisher.recordResult(f.err, b.claim.Refused, b.relay.now())
 	b.settle(f, f.err)
 }
 
 // settle gives a row its outcome. The rows behind it then advance or are given back.
-func (b *batch) settle(f *flight, err error) {
+func (b *batch) settle(f *inflightRow, err error) {
 	if err != nil && b.route.forbidsRepeat(f.row) { // giving the row back would clear its class
 		err = errInDoubt
 	}
 	o := decide(b.route, f.row, f.confirmed, err)
-	b.relay.tellOutcome(f.row, o, err)
+	b.relay.emitOutcome(f.row, o, err)
 	if o.State == store.Pending && o.Wait == 0 {
-		b.again.of(b.claim.Refused).add(f.row.Lane)
+		b.claimAgain.of(b.claim.Refused).add(f.row.Lane)
 	}
-	if f.row.Holds || b.claim.Refused && f.line != nil { // others waited for it
-		b.again.fresh.add(f.row.Lane)
+	if f.row.Holds || b.claim.Refused && f.keyQueue != nil { // others waited for it
+		b.claimAgain.fresh.add(f.row.Lane)
 	}
-	b.out <- o
-	l := f.line
-	if l == nil {
+	b.outcomes <- o
+	q := f.keyQueue
+	if q == nil {
 		return
 	}
 	if o.State != store.Pending && !o.Holds {
-		b.advance(l)
+		b.advance(q)
 		return
 	}
-	b.dissolve(l, errBehind)
+	b.returnKeyQueue(q, errBehindEarlierRow)
 }
 
-// dissolve gives back the rows that wait in a line.
-func (b *batch) dissolve(l *line, err error) {
-	l.stopped = true
-	waiting := l.waiting
-	l.waiting = nil
+// returnKeyQueue gives back the rows that wait in a key queue.
+func (b *batch) returnKeyQueue(q *keyQueue, err error) {
+	q.stopped = true
+	waiting := q.waiting
+	q.waiting = nil
 	for _, f := range waiting {
 		b.settle(f, err)
 	}
 }
 
 var (
-	errBehind   = &unsentError{err: errors.New("an earlier row of its ordering key comes first")}
-	errStopping = &unsentError{err: errors.New("the relay stops")}
-	errLate     = &unsentError{err: errors.New("the lease may be over")}
-	errUnsure   = &unsentError{err: errors.New("the claim may not be committed")}
-	errExpired  = errors.New("it expired before it could be published")
-	errInDoubt  = errors.New("an earlier try has no known outcome")
-	errBlocked  = &unsentError{err: errors.New("the broker accepts no publishes")}
+	errBehindEarlierRow = &unsentError{err: errors.New("an earlier row of its ordering key comes first")}
+	errStopping         = &unsentError{err: errors.New("the relay stops")}
+	errLeaseExpired     = &unsentError{err: errors.New("the lease may be over")}
+	errClaimUncertain   = &unsentError{err: errors.New("the claim may not be committed")}
+	errExpired          = errors.New("it expired before it could be published")
+	errInDoubt          = errors.New("an earlier try has no known outcome")
+	errBlocked          = &unsentError{err: errors.New("the broker accepts no publishes")}
 )
 
-// envelope is the row as a message.
-func envelope(row *store.Row) *broker.Message {
+// messageFromRow builds the message to publish for a row.
+func messageFromRow(row *store.Row) *broker.Message {
 	m := &broker.Message{
 		Body: row.Payload, ID: row.ID, Type: row.Type, ContentType: row.ContentType, Timestamp: row.CreatedAt,
 		CorrelationID: row.CorrelationID, ReplyTo: row.ReplyTo, Expires: row.Expires,
@@ -257,94 +317,4 @@ func envelope(row *store.Row) *broker.Message {
 		m.Headers[broker.HeaderOutboxRepeat] = strconv.Itoa(row.Unknowns)
 	}
 	return m
-}
-
-// tellOutcome emits an event if the row failed, was refused or has an unknown outcome.
-func (r *Relay) tellOutcome(row *store.Row, o store.Outcome, err error) {
-	var kind RelayEventKind
-	switch {
-	case o.State == store.Failed:
-		kind = RelayFailed
-	case o.Refused:
-		kind = RelayRefused
-	case o.Unknown:
-		kind = RelayUnknown
-	default:
-		return
-	}
-	e := RelayEvent{
-		Kind: kind, ID: row.ID, Destination: row.Destination, Key: row.Keys[0], Type: row.Type,
-		Class: o.Class, Lane: row.Lane, Wait: o.Wait, Err: err,
-	}
-	r.tell(e)
-	if kind == RelayFailed && o.Class == store.ClassUnknown && r.cfg.route(row.Destination).leaves() {
-		e.Kind = RelayLeft
-		r.tell(e)
-	}
-}
-
-// tellOrphan reports a row whose relay is gone.
-func (r *Relay) tellOrphan(row *store.Row) {
-	o := store.Outcome{State: row.State, Unknown: true, Class: row.Class}
-	r.books.orphans.Add(1)
-	r.tellOutcome(row, o, errors.New(row.Error))
-}
-
-// report is the result of one claim.
-type report struct {
-	exit    *exit
-	lanes   map[int]*lane
-	claimed int
-	careful bool    // a row had Leave set
-	heavy   bool    // the claim reached its byte limit
-	refused bool    // the rows were refused before
-	again   work    // lanes that may have more rows
-	fenced  laneSet // where outcomes were not written
-	err     error   // of the claim
-}
-
-// work claims rows, publishes them and records their outcomes. Publishing ends with ctx, recording with hard. Locked rows
-// are recorded later, after work has returned its report.
-func (b *batch) work(ctx, hard context.Context, late *sync.WaitGroup) report {
-	r := b.relay
-	var rows []store.Row
-	err := r.callForWork(hard, func(ctx context.Context) (err error) {
-		rows, err = r.cfg.Outbox.Claim(ctx, b.claim)
-		return err
-	})
-	r.books.claimed.Add(int64(len(rows)))
-	done := report{exit: b.exit, lanes: b.lanes, claimed: len(rows), refused: b.claim.Refused, err: err}
-	if len(rows) == 0 {
-		return done
-	}
-	b.unsure = err != nil
-	perLane, bytes := map[int]int{}, 0
-	for i := range rows {
-		if rows[i].Unknowns > 0 {
-			r.books.repeats.Add(1)
-		}
-		done.careful = done.careful || rows[i].Leave
-		if perLane[rows[i].Lane]++; perLane[rows[i].Lane] == b.claim.Limit || rows[i].More {
-			b.again.of(b.claim.Refused).add(rows[i].Lane)
-		}
-		bytes += len(rows[i].Payload)
-	}
-	if done.heavy = bytes >= b.claim.Bytes; done.heavy { // any of the lanes may have more
-		for n := range b.lanes {
-			b.again.of(b.claim.Refused).add(n)
-		}
-	}
-	out := make(chan store.Outcome, len(rows))
-	rec := &recorder{relay: r, name: b.claim.Leases[0].Relay, rows: rows}
-	var recording sync.WaitGroup
-	recording.Go(func() { rec.run(hard, out) })
-	b.ctx, b.out, b.route = ctx, out, r.cfg.route(b.exit.name)
-	b.publish(rows)
-	close(out)
-	recording.Wait()
-	if len(rec.locked) > 0 {
-		late.Go(func() { rec.write(hard, rec.locked, true) })
-	}
-	done.again, done.fenced = b.again, rec.fenced
-	return done
 }

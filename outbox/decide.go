@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	firstRefusalWait = time.Second
-	longRefusalWait  = 5 * time.Minute
+	minRefusalWait = time.Second
+	maxRefusalWait = 5 * time.Minute
 
 	// maxErrorText is how much of an error a row keeps.
 	maxErrorText = 2 << 10
@@ -27,22 +27,22 @@ type unsentError struct {
 func (e *unsentError) Error() string { return e.err.Error() }
 func (e *unsentError) Unwrap() error { return e.err }
 
-// effect is what the outcome of a publication means for its row.
-type effect int
+// publishEffect classifies the result of a publish by its consequence for the row.
+type publishEffect int
 
 // In rising precedence, for rows whose keys have different results.
 const (
-	effectDone    effect = iota
-	effectUnsent         // the broker does not have it, and was perhaps not asked
-	effectRefused        // the broker does not have it, and may take it later
-	effectFailed         // the broker does not have it, and will not take it
-	effectPartly         // the broker has refused it, but some queues may have it
-	effectUnknown        // it may have it
+	effectDone    publishEffect = iota
+	effectUnsent                // the broker does not have it, and was perhaps not asked
+	effectRefused               // the broker does not have it, and may take it later
+	effectFailed                // the broker does not have it, and will not take it
+	effectPartly                // the broker has refused it, but some queues may have it
+	effectUnknown               // it may have it
 )
 
-// judge classifies the error of a publication. An error outside the seam's classes may mean anything, so its effect is
-// unknown.
-func judge(err error) (effect, store.Class) {
+// classifyPublishError classifies the error of a publication. An error outside the classes of package broker may mean
+// anything, so its effect is unknown.
+func classifyPublishError(err error) (publishEffect, store.Class) {
 	var unsent *unsentError
 	switch {
 	case err == nil:
@@ -72,10 +72,10 @@ func judge(err error) (effect, store.Class) {
 	}
 }
 
-// worse returns whichever error decides the row's outcome.
-func worse(a, b error) error {
-	x, _ := judge(a)
-	y, _ := judge(b)
+// worseError returns whichever error decides the row's outcome.
+func worseError(a, b error) error {
+	x, _ := classifyPublishError(a)
+	y, _ := classifyPublishError(b)
 	if y > x {
 		return b
 	}
@@ -85,26 +85,26 @@ func worse(a, b error) error {
 // decide chooses what to record for a row, given its route, which of its keys are confirmed and the worst error of the
 // others. No other code makes this choice.
 func decide(route Route, row *store.Row, confirmed uint32, err error) store.Outcome {
-	what, class := judge(err)
-	if what == effectPartly && row.Leave { // another try could be a duplicate
-		what, class = effectUnknown, store.ClassUnknown
+	effect, class := classifyPublishError(err)
+	if effect == effectPartly && row.Leave { // another try could be a duplicate
+		effect, class = effectUnknown, store.ClassUnknown
 		err = fmt.Errorf("%w, and other queues may have the message", err)
 	}
 	o := store.Outcome{ID: row.ID, Confirmed: confirmed, Class: class}
 	if err != nil && class != store.ClassNone {
-		o.Error = cleanText(err)
+		o.Error = storableErrorText(err)
 	}
-	switch what {
+	switch effect {
 	case effectDone:
 		o.State = store.Published
 	case effectFailed:
 		o.State = store.Failed
 	case effectRefused, effectPartly:
-		o.Refused, o.Unknown = true, what == effectPartly // so that the next try is marked
+		o.Refused, o.Unknown = true, effect == effectPartly // so that the next try is marked
 		o.State, o.Wait = store.Pending, refusalWait(row)
 		if row.Refusals+1 >= route.Refusals {
 			o.State, o.Wait = store.Failed, 0
-			o.Error = cleanText(fmt.Errorf("refused %d times: %w", row.Refusals+1, err))
+			o.Error = storableErrorText(fmt.Errorf("refused %d times: %w", row.Refusals+1, err))
 		}
 	case effectUnknown:
 		o.Unknown = !errors.Is(err, errInDoubt) // that one is counted already
@@ -117,13 +117,13 @@ func decide(route Route, row *store.Row, confirmed uint32, err error) store.Outc
 		o.State = store.Pending
 	}
 	if o.State == store.Failed {
-		return failing(route, row, o)
+		return failedOutcome(route, row, o)
 	}
 	return o
 }
 
-// failing completes the outcome of a row that fails.
-func failing(route Route, row *store.Row, o store.Outcome) store.Outcome {
+// failedOutcome completes the outcome of a row that fails.
+func failedOutcome(route Route, row *store.Row, o store.Outcome) store.Outcome {
 	if o.Class != store.ClassUnknown && (o.Unknown || row.Unknowns > 0 || o.Confirmed != 0) {
 		o.Error += ". But it was sent, and some queues may have it"
 	}
@@ -131,13 +131,14 @@ func failing(route Route, row *store.Row, o store.Outcome) store.Outcome {
 	return o
 }
 
-// refusalWait ends when the row expires, if not before: the row holds its ordering key until a relay sees that.
+// refusalWait returns the delay before a refused row is retried. It ends at the row's expiry at the
+// latest, because the row blocks its ordering key until a relay sees that it has expired.
 func refusalWait(row *store.Row) time.Duration {
-	wait := doubled(firstRefusalWait, row.Refusals, longRefusalWait)
+	wait := exponentialDelay(minRefusalWait, row.Refusals, maxRefusalWait)
 	if row.Expires.IsZero() {
 		return wait
 	}
-	return min(wait, max(time.Until(row.Expires), firstRefusalWait))
+	return min(wait, max(time.Until(row.Expires), minRefusalWait))
 }
 
 // repeatWait allows the first repetition at once and spaces out later ones, so that a broker that never answers is not
@@ -146,11 +147,11 @@ func repeatWait(unknowns int) time.Duration {
 	if unknowns == 0 {
 		return 0
 	}
-	return doubled(firstWait, unknowns-1, longWait)
+	return exponentialDelay(minBackoff, unknowns-1, maxBackoff)
 }
 
-// cleanText makes an error fit for a column of text.
-func cleanText(err error) string {
+// storableErrorText truncates an error's text and makes it valid for a text column.
+func storableErrorText(err error) string {
 	text := err.Error()
 	return store.Text(text[:min(len(text), maxErrorText)])
 }

@@ -44,7 +44,7 @@ func TestDecide(t *testing.T) {
 		"refused by some queues": {
 			again,
 			store.Row{},
-			worse(say(broker.ErrUnrouted), say(broker.ErrPartly)),
+			worseError(say(broker.ErrUnrouted), say(broker.ErrPartly)),
 			store.Outcome{State: store.Pending, Class: store.ClassRefused, Refused: true, Unknown: true, Wait: time.Second},
 		},
 		"refused by some queues, left": {again, leave, say(broker.ErrPartly), store.Outcome{State: store.Failed, Class: store.ClassUnknown, Unknown: true}},
@@ -64,7 +64,7 @@ func TestDecide(t *testing.T) {
 			again,
 			store.Row{Unknowns: 2},
 			say(broker.ErrUnknown),
-			store.Outcome{State: store.Pending, Class: store.ClassUnknown, Unknown: true, Wait: 2 * firstWait},
+			store.Outcome{State: store.Pending, Class: store.ClassUnknown, Unknown: true, Wait: 2 * minBackoff},
 		},
 		"unknown, left": {
 			again,
@@ -87,7 +87,7 @@ func TestDecide(t *testing.T) {
 			&unsentError{store.ClassMissing, say(broker.ErrMissing)},
 			store.Outcome{State: store.Pending, Class: store.ClassMissing},
 		},
-		"it waits for another": {again, store.Row{}, errBehind, store.Outcome{State: store.Pending}},
+		"it waits for another": {again, store.Row{}, errBehindEarlierRow, store.Outcome{State: store.Pending}},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -105,21 +105,21 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// TestDecide_never lists what must not happen whatever the error is.
-func TestDecide_never(t *testing.T) {
+// TestDecide_invariants lists what must not happen whatever the error is.
+func TestDecide_invariants(t *testing.T) {
 	errs := []error{
 		nil, broker.ErrUnrouted, broker.ErrMissing, broker.ErrPermission, broker.ErrConfig, broker.ErrUnsupported, broker.ErrRefused,
-		broker.ErrUnknown, broker.ErrClosed, broker.ErrUnreachable, broker.ErrCredentials, broker.ErrMismatch, errors.New("x"), errBehind,
+		broker.ErrUnknown, broker.ErrClosed, broker.ErrUnreachable, broker.ErrCredentials, broker.ErrMismatch, errors.New("x"), errBehindEarlierRow,
 	}
 	for _, a := range errs {
 		for _, b := range errs {
-			err := worse(a, b)
+			err := worseError(a, b)
 			left := decide(Route{Refusals: 3}, &store.Row{Entry: store.Entry{Leave: true}}, 0, err)
 			if (a == nil && b == nil) != (left.State == store.Published) {
 				t.Errorf("%v and %v: %s", a, b, left.State)
 			}
 			for _, one := range []error{a, b} {
-				if what, _ := judge(one); what == effectUnknown && (left.State != store.Failed || left.Class != store.ClassUnknown) {
+				if what, _ := classifyPublishError(one); what == effectUnknown && (left.State != store.Failed || left.Class != store.ClassUnknown) {
 					t.Errorf("%v and %v, to be left: %s", a, b, left.State)
 				}
 			}
@@ -127,8 +127,8 @@ func TestDecide_never(t *testing.T) {
 	}
 }
 
-func TestCleanText(t *testing.T) {
-	got := cleanText(errors.New("a\x00b\xff" + strings.Repeat("é", maxErrorText)))
+func TestStorableErrorText(t *testing.T) {
+	got := storableErrorText(errors.New("a\x00b\xff" + strings.Repeat("é", maxErrorText)))
 	if !strings.HasPrefix(got, "a\uFFFDb\uFFFDé") || len(got) > maxErrorText+10 || !store.IsText(got) {
 		t.Errorf("%d bytes: %.20q", len(got), got)
 	}

@@ -10,34 +10,34 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// ErrDefinition is what [Define] returns if the parts of a definition contradict each
-// other. The text says what to change.
+// ErrDefinition is returned by [Define] if the parts of a definition contradict each other. The text says
+// what to change.
 var ErrDefinition = errors.New("outbox: event definition")
 
 const (
 	maxVersion = 9999
 
-	// maxEvent leaves room for a consumer's name before it, and for what a driver appends to the name of a queue, within
+	// maxEventName leaves room for a consumer's name before it, and for what a driver appends to the name of a queue, within
 	// AMQP's limit of 255 bytes.
-	maxEvent = 180
+	maxEventName = 180
 )
 
 var (
-	// typeForm requires at least two words, so that the first can name the exchange.
-	typeForm = regexp.MustCompile(`^[a-z][a-z0-9_-]*(\.[a-z][a-z0-9_-]*)+$`)
+	// eventTypePattern requires at least two words, so that the first can name the exchange.
+	eventTypePattern = regexp.MustCompile(`^[a-z][a-z0-9_-]*(\.[a-z][a-z0-9_-]*)+$`)
 
-	// keyForm is words with dots between them. It allows no binding wildcards: a key names one thing.
-	keyForm = regexp.MustCompile(`^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$`)
+	// routingKeyPattern is words with dots between them. It allows no binding wildcards: a key names one thing.
+	routingKeyPattern = regexp.MustCompile(`^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$`)
 
 	versionSuffix = regexp.MustCompile(`\.v([0-9]+)$`)
 )
 
-// Event is what the producer and the consumers of an event agree on. T is its payload.
-// An Event is immutable and safe for concurrent use.
-type Event[T any] struct{ spec spec }
+// Event is the contract between the producer and the consumers of an event. T is its payload. An Event is
+// immutable and safe for concurrent use.
+type Event[T any] struct{ spec eventSpec }
 
-// spec is the part of a definition that does not depend on T.
-type spec struct {
+// eventSpec is the part of a definition that does not depend on T.
+type eventSpec struct {
 	name     string // type and version
 	exchange string
 	key      string
@@ -48,30 +48,30 @@ type spec struct {
 
 // EventOption changes a part of a definition that would otherwise follow from the type
 // and the version.
-type EventOption func(*spec)
+type EventOption func(*eventSpec)
 
 // OnExchange publishes to this exchange, topic or stream, instead of the one named by
 // the first word of the event's type.
-func OnExchange(name string) EventOption { return func(s *spec) { s.exchange = name } }
+func OnExchange(name string) EventOption { return func(s *eventSpec) { s.exchange = name } }
 
 // WithKey publishes under this key, instead of the event's type with its version. The
 // key must end in the version, as in "orders.placed.v2".
-func WithKey(key string) EventOption { return func(s *spec) { s.key = key } }
+func WithKey(key string) EventOption { return func(s *eventSpec) { s.key = key } }
 
 // AlsoKeys also publishes under these keys. Use it during the transition to a new
 // version, for consumers that are still bound to the old keys. These keys may end in
 // any version, or in none.
 func AlsoKeys(keys ...string) EventOption {
-	return func(s *spec) { s.alsoKeys = append([]string(nil), keys...) }
+	return func(s *eventSpec) { s.alsoKeys = append([]string(nil), keys...) }
 }
 
 // WithCodec encodes payloads with c instead of [JSON].
-func WithCodec(c Codec) EventOption { return func(s *spec) { s.codec = c } }
+func WithCodec(c Codec) EventOption { return func(s *eventSpec) { s.codec = c } }
 
 // LeaveForHuman is for events that must not be published twice. If nobody knows whether
 // the broker has such an event, its row fails and waits for a person. Without
 // LeaveForHuman the event is published again, marked by [broker.HeaderOutboxRepeat].
-func LeaveForHuman(s *spec) { s.leave = true }
+func LeaveForHuman(s *eventSpec) { s.leave = true }
 
 // Define defines an event, for its producer and its consumers. eventType consists of at
 // least two lower-case words with dots between them, such as "orders.placed". version
@@ -83,7 +83,7 @@ func LeaveForHuman(s *spec) { s.leave = true }
 func Define[T any](eventType string, version int, options ...EventOption) (*Event[T], error) {
 	context, _, _ := strings.Cut(eventType, ".")
 	name := eventType + ".v" + strconv.Itoa(version)
-	s := spec{name: name, exchange: context, key: name, codec: JSON}
+	s := eventSpec{name: name, exchange: context, key: name, codec: JSON}
 	for _, o := range options {
 		o(&s)
 	}
@@ -103,9 +103,9 @@ func MustDefine[T any](eventType string, version int, options ...EventOption) *E
 	return e
 }
 
-func (s spec) check(eventType string, version int) error {
-	var c checks
-	if !typeForm.MatchString(eventType) {
+func (s eventSpec) check(eventType string, version int) error {
+	var c validator
+	if !eventTypePattern.MatchString(eventType) {
 		c.add("the type must be lower-case words with dots between them, two at least, as in \"orders.placed\"")
 	}
 	if m := versionSuffix.FindString(eventType); m != "" {
@@ -114,7 +114,7 @@ func (s spec) check(eventType string, version int) error {
 	if version < 1 || version > maxVersion {
 		c.add("the version is %d: from 1 to %d", version, maxVersion)
 	}
-	c.text("the type with its version", s.name, maxEvent)
+	c.text("the type with its version", s.name, maxEventName)
 	c.text("the exchange", s.exchange, maxName)
 	c.eventKeys(s, version)
 	if s.codec.Encode == nil || s.codec.Decode == nil {
@@ -124,7 +124,7 @@ func (s spec) check(eventType string, version int) error {
 	return errors.Join(c.problems...)
 }
 
-func (c *checks) eventKeys(s spec, version int) {
+func (c *validator) eventKeys(s eventSpec, version int) {
 	if n := 1 + len(s.alsoKeys); n > store.MaxKeys {
 		c.add("there are %d keys: at most %d", n, store.MaxKeys)
 	}
@@ -137,7 +137,7 @@ func (c *checks) eventKeys(s spec, version int) {
 	}
 	seen := map[string]bool{}
 	for _, key := range append([]string{s.key}, s.alsoKeys...) {
-		if !keyForm.MatchString(key) || len(key) > maxName {
+		if !routingKeyPattern.MatchString(key) || len(key) > maxName {
 			c.add("the key %q must be letters, digits, - and _ with dots between words, at most %d bytes", shorten(key), maxName)
 		}
 		if seen[key] {

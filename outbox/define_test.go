@@ -12,14 +12,14 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-type placed struct {
+type orderPlaced struct {
 	Order string  `json:"order"`
 	Sum   float64 `json:"sum"`
 	Odd   any     `json:"odd,omitempty"`
 }
 
 func TestDefine(t *testing.T) {
-	e := MustDefine[placed]("orders.placed", 2, AlsoKeys("orders.placed.v1", "placed"))
+	e := MustDefine[orderPlaced]("orders.placed", 2, AlsoKeys("orders.placed.v1", "placed"))
 	want := Manifest{
 		Event: "orders.placed.v2", Exchange: "orders", Keys: []string{"orders.placed.v2", "orders.placed.v1", "placed"},
 		Bindings: []Binding{{Exchange: "orders", Key: "orders.placed.v2", Queue: "billing.orders.placed.v2"}},
@@ -27,7 +27,7 @@ func TestDefine(t *testing.T) {
 	if got := e.Manifest("billing"); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
-	m, err := e.Message(placed{Order: "7"}, InOrderOf("7"), WithHeader("tenant", "x"))
+	m, err := e.Message(orderPlaced{Order: "7"}, InOrderOf("7"), WithHeader("tenant", "x"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestDefine_refuses(t *testing.T) {
 			if test.option != nil {
 				options = append(options, test.option)
 			}
-			_, err := Define[placed](test.eventType, test.version, options...)
+			_, err := Define[orderPlaced](test.eventType, test.version, options...)
 			if !errors.Is(err, ErrDefinition) || !strings.Contains(err.Error(), test.want) {
 				t.Errorf("error %v, want one with %q", err, test.want)
 			}
@@ -72,16 +72,16 @@ func TestDefine_refuses(t *testing.T) {
 
 func TestEvent_Add_refuses_what_cannot_be_encoded(t *testing.T) {
 	rows := newMemStore()
-	err := MustDefine[placed]("orders.placed", 1).Add(t.Context(), rows, placed{Odd: func() {}})
+	err := MustDefine[orderPlaced]("orders.placed", 1).Add(t.Context(), rows, orderPlaced{Odd: func() {}})
 	if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "orders.placed.v1 cannot be encoded") || len(rows.rows) != 0 {
 		t.Errorf("error %v, %d rows", err, len(rows.rows))
 	}
 }
 
 func TestEvent_Handler(t *testing.T) {
-	e := MustDefine[placed]("orders.placed", 1)
-	var got placed
-	h := e.Handler(func(_ context.Context, p placed, _ *holdfast.Message) error { got = p; return nil })
+	e := MustDefine[orderPlaced]("orders.placed", 1)
+	var got orderPlaced
+	h := e.Handler(func(_ context.Context, p orderPlaced, _ *holdfast.Message) error { got = p; return nil })
 	if err := h(t.Context(), &holdfast.Message{Type: "orders.placed.v1", Body: []byte(`{"order":"7"}`)}); err != nil || got.Order != "7" {
 		t.Errorf("got %+v, %v", got, err)
 	}
@@ -104,7 +104,7 @@ func TestEvent_Handler(t *testing.T) {
 	}
 }
 
-func TestAdd_refuses_the_whole(t *testing.T) {
+func TestAdd_writes_nothing_if_one_message_is_invalid(t *testing.T) {
 	good := Message{Destination: "orders", Key: "k"}
 	long := strings.Repeat("x", 256)
 	tests := map[string]struct {

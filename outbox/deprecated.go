@@ -43,11 +43,11 @@ const (
 	RelayDiffers RelayEventKind = "differs" // never occurs: relays do not compare their settings
 )
 
-func (r Route) leaves() bool { return r.Unknown == LeaveUnknown }
+func (r Route) leavesUnknown() bool { return r.Unknown == LeaveUnknown }
 
 // forbidsRepeat finds a row that a relay without this rule has claimed, and may have sent. Rearming clears the class.
 func (r Route) forbidsRepeat(row *store.Row) bool {
-	return r.leaves() && row.Class == store.ClassUnknown
+	return r.leavesUnknown() && row.Class == store.ClassUnknown
 }
 
 func (u UnknownRule) check(route string) error {
@@ -196,7 +196,7 @@ func NewReaper(cfg ReaperConfig) (*Reaper, error) {
 
 // Run scans until ctx ends, and then returns nil. It reports a failed scan and goes on.
 func (r *Reaper) Run(ctx context.Context) error {
-	for due := time.Now().Add(r.cfg.FirstScan); pause(ctx, time.Until(due)); {
+	for due := time.Now().Add(r.cfg.FirstScan); sleep(ctx, time.Until(due)); {
 		s := r.Status()
 		s.ScanAt, s.Lag, s.Scanning = time.Now(), time.Since(due), true
 		r.setStatus(s)
@@ -212,7 +212,7 @@ func (r *Reaper) Run(ctx context.Context) error {
 		}
 		r.setStatus(s)
 		if ctx.Err() == nil {
-			r.tell(level, e)
+			r.emit(level, e)
 		}
 		due = s.ScanAt.Add(r.cfg.Interval)
 	}
@@ -253,7 +253,7 @@ func (r *Reaper) scan(ctx context.Context, s *ReaperStatus) error {
 	var left, again []store.Row
 	for _, row := range rows {
 		s.Oldest = cmp.Or(s.Oldest, row.PublishingSince)
-		if row.State == store.Failed || row.Leave || r.cfg.Routes[row.Destination].or(r.cfg.Default).leaves() {
+		if row.State == store.Failed || row.Leave || r.cfg.Routes[row.Destination].withDefaults(r.cfg.Default).leavesUnknown() {
 			left = append(left, row)
 		} else {
 			again = append(again, row)
@@ -277,10 +277,10 @@ func (r *Reaper) warn(level slog.Level, rows []store.Row, e ReaperEvent) {
 	for _, row := range rows[:min(len(rows), sample)] {
 		e.Sample = append(e.Sample, row.ID)
 	}
-	r.tell(level, e)
+	r.emit(level, e)
 }
 
-func (r *Reaper) tell(level slog.Level, e ReaperEvent) {
+func (r *Reaper) emit(level slog.Level, e ReaperEvent) {
 	e.Time = time.Now()
 	r.cfg.Logger.Log(context.Background(), level, "holdfast: reaper: "+string(e.Kind), "count", e.Count, "sample", e.Sample, "backlog", e.Backlog, "text", e.Text)
 	if r.cfg.Observe == nil {

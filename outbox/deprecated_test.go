@@ -21,15 +21,15 @@ func leaveAllButOrders(c *RelayConfig) {
 
 func TestARouteLeavesARowWithoutAnAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
-		b.broker.hang = func(sent) bool { return true }
+		b := newRelayFixture(t)
+		b.broker.hang = func(sentMessage) bool { return true }
 		b.add("money", "a", 1)
 		b.add("orders", "b", 1)
 		b.start(leaveAllButOrders)
-		after(time.Second)
-		b.broker.script(func() { b.broker.hang = func(sent) bool { return false } })
-		b.broker.cut(broker.ErrUnknown)
-		after(time.Minute)
+		advanceTime(time.Second)
+		b.broker.script(func() { b.broker.hang = func(sentMessage) bool { return false } })
+		b.broker.dropConnection(broker.ErrUnknown)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"money failed unknown": 1, "orders published": 1})
 		if b.count(RelayLeft) != 1 || b.count(RelayFailed) != 1 {
 			t.Errorf("%d left and %d failed, want one of each", b.count(RelayLeft), b.count(RelayFailed))
@@ -40,11 +40,11 @@ func TestARouteLeavesARowWithoutAnAnswer(t *testing.T) {
 
 func TestARouteLeavesTheRowOfADeadRelayThatHadNoRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newRelayFixture(t)
 		b.add("money", "a", 2)
 		b.rows.rows[0].State = store.Publishing
 		b.start(leaveAllButOrders)
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"money failed unknown": 1, "money published": 1})
 		if sent, unknowns := len(b.broker.log()), b.rows.row(0).Unknowns; sent != 1 || unknowns != 1 {
 			t.Errorf("%d publications and %d unknowns, want one of each", sent, unknowns)
@@ -94,7 +94,7 @@ func (s listedStore) List(_ context.Context, f store.Filter) (rows []store.Row, 
 
 func TestTheReaperWarnsAndChangesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newRelayFixture(t)
 		b.add("money", "", 1)
 		b.add("orders", "", 2)
 		for _, row := range b.rows.rows {
@@ -112,7 +112,7 @@ func TestTheReaperWarnsAndChangesNothing(t *testing.T) {
 		go func() { _ = r.Run(t.Context()) }()
 		scan := func(want map[ReaperEventKind]int) {
 			t.Helper()
-			after(DefaultReaperInterval)
+			advanceTime(DefaultReaperInterval)
 			got := map[ReaperEventKind]int{}
 			for len(events) > 0 {
 				e := <-events
@@ -125,7 +125,7 @@ func TestTheReaperWarnsAndChangesNothing(t *testing.T) {
 		scan(map[ReaperEventKind]int{ReaperScanned: 0})
 		scan(map[ReaperEventKind]int{ReaperScanned: 0, ReaperStuck: 1, ReaperWaiting: 2})
 		scan(map[ReaperEventKind]int{ReaperScanned: 0, ReaperStuck: 1, ReaperNoRelay: 2})
-		b.rows.breakDown(store.ErrUnreachable)
+		b.rows.failWith(store.ErrUnreachable)
 		scan(map[ReaperEventKind]int{ReaperScanFailed: 0})
 		if s := r.Status(); s.Scans != 3 || s.ScanErrors != 1 || s.Stuck != 3 {
 			t.Errorf("%+v", s)
@@ -135,16 +135,16 @@ func TestTheReaperWarnsAndChangesNothing(t *testing.T) {
 }
 
 func TestARouteLeavesARowThatWouldGoBackUnsent(t *testing.T) {
-	b := newBench(t)
+	b := newRelayFixture(t)
 	relay, err := NewRelay(b.config())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer relay.exits.close()
+	defer relay.publishers.close()
 	out := make(chan store.Outcome, 1)
-	claimed := &batch{relay: relay, route: Route{Unknown: LeaveUnknown}, out: out}
-	claimed.queue([]store.Row{{Entry: store.Entry{Keys: []string{"k"}}, Class: store.ClassUnknown}})
-	claimed.recall(errStopping)
+	claimed := &batch{relay: relay, route: Route{Unknown: LeaveUnknown}, outcomes: out}
+	claimed.enqueueRows([]store.Row{{Entry: store.Entry{Keys: []string{"k"}}, Class: store.ClassUnknown}})
+	claimed.returnUnsent(errStopping)
 	if o := <-out; o.State != store.Failed || o.Class != store.ClassUnknown {
 		t.Errorf("%+v", o)
 	}

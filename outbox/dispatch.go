@@ -10,52 +10,51 @@ import (
 )
 
 const (
-	// batchesAtOnce limits the batches in flight across all destinations. A destination that has none may still begin
+	// maxBatches limits the batches in flight across all destinations. A destination that has none may still begin
 	// one, so that missing confirms from others do not block it.
-	batchesAtOnce = 64
+	maxBatches = 64
 
-	// carefulBatch limits a claim for a destination whose rows have Leave set. After a crash a person must check every
+	// maxLeaveRowsPerClaim limits a claim for a destination whose rows have Leave set. After a crash a person must check every
 	// such row that was claimed, published or not.
-	carefulBatch = 50
+	maxLeaveRowsPerClaim = 50
 
-	// batchBytes limits the total payload size of one claim, not counting its last row.
-	batchBytes = 8 << 20
+	// maxBatchBytes limits the total payload size of one claim, not counting its last row.
+	maxBatchBytes = 8 << 20
 
-	// pruneEvery is how often published rows are removed, pruneBatch at a time.
-	pruneEvery = time.Minute
-	pruneBatch = 1000
+	// pruneInterval is how often published rows are removed, pruneBatch at a time.
+	pruneInterval = time.Minute
+	pruneBatch    = 1000
 
-	// longLook is the longest that a look for rows may take.
-	longLook = 10 * time.Minute
+	// maxPollTimeout caps the timeout of one poll.
+	maxPollTimeout = 10 * time.Minute
 
-	// lastWords limits how long a stopping relay may keep writing.
-	lastWords = 5 * time.Second
+	// finalWriteTimeout limits how long a stopping relay may keep writing.
+	finalWriteTimeout = 5 * time.Second
 )
 
-// dispatcher is the one goroutine that decides when a relay beats and looks, and who
-// works on its lanes.
+// dispatcher is the relay's main loop. One goroutine schedules heartbeats, polls and batches.
 type dispatcher struct {
 	*Relay
-	tenure *tenure
-	queue  []*exit // those with rows to claim, in turn
-	busy   int     // batches
-	done   chan report
-	late   sync.WaitGroup // goroutines that prune, or record rows that were locked
+	leases        *laneLeases
+	ready         []*destinationPublisher // destinations with rows to claim, served round-robin
+	activeBatches int                     // batches
+	batchResults  chan batchResult
+	background    sync.WaitGroup // goroutines that prune, or record rows that were locked
 
-	looks   chan sight
-	looking bool
-	blind   int // looks in a row that failed
+	pollResults chan pollResult
+	polling     bool
+	failedPolls int // consecutive
 
-	nextBeat time.Duration
-	nextLook time.Duration
-	patience backoff // with the database
+	nextHeartbeat   time.Duration
+	nextPoll        time.Duration
+	databaseBackoff backoff // after failed heartbeats and polls
 
-	resume  time.Duration // when to claim again after claims that failed
-	stumble backoff
+	resumeClaimsAt time.Duration // when to claim again after claims that failed
+	claimBackoff   backoff
 }
 
-// sight is the result of a look.
-type sight struct {
+// pollResult is the result of one call of [store.Outbox.Look].
+type pollResult struct {
 	store.Found
 	held []store.Lease
 	took time.Duration
@@ -64,270 +63,273 @@ type sight struct {
 
 func newDispatcher(r *Relay) *dispatcher {
 	return &dispatcher{
-		Relay: r, tenure: newTenure(r),
-		done: make(chan report, batchesAtOnce), looks: make(chan sight, 1),
+		Relay: r, leases: newLaneLeases(r),
+		batchResults: make(chan batchResult, maxBatches), pollResults: make(chan pollResult, 1),
 	}
 }
 
 func (d *dispatcher) run(ctx context.Context) {
-	hard, cut := context.WithCancel(context.Background())
-	defer cut()
-	d.tell(RelayEvent{Kind: RelayStarted})
+	recordCtx, stopRecording := context.WithCancel(context.Background())
+	defer stopRecording()
+	d.emit(RelayEvent{Kind: RelayStarted})
 	if d.cfg.Keep > 0 {
-		d.late.Go(func() { d.prune(ctx) })
+		d.background.Go(func() { d.prune(ctx) })
 	}
 	for ctx.Err() == nil {
-		if d.now() >= d.nextBeat {
-			d.beat(ctx)
+		if d.now() >= d.nextHeartbeat {
+			d.heartbeat(ctx)
 		}
-		if d.now() >= d.nextLook && !d.looking {
-			d.look(ctx)
+		if d.now() >= d.nextPoll && !d.polling {
+			d.startPoll(ctx)
 		}
-		d.assign(ctx, hard)
-		d.rest(ctx)
+		d.startBatches(ctx, recordCtx)
+		d.waitForEvent(ctx)
 	}
-	d.stop(cut)
+	d.stop(stopRecording)
 }
 
-// beatEvery is how often a relay beats. It bounds how late a death is seen.
-func (d *dispatcher) beatEvery() time.Duration { return min(d.cfg.Lease/3, time.Second) }
+// heartbeatInterval also bounds how late a dead relay is noticed.
+func (d *dispatcher) heartbeatInterval() time.Duration { return min(d.cfg.Lease/3, time.Second) }
 
-// beat tells the others that this relay is there, learns which of its lanes it still has, and takes or gives up lanes to
-// reach its share.
-func (d *dispatcher) beat(ctx context.Context) {
+// heartbeat announces this relay, renews its leases, and takes or yields lanes to reach its share.
+func (d *dispatcher) heartbeat(ctx context.Context) {
 	start := d.now()
-	d.tenure.self.Closed = d.exits.closed()
-	s, err := d.tenure.beat(ctx)
+	d.leases.self.Closed = d.publishers.closedDestinations()
+	s, err := d.leases.heartbeat(ctx)
 	now := d.now()
-	d.nextBeat = now + d.beatEvery()
+	d.nextHeartbeat = now + d.heartbeatInterval()
 	if err != nil {
-		d.nextBeat = now + d.patience.next(firstWait, d.beatEvery())
+		d.nextHeartbeat = now + d.databaseBackoff.next(minBackoff, d.heartbeatInterval())
 		if errors.Is(err, store.ErrUnreachable) { // a server can recover from a crash and keep its start time
-			d.tenure.server, d.resume = time.Time{}, max(d.resume, d.nextBeat)
+			d.leases.serverStarted, d.resumeClaimsAt = time.Time{}, max(d.resumeClaimsAt, d.nextHeartbeat)
 		}
 		return
 	}
-	d.patience.reset()
-	d.tenure.renew(s, start, now)
-	if d.tenure.balance(ctx, s) {
-		d.nextLook = 0
+	d.databaseBackoff.reset()
+	d.leases.renew(s, start, now)
+	if d.leases.rebalance(ctx, s) {
+		d.nextPoll = 0
 	}
-	d.show()
-	d.tenure.forget(ctx, s, now)
+	d.updateSnapshot()
+	d.leases.removeDeadRelays(ctx, s, now)
 }
 
 // prune removes rows that were published long ago, for as long as the relay runs.
 func (r *Relay) prune(ctx context.Context) {
-	for pause(ctx, pruneEvery) {
+	for sleep(ctx, pruneInterval) {
 		for n := pruneBatch; n == pruneBatch; {
 			var err error
-			_ = r.callForWork(ctx, func(ctx context.Context) error {
+			_ = r.callStoreLong(ctx, func(ctx context.Context) error {
 				if n, err = r.cfg.Outbox.Prune(ctx, r.cfg.Keep, pruneBatch, nil); errors.Is(err, store.ErrRefused) {
 					return nil // a relay works without this right
 				}
 				return err
 			})
 			if errors.Is(err, store.ErrRefused) {
-				r.tell(RelayEvent{Kind: RelayUnpruned, Err: err})
-				pause(ctx, time.Hour) // a login may work again, or somebody grants the right
+				r.emit(RelayEvent{Kind: RelayUnpruned, Err: err})
+				sleep(ctx, time.Hour) // a login may work again, or somebody grants the right
 			}
 		}
 	}
 }
 
-// look asks where there are rows. Nobody waits for the answer: a look at
-// everything may take long, and the relay must go on beating.
-func (d *dispatcher) look(ctx context.Context) {
-	d.nextLook = d.now() + d.cfg.Poll
-	held := d.tenure.leases(func(l *lane) bool { return !l.lapsed })
+// startPoll asks the store which lanes have rows. It runs in the background, because a full scan may take long
+// and heartbeats must go on.
+func (d *dispatcher) startPoll(ctx context.Context) {
+	d.nextPoll = d.now() + d.cfg.Poll
+	held := d.leases.matching(func(l *lane) bool { return !l.lapsed })
 	if len(held) == 0 {
 		return
 	}
-	d.looking = true
-	limit := doubled(max(d.cfg.Lease, leastWork), d.blind, longLook) // the first one may have much to walk over
+	d.polling = true
+	limit := exponentialDelay(max(d.cfg.Lease, minWorkTimeout), d.failedPolls, maxPollTimeout) // the first poll may have much to scan
 	go func() {
-		s := sight{held: held}
+		s := pollResult{held: held}
 		start := d.now()
-		s.err = d.callWithin(ctx, limit, func(ctx context.Context) (err error) {
-			s.Found, err = d.cfg.Outbox.Look(ctx, d.tenure.self.ID, held)
+		s.err = d.callStoreWithin(ctx, limit, func(ctx context.Context) (err error) {
+			s.Found, err = d.cfg.Outbox.Look(ctx, d.leases.self.ID, held)
 			return err
 		})
 		s.took = d.now() - start
-		d.looks <- s
+		d.pollResults <- s
 	}()
 }
 
-// saw handles the result of a look.
-func (d *dispatcher) saw(s sight) {
-	d.looking = false
+// handlePollResult settles the polled lanes and queues the destinations that have rows.
+func (d *dispatcher) handlePollResult(s pollResult) {
+	d.polling = false
 	if s.err == nil || errors.Is(s.err, store.ErrBusy) {
-		d.noteDatabase(&d.locked, s.err)
+		d.trackDatabaseError(&d.tableLockErr, s.err)
 	}
 	if s.err != nil {
-		d.blind++
-		d.nextLook = d.now() + d.patience.next(firstWait, soon)
+		d.failedPolls++
+		d.nextPoll = d.now() + d.databaseBackoff.next(minBackoff, maxDatabaseBackoff)
 		return
 	}
-	d.blind = 0
-	d.nextLook = max(d.nextLook, d.now()+min(5*s.took, soon)) // poll a slow database less often
+	d.failedPolls = 0
+	d.nextPoll = max(d.nextPoll, d.now()+min(5*s.took, maxDatabaseBackoff)) // poll a slow database less often
 	for _, l := range s.held {
-		if have := d.tenure.lanes[l.Lane]; have != nil && have.lease == l {
-			have.settled = true
+		if have := d.leases.lanes[l.Lane]; have != nil && have.lease == l {
+			have.orphansSettled = true
 		}
 	}
 	for i := range s.Orphans {
-		d.tellOrphan(&s.Orphans[i])
+		d.emitOrphan(&s.Orphans[i])
 	}
 	for _, p := range s.Places {
-		d.exits.get(p.Destination).work.of(p.Refused).add(p.Lane)
+		d.publishers.get(p.Destination).pending.of(p.Refused).add(p.Lane)
 	}
-	d.exits.each(d.enqueue)
+	d.publishers.each(d.enqueue)
 }
 
-// enqueue gives a turn to a destination that has rows.
-func (d *dispatcher) enqueue(e *exit) {
-	if e.work != (work{}) && !e.queued {
-		e.queued = true
-		d.queue = append(d.queue, e)
+// enqueue adds a destination that has rows to the ready queue.
+func (d *dispatcher) enqueue(pub *destinationPublisher) {
+	if pub.pending != (pendingLanes{}) && !pub.queued {
+		pub.queued = true
+		d.ready = append(d.ready, pub)
 	}
 }
 
-// assign starts work for the destinations whose turn it is. A destination that cannot take rows now leaves the queue
-// until something has changed.
-func (d *dispatcher) assign(ctx, hard context.Context) {
-	for len(d.queue) > 0 && !d.gate.isShut() && d.now() >= d.resume && d.inTrouble() == nil {
-		e := d.queue[0]
-		d.queue = d.queue[1:]
-		e.queued = false
-		if b := d.batch(e); b != nil {
-			d.busy++
-			go func() { d.done <- b.work(ctx, hard, &d.late) }()
-			d.enqueue(e)
+// startBatches starts batches for the ready destinations. A destination that cannot take rows now leaves the
+// queue until something has changed.
+func (d *dispatcher) startBatches(ctx, recordCtx context.Context) {
+	for len(d.ready) > 0 && !d.blocked.isBlocked() && d.now() >= d.resumeClaimsAt && d.databaseError() == nil {
+		pub := d.ready[0]
+		d.ready = d.ready[1:]
+		pub.queued = false
+		if b := d.nextBatch(pub); b != nil {
+			d.activeBatches++
+			go func() { d.batchResults <- b.run(ctx, recordCtx, &d.background) }()
+			d.enqueue(pub)
 		}
 	}
 }
 
-// batch returns the next batch for a destination, or nil if none may begin. Rows that were refused before come first, but
+// nextBatch returns the next batch for a destination, or nil if none may begin. Rows that were refused before come first, but
 // are rarely tried while the destination keeps refusing them.
-func (d *dispatcher) batch(e *exit) *batch {
+func (d *dispatcher) nextBatch(pub *destinationPublisher) *batch {
 	for _, refused := range []bool{true, false} {
-		if b := d.batchOf(e, refused); b != nil {
+		if b := d.newBatch(pub, refused); b != nil {
 			return b
 		}
 	}
-	e.spare()
+	pub.evictIfContended()
 	return nil
 }
 
-// hasRoom reports whether a destination may begin another batch.
-func (d *dispatcher) hasRoom(e *exit) bool {
-	return e.batches < d.cfg.Parallel && (e.batches == 0 || d.busy < batchesAtOnce)
+// canStartBatch reports whether a destination may begin another batch.
+func (d *dispatcher) canStartBatch(pub *destinationPublisher) bool {
+	return pub.batches < d.cfg.Parallel && (pub.batches == 0 || d.activeBatches < maxBatches)
 }
 
-func (d *dispatcher) batchOf(e *exit, refused bool) *batch {
-	now, todo := d.now(), e.work.of(refused)
+func (d *dispatcher) newBatch(pub *destinationPublisher, refused bool) *batch {
+	now, todo := d.now(), pub.pending.of(refused)
 	var free laneSet
-	for n := range (*todo &^ e.busy).from(0) {
-		if l := d.tenure.lanes[n]; l != nil && l.settled && !l.lapsed && !l.excess && l.mayPublish(now) {
+	for n := range (*todo &^ pub.busyLanes).from(0) {
+		if l := d.leases.lanes[n]; l != nil && l.orphansSettled && !l.lapsed && !l.excess && l.mayPublish(now) {
 			free.add(n)
 		}
 	}
-	most := d.cfg.Batch
-	if !e.plain {
-		most = min(most, carefulBatch)
+	maxRows := d.cfg.Batch
+	if !pub.noLeaveRows {
+		maxRows = min(maxRows, maxLeaveRowsPerClaim)
 	}
-	if free == 0 || !d.hasRoom(e) {
+	if free == 0 || !d.canStartBatch(pub) {
 		return nil
 	}
-	if most = e.enter(now, most, refused); most == 0 {
+	if maxRows = pub.acquire(now, maxRows, refused); maxRows == 0 {
 		return nil
 	}
-	width := min(most, max(len(d.tenure.lanes)/d.cfg.Parallel, 1))
-	if e.heavy {
+	width := min(maxRows, max(len(d.leases.lanes)/d.cfg.Parallel, 1))
+	if pub.hitByteLimit {
 		width = 1
 	}
-	b := &batch{relay: d.Relay, exit: e, lanes: map[int]*lane{}}
-	route := d.cfg.route(e.name)
-	b.claim = store.Claim{Destination: e.name, Refused: refused, Strict: route.Strict, LeaveAll: route.leaves(), Bytes: batchBytes, Started: d.tenure.server}
-	for n := range free.from(e.next) {
+	b := &batch{relay: d.Relay, publisher: pub, lanes: map[int]*lane{}}
+	route := d.cfg.route(pub.name)
+	b.claim = store.Claim{
+		Destination: pub.name, Refused: refused, Strict: route.Strict, LeaveAll: route.leavesUnknown(),
+		Bytes: maxBatchBytes, Started: d.leases.serverStarted,
+	}
+	for n := range free.from(pub.nextLane) {
 		if len(b.lanes) == width {
-			e.next = n
+			pub.nextLane = n
 			break
 		}
-		l := d.tenure.lanes[n]
-		l.busy++
-		e.busy.add(n)
+		l := d.leases.lanes[n]
+		l.activeBatches++
+		pub.busyLanes.add(n)
 		*todo &^= 1 << n
 		b.lanes[n] = l
 		b.claim.Leases = append(b.claim.Leases, l.lease)
 	}
-	b.claim.Limit = most / len(b.lanes)
-	e.batches++
+	b.claim.Limit = maxRows / len(b.lanes)
+	pub.batches++
 	return b
 }
 
-func (d *dispatcher) inTrouble() error {
+func (d *dispatcher) databaseError() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.trouble
+	return d.databaseErr
 }
 
-// ended handles the result of a batch.
-func (d *dispatcher) ended(ctx context.Context, r report) {
-	e := r.exit
-	e.leave(r.refused)
-	e.batches--
-	d.busy--
-	e.work.join(r.again)
+// handleBatchResult handles the result of a batch.
+func (d *dispatcher) handleBatchResult(ctx context.Context, r batchResult) {
+	pub := r.publisher
+	pub.release(r.refused)
+	pub.batches--
+	d.activeBatches--
+	pub.pending.merge(r.claimAgain)
 	if r.claimed > 0 {
-		e.plain, e.heavy = !r.careful, r.heavy
+		pub.noLeaveRows, pub.hitByteLimit = !r.hasLeaveRows, r.hitByteLimit
 	}
 	for n, l := range r.lanes {
-		l.busy--
-		e.busy &^= 1 << n
+		l.activeBatches--
+		pub.busyLanes &^= 1 << n
 		if r.err != nil {
-			e.work.of(r.refused).add(n) // no look reports these rows again
+			pub.pending.of(r.refused).add(n) // no poll reports these rows again
 		}
 		// An unanswered claim may have succeeded, and rows with unwritten outcomes may belong to another relay. Taking
 		// the lane again settles both cases.
 		if r.fenced.has(n) || r.err != nil && !errors.Is(r.err, store.ErrBusy) {
 			l.lapsed = true
-			d.nextBeat = 0
+			d.nextHeartbeat = 0
 		}
 	}
-	d.stumbled(r.err)
-	d.tenure.yieldExcess(ctx)
-	d.enqueue(e)
+	d.updateClaimBackoff(r.err)
+	d.leases.yieldExcess(ctx)
+	d.enqueue(pub)
 }
 
-// stumbled backs off after a failed claim. A successful beat in between does not prove that claims work.
-func (d *dispatcher) stumbled(err error) {
+// updateClaimBackoff backs off after a failed claim. A successful heartbeat in between does not prove that claims
+// work.
+func (d *dispatcher) updateClaimBackoff(err error) {
 	if err == nil {
-		d.stumble.reset()
+		d.claimBackoff.reset()
 		return
 	}
-	d.resume = d.now() + d.stumble.next(firstWait, longWait)
+	d.resumeClaimsAt = d.now() + d.claimBackoff.next(minBackoff, maxBackoff)
 }
 
-// rest waits until there is something to do.
-func (d *dispatcher) rest(ctx context.Context) {
-	d.show()
-	next := d.nextBeat
-	if !d.looking {
-		next = min(next, d.nextLook)
+// waitForEvent waits until there is something to do.
+func (d *dispatcher) waitForEvent(ctx context.Context) {
+	d.updateSnapshot()
+	next := d.nextHeartbeat
+	if !d.polling {
+		next = min(next, d.nextPoll)
 	}
 	timer := time.NewTimer(max(next-d.now(), 0))
 	defer timer.Stop()
 	select {
-	case r := <-d.done:
-		d.ended(ctx, r)
-		for len(d.done) > 0 {
-			d.ended(ctx, <-d.done)
+	case r := <-d.batchResults:
+		d.handleBatchResult(ctx, r)
+		for len(d.batchResults) > 0 {
+			d.handleBatchResult(ctx, <-d.batchResults)
 		}
-	case s := <-d.looks:
-		d.saw(s)
-	case <-d.exits.wake:
-		d.exits.each(d.enqueue)
+	case s := <-d.pollResults:
+		d.handlePollResult(s)
+	case <-d.publishers.wake:
+		d.publishers.each(d.enqueue)
 	case <-timer.C:
 	case <-ctx.Done():
 	}
@@ -335,43 +337,43 @@ func (d *dispatcher) rest(ctx context.Context) {
 
 // stop ends the relay. It starts nothing new, waits for the rows in flight and records them. It hands over each lane as
 // soon as the lane is idle.
-func (d *dispatcher) stop(cut context.CancelFunc) {
+func (d *dispatcher) stop(stopRecording context.CancelFunc) {
 	ctx := context.Background()
-	for _, l := range d.tenure.lanes {
+	for _, l := range d.leases.lanes {
 		l.excess = true
 	}
-	d.tenure.yieldExcess(ctx)
-	grace := time.AfterFunc(d.cfg.Grace, d.exits.cut) // outlets then report the rows in flight as unknown
+	d.leases.yieldExcess(ctx)
+	grace := time.AfterFunc(d.cfg.Grace, d.publishers.endGrace) // outlets then report the rows in flight as unknown
 	defer grace.Stop()
-	d.exits.stop()
-	last := time.AfterFunc(d.cfg.Grace+lastWords, cut)
+	d.publishers.stop()
+	last := time.AfterFunc(d.cfg.Grace+finalWriteTimeout, stopRecording)
 	defer last.Stop()
-	beats := time.NewTicker(d.beatEvery())
-	defer beats.Stop()
-	for d.busy > 0 || d.looking {
+	heartbeats := time.NewTicker(d.heartbeatInterval())
+	defer heartbeats.Stop()
+	for d.activeBatches > 0 || d.polling {
 		select {
-		case r := <-d.done:
-			d.ended(ctx, r)
-		case <-d.looks:
-			d.looking = false
-		case <-beats.C: // keep the leases while outcomes are being recorded
-			_, _ = d.tenure.beat(ctx)
+		case r := <-d.batchResults:
+			d.handleBatchResult(ctx, r)
+		case <-d.pollResults:
+			d.polling = false
+		case <-heartbeats.C: // keep the leases while outcomes are being recorded
+			_, _ = d.leases.heartbeat(ctx)
 		}
 	}
-	cut()
-	d.late.Wait()
-	d.tenure.yield(ctx, nil, true)
+	stopRecording()
+	d.background.Wait()
+	d.leases.yield(ctx, nil, true)
 	d.mu.Lock()
-	d.view.stopped, d.view.lanes, d.view.busy = true, 0, 0
+	d.snapshot.stopped, d.snapshot.lanes, d.snapshot.busy = true, 0, 0
 	d.mu.Unlock()
-	d.tell(RelayEvent{Kind: RelayStopped})
+	d.emit(RelayEvent{Kind: RelayStopped})
 }
 
-// show updates the view that Status reads.
-func (d *dispatcher) show() {
-	unseen := d.tenure.leases(func(l *lane) bool { return !l.settled || l.lapsed }) // there may be rows
+// updateSnapshot publishes the dispatcher's state for Status.
+func (d *dispatcher) updateSnapshot() {
+	unseen := d.leases.matching(func(l *lane) bool { return !l.orphansSettled || l.lapsed }) // there may be rows
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	idle := d.tenure.covered && len(unseen) == 0 && d.busy == 0 && len(d.queue) == 0
-	d.view = view{id: d.tenure.self.ID, lanes: len(d.tenure.lanes), busy: d.busy, relays: d.tenure.alive, idle: idle}
+	idle := d.leases.allLanesCovered && len(unseen) == 0 && d.activeBatches == 0 && len(d.ready) == 0
+	d.snapshot = dispatcherSnapshot{id: d.leases.self.ID, lanes: len(d.leases.lanes), busy: d.activeBatches, relays: d.leases.liveRelays, idle: idle}
 }

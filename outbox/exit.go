@@ -15,9 +15,9 @@ import (
 const (
 	openTimeout = 30 * time.Second
 
-	// firstAsk is the first wait after the broker said that a destination is
-	// missing or forbidden: somebody has to do something first.
-	firstAsk = time.Second
+	// minMisconfiguredBackoff is the first wait after the broker reports a destination as missing or forbidden. It is longer
+	// than usual, because a person must fix that.
+	minMisconfiguredBackoff = time.Second
 
 	// healthyAfter is how long an outlet must last to reset the backoff.
 	healthyAfter = 10 * time.Second
@@ -39,274 +39,275 @@ const (
 	DestinationBlocked   DestinationState = "blocked"   // the broker accepts no publishes
 )
 
-// exit is the way out to one destination. It keeps an outlet open, opens it
-// again when it ends, and says what can pass.
-type exit struct {
+// destinationPublisher publishes to one destination. It keeps an outlet open, reopens it when it ends, and limits how many
+// rows may be claimed.
+type destinationPublisher struct {
 	name  string
 	relay *Relay
-	all   *exits
+	pool  *publisherPool
 
 	// Only the dispatcher uses these: the lanes that may have rows, the busy lanes, and the number of running batches.
-	work    work
-	busy    laneSet
-	next    int // the lane whose turn it is
-	batches int
-	queued  bool
-	plain   bool // no row of its last claim had Leave set
-	heavy   bool // a claim hit its byte limit: claim one lane at a time, or the first would starve the rest
+	pending      pendingLanes
+	busyLanes    laneSet
+	nextLane     int // where the round-robin over lanes continues
+	batches      int
+	queued       bool
+	noLeaveRows  bool // no row of its last claim had Leave set
+	hitByteLimit bool // a claim hit its byte limit: claim one lane at a time, or the first would starve the rest
 
-	mu      sync.Mutex
-	outlet  broker.Outlet // nil while there is none
-	state   DestinationState
-	err     error     // why there is none
-	since   time.Time // of its state
-	blocked string
-	breaker breaker
-	backoff backoff
-	passed  bool // since the outlet was opened
-	users   int  // batches that may publish
-	trying  bool // one of them has rows that were refused before
-	used    time.Duration
-	rested  context.CancelFunc // ends the outlet that nobody uses
-	wanted  chan struct{}
+	mu              sync.Mutex
+	outlet          broker.Outlet // nil while there is none
+	state           DestinationState
+	err             error     // why there is none
+	since           time.Time // of its state
+	blockReason     string
+	breaker         breaker
+	backoff         backoff
+	hasPublished    bool // since the outlet was opened
+	users           int  // batches that may publish
+	retryingRefused bool // one of them has rows that were refused before
+	lastUsed        time.Duration
+	cancelOutlet    context.CancelFunc // closes the outlet when it is evicted
+	reopen          chan struct{}
 }
 
-var errRested = errors.New("outbox: nobody uses the outlet, and others need its place")
+var errOutletEvicted = errors.New("outbox: nobody uses the outlet, and others need its place")
 
-// run keeps the exit open until ctx ends, and then closes it. It waits for the rows in flight until closing ends.
-func (e *exit) run(ctx, closing context.Context) {
-	for ctx.Err() == nil && e.all.room() {
-		start := e.relay.now()
-		err := e.open(ctx)
+// run keeps an outlet open until ctx ends, and then closes it. It waits for the rows in flight until
+// graceCtx ends.
+func (p *destinationPublisher) run(ctx, graceCtx context.Context) {
+	for ctx.Err() == nil && p.pool.acquireSlot() {
+		start := p.relay.now()
+		err := p.open(ctx)
 		if err == nil {
-			err = e.serve(ctx, closing)
+			err = p.waitForOutletEnd(ctx, graceCtx)
 		}
-		e.all.leaveRoom()
+		p.pool.releaseSlot()
 		switch {
 		case ctx.Err() != nil:
-		case errors.Is(err, errRested):
+		case errors.Is(err, errOutletEvicted):
 			select {
-			case <-e.wanted:
+			case <-p.reopen:
 			case <-ctx.Done():
 			}
 		default:
-			pause(ctx, e.failed(err, e.relay.now()-start))
+			sleep(ctx, p.recordOutletFailure(err, p.relay.now()-start))
 		}
 	}
 }
 
-func (e *exit) open(ctx context.Context) error {
+func (p *destinationPublisher) open(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	outlets := e.relay.outlets
-	if len(e.name) > maxName { // only Add checks this, and waiting would not help
-		outlets = adapter{nowhere{}}
+	outlets := p.relay.outlets
+	if len(p.name) > maxName { // only Add checks this, and waiting would not help
+		outlets = publisherAdapter{invalidDestination{}}
 	}
-	outlet, err := outlets.OpenOutlet(ctx, e.name, e.notified)
+	outlet, err := outlets.OpenOutlet(ctx, p.name, p.handleNotice)
 	if err != nil {
 		return err
 	}
-	e.mu.Lock()
-	first := e.state != DestinationOpen && e.state != DestinationIdle
-	e.outlet, e.state, e.err, e.passed, e.used = outlet, DestinationOpen, nil, false, e.relay.now()
-	e.mu.Unlock()
+	p.mu.Lock()
+	first := p.state != DestinationOpen && p.state != DestinationIdle
+	p.outlet, p.state, p.err, p.hasPublished, p.lastUsed = outlet, DestinationOpen, nil, false, p.relay.now()
+	p.mu.Unlock()
 	if first {
-		e.relay.tell(RelayEvent{Kind: RelayOpened, Destination: e.name})
+		p.relay.emit(RelayEvent{Kind: RelayOpened, Destination: p.name})
 	}
-	e.all.poke()
+	p.pool.wakeDispatcher()
 	return nil
 }
 
-// nowhere fails the rows of a destination whose name is too long.
-type nowhere struct{}
+// invalidDestination fails the rows of a destination whose name is too long.
+type invalidDestination struct{}
 
-func (nowhere) Publish(_ context.Context, to broker.Target, _ *broker.Message) error {
+func (invalidDestination) Publish(_ context.Context, to broker.Target, _ *broker.Message) error {
 	return fmt.Errorf("%w: the destination has %d bytes: at most %d", broker.ErrConfig, len(to.Exchange), maxName)
 }
 
-// serve waits for the end of the outlet.
-func (e *exit) serve(ctx, closing context.Context) error {
-	resting, rest := context.WithCancel(ctx)
-	defer rest()
-	e.mu.Lock()
-	outlet := e.outlet
-	e.rested = rest
-	e.mu.Unlock()
+// waitForOutletEnd blocks until the outlet fails, is evicted or ctx ends.
+func (p *destinationPublisher) waitForOutletEnd(ctx, graceCtx context.Context) error {
+	outletCtx, evict := context.WithCancel(ctx)
+	defer evict()
+	p.mu.Lock()
+	outlet := p.outlet
+	p.cancelOutlet = evict
+	p.mu.Unlock()
 	select {
 	case <-outlet.Done():
-	case <-resting.Done():
-		_ = outlet.Close(closing) // each row that is cut off gets its own error
+	case <-outletCtx.Done():
+		_ = outlet.Close(graceCtx) // each row that is cut off gets its own error
 	}
 	<-outlet.Done()
-	e.mu.Lock()
-	blocked := e.blocked != ""
-	e.outlet, e.blocked = nil, "" // it can no longer report the end of a block
-	e.mu.Unlock()
+	p.mu.Lock()
+	blocked := p.blockReason != ""
+	p.outlet, p.blockReason = nil, "" // it can no longer report the end of a block
+	p.mu.Unlock()
 	if blocked {
-		e.relay.blockChanged()
+		p.relay.blockChanged()
 	}
-	if resting.Err() != nil && ctx.Err() == nil {
-		return errRested
+	if outletCtx.Err() != nil && ctx.Err() == nil {
+		return errOutletEvicted
 	}
 	return outlet.Err()
 }
 
-// rest closes an unused outlet to make room for another.
-func (e *exit) rest() bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.outlet == nil || e.users > 0 || e.rested == nil {
+// evictIfIdle closes an unused outlet to free its slot.
+func (p *destinationPublisher) evictIfIdle() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.outlet == nil || p.users > 0 || p.cancelOutlet == nil {
 		return false
 	}
-	e.outlet, e.state = nil, DestinationIdle
+	p.outlet, p.state = nil, DestinationIdle
 	select {
-	case <-e.wanted: // left over from before it opened
+	case <-p.reopen: // left over from before it opened
 	default:
 	}
-	e.rested()
-	e.rested = nil
+	p.cancelOutlet()
+	p.cancelOutlet = nil
 	return true
 }
 
-// failed notes why there is no outlet and returns how long to wait for the next try. Each new state is reported once.
-func (e *exit) failed(err error, lasted time.Duration) time.Duration {
-	state, kind, first := DestinationDown, RelayClosed, firstWait
+// recordOutletFailure notes why there is no outlet and returns how long to wait for the next try. Each new state is reported once.
+func (p *destinationPublisher) recordOutletFailure(err error, lasted time.Duration) time.Duration {
+	state, kind, first := DestinationDown, RelayClosed, minBackoff
 	switch {
 	case errors.Is(err, broker.ErrMissing):
-		state, kind, first = DestinationMissing, RelayMissing, firstAsk
+		state, kind, first = DestinationMissing, RelayMissing, minMisconfiguredBackoff
 	case errors.Is(err, broker.ErrPermission):
-		state, kind, first = DestinationForbidden, RelayForbidden, firstAsk
+		state, kind, first = DestinationForbidden, RelayForbidden, minMisconfiguredBackoff
 	}
-	e.mu.Lock()
-	if lasted >= healthyAfter || e.passed {
-		e.backoff.reset()
+	p.mu.Lock()
+	if lasted >= healthyAfter || p.hasPublished {
+		p.backoff.reset()
 	}
-	told := e.state == state
-	if !told {
-		e.since = time.Now()
+	reported := p.state == state
+	if !reported {
+		p.since = time.Now()
 	}
-	e.state, e.err, e.passed = state, err, false
-	wait := e.backoff.next(first, longWait)
-	e.mu.Unlock()
-	if !told {
-		e.relay.tell(RelayEvent{Kind: kind, Destination: e.name, Wait: wait, Err: err})
+	p.state, p.err, p.hasPublished = state, err, false
+	wait := p.backoff.next(first, maxBackoff)
+	p.mu.Unlock()
+	if !reported {
+		p.relay.emit(RelayEvent{Kind: kind, Destination: p.name, Wait: wait, Err: err})
 	}
 	return wait
 }
 
-// notified is called from the driver's goroutines.
-func (e *exit) notified(n broker.Notice) {
-	e.mu.Lock()
+// handleNotice is called from the driver's goroutines.
+func (p *destinationPublisher) handleNotice(n broker.Notice) {
+	p.mu.Lock()
 	switch n.Kind {
 	case broker.NoticeBlocked:
-		e.blocked = cmp.Or(n.Text, "the broker gave no reason")
+		p.blockReason = cmp.Or(n.Text, "the broker gave no reason")
 	case broker.NoticeUnblocked:
-		e.blocked = ""
+		p.blockReason = ""
 	}
-	e.mu.Unlock()
-	e.relay.blockChanged()
-	e.all.poke()
+	p.mu.Unlock()
+	p.relay.blockChanged()
+	p.pool.wakeDispatcher()
 }
 
-// enter returns how many rows may be claimed for the destination now, up to most. Unless it returns 0, the outlet stays
-// open until leave.
-func (e *exit) enter(now time.Duration, most int, refused bool) int {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+// acquire returns how many rows may be claimed for the destination now, up to maxRows. Unless it returns 0,
+// the outlet stays open until release.
+func (p *destinationPublisher) acquire(now time.Duration, maxRows int, refused bool) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if refused {
-		most = e.breaker.limit(now, most)
+		maxRows = p.breaker.limit(now, maxRows)
 	}
 	switch {
-	case most == 0, refused && e.trying:
+	case maxRows == 0, refused && p.retryingRefused:
 		return 0
-	case e.outlet == nil:
+	case p.outlet == nil:
 		select {
-		case e.wanted <- struct{}{}:
+		case p.reopen <- struct{}{}:
 		default:
 		}
 		return 0
 	}
-	e.users++
-	e.trying = e.trying || refused
-	return most
+	p.users++
+	p.retryingRefused = p.retryingRefused || refused
+	return maxRows
 }
 
-func (e *exit) leave(refused bool) {
-	e.mu.Lock()
-	e.users--
-	e.trying = e.trying && !refused
-	e.used = e.relay.now()
-	e.mu.Unlock()
-	e.spare()
+func (p *destinationPublisher) release(refused bool) {
+	p.mu.Lock()
+	p.users--
+	p.retryingRefused = p.retryingRefused && !refused
+	p.lastUsed = p.relay.now()
+	p.mu.Unlock()
+	p.evictIfContended()
 }
 
-// spare gives the place of the outlet to another destination that waits for one.
-func (e *exit) spare() {
-	if e.all.waiting.Load() > 0 {
-		e.rest()
+// evictIfContended frees the slot of an idle outlet if another destination waits for one.
+func (p *destinationPublisher) evictIfContended() {
+	if p.pool.waiting.Load() > 0 {
+		p.evictIfIdle()
 	}
 }
 
-// way returns the outlet, or says why there is none.
-func (e *exit) way() (broker.Outlet, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.outlet == nil {
-		return nil, &unsentError{class: stateClass[e.state], err: cmp.Or(e.err, fmt.Errorf("%q is not open yet", e.name))}
+// currentOutlet returns the outlet, or says why there is none.
+func (p *destinationPublisher) currentOutlet() (broker.Outlet, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.outlet == nil {
+		return nil, &unsentError{class: stateClass[p.state], err: cmp.Or(p.err, fmt.Errorf("%q is not open yet", p.name))}
 	}
-	return e.outlet, nil
+	return p.outlet, nil
 }
 
 var stateClass = map[DestinationState]store.Class{
 	DestinationMissing: store.ClassMissing, DestinationForbidden: store.ClassPermission,
 }
 
-// learn records how the publication of a row ended. refused says whether the row was refused before.
-func (e *exit) learn(err error, refused bool, now time.Duration) {
-	what, class := judge(err)
+// recordResult records how the publication of a row ended. refused says whether the row was refused before.
+func (p *destinationPublisher) recordResult(err error, refused bool, now time.Duration) {
+	effect, class := classifyPublishError(err)
 	var ev RelayEvent
-	e.mu.Lock()
+	p.mu.Lock()
 	switch {
-	case what == effectDone:
-		e.passed = true
-		if refused && e.breaker.passed() {
+	case effect == effectDone:
+		p.hasPublished = true
+		if refused && p.breaker.recordSuccess() {
 			ev.Kind = RelayMended
 		}
 	case refused && class.OfSome():
-		if wait, opened := e.breaker.failed(now); opened {
-			if e.breaker.trips == 1 {
-				e.since = time.Now()
+		if wait, opened := p.breaker.recordRefusal(now); opened {
+			if p.breaker.trips == 1 {
+				p.since = time.Now()
 			}
 			ev = RelayEvent{Kind: RelayTripped, Class: class, Wait: wait, Err: err}
 		}
 	}
-	e.mu.Unlock()
+	p.mu.Unlock()
 	if ev.Kind != "" {
-		ev.Destination = e.name
-		e.relay.tell(ev)
+		ev.Destination = p.name
+		p.relay.emit(ev)
 	}
 }
 
-// mend closes the breaker of a destination that has no refused rows left. No retry could close it.
-func (e *exit) mend() {
-	e.mu.Lock()
-	was := e.breaker.passed()
-	e.mu.Unlock()
+// resetBreaker closes the breaker of a destination that has no refused rows left. No retry could close it.
+func (p *destinationPublisher) resetBreaker() {
+	p.mu.Lock()
+	was := p.breaker.recordSuccess()
+	p.mu.Unlock()
 	if was {
-		e.relay.tell(RelayEvent{Kind: RelayMended, Destination: e.name})
+		p.relay.emit(RelayEvent{Kind: RelayMended, Destination: p.name})
 	}
 }
 
-func (e *exit) status(now time.Duration) DestinationStatus {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	s := DestinationStatus{Destination: e.name, State: e.state, Since: e.since, Err: e.err}
+func (p *destinationPublisher) status(now time.Duration) DestinationStatus {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := DestinationStatus{Destination: p.name, State: p.state, Since: p.since, Err: p.err}
 	switch {
-	case e.outlet == nil:
-	case e.blocked != "":
-		s.State, s.Err = DestinationBlocked, errors.New(e.blocked)
-	case e.breaker.trips > 0:
-		s.State, s.Wait = DestinationTripped, max(e.breaker.until-now, 0)
+	case p.outlet == nil:
+	case p.blockReason != "":
+		s.State, s.Err = DestinationBlocked, errors.New(p.blockReason)
+	case p.breaker.trips > 0:
+		s.State, s.Wait = DestinationTripped, max(p.breaker.retryAt-now, 0)
 	}
 	return s
 }

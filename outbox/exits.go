@@ -11,104 +11,105 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// outletsAtOnce is how many outlets are open at most. On some brokers each is a channel, and the one connection may allow
+// maxOpenOutlets is how many outlets are open at most. On some brokers each is a channel, and the one connection may allow
 // only 128.
-const outletsAtOnce = 64
+const maxOpenOutlets = 64
 
-// exits are the ways out to all destinations that a relay has met.
-type exits struct {
-	relay   *Relay
-	ctx     context.Context
-	stop    context.CancelFunc
-	closing context.Context // ends when the relay stops waiting for rows in flight
-	cut     context.CancelFunc
-	wake    chan struct{}
-	running sync.WaitGroup
-	places  chan struct{} // one token per open outlet
-	waiting atomic.Int32  // exits without a place
+// publisherPool holds a publisher for each destination that the relay has seen, and limits how many outlets are
+// open.
+type publisherPool struct {
+	relay    *Relay
+	ctx      context.Context
+	stop     context.CancelFunc
+	graceCtx context.Context // ends when the relay stops waiting for rows in flight
+	endGrace context.CancelFunc
+	wake     chan struct{}
+	running  sync.WaitGroup
+	slots    chan struct{} // one token per open outlet
+	waiting  atomic.Int32  // publishers that wait for a slot
 
-	mu  sync.Mutex
-	all map[string]*exit
+	mu            sync.Mutex
+	byDestination map[string]*destinationPublisher
 }
 
-func newExits(r *Relay) *exits {
-	x := &exits{relay: r, wake: make(chan struct{}, 1), places: make(chan struct{}, outletsAtOnce), all: map[string]*exit{}}
-	x.ctx, x.stop = context.WithCancel(context.Background())
-	x.closing, x.cut = context.WithCancel(context.Background())
-	return x
+func newPublisherPool(r *Relay) *publisherPool {
+	pool := &publisherPool{relay: r, wake: make(chan struct{}, 1), slots: make(chan struct{}, maxOpenOutlets), byDestination: map[string]*destinationPublisher{}}
+	pool.ctx, pool.stop = context.WithCancel(context.Background())
+	pool.graceCtx, pool.endGrace = context.WithCancel(context.Background())
+	return pool
 }
 
-// get returns the exit to a destination. A new exit begins to open.
-func (x *exits) get(destination string) *exit {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	e := x.all[destination]
-	if e == nil {
-		e = &exit{name: destination, relay: x.relay, all: x, wanted: make(chan struct{}, 1), state: DestinationOpening}
-		x.all[destination] = e
-		x.running.Go(func() { e.run(x.ctx, x.closing) })
+// get returns the publisher of a destination, and starts it on first use.
+func (pool *publisherPool) get(destination string) *destinationPublisher {
+	pool.mu.Lock()
+	defer pool.mu.Unlock()
+	p := pool.byDestination[destination]
+	if p == nil {
+		p = &destinationPublisher{name: destination, relay: pool.relay, pool: pool, reopen: make(chan struct{}, 1), state: DestinationOpening}
+		pool.byDestination[destination] = p
+		pool.running.Go(func() { p.run(pool.ctx, pool.graceCtx) })
 	}
-	return e
+	return p
 }
 
-// poke makes the relay look for rows now.
-func (x *exits) poke() {
+// wakeDispatcher makes the dispatcher check all destinations for pending rows.
+func (pool *publisherPool) wakeDispatcher() {
 	select {
-	case x.wake <- struct{}{}:
+	case pool.wake <- struct{}{}:
 	default:
 	}
 }
 
-// each calls f for every exit, in no particular order.
-func (x *exits) each(f func(*exit)) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	for _, e := range x.all {
-		f(e)
+// each calls f for every publisher, in no particular order.
+func (pool *publisherPool) each(f func(*destinationPublisher)) {
+	pool.mu.Lock()
+	defer pool.mu.Unlock()
+	for _, p := range pool.byDestination {
+		f(p)
 	}
 }
 
-// room waits until one more outlet may be open, and reports false when the
-// relay ends first. It takes the place of the one that was unused for longest.
-func (x *exits) room() bool {
+// acquireSlot waits until one more outlet may be open, and reports false when the relay ends first. If all slots
+// are taken, it evicts the least recently used outlet.
+func (pool *publisherPool) acquireSlot() bool {
 	select {
-	case x.places <- struct{}{}:
+	case pool.slots <- struct{}{}:
 		return true
 	default:
 	}
-	x.waiting.Add(1)
-	defer x.waiting.Add(-1)
-	for e := x.unused(); e != nil && !e.rest(); e = x.unused() { // another exit may be faster
+	pool.waiting.Add(1)
+	defer pool.waiting.Add(-1)
+	for p := pool.leastRecentlyUsed(); p != nil && !p.evictIfIdle(); p = pool.leastRecentlyUsed() { // another publisher may be faster
 	}
 	select {
-	case x.places <- struct{}{}:
+	case pool.slots <- struct{}{}:
 		return true
-	case <-x.ctx.Done():
+	case <-pool.ctx.Done():
 		return false
 	}
 }
 
-// unused is the outlet that nobody has used for longest, or nil when all are in use.
-func (x *exits) unused() (longest *exit) {
-	x.each(func(e *exit) {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		if e.outlet != nil && e.rested != nil && e.users == 0 && (longest == nil || e.used < longest.used) {
-			longest = e
+// leastRecentlyUsed returns the publisher whose outlet has been idle for longest, or nil if all are in use.
+func (pool *publisherPool) leastRecentlyUsed() (longest *destinationPublisher) {
+	pool.each(func(p *destinationPublisher) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.outlet != nil && p.cancelOutlet != nil && p.users == 0 && (longest == nil || p.lastUsed < longest.lastUsed) {
+			longest = p
 		}
 	})
 	return longest
 }
 
-func (x *exits) leaveRoom() { <-x.places }
+func (pool *publisherPool) releaseSlot() { <-pool.slots }
 
-// blocked is the broker's reason for accepting no publishes, or empty. A block applies to the connection that all outlets
+// blockReason is the broker's reason for accepting no publishes, or empty. A block applies to the connection that all outlets
 // share.
-func (x *exits) blocked() string {
-	for _, e := range x.list() {
-		e.mu.Lock()
-		reason := e.blocked
-		e.mu.Unlock()
+func (pool *publisherPool) blockReason() string {
+	for _, p := range pool.list() {
+		p.mu.Lock()
+		reason := p.blockReason
+		p.mu.Unlock()
 		if reason != "" {
 			return reason
 		}
@@ -116,21 +117,21 @@ func (x *exits) blocked() string {
 	return ""
 }
 
-func (x *exits) status() (all []DestinationStatus) {
-	now := x.relay.now()
-	for _, e := range x.list() {
-		s := e.status(now)
+func (pool *publisherPool) status() (all []DestinationStatus) {
+	now := pool.relay.now()
+	for _, p := range pool.list() {
+		s := p.status(now)
 		if s.State == DestinationBlocked {
-			s.Since = x.relay.gate.since()
+			s.Since = pool.relay.blocked.since()
 		}
 		all = append(all, s)
 	}
 	return all
 }
 
-// closed returns the destinations that accept no rows.
-func (x *exits) closed() (closed []store.Closed) {
-	for _, s := range x.status() {
+// closedDestinations returns the destinations that accept no rows.
+func (pool *publisherPool) closedDestinations() (closed []store.Closed) {
+	for _, s := range pool.status() {
 		switch s.State {
 		case DestinationDown, DestinationMissing, DestinationForbidden, DestinationTripped, DestinationBlocked:
 			closed = append(closed, store.Closed{Destination: s.Destination, State: string(s.State), Since: s.Since.UTC()})
@@ -139,18 +140,18 @@ func (x *exits) closed() (closed []store.Closed) {
 	return closed
 }
 
-// list returns all exits, sorted by name.
-func (x *exits) list() []*exit {
-	x.mu.Lock()
-	list := slices.Collect(maps.Values(x.all))
-	x.mu.Unlock()
-	slices.SortFunc(list, func(a, b *exit) int { return strings.Compare(a.name, b.name) })
+// list returns all publishers, sorted by name.
+func (pool *publisherPool) list() []*destinationPublisher {
+	pool.mu.Lock()
+	list := slices.Collect(maps.Values(pool.byDestination))
+	pool.mu.Unlock()
+	slices.SortFunc(list, func(a, b *destinationPublisher) int { return strings.Compare(a.name, b.name) })
 	return list
 }
 
-// close ends all exits. Unconfirmed rows become unknown.
-func (x *exits) close() {
-	x.cut()
-	x.stop()
-	x.running.Wait()
+// close ends all publishers. Unconfirmed rows become unknown.
+func (pool *publisherPool) close() {
+	pool.endGrace()
+	pool.stop()
+	pool.running.Wait()
 }

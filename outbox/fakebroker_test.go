@@ -15,7 +15,7 @@ type fakeBroker struct {
 	broker.Publisher
 
 	mu     sync.Mutex
-	sent   []sent
+	sent   []sentMessage
 	opened map[string]int
 	live   map[*fakeOutlet]bool
 
@@ -23,23 +23,23 @@ type fakeBroker struct {
 	// succeeds. hang is asked first and lets a publication have no answer until
 	// its outlet ends.
 	open   func(destination string) error
-	answer func(s sent) error
-	hang   func(s sent) bool
+	answer func(s sentMessage) error
+	hang   func(s sentMessage) bool
 }
 
-// doorBroker also says whether it lets the relay in.
-type doorBroker struct {
+// loginBroker also implements the login check.
+type loginBroker struct {
 	*fakeBroker
 	login error // under mu
 }
 
-func (b *doorBroker) Login(context.Context) error {
+func (b *loginBroker) Login(context.Context) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.login
 }
 
-type sent struct {
+type sentMessage struct {
 	destination, key, id, body, repeat string
 	at                                 time.Time
 	message                            *broker.Message
@@ -86,7 +86,7 @@ func (o *fakeOutlet) Publish(key string, m *broker.Message, done func(error)) {
 		done(broker.ErrClosed)
 		return
 	}
-	s := sent{destination: o.destination, key: key, id: m.ID, body: string(m.Body), at: time.Now(), message: m}
+	s := sentMessage{destination: o.destination, key: key, id: m.ID, body: string(m.Body), at: time.Now(), message: m}
 	s.repeat, _ = m.Headers[broker.HeaderOutboxRepeat].(string)
 	b := o.broker
 	b.mu.Lock()
@@ -146,8 +146,8 @@ func (o *fakeOutlet) Close(ctx context.Context) error {
 	return nil
 }
 
-// cut ends all outlets, as a lost connection does.
-func (b *fakeBroker) cut(err error) {
+// dropConnection ends all outlets, as a lost connection does.
+func (b *fakeBroker) dropConnection(err error) {
 	for _, o := range b.outlets() {
 		o.end(err)
 	}
@@ -175,10 +175,10 @@ func (b *fakeBroker) script(change func()) {
 	change()
 }
 
-func (b *fakeBroker) log() []sent {
+func (b *fakeBroker) log() []sentMessage {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return append([]sent(nil), b.sent...)
+	return append([]sentMessage(nil), b.sent...)
 }
 
 // bodies are what was published under keys with that prefix, in order.

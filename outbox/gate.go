@@ -5,48 +5,48 @@ import (
 	"time"
 )
 
-// gate is shut while the broker accepts no publishes.
-type gate struct {
-	mu     sync.Mutex
-	closed bool
-	at     time.Time     // when it was shut last
-	told   chan struct{} // closed while the gate is shut
+// blockedState records whether the broker is blocking publishes.
+type blockedState struct {
+	mu        sync.Mutex
+	blocked   bool
+	blockedAt time.Time     // when the last block began
+	signal    chan struct{} // closed while the broker blocks
 }
 
-func newGate() *gate { return &gate{told: make(chan struct{})} }
+func newBlockedState() *blockedState { return &blockedState{signal: make(chan struct{})} }
 
-// set shuts or opens the gate, and reports whether it changed.
-func (g *gate) set(shut bool) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed == shut {
+// set stores the state, and reports whether it changed.
+func (s *blockedState) set(blocked bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.blocked == blocked {
 		return false
 	}
-	g.closed = shut
-	if shut {
-		g.at = time.Now()
-		close(g.told)
+	s.blocked = blocked
+	if blocked {
+		s.blockedAt = time.Now()
+		close(s.signal)
 	} else {
-		g.told = make(chan struct{})
+		s.signal = make(chan struct{})
 	}
 	return true
 }
 
-func (g *gate) isShut() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.closed
+func (s *blockedState) isBlocked() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.blocked
 }
 
-func (g *gate) since() time.Time {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.at
+func (s *blockedState) since() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.blockedAt
 }
 
-// shut returns a channel that is closed as soon as the gate is shut.
-func (g *gate) shut() <-chan struct{} {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.told
+// whenBlocked returns a channel that is closed as soon as the broker blocks.
+func (s *blockedState) whenBlocked() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.signal
 }

@@ -9,42 +9,42 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// lane is a lane that this relay has leased. Only the dispatcher uses its fields, except for until.
+// lane is a lane that this relay has leased. Only the dispatcher uses its fields, except for publishUntil.
 type lane struct {
 	lease store.Lease
 
-	// until is when publishing must end, by the relay's own clock. That is before any other relay can presume this one
+	// publishUntil is when publishing must end, by the relay's own clock. That is before any other relay can presume this one
 	// dead and take the lease.
-	until atomic.Int64
+	publishUntil atomic.Int64
 
-	lapsed bool // the lease was renewed too late and must be taken again
-	excess bool // to be given up when nobody works on it
-	busy   int  // batches that work on it
+	lapsed        bool // the lease was renewed too late and must be taken again
+	excess        bool // to be given up when nobody works on it
+	activeBatches int  // batches that work on it
 
-	// settled says that a look has settled what earlier leases had claimed. Before that, a claim would overtake the
-	// earlier rows of its ordering keys.
-	settled bool
+	// orphansSettled is set once a poll has settled the rows claimed under earlier leases. Before that, a claim would
+	// overtake the earlier rows of its ordering keys.
+	orphansSettled bool
 }
 
-func (l *lane) mayPublish(now time.Duration) bool { return int64(now) < l.until.Load() }
+func (l *lane) mayPublish(now time.Duration) bool { return int64(now) < l.publishUntil.Load() }
 
-// work is the lanes in which a destination may have rows to claim: rows that it has
-// never refused, and rows that it has.
-type work struct{ fresh, refused laneSet }
+// pendingLanes holds the lanes in which a destination may have rows to claim: rows that it has never refused, and
+// rows that it has.
+type pendingLanes struct{ fresh, refused laneSet }
 
-func (w *work) of(refused bool) *laneSet {
+func (w *pendingLanes) of(refused bool) *laneSet {
 	if refused {
 		return &w.refused
 	}
 	return &w.fresh
 }
 
-func (w *work) join(other work) {
+func (w *pendingLanes) merge(other pendingLanes) {
 	w.fresh |= other.fresh
 	w.refused |= other.refused
 }
 
-// laneSet is some of the lanes, one bit for each.
+// laneSet is a bit set of lanes.
 type laneSet uint64
 
 var _ [0]struct{} = [store.Lanes - 64]struct{}{} // as many as there are bits

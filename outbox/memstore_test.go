@@ -58,7 +58,7 @@ func (s *memStore) begin(ctx context.Context) error {
 	return err
 }
 
-func (s *memStore) breakDown(err error) {
+func (s *memStore) failWith(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.down = err
@@ -66,7 +66,7 @@ func (s *memStore) breakDown(err error) {
 
 // Status counts what waits.
 func (s *memStore) Status(ctx context.Context) (status store.Status, err error) {
-	pause(ctx, time.Duration(s.slow.Swap(0)))
+	sleep(ctx, time.Duration(s.slow.Swap(0)))
 	if err := s.begin(ctx); err != nil {
 		return status, err
 	}

@@ -19,8 +19,8 @@ const (
 	maxPayload = 16 << 20
 )
 
-// ErrInvalid is what [Add] returns for a message that no relay could publish. The text
-// names the field, its limit and the value. Nothing was written.
+// ErrInvalid is returned by [Add] for a message that no relay could publish. The text names the field, its
+// limit and the value. Nothing was written.
 var ErrInvalid = errors.New("outbox: invalid message")
 
 // Message is a message to publish.
@@ -90,14 +90,14 @@ func Add(ctx context.Context, tx store.OutboxTx, messages ...Message) error {
 		return nil
 	}
 	entries := make([]store.Entry, len(messages))
-	headers := propagated(ctx)
+	headers := traceHeaders(ctx)
 	var problems []error
 	for i, m := range messages {
 		if err := m.check(); err != nil {
 			problems = append(problems, fmt.Errorf("message %d of %d: %w", i+1, len(messages), err))
 			continue
 		}
-		entries[i] = m.with(headers).entry()
+		entries[i] = m.withTraceHeaders(headers).entry()
 	}
 	if len(problems) > 0 {
 		return fmt.Errorf("%w: %w", ErrInvalid, errors.Join(problems...))
@@ -118,9 +118,9 @@ func (m Message) entry() store.Entry {
 	}
 }
 
-// check returns all that is wrong with the message.
+// check returns every problem with the message.
 func (m Message) check() error {
-	var c checks
+	var c validator
 	if m.ID != "" && !store.IsID(m.ID) {
 		c.add("ID is %q: it must be a UUID in lower case, or empty for a new one", shorten(m.ID))
 	}
@@ -143,14 +143,14 @@ func (m Message) check() error {
 	return errors.Join(c.problems...)
 }
 
-type checks struct{ problems []error }
+type validator struct{ problems []error }
 
-func (c *checks) add(format string, args ...any) {
+func (c *validator) add(format string, args ...any) {
 	c.problems = append(c.problems, fmt.Errorf(format, args...))
 }
 
 // text checks a value that databases and brokers both store as text.
-func (c *checks) text(field, value string, most int) {
+func (c *validator) text(field, value string, most int) {
 	switch {
 	case len(value) > most:
 		c.add("%s has %d bytes: at most %d", field, len(value), most)
@@ -159,13 +159,13 @@ func (c *checks) text(field, value string, most int) {
 	}
 }
 
-func (c *checks) time(field string, t time.Time) {
+func (c *validator) time(field string, t time.Time) {
 	if y := t.Year(); !t.IsZero() && (y < 1970 || y > 9999) {
 		c.add("%s is in the year %d: from 1970 to 9999", field, y)
 	}
 }
 
-func (c *checks) keys(key string, also []string) {
+func (c *validator) keys(key string, also []string) {
 	if n := 1 + len(also); n > store.MaxKeys {
 		c.add("Key and AlsoKeys have %d keys together: at most %d", n, store.MaxKeys)
 		return
@@ -181,7 +181,7 @@ func (c *checks) keys(key string, also []string) {
 	}
 }
 
-func (c *checks) headers(headers map[string]string) {
+func (c *validator) headers(headers map[string]string) {
 	size := 0
 	for name, value := range headers {
 		size += len(name) + len(value)

@@ -20,8 +20,8 @@ func Propagate(inject func(ctx context.Context, headers map[string]string)) {
 	propagator.Store(&inject)
 }
 
-// propagated returns the trace headers of ctx.
-func propagated(ctx context.Context) map[string]string {
+// traceHeaders returns the trace headers of ctx.
+func traceHeaders(ctx context.Context) map[string]string {
 	inject := propagator.Load()
 	if inject == nil {
 		return nil
@@ -31,15 +31,15 @@ func propagated(ctx context.Context) map[string]string {
 	return headers
 }
 
-// with returns the message with these headers added. It adds none if the message already has one of them, or if they
+// withTraceHeaders returns the message with these headers added. It adds none if the message already has one of them, or if they
 // would make it invalid: a trace must never fail a business transaction.
-func (m Message) with(headers map[string]string) Message {
+func (m Message) withTraceHeaders(headers map[string]string) Message {
 	if len(headers) == 0 {
 		return m
 	}
 	all := maps.Clone(headers)
 	maps.Copy(all, m.Headers)
-	var c checks
+	var c validator
 	if c.headers(all); len(c.problems) == 0 && len(all) == len(headers)+len(m.Headers) {
 		m.Headers = all
 	}

@@ -34,7 +34,7 @@ func TestPropagate(t *testing.T) {
 				ctx = context.WithValue(ctx, key{}, c.trace)
 			}
 			before := maps.Clone(c.own)
-			tx := &written{}
+			tx := &recordingTx{}
 			if err := Add(ctx, tx, Message{Key: "k", Headers: c.own}); err != nil {
 				t.Fatal(err)
 			}
@@ -48,9 +48,9 @@ func TestPropagate(t *testing.T) {
 	}
 }
 
-type written struct{ entries []store.Entry }
+type recordingTx struct{ entries []store.Entry }
 
-func (w *written) AddOutbox(_ context.Context, entries []store.Entry) error {
+func (w *recordingTx) AddOutbox(_ context.Context, entries []store.Entry) error {
 	w.entries = entries
 	return nil
 }

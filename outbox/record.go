@@ -8,76 +8,76 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// linger is how long an outcome waits for others, so that they are written together. If a process dies, rows that were
+// recordLinger is how long an outcome waits for others, so that they are written together. If a process dies, rows that were
 // published but not recorded are published again.
-const linger = 50 * time.Millisecond
+const recordLinger = 50 * time.Millisecond
 
-// recorder writes the outcomes of one claim.
-type recorder struct {
-	relay  *Relay
-	name   string // the relay's id
-	rows   []store.Row
-	fenced laneSet         // where something was not written
-	locked []store.Outcome // by somebody else, to be written later
+// outcomeRecorder writes the outcomes of one claim.
+type outcomeRecorder struct {
+	relay   *Relay
+	relayID string // the relay's id
+	rows    []store.Row
+	fenced  laneSet         // where something was not written
+	locked  []store.Outcome // by somebody else, to be written later
 }
 
 // run returns when in is closed and every outcome was written, is locked, or was given up because ctx ended.
-func (r *recorder) run(ctx context.Context, in <-chan store.Outcome) {
-	var some []store.Outcome
+func (r *outcomeRecorder) run(ctx context.Context, in <-chan store.Outcome) {
+	var outcomes []store.Outcome
 	for first := range in {
-		some = gather(append(some[:0], first), in)
-		r.write(ctx, some, false)
+		outcomes = collectOutcomes(append(outcomes[:0], first), in)
+		r.write(ctx, outcomes, false)
 	}
 }
 
-// gather collects the outcomes that arrive within linger, up to as many as one claim has.
-func gather(some []store.Outcome, in <-chan store.Outcome) []store.Outcome {
-	timer := time.NewTimer(linger)
+// collectOutcomes collects the outcomes that arrive within recordLinger, up to as many as one claim has.
+func collectOutcomes(outcomes []store.Outcome, in <-chan store.Outcome) []store.Outcome {
+	timer := time.NewTimer(recordLinger)
 	defer timer.Stop()
-	for len(some) < cap(in) {
+	for len(outcomes) < cap(in) {
 		select {
 		case o, open := <-in:
 			if !open {
-				return some
+				return outcomes
 			}
-			some = append(some, o)
+			outcomes = append(outcomes, o)
 		case <-timer.C:
-			return some
+			return outcomes
 		}
 	}
-	return some
+	return outcomes
 }
 
 // write tries for as long as it takes: a row whose outcome is known and not written would be published again. Unless late
 // is set, it postpones locked rows. But it waits for rows that will be published again or hold their key, because nothing
 // may overtake them.
-func (r *recorder) write(ctx context.Context, some []store.Outcome, late bool) {
+func (r *outcomeRecorder) write(ctx context.Context, outcomes []store.Outcome, late bool) {
 	var b backoff
 	for {
 		var written, busy []string
-		err := r.relay.callForWork(ctx, func(ctx context.Context) (err error) {
-			written, busy, err = r.relay.cfg.Outbox.Record(ctx, r.name, some)
+		err := r.relay.callStoreLong(ctx, func(ctx context.Context) (err error) {
+			written, busy, err = r.relay.cfg.Outbox.Record(ctx, r.relayID, outcomes)
 			return err
 		})
 		if err == nil {
-			some = r.written(some, written, busy)
+			outcomes = r.countWritten(outcomes, written, busy)
 			if !late {
-				some = r.postpone(some)
+				outcomes = r.postpone(outcomes)
 			}
 		}
-		if len(some) == 0 {
+		if len(outcomes) == 0 {
 			return
 		}
-		if !pause(ctx, b.next(firstWait, soon)) {
-			r.written(some, nil, nil)
+		if !sleep(ctx, b.next(minBackoff, maxDatabaseBackoff)) {
+			r.countWritten(outcomes, nil, nil)
 			return
 		}
 	}
 }
 
 // postpone keeps final outcomes for later, and returns the others.
-func (r *recorder) postpone(some []store.Outcome) (left []store.Outcome) {
-	for _, o := range some {
+func (r *outcomeRecorder) postpone(outcomes []store.Outcome) (left []store.Outcome) {
+	for _, o := range outcomes {
 		if o.State == store.Pending || o.Holds {
 			left = append(left, o)
 		} else {
@@ -87,15 +87,15 @@ func (r *recorder) postpone(some []store.Outcome) (left []store.Outcome) {
 	return left
 }
 
-// written counts the outcomes that were written, and those fenced off because somebody else changed the row. It returns
+// countWritten counts the outcomes that were written, and those fenced off because somebody else changed the row. It returns
 // the outcomes of locked rows.
-func (r *recorder) written(some []store.Outcome, written, busy []string) (locked []store.Outcome) {
-	is, isBusy := setOf(written), setOf(busy)
+func (r *outcomeRecorder) countWritten(outcomes []store.Outcome, written, busy []string) (locked []store.Outcome) {
+	isWritten, isBusy := setOf(written), setOf(busy)
 	fenced := 0
-	for _, o := range some {
+	for _, o := range outcomes {
 		switch {
-		case is[o.ID]:
-			r.relay.books.count(o)
+		case isWritten[o.ID]:
+			r.relay.counters.count(o)
 		case isBusy[o.ID]:
 			locked = append(locked, o)
 		default:
@@ -104,8 +104,8 @@ func (r *recorder) written(some []store.Outcome, written, busy []string) (locked
 		}
 	}
 	if fenced > 0 {
-		r.relay.books.fenced.Add(int64(fenced))
-		r.relay.tell(RelayEvent{Kind: RelayFenced, Count: fenced})
+		r.relay.counters.fenced.Add(int64(fenced))
+		r.relay.emit(RelayEvent{Kind: RelayFenced, Count: fenced})
 	}
 	return locked
 }
@@ -118,7 +118,7 @@ func setOf(ids []string) map[string]bool {
 	return set
 }
 
-func (b *books) count(o store.Outcome) {
+func (b *relayCounters) count(o store.Outcome) {
 	if o.Refused {
 		b.refusals.Add(1)
 	} else if o.Unknown {

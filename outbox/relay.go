@@ -15,23 +15,23 @@ import (
 // Relay publishes the rows of an outbox. Any number of them may run on one
 // outbox, each with the same settings. Its methods may be called concurrently.
 type Relay struct {
-	cfg     RelayConfig
-	outlets broker.Outlets
-	base    time.Time // of the relay's own clock, which is monotonic
-	exits   *exits
-	books   books
-	ran     atomic.Bool
-	gate    *gate
-	gating  sync.Mutex // held while the gate is set, so that an older reading never overwrites a newer one
+	cfg        RelayConfig
+	outlets    broker.Outlets
+	clockBase  time.Time // of the relay's own clock, which is monotonic
+	publishers *publisherPool
+	counters   relayCounters
+	ran        atomic.Bool
+	blocked    *blockedState
+	blockedMu  sync.Mutex // held while blocked is set, so that an older reading never overwrites a newer one
 
-	mu      sync.Mutex
-	view    view
-	trouble error // of the database; nil when it answers
-	locked  error // of the last look for rows, when somebody held a lock on their table
-	refused error // why the login at the broker fails
-	waiting map[string]store.Waiting
+	mu           sync.Mutex
+	snapshot     dispatcherSnapshot
+	databaseErr  error // nil while the database answers
+	tableLockErr error // set if the last poll found the table locked
+	loginErr     error // why the login at the broker fails
+	waiting      map[string]store.Waiting
 
-	unneeded map[string]bool // closed destinations that had no rows at the last count
+	closedAndEmpty map[string]bool // closed destinations that had no rows at the last count
 }
 
 // NewRelay makes a relay. It does not connect yet. The error names each wrong setting,
@@ -41,22 +41,22 @@ func NewRelay(cfg RelayConfig) (*Relay, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	r := &Relay{cfg: cfg, base: time.Now(), gate: newGate()}
+	r := &Relay{cfg: cfg, clockBase: time.Now(), blocked: newBlockedState()}
 	if outlets, ok := cfg.Broker.(broker.Outlets); ok {
 		r.outlets = outlets
 	} else {
-		r.outlets = adapter{cfg.Broker}
+		r.outlets = publisherAdapter{cfg.Broker}
 		r.cfg.Default.InFlight = 1
 		for name, route := range r.cfg.Routes {
 			route.InFlight = 1
 			r.cfg.Routes[name] = route
 		}
 	}
-	r.exits = newExits(r)
+	r.publishers = newPublisherPool(r)
 	return r, nil
 }
 
-// ErrRan is what a second [Relay.Run] returns.
+// ErrRan is returned by a second call of [Relay.Run].
 var ErrRan = errors.New("relay: it has run before: make a new one")
 
 // Run publishes until ctx ends, and then returns nil. Before it returns, it waits up to
@@ -70,100 +70,100 @@ func (r *Relay) Run(ctx context.Context) error {
 	if r.ran.Swap(true) {
 		return ErrRan
 	}
-	defer r.exits.close()
-	if err := r.check(ctx); err != nil || ctx.Err() != nil {
+	defer r.publishers.close()
+	if err := r.waitForDatabase(ctx); err != nil || ctx.Err() != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.view.stopped, r.view.failed = true, err
+		r.snapshot.stopped, r.snapshot.runErr = true, err
 		return err
 	}
-	var beside sync.WaitGroup
-	beside.Go(func() { r.greet(ctx) })
-	beside.Go(func() { r.countWaiting(ctx) })
+	var monitors sync.WaitGroup
+	monitors.Go(func() { r.monitorLogin(ctx) })
+	monitors.Go(func() { r.monitorWaitingRows(ctx) })
 	newDispatcher(r).run(ctx)
-	beside.Wait()
+	monitors.Wait()
 	return nil
 }
 
-// check waits until the database answers, and returns an error if waiting cannot help.
-func (r *Relay) check(ctx context.Context) error {
+// waitForDatabase waits until the database answers, and returns an error if waiting cannot help.
+func (r *Relay) waitForDatabase(ctx context.Context) error {
 	var b backoff
 	for {
-		err := r.call(ctx, r.cfg.Outbox.Check)
+		err := r.callStore(ctx, r.cfg.Outbox.Check)
 		switch {
 		case err == nil, ctx.Err() != nil:
 			return nil
 		case errors.Is(err, store.ErrSchema), errors.Is(err, store.ErrRefused), errors.Is(err, store.ErrConfig):
 			return fmt.Errorf("relay: %w", err)
 		}
-		pause(ctx, b.next(firstWait, soon))
+		sleep(ctx, b.next(minBackoff, maxDatabaseBackoff))
 	}
 }
 
 // now is the time on the relay's own clock, which jumps of the wall clock do not affect.
-func (r *Relay) now() time.Duration { return time.Since(r.base) }
+func (r *Relay) now() time.Duration { return time.Since(r.clockBase) }
 
 // The shortest timeouts for a database call: a slow answer is better than none, however short the lease is.
 const (
-	leastCall = 2 * time.Second
-	leastWork = 5 * time.Second
+	minCallTimeout = 2 * time.Second
+	minWorkTimeout = 5 * time.Second
 )
 
-// call asks the database and notes whether it answers. It leaves time for
-// another beat within the lease.
-func (r *Relay) call(ctx context.Context, ask func(context.Context) error) error {
-	return r.callWithin(ctx, max(r.cfg.Lease/3, leastCall), ask)
+// callStore runs a store call and records whether the database answers. Its timeout leaves time for another
+// heartbeat within the lease.
+func (r *Relay) callStore(ctx context.Context, call func(context.Context) error) error {
+	return r.callStoreWithin(ctx, max(r.cfg.Lease/3, minCallTimeout), call)
 }
 
-// callForWork is call with a longer timeout, for calls that do not hold up the beat.
-func (r *Relay) callForWork(ctx context.Context, ask func(context.Context) error) error {
-	return r.callWithin(ctx, max(r.cfg.Lease, leastWork), ask)
+// callStoreLong is callStore with a longer timeout, for calls that do not hold up the heartbeat.
+func (r *Relay) callStoreLong(ctx context.Context, call func(context.Context) error) error {
+	return r.callStoreWithin(ctx, max(r.cfg.Lease, minWorkTimeout), call)
 }
 
-func (r *Relay) callWithin(ctx context.Context, d time.Duration, ask func(context.Context) error) error {
+func (r *Relay) callStoreWithin(ctx context.Context, d time.Duration, call func(context.Context) error) error {
 	bounded, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
-	err := ask(bounded)
+	err := call(bounded)
 	switch {
 	case ctx.Err() != nil:
 	case errors.Is(err, store.ErrBusy): // it answers: somebody holds a lock
-		r.noteDatabase(&r.trouble, nil)
+		r.trackDatabaseError(&r.databaseErr, nil)
 	default:
-		r.noteDatabase(&r.trouble, err)
+		r.trackDatabaseError(&r.databaseErr, err)
 	}
 	return err
 }
 
-func (r *Relay) noteDatabase(last *error, err error) {
-	r.note(last, err, RelayEvent{Kind: RelayDatabaseLost, Err: err}, RelayEvent{Kind: RelayDatabaseBack})
+func (r *Relay) trackDatabaseError(last *error, err error) {
+	r.trackError(last, err, RelayEvent{Kind: RelayDatabaseLost, Err: err}, RelayEvent{Kind: RelayDatabaseBack})
 }
 
-// note keeps the last error of its kind, and reports the first failure of a series and the recovery.
-func (r *Relay) note(last *error, err error, lost, back RelayEvent) {
+// trackError keeps the last error of its kind, and reports the first failure of a series and the recovery.
+func (r *Relay) trackError(last *error, err error, lost, back RelayEvent) {
 	r.mu.Lock()
 	was := *last
 	*last = err
 	r.mu.Unlock()
 	switch {
 	case err != nil && was == nil:
-		r.tell(lost)
+		r.emit(lost)
 	case err == nil && was != nil:
-		r.tell(back)
+		r.emit(back)
 	}
 }
 
 // blockChanged emits an event when the broker starts or stops blocking.
 func (r *Relay) blockChanged() {
-	r.gating.Lock()
-	defer r.gating.Unlock()
-	reason := r.exits.blocked()
+	r.blockedMu.Lock()
+	defer r.blockedMu.Unlock()
+	reason := r.publishers.blockReason()
 	blocked := reason != ""
-	if !r.gate.set(blocked) {
+	if !r.blocked.set(blocked) {
 		return
 	}
 	kind := RelayUnblocked
 	if blocked {
 		kind = RelayBlocked
 	}
-	r.tell(RelayEvent{Kind: kind, Text: reason})
+	r.emit(RelayEvent{Kind: kind, Text: reason})
 }

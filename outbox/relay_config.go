@@ -93,7 +93,7 @@ type RelayConfig struct {
 	// 64. 0 means 8.
 	Parallel int
 
-	// Poll is how often the relay looks for new rows: 1 ms to 1 min. 0 means 50 ms.
+	// Poll is how often the relay polls for new rows: 1 ms to 1 min. 0 means 50 ms.
 	Poll time.Duration
 
 	// Keep is how long published rows stay: 1 min or more. 0 means 7 days. With a
@@ -135,16 +135,16 @@ func (c RelayConfig) withDefaults() RelayConfig {
 		host, _ := os.Hostname()
 		c.Name = host + "-" + strconv.Itoa(os.Getpid())
 	}
-	c.Default = c.Default.or(Route{InFlight: 1, Refusals: DefaultRouteRefusals})
+	c.Default = c.Default.withDefaults(Route{InFlight: 1, Refusals: DefaultRouteRefusals})
 	c.Routes = maps.Clone(c.Routes)
 	for name, r := range c.Routes {
-		c.Routes[name] = r.or(c.Default)
+		c.Routes[name] = r.withDefaults(c.Default)
 	}
 	return c
 }
 
-// or fills the zero fields from other.
-func (r Route) or(other Route) Route {
+// withDefaults fills the zero fields from other.
+func (r Route) withDefaults(other Route) Route {
 	r.InFlight = cmp.Or(r.InFlight, other.InFlight)
 	r.Refusals = cmp.Or(r.Refusals, other.Refusals)
 	r.Unknown = cmp.Or(r.Unknown, other.Unknown)
@@ -152,14 +152,14 @@ func (r Route) or(other Route) Route {
 }
 
 func (c RelayConfig) validate() error {
-	var p relayProblems
-	p.when(c.Outbox == nil, "Outbox must not be nil")
-	p.when(c.Broker == nil, "Broker must not be nil")
-	p.when(len(c.Name) > maxName, "Name must be at most %d bytes, not %d", maxName, len(c.Name))
+	var p configErrors
+	p.addIf(c.Outbox == nil, "Outbox must not be nil")
+	p.addIf(c.Broker == nil, "Broker must not be nil")
+	p.addIf(len(c.Name) > maxName, "Name must be at most %d bytes, not %d", maxName, len(c.Name))
 	p.duration("Lease", c.Lease, minRelayLease, maxRelayLease)
 	p.duration("Poll", c.Poll, minRelayPoll, maxRelayPoll)
 	p.duration("Grace", c.Grace, time.Millisecond, maxRelayGrace)
-	p.when(c.Keep > 0 && c.Keep < time.Minute, "Keep must be 1m or more, or less than 0, not %v", c.Keep)
+	p.addIf(c.Keep > 0 && c.Keep < time.Minute, "Keep must be 1m or more, or less than 0, not %v", c.Keep)
 	p.number("Batch", c.Batch, maxRelayBatch)
 	p.number("Parallel", c.Parallel, store.Lanes)
 	p.route("Default", c.Default)
@@ -169,28 +169,28 @@ func (c RelayConfig) validate() error {
 	return errors.Join(p...)
 }
 
-// relayProblems has a line for each field: its name, its limit and its value.
-type relayProblems []error
+// configErrors has a line for each field: its name, its limit and its value.
+type configErrors []error
 
-func (p *relayProblems) when(wrong bool, format string, args ...any) {
+func (p *configErrors) addIf(wrong bool, format string, args ...any) {
 	if wrong {
 		*p = append(*p, fmt.Errorf("relay: "+format, args...))
 	}
 }
 
-func (p *relayProblems) duration(field string, d, low, high time.Duration) {
-	p.when(d < low || d > high, "%s must be %v to %v, not %v", field, low, high, d)
+func (p *configErrors) duration(field string, d, low, high time.Duration) {
+	p.addIf(d < low || d > high, "%s must be %v to %v, not %v", field, low, high, d)
 }
 
-func (p *relayProblems) number(field string, n, high int) {
-	p.when(n < 1 || n > high, "%s must be 1 to %d, not %d", field, high, n)
+func (p *configErrors) number(field string, n, high int) {
+	p.addIf(n < 1 || n > high, "%s must be 1 to %d, not %d", field, high, n)
 }
 
-func (p *relayProblems) route(field string, r Route) {
+func (p *configErrors) route(field string, r Route) {
 	p.number(field+".InFlight", r.InFlight, maxRouteInFlight)
 	p.number(field+".Refusals", r.Refusals, maxRouteRefusals)
 	err := r.Unknown.check(field)
-	p.when(err != nil, "%w", err)
+	p.addIf(err != nil, "%w", err)
 }
 
 // route returns the route for a destination.

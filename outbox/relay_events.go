@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -20,7 +21,7 @@ const (
 	RelayLapsed       RelayEventKind = "lapsed"        // its lease may be over: it publishes nothing until it has its lanes again
 	RelayLost         RelayEventKind = "lost"          // Count of its lanes belong to another relay now
 	RelayFenced       RelayEventKind = "fenced"        // Count outcomes came too late: another relay has the rows
-	RelayFailed       RelayEventKind = "failed"        // a row failed: somebody should look
+	RelayFailed       RelayEventKind = "failed"        // a row failed and needs a person
 	RelayUnknown      RelayEventKind = "unknown"       // nobody knows whether the broker has a row; it is published again
 	RelayRefused      RelayEventKind = "refused"       // the broker refused a row, which is tried again after Wait
 	RelayOpened       RelayEventKind = "opened"        // a destination can be published to
@@ -93,14 +94,14 @@ func (e RelayEvent) attrs() []slog.Attr {
 		attrs = append(attrs, slog.String("wait", e.Wait.String()))
 	}
 	if e.Err != nil {
-		add("error", cleanText(e.Err))
+		add("error", storableErrorText(e.Err))
 	}
 	add("text", e.Text)
 	return attrs
 }
 
-// tell logs the event and passes it to the observer. It recovers from a panic there: no listener may stop a relay.
-func (r *Relay) tell(e RelayEvent) {
+// emit logs the event and passes it to the observer. It recovers from a panic there: no listener may stop a relay.
+func (r *Relay) emit(e RelayEvent) {
 	e.Time, e.Relay = time.Now(), r.cfg.Name
 	e.log(r.cfg.Logger)
 	if r.cfg.Observe == nil {
@@ -108,4 +109,35 @@ func (r *Relay) tell(e RelayEvent) {
 	}
 	defer func() { _ = recover() }()
 	r.cfg.Observe(e)
+}
+
+// emitOutcome emits an event if the row failed, was refused or has an unknown outcome.
+func (r *Relay) emitOutcome(row *store.Row, o store.Outcome, err error) {
+	var kind RelayEventKind
+	switch {
+	case o.State == store.Failed:
+		kind = RelayFailed
+	case o.Refused:
+		kind = RelayRefused
+	case o.Unknown:
+		kind = RelayUnknown
+	default:
+		return
+	}
+	e := RelayEvent{
+		Kind: kind, ID: row.ID, Destination: row.Destination, Key: row.Keys[0], Type: row.Type,
+		Class: o.Class, Lane: row.Lane, Wait: o.Wait, Err: err,
+	}
+	r.emit(e)
+	if kind == RelayFailed && o.Class == store.ClassUnknown && r.cfg.route(row.Destination).leavesUnknown() {
+		e.Kind = RelayLeft
+		r.emit(e)
+	}
+}
+
+// emitOrphan reports a row whose relay is gone.
+func (r *Relay) emitOrphan(row *store.Row) {
+	o := store.Outcome{State: row.State, Unknown: true, Class: row.Class}
+	r.counters.orphans.Add(1)
+	r.emitOutcome(row, o, errors.New(row.Error))
 }

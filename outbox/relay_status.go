@@ -70,8 +70,8 @@ type DestinationStatus struct {
 	Waiting store.Waiting
 }
 
-// RelayBooks count rows since the start of the relay. They balance at any time: Claimed
-// = Published + Failed + Returned + Fenced + InFlight.
+// RelayBooks are the counters of rows since the start of the relay. They balance at any time: Claimed =
+// Published + Failed + Returned + Fenced + InFlight.
 type RelayBooks struct {
 	Claimed   int64 `json:"claimed"`   // taken from the outbox, however often
 	Published int64 `json:"published"` // recorded as published
@@ -91,39 +91,39 @@ type RelayBooks struct {
 	Left int64 `json:"left"`
 }
 
-// books are the live counters. The number of rows in flight is derived from them.
-type books struct {
+// relayCounters holds the live counters. The number of rows in flight is derived from them.
+type relayCounters struct {
 	claimed, published, failed, returned, fenced, repeats, refusals, unknowns, orphans atomic.Int64
 }
 
-// read loads the outcomes before the claims, so that InFlight is never negative.
-func (b *books) read() RelayBooks {
+// snapshot loads the outcomes before the claims, so that InFlight is never negative.
+func (counts *relayCounters) snapshot() RelayBooks {
 	n := RelayBooks{
-		Published: b.published.Load(), Failed: b.failed.Load(), Returned: b.returned.Load(),
-		Fenced: b.fenced.Load(), Repeats: b.repeats.Load(), Refusals: b.refusals.Load(), Unknowns: b.unknowns.Load(),
-		Orphans: b.orphans.Load(),
+		Published: counts.published.Load(), Failed: counts.failed.Load(), Returned: counts.returned.Load(),
+		Fenced: counts.fenced.Load(), Repeats: counts.repeats.Load(), Refusals: counts.refusals.Load(), Unknowns: counts.unknowns.Load(),
+		Orphans: counts.orphans.Load(),
 	}
-	n.Claimed = b.claimed.Load()
+	n.Claimed = counts.claimed.Load()
 	n.InFlight = n.Claimed - n.Published - n.Failed - n.Returned - n.Fenced
 	return n
 }
 
-// view is the part of the dispatcher's state that Status shows.
-type view struct {
+// dispatcherSnapshot is the part of the dispatcher's state that Status shows.
+type dispatcherSnapshot struct {
 	id                  string
 	lanes, busy, relays int
 	idle, stopped       bool
-	failed              error // what Run has returned
+	runErr              error // what Run has returned
 }
 
 // Status returns what the relay is doing. It asks neither the broker nor the database.
 func (r *Relay) Status() RelayStatus {
 	r.mu.Lock()
-	v, trouble, refused, waiting, unneeded := r.view, cmp.Or(r.trouble, r.locked), r.refused, r.waiting, r.unneeded
+	v, databaseErr, brokerErr, waiting, unneeded := r.snapshot, cmp.Or(r.databaseErr, r.tableLockErr), r.loginErr, r.waiting, r.closedAndEmpty
 	r.mu.Unlock()
 	s := RelayStatus{
 		ID: v.id, Name: r.cfg.Name, Lanes: v.lanes, Busy: v.busy, Relays: v.relays,
-		Destinations: r.exits.status(), Books: r.books.read(),
+		Destinations: r.publishers.status(), Books: r.counters.snapshot(),
 	}
 	for i := range s.Destinations {
 		d := &s.Destinations[i]
@@ -132,12 +132,12 @@ func (r *Relay) Status() RelayStatus {
 		}
 		d.Waiting = waiting[d.Destination]
 	}
-	s.State, s.Err = r.state(v, trouble, cmp.Or(refused, down(s.Destinations)))
+	s.State, s.Err = r.state(v, databaseErr, cmp.Or(brokerErr, allDownError(s.Destinations)))
 	return s
 }
 
-// down returns a connection error if all destinations are down, and nil otherwise.
-func down(all []DestinationStatus) (err error) {
+// allDownError returns a connection error if all destinations are down, and nil otherwise.
+func allDownError(all []DestinationStatus) (err error) {
 	for _, d := range all {
 		if d.State != DestinationDown {
 			return nil
@@ -157,15 +157,15 @@ func (r *Relay) Check() health.Check {
 	return c
 }
 
-func (r *Relay) state(v view, trouble, refused error) (RelayState, error) {
-	blocked := r.exits.blocked()
+func (r *Relay) state(v dispatcherSnapshot, databaseErr, brokerErr error) (RelayState, error) {
+	blocked := r.publishers.blockReason()
 	switch {
 	case v.stopped:
-		return RelayOver, v.failed
-	case trouble != nil:
-		return RelayDatabase, trouble
-	case refused != nil:
-		return RelayBroker, refused
+		return RelayOver, v.runErr
+	case databaseErr != nil:
+		return RelayDatabase, databaseErr
+	case brokerErr != nil:
+		return RelayBroker, brokerErr
 	case blocked != "":
 		return RelayHeldUp, errors.New(blocked)
 	case v.id == "":

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// bench is a relay with what it works on, in a bubble of synctest.
-type bench struct {
+// relayFixture is a relay with a fake store and broker, in a synctest bubble.
+type relayFixture struct {
 	*testing.T
 	rows   *memStore
 	broker *fakeBroker
@@ -33,11 +33,11 @@ type bench struct {
 	events []RelayEvent
 }
 
-func newBench(t *testing.T) *bench {
-	return &bench{T: t, rows: newMemStore(), broker: newFakeBroker()}
+func newRelayFixture(t *testing.T) *relayFixture {
+	return &relayFixture{T: t, rows: newMemStore(), broker: newFakeBroker()}
 }
 
-func (b *bench) config() RelayConfig {
+func (b *relayFixture) config() RelayConfig {
 	return RelayConfig{
 		Outbox: b.rows, Broker: b.broker, Name: "relay", Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
 		Observe: func(e RelayEvent) {
@@ -48,7 +48,7 @@ func (b *bench) config() RelayConfig {
 	}
 }
 
-func (b *bench) start(change ...func(*RelayConfig)) {
+func (b *relayFixture) start(change ...func(*RelayConfig)) {
 	cfg := b.config()
 	for _, c := range change {
 		c(&cfg)
@@ -64,10 +64,10 @@ func (b *bench) start(change ...func(*RelayConfig)) {
 	go func() { ended <- r.Run(ctx) }()
 }
 
-// seldom is for a test that lasts for long.
-func seldom(c *RelayConfig) { c.Poll = time.Second }
+// slowPolling keeps long tests cheap.
+func slowPolling(c *RelayConfig) { c.Poll = time.Second }
 
-func (b *bench) end() {
+func (b *relayFixture) end() {
 	b.Helper()
 	b.stop()
 	if err := <-b.ended; err != nil {
@@ -80,7 +80,7 @@ func (b *bench) end() {
 }
 
 // add writes rows to destination with the given ordering key.
-func (b *bench) add(destination, ordering string, n int, change ...func(*Message)) {
+func (b *relayFixture) add(destination, ordering string, n int, change ...func(*Message)) {
 	b.Helper()
 	for i := range n {
 		m := Message{Destination: destination, Key: "key." + ordering, OrderingKey: ordering, Payload: []byte(strconv.Itoa(i))}
@@ -93,9 +93,9 @@ func (b *bench) add(destination, ordering string, n int, change ...func(*Message
 	}
 }
 
-func (b *bench) ctx0() context.Context { return context.Background() }
+func (b *relayFixture) ctx0() context.Context { return context.Background() }
 
-func (b *bench) count(kind RelayEventKind) (n int) {
+func (b *relayFixture) count(kind RelayEventKind) (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, e := range b.events {
@@ -106,13 +106,13 @@ func (b *bench) count(kind RelayEventKind) (n int) {
 	return n
 }
 
-// after lets d of the bubble's time pass and what is then to be done be done.
-func after(d time.Duration) {
+// advanceTime advances the bubble's clock by d, and waits until its goroutines are idle.
+func advanceTime(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-func (b *bench) wantStates(want map[string]int) {
+func (b *relayFixture) wantStates(want map[string]int) {
 	b.Helper()
 	if got := b.rows.states(); fmt.Sprint(got) != fmt.Sprint(want) {
 		b.Errorf("rows are %v, want %v", got, want)
@@ -121,7 +121,7 @@ func (b *bench) wantStates(want map[string]int) {
 
 // wantWaiting asks for rows that no relay has claimed, of a destination that has been in a
 // state for about a minute.
-func (b *bench) wantWaiting(destination, state string, rows int) {
+func (b *relayFixture) wantWaiting(destination, state string, rows int) {
 	b.Helper()
 	for _, d := range b.relay.Status().Destinations {
 		since := time.Since(d.Since)
@@ -140,14 +140,14 @@ func numbers(n int) (texts []string) {
 }
 
 // losesOutcomes lets the database come back with a claim, but without its outcomes.
-func (b *bench) losesOutcomes(outage error, younger time.Duration) {
+func (b *relayFixture) losesOutcomes(outage error, younger time.Duration) {
 	b.rows.server = time.Now()
 	b.add("orders", "a", 3)
 	b.start()
-	after(2 * time.Second)
+	advanceTime(2 * time.Second)
 	b.wantStates(map[string]int{"orders published": 3})
-	b.rows.breakDown(outage)
-	after(2 * time.Second)
+	b.rows.failWith(outage)
+	advanceTime(2 * time.Second)
 	b.rows.mu.Lock()
 	for _, r := range b.rows.rows {
 		r.State = store.Publishing
@@ -155,21 +155,21 @@ func (b *bench) losesOutcomes(outage error, younger time.Duration) {
 	b.rows.open[b.rows.rows[0].Lane] = slices.Clone(b.rows.rows)
 	b.rows.server, b.rows.down = b.rows.server.Add(younger), nil
 	b.rows.mu.Unlock()
-	after(5 * time.Second)
+	advanceTime(5 * time.Second)
 	b.wantStates(map[string]int{"orders published": 3})
 	b.end()
 }
 
-var relayTests = map[string]func(*bench){
-	"settles_rows_whose_outcomes_a_failover_lost": func(b *bench) { b.losesOutcomes(nil, time.Second) },
-	"settles_rows_whose_outcomes_a_crash_lost":    func(b *bench) { b.losesOutcomes(store.ErrUnreachable, 0) },
-	"publishes_in_order_per_key": func(b *bench) {
+var relayTests = map[string]func(*relayFixture){
+	"settles_rows_whose_outcomes_a_failover_lost": func(b *relayFixture) { b.losesOutcomes(nil, time.Second) },
+	"settles_rows_whose_outcomes_a_crash_lost":    func(b *relayFixture) { b.losesOutcomes(store.ErrUnreachable, 0) },
+	"publishes_in_order_per_key": func(b *relayFixture) {
 		for _, key := range []string{"a", "b", "c"} {
 			b.add("orders", key, 700)
 		}
 		b.add("orders", "", 1000)
 		b.start()
-		after(20 * time.Second)
+		advanceTime(20 * time.Second)
 		b.wantStates(map[string]int{"orders published": 3100})
 		for _, key := range []string{"a", "b", "c"} {
 			if !slices.Equal(b.broker.bodies("key."+key), numbers(700)) {
@@ -178,60 +178,60 @@ var relayTests = map[string]func(*bench){
 		}
 		b.end()
 	},
-	"says_that_the_broker_refuses_it_before_there_is_a_row": func(b *bench) {
-		door := &doorBroker{fakeBroker: b.broker, login: broker.ErrCredentials}
+	"says_that_the_broker_refuses_it_before_there_is_a_row": func(b *relayFixture) {
+		door := &loginBroker{fakeBroker: b.broker, login: broker.ErrCredentials}
 		b.start(func(c *RelayConfig) { c.Broker = door })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		if s := b.relay.Status(); s.State != RelayBroker || !errors.Is(s.Err, broker.ErrCredentials) || b.count(RelayClosed) != 1 {
 			b.Errorf("%s: %v, told %d times", s.State, s.Err, b.count(RelayClosed))
 		}
 		b.broker.script(func() { door.login = nil })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		if s := b.relay.Status(); s.State != RelayIdle || b.count(RelayOpened) != 1 {
 			b.Errorf("%s: %v, told %d times", s.State, s.Err, b.count(RelayOpened))
 		}
 		b.broker.script(func() { b.broker.open = func(string) error { return broker.ErrUnreachable } })
 		b.add("orders", "a", 1)
-		after(time.Minute)
+		advanceTime(time.Minute)
 		if s := b.relay.Status(); s.State != RelayBroker || !errors.Is(s.Err, broker.ErrUnreachable) {
 			b.Errorf("with a row: %s: %v", s.State, s.Err)
 		}
 		b.end()
 	},
-	"says_that_the_broker_is_gone_while_an_outlet_has_not_noticed": func(b *bench) {
-		door := &doorBroker{fakeBroker: b.broker}
+	"says_that_the_broker_is_gone_while_an_outlet_has_not_noticed": func(b *relayFixture) {
+		door := &loginBroker{fakeBroker: b.broker}
 		b.add("orders", "a", 1)
 		b.start(func(c *RelayConfig) { c.Broker = door })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.broker.script(func() { door.login = broker.ErrUnreachable })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		if s := b.relay.Status(); s.State != RelayBroker || !errors.Is(s.Err, broker.ErrUnreachable) || b.count(RelayClosed) != 1 {
 			b.Errorf("%s: %v, told %d times", s.State, s.Err, b.count(RelayClosed))
 		}
 		b.broker.script(func() { door.login = nil })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		if s := b.relay.Status(); s.State != RelayIdle {
 			b.Errorf("when it is back: %s: %v", s.State, s.Err)
 		}
 		b.end()
 	},
-	"publishes_what_comes_later": func(b *bench) {
+	"publishes_what_comes_later": func(b *relayFixture) {
 		b.start()
-		after(time.Minute)
+		advanceTime(time.Minute)
 		if s := b.relay.Status(); s.State != RelayIdle {
 			b.Errorf("state is %s, want idle", s.State)
 		}
 		b.add("orders", "a", 3)
-		after(100 * time.Millisecond)
+		advanceTime(100 * time.Millisecond)
 		b.wantStates(map[string]int{"orders published": 3})
 		b.end()
 	},
-	"goes_back_with_those_behind_after_an_unknown_outcome_and_marks_the_repetition": func(b *bench) {
+	"goes_back_with_those_behind_after_an_unknown_outcome_and_marks_the_repetition": func(b *relayFixture) {
 		b.add("orders", "a", 5)
 		b.start()
 		once := true
 		b.broker.script(func() {
-			b.broker.answer = func(s sent) error {
+			b.broker.answer = func(s sentMessage) error {
 				if s.body == "2" && once {
 					once = false
 					return broker.ErrUnknown
@@ -239,7 +239,7 @@ var relayTests = map[string]func(*bench){
 				return nil
 			}
 		})
-		after(5 * time.Second)
+		advanceTime(5 * time.Second)
 		b.wantStates(map[string]int{"orders published": 5})
 		if got, want := b.broker.bodies("key.a"), []string{"0", "1", "2", "2", "3", "4"}; !slices.Equal(got, want) {
 			b.Errorf("published %v, want %v", got, want)
@@ -251,16 +251,16 @@ var relayTests = map[string]func(*bench){
 		}
 		b.end()
 	},
-	"fails_an_unknown_outcome_that_is_left_for_a_human_and_lets_those_behind_go": func(b *bench) {
+	"fails_an_unknown_outcome_that_is_left_for_a_human_and_lets_those_behind_go": func(b *relayFixture) {
 		b.add("orders", "a", 3, func(m *Message) { m.Leave = true })
-		b.broker.answer = func(s sent) error {
+		b.broker.answer = func(s sentMessage) error {
 			if s.body == "1" {
 				return broker.ErrUnknown
 			}
 			return nil
 		}
 		b.start()
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 2, "orders failed unknown": 1})
 		if n := len(b.broker.log()); n != 3 {
 			b.Errorf("%d publications, want 3", n)
@@ -270,36 +270,36 @@ var relayTests = map[string]func(*bench){
 		}
 		b.end()
 	},
-	"a_row_that_no_queue_takes_waits_with_its_key_and_fails_in_the_end": func(b *bench) {
+	"a_row_that_no_queue_takes_waits_with_its_key_and_fails_in_the_end": func(b *relayFixture) {
 		b.add("orders", "a", 3)
 		b.add("orders", "b", 3)
-		b.broker.answer = func(s sent) error {
+		b.broker.answer = func(s sentMessage) error {
 			if s.body == "0" && s.key == "key.a" {
 				return fmt.Errorf("nobody is bound: %w", broker.ErrUnrouted)
 			}
 			return nil
 		}
 		b.start(func(c *RelayConfig) { c.Default.Refusals = 5 })
-		after(3 * time.Second)
+		advanceTime(3 * time.Second)
 		b.wantStates(map[string]int{"orders pending": 2, "orders pending unrouted": 1, "orders published": 3})
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 5, "orders failed unrouted": 1})
 		if r := b.rows.row(0); r.Error != "refused 5 times: nobody is bound: broker: no queue took the message" {
 			b.Errorf("the row's error is %q", r.Error)
 		}
 		b.end()
 	},
-	"what_waits_for_a_binding_goes_out_in_order_when_it_is_there": func(b *bench) {
+	"what_waits_for_a_binding_goes_out_in_order_when_it_is_there": func(b *relayFixture) {
 		b.add("orders", "a", 100)
 		b.add("orders", "b", 100)
-		b.broker.answer = func(sent) error { return broker.ErrUnrouted }
+		b.broker.answer = func(sentMessage) error { return broker.ErrUnrouted }
 		b.start()
-		after(20 * time.Second)
+		advanceTime(20 * time.Second)
 		if n := len(b.broker.log()); n > 40 {
 			b.Errorf("%d publications of two keys that nobody takes, want a few", n)
 		}
 		b.broker.script(func() { b.broker.answer, b.broker.sent = nil, nil })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 200})
 		for _, key := range []string{"a", "b"} {
 			if !slices.Equal(b.broker.bodies("key."+key), numbers(100)) {
@@ -308,45 +308,45 @@ var relayTests = map[string]func(*bench){
 		}
 		b.end()
 	},
-	"a_strict_route_stops_the_key_of_a_failed_row": func(b *bench) {
+	"a_strict_route_stops_the_key_of_a_failed_row": func(b *relayFixture) {
 		b.add("orders", "a", 3)
-		b.broker.answer = func(s sent) error {
+		b.broker.answer = func(s sentMessage) error {
 			if s.body == "1" {
 				return broker.ErrConfig
 			}
 			return nil
 		}
 		b.start(func(c *RelayConfig) { c.Routes = map[string]Route{"orders": {Strict: true}} })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 1, "orders failed invalid": 1, "orders pending": 1})
 		b.end()
 	},
-	"a_destination_that_takes_nothing_stops_no_other": func(b *bench) {
+	"a_destination_that_takes_nothing_stops_no_other": func(b *relayFixture) {
 		b.add("bad", "", 2000)
 		b.add("good", "", 100)
-		b.broker.answer = func(s sent) error {
+		b.broker.answer = func(s sentMessage) error {
 			if s.destination == "bad" {
 				return broker.ErrUnrouted
 			}
 			return nil
 		}
-		b.start(seldom)
-		after(time.Second)
+		b.start(slowPolling)
+		advanceTime(time.Second)
 		if n := b.rows.states()["good published"]; n != 100 {
 			b.Errorf("%d good rows are published, want 100", n)
 		}
-		after(10 * time.Second)
+		advanceTime(10 * time.Second)
 		if b.count(RelayTripped) == 0 || len(b.broker.log()) > 3000 {
 			b.Errorf("%d events of the breaker, %d publications", b.count(RelayTripped), len(b.broker.log()))
 		}
 		b.broker.script(func() { b.broker.answer = nil })
-		after(10 * time.Minute)
+		advanceTime(10 * time.Minute)
 		b.wantStates(map[string]int{"good published": 100, "bad published": 2000})
 		b.end()
 	},
-	"a_key_that_no_queue_takes_starves_no_other_of_its_exchange": func(b *bench) {
+	"a_key_that_no_queue_takes_starves_no_other_of_its_exchange": func(b *relayFixture) {
 		b.add("orders", "", 5000, func(m *Message) { m.Key = "bad" })
-		b.broker.answer = func(s sent) error {
+		b.broker.answer = func(s sentMessage) error {
 			if s.key == "bad" {
 				return broker.ErrUnrouted
 			}
@@ -354,33 +354,33 @@ var relayTests = map[string]func(*bench){
 		}
 		b.start()
 		for i := range 20 {
-			after(2 * time.Second)
+			advanceTime(2 * time.Second)
 			b.add("orders", "", 1)
-			after(time.Second)
+			advanceTime(time.Second)
 			if n := b.rows.states()["orders published"]; n != i+1 {
 				b.Errorf("%d of %d are published after a second", n, i+1)
 			}
 		}
 		b.end()
 	},
-	"a_destination_whose_confirms_do_not_come_stops_no_other": func(b *bench) {
-		b.broker.hang = func(s sent) bool { return s.destination == "bad" }
+	"a_destination_whose_confirms_do_not_come_stops_no_other": func(b *relayFixture) {
+		b.broker.hang = func(s sentMessage) bool { return s.destination == "bad" }
 		b.add("bad", "", 2000)
 		b.start()
-		after(time.Second)
+		advanceTime(time.Second)
 		b.add("good", "", 100)
-		after(time.Second)
+		advanceTime(time.Second)
 		if n := b.rows.states()["good published"]; n != 100 {
 			b.Errorf("%d good rows are published, want 100", n)
 		}
 		b.end()
 	},
-	"locked_rows_are_recorded_when_they_are_free_and_stop_nobody": func(b *bench) {
+	"locked_rows_are_recorded_when_they_are_free_and_stop_nobody": func(b *relayFixture) {
 		b.add("orders", "a", 3)
 		b.add("orders", "", 1000)
 		b.rows.locked = map[string]bool{b.rows.row(0).ID: true, b.rows.row(500).ID: true}
 		b.start()
-		after(10 * time.Second)
+		advanceTime(10 * time.Second)
 		b.wantStates(map[string]int{"orders published": 1001, "orders publishing": 2})
 		if s := b.relay.Status(); s.State != RelayIdle || b.count(RelayDatabaseLost) != 0 {
 			b.Errorf("state is %s, %d times the database was lost", s.State, b.count(RelayDatabaseLost))
@@ -388,33 +388,33 @@ var relayTests = map[string]func(*bench){
 		b.rows.mu.Lock()
 		b.rows.locked = nil
 		b.rows.mu.Unlock()
-		after(2 * time.Second)
+		advanceTime(2 * time.Second)
 		b.wantStates(map[string]int{"orders published": 1003})
 		b.end()
 	},
-	"more_destinations_than_a_connection_has_channels_take_turns": func(b *bench) {
+	"more_destinations_than_a_connection_has_channels_take_turns": func(b *relayFixture) {
 		for i := range 500 {
 			b.add(fmt.Sprint("d", i), "", 1)
 		}
 		b.broker.open = func(string) error {
-			if len(b.broker.live) >= outletsAtOnce {
+			if len(b.broker.live) >= maxOpenOutlets {
 				return errors.New("channel id space exhausted")
 			}
 			return nil
 		}
 		b.start()
-		after(time.Minute)
+		advanceTime(time.Minute)
 		if n := len(b.broker.log()); n != 500 || b.count(RelayClosed) != 0 {
 			b.Errorf("%d rows are published, want 500; %d destinations were closed", n, b.count(RelayClosed))
 		}
 		b.add("d0", "", 1)
-		after(time.Second)
+		advanceTime(time.Second)
 		if n := len(b.broker.log()); n != 501 {
 			b.Errorf("%d rows are published, want 501: %+v", n, b.relay.Status().Destinations[0])
 		}
 		b.end()
 	},
-	"does_not_claim_what_it_may_not_write": func(b *bench) {
+	"does_not_claim_what_it_may_not_write": func(b *relayFixture) {
 		b.add("foreign", "", 10)
 		b.add("own", "", 10)
 		b.broker.open = func(d string) error {
@@ -424,7 +424,7 @@ var relayTests = map[string]func(*bench){
 			return nil
 		}
 		b.start()
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"foreign pending": 10, "own published": 10})
 		if b.relay.Status().Books.Claimed != 10 {
 			b.Errorf("claimed %d rows, want 10", b.relay.Status().Books.Claimed)
@@ -433,27 +433,27 @@ var relayTests = map[string]func(*bench){
 			b.Errorf("%d events, want 1", b.count(RelayForbidden))
 		}
 		b.broker.script(func() { b.broker.open = nil })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"foreign published": 10, "own published": 10})
 		b.end()
 	},
-	"rows_wait_for_a_missing_destination_and_flush_in_order": func(b *bench) {
+	"rows_wait_for_a_missing_destination_and_flush_in_order": func(b *relayFixture) {
 		b.broker.open = func(string) error { return broker.ErrMissing }
 		b.start()
-		after(time.Second)
+		advanceTime(time.Second)
 		b.add("later", "a", 10)
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"later pending": 10})
 		b.wantWaiting("later", "missing", 10)
 		b.broker.script(func() { b.broker.open = nil })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"later published": 10})
 		if !slices.Equal(b.broker.bodies("key.a"), numbers(10)) {
 			b.Error("the order is not kept")
 		}
 		b.end()
 	},
-	"a_missing_destination_is_reported_only_while_rows_wait_for_it": func(b *bench) {
+	"a_missing_destination_is_reported_only_while_rows_wait_for_it": func(b *relayFixture) {
 		want := func(state DestinationState) {
 			b.Helper()
 			if d := b.relay.Status().Destinations[0]; d.State != state || (d.Err != nil) != (state == DestinationMissing) {
@@ -462,77 +462,77 @@ var relayTests = map[string]func(*bench){
 		}
 		b.broker.open = func(string) error { return broker.ErrMissing }
 		b.add("typo", "a", 3)
-		b.start(seldom)
-		after(time.Minute)
+		b.start(slowPolling)
+		advanceTime(time.Minute)
 		want(DestinationMissing)
 		b.rows.mu.Lock()
 		b.rows.rows, b.rows.open = nil, [store.Lanes][]*memRow{}
 		b.rows.mu.Unlock()
-		after(time.Minute)
+		advanceTime(time.Minute)
 		want(DestinationIdle)
 		b.add("typo", "a", 1)
-		after(time.Minute)
+		advanceTime(time.Minute)
 		want(DestinationMissing)
 		b.broker.script(func() { b.broker.open = nil })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		want(DestinationOpen)
 		b.wantStates(map[string]int{"typo published": 1})
 		b.end()
 	},
-	"a_broker_that_is_down_at_the_start_is_retried_for_ever": func(b *bench) {
+	"a_broker_that_is_down_at_the_start_is_retried_for_ever": func(b *relayFixture) {
 		b.add("orders", "a", 10)
 		b.broker.open = func(string) error { return broker.ErrUnreachable }
-		b.start(seldom)
-		after(2 * time.Hour)
+		b.start(slowPolling)
+		advanceTime(2 * time.Hour)
 		b.wantStates(map[string]int{"orders pending": 10})
 		if n := b.broker.opened["orders"]; n > 1000 || n < 200 {
 			b.Errorf("%d tries in 2 hours", n)
 		}
 		b.broker.script(func() { b.broker.open = nil })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 10})
 		b.end()
 	},
-	"an_outage_loses_nothing_and_spends_nothing": func(b *bench) {
-		b.add("orders", "a", 50) // before it looks: it does so seldom
-		b.start(seldom)
-		after(time.Second)
+	"an_outage_loses_nothing_and_spends_nothing": func(b *relayFixture) {
+		b.add("orders", "a", 50) // before its next poll
+		b.start(slowPolling)
+		advanceTime(time.Second)
 		b.broker.script(func() { b.broker.open = func(string) error { return broker.ErrUnreachable } })
-		b.broker.cut(broker.ErrUnreachable)
+		b.broker.dropConnection(broker.ErrUnreachable)
 		b.add("orders", "a", 50)
-		after(10 * time.Minute)
+		advanceTime(10 * time.Minute)
 		b.wantStates(map[string]int{"orders published": 50, "orders pending": 50})
 		b.broker.script(func() { b.broker.open = nil })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 100})
 		if r := b.rows.row(60); r.Refusals != 0 || r.Unknowns != 0 {
 			b.Errorf("the outage was charged: %+v", r)
 		}
 		b.end()
 	},
-	"a_refused_row_is_tried_again_and_fails_after_its_budget": func(b *bench) {
+	"a_refused_row_is_tried_again_and_fails_after_its_budget": func(b *relayFixture) {
 		b.add("full", "a", 2)
-		b.broker.answer = func(s sent) error {
+		b.broker.answer = func(s sentMessage) error {
 			if s.body == "0" {
 				return broker.ErrRefused
 			}
 			return nil
 		}
 		b.start(func(c *RelayConfig) { c.Default.Refusals = 4 })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"full failed refused": 1, "full published": 1})
 		if got, want := b.broker.bodies("key.a"), []string{"0", "0", "0", "0", "1"}; !slices.Equal(got, want) {
 			b.Errorf("published %v, want %v", got, want)
 		}
 		b.end()
 	},
-	"a_block_is_told_and_nothing_is_claimed_meanwhile": func(b *bench) {
+	"a_block_is_told_and_nothing_is_claimed_meanwhile": func(b *relayFixture) {
 		b.start()
 		b.add("orders", "", 1)
-		after(time.Second)
+		advanceTime(time.Second)
 		b.broker.notifyAll(broker.Notice{Kind: broker.NoticeBlocked, Text: "low on memory"})
 		b.add("orders", "", 10)
-		after(time.Minute)
+		advanceTime(time.Minute)
 		s := b.relay.Status()
 		if s.State != RelayHeldUp || s.Err == nil || s.Err.Error() != "low on memory" || s.Lanes != store.Lanes {
 			b.Errorf("status is %+v", s)
@@ -540,118 +540,118 @@ var relayTests = map[string]func(*bench){
 		b.wantStates(map[string]int{"orders published": 1, "orders pending": 10})
 		b.wantWaiting("orders", "blocked", 10)
 		b.broker.notifyAll(broker.Notice{Kind: broker.NoticeUnblocked})
-		after(time.Second)
+		advanceTime(time.Second)
 		b.wantStates(map[string]int{"orders published": 11})
 		b.end()
 	},
-	"a_block_ends_although_an_outlet_was_closed_during_it": func(b *bench) {
-		for i := range outletsAtOnce {
+	"a_block_ends_although_an_outlet_was_closed_during_it": func(b *relayFixture) {
+		for i := range maxOpenOutlets {
 			b.add("to"+strconv.Itoa(i), "", 1)
 		}
-		b.start(seldom)
-		after(2 * time.Second)
+		b.start(slowPolling)
+		advanceTime(2 * time.Second)
 		b.broker.notifyAll(broker.Notice{Kind: broker.NoticeBlocked, Text: "low on memory"})
 		b.add("late", "", 1) // takes the place of another outlet
-		after(2 * time.Second)
+		advanceTime(2 * time.Second)
 		b.broker.notifyAll(broker.Notice{Kind: broker.NoticeUnblocked})
-		after(2 * time.Second)
-		if s := b.relay.Status(); s.State != RelayIdle || s.Books.Published != outletsAtOnce+1 {
+		advanceTime(2 * time.Second)
+		if s := b.relay.Status(); s.State != RelayIdle || s.Books.Published != maxOpenOutlets+1 {
 			b.Errorf("%s, with %+v", s.State, s.Books)
 		}
 		b.end()
 	},
-	"a_block_ends_when_its_outlets_report_that_at_once": func(b *bench) {
+	"a_block_ends_when_its_outlets_report_that_at_once": func(b *relayFixture) {
 		b.add("orders", "", 1)
 		b.add("invoices", "", 1)
-		b.start(seldom)
-		after(2 * time.Second)
+		b.start(slowPolling)
+		advanceTime(2 * time.Second)
 		for round := range 5000 {
 			b.broker.notifyAll(broker.Notice{Kind: broker.NoticeBlocked, Text: "low on memory"})
 			var all sync.WaitGroup
 			for _, o := range b.broker.outlets() { // as after the loss of a blocked connection
 				all.Go(func() { o.notify(broker.Notice{Kind: broker.NoticeUnblocked}) })
 			}
-			if all.Wait(); b.relay.gate.isShut() {
+			if all.Wait(); b.relay.blocked.isBlocked() {
 				b.Errorf("still blocked in round %d", round)
 				break
 			}
 		}
 		b.end()
 	},
-	"destinations_that_confirm_nothing_stop_no_other": func(b *bench) {
-		b.broker.hang = func(s sent) bool { return s.destination != "good" }
-		for i := range batchesAtOnce/DefaultRelayParallel + 1 {
+	"destinations_that_confirm_nothing_stop_no_other": func(b *relayFixture) {
+		b.broker.hang = func(s sentMessage) bool { return s.destination != "good" }
+		for i := range maxBatches/DefaultRelayParallel + 1 {
 			b.add("stuck"+strconv.Itoa(i), "", 200)
 		}
-		b.start(seldom)
-		after(2 * time.Second)
+		b.start(slowPolling)
+		advanceTime(2 * time.Second)
 		b.add("good", "", 100)
-		after(2 * time.Second)
+		advanceTime(2 * time.Second)
 		if n := b.rows.states()["good published"]; n != 100 {
 			b.Errorf("%d good rows are published, want 100", n)
 		}
 		b.end()
 	},
-	"a_destination_is_open_again_when_its_refused_rows_have_failed": func(b *bench) {
+	"a_destination_is_open_again_when_its_refused_rows_have_failed": func(b *relayFixture) {
 		b.add("orders", "", 20)
-		b.broker.answer = func(sent) error { return broker.ErrUnrouted }
+		b.broker.answer = func(sentMessage) error { return broker.ErrUnrouted }
 		b.start(func(c *RelayConfig) { c.Poll, c.Default.Refusals = time.Second, 8 })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		if d := b.relay.Status().Destinations[0]; d.State != DestinationTripped {
 			b.Errorf("while they wait: %+v", d)
 		}
-		after(5 * time.Minute)
+		advanceTime(5 * time.Minute)
 		b.wantStates(map[string]int{"orders failed unrouted": 20})
 		if d := b.relay.Status().Destinations[0]; d.State != DestinationOpen || b.count(RelayMended) != 1 {
 			b.Errorf("%+v, told %d times", d, b.count(RelayMended))
 		}
 		b.end()
 	},
-	"one_slow_count_does_not_end_the_counting": func(b *bench) {
+	"one_slow_count_does_not_end_the_counting": func(b *relayFixture) {
 		b.add("orders", "", 20)
-		b.broker.answer = func(sent) error { return broker.ErrUnrouted }
+		b.broker.answer = func(sentMessage) error { return broker.ErrUnrouted }
 		b.start(func(c *RelayConfig) { c.Poll, c.Default.Refusals = time.Second, 8 })
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.rows.slow.Store(int64(5 * time.Second)) // as behind a lock on the table
-		after(5 * time.Minute)
+		advanceTime(5 * time.Minute)
 		b.wantStates(map[string]int{"orders failed unrouted": 20})
 		if d := b.relay.Status().Destinations[0]; d.State != DestinationOpen || d.Waiting.Rows != 0 {
 			b.Errorf("%+v", d)
 		}
 		b.end()
 	},
-	"a_relay_that_may_not_prune_has_not_lost_its_database": func(b *bench) {
+	"a_relay_that_may_not_prune_has_not_lost_its_database": func(b *relayFixture) {
 		b.rows.prune = store.ErrRefused
-		b.start(seldom)
-		after(3 * pruneEvery)
+		b.start(slowPolling)
+		advanceTime(3 * pruneInterval)
 		if unpruned, lost := b.count(RelayUnpruned), b.count(RelayDatabaseLost); unpruned != 1 || lost != 0 {
 			b.Errorf("unpruned %d times, lost %d times", unpruned, lost)
 		}
 		b.end()
 	},
-	"a_block_gives_back_what_is_not_under_way": func(b *bench) {
-		b.broker.hang = func(s sent) bool { return s.body == "2" }
+	"a_block_gives_back_what_is_not_under_way": func(b *relayFixture) {
+		b.broker.hang = func(s sentMessage) bool { return s.body == "2" }
 		b.add("orders", "", 10) // first, so that one in the lane of the key is claimed with it
 		b.add("orders", "a", 10)
 		b.start()
-		after(time.Second)
+		advanceTime(time.Second)
 		b.broker.notifyAll(broker.Notice{Kind: broker.NoticeBlocked, Text: "low on disk"})
-		after(time.Second)
+		advanceTime(time.Second)
 		b.wantStates(map[string]int{"orders published": 11, "orders publishing": 2, "orders pending": 7})
 		b.broker.script(func() { b.broker.hang = nil })
-		b.broker.cut(broker.ErrUnreachable)
-		after(time.Minute)
+		b.broker.dropConnection(broker.ErrUnreachable)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 20})
 		if got, want := b.broker.bodies("key.a"), append([]string{"0", "1", "2"}, numbers(10)[2:]...); !slices.Equal(got, want) {
 			b.Errorf("published %v, want %v", got, want)
 		}
 		b.end()
 	},
-	"removes_what_was_published_long_ago_and_tells_what_is_closed": func(b *bench) {
+	"removes_what_was_published_long_ago_and_tells_what_is_closed": func(b *relayFixture) {
 		b.broker.open = func(string) error { return broker.ErrMissing }
 		b.add("gone", "", 1)
-		b.start(seldom)
-		after(150 * time.Second)
+		b.start(slowPolling)
+		advanceTime(150 * time.Second)
 		if len(b.rows.pruned) != 2 || b.rows.pruned[0] != DefaultRelayKeep {
 			b.Errorf("pruned %v", b.rows.pruned)
 		}
@@ -663,34 +663,34 @@ var relayTests = map[string]func(*bench){
 		}
 		b.end()
 	},
-	"prunes_again_after_the_database_has_refused_it": func(b *bench) {
-		b.start(seldom)
-		after(pruneEvery - time.Second)
-		b.rows.breakDown(store.ErrRefused)
-		after(2 * time.Second)
-		b.rows.breakDown(nil)
-		after(time.Hour + 2*pruneEvery)
+	"prunes_again_after_the_database_has_refused_it": func(b *relayFixture) {
+		b.start(slowPolling)
+		advanceTime(pruneInterval - time.Second)
+		b.rows.failWith(store.ErrRefused)
+		advanceTime(2 * time.Second)
+		b.rows.failWith(nil)
+		advanceTime(time.Hour + 2*pruneInterval)
 		b.end()
 		if len(b.rows.pruned) == 0 {
 			b.Error("it never pruned again")
 		}
 	},
-	"a_row_that_has_expired_is_not_published": func(b *bench) {
+	"a_row_that_has_expired_is_not_published": func(b *relayFixture) {
 		b.add("orders", "a", 1, func(m *Message) { m.Expires = time.Now().Add(-time.Second) })
 		b.add("orders", "a", 1, func(m *Message) { m.Expires, m.ReplyTo, m.CorrelationID = time.Now().Add(time.Hour), "answers", "c-1" })
 		b.start()
-		after(time.Second)
+		advanceTime(time.Second)
 		b.wantStates(map[string]int{"orders failed expired": 1, "orders published": 1})
 		if m := b.broker.log()[0].message; m.ReplyTo != "answers" || m.CorrelationID != "c-1" || m.Expires.IsZero() {
 			b.Errorf("the message is %+v", m)
 		}
 		b.end()
 	},
-	"a_dual_publication_repeats_only_what_is_missing": func(b *bench) {
+	"a_dual_publication_repeats_only_what_is_missing": func(b *relayFixture) {
 		b.start()
 		lost := true
 		b.broker.script(func() {
-			b.broker.answer = func(s sent) error {
+			b.broker.answer = func(s sentMessage) error {
 				if s.key == "old" && lost {
 					lost = false
 					return broker.ErrUnknown
@@ -702,65 +702,65 @@ var relayTests = map[string]func(*bench){
 		if err != nil {
 			b.Fatal(err)
 		}
-		after(time.Second)
+		advanceTime(time.Second)
 		b.wantStates(map[string]int{"orders published": 1})
 		if n, o := len(b.broker.bodies("new")), len(b.broker.bodies("old")); n != 1 || o != 2 {
 			b.Errorf("published %d times under the new key and %d under the old one, want 1 and 2", n, o)
 		}
 		b.end()
 	},
-	"a_database_outage_longer_than_the_lease_keeps_what_is_known": func(b *bench) {
-		b.broker.hang = func(s sent) bool { time.Sleep(time.Second); return false }
+	"a_database_outage_longer_than_the_lease_keeps_what_is_known": func(b *relayFixture) {
+		b.broker.hang = func(s sentMessage) bool { time.Sleep(time.Second); return false }
 		b.add("orders", "a", 1)
 		b.start()
-		after(500 * time.Millisecond)
-		b.rows.breakDown(store.ErrUnreachable)
-		after(10 * time.Minute)
+		advanceTime(500 * time.Millisecond)
+		b.rows.failWith(store.ErrUnreachable)
+		advanceTime(10 * time.Minute)
 		if s := b.relay.Status(); s.State != RelayDatabase {
 			b.Errorf("state is %s", s.State)
 		}
-		b.rows.breakDown(nil)
-		after(time.Minute)
+		b.rows.failWith(nil)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 1})
 		if n := len(b.broker.log()); n != 1 {
 			b.Errorf("published %d times, want once", n)
 		}
 		b.end()
 	},
-	"a_claim_without_an_answer_is_claimed_again": func(b *bench) {
+	"a_claim_without_an_answer_is_claimed_again": func(b *relayFixture) {
 		b.add("orders", "a", 3)
 		b.rows.losing = true
 		b.start()
-		after(time.Second)
+		advanceTime(time.Second)
 		b.rows.mu.Lock()
 		b.rows.losing = false
 		b.rows.mu.Unlock()
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 3})
 		b.end()
 	},
-	"a_claim_whose_commit_has_no_answer_leaves_no_row_in_doubt": func(b *bench) {
+	"a_claim_whose_commit_has_no_answer_leaves_no_row_in_doubt": func(b *relayFixture) {
 		b.add("orders", "a", 3, func(m *Message) { m.Leave = true })
 		b.rows.unsure = 1
 		b.start()
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 3})
 		if n := b.relay.Status().Books; n.Returned != 3 || n.Repeats != 0 || len(b.broker.log()) != 3 {
 			b.Errorf("books are %+v, want the rows given back, and then published once", n)
 		}
 		b.end()
 	},
-	"large_payloads_are_claimed_a_few_at_a_time": func(b *bench) {
+	"large_payloads_are_claimed_a_few_at_a_time": func(b *relayFixture) {
 		b.add("orders", "", 40, func(m *Message) { m.Payload = make([]byte, 3<<20) })
 		b.start(func(c *RelayConfig) { c.Poll = time.Minute })
-		after(30 * time.Second)
+		advanceTime(30 * time.Second)
 		b.wantStates(map[string]int{"orders published": 40})
 		if most := b.rows.heaviest(); most > 11<<20 {
 			b.Errorf("one claim has %d bytes of payloads", most)
 		}
 		b.end()
 	},
-	"a_lane_of_large_payloads_keeps_no_other_waiting": func(b *bench) {
+	"a_lane_of_large_payloads_keeps_no_other_waiting": func(b *relayFixture) {
 		large, small := "a", "b"
 		if laneOf(large, "") > laneOf(small, "") {
 			large, small = small, large
@@ -769,20 +769,20 @@ var relayTests = map[string]func(*bench){
 		b.add("orders", large, 200, func(m *Message) { m.Payload = payload })
 		b.add("orders", small, 1)
 		b.start()
-		after(30 * time.Second)
+		advanceTime(30 * time.Second)
 		b.wantStates(map[string]int{"orders published": 201})
-		if n := slices.IndexFunc(b.broker.log(), func(s sent) bool { return s.key == "key."+small }); n > 20 {
+		if n := slices.IndexFunc(b.broker.log(), func(s sentMessage) bool { return s.key == "key."+small }); n > 20 {
 			b.Errorf("%d rows of another lane went first", n)
 		}
 		b.end()
 	},
-	"gives_its_lanes_back_at_once_and_records_what_was_under_way": func(b *bench) {
-		b.broker.hang = func(s sent) bool { time.Sleep(3 * time.Second); return false }
+	"gives_its_lanes_back_at_once_and_records_what_was_under_way": func(b *relayFixture) {
+		b.broker.hang = func(s sentMessage) bool { time.Sleep(3 * time.Second); return false }
 		b.add("orders", "a", 3)
 		b.start()
-		after(time.Second)
+		advanceTime(time.Second)
 		b.stop()
-		after(100 * time.Millisecond)
+		advanceTime(100 * time.Millisecond)
 		if n := b.rows.holders()[""]; n != store.Lanes-1 {
 			b.Errorf("%d lanes are free while one is being finished, want %d", n, store.Lanes-1)
 		}
@@ -792,11 +792,11 @@ var relayTests = map[string]func(*bench){
 			b.Error("the relay has left something behind")
 		}
 	},
-	"its_end_is_bounded_by_the_grace": func(b *bench) {
-		b.broker.hang = func(sent) bool { return true }
+	"its_end_is_bounded_by_the_grace": func(b *relayFixture) {
+		b.broker.hang = func(sentMessage) bool { return true }
 		b.add("orders", "a", 3)
 		b.start()
-		after(time.Second)
+		advanceTime(time.Second)
 		start := time.Now()
 		b.end()
 		if d := time.Since(start); d != DefaultRelayGrace {
@@ -804,7 +804,7 @@ var relayTests = map[string]func(*bench){
 		}
 		b.wantStates(map[string]int{"orders pending unknown": 1, "orders pending": 2})
 	},
-	"a_schema_that_is_not_there_is_an_error": func(b *bench) {
+	"a_schema_that_is_not_there_is_an_error": func(b *relayFixture) {
 		b.rows.check = store.ErrSchema
 		b.start()
 		if err := <-b.ended; !errors.Is(err, store.ErrSchema) {
@@ -815,13 +815,13 @@ var relayTests = map[string]func(*bench){
 		}
 		b.stop()
 	},
-	"a_database_that_is_down_at_the_start_is_retried_for_ever": func(b *bench) {
+	"a_database_that_is_down_at_the_start_is_retried_for_ever": func(b *relayFixture) {
 		b.rows.down = store.ErrUnreachable
-		b.start(seldom)
-		after(time.Hour)
-		b.rows.breakDown(nil)
+		b.start(slowPolling)
+		advanceTime(time.Hour)
+		b.rows.failWith(nil)
 		b.add("orders", "a", 3)
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 3})
 		b.end()
 	},
@@ -830,7 +830,7 @@ var relayTests = map[string]func(*bench){
 func TestRelay(t *testing.T) {
 	for name, test := range relayTests {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(newBench(t)) })
+			synctest.Test(t, func(t *testing.T) { test(newRelayFixture(t)) })
 		})
 	}
 }
@@ -838,14 +838,14 @@ func TestRelay(t *testing.T) {
 // Producers in other languages can write such a row.
 func TestRelay_failsARowWhoseDestinationIsTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newRelayFixture(t)
 		b.broker.open = func(string) error { return broker.ErrConfig }
 		m := Message{Destination: strings.Repeat("x", maxName+1), Key: "key"}
 		if err := b.rows.AddOutbox(b.ctx0(), []store.Entry{m.entry()}); err != nil {
 			t.Fatal(err)
 		}
 		b.start()
-		after(2 * time.Second)
+		advanceTime(2 * time.Second)
 		b.wantStates(map[string]int{m.Destination + " failed invalid": 1})
 		b.end()
 	})

@@ -14,79 +14,78 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// cutStore is a store that can be cut off from one relay, as by a network or
+// partitionedStore is a store that can be cut off from one relay, as by a network or
 // by a process that does not run.
-type cutStore struct {
+type partitionedStore struct {
 	*memStore
 	cut atomic.Bool
 }
 
-func (s *cutStore) err() error {
+func (s *partitionedStore) err() error {
 	if s.cut.Load() {
 		return store.ErrUnreachable
 	}
 	return nil
 }
 
-func (s *cutStore) Beat(ctx context.Context, self store.Relay) (store.Standing, error) {
+func (s *partitionedStore) Beat(ctx context.Context, self store.Relay) (store.Standing, error) {
 	if err := s.err(); err != nil {
 		return store.Standing{}, err
 	}
 	return s.memStore.Beat(ctx, self)
 }
 
-func (s *cutStore) Take(ctx context.Context, relay string, seen []store.Lease) ([]store.Lease, error) {
+func (s *partitionedStore) Take(ctx context.Context, relay string, seen []store.Lease) ([]store.Lease, error) {
 	if err := s.err(); err != nil {
 		return nil, err
 	}
 	return s.memStore.Take(ctx, relay, seen)
 }
 
-func (s *cutStore) Look(ctx context.Context, relay string, held []store.Lease) (store.Found, error) {
+func (s *partitionedStore) Look(ctx context.Context, relay string, held []store.Lease) (store.Found, error) {
 	if err := s.err(); err != nil {
 		return store.Found{}, err
 	}
 	return s.memStore.Look(ctx, relay, held)
 }
 
-func (s *cutStore) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
+func (s *partitionedStore) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
 	if err := s.err(); err != nil {
 		return nil, err
 	}
 	return s.memStore.Claim(ctx, c)
 }
 
-func (s *cutStore) Record(ctx context.Context, relay string, o []store.Outcome) (written, busy []string, err error) {
+func (s *partitionedStore) Record(ctx context.Context, relay string, o []store.Outcome) (written, busy []string, err error) {
 	if err := s.err(); err != nil {
 		return nil, nil, err
 	}
 	return s.memStore.Record(ctx, relay, o)
 }
 
-func (s *cutStore) Yield(ctx context.Context, relay string, held []store.Lease, gone bool) error {
+func (s *partitionedStore) Yield(ctx context.Context, relay string, held []store.Lease, gone bool) error {
 	if err := s.err(); err != nil {
 		return err
 	}
 	return s.memStore.Yield(ctx, relay, held, gone)
 }
 
-// slowLooks is a database that takes its time to look for rows.
-type slowLooks struct{ *memStore }
+// slowPollStore is a store with slow polls.
+type slowPollStore struct{ *memStore }
 
-func (s slowLooks) Look(ctx context.Context, relay string, held []store.Lease) (store.Found, error) {
+func (s slowPollStore) Look(ctx context.Context, relay string, held []store.Lease) (store.Found, error) {
 	time.Sleep(200 * time.Millisecond)
 	return s.memStore.Look(ctx, relay, held)
 }
 
-// tellOnce is a database that tells of each place once, and in which somebody has locked
-// the table when the first claim comes.
-type tellOnce struct {
+// reportOnceStore reports each partition only once, and its table is locked during the first claim.
+type reportOnceStore struct {
 	*memStore
 	told map[store.Place]bool
 	busy atomic.Int32
 }
 
-func (s *tellOnce) Look(ctx context.Context, relay string, held []store.Lease) (store.Found, error) {
+func (s *reportOnceStore) Look(ctx context.Context, relay string, held []store.Lease) (store.Found, error) {
 	found, err := s.memStore.Look(ctx, relay, held)
 	found.Places = slices.DeleteFunc(found.Places, func(p store.Place) bool {
 		defer func() { s.told[p] = true }()
@@ -95,17 +94,17 @@ func (s *tellOnce) Look(ctx context.Context, relay string, held []store.Lease) (
 	return found, err
 }
 
-func (s *tellOnce) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
+func (s *reportOnceStore) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
 	if s.busy.Add(1) == 1 {
 		return nil, store.ErrBusy
 	}
 	return s.memStore.Claim(ctx, c)
 }
 
-// oneByOne is a database whose claims are cut short by locked rows.
-type oneByOne struct{ store.Outbox }
+// singleRowStore is a database whose claims are cut short by locked rows.
+type singleRowStore struct{ store.Outbox }
 
-func (s oneByOne) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
+func (s singleRowStore) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
 	c.Limit = 1
 	rows, err := s.Outbox.Claim(ctx, c)
 	for i := range rows {
@@ -129,16 +128,16 @@ func (s *lockedTable) Look(ctx context.Context, relay string, held []store.Lease
 	return s.memStore.Look(ctx, relay, held)
 }
 
-// beside is another relay on the same rows.
-func (b *bench) beside(t *testing.T) *bench {
-	return &bench{T: t, rows: b.rows, broker: b.broker}
+// secondRelay is another relay on the same rows.
+func (b *relayFixture) secondRelay(t *testing.T) *relayFixture {
+	return &relayFixture{T: t, rows: b.rows, broker: b.broker}
 }
 
 // dyingStore is cut off in the moment in which its relay has claimed something.
-type dyingStore struct{ cutStore }
+type dyingStore struct{ partitionedStore }
 
 func (s *dyingStore) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
-	rows, err := s.cutStore.Claim(ctx, c)
+	rows, err := s.partitionedStore.Claim(ctx, c)
 	if len(rows) > 0 {
 		s.cut.Store(true)
 	}
@@ -148,62 +147,62 @@ func (s *dyingStore) Claim(ctx context.Context, c store.Claim) ([]store.Row, err
 	return rows, err
 }
 
-func using(s store.Outbox) func(*RelayConfig) {
+func withStore(s store.Outbox) func(*RelayConfig) {
 	return func(c *RelayConfig) { c.Outbox = s }
 }
 
-var relaysTests = map[string]func(*bench){
-	"a_claim_that_met_a_lock_is_made_again": func(b *bench) {
+var relaysTests = map[string]func(*relayFixture){
+	"a_claim_that_met_a_lock_is_made_again": func(b *relayFixture) {
 		b.add("orders", "a", 3)
-		b.start(using(&tellOnce{memStore: b.rows, told: map[store.Place]bool{}}))
-		after(time.Minute)
+		b.start(withStore(&reportOnceStore{memStore: b.rows, told: map[store.Place]bool{}}))
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 3})
 		b.end()
 	},
-	"a_claim_that_was_cut_short_is_followed_by_another": func(b *bench) {
+	"a_claim_that_was_cut_short_is_followed_by_another": func(b *relayFixture) {
 		b.add("orders", "a", 5)
-		b.start(using(oneByOne{&tellOnce{memStore: b.rows, told: map[store.Place]bool{}}}))
-		after(time.Minute)
+		b.start(withStore(singleRowStore{&reportOnceStore{memStore: b.rows, told: map[store.Place]bool{}}}))
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 5})
 		b.end()
 	},
-	"a_table_that_is_locked_is_told": func(b *bench) {
+	"a_table_that_is_locked_is_told": func(b *relayFixture) {
 		s := &lockedTable{memStore: b.rows}
-		b.start(using(s))
-		after(time.Second)
+		b.start(withStore(s))
+		advanceTime(time.Second)
 		s.locked.Store(true)
 		b.add("orders", "a", 3)
-		after(time.Minute)
+		advanceTime(time.Minute)
 		if s := b.relay.Status(); s.State != RelayDatabase || !errors.Is(s.Err, store.ErrBusy) || b.count(RelayDatabaseLost) != 1 {
 			b.Errorf("state is %s (%v), %d times the database was lost", s.State, s.Err, b.count(RelayDatabaseLost))
 		}
 		s.locked.Store(false)
-		after(time.Minute)
+		advanceTime(time.Minute)
 		b.wantStates(map[string]int{"orders published": 3})
 		if s := b.relay.Status(); s.State != RelayIdle || b.count(RelayDatabaseBack) != 1 {
 			b.Errorf("state is %s, %d times the database was back", s.State, b.count(RelayDatabaseBack))
 		}
 		b.end()
 	},
-	"share_the_lanes_and_keep_order": func(a *bench) {
-		a.broker.hang = func(sent) bool { time.Sleep(20 * time.Millisecond); return false }
+	"share_the_lanes_and_keep_order": func(a *relayFixture) {
+		a.broker.hang = func(sentMessage) bool { time.Sleep(20 * time.Millisecond); return false }
 		keys := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
 		for _, key := range keys {
 			a.add("orders", key, 300)
 		}
 		a.start()
-		after(time.Second)
-		b, c := a.beside(a.T), a.beside(a.T)
+		advanceTime(time.Second)
+		b, c := a.secondRelay(a.T), a.secondRelay(a.T)
 		b.start()
 		c.start()
-		after(5 * time.Second)
+		advanceTime(5 * time.Second)
 		for id, n := range a.rows.holders() {
 			if n > 22 {
 				a.Errorf("relay %q holds %d lanes", id, n)
 			}
 		}
 		b.end()
-		after(time.Minute)
+		advanceTime(time.Minute)
 		a.wantStates(map[string]int{"orders published": 2400})
 		for _, key := range keys {
 			if !slices.Equal(a.broker.bodies("key."+key), numbers(300)) {
@@ -213,19 +212,19 @@ var relaysTests = map[string]func(*bench){
 		a.end()
 		c.end()
 	},
-	"claim_nothing_past_what_a_dead_one_had_claimed": func(a *bench) {
-		a.broker.hang = func(sent) bool { time.Sleep(100 * time.Millisecond); return false }
+	"claim_nothing_past_what_a_dead_one_had_claimed": func(a *relayFixture) {
+		a.broker.hang = func(sentMessage) bool { time.Sleep(100 * time.Millisecond); return false }
 		keys := numbers(100) // so that a lane that has rows changes hands
 		for _, key := range keys {
 			a.add("orders", key+".", 80)
 		}
 		short := func(c *RelayConfig) { c.Lease, c.Batch = 2*time.Second, 64 }
-		a.start(using(slowLooks{a.rows}), short)
-		after(time.Second)
-		dying := &dyingStore{cutStore{memStore: a.rows}}
-		b := a.beside(a.T)
-		b.start(using(dying), short)
-		after(time.Minute)
+		a.start(withStore(slowPollStore{a.rows}), short)
+		advanceTime(time.Second)
+		dying := &dyingStore{partitionedStore{memStore: a.rows}}
+		b := a.secondRelay(a.T)
+		b.start(withStore(dying), short)
+		advanceTime(time.Minute)
 		a.wantStates(map[string]int{"orders published": 8000})
 		for _, key := range keys {
 			if !slices.Equal(a.broker.bodies("key."+key+"."), numbers(80)) {
@@ -236,16 +235,16 @@ var relaysTests = map[string]func(*bench){
 		a.end()
 		b.end()
 	},
-	"give_channels_to_the_destinations_that_have_rows": func(a *bench) {
-		a.broker.hang = func(sent) bool { time.Sleep(500 * time.Millisecond); return false }
-		for _, destination := range numbers(20 * outletsAtOnce) {
+	"give_channels_to_the_destinations_that_have_rows": func(a *relayFixture) {
+		a.broker.hang = func(sentMessage) bool { time.Sleep(500 * time.Millisecond); return false }
+		for _, destination := range numbers(20 * maxOpenOutlets) {
 			a.add(destination, "", 1)
 		}
 		a.start()
-		after(time.Second)
-		b := a.beside(a.T) // half of the rows are its own from now on
+		advanceTime(time.Second)
+		b := a.secondRelay(a.T) // half of the rows are its own from now on
 		b.start()
-		after(time.Minute)
+		advanceTime(time.Minute)
 		for state, n := range a.rows.states() {
 			if !strings.HasSuffix(state, " published") {
 				a.Errorf("%d are %s", n, state)
@@ -255,40 +254,40 @@ var relaysTests = map[string]func(*bench){
 		a.end()
 		b.end()
 	},
-	"publish_at_once_beside_many_that_no_queue_takes": func(a *bench) {
-		a.broker.answer = func(s sent) error {
+	"publish_at_once_beside_many_that_no_queue_takes": func(a *relayFixture) {
+		a.broker.answer = func(s sentMessage) error {
 			if s.destination == "good" {
 				return nil
 			}
 			return broker.ErrUnrouted
 		}
-		for _, destination := range numbers(2 * outletsAtOnce) {
-			a.add(destination, "", breakAfter)
+		for _, destination := range numbers(2 * maxOpenOutlets) {
+			a.add(destination, "", breakerThreshold)
 		}
 		a.start()
 		for i := range 4 {
-			after(3 * time.Second)
+			advanceTime(3 * time.Second)
 			a.add("good", "", 1)
-			after(time.Second)
+			advanceTime(time.Second)
 			if n := a.rows.states()["good published"]; n != i+1 {
 				a.Errorf("%d of %d are published after a second", n, i+1)
 			}
 		}
 		a.end()
 	},
-	"take_over_from_a_dead_one_within_lease_and_5_s": func(a *bench) {
-		cut := &cutStore{memStore: a.rows}
-		a.start(using(cut))
-		b := a.beside(a.T)
+	"take_over_from_a_dead_one_within_lease_and_5_s": func(a *relayFixture) {
+		cut := &partitionedStore{memStore: a.rows}
+		a.start(withStore(cut))
+		b := a.secondRelay(a.T)
 		b.start()
-		after(10 * time.Second)
+		advanceTime(10 * time.Second)
 		cut.cut.Store(true)
 		start := time.Now()
 		for _, key := range []string{"a", "b", "c", "d", "e", "f", "g", "h"} {
 			a.add("orders", key, 10)
 		}
 		for a.rows.states()["orders published"] < 80 && time.Since(start) < time.Minute {
-			after(100 * time.Millisecond)
+			advanceTime(100 * time.Millisecond)
 		}
 		if d := time.Since(start); d > DefaultRelayLease+5*time.Second {
 			a.Errorf("all rows were published after %v", d)
@@ -296,39 +295,39 @@ var relaysTests = map[string]func(*bench){
 		if n := a.rows.holders()[b.relay.Status().ID]; n != store.Lanes {
 			a.Errorf("%d lanes are the survivor's, want all", n)
 		}
-		after(2 * time.Second)
+		advanceTime(2 * time.Second)
 		if n := a.rows.remembered(); n != 1 {
 			a.Errorf("%d relays are remembered, want 1", n)
 		}
 		cut.cut.Store(false)
-		after(time.Minute)
+		advanceTime(time.Minute)
 		if x, y := a.relay.Status().Lanes, b.relay.Status().Lanes; x != 32 || y != 32 {
 			a.Errorf("%d and %d lanes, want 32 each", x, y)
 		}
 		a.end()
 		b.end()
 	},
-	"one_that_was_away_publishes_and_records_nothing_under_a_lost_lease": func(a *bench) {
-		a.broker.hang = func(s sent) bool {
+	"one_that_was_away_publishes_and_records_nothing_under_a_lost_lease": func(a *relayFixture) {
+		a.broker.hang = func(s sentMessage) bool {
 			if s.repeat == "" {
 				time.Sleep(30 * time.Second) // longer than the lease
 			}
 			return false
 		}
 		a.add("orders", "a", 3)
-		cut := &cutStore{memStore: a.rows}
-		a.start(using(cut))
-		after(time.Second)
+		cut := &partitionedStore{memStore: a.rows}
+		a.start(withStore(cut))
+		advanceTime(time.Second)
 		cut.cut.Store(true)
-		b := a.beside(a.T)
+		b := a.secondRelay(a.T)
 		b.start()
-		after(25 * time.Second)
+		advanceTime(25 * time.Second)
 		if n := len(b.broker.log()); n != 4 { // the first by both
 			a.Errorf("%d publications by now, want 4", n)
 		}
-		after(time.Minute)
+		advanceTime(time.Minute)
 		cut.cut.Store(false)
-		after(2 * time.Minute)
+		advanceTime(2 * time.Minute)
 		a.wantStates(map[string]int{"orders published": 3})
 		if got, want := a.broker.bodies("key.a"), []string{"0", "0", "1", "2"}; !slices.Equal(got, want) {
 			a.Errorf("published %v, want %v", got, want)
@@ -342,16 +341,16 @@ var relaysTests = map[string]func(*bench){
 		a.end()
 		b.end()
 	},
-	"are_not_idle_beside_the_lanes_of_one_that_was_killed": func(a *bench) {
+	"are_not_idle_beside_the_lanes_of_one_that_was_killed": func(a *relayFixture) {
 		a.rows.relays["killed"] = store.Relay{ID: "killed", Lease: DefaultRelayLease}
 		for i := range a.rows.leases {
 			a.rows.leases[i].Relay = "killed"
 		}
 		a.rows.leases[(laneOf("a", "")+1)%store.Lanes].Relay = ""
 		a.add("orders", "a", 3)
-		a.start(func(c *RelayConfig) { c.Outbox = slowLooks{a.rows} }) // nor before it has looked at them
+		a.start(func(c *RelayConfig) { c.Outbox = slowPollStore{a.rows} }) // nor before it has looked at them
 		for range 200 {
-			after(100 * time.Millisecond)
+			advanceTime(100 * time.Millisecond)
 			if s := a.relay.Status(); s.State == RelayIdle && s.Books.Published == 0 {
 				a.Fatal("the relay is idle, and rows wait that nobody publishes")
 			}
@@ -362,41 +361,41 @@ var relaysTests = map[string]func(*bench){
 		}
 		a.end()
 	},
-	"one_that_was_away_takes_its_lanes_anew": func(a *bench) {
-		cut := &cutStore{memStore: a.rows}
-		a.start(using(cut))
-		after(time.Second)
+	"one_that_was_away_takes_its_lanes_anew": func(a *relayFixture) {
+		cut := &partitionedStore{memStore: a.rows}
+		a.start(withStore(cut))
+		advanceTime(time.Second)
 		tokens := a.rows.token(0)
 		cut.cut.Store(true)
-		after(20 * time.Second)
+		advanceTime(20 * time.Second)
 		cut.cut.Store(false)
 		a.add("orders", "a", 3)
-		after(5 * time.Second)
+		advanceTime(5 * time.Second)
 		a.wantStates(map[string]int{"orders published": 3})
 		if a.count(RelayLapsed) != 1 || a.rows.token(0) == tokens {
 			a.Errorf("the lanes were not taken anew: %d events, token %d", a.count(RelayLapsed), a.rows.token(0))
 		}
 		a.end()
 	},
-	"fail_at_once_what_a_dead_one_was_to_leave_for_a_human": func(a *bench) {
-		a.broker.hang = func(s sent) bool { return s.destination == "money" }
+	"fail_at_once_what_a_dead_one_was_to_leave_for_a_human": func(a *relayFixture) {
+		a.broker.hang = func(s sentMessage) bool { return s.destination == "money" }
 		if err := Add(a.ctx0(), a.rows, Message{Destination: "money", Key: "k", Leave: true}); err != nil {
 			a.Fatal(err)
 		}
-		cut := &cutStore{memStore: a.rows}
-		a.start(using(cut))
-		after(time.Second)
+		cut := &partitionedStore{memStore: a.rows}
+		a.start(withStore(cut))
+		advanceTime(time.Second)
 		cut.cut.Store(true)
-		b := a.beside(a.T)
+		b := a.secondRelay(a.T)
 		b.start()
-		after(DefaultRelayLease + 5*time.Second)
+		advanceTime(DefaultRelayLease + 5*time.Second)
 		a.wantStates(map[string]int{"money failed unknown": 1})
 		if n := b.count(RelayFailed); n != 1 || len(a.broker.log()) != 1 {
 			a.Errorf("%d events, want 1; %d publications, want 1", n, len(a.broker.log()))
 		}
-		a.broker.cut(broker.ErrUnreachable)
+		a.broker.dropConnection(broker.ErrUnreachable)
 		cut.cut.Store(false)
-		after(time.Minute)
+		advanceTime(time.Minute)
 		a.wantStates(map[string]int{"money failed unknown": 1})
 		a.end()
 		b.end()
@@ -406,7 +405,7 @@ var relaysTests = map[string]func(*bench){
 func TestRelays(t *testing.T) {
 	for name, test := range relaysTests {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(newBench(t)) })
+			synctest.Test(t, func(t *testing.T) { test(newRelayFixture(t)) })
 		})
 	}
 }
@@ -414,36 +413,35 @@ func TestRelays(t *testing.T) {
 // TestRelay_beside_a_longer_lease is the one way in which a lease that differs
 // could end too early.
 func TestRelay_beside_a_longer_lease(t *testing.T) {
-	r := newRoster(store.Relay{ID: "self", Lease: time.Second})
+	r := newPeerTracker(store.Relay{ID: "self", Lease: time.Second})
 	standing := store.Standing{
 		Relays: []store.Relay{{ID: "other", Beat: 1, Lease: time.Minute}},
 		Leases: []store.Lease{{Lane: 1, Relay: "vanished", Token: 1}},
 	}
-	r.saw(standing, 0)
-	r.saw(standing, 59*time.Second)
+	r.observe(standing, 0)
+	r.observe(standing, 59*time.Second)
 	for id, want := range map[string]bool{"other": false, "vanished": true, "self": false, "unheard": false} {
-		if got := r.dead(id, 59*time.Second); got != want {
+		if got := r.isDead(id, 59*time.Second); got != want {
 			t.Errorf("after 59 s %s is dead: %v, want %v", id, got, want)
 		}
 	}
-	if !r.dead("other", time.Minute) {
+	if !r.isDead("other", time.Minute) {
 		t.Error("nobody dies")
 	}
 }
 
-// TestRelay_forgotten_comes_back is of a relay that was frozen in its first second
-// and woke between its removal and the next look of who removed it: it begins
-// again with the beat that it died with.
-func TestRelay_forgotten_comes_back(t *testing.T) {
-	r := newRoster(store.Relay{ID: "self", Lease: time.Second})
+// TestRelay_rejoins_after_it_was_removed covers a relay that was frozen in its first second, and woke between its
+// removal and the remover's next heartbeat. It restarts with the heartbeat count that it had before.
+func TestRelay_rejoins_after_it_was_removed(t *testing.T) {
+	r := newPeerTracker(store.Relay{ID: "self", Lease: time.Second})
 	standing := store.Standing{Relays: []store.Relay{{ID: "frozen", Beat: 1, Lease: time.Second}}}
-	r.saw(standing, 0)
-	r.saw(standing, 2*time.Second)
-	if ids := r.forget(standing, 2*time.Second); !slices.Equal(ids, []string{"frozen"}) {
+	r.observe(standing, 0)
+	r.observe(standing, 2*time.Second)
+	if ids := r.removeDead(standing, 2*time.Second); !slices.Equal(ids, []string{"frozen"}) {
 		t.Fatalf("%v are to be forgotten", ids)
 	}
-	r.saw(standing, 2500*time.Millisecond)
-	if r.dead("frozen", 3*time.Second) {
+	r.observe(standing, 2500*time.Millisecond)
+	if r.isDead("frozen", 3*time.Second) {
 		t.Error("who beats again is held for dead")
 	}
 }

@@ -9,117 +9,119 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// tenure is the lanes that a relay holds: it renews their leases, and takes or gives up lanes to reach its share. Only
-// the dispatcher's goroutine uses it.
-type tenure struct {
-	relay  *Relay
-	self   store.Relay
-	roster *roster
-	lanes  map[int]*lane
+// laneLeases manages the lanes that a relay holds: it renews their leases, and takes or gives up lanes to
+// reach its share. Only the dispatcher's goroutine uses it.
+type laneLeases struct {
+	relay *Relay
+	self  store.Relay
+	peers *peerTracker
+	lanes map[int]*lane
 
-	until   time.Duration // when a lease taken now ends
-	server  time.Time     // when the database of the last beat was started; zero after an outage
-	alive   int           // relays, this one included
-	covered bool          // each lane belongs to this relay or to another working one
+	publishUntil    time.Duration // when a lease taken now ends
+	serverStarted   time.Time     // when the database of the last heartbeat was started; zero after an outage
+	liveRelays      int           // relays, this one included
+	allLanesCovered bool          // each lane belongs to this relay or to another working one
 }
 
-func newTenure(r *Relay) *tenure {
+func newLaneLeases(r *Relay) *laneLeases {
 	self := store.Relay{ID: store.NewID(), Name: r.cfg.Name, Lease: r.cfg.Lease}
-	return &tenure{relay: r, self: self, roster: newRoster(self), lanes: map[int]*lane{}}
+	return &laneLeases{relay: r, self: self, peers: newPeerTracker(self), lanes: map[int]*lane{}}
 }
 
-// beat tells the others that this relay is there.
-func (t *tenure) beat(ctx context.Context) (s store.Standing, err error) {
-	err = t.relay.call(ctx, func(ctx context.Context) (err error) {
-		s, err = t.relay.cfg.Outbox.Beat(ctx, t.self)
+// heartbeat announces this relay, and returns all relays and leases.
+func (ll *laneLeases) heartbeat(ctx context.Context) (s store.Standing, err error) {
+	err = ll.relay.callStore(ctx, func(ctx context.Context) (err error) {
+		s, err = ll.relay.cfg.Outbox.Beat(ctx, ll.self)
 		return err
 	})
 	return s, err
 }
 
-// forget removes the dead relays that hold no lease.
-func (t *tenure) forget(ctx context.Context, s store.Standing, now time.Duration) {
-	if ids := t.roster.forget(s, now); len(ids) > 0 {
-		_ = t.relay.call(ctx, func(ctx context.Context) error { return t.relay.cfg.Outbox.Forget(ctx, ids) })
+// removeDeadRelays removes the dead relays that hold no lease.
+func (ll *laneLeases) removeDeadRelays(ctx context.Context, s store.Standing, now time.Duration) {
+	if ids := ll.peers.removeDead(s, now); len(ids) > 0 {
+		_ = ll.relay.callStore(ctx, func(ctx context.Context) error { return ll.relay.cfg.Outbox.Forget(ctx, ids) })
 	}
 }
 
-// noteServer ends all leases when another server answers. A standby may have a claim
+// expireIfServerChanged ends all leases when another server answers. A standby may have a claim
 // and lack its outcomes, and only taking the lane anew settles such rows.
-func (t *tenure) noteServer(started time.Time) {
-	if started.Equal(t.server) {
+func (ll *laneLeases) expireIfServerChanged(started time.Time) {
+	if started.Equal(ll.serverStarted) {
 		return
 	}
-	t.server = started
-	for _, l := range t.lanes {
-		l.until.Store(0)
+	ll.serverStarted = started
+	for _, l := range ll.lanes {
+		l.publishUntil.Store(0)
 	}
 }
 
-// renew extends the leases that this relay still holds. A beat that returns too late proves nothing: another relay may
-// presume this one dead and be about to take the lease. Such a lane must be taken again, and only one of the two relays
-// gets it.
-func (t *tenure) renew(s store.Standing, start, now time.Duration) {
-	t.roster.saw(s, now)
-	t.noteServer(s.Started)
-	t.until = start + t.relay.cfg.Lease/4*3
+// renew extends the leases that this relay still holds. A heartbeat that returns too late proves nothing:
+// another relay may presume this one dead and be about to take the lease. Such a lane must be taken again,
+// and only one of the two relays gets it.
+func (ll *laneLeases) renew(s store.Standing, start, now time.Duration) {
+	ll.peers.observe(s, now)
+	ll.expireIfServerChanged(s.Started)
+	ll.publishUntil = start + ll.relay.cfg.Lease/4*3
 	lost, lapsed := 0, 0
 	for _, l := range s.Leases {
-		have := t.lanes[l.Lane]
+		held := ll.lanes[l.Lane]
 		switch {
-		case have != nil && l != have.lease:
-			have.until.Store(0)
-			delete(t.lanes, l.Lane)
+		case held != nil && l != held.lease:
+			held.publishUntil.Store(0)
+			delete(ll.lanes, l.Lane)
 			lost++
-		case have == nil && l.Relay == t.self.ID: // it was taken, and the answer was lost
-			t.lanes[l.Lane] = &lane{lease: l, lapsed: true}
-		case have != nil && !have.lapsed && !have.mayPublish(now):
-			have.lapsed = true
+		case held == nil && l.Relay == ll.self.ID: // it was taken, and the answer was lost
+			ll.lanes[l.Lane] = &lane{lease: l, lapsed: true}
+		case held != nil && !held.lapsed && !held.mayPublish(now):
+			held.lapsed = true
 			lapsed++
-		case have != nil && !have.lapsed:
-			have.until.Store(int64(t.until))
+		case held != nil && !held.lapsed:
+			held.publishUntil.Store(int64(ll.publishUntil))
 		}
 	}
-	t.tellLanes(RelayLost, lost)
-	t.tellLanes(RelayLapsed, lapsed)
+	ll.emitLaneCount(RelayLost, lost)
+	ll.emitLaneCount(RelayLapsed, lapsed)
 }
 
-func (t *tenure) tellLanes(kind RelayEventKind, n int) {
+func (ll *laneLeases) emitLaneCount(kind RelayEventKind, n int) {
 	if n > 0 {
-		t.relay.tell(RelayEvent{Kind: kind, Count: n})
+		ll.relay.emit(RelayEvent{Kind: kind, Count: n})
 	}
 }
 
-// balance brings this relay to its fair share of the lanes. It reports whether it may have new ones.
-func (t *tenure) balance(ctx context.Context, s store.Standing) bool {
-	t.alive = t.roster.alive(t.relay.now())
-	share := (store.Lanes + t.alive - 1) / t.alive
-	keep := len(t.lanes)
-	for _, l := range t.lanes {
+// rebalance brings this relay to its fair share of the lanes. It reports whether it may have new ones.
+func (ll *laneLeases) rebalance(ctx context.Context, s store.Standing) bool {
+	ll.liveRelays = ll.peers.countAlive(ll.relay.now())
+	share := (store.Lanes + ll.liveRelays - 1) / ll.liveRelays
+	keep := len(ll.lanes)
+	for _, l := range ll.lanes {
 		l.excess = false
 	}
-	for _, busy := range []bool{false, true} { // those that nobody works on go first
-		for _, l := range t.lanes {
-			if keep > share && (l.busy > 0) == busy {
+	for _, busy := range []bool{false, true} { // yield idle lanes first
+		for _, l := range ll.lanes {
+			if keep > share && (l.activeBatches > 0) == busy {
 				l.excess = true
 				keep--
 			}
 		}
 	}
-	t.yieldExcess(ctx)
-	took := t.take(ctx, s, share-keep)
-	t.covered = !slices.ContainsFunc(s.Leases, func(l store.Lease) bool { return t.lanes[l.Lane] == nil && !t.roster.works(l.Relay, t.relay.now()) })
+	ll.yieldExcess(ctx)
+	took := ll.take(ctx, s, share-keep)
+	ll.allLanesCovered = !slices.ContainsFunc(s.Leases, func(l store.Lease) bool {
+		return ll.lanes[l.Lane] == nil && !ll.peers.isActive(l.Relay, ll.relay.now())
+	})
 	return took
 }
 
-func (t *tenure) yieldExcess(ctx context.Context) {
-	t.yield(ctx, t.leases(func(l *lane) bool { return l.excess && l.busy == 0 }), false)
+func (ll *laneLeases) yieldExcess(ctx context.Context) {
+	ll.yield(ctx, ll.matching(func(l *lane) bool { return l.excess && l.activeBatches == 0 }), false)
 }
 
-// leases returns the leases of the lanes that match the predicate.
-func (t *tenure) leases(so func(*lane) bool) (leases []store.Lease) {
-	for _, l := range t.lanes {
-		if so(l) {
+// matching returns the leases of the lanes that match the predicate.
+func (ll *laneLeases) matching(match func(*lane) bool) (leases []store.Lease) {
+	for _, l := range ll.lanes {
+		if match(l) {
 			leases = append(leases, l.lease)
 		}
 	}
@@ -127,27 +129,27 @@ func (t *tenure) leases(so func(*lane) bool) (leases []store.Lease) {
 }
 
 // yield gives leases up. They are gone for this relay whatever the answer is.
-func (t *tenure) yield(ctx context.Context, leases []store.Lease, gone bool) {
+func (ll *laneLeases) yield(ctx context.Context, leases []store.Lease, gone bool) {
 	for _, l := range leases {
-		if have := t.lanes[l.Lane]; have != nil {
-			have.until.Store(0)
-			delete(t.lanes, l.Lane)
+		if held := ll.lanes[l.Lane]; held != nil {
+			held.publishUntil.Store(0)
+			delete(ll.lanes, l.Lane)
 		}
 	}
 	if len(leases) == 0 && !gone {
 		return
 	}
-	_ = t.relay.call(ctx, func(ctx context.Context) error { // the next beat shows the result
-		return t.relay.cfg.Outbox.Yield(ctx, t.self.ID, leases, gone)
+	_ = ll.relay.callStore(ctx, func(ctx context.Context) error { // the next heartbeat shows the result
+		return ll.relay.cfg.Outbox.Yield(ctx, ll.self.ID, leases, gone)
 	})
 }
 
 // take retakes the lapsed lanes, and takes up to n lanes that are free or belong to dead relays.
-func (t *tenure) take(ctx context.Context, s store.Standing, n int) bool {
-	wanted := t.leases(func(l *lane) bool { return l.lapsed && l.busy == 0 && !l.excess })
-	now := t.relay.now()
+func (ll *laneLeases) take(ctx context.Context, s store.Standing, n int) bool {
+	wanted := ll.matching(func(l *lane) bool { return l.lapsed && l.activeBatches == 0 && !l.excess })
+	now := ll.relay.now()
 	for _, i := range rand.Perm(len(s.Leases)) { // relays that start together want different ones
-		if l := s.Leases[i]; n > 0 && t.lanes[l.Lane] == nil && (l.Relay == "" || t.roster.dead(l.Relay, now)) {
+		if l := s.Leases[i]; n > 0 && ll.lanes[l.Lane] == nil && (l.Relay == "" || ll.peers.isDead(l.Relay, now)) {
 			wanted = append(wanted, l)
 			n--
 		}
@@ -156,27 +158,27 @@ func (t *tenure) take(ctx context.Context, s store.Standing, n int) bool {
 		return false
 	}
 	var taken []store.Lease
-	err := t.relay.call(ctx, func(ctx context.Context) (err error) {
-		taken, err = t.relay.cfg.Outbox.Take(ctx, t.self.ID, wanted)
+	err := ll.relay.callStore(ctx, func(ctx context.Context) (err error) {
+		taken, err = ll.relay.cfg.Outbox.Take(ctx, ll.self.ID, wanted)
 		return err
 	})
 	if err != nil {
-		return false // the next beat shows the result
+		return false // the next heartbeat shows the result
 	}
-	t.took(taken, wanted)
+	ll.addTaken(taken, wanted)
 	return true
 }
 
-func (t *tenure) took(taken, wanted []store.Lease) {
+func (ll *laneLeases) addTaken(taken, wanted []store.Lease) {
 	over := 0
 	for _, l := range taken {
-		have := &lane{lease: l}
-		have.until.Store(int64(t.until))
-		t.lanes[l.Lane] = have
-		if slices.ContainsFunc(wanted, func(was store.Lease) bool { return was.Lane == l.Lane && was.Relay != "" && was.Relay != t.self.ID }) {
+		held := &lane{lease: l}
+		held.publishUntil.Store(int64(ll.publishUntil))
+		ll.lanes[l.Lane] = held
+		if slices.ContainsFunc(wanted, func(was store.Lease) bool { return was.Lane == l.Lane && was.Relay != "" && was.Relay != ll.self.ID }) {
 			over++
 		}
 	}
-	t.tellLanes(RelayTook, len(taken)-over)
-	t.tellLanes(RelayTookOver, over)
+	ll.emitLaneCount(RelayTook, len(taken)-over)
+	ll.emitLaneCount(RelayTookOver, over)
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// greetEvery is how often the relay checks its login.
-const greetEvery = 15 * time.Second
+// loginCheckInterval is how often the relay checks its login.
+const loginCheckInterval = 15 * time.Second
 
-// greet checks the login at the broker, so that a wrong password or an outage shows up without a row. The exits cannot
-// tell: an outlet may notice a lost connection only with its next row.
-func (r *Relay) greet(ctx context.Context) {
+// monitorLogin checks the login at the broker, so that a wrong password or an outage shows up without a row. The
+// publishers cannot tell: an outlet may notice a lost connection only with its next row.
+func (r *Relay) monitorLogin(ctx context.Context) {
 	door, ok := r.cfg.Broker.(broker.Door)
 	if !ok {
 		return
@@ -26,52 +26,52 @@ func (r *Relay) greet(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		wait := greetEvery
+		wait := loginCheckInterval
 		if err == nil {
 			b.reset()
 		} else {
-			wait = b.next(firstWait, greetEvery)
+			wait = b.next(minBackoff, loginCheckInterval)
 		}
-		r.note(&r.refused, err, RelayEvent{Kind: RelayClosed, Wait: wait, Err: err}, RelayEvent{Kind: RelayOpened})
-		pause(ctx, wait)
+		r.trackError(&r.loginErr, err, RelayEvent{Kind: RelayClosed, Wait: wait, Err: err}, RelayEvent{Kind: RelayOpened})
+		sleep(ctx, wait)
 	}
 	r.mu.Lock()
-	r.refused = nil
+	r.loginErr = nil
 	r.mu.Unlock()
 }
 
-// countEvery is how often the relay counts the rows that wait for a closed destination.
-const countEvery = 10 * time.Second
+// waitingCountInterval is how often the relay counts the rows that wait for a closed destination.
+const waitingCountInterval = 10 * time.Second
 
-// countWaiting lets [Relay.Status] say how many rows wait where. It asks the database only while a destination is closed
+// monitorWaitingRows lets [Relay.Status] say how many rows wait where. It asks the database only while a destination is closed
 // or rows are refused. It asks a slow database less often, until counting takes 1/300 of the time. The wait grows in
 // steps, because one slow answer may be due to a lock or an outage.
-func (r *Relay) countWaiting(ctx context.Context) {
+func (r *Relay) monitorWaitingRows(ctx context.Context) {
 	refusals := int64(0)
-	for wait := countEvery; pause(ctx, wait); {
+	for wait := waitingCountInterval; sleep(ctx, wait); {
 		was := refusals
-		refusals = r.books.refusals.Load()
+		refusals = r.counters.refusals.Load()
 		r.mu.Lock()
-		known := len(r.waiting) + len(r.unneeded)
+		known := len(r.waiting) + len(r.closedAndEmpty)
 		r.mu.Unlock()
-		if refusals == was && known == 0 && len(r.exits.closed()) == 0 {
-			wait = countEvery
+		if refusals == was && known == 0 && len(r.publishers.closedDestinations()) == 0 {
+			wait = waitingCountInterval
 			continue
 		}
 		start := r.now()
 		status, err := r.cfg.Outbox.Status(ctx)
-		wait = max(countEvery, min(300*(r.now()-start), 4*wait))
+		wait = max(waitingCountInterval, min(300*(r.now()-start), 4*wait))
 		if err != nil {
-			continue // the beat reports what is wrong with the database
+			continue // the heartbeat reports what is wrong with the database
 		}
-		r.mendBreakers(status.Groups)
+		r.resetUnusedBreakers(status.Groups)
 		waiting := map[string]store.Waiting{}
 		for _, w := range status.Waiting(time.Now()) {
 			waiting[w.Destination] = w
 		}
 		unneeded := r.closedWithoutRows(status.Groups)
 		r.mu.Lock()
-		r.waiting, r.unneeded = waiting, unneeded
+		r.waiting, r.closedAndEmpty = waiting, unneeded
 		r.mu.Unlock()
 	}
 }
@@ -80,7 +80,7 @@ func (r *Relay) countWaiting(ctx context.Context) {
 // exchange whose name was a mistake, so an alert about it would last until the relay is restarted.
 func (r *Relay) closedWithoutRows(groups []store.Group) map[string]bool {
 	closed := map[string]bool{}
-	for _, c := range r.exits.closed() {
+	for _, c := range r.publishers.closedDestinations() {
 		closed[c.Destination] = true
 	}
 	for _, g := range groups {
@@ -91,17 +91,17 @@ func (r *Relay) closedWithoutRows(groups []store.Group) map[string]bool {
 	return closed
 }
 
-// mendBreakers closes the breakers of destinations whose refused rows have all failed, expired or been removed.
-func (r *Relay) mendBreakers(groups []store.Group) {
+// resetUnusedBreakers closes the breakers of destinations whose refused rows have all failed, expired or been removed.
+func (r *Relay) resetUnusedBreakers(groups []store.Group) {
 	refusing := map[string]bool{}
 	for _, g := range groups {
 		if g.State != store.Failed && g.Class.OfSome() {
 			refusing[g.Destination] = true
 		}
 	}
-	for _, e := range r.exits.list() {
-		if !refusing[e.name] {
-			e.mend()
+	for _, p := range r.publishers.list() {
+		if !refusing[p.name] {
+			p.resetBreaker()
 		}
 	}
 }

@@ -13,15 +13,13 @@ import (
 // type gets that of the request. ref works as in [Find]. The message must have a capture id or a message id, so that
 // Answer can be sure to act on the one that it has found.
 //
-// The request names the address, and its sender may be a stranger. So Answer calls
-// agree with the request before it publishes anything. If agree returns an error,
-// Answer stops.
+// The request names the address, and its sender may be untrusted. So Answer calls agree with the request
+// before it publishes anything. If agree returns an error, Answer stops.
 //
 // Besides the errors of Find, it returns [ErrNoReplyAddress], and [ErrCallerGone] if
 // nobody waits for the answer any more. Then the request stays.
 func Answer(ctx context.Context, s broker.Sifter, p Place, ref string, reply *broker.Reply, agree func(*broker.Stored) error) (*broker.Stored, error) {
-	// Counted once for both passes: right after the first one a broker may
-	// still be taking its messages back.
+	// Counted once for both scans: right after the first one a broker may still be taking its messages back.
 	depth, err := s.Depth(ctx, p.Queue)
 	if err != nil {
 		return nil, err
@@ -47,9 +45,9 @@ func Answer(ctx context.Context, s broker.Sifter, p Place, ref string, reply *br
 	}
 	var failed error
 	bounds := Bounds{Limit: 1, Window: depth.Messages, Failed: func(_ *broker.Stored, err error) { failed = err }}
-	outcome, err := newPass(p, bounds, func(m *broker.Stored) (broker.Action, string, error) {
-		if !alike(m, request) {
-			return broker.Action{}, "", nil // a stranger can give two requests one id, and two addresses
+	outcome, err := newQueueScan(p, bounds, func(m *broker.Stored) (broker.Action, string, error) {
+		if !sameMessage(m, request) {
+			return broker.Action{}, "", nil // a producer can give two requests one id, and two addresses
 		}
 		return broker.Action{Verb: broker.VerbReply, Reply: reply}, "", nil
 	}).run(ctx, s)

@@ -43,22 +43,21 @@ const (
 	batchBytes = 8 << 20
 )
 
-// lastConfirms is how long a replay that is stopped still waits for the copies on their way.
-const lastConfirms = 2 * time.Second
+// confirmGrace is how long a cancelled replay still waits for the confirms of copies in flight.
+const confirmGrace = 2 * time.Second
 
-// ReplayAsides gives messages that were set aside back to their queues, in batches. rows
-// are as [store.SetAsides] lists them, oldest first. A row is removed when its copy is
-// confirmed and routed. If a consumer sets the message aside again in the meantime, it
-// stays. If the process is killed, up to 64 messages may be in their queue although their
-// rows are still there. These duplicates carry the replay's id. If a copy fails, its row
-// stays, and the others go on.
+// ReplayAsides replays messages that were set aside to their queues, in batches. rows are as
+// [store.SetAsides] lists them, oldest first. A row is removed when its copy is confirmed and routed. If a
+// consumer sets the message aside again in the meantime, it stays. If the process is killed, up to 64
+// messages may be in their queue although their rows are still there. These duplicates carry the replay's
+// id. If a copy fails, its row stays, and the others go on.
 func ReplayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, rows []store.Aside, o AsideOptions) (id string, done AsideOutcome, err error) {
 	o.ID = cmp.Or(o.ID, NewReplayID())
-	sending, cut := linger.After(ctx, lastConfirms)
+	sending, cut := linger.After(ctx, confirmGrace)
 	defer cut()
 	send, end := broker.PublishMany(sending, p)
 	defer end()
-	r := &asideReplay{AsideOptions: o, send: send, done: AsideOutcome{Total: len(rows)}}
+	r := &asideReplay{AsideOptions: o, send: send, outcome: AsideOutcome{Total: len(rows)}}
 	for len(rows) > 0 && err == nil {
 		ids := nextBatch(rows)
 		rows = rows[len(ids):]
@@ -66,7 +65,7 @@ func ReplayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, ro
 			err = r.batch(ctx, s, ids)
 		}
 	}
-	return o.ID, r.done, err
+	return o.ID, r.outcome, err
 }
 
 // nextBatch returns the ids of the first rows, and at least one.
@@ -83,26 +82,26 @@ func nextBatch(rows []store.Aside) (ids []string) {
 
 type asideReplay struct {
 	AsideOptions
-	send  broker.Send
-	done  AsideOutcome
-	fatal error // the first error that concerns more than one message
+	send    broker.Send
+	outcome AsideOutcome
+	fatal   error // the first error that concerns more than one message
 }
 
 func (r *asideReplay) batch(ctx context.Context, s store.SetAsides, ids []string) error {
 	var sent []string
 	err := s.ReplayAsides(ctx, ids, func(rows []store.Aside) []string {
-		r.done.Gone += len(ids) - len(rows)
+		r.outcome.Gone += len(ids) - len(rows)
 		sent = r.publish(ctx, rows)
 		return sent
 	})
 	switch {
 	case err == nil:
-		r.done.Moved += len(sent)
+		r.outcome.Moved += len(sent)
 	case len(sent) > 0:
 		err = fmt.Errorf("%d more messages are in their queue, but their rows may still be there: %w", len(sent), err)
 	}
 	if r.Moved != nil {
-		r.Moved(r.done)
+		r.Moved(r.outcome)
 	}
 	return errors.Join(r.fatal, err)
 }
@@ -114,23 +113,23 @@ func (r *asideReplay) publish(ctx context.Context, rows []store.Aside) (sent []s
 		if r.fatal = cmp.Or(r.fatal, ctx.Err()); r.fatal != nil {
 			break
 		}
-		if outcome, err := r.giveBack(rows[i]); r.note(rows[i].ID, err) {
+		if outcome, err := r.sendCopy(rows[i]); r.recordResult(rows[i].ID, err) {
 			outcomes[i] = outcome
 		}
 	}
 	for i, outcome := range outcomes {
-		if outcome != nil && r.note(rows[i].ID, outcome()) {
+		if outcome != nil && r.recordResult(rows[i].ID, outcome()) {
 			sent = append(sent, rows[i].ID)
 		}
 	}
 	return sent
 }
 
-// note records what went wrong with a row, and reports whether nothing did.
-func (r *asideReplay) note(id string, err error) bool {
+// recordResult records what went wrong with a row, and reports whether nothing did.
+func (r *asideReplay) recordResult(id string, err error) bool {
 	switch {
 	case broker.OfOne(err):
-		r.done.Failed++
+		r.outcome.Failed++
 		if r.Failed != nil {
 			r.Failed(id, err)
 		}
@@ -140,7 +139,7 @@ func (r *asideReplay) note(id string, err error) bool {
 	return err == nil
 }
 
-func (r *asideReplay) giveBack(a store.Aside) (outcome func() error, err error) {
+func (r *asideReplay) sendCopy(a store.Aside) (outcome func() error, err error) {
 	queue := cmp.Or(r.Queue, a.Queue)
 	if queue == "" {
 		return nil, fmt.Errorf("%w: the row does not say which queue it came from: name one", broker.ErrConfig)
@@ -150,7 +149,7 @@ func (r *asideReplay) giveBack(a store.Aside) (outcome func() error, err error) 
 		return nil, err
 	}
 	to := broker.Target{Queue: queue, Key: a.Key}
-	// Without a capture, the consumer would mistake the route of this replay for the origin.
+	// Without failure headers, the consumer would mistake the route of this replay for the origin.
 	history := (&broker.Stored{Message: m}).History(to)
 	history.FirstFailedAt = a.At // the inbox keeps its records from then on, if the message is parked or set aside again
 	history.Each(func(name string, v any) { m.Headers[name] = v })

@@ -15,8 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// tally is a store and a broker that note how a replay uses them. What real ones do is tested with the command.
-type tally struct {
+// asideSpy is a store and a broker that record how a replay uses them. What real ones do is tested with the
+// command.
+type asideSpy struct {
 	store.SetAsides
 	broker.Publisher
 	rows    []store.Aside
@@ -27,22 +28,22 @@ type tally struct {
 	flying, most int
 }
 
-func newTally(n int) *tally {
-	y := &tally{outcome: func(string) error { return nil }}
+func newAsideSpy(n int) *asideSpy {
+	y := &asideSpy{outcome: func(string) error { return nil }}
 	for i := range n {
 		y.rows = append(y.rows, store.Aside{ID: strconv.Itoa(i), MessageID: strconv.Itoa(i), Queue: "orders", Headers: []byte("{}")})
 	}
 	return y
 }
 
-func (y *tally) ReplayAsides(_ context.Context, ids []string, publish func([]store.Aside) []string) error {
+func (y *asideSpy) ReplayAsides(_ context.Context, ids []string, publish func([]store.Aside) []string) error {
 	y.batches = append(y.batches, len(ids))
 	rows := slices.DeleteFunc(slices.Clone(y.rows), func(a store.Aside) bool { return !slices.Contains(ids, a.ID) })
 	y.removed = append(y.removed, publish(rows)...)
 	return nil
 }
 
-func (y *tally) PublishMany(ctx context.Context) (broker.Send, func()) {
+func (y *asideSpy) PublishMany(ctx context.Context) (broker.Send, func()) {
 	return func(_ broker.Target, m *broker.Message) (func() error, error) {
 		y.flying++
 		y.most = max(y.most, y.flying)
@@ -53,13 +54,13 @@ func (y *tally) PublishMany(ctx context.Context) (broker.Send, func()) {
 	}, func() {}
 }
 
-func (y *tally) replay(ctx context.Context) (triage.AsideOutcome, error) {
+func (y *asideSpy) replay(ctx context.Context) (triage.AsideOutcome, error) {
 	_, done, err := triage.ReplayAsides(ctx, y, y, y.rows, triage.AsideOptions{})
 	return done, err
 }
 
 func TestReplayAsides_works_in_bounded_batches(t *testing.T) {
-	y := newTally(100)
+	y := newAsideSpy(100)
 	y.rows[70].Size = 16 << 20
 	done, err := y.replay(t.Context())
 	if err != nil || done.Moved != 100 || y.most != 64 || !slices.Equal(y.batches, []int{64, 6, 1, 29}) {
@@ -68,7 +69,7 @@ func TestReplayAsides_works_in_bounded_batches(t *testing.T) {
 }
 
 func TestReplayAsides_removes_only_what_has_arrived(t *testing.T) {
-	y := newTally(200)
+	y := newAsideSpy(200)
 	y.outcome = func(id string) error { return map[string]error{"3": broker.ErrRefused, "70": broker.ErrUnknown}[id] }
 	done, err := y.replay(t.Context())
 	if !errors.Is(err, broker.ErrUnknown) || done.Moved != 126 || done.Failed != 1 || slices.Contains(y.removed, "3") || slices.Contains(y.removed, "70") {
@@ -77,7 +78,7 @@ func TestReplayAsides_removes_only_what_has_arrived(t *testing.T) {
 }
 
 func TestReplayAsides_that_is_stopped_waits_for_its_copies(t *testing.T) {
-	y := newTally(100)
+	y := newAsideSpy(100)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	y.outcome = func(string) error { stop(); return nil }
@@ -86,7 +87,7 @@ func TestReplayAsides_that_is_stopped_waits_for_its_copies(t *testing.T) {
 	}
 }
 
-func (y *tally) PutAside(_ context.Context, a store.Aside) error {
+func (y *asideSpy) PutAside(_ context.Context, a store.Aside) error {
 	y.rows = append(y.rows, a)
 	return nil
 }
@@ -94,7 +95,7 @@ func (y *tally) PutAside(_ context.Context, a store.Aside) error {
 func TestReplayAsides_keeps_the_origin_and_the_doubt_about_it(t *testing.T) {
 	origin := broker.Origin{Exchange: "shop", Key: "order.paid", Queue: "orders"}
 	for header, hearsay := range map[string]bool{"tenant": false, "x-death": true, broker.HeaderHearsay: true} {
-		y, b := newTally(0), membroker.New()
+		y, b := newAsideSpy(0), membroker.New()
 		b.DeclareQueue("orders")
 		m := &broker.Message{ID: "m", Origin: origin, Headers: map[string]any{header: true}}
 		if err := inbox.SetAside(t.Context(), y, "billing", m, "early", ""); err != nil {
@@ -112,7 +113,7 @@ func TestReplayAsides_keeps_the_origin_and_the_doubt_about_it(t *testing.T) {
 
 // The inbox keeps its records from that time on, and a part of the message may have been applied then.
 func TestReplayAsides_keeps_the_time_of_a_message_that_is_set_aside_again(t *testing.T) {
-	y, b := newTally(1), membroker.New()
+	y, b := newAsideSpy(1), membroker.New()
 	b.DeclareQueue("orders")
 	y.rows[0].At = time.Date(2020, 3, 1, 12, 0, 0, 7000, time.UTC)
 	if _, done, err := triage.ReplayAsides(t.Context(), y, b, y.rows, triage.AsideOptions{}); err != nil || done.Moved != 1 {

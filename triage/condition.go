@@ -61,8 +61,8 @@ func matchAll(all []Condition, in any) bool {
 	return true
 }
 
-// fields decodes a JSON body and keeps its numbers as written. It returns nil for invalid JSON.
-func fields(body []byte) (v any) {
+// decodeJSONBody decodes a JSON body and keeps its numbers as written. It returns nil for invalid JSON.
+func decodeJSONBody(body []byte) (v any) {
 	d := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(body, []byte("\ufeff"))))
 	d.UseNumber()
 	if d.Decode(&v) != nil {
@@ -79,7 +79,7 @@ func anyAt(in any, path string, match func(any) bool) bool {
 		if !last && path[end] != '.' {
 			continue // a name may contain dots, so try each dot as a separator
 		}
-		for _, v := range named(within, path[:end]) {
+		for _, v := range membersNamed(within, path[:end]) {
 			if last && match(v) || !last && anyAt(v, path[end+1:], match) {
 				return true
 			}
@@ -104,7 +104,7 @@ func members(in any) map[string]any {
 	}
 }
 
-func named(within map[string]any, name string) []any {
+func membersNamed(within map[string]any, name string) []any {
 	if name == "*" {
 		return slices.Collect(maps.Values(within))
 	}

@@ -7,17 +7,17 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Copies finds failures that an exchange has put into several queues of one broker. Equal messages
+// Copies finds failed messages that an exchange has put into several queues of one broker. Equal messages
 // in one queue are not copies: a producer may have sent both.
-type Copies map[content]string
+type Copies map[contentHash]string
 
 // Add remembers m. If m is a copy, it returns the other queue, in which the failure was seen first.
 func (c Copies) Add(m *broker.Stored) (first string) {
-	if parkedByUs(m) || m.DeadLettered == "" && Name(m) == "" && foreign(m).Library == "" {
+	if parkedByHoldfast(m) || m.DeadLettered == "" && Name(m) == "" && libraryRecord(m).Library == "" {
 		return ""
 	}
 	from := recordedOrigin(m)
-	key := content(sha256.Sum256(fmt.Appendf(nil, "%x %q %d %d %v", contentOf(m.Message),
+	key := contentHash(sha256.Sum256(fmt.Appendf(nil, "%x %q %d %d %v", hashContent(m.Message),
 		[]string{Name(m), from.Queue, from.Exchange, from.Key, claimOf(m).Queue, ReplayID(m), m.Message.CorrelationID, m.Message.ReplyTo},
 		FailedAt(m).UnixNano(), m.Message.Timestamp.Unix(), Deaths(m))))
 	if c[key] == "" {

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// Death is one entry of RabbitMQ's own dead-letter record (x-death). The broker has
-// moved the message out of Queue Count times, the last time at Time.
+// Death is one entry in RabbitMQ's own dead-letter record (x-death). The broker has moved the message out
+// of Queue Count times, the last time at Time.
 type Death struct {
 	Queue    string    `json:"queue"`
 	Reason   string    `json:"reason"`
@@ -37,7 +37,7 @@ func Deaths(m *broker.Stored) []Death {
 		}
 		d.Count, _ = integerOf(table["count"])
 		d.Time, _ = table["time"].(time.Time)
-		d.Time = inUTC(d.Time)
+		d.Time = jsonSafeTime(d.Time)
 		keys, _ := typed.Plain(table["routing-keys"]).([]any)
 		for _, k := range keys {
 			d.Keys = append(d.Keys, textOf(k))
@@ -47,10 +47,10 @@ func Deaths(m *broker.Stored) []Death {
 	return deaths
 }
 
-// furtherKeys returns the routing keys that m had besides its first. RabbitMQ takes them from
+// extraRoutingKeys returns the routing keys that m had besides its first. RabbitMQ takes them from
 // the lists CC and BCC, and records them when it dead-letters m from queue. They may be forged,
 // so use them only to refuse a message.
-func furtherKeys(m *broker.Stored, queue string) (keys []string) {
+func extraRoutingKeys(m *broker.Stored, queue string) (keys []string) {
 	for _, header := range []string{"CC", "BCC"} {
 		list, _ := typed.Plain(m.Message.Headers[header]).([]any)
 		for _, key := range list {
@@ -65,9 +65,9 @@ func furtherKeys(m *broker.Stored, queue string) (keys []string) {
 	return keys
 }
 
-// rejections counts how often the consumers of queue have rejected a message. These are its
+// countRejections counts how often the consumers of queue have rejected a message. These are its
 // attempts, if no library has counted them.
-func rejections(deaths []Death, queue string) int {
+func countRejections(deaths []Death, queue string) int {
 	for _, d := range deaths {
 		if d.Queue == queue && d.Reason == "rejected" {
 			return int(min(max(d.Count, 0), math.MaxInt32))

@@ -63,7 +63,7 @@ func TestDelay_queue_gets_no_replay(t *testing.T) {
 
 func TestDelay_queue_in_an_old_export_is_corrected(t *testing.T) {
 	t.Parallel()
-	d := newDesk(t)
+	d := newFixture(t)
 	d.DeclareQueue("orders.dlq")
 	e := triage.NewEntry(expiredIn("orders.dlq", "orders.retry"), triage.Detail{Headers: true})
 	e.OriginQueue, e.Key, e.OriginHearsay = "orders.retry", "orders.retry", false

@@ -15,14 +15,14 @@ import (
 )
 
 // staleListing lists a row that is gone before the others.
-type staleListing struct{ *tally }
+type staleListing struct{ *asideSpy }
 
 func (s staleListing) Asides(_ context.Context, f store.AsideFilter) ([]store.Aside, error) {
 	return append([]store.Aside{{ID: "gone"}}, s.rows...)[:f.Limit], nil
 }
 
 func TestDeprecated_Redrive_stops_at_the_first_failure(t *testing.T) {
-	y, b := newTally(9), membroker.New()
+	y, b := newAsideSpy(9), membroker.New()
 	defer b.Close()
 	b.DeclareQueue("orders")
 	y.rows[2].Queue = "nowhere"

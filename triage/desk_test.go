@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// desk is a broker in memory with the queue orders and what belongs to it.
-type desk struct {
+// fixture is a broker in memory with the queue orders and what belongs to it.
+type fixture struct {
 	*membroker.Broker
 	t *testing.T
 }
@@ -24,18 +24,18 @@ const (
 
 var place = triage.Place{Queue: parked}
 
-func newDesk(t *testing.T) *desk {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	b := membroker.New()
 	t.Cleanup(func() { _ = b.Close() })
 	for _, q := range []string{source, parked, "orders.hold", "holdfast.parked"} {
 		b.DeclareQueue(q)
 	}
-	return &desk{Broker: b, t: t}
+	return &fixture{Broker: b, t: t}
 }
 
-// captured is the record of a failure, with change made to it.
-func captured(id string, change func(*broker.Capture)) *broker.Capture {
+// newCapture returns failure headers, modified by change.
+func newCapture(id string, change func(*broker.Capture)) *broker.Capture {
 	c := &broker.Capture{
 		ID: id, Attempt: 5, Reason: broker.ReasonExhausted, Error: "the bank said no",
 		Origin:        broker.Origin{Queue: source, Exchange: "shop", Key: "orders.created"},
@@ -47,8 +47,8 @@ func captured(id string, change func(*broker.Capture)) *broker.Capture {
 	return c
 }
 
-// put stores a message with a capture, or without one.
-func (d *desk) put(queue string, c *broker.Capture, change func(*broker.Message)) {
+// put stores a message with or without failure headers.
+func (d *fixture) put(queue string, c *broker.Capture, change func(*broker.Message)) {
 	d.t.Helper()
 	m := &broker.Message{Body: []byte(`{"n":1}`), ContentType: "application/json", Headers: map[string]any{"tenant": "acme"}}
 	if c != nil {
@@ -65,15 +65,15 @@ func (d *desk) put(queue string, c *broker.Capture, change func(*broker.Message)
 }
 
 // fill parks n messages, p1 … pn.
-func (d *desk) fill(n int) {
+func (d *fixture) fill(n int) {
 	d.t.Helper()
 	for i := range n {
-		d.put(parked, captured(fmt.Sprintf("p%d", i+1), nil), nil)
+		d.put(parked, newCapture(fmt.Sprintf("p%d", i+1), nil), nil)
 	}
 }
 
-// ids are the bodies of a queue's messages, as a quick way to tell them apart.
-func (d *desk) bodies(queue string) []string {
+// bodies returns the bodies of a queue's messages, which tell them apart.
+func (d *fixture) bodies(queue string) []string {
 	out := []string{}
 	for _, m := range d.Messages(queue) {
 		out = append(out, string(m.Message.Body))
@@ -81,7 +81,7 @@ func (d *desk) bodies(queue string) []string {
 	return out
 }
 
-func (d *desk) want(queue string, ids ...string) {
+func (d *fixture) want(queue string, ids ...string) {
 	d.t.Helper()
 	want := []string{}
 	for _, id := range ids {

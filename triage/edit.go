@@ -37,7 +37,7 @@ func EditAndReplay(
 	if err := o.validate(p); err != nil {
 		return nil, err
 	}
-	depth, err := b.Depth(ctx, p.Queue) // counted once for both passes, as for an answer
+	depth, err := b.Depth(ctx, p.Queue) // counted once for both scans, as for an answer
 	if err != nil {
 		return nil, err
 	}
@@ -45,8 +45,8 @@ func EditAndReplay(
 	if err != nil {
 		return nil, err
 	}
-	r := newReplaying(ctx, b, o)
-	a, why, err := r.copy(m)
+	r := newReplayRun(ctx, b, o)
+	a, why, err := r.planCopy(m)
 	if err != nil {
 		return m, err
 	}
@@ -58,12 +58,12 @@ func EditAndReplay(
 		return m, err
 	}
 	sent := false
-	outcome, err := newPass(p, Bounds{Limit: 1, Window: depth.Messages}, func(now *broker.Stored) (broker.Action, string, error) {
-		if !alike(now, m) {
+	outcome, err := newQueueScan(p, Bounds{Limit: 1, Window: depth.Messages}, func(now *broker.Stored) (broker.Action, string, error) {
+		if !sameMessage(now, m) {
 			return broker.Action{}, "", nil
 		}
 		o.Follow.add(now, o.queueOf(Origin(now)), a.Stamp)
-		if err := b.Publish(ctx, a.Target, edited(now, a, edit)); err != nil {
+		if err := b.Publish(ctx, a.Target, editedCopy(now, a, edit)); err != nil {
 			o.Follow.forget(now)
 			return broker.Action{}, "", err
 		}
@@ -79,15 +79,15 @@ func EditAndReplay(
 	return m, err
 }
 
-// edited returns the copy that the action a describes, with the changes of e.
-func edited(m *broker.Stored, a broker.Action, e Edit) *broker.Message {
+// editedCopy returns the copy that the action a describes, with the changes of e.
+func editedCopy(m *broker.Stored, a broker.Action, e Edit) *broker.Message {
 	c, s := *m.Message, *m
 	c.Origin = cmp.Or(a.Claimed, c.Origin)
 	s.Message, s.Hearsay = &c, m.Hearsay || a.Claimed != broker.Origin{}
 	c.Headers, c.Body = e.Headers, e.Body
 	inner, _ := s.Unwrapped()
 	c = *inner
-	c.Headers = anew(&s, c.Headers, a.Target)
+	c.Headers = freshHeaders(&s, c.Headers, a.Target)
 	c.Body = s.FreshBody()
 	maps.Copy(c.Headers, a.Stamp)
 	what := []string{e.What}
@@ -98,8 +98,8 @@ func edited(m *broker.Stored, a broker.Action, e Edit) *broker.Message {
 	return &c
 }
 
-// anew returns the headers that give a copy of m a fresh start at its target, as in a replay.
-func anew(m *broker.Stored, headers map[string]any, to broker.Target) map[string]any {
+// freshHeaders returns the headers that give a copy of m a fresh start at its target, as in a replay.
+func freshHeaders(m *broker.Stored, headers map[string]any, to broker.Target) map[string]any {
 	own := map[string]any{}
 	for name, v := range headers {
 		if !broker.FailureField(name) || name == broker.HeaderExpiration {

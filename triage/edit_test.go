@@ -11,7 +11,7 @@ import (
 )
 
 func TestEditAndReplay(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(3)
 	change := func(m *broker.Stored) (triage.Edit, error) {
 		if m.Capture.ID != "p2" {
@@ -46,7 +46,7 @@ func TestEditAndReplay_leaves_the_original(t *testing.T) {
 		"when_there_is_no_such_id": {ref: "p9", queue: source, change: same, want: triage.ErrNotFound},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := newDesk(t)
+			d := newFixture(t)
 			d.fill(2)
 			_, err := triage.EditAndReplay(t.Context(), d, place, tc.ref, triage.ReplayOptions{Queue: tc.queue, Force: true}, tc.change)
 			if !errors.Is(err, tc.want) {
@@ -59,9 +59,9 @@ func TestEditAndReplay_leaves_the_original(t *testing.T) {
 }
 
 func TestEditAndReplay_removes_the_message_that_was_edited(t *testing.T) {
-	for name, c := range map[string]*broker.Capture{"among_those_of_one_id": captured("a", nil), "without_an_id": nil} {
+	for name, c := range map[string]*broker.Capture{"among_those_of_one_id": newCapture("a", nil), "without_an_id": nil} {
 		t.Run(name, func(t *testing.T) {
-			d := newDesk(t)
+			d := newFixture(t)
 			d.put(parked, c, nil)
 			d.put(parked, c, func(m *broker.Message) { m.Headers["tenant"] = "globex" })
 			change := func(m *broker.Stored) (triage.Edit, error) { return triage.Edit{Headers: m.Message.Headers}, nil }
@@ -77,13 +77,13 @@ func TestEditAndReplay_removes_the_message_that_was_edited(t *testing.T) {
 	}
 }
 
-// cutAfterCopy loses its connection at the end of a sift in which a copy was published.
-type cutAfterCopy struct{ *desk }
+// disconnectAfterCopy loses its connection at the end of a scan in which a copy was published.
+type disconnectAfterCopy struct{ *fixture }
 
-func (c cutAfterCopy) Sift(
+func (c disconnectAfterCopy) Sift(
 	ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
-	sifted, err := c.desk.Sift(ctx, queue, o, pick)
+	sifted, err := c.fixture.Sift(ctx, queue, o, pick)
 	if len(c.Messages(source)) > 0 {
 		err = broker.ErrUnreachable
 	}
@@ -91,10 +91,10 @@ func (c cutAfterCopy) Sift(
 }
 
 func TestEditAndReplay_says_that_the_copy_was_sent_before_it_failed(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(1)
 	change := func(*broker.Stored) (triage.Edit, error) { return triage.Edit{Body: []byte("mended")}, nil }
-	_, err := triage.EditAndReplay(t.Context(), cutAfterCopy{d}, place, "p1", triage.ReplayOptions{Queue: source}, change)
+	_, err := triage.EditAndReplay(t.Context(), disconnectAfterCopy{d}, place, "p1", triage.ReplayOptions{Queue: source}, change)
 	if !errors.Is(err, broker.ErrUnreachable) || !strings.Contains(err.Error(), "the changed message was sent") {
 		t.Errorf("the error is %v", err)
 	}

@@ -16,7 +16,7 @@ type Entry struct {
 	Type      string `json:"type"` // always "message"
 	Queue     string `json:"queue"`
 	Position  int    `json:"position"`
-	ID        string `json:"id,omitempty"` // the capture's
+	ID        string `json:"id,omitempty"` // from the failure headers
 	MessageID string `json:"message_id,omitempty"`
 
 	// Library is another library that has given up on the message. Task is its name for
@@ -54,7 +54,7 @@ type Entry struct {
 	Release       string    `json:"release,omitempty"`
 	Token         string    `json:"token,omitempty"`
 
-	// NotBefore is the capture's field of that name.
+	// NotBefore is the field of that name in [broker.Capture].
 	//
 	// Deprecated: New copies have [broker.Capture].Wait instead.
 	NotBefore time.Time `json:"not_before,omitzero"`
@@ -111,17 +111,17 @@ type Detail struct {
 
 // NewEntry describes m.
 func NewEntry(m *broker.Stored, show Detail) Entry {
-	f, from := foreign(m), originOf(m)
+	f, from := libraryRecord(m), originOf(m)
 	e := Entry{
-		Type: "message", Queue: m.Queue, Position: m.Position + 1, Group: cause.ID(failure(m, f)),
+		Type: "message", Queue: m.Queue, Position: m.Position + 1, Group: cause.ID(failureText(m, f)),
 		MessageID: m.Message.ID, Lap: m.Message.Lap,
-		OriginKnown: from.Queue != "", OriginHearsay: from.hearsay, QueueHearsay: from.unconfirmed,
+		OriginKnown: from.Queue != "", OriginHearsay: from.routeUntrusted, QueueHearsay: from.queueUnconfirmed,
 		OriginQueue: from.Queue, Exchange: from.Exchange, Key: from.Key,
-		FailedAt: inUTC(FailedAt(m)), DeadLettered: m.DeadLettered, Deaths: Deaths(m),
+		FailedAt: jsonSafeTime(FailedAt(m)), DeadLettered: m.DeadLettered, Deaths: Deaths(m),
 		Replays: Replays(m), ReplayID: ReplayID(m),
 		CorrelationID: m.Message.CorrelationID, ReplyTo: m.Message.ReplyTo,
 		ContentType: m.Message.ContentType, ContentEncoding: m.Message.ContentEncoding,
-		MessageType: m.Message.Type, AppID: m.Message.AppID, Timestamp: inUTC(m.Message.Timestamp),
+		MessageType: m.Message.Type, AppID: m.Message.AppID, Timestamp: jsonSafeTime(m.Message.Timestamp),
 		Size: len(m.Message.Body),
 	}
 	if e.Timestamp.IsZero() && !m.Message.Timestamp.IsZero() {
@@ -131,21 +131,21 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		e.CaptureError = m.CaptureErr.Error()
 	}
 	if m.Capture != nil {
-		e.capture(m.Capture)
+		e.setCapture(m.Capture)
 	}
-	if !parkedByUs(m) {
-		e.foreign(f)
+	if !parkedByHoldfast(m) {
+		e.setLibraryRecord(f)
 	}
 	if show.Headers {
-		e.Headers, e.Binary = typed.Table(m.Message.Headers), e.binary()
+		e.Headers, e.Binary = typed.Table(m.Message.Headers), e.binaryProperties()
 	}
 	if show.Body {
-		e.body(m.Message.Body, show)
+		e.setBody(m.Message.Body, show)
 	}
 	return e
 }
 
-// properties are the texts in which a producer may put any bytes.
+// properties returns the string fields in which a producer may put any bytes.
 func (e *Entry) properties() map[string]*string {
 	return map[string]*string{
 		"message_id": &e.MessageID, "correlation_id": &e.CorrelationID, "reply_to": &e.ReplyTo, "key": &e.Key,
@@ -153,7 +153,7 @@ func (e *Entry) properties() map[string]*string {
 	}
 }
 
-func (e *Entry) binary() map[string][]byte {
+func (e *Entry) binaryProperties() map[string][]byte {
 	exact := map[string][]byte{}
 	for name, text := range e.properties() {
 		if !utf8.ValidString(*text) {
@@ -171,18 +171,18 @@ func (e *Entry) restoreBinary() {
 	}
 }
 
-func (e *Entry) capture(c *broker.Capture) {
+func (e *Entry) setCapture(c *broker.Capture) {
 	e.ID, e.Reason, e.Attempt, e.Lap, e.Crashes = c.ID, c.Reason, c.Attempt, c.Lap, c.Crashes
 	e.Error, e.ErrorSHA256, e.Cause = c.Error, c.ErrorSHA256, c.Cause
-	e.FirstFailedAt = inUTC(c.FirstFailedAt)
-	e.NotBefore = inUTC(c.NotBefore) //nolint:staticcheck // both fields are deprecated
+	e.FirstFailedAt = jsonSafeTime(c.FirstFailedAt)
+	e.NotBefore = jsonSafeTime(c.NotBefore) //nolint:staticcheck // both fields are deprecated
 	e.FirstError, e.Failures = c.FirstError, c.Failures
 	e.ErrorType, e.Host, e.Release, e.Token = c.Type, c.Host, c.Release, c.Token
 }
 
-func (e *Entry) foreign(f dialect.Record) {
+func (e *Entry) setLibraryRecord(f dialect.Record) {
 	e.Library, e.Task, e.DeletedBy, e.ID = f.Library, f.Task, f.DeletedBy, cmp.Or(e.ID, f.ID)
-	if n := cmp.Or(f.Attempts, rejections(e.Deaths, e.OriginQueue)); n > 0 || f.Library != "" {
+	if n := cmp.Or(f.Attempts, countRejections(e.Deaths, e.OriginQueue)); n > 0 || f.Library != "" {
 		e.Attempt = n
 	}
 	if f.Error != "" { // a history describes an earlier failure
@@ -191,18 +191,18 @@ func (e *Entry) foreign(f dialect.Record) {
 	}
 }
 
-func (e *Entry) body(body []byte, show Detail) {
+func (e *Entry) setBody(body []byte, show Detail) {
 	if show.Bytes > 0 && len(body) > show.Bytes {
 		body, e.BodyCut = body[:show.Bytes], true
 	}
 	e.Body = body
-	if text := wholeRunes(body, e.BodyCut); show.Text && utf8.Valid(text) {
+	if text := trimPartialRune(body, e.BodyCut); show.Text && utf8.Valid(text) {
 		e.BodyText = string(text)
 	}
 }
 
-// wholeRunes drops a partial character at the end of a truncated body.
-func wholeRunes(body []byte, cut bool) []byte {
+// trimPartialRune drops a partial character at the end of a truncated body.
+func trimPartialRune(body []byte, cut bool) []byte {
 	if !cut {
 		return body
 	}
@@ -235,6 +235,6 @@ func Name(m *broker.Stored) string {
 	case m.Message.ID != "":
 		return m.Message.ID
 	default:
-		return foreign(m).ID
+		return libraryRecord(m).ID
 	}
 }

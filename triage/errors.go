@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// The verbs return these errors, and wrap those of the broker.
+// The operations return these errors, and wrap those of the broker.
 var (
 	// ErrNotFound: no waiting message has that id. Nothing was done.
 	ErrNotFound = errors.New("triage: no such message")

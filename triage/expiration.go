@@ -43,7 +43,7 @@ func (o *ReplayOptions) expiration(m *broker.Stored) (time.Duration, string) {
 	case m.Expiration == 0 || o.Expiration == ExpirationRestart:
 		return m.Expiration, ""
 	}
-	end := born(m).Add(m.Expiration)
+	end := publishedAt(m).Add(m.Expiration)
 	left := time.Until(end) // for each message: a replay can take hours
 	if left <= 0 {
 		return 0, fmt.Sprintf("its time was over at %s: drop its expiration, or start it again", end.UTC().Format(time.RFC3339))
@@ -51,10 +51,10 @@ func (o *ReplayOptions) expiration(m *broker.Stored) (time.Duration, string) {
 	return min(left, m.Expiration), ""
 }
 
-// born is when m was published, as near as can be told.
-func born(m *broker.Stored) time.Time {
+// publishedAt estimates when m was published.
+func publishedAt(m *broker.Stored) time.Time {
 	switch {
-	case plausible(m.Message.Timestamp): // many producers send milliseconds for seconds
+	case isPlausibleTime(m.Message.Timestamp): // many producers send milliseconds for seconds
 		return m.Message.Timestamp
 	case m.Capture != nil && !m.Capture.FirstFailedAt.IsZero():
 		return m.Capture.FirstFailedAt

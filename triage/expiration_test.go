@@ -11,17 +11,17 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// expiring is a broker whose messages have an expiration. It keeps that of the last copy.
-type expiring struct {
-	*desk
+// expiringBroker is a broker whose messages have an expiration. It keeps that of the last copy.
+type expiringBroker struct {
+	*fixture
 	has  time.Duration
 	copy *time.Duration
 }
 
-func (e expiring) Sift(
+func (e expiringBroker) Sift(
 	ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
-	return e.desk.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
+	return e.fixture.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 		m.Expiration = e.has
 		a, err := pick(ctx, m)
 		*e.copy = a.Expiration
@@ -58,13 +58,13 @@ func TestReplay_of_what_expires(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := newDesk(t)
-				d.put(parked, captured("a", nil), tc.message)
+				d := newFixture(t)
+				d.put(parked, newCapture("a", nil), tc.message)
 				var got time.Duration
 				why := ""
 				o := triage.ReplayOptions{Queue: source, Expiration: tc.expiration}
 				o.Refused = func(r triage.Refusal) { why = r.Why }
-				_, outcome, err := triage.Replay(t.Context(), expiring{d, tc.has, &got}, place, o)
+				_, outcome, err := triage.Replay(t.Context(), expiringBroker{d, tc.has, &got}, place, o)
 				if err != nil || got != tc.want || outcome.Moved+outcome.Refused != 1 || (why == "") != (tc.why == "") || !strings.Contains(why, tc.why) {
 					t.Errorf("%v, refused because of %q, %+v, %v", got, why, outcome, err)
 				}
@@ -75,11 +75,11 @@ func TestReplay_of_what_expires(t *testing.T) {
 
 func TestReplay_refuses_what_expires_while_it_runs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDesk(t)
+		d := newFixture(t)
 		d.fill(4) // they failed two hours ago
 		o := triage.ReplayOptions{Queue: source, Expiration: triage.ExpirationKeep}
 		o.Rate = 1
-		_, outcome, err := triage.Replay(t.Context(), expiring{d, 2*time.Hour + 1500*time.Millisecond, new(time.Duration)}, place, o)
+		_, outcome, err := triage.Replay(t.Context(), expiringBroker{d, 2*time.Hour + 1500*time.Millisecond, new(time.Duration)}, place, o)
 		if err != nil || outcome.Moved != 2 || outcome.Refused != 2 {
 			t.Errorf("%+v, %v", outcome, err)
 		}

@@ -38,9 +38,9 @@ func Export(ctx context.Context, s broker.Sifter, p Place, b Bounds, w io.Writer
 	if !remove {
 		return exportOnly(ctx, s, p, b, disk, write)
 	}
-	// One sync for each message: a second pass that removes what a first one
-	// wrote would have to tell apart messages that carry no identity.
-	return newPass(p, b, func(m *broker.Stored) (broker.Action, string, error) {
+	// One sync for each message: a second scan that removes what a first one wrote would have to tell apart
+	// messages that carry no identity.
+	return newQueueScan(p, b, func(m *broker.Stored) (broker.Action, string, error) {
 		if err := write(m); err != nil {
 			return broker.Action{}, "", err
 		}

@@ -14,9 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// Find returns the one message that ref names, and does not change it. ref is a capture
-// id or at least its first eight characters, a message id, or a place in the queue: #1
-// is the head.
+// Find returns the one message that ref names, and does not change it. ref is a capture id or at least its
+// first eight characters, a message id, or a position in the queue: #1 is the head.
 //
 // It returns [ErrNotFound], or an [AmbiguousError] if several messages fit. A crash can
 // leave two copies of one message. They count as one, and Find returns the first.
@@ -25,35 +24,35 @@ func Find(ctx context.Context, s broker.Sifter, p Place, ref string) (*broker.St
 }
 
 func find(ctx context.Context, s broker.Sifter, p Place, ref string, window int) (*broker.Stored, error) {
-	if place, ok := strings.CutPrefix(ref, "#"); ok {
-		return findAt(ctx, s, p, place, window)
+	if position, ok := strings.CutPrefix(ref, "#"); ok {
+		return findAt(ctx, s, p, position, window)
 	}
 	if ref == "" {
 		return nil, fmt.Errorf("triage: an empty id names no message")
 	}
-	f := finder{ref: ref, seen: contents{}}
-	if _, err := List(ctx, s, p, ListOptions{Window: window}, f.look); err != nil {
+	f := finder{ref: ref, seen: hashesByID{}}
+	if _, err := List(ctx, s, p, ListOptions{Window: window}, f.visit); err != nil {
 		return nil, err
 	}
 	return f.result(p.Queue)
 }
 
-// finder prefers an exact fit to any number of prefixes.
+// finder prefers an exact match to any number of prefixes.
 type finder struct {
 	ref   string
 	best  *broker.Stored
-	fit   identity
-	seen  contents // what counts as one message
+	match idMatch
+	seen  hashesByID // recognises copies of one message
 	names []string
 }
 
-func (f *finder) look(m *broker.Stored) error {
-	fit := hasID(m, f.ref)
-	if fit == notHis || fit < f.fit {
+func (f *finder) visit(m *broker.Stored) error {
+	fit := matchByID(m, f.ref)
+	if fit == noMatch || fit < f.match {
 		return nil
 	}
-	if fit > f.fit {
-		f.fit, f.best, f.names = fit, nil, nil
+	if fit > f.match {
+		f.match, f.best, f.names = fit, nil, nil
 		clear(f.seen)
 	}
 	one, known := Name(m), f.seen.has(m)
@@ -83,10 +82,10 @@ func (f *finder) result(queue string) (*broker.Stored, error) {
 	}
 }
 
-func findAt(ctx context.Context, s broker.Sifter, p Place, place string, window int) (*broker.Stored, error) {
-	n, err := strconv.Atoi(place)
+func findAt(ctx context.Context, s broker.Sifter, p Place, position string, window int) (*broker.Stored, error) {
+	n, err := strconv.Atoi(position)
 	if err != nil || n < 1 {
-		return nil, fmt.Errorf("triage: #%s is not a place in a queue: the head is #1", place)
+		return nil, fmt.Errorf("triage: #%s is not a place in a queue: the head is #1", position)
 	}
 	var found *broker.Stored
 	seen, err := List(ctx, s, Place{Queue: p.Queue}, ListOptions{Look: n, Window: window}, func(m *broker.Stored) error {
@@ -110,67 +109,69 @@ func findAt(ctx context.Context, s broker.Sifter, p Place, place string, window 
 	return found, nil
 }
 
-// alike reports whether a verb may act on a in place of b, which it found in an earlier look.
-// Places change meanwhile. And ids repeat: a producer may send one event, with one id and
-// one body, under several keys or to several tenants.
-func alike(a, b *broker.Stored) bool {
+// sameMessage reports whether an operation may act on a in place of b, which it found in an earlier scan.
+// Positions change meanwhile. And ids repeat: a producer may send one event, with one id and one body,
+// under several keys or to several tenants.
+func sameMessage(a, b *broker.Stored) bool {
 	x, y := a.Message, b.Message
 	return Name(a) == Name(b) && x.Origin == y.Origin && x.CorrelationID == y.CorrelationID && x.ReplyTo == y.ReplyTo &&
-		x.AppID == y.AppID && x.Timestamp.Equal(y.Timestamp) && contentOf(x) == contentOf(y)
+		x.AppID == y.AppID && x.Timestamp.Equal(y.Timestamp) && hashContent(x) == hashContent(y)
 }
 
-// Counted are messages that were counted before a verb moves them. Other messages may
-// take their places in the queue while a person thinks about their number.
-type Counted map[content]int
+// Counted is the set of messages that were counted before an operation moves them. Other messages may take
+// their positions in the queue while a person considers that count.
+type Counted map[contentHash]int
 
 // Add adds m to the counted messages.
-func (c Counted) Add(m *broker.Stored) { c[counted(m)]++ }
+func (c Counted) Add(m *broker.Stored) { c[countKey(m)]++ }
 
 // take reports whether m was counted, and removes it from the count: a second equal message may have arrived later.
 func (c Counted) take(m *broker.Stored) bool {
-	if c[counted(m)] == 0 {
+	if c[countKey(m)] == 0 {
 		return false
 	}
-	c[counted(m)]--
+	c[countKey(m)]--
 	return true
 }
 
-// counted hashes m without its headers, because a broker may change some of them at each look.
-func counted(m *broker.Stored) content {
+// countKey hashes m without its headers, because a broker may change some of them at each scan.
+func countKey(m *broker.Stored) contentHash {
 	h := sha256.New()
 	fmt.Fprintf(h, "%q", Name(m))
 	h.Write(m.Message.Body)
-	return content(h.Sum(nil))
+	return contentHash(h.Sum(nil))
 }
 
-// contents tell messages of one capture id apart. Copies of one message have the same content; a producer can write the
-// id of somebody else's failure on its own message.
-type contents map[string]content
+// hashesByID tells messages of one capture id apart. Copies of one message have the same content; a producer
+// can write the id of somebody else's failure on its own message.
+type hashesByID map[string]contentHash
 
-// content is a hash of all that a producer wrote.
-type content [sha256.Size]byte
+// contentHash is a hash of all that a producer wrote.
+type contentHash [sha256.Size]byte
 
-func contentOf(m *broker.Message) content {
+func hashContent(m *broker.Message) contentHash {
 	headers := maps.Clone(m.Headers)
-	maps.DeleteFunc(headers, func(name string, _ any) bool { return broker.FailureField(name) || recorded.MatchString(name) })
+	maps.DeleteFunc(headers, func(name string, _ any) bool {
+		return broker.FailureField(name) || brokerHeaderPattern.MatchString(name)
+	})
 	h := sha256.New()
 	_ = json.NewEncoder(h).Encode([]any{m.ID, m.Type, typed.Table(headers)}) // a hash never fails
 	h.Write(m.Body)
-	return content(h.Sum(nil))
+	return contentHash(h.Sum(nil))
 }
 
-// recorded are headers that brokers add in transit.
-var recorded = regexp.MustCompile(`^(x-death|x-first-death-.*|x-last-death-.*|x-delivery-count|x-acquired-count|Nats-.*)$`)
+// brokerHeaderPattern matches headers that brokers add in transit.
+var brokerHeaderPattern = regexp.MustCompile(`^(x-death|x-first-death-.*|x-last-death-.*|x-delivery-count|x-acquired-count|Nats-.*)$`)
 
-func (c contents) has(m *broker.Stored) bool {
+func (c hashesByID) has(m *broker.Stored) bool {
 	_, known := c[Name(m)]
 	return known
 }
 
-func (c contents) same(m *broker.Stored) bool { return c[Name(m)] == contentOf(m.Message) }
+func (c hashesByID) same(m *broker.Stored) bool { return c[Name(m)] == hashContent(m.Message) }
 
-func (c contents) add(m *broker.Stored) {
+func (c hashesByID) add(m *broker.Stored) {
 	if !c.has(m) {
-		c[Name(m)] = contentOf(m.Message)
+		c[Name(m)] = hashContent(m.Message)
 	}
 }

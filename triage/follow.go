@@ -11,10 +11,10 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// End is what happened to a replayed message. The set is closed.
+// End is the outcome of a replayed message. The set is closed.
 type End string
 
-// The ends.
+// The outcomes.
 const (
 	// EndProcessed: the handler succeeded. EndDiscarded: the handler dropped the
 	// message on purpose.
@@ -29,12 +29,12 @@ const (
 	// EndWaiting: the message failed again and will be retried.
 	EndWaiting End = "waiting"
 
-	// EndUnknown: there is no news. The message is still waiting, or a consumer is
-	// working on it, or its consumer does not report: only Holdfast's consumers do.
+	// EndUnknown: nothing was reported. The message is still waiting, or a consumer is working on it, or its
+	// consumer does not report: only Holdfast's consumers do.
 	EndUnknown End = "no_news"
 )
 
-// Fate is what happened to one replayed message.
+// Fate describes the outcome of one replayed message.
 type Fate struct {
 	Type      string `json:"type"` // always "fate"
 	ID        string `json:"id,omitempty"`
@@ -55,29 +55,29 @@ type Fate struct {
 	reason string // why it had failed
 }
 
-func (f *Fate) final() bool { return f.End != EndWaiting && f.End != EndUnknown }
+func (f *Fate) isFinal() bool { return f.End != EndWaiting && f.End != EndUnknown }
 
-// Following finds out what happens to the messages of one replay. Holdfast's consumers
-// report it. Messages that others reject are found in the queues where they end up.
+// Following tracks the outcomes of the messages of one replay. Holdfast's consumers report it. Messages
+// that others reject are found in the queues where they end up.
 type Following struct {
-	replay string
-	stop   func()
+	replayID string
+	stop     func()
 
-	mu        sync.Mutex
-	pass      int
-	fates     map[string]*Fate // by copy
-	order     []string
-	elsewhere map[string]int // copies that failed with other subscribers, by their queue
-	told      bool           // a consumer has reported
-	news      chan struct{}  // signals that there is news
+	mu         sync.Mutex
+	scanNumber int
+	fates      map[string]*Fate // by copy
+	order      []string
+	elsewhere  map[string]int // copies that failed with other subscribers, by their queue
+	hasReports bool           // a consumer has reported
+	updated    chan struct{}  // signals a changed outcome
 }
 
 // Follow starts to follow a replay. Pass the result to [ReplayOptions], and call Stop
 // at the end.
 func Follow(ctx context.Context, s broker.Sifter, replay string) (*Following, error) {
-	f := &Following{replay: replay, stop: func() {}, fates: map[string]*Fate{}, elsewhere: map[string]int{}, news: make(chan struct{}, 1)}
+	f := &Following{replayID: replay, stop: func() {}, fates: map[string]*Fate{}, elsewhere: map[string]int{}, updated: make(chan struct{}, 1)}
 	if watcher, can := s.(broker.Watcher); can {
-		stop, err := watcher.Watch(ctx, replay, f.heard)
+		stop, err := watcher.Watch(ctx, replay, f.handleReport)
 		if err != nil {
 			return nil, err
 		}
@@ -89,19 +89,19 @@ func Follow(ctx context.Context, s broker.Sifter, replay string) (*Following, er
 // Stop stops following the replay.
 func (f *Following) Stop() { f.stop() }
 
-// begin starts a new pass. Passes are numbered because several may cover the same place.
-func (f *Following) begin() {
+// beginScan starts a new scan. Scans are numbered because several may cover the same queue.
+func (f *Following) beginScan() {
 	if f == nil {
 		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.pass++
+	f.scanNumber++
 }
 
-// copyOf returns a name for the copy of m that is unique within its replay. The caller holds the lock.
-func (f *Following) copyOf(m *broker.Stored) string {
-	return fmt.Sprintf("%d:%s#%d", f.pass, m.Queue, m.Position+1)
+// copyID returns a name for the copy of m that is unique within its replay. The caller holds the lock.
+func (f *Following) copyID(m *broker.Stored) string {
+	return fmt.Sprintf("%d:%s#%d", f.scanNumber, m.Queue, m.Position+1)
 }
 
 // add follows a copy of m, and marks the copy in stamp.
@@ -113,10 +113,10 @@ func (f *Following) add(m *broker.Stored, queue string, stamp map[string]any) {
 	if m.Capture != nil {
 		fate.ID = m.Capture.ID
 	}
-	fate.reason, fate.Before = whyKept(m)
+	fate.reason, fate.Before = failureReason(m)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	name := f.copyOf(m)
+	name := f.copyID(m)
 	stamp[broker.HeaderWatched] = name
 	f.fates[name], f.order = fate, append(f.order, name)
 }
@@ -128,18 +128,18 @@ func (f *Following) forget(m *broker.Stored) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.fates, f.copyOf(m))
+	delete(f.fates, f.copyID(m))
 }
 
-// whyKept returns why m is in its queue. A dead letter may still carry the error of an earlier failure.
-func whyKept(m *broker.Stored) (reason, text string) {
-	switch f := foreign(m); {
+// failureReason returns why m is in its queue. A dead letter may still carry the error of an earlier failure.
+func failureReason(m *broker.Stored) (reason, text string) {
+	switch f := libraryRecord(m); {
 	case f.Error != "":
 		return m.DeadLettered, f.Error
 	case m.DeadLettered != "":
 		return m.DeadLettered, ""
-	case m.Capture != nil && m.Capture.Reason == "" && strings.HasPrefix(m.Capture.Error, unrecorded): // see keepGroup
-		reason, _, _ = strings.Cut(strings.TrimPrefix(m.Capture.Error, unrecorded), ",")
+	case m.Capture != nil && m.Capture.Reason == "" && strings.HasPrefix(m.Capture.Error, noErrorPrefix): // see preserveGroup
+		reason, _, _ = strings.Cut(strings.TrimPrefix(m.Capture.Error, noErrorPrefix), ",")
 		return reason, ""
 	case m.Capture != nil:
 		return string(m.Capture.Reason), m.Capture.Error
@@ -155,8 +155,8 @@ func groupOf(reason, text string) string {
 	return broker.Fingerprint(text)
 }
 
-// heard handles a report from a consumer.
-func (f *Following) heard(n broker.News) {
+// handleReport handles a report from a consumer.
+func (f *Following) handleReport(n broker.News) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch fate := f.fates[n.Copy]; {
@@ -168,42 +168,42 @@ func (f *Following) heard(n broker.News) {
 		}
 		return
 	}
-	f.told = true
+	f.hasReports = true
 	switch n.Fate {
 	case broker.FateDone.String():
-		f.became(n.Copy, EndProcessed, "")
+		f.recordEnd(n.Copy, EndProcessed, "")
 	case broker.FateDiscard.String():
-		f.became(n.Copy, EndDiscarded, n.Error)
+		f.recordEnd(n.Copy, EndDiscarded, n.Error)
 	case broker.FatePark.String():
-		f.failed(n.Copy, string(n.Reason), n.Error)
+		f.recordFailure(n.Copy, string(n.Reason), n.Error)
 	default:
-		f.became(n.Copy, EndWaiting, n.Error)
+		f.recordEnd(n.Copy, EndWaiting, n.Error)
 	}
 }
 
-// failed records that a message is kept for a human again. The lock is held.
-func (f *Following) failed(name, reason, text string) {
+// recordFailure records that a message is kept for a human again. The lock is held.
+func (f *Following) recordFailure(name, reason, text string) {
 	end := EndOther
 	if fate := f.fates[name]; fate != nil && groupOf(fate.reason, fate.Before) == groupOf(reason, text) {
 		end = EndSame
 	}
-	f.became(name, end, text)
+	f.recordEnd(name, end, text)
 }
 
-// became records an end. The lock is held.
-func (f *Following) became(name string, end End, text string) {
+// recordEnd records an outcome. The lock is held.
+func (f *Following) recordEnd(name string, end End, text string) {
 	fate := f.fates[name]
-	if fate == nil || fate.final() {
+	if fate == nil || fate.isFinal() {
 		return
 	}
 	fate.End, fate.Error = end, text
 	select {
-	case f.news <- struct{}{}:
+	case f.updated <- struct{}{}:
 	default:
 	}
 }
 
-// Ends counts the messages by what happened to them.
+// Ends counts the messages by outcome.
 func (f *Following) Ends() map[End]int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -236,109 +236,108 @@ func (f *Following) Fates() []Fate {
 }
 
 const (
-	// lookEvery is how often Wait checks the depth of the places while no consumer reports.
-	lookEvery = 2 * time.Second
+	// depthPollInterval is how often Wait checks the depth of the queues while no consumer reports.
+	depthPollInterval = 2 * time.Second
 
-	// mostLooks limits how often Wait reads their messages meanwhile, because reading can have a cost.
-	mostLooks = 2
+	// maxInterimScans limits how often Wait reads their messages meanwhile, because reading can have a cost.
+	maxInterimScans = 2
 )
 
-// Wait waits until something has happened to every message, for at most patience.
-// places are the queues in which messages end up when they fail again. told is called
-// when there is news, and may be nil.
+// Wait waits until something has happened to every message, for at most patience. places are the queues in
+// which messages end up when they fail again. told is called when an outcome changes, and may be nil.
 func (f *Following) Wait(ctx context.Context, s broker.Sifter, places []string, patience time.Duration, told func()) error {
-	look := &looker{Following: f, sifter: s, places: places, depths: map[string]int{}}
+	scanner := &failedCopyScanner{Following: f, sifter: s, queues: places, depths: map[string]int{}}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(depthPollInterval)
 	defer tick.Stop()
-	for f.open() {
+	for f.hasPending() {
 		select {
-		case <-f.news:
+		case <-f.updated:
 			if told != nil {
 				told()
 			}
 		case <-tick.C:
-			if f.silent() && look.looks < mostLooks {
-				if err := look.look(ctx); err != nil && ctx.Err() == nil {
+			if f.noReports() && scanner.scans < maxInterimScans {
+				if err := scanner.scanChanged(ctx); err != nil && ctx.Err() == nil {
 					return err
 				}
 			}
 		case <-ctx.Done():
-			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastLook)
+			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalScanTimeout)
 			defer cancel()
-			return look.look(last)
+			return scanner.scanChanged(last)
 		}
 	}
 	return nil
 }
 
-// lastLook is how long the look at the end may take.
-const lastLook = 30 * time.Second
+// finalScanTimeout limits the scan at the end of Wait.
+const finalScanTimeout = 30 * time.Second
 
-func (f *Following) open() bool {
+func (f *Following) hasPending() bool {
 	ends := f.Ends()
 	return ends[EndUnknown]+ends[EndWaiting] > 0
 }
 
-func (f *Following) silent() bool {
+func (f *Following) noReports() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return !f.told
+	return !f.hasReports
 }
 
-// looker looks for replayed messages in places that have changed.
-type looker struct {
+// failedCopyScanner searches queues whose depth has changed for replayed messages that failed again.
+type failedCopyScanner struct {
 	*Following
 	sifter broker.Sifter
-	places []string
-	depths map[string]int // when they were looked at
-	looks  int
+	queues []string
+	depths map[string]int // at their last scan
+	scans  int
 }
 
-func (l *looker) look(ctx context.Context) error {
-	for _, place := range l.places {
-		depth, err := l.sifter.Depth(ctx, place)
+func (sc *failedCopyScanner) scanChanged(ctx context.Context) error {
+	for _, queueName := range sc.queues {
+		depth, err := sc.sifter.Depth(ctx, queueName)
 		switch {
-		case broker.Permanent(err): // it is not there yet, or not ours to see
+		case broker.Permanent(err): // the queue does not exist yet, or we may not read it
 			continue
 		case err != nil:
 			return err
-		case depth.Messages == l.depths[place]:
+		case depth.Messages == sc.depths[queueName]:
 			continue
 		}
-		l.looks++
-		l.depths[place] = depth.Messages
-		if _, err := List(ctx, l.sifter, Place{Queue: place}, ListOptions{}, l.found); err != nil {
+		sc.scans++
+		sc.depths[queueName] = depth.Messages
+		if _, err := List(ctx, sc.sifter, Place{Queue: queueName}, ListOptions{}, sc.visit); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (l *looker) found(m *broker.Stored) error {
-	if ReplayID(m) != l.replay {
+func (sc *failedCopyScanner) visit(m *broker.Stored) error {
+	if ReplayID(m) != sc.replayID {
 		return nil
 	}
-	reason, text := whyKept(m)
+	reason, text := failureReason(m)
 	name := textOf(replayHeader(m, broker.HeaderWatched))
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	fate := l.fates[name]
-	if fate == nil || elsewhere(m, fate.Queue) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	fate := sc.fates[name]
+	if fate == nil || failedElsewhere(m, fate.Queue) {
 		return nil
 	}
 	fate.Found = m.Queue
-	if deadLetter(m) && text == "" && reason == fate.reason {
-		l.became(name, EndSame, "") // there is no new error to compare
+	if isDeadLettered(m) && text == "" && reason == fate.reason {
+		sc.recordEnd(name, EndSame, "") // there is no new error to compare
 		return nil
 	}
-	l.failed(name, reason, text)
+	sc.recordFailure(name, reason, text)
 	return nil
 }
 
-// elsewhere reports whether m has certainly failed in another queue.
-func elsewhere(m *broker.Stored, queue string) bool {
+// failedElsewhere reports whether m has certainly failed in another queue.
+func failedElsewhere(m *broker.Stored, queue string) bool {
 	from := originOf(m)
-	return from.Queue != "" && from.Queue != queue && !from.unconfirmed
+	return from.Queue != "" && from.Queue != queue && !from.queueUnconfirmed
 }

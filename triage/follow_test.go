@@ -15,7 +15,7 @@ import (
 )
 
 // follow replays all that is parked, and waits for what becomes of it.
-func (d *desk) follow(t *testing.T, patience time.Duration) (map[string]triage.Fate, *triage.Following) {
+func (d *fixture) follow(t *testing.T, patience time.Duration) (map[string]triage.Fate, *triage.Following) {
 	t.Helper()
 	f, err := triage.Follow(t.Context(), d, "r1")
 	if err != nil {
@@ -35,12 +35,12 @@ func (d *desk) follow(t *testing.T, patience time.Duration) (map[string]triage.F
 	return fates, f
 }
 
-func TestFollow_tells_what_became_of_each(t *testing.T) {
+func TestFollow_reports_each_outcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDesk(t)
+		d := newFixture(t)
 		ids := []string{"done", "discard", "same", "other", "retry"}
 		for _, id := range ids {
-			d.put(parked, captured(id, func(c *broker.Capture) { c.Error = "order 17: the bank said no" }), nil)
+			d.put(parked, newCapture(id, func(c *broker.Capture) { c.Error = "order 17: the bank said no" }), nil)
 		}
 		handler := func(_ context.Context, m *holdfast.Message) error {
 			switch string(m.Body) {
@@ -83,11 +83,11 @@ func TestFollow_tells_what_became_of_each(t *testing.T) {
 	})
 }
 
-// TestFollow_of_a_consumer_that_tells_nothing: it rejects some, and what it has done with
+// TestFollow_of_a_consumer_that_sends_no_reports: it rejects some, and what it has done with
 // the others nobody can know.
-func TestFollow_of_a_consumer_that_tells_nothing(t *testing.T) {
+func TestFollow_of_a_consumer_that_sends_no_reports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDesk(t)
+		d := newFixture(t)
 		d.fill(3)
 		go func() {
 			time.Sleep(time.Second) // of the bubble's time: the replay is over then
@@ -111,7 +111,7 @@ func TestFollow_of_a_consumer_that_tells_nothing(t *testing.T) {
 }
 
 func TestFollow_forgets_what_was_not_copied(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(2)
 	d.RefuseCopies(2)
 	if fates, _ := d.follow(t, time.Minute); len(fates) != 0 {
@@ -119,11 +119,11 @@ func TestFollow_forgets_what_was_not_copied(t *testing.T) {
 	}
 }
 
-// TestFollow_believes_nobody_else: two passes over one place, and the consumer of another queue.
-func TestFollow_believes_nobody_else(t *testing.T) {
-	d := newDesk(t)
+// TestFollow_ignores_reports_about_other_copies: two scans of one queue, and the consumer of another queue.
+func TestFollow_ignores_reports_about_other_copies(t *testing.T) {
+	d := newFixture(t)
 	d.fill(2)
-	w := &watched{desk: d}
+	w := &watchingBroker{fixture: d}
 	f, err := triage.Follow(t.Context(), w, "r1")
 	if err != nil {
 		t.Fatal(err)
@@ -150,13 +150,13 @@ func TestFollow_believes_nobody_else(t *testing.T) {
 	}
 }
 
-// watched hands the news out to whoever asks.
-type watched struct {
-	*desk
+// watchingBroker lets a test send consumer reports.
+type watchingBroker struct {
+	*fixture
 	told func(broker.News)
 }
 
-func (w *watched) Watch(_ context.Context, _ string, told func(broker.News)) (func(), error) {
+func (w *watchingBroker) Watch(_ context.Context, _ string, told func(broker.News)) (func(), error) {
 	w.told = told
 	return func() {}, nil
 }

@@ -8,53 +8,53 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/dialect"
 )
 
-// parkedByUs reports whether Holdfast gave m up. The headers of other libraries are then
-// older than this failure, or made up.
-func parkedByUs(m *broker.Stored) bool { return m.Capture != nil && m.Capture.Reason != "" }
+// parkedByHoldfast reports whether Holdfast parked m. The headers of other libraries are then older than this
+// failure, or made up.
+func parkedByHoldfast(m *broker.Stored) bool { return m.Capture != nil && m.Capture.Reason != "" }
 
-// envelope is m as package dialect reads it.
-func envelope(m *broker.Stored) dialect.Letter {
+// letterOf converts m for the readers of other libraries' formats.
+func letterOf(m *broker.Stored) dialect.Letter {
 	return dialect.Letter{Place: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body}
 }
 
-// foreign returns the record of the library that gave m up, if that was not Holdfast.
-func foreign(m *broker.Stored) dialect.Record {
-	if parkedByUs(m) {
+// libraryRecord returns the record of the library that dead-lettered m. It is zero if Holdfast parked m.
+func libraryRecord(m *broker.Stored) dialect.Record {
+	if parkedByHoldfast(m) {
 		return dialect.Record{}
 	}
-	return dialect.Read(envelope(m))
+	return dialect.Read(letterOf(m))
 }
 
-// LibraryID returns the id by which the library that gave m up knows it, if there is one.
-// After a replay, [Entry].ID is that of the capture instead.
-func LibraryID(m *broker.Stored) string { return foreign(m).ID }
+// LibraryID returns the id by which the library that dead-lettered m knows it, if there is one. After a
+// replay, [Entry].ID comes from the failure headers instead.
+func LibraryID(m *broker.Stored) string { return libraryRecord(m).ID }
 
-// Republisher returns the library that gave m up, if it publishes its retries to the exchange
-// that delivered the message. After a replay to a queue, that is an exchange of Holdfast.
+// Republisher returns the library that dead-lettered m, if it publishes its retries to the exchange that
+// delivered the message. After a replay to a queue, that is an exchange of Holdfast.
 func Republisher(m *broker.Stored) string {
-	if f := foreign(m); f.Republishes {
+	if f := libraryRecord(m); f.Republishes {
 		return f.Library
 	}
 	return ""
 }
 
-// provenance is where a message comes from, and how far we can rely on that.
+// provenance is a message's origin, and how far it can be trusted.
 type provenance struct {
 	broker.Origin // Queue is empty if it is not known
 
-	known       bool // otherwise Exchange and Key only say how the message came to its place
-	claimed     bool // all of it comes from the headers of a library, and nothing from the driver
-	hearsay     bool // a producer may have chosen Exchange and Key
-	unconfirmed bool // a producer may have chosen Queue, too
-	mayBeDelay  bool // Queue is unconfirmed because it may be a delay queue
-	unrouted    bool // Exchange and Key may not lead to Queue
+	known            bool // otherwise Exchange and Key only say how the message came to the queue that it is in
+	fromLibrary      bool // all of it comes from the headers of a library, and nothing from the driver
+	routeUntrusted   bool // a producer may have chosen Exchange and Key
+	queueUnconfirmed bool // a producer may have chosen Queue, too
+	mayBeDelay       bool // Queue is unconfirmed because it may be a delay queue
+	routeUnknown     bool // Exchange and Key may not lead to Queue
 }
 
-// recordedOrigin is what a capture or the broker's dead-letter record says. If a consumer
-// has published a replayed message to this place itself, the driver shows the place as its
+// recordedOrigin returns the origin in the failure headers or in the broker's dead-letter record. If a
+// consumer has published a replayed message to this queue itself, the driver shows this queue as its
 // origin, which says nothing.
 func recordedOrigin(m *broker.Stored) provenance {
-	p := provenance{Origin: m.Message.Origin, hearsay: m.Hearsay}
+	p := provenance{Origin: m.Message.Origin, routeUntrusted: m.Hearsay}
 	if p.known = m.Capture != nil && p.Queue != m.Queue || m.DeadLettered != ""; !p.known {
 		p.Queue = ""
 	}
@@ -64,37 +64,37 @@ func recordedOrigin(m *broker.Stored) provenance {
 // statedOrigin weighs the driver's record against the headers of other libraries.
 func statedOrigin(m *broker.Stored) provenance {
 	p := recordedOrigin(m)
-	// Our own copies have no x-death. With one, a library may have copied a forged capture here.
+	// Our own copies have no x-death. With one, a library may have copied forged failure headers here.
 	_, died := m.Message.Headers["x-death"]
-	if !died && (parkedByUs(m) || p.known && !p.hearsay && m.DeadLettered == "") {
+	if !died && (parkedByHoldfast(m) || p.known && !p.routeUntrusted && m.DeadLettered == "") {
 		return p
 	}
 	c := claimOf(m)
 	switch {
 	case c.Moved:
 		return movedOrigin(m, p, c)
-	case p.direct() && c.Queue == p.Queue && c.Exchange != "": // rascal has published it to its queue again
-		p.Exchange, p.Key, p.hearsay = c.Exchange, c.Key, true
+	case p.isDirect() && c.Queue == p.Queue && c.Exchange != "": // rascal has published it to its queue again
+		p.Exchange, p.Key, p.routeUntrusted = c.Exchange, c.Key, true
 	}
 	return p
 }
 
-// direct reports whether the message was published straight to its queue.
-func (p provenance) direct() bool { return p.known && p.Exchange == "" && p.Key == p.Queue }
+// isDirect reports whether the message was published straight to its queue.
+func (p provenance) isDirect() bool { return p.known && p.Exchange == "" && p.Key == p.Queue }
 
-// movedOrigin is for a message that says a library has moved it. If that is true, its producer
-// may have written the dead-letter record. If not, its producer has written the claim. So a
-// queue is only confirmed if the name of the place or the dead-letter record agrees with the
-// claim, and no record contradicts it.
+// movedOrigin returns the origin of a message that says a library has moved it. If that is true, its
+// producer may have written the dead-letter record. If not, its producer has written the claim. So a queue
+// is only confirmed if the name of the dead-letter queue or the dead-letter record agrees with the claim,
+// and no record contradicts it.
 func movedOrigin(m *broker.Stored, recorded provenance, c dialect.Claim) provenance {
 	died := m.DeadLettered != "" && (c.Delays == "" || !strings.HasPrefix(recorded.Queue, c.Delays))
 	placed := c.Queue != "" && c.Queue == dialect.Owner(m.Queue)
 	if died && (recorded.Queue == c.Queue || !placed && m.DeadLettered != "expired") { // an expiry may be the end of a delay
-		recorded.hearsay, recorded.unconfirmed = true, c.Disputed || recorded.Queue != c.Queue
+		recorded.routeUntrusted, recorded.queueUnconfirmed = true, c.Disputed || recorded.Queue != c.Queue
 		return recorded
 	}
 	p := claimedOrigin(c)
-	p.unconfirmed = !placed || died || c.Disputed || m.Message.Headers[broker.HeaderUnconfirmed] != nil
+	p.queueUnconfirmed = !placed || died || c.Disputed || m.Message.Headers[broker.HeaderUnconfirmed] != nil
 	return p
 }
 
@@ -103,13 +103,14 @@ func claimedOrigin(c dialect.Claim) provenance {
 	if o.Exchange == "" {
 		o.Key = cmp.Or(o.Key, o.Queue)
 	}
-	return provenance{Origin: o, known: o != broker.Origin{}, claimed: true, hearsay: true}
+	return provenance{Origin: o, known: o != broker.Origin{}, fromLibrary: true, routeUntrusted: true}
 }
 
 // claimOf returns what the headers of other libraries say about the origin of m.
 func claimOf(m *broker.Stored) dialect.Claim {
-	c := dialect.Origin(envelope(m))
-	// After a replay, a library takes the replay's exchange for the first one. The copy knows better.
+	c := dialect.Origin(letterOf(m))
+	// After a replay, a library takes the replay's exchange for the first one. The copy's headers have the
+	// real one.
 	if queue := replayedTo(m, c); queue != "" {
 		c.Queue, c.Exchange = cmp.Or(c.Queue, queue), broker.CutText(textOf(m.Message.Headers[broker.HeaderExchange]), dialect.MaxRoute)
 	}
@@ -127,8 +128,8 @@ func replayedTo(m *broker.Stored, c dialect.Claim) string {
 	return ""
 }
 
-// Origin returns where m was first published, as far as its capture, the broker or another
-// library has recorded it. Queue is its [Source].
+// Origin returns where m was first published, as far as its failure headers, the broker or another library
+// has recorded it. Queue is its [Source].
 func Origin(m *broker.Stored) broker.Origin { return originOf(m).Origin }
 
 // Source returns the queue whose consumer has failed, or "" if it is not known. A producer

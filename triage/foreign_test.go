@@ -20,8 +20,8 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// recorded are the dead letters of a library, as a broker handed them out.
-func recorded(t *testing.T, library string) (all []*broker.Stored) {
+// brokerHeaderPattern are the dead letters of a library, as a broker handed them out.
+func brokerHeaderPattern(t *testing.T, library string) (all []*broker.Stored) {
 	t.Helper()
 	content, err := os.ReadFile("testdata/foreign/" + library + ".json")
 	if err != nil {
@@ -124,13 +124,13 @@ func TestForeign_dead_letters(t *testing.T) {
 		stem := strings.TrimSuffix(file, ".json")
 		t.Run(filepath.Base(stem), func(t *testing.T) {
 			var all []string
-			for _, m := range recorded(t, filepath.Base(stem)) {
-				got := portrait(m)
+			for _, m := range brokerHeaderPattern(t, filepath.Base(stem)) {
+				got := describeMessage(m)
 				all = append(all, got)
 				for name, v := range m.Message.Headers {
 					m.Message.Headers[name] = typed.Plain(v)
 				}
-				if again := portrait(m); again != got {
+				if again := describeMessage(m); again != got {
 					t.Errorf("a second look, with plain maps:\n%s", again)
 				}
 				e := triage.NewEntry(m, triage.Detail{})
@@ -156,7 +156,7 @@ func golden(t *testing.T, file, got string) {
 	}
 }
 
-func portrait(m *broker.Stored) string {
+func describeMessage(m *broker.Stored) string {
 	var out strings.Builder
 	line := func(name string, v any) {
 		if v != "" && v != 0 && v != false && v != (time.Time{}) {
@@ -221,7 +221,7 @@ func TestForeign_headers_do_not_choose_where_a_replay_goes(t *testing.T) {
 		"its_own_place":      {place: "error", headers: h{failedQ: "error"}, options: triage.ReplayOptions{AcceptOrigin: true}},
 		"too_long_a_key":     {place: "orders_error", headers: h{"x-comq-queue": "orders", "x-comq-key": strings.Repeat("k", 256)}},
 		"two_libraries":      {place: "admin_error", headers: h{"MT-Reason": "fault", failedQ: "orders"}},
-		"parked_by_holdfast": {place: "admin_error", capture: captured("x", nil), headers: h{failedQ: "admin"}, want: "orders orders.created"},
+		"parked_by_holdfast": {place: "admin_error", capture: newCapture("x", nil), headers: h{failedQ: "admin"}, want: "orders orders.created"},
 		"the_broker_agrees": {
 			place: "dead", diedIn: "orders", reason: "rejected", headers: h{"x-comq-queue": "orders", "x-comq-key": "admin"}, want: "orders orders",
 		},
@@ -230,7 +230,7 @@ func TestForeign_headers_do_not_choose_where_a_replay_goes(t *testing.T) {
 			place: "errors", diedIn: "admin", reason: "rejected", headers: h{"x-original-exchange": "shop", "x-original-routingKey": "k"},
 		},
 		"such_a_death_that_makes_the_driver_believe_a_capture": {
-			place: "error", capture: captured("x", nil), headers: h{failedQ: "bills", "x-death": []any{}},
+			place: "error", capture: newCapture("x", nil), headers: h{failedQ: "bills", "x-death": []any{}},
 		},
 		"such_a_death_with_a_false_witness": {
 			place: "errors", diedIn: "admin", reason: "rejected", headers: h{failedQ: "admin", "x-original-routingKey": "orders"},
@@ -265,8 +265,8 @@ func TestForeign_time_in_the_future_is_ignored(t *testing.T) {
 
 func TestForeign_body_stays_if_Holdfast_parked_it(t *testing.T) {
 	t.Parallel()
-	m := recorded(t, "dramatiq")[1]
-	if m.Capture = captured("x", nil); !slices.Equal(m.FreshBody(), m.Message.Body) {
+	m := brokerHeaderPattern(t, "dramatiq")[1]
+	if m.Capture = newCapture("x", nil); !slices.Equal(m.FreshBody(), m.Message.Body) {
 		t.Errorf("the body became %s", m.FreshBody())
 	}
 }

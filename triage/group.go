@@ -14,8 +14,8 @@ import (
 // groupDigits is how long the id of a group is.
 const groupDigits = 12
 
-// Group is all failures with one cause, wherever their messages wait. Its id is the
-// fingerprint that logs and the brake show.
+// Group is the messages that failed for the same reason, wherever they wait. Its id is the fingerprint
+// that logs and the brake show.
 type Group struct {
 	ID    string `json:"id"`
 	Title string `json:"title"` // the error, with # for what differs between its messages
@@ -45,7 +45,7 @@ func (all Groups) Add(m *broker.Stored) {
 	}
 	g.Count++
 	g.Queues[Source(m)]++
-	at := inUTC(FailedAt(m))
+	at := jsonSafeTime(FailedAt(m))
 	if at.IsZero() {
 		return
 	}
@@ -67,21 +67,21 @@ func (all Groups) Sorted() []*Group {
 	return sorted
 }
 
-// unrecorded begins the text that stands for the error of a dead letter without one.
-const unrecorded = "no error was recorded: "
+// noErrorPrefix begins the text that stands for the error of a dead letter without one.
+const noErrorPrefix = "no error was recorded: "
 
-// Failure returns the text that tells failures apart: the error, or what is known without one.
-func Failure(m *broker.Stored) string { return failure(m, foreign(m)) }
+// Failure returns the text that decides the group of m: the error, or what is known without one.
+func Failure(m *broker.Stored) string { return failureText(m, libraryRecord(m)) }
 
-// failure prefers f to a history: a replayed message may have failed in another library since.
-func failure(m *broker.Stored, f dialect.Record) string {
+// failureText prefers f to a history: a replayed message may have failed in another library since.
+func failureText(m *broker.Stored, f dialect.Record) string {
 	switch c := m.Capture; {
-	case parkedByUs(m):
+	case parkedByHoldfast(m):
 		return c.Error
 	case f.Error != "":
 		return f.Error
 	case m.DeadLettered != "": // not Source: an id must not depend on whether a route could be looked up
-		return fmt.Sprintf("%s%s, from %s", unrecorded, m.DeadLettered, cmp.Or(f.Task, statedOrigin(m).Queue))
+		return fmt.Sprintf("%s%s, from %s", noErrorPrefix, m.DeadLettered, cmp.Or(f.Task, statedOrigin(m).Queue))
 	case c != nil:
 		return c.Error
 	case m.CaptureErr != nil:

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-// Importer is what [Import] needs from a driver.
+// Importer is the part of a driver that [Import] needs.
 type Importer interface {
 	broker.Sifter
 	broker.Publisher
@@ -36,8 +36,8 @@ type ImportOptions struct {
 	// DryRun does everything except publishing.
 	DryRun bool
 
-	// Enter is called before Import looks at the messages of a queue, which may have a cost. source is where the first
-	// message for it has failed. An error prevents the look. Enter may be nil.
+	// Enter is called before Import scans a queue, which may have a cost. source is where the first message
+	// for it has failed. An error prevents the scan. Enter may be nil.
 	Enter func(queue, source string) error
 
 	// Told is called after each line with the counts so far. Bad is called for a line
@@ -68,87 +68,87 @@ type Imported struct {
 func Import(ctx context.Context, b Importer, r io.Reader, o ImportOptions) (Imported, error) {
 	send, end := broker.PublishMany(ctx, b)
 	defer end()
-	i := &importing{
-		ImportOptions: o, to: b, publish: send.AndWait, there: map[string]*waiting{}, used: map[string]bool{}, equal: map[string]int{},
-		done: Imported{Queues: map[string]int{}},
+	i := &importRun{
+		ImportOptions: o, importer: b, publish: send.AndWait, indexes: map[string]*queueIndex{}, usedMarks: map[string]bool{}, equalCounts: map[string]int{},
+		outcome: Imported{Queues: map[string]int{}},
 	}
 	lines := bufio.NewReader(r)
 	for {
 		line, err := lines.ReadBytes('\n')
-		i.number++
-		if i.number == 1 {
+		i.lineNumber++
+		if i.lineNumber == 1 {
 			line = bytes.TrimPrefix(line, []byte("\ufeff")) // a byte order mark, which some editors write
 		}
 		if len(bytes.TrimSpace(line)) > 0 {
-			i.done.Lines++
-			if err := i.line(ctx, line); err != nil {
-				return i.done, err
+			i.outcome.Lines++
+			if err := i.importLine(ctx, line); err != nil {
+				return i.outcome, err
 			}
 		}
 		switch {
 		case errors.Is(err, io.EOF):
-			return i.done, nil
+			return i.outcome, nil
 		case err != nil:
-			return i.done, err
+			return i.outcome, err
 		}
 		if o.Told != nil {
-			o.Told(i.done)
+			o.Told(i.outcome)
 		}
 	}
 }
 
-type importing struct {
+type importRun struct {
 	ImportOptions
-	to      Importer
-	publish func(broker.Target, *broker.Message) error
-	there   map[string]*waiting // by queue
-	used    map[string]bool     // marks of earlier imports
-	equal   map[string]int      // dead letters so far, by all that tells them apart
-	number  int                 // of the line
-	done    Imported
+	importer    Importer
+	publish     func(broker.Target, *broker.Message) error
+	indexes     map[string]*queueIndex // by queue
+	usedMarks   map[string]bool        // marks of earlier imports
+	equalCounts map[string]int         // dead letters so far, by all that tells them apart
+	lineNumber  int                    // of the line
+	outcome     Imported
 }
 
-// waiting is what is in a queue already.
-type waiting struct {
-	marks    map[string]bool     // of earlier imports
-	others   map[failed]int      // the other messages
-	returned map[string][]failed // those of the others that a failure store gave back, by its mark
+// queueIndex indexes the messages that a queue already has.
+type queueIndex struct {
+	marks    map[string]bool         // of earlier imports
+	others   map[messageKey]int      // the other messages
+	returned map[string][]messageKey // those of the others that a failure store gave back, by its mark
 }
 
 // add does not take the mark of a failure store for an import's: an export of that message may be older than the mark.
-func (w *waiting) add(m *broker.Stored) {
+func (idx *queueIndex) add(m *broker.Stored) {
 	mark := textOf(m.Message.Headers[broker.HeaderImported])
 	if _, err := hex.DecodeString(mark); mark != "" && err == nil {
-		w.marks[mark] = true
+		idx.marks[mark] = true
 		if own := failureMark(NewEntry(m, Detail{}), m.Message); own != "" { // it may have failed again since that import
-			w.marks[own] = true
+			idx.marks[own] = true
 		}
 		return
 	}
-	key := failedOf(NewEntry(m, Detail{}), m.Message)
-	if w.others[key]++; mark != "" {
-		w.returned[mark] = append(w.returned[mark], key)
+	key := messageKeyOf(NewEntry(m, Detail{}), m.Message)
+	if idx.others[key]++; mark != "" {
+		idx.returned[mark] = append(idx.returned[mark], key)
 	}
 }
 
 // take uses up one of the other messages.
-func (w *waiting) take(key failed) bool {
-	if w.others[key] == 0 {
+func (idx *queueIndex) take(key messageKey) bool {
+	if idx.others[key] == 0 {
 		return false
 	}
-	w.others[key]--
+	idx.others[key]--
 	return true
 }
 
-// failed identifies a message that no import has marked.
-type failed struct {
+// messageKey identifies a message that no import has marked.
+type messageKey struct {
 	id string // of the failure, where it has one
 	at int64  // when it failed, if it has no id at all
-	content
+	contentHash
 }
 
-func failedOf(e Entry, m *broker.Message) failed {
-	f := failed{id: e.ID, content: contentOf(m)}
+func messageKeyOf(e Entry, m *broker.Message) messageKey {
+	f := messageKey{id: e.ID, contentHash: hashContent(m)}
 	if e.ID == "" && e.MessageID == "" {
 		f.at = e.FailedAt.Unix()
 	}
@@ -158,15 +158,15 @@ func failedOf(e Entry, m *broker.Message) failed {
 // has reports whether the message of a line is already in the queue. Each message matches only one line, because two may
 // be equal. A message that the export removed counts as absent, unless a mark or an id distinguishes it from an equal
 // one.
-func (w *waiting) has(mark string, e Entry, m *broker.Message) bool {
-	return w.marks[mark] || slices.ContainsFunc(w.returned[mark], w.take) ||
-		(e.ID != "" || e.Removal == "") && w.take(failedOf(e, m))
+func (idx *queueIndex) has(mark string, e Entry, m *broker.Message) bool {
+	return idx.marks[mark] || slices.ContainsFunc(idx.returned[mark], idx.take) ||
+		(e.ID != "" || e.Removal == "") && idx.take(messageKeyOf(e, m))
 }
 
-func (i *importing) line(ctx context.Context, line []byte) error {
+func (i *importRun) importLine(ctx context.Context, line []byte) error {
 	e, m, err := readEntry(line, i.Queue)
 	if err != nil {
-		i.bad(err)
+		i.reportBadLine(err)
 		return nil
 	}
 	queue := i.Queue
@@ -175,44 +175,44 @@ func (i *importing) line(ctx context.Context, line []byte) error {
 	}
 	mark := i.markOf(line, e, m)
 	to := broker.Target{Queue: queue, Key: e.Key}
-	if queue == e.OriginQueue { // the counts of its capture are spent there
-		if to, err = backToWork(e, m); err != nil {
-			i.bad(err)
+	if queue == e.OriginQueue { // the counters in its failure headers are used up there
+		if to, err = prepareImportAsReplay(e, m); err != nil {
+			i.reportBadLine(err)
 			return nil
 		}
 	}
 	m.Headers[broker.HeaderImported] = mark
-	there, err := i.look(ctx, queue, e.OriginQueue)
+	there, err := i.indexQueue(ctx, queue, e.OriginQueue)
 	switch {
 	case err != nil:
 	case there.has(mark, e, m):
-		i.done.There++
+		i.outcome.There++
 		return nil
 	case !i.DryRun:
 		err = i.publish(to, m)
 	}
 	switch {
 	case broker.OfOne(err):
-		i.bad(err)
+		i.reportBadLine(err)
 		return nil
 	case err == nil:
-		i.done.Moved++
-		i.done.Queues[queue]++
+		i.outcome.Moved++
+		i.outcome.Queues[queue]++
 		there.marks[mark] = true
 	}
 	return err
 }
 
-func (i *importing) bad(err error) {
-	i.done.Bad++
+func (i *importRun) reportBadLine(err error) {
+	i.outcome.Bad++
 	if i.Bad != nil {
-		i.Bad(i.number, err)
+		i.Bad(i.lineNumber, err)
 	}
 }
 
-// look finds out once what is in a queue.
-func (i *importing) look(ctx context.Context, queue, source string) (*waiting, error) {
-	if there, known := i.there[queue]; known {
+// indexQueue scans a queue once, and caches the result.
+func (i *importRun) indexQueue(ctx context.Context, queue, source string) (*queueIndex, error) {
+	if there, known := i.indexes[queue]; known {
 		return there, nil
 	}
 	if i.Enter != nil {
@@ -220,34 +220,34 @@ func (i *importing) look(ctx context.Context, queue, source string) (*waiting, e
 			return nil, err
 		}
 	}
-	there := &waiting{map[string]bool{}, map[failed]int{}, map[string][]failed{}}
-	_, err := List(ctx, i.to, Place{Queue: queue}, ListOptions{}, func(m *broker.Stored) error {
+	there := &queueIndex{map[string]bool{}, map[messageKey]int{}, map[string][]messageKey{}}
+	_, err := List(ctx, i.importer, Place{Queue: queue}, ListOptions{}, func(m *broker.Stored) error {
 		there.add(m)
 		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", queue, err)
 	}
-	i.there[queue] = there
+	i.indexes[queue] = there
 	return there, nil
 }
 
 // markOf returns a mark that identifies the message of a line, even after another export. It prefers the failure's id
 // with its time to the nanosecond. Failing that, it uses the mark of an earlier import, then the producer's id, then the
 // line itself. Two equal messages get different marks, based on how many came before them or on their positions.
-func (i *importing) markOf(line []byte, e Entry, m *broker.Message) string {
+func (i *importRun) markOf(line []byte, e Entry, m *broker.Message) string {
 	earlier := textOf(m.Headers[broker.HeaderImported])
 	sum := sha256.Sum256(line)
 	switch own := failureMark(e, m); {
 	case own != "":
 		return own
-	case earlier != "" && !i.used[earlier]: // somebody may have copied it to other messages
-		i.used[earlier] = true
+	case earlier != "" && !i.usedMarks[earlier]: // somebody may have copied it to other messages
+		i.usedMarks[earlier] = true
 		return earlier
 	case e.MessageID != "" && !e.FailedAt.IsZero(): // a dead letter's time has only whole seconds
-		same := fmt.Sprintf("%q %d %x", e.MessageID, e.FailedAt.Unix(), contentOf(m))
-		i.equal[same]++
-		sum = sha256.Sum256(fmt.Appendf(nil, "%s %d", same, i.equal[same]))
+		same := fmt.Sprintf("%q %d %x", e.MessageID, e.FailedAt.Unix(), hashContent(m))
+		i.equalCounts[same]++
+		sum = sha256.Sum256(fmt.Appendf(nil, "%s %d", same, i.equalCounts[same]))
 	}
 	return hex.EncodeToString(sum[:8])
 }
@@ -257,7 +257,7 @@ func failureMark(e Entry, m *broker.Message) string {
 	if e.ID == "" || e.FailedAt.Nanosecond() == 0 {
 		return ""
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %d %x", e.ID, e.FailedAt.UnixNano(), contentOf(m)))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %d %x", e.ID, e.FailedAt.UnixNano(), hashContent(m)))
 	return hex.EncodeToString(sum[:8])
 }
 
@@ -287,8 +287,8 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	if m.Headers, err = typed.Unmarshal(headers.Headers); err != nil {
 		return e, nil, fmt.Errorf("triage: %w", err)
 	}
-	correctDelay(&e, m)
-	keepOrigin(e, m, cmp.Or(to, e.Queue))
+	correctDelayQueueOrigin(&e, m)
+	preserveOrigin(e, m, cmp.Or(to, e.Queue))
 	if _, captured := m.Headers[broker.HeaderVersion]; e.OriginKnown && !e.QueueHearsay && !captured {
 		// No client can write the broker's own record of a dead letter.
 		c := (&broker.Stored{Message: m}).History(broker.Target{})
@@ -296,21 +296,21 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 		c.Error, c.FirstError = e.Error, e.Error
 		c.Each(func(name string, v any) { m.Headers[name] = v })
 	}
-	keepGroup(e, m)
+	preserveGroup(e, m)
 	if e.OriginHearsay {
 		m.Headers[broker.HeaderHearsay] = true
 	}
 	return e, m, nil
 }
 
-// keepOrigin corrects a capture whose origin the driver did not believe. In a parked queue it would be trusted. Without a
-// confirmed origin, the message comes from where it was found.
-func keepOrigin(e Entry, m *broker.Message, to string) {
+// preserveOrigin corrects failure headers whose origin the driver did not trust. In a parked queue it would be
+// trusted. Without a confirmed origin, the message comes from where it was found.
+func preserveOrigin(e Entry, m *broker.Message, to string) {
 	switch {
 	case to == e.OriginQueue: // the operator has chosen it
 	case e.QueueHearsay:
 		m.Origin = broker.Origin{Queue: e.Queue}
-		m.Headers[broker.HeaderUnconfirmed] = true // a library's claim stays, and the name of the place may agree with it
+		m.Headers[broker.HeaderUnconfirmed] = true // a library's claim stays, and the name of the queue may agree with it
 	case !e.OriginKnown:
 		m.Origin.Queue = e.Queue
 	}
@@ -318,7 +318,8 @@ func keepOrigin(e Entry, m *broker.Message, to string) {
 		return // it goes back as it was, and a later version may read it
 	}
 	if e.QueueHearsay && to == e.Queue && movedAfterReplay(&broker.Stored{Queue: to, Message: m}) {
-		// The library's claim says nothing without these two fields. Alone, they are no capture that a driver could trust.
+		// The library's claim says nothing without these two fields. Alone, they are not failure headers that a
+		// driver could trust.
 		maps.DeleteFunc(m.Headers, func(name string, _ any) bool {
 			return broker.CaptureField(name) && name != broker.HeaderQueue && name != broker.HeaderExchange
 		})
@@ -328,7 +329,7 @@ func keepOrigin(e Entry, m *broker.Message, to string) {
 	if c != nil && c.Origin == m.Origin {
 		return
 	}
-	// An invalid capture goes, too: a driver may write its fields in a form that is valid.
+	// Invalid failure headers are removed, too: a driver may write them in a form that is valid.
 	maps.DeleteFunc(m.Headers, func(name string, _ any) bool { return broker.CaptureField(name) })
 	if c != nil {
 		c.History(m.Origin).Each(func(name string, v any) { m.Headers[name] = v })
@@ -337,19 +338,20 @@ func keepOrigin(e Entry, m *broker.Message, to string) {
 
 // movedAfterReplay reports whether another library has given up on a replayed copy.
 func movedAfterReplay(m *broker.Stored) bool {
-	claim := dialect.Origin(envelope(m))
+	claim := dialect.Origin(letterOf(m))
 	return claim.Moved && replayedTo(m, claim) != ""
 }
 
-// keepGroup records why the broker gave up on the message, if its capture has no error. Its group depends on that.
-func keepGroup(e Entry, m *broker.Message) {
+// preserveGroup records why the broker dead-lettered the message, if its failure headers have no error. Its
+// group depends on that.
+func preserveGroup(e Entry, m *broker.Message) {
 	c, err := broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
 	if err != nil || c == nil || c.Error != "" || e.Error != "" || e.DeadLettered == "" {
 		return
 	}
 	c.Error = Failure(&broker.Stored{Message: m, Capture: c, DeadLettered: e.DeadLettered})
 	for _, d := range e.Deaths { // the group may be named after a delay queue
-		if text := unrecorded + e.DeadLettered + ", from " + d.Queue; cause.ID(text) == e.Group && cause.ID(c.Error) != e.Group {
+		if text := noErrorPrefix + e.DeadLettered + ", from " + d.Queue; cause.ID(text) == e.Group && cause.ID(c.Error) != e.Group {
 			c.Error = text
 		}
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 func TestImport_reverses_an_export(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(2)
 	d.put(parked, nil, func(m *broker.Message) {
 		m.ID, m.CorrelationID, m.ReplyTo, m.Type, m.AppID = "m-\xff", "\x9a\x00c", "caller", "order", "shop"
@@ -49,7 +49,7 @@ func TestImport_reverses_an_export(t *testing.T) {
 
 // TestImport_run_again, as after a kill: nothing is there twice.
 func TestImport_run_again(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(2)
 	d.put(parked, nil, nil)
 	d.put(parked, nil, nil) // equal messages without an id are two messages
@@ -77,7 +77,7 @@ func TestImport_run_again(t *testing.T) {
 }
 
 func TestImport_names_bad_lines_and_goes_on(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(1)
 	var file bytes.Buffer
 	if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, false); err != nil {
@@ -105,7 +105,7 @@ func TestImport_names_bad_lines_and_goes_on(t *testing.T) {
 
 // TestImport_of_another_librarys_dead_letter: no client can write the broker's record of it.
 func TestImport_of_another_librarys_dead_letter(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	line := `{"type":"message","queue":"` + parked + `","position":1,"id":"a-task","library":"celery","origin_known":true,"origin_queue":"` + source +
 		`","exchange":"shop","key":"orders.created","failed_at":"2026-12-01T03:00:00Z","error":"boom","size":1,"body":"eA=="}`
 	if done, err := triage.Import(t.Context(), d, strings.NewReader(line+"\n"), triage.ImportOptions{}); err != nil || done.Moved != 1 {
@@ -119,9 +119,9 @@ func TestImport_of_another_librarys_dead_letter(t *testing.T) {
 
 // TestImport_of_messages_that_differ_in_their_headers: a producer gave them one id and one body.
 func TestImport_of_messages_that_differ_in_their_headers(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	for _, what := range []string{"created", "cancelled"} {
-		d.put(parked, captured("one", nil), func(m *broker.Message) { m.Headers["what"] = what })
+		d.put(parked, newCapture("one", nil), func(m *broker.Message) { m.Headers["what"] = what })
 	}
 	var file bytes.Buffer
 	if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, false); err != nil {
@@ -140,7 +140,7 @@ func TestImport_of_messages_that_differ_in_their_headers(t *testing.T) {
 
 // TestImport_of_what_was_imported_before: it carries the mark of another line.
 func TestImport_of_what_was_imported_before(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(2)
 	for range 2 {
 		var file bytes.Buffer
@@ -161,9 +161,9 @@ func TestImport_of_what_was_imported_before(t *testing.T) {
 
 // TestImport_of_several_exports of the same messages, of which one was killed and removed a part.
 func TestImport_of_several_exports(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(2)
-	d.put(parked, captured("precise", func(c *broker.Capture) { c.FailedAt = time.Unix(7, 123456789) }), nil)
+	d.put(parked, newCapture("precise", func(c *broker.Capture) { c.FailedAt = time.Unix(7, 123456789) }), nil)
 	d.put(parked, nil, nil)
 	d.put(parked, nil, nil)
 	export := func(remove int) []byte {
@@ -196,20 +196,20 @@ func TestImport_of_several_exports(t *testing.T) {
 	}
 }
 
-// memory is a file that a test can read.
-type memory struct{ bytes.Buffer }
+// memoryFile is a file that a test can read.
+type memoryFile struct{ bytes.Buffer }
 
-func (*memory) Sync() error { return nil }
+func (*memoryFile) Sync() error { return nil }
 
 // TestImport_of_equal_messages: that one of them is there says nothing of the others.
 func TestImport_of_equal_messages(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	same := func(m *broker.Message) { m.Body = []byte("refresh") }
 	for i := range 3 {
 		d.put(parked, nil, same)
-		d.put(parked, captured(fmt.Sprintf("p%d", i), nil), same)
+		d.put(parked, newCapture(fmt.Sprintf("p%d", i), nil), same)
 	}
-	var files [3]memory
+	var files [3]memoryFile
 	for i := range files {
 		if done, err := triage.Export(t.Context(), d, place, triage.Bounds{Limit: 2}, &files[i], true); err != nil || done.Moved != 2 {
 			t.Fatalf("%+v, %v", done, err)
@@ -235,9 +235,9 @@ func TestImport_of_equal_messages(t *testing.T) {
 
 // TestImport_to_the_source lets messages begin anew, as a replay does: they have no attempt left.
 func TestImport_to_the_source(t *testing.T) {
-	d := newDesk(t)
-	d.put(parked, captured("spent", func(c *broker.Capture) { c.Lap, c.Crashes = 3, 5 }), nil)
-	var file memory
+	d := newFixture(t)
+	d.put(parked, newCapture("spent", func(c *broker.Capture) { c.Lap, c.Crashes = 3, 5 }), nil)
+	var file memoryFile
 	if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, true); err != nil {
 		t.Fatal(err)
 	}
@@ -253,7 +253,7 @@ func TestImport_to_the_source(t *testing.T) {
 
 // TestImport_of_equal_dead_letters: a producer gave several triggers one id, and they failed in one second.
 func TestImport_of_equal_dead_letters(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	file := ""
 	for i := range 3 {
 		file += fmt.Sprintf(`{"type":"message","queue":%q,"position":%d,"message_id":"refresh","failed_at":"2026-12-01T03:00:00Z","removal":"r","size":1,"body":"eA=="}`+"\n", parked, i+1)
@@ -265,9 +265,9 @@ func TestImport_of_equal_dead_letters(t *testing.T) {
 	}
 }
 
-// TestImport_of_a_dead_letter_that_two_exports_have, at another place of its queue.
+// TestImport_of_a_dead_letter_that_two_exports_have, at another position of its queue.
 func TestImport_of_a_dead_letter_that_two_exports_have(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	for i, want := range []int{1, 0} {
 		line := fmt.Sprintf(`{"type":"message","queue":%q,"position":%d,"message_id":"m-1","origin_known":true,"origin_queue":%q,`+
 			`"exchange":"shop","key":"orders.created","failed_at":"2026-12-01T03:00:00Z","size":1,"body":"eA=="}`, parked, 7-i, source)
@@ -279,7 +279,7 @@ func TestImport_of_a_dead_letter_that_two_exports_have(t *testing.T) {
 
 func TestImport_keeps_the_group_of_a_dead_letter_without_an_error(t *testing.T) {
 	for _, replayed := range []bool{false, true} {
-		d := newDesk(t)
+		d := newFixture(t)
 		dead := &broker.Stored{Queue: parked, DeadLettered: "rejected", Message: &broker.Message{
 			Origin: broker.Origin{Queue: source, Key: source}, Headers: map[string]any{"argsrepr": "()", "task": "bill"},
 		}}
@@ -313,7 +313,7 @@ func TestImport_does_not_make_a_forged_origin_trusted(t *testing.T) {
 		"from the source":   {"orders", "", "orders", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := newDesk(t)
+			d := newFixture(t)
 			dead := &broker.Stored{Queue: c.queue, DeadLettered: c.dead, Message: &broker.Message{
 				Headers: map[string]any{}, Origin: broker.Origin{Queue: "orders", Key: "orders"},
 			}}
@@ -338,7 +338,7 @@ func TestImport_does_not_make_a_forged_origin_trusted(t *testing.T) {
 
 // Spring names only the exchange by which a message came. After a replay, the fields of the copy say the rest.
 func TestImport_keeps_the_claim_of_a_replayed_message_that_Spring_gave_up(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	m := &broker.Stored{Queue: parked, Message: &broker.Message{Origin: broker.Origin{Queue: parked}, Headers: map[string]any{
 		"x-exception-message": "boom", "x-original-exchange": "holdfast.replay.payouts", "x-original-routingKey": "paid",
 	}}}
@@ -365,7 +365,7 @@ func TestImport_does_not_confirm_a_claim_that_the_broker_contradicted(t *testing
 		"after a replay":  {"x-original-exchange": "holdfast.replay.payouts", "x-original-routingKey": "paid", broker.HeaderQueue: "payouts"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := newDesk(t)
+			d := newFixture(t)
 			d.DeclareQueue("payouts.dlq")
 			dead := &broker.Stored{Queue: "payouts.dlq", DeadLettered: "rejected", Message: &broker.Message{
 				Headers: headers, Origin: broker.Origin{Queue: "orders", Key: "orders"},
@@ -388,8 +388,8 @@ func TestImport_does_not_confirm_a_claim_that_the_broker_contradicted(t *testing
 // TestImport_after_a_give_back: a failure store has marked the messages, before or after the export.
 func TestImport_after_a_give_back(t *testing.T) {
 	for _, exported := range []string{"", "1-first.", "2-second."} {
-		d := newDesk(t)
-		precise := captured("precise", func(c *broker.Capture) { c.FailedAt = time.Unix(7, 123456789) })
+		d := newFixture(t)
+		precise := newCapture("precise", func(c *broker.Capture) { c.FailedAt = time.Unix(7, 123456789) })
 		put := func(plan string, c *broker.Capture, number int) {
 			d.put(parked, c, func(m *broker.Message) {
 				if plan != "" {
@@ -421,7 +421,7 @@ func TestImport_after_a_give_back(t *testing.T) {
 
 // TestImport_of_a_dead_letter_that_equals_a_later_one: without an id, only the time tells them apart.
 func TestImport_of_a_dead_letter_that_equals_a_later_one(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	die := func(second int64) {
 		d.put(parked, nil, func(m *broker.Message) {
 			m.Headers["x-death"] = []any{map[string]any{"queue": source, "reason": "rejected", "count": int64(1), "time": time.Unix(second, 0)}}

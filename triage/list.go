@@ -20,8 +20,8 @@ type ListOptions struct {
 	// Window works as in [Bounds].
 	Window int
 
-	// Ambiguous also shows the messages that a verb would refuse, because a different
-	// message before them has the same selected id. Without it they count as Refused.
+	// Ambiguous also shows the messages that an operation would refuse, because a different message before
+	// them has the same selected id. Without it they count as Refused.
 	Ambiguous bool
 }
 
@@ -29,10 +29,10 @@ type ListOptions struct {
 // show returns an error, List stops and returns it. Moved in the outcome counts the
 // messages that were shown, although none has moved.
 //
-// On some queues, looking at messages has a cost: see [broker.Depth] and its Charge.
+// On some queues, browsing has a cost, such as counting as a delivery: see [broker.Depth] and its Charge.
 func List(ctx context.Context, s broker.Sifter, p Place, o ListOptions, show func(*broker.Stored) error) (Outcome, error) {
 	shown := 0
-	run := newPass(p, Bounds{Select: o.Select, Window: o.Window}, func(m *broker.Stored) (broker.Action, string, error) {
+	run := newQueueScan(p, Bounds{Select: o.Select, Window: o.Window}, func(m *broker.Stored) (broker.Action, string, error) {
 		if o.Limit > 0 && shown >= o.Limit {
 			return broker.Action{Verb: broker.VerbStop}, "", nil
 		}
@@ -42,7 +42,7 @@ func List(ctx context.Context, s broker.Sifter, p Place, o ListOptions, show fun
 		shown++
 		return broker.Action{Verb: broker.VerbKeep}, "", nil
 	})
-	run.look, run.all = o.Look, o.Ambiguous
+	run.scanLimit, run.includeAmbiguous = o.Look, o.Ambiguous
 	outcome, err := run.run(ctx, s)
 	outcome.Moved = shown
 	return outcome, err

@@ -15,11 +15,11 @@ type Parking interface {
 	broker.Places
 }
 
-// OldestParked returns a function for inbox.Retention. It returns when the oldest
-// parked message of these source queues failed for the first time. For this it looks at
-// each parked message ([List]). If a message does not say when it was parked, the
-// function returns an error, because nobody knows then which records its replay needs.
-// It also returns one if a failure store empties the place: use the store's OldestParked then.
+// OldestParked returns a function for inbox.Retention. It returns when the oldest parked message of these
+// source queues failed for the first time. For this it browses each parked message ([List]). If a message
+// does not say when it was parked, the function returns an error, because nobody knows then which records
+// its replay needs. It also returns one if a failure store empties the parked queue: use the store's
+// OldestParked then.
 func OldestParked(b Parking, queues ...string) func(context.Context) (time.Time, bool, error) {
 	return func(ctx context.Context) (oldest time.Time, found bool, err error) {
 		for _, queue := range queues {
@@ -37,7 +37,7 @@ func OldestParked(b Parking, queues ...string) func(context.Context) (time.Time,
 				}
 				return nil
 			})
-			if err != nil && !errors.Is(err, broker.ErrMissing) { // the first session of a consumer makes the place
+			if err != nil && !errors.Is(err, broker.ErrMissing) { // the first session of a consumer creates the parked queue
 				return time.Time{}, false, err
 			}
 		}
@@ -45,7 +45,7 @@ func OldestParked(b Parking, queues ...string) func(context.Context) (time.Time,
 	}
 }
 
-// listUndrained looks for the mark before and after, because a store may begin to take
+// listUndrained checks the drained mark before and after the scan, because a store may begin to take
 // messages, or finish giving them back, in between.
 func listUndrained(ctx context.Context, b Parking, place Place, each func(*broker.Stored) error) error {
 	if err := refuseDrained(ctx, b, place.Queue); err != nil {

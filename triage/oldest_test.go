@@ -11,15 +11,15 @@ import (
 
 func TestOldestParked(t *testing.T) {
 	t.Parallel()
-	d := newDesk(t)
+	d := newFixture(t)
 	ask := triage.OldestParked(d.Broker, source, "refunds") // of the second nothing was ever parked
 	if at, found, err := ask(t.Context()); found || err != nil {
 		t.Errorf("nothing is parked: %v, %v, %v", at, found, err)
 	}
 	long := time.Now().Add(-72 * time.Hour).Truncate(time.Millisecond)
-	d.put(parked, captured("a", nil), nil)
-	d.put(parked, captured("b", func(c *broker.Capture) { c.FirstFailedAt = long }), nil) // replayed, and here again
-	d.put(parked, captured("c", nil), nil)
+	d.put(parked, newCapture("a", nil), nil)
+	d.put(parked, newCapture("b", func(c *broker.Capture) { c.FirstFailedAt = long }), nil) // replayed, and here again
+	d.put(parked, newCapture("c", nil), nil)
 	if at, found, err := ask(t.Context()); !found || err != nil || !at.Equal(long) {
 		t.Errorf("%v, %v, %v, want %v", at, found, err, long)
 	}

@@ -9,21 +9,21 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Outcome counts what a verb has done. The counts are right even if the verb returned
-// an error: then they say how far it got.
+// Outcome counts what an operation has done. The counts are right even if the operation returned an error:
+// then they say how far it got.
 type Outcome struct {
-	// Total is how many messages the verb had to examine. Later arrivals do not count.
+	// Total is how many messages the operation had to examine. Later arrivals do not count.
 	Total int `json:"total"`
 
 	// Moved is how many messages were replayed, resumed, removed or answered.
 	Moved int `json:"moved"`
 
-	// Refused is how many selected messages must not be moved. The verb's Refused
-	// function was called for each.
+	// Refused is how many selected messages must not be moved. The operation's Refused function was called for
+	// each.
 	Refused int `json:"refused"`
 
-	// Failed is how many messages stay because their copy did not arrive. The verb's
-	// Failed function was called for each.
+	// Failed is how many messages stay because their copy did not arrive. The operation's Failed function was
+	// called for each.
 	Failed int `json:"failed"`
 
 	// Unmatched messages are not in the selection. Elsewhere counts those that belong
@@ -32,9 +32,8 @@ type Outcome struct {
 	Elsewhere int `json:"elsewhere"`
 	Unknown   int `json:"unknown"`
 
-	// Gone is how many of Total were no longer there. Somebody else took them after
-	// they were counted, or the broker had not yet returned messages that somebody was
-	// looking at.
+	// Gone is how many of Total were no longer there. Somebody else took them after they were counted, or the
+	// broker had not yet returned messages that somebody was browsing.
 	Gone int `json:"gone"`
 
 	// MoreParts is how much the queue's depth exceeds Total, because large messages
@@ -42,7 +41,7 @@ type Outcome struct {
 	MoreParts int `json:"more_parts,omitempty"`
 }
 
-// Add adds the counts from another place.
+// Add adds the counts from another queue.
 func (o *Outcome) Add(in Outcome) {
 	o.Total += in.Total
 	o.Moved += in.Moved
@@ -55,7 +54,7 @@ func (o *Outcome) Add(in Outcome) {
 	o.MoreParts += in.MoreParts
 }
 
-// Left returns how many of Total were not examined, because the verb ended early.
+// Left returns how many of Total were not examined, because the operation ended early.
 func (o Outcome) Left() int {
 	return max(o.Total-o.Moved-o.Refused-o.Failed-o.Unmatched-o.Elsewhere-o.Unknown-o.Gone, 0)
 }
@@ -69,7 +68,7 @@ type Refusal struct {
 	Why     string
 }
 
-// Bounds are the settings that all moving verbs share.
+// Bounds are the settings that all moving operations share.
 type Bounds struct {
 	// Select selects the messages.
 	Select Selection
@@ -77,11 +76,11 @@ type Bounds struct {
 	// Limit is the most messages to move; 0 means no limit.
 	Limit int
 
-	// Counted, if set, limits the verb to messages that were counted before.
+	// Counted, if set, limits the operation to messages that were counted before.
 	Counted Counted
 
-	// Window is how many messages were waiting when they were counted, so that the verb
-	// leaves later ones alone. 0 means that the verb counts them itself.
+	// Window is how many messages were waiting when they were counted, so that the operation leaves later ones
+	// alone. 0 means that the operation counts them itself.
 	Window int
 
 	// Rate is the most messages to move in a second; 0 means no limit.
@@ -94,34 +93,34 @@ type Bounds struct {
 	Failed  func(*broker.Stored, error)
 }
 
-// act says what to do with a picked message, or why it is refused.
-type act func(m *broker.Stored) (a broker.Action, refusal string, err error)
+// actionFunc says what to do with a selected message, or why it is refused.
+type actionFunc func(m *broker.Stored) (a broker.Action, refusal string, err error)
 
-// pass is one sift of one place. Its counts come from two sides: the sifter knows what was moved, and pick knows why the
-// rest was not.
-type pass struct {
+// queueScan is one scan of one queue. Its counts come from two sides: the driver knows what was moved, and pick
+// knows why the rest was not.
+type queueScan struct {
 	Bounds
-	place Place
-	look  int  // how many messages to look at, from the head; 0 is no limit
-	all   bool // an id picks every message that has it
-	act   act
-	pace  *pacer
-	now   time.Time
+	place            Place
+	scanLimit        int  // how many messages to examine, from the head; 0 is no limit
+	includeAmbiguous bool // an id selects every message that has it
+	act              actionFunc
+	limiter          *rateLimiter
+	now              time.Time
 
-	seen    int
-	asked   int      // messages that act chose to move
-	stopped bool     // the pick ended the sift
-	named   contents // the messages that were picked by an id
+	seen           int
+	movesRequested int        // messages that act chose to move
+	stopped        bool       // pick ended the scan
+	pickedByID     hashesByID // the messages that were picked by an id
 
 	mu      sync.Mutex
 	outcome Outcome
 }
 
-func newPass(place Place, b Bounds, a act) *pass {
-	return &pass{Bounds: b, place: place, act: a, pace: newPacer(b.Rate), now: time.Now(), named: contents{}}
+func newQueueScan(place Place, b Bounds, a actionFunc) *queueScan {
+	return &queueScan{Bounds: b, place: place, act: a, limiter: newRateLimiter(b.Rate), now: time.Now(), pickedByID: hashesByID{}}
 }
 
-func (p *pass) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
+func (p *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
 	if err := p.Select.Validate(); err != nil {
 		return Outcome{}, err
 	}
@@ -135,30 +134,30 @@ func (p *pass) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
 	if p.Window == 0 {
 		return Outcome{}, nil
 	}
-	if p.look == 0 || p.look > p.Window {
-		p.look = p.Window
+	if p.scanLimit == 0 || p.scanLimit > p.Window {
+		p.scanLimit = p.Window
 	}
-	p.outcome.Total = p.look
-	done, err := s.Sift(ctx, p.place.Queue, broker.SiftOptions{Limit: p.look, Settled: p.settled, Failed: p.Failed, Paced: p.Rate > 0}, p.pick)
-	p.settled(done)
+	p.outcome.Total = p.scanLimit
+	done, err := s.Sift(ctx, p.place.Queue, broker.SiftOptions{Limit: p.scanLimit, Settled: p.onSettled, Failed: p.Failed, Paced: p.Rate > 0}, p.pick)
+	p.onSettled(done)
 	if err == nil && !p.stopped {
 		p.outcome.Gone = max(p.outcome.Total-done.Seen, 0)
 	}
 	return p.outcome, err
 }
 
-func (p *pass) pick(ctx context.Context, m *broker.Stored) (broker.Action, error) {
-	p.countOnce(m)
-	if p.Limit > 0 && p.asked >= p.Limit {
+func (p *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, error) {
+	p.correctTotalForParts(m)
+	if p.Limit > 0 && p.movesRequested >= p.Limit {
 		p.stopped = true
 		return broker.Action{Verb: broker.VerbStop}, nil
 	}
-	if !p.meant(m) {
+	if !p.selects(m) {
 		return broker.Action{}, nil
 	}
-	p.Select.found(m)
-	if p.doubtful(m) {
-		// Its present place is another message's as soon as the first one has left.
+	p.Select.reportFound(m)
+	if p.hasAmbiguousID(m) {
+		// Its position belongs to another message as soon as the first one has left.
 		p.refuse(m, "another message has this id, too. Places change when messages leave: name this one by its new place, which peek shows")
 		return broker.Action{}, nil
 	}
@@ -169,7 +168,7 @@ func (p *pass) pick(ctx context.Context, m *broker.Stored) (broker.Action, error
 		return broker.Action{}, nil
 	}
 	// A stop must come before act, which may write or publish the message. After that it would be in both places.
-	if err := p.pace.wait(ctx); err != nil {
+	if err := p.limiter.wait(ctx); err != nil {
 		p.stopped = true
 		return broker.Action{Verb: broker.VerbStop}, err
 	}
@@ -187,13 +186,13 @@ func (p *pass) pick(ctx context.Context, m *broker.Stored) (broker.Action, error
 		p.stopped = true
 		return a, nil
 	}
-	p.pace.moved()
-	p.asked++
+	p.limiter.recordMove()
+	p.movesRequested++
 	return a, nil
 }
 
-// countOnce corrects the total, which has counted each part of m. Some of them may lie beyond it.
-func (p *pass) countOnce(m *broker.Stored) {
+// correctTotalForParts corrects the total, which has counted each part of m. Some of them may lie beyond it.
+func (p *queueScan) correctTotalForParts(m *broker.Stored) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.seen++
@@ -201,20 +200,20 @@ func (p *pass) countOnce(m *broker.Stored) {
 	p.outcome.Total = max(p.outcome.Total-m.MoreParts, p.seen)
 }
 
-// doubtful reports whether m was picked by an id that an earlier message has, too.
-func (p *pass) doubtful(m *broker.Stored) bool {
-	if p.all || len(p.Select.IDs) == 0 || m.Capture == nil || slices.Contains(p.Select.IDs, placeOf(m)) {
+// hasAmbiguousID reports whether m was picked by an id that an earlier message has, too.
+func (p *queueScan) hasAmbiguousID(m *broker.Stored) bool {
+	if p.includeAmbiguous || len(p.Select.IDs) == 0 || m.Capture == nil || slices.Contains(p.Select.IDs, positionRef(m)) {
 		return false
 	}
-	if p.named.has(m) {
-		return !p.named.same(m)
+	if p.pickedByID.has(m) {
+		return !p.pickedByID.same(m)
 	}
-	p.named.add(m)
+	p.pickedByID.add(m)
 	return false
 }
 
-// meant reports whether the verb applies to m. If not, it counts the reason.
-func (p *pass) meant(m *broker.Stored) bool {
+// selects reports whether the operation applies to m. If not, it counts the reason.
+func (p *queueScan) selects(m *broker.Stored) bool {
 	meant, unknown := p.place.has(m)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -231,7 +230,7 @@ func (p *pass) meant(m *broker.Stored) bool {
 	return false
 }
 
-func (p *pass) refuse(m *broker.Stored, why string) {
+func (p *queueScan) refuse(m *broker.Stored, why string) {
 	p.mu.Lock()
 	p.outcome.Refused++
 	p.mu.Unlock()
@@ -240,55 +239,13 @@ func (p *pass) refuse(m *broker.Stored, why string) {
 	}
 }
 
-// settled is called by the sifter, from any goroutine.
-func (p *pass) settled(s broker.Sifted) {
+// onSettled is called by the driver, from any goroutine.
+func (p *queueScan) onSettled(s broker.Sifted) {
 	p.mu.Lock()
-	p.outcome.Moved, p.outcome.Failed = moved(s), s.Failed
+	p.outcome.Moved, p.outcome.Failed = s.Copied+s.Dropped+s.Replied, s.Failed
 	now := p.outcome
 	p.mu.Unlock()
 	if p.Moved != nil {
 		p.Moved(now)
-	}
-}
-
-func moved(s broker.Sifted) int { return s.Copied + s.Dropped + s.Replied }
-
-// pacer spaces out the moves of a verb evenly, so that even a long run has no bursts.
-type pacer struct {
-	every time.Duration
-	next  time.Time
-
-	began, first bool // a move was made; the first one has only just ended
-}
-
-func newPacer(perSecond float64) *pacer {
-	if perSecond <= 0 {
-		return &pacer{}
-	}
-	return &pacer{every: time.Duration(float64(time.Second) / perSecond)}
-}
-
-// moved uses up the turn that wait has waited for.
-func (p *pacer) moved() { p.next, p.first, p.began = p.next.Add(p.every), !p.began, true }
-
-// wait returns when the next move may begin.
-func (p *pacer) wait(ctx context.Context) error {
-	now := time.Now()
-	if p.first { // it may have spent its turn on connecting
-		p.next, p.first = now.Add(p.every), false
-	}
-	pause := p.next.Sub(now)
-	if pause <= 0 {
-		// No catching up: a stall would be followed by a burst.
-		p.next = now
-		return ctx.Err()
-	}
-	t := time.NewTimer(pause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }

@@ -12,8 +12,8 @@ type Place struct {
 	// Queue is where the messages wait.
 	Queue string
 
-	// Of limits the place to the messages of this source queue, if several sources
-	// share Queue. Empty means all.
+	// Of limits the selection to the messages of this source queue, if several sources share Queue. Empty
+	// means all.
 	Of string
 
 	// Also names further sources beside Of.
@@ -24,7 +24,7 @@ type Place struct {
 	Strict bool
 }
 
-// has reports whether m belongs to the place, and if not, whether that is because its origin is unknown.
+// has reports whether m belongs to p, and if not, whether that is because its origin is unknown.
 func (p Place) has(m *broker.Stored) (meant, unknown bool) {
 	if p.Of == "" {
 		return true, false

@@ -83,9 +83,8 @@ type ReplayOptions struct {
 	// LargeHeaders is called before a message that has [LargeHeaders] is replayed. It may be nil.
 	LargeHeaders func()
 
-	// Malformed also replays messages that were parked because their body could not be
-	// decoded. Use it after you have fixed the decoder. Messages with an invalid
-	// capture are always refused.
+	// Malformed also replays messages that were parked because their body could not be decoded. Use it after
+	// you have fixed the decoder. Messages with invalid failure headers are always refused.
 	Malformed bool
 }
 
@@ -108,10 +107,10 @@ func Replay(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions) (str
 			told(m, err)
 		}
 	}
-	o.Follow.begin()
-	r := newReplaying(ctx, s, o)
-	outcome, err := newPass(p, o.Bounds, func(m *broker.Stored) (broker.Action, string, error) {
-		a, why, err := r.copy(m)
+	o.Follow.beginScan()
+	r := newReplayRun(ctx, s, o)
+	outcome, err := newQueueScan(p, o.Bounds, func(m *broker.Stored) (broker.Action, string, error) {
+		a, why, err := r.planCopy(m)
 		if a.Verb == broker.VerbCopy {
 			o.Follow.add(m, o.queueOf(Origin(m)), a.Stamp)
 		}
@@ -120,21 +119,21 @@ func Replay(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions) (str
 	return o.ID, outcome, err
 }
 
-// Rehearse counts what [Replay] would do, and changes nothing. Moved is how many
-// messages would be replayed. would is called for each of them, and may be nil.
+// Rehearse is a dry run: it counts what [Replay] would do, and changes nothing. Moved is how many messages
+// would be replayed. would is called for each of them, and may be nil.
 func Rehearse(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions, would func(*broker.Stored)) (Outcome, error) {
 	if err := o.validate(p); err != nil {
 		return Outcome{}, err
 	}
-	r := newReplaying(ctx, s, o)
+	r := newReplayRun(ctx, s, o)
 	count := 0
 	b := o.Bounds
 	b.Rate, b.Moved = 0, nil
-	outcome, err := newPass(p, b, func(m *broker.Stored) (broker.Action, string, error) {
+	outcome, err := newQueueScan(p, b, func(m *broker.Stored) (broker.Action, string, error) {
 		if o.Limit > 0 && count >= o.Limit {
 			return broker.Action{Verb: broker.VerbStop}, "", nil
 		}
-		_, why, err := r.copy(m)
+		_, why, err := r.planCopy(m)
 		if why != "" || err != nil {
 			return broker.Action{}, why, err
 		}
@@ -169,19 +168,19 @@ func (o *ReplayOptions) validate(p Place) error {
 	return nil
 }
 
-// replaying is one replay, or the rehearsal of one: both ask the same questions.
-type replaying struct {
+// replayRun is one replay or its dry run. Both make the same checks.
+type replayRun struct {
 	ReplayOptions
-	ctx       context.Context
-	to        broker.Sifter
-	exchanges map[string]error // why nothing can be published there, or nil
+	ctx          context.Context
+	sifter       broker.Sifter
+	exchangeErrs map[string]error // why nothing can be published there, or nil
 }
 
-func newReplaying(ctx context.Context, s broker.Sifter, o ReplayOptions) *replaying {
-	return &replaying{ReplayOptions: o, ctx: ctx, to: s, exchanges: map[string]error{}}
+func newReplayRun(ctx context.Context, s broker.Sifter, o ReplayOptions) *replayRun {
+	return &replayRun{ReplayOptions: o, ctx: ctx, sifter: s, exchangeErrs: map[string]error{}}
 }
 
-func (r *replaying) copy(m *broker.Stored) (broker.Action, string, error) {
+func (r *replayRun) planCopy(m *broker.Stored) (broker.Action, string, error) {
 	if ReplayID(m) == r.ID {
 		return broker.Action{}, "", nil // it has failed again since, and is here a second time
 	}
@@ -189,7 +188,7 @@ func (r *replaying) copy(m *broker.Stored) (broker.Action, string, error) {
 	if why := r.refusal(m, from); why != "" {
 		return broker.Action{}, why, nil
 	}
-	if why, err := r.closed(from.Origin); why != "" || err != nil {
+	if why, err := r.probeOrigin(from.Origin); why != "" || err != nil {
 		return broker.Action{}, why, err
 	}
 	a, why := r.action(m, from)
@@ -237,12 +236,12 @@ func (o *ReplayOptions) action(m *broker.Stored, from provenance) (broker.Action
 			broker.HeaderReplays:  Replays(m) + 1,
 		},
 	}
-	if from.claimed {
+	if from.fromLibrary {
 		a.Claimed = from.Origin
 	} else if o.Route == RouteQueue {
-		a.Target.Key = m.Message.Origin.Key // the consumer sees it, so the broker's word counts
+		a.Target.Key = m.Message.Origin.Key // the consumer sees it, so use the key that the broker recorded
 	}
-	if why := o.protect(m, from, &a); why != "" {
+	if why := o.guardAgainstLoss(m, from, &a); why != "" {
 		return broker.Action{}, why
 	}
 	return a, ""
@@ -258,20 +257,20 @@ func (o *ReplayOptions) target(origin broker.Origin) broker.Target {
 	return broker.Target{Queue: o.queueOf(origin), Key: origin.Key}
 }
 
-// closed says why nothing can be published to where a message came from: its exchange is
+// probeOrigin says why nothing can be published to where a message came from: its exchange is
 // gone, or we may not write there. A broker that cannot tell refuses the copy.
-func (r *replaying) closed(from broker.Origin) (why string, err error) {
-	outlets, can := r.to.(broker.Outlets)
+func (r *replayRun) probeOrigin(from broker.Origin) (why string, err error) {
+	outlets, can := r.sifter.(broker.Outlets)
 	if r.Route != RouteOrigin || !can {
 		return "", nil
 	}
-	closed, asked := r.exchanges[from.Exchange]
+	closed, asked := r.exchangeErrs[from.Exchange]
 	if !asked {
-		closed = try(r.ctx, outlets, from.Exchange)
-		r.exchanges[from.Exchange] = closed
+		closed = probeExchange(r.ctx, outlets, from.Exchange)
+		r.exchangeErrs[from.Exchange] = closed
 	}
 	if closed == nil && from.Exchange == "" { // its keys are names of queues
-		_, closed = r.to.Depth(r.ctx, from.Key)
+		_, closed = r.sifter.Depth(r.ctx, from.Key)
 	}
 	if closed != nil && !broker.Permanent(closed) {
 		return "", closed
@@ -282,8 +281,8 @@ func (r *replaying) closed(from broker.Origin) (why string, err error) {
 	return "", nil
 }
 
-// try opens an outlet to an exchange and closes it.
-func try(ctx context.Context, to broker.Outlets, exchange string) error {
+// probeExchange opens an outlet to an exchange and closes it.
+func probeExchange(ctx context.Context, to broker.Outlets, exchange string) error {
 	outlet, err := to.OpenOutlet(ctx, exchange, nil)
 	if err != nil {
 		return err
@@ -293,7 +292,7 @@ func try(ctx context.Context, to broker.Outlets, exchange string) error {
 
 // refusal says why m must not be replayed; it is empty when it may.
 func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
-	if why := o.refusedKey(m, from); why != "" {
+	if why := o.keyRefusal(m, from); why != "" {
 		return why
 	}
 	switch {
@@ -306,50 +305,50 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	case !from.known && (o.Route == RouteOrigin || !o.Force):
 		return "nothing says where it came from"
 	case o.Route == RouteOrigin:
-		return o.refusedOrigin(m, from)
+		return o.originRefusal(m, from)
 	case o.Route == RouteQueue && !o.Force:
-		return o.refusedQueue(from)
+		return o.queueRefusal(from)
 	}
 	return ""
 }
 
-// refusedOrigin says why m must not be published again.
-func (o *ReplayOptions) refusedOrigin(m *broker.Stored, from provenance) string {
+// originRefusal says why m must not be published again.
+func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string {
 	switch {
-	case from.unrouted:
+	case from.routeUnknown:
 		return "its consumer has published it again, so its first exchange is not known: replay it to its queue"
-	case from.mayBeDelay && o.refusedQueue(from) != "":
-		return from.doubt()
-	case len(furtherKeys(m, from.Queue)) > 0:
+	case from.mayBeDelay && o.queueRefusal(from) != "":
+		return from.unconfirmedReason()
+	case len(extraRoutingKeys(m, from.Queue)) > 0:
 		return "it had several routing keys (CC), and a copy with only the first may miss its queue: replay it to its queue"
-	case from.hearsay && !o.AcceptOrigin:
+	case from.routeUntrusted && !o.AcceptOrigin:
 		return "its producer may have chosen the origin that it shows: look at it, and accept its origin or replay it to its queue"
 	}
 	return ""
 }
 
-// refusedQueue says why a message must not go to the queue that it shows.
-func (o *ReplayOptions) refusedQueue(from provenance) string {
+// queueRefusal says why a message must not go to the queue that it shows.
+func (o *ReplayOptions) queueRefusal(from provenance) string {
 	switch {
 	case from.Queue == "":
 		return "nothing says in which queue it failed: choose one with --to-queue"
 	case from.Queue != o.queueOf(from.Origin):
 		return fmt.Sprintf("it belongs to queue %q", from.Queue)
-	case from.unconfirmed && o.Queue == "" && !slices.Contains(o.Named, from.Queue) && !o.AcceptOrigin:
-		return from.doubt()
+	case from.queueUnconfirmed && o.Queue == "" && !slices.Contains(o.Named, from.Queue) && !o.AcceptOrigin:
+		return from.unconfirmedReason()
 	}
 	return ""
 }
 
-// refusedKey says why m is refused for its original key, or because that key cannot be trusted.
-func (o *ReplayOptions) refusedKey(m *broker.Stored, from provenance) string {
+// keyRefusal says why m is refused for its original key, or because that key cannot be trusted.
+func (o *ReplayOptions) keyRefusal(m *broker.Stored, from provenance) string {
 	if len(o.RefuseKeys) == 0 {
 		return ""
 	}
 	if !from.known {
 		return "its original key is not known, and may be a refused one"
 	}
-	for _, key := range append(furtherKeys(m, from.Queue), from.Key, m.Message.Origin.Key, claimOf(m).Key) {
+	for _, key := range append(extraRoutingKeys(m, from.Queue), from.Key, m.Message.Origin.Key, claimOf(m).Key) {
 		if g, ok := matchAny(o.RefuseKeys, key); ok && key != "" {
 			return fmt.Sprintf("its key matches %q, which is refused", g)
 		}
@@ -357,9 +356,9 @@ func (o *ReplayOptions) refusedKey(m *broker.Stored, from provenance) string {
 	switch {
 	case o.AcceptOrigin:
 		return ""
-	case from.hearsay:
+	case from.routeUntrusted:
 		return "its producer may have chosen the original key that it shows, to get past those that are refused: look at it, and accept its origin or discard it"
-	case from.direct():
+	case from.isDirect():
 		return "it came to its queue directly, perhaps from a library that republishes failed messages, so its first key is not known: look at it, and accept its origin or discard it"
 	}
 	return ""

@@ -23,7 +23,7 @@ func glob(t *testing.T, s string) triage.Glob {
 }
 
 func TestReplay_moves_everything_in_order(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(3)
 	id, o, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source})
 	if err != nil || o.Moved != 3 || o.Total != 3 || o.Kept() != 0 {
@@ -44,8 +44,8 @@ func TestReplay_moves_everything_in_order(t *testing.T) {
 }
 
 func TestReplay_counts_replays(t *testing.T) {
-	d := newDesk(t)
-	d.put(parked, captured("p1", nil), func(m *broker.Message) { m.Headers[broker.HeaderReplays] = int32(4) })
+	d := newFixture(t)
+	d.put(parked, newCapture("p1", nil), func(m *broker.Message) { m.Headers[broker.HeaderReplays] = int32(4) })
 	if _, _, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source}); err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestReplays_are_counted_where_headers_are_text(t *testing.T) {
 }
 
 func TestReplay_to_origin_reaches_every_subscriber(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.DeclareQueue("mail")
 	d.Bind("shop", "orders.created", source)
 	d.Bind("shop", "orders.created", "mail")
@@ -86,34 +86,34 @@ func TestReplay_refuses(t *testing.T) {
 		options triage.ReplayOptions
 		why     string
 	}{
-		"malformed":        {capture: captured("x", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }), why: "malformed"},
-		"a_broken_capture": {capture: captured("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderAttempt] = "many" }, why: "is invalid"},
+		"malformed":        {capture: newCapture("x", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }), why: "malformed"},
+		"a_broken_capture": {capture: newCapture("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderAttempt] = "many" }, why: "is invalid"},
 		"a_broken_capture_even_when_malformed_is_allowed": {
-			capture: captured("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderAttempt] = "many" },
+			capture: newCapture("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderAttempt] = "many" },
 			options: triage.ReplayOptions{Malformed: true, Force: true}, why: "is invalid",
 		},
 		"a_part_of_a_large_message": {
-			capture: captured("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderPart] = "1 of 2 x" },
+			capture: newCapture("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderPart] = "1 of 2 x" },
 			options: triage.ReplayOptions{Malformed: true, Force: true}, why: "only a part",
 		},
 		"an_unknown_origin": {why: "nothing says where it came from"},
-		"another_queue's":   {capture: captured("x", func(c *broker.Capture) { c.Origin.Queue = "bills" }), why: `belongs to queue "bills"`},
-		"a_refused_key":     {capture: captured("x", token), options: triage.ReplayOptions{RefuseKeys: []triage.Glob{glob(t, "invite.*")}}, why: "refused"},
+		"another_queue's":   {capture: newCapture("x", func(c *broker.Capture) { c.Origin.Queue = "bills" }), why: `belongs to queue "bills"`},
+		"a_refused_key":     {capture: newCapture("x", token), options: triage.ReplayOptions{RefuseKeys: []triage.Glob{glob(t, "invite.*")}}, why: "refused"},
 		"a_refused_key_that_rascal_recorded": {
-			capture: captured("x", direct), options: triage.ReplayOptions{RefuseKeys: []triage.Glob{glob(t, "invite.*")}, AcceptOrigin: true},
+			capture: newCapture("x", direct), options: triage.ReplayOptions{RefuseKeys: []triage.Glob{glob(t, "invite.*")}, AcceptOrigin: true},
 			message: func(m *broker.Message) { m.Headers["rascal"] = map[string]any{"originalRoutingKey": "invite.de"} }, why: "refused",
 		},
 		"what_came_to_its_queue_directly_where_keys_are_refused": {
-			capture: captured("x", direct), options: triage.ReplayOptions{RefuseKeys: []triage.Glob{glob(t, "invite.*")}}, why: "first key is not known",
+			capture: newCapture("x", direct), options: triage.ReplayOptions{RefuseKeys: []triage.Glob{glob(t, "invite.*")}}, why: "first key is not known",
 		},
 		"an_unknown_key_where_keys_are_refused": {
 			options: triage.ReplayOptions{Force: true, RefuseKeys: []triage.Glob{glob(t, "invite.*")}}, why: "original key is not known",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := newDesk(t)
+			d := newFixture(t)
 			d.put(parked, tc.capture, tc.message)
-			d.put(parked, captured("good", nil), nil)
+			d.put(parked, newCapture("good", nil), nil)
 			o := tc.options
 			o.Queue = source
 			var why []string
@@ -133,19 +133,19 @@ func TestReplay_refuses(t *testing.T) {
 	}
 }
 
-// hearsay is a broker that cannot vouch for the origin of any message.
-type hearsay struct{ *desk }
+// untrustedOriginBroker is a broker that cannot vouch for the origin of any message.
+type untrustedOriginBroker struct{ *fixture }
 
-func (h hearsay) Sift(
+func (h untrustedOriginBroker) Sift(
 	ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
-	return h.desk.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
+	return h.fixture.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 		m.Hearsay = true
 		return pick(ctx, m)
 	})
 }
 
-func TestReplay_of_hearsay(t *testing.T) {
+func TestReplay_of_an_untrusted_origin(t *testing.T) {
 	keys := []triage.Glob{glob(t, "invite.*")}
 	for name, tc := range map[string]struct {
 		options triage.ReplayOptions
@@ -160,12 +160,12 @@ func TestReplay_of_hearsay(t *testing.T) {
 		"with_a_refused_key_though_accepted": {options: triage.ReplayOptions{RefuseKeys: []triage.Glob{glob(t, "orders.*")}, AcceptOrigin: true}, why: "refused"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := newDesk(t)
+			d := newFixture(t)
 			d.Bind("shop", "orders.created", source)
 			d.fill(1)
 			o, why := tc.options, ""
 			o.Queue, o.Refused = source, func(r triage.Refusal) { why = r.Why }
-			_, outcome, err := triage.Replay(t.Context(), hearsay{d}, place, o)
+			_, outcome, err := triage.Replay(t.Context(), untrustedOriginBroker{d}, place, o)
 			if err != nil || outcome.Moved+outcome.Refused != 1 || (outcome.Refused == 1) != (tc.why != "") || !strings.Contains(why, tc.why) {
 				t.Errorf("outcome %+v, refused because of %q, %v", outcome, why, err)
 			}
@@ -174,10 +174,10 @@ func TestReplay_of_hearsay(t *testing.T) {
 }
 
 func TestReplay_decides_on_the_key_and_not_on_the_body(t *testing.T) {
-	d := newDesk(t)
-	d.put(parked, captured("a", func(c *broker.Capture) { c.Origin.Key = "invite.created" }),
+	d := newFixture(t)
+	d.put(parked, newCapture("a", func(c *broker.Capture) { c.Origin.Key = "invite.created" }),
 		func(m *broker.Message) { m.Body = []byte("\x00 not even JSON") })
-	d.put(parked, captured("b", nil), func(m *broker.Message) { m.Body = []byte(`{"key":"invite.created"}`) })
+	d.put(parked, newCapture("b", nil), func(m *broker.Message) { m.Body = []byte(`{"key":"invite.created"}`) })
 	_, o, err := triage.Replay(t.Context(), d, place,
 		triage.ReplayOptions{Queue: source, RefuseKeys: []triage.Glob{glob(t, "invite.*")}})
 	if err != nil || o.Moved != 1 || o.Refused != 1 {
@@ -186,8 +186,8 @@ func TestReplay_decides_on_the_key_and_not_on_the_body(t *testing.T) {
 }
 
 func TestReplay_allows_malformed_when_told(t *testing.T) {
-	d := newDesk(t)
-	d.put(parked, captured("a", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }), nil)
+	d := newFixture(t)
+	d.put(parked, newCapture("a", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }), nil)
 	_, o, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source, Malformed: true})
 	if err != nil || o.Moved != 1 {
 		t.Fatalf("outcome %+v, %v", o, err)
@@ -195,7 +195,7 @@ func TestReplay_allows_malformed_when_told(t *testing.T) {
 }
 
 func TestReplay_forces_a_foreign_message_to_a_queue(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.put(parked, nil, nil)
 	_, o, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source, Force: true})
 	if err != nil || o.Moved != 1 {
@@ -204,7 +204,7 @@ func TestReplay_forces_a_foreign_message_to_a_queue(t *testing.T) {
 }
 
 func TestReplay_stops_at_its_limit(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(5)
 	_, o, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source, Bounds: triage.Bounds{Limit: 2}})
 	if err != nil || o.Moved != 2 || o.Left() != 3 {
@@ -214,10 +214,10 @@ func TestReplay_stops_at_its_limit(t *testing.T) {
 	d.want(parked, "p3", "p4", "p5")
 }
 
-func TestReplay_does_not_sweep_newcomers_along(t *testing.T) {
-	d := newDesk(t)
+func TestReplay_leaves_later_arrivals(t *testing.T) {
+	d := newFixture(t)
 	d.fill(2)
-	late := captured("late", nil)
+	late := newCapture("late", nil)
 	first := true
 	_, o, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source, Bounds: triage.Bounds{
 		Moved: func(triage.Outcome) {
@@ -234,7 +234,7 @@ func TestReplay_does_not_sweep_newcomers_along(t *testing.T) {
 }
 
 func TestReplay_tells_when_messages_are_gone(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(2)
 	_, o, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source, Bounds: triage.Bounds{Window: 5}})
 	if err != nil || o.Moved != 2 || o.Gone != 3 || o.Kept() != 0 || o.Left() != 0 {
@@ -243,7 +243,7 @@ func TestReplay_tells_when_messages_are_gone(t *testing.T) {
 }
 
 func TestReplay_goes_on_after_a_copy_that_fails(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(4)
 	d.RefuseCopies(2)
 	var failed []string
@@ -263,7 +263,7 @@ func TestReplay_goes_on_after_a_copy_that_fails(t *testing.T) {
 }
 
 func TestReplay_into_a_missing_queue_moves_nothing(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(2)
 	_, o, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: "gone", Force: true})
 	if err != nil || o.Moved != 0 || o.Failed != 2 {
@@ -272,21 +272,21 @@ func TestReplay_into_a_missing_queue_moves_nothing(t *testing.T) {
 	d.want(parked, "p1", "p2")
 }
 
-// TestReplay_to_origin_is_as_it_was_rehearsed: a dry run that promises what the replay
+// TestReplay_to_origin_matches_its_dry_run: a dry run that promises what the replay
 // then cannot do is worse than none.
-func TestReplay_to_origin_is_as_it_was_rehearsed(t *testing.T) {
+func TestReplay_to_origin_matches_its_dry_run(t *testing.T) {
 	from := func(exchange, key string) func(*broker.Capture) {
 		return func(c *broker.Capture) { c.Origin.Exchange, c.Origin.Key = exchange, key }
 	}
-	d := newDesk(t)
+	d := newFixture(t)
 	d.Bind("shop", "orders.created", source)
 	d.Bind("secret", "orders.created", source)
 	d.Forbid("secret", true)
-	d.put(parked, captured("gone", from("old-shop", "orders.created")), nil)
-	d.put(parked, captured("forbidden", from("secret", "orders.created")), nil)
-	d.put(parked, captured("no-queue", from("", "deleted")), nil)
-	d.put(parked, captured("straight", from("", source)), nil)
-	d.put(parked, captured("good", nil), nil)
+	d.put(parked, newCapture("gone", from("old-shop", "orders.created")), nil)
+	d.put(parked, newCapture("forbidden", from("secret", "orders.created")), nil)
+	d.put(parked, newCapture("no-queue", from("", "deleted")), nil)
+	d.put(parked, newCapture("straight", from("", source)), nil)
+	d.put(parked, newCapture("good", nil), nil)
 	var why []string
 	o := triage.ReplayOptions{Route: triage.RouteOrigin, Bounds: triage.Bounds{Refused: func(r triage.Refusal) { why = append(why, r.Message.Capture.ID) }}}
 	would, err := triage.Rehearse(t.Context(), d, place, o, nil)
@@ -300,8 +300,8 @@ func TestReplay_to_origin_is_as_it_was_rehearsed(t *testing.T) {
 	d.want(source, "straight", "good")
 }
 
-func TestReplay_told_to_stop_says_how_far_it_came(t *testing.T) {
-	d := newDesk(t)
+func TestReplay_reports_progress_when_cancelled(t *testing.T) {
+	d := newFixture(t)
 	d.fill(5)
 	ctx, cancel := context.WithCancel(t.Context())
 	_, o, err := triage.Replay(ctx, d, place, triage.ReplayOptions{Queue: source, Bounds: triage.Bounds{
@@ -323,7 +323,7 @@ func TestReplay_told_to_stop_says_how_far_it_came(t *testing.T) {
 
 func TestReplay_keeps_its_rate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDesk(t)
+		d := newFixture(t)
 		d.fill(11)
 		began := time.Now()
 		_, o, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source, Bounds: triage.Bounds{Rate: 10}})
@@ -334,9 +334,9 @@ func TestReplay_keeps_its_rate(t *testing.T) {
 }
 
 func TestReplay_of_a_shared_queue_leaves_others_alone(t *testing.T) {
-	d := newDesk(t)
-	d.put("holdfast.parked", captured("mine", nil), nil)
-	d.put("holdfast.parked", captured("theirs", func(c *broker.Capture) { c.Origin.Queue = "bills" }), nil)
+	d := newFixture(t)
+	d.put("holdfast.parked", newCapture("mine", nil), nil)
+	d.put("holdfast.parked", newCapture("theirs", func(c *broker.Capture) { c.Origin.Queue = "bills" }), nil)
 	d.put("holdfast.parked", nil, func(m *broker.Message) { m.Body = []byte(`{"id":"whose"}`) })
 	shared := triage.Place{Queue: "holdfast.parked", Of: source, Strict: true}
 	_, o, err := triage.Replay(t.Context(), d, shared, triage.ReplayOptions{Queue: source})
@@ -348,9 +348,9 @@ func TestReplay_of_a_shared_queue_leaves_others_alone(t *testing.T) {
 }
 
 func TestRehearse_changes_nothing(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(3)
-	d.put(parked, captured("m", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }), nil)
+	d.put(parked, newCapture("m", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }), nil)
 	var would []string
 	o, err := triage.Rehearse(t.Context(), d, place, triage.ReplayOptions{Queue: source, Bounds: triage.Bounds{Limit: 2}},
 		func(m *broker.Stored) { would = append(would, m.Capture.ID) })
@@ -366,7 +366,7 @@ func TestRehearse_changes_nothing(t *testing.T) {
 }
 
 func TestReplay_checks_its_options(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	for name, o := range map[string]triage.ReplayOptions{
 		"no_queue":      {},
 		"a_wrong_route": {Route: "home", Queue: source},
@@ -384,9 +384,9 @@ func TestReplay_checks_its_options(t *testing.T) {
 
 // TestReplay_leaves_its_own_failures: a message that has failed again lies behind those that still wait.
 func TestReplay_leaves_its_own_failures(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(1)
-	d.put(parked, captured("again", nil), func(m *broker.Message) { m.Headers[broker.HeaderReplayID] = "r1" })
+	d.put(parked, newCapture("again", nil), func(m *broker.Message) { m.Headers[broker.HeaderReplayID] = "r1" })
 	if _, done, err := triage.Replay(t.Context(), d, place, triage.ReplayOptions{Queue: source, ID: "r1"}); err != nil || done.Moved != 1 {
 		t.Errorf("%+v, %v", done, err)
 	}

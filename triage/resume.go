@@ -8,18 +8,18 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Resume ends a hold early, because the outage is over. It moves the messages from the
-// hold p to queue, each with its capture, so attempts and laps continue where they
-// were. A message that belongs to another queue, or to another namespace, is refused and
-// stays. Its own hold will end. A message that Holdfast did not hold is refused, too.
+// Resume ends a hold early, because the outage is over. It moves the messages from the hold p to queue,
+// each with its failure headers, so attempts and laps continue where they were. A message that belongs to
+// another queue, or to another namespace, is refused and stays. Its own hold will end. A message that
+// Holdfast did not hold is refused, too.
 //
-// If a consumer watches the hold, it may have the first message in hand. That one
-// returns when its time is over, or when the consumer stops.
+// If a consumer watches the hold, it may hold the first message unacknowledged. That one returns when its
+// time is over, or when the consumer stops.
 func Resume(ctx context.Context, s broker.Sifter, p Place, queue string, b Bounds) (Outcome, error) {
 	if queue == "" {
 		return Outcome{}, errors.New("triage: a resume needs the name of the queue")
 	}
-	return newPass(p, b, func(m *broker.Stored) (broker.Action, string, error) {
+	return newQueueScan(p, b, func(m *broker.Stored) (broker.Action, string, error) {
 		if m.Capture == nil && m.CaptureErr == nil || textOf(m.Message.Headers[broker.HeaderQueue]) == m.Queue {
 			return broker.Action{}, fmt.Sprintf("Holdfast did not hold it: %q may be somebody else's queue", m.Queue), nil
 		}

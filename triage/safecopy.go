@@ -8,25 +8,25 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/dialect"
 )
 
-// Unreplayable says why the library that gave m up would not get its message from a copy, or
-// would drop a copy that fails again. Otherwise it returns "". [ReplayOptions.Copy] checks
-// this; check it again after an edit.
+// Unreplayable says why the library that dead-lettered m would not get its message from a copy, or would
+// drop a copy that fails again. Otherwise it returns "". [ReplayOptions.Copy] checks this; check it again
+// after an edit.
 func Unreplayable(m *broker.Stored) string {
-	if parkedByUs(m) {
+	if parkedByHoldfast(m) {
 		return ""
 	}
-	return dialect.Refusal(envelope(m))
+	return dialect.Refusal(letterOf(m))
 }
 
-// protect changes a so that the copy of m is not lost if it fails again, or says why it cannot.
+// guardAgainstLoss changes a so that the copy of m is not lost if it fails again, or says why it cannot.
 //
 // A [Republisher] loses its retry if it may not write to the exchange of the replay, and only an
 // administrator could look that up. So the copy avoids that exchange, or the retry.
-func (o *ReplayOptions) protect(m *broker.Stored, from provenance, a *broker.Action) (refusal string) {
+func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *broker.Action) (refusal string) {
 	if why := Unreplayable(m); why != "" {
 		return why
 	}
-	if inner, _ := m.Unwrapped(); inner != m.Message && m.DeadLettered != "" && !from.claimed && !o.Force {
+	if inner, _ := m.Unwrapped(); inner != m.Message && m.DeadLettered != "" && !from.fromLibrary && !o.Force {
 		return "it is a library's report of a failure, and was dead-lettered itself: choose a queue for the message inside with --to-queue"
 	}
 	library := Republisher(m)
@@ -37,7 +37,7 @@ func (o *ReplayOptions) protect(m *broker.Stored, from provenance, a *broker.Act
 	switch {
 	case can:
 		maps.Copy(a.Stamp, last)
-	case from.direct():
+	case from.isDirect():
 		a.Target.Direct = true
 	default:
 		return fmt.Sprintf("%s would lose the copy at its first retry, unless its user may write to the exchange <namespace>.replay.%s: "+
@@ -53,17 +53,17 @@ func NeedsRetryPermission(m *broker.Stored, a broker.Action) bool {
 	return a.Target.Queue != "" && !a.Target.Direct && last == nil && Republisher(m) != ""
 }
 
-// backToWork makes m a fresh copy for an import to the queue in which it failed, and returns its target.
-func backToWork(e Entry, m *broker.Message) (broker.Target, error) {
+// prepareImportAsReplay makes m a fresh copy for an import to the queue in which it failed, and returns its target.
+func prepareImportAsReplay(e Entry, m *broker.Message) (broker.Target, error) {
 	stored := &broker.Stored{Message: m, Hearsay: e.OriginHearsay}
 	stored.Capture, _ = broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
 	a := broker.Action{Target: broker.Target{Queue: e.OriginQueue, Key: e.Key}, Stamp: map[string]any{}}
-	if why := new(ReplayOptions).protect(stored, provenance{Origin: m.Origin, known: true}, &a); why != "" {
+	if why := new(ReplayOptions).guardAgainstLoss(stored, provenance{Origin: m.Origin, known: true}, &a); why != "" {
 		return a.Target, fmt.Errorf("triage: import it to a dead-letter queue instead: %s", why)
 	}
 	inner, _ := stored.Unwrapped()
 	*m = *inner
-	m.Headers = anew(stored, m.Headers, a.Target)
+	m.Headers = freshHeaders(stored, m.Headers, a.Target)
 	m.Body = stored.FreshBody()
 	maps.Copy(m.Headers, a.Stamp)
 	return a.Target, nil

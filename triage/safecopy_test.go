@@ -11,12 +11,12 @@ import (
 )
 
 // copyPaths are the ways in which the one parked message gets back to its queue.
-var copyPaths = map[string]func(*desk) error{
-	"replay": func(d *desk) error {
+var copyPaths = map[string]func(*fixture) error{
+	"replay": func(d *fixture) error {
 		_, _, err := triage.Replay(d.t.Context(), d, place, triage.ReplayOptions{Queue: source, Force: true})
 		return err
 	},
-	"edit": func(d *desk) error {
+	"edit": func(d *fixture) error {
 		_, err := triage.EditAndReplay(d.t.Context(), d, place, "#1", triage.ReplayOptions{Queue: source, Force: true}, func(m *broker.Stored) (triage.Edit, error) {
 			return triage.Edit{Body: m.Message.Body, Headers: m.Message.Headers}, nil
 		})
@@ -28,7 +28,7 @@ var copyPaths = map[string]func(*desk) error{
 func eachCopy(t *testing.T, dead *broker.Message, ok func(*broker.Message) bool) {
 	t.Helper()
 	for name, send := range copyPaths {
-		d := newDesk(t)
+		d := newFixture(t)
 		d.put(parked, nil, func(m *broker.Message) { *m = *dead })
 		if err := send(d); err != nil || len(d.bodies(source)) != 1 {
 			t.Fatalf("%s made no copy: %v", name, err)
@@ -54,7 +54,7 @@ func easyNetQReport(message, headers string) *broker.Message {
 
 func TestCopy_has_no_failure_stamp_of_Symfony(t *testing.T) {
 	t.Parallel()
-	for _, dead := range recorded(t, "symfony") {
+	for _, dead := range brokerHeaderPattern(t, "symfony") {
 		eachCopy(t, dead.Message, func(m *broker.Message) bool {
 			all := fmt.Sprint(m.Headers, string(m.Body))
 			return !strings.Contains(all, "SentToFailure") && !strings.Contains(all, "RedeliveryStamp") && strings.Contains(all, "Charge")
@@ -74,7 +74,7 @@ func TestCopy_is_the_message_inside_a_wrapper(t *testing.T) {
 				m.Headers["tenant"] == "acme" && m.Headers["n"] == int64(2272963852315277554) && m.Headers["x-death"] == nil
 		})
 	}
-	eachCopy(t, recorded(t, "sneakers")[0].Message, func(m *broker.Message) bool {
+	eachCopy(t, brokerHeaderPattern(t, "sneakers")[0].Message, func(m *broker.Message) bool {
 		return m.ID == "o-1" && m.ContentType == "application/json" && m.Headers["tenant"] == "a" && m.Headers["retry_info"] == nil
 	})
 }
@@ -91,7 +91,7 @@ func TestCopy_is_refused_if_it_could_be_lost(t *testing.T) {
 	t.Parallel()
 	type h = map[string]any
 	const packed = `{"Symfony\\Component\\Messenger\\Stamp\\SentToFailureTransportStamp":[{}]}`
-	envelope := recorded(t, "symfony")[1].Message.Body
+	envelope := brokerHeaderPattern(t, "symfony")[1].Message.Body
 	for name, dead := range map[string]*broker.Message{
 		"signed":             {Body: envelope, Headers: h{"Body-Sign": "00"}},
 		"cut":                {Body: envelope[:len(envelope)-3]},
@@ -112,8 +112,8 @@ func TestCopy_is_refused_if_it_could_be_lost(t *testing.T) {
 
 func TestCopy_of_an_edit_that_breaks_the_envelope_is_refused(t *testing.T) {
 	t.Parallel()
-	d := newDesk(t)
-	d.put(parked, nil, func(m *broker.Message) { *m = *recorded(t, "symfony")[1].Message })
+	d := newFixture(t)
+	d.put(parked, nil, func(m *broker.Message) { *m = *brokerHeaderPattern(t, "symfony")[1].Message })
 	_, err := triage.EditAndReplay(t.Context(), d, place, "#1", triage.ReplayOptions{Queue: source, Force: true}, func(m *broker.Stored) (triage.Edit, error) {
 		return triage.Edit{Body: bytes.Replace(m.Message.Body, []byte("Charge"), []byte("Pay"), 1)}, nil
 	})

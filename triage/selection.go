@@ -28,12 +28,12 @@ type Selection struct {
 	// Groups selects messages whose failure belongs to any of these groups ([Group]).
 	Groups []string
 
-	// IDs selects messages by any of these ids: a capture id or at least its first
-	// eight characters, a whole message id, or a place in the queue (#1 is the head).
+	// IDs selects messages by any of these ids: a capture id or at least its first eight characters, a whole
+	// message id, or a position in the queue (#1 is the head).
 	IDs []string
 
-	// Found is called with each of IDs for which a verb finds a selected message, perhaps
-	// more than once. It may be nil.
+	// Found is called with each of IDs for which an operation finds a selected message, perhaps more than
+	// once. It may be nil.
 	Found func(id string)
 
 	// ReplayIDs selects messages that any of these runs of [Replay] has sent, and that
@@ -51,8 +51,8 @@ type Selection struct {
 	NewerThan time.Duration
 }
 
-// shortestID is how much of a capture id must be given. A shorter prefix would match other messages too.
-const shortestID = 8
+// minIDPrefix is how much of a capture id must be given. A shorter prefix would match other messages too.
+const minIDPrefix = 8
 
 // Empty reports whether the selection selects every message.
 func (s Selection) Empty() bool {
@@ -90,7 +90,7 @@ func (s Selection) Match(m *broker.Stored, now time.Time) bool {
 	return s.matchReason(m) && s.matchKey(m) && s.matchError(m) && s.matchGroup(m) && s.matchID(m) && s.matchAge(m, now) &&
 		(len(s.ReplayIDs) == 0 || slices.Contains(s.ReplayIDs, ReplayID(m))) &&
 		matchAll(s.Headers, m.Message.Headers) &&
-		(len(s.Fields) == 0 || matchAll(s.Fields, fields(m.Message.Body)))
+		(len(s.Fields) == 0 || matchAll(s.Fields, decodeJSONBody(m.Message.Body)))
 }
 
 func (s Selection) matchGroup(m *broker.Stored) bool {
@@ -113,7 +113,7 @@ func (s Selection) matchError(m *broker.Stored) bool {
 	if s.Error == "" {
 		return true
 	}
-	f := foreign(m)
+	f := libraryRecord(m)
 	text := f.Error + "\n" + f.Cause
 	if m.Capture != nil {
 		text += "\n" + m.Capture.Error + "\n" + m.Capture.Cause
@@ -122,13 +122,13 @@ func (s Selection) matchError(m *broker.Stored) bool {
 }
 
 func (s Selection) matchID(m *broker.Stored) bool {
-	return len(s.IDs) == 0 || slices.ContainsFunc(s.IDs, func(id string) bool { return hasID(m, id) != notHis })
+	return len(s.IDs) == 0 || slices.ContainsFunc(s.IDs, func(id string) bool { return matchByID(m, id) != noMatch })
 }
 
-// found reports the ids of a selected message.
-func (s Selection) found(m *broker.Stored) {
+// reportFound reports the ids of a selected message.
+func (s Selection) reportFound(m *broker.Stored) {
 	for _, id := range s.IDs {
-		if s.Found != nil && hasID(m, id) != notHis {
+		if s.Found != nil && matchByID(m, id) != noMatch {
 			s.Found(id)
 		}
 	}
@@ -146,52 +146,52 @@ func (s Selection) matchAge(m *broker.Stored, now time.Time) bool {
 	return (s.OlderThan == 0 || age > s.OlderThan) && (s.NewerThan == 0 || age < s.NewerThan)
 }
 
-// identity is how well an id fits a message.
-type identity int
+// idMatch says how well an id matches a message.
+type idMatch int
 
 const (
-	notHis   identity = iota
-	prefixed          // it is a prefix of the capture id
-	exact
+	noMatch     idMatch = iota
+	prefixMatch         // it is a prefix of the capture id
+	exactMatch
 )
 
-// placeOf is how people name the place of m.
-func placeOf(m *broker.Stored) string { return fmt.Sprintf("#%d", m.Position+1) }
+// positionRef returns the position of m as people write it, such as "#1".
+func positionRef(m *broker.Stored) string { return fmt.Sprintf("#%d", m.Position+1) }
 
-func hasID(m *broker.Stored, id string) identity {
+func matchByID(m *broker.Stored, id string) idMatch {
 	switch {
 	case id == "":
-		return notHis
-	case m.Message.ID == id, m.Capture != nil && m.Capture.ID == id, id == placeOf(m):
-		return exact
-	case m.Capture != nil && len(id) >= shortestID && strings.HasPrefix(m.Capture.ID, id):
-		return prefixed
-	case foreign(m).ID == id:
-		return exact
+		return noMatch
+	case m.Message.ID == id, m.Capture != nil && m.Capture.ID == id, id == positionRef(m):
+		return exactMatch
+	case m.Capture != nil && len(id) >= minIDPrefix && strings.HasPrefix(m.Capture.ID, id):
+		return prefixMatch
+	case libraryRecord(m).ID == id:
+		return exactMatch
 	default:
-		return notHis
+		return noMatch
 	}
 }
 
-// deadLetter reports whether the broker put m where it is. It may have a capture all the
-// same: the history of an earlier failure.
-func deadLetter(m *broker.Stored) bool {
-	return m.DeadLettered != "" && !parkedByUs(m)
+// isDeadLettered reports whether the broker put m where it is. It may have failure headers all the same: the
+// history of an earlier failure.
+func isDeadLettered(m *broker.Stored) bool {
+	return m.DeadLettered != "" && !parkedByHoldfast(m)
 }
 
-// FailedAt returns when m failed last, according to its capture, the library that gave it
-// up, or its last dead-lettering. It is zero if m has no such record.
+// FailedAt returns when m failed last, according to its failure headers, the library that dead-lettered
+// it, or its last dead-lettering. It is zero if m has no such record.
 func FailedAt(m *broker.Stored) (at time.Time) {
 	if m.Capture != nil {
 		at = m.Capture.FailedAt
 	}
-	if parkedByUs(m) {
+	if parkedByHoldfast(m) {
 		return at
 	}
-	if said := dialect.Read(envelope(m)).FailedAt; said.After(at) && plausible(said) {
+	if said := dialect.Read(letterOf(m)).FailedAt; said.After(at) && isPlausibleTime(said) {
 		at = said.UTC()
 	}
-	if m.Capture != nil && !deadLetter(m) {
+	if m.Capture != nil && !isDeadLettered(m) {
 		return at
 	}
 	if deaths := Deaths(m); len(deaths) > 0 && deaths[0].Time.After(at) {
@@ -200,5 +200,5 @@ func FailedAt(m *broker.Stored) (at time.Time) {
 	return at
 }
 
-// plausible keeps a made-up time from being the latest of its group for ever.
-func plausible(t time.Time) bool { return t.Unix() > 0 && time.Until(t) < 24*time.Hour }
+// isPlausibleTime keeps a made-up time from being the latest of its group for ever.
+func isPlausibleTime(t time.Time) bool { return t.Unix() > 0 && time.Until(t) < 24*time.Hour }

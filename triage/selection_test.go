@@ -129,8 +129,8 @@ func where(t *testing.T, all ...string) (out []triage.Condition) {
 	return out
 }
 
-// TestSelection_that_can_never_pick is refused before anything is looked at.
-func TestSelection_that_can_never_pick(t *testing.T) {
+// TestSelection_that_cannot_match_is_refused is refused before anything is looked at.
+func TestSelection_that_cannot_match_is_refused(t *testing.T) {
 	for _, s := range []triage.Selection{{Groups: []string{"5b0c"}}, {Groups: []string{"5B0C8F2A91DE"}}, {IDs: []string{""}}, {ReplayIDs: []string{""}}} {
 		if s.Validate() == nil || s.Empty() {
 			t.Errorf("%+v is accepted", s)

@@ -11,9 +11,8 @@ type Summary struct {
 	Count   int                   `json:"count"`
 	Reasons map[broker.Reason]int `json:"reasons,omitempty"`
 
-	// DeadLettered and Foreign count messages that Holdfast did not park: the broker
-	// has moved them here, or somebody has put them here. BadCapture counts messages
-	// with an invalid capture.
+	// DeadLettered and Foreign count messages that Holdfast did not park: the broker has moved them here, or
+	// somebody has put them here. BadCapture counts messages with invalid failure headers.
 	DeadLettered int `json:"dead_lettered"`
 	Foreign      int `json:"foreign"`
 	BadCapture   int `json:"bad_capture"`
@@ -28,7 +27,7 @@ type Summary struct {
 func (s *Summary) Add(m *broker.Stored) {
 	s.Count++
 	switch {
-	case deadLetter(m):
+	case isDeadLettered(m):
 		s.DeadLettered++
 	case m.Capture != nil:
 		if s.Reasons == nil {
@@ -40,7 +39,7 @@ func (s *Summary) Add(m *broker.Stored) {
 	default:
 		s.Foreign++
 	}
-	at := inUTC(FailedAt(m))
+	at := jsonSafeTime(FailedAt(m))
 	if at.IsZero() {
 		return
 	}

@@ -21,7 +21,7 @@ import (
 // decimal (as text). Anything else has the name of its Go type, and its text.
 type Value = typed.Value
 
-// textOf is a header's value for people.
+// textOf formats a header value for people.
 func textOf(v any) string {
 	switch v := typed.Plain(v).(type) {
 	case nil:
@@ -36,7 +36,7 @@ func textOf(v any) string {
 	case time.Time:
 		return v.UTC().Format(time.RFC3339)
 	case []any, map[string]any:
-		b, err := json.Marshal(texts(v))
+		b, err := json.Marshal(readableValue(v))
 		if err != nil {
 			return fmt.Sprint(v)
 		}
@@ -46,19 +46,19 @@ func textOf(v any) string {
 	}
 }
 
-// texts prepares a nested value for JSON that people read.
-func texts(v any) any {
+// readableValue prepares a nested value for JSON that people read.
+func readableValue(v any) any {
 	switch v := typed.Plain(v).(type) {
 	case []any:
 		out := make([]any, len(v))
 		for i := range v {
-			out[i] = texts(v[i])
+			out[i] = readableValue(v[i])
 		}
 		return out
 	case map[string]any:
 		out := make(map[string]any, len(v))
 		for name, value := range v {
-			out[name] = texts(value)
+			out[name] = readableValue(value)
 		}
 		return out
 	case []byte, time.Time:
@@ -93,9 +93,9 @@ func integerOf(v any) (int64, bool) {
 	}
 }
 
-// inUTC is t as it can be written in JSON. A producer that gives milliseconds for
-// seconds is in the year 50000, which JSON has no form for: such a time is left out.
-func inUTC(t time.Time) time.Time {
+// jsonSafeTime returns t in UTC, if JSON can represent it. A producer that gives milliseconds for seconds is in
+// the year 50000, which JSON has no form for: such a time is left out.
+func jsonSafeTime(t time.Time) time.Time {
 	t = t.UTC()
 	if year := t.Year(); year < 1 || year > 9999 {
 		return time.Time{}

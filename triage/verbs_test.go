@@ -17,10 +17,10 @@ import (
 )
 
 func TestResume_keeps_the_capture(t *testing.T) {
-	d := newDesk(t)
-	held := captured("h1", func(c *broker.Capture) { c.Reason, c.Attempt, c.Lap = "", 2, 3 })
+	d := newFixture(t)
+	held := newCapture("h1", func(c *broker.Capture) { c.Reason, c.Attempt, c.Lap = "", 2, 3 })
 	d.put("orders.hold", held, nil)
-	d.put("orders.hold", captured("theirs", func(c *broker.Capture) { c.Reason, c.Origin.Queue = "", "bills" }), nil)
+	d.put("orders.hold", newCapture("theirs", func(c *broker.Capture) { c.Reason, c.Origin.Queue = "", "bills" }), nil)
 	o, err := triage.Resume(t.Context(), d, triage.Place{Queue: "orders.hold"}, source, triage.Bounds{})
 	if err != nil || o.Moved != 1 || o.Refused != 1 {
 		t.Fatalf("outcome %+v, %v", o, err)
@@ -33,9 +33,9 @@ func TestResume_keeps_the_capture(t *testing.T) {
 }
 
 func TestDiscard_removes_what_is_picked(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(2)
-	d.put(parked, captured("v", func(c *broker.Capture) { c.Reason = broker.ReasonVerdict }), nil)
+	d.put(parked, newCapture("v", func(c *broker.Capture) { c.Reason = broker.ReasonVerdict }), nil)
 	o, err := triage.Discard(t.Context(), d, place, triage.Bounds{
 		Select: triage.Selection{Reasons: []broker.Reason{broker.ReasonVerdict}},
 	})
@@ -46,7 +46,7 @@ func TestDiscard_removes_what_is_picked(t *testing.T) {
 }
 
 func TestDiscard_of_nothing(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	if o, err := triage.Discard(t.Context(), d, place, triage.Bounds{}); err != nil || o != (triage.Outcome{}) {
 		t.Errorf("outcome %+v, %v", o, err)
 	}
@@ -57,8 +57,8 @@ func TestDiscard_of_nothing(t *testing.T) {
 }
 
 func TestExport_is_the_whole_message(t *testing.T) {
-	d := newDesk(t)
-	d.put(parked, captured("p1", nil), func(m *broker.Message) {
+	d := newFixture(t)
+	d.put(parked, newCapture("p1", nil), func(m *broker.Message) {
 		m.Body = []byte("\x00\xff<b>")
 		m.Headers["n"] = int32(7)
 		m.Headers["raw"] = []byte{1, 2}
@@ -92,7 +92,7 @@ func TestExport_is_the_whole_message(t *testing.T) {
 }
 
 func TestExport_with_remove_leaves_only_the_file(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	d.fill(3)
 	path := filepath.Join(t.TempDir(), "out.jsonl")
 	f, err := os.Create(path)
@@ -139,7 +139,7 @@ func TestExport_removes_nothing_that_is_not_on_disk(t *testing.T) {
 		"cannot_be_durable": {io.Discard, triage.ErrNotDurable, []string{"p1", "p2", "p3"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := newDesk(t)
+			d := newFixture(t)
 			d.fill(3)
 			_, err := triage.Export(t.Context(), d, place, triage.Bounds{}, tc.disk, true)
 			if !errors.Is(err, tc.want) {
@@ -164,7 +164,7 @@ func (s *stoppingDisk) Sync() error {
 func TestExport_that_is_stopped_removes_what_it_has_written(t *testing.T) {
 	for name, rate := range map[string]float64{"at_full_speed": 0, "with_a_rate": 1} {
 		t.Run(name, func(t *testing.T) {
-			d := newDesk(t)
+			d := newFixture(t)
 			d.fill(3)
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
@@ -179,10 +179,10 @@ func TestExport_that_is_stopped_removes_what_it_has_written(t *testing.T) {
 }
 
 func TestFind(t *testing.T) {
-	d := newDesk(t)
-	d.put(parked, captured("abcdefgh-1", nil), nil)
-	d.put(parked, captured("abcdefgh-2", nil), func(m *broker.Message) { m.ID = "order-7" })
-	d.put(parked, captured("abcdefgh-2", nil), func(m *broker.Message) { m.ID = "order-7" }) // a crash's duplicate
+	d := newFixture(t)
+	d.put(parked, newCapture("abcdefgh-1", nil), nil)
+	d.put(parked, newCapture("abcdefgh-2", nil), func(m *broker.Message) { m.ID = "order-7" })
+	d.put(parked, newCapture("abcdefgh-2", nil), func(m *broker.Message) { m.ID = "order-7" }) // a crash's duplicate
 	d.put(parked, nil, func(m *broker.Message) { m.ID = "twice" })
 	d.put(parked, nil, func(m *broker.Message) { m.ID = "twice" })
 	for ref, want := range map[string]int{"abcdefgh-1": 0, "abcdefgh-2": 1, "order-7": 1, "#1": 0, "#4": 3} {
@@ -206,12 +206,12 @@ func TestFind(t *testing.T) {
 
 func TestAnswer(t *testing.T) {
 	sure := func(*broker.Stored) error { return nil }
-	d := newDesk(t)
+	d := newFixture(t)
 	d.DeclareQueue("caller")
 	request := func(m *broker.Message) { m.ReplyTo, m.CorrelationID = "caller", "c-1" }
-	d.put(parked, captured("request-1", nil), request)
-	d.put(parked, captured("event-1", nil), nil)
-	d.put(parked, captured("orphan-1", nil), func(m *broker.Message) { m.ReplyTo, m.CorrelationID = "gone", "c-2" })
+	d.put(parked, newCapture("request-1", nil), request)
+	d.put(parked, newCapture("event-1", nil), nil)
+	d.put(parked, newCapture("orphan-1", nil), func(m *broker.Message) { m.ReplyTo, m.CorrelationID = "gone", "c-2" })
 	reply := &broker.Reply{Body: []byte("42")}
 
 	m, err := triage.Answer(t.Context(), d, place, "request-1", reply, sure)
@@ -235,8 +235,8 @@ func TestAnswer(t *testing.T) {
 // TestEntry_of_a_time_that_JSON_has_no_form_for: a producer gave milliseconds for
 // seconds.
 func TestEntry_of_a_time_that_JSON_has_no_form_for(t *testing.T) {
-	d := newDesk(t)
-	d.put(parked, captured("p1", nil), func(m *broker.Message) { m.Timestamp = time.Unix(time.Now().UnixMilli(), 0) })
+	d := newFixture(t)
+	d.put(parked, newCapture("p1", nil), func(m *broker.Message) { m.Timestamp = time.Unix(time.Now().UnixMilli(), 0) })
 	stored := d.Messages(parked)[0]
 	if _, err := json.Marshal(triage.NewEntry(&stored, triage.Detail{})); err != nil {
 		t.Error(err)
@@ -245,10 +245,10 @@ func TestEntry_of_a_time_that_JSON_has_no_form_for(t *testing.T) {
 
 // TestAnIDOfTwoMessages: a producer can give his message the capture id of somebody else's failure.
 func TestAnIDOfTwoMessages(t *testing.T) {
-	d := newDesk(t)
-	d.put(parked, captured("one", nil), nil)
-	d.put(parked, captured("one", nil), nil) // a copy that a crash has left
-	d.put(parked, captured("one", nil), func(m *broker.Message) { m.Type = "another" })
+	d := newFixture(t)
+	d.put(parked, newCapture("one", nil), nil)
+	d.put(parked, newCapture("one", nil), nil) // a copy that a crash has left
+	d.put(parked, newCapture("one", nil), func(m *broker.Message) { m.Type = "another" })
 	var ambiguous *triage.AmbiguousError
 	if _, err := triage.Find(t.Context(), d, place, "one"); !errors.As(err, &ambiguous) || len(ambiguous.Fits) != 2 {
 		t.Errorf("found: %v", err)
@@ -265,7 +265,7 @@ func TestAnIDOfTwoMessages(t *testing.T) {
 
 // TestDiscard_of_counted_messages_that_have_equals: as many as were counted.
 func TestDiscard_of_counted_messages_that_have_equals(t *testing.T) {
-	d := newDesk(t)
+	d := newFixture(t)
 	for range 3 {
 		d.put(parked, nil, nil)
 	}

@@ -30,14 +30,14 @@ func (e *Entry) Validate() error {
 	case !inRange(e.Expires):
 		return refuse("Expires", "want a year from 1 to 9999")
 	}
-	if field := e.notText(); field != "" {
+	if field := e.invalidTextField(); field != "" {
 		return refuse(field, "want UTF-8 without a zero byte")
 	}
 	return nil
 }
 
-// notText names the first field that cannot be kept as text.
-func (e *Entry) notText() string {
+// invalidTextField names the first field that cannot be kept as text.
+func (e *Entry) invalidTextField() string {
 	fields := []struct{ name, text string }{
 		{"Destination", e.Destination},
 		{"OrderingKey", e.OrderingKey},

@@ -21,7 +21,7 @@ type Handled struct {
 	Duplicates int
 }
 
-// Mark is how far a consumer has progressed through the events of one aggregate.
+// Mark is a high-water mark: how far a consumer has progressed through the events of one aggregate.
 type Mark struct {
 	// Time is the newest event's own time, for inbox.Latest. Sequence is the last
 	// number, for inbox.Sequence.
@@ -78,7 +78,7 @@ type Inbox interface {
 // MaxCounted caps the counts of inbox records and of published rows, so that counting never reads a large table.
 const MaxCounted = 100_000
 
-// InboxStatus is what an inbox holds for one consumer.
+// InboxStatus summarises the inbox records of one consumer.
 type InboxStatus struct {
 	Consumer   string
 	Count      int // at most [MaxCounted]; the other numbers cover all records

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Keep is the default time for which finished data stays: published rows of an outbox,
-// and an inbox's records of messages that cannot come again.
+// Keep is the default retention of finished data: published rows of an outbox, and an inbox's records of
+// messages that cannot come again.
 const Keep = 7 * 24 * time.Hour
 
 // Lanes is the number of lanes of an outbox. A row's lane follows from its ordering
@@ -60,10 +60,10 @@ func (c Class) OfSome() bool {
 	return c == ClassUnrouted || c == ClassRefused || c == ClassPermission
 }
 
-// Doubt is the end of the error text for a row that failed with [ClassUnknown].
+// Doubt is the suffix of the error text for a row that failed with [ClassUnknown].
 const Doubt = ": it may or may not have been delivered. A person must decide whether it may be published again"
 
-// Entry is what a producer adds to an outbox.
+// Entry is a message that a producer adds to an outbox.
 type Entry struct {
 	// ID is a UUID in its canonical form. It becomes the message id at the broker.
 	ID string
@@ -159,7 +159,7 @@ type Row struct {
 // MaybeSent reports whether the broker has the row under one of its keys, or may have it. If it is rearmed, it may arrive twice.
 func (r *Row) MaybeSent() bool { return r.Unknowns > 0 || r.Confirmed != 0 }
 
-// Place returns where a pending row waits.
+// Place returns the destination and lane in which a pending row waits.
 func (r *Row) Place() Place { return Place{r.Destination, r.Lane, r.Refusals > 0} }
 
 // OutboxTx is the caller's transaction, for the outbox to write in.
@@ -176,13 +176,13 @@ type Relay struct {
 	ID   string
 	Name string
 
-	// Beat changes with each [Outbox.Beat] of the relay.
+	// Beat is the heartbeat counter, which changes with each [Outbox.Beat] of the relay.
 	Beat int64
 
-	// Lease is how long the relay keeps its lanes without a beat.
+	// Lease is how long the relay keeps its lanes without a heartbeat.
 	Lease time.Duration
 
-	// SeenAt is the time of its last beat, by the database's clock. It is for people.
+	// SeenAt is the time of its last heartbeat, by the database's clock. It is for people.
 	SeenAt time.Time
 
 	// Closed are the destinations to which it cannot publish now. It is for people.
@@ -204,7 +204,7 @@ type Lease struct {
 	Token int64
 }
 
-// Standing is all relays, and the leases of all lanes, at one moment.
+// Standing is a snapshot of all relays and of the leases of all lanes.
 type Standing struct {
 	Relays []Relay
 	Leases []Lease
@@ -214,15 +214,15 @@ type Standing struct {
 	Started time.Time
 }
 
-// Place is one destination in one lane. Rows that the destination has refused before
-// have a place of their own, so that they do not delay new ones.
+// Place is a partition of the outbox: one destination in one lane. Rows that the destination has refused
+// before have a partition of their own, so that they do not delay new ones.
 type Place struct {
 	Destination string
 	Lane        int
 	Refused     bool
 }
 
-// Found is what a relay finds when it looks at its lanes.
+// Found is the result of a poll of a relay's lanes.
 type Found struct {
 	// Places may have rows to claim. Each one is reported at least once. The relay then
 	// claims there until it finds nothing more.
@@ -252,8 +252,8 @@ type Claim struct {
 	// claimed them ends before it can record a failure.
 	Strict bool
 
-	// Started is [Standing.Started] of the last beat. Another server claims nothing: it
-	// may have rows that these leases left unsettled. Zero accepts any server.
+	// Started is [Standing.Started] of the last heartbeat. Another server claims nothing: it may have rows
+	// that these leases left unsettled. Zero accepts any server.
 	Started time.Time
 
 	// LeaveAll sets [Entry.Leave] on the claimed rows for good, so that no relay repeats
@@ -261,7 +261,7 @@ type Claim struct {
 	LeaveAll bool
 }
 
-// Outcome is what a relay records for a row that it has claimed.
+// Outcome is the result that a relay records for a row that it has claimed.
 type Outcome struct {
 	ID string
 
@@ -293,7 +293,7 @@ type Outbox interface {
 	// user has the rights of a relay. It returns [ErrSchema] or [ErrRefused] if not.
 	Check(ctx context.Context) error
 
-	// Beat records that the relay is alive, by adding one to its Beat, and returns all
+	// Beat is the heartbeat: it records that the relay is alive, by adding one to its Beat, and returns all
 	// relays and leases. It adds the relay if it is new.
 	//
 	// The caller decides which other relays are dead, by its own monotonic clock: those
@@ -312,9 +312,9 @@ type Outbox interface {
 	// Forget removes dead relays that hold no lease.
 	Forget(ctx context.Context, relays []string) error
 
-	// Look returns the places in the relay's lanes that may have rows to claim. For new
-	// leases it returns all such places. After that, a store may return only those with
-	// newly committed rows, and all of them from time to time.
+	// Look polls for the partitions ([Place]) in the relay's lanes that may have rows to claim. For new leases
+	// it returns all such partitions. After that, a store may return only those with newly committed rows, and
+	// all of them from time to time.
 	//
 	// It also settles rows that earlier holders of these lanes have left as Publishing:
 	// see [Found]. Unknowns of such a row goes up by one.
@@ -348,10 +348,9 @@ type Outbox interface {
 	// Row returns one row, with its payload.
 	Row(ctx context.Context, id string) (Row, error)
 
-	// Rearm changes Failed rows to Pending, clears their confirmed keys and their
-	// refusals, and returns how many there were. If the broker has a row, or may have
-	// it, the row is published as a marked repetition. Rows that wait behind it keep
-	// waiting until it is published.
+	// Rearm retries Failed rows: it changes them to Pending, clears their confirmed keys and their refusals,
+	// and returns how many there were. If the broker has a row, or may have it, the row is published as a
+	// marked repetition. Rows that wait behind it keep waiting until it is published.
 	Rearm(ctx context.Context, f Filter) (int, error)
 
 	// Republish changes published rows to Pending, so that they are published once more

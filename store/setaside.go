@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Aside is a valid message that could not be applied yet. Its delivery was
-// acknowledged, so this row is the only copy.
+// Aside is a set-aside message: a valid one that could not be applied yet. Its delivery was acknowledged,
+// so this row is the only copy.
 type Aside struct {
 	// ID is the row's own UUID.
 	ID string
@@ -20,9 +20,8 @@ type Aside struct {
 	Reason string
 	Note   string
 
-	// The message as it was received, without the headers of a capture. Headers is a
-	// JSON object of typed values, {"n": {"type": "int32", "value": 7}}, so that the
-	// message can be restored exactly.
+	// The message as it was received, without failure headers. Headers is a JSON object of typed values, {"n":
+	// {"type": "int32", "value": 7}}, so that the message can be restored exactly.
 	MessageID     string
 	CorrelationID string
 	Exchange      string
@@ -39,8 +38,7 @@ type Aside struct {
 	// earlier time, for a message that has waited before.
 	At time.Time
 
-	// ReplayedAt is when the message was last given back to work, and Replays how
-	// often.
+	// ReplayedAt is when the message was last replayed, and Replays how often.
 	ReplayedAt time.Time
 	Replays    int
 

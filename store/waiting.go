@@ -18,8 +18,9 @@ type Waiting struct {
 	Oldest time.Duration
 }
 
-// stale is how far a relay's last beat may lag behind the newest one before its reports on destinations are ignored.
-const stale = time.Minute
+// maxReportAge is how far a relay's last heartbeat may lag behind the newest one before its reports on
+// destinations are ignored.
+const maxReportAge = time.Minute
 
 // Waiting lists the destinations with rows that wait until somebody fixes something, in
 // alphabetical order. It counts a row even if no relay has ever claimed it.
@@ -40,9 +41,9 @@ func (s Status) Waiting(now time.Time) []Waiting {
 			add(refused, g)
 		}
 	}
-	for _, c := range s.closed() {
+	for _, c := range s.closedDestinations() {
 		if w, waits := rows[c.Destination]; waits {
-			if why := refused[c.Destination].State; why != "" && c.State == tripped {
+			if why := refused[c.Destination].State; why != "" && c.State == stateTripped {
 				c.State = why // the class of the rows says why it tripped
 			}
 			w.Closed = c
@@ -52,11 +53,11 @@ func (s Status) Waiting(now time.Time) []Waiting {
 	return slices.SortedFunc(maps.Values(refused), func(a, b Waiting) int { return cmp.Compare(a.Destination, b.Destination) })
 }
 
-// tripped is a relay's word for a destination that keeps refusing rows.
-const tripped = "tripped"
+// stateTripped is a relay's word for a destination that keeps refusing rows.
+const stateTripped = "tripped"
 
-// closed returns the destinations that live relays report as closed. The earliest report comes last, so it wins.
-func (s Status) closed() (all []Closed) {
+// closedDestinations returns the destinations that live relays report as closed. The earliest report comes last, so it wins.
+func (s Status) closedDestinations() (all []Closed) {
 	var newest time.Time
 	for _, r := range s.Relays {
 		if r.SeenAt.After(newest) {
@@ -64,7 +65,7 @@ func (s Status) closed() (all []Closed) {
 		}
 	}
 	for _, r := range s.Relays {
-		if newest.Sub(r.SeenAt) <= stale {
+		if newest.Sub(r.SeenAt) <= maxReportAge {
 			all = append(all, r.Closed...)
 		}
 	}

@@ -49,29 +49,29 @@ func (l Layout) add(ctx context.Context, entries []store.Entry, exec func(contex
 			return err
 		}
 	}
-	statement, args := adding(entries)
+	statement, args := insertStatement(entries)
 	err = exec(ctx, n.sql(statement), args...)
 	switch {
 	case err == nil:
 		return nil
-	case state(err) == codeUnique:
+	case sqlState(err) == codeUnique:
 		return fmt.Errorf("%w: adding %d entries, the first of them %s: %w", store.ErrDuplicate, len(entries), entries[0].ID, err)
 	}
 	return classify("adding to the outbox", n.grants("INSERT ON {Outbox}"), err)
 }
 
-// batch adapts a pgx.Batch to [store.OutboxTx].
-type batch struct {
+// batchTx adapts a pgx.Batch to [store.OutboxTx].
+type batchTx struct {
 	layout Layout
 	to     *pgx.Batch
 }
 
 // AddOutbox implements [store.OutboxTx].
-func (b batch) AddOutbox(ctx context.Context, entries []store.Entry) error {
+func (b batchTx) AddOutbox(ctx context.Context, entries []store.Entry) error {
 	return b.layout.add(ctx, entries, b.queue)
 }
 
-func (b batch) queue(_ context.Context, statement string, args ...any) error {
+func (b batchTx) queue(_ context.Context, statement string, args ...any) error {
 	for i, arg := range args {
 		if payload, is := arg.([]byte); is { // the caller may reuse its buffer before the batch is sent
 			args[i] = bytes.Clone(payload)
@@ -81,8 +81,8 @@ func (b batch) queue(_ context.Context, statement string, args ...any) error {
 	return nil
 }
 
-// adding returns the statement that adds these entries, with its arguments.
-func adding(entries []store.Entry) (statement string, args []any) {
+// insertStatement returns the statement that adds these entries, with its arguments.
+func insertStatement(entries []store.Entry) (statement string, args []any) {
 	if len(entries) == 1 {
 		return addOneSQL, valuesOf(&entries[0])
 	}
@@ -93,7 +93,7 @@ func adding(entries []store.Entry) (statement string, args []any) {
 			if i == 0 {
 				separator = "{"
 			}
-			columns[column].WriteString(separator + element(value))
+			columns[column].WriteString(separator + arrayElement(value))
 		}
 	}
 	for i := range columns {
@@ -106,7 +106,7 @@ func adding(entries []store.Entry) (statement string, args []any) {
 func valuesOf(e *store.Entry) []any {
 	keys := make([]string, len(e.Keys))
 	for i, key := range e.Keys {
-		keys[i] = element(key)
+		keys[i] = arrayElement(key)
 	}
 	var headers any
 	if len(e.Headers) > 0 {
@@ -130,15 +130,15 @@ func timeText(t time.Time) any {
 	return t.UTC().Format(time.RFC3339Nano)
 }
 
-var quoted = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+var arrayEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 
-// element is a value as PostgreSQL writes it in an array.
-func element(value any) string {
+// arrayElement is a value as PostgreSQL writes it in an array.
+func arrayElement(value any) string {
 	switch v := value.(type) {
 	case nil:
 		return "NULL"
 	case string:
-		return `"` + quoted.Replace(v) + `"`
+		return `"` + arrayEscaper.Replace(v) + `"`
 	case []byte:
 		return `"\\x` + hex.EncodeToString(v) + `"`
 	default:

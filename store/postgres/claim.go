@@ -16,13 +16,13 @@ const grantClaim = "SELECT, UPDATE ON {Outbox}; GRANT SELECT, UPDATE ON {Leases}
 // isOpen selects the rows that may be claimed. It repeats the predicate of their index.
 const isOpen = `state = 'pending' AND due_at IS NULL`
 
-// claimable selects the open rows of one lane from its floor on, except those that wait behind a row of their ordering
+// isClaimable selects the open rows of one lane from its floor on, except those that wait behind a row of their ordering
 // key. If several rows hold one key, such as those that a dead relay had claimed, only the first is claimable. Held keys
 // are looked up by hash: searching for the head of each key would be quadratic with a hot key.
 //
-// Rows before the first holder of their key are claimable too, or the holder would overtake them. The exception is a key
-// that the floors have [passed]: not all of its rows would be found.
-const claimable = `destination = $1 AND lane = lease.lane AND refusals = 0 AND seq >= lease.start AND ` + isOpen + `
+// Rows before the first holder of their key are claimable too, or the holder would overtake them. The
+// exception is a key that the floors have skipped ([skippedKeysCTE]): not all of its rows would be found.
+const isClaimable = `destination = $1 AND lane = lease.lane AND refusals = 0 AND seq >= lease.start AND ` + isOpen + `
 	AND (holds AND seq IN (SELECT min(seq) FROM held GROUP BY lane, ordering_key) OR ordering_key = ''
 		OR (lane, ordering_key) NOT IN (SELECT lane, ordering_key FROM held)
 		OR seq < (SELECT max(bound) FROM held) AND seq < ((SELECT jsonb_object_agg(key, bound) FROM (
@@ -32,17 +32,17 @@ const claimable = `destination = $1 AND lane = lease.lane AND refusals = 0 AND s
 // later row of its key is claimed. If that leaves nothing in a lane, it takes the first row of each key instead, because
 // the unlocked keys may begin far behind.
 const claimSQL = `
-WITH ` + leased + `, held AS MATERIALIZED (
+WITH ` + leaseCTE + `, held AS MATERIALIZED (
 	SELECT lane, ordering_key, seq, CASE WHEN refusals > 0 AND state <> 'failed' THEN 0 ELSE seq END AS bound
 	FROM {Outbox} WHERE holds AND destination = $1 AND lane = ANY($3::smallint[])
 	UNION ALL SELECT o.lane, o.ordering_key, o.seq, o.seq FROM lease JOIN {Outbox} o ON o.lane = lease.lane
 	WHERE lease.orphans AND o.state = 'publishing' AND o.destination = $1 AND o.token < lease.token
 ), taken AS MATERIALIZED (
 	SELECT t.*, lease.lane, lease.token FROM lease CROSS JOIN LATERAL (
-		SELECT seq, ordering_key, octet_length(payload) AS size FROM {Outbox} WHERE ` + claimable + ` ORDER BY seq LIMIT $6 FOR UPDATE SKIP LOCKED) t
+		SELECT seq, ordering_key, octet_length(payload) AS size FROM {Outbox} WHERE ` + isClaimable + ` ORDER BY seq LIMIT $6 FOR UPDATE SKIP LOCKED) t
 ), locked AS MATERIALIZED (
 	SELECT t.* FROM lease CROSS JOIN LATERAL (
-		SELECT lane, ordering_key, min(seq) AS seq FROM {Outbox} WHERE ` + claimable + `
+		SELECT lane, ordering_key, min(seq) AS seq FROM {Outbox} WHERE ` + isClaimable + `
 			AND seq < (SELECT max(t.seq) FROM taken t WHERE t.lane = lease.lane) AND seq NOT IN (SELECT t.seq FROM taken t) AND ordering_key <> ''
 		GROUP BY lane, ordering_key) t
 ), free AS MATERIALIZED (
@@ -50,42 +50,42 @@ WITH ` + leased + `, held AS MATERIALIZED (
 ), heads AS MATERIALIZED (
 	SELECT t.seq, t.size, lease.lane, lease.token FROM lease CROSS JOIN LATERAL (
 		SELECT seq, octet_length(payload) AS size FROM {Outbox} WHERE ` + isOpen + ` AND seq = ANY(ARRAY(
-			SELECT min(seq) FROM (SELECT seq, ordering_key FROM {Outbox} WHERE ` + claimable + ` ORDER BY seq LIMIT 100000) far
+			SELECT min(seq) FROM (SELECT seq, ordering_key FROM {Outbox} WHERE ` + isClaimable + ` ORDER BY seq LIMIT 100000) far
 			GROUP BY ordering_key, CASE ordering_key WHEN '' THEN seq END))
 		ORDER BY seq LIMIT $6 FOR UPDATE SKIP LOCKED) t
 	WHERE lease.lane IN (SELECT lane FROM locked) AND lease.lane NOT IN (SELECT lane FROM free)
 ), next AS (
 	SELECT seq, token, size FROM free UNION ALL SELECT seq, token, size FROM heads
-)` + publishing + `, o.lane IN (SELECT lane FROM locked)`
+)` + markPublishingSQL + `, o.lane IN (SELECT lane FROM locked)`
 
 // claimRefusedSQL takes rows that were refused before. Such a row holds its ordering key itself.
 const claimRefusedSQL = `
-WITH ` + leased + `, next AS MATERIALIZED (
+WITH ` + leaseCTE + `, next AS MATERIALIZED (
 	SELECT t.seq, t.size, lease.token FROM lease CROSS JOIN LATERAL (
 		SELECT seq, octet_length(payload) AS size FROM {Outbox} WHERE destination = $1 AND lane = lease.lane AND refusals > 0 AND ` + isOpen + `
 		ORDER BY refusals, seq LIMIT $6 FOR UPDATE SKIP LOCKED) t
-)` + publishing + `, false`
+)` + markPublishingSQL + `, false`
 
-// leased locks the leases, so that nobody takes a lane before the transaction ends.
-const leased = `lease AS MATERIALIZED (
-	SELECT l.lane, l.token, ` + startOf + ` AS start, $10::boolean AS orphans FROM {Leases} l
+// leaseCTE locks the leases, so that nobody takes a lane before the transaction ends.
+const leaseCTE = `lease AS MATERIALIZED (
+	SELECT l.lane, l.token, ` + startSeqExpr + ` AS start, $10::boolean AS orphans FROM {Leases} l
 	JOIN (SELECT $1::text, * FROM unnest($3::smallint[], $8::bigint[], $9::bigint[], $13::bigint[], $14::bigint[]))
 		AS f (destination, lane, token, start, last, sum) ON l.lane = f.lane AND l.token = f.token
 	WHERE l.relay = $2 AND coalesce(pg_postmaster_start_time() = $12::timestamptz, true) ORDER BY l.lane FOR SHARE OF l
 )`
 
-// willHold is the error of a claimed row that must hold its key if its relay dies. If it held the
+// strictClaimMarker is the error of a claimed row that must hold its key if its relay dies. If it held the
 // key at once, each claim would read all such rows that an old snapshot keeps.
-const willHold = `'no outcome yet, on a strict route'`
+const strictClaimMarker = `'no outcome yet, on a strict route'`
 
-// publishing claims the first rows of next, up to the one that reaches the byte limit. The window keeps the order in
+// markPublishingSQL claims the first rows of next, up to the one that reaches the byte limit. The window keeps the order in
 // which they were found, because an ORDER BY would need a sort.
-const publishing = `, light AS (
+const markPublishingSQL = `, light AS (
 	SELECT seq, token FROM (SELECT *, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS before FROM next) n WHERE before < $11
 )
 UPDATE {Outbox} o SET state = 'publishing', relay = $2, token = light.token, publishing_since = clock_timestamp(), leave = o.leave OR $15,
 	holds = o.holds AND ($7 OR NOT (o.leave OR $15)),
-	error = CASE WHEN $7 AND (o.leave OR $15) AND o.ordering_key <> '' AND NOT o.holds THEN ` + willHold + ` ELSE o.error END
+	error = CASE WHEN $7 AND (o.leave OR $15) AND o.ordering_key <> '' AND NOT o.holds THEN ` + strictClaimMarker + ` ELSE o.error END
 FROM light WHERE o.seq = light.seq
 RETURNING ` + rowColumns
 
@@ -95,20 +95,20 @@ func (s *Store) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
 		return nil, ctx.Err()
 	}
 	relay := c.Leases[0].Relay
-	lanes, _, tokens := columns(c.Leases)
-	m := s.memoryOf(relay)
-	defer m.announce(c.Destination, lanes)()
-	floors, late := m.claiming(c.Destination, lanes, tokens)
+	lanes, _, tokens := leaseColumns(c.Leases)
+	ps := s.pollStateOf(relay)
+	defer ps.registerClaim(c.Destination, lanes)()
+	floors, late := ps.claimFloors(c.Destination, lanes, tokens)
 	statement := claimSQL
 	if c.Refused {
 		statement = claimRefusedSQL
 		clear(floors.lasts) // it uses no floors, so it need not check them
 	}
 	var claimed []store.Row
-	err := s.brief(ctx, "claiming", grantClaim, func(b *pgx.Batch) {
-		b.Queue(straight)
-		b.Queue(s.sql(statement), c.Destination, relay, lanes, late.from, late.xids, max(c.Limit, 0), c.Strict, tokens, floors.seqs, late.left,
-			cmp.Or(c.Bytes, math.MaxInt), orNullTime(c.Started), floors.lasts, floors.sums, c.LeaveAll).Query(collect(&claimed))
+	err := s.runBatch(ctx, "claiming", grantClaim, func(b *pgx.Batch) {
+		b.Queue(indexScanSettings)
+		b.Queue(s.sql(statement), c.Destination, relay, lanes, late.from, late.xids, max(c.Limit, 0), c.Strict, tokens, floors.seqs, late.hasLockedOrphans,
+			cmp.Or(c.Bytes, math.MaxInt), orNullTime(c.Started), floors.lasts, floors.sums, c.LeaveAll).Query(collectOutboxRows(&claimed))
 	})
 	slices.SortFunc(claimed, func(a, b store.Row) int { return cmp.Compare(a.Seq, b.Seq) })
 	return claimed, err
@@ -148,8 +148,8 @@ func (s *Store) Record(ctx context.Context, relay string, outcomes []store.Outco
 	}
 	x := transpose(outcomes)
 	var back []store.Place
-	err = s.brief(ctx, "recording outcomes", grantClaim, func(b *pgx.Batch) {
-		b.Queue(straight)
+	err = s.runBatch(ctx, "recording outcomes", grantClaim, func(b *pgx.Batch) {
+		b.Queue(indexScanSettings)
 		b.Queue(s.sql(recordSQL), relay, x.ids, x.states, x.confirmed, x.refused, x.unknown, x.classes, x.errors, x.waits, x.holds).
 			Query(func(rows pgx.Rows) error {
 				var id string
@@ -168,9 +168,9 @@ func (s *Store) Record(ctx context.Context, relay string, outcomes []store.Outco
 	if err != nil {
 		return nil, nil, err
 	}
-	s.memoryOf(relay).cameBack(back)
+	s.pollStateOf(relay).resetFloors(back)
 	if len(written) < len(x.ids) {
-		err = s.brief(ctx, "recording outcomes", grantClaim, func(b *pgx.Batch) {
+		err = s.runBatch(ctx, "recording outcomes", grantClaim, func(b *pgx.Batch) {
 			b.Queue(s.sql(busySQL), relay, x.ids).Query(func(rows pgx.Rows) (err error) {
 				busy, err = pgx.CollectRows(rows, pgx.RowTo[string])
 				return err

@@ -46,7 +46,7 @@ WHERE id = $1::uuid AND token = $2 AND state = 'publishing'`
 		return false, nil
 	}
 	var moved bool
-	err := s.brief(ctx, "failing the row "+id, grantClaim, func(b *pgx.Batch) {
+	err := s.runBatch(ctx, "failing the row "+id, grantClaim, func(b *pgx.Batch) {
 		b.Queue(`SELECT set_config('statement_timeout', $1, true)`, fmt.Sprint(max(timeout.Milliseconds(), 1)))
 		b.Queue(s.sql(statement), id, token, string(class), store.Text(text)).Exec(func(tag pgconn.CommandTag) error {
 			moved = tag.RowsAffected() == 1

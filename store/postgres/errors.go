@@ -18,17 +18,17 @@ import (
 
 // PostgreSQL's codes that need different handling from the rest of their class.
 const (
-	codeUnique     = "23505"
-	codePermission = "42501"
-	codeReadOnly   = "25006"
-	codeDiskFull   = "53100"
-	codeNoTable    = "42P01"
-	codeNoColumn   = "42703"
-	codeNoFunction = "42883"
-	codeNoSchema   = "3F000"
-	codeNoDatabase = "3D000"
-	codeNoLock     = "55P03"
-	codeCutOff     = "57014"
+	codeUnique        = "23505"
+	codePermission    = "42501"
+	codeReadOnly      = "25006"
+	codeDiskFull      = "53100"
+	codeNoTable       = "42P01"
+	codeNoColumn      = "42703"
+	codeNoFunction    = "42883"
+	codeNoSchema      = "3F000"
+	codeNoDatabase    = "3D000"
+	codeNoLock        = "55P03"
+	codeQueryCanceled = "57014"
 )
 
 // classify wraps a database error in its class. doing says what failed, and grants what the role needs for it.
@@ -47,8 +47,8 @@ func classify(doing, grants string, err error) error {
 	return fmt.Errorf("%w: %s: %w%s", class, doing, err, remedy(class, grants, err))
 }
 
-// state returns the SQLSTATE of an error from pgx or lib/pq.
-func state(err error) string {
+// sqlState returns the SQLSTATE of an error from pgx or lib/pq.
+func sqlState(err error) string {
 	var coded interface{ SQLState() string }
 	if errors.As(err, &coded) {
 		return coded.SQLState()
@@ -57,7 +57,7 @@ func state(err error) string {
 }
 
 func classOf(err error) error {
-	code := state(err)
+	code := sqlState(err)
 	if len(code) != 5 {
 		return classOfConnection(err)
 	}
@@ -66,7 +66,7 @@ func classOf(err error) error {
 		return store.ErrFull
 	case codeNoTable, codeNoColumn, codeNoFunction, codeNoSchema:
 		return store.ErrSchema
-	case codeNoLock, codeCutOff:
+	case codeNoLock, codeQueryCanceled:
 		return store.ErrBusy
 	case codePermission, codeNoDatabase:
 		return store.ErrRefused
@@ -99,21 +99,21 @@ var systemView = regexp.MustCompile(`\bpg_(locks|database|stat_activity|prepared
 
 func remedy(class error, grants string, err error) string {
 	switch view := systemView.FindString(err.Error()); {
-	case state(err) == codePermission && view != "":
+	case sqlState(err) == codePermission && view != "":
 		return "; as a superuser: GRANT SELECT ON " + view + " TO the_role"
-	case state(err) == codePermission && grants != "":
+	case sqlState(err) == codePermission && grants != "":
 		return "; as the tables' owner: " + grants
 	case errors.Is(class, store.ErrSchema):
 		return "; run holdfast migrate, or check that the schema and prefix are the right ones"
-	case state(err) == codeReadOnly:
+	case sqlState(err) == codeReadOnly:
 		return "; connect to the primary, not to a standby"
-	case state(err) == codeNoLock:
+	case sqlState(err) == codeNoLock:
 		return "; somebody holds a lock on the table: see pg_locks"
 	}
 	return ""
 }
 
 // grants returns the GRANT statements that give these privileges to a role, as in docs/postgres.md.
-func (n names) grants(what string) string {
+func (n tableNames) grants(what string) string {
 	return n.sql("GRANT USAGE ON SCHEMA {Schema} TO the_role; GRANT " + strings.ReplaceAll(what, ";", " TO the_role;") + " TO the_role")
 }

@@ -29,7 +29,7 @@ const (
 	// broker forgets what we have committed, so a commit must be on disk.
 	failureSettings = `SELECT set_config('jit', 'off', true), set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
 	set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('lock_timeout', '12s', true),
-	set_config('idle_in_transaction_session_timeout', '10s', true), ` + overrides
+	set_config('idle_in_transaction_session_timeout', '10s', true), ` + requiredSettings
 
 	// lockClass is the first key of our advisory locks: "hold" in ASCII.
 	lockClass = "1752132708"
@@ -40,10 +40,10 @@ const (
 WHERE locktype = 'advisory' AND granted AND classid = ` + lockClass + ` AND objid::bigint = $1 AND datname = current_database()
 	AND wait_event_type = 'Client' AND xact_start < now() - interval '30 seconds'`
 
-	// failureLimit ends a transaction whose connection is dead without either end knowing it.
-	failureLimit = time.Minute
+	// failureTxTimeout ends a transaction whose connection is dead without either end knowing it.
+	failureTxTimeout = time.Minute
 
-	microseconds = `(extract(epoch FROM clock_timestamp()) * 1000000)::bigint`
+	nowMicrosSQL = `(extract(epoch FROM clock_timestamp()) * 1000000)::bigint`
 )
 
 func (f failureTables) Migrate(ctx context.Context, files fs.FS) error {
@@ -68,18 +68,18 @@ func (f failureTables) Write(ctx context.Context, doing, lock string, fn func(sq
 		tx.Exec(`SELECT pg_advisory_xact_lock(`+lockClass+`, $1::int)`, key)
 		return fn(tx)
 	})
-	if state(err) == codeNoLock {
-		err = errors.Join(err, f.brief(ctx, doing, "pg_signal_backend", func(b *pgx.Batch) { b.Queue(evictSQL, key) }))
+	if sqlState(err) == codeNoLock {
+		err = errors.Join(err, f.runBatch(ctx, doing, "pg_signal_backend", func(b *pgx.Batch) { b.Queue(evictSQL, key) }))
 	}
 	return err
 }
 
 func (f failureTables) transact(ctx context.Context, doing, begin string, fn func(sqldb.Tx) error) error {
-	limited, cancel := context.WithTimeout(ctx, failureLimit)
+	limited, cancel := context.WithTimeout(ctx, failureTxTimeout)
 	defer cancel()
 	var own error
-	err := f.lend(limited, func(c *pgxpool.Conn) error {
-		tx := &pipeline{names: f.names, ctx: limited, conn: c, queued: &pgx.Batch{}}
+	err := f.withConn(limited, func(c *pgxpool.Conn) error {
+		tx := &pipelinedTx{tableNames: f.tableNames, ctx: limited, conn: c, queued: &pgx.Batch{}}
 		tx.Exec(begin)
 		tx.Exec(failureSettings)
 		if own = fn(tx); own == nil {
@@ -92,34 +92,34 @@ func (f failureTables) transact(ctx context.Context, doing, begin string, fn fun
 		return tx.err
 	})
 	if err != nil && limited.Err() != nil && ctx.Err() == nil {
-		return fmt.Errorf("%w within %v: %s", store.ErrUnreachable, failureLimit, doing)
+		return fmt.Errorf("%w within %v: %s", store.ErrUnreachable, failureTxTimeout, doing)
 	}
 	return cmp.Or(classify(doing, f.grants("SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {Schema}"), err), own)
 }
 
-// pipeline implements [sqldb.Tx].
-type pipeline struct {
-	names
+// pipelinedTx implements [sqldb.Tx].
+type pipelinedTx struct {
+	tableNames
 	ctx    context.Context
 	conn   *pgxpool.Conn
 	queued *pgx.Batch
 	err    error
 }
 
-func (p *pipeline) queue(statement string, args []any) *pgx.QueuedQuery {
-	return p.queued.Queue(sqldb.Fill(statement, p.table(sqldb.Prefix), microseconds), args...)
+func (p *pipelinedTx) queue(statement string, args []any) *pgx.QueuedQuery {
+	return p.queued.Queue(sqldb.Fill(statement, p.table(sqldb.Prefix), nowMicrosSQL), args...)
 }
 
-func (p *pipeline) flush() {
+func (p *pipelinedTx) flush() {
 	if p.err == nil && p.queued.Len() > 0 {
 		p.err = p.conn.SendBatch(p.ctx, p.queued).Close()
 	}
 	p.queued = &pgx.Batch{}
 }
 
-func (p *pipeline) Exec(statement string, args ...any) { p.queue(statement, args) }
+func (p *pipelinedTx) Exec(statement string, args ...any) { p.queue(statement, args) }
 
-func (p *pipeline) Each(statement string, args, into []any, row func()) {
+func (p *pipelinedTx) Each(statement string, args, into []any, row func()) {
 	p.queue(statement, args).Query(func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, into, func() error {
 			row()
@@ -130,7 +130,7 @@ func (p *pipeline) Each(statement string, args, into []any, row func()) {
 	p.flush()
 }
 
-func (p *pipeline) Insert(table string, columns []string, rows [][]any) {
+func (p *pipelinedTx) Insert(table string, columns []string, rows [][]any) {
 	if len(rows) == 0 {
 		return
 	}

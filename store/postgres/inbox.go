@@ -40,10 +40,10 @@ func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (bool, store.Hand
 
 // namesFor returns the names of the tables, for a statement with this key. It refuses a key that is not valid text,
 // because replacing bytes could make two keys equal.
-func (t *Tx) namesFor(key ...string) (names, error) {
+func (t *Tx) namesFor(key ...string) (tableNames, error) {
 	for _, text := range key {
 		if !store.IsText(text) {
-			return names{}, fmt.Errorf("%w: the key %q: want UTF-8 without a zero byte", store.ErrConfig, text)
+			return tableNames{}, fmt.Errorf("%w: the key %q: want UTF-8 without a zero byte", store.ErrConfig, text)
 		}
 	}
 	return t.layout.names()
@@ -137,7 +137,7 @@ DELETE FROM {Inbox} WHERE ctid = ANY(ARRAY(
 // PruneInbox implements [store.Inbox].
 func (s *Store) PruneInbox(ctx context.Context, consumer string, age time.Duration, limit int) (int, error) {
 	const grants = grantInbox + "; GRANT DELETE ON {Inbox}; GRANT SELECT ON {Aside}"
-	return s.count(ctx, "pruning the inbox", grants, s.sql(pruneInboxSQL), store.Text(consumer), age.Microseconds(), limit)
+	return s.execCount(ctx, "pruning the inbox", grants, s.sql(pruneInboxSQL), store.Text(consumer), age.Microseconds(), limit)
 }
 
 // inboxesSQL steps from one consumer to the next in an index: a week of records is too
@@ -155,9 +155,9 @@ FROM c WHERE name IS NOT NULL ORDER BY name`
 // Inboxes implements [store.Inbox].
 func (s *Store) Inboxes(ctx context.Context) ([]store.InboxStatus, error) {
 	var inboxes []store.InboxStatus
-	err := s.brief(ctx, "counting the inbox", grantInbox, func(b *pgx.Batch) {
-		b.Queue(straight)
-		b.Queue(s.sql(inboxesSQL), store.MaxCounted).Query(all(&inboxes, scan.InboxStatus))
+	err := s.runBatch(ctx, "counting the inbox", grantInbox, func(b *pgx.Batch) {
+		b.Queue(indexScanSettings)
+		b.Queue(s.sql(inboxesSQL), store.MaxCounted).Query(collectInto(&inboxes, scan.InboxStatus))
 	})
 	return inboxes, err
 }

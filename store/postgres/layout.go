@@ -53,7 +53,7 @@ type Execer interface {
 // Batch adds statements to b instead of sending them, so that a message goes out
 // together with your business statements. If the database refuses one, the error is in
 // the batch's results.
-func (l Layout) Batch(b *pgx.Batch) store.OutboxTx { return batch{l, b} }
+func (l Layout) Batch(b *pgx.Batch) store.OutboxTx { return batchTx{l, b} }
 
 func (l Layout) withDefaults() Layout {
 	if l.Schema == "" {
@@ -62,66 +62,66 @@ func (l Layout) withDefaults() Layout {
 	return l
 }
 
-var nameForm = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
+var namePattern = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
 
-// names are the tables of a layout, ready for SQL.
-type names struct {
+// tableNames holds the table names of a layout, ready for SQL.
+type tableNames struct {
 	schema, prefix string
-	replace        *strings.Replacer
-	ready          *sync.Map // statements by their text without names
+	replacer       *strings.Replacer
+	cache          *sync.Map // statements by their text without names
 }
 
-// layouts caches the names for each layout, because a producer needs them in each transaction.
-var layouts sync.Map
+// tableNamesCache caches the names for each layout, because a producer needs them in each transaction.
+var tableNamesCache sync.Map
 
-func (l Layout) names() (names, error) {
-	if n, known := layouts.Load(l); known {
-		return n.(names), nil
+func (l Layout) names() (tableNames, error) {
+	if n, known := tableNamesCache.Load(l); known {
+		return n.(tableNames), nil
 	}
 	n, err := l.withDefaults().newNames()
 	if err == nil {
-		layouts.Store(l, n)
+		tableNamesCache.Store(l, n)
 	}
 	return n, err
 }
 
-func (l Layout) newNames() (names, error) {
-	if !nameForm.MatchString(l.Schema) || len(l.Schema) > maxSchema {
-		return names{}, fmt.Errorf("%w: schema %q: want lower-case letters, digits and underscores, no digit first, at most %d bytes",
+func (l Layout) newNames() (tableNames, error) {
+	if !namePattern.MatchString(l.Schema) || len(l.Schema) > maxSchema {
+		return tableNames{}, fmt.Errorf("%w: schema %q: want lower-case letters, digits and underscores, no digit first, at most %d bytes",
 			store.ErrConfig, l.Schema, maxSchema)
 	}
-	if l.Prefix != "" && (!nameForm.MatchString(l.Prefix) || len(l.Prefix) > maxPrefix) {
-		return names{}, fmt.Errorf("%w: prefix %q: want lower-case letters, digits and underscores, no digit first, at most %d bytes",
+	if l.Prefix != "" && (!namePattern.MatchString(l.Prefix) || len(l.Prefix) > maxPrefix) {
+		return tableNames{}, fmt.Errorf("%w: prefix %q: want lower-case letters, digits and underscores, no digit first, at most %d bytes",
 			store.ErrConfig, l.Prefix, maxPrefix)
 	}
-	n := names{schema: l.Schema, prefix: l.Prefix, ready: &sync.Map{}}
+	n := tableNames{schema: l.Schema, prefix: l.Prefix, cache: &sync.Map{}}
 	var pairs []string
 	for word, name := range n.values() {
 		pairs = append(pairs, "{"+word+"}", name)
 	}
-	n.replace = strings.NewReplacer(pairs...)
+	n.replacer = strings.NewReplacer(pairs...)
 	return n, nil
 }
 
 // sql puts the tables' names into a statement of this package: {Outbox} and so on. It caches the result.
-func (n names) sql(statement string) string {
-	if ready, known := n.ready.Load(statement); known {
+func (n tableNames) sql(statement string) string {
+	if ready, known := n.cache.Load(statement); known {
 		return ready.(string)
 	}
 	ready := n.fill(statement)
-	n.ready.Store(statement, ready)
+	n.cache.Store(statement, ready)
 	return ready
 }
 
 // fill does the same for a statement that is made anew each time.
-func (n names) fill(statement string) string { return n.replace.Replace(statement) }
+func (n tableNames) fill(statement string) string { return n.replacer.Replace(statement) }
 
 // table is a name with its schema. Nothing is quoted: goose looks its own table
 // up by the plain name.
-func (n names) table(name string) string { return n.schema + "." + n.prefix + name }
+func (n tableNames) table(name string) string { return n.schema + "." + n.prefix + name }
 
-// values are what migrations and statements may name.
-func (n names) values() map[string]string {
+// values returns the placeholders that migrations and statements may use.
+func (n tableNames) values() map[string]string {
 	return map[string]string{
 		"Schema": n.schema, "Prefix": n.prefix,
 		"Outbox": n.table("outbox"), "Relays": n.table("relays"), "Leases": n.table("leases"),

@@ -19,9 +19,9 @@ var dialect = where.Dialect{
 	HasID: "id = ANY($%d::text[]::uuid[])", List: func(ids []string) any { return where.IDs(ids) },
 }
 
-// published limits w to published rows. No row is published before it is written, so the index of published rows can find
+// onlyPublished limits w to published rows. No row is published before it is written, so the index of published rows can find
 // the recently written ones.
-func published(w *where.Clause, since time.Duration) {
+func onlyPublished(w *where.Clause, since time.Duration) {
 	w.And("published_at IS NOT NULL")
 	w.Age("published_at", 0, since)
 }
@@ -31,10 +31,10 @@ func (s *Store) List(ctx context.Context, f store.Filter) (rows []store.Row, err
 	w := dialect.Rows(f)
 	w.Equal("state", string(f.State))
 	if f.State == store.Published {
-		published(w, f.Since)
+		onlyPublished(w, f.Since)
 	}
-	err = s.brief(ctx, "listing", "SELECT ON {Outbox}", func(b *pgx.Batch) {
-		b.Queue(s.fill(`SELECT `+rowDigest+` FROM {Outbox} o`+w.OrderBy("seq")), w.Args...).Query(collect(&rows))
+	err = s.runBatch(ctx, "listing", "SELECT ON {Outbox}", func(b *pgx.Batch) {
+		b.Queue(s.fill(`SELECT `+rowColumnsNullPayload+` FROM {Outbox} o`+w.OrderBy("seq")), w.Args...).Query(collectOutboxRows(&rows))
 	})
 	return rows, err
 }
@@ -45,8 +45,8 @@ func (s *Store) Row(ctx context.Context, id string) (store.Row, error) {
 		return store.Row{}, fmt.Errorf("%w: %q in the outbox", store.ErrNotFound, id)
 	}
 	var rows []store.Row
-	err := s.brief(ctx, "reading the row "+id, "SELECT ON {Outbox}", func(b *pgx.Batch) {
-		b.Queue(s.sql(`SELECT `+rowColumns+` FROM {Outbox} o WHERE o.id = $1::uuid`), id).Query(collect(&rows))
+	err := s.runBatch(ctx, "reading the row "+id, "SELECT ON {Outbox}", func(b *pgx.Batch) {
+		b.Queue(s.sql(`SELECT `+rowColumns+` FROM {Outbox} o WHERE o.id = $1::uuid`), id).Query(collectOutboxRows(&rows))
 	})
 	if err == nil && len(rows) == 0 {
 		err = fmt.Errorf("%w: %s in the outbox", store.ErrNotFound, id)
@@ -64,27 +64,27 @@ WHERE seq = ANY(ARRAY(SELECT seq FROM {Outbox} o %s FOR UPDATE SKIP LOCKED))`
 
 // Rearm implements [store.Outbox]. The row becomes due now, so a relay finds it among the rows whose wait is over.
 func (s *Store) Rearm(ctx context.Context, f store.Filter) (int, error) {
-	return s.change(ctx, "re-arming", dialect.Rows(f, "o.state = 'failed'"), `state = 'pending', due_at = statement_timestamp(), confirmed = 0, refusals = 0, unknowns = unknowns + (confirmed <> 0)::int,
+	return s.updateRows(ctx, "re-arming", dialect.Rows(f, "o.state = 'failed'"), `state = 'pending', due_at = statement_timestamp(), confirmed = 0, refusals = 0, unknowns = unknowns + (confirmed <> 0)::int,
 		relay = '', token = 0, publishing_since = NULL, class = '', error = '', error_at = NULL`)
 }
 
-// Release implements [store.Outbox]. It makes the row due, as Rearm does, so that a relay finds its place. The rows that
-// wait there may be among a million others.
+// Release implements [store.Outbox]. It makes the row due, as Rearm does, so that a relay finds its
+// partition. The rows that wait there may be among a million others.
 func (s *Store) Release(ctx context.Context, f store.Filter) (int, error) {
-	return s.change(ctx, "releasing", dialect.Rows(f, "o.state = 'failed' AND o.holds"), "holds = false, due_at = statement_timestamp()")
+	return s.updateRows(ctx, "releasing", dialect.Rows(f, "o.state = 'failed' AND o.holds"), "holds = false, due_at = statement_timestamp()")
 }
 
 // Republish implements [store.Outbox].
 func (s *Store) Republish(ctx context.Context, f store.Filter) (int, error) {
 	w := dialect.Rows(f, "coalesce(o.expires_at > statement_timestamp(), true)")
-	published(w, f.Since)
-	return s.change(ctx, "publishing again", w, `state = 'pending', due_at = statement_timestamp(), published_at = NULL, confirmed = 0,
+	onlyPublished(w, f.Since)
+	return s.updateRows(ctx, "publishing again", w, `state = 'pending', due_at = statement_timestamp(), published_at = NULL, confirmed = 0,
 		refusals = 0, unknowns = unknowns + 1,
 		headers = coalesce(headers, jsonb_build_object()) || jsonb_build_object('`+store.HeaderRepublished+`', (unknowns + 1)::text)`)
 }
 
-func (s *Store) change(ctx context.Context, doing string, w *where.Clause, change string) (int, error) {
-	return s.count(ctx, doing, grantClaim, s.fill(fmt.Sprintf(changeSQL, change, w.OrderBy("seq"))), w.Args...)
+func (s *Store) updateRows(ctx context.Context, doing string, w *where.Clause, change string) (int, error) {
+	return s.execCount(ctx, doing, grantClaim, s.fill(fmt.Sprintf(changeSQL, change, w.OrderBy("seq"))), w.Args...)
 }
 
 // pruneSQL skips locked rows, so that concurrent calls share the work.
@@ -95,18 +95,18 @@ DELETE FROM {Outbox} o WHERE o.seq = ANY(ARRAY(
 
 // Prune implements [store.Outbox]. It returns keep's error unchanged.
 func (s *Store) Prune(ctx context.Context, age time.Duration, limit int, keep func([]store.Row) error) (int, error) {
-	columns := rowDigest
+	columns := rowColumnsNullPayload
 	if keep != nil {
 		columns = rowColumns
 	}
 	var rows []store.Row
 	var own error
 	err := s.inTx(ctx, "pruning the outbox", "SELECT, UPDATE, DELETE ON {Outbox}", func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, limits); err != nil {
+		if _, err := tx.Exec(ctx, timeoutSettings); err != nil {
 			return err
 		}
 		found, _ := tx.Query(ctx, s.sql(pruneSQL+" RETURNING "+columns), age.Microseconds(), limit) // found has the error
-		if err := collect(&rows)(found); err != nil || keep == nil || len(rows) == 0 {
+		if err := collectOutboxRows(&rows)(found); err != nil || keep == nil || len(rows) == 0 {
 			return err
 		}
 		slices.SortFunc(rows, func(a, b store.Row) int {

@@ -80,19 +80,18 @@ func TestStatementsAreShownWithoutValues(t *testing.T) {
 	}
 }
 
-// TestElements proves that nothing of a text can end its place in an array.
+// No text may break out of its array element.
 func TestElementsOfAnArray(t *testing.T) {
 	for want, value := range map[string]any{
 		`"a"`: "a", `"a\"b\\c,{}"`: `a"b\c,{}`, `""`: "", `NULL`: nil, `"\\x00ff"`: []byte{0, 255}, `true`: true, `7`: int16(7),
 	} {
-		if got := element(value); got != want {
+		if got := arrayElement(value); got != want {
 			t.Errorf("%q becomes %s, want %s", value, got, want)
 		}
 	}
 }
 
-// TestScripts proves that a printed script names every table, and nothing
-// outside its layout.
+// A printed script names every table, and nothing outside its layout.
 func TestScriptsNameTheirLayout(t *testing.T) {
 	for _, down := range []bool{false, true} {
 		script, err := Script(Layout{Schema: "billing", Prefix: "hf_"}, down)
@@ -110,10 +109,10 @@ func TestScriptsNameTheirLayout(t *testing.T) {
 	}
 }
 
-func TestASilentHostIsGivenUp(t *testing.T) {
+func TestConnectingToASilentHostTimesOut(t *testing.T) {
 	t.Setenv("PGCONNECT_TIMEOUT", "")
 	for url, want := range map[string]time.Duration{"postgres://a,b/d": 10 * time.Second, "postgres://a,b/d?connect_timeout=60": time.Minute} {
-		pool, err := open(t.Context(), url)
+		pool, err := openPool(t.Context(), url)
 		if err != nil {
 			t.Fatal(err)
 		}

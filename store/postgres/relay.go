@@ -26,7 +26,7 @@ ON CONFLICT (id) DO UPDATE SET name = $2, beat = r.beat + 1, lease = $3, closed 
 // Beat implements [store.Outbox].
 func (s *Store) Beat(ctx context.Context, self store.Relay) (store.Standing, error) {
 	var standing store.Standing
-	err := s.brief(ctx, "beating", grantRelays+"; GRANT "+grantLeases, func(b *pgx.Batch) {
+	err := s.runBatch(ctx, "beating", grantRelays+"; GRANT "+grantLeases, func(b *pgx.Batch) {
 		b.Queue(s.sql(beatSQL), self.ID, store.Text(self.Name), self.Lease.Microseconds(), store.ClosedText(self.Closed))
 		s.queueStanding(b, &standing)
 	})
@@ -35,8 +35,8 @@ func (s *Store) Beat(ctx context.Context, self store.Relay) (store.Standing, err
 
 func (s *Store) queueStanding(b *pgx.Batch, standing *store.Standing) {
 	b.Queue(`SELECT pg_postmaster_start_time()`).QueryRow(func(row pgx.Row) error { return row.Scan(&standing.Started) })
-	b.Queue(s.sql(relaysSQL)).Query(all(&standing.Relays, scan.Relay))
-	b.Queue(s.sql(leasesSQL)).Query(all(&standing.Leases, scan.Lease))
+	b.Queue(s.sql(relaysSQL)).Query(collectInto(&standing.Relays, scan.Relay))
+	b.Queue(s.sql(leasesSQL)).Query(collectInto(&standing.Leases, scan.Lease))
 }
 
 // takeSQL waits for no lock: a frozen relay may hold one, and would stop the taker's own lanes, too.
@@ -52,8 +52,8 @@ RETURNING l.lane, l.relay, l.token`
 
 // Take implements [store.Outbox].
 func (s *Store) Take(ctx context.Context, relay string, seen []store.Lease) ([]store.Lease, error) {
-	lanes, relays, tokens := columns(seen)
-	return list(ctx, s, "taking leases", grantLeases, scan.Lease, s.sql(takeSQL), relay, lanes, relays, tokens)
+	lanes, relays, tokens := leaseColumns(seen)
+	return queryAll(ctx, s, "taking leases", grantLeases, scan.Lease, s.sql(takeSQL), relay, lanes, relays, tokens)
 }
 
 const yieldSQL = `
@@ -67,10 +67,10 @@ UPDATE {Leases} l SET relay = '' FROM mine WHERE l.lane = mine.lane`
 // Yield implements [store.Outbox].
 func (s *Store) Yield(ctx context.Context, relay string, held []store.Lease, gone bool) error {
 	if gone {
-		defer s.forget(relay)
+		defer s.dropPollState(relay)
 	}
-	return s.brief(ctx, "giving up leases", grantLeases+"; GRANT "+grantRelays, func(b *pgx.Batch) {
-		lanes, _, tokens := columns(held)
+	return s.runBatch(ctx, "giving up leases", grantLeases+"; GRANT "+grantRelays, func(b *pgx.Batch) {
+		lanes, _, tokens := leaseColumns(held)
 		b.Queue(s.sql(yieldSQL), relay, lanes, tokens)
 		if gone {
 			b.Queue(s.sql(`DELETE FROM {Relays} WHERE id = $1`), relay)
@@ -80,13 +80,13 @@ func (s *Store) Yield(ctx context.Context, relay string, held []store.Lease, gon
 
 // Forget implements [store.Outbox].
 func (s *Store) Forget(ctx context.Context, relays []string) error {
-	return s.brief(ctx, "forgetting relays", grantRelays, func(b *pgx.Batch) {
+	return s.runBatch(ctx, "forgetting relays", grantRelays, func(b *pgx.Batch) {
 		b.Queue(s.sql(`DELETE FROM {Relays} r WHERE r.id = ANY($1::text[])
 			AND NOT EXISTS (SELECT FROM {Leases} l WHERE l.relay = r.id)`), relays)
 	})
 }
 
-func columns(leases []store.Lease) (lanes []int16, relays []string, tokens []int64) {
+func leaseColumns(leases []store.Lease) (lanes []int16, relays []string, tokens []int64) {
 	for _, l := range leases {
 		lanes, relays, tokens = append(lanes, int16(l.Lane)), append(relays, l.Relay), append(tokens, l.Token)
 	}

@@ -9,24 +9,24 @@ import (
 )
 
 const (
-	rowColumns = columnsButPayload + `, o.payload`
-	rowDigest  = columnsButPayload + `, NULL::bytea`
+	rowColumns            = columnsButPayload + `, o.payload`
+	rowColumnsNullPayload = columnsButPayload + `, NULL::bytea`
 
 	columnsButPayload = `o.seq, o.id::text, o.lane, o.state, o.destination, o.keys, o.ordering_key, o.type, o.content_type, o.headers,
 	o.leave, o.correlation_id, o.reply_to, o.expires_at, o.not_before, o.created_at, o.publishing_since, o.published_at, o.due_at, o.relay, o.token, o.confirmed, o.refusals, o.unknowns,
 	o.holds, o.class, o.error, o.error_at`
 )
 
-// collect reads rows of rowColumns or rowDigest.
-func collect(into *[]store.Row) func(pgx.Rows) error {
+// collectOutboxRows reads rows of rowColumns or rowColumnsNullPayload.
+func collectOutboxRows(into *[]store.Row) func(pgx.Rows) error {
 	return func(rows pgx.Rows) (err error) {
-		*into, err = pgx.CollectRows(rows, toRow)
+		*into, err = pgx.CollectRows(rows, scanRow)
 		return err
 	}
 }
 
-// toRow reads even a hand-edited row as well as it can: a row that cannot be read would hold up its lane.
-func toRow(row pgx.CollectableRow) (r store.Row, err error) {
+// scanRow reads even a hand-edited row as well as it can: a row that cannot be read would hold up its lane.
+func scanRow(row pgx.CollectableRow) (r store.Row, err error) {
 	var headers []byte
 	var keys pgtype.FlatArray[pgtype.Text]
 	var confirmed int32

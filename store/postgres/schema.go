@@ -20,12 +20,12 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// expected is what the needed migrations make, as describe reports it.
+// expectedSchema is the result of the required migrations, as describe reports it.
 //
 //go:embed expected.txt
-var expected string
+var expectedSchema string
 
-func (n names) set() schema.Set {
+func (n tableNames) migrationSet() schema.Set {
 	files, _ := fs.Sub(migrations, "migrations") // the name is valid
 	return schema.Set{
 		Dialect: schema.Postgres, Files: files, Values: n.values(), Versions: n.table("holdfast_migrations"), Schema: n.schema,
@@ -42,7 +42,7 @@ func Script(l Layout, down bool) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return n.set().Script(down)
+	return n.migrationSet().Script(down)
 }
 
 // Migrate creates the schema and the tables, or updates them to this version. The role
@@ -52,8 +52,8 @@ func Script(l Layout, down bool) (string, error) {
 // Migrate logs a warning to [slog.Default] and returns nil.
 func (s *Store) Migrate(ctx context.Context) error {
 	return s.withDB("migrating", s.sql(grantMigrate), func(db *sql.DB) error {
-		err := s.set().Up(ctx, db)
-		if state(err) == codePermission && s.set().Verify(ctx, db, schema.Parse(expected), s.describe) == nil {
+		err := s.migrationSet().Up(ctx, db)
+		if sqlState(err) == codePermission && s.migrationSet().Verify(ctx, db, schema.Parse(expectedSchema), s.describe) == nil {
 			slog.WarnContext(ctx, "holdfast: skipped a migration that only older producers need: run holdfast migrate as the tables' owner", "error", err)
 			return nil
 		}
@@ -63,7 +63,7 @@ func (s *Store) Migrate(ctx context.Context) error {
 
 // Rollback removes the tables with all their rows. The schema stays.
 func (s *Store) Rollback(ctx context.Context) error {
-	return s.withDB("removing the tables", s.sql(grantMigrate), func(db *sql.DB) error { return s.set().Down(ctx, db) })
+	return s.withDB("removing the tables", s.sql(grantMigrate), func(db *sql.DB) error { return s.migrationSet().Down(ctx, db) })
 }
 
 const grantMigrate = "GRANT CREATE ON DATABASE the_database TO the_role, or make the schema {Schema} and GRANT ALL ON SCHEMA {Schema} TO the_role"
@@ -78,8 +78,8 @@ func (s *Store) withDB(doing, grants string, fn func(*sql.DB) error) error {
 // producer, a consumer or a pruning job. Their own errors say what to grant. For a
 // standby or a read-only database it returns [store.ErrFull].
 func (s *Store) Check(ctx context.Context) error {
-	err := s.withDB("checking the tables", s.grants("SELECT ON "+s.set().Versions), func(db *sql.DB) error {
-		return s.set().Verify(ctx, db, schema.Parse(expected), s.describe)
+	err := s.withDB("checking the tables", s.grants("SELECT ON "+s.migrationSet().Versions), func(db *sql.DB) error {
+		return s.migrationSet().Verify(ctx, db, schema.Parse(expectedSchema), s.describe)
 	})
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func (s *Store) describe(ctx context.Context) ([]schema.Object, error) {
 		return nil, err
 	}
 	known := make(map[string]bool)
-	for _, o := range schema.Parse(expected) {
+	for _, o := range schema.Parse(expectedSchema) {
 		known[o.Name] = true
 	}
 	var objects []schema.Object
@@ -148,7 +148,7 @@ const readOnlyForAllSQL = `
 SELECT source NOT IN ('user', 'database user', 'client', 'session') FROM pg_settings WHERE name = 'default_transaction_read_only'`
 
 func (s *Store) checkGrants(ctx context.Context) error {
-	return classify("checking the grants", s.grants("SELECT ON {Outbox}"), s.lend(ctx, func(c *pgxpool.Conn) error {
+	return classify("checking the grants", s.grants("SELECT ON {Outbox}"), s.withConn(ctx, func(c *pgxpool.Conn) error {
 		var missing []string
 		var user, client, server string
 		var standby, readOnly, seesSettings, forAll bool

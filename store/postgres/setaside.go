@@ -45,7 +45,7 @@ func (t *Tx) PutAside(ctx context.Context, a store.Aside) error {
 	if err == nil && !same {
 		return store.ErrOtherMessage
 	}
-	if state(err) == codeUnique {
+	if sqlState(err) == codeUnique {
 		return fmt.Errorf("%w: setting aside %s: %w", store.ErrDuplicate, a.ID, err)
 	}
 	return classify("setting aside", n.grants(grantAside), err)
@@ -68,14 +68,14 @@ FROM {Aside} GROUP BY consumer, reason, type ORDER BY consumer, reason, type`
 
 // AsideReasons implements [store.SetAsides].
 func (s *Store) AsideReasons(ctx context.Context) ([]store.AsideGroup, error) {
-	return list(ctx, s, "counting what is set aside", grantAside, scan.AsideGroup, s.sql(asideReasonsSQL))
+	return queryAll(ctx, s, "counting what is set aside", grantAside, scan.AsideGroup, s.sql(asideReasonsSQL))
 }
 
 // Asides implements [store.SetAsides].
 func (s *Store) Asides(ctx context.Context, f store.AsideFilter) ([]store.Aside, error) {
 	w := dialect.Asides(f)
 	query := s.fill(`SELECT ` + asideColumns + `, NULL::bytea FROM {Aside}` + w.OrderBy("at, id"))
-	return list(ctx, s, "listing what is set aside", grantAside, scan.Aside, query, w.Args...)
+	return queryAll(ctx, s, "listing what is set aside", grantAside, scan.Aside, query, w.Args...)
 }
 
 // Aside implements [store.SetAsides].
@@ -84,7 +84,7 @@ func (s *Store) Aside(ctx context.Context, id string) (store.Aside, error) {
 	if !store.IsID(id) {
 		return store.Aside{}, missing
 	}
-	found, err := list(ctx, s, "reading what is set aside", grantAside, scan.Aside, s.sql(asidesSQL), []string{id})
+	found, err := queryAll(ctx, s, "reading what is set aside", grantAside, scan.Aside, s.sql(asidesSQL), []string{id})
 	if err != nil || len(found) == 0 {
 		return store.Aside{}, cmp.Or(err, missing)
 	}
@@ -106,12 +106,12 @@ func (s *Store) ReplayAsides(ctx context.Context, ids []string, publish func([]s
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // after a commit there is nothing to roll back
 
-	if _, err := tx.Exec(ctx, "SELECT "+overrides); err != nil {
+	if _, err := tx.Exec(ctx, "SELECT "+requiredSettings); err != nil {
 		return err
 	}
 	rows, _ := tx.Query(ctx, s.sql(asidesSQL+` FOR UPDATE SKIP LOCKED`), where.IDs(ids)) // rows has the error
 	var asides []store.Aside
-	if err := all(&asides, scan.Aside)(rows); err != nil {
+	if err := collectInto(&asides, scan.Aside)(rows); err != nil {
 		return err
 	}
 	locked := make([]string, len(asides))
@@ -122,7 +122,7 @@ func (s *Store) ReplayAsides(ctx context.Context, ids []string, publish func([]s
 	b.Queue(s.sql(`DELETE FROM {Aside}`+withIDs), publish(asides))
 	b.Queue(s.sql(`UPDATE {Aside} SET redrives = redrives + 1, redriven_at = clock_timestamp()`+withIDs), locked)
 	// Remove the published rows even if ctx has ended.
-	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerLimit)
+	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), txTimeout)
 	defer cancel()
 	if err := tx.SendBatch(after, &b).Close(); err != nil {
 		return err

@@ -51,19 +51,19 @@ ORDER BY 5 DESC`
 // the pid of other users' transactions, and only those whose age the server shows.
 func (s *Store) Status(ctx context.Context) (store.Status, error) {
 	var status store.Status
-	err := s.brief(ctx, "counting", "SELECT ON {Outbox}; GRANT SELECT ON {Relays}; GRANT SELECT ON {Leases}", func(b *pgx.Batch) {
-		b.Queue(s.sql(groupsSQL)).Query(all(&status.Groups, scan.Group))
+	err := s.runBatch(ctx, "counting", "SELECT ON {Outbox}; GRANT SELECT ON {Relays}; GRANT SELECT ON {Leases}", func(b *pgx.Batch) {
+		b.Queue(s.sql(groupsSQL)).Query(collectInto(&status.Groups, scan.Group))
 		b.Queue(s.sql(oldestPublishedSQL)).QueryRow(func(row pgx.Row) (err error) {
 			status.OldestPublished, err = scan.Duration(row)
 			return err
 		})
-		b.Queue(s.sql(blockersSQL)).Query(all(&status.Blockers, toBlocker))
+		b.Queue(s.sql(blockersSQL)).Query(collectInto(&status.Blockers, scanBlocker))
 		s.queueStanding(b, &status.Standing)
 	})
 	return status, err
 }
 
-func toBlocker(row scan.Row) (b store.Blocker, err error) {
+func scanBlocker(row scan.Row) (b store.Blocker, err error) {
 	var age float64
 	err = row.Scan(&b.PID, &b.User, &b.Application, &b.State, &age, &b.Query)
 	b.Age, b.Query = time.Duration(age*float64(time.Second)), withoutValues(b.Query)
@@ -72,7 +72,7 @@ func toBlocker(row scan.Row) (b store.Blocker, err error) {
 
 // Clock returns the time on the database's clock, by which ages are measured.
 func (s *Store) Clock(ctx context.Context) (now time.Time, err error) {
-	err = s.brief(ctx, "reading the clock", "", func(b *pgx.Batch) {
+	err = s.runBatch(ctx, "reading the clock", "", func(b *pgx.Batch) {
 		b.Queue("SELECT clock_timestamp()").QueryRow(func(row pgx.Row) error { return row.Scan(&now) })
 	})
 	return now, err

@@ -49,12 +49,12 @@ func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 // runs for half a minute, is cut off and returns [store.ErrBusy].
 type Store struct {
 	Layout
-	names
-	pool *pgxpool.Pool
-	own  bool
+	tableNames
+	pool     *pgxpool.Pool
+	ownsPool bool
 
-	mu       sync.Mutex
-	memories map[string]*memory // by relay
+	mu         sync.Mutex
+	pollStates map[string]*pollState // by relay
 }
 
 var (
@@ -70,15 +70,15 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{Layout: c.withDefaults(), names: n, pool: c.Pool, memories: map[string]*memory{}}
+	s := &Store{Layout: c.withDefaults(), tableNames: n, pool: c.Pool, pollStates: map[string]*pollState{}}
 	if (c.URL == "") == (c.Pool == nil) {
 		return nil, fmt.Errorf("%w: one of URL and Pool is required", store.ErrConfig)
 	}
 	if c.Pool == nil {
-		if s.pool, err = open(ctx, c.URL); err != nil {
+		if s.pool, err = openPool(ctx, c.URL); err != nil {
 			return nil, err
 		}
-		s.own = true
+		s.ownsPool = true
 	}
 	return s, nil
 }
@@ -98,11 +98,11 @@ func checkURL(url string) error {
 	return nil
 }
 
-// connectLimit is how long one host may take to accept a connection. With the pool's default, each connection would wait
+// connectTimeout is how long one host may take to accept a connection. With the pool's default, each connection would wait
 // two minutes before it tried the next host of the URL.
-const connectLimit = 10 * time.Second
+const connectTimeout = 10 * time.Second
 
-func open(ctx context.Context, url string) (*pgxpool.Pool, error) {
+func openPool(ctx context.Context, url string) (*pgxpool.Pool, error) {
 	if err := checkURL(url); err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func open(ctx context.Context, url string) (*pgxpool.Pool, error) {
 	if config.ConnConfig.RuntimeParams["application_name"] == "" {
 		config.ConnConfig.RuntimeParams["application_name"] = "holdfast"
 	}
-	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, connectLimit)
+	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, connectTimeout)
 	withPooler(config, url)
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
@@ -125,62 +125,62 @@ func open(ctx context.Context, url string) (*pgxpool.Pool, error) {
 // Close closes what the store has opened. It waits for statements that are running on
 // the store's own pool. A second call does nothing.
 func (s *Store) Close() {
-	if s.own {
+	if s.ownsPool {
 		s.pool.Close()
 	}
 }
 
-// limits apply to one transaction: nobody's lock may hang a relay. Only the last limit ends a transaction whose client
+// timeoutSettings apply to one transaction: nobody's lock may hang a relay. Only the last limit ends a transaction whose client
 // has stopped reading. Servers on systems other than Linux would log each use of it.
-const limits = `SELECT set_config('lock_timeout', '5s', true), set_config('statement_timeout', '30s', true),
-	set_config('tcp_user_timeout', CASE WHEN version() LIKE '%linux%' THEN '10s' END, true), ` + overrides
+const timeoutSettings = `SELECT set_config('lock_timeout', '5s', true), set_config('statement_timeout', '30s', true),
+	set_config('tcp_user_timeout', CASE WHEN version() LIKE '%linux%' THEN '10s' END, true), ` + requiredSettings
 
-// overrides replace the settings of a database that the store cannot work with. A commit must be on disk, because we
+// requiredSettings replace the settings of a database that the store cannot work with. A commit must be on disk, because we
 // act on it at the broker: the rows of a lost claim would be published again without a mark. Behind a pooler the answers
 // come as text, and pgx reads only one form of bytes and of times.
-const overrides = `set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true),
+const requiredSettings = `set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true),
 	set_config('bytea_output', 'hex', true), set_config('DateStyle', 'ISO', true)`
 
-// answerLimit is how long a transaction may take in all. The limits above do not apply while a statement is prepared, nor
+// txTimeout is how long a transaction may take in all. The limits above do not apply while a statement is prepared, nor
 // to a connection that is dead without either end knowing it.
-const answerLimit = 35 * time.Second
+const txTimeout = 35 * time.Second
 
-// straight applies to one transaction whose plan must not depend on statistics that nobody has gathered yet: the planner
-// walks the index that was made for the statement, and never the rows that were published. JIT is off because disabled
-// plan types inflate the estimated cost so much that the server would compile the statement, which is slower. work_mem is
-// high because the planner hashes the waiting ordering keys only if it expects them to fit. Otherwise it would compare
-// each row with each key.
-const straight = `SELECT set_config('jit', 'off', true), set_config('work_mem', '256MB', true),
+// indexScanSettings apply to one transaction whose plan must not depend on statistics that nobody has gathered yet:
+// the planner walks the index that was made for the statement, and never the rows that were published. JIT
+// is off because disabled plan types inflate the estimated cost so much that the server would compile the
+// statement, which is slower. work_mem is high because the planner hashes the waiting ordering keys only
+// if it expects them to fit. Otherwise it would compare each row with each key.
+const indexScanSettings = `SELECT set_config('jit', 'off', true), set_config('work_mem', '256MB', true),
 	set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
 	set_config('enable_sort', 'off', true), set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true)`
 
-// lend gives fn a connection. It discards a connection that refuses writes: after a failover the same address leads to
+// withConn gives fn a connection. It discards a connection that refuses writes: after a failover the same address leads to
 // the new primary.
-func (s *Store) lend(ctx context.Context, fn func(*pgxpool.Conn) error) error {
+func (s *Store) withConn(ctx context.Context, fn func(*pgxpool.Conn) error) error {
 	return s.pool.AcquireFunc(ctx, func(c *pgxpool.Conn) error {
 		err := fn(c)
-		if errors.Is(err, store.ErrFull) || state(err) == codeReadOnly {
+		if errors.Is(err, store.ErrFull) || sqlState(err) == codeReadOnly {
 			_ = c.Conn().Close(ctx)
 		}
 		return err
 	})
 }
 
-// brief sends statements as one transaction, in one round trip. It sets the isolation level, because the database's
+// runBatch sends statements as one transaction, in one round trip. It sets the isolation level, because the database's
 // default may differ.
-func (s *Store) brief(ctx context.Context, doing, grants string, queue func(*pgx.Batch)) error {
-	return s.within(ctx, answerLimit, doing, grants, queue)
+func (s *Store) runBatch(ctx context.Context, doing, grants string, queue func(*pgx.Batch)) error {
+	return s.runBatchWithin(ctx, txTimeout, doing, grants, queue)
 }
 
-func (s *Store) within(ctx context.Context, limit time.Duration, doing, grants string, queue func(*pgx.Batch)) error {
+func (s *Store) runBatchWithin(ctx context.Context, limit time.Duration, doing, grants string, queue func(*pgx.Batch)) error {
 	b := &pgx.Batch{}
 	b.Queue("BEGIN ISOLATION LEVEL READ COMMITTED")
-	b.Queue(limits)
+	b.Queue(timeoutSettings)
 	queue(b)
 	b.Queue("COMMIT")
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err := s.lend(limited, func(c *pgxpool.Conn) error {
+	err := s.withConn(limited, func(c *pgxpool.Conn) error {
 		err := c.SendBatch(limited, b).Close()
 		if err != nil && !c.Conn().IsClosed() && c.Conn().PgConn().TxStatus() != 'I' {
 			_, _ = c.Exec(limited, "ROLLBACK") // if this fails, the pool discards the connection
@@ -196,28 +196,28 @@ func (s *Store) within(ctx context.Context, limit time.Duration, doing, grants s
 
 // inTx runs fn in a transaction and commits it when fn returns nil.
 func (s *Store) inTx(ctx context.Context, doing, grants string, fn func(pgx.Tx) error) error {
-	return classify(doing, s.grants(grants), s.lend(ctx, func(c *pgxpool.Conn) error {
+	return classify(doing, s.grants(grants), s.withConn(ctx, func(c *pgxpool.Conn) error {
 		return pgx.BeginTxFunc(ctx, c, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, fn)
 	}))
 }
 
-// list returns the rows of one query, in a brief transaction.
-func list[T any](ctx context.Context, s *Store, doing, grants string, read func(scan.Row) (T, error), query string, args ...any) (found []T, err error) {
-	err = s.brief(ctx, doing, grants, func(b *pgx.Batch) { b.Queue(query, args...).Query(all(&found, read)) })
+// queryAll returns the rows of one query, in a short transaction.
+func queryAll[T any](ctx context.Context, s *Store, doing, grants string, read func(scan.Row) (T, error), query string, args ...any) (found []T, err error) {
+	err = s.runBatch(ctx, doing, grants, func(b *pgx.Batch) { b.Queue(query, args...).Query(collectInto(&found, read)) })
 	return found, err
 }
 
-// all reads each row of an answer.
-func all[T any](into *[]T, read func(scan.Row) (T, error)) func(pgx.Rows) error {
+// collectInto scans every row of a result into a slice.
+func collectInto[T any](into *[]T, read func(scan.Row) (T, error)) func(pgx.Rows) error {
 	return func(rows pgx.Rows) (err error) {
 		*into, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (T, error) { return read(row) })
 		return err
 	}
 }
 
-// count returns how many rows a statement has changed, in a brief transaction.
-func (s *Store) count(ctx context.Context, doing, grants, statement string, args ...any) (changed int, err error) {
-	err = s.brief(ctx, doing, grants, func(b *pgx.Batch) {
+// execCount returns how many rows a statement has changed, in a short transaction.
+func (s *Store) execCount(ctx context.Context, doing, grants, statement string, args ...any) (changed int, err error) {
+	err = s.runBatch(ctx, doing, grants, func(b *pgx.Batch) {
 		b.Queue(statement, args...).Exec(func(tag pgconn.CommandTag) error {
 			changed = int(tag.RowsAffected())
 			return nil

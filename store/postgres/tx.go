@@ -28,7 +28,7 @@ var (
 	_ store.SetAsideTx = (*Tx)(nil)
 )
 
-// conn is what the store needs from either kind of transaction.
+// conn abstracts over pgx and database/sql transactions.
 type conn interface {
 	exec(ctx context.Context, statement string, args ...any) error
 	queryRow(ctx context.Context, statement string, args ...any) scan.Row
@@ -68,7 +68,7 @@ func (c sqlTx) check(ctx context.Context) error {
 	switch _, err = c.tx.ExecContext(ctx, "SAVEPOINT holdfast_check"); {
 	case err == nil:
 		_, err = c.tx.ExecContext(ctx, "RELEASE SAVEPOINT holdfast_check")
-	case state(err) == codeNoTransaction:
+	case sqlState(err) == codeNoTransaction:
 		err = sqltx.ErrNone
 	}
 	return err

@@ -38,7 +38,7 @@ func (s *Store) Claim(ctx context.Context, c store.Claim) (rows []store.Row, err
 	if len(c.Leases) == 0 {
 		return nil, ctx.Err()
 	}
-	err = s.write(ctx, "claiming", func(tx on) error {
+	err = s.write(ctx, "claiming", func(tx Execer) error {
 		var seqs []int
 		bytes := 0
 		for _, l := range c.Leases {
@@ -55,7 +55,7 @@ func (s *Store) Claim(ctx context.Context, c store.Claim) (rows []store.Row, err
 		if len(seqs) == 0 {
 			return nil
 		}
-		rows, err = collect(ctx, tx, "claiming", scanRow, s.sql(claimSQL), jsonOf(seqs), c.Leases[0].Relay, c.Strict, c.LeaveAll)
+		rows, err = queryAll(ctx, tx, "claiming", scanRow, s.sql(claimSQL), jsonOf(seqs), c.Leases[0].Relay, c.Strict, c.LeaveAll)
 		return err
 	})
 	if err != nil {
@@ -65,10 +65,10 @@ func (s *Store) Claim(ctx context.Context, c store.Claim) (rows []store.Row, err
 	return rows, nil
 }
 
-// weighed is a row that may be claimed, with the size of its payload.
-type weighed struct{ seq, bytes int }
+// claimCandidate is a row that may be claimed, with the size of its payload.
+type claimCandidate struct{ seq, bytes int }
 
-func scanWeighed(row scanner) (w weighed, err error) {
+func scanCandidate(row scanner) (w claimCandidate, err error) {
 	err = row.Scan(&w.seq, &w.bytes)
 	return w, err
 }
@@ -95,11 +95,11 @@ func (s *Store) Record(ctx context.Context, relay string, outcomes []store.Outco
 	x := make([][]any, len(outcomes))
 	for i, o := range outcomes {
 		x[i] = []any{
-			o.ID, o.State, o.Confirmed, number(o.Refused), number(o.Unknown), o.Class, store.Text(o.Error), o.Wait.Microseconds(), number(o.Holds),
+			o.ID, o.State, o.Confirmed, boolToInt(o.Refused), boolToInt(o.Unknown), o.Class, store.Text(o.Error), o.Wait.Microseconds(), boolToInt(o.Holds),
 		}
 	}
-	err = s.write(ctx, "recording outcomes", func(tx on) (err error) {
-		written, err = collect(ctx, tx, "recording outcomes", scanText, s.sql(recordSQL), relay, jsonOf(x))
+	err = s.write(ctx, "recording outcomes", func(tx Execer) (err error) {
+		written, err = queryAll(ctx, tx, "recording outcomes", scanText, s.sql(recordSQL), relay, jsonOf(x))
 		return err
 	})
 	if err != nil {
@@ -108,7 +108,7 @@ func (s *Store) Record(ctx context.Context, relay string, outcomes []store.Outco
 	return written, nil, nil
 }
 
-func number(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}

@@ -41,8 +41,8 @@ type Config struct {
 	Layout
 }
 
-// readers is how many connections may read at once.
-const readers = 4
+// maxReaders is how many connections may read at once.
+const maxReaders = 4
 
 // busyTimeout is how long a connection waits for another writer, in
 // milliseconds.
@@ -62,17 +62,17 @@ func (c Config) validate() error {
 func (s *Store) connect(ctx context.Context, c Config) error {
 	if c.DB != nil {
 		s.writer, s.reader = c.DB, c.DB
-		return s.adopt(ctx)
+		return s.checkCallerDB(ctx)
 	}
-	s.path, s.relaxed = absolute(c.Path), c.Relaxed
-	err := private(c.Path)
+	s.path, s.relaxed = absolutePath(c.Path), c.Relaxed
+	err := createPrivateFile(c.Path)
 	if err == nil && c.Bulk {
 		err = classify("opening "+c.Path, enlargePages(ctx, c.Path))
 	}
 	if err != nil {
 		return err
 	}
-	if s.writer, err = s.dial("_txlock=immediate", 1); err != nil {
+	if s.writer, err = s.openPool("_txlock=immediate", 1); err != nil {
 		return err
 	}
 	s.owned = append(s.owned, s.writer)
@@ -83,16 +83,16 @@ func (s *Store) connect(ctx context.Context, c Config) error {
 	if s.file, err = os.Stat(s.path); err != nil {
 		return fmt.Errorf("%w: opening %s: %w", store.ErrUnreachable, c.Path, err)
 	}
-	if s.reader, err = s.dial("_pragma=query_only(1)", readers); err != nil {
+	if s.reader, err = s.openPool("_pragma=query_only(1)", maxReaders); err != nil {
 		return err
 	}
 	s.owned = append(s.owned, s.reader)
 	return nil
 }
 
-// private creates a missing file with a mode that lets only its owner read the messages. SQLite gives the files beside it
+// createPrivateFile creates a missing file with a mode that lets only its owner read the messages. SQLite gives the files beside it
 // the same mode. An existing file keeps its mode.
-func private(path string) error {
+func createPrivateFile(path string) error {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		err = file.Close()
@@ -114,8 +114,8 @@ func enlargePages(ctx context.Context, path string) error {
 	return errors.Join(err, db.Close())
 }
 
-// adopt checks the caller's database.
-func (s *Store) adopt(ctx context.Context) error {
+// checkCallerDB checks the caller's database.
+func (s *Store) checkCallerDB(ctx context.Context) error {
 	var wait int
 	if err := s.writer.QueryRowContext(ctx, "PRAGMA busy_timeout").Scan(&wait); err != nil {
 		return classify("opening", err)
@@ -127,14 +127,14 @@ func (s *Store) adopt(ctx context.Context) error {
 	return nil
 }
 
-// dial opens a pool for the file. most limits its connections.
-func (s *Store) dial(option string, most int) (*sql.DB, error) {
+// openPool opens a pool for the file. maxConns limits its connections.
+func (s *Store) openPool(option string, maxConns int) (*sql.DB, error) {
 	db, err := sql.Open("sqlite", dsn(s.path, s.relaxed)+"&"+option)
 	if err != nil {
 		return nil, classify("opening "+s.path, err)
 	}
-	db.SetMaxOpenConns(most)
-	db.SetMaxIdleConns(most)
+	db.SetMaxOpenConns(maxConns)
+	db.SetMaxIdleConns(maxConns)
 	return db, nil
 }
 
@@ -149,11 +149,11 @@ func dsn(path string, relaxed bool) string {
 
 // plainDSN escapes the path, since a question mark in it would begin the options.
 func plainDSN(path string) string {
-	u := url.URL{Scheme: "file", Path: filepath.ToSlash(absolute(path))}
+	u := url.URL{Scheme: "file", Path: filepath.ToSlash(absolutePath(path))}
 	return fmt.Sprintf("%s?_pragma=busy_timeout(%d)", u.String(), busyTimeout)
 }
 
-func absolute(path string) string {
+func absolutePath(path string) string {
 	if abs, err := filepath.Abs(path); err == nil {
 		return abs
 	}

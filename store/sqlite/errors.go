@@ -29,8 +29,8 @@ func classify(doing string, err error) error {
 // errMalformed is damage that a check has found. SQLite reports that as a row, without a code.
 var errMalformed = errors.New("database disk image is malformed")
 
-// code returns SQLite's extended code of an error, or 0.
-func code(err error) int {
+// errorCode returns SQLite's extended code of an error, or 0.
+func errorCode(err error) int {
 	if errors.Is(err, errMalformed) {
 		return codes.SQLITE_CORRUPT
 	}
@@ -43,16 +43,16 @@ func code(err error) int {
 
 // isDuplicate reports whether a row with that key was there.
 func isDuplicate(err error) bool {
-	c := code(err)
+	c := errorCode(err)
 	return c == codes.SQLITE_CONSTRAINT_UNIQUE || c == codes.SQLITE_CONSTRAINT_PRIMARYKEY
 }
 
 // isDamage reports whether SQLite has found the file malformed.
-func isDamage(err error) bool { return code(err)&0xff == codes.SQLITE_CORRUPT }
+func isDamage(err error) bool { return errorCode(err)&0xff == codes.SQLITE_CORRUPT }
 
 // classOf returns the remedy and the class, which is nil if the error has none.
 func classOf(err error) (remedy string, class error) {
-	switch extended := code(err); extended & 0xff {
+	switch extended := errorCode(err); extended & 0xff {
 	case codes.SQLITE_BUSY, codes.SQLITE_LOCKED:
 		if extended == codes.SQLITE_BUSY_SNAPSHOT {
 			return "; the transaction has read before it wrote: roll it back, and begin it with _txlock=immediate", store.ErrBusy

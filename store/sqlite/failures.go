@@ -23,20 +23,20 @@ func (s *Store) FailureTables() sqldb.DB { return failureTables{s, s.prefix + sq
 
 type failureTables struct {
 	*Store
-	start string // of the tables' names
+	tablePrefix string // of the tables' names
 }
 
 func (f failureTables) Migrate(ctx context.Context, files fs.FS) error {
 	set := schema.Set{
-		Dialect: schema.SQLite, Files: files, Versions: f.start + versions,
-		Values: map[string]string{"Table": f.start, "Index": f.start, "Key": "INTEGER", "Bytes": "BLOB", "Postgres": ""},
+		Dialect: schema.SQLite, Files: files, Versions: f.tablePrefix + versionTable,
+		Values: map[string]string{"Table": f.tablePrefix, "Index": f.tablePrefix, "Key": "INTEGER", "Bytes": "BLOB", "Postgres": ""},
 	}
 	return classify("creating the failure store", set.Up(ctx, f.writer))
 }
 
 // Verify reads the whole file, once. A new process knows nothing of the damage that the last one has met.
 func (f failureTables) Verify(ctx context.Context) error {
-	if err := f.damaged(); err != nil || f.verified.Load() {
+	if err := f.damageError(); err != nil || f.verified.Load() {
 		return err
 	}
 	var found string
@@ -45,19 +45,19 @@ func (f failureTables) Verify(ctx context.Context) error {
 		err = fmt.Errorf("%w: %s", errMalformed, strings.Join(strings.Fields(found), " "))
 	}
 	f.verified.Store(err == nil)
-	return f.noted(classify("checking the file", err))
+	return f.recordDamage(classify("checking the file", err))
 }
 
 func (f failureTables) Read(ctx context.Context, doing string, fn func(sqldb.Tx) error) error {
-	return f.noted(f.read(ctx, doing, f.run(ctx, doing, fn)))
+	return f.recordDamage(f.read(ctx, doing, f.adaptTx(ctx, doing, fn)))
 }
 
 // Write ignores the name of the lock: a file has one writer.
 func (f failureTables) Write(ctx context.Context, doing, _ string, fn func(sqldb.Tx) error) error {
-	if err := cmp.Or(f.damaged(), f.inPlace(doing)); err != nil {
+	if err := cmp.Or(f.damageError(), f.checkFileIdentity(doing)); err != nil {
 		return err
 	}
-	err := f.transact(ctx, f.writer, f.beginInTurn, doing, f.run(ctx, doing, func(tx sqldb.Tx) error {
+	err := f.transact(ctx, f.writer, f.beginFairWrite, doing, f.adaptTx(ctx, doing, func(tx sqldb.Tx) error {
 		const full = 2
 		var synchronous int
 		if tx.Each("PRAGMA synchronous", nil, []any{&synchronous}, func() {}); synchronous < full {
@@ -65,29 +65,29 @@ func (f failureTables) Write(ctx context.Context, doing, _ string, fn func(sqldb
 		}
 		return fn(tx)
 	}))
-	return cmp.Or(f.noted(err), f.damaged(), f.inPlace(doing))
+	return cmp.Or(f.recordDamage(err), f.damageError(), f.checkFileIdentity(doing))
 }
 
-// noted returns err, and remembers it if it says that the file is damaged.
-func (f failureTables) noted(err error) error {
+// recordDamage returns err, and remembers it if it says that the file is damaged.
+func (f failureTables) recordDamage(err error) error {
 	if isDamage(err) {
 		f.damage.CompareAndSwap(nil, &err)
 	}
 	return err
 }
 
-// damaged fails once any transaction has met damage. SQLite would go on committing to the pages
+// damageError fails once any transaction has met damage. SQLite would go on committing to the pages
 // that look sound, and the broker would let go of messages that nobody can read again.
-func (f failureTables) damaged() error {
+func (f failureTables) damageError() error {
 	if err := f.damage.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
-// inPlace fails if the open file has lost its name. SQLite would go on committing to it, and
+// checkFileIdentity fails if the open file was deleted, moved or replaced. SQLite would go on committing to it, and
 // nobody would ever read that.
-func (f failureTables) inPlace(doing string) error {
+func (f failureTables) checkFileIdentity(doing string) error {
 	if f.file == nil { // the caller has opened it
 		return nil
 	}
@@ -101,26 +101,26 @@ func (f failureTables) inPlace(doing string) error {
 	return nil
 }
 
-func (f failureTables) run(ctx context.Context, doing string, fn func(sqldb.Tx) error) func(on) error {
-	return func(c on) error {
-		tx := &statements{start: f.start, ctx: ctx, conn: c.(*sql.Conn)}
+func (f failureTables) adaptTx(ctx context.Context, doing string, fn func(sqldb.Tx) error) func(Execer) error {
+	return func(c Execer) error {
+		tx := &failureTx{tablePrefix: f.tablePrefix, ctx: ctx, conn: c.(*sql.Conn)}
 		own := fn(tx)
 		return cmp.Or(classify(doing, tx.err), own)
 	}
 }
 
-// statements implements [sqldb.Tx].
-type statements struct {
-	start string
-	ctx   context.Context
-	conn  *sql.Conn
-	err   error
+// failureTx implements [sqldb.Tx].
+type failureTx struct {
+	tablePrefix string
+	ctx         context.Context
+	conn        *sql.Conn
+	err         error
 }
 
 var anyOf = regexp.MustCompile(`= ANY\((\$\d+)\)`)
 
 // translate passes lists as JSON, because SQLite has no arrays.
-func (s *statements) translate(statement string, args []any) (string, []any) {
+func (s *failureTx) translate(statement string, args []any) (string, []any) {
 	args = slices.Clone(args)
 	for i, arg := range args {
 		switch arg.(type) {
@@ -129,25 +129,25 @@ func (s *statements) translate(statement string, args []any) (string, []any) {
 			args[i] = string(text)
 		}
 	}
-	return sqldb.Fill(anyOf.ReplaceAllString(statement, "IN (SELECT value FROM json_each($1))"), s.start, now), args
+	return sqldb.Fill(anyOf.ReplaceAllString(statement, "IN (SELECT value FROM json_each($1))"), s.tablePrefix, nowMicrosSQL), args
 }
 
-// next returns the context for a statement, and whether to run it. Statements are short, and
+// statementContext returns the context for a statement, and whether to run it. Statements are short, and
 // the driver starts a goroutine for each one that can be cancelled.
-func (s *statements) next() (context.Context, bool) {
+func (s *failureTx) statementContext() (context.Context, bool) {
 	s.err = cmp.Or(s.err, s.ctx.Err())
 	return context.WithoutCancel(s.ctx), s.err == nil
 }
 
-func (s *statements) Exec(statement string, args ...any) {
-	if ctx, ok := s.next(); ok {
+func (s *failureTx) Exec(statement string, args ...any) {
+	if ctx, ok := s.statementContext(); ok {
 		statement, args = s.translate(statement, args)
 		_, s.err = s.conn.ExecContext(ctx, statement, args...)
 	}
 }
 
-func (s *statements) Each(statement string, args, into []any, row func()) {
-	ctx, ok := s.next()
+func (s *failureTx) Each(statement string, args, into []any, row func()) {
+	ctx, ok := s.statementContext()
 	if !ok {
 		return
 	}
@@ -166,12 +166,12 @@ func (s *statements) Each(statement string, args, into []any, row func()) {
 	s.err = rows.Err()
 }
 
-func (s *statements) Insert(table string, columns []string, rows [][]any) {
-	ctx, ok := s.next()
+func (s *failureTx) Insert(table string, columns []string, rows [][]any) {
+	ctx, ok := s.statementContext()
 	if !ok || len(rows) == 0 {
 		return
 	}
-	statement := fmt.Sprintf("INSERT INTO %s%s (%s) VALUES (?%s)", s.start, table, strings.Join(columns, ", "), strings.Repeat(", ?", len(columns)-1))
+	statement := fmt.Sprintf("INSERT INTO %s%s (%s) VALUES (?%s)", s.tablePrefix, table, strings.Join(columns, ", "), strings.Repeat(", ?", len(columns)-1))
 	var insert *sql.Stmt
 	if insert, s.err = s.conn.PrepareContext(ctx, statement); s.err != nil {
 		return

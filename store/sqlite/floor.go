@@ -10,24 +10,24 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// floorLife is the shortest time for which a floor is trusted. The longest is twice that. After that a claim finds what
+// minFloorTTL is the shortest time for which a floor is trusted. The longest is twice that. After that a claim finds what
 // was changed by hand.
-const floorLife = time.Minute
+const minFloorTTL = time.Minute
 
-// floor says that all open rows of a place before seq wait behind a row of their ordering key.
-// Without it each claim would read them again, while nobody else can write.
+// floor says that all open rows of a partition before seq wait behind a row of their ordering key. Without
+// it each claim would read them again, while nobody else can write.
 type floor struct {
 	seq     int
-	lease   store.Lease // under another one, others may have changed the place
+	lease   store.Lease // under another one, others may have changed the partition
 	holders string      // the rows that held keys, in their order
 	until   time.Time
 }
 
-// floors holds the floors of the places in which keys are held. They change only in transactions that write, and stay
-// valid if these roll back.
-type floors struct {
-	mu sync.Mutex
-	of map[store.Place]floor
+// floorCache holds the floors of the partitions in which keys are held. They change only in transactions that
+// write, and stay valid if these roll back.
+type floorCache struct {
+	mu      sync.Mutex
+	byPlace map[store.Place]floor
 }
 
 // floorSQL returns the rows that hold keys, the last open row, and how far a floor may rise:
@@ -38,9 +38,9 @@ SELECT (SELECT coalesce(group_concat(seq) || ',', '') FROM {outbox} WHERE holds 
 	(SELECT coalesce(min(seq), (SELECT max(seq) + 1 FROM {outbox}), 0) FROM {outbox} WHERE state = 'publishing' AND destination = ?1 AND lane = ?2 AND refusals = 0)`
 
 // candidates returns the rows of one lane that a claim may take.
-func (s *Store) candidates(ctx context.Context, tx on, c store.Claim, l store.Lease) (some []weighed, err error) {
+func (s *Store) candidates(ctx context.Context, tx Execer, c store.Claim, l store.Lease) (some []claimCandidate, err error) {
 	if c.Refused {
-		return collect(ctx, tx, "claiming", scanWeighed, s.sql(refusedSQL), c.Destination, l.Lane, l.Relay, l.Token, c.Limit)
+		return queryAll(ctx, tx, "claiming", scanCandidate, s.sql(refusedSQL), c.Destination, l.Lane, l.Relay, l.Token, c.Limit)
 	}
 	var holders string
 	var last, next int
@@ -50,7 +50,7 @@ func (s *Store) candidates(ctx context.Context, tx on, c store.Claim, l store.Le
 	at := store.Place{Destination: c.Destination, Lane: l.Lane}
 	f := s.floors.take(at, l, holders)
 	if last >= f.seq {
-		some, err = collect(ctx, tx, "claiming", scanWeighed, s.sql(candidatesSQL), c.Destination, l.Lane, l.Relay, l.Token, c.Limit, f.seq)
+		some, err = queryAll(ctx, tx, "claiming", scanCandidate, s.sql(candidatesSQL), c.Destination, l.Lane, l.Relay, l.Token, c.Limit, f.seq)
 	}
 	if len(some) > 0 {
 		next = min(next, some[0].seq)
@@ -62,36 +62,37 @@ func (s *Store) candidates(ctx context.Context, tx on, c store.Claim, l store.Le
 	return some, err
 }
 
-// take removes the floor of a place and returns it. It returns a floor at 0 unless all its holders still hold their keys.
-func (fs *floors) take(at store.Place, l store.Lease, holders string) floor {
+// take removes the floor of a partition and returns it. It returns a floor at 0 unless all its holders
+// still hold their keys.
+func (fs *floorCache) take(at store.Place, l store.Lease, holders string) floor {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	f := fs.of[at]
-	delete(fs.of, at)
+	f := fs.byPlace[at]
+	delete(fs.byPlace, at)
 	if f.lease == l && strings.HasPrefix(holders, f.holders) && time.Now().Before(f.until) {
 		return f
 	}
-	return floor{lease: l, until: time.Now().Add(floorLife + rand.N(floorLife))} // so that not all lanes are read at once
+	return floor{lease: l, until: time.Now().Add(minFloorTTL + rand.N(minFloorTTL))} // so that not all lanes are read at once
 }
 
-func (fs *floors) put(at store.Place, f floor) {
+func (fs *floorCache) put(at store.Place, f floor) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	if fs.of == nil {
-		fs.of = map[store.Place]floor{}
+	if fs.byPlace == nil {
+		fs.byPlace = map[store.Place]floor{}
 	}
-	fs.of[at] = f
+	fs.byPlace[at] = f
 }
 
 // lower reads a row that has become due, and lets claims find it.
-func (fs *floors) lower(row scanner) (seq int, err error) {
+func (fs *floorCache) lower(row scanner) (seq int, err error) {
 	var at store.Place
 	err = row.Scan(&at.Destination, &at.Lane, &at.Refused, &seq)
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	if f := fs.of[at]; seq < f.seq {
+	if f := fs.byPlace[at]; seq < f.seq {
 		f.seq = seq
-		fs.of[at] = f
+		fs.byPlace[at] = f
 	}
 	return seq, err
 }

@@ -18,7 +18,7 @@ func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (first bool, was 
 	const statement = `
 INSERT INTO {inbox} (consumer, id, replay) VALUES (?, ?, ?)
 ON CONFLICT (consumer, id) DO UPDATE SET duplicates = duplicates + 1 RETURNING ` + scan.HandledColumns
-	was, err = scan.Handled(sqltx.QueryRow(ctx, t.on, t.sql(statement), h.Consumer, h.ID, h.Replay))
+	was, err = scan.Handled(sqltx.QueryRow(ctx, t.conn, t.sql(statement), h.Consumer, h.ID, h.Replay))
 	return err == nil && was.Duplicates == 0, was, classify("recording in the inbox", err)
 }
 
@@ -27,7 +27,7 @@ func (t *Tx) ForgetInbox(ctx context.Context, consumer, id string) error {
 	if err := t.check(ctx); err != nil {
 		return err
 	}
-	_, err := t.on.ExecContext(ctx, t.sql(`DELETE FROM {inbox} WHERE consumer = ? AND id = ?`), consumer, id)
+	_, err := t.conn.ExecContext(ctx, t.sql(`DELETE FROM {inbox} WHERE consumer = ? AND id = ?`), consumer, id)
 	return classify("forgetting in the inbox", err)
 }
 
@@ -39,10 +39,10 @@ func (t *Tx) LockMark(ctx context.Context, consumer, aggregate string) (store.Ma
 		return store.Mark{}, false, err
 	}
 	// This update changes nothing, but takes the write lock if the caller's transaction does not have it yet.
-	if _, err := t.on.ExecContext(ctx, t.sql(`UPDATE {marks} SET stale = stale WHERE consumer = ? AND aggregate = ?`), consumer, aggregate); err != nil {
+	if _, err := t.conn.ExecContext(ctx, t.sql(`UPDATE {marks} SET stale = stale WHERE consumer = ? AND aggregate = ?`), consumer, aggregate); err != nil {
 		return store.Mark{}, false, classify("locking a mark", err)
 	}
-	marks, err := collect(ctx, t.on, "locking a mark", scan.Mark, t.sql(markSQL), consumer, aggregate)
+	marks, err := queryAll(ctx, t.conn, "locking a mark", scan.Mark, t.sql(markSQL), consumer, aggregate)
 	if err != nil || len(marks) == 0 {
 		return store.Mark{}, false, err
 	}
@@ -59,15 +59,15 @@ INSERT INTO {marks} (consumer, aggregate, time, sequence, stale, gaps) VALUES (?
 ON CONFLICT (consumer, aggregate) DO UPDATE SET
 	time = excluded.time, sequence = excluded.sequence, stale = excluded.stale, gaps = excluded.gaps`
 	nanos := sql.NullInt64{Int64: m.Time.UnixNano(), Valid: !m.Time.IsZero()}
-	_, err := t.on.ExecContext(ctx, t.sql(statement), consumer, aggregate, nanos, m.Sequence, m.Stale, m.Gaps)
+	_, err := t.conn.ExecContext(ctx, t.sql(statement), consumer, aggregate, nanos, m.Sequence, m.Stale, m.Gaps)
 	return classify("setting a mark", err)
 }
 
 // WithInbox implements [store.Inbox].
 func (s *Store) WithInbox(ctx context.Context, fn func(store.InboxTx) error) error {
 	const doing = "writing to the inbox"
-	return s.write(ctx, doing, func(tx on) error {
-		if err := fn(&Tx{names: s.names, on: tx}); err != nil {
+	return s.write(ctx, doing, func(tx Execer) error {
+		if err := fn(&Tx{tableNames: s.tableNames, conn: tx}); err != nil {
 			return err
 		}
 		return classify(doing, ctx.Err()) // as a database/sql transaction would
@@ -91,7 +91,7 @@ func (s *Store) PruneInbox(ctx context.Context, consumer string, age time.Durati
 DELETE FROM {inbox} WHERE (consumer, id) IN (
 	SELECT consumer, id FROM {inbox} WHERE consumer = ?1
 		AND at < min({now}, coalesce((SELECT min(at) FROM {set_aside} WHERE consumer = ?1), {now})) - ?2 ORDER BY at LIMIT ?3)`
-	defer makeWay(time.Now())
+	defer yieldWriteLock(time.Now())
 	return s.exec(ctx, "pruning the inbox", statement, consumer, age.Microseconds(), limit)
 }
 

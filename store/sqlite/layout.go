@@ -38,36 +38,36 @@ type Execer interface {
 func (l Layout) Tx(tx Execer) *Tx {
 	n, err := l.names()
 	ask, none := sqltx.Check(tx)
-	return &Tx{on: tx, names: n, invalid: cmp.Or(err, none), ask: ask}
+	return &Tx{conn: tx, tableNames: n, invalid: cmp.Or(err, none), needsTxProbe: ask}
 }
 
-var prefixForm = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
+var prefixPattern = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
 
-// names makes statements with the names of one layout.
-type names struct {
-	prefix  string
-	replace *strings.Replacer
+// tableNames makes statements with the names of one layout.
+type tableNames struct {
+	prefix   string
+	replacer *strings.Replacer
 }
 
 // tables lists all tables, without their prefix.
 var tables = []string{"outbox", "relays", "leases", "inbox", "marks", "set_aside"}
 
-func (l Layout) names() (names, error) {
+func (l Layout) names() (tableNames, error) {
 	prefix := cmp.Or(l.Prefix, DefaultPrefix)
-	if !prefixForm.MatchString(prefix) || len(prefix) > maxPrefix || strings.HasPrefix(prefix, "sqlite_") {
-		return names{}, fmt.Errorf("%w: prefix %q: want lower-case letters, digits and underscores, no digit first, at most %d bytes, not sqlite_",
+	if !prefixPattern.MatchString(prefix) || len(prefix) > maxPrefix || strings.HasPrefix(prefix, "sqlite_") {
+		return tableNames{}, fmt.Errorf("%w: prefix %q: want lower-case letters, digits and underscores, no digit first, at most %d bytes, not sqlite_",
 			store.ErrConfig, prefix, maxPrefix)
 	}
-	pairs := []string{"{now}", now}
+	pairs := []string{"{now}", nowMicrosSQL}
 	for _, table := range tables {
 		pairs = append(pairs, "{"+table+"}", prefix+table)
 	}
-	return names{prefix, strings.NewReplacer(pairs...)}, nil
+	return tableNames{prefix, strings.NewReplacer(pairs...)}, nil
 }
 
 // sql puts the tables' names and the clock into a statement: {outbox}, {now}.
-func (n names) sql(statement string) string { return n.replace.Replace(statement) }
+func (n tableNames) sql(statement string) string { return n.replacer.Replace(statement) }
 
-// now is the database's clock in microseconds since 1970, which SQLite reads in milliseconds. It is constant within a
+// nowMicrosSQL is the database's clock in microseconds since 1970, which SQLite reads in milliseconds. It is constant within a
 // statement.
-const now = `(CAST(round(unixepoch('now', 'subsec') * 1000) AS INTEGER) * 1000)`
+const nowMicrosSQL = `(CAST(round(unixepoch('now', 'subsec') * 1000) AS INTEGER) * 1000)`

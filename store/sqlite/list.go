@@ -28,23 +28,23 @@ func (s *Store) Row(ctx context.Context, id string) (store.Row, error) {
 
 // Rearm implements [store.Outbox].
 func (s *Store) Rearm(ctx context.Context, f store.Filter) (int, error) {
-	return s.change(ctx, "re-arming", f, "state = 'failed'", `state = 'pending', due_at = {now}, confirmed = 0, refusals = 0, unknowns = unknowns + (confirmed <> 0),
+	return s.updateRows(ctx, "re-arming", f, "state = 'failed'", `state = 'pending', due_at = {now}, confirmed = 0, refusals = 0, unknowns = unknowns + (confirmed <> 0),
 		relay = '', token = 0, publishing_since = NULL, class = '', error = '', error_at = NULL`)
 }
 
 // Release implements [store.Outbox].
 func (s *Store) Release(ctx context.Context, f store.Filter) (int, error) {
-	return s.change(ctx, "releasing", f, "state = 'failed' AND holds", "holds = 0")
+	return s.updateRows(ctx, "releasing", f, "state = 'failed' AND holds", "holds = 0")
 }
 
 // Republish implements [store.Outbox].
 func (s *Store) Republish(ctx context.Context, f store.Filter) (int, error) {
-	return s.change(ctx, "publishing again", f, "state = 'published' AND coalesce(expires_at > {now}, true)", `state = 'pending', due_at = {now}, published_at = NULL, confirmed = 0,
+	return s.updateRows(ctx, "publishing again", f, "state = 'published' AND coalesce(expires_at > {now}, true)", `state = 'pending', due_at = {now}, published_at = NULL, confirmed = 0,
 		refusals = 0, unknowns = unknowns + 1,
 		headers = json_set(coalesce(headers, json_object()), '$."`+store.HeaderRepublished+`"', CAST(unknowns + 1 AS TEXT))`)
 }
 
-func (s *Store) change(ctx context.Context, doing string, f store.Filter, which, change string) (int, error) {
+func (s *Store) updateRows(ctx context.Context, doing string, f store.Filter, which, change string) (int, error) {
 	w := dialect.Rows(f, which)
 	statement := "UPDATE {outbox} SET " + change + " WHERE seq IN (SELECT seq FROM {outbox}" + w.OrderBy("seq") + ")"
 	return s.exec(ctx, doing, statement, w.Args...)
@@ -56,9 +56,9 @@ WHERE state = 'published' AND published_at < {now} - ?1 ORDER BY published_at, s
 // Prune implements [store.Outbox]. Nobody else writes to the file while keep
 // runs.
 func (s *Store) Prune(ctx context.Context, age time.Duration, limit int, keep func([]store.Row) error) (n int, err error) {
-	defer makeWay(time.Now())
-	err = s.write(ctx, "pruning the outbox", func(tx on) error {
-		rows, err := collect(ctx, tx, "pruning the outbox", scanRow, s.sql(pruneSQL), age.Microseconds(), limit, keep != nil)
+	defer yieldWriteLock(time.Now())
+	err = s.write(ctx, "pruning the outbox", func(tx Execer) error {
+		rows, err := queryAll(ctx, tx, "pruning the outbox", scanRow, s.sql(pruneSQL), age.Microseconds(), limit, keep != nil)
 		if err != nil || len(rows) == 0 {
 			return err
 		}
@@ -71,7 +71,7 @@ func (s *Store) Prune(ctx context.Context, age time.Duration, limit int, keep fu
 		for i := range rows {
 			seqs[i] = rows[i].Seq
 		}
-		n, err = count(ctx, tx, "pruning the outbox", s.sql(`DELETE FROM {outbox} WHERE seq IN (SELECT value FROM json_each(?))`), jsonOf(seqs))
+		n, err = execCount(ctx, tx, "pruning the outbox", s.sql(`DELETE FROM {outbox} WHERE seq IN (SELECT value FROM json_each(?))`), jsonOf(seqs))
 		return err
 	})
 	if err != nil {

@@ -7,28 +7,28 @@ import (
 )
 
 const (
-	// leftSQL asks whether any row is orphaned or has become due: a look writes nothing otherwise. ?1 are lanes.
-	leftSQL = `
+	// needsMaintenanceSQL asks whether any row is orphaned or has become due: a poll writes nothing otherwise. ?1 are
+	// lanes.
+	needsMaintenanceSQL = `
 SELECT EXISTS (SELECT 1 FROM {outbox} WHERE due_at IS NOT NULL AND due_at <= {now} AND lane IN (SELECT value FROM json_each(?1)))
-	OR EXISTS (SELECT 1 FROM {outbox} o WHERE ` + orphaned + `)`
+	OR EXISTS (SELECT 1 FROM {outbox} o WHERE ` + isOrphaned + `)`
 
-	// orphaned rows have a token that is older than that of their lane: they have no owner.
-	orphaned = `o.state = 'publishing' AND o.lane IN (SELECT value FROM json_each(?1)) AND o.token < (SELECT token FROM {leases} l WHERE l.lane = o.lane)`
+	// isOrphaned rows have a token that is older than that of their lane: they have no owner.
+	isOrphaned = `o.state = 'publishing' AND o.lane IN (SELECT value FROM json_each(?1)) AND o.token < (SELECT token FROM {leases} l WHERE l.lane = o.lane)`
 
 	orphansSQL = `
 UPDATE {outbox} SET state = CASE WHEN leave THEN 'failed' ELSE 'pending' END, unknowns = unknowns + 1, class = 'unknown', error_at = {now},
 	error = 'its relay ended before it could record an outcome' || CASE WHEN leave THEN ?2 ELSE '' END
-WHERE seq IN (SELECT o.seq FROM {outbox} o WHERE ` + orphaned + `) RETURNING ` + rowColumns + `, NULL`
+WHERE seq IN (SELECT o.seq FROM {outbox} o WHERE ` + isOrphaned + `) RETURNING ` + rowColumns + `, NULL`
 
 	// dueSQL needs the lease: another holder of the lane would not lower its floors. Its limit lets others write.
 	dueSQL = `UPDATE {outbox} SET due_at = NULL WHERE seq IN (SELECT seq FROM {outbox}
 	WHERE due_at IS NOT NULL AND due_at <= {now} AND lane IN (SELECT lane FROM {leases} WHERE relay = ?1) ORDER BY lane, due_at, seq LIMIT 5000)
 RETURNING destination, lane, refusals > 0, seq`
 
-	// placesSQL steps from the first row of one place to that of the next,
-	// however many rows each has. In the index, the refused rows of a lane follow
-	// its others. With one comparison of all three columns, SQLite would search by the
-	// destination alone, and read its rows again for each lane.
+	// placesSQL steps from the first row of one partition to that of the next, however many rows each has. In
+	// the index, the refused rows of a lane follow its others. With one comparison of all three columns,
+	// SQLite would search by the destination alone, and read its rows again for each lane.
 	placesSQL = `
 WITH RECURSIVE place (seq) AS (
 	SELECT * FROM (SELECT seq FROM {outbox} WHERE ` + isOpen + ` ORDER BY destination, lane, refusals, seq LIMIT 1)
@@ -51,24 +51,24 @@ func (s *Store) Look(ctx context.Context, relay string, held []store.Lease) (fou
 	}
 	const doing = "looking for work"
 	left := 0
-	err = s.read(ctx, doing, func(tx on) (err error) {
-		left, err = one(ctx, tx, "what is left", scanInt, s.sql(leftSQL), jsonOf(lanes))
+	err = s.read(ctx, doing, func(tx Execer) (err error) {
+		left, err = queryOne(ctx, tx, "what is left", scanInt, s.sql(needsMaintenanceSQL), jsonOf(lanes))
 		if err == nil && left == 0 {
-			found.Places, err = collect(ctx, tx, doing, scanPlace, s.sql(placesSQL), jsonOf(lanes))
+			found.Places, err = queryAll(ctx, tx, doing, scanPlace, s.sql(placesSQL), jsonOf(lanes))
 		}
 		return err
 	})
 	if err != nil || left == 0 {
 		return found, err
 	}
-	err = s.write(ctx, doing, func(tx on) (err error) {
-		if found.Orphans, err = collect(ctx, tx, doing, scanRow, s.sql(orphansSQL), jsonOf(lanes), store.Doubt); err != nil {
+	err = s.write(ctx, doing, func(tx Execer) (err error) {
+		if found.Orphans, err = queryAll(ctx, tx, doing, scanRow, s.sql(orphansSQL), jsonOf(lanes), store.Doubt); err != nil {
 			return err
 		}
-		if _, err = collect(ctx, tx, doing, s.floors.lower, s.sql(dueSQL), relay); err != nil {
+		if _, err = queryAll(ctx, tx, doing, s.floors.lower, s.sql(dueSQL), relay); err != nil {
 			return err
 		}
-		found.Places, err = collect(ctx, tx, doing, scanPlace, s.sql(placesSQL), jsonOf(lanes))
+		found.Places, err = queryAll(ctx, tx, doing, scanPlace, s.sql(placesSQL), jsonOf(lanes))
 		return err
 	})
 	if err != nil {

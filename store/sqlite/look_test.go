@@ -24,7 +24,7 @@ func afterSQL(t *testing.T, statements string) *Store {
 	return s
 }
 
-func TestALookOpensOnlyTheFirstOfManyDueRows(t *testing.T) {
+func TestAPollOpensOnlyTheFirstOfManyDueRows(t *testing.T) {
 	s := afterSQL(t, `UPDATE {leases} SET relay = 'r';
 WITH RECURSIVE n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 5000)
 INSERT INTO {outbox} (id, lane, destination, keys, payload, due_at) SELECT i, 0, 'd', '["k"]', x'', 1 FROM n`)

@@ -20,7 +20,7 @@ func TestPlans(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, statement := range map[string]string{
-		"candidates": candidatesSQL, "refused": refusedSQL, "claim": claimSQL, "record": recordSQL, "left": leftSQL, "orphans": orphansSQL,
+		"candidates": candidatesSQL, "refused": refusedSQL, "claim": claimSQL, "record": recordSQL, "left": needsMaintenanceSQL, "orphans": orphansSQL,
 		"due": dueSQL, "places": placesSQL, "groups": groupsSQL, "prune": pruneSQL, "inboxes": inboxesSQL, "floor": floorSQL,
 	} {
 		plan := explain(t, s, statement)
@@ -51,7 +51,7 @@ func explain(t *testing.T, s *Store, statement string) string {
 	if highest > 0 {
 		args = args[:highest]
 	}
-	lines, err := collect(context.Background(), s.reader, "explaining", func(row scanner) (string, error) {
+	lines, err := queryAll(context.Background(), s.reader, "explaining", func(row scanner) (string, error) {
 		var id, parent, unused int
 		var detail string
 		err := row.Scan(&id, &parent, &unused, &detail)
@@ -63,7 +63,7 @@ func explain(t *testing.T, s *Store, statement string) string {
 	return strings.Join(lines, "\n")
 }
 
-func TestPublishedRowsAreNotCountedToTheirEnd(t *testing.T) {
+func TestCountOfPublishedRowsIsCapped(t *testing.T) {
 	s, err := Open(t.Context(), Config{Path: filepath.Join(t.TempDir(), "many.db")})
 	if err != nil {
 		t.Fatal(err)
@@ -78,13 +78,13 @@ func TestPublishedRowsAreNotCountedToTheirEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	counted, err := one(t.Context(), s.reader, "counting", scanInt, s.sql(`SELECT "count(*)" FROM (`+groupsSQL+`)`), 3)
+	counted, err := queryOne(t.Context(), s.reader, "counting", scanInt, s.sql(`SELECT "count(*)" FROM (`+groupsSQL+`)`), 3)
 	if counted != 3 {
 		t.Errorf("counted %d rows where 3 are enough: %v", counted, err)
 	}
 }
 
-func TestALookJumpsOverTheRowsOfAPlace(t *testing.T) {
+func TestAPollSkipsFromLaneToLane(t *testing.T) {
 	s, err := Open(t.Context(), Config{Path: filepath.Join(t.TempDir(), "look.db")})
 	if err != nil {
 		t.Fatal(err)

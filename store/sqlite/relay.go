@@ -12,31 +12,31 @@ func (s *Store) Beat(ctx context.Context, self store.Relay) (standing store.Stan
 	const statement = `
 INSERT INTO {relays} (id, name, beat, lease, closed, seen_at) VALUES (?, ?, 1, ?, ?, {now})
 ON CONFLICT (id) DO UPDATE SET beat = beat + 1, name = excluded.name, lease = excluded.lease, closed = excluded.closed, seen_at = excluded.seen_at`
-	err = s.write(ctx, "beating", func(tx on) (err error) {
-		if _, err = count(ctx, tx, "beating", s.sql(statement), self.ID, self.Name, self.Lease.Microseconds(), store.ClosedText(self.Closed)); err != nil {
+	err = s.write(ctx, "beating", func(tx Execer) (err error) {
+		if _, err = execCount(ctx, tx, "beating", s.sql(statement), self.ID, self.Name, self.Lease.Microseconds(), store.ClosedText(self.Closed)); err != nil {
 			return err
 		}
-		standing, err = s.standing(ctx, tx)
+		standing, err = s.readStanding(ctx, tx)
 		return err
 	})
 	return standing, err
 }
 
-func (s *Store) standing(ctx context.Context, tx on) (standing store.Standing, err error) {
-	standing.Relays, err = collect(ctx, tx, "reading the relays", scan.Relay, s.sql(`SELECT id, name, beat, lease, closed, seen_at FROM {relays} ORDER BY id`))
+func (s *Store) readStanding(ctx context.Context, tx Execer) (standing store.Standing, err error) {
+	standing.Relays, err = queryAll(ctx, tx, "reading the relays", scan.Relay, s.sql(`SELECT id, name, beat, lease, closed, seen_at FROM {relays} ORDER BY id`))
 	if err != nil {
 		return standing, err
 	}
-	standing.Leases, err = collect(ctx, tx, "reading the leases", scan.Lease, s.sql(`SELECT lane, relay, token FROM {leases} ORDER BY lane`))
+	standing.Leases, err = queryAll(ctx, tx, "reading the leases", scan.Lease, s.sql(`SELECT lane, relay, token FROM {leases} ORDER BY lane`))
 	return standing, err
 }
 
 // Take implements [store.Outbox].
 func (s *Store) Take(ctx context.Context, relay string, seen []store.Lease) (taken []store.Lease, err error) {
 	const statement = `UPDATE {leases} SET relay = ?, token = token + 1 WHERE lane = ? AND relay = ? AND token = ?`
-	err = s.write(ctx, "taking leases", func(tx on) error {
+	err = s.write(ctx, "taking leases", func(tx Execer) error {
 		for _, l := range seen {
-			n, err := count(ctx, tx, "taking leases", s.sql(statement), relay, l.Lane, l.Relay, l.Token)
+			n, err := execCount(ctx, tx, "taking leases", s.sql(statement), relay, l.Lane, l.Relay, l.Token)
 			if err != nil {
 				return err
 			}
@@ -54,9 +54,9 @@ func (s *Store) Take(ctx context.Context, relay string, seen []store.Lease) (tak
 
 // Yield implements [store.Outbox].
 func (s *Store) Yield(ctx context.Context, relay string, held []store.Lease, gone bool) error {
-	return s.write(ctx, "yielding leases", func(tx on) error {
+	return s.write(ctx, "yielding leases", func(tx Execer) error {
 		for _, l := range held {
-			_, err := count(ctx, tx, "yielding leases",
+			_, err := execCount(ctx, tx, "yielding leases",
 				s.sql(`UPDATE {leases} SET relay = '' WHERE lane = ? AND relay = ? AND token = ?`), l.Lane, relay, l.Token)
 			if err != nil {
 				return err
@@ -65,7 +65,7 @@ func (s *Store) Yield(ctx context.Context, relay string, held []store.Lease, gon
 		if !gone {
 			return nil
 		}
-		_, err := count(ctx, tx, "leaving", s.sql(`DELETE FROM {relays} WHERE id = ?`), relay)
+		_, err := execCount(ctx, tx, "leaving", s.sql(`DELETE FROM {relays} WHERE id = ?`), relay)
 		return err
 	})
 }

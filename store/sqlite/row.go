@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// rowColumns is what scanRow reads, besides the payload.
+// rowColumns are the columns that scanRow reads, besides the payload.
 const rowColumns = `seq, id, lane, state, destination, keys, ordering_key, type, content_type, headers, leave, correlation_id, reply_to, expires_at, not_before,
 	created_at, publishing_since, published_at, due_at, relay, token, confirmed, refusals, unknowns, holds, class, error, error_at`
 

@@ -17,13 +17,13 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// versions is the name of goose's table, without its prefix.
-const versions = "migrations"
+// versionTable is the name of goose's table, without its prefix.
+const versionTable = "migrations"
 
-func (n names) set() schema.Set {
+func (n tableNames) migrationSet() schema.Set {
 	files, _ := fs.Sub(migrations, "migrations") // the name is valid
 	return schema.Set{
-		Dialect: schema.SQLite, Files: files, Values: map[string]string{"Prefix": n.prefix}, Versions: n.prefix + versions,
+		Dialect: schema.SQLite, Files: files, Values: map[string]string{"Prefix": n.prefix}, Versions: n.prefix + versionTable,
 		Needs: 5, Repair: schema.Repair{Of: 4, By: 6},
 	}
 }
@@ -35,17 +35,17 @@ func Script(l Layout, down bool) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return n.set().Script(down)
+	return n.migrationSet().Script(down)
 }
 
 // Migrate creates the tables, or updates them to this version.
 func (s *Store) Migrate(ctx context.Context) error {
-	return classify("migrating", s.set().Up(ctx, s.writer))
+	return classify("migrating", s.migrationSet().Up(ctx, s.writer))
 }
 
 // Rollback removes the tables with all their rows.
 func (s *Store) Rollback(ctx context.Context) error {
-	return classify("rolling back", s.set().Down(ctx, s.writer))
+	return classify("rolling back", s.migrationSet().Down(ctx, s.writer))
 }
 
 // Check implements [store.Outbox]. It also checks that the file can be written.
@@ -54,13 +54,13 @@ func (s *Store) Check(ctx context.Context) error {
 	if s.closed.Load() {
 		return errClosed
 	}
-	want, err := s.expected(ctx)
+	want, err := s.expectedSchema(ctx)
 	if err != nil {
 		return err
 	}
-	err = s.set().Verify(ctx, s.reader, want, func(ctx context.Context) ([]schema.Object, error) {
+	err = s.migrationSet().Verify(ctx, s.reader, want, func(ctx context.Context) ([]schema.Object, error) {
 		there, err := describe(ctx, s.reader, s.prefix)
-		return relevant(there, want), err
+		return withoutHarmlessExtras(there, want), err
 	})
 	if err != nil {
 		return classify("checking the tables", err)
@@ -72,10 +72,10 @@ func (s *Store) Check(ctx context.Context) error {
 	return err
 }
 
-// expected makes the tables in memory and describes them: so there is no second
+// expectedSchema makes the tables in memory and describes them: so there is no second
 // description that could be wrong.
-func (s *Store) expected(ctx context.Context) ([]schema.Object, error) {
-	set := s.set()
+func (s *Store) expectedSchema(ctx context.Context) ([]schema.Object, error) {
+	set := s.migrationSet()
 	script, err := set.ScriptTo(set.Needs)
 	if err != nil {
 		return nil, err
@@ -92,9 +92,8 @@ func (s *Store) expected(ctx context.Context) ([]schema.Object, error) {
 	return describe(ctx, db, s.prefix)
 }
 
-// relevant leaves out what somebody has added without harm: more columns, and
-// indexes that refuse no row.
-func relevant(there, want []schema.Object) []schema.Object {
+// withoutHarmlessExtras leaves out harmless additions: more columns, and indexes that refuse no row.
+func withoutHarmlessExtras(there, want []schema.Object) []schema.Object {
 	return slices.DeleteFunc(there, func(o schema.Object) bool {
 		known := slices.ContainsFunc(want, func(w schema.Object) bool { return w.Name == o.Name })
 		return !known && !strings.Contains(strings.ToUpper(o.Is), "UNIQUE")
@@ -102,15 +101,15 @@ func relevant(there, want []schema.Object) []schema.Object {
 }
 
 // describe says what columns and indexes the tables have.
-func describe(ctx context.Context, db on, prefix string) ([]schema.Object, error) {
+func describe(ctx context.Context, db Execer, prefix string) ([]schema.Object, error) {
 	var all []schema.Object
 	for _, table := range tables {
-		columns, err := collect(ctx, db, "reading the tables", func(row scanner) (schema.Object, error) { return scanColumn(row, table) },
+		columns, err := queryAll(ctx, db, "reading the tables", func(row scanner) (schema.Object, error) { return scanColumn(row, table) },
 			`SELECT name, type, "notnull", coalesce(dflt_value, ''), pk FROM pragma_table_xinfo(?)`, prefix+table)
 		if err != nil {
 			return nil, err
 		}
-		indexes, err := collect(ctx, db, "reading the indexes", func(row scanner) (schema.Object, error) { return scanIndex(row, prefix) },
+		indexes, err := queryAll(ctx, db, "reading the indexes", func(row scanner) (schema.Object, error) { return scanIndex(row, prefix) },
 			`SELECT name, sql FROM sqlite_master WHERE type = 'index' AND tbl_name = ? AND sql IS NOT NULL`, prefix+table)
 		if err != nil {
 			return nil, err

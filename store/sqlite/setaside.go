@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// asideColumns is what scan.Aside reads, besides the payload.
+// asideColumns are the columns that scan.Aside reads, besides the payload.
 const asideColumns = `id, consumer, queue, reason, note, message_id, correlation_id, exchange, key, type, content_type, headers,
 	at, redriven_at, redrives, length(payload)`
 
@@ -28,7 +28,7 @@ VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, min(coalesce(?, {now}), {now}))
 ON CONFLICT (consumer, reason, message_id) WHERE message_id <> '' DO UPDATE SET redriven_at = redriven_at + 1 -- see sentSQL
 WHERE (queue, key, type, payload) = (excluded.queue, excluded.key, excluded.type, excluded.payload)`
 	headers := sql.NullString{String: string(a.Headers), Valid: a.Headers != nil}
-	result, err := t.on.ExecContext(ctx, t.sql(statement), a.ID, a.Consumer, a.Queue, a.Reason, a.Note, a.MessageID, a.CorrelationID,
+	result, err := t.conn.ExecContext(ctx, t.sql(statement), a.ID, a.Consumer, a.Queue, a.Reason, a.Note, a.MessageID, a.CorrelationID,
 		a.Exchange, a.Key, a.Type, a.ContentType, headers, append([]byte{}, a.Payload...), microsOf(a.At))
 	if isDuplicate(err) {
 		return fmt.Errorf("%w: setting aside %s: %w", store.ErrDuplicate, a.ID, err)
@@ -65,14 +65,14 @@ func (s *Store) Aside(ctx context.Context, id string) (store.Aside, error) {
 	return get(ctx, s, "set aside "+id, scan.Aside, asideSQL, id)
 }
 
-// longestHold is how long a publication may keep others from writing. They give up after
+// maxWriteLockTime is how long a publication may keep others from writing. They give up after
 // five seconds.
-const longestHold = 2 * time.Second
+const maxWriteLockTime = 2 * time.Second
 
 const (
-	withIDs   = ` WHERE id IN (SELECT value FROM json_each(?1))`
-	asidesSQL = `SELECT ` + asideColumns + `, payload FROM {set_aside}` + withIDs + ` ORDER BY at, rowid`
-	triedSQL  = `UPDATE {set_aside} SET redrives = redrives + 1, redriven_at = ?2` + withIDs
+	withIDs         = ` WHERE id IN (SELECT value FROM json_each(?1))`
+	asidesSQL       = `SELECT ` + asideColumns + `, payload FROM {set_aside}` + withIDs + ` ORDER BY at, rowid`
+	markReplayedSQL = `UPDATE {set_aside} SET redrives = redrives + 1, redriven_at = ?2` + withIDs
 
 	// sentSQL keeps a row whose message was set aside again since the try: [Tx.PutAside]
 	// has moved that time by a microsecond.
@@ -83,10 +83,10 @@ const (
 // two seconds of publish. After that, somebody else may replay the rows, too.
 func (s *Store) ReplayAsides(ctx context.Context, ids []string, publish func([]store.Aside) []string) error {
 	began := time.Now()
-	r := &replay{store: s, ids: ids, rows: make(chan []store.Aside), sent: make(chan []string, 1)}
+	r := &asideReplay{store: s, ids: ids, rows: make(chan []store.Aside), sent: make(chan []string, 1)}
 	defer close(r.sent) // frees the lock at once if publish panics
 	held := make(chan error, 1)
-	go func() { held <- s.write(ctx, "replaying", func(tx on) error { return r.hold(ctx, tx) }) }()
+	go func() { held <- s.write(ctx, "replaying", func(tx Execer) error { return r.runLocked(ctx, tx) }) }()
 	select {
 	case err := <-held:
 		return err
@@ -96,47 +96,48 @@ func (s *Store) ReplayAsides(ctx context.Context, ids []string, publish func([]s
 	err := <-held
 	if err == nil && len(r.sent) > 0 { // publish was slow
 		late := context.WithoutCancel(ctx)
-		err = s.write(late, "replaying", func(tx on) error { return r.remove(late, tx, <-r.sent) })
+		err = s.write(late, "replaying", func(tx Execer) error { return r.remove(late, tx, <-r.sent) })
 	}
-	makeWay(began)
+	yieldWriteLock(began)
 	return err
 }
 
-// makeWay pauses after a batch. Other writers poll for the lock, and would never find it free otherwise.
-func makeWay(began time.Time) { time.Sleep(min(time.Since(began), longestHold) / 2) }
+// yieldWriteLock pauses after a batch. Other writers poll for the lock, and would never find it free otherwise.
+func yieldWriteLock(began time.Time) { time.Sleep(min(time.Since(began), maxWriteLockTime) / 2) }
 
-// replay is one batch of rows. Its transaction runs beside the publication, so that it can end first.
-type replay struct {
-	store *Store
-	ids   []string
-	tried int64 // when, by the database's clock
-	rows  chan []store.Aside
-	sent  chan []string
+// asideReplay is one batch of rows. Its transaction runs beside the publication, so that it can end first.
+type asideReplay struct {
+	store       *Store
+	ids         []string
+	attemptedAt int64 // when, by the database's clock
+	rows        chan []store.Aside
+	sent        chan []string
 }
 
-// hold notes the try and hands the rows out. It removes those that were sent, if it hears of them in time.
-func (r *replay) hold(ctx context.Context, tx on) error {
-	rows, err := collect(ctx, tx, "replaying", scan.Aside, r.store.sql(asidesSQL), jsonOf(r.ids))
+// runLocked records the attempt and passes the rows to the publisher. It removes the sent rows if their ids
+// arrive within maxWriteLockTime.
+func (r *asideReplay) runLocked(ctx context.Context, tx Execer) error {
+	rows, err := queryAll(ctx, tx, "replaying", scan.Aside, r.store.sql(asidesSQL), jsonOf(r.ids))
 	if err != nil {
 		return err
 	}
-	if err := tx.QueryRowContext(ctx, `SELECT `+now).Scan(&r.tried); err != nil {
+	if err := tx.QueryRowContext(ctx, `SELECT `+nowMicrosSQL).Scan(&r.attemptedAt); err != nil {
 		return classify("replaying", err)
 	}
-	if _, err := count(ctx, tx, "replaying", r.store.sql(triedSQL), jsonOf(r.ids), r.tried); err != nil {
+	if _, err := execCount(ctx, tx, "replaying", r.store.sql(markReplayedSQL), jsonOf(r.ids), r.attemptedAt); err != nil {
 		return err
 	}
 	r.rows <- rows
 	select {
 	case sent := <-r.sent:
 		return r.remove(context.WithoutCancel(ctx), tx, sent)
-	case <-time.After(longestHold):
+	case <-time.After(maxWriteLockTime):
 		return nil
 	}
 }
 
-func (r *replay) remove(ctx context.Context, tx on, sent []string) error {
-	_, err := count(ctx, tx, "replaying", r.store.sql(sentSQL), jsonOf(sent), r.tried)
+func (r *asideReplay) remove(ctx context.Context, tx Execer, sent []string) error {
+	_, err := execCount(ctx, tx, "replaying", r.store.sql(sentSQL), jsonOf(sent), r.attemptedAt)
 	return err
 }
 

@@ -34,7 +34,7 @@ func replaySlowly(t *testing.T, meanwhile string) {
 	defer s.Close()
 	must(s.Migrate(ctx))
 	put := func(id, message string) error {
-		return s.write(ctx, "setting aside", func(tx on) error {
+		return s.write(ctx, "setting aside", func(tx Execer) error {
 			return s.Tx(tx).PutAside(ctx, store.Aside{ID: id, MessageID: message})
 		})
 	}

@@ -23,13 +23,13 @@ const oldestPublishedSQL = `SELECT coalesce(max({now} - min(published_at), 0), 0
 // Status implements [store.Outbox]. Blockers are never known: SQLite does not
 // say who has a file open.
 func (s *Store) Status(ctx context.Context) (status store.Status, err error) {
-	err = s.read(ctx, "counting the outbox", func(tx on) (err error) {
-		status.Groups, err = collect(ctx, tx, "counting the outbox", scan.Group, s.sql(groupsSQL), store.MaxCounted)
+	err = s.read(ctx, "counting the outbox", func(tx Execer) (err error) {
+		status.Groups, err = queryAll(ctx, tx, "counting the outbox", scan.Group, s.sql(groupsSQL), store.MaxCounted)
 		if err == nil {
-			status.OldestPublished, err = one(ctx, tx, "an age", scan.Duration, s.sql(oldestPublishedSQL))
+			status.OldestPublished, err = queryOne(ctx, tx, "an age", scan.Duration, s.sql(oldestPublishedSQL))
 		}
 		if err == nil {
-			status.Standing, err = s.standing(ctx, tx)
+			status.Standing, err = s.readStanding(ctx, tx)
 		}
 		return err
 	})

@@ -22,7 +22,7 @@ import (
 // must be short, and must not use the store.
 type Store struct {
 	Layout
-	names
+	tableNames
 	path    string
 	file    fs.FileInfo // what path named when the store was opened
 	relaxed bool
@@ -31,10 +31,10 @@ type Store struct {
 	owned   []*sql.DB
 	closed  atomic.Bool
 	damage  atomic.Pointer[error] // the first that the failure store has met
-	floors  floors
+	floors  floorCache
 
-	verified  atomic.Bool // the whole file was found sound
-	turnBegan time.Time   // guarded by the one connection of writer
+	verified     atomic.Bool // the whole file was found sound
+	sliceStarted time.Time   // guarded by the one connection of writer
 }
 
 var (
@@ -54,7 +54,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{Layout: Layout{Prefix: n.prefix}, names: n}
+	s := &Store{Layout: Layout{Prefix: n.prefix}, tableNames: n}
 	if err := s.connect(ctx, c); err != nil {
 		s.Close()
 		return nil, err
@@ -70,22 +70,22 @@ func (s *Store) Close() {
 	}
 }
 
-// errClosed is what a closed store returns.
+// errClosed is returned after Close.
 var errClosed = errors.New("sqlite: the store is closed")
 
 // write runs fn in a transaction that holds the write lock from its start. It commits if fn returns nil, even if ctx has
 // ended meanwhile. It returns fn's error unchanged.
-func (s *Store) write(ctx context.Context, doing string, fn func(on) error) error {
+func (s *Store) write(ctx context.Context, doing string, fn func(Execer) error) error {
 	return s.transact(ctx, s.writer, beginWrite, doing, fn)
 }
 
 // read runs fn on a snapshot of the tables, without blocking writers.
-func (s *Store) read(ctx context.Context, doing string, fn func(on) error) error {
+func (s *Store) read(ctx context.Context, doing string, fn func(Execer) error) error {
 	return s.transact(ctx, s.reader, beginRead, doing, fn)
 }
 
 // transact sends BEGIN itself: database/sql would use the mode in the DSN, which may be the caller's.
-func (s *Store) transact(ctx context.Context, db *sql.DB, begin beginner, doing string, fn func(on) error) error {
+func (s *Store) transact(ctx context.Context, db *sql.DB, begin beginFunc, doing string, fn func(Execer) error) error {
 	if s.closed.Load() {
 		return errClosed
 	}
@@ -122,11 +122,8 @@ func rollBack(c *sql.Conn) {
 	_ = c.Raw(func(any) error { return driver.ErrBadConn })
 }
 
-// on is where statements run: a transaction of the caller or of the store.
-type on = Execer
-
-// count executes a statement and returns how many rows it has changed.
-func count(ctx context.Context, tx on, doing, statement string, args ...any) (int, error) {
+// execCount executes a statement and returns how many rows it has changed.
+func execCount(ctx context.Context, tx Execer, doing, statement string, args ...any) (int, error) {
 	result, err := tx.ExecContext(ctx, statement, args...)
 	if err != nil {
 		return 0, classify(doing, err)
@@ -135,8 +132,8 @@ func count(ctx context.Context, tx on, doing, statement string, args ...any) (in
 	return int(n), classify(doing, err)
 }
 
-// collect reads all rows of a query.
-func collect[T any](ctx context.Context, tx on, doing string, read func(scanner) (T, error), statement string, args ...any) ([]T, error) {
+// queryAll reads all rows of a query.
+func queryAll[T any](ctx context.Context, tx Execer, doing string, read func(scanner) (T, error), statement string, args ...any) ([]T, error) {
 	rows, err := tx.QueryContext(ctx, statement, args...)
 	if err != nil {
 		return nil, classify(doing, err)
@@ -156,8 +153,8 @@ func collect[T any](ctx context.Context, tx on, doing string, read func(scanner)
 	return all, nil
 }
 
-// one reads the single row of a query. If there is none, it returns [store.ErrNotFound] and names what was looked for.
-func one[T any](ctx context.Context, tx on, what string, read func(scanner) (T, error), statement string, args ...any) (T, error) {
+// queryOne reads the single row of a query. If there is none, it returns [store.ErrNotFound] and names what was looked for.
+func queryOne[T any](ctx context.Context, tx Execer, what string, read func(scanner) (T, error), statement string, args ...any) (T, error) {
 	v, err := read(tx.QueryRowContext(ctx, statement, args...))
 	if errors.Is(err, sql.ErrNoRows) {
 		return v, fmt.Errorf("%w: %s", store.ErrNotFound, what)
@@ -165,28 +162,28 @@ func one[T any](ctx context.Context, tx on, what string, read func(scanner) (T, 
 	return v, classify("reading "+what, err)
 }
 
-// exec is count in a transaction of its own. Like list and get, it fills in the tables' names.
+// exec runs execCount in a transaction of its own. Like list and get, it fills in the tables' names.
 func (s *Store) exec(ctx context.Context, doing, statement string, args ...any) (n int, err error) {
-	err = s.write(ctx, doing, func(tx on) (err error) {
-		n, err = count(ctx, tx, doing, s.sql(statement), args...)
+	err = s.write(ctx, doing, func(tx Execer) (err error) {
+		n, err = execCount(ctx, tx, doing, s.sql(statement), args...)
 		return err
 	})
 	return n, err
 }
 
-// list is collect in a transaction of its own.
+// list runs queryAll in a transaction of its own.
 func list[T any](ctx context.Context, s *Store, doing string, read func(scanner) (T, error), query string, args ...any) (all []T, err error) {
-	err = s.read(ctx, doing, func(tx on) (err error) {
-		all, err = collect(ctx, tx, doing, read, s.sql(query), args...)
+	err = s.read(ctx, doing, func(tx Execer) (err error) {
+		all, err = queryAll(ctx, tx, doing, read, s.sql(query), args...)
 		return err
 	})
 	return all, err
 }
 
-// get is one in a transaction of its own.
+// get runs queryOne in a transaction of its own.
 func get[T any](ctx context.Context, s *Store, what string, read func(scanner) (T, error), query string, args ...any) (v T, err error) {
-	err = s.read(ctx, "reading "+what, func(tx on) (err error) {
-		v, err = one(ctx, tx, what, read, s.sql(query), args...)
+	err = s.read(ctx, "reading "+what, func(tx Execer) (err error) {
+		v, err = queryOne(ctx, tx, what, read, s.sql(query), args...)
 		return err
 	})
 	return v, err

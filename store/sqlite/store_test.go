@@ -14,13 +14,13 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// cancelled is a file whose connections run BEGIN and then report the end of the context.
+// cancelledConnector is a file whose connections run BEGIN and then report the end of the context.
 // The driver does that if the context ends at the right moment.
-type cancelled string
+type cancelledConnector string
 
-func (cancelled) Driver() driver.Driver { return &modernc.Driver{} }
+func (cancelledConnector) Driver() driver.Driver { return &modernc.Driver{} }
 
-func (c cancelled) Connect(context.Context) (driver.Conn, error) {
+func (c cancelledConnector) Connect(context.Context) (driver.Conn, error) {
 	conn, err := c.Driver().Open(dsn(string(c), true))
 	return cancelledConn{conn}, err
 }
@@ -36,7 +36,7 @@ func (c cancelledConn) ExecContext(ctx context.Context, statement string, args [
 }
 
 func TestACancelledBeginLeavesNoTransaction(t *testing.T) {
-	db := sql.OpenDB(cancelled(filepath.Join(t.TempDir(), "begin.db")))
+	db := sql.OpenDB(cancelledConnector(filepath.Join(t.TempDir(), "begin.db")))
 	defer db.Close()
 	s, err := Open(t.Context(), Config{DB: db})
 	if err != nil {

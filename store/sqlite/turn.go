@@ -9,17 +9,17 @@ import (
 	codes "modernc.org/sqlite/lib"
 )
 
-// SQLite has no queue for writers. One that waits tries only ten times a second, and so hardly
-// ever gets between the transactions of a busy process. Writers of a failure store therefore
-// leave a gap after each turn, and try often enough to find the gaps of others.
+// SQLite has no queue for writers. One that waits tries only ten times a second, and so hardly ever gets
+// between the transactions of a busy process. Writers of a failure store therefore leave a gap after each
+// time slice, and try often enough to find the gaps of others.
 const (
-	turn     = 200 * time.Millisecond
-	gap      = 3 * time.Millisecond
-	tryEvery = time.Millisecond
+	writeTimeSlice    = 200 * time.Millisecond
+	writeSliceGap     = 3 * time.Millisecond
+	lockRetryInterval = time.Millisecond
 )
 
-// beginner begins a transaction.
-type beginner func(context.Context, *sql.Conn) error
+// beginFunc begins a transaction.
+type beginFunc func(context.Context, *sql.Conn) error
 
 func beginRead(ctx context.Context, c *sql.Conn) error {
 	_, err := c.ExecContext(ctx, "BEGIN DEFERRED")
@@ -31,21 +31,21 @@ func beginWrite(ctx context.Context, c *sql.Conn) error {
 	return err
 }
 
-// beginInTurn is beginWrite for work that may go on without a pause.
-func (s *Store) beginInTurn(ctx context.Context, c *sql.Conn) error {
+// beginFairWrite is beginWrite for work that may go on without a pause.
+func (s *Store) beginFairWrite(ctx context.Context, c *sql.Conn) error {
 	if s.path == "" { // the caller's connections keep their settings
 		return beginWrite(ctx, c)
 	}
-	if time.Since(s.turnBegan) > turn {
-		time.Sleep(gap)
-		defer func() { s.turnBegan = time.Now() }()
+	if time.Since(s.sliceStarted) > writeTimeSlice {
+		time.Sleep(writeSliceGap)
+		defer func() { s.sliceStarted = time.Now() }()
 	}
 	whole := context.WithoutCancel(ctx) // none of these statements waits
 	setBusyTimeout(whole, c, 0)
 	defer setBusyTimeout(whole, c, busyTimeout)
-	for began := time.Now(); ctx.Err() == nil; time.Sleep(tryEvery) {
+	for began := time.Now(); ctx.Err() == nil; time.Sleep(lockRetryInterval) {
 		err := beginWrite(whole, c)
-		if code(err)&0xff != codes.SQLITE_BUSY || time.Since(began) > busyTimeout*time.Millisecond {
+		if errorCode(err)&0xff != codes.SQLITE_BUSY || time.Since(began) > busyTimeout*time.Millisecond {
 			return err
 		}
 	}

@@ -29,7 +29,7 @@ func TestABusyFailureStoreLetsAnotherProcessWrite(t *testing.T) {
 	serving.Go(func() {
 		for ctx.Err() == nil {
 			_ = server.Write(ctx, "serving", "", func(sqldb.Tx) error {
-				for batch := time.After(turn); ; {
+				for batch := time.After(writeTimeSlice); ; {
 					select {
 					case locked <- struct{}{}:
 					case <-batch:

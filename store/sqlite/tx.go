@@ -12,10 +12,10 @@ import (
 // Tx is a transaction of the caller, or one of the store's own. It implements
 // [store.OutboxTx], [store.InboxTx] and [store.SetAsideTx].
 type Tx struct {
-	names
-	on      on
-	invalid error // what is wrong with the layout, or with on
-	ask     bool  // only the database knows whether on is in a transaction
+	tableNames
+	conn         Execer
+	invalid      error // what is wrong with the layout, or with conn
+	needsTxProbe bool  // only the database knows whether conn is in a transaction
 }
 
 var (
@@ -26,12 +26,12 @@ var (
 
 // check makes sure that the next statement runs in a transaction.
 func (t *Tx) check(ctx context.Context) error {
-	if t.invalid != nil || !t.ask {
+	if t.invalid != nil || !t.needsTxProbe {
 		return t.invalid
 	}
 	// SQLite refuses this in a transaction, and ignores it elsewhere. Trying BEGIN instead
 	// would leave a transaction open on some connection of a pool.
-	switch _, err := t.on.ExecContext(ctx, "PRAGMA temp.synchronous = OFF"); {
+	switch _, err := t.conn.ExecContext(ctx, "PRAGMA temp.synchronous = OFF"); {
 	case err == nil:
 		return sqltx.ErrNone
 	case strings.Contains(err.Error(), "inside a transaction"):
@@ -65,11 +65,11 @@ func (t *Tx) AddOutbox(ctx context.Context, entries []store.Entry) error {
 		}
 		rows[i] = []any{
 			e.ID, e.Lane, e.Destination, e.OrderingKey, jsonOf(e.Keys), e.Type, e.ContentType, headerText(e.Headers),
-			number(e.Leave), e.CorrelationID, e.ReplyTo, microsOf(e.Expires), microsOf(e.NotBefore), len(payloads), len(e.Payload),
+			boolToInt(e.Leave), e.CorrelationID, e.ReplyTo, microsOf(e.Expires), microsOf(e.NotBefore), len(payloads), len(e.Payload),
 		}
 		payloads = append(payloads, e.Payload...)
 	}
-	_, err := t.on.ExecContext(ctx, t.sql(addSQL), jsonOf(rows), payloads)
+	_, err := t.conn.ExecContext(ctx, t.sql(addSQL), jsonOf(rows), payloads)
 	if isDuplicate(err) {
 		return fmt.Errorf("%w: adding to the outbox: %w", store.ErrDuplicate, err)
 	}

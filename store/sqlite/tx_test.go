@@ -28,9 +28,9 @@ func TestTxWritesOnlyInATransaction(t *testing.T) {
 	ok(err)
 	defer conn.Close()
 
-	write := func(name string, on Execer, want error) {
+	write := func(name string, Execer Execer, want error) {
 		t.Helper()
-		tx := Layout{}.Tx(on)
+		tx := Layout{}.Tx(Execer)
 		_, _, recorded := tx.RecordInbox(ctx, store.Handled{Consumer: "billing", ID: "1"})
 		_, _, locked := tx.LockMark(ctx, "billing", "a")
 		for i, err := range []error{

@@ -9,90 +9,90 @@ import (
 )
 
 var addCases = []testCase{
-	{name: "a_commit_shows_the_row", run: eachKind(commitShows)},
-	{name: "a_rollback_leaves_nothing", run: eachKind(rollbackLeavesNothing)},
-	{name: "no_entries_are_nothing", run: eachKind(addNothing)},
-	{name: "many_entries_keep_their_order", run: eachKind(addMany)},
-	{name: "an_id_twice_is_a_duplicate", run: eachKind(addTwice)},
-	{name: "an_id_twice_in_one_call_is_a_duplicate", run: eachKind(addTwiceAtOnce)},
-	{name: "what_can_never_work_is_refused_before_it_is_sent", run: eachKind(addImpossible)},
+	{name: "a_commit_shows_the_row", run: eachTxKind(commitShows)},
+	{name: "a_rollback_leaves_nothing", run: eachTxKind(rollbackLeavesNothing)},
+	{name: "no_entries_are_nothing", run: eachTxKind(addNothing)},
+	{name: "many_entries_keep_their_order", run: eachTxKind(addMany)},
+	{name: "an_id_twice_is_a_duplicate", run: eachTxKind(addTwice)},
+	{name: "an_id_twice_in_one_call_is_a_duplicate", run: eachTxKind(addTwiceAtOnce)},
+	{name: "what_can_never_work_is_refused_before_it_is_sent", run: eachTxKind(addInvalid)},
 }
 
-// eachKind runs a case for each kind of transaction that the store wraps.
-func eachKind(run func(sc *scene, kind string)) func(*scene) {
-	return func(sc *scene) {
-		for _, kind := range sc.kinds() {
-			sc.Run(kind, func(t *testing.T) { run(&scene{T: t, env: sc.env, place: sc.place, s: sc.s}, kind) })
+// eachTxKind runs a case for each kind of transaction that the store wraps.
+func eachTxKind(run func(fx *fixture, kind string)) func(*fixture) {
+	return func(fx *fixture) {
+		for _, kind := range fx.kinds() {
+			fx.Run(kind, func(t *testing.T) { run(&fixture{T: t, env: fx.env, place: fx.place, s: fx.s}, kind) })
 		}
 	}
 }
 
-func commitShows(sc *scene, kind string) {
-	tx := sc.beginKind(kind)
+func commitShows(fx *fixture, kind string) {
+	tx := fx.beginKind(kind)
 	e := newEntry(3)
-	sc.must(tx.AddOutbox(sc.ctx(), []store.Entry{e}))
-	_, err := sc.s.Row(sc.ctx(), e.ID)
-	sc.is(err, store.ErrNotFound)
-	sc.must(tx.Commit(sc.ctx()))
-	row := sc.row(e.ID)
-	equal(sc, "state", row.State, store.Pending)
-	equal(sc, "lane", row.Lane, 3)
+	fx.must(tx.AddOutbox(fx.ctx(), []store.Entry{e}))
+	_, err := fx.s.Row(fx.ctx(), e.ID)
+	fx.wantError(err, store.ErrNotFound)
+	fx.must(tx.Commit(fx.ctx()))
+	row := fx.row(e.ID)
+	equal(fx, "state", row.State, store.Pending)
+	equal(fx, "lane", row.Lane, 3)
 	if row.Seq <= 0 || row.CreatedAt.IsZero() || !row.PublishingSince.IsZero() || !row.PublishedAt.IsZero() || !row.ErrorAt.IsZero() {
-		sc.Fatalf("a new row is %+v", row)
+		fx.Fatalf("a new row is %+v", row)
 	}
 }
 
-func rollbackLeavesNothing(sc *scene, kind string) {
-	tx := sc.beginKind(kind)
+func rollbackLeavesNothing(fx *fixture, kind string) {
+	tx := fx.beginKind(kind)
 	e := newEntry(3)
-	sc.must(tx.AddOutbox(sc.ctx(), []store.Entry{e}))
-	sc.must(tx.Rollback(sc.ctx()))
-	_, err := sc.s.Row(sc.ctx(), e.ID)
-	sc.is(err, store.ErrNotFound)
+	fx.must(tx.AddOutbox(fx.ctx(), []store.Entry{e}))
+	fx.must(tx.Rollback(fx.ctx()))
+	_, err := fx.s.Row(fx.ctx(), e.ID)
+	fx.wantError(err, store.ErrNotFound)
 }
 
-func addNothing(sc *scene, kind string) {
-	tx := sc.beginKind(kind)
-	sc.must(tx.AddOutbox(sc.ctx(), nil))
-	sc.must(tx.Commit(sc.ctx()))
+func addNothing(fx *fixture, kind string) {
+	tx := fx.beginKind(kind)
+	fx.must(tx.AddOutbox(fx.ctx(), nil))
+	fx.must(tx.Commit(fx.ctx()))
 }
 
 // addMany adds more entries than a statement may have parameters.
-func addMany(sc *scene, kind string) {
-	many := entries(5000, 7)
-	tx := sc.beginKind(kind)
-	sc.must(tx.AddOutbox(sc.ctx(), many))
-	sc.must(tx.Commit(sc.ctx()))
-	rows, err := sc.s.List(sc.ctx(), store.Filter{IDs: entryIDs(many), Limit: len(many) + 1})
-	sc.must(err)
-	same(sc, "rows in the order of Seq", rowIDs(rows), entryIDs(many))
+func addMany(fx *fixture, kind string) {
+	many := newEntries(5000, 7)
+	tx := fx.beginKind(kind)
+	fx.must(tx.AddOutbox(fx.ctx(), many))
+	fx.must(tx.Commit(fx.ctx()))
+	rows, err := fx.s.List(fx.ctx(), store.Filter{IDs: entryIDs(many), Limit: len(many) + 1})
+	fx.must(err)
+	equalSlices(fx, "rows in the order of Seq", rowIDs(rows), entryIDs(many))
 }
 
-func addTwice(sc *scene, kind string) {
+func addTwice(fx *fixture, kind string) {
 	e := newEntry(1)
-	sc.add(e)
+	fx.add(e)
 	again := e
 	again.Payload = []byte("another")
 	fresh := newEntry(1)
-	tx := sc.beginKind(kind)
-	sc.is(tx.AddOutbox(sc.ctx(), []store.Entry{fresh, again}), store.ErrDuplicate)
-	sc.must(tx.Rollback(sc.ctx()))
-	equal(sc, "payload", string(sc.row(e.ID).Payload), string(e.Payload))
-	_, err := sc.s.Row(sc.ctx(), fresh.ID)
-	sc.is(err, store.ErrNotFound)
+	tx := fx.beginKind(kind)
+	fx.wantError(tx.AddOutbox(fx.ctx(), []store.Entry{fresh, again}), store.ErrDuplicate)
+	fx.must(tx.Rollback(fx.ctx()))
+	equal(fx, "payload", string(fx.row(e.ID).Payload), string(e.Payload))
+	_, err := fx.s.Row(fx.ctx(), fresh.ID)
+	fx.wantError(err, store.ErrNotFound)
 }
 
-func addTwiceAtOnce(sc *scene, kind string) {
+func addTwiceAtOnce(fx *fixture, kind string) {
 	e := newEntry(1)
-	tx := sc.beginKind(kind)
-	sc.is(tx.AddOutbox(sc.ctx(), []store.Entry{e, e}), store.ErrDuplicate)
-	sc.must(tx.Rollback(sc.ctx()))
-	_, err := sc.s.Row(sc.ctx(), e.ID)
-	sc.is(err, store.ErrNotFound)
+	tx := fx.beginKind(kind)
+	fx.wantError(tx.AddOutbox(fx.ctx(), []store.Entry{e, e}), store.ErrDuplicate)
+	fx.must(tx.Rollback(fx.ctx()))
+	_, err := fx.s.Row(fx.ctx(), e.ID)
+	fx.wantError(err, store.ErrNotFound)
 }
 
-// impossible are changes that make an entry one that can never be kept.
-var impossible = map[string]func(e *store.Entry){
+// invalidEntries are changes that make an entry invalid.
+var invalidEntries = map[string]func(e *store.Entry){
 	"no id":               func(e *store.Entry) { e.ID = "" },
 	"an id that is no id": func(e *store.Entry) { e.ID = "order-1" },
 	"an id in capitals":   func(e *store.Entry) { e.ID = "0192F0C1-0000-7000-8000-00000000000A" },
@@ -104,26 +104,26 @@ var impossible = map[string]func(e *store.Entry){
 	"text that is not":    func(e *store.Entry) { e.Headers = map[string]string{"a": "\xff"} },
 }
 
-// addImpossible proves too that the caller's transaction is not harmed.
-func addImpossible(sc *scene, kind string) {
-	tx := sc.beginKind(kind)
-	for what, spoil := range impossible {
+// addInvalid proves too that the caller's transaction is not harmed.
+func addInvalid(fx *fixture, kind string) {
+	tx := fx.beginKind(kind)
+	for what, spoil := range invalidEntries {
 		e := newEntry(1)
 		spoil(&e)
-		sc.Log(what)
-		sc.is(tx.AddOutbox(context.Background(), []store.Entry{newEntry(1), e}), store.ErrConfig)
+		fx.Log(what)
+		fx.wantError(tx.AddOutbox(context.Background(), []store.Entry{newEntry(1), e}), store.ErrConfig)
 	}
 	good := newEntry(1)
-	sc.must(tx.AddOutbox(sc.ctx(), []store.Entry{good}))
-	sc.must(tx.Commit(sc.ctx()))
-	rows, err := sc.s.List(sc.ctx(), store.Filter{})
-	sc.must(err)
-	same(sc, "rows of this transaction", after(rowIDs(rows), good.ID), nil)
-	sc.row(good.ID)
+	fx.must(tx.AddOutbox(fx.ctx(), []store.Entry{good}))
+	fx.must(tx.Commit(fx.ctx()))
+	rows, err := fx.s.List(fx.ctx(), store.Filter{})
+	fx.must(err)
+	equalSlices(fx, "rows of this transaction", idsAfter(rowIDs(rows), good.ID), nil)
+	fx.row(good.ID)
 }
 
-// after is what follows id.
-func after(ids []string, id string) []string {
+// idsAfter returns the ids that follow id.
+func idsAfter(ids []string, id string) []string {
 	i := slices.Index(ids, id)
 	return ids[i+1:]
 }

@@ -22,65 +22,65 @@ var claimCases = []testCase{
 	{name: "does_not_see_what_is_not_committed", run: claimUncommitted},
 }
 
-func claimInOrder(sc *scene) {
+func claimInOrder(fx *fixture) {
 	var byLane [3][]string
 	for range 20 {
 		for lane := range byLane {
-			byLane[lane] = append(byLane[lane], sc.add(keyed(lane, "k"))...)
+			byLane[lane] = append(byLane[lane], fx.add(keyedEntry(lane, "k"))...)
 		}
 	}
-	r := sc.holder(0, 1, 2)
+	r := fx.relayHolding(0, 1, 2)
 	for lane, ids := range byLane {
 		rows := r.claim(lane)
-		same(sc, "claimed", rowIDs(rows), ids)
+		equalSlices(fx, "claimed", rowIDs(rows), ids)
 		for i := 1; i < len(rows); i++ {
 			if rows[i].Seq <= rows[i-1].Seq {
-				sc.Fatalf("seq %d after %d", rows[i].Seq, rows[i-1].Seq)
+				fx.Fatalf("seq %d after %d", rows[i].Seq, rows[i-1].Seq)
 			}
 		}
 	}
 }
 
-func claimMoves(sc *scene) {
-	id := sc.add(newEntry(4))[0]
-	r := sc.holder(4)
-	for what, row := range map[string]store.Row{"claimed": r.claim(4)[0], "stored": sc.row(id)} {
-		sc.Log(what)
-		equal(sc, "state", row.State, store.Publishing)
-		equal(sc, "relay", row.Relay, r.id)
-		equal(sc, "token", row.Token, r.held[4].Token)
-		equal(sc, "unknowns", row.Unknowns, 0)
+func claimMoves(fx *fixture) {
+	id := fx.add(newEntry(4))[0]
+	r := fx.relayHolding(4)
+	for what, row := range map[string]store.Row{"claimed": r.claim(4)[0], "stored": fx.row(id)} {
+		fx.Log(what)
+		equal(fx, "state", row.State, store.Publishing)
+		equal(fx, "relay", row.Relay, r.id)
+		equal(fx, "token", row.Token, r.held[4].Token)
+		equal(fx, "unknowns", row.Unknowns, 0)
 		if row.PublishingSince.Before(row.CreatedAt) {
-			sc.Fatalf("publishing since %v, created at %v", row.PublishingSince, row.CreatedAt)
+			fx.Fatalf("publishing since %v, created at %v", row.PublishingSince, row.CreatedAt)
 		}
 	}
 }
 
-func claimLimit(sc *scene) {
-	ids := sc.add(entries(5, 4)...)
-	r := sc.holder(4)
-	c := r.of(4)
+func claimLimit(fx *fixture) {
+	ids := fx.add(newEntries(5, 4)...)
+	r := fx.relayHolding(4)
+	c := r.claimRequest(4)
 	c.Limit = 2
-	same(sc, "the first", rowIDs(r.claimAs(c)), ids[:2])
-	same(sc, "the next", rowIDs(r.claimAs(c)), ids[2:4])
-	same(sc, "the last", rowIDs(r.claimAs(c)), ids[4:])
-	same(sc, "no more", rowIDs(r.claimAs(c)), nil)
+	equalSlices(fx, "the first", rowIDs(r.claimAs(c)), ids[:2])
+	equalSlices(fx, "the next", rowIDs(r.claimAs(c)), ids[2:4])
+	equalSlices(fx, "the last", rowIDs(r.claimAs(c)), ids[4:])
+	equalSlices(fx, "no more", rowIDs(r.claimAs(c)), nil)
 }
 
-// claimBytes proves that the bound is that of all lanes together, and that a row which
-// is larger alone is taken all the same.
-func claimBytes(sc *scene) {
-	all := []store.Entry{keyed(4, "k"), keyed(4, "k"), keyed(4, "k"), keyed(4, "k"), newEntry(5)}
+// claimBytes checks that the byte limit covers all lanes together, and that a single larger row is still
+// claimed.
+func claimBytes(fx *fixture) {
+	all := []store.Entry{keyedEntry(4, "k"), keyedEntry(4, "k"), keyedEntry(4, "k"), keyedEntry(4, "k"), newEntry(5)}
 	for i, size := range []int{10, 10, 1000, 10, 10} {
 		all[i].Payload = make([]byte, size)
 	}
-	ids := sc.add(all...)
-	r := sc.holder(4, 5)
-	c := r.of(4)
-	c.Leases, c.Bytes = append(c.Leases, r.of(5).Leases...), 15
-	same(sc, "the first", rowIDs(r.claimAs(c)), ids[:2])
-	same(sc, "the next", rowIDs(r.claimAs(c)), ids[2:3])
-	same(sc, "the last", rowIDs(r.claimAs(c)), ids[3:])
+	ids := fx.add(all...)
+	r := fx.relayHolding(4, 5)
+	c := r.claimRequest(4)
+	c.Leases, c.Bytes = append(c.Leases, r.claimRequest(5).Leases...), 15
+	equalSlices(fx, "the first", rowIDs(r.claimAs(c)), ids[:2])
+	equalSlices(fx, "the next", rowIDs(r.claimAs(c)), ids[2:3])
+	equalSlices(fx, "the last", rowIDs(r.claimAs(c)), ids[3:])
 	refused := make([]store.Outcome, len(ids))
 	for i, id := range ids {
 		refused[i] = store.Outcome{ID: id, State: store.Pending, Refused: true, Wait: time.Microsecond}
@@ -88,44 +88,44 @@ func claimBytes(sc *scene) {
 	r.record(refused...)
 	c.Refused = true
 	var got []int
-	sc.eventually("all are claimed again", func() bool {
-		r.look()
+	fx.eventually("all are claimed again", func() bool {
+		r.poll()
 		if rows := r.claimAs(c); len(rows) > 0 {
 			got = append(got, len(rows))
 		}
 		return len(got) == 3
 	})
-	same(sc, "claimed of what was refused", got, []int{2, 1, 2})
+	equalSlices(fx, "claimed of what was refused", got, []int{2, 1, 2})
 }
 
-func claimTwice(sc *scene) {
-	sc.add(entries(5, 4)...)
-	r := sc.holder(4)
-	equal(sc, "claimed", len(r.claim(4)), 5)
-	equal(sc, "claimed again under the same lease", len(r.claim(4)), 0)
+func claimTwice(fx *fixture) {
+	fx.add(newEntries(5, 4)...)
+	r := fx.relayHolding(4)
+	equal(fx, "claimed", len(r.claim(4)), 5)
+	equal(fx, "claimed again under the same lease", len(r.claim(4)), 0)
 }
 
-func claimDestination(sc *scene) {
-	ids := sc.add(to(4, "a"), to(4, "b"), to(4, "c"), to(4, "a"))
-	r := sc.holder(4)
-	same(sc, "claimed of b", rowIDs(r.claimAs(r.to("b", 4))), ids[1:2])
-	same(sc, "claimed of a", rowIDs(r.claimAs(r.to("a", 4))), []string{ids[0], ids[3]})
+func claimDestination(fx *fixture) {
+	ids := fx.add(entryFor(4, "a"), entryFor(4, "b"), entryFor(4, "c"), entryFor(4, "a"))
+	r := fx.relayHolding(4)
+	equalSlices(fx, "claimed of b", rowIDs(r.claimAs(r.claimRequestFor("b", 4))), ids[1:2])
+	equalSlices(fx, "claimed of a", rowIDs(r.claimAs(r.claimRequestFor("a", 4))), []string{ids[0], ids[3]})
 }
 
-// claimLanes proves that the limit is that of each lane, and that a lane that is
-// another's by now does not keep the others from being claimed.
-func claimLanes(sc *scene) {
-	ids := sc.add(newEntry(1), newEntry(2), newEntry(1), newEntry(2), newEntry(3))
-	r := sc.holder(1, 2, 3)
-	c := r.of(1)
-	c.Leases, c.Limit = append(c.Leases, r.of(2).Leases[0], r.of(3).Leases[0]), 1
-	sc.holder(3)
-	same(sc, "claimed", rowIDs(r.claimAs(c)), ids[:2])
+// claimLanes checks that the row limit is per lane, and that a lost lane does not prevent claims in the
+// others.
+func claimLanes(fx *fixture) {
+	ids := fx.add(newEntry(1), newEntry(2), newEntry(1), newEntry(2), newEntry(3))
+	r := fx.relayHolding(1, 2, 3)
+	c := r.claimRequest(1)
+	c.Leases, c.Limit = append(c.Leases, r.claimRequest(2).Leases[0], r.claimRequest(3).Leases[0]), 1
+	fx.relayHolding(3)
+	equalSlices(fx, "claimed", rowIDs(r.claimAs(c)), ids[:2])
 }
 
-func claimRefused(sc *scene) {
-	ids := sc.add(entries(3, 4)...)
-	r := sc.holder(4)
+func claimRefused(fx *fixture) {
+	ids := fx.add(newEntries(3, 4)...)
+	r := fx.relayHolding(4)
 	refuse := func(ids ...string) {
 		var refused []store.Outcome
 		for _, id := range ids {
@@ -133,77 +133,77 @@ func claimRefused(sc *scene) {
 		}
 		r.record(refused...) // together, so that all are due when one is
 		at := store.Place{Destination: "orders", Lane: 4, Refused: true}
-		sc.eventually("it may be tried again", func() bool { return slices.Contains(r.look().Places, at) })
+		fx.eventually("it may be tried again", func() bool { return slices.Contains(r.poll().Places, at) })
 	}
 	r.claim(4)
 	refuse(ids...)
-	c := r.of(4)
+	c := r.claimRequest(4)
 	c.Refused, c.Limit = true, 1
-	same(sc, "claimed of what was refused", rowIDs(r.claimAs(c)), ids[:1])
+	equalSlices(fx, "claimed of what was refused", rowIDs(r.claimAs(c)), ids[:1])
 	refuse(ids[0])
-	fresh := sc.add(newEntry(4))
-	same(sc, "claimed of what was not", rowIDs(r.claimAs(r.of(4))), fresh)
+	fresh := fx.add(newEntry(4))
+	equalSlices(fx, "claimed of what was not", rowIDs(r.claimAs(r.claimRequest(4))), fresh)
 	c.Limit = 2
-	same(sc, "claimed of what was refused", rowIDs(r.claimAs(c)), ids[1:])
+	equalSlices(fx, "claimed of what was refused", rowIDs(r.claimAs(c)), ids[1:])
 	var last []store.Row // SQLite's clock counts milliseconds: the wait may not be over yet
-	sc.eventually("the row that was refused twice is claimed", func() bool {
-		r.look() // only a look opens a row that has become due
+	fx.eventually("the row that was refused twice is claimed", func() bool {
+		r.poll() // only a poll opens a row that has become due
 		last = r.claimAs(c)
 		return len(last) > 0
 	})
-	same(sc, "claimed then", rowIDs(last), ids[:1])
+	equalSlices(fx, "claimed then", rowIDs(last), ids[:1])
 }
 
-func claimNotBefore(sc *scene) {
+func claimNotBefore(fx *fixture) {
 	past, soon, far := newEntry(4), newEntry(4), newEntry(4)
 	past.NotBefore = time.Now().Add(-time.Hour)
 	soon.NotBefore = time.Now().Add(2 * time.Second)
 	far.NotBefore = time.Now().Add(time.Hour)
-	sc.add(far, soon, past)
-	r := sc.holder(4)
+	fx.add(far, soon, past)
+	r := fx.relayHolding(4)
 	var got []string
-	sc.eventually("both that may be published are claimed", func() bool {
+	fx.eventually("both that may be published are claimed", func() bool {
 		for _, row := range r.claim(4) {
 			if row.NotBefore.After(row.PublishingSince) {
-				sc.Fatalf("claimed at %v, which is before %v", row.PublishingSince, row.NotBefore)
+				fx.Fatalf("claimed at %v, which is before %v", row.PublishingSince, row.NotBefore)
 			}
 			got = append(got, row.ID)
 		}
 		return len(got) >= 2
 	})
-	equal(sc, "state of the one of the future", sc.row(far.ID).State, store.Pending)
+	equal(fx, "state of the one of the future", fx.row(far.ID).State, store.Pending)
 }
 
-func claimEnded(sc *scene) {
-	r := sc.holder(4)
-	sc.add(newEntry(4))
+func claimEnded(fx *fixture) {
+	r := fx.relayHolding(4)
+	fx.add(newEntry(4))
 	r.publish(4)
-	sc.add(newEntry(4))
-	r.failed(4, store.ClassMissing)
-	equal(sc, "claimed", len(r.claim(4)), 0)
-	next := sc.relay(sc.open())
+	fx.add(newEntry(4))
+	r.failRows(4, store.ClassMissing)
+	equal(fx, "claimed", len(r.claim(4)), 0)
+	next := fx.newRelay(fx.open())
 	next.take(4)
-	equal(sc, "claimed under the next lease", len(next.claim(4)), 0)
+	equal(fx, "claimed under the next lease", len(next.claim(4)), 0)
 }
 
-func claimWithoutLease(sc *scene) {
-	id := sc.add(newEntry(4))[0]
-	r := sc.relay(sc.s)
-	equal(sc, "claimed", len(r.claim(4)), 0)
-	other := sc.holder(4)
-	stolen := other.of(4)
+func claimWithoutLease(fx *fixture) {
+	id := fx.add(newEntry(4))[0]
+	r := fx.newRelay(fx.s)
+	equal(fx, "claimed", len(r.claim(4)), 0)
+	other := fx.relayHolding(4)
+	stolen := other.claimRequest(4)
 	stolen.Leases[0].Relay = r.id
-	equal(sc, "claimed with another's token", len(r.claimAs(stolen)), 0)
-	equal(sc, "state", sc.row(id).State, store.Pending)
+	equal(fx, "claimed with another's token", len(r.claimAs(stolen)), 0)
+	equal(fx, "state", fx.row(id).State, store.Pending)
 }
 
-func claimUncommitted(sc *scene) {
-	r := sc.holder(4)
+func claimUncommitted(fx *fixture) {
+	r := fx.relayHolding(4)
 	first, second := newEntry(4), newEntry(4)
-	tx := sc.begin()
-	sc.must(tx.AddOutbox(sc.ctx(), []store.Entry{first}))
-	equal(sc, "places", len(r.look().Places), 0)
-	sc.must(tx.Commit(sc.ctx()))
-	sc.add(second)
-	same(sc, "claimed", rowIDs(r.claim(4)), []string{first.ID, second.ID})
+	tx := fx.begin()
+	fx.must(tx.AddOutbox(fx.ctx(), []store.Entry{first}))
+	equal(fx, "places", len(r.poll().Places), 0)
+	fx.must(tx.Commit(fx.ctx()))
+	fx.add(second)
+	equalSlices(fx, "claimed", rowIDs(r.claim(4)), []string{first.ID, second.ID})
 }

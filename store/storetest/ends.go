@@ -7,20 +7,20 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-var endCases = []testCase{
+var shutdownCases = []testCase{
 	{name: "a_cancelled_context_does_nothing", run: cancelledDoesNothing},
-	{name: "a_context_cancelled_within_a_transaction_rolls_it_back", run: cancelledWithin},
+	{name: "a_context_cancelled_within_a_transaction_rolls_it_back", run: cancelInCallback},
 	{name: "a_closed_store_answers_with_an_error", run: closedStore},
 	{name: "closing_leaves_the_others_open", run: closedAlone},
-	{name: "a_panic_in_a_callback_leaves_nothing_locked", run: panicWithin},
+	{name: "a_panic_in_a_callback_leaves_nothing_locked", run: panicInCallback},
 }
 
-// calls are the calls of a store that read or write something that is there.
-func calls(ctx context.Context, s Store, r *relay, id string) map[string]error {
+// callEveryMethod calls the store's methods that read or write existing data, and returns their errors.
+func callEveryMethod(ctx context.Context, s Store, r *fakeRelay, id string) map[string]error {
 	_, beat := s.Beat(ctx, store.Relay{ID: newID()})
 	_, take := s.Take(ctx, newID(), []store.Lease{r.held[5]})
 	_, look := s.Look(ctx, r.id, []store.Lease{r.held[5]})
-	_, claim := s.Claim(ctx, r.of(5))
+	_, claim := s.Claim(ctx, r.claimRequest(5))
 	_, _, record := s.Record(ctx, r.id, []store.Outcome{{ID: id, State: store.Published, Confirmed: 1}})
 	_, status := s.Status(ctx)
 	_, list := s.List(ctx, store.Filter{})
@@ -41,88 +41,88 @@ func calls(ctx context.Context, s Store, r *relay, id string) map[string]error {
 	}
 }
 
-// working is a row that a relay has claimed, as calls expects it.
-func working(sc *scene) (r *relay, id string) {
-	sc.Helper()
-	id = sc.add(newEntry(5))[0]
-	r = sc.holder(5)
+// claimedRow sets up the claimed row that callEveryMethod expects.
+func claimedRow(fx *fixture) (r *fakeRelay, id string) {
+	fx.Helper()
+	id = fx.add(newEntry(5))[0]
+	r = fx.relayHolding(5)
 	r.claim(5)
 	return r, id
 }
 
-func cancelledDoesNothing(sc *scene) {
-	r, id := working(sc)
-	before := sc.row(id)
-	ctx, cancel := context.WithCancel(sc.ctx())
+func cancelledDoesNothing(fx *fixture) {
+	r, id := claimedRow(fx)
+	before := fx.row(id)
+	ctx, cancel := context.WithCancel(fx.ctx())
 	cancel()
-	for call, err := range calls(ctx, sc.s, r, id) {
+	for call, err := range callEveryMethod(ctx, fx.s, r, id) {
 		if !errors.Is(err, context.Canceled) {
-			sc.Errorf("%s: %v", call, err)
+			fx.Errorf("%s: %v", call, err)
 		}
 	}
-	now := sc.row(id)
-	equal(sc, "state", now.State, before.State)
-	equal(sc, "token", now.Token, before.Token)
-	equal(sc, "holder", sc.seen(5)[0], r.held[5])
-	equal(sc, "relays", len(r.beat().Relays), 1)
+	now := fx.row(id)
+	equal(fx, "state", now.State, before.State)
+	equal(fx, "token", now.Token, before.Token)
+	equal(fx, "holder", fx.currentLeases(5)[0], r.held[5])
+	equal(fx, "relays", len(r.beat().Relays), 1)
 }
 
-func cancelledWithin(sc *scene) {
-	ctx, cancel := context.WithCancel(sc.ctx())
-	err := sc.s.WithInbox(ctx, func(tx store.InboxTx) error {
+func cancelInCallback(fx *fixture) {
+	ctx, cancel := context.WithCancel(fx.ctx())
+	err := fx.s.WithInbox(ctx, func(tx store.InboxTx) error {
 		_, _, err := tx.RecordInbox(ctx, store.Handled{Consumer: "billing", ID: "m-1"})
 		cancel()
 		return err
 	})
-	sc.is(err, context.Canceled)
-	_, err = sc.s.Handled(sc.ctx(), "billing", "m-1")
-	sc.is(err, store.ErrNotFound)
-	first, _ := sc.record("billing", "m-1")
-	equal(sc, "first", first, true)
+	fx.wantError(err, context.Canceled)
+	_, err = fx.s.Handled(fx.ctx(), "billing", "m-1")
+	fx.wantError(err, store.ErrNotFound)
+	first, _ := fx.record("billing", "m-1")
+	equal(fx, "first", first, true)
 }
 
-func closedStore(sc *scene) {
-	r, id := working(sc)
-	s, end := sc.place.Open(sc.T)
+func closedStore(fx *fixture) {
+	r, id := claimedRow(fx)
+	s, end := fx.place.Open(fx.T)
 	end()
 	end()
-	for call, err := range calls(sc.ctx(), s, r, id) {
+	for call, err := range callEveryMethod(fx.ctx(), s, r, id) {
 		if err == nil {
-			sc.Errorf("%s: no error", call)
+			fx.Errorf("%s: no error", call)
 		}
 	}
 }
 
-func closedAlone(sc *scene) {
-	_, end := sc.place.Open(sc.T)
+func closedAlone(fx *fixture) {
+	_, end := fx.place.Open(fx.T)
 	end()
-	id := sc.add(newEntry(5))[0]
-	equal(sc, "state", sc.row(id).State, store.Pending)
+	id := fx.add(newEntry(5))[0]
+	equal(fx, "state", fx.row(id).State, store.Pending)
 }
 
-// panicWithin proves that a callback that panics neither keeps a lock nor
+// panicInCallback proves that a callback that panics neither keeps a lock nor
 // commits.
-func panicWithin(sc *scene) {
-	id := sc.aside(newAside("m-1", "gap"))[0]
+func panicInCallback(fx *fixture) {
+	id := fx.aside(newAside("m-1", "gap"))[0]
 	panics := func(call func()) {
 		defer func() {
 			if recover() == nil {
-				sc.Error("the panic did not reach the caller")
+				fx.Error("the panic did not reach the caller")
 			}
 		}()
 		call()
 	}
 	panics(func() {
-		_ = sc.s.WithInbox(sc.ctx(), func(tx store.InboxTx) error {
-			_, _, err := tx.RecordInbox(sc.ctx(), store.Handled{Consumer: "billing", ID: "m-1"})
-			sc.must(err)
+		_ = fx.s.WithInbox(fx.ctx(), func(tx store.InboxTx) error {
+			_, _, err := tx.RecordInbox(fx.ctx(), store.Handled{Consumer: "billing", ID: "m-1"})
+			fx.must(err)
 			panic("of the suite")
 		})
 	})
 	panics(func() {
-		_ = sc.s.ReplayAsides(sc.ctx(), []string{id}, func([]store.Aside) []string { panic("of the suite") })
+		_ = fx.s.ReplayAsides(fx.ctx(), []string{id}, func([]store.Aside) []string { panic("of the suite") })
 	})
-	first, _ := sc.record("billing", "m-1")
-	equal(sc, "first", first, true)
-	same(sc, "rows set aside", sc.asides(store.AsideFilter{}), []string{id})
+	first, _ := fx.record("billing", "m-1")
+	equal(fx, "first", first, true)
+	equalSlices(fx, "rows set aside", fx.asides(store.AsideFilter{}), []string{id})
 }

@@ -22,7 +22,7 @@ type Store interface {
 	Rollback(ctx context.Context) error
 }
 
-// Writes is what a store writes in a caller's transaction.
+// Writes are a store's writes in a caller's transaction.
 type Writes interface {
 	store.OutboxTx
 	store.InboxTx
@@ -53,7 +53,8 @@ type Env struct {
 	Slow float64
 }
 
-// Place is where the tables of one test are. All fields are required, unless they say otherwise.
+// Place is the schema or file with the tables of one test. All fields are required, unless they say
+// otherwise.
 type Place struct {
 	// Open opens a store on the place, as another process would, and does not
 	// migrate. The suite calls close once or twice.
@@ -85,7 +86,7 @@ type Place struct {
 	LockRow func(t *testing.T, id string) (unlock func())
 }
 
-// Moment is a time in a row. The set is closed.
+// Moment names a timestamp column. The set is closed.
 type Moment string
 
 // The moments.
@@ -98,21 +99,21 @@ const (
 )
 
 const (
-	// patience is how long the suite waits for what must happen, at Slow 1.
-	patience = time.Minute
+	// waitTimeout is how long the suite waits for what must happen, at Slow 1.
+	waitTimeout = time.Minute
 
-	// pollEvery is the pace of a poll.
-	pollEvery = 10 * time.Millisecond
+	// pollInterval is the pause between two checks of a condition.
+	pollInterval = 10 * time.Millisecond
 
-	// quiet is how long it watches for what must not happen.
-	quiet = 150 * time.Millisecond
+	// quietPeriod is how long it watches for what must not happen.
+	quietPeriod = 150 * time.Millisecond
 )
 
-func (e *Env) patience() time.Duration {
+func (e *Env) timeout() time.Duration {
 	if e.Slow > 0 {
-		return time.Duration(float64(patience) * e.Slow)
+		return time.Duration(float64(waitTimeout) * e.Slow)
 	}
-	return patience
+	return waitTimeout
 }
 
 func (e *Env) check(t *testing.T) {

@@ -9,31 +9,31 @@ var foreignCases = []testCase{
 	{name: "a_foreign_row_is_seen", run: foreignSeen},
 }
 
-func foreignStopsNobody(sc *scene) {
-	first := sc.add(keyed(5, "k"))
-	sc.place.Foreign(sc.T, 5)
-	ids := append(first, sc.add(keyed(5, "k"), newEntry(5))...)
-	r := sc.holder(5)
+func foreignStopsNobody(fx *fixture) {
+	first := fx.add(keyedEntry(5, "k"))
+	fx.place.Foreign(fx.T, 5)
+	ids := append(first, fx.add(keyedEntry(5, "k"), newEntry(5))...)
+	r := fx.relayHolding(5)
 	published := map[string]bool{}
 	for _, row := range r.publish(5) {
 		published[row.ID] = true
 	}
 	for _, id := range ids {
-		equal(sc, "published", published[id], true)
-		equal(sc, "state", sc.row(id).State, store.Published)
+		equal(fx, "published", published[id], true)
+		equal(fx, "state", fx.row(id).State, store.Published)
 	}
-	equal(sc, "places", len(r.look().Places), 0)
-	_, err := sc.s.Prune(sc.ctx(), 0, 100, func([]store.Row) error { return nil })
-	sc.must(err)
-	sc.rearm(store.Filter{})
+	equal(fx, "places", len(r.poll().Places), 0)
+	_, err := fx.s.Prune(fx.ctx(), 0, 100, func([]store.Row) error { return nil })
+	fx.must(err)
+	fx.rearm(store.Filter{})
 }
 
-func foreignSeen(sc *scene) {
-	n := sc.place.Foreign(sc.T, 5)
-	equal(sc, "listed", len(sc.listed(store.Filter{})), n)
+func foreignSeen(fx *fixture) {
+	n := fx.place.Foreign(fx.T, 5)
+	equal(fx, "listed", len(fx.listed(store.Filter{})), n)
 	count := 0
-	for _, g := range sc.groups() {
+	for _, g := range fx.groups() {
 		count += g.Count
 	}
-	equal(sc, "counted", count, n)
+	equal(fx, "counted", count, n)
 }

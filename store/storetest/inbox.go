@@ -10,13 +10,13 @@ import (
 
 var inboxCases = []testCase{
 	{name: "the_first_is_recorded_and_the_second_is_a_duplicate", run: inboxTwice},
-	{name: "in_a_callers_transaction_too", run: eachKind(inboxInTx)},
+	{name: "in_a_callers_transaction_too", run: eachTxKind(inboxInTx)},
 	{name: "a_rollback_makes_the_next_one_the_first", run: inboxRollback},
 	{name: "another_consumer_of_the_same_message_is_first", run: inboxOtherConsumer},
 	{name: "many_at_once_have_one_first", run: inboxAtOnce},
-	{name: "who_comes_while_one_records_waits_for_its_commit", run: func(sc *scene) { inboxWaits(sc, true) }},
-	{name: "who_comes_while_one_records_waits_for_its_rollback", run: func(sc *scene) { inboxWaits(sc, false) }},
-	{name: "what_is_forgotten_is_handled_again", run: eachKind(inboxForget)},
+	{name: "who_comes_while_one_records_waits_for_its_commit", run: func(fx *fixture) { inboxWaits(fx, true) }},
+	{name: "who_comes_while_one_records_waits_for_its_rollback", run: func(fx *fixture) { inboxWaits(fx, false) }},
+	{name: "what_is_forgotten_is_handled_again", run: eachTxKind(inboxForget)},
 	{name: "a_message_never_seen_is_not_found", run: inboxNotFound},
 	{name: "consumers_are_counted", run: inboxCounts},
 	{name: "prune_removes_the_oldest_of_one_consumer", run: inboxPrune},
@@ -24,95 +24,95 @@ var inboxCases = []testCase{
 }
 
 // record notes a message in a transaction of the store's own.
-func (sc *scene) record(consumer, id string) (bool, store.Handled) {
-	sc.Helper()
+func (fx *fixture) record(consumer, id string) (bool, store.Handled) {
+	fx.Helper()
 	var first bool
 	var was store.Handled
-	sc.must(sc.s.WithInbox(sc.ctx(), func(tx store.InboxTx) (err error) {
-		first, was, err = tx.RecordInbox(sc.ctx(), store.Handled{Consumer: consumer, ID: id})
+	fx.must(fx.s.WithInbox(fx.ctx(), func(tx store.InboxTx) (err error) {
+		first, was, err = tx.RecordInbox(fx.ctx(), store.Handled{Consumer: consumer, ID: id})
 		return err
 	}))
 	return first, was
 }
 
-func (sc *scene) handled(consumer, id string) store.Handled {
-	sc.Helper()
-	h, err := sc.s.Handled(sc.ctx(), consumer, id)
-	sc.must(err)
+func (fx *fixture) handled(consumer, id string) store.Handled {
+	fx.Helper()
+	h, err := fx.s.Handled(fx.ctx(), consumer, id)
+	fx.must(err)
 	return h
 }
 
-func inboxTwice(sc *scene) {
+func inboxTwice(fx *fixture) {
 	first := false
-	sc.must(sc.s.WithInbox(sc.ctx(), func(tx store.InboxTx) (err error) {
-		first, _, err = tx.RecordInbox(sc.ctx(), store.Handled{Consumer: "billing", ID: "m-1", Replay: "r-1"})
+	fx.must(fx.s.WithInbox(fx.ctx(), func(tx store.InboxTx) (err error) {
+		first, _, err = tx.RecordInbox(fx.ctx(), store.Handled{Consumer: "billing", ID: "m-1", Replay: "r-1"})
 		return err
 	}))
-	equal(sc, "first", first, true)
-	h := sc.handled("billing", "m-1")
-	equal(sc, "duplicates", h.Duplicates, 0)
+	equal(fx, "first", first, true)
+	h := fx.handled("billing", "m-1")
+	equal(fx, "duplicates", h.Duplicates, 0)
 	for i := range 2 {
-		first, was := sc.record("billing", "m-1")
-		equal(sc, "first", first, false)
-		equal(sc, "replay of the first record", was.Replay, "r-1")
-		equal(sc, "whose record", was.Consumer+" "+was.ID, "billing m-1")
-		equal(sc, "time of the first record", was.At.Equal(h.At), true)
-		equal(sc, "duplicates", sc.handled("billing", "m-1").Duplicates, i+1)
+		first, was := fx.record("billing", "m-1")
+		equal(fx, "first", first, false)
+		equal(fx, "replay of the first record", was.Replay, "r-1")
+		equal(fx, "whose record", was.Consumer+" "+was.ID, "billing m-1")
+		equal(fx, "time of the first record", was.At.Equal(h.At), true)
+		equal(fx, "duplicates", fx.handled("billing", "m-1").Duplicates, i+1)
 	}
 	if h.At.IsZero() || h.At.Location() != time.UTC {
-		sc.Errorf("recorded at %v", h.At)
+		fx.Errorf("recorded at %v", h.At)
 	}
 }
 
-func inboxInTx(sc *scene, kind string) {
-	tx := sc.beginKind(kind)
+func inboxInTx(fx *fixture, kind string) {
+	tx := fx.beginKind(kind)
 	id := newID()
 	for i := range 2 {
-		first, _, err := tx.RecordInbox(sc.ctx(), store.Handled{Consumer: "billing", ID: id})
-		sc.must(err)
-		equal(sc, "first", first, i == 0)
+		first, _, err := tx.RecordInbox(fx.ctx(), store.Handled{Consumer: "billing", ID: id})
+		fx.must(err)
+		equal(fx, "first", first, i == 0)
 	}
-	_, err := sc.s.Handled(sc.ctx(), "billing", id)
-	sc.is(err, store.ErrNotFound)
-	sc.must(tx.Commit(sc.ctx()))
-	equal(sc, "duplicates", sc.handled("billing", id).Duplicates, 1)
+	_, err := fx.s.Handled(fx.ctx(), "billing", id)
+	fx.wantError(err, store.ErrNotFound)
+	fx.must(tx.Commit(fx.ctx()))
+	equal(fx, "duplicates", fx.handled("billing", id).Duplicates, 1)
 }
 
-func inboxRollback(sc *scene) {
-	tx := sc.begin()
-	first, _, err := tx.RecordInbox(sc.ctx(), store.Handled{Consumer: "billing", ID: "m-1"})
-	sc.must(err)
-	equal(sc, "first", first, true)
-	sc.must(tx.Rollback(sc.ctx()))
+func inboxRollback(fx *fixture) {
+	tx := fx.begin()
+	first, _, err := tx.RecordInbox(fx.ctx(), store.Handled{Consumer: "billing", ID: "m-1"})
+	fx.must(err)
+	equal(fx, "first", first, true)
+	fx.must(tx.Rollback(fx.ctx()))
 	failure := errors.New("the effect failed")
-	sc.is(sc.s.WithInbox(sc.ctx(), func(tx store.InboxTx) error {
-		first, _, err := tx.RecordInbox(sc.ctx(), store.Handled{Consumer: "billing", ID: "m-1"})
+	fx.wantError(fx.s.WithInbox(fx.ctx(), func(tx store.InboxTx) error {
+		first, _, err := tx.RecordInbox(fx.ctx(), store.Handled{Consumer: "billing", ID: "m-1"})
 		if err == nil && !first {
 			return errors.New("a record that was rolled back is there")
 		}
 		return errors.Join(err, failure)
 	}), failure)
-	first, _ = sc.record("billing", "m-1")
-	equal(sc, "first, after two rollbacks", first, true)
+	first, _ = fx.record("billing", "m-1")
+	equal(fx, "first, after two rollbacks", first, true)
 }
 
-func inboxOtherConsumer(sc *scene) {
+func inboxOtherConsumer(fx *fixture) {
 	for _, consumer := range []string{"billing", "shipping", "Billing", ""} {
-		first, _ := sc.record(consumer, "m-1")
-		equal(sc, "first of "+consumer, first, true)
+		first, _ := fx.record(consumer, "m-1")
+		equal(fx, "first of "+consumer, first, true)
 	}
 }
 
-func inboxAtOnce(sc *scene) {
+func inboxAtOnce(fx *fixture) {
 	const workers = 8
 	type result struct {
 		first bool
 		err   error
 	}
 	results := make(chan result, workers)
-	stores := []Store{sc.s, sc.open()}
+	stores := []Store{fx.s, fx.open()}
 	for i := range workers {
-		s, ctx := stores[i%len(stores)], sc.ctx()
+		s, ctx := stores[i%len(stores)], fx.ctx()
 		go func() {
 			var r result
 			r.err = s.WithInbox(ctx, func(tx store.InboxTx) (err error) {
@@ -124,21 +124,21 @@ func inboxAtOnce(sc *scene) {
 	}
 	firsts := 0
 	for range workers {
-		r := within(sc, "a record", results)
-		sc.must(r.err)
+		r := receive(fx, "a record", results)
+		fx.must(r.err)
 		if r.first {
 			firsts++
 		}
 	}
-	equal(sc, "firsts", firsts, 1)
-	equal(sc, "duplicates", sc.handled("billing", "m-1").Duplicates, workers-1)
+	equal(fx, "firsts", firsts, 1)
+	equal(fx, "duplicates", fx.handled("billing", "m-1").Duplicates, workers-1)
 }
 
-func inboxWaits(sc *scene, commit bool) {
-	tx := sc.begin()
-	_, _, err := tx.RecordInbox(sc.ctx(), store.Handled{Consumer: "billing", ID: "m-1"})
-	sc.must(err)
-	other, ctx := sc.open(), sc.ctx()
+func inboxWaits(fx *fixture, commit bool) {
+	tx := fx.begin()
+	_, _, err := tx.RecordInbox(fx.ctx(), store.Handled{Consumer: "billing", ID: "m-1"})
+	fx.must(err)
+	other, ctx := fx.open(), fx.ctx()
 	results := make(chan string, 1)
 	go func() {
 		results <- fmt.Sprint(other.WithInbox(ctx, func(tx store.InboxTx) error {
@@ -149,99 +149,99 @@ func inboxWaits(sc *scene, commit bool) {
 			return err
 		}))
 	}()
-	notYet(sc, "the second record", results)
+	expectNoResult(fx, "the second record", results)
 	if commit {
-		sc.must(tx.Commit(sc.ctx()))
+		fx.must(tx.Commit(fx.ctx()))
 	} else {
-		sc.must(tx.Rollback(sc.ctx()))
+		fx.must(tx.Rollback(fx.ctx()))
 	}
-	equal(sc, "what came of the second", within(sc, "the second record", results), "<nil>")
+	equal(fx, "what came of the second", receive(fx, "the second record", results), "<nil>")
 }
 
-func inboxForget(sc *scene, kind string) {
+func inboxForget(fx *fixture, kind string) {
 	id := newID()
-	sc.record("billing", id)
-	sc.record("shipping", id)
-	tx := sc.beginKind(kind)
-	sc.must(tx.ForgetInbox(sc.ctx(), "billing", id))
-	sc.must(tx.ForgetInbox(sc.ctx(), "billing", id))
-	sc.must(tx.Commit(sc.ctx()))
-	first, _ := sc.record("billing", id)
-	equal(sc, "first", first, true)
-	first, _ = sc.record("shipping", id)
-	equal(sc, "first of another consumer", first, false)
+	fx.record("billing", id)
+	fx.record("shipping", id)
+	tx := fx.beginKind(kind)
+	fx.must(tx.ForgetInbox(fx.ctx(), "billing", id))
+	fx.must(tx.ForgetInbox(fx.ctx(), "billing", id))
+	fx.must(tx.Commit(fx.ctx()))
+	first, _ := fx.record("billing", id)
+	equal(fx, "first", first, true)
+	first, _ = fx.record("shipping", id)
+	equal(fx, "first of another consumer", first, false)
 }
 
-func inboxNotFound(sc *scene) {
-	_, err := sc.s.Handled(sc.ctx(), "billing", "m-1")
-	sc.is(err, store.ErrNotFound)
-	_, err = sc.s.Mark(sc.ctx(), "billing", "order-1")
-	sc.is(err, store.ErrNotFound)
+func inboxNotFound(fx *fixture) {
+	_, err := fx.s.Handled(fx.ctx(), "billing", "m-1")
+	fx.wantError(err, store.ErrNotFound)
+	_, err = fx.s.Mark(fx.ctx(), "billing", "order-1")
+	fx.wantError(err, store.ErrNotFound)
 }
 
-func inboxCounts(sc *scene) {
+func inboxCounts(fx *fixture) {
 	for _, id := range []string{"m-1", "m-2", "m-1", "m-1"} {
-		sc.record("billing", id)
+		fx.record("billing", id)
 	}
-	sc.record("shipping", "m-1")
-	sc.place.Backdate(sc.T, Handled, "m-2", time.Hour)
-	inboxes, err := sc.s.Inboxes(sc.ctx())
-	sc.must(err)
-	equal(sc, "consumers", len(inboxes), 2)
+	fx.record("shipping", "m-1")
+	fx.place.Backdate(fx.T, Handled, "m-2", time.Hour)
+	inboxes, err := fx.s.Inboxes(fx.ctx())
+	fx.must(err)
+	equal(fx, "consumers", len(inboxes), 2)
 	for _, in := range inboxes {
 		switch in.Consumer {
 		case "billing":
-			equal(sc, "records", in.Count, 2)
-			equal(sc, "duplicates", in.Duplicates, 2)
+			equal(fx, "records", in.Count, 2)
+			equal(fx, "duplicates", in.Duplicates, 2)
 			if in.Oldest < time.Hour || in.Oldest > 2*time.Hour {
-				sc.Errorf("the oldest is %v old", in.Oldest)
+				fx.Errorf("the oldest is %v old", in.Oldest)
 			}
 		case "shipping":
-			equal(sc, "records", in.Count, 1)
+			equal(fx, "records", in.Count, 1)
 		default:
-			sc.Errorf("there is a consumer %q", in.Consumer)
+			fx.Errorf("there is a consumer %q", in.Consumer)
 		}
 	}
 }
 
-func inboxPrune(sc *scene) {
+func inboxPrune(fx *fixture) {
 	for i, id := range []string{"m-1", "m-2", "m-3", "m-4"} {
-		sc.record("billing", id)
-		sc.place.Backdate(sc.T, Handled, id, time.Duration(4-i)*time.Hour)
+		fx.record("billing", id)
+		fx.place.Backdate(fx.T, Handled, id, time.Duration(4-i)*time.Hour)
 	}
-	sc.record("shipping", "m-5")
-	sc.place.Backdate(sc.T, Handled, "m-5", 9*time.Hour)
+	fx.record("shipping", "m-5")
+	fx.place.Backdate(fx.T, Handled, "m-5", 9*time.Hour)
 	for _, want := range []int{2, 1, 0} {
-		n, err := sc.s.PruneInbox(sc.ctx(), "billing", 90*time.Minute, 2)
-		sc.must(err)
-		equal(sc, "removed", n, want)
-		_, err = sc.s.Handled(sc.ctx(), "billing", "m-2")
-		sc.is(err, store.ErrNotFound)
+		n, err := fx.s.PruneInbox(fx.ctx(), "billing", 90*time.Minute, 2)
+		fx.must(err)
+		equal(fx, "removed", n, want)
+		_, err = fx.s.Handled(fx.ctx(), "billing", "m-2")
+		fx.wantError(err, store.ErrNotFound)
 	}
-	sc.handled("billing", "m-4")
-	sc.handled("shipping", "m-5")
+	fx.handled("billing", "m-4")
+	fx.handled("shipping", "m-5")
 }
 
-// inboxPruneAside has a message that was set aside three hours ago. What was handled since
-// may be it, come a second time.
-func inboxPruneAside(sc *scene) {
+// inboxPruneAside has a message that was set aside three hours ago. A newer record may belong to a
+// redelivery of it.
+func inboxPruneAside(fx *fixture) {
 	for id, age := range map[string]time.Duration{"long before": 5 * time.Hour, "since": 2 * time.Hour} {
 		for _, consumer := range []string{"billing", "shipping"} {
-			sc.record(consumer, id)
+			fx.record(consumer, id)
 		}
-		sc.place.Backdate(sc.T, Handled, id, age)
+		fx.place.Backdate(fx.T, Handled, id, age)
 	}
-	waits := sc.aside(newAside("m-1", "invalid_state"))[0]
-	sc.place.Backdate(sc.T, SetAside, waits, 3*time.Hour)
+	waits := fx.aside(newAside("m-1", "invalid_state"))[0]
+	fx.place.Backdate(fx.T, SetAside, waits, 3*time.Hour)
 	for consumer, want := range map[string]int{"billing": 1, "shipping": 2} {
-		n, err := sc.s.PruneInbox(sc.ctx(), consumer, time.Hour, 100)
-		sc.must(err)
-		equal(sc, "removed of "+consumer, n, want)
+		n, err := fx.s.PruneInbox(fx.ctx(), consumer, time.Hour, 100)
+		fx.must(err)
+		equal(fx, "removed of "+consumer, n, want)
 	}
-	sc.handled("billing", "since")
-	_, err := sc.s.DropAside(sc.ctx(), waits)
-	sc.must(err)
-	n, err := sc.s.PruneInbox(sc.ctx(), "billing", time.Hour, 100)
-	sc.must(err)
-	equal(sc, "removed once nothing is set aside", n, 1)
+	fx.handled("billing", "since")
+	_, err := fx.s.DropAside(fx.ctx(), waits)
+	fx.must(err)
+	n, err := fx.s.PruneInbox(fx.ctx(), "billing", time.Hour, 100)
+	fx.must(err)
+	equal(fx, "removed once nothing is set aside", n, 1)
 }

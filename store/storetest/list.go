@@ -14,69 +14,69 @@ var listCases = []testCase{
 }
 
 // listed returns the ids that a filter selects.
-func (sc *scene) listed(f store.Filter) []string {
-	sc.Helper()
-	rows, err := sc.s.List(sc.ctx(), f)
-	sc.must(err)
+func (fx *fixture) listed(f store.Filter) []string {
+	fx.Helper()
+	rows, err := fx.s.List(fx.ctx(), f)
+	fx.must(err)
 	return rowIDs(rows)
 }
 
-// mixed is an outbox with a row of each kind: published, failed, publishing,
+// rowsInEveryState is an outbox with a row of each kind: published, failed, publishing,
 // pending.
-func mixed(sc *scene) (ids []string, r *relay) {
-	sc.Helper()
-	r = sc.holder(5)
-	ids = append(ids, sc.add(to(5, "a"))...)
+func rowsInEveryState(fx *fixture) (ids []string, r *fakeRelay) {
+	fx.Helper()
+	r = fx.relayHolding(5)
+	ids = append(ids, fx.add(entryFor(5, "a"))...)
 	r.publish(5)
-	ids = append(ids, sc.add(to(5, "a"))...)
-	r.failed(5, store.ClassMissing)
-	ids = append(ids, sc.add(to(5, "b"))...)
+	ids = append(ids, fx.add(entryFor(5, "a"))...)
+	r.failRows(5, store.ClassMissing)
+	ids = append(ids, fx.add(entryFor(5, "b"))...)
 	r.claim(5)
-	last := to(5, "b")
+	last := entryFor(5, "b")
 	last.Type = "order.paid.v1"
-	return append(ids, sc.add(last)...), r
+	return append(ids, fx.add(last)...), r
 }
 
-func listFilters(sc *scene) {
-	ids, _ := mixed(sc)
-	sc.place.Backdate(sc.T, Created, ids[1], time.Hour)
-	same(sc, "all", sc.listed(store.Filter{}), ids)
-	same(sc, "by id", sc.listed(store.Filter{IDs: []string{ids[3], newID(), ids[0]}}), []string{ids[0], ids[3]})
-	same(sc, "by state", sc.listed(store.Filter{State: store.Failed}), ids[1:2])
-	same(sc, "by destination", sc.listed(store.Filter{Destination: "b"}), ids[2:])
-	same(sc, "by class", sc.listed(store.Filter{Class: store.ClassMissing}), ids[1:2])
-	same(sc, "by type", sc.listed(store.Filter{Type: "order.paid.v1"}), ids[3:])
-	same(sc, "by age", sc.listed(store.Filter{Before: time.Minute}), ids[1:2])
-	same(sc, "by something that is not there", sc.listed(store.Filter{Destination: "c"}), nil)
-	nameless := sc.add(to(5, ""))
-	same(sc, "without a destination", sc.listed(store.Filter{NoDestination: true}), nameless)
+func listFilters(fx *fixture) {
+	ids, _ := rowsInEveryState(fx)
+	fx.place.Backdate(fx.T, Created, ids[1], time.Hour)
+	equalSlices(fx, "all", fx.listed(store.Filter{}), ids)
+	equalSlices(fx, "by id", fx.listed(store.Filter{IDs: []string{ids[3], newID(), ids[0]}}), []string{ids[0], ids[3]})
+	equalSlices(fx, "by state", fx.listed(store.Filter{State: store.Failed}), ids[1:2])
+	equalSlices(fx, "by destination", fx.listed(store.Filter{Destination: "b"}), ids[2:])
+	equalSlices(fx, "by class", fx.listed(store.Filter{Class: store.ClassMissing}), ids[1:2])
+	equalSlices(fx, "by type", fx.listed(store.Filter{Type: "order.paid.v1"}), ids[3:])
+	equalSlices(fx, "by age", fx.listed(store.Filter{Before: time.Minute}), ids[1:2])
+	equalSlices(fx, "by something that is not there", fx.listed(store.Filter{Destination: "c"}), nil)
+	nameless := fx.add(entryFor(5, ""))
+	equalSlices(fx, "without a destination", fx.listed(store.Filter{NoDestination: true}), nameless)
 }
 
-func listTogether(sc *scene) {
-	ids, _ := mixed(sc)
-	same(sc, "two filters", sc.listed(store.Filter{Destination: "b", State: store.Pending}), ids[3:])
-	same(sc, "two that contradict", sc.listed(store.Filter{IDs: ids[:1], State: store.Pending}), nil)
+func listTogether(fx *fixture) {
+	ids, _ := rowsInEveryState(fx)
+	equalSlices(fx, "two filters", fx.listed(store.Filter{Destination: "b", State: store.Pending}), ids[3:])
+	equalSlices(fx, "two that contradict", fx.listed(store.Filter{IDs: ids[:1], State: store.Pending}), nil)
 }
 
-func listPages(sc *scene) {
-	ids := sc.add(entries(5, 5)...)
+func listPages(fx *fixture) {
+	ids := fx.add(newEntries(5, 5)...)
 	var got []string
 	f := store.Filter{Limit: 2}
 	for range 3 {
-		rows, err := sc.s.List(sc.ctx(), f)
-		sc.must(err)
+		rows, err := fx.s.List(fx.ctx(), f)
+		fx.must(err)
 		got = append(got, rowIDs(rows)...)
 		f.After = rows[len(rows)-1].Seq
 	}
-	same(sc, "all pages", got, ids)
-	equal(sc, "after the last", len(sc.listed(f)), 0)
+	equalSlices(fx, "all pages", got, ids)
+	equal(fx, "after the last", len(fx.listed(f)), 0)
 }
 
-func listNoID(sc *scene) {
-	sc.add(newEntry(5))
+func listNoID(fx *fixture) {
+	fx.add(newEntry(5))
 	for _, id := range []string{newID(), "", "order-1", "'; --", "\x00"} {
-		_, err := sc.s.Row(sc.ctx(), id)
-		sc.is(err, store.ErrNotFound)
-		equal(sc, "listed", len(sc.listed(store.Filter{IDs: []string{id}})), 0)
+		_, err := fx.s.Row(fx.ctx(), id)
+		fx.wantError(err, store.ErrNotFound)
+		equal(fx, "listed", len(fx.listed(store.Filter{IDs: []string{id}})), 0)
 	}
 }

@@ -26,281 +26,281 @@ var orderCases = []testCase{
 	{name: "a_claim_waits_for_who_writes", wholeLocks: true, run: claimWaits},
 }
 
-// wait records one claimed row as to be tried again after d.
-func (r *relay) wait(row store.Row, d time.Duration) {
+// retryAfter records one claimed row as to be tried again after d.
+func (r *fakeRelay) retryAfter(row store.Row, d time.Duration) {
 	r.Helper()
 	o := store.Outcome{ID: row.ID, State: store.Pending, Class: store.ClassRefused, Error: "full", Refused: true, Wait: d}
-	same(r.scene, "recorded", r.record(o), []string{row.ID})
+	equalSlices(r.fixture, "recorded", r.record(o), []string{row.ID})
 }
 
-func waitHoldsKey(sc *scene) {
-	sc.add(keyed(4, "k"))
-	r := sc.holder(4)
-	r.wait(r.claim(4)[0], time.Hour)
-	same1 := keyed(4, "k")
-	otherKey := keyed(4, "other")
+func waitHoldsKey(fx *fixture) {
+	fx.add(keyedEntry(4, "k"))
+	r := fx.relayHolding(4)
+	r.retryAfter(r.claim(4)[0], time.Hour)
+	same1 := keyedEntry(4, "k")
+	otherKey := keyedEntry(4, "other")
 	noKey := newEntry(4)
-	otherPlace := keyed(4, "k")
+	otherPlace := keyedEntry(4, "k")
 	otherPlace.Destination = "elsewhere"
-	sc.add(same1, otherKey, noKey, otherPlace)
-	same(sc, "claimed", rowIDs(r.claim(4)), []string{otherKey.ID, noKey.ID, otherPlace.ID})
-	equal(sc, "state of the row of the same key", sc.row(same1.ID).State, store.Pending)
+	fx.add(same1, otherKey, noKey, otherPlace)
+	equalSlices(fx, "claimed", rowIDs(r.claim(4)), []string{otherKey.ID, noKey.ID, otherPlace.ID})
+	equal(fx, "state of the row of the same key", fx.row(same1.ID).State, store.Pending)
 }
 
-func waitWithoutKey(sc *scene) {
-	sc.add(newEntry(4))
-	r := sc.holder(4)
-	r.wait(r.claim(4)[0], time.Hour)
-	ids := sc.add(newEntry(4), keyed(4, "k"))
-	same(sc, "claimed", rowIDs(r.claim(4)), ids)
+func waitWithoutKey(fx *fixture) {
+	fx.add(newEntry(4))
+	r := fx.relayHolding(4)
+	r.retryAfter(r.claim(4)[0], time.Hour)
+	ids := fx.add(newEntry(4), keyedEntry(4, "k"))
+	equalSlices(fx, "claimed", rowIDs(r.claim(4)), ids)
 }
 
 // waitEnds proves that the row that waited goes alone, and the others when it
 // is published.
-func waitEnds(sc *scene) {
-	ids := sc.add(keyed(4, "k"))
-	r := sc.holder(4)
-	ids = append(ids, sc.add(keyed(4, "k"), keyed(4, "k"))...)
-	first := r.of(4)
+func waitEnds(fx *fixture) {
+	ids := fx.add(keyedEntry(4, "k"))
+	r := fx.relayHolding(4)
+	ids = append(ids, fx.add(keyedEntry(4, "k"), keyedEntry(4, "k"))...)
+	first := r.claimRequest(4)
 	first.Limit = 1
-	r.wait(r.claimAs(first)[0], time.Second)
+	r.retryAfter(r.claimAs(first)[0], time.Second)
 	var got []string
-	sc.eventually("the row is claimed", func() bool {
+	fx.eventually("the row is claimed", func() bool {
 		got = rowIDs(r.claim(4))
 		return len(got) > 0
 	})
-	same(sc, "claimed first", got, ids[:1])
-	equal(sc, "claimed meanwhile", len(r.claim(4)), 0)
+	equalSlices(fx, "claimed first", got, ids[:1])
+	equal(fx, "claimed meanwhile", len(r.claim(4)), 0)
 	r.record(store.Outcome{ID: ids[0], State: store.Published, Confirmed: 1})
-	same(sc, "claimed then", rowIDs(r.claim(4)), ids[1:])
+	equalSlices(fx, "claimed then", rowIDs(r.claim(4)), ids[1:])
 }
 
-func waitStarvesNobody(sc *scene) {
-	sc.add(keyed(4, "k"))
-	r := sc.holder(4)
-	r.wait(r.claim(4)[0], time.Hour)
-	held := entries(300, 4)
+func waitStarvesNobody(fx *fixture) {
+	fx.add(keyedEntry(4, "k"))
+	r := fx.relayHolding(4)
+	r.retryAfter(r.claim(4)[0], time.Hour)
+	held := newEntries(300, 4)
 	for i := range held {
 		held[i].OrderingKey = "k"
 	}
-	sc.add(held...)
-	free := sc.add(keyed(4, "free"))
-	c := r.of(4)
+	fx.add(held...)
+	free := fx.add(keyedEntry(4, "free"))
+	c := r.claimRequest(4)
 	c.Limit = 10
-	same(sc, "claimed", rowIDs(r.claimAs(c)), free)
+	equalSlices(fx, "claimed", rowIDs(r.claimAs(c)), free)
 }
 
-// backBehindWait is of rows to be left for a human on a strict route: each of them would
-// hold its key if its relay died.
-func backBehindWait(sc *scene) {
-	rows := []store.Entry{keyed(4, "k"), keyed(4, "k"), keyed(4, "k")}
+// backBehindWait covers rows to be left for a human on a strict route: each of them would hold its key if
+// its relay died.
+func backBehindWait(fx *fixture) {
+	rows := []store.Entry{keyedEntry(4, "k"), keyedEntry(4, "k"), keyedEntry(4, "k")}
 	for i := range rows {
 		rows[i].Leave = true
 	}
-	ids := sc.add(rows...)
-	r := sc.holder(4)
-	strict := r.of(4)
+	ids := fx.add(rows...)
+	r := fx.relayHolding(4)
+	strict := r.claimRequest(4)
 	strict.Strict = true
 	claimed := r.claimAs(strict)
-	same(sc, "claimed", rowIDs(claimed), ids)
-	r.wait(claimed[0], time.Hour)
+	equalSlices(fx, "claimed", rowIDs(claimed), ids)
+	r.retryAfter(claimed[0], time.Hour)
 	r.record(store.Outcome{ID: ids[1], State: store.Pending}, store.Outcome{ID: ids[2], State: store.Pending})
-	r.look()
-	same(sc, "claimed past the one that waits", rowIDs(r.claimAs(strict)), nil)
+	r.poll()
+	equalSlices(fx, "claimed past the one that waits", rowIDs(r.claimAs(strict)), nil)
 }
 
-func futureHoldsNobody(sc *scene) {
-	future := keyed(4, "k")
+func futureHoldsNobody(fx *fixture) {
+	future := keyedEntry(4, "k")
 	future.NotBefore = time.Now().Add(time.Hour)
-	ids := sc.add(future, keyed(4, "k"))
-	same(sc, "claimed", rowIDs(sc.holder(4).claim(4)), ids[1:])
+	ids := fx.add(future, keyedEntry(4, "k"))
+	equalSlices(fx, "claimed", rowIDs(fx.relayHolding(4).claim(4)), ids[1:])
 }
 
-func failedHoldsNobody(sc *scene) {
-	sc.add(keyed(4, "k"))
-	r := sc.holder(4)
-	r.failed(4, store.ClassUnrouted)
-	ids := sc.add(keyed(4, "k"))
-	same(sc, "claimed", rowIDs(r.claim(4)), ids)
+func failedHoldsNobody(fx *fixture) {
+	fx.add(keyedEntry(4, "k"))
+	r := fx.relayHolding(4)
+	r.failRows(4, store.ClassUnrouted)
+	ids := fx.add(keyedEntry(4, "k"))
+	equalSlices(fx, "claimed", rowIDs(r.claim(4)), ids)
 }
 
-// stopped is a key whose first row has failed and holds the second.
-func stopped(sc *scene) (ids []string, r *relay) {
-	sc.Helper()
-	ids = sc.add(keyed(4, "k"), keyed(4, "k"))
-	r = sc.holder(4)
-	c := r.of(4)
+// blockedKey is a key whose first row has failed and holds the second.
+func blockedKey(fx *fixture) (ids []string, r *fakeRelay) {
+	fx.Helper()
+	ids = fx.add(keyedEntry(4, "k"), keyedEntry(4, "k"))
+	r = fx.relayHolding(4)
+	c := r.claimRequest(4)
 	c.Limit = 1
 	r.claimAs(c)
 	r.record(store.Outcome{ID: ids[0], State: store.Failed, Class: store.ClassInvalid, Error: "too large", Holds: true})
-	other := sc.add(keyed(4, "other"))
-	same(sc, "claimed of other keys", rowIDs(r.claim(4)), other)
+	other := fx.add(keyedEntry(4, "other"))
+	equalSlices(fx, "claimed of other keys", rowIDs(r.claim(4)), other)
 	return ids, r
 }
 
-func failedHoldsKey(sc *scene) {
-	ids, r := stopped(sc)
-	equal(sc, "rows that were armed again", sc.rearm(store.Filter{IDs: ids}), 1)
+func failedHoldsKey(fx *fixture) {
+	ids, r := blockedKey(fx)
+	equal(fx, "rows that were armed again", fx.rearm(store.Filter{IDs: ids}), 1)
 	var got []string
-	sc.eventually("it is claimed", func() bool {
+	fx.eventually("it is claimed", func() bool {
 		got = rowIDs(r.claim(4))
 		return len(got) > 0
 	})
-	same(sc, "claimed", got, ids[:1])
+	equalSlices(fx, "claimed", got, ids[:1])
 	r.record(store.Outcome{ID: ids[0], State: store.Published, Confirmed: 1})
-	same(sc, "claimed then", rowIDs(r.claim(4)), ids[1:])
+	equalSlices(fx, "claimed then", rowIDs(r.claim(4)), ids[1:])
 }
 
-// rearmedInOrder is of rows of one key that all failed, as those do that a dead relay had
-// claimed on a strict route: each of them holds the key.
-func rearmedInOrder(sc *scene) {
-	ids := sc.add(keyed(4, "k"), keyed(4, "k"), keyed(4, "k"))
-	r := sc.holder(4)
+// rearmedInOrder covers rows of one key that all failed, as those do that a dead relay had claimed on a
+// strict route: each of them holds the key.
+func rearmedInOrder(fx *fixture) {
+	ids := fx.add(keyedEntry(4, "k"), keyedEntry(4, "k"), keyedEntry(4, "k"))
+	r := fx.relayHolding(4)
 	for _, row := range r.claim(4) {
 		r.record(store.Outcome{ID: row.ID, State: store.Failed, Holds: true, Class: store.ClassUnknown})
 	}
-	equal(sc, "rows that were armed again", sc.rearm(store.Filter{IDs: ids[:2]}), 2)
-	first := r.of(4)
+	equal(fx, "rows that were armed again", fx.rearm(store.Filter{IDs: ids[:2]}), 2)
+	first := r.claimRequest(4)
 	first.Limit = 1
 	var got []store.Row
-	sc.eventually("the first is claimed", func() bool {
-		r.look()
+	fx.eventually("the first is claimed", func() bool {
+		r.poll()
 		got = r.claimAs(first)
 		return len(got) > 0
 	})
-	same(sc, "claimed", rowIDs(got), ids[:1])
-	r.wait(got[0], time.Hour)
-	same(sc, "claimed past the one that waits", rowIDs(r.claim(4)), nil)
+	equalSlices(fx, "claimed", rowIDs(got), ids[:1])
+	r.retryAfter(got[0], time.Hour)
+	equalSlices(fx, "claimed past the one that waits", rowIDs(r.claim(4)), nil)
 }
 
-// holderOvertakesNobody is of a row that went back unsent, before two that hold its key.
-func holderOvertakesNobody(sc *scene) {
-	ids := sc.add(keyed(4, "k"), keyed(4, "k"), keyed(4, "k"))
-	r := sc.holder(4)
-	same(sc, "claimed", rowIDs(r.claim(4)), ids)
+// holderOvertakesNobody covers a row that went back unsent, before two that hold its key.
+func holderOvertakesNobody(fx *fixture) {
+	ids := fx.add(keyedEntry(4, "k"), keyedEntry(4, "k"), keyedEntry(4, "k"))
+	r := fx.relayHolding(4)
+	equalSlices(fx, "claimed", rowIDs(r.claim(4)), ids)
 	for _, id := range ids[1:] {
 		r.record(store.Outcome{ID: id, State: store.Failed, Holds: true, Class: store.ClassUnknown})
 	}
-	equal(sc, "rows that were armed again", sc.rearm(store.Filter{IDs: ids}), 2)
+	equal(fx, "rows that were armed again", fx.rearm(store.Filter{IDs: ids}), 2)
 	r.record(store.Outcome{ID: ids[0], State: store.Pending})
 	var got []string
-	sc.eventually("all are published", func() bool {
+	fx.eventually("all are published", func() bool {
 		for _, row := range r.claim(4) {
 			got = append(got, r.record(store.Outcome{ID: row.ID, State: store.Published, Confirmed: 1})...)
 		}
 		return len(got) == len(ids)
 	})
-	same(sc, "published", got, ids)
+	equalSlices(fx, "published", got, ids)
 }
 
-func releaseEnds(sc *scene) {
-	ids, r := stopped(sc)
+func releaseEnds(fx *fixture) {
+	ids, r := blockedKey(fx)
 	for _, want := range []int{1, 0} {
-		n, err := sc.s.Release(sc.ctx(), store.Filter{IDs: ids})
-		sc.must(err)
-		equal(sc, "rows that were released", n, want)
+		n, err := fx.s.Release(fx.ctx(), store.Filter{IDs: ids})
+		fx.must(err)
+		equal(fx, "rows that were released", n, want)
 	}
 	var got []string
-	sc.eventually("the row behind it is claimed", func() bool {
+	fx.eventually("the row behind it is claimed", func() bool {
 		got = rowIDs(r.claim(4))
 		return len(got) > 0
 	})
-	same(sc, "claimed", got, ids[1:])
-	equal(sc, "state of the first", sc.row(ids[0]).State, store.Failed)
+	equalSlices(fx, "claimed", got, ids[1:])
+	equal(fx, "state of the first", fx.row(ids[0]).State, store.Failed)
 }
 
-// releaseInOrder is of a row that was refused, failed for good and was released, each
-// time after other keys have gone on for a while.
-func releaseInOrder(sc *scene) {
-	ids := sc.add(keyed(4, "k"))
-	r := sc.holder(4)
-	r.wait(r.claim(4)[0], 2*time.Second)
-	ids = append(ids, sc.add(keyed(4, "k"))...)
+// releaseInOrder covers a row that was refused, failed for good and was released, each time after other
+// keys have gone on for a while.
+func releaseInOrder(fx *fixture) {
+	ids := fx.add(keyedEntry(4, "k"))
+	r := fx.relayHolding(4)
+	r.retryAfter(r.claim(4)[0], 2*time.Second)
+	ids = append(ids, fx.add(keyedEntry(4, "k"))...)
 	others := func() {
 		end := time.Now().Add(2200 * time.Millisecond)
-		sc.eventually("others have gone on for a while", func() bool {
-			sc.add(newEntry(4))
-			r.look()
-			for _, row := range r.claimAs(r.of(4)) {
+		fx.eventually("others have gone on for a while", func() bool {
+			fx.add(newEntry(4))
+			r.poll()
+			for _, row := range r.claimAs(r.claimRequest(4)) {
 				r.record(store.Outcome{ID: row.ID, State: store.Published, Confirmed: 1})
 			}
 			return time.Now().After(end)
 		})
 	}
 	others()
-	refused := r.of(4)
+	refused := r.claimRequest(4)
 	refused.Refused = true
-	sc.eventually("the first is claimed again", func() bool { r.look(); return len(r.claimAs(refused)) > 0 })
+	fx.eventually("the first is claimed again", func() bool { r.poll(); return len(r.claimAs(refused)) > 0 })
 	r.record(store.Outcome{ID: ids[0], State: store.Failed, Class: store.ClassInvalid, Error: "too large", Holds: true})
 	others()
-	n, err := sc.s.Release(sc.ctx(), store.Filter{IDs: ids[:1]})
-	sc.must(err)
-	equal(sc, "rows that were released", n, 1)
-	ids = append(ids, sc.add(keyed(4, "k"))...)
-	same(sc, "claimed", rowIDs(r.claimAs(r.of(4))), ids[1:])
+	n, err := fx.s.Release(fx.ctx(), store.Filter{IDs: ids[:1]})
+	fx.must(err)
+	equal(fx, "rows that were released", n, 1)
+	ids = append(ids, fx.add(keyedEntry(4, "k"))...)
+	equalSlices(fx, "claimed", rowIDs(r.claimAs(r.claimRequest(4))), ids[1:])
 }
 
-func lockHoldsKey(sc *scene) {
-	locked, behind, free := keyed(4, "k"), keyed(4, "k"), keyed(4, "free")
+func lockHoldsKey(fx *fixture) {
+	locked, behind, free := keyedEntry(4, "k"), keyedEntry(4, "k"), keyedEntry(4, "free")
 	noKey := newEntry(4)
-	sc.add(locked, behind, free, noKey)
-	unlock := sc.place.LockRow(sc.T, locked.ID)
+	fx.add(locked, behind, free, noKey)
+	unlock := fx.place.LockRow(fx.T, locked.ID)
 	defer unlock()
-	r := sc.holder(4)
-	same(sc, "claimed", rowIDs(r.claim(4)), []string{free.ID, noKey.ID})
-	equal(sc, "state of the row behind", sc.row(behind.ID).State, store.Pending)
+	r := fx.relayHolding(4)
+	equalSlices(fx, "claimed", rowIDs(r.claim(4)), []string{free.ID, noKey.ID})
+	equal(fx, "state of the row behind", fx.row(behind.ID).State, store.Pending)
 }
 
-// lockStarvesNobody is of more rows behind a locked one than a claim takes. Of the other
-// keys one has a locked row, too, which is not its first.
-func lockStarvesNobody(sc *scene) {
-	hot := entries(300, 4)
+// lockStarvesNobody covers more rows behind a locked one than a claim takes. Of the other keys one has a
+// locked row, too, which is not its first.
+func lockStarvesNobody(fx *fixture) {
+	hot := newEntries(300, 4)
 	for i := range hot {
 		hot[i].OrderingKey = "hot"
 	}
-	sc.add(hot...)
-	free := sc.add(keyed(4, "a"), newEntry(4), keyed(4, "b"), keyed(4, "a"), newEntry(4))
-	defer sc.place.LockRow(sc.T, hot[0].ID)()
-	defer sc.place.LockRow(sc.T, free[3])()
-	r := sc.holder(4)
-	c := r.of(4)
+	fx.add(hot...)
+	free := fx.add(keyedEntry(4, "a"), newEntry(4), keyedEntry(4, "b"), keyedEntry(4, "a"), newEntry(4))
+	defer fx.place.LockRow(fx.T, hot[0].ID)()
+	defer fx.place.LockRow(fx.T, free[3])()
+	r := fx.relayHolding(4)
+	c := r.claimRequest(4)
 	c.Limit = 3
-	r.look()
-	same(sc, "claimed", rowIDs(r.claimAs(c)), free[:3])
+	r.poll()
+	equalSlices(fx, "claimed", rowIDs(r.claimAs(c)), free[:3])
 	few := r.claimAs(c)
-	same(sc, "claimed then", rowIDs(few), free[4:])
-	equal(sc, "there may be more", few[0].More, true)
-	same(sc, "claimed at last", rowIDs(r.claimAs(c)), nil)
+	equalSlices(fx, "claimed then", rowIDs(few), free[4:])
+	equal(fx, "there may be more", few[0].More, true)
+	equalSlices(fx, "claimed at last", rowIDs(r.claimAs(c)), nil)
 }
 
-func lockEnds(sc *scene) {
-	ids := sc.add(keyed(4, "k"), keyed(4, "k"))
-	unlock := sync.OnceFunc(sc.place.LockRow(sc.T, ids[0]))
+func lockEnds(fx *fixture) {
+	ids := fx.add(keyedEntry(4, "k"), keyedEntry(4, "k"))
+	unlock := sync.OnceFunc(fx.place.LockRow(fx.T, ids[0]))
 	defer unlock()
-	r := sc.holder(4)
-	equal(sc, "claimed while it is locked", len(r.claim(4)), 0)
+	r := fx.relayHolding(4)
+	equal(fx, "claimed while it is locked", len(r.claim(4)), 0)
 	unlock()
-	same(sc, "claimed", rowIDs(r.claim(4)), ids)
+	equalSlices(fx, "claimed", rowIDs(r.claim(4)), ids)
 }
 
-func claimWaits(sc *scene) {
-	ids := sc.add(keyed(4, "k"))
-	r := sc.holder(4)
-	tx := sc.begin()
-	next := keyed(4, "k")
-	sc.must(tx.AddOutbox(sc.ctx(), []store.Entry{next}))
+func claimWaits(fx *fixture) {
+	ids := fx.add(keyedEntry(4, "k"))
+	r := fx.relayHolding(4)
+	tx := fx.begin()
+	next := keyedEntry(4, "k")
+	fx.must(tx.AddOutbox(fx.ctx(), []store.Entry{next}))
 	type claimed struct {
 		rows []store.Row
 		err  error
 	}
-	results, ctx := make(chan claimed, 1), sc.ctx()
+	results, ctx := make(chan claimed, 1), fx.ctx()
 	go func() {
-		rows, err := r.s.Claim(ctx, r.of(4))
+		rows, err := r.s.Claim(ctx, r.claimRequest(4))
 		results <- claimed{rows, err}
 	}()
-	notYet(sc, "the claim", results)
-	sc.must(tx.Commit(sc.ctx()))
-	got := within(sc, "the claim", results)
-	sc.must(got.err)
-	same(sc, "claimed", rowIDs(got.rows), append(ids, next.ID))
+	expectNoResult(fx, "the claim", results)
+	fx.must(tx.Commit(fx.ctx()))
+	got := receive(fx, "the claim", results)
+	fx.must(got.err)
+	equalSlices(fx, "claimed", rowIDs(got.rows), append(ids, next.ID))
 }

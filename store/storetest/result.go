@@ -32,11 +32,11 @@ type Outcome struct {
 	// Why says why a case was not run.
 	Why string
 
-	test ended // of a case that was run
+	test finishedTest // of a case that was run
 }
 
-// ended is a [testing.T] that has ended.
-type ended interface {
+// finishedTest is a [testing.T] that has ended.
+type finishedTest interface {
 	Failed() bool
 	Skipped() bool
 }
@@ -80,9 +80,8 @@ func Table(results ...Result) string {
 	return text.String()
 }
 
-// conclude asks the tests that were run, all of which have ended by now, what
-// came of them.
-func conclude(outcomes []Outcome) (concluded []Outcome) {
+// finalOutcomes sets the status of each outcome from its finished test.
+func finalOutcomes(outcomes []Outcome) (concluded []Outcome) {
 	for _, o := range outcomes {
 		switch {
 		case o.Status == NotForStore:

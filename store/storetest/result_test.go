@@ -13,7 +13,7 @@ func (e end) Skipped() bool { return e.skipped }
 
 // TestTable proves what a result says of each end that a case can have.
 func TestTable(t *testing.T) {
-	r := Result{Name: "some store", Outcomes: conclude([]Outcome{
+	r := Result{Name: "some store", Outcomes: finalOutcomes([]Outcome{
 		{Topic: "t", Case: "passed", test: end{}},
 		{Topic: "t", Case: "broken", test: end{failed: true}},
 		{Topic: "t", Case: "left_by_env", test: end{skipped: true}},

@@ -12,10 +12,10 @@ type topic struct {
 // testCase is one promise.
 type testCase struct {
 	name       string
-	run        func(*scene)
+	run        func(*fixture)
 	rowLocks   bool // somebody must lock one row
 	wholeLocks bool // somebody must lock everything
-	bare       bool // without tables at its start
+	unmigrated bool // without tables at its start
 }
 
 // Run runs the suite on env as subtests of t, and returns the outcome of each case. All have ended when Run returns, and
@@ -27,7 +27,7 @@ func Run(t *testing.T, env Env) Result {
 	for _, topic := range topics() {
 		outcomes := make([]Outcome, len(topic.cases))
 		t.Run(topic.name, func(t *testing.T) { topic.run(t, &env, outcomes) })
-		result.Outcomes = append(result.Outcomes, conclude(outcomes)...)
+		result.Outcomes = append(result.Outcomes, finalOutcomes(outcomes)...)
 	}
 	t.Logf("\n%s", Table(result))
 	return result
@@ -43,7 +43,7 @@ func topics() []topic {
 		{"lease", leaseCases},
 		{"record", recordCases},
 		{"takeover", takeoverCases},
-		{"look", lookCases},
+		{"look", pollCases},
 		{"status", statusCases},
 		{"list", listCases},
 		{"rearm", rearmCases},
@@ -51,7 +51,7 @@ func topics() []topic {
 		{"inbox", inboxCases},
 		{"mark", markCases},
 		{"setaside", asideCases},
-		{"ends", endCases},
+		{"ends", shutdownCases},
 		{"foreign", foreignCases},
 	}
 }
@@ -62,20 +62,20 @@ func (tp *topic) run(t *testing.T, env *Env, outcomes []Outcome) {
 	for i, c := range tp.cases {
 		o := &outcomes[i]
 		o.Topic, o.Case = tp.name, c.name
-		if o.Why = c.whyNot(env); o.Why != "" {
+		if o.Why = c.skipReason(env); o.Why != "" {
 			o.Status = NotForStore
 			continue
 		}
 		t.Run(c.name, func(t *testing.T) {
 			o.test = t
 			t.Parallel()
-			c.run(newScene(t, env, c.bare))
+			c.run(newFixture(t, env, c.unmigrated))
 		})
 	}
 }
 
-// whyNot says why a case is not for this store; another one is in its place.
-func (c *testCase) whyNot(env *Env) string {
+// skipReason says why a case is not for this store; another one is in its place.
+func (c *testCase) skipReason(env *Env) string {
 	switch {
 	case c.rowLocks && env.LocksWhole:
 		return "a writer locks the whole database"

@@ -12,124 +12,124 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// scene is the stage of one case: a place of its own, and a store on it.
-type scene struct {
+// fixture holds the tables and the store of one case.
+type fixture struct {
 	*testing.T
 	env   *Env
 	place Place
 	s     Store
 }
 
-func newScene(t *testing.T, env *Env, bare bool) *scene {
-	sc := &scene{T: t, env: env, place: env.New(t)}
-	sc.place.check(t, env)
-	sc.s = sc.open()
+func newFixture(t *testing.T, env *Env, bare bool) *fixture {
+	fx := &fixture{T: t, env: env, place: env.New(t)}
+	fx.place.check(t, env)
+	fx.s = fx.open()
 	if !bare {
-		sc.must(sc.s.Migrate(sc.ctx()))
+		fx.must(fx.s.Migrate(fx.ctx()))
 	}
-	return sc
+	return fx
 }
 
 // open returns another store on the same place, closed at the end.
-func (sc *scene) open() Store {
-	sc.Helper()
-	s, end := sc.place.Open(sc.T)
-	sc.Cleanup(end)
+func (fx *fixture) open() Store {
+	fx.Helper()
+	s, end := fx.place.Open(fx.T)
+	fx.Cleanup(end)
 	return s
 }
 
-// ctx ends when nothing that it is given to may still take longer.
-func (sc *scene) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), sc.env.patience())
-	sc.Cleanup(cancel)
+// ctx returns a context with the suite's timeout.
+func (fx *fixture) ctx() context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), fx.env.timeout())
+	fx.Cleanup(cancel)
 	return ctx
 }
 
 // must ends the case on an error.
-func (sc *scene) must(err error) {
-	sc.Helper()
+func (fx *fixture) must(err error) {
+	fx.Helper()
 	if err != nil {
-		sc.Fatalf("%v", err)
+		fx.Fatalf("%v", err)
 	}
 }
 
-// is ends the case unless err has that class.
-func (sc *scene) is(err, class error) {
-	sc.Helper()
+// wantError ends the case unless err has that class.
+func (fx *fixture) wantError(err, class error) {
+	fx.Helper()
 	if !errors.Is(err, class) {
-		sc.Fatalf("the error is %v, not of the class %q", err, class)
+		fx.Fatalf("the error is %v, not of the class %q", err, class)
 	}
 }
 
 // equal ends the case unless got is want.
-func equal[T comparable](sc *scene, what string, got, want T) {
-	sc.Helper()
+func equal[T comparable](fx *fixture, what string, got, want T) {
+	fx.Helper()
 	if got != want {
-		sc.Fatalf("%s: got %#v, want %#v", what, got, want)
+		fx.Fatalf("%s: got %#v, want %#v", what, got, want)
 	}
 }
 
-// same ends the case unless both have the same elements in the same order.
-func same[T comparable](sc *scene, what string, got, want []T) {
-	sc.Helper()
+// equalSlices ends the case unless both have the same elements in the same order.
+func equalSlices[T comparable](fx *fixture, what string, got, want []T) {
+	fx.Helper()
 	if !slices.Equal(got, want) {
-		sc.Fatalf("%s: got %v, want %v", what, got, want)
+		fx.Fatalf("%s: got %v, want %v", what, got, want)
 	}
 }
 
 // eventually polls ok until it is true, and ends the case when that takes too
 // long. It is the only way to wait for what gives no signal.
-func (sc *scene) eventually(what string, ok func() bool) {
-	sc.Helper()
-	deadline := time.Now().Add(sc.env.patience())
+func (fx *fixture) eventually(what string, ok func() bool) {
+	fx.Helper()
+	deadline := time.Now().Add(fx.env.timeout())
 	for !ok() {
 		if time.Now().After(deadline) {
-			sc.Fatalf("not within %v: %s", sc.env.patience(), what)
+			fx.Fatalf("not within %v: %s", fx.env.timeout(), what)
 		}
-		time.Sleep(pollEvery)
+		time.Sleep(pollInterval)
 	}
 }
 
-// within waits for a result.
-func within[T any](sc *scene, what string, result <-chan T) T {
-	sc.Helper()
+// receive waits for a result.
+func receive[T any](fx *fixture, what string, result <-chan T) T {
+	fx.Helper()
 	select {
 	case v := <-result:
 		return v
-	case <-time.After(sc.env.patience()):
-		sc.Fatalf("not within %v: %s", sc.env.patience(), what)
+	case <-time.After(fx.env.timeout()):
+		fx.Fatalf("not within %v: %s", fx.env.timeout(), what)
 		panic("unreachable")
 	}
 }
 
-// notYet watches for a result that must not come.
-func notYet[T any](sc *scene, what string, result <-chan T) {
-	sc.Helper()
+// expectNoResult watches for a result that must not come.
+func expectNoResult[T any](fx *fixture, what string, result <-chan T) {
+	fx.Helper()
 	select {
 	case v := <-result:
-		sc.Fatalf("too early: %s: %v", what, v)
-	case <-time.After(quiet):
+		fx.Fatalf("too early: %s: %v", what, v)
+	case <-time.After(quietPeriod):
 	}
 }
 
 // begin begins a transaction of any kind that the store wraps, which is rolled
 // back at the end.
-func (sc *scene) begin() Tx {
-	sc.Helper()
-	kinds := sc.kinds()
-	return sc.beginKind(kinds[0])
+func (fx *fixture) begin() Tx {
+	fx.Helper()
+	kinds := fx.kinds()
+	return fx.beginKind(kinds[0])
 }
 
-func (sc *scene) beginKind(kind string) Tx {
-	sc.Helper()
-	tx := sc.place.Begin[kind](sc.T)
-	sc.Cleanup(func() { _ = tx.Rollback(context.Background()) }) // committed long ago, unless the case failed
+func (fx *fixture) beginKind(kind string) Tx {
+	fx.Helper()
+	tx := fx.place.Begin[kind](fx.T)
+	fx.Cleanup(func() { _ = tx.Rollback(context.Background()) }) // committed long ago, unless the case failed
 	return tx
 }
 
-func (sc *scene) kinds() []string {
-	kinds := make([]string, 0, len(sc.place.Begin))
-	for kind := range sc.place.Begin {
+func (fx *fixture) kinds() []string {
+	kinds := make([]string, 0, len(fx.place.Begin))
+	for kind := range fx.place.Begin {
 		kinds = append(kinds, kind)
 	}
 	slices.Sort(kinds)
@@ -137,25 +137,25 @@ func (sc *scene) kinds() []string {
 }
 
 // commit runs write in a transaction of the caller and commits it.
-func (sc *scene) commit(write func(tx Tx) error) {
-	sc.Helper()
-	tx := sc.begin()
-	sc.must(write(tx))
-	sc.must(tx.Commit(sc.ctx()))
+func (fx *fixture) commit(write func(tx Tx) error) {
+	fx.Helper()
+	tx := fx.begin()
+	fx.must(write(tx))
+	fx.must(tx.Commit(fx.ctx()))
 }
 
 // add commits entries and returns their ids.
-func (sc *scene) add(entries ...store.Entry) []string {
-	sc.Helper()
-	sc.commit(func(tx Tx) error { return tx.AddOutbox(sc.ctx(), entries) })
+func (fx *fixture) add(entries ...store.Entry) []string {
+	fx.Helper()
+	fx.commit(func(tx Tx) error { return tx.AddOutbox(fx.ctx(), entries) })
 	return entryIDs(entries)
 }
 
 // row is a row of the outbox that must be there.
-func (sc *scene) row(id string) store.Row {
-	sc.Helper()
-	row, err := sc.s.Row(sc.ctx(), id)
-	sc.must(err)
+func (fx *fixture) row(id string) store.Row {
+	fx.Helper()
+	row, err := fx.s.Row(fx.ctx(), id)
+	fx.must(err)
 	return row
 }
 
@@ -175,22 +175,22 @@ func newEntry(lane int) store.Entry {
 	}
 }
 
-// keyed is an entry of one lane with an ordering key.
-func keyed(lane int, key string) store.Entry {
+// keyedEntry is an entry of one lane with an ordering key.
+func keyedEntry(lane int, key string) store.Entry {
 	e := newEntry(lane)
 	e.OrderingKey = key
 	return e
 }
 
-// to is an entry of one lane for a destination.
-func to(lane int, destination string) store.Entry {
+// entryFor is an entry of one lane for a destination.
+func entryFor(lane int, destination string) store.Entry {
 	e := newEntry(lane)
 	e.Destination = destination
 	return e
 }
 
-// entries returns n entries of one lane.
-func entries(n, lane int) []store.Entry {
+// newEntries returns n entries of one lane.
+func newEntries(n, lane int) []store.Entry {
 	all := make([]store.Entry, n)
 	for i := range all {
 		all[i] = newEntry(lane)

@@ -23,140 +23,140 @@ var takeoverCases = []testCase{
 }
 
 // sameSet ends the case unless both have the same elements in any order.
-func sameSet(sc *scene, what string, got, want []string) {
-	sc.Helper()
-	same(sc, what, slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want)))
+func sameSet(fx *fixture, what string, got, want []string) {
+	fx.Helper()
+	equalSlices(fx, what, slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want)))
 }
 
-func takeoverReclaims(sc *scene) {
-	ids := sc.add(entries(3, 5)...)
-	dead := sc.holder(5)
+func takeoverReclaims(fx *fixture) {
+	ids := fx.add(newEntries(3, 5)...)
+	dead := fx.relayHolding(5)
 	dead.claim(5)
 	dead.record(store.Outcome{ID: ids[1], State: store.Published, Confirmed: 1})
-	next := sc.holder(5)
+	next := fx.relayHolding(5)
 	rows := next.claim(5)
-	same(sc, "claimed", rowIDs(rows), []string{ids[0], ids[2]})
-	for _, row := range append(rows, sc.row(ids[0])) {
-		equal(sc, "unknowns", row.Unknowns, 1)
-		equal(sc, "relay", row.Relay, next.id)
-		equal(sc, "token", row.Token, next.held[5].Token)
+	equalSlices(fx, "claimed", rowIDs(rows), []string{ids[0], ids[2]})
+	for _, row := range append(rows, fx.row(ids[0])) {
+		equal(fx, "unknowns", row.Unknowns, 1)
+		equal(fx, "relay", row.Relay, next.id)
+		equal(fx, "token", row.Token, next.held[5].Token)
 	}
 }
 
-func takeoverInOrder(sc *scene) {
-	ids := sc.add(keyed(5, "k"), keyed(5, "k"))
-	sc.holder(5).claim(5)
-	ids = append(ids, sc.add(keyed(5, "k"))...)
-	same(sc, "claimed", rowIDs(sc.holder(5).claim(5)), ids)
+func takeoverInOrder(fx *fixture) {
+	ids := fx.add(keyedEntry(5, "k"), keyedEntry(5, "k"))
+	fx.relayHolding(5).claim(5)
+	ids = append(ids, fx.add(keyedEntry(5, "k"))...)
+	equalSlices(fx, "claimed", rowIDs(fx.relayHolding(5).claim(5)), ids)
 }
 
-func takeoverLocked(sc *scene) {
-	ids := sc.add(keyed(5, "k"))
-	sc.holder(5).claim(5)
-	unlock := sync.OnceFunc(sc.place.LockRow(sc.T, ids[0]))
+func takeoverLocked(fx *fixture) {
+	ids := fx.add(keyedEntry(5, "k"))
+	fx.relayHolding(5).claim(5)
+	unlock := sync.OnceFunc(fx.place.LockRow(fx.T, ids[0]))
 	defer unlock()
-	free := sc.add(keyed(5, "free"))
-	ids = append(ids, sc.add(keyed(5, "k"))...)
-	next := sc.holder(5)
-	same(sc, "claimed while it is locked", rowIDs(next.claim(5)), free)
+	free := fx.add(keyedEntry(5, "free"))
+	ids = append(ids, fx.add(keyedEntry(5, "k"))...)
+	next := fx.relayHolding(5)
+	equalSlices(fx, "claimed while it is locked", rowIDs(next.claim(5)), free)
 	unlock()
 	var got []string
-	sc.eventually("the key goes on", func() bool {
+	fx.eventually("the key goes on", func() bool {
 		got = rowIDs(next.claim(5))
 		return len(got) > 0
 	})
-	same(sc, "claimed then", got, ids)
+	equalSlices(fx, "claimed then", got, ids)
 }
 
-func takeoverConfirmed(sc *scene) {
+func takeoverConfirmed(fx *fixture) {
 	e := newEntry(5)
 	e.Keys = []string{"v2", "v1"}
-	sc.add(e)
-	dead := sc.holder(5)
+	fx.add(e)
+	dead := fx.relayHolding(5)
 	dead.claim(5)
 	dead.record(store.Outcome{ID: e.ID, State: store.Pending, Confirmed: 0b10})
 	dead.claim(5)
-	equal(sc, "confirmed", sc.holder(5).claim(5)[0].Confirmed, 0b10)
+	equal(fx, "confirmed", fx.relayHolding(5).claim(5)[0].Confirmed, 0b10)
 }
 
-// takeoverLeaves proves that a person sees at once what nobody can know, and that
-// rows that were never claimed are published whatever is to become of them.
-func takeoverLeaves(sc *scene) {
+// takeoverLeaves checks that rows with Leave and an unknown outcome fail at once, and that unclaimed rows
+// are still published.
+func takeoverLeaves(fx *fixture) {
 	left, again, fresh := newEntry(5), newEntry(5), newEntry(5)
 	left.Leave, fresh.Leave = true, true
-	sc.add(left, again)
-	equal(sc, "claimed before the crash", len(sc.holder(5).claim(5)), 2)
-	sc.add(fresh)
-	next := sc.holder(5)
-	sameSet(sc, "rows that nobody can speak for", rowIDs(next.look().Orphans), []string{left.ID, again.ID})
-	equal(sc, "such rows at the next look", len(next.look().Orphans), 0)
-	row := sc.row(left.ID)
-	equal(sc, "state", row.State, store.Failed)
-	equal(sc, "class", row.Class, store.ClassUnknown)
-	equal(sc, "unknowns", row.Unknowns, 1)
+	fx.add(left, again)
+	equal(fx, "claimed before the crash", len(fx.relayHolding(5).claim(5)), 2)
+	fx.add(fresh)
+	next := fx.relayHolding(5)
+	sameSet(fx, "rows that nobody can speak for", rowIDs(next.poll().Orphans), []string{left.ID, again.ID})
+	equal(fx, "such rows at the next look", len(next.poll().Orphans), 0)
+	row := fx.row(left.ID)
+	equal(fx, "state", row.State, store.Failed)
+	equal(fx, "class", row.Class, store.ClassUnknown)
+	equal(fx, "unknowns", row.Unknowns, 1)
 	if !strings.HasSuffix(row.Error, store.Doubt) || row.ErrorAt.IsZero() {
-		sc.Errorf("at %v the error is %q", row.ErrorAt, row.Error)
+		fx.Errorf("at %v the error is %q", row.ErrorAt, row.Error)
 	}
-	same(sc, "claimed", rowIDs(next.claim(5)), []string{again.ID, fresh.ID})
+	equalSlices(fx, "claimed", rowIDs(next.claim(5)), []string{again.ID, fresh.ID})
 }
 
-func takeoverStrict(sc *scene) {
-	left := keyed(5, "k")
+func takeoverStrict(fx *fixture) {
+	left := keyedEntry(5, "k")
 	left.Leave = true
-	sc.add(left)
-	dead := sc.holder(5)
-	strict := dead.of(5)
+	fx.add(left)
+	dead := fx.relayHolding(5)
+	strict := dead.claimRequest(5)
 	strict.Strict = true
-	equal(sc, "claimed before the crash", len(dead.claimAs(strict)), 1)
-	ids := sc.add(keyed(5, "k"), keyed(5, "another"))
-	next := sc.holder(5)
-	same(sc, "claimed beside it", rowIDs(next.claim(5)), ids[1:])
-	equal(sc, "state", sc.row(left.ID).State, store.Failed)
-	n, err := sc.s.Release(sc.ctx(), store.Filter{IDs: []string{left.ID}})
-	sc.must(err)
-	equal(sc, "rows released", n, 1)
-	sc.eventually("the one behind it is claimed", func() bool { return len(next.claim(5)) == 1 })
+	equal(fx, "claimed before the crash", len(dead.claimAs(strict)), 1)
+	ids := fx.add(keyedEntry(5, "k"), keyedEntry(5, "another"))
+	next := fx.relayHolding(5)
+	equalSlices(fx, "claimed beside it", rowIDs(next.claim(5)), ids[1:])
+	equal(fx, "state", fx.row(left.ID).State, store.Failed)
+	n, err := fx.s.Release(fx.ctx(), store.Filter{IDs: []string{left.ID}})
+	fx.must(err)
+	equal(fx, "rows released", n, 1)
+	fx.eventually("the one behind it is claimed", func() bool { return len(next.claim(5)) == 1 })
 }
 
 // takeoverAfterRefusal: what waits behind a refused row does not wait behind a
 // failed one.
-func takeoverAfterRefusal(sc *scene) {
-	left, behind := keyed(5, "k"), keyed(5, "k")
+func takeoverAfterRefusal(fx *fixture) {
+	left, behind := keyedEntry(5, "k"), keyedEntry(5, "k")
 	left.Leave = true
-	sc.add(left)
-	dead := sc.holder(5)
-	dead.wait(dead.claim(5)[0], time.Microsecond)
-	sc.add(behind)
-	sc.eventually("the refused row is claimed again", func() bool { return slices.Contains(rowIDs(dead.claim(5)), left.ID) })
-	same(sc, "claimed by the next", rowIDs(sc.holder(5).claim(5)), []string{behind.ID})
-	equal(sc, "state of the first", sc.row(left.ID).State, store.Failed)
+	fx.add(left)
+	dead := fx.relayHolding(5)
+	dead.retryAfter(dead.claim(5)[0], time.Microsecond)
+	fx.add(behind)
+	fx.eventually("the refused row is claimed again", func() bool { return slices.Contains(rowIDs(dead.claim(5)), left.ID) })
+	equalSlices(fx, "claimed by the next", rowIDs(fx.relayHolding(5).claim(5)), []string{behind.ID})
+	equal(fx, "state of the first", fx.row(left.ID).State, store.Failed)
 }
 
-func takeoverLive(sc *scene) {
+func takeoverLive(fx *fixture) {
 	e := newEntry(5)
 	e.Leave = true
-	sc.add(e, newEntry(6))
-	r := sc.holder(5)
+	fx.add(e, newEntry(6))
+	r := fx.relayHolding(5)
 	r.claim(5)
-	other := sc.holder(6)
-	equal(sc, "orphans", len(r.look().Orphans)+len(other.look().Orphans), 0)
-	equal(sc, "state", sc.row(e.ID).State, store.Publishing)
+	other := fx.relayHolding(6)
+	equal(fx, "orphans", len(r.poll().Orphans)+len(other.poll().Orphans), 0)
+	equal(fx, "state", fx.row(e.ID).State, store.Publishing)
 }
 
-func takeoverCounts(sc *scene) {
-	id := sc.add(newEntry(5))[0]
+func takeoverCounts(fx *fixture) {
+	id := fx.add(newEntry(5))[0]
 	for crashes := range 4 {
-		equal(sc, "unknowns", sc.holder(5).claim(5)[0].Unknowns, crashes)
+		equal(fx, "unknowns", fx.relayHolding(5).claim(5)[0].Unknowns, crashes)
 	}
-	equal(sc, "unknowns", sc.row(id).Unknowns, 3)
+	equal(fx, "unknowns", fx.row(id).Unknowns, 3)
 }
 
-func takeoverAfterYield(sc *scene) {
-	ids := sc.add(newEntry(5))
-	a := sc.holder(5)
+func takeoverAfterYield(fx *fixture) {
+	ids := fx.add(newEntry(5))
+	a := fx.relayHolding(5)
 	a.claim(5)
-	sc.must(a.s.Yield(sc.ctx(), a.id, []store.Lease{a.held[5]}, true))
-	rows := sc.holder(5).claim(5)
-	same(sc, "claimed", rowIDs(rows), ids)
-	equal(sc, "unknowns", rows[0].Unknowns, 1)
+	fx.must(a.s.Yield(fx.ctx(), a.id, []store.Lease{a.held[5]}, true))
+	rows := fx.relayHolding(5).claim(5)
+	equalSlices(fx, "claimed", rowIDs(rows), ids)
+	equal(fx, "unknowns", rows[0].Unknowns, 1)
 }

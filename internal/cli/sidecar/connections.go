@@ -10,17 +10,17 @@ import (
 	"sync/atomic"
 )
 
-// connections lends each call a connection of its own. The pool of one http.Transport
-// can neither drop a certain connection nor promise a new one.
-type connections struct {
-	most int // that stay open between calls
+// connectionPool gives each call a connection of its own. The pool of one http.Transport can neither drop a
+// certain connection nor promise a new one.
+type connectionPool struct {
+	maxIdle int // connections that stay open between calls
 
 	mu   sync.Mutex
 	idle []*connection
 }
 
 // take returns the connection that was used last: the server is least likely to close it.
-func (p *connections) take() *connection {
+func (p *connectionPool) take() *connection {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.idle) == 0 {
@@ -31,10 +31,10 @@ func (p *connections) take() *connection {
 	return c
 }
 
-// put takes c back, after the body of its answer was closed.
-func (p *connections) put(c *connection) {
+// put takes c back, after the body of its response was closed.
+func (p *connectionPool) put(c *connection) {
 	p.mu.Lock()
-	keep := c.reusable && len(p.idle) < p.most
+	keep := c.reusable && len(p.idle) < p.maxIdle
 	if keep {
 		p.idle = append(p.idle, c)
 	}
@@ -72,9 +72,9 @@ func (c *connection) do(req *http.Request) (*http.Response, error) {
 // like a crash, so the request goes out once more on a new connection, and that counts.
 func (c *connection) post(req *http.Request, body []byte) (resp *http.Response, sent bool, err error) {
 	ctx := req.Context()
-	var first progress
+	var first requestTrace
 	resp, err = c.do(req.WithContext(first.trace(ctx)))
-	if ctx.Err() != nil || !first.stale(resp, err) {
+	if ctx.Err() != nil || !first.hitStaleConnection(resp, err) {
 		return resp, !first.connecting.Load(), err
 	}
 	if err == nil {
@@ -91,24 +91,24 @@ func (c *connection) post(req *http.Request, body []byte) (resp *http.Response, 
 	return resp, true, err // if nobody is there now, the first request may have ended the service
 }
 
-// progress is how far a request has got.
-type progress struct{ connecting, kept, answered atomic.Bool }
+// requestTrace records how far a request has got.
+type requestTrace struct{ connecting, reused, answered atomic.Bool }
 
-func (p *progress) trace(ctx context.Context) context.Context {
+func (p *requestTrace) trace(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { p.connecting.Store(true) },
 		GotConn: func(c httptrace.GotConnInfo) {
 			p.connecting.Store(false)
-			p.kept.Store(c.Reused)
+			p.reused.Store(c.Reused)
 		},
 		GotFirstResponseByte: func() { p.answered.Store(true) },
 	})
 }
 
-// stale reports whether the server may have given up the connection before the request.
-func (p *progress) stale(resp *http.Response, err error) bool {
+// hitStaleConnection reports whether the server may have given up the connection before the request.
+func (p *requestTrace) hitStaleConnection(resp *http.Response, err error) bool {
 	switch {
-	case p.connecting.Load() || !p.kept.Load():
+	case p.connecting.Load() || !p.reused.Load():
 		return false
 	case err != nil:
 		return !p.answered.Load()

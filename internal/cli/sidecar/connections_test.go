@@ -18,13 +18,13 @@ func TestHTTP_uses_no_connection_again_after_a_server_error(t *testing.T) {
 		w.WriteHeader(http.StatusInternalServerError)
 	})
 	for range 3 {
-		if _, err := h(t.Context(), message()); said(err) != "retry" {
-			t.Errorf("%s, %v", said(err), err)
+		if _, err := h(t.Context(), message()); verdictOf(err) != "retry" {
+			t.Errorf("%s, %v", verdictOf(err), err)
 		}
 	}
 }
 
-func TestHTTP_charges_nobody_for_the_end_of_an_idle_connection(t *testing.T) {
+func TestHTTP_spends_no_attempt_when_an_idle_connection_closes(t *testing.T) {
 	for name, end := range map[string]func(http.ResponseWriter){
 		"in silence": func(http.ResponseWriter) { panic(http.ErrAbortHandler) },
 		"with 408": func(w http.ResponseWriter) {
@@ -49,7 +49,7 @@ func TestHTTP_charges_nobody_for_the_end_of_an_idle_connection(t *testing.T) {
 			m.Redelivered = false
 			for range 3 {
 				if _, err := h(t.Context(), m); err != nil {
-					t.Errorf("%s, %v", said(err), err)
+					t.Errorf("%s, %v", verdictOf(err), err)
 				}
 			}
 			if marked.Load() != 2 {
@@ -75,8 +75,8 @@ func TestHTTP_blames_a_message_that_ends_the_service_on_a_kept_connection(t *tes
 		t.Fatal(err)
 	}
 	for _, want := range []string{"done", "suspect", "away"} {
-		if _, err := h(t.Context(), message()); said(err) != want {
-			t.Errorf("%s, want %s: %v", said(err), want, err)
+		if _, err := h(t.Context(), message()); verdictOf(err) != want {
+			t.Errorf("%s, want %s: %v", verdictOf(err), want, err)
 		}
 	}
 }

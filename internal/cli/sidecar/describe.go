@@ -14,12 +14,12 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// fact is one thing that the other side is told of a message beside its body.
-type fact struct{ name, value string }
+// metadataField is one name and value that the service gets beside the body.
+type metadataField struct{ name, value string }
 
-// factsOf describes m, in a fixed order. Empty facts are left out.
-func factsOf(m *holdfast.Message) []fact {
-	all := []fact{
+// fieldsOf describes m, in a fixed order. Empty facts are left out.
+func metadataOf(m *holdfast.Message) []metadataField {
+	all := []metadataField{
 		{"Attempt", strconv.Itoa(m.Attempt)},
 		{"Try", strconv.Itoa(m.Try)},
 		{"Lap", strconv.Itoa(m.Lap)},
@@ -34,28 +34,27 @@ func factsOf(m *holdfast.Message) []fact {
 		{"App-Id", m.AppID},
 	}
 	if !m.Timestamp.IsZero() {
-		all = append(all, fact{"Timestamp", m.Timestamp.UTC().Format(time.RFC3339)})
+		all = append(all, metadataField{"Timestamp", m.Timestamp.UTC().Format(time.RFC3339)})
 	}
-	return slices.DeleteFunc(all, func(f fact) bool { return f.value == "" })
+	return slices.DeleteFunc(all, func(f metadataField) bool { return f.value == "" })
 }
 
-// headersOf are those of m's own headers that can be written as text, sorted
-// by name. Holdfast's own are told as facts, and the broker's records are
-// tables, which are no text.
-func headersOf(m *holdfast.Message) []fact {
-	var out []fact
+// headersOf returns the headers of m that can be written as text, sorted by name. That excludes Holdfast's
+// headers, which metadataOf covers, and the broker's records, which are tables.
+func headersOf(m *holdfast.Message) []metadataField {
+	var out []metadataField
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		if strings.HasPrefix(strings.ToLower(name), broker.HeaderPrefix) {
 			continue
 		}
-		if value, ok := text(m.Headers[name]); ok {
-			out = append(out, fact{name, value})
+		if value, ok := headerText(m.Headers[name]); ok {
+			out = append(out, metadataField{name, value})
 		}
 	}
 	return out
 }
 
-func text(v any) (string, bool) {
+func headerText(v any) (string, bool) {
 	switch v := v.(type) {
 	case string:
 		return v, utf8.ValidString(v)

@@ -9,12 +9,11 @@ import (
 )
 
 const (
-	// maxText is how much is kept of what the other side said of a failure. A capture
-	// takes 2 KiB, and our own words stand before it.
+	// maxText limits the service's error output. The failure headers take 2 KiB, including our own prefix.
 	maxText = 1900
 
-	// maxTrace is how far before the end the line that names the cause is looked for,
-	// and maxCause is how much of that line is kept.
+	// maxTrace is how much of the end is searched for the line that names the cause, and maxCause is how much
+	// of that line is kept.
 	maxTrace = 64 << 10
 	maxCause = 512
 
@@ -44,15 +43,15 @@ func (e *excerpt) text() string {
 		return s
 	}
 	line := broker.CutText(cause.Line(s), maxCause)
-	group, ends := cause.ID(s), around(s, cutMark)
-	if withCause := around(s, cutMark+line+cutMark); cause.ID(ends) != group && cause.ID(withCause) == group {
+	group, ends := cause.ID(s), elideMiddle(s, cutMark)
+	if withCause := elideMiddle(s, cutMark+line+cutMark); cause.ID(ends) != group && cause.ID(withCause) == group {
 		return withCause
 	}
 	return ends
 }
 
-// around puts middle between as much of the beginning and the end of s as maxText allows.
-func around(s, middle string) string {
+// elideMiddle puts middle between as much of the beginning and the end of s as maxText allows.
+func elideMiddle(s, middle string) string {
 	half := (maxText - len(middle)) / 2
 	end, start := half, len(s)-half
 	for !utf8.RuneStart(s[end]) {

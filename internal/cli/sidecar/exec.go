@@ -23,27 +23,27 @@ const (
 	maxVariable = 64 << 10
 )
 
-// ExecConfig says what is run for each message.
+// ExecConfig configures the command that runs for each message.
 type ExecConfig struct {
 	// Command is run by sh -c.
 	Command string
 
-	// Without reports whether the command does not inherit a variable, by its
-	// name: those that carry the sidecar's own credentials.
+	// Without reports whether to hide an environment variable from the command, such as the sidecar's own
+	// credentials.
 	Without func(name string) bool
 
 	// Reply makes the stdout of a success the reply to a request.
 	Reply bool
 }
 
-// Exec returns a handler that runs a command for each message, whose exit code
-// is the verdict. The command gets the body on stdin and the rest in HOLDFAST_*
-// variables. When the time for it is over, its whole process group is killed.
+// Exec returns a handler that runs a command for each message, whose exit code is the verdict. The command
+// gets the body on stdin and the rest in HOLDFAST_* variables. On a timeout, its whole process group is
+// killed.
 func Exec(cfg ExecConfig) (Handler, error) {
 	if strings.TrimSpace(cfg.Command) == "" {
 		return nil, errNoCommand
 	}
-	c := &command{cfg: cfg, env: inherited(os.Environ(), cfg.Without), program: programOf(cfg.Command)}
+	c := &command{cfg: cfg, env: inheritedEnv(os.Environ(), cfg.Without), program: programOf(cfg.Command)}
 	return c.handle, nil
 }
 
@@ -57,63 +57,63 @@ type command struct {
 
 func (c *command) handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
 	cmd := exec.CommandContext(ctx, "sh", "-c", c.cfg.Command)
-	cmd.Env = append(c.env[:len(c.env):len(c.env)], variables(m)...)
+	cmd.Env = append(c.env[:len(c.env):len(c.env)], messageEnv(m)...)
 	cmd.Stdin = bytes.NewReader(m.Body)
 	cmd.WaitDelay = waitDelay
 	killGroup(cmd)
-	var said excerpt
-	cmd.Stderr = &said
-	var out *capped
+	var stderr excerpt
+	cmd.Stderr = &stderr
+	var out *limitedBuffer
 	if c.cfg.Reply && m.ReplyTo != "" {
-		out = &capped{max: maxReply}
+		out = &limitedBuffer{max: maxReply}
 		cmd.Stdout = out
 	}
 	err := cmd.Run()
-	if err := c.judge(ctx, err, said.text()); err != nil {
+	if err := c.exitOutcome(ctx, err, stderr.text()); err != nil {
 		return nil, err
 	}
 	switch {
 	case out == nil:
 		return nil, nil
-	case out.over:
+	case out.overflowed:
 		return nil, errLargeReply
 	default:
 		return &holdfast.Reply{Body: out.buf.Bytes(), ContentType: m.ContentType}, nil
 	}
 }
 
-// judge reads how the command ended.
-func (c *command) judge(ctx context.Context, err error, said string) error {
+// exitOutcome turns the command's exit into the handler's error.
+func (c *command) exitOutcome(ctx context.Context, err error, stderr string) error {
 	var exit *exec.ExitError
 	switch {
 	case ctx.Err() != nil && err != nil:
-		return retry.outcome(withText(fmt.Errorf("the command was killed: %w", cutOff(ctx)), said), 0)
+		return retry.outcome(withText(fmt.Errorf("the command was killed: %w", cancelReason(ctx)), stderr), 0)
 	case err == nil, errors.Is(err, exec.ErrWaitDelay):
-		// It ended well; something it started keeps its output open.
+		// The command succeeded, even if a child keeps its output open.
 		return nil
 	case !errors.As(err, &exit):
 		// It did not start: no shell, no memory, no process left.
-		return holdfast.Await(hold.outcome(err, 0), c.there)
+		return holdfast.Await(hold.outcome(err, 0), c.probe)
 	case !exit.Exited():
-		return retry.outcome(withText(typedError{fmt.Errorf("the command ended by a signal (%s)", exit.ProcessState), "signal"}, said), 0)
+		return retry.outcome(withText(typedError{fmt.Errorf("the command ended by a signal (%s)", exit.ProcessState), "signal"}, stderr), 0)
 	}
 	code := exit.ExitCode()
-	failed := ofExit(code).outcome(withText(typedError{fmt.Errorf("the command ended with exit code %d", code), fmt.Sprintf("exit %d", code)}, said), 0)
+	failed := verdictForExitCode(code).outcome(withText(typedError{fmt.Errorf("the command ended with exit code %d", code), fmt.Sprintf("exit %d", code)}, stderr), 0)
 	if code == 126 || code == 127 {
-		return holdfast.Await(failed, c.there)
+		return holdfast.Await(failed, c.probe)
 	}
 	return failed
 }
 
-// there reports whether a shell starts, and knows the command and may run it.
-func (c *command) there(ctx context.Context) error {
+// probe checks that a shell starts, finds the program and may run it.
+func (c *command) probe(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, "sh", "-c", `p=$(command -v "$1") || exit; case $p in */*) test -x "$p" ;; esac`, "sh", c.program)
 	cmd.Env = c.env
 	return cmd.Run()
 }
 
-// programOf is the program that a command line begins with, where that can be seen
-// without being a shell; otherwise one that every shell has.
+// programOf returns the first word of a command line. If only a shell could parse that, it returns a
+// builtin that every shell has.
 func programOf(line string) string {
 	if first := strings.Fields(line)[0]; plainWord.MatchString(first) {
 		return first
@@ -123,7 +123,7 @@ func programOf(line string) string {
 
 var plainWord = regexp.MustCompile(`^[[:alnum:]_./][[:alnum:]_./-]*$`)
 
-func inherited(environ []string, without func(name string) bool) []string {
+func inheritedEnv(environ []string, without func(name string) bool) []string {
 	var out []string
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
@@ -134,28 +134,28 @@ func inherited(environ []string, without func(name string) bool) []string {
 	return out
 }
 
-// variables describes m. A value that no variable can carry is left out, since
-// the command would not start with it, ever.
-func variables(m *holdfast.Message) []string {
+// messageEnv describes m in environment variables. It leaves out values that a variable cannot carry,
+// because the command would never start.
+func messageEnv(m *holdfast.Message) []string {
 	var out []string
 	set := func(name, value string) {
 		if !strings.ContainsRune(value, 0) && len(value) <= maxVariable {
 			out = append(out, name+"="+value)
 		}
 	}
-	for _, f := range factsOf(m) {
-		set("HOLDFAST_"+variable(f.name), f.value)
+	for _, f := range metadataOf(m) {
+		set("HOLDFAST_"+envName(f.name), f.value)
 	}
 	set("HOLDFAST_CONTENT_TYPE", m.ContentType)
 	set("HOLDFAST_CONTENT_ENCODING", m.ContentEncoding)
 	for _, f := range headersOf(m) {
-		set("HOLDFAST_HEADER_"+variable(f.name), f.value)
+		set("HOLDFAST_HEADER_"+envName(f.name), f.value)
 	}
 	return out
 }
 
-// variable turns a header's name into one that a shell can use.
-func variable(name string) string {
+// envName turns a header's name into one that a shell can use.
+func envName(name string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
 		case r >= 'a' && r <= 'z':
@@ -168,16 +168,15 @@ func variable(name string) string {
 	}, name)
 }
 
-// capped keeps what is written to it until it is too much, and swallows the
-// rest, so that the command does not die of a closed pipe.
-type capped struct {
-	max  int
-	buf  bytes.Buffer
-	over bool
+// limitedBuffer keeps up to max bytes and discards the rest, so that the command does not die of a closed pipe.
+type limitedBuffer struct {
+	max        int
+	buf        bytes.Buffer
+	overflowed bool
 }
 
-func (c *capped) Write(p []byte) (int, error) {
-	if c.over = c.over || c.buf.Len()+len(p) > c.max; !c.over {
+func (c *limitedBuffer) Write(p []byte) (int, error) {
+	if c.overflowed = c.overflowed || c.buf.Len()+len(p) > c.max; !c.overflowed {
 		c.buf.Write(p)
 	}
 	return len(p), nil

@@ -30,8 +30,8 @@ func TestExec_maps_the_end_to_a_verdict(t *testing.T) {
 		"exit 0": "done", "exit 65": "park", "exit 66": "malformed", "exit 75": "hold", "exit 1": "retry", "exit 64": "retry",
 		"exit 126": "hold", "cd / && ./no-such-command": "hold", "X=1 /no/such/command": "hold", "/no/such/command": "away", "kill -9 $$": "retry", "kill -TERM $$": "retry",
 	} {
-		if _, err := shell(t, cmd)(t.Context(), message()); said(err) != want {
-			t.Errorf("%s: %s (%v), want %s", cmd, said(err), err, want)
+		if _, err := shell(t, cmd)(t.Context(), message()); verdictOf(err) != want {
+			t.Errorf("%s: %s (%v), want %s", cmd, verdictOf(err), err, want)
 		}
 	}
 }
@@ -96,8 +96,8 @@ func TestExec_kills_the_whole_group(t *testing.T) {
 		t.Fatal(err)
 	}
 	cancel(late)
-	if err := <-ended; said(err) != "retry" || !strings.Contains(err.Error(), "longer than --timeout") {
-		t.Errorf("%s, %v", said(err), err)
+	if err := <-ended; verdictOf(err) != "retry" || !strings.Contains(err.Error(), "longer than --timeout") {
+		t.Errorf("%s, %v", verdictOf(err), err)
 	}
 	if took := time.Since(began); took > 30*time.Second {
 		t.Errorf("took %v", took)
@@ -139,7 +139,7 @@ func TestExec_replies(t *testing.T) {
 	if reply, err := shell(t, "printf 42")(t.Context(), m); err != nil || string(reply.Body) != "42" {
 		t.Errorf("%+v, %v", reply, err)
 	}
-	if reply, err := shell(t, "printf 42; exit 75")(t.Context(), m); said(err) != "hold" || reply != nil {
+	if reply, err := shell(t, "printf 42; exit 75")(t.Context(), m); verdictOf(err) != "hold" || reply != nil {
 		t.Errorf("%+v, %v", reply, err)
 	}
 }
@@ -156,7 +156,7 @@ func TestExec_awaits_a_file_that_may_not_run_yet(t *testing.T) {
 	if err := os.WriteFile(program, []byte("#!/bin/sh\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := shell(t, program)(t.Context(), message()); said(err) != "away" {
-		t.Errorf("%s: %v", said(err), err)
+	if _, err := shell(t, program)(t.Context(), message()); verdictOf(err) != "away" {
+		t.Errorf("%s: %v", verdictOf(err), err)
 	}
 }

@@ -20,11 +20,10 @@ const (
 	// maxReply bounds a reply, which is kept in memory.
 	maxReply = 16 << 20
 
-	// maxDrain is how much of a body that nobody wants is read, so that its
-	// connection can be used again.
+	// maxDrain is how much of an unused response body is read, so that its connection can be used again.
 	maxDrain = 64 << 10
 
-	// drainTime is how long that may take: some answers never end.
+	// drainTime is how long that may take: some responses never end.
 	drainTime = time.Second
 
 	// maxErrorBody is how far an error's body is read for its end.
@@ -40,17 +39,16 @@ type HTTPConfig struct {
 	// connections are kept open.
 	Concurrency int
 
-	// Attempts is how many a message has. Its last one is not spent on an endpoint
-	// that is overloaded or down and says for how long: the message is held instead.
-	// 0 is no such bound.
+	// Attempts is the most attempts of a message; 0 means no limit. If an endpoint is overloaded or down and
+	// sends Retry-After, a message is held instead of spending its last attempt.
 	Attempts int
 
 	// Reply makes the body of a success the reply to a request.
 	Reply bool
 }
 
-// HTTP returns a handler that posts each message to an endpoint, whose answer
-// is the verdict. While nobody is there to answer, it awaits the endpoint.
+// HTTP returns a handler that posts each message to an endpoint, whose response is the verdict. While the
+// endpoint is unreachable, the handler waits for it.
 func HTTP(cfg HTTPConfig) (Handler, error) {
 	u, err := address.Parse(cfg.URL)
 	switch {
@@ -59,7 +57,7 @@ func HTTP(cfg HTTPConfig) (Handler, error) {
 	case u.Scheme != "http" && u.Scheme != "https", u.Host == "":
 		return nil, errors.New("sidecar: the URL must begin with http:// or https:// and name a host")
 	}
-	e := &endpoint{url: u.String(), attempts: cfg.Attempts, reply: cfg.Reply, conns: connections{most: max(cfg.Concurrency, 1)}}
+	e := &endpoint{url: u.String(), attempts: cfg.Attempts, reply: cfg.Reply, conns: connectionPool{maxIdle: max(cfg.Concurrency, 1)}}
 	return e.handle, nil
 }
 
@@ -67,26 +65,25 @@ type endpoint struct {
 	url      string
 	attempts int
 	reply    bool
-	conns    connections
+	conns    connectionPool
 
-	// doubtful is set by a call that was sent and that nobody may have been there to
-	// answer. That call has failed, since its message may have ended the service. Who
-	// comes next asks before sending anything.
-	doubtful atomic.Bool
+	// needsPing is set when a request was sent and the service may be down. That call fails, because its
+	// message may have crashed the service. The next call pings before it sends.
+	needsPing atomic.Bool
 }
 
 func (e *endpoint) handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
-	if e.doubtful.Load() {
+	if e.needsPing.Load() {
 		if err := e.ping(ctx); err != nil {
 			return nil, holdfast.Await(err, e.ping)
 		}
-		e.doubtful.Store(false)
+		e.needsPing.Store(false)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url, bytes.NewReader(m.Body))
 	if err != nil {
-		return nil, hold.outcome(plainError(err), 0)
+		return nil, hold.outcome(withoutURL(err), 0)
 	}
 	setHeaders(req.Header, m)
 	conn := e.conns.take()
@@ -94,67 +91,67 @@ func (e *endpoint) handle(ctx context.Context, m *holdfast.Message) (*holdfast.R
 	resp, sent, err := conn.post(req, m.Body)
 	switch {
 	case err != nil && !sent: // the message is not to blame
-		return nil, holdfast.Await(failure(ctx, err), e.ping)
+		return nil, holdfast.Await(requestError(ctx, err), e.ping)
 	case err != nil:
-		return nil, e.unanswered(ctx, err)
+		return nil, e.noResponseError(ctx, err)
 	}
-	defer finish(resp, cancel)
-	return e.read(ctx, m, resp)
+	defer drainAndClose(resp, cancel)
+	return e.readResponse(ctx, m, resp)
 }
 
-// finish reads the rest of an answer, so that its connection can be used again, and
-// gives up on one that does not end.
-func finish(resp *http.Response, cancel context.CancelFunc) {
+// drainAndClose reads the rest of a response, so that its connection can be used again, and gives up on one that
+// does not end.
+func drainAndClose(resp *http.Response, cancel context.CancelFunc) {
 	defer time.AfterFunc(drainTime, cancel).Stop()
 	_, _ = io.CopyN(io.Discard, resp.Body, maxDrain)
 	_ = resp.Body.Close()
 }
 
-// unanswered is the failure of a message that was sent. It may have ended the service,
-// unless it was only too slow.
-func (e *endpoint) unanswered(ctx context.Context, err error) error {
-	e.doubtful.Store(true)
+// noResponseError returns the error for a message that was sent and got no response. It may have crashed the
+// service, unless it was only too slow.
+func (e *endpoint) noResponseError(ctx context.Context, err error) error {
+	e.needsPing.Store(true)
 	if ctx.Err() != nil {
-		return holdfast.Retry(failure(ctx, err))
+		return holdfast.Retry(requestError(ctx, err))
 	}
-	return holdfast.Suspect(plainError(err))
+	return holdfast.Suspect(withoutURL(err))
 }
 
-// ping asks whether the endpoint is there, without a message: OPTIONS changes nothing.
-// Any answer will do, except that of a gateway with nobody behind it.
+// ping checks that the endpoint is up with an OPTIONS request, which changes nothing. Any response counts,
+// except a gateway error.
 func (e *endpoint) ping(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodOptions, e.url, nil)
 	if err != nil {
-		return plainError(err)
+		return withoutURL(err)
 	}
 	req.Header.Set("User-Agent", "holdfast")
 	conn := e.conns.take()
 	defer e.conns.put(conn)
 	resp, err := conn.do(req)
 	if err != nil {
-		return failure(ctx, err)
+		return requestError(ctx, err)
 	}
-	defer finish(resp, cancel)
-	if ofGateway(resp.StatusCode) {
+	defer drainAndClose(resp, cancel)
+	if isGatewayStatus(resp.StatusCode) {
 		return statusError(resp)
 	}
 	return nil
 }
 
-func (e *endpoint) read(ctx context.Context, m *holdfast.Message, resp *http.Response) (*holdfast.Reply, error) {
+func (e *endpoint) readResponse(ctx context.Context, m *holdfast.Message, resp *http.Response) (*holdfast.Reply, error) {
 	wait, waits := retryAfter(resp.Header.Get("Retry-After"), time.Now())
 	last := e.attempts > 0 && m.Attempt >= e.attempts
-	v, said := ofStatus(resp.StatusCode, waits && !last), resp.Header.Get("Holdfast-Verdict")
+	v, said := verdictForStatus(resp.StatusCode, waits && !last), resp.Header.Get("Holdfast-Verdict")
 	if said != "" {
 		var err error
 		if v, err = parseVerdict(said); err != nil {
 			// Whatever it meant, "done" would be the one wrong guess.
 			return nil, retry.outcome(fmt.Errorf("the header Holdfast-Verdict: %w", err), 0)
 		}
-	} else if ofGateway(resp.StatusCode) {
-		e.doubtful.Store(true)
+	} else if isGatewayStatus(resp.StatusCode) {
+		e.needsPing.Store(true)
 	}
 	if v != done {
 		return nil, v.outcome(statusError(resp), wait)
@@ -165,22 +162,22 @@ func (e *endpoint) read(ctx context.Context, m *holdfast.Message, resp *http.Res
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxReply+1))
 	switch {
 	case err != nil:
-		return nil, e.unanswered(ctx, fmt.Errorf("the reply: %w", err))
+		return nil, e.noResponseError(ctx, fmt.Errorf("the reply: %w", err))
 	case len(body) > maxReply:
 		return nil, errLargeReply
 	}
 	return &holdfast.Reply{Body: body, ContentType: resp.Header.Get("Content-Type"), Type: resp.Header.Get("Holdfast-Type")}, nil
 }
 
-// failure is why a request got no answer, without the URL, which may carry a token.
-func failure(ctx context.Context, err error) error {
+// requestError says why a request got no response, without the URL, which may carry a token.
+func requestError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return fmt.Errorf("no answer: %w", cutOff(ctx))
+		return fmt.Errorf("no answer: %w", cancelReason(ctx))
 	}
-	return plainError(err)
+	return withoutURL(err)
 }
 
-func plainError(err error) error {
+func withoutURL(err error) error {
 	var withURL *url.Error
 	if errors.As(err, &withURL) {
 		return withURL.Err
@@ -195,9 +192,8 @@ func statusError(resp *http.Response) error {
 	return withText(typedError{errors.New(status), fmt.Sprintf("HTTP %d", resp.StatusCode)}, body.text())
 }
 
-// setHeaders tells the endpoint about m. What HTTP cannot carry (a control
-// character in a value, a space in a name) is left out: a request that is
-// refused for it would fail for ever.
+// setHeaders describes m in request headers. It leaves out fields that HTTP cannot carry, such as a
+// control character in a value or a space in a name: the request would be refused for ever.
 func setHeaders(h http.Header, m *holdfast.Message) {
 	set := func(name, value string) {
 		if validName(name) && validValue(value) {
@@ -211,7 +207,7 @@ func setHeaders(h http.Header, m *holdfast.Message) {
 	if m.ContentEncoding != "" {
 		set("Content-Encoding", m.ContentEncoding)
 	}
-	for _, f := range factsOf(m) {
+	for _, f := range metadataOf(m) {
 		set("Holdfast-"+f.name, f.value)
 	}
 	for _, f := range headersOf(m) {

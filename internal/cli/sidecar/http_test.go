@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// said is the verdict that a handler's error carries, as the core reads it. An
+// verdictOf is the verdict that a handler's error carries, as the core reads it. An
 // outage is "away" if its probe agrees, and otherwise what the failure says by itself.
-func said(err error) string {
+func verdictOf(err error) string {
 	if err == nil {
 		return "done"
 	}
@@ -40,7 +40,7 @@ func said(err error) string {
 		if outage.HoldfastAwait()(context.Background()) != nil {
 			return "away"
 		}
-		return said(errors.Unwrap(err))
+		return verdictOf(errors.Unwrap(err))
 	}
 	if after > 0 {
 		kind += " after " + after.String()
@@ -83,8 +83,8 @@ func TestHTTP_spends_no_last_attempt_on_an_overload(t *testing.T) {
 		})
 		m := message()
 		m.Attempt = attempt
-		if _, err := h(t.Context(), m); said(err) != want {
-			t.Errorf("attempt %d: said %s, want %s", attempt, said(err), want)
+		if _, err := h(t.Context(), m); verdictOf(err) != want {
+			t.Errorf("attempt %d: said %s, want %s", attempt, verdictOf(err), want)
 		}
 	}
 }
@@ -156,7 +156,7 @@ func TestHTTP_maps_the_answer_to_a_verdict(t *testing.T) {
 				w.WriteHeader(tc.status)
 			})
 			_, err := h(t.Context(), message())
-			got := said(err)
+			got := verdictOf(err)
 			if strings.HasSuffix(tc.want, "1h0m0s") {
 				// A date has whole seconds, and some time passed.
 				if !strings.HasPrefix(got, "retry after 59m5") {
@@ -209,7 +209,7 @@ func TestHTTP_keeps_both_ends_of_an_error(t *testing.T) {
 	}
 }
 
-func TestHTTP_awaits_who_is_not_there(t *testing.T) {
+func TestHTTP_waits_for_an_unreachable_endpoint(t *testing.T) {
 	closed, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -229,8 +229,8 @@ func TestHTTP_awaits_who_is_not_there(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err = h(t.Context(), message()); said(err) != "away" || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%s: %s, %v", name, said(err), err)
+		if _, err = h(t.Context(), message()); verdictOf(err) != "away" || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %s, %v", name, verdictOf(err), err)
 		}
 	}
 }
@@ -265,12 +265,12 @@ func TestHTTP_blames_a_message_that_was_sent(t *testing.T) {
 				c.answer(w)
 			})
 			_, err := h(t.Context(), message())
-			if said(err) != c.first {
-				t.Errorf("first %s, %v", said(err), err)
+			if verdictOf(err) != c.first {
+				t.Errorf("first %s, %v", verdictOf(err), err)
 			}
 			_, err = h(t.Context(), message())
-			if said(err) != c.then || (c.then == "away") != (sent.Load() == 1) {
-				t.Errorf("then %s after %d messages were sent, %v", said(err), sent.Load(), err)
+			if verdictOf(err) != c.then || (c.then == "away") != (sent.Load() == 1) {
+				t.Errorf("then %s after %d messages were sent, %v", verdictOf(err), sent.Load(), err)
 			}
 		})
 	}
@@ -283,8 +283,8 @@ func TestHTTP_names_the_flag_of_a_timeout(t *testing.T) {
 		cancel(errors.New("the time is over"))
 		<-r.Context().Done()
 	})
-	if _, err := h(ctx, message()); said(err) != "retry" || !strings.Contains(err.Error(), "longer than --timeout") {
-		t.Errorf("%s, %v", said(err), err)
+	if _, err := h(ctx, message()); verdictOf(err) != "retry" || !strings.Contains(err.Error(), "longer than --timeout") {
+		t.Errorf("%s, %v", verdictOf(err), err)
 	}
 }
 
@@ -295,8 +295,8 @@ func TestHTTP_does_not_follow_redirects(t *testing.T) {
 			http.Redirect(w, r, "/login", http.StatusFound)
 		}
 	})
-	if _, err := h(t.Context(), message()); said(err) != "hold" || calls != 1 {
-		t.Errorf("%s after %d calls, %v", said(err), calls, err)
+	if _, err := h(t.Context(), message()); verdictOf(err) != "hold" || calls != 1 {
+		t.Errorf("%s after %d calls, %v", verdictOf(err), calls, err)
 	}
 }
 
@@ -335,7 +335,7 @@ func TestHTTP_replies(t *testing.T) {
 		w.(http.Flusher).Flush()
 		panic(http.ErrAbortHandler)
 	})
-	if reply, err := h(t.Context(), m); said(err) != "suspect" || reply != nil {
+	if reply, err := h(t.Context(), m); verdictOf(err) != "suspect" || reply != nil {
 		t.Errorf("half a reply: %v, %v", reply, err)
 	}
 }

@@ -13,9 +13,9 @@ import (
 // maxLine bounds a line from a worker: the largest reply in base64, and room for the rest.
 const maxLine = maxReply/3*4 + 1<<20
 
-// question is a message as a worker gets it. docs/worker.md promises that ID and Body come
+// workerRequest is a message as a worker gets it. docs/worker.md promises that ID and Body come
 // first, so that a shell can cut them out of the line.
-type question struct {
+type workerRequest struct {
 	ID   string `json:"id"`
 	Body []byte `json:"body"`
 
@@ -37,37 +37,37 @@ type question struct {
 	Timestamp       string            `json:"timestamp,omitempty"`
 }
 
-func questionOf(id string, m *holdfast.Message) question {
-	q := question{
+func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
+	req := workerRequest{
 		ID: id, Body: m.Body, Attempt: m.Attempt, Try: m.Try, Lap: m.Lap, Redelivered: m.Redelivered || m.Try > 1,
 		Queue: m.Origin.Queue, Headers: map[string]string{}, Exchange: m.Origin.Exchange, Key: m.Origin.Key,
 		MessageID: m.ID, CorrelationID: m.CorrelationID, ReplyTo: m.ReplyTo,
 		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Type: m.Type, AppID: m.AppID,
 	}
-	if q.Body == nil {
-		q.Body = []byte{} // nil would be null
+	if req.Body == nil {
+		req.Body = []byte{} // nil would be null
 	}
 	if !m.Timestamp.IsZero() {
-		q.Timestamp = m.Timestamp.UTC().Format(time.RFC3339)
+		req.Timestamp = m.Timestamp.UTC().Format(time.RFC3339)
 	}
 	for _, h := range headersOf(m) {
-		q.Headers[h.name] = h.value
+		req.Headers[h.name] = h.value
 	}
-	return q
+	return req
 }
 
-// lineOf writes one question, or a batch as an array.
-func lineOf(questions []question, batch bool) []byte {
-	var v any = questions
+// encodeLine writes one request, or a batch as an array.
+func encodeLine(requests []workerRequest, batch bool) []byte {
+	var v any = requests
 	if !batch {
-		v = questions[0]
+		v = requests[0]
 	}
 	line, _ := json.Marshal(v) // strings, numbers and bytes cannot fail
 	return append(line, '\n')
 }
 
-// answer is a line from a worker. Any line is one: those that mean nothing have no verdict.
-type answer struct {
+// workerResponse is a line from a worker. A line outside the protocol parses as a response without a verdict.
+type workerResponse struct {
 	Ready bool `json:"ready"`
 
 	ID          string  `json:"id"`
@@ -78,30 +78,31 @@ type answer struct {
 	ContentType string  `json:"content_type"`
 	Type        string  `json:"type"`
 
-	unreadable error // if a field has the wrong type, the others are still set
+	parseErr error // if a field has the wrong type, the others are still set
 }
 
-func parseAnswer(line []byte) (a answer) {
-	a.unreadable = json.Unmarshal(bytes.TrimPrefix(line, []byte("\ufeff")), &a) // a StreamWriter of .NET may begin with this mark
-	return a
+func parseResponse(line []byte) (resp workerResponse) {
+	resp.parseErr = json.Unmarshal(bytes.TrimPrefix(line, []byte("\ufeff")), &resp) // a StreamWriter of .NET may begin with this mark
+	return resp
 }
 
-// result is what the handler of m returns. An answer that is partly unreadable is never a success.
-func (a *answer) result(m *holdfast.Message, replies bool) (*holdfast.Reply, error) {
-	v, err := parseVerdict(a.Verdict)
-	switch err = cmp.Or(a.unreadable, err); {
+// result converts the response to the handler's result for m. A response that is partly unreadable is
+// never a success.
+func (resp *workerResponse) result(m *holdfast.Message, replies bool) (*holdfast.Reply, error) {
+	v, err := parseVerdict(resp.Verdict)
+	switch err = cmp.Or(resp.parseErr, err); {
 	case err != nil:
 		return nil, retry.outcome(fmt.Errorf("the worker's answer is wrong (see docs/worker.md): %w", err), 0)
 	case v != done:
 		var said excerpt
-		_, _ = said.Write([]byte(a.Error))
+		_, _ = said.Write([]byte(resp.Error))
 		const day = 24 * 60 * 60 // the longest wait; much more would overflow
-		wait := time.Duration(min(max(a.After, 0), day) * float64(time.Second))
+		wait := time.Duration(min(max(resp.After, 0), day) * float64(time.Second))
 		return nil, v.outcome(withText(typedError{fmt.Errorf("the worker said %s", v), "worker"}, said.text()), wait)
 	case !replies || m.ReplyTo == "":
 		return nil, nil
-	case len(a.Reply) > maxReply:
+	case len(resp.Reply) > maxReply:
 		return nil, errLargeReply
 	}
-	return &holdfast.Reply{Body: a.Reply, ContentType: cmp.Or(a.ContentType, m.ContentType), Type: a.Type}, nil
+	return &holdfast.Reply{Body: resp.Reply, ContentType: cmp.Or(resp.ContentType, m.ContentType), Type: resp.Type}, nil
 }

@@ -14,17 +14,17 @@ func TestLine_describes_the_message(t *testing.T) {
 	const want = `{"id":"A","body":"dGhlIGJvZHk=","attempt":2,"try":1,"lap":3,"redelivered":true,"queue":"orders",` +
 		`"headers":{"b ad":"x","bad":"a\nb","n":"7","tenant":"acme","umlaut":"ä"},"exchange":"shop","key":"orders.created",` +
 		`"message_id":"m-1","correlation_id":"c-1","content_type":"application/json"}` + "\n"
-	if got := string(lineOf([]question{questionOf("A", message())}, false)); got != want {
+	if got := string(encodeLine([]workerRequest{newWorkerRequest("A", message())}, false)); got != want {
 		t.Errorf("got  %swant %s", got, want)
 	}
-	if got := string(lineOf([]question{questionOf("A", &holdfast.Message{})}, true)); !strings.HasPrefix(got, `[{"id":"A","body":"",`) {
+	if got := string(encodeLine([]workerRequest{newWorkerRequest("A", &holdfast.Message{})}, true)); !strings.HasPrefix(got, `[{"id":"A","body":"",`) {
 		t.Errorf("an empty message in a batch: %s", got)
 	}
 }
 
 func TestLine_of_a_second_try_is_redelivered(t *testing.T) {
 	for try, want := range map[int]bool{1: false, 2: true} {
-		if got := questionOf("A", &holdfast.Message{Attempt: 1, Try: try}).Redelivered; got != want {
+		if got := newWorkerRequest("A", &holdfast.Message{Attempt: 1, Try: try}).Redelivered; got != want {
 			t.Errorf("try %d: redelivered is %v", try, got)
 		}
 	}
@@ -35,7 +35,7 @@ func TestLine_has_every_field_on_the_page(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, kind := range []reflect.Type{reflect.TypeFor[question](), reflect.TypeFor[answer]()} {
+	for _, kind := range []reflect.Type{reflect.TypeFor[workerRequest](), reflect.TypeFor[workerResponse]()} {
 		for _, field := range reflect.VisibleFields(kind) {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 			if name != "" && !strings.Contains(string(page), "`"+name+"`") && !strings.Contains(string(page), `"`+name+`":`) {
@@ -65,9 +65,9 @@ var answers = map[string]string{
 
 func TestAnswer_maps_to_a_verdict(t *testing.T) {
 	for line, want := range answers {
-		a := parseAnswer([]byte(line))
-		if _, err := a.result(message(), true); said(err) != want {
-			t.Errorf("%s: %s (%v), want %s", line, said(err), err, want)
+		a := parseResponse([]byte(line))
+		if _, err := a.result(message(), true); verdictOf(err) != want {
+			t.Errorf("%s: %s (%v), want %s", line, verdictOf(err), err, want)
 		}
 	}
 }
@@ -78,8 +78,8 @@ func FuzzAnswer(f *testing.F) {
 		f.Add([]byte(line))
 	}
 	f.Fuzz(func(t *testing.T, line []byte) {
-		a := parseAnswer(line)
-		if _, err := a.result(message(), true); err == nil && !json.Valid(line) || err != nil && a.unreadable == nil && len(err.Error()) > 2048 {
+		a := parseResponse(line)
+		if _, err := a.result(message(), true); err == nil && !json.Valid(line) || err != nil && a.parseErr == nil && len(err.Error()) > 2048 {
 			t.Errorf("%q: %v", line, err)
 		}
 	})

@@ -31,10 +31,10 @@ const (
 )
 
 var (
-	errLongLine = fmt.Errorf("it wrote a line of more than %d bytes", maxLine)
-	errClosed   = errors.New("it closed its stdout")
-	errNotReady = errors.New(`it did not print {"ready":true} in time: does it flush its stdout? See docs/worker.md`)
-	errLingers  = errors.New("it did not exit when its stdin was closed")
+	errLongLine   = fmt.Errorf("it wrote a line of more than %d bytes", maxLine)
+	errClosed     = errors.New("it closed its stdout")
+	errNotReady   = errors.New(`it did not print {"ready":true} in time: does it flush its stdout? See docs/worker.md`)
+	errDidNotExit = errors.New("it did not exit when its stdin was closed")
 )
 
 // process is one worker, from its start to its end. Only one goroutine may call its methods.
@@ -42,19 +42,19 @@ type process struct {
 	log  *slog.Logger
 	kill context.CancelCauseFunc // kills its whole process group
 
-	// stdin is our end of its stdin. We keep the other end open, too: what is left in there
-	// after its death shows whether it has seen a message.
-	stdin, unread *os.File
+	// stdin is our end of its stdin. We keep the other end open, too: the bytes left in the pipe after its
+	// death show whether it has read a message.
+	stdin, stdinReadEnd *os.File
 
-	ready chan struct{} // closed when it has said so
-	over  chan struct{} // closed when it is dead or left behind, and its output has been read
-	err   error         // how it ended; set before over is closed
-	quit  bool          // it has exited by itself, with code 0; set like err
+	ready         chan struct{} // closed when it has said so
+	exited        chan struct{} // closed when it is dead or left behind, and its output has been read
+	err           error         // how it ended; set before exited is closed
+	exitedCleanly bool          // it has exited by itself, with code 0; set like err
 
 	mu       sync.Mutex
-	open     map[string]*call // the calls that await a verdict, by id
+	pending  map[string]*call // the calls that await a verdict, by id
 	answered chan struct{}    // closed when the last of them has one
-	said     excerpt          // its output since the last line that it got
+	output   excerpt          // its output since the last line that it got
 }
 
 // startProcess starts a worker. The caller must stop it.
@@ -80,8 +80,8 @@ func startProcess(command string, env []string, log *slog.Logger) (*process, err
 		return nil, err
 	}
 	p := &process{
-		log: log.With("pid", cmd.Process.Pid), kill: kill, stdin: ours[0], unread: theirs[0],
-		ready: make(chan struct{}), over: make(chan struct{}), open: map[string]*call{},
+		log: log.With("pid", cmd.Process.Pid), kill: kill, stdin: ours[0], stdinReadEnd: theirs[0],
+		ready: make(chan struct{}), exited: make(chan struct{}), pending: map[string]*call{},
 	}
 	go p.watch(alive, cmd, ours[1], ours[2])
 	return p, nil
@@ -95,7 +95,7 @@ func closeAll(files ...*os.File) {
 
 // watch reads the worker's output until it has ended, and leaves nothing of it running.
 func (p *process) watch(alive context.Context, cmd *exec.Cmd, stdout, stderr *os.File) {
-	defer close(p.over)
+	defer close(p.exited)
 	var readers sync.WaitGroup
 	readers.Go(func() { p.readStdout(stdout) })
 	readers.Go(func() { p.readStderr(stderr) })
@@ -109,7 +109,7 @@ func (p *process) watch(alive context.Context, cmd *exec.Cmd, stdout, stderr *os
 	late.Stop()
 	closeAll(stdout, stderr)
 
-	p.quit = why == nil && cmd.ProcessState.Success()
+	p.exitedCleanly = why == nil && cmd.ProcessState.Success()
 	if why != nil {
 		p.err = fmt.Errorf("the worker was killed: %w", why)
 	} else {
@@ -117,11 +117,11 @@ func (p *process) watch(alive context.Context, cmd *exec.Cmd, stdout, stderr *os
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.err = withText(p.err, p.said.text())
+	p.err = withText(p.err, p.output.text())
 }
 
-// awaitExit returns when the worker is dead, or has been killed in vain. Waiting for a worker that
-// belongs to another user, as behind sudo, would stop its queue for as long as it hangs.
+// awaitExit returns when the worker is dead, or cannot be killed. Waiting for a worker that belongs to
+// another user, as behind sudo, would stop its queue for as long as it hangs.
 func (p *process) awaitExit(alive context.Context, cmd *exec.Cmd) {
 	exited := make(chan struct{})
 	go func() {
@@ -150,12 +150,12 @@ func (p *process) readStdout(r io.Reader) {
 	lines.Buffer(nil, maxLine)
 	ready := false
 	for lines.Scan() {
-		switch a := parseAnswer(lines.Bytes()); {
-		case a.Ready && !ready:
+		switch resp := parseResponse(lines.Bytes()); {
+		case resp.Ready && !ready:
 			ready = true
 			close(p.ready)
-		case !p.deliver(&a):
-			p.note("stdout", lines.Bytes())
+		case !p.deliver(&resp):
+			p.logOutput("stdout", lines.Bytes())
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
@@ -172,29 +172,29 @@ func (p *process) readStderr(r io.Reader) {
 		if err != nil {
 			return
 		}
-		p.note("stderr", line)
+		p.logOutput("stderr", line)
 	}
 }
 
-// note logs a line that is no verdict, and keeps it for the error if the worker dies.
-func (p *process) note(stream string, line []byte) {
+// logOutput logs a line that is not a verdict, and keeps it for the error if the worker dies.
+func (p *process) logOutput(stream string, line []byte) {
 	text := broker.CutText(string(line), maxLogged)
 	p.log.Info("holdfast: worker", stream, text)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	_, _ = p.said.Write([]byte(text + "\n"))
+	_, _ = p.output.Write([]byte(text + "\n"))
 }
 
 // deliver gives a verdict to the call whose id it has, and reports whether there is one.
-func (p *process) deliver(a *answer) bool {
+func (p *process) deliver(resp *workerResponse) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c := p.open[a.ID]
-	if c == nil || a.Verdict == "" {
+	c := p.pending[resp.ID]
+	if c == nil || resp.Verdict == "" {
 		return false
 	}
-	c.end(ending{answer: a})
-	if delete(p.open, a.ID); len(p.open) == 0 {
+	c.finish(callResult{response: resp})
+	if delete(p.pending, resp.ID); len(p.pending) == 0 {
 		close(p.answered)
 	}
 	return true
@@ -206,56 +206,56 @@ func (p *process) awaitReady(ctx context.Context, within time.Duration) error {
 	select {
 	case <-p.ready:
 		return nil
-	case <-p.over:
+	case <-p.exited:
 		return p.err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// ask sends the calls in one line, and waits for their verdicts. If some have none, the worker
-// is dead. Then ask returns those, and whether the worker has read any of the line.
-func (p *process) ask(calls []*call, batch bool, timeout time.Duration) (unanswered []*call, seen bool) {
-	line := lineOf(p.expect(calls), batch)
+// roundTrip sends the calls in one line, and waits for their verdicts. If some have none, the worker is dead.
+// Then roundTrip returns those, and whether the worker has read any of the line.
+func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (unanswered []*call, seen bool) {
+	line := encodeLine(p.registerCalls(calls), batch)
 	late := time.AfterFunc(timeout, func() { p.kill(errTimeout) })
 	written, _ := p.stdin.Write(line) // fails only if it is dead
 	select {
 	case <-p.answered:
-	case <-p.over:
+	case <-p.exited:
 	}
 	if !late.Stop() {
-		<-p.over // or the next line could go to a worker that is being killed
+		<-p.exited // or the next line could go to a worker that is being killed
 	}
 	p.mu.Lock()
-	unanswered = slices.Collect(maps.Values(p.open))
+	unanswered = slices.Collect(maps.Values(p.pending))
 	p.mu.Unlock()
 	if len(unanswered) == 0 {
 		return nil, true
 	}
-	left, _ := io.Copy(io.Discard, p.unread)
+	left, _ := io.Copy(io.Discard, p.stdinReadEnd)
 	return unanswered, left < int64(written)
 }
 
-// expect opens the calls. Their ids are random: a worker may print a body, and with a counter
-// that body could be the verdict for another message.
-func (p *process) expect(calls []*call) (questions []question) {
+// registerCalls makes the calls pending and returns their requests. Their ids are random: a worker may print a
+// body, and with a counter that body could be the verdict for another message.
+func (p *process) registerCalls(calls []*call) (requests []workerRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.answered, p.said = make(chan struct{}), excerpt{}
+	p.answered, p.output = make(chan struct{}), excerpt{}
 	for _, c := range calls {
-		q := questionOf(rand.Text(), c.message)
-		q.Redelivered = q.Redelivered || c.repeated
+		req := newWorkerRequest(rand.Text(), c.message)
+		req.Redelivered = req.Redelivered || c.repeated
 		// The worker must not work on after the message has gone back to the broker.
-		c.unwatch = context.AfterFunc(c.ctx, func() { p.kill(cutOff(c.ctx)) })
-		p.open[q.ID], questions = c, append(questions, q)
+		c.unwatch = context.AfterFunc(c.ctx, func() { p.kill(cancelReason(c.ctx)) })
+		p.pending[req.ID], requests = c, append(requests, req)
 	}
-	return questions
+	return requests
 }
 
 // stop asks the worker to exit, and waits until it has.
 func (p *process) stop() {
 	closeAll(p.stdin)
-	defer time.AfterFunc(exitWait, func() { p.kill(errLingers) }).Stop()
-	<-p.over
-	closeAll(p.unread)
+	defer time.AfterFunc(exitWait, func() { p.kill(errDidNotExit) }).Stop()
+	<-p.exited
+	closeAll(p.stdinReadEnd)
 }

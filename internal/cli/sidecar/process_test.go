@@ -30,12 +30,12 @@ func TestProcess_that_may_not_be_killed_is_left_behind(t *testing.T) {
 	}
 	defer func() { _ = cmd.Process.Kill() }()
 	var log strings.Builder
-	p := &process{log: slog.New(slog.NewTextHandler(&log, nil)), kill: kill, over: make(chan struct{})}
+	p := &process{log: slog.New(slog.NewTextHandler(&log, nil)), kill: kill, exited: make(chan struct{})}
 	go p.watch(alive, cmd, stdout, nil)
 
 	kill(errTimeout)
 	select {
-	case <-p.over:
+	case <-p.exited:
 	case <-time.After(time.Minute):
 		t.Fatal("its message, its queue and a stop would wait for ever")
 	}

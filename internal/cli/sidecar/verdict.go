@@ -12,12 +12,12 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// Handler is what every kind of sidecar is: a responder's handler, which a
-// consumer uses without its reply.
+// Handler is the handler type of every kind of sidecar. It is a responder's handler; a consumer ignores
+// the reply.
 type Handler = func(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error)
 
-// verdict is what the other side said of a message. The set is closed; the
-// words are those of a worker and of the Holdfast-Verdict header, but for suspect, which nobody says.
+// verdict is the service's decision about a message. The set is closed. Workers and the Holdfast-Verdict
+// header use these words, except for suspect, which is internal.
 type verdict string
 
 const (
@@ -30,7 +30,7 @@ const (
 	suspect   verdict = "suspect"
 )
 
-// outcome turns a verdict into what a handler returns. A wait of zero is none.
+// outcome turns a verdict into a handler's error. A wait of zero is none.
 func (v verdict) outcome(err error, wait time.Duration) error {
 	switch {
 	case v == done:
@@ -64,7 +64,7 @@ func parseVerdict(s string) (verdict, error) {
 	}
 }
 
-// Help describes ofStatus and ofExit for the help of holdfast consume.
+// Help describes verdictForStatus and verdictForExitCode for the help of holdfast consume.
 const Help = `HTTP statuses:
   2xx                               done
   400, 415, 422                     malformed
@@ -84,14 +84,12 @@ Exit codes:
 A worker prints {"ready":true}. Then it reads a line of JSON for each message, and prints
 {"id":"the id in that line","verdict":"done"}, or another of the header's words. See docs/worker.md.`
 
-// ofStatus is what a status code says where no Holdfast-Verdict does.
+// verdictForStatus maps the status of a response that has no Holdfast-Verdict header.
 //
-// Beside the codes that speak of the message (malformed, park), of load (hold) and of a
-// fault that may pass (retry), all others speak of how the sidecar was set up:
-// a wrong path or method, a missing token, a redirect to a login page. No
-// message is to blame for that, and a retry would park the whole queue within
-// minutes: hold.
-func ofStatus(code int, waits bool) verdict {
+// Some codes are about the message (malformed, park), load (hold) or a transient fault (retry). All others
+// point to a misconfigured sidecar: a wrong path or method, a missing token, a redirect to a login page.
+// They hold, because the message is not to blame and retries would park the whole queue within minutes.
+func verdictForStatus(code int, waits bool) verdict {
 	switch code {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		if waits {
@@ -117,13 +115,12 @@ func ofStatus(code int, waits bool) verdict {
 	}
 }
 
-// ofGateway reports whether a status is what a proxy says when its service is away.
-func ofGateway(code int) bool {
+// isGatewayStatus reports whether a proxy returns this status when its service is down.
+func isGatewayStatus(code int) bool {
 	return code == http.StatusBadGateway || code == http.StatusServiceUnavailable || code == http.StatusGatewayTimeout
 }
 
-// retryAfter reads a Retry-After header, in seconds or as a date. What does
-// not read as either counts as absent.
+// retryAfter reads a Retry-After header, in seconds or as a date. Any other value counts as absent.
 func retryAfter(s string, now time.Time) (time.Duration, bool) {
 	s = strings.TrimSpace(s)
 	if s == "" {
@@ -139,11 +136,10 @@ func retryAfter(s string, now time.Time) (time.Duration, bool) {
 	return max(at.Sub(now), 0), true
 }
 
-// ofExit is what an exit code says, after sysexits: 65 is bad data, 66 an input that
-// cannot be read, 75 a temporary failure. 126 and 127 are the shell's for a command
-// that is not there or not executable: the sidecar was set up wrongly, and no message
-// is to blame for that.
-func ofExit(code int) verdict {
+// verdictForExitCode follows sysexits: 65 is bad data, 66 an input that cannot be read, 75 a temporary failure. 126
+// and 127 are the shell's for a command that is missing or not executable: the sidecar was set up wrongly,
+// and no message is to blame for that.
+func verdictForExitCode(code int) verdict {
 	switch code {
 	case 0:
 		return done
@@ -163,15 +159,15 @@ var (
 	errLargeReply = fmt.Errorf("the reply is larger than %d bytes", maxReply)
 )
 
-// cutOff is why a call was ended from our side: it had its time, or the sidecar stops.
-func cutOff(ctx context.Context) error {
+// cancelReason says why we cancelled a call: it timed out, or the sidecar is stopping.
+func cancelReason(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, context.Canceled) {
 		return cause
 	}
 	return errTimeout
 }
 
-// typedError is an error with a type for the capture, where Go's would say nothing.
+// typedError names its own type for the failure headers, because its Go type would say nothing.
 type typedError struct {
 	error
 	kind string
@@ -180,7 +176,7 @@ type typedError struct {
 // HoldfastType is that type.
 func (f typedError) HoldfastType() string { return f.kind }
 
-// withText adds what the other side said.
+// withText appends the service's output to err.
 func withText(err error, text string) error {
 	if text == "" {
 		return err

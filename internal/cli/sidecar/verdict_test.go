@@ -14,7 +14,7 @@ var (
 )
 
 // Users build their services on two tables: one in docs/sidecar.md, and one in the help.
-func TestThePageAndTheHelpTellTheVerdicts(t *testing.T) {
+func TestDocsAndHelpMatchTheVerdicts(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/sidecar.md")
 	if err != nil {
@@ -53,8 +53,8 @@ func checkCodes(t *testing.T, where string, row *regexp.Regexp, statuses, exits 
 			}
 		}
 	}
-	check(statuses, 200, 599, func(code int) verdict { return ofStatus(code, false) }, func(code int) verdict {
+	check(statuses, 200, 599, func(code int) verdict { return verdictForStatus(code, false) }, func(code int) verdict {
 		return map[int]verdict{2: done, 3: hold, 4: hold, 5: retry}[code/100]
 	})
-	check(exits, 0, 255, ofExit, func(int) verdict { return retry })
+	check(exits, 0, 255, verdictForExitCode, func(int) verdict { return retry })
 }

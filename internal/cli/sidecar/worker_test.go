@@ -23,25 +23,25 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// words are what the workers of these tests are written in.
-const words = `
+// shellPrelude defines the shell functions that the test workers use.
+const shellPrelude = `
 ready() { echo '{"ready":true}'; }
 next() { IFS='"' read -r _ _ _ id _ _ _ body rest && body=$(echo "$body" | base64 -d); }
 say() { echo "{\"id\":\"$id\",\"verdict\":\"$1\"$2}"; }
 split() { echo "$line" | grep -o '{"id":"[^"]*","body":"[^"]*"[^{]*'; }
 `
 
-const patience = time.Minute
+const waitTimeout = time.Minute
 
-// crew is workers that run a script in a folder of their own.
-type crew struct {
+// workerFixture runs workers from a script in a folder of their own.
+type workerFixture struct {
 	*Workers
 	t    *testing.T
 	dir  string
 	stop func()
 }
 
-func newCrew(t *testing.T, script string, change func(*Workers)) *crew {
+func newWorkerFixture(t *testing.T, script string, change func(*Workers)) *workerFixture {
 	t.Helper()
 	dir := t.TempDir()
 	log, err := os.Create(filepath.Join(dir, "log"))
@@ -49,8 +49,8 @@ func newCrew(t *testing.T, script string, change func(*Workers)) *crew {
 		t.Fatal(err)
 	}
 	w, err := NewWorkers(WorkerConfig{
-		ExecConfig: ExecConfig{Command: "cd '" + dir + "'" + words + script, Without: func(string) bool { return false }, Reply: true},
-		Processes:  1, Timeout: patience, StartTimeout: patience, Logger: slog.New(slog.NewTextHandler(log, nil)),
+		ExecConfig: ExecConfig{Command: "cd '" + dir + "'" + shellPrelude + script, Without: func(string) bool { return false }, Reply: true},
+		Processes:  1, Timeout: waitTimeout, StartTimeout: waitTimeout, Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +58,7 @@ func newCrew(t *testing.T, script string, change func(*Workers)) *crew {
 	if change != nil {
 		change(w)
 	}
-	c := &crew{w, t, dir, w.Start()}
+	c := &workerFixture{w, t, dir, w.Start()}
 	t.Cleanup(func() {
 		c.stop()
 		_ = log.Close()
@@ -69,37 +69,37 @@ func newCrew(t *testing.T, script string, change func(*Workers)) *crew {
 	return c
 }
 
-func (c *crew) read(name string) string {
+func (c *workerFixture) read(name string) string {
 	content, _ := os.ReadFile(filepath.Join(c.dir, name)) // it may not be there yet
 	return string(content)
 }
 
-func (c *crew) await(name, text string) {
+func (c *workerFixture) await(name, text string) {
 	c.t.Helper()
-	testenv.Eventually(c.t, patience, name+" has "+text, func() bool { return strings.Contains(c.read(name), text) })
+	testenv.Eventually(c.t, waitTimeout, name+" has "+text, func() bool { return strings.Contains(c.read(name), text) })
 }
 
 // awaitDead waits for the end of the process whose id is in a file.
-func (c *crew) awaitDead(name string) {
+func (c *workerFixture) awaitDead(name string) {
 	c.t.Helper()
 	c.await(name, "\n")
 	pid, err := strconv.Atoi(strings.TrimSpace(c.read(name)))
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	testenv.Eventually(c.t, patience, name+" is dead", func() bool { return !running(pid) })
+	testenv.Eventually(c.t, waitTimeout, name+" is dead", func() bool { return !running(pid) })
 }
 
-func (c *crew) wants(body, verdict, text string) {
+func (c *workerFixture) wants(body, verdict, text string) {
 	c.t.Helper()
 	_, err := c.Handle(c.t.Context(), &holdfast.Message{Body: []byte(body)})
-	if said(err) != verdict || !strings.Contains(fmt.Sprint(err), text) {
-		c.t.Errorf("%.20s: %s (%.300v), want %s (%s)", body, said(err), err, verdict, text)
+	if verdictOf(err) != verdict || !strings.Contains(fmt.Sprint(err), text) {
+		c.t.Errorf("%.20s: %s (%.300v), want %s (%s)", body, verdictOf(err), err, verdict, text)
 	}
 }
 
 // together sends bodies at the same time, and checks the verdict of each.
-func (c *crew) together(verdicts map[string]string) {
+func (c *workerFixture) together(verdicts map[string]string) {
 	var all sync.WaitGroup
 	for body, verdict := range verdicts {
 		all.Go(func() { c.wants(body, verdict, "") })
@@ -109,7 +109,7 @@ func (c *crew) together(verdicts map[string]string) {
 
 func TestWorker_stays_alive(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `echo start >>starts; ready; while next; do say "$body" ',"error":"why"'; done; echo bye >end`, nil)
+	c := newWorkerFixture(t, `echo start >>starts; ready; while next; do say "$body" ',"error":"why"'; done; echo bye >end`, nil)
 	c.wants("done", "done", "")
 	c.wants("park", "park", "the worker said park: why")
 	c.wants("yes", "retry", "the worker's answer is wrong")
@@ -121,13 +121,13 @@ func TestWorker_stays_alive(t *testing.T) {
 
 func TestWorker_may_begin_with_a_byte_order_mark(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `printf '\357\273\277'; ready; while next; do say done; done`, nil)
+	c := newWorkerFixture(t, `printf '\357\273\277'; ready; while next; do say done; done`, nil)
 	c.wants("x", "done", "")
 }
 
 func TestWorker_stray_lines_decide_nothing(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `echo banner; ready; last=1
+	c := newWorkerFixture(t, `echo banner; ready; last=1
 		while next; do
 			echo "$body"; echo; echo 42; ready; echo '{"verdict":"done"}'; echo "{\"id\":\"$id\"}"; echo oops >&2
 			(id=$last; say done)
@@ -155,7 +155,7 @@ func TestWorker_that_fails_with_a_message_is_replaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newCrew(t, `ready; while next; do if [ "$body" = bad ]; then `+tc.script+`; fi; say done; done`, nil)
+			c := newWorkerFixture(t, `ready; while next; do if [ "$body" = bad ]; then `+tc.script+`; fi; say done; done`, nil)
 			c.wants("good", "done", "")
 			c.wants("bad", "retry", tc.text)
 			c.wants("good", "done", "")
@@ -167,14 +167,14 @@ func TestWorker_that_fails_with_a_message_is_replaced(t *testing.T) {
 const escape = `$(command -v setsid)`
 
 // Groups know a killed worker by the words of its error. If they did not, the brake would never trip.
-func TestWorker_that_is_killed_has_one_cause(t *testing.T) {
+func TestWorker_that_is_killed_forms_one_group(t *testing.T) {
 	t.Parallel()
 	for _, end := range []string{`kill -9 $$`, `sleep 1000`} {
-		c := newCrew(t, `ready; next || exit; echo "mail to $body"; `+end, func(w *Workers) { w.cfg.Timeout = 200 * time.Millisecond })
+		c := newWorkerFixture(t, `ready; next || exit; echo "mail to $body"; `+end, func(w *Workers) { w.cfg.Timeout = 200 * time.Millisecond })
 		var err error
-		testenv.Eventually(t, patience, "the message fails after the worker has printed", func() bool {
+		testenv.Eventually(t, waitTimeout, "the message fails after the worker has printed", func() bool {
 			_, err = c.Handle(t.Context(), &holdfast.Message{Body: []byte("Alice")})
-			return said(err) == "retry" && strings.Contains(err.Error(), "Alice")
+			return verdictOf(err) == "retry" && strings.Contains(err.Error(), "Alice")
 		})
 		if title := cause.Title(err.Error()); strings.Contains(title, "Alice") {
 			t.Errorf("%s: the group is %q", end, title)
@@ -182,9 +182,9 @@ func TestWorker_that_is_killed_has_one_cause(t *testing.T) {
 	}
 }
 
-func TestWorker_takes_its_children_along(t *testing.T) {
+func TestWorker_children_are_killed_with_it(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `ready; next || exit; sleep 1000 & echo $! >child; exit 3`, nil)
+	c := newWorkerFixture(t, `ready; next || exit; sleep 1000 & echo $! >child; exit 3`, nil)
 	c.wants("x", "retry", "")
 	c.awaitDead("child")
 }
@@ -192,14 +192,14 @@ func TestWorker_takes_its_children_along(t *testing.T) {
 func TestWorker_may_exit_between_messages(t *testing.T) {
 	t.Parallel()
 	// It exits only when the next line is on its way.
-	c := newCrew(t, `ready; next || exit; say done; until [ -e go ]; do sleep 0.01; done`, nil)
+	c := newWorkerFixture(t, `ready; next || exit; say done; until [ -e go ]; do sleep 0.01; done`, nil)
 	c.wants("first", "done", "")
-	second := &call{ctx: t.Context(), message: message(), ended: make(chan ending, 1)}
+	second := &call{ctx: t.Context(), message: message(), result: make(chan callResult, 1)}
 	c.fresh <- second
 	if err := os.WriteFile(filepath.Join(c.dir, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if e := <-second.ended; e != (ending{}) || second.repeated {
+	if e := <-second.result; e != (callResult{}) || second.repeated {
 		t.Errorf("a message that nobody has read ended with %+v", e)
 	}
 	for range 10 {
@@ -209,8 +209,8 @@ func TestWorker_may_exit_between_messages(t *testing.T) {
 
 func TestWorker_that_ends_after_an_idle_time_is_no_outage(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `ready; [ -e second ] && exec cat; : >second; until [ -e go ]; do sleep 0.01; done`, func(w *Workers) { w.settled = 0 })
-	testenv.Eventually(t, patience, "it is ready", func() bool {
+	c := newWorkerFixture(t, `ready; [ -e second ] && exec cat; : >second; until [ -e go ]; do sleep 0.01; done`, func(w *Workers) { w.minUptime = 0 })
+	testenv.Eventually(t, waitTimeout, "it is ready", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return c.ready == 1
@@ -224,7 +224,7 @@ func TestWorker_that_ends_after_an_idle_time_is_no_outage(t *testing.T) {
 // The consumer's limit ends a call before --timeout does once the broker has taken a message away.
 func TestWorker_that_uses_up_the_consumers_time_fails_its_message(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `ready; next; echo read >seen; next`, nil)
+	c := newWorkerFixture(t, `ready; next; echo read >seen; next`, nil)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	began, ended := time.Now(), make(chan error, 1)
 	go func() {
@@ -233,8 +233,8 @@ func TestWorker_that_uses_up_the_consumers_time_fails_its_message(t *testing.T) 
 	}()
 	c.await("seen", "read")
 	time.AfterFunc(2*time.Since(began), func() { cancel(context.DeadlineExceeded) })
-	if err := <-ended; said(err) != "retry" || !errors.Is(err, errTimeout) {
-		t.Errorf("%s (%v), want a retry for the timeout", said(err), err)
+	if err := <-ended; verdictOf(err) != "retry" || !errors.Is(err, errTimeout) {
+		t.Errorf("%s (%v), want a retry for the timeout", verdictOf(err), err)
 	}
 }
 
@@ -244,31 +244,31 @@ func TestWorker_that_cannot_start_is_an_outage(t *testing.T) {
 		`echo no module >&2; exit 1`: "no worker can start: the worker ended (exit status 1): no module",
 		`./no-such-worker`:           "exit status 127",
 	} {
-		c := newCrew(t, `[ -e mended ] || { `+script+`; exit; }; ready; while next; do say done; done`, nil)
+		c := newWorkerFixture(t, `[ -e mended ] || { `+script+`; exit; }; ready; while next; do say done; done`, nil)
 		c.wants("x", "away", text)
 		c.await("log", "wait=200ms")
 		if err := os.WriteFile(filepath.Join(c.dir, "mended"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		testenv.Eventually(t, patience, "the outage ends", func() bool { return c.there(t.Context()) == nil })
+		testenv.Eventually(t, waitTimeout, "the outage ends", func() bool { return c.probe(t.Context()) == nil })
 		c.wants("x", "done", "")
 	}
 }
 
 func TestWorker_that_never_gets_ready_is_an_outage(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `cat`, func(w *Workers) { w.cfg.StartTimeout = time.Millisecond })
+	c := newWorkerFixture(t, `cat`, func(w *Workers) { w.cfg.StartTimeout = time.Millisecond })
 	c.wants("x", "away", "does it flush its stdout?")
 }
 
 func TestWorker_that_never_reads_costs_no_attempt(t *testing.T) {
 	t.Parallel()
 	for _, script := range []string{`ready; exit 1`, `ready; sleep 1000`} {
-		c := newCrew(t, script, func(w *Workers) { w.cfg.Timeout, w.settled = 10*time.Millisecond, time.Hour })
+		c := newWorkerFixture(t, script, func(w *Workers) { w.cfg.Timeout, w.minUptime = 10*time.Millisecond, time.Hour })
 		for _, size := range []int{1, 1 << 20} { // the second does not fit into a pipe
 			// Between two starts it is away; at other times the message is held.
-			if _, err := c.Handle(t.Context(), &holdfast.Message{Body: make([]byte, size)}); !slices.Contains([]string{"away", "hold"}, said(err)) {
-				t.Errorf("%s: %s (%v)", script, said(err), err)
+			if _, err := c.Handle(t.Context(), &holdfast.Message{Body: make([]byte, size)}); !slices.Contains([]string{"away", "hold"}, verdictOf(err)) {
+				t.Errorf("%s: %s (%v)", script, verdictOf(err), err)
 			}
 		}
 	}
@@ -276,9 +276,9 @@ func TestWorker_that_never_reads_costs_no_attempt(t *testing.T) {
 
 func TestWorker_that_cannot_start_stops_no_other(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `mkdir port || exit; ready; while next; do say done; done`, func(w *Workers) { w.cfg.Processes = 2 })
+	c := newWorkerFixture(t, `mkdir port || exit; ready; while next; do say done; done`, func(w *Workers) { w.cfg.Processes = 2 })
 	c.await("log", "could not start")
-	testenv.Eventually(t, patience, "one is ready", func() bool {
+	testenv.Eventually(t, waitTimeout, "one is ready", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return c.ready == 1
@@ -291,11 +291,11 @@ func TestWorker_that_cannot_start_stops_no_other(t *testing.T) {
 // TestWorker_that_hangs_is_killed. On a slow machine the first workers are killed before they have read.
 func TestWorker_that_hangs_is_killed(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `ready; next && sleep 1000`, func(w *Workers) { w.cfg.Timeout = 200 * time.Millisecond })
+	c := newWorkerFixture(t, `ready; next && sleep 1000`, func(w *Workers) { w.cfg.Timeout = 200 * time.Millisecond })
 	var err error
-	testenv.Eventually(t, patience, "the message fails", func() bool {
+	testenv.Eventually(t, waitTimeout, "the message fails", func() bool {
 		_, err = c.Handle(t.Context(), message())
-		return said(err) == "retry"
+		return verdictOf(err) == "retry"
 	})
 	if !strings.Contains(err.Error(), "longer than --timeout") {
 		t.Error(err)
@@ -304,7 +304,7 @@ func TestWorker_that_hangs_is_killed(t *testing.T) {
 
 func TestWorker_is_killed_when_the_grace_period_ends(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `ready; next || exit; say done; next; say done; next; sleep 1000 & echo $! >child; wait`, nil)
+	c := newWorkerFixture(t, `ready; next || exit; say done; next; say done; next; sleep 1000 & echo $! >child; wait`, nil)
 	earlier, end := context.WithCancel(t.Context())
 	if _, err := c.Handle(earlier, message()); err != nil {
 		t.Fatal(err)
@@ -318,12 +318,12 @@ func TestWorker_is_killed_when_the_grace_period_ends(t *testing.T) {
 		ended <- err
 	}()
 	c.await("child", "\n")
-	if _, err := c.Handle(earlier, message()); said(err) != "hold" {
-		t.Errorf("a message that no worker had: %s (%v)", said(err), err)
+	if _, err := c.Handle(earlier, message()); verdictOf(err) != "hold" {
+		t.Errorf("a message that no worker had: %s (%v)", verdictOf(err), err)
 	}
 	cut()
-	if err := <-ended; said(err) != "hold" {
-		t.Errorf("a message that was cut off: %s (%v)", said(err), err)
+	if err := <-ended; verdictOf(err) != "hold" {
+		t.Errorf("a message that was cut off: %s (%v)", verdictOf(err), err)
 	}
 	c.awaitDead("child")
 	c.await("log", "the grace period is over")
@@ -334,7 +334,7 @@ func TestWorker_is_killed_when_the_grace_period_ends(t *testing.T) {
 
 func TestWorker_that_ignores_the_end_of_stdin_is_killed(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `echo $$ >pid; ready; sleep 1000`, nil)
+	c := newWorkerFixture(t, `echo $$ >pid; ready; sleep 1000`, nil)
 	c.await("pid", "\n")
 	c.stop()
 	c.awaitDead("pid")
@@ -342,7 +342,7 @@ func TestWorker_that_ignores_the_end_of_stdin_is_killed(t *testing.T) {
 
 func TestWorkers_run_side_by_side(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `ready; while next; do : >"$body"; until [ -e park -a -e hold -a -e done ]; do sleep 0.01; done; say "$body"; done`,
+	c := newWorkerFixture(t, `ready; while next; do : >"$body"; until [ -e park -a -e hold -a -e done ]; do sleep 0.01; done; say "$body"; done`,
 		func(w *Workers) { w.cfg.Processes = 3 })
 	c.together(map[string]string{"park": "park", "hold": "hold", "done": "done"})
 }
@@ -353,7 +353,7 @@ func batchOf(n int) func(*Workers) {
 
 func TestBatch_has_a_verdict_for_each_in_any_order(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `ready; while read -r line; do echo line >>lines; split | sort | while next; do say "$body"; done; done`,
+	c := newWorkerFixture(t, `ready; while read -r line; do echo line >>lines; split | sort | while next; do say "$body"; done; done`,
 		func(w *Workers) { batchOf(5)(w); w.cfg.Processes = 2 })
 	c.together(map[string]string{"park": "park", "hold": "hold", "done": "done", "discard": "discard", "retry": "retry"})
 	if got := c.read("lines"); got != "line\n" {
@@ -363,14 +363,14 @@ func TestBatch_has_a_verdict_for_each_in_any_order(t *testing.T) {
 
 func TestBatch_does_not_wait_until_it_is_full(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `ready; while read -r line; do split | while next; do say done; done; done`, func(w *Workers) { w.cfg.Batch = 5 })
+	c := newWorkerFixture(t, `ready; while read -r line; do split | while next; do say done; done; done`, func(w *Workers) { w.cfg.Batch = 5 })
 	c.wants("x", "done", "")
 }
 
-func TestBatch_charges_only_the_message_that_kills_its_worker(t *testing.T) {
+func TestBatch_fails_only_the_message_that_kills_its_worker(t *testing.T) {
 	t.Parallel()
 	// The bodies are sorted: a is done before bad ends the worker, and c and d are not.
-	c := newCrew(t, `ready; while read -r line; do split | LC_ALL=C sort -t'"' -k8 | while next; do
+	c := newWorkerFixture(t, `ready; while read -r line; do split | LC_ALL=C sort -t'"' -k8 | while next; do
 			case $rest in *'"redelivered":true'*) echo "$body again" ;; *) echo "$body" ;; esac >>seen
 			[ "$body" != bad ] || exit; say done
 		done || exit; done`, batchOf(4))
@@ -385,20 +385,20 @@ func TestBatch_charges_only_the_message_that_kills_its_worker(t *testing.T) {
 // back to the broker then, it would come again as a batch, until all its messages are parked.
 func TestBatch_runs_alone_after_a_start_that_fails(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `if rm lock 2>/dev/null; then exit 1; fi; ready; while read -r line; do
+	c := newWorkerFixture(t, `if rm lock 2>/dev/null; then exit 1; fi; ready; while read -r line; do
 			split | while next; do [ "$body" != bad ] || { : >lock; exit 1; }; done || exit
 			split | while next; do say done; done
-		done`, func(w *Workers) { batchOf(3)(w); w.patience = time.Hour })
+		done`, func(w *Workers) { batchOf(3)(w); w.outageWait = time.Hour })
 	c.together(map[string]string{"a": "done", "bad": "retry", "c": "done"})
 }
 
 func TestBatch_goes_back_when_no_worker_starts_for_long(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `mkdir once || exit; ready; read -r line; exit 1`, func(w *Workers) { batchOf(2)(w); w.patience = 50 * time.Millisecond })
+	c := newWorkerFixture(t, `mkdir once || exit; ready; read -r line; exit 1`, func(w *Workers) { batchOf(2)(w); w.outageWait = 50 * time.Millisecond })
 	c.together(map[string]string{"a": "away", "b": "away"})
 }
 
-func needs(t *testing.T, program string) {
+func requireProgram(t *testing.T, program string) {
 	t.Helper()
 	if _, err := exec.LookPath(program); err != nil {
 		testenv.Skip(t, program, "not installed")
@@ -407,8 +407,8 @@ func needs(t *testing.T, program string) {
 
 func TestWorker_gets_and_returns_any_bytes(t *testing.T) {
 	t.Parallel()
-	needs(t, "python3")
-	c := newCrew(t, `ready; exec python3 -c '
+	requireProgram(t, "python3")
+	c := newWorkerFixture(t, `ready; exec python3 -c '
 import json, sys
 for line in sys.stdin:
     [m] = json.loads(line)
@@ -418,7 +418,7 @@ for line in sys.stdin:
 	if reply, err := c.Handle(t.Context(), m); err != nil || !bytes.Equal(reply.Body, m.Body) || reply.Type != "echo" || reply.ContentType != m.ContentType {
 		t.Errorf("the reply differs: %v", err)
 	}
-	large := answer{Verdict: "done", Reply: append(m.Body, 1)}
+	large := workerResponse{Verdict: "done", Reply: append(m.Body, 1)}
 	if _, err := large.result(m, true); !errors.Is(err, errLargeReply) {
 		t.Errorf("%v", err)
 	}
@@ -437,12 +437,12 @@ func TestExampleWorkers_give_their_verdicts(t *testing.T) {
 	}{{"python3", "worker.py", 0}, {"python3", "worker.py", len(orders)}, {"node", "worker.js", 0}, {"node", "worker.js", len(orders)}, {"sh", "worker.sh", 0}} {
 		t.Run(fmt.Sprintf("%s_batch_%d", tc.program, tc.batch), func(t *testing.T) {
 			t.Parallel()
-			needs(t, tc.program)
+			requireProgram(t, tc.program)
 			path, err := filepath.Abs("../../../examples/workers/" + tc.file)
 			if err != nil {
 				t.Fatal(err)
 			}
-			c := newCrew(t, "'"+path+"'", batchOf(tc.batch))
+			c := newWorkerFixture(t, "'"+path+"'", batchOf(tc.batch))
 			c.together(orders)
 			c.stop()
 			if log := c.read("log"); log != "" {
@@ -452,19 +452,19 @@ func TestExampleWorkers_give_their_verdicts(t *testing.T) {
 	}
 }
 
-// TestWorker_that_recycles_itself_charges_no_message that it has read meanwhile, as Node's readline does.
-func TestWorker_that_recycles_itself_charges_no_message(t *testing.T) {
+// TestWorker_that_recycles_itself_fails_no_message that it has read meanwhile, as Node's readline does.
+func TestWorker_that_recycles_itself_fails_no_message(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `ready; next || exit; say done; next; exit 0`, nil)
+	c := newWorkerFixture(t, `ready; next || exit; say done; next; exit 0`, nil)
 	for range 3 {
 		c.wants("x", "done", "")
 	}
 }
 
-// TestWorkers_that_recycle_themselves_charge_no_message, although each that has worked is leaving.
-func TestWorkers_that_recycle_themselves_charge_no_message(t *testing.T) {
+// TestWorkers_that_recycle_themselves_fail_no_message, although each that has worked is leaving.
+func TestWorkers_that_recycle_themselves_fail_no_message(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `ready; next || exit; say done; next; exit 0`, func(w *Workers) { w.cfg.Processes = 4 })
+	c := newWorkerFixture(t, `ready; next || exit; say done; next; exit 0`, func(w *Workers) { w.cfg.Processes = 4 })
 	for range 30 {
 		c.wants("x", "done", "")
 	}
@@ -472,7 +472,7 @@ func TestWorkers_that_recycle_themselves_charge_no_message(t *testing.T) {
 
 func TestWorker_that_leaves_and_has_no_successor_gives_its_message_back(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `mkdir once || exit; ready; next; say done; next; exit 0`, nil)
+	c := newWorkerFixture(t, `mkdir once || exit; ready; next; say done; next; exit 0`, nil)
 	c.wants("x", "done", "")
 	if _, err := c.Handle(t.Context(), &holdfast.Message{}); !strings.Contains(fmt.Sprint(err), "no worker can start") {
 		t.Error(err)
@@ -481,7 +481,7 @@ func TestWorker_that_leaves_and_has_no_successor_gives_its_message_back(t *testi
 
 func TestWorker_that_starts_slowly_does_not_keep_a_message_at_a_stop(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `mkdir once || { echo slow >second; next; exit; }; ready; next; say done; next; exit 0`, nil)
+	c := newWorkerFixture(t, `mkdir once || { echo slow >second; next; exit; }; ready; next; say done; next; exit 0`, nil)
 	c.wants("x", "done", "")
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
@@ -491,7 +491,7 @@ func TestWorker_that_starts_slowly_does_not_keep_a_message_at_a_stop(t *testing.
 	}()
 	c.await("second", "slow")
 	cancel()
-	if err := <-ended; !errors.Is(err, errNoTime) {
+	if err := <-ended; !errors.Is(err, errWorkerWaitEnded) {
 		t.Error(err)
 	}
 }
@@ -500,13 +500,13 @@ func TestWorker_that_starts_slowly_does_not_keep_a_message_at_a_stop(t *testing.
 func TestBatch_does_not_gather_while_messages_wait_to_run_alone(t *testing.T) {
 	t.Parallel()
 	const n = 50
-	w := &Workers{fresh: make(chan *call, n), repeated: make(chan *call, n), gathering: make(chan struct{}, 1)}
+	w := &Workers{fresh: make(chan *call, n), repeated: make(chan *call, n), batchLock: make(chan struct{}, 1)}
 	for range n {
 		w.fresh <- &call{message: &holdfast.Message{}}
 		w.repeated <- &call{repeated: true}
 	}
 	for range n {
-		if calls := w.gather(t.Context(), &process{}); !calls[0].repeated {
+		if calls := w.nextCalls(t.Context(), &process{}); !calls[0].repeated {
 			t.Fatalf("a batch began while %d messages were waiting", len(w.repeated))
 		}
 	}
@@ -515,8 +515,8 @@ func TestBatch_does_not_gather_while_messages_wait_to_run_alone(t *testing.T) {
 // TestWorker_that_ends_after_each_ready_is_one_outage. Each new outage would cost the messages a lap.
 func TestWorker_that_ends_after_each_ready_is_one_outage(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, `ready; until [ -e go ]; do sleep 0.01; done; sleep 0.01; exit 1`, func(w *Workers) { w.settled = time.Hour })
-	testenv.Eventually(t, patience, "it is ready", func() bool { return c.AwaySince().IsZero() })
+	c := newWorkerFixture(t, `ready; until [ -e go ]; do sleep 0.01; done; sleep 0.01; exit 1`, func(w *Workers) { w.minUptime = time.Hour })
+	testenv.Eventually(t, waitTimeout, "it is ready", func() bool { return c.AwaySince().IsZero() })
 	if err := os.WriteFile(filepath.Join(c.dir, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

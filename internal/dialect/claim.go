@@ -2,7 +2,7 @@ package dialect
 
 import "strings"
 
-// Claim is where a message comes from, according to the headers of a library.
+// Claim is the claimed origin of a message, according to the headers of a library.
 type Claim struct {
 	// Queue is where the message failed. It is empty if the library does not record it.
 	Queue string
@@ -11,14 +11,14 @@ type Claim struct {
 	// does not record them.
 	Exchange, Key string
 
-	// Moved is true if the library has published the message to its place. It has then
-	// copied all headers, including any x-death that the producer made up.
+	// Moved is true if the library has published the message to the dead-letter queue. It has then copied all
+	// headers, including any x-death that the producer made up.
 	Moved bool
 
 	// Disputed is true if several libraries say that they have moved the message.
 	Disputed bool
 
-	// Delays begins the names of the queues in which the library lets retries wait.
+	// Delays is the name prefix of the queues in which the library lets retries wait.
 	Delays string
 }
 
@@ -47,8 +47,8 @@ func Origin(l Letter) (found Claim) {
 	return found
 }
 
-// Owner returns the queue after which place is named, such as "orders" for "orders_error",
-// or "" if place has no such name.
+// Owner returns the queue after which the dead-letter queue place is named, such as "orders" for
+// "orders_error", or "" if place has no such name.
 func Owner(place string) string {
 	for _, prefix := range []string{comqParked, springErrors} {
 		if queue, ok := strings.CutPrefix(place, prefix); ok {

@@ -1,5 +1,5 @@
-// Package dialect knows what other libraries write on a message that they give up, and
-// what a replay must remove so that they process it again. Each library has one file.
+// Package dialect knows what other libraries write on a message that they dead-letter, and what a replay
+// must remove so that they process it again. Each library has one file.
 //
 // Any producer can write the same headers. So this package only reports what a message
 // says. Package triage decides what to believe.
@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Letter is a dead letter. Tables in its headers may have a driver's own type.
+// Letter is a dead-lettered message. Tables in its headers may have a driver's own type.
 type Letter struct {
 	Place   string // the queue in which it waits
 	Type    string // the property
@@ -19,8 +19,7 @@ type Letter struct {
 	Body    []byte
 }
 
-// Record is what a library has recorded about a failure. A field is zero if the library
-// does not write it.
+// Record is a library's record of a failure. A field is zero if the library does not write it.
 type Record struct {
 	Library string
 	ID      string // that the library gave the message
@@ -34,7 +33,7 @@ type Record struct {
 	Host      string
 	Release   string
 
-	// DeletedBy tells people what will remove the message from its place.
+	// DeletedBy tells people what will remove the message from its queue.
 	DeletedBy string
 
 	// Republishes is true if the library retries by publishing to the exchange that delivered
@@ -42,7 +41,7 @@ type Record struct {
 	Republishes bool
 }
 
-// library is one dialect. Only name and read are required.
+// library describes one library's dead-letter format. Only name and read are required.
 type library struct {
 	name string
 
@@ -65,8 +64,8 @@ type library struct {
 // later ones may also be those of a producer whose consumer uses another library.
 var libraries = []library{easyNetQ, symfony, massTransit, nServiceBus, rebus, spring, watermill, rascal, comq, brighter, celery, dramatiq}
 
-// Read returns the record of the library that gave l up, or the zero Record. Its cost does
-// not grow with the size of the payload, except in a report of EasyNetQ.
+// Read returns the record of the library that dead-lettered l, or the zero Record. Its cost does not grow
+// with the size of the payload, except in a report of EasyNetQ.
 func Read(l Letter) Record {
 	for _, lib := range libraries {
 		if r, ok := lib.read(l); ok {
@@ -80,7 +79,7 @@ func Read(l Letter) Record {
 	return Record{}
 }
 
-// maxName is the most bytes of a name in a Record, as in a capture.
+// maxName is the most bytes of a name in a Record, as in the failure headers.
 const maxName = 1 << 10
 
 // FailureField reports whether a library adds this header when a message fails.

@@ -30,7 +30,7 @@ var dramatiq = library{
 			options := end.table("options")
 			r.ID, r.Attempts = end.text("message_id"), options.count("retries")+1
 			r.Error = options.text("traceback")
-			r.ErrorType = thrown(r.Error)
+			r.ErrorType = exceptionClass(r.Error)
 		}
 		return r, true
 	},
@@ -60,7 +60,7 @@ func dramatiqOptions(body []byte) int {
 	depth, quoted := 0, false
 	for i, c := range slices.Backward(tail) {
 		switch {
-		case c == '"' && !escapes(tail[:i]):
+		case c == '"' && !endsWithEscape(tail[:i]):
 			if quoted && depth == 1 && bytes.HasPrefix(tail[i:], []byte(optionsKey)) {
 				return from + i + len(optionsKey)
 			}
@@ -75,8 +75,8 @@ func dramatiqOptions(body []byte) int {
 	return 0
 }
 
-// escapes reports whether text ends with a backslash that escapes the next character.
-func escapes(text []byte) bool { return (len(text)-len(bytes.TrimRight(text, `\`)))%2 == 1 }
+// endsWithEscape reports whether text ends with a backslash that escapes the next character.
+func endsWithEscape(text []byte) bool { return (len(text)-len(bytes.TrimRight(text, `\`)))%2 == 1 }
 
 // renewDramatiq returns body without the options that dramatiq adds when a message fails. It
 // cuts them out and encodes nothing again, so every number keeps its digits. It returns
@@ -89,16 +89,16 @@ func renewDramatiq(body []byte) []byte {
 	if at == 0 {
 		return body
 	}
-	options, size := without(body[at:], "retries", "traceback", "requeue_timestamp")
+	options, size := removeJSONMembers(body[at:], "retries", "traceback", "requeue_timestamp")
 	if size == 0 {
 		return body
 	}
 	return slices.Concat(body[:at], options, body[at+size:])
 }
 
-// without returns the JSON object at the start of text without some members, and how many
+// removeJSONMembers returns the JSON object at the start of text without some members, and how many
 // bytes it took in text. size is 0 if there is no object, or nothing to remove.
-func without(text []byte, names ...string) (object []byte, size int) {
+func removeJSONMembers(text []byte, names ...string) (object []byte, size int) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	if open, _ := d.Token(); open != json.Delim('{') {
 		return nil, 0

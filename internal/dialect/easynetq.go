@@ -19,7 +19,7 @@ var easyNetQ = library{
 		if !ok {
 			return Record{}, false
 		}
-		r := Record{ID: e.BasicProperties.MessageID, Error: e.Exception, ErrorType: thrown(e.Exception)}
+		r := Record{ID: e.BasicProperties.MessageID, Error: e.Exception, ErrorType: exceptionClass(e.Exception)}
 		r.Task, _, _ = strings.Cut(e.BasicProperties.Type, ",") // its assembly follows
 		r.FailedAt, _ = time.Parse(time.RFC3339Nano, e.DateTime)
 		return r, true
@@ -73,7 +73,7 @@ func unwrapEasyNetQ(l Letter) (*Original, error) {
 	p := e.BasicProperties
 	delete(p.Headers, "$type") // Json.NET names the class of the dictionary
 	for name, v := range p.Headers {
-		if p.Headers[name], ok = easyNetQHeader(v); !ok && !deathHeader(name) {
+		if p.Headers[name], ok = easyNetQHeader(v); !ok && !isDeathHeader(name) {
 			return nil, errors.New("the type of a header is unclear: retry it with EasyNetQ.Hosepipe")
 		}
 	}

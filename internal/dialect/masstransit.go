@@ -24,7 +24,7 @@ var massTransit = library{
 			Host:     h.text("MT-Host-MachineName"), Release: h.text("MT-Host-AssemblyVersion"),
 		}
 		r.Error = cmp.Or(
-			exception(r.ErrorType, h.text("MT-Fault-Message"), h.text("MT-Fault-StackTrace")),
+			formatException(r.ErrorType, h.text("MT-Fault-Message"), h.text("MT-Fault-StackTrace")),
 			"MassTransit has skipped the message: "+h.text("MT-Reason"))
 		return r, true
 	},

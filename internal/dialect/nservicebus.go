@@ -27,7 +27,7 @@ var nServiceBus = library{
 			Attempts: h.count("NServiceBus.Retries") + 1, Host: h.text("NServiceBus.ProcessingMachine"),
 			DeletedBy: "ServiceControl, if it reads the error queue: it moves messages into its own database",
 		}
-		r.Error = exception(r.ErrorType, h.text(nsbException+"Message"), h.text(nsbException+"StackTrace"))
+		r.Error = formatException(r.ErrorType, h.text(nsbException+"Message"), h.text(nsbException+"StackTrace"))
 		if end := strings.IndexAny(r.Task, ",;"); end >= 0 { // its assembly and its base types follow
 			r.Task = r.Task[:end]
 		}

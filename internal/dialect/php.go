@@ -13,7 +13,7 @@ const phpMaxDepth = 4096
 // text, so everything else keeps its bytes.
 type phpScanner struct {
 	text   string
-	at     int
+	pos    int
 	broken bool
 
 	values int // so far. PHP numbers them from 1, and a reference holds such a number
@@ -32,11 +32,11 @@ type phpRef struct{ from, to, value int }
 var phpRefPattern = regexp.MustCompile(`[rR]:\d+;`)
 
 func (s *phpScanner) take(n int) string {
-	if s.broken = s.broken || n < 0 || n > len(s.text)-s.at; s.broken {
+	if s.broken = s.broken || n < 0 || n > len(s.text)-s.pos; s.broken {
 		return ""
 	}
-	s.at += n
-	return s.text[s.at-n : s.at]
+	s.pos += n
+	return s.text[s.pos-n : s.pos]
 }
 
 func (s *phpScanner) expect(text string) {
@@ -46,7 +46,7 @@ func (s *phpScanner) expect(text string) {
 }
 
 func (s *phpScanner) until(end string) string {
-	text := s.take(strings.Index(s.text[s.at:], end))
+	text := s.take(strings.Index(s.text[s.pos:], end))
 	s.expect(end)
 	return text
 }
@@ -57,8 +57,8 @@ func (s *phpScanner) number(end string) int {
 	return n
 }
 
-// sized reads a length, and that many bytes between open and end.
-func (s *phpScanner) sized(open, end string) string {
+// lengthPrefixed reads a length, and that many bytes between open and end.
+func (s *phpScanner) lengthPrefixed(open, end string) string {
 	text := s.take(s.number(":" + open))
 	s.expect(end)
 	return text
@@ -70,7 +70,7 @@ func (s *phpScanner) key() string {
 	case "i:":
 		return s.until(";")
 	case "s:":
-		return s.sized(`"`, `";`)
+		return s.lengthPrefixed(`"`, `";`)
 	}
 	s.broken = true
 	return ""
@@ -87,19 +87,19 @@ func (s *phpScanner) value(depth int) string {
 	case "i:", "d:", "b:":
 		return s.until(";")
 	case "s:", "E:":
-		return s.sized(`"`, `";`)
+		return s.lengthPrefixed(`"`, `";`)
 	case "r:", "R:":
-		from := s.at
+		from := s.pos
 		value := s.number(";")
-		s.refs = append(s.refs, phpRef{from, s.at - 1, value})
+		s.refs = append(s.refs, phpRef{from, s.pos - 1, value})
 	case "O:":
-		s.sized(`"`, `":`)
+		s.lengthPrefixed(`"`, `":`)
 		s.members(depth)
 	case "a:":
 		s.members(depth)
 	case "C:":
-		s.sized(`"`, `":`)
-		s.custom, s.customRefs = true, phpRefPattern.MatchString(s.sized("{", "}")) || s.customRefs
+		s.lengthPrefixed(`"`, `":`)
+		s.custom, s.customRefs = true, phpRefPattern.MatchString(s.lengthPrefixed("{", "}")) || s.customRefs
 	default:
 		s.broken = true
 	}

@@ -12,8 +12,8 @@ import (
 // RenewBody returns body without what dramatiq or Symfony Messenger add when a message fails.
 // It returns any other body as it is, and never writes to body.
 func RenewBody(body []byte) []byte {
-	if e := openEnvelope(body, nil); e.failed() {
-		if renewed := e.renewed(); renewed != nil {
+	if e := parseEnvelope(body, nil); e.failed() {
+		if renewed := e.withoutFailureStamps(); renewed != nil {
 			return renewed
 		}
 	}
@@ -53,7 +53,7 @@ func Unwrap(l Letter) (o *Original, err error) {
 	longest := max(len(o.ID), len(o.CorrelationID), len(o.ReplyTo), len(o.ContentType), len(o.ContentEncoding), len(o.Type), len(o.AppID))
 	headers := map[string]any{}
 	for name, v := range o.Headers {
-		if !deathHeader(name) {
+		if !isDeathHeader(name) {
 			headers[name], longest = headerValue(v), max(longest, len(name))
 		}
 	}
@@ -66,7 +66,7 @@ func Unwrap(l Letter) (o *Original, err error) {
 	return o, nil
 }
 
-func deathHeader(name string) bool {
+func isDeathHeader(name string) bool {
 	return name == "x-death" || strings.HasPrefix(name, "x-first-death-") || strings.HasPrefix(name, "x-last-death-")
 }
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// springErrors is what Spring puts before the key of a failed message by default.
+// springErrors is Spring's default prefix for the key of a failed message.
 const springErrors = "error."
 
 // spring is Spring AMQP's RepublishMessageRecoverer. Spring Cloud Stream writes the same
@@ -22,7 +22,7 @@ var spring = library{
 		if trace == "" && message == "" {
 			return Record{}, false
 		}
-		return Record{Task: h.text("__TypeId__"), Error: cmp.Or(trace, message), ErrorType: thrown(trace)}, true
+		return Record{Task: h.text("__TypeId__"), Error: cmp.Or(trace, message), ErrorType: exceptionClass(trace)}, true
 	},
 	claim: func(place string, h table) Claim {
 		if !h.has("x-original-routingKey") {

@@ -33,7 +33,7 @@ var symfony = library{
 		return symfonyBody(l.Body)
 	},
 	claimOfLetter: func(l Letter) Claim {
-		if !table(l.Headers).has(stampHeader+sentStamp) && !openEnvelope(l.Body[:min(len(l.Body), symfonyHead)], nil).failed() {
+		if !table(l.Headers).has(stampHeader+sentStamp) && !parseEnvelope(l.Body[:min(len(l.Body), symfonyHead)], nil).failed() {
 			return Claim{}
 		}
 		return Claim{Queue: symfonyQueue(l.Headers), Moved: true, Delays: "delay_"}
@@ -44,7 +44,7 @@ func symfonyHeaders(h table) Record {
 	r := Record{Task: h.text("type")}
 	for _, stamp := range jsonStamps(h, errorStamp) {
 		r.ErrorType = stamp.text("exceptionClass")
-		r.Error = exception(r.ErrorType, stamp.text("exceptionMessage"), "")
+		r.Error = formatException(r.ErrorType, stamp.text("exceptionMessage"), "")
 	}
 	for _, stamp := range jsonStamps(h, redeliveryStamp) {
 		r.Attempts, r.FailedAt = max(r.Attempts, stamp.count("retryCount")+1), stamp.time("redeliveredAt")
@@ -59,7 +59,7 @@ func jsonStamps(h table, class string) (stamps []table) {
 
 func symfonyBody(body []byte) (r Record, ok bool) {
 	var date, zone string // of the last DateTime
-	e := openEnvelope(body[:min(len(body), symfonyHead)], func(name, value string) {
+	e := parseEnvelope(body[:min(len(body), symfonyHead)], func(name, value string) {
 		switch name { // PHP puts the class before the name of a private property
 		case "\x00" + errorStamp + "\x00exceptionClass":
 			r.ErrorType = strings.Clone(value)
@@ -80,7 +80,7 @@ func symfonyBody(body []byte) (r Record, ok bool) {
 	if !e.failed() {
 		return Record{}, false
 	}
-	r.Task, r.Error = strings.Clone(e.messageClass()), exception(r.ErrorType, r.Error, "")
+	r.Task, r.Error = strings.Clone(e.messageClass()), formatException(r.ErrorType, r.Error, "")
 	return r, true
 }
 
@@ -113,7 +113,7 @@ var sentStampQuoted = regexp.MustCompile(`Messenger\\+Stamp\\+SentToFailureTrans
 // symfonyRefusal says why the stamps of the failure cannot be removed.
 func symfonyRefusal(l Letter) string {
 	const advice = ": retry it with Symfony's messenger:failed:retry"
-	h, e := table(l.Headers), openEnvelope(l.Body, nil)
+	h, e := table(l.Headers), parseEnvelope(l.Body, nil)
 	if h.has("Body-Sign") && (e.failed() || slices.ContainsFunc(symfony.fields, h.has)) {
 		return "Symfony has signed it, so the stamps of its failure cannot be removed" + advice
 	}
@@ -122,7 +122,7 @@ func symfonyRefusal(l Letter) string {
 	case e == nil:
 		stays = sentStampQuoted.Match(l.Body)
 	case e.failed():
-		stays = e.renewed() == nil
+		stays = e.withoutFailureStamps() == nil
 	case e.broken:
 		stays = sentStampQuoted.MatchString(e.text)
 	}

@@ -37,10 +37,10 @@ type phpStamps struct {
 	from, to, first, last int
 }
 
-func (s phpStamps) ofFailure() bool { return slices.Contains(failureStamps, s.class) }
+func (s phpStamps) isFailureStamp() bool { return slices.Contains(failureStamps, s.class) }
 
-// openEnvelope returns nil for any other body. property may be nil.
-func openEnvelope(body []byte, property func(name, value string)) *phpEnvelope {
+// parseEnvelope returns nil for any other body. property may be nil.
+func parseEnvelope(body []byte, property func(name, value string)) *phpEnvelope {
 	var err error
 	if bytes.HasPrefix(body, envelopeBase64) {
 		body, err = base64.StdEncoding.AppendDecode(nil, body)
@@ -52,12 +52,12 @@ func openEnvelope(body []byte, property func(name, value string)) *phpEnvelope {
 	e.expect(envelopeStart)
 	e.key()
 	e.expect("a:")
-	e.countAt, e.values = e.at, 2 // the envelope and its array
+	e.countAt, e.values = e.pos, 2 // the envelope and its array
 	for n := e.number(":{"); n > 0 && !e.broken; n-- {
-		s := phpStamps{from: e.at, first: e.values + 1}
+		s := phpStamps{from: e.pos, first: e.values + 1}
 		s.class = e.key()
 		e.value(0)
-		s.to, s.last = e.at, e.values
+		s.to, s.last = e.pos, e.values
 		e.stamps = append(e.stamps, s)
 	}
 	e.expect("}")
@@ -73,20 +73,20 @@ func (e *phpEnvelope) failed() bool {
 func (e *phpEnvelope) messageClass() string {
 	e.key()
 	e.take(len("O:"))
-	return e.sized(`"`, `"`)
+	return e.lengthPrefixed(`"`, `"`)
 }
 
-// renewed reads on after the stamps of a failed envelope. It returns the body without those of
+// withoutFailureStamps reads on after the stamps of a failed envelope. It returns the body without those of
 // the failure, or nil if that might change the message.
-func (e *phpEnvelope) renewed() []byte {
+func (e *phpEnvelope) withoutFailureStamps() []byte {
 	miscounted := e.custom
 	e.key()
 	e.value(0)
 	e.expect("}")
-	if e.broken || e.at != len(e.text) || e.customRefs || miscounted && len(e.refs) > 0 {
+	if e.broken || e.pos != len(e.text) || e.customRefs || miscounted && len(e.refs) > 0 {
 		return nil
 	}
-	cut := slices.DeleteFunc(slices.Clone(e.stamps), func(s phpStamps) bool { return !s.ofFailure() })
+	cut := slices.DeleteFunc(slices.Clone(e.stamps), func(s phpStamps) bool { return !s.isFailureStamp() })
 	if len(cut) > len(failureStamps) { // PHP writes no key twice
 		return nil
 	}

@@ -57,8 +57,8 @@ func (t table) table(name string) table {
 	return nested
 }
 
-// thrown returns the class of the innermost exception in a stack trace of Java or Python.
-func thrown(trace string) string {
+// exceptionClass returns the class of the innermost exception in a stack trace of Java or Python.
+func exceptionClass(trace string) string {
 	class, _, _ := strings.Cut(cause.Line(trace), ":")
 	if strings.ContainsAny(class, " \t") {
 		return ""
@@ -66,8 +66,8 @@ func thrown(trace string) string {
 	return class
 }
 
-// exception puts the parts of a .NET exception together as .NET prints them.
-func exception(class, message, stack string) string {
+// formatException puts the parts of a .NET exception together as .NET prints them.
+func formatException(class, message, stack string) string {
 	if class != "" {
 		if strings.HasPrefix(stack, class) {
 			return stack

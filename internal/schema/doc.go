@@ -1,10 +1,7 @@
-// Package schema makes the tables of a store, undoes them, prints them for
-// somebody else's migration tool, and says how what is there differs from what
-// is expected.
+// Package schema applies and reverts the migrations of a store, prints them for other migration tools, and
+// detects schema drift.
 //
-// A store describes its tables by a [Set]: migrations as templates, so that
-// every object lies in a schema or under a prefix of the user's choice, and a
-// list of what they make ([Object]). The migrations are goose's; its version
-// table lies beside the tables, so that two stores in one database, and the
-// user's own goose, do not meet.
+// A store describes its tables with a [Set] of goose migrations and a list of the objects that they create
+// ([Object]). The migrations are templates, so the user can choose a schema or a prefix. The version table
+// is in the same schema, so that two stores in one database and the user's own goose do not conflict.
 package schema

@@ -18,13 +18,12 @@ type Object struct {
 	// Name has no schema and no prefix: "column outbox.id", "index outbox_due".
 	Name string
 
-	// Is says what matters of it, in words that are compared as they are:
-	// "uuid not null".
+	// Is is its definition, which is compared literally: "uuid not null".
 	Is string
 }
 
-// Parse reads objects from text, one in each line: the name, a colon, and what
-// it is. Empty lines mean nothing.
+// Parse reads objects from text, one in each line: the name, a colon, and the definition. It skips empty
+// lines.
 func Parse(text string) []Object {
 	var objects []Object
 	lines := bufio.NewScanner(strings.NewReader(text))
@@ -47,13 +46,12 @@ func Format(objects []Object) string {
 	return strings.Join(lines, "")
 }
 
-// Verify proves that the needed migrations were made and that what is there is
-// what they make. The error of what is not is [store.ErrSchema] and names each
-// difference and what to type; other errors are the database's own.
+// Verify checks that the required migrations are applied and the schema matches them. Otherwise it returns
+// a [store.ErrSchema] that names each difference and the command to run. Other errors come from the
+// database.
 //
-// want is what the migrations make. have describes what is there; it leaves out
-// what somebody has added without harm, since each object that want does not
-// have is a difference.
+// want lists the objects that the migrations create. have lists those in the database. It must leave out
+// harmless additions, because each object that is not in want counts as a difference.
 //
 // Later migrations are fine if they leave no difference. Otherwise no old process
 // could restart during a deploy, and no service could be rolled back.
@@ -64,15 +62,15 @@ func (s Set) Verify(
 	if err != nil {
 		return err
 	}
-	latest, err := s.latest()
+	latest, err := s.latestVersion()
 	needed := cmp.Or(s.Needs, latest)
 	switch {
 	case err != nil:
 		return err
 	case version <= 0:
-		return s.whyAbsent(ctx, db, needed)
+		return s.absentError(ctx, db, needed)
 	case version < needed:
-		return s.tooOld(version, needed)
+		return s.tooOldError(version, needed)
 	}
 	there, err := have(ctx)
 	if err != nil {
@@ -90,7 +88,7 @@ func (s Set) Verify(
 		"holdfast migrate --print shows how each was made", store.ErrSchema, s.Versions, differences)
 }
 
-func (s Set) tooOld(version, needed int64) error {
+func (s Set) tooOldError(version, needed int64) error {
 	return fmt.Errorf("%w: the tables are at version %d (%s) and this program needs %d: run holdfast migrate",
 		store.ErrSchema, version, s.Versions, needed)
 }

@@ -54,8 +54,8 @@ END $$;
 `, s.Versions, s.Former.Table) + drop
 }
 
-// whyAbsent returns the error for a database that has no version in s.Versions.
-func (s Set) whyAbsent(ctx context.Context, db *sql.DB, needed int64) error {
+// absentError returns the error for a database that has no version in s.Versions.
+func (s Set) absentError(ctx context.Context, db *sql.DB, needed int64) error {
 	var former bool
 	if s.Former.Table != "" {
 		if err := db.QueryRowContext(ctx, "SELECT "+s.needsRename()).Scan(&former); err != nil {
@@ -71,5 +71,5 @@ func (s Set) whyAbsent(ctx context.Context, db *sql.DB, needed int64) error {
 	if err != nil {
 		return err
 	}
-	return s.tooOld(version, needed)
+	return s.tooOldError(version, needed)
 }

@@ -7,10 +7,10 @@ import (
 	"hash/fnv"
 )
 
-// makeSchema makes the schema that goose's version table will lie in. It looks
-// first: CREATE SCHEMA IF NOT EXISTS is refused to who may not create one, even
-// when it is there.
-func (s Set) makeSchema(ctx context.Context, db *sql.DB, make bool) error {
+// prepareSchema creates the schema for goose's version table if create is set, and renames a former version
+// table. It checks for the schema first: without the privilege, CREATE SCHEMA IF NOT EXISTS fails even if
+// it exists.
+func (s Set) prepareSchema(ctx context.Context, db *sql.DB, create bool) error {
 	if s.Schema == "" {
 		return nil
 	}
@@ -22,9 +22,9 @@ func (s Set) makeSchema(ctx context.Context, db *sql.DB, make bool) error {
 	if _, err := tx.ExecContext(ctx, "SELECT pg_advisory_xact_lock($1)", lockKey(s.Schema)); err != nil {
 		return fmt.Errorf("waiting for another migration: %w", err)
 	}
-	var there bool
-	err = tx.QueryRowContext(ctx, "SELECT to_regnamespace($1) IS NOT NULL", s.Schema).Scan(&there)
-	if err == nil && !there && make {
+	var exists bool
+	err = tx.QueryRowContext(ctx, "SELECT to_regnamespace($1) IS NOT NULL", s.Schema).Scan(&exists)
+	if err == nil && !exists && create {
 		_, err = tx.ExecContext(ctx, "CREATE SCHEMA "+s.Schema)
 	}
 	if err == nil && s.Former.Table != "" {
@@ -36,23 +36,23 @@ func (s Set) makeSchema(ctx context.Context, db *sql.DB, make bool) error {
 	return tx.Commit()
 }
 
-// locker lets one process at a time migrate one set on PostgreSQL. goose's own
-// looks every five seconds; this one waits at the server.
-type locker struct{ key int64 }
+// advisoryLocker lets one process at a time migrate one set on PostgreSQL. goose's own locker polls every five
+// seconds; this one waits at the server.
+type advisoryLocker struct{ key int64 }
 
-func (l locker) SessionLock(ctx context.Context, conn *sql.Conn) error {
+func (l advisoryLocker) SessionLock(ctx context.Context, conn *sql.Conn) error {
 	if _, err := conn.ExecContext(ctx, "SELECT pg_advisory_lock($1)", l.key); err != nil {
 		return fmt.Errorf("waiting for another migration: %w", err)
 	}
 	return nil
 }
 
-func (l locker) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
+func (l advisoryLocker) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
 	_, err := conn.ExecContext(ctx, "SELECT pg_advisory_unlock($1)", l.key)
 	return err
 }
 
-// lockKey makes of a name what PostgreSQL's advisory locks are told apart by.
+// lockKey hashes a name to the key of a PostgreSQL advisory lock.
 func lockKey(name string) int64 {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "holdfast %s", name)

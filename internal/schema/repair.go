@@ -13,8 +13,8 @@ import (
 // commits both together. On PostgreSQL, By must be able to run twice.
 type Repair struct{ Of, By int64 }
 
-// upWithRepair migrates through s.Repair.Of, unless that is done. If another process is faster, that migration fails
-// as a whole, and the caller looks again.
+// upWithRepair migrates through s.Repair.Of, unless that is done. If another process is faster, that
+// migration fails as a whole, and the caller tries again.
 func (s Set) upWithRepair(ctx context.Context, db *sql.DB, p *goose.Provider) error {
 	if s.Repair.Of == 0 {
 		return nil

@@ -75,7 +75,7 @@ func TestUpDownUp(t *testing.T) {
 	}
 }
 
-func TestTheScriptMakesTheSame(t *testing.T) {
+func TestScriptMatchesMigrations(t *testing.T) {
 	ctx, db, s := context.Background(), openDB(t, filepath.Join(t.TempDir(), "db")), testSet("00001_a.sql", "00002_b.sql")
 	up, err := s.Script(false)
 	must(t, err)
@@ -92,7 +92,7 @@ func TestTheScriptMakesTheSame(t *testing.T) {
 	}
 }
 
-func TestManyWhoMigrateAtOnceDoItOnce(t *testing.T) {
+func TestConcurrentMigrationsRunOnce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	must(t, openDB(t, path).Ping())
 	s := testSet("00001_a.sql", "00002_b.sql", "00003_c.sql")
@@ -106,7 +106,7 @@ func TestManyWhoMigrateAtOnceDoItOnce(t *testing.T) {
 	must(t, errors.Join(errs...))
 }
 
-func TestVersionsAreTold(t *testing.T) {
+func TestVersionMismatchIsReported(t *testing.T) {
 	ctx, db := context.Background(), openDB(t, filepath.Join(t.TempDir(), "db"))
 	old, now := testSet("00001_a.sql"), testSet("00001_a.sql", "00002_b.sql")
 	verify := func(s Set, there ...Object) error {

@@ -13,11 +13,10 @@ import (
 	"github.com/pressly/goose/v3/database"
 )
 
-// Script returns what Up does, or with down what Down does, as SQL for the
-// user's own migration tool. It records the versions, so that [Set.Verify]
-// accepts what it made, and begins no transaction of its own.
+// Script returns the SQL of Up, or with down that of Down, for the user's own migration tool. It records
+// the versions, so that [Set.Verify] accepts the result, and begins no transaction of its own.
 func (s Set) Script(down bool) (string, error) {
-	names, err := s.names()
+	names, err := s.fileNames()
 	if err != nil {
 		return "", err
 	}
@@ -41,7 +40,7 @@ func (s Set) scriptUp(out *strings.Builder, last int64) error {
 	if s.Schema != "" {
 		fmt.Fprintf(out, "CREATE SCHEMA IF NOT EXISTS %s;\n\n", s.Schema)
 	}
-	table, err := s.versionTable()
+	table, err := s.versionTableSQL()
 	if err != nil {
 		return err
 	}
@@ -58,12 +57,12 @@ func (s Set) scriptUp(out *strings.Builder, last int64) error {
 
 // eachUp visits the migrations from first to last.
 func (s Set) eachUp(first, last int64, visit func(version int64, up string)) error {
-	names, err := s.names()
+	names, err := s.fileNames()
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		up, _, err := s.parts(name)
+		up, _, err := s.splitMigration(name)
 		if err != nil {
 			return err
 		}
@@ -84,7 +83,7 @@ func (s Set) scriptVersion(out *strings.Builder, version int64) {
 
 func (s Set) scriptDown(out *strings.Builder, names []string) error {
 	for _, name := range slices.Backward(names) {
-		_, down, err := s.parts(name)
+		_, down, err := s.splitMigration(name)
 		if err != nil {
 			return err
 		}
@@ -94,9 +93,9 @@ func (s Set) scriptDown(out *strings.Builder, names []string) error {
 	return nil
 }
 
-// parts returns one migration's two halves, without goose's own comments.
-func (s Set) parts(name string) (up, down string, err error) {
-	text, err := templates{s.Files, s.Values}.render(name)
+// splitMigration returns one migration's two halves, without goose's own comments.
+func (s Set) splitMigration(name string) (up, down string, err error) {
+	text, err := templateFS{s.Files, s.Values}.render(name)
 	if err != nil {
 		return "", "", err
 	}
@@ -104,34 +103,34 @@ func (s Set) parts(name string) (up, down string, err error) {
 	if !found {
 		return "", "", fmt.Errorf("schema: %s has no down migration", name)
 	}
-	return plain(up), plain(down), nil
+	return stripGooseComments(up), stripGooseComments(down), nil
 }
 
-func plain(sql string) string {
+func stripGooseComments(sql string) string {
 	lines := slices.DeleteFunc(strings.Split(sql, "\n"), func(l string) bool {
 		return strings.HasPrefix(l, "-- +goose")
 	})
 	return strings.TrimSpace(strings.Join(lines, "\n"))
 }
 
-// versionTable returns the statement with which goose makes its table.
-func (s Set) versionTable() (string, error) {
+// versionTableSQL returns the statement with which goose makes its table.
+func (s Set) versionTableSQL() (string, error) {
 	store, err := database.NewStore(database.Dialect(s.Dialect), s.Versions)
 	if err != nil {
 		return "", err
 	}
-	var r recorder
+	var r statementRecorder
 	err = store.CreateVersionTable(context.Background(), &r)
 	return strings.ReplaceAll(r.statement, "\n\t", "\n"), err
 }
 
-// recorder is a connection that writes down what it is told to execute.
-type recorder struct {
+// statementRecorder is a connection that records a statement instead of running it.
+type statementRecorder struct {
 	database.DBTxConn
 	statement string
 }
 
-func (r *recorder) ExecContext(_ context.Context, statement string, args ...any) (sql.Result, error) {
+func (r *statementRecorder) ExecContext(_ context.Context, statement string, args ...any) (sql.Result, error) {
 	if len(args) > 0 {
 		return nil, errors.New("schema: a statement with arguments cannot be printed")
 	}

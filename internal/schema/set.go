@@ -20,21 +20,19 @@ const (
 	SQLite   Dialect = "sqlite3"
 )
 
-// Set is the migrations of one store, at one place in a database.
+// Set is the migrations of one store, under one schema or prefix.
 //
-// Its methods take an open database and do not close it. They may be called
-// concurrently, and by several processes: each migration is made once.
+// Its methods take an open database and do not close it. They may be called concurrently, and by several
+// processes: each migration is applied once.
 type Set struct {
 	Dialect Dialect
 
-	// Files has the migrations in its root, named 00001_outbox.sql and so on.
-	// Each is a text template that starts with the line "-- +goose Up" and has
-	// a line "-- +goose Down" between what makes and what removes the tables.
+	// Files has the migrations in its root, named 00001_outbox.sql and so on. Each is a text template that
+	// starts with the line "-- +goose Up" and has a line "-- +goose Down" between its up and down statements.
 	Files fs.FS
 
-	// Values are what the templates may name: {{.Schema}} for "Schema". One
-	// that is missing is an error. They come into the SQL as they are: the
-	// store has validated them.
+	// Values are the template variables: {{.Schema}} for "Schema". A missing one is an error. They are not
+	// escaped, so the store must validate them.
 	Values map[string]string
 
 	// Versions is the name of goose's version table, with its schema.
@@ -46,17 +44,17 @@ type Set struct {
 	Former Former // optional
 	Repair Repair // optional
 
-	// Schema is made when it is not there. PostgreSQL only; empty for none.
+	// Schema is created if it is missing. PostgreSQL only; empty for none.
 	Schema string
 
-	// NoLock migrates on PostgreSQL as on SQLite: see attempts. Behind a pooler, the lock of a
-	// session may never be released. Each migration must then fail if it is made twice.
+	// NoLock migrates on PostgreSQL as on SQLite: see maxMigrationAttempts. Behind a pooler, the lock of a
+	// session may never be released. Each migration must then fail if it is applied twice.
 	NoLock bool
 }
 
-// Up makes all migrations that are not made yet.
+// Up applies all pending migrations.
 func (s Set) Up(ctx context.Context, db *sql.DB) error {
-	if err := s.makeSchema(ctx, db, true); err != nil {
+	if err := s.prepareSchema(ctx, db, true); err != nil {
 		return err
 	}
 	return s.migrate(ctx, db, func(p *goose.Provider) error {
@@ -68,14 +66,14 @@ func (s Set) Up(ctx context.Context, db *sql.DB) error {
 	})
 }
 
-// Down undoes all migrations and removes the version table. All that the
-// tables hold is lost. A schema stays, since it may hold what is not ours.
+// Down undoes all migrations and removes the version table. All rows are lost. A schema stays, since it
+// may hold other objects.
 func (s Set) Down(ctx context.Context, db *sql.DB) error {
-	if err := s.makeSchema(ctx, db, false); err != nil {
+	if err := s.prepareSchema(ctx, db, false); err != nil {
 		return err
 	}
 	version, err := s.version(ctx, db)
-	if err != nil || version == absent {
+	if err != nil || version == noVersionTable {
 		return err
 	}
 	err = s.migrate(ctx, db, func(p *goose.Provider) error {
@@ -89,19 +87,18 @@ func (s Set) Down(ctx context.Context, db *sql.DB) error {
 	return err
 }
 
-// attempts is how often a migration is tried whose place another process was
-// just taking. SQLite has no lock to wait for: the loser's transaction fails
-// as a whole, and it looks again. It can lose once for each migration.
-const attempts = 20
+// maxMigrationAttempts limits the retries after losing a race with another process. SQLite has no lock to wait for:
+// the loser's transaction fails as a whole, and it tries again. It can lose once for each migration.
+const maxMigrationAttempts = 20
 
 func (s Set) migrate(ctx context.Context, db *sql.DB, run func(*goose.Provider) error) error {
 	var err error
-	for range attempts {
+	for range maxMigrationAttempts {
 		var before, after int64
 		if before, err = s.version(ctx, db); err != nil {
 			return err
 		}
-		if err = s.once(db, run); err == nil {
+		if err = s.migrateOnce(db, run); err == nil {
 			return nil
 		}
 		var unread error
@@ -112,7 +109,7 @@ func (s Set) migrate(ctx context.Context, db *sql.DB, run func(*goose.Provider) 
 	return err
 }
 
-func (s Set) once(db *sql.DB, run func(*goose.Provider) error) error {
+func (s Set) migrateOnce(db *sql.DB, run func(*goose.Provider) error) error {
 	provider, err := s.provider(db)
 	if err != nil {
 		return err
@@ -127,20 +124,20 @@ func (s Set) provider(db *sql.DB) (*goose.Provider, error) {
 		goose.WithLogger(goose.NopLogger()),
 	}
 	if s.Dialect == Postgres && !s.NoLock {
-		options = append(options, goose.WithSessionLocker(locker{lockKey(s.Versions)}))
+		options = append(options, goose.WithSessionLocker(advisoryLocker{lockKey(s.Versions)}))
 	}
-	return goose.NewProvider(database.Dialect(s.Dialect), db, templates{s.Files, s.Values}, options...)
+	return goose.NewProvider(database.Dialect(s.Dialect), db, templateFS{s.Files, s.Values}, options...)
 }
 
-// absent is the version of a database that has no version table.
-const absent int64 = -1
+// noVersionTable is the version of a database that has no version table.
+const noVersionTable int64 = -1
 
-// version returns the newest migration that was made. It writes nothing, which
-// goose's own does: a Check must work without the right to make tables.
+// version returns the newest applied migration. Unlike goose's own function it writes nothing, because
+// Check must work without the right to create tables.
 func (s Set) version(ctx context.Context, db *sql.DB) (int64, error) {
-	there, err := s.versioned(ctx, db)
+	there, err := s.hasVersionTable(ctx, db)
 	if err != nil || !there {
-		return absent, err
+		return noVersionTable, err
 	}
 	var version sql.NullInt64
 	err = db.QueryRowContext(ctx, "SELECT max(version_id) FROM "+s.Versions).Scan(&version)
@@ -150,7 +147,7 @@ func (s Set) version(ctx context.Context, db *sql.DB) (int64, error) {
 	return version.Int64, nil
 }
 
-func (s Set) versioned(ctx context.Context, db *sql.DB) (there bool, err error) {
+func (s Set) hasVersionTable(ctx context.Context, db *sql.DB) (there bool, err error) {
 	query := "SELECT to_regclass($1) IS NOT NULL"
 	if s.Dialect == SQLite {
 		query = "SELECT count(*) > 0 FROM sqlite_master WHERE type = 'table' AND name = $1"
@@ -159,17 +156,17 @@ func (s Set) versioned(ctx context.Context, db *sql.DB) (there bool, err error) 
 	return there, err
 }
 
-// latest is the newest migration that there is.
-func (s Set) latest() (int64, error) {
-	names, err := s.names()
+// latestVersion returns the version of the newest migration file.
+func (s Set) latestVersion() (int64, error) {
+	names, err := s.fileNames()
 	if err != nil {
 		return 0, err
 	}
 	return goose.NumericComponent(names[len(names)-1])
 }
 
-// names returns the migrations' files, the oldest first.
-func (s Set) names() ([]string, error) {
+// fileNames returns the migrations' files, the oldest first.
+func (s Set) fileNames() ([]string, error) {
 	names, err := fs.Glob(s.Files, "*.sql")
 	if err == nil && len(names) == 0 {
 		err = errors.New("schema: no migrations")

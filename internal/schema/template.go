@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// templates is a file system of SQL whose names are filled in as it is read.
-type templates struct {
+// templateFS is a file system of SQL whose names are filled in as it is read.
+type templateFS struct {
 	files  fs.FS
 	values map[string]string
 }
 
-func (t templates) ReadDir(name string) ([]fs.DirEntry, error) { return fs.ReadDir(t.files, name) }
+func (t templateFS) ReadDir(name string) ([]fs.DirEntry, error) { return fs.ReadDir(t.files, name) }
 
-func (t templates) Open(name string) (fs.File, error) {
+func (t templateFS) Open(name string) (fs.File, error) {
 	if !strings.HasSuffix(name, ".sql") {
 		return t.files.Open(name)
 	}
@@ -24,10 +24,10 @@ func (t templates) Open(name string) (fs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &rendered{Reader: bytes.NewReader(text), name: name}, nil
+	return &renderedFile{Reader: bytes.NewReader(text), name: name}, nil
 }
 
-func (t templates) render(name string) ([]byte, error) {
+func (t templateFS) render(name string) ([]byte, error) {
 	source, err := fs.ReadFile(t.files, name)
 	if err != nil {
 		return nil, err
@@ -43,16 +43,16 @@ func (t templates) render(name string) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// rendered is a file of text in memory, and its own description.
-type rendered struct {
+// renderedFile is an in-memory file that is also its own [fs.FileInfo].
+type renderedFile struct {
 	*bytes.Reader
 	name string
 }
 
-func (r *rendered) Stat() (fs.FileInfo, error) { return r, nil }
-func (r *rendered) Close() error               { return nil }
-func (r *rendered) Name() string               { return r.name }
-func (r *rendered) Mode() fs.FileMode          { return 0o444 }
-func (r *rendered) ModTime() time.Time         { return time.Time{} }
-func (r *rendered) IsDir() bool                { return false }
-func (r *rendered) Sys() any                   { return nil }
+func (r *renderedFile) Stat() (fs.FileInfo, error) { return r, nil }
+func (r *renderedFile) Close() error               { return nil }
+func (r *renderedFile) Name() string               { return r.name }
+func (r *renderedFile) Mode() fs.FileMode          { return 0o444 }
+func (r *renderedFile) ModTime() time.Time         { return time.Time{} }
+func (r *renderedFile) IsDir() bool                { return false }
+func (r *renderedFile) Sys() any                   { return nil }

@@ -20,9 +20,9 @@ func Value[T any](row Row) (v T, err error) {
 	return v, err
 }
 
-// Duration reads a row of one length of time.
+// Duration reads a row of one duration.
 func Duration(row Row) (d time.Duration, err error) {
-	err = row.Scan(span{&d})
+	err = row.Scan(durationScanner{&d})
 	return d, err
 }
 
@@ -31,9 +31,9 @@ func Duration(row Row) (d time.Duration, err error) {
 func Outbox(r *store.Row, keys, headers, confirmed any) []any {
 	return []any{
 		&r.Seq, &r.ID, &r.Lane, &r.State, &r.Destination, keys, &r.OrderingKey, &r.Type, &r.ContentType, headers,
-		&r.Leave, &r.CorrelationID, &r.ReplyTo, at(&r.Expires), at(&r.NotBefore), at(&r.CreatedAt), at(&r.PublishingSince),
-		at(&r.PublishedAt), at(&r.DueAt), &r.Relay, &r.Token, confirmed, &r.Refusals, &r.Unknowns,
-		&r.Holds, &r.Class, &r.Error, at(&r.ErrorAt), &r.Payload, &r.More,
+		&r.Leave, &r.CorrelationID, &r.ReplyTo, timeInto(&r.Expires), timeInto(&r.NotBefore), timeInto(&r.CreatedAt), timeInto(&r.PublishingSince),
+		timeInto(&r.PublishedAt), timeInto(&r.DueAt), &r.Relay, &r.Token, confirmed, &r.Refusals, &r.Unknowns,
+		&r.Holds, &r.Class, &r.Error, timeInto(&r.ErrorAt), &r.Payload, &r.More,
 	}
 }
 
@@ -62,14 +62,14 @@ func Text(value json.RawMessage, null string) string {
 
 // Group reads a count of rows of the outbox.
 func Group(row Row) (g store.Group, err error) {
-	err = row.Scan(&g.State, &g.Destination, &g.Class, &g.Count, span{&g.Oldest}, &g.Holding)
+	err = row.Scan(&g.State, &g.Destination, &g.Class, &g.Count, durationScanner{&g.Oldest}, &g.Holding)
 	return g, err
 }
 
 // Relay reads a running relay.
 func Relay(row Row) (r store.Relay, err error) {
 	var closed string
-	err = row.Scan(&r.ID, &r.Name, &r.Beat, span{&r.Lease}, &closed, at(&r.SeenAt))
+	err = row.Scan(&r.ID, &r.Name, &r.Beat, durationScanner{&r.Lease}, &closed, timeInto(&r.SeenAt))
 	r.Closed = store.ClosedOf(closed)
 	return r, err
 }
@@ -80,12 +80,12 @@ func Lease(row Row) (l store.Lease, err error) {
 	return l, err
 }
 
-// HandledColumns are what [Handled] reads.
+// HandledColumns are the columns that [Handled] reads.
 const HandledColumns = `consumer, id, replay, at, duplicates`
 
 // Handled reads a record of the inbox.
 func Handled(row Row) (h store.Handled, err error) {
-	err = row.Scan(&h.Consumer, &h.ID, &h.Replay, at(&h.At), &h.Duplicates)
+	err = row.Scan(&h.Consumer, &h.ID, &h.Replay, timeInto(&h.At), &h.Duplicates)
 	return h, err
 }
 
@@ -104,33 +104,33 @@ func MarkAnd(row Row, more ...any) (m store.Mark, err error) {
 
 // InboxStatus reads the counts of one consumer.
 func InboxStatus(row Row) (i store.InboxStatus, err error) {
-	err = row.Scan(&i.Consumer, &i.Count, span{&i.Oldest}, &i.Duplicates)
+	err = row.Scan(&i.Consumer, &i.Count, durationScanner{&i.Oldest}, &i.Duplicates)
 	return i, err
 }
 
 // Aside reads a message that is set aside.
 func Aside(row Row) (a store.Aside, err error) {
 	err = row.Scan(&a.ID, &a.Consumer, &a.Queue, &a.Reason, &a.Note, &a.MessageID, &a.CorrelationID, &a.Exchange, &a.Key,
-		&a.Type, &a.ContentType, &a.Headers, at(&a.At), at(&a.ReplayedAt), &a.Replays, &a.Size, &a.Payload)
+		&a.Type, &a.ContentType, &a.Headers, timeInto(&a.At), timeInto(&a.ReplayedAt), &a.Replays, &a.Size, &a.Payload)
 	a.RedrivenAt, a.Redrives = a.ReplayedAt, a.Replays //nolint:staticcheck // older callers read these names
 	return a, err
 }
 
 // AsideGroup reads a count of messages that are set aside.
 func AsideGroup(row Row) (g store.AsideGroup, err error) {
-	err = row.Scan(&g.Consumer, &g.Reason, &g.Type, &g.Count, span{&g.Oldest}, span{&g.Newest})
+	err = row.Scan(&g.Consumer, &g.Reason, &g.Type, &g.Count, durationScanner{&g.Oldest}, durationScanner{&g.Newest})
 	return g, err
 }
 
-// moment reads a timestamp, or microseconds since 1970. Null and '-infinity' leave the time zero.
-type moment struct{ to *time.Time }
+// timeScanner reads a timestamp, or microseconds since 1970. Null and '-infinity' leave the time zero.
+type timeScanner struct{ to *time.Time }
 
-// lastDay is the last day that JSON can tell.
-var lastDay = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
+// maxJSONTime is the last day that JSON can represent.
+var maxJSONTime = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
 
-func at(to *time.Time) sql.Scanner { return moment{to} }
+func timeInto(to *time.Time) sql.Scanner { return timeScanner{to} }
 
-func (m moment) Scan(value any) error {
+func (m timeScanner) Scan(value any) error {
 	switch v := value.(type) {
 	case time.Time:
 		*m.to = v.UTC()
@@ -138,19 +138,19 @@ func (m moment) Scan(value any) error {
 		*m.to = time.UnixMicro(v).UTC()
 	case string:
 		if v == "infinity" {
-			*m.to = lastDay
+			*m.to = maxJSONTime
 		}
 	}
-	if m.to.Year() > lastDay.Year() { // producers in other languages write such times to mean "never"
-		*m.to = lastDay
+	if m.to.Year() > maxJSONTime.Year() { // producers in other languages write such times to mean "never"
+		*m.to = maxJSONTime
 	}
 	return nil
 }
 
-// span reads a length of time: microseconds from an integer, seconds from a float.
-type span struct{ to *time.Duration }
+// durationScanner reads a duration: microseconds from an integer, seconds from a float.
+type durationScanner struct{ to *time.Duration }
 
-func (s span) Scan(value any) error {
+func (s durationScanner) Scan(value any) error {
 	switch v := value.(type) {
 	case int64:
 		*s.to = time.Duration(v) * time.Microsecond

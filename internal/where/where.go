@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// Dialect is what databases write differently. Each text has %d for the number of its parameter.
+// Dialect holds the SQL fragments that differ between databases. Each text has %d for the number of its
+// parameter.
 type Dialect struct {
 	Param string
 	Ago   string // the time that many microseconds ago
@@ -32,7 +33,7 @@ type Clause struct {
 
 // Rows selects rows of the outbox by everything but their state, and by these terms.
 func (d Dialect) Rows(f store.Filter, terms ...string) *Clause {
-	c := d.begin(f.IDs, f.Limit)
+	c := d.newClause(f.IDs, f.Limit)
 	c.And(terms...)
 	c.Equal("destination", f.Destination)
 	if f.NoDestination {
@@ -45,14 +46,14 @@ func (d Dialect) Rows(f store.Filter, terms ...string) *Clause {
 	c.Equal("type", f.Type)
 	c.Age("created_at", f.Before, f.Since)
 	if f.After > 0 {
-		c.with("seq > "+d.Param, f.After)
+		c.andParam("seq > "+d.Param, f.After)
 	}
 	return c
 }
 
 // Asides selects messages that are set aside.
 func (d Dialect) Asides(f store.AsideFilter) *Clause {
-	c := d.begin(f.IDs, f.Limit)
+	c := d.newClause(f.IDs, f.Limit)
 	c.Equal("consumer", f.Consumer)
 	c.Equal("queue", f.Queue)
 	c.Equal("reason", f.Reason)
@@ -61,18 +62,18 @@ func (d Dialect) Asides(f store.AsideFilter) *Clause {
 	return c
 }
 
-func (d Dialect) begin(ids []string, limit int) *Clause {
+func (d Dialect) newClause(ids []string, limit int) *Clause {
 	c := &Clause{dialect: d, terms: []string{"true"}, limit: 1000}
 	if limit > 0 {
 		c.limit = limit
 	}
 	if len(ids) > 0 {
-		c.with(d.HasID, d.List(ids))
+		c.andParam(d.HasID, d.List(ids))
 	}
 	return c
 }
 
-// IDs leaves out what cannot be the id of a row, and would fail a statement.
+// IDs drops invalid row ids, which would fail a statement.
 func IDs(ids []string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !store.IsID(id) })
 }
@@ -83,21 +84,21 @@ func (c *Clause) And(terms ...string) { c.terms = append(c.terms, terms...) }
 // Equal compares a column with a text, unless that is empty.
 func (c *Clause) Equal(column, text string) {
 	if text != "" {
-		c.with(column+" = "+c.dialect.Param, store.Text(text))
+		c.andParam(column+" = "+c.dialect.Param, store.Text(text))
 	}
 }
 
 // Age bounds how long ago the time in a column is. 0 is no bound.
 func (c *Clause) Age(column string, least, most time.Duration) {
 	if least > 0 {
-		c.with(column+" < "+c.dialect.Ago, least.Microseconds())
+		c.andParam(column+" < "+c.dialect.Ago, least.Microseconds())
 	}
 	if most > 0 {
-		c.with(column+" > "+c.dialect.Ago, most.Microseconds())
+		c.andParam(column+" > "+c.dialect.Ago, most.Microseconds())
 	}
 }
 
-func (c *Clause) with(term string, arg any) {
+func (c *Clause) andParam(term string, arg any) {
 	c.Args = append(c.Args, arg)
 	c.And(fmt.Sprintf(term, len(c.Args)))
 }

@@ -29,7 +29,7 @@ type File struct {
 	Name   string
 	Getenv func(string) string
 
-	mistakes []error
+	errs []error
 }
 
 // Value is a part of a file. Its methods record mistakes in the file, and then return zero.
@@ -53,25 +53,25 @@ var lineOfError = regexp.MustCompile(`^yaml: line (\d+):`)
 // Read reads the content of the file, and returns all mistakes.
 func (f *File) Read(text []byte, fields Fields) error {
 	err := f.read(text, fields)
-	if at := invisible.FindIndex(text); err != nil && at != nil {
+	if at := badWhitespace.FindIndex(text); err != nil && at != nil {
 		line := 1 + bytes.Count(text[:at[0]], []byte("\n"))
 		return errors.Join(err, fmt.Errorf("%s:%d: this line has a tab or a no-break space: use ordinary spaces", f.Name, line))
 	}
 	return err
 }
 
-// invisible finds what looks like a space, but is none to YAML.
-var invisible = regexp.MustCompile(`(?m)^ *\t|\x{a0}`)
+// badWhitespace matches characters that look like spaces, but are not spaces to YAML.
+var badWhitespace = regexp.MustCompile(`(?m)^ *\t|\x{a0}`)
 
 func (f *File) read(text []byte, fields Fields) error {
 	documents := yaml.NewDecoder(bytes.NewReader(text))
 	for first, empty := true, true; ; first = false {
 		var document yaml.Node
 		switch err := documents.Decode(&document); {
-		case errors.Is(err, io.EOF) && empty && len(f.mistakes) == 0:
+		case errors.Is(err, io.EOF) && empty && len(f.errs) == 0:
 			return fmt.Errorf("%s: %w", f.Name, ErrEmpty)
 		case errors.Is(err, io.EOF):
-			return errors.Join(f.mistakes...)
+			return errors.Join(f.errs...)
 		case err != nil:
 			if m := lineOfError.FindStringSubmatch(err.Error()); m != nil {
 				return fmt.Errorf("%s:%s: %w", f.Name, m[1], ErrSyntax)
@@ -92,13 +92,13 @@ func (v Value) Where() string { return fmt.Sprintf("%s:%d", v.file.Name, v.node.
 
 // Fail records a mistake. The text continues a sentence that begins with the setting's name.
 func (v Value) Fail(format string, args ...any) {
-	v.file.mistakes = append(v.file.mistakes, fmt.Errorf("%s: %s %s", v.Where(), v.name, fmt.Sprintf(format, args...)))
+	v.file.errs = append(v.file.errs, fmt.Errorf("%s: %s %s", v.Where(), v.name, fmt.Sprintf(format, args...)))
 }
 
 // Empty reports whether nothing follows the name. Lists and mappings take that for no entries.
 func (v Value) Empty() bool { return v.node.Tag == "!!null" }
 
-func (v Value) parts(kind yaml.Kind, what string) []*yaml.Node {
+func (v Value) children(kind yaml.Kind, what string) []*yaml.Node {
 	if v.node.Kind == kind {
 		return v.node.Content
 	}
@@ -111,7 +111,7 @@ func (v Value) parts(kind yaml.Kind, what string) []*yaml.Node {
 // Each reads a mapping whose names the user chooses.
 func (v Value) Each(do func(name string, key, value Value)) {
 	seen := map[string]int{}
-	for pair := range slices.Chunk(v.parts(yaml.MappingNode, "a mapping, with lines such as name: value"), 2) {
+	for pair := range slices.Chunk(v.children(yaml.MappingNode, "a mapping, with lines such as name: value"), 2) {
 		name, key := pair[0].Value, Value{v.file, pair[0], v.name}
 		if line, twice := seen[name]; twice {
 			key.Fail("has this setting already, in line %d", line)
@@ -136,7 +136,7 @@ func (v Value) Fields(fields Fields) {
 
 // List reads a list.
 func (v Value) List() (entries []Value) {
-	for _, node := range v.parts(yaml.SequenceNode, "a list, such as [a, b]") {
+	for _, node := range v.children(yaml.SequenceNode, "a list, such as [a, b]") {
 		entries = append(entries, Value{v.file, node, "an entry of " + v.name})
 	}
 	return entries

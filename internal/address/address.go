@@ -1,6 +1,5 @@
-// Package address reads and prints the URLs that say where a server is and who
-// logs in there. Whoever takes such a URL reads it here, and whoever shows one
-// shows what [Show] returns: no password is printed, however it was written.
+// Package address parses and prints server URLs that may contain credentials. Parse all such URLs here and
+// print only the result of [Show], so that no password is printed, however it was written.
 package address
 
 import (
@@ -37,10 +36,10 @@ func Parse(raw string) (*url.URL, error) {
 	return u, nil
 }
 
-// Check returns [ErrSplit] or [ErrMisplaced] where Parse would. It is for URLs that another
-// library reads, and for those that are none to net/url, such as sqs:REGION.
+// Check returns [ErrSplit] or [ErrMisplaced] where Parse would. It is for URLs that another library reads,
+// and for those that net/url does not understand, such as sqs:REGION.
 func Check(raw string) error {
-	if split(raw) {
+	if hasAtAfterHost(raw) {
 		return ErrSplit
 	}
 	place, _, _ := strings.Cut(raw[strings.LastIndexByte(raw, '@')+1:], "?")
@@ -50,8 +49,8 @@ func Check(raw string) error {
 	return nil
 }
 
-// split reports whether an @ follows the host.
-func split(raw string) bool {
+// hasAtAfterHost reports whether an @ follows the host.
+func hasAtAfterHost(raw string) bool {
 	_, rest, _ := strings.Cut(raw, ":")
 	if after, ok := strings.CutPrefix(rest, "//"); ok {
 		end := strings.IndexAny(after, "/?#")
@@ -63,12 +62,11 @@ func split(raw string) bool {
 	return strings.Contains(rest, "@")
 }
 
-// Show returns what anybody may see of a URL: its scheme and its host. The user
-// may be a token, and a path or a parameter may have one.
+// Show returns the public parts of a URL: its scheme and its host. The user may be a token, and a path or
+// a parameter may have one.
 func Show(u *url.URL) string { return u.Scheme + "://" + u.Host }
 
-// Of returns the same of a URL that was given, and otherwise where it cannot be
-// read or names no host.
+// Of is [Show] for an unparsed URL. It returns otherwise if raw is invalid or has no host.
 func Of(raw, otherwise string) string {
 	u, err := Parse(raw)
 	if err != nil || u.Host == "" {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestParseTakesWhatIsWrittenRight(t *testing.T) {
+func TestParseAcceptsValidURLs(t *testing.T) {
 	t.Parallel()
 	for raw, shown := range map[string]string{
 		"amqp://svc:hunter2@rabbit:5672/orders":        "amqp://rabbit:5672",
@@ -39,7 +39,7 @@ func TestParseRefusesAPasswordThatSplitsTheURL(t *testing.T) {
 	}
 }
 
-func TestParseSaysNothingOfWhatItCannotRead(t *testing.T) {
+func TestParseErrorsDoNotQuoteTheURL(t *testing.T) {
 	t.Parallel()
 	for _, password := range []string{"%zzhunter2", "hunter2%", "hunter2 two", "hunter2\ntwo", "hunter2\x00", "[hunter2", "hunter2|\""} {
 		if _, err := Parse("amqp://svc:" + password + "@rabbit"); !errors.Is(err, ErrUnreadable) || strings.Contains(err.Error(), "hunter2") {

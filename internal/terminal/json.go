@@ -1,6 +1,5 @@
-// Package terminal keeps the JSON that people look at from talking to their
-// terminal: what a stranger has put into a message or a name may be an escape
-// sequence, or turn the writing direction round.
+// Package terminal makes JSON safe to print on a terminal. An untrusted message or name may contain an
+// escape sequence or reverse the writing direction.
 package terminal
 
 import (
@@ -16,18 +15,18 @@ import (
 // is: DEL, the C1 controls, bidirectional overrides and all else that is not
 // printed. A reader of the JSON gets the same strings. Each Write must end with
 // a whole character.
-func JSON(w io.Writer) io.Writer { return visible{w} }
+func JSON(w io.Writer) io.Writer { return escapingWriter{w} }
 
-type visible struct{ w io.Writer }
+type escapingWriter struct{ w io.Writer }
 
-func (v visible) Write(p []byte) (int, error) {
-	if bytes.IndexFunc(p, hidden) < 0 {
+func (v escapingWriter) Write(p []byte) (int, error) {
+	if bytes.IndexFunc(p, needsEscape) < 0 {
 		return v.w.Write(p)
 	}
 	out := make([]byte, 0, len(p)+32)
 	for _, r := range string(p) {
 		switch {
-		case !hidden(r):
+		case !needsEscape(r):
 			out = utf8.AppendRune(out, r)
 		case r > 0xffff:
 			high, low := utf16.EncodeRune(r)
@@ -42,6 +41,6 @@ func (v visible) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// hidden reports whether r is for a terminal and not for people. Below it JSON
-// has its own white space, and encoding/json has escaped the rest.
-func hidden(r rune) bool { return r > '~' && !unicode.IsPrint(r) }
+// needsEscape reports whether r is unprintable and above '~'. Below that, encoding/json has escaped everything
+// except JSON's own white space.
+func needsEscape(r rune) bool { return r > '~' && !unicode.IsPrint(r) }

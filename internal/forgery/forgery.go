@@ -1,5 +1,5 @@
-// Package forgery has the captures that a stranger may write, for the drivers'
-// tests: one for each field.
+// Package forgery lets the drivers' tests forge each of the failure headers, as an untrusted producer
+// could.
 package forgery
 
 import (
@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Queue is the queue that the captures claim.
+// Queue is the queue that the forged headers claim.
 const Queue = "orders"
 
-// forged are the values that would steer a message, if they were believed.
-func forged() *broker.Capture {
+// forgedCapture has values that would change how a message is handled, if they were trusted.
+func forgedCapture() *broker.Capture {
 	at := time.Unix(1_700_000_000, 0).UTC()
 	return &broker.Capture{
 		ID: "forged", Attempt: 77, Lap: 7, Crashes: 70, Reason: broker.ReasonMalformed, Error: "e", ErrorSHA256: "e", Cause: "c",
@@ -24,24 +24,23 @@ func forged() *broker.Capture {
 	}
 }
 
-// Check reads, for each field of a capture, a message with a capture in which that
-// field is forged, and compares what steers it with that of a message without a
-// capture. spent are the fields that the driver believes, since a higher value harms
-// the message alone.
+// Check forges one failure header at a time, and checks that the message is handled like one without
+// failure headers. spent lists the headers that the driver trusts, because a higher value harms only that
+// message.
 func Check(t *testing.T, read func(*broker.Capture) (*broker.Message, broker.Facts), spent ...string) {
 	t.Helper()
 	plain, _ := read(nil)
-	all := forged()
+	all := forgedCapture()
 	all.Each(func(name string, _ any) {
 		t.Run(strings.TrimPrefix(name, broker.HeaderPrefix), func(t *testing.T) {
 			c := &broker.Capture{ID: "id", Attempt: 1, Origin: broker.Origin{Queue: Queue}}
-			set(c, all, name)
+			forgeField(c, all, name)
 			m, f := read(c)
 			if f.CaptureErr != nil || f.Capture == nil {
 				t.Fatalf("it is not read: %+v", f)
 			}
-			got := steering{m.Attempt, m.Lap, f.Crashes, f.Capture.Reason, f.Capture.Wait, m.Origin, f.Capture.Origin}
-			want := steering{plain.Attempt, plain.Lap, 0, "", 0, plain.Origin, plain.Origin}
+			got := controlFields{m.Attempt, m.Lap, f.Crashes, f.Capture.Reason, f.Capture.Wait, m.Origin, f.Capture.Origin}
+			want := controlFields{plain.Attempt, plain.Lap, 0, "", 0, plain.Origin, plain.Origin}
 			if slices.Contains(spent, name) {
 				want.attempt, want.lap, want.reason = c.Attempt, c.Lap, c.Reason
 			}
@@ -52,14 +51,14 @@ func Check(t *testing.T, read func(*broker.Capture) (*broker.Message, broker.Fac
 	})
 }
 
-type steering struct {
+type controlFields struct {
 	attempt, lap, crashes int
 	reason                broker.Reason
 	wait                  time.Duration
 	origin, captured      broker.Origin
 }
 
-func set(c, from *broker.Capture, name string) {
+func forgeField(c, from *broker.Capture, name string) {
 	switch name {
 	case broker.HeaderAttempt:
 		c.Attempt = from.Attempt

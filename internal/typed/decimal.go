@@ -15,7 +15,7 @@ type Decimal struct {
 	Value int32
 }
 
-var decimal = reflect.TypeFor[Decimal]()
+var decimalType = reflect.TypeFor[Decimal]()
 
 // String keeps the scale: 1.50 is not 1.5.
 func (d Decimal) String() string {

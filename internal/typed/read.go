@@ -12,31 +12,31 @@ import (
 	"time"
 )
 
-// Marshal writes headers as a JSON object of Values. It does not fail: what
-// has no type of its own is written as text.
+// Marshal writes headers as a JSON object of Values. It does not fail: a value of an unknown type is
+// written as text.
 func Marshal(headers map[string]any) []byte {
 	b, err := json.Marshal(Table(headers))
 	if err != nil {
-		panic(err) // Values are made of what JSON takes
+		panic(err) // JSON can encode every Value
 	}
 	return b
 }
 
-// Unmarshal reads what [Marshal] wrote. Null and nothing are no headers. A
-// value of a type that only a driver knows comes back as its text.
+// Unmarshal reads what [Marshal] wrote. Null and empty input mean no headers. A value of a type that only
+// a driver knows comes back as its text.
 func Unmarshal(text []byte) (map[string]any, error) {
 	headers := map[string]any{}
 	if len(bytes.TrimSpace(text)) == 0 {
 		return headers, nil
 	}
-	var table map[string]raw
+	var table map[string]rawValue
 	if err := json.Unmarshal(text, &table); err != nil {
 		return nil, fmt.Errorf("headers are not a JSON object of typed values: %w", err)
 	}
-	return headers, fill(headers, table)
+	return headers, decodeTable(headers, table)
 }
 
-// Like reads what a person has written as a value of the type that had has. It is text if had is nil.
+// Like parses text as a value of the same type as had. It returns a string if had is nil.
 func Like(had any, text string) (any, error) {
 	switch Plain(had).(type) {
 	case bool:
@@ -53,24 +53,24 @@ func Like(had any, text string) (any, error) {
 	case []any, map[string]any:
 		return nil, errors.New("a list or a table cannot be set")
 	}
-	t, isNumber := numbers[fmt.Sprintf("%T", had)]
+	t, isNumber := numberTypes[fmt.Sprintf("%T", had)]
 	if !isNumber {
 		return text, nil
 	}
-	v, err := number(t, []byte(text))
+	v, err := parseNumber(t, []byte(text))
 	if err != nil {
 		return nil, fmt.Errorf("%q is no %v", text, t)
 	}
 	return v, nil
 }
 
-// raw is a Value whose value is still text.
-type raw struct {
+// rawValue is a Value whose value is still text.
+type rawValue struct {
 	Type  string          `json:"type"`
 	Value json.RawMessage `json:"value"`
 }
 
-func fill(to map[string]any, table map[string]raw) error {
+func decodeTable(to map[string]any, table map[string]rawValue) error {
 	for name, v := range table {
 		value, err := v.value()
 		if err != nil {
@@ -81,10 +81,10 @@ func fill(to map[string]any, table map[string]raw) error {
 	return nil
 }
 
-// numbers are the types whose value is a number, by their names.
-var numbers = named(int(0), int8(0), int16(0), int32(0), int64(0), uint(0), uint8(0), uint16(0), uint32(0), uint64(0), float32(0), float64(0))
+// numberTypes are the types whose value is a number, by their names.
+var numberTypes = typesByName(int(0), int8(0), int16(0), int32(0), int64(0), uint(0), uint8(0), uint16(0), uint32(0), uint64(0), float32(0), float64(0))
 
-func named(values ...any) map[string]reflect.Type {
+func typesByName(values ...any) map[string]reflect.Type {
 	types := map[string]reflect.Type{}
 	for _, v := range values {
 		t := reflect.TypeOf(v)
@@ -93,7 +93,7 @@ func named(values ...any) map[string]reflect.Type {
 	return types
 }
 
-func (v raw) value() (any, error) {
+func (v rawValue) value() (any, error) {
 	switch v.Type {
 	case "null":
 		return nil, nil
@@ -103,15 +103,15 @@ func (v raw) value() (any, error) {
 	case "list":
 		return v.list()
 	case "table":
-		var table map[string]raw
+		var table map[string]rawValue
 		if err := json.Unmarshal(v.Value, &table); err != nil {
 			return nil, err
 		}
 		out := make(map[string]any, len(table))
-		return out, fill(out, table)
+		return out, decodeTable(out, table)
 	}
-	if t, ok := numbers[v.Type]; ok {
-		return number(t, v.Value)
+	if t, ok := numberTypes[v.Type]; ok {
+		return parseNumber(t, v.Value)
 	}
 	var text string
 	if err := json.Unmarshal(v.Value, &text); err != nil {
@@ -137,8 +137,8 @@ func (v raw) value() (any, error) {
 	return text, nil
 }
 
-func (v raw) list() (any, error) {
-	var items []raw
+func (v rawValue) list() (any, error) {
+	var items []rawValue
 	if err := json.Unmarshal(v.Value, &items); err != nil {
 		return nil, err
 	}
@@ -152,8 +152,8 @@ func (v raw) list() (any, error) {
 	return out, nil
 }
 
-// number reads a number. A float that JSON has no number for is text.
-func number(t reflect.Type, text []byte) (any, error) {
+// parseNumber reads a number. A float that JSON has no number for is text.
+func parseNumber(t reflect.Type, text []byte) (any, error) {
 	to := reflect.New(t).Elem()
 	var s string
 	if to.CanFloat() && json.Unmarshal(text, &s) == nil {

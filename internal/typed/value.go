@@ -68,7 +68,7 @@ func timeText(t time.Time) string {
 	return t.UTC().Format(time.RFC3339Nano)
 }
 
-// ofFloat writes as text what JSON has no number for.
+// ofFloat writes NaN and infinities as text.
 func ofFloat(v any) Value {
 	if _, err := json.Marshal(v); err != nil {
 		return Value{reflect.TypeOf(v).String(), fmt.Sprint(v)}
@@ -109,8 +109,8 @@ func Plain(v any) any {
 			list[i] = Plain(r.Index(i).Interface())
 		}
 		return list
-	case r.Kind() == reflect.Struct && r.CanConvert(decimal):
-		return r.Convert(decimal).Interface()
+	case r.Kind() == reflect.Struct && r.CanConvert(decimalType):
+		return r.Convert(decimalType).Interface()
 	default:
 		return v
 	}

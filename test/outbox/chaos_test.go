@@ -38,8 +38,8 @@ func chaosRows(t *testing.T) int {
 const (
 	chaosKeys = 1000
 
-	// chaosLease is the shortest there is: a relay here lives for three seconds,
-	// and must see for the length of a lease that another does not.
+	// chaosLease is the shortest allowed: a relay here lives for three seconds, and needs one lease to notice
+	// that another is dead.
 	chaosLease = time.Second
 )
 
@@ -83,8 +83,8 @@ type chaos struct {
 
 	postgres testenv.Postgres
 
-	place place
-	job   job
+	place testOutbox
+	job   workerConfig
 	leave bool // what is unknown, for a human
 	rows  int
 	kills int
@@ -122,7 +122,7 @@ func (c *chaos) run() {
 	c.until("three quarters are done", c.rows*3/4)
 	close(stop)
 	killer.Wait()
-	testenv.Eventually(c, 10*time.Minute, "nothing waits to be published", func() bool { return c.open() == 0 })
+	testenv.Eventually(c, 10*time.Minute, "nothing waits to be published", func() bool { return c.remaining() == 0 })
 }
 
 // write adds the rows of every keys'th key from first on, in transactions of a
@@ -143,18 +143,18 @@ func (c *chaos) write(first, keys int) {
 			next[key]++
 			n += keys
 		}
-		if err := c.insist(some); err != nil {
+		if err := c.addWithRetry(some); err != nil {
 			c.Error(err)
 			return
 		}
 	}
 }
 
-func (c *chaos) insist(messages []outbox.Message) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func (c *chaos) addWithRetry(messages []outbox.Message) error {
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	for {
-		err := c.place.within(ctx, func(tx store.OutboxTx) error { return outbox.Add(ctx, tx, messages...) })
+		err := c.place.inTx(ctx, func(tx store.OutboxTx) error { return outbox.Add(ctx, tx, messages...) })
 		if err == nil || errors.Is(err, store.ErrDuplicate) {
 			return nil
 		}
@@ -194,8 +194,8 @@ func (c *chaos) done() int {
 	return n["orders published"] + n["orders failed unknown"]
 }
 
-// open is how many rows a relay still has to do with.
-func (c *chaos) open() int { return c.rows - c.done() }
+// remaining counts the rows that relays have not finished.
+func (c *chaos) remaining() int { return c.rows - c.done() }
 
 func (c *chaos) until(what string, n int) {
 	c.Helper()
@@ -286,7 +286,7 @@ func drain(t *testing.T, url, queue string) *arrivals {
 	if err != nil {
 		t.Fatal(err)
 	}
-	timeout := time.NewTimer(patience)
+	timeout := time.NewTimer(waitTimeout)
 	defer timeout.Stop()
 	for a.total < q.Messages {
 		select {

@@ -15,7 +15,7 @@ import (
 )
 
 // eachRabbitMQ runs f on every RabbitMQ, on a virtual host of its own.
-func eachRabbitMQ(t *testing.T, f func(t *testing.T, r testenv.RabbitMQ, url string, p place)) {
+func eachRabbitMQ(t *testing.T, f func(t *testing.T, r testenv.RabbitMQ, url string, p testOutbox)) {
 	testenv.EachRabbitMQ(t, func(t *testing.T, r testenv.RabbitMQ) { f(t, r, r.VHost(t), onSQLite(t)) })
 }
 
@@ -32,7 +32,7 @@ func openRabbitMQ(t *testing.T, url string) *rabbitmq.Broker {
 // TestRelayWithBrokenDestinations: what is missing, forbidden or leads nowhere
 // concerns its own rows.
 func TestRelayWithBrokenDestinations(t *testing.T) {
-	eachRabbitMQ(t, func(t *testing.T, rmq testenv.RabbitMQ, url string, p place) {
+	eachRabbitMQ(t, func(t *testing.T, rmq testenv.RabbitMQ, url string, p testOutbox) {
 		declareExchange(t, url, "good", "q", "#")
 		declareExchange(t, url, "foreign", "q", "#")
 		declareExchange(t, url, "nowhere", "q", "another.key")
@@ -42,7 +42,7 @@ func TestRelayWithBrokenDestinations(t *testing.T) {
 		p.add(t, ordered("nowhere", "n", 5)...)
 		p.add(t, ordered("good", "g", 100)...)
 		r := startRelay(t, p, openRabbitMQ(t, mine))
-		testenv.Eventually(t, patience, "the good rows are published, and the bad ones told of", func() bool {
+		testenv.Eventually(t, waitTimeout, "the good rows are published, and the bad ones told of", func() bool {
 			n := p.counts(t)
 			return n["good published"] == 100 && n["nowhere pending unrouted"] == 1 &&
 				len(r.seen(outbox.RelayForbidden)) == 1 && len(r.seen(outbox.RelayMissing)) == 1
@@ -54,7 +54,7 @@ func TestRelayWithBrokenDestinations(t *testing.T) {
 		}
 		declareExchange(t, url, "gone", "q", "#")
 		declareExchange(t, url, "nowhere", "q", "#")
-		p.reaches(t, map[string]int{
+		p.waitForCounts(t, map[string]int{
 			"good published": 100, "nowhere published": 5, "gone published": 5, "foreign pending": 5,
 		})
 		drain(t, url, "q").wantOrder(t)
@@ -64,36 +64,36 @@ func TestRelayWithBrokenDestinations(t *testing.T) {
 // TestRelayLosesItsDestination: an exchange that is deleted, and one that may
 // not be written to any more, while rows come.
 func TestRelayLosesItsDestination(t *testing.T) {
-	eachRabbitMQ(t, func(t *testing.T, _ testenv.RabbitMQ, url string, p place) {
+	eachRabbitMQ(t, func(t *testing.T, _ testenv.RabbitMQ, url string, p testOutbox) {
 		declareExchange(t, url, "good", "q", "#")
 		declareExchange(t, url, "short", "q", "#")
 		r := startRelay(t, p, openRabbitMQ(t, url))
 		p.add(t, ordered("short", "a", 5)...)
-		p.reaches(t, map[string]int{"short published": 5})
+		p.waitForCounts(t, map[string]int{"short published": 5})
 		if err := channel(t, url).ExchangeDelete("short", false, false); err != nil {
 			t.Fatal(err)
 		}
 		p.add(t, ordered("short", "b", 5)...)
 		p.add(t, ordered("good", "c", 5)...)
-		testenv.Eventually(t, patience, "the deletion is told of", func() bool { return len(r.seen(outbox.RelayMissing)) > 0 })
-		testenv.Eventually(t, patience, "the good rows are published", func() bool { return p.counts(t)["good published"] == 5 })
+		testenv.Eventually(t, waitTimeout, "the deletion is told of", func() bool { return len(r.seen(outbox.RelayMissing)) > 0 })
+		testenv.Eventually(t, waitTimeout, "the good rows are published", func() bool { return p.counts(t)["good published"] == 5 })
 		declareExchange(t, url, "short", "q", "#")
-		p.reaches(t, map[string]int{"short published": 10, "good published": 5})
+		p.waitForCounts(t, map[string]int{"short published": 10, "good published": 5})
 	})
 }
 
 // TestRelayOfABlockedBroker: the broker takes no publishes and says so.
 func TestRelayOfABlockedBroker(t *testing.T) {
-	eachRabbitMQ(t, func(t *testing.T, rmq testenv.RabbitMQ, url string, p place) {
+	eachRabbitMQ(t, func(t *testing.T, rmq testenv.RabbitMQ, url string, p testOutbox) {
 		declareExchange(t, url, "orders", "q", "#")
 		r := startRelay(t, p, openRabbitMQ(t, url))
 		p.add(t, ordered("orders", "a", 1)...)
-		p.reaches(t, map[string]int{"orders published": 1})
+		p.waitForCounts(t, map[string]int{"orders published": 1})
 		rmq.Ctl(t, "set_vm_memory_high_watermark", "absolute", "1")
 		t.Cleanup(func() { rmq.Ctl(t, "set_vm_memory_high_watermark", "0.4") })
 		p.add(t, ordered("orders", "b", 50)...)
-		testenv.Eventually(t, patience, "the block is seen", func() bool { return r.Status().State == outbox.RelayHeldUp })
-		testenv.Eventually(t, patience, "what was not sent is back", func() bool {
+		testenv.Eventually(t, waitTimeout, "the block is seen", func() bool { return r.Status().State == outbox.RelayHeldUp })
+		testenv.Eventually(t, waitTimeout, "what was not sent is back", func() bool {
 			n := p.counts(t)
 			return n["orders pending"]+n["orders publishing"] == 50 && n["orders publishing"] <= 1
 		})
@@ -101,7 +101,7 @@ func TestRelayOfABlockedBroker(t *testing.T) {
 			t.Errorf("status is %+v", s)
 		}
 		rmq.Ctl(t, "set_vm_memory_high_watermark", "0.4")
-		p.reaches(t, map[string]int{"orders published": 51})
+		p.waitForCounts(t, map[string]int{"orders published": 51})
 		got := drain(t, url, "q")
 		got.wantAll(t, 51)
 		got.wantOrder(t)
@@ -110,7 +110,7 @@ func TestRelayOfABlockedBroker(t *testing.T) {
 
 // TestRelayOfAFullQueue: a queue that rejects is tried again.
 func TestRelayOfAFullQueue(t *testing.T) {
-	eachRabbitMQ(t, func(t *testing.T, _ testenv.RabbitMQ, url string, p place) {
+	eachRabbitMQ(t, func(t *testing.T, _ testenv.RabbitMQ, url string, p testOutbox) {
 		ch := channel(t, url)
 		args := amqp.Table{"x-max-length": 3, "x-overflow": "reject-publish"}
 		if _, err := ch.QueueDeclare("small", true, false, false, false, args); err != nil {
@@ -124,18 +124,18 @@ func TestRelayOfAFullQueue(t *testing.T) {
 		}
 		r := startRelay(t, p, openRabbitMQ(t, url))
 		p.add(t, ordered("full", "a", 6)...)
-		testenv.Eventually(t, patience, "the broker takes three and refuses one", func() bool {
+		testenv.Eventually(t, waitTimeout, "the broker takes three and refuses one", func() bool {
 			n := p.counts(t)
 			return n["full published"] == 3 && n["full pending refused"] == 1 && len(r.seen(outbox.RelayRefused)) > 0
 		})
 		drain(t, url, "small")
-		p.reaches(t, map[string]int{"full published": 6})
+		p.waitForCounts(t, map[string]int{"full published": 6})
 	})
 }
 
 // TestRelayOfAFullQueueBesideAnother: RabbitMQ refuses a message that one queue rejects, although the others keep it.
 func TestRelayOfAFullQueueBesideAnother(t *testing.T) {
-	eachRabbitMQ(t, func(t *testing.T, _ testenv.RabbitMQ, url string, p place) {
+	eachRabbitMQ(t, func(t *testing.T, _ testenv.RabbitMQ, url string, p testOutbox) {
 		declareExchange(t, url, "orders", "q", "#")
 		ch := channel(t, url)
 		if _, err := ch.QueueDeclare("full", true, false, false, false, amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"}); err != nil {
@@ -150,7 +150,7 @@ func TestRelayOfAFullQueueBesideAnother(t *testing.T) {
 			outbox.Message{Key: "full", Leave: true}, // no other queue can have it
 		)
 		startRelay(t, p, openRabbitMQ(t, url), func(c *outbox.RelayConfig) { c.Default.Refusals = 2 })
-		testenv.Eventually(t, patience, "all rows have failed", func() bool {
+		testenv.Eventually(t, waitTimeout, "all rows have failed", func() bool {
 			n := p.counts(t)
 			return n["orders failed refused"]+n["orders failed unknown"]+n[" failed refused"]+n[" failed unknown"] == 3
 		})
@@ -184,14 +184,14 @@ func TestRelayWhileTheBrokerIsDown(t *testing.T) {
 	rmq.Kill(t)
 	r := startRelay(t, p, openRabbitMQ(t, url))
 	p.add(t, ordered("orders", "a", 20)...)
-	testenv.Eventually(t, patience, "the outage is seen", func() bool { return len(r.seen(outbox.RelayClosed)) > 0 })
+	testenv.Eventually(t, waitTimeout, "the outage is seen", func() bool { return len(r.seen(outbox.RelayClosed)) > 0 })
 	rmq.Start(t)
-	p.reaches(t, map[string]int{"orders published": 20})
+	p.waitForCounts(t, map[string]int{"orders published": 20})
 	rmq.Kill(t)
 	p.add(t, ordered("orders", "b", 200)...)
-	testenv.Eventually(t, patience, "the outage is seen", func() bool { return len(r.seen(outbox.RelayClosed)) > 1 })
+	testenv.Eventually(t, waitTimeout, "the outage is seen", func() bool { return len(r.seen(outbox.RelayClosed)) > 1 })
 	rmq.Start(t)
-	p.reaches(t, map[string]int{"orders published": 220})
+	p.waitForCounts(t, map[string]int{"orders published": 220})
 	got := drain(t, url, "q")
 	got.wantAll(t, 220)
 	got.wantOrder(t)

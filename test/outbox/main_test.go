@@ -9,7 +9,7 @@ import (
 // kill or freeze a whole process and not a goroutine.
 func TestMain(m *testing.M) {
 	if os.Getenv(workerEnv) != "" {
-		os.Exit(work())
+		os.Exit(workerMain())
 	}
 	os.Exit(m.Run())
 }

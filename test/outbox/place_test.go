@@ -21,25 +21,25 @@ import (
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-// patience is far above what anything here takes on a loaded machine.
-const patience = 2 * time.Minute
+// waitTimeout is far above what anything here takes on a loaded machine.
+const waitTimeout = 2 * time.Minute
 
-// place is an outbox of a test's own, and how a producer adds to it.
-type place struct {
+// testOutbox is an outbox of a test's own, and how a producer adds to it.
+type testOutbox struct {
 	store.Outbox
-	job job // for a process on the same rows
+	job workerConfig // for a process on the same rows
 
-	// within runs f in a transaction of the producer's own.
-	within func(ctx context.Context, f func(store.OutboxTx) error) error
+	// inTx runs f in a transaction of the producer's own.
+	inTx func(ctx context.Context, f func(store.OutboxTx) error) error
 }
 
-// eachPlace runs f on every kind of database.
-func eachPlace(t *testing.T, f func(t *testing.T, p place)) {
+// eachDatabase runs f on every kind of database.
+func eachDatabase(t *testing.T, f func(t *testing.T, p testOutbox)) {
 	t.Run("sqlite", func(t *testing.T) { f(t, onSQLite(t)) })
 	t.Run("postgres", func(t *testing.T) { f(t, onPostgres(t)) })
 }
 
-func onSQLite(t *testing.T) place {
+func onSQLite(t *testing.T) testOutbox {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "outbox.db")
 	s, err := sqlite.Open(t.Context(), sqlite.Config{Path: file})
@@ -55,7 +55,7 @@ func onSQLite(t *testing.T) place {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = db.Close() })
-	return place{s, job{SQLite: file}, func(ctx context.Context, f func(store.OutboxTx) error) error {
+	return testOutbox{s, workerConfig{SQLite: file}, func(ctx context.Context, f func(store.OutboxTx) error) error {
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {
 			return err
@@ -68,7 +68,7 @@ func onSQLite(t *testing.T) place {
 	}}
 }
 
-func onPostgres(t *testing.T) place {
+func onPostgres(t *testing.T) testOutbox {
 	t.Helper()
 	url := testenv.NeedPostgres(t).URL
 	schema := "relay_" + strings.ToLower(rand.Text()[:12])
@@ -90,29 +90,29 @@ func onPostgres(t *testing.T) place {
 		}
 		pool.Close()
 	})
-	return place{s, job{Postgres: url, Schema: schema}, func(ctx context.Context, f func(store.OutboxTx) error) error {
+	return testOutbox{s, workerConfig{Postgres: url, Schema: schema}, func(ctx context.Context, f func(store.OutboxTx) error) error {
 		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return f(s.Tx(tx)) })
 	}}
 }
 
 // add writes messages in a transaction of their own.
-func (p place) add(t testing.TB, messages ...outbox.Message) {
+func (p testOutbox) add(t testing.TB, messages ...outbox.Message) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	err := p.within(ctx, func(tx store.OutboxTx) error { return outbox.Add(ctx, tx, messages...) })
+	err := p.inTx(ctx, func(tx store.OutboxTx) error { return outbox.Add(ctx, tx, messages...) })
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
 // counts are the rows by state, or by state and class where they have one.
-func (p place) counts(t testing.TB) map[string]int {
+func (p testOutbox) counts(t testing.TB) map[string]int {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	var s store.Status
-	testenv.Eventually(t, patience, "the rows are counted", func() bool {
+	testenv.Eventually(t, waitTimeout, "the rows are counted", func() bool {
 		var err error
 		if s, err = p.Status(ctx); err != nil && !errors.Is(err, store.ErrUnreachable) {
 			t.Fatal(err)
@@ -130,13 +130,13 @@ func (p place) counts(t testing.TB) map[string]int {
 	return n
 }
 
-// reaches waits until the rows are so.
-func (p place) reaches(t testing.TB, want map[string]int) {
+// waitForCounts waits until the rows are so.
+func (p testOutbox) waitForCounts(t testing.TB, want map[string]int) {
 	t.Helper()
-	p.reachesWithin(t, patience, want)
+	p.waitForCountsWithin(t, waitTimeout, want)
 }
 
-func (p place) reachesWithin(t testing.TB, d time.Duration, want map[string]int) {
+func (p testOutbox) waitForCountsWithin(t testing.TB, d time.Duration, want map[string]int) {
 	t.Helper()
 	var got map[string]int
 	defer func() {

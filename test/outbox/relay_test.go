@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// running is a relay inside the test's process.
-type running struct {
+// runningRelay is a relay inside the test's process.
+type runningRelay struct {
 	*outbox.Relay
 	stop func()
 
@@ -25,7 +25,7 @@ type running struct {
 	events []outbox.RelayEvent
 }
 
-func (r *running) seen(kind outbox.RelayEventKind) (events []outbox.RelayEvent) {
+func (r *runningRelay) seen(kind outbox.RelayEventKind) (events []outbox.RelayEvent) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range r.events {
@@ -37,9 +37,9 @@ func (r *running) seen(kind outbox.RelayEventKind) (events []outbox.RelayEvent) 
 }
 
 // startRelay runs a relay until the test ends, or stop is called.
-func startRelay(t *testing.T, p place, b broker.Publisher, change ...func(*outbox.RelayConfig)) *running {
+func startRelay(t *testing.T, p testOutbox, b broker.Publisher, change ...func(*outbox.RelayConfig)) *runningRelay {
 	t.Helper()
-	r := &running{}
+	r := &runningRelay{}
 	cfg := outbox.RelayConfig{
 		Outbox: p, Broker: b, Lease: 5 * time.Second, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 		Observe: func(e outbox.RelayEvent) {
@@ -79,7 +79,7 @@ func ordered(destination, key string, n int) (messages []outbox.Message) {
 }
 
 func TestRelayPublishesWhatIsCommitted(t *testing.T) {
-	eachPlace(t, func(t *testing.T, p place) {
+	eachDatabase(t, func(t *testing.T, p testOutbox) {
 		mem := membroker.New()
 		defer mem.Close()
 		mem.DeclareQueue("q")
@@ -87,7 +87,7 @@ func TestRelayPublishesWhatIsCommitted(t *testing.T) {
 		startRelay(t, p, mem)
 		ctx := t.Context()
 		refused := fmt.Errorf("the caller changed its mind")
-		err := p.within(ctx, func(tx store.OutboxTx) error {
+		err := p.inTx(ctx, func(tx store.OutboxTx) error {
 			if err := outbox.Add(ctx, tx, ordered("orders", "a", 10)...); err != nil {
 				return err
 			}
@@ -100,7 +100,7 @@ func TestRelayPublishesWhatIsCommitted(t *testing.T) {
 		m[0].Headers, m[0].Type, m[0].ContentType = map[string]string{"tenant": "zoë"}, "orders.placed.v1", "text/plain"
 		p.add(t, m[:20]...)
 		p.add(t, m[20:]...)
-		p.reaches(t, map[string]int{"orders published": 25})
+		p.waitForCounts(t, map[string]int{"orders published": 25})
 		var bodies []string
 		for _, s := range mem.Messages("q") {
 			bodies = append(bodies, string(s.Message.Body))
@@ -119,9 +119,9 @@ func TestRelayPublishesWhatIsCommitted(t *testing.T) {
 	})
 }
 
-// TestRelayDrainsTheGoodBesideTheBad is case 40 f.
-func TestRelayDrainsTheGoodBesideTheBad(t *testing.T) {
-	eachPlace(t, func(t *testing.T, p place) {
+// Rows that the broker refuses must not hold up the others.
+func TestRelayPublishesGoodRowsBesideBadOnes(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, p testOutbox) {
 		mem := membroker.New()
 		defer mem.Close()
 		mem.DeclareQueue("q")
@@ -133,31 +133,31 @@ func TestRelayDrainsTheGoodBesideTheBad(t *testing.T) {
 		p.add(t, ordered("good", "g", 100)...)
 		p.add(t, ordered("gone", "x", 3)...)
 		r := startRelay(t, p, mem)
-		testenv.Eventually(t, patience, "all good rows are published", func() bool {
+		testenv.Eventually(t, waitTimeout, "all good rows are published", func() bool {
 			return p.counts(t)["good published"] == 100
 		})
-		testenv.Eventually(t, patience, "the missing one is told of", func() bool { return len(r.seen(outbox.RelayMissing)) == 1 })
+		testenv.Eventually(t, waitTimeout, "the missing one is told of", func() bool { return len(r.seen(outbox.RelayMissing)) == 1 })
 		mem.Bind("gone", "k.x", "q")
 		for i := range 20 {
 			mem.Bind("bad", fmt.Sprint("k.b", i), "q")
 		}
-		p.reaches(t, map[string]int{"good published": 100, "bad published": 200, "gone published": 3})
+		p.waitForCounts(t, map[string]int{"good published": 100, "bad published": 200, "gone published": 3})
 	})
 }
 
-// TestRelayFindsWhatIsNew: a relay that was idle for a while, with rows that come
+// TestRelayFindsNewRows: a relay that was idle for a while, with rows that come
 // one by one.
-func TestRelayFindsWhatIsNew(t *testing.T) {
-	eachPlace(t, func(t *testing.T, p place) {
+func TestRelayFindsNewRows(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, p testOutbox) {
 		mem := membroker.New()
 		defer mem.Close()
 		mem.DeclareQueue("q")
 		mem.Bind("orders", "k.a", "q")
 		r := startRelay(t, p, mem, func(c *outbox.RelayConfig) { c.Lease = 10 * time.Minute })
 		for n := 1; n <= 3; n++ {
-			testenv.Eventually(t, patience, "the relay is idle", func() bool { return r.Status().State == outbox.RelayIdle })
+			testenv.Eventually(t, waitTimeout, "the relay is idle", func() bool { return r.Status().State == outbox.RelayIdle })
 			p.add(t, ordered("orders", "a", 1)...)
-			p.reachesWithin(t, 50*time.Second, map[string]int{"orders published": n})
+			p.waitForCountsWithin(t, 50*time.Second, map[string]int{"orders published": n})
 		}
 	})
 }
@@ -173,7 +173,7 @@ func TestRelayWithoutOutlets(t *testing.T) {
 	r := startRelay(t, p, publisher{mem})
 	p.add(t, ordered("orders", "a", 300)...)
 	p.add(t, ordered("orders", "nobody", 1)...)
-	p.reaches(t, map[string]int{"orders published": 300, "orders pending unrouted": 1})
+	p.waitForCounts(t, map[string]int{"orders published": 300, "orders pending unrouted": 1})
 	for i, s := range mem.Messages("q") {
 		if string(s.Message.Body) != fmt.Sprint(i) {
 			t.Fatalf("message %d is %s", i, s.Message.Body)
@@ -181,8 +181,8 @@ func TestRelayWithoutOutlets(t *testing.T) {
 	}
 	mem.Stop()
 	p.add(t, ordered("orders", "a", 3)...)
-	testenv.Eventually(t, patience, "the outage is seen", func() bool { return len(r.seen(outbox.RelayClosed)) > 0 })
+	testenv.Eventually(t, waitTimeout, "the outage is seen", func() bool { return len(r.seen(outbox.RelayClosed)) > 0 })
 	mem.Start()
 	mem.Bind("orders", "k.nobody", "q")
-	p.reaches(t, map[string]int{"orders published": 304})
+	p.waitForCounts(t, map[string]int{"orders published": 304})
 }

@@ -22,8 +22,8 @@ import (
 
 const workerEnv = "HOLDFAST_OUTBOX_WORKER"
 
-// job is what a relay process is told, as JSON in workerEnv.
-type job struct {
+// workerConfig configures a relay process, as JSON in workerEnv.
+type workerConfig struct {
 	Postgres string
 	Schema   string
 	SQLite   string
@@ -31,7 +31,7 @@ type job struct {
 	Lease    time.Duration
 }
 
-func work() int {
+func workerMain() int {
 	if err := relay(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
@@ -40,7 +40,7 @@ func work() int {
 }
 
 func relay() error {
-	var j job
+	var j workerConfig
 	if err := json.Unmarshal([]byte(os.Getenv(workerEnv)), &j); err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func relay() error {
 	return r.Run(ctx)
 }
 
-func (j job) open(ctx context.Context) (store.Outbox, error) {
+func (j workerConfig) open(ctx context.Context) (store.Outbox, error) {
 	if j.SQLite != "" {
 		return sqlite.Open(ctx, sqlite.Config{Path: j.SQLite})
 	}
@@ -78,7 +78,7 @@ func (j job) open(ctx context.Context) (store.Outbox, error) {
 
 // startWorker starts a relay process. What it has to say is shown when the
 // test fails.
-func startWorker(t *testing.T, j job) *exec.Cmd {
+func startWorker(t *testing.T, j workerConfig) *exec.Cmd {
 	t.Helper()
 	told, err := json.Marshal(j)
 	if err != nil {

@@ -19,12 +19,12 @@ import (
 	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 
-// patience is far above what anything here takes on a loaded machine.
-const patience = 2 * time.Minute
+// waitTimeout is far above what anything here takes on a loaded machine.
+const waitTimeout = 2 * time.Minute
 
-func within(t testing.TB) context.Context {
+func testContext(t testing.TB) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -36,21 +36,21 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// place is a schema of one test, in the server's database.
-type place struct {
+// testSchema is a schema of one test, in the server's database.
+type testSchema struct {
 	server testenv.Postgres
 	layout postgres.Layout
 	pool   *pgxpool.Pool // somebody's, as the superuser
 	db     *sql.DB       // the same over database/sql
 }
 
-func newPlace(t testing.TB) *place {
+func newTestSchema(t testing.TB) *testSchema {
 	t.Helper()
-	p := &place{server: testenv.NeedPostgres(t), layout: postgres.Layout{Schema: "t_" + random(), Prefix: "hf_"}}
+	p := &testSchema{server: testenv.NeedPostgres(t), layout: postgres.Layout{Schema: "t_" + random(), Prefix: "hf_"}}
 	config, err := pgxpool.ParseConfig(p.server.URL)
 	must(t, err)
 	config.MaxConns = 10
-	p.pool, err = pgxpool.NewWithConfig(within(t), config)
+	p.pool, err = pgxpool.NewWithConfig(testContext(t), config)
 	must(t, err)
 	p.db = stdlib.OpenDBFromPool(p.pool)
 	t.Cleanup(func() {
@@ -63,30 +63,30 @@ func newPlace(t testing.TB) *place {
 	return p
 }
 
-// migrated is a place with tables, and a store on it.
-func migrated(t testing.TB) (*place, *postgres.Store) {
+// migrated returns a schema with tables, and a store on it.
+func migrated(t testing.TB) (*testSchema, *postgres.Store) {
 	t.Helper()
-	p := newPlace(t)
+	p := newTestSchema(t)
 	s := p.open(t)
-	must(t, s.Migrate(within(t)))
+	must(t, s.Migrate(testContext(t)))
 	return p, s
 }
 
-func (p *place) open(t testing.TB) *postgres.Store {
+func (p *testSchema) open(t testing.TB) *postgres.Store {
 	t.Helper()
 	return p.openAt(t, p.server.URL)
 }
 
-func (p *place) openAt(t testing.TB, url string) *postgres.Store {
+func (p *testSchema) openAt(t testing.TB, url string) *postgres.Store {
 	t.Helper()
-	s, err := postgres.Open(within(t), postgres.Config{URL: small(t, url), Layout: p.layout})
+	s, err := postgres.Open(testContext(t), postgres.Config{URL: smallPoolURL(t, url), Layout: p.layout})
 	must(t, err)
 	t.Cleanup(s.Close)
 	return s
 }
 
-// small is a URL of a pool that leaves connections for other tests.
-func small(t testing.TB, through string) string {
+// smallPoolURL is a URL of a pool that leaves connections for other tests.
+func smallPoolURL(t testing.TB, through string) string {
 	t.Helper()
 	u, err := url.Parse(through)
 	must(t, err)
@@ -95,36 +95,36 @@ func small(t testing.TB, through string) string {
 }
 
 // table is a table's whole name.
-func (p *place) table(name string) string { return p.layout.Schema + "." + p.layout.Prefix + name }
+func (p *testSchema) table(name string) string { return p.layout.Schema + "." + p.layout.Prefix + name }
 
 // exec runs somebody's statement.
-func (p *place) exec(t testing.TB, statement string, args ...any) {
+func (p *testSchema) exec(t testing.TB, statement string, args ...any) {
 	t.Helper()
-	if _, err := p.pool.Exec(within(t), statement, args...); err != nil {
+	if _, err := p.pool.Exec(testContext(t), statement, args...); err != nil {
 		t.Fatalf("%s: %v", statement, err)
 	}
 }
 
 // begin begins somebody's transaction, rolled back at the end.
-func (p *place) begin(t testing.TB) pgx.Tx {
+func (p *testSchema) begin(t testing.TB) pgx.Tx {
 	t.Helper()
-	tx, err := p.pool.Begin(within(t))
+	tx, err := p.pool.Begin(testContext(t))
 	must(t, err)
 	t.Cleanup(func() { _ = tx.Rollback(context.Background()) }) // ended long ago, unless the test failed
 	return tx
 }
 
 // add commits entries.
-func (p *place) add(t testing.TB, entries ...store.Entry) {
+func (p *testSchema) add(t testing.TB, entries ...store.Entry) {
 	t.Helper()
 	tx := p.begin(t)
-	must(t, p.layout.Tx(tx).AddOutbox(within(t), entries))
-	must(t, tx.Commit(within(t)))
+	must(t, p.layout.Tx(tx).AddOutbox(testContext(t), entries))
+	must(t, tx.Commit(testContext(t)))
 }
 
 // role makes a role with a password that may log in and nothing else, and
 // returns its name and the URL to connect as it.
-func (p *place) role(t testing.TB, grants ...string) (name, as string) {
+func (p *testSchema) role(t testing.TB, grants ...string) (name, as string) {
 	t.Helper()
 	name = "r_" + random()
 	p.exec(t, fmt.Sprintf(`CREATE ROLE %s LOGIN PASSWORD 'its-secret'`, name))
@@ -164,17 +164,17 @@ func newEntry(lane int) store.Entry {
 	}
 }
 
-// holder makes a relay that holds lanes, and returns its claims of them.
-func holder(t testing.TB, s *postgres.Store, lanes ...int) []store.Claim {
+// takeLanes makes a relay that holds lanes, and returns its claims of them.
+func takeLanes(t testing.TB, s *postgres.Store, lanes ...int) []store.Claim {
 	t.Helper()
 	id := newID()
-	standing, err := s.Beat(within(t), store.Relay{ID: id, Name: "relay of a test"})
+	standing, err := s.Beat(testContext(t), store.Relay{ID: id, Name: "relay of a test"})
 	must(t, err)
 	var wanted []store.Lease
 	for _, lane := range lanes {
 		wanted = append(wanted, standing.Leases[lane])
 	}
-	taken, err := s.Take(within(t), id, wanted)
+	taken, err := s.Take(testContext(t), id, wanted)
 	must(t, err)
 	var claims []store.Claim
 	for _, l := range taken {

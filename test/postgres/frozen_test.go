@@ -13,14 +13,14 @@ import (
 	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 
-// freezing is a connection that calls freeze in the middle of a large answer.
-type freezing struct {
+// freezingConn is a connection that calls freeze in the middle of a large answer.
+type freezingConn struct {
 	net.Conn
 	read   int
 	freeze func()
 }
 
-func (c *freezing) Read(b []byte) (int, error) {
+func (c *freezingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if c.read += n; c.read > 100_000 {
 		c.freeze()
@@ -30,9 +30,9 @@ func (c *freezing) Read(b []byte) (int, error) {
 
 func TestTakeLeavesOutALeaseThatIsLocked(t *testing.T) {
 	p, s := migrated(t)
-	_, err := p.begin(t).Exec(within(t), "SELECT FROM "+p.table("leases")+" WHERE lane = 1 FOR SHARE")
+	_, err := p.begin(t).Exec(testContext(t), "SELECT FROM "+p.table("leases")+" WHERE lane = 1 FOR SHARE")
 	must(t, err)
-	taken, err := s.Take(within(t), newID(), []store.Lease{{Lane: 1}, {Lane: 2}})
+	taken, err := s.Take(testContext(t), newID(), []store.Lease{{Lane: 1}, {Lane: 2}})
 	must(t, err)
 	if len(taken) != 1 || taken[0].Lane != 2 {
 		t.Errorf("took %v, want lane 2", taken)
@@ -46,18 +46,18 @@ func TestARelayThatFreezesInAClaimLosesItsLane(t *testing.T) {
 	large := newEntry(1)
 	large.Payload = make([]byte, 16<<20)
 	p.add(t, large)
-	claim, frozen, ended := holder(t, s, 1)[0], make(chan struct{}), make(chan error, 1)
+	claim, frozen, ended := takeLanes(t, s, 1)[0], make(chan struct{}), make(chan error, 1)
 	freeze := sync.OnceFunc(func() { close(frozen); <-t.Context().Done() })
 	config, err := pgxpool.ParseConfig(p.server.URL)
 	must(t, err)
 	config.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
-		return &freezing{Conn: conn, freeze: freeze}, err
+		return &freezingConn{Conn: conn, freeze: freeze}, err
 	}
-	pool, err := pgxpool.NewWithConfig(within(t), config)
+	pool, err := pgxpool.NewWithConfig(testContext(t), config)
 	must(t, err)
 	t.Cleanup(pool.Close)
-	first, err := postgres.Open(within(t), postgres.Config{Pool: pool, Layout: p.layout})
+	first, err := postgres.Open(testContext(t), postgres.Config{Pool: pool, Layout: p.layout})
 	must(t, err)
 	go func() { _, err := first.Claim(t.Context(), claim); ended <- err }()
 	select {
@@ -65,8 +65,8 @@ func TestARelayThatFreezesInAClaimLosesItsLane(t *testing.T) {
 	case err := <-ended:
 		t.Fatalf("the claim has ended: %v", err)
 	}
-	testenv.Eventually(t, patience, "another relay takes the lane", func() bool {
-		taken, err := s.Take(within(t), newID(), claim.Leases)
+	testenv.Eventually(t, waitTimeout, "another relay takes the lane", func() bool {
+		taken, err := s.Take(testContext(t), newID(), claim.Leases)
 		must(t, err)
 		return len(taken) == 1
 	})

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// TestAFullDisk proves that a full disk is told as what it is, loses nothing
-// that was committed, and that work goes on when there is room.
-func TestAFullDiskIsToldAndLosesNothing(t *testing.T) {
+// TestAFullDisk proves that a full disk is reported as such, loses nothing that was committed, and that
+// work goes on when there is room.
+func TestAFullDiskIsReportedAndLosesNothing(t *testing.T) {
 	p, s := migrated(t)
 	grow := p.onSmallDisk(t)
 	var committed []store.Entry
@@ -23,20 +23,20 @@ func TestAFullDiskIsToldAndLosesNothing(t *testing.T) {
 		e.Payload = make([]byte, 100_000)
 		_, _ = rand.Read(e.Payload) // never fails; what cannot be compressed
 		tx := p.begin(t)
-		if err = p.layout.Tx(tx).AddOutbox(within(t), []store.Entry{e}); err == nil {
-			must(t, tx.Commit(within(t)))
+		if err = p.layout.Tx(tx).AddOutbox(testContext(t), []store.Entry{e}); err == nil {
+			must(t, tx.Commit(testContext(t)))
 			committed = append(committed, e)
 		} else {
-			must(t, tx.Rollback(within(t)))
+			must(t, tx.Rollback(testContext(t)))
 		}
 	}
-	is(t, err, store.ErrFull)
+	wantError(t, err, store.ErrFull)
 	t.Logf("full after %d rows", len(committed))
 
 	grow()
-	claim := holder(t, s, 1)[0]
+	claim := takeLanes(t, s, 1)[0]
 	claim.Limit = len(committed) + 1
-	rows, err := s.Claim(within(t), claim)
+	rows, err := s.Claim(testContext(t), claim)
 	must(t, err)
 	if len(rows) != len(committed) || len(rows) == 0 {
 		t.Fatalf("claimed %d rows of %d", len(rows), len(committed))
@@ -45,7 +45,7 @@ func TestAFullDiskIsToldAndLosesNothing(t *testing.T) {
 
 // onSmallDisk moves the outbox to a file system of a few megabytes, and returns
 // what gives it more. That takes root.
-func (p *place) onSmallDisk(t *testing.T) (grow func()) {
+func (p *testSchema) onSmallDisk(t *testing.T) (grow func()) {
 	t.Helper()
 	dir, err := os.MkdirTemp("/var/tmp", "holdfast-full-")
 	must(t, err)

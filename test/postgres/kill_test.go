@@ -13,13 +13,12 @@ import (
 	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 
-// TestAServerKilledUnderLoad proves that what was committed is there after it
-// and is published, and that what the store says meanwhile is that nobody
-// answers.
+// TestAServerKilledUnderLoad checks that committed rows survive and are published, and that the store
+// reports the database as unreachable meanwhile.
 func TestAServerKilledUnderLoadLosesNothing(t *testing.T) {
 	p, s := migrated(t)
-	claims := holder(t, s, 1, 2)
-	ctx, stop := context.WithCancel(within(t))
+	claims := takeLanes(t, s, 1, 2)
+	ctx, stop := context.WithCancel(testContext(t))
 	defer stop()
 	load := &load{place: p, store: s, claims: claims}
 	var workers sync.WaitGroup
@@ -28,13 +27,13 @@ func TestAServerKilledUnderLoadLosesNothing(t *testing.T) {
 	}
 	progress := func() {
 		committed, published := load.committed.Load(), load.published.Load()
-		testenv.Eventually(t, patience, "work goes on", func() bool {
+		testenv.Eventually(t, waitTimeout, "work goes on", func() bool {
 			return load.committed.Load() > committed+20 && load.published.Load() > published+20
 		})
 	}
 	progress()
 	p.server.Kill(t)
-	testenv.Eventually(t, patience, "somebody finds that nobody answers", func() bool { return load.unreachable.Load() > 0 })
+	testenv.Eventually(t, waitTimeout, "somebody finds that nobody answers", func() bool { return load.unreachable.Load() > 0 })
 	p.server.Start(t)
 	progress()
 	stop()
@@ -44,7 +43,7 @@ func TestAServerKilledUnderLoadLosesNothing(t *testing.T) {
 	}
 	load.drain(t)
 	ids := load.ids()
-	rows, err := s.List(within(t), store.Filter{State: store.Published, Limit: 1_000_000})
+	rows, err := s.List(testContext(t), store.Filter{State: store.Published, Limit: 1_000_000})
 	must(t, err)
 	there := make(map[string]bool)
 	for _, row := range rows {
@@ -60,7 +59,7 @@ func TestAServerKilledUnderLoadLosesNothing(t *testing.T) {
 
 // load is producers and a relay at work, through a store.
 type load struct {
-	place  *place
+	place  *testSchema
 	store  *postgres.Store
 	claims []store.Claim
 
@@ -71,8 +70,8 @@ type load struct {
 	sure []string // committed, as the server has said
 }
 
-// saw keeps an error of the store, and pauses.
-func (l *load) saw(ctx context.Context, err error) {
+// recordError keeps an error of the store, and pauses.
+func (l *load) recordError(ctx context.Context, err error) {
 	switch {
 	case ctx.Err() != nil:
 		return
@@ -101,7 +100,7 @@ func (l *load) produce(ctx context.Context) {
 			continue
 		}
 		if err := l.place.layout.Tx(tx).AddOutbox(ctx, []store.Entry{e}); err != nil {
-			l.saw(ctx, err)
+			l.recordError(ctx, err)
 			_ = tx.Rollback(context.WithoutCancel(ctx)) // the connection may be gone
 			continue
 		}
@@ -117,15 +116,15 @@ func (l *load) produce(ctx context.Context) {
 func (l *load) relay(ctx context.Context) {
 	for ctx.Err() == nil {
 		for _, c := range l.claims {
-			if _, err := l.pass(ctx, c); err != nil {
-				l.saw(ctx, err)
+			if _, err := l.publishLane(ctx, c); err != nil {
+				l.recordError(ctx, err)
 			}
 		}
 	}
 }
 
-// pass publishes what a lane has, as far as the database is concerned.
-func (l *load) pass(ctx context.Context, c store.Claim) (int, error) {
+// publishLane publishes what a lane has, as far as the database is concerned.
+func (l *load) publishLane(ctx context.Context, c store.Claim) (int, error) {
 	rows, err := l.store.Claim(ctx, c)
 	if err != nil {
 		return 0, err
@@ -143,11 +142,11 @@ func (l *load) pass(ctx context.Context, c store.Claim) (int, error) {
 // recorded is claimed again.
 func (l *load) drain(t *testing.T) {
 	t.Helper()
-	for _, c := range holder(t, l.store, 1, 2) {
-		_, err := l.store.Look(within(t), c.Leases[0].Relay, c.Leases) // settles what was claimed and not recorded
+	for _, c := range takeLanes(t, l.store, 1, 2) {
+		_, err := l.store.Look(testContext(t), c.Leases[0].Relay, c.Leases) // settles what was claimed and not recorded
 		must(t, err)
 		for {
-			n, err := l.pass(within(t), c)
+			n, err := l.publishLane(testContext(t), c)
 			must(t, err)
 			if n == 0 {
 				break

@@ -21,24 +21,24 @@ import (
 
 var pagesRead = regexp.MustCompile(`Buffers: shared hit=(\d+)`)
 
-// TestAnOldSnapshotSlowsNoLook is of a report or a backup that has begun before many rows
-// passed: their index entries stay, and a look reads what they lead to once at most.
-func TestAnOldSnapshotSlowsNoLook(t *testing.T) {
+// TestAnOldSnapshotSlowsNoPoll covers a report or a backup that has begun before many rows passed: their
+// index entries stay, and a poll reads what they lead to once at most.
+func TestAnOldSnapshotSlowsNoPoll(t *testing.T) {
 	p, _ := migrated(t)
 	const size = 2000
 	var pages atomic.Int64 // the most that one statement has read
 	var everything atomic.Bool
-	s, _, _ := explained(t, p, nil, func(plan string) {
+	s, _, _ := openWithExplain(t, p, nil, func(plan string) {
 		for _, found := range pagesRead.FindAllStringSubmatch(plan, -1) {
 			n, _ := strconv.ParseInt(found[1], 10, 64) // digits
 			pages.Store(max(pages.Load(), n))
 		}
 		everything.Store(everything.Load() || strings.Contains(plan, "min(seq)"))
 	})
-	report, err := p.pool.BeginTx(within(t), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
+	report, err := p.pool.BeginTx(testContext(t), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
 	must(t, err)
-	defer func() { must(t, report.Rollback(within(t))) }()
-	_, err = report.Exec(within(t), "SELECT FROM "+p.table("outbox"))
+	defer func() { must(t, report.Rollback(testContext(t))) }()
+	_, err = report.Exec(testContext(t), "SELECT FROM "+p.table("outbox"))
 	must(t, err)
 	lanes := make([]int, store.Lanes)
 	for i := range lanes {
@@ -50,7 +50,7 @@ func TestAnOldSnapshotSlowsNoLook(t *testing.T) {
 	}
 	p.add(t, entries...)
 	var held []store.Lease
-	for _, claim := range holder(t, s, lanes...) {
+	for _, claim := range takeLanes(t, s, lanes...) {
 		held = append(held, claim.Leases...)
 	}
 	for _, state := range []string{"publishing", "published"} {
@@ -58,9 +58,9 @@ func TestAnOldSnapshotSlowsNoLook(t *testing.T) {
 			state, held[0].Relay, held[0].Token)
 	}
 	pages.Store(0)
-	testenv.Eventually(t, patience, "a look is not one at everything", func() bool {
+	testenv.Eventually(t, waitTimeout, "a look is not one at everything", func() bool {
 		everything.Store(false)
-		_, err := s.Look(within(t), held[0].Relay, held)
+		_, err := s.Look(testContext(t), held[0].Relay, held)
 		must(t, err)
 		return !everything.Load()
 	})
@@ -69,12 +69,11 @@ func TestAnOldSnapshotSlowsNoLook(t *testing.T) {
 	}
 }
 
-// TestManyKeysThatWaitAreHashed is of more ordering keys than the server's own setting
-// leaves memory for.
+// TestManyKeysThatWaitAreHashed covers more ordering keys than the server's own setting leaves memory for.
 func TestManyKeysThatWaitAreHashed(t *testing.T) {
 	p, _ := migrated(t)
 	var compared, hashed atomic.Int64
-	s, _, _ := explained(t, p, map[string]string{"work_mem": "64kB"}, func(plan string) {
+	s, _, _ := openWithExplain(t, p, map[string]string{"work_mem": "64kB"}, func(plan string) {
 		compared.Add(int64(strings.Count(plan, "(NOT (SubPlan")))
 		hashed.Add(int64(strings.Count(plan, "(NOT (hashed SubPlan")))
 	})
@@ -86,10 +85,10 @@ func TestManyKeysThatWaitAreHashed(t *testing.T) {
 	p.add(t, entries...)
 	p.exec(t, "UPDATE "+p.table("outbox")+" SET holds = true, refusals = 1, due_at = now() + interval '1 hour' WHERE seq <= 3000")
 	p.exec(t, "ANALYZE "+p.table("outbox"))
-	claim := holder(t, s, 1)[0]
-	found, err := s.Look(within(t), claim.Leases[0].Relay, claim.Leases)
+	claim := takeLanes(t, s, 1)[0]
+	found, err := s.Look(testContext(t), claim.Leases[0].Relay, claim.Leases)
 	must(t, err)
-	rows, err := s.Claim(within(t), claim)
+	rows, err := s.Claim(testContext(t), claim)
 	must(t, err)
 	if len(found.Places) != 0 || len(rows) != 0 {
 		t.Errorf("there is something to claim at %v: %d rows", found.Places, len(rows))
@@ -99,20 +98,20 @@ func TestManyKeysThatWaitAreHashed(t *testing.T) {
 	}
 }
 
-// TestNumbersThatComeAgain is of a failover to a standby that lacks the last rows: the
-// sequence goes on from an earlier number than the relay has seen.
-func TestNumbersThatComeAgain(t *testing.T) {
+// TestSequenceNumbersReusedAfterFailover covers a failover to a standby that lacks the last rows: the sequence goes on
+// from an earlier number than the relay has seen.
+func TestSequenceNumbersReusedAfterFailover(t *testing.T) {
 	p, s := migrated(t)
-	claim := holder(t, s, 1)[0]
+	claim := takeLanes(t, s, 1)[0]
 	var claimed []string
-	// work looks and claims for at least d: a relay compares the numbers about once a second.
+	// work polls and claims for at least d: a relay compares the numbers about once a second.
 	work := func(d time.Duration) {
 		began := time.Now()
-		testenv.Eventually(t, d+patience, "it has looked for long enough", func() bool {
-			found, err := s.Look(within(t), claim.Leases[0].Relay, claim.Leases)
+		testenv.Eventually(t, d+waitTimeout, "it has looked for long enough", func() bool {
+			found, err := s.Look(testContext(t), claim.Leases[0].Relay, claim.Leases)
 			must(t, err)
 			if len(found.Places) > 0 {
-				rows, err := s.Claim(within(t), claim)
+				rows, err := s.Claim(testContext(t), claim)
 				must(t, err)
 				for _, row := range rows {
 					claimed = append(claimed, row.ID)
@@ -139,7 +138,7 @@ func TestNumbersThatComeAgain(t *testing.T) {
 	work(1500 * time.Millisecond)
 	p.exec(t, "ALTER SEQUENCE "+p.table("outbox_seq_seq")+" RESTART WITH 31")
 	want = append(want, add(1)...)
-	testenv.Eventually(t, patience, "all are claimed", func() bool {
+	testenv.Eventually(t, waitTimeout, "all are claimed", func() bool {
 		work(time.Millisecond)
 		return len(claimed) >= len(want)
 	})
@@ -148,16 +147,16 @@ func TestNumbersThatComeAgain(t *testing.T) {
 	}
 }
 
-// TestWhatIsReleasedIsFoundAtOnce: with a large backlog, a look at everything is minutes away.
+// TestWhatIsReleasedIsFoundAtOnce: with a large backlog, a full scan is minutes away.
 func TestWhatIsReleasedIsFoundAtOnce(t *testing.T) {
 	p, _ := migrated(t)
 	var everything atomic.Bool
-	s, _, _ := explained(t, p, nil, func(plan string) {
+	s, _, _ := openWithExplain(t, p, nil, func(plan string) {
 		everything.Store(everything.Load() || strings.Contains(plan, "min(seq)"))
 	})
-	claim := holder(t, s, 1)[0]
+	claim := takeLanes(t, s, 1)[0]
 	places := func() []store.Place {
-		found, err := s.Look(within(t), claim.Leases[0].Relay, claim.Leases)
+		found, err := s.Look(testContext(t), claim.Leases[0].Relay, claim.Leases)
 		must(t, err)
 		return found.Places
 	}
@@ -168,24 +167,24 @@ func TestWhatIsReleasedIsFoundAtOnce(t *testing.T) {
 	}
 	places()
 	claim.Limit = 1
-	rows, err := s.Claim(within(t), claim)
+	rows, err := s.Claim(testContext(t), claim)
 	must(t, err)
-	_, _, err = s.Record(within(t), claim.Leases[0].Relay, []store.Outcome{{ID: rows[0].ID, State: store.Failed, Refused: true, Holds: true}})
+	_, _, err = s.Record(testContext(t), claim.Leases[0].Relay, []store.Outcome{{ID: rows[0].ID, State: store.Failed, Refused: true, Holds: true}})
 	must(t, err)
-	testenv.Eventually(t, patience, "a look at everything comes after many that were not", func() bool {
+	testenv.Eventually(t, waitTimeout, "a look at everything comes after many that were not", func() bool {
 		before := everything.Swap(false)
 		places()
 		return !before && everything.Load()
 	})
-	n, err := s.Release(within(t), store.Filter{})
+	n, err := s.Release(testContext(t), store.Filter{})
 	must(t, err)
-	status, err := s.Status(within(t))
+	status, err := s.Status(testContext(t))
 	must(t, err)
 	if n != 1 || len(status.Groups) != 2 || status.Groups[0].Count+status.Groups[1].Count != 2 {
 		t.Errorf("released %d rows: %+v", n, status.Groups)
 	}
 	everything.Store(false)
-	testenv.Eventually(t, patience, "the row behind it is found", func() bool {
+	testenv.Eventually(t, waitTimeout, "the row behind it is found", func() bool {
 		return slices.Contains(places(), store.Place{Destination: "orders", Lane: 1})
 	})
 	if everything.Load() {
@@ -196,9 +195,9 @@ func TestWhatIsReleasedIsFoundAtOnce(t *testing.T) {
 func TestABeatSaysWhichServerAnswers(t *testing.T) {
 	_, s := migrated(t)
 	self := store.Relay{ID: newID()}
-	first, err := s.Beat(within(t), self)
+	first, err := s.Beat(testContext(t), self)
 	must(t, err)
-	second, err := s.Beat(within(t), self)
+	second, err := s.Beat(testContext(t), self)
 	must(t, err)
 	if first.Started.IsZero() || !first.Started.Equal(second.Started) {
 		t.Errorf("one server was started at %v and at %v", first.Started, second.Started)
@@ -208,12 +207,12 @@ func TestABeatSaysWhichServerAnswers(t *testing.T) {
 func TestAClaimForAnotherServerGetsNothing(t *testing.T) {
 	p, s := migrated(t)
 	p.add(t, newEntry(1))
-	claim := holder(t, s, 1)[0]
-	standing, err := s.Beat(within(t), store.Relay{ID: claim.Leases[0].Relay})
+	claim := takeLanes(t, s, 1)[0]
+	standing, err := s.Beat(testContext(t), store.Relay{ID: claim.Leases[0].Relay})
 	must(t, err)
 	for want, started := range []time.Time{standing.Started.Add(-time.Hour), standing.Started} {
 		claim.Started = started
-		rows, err := s.Claim(within(t), claim)
+		rows, err := s.Claim(testContext(t), claim)
 		must(t, err)
 		if len(rows) != want {
 			t.Errorf("for the server of %v: %d rows, want %d", started, len(rows), want)
@@ -221,11 +220,11 @@ func TestAClaimForAnotherServerGetsNothing(t *testing.T) {
 	}
 }
 
-// TestNothingOvertakesWhenARefusedRowIsDeleted is of an operator who removes a row that no
-// queue takes. The relay has stopped reading the rows that wait behind it.
+// TestNothingOvertakesWhenARefusedRowIsDeleted covers an operator who removes a row that no queue takes.
+// The relay has stopped reading the rows that wait behind it.
 func TestNothingOvertakesWhenARefusedRowIsDeleted(t *testing.T) {
 	p, s := migrated(t)
-	claims := holder(t, s, 1, 2)
+	claims := takeLanes(t, s, 1, 2)
 	held := slices.Concat(claims[0].Leases, claims[1].Leases)
 	add := func(lane int) string {
 		e := newEntry(lane)
@@ -234,12 +233,12 @@ func TestNothingOvertakesWhenARefusedRowIsDeleted(t *testing.T) {
 		return e.ID
 	}
 	look := func() {
-		_, err := s.Look(within(t), held[0].Relay, held)
+		_, err := s.Look(testContext(t), held[0].Relay, held)
 		must(t, err)
 	}
 	claim := func(i int, want ...string) {
 		t.Helper()
-		rows, err := s.Claim(within(t), claims[i])
+		rows, err := s.Claim(testContext(t), claims[i])
 		must(t, err)
 		if !slices.EqualFunc(rows, want, func(r store.Row, id string) bool { return r.ID == id }) {
 			t.Errorf("lane %d: claimed %d rows, want %v", i+1, len(rows), want)
@@ -256,7 +255,7 @@ func TestNothingOvertakesWhenARefusedRowIsDeleted(t *testing.T) {
 	claim(0, first, add(1))
 
 	began := time.Now()
-	testenv.Eventually(t, patience, "a look has renewed the floor of the other lane", func() bool {
+	testenv.Eventually(t, waitTimeout, "a look has renewed the floor of the other lane", func() bool {
 		defer look()
 		return time.Since(began) > time.Second
 	})
@@ -277,18 +276,18 @@ func (a *afterBatch) TraceBatchEnd(context.Context, *pgx.Conn, pgx.TraceBatchEnd
 	}
 }
 
-// TestRowsThatAreDueTogetherKeepTheirOrder is of a claim during the look that finds them due.
-// The relay has read past the first of them, but not past the second.
+// TestRowsThatAreDueTogetherKeepTheirOrder covers a claim during the poll that finds them due. The relay
+// has read past the first of them, but not past the second.
 func TestRowsThatAreDueTogetherKeepTheirOrder(t *testing.T) {
 	p, _ := migrated(t)
 	config, tracer := p.pool.Config(), &afterBatch{Tracer: multitracer.New()}
 	config.ConnConfig.Tracer = tracer
-	pool, err := pgxpool.NewWithConfig(within(t), config)
+	pool, err := pgxpool.NewWithConfig(testContext(t), config)
 	must(t, err)
 	defer pool.Close()
-	s, err := postgres.Open(within(t), postgres.Config{Pool: pool, Layout: p.layout})
+	s, err := postgres.Open(testContext(t), postgres.Config{Pool: pool, Layout: p.layout})
 	must(t, err)
-	claim := holder(t, s, 1)[0]
+	claim := takeLanes(t, s, 1)[0]
 	var want, claimed []string
 	add := func() {
 		e := newEntry(1)
@@ -297,7 +296,7 @@ func TestRowsThatAreDueTogetherKeepTheirOrder(t *testing.T) {
 		want = append(want, e.ID)
 	}
 	look := func() {
-		_, err := s.Look(within(t), claim.Leases[0].Relay, claim.Leases)
+		_, err := s.Look(testContext(t), claim.Leases[0].Relay, claim.Leases)
 		must(t, err)
 	}
 	add()
@@ -306,13 +305,13 @@ func TestRowsThatAreDueTogetherKeepTheirOrder(t *testing.T) {
 	add()
 	p.exec(t, "UPDATE "+p.table("outbox")+" SET due_at = now()")
 	tracer.run = func() {
-		rows, err := s.Claim(within(t), claim)
+		rows, err := s.Claim(testContext(t), claim)
 		must(t, err)
 		for _, row := range rows {
 			claimed = append(claimed, row.ID)
 		}
 	}
-	testenv.Eventually(t, patience, "both are claimed", func() bool {
+	testenv.Eventually(t, waitTimeout, "both are claimed", func() bool {
 		look()
 		return len(claimed) == len(want)
 	})
@@ -321,28 +320,28 @@ func TestRowsThatAreDueTogetherKeepTheirOrder(t *testing.T) {
 	}
 }
 
-// TestNothingOvertakesAnOrphanThatAnotherSettles is of a lane that changes hands twice. The
-// look of its second holder is slow, and ends after those of the third.
+// TestNothingOvertakesAnOrphanThatAnotherSettles covers a lane that changes hands twice. The poll of its
+// second holder is slow, and ends after those of the third.
 func TestNothingOvertakesAnOrphanThatAnotherSettles(t *testing.T) {
 	p, s := migrated(t)
 	orphan, behind := newEntry(1), newEntry(1)
 	orphan.OrderingKey, behind.OrderingKey = "k", "k"
 	p.add(t, orphan)
-	_, err := s.Claim(within(t), holder(t, s, 1)[0])
+	_, err := s.Claim(testContext(t), takeLanes(t, s, 1)[0])
 	must(t, err)
 	p.add(t, behind)
-	claim := holder(t, s, 1)[0]
-	must(t, pgx.BeginFunc(within(t), p.pool, func(slow pgx.Tx) error {
-		_, err := slow.Exec(within(t), "SELECT FROM "+p.table("outbox")+" WHERE state = 'publishing' FOR UPDATE")
+	claim := takeLanes(t, s, 1)[0]
+	must(t, pgx.BeginFunc(testContext(t), p.pool, func(slow pgx.Tx) error {
+		_, err := slow.Exec(testContext(t), "SELECT FROM "+p.table("outbox")+" WHERE state = 'publishing' FOR UPDATE")
 		must(t, err)
 		for range 2 {
-			_, err := s.Look(within(t), claim.Leases[0].Relay, claim.Leases)
+			_, err := s.Look(testContext(t), claim.Leases[0].Relay, claim.Leases)
 			must(t, err)
 		}
-		_, err = slow.Exec(within(t), "UPDATE "+p.table("outbox")+" SET state = 'pending' WHERE state = 'publishing'")
+		_, err = slow.Exec(testContext(t), "UPDATE "+p.table("outbox")+" SET state = 'pending' WHERE state = 'publishing'")
 		return err
 	}))
-	rows, err := s.Claim(within(t), claim)
+	rows, err := s.Claim(testContext(t), claim)
 	must(t, err)
 	if len(rows) != 2 || rows[0].ID != orphan.ID {
 		t.Errorf("claimed %d rows, want the orphan and the row behind it", len(rows))
@@ -356,15 +355,15 @@ func TestAStrictRowHoldsItsKeyOnlyAsAnOrphan(t *testing.T) {
 	e := newEntry(1)
 	e.OrderingKey, e.Leave = "k", true
 	p.add(t, e)
-	claim := holder(t, s, 1)[0]
+	claim := takeLanes(t, s, 1)[0]
 	claim.Strict = true
-	rows, err := s.Claim(within(t), claim)
+	rows, err := s.Claim(testContext(t), claim)
 	must(t, err)
 	if len(rows) != 1 || rows[0].Holds {
 		t.Errorf("claimed %+v, want a row that does not hold its key", rows)
 	}
-	next := holder(t, s, 1)[0].Leases
-	found, err := s.Look(within(t), next[0].Relay, next)
+	next := takeLanes(t, s, 1)[0].Leases
+	found, err := s.Look(testContext(t), next[0].Relay, next)
 	must(t, err)
 	if len(found.Orphans) != 1 || !found.Orphans[0].Holds {
 		t.Errorf("found %+v, want an orphan that holds its key", found.Orphans)
@@ -376,18 +375,18 @@ func TestARowThatIsDueMakesNoClaimReadWhatASnapshotKeeps(t *testing.T) {
 	p, _ := migrated(t)
 	config := p.pool.Config()
 	config.MaxConns = 1 // each connection reports its own reads
-	pool, err := pgxpool.NewWithConfig(within(t), config)
+	pool, err := pgxpool.NewWithConfig(testContext(t), config)
 	must(t, err)
 	defer pool.Close()
-	s, err := postgres.Open(within(t), postgres.Config{Pool: pool, Layout: p.layout})
+	s, err := postgres.Open(testContext(t), postgres.Config{Pool: pool, Layout: p.layout})
 	must(t, err)
 	reads := func() (n int) {
-		_, err := pool.Exec(within(t), "SELECT pg_stat_force_next_flush()")
+		_, err := pool.Exec(testContext(t), "SELECT pg_stat_force_next_flush()")
 		must(t, err)
-		must(t, pool.QueryRow(within(t), "SELECT pg_stat_get_tuples_returned($1::text::regclass)", p.table("outbox_open")).Scan(&n))
+		must(t, pool.QueryRow(testContext(t), "SELECT pg_stat_get_tuples_returned($1::text::regclass)", p.table("outbox_open")).Scan(&n))
 		return n
 	}
-	_, err = p.begin(t).Exec(within(t), "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+	_, err = p.begin(t).Exec(testContext(t), "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
 	must(t, err)
 	entries := make([]store.Entry, past+1)
 	for i := range entries {
@@ -396,14 +395,14 @@ func TestARowThatIsDueMakesNoClaimReadWhatASnapshotKeeps(t *testing.T) {
 	entries[past].NotBefore = time.Now().Add(time.Hour)
 	p.add(t, entries...)
 	p.exec(t, "UPDATE "+p.table("outbox")+" SET state = 'published' WHERE due_at IS NULL")
-	claim := holder(t, s, 1)[0]
-	_, err = s.Look(within(t), claim.Leases[0].Relay, claim.Leases)
+	claim := takeLanes(t, s, 1)[0]
+	_, err = s.Look(testContext(t), claim.Leases[0].Relay, claim.Leases)
 	must(t, err)
 	p.exec(t, "UPDATE "+p.table("outbox")+" SET due_at = now() WHERE due_at IS NOT NULL")
-	_, err = s.Look(within(t), claim.Leases[0].Relay, claim.Leases)
+	_, err = s.Look(testContext(t), claim.Leases[0].Relay, claim.Leases)
 	must(t, err)
 	before := reads()
-	rows, err := s.Claim(within(t), claim)
+	rows, err := s.Claim(testContext(t), claim)
 	must(t, err)
 	if n := reads() - before; len(rows) != 1 || n >= past {
 		t.Errorf("claimed %d rows and read %d index entries, want one and a few", len(rows), n)
@@ -415,7 +414,7 @@ func TestStatusSaysWhyARefusedRowWaitsWhenItIsDue(t *testing.T) {
 	p, s := migrated(t)
 	p.add(t, newEntry(1), newEntry(1))
 	p.exec(t, "UPDATE "+p.table("outbox")+" SET refusals = 1, class = 'unrouted' WHERE seq = 2")
-	status, err := s.Status(within(t))
+	status, err := s.Status(testContext(t))
 	must(t, err)
 	if g := status.Groups; len(g) != 2 || g[0].Count != 1 || g[1].Count != 1 || g[1].Class != store.ClassUnrouted {
 		t.Errorf("counted %+v, want a new row and an unrouted one", g)

@@ -18,12 +18,12 @@ import (
 
 var removedRows = regexp.MustCompile(`Rows Removed by (?:Join )?Filter: (\d+)`)
 
-// explained opens the store so that the server tells of each plan that it has used: how many
+// openWithExplain opens the store so that the server tells of each plan that it has used: how many
 // updated the outbox, and the most rows that one has read in vain. Whoever asks gets the plans.
-func explained(t *testing.T, p *place, settings map[string]string, ask ...func(plan string)) (s *postgres.Store, plans, most *atomic.Int64) {
+func openWithExplain(t *testing.T, p *testSchema, settings map[string]string, ask ...func(plan string)) (s *postgres.Store, plans, most *atomic.Int64) {
 	t.Helper()
 	plans, most = new(atomic.Int64), new(atomic.Int64)
-	config, err := pgxpool.ParseConfig(small(t, p.server.URL))
+	config, err := pgxpool.ParseConfig(smallPoolURL(t, p.server.URL))
 	must(t, err)
 	maps.Copy(config.ConnConfig.RuntimeParams, map[string]string{
 		"session_preload_libraries": "auto_explain", "auto_explain.log_min_duration": "0", "auto_explain.log_analyze": "on",
@@ -42,31 +42,31 @@ func explained(t *testing.T, p *place, settings map[string]string, ask ...func(p
 			most.Store(max(most.Load(), removed))
 		}
 	}
-	pool, err := pgxpool.NewWithConfig(within(t), config)
+	pool, err := pgxpool.NewWithConfig(testContext(t), config)
 	must(t, err)
 	t.Cleanup(pool.Close)
-	s, err = postgres.Open(within(t), postgres.Config{Pool: pool, Layout: p.layout})
+	s, err = postgres.Open(testContext(t), postgres.Config{Pool: pool, Layout: p.layout})
 	must(t, err)
 	return s, plans, most
 }
 
 // publish has many rows published, in one batch.
-func publish(t *testing.T, p *place, s *postgres.Store, size int) {
+func publish(t *testing.T, p *testSchema, s *postgres.Store, size int) {
 	t.Helper()
 	entries := make([]store.Entry, size)
 	for i := range entries {
 		entries[i] = newEntry(1)
 	}
 	p.add(t, entries...)
-	claim := holder(t, s, 1)[0]
+	claim := takeLanes(t, s, 1)[0]
 	claim.Limit = size
-	rows, err := s.Claim(within(t), claim)
+	rows, err := s.Claim(testContext(t), claim)
 	must(t, err)
 	outcomes := make([]store.Outcome, len(rows))
 	for i, row := range rows {
 		outcomes[i] = store.Outcome{ID: row.ID, State: store.Published, Confirmed: 1}
 	}
-	written, _, err := s.Record(within(t), claim.Leases[0].Relay, outcomes)
+	written, _, err := s.Record(testContext(t), claim.Leases[0].Relay, outcomes)
 	must(t, err)
 	if len(written) != size {
 		t.Fatalf("%d of %d rows were recorded", len(written), size)
@@ -78,7 +78,7 @@ func publish(t *testing.T, p *place, s *postgres.Store, size int) {
 func TestABatchIsNotComparedWithItself(t *testing.T) {
 	p, _ := migrated(t)
 	const size = 2000
-	s, plans, most := explained(t, p, nil)
+	s, plans, most := openWithExplain(t, p, nil)
 	publish(t, p, s, size)
 	if plans.Load() < 2 {
 		t.Fatalf("%d plans were seen", plans.Load())
@@ -93,11 +93,11 @@ func TestPruningReadsOnlyWhatItRemoves(t *testing.T) {
 	p, _ := migrated(t)
 	const size = 500
 	// A table of this size is read as a whole otherwise.
-	s, _, most := explained(t, p, map[string]string{"enable_seqscan": "off", "enable_bitmapscan": "off"})
+	s, _, most := openWithExplain(t, p, map[string]string{"enable_seqscan": "off", "enable_bitmapscan": "off"})
 	publish(t, p, s, size)
-	must(t, s.WithInbox(within(t), func(tx store.InboxTx) error {
+	must(t, s.WithInbox(testContext(t), func(tx store.InboxTx) error {
 		for range size {
-			if _, _, err := tx.RecordInbox(within(t), store.Handled{Consumer: "billing", ID: store.NewID()}); err != nil {
+			if _, _, err := tx.RecordInbox(testContext(t), store.Handled{Consumer: "billing", ID: store.NewID()}); err != nil {
 				return err
 			}
 		}
@@ -105,8 +105,8 @@ func TestPruningReadsOnlyWhatItRemoves(t *testing.T) {
 	}))
 	most.Store(0)
 	for what, prune := range map[string]func() (int, error){
-		"the outbox": func() (int, error) { return s.Prune(within(t), time.Hour, size, nil) },
-		"the inbox":  func() (int, error) { return s.PruneInbox(within(t), "billing", time.Hour, size) },
+		"the outbox": func() (int, error) { return s.Prune(testContext(t), time.Hour, size, nil) },
+		"the inbox":  func() (int, error) { return s.PruneInbox(testContext(t), "billing", time.Hour, size) },
 	} {
 		n, err := prune()
 		must(t, err)

@@ -66,7 +66,7 @@ max_client_conn = 500
 		}
 	})
 	server.Host = testenv.LoopbackAddress(port)
-	testenv.Eventually(t, patience, "the pooler listens", func() bool {
+	testenv.Eventually(t, waitTimeout, "the pooler listens", func() bool {
 		conn, err := net.DialTimeout("tcp", server.Host, time.Second)
 		if err == nil {
 			_ = conn.Close()
@@ -78,7 +78,7 @@ max_client_conn = 500
 
 func TestFailureStore_is_created_by_several_servers_behind_a_pooler(t *testing.T) {
 	config := postgres.Config{URL: startPooler(t), Layout: postgres.Layout{Schema: "t_" + strings.ToLower(rand.Text())}}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	others, err := pgxpool.New(ctx, config.URL+"?default_query_exec_mode=exec&pool_max_conns=10")
 	must(t, err)
@@ -106,14 +106,14 @@ func TestFailureStore_is_created_by_several_servers_behind_a_pooler(t *testing.T
 	must(t, err)
 }
 
-// pooled is a store behind a pooler. Its migrations need a session, and go to the server.
-type pooled struct {
+// pooledStore is a store behind a pooler. Its migrations need a session, and go to the server.
+type pooledStore struct {
 	*postgres.Store
 	direct *postgres.Store
 }
 
-func (p pooled) Migrate(ctx context.Context) error  { return p.direct.Migrate(ctx) }
-func (p pooled) Rollback(ctx context.Context) error { return p.direct.Rollback(ctx) }
+func (p pooledStore) Migrate(ctx context.Context) error  { return p.direct.Migrate(ctx) }
+func (p pooledStore) Rollback(ctx context.Context) error { return p.direct.Rollback(ctx) }
 
 // TestSuite_behind_a_pooler has the store find out by itself. The service's own transactions
 // prepare nothing, as it must for all of its statements.
@@ -122,19 +122,19 @@ func TestSuite_behind_a_pooler(t *testing.T) {
 	config, err := pgxpool.ParseConfig(through + "?default_query_exec_mode=exec")
 	must(t, err)
 	config.MaxConns = 50
-	pool, err := pgxpool.NewWithConfig(within(t), config)
+	pool, err := pgxpool.NewWithConfig(testContext(t), config)
 	must(t, err)
 	t.Cleanup(pool.Close)
 	db := stdlib.OpenDBFromPool(pool)
 	t.Cleanup(func() { _ = db.Close() })
 	storetest.Run(t, storetest.Env{Name: "PostgreSQL behind PgBouncer", Slow: 2, New: func(t *testing.T) storetest.Place {
-		p := newPlace(t)
+		p := newTestSchema(t)
 		s, service := p.suite(), *p
 		service.pool, service.db = pool, db
 		s.Begin = map[string]func(*testing.T) storetest.Tx{"pgx.Tx": service.suitePgx, "*sql.Tx": service.suiteSQL}
 		s.Open = func(t *testing.T) (storetest.Store, func()) {
 			behind := p.openAt(t, through)
-			return pooled{behind, p.open(t)}, behind.Close
+			return pooledStore{behind, p.open(t)}, behind.Close
 		}
 		return s
 	}})

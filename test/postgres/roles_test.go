@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 
-// is ends the test unless err has that class and its text has each part.
-func is(t *testing.T, err, class error, parts ...string) {
+// wantError ends the test unless err has that class and its text has each part.
+func wantError(t *testing.T, err, class error, parts ...string) {
 	t.Helper()
 	if !errors.Is(err, class) {
 		t.Fatalf("the error is %v, not of the class %q", err, class)
@@ -32,25 +32,25 @@ func is(t *testing.T, err, class error, parts ...string) {
 }
 
 // addAs adds an entry as another role, in both kinds of transaction.
-func (p *place) addAs(t *testing.T, as string) map[string]error {
+func (p *testSchema) addAs(t *testing.T, as string) map[string]error {
 	t.Helper()
-	conn, err := pgx.Connect(within(t), as)
+	conn, err := pgx.Connect(testContext(t), as)
 	must(t, err)
 	defer conn.Close(context.Background())
-	tx, err := conn.Begin(within(t))
+	tx, err := conn.Begin(testContext(t))
 	must(t, err)
 	db, err := sql.Open("pgx", as)
 	must(t, err)
 	defer db.Close()
-	sqlTx, err := db.BeginTx(within(t), nil)
+	sqlTx, err := db.BeginTx(testContext(t), nil)
 	must(t, err)
 	defer sqlTx.Rollback() //nolint:errcheck // committed, unless the test failed
 	results := map[string]error{
-		"pgx.Tx": p.layout.Tx(tx).AddOutbox(within(t), []store.Entry{newEntry(1)}),
-		"sql.Tx": p.layout.SQLTx(sqlTx).AddOutbox(within(t), []store.Entry{newEntry(1)}),
+		"pgx.Tx": p.layout.Tx(tx).AddOutbox(testContext(t), []store.Entry{newEntry(1)}),
+		"sql.Tx": p.layout.SQLTx(sqlTx).AddOutbox(testContext(t), []store.Entry{newEntry(1)}),
 	}
 	if results["pgx.Tx"] == nil {
-		must(t, tx.Commit(within(t)))
+		must(t, tx.Commit(testContext(t)))
 		must(t, sqlTx.Commit())
 	}
 	return results
@@ -65,7 +65,7 @@ func TestAProducerNeedsInsertAlone(t *testing.T) {
 			t.Errorf("%s: %v", kind, err)
 		}
 	}
-	rows, err := s.List(within(t), store.Filter{})
+	rows, err := s.List(testContext(t), store.Filter{})
 	must(t, err)
 	if len(rows) != 2 {
 		t.Errorf("%d rows, want 2", len(rows))
@@ -77,13 +77,13 @@ func TestARoleWithoutGrantsIsToldWhatToGrant(t *testing.T) {
 	name, as := p.role(t)
 	for kind, err := range p.addAs(t, as) {
 		t.Log(kind)
-		is(t, err, store.ErrRefused, "GRANT INSERT ON "+p.table("outbox"))
+		wantError(t, err, store.ErrRefused, "GRANT INSERT ON "+p.table("outbox"))
 	}
 	s := p.openAt(t, as)
-	_, err := s.Claim(within(t), store.Claim{Leases: []store.Lease{{Relay: "r"}}, Limit: 1})
-	is(t, err, store.ErrRefused, "GRANT SELECT, UPDATE ON "+p.table("outbox"))
+	_, err := s.Claim(testContext(t), store.Claim{Leases: []store.Lease{{Relay: "r"}}, Limit: 1})
+	wantError(t, err, store.ErrRefused, "GRANT SELECT, UPDATE ON "+p.table("outbox"))
 	p.exec(t, "GRANT SELECT ON "+p.table("holdfast_migrations")+", "+p.table("outbox")+" TO "+name)
-	is(t, s.Check(within(t)), store.ErrRefused, "UPDATE ON "+p.table("outbox"), "DELETE ON "+p.table("relays"), "TO "+name)
+	wantError(t, s.Check(testContext(t)), store.ErrRefused, "UPDATE ON "+p.table("outbox"), "DELETE ON "+p.table("relays"), "TO "+name)
 }
 
 func TestARelaysGrantsAreEnough(t *testing.T) {
@@ -91,64 +91,64 @@ func TestARelaysGrantsAreEnough(t *testing.T) {
 	_, as := p.role(t, "SELECT ON "+p.table("holdfast_migrations"), "SELECT, UPDATE ON "+p.table("outbox"),
 		"SELECT, UPDATE ON "+p.table("leases"), "SELECT, INSERT, UPDATE, DELETE ON "+p.table("relays"))
 	s := p.openAt(t, as)
-	must(t, s.Check(within(t)))
+	must(t, s.Check(testContext(t)))
 	e := newEntry(3)
 	p.add(t, e)
-	claim := holder(t, s, 3)[0]
-	found, err := s.Look(within(t), claim.Leases[0].Relay, claim.Leases)
+	claim := takeLanes(t, s, 3)[0]
+	found, err := s.Look(testContext(t), claim.Leases[0].Relay, claim.Leases)
 	must(t, err)
-	rows, err := s.Claim(within(t), claim)
+	rows, err := s.Claim(testContext(t), claim)
 	must(t, err)
-	written, _, err := s.Record(within(t), claim.Leases[0].Relay, []store.Outcome{{ID: e.ID, State: store.Published, Confirmed: 1}})
+	written, _, err := s.Record(testContext(t), claim.Leases[0].Relay, []store.Outcome{{ID: e.ID, State: store.Published, Confirmed: 1}})
 	must(t, err)
 	if len(found.Places) != 1 || len(rows) != 1 || len(written) != 1 {
 		t.Errorf("found %v, claimed %d, written %v", found.Places, len(rows), written)
 	}
-	_, err = s.Status(within(t))
+	_, err = s.Status(testContext(t))
 	must(t, err)
-	must(t, s.Yield(within(t), claim.Leases[0].Relay, claim.Leases, true))
-	_, err = s.Prune(within(t), time.Hour, 1, nil)
-	is(t, err, store.ErrRefused, "DELETE ON "+p.table("outbox"))
+	must(t, s.Yield(testContext(t), claim.Leases[0].Relay, claim.Leases, true))
+	_, err = s.Prune(testContext(t), time.Hour, 1, nil)
+	wantError(t, err, store.ErrRefused, "DELETE ON "+p.table("outbox"))
 }
 
-func TestWhoOnlyReadsIsToldSo(t *testing.T) {
+func TestReadOnlyAccessIsReported(t *testing.T) {
 	p, _ := migrated(t)
 	name, as := p.role(t, "ALL ON ALL TABLES IN SCHEMA "+p.layout.Schema)
 	p.exec(t, "ALTER ROLE "+name+" SET default_transaction_read_only = on")
 	for kind, err := range p.addAs(t, as) {
 		t.Log(kind)
-		is(t, err, store.ErrFull, "primary")
+		wantError(t, err, store.ErrFull, "primary")
 	}
 	s := p.openAt(t, as)
-	is(t, s.Check(within(t)), store.ErrFull, "primary")
-	_, err := s.Beat(within(t), store.Relay{ID: "r"})
-	is(t, err, store.ErrFull, "primary")
+	wantError(t, s.Check(testContext(t)), store.ErrFull, "primary")
+	_, err := s.Beat(testContext(t), store.Relay{ID: "r"})
+	wantError(t, err, store.ErrFull, "primary")
 }
 
-// TestAFailoverIsFollowed is of an address that leads to a standby, and then to the
-// primary: what was connected to the standby must not be asked again.
+// TestAFailoverIsFollowed covers an address that leads to a standby, and then to the primary: what was
+// connected to the standby must not be asked again.
 func TestAFailoverIsFollowed(t *testing.T) {
 	p, _ := migrated(t)
 	name, as := p.role(t, "ALL ON ALL TABLES IN SCHEMA "+p.layout.Schema)
 	s := p.openAt(t, as)
 	for what, ask := range map[string]func() error{
-		"Check": func() error { return s.Check(within(t)) },
-		"Beat":  func() error { _, err := s.Beat(within(t), store.Relay{ID: "r"}); return err },
-		"Prune": func() error { _, err := s.Prune(within(t), time.Hour, 1, nil); return err },
+		"Check": func() error { return s.Check(testContext(t)) },
+		"Beat":  func() error { _, err := s.Beat(testContext(t), store.Relay{ID: "r"}); return err },
+		"Prune": func() error { _, err := s.Prune(testContext(t), time.Hour, 1, nil); return err },
 	} {
 		t.Log(what)
 		p.exec(t, "ALTER ROLE "+name+" SET default_transaction_read_only = on")
 		p.exec(t, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1", name)
-		testenv.Eventually(t, patience, "it meets the standby", func() bool { return errors.Is(ask(), store.ErrFull) })
+		testenv.Eventually(t, waitTimeout, "it meets the standby", func() bool { return errors.Is(ask(), store.ErrFull) })
 		p.exec(t, "ALTER ROLE "+name+" RESET default_transaction_read_only")
 		must(t, ask())
 	}
 }
 
-// TestOpenAsksNobodyAndCheckSaysWhy proves that a database that is down does not keep a
+// TestOpenDoesNotConnectAndCheckReportsTheError proves that a database that is down does not keep a
 // relay from starting, and that whoever asks is told why and no password.
-func TestOpenAsksNobodyAndCheckSaysWhy(t *testing.T) {
-	p := newPlace(t)
+func TestOpenDoesNotConnectAndCheckReportsTheError(t *testing.T) {
+	p := newTestSchema(t)
 	for what, c := range map[string]struct {
 		url   string
 		class error
@@ -159,18 +159,18 @@ func TestOpenAsksNobodyAndCheckSaysWhy(t *testing.T) {
 		"a name without host": {"postgres://u:its-secret@host.invalid/postgres?connect_timeout=20", store.ErrUnreachable},
 	} {
 		t.Run(what, func(t *testing.T) {
-			s, err := postgres.Open(within(t), postgres.Config{URL: c.url})
+			s, err := postgres.Open(testContext(t), postgres.Config{URL: c.url})
 			must(t, err)
 			defer s.Close()
-			is(t, s.Check(within(t)), c.class)
+			wantError(t, s.Check(testContext(t)), c.class)
 		})
 	}
 	for what, url := range map[string]string{
 		"no URL": "postgres://u:its-secret@[/x", "a bad setting": "postgres://u:its-secret@127.0.0.1:1/postgres?pool_max_conns=many", "nothing": "",
 	} {
 		t.Run(what, func(t *testing.T) {
-			_, err := postgres.Open(within(t), postgres.Config{URL: url})
-			is(t, err, store.ErrConfig)
+			_, err := postgres.Open(testContext(t), postgres.Config{URL: url})
+			wantError(t, err, store.ErrConfig)
 		})
 	}
 }
@@ -178,8 +178,8 @@ func TestOpenAsksNobodyAndCheckSaysWhy(t *testing.T) {
 func TestTheGrantsThatErrorsNameCanBeRun(t *testing.T) {
 	p, _ := migrated(t)
 	for _, try := range []func(store.Outbox) error{
-		func(s store.Outbox) error { return s.Check(within(t)) },
-		func(s store.Outbox) error { _, err := s.Status(within(t)); return err },
+		func(s store.Outbox) error { return s.Check(testContext(t)) },
+		func(s store.Outbox) error { _, err := s.Status(testContext(t)); return err },
 	} {
 		name, as := p.role(t)
 		s := p.openAt(t, as)

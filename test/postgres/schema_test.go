@@ -26,7 +26,7 @@ func TestEachDifferenceIsNamed(t *testing.T) {
 	} {
 		p.exec(t, statement)
 	}
-	is(t, s.Check(within(t)), store.ErrSchema,
+	wantError(t, s.Check(testContext(t)), store.ErrSchema,
 		"column outbox.lane", "column outbox.relay", "column outbox.confirmed", "column outbox.tenant is not ours",
 		"column inbox.replay is missing", "index outbox_published is missing", "column marks.aggregate is missing", "migrate --print")
 }
@@ -35,28 +35,28 @@ func TestHiddenRowsAreADifference(t *testing.T) {
 	p, _ := migrated(t)
 	_, as := p.role(t, "ALL ON ALL TABLES IN SCHEMA "+p.layout.Schema)
 	s := p.openAt(t, as)
-	must(t, s.Check(within(t)))
+	must(t, s.Check(testContext(t)))
 	p.exec(t, `ALTER TABLE `+p.table("outbox")+` ENABLE ROW LEVEL SECURITY`)
-	is(t, s.Check(within(t)), store.ErrSchema, "row security of outbox")
+	wantError(t, s.Check(testContext(t)), store.ErrSchema, "row security of outbox")
 }
 
-func TestWhatHarmsNobodyIsNoDifference(t *testing.T) {
+func TestHarmlessAdditionsAreNotDrift(t *testing.T) {
 	p, s := migrated(t)
 	p.exec(t, `ALTER TABLE `+p.table("outbox")+` ADD COLUMN tenant text, ADD COLUMN region text NOT NULL DEFAULT 'eu'`)
 	p.exec(t, `CREATE INDEX somebodys ON `+p.table("outbox")+` (created_at)`)
-	must(t, s.Check(within(t)))
+	must(t, s.Check(testContext(t)))
 	p.add(t, newEntry(1))
 }
 
-func TestThePrintedScriptMakesTheSame(t *testing.T) {
-	p := newPlace(t)
+func TestScriptMatchesMigrations(t *testing.T) {
+	p := newTestSchema(t)
 	s := p.open(t)
 	for range 2 {
 		for _, down := range []bool{false, true} {
 			script, err := postgres.Script(p.layout, down)
 			must(t, err)
 			p.exec(t, script)
-			if err := s.Check(within(t)); (err != nil) != down {
+			if err := s.Check(testContext(t)); (err != nil) != down {
 				t.Fatalf("with down %v: %v", down, err)
 			}
 			must(t, p.noTables(t, down))
@@ -65,30 +65,30 @@ func TestThePrintedScriptMakesTheSame(t *testing.T) {
 	up, err := postgres.Script(p.layout, false)
 	must(t, err)
 	p.exec(t, up)
-	must(t, s.Migrate(within(t))) // it accepts the recorded version
-	must(t, s.Rollback(within(t)))
+	must(t, s.Migrate(testContext(t))) // it accepts the recorded version
+	must(t, s.Rollback(testContext(t)))
 	must(t, p.noTables(t, true))
 }
 
 // noTables proves that a way down leaves nothing.
-func (p *place) noTables(t *testing.T, down bool) error {
+func (p *testSchema) noTables(t *testing.T, down bool) error {
 	t.Helper()
 	var tables int
-	must(t, p.pool.QueryRow(within(t), `SELECT count(*) FROM pg_class WHERE relnamespace = to_regnamespace($1)`, p.layout.Schema).Scan(&tables))
+	must(t, p.pool.QueryRow(testContext(t), `SELECT count(*) FROM pg_class WHERE relnamespace = to_regnamespace($1)`, p.layout.Schema).Scan(&tables))
 	if (tables == 0) != down {
 		return fmt.Errorf("with down %v there are %d tables and indexes", down, tables)
 	}
 	return nil
 }
 
-func TestTwoLayoutsInOneDatabaseDoNotMeet(t *testing.T) {
+func TestTwoLayoutsInOneDatabaseAreIndependent(t *testing.T) {
 	p, s := migrated(t)
 	q, other := migrated(t)
 	// In the same schema, under another prefix.
-	third := &place{server: p.server, layout: p.layout, pool: p.pool, db: p.db}
+	third := &testSchema{server: p.server, layout: p.layout, pool: p.pool, db: p.db}
 	third.layout.Prefix = "other_"
 	beside := third.open(t)
-	must(t, beside.Migrate(within(t)))
+	must(t, beside.Migrate(testContext(t)))
 	p.add(t, newEntry(1))
 	for range 2 {
 		q.add(t, newEntry(1))
@@ -97,30 +97,30 @@ func TestTwoLayoutsInOneDatabaseDoNotMeet(t *testing.T) {
 		third.add(t, newEntry(1))
 	}
 	for want, s := range map[int]*postgres.Store{1: s, 2: other, 3: beside} {
-		rows, err := s.List(within(t), store.Filter{})
+		rows, err := s.List(testContext(t), store.Filter{})
 		must(t, err)
 		if len(rows) != want {
 			t.Errorf("%d rows, want %d", len(rows), want)
 		}
-		must(t, s.Check(within(t)))
+		must(t, s.Check(testContext(t)))
 	}
-	must(t, beside.Rollback(within(t)))
-	must(t, s.Check(within(t)))
+	must(t, beside.Rollback(testContext(t)))
+	must(t, s.Check(testContext(t)))
 }
 
-func TestWhoMayMakeNoSchemaIsToldWhatToGrant(t *testing.T) {
-	p := newPlace(t)
+func TestMissingCreatePrivilegeNamesTheGrant(t *testing.T) {
+	p := newTestSchema(t)
 	p.exec(t, "CREATE SCHEMA "+p.layout.Schema)
 	name, as := p.role(t)
-	s, err := postgres.Open(within(t), postgres.Config{URL: small(t, as), Layout: postgres.Layout{Schema: "t_nobody"}})
+	s, err := postgres.Open(testContext(t), postgres.Config{URL: smallPoolURL(t, as), Layout: postgres.Layout{Schema: "t_nobody"}})
 	must(t, err)
 	defer s.Close()
-	is(t, s.Migrate(within(t)), store.ErrRefused, "GRANT CREATE ON DATABASE")
+	wantError(t, s.Migrate(testContext(t)), store.ErrRefused, "GRANT CREATE ON DATABASE")
 	// Where somebody has made it, the right to it is enough.
 	p.exec(t, "GRANT ALL ON SCHEMA "+p.layout.Schema+" TO "+name)
 	mine := p.openAt(t, as)
-	must(t, mine.Migrate(within(t)))
-	must(t, mine.Check(within(t)))
+	must(t, mine.Migrate(testContext(t)))
+	must(t, mine.Check(testContext(t)))
 }
 
 func TestNamesAreChecked(t *testing.T) {
@@ -137,16 +137,16 @@ func TestNamesAreChecked(t *testing.T) {
 		if _, err := postgres.Script(l, false); err == nil {
 			t.Errorf("%+v is taken", l)
 		} else {
-			is(t, err, store.ErrConfig)
+			wantError(t, err, store.ErrConfig)
 		}
-		is(t, l.SQLTx(nil).AddOutbox(within(t), []store.Entry{newEntry(1)}), store.ErrConfig)
+		wantError(t, l.SQLTx(nil).AddOutbox(testContext(t), []store.Entry{newEntry(1)}), store.ErrConfig)
 	}
-	longest := newPlace(t)
+	longest := newTestSchema(t)
 	longest.layout = postgres.Layout{Schema: longest.layout.Schema + strings.Repeat("a", 40-len(longest.layout.Schema)), Prefix: strings.Repeat("b", 20)}
 	s := longest.open(t)
-	must(t, s.Migrate(within(t)))
-	must(t, s.Check(within(t)))
-	_, err := s.Beat(within(t), store.Relay{ID: "r"})
+	must(t, s.Migrate(testContext(t)))
+	must(t, s.Check(testContext(t)))
+	_, err := s.Beat(testContext(t), store.Relay{ID: "r"})
 	must(t, err)
 	longest.add(t, newEntry(1))
 }
@@ -154,7 +154,7 @@ func TestNamesAreChecked(t *testing.T) {
 // TestOlderTablesMigrateWithRowsInEveryState makes the tables of before, fills
 // them, and goes up, down and up again.
 func TestOlderTablesMigrateWithRowsInEveryState(t *testing.T) {
-	p := newPlace(t)
+	p := newTestSchema(t)
 	s := p.open(t)
 	up, err := postgres.Script(p.layout, false)
 	must(t, err)
@@ -173,7 +173,7 @@ func TestOlderTablesMigrateWithRowsInEveryState(t *testing.T) {
 	add("6", ", state, published_at", ", 'published', now()")
 	add("7", ", state, class", ", 'failed', 'unrouted'")
 	rows := func(columns string) (all []string) {
-		found, err := p.pool.Query(within(t), `SELECT concat_ws(' ', `+columns+`) FROM `+p.table("outbox")+` ORDER BY id`)
+		found, err := p.pool.Query(testContext(t), `SELECT concat_ws(' ', `+columns+`) FROM `+p.table("outbox")+` ORDER BY id`)
 		must(t, err)
 		all, err = pgx.CollectRows(found, pgx.RowTo[string])
 		must(t, err)
@@ -181,8 +181,8 @@ func TestOlderTablesMigrateWithRowsInEveryState(t *testing.T) {
 	}
 	want := []string{"pending f f", "pending t f", "pending t t", "publishing f f", "failed f f unknown", "published f f", "failed f f unrouted"}
 	const columns = `state, due_at IS NOT NULL, holds, CASE state WHEN 'failed' THEN class END`
-	must(t, s.Migrate(within(t)))
-	must(t, s.Check(within(t)))
+	must(t, s.Migrate(testContext(t)))
+	must(t, s.Check(testContext(t)))
 	if got := rows(columns); !slices.Equal(got, want) {
 		t.Errorf("the rows are %q, want %q", got, want)
 	}
@@ -195,8 +195,8 @@ func TestOlderTablesMigrateWithRowsInEveryState(t *testing.T) {
 	if got := rows(`open, stopped, scheduled, retry_at IS NOT NULL`); !slices.Equal(got, was) {
 		t.Errorf("after the way down the rows are %q, want %q", got, was)
 	}
-	must(t, s.Migrate(within(t)))
-	must(t, s.Check(within(t)))
+	must(t, s.Migrate(testContext(t)))
+	must(t, s.Check(testContext(t)))
 	if got := rows(columns); !slices.Equal(got, want) {
 		t.Errorf("after the way down and up the rows are %q, want %q", got, want)
 	}
@@ -205,15 +205,15 @@ func TestOlderTablesMigrateWithRowsInEveryState(t *testing.T) {
 // TestBesideAnotherMigrationTool proves that a table "migrations" of somebody else
 // is let be, and that one of an earlier version of Holdfast gets its new name.
 func TestBesideAnotherMigrationTool(t *testing.T) {
-	p := newPlace(t)
+	p := newTestSchema(t)
 	p.exec(t, `CREATE SCHEMA `+p.layout.Schema)
 	p.exec(t, `CREATE TABLE `+p.table("migrations")+` (id int, migration text)`)
 	s := p.open(t)
-	must(t, s.Migrate(within(t)))
-	must(t, s.Check(within(t)))
+	must(t, s.Migrate(testContext(t)))
+	must(t, s.Check(testContext(t)))
 	p.exec(t, `DROP TABLE `+p.table("migrations"))
 	p.exec(t, `ALTER TABLE `+p.table("holdfast_migrations")+` RENAME TO `+p.layout.Prefix+`migrations`)
-	is(t, s.Check(within(t)), store.ErrSchema, "holdfast migrate")
-	must(t, s.Migrate(within(t)))
-	must(t, s.Check(within(t)))
+	wantError(t, s.Check(testContext(t)), store.ErrSchema, "holdfast migrate")
+	must(t, s.Migrate(testContext(t)))
+	must(t, s.Check(testContext(t)))
 }

@@ -10,9 +10,9 @@ import (
 )
 
 // openWith opens a store whose sessions begin with the settings in the query of a URL.
-func (p *place) openWith(t *testing.T, query string) *postgres.Store {
+func (p *testSchema) openWith(t *testing.T, query string) *postgres.Store {
 	t.Helper()
-	s, err := postgres.Open(within(t), postgres.Config{URL: small(t, p.server.URL) + "&" + query, Layout: p.layout})
+	s, err := postgres.Open(testContext(t), postgres.Config{URL: smallPoolURL(t, p.server.URL) + "&" + query, Layout: p.layout})
 	must(t, err)
 	t.Cleanup(s.Close)
 	return s
@@ -28,7 +28,7 @@ func TestClaim_waits_for_the_disk_and_weakens_no_setting(t *testing.T) {
 				$$ BEGIN NEW.type := current_setting('synchronous_commit'); RETURN NEW; END $$`)
 			p.exec(t, `CREATE TRIGGER tell BEFORE UPDATE ON `+p.table("outbox")+` FOR EACH ROW EXECUTE FUNCTION `+p.table("tell")+`()`)
 			s := p.openWith(t, "synchronous_commit="+setting)
-			rows, err := s.Claim(within(t), holder(t, s, 1)[0])
+			rows, err := s.Claim(testContext(t), takeLanes(t, s, 1)[0])
 			must(t, err)
 			if len(rows) != 1 || rows[0].Type != want {
 				t.Errorf("claimed %+v, want one row with synchronous_commit %s", rows, want)
@@ -40,12 +40,12 @@ func TestClaim_waits_for_the_disk_and_weakens_no_setting(t *testing.T) {
 // The server would convert routing keys and headers, and fail each claim of a row with a character that it cannot convert.
 func TestCheck_refuses_a_session_that_converts_text(t *testing.T) {
 	p, _ := migrated(t)
-	err := p.openWith(t, "client_encoding=LATIN1").Check(within(t))
+	err := p.openWith(t, "client_encoding=LATIN1").Check(testContext(t))
 	if !errors.Is(err, store.ErrConfig) || !strings.Contains(err.Error(), "client_encoding=UTF8") {
 		t.Errorf("Check returned %v, want ErrConfig and what to set", err)
 	}
 	for _, same := range []string{"UTF8", "SQL_ASCII"} {
-		must(t, p.openWith(t, "client_encoding="+same).Check(within(t)))
+		must(t, p.openWith(t, "client_encoding="+same).Check(testContext(t)))
 	}
 }
 
@@ -58,16 +58,16 @@ func TestStore_reads_text_whatever_form_the_database_prefers(t *testing.T) {
 			p.add(t, entry)
 			aside := store.Aside{ID: newID(), Consumer: "billing", Reason: "early", Payload: entry.Payload}
 			tx := p.begin(t)
-			must(t, p.layout.Tx(tx).PutAside(within(t), aside))
-			must(t, tx.Commit(within(t)))
+			must(t, p.layout.Tx(tx).PutAside(testContext(t), aside))
+			must(t, tx.Commit(testContext(t)))
 
 			s := p.openWith(t, "default_query_exec_mode=exec&"+setting)
-			rows, err := s.Claim(within(t), holder(t, s, 1)[0])
+			rows, err := s.Claim(testContext(t), takeLanes(t, s, 1)[0])
 			must(t, err)
-			shown, err := s.Aside(within(t), aside.ID)
+			shown, err := s.Aside(testContext(t), aside.ID)
 			must(t, err)
 			var replayed []store.Aside
-			must(t, s.ReplayAsides(within(t), []string{aside.ID}, func(some []store.Aside) []string {
+			must(t, s.ReplayAsides(testContext(t), []string{aside.ID}, func(some []store.Aside) []string {
 				replayed = some
 				return nil
 			}))

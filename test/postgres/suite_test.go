@@ -17,9 +17,9 @@ func TestSuite(t *testing.T) {
 	t.Logf("\n%s", storetest.Table(result))
 }
 
-func suitePlace(t *testing.T) storetest.Place { return newPlace(t).suite() }
+func suitePlace(t *testing.T) storetest.Place { return newTestSchema(t).suite() }
 
-func (p *place) suite() storetest.Place {
+func (p *testSchema) suite() storetest.Place {
 	return storetest.Place{
 		Open: func(t *testing.T) (storetest.Store, func()) {
 			s := p.open(t)
@@ -46,13 +46,13 @@ func (p *place) suite() storetest.Place {
 	}
 }
 
-func (p *place) suitePgx(t *testing.T) storetest.Tx {
-	tx, err := p.pool.Begin(within(t))
+func (p *testSchema) suitePgx(t *testing.T) storetest.Tx {
+	tx, err := p.pool.Begin(testContext(t))
 	must(t, err)
 	return storetest.Tx{Writes: p.layout.Tx(tx), Commit: tx.Commit, Rollback: tx.Rollback}
 }
 
-func (p *place) suiteSQL(t *testing.T) storetest.Tx {
+func (p *testSchema) suiteSQL(t *testing.T) storetest.Tx {
 	tx, err := p.db.BeginTx(context.Background(), nil)
 	must(t, err)
 	return storetest.Tx{
@@ -62,7 +62,7 @@ func (p *place) suiteSQL(t *testing.T) storetest.Tx {
 	}
 }
 
-func (p *place) backdate(t *testing.T, m storetest.Moment, id string, by time.Duration) {
+func (p *testSchema) backdate(t *testing.T, m storetest.Moment, id string, by time.Duration) {
 	t.Helper()
 	column := map[storetest.Moment][2]string{
 		storetest.Created: {"outbox", "created_at"}, storetest.Claimed: {"outbox", "publishing_since"},
@@ -74,7 +74,7 @@ func (p *place) backdate(t *testing.T, m storetest.Moment, id string, by time.Du
 
 // foreign tries each row in a transaction of its own, and counts those that the
 // tables take.
-func (p *place) foreign(t *testing.T, lane int) int {
+func (p *testSchema) foreign(t *testing.T, lane int) int {
 	taken := 0
 	for _, odd := range []struct {
 		lane                            int
@@ -89,7 +89,7 @@ func (p *place) foreign(t *testing.T, lane int) int {
 		{lane, "pending", `{}`, `{k}`, `infinity`},
 		{lane, "pending", `{}`, `{k}`, `-infinity`},
 	} {
-		_, err := p.pool.Exec(within(t), `INSERT INTO `+p.table("outbox")+` (id, lane, state, destination, keys, headers, not_before, due_at, payload)
+		_, err := p.pool.Exec(testContext(t), `INSERT INTO `+p.table("outbox")+` (id, lane, state, destination, keys, headers, not_before, due_at, payload)
 			VALUES ($1::text::uuid, $2, $3, 'orders', $4::text::text[], $5::text::jsonb, $6::text::timestamptz, nullif(greatest($6::text::timestamptz, now()), now()), '')`,
 			newID(), odd.lane, odd.state, odd.keys, odd.headers, odd.notBefore)
 		if err == nil {
@@ -99,10 +99,10 @@ func (p *place) foreign(t *testing.T, lane int) int {
 	return taken
 }
 
-func (p *place) lockRow(t *testing.T, id string) func() {
-	tx, err := p.pool.Begin(within(t))
+func (p *testSchema) lockRow(t *testing.T, id string) func() {
+	tx, err := p.pool.Begin(testContext(t))
 	must(t, err)
-	if _, err := tx.Exec(within(t), `SELECT FROM `+p.table("outbox")+` WHERE id = $1::text::uuid FOR UPDATE`, id); err != nil {
+	if _, err := tx.Exec(testContext(t), `SELECT FROM `+p.table("outbox")+` WHERE id = $1::text::uuid FOR UPDATE`, id); err != nil {
 		t.Fatal(err)
 	}
 	var once sync.Once

@@ -13,9 +13,9 @@ import (
 )
 
 // atVersion makes the tables as the release with that version does, and returns the rest of the script.
-func atVersion(t *testing.T, version int) (p *place, s *postgres.Store, rest string) {
+func atVersion(t *testing.T, version int) (p *testSchema, s *postgres.Store, rest string) {
 	t.Helper()
-	p = newPlace(t)
+	p = newTestSchema(t)
 	script, err := postgres.Script(p.layout, false)
 	must(t, err)
 	parts := strings.SplitAfter(script, fmt.Sprintf("VALUES (%d, true);\n", version))
@@ -27,13 +27,13 @@ func atVersion(t *testing.T, version int) (p *place, s *postgres.Store, rest str
 }
 
 // addAsVersion3 adds a due row and a scheduled one, with the columns and the grants of a producer of that version.
-func (p *place) addAsVersion3(t *testing.T) {
+func (p *testSchema) addAsVersion3(t *testing.T) {
 	t.Helper()
 	_, as := p.role(t, "INSERT ON "+p.table("outbox"))
-	conn, err := pgx.Connect(within(t), as)
+	conn, err := pgx.Connect(testContext(t), as)
 	must(t, err)
-	defer conn.Close(within(t))
-	_, err = conn.Exec(within(t), `WITH added AS (
+	defer conn.Close(testContext(t))
+	_, err = conn.Exec(testContext(t), `WITH added AS (
 		INSERT INTO `+p.table("outbox")+` (id, lane, destination, keys, payload, not_before, scheduled) VALUES
 			(gen_random_uuid(), 1, 'orders', '{later}', '', now() + interval '1 day', true), (gen_random_uuid(), 1, 'orders', '{now}', '', NULL, false))
 		SELECT pg_notify('outbox', '') WHERE EXISTS (SELECT FROM `+p.table("relays")+` WHERE idle)`)
@@ -47,15 +47,15 @@ func TestVersion3ServicesWorkAfterTheMigration(t *testing.T) {
 			if by == "script" {
 				p.exec(t, rest)
 			} else {
-				must(t, s.Migrate(within(t)))
+				must(t, s.Migrate(testContext(t)))
 			}
-			must(t, s.Check(within(t)))
+			must(t, s.Check(testContext(t)))
 			p.addAsVersion3(t)
 			if rows := claimAs(t, s, "r", store.Claim{}); len(rows) != 1 || rows[0].Keys[0] != "now" {
 				t.Errorf("claimed %+v, want only the due row", rows)
 			}
 			var version int
-			must(t, p.pool.QueryRow(within(t), `SELECT max(version_id) FROM `+p.table("migrations")).Scan(&version))
+			must(t, p.pool.QueryRow(testContext(t), `SELECT max(version_id) FROM `+p.table("migrations")).Scan(&version))
 			if version < 6 {
 				t.Errorf("their own Migrate finds version %d", version)
 			}
@@ -64,7 +64,7 @@ func TestVersion3ServicesWorkAfterTheMigration(t *testing.T) {
 				must(t, err)
 				p.exec(t, down)
 			} else {
-				must(t, s.Rollback(within(t)))
+				must(t, s.Rollback(testContext(t)))
 			}
 			must(t, p.noTables(t, true))
 		})
@@ -74,27 +74,27 @@ func TestVersion3ServicesWorkAfterTheMigration(t *testing.T) {
 func TestVersion3ServicesWorkIfTheMigrationStopsHalfway(t *testing.T) {
 	p, s, _ := atVersion(t, 3)
 	p.exec(t, `CREATE TABLE `+p.table("inbox_duplicates")+` ()`) // migration 5 needs that name
-	if s.Migrate(within(t)) == nil {
+	if s.Migrate(testContext(t)) == nil {
 		t.Fatal("the migration did not stop")
 	}
 	p.addAsVersion3(t)
 	p.exec(t, `DROP TABLE `+p.table("inbox_duplicates"))
-	must(t, s.Migrate(within(t)))
-	must(t, s.Check(within(t)))
+	must(t, s.Migrate(testContext(t)))
+	must(t, s.Check(testContext(t)))
 }
 
 func TestVersion3IsNamed(t *testing.T) {
 	_, s, _ := atVersion(t, 3)
-	is(t, s.Check(within(t)), store.ErrSchema, "at version 3", "needs 5", "holdfast migrate")
+	wantError(t, s.Check(testContext(t)), store.ErrSchema, "at version 3", "needs 5", "holdfast migrate")
 }
 
 func TestVersionsOfTheUsersOwnGooseAreNotOurs(t *testing.T) {
-	p := newPlace(t)
+	p := newTestSchema(t)
 	p.exec(t, `CREATE SCHEMA `+p.layout.Schema+`; CREATE TABLE `+p.table("migrations")+` AS SELECT 42 AS version_id`)
 	s := p.open(t)
-	is(t, s.Check(within(t)), schema.ErrAbsent)
-	must(t, s.Migrate(within(t)))
-	must(t, s.Rollback(within(t)))
+	wantError(t, s.Check(testContext(t)), schema.ErrAbsent)
+	must(t, s.Migrate(testContext(t)))
+	must(t, s.Rollback(testContext(t)))
 	p.exec(t, `SELECT FROM `+p.table("migrations"))
 }
 
@@ -103,12 +103,12 @@ func TestVersion5IsEnough(t *testing.T) {
 		p, owner, _ := atVersion(t, version)
 		_, as := p.role(t, "ALL ON ALL TABLES IN SCHEMA "+p.layout.Schema)
 		s := p.openAt(t, as)
-		for _, err := range []error{s.Migrate(within(t)), s.Check(within(t))} {
+		for _, err := range []error{s.Migrate(testContext(t)), s.Check(testContext(t))} {
 			if (err == nil) != enough {
 				t.Errorf("version %d: %v", version, err)
 			}
 		}
-		must(t, owner.Migrate(within(t)))
+		must(t, owner.Migrate(testContext(t)))
 		p.addAsVersion3(t)
 	}
 }

@@ -18,22 +18,22 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// wire stands before the server and counts how often it says that it is ready
-// for the next request: once for each round trip.
-type wire struct {
+// roundTripCounter is a proxy that counts how often the server says that it is ready for the next request: once for
+// each round trip.
+type roundTripCounter struct {
 	url    string
 	server string
 	ready  atomic.Int64
 }
 
-func newWire(t *testing.T, serverURL string) *wire {
+func newRoundTripCounter(t *testing.T, serverURL string) *roundTripCounter {
 	t.Helper()
 	u, err := url.Parse(serverURL)
 	must(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	t.Cleanup(func() { l.Close() })
-	w := &wire{server: u.Host}
+	w := &roundTripCounter{server: u.Host}
 	u.Host, u.RawQuery = l.Addr().String(), "sslmode=disable"
 	w.url = u.String()
 	go func() {
@@ -48,7 +48,7 @@ func newWire(t *testing.T, serverURL string) *wire {
 	return w
 }
 
-func (w *wire) forward(client net.Conn) {
+func (w *roundTripCounter) forward(client net.Conn) {
 	defer client.Close()
 	server, err := net.Dial("tcp", w.server)
 	if err != nil {
@@ -78,10 +78,10 @@ func (w *wire) forward(client net.Conn) {
 	}
 }
 
-// TestAddIsOneRoundTrip is of a connection that has prepared the statement.
+// TestAddIsOneRoundTrip covers a connection that has prepared the statement.
 func TestAddIsOneRoundTrip(t *testing.T) {
 	p, _ := migrated(t)
-	w := newWire(t, p.server.URL)
+	w := newRoundTripCounter(t, p.server.URL)
 	for _, n := range []int{1, 700} {
 		entries := func() []store.Entry {
 			all := make([]store.Entry, n)
@@ -91,19 +91,19 @@ func TestAddIsOneRoundTrip(t *testing.T) {
 			return all
 		}
 		t.Run(fmt.Sprintf("pgx.Tx/%d_entries", n), func(t *testing.T) {
-			conn, err := pgx.Connect(within(t), w.url)
+			conn, err := pgx.Connect(testContext(t), w.url)
 			must(t, err)
 			defer conn.Close(context.Background())
-			tx, err := conn.Begin(within(t))
+			tx, err := conn.Begin(testContext(t))
 			must(t, err)
 			defer tx.Rollback(context.Background()) //nolint:errcheck // the connection ends anyway
-			must(t, p.layout.Tx(tx).AddOutbox(within(t), entries()))
-			w.counts(t, 1, func() { must(t, p.layout.Tx(tx).AddOutbox(within(t), entries())) })
+			must(t, p.layout.Tx(tx).AddOutbox(testContext(t), entries()))
+			w.counts(t, 1, func() { must(t, p.layout.Tx(tx).AddOutbox(testContext(t), entries())) })
 			together := func() {
 				var b pgx.Batch
 				b.Queue(`SELECT 1`)
-				must(t, p.layout.Batch(&b).AddOutbox(within(t), entries()))
-				must(t, tx.SendBatch(within(t), &b).Close())
+				must(t, p.layout.Batch(&b).AddOutbox(testContext(t), entries()))
+				must(t, tx.SendBatch(testContext(t), &b).Close())
 			}
 			together()
 			w.counts(t, 1, together)
@@ -112,16 +112,16 @@ func TestAddIsOneRoundTrip(t *testing.T) {
 			db, err := sql.Open("pgx", w.url)
 			must(t, err)
 			defer db.Close()
-			tx, err := db.BeginTx(within(t), nil)
+			tx, err := db.BeginTx(testContext(t), nil)
 			must(t, err)
 			defer tx.Rollback() //nolint:errcheck // the connection ends anyway
-			must(t, p.layout.SQLTx(tx).AddOutbox(within(t), entries()))
-			w.counts(t, 1, func() { must(t, p.layout.SQLTx(tx).AddOutbox(within(t), entries())) })
+			must(t, p.layout.SQLTx(tx).AddOutbox(testContext(t), entries()))
+			w.counts(t, 1, func() { must(t, p.layout.SQLTx(tx).AddOutbox(testContext(t), entries())) })
 		})
 	}
 }
 
-func (w *wire) counts(t *testing.T, want int64, call func()) {
+func (w *roundTripCounter) counts(t *testing.T, want int64, call func()) {
 	t.Helper()
 	before := w.ready.Load()
 	call()
@@ -137,22 +137,22 @@ func TestTheSimpleProtocolShowsNoPayload(t *testing.T) {
 	config, err := pgx.ParseConfig(p.server.URL)
 	must(t, err)
 	config.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
-	conn, err := pgx.ConnectConfig(within(t), config)
+	conn, err := pgx.ConnectConfig(testContext(t), config)
 	must(t, err)
 	defer conn.Close(context.Background())
-	tx, err := conn.Begin(within(t))
+	tx, err := conn.Begin(testContext(t))
 	must(t, err)
 	check := func(err error) {
 		t.Helper()
 		must(t, err)
 		var statement string
-		must(t, p.pool.QueryRow(within(t), `SELECT query FROM pg_stat_activity WHERE pid = $1`, conn.PgConn().PID()).Scan(&statement))
+		must(t, p.pool.QueryRow(testContext(t), `SELECT query FROM pg_stat_activity WHERE pid = $1`, conn.PgConn().PID()).Scan(&statement))
 		if !strings.Contains(statement, "$13") {
 			t.Errorf("the server got no parameters: %s", statement)
 		}
 	}
 	tables := p.layout.Tx(tx)
-	check(tables.AddOutbox(within(t), []store.Entry{newEntry(1)}))
-	check(tables.AddOutbox(within(t), []store.Entry{newEntry(1), newEntry(2)}))
-	check(tables.PutAside(within(t), store.Aside{ID: newID(), Consumer: "billing", Payload: []byte("secret")}))
+	check(tables.AddOutbox(testContext(t), []store.Entry{newEntry(1)}))
+	check(tables.AddOutbox(testContext(t), []store.Entry{newEntry(1), newEntry(2)}))
+	check(tables.PutAside(testContext(t), store.Aside{ID: newID(), Consumer: "billing", Payload: []byte("secret")}))
 }

@@ -26,14 +26,14 @@ func SharedEnv() storetest.Env {
 	return storetest.Env{Name: "SQLite, the caller's DB", LocksWhole: true, New: func(t *testing.T) storetest.Place { return newPlace(t, true) }}
 }
 
-// place is a file, with a service's own connections to it.
-type place struct {
+// testFile is a file, with a service's own connections to it.
+type testFile struct {
 	path string
 	db   *sql.DB
 }
 
 func newPlace(t *testing.T, shared bool) storetest.Place {
-	p := &place{path: filepath.Join(t.TempDir(), "a ü?#%.db")}
+	p := &testFile{path: filepath.Join(t.TempDir(), "a ü?#%.db")}
 	p.db = openDB(t, p.path)
 	return storetest.Place{
 		Open: func(t *testing.T) (storetest.Store, func()) {
@@ -76,7 +76,7 @@ func dsn(path, options string) string {
 	return u.String()
 }
 
-func (p *place) begin(t *testing.T) storetest.Tx {
+func (p *testFile) begin(t *testing.T) storetest.Tx {
 	t.Helper()
 	tx, err := p.db.BeginTx(context.Background(), nil)
 	if err != nil {
@@ -90,20 +90,20 @@ func (p *place) begin(t *testing.T) storetest.Tx {
 }
 
 // exec changes what is there by hand.
-func (p *place) exec(t *testing.T, statement string, args ...any) error {
+func (p *testFile) exec(t *testing.T, statement string, args ...any) error {
 	t.Helper()
 	_, err := p.db.ExecContext(context.Background(), statement, args...)
 	return err
 }
 
-func (p *place) mustExec(t *testing.T, statement string, args ...any) {
+func (p *testFile) mustExec(t *testing.T, statement string, args ...any) {
 	t.Helper()
 	if err := p.exec(t, statement, args...); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (p *place) backdate(t *testing.T, m storetest.Moment, id string, by time.Duration) {
+func (p *testFile) backdate(t *testing.T, m storetest.Moment, id string, by time.Duration) {
 	t.Helper()
 	column := map[storetest.Moment][2]string{
 		storetest.Created:   {"outbox", "created_at"},
@@ -116,7 +116,7 @@ func (p *place) backdate(t *testing.T, m storetest.Moment, id string, by time.Du
 }
 
 // foreign leaves to the tables what they refuse.
-func (p *place) foreign(t *testing.T, lane int) (written int) {
+func (p *testFile) foreign(t *testing.T, lane int) (written int) {
 	t.Helper()
 	for i, row := range []struct {
 		lane                 int
@@ -141,13 +141,13 @@ func (p *place) foreign(t *testing.T, lane int) (written int) {
 	return written
 }
 
-func (p *place) drift(t *testing.T) string {
+func (p *testFile) drift(t *testing.T) string {
 	t.Helper()
 	p.mustExec(t, `ALTER TABLE holdfast_outbox RENAME COLUMN error TO error_text`)
 	return "outbox.error"
 }
 
-func (p *place) older(t *testing.T) {
+func (p *testFile) older(t *testing.T) {
 	t.Helper()
 	p.mustExec(t, `DROP TABLE holdfast_set_aside`)
 	p.mustExec(t, `DELETE FROM holdfast_migrations WHERE version_id >= 5`)

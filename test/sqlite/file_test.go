@@ -230,8 +230,7 @@ func TestReadOnly(t *testing.T) {
 	}
 }
 
-// TestBusy proves that who waits in vain for another writer is told so, and
-// that nothing was written.
+// TestBusy proves that a timeout behind another writer is reported, and that nothing was written.
 func TestBusy(t *testing.T) {
 	_, path := migrated(t)
 	s := open(t, driver.Config{DB: connect(t, path, "_pragma=busy_timeout(20)")})

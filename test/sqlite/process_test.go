@@ -20,8 +20,8 @@ const (
 	roleEnv = "HOLDFAST_SQLITE_TEST_ROLE"
 	pathEnv = "HOLDFAST_SQLITE_TEST_PATH"
 
-	// patience is how long a test waits for what must happen.
-	patience = 2 * time.Minute
+	// waitTimeout is how long a test waits for what must happen.
+	waitTimeout = 2 * time.Minute
 )
 
 // process is this test binary in a role, on a file.
@@ -66,8 +66,8 @@ func (p *process) line(t *testing.T) string {
 			t.Fatalf("it ended: %v\n%s", p.cmd.Wait(), p.stderr.String())
 		}
 		return l
-	case <-time.After(patience):
-		t.Fatalf("it prints nothing for %v", patience)
+	case <-time.After(waitTimeout):
+		t.Fatalf("it prints nothing for %v", waitTimeout)
 		return ""
 	}
 }
@@ -98,8 +98,8 @@ func (p *process) end(t *testing.T) (rest []string) {
 	return rest
 }
 
-// play is what the second process does.
-func play(role string) int {
+// runRole is the main function of the second process.
+func runRole(role string) int {
 	ctx := context.Background()
 	path := os.Getenv(pathEnv)
 	s, err := driver.Open(ctx, driver.Config{Path: path})

@@ -72,9 +72,9 @@ func TestProducersAreKilled(t *testing.T) {
 	}
 }
 
-// TestProcessesHandleTheSame proves that of processes that handle the same
+// TestOnlyOneProcessHandlesEachMessage proves that of processes that handle the same
 // messages at once, one is the first of each.
-func TestProcessesHandleTheSame(t *testing.T) {
+func TestOnlyOneProcessHandlesEachMessage(t *testing.T) {
 	s, path := migrated(t)
 	var handlers []*process
 	for range 3 {

@@ -73,9 +73,9 @@ func objects(t *testing.T, db *sql.DB) string {
 	return all.String()
 }
 
-// TestCheckNames proves that each difference that matters is named, all at
+// TestCheckNamesEachDifference proves that each difference that matters is named, all at
 // once, and what does not matter is let be.
-func TestCheckNames(t *testing.T) {
+func TestCheckNamesEachDifference(t *testing.T) {
 	s, path := migrated(t)
 	db := openDB(t, path)
 	exec := func(statement string) {

@@ -10,9 +10,9 @@ import (
 	driver "github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-func atVersion(t *testing.T, version int) (*place, *driver.Store) {
+func atVersion(t *testing.T, version int) (*testFile, *driver.Store) {
 	t.Helper()
-	p := &place{path: filepath.Join(t.TempDir(), "older.db")}
+	p := &testFile{path: filepath.Join(t.TempDir(), "older.db")}
 	p.db = openDB(t, p.path)
 	script, err := driver.Script(driver.Layout{}, false)
 	must(t, err)
@@ -21,7 +21,7 @@ func atVersion(t *testing.T, version int) (*place, *driver.Store) {
 }
 
 // addAsVersion3 adds a due row and a scheduled one, with the columns of a producer of that version.
-func (p *place) addAsVersion3(t *testing.T) {
+func (p *testFile) addAsVersion3(t *testing.T) {
 	t.Helper()
 	p.mustExec(t, `INSERT INTO holdfast_outbox (id, lane, destination, keys, payload, not_before, scheduled)
 		VALUES ('later', 1, ?1, '["k"]', x'', 9e15, 1), ('now', 1, ?1, '["k"]', x'', NULL, 0)`, newEntry(1).Destination)

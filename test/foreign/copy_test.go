@@ -11,9 +11,9 @@ import (
 )
 
 // withoutService has the queues "orders" and "dead". Holdfast's user may not write to the default exchange.
-func withoutService(t *testing.T) (*scene, *amqp.Channel) {
+func withoutService(t *testing.T) (*fixture, *amqp.Channel) {
 	t.Helper()
-	r, s := testenv.Need(t, "rabbitmq4"), &scene{T: t, service: service{place: "dead"}}
+	r, s := testenv.Need(t, "rabbitmq4"), &fixture{T: t, service: service{place: "dead"}}
 	url := r.VHost(t)
 	conn, err := amqp.Dial(url)
 	s.must(err)

@@ -30,14 +30,14 @@ type service struct {
 	calls             int64  // of its handler, until the library gives up
 	place             string // where the dead letter waits then
 	hearsay           bool   // the operator must accept its queue
-	want              reading
+	want              expectedRecord
 
 	write       string // if set, its user may write only to these names
 	permitted   bool   // the operator says that it may write to the exchange of the replay
 	replayCalls int64  // if a copy gets fewer calls
 }
 
-type reading struct {
+type expectedRecord struct {
 	library, queue, exchange, task, errorType string
 	attempts                                  int
 	declined                                  bool // the error says so
@@ -46,39 +46,39 @@ type reading struct {
 var services = map[string]service{
 	"comq": {
 		language: "node", command: "node comq.js", calls: 6, place: "dead", permitted: true,
-		want: reading{library: "comq", queue: "orders..billing", exchange: "orders", attempts: 6},
+		want: expectedRecord{library: "comq", queue: "orders..billing", exchange: "orders", attempts: 6},
 	},
 	"comq_without_permission": {
 		language: "node", command: "node comq.js", calls: 6, replayCalls: 1, place: "dead", write: "^orders",
-		want: reading{library: "comq", queue: "orders..billing", exchange: "orders", attempts: 6},
+		want: expectedRecord{library: "comq", queue: "orders..billing", exchange: "orders", attempts: 6},
 	},
 	"rascal_republish": {
 		language: "node", command: "node rascal.js republish", calls: 3, place: "dead",
-		want: reading{library: "rascal", queue: "orders", exchange: "shop", errorType: "E_DECLINED", attempts: 3, declined: true},
+		want: expectedRecord{library: "rascal", queue: "orders", exchange: "shop", errorType: "E_DECLINED", attempts: 3, declined: true},
 	},
 	"rascal_immediateNack": {
 		language: "node", command: "node rascal.js immediateNack", calls: 1, place: "dead",
-		want: reading{library: "rascal", queue: "orders", exchange: "shop", errorType: "E_DECLINED", attempts: 1, declined: true},
+		want: expectedRecord{library: "rascal", queue: "orders", exchange: "shop", errorType: "E_DECLINED", attempts: 1, declined: true},
 	},
 	"rascal_forward": {
 		language: "node", command: "node rascal.js forward", calls: 3, place: "errors", hearsay: true,
-		want: reading{library: "rascal", queue: "orders", exchange: "shop", errorType: "E_DECLINED", attempts: 3, declined: true},
+		want: expectedRecord{library: "rascal", queue: "orders", exchange: "shop", errorType: "E_DECLINED", attempts: 3, declined: true},
 	},
 	"Celery": {
 		language: "python", command: "venv/bin/python with_celery.py", calls: 3, place: "dead", write: `^(orders|amq\.default|celery)`,
-		want: reading{library: "Celery", queue: "orders", task: "charge", attempts: 3},
+		want: expectedRecord{library: "Celery", queue: "orders", task: "charge", attempts: 3},
 	},
 	"dramatiq": {
 		language: "python", command: "venv/bin/python with_dramatiq.py", calls: 3, place: "orders.XQ",
-		want: reading{library: "dramatiq", queue: "orders", task: "charge", errorType: "ValueError", attempts: 3, declined: true},
+		want: expectedRecord{library: "dramatiq", queue: "orders", task: "charge", errorType: "ValueError", attempts: 3, declined: true},
 	},
 	"Spring_AMQP": {
 		language: "java", command: "java -XX:TieredStopAtLevel=1 -cp .:jars/* Service", calls: 3, place: "error.orders",
-		want: reading{library: "Spring AMQP", queue: "orders", errorType: "java.lang.IllegalStateException", declined: true},
+		want: expectedRecord{library: "Spring AMQP", queue: "orders", errorType: "java.lang.IllegalStateException", declined: true},
 	},
 	"Watermill": {
 		language: "go", command: "./service", calls: 3, place: "poison", hearsay: true,
-		want: reading{library: "Watermill", queue: "orders", task: "charge", declined: true},
+		want: expectedRecord{library: "Watermill", queue: "orders", task: "charge", declined: true},
 	},
 }
 
@@ -92,10 +92,10 @@ func TestALibraryProcessesItsReplayedDeadLetter(t *testing.T) {
 			s := start(t, service)
 			s.await("the library gives up", s.waits)
 			s.serve()
-			s.gaveUp(0)
+			s.awaitDeadLetter(0)
 			s.replay()
 			s.calls = cmp.Or(s.replayCalls, s.calls)
-			s.gaveUp(1)
+			s.awaitDeadLetter(1)
 			s.fixed.Store(true)
 			s.replay()
 			s.await("the order is charged", func() bool { return s.charged.Load() == 1 })
@@ -103,7 +103,7 @@ func TestALibraryProcessesItsReplayedDeadLetter(t *testing.T) {
 	}
 }
 
-func (s *scene) must(err error) {
+func (s *fixture) must(err error) {
 	s.Helper()
 	if err != nil {
 		s.Fatal(err)
@@ -111,7 +111,7 @@ func (s *scene) must(err error) {
 }
 
 // serve takes the dead letters into a failure store.
-func (s *scene) serve() {
+func (s *fixture) serve() {
 	db, err := sqlite.Open(s.Context(), sqlite.Config{Path: filepath.Join(s.TempDir(), "store.db")})
 	s.must(err)
 	s.Cleanup(db.Close)
@@ -124,7 +124,7 @@ func (s *scene) serve() {
 }
 
 // replay sends the waiting messages to their own queue. It names that queue only where it must.
-func (s *scene) replay() (plan int64) {
+func (s *fixture) replay() (plan int64) {
 	s.Helper()
 	r, by := failures.Request{Kind: failures.Replay, RetryPermitted: s.permitted, Patience: s.patience}, failures.Act{By: "anna", Why: "a test"}
 	p, err := s.store.Plans.New(s.Context(), r, by)
@@ -139,8 +139,8 @@ func (s *scene) replay() (plan int64) {
 	return p.ID
 }
 
-// gaveUp waits for the dead letter in the store, and checks it.
-func (s *scene) gaveUp(replays int64) {
+// awaitDeadLetter waits for the dead letter in the store, and checks it.
+func (s *fixture) awaitDeadLetter(replays int64) {
 	s.Helper()
 	var m failures.Message
 	var err error
@@ -152,7 +152,7 @@ func (s *scene) gaveUp(replays int64) {
 		s.Fatalf("after %d replays: %d calls of the handler, want %d; it follows message %d", replays, calls, s.calls, m.Earlier)
 	}
 	e := triage.NewEntry(m.Stored, triage.Detail{Headers: true})
-	got := reading{e.Library, e.OriginQueue, e.Exchange, e.Task, e.ErrorType, e.Attempt, strings.Contains(e.Error, "card declined")}
+	got := expectedRecord{e.Library, e.OriginQueue, e.Exchange, e.Task, e.ErrorType, e.Attempt, strings.Contains(e.Error, "card declined")}
 	if err != nil || got != s.want || e.QueueHearsay != s.hearsay {
 		s.Fatalf("after %d replays: %v\n got %+v\nwant %+v\nfrom %+v", replays, err, got, s.want, e)
 	}
@@ -161,8 +161,8 @@ func (s *scene) gaveUp(replays int64) {
 	}
 }
 
-// scene is a running service, in a virtual host of its own.
-type scene struct {
+// fixture is a running service, in a virtual host of its own.
+type fixture struct {
 	*testing.T
 	service
 	broker *rabbitmq.Broker
@@ -174,7 +174,7 @@ type scene struct {
 	declined, charged atomic.Int64
 }
 
-func start(t *testing.T, service service) *scene {
+func start(t *testing.T, service service) *fixture {
 	t.Helper()
 	home := installed(t, service.language)
 	r := testenv.Need(t, "rabbitmq4")
@@ -191,7 +191,7 @@ func start(t *testing.T, service service) *scene {
 	}
 	t.Cleanup(func() { _ = b.Close() })
 
-	s := &scene{T: t, service: service, broker: b}
+	s := &fixture{T: t, service: service, broker: b}
 	bank := httptest.NewServer(http.HandlerFunc(s.bank))
 	t.Cleanup(bank.Close)
 	if s.write != "" {
@@ -213,7 +213,7 @@ func installed(t *testing.T, language string) string {
 }
 
 // run runs the service until the test ends.
-func (s *scene) run(home string, env ...string) {
+func (s *fixture) run(home string, env ...string) {
 	var log bytes.Buffer
 	words := strings.Fields(s.command)
 	cmd := exec.CommandContext(s.Context(), words[0], words[1:]...)
@@ -231,7 +231,7 @@ func (s *scene) run(home string, env ...string) {
 	})
 }
 
-func (s *scene) bank(w http.ResponseWriter, r *http.Request) {
+func (s *fixture) bank(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path != "/"+order {
 		s.Errorf("the handler got order %s", r.URL.Path)
 	}
@@ -243,12 +243,12 @@ func (s *scene) bank(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusPaymentRequired)
 }
 
-func (s *scene) waits() bool {
+func (s *fixture) waits() bool {
 	depth, err := s.broker.Depth(s.Context(), s.place)
 	return err == nil && depth.Messages > 0
 }
 
-func (s *scene) await(what string, ok func() bool) {
+func (s *fixture) await(what string, ok func() bool) {
 	s.Helper()
 	testenv.Eventually(s, time.Minute, what, func() bool {
 		if s.ended.Load() {

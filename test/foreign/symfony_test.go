@@ -24,16 +24,16 @@ const (
 	symfonyAttempts  = 4
 )
 
-// symfonyScene counts the calls for each order.
-type symfonyScene struct {
-	*scene
+// symfonyFixture counts the calls for each order.
+type symfonyFixture struct {
+	*fixture
 	env    map[string]string
 	orders map[string]*struct{ declined, charged atomic.Int64 }
 }
 
 func TestSymfonyKeepsASuggestedReplayThatFailsAgain(t *testing.T) {
 	t.Parallel()
-	onBothSerializers(t, func(s *symfonyScene) {
+	onBothSerializers(t, func(s *symfonyFixture) {
 		for round := range int64(2) {
 			s.await("all orders are in the failure transport", func() bool { return s.depth("failed") == symfonyOrders })
 			s.wantCalls((round+1)*symfonyAttempts, 0)
@@ -45,7 +45,7 @@ func TestSymfonyKeepsASuggestedReplayThatFailsAgain(t *testing.T) {
 
 func TestSymfonyKeepsAPlannedReplayThatFailsAgain(t *testing.T) {
 	t.Parallel()
-	onBothSerializers(t, func(s *symfonyScene) {
+	onBothSerializers(t, func(s *symfonyFixture) {
 		s.await("Symfony gives up", s.waits)
 		s.serve()
 		s.await("all orders are stored", func() bool {
@@ -67,7 +67,7 @@ func TestSymfonyKeepsAPlannedReplayThatFailsAgain(t *testing.T) {
 }
 
 // onBothSerializers runs a test that replays once too early and once after the fix. It then accounts for each order.
-func onBothSerializers(t *testing.T, test func(*symfonyScene)) {
+func onBothSerializers(t *testing.T, test func(*symfonyFixture)) {
 	t.Helper()
 	if _, err := os.Stat(symfonyInstalled); err != nil {
 		testenv.Skip(t, "symfony", "Debian's php-symfony-amqp-messenger is not installed (scripts/setup)")
@@ -84,13 +84,13 @@ func onBothSerializers(t *testing.T, test func(*symfonyScene)) {
 	}
 }
 
-func startSymfony(t *testing.T, serializer string) *symfonyScene {
+func startSymfony(t *testing.T, serializer string) *symfonyFixture {
 	t.Helper()
 	r := testenv.Need(t, "rabbitmq4")
 	url := r.VHost(t)
-	s := &symfonyScene{
-		scene: &scene{T: t, service: service{
-			command: "php service.php " + serializer + " first second binary", place: "failed", hearsay: true, want: reading{queue: "messages"},
+	s := &symfonyFixture{
+		fixture: &fixture{T: t, service: service{
+			command: "php service.php " + serializer + " first second binary", place: "failed", hearsay: true, want: expectedRecord{queue: "messages"},
 		}},
 		env:    map[string]string{"HOLDFAST_BROKER": url, "HOLDFAST_MANAGEMENT": r.ManagementURL},
 		orders: map[string]*struct{ declined, charged atomic.Int64 }{"/first": {}, "/second": {}, "/binary": {}},
@@ -113,7 +113,7 @@ func startSymfony(t *testing.T, serializer string) *symfonyScene {
 	return s
 }
 
-func (s *symfonyScene) depth(queue string) int {
+func (s *symfonyFixture) depth(queue string) int {
 	depth, err := s.broker.Depth(s.Context(), queue)
 	if err != nil {
 		return -1
@@ -121,7 +121,7 @@ func (s *symfonyScene) depth(queue string) int {
 	return depth.Messages
 }
 
-func (s *symfonyScene) wantCalls(declined, charged int64) {
+func (s *symfonyFixture) wantCalls(declined, charged int64) {
 	s.Helper()
 	for name, o := range s.orders {
 		if d, c := o.declined.Load(), o.charged.Load(); d != declined || c != charged {
@@ -132,7 +132,7 @@ func (s *symfonyScene) wantCalls(declined, charged int64) {
 
 var suggestion = regexp.MustCompile(`replay them: +holdfast (.*)`)
 
-func (s *symfonyScene) replayAsSuggested() {
+func (s *symfonyFixture) replayAsSuggested() {
 	s.Helper()
 	var out string
 	s.await("parked suggests a replay", func() bool { // the management API learns of messages late
@@ -146,7 +146,7 @@ func (s *symfonyScene) replayAsSuggested() {
 	s.Log(out, s.holdfast(strings.Replace(suggestion.FindStringSubmatch(out)[1], "--dry-run", "--yes", 1)))
 }
 
-func (s *symfonyScene) holdfast(line string) string {
+func (s *symfonyFixture) holdfast(line string) string {
 	s.Helper()
 	var out, remarks bytes.Buffer
 	code := cli.Run(s.Context(), cli.Env{

@@ -54,37 +54,37 @@ func encode(t *testing.T, v any) string {
 	return string(text)
 }
 
-// unpack returns a copy of a recorded site, with the other recorded files in its folder.
-func unpack(t *testing.T, from, file string) *site {
+// unpack returns a copy of a recorded deployment, with the other recorded files in its folder.
+func unpack(t *testing.T, from, file string) *deployment {
 	archive, err := zip.OpenReader(filepath.Join(from, file))
 	must(t, err)
 	dir := t.TempDir()
 	must(t, errors.Join(os.CopyFS(dir, archive), archive.Close(), os.CopyFS(dir, os.DirFS(from))))
-	return newSite(t, dir)
+	return newDeployment(t, dir)
 }
 
-func restore(t *testing.T, from string) *site {
+func restore(t *testing.T, from string) *deployment {
 	return unpack(t, from, "site.zip").onJetStream().onSQLite()
 }
 
-func restorePostgres(t *testing.T, from string) *site {
+func restorePostgres(t *testing.T, from string) *deployment {
 	s := unpack(t, from, "servers.zip").onPostgres()
 	s.exec(read(t, s.dir, "dump.sql"))
 	return s
 }
 
-func restoreServers(t *testing.T, from string) *site {
+func restoreServers(t *testing.T, from string) *deployment {
 	s := restorePostgres(t, from).onRabbitMQ()
 	s.loadRabbitMQ()
 	return s
 }
 
 func TestWorkOfEachReleaseIsFinished(t *testing.T) {
-	eachRelease(t, func(t *testing.T, from string) { carryOn(restore(t, from)) })
+	eachRelease(t, func(t *testing.T, from string) { finishWork(restore(t, from)) })
 }
 
 func TestWorkOnRabbitMQAndPostgresIsFinished(t *testing.T) {
-	eachWith(t, "servers.zip", func(t *testing.T, from string) { carryOn(restoreServers(t, from)) })
+	eachWith(t, "servers.zip", func(t *testing.T, from string) { finishWork(restoreServers(t, from)) })
 }
 
 func TestWrittenBaselinesAndManifestsOpenWhole(t *testing.T) {
@@ -109,8 +109,8 @@ func hasFailureStore(t *testing.T, from string) bool {
 	return strings.Contains(read(t, from, "migrations.sha256"), "failures/")
 }
 
-// carryOn finishes the work that leaveWork has left. Nothing here may depend on the age of the recording.
-func carryOn(s *site) {
+// finishWork finishes the work that leaveWork has left. Nothing here may depend on the age of the recording.
+func finishWork(s *deployment) {
 	t := s.t
 	var mu sync.Mutex
 	var got []string
@@ -161,7 +161,7 @@ func carryOn(s *site) {
 			t.Errorf("handled:\n%s\nwant:\n%s", strings.Join(handled(), "\n"), strings.Join(want, "\n"))
 		}
 	}()
-	testenv.Eventually(t, patience, "each message is handled", func() bool { return len(handled()) >= len(want) })
+	testenv.Eventually(t, waitTimeout, "each message is handled", func() bool { return len(handled()) >= len(want) })
 }
 
 func TestConfigurationOfEachReleaseIsAccepted(t *testing.T) {
@@ -178,13 +178,13 @@ func TestConfigurationOfEachReleaseIsAccepted(t *testing.T) {
 
 // A new migration of the failure store runs only if the store's version is raised, too. This notices if it is not.
 func TestTablesOfEachReleaseBecomeLikeNewOnes(t *testing.T) {
-	migrated := func(s *site) (tables string) {
+	migrated := func(s *deployment) (tables string) {
 		must(s.t, errors.Join(s.tables.Migrate(s.t.Context()), failures.New(s.tables).Migrate(s.t.Context())))
 		must(s.t, s.db.QueryRowContext(s.t.Context(), "SELECT group_concat(sql, char(10) ORDER BY name) FROM sqlite_master").Scan(&tables))
 		return tables
 	}
 	eachRelease(t, func(t *testing.T, from string) {
-		if got, want := migrated(restore(t, from)), migrated(newSite(t, t.TempDir()).onSQLite()); got != want {
+		if got, want := migrated(restore(t, from)), migrated(newDeployment(t, t.TempDir()).onSQLite()); got != want {
 			t.Errorf("the tables are\n%s\nand new ones are\n%s", got, want)
 		}
 	})
@@ -195,9 +195,9 @@ var outboxRows = regexp.MustCompile(`INSERT INTO holdfast\.outbox .*`)
 func TestPostgresOfEachReleaseMigrates(t *testing.T) {
 	eachRelease(t, func(t *testing.T, from string) {
 		earlier := read(t, from, "postgres.sql")
-		for name, migrate := range map[string]func(*site){
-			"by_the_command": func(s *site) { s.run(0, "migrate") },
-			"by_the_rest_of_the_script": func(s *site) {
+		for name, migrate := range map[string]func(*deployment){
+			"by_the_command": func(s *deployment) { s.run(0, "migrate") },
+			"by_the_rest_of_the_script": func(s *deployment) {
 				script := s.run(0, printScript)
 				// f5b250d's version table had another name, and needs the block that renames it.
 				rest, found := strings.CutPrefix(script, strings.ReplaceAll(earlier, "holdfast.migrations", "holdfast.holdfast_migrations"))
@@ -212,7 +212,7 @@ func TestPostgresOfEachReleaseMigrates(t *testing.T) {
 			},
 		} {
 			t.Run(name, func(t *testing.T) {
-				s := newSite(t, t.TempDir()).onPostgres().onJetStream()
+				s := newDeployment(t, t.TempDir()).onPostgres().onJetStream()
 				s.exec(earlier)
 				add := `SELECT holdfast.add('ORDERS', 'orders.placed', '{}')`
 				if filepath.Base(from) == "f5b250d" { // it had no such function, so take the row that its Add wrote

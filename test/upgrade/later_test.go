@@ -16,15 +16,15 @@ import (
 func TestLaterTables(t *testing.T) {
 	t.Parallel()
 	for name, db := range map[string]struct {
-		open           func(*site) *site
+		open           func(*deployment) *deployment
 		table, version string
 	}{
-		"sqlite":   {(*site).onSQLite, "holdfast_", "holdfast_migrations"},
-		"postgres": {(*site).onPostgres, "holdfast.", "holdfast.holdfast_migrations"},
+		"sqlite":   {(*deployment).onSQLite, "holdfast_", "holdfast_migrations"},
+		"postgres": {(*deployment).onPostgres, "holdfast.", "holdfast.holdfast_migrations"},
 	} {
 		const later = " (version_id, is_applied) VALUES (999, true)"
 		t.Run(name+"/outbox", func(t *testing.T) {
-			s := db.open(newSite(t, t.TempDir())).onJetStream()
+			s := db.open(newDeployment(t, t.TempDir())).onJetStream()
 			s.run(0, "migrate")
 			stop := s.relay(current)
 			s.addToOutbox("before")
@@ -47,7 +47,7 @@ func TestLaterTables(t *testing.T) {
 			s.run(2, "relay", "version 999", "a newer Holdfast", "outbox.reply_to is missing")
 		})
 		t.Run(name+"/failure_store", func(t *testing.T) {
-			s := db.open(newSite(t, t.TempDir())).onJetStream()
+			s := db.open(newDeployment(t, t.TempDir())).onJetStream()
 			s.fail(map[string]error{"before": declined})
 			stop := s.serve(current)
 			s.awaitStored(failures.Waiting, 1)
@@ -81,7 +81,7 @@ func TestLaterFieldsAreIgnored(t *testing.T) {
 
 func TestALaterExportIsImported(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, t.TempDir()).onJetStream()
+	s := newDeployment(t, t.TempDir()).onJetStream()
 	s.fail(map[string]error{"order": declined})
 	s.run(0, "export "+s.queue+" --remove --yes --file now.jsonl")
 	must(t, os.WriteFile(filepath.Join(s.dir, "later.jsonl"), []byte(`{"later":[1],`+read(t, s.dir, "now.jsonl")[1:]), 0o600))
@@ -93,7 +93,7 @@ func TestALaterCaptureSurvivesTheStore(t *testing.T) {
 	t.Parallel()
 	for name, value := range map[string]string{broker.HeaderVersion: "2", broker.HeaderReason: "later"} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, t.TempDir()).onJetStream().onSQLite()
+			s := newDeployment(t, t.TempDir()).onJetStream().onSQLite()
 			s.fail(map[string]error{"now": declined})
 			fields := fieldsOf(&capture)
 			fields[name], fields[broker.HeaderQueue], fields[broker.HeaderPrefix+"later"] = value, s.queue, "1"

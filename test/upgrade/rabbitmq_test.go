@@ -35,7 +35,7 @@ type definitions struct {
 	Bindings  []map[string]any `json:"bindings"`
 }
 
-func (s *site) onRabbitMQ() *site {
+func (s *deployment) onRabbitMQ() *deployment {
 	rabbit := testenv.Need(s.t, "rabbitmq4")
 	address := rabbit.VHost(s.t)
 	conn, err := amqp.Dial(address)
@@ -51,8 +51,8 @@ func (s *site) onRabbitMQ() *site {
 	return s.onBroker(address, "orders", broker.Target{Exchange: "amq.topic", Key: "orders.placed"})
 }
 
-// saveRabbitMQ writes the declarations and the messages into the site's folder.
-func (s *site) saveRabbitMQ() {
+// saveRabbitMQ writes the declarations and the messages into the deployment's folder.
+func (s *deployment) saveRabbitMQ() {
 	var declared definitions
 	s.vhost.server.Management(s.t, http.MethodGet, s.vhost.definitions, nil, &declared)
 	var messages []amqp.Delivery
@@ -80,7 +80,7 @@ func (s *site) saveRabbitMQ() {
 }
 
 // loadRabbitMQ publishes each message by its recorded route, because a delay queue returns it by its routing key.
-func (s *site) loadRabbitMQ() {
+func (s *deployment) loadRabbitMQ() {
 	s.vhost.server.Management(s.t, http.MethodPost, s.vhost.definitions, decode[definitions](s.t, read(s.t, s.dir, "definitions.json")), nil)
 	var messages []amqp.Delivery
 	must(s.t, gob.NewDecoder(strings.NewReader(read(s.t, s.dir, "messages.gob"))).Decode(&messages))

@@ -38,10 +38,10 @@ func TestThisVersion(t *testing.T) {
 		to = filepath.Join("testdata", *release)
 	}
 	record(t, to)
-	carryOn(restore(t, to))
+	finishWork(restore(t, to))
 	if *release != "" { // only then: it needs pg_dump, and must read a delay queue before the delay ends
-		recordSite(t, filepath.Join(to, "servers.zip"), (*site).leaveWorkOnServers)
-		carryOn(restoreServers(t, to))
+		recordDeployment(t, filepath.Join(to, "servers.zip"), (*deployment).leaveWorkOnServers)
+		finishWork(restoreServers(t, to))
 	}
 }
 
@@ -49,8 +49,8 @@ func TestThisVersion(t *testing.T) {
 func record(t *testing.T, to string) {
 	must(t, os.CopyFS(to, os.DirFS("testdata/config"))) // fails if the release is recorded already
 	write := func(name, text string) { must(t, os.WriteFile(filepath.Join(to, name), []byte(text), 0o600)) }
-	recordSite(t, filepath.Join(to, "site.zip"), func(s *site) { s.onJetStream().onSQLite().leaveWork() })
-	write("postgres.sql", newSite(t, to).run(0, printScript))
+	recordDeployment(t, filepath.Join(to, "site.zip"), func(s *deployment) { s.onJetStream().onSQLite().leaveWork() })
+	write("postgres.sql", newDeployment(t, to).run(0, printScript))
 	write("migrations.sha256", migrations(t))
 	for name, v := range map[string]any{"rabbitmq.json": declarations(), "capture.json": fieldsOf(&capture), "receipt.json": receipt} {
 		text, err := json.MarshalIndent(v, "", "  ")
@@ -59,10 +59,10 @@ func record(t *testing.T, to string) {
 	}
 }
 
-// recordSite packs the folder of a site after its servers have stopped.
-func recordSite(t *testing.T, file string, work func(*site)) {
+// recordDeployment packs the folder of a deployment after its servers have stopped.
+func recordDeployment(t *testing.T, file string, work func(*deployment)) {
 	dir := t.TempDir()
-	if !t.Run(filepath.Base(file), func(t *testing.T) { work(newSite(t, dir)) }) {
+	if !t.Run(filepath.Base(file), func(t *testing.T) { work(newDeployment(t, dir)) }) {
 		t.FailNow()
 	}
 	var packed bytes.Buffer
@@ -74,7 +74,7 @@ func recordSite(t *testing.T, file string, work func(*site)) {
 // sessionLines are the lines of a dump that need psql or one version of PostgreSQL, or that would change the connection.
 var sessionLines = regexp.MustCompile(`(?m)^(\\|--|SET \w+ = |SELECT pg_catalog.set_config).*\n+`)
 
-func (s *site) leaveWorkOnServers() {
+func (s *deployment) leaveWorkOnServers() {
 	s.onRabbitMQ().onPostgres().leaveWork()
 	s.saveRabbitMQ()
 	s.run(0, "doctor --write-baseline written-baseline.json --fail-on never")
@@ -90,7 +90,7 @@ func (s *site) leaveWorkOnServers() {
 var declined = holdfast.Park(errors.New("card 4711 was declined"))
 
 // leaveWork leaves a message in each place. Its name says where.
-func (s *site) leaveWork() {
+func (s *deployment) leaveWork() {
 	s.run(0, "migrate")
 	s.fail(map[string]error{"stored": declined, "planned": declined})
 	stop := s.serve(current)
@@ -117,11 +117,11 @@ func (s *site) leaveWork() {
 }
 
 // fail lets each message fail once. The consumer stops before a handler returns, so that none runs again.
-func (s *site) fail(with map[string]error) {
+func (s *deployment) fail(with map[string]error) {
 	for name := range with {
 		s.publish(name)
 	}
-	ctx, stop := context.WithTimeout(s.t.Context(), patience)
+	ctx, stop := context.WithTimeout(s.t.Context(), waitTimeout)
 	defer stop()
 	var mu sync.Mutex
 	running := 0
@@ -153,7 +153,7 @@ func migrations(t *testing.T) string {
 	return list.String()
 }
 
-// declarations is what Holdfast declares on RabbitMQ.
+// declarations returns everything that Holdfast declares on RabbitMQ.
 func declarations() (all []any) {
 	const ns topology.Namespace = "holdfast"
 	rungs := []time.Duration{time.Second}

@@ -27,7 +27,7 @@ func TestSideBySide(t *testing.T) {
 	must(t, err)
 	t.Run("jetstream_and_sqlite", func(t *testing.T) {
 		t.Parallel()
-		newSite(t, t.TempDir()).onJetStream().onSQLite().deploy(previous)
+		newDeployment(t, t.TempDir()).onJetStream().onSQLite().deploy(previous)
 	})
 	t.Run("rabbitmq_and_postgres", func(t *testing.T) {
 		t.Parallel()
@@ -36,13 +36,13 @@ func TestSideBySide(t *testing.T) {
 				t.Error("a release needs this test: run make services")
 			}
 		}()
-		newSite(t, t.TempDir()).onRabbitMQ().onPostgres().deploy(previous)
+		newDeployment(t, t.TempDir()).onRabbitMQ().onPostgres().deploy(previous)
 	})
 }
 
 // deploy runs a sidecar, a relay and a serve of each version. At each step an order goes from the outbox into
 // the failure store, and the order of the step before is replayed. Two more messages keep failing all the way.
-func (s *site) deploy(previous string) {
+func (s *deployment) deploy(previous string) {
 	service := &service{seen: map[string][]call{}}
 	endpoint := httptest.NewServer(service)
 	s.t.Cleanup(endpoint.Close)
@@ -62,7 +62,7 @@ func (s *site) deploy(previous string) {
 		since := service.mark()
 		orders++
 		s.addToOutbox(fmt.Sprint("order", orders))
-		testenv.Eventually(s.t, patience, "the order is stored", func() bool {
+		testenv.Eventually(s.t, waitTimeout, "the order is stored", func() bool {
 			return strings.Contains(s.runAs(program, 0, fmt.Sprint("messages --output json order", orders)), `"type":"stored"`)
 		})
 		if orders > 1 {
@@ -70,7 +70,7 @@ func (s *site) deploy(previous string) {
 			s.runAs(program, 0, fmt.Sprint("plan start --watch ", orders-1))
 		}
 		s.runAs(program, 0, "store status --recount")
-		testenv.Eventually(s.t, patience, fmt.Sprint("the failing messages have reached ", versions), func() bool { return service.reached(since, versions) })
+		testenv.Eventually(s.t, waitTimeout, fmt.Sprint("the failing messages have reached ", versions), func() bool { return service.reached(since, versions) })
 	}
 
 	stopOld := start(previous, "old")

@@ -12,7 +12,7 @@ import (
 
 type row map[string]any
 
-// relayColumns are the state of f5b250d's relay, which migration 4 converts. carryOn tests that the right rows are published.
+// relayColumns are the state of f5b250d's relay, which migration 4 converts. finishWork tests that the right rows are published.
 var relayColumns = []string{"open", "stopped", "scheduled", "for_human", "retry_at"}
 
 func TestMigrationsKeepEveryRowOnSQLite(t *testing.T) {
@@ -27,7 +27,7 @@ func TestMigrationsKeepEveryRowOnPostgres(t *testing.T) {
 	})
 }
 
-func (s *site) migrateAndCompare(listTables string) {
+func (s *deployment) migrateAndCompare(listTables string) {
 	before := map[string][]row{}
 	for _, table := range s.rows(listTables) {
 		if name := table["name"].(string); !strings.HasSuffix(name, "migrations") {
@@ -57,7 +57,7 @@ func (r row) isKeptIn(migrated row) bool {
 	return true
 }
 
-func (s *site) rows(query string) (all []row) {
+func (s *deployment) rows(query string) (all []row) {
 	rows, err := s.db.QueryContext(s.t.Context(), query)
 	must(s.t, err)
 	defer rows.Close()

@@ -30,7 +30,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-const patience = 2 * time.Minute
+const waitTimeout = 2 * time.Minute
 
 // current is the command line of this tree. The test binary plays it, which saves a build.
 var current string
@@ -57,8 +57,8 @@ func read(t *testing.T, path ...string) string {
 	return string(text)
 }
 
-// site is a broker with one queue, a database, and a folder in which commands run.
-type site struct {
+// deployment is a broker with one queue, a database, and a folder in which commands run.
+type deployment struct {
 	t   *testing.T
 	dir string
 	env []string
@@ -81,20 +81,20 @@ type transaction interface {
 	store.SetAsideTx
 }
 
-func newSite(t *testing.T, dir string) *site {
-	return &site{t: t, dir: dir, env: []string{"PATH=" + os.Getenv("PATH"), "HOLDFAST_AS_COMMAND=1", "HOLDFAST_ACTOR=anna", "GORACE=atexit_sleep_ms=0"}}
+func newDeployment(t *testing.T, dir string) *deployment {
+	return &deployment{t: t, dir: dir, env: []string{"PATH=" + os.Getenv("PATH"), "HOLDFAST_AS_COMMAND=1", "HOLDFAST_ACTOR=anna", "GORACE=atexit_sleep_ms=0"}}
 }
 
-// onJetStream starts the broker of the site's folder, and creates the queue if it is missing.
-func (s *site) onJetStream() *site {
+// onJetStream starts the broker of the deployment's folder, and creates the queue if it is missing.
+func (s *deployment) onJetStream() *deployment {
 	t := s.t
-	server, err := embedded.Start(filepath.Join(s.dir, "broker"), embedded.Options{Listen: "127.0.0.1:0", Wait: patience})
+	server, err := embedded.Start(filepath.Join(s.dir, "broker"), embedded.Options{Listen: "127.0.0.1:0", Wait: waitTimeout})
 	must(t, err)
 	t.Cleanup(func() { must(t, server.Close()) })
-	conn, err := nats.Connect("", nats.InProcessServer(server), nats.Timeout(patience))
+	conn, err := nats.Connect("", nats.InProcessServer(server), nats.Timeout(waitTimeout))
 	must(t, err)
 	t.Cleanup(conn.Close)
-	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(patience))
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(waitTimeout))
 	must(t, err)
 	if _, err = js.Stream(t.Context(), "ORDERS"); errors.Is(err, jetstream.ErrStreamNotFound) {
 		_, err = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}})
@@ -106,7 +106,7 @@ func (s *site) onJetStream() *site {
 	return s.onBroker(server.Login(), "ORDERS/billing", broker.Target{Exchange: "ORDERS", Key: "orders.placed"})
 }
 
-func (s *site) onBroker(url, queue string, target broker.Target) *site {
+func (s *deployment) onBroker(url, queue string, target broker.Target) *deployment {
 	b, err := app.Open(s.t.Context(), app.Config{URL: url})
 	must(s.t, err)
 	s.t.Cleanup(func() { must(s.t, b.Close()) })
@@ -114,14 +114,14 @@ func (s *site) onBroker(url, queue string, target broker.Target) *site {
 	return s
 }
 
-func (s *site) onSQLite() *site {
+func (s *deployment) onSQLite() *deployment {
 	file := filepath.Join(s.dir, "store.db")
 	s.tx = func(tx *sql.Tx) transaction { return sqlite.Layout{}.Tx(tx) }
 	return s.onDatabase(app.StoreConfig{URL: "sqlite:" + file}, "sqlite", "file:"+file+"?_txlock=immediate&_pragma=busy_timeout(120000)")
 }
 
 // onPostgres makes a whole database, because a recorded script names its schema.
-func (s *site) onPostgres() *site {
+func (s *deployment) onPostgres() *deployment {
 	url, name := testenv.NeedPostgres(s.t).URL, "upgrade_"+strings.ToLower(rand.Text())
 	admin, err := sql.Open("pgx", url)
 	must(s.t, err)
@@ -137,7 +137,7 @@ func (s *site) onPostgres() *site {
 	return s.onDatabase(app.StoreConfig{URL: url}, "pgx", url)
 }
 
-func (s *site) onDatabase(at app.StoreConfig, driver, source string) *site {
+func (s *deployment) onDatabase(at app.StoreConfig, driver, source string) *deployment {
 	var err error
 	s.tables, err = app.OpenStore(s.t.Context(), at)
 	must(s.t, err)
@@ -149,13 +149,13 @@ func (s *site) onDatabase(at app.StoreConfig, driver, source string) *site {
 	return s
 }
 
-func (s *site) exec(statements string) {
+func (s *deployment) exec(statements string) {
 	s.t.Helper()
 	_, err := s.db.ExecContext(s.t.Context(), statements)
 	must(s.t, err)
 }
 
-func (s *site) transact(do func(context.Context, transaction) error) {
+func (s *deployment) transact(do func(context.Context, transaction) error) {
 	s.t.Helper()
 	tx, err := s.db.BeginTx(s.t.Context(), nil)
 	must(s.t, err)
@@ -163,19 +163,19 @@ func (s *site) transact(do func(context.Context, transaction) error) {
 }
 
 // order is a message whose body is its name.
-func (s *site) order(name string) *broker.Message {
+func (s *deployment) order(name string) *broker.Message {
 	return &broker.Message{
 		ID: name, Body: []byte(name), Headers: map[string]any{"tenant": "acme"},
 		Origin: broker.Origin{Exchange: s.target.Exchange, Key: s.target.Key, Queue: s.queue},
 	}
 }
 
-func (s *site) publish(name string) {
+func (s *deployment) publish(name string) {
 	s.t.Helper()
 	must(s.t, s.broker.Publish(s.t.Context(), s.target, s.order(name)))
 }
 
-func (s *site) addToOutbox(name string) {
+func (s *deployment) addToOutbox(name string) {
 	s.t.Helper()
 	s.transact(func(ctx context.Context, tx transaction) error {
 		return outbox.Add(ctx, tx, outbox.Message{
@@ -185,9 +185,9 @@ func (s *site) addToOutbox(name string) {
 }
 
 // consume runs a consumer until ctx ends. The function that it returns waits for that.
-func (s *site) consume(ctx context.Context, concurrency int, handler holdfast.Handler) (wait func()) {
+func (s *deployment) consume(ctx context.Context, concurrency int, handler holdfast.Handler) (wait func()) {
 	c, err := holdfast.NewConsumer(s.broker, holdfast.ConsumerConfig{
-		Queue: s.queue, Handler: handler, Concurrency: concurrency, Grace: patience,
+		Queue: s.queue, Handler: handler, Concurrency: concurrency, Grace: waitTimeout,
 		Policy: holdfast.Policy{Ladder: []time.Duration{time.Second}, Hold: time.Second},
 	})
 	must(s.t, err)
@@ -196,21 +196,21 @@ func (s *site) consume(ctx context.Context, concurrency int, handler holdfast.Ha
 	return func() { must(s.t, <-ended) }
 }
 
-func (s *site) command(ctx context.Context, program, line string) *exec.Cmd {
+func (s *deployment) command(ctx context.Context, program, line string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, program, strings.Fields(line)...)
 	cmd.Dir, cmd.Env = s.dir, s.env
 	return cmd
 }
 
 // run runs a command of this version.
-func (s *site) run(code int, line string, says ...string) string {
+func (s *deployment) run(code int, line string, says ...string) string {
 	s.t.Helper()
 	return s.runAs(current, code, line, says...)
 }
 
-func (s *site) runAs(program string, code int, line string, says ...string) string {
+func (s *deployment) runAs(program string, code int, line string, says ...string) string {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), waitTimeout)
 	defer cancel()
 	cmd := s.command(ctx, program, line)
 	out, err := cmd.CombinedOutput()
@@ -226,7 +226,7 @@ func (s *site) runAs(program string, code int, line string, says ...string) stri
 }
 
 // start runs a command that must end with exit code 0 when it is stopped. It returns when ready answers with 200.
-func (s *site) start(program, line, addressFlag, ready string) (stop func()) {
+func (s *deployment) start(program, line, addressFlag, ready string) (stop func()) {
 	s.t.Helper()
 	address := testenv.FreeAddress(s.t)
 	cmd := s.command(s.t.Context(), program, line+" "+addressFlag+" "+address)
@@ -244,7 +244,7 @@ func (s *site) start(program, line, addressFlag, ready string) (stop func()) {
 			s.t.Logf("%s %s:\n%s", filepath.Base(program), line, &log)
 		}
 	})
-	testenv.Eventually(s.t, patience, line+" is ready", func() bool {
+	testenv.Eventually(s.t, waitTimeout, line+" is ready", func() bool {
 		select {
 		case <-ended:
 			s.t.Fatalf("%s has ended: %v", line, err)
@@ -261,20 +261,20 @@ func (s *site) start(program, line, addressFlag, ready string) (stop func()) {
 	}
 }
 
-func (s *site) serve(program string) (stop func()) {
+func (s *deployment) serve(program string) (stop func()) {
 	s.t.Helper()
 	return s.start(program, "serve --ingest "+s.queue, "--listen", "/health/ready")
 }
 
-func (s *site) relay(program string) (stop func()) {
+func (s *deployment) relay(program string) (stop func()) {
 	s.t.Helper()
 	return s.start(program, "relay", "--health-addr", "/ready")
 }
 
 // awaitStored waits until n messages of the failure store are in a state, and the broker has no parked ones.
-func (s *site) awaitStored(state failures.State, n int64) {
+func (s *deployment) awaitStored(state failures.State, n int64) {
 	s.t.Helper()
-	testenv.Eventually(s.t, patience, fmt.Sprintf("%d messages are %s", n, state), func() bool {
+	testenv.Eventually(s.t, waitTimeout, fmt.Sprintf("%d messages are %s", n, state), func() bool {
 		status, err := failures.New(s.tables).Status(s.t.Context())
 		must(s.t, err)
 		parked, _ := s.broker.ParkedPlace(s.queue)
@@ -284,9 +284,9 @@ func (s *site) awaitStored(state failures.State, n int64) {
 }
 
 // awaitPublished waits until n rows of the outbox are published.
-func (s *site) awaitPublished(n int) {
+func (s *deployment) awaitPublished(n int) {
 	s.t.Helper()
-	testenv.Eventually(s.t, patience, fmt.Sprintf("%d rows are published", n), func() bool {
+	testenv.Eventually(s.t, waitTimeout, fmt.Sprintf("%d rows are published", n), func() bool {
 		rows, err := s.tables.List(s.t.Context(), store.Filter{State: store.Published})
 		must(s.t, err)
 		return len(rows) == n

@@ -1,4 +1,4 @@
-// Package sqltx checks what a caller hands to a store as its database/sql transaction.
+// Package sqltx checks that the database/sql handle passed to a store is a transaction.
 package sqltx
 
 import (

@@ -1,5 +1,5 @@
-// Package sqldb is what the failure store needs of a database. Its rules and statements
-// are written once, and each database only says how to run them.
+// Package sqldb is the database interface of the failure store. Its rules and statements are written once,
+// and each database only says how to run them.
 //
 // A statement names a table as {name}, and the database's clock as {now}, in microseconds
 // since 1970. Its parameters are $1, $2 and so on. It tests for a member of an []int64 or a

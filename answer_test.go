@@ -68,13 +68,13 @@ func (tr *responderTrial) ask(replyTo string) {
 	synctest.Wait()
 }
 
-func answer(context.Context, *holdfast.Message) (*holdfast.Reply, error) {
+func answerRequest(context.Context, *holdfast.Message) (*holdfast.Reply, error) {
 	return &holdfast.Reply{Body: []byte("!")}, nil
 }
 
 func TestResponderAnswers(t *testing.T) {
 	t.Parallel()
-	respond(t, holdfast.Policy{}, answer, func(tr *responderTrial) {
+	respond(t, holdfast.Policy{}, answerRequest, func(tr *responderTrial) {
 		tr.ask("caller")
 		got := tr.broker.Messages("caller")
 		if len(got) != 1 || string(got[0].Message.Body) != "!" || got[0].Message.CorrelationID != "c-1" {
@@ -86,7 +86,7 @@ func TestResponderAnswers(t *testing.T) {
 func TestResponderWhoseCallerIsGone(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"nobody", ""} {
-		respond(t, holdfast.Policy{}, answer, func(tr *responderTrial) {
+		respond(t, holdfast.Policy{}, answerRequest, func(tr *responderTrial) {
 			tr.ask(address)
 			if b := tr.r.Books(); b.Done != 1 || tr.kinds[holdfast.EventReplyLost] != 1 {
 				tr.Errorf("books %+v, events %v", b, tr.kinds)
@@ -115,7 +115,7 @@ func TestResponderParkIsARetry(t *testing.T) {
 
 func TestAReplyThatCanNeverBeSentParksItsRequest(t *testing.T) {
 	t.Parallel()
-	respond(t, short(), answer, func(tr *responderTrial) {
+	respond(t, short(), answerRequest, func(tr *responderTrial) {
 		tr.ask("not-allowed")
 		p := tr.broker.Messages(queue + ".parked")
 		if b := tr.r.Books(); b.Delayed != 0 || b.Parked != 1 || len(p) != 1 || !strings.Contains(p[0].Capture.Error, "not supported") {
@@ -129,8 +129,8 @@ func TestHandlerOrAnswer(t *testing.T) {
 	handle := func(context.Context, *holdfast.Message) error { return nil }
 	for want, cfg := range map[string]holdfast.ConsumerConfig{
 		"either a Handler or": {Queue: queue},
-		"or, for requests":    {Queue: queue, Handler: handle, Answer: answer},
-		"Brake must be off":   {Queue: queue, Answer: answer, Brake: brake.Config{Share: 0.5}},
+		"or, for requests":    {Queue: queue, Handler: handle, Answer: answerRequest},
+		"Brake must be off":   {Queue: queue, Answer: answerRequest, Brake: brake.Config{Share: 0.5}},
 	} {
 		if _, err := holdfast.NewConsumer(membroker.New(), cfg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("the error lacks %q: %v", want, err)

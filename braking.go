@@ -133,7 +133,7 @@ func (b *braking) letIn(m *Message) {
 
 // askBrake lets the brake have its say on a fate that was decided.
 func (j *job) askBrake() {
-	b := j.stint.brake
+	b := j.stint.consumer.brake
 	if b == nil || j.ruled {
 		return
 	}
@@ -148,13 +148,13 @@ func (j *job) askBrake() {
 		ev := j.event(EventBraked, b.cfg.Probe, j.cause)
 		ev.Fingerprint = r.fingerprint
 		ev.Text = "most messages would be parked, most often with this fingerprint: the consumer takes no more messages; fix the cause, then resume it"
-		j.stint.event(ev)
+		j.stint.consumer.event(ev)
 	}
 	if r.withheld {
 		j.decision = j.decision.withhold(j.facts)
 	}
 	if r.released {
-		j.stint.tellUnbraked(r.fingerprint, "a probe succeeded")
+		j.stint.consumer.tellUnbraked(r.fingerprint, "a probe succeeded")
 	}
 }
 

@@ -85,7 +85,7 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 		c.Trace = j.traceParent()
 	}
 	c.Attempt, c.Lap, c.Crashes, c.Reason = d.attempt, d.lap, d.crashes, d.reason
-	c.Host, c.Release = hostname(), broker.CutText(j.stint.cfg.Release, maxKind)
+	c.Host, c.Release = hostname(), broker.CutText(j.stint.consumer.cfg.Release, maxKind)
 	if j.cause != nil {
 		text, cause := describe(j.cause)
 		if d.fate != broker.FateRelease || d.lap != j.facts.lap { // a free release keeps the time: see sameOutage

@@ -1,6 +1,7 @@
 package holdfast
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -106,12 +107,12 @@ func (c ConsumerConfig) withDefaults() ConsumerConfig {
 		c.Policy.Ladder = RequestPolicy().Ladder
 	}
 	c.Policy = c.Policy.withDefaults()
-	c.Prefetch = or(c.Prefetch, defaultPrefetch)
-	c.Concurrency = or(c.Concurrency, 1)
-	c.Grace = or(c.Grace, defaultGrace)
+	c.Prefetch = cmp.Or(c.Prefetch, defaultPrefetch)
+	c.Concurrency = cmp.Or(c.Concurrency, 1)
+	c.Grace = cmp.Or(c.Grace, defaultGrace)
 	c.Brake = c.Brake.WithDefaults()
 	c.ReplyTo = slices.Clone(c.ReplyTo)
-	c.Release = or(c.Release, buildVersion())
+	c.Release = cmp.Or(c.Release, buildVersion())
 	return c
 }
 
@@ -171,10 +172,7 @@ type Consumer struct {
 	returns  *returns
 	slots    *slots
 	copies   copies
-	learned  atomic.Int64                       // how long an attempt may take, in ns, where the broker allows less than the policy
-	allowed  atomic.Int64                       // the longest call, in ns, whose message could be settled
-	doubted  atomic.Bool                        // a timeout that contradicts allowed was passed over; see learn
-	patience atomic.Int64                       // how long a prefetched message may wait, in ns, once the broker has shown it
+	timeouts adaptiveTimeouts
 	caller   atomic.Pointer[context.CancelFunc] // see nudge
 	hijacked atomic.Bool                        // a handler has kept or ended the goroutine of a dispatcher
 

@@ -4,6 +4,7 @@ package holdfast
 // after it (decide), and when the brake, the broker or the rule for secrets objects (withhold, instead, discardSecret).
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -264,7 +265,7 @@ func rungFor(ladder []time.Duration, i int, atLeast time.Duration) time.Duration
 			best = rung
 		}
 	}
-	return or(best, longest)
+	return cmp.Or(best, longest)
 }
 
 // tryDelay is the wait after the n-th try of an attempt, without its jitter.

@@ -1,6 +1,7 @@
 package holdfast
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -112,7 +113,7 @@ func NewResponder(b broker.Broker, cfg ResponderConfig) (*Responder, error) {
 	}
 	c, err := NewConsumer(b, ConsumerConfig{
 		Queue: cfg.Queue, Answer: cfg.Handler, ReplyTo: []string{"*"}, Policy: cfg.Policy, Prefetch: cfg.Prefetch,
-		Concurrency: cfg.Concurrency, Grace: or(cfg.Grace, DefaultGrace), Observer: cfg.Observer, Name: cfg.Name,
+		Concurrency: cfg.Concurrency, Grace: cmp.Or(cfg.Grace, DefaultGrace), Observer: cfg.Observer, Name: cfg.Name,
 	})
 	if err != nil {
 		return nil, err

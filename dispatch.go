@@ -43,7 +43,8 @@ const slowAfter = 2 * aloneFor
 
 // dispatcher lets the messages of a session in. Only its own goroutine uses it.
 type dispatcher struct {
-	*stint
+	consumer  *Consumer
+	stint     *stint
 	pace      pace
 	hand      hand
 	suspicion suspicion
@@ -53,7 +54,7 @@ type dispatcher struct {
 }
 
 func newDispatcher(s *stint) *dispatcher {
-	return &dispatcher{stint: s, suspicion: suspicion{policy: s.policy, limit: s.caps.NativeLimit, trust: 1}}
+	return &dispatcher{consumer: s.consumer, stint: s, suspicion: suspicion{policy: s.policy, limit: s.caps.NativeLimit, trust: 1}}
 }
 
 // hand holds the messages that were received and not let in yet, oldest first.
@@ -88,10 +89,10 @@ func (d *dispatcher) dispatch(ctx context.Context) {
 	d.listen(ctx)
 	err := d.begin(ctx)
 	if err == nil {
-		d.status.set(StateAttached, nil)
-		d.status.update(func(h *Health) { h.Broker = d.caps.Broker })
-		d.event(Event{Kind: EventAttached, Text: d.caps.Broker})
-		d.tellDoubts(d.caps)
+		d.consumer.status.set(StateAttached, nil)
+		d.consumer.status.update(func(h *Health) { h.Broker = d.stint.caps.Broker })
+		d.consumer.event(Event{Kind: EventAttached, Text: d.stint.caps.Broker})
+		d.consumer.tellDoubts(d.stint.caps)
 	}
 	for err == nil && ctx.Err() == nil {
 		switch d.pace {
@@ -104,7 +105,7 @@ func (d *dispatcher) dispatch(ctx context.Context) {
 		}
 	}
 	if ctx.Err() == nil {
-		d.end(err)
+		d.stint.end(err)
 		return
 	}
 	d.handBack()
@@ -114,13 +115,13 @@ func (d *dispatcher) dispatch(ctx context.Context) {
 // some brokers count it as a crash: two deploys in a row would make suspects of innocents. A message that is already
 // charged goes back with a stamp instead.
 func (d *dispatcher) handBack() {
-	if d.draws() {
+	if d.stint.singleActive.draws() {
 		d.spareHand()
 	}
-	if !d.stamps() || d.caps.SingleActive {
+	if !d.stint.stamps() || d.stint.singleActive.pauseHandsOver() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(d.last, callTimeout)
+	ctx, cancel := context.WithTimeout(d.consumer.last, callTimeout)
 	defer cancel()
 	if d.takeInHand(ctx) == nil {
 		d.spareHand()
@@ -129,36 +130,36 @@ func (d *dispatcher) handBack() {
 
 func (d *dispatcher) spareHand() {
 	for len(d.hand) > 0 {
-		d.spare(d.hand.pop())
+		d.stint.spare(d.hand.pop())
 	}
 }
 
 func (d *dispatcher) dropHand() {
-	d.abandon(len(d.hand))
+	d.stint.abandon(len(d.hand))
 	d.hand = nil
 }
 
 // setPace is the only way from one pace to another.
 func (d *dispatcher) setPace(p pace) {
 	d.pace = p
-	d.status.update(func(h *Health) { h.OneAtATime = p == paceAlone })
+	d.consumer.status.update(func(h *Health) { h.OneAtATime = p == paceAlone })
 }
 
 // next lets one message in, or finds out why none may come.
 func (d *dispatcher) next(ctx context.Context) error {
 	switch {
-	case d.halted():
+	case d.consumer.halted():
 		d.setPace(paceStanding)
 		return nil
 	case len(d.hand) > 0:
 		return d.meet(ctx, d.hand.pop())
-	case d.copies.crowded() && (!d.caps.SingleActive || d.slots.busy() == 0):
+	case d.consumer.copies.crowded() && d.stint.singleActive.mayPauseNow():
 		return d.makeRoom(ctx)
 	}
-	got, err := d.session.Receive(d.waiting)
+	got, err := d.stint.session.Receive(d.waiting)
 	switch {
 	case err == nil:
-		return d.meet(ctx, d.received(got))
+		return d.meet(ctx, d.stint.received(got))
 	case d.waiting.Err() != nil && ctx.Err() == nil:
 		d.listen(ctx) // somebody nudged: look again
 		return nil
@@ -173,7 +174,7 @@ func (d *dispatcher) next(ctx context.Context) error {
 func (d *dispatcher) listen(ctx context.Context) {
 	waiting, call := context.WithCancel(ctx)
 	d.waiting = waiting
-	if before := d.caller.Swap(&call); before != nil {
+	if before := d.consumer.caller.Swap(&call); before != nil {
 		(*before)()
 	}
 }
@@ -194,20 +195,20 @@ func (d *dispatcher) meet(ctx context.Context, j *job) error {
 
 // paceFor counts a message, and chooses the pace at which it comes in.
 func (d *dispatcher) paceFor(j *job) pace {
-	charged, enough := d.suspicion.see(j, d.cfg.Prefetch)
+	charged, enough := d.suspicion.see(j, d.consumer.cfg.Prefetch)
 	switch {
-	case d.caps.SingleActive:
+	case d.stint.singleActive.pauseHandsOver():
 		// A change of pace would hand the queue to the next consumer while handlers still run here. So stay careful.
-	case d.caps.Attempts && charged && !d.suspicion.mayGoBack(j):
+	case d.stint.caps.Attempts && charged && !d.suspicion.mayGoBack(j):
 		// It cannot come back with its neighbours. And a pause would spend the last delivery of those behind it in its group.
 	case d.pace == paceFull && charged:
 		return paceCareful
-	case j.known.Unstamped && d.caps.Stamp:
+	case j.known.Unstamped && d.stint.caps.Stamp:
 		// It goes back with its count, and does not run.
 	case d.suspicion.suspects(j):
 		return paceAlone
-	case d.pace == paceCareful && enough && d.cfg.Prefetch > d.cfg.Concurrency:
-		if d.suspicion.clean = 0; d.patient() {
+	case d.pace == paceCareful && enough && d.consumer.cfg.Prefetch > d.consumer.cfg.Concurrency:
+		if d.suspicion.clean = 0; d.consumer.patient() {
 			return paceFull
 		}
 	}
@@ -216,21 +217,21 @@ func (d *dispatcher) paceFor(j *job) pace {
 
 // flow lets messages come at a pace, unless there is a reason to take none.
 func (d *dispatcher) flow(ctx context.Context, p pace) error {
-	if d.halted() {
+	if d.consumer.halted() {
 		d.setPace(paceStanding)
 		return nil
 	}
 	d.setPace(p)
-	places := d.cfg.Prefetch
+	places := d.consumer.cfg.Prefetch
 	if p == paceCareful {
-		places = d.cfg.Concurrency
+		places = d.consumer.cfg.Concurrency
 	}
-	d.copies.round(places)
+	d.consumer.copies.round(places)
 	return d.consume(ctx, places)
 }
 
 func (d *dispatcher) consume(ctx context.Context, prefetch int) error {
-	return d.steer(ctx, func(ctx context.Context) error { return d.session.Consume(ctx, prefetch) })
+	return d.steer(ctx, func(ctx context.Context) error { return d.stint.session.Consume(ctx, prefetch) })
 }
 
 // steer starts or stops the flow. If the consumer is stopped meanwhile, the broker still gets time to answer. A driver
@@ -239,9 +240,9 @@ func (d *dispatcher) steer(ctx context.Context, request func(context.Context) er
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	asking, cancel := context.WithCancel(d.last)
+	asking, cancel := context.WithCancel(d.consumer.last)
 	defer cancel()
-	defer context.AfterFunc(d.stopping, func() {
+	defer context.AfterFunc(d.stint.stopping, func() {
 		sleep(asking, callTimeout)
 		cancel()
 	})()
@@ -253,7 +254,7 @@ func (d *dispatcher) steer(ctx context.Context, request func(context.Context) er
 
 // makeRoom starts a new prefetch that does not count the messages whose copies are stuck.
 func (d *dispatcher) makeRoom(ctx context.Context) error {
-	if d.caps.SingleActive {
+	if d.stint.singleActive.pauseHandsOver() {
 		if j := d.arriving(ctx); j != nil {
 			return d.meet(ctx, j) // or it would run beside the next consumer, which takes over at the pause
 		}
@@ -272,16 +273,16 @@ func (d *dispatcher) change(ctx context.Context, p pace) error {
 	}
 	switch {
 	case p != paceCareful:
-	case d.caps.Attempts:
+	case d.stint.caps.Attempts:
 		// Going back costs as much as a crash, but they come again at once, and the head only after its lease. The head
 		// runs before the flow starts, or it would have them beside it again.
 		d.hand.putBack(1, d.suspicion.mayGoBack)
 		if err := d.takeDownTo(ctx, len(d.hand)-1); err != nil {
 			return err
 		}
-	case !d.stamps():
+	case !d.stint.stamps():
 		d.hand.putBack(1, d.suspicion.charged)
-	case d.canPutBack():
+	case d.stint.canPutBack():
 		d.suspicion.thin(&d.hand)
 	}
 	return d.flow(ctx, p)
@@ -300,7 +301,7 @@ func (d *dispatcher) isolate(ctx context.Context) error {
 	}
 	defer leave()
 	head := d.hand[0].known.Crashes
-	d.event(Event{Kind: EventIsolated, MessageID: d.hand[0].d.Message().ID, Crashes: head})
+	d.consumer.event(Event{Kind: EventIsolated, MessageID: d.hand[0].d.Message().ID, Crashes: head})
 	if err := d.takeInHand(ctx); err != nil {
 		return err
 	}
@@ -312,7 +313,7 @@ func (d *dispatcher) isolate(ctx context.Context) error {
 			innocents = append(innocents, j)
 		case i == 0, len(group) < room && !d.suspicion.lastChance(j):
 			group = append(group, j)
-		case d.canPutBack() && !j.stays:
+		case d.stint.canPutBack() && !j.stays:
 			j.putBack()
 		default:
 			rest = append(rest, j)
@@ -325,13 +326,13 @@ func (d *dispatcher) isolate(ctx context.Context) error {
 	if err := d.takeDownTo(ctx, len(rest)); err != nil {
 		return err
 	}
-	d.suspicion.trust = min(2*d.suspicion.trust, d.cfg.Concurrency)
+	d.suspicion.trust = min(2*d.suspicion.trust, d.consumer.cfg.Concurrency)
 	return d.flow(ctx, paceCareful)
 }
 
 // takeDownTo lets messages in until n are left in hand, or none may come any more, and waits for those that run.
 func (d *dispatcher) takeDownTo(ctx context.Context, n int) error {
-	for len(d.hand) > n && !d.halted() {
+	for len(d.hand) > n && !d.consumer.halted() {
 		if err := d.take(ctx, d.hand.pop()); err != nil {
 			return err
 		}
@@ -344,9 +345,9 @@ func (d *dispatcher) takeDownTo(ctx context.Context, n int) error {
 func (d *dispatcher) awaitRunning(ctx context.Context) error {
 	end := time.Now().Add(aloneFor)
 	for {
-		slow := d.slots.runningFor(slowAfter)
-		err := d.waitFor(ctx, len(d.hand)+slow, time.Until(end))
-		if err != nil || d.slots.runningFor(slowAfter) >= slow {
+		slow := d.consumer.slots.runningFor(slowAfter)
+		err := d.stint.waitFor(ctx, len(d.hand)+slow, time.Until(end))
+		if err != nil || d.consumer.slots.runningFor(slowAfter) >= slow {
 			return err
 		}
 	}
@@ -354,30 +355,30 @@ func (d *dispatcher) awaitRunning(ctx context.Context) error {
 
 // takeInHand stops the flow and receives all that was on its way.
 func (d *dispatcher) takeInHand(ctx context.Context) error {
-	if err := d.steer(ctx, d.session.Pause); err != nil {
+	if err := d.steer(ctx, d.stint.session.Pause); err != nil {
 		return err
 	}
 	for {
-		got, err := d.session.Receive(ctx)
+		got, err := d.stint.session.Receive(ctx)
 		if errors.Is(err, broker.ErrPaused) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		d.hand = append(d.hand, d.received(got))
+		d.hand = append(d.hand, d.stint.received(got))
 	}
 }
 
 // lastTurn runs the message that the broker was sending when the stop came, and reports whether there was one. If it went
 // back, it would run after messages that the next consumer has already started.
 func (d *dispatcher) lastTurn() bool {
-	j := d.arriving(d.work)
+	j := d.arriving(d.consumer.work)
 	if j == nil {
 		return false
 	}
-	d.wg.Go(func() {
-		if d.take(d.work, j) != nil {
+	d.consumer.wg.Go(func() {
+		if d.take(d.consumer.work, j) != nil {
 			d.dropHand()
 		}
 	})
@@ -388,14 +389,14 @@ func (d *dispatcher) lastTurn() bool {
 // message, so the wait then begins again.
 func (d *dispatcher) arriving(ctx context.Context) *job {
 	for {
-		before := d.copies.count()
+		before := d.consumer.copies.count()
 		waiting, cancel := context.WithTimeout(ctx, onItsWay)
-		got, err := d.session.Receive(waiting)
+		got, err := d.stint.session.Receive(waiting)
 		cancel()
 		if err == nil {
-			return d.received(got)
+			return d.stint.received(got)
 		}
-		if d.copies.count() >= before {
+		if d.consumer.copies.count() >= before {
 			return nil
 		}
 	}
@@ -404,7 +405,7 @@ func (d *dispatcher) arriving(ctx context.Context) *job {
 // take runs the handler on a message once a slot is free, or settles it without running it. The slot, and not the
 // session, bounds the handlers. When ctx or the session ends first, or the consumer halts, the message stays in hand.
 func (d *dispatcher) take(ctx context.Context, j *job) error {
-	if j.decision = admit(d.policy, j.facts); !j.decision.run {
+	if j.decision = admit(d.stint.policy, j.facts); !j.decision.run {
 		j.settleUnrun()
 		return nil
 	}
@@ -417,21 +418,21 @@ func (d *dispatcher) take(ctx context.Context, j *job) error {
 		d.hand.unpop(j)
 		return err
 	}
-	if !d.caps.SingleActive && d.pace != paceStanding && d.halted() { // the halt began while it waited
-		d.slots.free <- place
+	if !d.stint.singleActive.keepsOrder() && d.pace != paceStanding && d.consumer.halted() { // the halt began while it waited
+		d.consumer.slots.free <- place
 		d.hand.unpop(j)
 		return nil
 	}
 	if j.d.Lapsed() {
-		d.slots.free <- place
-		d.abandon(1)
+		d.consumer.slots.free <- place
+		d.stint.abandon(1)
 		return nil
 	}
-	if cap(d.slots.free) == 1 {
+	if cap(d.consumer.slots.free) == 1 {
 		d.runAndWait(j, place)
 		return nil
 	}
-	d.wg.Go(func() { j.run(place) })
+	d.consumer.wg.Go(func() { j.run(place) })
 	return nil
 }
 
@@ -439,13 +440,13 @@ func (d *dispatcher) take(ctx context.Context, j *job) error {
 // ends the session. This must not happen twice: while the broker takes no copies, the same message would end every session.
 // Nor must it happen with messages in hand: nobody else could write them off, and they would be in flight for ever.
 func (d *dispatcher) runAndWait(j *job, place *slot) {
-	if len(d.hand) == 0 && !d.hijacked.Load() {
+	if len(d.hand) == 0 && !d.consumer.hijacked.Load() {
 		j.run(place)
 		return
 	}
 	over := make(chan struct{})
 	j.wake = sync.OnceFunc(func() { close(over) })
-	d.wg.Go(func() {
+	d.consumer.wg.Go(func() {
 		defer j.wake()
 		j.run(place)
 	})
@@ -455,7 +456,7 @@ func (d *dispatcher) runAndWait(j *job, place *slot) {
 // placeFor is place, and records how long j has waited for the handlers of an earlier session. That only happens to the
 // first messages of a session. They arrive together, so each has also waited as long as those before it.
 func (d *dispatcher) placeFor(ctx context.Context, j *job) (*slot, error) {
-	if d.begun == d.cfg.Concurrency {
+	if d.begun == d.consumer.cfg.Concurrency {
 		return d.place(ctx)
 	}
 	asked := time.Now()
@@ -468,19 +469,19 @@ func (d *dispatcher) placeFor(ctx context.Context, j *job) (*slot, error) {
 
 // place waits for a free slot.
 func (d *dispatcher) place(ctx context.Context) (*slot, error) {
-	if ctx.Err() != nil && !d.caps.SingleActive { // see [dispatcher.lastTurn]
+	if ctx.Err() != nil && !d.stint.singleActive.keepsOrder() { // see [dispatcher.lastTurn]
 		return nil, ctx.Err()
 	}
 	select {
-	case free := <-d.slots.free:
+	case free := <-d.consumer.slots.free:
 		return free, nil
 	default:
 	}
 	select {
-	case free := <-d.slots.free:
+	case free := <-d.consumer.slots.free:
 		return free, nil
-	case <-d.session.Done():
-		return nil, d.session.Err()
+	case <-d.stint.session.Done():
+		return nil, d.stint.session.Err()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -40,9 +40,6 @@ func (c *Consumer) tellDoubts(caps broker.Capabilities) {
 		for _, text := range c.cfg.Policy.doubts(c.cfg.Queue, caps) {
 			c.event(Event{Kind: EventWarning, Text: text})
 		}
-		if n := c.cfg.Concurrency; caps.SingleActive && n > 1 {
-			c.event(Event{Kind: EventWarning, Text: fmt.Sprintf("the queue has a single active consumer, and %d handlers run at once: its order is lost, "+
-				"and a message that crashes the process is parked with those that ran beside it; set Concurrency to 1", n)})
-		}
+		newSingleActiveRules(c, caps).warnIfConcurrent()
 	})
 }

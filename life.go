@@ -85,7 +85,7 @@ func (c *Consumer) supervise(ctx context.Context, cut context.CancelFunc) error 
 // attach opens one session, if it can, and serves it to its end. It returns
 // how long to wait for the next.
 func (c *Consumer) attach(ctx context.Context, cut context.CancelFunc, wait *backoff) (time.Duration, error) {
-	st := &stint{Consumer: c, over: make(chan error, 1)}
+	st := &stint{consumer: c, over: make(chan error, 1)}
 	c.copies.block(false) // a block applied only to the last session
 	session, err := c.broker.Open(ctx, c.subscription(st.notice))
 	if err != nil {
@@ -99,6 +99,7 @@ func (c *Consumer) attach(ctx context.Context, cut context.CancelFunc, wait *bac
 		return wait.notOpened(err), errors.Join(err, session.Close(closing))
 	}
 	st.policy = c.cfg.Policy.within(st.caps)
+	st.singleActive = newSingleActiveRules(c, st.caps)
 	began := time.Now()
 	err = st.serve(ctx, cut)
 	if err != nil && ctx.Err() != nil {

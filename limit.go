@@ -3,6 +3,7 @@ package holdfast
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -11,15 +12,11 @@ import (
 // limit is how long a handler may run: Policy.Timeout, or less where the broker
 // was seen to take messages away sooner.
 func (c *Consumer) limit() time.Duration {
-	if learned := c.attemptLimit(); learned > 0 {
+	if learned := c.timeouts.attemptLimit(); learned > 0 {
 		return min(learned, c.cfg.Policy.Timeout)
 	}
 	return c.cfg.Policy.Timeout
 }
-
-// attemptLimit is how long all tries of an attempt may take together, since the broker's time runs on between
-// them. It is 0 until the broker has taken a message away.
-func (c *Consumer) attemptLimit() time.Duration { return time.Duration(c.learned.Load()) }
 
 // learn adapts the limits after the broker has taken back a message that this consumer kept for too long. The broker
 // counts no failure for that, and would redeliver the message for ever.
@@ -40,24 +37,24 @@ func (c *Consumer) learn() {
 	if most := c.cfg.Policy.Timeout * time.Duration(c.cfg.Policy.Tries); own < most && ran > most {
 		return
 	}
-	if c.copies.waited() > ran || ran < time.Duration(c.allowed.Load())*3/4 {
+	if c.copies.waited() > ran || ran < time.Duration(c.timeouts.longestSettled.Load())*3/4 {
 		return
 	}
 	if c.copies.ahead(c.cfg.Concurrency) && ran < 2*waited {
-		c.patience.Store(int64(waited / 4))
+		c.timeouts.maxPrefetchWait.Store(int64(waited / 4))
 		c.event(Event{Kind: EventWarning, Duration: waited, Text: fmt.Sprintf(
 			"the broker took a message away that had waited here for too long: with handlers that take %v, %d prefetched messages are too many; the consumer now prefetches fewer",
 			c.slots.usual().Round(time.Millisecond), c.cfg.Prefetch)})
 		return
 	}
-	if ran <= time.Duration(c.allowed.Load()) && !c.doubted.Swap(true) {
+	if ran <= time.Duration(c.timeouts.longestSettled.Load()) && !c.timeouts.ignoredOnce.Swap(true) {
 		return
 	}
 	limit := max(ran*3/4-lateWait, ran/4)
-	if before := c.attemptLimit(); limit <= 0 || before > 0 && limit >= before {
+	if before := c.timeouts.attemptLimit(); limit <= 0 || before > 0 && limit >= before {
 		return
 	}
-	c.learned.Store(int64(limit))
+	c.timeouts.maxAttempt.Store(int64(limit))
 	c.event(Event{Kind: EventWarning, Duration: ran, Text: fmt.Sprintf(
 		"the broker took a message away from a running handler after %v; from now on a handler gets %v for all its tries: "+
 			"set Policy.Timeout below the broker's consumer timeout, divided by Policy.Tries",
@@ -75,11 +72,7 @@ const mostWait = 5 * time.Minute
 
 // patient reports whether a full prefetch would be handled in time.
 func (c *Consumer) patient() bool {
-	most := mostWait
-	if learned := time.Duration(c.patience.Load()); learned > 0 {
-		most = min(most, learned)
-	}
-	return c.waitInHand() < most
+	return c.waitInHand() < c.timeouts.prefetchWaitLimit()
 }
 
 // watchHandlers cuts off handlers that run for too long, until ctx ends.
@@ -91,7 +84,7 @@ func (c *Consumer) watchHandlers(ctx context.Context) {
 		}
 		now := time.Now()
 		for _, s := range c.slots.list() {
-			if j := s.check(now, limit, c.attemptLimit()); j != nil {
+			if j := s.check(now, limit, c.timeouts.attemptLimit()); j != nil {
 				c.slots.replace(s)
 				j.leave(now.Sub(s.began))
 			}
@@ -106,4 +99,35 @@ func (p Policy) within(caps broker.Capabilities) Policy {
 		p.Crashes = min(p.Crashes, max(caps.NativeLimit-1, 1))
 	}
 	return p
+}
+
+// adaptiveTimeouts holds what the consumer has learned about the broker's own delivery timeout. Durations are in
+// nanoseconds, and 0 means unknown. Any goroutine may read them.
+type adaptiveTimeouts struct {
+	// Written by Run's goroutine between sessions.
+	maxAttempt      atomic.Int64 // limit for an attempt, where the broker allows less than the policy
+	maxPrefetchWait atomic.Int64 // limit for the wait of a prefetched message
+	ignoredOnce     atomic.Bool  // a timeout that contradicts longestSettled was ignored
+
+	// Written by the driver's callbacks.
+	longestSettled atomic.Int64 // the longest handler call whose message could still be settled
+}
+
+// attemptLimit is how long all tries of an attempt may take together, since the broker's clock keeps running between
+// them. It is 0 until the broker has timed out a delivery.
+func (t *adaptiveTimeouts) attemptLimit() time.Duration { return time.Duration(t.maxAttempt.Load()) }
+
+// prefetchWaitLimit is how long a prefetched message may wait for a handler.
+func (t *adaptiveTimeouts) prefetchWaitLimit() time.Duration {
+	if learned := time.Duration(t.maxPrefetchWait.Load()); learned > 0 {
+		return min(mostWait, learned)
+	}
+	return mostWait
+}
+
+// recordSettled notes that the broker accepted a settlement after a handler call of this length.
+func (t *adaptiveTimeouts) recordSettled(took time.Duration) {
+	if int64(took) > t.longestSettled.Load() {
+		t.longestSettled.Store(int64(took))
+	}
 }

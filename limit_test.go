@@ -19,7 +19,7 @@ func TestNothingIsLearnedFromAQuickHandler(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.allowed.Store(int64(time.Minute))
+		c.timeouts.longestSettled.Store(int64(time.Minute))
 		running := <-c.slots.free
 		running.begin(&job{})
 		running.began = time.Now().Add(-ran)
@@ -40,7 +40,7 @@ func TestAnOrdinaryHandlerTeachesOnlyTheSecondTime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.allowed.Store(int64(time.Hour))
+	c.timeouts.longestSettled.Store(int64(time.Hour))
 	running := <-c.slots.free
 	running.begin(&job{})
 	running.began = time.Now().Add(-50 * time.Minute)

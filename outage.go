@@ -109,8 +109,8 @@ func (d *dispatcher) sitOut(ctx context.Context, ready func(context.Context) err
 		select {
 		case there := <-answers:
 			if there {
-				if lasted := d.outage.end(); lasted > 0 {
-					d.event(Event{Kind: EventOutageOver, Duration: lasted, Text: "the dependency is back: the consumer continues"})
+				if lasted := d.consumer.outage.end(); lasted > 0 {
+					d.consumer.event(Event{Kind: EventOutageOver, Duration: lasted, Text: "the dependency is back: the consumer continues"})
 				}
 				return nil
 			}

@@ -1,6 +1,7 @@
 package holdfast
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -117,21 +118,13 @@ func (p Policy) withDefaults() Policy {
 		p.Ladder = []time.Duration{time.Second, 10 * time.Second, 30 * time.Second, 90 * time.Second}
 	}
 	p.Ladder = slices.Clone(p.Ladder)
-	p.Tries = or(p.Tries, 1)
-	p.Hold = or(p.Hold, defaultHold)
-	p.Laps = or(p.Laps, defaultLaps)
-	p.Crashes = or(p.Crashes, defaultCrashes)
-	p.Timeout = or(p.Timeout, defaultTimeout)
+	p.Tries = cmp.Or(p.Tries, 1)
+	p.Hold = cmp.Or(p.Hold, defaultHold)
+	p.Laps = cmp.Or(p.Laps, defaultLaps)
+	p.Crashes = cmp.Or(p.Crashes, defaultCrashes)
+	p.Timeout = cmp.Or(p.Timeout, defaultTimeout)
 	p.HoldExhausted = p.HoldExhausted || p.Exhausted == ExhaustedHold
 	return p
-}
-
-func or[T comparable](v, fallback T) T {
-	var zero T
-	if v == zero {
-		return fallback
-	}
-	return v
 }
 
 // validate checks a defaulted policy whole; each line of the error names the

@@ -59,16 +59,16 @@ func (r *returns) wait() (none <-chan struct{}, most time.Duration) {
 
 // awaitReturns waits until no message of this queue is on its way back.
 func (d *dispatcher) awaitReturns(ctx context.Context) error {
-	for d.copies.taken() {
-		none, most := d.returns.wait()
+	for d.consumer.copies.taken() {
+		none, most := d.consumer.returns.wait()
 		if most <= 0 {
 			return nil
 		}
 		select {
 		case <-none:
 		case <-time.After(most):
-		case <-d.session.Done():
-			return d.session.Err()
+		case <-d.stint.session.Done():
+			return d.stint.session.Err()
 		case <-ctx.Done():
 			return ctx.Err()
 		}

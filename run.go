@@ -43,14 +43,14 @@ func (j *job) run(place *slot) {
 			j.exited(place)
 		}
 	}()
-	ctx := j.trace(place.context(s.work))
+	ctx := j.trace(place.context(s.consumer.work))
 	for j.facts.try = 1; ; j.facts.try++ {
 		late, left := j.try(ctx, place)
 		if left {
 			returned = true
 			return // its message is already settled, and its slot was replaced
 		}
-		j.facts.overtime = j.cause != nil && place.outlasts(s.attemptLimit())
+		j.facts.overtime = j.cause != nil && place.outlasts(s.consumer.timeouts.attemptLimit())
 		if j.decision = j.judge(late); !j.decision.run {
 			break
 		}
@@ -62,7 +62,7 @@ func (j *job) run(place *slot) {
 			break
 		}
 		if late {
-			ctx = place.again(ctx, s.work)
+			ctx = place.again(ctx, s.consumer.work)
 		}
 	}
 	returned = true
@@ -70,15 +70,15 @@ func (j *job) run(place *slot) {
 		s.handOver()
 	}
 	j.settle()
-	s.slots.free <- place
+	s.consumer.slots.free <- place
 }
 
 // pausesFirst reports whether the flow must have stopped before this message is settled. A short grace
 // period can end before the stop has paused the session, and a released message would then come here again.
 func (j *job) pausesFirst() bool {
 	s := j.stint
-	if s.caps.SingleActive {
-		return (s.stopping.Err() != nil || s.halted()) && s.slots.busy() == 1
+	if s.singleActive.pauseHandsOver() {
+		return s.singleActive.handOverDue(s.stopping) && s.consumer.slots.busy() == 1
 	}
 	return j.facts.stopping && s.stopping.Err() != nil
 }
@@ -89,13 +89,13 @@ func (j *job) try(ctx context.Context, place *slot) (late, left bool) {
 	m := j.d.Message()
 	m.Try = j.facts.try
 	place.begin(j)
-	reply, err := call(ctx, j.stint.handle, m)
+	reply, err := call(ctx, j.stint.consumer.handle, m)
 	state, took := place.end()
 	if state == callLeft {
 		return false, true
 	}
 	j.reply, j.cause, j.took = reply, err, took
-	return state == callLate && j.stint.work.Err() == nil, false
+	return state == callLate && j.stint.consumer.work.Err() == nil, false
 }
 
 // call invokes the handler. A panic is an error.
@@ -114,9 +114,9 @@ func (j *job) judge(late bool) decision {
 	if j.cause == nil {
 		return decide(s.policy, j.facts, ruling{kind: kindDone})
 	}
-	j.facts.stopping = s.work.Err() != nil
+	j.facts.stopping = s.consumer.work.Err() != nil
 	r := j.ruling(j.cause, late)
-	if r.kind == kindAwait && !j.facts.stopping && !s.away(j.shown(j.cause), r.ready) {
+	if r.kind == kindAwait && !j.facts.stopping && !s.consumer.away(j.shown(j.cause), r.ready) {
 		r = j.ruling(r.failure, late)
 		r.again = true
 	}
@@ -127,7 +127,7 @@ func (j *job) judge(late bool) decision {
 // ruling reads the verdict of a failure. A handler that was late is not classified: its error comes from our deadline,
 // not from a dependency.
 func (j *job) ruling(err error, late bool) ruling {
-	c := j.stint.Consumer
+	c := j.stint.consumer
 	classify := c.cfg.Policy.Classify
 	if late {
 		classify = nil
@@ -173,7 +173,7 @@ func (j *job) exited(place *slot) {
 	if state, _ := place.end(); state == callLeft {
 		return
 	}
-	j.stint.slots.free <- place
+	j.stint.consumer.slots.free <- place
 	j.lost(errGoexit)
 }
 
@@ -193,15 +193,15 @@ func (j *job) lost(err error) {
 	j.cause, j.facts.try = err, s.policy.Tries
 	j.decision = decide(s.policy, j.facts, ruling{kind: kindRetry})
 	awaited := j.wake != nil
-	inPlace := cap(s.slots.free) == 1 && !awaited
-	if s.caps.SingleActive && (inPlace || awaited && (s.stopping.Err() != nil || s.halted())) {
+	inPlace := cap(s.consumer.slots.free) == 1 && !awaited
+	if s.singleActive.pauseHandsOver() && (inPlace || awaited && s.singleActive.handOverDue(s.stopping)) {
 		s.handOver()
 	}
 	j.settle()
 	if awaited {
 		j.wake()
 	} else if inPlace {
-		s.hijacked.Store(true)
+		s.consumer.hijacked.Store(true)
 		s.end(err)
 	}
 }

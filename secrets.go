@@ -31,16 +31,16 @@ func (j *job) applySecretRule() {
 	case j.decision.fate != broker.FatePark:
 	case j.secret():
 		j.decision = j.decision.discardSecret()
-	case s.secrets.Unchecked(j.d.Message().Origin) && j.refusals == 0:
+	case s.consumer.secrets.Unchecked(j.d.Message().Origin) && j.refusals == 0:
 		ev := j.event(EventWarning, 0, nil)
 		ev.Text = "this message has no routing key to compare with the sensitive keys, and is parked; if this queue carries secrets, write queue:NAME"
-		s.event(ev)
+		s.consumer.event(ev)
 	}
 }
 
 func (j *job) secret() bool {
 	s, m := j.stint, j.d.Message()
-	return s.secrets.On() && (s.secrets.Covers(s.cfg.Queue) || s.secrets.Match(m.Origin, m.Headers))
+	return s.consumer.secrets.On() && (s.consumer.secrets.Covers(s.consumer.cfg.Queue) || s.consumer.secrets.Match(m.Origin, m.Headers))
 }
 
 var errSecret = errors.New("the error of a secret message is not shown")

@@ -28,11 +28,11 @@ func (j *job) settle() {
 		}
 	}
 	if j.returning() {
-		j.stint.returns.begin()
+		j.stint.consumer.returns.begin()
 	}
 	if (set.Capture != nil || set.Reply != nil) && j.copying.IsZero() {
 		j.copying = now
-		j.stint.copies.begin(len(j.d.Message().Body))
+		j.stint.consumer.copies.begin(len(j.d.Message().Body))
 		j.stint.makeWay()
 	}
 	j.settling = now
@@ -68,7 +68,7 @@ func (j *job) replyOf() *Reply {
 		return nil
 	}
 	if j.d.Message().ReplyTo == "" {
-		j.stint.event(Event{Kind: EventReplyLost, MessageID: j.d.Message().ID, Text: "the request names no reply address"})
+		j.stint.consumer.event(Event{Kind: EventReplyLost, MessageID: j.d.Message().ID, Text: "the request names no reply address"})
 		return nil
 	}
 	return j.reply
@@ -78,13 +78,11 @@ func (j *job) replyOf() *Reply {
 func (j *job) settled(err error) {
 	s := j.stint
 	if j.returning() {
-		s.returns.end()
+		s.consumer.returns.end()
 	}
 	switch {
 	case err == nil:
-		if took := int64(j.took); took > s.allowed.Load() {
-			s.allowed.Store(took)
-		}
+		s.consumer.timeouts.recordSettled(j.took)
 		j.tellReplayer() // first, because the session may end once nothing is in flight
 		j.close(j.decision.fate)
 		j.tellFate()
@@ -106,12 +104,12 @@ func (j *job) settled(err error) {
 func (j *job) close(fate broker.Fate) {
 	s := j.stint
 	if !j.copying.IsZero() {
-		s.copies.end(len(j.d.Message().Body), time.Since(j.copying))
+		s.consumer.copies.end(len(j.d.Message().Body), time.Since(j.copying))
 	}
 	if j.refusals > 0 {
-		s.copies.accept()
+		s.consumer.copies.accept()
 	}
-	s.ledger.settled(fate)
+	s.consumer.ledger.settled(fate)
 }
 
 // settleOtherwise deals with a settlement that can never be made.
@@ -124,7 +122,7 @@ func (j *job) settleOtherwise(err error) {
 	if j.cause == nil && j.decision.fate == broker.FatePark {
 		j.cause = err
 	}
-	j.stint.wg.Go(j.settle) // we are on the driver's goroutine
+	j.stint.consumer.wg.Go(j.settle) // we are on the driver's goroutine
 }
 
 // settleAgain retries a settlement that the broker refused, for as long as the session lasts. The delivery is kept
@@ -137,21 +135,21 @@ func (j *job) settleAgain(err error) {
 	wait := ceilingAfter(j.refusals, time.Second, longWait)
 	wait += rand.N(wait / 4)
 	j.refusals++
-	s.copies.refuse(j.refusals == 1, err)
+	s.consumer.copies.refuse(j.refusals == 1, err)
 	s.makeWay()
-	s.wg.Go(func() {
+	s.consumer.wg.Go(func() {
 		refused := time.Now()
 		select {
 		case <-s.session.Done():
 			j.abandon(err)
 			return
-		case <-s.work.Done():
+		case <-s.consumer.work.Done():
 			j.abandon(err)
 			return
 		case <-time.After(wait):
 		}
 		if errors.Is(err, broker.ErrUnrouted) {
-			s.repair(refused)
+			s.consumer.repair(refused)
 		}
 		j.settle()
 	})
@@ -172,7 +170,7 @@ var fateEvents = [...]EventKind{
 var kept = [len(fateEvents)]bool{broker.FateDelay: true, broker.FateHold: true, broker.FatePark: true}
 
 func (j *job) tellFate() {
-	if !j.stint.reports(fateEvents[j.decision.fate]) && j.span == nil {
+	if !j.stint.consumer.reports(fateEvents[j.decision.fate]) && j.span == nil {
 		return
 	}
 	ev := j.event(fateEvents[j.decision.fate], j.decision.wait, j.cause)
@@ -183,7 +181,7 @@ func (j *job) tellFate() {
 	if ev.Kind == EventDiscarded && ev.Reason != "" {
 		ev.Text = "the message matches the sensitive keys, so it was not parked"
 	}
-	j.stint.event(ev)
+	j.stint.consumer.event(ev)
 	j.endSpan(ev)
 }
 
@@ -212,8 +210,8 @@ func (j *job) tellReplayer() {
 // news is the fate of the copy with this name.
 func (j *job) news(name string) broker.News {
 	news := broker.News{
-		Copy: name, Queue: j.stint.cfg.Queue, Fate: j.decision.fate.String(), Reason: j.decision.reason,
-		Attempt: j.facts.attempt, Host: hostname(), Release: broker.CutText(j.stint.cfg.Release, maxKind),
+		Copy: name, Queue: j.stint.consumer.cfg.Queue, Fate: j.decision.fate.String(), Reason: j.decision.reason,
+		Attempt: j.facts.attempt, Host: hostname(), Release: broker.CutText(j.stint.consumer.cfg.Release, maxKind),
 	}
 	if j.cause != nil {
 		text, _ := describe(j.shown(j.cause))
@@ -225,14 +223,14 @@ func (j *job) news(name string) broker.News {
 // tellUnsettled reports a failed settlement. again says whether it will be retried.
 func (j *job) tellUnsettled(err error, again bool) {
 	ev := j.event(EventUnsettled, 0, err)
-	j.stint.event(ev)
+	j.stint.consumer.event(ev)
 	if !again {
 		j.endSpan(ev)
 	}
 }
 
 func (j *job) tell(kind EventKind, wait time.Duration, err error) {
-	j.stint.event(j.event(kind, wait, err))
+	j.stint.consumer.event(j.event(kind, wait, err))
 }
 
 func (j *job) event(kind EventKind, wait time.Duration, err error) Event {
@@ -241,7 +239,7 @@ func (j *job) event(kind EventKind, wait time.Duration, err error) Event {
 		err = j.shown(err)
 	}
 	return Event{
-		Kind: kind, Time: time.Now(), Queue: j.stint.cfg.Queue, MessageID: m.ID, CaptureID: j.captureID, Origin: m.Origin,
+		Kind: kind, Time: time.Now(), Queue: j.stint.consumer.cfg.Queue, MessageID: m.ID, CaptureID: j.captureID, Origin: m.Origin,
 		Attempt: j.facts.attempt, Try: j.facts.try, Lap: j.decision.lap, Crashes: j.facts.crashes,
 		Reason: j.decision.reason, Wait: wait, Duration: j.took, Err: err,
 	}

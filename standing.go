@@ -10,7 +10,7 @@ import (
 
 // begin lets the first messages of a session come. A queue that expires must be consumed by somebody now and then.
 func (d *dispatcher) begin(ctx context.Context) error {
-	if d.caps.Expires > 0 && d.halted() {
+	if d.stint.caps.Expires > 0 && d.consumer.halted() {
 		d.setPace(paceStanding)
 		return d.showUp(ctx)
 	}
@@ -21,7 +21,7 @@ func (d *dispatcher) begin(ctx context.Context) error {
 // nothing comes but a probe of the brake. The session stays attached.
 func (d *dispatcher) standStill(ctx context.Context) error {
 	d.listen(ctx)
-	if d.caps.SingleActive {
+	if d.stint.singleActive.pauseHandsOver() {
 		if again, err := d.endTurn(ctx); again || err != nil {
 			return err
 		}
@@ -29,18 +29,18 @@ func (d *dispatcher) standStill(ctx context.Context) error {
 	if err := d.giveBack(ctx); err != nil {
 		return err
 	}
-	if ready := d.outage.on(); ready != nil {
+	if ready := d.consumer.outage.on(); ready != nil {
 		return d.sitOut(ctx, ready)
 	}
-	if over := d.pause.on(); over != nil {
+	if over := d.consumer.pause.on(); over != nil {
 		_, err := d.stand(ctx, over, 0)
 		return err
 	}
-	released := d.brake.on()
+	released := d.consumer.brake.on()
 	if released == nil {
 		return d.flow(ctx, paceCareful)
 	}
-	due, err := d.stand(ctx, released, d.cfg.Brake.Probe)
+	due, err := d.stand(ctx, released, d.consumer.cfg.Brake.Probe)
 	if err != nil || !due {
 		return err
 	}
@@ -51,16 +51,16 @@ func (d *dispatcher) standStill(ctx context.Context) error {
 // handlers here must finish first. A pause, like a stop, still runs the message that is on its way: giving it back could
 // break the order. endTurn reports whether the dispatcher should check its state again.
 func (d *dispatcher) endTurn(ctx context.Context) (again bool, err error) {
-	if !d.halted() {
+	if !d.consumer.halted() {
 		d.setPace(paceCareful) // the flow may never have stopped
 		return true, nil
 	}
-	idle := d.slots.busy() == 0 // otherwise the last handler hands over, and later messages would run beside the next consumer
-	err = d.waitFor(d.waiting, len(d.hand), d.limit()+2*lateWait)
+	idle := d.consumer.slots.busy() == 0 // otherwise the last handler hands over, and later messages would run beside the next consumer
+	err = d.stint.waitFor(d.waiting, len(d.hand), d.consumer.limit()+2*lateWait)
 	if d.waiting.Err() != nil {
 		return true, ctx.Err()
 	}
-	if err != nil || !idle || d.outage.on() != nil || d.brake.on() != nil {
+	if err != nil || !idle || d.consumer.outage.on() != nil || d.consumer.brake.on() != nil {
 		return false, err
 	}
 	if j := d.arriving(ctx); j != nil {
@@ -101,8 +101,8 @@ func (d *dispatcher) stand(ctx context.Context, over <-chan struct{}, probe time
 			if err := d.showUp(ctx); err != nil {
 				return false, err
 			}
-		case <-d.session.Done():
-			return false, d.session.Err()
+		case <-d.stint.session.Done():
+			return false, d.stint.session.Err()
 		case <-d.waiting.Done():
 			return false, ctx.Err()
 		}
@@ -112,17 +112,17 @@ func (d *dispatcher) stand(ctx context.Context, over <-chan struct{}, probe time
 // lonely ticks for a consumer that stands still on a queue that the broker deletes when
 // nobody consumes it.
 func (d *dispatcher) lonely() (ticks <-chan time.Time, stop func()) {
-	if d.caps.Expires == 0 {
+	if d.stint.caps.Expires == 0 {
 		return nil, func() {}
 	}
-	t := time.NewTicker(max(d.caps.Expires/3, time.Millisecond))
+	t := time.NewTicker(max(d.stint.caps.Expires/3, time.Millisecond))
 	return t.C, t.Stop
 }
 
 // showUp consumes for a moment, and gives back what came. That can cost a message its place, so where a pause must keep the
 // order, the driver is asked for another way first.
 func (d *dispatcher) showUp(ctx context.Context) error {
-	if r, can := d.session.(broker.Renewer); can && d.caps.SingleActive {
+	if r, can := d.stint.session.(broker.Renewer); can && d.stint.singleActive.keepsOrder() {
 		if err := r.Renew(ctx); !errors.Is(err, broker.ErrUnsupported) {
 			return err
 		}
@@ -139,32 +139,32 @@ func (d *dispatcher) probeBrake(ctx context.Context, released <-chan struct{}) e
 	if err := d.consume(ctx, 1); err != nil {
 		return err
 	}
-	got, err := d.session.Receive(d.waiting)
+	got, err := d.stint.session.Receive(d.waiting)
 	if err != nil && d.waiting.Err() != nil {
 		return ctx.Err() // the brake was released, or the consumer paused
 	}
 	if err != nil {
 		return err
 	}
-	j := d.received(got)
-	if !d.caps.SingleActive {
-		err = d.steer(ctx, d.session.Pause)
+	j := d.stint.received(got)
+	if !d.stint.singleActive.pauseHandsOver() {
+		err = d.steer(ctx, d.stint.session.Pause)
 	}
 	if err != nil {
-		d.abandon(1)
+		d.stint.abandon(1)
 		return err
 	}
-	d.brake.letIn(got.Message())
+	d.consumer.brake.letIn(got.Message())
 	if err := d.take(ctx, j); err != nil {
 		return err
 	}
 	select {
-	case <-d.brake.probed:
+	case <-d.consumer.brake.probed:
 		return nil
 	case <-released:
 		return nil
-	case <-d.session.Done():
-		return d.session.Err()
+	case <-d.stint.session.Done():
+		return d.stint.session.Err()
 	case <-ctx.Done():
 		return ctx.Err()
 	}

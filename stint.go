@@ -1,6 +1,7 @@
 package holdfast
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,10 +19,11 @@ const (
 
 // stint is the consumer's work on one session.
 type stint struct {
-	*Consumer
-	session broker.Session
-	caps    broker.Capabilities
-	policy  Policy // the consumer's policy, fitted to the broker's own limit
+	consumer     *Consumer
+	singleActive singleActiveRules
+	session      broker.Session
+	caps         broker.Capabilities
+	policy       Policy // the consumer's policy, fitted to the broker's own limit
 
 	// over takes the first reason to end the stint that is not the session's
 	// own.
@@ -36,7 +38,7 @@ func (s *stint) serve(ctx context.Context, cut context.CancelFunc) error {
 	var stop context.CancelFunc
 	s.stopping, stop = context.WithCancel(ctx)
 	d, dispatched := newDispatcher(s), make(chan struct{})
-	s.wg.Go(func() { defer close(dispatched); d.dispatch(s.stopping) })
+	s.consumer.wg.Go(func() { defer close(dispatched); d.dispatch(s.stopping) })
 	err := s.watch(ctx)
 	stop()
 	if err == nil {
@@ -45,10 +47,10 @@ func (s *stint) serve(ctx context.Context, cut context.CancelFunc) error {
 		s.handBackUnread()
 	}
 	patience := callTimeout
-	if s.copies.barred() {
+	if s.consumer.copies.barred() {
 		patience = lastWait
 	}
-	closing, cancel := context.WithTimeout(s.last, patience)
+	closing, cancel := context.WithTimeout(s.consumer.last, patience)
 	defer cancel()
 	return errors.Join(err, s.session.Close(closing))
 }
@@ -68,13 +70,13 @@ func (s *stint) watch(ctx context.Context) error {
 		case err := <-s.over:
 			return err
 		case <-look.C:
-			s.copies.look()
+			s.consumer.copies.look()
 			s.makeWay()
 		case <-probe.C:
 			if err := s.probe(ctx); err != nil {
 				return err
 			}
-			s.status.update(func(h *Health) { h.ProvenAt, h.TurnAt = time.Now(), time.Now() })
+			s.consumer.status.update(func(h *Health) { h.ProvenAt, h.TurnAt = time.Now(), time.Now() })
 		}
 	}
 }
@@ -98,16 +100,16 @@ func (s *stint) probe(ctx context.Context) error {
 // Where the broker serves one consumer at a time, a pause would let the next one
 // begin beside the handlers that still run here. There the last handler hands over.
 func (s *stint) drain(d *dispatcher, dispatched <-chan struct{}, cut context.CancelFunc) {
-	s.status.set(StateStopping, nil)
-	s.event(Event{Kind: EventStopping})
-	if s.caps.SingleActive {
+	s.consumer.status.set(StateStopping, nil)
+	s.consumer.event(Event{Kind: EventStopping})
+	if s.singleActive.pauseHandsOver() {
 		select {
 		case <-dispatched:
-		case <-s.work.Done():
+		case <-s.consumer.work.Done():
 		}
 	}
-	if !s.caps.SingleActive || s.slots.busy() == 0 && !d.lastTurn() {
-		pausing, cancel := context.WithTimeout(s.last, callTimeout)
+	if !s.singleActive.pauseHandsOver() || s.consumer.slots.busy() == 0 && !d.lastTurn() {
+		pausing, cancel := context.WithTimeout(s.consumer.last, callTimeout)
 		defer cancel()
 		if s.session.Pause(pausing) != nil && s.session.Err() != nil {
 			cut()
@@ -116,11 +118,11 @@ func (s *stint) drain(d *dispatcher, dispatched <-chan struct{}, cut context.Can
 	}
 	select {
 	case <-dispatched:
-	case <-s.work.Done():
+	case <-s.consumer.work.Done():
 	}
 	if !s.settleRest() {
 		s.cutOff()
-	} else if s.draws() {
+	} else if s.singleActive.draws() {
 		s.handBackUnread()
 		s.settleRest()
 	}
@@ -128,13 +130,13 @@ func (s *stint) drain(d *dispatcher, dispatched <-chan struct{}, cut context.Can
 
 // cutOff ends a stop whose grace period is over.
 func (s *stint) cutOff() {
-	stuck, _, _ := s.copies.health()
-	s.event(Event{Kind: EventGraceExpired, Text: fmt.Sprintf("%d handlers run, and %d messages wait for a copy", s.slots.calls(), stuck)})
+	stuck, _, _ := s.consumer.copies.health()
+	s.consumer.event(Event{Kind: EventGraceExpired, Text: fmt.Sprintf("%d handlers run, and %d messages wait for a copy", s.consumer.slots.calls(), stuck)})
 	s.idleWithin(lastWait / 4)
-	if s.caps.SingleActive {
+	if s.singleActive.pauseHandsOver() {
 		s.handOver() // or the messages that go back would come here again
 	}
-	for _, left := range s.slots.list() {
+	for _, left := range s.consumer.slots.list() {
 		if j := left.leave(); j != nil {
 			j.putBack() // or the end of the session charges it with a crash at every deploy
 		}
@@ -148,7 +150,7 @@ func (s *stint) cutOff() {
 func (s *stint) settleRest() bool {
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
-	settled := s.ledger.downTo(0)
+	settled := s.consumer.ledger.downTo(0)
 	select {
 	case <-settled:
 		return true
@@ -157,14 +159,14 @@ func (s *stint) settleRest() bool {
 	for {
 		select {
 		case <-settled:
-			return s.work.Err() == nil // false if they only ended because the grace period did
+			return s.consumer.work.Err() == nil // false if they only ended because the grace period did
 		case <-s.session.Done():
 			return true
-		case <-s.work.Done():
+		case <-s.consumer.work.Done():
 			return false
 		case <-look.C:
-			s.copies.look()
-			s.ledger.stir()
+			s.consumer.copies.look()
+			s.consumer.ledger.stir()
 		}
 	}
 }
@@ -174,13 +176,13 @@ func (s *stint) idleWithin(d time.Duration) bool {
 	late := time.NewTimer(d)
 	defer late.Stop()
 	select {
-	case <-s.ledger.downTo(0):
+	case <-s.consumer.ledger.downTo(0):
 		return true
 	case <-s.session.Done():
 		return true
 	case <-late.C:
 		return false
-	case <-s.last.Done():
+	case <-s.consumer.last.Done():
 		return false
 	}
 }
@@ -196,9 +198,9 @@ func (s *stint) end(err error) {
 // makeWay wakes the waiters that need not wait for stuck copies. It also wakes the dispatcher if those copies crowd its
 // prefetch, unless it is halted. A halted dispatcher has no room to make, and each nudge would restart its timers.
 func (s *stint) makeWay() {
-	s.ledger.stir()
-	if s.copies.crowded() && !s.halted() {
-		s.nudge()
+	s.consumer.ledger.stir()
+	if s.consumer.copies.crowded() && !s.consumer.halted() {
+		s.consumer.nudge()
 	}
 }
 
@@ -206,19 +208,19 @@ func (s *stint) makeWay() {
 func (s *stint) notice(n broker.Notice) {
 	switch n.Kind {
 	case broker.NoticeBlocked:
-		s.copies.block(true)
-		s.status.update(func(h *Health) { h.Blocked = or(n.Text, "no reason given") })
-		s.event(Event{Kind: EventBlocked, Text: n.Text})
+		s.consumer.copies.block(true)
+		s.consumer.status.update(func(h *Health) { h.Blocked = cmp.Or(n.Text, "no reason given") })
+		s.consumer.event(Event{Kind: EventBlocked, Text: n.Text})
 	case broker.NoticeUnblocked:
-		s.copies.block(false)
-		s.status.update(func(h *Health) { h.Blocked = "" })
-		s.event(Event{Kind: EventUnblocked})
+		s.consumer.copies.block(false)
+		s.consumer.status.update(func(h *Health) { h.Blocked = "" })
+		s.consumer.event(Event{Kind: EventUnblocked})
 	case broker.NoticeReplyUnrouted:
-		s.event(Event{Kind: EventReplyLost, Text: n.Text})
+		s.consumer.event(Event{Kind: EventReplyLost, Text: n.Text})
 	case broker.NoticeReturned:
-		s.event(Event{Kind: EventHoldEnded, CaptureID: n.Text})
+		s.consumer.event(Event{Kind: EventHoldEnded, CaptureID: n.Text})
 	case broker.NoticeWarning:
-		s.event(Event{Kind: EventWarning, Text: n.Text})
+		s.consumer.event(Event{Kind: EventWarning, Text: n.Text})
 	}
 }
 
@@ -228,7 +230,7 @@ func (s *stint) waitFor(ctx context.Context, n int, most time.Duration) error {
 	patience := time.NewTimer(most)
 	defer patience.Stop()
 	select {
-	case <-s.ledger.downTo(int64(n)):
+	case <-s.consumer.ledger.downTo(int64(n)):
 		return nil
 	case <-patience.C:
 		return nil
@@ -243,7 +245,7 @@ func (s *stint) waitFor(ctx context.Context, n int, most time.Duration) error {
 // the session gives them back.
 func (s *stint) abandon(n int) {
 	for range n {
-		s.ledger.settled(broker.FateRelease)
+		s.consumer.ledger.settled(broker.FateRelease)
 	}
 }
 
@@ -251,7 +253,7 @@ func (s *stint) abandon(n int) {
 // After its settlement the broker would send one more message here: that one would
 // come back as a redelivery, and lose its place on a queue that keeps no count.
 func (s *stint) handOver() {
-	ctx, cancel := context.WithTimeout(s.last, callTimeout)
+	ctx, cancel := context.WithTimeout(s.consumer.last, callTimeout)
 	defer cancel()
 	_ = s.session.Pause(ctx) // a session that cannot pause has ended, and so hands over
 }
@@ -272,13 +274,13 @@ func (s *stint) sleepBetweenTries(d time.Duration) bool {
 }
 
 func (s *stint) received(got broker.Delivery) *job {
-	s.ledger.received()
+	s.consumer.ledger.received()
 	j := &job{stint: s, d: got, known: got.Facts()}
 	m := got.Message()
 	// A message with our capture was delivered before, whatever the broker says.
 	m.Redelivered = m.Redelivered || j.known.Redelivered || j.known.Crashes > 0 || j.known.Capture != nil
 	if err := j.known.CaptureErr; err != nil {
-		s.tellBadCapture(m, err)
+		s.consumer.tellBadCapture(m, err)
 	}
 	j.facts = factsOf(m, j.known, s.caps)
 	j.after = j.facts.early
@@ -288,11 +290,11 @@ func (s *stint) received(got broker.Delivery) *job {
 // handBackUnread is [dispatcher.handBack] for messages that the dispatcher will not receive, because it has ended or a
 // handler has kept its goroutine.
 func (s *stint) handBackUnread() {
-	if !s.draws() && !s.stamps() || !s.canPutBack() {
+	if !s.singleActive.draws() && !s.stamps() || !s.canPutBack() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.last, callTimeout)
-	s.wg.Go(func() { // a settlement can block until the session is closed
+	ctx, cancel := context.WithTimeout(s.consumer.last, callTimeout)
+	s.consumer.wg.Go(func() { // a settlement can block until the session is closed
 		defer cancel()
 		s.handOver()
 		for {
@@ -317,7 +319,7 @@ func (s *stint) spare(j *job) {
 
 // draws reports whether messages keep coming during a stop. A single active consumer stays until its last
 // handler returns, and each handler before that one makes room for a message.
-func (s *stint) draws() bool { return s.caps.SingleActive && s.cfg.Concurrency > 1 }
+func (r singleActiveRules) draws() bool { return r.enabled && r.consumer.cfg.Concurrency > 1 }
 
 // stamps reports whether only a copy can spare a message the charge for going back.
 func (s *stint) stamps() bool { return !s.caps.FreeRelease && s.caps.Stamp && !s.caps.Attempts }
@@ -325,5 +327,38 @@ func (s *stint) stamps() bool { return !s.caps.FreeRelease && s.caps.Stamp && !s
 // canPutBack reports whether messages can be given back without a charge. If that needs a copy and the broker takes none,
 // they would wait for it instead of running.
 func (s *stint) canPutBack() bool {
-	return s.copies.taken() || !s.stamps()
+	return s.consumer.copies.taken() || !s.stamps()
+}
+
+// singleActiveRules answers all questions that depend on whether the broker serves one consumer of the queue at a time.
+// On such a queue, pausing the session activates the next consumer. Two rules follow: pause only when no handler runs,
+// and run a message that has arrived instead of requeueing it. The value is immutable, so any goroutine may use it.
+type singleActiveRules struct {
+	enabled  bool
+	consumer *Consumer
+}
+
+func newSingleActiveRules(c *Consumer, caps broker.Capabilities) singleActiveRules {
+	return singleActiveRules{enabled: caps.SingleActive, consumer: c}
+}
+
+// pauseHandsOver reports whether pausing the session activates the next consumer.
+func (r singleActiveRules) pauseHandsOver() bool { return r.enabled }
+
+// mayPauseNow reports whether the session can pause without the next consumer starting beside a running handler.
+func (r singleActiveRules) mayPauseNow() bool { return !r.enabled || r.consumer.slots.busy() == 0 }
+
+// keepsOrder reports whether requeues must be avoided, because the next consumer could overtake a requeued message.
+func (r singleActiveRules) keepsOrder() bool { return r.enabled }
+
+// handOverDue reports whether the last handler should hand the queue over, because the consumer is stopping or halted.
+func (r singleActiveRules) handOverDue(stopCtx context.Context) bool {
+	return r.enabled && (stopCtx.Err() != nil || r.consumer.halted())
+}
+
+func (r singleActiveRules) warnIfConcurrent() {
+	if n := r.consumer.cfg.Concurrency; r.enabled && n > 1 {
+		r.consumer.event(Event{Kind: EventWarning, Text: fmt.Sprintf("the queue has a single active consumer, and %d handlers run at once: its order is lost, "+
+			"and a message that crashes the process is parked with those that ran beside it; set Concurrency to 1", n)})
+	}
 }

@@ -27,7 +27,7 @@ type Span interface {
 
 // trace begins the span of a job and returns the handler's context, derived from base.
 func (j *job) trace(base context.Context) (ctx context.Context) {
-	if j.stint.cfg.Tracer == nil {
+	if j.stint.consumer.cfg.Tracer == nil {
 		return base
 	}
 	defer func() {
@@ -39,7 +39,7 @@ func (j *job) trace(base context.Context) (ctx context.Context) {
 	if c := j.known.Capture; c != nil {
 		earlier = c.Trace
 	}
-	ctx, j.span = j.stint.cfg.Tracer.Start(base, j.d.Message(), earlier)
+	ctx, j.span = j.stint.consumer.cfg.Tracer.Start(base, j.d.Message(), earlier)
 	if ctx == nil {
 		return base
 	}

@@ -73,14 +73,14 @@ func (d *dispatcher) takeTurn(ctx context.Context) (leave func(), err error) {
 		return func() {}, nil
 	}
 	select {
-	case d.turn.taken <- struct{}{}:
-		if d.turn.shared() {
+	case d.consumer.turn.taken <- struct{}{}:
+		if d.consumer.turn.shared() {
 			sleep(ctx, wayWait)
 		}
-		return func() { <-d.turn.taken }, nil
+		return func() { <-d.consumer.turn.taken }, nil
 	default:
 	}
-	if !d.canPutBack() {
+	if !d.stint.canPutBack() {
 		return func() {}, nil
 	}
 	if err := d.takeInHand(ctx); err != nil {
@@ -98,13 +98,13 @@ func (d *dispatcher) awaitTurn(ctx context.Context) error {
 	late := time.NewTimer(2*aloneFor + wayWait)
 	defer late.Stop()
 	select {
-	case d.turn.taken <- struct{}{}:
-		<-d.turn.taken
+	case d.consumer.turn.taken <- struct{}{}:
+		<-d.consumer.turn.taken
 		return nil
 	case <-late.C:
 		return nil
-	case <-d.session.Done():
-		return d.session.Err()
+	case <-d.stint.session.Done():
+		return d.stint.session.Err()
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -14,15 +14,15 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
 
-// pair are two consumers of a queue that serves one at a time.
-type pair struct {
+// consumerPair are two consumers of a queue that serves one at a time.
+type consumerPair struct {
 	running [2]atomic.Int32
 	both    atomic.Int32 // handlers that ran beside one of the other consumer
 	ill     atomic.Int32 // how many handlers will fail
 	calls   atomic.Int32
 }
 
-func (p *pair) handler(i int) holdfast.Handler {
+func (p *consumerPair) handler(i int) holdfast.Handler {
 	return func(context.Context, *holdfast.Message) error {
 		if p.ill.Add(-1) >= 0 {
 			return holdfast.Park(errors.New("ill"))
@@ -37,7 +37,7 @@ func (p *pair) handler(i int) holdfast.Handler {
 	}
 }
 
-func (p *pair) want(tr *trial) {
+func (p *consumerPair) want(tr *fixture) {
 	tr.Helper()
 	if n := p.both.Load(); n > 0 {
 		tr.Errorf("%d handlers ran beside one of the other consumer", n)
@@ -45,10 +45,10 @@ func (p *pair) want(tr *trial) {
 }
 
 // other runs the second one during f.
-func (p *pair) other(tr *trial, cfg holdfast.ConsumerConfig, f func()) {
+func (p *consumerPair) other(tr *fixture, cfg holdfast.ConsumerConfig, f func()) {
 	tr.Helper()
 	cfg.Handler = p.handler(1)
-	stop, ended := alone(tr.T, tr.broker.Peer(), cfg)
+	stop, ended := startConsumer(tr.T, tr.broker.Peer(), cfg)
 	f()
 	stop()
 	if err := <-ended; err != nil {
@@ -56,41 +56,41 @@ func (p *pair) other(tr *trial, cfg holdfast.ConsumerConfig, f func()) {
 	}
 }
 
-// TestAPauseOfAnActiveConsumer lets the next one begin once none of its handlers runs, and begins none after that.
-func TestAPauseOfAnActiveConsumer(t *testing.T) {
+// TestSingleActivePauseWaitsForHandlers lets the next one begin once none of its handlers runs, and begins none after that.
+func TestSingleActivePauseWaitsForHandlers(t *testing.T) {
 	t.Parallel()
 	for concurrency := range 3 {
-		var p pair
+		var p consumerPair
 		cfg := holdfast.ConsumerConfig{Concurrency: concurrency + 1}
 		mine := cfg
 		mine.Handler = p.handler(0)
-		tryAfter(t, mine, func(tr *trial) { tr.redeclare(membroker.SingleActive) }, func(tr *trial) {
+		withConsumerAfter(t, mine, func(tr *fixture) { tr.redeclare(membroker.SingleActive) }, func(tr *fixture) {
 			p.other(tr, cfg, func() {
 				tr.publish(bodies(50)...)
-				tr.pass(2500 * time.Millisecond)
+				tr.advance(2500 * time.Millisecond)
 				tr.consumer.Pause()
-				tr.pass(time.Minute)
+				tr.advance(time.Minute)
 			})
 			p.want(tr)
 		})
 	}
 }
 
-// TestAProbeOfAnActiveConsumer runs beside nobody else's message.
-func TestAProbeOfAnActiveConsumer(t *testing.T) {
+// TestSingleActiveBrakeProbe runs beside nobody else's message.
+func TestSingleActiveBrakeProbe(t *testing.T) {
 	t.Parallel()
-	var p pair
+	var p consumerPair
 	p.ill.Store(7)
 	cfg := holdfast.ConsumerConfig{Brake: brake.Config{Share: 0.5, Min: 7, Probe: time.Minute}, Handler: p.handler(0)}
-	tryAfter(t, cfg, func(tr *trial) { tr.redeclare(membroker.SingleActive) }, func(tr *trial) {
+	withConsumerAfter(t, cfg, func(tr *fixture) { tr.redeclare(membroker.SingleActive) }, func(tr *fixture) {
 		tr.publish(bodies(7)...)
-		p.other(tr, holdfast.ConsumerConfig{}, func() { tr.pass(2 * time.Minute) }) // it empties the queue
+		p.other(tr, holdfast.ConsumerConfig{}, func() { tr.advance(2 * time.Minute) }) // it empties the queue
 		if tr.consumer.Health().Braked == "" {
 			tr.Fatal("the brake is not on")
 		}
 		p.other(tr, holdfast.ConsumerConfig{}, func() {
 			tr.publish(bodies(10)...)
-			tr.pass(time.Minute)
+			tr.advance(time.Minute)
 		})
 		if tr.consumer.Health().Braked != "" {
 			tr.Error("there was no probe")
@@ -99,51 +99,51 @@ func TestAProbeOfAnActiveConsumer(t *testing.T) {
 	})
 }
 
-// leisurely is a broker that hears of a settlement after a while, and sends the next message then.
-type leisurely struct{ broker.Broker }
+// slowAckBroker is a broker that hears of a settlement after a while, and sends the next message then.
+type slowAckBroker struct{ broker.Broker }
 
 const leisure = 90 * time.Millisecond
 
-type leisurelySession struct{ broker.Session }
+type slowAckSession struct{ broker.Session }
 
-type leisurelyDelivery struct{ broker.Delivery }
+type slowAckDelivery struct{ broker.Delivery }
 
-func (b leisurely) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (b slowAckBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := b.Broker.Open(ctx, sub)
-	return leisurelySession{s}, err
+	return slowAckSession{s}, err
 }
 
-func (s leisurelySession) Pause(ctx context.Context) error {
+func (s slowAckSession) Pause(ctx context.Context) error {
 	time.Sleep(leisure)
 	return s.Session.Pause(ctx)
 }
 
-func (s leisurelySession) Receive(ctx context.Context) (broker.Delivery, error) {
+func (s slowAckSession) Receive(ctx context.Context) (broker.Delivery, error) {
 	d, err := s.Session.Receive(ctx)
-	return leisurelyDelivery{d}, err
+	return slowAckDelivery{d}, err
 }
 
-func (d leisurelyDelivery) Settle(s broker.Settlement, done func(error)) {
+func (d slowAckDelivery) Settle(s broker.Settlement, done func(error)) {
 	time.AfterFunc(leisure, func() { d.Delivery.Settle(s, done) })
 }
 
-// TestRoomOfAnActiveConsumer: it makes room beside messages whose copies wait, and the next one begins then.
-func TestRoomOfAnActiveConsumer(t *testing.T) {
+// TestSingleActivePrefetchRenewal: it makes room beside messages whose copies wait, and the next one begins then.
+func TestSingleActivePrefetchRenewal(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New()}
+		tr := &fixture{T: t, broker: membroker.New()}
 		tr.broker.DeclareQueue(queue, membroker.SingleActive)
 		tr.broker.RefuseCopies(1000)
-		var p pair
+		var p consumerPair
 		p.ill.Store(2)
-		stop, ended := alone(t, leisurely{tr.broker}, holdfast.ConsumerConfig{Concurrency: 3, Handler: p.handler(0)})
+		stop, ended := startConsumer(t, slowAckBroker{tr.broker}, holdfast.ConsumerConfig{Concurrency: 3, Handler: p.handler(0)})
 		p.other(tr, holdfast.ConsumerConfig{}, func() {
 			tr.publish(bodies(100)...)
-			tr.pass(10 * time.Minute)
+			tr.advance(10 * time.Minute)
 		})
 		p.want(tr)
 		tr.broker.RefuseCopies(0)
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		stop()
 		if err := <-ended; err != nil {
 			t.Error(err)
@@ -152,9 +152,9 @@ func TestRoomOfAnActiveConsumer(t *testing.T) {
 	})
 }
 
-// slowCopies is a [leisurely] broker that takes long to confirm a copy. The original counts as settled when its
+// slowCopiesBroker is a [leisurely] broker that takes long to confirm a copy. The original counts as settled when its
 // acknowledgement is sent.
-type slowCopies struct {
+type slowCopiesBroker struct {
 	broker.Broker
 	takes time.Duration
 }
@@ -169,8 +169,8 @@ type slowCopiesDelivery struct {
 	takes time.Duration
 }
 
-func (b slowCopies) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
-	s, err := leisurely{b.Broker}.Open(ctx, sub)
+func (b slowCopiesBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+	s, err := slowAckBroker{b.Broker}.Open(ctx, sub)
 	return slowCopiesSession{s, b.takes}, err
 }
 
@@ -196,21 +196,21 @@ func (d slowCopiesDelivery) Settle(s broker.Settlement, done func(error)) {
 	})
 }
 
-// TestALateCopyOfAnActiveConsumer: a copy that is confirmed just before the consumer makes room draws one more message.
-func TestALateCopyOfAnActiveConsumer(t *testing.T) {
+// TestSingleActiveLateConfirm: a copy that is confirmed just before the consumer makes room draws one more message.
+func TestSingleActiveLateConfirm(t *testing.T) {
 	t.Parallel()
 	for takes := 1025 * time.Millisecond; takes < 3*time.Second; takes += 50 * time.Millisecond {
 		t.Run(takes.String(), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				tr := &trial{T: t, broker: membroker.New()}
+				tr := &fixture{T: t, broker: membroker.New()}
 				tr.broker.DeclareQueue(queue, membroker.SingleActive)
-				var p pair
+				var p consumerPair
 				p.ill.Store(1)
-				stop, ended := alone(t, slowCopies{tr.broker, takes}, holdfast.ConsumerConfig{Handler: p.handler(0)})
+				stop, ended := startConsumer(t, slowCopiesBroker{tr.broker, takes}, holdfast.ConsumerConfig{Handler: p.handler(0)})
 				p.other(tr, holdfast.ConsumerConfig{}, func() {
 					tr.publish(bodies(5)...)
-					tr.pass(time.Minute)
+					tr.advance(time.Minute)
 				})
 				p.want(tr)
 				stop()
@@ -223,15 +223,15 @@ func TestALateCopyOfAnActiveConsumer(t *testing.T) {
 	}
 }
 
-// TestALateCopyAtTheStopOfAnActiveConsumer: the message that it draws must run here. If it went back, the next consumer
+// TestSingleActiveLateConfirmAtStop: the message that it draws must run here. If it went back, the next consumer
 // would overtake it.
-func TestALateCopyAtTheStopOfAnActiveConsumer(t *testing.T) {
+func TestSingleActiveLateConfirmAtStop(t *testing.T) {
 	t.Parallel()
 	for takes := 25 * time.Millisecond; takes < 500*time.Millisecond; takes += 50 * time.Millisecond {
 		t.Run(takes.String(), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				tr := &trial{T: t, broker: membroker.New()}
+				tr := &fixture{T: t, broker: membroker.New()}
 				tr.broker.DeclareQueue(queue, membroker.SingleActive)
 				tr.publish(bodies(3)...)
 				cfg := holdfast.ConsumerConfig{Handler: func(_ context.Context, m *holdfast.Message) error {
@@ -240,8 +240,8 @@ func TestALateCopyAtTheStopOfAnActiveConsumer(t *testing.T) {
 					}
 					return holdfast.Park(errors.New("ill"))
 				}}
-				for _, b := range []broker.Broker{slowCopies{tr.broker, takes}, tr.broker.Peer()} {
-					stop, ended := alone(t, b, cfg)
+				for _, b := range []broker.Broker{slowCopiesBroker{tr.broker, takes}, tr.broker.Peer()} {
+					stop, ended := startConsumer(t, b, cfg)
 					synctest.Wait()
 					stop()
 					if err := <-ended; err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
 
-type responderTrial struct {
+type responderFixture struct {
 	*testing.T
 	broker *membroker.Broker
 	r      *holdfast.Consumer
@@ -24,10 +24,10 @@ type responderTrial struct {
 	kinds map[holdfast.EventKind]int
 }
 
-func respond(t *testing.T, policy holdfast.Policy, handler func(context.Context, *holdfast.Message) (*holdfast.Reply, error), f func(*responderTrial)) {
+func withResponder(t *testing.T, policy holdfast.Policy, handler func(context.Context, *holdfast.Message) (*holdfast.Reply, error), f func(*responderFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &responderTrial{T: t, broker: membroker.New(), kinds: map[holdfast.EventKind]int{}}
+		tr := &responderFixture{T: t, broker: membroker.New(), kinds: map[holdfast.EventKind]int{}}
 		tr.broker.DeclareQueue(queue)
 		tr.broker.DeclareQueue("caller")
 		r, err := holdfast.NewConsumer(tr.broker, holdfast.ConsumerConfig{
@@ -58,7 +58,7 @@ func respond(t *testing.T, policy holdfast.Policy, handler func(context.Context,
 	})
 }
 
-func (tr *responderTrial) ask(replyTo string) {
+func (tr *responderFixture) ask(replyTo string) {
 	tr.Helper()
 	m := &broker.Message{ID: "q", Body: []byte("?"), ReplyTo: replyTo, CorrelationID: "c-1"}
 	if err := tr.broker.Publish(tr.Context(), broker.Target{Queue: queue}, m); err != nil {
@@ -74,7 +74,7 @@ func answerRequest(context.Context, *holdfast.Message) (*holdfast.Reply, error) 
 
 func TestResponderAnswers(t *testing.T) {
 	t.Parallel()
-	respond(t, holdfast.Policy{}, answerRequest, func(tr *responderTrial) {
+	withResponder(t, holdfast.Policy{}, answerRequest, func(tr *responderFixture) {
 		tr.ask("caller")
 		got := tr.broker.Messages("caller")
 		if len(got) != 1 || string(got[0].Message.Body) != "!" || got[0].Message.CorrelationID != "c-1" {
@@ -86,7 +86,7 @@ func TestResponderAnswers(t *testing.T) {
 func TestResponderWhoseCallerIsGone(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"nobody", ""} {
-		respond(t, holdfast.Policy{}, answerRequest, func(tr *responderTrial) {
+		withResponder(t, holdfast.Policy{}, answerRequest, func(tr *responderFixture) {
 			tr.ask(address)
 			if b := tr.r.Books(); b.Done != 1 || tr.kinds[holdfast.EventReplyLost] != 1 {
 				tr.Errorf("books %+v, events %v", b, tr.kinds)
@@ -100,7 +100,7 @@ func TestResponderParkIsARetry(t *testing.T) {
 	handler := func(context.Context, *holdfast.Message) (*holdfast.Reply, error) {
 		return nil, holdfast.Park(errors.New("no"))
 	}
-	respond(t, holdfast.Policy{}, handler, func(tr *responderTrial) {
+	withResponder(t, holdfast.Policy{}, handler, func(tr *responderFixture) {
 		tr.ask("caller")
 		b := tr.r.Books()
 		if b.Delayed != 4 || b.Parked != 1 || tr.kinds[holdfast.EventParkIgnored] != 5 {
@@ -115,7 +115,7 @@ func TestResponderParkIsARetry(t *testing.T) {
 
 func TestAReplyThatCanNeverBeSentParksItsRequest(t *testing.T) {
 	t.Parallel()
-	respond(t, short(), answerRequest, func(tr *responderTrial) {
+	withResponder(t, shortPolicy(), answerRequest, func(tr *responderFixture) {
 		tr.ask("not-allowed")
 		p := tr.broker.Messages(queue + ".parked")
 		if b := tr.r.Books(); b.Delayed != 0 || b.Parked != 1 || len(p) != 1 || !strings.Contains(p[0].Capture.Error, "not supported") {

@@ -27,60 +27,60 @@ func (b Books) Balanced() bool {
 	return b.Received == b.Done+b.Delayed+b.Held+b.Parked+b.Discarded+b.Released+b.InFlight
 }
 
-// ledger keeps the books. It uses one lock instead of an atomic per count, so that readers always see them balance.
-type ledger struct {
-	mu    sync.Mutex
-	books Books
+// deliveryCounts keeps the books. It uses one lock instead of an atomic per count, so that readers always see them balance.
+type deliveryCounts struct {
+	mu     sync.Mutex
+	counts Books
 
-	// aside counts the deliveries in flight that only wait for the broker to accept their copies. Waiters ignore them.
-	aside func() int
+	// stuckCopies counts the deliveries in flight that only wait for the broker to accept their copies. Waiters ignore them.
+	stuckCopies func() int
 
-	waiters []waiter
+	waiters []inFlightWaiter
 }
 
-// waiter waits until the number of deliveries in flight is down to most.
-type waiter struct {
-	most int64
-	idle chan struct{}
+// inFlightWaiter waits until the number of deliveries in flight is down to most.
+type inFlightWaiter struct {
+	limit   int64
+	reached chan struct{}
 }
 
-func (l *ledger) received() {
+func (l *deliveryCounts) addReceived() {
 	l.mu.Lock()
-	l.books.Received++
-	l.books.InFlight++
+	l.counts.Received++
+	l.counts.InFlight++
 	l.mu.Unlock()
 }
 
-func (l *ledger) settled(f broker.Fate) {
+func (l *deliveryCounts) addSettled(f broker.Fate) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.books.InFlight--
-	*l.books.count(f)++
-	l.wake()
+	l.counts.InFlight--
+	*l.counts.counterFor(f)++
+	l.wakeLocked()
 }
 
-// stir checks the waiters again. Call it when aside may have grown.
-func (l *ledger) stir() {
+// recheckWaiters checks the waiters again. Call it when aside may have grown.
+func (l *deliveryCounts) recheckWaiters() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.wake()
+	l.wakeLocked()
 }
 
-func (l *ledger) wake() {
+func (l *deliveryCounts) wakeLocked() {
 	if len(l.waiters) == 0 {
 		return
 	}
-	awaited := l.books.InFlight - int64(l.aside())
-	l.waiters = slices.DeleteFunc(l.waiters, func(w waiter) bool {
-		if awaited > w.most {
+	awaited := l.counts.InFlight - int64(l.stuckCopies())
+	l.waiters = slices.DeleteFunc(l.waiters, func(w inFlightWaiter) bool {
+		if awaited > w.limit {
 			return false
 		}
-		close(w.idle)
+		close(w.reached)
 		return true
 	})
 }
 
-func (b *Books) count(f broker.Fate) *int64 {
+func (b *Books) counterFor(f broker.Fate) *int64 {
 	switch f {
 	case broker.FateDone:
 		return &b.Done
@@ -97,19 +97,19 @@ func (b *Books) count(f broker.Fate) *int64 {
 	}
 }
 
-func (l *ledger) read() Books {
+func (l *deliveryCounts) snapshot() Books {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.books
+	return l.counts
 }
 
-// downTo returns a channel that is closed when at most n deliveries are in flight, not counting those that wait for the
+// whenInFlightAtMost returns a channel that is closed when at most n deliveries are in flight, not counting those that wait for the
 // broker to accept copies again.
-func (l *ledger) downTo(n int64) <-chan struct{} {
+func (l *deliveryCounts) whenInFlightAtMost(n int64) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	idle := make(chan struct{})
-	l.waiters = append(l.waiters, waiter{n, idle})
-	l.wake()
+	l.waiters = append(l.waiters, inFlightWaiter{n, idle})
+	l.wakeLocked()
 	return idle
 }

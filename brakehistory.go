@@ -10,24 +10,24 @@ import (
 )
 
 const (
-	maxPeriods     = 256
-	shortestPeriod = time.Second
+	maxHistoryBuckets = 256
+	minBucketWidth    = time.Second
 )
 
 // brakeHistory counts fates by the time of each message's first attempt. The brake's window alone
 // misjudges a batch: its successes have left the window when its failures reach the end of the ladder.
 type brakeHistory struct {
-	periods []period // oldest first; idle times have none
+	buckets []historyBucket // oldest first; idle times have none
 }
 
-// period counts the messages whose first attempt was between from and to.
-type period struct {
-	from, to                 time.Time
-	begun, succeeded, parked int64
+// historyBucket counts the messages whose first attempt was between from and to.
+type historyBucket struct {
+	from, to                   time.Time
+	started, succeeded, parked int64
 }
 
 func newBrakeHistory() brakeHistory {
-	return brakeHistory{periods: make([]period, 0, maxPeriods)}
+	return brakeHistory{buckets: make([]historyBucket, 0, maxHistoryBuckets)}
 }
 
 // add counts a fate. began is zero on a first attempt.
@@ -37,7 +37,7 @@ func (h *brakeHistory) add(fate broker.Fate, began, now time.Time) {
 	}
 	p := h.current(now)
 	if began.IsZero() {
-		p.begun++
+		p.started++
 	} else if since := h.since(began); len(since) > 0 {
 		p = &since[0]
 	}
@@ -53,56 +53,56 @@ func (h *brakeHistory) add(fate broker.Fate, began, now time.Time) {
 // healthySince reports whether at most share of the messages that began at t or later have failed.
 // Those that are still retried count as failed, so a bad deploy shows before its first message is parked.
 func (h *brakeHistory) healthySince(t time.Time, share float64) bool {
-	var sum period
+	var sum historyBucket
 	for _, p := range h.since(t) {
 		sum.extend(p)
 	}
-	failed := max(sum.begun-sum.succeeded, sum.parked) // a parked message may have begun in another process
+	failed := max(sum.started-sum.succeeded, sum.parked) // a parked message may have begun in another process
 	return sum.succeeded > 0 && float64(failed) <= share*float64(failed+sum.succeeded)
 }
 
-func (h *brakeHistory) since(t time.Time) []period {
-	return h.periods[sort.Search(len(h.periods), func(i int) bool { return h.periods[i].to.After(t) }):]
+func (h *brakeHistory) since(t time.Time) []historyBucket {
+	return h.buckets[sort.Search(len(h.buckets), func(i int) bool { return h.buckets[i].to.After(t) }):]
 }
 
-func (h *brakeHistory) current(now time.Time) *period {
-	if n := len(h.periods); n == 0 || !now.Before(h.periods[n-1].to) {
-		if n == maxPeriods {
+func (h *brakeHistory) current(now time.Time) *historyBucket {
+	if n := len(h.buckets); n == 0 || !now.Before(h.buckets[n-1].to) {
+		if n == maxHistoryBuckets {
 			h.merge(now)
 		}
-		h.periods = append(h.periods, period{from: now, to: now.Add(shortestPeriod)})
+		h.buckets = append(h.buckets, historyBucket{from: now, to: now.Add(minBucketWidth)})
 	}
-	return &h.periods[len(h.periods)-1]
+	return &h.buckets[len(h.buckets)-1]
 }
 
 // merge joins the two neighbours that are shortest for their age, so the same memory serves a ladder of any length.
 func (h *brakeHistory) merge(now time.Time) {
 	best, least := 0, math.Inf(1)
-	for i := range len(h.periods) - 1 {
-		from := h.periods[i].from
-		if length := float64(h.periods[i+1].to.Sub(from)) / float64(now.Sub(from)); length < least {
+	for i := range len(h.buckets) - 1 {
+		from := h.buckets[i].from
+		if length := float64(h.buckets[i+1].to.Sub(from)) / float64(now.Sub(from)); length < least {
 			best, least = i, length
 		}
 	}
-	h.periods[best].extend(h.periods[best+1])
-	h.periods = slices.Delete(h.periods, best+1, best+2)
+	h.buckets[best].extend(h.buckets[best+1])
+	h.buckets = slices.Delete(h.buckets, best+1, best+2)
 }
 
-func (p *period) extend(next period) {
+func (p *historyBucket) extend(next historyBucket) {
 	p.to = next.to
-	p.begun += next.begun
+	p.started += next.started
 	p.succeeded += next.succeeded
 	p.parked += next.parked
 }
 
 // firstAttemptAt returns about when the message first ran, or zero if this is its first attempt.
 func (j *job) firstAttemptAt(now time.Time) time.Time {
-	f, policy := j.facts, j.stint.policy
+	f, policy := j.input, j.session.policy
 	if f.attempt <= 1 && f.lap == 0 {
 		return time.Time{}
 	}
-	_, replayed := j.d.Message().Headers[broker.HeaderReplayID]
-	if c := j.known.Capture; c != nil && !c.FirstFailedAt.IsZero() && !f.counted && !replayed {
+	_, replayed := j.delivery.Message().Headers[broker.HeaderReplayID]
+	if c := j.driverFacts.Capture; c != nil && !c.FirstFailedAt.IsZero() && !f.brokerCounts && !replayed {
 		return c.FirstFailedAt.Add(-j.took)
 	}
 	// A broker that counts attempts records no time, and a replay keeps the time of its original.

@@ -9,15 +9,15 @@ import (
 )
 
 func TestTheBrakeRemembersADayWithoutAllocating(t *testing.T) {
-	b, now := newBraking(brake.Config{Share: 0.5}.WithDefaults(), func() {}), time.Unix(1_700_000_000, 0)
+	b, now := newBrakeState(brake.Config{Share: 0.5}.WithDefaults(), func() {}), time.Unix(1_700_000_000, 0)
 	pass := func(d time.Duration, fate broker.Fate) {
 		for end := now.Add(d); now.Before(end); now = now.Add(5 * time.Second) {
-			b.rule(nil, fate, "", time.Time{}, now)
-			b.rule(nil, fate, "", time.Time{}, now)
+			b.record(nil, fate, "", time.Time{}, now)
+			b.record(nil, fate, "", time.Time{}, now)
 		}
 	}
-	if n := testing.AllocsPerRun(12, func() { pass(2*time.Hour, broker.FateDone) }); n != 0 || cap(b.history.periods) != maxPeriods {
-		t.Errorf("%v allocations, room for %d periods", n, cap(b.history.periods))
+	if n := testing.AllocsPerRun(12, func() { pass(2*time.Hour, broker.FateDone) }); n != 0 || cap(b.history.buckets) != maxHistoryBuckets {
+		t.Errorf("%v allocations, room for %d periods", n, cap(b.history.buckets))
 	}
 	deploy := now
 	pass(3*time.Hour, broker.FateDelay)

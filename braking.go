@@ -8,40 +8,40 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// braking is the brake of one consumer, over all its sessions.
-type braking struct {
-	cfg    brake.Config
-	mu     sync.Mutex
-	window *brake.Counter
-	braked string        // the fingerprint; empty while the brake is released
-	since  time.Time     // when the brake tripped
-	probe  *Message      // the one that was let in
-	nudge  func()        // makes the dispatcher look again
-	open   chan struct{} // closed at the release
-	probed chan struct{} // has a token once the probe has a fate
+// brakeState is the brake of one consumer, over all its sessions.
+type brakeState struct {
+	cfg            brake.Config
+	mu             sync.Mutex
+	window         *brake.Counter
+	trippedBy      string        // the fingerprint; empty while the brake is released
+	since          time.Time     // when the brake tripped
+	probe          *Message      // the one that was let in
+	wakeDispatcher func()        // makes the dispatcher look again
+	released       chan struct{} // closed at the release
+	probeDone      chan struct{} // has a token once the probe has a fate
 
 	history brakeHistory // outlasts a release, as the retries do
 }
 
-func newBraking(cfg brake.Config, nudge func()) *braking {
-	return &braking{cfg: cfg, window: brake.NewCounter(cfg), history: newBrakeHistory(), nudge: nudge, probed: make(chan struct{}, 1)}
+func newBrakeState(cfg brake.Config, nudge func()) *brakeState {
+	return &brakeState{cfg: cfg, window: brake.NewCounter(cfg), history: newBrakeHistory(), wakeDispatcher: nudge, probeDone: make(chan struct{}, 1)}
 }
 
-// ruled is the brake's decision about a fate.
-type ruled struct {
+// brakeDecision is the brake's decision about a fate.
+type brakeDecision struct {
 	withheld    bool // the message is released and not parked
 	tripped     bool
 	released    bool
 	fingerprint string
 }
 
-// rule counts the fate of m. While the brake is on, it withholds any message but the probe that would be parked.
+// record counts the fate of m. While the brake is on, it withholds any message but the probe that would be parked.
 // began is the time of m's first attempt, or zero if this is the first.
-func (b *braking) rule(m *Message, fate broker.Fate, fingerprint string, began, now time.Time) (r ruled) {
+func (b *brakeState) record(m *Message, fate broker.Fate, fingerprint string, began, now time.Time) (r brakeDecision) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.braked != "" {
-		return b.ruleBraked(m, fate)
+	if b.trippedBy != "" {
+		return b.recordWhileTripped(m, fate)
 	}
 	b.history.add(fate, began, now)
 	switch fate {
@@ -56,13 +56,13 @@ func (b *braking) rule(m *Message, fate broker.Fate, fingerprint string, began, 
 	if !b.window.Add(now, fingerprint) {
 		return r
 	}
-	b.braked, b.since, b.open = b.window.MostFrequent(), now, make(chan struct{})
-	b.nudge()
-	return ruled{withheld: true, tripped: true, fingerprint: b.braked}
+	b.trippedBy, b.since, b.released = b.window.MostFrequent(), now, make(chan struct{})
+	b.wakeDispatcher()
+	return brakeDecision{withheld: true, tripped: true, fingerprint: b.trippedBy}
 }
 
-func (b *braking) ruleBraked(m *Message, fate broker.Fate) (r ruled) {
-	r.fingerprint = b.braked
+func (b *brakeState) recordWhileTripped(m *Message, fate broker.Fate) (r brakeDecision) {
+	r.fingerprint = b.trippedBy
 	if m != b.probe {
 		r.withheld = fate == broker.FatePark
 		return r
@@ -71,93 +71,93 @@ func (b *braking) ruleBraked(m *Message, fate broker.Fate) (r ruled) {
 	if r.released = fate == broker.FateDone; r.released {
 		b.release()
 	}
-	b.probed <- struct{}{}
+	b.probeDone <- struct{}{}
 	return r
 }
 
 // release resets the counts: failures from before a fix say nothing about the time after it.
-func (b *braking) release() {
-	b.braked, b.since, b.probe = "", time.Time{}, nil
+func (b *brakeState) release() {
+	b.trippedBy, b.since, b.probe = "", time.Time{}, nil
 	b.window = brake.NewCounter(b.cfg)
-	close(b.open)
-	b.nudge()
+	close(b.released)
+	b.wakeDispatcher()
 }
 
-// releaseByHand releases the brake. It returns the fingerprint that tripped it, or "" if it was off.
-func (b *braking) releaseByHand() (fingerprint string) {
+// releaseManually releases the brake. It returns the fingerprint that tripped it, or "" if it was off.
+func (b *brakeState) releaseManually() (fingerprint string) {
 	if b == nil {
 		return ""
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if fingerprint = b.braked; fingerprint != "" {
+	if fingerprint = b.trippedBy; fingerprint != "" {
 		b.release()
 	}
 	return fingerprint
 }
 
-// on returns a channel that is closed at the release, or nil while the brake is
+// active returns a channel that is closed at the release, or nil while the brake is
 // not on.
-func (b *braking) on() <-chan struct{} {
+func (b *brakeState) active() <-chan struct{} {
 	if b == nil {
 		return nil
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.braked == "" {
+	if b.trippedBy == "" {
 		return nil
 	}
-	return b.open
+	return b.released
 }
 
 // state returns the fingerprint that tripped the brake, and when it did.
-func (b *braking) state() (fingerprint string, since time.Time) {
+func (b *brakeState) state() (fingerprint string, since time.Time) {
 	if b == nil {
 		return "", time.Time{}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.braked, b.since
+	return b.trippedBy, b.since
 }
 
-// letIn makes m the probe.
-func (b *braking) letIn(m *Message) {
+// setProbe makes m the probe.
+func (b *brakeState) setProbe(m *Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	select {
-	case <-b.probed: // left over from an earlier session
+	case <-b.probeDone: // left over from an earlier session
 	default:
 	}
 	b.probe = m
 }
 
-// askBrake lets the brake have its say on a fate that was decided.
-func (j *job) askBrake() {
-	b := j.stint.consumer.brake
-	if b == nil || j.ruled {
+// applyBrake lets the brake have its say on a fate that was decided.
+func (j *job) applyBrake() {
+	b := j.session.consumer.brake
+	if b == nil || j.brakeCounted {
 		return
 	}
-	j.ruled = true
+	j.brakeCounted = true
 	fingerprint := ""
 	if j.decision.fate == broker.FatePark {
 		fingerprint = fingerprintOf(j.cause)
 	}
 	now := time.Now()
-	r := b.rule(j.d.Message(), j.decision.fate, fingerprint, j.firstAttemptAt(now), now)
+	r := b.record(j.delivery.Message(), j.decision.fate, fingerprint, j.firstAttemptAt(now), now)
 	if r.tripped {
-		ev := j.event(EventBraked, b.cfg.Probe, j.cause)
+		ev := j.newEvent(EventBraked, b.cfg.Probe, j.cause)
 		ev.Fingerprint = r.fingerprint
 		ev.Text = "most messages would be parked, most often with this fingerprint: the consumer takes no more messages; fix the cause, then resume it"
-		j.stint.consumer.event(ev)
+		j.session.consumer.emit(ev)
 	}
 	if r.withheld {
-		j.decision = j.decision.withhold(j.facts)
+		j.decision = j.decision.withhold(j.input)
 	}
 	if r.released {
-		j.stint.consumer.tellUnbraked(r.fingerprint, "a probe succeeded")
+		j.session.consumer.emitUnbraked(r.fingerprint, "a probe succeeded")
 	}
 }
 
-func (c *Consumer) tellUnbraked(fingerprint, text string) {
-	c.event(Event{Kind: EventUnbraked, Fingerprint: fingerprint, Text: text})
+func (c *Consumer) emitUnbraked(fingerprint, text string) {
+	c.emit(Event{Kind: EventUnbraked, Fingerprint: fingerprint, Text: text})
 }

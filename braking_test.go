@@ -17,15 +17,15 @@ import (
 	"github.com/holdfast-mq/holdfast/health"
 )
 
-// sickness is a handler that parks every message while it lasts, each with an
+// failingHandler is a handler that parks every message while it lasts, each with an
 // error of its own text.
-type sickness struct {
+type failingHandler struct {
 	well  atomic.Bool
 	calls atomic.Int64
 	other atomic.Bool // fail for another cause
 }
 
-func (s *sickness) handle(_ context.Context, m *holdfast.Message) error {
+func (s *failingHandler) handle(_ context.Context, m *holdfast.Message) error {
 	n := s.calls.Add(1)
 	switch {
 	case s.well.Load():
@@ -46,8 +46,8 @@ func bodies(n int) (all []string) {
 	return all
 }
 
-// kinds are brokers that charge a release differently.
-var kinds = map[string][]membroker.Option{
+// brokerKinds are brokers that charge a release differently.
+var brokerKinds = map[string][]membroker.Option{
 	"free release":  nil,
 	"counts":        {membroker.WithoutFreeRelease},
 	"no counts":     {membroker.WithoutCounts, membroker.WithoutFreeRelease},
@@ -56,15 +56,15 @@ var kinds = map[string][]membroker.Option{
 
 // eachBrake runs f with a sick consumer on every kind of broker, one handler at a
 // time and several.
-func eachBrake(t *testing.T, when brake.Config, f func(*trial, *sickness)) {
+func eachBrake(t *testing.T, when brake.Config, f func(*fixture, *failingHandler)) {
 	t.Helper()
-	for name, opts := range kinds {
+	for name, opts := range brokerKinds {
 		for _, concurrency := range []int{1, 8} {
 			t.Run(fmt.Sprintf("%s, %d at once", name, concurrency), func(t *testing.T) {
 				t.Parallel()
-				var s sickness
+				var s failingHandler
 				cfg := holdfast.ConsumerConfig{Brake: when, Concurrency: concurrency, Prefetch: 20, Handler: s.handle}
-				try(t, cfg, func(tr *trial) { f(tr, &s) }, opts...)
+				withConsumer(t, cfg, func(tr *fixture) { f(tr, &s) }, opts...)
 			})
 		}
 	}
@@ -72,15 +72,15 @@ func eachBrake(t *testing.T, when brake.Config, f func(*trial, *sickness)) {
 
 func TestTheBrakeKeepsTheQueueFromParking(t *testing.T) {
 	t.Parallel()
-	eachBrake(t, half, func(tr *trial, s *sickness) {
+	eachBrake(t, half, func(tr *fixture, s *failingHandler) {
 		tr.publish(bodies(100)...)
-		tr.pass(time.Hour)
+		tr.advance(time.Hour)
 		tr.wantBraked(s)
 		s.well.Store(true)
 		if !tr.consumer.Resume() || tr.consumer.Resume() {
 			tr.Error("the brake was not on, or is on still")
 		}
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if b := tr.consumer.Books(); b.Done != 96 || b.Parked != 4 || b.InFlight != 0 {
 			tr.Errorf("books: %+v", b)
 		}
@@ -94,7 +94,7 @@ func TestTheBrakeKeepsTheQueueFromParking(t *testing.T) {
 }
 
 // wantBraked is how 100 messages stand that a brake of at least 5 has stopped.
-func (tr *trial) wantBraked(s *sickness) {
+func (tr *fixture) wantBraked(s *failingHandler) {
 	tr.Helper()
 	h := tr.consumer.Health()
 	if h.State != holdfast.StateAttached || h.Ready() || h.Braked == "" || h.BrakedSince.IsZero() {
@@ -115,22 +115,22 @@ func TestTheBrakeProbes(t *testing.T) {
 	t.Parallel()
 	probing := half
 	probing.Probe = time.Minute
-	eachBrake(t, probing, func(tr *trial, s *sickness) {
+	eachBrake(t, probing, func(tr *fixture, s *failingHandler) {
 		tr.publish(bodies(100)...)
 		if tr.consumer.Health().Braked == "" {
 			tr.Fatal("the brake is not on")
 		}
-		tr.pass(3*time.Minute + time.Second)
+		tr.advance(3*time.Minute + time.Second)
 		if p := len(tr.parked()); p != 4+3 {
 			tr.Errorf("%d parked after three probes, want 7", p)
 		}
 		s.other.Store(true)
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if p := len(tr.parked()); p != 8 || tr.consumer.Health().Braked == "" {
 			tr.Errorf("%d parked after a probe of another cause, want 8; health %+v", p, tr.consumer.Health())
 		}
 		s.well.Store(true)
-		tr.pass(2 * time.Minute)
+		tr.advance(2 * time.Minute)
 		if b := tr.consumer.Books(); b.Done != 92 || b.Parked != 8 {
 			tr.Errorf("books: %+v", b)
 		}
@@ -143,31 +143,31 @@ func TestTheBrakeProbes(t *testing.T) {
 // TestTheBrakeProbesWhileCopiesWait: a place that is full keeps back what was parked, and not the probes.
 func TestTheBrakeProbesWhileCopiesWait(t *testing.T) {
 	t.Parallel()
-	var s sickness
+	var s failingHandler
 	probing := brake.Config{Share: 0.5, Min: 7, Probe: time.Minute} // 6 of the 8 that run wait for room
-	try(t, holdfast.ConsumerConfig{Brake: probing, Concurrency: 8, Handler: s.handle}, func(tr *trial) {
+	withConsumer(t, holdfast.ConsumerConfig{Brake: probing, Concurrency: 8, Handler: s.handle}, func(tr *fixture) {
 		tr.broker.RefuseCopies(1_000_000)
 		tr.publish(bodies(100)...)
 		if h := tr.consumer.Health(); h.Braked == "" || h.Stuck != 6 {
 			tr.Fatalf("health: %+v", h)
 		}
 		s.well.Store(true)
-		tr.pass(2 * time.Minute)
+		tr.advance(2 * time.Minute)
 		if h := tr.consumer.Health(); h.Braked != "" || h.Books.Done != 94 {
 			tr.Errorf("two minutes after the cause was mended: %+v", h)
 		}
 		tr.broker.RefuseCopies(0)
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 	})
 }
 
 func TestTheBrakeStaysOnOverANewSession(t *testing.T) {
 	t.Parallel()
-	eachBrake(t, half, func(tr *trial, s *sickness) {
+	eachBrake(t, half, func(tr *fixture, s *failingHandler) {
 		tr.publish(bodies(50)...)
 		calls := s.calls.Load()
 		tr.broker.Cut()
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if h := tr.consumer.Health(); h.State != holdfast.StateAttached || h.Braked == "" {
 			tr.Errorf("health: %+v", h)
 		}
@@ -176,20 +176,20 @@ func TestTheBrakeStaysOnOverANewSession(t *testing.T) {
 		}
 		s.well.Store(true)
 		tr.consumer.Resume()
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if b := tr.consumer.Books(); b.Done != 46 {
 			tr.Errorf("books: %+v", b)
 		}
 	})
 }
 
-func TestTheBrakeWaitsForAProbeThatIsNotThere(t *testing.T) {
+func TestTheBrakeProbesAnEmptyQueue(t *testing.T) {
 	t.Parallel()
 	probing := half
 	probing.Probe = time.Minute
-	eachBrake(t, probing, func(tr *trial, s *sickness) {
+	eachBrake(t, probing, func(tr *fixture, s *failingHandler) {
 		tr.publish(bodies(5)...)
-		tr.pass(time.Hour) // the one that was withheld is parked by the first probe
+		tr.advance(time.Hour) // the one that was withheld is parked by the first probe
 		if p := len(tr.parked()); p != 5 || tr.consumer.Health().Braked == "" {
 			tr.Errorf("%d parked, %+v", p, tr.consumer.Health())
 		}
@@ -202,8 +202,8 @@ func TestTheBrakeWaitsForAProbeThatIsNotThere(t *testing.T) {
 	})
 }
 
-// TestTheBrakeIsOffForAFewAmongMany: what is mostly well goes on.
-func TestTheBrakeIsOffForAFewAmongMany(t *testing.T) {
+// TestTheBrakeIgnoresRareFailures: what is mostly well goes on.
+func TestTheBrakeIgnoresRareFailures(t *testing.T) {
 	t.Parallel()
 	var n atomic.Int64
 	cfg := holdfast.ConsumerConfig{Brake: half, Concurrency: 4, Handler: func(context.Context, *holdfast.Message) error {
@@ -212,7 +212,7 @@ func TestTheBrakeIsOffForAFewAmongMany(t *testing.T) {
 		}
 		return nil
 	}}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.publish(bodies(300)...)
 		if b := tr.consumer.Books(); b.Done != 200 || b.Parked != 100 {
 			tr.Errorf("books: %+v", b)
@@ -220,13 +220,13 @@ func TestTheBrakeIsOffForAFewAmongMany(t *testing.T) {
 	})
 }
 
-// TestTheBrakeCountsTheEndOfTheLadder: retries on the way there are no final fates.
-func TestTheBrakeCountsTheEndOfTheLadder(t *testing.T) {
+// TestTheBrakeCountsExhaustedRetries: retries on the way there are no final fates.
+func TestTheBrakeCountsExhaustedRetries(t *testing.T) {
 	t.Parallel()
-	cfg := holdfast.ConsumerConfig{Brake: half, Policy: short(), Handler: func(context.Context, *holdfast.Message) error { return errors.New("down") }}
-	try(t, cfg, func(tr *trial) {
+	cfg := holdfast.ConsumerConfig{Brake: half, Policy: shortPolicy(), Handler: func(context.Context, *holdfast.Message) error { return errors.New("down") }}
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.publish(bodies(40)...)
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if b := tr.consumer.Books(); b.Delayed < 5 || b.Parked != 4 || tr.consumer.Health().Braked == "" {
 			tr.Errorf("books: %+v", b)
 		}
@@ -235,8 +235,8 @@ func TestTheBrakeCountsTheEndOfTheLadder(t *testing.T) {
 
 func TestAConsumerWithoutABrake(t *testing.T) {
 	t.Parallel()
-	var s sickness
-	try(t, holdfast.ConsumerConfig{Handler: s.handle}, func(tr *trial) {
+	var s failingHandler
+	withConsumer(t, holdfast.ConsumerConfig{Handler: s.handle}, func(tr *fixture) {
 		tr.publish(bodies(100)...)
 		if len(tr.parked()) != 100 || tr.consumer.Resume() {
 			tr.Errorf("books: %+v", tr.consumer.Books())
@@ -248,28 +248,28 @@ func TestAConsumerWithoutABrake(t *testing.T) {
 // says so; the next probe finds it.
 func TestAConsumerThatTheBrokerForgotIsNotReadyForLong(t *testing.T) {
 	t.Parallel()
-	try(t, holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }}, func(tr *trial) {
+	withConsumer(t, holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }}, func(tr *fixture) {
 		ask := func() int {
 			w := httptest.NewRecorder()
 			health.Readiness(tr.consumer).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/ready", nil))
 			return w.Code
 		}
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		tr.broker.DropConsumers(queue)
 		tr.publish("one", "two")
 		tr.broker.RefuseClients(broker.ErrPermission)
-		tr.pass(20 * time.Second)
+		tr.advance(20 * time.Second)
 		if code := ask(); code != http.StatusServiceUnavailable {
 			tr.Errorf("ready: %d", code)
 		}
-		tr.pass(time.Hour)
+		tr.advance(time.Hour)
 		w := httptest.NewRecorder()
 		health.Liveness(tr.consumer).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/live", nil))
 		if w.Code != http.StatusOK {
 			tr.Errorf("not alive after an hour without its broker: %s", w.Body)
 		}
 		tr.broker.RefuseClients(nil)
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if code := ask(); code != http.StatusOK || tr.consumer.Books().Done != 2 {
 			tr.Errorf("ready afterwards: %d, books %+v", code, tr.consumer.Books())
 		}
@@ -279,12 +279,12 @@ func TestAConsumerThatTheBrokerForgotIsNotReadyForLong(t *testing.T) {
 func TestTheBrakeTripsWhateverTheErrorsSay(t *testing.T) {
 	t.Parallel()
 	for _, names := range []int64{3, 100} {
-		var s sickness
+		var s failingHandler
 		cfg := holdfast.ConsumerConfig{Brake: half, Concurrency: 8, Handler: func(context.Context, *holdfast.Message) error {
 			n := s.calls.Add(1) % names
 			return holdfast.Park(fmt.Errorf("tenant z%c%c is suspended", 'g'+n/10, 'g'+n%10))
 		}}
-		try(t, cfg, func(tr *trial) {
+		withConsumer(t, cfg, func(tr *fixture) {
 			tr.publish(bodies(100)...)
 			tr.wantBraked(&s)
 		})
@@ -293,7 +293,7 @@ func TestTheBrakeTripsWhateverTheErrorsSay(t *testing.T) {
 
 func TestTheBrakeNamesTheMostFrequentCause(t *testing.T) {
 	t.Parallel()
-	try(t, holdfast.ConsumerConfig{Brake: half, Handler: failWith(holdfast.Park)}, func(tr *trial) {
+	withConsumer(t, holdfast.ConsumerConfig{Brake: half, Handler: failWith(holdfast.Park)}, func(tr *fixture) {
 		tr.publish(append(bodies(4), "another error")...)
 		if h := tr.consumer.Health(); h.Braked != broker.Fingerprint("body 1") {
 			tr.Errorf("health: %+v", h)

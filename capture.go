@@ -23,8 +23,8 @@ const maxErrorText = 2 << 10
 // maxFirstError is smaller, because every later copy has to carry the first error.
 const maxFirstError = 512
 
-// maxKind is where the type of an error and a release are cut, in bytes.
-const maxKind = 128
+// maxTypeOrRelease is where the type of an error and a release are cut, in bytes.
+const maxTypeOrRelease = 128
 
 // buildVersion is the tag or the commit that the program was built from; empty where the
 // build does not say.
@@ -44,9 +44,9 @@ var buildVersion = sync.OnceValue(func() string {
 	return ""
 })
 
-// typeOf returns the outermost type in err's chain that says more than the text does. An error can supply a better name
+// errorTypeName returns the outermost type in err's chain that says more than the text does. An error can supply a better name
 // than its Go type with a HoldfastType method.
-func typeOf(err error) (kind string) {
+func errorTypeName(err error) (kind string) {
 	defer func() {
 		if recover() != nil {
 			kind = ""
@@ -74,9 +74,9 @@ var hostname = sync.OnceValue(func() string {
 // newCapture writes the record of a failure: the decision's counts on top of any earlier capture. The first failure's
 // origin and time are never overwritten.
 func newCapture(j *job, now time.Time) *broker.Capture {
-	m, d := j.d.Message(), j.decision
+	m, d := j.delivery.Message(), j.decision
 	c := broker.Capture{FirstFailedAt: now, FailedAt: now, Origin: m.Origin, Token: m.ID}
-	if earlier := j.known.Capture; earlier != nil {
+	if earlier := j.driverFacts.Capture; earlier != nil {
 		c = *earlier
 	} else {
 		c.ID = broker.CaptureID(m)
@@ -85,22 +85,22 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 		c.Trace = j.traceParent()
 	}
 	c.Attempt, c.Lap, c.Crashes, c.Reason = d.attempt, d.lap, d.crashes, d.reason
-	c.Host, c.Release = hostname(), broker.CutText(j.stint.consumer.cfg.Release, maxKind)
+	c.Host, c.Release = hostname(), broker.CutText(j.session.consumer.cfg.Release, maxTypeOrRelease)
 	if j.cause != nil {
-		text, cause := describe(j.cause)
-		if d.fate != broker.FateRelease || d.lap != j.facts.lap { // a free release keeps the time: see sameOutage
+		text, cause := errorTexts(j.cause)
+		if d.fate != broker.FateRelease || d.lap != j.input.lap { // a free release keeps the time: see sameOutageWindow
 			c.FailedAt = now
 		}
 		c.Error, c.ErrorSHA256 = cutText(text, maxErrorText)
 		c.Cause, _ = cutText(cause, maxErrorText)
-		c.Type = broker.CutText(typeOf(j.cause), maxKind)
+		c.Type = broker.CutText(errorTypeName(j.cause), maxTypeOrRelease)
 		if c.Failures = min(c.Failures, math.MaxInt32-1) + 1; c.FirstError == "" {
 			c.FirstError, _ = cutText(text, maxFirstError)
 		}
 	}
 	c.Wait, c.NotBefore = 0, time.Time{}                                                //nolint:staticcheck // only a duration is sure to shrink with each round
-	if d.fate == broker.FateDelay || d.fate == broker.FateRelease && j.facts.try == 0 { // an unrun message keeps its wait
-		c.Wait = max(j.after-d.wait, 0)
+	if d.fate == broker.FateDelay || d.fate == broker.FateRelease && j.input.try == 0 { // an unrun message keeps its wait
+		c.Wait = max(j.retryAfter-d.wait, 0)
 	}
 	j.captureID = c.ID
 	return &c
@@ -114,16 +114,16 @@ func cutText(s string, most int) (cut, sum string) {
 		sum = hex.EncodeToString(whole[:])
 		s = broker.CutText(s, most)
 	}
-	return toValid(s), sum
+	return toValidUTF8(s), sum
 }
 
 // fingerprintOf returns the group of any error, even one whose methods panic.
 func fingerprintOf(err error) string {
-	text, _ := describe(err)
+	text, _ := errorTexts(err)
 	return broker.Fingerprint(text)
 }
 
-func toValid(s string) string {
+func toValidUTF8(s string) string {
 	if utf8.ValidString(s) {
 		return s
 	}

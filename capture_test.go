@@ -51,7 +51,7 @@ func TestCaptureIDTellsMessagesApart(t *testing.T) {
 	}
 }
 
-func TestDescribe(t *testing.T) {
+func TestErrorTexts(t *testing.T) {
 	t.Parallel()
 	cause := errors.New("connection refused")
 	tests := []struct {
@@ -64,7 +64,7 @@ func TestDescribe(t *testing.T) {
 		{(*verdict)(nil), "an error of type *holdfast.verdict that cannot be printed", ""},
 	}
 	for _, tt := range tests {
-		if text, cause := describe(tt.err); text != tt.text || cause != tt.cause {
+		if text, cause := errorTexts(tt.err); text != tt.text || cause != tt.cause {
 			t.Errorf("described as %q because of %q, want %q because of %q", text, cause, tt.text, tt.cause)
 		}
 	}

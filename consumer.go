@@ -139,10 +139,10 @@ func (c ConsumerConfig) validate() error {
 	return errors.Join(append(errs, c.Brake.Validate(), c.Policy.validate())...)
 }
 
-// answer is a handler of either kind.
-type answer func(ctx context.Context, m *Message) (*Reply, error)
+// replyHandler is a handler of either kind.
+type replyHandler func(ctx context.Context, m *Message) (*Reply, error)
 
-func (c ConsumerConfig) handle() answer {
+func (c ConsumerConfig) replyHandler() replyHandler {
 	if c.Answer != nil {
 		return c.Answer
 	}
@@ -157,35 +157,35 @@ func (c ConsumerConfig) handle() answer {
 type Consumer struct {
 	broker  broker.Broker
 	cfg     ConsumerConfig
-	handle  answer
+	handler replyHandler
 	secrets sensitive.Rule
 
-	pause  pause
-	brake  *braking // nil where there is none
-	outage outage
-	ledger ledger
-	status status
-	begun  atomic.Bool
-	doubts sync.Once // each is reported only once
+	pause    pauseState
+	brake    *brakeState // nil where there is none
+	outage   outageState
+	counts   deliveryCounts
+	status   healthState
+	started  atomic.Bool
+	warnOnce sync.Once // each is reported only once
 
-	turn     *turn
-	returns  *returns
-	slots    *slots
-	copies   copies
-	timeouts adaptiveTimeouts
-	caller   atomic.Pointer[context.CancelFunc] // see nudge
-	hijacked atomic.Bool                        // a handler has kept or ended the goroutine of a dispatcher
+	isolation      *isolationLock
+	requeues       *pendingRequeues
+	slots          *slotPool
+	copies         pendingCopies
+	timeouts       adaptiveTimeouts
+	cancelReceive  atomic.Pointer[context.CancelFunc] // see nudge
+	dispatcherLost atomic.Bool                        // a handler has kept or ended the goroutine of a dispatcher
 
-	mending sync.Mutex // held by the repair that is under way
-	mended  time.Time
+	redeclareMu  sync.Mutex // held by the repair that is under way
+	redeclaredAt time.Time
 
-	forged throttle // limits events about invalid captures
+	badCaptureEvents eventLimiter // limits events about invalid captures
 
 	// A stop has one deadline. work is the context of the handlers and ends with
-	// the grace period; last ends lastWait later, and every other wait with it.
-	work context.Context
-	last context.Context
-	wg   sync.WaitGroup
+	// the grace period; last ends shutdownMargin later, and every other wait with it.
+	handlerCtx  context.Context
+	shutdownCtx context.Context
+	wg          sync.WaitGroup
 }
 
 // NewConsumer makes a consumer on b. It checks the configuration but does not connect:
@@ -201,22 +201,22 @@ func NewConsumer(b broker.Broker, cfg ConsumerConfig) (*Consumer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("holdfast: %w: %w", broker.ErrConfig, err)
 	}
-	c := &Consumer{broker: b, cfg: cfg, handle: cfg.handle(), secrets: secrets, slots: newSlots(cfg.Concurrency)}
-	c.ledger.aside = c.copies.aside
+	c := &Consumer{broker: b, cfg: cfg, handler: cfg.replyHandler(), secrets: secrets, slots: newSlotPool(cfg.Concurrency)}
+	c.counts.stuckCopies = c.copies.notWorthWaiting
 	if cfg.Brake.On() {
-		c.brake = newBraking(cfg.Brake, c.nudge)
+		c.brake = newBrakeState(cfg.Brake, c.wakeDispatcher)
 	}
 	c.status.set(StateNew, nil)
 	return c, nil
 }
 
 // Books returns the consumer's counts. They always balance.
-func (c *Consumer) Books() Books { return c.ledger.read() }
+func (c *Consumer) Books() Books { return c.counts.snapshot() }
 
 // Health returns the state of the consumer.
 func (c *Consumer) Health() Health {
-	h := c.status.read()
-	h.Queue, h.Books = c.cfg.Queue, c.ledger.read()
+	h := c.status.snapshot()
+	h.Queue, h.Books = c.cfg.Queue, c.counts.snapshot()
 	h.Stuck, h.StuckErr, h.Full = c.copies.health()
 	h.PausedSince = c.pause.state()
 	h.Braked, h.BrakedSince = c.brake.state()
@@ -236,14 +236,14 @@ func (c *Consumer) Check() health.Check { return c.Health().check(time.Now()) }
 // with a single active consumer, the message that is on its way runs instead.
 func (c *Consumer) Pause() {
 	if c.pause.begin() {
-		c.event(Event{Kind: EventPaused, Text: "paused by its owner: the consumer takes no messages until it is resumed"})
-		c.nudge()
+		c.emit(Event{Kind: EventPaused, Text: "paused by its owner: the consumer takes no messages until it is resumed"})
+		c.wakeDispatcher()
 	}
 }
 
 // halted reports whether the consumer has a reason to take no messages.
 func (c *Consumer) halted() bool {
-	return c.brake.on() != nil || c.pause.on() != nil || c.outage.on() != nil
+	return c.brake.active() != nil || c.pause.active() != nil || c.outage.active() != nil
 }
 
 // Resume continues a consumer that is paused or whose brake is on. It reports whether
@@ -252,16 +252,16 @@ func (c *Consumer) halted() bool {
 func (c *Consumer) Resume() bool {
 	paused := c.pause.end()
 	if paused {
-		c.event(Event{Kind: EventResumed})
-		c.nudge()
+		c.emit(Event{Kind: EventResumed})
+		c.wakeDispatcher()
 	}
 	return c.releaseBrake() || paused
 }
 
 func (c *Consumer) releaseBrake() bool {
-	fingerprint := c.brake.releaseByHand()
+	fingerprint := c.brake.releaseManually()
 	if fingerprint != "" {
-		c.tellUnbraked(fingerprint, "released by hand")
+		c.emitUnbraked(fingerprint, "released by hand")
 	}
 	return fingerprint != ""
 }

@@ -20,8 +20,8 @@ import (
 
 const queue = "orders"
 
-// trial is a consumer on an in-memory broker, inside a bubble of fake time.
-type trial struct {
+// fixture is a consumer on an in-memory broker, inside a bubble of fake time.
+type fixture struct {
 	*testing.T
 	broker   *membroker.Broker
 	consumer *holdfast.Consumer
@@ -32,18 +32,18 @@ type trial struct {
 	events []holdfast.Event
 }
 
-// try runs f with a consumer of the handler, and checks at the end that it
+// withConsumer runs f with a consumer of the handler, and checks at the end that it
 // stops in order and that the books balance.
-func try(t *testing.T, cfg holdfast.ConsumerConfig, f func(*trial), opts ...membroker.Option) {
+func withConsumer(t *testing.T, cfg holdfast.ConsumerConfig, f func(*fixture), opts ...membroker.Option) {
 	t.Helper()
-	tryAfter(t, cfg, func(*trial) {}, f, opts...)
+	withConsumerAfter(t, cfg, func(*fixture) {}, f, opts...)
 }
 
-// tryAfter runs before first, while there is no consumer yet.
-func tryAfter(t *testing.T, cfg holdfast.ConsumerConfig, before, f func(*trial), opts ...membroker.Option) {
+// withConsumerAfter runs before first, while there is no consumer yet.
+func withConsumerAfter(t *testing.T, cfg holdfast.ConsumerConfig, before, f func(*fixture), opts ...membroker.Option) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New(opts...), ended: make(chan error, 1)}
+		tr := &fixture{T: t, broker: membroker.New(opts...), ended: make(chan error, 1)}
 		tr.broker.DeclareQueue(queue)
 		cfg.Queue = queue
 		if cfg.Observer == nil {
@@ -71,13 +71,13 @@ func tryAfter(t *testing.T, cfg holdfast.ConsumerConfig, before, f func(*trial),
 	})
 }
 
-func (tr *trial) observe(e holdfast.Event) {
+func (tr *fixture) observe(e holdfast.Event) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	tr.events = append(tr.events, e)
 }
 
-func (tr *trial) count(kind holdfast.EventKind) (n int) {
+func (tr *fixture) count(kind holdfast.EventKind) (n int) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	for _, e := range tr.events {
@@ -88,7 +88,7 @@ func (tr *trial) count(kind holdfast.EventKind) (n int) {
 	return n
 }
 
-func (tr *trial) publish(bodies ...string) {
+func (tr *fixture) publish(bodies ...string) {
 	tr.Helper()
 	for _, body := range bodies {
 		m := &broker.Message{ID: body, Body: []byte(body)}
@@ -99,15 +99,15 @@ func (tr *trial) publish(bodies ...string) {
 	synctest.Wait()
 }
 
-// pass lets fake time pass and everything settle.
-func (tr *trial) pass(d time.Duration) {
+// advance lets fake time pass and everything settle.
+func (tr *fixture) advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-func (tr *trial) parked() []broker.Stored { return tr.broker.Messages(queue + ".parked") }
+func (tr *fixture) parked() []broker.Stored { return tr.broker.Messages(queue + ".parked") }
 
-func short(change ...func(*holdfast.Policy)) holdfast.Policy {
+func shortPolicy(change ...func(*holdfast.Policy)) holdfast.Policy {
 	p := holdfast.Policy{Ladder: []time.Duration{time.Second}}
 	for _, c := range change {
 		c(&p)
@@ -115,18 +115,18 @@ func short(change ...func(*holdfast.Policy)) holdfast.Policy {
 	return p
 }
 
-func TestAHandlerThatEndsItsGoroutineSilencesNothing(t *testing.T) {
+func TestConsumerSurvivesGoexitInAHandler(t *testing.T) {
 	t.Parallel()
 	for _, concurrency := range []int{1, 4} {
-		cfg := holdfast.ConsumerConfig{Policy: short(), Concurrency: concurrency, Handler: func(_ context.Context, m *holdfast.Message) error {
+		cfg := holdfast.ConsumerConfig{Policy: shortPolicy(), Concurrency: concurrency, Handler: func(_ context.Context, m *holdfast.Message) error {
 			if string(m.Body) == "exit" {
 				runtime.Goexit()
 			}
 			return nil
 		}}
-		try(t, cfg, func(tr *trial) {
+		withConsumer(t, cfg, func(tr *fixture) {
 			tr.publish("exit", "good", "better", "exit", "a", "b", "c")
-			tr.pass(time.Minute)
+			tr.advance(time.Minute)
 			if b := tr.consumer.Books(); b.Done != 5 || b.Delayed != 2 || b.Parked != 2 {
 				tr.Errorf("books %+v, want 5 done, 2 delayed, 2 parked", b)
 			}
@@ -146,7 +146,7 @@ func TestErrorsThatPanicAndListenersThatPanic(t *testing.T) {
 	t.Parallel()
 	var seen atomic.Int32
 	cfg := holdfast.ConsumerConfig{
-		Policy: short(func(p *holdfast.Policy) { p.Classify = func(error) error { panic("classifier") } }),
+		Policy: shortPolicy(func(p *holdfast.Policy) { p.Classify = func(error) error { panic("classifier") } }),
 		Handler: func(_ context.Context, m *holdfast.Message) error {
 			switch string(m.Body) {
 			case "nil error":
@@ -162,9 +162,9 @@ func TestErrorsThatPanicAndListenersThatPanic(t *testing.T) {
 		},
 		Observer: holdfast.ObserverFunc(func(holdfast.Event) { seen.Add(1); panic("observer") }),
 	}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.publish("nil error", "panic", "error panic", "plain")
-		tr.pass(10 * time.Second)
+		tr.advance(10 * time.Second)
 		if p := tr.parked(); len(p) != 4 {
 			tr.Fatalf("%d parked, want 4: %+v", len(p), tr.consumer.Books())
 		}
@@ -190,7 +190,7 @@ func TestARefusedCopyIsTriedAgainWhileOthersGoOn(t *testing.T) {
 		}
 		return nil
 	}}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.publish("warm", "up")
 		tr.broker.RefuseCopies(3)
 		tr.publish("bad", "good", "better")
@@ -200,7 +200,7 @@ func TestARefusedCopyIsTriedAgainWhileOthersGoOn(t *testing.T) {
 		if b := tr.consumer.Books(); b.Done != 4 || b.InFlight != 1 {
 			tr.Errorf("books while a copy is refused: %+v", b)
 		}
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if b := tr.consumer.Books(); b.Parked != 1 || b.Received != 5 {
 			tr.Errorf("books afterwards: %+v", b)
 		}
@@ -213,15 +213,15 @@ func TestARefusedCopyIsTriedAgainWhileOthersGoOn(t *testing.T) {
 	})
 }
 
-func TestAMissingParkingPlaceIsMadeAgain(t *testing.T) {
+func TestAMissingParkedQueueIsRedeclared(t *testing.T) {
 	t.Parallel()
 	cfg := holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error {
 		return holdfast.Park(errors.New("bad"))
 	}}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.broker.DeleteQueue(queue + ".parked")
 		tr.publish("bad")
-		tr.pass(5 * time.Second)
+		tr.advance(5 * time.Second)
 		if p := tr.parked(); len(p) != 1 {
 			tr.Errorf("%d parked, want 1", len(p))
 		}
@@ -236,7 +236,7 @@ func TestAStuckMessageDoesNotHoldUpTheStop(t *testing.T) {
 	cfg := holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error {
 		return holdfast.Park(errors.New("bad"))
 	}}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.broker.RefuseCopies(1000)
 		tr.publish("bad")
 		began := time.Now()
@@ -261,23 +261,23 @@ func TestAStuckMessageStopsNobodyElse(t *testing.T) {
 		}
 		return nil
 	}}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.broker.RefuseCopies(1000)
 		tr.publish("bad", "good 1", "good 2")
-		tr.pass(time.Second)
+		tr.advance(time.Second)
 		if b := tr.consumer.Books(); b.Done != 2 || b.InFlight != 1 {
 			tr.Errorf("books: %+v", b)
 		}
 		tr.broker.RefuseCopies(0)
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if b := tr.consumer.Books(); b.Done != 2 || b.Parked != 1 {
 			tr.Errorf("books: %+v", b)
 		}
 	})
 }
 
-// chargers are brokers that charge what a consumer had when it died.
-var chargers = map[string][]membroker.Option{
+// crashCountingBrokers are brokers that charge what a consumer had when it died.
+var crashCountingBrokers = map[string][]membroker.Option{
 	"counts, free release": nil,
 	"counts":               {membroker.WithoutFreeRelease},
 	"no counts":            {membroker.WithoutCounts, membroker.WithoutFreeRelease},
@@ -285,21 +285,21 @@ var chargers = map[string][]membroker.Option{
 
 func TestSuspectsRunAlone(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var crowd crowd
+			var crowd overlapRecorder
 			cfg := holdfast.ConsumerConfig{Concurrency: 8, Prefetch: 50, Handler: crowd.handle}
 			suspects := bodies(10)
-			tryAfter(t, cfg, func(tr *trial) {
+			withConsumerAfter(t, cfg, func(tr *fixture) {
 				crowd.suspects = suspects
 				tr.publish(suspects...)
-				tr.chargeAll(2)
+				tr.crashAll(2)
 				for i := range 40 {
 					tr.publish(fmt.Sprint("innocent ", i))
 				}
-			}, func(tr *trial) {
-				tr.pass(time.Minute)
+			}, func(tr *fixture) {
+				tr.advance(time.Minute)
 				if b := tr.consumer.Books(); b.Done != 50 {
 					tr.Errorf("books: %+v", b)
 				}
@@ -321,16 +321,16 @@ func TestSuspectsRunAlone(t *testing.T) {
 // connection, and all of it runs at full concurrency from the first moment on.
 func TestOneCrashSlowsNobodyDown(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			crowd := crowd{takes: time.Second}
+			crowd := overlapRecorder{takes: time.Second}
 			cfg := holdfast.ConsumerConfig{Concurrency: 20, Handler: crowd.handle}
-			tryAfter(t, cfg, func(tr *trial) {
+			withConsumerAfter(t, cfg, func(tr *fixture) {
 				tr.publish(bodies(100)...)
-				tr.chargeAll(1)
-			}, func(tr *trial) {
-				tr.pass(5*time.Second + 100*time.Millisecond)
+				tr.crashAll(1)
+			}, func(tr *fixture) {
+				tr.advance(5*time.Second + 100*time.Millisecond)
 				if b := tr.consumer.Books(); b.Done != 100 {
 					tr.Errorf("books after the time that 20 at once take: %+v", b)
 				}
@@ -343,20 +343,20 @@ func TestOneCrashSlowsNobodyDown(t *testing.T) {
 // of it, and stops in good order.
 func TestDeploysMakeNoSuspects(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			crowd := crowd{takes: time.Second}
+			crowd := overlapRecorder{takes: time.Second}
 			cfg := holdfast.ConsumerConfig{Concurrency: 4, Prefetch: 100, Handler: crowd.handle}
-			tryAfter(t, cfg, func(tr *trial) {
+			withConsumerAfter(t, cfg, func(tr *fixture) {
 				tr.publish(bodies(100)...)
 				for range 6 {
 					if err := tr.deploy(cfg); err != nil {
 						tr.Error(err)
 					}
 				}
-			}, func(tr *trial) {
-				tr.pass(time.Minute)
+			}, func(tr *fixture) {
+				tr.advance(time.Minute)
 				if n := tr.count(holdfast.EventIsolated) + tr.count(holdfast.EventParked); n > 0 {
 					tr.Errorf("%d innocents were isolated or parked", n)
 				}
@@ -369,7 +369,7 @@ func TestDeploysMakeNoSuspects(t *testing.T) {
 }
 
 // deploy runs another consumer for a moment, and returns the error of its Run.
-func (tr *trial) deploy(cfg holdfast.ConsumerConfig) error {
+func (tr *fixture) deploy(cfg holdfast.ConsumerConfig) error {
 	tr.Helper()
 	cfg.Queue, cfg.Observer = queue, holdfast.ObserverFunc(tr.observe)
 	b := tr.broker.Peer()
@@ -383,8 +383,8 @@ func (tr *trial) deploy(cfg holdfast.ConsumerConfig) error {
 	return c.Run(ctx)
 }
 
-// crowd is a handler that sees who runs beside whom.
-type crowd struct {
+// overlapRecorder is a handler that sees who runs beside whom.
+type overlapRecorder struct {
 	takes         time.Duration // 10 ms where it is 0
 	suspects      []string
 	running, most atomic.Int32
@@ -392,7 +392,7 @@ type crowd struct {
 	beside        atomic.Int32 // suspects that ran beside innocents
 }
 
-func (c *crowd) handle(_ context.Context, m *holdfast.Message) error {
+func (c *overlapRecorder) handle(_ context.Context, m *holdfast.Message) error {
 	suspect := slices.Contains(c.suspects, m.ID)
 	c.most.Store(max(c.most.Load(), c.running.Add(1)))
 	defer c.running.Add(-1)
@@ -408,8 +408,8 @@ func (c *crowd) handle(_ context.Context, m *holdfast.Message) error {
 	return nil
 }
 
-// chargeAll lets consumers die that were running all that waits.
-func (tr *trial) chargeAll(times int) {
+// crashAll lets consumers die that were running all that waits.
+func (tr *fixture) crashAll(times int) {
 	tr.Helper()
 	for range times {
 		b := tr.broker.Peer()
@@ -438,7 +438,7 @@ func TestStopFinishesWhatRunsAndSpendsNothing(t *testing.T) {
 	t.Parallel()
 	var release chan struct{}
 	cfg := holdfast.ConsumerConfig{
-		Grace: 5 * time.Second, Concurrency: 2, Policy: short(),
+		Grace: 5 * time.Second, Concurrency: 2, Policy: shortPolicy(),
 		Handler: func(ctx context.Context, m *holdfast.Message) error {
 			if string(m.Body) == "warm" {
 				return nil
@@ -451,7 +451,7 @@ func TestStopFinishesWhatRunsAndSpendsNothing(t *testing.T) {
 			return ctx.Err()
 		},
 	}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		release = make(chan struct{})
 		tr.publish("warm", "slow", "stubborn", "untouched")
 		tr.cancel()
@@ -460,7 +460,7 @@ func TestStopFinishesWhatRunsAndSpendsNothing(t *testing.T) {
 			tr.Errorf("state %v, want stopping", h.State)
 		}
 		close(release)
-		tr.pass(10 * time.Second)
+		tr.advance(10 * time.Second)
 		b := tr.consumer.Books()
 		if b.Done != 2 || b.Delayed != 0 || b.Parked != 0 {
 			tr.Errorf("books: %+v", b)
@@ -489,13 +489,13 @@ func TestNothingIsBegunAfterTheCallToStop(t *testing.T) {
 		}
 		return nil
 	}}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		release = make(chan struct{})
 		tr.publish("warm", "up", "slow", "a", "b", "c", "d")
 		tr.cancel()
 		synctest.Wait()
 		close(release)
-		tr.pass(time.Second)
+		tr.advance(time.Second)
 		if b := tr.consumer.Books(); b.Done != 3 {
 			tr.Errorf("books: %+v", b)
 		}
@@ -570,20 +570,20 @@ func TestWaitsForABrokerThatIsDownAtTheStart(t *testing.T) {
 
 func TestAMessageThatEndsEverySessionIsNoHotLoop(t *testing.T) {
 	t.Parallel()
-	var tr *trial
+	var tr *fixture
 	var times []time.Time
 	cfg := holdfast.ConsumerConfig{
-		Policy: short(func(p *holdfast.Policy) { p.Crashes = 100 }),
+		Policy: shortPolicy(func(p *holdfast.Policy) { p.Crashes = 100 }),
 		Handler: func(context.Context, *holdfast.Message) error {
 			times = append(times, time.Now())
 			tr.broker.Cut()
 			return nil
 		},
 	}
-	try(t, cfg, func(inside *trial) {
+	withConsumer(t, cfg, func(inside *fixture) {
 		tr = inside
 		tr.publish("poison")
-		tr.pass(2 * time.Minute)
+		tr.advance(2 * time.Minute)
 		for i := range len(times) - 3 {
 			if span := times[i+3].Sub(times[i]); span < time.Second {
 				tr.Errorf("three redeliveries within %v", span)
@@ -598,13 +598,13 @@ func TestAMessageThatEndsEverySessionIsNoHotLoop(t *testing.T) {
 func TestAConsumerThatTheBrokerForgotAttachesAgain(t *testing.T) {
 	t.Parallel()
 	cfg := holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.broker.DropConsumers(queue)
 		tr.publish("lonely")
 		if b := tr.consumer.Books(); b.Done != 0 {
 			tr.Fatal("the consumer was not forgotten")
 		}
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if b := tr.consumer.Books(); b.Done != 1 {
 			tr.Errorf("books: %+v", b)
 		}
@@ -626,15 +626,15 @@ func TestConcurrencyHoldsOverSessions(t *testing.T) {
 		}
 		return nil
 	}}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.publish("a", "b", "c", "d")
-		tr.pass(31 * time.Second) // a is done: the consumer takes the full prefetch
+		tr.advance(31 * time.Second) // a is done: the consumer takes the full prefetch
 		tr.broker.Cut()
-		tr.pass(10 * time.Second)
+		tr.advance(10 * time.Second)
 		if !tr.consumer.Health().Ready() {
 			tr.Error("not attached while old handlers run")
 		}
-		tr.pass(5 * time.Minute)
+		tr.advance(5 * time.Minute)
 		if most.Load() > 2 {
 			tr.Errorf("%d handlers ran at once, want at most 2", most.Load())
 		}
@@ -648,25 +648,25 @@ func TestTriesHappenInsideTheAttempt(t *testing.T) {
 	t.Parallel()
 	var tries []string
 	cfg := holdfast.ConsumerConfig{
-		Policy: short(func(p *holdfast.Policy) { p.Tries = 3 }),
+		Policy: shortPolicy(func(p *holdfast.Policy) { p.Tries = 3 }),
 		Handler: func(_ context.Context, m *holdfast.Message) error {
 			tries = append(tries, fmt.Sprintf("%d.%d", m.Attempt, m.Try))
 			return errors.New("no")
 		},
 	}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.publish("x")
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if got, want := strings.Join(tries, " "), "1.1 1.2 1.3 2.1 2.2 2.3"; got != want {
 			tr.Errorf("tries %q, want %q", got, want)
 		}
 	})
 }
 
-func TestALateHandlerIsAPlainError(t *testing.T) {
+func TestAHandlerTimeoutIsAPlainError(t *testing.T) {
 	t.Parallel()
 	cfg := holdfast.ConsumerConfig{
-		Policy: short(func(p *holdfast.Policy) {
+		Policy: shortPolicy(func(p *holdfast.Policy) {
 			p.Timeout = time.Second
 			p.Classify = func(err error) error { return holdfast.Park(err) }
 		}),
@@ -678,37 +678,37 @@ func TestALateHandlerIsAPlainError(t *testing.T) {
 			return context.Cause(ctx)
 		},
 	}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.publish("x")
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if b := tr.consumer.Books(); b.Delayed != 1 || b.Done != 1 {
 			tr.Errorf("books: %+v", b)
 		}
 	})
 }
 
-// marking is a tracer that only marks the context.
-type marking struct{}
+// markingTracer is a tracer that only marks the context.
+type markingTracer struct{}
 
-type mark struct{}
+type markKey struct{}
 
-func (marking) Start(ctx context.Context, _ *holdfast.Message, _ string) (context.Context, holdfast.Span) {
-	return context.WithValue(ctx, mark{}, true), nil
+func (markingTracer) Start(ctx context.Context, _ *holdfast.Message, _ string) (context.Context, holdfast.Span) {
+	return context.WithValue(ctx, markKey{}, true), nil
 }
 
-// TestTheNextTryOfALateHandlerHasItsTime: its context lives, ends in turn, and is still
+// TestATryAfterATimeoutGetsAFreshContext: its context lives, ends in turn, and is still
 // in its trace.
-func TestTheNextTryOfALateHandlerHasItsTime(t *testing.T) {
+func TestATryAfterATimeoutGetsAFreshContext(t *testing.T) {
 	t.Parallel()
-	for name, tracer := range map[string]holdfast.Tracer{"traced": marking{}, "not traced": nil} {
+	for name, tracer := range map[string]holdfast.Tracer{"traced": markingTracer{}, "not traced": nil} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var took []time.Duration
 			cfg := holdfast.ConsumerConfig{
 				Tracer: tracer,
-				Policy: short(func(p *holdfast.Policy) { p.Timeout, p.Tries = time.Minute, 3 }),
+				Policy: shortPolicy(func(p *holdfast.Policy) { p.Timeout, p.Tries = time.Minute, 3 }),
 				Handler: func(ctx context.Context, _ *holdfast.Message) error {
-					if traced, _ := ctx.Value(mark{}).(bool); traced != (tracer != nil) {
+					if traced, _ := ctx.Value(markKey{}).(bool); traced != (tracer != nil) {
 						t.Errorf("a try is traced: %v", traced)
 					}
 					began := time.Now()
@@ -717,9 +717,9 @@ func TestTheNextTryOfALateHandlerHasItsTime(t *testing.T) {
 					return context.Cause(ctx)
 				},
 			}
-			try(t, cfg, func(tr *trial) {
+			withConsumer(t, cfg, func(tr *fixture) {
 				tr.publish("x")
-				tr.pass(time.Hour)
+				tr.advance(time.Hour)
 				if len(took) != 6 || slices.Min(took) < time.Minute {
 					tr.Errorf("the tries had %v", took)
 				}

@@ -3,21 +3,21 @@ package holdfast
 import "testing"
 
 // A copy that is on its way just when somebody looks is not one that the broker does not take.
-func TestCopiesThatStandStill(t *testing.T) {
+func TestStalledCopies(t *testing.T) {
 	t.Parallel()
-	c := &copies{}
-	c.round(1)
+	c := &pendingCopies{}
+	c.startPrefetch(1)
 	c.begin(1)
-	c.look()
+	c.poll()
 	if stuck, _, full := c.health(); stuck != 0 || full {
 		t.Errorf("at the first look %d are stuck, full %v", stuck, full)
 	}
-	c.look()
+	c.poll()
 	if stuck, _, full := c.health(); stuck != 1 || !full {
 		t.Errorf("at the second look %d are stuck, full %v", stuck, full)
 	}
 	c.end(1, 0)
-	c.look()
+	c.poll()
 	if stuck, _, _ := c.health(); stuck != 0 {
 		t.Errorf("%d are stuck in the end", stuck)
 	}

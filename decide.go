@@ -1,6 +1,6 @@
 package holdfast
 
-// This is the only place where a fate is chosen: before the handler runs (admit, giveBack),
+// This is the only place where a fate is chosen: before the handler runs (admit, requeuePending),
 // after it (decide), and when the brake, the broker or the rule for secrets objects (withhold, instead, discardSecret).
 
 import (
@@ -11,69 +11,69 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// facts is everything that a fate depends on besides the policy and the
+// decisionInput is everything that a fate depends on besides the policy and the
 // verdict.
-type facts struct {
+type decisionInput struct {
 	attempt int // this delivery's, from 1
 	try     int // of this attempt, from 1; 0 before the handler ran
 	lap     int // holds so far
 	crashes int // deliveries that ended without a settlement
 
-	counted    bool          // the broker's own counter is the attempt
-	base       int           // the attempt that this copy began with, where counted
-	unstamped  bool          // the last crash is known from this delivery only
-	oversize   bool          // no room for a copy that takes a rung or a hold
-	unreadable bool          // the client could not read the message
-	canDelay   bool          // the broker can delay
-	canHold    bool          // the message could be returned to its source
-	canStamp   bool          // a copy could be put back on its source
-	charges    bool          // the broker would count a plain release as a crash
-	early      time.Duration // what is left of the delay that the handler asked for
-	spent      bool          // it spent a lap a moment ago, so this is the same outage
-	overtime   bool          // the broker leaves no time for another try
-	stopping   bool          // the grace period is over: the failure proves nothing
+	brokerCounts   bool          // the broker's own counter is the attempt
+	baseAttempt    int           // the attempt that this copy began with, where counted
+	unstamped      bool          // the last crash is known from this delivery only
+	oversize       bool          // no room for a copy that takes a rung or a hold
+	unreadable     bool          // the client could not read the message
+	canDelay       bool          // the broker can delay
+	canHold        bool          // the message could be returned to its source
+	canStamp       bool          // a copy could be put back on its source
+	releaseCounts  bool          // the broker would count a plain release as a crash
+	remainingDelay time.Duration // what is left of the delay that the handler asked for
+	lapJustSpent   bool          // it spent a lap a moment ago, so this is the same outage
+	outOfTime      bool          // the broker leaves no time for another try
+	stopping       bool          // the grace period is over: the failure proves nothing
 }
 
-// factsOf returns the facts before the handler runs.
-func factsOf(m *Message, known broker.Facts, caps broker.Capabilities) facts {
-	f := facts{
+// newDecisionInput returns the facts before the handler runs.
+func newDecisionInput(m *Message, known broker.Facts, caps broker.Capabilities) decisionInput {
+	f := decisionInput{
 		attempt: max(m.Attempt, 1), lap: m.Lap, crashes: known.Crashes,
-		counted: caps.Attempts, base: 1,
+		brokerCounts: caps.Attempts, baseAttempt: 1,
 		unstamped: known.Unstamped && caps.Stamp, oversize: known.Oversize, unreadable: known.Unreadable != nil,
-		canDelay: caps.Delay, canHold: caps.Hold, canStamp: caps.Stamp, charges: !caps.FreeRelease && !caps.Attempts,
+		canDelay: caps.Delay, canHold: caps.Hold, canStamp: caps.Stamp, releaseCounts: !caps.FreeRelease && !caps.Attempts,
 	}
 	if c := known.Capture; c != nil {
-		f.base, f.early = c.Attempt, c.WaitLeft()
+		f.baseAttempt, f.remainingDelay = c.Attempt, c.WaitLeft()
 		ago := time.Since(c.FailedAt)
-		f.spent = m.Lap > 0 && ago >= 0 && ago < sameOutage
+		f.lapJustSpent = m.Lap > 0 && ago >= 0 && ago < sameOutageWindow
 	}
 	return f
 }
 
 // unsettled is a lower bound on the deliveries of this copy that ended without a settlement, on a broker that counts
 // attempts. It counts those beyond the retry budget.
-func (f facts) unsettled(p Policy) int {
-	retries := max(len(p.Ladder)+1-f.base, 0)
-	return max(f.attempt-f.base-retries, 0)
+func (f decisionInput) unsettled(p Policy) int {
+	retries := max(len(p.Ladder)+1-f.baseAttempt, 0)
+	return max(f.attempt-f.baseAttempt-retries, 0)
 }
 
-// ruling is a handler's result after the policy's classifier has seen it. The zero value is an error without a verdict.
-type ruling struct {
+// handlerResult is a handler's result after the policy's classifier has seen it. The zero value is an error without a verdict.
+type handlerResult struct {
 	kind      verdictKind
 	after     time.Duration
 	malformed bool
 
-	ready   func(context.Context) error // of kindAwait
-	failure error                       // the error of an Await, used if the dependency is up
-	again   bool                        // the dependency is up, so another try is free
+	ready        func(context.Context) error // of kindAwait
+	failure      error                       // the error of an Await, used if the dependency is up
+	dependencyUp bool                        // the dependency is up, so another try is free
 }
 
 // freeTries is the minimum number of tries in an attempt when the handler awaits a dependency that turns out to be up.
 const freeTries = 3
 
-func (r ruling) tries(p Policy) int {
+func (r handlerResult) tries(p Policy) int {
 	switch {
-	case r.again:
+	case r.dependencyUp:
 		return max(p.Tries, freeTries)
 	case r.kind == kindSuspect:
 		return 1 // the next call should run alone
@@ -95,23 +95,23 @@ type decision struct {
 }
 
 // admit decides what becomes of a delivery before the handler sees it.
-func admit(p Policy, f facts) decision {
+func admit(p Policy, f decisionInput) decision {
 	d := decision{attempt: f.attempt, lap: f.lap, crashes: f.crashes}
 	switch {
 	case f.unstamped && f.crashes > p.Crashes && !f.unreadable:
 		// A delivery that should have parked it has ended too. If that goes on, the broker's own limit would drop it.
 		d.fate, d.stamped = broker.FateRelease, true
-	case f.crashes >= p.Crashes, f.counted && f.unsettled(p) >= p.Crashes:
+	case f.crashes >= p.Crashes, f.brokerCounts && f.unsettled(p) >= p.Crashes:
 		return d.park(f, broker.ReasonCrashLoop)
 	case f.unreadable:
 		return d.park(f, broker.ReasonMalformed)
 	case f.unstamped:
 		// The charge must be durable before the message can cause another crash.
 		d.fate, d.stamped = broker.FateRelease, true
-	case f.early > 0 && f.canDelay && !f.oversize && len(p.Ladder) > 0:
+	case f.remainingDelay > 0 && f.canDelay && !f.oversize && len(p.Ladder) > 0:
 		// It came back from a rung that is shorter than what the handler asked
 		// for. Another round spends nothing. It has not run since, so no crash was its own.
-		d.fate, d.wait, d.crashes = broker.FateDelay, rungFor(p.Ladder, 0, f.early), 0
+		d.fate, d.wait, d.crashes = broker.FateDelay, chooseDelay(p.Ladder, 0, f.remainingDelay), 0
 	default:
 		d.run = true
 	}
@@ -123,7 +123,7 @@ func admit(p Policy, f facts) decision {
 // A handler that returned has crashed nothing, unless it says so. So the copy that goes back to work starts with no
 // crashes. The sum stays bounded, since each round spends an attempt or a lap. A parked copy keeps the count, for whoever
 // reads it.
-func decide(p Policy, f facts, r ruling) decision {
+func decide(p Policy, f decisionInput, r handlerResult) decision {
 	d := decision{attempt: f.attempt, lap: f.lap}
 	switch {
 	case r.kind == kindDone:
@@ -152,9 +152,9 @@ func decide(p Policy, f facts, r ruling) decision {
 	}
 }
 
-func (d decision) retry(p Policy, f facts, after time.Duration) decision {
+func (d decision) retry(p Policy, f decisionInput, after time.Duration) decision {
 	switch {
-	case f.try < p.Tries && !f.overtime && after <= tryDelay(f.try):
+	case f.try < p.Tries && !f.outOfTime && after <= tryDelay(f.try):
 		d.run, d.wait = true, tryDelay(f.try)
 		return d
 	case f.attempt > len(p.Ladder):
@@ -167,11 +167,11 @@ func (d decision) retry(p Policy, f facts, after time.Duration) decision {
 	case !f.canDelay:
 		return d.park(f, broker.ReasonExhausted)
 	}
-	d.fate, d.wait, d.attempt = broker.FateDelay, rungFor(p.Ladder, f.attempt-1, after), f.attempt+1
+	d.fate, d.wait, d.attempt = broker.FateDelay, chooseDelay(p.Ladder, f.attempt-1, after), f.attempt+1
 	return d
 }
 
-func (d decision) hold(p Policy, f facts) decision {
+func (d decision) hold(p Policy, f decisionInput) decision {
 	switch {
 	case f.lap >= p.Laps:
 		return d.park(f, broker.ReasonLapsExhausted)
@@ -187,9 +187,9 @@ func (d decision) hold(p Policy, f facts) decision {
 // await gives a message back while its consumer stands still. Like a hold it spends a lap, since the message may have
 // broken the dependency. It spends only one per outage, however many consumers get the message. The run proved nothing,
 // so the message keeps its crashes.
-func (d decision) await(p Policy, f facts) decision {
+func (d decision) await(p Policy, f decisionInput) decision {
 	lap := f.lap + 1
-	if f.spent {
+	if f.lapJustSpent {
 		lap = f.lap
 	}
 	if lap > p.Laps || !f.canStamp {
@@ -199,30 +199,30 @@ func (d decision) await(p Policy, f facts) decision {
 	return d
 }
 
-// sameOutage is how long [Await] charges no further lap after a message has spent one. Every consumer of the queue may
+// sameOutageWindow is how long [Await] charges no further lap after a message has spent one. Every consumer of the queue may
 // get the message in that time.
-const sameOutage = time.Minute
+const sameOutageWindow = time.Minute
 
-func (d decision) park(f facts, reason broker.Reason) decision {
+func (d decision) park(f decisionInput, reason broker.Reason) decision {
 	d.fate, d.reason, d.crashes = broker.FatePark, reason, f.crashes
 	return d
 }
 
 // release gives the message back with the counts of d. If the broker would count a plain release as a crash, a copy
 // carries the counts.
-func (d decision) release(f facts) decision {
+func (d decision) release(f decisionInput) decision {
 	d.fate, d.run, d.wait, d.reason = broker.FateRelease, false, 0, ""
-	d.stamped = f.charges && f.canStamp
+	d.stamped = f.releaseCounts && f.canStamp
 	return d
 }
 
-// giveBack decides for a message whose handler has not started.
-func giveBack(f facts) decision {
+// decideRequeue decides for a message whose handler has not started.
+func decideRequeue(f decisionInput) decision {
 	return decision{attempt: f.attempt, lap: f.lap, crashes: f.crashes}.release(f)
 }
 
 // withhold decides for a message that would be parked while the brake is on.
-func (d decision) withhold(f facts) decision {
+func (d decision) withhold(f decisionInput) decision {
 	if d.reason != broker.ReasonCrashLoop {
 		d.crashes = 0 // the handler returned, so it crashed nothing
 	}
@@ -235,9 +235,9 @@ func (d decision) discardSecret() decision {
 	return d
 }
 
-// instead picks another fate when the broker can never carry out d, such as a reply to a forbidden address or a hold with
+// fallback picks another fate when the broker can never carry out d, such as a reply to a forbidden address or a hold with
 // no room for the copy. ran says that the handler failed. Another attempt would not help, so the message is parked.
-func (d decision) instead(f facts, ran bool) decision {
+func (d decision) fallback(f decisionInput, ran bool) decision {
 	switch {
 	case d.fate == broker.FatePark:
 		return d // it cannot be parked either, so keep it, as after a refused copy
@@ -251,9 +251,9 @@ func (d decision) instead(f facts, ran bool) decision {
 	}
 }
 
-// rungFor picks the rung for the wait after the i-th attempt (from 0). If that attempt's own rung is shorter than
+// chooseDelay picks the rung for the wait after the i-th attempt (from 0). If that attempt's own rung is shorter than
 // atLeast, it picks the shortest that is long enough, or else the longest. Further rounds cover the rest of the wait.
-func rungFor(ladder []time.Duration, i int, atLeast time.Duration) time.Duration {
+func chooseDelay(ladder []time.Duration, i int, atLeast time.Duration) time.Duration {
 	own := ladder[min(i, len(ladder)-1)]
 	if own >= atLeast {
 		return own

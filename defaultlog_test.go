@@ -18,7 +18,7 @@ func TestAConsumerWithoutAnObserverLogsTrouble(t *testing.T) {
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&out)
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New()}
+		tr := &fixture{T: t, broker: membroker.New()}
 		defer tr.broker.Close()
 		tr.broker.DeclareQueue(queue)
 		tr.publish("1", "oops")

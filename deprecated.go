@@ -134,8 +134,8 @@ func (r *Responder) Health() Health { return r.consumer.Health() }
 //
 // Deprecated: Use [Consumer.Check], which applies them.
 const (
-	DefaultProven = mostProven
-	DefaultTurn   = mostTurn
+	DefaultProven = maxProbeAge
+	DefaultTurn   = maxLoopStall
 )
 
 // Monitored reports its health. Health may be called concurrently.
@@ -237,7 +237,7 @@ func Findings(p Policy, queue string, caps broker.Capabilities) []Finding {
 	p = p.withDefaults()
 	var all []Finding
 	add := func(kind FindingKind, caps broker.Capabilities) {
-		for _, text := range p.doubts(queue, caps) {
+		for _, text := range p.capabilityWarnings(queue, caps) {
 			all = append(all, Finding{kind, text})
 		}
 	}

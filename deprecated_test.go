@@ -23,7 +23,7 @@ func TestDeprecated_Exhausted_decides_the_fate(t *testing.T) {
 			Policy:  holdfast.Policy{Ladder: holdfast.NoRetry, Exhausted: exhausted},
 			Handler: func(context.Context, *holdfast.Message) error { return errors.New("no") },
 		}
-		try(t, cfg, func(tr *trial) {
+		withConsumer(t, cfg, func(tr *fixture) {
 			if tr.publish("a"); tr.count(want) != 1 {
 				tr.Errorf("%s: %+v", exhausted, tr.consumer.Books())
 			}
@@ -34,7 +34,7 @@ func TestDeprecated_Exhausted_decides_the_fate(t *testing.T) {
 func TestDeprecated_Exhausted_is_refused_if_it_cannot_be_honoured(t *testing.T) {
 	t.Parallel()
 	for _, p := range []holdfast.Policy{{Exhausted: "drop"}, {Exhausted: holdfast.ExhaustedPark, HoldExhausted: true}} {
-		_, err := holdfast.NewConsumer(membroker.New(), holdfast.ConsumerConfig{Queue: queue, Policy: p, Handler: new(sickness).handle})
+		_, err := holdfast.NewConsumer(membroker.New(), holdfast.ConsumerConfig{Queue: queue, Policy: p, Handler: new(failingHandler).handle})
 		if !errors.Is(err, broker.ErrConfig) {
 			t.Errorf("%+v: %v", p, err)
 		}
@@ -43,8 +43,8 @@ func TestDeprecated_Exhausted_is_refused_if_it_cannot_be_honoured(t *testing.T) 
 
 func TestDeprecated_ReleaseBrake_leaves_a_pause(t *testing.T) {
 	t.Parallel()
-	var s sickness
-	try(t, holdfast.ConsumerConfig{Brake: holdfast.Brake{Share: 0.5}, Handler: s.handle}, func(tr *trial) {
+	var s failingHandler
+	withConsumer(t, holdfast.ConsumerConfig{Brake: holdfast.Brake{Share: 0.5}, Handler: s.handle}, func(tr *fixture) {
 		tr.publish(bodies(holdfast.DefaultBrakeMin)...)
 		s.well.Store(true)
 		tr.consumer.Pause()

@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// doubts lists the parts of a policy that the broker cannot carry out for this source.
-func (p Policy) doubts(queue string, caps broker.Capabilities) (all []string) {
+// capabilityWarnings lists the parts of a policy that the broker cannot carry out for this source.
+func (p Policy) capabilityWarnings(queue string, caps broker.Capabilities) (all []string) {
 	add := func(format string, args ...any) {
 		all = append(all, queue+": "+fmt.Sprintf(format, args...))
 	}
@@ -26,7 +26,7 @@ func (p Policy) doubts(queue string, caps broker.Capabilities) (all []string) {
 	case !caps.Attempts && p.Crashes >= caps.NativeLimit:
 		add("the broker takes a message away after %d deliveries, and the policy allows %d that end without a settlement: "+
 			"the effective limit is %d, and then the message is parked; to allow more, raise the queue's delivery limit above %d",
-			caps.NativeLimit, p.Crashes, p.within(caps).Crashes, p.Crashes)
+			caps.NativeLimit, p.Crashes, p.fitToBroker(caps).Crashes, p.Crashes)
 	}
 	if caps.Unenforceable != "" {
 		add("a budget of %d attempts cannot be kept: %s", p.Attempts(), caps.Unenforceable)
@@ -34,11 +34,11 @@ func (p Policy) doubts(queue string, caps broker.Capabilities) (all []string) {
 	return all
 }
 
-// tellDoubts warns once in the life of a consumer.
-func (c *Consumer) tellDoubts(caps broker.Capabilities) {
-	c.doubts.Do(func() {
-		for _, text := range c.cfg.Policy.doubts(c.cfg.Queue, caps) {
-			c.event(Event{Kind: EventWarning, Text: text})
+// warnUnsupported warns once in the life of a consumer.
+func (c *Consumer) warnUnsupported(caps broker.Capabilities) {
+	c.warnOnce.Do(func() {
+		for _, text := range c.cfg.Policy.capabilityWarnings(c.cfg.Queue, caps) {
+			c.emit(Event{Kind: EventWarning, Text: text})
 		}
 		newSingleActiveRules(c, caps).warnIfConcurrent()
 	})

@@ -19,7 +19,7 @@ const (
 	unenforceable = "cannot be kept"
 )
 
-func TestDoubts(t *testing.T) {
+func TestCapabilityWarnings(t *testing.T) {
 	t.Parallel()
 	able := broker.Capabilities{Delay: true, Hold: true, Attempts: true}
 	with := func(change func(*broker.Capabilities)) broker.Capabilities {
@@ -54,7 +54,7 @@ func TestDoubts(t *testing.T) {
 			senseless, senseless, nativeFirst, unenforceable,
 		}},
 	} {
-		got := tc.policy.withDefaults().doubts("orders", tc.caps)
+		got := tc.policy.withDefaults().capabilityWarnings("orders", tc.caps)
 		if len(got) != len(tc.want) {
 			t.Errorf("%s: %q, not %q", tc.name, got, tc.want)
 			continue
@@ -67,10 +67,10 @@ func TestDoubts(t *testing.T) {
 	}
 }
 
-func TestADoubtNamesBothLimitsAndTheEffectiveOne(t *testing.T) {
+func TestAWarningNamesBothLimitsAndTheEffectiveOne(t *testing.T) {
 	t.Parallel()
 	caps := broker.Capabilities{Delay: true, Hold: true, Attempts: true, NativeLimit: 2}
-	text := Policy{Ladder: []time.Duration{time.Second, time.Second}}.withDefaults().doubts("orders", caps)[0]
+	text := Policy{Ladder: []time.Duration{time.Second, time.Second}}.withDefaults().capabilityWarnings("orders", caps)[0]
 	for _, part := range []string{"after 2 deliveries", "allows 3 attempts", "effective limit is 2"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("%q does not say %q", text, part)
@@ -78,8 +78,8 @@ func TestADoubtNamesBothLimitsAndTheEffectiveOne(t *testing.T) {
 	}
 }
 
-// TestDoubtsAreToldOnce lets a consumer attach twice.
-func TestDoubtsAreToldOnce(t *testing.T) {
+// TestCapabilityWarningsAreEmittedOnce lets a consumer attach twice.
+func TestCapabilityWarningsAreEmittedOnce(t *testing.T) {
 	t.Parallel()
 	b := membroker.New(membroker.WithoutDelay)
 	b.DeclareQueue("orders")

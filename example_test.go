@@ -20,9 +20,9 @@ type order struct {
 	Amount float64
 }
 
-// give starts a broker in memory with messages in one queue, as a stand-in for
+// brokerWith starts a broker in memory with messages in one queue, as a stand-in for
 // rabbitmq.Open.
-func give(queue string, bodies ...string) *membroker.Broker {
+func brokerWith(queue string, bodies ...string) *membroker.Broker {
 	b := membroker.New()
 	b.DeclareQueue(queue)
 	for _, body := range bodies {
@@ -33,8 +33,8 @@ func give(queue string, bodies ...string) *membroker.Broker {
 	return b
 }
 
-// until ends a consumer when n messages have met their fate.
-func until(n int, stop func()) holdfast.Observer {
+// stopAfter ends a consumer when n messages have met their fate.
+func stopAfter(n int, stop func()) holdfast.Observer {
 	return holdfast.ObserverFunc(func(e holdfast.Event) {
 		switch e.Kind {
 		case holdfast.EventDone, holdfast.EventParked, holdfast.EventHeld, holdfast.EventDiscarded:
@@ -49,7 +49,7 @@ func until(n int, stop func()) holdfast.Observer {
 // itself, and the handler says by the error it returns what becomes of the
 // rest.
 func ExampleNewConsumer() {
-	b := give("orders", `{"ID":1,"Amount":9.5}`, `{"ID":2,"Amount":-1}`, `{"ID":`)
+	b := brokerWith("orders", `{"ID":1,"Amount":9.5}`, `{"ID":2,"Amount":-1}`, `{"ID":`)
 	defer b.Close()
 	ctx, stop := context.WithCancel(context.Background())
 	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
@@ -60,7 +60,7 @@ func ExampleNewConsumer() {
 			}
 			return nil
 		}),
-		Observer: until(3, stop),
+		Observer: stopAfter(3, stop),
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -81,13 +81,13 @@ func ExampleNewConsumer() {
 
 // Hold waits for what a message needs, and spends no attempt.
 func ExampleHold() {
-	b := give("orders", `{"ID":1}`)
+	b := brokerWith("orders", `{"ID":1}`)
 	defer b.Close()
 	ctx, stop := context.WithCancel(context.Background())
 	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
 		Queue:    "orders",
 		Handler:  func(context.Context, *holdfast.Message) error { return holdfast.Hold(errBillingDown) },
-		Observer: until(1, stop),
+		Observer: stopAfter(1, stop),
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -140,7 +140,7 @@ func ExampleConsumerConfig_answer() {
 		Answer: func(_ context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
 			return &holdfast.Reply{Body: append([]byte("2 for "), m.Body...)}, nil
 		},
-		Observer: until(1, stop),
+		Observer: stopAfter(1, stop),
 	})
 	if err != nil {
 		log.Fatal(err)

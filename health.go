@@ -84,12 +84,12 @@ func (h Health) Ready() bool {
 }
 
 const (
-	// mostProven is the maximum age of the last successful probe of a ready consumer. A probe runs every 15 s, and the
+	// maxProbeAge is the maximum age of the last successful probe of a ready consumer. A probe runs every 15 s, and the
 	// broker may take 10 s to answer.
-	mostProven = time.Minute
+	maxProbeAge = time.Minute
 
-	// mostTurn is how long a consumer's loop may stall before the liveness check fails.
-	mostTurn = 5 * time.Minute
+	// maxLoopStall is how long a consumer's loop may stall before the liveness check fails.
+	maxLoopStall = 5 * time.Minute
 )
 
 func (h Health) check(now time.Time) health.Check {
@@ -115,7 +115,7 @@ func (h Health) symptom(now time.Time) health.Symptom {
 		{h.State == StateStopped && h.Err != "", health.Failed},
 		{h.Credentials, health.Credentials},
 		{h.State != StateAttached, health.Detached},
-		{!h.ProvenAt.IsZero() && now.Sub(h.ProvenAt) > mostProven, health.Unproven},
+		{!h.ProvenAt.IsZero() && now.Sub(h.ProvenAt) > maxProbeAge, health.Unproven},
 		{!h.OutageSince.IsZero(), health.Outage},
 		{!h.PausedSince.IsZero(), health.Paused},
 		{h.Braked != "", health.Braked},
@@ -136,26 +136,26 @@ func (h Health) symptom(now time.Time) health.Symptom {
 func (h Health) hanging(now time.Time) bool {
 	switch h.State {
 	case StateConnecting, StateAttached, StateReconnecting:
-		return !h.TurnAt.IsZero() && now.Sub(h.TurnAt) > mostTurn
+		return !h.TurnAt.IsZero() && now.Sub(h.TurnAt) > maxLoopStall
 	default:
 		return false
 	}
 }
 
-// status is the part of Health that is not counts.
-type status struct {
+// healthState is the part of Health that is not counts.
+type healthState struct {
 	mu       sync.Mutex
 	health   Health
 	attached bool
 }
 
-func (s *status) update(f func(h *Health)) {
+func (s *healthState) update(f func(h *Health)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f(&s.health)
 }
 
-func (s *status) set(state State, err error) {
+func (s *healthState) set(state State, err error) {
 	s.update(func(h *Health) {
 		if h.State != state {
 			h.State, h.Since = state, time.Now()
@@ -163,7 +163,7 @@ func (s *status) set(state State, err error) {
 		h.TurnAt = time.Now()
 		h.Err, h.Credentials = "", false
 		if err != nil {
-			h.Err, _ = describe(err)
+			h.Err, _ = errorTexts(err)
 			h.Credentials = errors.Is(err, broker.ErrCredentials)
 		}
 		if state == StateAttached {
@@ -174,13 +174,13 @@ func (s *status) set(state State, err error) {
 	})
 }
 
-func (s *status) attachedOnce() bool {
+func (s *healthState) attachedOnce() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.attached
 }
 
-func (s *status) read() Health {
+func (s *healthState) snapshot() Health {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.health

@@ -20,21 +20,21 @@ import (
 func JSON[T any](handle func(ctx context.Context, body T, m *Message) error) Handler {
 	return func(ctx context.Context, m *Message) error {
 		var body T
-		if err := decode(m.Body, &body); err != nil {
+		if err := decodeJSON(m.Body, &body); err != nil {
 			return Malformed(fmt.Errorf("malformed body: %w", err))
 		}
 		return handle(ctx, body, m)
 	}
 }
 
-func decode[T any](data []byte, body *T) error {
+func decodeJSON[T any](data []byte, body *T) error {
 	if err := json.Unmarshal(data, body); err != nil {
 		return err
 	}
 	if bytes.Equal(bytes.TrimSpace(data), []byte("null")) {
 		return errors.New("the body is null")
 	}
-	if reflect.Indirect(reflect.ValueOf(*body)).IsZero() && !knows[T](data) {
+	if reflect.Indirect(reflect.ValueOf(*body)).IsZero() && !hasKnownField[T](data) {
 		return fmt.Errorf("the body has none of the fields of %T", *body)
 	}
 	type validator interface{ Validate() error }
@@ -47,9 +47,9 @@ func decode[T any](data []byte, body *T) error {
 	return nil
 }
 
-// knows reports whether an object has at least one field that a T has. It also returns true if data is not an object, or
+// hasKnownField reports whether an object has at least one field that a T has. It also returns true if data is not an object, or
 // if T decodes itself or is not a struct.
-func knows[T any](data []byte) bool {
+func hasKnownField[T any](data []byte) bool {
 	kind := reflect.TypeFor[T]()
 	if kind.Kind() == reflect.Pointer {
 		kind = kind.Elem()

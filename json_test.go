@@ -33,31 +33,31 @@ func TestJSONPassesNoBodyOfZeros(t *testing.T) {
 		`{"id":7}`: true, `{"id":0}`: true, `{"ID":0,"more":1}`: true, `{"note":""}`: true,
 		`null`: false, ` null `: false, `{}`: false, `{"order_id":7}`: false, `{"id":"7"}`: false, `[]`: false, ``: false, `{"id":`: false,
 	} {
-		if seen := sees[bill](t, body); seen != want {
+		if seen := reachesHandler[bill](t, body); seen != want {
 			t.Errorf("%s: the handler was called: %v", body, seen)
 		}
 	}
-	if sees[*bill](t, `null`) || sees[*bill](t, `{}`) || !sees[*bill](t, `{"id":7}`) {
+	if reachesHandler[*bill](t, `null`) || reachesHandler[*bill](t, `{}`) || !reachesHandler[*bill](t, `{"id":7}`) {
 		t.Error("a pointer is not treated as what it points to")
 	}
-	if !sees[[]int](t, `[]`) || !sees[int](t, `0`) || !sees[map[string]int](t, `{}`) || !sees[time.Time](t, `"0001-01-01T00:00:00Z"`) {
+	if !reachesHandler[[]int](t, `[]`) || !reachesHandler[int](t, `0`) || !reachesHandler[map[string]int](t, `{}`) || !reachesHandler[time.Time](t, `"0001-01-01T00:00:00Z"`) {
 		t.Error("a zero that was sent was refused")
 	}
 }
 
 func TestJSONAsksTheTypeWhatIsRequired(t *testing.T) {
 	t.Parallel()
-	if sees[strict](t, `{"id":0}`) || sees[*strict](t, `{"id":0}`) {
+	if reachesHandler[strict](t, `{"id":0}`) || reachesHandler[*strict](t, `{"id":0}`) {
 		t.Error("what the type refuses reached the handler")
 	}
-	if !sees[strict](t, `{"id":1}`) || !sees[*strict](t, `{"id":1}`) {
+	if !reachesHandler[strict](t, `{"id":1}`) || !reachesHandler[*strict](t, `{"id":1}`) {
 		t.Error("what the type takes did not reach the handler")
 	}
 }
 
-// sees reports whether a handler for a T is called with the body. If not, it is
+// reachesHandler reports whether a handler for a T is called with the body. If not, it is
 // malformed.
-func sees[T any](t *testing.T, body string) (called bool) {
+func reachesHandler[T any](t *testing.T, body string) (called bool) {
 	t.Helper()
 	err := holdfast.JSON(func(context.Context, T, *holdfast.Message) error { called = true; return nil })(
 		t.Context(), &holdfast.Message{Body: []byte(body)})

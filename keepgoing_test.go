@@ -23,7 +23,7 @@ func TestAHandlerThatNeverReturnsStopsNobody(t *testing.T) {
 			t.Parallel()
 			var released chan struct{}
 			cfg := holdfast.ConsumerConfig{
-				Concurrency: concurrency, Policy: short(func(p *holdfast.Policy) { p.Timeout = time.Minute }),
+				Concurrency: concurrency, Policy: shortPolicy(func(p *holdfast.Policy) { p.Timeout = time.Minute }),
 				Handler: func(_ context.Context, m *holdfast.Message) error {
 					if m.ID == "hangs" {
 						<-released
@@ -31,11 +31,11 @@ func TestAHandlerThatNeverReturnsStopsNobody(t *testing.T) {
 					return nil
 				},
 			}
-			try(t, cfg, func(tr *trial) {
+			withConsumer(t, cfg, func(tr *fixture) {
 				released = make(chan struct{})
 				tr.publish("hangs", "hangs", "hangs", "hangs")
 				tr.publish(bodies(10)...)
-				tr.pass(time.Hour)
+				tr.advance(time.Hour)
 				if b := tr.consumer.Books(); b.Done != 10 || b.Parked != 4 {
 					tr.Errorf("books: %+v", b)
 				}
@@ -75,15 +75,15 @@ func TestAHandlerThatNeverReturnsKeepsNoOtherMessage(t *testing.T) {
 			return nil
 		},
 	}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		released = make(chan struct{})
 		defer close(released)
 		tr.publish(bodies(10)...)
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		tr.publish("hangs", "a", "b", "c")
-		tr.pass(1500 * time.Millisecond)
+		tr.advance(1500 * time.Millisecond)
 		tr.publish("d", "e", "f")
-		tr.pass(10 * time.Minute)
+		tr.advance(10 * time.Minute)
 		if b := tr.consumer.Books(); b.Done != 16 || b.Parked != 1 || b.InFlight != 0 {
 			tr.Errorf("books: %+v", b)
 		}
@@ -94,15 +94,15 @@ func TestAHandlerThatNeverReturnsKeepsNoOtherMessage(t *testing.T) {
 // keeps its place. The others go on.
 func TestMessagesFlowWhileTheBrokerTakesNoCopies(t *testing.T) {
 	t.Parallel()
-	faults := map[string]func(*trial, bool){
-		"alarm": func(tr *trial, on bool) {
+	faults := map[string]func(*fixture, bool){
+		"alarm": func(tr *fixture, on bool) {
 			if on {
 				tr.broker.Block("memory")
 			} else {
 				tr.broker.Unblock()
 			}
 		},
-		"refused": func(tr *trial, on bool) {
+		"refused": func(tr *fixture, on bool) {
 			if on {
 				tr.broker.RefuseCopies(1 << 30)
 			} else {
@@ -120,11 +120,11 @@ func TestMessagesFlowWhileTheBrokerTakesNoCopies(t *testing.T) {
 					}
 					return nil
 				}}
-				tryAfter(t, cfg, func(tr *trial) {
+				withConsumerAfter(t, cfg, func(tr *fixture) {
 					tr.publish(bodies(500)...)
 					fault(tr, true)
-				}, func(tr *trial) {
-					tr.pass(5 * time.Second)
+				}, func(tr *fixture) {
+					tr.advance(5 * time.Second)
 					if b := tr.consumer.Books(); b.Done != 450 || b.Parked != 0 {
 						tr.Errorf("books while no copy is taken: %+v", b)
 					}
@@ -132,7 +132,7 @@ func TestMessagesFlowWhileTheBrokerTakesNoCopies(t *testing.T) {
 						tr.Errorf("health: %+v", h)
 					}
 					fault(tr, false)
-					tr.pass(time.Minute)
+					tr.advance(time.Minute)
 					if b := tr.consumer.Books(); b.Done != 450 || b.Parked != 50 {
 						tr.Errorf("books afterwards: %+v", b)
 					}
@@ -148,36 +148,36 @@ func TestAConsumerThatIsFullSaysSo(t *testing.T) {
 	cfg := holdfast.ConsumerConfig{Prefetch: 100, Handler: func(context.Context, *holdfast.Message) error {
 		return holdfast.Park(errors.New("bad"))
 	}}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.broker.RefuseCopies(1 << 30)
 		tr.publish(bodies(2000)...)
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		h := tr.consumer.Health()
 		if h.Ready() || !h.Full || h.StuckErr == "" || h.Stuck < 1000 || h.Stuck > 1300 {
 			tr.Errorf("health: %+v", h)
 		}
 		tr.broker.RefuseCopies(0)
-		tr.pass(2 * time.Minute)
+		tr.advance(2 * time.Minute)
 		if h := tr.consumer.Health(); !h.Ready() || len(tr.parked()) != 2000 {
 			tr.Errorf("%d parked, health %+v", len(tr.parked()), h)
 		}
 	})
 }
 
-// counting counts the sessions that are opened.
-type counting struct {
+// openCountingBroker counts the sessions that are opened.
+type openCountingBroker struct {
 	broker.Broker
 	opened atomic.Int32
 }
 
-func (c *counting) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (c *openCountingBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	c.opened.Add(1)
 	return c.Broker.Open(ctx, sub)
 }
 
-// alone runs a consumer that the test looks after itself: Run's error is sent when
+// startConsumer runs a consumer that the test looks after itself: Run's error is sent when
 // it has returned.
-func alone(t *testing.T, b broker.Broker, cfg holdfast.ConsumerConfig) (stop context.CancelFunc, ended <-chan error) {
+func startConsumer(t *testing.T, b broker.Broker, cfg holdfast.ConsumerConfig) (stop context.CancelFunc, ended <-chan error) {
 	t.Helper()
 	cfg.Queue = queue
 	c, err := holdfast.NewConsumer(b, cfg)
@@ -191,20 +191,20 @@ func alone(t *testing.T, b broker.Broker, cfg holdfast.ConsumerConfig) (stop con
 	return cancel, done
 }
 
-// TestOneRepairServesAll: the parking place is gone under many messages.
-func TestOneRepairServesAll(t *testing.T) {
+// TestOneRedeclarationServesAllMessages: the parking place is gone under many messages.
+func TestOneRedeclarationServesAllMessages(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New()}
+		tr := &fixture{T: t, broker: membroker.New()}
 		tr.broker.DeclareQueue(queue)
-		b := &counting{Broker: tr.broker}
+		b := &openCountingBroker{Broker: tr.broker}
 		cfg := holdfast.ConsumerConfig{Prefetch: 1000, Handler: func(context.Context, *holdfast.Message) error {
 			return holdfast.Park(errors.New("bad"))
 		}}
-		stop, ended := alone(t, b, cfg)
+		stop, ended := startConsumer(t, b, cfg)
 		tr.broker.DeleteQueue(queue + ".parked")
 		tr.publish(bodies(1000)...)
-		tr.pass(10 * time.Second)
+		tr.advance(10 * time.Second)
 		if n := len(tr.parked()); n != 1000 {
 			t.Errorf("%d parked", n)
 		}
@@ -223,29 +223,29 @@ func TestOneRepairServesAll(t *testing.T) {
 // alarm. Nobody else has to.
 func TestSuspectsHoldNobodyUpInAnAlarm(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg := holdfast.ConsumerConfig{Concurrency: 4, Prefetch: 50, Policy: short(), Handler: func(_ context.Context, m *holdfast.Message) error {
+			cfg := holdfast.ConsumerConfig{Concurrency: 4, Prefetch: 50, Policy: shortPolicy(), Handler: func(_ context.Context, m *holdfast.Message) error {
 				if strings.HasPrefix(m.ID, "innocent") {
 					return nil
 				}
 				return holdfast.Park(errors.New("bad"))
 			}}
-			tryAfter(t, cfg, func(tr *trial) {
+			withConsumerAfter(t, cfg, func(tr *fixture) {
 				tr.publish(bodies(30)...)
-				tr.chargeAll(2)
+				tr.crashAll(2)
 				for i := range 40 {
 					tr.publish(fmt.Sprint("innocent ", i))
 				}
 				tr.broker.Block("memory")
-			}, func(tr *trial) {
-				tr.pass(30 * time.Second)
+			}, func(tr *fixture) {
+				tr.advance(30 * time.Second)
 				if b := tr.consumer.Books(); b.Done != 40 {
 					tr.Errorf("in the alarm: %+v", b)
 				}
 				tr.broker.Unblock()
-				tr.pass(time.Minute)
+				tr.advance(time.Minute)
 				if b := tr.consumer.Books(); b.Done != 40 || b.Parked != 30 {
 					tr.Errorf("after the alarm: %+v", b)
 				}
@@ -260,12 +260,12 @@ func TestAStopHasOneDeadline(t *testing.T) {
 	t.Parallel()
 	for _, hangs := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			tr := &trial{T: t, broker: membroker.New()}
+			tr := &fixture{T: t, broker: membroker.New()}
 			tr.broker.DeclareQueue(queue)
 			tr.publish("hangs", "a", "b", "c")
 			tr.broker.Block("memory")
 			released := make(chan struct{})
-			stop, ended := alone(t, tr.broker, holdfast.ConsumerConfig{
+			stop, ended := startConsumer(t, tr.broker, holdfast.ConsumerConfig{
 				Concurrency: 2, Grace: 5 * time.Second,
 				Handler: func(_ context.Context, m *holdfast.Message) error {
 					if hangs && m.ID == "hangs" {
@@ -289,20 +289,20 @@ func TestAStopHasOneDeadline(t *testing.T) {
 	}
 }
 
-// deafToPauses is a broker that does not answer when a session stops its flow.
-type deafToPauses struct{ broker.Broker }
+// hangingPauseBroker is a broker that does not answer when a session stops its flow.
+type hangingPauseBroker struct{ broker.Broker }
 
-type deafSession struct {
+type hangingPauseSession struct {
 	broker.Session
 	asked atomic.Bool
 }
 
-func (b deafToPauses) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (b hangingPauseBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := b.Broker.Open(ctx, sub)
-	return &deafSession{Session: s}, err
+	return &hangingPauseSession{Session: s}, err
 }
 
-func (s *deafSession) Pause(ctx context.Context) error {
+func (s *hangingPauseSession) Pause(ctx context.Context) error {
 	first := !s.asked.Swap(true)
 	<-ctx.Done()
 	if first {
@@ -315,11 +315,11 @@ func (s *deafSession) Pause(ctx context.Context) error {
 func TestAStopBlamesNoHandlerForTheBroker(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New()}
+		tr := &fixture{T: t, broker: membroker.New()}
 		tr.broker.DeclareQueue(queue, membroker.SingleActive)
 		tr.publish("a")
 		var expired string
-		stop, ended := alone(t, deafToPauses{tr.broker}, holdfast.ConsumerConfig{
+		stop, ended := startConsumer(t, hangingPauseBroker{tr.broker}, holdfast.ConsumerConfig{
 			Grace: 5 * time.Second,
 			Handler: func(context.Context, *holdfast.Message) error {
 				time.Sleep(time.Second)
@@ -346,14 +346,14 @@ func TestAStopBlamesNoHandlerForTheBroker(t *testing.T) {
 // TestForgedCapturesFillNoLog: anybody can write one.
 func TestForgedCapturesFillNoLog(t *testing.T) {
 	t.Parallel()
-	try(t, holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }}, func(tr *trial) {
+	withConsumer(t, holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }}, func(tr *fixture) {
 		for i := range 1000 {
 			m := &broker.Message{ID: fmt.Sprint(i), Headers: map[string]any{broker.HeaderVersion: "nonsense"}}
 			if err := tr.broker.Publish(tr.Context(), broker.Target{Queue: queue}, m); err != nil {
 				tr.Fatal(err)
 			}
 		}
-		tr.pass(3 * time.Minute)
+		tr.advance(3 * time.Minute)
 		tr.publish("fresh")
 		if n := tr.count(holdfast.EventBadCapture); n != 1 {
 			tr.Errorf("%d events, want 1", n)
@@ -364,10 +364,10 @@ func TestForgedCapturesFillNoLog(t *testing.T) {
 	})
 }
 
-// TestSecondDeliveriesSaySo: whatever way a message comes back.
-func TestSecondDeliveriesSaySo(t *testing.T) {
+// TestRedeliveredIsSet: whatever way a message comes back.
+func TestRedeliveredIsSet(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var firsts, seconds atomic.Int32
@@ -379,12 +379,12 @@ func TestSecondDeliveriesSaySo(t *testing.T) {
 				firsts.Add(1)
 				return map[string]error{"retry": errors.New("no"), "hold": holdfast.Hold(errors.New("no")), "killed": nil}[m.ID]
 			}}
-			tryAfter(t, cfg, func(tr *trial) {
+			withConsumerAfter(t, cfg, func(tr *fixture) {
 				tr.publish("killed")
-				tr.chargeAll(1)
+				tr.crashAll(1)
 				tr.publish("retry", "hold")
-			}, func(tr *trial) {
-				tr.pass(time.Hour)
+			}, func(tr *fixture) {
+				tr.advance(time.Hour)
 				if firsts.Load() != 2 || seconds.Load() != 3 {
 					tr.Errorf("%d first and %d second deliveries, want 2 and 3", firsts.Load(), seconds.Load())
 				}
@@ -397,11 +397,11 @@ func TestSecondDeliveriesSaySo(t *testing.T) {
 // always a hundred others that wait.
 func TestNobodyStarvesInABacklog(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		for times := 1; times <= 2; times++ {
 			t.Run(fmt.Sprintf("%s, charged %d times", name, times), func(t *testing.T) {
 				t.Parallel()
-				var tr *trial
+				var tr *fixture
 				var done atomic.Int32
 				charged := bodies(50)
 				cfg := holdfast.ConsumerConfig{Concurrency: 5, Prefetch: 50, Handler: func(_ context.Context, m *holdfast.Message) error {
@@ -413,15 +413,15 @@ func TestNobodyStarvesInABacklog(t *testing.T) {
 					another := &broker.Message{ID: "inflow"}
 					return tr.broker.Publish(tr.Context(), broker.Target{Queue: queue}, another)
 				}}
-				tryAfter(t, cfg, func(inside *trial) {
+				withConsumerAfter(t, cfg, func(inside *fixture) {
 					tr = inside
 					tr.publish(charged...)
-					tr.chargeAll(times)
+					tr.crashAll(times)
 					for range 100 {
 						tr.publish("inflow")
 					}
-				}, func(tr *trial) {
-					tr.pass(20 * time.Second)
+				}, func(tr *fixture) {
+					tr.advance(20 * time.Second)
 					if n := done.Load(); n != 50 {
 						tr.Errorf("%d of 50 had their turn", n)
 					}
@@ -439,11 +439,11 @@ func TestNobodyStarvesInABacklog(t *testing.T) {
 func TestNobodyStarvesInABacklogLongerThanThePrefetch(t *testing.T) {
 	t.Parallel()
 	const backlog, had, takes = 200, 50, 10 * time.Millisecond
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		for crashes := 1; crashes <= 2; crashes++ {
 			t.Run(fmt.Sprintf("%s, charged %d times", name, crashes), func(t *testing.T) {
 				t.Parallel()
-				var tr *trial
+				var tr *fixture
 				var done atomic.Int32
 				inflow := func() error {
 					return tr.broker.Publish(tr.Context(), broker.Target{Queue: queue}, &broker.Message{ID: "inflow"})
@@ -456,16 +456,16 @@ func TestNobodyStarvesInABacklogLongerThanThePrefetch(t *testing.T) {
 					done.Add(1)
 					return nil
 				}}
-				tryAfter(t, cfg, func(inside *trial) {
+				withConsumerAfter(t, cfg, func(inside *fixture) {
 					tr = inside
 					tr.publish(bodies(had)...)
-					tr.chargeAll(crashes)
+					tr.crashAll(crashes)
 					for range backlog {
 						tr.publish("inflow")
 					}
-					tr.sendBack(had)
-				}, func(tr *trial) {
-					tr.pass(4 * backlog * takes)
+					tr.moveToTail(had)
+				}, func(tr *fixture) {
+					tr.advance(4 * backlog * takes)
 					if n := done.Load(); n != had {
 						tr.Errorf("%d of %d had their turn in four rounds", n, had)
 					}
@@ -475,8 +475,8 @@ func TestNobodyStarvesInABacklogLongerThanThePrefetch(t *testing.T) {
 	}
 }
 
-// sendBack moves the first n messages to the end of the queue, with their charges.
-func (tr *trial) sendBack(n int) {
+// moveToTail moves the first n messages to the end of the queue, with their charges.
+func (tr *fixture) moveToTail(n int) {
 	tr.Helper()
 	s, err := tr.broker.Open(tr.Context(), broker.Subscription{Queue: queue})
 	if err != nil {
@@ -500,7 +500,7 @@ func (tr *trial) sendBack(n int) {
 }
 
 // redeclare gives the queue of a trial other rules.
-func (tr *trial) redeclare(opts ...membroker.QueueOption) {
+func (tr *fixture) redeclare(opts ...membroker.QueueOption) {
 	tr.broker.DeleteQueue(queue)
 	tr.broker.DeclareQueue(queue, opts...)
 }
@@ -509,18 +509,18 @@ func (tr *trial) redeclare(opts ...membroker.QueueOption) {
 // longer than the broker allows.
 func TestTheBrokersTimeoutAndSlowHandlers(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			crowd := crowd{takes: time.Second}
-			cfg := holdfast.ConsumerConfig{Prefetch: 20, Policy: short(), Handler: func(ctx context.Context, m *holdfast.Message) error {
+			crowd := overlapRecorder{takes: time.Second}
+			cfg := holdfast.ConsumerConfig{Prefetch: 20, Policy: shortPolicy(), Handler: func(ctx context.Context, m *holdfast.Message) error {
 				return errors.Join(crowd.handle(ctx, m), ctx.Err())
 			}}
-			tryAfter(t, cfg, func(tr *trial) {
+			withConsumerAfter(t, cfg, func(tr *fixture) {
 				tr.redeclare(membroker.WithConsumerTimeout(10 * time.Second))
 				tr.publish(bodies(70)...)
-			}, func(tr *trial) {
-				tr.pass(10 * time.Minute)
+			}, func(tr *fixture) {
+				tr.advance(10 * time.Minute)
 				if b := tr.consumer.Books(); b.Done != 70 || b.Parked != 0 || b.Delayed != 0 {
 					tr.Errorf("books: %+v", b)
 				}
@@ -538,7 +538,7 @@ func TestTheBrokersTimeoutAfterALostConnection(t *testing.T) {
 			t.Run(fmt.Sprintf("%d at once, timeout %v", concurrency, timeout), func(t *testing.T) {
 				t.Parallel()
 				cfg := holdfast.ConsumerConfig{
-					Concurrency: concurrency, Policy: short(func(p *holdfast.Policy) { p.Timeout = timeout }),
+					Concurrency: concurrency, Policy: shortPolicy(func(p *holdfast.Policy) { p.Timeout = timeout }),
 					Handler: func(ctx context.Context, _ *holdfast.Message) error {
 						select {
 						case <-time.After(22 * time.Minute):
@@ -548,13 +548,13 @@ func TestTheBrokersTimeoutAfterALostConnection(t *testing.T) {
 						}
 					},
 				}
-				tryAfter(t, cfg, func(tr *trial) {
+				withConsumerAfter(t, cfg, func(tr *fixture) {
 					tr.redeclare(membroker.WithConsumerTimeout(30 * time.Minute))
 					tr.publish(bodies(2 * concurrency)...)
-				}, func(tr *trial) {
-					tr.pass(2 * time.Minute)
+				}, func(tr *fixture) {
+					tr.advance(2 * time.Minute)
 					tr.broker.Cut()
-					tr.pass(3 * time.Hour)
+					tr.advance(3 * time.Hour)
 					if b := tr.consumer.Books(); b.Done != int64(2*concurrency) || b.Delayed != 0 {
 						tr.Errorf("books: %+v", b)
 					}
@@ -571,7 +571,7 @@ func TestTheBrokersTimeoutAndCopiesThatWait(t *testing.T) {
 	for _, prefetch := range []int{1, 20} {
 		t.Run(fmt.Sprint("prefetch ", prefetch), func(t *testing.T) {
 			t.Parallel()
-			cfg := holdfast.ConsumerConfig{Prefetch: prefetch, Policy: short(), Handler: func(ctx context.Context, m *holdfast.Message) error {
+			cfg := holdfast.ConsumerConfig{Prefetch: prefetch, Policy: shortPolicy(), Handler: func(ctx context.Context, m *holdfast.Message) error {
 				if strings.HasSuffix(m.ID, "0") {
 					return holdfast.Park(errors.New("bad"))
 				}
@@ -582,14 +582,14 @@ func TestTheBrokersTimeoutAndCopiesThatWait(t *testing.T) {
 					return ctx.Err()
 				}
 			}}
-			tryAfter(t, cfg, func(tr *trial) {
+			withConsumerAfter(t, cfg, func(tr *fixture) {
 				tr.redeclare(membroker.WithConsumerTimeout(10 * time.Second))
 				tr.publish(bodies(70)...)
 				tr.broker.Block("memory")
-			}, func(tr *trial) {
-				tr.pass(time.Minute)
+			}, func(tr *fixture) {
+				tr.advance(time.Minute)
 				tr.broker.Unblock()
-				tr.pass(10 * time.Minute)
+				tr.advance(10 * time.Minute)
 				if b := tr.consumer.Books(); b.Done != 63 || b.Parked != 7 || b.Delayed != 0 {
 					tr.Errorf("books: %+v", b)
 				}
@@ -605,7 +605,7 @@ func TestTheBrokersTimeoutAndAHandlerThatHangs(t *testing.T) {
 	for _, concurrency := range []int{1, 5} {
 		t.Run(fmt.Sprint(concurrency, " at once"), func(t *testing.T) {
 			t.Parallel()
-			cfg := holdfast.ConsumerConfig{Concurrency: concurrency, Policy: short(), Handler: func(ctx context.Context, m *holdfast.Message) error {
+			cfg := holdfast.ConsumerConfig{Concurrency: concurrency, Policy: shortPolicy(), Handler: func(ctx context.Context, m *holdfast.Message) error {
 				takes := 50 * time.Millisecond
 				if m.ID == "hangs" {
 					takes = time.Hour
@@ -617,13 +617,13 @@ func TestTheBrokersTimeoutAndAHandlerThatHangs(t *testing.T) {
 					return ctx.Err()
 				}
 			}}
-			tryAfter(t, cfg, func(tr *trial) {
+			withConsumerAfter(t, cfg, func(tr *fixture) {
 				tr.redeclare(membroker.WithConsumerTimeout(10 * time.Second))
 				tr.publish(bodies(100)...)
 				tr.publish("hangs")
 				tr.publish(bodies(100)...)
-			}, func(tr *trial) {
-				tr.pass(10 * time.Minute)
+			}, func(tr *fixture) {
+				tr.advance(10 * time.Minute)
 				if b := tr.consumer.Books(); b.Done != 200 || b.Parked != 1 {
 					tr.Errorf("books: %+v", b)
 				}
@@ -648,13 +648,13 @@ func TestTheBrokersTimeoutAndSeveralTries(t *testing.T) {
 					}
 					return ctx.Err()
 				}}
-				tryAfter(t, cfg, func(tr *trial) {
+				withConsumerAfter(t, cfg, func(tr *fixture) {
 					tr.redeclare(membroker.WithConsumerTimeout(30 * time.Minute))
 					tr.publish("before", "hangs")
-				}, func(tr *trial) {
-					tr.pass(3 * time.Hour)
+				}, func(tr *fixture) {
+					tr.advance(3 * time.Hour)
 					tr.publish("after")
-					tr.pass(time.Hour)
+					tr.advance(time.Hour)
 					if b := tr.consumer.Books(); b.Done != 2 || b.Parked != 1 || b.Released != 1 {
 						tr.Errorf("books: %+v", b)
 					}
@@ -664,11 +664,11 @@ func TestTheBrokersTimeoutAndSeveralTries(t *testing.T) {
 	}
 }
 
-// TestDeploysChargeNoSlowHandler: its message is cut off by the end of the grace
+// TestDeploysCountNoCrashForASlowHandler: its message is cut off by the end of the grace
 // period, again and again.
-func TestDeploysChargeNoSlowHandler(t *testing.T) {
+func TestDeploysCountNoCrashForASlowHandler(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		for _, obeys := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, obeys %v", name, obeys), func(t *testing.T) {
 				t.Parallel()
@@ -681,16 +681,16 @@ func TestDeploysChargeNoSlowHandler(t *testing.T) {
 					return nil
 				}}
 				last := holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }}
-				tryAfter(t, last, func(tr *trial) {
+				withConsumerAfter(t, last, func(tr *fixture) {
 					tr.publish("slow")
 					for range 8 {
 						if err := tr.deploy(cfg); (err == nil) != obeys {
 							tr.Errorf("Run: %v", err)
 						}
-						tr.pass(20 * time.Second) // the old process is gone
+						tr.advance(20 * time.Second) // the old process is gone
 					}
-				}, func(tr *trial) {
-					tr.pass(time.Minute)
+				}, func(tr *fixture) {
+					tr.advance(time.Minute)
 					if b := tr.consumer.Books(); b.Done != 1 || b.Parked != 0 {
 						tr.Errorf("books: %+v", b)
 					}
@@ -711,17 +711,17 @@ func TestASingleActiveConsumerGoesOnWhileCopiesWait(t *testing.T) {
 			}
 			return nil
 		}}
-		tryAfter(t, cfg, func(tr *trial) {
+		withConsumerAfter(t, cfg, func(tr *fixture) {
 			tr.redeclare(membroker.SingleActive)
 			tr.publish(bodies(50)...)
 			tr.broker.Block("memory")
-		}, func(tr *trial) {
-			tr.pass(30 * time.Second)
+		}, func(tr *fixture) {
+			tr.advance(30 * time.Second)
 			if b := tr.consumer.Books(); b.Done != 45 {
 				tr.Errorf("%d at once, books while no copy is taken: %+v", concurrency, b)
 			}
 			tr.broker.Unblock()
-			tr.pass(time.Minute)
+			tr.advance(time.Minute)
 			if b := tr.consumer.Books(); b.Done != 45 || b.Parked != 5 {
 				tr.Errorf("%d at once, books afterwards: %+v", concurrency, b)
 			}
@@ -740,16 +740,16 @@ func TestAStopWaitsForHandlersAndNotForAnAlarm(t *testing.T) {
 		}
 		return holdfast.Park(errors.New("bad"))
 	}}
-	tryAfter(t, cfg, func(tr *trial) {
+	withConsumerAfter(t, cfg, func(tr *fixture) {
 		tr.publish("one", "two", "slow")
 		tr.broker.Block("memory")
-	}, func(tr *trial) {
+	}, func(tr *fixture) {
 		tr.cancel()
-		tr.pass(50 * time.Second)
+		tr.advance(50 * time.Second)
 		if h := tr.consumer.Health(); h.State != holdfast.StateStopping {
 			tr.Errorf("state %v while a handler runs", h.State)
 		}
-		tr.pass(20 * time.Second)
+		tr.advance(20 * time.Second)
 		if h := tr.consumer.Health(); h.State != holdfast.StateStopped {
 			tr.Errorf("state %v once none does", h.State)
 		}
@@ -762,20 +762,20 @@ func TestAStopWaitsForHandlersAndNotForAnAlarm(t *testing.T) {
 	})
 }
 
-// TestTwoLostConnectionsAreSoonThrough: a hundred messages were in flight at both, and
+// TestQuickRecoveryFromTwoLostConnections: a hundred messages were in flight at both, and
 // none of them is a killer.
-func TestTwoLostConnectionsAreSoonThrough(t *testing.T) {
+func TestQuickRecoveryFromTwoLostConnections(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			crowd := crowd{takes: 3 * time.Second}
+			crowd := overlapRecorder{takes: 3 * time.Second}
 			cfg := holdfast.ConsumerConfig{Concurrency: 100, Prefetch: 200, Handler: crowd.handle}
-			tryAfter(t, cfg, func(tr *trial) {
+			withConsumerAfter(t, cfg, func(tr *fixture) {
 				tr.publish(bodies(100)...)
-				tr.chargeAll(2)
-			}, func(tr *trial) {
-				tr.pass(40 * time.Second) // one by one they would take five minutes
+				tr.crashAll(2)
+			}, func(tr *fixture) {
+				tr.advance(40 * time.Second) // one by one they would take five minutes
 				if b := tr.consumer.Books(); b.Done != 100 || b.Parked != 0 {
 					tr.Errorf("books: %+v", b)
 				}
@@ -788,11 +788,11 @@ func TestTwoLostConnectionsAreSoonThrough(t *testing.T) {
 // still run alone, also when the slow message ends in the middle of an isolation.
 func TestASlowMessageDelaysNotEveryIsolation(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		for takes, suspects := range map[time.Duration]int{time.Hour: 8, 10500 * time.Millisecond: 1} {
 			t.Run(fmt.Sprint(name, ", ", takes), func(t *testing.T) {
 				t.Parallel()
-				crowd := crowd{takes: time.Second}
+				crowd := overlapRecorder{takes: time.Second}
 				cfg := holdfast.ConsumerConfig{Concurrency: 4, Handler: func(ctx context.Context, m *holdfast.Message) error {
 					if m.ID != "slow" {
 						return crowd.handle(ctx, m)
@@ -804,14 +804,14 @@ func TestASlowMessageDelaysNotEveryIsolation(t *testing.T) {
 					return nil
 				}}
 				cfg.Policy.Crashes = 4 // so each suspect runs strictly alone
-				tryAfter(t, cfg, func(tr *trial) {
+				withConsumerAfter(t, cfg, func(tr *fixture) {
 					tr.publish("slow")
 					tr.publish(bodies(suspects)...)
-					tr.chargeAll(2)
-				}, func(tr *trial) {
-					tr.pass(10250 * time.Millisecond) // the first suspect has just begun
+					tr.crashAll(2)
+				}, func(tr *fixture) {
+					tr.advance(10250 * time.Millisecond) // the first suspect has just begun
 					tr.publish("innocent")
-					tr.pass(10 * time.Second)
+					tr.advance(10 * time.Second)
 					if b, most := tr.consumer.Books(), crowd.most.Load(); b.Done <= int64(suspects) || most != 1 {
 						tr.Errorf("%d ran at once, books: %+v", most, b)
 					}
@@ -821,24 +821,24 @@ func TestASlowMessageDelaysNotEveryIsolation(t *testing.T) {
 	}
 }
 
-// lapsing gives what its client has in hand to somebody else, as a broker does once a
+// lapsingBroker gives what its client has in hand to somebody else, as a broker does once a
 // process has stood still for longer than its lease.
-type lapsing struct {
+type lapsingBroker struct {
 	broker.Broker
 	over atomic.Bool
 }
 
 type lapsingSession struct {
 	broker.Session
-	b *lapsing
+	b *lapsingBroker
 }
 
 type lapsingDelivery struct {
 	broker.Delivery
-	b *lapsing
+	b *lapsingBroker
 }
 
-func (b *lapsing) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (b *lapsingBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := b.Broker.Open(ctx, sub)
 	if err != nil {
 		return nil, err
@@ -856,20 +856,20 @@ func (s lapsingSession) Receive(ctx context.Context) (broker.Delivery, error) {
 
 func (d lapsingDelivery) Lapsed() bool { return d.b.over.Load() }
 
-// TestWhatIsSomebodyElsesByNowIsNotRun: a process stood still with a full prefetch. Only
+// TestLapsedDeliveriesAreNotRun: a process stood still with a full prefetch. Only
 // what it had begun runs twice.
-func TestWhatIsSomebodyElsesByNowIsNotRun(t *testing.T) {
+func TestLapsedDeliveriesAreNotRun(t *testing.T) {
 	t.Parallel()
 	for _, concurrency := range []int{1, 4} {
 		synctest.Test(t, func(t *testing.T) {
 			const prefetch = 20
-			tr := &trial{T: t, broker: membroker.New()}
+			tr := &fixture{T: t, broker: membroker.New()}
 			tr.broker.DeclareQueue(queue)
-			b := &lapsing{Broker: tr.broker}
+			b := &lapsingBroker{Broker: tr.broker}
 			var runs atomic.Int32
 			var standing atomic.Bool
 			goOn := make(chan struct{})
-			stop, ended := alone(t, b, holdfast.ConsumerConfig{
+			stop, ended := startConsumer(t, b, holdfast.ConsumerConfig{
 				Concurrency: concurrency, Prefetch: prefetch, Handler: func(context.Context, *holdfast.Message) error {
 					runs.Add(1)
 					if standing.Load() {
@@ -903,27 +903,27 @@ func TestWhatIsSomebodyElsesByNowIsNotRun(t *testing.T) {
 // TestSuspectsFlowDuringAnAlarm: to be given back without a charge they would need a copy, which the broker does not take.
 func TestSuspectsFlowDuringAnAlarm(t *testing.T) {
 	t.Parallel()
-	var crowd crowd
+	var crowd overlapRecorder
 	cfg := holdfast.ConsumerConfig{Concurrency: 4, Prefetch: 50, Handler: crowd.handle}
-	tryAfter(t, cfg, func(tr *trial) {
+	withConsumerAfter(t, cfg, func(tr *fixture) {
 		tr.publish(bodies(100)...)
-		tr.chargeAll(2)
+		tr.crashAll(2)
 		tr.broker.Block("memory")
-	}, func(tr *trial) {
-		tr.pass(time.Minute)
+	}, func(tr *fixture) {
+		tr.advance(time.Minute)
 		if b := tr.consumer.Books(); b.Done != 100 {
 			tr.Errorf("books: %+v", b)
 		}
-	}, chargers["counts"]...)
+	}, crashCountingBrokers["counts"]...)
 }
 
-// TestTheLastRunsAreAlone: what two more crashes would park runs with nobody, not even
+// TestSuspectsNearParkingRunStrictlyAlone: what two more crashes would park runs with nobody, not even
 // with others that are suspected.
-func TestTheLastRunsAreAlone(t *testing.T) {
+func TestSuspectsNearParkingRunStrictlyAlone(t *testing.T) {
 	t.Parallel()
-	var crowd crowd
+	var crowd overlapRecorder
 	cfg := holdfast.ConsumerConfig{Concurrency: 4, Handler: crowd.handle}
-	tryAfter(t, cfg, func(tr *trial) {
+	withConsumerAfter(t, cfg, func(tr *fixture) {
 		tr.publish(bodies(8)...)
 		for range 3 { // clients that take everything and die
 			b := tr.broker.Peer()
@@ -936,8 +936,8 @@ func TestTheLastRunsAreAlone(t *testing.T) {
 			}
 			b.Cut()
 		}
-	}, func(tr *trial) {
-		tr.pass(time.Minute)
+	}, func(tr *fixture) {
+		tr.advance(time.Minute)
 		if b, most := tr.consumer.Books(), crowd.most.Load(); b.Done != 8 || most != 1 {
 			tr.Errorf("%d ran at once, books: %+v", most, b)
 		}
@@ -948,16 +948,16 @@ func TestTheLastRunsAreAlone(t *testing.T) {
 // both hear of its end.
 func TestAStopInAnIsolation(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			crowd := crowd{takes: time.Second}
+			crowd := overlapRecorder{takes: time.Second}
 			cfg := holdfast.ConsumerConfig{Concurrency: 4, Grace: time.Minute, Handler: crowd.handle}
-			tryAfter(t, cfg, func(tr *trial) {
+			withConsumerAfter(t, cfg, func(tr *fixture) {
 				tr.publish(bodies(10)...)
-				tr.chargeAll(2)
-			}, func(tr *trial) {
-				tr.pass(100 * time.Millisecond)
+				tr.crashAll(2)
+			}, func(tr *fixture) {
+				tr.advance(100 * time.Millisecond)
 				if n := crowd.running.Load(); !tr.consumer.Health().OneAtATime || n != 1 {
 					tr.Errorf("%d run, and no message is isolated: nothing is proven", n)
 				}
@@ -973,14 +973,14 @@ func TestAStopInAnIsolation(t *testing.T) {
 }
 
 // eachStrict runs f for queues on which one charge parks a message.
-func eachStrict(t *testing.T, f func(t *testing.T, declare func(*trial), opts []membroker.Option)) {
+func eachStrict(t *testing.T, f func(t *testing.T, declare func(*fixture), opts []membroker.Option)) {
 	t.Helper()
 	limit := membroker.WithNativeLimit(2)
 	for kind, rules := range map[string][]membroker.QueueOption{"shared": {limit}, "single active": {limit, membroker.SingleActive}} {
-		for name, opts := range chargers {
+		for name, opts := range crashCountingBrokers {
 			t.Run(kind+", "+name, func(t *testing.T) {
 				t.Parallel()
-				f(t, func(tr *trial) { tr.redeclare(rules...) }, opts)
+				f(t, func(tr *fixture) { tr.redeclare(rules...) }, opts)
 			})
 		}
 	}
@@ -1001,17 +1001,17 @@ func hangsOnce() holdfast.Handler {
 // TestTheEndOfTheGracePeriodParksNothing: the messages that nobody has received go back as carefully as the others.
 func TestTheEndOfTheGracePeriodParksNothing(t *testing.T) {
 	t.Parallel()
-	eachStrict(t, func(t *testing.T, declare func(*trial), opts []membroker.Option) {
+	eachStrict(t, func(t *testing.T, declare func(*fixture), opts []membroker.Option) {
 		for _, concurrency := range []int{1, 3} {
 			cfg := holdfast.ConsumerConfig{Concurrency: concurrency, Prefetch: 5, Grace: time.Second, Handler: hangsOnce()}
-			tryAfter(t, cfg, func(tr *trial) {
+			withConsumerAfter(t, cfg, func(tr *fixture) {
 				declare(tr)
 				tr.publish(bodies(50)...)
 				if tr.deploy(cfg) == nil {
 					tr.Error("no handler was cut off")
 				}
-			}, func(tr *trial) {
-				tr.pass(time.Minute)
+			}, func(tr *fixture) {
+				tr.advance(time.Minute)
 				if done := tr.count(holdfast.EventDone); done != 50 {
 					tr.Errorf("%d at once: %d of 50 are done, and %d parked", concurrency, done, len(tr.parked()))
 				}
@@ -1023,11 +1023,11 @@ func TestTheEndOfTheGracePeriodParksNothing(t *testing.T) {
 // TestAHandlerThatIsLeftBehindParksNoOtherMessage: it had the dispatcher's goroutine, so its session ends.
 func TestAHandlerThatIsLeftBehindParksNoOtherMessage(t *testing.T) {
 	t.Parallel()
-	eachStrict(t, func(t *testing.T, declare func(*trial), opts []membroker.Option) {
+	eachStrict(t, func(t *testing.T, declare func(*fixture), opts []membroker.Option) {
 		cfg := holdfast.ConsumerConfig{Prefetch: 5, Policy: holdfast.Policy{Timeout: time.Second}, Handler: hangsOnce()}
-		tryAfter(t, cfg, declare, func(tr *trial) {
+		withConsumerAfter(t, cfg, declare, func(tr *fixture) {
 			tr.publish(bodies(20)...)
-			tr.pass(time.Minute)
+			tr.advance(time.Minute)
 			if b := tr.consumer.Books(); b.Done != 20 {
 				tr.Errorf("books: %+v", b)
 			}
@@ -1046,21 +1046,21 @@ func TestHandlersThatHangInAnAlarmStopNobody(t *testing.T) {
 			}
 			return nil
 		}}
-		tryAfter(t, cfg, func(tr *trial) {
+		withConsumerAfter(t, cfg, func(tr *fixture) {
 			over = make(chan struct{})
 			tr.redeclare(rules...)
 			tr.publish("hangs", "hangs", "hangs")
 			tr.publish(bodies(20)...)
 			tr.broker.Block("memory")
-		}, func(tr *trial) {
-			tr.pass(time.Minute)
+		}, func(tr *fixture) {
+			tr.advance(time.Minute)
 			if b := tr.consumer.Books(); b.Done != 20 {
 				tr.Errorf("in the alarm: %+v", b)
 			}
-			tr.pass(time.Hour)
+			tr.advance(time.Hour)
 			tr.broker.Unblock()
 			close(over)
-			tr.pass(time.Minute)
+			tr.advance(time.Minute)
 			if b := tr.consumer.Books(); b.Done != 23 || b.Parked != 0 {
 				tr.Errorf("after the alarm: %+v", b)
 			}

@@ -27,7 +27,7 @@ func TestTypeOfAnError(t *testing.T) {
 		{evilError{}, "holdfast.evilError"},
 		{Park(nil), ""},
 	} {
-		if got := typeOf(c.err); got != c.want {
+		if got := errorTypeName(c.err); got != c.want {
 			t.Errorf("%T: %q, want %q", c.err, got, c.want)
 		}
 	}

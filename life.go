@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// lastWait is how long a stop may take beyond the grace period: for handlers to return once their context has ended, and
+// shutdownMargin is how long a stop may take beyond the grace period: for handlers to return once their context has ended, and
 // for the session to be closed.
-const lastWait = time.Second
+const shutdownMargin = time.Second
 
 // Run consumes until ctx ends. It connects, and reconnects for as long as it takes.
 // When ctx ends, it takes no more messages, lets running handlers finish within
@@ -27,46 +27,46 @@ const lastWait = time.Second
 // Run may be called once. It returns an error if handlers were still running after the
 // grace period. Their messages went back to the broker.
 func (c *Consumer) Run(ctx context.Context) error {
-	if !c.begun.CompareAndSwap(false, true) {
+	if !c.started.CompareAndSwap(false, true) {
 		return errors.New("holdfast: Run was called before; make a new consumer")
 	}
 	var cut, end context.CancelFunc
-	c.work, cut = context.WithCancel(context.WithoutCancel(ctx))
-	c.last, end = context.WithCancel(context.WithoutCancel(ctx))
+	c.handlerCtx, cut = context.WithCancel(context.WithoutCancel(ctx))
+	c.shutdownCtx, end = context.WithCancel(context.WithoutCancel(ctx))
 	defer cut()
 	defer end()
 	defer context.AfterFunc(ctx, func() {
-		if sleep(c.last, max(c.cfg.Grace, 0)) {
+		if sleep(c.shutdownCtx, max(c.cfg.Grace, 0)) {
 			cut()
-			sleep(c.last, lastWait)
+			sleep(c.shutdownCtx, shutdownMargin)
 			end()
 		}
 	})()
-	go c.watchHandlers(c.last)
+	go c.enforceTimeouts(c.shutdownCtx)
 	var leave func()
-	c.turn, c.returns, leave = joinTurn(c.broker, c.cfg.Queue)
+	c.isolation, c.requeues, leave = joinIsolationLock(c.broker, c.cfg.Queue)
 	defer leave()
-	err := c.supervise(ctx, cut)
+	err := c.reconnectLoop(ctx, cut)
 	c.status.set(StateStopped, err)
-	c.event(Event{Kind: EventStopped, Err: err})
+	c.emit(Event{Kind: EventStopped, Err: err})
 	if err != nil {
 		return fmt.Errorf("holdfast: consumer of %q: %w", c.cfg.Queue, err)
 	}
 	return nil
 }
 
-// supervise keeps a stint going until ctx ends.
-func (c *Consumer) supervise(ctx context.Context, cut context.CancelFunc) error {
-	var wait backoff
+// reconnectLoop keeps a stint going until ctx ends.
+func (c *Consumer) reconnectLoop(ctx context.Context, cut context.CancelFunc) error {
+	var wait reconnectBackoff
 	c.status.set(StateConnecting, nil)
 	for {
-		c.copies.waited() // forget the waits of the last session
-		d, err := c.attach(ctx, cut, &wait)
+		c.copies.takeLongestWait() // forget the waits of the last session
+		d, err := c.runSession(ctx, cut, &wait)
 		if errors.Is(err, broker.ErrOverdue) {
-			c.learn()
+			c.adaptTimeouts()
 		}
 		if ctx.Err() != nil {
-			return c.finish()
+			return c.waitForGoroutines()
 		}
 		if c.status.attachedOnce() {
 			c.status.set(StateReconnecting, err)
@@ -75,37 +75,37 @@ func (c *Consumer) supervise(ctx context.Context, cut context.CancelFunc) error 
 		} else {
 			c.status.set(StateConnecting, err)
 		}
-		c.event(Event{Kind: EventDetached, Err: err, Wait: d})
+		c.emit(Event{Kind: EventDetached, Err: err, Wait: d})
 		if !sleep(ctx, d) {
-			return c.finish()
+			return c.waitForGoroutines()
 		}
 	}
 }
 
-// attach opens one session, if it can, and serves it to its end. It returns
+// runSession opens one session, if it can, and serves it to its end. It returns
 // how long to wait for the next.
-func (c *Consumer) attach(ctx context.Context, cut context.CancelFunc, wait *backoff) (time.Duration, error) {
-	st := &stint{consumer: c, over: make(chan error, 1)}
-	c.copies.block(false) // a block applied only to the last session
-	session, err := c.broker.Open(ctx, c.subscription(st.notice))
+func (c *Consumer) runSession(ctx context.Context, cut context.CancelFunc, wait *reconnectBackoff) (time.Duration, error) {
+	st := &consumerSession{consumer: c, failed: make(chan error, 1)}
+	c.copies.setBlocked(false) // a block applied only to the last session
+	session, err := c.broker.Open(ctx, c.subscription(st.onNotice))
 	if err != nil {
-		return wait.notOpened(err), err
+		return wait.afterFailedOpen(err), err
 	}
-	st.session, st.caps = session, session.Capabilities()
+	st.driver, st.caps = session, session.Capabilities()
 	if c.cfg.Answer != nil && !st.caps.Replies { // or each request would be worked on, and its answer would reach nobody
-		closing, cancel := context.WithTimeout(ctx, callTimeout)
+		closing, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 		err = fmt.Errorf("%w: %s carries no replies, so a consumer cannot answer requests there", broker.ErrUnsupported, st.caps.Broker)
-		return wait.notOpened(err), errors.Join(err, session.Close(closing))
+		return wait.afterFailedOpen(err), errors.Join(err, session.Close(closing))
 	}
-	st.policy = c.cfg.Policy.within(st.caps)
+	st.policy = c.cfg.Policy.fitToBroker(st.caps)
 	st.singleActive = newSingleActiveRules(c, st.caps)
 	began := time.Now()
 	err = st.serve(ctx, cut)
 	if err != nil && ctx.Err() != nil {
-		c.event(Event{Kind: EventWarning, Err: err, Text: "the session was not closed cleanly; unsettled messages go back to the broker"})
+		c.emit(Event{Kind: EventWarning, Err: err, Text: "the session was not closed cleanly; unsettled messages go back to the broker"})
 	}
-	return wait.ended(err, time.Since(began)), err
+	return wait.afterSession(err, time.Since(began)), err
 }
 
 func (c *Consumer) subscription(notify func(broker.Notice)) broker.Subscription {
@@ -117,29 +117,29 @@ func (c *Consumer) subscription(notify func(broker.Notice)) broker.Subscription 
 	}
 }
 
-// finish waits for the remaining goroutines, until the stop's deadline.
-func (c *Consumer) finish() error {
+// waitForGoroutines waits for the remaining goroutines, until the stop's deadline.
+func (c *Consumer) waitForGoroutines() error {
 	done := make(chan struct{})
 	go func() { c.wg.Wait(); close(done) }()
 	select {
 	case <-done:
-	case <-c.last.Done():
+	case <-c.shutdownCtx.Done():
 	}
-	if n := c.slots.calls(); n > 0 {
+	if n := c.slots.activeCalls(); n > 0 {
 		return fmt.Errorf("%d handlers are still running after the grace period; their messages went back to the broker", n)
 	}
 	return nil
 }
 
-// nudge wakes the dispatcher, so that it checks its state again.
-func (c *Consumer) nudge() {
-	if call := c.caller.Load(); call != nil {
+// wakeDispatcher wakes the dispatcher, so that it checks its state again.
+func (c *Consumer) wakeDispatcher() {
+	if call := c.cancelReceive.Load(); call != nil {
 		(*call)()
 	}
 }
 
-func (c *Consumer) event(ev Event) {
-	if !c.reports(ev.Kind) {
+func (c *Consumer) emit(ev Event) {
+	if !c.wantsEvent(ev.Kind) {
 		return
 	}
 	if ev.Queue = c.cfg.Queue; ev.Time.IsZero() {
@@ -160,22 +160,22 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// repair declares the places of the failure path again, unless that has happened since the given time. It does so by
+// redeclareTopology declares the places of the failure path again, unless that has happened since the given time. It does so by
 // opening a session and closing it unused. One repair serves all waiting callers.
-func (c *Consumer) repair(since time.Time) {
-	c.mending.Lock()
-	defer c.mending.Unlock()
-	if c.mended.After(since) || c.work.Err() != nil {
+func (c *Consumer) redeclareTopology(since time.Time) {
+	c.redeclareMu.Lock()
+	defer c.redeclareMu.Unlock()
+	if c.redeclaredAt.After(since) || c.handlerCtx.Err() != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(c.work, callTimeout)
+	ctx, cancel := context.WithTimeout(c.handlerCtx, requestTimeout)
 	defer cancel()
 	other, err := c.broker.Open(ctx, c.subscription(nil))
 	if err == nil {
 		err = other.Close(ctx)
 	}
-	c.mended = time.Now()
+	c.redeclaredAt = time.Now()
 	if err != nil {
-		c.event(Event{Kind: EventWarning, Err: err, Text: "the queues for retries, holds and parking could not be declared again"})
+		c.emit(Event{Kind: EventWarning, Err: err, Text: "the queues for retries, holds and parking could not be declared again"})
 	}
 }

@@ -9,16 +9,16 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// limit is how long a handler may run: Policy.Timeout, or less where the broker
+// handlerTimeout is how long a handler may run: Policy.Timeout, or less where the broker
 // was seen to take messages away sooner.
-func (c *Consumer) limit() time.Duration {
+func (c *Consumer) handlerTimeout() time.Duration {
 	if learned := c.timeouts.attemptLimit(); learned > 0 {
 		return min(learned, c.cfg.Policy.Timeout)
 	}
 	return c.cfg.Policy.Timeout
 }
 
-// learn adapts the limits after the broker has taken back a message that this consumer kept for too long. The broker
+// adaptTimeouts adapts the limits after the broker has taken back a message that this consumer kept for too long. The broker
 // counts no failure for that, and would redeliver the message for ever.
 //
 // If nothing was prefetched, a handler ran for too long. The next one gets less time, so it fails before the broker acts
@@ -31,70 +31,70 @@ func (c *Consumer) limit() time.Duration {
 //
 // A handler that has run no longer than one that was settled teaches only the second time. A driver can mistake a queue
 // that was declared again for a timeout, and a limit learned from that would fail every message.
-func (c *Consumer) learn() {
-	own, behind := c.slots.longest()
-	ran, waited := own+behind, c.waitInHand()
+func (c *Consumer) adaptTimeouts() {
+	own, behind := c.slots.longestElapsed()
+	ran, waited := own+behind, c.prefetchWait()
 	if most := c.cfg.Policy.Timeout * time.Duration(c.cfg.Policy.Tries); own < most && ran > most {
 		return
 	}
-	if c.copies.waited() > ran || ran < time.Duration(c.timeouts.longestSettled.Load())*3/4 {
+	if c.copies.takeLongestWait() > ran || ran < time.Duration(c.timeouts.longestSettled.Load())*3/4 {
 		return
 	}
-	if c.copies.ahead(c.cfg.Concurrency) && ran < 2*waited {
+	if c.copies.prefetchExceeds(c.cfg.Concurrency) && ran < 2*waited {
 		c.timeouts.maxPrefetchWait.Store(int64(waited / 4))
-		c.event(Event{Kind: EventWarning, Duration: waited, Text: fmt.Sprintf(
+		c.emit(Event{Kind: EventWarning, Duration: waited, Text: fmt.Sprintf(
 			"the broker took a message away that had waited here for too long: with handlers that take %v, %d prefetched messages are too many; the consumer now prefetches fewer",
-			c.slots.usual().Round(time.Millisecond), c.cfg.Prefetch)})
+			c.slots.avgDuration().Round(time.Millisecond), c.cfg.Prefetch)})
 		return
 	}
 	if ran <= time.Duration(c.timeouts.longestSettled.Load()) && !c.timeouts.ignoredOnce.Swap(true) {
 		return
 	}
-	limit := max(ran*3/4-lateWait, ran/4)
+	limit := max(ran*3/4-abandonAfter, ran/4)
 	if before := c.timeouts.attemptLimit(); limit <= 0 || before > 0 && limit >= before {
 		return
 	}
 	c.timeouts.maxAttempt.Store(int64(limit))
-	c.event(Event{Kind: EventWarning, Duration: ran, Text: fmt.Sprintf(
+	c.emit(Event{Kind: EventWarning, Duration: ran, Text: fmt.Sprintf(
 		"the broker took a message away from a running handler after %v; from now on a handler gets %v for all its tries: "+
 			"set Policy.Timeout below the broker's consumer timeout, divided by Policy.Tries",
 		ran.Round(time.Millisecond), limit.Round(time.Millisecond))})
 }
 
-// waitInHand is how long the last message of a full prefetch waits for its turn.
-func (c *Consumer) waitInHand() time.Duration {
-	return c.slots.usual() * time.Duration(c.cfg.Prefetch) / time.Duration(c.cfg.Concurrency)
+// prefetchWait is how long the last message of a full prefetch waits for its turn.
+func (c *Consumer) prefetchWait() time.Duration {
+	return c.slots.avgDuration() * time.Duration(c.cfg.Prefetch) / time.Duration(c.cfg.Concurrency)
 }
 
-// mostWait is how long a prefetched message may wait for its turn: RabbitMQ takes it
+// defaultMaxPrefetchWait is how long a prefetched message may wait for its turn: RabbitMQ takes it
 // away after 30 minutes, running or not.
-const mostWait = 5 * time.Minute
+const defaultMaxPrefetchWait = 5 * time.Minute
 
-// patient reports whether a full prefetch would be handled in time.
-func (c *Consumer) patient() bool {
-	return c.waitInHand() < c.timeouts.prefetchWaitLimit()
+// prefetchFitsTimeout reports whether a full prefetch would be handled in time.
+func (c *Consumer) prefetchFitsTimeout() bool {
+	return c.prefetchWait() < c.timeouts.prefetchWaitLimit()
 }
 
-// watchHandlers cuts off handlers that run for too long, until ctx ends.
-func (c *Consumer) watchHandlers(ctx context.Context) {
+// enforceTimeouts cuts off handlers that run for too long, until ctx ends.
+func (c *Consumer) enforceTimeouts(ctx context.Context) {
 	for {
-		limit := c.limit()
+		limit := c.handlerTimeout()
 		if !sleep(ctx, min(max(limit/20, 10*time.Millisecond), 10*time.Second)) {
 			return
 		}
 		now := time.Now()
 		for _, s := range c.slots.list() {
-			if j := s.check(now, limit, c.timeouts.attemptLimit()); j != nil {
+			if j := s.checkTimeout(now, limit, c.timeouts.attemptLimit()); j != nil {
 				c.slots.replace(s)
-				j.leave(now.Sub(s.began))
+				j.abandonHandler(now.Sub(s.began))
 			}
 		}
 	}
 }
 
-// within fits the policy to the broker's own delivery limit. A message must be parked on its last delivery at the latest,
+// fitToBroker fits the policy to the broker's own delivery limit. A message must be parked on its last delivery at the latest,
 // or the broker takes it away.
-func (p Policy) within(caps broker.Capabilities) Policy {
+func (p Policy) fitToBroker(caps broker.Capabilities) Policy {
 	if caps.NativeLimit > 0 && !caps.Attempts {
 		p.Crashes = min(p.Crashes, max(caps.NativeLimit-1, 1))
 	}
@@ -120,9 +120,9 @@ func (t *adaptiveTimeouts) attemptLimit() time.Duration { return time.Duration(t
 // prefetchWaitLimit is how long a prefetched message may wait for a handler.
 func (t *adaptiveTimeouts) prefetchWaitLimit() time.Duration {
 	if learned := time.Duration(t.maxPrefetchWait.Load()); learned > 0 {
-		return min(mostWait, learned)
+		return min(defaultMaxPrefetchWait, learned)
 	}
-	return mostWait
+	return defaultMaxPrefetchWait
 }
 
 // recordSettled notes that the broker accepted a settlement after a handler call of this length.

@@ -10,7 +10,7 @@ import (
 
 // The broker takes a message away, and its handler ends before anybody can look at it. What
 // runs beside it says nothing of the broker's patience.
-func TestNothingIsLearnedFromAQuickHandler(t *testing.T) {
+func TestTimeoutsDoNotAdaptToAQuickHandler(t *testing.T) {
 	t.Parallel()
 	for ran, learns := range map[time.Duration]bool{time.Second: false, time.Hour: true} {
 		c, err := NewConsumer(membroker.New(), ConsumerConfig{
@@ -23,16 +23,16 @@ func TestNothingIsLearnedFromAQuickHandler(t *testing.T) {
 		running := <-c.slots.free
 		running.begin(&job{})
 		running.began = time.Now().Add(-ran)
-		c.learn()
-		if learned := c.limit() < 24*time.Hour; learned != learns {
-			t.Errorf("after %v a handler gets %v", ran, c.limit())
+		c.adaptTimeouts()
+		if learned := c.handlerTimeout() < 24*time.Hour; learned != learns {
+			t.Errorf("after %v a handler gets %v", ran, c.handlerTimeout())
 		}
 	}
 }
 
 // A queue that is deleted, declared again and filled at once can look like a timeout. A limit learned
 // from that would fail every message.
-func TestAnOrdinaryHandlerTeachesOnlyTheSecondTime(t *testing.T) {
+func TestAnImplausibleTimeoutIsIgnoredOnce(t *testing.T) {
 	t.Parallel()
 	c, err := NewConsumer(membroker.New(), ConsumerConfig{
 		Queue: "orders", Policy: Policy{Timeout: 24 * time.Hour}, Handler: func(context.Context, *Message) error { return nil },
@@ -45,9 +45,9 @@ func TestAnOrdinaryHandlerTeachesOnlyTheSecondTime(t *testing.T) {
 	running.begin(&job{})
 	running.began = time.Now().Add(-50 * time.Minute)
 	for before, learns := range []bool{false, true} {
-		c.learn()
-		if learned := c.limit() < 24*time.Hour; learned != learns {
-			t.Errorf("after %d timeouts a handler gets %v", before+1, c.limit())
+		c.adaptTimeouts()
+		if learned := c.handlerTimeout() < 24*time.Hour; learned != learns {
+			t.Errorf("after %d timeouts a handler gets %v", before+1, c.handlerTimeout())
 		}
 	}
 }

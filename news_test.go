@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-func TestAProducerCannotMakeNewsLarge(t *testing.T) {
+func TestAProducerCannotInflateReplayOutcomes(t *testing.T) {
 	t.Parallel()
 	cfg := holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		sizes := make(chan int, 2)
 		stop, err := tr.broker.Watch(tr.Context(), "r", func(n broker.News) { sizes <- len(n.Copy) })
 		if err != nil {
@@ -26,7 +26,7 @@ func TestAProducerCannotMakeNewsLarge(t *testing.T) {
 				tr.Fatal(err)
 			}
 		}
-		tr.pass(time.Second)
+		tr.advance(time.Second)
 		if size := <-sizes; size != 600 {
 			tr.Errorf("the news repeats a name of %d bytes", size)
 		}

@@ -16,7 +16,7 @@ const (
 )
 
 // delayUntil puts a copy on the rung whose capture has a time to wait for, and no duration.
-func (tr *trial) delayUntil(failedAt, notBefore time.Time) {
+func (tr *fixture) delayUntil(failedAt, notBefore time.Time) {
 	tr.Helper()
 	s, err := tr.broker.Open(tr.Context(), broker.Subscription{Queue: queue, Rungs: []time.Duration{notBeforeRung}, Hold: time.Hour})
 	if err != nil {
@@ -53,11 +53,11 @@ func TestNotBefore_is_waited_for_within_bounds(t *testing.T) {
 				Policy:  holdfast.Policy{Ladder: []time.Duration{notBeforeRung}},
 				Handler: func(_ context.Context, m *holdfast.Message) error { attempt.Store(int64(m.Attempt)); return nil },
 			}
-			tryAfter(t, cfg, func(tr *trial) { tr.delayUntil(time.Now().Add(tc.failedAt), time.Now().Add(tc.notBefore)) }, func(tr *trial) {
-				if tr.pass(tc.runs - time.Second); attempt.Load() != 0 {
+			withConsumerAfter(t, cfg, func(tr *fixture) { tr.delayUntil(time.Now().Add(tc.failedAt), time.Now().Add(tc.notBefore)) }, func(tr *fixture) {
+				if tr.advance(tc.runs - time.Second); attempt.Load() != 0 {
 					tr.Errorf("it ran before %v", tc.runs)
 				}
-				if tr.pass(2 * time.Second); attempt.Load() != 2 {
+				if tr.advance(2 * time.Second); attempt.Load() != 2 {
 					tr.Errorf("attempt %d after %v, want 2", attempt.Load(), tc.runs)
 				}
 			})
@@ -67,14 +67,14 @@ func TestNotBefore_is_waited_for_within_bounds(t *testing.T) {
 
 func TestNotBefore_from_a_producer_delays_no_attempt(t *testing.T) {
 	t.Parallel()
-	cfg := holdfast.ConsumerConfig{Policy: short(), Handler: func(context.Context, *holdfast.Message) error { return context.DeadlineExceeded }}
-	try(t, cfg, func(tr *trial) {
+	cfg := holdfast.ConsumerConfig{Policy: shortPolicy(), Handler: func(context.Context, *holdfast.Message) error { return context.DeadlineExceeded }}
+	withConsumer(t, cfg, func(tr *fixture) {
 		m := &broker.Message{Headers: map[string]any{"x-holdfast-not-before": "9999-01-01T00:00:00Z"}}
 		(&broker.Capture{ID: "a", Attempt: 1, Origin: broker.Origin{Queue: queue}}).Each(func(name string, v any) { m.Headers[name] = v })
 		if err := tr.broker.Publish(tr.Context(), broker.Target{Queue: queue}, m); err != nil {
 			tr.Error(err)
 		}
-		if tr.pass(2 * time.Second); len(tr.parked()) != 1 {
+		if tr.advance(2 * time.Second); len(tr.parked()) != 1 {
 			tr.Errorf("%+v", tr.consumer.Books())
 		}
 	})

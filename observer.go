@@ -90,8 +90,8 @@ func Observers(all ...Observer) Observer {
 	})
 }
 
-// reports says whether anybody gets events of this kind. Without an observer, a success costs no event.
-func (c *Consumer) reports(kind EventKind) bool {
+// wantsEvent says whether anybody gets events of this kind. Without an observer, a success costs no event.
+func (c *Consumer) wantsEvent(kind EventKind) bool {
 	return c.cfg.Observer != nil || logLevel(kind) >= slog.LevelWarn
 }
 

@@ -67,7 +67,7 @@ func TestFingerprint_is_that_of_the_parked_message(t *testing.T) {
 	fail := func(_ context.Context, m *holdfast.Message) error {
 		return holdfast.Park(errors.New(texts[len(m.Body)]))
 	}
-	try(t, holdfast.ConsumerConfig{Handler: fail}, func(tr *trial) {
+	withConsumer(t, holdfast.ConsumerConfig{Handler: fail}, func(tr *fixture) {
 		for i := range texts {
 			tr.publish(strings.Repeat("x", i))
 		}

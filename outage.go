@@ -16,9 +16,9 @@ const (
 	maxProbes = 10
 )
 
-// outage is a dependency that is down, for which a consumer stands still over all its
+// outageState is a dependency that is down, for which a consumer stands still over all its
 // sessions.
-type outage struct {
+type outageState struct {
 	mu    sync.Mutex
 	ready func(context.Context) error // nil while there is no outage
 	text  string
@@ -26,19 +26,19 @@ type outage struct {
 }
 
 // begin records an outage and reports whether it is a new one.
-func (o *outage) begin(ready func(context.Context) error, err error) bool {
+func (o *outageState) begin(ready func(context.Context) error, err error) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.ready != nil {
 		return false
 	}
 	o.ready, o.since = ready, time.Now()
-	o.text, _ = describe(err)
+	o.text, _ = errorTexts(err)
 	return true
 }
 
 // end returns how long it lasted, or 0 if another session has ended it.
-func (o *outage) end() (lasted time.Duration) {
+func (o *outageState) end() (lasted time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.ready != nil {
@@ -48,29 +48,29 @@ func (o *outage) end() (lasted time.Duration) {
 	return lasted
 }
 
-// on returns the probe that says when it is over, or nil while there is no outage.
-func (o *outage) on() func(context.Context) error {
+// active returns the probe that says when it is over, or nil while there is no outage.
+func (o *outageState) active() func(context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.ready
 }
 
-func (o *outage) state() (text string, since time.Time) {
+func (o *outageState) state() (text string, since time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.text, o.since
 }
 
-// away reports whether a dependency is down, as the handler says. The consumer then stands still. The probe has the last
+// confirmOutage reports whether a dependency is down, as the handler says. The consumer then stands still. The probe has the last
 // word: if the dependency answers, the message failed for a reason of its own.
-func (c *Consumer) away(cause error, ready func(context.Context) error) bool {
-	if c.outage.on() != nil {
+func (c *Consumer) confirmOutage(cause error, ready func(context.Context) error) bool {
+	if c.outage.active() != nil {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(c.work, callTimeout)
+	ctx, cancel := context.WithTimeout(c.handlerCtx, requestTimeout)
 	defer cancel()
 	answer := make(chan bool, 1)
-	go probe(ctx, ready, answer)
+	go probeDependency(ctx, ready, answer)
 	select {
 	case there := <-answer:
 		if there {
@@ -79,16 +79,16 @@ func (c *Consumer) away(cause error, ready func(context.Context) error) bool {
 	case <-ctx.Done():
 	}
 	if c.outage.begin(ready, cause) {
-		c.event(Event{Kind: EventOutage, Err: cause, Text: "a dependency is down: the consumer takes no messages until it answers"})
-		c.nudge()
+		c.emit(Event{Kind: EventOutage, Err: cause, Text: "a dependency is down: the consumer takes no messages until it answers"})
+		c.wakeDispatcher()
 	}
 	return true
 }
 
-// probe sends whether ready succeeded. If ready panics or ends its goroutine, that proves nothing, and the dependency
+// probeDependency sends whether ready succeeded. If ready panics or ends its goroutine, that proves nothing, and the dependency
 // counts as up.
-func probe(ctx context.Context, ready func(context.Context) error, answer chan<- bool) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+func probeDependency(ctx context.Context, ready func(context.Context) error, answer chan<- bool) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	there := true
 	defer func() {
@@ -98,30 +98,30 @@ func probe(ctx context.Context, ready func(context.Context) error, answer chan<-
 	there = ready(ctx) == nil
 }
 
-// sitOut returns once the outage is over.
-func (d *dispatcher) sitOut(ctx context.Context, ready func(context.Context) error) error {
+// awaitOutageEnd returns once the outage is over.
+func (d *dispatcher) awaitOutageEnd(ctx context.Context, ready func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answers, open := make(chan bool, maxProbes), 0
-	lonely, stop := d.lonely()
+	lonely, stop := d.queueExpiryTicker()
 	defer stop()
 	for n := 0; ; n++ {
 		select {
 		case there := <-answers:
 			if there {
 				if lasted := d.consumer.outage.end(); lasted > 0 {
-					d.consumer.event(Event{Kind: EventOutageOver, Duration: lasted, Text: "the dependency is back: the consumer continues"})
+					d.consumer.emit(Event{Kind: EventOutageOver, Duration: lasted, Text: "the dependency is back: the consumer continues"})
 				}
 				return nil
 			}
 			open--
-		case <-time.After(ceilingAfter(n, firstWait, outageProbeWait)):
+		case <-time.After(backoffCeiling(n, initialBackoff, outageProbeWait)):
 			if open < maxProbes {
 				open++
-				go probe(ctx, ready, answers)
+				go probeDependency(ctx, ready, answers)
 			}
 		case <-lonely:
-			if err := d.showUp(ctx); err != nil {
+			if err := d.keepQueueAlive(ctx); err != nil {
 				return err
 			}
 		case <-ctx.Done():

@@ -47,16 +47,16 @@ func (d *database) handle(ctx context.Context, m *holdfast.Message) error {
 
 // eachOutage runs f with a consumer whose database is down, on every kind of broker,
 // one handler at a time and several.
-func eachOutage(t *testing.T, f func(*trial, *database)) {
+func eachOutage(t *testing.T, f func(*fixture, *database)) {
 	t.Helper()
-	for name, opts := range kinds {
+	for name, opts := range brokerKinds {
 		for _, concurrency := range []int{1, 8} {
 			t.Run(fmt.Sprintf("%s, %d at once", name, concurrency), func(t *testing.T) {
 				t.Parallel()
 				d := database{spend: name == "counts itself"}
 				d.down.Store(true)
 				cfg := holdfast.ConsumerConfig{Concurrency: concurrency, Prefetch: 20, Handler: d.handle}
-				try(t, cfg, func(tr *trial) { f(tr, &d) }, opts...)
+				withConsumer(t, cfg, func(tr *fixture) { f(tr, &d) }, opts...)
 			})
 		}
 	}
@@ -64,9 +64,9 @@ func eachOutage(t *testing.T, f func(*trial, *database)) {
 
 func TestAnOutageIsNoFailureOfItsMessages(t *testing.T) {
 	t.Parallel()
-	eachOutage(t, func(tr *trial, d *database) {
+	eachOutage(t, func(tr *fixture, d *database) {
 		tr.publish(bodies(100)...)
-		tr.pass(3 * time.Hour)
+		tr.advance(3 * time.Hour)
 		if calls := d.calls.Load(); calls > 2*8 {
 			tr.Errorf("%d calls of the handler while its database is down", calls)
 		}
@@ -75,7 +75,7 @@ func TestAnOutageIsNoFailureOfItsMessages(t *testing.T) {
 		}
 		tr.wantOutage()
 		d.down.Store(false)
-		tr.pass(2 * time.Second)
+		tr.advance(2 * time.Second)
 		if b := tr.consumer.Books(); b.Done != 100 || !d.spend && d.later.Load() > 0 {
 			tr.Errorf("%d later than on the first attempt; books: %+v", d.later.Load(), b)
 		}
@@ -89,7 +89,7 @@ func TestAnOutageIsNoFailureOfItsMessages(t *testing.T) {
 }
 
 // wantOutage is what a consumer says of itself meanwhile.
-func (tr *trial) wantOutage() {
+func (tr *fixture) wantOutage() {
 	tr.Helper()
 	if h := tr.consumer.Health(); h.Ready() || h.Outage != errRefused.Error() || h.OutageSince.IsZero() {
 		tr.Errorf("health: %+v", h)
@@ -103,26 +103,26 @@ func (tr *trial) wantOutage() {
 
 func TestAnOutageOutlivesASession(t *testing.T) {
 	t.Parallel()
-	eachOutage(t, func(tr *trial, d *database) {
+	eachOutage(t, func(tr *fixture, d *database) {
 		tr.publish(bodies(50)...)
 		calls := d.calls.Load()
 		tr.broker.Cut()
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if h := tr.consumer.Health(); h.State != holdfast.StateAttached || h.Ready() || d.calls.Load() != calls {
 			tr.Errorf("%d calls more, health %+v", d.calls.Load()-calls, h)
 		}
 		d.down.Store(false)
-		tr.pass(2 * time.Second)
+		tr.advance(2 * time.Second)
 		if b := tr.consumer.Books(); b.Done != 50 {
 			tr.Errorf("books: %+v", b)
 		}
 	})
 }
 
-// TestAMessageThatBreaksWhatItNeeds comes to rest, and the others get through.
-func TestAMessageThatBreaksWhatItNeeds(t *testing.T) {
+// TestAMessageThatBreaksItsDependency comes to rest, and the others get through.
+func TestAMessageThatBreaksItsDependency(t *testing.T) {
 	t.Parallel()
-	for name, opts := range kinds {
+	for name, opts := range brokerKinds {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var d database
@@ -132,10 +132,10 @@ func TestAMessageThatBreaksWhatItNeeds(t *testing.T) {
 				}
 				return d.handle(ctx, m)
 			}}
-			try(t, cfg, func(tr *trial) {
+			withConsumer(t, cfg, func(tr *fixture) {
 				tr.publish("killer")
 				tr.publish(bodies(50)...)
-				tr.pass(time.Hour)
+				tr.advance(time.Hour)
 				if b := tr.consumer.Books(); b.Done != 50 || b.Parked != 1 || !tr.consumer.Health().Ready() {
 					tr.Errorf("books: %+v, health %+v", b, tr.consumer.Health())
 				}
@@ -144,9 +144,9 @@ func TestAMessageThatBreaksWhatItNeeds(t *testing.T) {
 	}
 }
 
-// TestWhatIsNotAwayIsNotAwaited: a probe that says yes, or that nobody can rely on,
+// TestAwaitOfAHealthyDependencyIsAPlainFailure: a probe that says yes, or that nobody can rely on,
 // makes a failure one like any other.
-func TestWhatIsNotAwayIsNotAwaited(t *testing.T) {
+func TestAwaitOfAHealthyDependencyIsAPlainFailure(t *testing.T) {
 	t.Parallel()
 	down := errors.New("no such table")
 	for name, ready := range map[string]func(context.Context) error{
@@ -156,15 +156,15 @@ func TestWhatIsNotAwayIsNotAwaited(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg := holdfast.ConsumerConfig{Policy: short(), Handler: func(_ context.Context, m *holdfast.Message) error {
+			cfg := holdfast.ConsumerConfig{Policy: shortPolicy(), Handler: func(_ context.Context, m *holdfast.Message) error {
 				if m.ID == "held" {
 					return holdfast.Await(holdfast.Hold(down), ready)
 				}
 				return holdfast.Await(down, ready)
 			}}
-			try(t, cfg, func(tr *trial) {
+			withConsumer(t, cfg, func(tr *fixture) {
 				tr.publish("retried", "held")
-				tr.pass(time.Minute)
+				tr.advance(time.Minute)
 				if b := tr.consumer.Books(); b.Delayed != 1 || b.Parked != 1 || b.Held != 1 || tr.count(holdfast.EventOutage) != 0 {
 					tr.Errorf("books: %+v, %d outages", b, tr.count(holdfast.EventOutage))
 				}
@@ -184,9 +184,9 @@ func TestAnOutageThatIsOverAtOnce(t *testing.T) {
 		}
 		return d.handle(ctx, m)
 	}}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		tr.publish("one")
-		tr.pass(time.Second)
+		tr.advance(time.Second)
 		if b := tr.consumer.Books(); b.Done != 1 || b.Received != 1 {
 			tr.Errorf("books: %+v", b)
 		}
@@ -212,20 +212,20 @@ func TestAProbeThatHangs(t *testing.T) {
 		}
 		return d.handle(ctx, m)
 	}}
-	tryAfter(t, cfg, func(*trial) { gone = make(chan struct{}) }, func(tr *trial) {
+	withConsumerAfter(t, cfg, func(*fixture) { gone = make(chan struct{}) }, func(tr *fixture) {
 		tr.publish(bodies(10)...)
-		tr.pass(12 * time.Second)
+		tr.advance(12 * time.Second)
 		if tr.consumer.Health().Ready() {
 			tr.Error("ready")
 		}
 		d.down.Store(false)
-		tr.pass(2 * time.Second)
+		tr.advance(2 * time.Second)
 		if b := tr.consumer.Books(); b.Done != 10 {
 			tr.Errorf("books: %+v", b)
 		}
 		d.down.Store(true)
 		tr.publish("last")
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		tr.cancel()
 		close(gone)
 	})
@@ -245,7 +245,7 @@ func TestAnOutageHandsNothingOverWhileAHandlerRuns(t *testing.T) {
 		}
 		return holdfast.Await(errRefused, func(context.Context) error { return errRefused })
 	}}
-	tryAfter(t, cfg, func(tr *trial) { tr.redeclare(membroker.SingleActive) }, func(tr *trial) {
+	withConsumerAfter(t, cfg, func(tr *fixture) { tr.redeclare(membroker.SingleActive) }, func(tr *fixture) {
 		next, err := holdfast.NewConsumer(tr.broker.Peer(), holdfast.ConsumerConfig{Queue: queue, Handler: func(context.Context, *holdfast.Message) error {
 			both.Add(running.Load())
 			return nil
@@ -257,7 +257,7 @@ func TestAnOutageHandsNothingOverWhileAHandlerRuns(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() { ended <- next.Run(ctx) }()
 		tr.publish("slow", "one", "two", "three")
-		tr.pass(time.Hour)
+		tr.advance(time.Hour)
 		if b := next.Books(); b.Done != 3 || both.Load() != 0 {
 			tr.Errorf("the next consumer did %d, %d of them beside a handler of the first", b.Done, both.Load())
 		}
@@ -309,10 +309,10 @@ func TestAKillerOfAServiceIsParkedAlone(t *testing.T) {
 	for _, ladder := range [][]time.Duration{nil, {time.Second, time.Second}} {
 		var s service
 		cfg := holdfast.ConsumerConfig{Concurrency: 10, Policy: holdfast.Policy{Ladder: ladder}, Handler: s.handle}
-		try(t, cfg, func(tr *trial) {
+		withConsumer(t, cfg, func(tr *fixture) {
 			tr.publish("killer")
 			tr.publish(bodies(9)...)
-			tr.pass(time.Hour)
+			tr.advance(time.Hour)
 			if b := tr.consumer.Books(); b.Done != 9 || b.Parked != 1 {
 				tr.Errorf("books: %+v", b)
 			}
@@ -326,7 +326,7 @@ func TestOneOutageSpendsOneLap(t *testing.T) {
 	d := database{}
 	d.down.Store(true)
 	cfg := holdfast.ConsumerConfig{Queue: queue, Handler: d.handle}
-	try(t, cfg, func(tr *trial) {
+	withConsumer(t, cfg, func(tr *fixture) {
 		ctx, stop := context.WithCancel(tr.Context())
 		var others sync.WaitGroup
 		for range 30 {
@@ -342,14 +342,14 @@ func TestOneOutageSpendsOneLap(t *testing.T) {
 				_ = peer.Close()
 			})
 		}
-		tr.pass(time.Second)
+		tr.advance(time.Second)
 		tr.publish("m")
-		tr.pass(time.Hour)
+		tr.advance(time.Hour)
 		if parked := len(tr.broker.Messages(queue + ".parked")); parked > 0 || d.calls.Load() < 20 {
 			tr.Errorf("%d parked after %d calls", parked, d.calls.Load())
 		}
 		d.down.Store(false)
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if left := len(tr.broker.Messages(queue)); left > 0 {
 			tr.Errorf("%d left", left)
 		}
@@ -370,20 +370,20 @@ func TestAnOutageEndsDuringAnAlarm(t *testing.T) {
 		return d.handle(ctx, m)
 	}}
 	d.down.Store(true)
-	tryAfter(t, cfg, func(tr *trial) {
+	withConsumerAfter(t, cfg, func(tr *fixture) {
 		tr.redeclare(membroker.SingleActive)
 		tr.publish("bad")
 		tr.publish(bodies(20)...)
 		tr.broker.Block("memory")
-	}, func(tr *trial) {
-		tr.pass(10 * time.Second)
+	}, func(tr *fixture) {
+		tr.advance(10 * time.Second)
 		d.down.Store(false)
-		tr.pass(10 * time.Second)
+		tr.advance(10 * time.Second)
 		if b := tr.consumer.Books(); b.Done != 19 || b.Parked != 0 { // the one that met the outage waits for its copy, too
 			tr.Errorf("books during the alarm: %+v", b)
 		}
 		tr.broker.Unblock()
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if b := tr.consumer.Books(); b.Done != 20 || b.Parked != 1 {
 			tr.Errorf("books afterwards: %+v", b)
 		}

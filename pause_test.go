@@ -16,14 +16,14 @@ import (
 )
 
 // eachPause runs f with a consumer that succeeds, on every kind of broker.
-func eachPause(t *testing.T, f func(*trial)) {
+func eachPause(t *testing.T, f func(*fixture)) {
 	t.Helper()
-	for name, opts := range kinds {
+	for name, opts := range brokerKinds {
 		for _, concurrency := range []int{1, 8} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				slow := func(context.Context, *holdfast.Message) error { time.Sleep(time.Second); return nil }
-				try(t, holdfast.ConsumerConfig{Concurrency: concurrency, Prefetch: 20, Handler: slow}, f, opts...)
+				withConsumer(t, holdfast.ConsumerConfig{Concurrency: concurrency, Prefetch: 20, Handler: slow}, f, opts...)
 			})
 		}
 	}
@@ -31,10 +31,10 @@ func eachPause(t *testing.T, f func(*trial)) {
 
 func TestPause(t *testing.T) {
 	t.Parallel()
-	eachPause(t, func(tr *trial) {
+	eachPause(t, func(tr *fixture) {
 		tr.publish(bodies(100)...)
 		tr.consumer.Pause()
-		tr.pass(10 * time.Second)
+		tr.advance(10 * time.Second)
 		b := tr.consumer.Books()
 		if b.Done == 0 || b.Done > 20 || b.InFlight != 0 || len(tr.broker.Messages(queue)) != 100-int(b.Done) {
 			tr.Errorf("%d in the queue, books %+v", len(tr.broker.Messages(queue)), b)
@@ -50,12 +50,12 @@ func TestPause(t *testing.T) {
 func TestNoHandlerBeginsInAPause(t *testing.T) {
 	t.Parallel()
 	slow := func(context.Context, *holdfast.Message) error { time.Sleep(time.Second); return nil }
-	try(t, holdfast.ConsumerConfig{Concurrency: 2, Prefetch: 10, Handler: slow}, func(tr *trial) {
+	withConsumer(t, holdfast.ConsumerConfig{Concurrency: 2, Prefetch: 10, Handler: slow}, func(tr *fixture) {
 		tr.publish(bodies(100)...)
-		tr.pass(20500 * time.Millisecond)
+		tr.advance(20500 * time.Millisecond)
 		before := tr.consumer.Books().Done
 		tr.consumer.Pause()
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if n := tr.consumer.Books().Done - before; n != 2 {
 			tr.Errorf("%d handlers ended in the pause, want the 2 that were running", n)
 		}
@@ -64,21 +64,21 @@ func TestNoHandlerBeginsInAPause(t *testing.T) {
 
 func TestResume(t *testing.T) {
 	t.Parallel()
-	eachPause(t, func(tr *trial) {
+	eachPause(t, func(tr *fixture) {
 		tr.publish(bodies(100)...)
 		tr.consumer.Pause()
 		tr.consumer.Pause()
-		tr.pass(10 * time.Second)
+		tr.advance(10 * time.Second)
 		done := tr.consumer.Books().Done
 		tr.broker.Cut()
-		tr.pass(time.Hour)
+		tr.advance(time.Hour)
 		if now := tr.consumer.Books(); now.Done != done {
 			tr.Errorf("a new session has ended the pause: %+v", now)
 		}
 		if !tr.consumer.Resume() || tr.consumer.Resume() {
 			tr.Error("it was not paused, or is still")
 		}
-		tr.pass(5 * time.Minute)
+		tr.advance(5 * time.Minute)
 		if b := tr.consumer.Books(); b.Done != 100 || !tr.consumer.Health().Ready() {
 			tr.Errorf("after the pause: %+v, %+v", b, tr.consumer.Health())
 		}
@@ -90,14 +90,14 @@ func TestResume(t *testing.T) {
 
 func TestAPauseBeforeTheStart(t *testing.T) {
 	t.Parallel()
-	pause := func(tr *trial) { tr.consumer.Pause() }
-	tryAfter(t, holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }}, pause, func(tr *trial) {
+	pause := func(tr *fixture) { tr.consumer.Pause() }
+	withConsumerAfter(t, holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }}, pause, func(tr *fixture) {
 		tr.publish("one", "two")
 		if b := tr.consumer.Books(); b.Done != 0 {
 			tr.Errorf("books: %+v", b)
 		}
 		tr.consumer.Resume()
-		tr.pass(time.Second)
+		tr.advance(time.Second)
 		if b := tr.consumer.Books(); b.Done != 2 {
 			tr.Errorf("after the pause: %+v", b)
 		}
@@ -109,17 +109,17 @@ func TestAPauseHoldsBackTheProbesOfABrake(t *testing.T) {
 	t.Parallel()
 	probing := half
 	probing.Probe = time.Minute
-	eachBrake(t, probing, func(tr *trial, s *sickness) {
+	eachBrake(t, probing, func(tr *fixture, s *failingHandler) {
 		tr.publish(bodies(50)...)
 		tr.consumer.Pause()
 		calls := s.calls.Load()
-		tr.pass(time.Hour)
+		tr.advance(time.Hour)
 		if n := s.calls.Load() - calls; n != 0 {
 			tr.Errorf("%d probes", n)
 		}
 		s.well.Store(true)
 		tr.consumer.Resume()
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if b := tr.consumer.Books(); b.Done != 46 || tr.consumer.Health().Braked != "" {
 			tr.Errorf("after the pause: %+v", b)
 		}
@@ -140,16 +140,16 @@ func TestAnOutageDuringAPause(t *testing.T) {
 		}
 		return nil
 	}
-	try(t, holdfast.ConsumerConfig{Handler: handle}, func(tr *trial) {
+	withConsumer(t, holdfast.ConsumerConfig{Handler: handle}, func(tr *fixture) {
 		tr.publish("one", "two")
 		tr.consumer.Pause()
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if tr.consumer.Resume(); tr.consumer.Health().OutageSince.IsZero() {
 			tr.Error("the end of the pause has ended the outage")
 		}
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		up.Store(true)
-		tr.pass(time.Minute)
+		tr.advance(time.Minute)
 		if b := tr.consumer.Books(); b.Done != 2 {
 			tr.Errorf("after both: %+v", b)
 		}
@@ -160,9 +160,9 @@ func TestAnOutageDuringAPause(t *testing.T) {
 func TestAPauseWhileASuspectWaits(t *testing.T) {
 	t.Parallel()
 	var other *membroker.Broker
-	before := func(tr *trial) {
+	before := func(tr *fixture) {
 		tr.publish("suspect")
-		tr.chargeAll(2)
+		tr.crashAll(2)
 		other = tr.broker.Peer()
 		s, err := other.Open(tr.Context(), broker.Subscription{Queue: queue})
 		if err == nil {
@@ -173,16 +173,16 @@ func TestAPauseWhileASuspectWaits(t *testing.T) {
 		}
 	}
 	slow := func(context.Context, *holdfast.Message) error { time.Sleep(2 * time.Second); return nil }
-	tryAfter(t, holdfast.ConsumerConfig{Handler: slow}, before, func(tr *trial) {
+	withConsumerAfter(t, holdfast.ConsumerConfig{Handler: slow}, before, func(tr *fixture) {
 		tr.publish(bodies(500)...)
-		tr.pass(250 * time.Second) // it has a whole prefetch by now
+		tr.advance(250 * time.Second) // it has a whole prefetch by now
 		other.Cut()
 		for tr.count(holdfast.EventIsolated) == 0 {
-			tr.pass(time.Second)
+			tr.advance(time.Second)
 		}
 		done := tr.consumer.Books().Done
 		tr.consumer.Pause()
-		tr.pass(time.Hour)
+		tr.advance(time.Hour)
 		if b := tr.consumer.Books(); b.Done > done+1 || b.InFlight > 0 {
 			tr.Errorf("%d were begun in the pause: %+v", b.Done-done-1, b)
 		}
@@ -192,7 +192,7 @@ func TestAPauseWhileASuspectWaits(t *testing.T) {
 // TestAPauseKeepsTheOrderOfASingleActiveConsumer: it ends with the message that is on its way, as a stop does.
 func TestAPauseKeepsTheOrderOfASingleActiveConsumer(t *testing.T) {
 	t.Parallel()
-	for name, opts := range kinds {
+	for name, opts := range brokerKinds {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var ran []string
@@ -201,26 +201,26 @@ func TestAPauseKeepsTheOrderOfASingleActiveConsumer(t *testing.T) {
 				ran = append(ran, m.ID)
 				return nil
 			}
-			single := func(tr *trial) {
+			single := func(tr *fixture) {
 				tr.broker.DeleteQueue(queue)
 				tr.broker.DeclareQueue(queue, membroker.SingleActive)
 				tr.publish(bodies(20)...)
 				tr.consumer.Pause()
 			}
-			tryAfter(t, holdfast.ConsumerConfig{Handler: handle}, single, func(tr *trial) {
+			withConsumerAfter(t, holdfast.ConsumerConfig{Handler: handle}, single, func(tr *fixture) {
 				tr.broker.Cut()
-				tr.pass(time.Minute)
+				tr.advance(time.Minute)
 				if len(ran) > 0 {
 					tr.Errorf("%q ran in the pause", ran)
 				}
 				for range 5 {
 					tr.consumer.Resume()
-					tr.pass(2500 * time.Millisecond)
+					tr.advance(2500 * time.Millisecond)
 					tr.consumer.Pause()
-					tr.pass(2500 * time.Millisecond)
+					tr.advance(2500 * time.Millisecond)
 				}
 				tr.consumer.Resume()
-				tr.pass(time.Minute)
+				tr.advance(time.Minute)
 				if !slices.Equal(ran, bodies(20)) {
 					tr.Errorf("the order was %q", ran)
 				}
@@ -238,26 +238,26 @@ func TestAResumeWaitsForNoHandler(t *testing.T) {
 		}
 		return nil
 	}
-	single := func(tr *trial) {
+	single := func(tr *fixture) {
 		tr.broker.DeleteQueue(queue)
 		tr.broker.DeclareQueue(queue, membroker.SingleActive)
 	}
-	tryAfter(t, holdfast.ConsumerConfig{Concurrency: 2, Handler: handle}, single, func(tr *trial) {
+	withConsumerAfter(t, holdfast.ConsumerConfig{Concurrency: 2, Handler: handle}, single, func(tr *fixture) {
 		tr.publish("slow")
 		tr.consumer.Pause()
 		tr.publish("one", "two")
-		tr.pass(time.Second)
+		tr.advance(time.Second)
 		tr.consumer.Resume()
-		tr.pass(time.Second)
+		tr.advance(time.Second)
 		if b := tr.consumer.Books(); b.Done != 2 {
 			tr.Errorf("a second after the pause: %+v", b)
 		}
-		tr.pass(time.Hour)
+		tr.advance(time.Hour)
 	})
 }
 
-// expiring is a broker that deletes a queue which nobody has consumed for a minute.
-type expiring struct {
+// expiringBroker is a broker that deletes a queue which nobody has consumed for a minute.
+type expiringBroker struct {
 	broker.Broker
 	last time.Time // that somebody began to consume it
 	away time.Duration
@@ -265,10 +265,10 @@ type expiring struct {
 
 type expiringSession struct {
 	broker.Session
-	b *expiring
+	b *expiringBroker
 }
 
-func (b *expiring) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (b *expiringBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := b.Broker.Open(ctx, sub)
 	return expiringSession{s, b}, err
 }
@@ -284,7 +284,7 @@ func (s expiringSession) Consume(ctx context.Context, prefetch int) error {
 	return s.Session.Consume(ctx, prefetch)
 }
 
-func (b *expiring) consumed() {
+func (b *expiringBroker) consumed() {
 	if !b.last.IsZero() {
 		b.away = max(b.away, time.Since(b.last))
 	}
@@ -295,9 +295,9 @@ func (b *expiring) consumed() {
 func TestAPauseOfAQueueThatExpires(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New(membroker.WithoutFreeRelease)}
+		tr := &fixture{T: t, broker: membroker.New(membroker.WithoutFreeRelease)}
 		tr.broker.DeclareQueue(queue)
-		b := &expiring{Broker: tr.broker}
+		b := &expiringBroker{Broker: tr.broker}
 		c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{Queue: queue, Concurrency: 4, Handler: func(context.Context, *holdfast.Message) error {
 			time.Sleep(time.Second)
 			return nil
@@ -311,7 +311,7 @@ func TestAPauseOfAQueueThatExpires(t *testing.T) {
 		tr.publish(bodies(100)...)
 		tr.broker.Block("no memory")
 		c.Pause()
-		tr.pass(time.Hour)
+		tr.advance(time.Hour)
 		if b.consumed(); b.away >= time.Minute {
 			t.Errorf("nobody consumed the queue for %v", b.away)
 		}
@@ -327,10 +327,10 @@ func TestAPauseOfAQueueThatExpires(t *testing.T) {
 // A message that waits in rounds comes by the consumer after each of them. Here it is in hand, behind a slow one.
 func TestALongRetryAfterSurvivesInterruptions(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
-		for how, interrupt := range map[string]func(*trial){
-			"pauses":           func(tr *trial) { tr.consumer.Pause() },
-			"lost connections": func(tr *trial) { tr.broker.Cut() },
+	for name, opts := range crashCountingBrokers {
+		for how, interrupt := range map[string]func(*fixture){
+			"pauses":           func(tr *fixture) { tr.consumer.Pause() },
+			"lost connections": func(tr *fixture) { tr.broker.Cut() },
 		} {
 			t.Run(name+", "+how, func(t *testing.T) {
 				t.Parallel()
@@ -345,19 +345,19 @@ func TestALongRetryAfterSurvivesInterruptions(t *testing.T) {
 					return nil
 				}
 				cfg := holdfast.ConsumerConfig{Prefetch: 3, Policy: holdfast.Policy{Ladder: []time.Duration{time.Minute}}, Handler: handler}
-				try(t, cfg, func(tr *trial) {
+				withConsumer(t, cfg, func(tr *fixture) {
 					tr.publish("waits")
 					for range 6 {
 						tr.publish(append(bodies(10), "slow")...)
-						tr.pass(90 * time.Second)
+						tr.advance(90 * time.Second)
 						interrupt(tr)
-						tr.pass(5 * time.Minute)
+						tr.advance(5 * time.Minute)
 						tr.consumer.Resume()
 					}
 					if calls.Load() != 1 {
 						tr.Error("it ran before its time")
 					}
-					tr.pass(2 * time.Hour)
+					tr.advance(2 * time.Hour)
 					if calls.Load() != 2 || len(tr.parked()) != 0 {
 						tr.Errorf("%d calls, books %+v", calls.Load(), tr.consumer.Books())
 					}

@@ -14,9 +14,9 @@ const (
 	defaultCrashes = 5
 	defaultTimeout = 25 * time.Minute
 
-	maxRungs   = 32
-	minRung    = time.Millisecond
-	maxRung    = 24 * time.Hour
+	maxDelays  = 32
+	minDelay   = time.Millisecond
+	maxDelay   = 24 * time.Hour
 	maxTries   = 10
 	maxHold    = 24 * time.Hour
 	maxLaps    = 100
@@ -105,11 +105,11 @@ func (p Policy) Attempts() int { return len(p.withDefaults().Ladder) + 1 }
 // down. Errors of [ConsumerConfig].Answer differ: there a [Park] is a [Retry].
 func (p Policy) Outcome(err error, attempt int) Event {
 	p = p.withDefaults()
-	r := ruling{kind: kindDone}
+	r := handlerResult{kind: kindDone}
 	if err != nil {
-		r = rulingOf(err, p.Classify)
+		r = classifyError(err, p.Classify)
 	}
-	d := decide(p, facts{attempt: attempt, try: max(p.Tries, freeTries), canDelay: true, canHold: true, canStamp: true}, r)
+	d := decide(p, decisionInput{attempt: attempt, try: max(p.Tries, freeTries), canDelay: true, canHold: true, canStamp: true}, r)
 	return Event{Kind: fateEvents[d.fate], Attempt: attempt, Lap: d.lap, Reason: d.reason, Wait: d.wait, Err: err}
 }
 
@@ -136,15 +136,15 @@ func (p Policy) validate() error {
 			errs = append(errs, fmt.Errorf("policy: %s must be %s, not %v", field, bound, value))
 		}
 	}
-	bad(len(p.Ladder) <= maxRungs, "Ladder", fmt.Sprintf("at most %d rungs", maxRungs), len(p.Ladder))
+	bad(len(p.Ladder) <= maxDelays, "Ladder", fmt.Sprintf("at most %d rungs", maxDelays), len(p.Ladder))
 	for i, rung := range p.Ladder {
-		bad(minRung <= rung && rung <= maxRung, fmt.Sprintf("Ladder[%d]", i), fmt.Sprintf("%v to %v", minRung, maxRung), rung)
+		bad(minDelay <= rung && rung <= maxDelay, fmt.Sprintf("Ladder[%d]", i), fmt.Sprintf("%v to %v", minDelay, maxDelay), rung)
 		bad(rung%time.Millisecond == 0, fmt.Sprintf("Ladder[%d]", i), "a whole number of milliseconds", rung)
 	}
 	bad(1 <= p.Tries && p.Tries <= maxTries, "Tries", fmt.Sprintf("1 to %d", maxTries), p.Tries)
-	bad(minRung <= p.Hold && p.Hold <= maxHold, "Hold", fmt.Sprintf("%v to %v", minRung, maxHold), p.Hold)
+	bad(minDelay <= p.Hold && p.Hold <= maxHold, "Hold", fmt.Sprintf("%v to %v", minDelay, maxHold), p.Hold)
 	bad(1 <= p.Laps && p.Laps <= maxLaps, "Laps", fmt.Sprintf("1 to %d", maxLaps), p.Laps)
 	bad(1 <= p.Crashes && p.Crashes <= maxCrashes, "Crashes", fmt.Sprintf("1 to %d", maxCrashes), p.Crashes)
-	bad(minRung <= p.Timeout && p.Timeout <= maxTimeout, "Timeout", fmt.Sprintf("%v to %v", minRung, maxTimeout), p.Timeout)
+	bad(minDelay <= p.Timeout && p.Timeout <= maxTimeout, "Timeout", fmt.Sprintf("%v to %v", minDelay, maxTimeout), p.Timeout)
 	return errors.Join(append(errs, p.validateExhausted())...)
 }

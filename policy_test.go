@@ -151,7 +151,7 @@ func TestJSONParksWhatItCannotDecode(t *testing.T) {
 	if kind, _ := verdictOf(err); kind != kindPark {
 		t.Errorf("a bad body is %q, want park", kind)
 	}
-	r := rulingOf(fmt.Errorf("wrapped: %w", err), nil)
+	r := classifyError(fmt.Errorf("wrapped: %w", err), nil)
 	if !r.malformed {
 		t.Error("a bad body is not malformed")
 	}
@@ -160,11 +160,11 @@ func TestJSONParksWhatItCannotDecode(t *testing.T) {
 func TestBackoffDoublesToItsLimit(t *testing.T) {
 	t.Parallel()
 	for n, want := range []time.Duration{100, 200, 400, 800, 1600, 3200, 6400, 12800, 25600, 30000, 30000} {
-		if got := ceilingAfter(n, firstWait, longWait); got != want*time.Millisecond {
+		if got := backoffCeiling(n, initialBackoff, maxBackoff); got != want*time.Millisecond {
 			t.Errorf("after %d failures the ceiling is %v, want %v", n, got, want*time.Millisecond)
 		}
 	}
-	if got := ceilingAfter(1000, firstWait, longWait); got != longWait {
+	if got := backoffCeiling(1000, initialBackoff, maxBackoff); got != maxBackoff {
 		t.Errorf("after 1000 failures the ceiling is %v", got)
 	}
 }
@@ -182,43 +182,43 @@ func extremes(wait func() time.Duration) (longest, shortest time.Duration) {
 func TestBackoffWhenNothingOpens(t *testing.T) {
 	t.Parallel()
 	for err, limit := range map[error]time.Duration{
-		broker.ErrUnreachable: awayWait, broker.ErrMissing: awayWait, broker.ErrPermission: awayWait, broker.ErrCredentials: longWait,
+		broker.ErrUnreachable: maxUnavailableBackoff, broker.ErrMissing: maxUnavailableBackoff, broker.ErrPermission: maxUnavailableBackoff, broker.ErrCredentials: maxBackoff,
 	} {
-		b := backoff{refused: 20}
-		longest, _ := extremes(func() time.Duration { return b.notOpened(err) })
+		b := reconnectBackoff{failedOpens: 20}
+		longest, _ := extremes(func() time.Duration { return b.afterFailedOpen(err) })
 		if longest > limit || longest < limit*9/10 {
 			t.Errorf("%v is waited for up to %v, want %v", err, longest, limit)
 		}
 	}
-	longest, _ := extremes(func() time.Duration { return (&backoff{}).notOpened(broker.ErrUnreachable) })
-	if longest > firstWait {
+	longest, _ := extremes(func() time.Duration { return (&reconnectBackoff{}).afterFailedOpen(broker.ErrUnreachable) })
+	if longest > initialBackoff {
 		t.Errorf("the first wait is up to %v", longest)
 	}
 }
 
 func TestBackoffWhenSessionsDoNotLast(t *testing.T) {
 	t.Parallel()
-	down := func(b backoff, err error, lasted time.Duration) (longest, shortest time.Duration) {
-		return extremes(func() time.Duration { again := b; return again.ended(err, lasted) })
+	down := func(b reconnectBackoff, err error, lasted time.Duration) (longest, shortest time.Duration) {
+		return extremes(func() time.Duration { again := b; return again.afterSession(err, lasted) })
 	}
-	if longest, shortest := down(backoff{short: 20}, broker.ErrUnreachable, firstWait/2); longest < longWait*9/10 || shortest < flapWait {
+	if longest, shortest := down(reconnectBackoff{shortSessions: 20}, broker.ErrUnreachable, initialBackoff/2); longest < maxBackoff*9/10 || shortest < minFlappingBackoff {
 		t.Errorf("a session that ends at once waits %v to %v", shortest, longest)
 	}
-	if longest, shortest := down(backoff{short: 20}, broker.ErrDetached, firstWait/2); longest > awayWait || shortest < flapWait {
+	if longest, shortest := down(reconnectBackoff{shortSessions: 20}, broker.ErrDetached, initialBackoff/2); longest > maxUnavailableBackoff || shortest < minFlappingBackoff {
 		t.Errorf("a queue that is somebody else's for now is waited for %v to %v", shortest, longest)
 	}
-	for _, lasted := range []time.Duration{flapWait, time.Second, 9 * time.Second} {
-		if longest, shortest := down(backoff{short: 20}, broker.ErrUnreachable, lasted); longest > lasted || shortest < flapWait {
+	for _, lasted := range []time.Duration{minFlappingBackoff, time.Second, 9 * time.Second} {
+		if longest, shortest := down(reconnectBackoff{shortSessions: 20}, broker.ErrUnreachable, lasted); longest > lasted || shortest < minFlappingBackoff {
 			t.Errorf("a session that lasted %v waits %v to %v", lasted, shortest, longest)
 		}
 	}
-	if longest, _ := down(backoff{short: 20}, broker.ErrUnreachable, healthyAfter); longest > firstWait {
+	if longest, _ := down(reconnectBackoff{shortSessions: 20}, broker.ErrUnreachable, healthyAfter); longest > initialBackoff {
 		t.Errorf("after a healthy session the wait is up to %v", longest)
 	}
-	if longest, _ := down(backoff{short: 20}, broker.ErrUnknown, healthyAfter); longest < longWait*9/10 {
+	if longest, _ := down(reconnectBackoff{shortSessions: 20}, broker.ErrUnknown, healthyAfter); longest < maxBackoff*9/10 {
 		t.Errorf("a settlement that failed again waits only up to %v", longest)
 	}
-	if longest, _ := down(backoff{refused: 20}, broker.ErrUnreachable, time.Second); longest > firstWait {
+	if longest, _ := down(reconnectBackoff{failedOpens: 20}, broker.ErrUnreachable, time.Second); longest > initialBackoff {
 		t.Errorf("after a long outage the first loss waits up to %v", longest)
 	}
 }

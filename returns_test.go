@@ -13,45 +13,45 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
 
-// distant is a broker that takes a while for each answer. What it was told to copy it has done at once.
-type distant struct {
+// highLatencyBroker is a broker that takes a while for each answer. What it was told to copy it has done at once.
+type highLatencyBroker struct {
 	broker.Broker
 	returning atomic.Int32 // messages whose copies are there, and the originals too, for all that we know
 }
 
 const distance = 10 * time.Millisecond
 
-type distantSession struct {
+type highLatencySession struct {
 	broker.Session
-	b *distant
+	b *highLatencyBroker
 }
 
-type distantDelivery struct {
+type highLatencyDelivery struct {
 	broker.Delivery
-	b *distant
+	b *highLatencyBroker
 }
 
-func (b *distant) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (b *highLatencyBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := b.Broker.Open(ctx, sub)
-	return distantSession{s, b}, err
+	return highLatencySession{s, b}, err
 }
 
-func (s distantSession) Consume(ctx context.Context, prefetch int) error {
+func (s highLatencySession) Consume(ctx context.Context, prefetch int) error {
 	<-time.After(distance)
 	return s.Session.Consume(ctx, prefetch)
 }
 
-func (s distantSession) Pause(ctx context.Context) error {
+func (s highLatencySession) Pause(ctx context.Context) error {
 	<-time.After(distance)
 	return s.Session.Pause(ctx)
 }
 
-func (s distantSession) Receive(ctx context.Context) (broker.Delivery, error) {
+func (s highLatencySession) Receive(ctx context.Context) (broker.Delivery, error) {
 	d, err := s.Session.Receive(ctx)
-	return distantDelivery{d, s.b}, err
+	return highLatencyDelivery{d, s.b}, err
 }
 
-func (d distantDelivery) Settle(s broker.Settlement, done func(error)) {
+func (d highLatencyDelivery) Settle(s broker.Settlement, done func(error)) {
 	if s.Fate != broker.FateRelease {
 		d.Delivery.Settle(s, done)
 		return
@@ -65,25 +65,25 @@ func (d distantDelivery) Settle(s broker.Settlement, done func(error)) {
 	})
 }
 
-// TestWhatADeadProcessHadIsSoonCounted: where the broker keeps no count, each of its messages takes a copy before it may run. None
+// TestCrashCountsAreStampedBeforeHandlersRun: where the broker keeps no count, each of its messages takes a copy before it may run. None
 // runs while there may be two of it, whoever has it: if it ended the process, there would be.
-func TestWhatADeadProcessHadIsSoonCounted(t *testing.T) {
+func TestCrashCountsAreStampedBeforeHandlersRun(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New(membroker.WithoutCounts, membroker.WithoutFreeRelease)}
+		tr := &fixture{T: t, broker: membroker.New(membroker.WithoutCounts, membroker.WithoutFreeRelease)}
 		tr.broker.DeclareQueue(queue)
 		tr.publish(bodies(1000)...)
-		tr.chargeAll(1)
-		b := &distant{Broker: tr.broker}
+		tr.crashAll(1)
+		b := &highLatencyBroker{Broker: tr.broker}
 		var ran, beside atomic.Int32
 		cfg := holdfast.ConsumerConfig{Prefetch: 1000, Handler: func(context.Context, *holdfast.Message) error {
 			ran.Add(1)
 			beside.Add(b.returning.Load())
 			return nil
 		}}
-		stop, ended := alone(t, b, cfg)
-		stopOther, otherEnded := alone(t, b, cfg)
-		tr.pass(time.Second)
+		stop, ended := startConsumer(t, b, cfg)
+		stopOther, otherEnded := startConsumer(t, b, cfg)
+		tr.advance(time.Second)
 		if ran.Load() != 1000 || beside.Load() > 0 {
 			t.Errorf("%d ran within a second, beside %d that were there twice", ran.Load(), beside.Load())
 		}
@@ -99,15 +99,15 @@ func TestWhatADeadProcessHadIsSoonCounted(t *testing.T) {
 	})
 }
 
-// meetAtFullPace lets ten messages come together to a consumer that takes its whole prefetch. Each has had lost deliveries
+// deliverAtFullPrefetch lets ten messages come together to a consumer that takes its whole prefetch. Each has had lost deliveries
 // that ended without a settlement, on a broker whose counter is the attempt. The first is "head".
-func meetAtFullPace(t *testing.T, lost int, wrap func(broker.Broker) broker.Broker, handler holdfast.Handler) (parked int) {
+func deliverAtFullPrefetch(t *testing.T, lost int, wrap func(broker.Broker) broker.Broker, handler holdfast.Handler) (parked int) {
 	const prefetch = 10
-	tr := &trial{T: t, broker: membroker.New(membroker.WithAttempts)}
+	tr := &fixture{T: t, broker: membroker.New(membroker.WithAttempts)}
 	defer tr.broker.Close()
 	tr.broker.DeclareQueue(queue)
 	tr.publish(append([]string{"head"}, bodies(prefetch-1)...)...)
-	tr.chargeAll(lost - 1)
+	tr.crashAll(lost - 1)
 	dead, err := tr.broker.Open(t.Context(), broker.Subscription{Queue: queue})
 	if err != nil {
 		t.Fatal(err)
@@ -115,13 +115,13 @@ func meetAtFullPace(t *testing.T, lost int, wrap func(broker.Broker) broker.Brok
 	if err := errors.Join(dead.Consume(t.Context(), prefetch), dead.Pause(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	stop, ended := alone(t, wrap(tr.broker), holdfast.ConsumerConfig{Prefetch: prefetch, Handler: handler})
+	stop, ended := startConsumer(t, wrap(tr.broker), holdfast.ConsumerConfig{Prefetch: prefetch, Handler: handler})
 	tr.publish(bodies(2 * prefetch)...)
-	tr.pass(time.Minute)
+	tr.advance(time.Minute)
 	if err := dead.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
-	tr.pass(time.Minute)
+	tr.advance(time.Minute)
 	stop()
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -133,9 +133,9 @@ func meetAtFullPace(t *testing.T, lost int, wrap func(broker.Broker) broker.Brok
 func TestNeighboursAreBackBeforeAKillerRuns(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b, ran := &distant{}, false
+		b, ran := &highLatencyBroker{}, false
 		wrap := func(inner broker.Broker) broker.Broker { b.Broker = inner; return b }
-		meetAtFullPace(t, holdfast.EventPolicy().Attempts(), wrap, func(_ context.Context, m *holdfast.Message) error {
+		deliverAtFullPrefetch(t, holdfast.EventPolicy().Attempts(), wrap, func(_ context.Context, m *holdfast.Message) error {
 			if m.ID == "head" {
 				ran = true
 				if n := b.returning.Load(); n > 0 {
@@ -150,12 +150,12 @@ func TestNeighboursAreBackBeforeAKillerRuns(t *testing.T) {
 	})
 }
 
-// oneGroup is a broker whose messages all have one ordering key. So a pause gives back those that are not read yet.
-type oneGroup struct{ broker.Broker }
+// oneGroupBroker is a broker whose messages all have one ordering key. So a pause gives back those that are not read yet.
+type oneGroupBroker struct{ broker.Broker }
 
 type oneGroupSession struct{ broker.Session }
 
-func (b oneGroup) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (b oneGroupBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := b.Broker.Open(ctx, sub)
 	return oneGroupSession{s}, err
 }
@@ -173,12 +173,12 @@ func (s oneGroupSession) Pause(ctx context.Context) error {
 	}
 }
 
-func TestAChangeOfPaceSpendsNoLastDeliveryOfAGroup(t *testing.T) {
+func TestAModeSwitchSpendsNoLastDeliveryOfAGroup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := holdfast.EventPolicy()
-		wrap := func(inner broker.Broker) broker.Broker { return oneGroup{inner} }
-		if n := meetAtFullPace(t, len(p.Ladder)+p.Crashes-1, wrap, func(context.Context, *holdfast.Message) error { return nil }); n > 0 {
+		wrap := func(inner broker.Broker) broker.Broker { return oneGroupBroker{inner} }
+		if n := deliverAtFullPrefetch(t, len(p.Ladder)+p.Crashes-1, wrap, func(context.Context, *holdfast.Message) error { return nil }); n > 0 {
 			t.Errorf("%d are parked, and none has failed", n)
 		}
 	})

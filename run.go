@@ -13,93 +13,93 @@ import (
 
 // job is one delivery on its way: received, run, settled.
 type job struct {
-	stint    *stint
-	d        broker.Delivery
-	known    broker.Facts
-	facts    facts
-	decision decision
-	cause    error
-	after    time.Duration // the delay from RetryAfter, or what is left of it
-	reply    *Reply
-	behind   time.Duration // how long it waited for the handlers of an earlier session
-	took     time.Duration
-	refusals int
-	ruled    bool // the brake has counted it
-	stays    bool // it is not sent back for its charges: see [suspicion.thin]
+	session      *consumerSession
+	delivery     broker.Delivery
+	driverFacts  broker.Facts
+	input        decisionInput
+	decision     decision
+	cause        error
+	retryAfter   time.Duration // the delay from RetryAfter, or what is left of it
+	reply        *Reply
+	slotWait     time.Duration // how long it waited for the handlers of an earlier session
+	took         time.Duration
+	refusals     int
+	brakeCounted bool // the brake has counted it
+	keepPending  bool // it is not sent back for its charges: see [suspicion.thin]
 
-	settling  time.Time // when the fate went to the driver
-	copying   time.Time // when it began to wait for its copy, or zero
-	captureID string
-	span      Span // nil if the attempt is not traced
+	settleStart time.Time // when the fate went to the driver
+	copyStart   time.Time // when it began to wait for its copy, or zero
+	captureID   string
+	span        Span // nil if the attempt is not traced
 
 	wake func() // lets the dispatcher go on; nil unless it waits for the handler on another goroutine
 }
 
 // run calls the handler until there is a fate, and settles.
-func (j *job) run(place *slot) {
-	s, returned := j.stint, false
+func (j *job) run(place *handlerSlot) {
+	s, returned := j.session, false
 	defer func() {
 		if !returned {
-			j.exited(place)
+			j.handleGoexit(place)
 		}
 	}()
-	ctx := j.trace(place.context(s.consumer.work))
-	for j.facts.try = 1; ; j.facts.try++ {
+	ctx := j.startSpan(place.context(s.consumer.handlerCtx))
+	for j.input.try = 1; ; j.input.try++ {
 		late, left := j.try(ctx, place)
 		if left {
 			returned = true
 			return // its message is already settled, and its slot was replaced
 		}
-		j.facts.overtime = j.cause != nil && place.outlasts(s.consumer.timeouts.attemptLimit())
-		if j.decision = j.judge(late); !j.decision.run {
+		j.input.outOfTime = j.cause != nil && place.attemptExceeds(s.consumer.timeouts.attemptLimit())
+		if j.decision = j.decide(late); !j.decision.run {
 			break
 		}
 		wait := j.decision.wait + rand.N(100*time.Millisecond)
-		j.tell(EventTryFailed, wait, j.cause)
+		j.emit(EventTryFailed, wait, j.cause)
 		if !s.sleepBetweenTries(wait) {
-			j.facts.stopping = true
-			j.decision = decide(s.policy, j.facts, ruling{})
+			j.input.stopping = true
+			j.decision = decide(s.policy, j.input, handlerResult{})
 			break
 		}
 		if late {
-			ctx = place.again(ctx, s.consumer.work)
+			ctx = place.retryContext(ctx, s.consumer.handlerCtx)
 		}
 	}
 	returned = true
-	if j.pausesFirst() {
-		s.handOver()
+	if j.mustPauseBeforeSettle() {
+		s.pauseFlow()
 	}
 	j.settle()
 	s.consumer.slots.free <- place
 }
 
-// pausesFirst reports whether the flow must have stopped before this message is settled. A short grace
+// mustPauseBeforeSettle reports whether the flow must have stopped before this message is settled. A short grace
 // period can end before the stop has paused the session, and a released message would then come here again.
-func (j *job) pausesFirst() bool {
-	s := j.stint
+func (j *job) mustPauseBeforeSettle() bool {
+	s := j.session
 	if s.singleActive.pauseHandsOver() {
-		return s.singleActive.handOverDue(s.stopping) && s.consumer.slots.busy() == 1
+		return s.singleActive.handOverDue(s.stopCtx) && s.consumer.slots.busy() == 1
 	}
-	return j.facts.stopping && s.stopping.Err() != nil
+	return j.input.stopping && s.stopCtx.Err() != nil
 }
 
 // try calls the handler once. late means that it timed out. left means that it overran so far that its message was
 // settled without it.
-func (j *job) try(ctx context.Context, place *slot) (late, left bool) {
-	m := j.d.Message()
-	m.Try = j.facts.try
+func (j *job) try(ctx context.Context, place *handlerSlot) (late, left bool) {
+	m := j.delivery.Message()
+	m.Try = j.input.try
 	place.begin(j)
-	reply, err := call(ctx, j.stint.consumer.handle, m)
+	reply, err := callHandler(ctx, j.session.consumer.handler, m)
 	state, took := place.end()
-	if state == callLeft {
+	if state == callAbandoned {
 		return false, true
 	}
 	j.reply, j.cause, j.took = reply, err, took
-	return state == callLate && j.stint.consumer.work.Err() == nil, false
+	return state == callTimedOut && j.session.consumer.handlerCtx.Err() == nil, false
 }
 
-// call invokes the handler. A panic is an error.
-func call(ctx context.Context, handle answer, m *Message) (reply *Reply, err error) {
+// callHandler invokes the handler. A panic is an error.
+func callHandler(ctx context.Context, handle replyHandler, m *Message) (reply *Reply, err error) {
 	defer func() {
 		if v := recover(); v != nil {
 			reply, err = nil, &PanicError{Value: v, Stack: debug.Stack()}
@@ -108,44 +108,44 @@ func call(ctx context.Context, handle answer, m *Message) (reply *Reply, err err
 	return handle(ctx, m)
 }
 
-// judge decides what becomes of a message whose handler has returned.
-func (j *job) judge(late bool) decision {
-	s := j.stint
+// decide decides what becomes of a message whose handler has returned.
+func (j *job) decide(late bool) decision {
+	s := j.session
 	if j.cause == nil {
-		return decide(s.policy, j.facts, ruling{kind: kindDone})
+		return decide(s.policy, j.input, handlerResult{kind: kindDone})
 	}
-	j.facts.stopping = s.consumer.work.Err() != nil
-	r := j.ruling(j.cause, late)
-	if r.kind == kindAwait && !j.facts.stopping && !s.consumer.away(j.shown(j.cause), r.ready) {
-		r = j.ruling(r.failure, late)
-		r.again = true
+	j.input.stopping = s.consumer.handlerCtx.Err() != nil
+	r := j.classify(j.cause, late)
+	if r.kind == kindAwait && !j.input.stopping && !s.consumer.confirmOutage(j.redactError(j.cause), r.ready) {
+		r = j.classify(r.failure, late)
+		r.dependencyUp = true
 	}
-	j.after = r.after
-	return decide(s.policy, j.facts, r)
+	j.retryAfter = r.after
+	return decide(s.policy, j.input, r)
 }
 
-// ruling reads the verdict of a failure. A handler that was late is not classified: its error comes from our deadline,
+// classify reads the verdict of a failure. A handler that was late is not classified: its error comes from our deadline,
 // not from a dependency.
-func (j *job) ruling(err error, late bool) ruling {
-	c := j.stint.consumer
+func (j *job) classify(err error, late bool) handlerResult {
+	c := j.session.consumer
 	classify := c.cfg.Policy.Classify
 	if late {
 		classify = nil
 	}
-	r := rulingOf(err, classify)
+	r := classifyError(err, classify)
 	if r.kind == kindPark && c.cfg.Answer != nil {
-		c.event(Event{Kind: EventParkIgnored, Err: j.shown(err), Text: "a request cannot be parked by its handler, since a caller waits: this counts as a retry"})
+		c.emit(Event{Kind: EventParkIgnored, Err: j.redactError(err), Text: "a request cannot be parked by its handler, since a caller waits: this counts as a retry"})
 		r.kind = kindRetry
 	}
 	return r
 }
 
-// rulingOf reads an error and what classify makes of it. An error's methods must not break the failure path, so a panic
+// classifyError reads an error and what classify makes of it. An error's methods must not break the failure path, so a panic
 // counts as a retry.
-func rulingOf(err error, classify func(error) error) (r ruling) {
+func classifyError(err error, classify func(error) error) (r handlerResult) {
 	defer func() {
 		if recover() != nil {
-			r = ruling{kind: kindRetry}
+			r = handlerResult{kind: kindRetry}
 		}
 	}()
 	r.kind, r.after = verdictOf(err)
@@ -156,7 +156,7 @@ func rulingOf(err error, classify func(error) error) (r ruling) {
 		}
 	}
 	if r.kind == kindAwait {
-		r.ready, r.failure = awaited(err)
+		r.ready, r.failure = unwrapAwait(err)
 	}
 	reason, ok := errors.AsType[interface {
 		error
@@ -168,47 +168,47 @@ func rulingOf(err error, classify func(error) error) (r ruling) {
 
 var errGoexit = errors.New("the handler ended its goroutine instead of returning (runtime.Goexit, as a test's FailNow does)")
 
-// exited settles a delivery whose handler ended its goroutine, which is ours too.
-func (j *job) exited(place *slot) {
-	if state, _ := place.end(); state == callLeft {
+// handleGoexit settles a delivery whose handler ended its goroutine, which is ours too.
+func (j *job) handleGoexit(place *handlerSlot) {
+	if state, _ := place.end(); state == callAbandoned {
 		return
 	}
-	j.stint.consumer.slots.free <- place
-	j.lost(errGoexit)
+	j.session.consumer.slots.free <- place
+	j.failLostHandler(errGoexit)
 }
 
-var errLeft = errors.New("the handler did not return in time; it was left behind, and may still be running")
+var errHandlerAbandoned = errors.New("the handler did not return in time; it was left behind, and may still be running")
 
-// leave settles the message of a handler that does not return.
-func (j *job) leave(took time.Duration) {
+// abandonHandler settles the message of a handler that does not return.
+func (j *job) abandonHandler(took time.Duration) {
 	j.took = took
-	j.tell(EventSlowHandler, 0, errLeft)
-	j.lost(errLeft)
+	j.emit(EventSlowHandler, 0, errHandlerAbandoned)
+	j.failLostHandler(errHandlerAbandoned)
 }
 
-// lost fails an attempt whose handler will not return. Where the handler had the dispatcher's goroutine, a new session
+// failLostHandler fails an attempt whose handler will not return. Where the handler had the dispatcher's goroutine, a new session
 // gets a new one.
-func (j *job) lost(err error) {
-	s := j.stint
-	j.cause, j.facts.try = err, s.policy.Tries
-	j.decision = decide(s.policy, j.facts, ruling{kind: kindRetry})
+func (j *job) failLostHandler(err error) {
+	s := j.session
+	j.cause, j.input.try = err, s.policy.Tries
+	j.decision = decide(s.policy, j.input, handlerResult{kind: kindRetry})
 	awaited := j.wake != nil
 	inPlace := cap(s.consumer.slots.free) == 1 && !awaited
-	if s.singleActive.pauseHandsOver() && (inPlace || awaited && s.singleActive.handOverDue(s.stopping)) {
-		s.handOver()
+	if s.singleActive.pauseHandsOver() && (inPlace || awaited && s.singleActive.handOverDue(s.stopCtx)) {
+		s.pauseFlow()
 	}
 	j.settle()
 	if awaited {
 		j.wake()
 	} else if inPlace {
-		s.consumer.hijacked.Store(true)
-		s.end(err)
+		s.consumer.dispatcherLost.Store(true)
+		s.fail(err)
 	}
 }
 
-// describe returns the text of an error and of what it wraps. An error whose methods panic (such as a typed nil pointer)
+// errorTexts returns the text of an error and of what it wraps. An error whose methods panic (such as a typed nil pointer)
 // still gets a text.
-func describe(err error) (text, cause string) {
+func errorTexts(err error) (text, cause string) {
 	defer func() {
 		if v := recover(); v != nil {
 			text, cause = fmt.Sprintf("an error of type %T that cannot be printed", err), ""

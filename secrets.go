@@ -27,27 +27,27 @@ func (c ConsumerConfig) secretRule(b broker.Broker) (sensitive.Rule, error) {
 // applySecretRule discards a secret message that would be parked. It comes after the brake, so
 // that a bad deploy cannot discard a whole queue.
 func (j *job) applySecretRule() {
-	switch s := j.stint; {
+	switch s := j.session; {
 	case j.decision.fate != broker.FatePark:
-	case j.secret():
+	case j.isSecret():
 		j.decision = j.decision.discardSecret()
-	case s.consumer.secrets.Unchecked(j.d.Message().Origin) && j.refusals == 0:
-		ev := j.event(EventWarning, 0, nil)
+	case s.consumer.secrets.Unchecked(j.delivery.Message().Origin) && j.refusals == 0:
+		ev := j.newEvent(EventWarning, 0, nil)
 		ev.Text = "this message has no routing key to compare with the sensitive keys, and is parked; if this queue carries secrets, write queue:NAME"
-		s.consumer.event(ev)
+		s.consumer.emit(ev)
 	}
 }
 
-func (j *job) secret() bool {
-	s, m := j.stint, j.d.Message()
+func (j *job) isSecret() bool {
+	s, m := j.session, j.delivery.Message()
 	return s.consumer.secrets.On() && (s.consumer.secrets.Covers(s.consumer.cfg.Queue) || s.consumer.secrets.Match(m.Origin, m.Headers))
 }
 
 var errSecret = errors.New("the error of a secret message is not shown")
 
-// shown hides the error of a secret message, because it may quote the body.
-func (j *job) shown(err error) error {
-	if err != nil && j.secret() {
+// redactError hides the error of a secret message, because it may quote the body.
+func (j *job) redactError(err error) error {
+	if err != nil && j.isSecret() {
 		return errSecret
 	}
 	return err

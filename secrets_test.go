@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
 
-func (tr *trial) publishKey(key string, headers map[string]any) {
+func (tr *fixture) publishKey(key string, headers map[string]any) {
 	tr.Helper()
 	tr.broker.Bind("shop", key, queue)
 	if err := tr.broker.Publish(tr.Context(), broker.Target{Exchange: "shop", Key: key}, &broker.Message{Body: []byte("body of " + key), Headers: headers}); err != nil {
@@ -34,12 +34,12 @@ func TestSecretsAreNeverParked(t *testing.T) {
 		broker.ReasonMalformed: holdfast.JSON(func(context.Context, int, *holdfast.Message) error { return nil }),
 	} {
 		cfg := holdfast.ConsumerConfig{Handler: handler, SensitiveKeys: []string{"invite.*"}, Policy: holdfast.Policy{Crashes: 1, Laps: 1}}
-		try(t, cfg, func(tr *trial) {
+		withConsumer(t, cfg, func(tr *fixture) {
 			tr.publishKey("invite.eu.sent", nil)
 			tr.publishKey("copy", map[string]any{"CC": []any{"invite.sent"}})
 			tr.publishKey("retry", map[string]any{"x-death": []any{nil, table{"queue": queue, "routing-keys": []any{"invite.sent"}}}})
 			tr.publishKey("no.invite.sent", nil)
-			tr.pass(time.Hour)
+			tr.advance(time.Hour)
 			if b := tr.consumer.Books(); b.Discarded != 3 || len(tr.parked()) != 1 || tr.count(holdfast.EventDiscarded) != 3 {
 				tr.Errorf("%s: %+v", reason, b)
 			}
@@ -54,7 +54,7 @@ func TestSecretsAreNeverParked(t *testing.T) {
 
 func TestSecretsTripTheBrake(t *testing.T) {
 	t.Parallel()
-	try(t, holdfast.ConsumerConfig{Handler: failWith(holdfast.Park), SensitiveKeys: []string{"queue:" + queue}, Brake: half}, func(tr *trial) {
+	withConsumer(t, holdfast.ConsumerConfig{Handler: failWith(holdfast.Park), SensitiveKeys: []string{"queue:" + queue}, Brake: half}, func(tr *fixture) {
 		tr.publish(bodies(50)...)
 		if b := tr.consumer.Books(); b.Discarded != 4 || len(tr.broker.Messages(queue)) != 46 {
 			tr.Errorf("books: %+v", b)
@@ -64,7 +64,7 @@ func TestSecretsTripTheBrake(t *testing.T) {
 
 func TestSensitiveKeysWarnOfAMessageWithoutAKey(t *testing.T) {
 	t.Parallel()
-	try(t, holdfast.ConsumerConfig{Handler: failWith(holdfast.Park), SensitiveKeys: []string{"invite.*"}}, func(tr *trial) {
+	withConsumer(t, holdfast.ConsumerConfig{Handler: failWith(holdfast.Park), SensitiveKeys: []string{"invite.*"}}, func(tr *fixture) {
 		tr.publish("one")
 		if len(tr.parked()) != 1 || tr.count(holdfast.EventWarning) != 1 {
 			tr.Errorf("events: %+v", tr.events)

@@ -14,28 +14,28 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
 
-// watched is a broker that counts the sessions which were not closed.
-type watched struct {
+// leakCheckBroker is a broker that counts the sessions which were not closed.
+type leakCheckBroker struct {
 	broker.Broker
 	open, most, all atomic.Int32
 }
 
-type watchedSession struct {
+type leakCheckSession struct {
 	broker.Session
-	b *watched
+	b *leakCheckBroker
 }
 
-func (w *watched) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (w *leakCheckBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := w.Broker.Open(ctx, sub)
 	if err != nil {
 		return nil, err
 	}
 	w.all.Add(1)
 	w.most.Store(max(w.most.Load(), w.open.Add(1)))
-	return watchedSession{s, w}, nil
+	return leakCheckSession{s, w}, nil
 }
 
-func (s watchedSession) Close(ctx context.Context) error {
+func (s leakCheckSession) Close(ctx context.Context) error {
 	defer s.b.open.Add(-1)
 	return s.Session.Close(ctx)
 }
@@ -45,13 +45,13 @@ func (s watchedSession) Close(ctx context.Context) error {
 func TestTheOldSessionIsClosedFirst(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New()}
+		tr := &fixture{T: t, broker: membroker.New()}
 		tr.broker.DeclareQueue(queue)
-		w := &watched{Broker: tr.broker}
-		stop, ended := alone(t, w, holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }})
+		w := &leakCheckBroker{Broker: tr.broker}
+		stop, ended := startConsumer(t, w, holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }})
 		for range 3 {
 			tr.broker.Cut()
-			tr.pass(time.Minute)
+			tr.advance(time.Minute)
 		}
 		stop()
 		if err := <-ended; err != nil {
@@ -64,17 +64,17 @@ func TestTheOldSessionIsClosedFirst(t *testing.T) {
 	})
 }
 
-// mute is a broker that answers no probe.
-type mute struct{ broker.Broker }
+// hangingProbeBroker is a broker that answers no probe.
+type hangingProbeBroker struct{ broker.Broker }
 
-type muteSession struct{ broker.Session }
+type hangingProbeSession struct{ broker.Session }
 
-func (m mute) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (m hangingProbeBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := m.Broker.Open(ctx, sub)
-	return muteSession{s}, err
+	return hangingProbeSession{s}, err
 }
 
-func (muteSession) Probe(ctx context.Context) error {
+func (hangingProbeSession) Probe(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
@@ -82,10 +82,10 @@ func (muteSession) Probe(ctx context.Context) error {
 func TestAProbeWithoutAnAnswerSaysSo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New()}
+		tr := &fixture{T: t, broker: membroker.New()}
 		tr.broker.DeclareQueue(queue)
 		var why error
-		stop, ended := alone(t, mute{tr.broker}, holdfast.ConsumerConfig{
+		stop, ended := startConsumer(t, hangingProbeBroker{tr.broker}, holdfast.ConsumerConfig{
 			Handler: func(context.Context, *holdfast.Message) error { return nil },
 			Observer: holdfast.ObserverFunc(func(e holdfast.Event) {
 				if e.Kind == holdfast.EventDetached {
@@ -93,7 +93,7 @@ func TestAProbeWithoutAnAnswerSaysSo(t *testing.T) {
 				}
 			}),
 		})
-		tr.pass(30 * time.Second)
+		tr.advance(30 * time.Second)
 		stop()
 		if err := <-ended; err != nil {
 			t.Error(err)
@@ -105,20 +105,20 @@ func TestAProbeWithoutAnAnswerSaysSo(t *testing.T) {
 	})
 }
 
-// unhurried is a broker that takes longer than usual to stop sending, as one does whose requests for
+// slowPauseBroker is a broker that takes longer than usual to stop sending, as one does whose requests for
 // messages wait long.
-type unhurried struct{ broker.Broker }
+type slowPauseBroker struct{ broker.Broker }
 
-type unhurriedSession struct{ broker.Session }
+type slowPauseSession struct{ broker.Session }
 
 const grace = 20 * time.Second
 
-func (u unhurried) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (u slowPauseBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := u.Broker.Open(ctx, sub)
-	return unhurriedSession{s}, err
+	return slowPauseSession{s}, err
 }
 
-func (s unhurriedSession) Pause(ctx context.Context) error {
+func (s slowPauseSession) Pause(ctx context.Context) error {
 	select {
 	case <-time.After(grace - 2*time.Second):
 		return s.Session.Pause(ctx)
@@ -131,10 +131,10 @@ func (s unhurriedSession) Pause(ctx context.Context) error {
 func TestAPauseThatTakesLongCutsNoHandler(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New()}
+		tr := &fixture{T: t, broker: membroker.New()}
 		tr.broker.DeclareQueue(queue)
 		var cut, done atomic.Bool
-		stop, ended := alone(t, unhurried{tr.broker}, holdfast.ConsumerConfig{Grace: grace, Handler: func(ctx context.Context, _ *holdfast.Message) error {
+		stop, ended := startConsumer(t, slowPauseBroker{tr.broker}, holdfast.ConsumerConfig{Grace: grace, Handler: func(ctx context.Context, _ *holdfast.Message) error {
 			select {
 			case <-time.After(grace - 5*time.Second):
 			case <-ctx.Done():
@@ -147,7 +147,7 @@ func TestAPauseThatTakesLongCutsNoHandler(t *testing.T) {
 			}
 		})})
 		tr.publish("a")
-		tr.pass(time.Second)
+		tr.advance(time.Second)
 		stop()
 		if err := <-ended; err != nil {
 			t.Error(err)
@@ -159,28 +159,28 @@ func TestAPauseThatTakesLongCutsNoHandler(t *testing.T) {
 	})
 }
 
-// drowsy is a broker whose sessions are heard late: by then a consumer that is to stop has paused them.
-type drowsy struct {
+// slowReceiveBroker is a broker whose sessions are heard late: by then a consumer that is to stop has paused them.
+type slowReceiveBroker struct {
 	broker.Broker
 	begun atomic.Int32
 }
 
-type drowsySession struct {
+type slowReceiveSession struct {
 	broker.Session
-	b *drowsy
+	b *slowReceiveBroker
 }
 
-func (b *drowsy) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (b *slowReceiveBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := b.Broker.Open(ctx, sub)
-	return drowsySession{s, b}, err
+	return slowReceiveSession{s, b}, err
 }
 
-func (s drowsySession) Consume(ctx context.Context, prefetch int) error {
+func (s slowReceiveSession) Consume(ctx context.Context, prefetch int) error {
 	s.b.begun.Add(1)
 	return s.Session.Consume(ctx, prefetch)
 }
 
-func (s drowsySession) Receive(ctx context.Context) (broker.Delivery, error) {
+func (s slowReceiveSession) Receive(ctx context.Context) (broker.Delivery, error) {
 	d, err := s.Session.Receive(ctx)
 	if ctx.Err() == nil {
 		return d, err
@@ -189,14 +189,14 @@ func (s drowsySession) Receive(ctx context.Context) (broker.Delivery, error) {
 	return s.Session.Receive(ctx)
 }
 
-// TestAStopBeginsNothingAnew when it finds that the flow has stopped already.
-func TestAStopBeginsNothingAnew(t *testing.T) {
+// TestAStopDoesNotRestartTheFlow when it finds that the flow has stopped already.
+func TestAStopDoesNotRestartTheFlow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := membroker.New()
 		b.DeclareQueue(queue)
-		drowsy := &drowsy{Broker: b}
-		stop, ended := alone(t, drowsy, holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }})
+		drowsy := &slowReceiveBroker{Broker: b}
+		stop, ended := startConsumer(t, drowsy, holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error { return nil }})
 		stop()
 		if err := <-ended; err != nil {
 			t.Error(err)
@@ -212,15 +212,15 @@ func TestAStopBeginsNothingAnew(t *testing.T) {
 func TestAPauseThatHangsLeavesTimeToClose(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New()}
+		tr := &fixture{T: t, broker: membroker.New()}
 		tr.broker.DeclareQueue(queue)
 		free := make(chan struct{})
-		stop, ended := alone(t, unhurried{tr.broker}, holdfast.ConsumerConfig{Grace: time.Second, Handler: func(context.Context, *holdfast.Message) error {
+		stop, ended := startConsumer(t, slowPauseBroker{tr.broker}, holdfast.ConsumerConfig{Grace: time.Second, Handler: func(context.Context, *holdfast.Message) error {
 			<-free
 			return nil
 		}})
 		tr.publish("a")
-		tr.pass(time.Second)
+		tr.advance(time.Second)
 		began := time.Now()
 		stop()
 		if err := <-ended; err == nil {
@@ -234,21 +234,21 @@ func TestAPauseThatHangsLeavesTimeToClose(t *testing.T) {
 	})
 }
 
-// touchy is a broker that takes a second to start or stop the flow. If the caller does not wait for that, the session
+// cancelSensitiveBroker is a broker that takes a second to start or stop the flow. If the caller does not wait for that, the session
 // ends, as it does on RabbitMQ.
-type touchy struct{ *membroker.Broker }
+type cancelSensitiveBroker struct{ *membroker.Broker }
 
-type touchySession struct {
+type cancelSensitiveSession struct {
 	broker.Session
-	b touchy
+	b cancelSensitiveBroker
 }
 
-func (b touchy) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (b cancelSensitiveBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := b.Broker.Open(ctx, sub)
-	return touchySession{s, b}, err
+	return cancelSensitiveSession{s, b}, err
 }
 
-func (b touchy) answer(ctx context.Context) {
+func (b cancelSensitiveBroker) answer(ctx context.Context) {
 	select {
 	case <-time.After(time.Second):
 	case <-ctx.Done():
@@ -256,12 +256,12 @@ func (b touchy) answer(ctx context.Context) {
 	}
 }
 
-func (s touchySession) Consume(ctx context.Context, prefetch int) error {
+func (s cancelSensitiveSession) Consume(ctx context.Context, prefetch int) error {
 	s.b.answer(ctx)
 	return s.Session.Consume(ctx, prefetch)
 }
 
-func (s touchySession) Pause(ctx context.Context) error {
+func (s cancelSensitiveSession) Pause(ctx context.Context) error {
 	s.b.answer(ctx)
 	return s.Session.Pause(ctx)
 }
@@ -272,7 +272,7 @@ func TestAStopDuringAChangeOfPrefetchCutsNoHandler(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				tr := &trial{T: t, broker: membroker.New()}
+				tr := &fixture{T: t, broker: membroker.New()}
 				tr.broker.DeclareQueue(queue)
 				tr.publish("slow", "b", "c")
 				handle := func(ctx context.Context, m *holdfast.Message) error {
@@ -284,13 +284,13 @@ func TestAStopDuringAChangeOfPrefetchCutsNoHandler(t *testing.T) {
 					}
 					return nil
 				}
-				stop, ended := alone(t, touchy{tr.broker}, holdfast.ConsumerConfig{Concurrency: 2, Prefetch: 3, Grace: grace, Handler: handle})
-				tr.pass(after)
+				stop, ended := startConsumer(t, cancelSensitiveBroker{tr.broker}, holdfast.ConsumerConfig{Concurrency: 2, Prefetch: 3, Grace: grace, Handler: handle})
+				tr.advance(after)
 				stop()
 				if err := <-ended; err != nil {
 					t.Error(err)
 				}
-				tr.pass(grace)
+				tr.advance(grace)
 				_ = tr.broker.Close()
 			})
 		})

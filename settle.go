@@ -11,12 +11,12 @@ import (
 
 // settle hands the job's fate to the driver.
 func (j *job) settle() {
-	j.askBrake()
+	j.applyBrake()
 	j.applySecretRule()
 	set, now := broker.Settlement{Fate: j.decision.fate}, time.Now()
 	switch set.Fate {
 	case broker.FateDone:
-		set.Reply = j.replyOf()
+		set.Reply = j.replyToSend()
 	case broker.FateDelay:
 		set.Delay = j.decision.wait
 		set.Capture = newCapture(j, now)
@@ -27,129 +27,129 @@ func (j *job) settle() {
 			set.Capture = newCapture(j, now)
 		}
 	}
-	if j.returning() {
-		j.stint.consumer.returns.begin()
+	if j.isTrackedRequeue() {
+		j.session.consumer.requeues.begin()
 	}
-	if (set.Capture != nil || set.Reply != nil) && j.copying.IsZero() {
-		j.copying = now
-		j.stint.consumer.copies.begin(len(j.d.Message().Body))
-		j.stint.makeWay()
+	if (set.Capture != nil || set.Reply != nil) && j.copyStart.IsZero() {
+		j.copyStart = now
+		j.session.consumer.copies.begin(len(j.delivery.Message().Body))
+		j.session.bypassStuckCopies()
 	}
-	j.settling = now
-	j.d.Settle(set, j.settled)
+	j.settleStart = now
+	j.delivery.Settle(set, j.onSettled)
 }
 
-// settleUnrun settles a delivery that the handler does not see.
-func (j *job) settleUnrun() {
+// settleWithoutHandler settles a delivery that the handler does not see.
+func (j *job) settleWithoutHandler() {
 	switch j.decision.reason {
 	case ReasonCrashLoop:
-		j.cause = crashLoop(j.facts)
+		j.cause = crashLoopCause(j.input)
 	case ReasonMalformed:
-		j.cause = j.known.Unreadable
+		j.cause = j.driverFacts.Unreadable
 	}
 	j.settle()
 }
 
-// putBack gives a message back without a charge.
-func (j *job) putBack() {
-	j.decision = giveBack(j.facts)
+// requeue gives a message back without a charge.
+func (j *job) requeue() {
+	j.decision = decideRequeue(j.input)
 	j.settle()
 }
 
-func crashLoop(f facts) error {
-	if f.counted && f.crashes == 0 {
+func crashLoopCause(f decisionInput) error {
+	if f.brokerCounts && f.crashes == 0 {
 		return fmt.Errorf("this would be attempt %d, more than the policy has: deliveries ended without a settlement, and the message may be crashing the process", f.attempt)
 	}
 	return fmt.Errorf("%d deliveries ended without a settlement: the message may be crashing the process", f.crashes)
 }
 
-func (j *job) replyOf() *Reply {
+func (j *job) replyToSend() *Reply {
 	if j.reply == nil {
 		return nil
 	}
-	if j.d.Message().ReplyTo == "" {
-		j.stint.consumer.event(Event{Kind: EventReplyLost, MessageID: j.d.Message().ID, Text: "the request names no reply address"})
+	if j.delivery.Message().ReplyTo == "" {
+		j.session.consumer.emit(Event{Kind: EventReplyLost, MessageID: j.delivery.Message().ID, Text: "the request names no reply address"})
 		return nil
 	}
 	return j.reply
 }
 
-// settled receives the outcome, on a goroutine of the driver.
-func (j *job) settled(err error) {
-	s := j.stint
-	if j.returning() {
-		s.consumer.returns.end()
+// onSettled receives the outcome, on a goroutine of the driver.
+func (j *job) onSettled(err error) {
+	s := j.session
+	if j.isTrackedRequeue() {
+		s.consumer.requeues.end()
 	}
 	switch {
 	case err == nil:
 		s.consumer.timeouts.recordSettled(j.took)
-		j.tellReplayer() // first, because the session may end once nothing is in flight
-		j.close(j.decision.fate)
-		j.tellFate()
+		j.reportReplayOutcome() // first, because the session may end once nothing is in flight
+		j.recordFate(j.decision.fate)
+		j.emitFate()
 	case errors.Is(err, broker.ErrRefused), errors.Is(err, broker.ErrUnrouted):
-		j.tellUnsettled(err, true)
-		j.settleAgain(err)
+		j.emitUnsettled(err, true)
+		j.retrySettle(err)
 	case errors.Is(err, broker.ErrUnsupported):
-		j.tellUnsettled(err, true)
-		j.settleOtherwise(err)
+		j.emitUnsettled(err, true)
+		j.settleFallback(err)
 	default:
 		// Unknown, closed, or settled before: the delivery is the broker's.
-		j.close(broker.FateRelease)
-		j.tellUnsettled(err, false)
+		j.recordFate(broker.FateRelease)
+		j.emitUnsettled(err, false)
 	}
 }
 
-// close writes the fate of a message into the books. Nothing waits for it any
+// recordFate writes the fate of a message into the books. Nothing waits for it any
 // more.
-func (j *job) close(fate broker.Fate) {
-	s := j.stint
-	if !j.copying.IsZero() {
-		s.consumer.copies.end(len(j.d.Message().Body), time.Since(j.copying))
+func (j *job) recordFate(fate broker.Fate) {
+	s := j.session
+	if !j.copyStart.IsZero() {
+		s.consumer.copies.end(len(j.delivery.Message().Body), time.Since(j.copyStart))
 	}
 	if j.refusals > 0 {
-		s.consumer.copies.accept()
+		s.consumer.copies.removeRefused()
 	}
-	s.consumer.ledger.settled(fate)
+	s.consumer.counts.addSettled(fate)
 }
 
-// settleOtherwise deals with a settlement that can never be made.
-func (j *job) settleOtherwise(err error) {
+// settleFallback deals with a settlement that can never be made.
+func (j *job) settleFallback(err error) {
 	before := j.decision
-	if j.decision = before.instead(j.facts, j.cause != nil); j.decision == before {
-		j.settleAgain(err)
+	if j.decision = before.fallback(j.input, j.cause != nil); j.decision == before {
+		j.retrySettle(err)
 		return
 	}
 	if j.cause == nil && j.decision.fate == broker.FatePark {
 		j.cause = err
 	}
-	j.stint.consumer.wg.Go(j.settle) // we are on the driver's goroutine
+	j.session.consumer.wg.Go(j.settle) // we are on the driver's goroutine
 }
 
-// settleAgain retries a settlement that the broker refused, for as long as the session lasts. The delivery is kept
+// retrySettle retries a settlement that the broker refused, for as long as the session lasts. The delivery is kept
 // meanwhile.
 //
 // Ending the session instead would charge a crash to every innocent neighbour
 // on brokers that count connection ends, once for each try.
-func (j *job) settleAgain(err error) {
-	s := j.stint
-	wait := ceilingAfter(j.refusals, time.Second, longWait)
+func (j *job) retrySettle(err error) {
+	s := j.session
+	wait := backoffCeiling(j.refusals, time.Second, maxBackoff)
 	wait += rand.N(wait / 4)
 	j.refusals++
-	s.consumer.copies.refuse(j.refusals == 1, err)
-	s.makeWay()
+	s.consumer.copies.addRefused(j.refusals == 1, err)
+	s.bypassStuckCopies()
 	s.consumer.wg.Go(func() {
 		refused := time.Now()
 		select {
-		case <-s.session.Done():
+		case <-s.driver.Done():
 			j.abandon(err)
 			return
-		case <-s.consumer.work.Done():
+		case <-s.consumer.handlerCtx.Done():
 			j.abandon(err)
 			return
 		case <-time.After(wait):
 		}
 		if errors.Is(err, broker.ErrUnrouted) {
-			s.consumer.repair(refused)
+			s.consumer.redeclareTopology(refused)
 		}
 		j.settle()
 	})
@@ -157,8 +157,8 @@ func (j *job) settleAgain(err error) {
 
 // abandon leaves the message to the end of the session, which gives it back.
 func (j *job) abandon(err error) {
-	j.close(broker.FateRelease)
-	j.endSpan(j.event(EventReleased, 0, err))
+	j.recordFate(broker.FateRelease)
+	j.endSpan(j.newEvent(EventReleased, 0, err))
 }
 
 var fateEvents = [...]EventKind{
@@ -166,81 +166,81 @@ var fateEvents = [...]EventKind{
 	broker.FatePark: EventParked, broker.FateDiscard: EventDiscarded, broker.FateRelease: EventReleased,
 }
 
-// kept are the fates of a message that a person may look for.
-var kept = [len(fateEvents)]bool{broker.FateDelay: true, broker.FateHold: true, broker.FatePark: true}
+// fateKeepsCopy are the fates of a message that a person may look for.
+var fateKeepsCopy = [len(fateEvents)]bool{broker.FateDelay: true, broker.FateHold: true, broker.FatePark: true}
 
-func (j *job) tellFate() {
-	if !j.stint.consumer.reports(fateEvents[j.decision.fate]) && j.span == nil {
+func (j *job) emitFate() {
+	if !j.session.consumer.wantsEvent(fateEvents[j.decision.fate]) && j.span == nil {
 		return
 	}
-	ev := j.event(fateEvents[j.decision.fate], j.decision.wait, j.cause)
-	ev.Settling = ev.Time.Sub(j.settling)
-	if kept[j.decision.fate] && j.cause != nil {
+	ev := j.newEvent(fateEvents[j.decision.fate], j.decision.wait, j.cause)
+	ev.Settling = ev.Time.Sub(j.settleStart)
+	if fateKeepsCopy[j.decision.fate] && j.cause != nil {
 		ev.Fingerprint = fingerprintOf(j.cause)
 	}
 	if ev.Kind == EventDiscarded && ev.Reason != "" {
 		ev.Text = "the message matches the sensitive keys, so it was not parked"
 	}
-	j.stint.consumer.event(ev)
+	j.session.consumer.emit(ev)
 	j.endSpan(ev)
 }
 
 // maxWatched bounds the name of a watched copy: a producer may have chosen it, and news repeats it.
 const maxWatched = 1 << 10
 
-// tellReplayer reports what became of a replayed message, if its replayer waits for that or has asked for a receipt.
-func (j *job) tellReplayer() {
+// reportReplayOutcome reports what became of a replayed message, if its replayer waits for that or has asked for a receipt.
+func (j *job) reportReplayOutcome() {
 	if j.decision.fate == broker.FateRelease {
 		return
 	}
-	headers := j.d.Message().Headers
+	headers := j.delivery.Message().Headers
 	if watched, _ := headers[broker.HeaderWatched].(string); watched != "" && len(watched) <= maxWatched {
-		if teller, can := j.stint.session.(broker.Teller); can {
+		if teller, can := j.session.driver.(broker.Teller); can {
 			replay, _ := headers[broker.HeaderReplayID].(string)
-			teller.Tell(replay, j.news(watched))
+			teller.Tell(replay, j.replayOutcome(watched))
 		}
 	}
 	if box, replay, wanted := broker.WantsReceipt(headers); wanted {
-		if receipter, can := j.stint.session.(broker.Receipter); can {
-			receipter.Receipt(box, j.news(replay))
+		if receipter, can := j.session.driver.(broker.Receipter); can {
+			receipter.Receipt(box, j.replayOutcome(replay))
 		}
 	}
 }
 
-// news is the fate of the copy with this name.
-func (j *job) news(name string) broker.News {
+// replayOutcome is the fate of the copy with this name.
+func (j *job) replayOutcome(name string) broker.News {
 	news := broker.News{
-		Copy: name, Queue: j.stint.consumer.cfg.Queue, Fate: j.decision.fate.String(), Reason: j.decision.reason,
-		Attempt: j.facts.attempt, Host: hostname(), Release: broker.CutText(j.stint.consumer.cfg.Release, maxKind),
+		Copy: name, Queue: j.session.consumer.cfg.Queue, Fate: j.decision.fate.String(), Reason: j.decision.reason,
+		Attempt: j.input.attempt, Host: hostname(), Release: broker.CutText(j.session.consumer.cfg.Release, maxTypeOrRelease),
 	}
 	if j.cause != nil {
-		text, _ := describe(j.shown(j.cause))
+		text, _ := errorTexts(j.redactError(j.cause))
 		news.Error, _ = cutText(text, maxErrorText)
 	}
 	return news
 }
 
-// tellUnsettled reports a failed settlement. again says whether it will be retried.
-func (j *job) tellUnsettled(err error, again bool) {
-	ev := j.event(EventUnsettled, 0, err)
-	j.stint.consumer.event(ev)
+// emitUnsettled reports a failed settlement. again says whether it will be retried.
+func (j *job) emitUnsettled(err error, again bool) {
+	ev := j.newEvent(EventUnsettled, 0, err)
+	j.session.consumer.emit(ev)
 	if !again {
 		j.endSpan(ev)
 	}
 }
 
-func (j *job) tell(kind EventKind, wait time.Duration, err error) {
-	j.stint.consumer.event(j.event(kind, wait, err))
+func (j *job) emit(kind EventKind, wait time.Duration, err error) {
+	j.session.consumer.emit(j.newEvent(kind, wait, err))
 }
 
-func (j *job) event(kind EventKind, wait time.Duration, err error) Event {
-	m := j.d.Message()
+func (j *job) newEvent(kind EventKind, wait time.Duration, err error) Event {
+	m := j.delivery.Message()
 	if kind != EventUnsettled && kind != EventSlowHandler { // these errors are not the handler's
-		err = j.shown(err)
+		err = j.redactError(err)
 	}
 	return Event{
-		Kind: kind, Time: time.Now(), Queue: j.stint.consumer.cfg.Queue, MessageID: m.ID, CaptureID: j.captureID, Origin: m.Origin,
-		Attempt: j.facts.attempt, Try: j.facts.try, Lap: j.decision.lap, Crashes: j.facts.crashes,
+		Kind: kind, Time: time.Now(), Queue: j.session.consumer.cfg.Queue, MessageID: m.ID, CaptureID: j.captureID, Origin: m.Origin,
+		Attempt: j.input.attempt, Try: j.input.try, Lap: j.decision.lap, Crashes: j.input.crashes,
 		Reason: j.decision.reason, Wait: wait, Duration: j.took, Err: err,
 	}
 }

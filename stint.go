@@ -11,67 +11,67 @@ import (
 )
 
 const (
-	probeEvery  = 15 * time.Second
-	lookEvery   = time.Second // how often pending copies are checked
-	onItsWay    = 200 * time.Millisecond
-	callTimeout = 10 * time.Second
+	probeInterval    = 15 * time.Second
+	copyPollInterval = time.Second // how often pending copies are checked
+	inTransitWait    = 200 * time.Millisecond
+	requestTimeout   = 10 * time.Second
 )
 
-// stint is the consumer's work on one session.
-type stint struct {
+// consumerSession is the consumer's work on one session.
+type consumerSession struct {
 	consumer     *Consumer
 	singleActive singleActiveRules
-	session      broker.Session
+	driver       broker.Session
 	caps         broker.Capabilities
 	policy       Policy // the consumer's policy, fitted to the broker's own limit
 
-	// over takes the first reason to end the stint that is not the session's
+	// failed takes the first reason to end the stint that is not the session's
 	// own.
-	over chan error
+	failed chan error
 
-	stopping context.Context // ends when the stint should stop starting work
+	stopCtx context.Context // ends when the stint should stop starting work
 }
 
 // serve dispatches deliveries until the session ends, a settlement cannot be
 // made, or ctx ends. It leaves no session behind.
-func (s *stint) serve(ctx context.Context, cut context.CancelFunc) error {
+func (s *consumerSession) serve(ctx context.Context, cut context.CancelFunc) error {
 	var stop context.CancelFunc
-	s.stopping, stop = context.WithCancel(ctx)
+	s.stopCtx, stop = context.WithCancel(ctx)
 	d, dispatched := newDispatcher(s), make(chan struct{})
-	s.consumer.wg.Go(func() { defer close(dispatched); d.dispatch(s.stopping) })
-	err := s.watch(ctx)
+	s.consumer.wg.Go(func() { defer close(dispatched); d.run(s.stopCtx) })
+	err := s.monitor(ctx)
 	stop()
 	if err == nil {
-		s.drain(d, dispatched, cut)
-	} else if errors.Is(err, errLeft) || errors.Is(err, errGoexit) {
-		s.handBackUnread()
+		s.stopGracefully(d, dispatched, cut)
+	} else if errors.Is(err, errHandlerAbandoned) || errors.Is(err, errGoexit) {
+		s.requeueUnread()
 	}
-	patience := callTimeout
-	if s.consumer.copies.barred() {
-		patience = lastWait
+	patience := requestTimeout
+	if s.consumer.copies.blockedAndStalled() {
+		patience = shutdownMargin
 	}
-	closing, cancel := context.WithTimeout(s.consumer.last, patience)
+	closing, cancel := context.WithTimeout(s.consumer.shutdownCtx, patience)
 	defer cancel()
-	return errors.Join(err, s.session.Close(closing))
+	return errors.Join(err, s.driver.Close(closing))
 }
 
-// watch returns nil when ctx ends and otherwise the reason to give up the session. Meanwhile it probes the session
+// monitor returns nil when ctx ends and otherwise the reason to give up the session. Meanwhile it probes the session
 // regularly, even while messages arrive: a busy queue may have lost its failure path.
-func (s *stint) watch(ctx context.Context) error {
-	probe, look := time.NewTicker(probeEvery), time.NewTicker(lookEvery)
+func (s *consumerSession) monitor(ctx context.Context) error {
+	probe, look := time.NewTicker(probeInterval), time.NewTicker(copyPollInterval)
 	defer probe.Stop()
 	defer look.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-s.session.Done():
-			return s.session.Err()
-		case err := <-s.over:
+		case <-s.driver.Done():
+			return s.driver.Err()
+		case err := <-s.failed:
 			return err
 		case <-look.C:
-			s.consumer.copies.look()
-			s.makeWay()
+			s.consumer.copies.poll()
+			s.bypassStuckCopies()
 		case <-probe.C:
 			if err := s.probe(ctx); err != nil {
 				return err
@@ -81,76 +81,76 @@ func (s *stint) watch(ctx context.Context) error {
 	}
 }
 
-func (s *stint) probe(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+func (s *consumerSession) probe(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	err := s.session.Probe(ctx)
+	err := s.driver.Probe(ctx)
 	switch {
 	case errors.Is(err, context.Canceled):
 		return nil
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("holdfast: the broker did not answer a check of the session within %v: %w", callTimeout, broker.ErrUnreachable)
+		return fmt.Errorf("holdfast: the broker did not answer a check of the session within %v: %w", requestTimeout, broker.ErrUnreachable)
 	}
 	return err
 }
 
-// drain is the graceful stop: no new messages, the running handlers finish,
+// stopGracefully is the graceful stop: no new messages, the running handlers finish,
 // their messages are settled.
 //
 // Where the broker serves one consumer at a time, a pause would let the next one
 // begin beside the handlers that still run here. There the last handler hands over.
-func (s *stint) drain(d *dispatcher, dispatched <-chan struct{}, cut context.CancelFunc) {
+func (s *consumerSession) stopGracefully(d *dispatcher, dispatched <-chan struct{}, cut context.CancelFunc) {
 	s.consumer.status.set(StateStopping, nil)
-	s.consumer.event(Event{Kind: EventStopping})
+	s.consumer.emit(Event{Kind: EventStopping})
 	if s.singleActive.pauseHandsOver() {
 		select {
 		case <-dispatched:
-		case <-s.consumer.work.Done():
+		case <-s.consumer.handlerCtx.Done():
 		}
 	}
-	if !s.singleActive.pauseHandsOver() || s.consumer.slots.busy() == 0 && !d.lastTurn() {
-		pausing, cancel := context.WithTimeout(s.consumer.last, callTimeout)
+	if !s.singleActive.pauseHandsOver() || s.consumer.slots.busy() == 0 && !d.runLastDelivery() {
+		pausing, cancel := context.WithTimeout(s.consumer.shutdownCtx, requestTimeout)
 		defer cancel()
-		if s.session.Pause(pausing) != nil && s.session.Err() != nil {
+		if s.driver.Pause(pausing) != nil && s.driver.Err() != nil {
 			cut()
 			return // the session is over: nothing can be settled any more
 		}
 	}
 	select {
 	case <-dispatched:
-	case <-s.consumer.work.Done():
+	case <-s.consumer.handlerCtx.Done():
 	}
-	if !s.settleRest() {
-		s.cutOff()
-	} else if s.singleActive.draws() {
-		s.handBackUnread()
-		s.settleRest()
+	if !s.awaitSettlements() {
+		s.forceStop()
+	} else if s.singleActive.receivesDuringStop() {
+		s.requeueUnread()
+		s.awaitSettlements()
 	}
 }
 
-// cutOff ends a stop whose grace period is over.
-func (s *stint) cutOff() {
+// forceStop ends a stop whose grace period is over.
+func (s *consumerSession) forceStop() {
 	stuck, _, _ := s.consumer.copies.health()
-	s.consumer.event(Event{Kind: EventGraceExpired, Text: fmt.Sprintf("%d handlers run, and %d messages wait for a copy", s.consumer.slots.calls(), stuck)})
-	s.idleWithin(lastWait / 4)
+	s.consumer.emit(Event{Kind: EventGraceExpired, Text: fmt.Sprintf("%d handlers run, and %d messages wait for a copy", s.consumer.slots.activeCalls(), stuck)})
+	s.awaitIdle(shutdownMargin / 4)
 	if s.singleActive.pauseHandsOver() {
-		s.handOver() // or the messages that go back would come here again
+		s.pauseFlow() // or the messages that go back would come here again
 	}
 	for _, left := range s.consumer.slots.list() {
-		if j := left.leave(); j != nil {
-			j.putBack() // or the end of the session charges it with a crash at every deploy
+		if j := left.abandon(); j != nil {
+			j.requeue() // or the end of the session charges it with a crash at every deploy
 		}
 	}
-	s.handBackUnread()
-	s.idleWithin(lastWait / 4)
+	s.requeueUnread()
+	s.awaitIdle(shutdownMargin / 4)
 }
 
-// settleRest waits until nothing is in flight any more but copies that cannot be made before
+// awaitSettlements waits until nothing is in flight any more but copies that cannot be made before
 // the broker's alarm is over. It reports false when the grace period ends first.
-func (s *stint) settleRest() bool {
-	look := time.NewTicker(lookEvery)
+func (s *consumerSession) awaitSettlements() bool {
+	look := time.NewTicker(copyPollInterval)
 	defer look.Stop()
-	settled := s.consumer.ledger.downTo(0)
+	settled := s.consumer.counts.whenInFlightAtMost(0)
 	select {
 	case <-settled:
 		return true
@@ -159,83 +159,83 @@ func (s *stint) settleRest() bool {
 	for {
 		select {
 		case <-settled:
-			return s.consumer.work.Err() == nil // false if they only ended because the grace period did
-		case <-s.session.Done():
+			return s.consumer.handlerCtx.Err() == nil // false if they only ended because the grace period did
+		case <-s.driver.Done():
 			return true
-		case <-s.consumer.work.Done():
+		case <-s.consumer.handlerCtx.Done():
 			return false
 		case <-look.C:
-			s.consumer.copies.look()
-			s.consumer.ledger.stir()
+			s.consumer.copies.poll()
+			s.consumer.counts.recheckWaiters()
 		}
 	}
 }
 
-// idleWithin waits until nothing is in flight. It returns false if d or the stop's deadline passes first.
-func (s *stint) idleWithin(d time.Duration) bool {
+// awaitIdle waits until nothing is in flight. It returns false if d or the stop's deadline passes first.
+func (s *consumerSession) awaitIdle(d time.Duration) bool {
 	late := time.NewTimer(d)
 	defer late.Stop()
 	select {
-	case <-s.consumer.ledger.downTo(0):
+	case <-s.consumer.counts.whenInFlightAtMost(0):
 		return true
-	case <-s.session.Done():
+	case <-s.driver.Done():
 		return true
 	case <-late.C:
 		return false
-	case <-s.consumer.last.Done():
+	case <-s.consumer.shutdownCtx.Done():
 		return false
 	}
 }
 
-// end asks watch to give up the session.
-func (s *stint) end(err error) {
+// fail asks watch to give up the session.
+func (s *consumerSession) fail(err error) {
 	select {
-	case s.over <- err:
+	case s.failed <- err:
 	default:
 	}
 }
 
-// makeWay wakes the waiters that need not wait for stuck copies. It also wakes the dispatcher if those copies crowd its
+// bypassStuckCopies wakes the waiters that need not wait for stuck copies. It also wakes the dispatcher if those copies crowd its
 // prefetch, unless it is halted. A halted dispatcher has no room to make, and each nudge would restart its timers.
-func (s *stint) makeWay() {
-	s.consumer.ledger.stir()
-	if s.consumer.copies.crowded() && !s.consumer.halted() {
-		s.consumer.nudge()
+func (s *consumerSession) bypassStuckCopies() {
+	s.consumer.counts.recheckWaiters()
+	if s.consumer.copies.crowdPrefetch() && !s.consumer.halted() {
+		s.consumer.wakeDispatcher()
 	}
 }
 
-// notice turns the driver's notices into health and events.
-func (s *stint) notice(n broker.Notice) {
+// onNotice turns the driver's notices into health and events.
+func (s *consumerSession) onNotice(n broker.Notice) {
 	switch n.Kind {
 	case broker.NoticeBlocked:
-		s.consumer.copies.block(true)
+		s.consumer.copies.setBlocked(true)
 		s.consumer.status.update(func(h *Health) { h.Blocked = cmp.Or(n.Text, "no reason given") })
-		s.consumer.event(Event{Kind: EventBlocked, Text: n.Text})
+		s.consumer.emit(Event{Kind: EventBlocked, Text: n.Text})
 	case broker.NoticeUnblocked:
-		s.consumer.copies.block(false)
+		s.consumer.copies.setBlocked(false)
 		s.consumer.status.update(func(h *Health) { h.Blocked = "" })
-		s.consumer.event(Event{Kind: EventUnblocked})
+		s.consumer.emit(Event{Kind: EventUnblocked})
 	case broker.NoticeReplyUnrouted:
-		s.consumer.event(Event{Kind: EventReplyLost, Text: n.Text})
+		s.consumer.emit(Event{Kind: EventReplyLost, Text: n.Text})
 	case broker.NoticeReturned:
-		s.consumer.event(Event{Kind: EventHoldEnded, CaptureID: n.Text})
+		s.consumer.emit(Event{Kind: EventHoldEnded, CaptureID: n.Text})
 	case broker.NoticeWarning:
-		s.consumer.event(Event{Kind: EventWarning, Text: n.Text})
+		s.consumer.emit(Event{Kind: EventWarning, Text: n.Text})
 	}
 }
 
-// waitFor waits until at most n deliveries are in flight, or until most has passed. It ignores deliveries whose copies
+// awaitInFlight waits until at most n deliveries are in flight, or until most has passed. It ignores deliveries whose copies
 // are stuck: their handlers have returned.
-func (s *stint) waitFor(ctx context.Context, n int, most time.Duration) error {
+func (s *consumerSession) awaitInFlight(ctx context.Context, n int, most time.Duration) error {
 	patience := time.NewTimer(most)
 	defer patience.Stop()
 	select {
-	case <-s.consumer.ledger.downTo(int64(n)):
+	case <-s.consumer.counts.whenInFlightAtMost(int64(n)):
 		return nil
 	case <-patience.C:
 		return nil
-	case <-s.session.Done():
-		return s.session.Err()
+	case <-s.driver.Done():
+		return s.driver.Err()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -243,91 +243,95 @@ func (s *stint) waitFor(ctx context.Context, n int, most time.Duration) error {
 
 // abandon writes off n deliveries that were received and not begun: the end of
 // the session gives them back.
-func (s *stint) abandon(n int) {
+func (s *consumerSession) abandon(n int) {
 	for range n {
-		s.consumer.ledger.settled(broker.FateRelease)
+		s.consumer.counts.addSettled(broker.FateRelease)
 	}
 }
 
-// handOver lets the next consumer begin once the last handler here has returned.
+// pauseFlow lets the next consumer begin once the last handler here has returned.
 // After its settlement the broker would send one more message here: that one would
 // come back as a redelivery, and lose its place on a queue that keeps no count.
-func (s *stint) handOver() {
-	ctx, cancel := context.WithTimeout(s.consumer.last, callTimeout)
+func (s *consumerSession) pauseFlow() {
+	ctx, cancel := context.WithTimeout(s.consumer.shutdownCtx, requestTimeout)
 	defer cancel()
-	_ = s.session.Pause(ctx) // a session that cannot pause has ended, and so hands over
+	_ = s.driver.Pause(ctx) // a session that cannot pause has ended, and so hands over
 }
 
 // sleepBetweenTries races the shutdown and the end of the session: in both
 // cases the delivery goes back with nothing spent.
-func (s *stint) sleepBetweenTries(d time.Duration) bool {
+func (s *consumerSession) sleepBetweenTries(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-t.C:
 		return true
-	case <-s.stopping.Done():
+	case <-s.stopCtx.Done():
 		return false
-	case <-s.session.Done():
+	case <-s.driver.Done():
 		return false
 	}
 }
 
-func (s *stint) received(got broker.Delivery) *job {
-	s.consumer.ledger.received()
-	j := &job{stint: s, d: got, known: got.Facts()}
+func (s *consumerSession) newJob(got broker.Delivery) *job {
+	s.consumer.counts.addReceived()
+	j := &job{session: s, delivery: got, driverFacts: got.Facts()}
 	m := got.Message()
 	// A message with our capture was delivered before, whatever the broker says.
-	m.Redelivered = m.Redelivered || j.known.Redelivered || j.known.Crashes > 0 || j.known.Capture != nil
-	if err := j.known.CaptureErr; err != nil {
-		s.consumer.tellBadCapture(m, err)
+	m.Redelivered = m.Redelivered || j.driverFacts.Redelivered || j.driverFacts.Crashes > 0 || j.driverFacts.Capture != nil
+	if err := j.driverFacts.CaptureErr; err != nil {
+		s.consumer.emitBadCapture(m, err)
 	}
-	j.facts = factsOf(m, j.known, s.caps)
-	j.after = j.facts.early
+	j.input = newDecisionInput(m, j.driverFacts, s.caps)
+	j.retryAfter = j.input.remainingDelay
 	return j
 }
 
-// handBackUnread is [dispatcher.handBack] for messages that the dispatcher will not receive, because it has ended or a
+// requeueUnread is [dispatcher.requeueOnStop] for messages that the dispatcher will not receive, because it has ended or a
 // handler has kept its goroutine.
-func (s *stint) handBackUnread() {
-	if !s.singleActive.draws() && !s.stamps() || !s.canPutBack() {
+func (s *consumerSession) requeueUnread() {
+	if !s.singleActive.receivesDuringStop() && !s.requeueNeedsCopy() || !s.canRequeue() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.consumer.last, callTimeout)
+	ctx, cancel := context.WithTimeout(s.consumer.shutdownCtx, requestTimeout)
 	s.consumer.wg.Go(func() { // a settlement can block until the session is closed
 		defer cancel()
-		s.handOver()
+		s.pauseFlow()
 		for {
-			got, err := s.session.Receive(ctx)
+			got, err := s.driver.Receive(ctx)
 			if err != nil {
 				return
 			}
-			s.spare(s.received(got))
+			s.requeueOrAbandon(s.newJob(got))
 		}
 	})
 	<-ctx.Done()
 }
 
-// spare puts a message back if that is free, or if the end of the session would make it a suspect.
-func (s *stint) spare(j *job) {
-	if s.caps.FreeRelease || j.known.Crashes+1 >= suspectFrom(s.policy) {
-		j.putBack()
+// requeueOrAbandon puts a message back if that is free, or if the end of the session would make it a suspect.
+func (s *consumerSession) requeueOrAbandon(j *job) {
+	if s.caps.FreeRelease || j.driverFacts.Crashes+1 >= suspectThreshold(s.policy) {
+		j.requeue()
 	} else {
 		s.abandon(1)
 	}
 }
 
-// draws reports whether messages keep coming during a stop. A single active consumer stays until its last
+// receivesDuringStop reports whether messages keep coming during a stop. A single active consumer stays until its last
 // handler returns, and each handler before that one makes room for a message.
-func (r singleActiveRules) draws() bool { return r.enabled && r.consumer.cfg.Concurrency > 1 }
+func (r singleActiveRules) receivesDuringStop() bool {
+	return r.enabled && r.consumer.cfg.Concurrency > 1
+}
 
-// stamps reports whether only a copy can spare a message the charge for going back.
-func (s *stint) stamps() bool { return !s.caps.FreeRelease && s.caps.Stamp && !s.caps.Attempts }
+// requeueNeedsCopy reports whether only a copy can spare a message the charge for going back.
+func (s *consumerSession) requeueNeedsCopy() bool {
+	return !s.caps.FreeRelease && s.caps.Stamp && !s.caps.Attempts
+}
 
-// canPutBack reports whether messages can be given back without a charge. If that needs a copy and the broker takes none,
+// canRequeue reports whether messages can be given back without a charge. If that needs a copy and the broker takes none,
 // they would wait for it instead of running.
-func (s *stint) canPutBack() bool {
-	return s.consumer.copies.taken() || !s.stamps()
+func (s *consumerSession) canRequeue() bool {
+	return s.consumer.copies.brokerAccepts() || !s.requeueNeedsCopy()
 }
 
 // singleActiveRules answers all questions that depend on whether the broker serves one consumer of the queue at a time.
@@ -358,7 +362,7 @@ func (r singleActiveRules) handOverDue(stopCtx context.Context) bool {
 
 func (r singleActiveRules) warnIfConcurrent() {
 	if n := r.consumer.cfg.Concurrency; r.enabled && n > 1 {
-		r.consumer.event(Event{Kind: EventWarning, Text: fmt.Sprintf("the queue has a single active consumer, and %d handlers run at once: its order is lost, "+
+		r.consumer.emit(Event{Kind: EventWarning, Text: fmt.Sprintf("the queue has a single active consumer, and %d handlers run at once: its order is lost, "+
 			"and a message that crashes the process is parked with those that ran beside it; set Concurrency to 1", n)})
 	}
 }

@@ -6,30 +6,30 @@ import (
 	"time"
 )
 
-// throttle lets one event of a kind through in a minute. Anybody who can publish
+// eventLimiter lets one event of a kind through in a minute. Anybody who can publish
 // to a queue can write a capture that does not validate, and must not fill a log.
-type throttle struct {
-	mu   sync.Mutex
-	last time.Time
-	kept int
+type eventLimiter struct {
+	mu         sync.Mutex
+	last       time.Time
+	suppressed int
 }
 
-const throttleEvery = time.Minute
+const eventLimitInterval = time.Minute
 
-// pass reports whether to emit this event, and how many were suppressed since the last one.
-func (t *throttle) pass(now time.Time) (ok bool, kept int) {
+// allow reports whether to emit this event, and how many were suppressed since the last one.
+func (t *eventLimiter) allow(now time.Time) (ok bool, kept int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if now.Sub(t.last) < throttleEvery {
-		t.kept++
+	if now.Sub(t.last) < eventLimitInterval {
+		t.suppressed++
 		return false, 0
 	}
-	kept, t.last, t.kept = t.kept, now, 0
+	kept, t.last, t.suppressed = t.suppressed, now, 0
 	return true, kept
 }
 
-func (c *Consumer) tellBadCapture(m *Message, err error) {
-	ok, kept := c.forged.pass(time.Now())
+func (c *Consumer) emitBadCapture(m *Message, err error) {
+	ok, kept := c.badCaptureEvents.allow(time.Now())
 	if !ok {
 		return
 	}
@@ -37,5 +37,5 @@ func (c *Consumer) tellBadCapture(m *Message, err error) {
 	if kept > 0 {
 		ev.Text = fmt.Sprintf("and %d more since the last such event", kept)
 	}
-	c.event(ev)
+	c.emit(ev)
 }

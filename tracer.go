@@ -25,9 +25,9 @@ type Span interface {
 	End(Event)
 }
 
-// trace begins the span of a job and returns the handler's context, derived from base.
-func (j *job) trace(base context.Context) (ctx context.Context) {
-	if j.stint.consumer.cfg.Tracer == nil {
+// startSpan begins the span of a job and returns the handler's context, derived from base.
+func (j *job) startSpan(base context.Context) (ctx context.Context) {
+	if j.session.consumer.cfg.Tracer == nil {
 		return base
 	}
 	defer func() {
@@ -36,10 +36,10 @@ func (j *job) trace(base context.Context) (ctx context.Context) {
 		}
 	}()
 	earlier := ""
-	if c := j.known.Capture; c != nil {
+	if c := j.driverFacts.Capture; c != nil {
 		earlier = c.Trace
 	}
-	ctx, j.span = j.stint.consumer.cfg.Tracer.Start(base, j.d.Message(), earlier)
+	ctx, j.span = j.session.consumer.cfg.Tracer.Start(base, j.delivery.Message(), earlier)
 	if ctx == nil {
 		return base
 	}
@@ -67,7 +67,7 @@ func (j *job) traceParent() (text string) {
 		}
 	}()
 	const longest = 128
-	if text = toValid(j.span.TraceParent()); len(text) > longest {
+	if text = toValidUTF8(j.span.TraceParent()); len(text) > longest {
 		return ""
 	}
 	return text

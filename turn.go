@@ -10,101 +10,103 @@ import (
 )
 
 const (
-	// strictFor is how long a consumer spends on turns, and on messages that it runs strictly alone since two more crashes
+	// strictIsolationBudget is how long a consumer spends on turns, and on messages that it runs strictly alone since two more crashes
 	// would park them.
-	strictFor = 30 * time.Second
+	strictIsolationBudget = 30 * time.Second
 
-	// wayWait is how long other consumers get to give back the suspects that they have in hand.
-	wayWait = 250 * time.Millisecond
+	// peerRequeueWait is how long other consumers get to give back the suspects that they have in hand.
+	peerRequeueWait = 250 * time.Millisecond
 )
 
-// turn is a lock that the consumers of one process share. A consumer holds it while it runs a message that two more
+// isolationLock is a lock that the consumers of one process share. A consumer holds it while it runs a message that two more
 // crashes would park. Without it, suspects in the hands of other consumers would be charged for that message's crash
 // after every restart.
-type turn struct {
-	taken     chan struct{} // has room for one
+type isolationLock struct {
+	held      chan struct{} // has room for one
 	consumers int
-	returns   map[string]*returns // by queue
+	requeues  map[string]*pendingRequeues // by queue
 }
 
-func newTurn() *turn { return &turn{taken: make(chan struct{}, 1), returns: map[string]*returns{}} }
+func newIsolationLock() *isolationLock {
+	return &isolationLock{held: make(chan struct{}, 1), requeues: map[string]*pendingRequeues{}}
+}
 
-// turns holds this process's turns, one per broker.
-var turns = struct {
+// isolationLocks holds this process's turns, one per broker.
+var isolationLocks = struct {
 	sync.Mutex
-	of map[broker.Broker]*turn
-}{of: map[broker.Broker]*turn{}}
+	of map[broker.Broker]*isolationLock
+}{of: map[broker.Broker]*isolationLock{}}
 
-// joinTurn registers a consumer of queue. The consumer calls leave when it stops.
-func joinTurn(b broker.Broker, queue string) (t *turn, r *returns, leave func()) {
+// joinIsolationLock registers a consumer of queue. The consumer calls leave when it stops.
+func joinIsolationLock(b broker.Broker, queue string) (t *isolationLock, r *pendingRequeues, leave func()) {
 	if !reflect.ValueOf(b).Comparable() {
-		return newTurn(), &returns{}, func() {}
+		return newIsolationLock(), &pendingRequeues{}, func() {}
 	}
-	turns.Lock()
-	defer turns.Unlock()
-	if t = turns.of[b]; t == nil {
-		t = newTurn()
-		turns.of[b] = t
+	isolationLocks.Lock()
+	defer isolationLocks.Unlock()
+	if t = isolationLocks.of[b]; t == nil {
+		t = newIsolationLock()
+		isolationLocks.of[b] = t
 	}
-	if t.returns[queue] == nil {
-		t.returns[queue] = &returns{}
+	if t.requeues[queue] == nil {
+		t.requeues[queue] = &pendingRequeues{}
 	}
 	t.consumers++
-	return t, t.returns[queue], func() {
-		turns.Lock()
-		defer turns.Unlock()
+	return t, t.requeues[queue], func() {
+		isolationLocks.Lock()
+		defer isolationLocks.Unlock()
 		if t.consumers--; t.consumers == 0 {
-			delete(turns.of, b)
+			delete(isolationLocks.of, b)
 		}
 	}
 }
 
 // shared reports whether there are other consumers.
-func (t *turn) shared() bool {
-	turns.Lock()
-	defer turns.Unlock()
+func (t *isolationLock) shared() bool {
+	isolationLocks.Lock()
+	defer isolationLocks.Unlock()
 	return t.consumers > 1
 }
 
-// takeTurn is called before the suspect at the head of the hand runs, and returns a function to call afterwards. While
+// lockIsolation is called before the suspect at the head of the hand runs, and returns a function to call afterwards. While
 // another consumer has the turn, it gives back all suspects, waits, and returns nil: they come again.
-func (d *dispatcher) takeTurn(ctx context.Context) (leave func(), err error) {
-	if !d.suspicion.lastChance(d.hand[0]) {
+func (d *dispatcher) lockIsolation(ctx context.Context) (leave func(), err error) {
+	if !d.crashes.nearParking(d.pending[0]) {
 		return func() {}, nil
 	}
 	select {
-	case d.consumer.turn.taken <- struct{}{}:
-		if d.consumer.turn.shared() {
-			sleep(ctx, wayWait)
+	case d.consumer.isolation.held <- struct{}{}:
+		if d.consumer.isolation.shared() {
+			sleep(ctx, peerRequeueWait)
 		}
-		return func() { <-d.consumer.turn.taken }, nil
+		return func() { <-d.consumer.isolation.held }, nil
 	default:
 	}
-	if !d.stint.canPutBack() {
+	if !d.session.canRequeue() {
 		return func() {}, nil
 	}
-	if err := d.takeInHand(ctx); err != nil {
+	if err := d.pauseAndBuffer(ctx); err != nil {
 		return nil, err
 	}
-	d.hand.putBack(0, d.suspicion.suspects)
-	if err := d.awaitTurn(ctx); err != nil {
+	d.pending.requeueMatching(0, d.crashes.isSuspect)
+	if err := d.awaitIsolationUnlock(ctx); err != nil {
 		return nil, err
 	}
-	return nil, d.flow(ctx, paceCareful)
+	return nil, d.startFlow(ctx, flowNoPrefetch)
 }
 
-// awaitTurn waits until nobody has the turn, but no longer than a suspect may take.
-func (d *dispatcher) awaitTurn(ctx context.Context) error {
-	late := time.NewTimer(2*aloneFor + wayWait)
+// awaitIsolationUnlock waits until nobody has the turn, but no longer than a suspect may take.
+func (d *dispatcher) awaitIsolationUnlock(ctx context.Context) error {
+	late := time.NewTimer(2*isolationTimeout + peerRequeueWait)
 	defer late.Stop()
 	select {
-	case d.consumer.turn.taken <- struct{}{}:
-		<-d.consumer.turn.taken
+	case d.consumer.isolation.held <- struct{}{}:
+		<-d.consumer.isolation.held
 		return nil
 	case <-late.C:
 		return nil
-	case <-d.stint.session.Done():
-		return d.stint.session.Err()
+	case <-d.session.driver.Done():
+		return d.session.driver.Err()
 	case <-ctx.Done():
 		return ctx.Err()
 	}

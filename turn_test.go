@@ -18,7 +18,7 @@ import (
 // TestAKillerParksNothingOfOtherQueues: their consumers are in the process that it ends each time, and have slow messages.
 func TestAKillerParksNothingOfOtherQueues(t *testing.T) {
 	t.Parallel()
-	for name, opts := range chargers {
+	for name, opts := range crashCountingBrokers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -82,19 +82,19 @@ func runProcess(t *testing.T, b *membroker.Broker, queues []string) {
 	all.Wait()
 }
 
-// TestCareForSuspectsHasAnEnd: where the broker gives a message up after few deliveries, two lost connections leave each consumer with
+// TestStrictIsolationIsBounded: where the broker gives a message up after few deliveries, two lost connections leave each consumer with
 // nothing but messages that two more crashes would park.
-func TestCareForSuspectsHasAnEnd(t *testing.T) {
+func TestStrictIsolationIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, broker: membroker.New()}
+		tr := &fixture{T: t, broker: membroker.New()}
 		tr.redeclare(membroker.WithNativeLimit(4))
 		tr.publish(bodies(50)...)
-		tr.chargeAll(2)
-		crowd := crowd{takes: time.Second}
-		first, ended := alone(t, tr.broker, holdfast.ConsumerConfig{Concurrency: 10, Handler: crowd.handle})
-		second, otherEnded := alone(t, tr.broker, holdfast.ConsumerConfig{Concurrency: 10, Handler: crowd.handle})
-		tr.pass(40 * time.Second)
+		tr.crashAll(2)
+		crowd := overlapRecorder{takes: time.Second}
+		first, ended := startConsumer(t, tr.broker, holdfast.ConsumerConfig{Concurrency: 10, Handler: crowd.handle})
+		second, otherEnded := startConsumer(t, tr.broker, holdfast.ConsumerConfig{Concurrency: 10, Handler: crowd.handle})
+		tr.advance(40 * time.Second)
 		if n := len(tr.broker.Messages(queue)); n > 0 || len(tr.parked()) > 0 {
 			t.Errorf("%d wait still, and %d are parked", n, len(tr.parked()))
 		}
@@ -109,7 +109,7 @@ func TestCareForSuspectsHasAnEnd(t *testing.T) {
 
 // On a broker that lends its messages, those of a dead process come back together when their leases end. By then the next
 // process takes its whole prefetch again.
-func TestAKillerParksNoNeighboursWhoseLeasesEndWithIts(t *testing.T) {
+func TestACrashLoopParksNoNeighboursOnALeaseBroker(t *testing.T) {
 	t.Parallel()
 	for name, ladder := range map[string][]time.Duration{"default": nil, "no retry": holdfast.NoRetry} {
 		t.Run(name, func(t *testing.T) {
@@ -119,14 +119,14 @@ func TestAKillerParksNoNeighboursWhoseLeasesEndWithIts(t *testing.T) {
 				home := membroker.New(membroker.WithAttempts)
 				defer home.Close()
 				home.DeclareQueue(queue)
-				tr := &trial{T: t, broker: home}
+				tr := &fixture{T: t, broker: home}
 				tr.publish(slices.Concat(bodies(2*prefetch), []string{"killer"})...)
 				endLeases := func() {}
 				for range 12 {
 					tr.publish(bodies(3 * prefetch)...)
-					next := runLender(t, home.Peer(), holdfast.ConsumerConfig{Prefetch: prefetch, Policy: holdfast.Policy{Ladder: ladder}})
+					next := runLeasingProcess(t, home.Peer(), holdfast.ConsumerConfig{Prefetch: prefetch, Policy: holdfast.Policy{Ladder: ladder}})
 					endLeases()
-					tr.pass(time.Minute)
+					tr.advance(time.Minute)
 					endLeases = next
 				}
 				endLeases()
@@ -141,9 +141,9 @@ func TestAKillerParksNoNeighboursWhoseLeasesEndWithIts(t *testing.T) {
 	}
 }
 
-// runLender starts a process that does nothing more once it has begun the message "killer". It keeps what it has in hand
+// runLeasingProcess starts a process that does nothing more once it has begun the message "killer". It keeps what it has in hand
 // until endLeases is called.
-func runLender(t *testing.T, b *membroker.Broker, cfg holdfast.ConsumerConfig) (endLeases func()) {
+func runLeasingProcess(t *testing.T, b *membroker.Broker, cfg holdfast.ConsumerConfig) (endLeases func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cfg.Queue = queue
 	cfg.Handler = func(_ context.Context, m *holdfast.Message) error {

@@ -131,8 +131,8 @@ func verdictOf(err error) (verdictKind, time.Duration) {
 	}
 }
 
-// awaited reads an [Await]: its probe, and the failure that it stands for.
-func awaited(err error) (ready func(context.Context) error, failure error) {
+// unwrapAwait reads an [Await]: its probe, and the failure that it stands for.
+func unwrapAwait(err error) (ready func(context.Context) error, failure error) {
 	v, ok := errors.AsType[interface {
 		error
 		HoldfastAwait() func(context.Context) error

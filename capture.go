@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"math"
 	"os"
 	"reflect"
@@ -128,6 +129,17 @@ func toValidUTF8(s string) string {
 		return s
 	}
 	return string([]rune(s))
+}
+
+// errorTexts returns the text of an error and of what it wraps. An error whose methods panic (such as a typed nil pointer)
+// still gets a text.
+func errorTexts(err error) (text, cause string) {
+	defer func() {
+		if v := recover(); v != nil {
+			text, cause = fmt.Sprintf("an error of type %T that cannot be printed", err), ""
+		}
+	}()
+	return err.Error(), causeText(err)
 }
 
 // causeText returns the first text in err's chain that differs from err's own, such as the cause of a verdict's cause.

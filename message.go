@@ -1,7 +1,12 @@
 package holdfast
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
@@ -41,3 +46,66 @@ const (
 //
 // Delivery is at least once, so a handler must be idempotent.
 type Handler func(ctx context.Context, m *Message) error
+
+// JSON returns a handler that decodes the body into a T and calls handle. Some bodies
+// are parked at once as malformed, byte for byte, and never reach handle:
+//
+//   - a body that cannot be decoded into a T;
+//   - null;
+//   - an object that has none of T's fields, which would arrive as a T of zeros;
+//   - a body that T refuses, if T or *T has a method Validate() error. Use it to say
+//     which fields are required.
+func JSON[T any](handle func(ctx context.Context, body T, m *Message) error) Handler {
+	return func(ctx context.Context, m *Message) error {
+		var body T
+		if err := decodeJSON(m.Body, &body); err != nil {
+			return Malformed(fmt.Errorf("malformed body: %w", err))
+		}
+		return handle(ctx, body, m)
+	}
+}
+
+func decodeJSON[T any](data []byte, body *T) error {
+	if err := json.Unmarshal(data, body); err != nil {
+		return err
+	}
+	if bytes.Equal(bytes.TrimSpace(data), []byte("null")) {
+		return errors.New("the body is null")
+	}
+	if reflect.Indirect(reflect.ValueOf(*body)).IsZero() && !hasKnownField[T](data) {
+		return fmt.Errorf("the body has none of the fields of %T", *body)
+	}
+	type validator interface{ Validate() error }
+	if v, ok := any(*body).(validator); ok {
+		return v.Validate()
+	}
+	if v, ok := any(body).(validator); ok {
+		return v.Validate()
+	}
+	return nil
+}
+
+// hasKnownField reports whether an object has at least one field that a T has. It also returns true if data is not an object, or
+// if T decodes itself or is not a struct.
+func hasKnownField[T any](data []byte) bool {
+	kind := reflect.TypeFor[T]()
+	if kind.Kind() == reflect.Pointer {
+		kind = kind.Elem()
+	}
+	var fields map[string]json.RawMessage
+	if reflect.PointerTo(kind).Implements(reflect.TypeFor[json.Unmarshaler]()) || kind.Kind() != reflect.Struct || json.Unmarshal(data, &fields) != nil {
+		return true
+	}
+	for name, value := range fields {
+		one, err := json.Marshal(map[string]json.RawMessage{name: value})
+		if err != nil {
+			continue
+		}
+		d := json.NewDecoder(bytes.NewReader(one))
+		d.DisallowUnknownFields()
+		if d.Decode(new(T)) == nil {
+			return true
+		}
+	}
+	return false
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 )
 
@@ -90,19 +91,6 @@ func Observers(all ...Observer) Observer {
 	})
 }
 
-// wantsEvent says whether anybody gets events of this kind. Without an observer, a success costs no event.
-func (c *Consumer) wantsEvent(kind EventKind) bool {
-	return c.cfg.Observer != nil || logLevel(kind) >= slog.LevelWarn
-}
-
-// observer looks up the default logger each time, because a program may set it after NewConsumer.
-func (c *Consumer) observer() Observer {
-	if c.cfg.Observer != nil {
-		return c.cfg.Observer
-	}
-	return LogObserver(slog.Default())
-}
-
 // observe calls o and swallows any panic: an observer must not break the failure path.
 func observe(o Observer, e Event) {
 	if o == nil {
@@ -171,4 +159,61 @@ func (e Event) attrs() []slog.Attr {
 	}
 	add("text", e.Text, e.Text != "")
 	return attrs
+}
+
+func (c *Consumer) emit(ev Event) {
+	if !c.wantsEvent(ev.Kind) {
+		return
+	}
+	if ev.Queue = c.cfg.Queue; ev.Time.IsZero() {
+		ev.Time = time.Now()
+	}
+	observe(c.observer(), ev)
+}
+
+// wantsEvent says whether anybody gets events of this kind. Without an observer, a success costs no event.
+func (c *Consumer) wantsEvent(kind EventKind) bool {
+	return c.cfg.Observer != nil || logLevel(kind) >= slog.LevelWarn
+}
+
+// observer looks up the default logger each time, because a program may set it after NewConsumer.
+func (c *Consumer) observer() Observer {
+	if c.cfg.Observer != nil {
+		return c.cfg.Observer
+	}
+	return LogObserver(slog.Default())
+}
+
+// eventLimiter lets one event of a kind through in a minute. Anybody who can publish
+// to a queue can write a capture that does not validate, and must not fill a log.
+type eventLimiter struct {
+	mu         sync.Mutex
+	last       time.Time
+	suppressed int
+}
+
+const eventLimitInterval = time.Minute
+
+// allow reports whether to emit this event, and how many were suppressed since the last one.
+func (t *eventLimiter) allow(now time.Time) (ok bool, kept int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now.Sub(t.last) < eventLimitInterval {
+		t.suppressed++
+		return false, 0
+	}
+	kept, t.last, t.suppressed = t.suppressed, now, 0
+	return true, kept
+}
+
+func (c *Consumer) emitBadCapture(m *Message, err error) {
+	ok, kept := c.badCaptureEvents.allow(time.Now())
+	if !ok {
+		return
+	}
+	ev := Event{Kind: EventBadCapture, MessageID: m.ID, Origin: m.Origin, Err: err}
+	if kept > 0 {
+		ev.Text = fmt.Sprintf("and %d more since the last such event", kept)
+	}
+	c.emit(ev)
 }

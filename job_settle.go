@@ -39,41 +39,6 @@ func (j *job) settle() {
 	j.delivery.Settle(set, j.onSettled)
 }
 
-// settleWithoutHandler settles a delivery that the handler does not see.
-func (j *job) settleWithoutHandler() {
-	switch j.decision.reason {
-	case ReasonCrashLoop:
-		j.cause = crashLoopCause(j.input)
-	case ReasonMalformed:
-		j.cause = j.driverFacts.Unreadable
-	}
-	j.settle()
-}
-
-// requeue gives a message back without a charge.
-func (j *job) requeue() {
-	j.decision = decideRequeue(j.input)
-	j.settle()
-}
-
-func crashLoopCause(f decisionInput) error {
-	if f.brokerCounts && f.crashes == 0 {
-		return fmt.Errorf("this would be attempt %d, more than the policy has: deliveries ended without a settlement, and the message may be crashing the process", f.attempt)
-	}
-	return fmt.Errorf("%d deliveries ended without a settlement: the message may be crashing the process", f.crashes)
-}
-
-func (j *job) replyToSend() *Reply {
-	if j.reply == nil {
-		return nil
-	}
-	if j.delivery.Message().ReplyTo == "" {
-		j.session.consumer.emit(Event{Kind: EventReplyLost, MessageID: j.delivery.Message().ID, Text: "the request names no reply address"})
-		return nil
-	}
-	return j.reply
-}
-
 // onSettled receives the outcome, on a goroutine of the driver.
 func (j *job) onSettled(err error) {
 	s := j.session
@@ -110,6 +75,41 @@ func (j *job) recordFate(fate broker.Fate) {
 		s.consumer.copies.removeRefused()
 	}
 	s.consumer.counts.addSettled(fate)
+}
+
+// settleWithoutHandler settles a delivery that the handler does not see.
+func (j *job) settleWithoutHandler() {
+	switch j.decision.reason {
+	case ReasonCrashLoop:
+		j.cause = crashLoopCause(j.input)
+	case ReasonMalformed:
+		j.cause = j.driverFacts.Unreadable
+	}
+	j.settle()
+}
+
+// requeue gives a message back without a charge.
+func (j *job) requeue() {
+	j.decision = decideRequeue(j.input)
+	j.settle()
+}
+
+func crashLoopCause(f decisionInput) error {
+	if f.brokerCounts && f.crashes == 0 {
+		return fmt.Errorf("this would be attempt %d, more than the policy has: deliveries ended without a settlement, and the message may be crashing the process", f.attempt)
+	}
+	return fmt.Errorf("%d deliveries ended without a settlement: the message may be crashing the process", f.crashes)
+}
+
+func (j *job) replyToSend() *Reply {
+	if j.reply == nil {
+		return nil
+	}
+	if j.delivery.Message().ReplyTo == "" {
+		j.session.consumer.emit(Event{Kind: EventReplyLost, MessageID: j.delivery.Message().ID, Text: "the request names no reply address"})
+		return nil
+	}
+	return j.reply
 }
 
 // settleFallback deals with a settlement that can never be made.

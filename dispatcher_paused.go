@@ -3,19 +3,11 @@ package holdfast
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
-
-// startConsuming lets the first messages of a session come. A queue that expires must be consumed by somebody now and then.
-func (d *dispatcher) startConsuming(ctx context.Context) error {
-	if d.session.caps.Expires > 0 && d.consumer.halted() {
-		d.setMode(flowPaused)
-		return d.keepQueueAlive(ctx)
-	}
-	return d.startFlow(ctx, flowNoPrefetch)
-}
 
 // runPaused is the dispatcher's work in an outage, in a pause and while the brake is on. Messages in hand go back, and
 // nothing comes but a probe of the brake. The session stays attached.
@@ -45,28 +37,6 @@ func (d *dispatcher) runPaused(ctx context.Context) error {
 		return err
 	}
 	return d.probeBrake(ctx, released)
-}
-
-// yieldSingleActive is for a queue with a single active consumer. The next consumer starts when this one stops the flow, so the
-// handlers here must finish first. A pause, like a stop, still runs the message that is on its way: giving it back could
-// break the order. yieldSingleActive reports whether the dispatcher should check its state again.
-func (d *dispatcher) yieldSingleActive(ctx context.Context) (again bool, err error) {
-	if !d.consumer.halted() {
-		d.setMode(flowNoPrefetch) // the flow may never have stopped
-		return true, nil
-	}
-	idle := d.consumer.slots.busy() == 0 // otherwise the last handler hands over, and later messages would run beside the next consumer
-	err = d.session.awaitInFlight(d.receiveCtx, len(d.pending), d.consumer.handlerTimeout()+2*abandonAfter)
-	if d.receiveCtx.Err() != nil {
-		return true, ctx.Err()
-	}
-	if err != nil || !idle || d.consumer.outage.active() != nil || d.consumer.brake.active() != nil {
-		return false, err
-	}
-	if j := d.receiveInTransit(ctx); j != nil {
-		return true, d.admitAndRun(ctx, j)
-	}
-	return false, nil
 }
 
 // requeuePending stops the flow and gives back all messages in hand.
@@ -168,4 +138,47 @@ func (d *dispatcher) probeBrake(ctx context.Context, released <-chan struct{}) e
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// pauseState is the state of [Consumer.Pause]. It lasts across sessions.
+type pauseState struct {
+	mu      sync.Mutex
+	since   time.Time
+	resumed chan struct{} // closed at its end; nil while there is none
+}
+
+// begin starts a pause. It returns false if there already is one.
+func (p *pauseState) begin() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.resumed != nil {
+		return false
+	}
+	p.since, p.resumed = time.Now(), make(chan struct{})
+	return true
+}
+
+// end ends the pause. It returns false if there was none.
+func (p *pauseState) end() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.resumed == nil {
+		return false
+	}
+	close(p.resumed)
+	p.since, p.resumed = time.Time{}, nil
+	return true
+}
+
+// active returns a channel that is closed when the pause ends, or nil while there is none.
+func (p *pauseState) active() <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.resumed
+}
+
+func (p *pauseState) state() (since time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.since
 }

@@ -3,7 +3,6 @@ package holdfast
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
 	"time"
@@ -33,6 +32,20 @@ type job struct {
 	span        Span // nil if the attempt is not traced
 
 	wake func() // lets the dispatcher go on; nil unless it waits for the handler on another goroutine
+}
+
+func (s *consumerSession) newJob(got broker.Delivery) *job {
+	s.consumer.counts.addReceived()
+	j := &job{session: s, delivery: got, driverFacts: got.Facts()}
+	m := got.Message()
+	// A message with our capture was delivered before, whatever the broker says.
+	m.Redelivered = m.Redelivered || j.driverFacts.Redelivered || j.driverFacts.Crashes > 0 || j.driverFacts.Capture != nil
+	if err := j.driverFacts.CaptureErr; err != nil {
+		s.consumer.emitBadCapture(m, err)
+	}
+	j.input = newDecisionInput(m, j.driverFacts, s.caps)
+	j.retryAfter = j.input.remainingDelay
+	return j
 }
 
 // run calls the handler until there is a fate, and settles.
@@ -71,16 +84,6 @@ func (j *job) run(place *handlerSlot) {
 	}
 	j.settle()
 	s.consumer.slots.free <- place
-}
-
-// mustPauseBeforeSettle reports whether the flow must have stopped before this message is settled. A short grace
-// period can end before the stop has paused the session, and a released message would then come here again.
-func (j *job) mustPauseBeforeSettle() bool {
-	s := j.session
-	if s.singleActive.pauseHandsOver() {
-		return s.singleActive.handOverDue(s.stopCtx) && s.consumer.slots.busy() == 1
-	}
-	return j.input.stopping && s.stopCtx.Err() != nil
 }
 
 // try calls the handler once. late means that it timed out. left means that it overran so far that its message was
@@ -166,6 +169,31 @@ func classifyError(err error, classify func(error) error) (r handlerResult) {
 	return r
 }
 
+// sleepBetweenTries races the shutdown and the end of the session: in both
+// cases the delivery goes back with nothing spent.
+func (s *consumerSession) sleepBetweenTries(d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-s.stopCtx.Done():
+		return false
+	case <-s.driver.Done():
+		return false
+	}
+}
+
+// mustPauseBeforeSettle reports whether the flow must have stopped before this message is settled. A short grace
+// period can end before the stop has paused the session, and a released message would then come here again.
+func (j *job) mustPauseBeforeSettle() bool {
+	s := j.session
+	if s.singleActive.pauseHandsOver() {
+		return s.singleActive.handOverDue(s.stopCtx) && s.consumer.slots.busy() == 1
+	}
+	return j.input.stopping && s.stopCtx.Err() != nil
+}
+
 var errGoexit = errors.New("the handler ended its goroutine instead of returning (runtime.Goexit, as a test's FailNow does)")
 
 // handleGoexit settles a delivery whose handler ended its goroutine, which is ours too.
@@ -204,15 +232,4 @@ func (j *job) failLostHandler(err error) {
 		s.consumer.dispatcherLost.Store(true)
 		s.fail(err)
 	}
-}
-
-// errorTexts returns the text of an error and of what it wraps. An error whose methods panic (such as a typed nil pointer)
-// still gets a text.
-func errorTexts(err error) (text, cause string) {
-	defer func() {
-		if v := recover(); v != nil {
-			text, cause = fmt.Sprintf("an error of type %T that cannot be printed", err), ""
-		}
-	}()
-	return err.Error(), causeText(err)
 }

@@ -1,0 +1,153 @@
+package holdfast
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// stopGracefully is the graceful stop: no new messages, the running handlers finish,
+// their messages are settled.
+//
+// Where the broker serves one consumer at a time, a pause would let the next one
+// begin beside the handlers that still run here. There the last handler hands over.
+func (s *consumerSession) stopGracefully(d *dispatcher, dispatched <-chan struct{}, cut context.CancelFunc) {
+	s.consumer.status.set(StateStopping, nil)
+	s.consumer.emit(Event{Kind: EventStopping})
+	if s.singleActive.pauseHandsOver() {
+		select {
+		case <-dispatched:
+		case <-s.consumer.handlerCtx.Done():
+		}
+	}
+	if !s.singleActive.pauseHandsOver() || s.consumer.slots.busy() == 0 && !d.runLastDelivery() {
+		pausing, cancel := context.WithTimeout(s.consumer.shutdownCtx, requestTimeout)
+		defer cancel()
+		if s.driver.Pause(pausing) != nil && s.driver.Err() != nil {
+			cut()
+			return // the session is over: nothing can be settled any more
+		}
+	}
+	select {
+	case <-dispatched:
+	case <-s.consumer.handlerCtx.Done():
+	}
+	if !s.awaitSettlements() {
+		s.forceStop()
+	} else if s.singleActive.receivesDuringStop() {
+		s.requeueUnread()
+		s.awaitSettlements()
+	}
+}
+
+// awaitSettlements waits until nothing is in flight any more but copies that cannot be made before
+// the broker's alarm is over. It reports false when the grace period ends first.
+func (s *consumerSession) awaitSettlements() bool {
+	look := time.NewTicker(copyPollInterval)
+	defer look.Stop()
+	settled := s.consumer.counts.whenInFlightAtMost(0)
+	select {
+	case <-settled:
+		return true
+	default:
+	}
+	for {
+		select {
+		case <-settled:
+			return s.consumer.handlerCtx.Err() == nil // false if they only ended because the grace period did
+		case <-s.driver.Done():
+			return true
+		case <-s.consumer.handlerCtx.Done():
+			return false
+		case <-look.C:
+			s.consumer.copies.poll()
+			s.consumer.counts.recheckWaiters()
+		}
+	}
+}
+
+// forceStop ends a stop whose grace period is over.
+func (s *consumerSession) forceStop() {
+	stuck, _, _ := s.consumer.copies.health()
+	s.consumer.emit(Event{Kind: EventGraceExpired, Text: fmt.Sprintf("%d handlers run, and %d messages wait for a copy", s.consumer.slots.activeCalls(), stuck)})
+	s.awaitIdle(shutdownMargin / 4)
+	if s.singleActive.pauseHandsOver() {
+		s.pauseFlow() // or the messages that go back would come here again
+	}
+	for _, left := range s.consumer.slots.list() {
+		if j := left.abandon(); j != nil {
+			j.requeue() // or the end of the session charges it with a crash at every deploy
+		}
+	}
+	s.requeueUnread()
+	s.awaitIdle(shutdownMargin / 4)
+}
+
+// awaitIdle waits until nothing is in flight. It returns false if d or the stop's deadline passes first.
+func (s *consumerSession) awaitIdle(d time.Duration) bool {
+	late := time.NewTimer(d)
+	defer late.Stop()
+	select {
+	case <-s.consumer.counts.whenInFlightAtMost(0):
+		return true
+	case <-s.driver.Done():
+		return true
+	case <-late.C:
+		return false
+	case <-s.consumer.shutdownCtx.Done():
+		return false
+	}
+}
+
+// requeueOnStop stops the flow and gives back the messages that have not started. The end of the session does that, too, but
+// some brokers count it as a crash: two deploys in a row would make suspects of innocents. A message that is already
+// charged goes back with a stamp instead.
+func (d *dispatcher) requeueOnStop() {
+	if d.session.singleActive.receivesDuringStop() {
+		d.requeueOrAbandonPending()
+	}
+	if !d.session.requeueNeedsCopy() || d.session.singleActive.pauseHandsOver() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(d.consumer.shutdownCtx, requestTimeout)
+	defer cancel()
+	if d.pauseAndBuffer(ctx) == nil {
+		d.requeueOrAbandonPending()
+	}
+}
+
+func (d *dispatcher) requeueOrAbandonPending() {
+	for len(d.pending) > 0 {
+		d.session.requeueOrAbandon(d.pending.pop())
+	}
+}
+
+// requeueUnread is [dispatcher.requeueOnStop] for messages that the dispatcher will not receive, because it has ended or a
+// handler has kept its goroutine.
+func (s *consumerSession) requeueUnread() {
+	if !s.singleActive.receivesDuringStop() && !s.requeueNeedsCopy() || !s.canRequeue() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.consumer.shutdownCtx, requestTimeout)
+	s.consumer.wg.Go(func() { // a settlement can block until the session is closed
+		defer cancel()
+		s.pauseFlow()
+		for {
+			got, err := s.driver.Receive(ctx)
+			if err != nil {
+				return
+			}
+			s.requeueOrAbandon(s.newJob(got))
+		}
+	})
+	<-ctx.Done()
+}
+
+// requeueOrAbandon puts a message back if that is free, or if the end of the session would make it a suspect.
+func (s *consumerSession) requeueOrAbandon(j *job) {
+	if s.caps.FreeRelease || j.driverFacts.Crashes+1 >= suspectThreshold(s.policy) {
+		j.requeue()
+	} else {
+		s.abandon(1)
+	}
+}

@@ -1,0 +1,101 @@
+package holdfast
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// singleActiveRules answers all questions that depend on whether the broker serves one consumer of the queue at a time.
+// On such a queue, pausing the session activates the next consumer. Two rules follow: pause only when no handler runs,
+// and run a message that has arrived instead of requeueing it. The value is immutable, so any goroutine may use it.
+type singleActiveRules struct {
+	enabled  bool
+	consumer *Consumer
+}
+
+func newSingleActiveRules(c *Consumer, caps broker.Capabilities) singleActiveRules {
+	return singleActiveRules{enabled: caps.SingleActive, consumer: c}
+}
+
+// pauseHandsOver reports whether pausing the session activates the next consumer.
+func (r singleActiveRules) pauseHandsOver() bool { return r.enabled }
+
+// mayPauseNow reports whether the session can pause without the next consumer starting beside a running handler.
+func (r singleActiveRules) mayPauseNow() bool { return !r.enabled || r.consumer.slots.busy() == 0 }
+
+// keepsOrder reports whether requeues must be avoided, because the next consumer could overtake a requeued message.
+func (r singleActiveRules) keepsOrder() bool { return r.enabled }
+
+// handOverDue reports whether the last handler should hand the queue over, because the consumer is stopping or halted.
+func (r singleActiveRules) handOverDue(stopCtx context.Context) bool {
+	return r.enabled && (stopCtx.Err() != nil || r.consumer.halted())
+}
+
+// receivesDuringStop reports whether messages keep coming during a stop. A single active consumer stays until its last
+// handler returns, and each handler before that one makes room for a message.
+func (r singleActiveRules) receivesDuringStop() bool {
+	return r.enabled && r.consumer.cfg.Concurrency > 1
+}
+
+func (r singleActiveRules) warnIfConcurrent() {
+	if n := r.consumer.cfg.Concurrency; r.enabled && n > 1 {
+		r.consumer.emit(Event{Kind: EventWarning, Text: fmt.Sprintf("the queue has a single active consumer, and %d handlers run at once: its order is lost, "+
+			"and a message that crashes the process is parked with those that ran beside it; set Concurrency to 1", n)})
+	}
+}
+
+// yieldSingleActive is for a queue with a single active consumer. The next consumer starts when this one stops the flow, so the
+// handlers here must finish first. A pause, like a stop, still runs the message that is on its way: giving it back could
+// break the order. yieldSingleActive reports whether the dispatcher should check its state again.
+func (d *dispatcher) yieldSingleActive(ctx context.Context) (again bool, err error) {
+	if !d.consumer.halted() {
+		d.setMode(flowNoPrefetch) // the flow may never have stopped
+		return true, nil
+	}
+	idle := d.consumer.slots.busy() == 0 // otherwise the last handler hands over, and later messages would run beside the next consumer
+	err = d.session.awaitInFlight(d.receiveCtx, len(d.pending), d.consumer.handlerTimeout()+2*abandonAfter)
+	if d.receiveCtx.Err() != nil {
+		return true, ctx.Err()
+	}
+	if err != nil || !idle || d.consumer.outage.active() != nil || d.consumer.brake.active() != nil {
+		return false, err
+	}
+	if j := d.receiveInTransit(ctx); j != nil {
+		return true, d.admitAndRun(ctx, j)
+	}
+	return false, nil
+}
+
+// runLastDelivery runs the message that the broker was sending when the stop came, and reports whether there was one. If it went
+// back, it would run after messages that the next consumer has already started.
+func (d *dispatcher) runLastDelivery() bool {
+	j := d.receiveInTransit(d.consumer.handlerCtx)
+	if j == nil {
+		return false
+	}
+	d.consumer.wg.Go(func() {
+		if d.admitAndRun(d.consumer.handlerCtx, j) != nil {
+			d.abandonPending()
+		}
+	})
+	return true
+}
+
+// receiveInTransit receives the message that the broker is sending, if there is one. A copy that is stored meanwhile draws a
+// message, so the wait then begins again.
+func (d *dispatcher) receiveInTransit(ctx context.Context) *job {
+	for {
+		before := d.consumer.copies.count()
+		waiting, cancel := context.WithTimeout(ctx, inTransitWait)
+		got, err := d.session.driver.Receive(waiting)
+		cancel()
+		if err == nil {
+			return d.session.newJob(got)
+		}
+		if d.consumer.copies.count() >= before {
+			return nil
+		}
+	}
+}

@@ -11,23 +11,23 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// brakeState is the brake of one consumer, over all its sessions.
+// brakeState is the brake of one consumer, across its sessions. mu guards all fields that change.
 type brakeState struct {
 	cfg            brake.Config
 	mu             sync.Mutex
 	window         *brake.Counter
 	trippedBy      string        // the fingerprint; empty while the brake is released
 	since          time.Time     // when the brake tripped
-	probe          *Message      // the one that was let in
-	wakeDispatcher func()        // makes the dispatcher look again
+	probe          *Message      // the message that was admitted as a probe
+	wakeDispatcher func()        // called when the brake trips or is released
 	released       chan struct{} // closed at the release
 	probeDone      chan struct{} // has a token once the probe has a fate
 
 	history brakeHistory // outlasts a release, as the retries do
 }
 
-func newBrakeState(cfg brake.Config, nudge func()) *brakeState {
-	return &brakeState{cfg: cfg, window: brake.NewCounter(cfg), history: newBrakeHistory(), wakeDispatcher: nudge, probeDone: make(chan struct{}, 1)}
+func newBrakeState(cfg brake.Config, wakeDispatcher func()) *brakeState {
+	return &brakeState{cfg: cfg, window: brake.NewCounter(cfg), history: newBrakeHistory(), wakeDispatcher: wakeDispatcher, probeDone: make(chan struct{}, 1)}
 }
 
 // brakeDecision is the brake's decision about a fate.
@@ -134,7 +134,7 @@ func (b *brakeState) setProbe(m *Message) {
 	b.probe = m
 }
 
-// applyBrake lets the brake have its say on a fate that was decided.
+// applyBrake reports the decided fate to the brake, which may turn a park into a release.
 func (j *job) applyBrake() {
 	b := j.session.consumer.brake
 	if b == nil || j.brakeCounted {
@@ -171,7 +171,7 @@ const (
 )
 
 // brakeHistory counts fates by the time of each message's first attempt. The brake's window alone
-// misjudges a batch: its successes have left the window when its failures reach the end of the ladder.
+// misjudges a batch: its successes have left the window when its failures run out of retries.
 type brakeHistory struct {
 	buckets []historyBucket // oldest first; idle times have none
 }
@@ -231,7 +231,8 @@ func (h *brakeHistory) current(now time.Time) *historyBucket {
 	return &h.buckets[len(h.buckets)-1]
 }
 
-// merge joins the two neighbours that are shortest for their age, so the same memory serves a ladder of any length.
+// merge joins the two neighbours that are shortest for their age, so the same memory serves a backoff schedule of
+// any length.
 func (h *brakeHistory) merge(now time.Time) {
 	best, least := 0, math.Inf(1)
 	for i := range len(h.buckets) - 1 {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/brake"
 )
 
-// withDefaultBrake has the sidecar's share, window and ladder.
+// withDefaultBrake has the sidecar's share, window and backoff schedule.
 func withDefaultBrake() holdfast.ConsumerConfig {
 	return holdfast.ConsumerConfig{Queue: queue, Brake: brake.Config{Share: 0.5}, Handler: func(_ context.Context, m *holdfast.Message) error {
 		if body := string(m.Body); body == "bad" || body == "flaky" && m.Attempt == 1 {

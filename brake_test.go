@@ -46,7 +46,7 @@ func bodies(n int) (all []string) {
 	return all
 }
 
-// brokerKinds are brokers that charge a release differently.
+// brokerKinds are brokers that count a release differently.
 var brokerKinds = map[string][]membroker.Option{
 	"free release":  nil,
 	"counts":        {membroker.WithoutFreeRelease},
@@ -54,7 +54,7 @@ var brokerKinds = map[string][]membroker.Option{
 	"counts itself": {membroker.WithAttempts},
 }
 
-// eachBrake runs f with a sick consumer on every kind of broker, one handler at a
+// eachBrake runs f with a failing consumer on every kind of broker, one handler at a
 // time and several.
 func eachBrake(t *testing.T, when brake.Config, f func(*fixture, *failingHandler)) {
 	t.Helper()
@@ -93,7 +93,7 @@ func TestTheBrakeKeepsTheQueueFromParking(t *testing.T) {
 	})
 }
 
-// wantBraked is how 100 messages stand that a brake of at least 5 has stopped.
+// wantBraked checks the state of 100 messages after a brake with Min 5 has tripped.
 func (tr *fixture) wantBraked(s *failingHandler) {
 	tr.Helper()
 	h := tr.consumer.Health()
@@ -140,7 +140,7 @@ func TestTheBrakeProbes(t *testing.T) {
 	})
 }
 
-// TestTheBrakeProbesWhileCopiesWait: a place that is full keeps back what was parked, and not the probes.
+// TestTheBrakeProbesWhileCopiesWait: a full parked queue delays the copies, but not the probes.
 func TestTheBrakeProbesWhileCopiesWait(t *testing.T) {
 	t.Parallel()
 	var s failingHandler
@@ -202,7 +202,7 @@ func TestTheBrakeProbesAnEmptyQueue(t *testing.T) {
 	})
 }
 
-// TestTheBrakeIgnoresRareFailures: what is mostly well goes on.
+// TestTheBrakeIgnoresRareFailures: a mostly healthy consumer keeps running.
 func TestTheBrakeIgnoresRareFailures(t *testing.T) {
 	t.Parallel()
 	var n atomic.Int64

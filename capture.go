@@ -72,8 +72,8 @@ var hostname = sync.OnceValue(func() string {
 	return h
 })
 
-// newCapture writes the record of a failure: the decision's counts on top of any earlier capture. The first failure's
-// origin and time are never overwritten.
+// newCapture builds the failure headers for a copy: the decision's counts on top of any earlier headers. The first
+// failure's origin and time are never overwritten.
 func newCapture(j *job, now time.Time) *broker.Capture {
 	m, d := j.delivery.Message(), j.decision
 	c := broker.Capture{FirstFailedAt: now, FailedAt: now, Origin: m.Origin, Token: m.ID}

@@ -40,7 +40,7 @@ type ConsumerConfig struct {
 	// request is still done, and [EventReplyLost] reports it.
 	//
 	// Its errors mean the same as those of a [Handler], except that [Park] counts as a
-	// retry. When the ladder is spent, the request is parked with its reply address.
+	// retry. After the last attempt, the request is parked with its reply address.
 	// Its caller gets no automatic answer, but an operator can still send one (holdfast
 	// answer).
 	//
@@ -139,7 +139,7 @@ func (c ConsumerConfig) validate() error {
 	return errors.Join(append(errs, c.Brake.Validate(), c.Policy.validate())...)
 }
 
-// replyHandler is a handler of either kind.
+// replyHandler is the common form of a Handler and an Answer.
 type replyHandler func(ctx context.Context, m *Message) (*Reply, error)
 
 func (c ConsumerConfig) replyHandler() replyHandler {
@@ -151,41 +151,42 @@ func (c ConsumerConfig) replyHandler() replyHandler {
 
 // Consumer consumes one queue and handles the messages that its handler cannot process.
 // Its methods may be called concurrently.
-//
-// It keeps one session open while Run runs. The work on one session is a stint. The
-// stint's dispatcher lets messages in, and each of them is a job.
 type Consumer struct {
+	// Set by NewConsumer, and read-only afterwards.
 	broker  broker.Broker
 	cfg     ConsumerConfig
 	handler replyHandler
 	secrets sensitive.Rule
 
-	pause    pauseState
-	brake    *brakeState // nil where there is none
-	outage   outageState
-	counts   deliveryCounts
-	status   healthState
-	started  atomic.Bool
-	warnOnce sync.Once // each is reported only once
+	// Set by Run before the first session, and read-only afterwards.
+	handlerCtx  context.Context  // parent of all handlers' contexts; ends with the grace period
+	shutdownCtx context.Context  // the one deadline of a stop; ends shutdownMargin after handlerCtx
+	isolation   *isolationLock   // shared with the process's other consumers on this broker
+	requeues    *pendingRequeues // shared with the process's other consumers of this queue
 
-	isolation      *isolationLock
-	requeues       *pendingRequeues
-	slots          *slotPool
-	copies         pendingCopies
-	timeouts       adaptiveTimeouts
-	cancelReceive  atomic.Pointer[context.CancelFunc] // see nudge
-	dispatcherLost atomic.Bool                        // a handler has kept or ended the goroutine of a dispatcher
+	// Used by all goroutines, across sessions. Each does its own synchronisation.
+	pause            pauseState
+	brake            *brakeState // nil without a brake
+	outage           outageState
+	counts           deliveryCounts
+	status           healthState
+	slots            *slotPool
+	copies           pendingCopies
+	timeouts         adaptiveTimeouts
+	badCaptureEvents eventLimiter
+	started          atomic.Bool    // Run was called
+	warnOnce         sync.Once      // for warnUnsupported
+	wg               sync.WaitGroup // dispatchers, handlers and settlement retries; Run waits for them
 
-	redeclareMu  sync.Mutex // held by the repair that is under way
-	redeclaredAt time.Time
+	// Stored by the dispatcher, and called from any goroutine by wakeDispatcher.
+	cancelReceive atomic.Pointer[context.CancelFunc]
 
-	badCaptureEvents eventLimiter // limits events about invalid captures
+	// Set by failLostHandler once a handler has blocked or ended a dispatcher's goroutine. Later dispatchers read it.
+	dispatcherLost atomic.Bool
 
-	// A stop has one deadline. work is the context of the handlers and ends with
-	// the grace period; last ends shutdownMargin later, and every other wait with it.
-	handlerCtx  context.Context
-	shutdownCtx context.Context
-	wg          sync.WaitGroup
+	// Used by the goroutines that retry settlements.
+	redeclareMu  sync.Mutex // held throughout redeclareTopology
+	redeclaredAt time.Time  // guarded by redeclareMu
 }
 
 // NewConsumer makes a consumer on b. It checks the configuration but does not connect:
@@ -210,7 +211,7 @@ func NewConsumer(b broker.Broker, cfg ConsumerConfig) (*Consumer, error) {
 	return c, nil
 }
 
-// Books returns the consumer's counts. They always balance.
+// Books returns the consumer's delivery counters. They always add up.
 func (c *Consumer) Books() Books { return c.counts.snapshot() }
 
 // Health returns the state of the consumer.
@@ -241,7 +242,7 @@ func (c *Consumer) Pause() {
 	}
 }
 
-// halted reports whether the consumer has a reason to take no messages.
+// halted reports whether the brake, a pause or an outage keeps the consumer from taking messages.
 func (c *Consumer) halted() bool {
 	return c.brake.active() != nil || c.pause.active() != nil || c.outage.active() != nil
 }

@@ -68,7 +68,7 @@ func TestAHandlerThatNeverReturnsKeepsNoOtherMessage(t *testing.T) {
 			case m.ID != "hangs":
 				<-time.After(time.Second)
 			case m.Attempt == 1:
-				return holdfast.Suspect(errors.New("no")) // its return changes the pace
+				return holdfast.Suspect(errors.New("no")) // its return changes the flow mode
 			default:
 				<-released
 			}
@@ -142,7 +142,7 @@ func TestMessagesFlowWhileTheBrokerTakesNoCopies(t *testing.T) {
 	}
 }
 
-// TestAConsumerThatIsFullSaysSo: there is a bound to what it keeps in hand.
+// TestAConsumerThatIsFullSaysSo: its unacknowledged messages are bounded.
 func TestAConsumerThatIsFullSaysSo(t *testing.T) {
 	t.Parallel()
 	cfg := holdfast.ConsumerConfig{Prefetch: 100, Handler: func(context.Context, *holdfast.Message) error {
@@ -191,7 +191,7 @@ func startConsumer(t *testing.T, b broker.Broker, cfg holdfast.ConsumerConfig) (
 	return cancel, done
 }
 
-// TestOneRedeclarationServesAllMessages: the parking place is gone under many messages.
+// TestOneRedeclarationServesAllMessages: the parked queue is gone under many messages.
 func TestOneRedeclarationServesAllMessages(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -434,8 +434,9 @@ func TestNobodyStarvesInABacklog(t *testing.T) {
 	}
 }
 
-// TestNobodyStarvesInABacklogLongerThanThePrefetch: the charged messages are behind the backlog, so the consumer has its
-// whole prefetch when they come. If it sent them to the back each time, one would run in each round.
+// TestNobodyStarvesInABacklogLongerThanThePrefetch: the messages with a crash are behind the backlog, so the
+// consumer has its whole prefetch when they come. If it sent them to the back each time, one would run in each
+// round.
 func TestNobodyStarvesInABacklogLongerThanThePrefetch(t *testing.T) {
 	t.Parallel()
 	const backlog, had, takes = 200, 50, 10 * time.Millisecond
@@ -475,7 +476,7 @@ func TestNobodyStarvesInABacklogLongerThanThePrefetch(t *testing.T) {
 	}
 }
 
-// moveToTail moves the first n messages to the end of the queue, with their charges.
+// moveToTail moves the first n messages to the end of the queue, with their crash counts.
 func (tr *fixture) moveToTail(n int) {
 	tr.Helper()
 	s, err := tr.broker.Open(tr.Context(), broker.Subscription{Queue: queue})
@@ -499,7 +500,7 @@ func (tr *fixture) moveToTail(n int) {
 	}
 }
 
-// redeclare gives the queue of a trial other rules.
+// redeclare gives the queue of a fixture other rules.
 func (tr *fixture) redeclare(opts ...membroker.QueueOption) {
 	tr.broker.DeleteQueue(queue)
 	tr.broker.DeclareQueue(queue, opts...)
@@ -821,7 +822,7 @@ func TestASlowMessageDelaysNotEveryIsolation(t *testing.T) {
 	}
 }
 
-// lapsingBroker gives what its client has in hand to somebody else, as a broker does once a
+// lapsingBroker gives its client's unacknowledged messages to somebody else, as a broker does once a
 // process has stood still for longer than its lease.
 type lapsingBroker struct {
 	broker.Broker
@@ -900,7 +901,8 @@ func TestLapsedDeliveriesAreNotRun(t *testing.T) {
 	}
 }
 
-// TestSuspectsFlowDuringAnAlarm: to be given back without a charge they would need a copy, which the broker does not take.
+// TestSuspectsFlowDuringAnAlarm: to be given back without counting a crash they would need a copy, which the
+// broker does not take.
 func TestSuspectsFlowDuringAnAlarm(t *testing.T) {
 	t.Parallel()
 	var crowd overlapRecorder
@@ -972,7 +974,7 @@ func TestAStopInAnIsolation(t *testing.T) {
 	}
 }
 
-// eachStrict runs f for queues on which one charge parks a message.
+// eachStrict runs f for queues on which one crash parks a message.
 func eachStrict(t *testing.T, f func(t *testing.T, declare func(*fixture), opts []membroker.Option)) {
 	t.Helper()
 	limit := membroker.WithNativeLimit(2)

@@ -1,5 +1,14 @@
 package holdfast
 
+// A running consumer has these goroutines:
+//
+//   - Run's caller opens one consumerSession after another, monitors it, and carries out the stop.
+//   - Each session's dispatcher receives deliveries, and makes a job for each.
+//   - Each running handler has a goroutine. With Concurrency 1, that is usually the dispatcher's.
+//   - enforceTimeouts cancels handlers that run for too long.
+//   - The driver calls job.onSettled and consumerSession.onNotice, which must not block.
+//   - Short-lived ones retry settlements, probe a dependency in an outage, and requeue messages at a stop.
+
 import (
 	"context"
 	"errors"
@@ -31,23 +40,23 @@ func (c *Consumer) Run(ctx context.Context) error {
 	if !c.started.CompareAndSwap(false, true) {
 		return errors.New("holdfast: Run was called before; make a new consumer")
 	}
-	var cut, end context.CancelFunc
-	c.handlerCtx, cut = context.WithCancel(context.WithoutCancel(ctx))
-	c.shutdownCtx, end = context.WithCancel(context.WithoutCancel(ctx))
-	defer cut()
-	defer end()
+	var cancelHandlers, cancelShutdown context.CancelFunc
+	c.handlerCtx, cancelHandlers = context.WithCancel(context.WithoutCancel(ctx))
+	c.shutdownCtx, cancelShutdown = context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelHandlers()
+	defer cancelShutdown()
 	defer context.AfterFunc(ctx, func() {
 		if sleep(c.shutdownCtx, max(c.cfg.Grace, 0)) {
-			cut()
+			cancelHandlers()
 			sleep(c.shutdownCtx, shutdownMargin)
-			end()
+			cancelShutdown()
 		}
 	})()
 	go c.enforceTimeouts(c.shutdownCtx)
 	var leave func()
 	c.isolation, c.requeues, leave = joinIsolationLock(c.broker, c.cfg.Queue)
 	defer leave()
-	err := c.reconnectLoop(ctx, cut)
+	err := c.reconnectLoop(ctx, cancelHandlers)
 	c.status.set(StateStopped, err)
 	c.emit(Event{Kind: EventStopped, Err: err})
 	if err != nil {
@@ -56,13 +65,13 @@ func (c *Consumer) Run(ctx context.Context) error {
 	return nil
 }
 
-// reconnectLoop keeps a stint going until ctx ends.
-func (c *Consumer) reconnectLoop(ctx context.Context, cut context.CancelFunc) error {
+// reconnectLoop runs one session after another until ctx ends.
+func (c *Consumer) reconnectLoop(ctx context.Context, cancelHandlers context.CancelFunc) error {
 	var wait reconnectBackoff
 	c.status.set(StateConnecting, nil)
 	for {
 		c.copies.takeLongestWait() // forget the waits of the last session
-		d, err := c.runSession(ctx, cut, &wait)
+		d, err := c.runSession(ctx, cancelHandlers, &wait)
 		if errors.Is(err, broker.ErrOverdue) {
 			c.adaptTimeouts()
 		}
@@ -85,24 +94,24 @@ func (c *Consumer) reconnectLoop(ctx context.Context, cut context.CancelFunc) er
 
 // runSession opens one session, if it can, and serves it to its end. It returns
 // how long to wait for the next.
-func (c *Consumer) runSession(ctx context.Context, cut context.CancelFunc, wait *reconnectBackoff) (time.Duration, error) {
-	st := &consumerSession{consumer: c, failed: make(chan error, 1)}
+func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.CancelFunc, wait *reconnectBackoff) (time.Duration, error) {
+	s := &consumerSession{consumer: c, failed: make(chan error, 1)}
 	c.copies.setBlocked(false) // a block applied only to the last session
-	session, err := c.broker.Open(ctx, c.subscription(st.onNotice))
+	session, err := c.broker.Open(ctx, c.subscription(s.onNotice))
 	if err != nil {
 		return wait.afterFailedOpen(err), err
 	}
-	st.driver, st.caps = session, session.Capabilities()
-	if c.cfg.Answer != nil && !st.caps.Replies { // or each request would be worked on, and its answer would reach nobody
-		closing, cancel := context.WithTimeout(ctx, requestTimeout)
+	s.driver, s.caps = session, session.Capabilities()
+	if c.cfg.Answer != nil && !s.caps.Replies { // or each request would be worked on, and its answer would reach nobody
+		closeCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		err = fmt.Errorf("%w: %s carries no replies, so a consumer cannot answer requests there", broker.ErrUnsupported, st.caps.Broker)
-		return wait.afterFailedOpen(err), errors.Join(err, session.Close(closing))
+		err = fmt.Errorf("%w: %s carries no replies, so a consumer cannot answer requests there", broker.ErrUnsupported, s.caps.Broker)
+		return wait.afterFailedOpen(err), errors.Join(err, session.Close(closeCtx))
 	}
-	st.policy = c.cfg.Policy.fitToBroker(st.caps)
-	st.singleActive = newSingleActiveRules(c, st.caps)
+	s.policy = c.cfg.Policy.fitToBroker(s.caps)
+	s.singleActive = newSingleActiveRules(c, s.caps)
 	began := time.Now()
-	err = st.serve(ctx, cut)
+	err = s.serve(ctx, cancelHandlers)
 	if err != nil && ctx.Err() != nil {
 		c.emit(Event{Kind: EventWarning, Err: err, Text: "the session was not closed cleanly; unsettled messages go back to the broker"})
 	}
@@ -132,8 +141,8 @@ func (c *Consumer) waitForGoroutines() error {
 	return nil
 }
 
-// redeclareTopology declares the places of the failure path again, unless that has happened since the given time. It does so by
-// opening a session and closing it unused. One repair serves all waiting callers.
+// redeclareTopology declares the delay, hold and parked queues again, unless that has happened since the given
+// time. It does so by opening a session and closing it unused. One call serves all waiting callers.
 func (c *Consumer) redeclareTopology(since time.Time) {
 	c.redeclareMu.Lock()
 	defer c.redeclareMu.Unlock()

@@ -17,24 +17,23 @@ const (
 	requestTimeout   = 10 * time.Second
 )
 
-// consumerSession is the consumer's work on one session.
+// consumerSession is the consumer's state for one broker session. Run's goroutine sets all fields before it starts the
+// dispatcher. They are read-only afterwards, so any goroutine may use them.
 type consumerSession struct {
 	consumer     *Consumer
-	singleActive singleActiveRules
 	driver       broker.Session
 	caps         broker.Capabilities
-	policy       Policy // the consumer's policy, fitted to the broker's own limit
+	singleActive singleActiveRules
+	policy       Policy          // the consumer's policy, fitted to the broker's own limit
+	stopCtx      context.Context // ends when the session should start no more work
 
-	// failed takes the first reason to end the stint that is not the session's
-	// own.
+	// failed carries the consumer's first reason to give up the session. Any goroutine may send, and monitor receives.
 	failed chan error
-
-	stopCtx context.Context // ends when the stint should stop starting work
 }
 
 // serve dispatches deliveries until the session ends, a settlement cannot be
 // made, or ctx ends. It leaves no session behind.
-func (s *consumerSession) serve(ctx context.Context, cut context.CancelFunc) error {
+func (s *consumerSession) serve(ctx context.Context, cancelHandlers context.CancelFunc) error {
 	var stop context.CancelFunc
 	s.stopCtx, stop = context.WithCancel(ctx)
 	d, dispatched := newDispatcher(s), make(chan struct{})
@@ -42,25 +41,25 @@ func (s *consumerSession) serve(ctx context.Context, cut context.CancelFunc) err
 	err := s.monitor(ctx)
 	stop()
 	if err == nil {
-		s.stopGracefully(d, dispatched, cut)
+		s.stopGracefully(d, dispatched, cancelHandlers)
 	} else if errors.Is(err, errHandlerAbandoned) || errors.Is(err, errGoexit) {
 		s.requeueUnread()
 	}
-	patience := requestTimeout
+	timeout := requestTimeout
 	if s.consumer.copies.blockedAndStalled() {
-		patience = shutdownMargin
+		timeout = shutdownMargin
 	}
-	closing, cancel := context.WithTimeout(s.consumer.shutdownCtx, patience)
+	closeCtx, cancel := context.WithTimeout(s.consumer.shutdownCtx, timeout)
 	defer cancel()
-	return errors.Join(err, s.driver.Close(closing))
+	return errors.Join(err, s.driver.Close(closeCtx))
 }
 
 // monitor returns nil when ctx ends and otherwise the reason to give up the session. Meanwhile it probes the session
 // regularly, even while messages arrive: a busy queue may have lost its failure path.
 func (s *consumerSession) monitor(ctx context.Context) error {
-	probe, look := time.NewTicker(probeInterval), time.NewTicker(copyPollInterval)
+	probe, poll := time.NewTicker(probeInterval), time.NewTicker(copyPollInterval)
 	defer probe.Stop()
-	defer look.Stop()
+	defer poll.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -69,7 +68,7 @@ func (s *consumerSession) monitor(ctx context.Context) error {
 			return s.driver.Err()
 		case err := <-s.failed:
 			return err
-		case <-look.C:
+		case <-poll.C:
 			s.consumer.copies.poll()
 			s.bypassStuckCopies()
 		case <-probe.C:
@@ -94,7 +93,7 @@ func (s *consumerSession) probe(ctx context.Context) error {
 	return err
 }
 
-// fail asks watch to give up the session.
+// fail asks monitor to give up the session.
 func (s *consumerSession) fail(err error) {
 	select {
 	case s.failed <- err:
@@ -122,24 +121,24 @@ func (s *consumerSession) onNotice(n broker.Notice) {
 	}
 }
 
-// pauseFlow lets the next consumer begin once the last handler here has returned.
-// After its settlement the broker would send one more message here: that one would
-// come back as a redelivery, and lose its place on a queue that keeps no count.
+// pauseFlow stops deliveries. A single active consumer hands the queue over this way, before it settles its last
+// message. After that settlement the broker would send one more message here, which would come back as a
+// redelivery and lose its position on a queue that keeps no count.
 func (s *consumerSession) pauseFlow() {
 	ctx, cancel := context.WithTimeout(s.consumer.shutdownCtx, requestTimeout)
 	defer cancel()
 	_ = s.driver.Pause(ctx) // a session that cannot pause has ended, and so hands over
 }
 
-// awaitInFlight waits until at most n deliveries are in flight, or until most has passed. It ignores deliveries whose copies
-// are stuck: their handlers have returned.
-func (s *consumerSession) awaitInFlight(ctx context.Context, n int, most time.Duration) error {
-	patience := time.NewTimer(most)
-	defer patience.Stop()
+// awaitInFlight waits until at most n deliveries are in flight, or until limit has passed. It ignores deliveries
+// whose copies are stuck: their handlers have returned.
+func (s *consumerSession) awaitInFlight(ctx context.Context, n int, limit time.Duration) error {
+	timeout := time.NewTimer(limit)
+	defer timeout.Stop()
 	select {
 	case <-s.consumer.counts.whenInFlightAtMost(int64(n)):
 		return nil
-	case <-patience.C:
+	case <-timeout.C:
 		return nil
 	case <-s.driver.Done():
 		return s.driver.Err()
@@ -148,19 +147,18 @@ func (s *consumerSession) awaitInFlight(ctx context.Context, n int, most time.Du
 	}
 }
 
-// requeueNeedsCopy reports whether only a copy can spare a message the charge for going back.
+// requeueNeedsCopy reports whether a plain release would count as a crash, which a stamped copy avoids.
 func (s *consumerSession) requeueNeedsCopy() bool {
 	return !s.caps.FreeRelease && s.caps.Stamp && !s.caps.Attempts
 }
 
-// canRequeue reports whether messages can be given back without a charge. If that needs a copy and the broker takes none,
-// they would wait for it instead of running.
+// canRequeue reports whether messages can be requeued without counting a crash. If that needs a copy and the
+// broker takes none, they would wait for it instead of running.
 func (s *consumerSession) canRequeue() bool {
 	return s.consumer.copies.brokerAccepts() || !s.requeueNeedsCopy()
 }
 
-// abandon writes off n deliveries that were received and not begun: the end of
-// the session gives them back.
+// abandon counts n deliveries as released that were received but not started. The end of the session returns them.
 func (s *consumerSession) abandon(n int) {
 	for range n {
 		s.consumer.counts.addSettled(broker.FateRelease)

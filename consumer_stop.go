@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// stopGracefully is the graceful stop: no new messages, the running handlers finish,
-// their messages are settled.
+// stopGracefully takes no new messages, lets the running handlers finish, and waits until their messages are settled.
 //
 // Where the broker serves one consumer at a time, a pause would let the next one
 // begin beside the handlers that still run here. There the last handler hands over.
-func (s *consumerSession) stopGracefully(d *dispatcher, dispatched <-chan struct{}, cut context.CancelFunc) {
+func (s *consumerSession) stopGracefully(d *dispatcher, dispatched <-chan struct{}, cancelHandlers context.CancelFunc) {
 	s.consumer.status.set(StateStopping, nil)
 	s.consumer.emit(Event{Kind: EventStopping})
 	if s.singleActive.pauseHandsOver() {
@@ -21,10 +20,10 @@ func (s *consumerSession) stopGracefully(d *dispatcher, dispatched <-chan struct
 		}
 	}
 	if !s.singleActive.pauseHandsOver() || s.consumer.slots.busy() == 0 && !d.runLastDelivery() {
-		pausing, cancel := context.WithTimeout(s.consumer.shutdownCtx, requestTimeout)
+		pauseCtx, cancel := context.WithTimeout(s.consumer.shutdownCtx, requestTimeout)
 		defer cancel()
-		if s.driver.Pause(pausing) != nil && s.driver.Err() != nil {
-			cut()
+		if s.driver.Pause(pauseCtx) != nil && s.driver.Err() != nil {
+			cancelHandlers()
 			return // the session is over: nothing can be settled any more
 		}
 	}
@@ -43,8 +42,8 @@ func (s *consumerSession) stopGracefully(d *dispatcher, dispatched <-chan struct
 // awaitSettlements waits until nothing is in flight any more but copies that cannot be made before
 // the broker's alarm is over. It reports false when the grace period ends first.
 func (s *consumerSession) awaitSettlements() bool {
-	look := time.NewTicker(copyPollInterval)
-	defer look.Stop()
+	poll := time.NewTicker(copyPollInterval)
+	defer poll.Stop()
 	settled := s.consumer.counts.whenInFlightAtMost(0)
 	select {
 	case <-settled:
@@ -59,7 +58,7 @@ func (s *consumerSession) awaitSettlements() bool {
 			return true
 		case <-s.consumer.handlerCtx.Done():
 			return false
-		case <-look.C:
+		case <-poll.C:
 			s.consumer.copies.poll()
 			s.consumer.counts.recheckWaiters()
 		}
@@ -74,9 +73,9 @@ func (s *consumerSession) forceStop() {
 	if s.singleActive.pauseHandsOver() {
 		s.pauseFlow() // or the messages that go back would come here again
 	}
-	for _, left := range s.consumer.slots.list() {
-		if j := left.abandon(); j != nil {
-			j.requeue() // or the end of the session charges it with a crash at every deploy
+	for _, slot := range s.consumer.slots.list() {
+		if j := slot.abandon(); j != nil {
+			j.requeue() // or the end of the session counts a crash for it at every deploy
 		}
 	}
 	s.requeueUnread()
@@ -85,23 +84,23 @@ func (s *consumerSession) forceStop() {
 
 // awaitIdle waits until nothing is in flight. It returns false if d or the stop's deadline passes first.
 func (s *consumerSession) awaitIdle(d time.Duration) bool {
-	late := time.NewTimer(d)
-	defer late.Stop()
+	timeout := time.NewTimer(d)
+	defer timeout.Stop()
 	select {
 	case <-s.consumer.counts.whenInFlightAtMost(0):
 		return true
 	case <-s.driver.Done():
 		return true
-	case <-late.C:
+	case <-timeout.C:
 		return false
 	case <-s.consumer.shutdownCtx.Done():
 		return false
 	}
 }
 
-// requeueOnStop stops the flow and gives back the messages that have not started. The end of the session does that, too, but
-// some brokers count it as a crash: two deploys in a row would make suspects of innocents. A message that is already
-// charged goes back with a stamp instead.
+// requeueOnStop stops the flow and requeues the messages that have not started. The end of the session does that,
+// too, but some brokers count it as a crash: two deploys in a row would turn innocent messages into suspects. So a
+// message that already has a crash goes back as a stamped copy.
 func (d *dispatcher) requeueOnStop() {
 	if d.session.singleActive.receivesDuringStop() {
 		d.requeueOrAbandonPending()
@@ -133,11 +132,11 @@ func (s *consumerSession) requeueUnread() {
 		defer cancel()
 		s.pauseFlow()
 		for {
-			got, err := s.driver.Receive(ctx)
+			delivery, err := s.driver.Receive(ctx)
 			if err != nil {
 				return
 			}
-			s.requeueOrAbandon(s.newJob(got))
+			s.requeueOrAbandon(s.newJob(delivery))
 		}
 	})
 	<-ctx.Done()

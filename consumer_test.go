@@ -33,7 +33,7 @@ type fixture struct {
 }
 
 // withConsumer runs f with a consumer of the handler, and checks at the end that it
-// stops in order and that the books balance.
+// stops in order and that the counters add up.
 func withConsumer(t *testing.T, cfg holdfast.ConsumerConfig, f func(*fixture), opts ...membroker.Option) {
 	t.Helper()
 	withConsumerAfter(t, cfg, func(*fixture) {}, f, opts...)
@@ -276,7 +276,7 @@ func TestAStuckMessageStopsNobodyElse(t *testing.T) {
 	})
 }
 
-// crashCountingBrokers are brokers that charge what a consumer had when it died.
+// crashCountingBrokers are brokers that count a crash for the unacknowledged messages of a dead consumer.
 var crashCountingBrokers = map[string][]membroker.Option{
 	"counts, free release": nil,
 	"counts":               {membroker.WithoutFreeRelease},
@@ -317,7 +317,7 @@ func TestSuspectsRunAlone(t *testing.T) {
 	}
 }
 
-// TestOneCrashSlowsNobodyDown: a full prefetch was charged once, as after a lost
+// TestOneCrashSlowsNobodyDown: a full prefetch has one crash, as after a lost
 // connection, and all of it runs at full concurrency from the first moment on.
 func TestOneCrashSlowsNobodyDown(t *testing.T) {
 	t.Parallel()
@@ -408,7 +408,7 @@ func (c *overlapRecorder) handle(_ context.Context, m *holdfast.Message) error {
 	return nil
 }
 
-// crashAll lets consumers die that were running all that waits.
+// crashAll kills consumers while they have all waiting messages.
 func (tr *fixture) crashAll(times int) {
 	tr.Helper()
 	for range times {

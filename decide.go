@@ -1,7 +1,7 @@
 package holdfast
 
 // This is the only place where a fate is chosen: before the handler runs (admit, requeuePending),
-// after it (decide), and when the brake, the broker or the rule for secrets objects (withhold, instead, discardSecret).
+// after it (decide), and when the brake, the broker or the rule for secrets objects (withhold, fallback, discardSecret).
 
 import (
 	"cmp"
@@ -20,9 +20,9 @@ type decisionInput struct {
 	crashes int // deliveries that ended without a settlement
 
 	brokerCounts   bool          // the broker's own counter is the attempt
-	baseAttempt    int           // the attempt that this copy began with, where counted
-	unstamped      bool          // the last crash is known from this delivery only
-	oversize       bool          // no room for a copy that takes a rung or a hold
+	baseAttempt    int           // the attempt that this copy began with, if brokerCounts
+	unstamped      bool          // the last crash is not yet stamped, that is, written into a copy's headers
+	oversize       bool          // the headers are too large for a delayed or held copy
 	unreadable     bool          // the client could not read the message
 	canDelay       bool          // the broker can delay
 	canHold        bool          // the message could be returned to its source
@@ -86,7 +86,7 @@ func (r handlerResult) tries(p Policy) int {
 type decision struct {
 	fate    broker.Fate
 	run     bool          // instead of a fate: call the handler (again)
-	wait    time.Duration // before the next try, or the rung of FateDelay
+	wait    time.Duration // before the next try, or the delay of FateDelay
 	reason  broker.Reason
 	attempt int
 	lap     int
@@ -106,10 +106,10 @@ func admit(p Policy, f decisionInput) decision {
 	case f.unreadable:
 		return d.park(f, broker.ReasonMalformed)
 	case f.unstamped:
-		// The charge must be durable before the message can cause another crash.
+		// The crash count must be durable before the message can cause another crash.
 		d.fate, d.stamped = broker.FateRelease, true
 	case f.remainingDelay > 0 && f.canDelay && !f.oversize && len(p.Ladder) > 0:
-		// It came back from a rung that is shorter than what the handler asked
+		// It came back from a delay queue that is shorter than what the handler asked
 		// for. Another round spends nothing. It has not run since, so no crash was its own.
 		d.fate, d.wait, d.crashes = broker.FateDelay, chooseDelay(p.Ladder, 0, f.remainingDelay), 0
 	default:
@@ -184,9 +184,9 @@ func (d decision) hold(p Policy, f decisionInput) decision {
 	return d
 }
 
-// await gives a message back while its consumer stands still. Like a hold it spends a lap, since the message may have
-// broken the dependency. It spends only one per outage, however many consumers get the message. The run proved nothing,
-// so the message keeps its crashes.
+// await requeues a message while its consumer waits out an outage. Like a hold it spends a lap, since the message
+// may have broken the dependency. It spends only one per outage, however many consumers get the message. The run
+// proved nothing, so the message keeps its crashes.
 func (d decision) await(p Policy, f decisionInput) decision {
 	lap := f.lap + 1
 	if f.lapJustSpent {
@@ -199,8 +199,8 @@ func (d decision) await(p Policy, f decisionInput) decision {
 	return d
 }
 
-// sameOutageWindow is how long [Await] charges no further lap after a message has spent one. Every consumer of the queue may
-// get the message in that time.
+// sameOutageWindow is how long [Await] counts no further lap after a message has spent one. Every consumer of the
+// queue may get the message in that time.
 const sameOutageWindow = time.Minute
 
 func (d decision) park(f decisionInput, reason broker.Reason) decision {
@@ -251,8 +251,9 @@ func (d decision) fallback(f decisionInput, ran bool) decision {
 	}
 }
 
-// chooseDelay picks the rung for the wait after the i-th attempt (from 0). If that attempt's own rung is shorter than
-// atLeast, it picks the shortest that is long enough, or else the longest. Further rounds cover the rest of the wait.
+// chooseDelay picks the wait after the i-th attempt (from 0) from the backoff schedule. If that attempt's own
+// delay is shorter than atLeast, it picks the shortest that is long enough, or else the longest. Further rounds
+// cover the rest of the wait.
 func chooseDelay(ladder []time.Duration, i int, atLeast time.Duration) time.Duration {
 	own := ladder[min(i, len(ladder)-1)]
 	if own >= atLeast {

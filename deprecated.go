@@ -60,7 +60,7 @@ type Brake = brake.Config
 // Deprecated: Use [Consumer.Resume], which also ends a pause.
 func (c *Consumer) ReleaseBrake() bool { return c.releaseBrake() }
 
-// Exhausted says what happens to a message whose ladder is spent.
+// Exhausted says what happens to a message whose last attempt has failed.
 //
 // Deprecated: Use [Policy].HoldExhausted.
 type Exhausted string

@@ -15,7 +15,7 @@ const (
 	century       = 100 * 365 * 24 * time.Hour
 )
 
-// delayUntil puts a copy on the rung whose capture has a time to wait for, and no duration.
+// delayUntil puts a copy into the delay queue whose failure headers have a time to wait for, and no duration.
 func (tr *fixture) delayUntil(failedAt, notBefore time.Time) {
 	tr.Helper()
 	s, err := tr.broker.Open(tr.Context(), broker.Subscription{Queue: queue, Rungs: []time.Duration{notBeforeRung}, Hold: time.Hour})

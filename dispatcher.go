@@ -1,5 +1,15 @@
 package holdfast
 
+// A delivery takes five steps:
+//
+//	receive  dispatcher.receiveNext, dispatcher.dispatch  this file
+//	admit    dispatcher.admitAndRun                       this file; the rules are in decide.go
+//	run      job.run, job.try                             job.go
+//	decide   job.decide                                   job.go; the rules are in decide.go
+//	settle   job.settle, job.onSettled                    job_settle.go
+//
+// Each of these files begins with that path. The special cases follow it.
+
 import (
 	"context"
 	"errors"
@@ -10,16 +20,19 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// dispatcher lets the messages of a session in. Only its own goroutine uses it.
+// dispatcher receives the deliveries of one session and starts their handlers.
 type dispatcher struct {
-	consumer     *Consumer
-	session      *consumerSession
+	// Read-only.
+	consumer *Consumer
+	session  *consumerSession
+
+	// Owned by the goroutine that calls run. At the stop of a single active consumer, runLastDelivery takes them over.
 	mode         flowMode
 	pending      pendingJobs
 	crashes      crashTracker
 	slotRequests int             // how many messages have asked for a slot, up to Concurrency
-	slotWait     time.Duration   // how long those have waited together
-	receiveCtx   context.Context // of the wait for a delivery: see listen
+	slotWait     time.Duration   // how long those have waited in total
+	receiveCtx   context.Context // bounds the wait for a delivery; wakeDispatcher cancels it
 }
 
 func newDispatcher(s *consumerSession) *dispatcher {
@@ -55,7 +68,7 @@ func (d *dispatcher) run(ctx context.Context) {
 	d.requeueOnStop()
 }
 
-// startConsuming lets the first messages of a session come. A queue that expires must be consumed by somebody now and then.
+// startConsuming starts the flow of a new session. Even a halted consumer must keep its queue from expiring.
 func (d *dispatcher) startConsuming(ctx context.Context) error {
 	if d.session.caps.Expires > 0 && d.consumer.halted() {
 		d.setMode(flowPaused)
@@ -64,7 +77,7 @@ func (d *dispatcher) startConsuming(ctx context.Context) error {
 	return d.startFlow(ctx, flowNoPrefetch)
 }
 
-// receiveNext lets one message in, or finds out why none may come.
+// receiveNext dispatches one delivery, pending or new. It returns without one if the flow has to change first.
 func (d *dispatcher) receiveNext(ctx context.Context) error {
 	switch {
 	case d.consumer.halted():
@@ -75,12 +88,12 @@ func (d *dispatcher) receiveNext(ctx context.Context) error {
 	case d.consumer.copies.crowdPrefetch() && d.session.singleActive.mayPauseNow():
 		return d.renewPrefetch(ctx)
 	}
-	got, err := d.session.driver.Receive(d.receiveCtx)
+	delivery, err := d.session.driver.Receive(d.receiveCtx)
 	switch {
 	case err == nil:
-		return d.dispatch(ctx, d.session.newJob(got))
+		return d.dispatch(ctx, d.session.newJob(delivery))
 	case d.receiveCtx.Err() != nil && ctx.Err() == nil:
-		d.resetReceiveCtx(ctx) // somebody nudged: look again
+		d.resetReceiveCtx(ctx) // woken by wakeDispatcher: check the state again
 		return nil
 	case errors.Is(err, broker.ErrPaused) && ctx.Err() == nil:
 		return d.startFlow(ctx, d.mode) // the last handler handed over, but the halt has since ended
@@ -89,7 +102,7 @@ func (d *dispatcher) receiveNext(ctx context.Context) error {
 	}
 }
 
-// dispatch lets a message in at the pace that it calls for.
+// dispatch admits a job, unless it needs another mode. Then it switches the mode and leaves the job pending.
 func (d *dispatcher) dispatch(ctx context.Context, j *job) error {
 	next := d.modeFor(j)
 	if next == d.mode {
@@ -104,41 +117,42 @@ func (d *dispatcher) dispatch(ctx context.Context, j *job) error {
 }
 
 // admitAndRun runs the handler on a message once a slot is free, or settles it without running it. The slot, and not the
-// session, bounds the handlers. When ctx or the session ends first, or the consumer halts, the message stays in hand.
+// session, bounds the handlers. When ctx or the session ends first, or the consumer halts, the job stays pending.
 func (d *dispatcher) admitAndRun(ctx context.Context, j *job) error {
 	if j.decision = admit(d.session.policy, j.input); !j.decision.run {
 		j.settleWithoutHandler()
 		return nil
 	}
-	var place *handlerSlot
+	var slot *handlerSlot
 	err := d.awaitRequeues(ctx)
 	if err == nil {
-		place, err = d.acquireSlotFor(ctx, j)
+		slot, err = d.acquireSlotFor(ctx, j)
 	}
 	if err != nil {
 		d.pending.pushFront(j)
 		return err
 	}
 	if !d.session.singleActive.keepsOrder() && d.mode != flowPaused && d.consumer.halted() { // the halt began while it waited
-		d.consumer.slots.free <- place
+		d.consumer.slots.free <- slot
 		d.pending.pushFront(j)
 		return nil
 	}
 	if j.delivery.Lapsed() {
-		d.consumer.slots.free <- place
+		d.consumer.slots.free <- slot
 		d.session.abandon(1)
 		return nil
 	}
 	if cap(d.consumer.slots.free) == 1 {
-		d.runAndWait(j, place)
+		d.runAndWait(j, slot)
 		return nil
 	}
-	d.consumer.wg.Go(func() { j.run(place) })
+	d.consumer.wg.Go(func() { j.run(slot) })
 	return nil
 }
 
-// acquireSlotFor is place, and records how long j has waited for the handlers of an earlier session. That only happens to the
-// first messages of a session. They arrive together, so each has also waited as long as those before it.
+// acquireSlotFor acquires a slot, and records how long j has waited for the handlers of an earlier session. That
+// only happens to the first messages of a session. They arrive together, so each has also waited as long as those
+// before it.
 func (d *dispatcher) acquireSlotFor(ctx context.Context, j *job) (*handlerSlot, error) {
 	if d.slotRequests == d.consumer.cfg.Concurrency {
 		return d.acquireSlot(ctx)
@@ -171,71 +185,72 @@ func (d *dispatcher) acquireSlot(ctx context.Context) (*handlerSlot, error) {
 	}
 }
 
-// runAndWait runs the only handler. That is fastest on the dispatcher's goroutine, but a handler that keeps the goroutine
-// ends the session. This must not happen twice: while the broker takes no copies, the same message would end every session.
-// Nor must it happen with messages in hand: nobody else could write them off, and they would be in flight for ever.
-func (d *dispatcher) runAndWait(j *job, place *handlerSlot) {
+// runAndWait runs the only handler. That is fastest on the dispatcher's goroutine, but a handler that keeps the
+// goroutine ends the session. This must not happen twice: while the broker takes no copies, the same message would
+// end every session. Nor must it happen with pending jobs: nobody else could count them as released, and they
+// would be in flight for ever.
+func (d *dispatcher) runAndWait(j *job, slot *handlerSlot) {
 	if len(d.pending) == 0 && !d.consumer.dispatcherLost.Load() {
-		j.run(place)
+		j.run(slot)
 		return
 	}
-	over := make(chan struct{})
-	j.wake = sync.OnceFunc(func() { close(over) })
+	done := make(chan struct{})
+	j.wake = sync.OnceFunc(func() { close(done) })
 	d.consumer.wg.Go(func() {
 		defer j.wake()
-		j.run(place)
+		j.run(slot)
 	})
-	<-over
+	<-done
 }
 
-// resetReceiveCtx lets [Consumer.nudge] end the next wait for a delivery.
+// resetReceiveCtx lets [Consumer.wakeDispatcher] interrupt the next wait for a delivery.
 func (d *dispatcher) resetReceiveCtx(ctx context.Context) {
-	waiting, call := context.WithCancel(ctx)
-	d.receiveCtx = waiting
-	if before := d.consumer.cancelReceive.Swap(&call); before != nil {
+	receiveCtx, cancel := context.WithCancel(ctx)
+	d.receiveCtx = receiveCtx
+	if before := d.consumer.cancelReceive.Swap(&cancel); before != nil {
 		(*before)()
 	}
 }
 
-// wakeDispatcher wakes the dispatcher, so that it checks its state again.
+// wakeDispatcher interrupts the wait for a delivery, so that the dispatcher checks its state again.
 func (c *Consumer) wakeDispatcher() {
-	if call := c.cancelReceive.Load(); call != nil {
-		(*call)()
+	if cancel := c.cancelReceive.Load(); cancel != nil {
+		(*cancel)()
 	}
 }
 
-// flowMode is how a consumer takes messages. The dispatcher alone changes it.
+// flowMode is how a consumer takes messages. Only the dispatcher changes it.
 //
-//	             the last hundred were never charged
+//	                 a hundred in a row without a crash
 //	flowNoPrefetch ─────────────────────────────────────► flowPrefetch
-//	   ▲  ▲ │   ◄─────────────────────────────────────    │
-//	   │  │ │    a charged message comes                  │ the brake trips, or an outage begins
-//	   │  │ └─► flowIsolated: a suspect comes                │
-//	   │  └──── it has a fate                             │
-//	   └─────── flowPaused ◄────────────────────────────┘
+//	   ▲  ▲ │      ◄─────────────────────────────────────    │
+//	   │  │ │        a message with a crash arrives          │ a pause, the brake or an outage
+//	   │  │ └─► flowIsolated: a suspect arrives              │
+//	   │  └──── it is settled                                │
+//	   └─────── flowPaused ◄─────────────────────────────────┘
 //
-// A message that kills the process takes its neighbours with it: the broker charges everything that was prefetched. So
-// charged messages are not prefetched again, or the next crash would charge them once more. The consumer takes only as
-// many as it can run at once, until it is past the dead process's messages. One charge means little, since a lost
-// connection charges a hundred innocent messages. A message with more than one is a suspect, and runs alone.
+// When a message kills the process, the broker counts a crash for everything that was prefetched. Those messages are
+// not prefetched again, or the next crash would count against them too. The consumer takes only as many as it can run
+// at once, until it is past the dead process's messages. One crash means little, since a lost connection counts one
+// for a hundred innocent messages. A message with more than one is a suspect, and runs alone.
 type flowMode uint8
 
 const (
 	flowNoPrefetch flowMode = iota // Concurrency handlers, and nothing prefetched
 	flowPrefetch                   // Concurrency handlers, and the whole prefetch
-	flowIsolated                   // the suspect at the head of the hand runs next, and nothing beside it
+	flowIsolated                   // the first pending job is a suspect: it runs next, and nothing beside it
 	flowPaused                     // nothing runs but a probe of the brake, and in an outage nothing at all
 )
 
-// modeFor counts a message, and chooses the pace at which it comes in.
+// modeFor shows a job to the crash tracker, and chooses the mode in which it runs.
 func (d *dispatcher) modeFor(j *job) flowMode {
-	charged, enough := d.crashes.observe(j, d.consumer.cfg.Prefetch)
+	crashed, enough := d.crashes.observe(j, d.consumer.cfg.Prefetch)
 	switch {
 	case d.session.singleActive.pauseHandsOver():
-		// A change of pace would hand the queue to the next consumer while handlers still run here. So stay careful.
-	case d.session.caps.Attempts && charged && !d.crashes.survivesRequeue(j):
+		// A mode switch would hand the queue to the next consumer while handlers still run here. So never prefetch.
+	case d.session.caps.Attempts && crashed && !d.crashes.survivesRequeue(j):
 		// It cannot come back with its neighbours. And a pause would spend the last delivery of those behind it in its group.
-	case d.mode == flowPrefetch && charged:
+	case d.mode == flowPrefetch && crashed:
 		return flowNoPrefetch
 	case j.driverFacts.Unstamped && d.session.caps.Stamp:
 		// It goes back with its count, and does not run.
@@ -249,14 +264,14 @@ func (d *dispatcher) modeFor(j *job) flowMode {
 	return d.mode
 }
 
-// switchMode goes on at the pace that the message at the head of the hand calls for. If that pace is careful, the other
-// charged messages go back, so that another crash does not charge them again.
-func (d *dispatcher) switchMode(ctx context.Context, p flowMode) error {
+// switchMode restarts the flow in the mode that the first pending job needs. For flowNoPrefetch it requeues the
+// other messages with a crash, so that the next crash does not count against them too.
+func (d *dispatcher) switchMode(ctx context.Context, mode flowMode) error {
 	if err := d.pauseAndBuffer(ctx); err != nil {
 		return err
 	}
 	switch {
-	case p != flowNoPrefetch:
+	case mode != flowNoPrefetch:
 	case d.session.caps.Attempts:
 		// Going back costs as much as a crash, but they come again at once, and the head only after its lease. The head
 		// runs before the flow starts, or it would have them beside it again.
@@ -269,48 +284,48 @@ func (d *dispatcher) switchMode(ctx context.Context, p flowMode) error {
 	case d.session.canRequeue():
 		d.crashes.requeueCrashed(&d.pending)
 	}
-	return d.startFlow(ctx, p)
+	return d.startFlow(ctx, mode)
 }
 
-// setMode is the only way from one pace to another.
-func (d *dispatcher) setMode(p flowMode) {
-	d.mode = p
-	d.consumer.status.update(func(h *Health) { h.OneAtATime = p == flowIsolated })
+// setMode is the only way to change the mode, so that Health always shows it.
+func (d *dispatcher) setMode(mode flowMode) {
+	d.mode = mode
+	d.consumer.status.update(func(h *Health) { h.OneAtATime = mode == flowIsolated })
 }
 
-// startFlow lets messages come at a pace, unless there is a reason to take none.
-func (d *dispatcher) startFlow(ctx context.Context, p flowMode) error {
+// startFlow starts deliveries in the given mode, unless the consumer is halted.
+func (d *dispatcher) startFlow(ctx context.Context, mode flowMode) error {
 	if d.consumer.halted() {
 		d.setMode(flowPaused)
 		return nil
 	}
-	d.setMode(p)
-	places := d.consumer.cfg.Prefetch
-	if p == flowNoPrefetch {
-		places = d.consumer.cfg.Concurrency
+	d.setMode(mode)
+	prefetch := d.consumer.cfg.Prefetch
+	if mode == flowNoPrefetch {
+		prefetch = d.consumer.cfg.Concurrency
 	}
-	d.consumer.copies.startPrefetch(places)
-	return d.consume(ctx, places)
+	d.consumer.copies.startPrefetch(prefetch)
+	return d.consume(ctx, prefetch)
 }
 
 func (d *dispatcher) consume(ctx context.Context, prefetch int) error {
 	return d.controlFlow(ctx, func(ctx context.Context) error { return d.session.driver.Consume(ctx, prefetch) })
 }
 
-// pauseAndBuffer stops the flow and receives all that was on its way.
+// pauseAndBuffer stops the flow, and adds all deliveries that were in transit to the pending jobs.
 func (d *dispatcher) pauseAndBuffer(ctx context.Context) error {
 	if err := d.controlFlow(ctx, d.session.driver.Pause); err != nil {
 		return err
 	}
 	for {
-		got, err := d.session.driver.Receive(ctx)
+		delivery, err := d.session.driver.Receive(ctx)
 		if errors.Is(err, broker.ErrPaused) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		d.pending = append(d.pending, d.session.newJob(got))
+		d.pending = append(d.pending, d.session.newJob(delivery))
 	}
 }
 
@@ -320,13 +335,13 @@ func (d *dispatcher) controlFlow(ctx context.Context, request func(context.Conte
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	asking, cancel := context.WithCancel(d.consumer.shutdownCtx)
+	requestCtx, cancel := context.WithCancel(d.consumer.shutdownCtx)
 	defer cancel()
 	defer context.AfterFunc(d.session.stopCtx, func() {
-		sleep(asking, requestTimeout)
+		sleep(requestCtx, requestTimeout)
 		cancel()
 	})()
-	if err := request(asking); err != nil {
+	if err := request(requestCtx); err != nil {
 		return err
 	}
 	return ctx.Err()
@@ -345,27 +360,27 @@ func (d *dispatcher) renewPrefetch(ctx context.Context) error {
 	return d.startFlow(ctx, d.mode)
 }
 
-// pendingJobs holds the messages that were received and not let in yet, oldest first.
+// pendingJobs holds the deliveries that were received but not admitted yet, oldest first.
 type pendingJobs []*job
 
-func (h *pendingJobs) pop() *job {
-	j := (*h)[0]
-	(*h)[0] = nil
-	*h = (*h)[1:]
+func (p *pendingJobs) pop() *job {
+	j := (*p)[0]
+	(*p)[0] = nil
+	*p = (*p)[1:]
 	return j
 }
 
-func (h *pendingJobs) pushFront(j *job) { *h = slices.Insert(*h, 0, j) }
+func (p *pendingJobs) pushFront(j *job) { *p = slices.Insert(*p, 0, j) }
 
 // requeueMatching gives back the matching messages, starting at index i.
-func (h *pendingJobs) requeueMatching(i int, match func(*job) bool) {
-	rest := (*h)[i:]
-	*h = slices.Clone((*h)[:i])
+func (p *pendingJobs) requeueMatching(i int, match func(*job) bool) {
+	rest := (*p)[i:]
+	*p = slices.Clone((*p)[:i])
 	for _, j := range rest {
 		if match(j) {
 			j.requeue()
 		} else {
-			*h = append(*h, j)
+			*p = append(*p, j)
 		}
 	}
 }

@@ -107,8 +107,8 @@ func TestStrictIsolationIsBounded(t *testing.T) {
 	})
 }
 
-// On a broker that lends its messages, those of a dead process come back together when their leases end. By then the next
-// process takes its whole prefetch again.
+// On a broker that leases its messages, those of a dead process come back together when their leases end. By then
+// the next process takes its whole prefetch again.
 func TestACrashLoopParksNoNeighboursOnALeaseBroker(t *testing.T) {
 	t.Parallel()
 	for name, ladder := range map[string][]time.Duration{"default": nil, "no retry": holdfast.NoRetry} {
@@ -141,8 +141,8 @@ func TestACrashLoopParksNoNeighboursOnALeaseBroker(t *testing.T) {
 	}
 }
 
-// runLeasingProcess starts a process that does nothing more once it has begun the message "killer". It keeps what it has in hand
-// until endLeases is called.
+// runLeasingProcess starts a process that does nothing more once it has begun the message "killer". It keeps its
+// unacknowledged messages until endLeases is called.
 func runLeasingProcess(t *testing.T, b *membroker.Broker, cfg holdfast.ConsumerConfig) (endLeases func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cfg.Queue = queue

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// runPaused is the dispatcher's work in an outage, in a pause and while the brake is on. Messages in hand go back, and
-// nothing comes but a probe of the brake. The session stays attached.
+// runPaused waits out an outage, a pause or the brake. It requeues the pending jobs, and admits nothing but the
+// brake's probes. The session stays attached.
 func (d *dispatcher) runPaused(ctx context.Context) error {
 	d.resetReceiveCtx(ctx)
 	if d.session.singleActive.pauseHandsOver() {
@@ -24,8 +24,8 @@ func (d *dispatcher) runPaused(ctx context.Context) error {
 	if ready := d.consumer.outage.active(); ready != nil {
 		return d.awaitOutageEnd(ctx, ready)
 	}
-	if over := d.consumer.pause.active(); over != nil {
-		_, err := d.awaitResume(ctx, over, 0)
+	if resumed := d.consumer.pause.active(); resumed != nil {
+		_, err := d.awaitResume(ctx, resumed, 0)
 		return err
 	}
 	released := d.consumer.brake.active()
@@ -39,7 +39,7 @@ func (d *dispatcher) runPaused(ctx context.Context) error {
 	return d.probeBrake(ctx, released)
 }
 
-// requeuePending stops the flow and gives back all messages in hand.
+// requeuePending stops the flow and requeues all pending jobs.
 func (d *dispatcher) requeuePending(ctx context.Context) error {
 	if err := d.pauseAndBuffer(ctx); err != nil {
 		return err
@@ -50,24 +50,24 @@ func (d *dispatcher) requeuePending(ctx context.Context) error {
 	return nil
 }
 
-// awaitResume waits until over is closed or somebody nudges, or until probe has passed, if it is not 0. It reports whether the
-// probe is due.
-func (d *dispatcher) awaitResume(ctx context.Context, over <-chan struct{}, probe time.Duration) (due bool, err error) {
+// awaitResume waits until resumed is closed or the dispatcher is woken, or until probe has passed, if it is not 0.
+// It reports whether the probe is due.
+func (d *dispatcher) awaitResume(ctx context.Context, resumed <-chan struct{}, probe time.Duration) (due bool, err error) {
 	var probes <-chan time.Time
 	if probe > 0 {
 		t := time.NewTimer(probe)
 		defer t.Stop()
 		probes = t.C
 	}
-	lonely, stop := d.queueExpiryTicker()
+	keepAlive, stop := d.queueExpiryTicker()
 	defer stop()
 	for {
 		select {
-		case <-over:
+		case <-resumed:
 			return false, nil
 		case <-probes:
 			return true, nil
-		case <-lonely:
+		case <-keepAlive:
 			if err := d.keepQueueAlive(ctx); err != nil {
 				return false, err
 			}
@@ -79,8 +79,8 @@ func (d *dispatcher) awaitResume(ctx context.Context, over <-chan struct{}, prob
 	}
 }
 
-// queueExpiryTicker ticks for a consumer that stands still on a queue that the broker deletes when
-// nobody consumes it.
+// queueExpiryTicker ticks when a halted consumer must call keepQueueAlive. It never ticks for a queue that does
+// not expire.
 func (d *dispatcher) queueExpiryTicker() (ticks <-chan time.Time, stop func()) {
 	if d.session.caps.Expires == 0 {
 		return nil, func() {}
@@ -89,8 +89,8 @@ func (d *dispatcher) queueExpiryTicker() (ticks <-chan time.Time, stop func()) {
 	return t.C, t.Stop
 }
 
-// keepQueueAlive consumes for a moment, and gives back what came. That can cost a message its place, so where a pause must keep the
-// order, the driver is asked for another way first.
+// keepQueueAlive consumes for a moment, and gives back what came. That can cost a message its position, so where a
+// pause must keep the order, the driver is asked for another way first.
 func (d *dispatcher) keepQueueAlive(ctx context.Context) error {
 	if r, can := d.session.driver.(broker.Renewer); can && d.session.singleActive.keepsOrder() {
 		if err := r.Renew(ctx); !errors.Is(err, broker.ErrUnsupported) {
@@ -109,14 +109,14 @@ func (d *dispatcher) probeBrake(ctx context.Context, released <-chan struct{}) e
 	if err := d.consume(ctx, 1); err != nil {
 		return err
 	}
-	got, err := d.session.driver.Receive(d.receiveCtx)
+	delivery, err := d.session.driver.Receive(d.receiveCtx)
 	if err != nil && d.receiveCtx.Err() != nil {
 		return ctx.Err() // the brake was released, or the consumer paused
 	}
 	if err != nil {
 		return err
 	}
-	j := d.session.newJob(got)
+	j := d.session.newJob(delivery)
 	if !d.session.singleActive.pauseHandsOver() {
 		err = d.controlFlow(ctx, d.session.driver.Pause)
 	}
@@ -124,7 +124,7 @@ func (d *dispatcher) probeBrake(ctx context.Context, released <-chan struct{}) e
 		d.session.abandon(1)
 		return err
 	}
-	d.consumer.brake.setProbe(got.Message())
+	d.consumer.brake.setProbe(delivery.Message())
 	if err := d.admitAndRun(ctx, j); err != nil {
 		return err
 	}

@@ -324,7 +324,7 @@ func TestAPauseOfAQueueThatExpires(t *testing.T) {
 	})
 }
 
-// A message that waits in rounds comes by the consumer after each of them. Here it is in hand, behind a slow one.
+// A message that waits in rounds comes by the consumer after each of them. Here it is pending, behind a slow one.
 func TestALongRetryAfterSurvivesInterruptions(t *testing.T) {
 	t.Parallel()
 	for name, opts := range crashCountingBrokers {

@@ -83,16 +83,16 @@ func (d *dispatcher) runLastDelivery() bool {
 	return true
 }
 
-// receiveInTransit receives the message that the broker is sending, if there is one. A copy that is stored meanwhile draws a
-// message, so the wait then begins again.
+// receiveInTransit receives the message that the broker is sending, if there is one. Each copy that is stored
+// meanwhile lets the broker send another message, so the wait then starts again.
 func (d *dispatcher) receiveInTransit(ctx context.Context) *job {
 	for {
 		before := d.consumer.copies.count()
 		waiting, cancel := context.WithTimeout(ctx, inTransitWait)
-		got, err := d.session.driver.Receive(waiting)
+		delivery, err := d.session.driver.Receive(waiting)
 		cancel()
 		if err == nil {
-			return d.session.newJob(got)
+			return d.session.newJob(delivery)
 		}
 		if d.consumer.copies.count() >= before {
 			return nil

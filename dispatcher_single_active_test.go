@@ -196,7 +196,8 @@ func (d slowCopiesDelivery) Settle(s broker.Settlement, done func(error)) {
 	})
 }
 
-// TestSingleActiveLateConfirm: a copy that is confirmed just before the consumer makes room draws one more message.
+// TestSingleActiveLateConfirm: a copy that is confirmed just before the consumer makes room lets the broker send
+// one more message.
 func TestSingleActiveLateConfirm(t *testing.T) {
 	t.Parallel()
 	for takes := 1025 * time.Millisecond; takes < 3*time.Second; takes += 50 * time.Millisecond {
@@ -223,7 +224,7 @@ func TestSingleActiveLateConfirm(t *testing.T) {
 	}
 }
 
-// TestSingleActiveLateConfirmAtStop: the message that it draws must run here. If it went back, the next consumer
+// TestSingleActiveLateConfirmAtStop: the message that follows it must run here. If it went back, the next consumer
 // would overtake it.
 func TestSingleActiveLateConfirmAtStop(t *testing.T) {
 	t.Parallel()

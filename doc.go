@@ -15,12 +15,11 @@
 //
 // # Verdicts
 //
-// An error can carry a verdict, which says what happens to the message. An error
-// without one sends the message down the ladder of the [Policy]: it waits outside the
-// process, longer each time, and is parked when the ladder is spent. [Hold] says that
-// nothing is wrong with the message. It comes back by itself and spends no attempt.
-// [Await] says the same of all messages: the consumer stands still until the thing that
-// they need answers. [Park] keeps the message for a person at once. [Discard] drops it.
+// An error can carry a verdict, which says what happens to the message. An error without one retries the message
+// on the backoff schedule of the [Policy]: it waits outside the process, longer each time, and is parked after the
+// last attempt. [Hold] says that nothing is wrong with the message. It comes back by itself and spends no attempt.
+// [Await] says the same of all messages: the consumer takes none until their dependency answers. [Park] keeps the
+// message for a person at once. [Discard] drops it.
 //
 // # What is promised
 //

@@ -14,7 +14,7 @@ import (
 
 var errBillingDown = errors.New("billing is down")
 
-// order is what the examples' messages carry.
+// order is the body of the examples' messages.
 type order struct {
 	ID     int
 	Amount float64

@@ -47,9 +47,8 @@ type Health struct {
 	// wait, the others go on.
 	Blocked string `json:"blocked,omitempty"`
 
-	// Stuck is how many messages cannot be settled for now, because the broker accepts
-	// no copies of them. StuckErr is the broker's reason. Full is true if they take up
-	// every place, so that nothing else can arrive.
+	// Stuck is how many messages cannot be settled for now, because the broker accepts no copies of them. StuckErr is
+	// the broker's reason. Full is true if they fill the whole prefetch, so that nothing else can arrive.
 	Stuck    int    `json:"stuck,omitempty"`
 	StuckErr string `json:"stuck_error,omitempty"`
 	Full     bool   `json:"full,omitempty"`
@@ -72,7 +71,7 @@ type Health struct {
 	Outage      string    `json:"outage,omitempty"`
 	OutageSince time.Time `json:"outage_since,omitzero"`
 
-	// TurnAt is when the consumer's own loop last ran: about every 15 s while it is
+	// TurnAt is a heartbeat. It is when the consumer's own loop last ran: about every 15 s while it is
 	// attached, and less often while it cannot connect.
 	TurnAt time.Time `json:"turn_at,omitzero"`
 
@@ -143,7 +142,7 @@ func (h Health) hanging(now time.Time) bool {
 	}
 }
 
-// healthState is the part of Health that is not counts.
+// healthState guards the part of Health that the session reports.
 type healthState struct {
 	mu       sync.Mutex
 	health   Health
@@ -187,13 +186,13 @@ func (s *healthState) snapshot() Health {
 	return s.health
 }
 
-// Books are a consumer's counts since it was made. They balance at any time:
+// Books are a consumer's delivery counters since it was made. They balance at any time:
 //
 //	Received = Done + Delayed + Held + Parked + Discarded + Released + InFlight
 type Books struct {
 	Received  int64 `json:"received"`  // deliveries from the broker
 	Done      int64 `json:"done"`      // the handler succeeded
-	Delayed   int64 `json:"delayed"`   // copies waiting on a rung
+	Delayed   int64 `json:"delayed"`   // copies waiting in a delay queue
 	Held      int64 `json:"held"`      // copies waiting in a hold
 	Parked    int64 `json:"parked"`    // copies kept for a person
 	Discarded int64 `json:"discarded"` // dropped on purpose
@@ -201,13 +200,13 @@ type Books struct {
 	InFlight  int64 `json:"in_flight"` // not settled yet
 }
 
-// Balanced reports whether the books balance. Books that a consumer returned
-// always do.
+// Balanced reports whether the counters add up. Those that a consumer returns always do.
 func (b Books) Balanced() bool {
 	return b.Received == b.Done+b.Delayed+b.Held+b.Parked+b.Discarded+b.Released+b.InFlight
 }
 
-// deliveryCounts keeps the books. It uses one lock instead of an atomic per count, so that readers always see them balance.
+// deliveryCounts guards the consumer's counters. It uses one lock instead of an atomic per counter, so that
+// readers always see them add up.
 type deliveryCounts struct {
 	mu     sync.Mutex
 	counts Books
@@ -218,40 +217,40 @@ type deliveryCounts struct {
 	waiters []inFlightWaiter
 }
 
-// inFlightWaiter waits until the number of deliveries in flight is down to most.
+// inFlightWaiter waits until at most limit deliveries are in flight.
 type inFlightWaiter struct {
 	limit   int64
 	reached chan struct{}
 }
 
-func (l *deliveryCounts) addReceived() {
-	l.mu.Lock()
-	l.counts.Received++
-	l.counts.InFlight++
-	l.mu.Unlock()
+func (c *deliveryCounts) addReceived() {
+	c.mu.Lock()
+	c.counts.Received++
+	c.counts.InFlight++
+	c.mu.Unlock()
 }
 
-func (l *deliveryCounts) addSettled(f broker.Fate) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.counts.InFlight--
-	*l.counts.counterFor(f)++
-	l.wakeLocked()
+func (c *deliveryCounts) addSettled(f broker.Fate) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.counts.InFlight--
+	*c.counts.counterFor(f)++
+	c.wakeLocked()
 }
 
-// recheckWaiters checks the waiters again. Call it when aside may have grown.
-func (l *deliveryCounts) recheckWaiters() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.wakeLocked()
+// recheckWaiters checks the waiters again. Call it when stuckCopies may have grown.
+func (c *deliveryCounts) recheckWaiters() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.wakeLocked()
 }
 
-func (l *deliveryCounts) wakeLocked() {
-	if len(l.waiters) == 0 {
+func (c *deliveryCounts) wakeLocked() {
+	if len(c.waiters) == 0 {
 		return
 	}
-	awaited := l.counts.InFlight - int64(l.stuckCopies())
-	l.waiters = slices.DeleteFunc(l.waiters, func(w inFlightWaiter) bool {
+	awaited := c.counts.InFlight - int64(c.stuckCopies())
+	c.waiters = slices.DeleteFunc(c.waiters, func(w inFlightWaiter) bool {
 		if awaited > w.limit {
 			return false
 		}
@@ -277,19 +276,19 @@ func (b *Books) counterFor(f broker.Fate) *int64 {
 	}
 }
 
-func (l *deliveryCounts) snapshot() Books {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.counts
+func (c *deliveryCounts) snapshot() Books {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.counts
 }
 
 // whenInFlightAtMost returns a channel that is closed when at most n deliveries are in flight, not counting those that wait for the
 // broker to accept copies again.
-func (l *deliveryCounts) whenInFlightAtMost(n int64) <-chan struct{} {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (c *deliveryCounts) whenInFlightAtMost(n int64) <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	idle := make(chan struct{})
-	l.waiters = append(l.waiters, inFlightWaiter{n, idle})
-	l.wakeLocked()
+	c.waiters = append(c.waiters, inFlightWaiter{n, idle})
+	c.wakeLocked()
 	return idle
 }

@@ -10,35 +10,43 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// job is one delivery on its way: received, run, settled.
+// job is one delivery, from its receipt until it is settled.
+//
+// It has no lock, because one goroutine owns it at a time: the dispatcher, then the handler's goroutine, then the
+// driver's callback, which may pass it on to retry the settlement. If the handler does not return, enforceTimeouts or
+// forceStop takes the job over through its handlerSlot.
 type job struct {
-	session      *consumerSession
-	delivery     broker.Delivery
-	driverFacts  broker.Facts
+	// Set on receipt, and read-only afterwards.
+	session     *consumerSession
+	delivery    broker.Delivery
+	driverFacts broker.Facts
+
+	// Updated by the current owner.
 	input        decisionInput
 	decision     decision
 	cause        error
 	retryAfter   time.Duration // the delay from RetryAfter, or what is left of it
 	reply        *Reply
-	slotWait     time.Duration // how long it waited for the handlers of an earlier session
-	took         time.Duration
-	refusals     int
-	brakeCounted bool // the brake has counted it
-	keepPending  bool // it is not sent back for its charges: see [suspicion.thin]
+	took         time.Duration // duration of the last handler call
+	span         Span          // nil if the attempt is not traced
+	settleStart  time.Time     // when the settlement went to the driver
+	copyStart    time.Time     // when it began to wait for its copy, or zero
+	captureID    string
+	refusals     int  // how often the broker has refused the settlement
+	brakeCounted bool // the brake counts a job only once
 
-	settleStart time.Time // when the fate went to the driver
-	copyStart   time.Time // when it began to wait for its copy, or zero
-	captureID   string
-	span        Span // nil if the attempt is not traced
-
-	wake func() // lets the dispatcher go on; nil unless it waits for the handler on another goroutine
+	// Set by the dispatcher before the handler starts.
+	keepPending bool          // do not requeue it for its crashes: see [crashTracker.requeueCrashed]
+	slotWait    time.Duration // how long it waited for the handlers of an earlier session
+	wake        func()        // unblocks the dispatcher; nil unless that waits for the handler on another goroutine
 }
 
-func (s *consumerSession) newJob(got broker.Delivery) *job {
+// newJob counts a delivery as received, and gathers the facts for deciding its fate.
+func (s *consumerSession) newJob(delivery broker.Delivery) *job {
 	s.consumer.counts.addReceived()
-	j := &job{session: s, delivery: got, driverFacts: got.Facts()}
-	m := got.Message()
-	// A message with our capture was delivered before, whatever the broker says.
+	j := &job{session: s, delivery: delivery, driverFacts: delivery.Facts()}
+	m := delivery.Message()
+	// A message with our failure headers was delivered before, whatever the broker says.
 	m.Redelivered = m.Redelivered || j.driverFacts.Redelivered || j.driverFacts.Crashes > 0 || j.driverFacts.Capture != nil
 	if err := j.driverFacts.CaptureErr; err != nil {
 		s.consumer.emitBadCapture(m, err)
@@ -49,22 +57,22 @@ func (s *consumerSession) newJob(got broker.Delivery) *job {
 }
 
 // run calls the handler until there is a fate, and settles.
-func (j *job) run(place *handlerSlot) {
+func (j *job) run(slot *handlerSlot) {
 	s, returned := j.session, false
 	defer func() {
 		if !returned {
-			j.handleGoexit(place)
+			j.handleGoexit(slot)
 		}
 	}()
-	ctx := j.startSpan(place.context(s.consumer.handlerCtx))
+	ctx := j.startSpan(slot.context(s.consumer.handlerCtx))
 	for j.input.try = 1; ; j.input.try++ {
-		late, left := j.try(ctx, place)
-		if left {
+		timedOut, abandoned := j.try(ctx, slot)
+		if abandoned {
 			returned = true
 			return // its message is already settled, and its slot was replaced
 		}
-		j.input.outOfTime = j.cause != nil && place.attemptExceeds(s.consumer.timeouts.attemptLimit())
-		if j.decision = j.decide(late); !j.decision.run {
+		j.input.outOfTime = j.cause != nil && slot.attemptExceeds(s.consumer.timeouts.attemptLimit())
+		if j.decision = j.decide(timedOut); !j.decision.run {
 			break
 		}
 		wait := j.decision.wait + rand.N(100*time.Millisecond)
@@ -74,8 +82,8 @@ func (j *job) run(place *handlerSlot) {
 			j.decision = decide(s.policy, j.input, handlerResult{})
 			break
 		}
-		if late {
-			ctx = place.retryContext(ctx, s.consumer.handlerCtx)
+		if timedOut {
+			ctx = slot.retryContext(ctx, s.consumer.handlerCtx)
 		}
 	}
 	returned = true
@@ -83,17 +91,17 @@ func (j *job) run(place *handlerSlot) {
 		s.pauseFlow()
 	}
 	j.settle()
-	s.consumer.slots.free <- place
+	s.consumer.slots.free <- slot
 }
 
-// try calls the handler once. late means that it timed out. left means that it overran so far that its message was
-// settled without it.
-func (j *job) try(ctx context.Context, place *handlerSlot) (late, left bool) {
+// try calls the handler once. abandoned means that it overran its timeout so far that its message was settled
+// without it.
+func (j *job) try(ctx context.Context, slot *handlerSlot) (timedOut, abandoned bool) {
 	m := j.delivery.Message()
 	m.Try = j.input.try
-	place.begin(j)
+	slot.begin(j)
 	reply, err := callHandler(ctx, j.session.consumer.handler, m)
-	state, took := place.end()
+	state, took := slot.end()
 	if state == callAbandoned {
 		return false, true
 	}
@@ -112,27 +120,27 @@ func callHandler(ctx context.Context, handle replyHandler, m *Message) (reply *R
 }
 
 // decide decides what becomes of a message whose handler has returned.
-func (j *job) decide(late bool) decision {
+func (j *job) decide(timedOut bool) decision {
 	s := j.session
 	if j.cause == nil {
 		return decide(s.policy, j.input, handlerResult{kind: kindDone})
 	}
 	j.input.stopping = s.consumer.handlerCtx.Err() != nil
-	r := j.classify(j.cause, late)
+	r := j.classify(j.cause, timedOut)
 	if r.kind == kindAwait && !j.input.stopping && !s.consumer.confirmOutage(j.redactError(j.cause), r.ready) {
-		r = j.classify(r.failure, late)
+		r = j.classify(r.failure, timedOut)
 		r.dependencyUp = true
 	}
 	j.retryAfter = r.after
 	return decide(s.policy, j.input, r)
 }
 
-// classify reads the verdict of a failure. A handler that was late is not classified: its error comes from our deadline,
-// not from a dependency.
-func (j *job) classify(err error, late bool) handlerResult {
+// classify reads the verdict of a failure. A handler that timed out is not classified: its error comes from our
+// deadline, not from a dependency.
+func (j *job) classify(err error, timedOut bool) handlerResult {
 	c := j.session.consumer
 	classify := c.cfg.Policy.Classify
-	if late {
+	if timedOut {
 		classify = nil
 	}
 	r := classifyError(err, classify)
@@ -197,11 +205,11 @@ func (j *job) mustPauseBeforeSettle() bool {
 var errGoexit = errors.New("the handler ended its goroutine instead of returning (runtime.Goexit, as a test's FailNow does)")
 
 // handleGoexit settles a delivery whose handler ended its goroutine, which is ours too.
-func (j *job) handleGoexit(place *handlerSlot) {
-	if state, _ := place.end(); state == callAbandoned {
+func (j *job) handleGoexit(slot *handlerSlot) {
+	if state, _ := slot.end(); state == callAbandoned {
 		return
 	}
-	j.session.consumer.slots.free <- place
+	j.session.consumer.slots.free <- slot
 	j.failLostHandler(errGoexit)
 }
 
@@ -221,14 +229,14 @@ func (j *job) failLostHandler(err error) {
 	j.cause, j.input.try = err, s.policy.Tries
 	j.decision = decide(s.policy, j.input, handlerResult{kind: kindRetry})
 	awaited := j.wake != nil
-	inPlace := cap(s.consumer.slots.free) == 1 && !awaited
-	if s.singleActive.pauseHandsOver() && (inPlace || awaited && s.singleActive.handOverDue(s.stopCtx)) {
+	onDispatcher := cap(s.consumer.slots.free) == 1 && !awaited
+	if s.singleActive.pauseHandsOver() && (onDispatcher || awaited && s.singleActive.handOverDue(s.stopCtx)) {
 		s.pauseFlow()
 	}
 	j.settle()
 	if awaited {
 		j.wake()
-	} else if inPlace {
+	} else if onDispatcher {
 		s.consumer.dispatcherLost.Store(true)
 		s.fail(err)
 	}

@@ -8,9 +8,10 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// pendingCopies counts the messages that wait for the broker to store their copies. That normally takes a moment. When the
-// broker accepts no copies (a memory or disk alarm, a missing parking place), each message occupies a place in the
-// prefetch. The dispatcher then makes room, so that messages that need no copy keep flowing.
+// pendingCopies counts the messages that wait for the broker to store their copies. That normally takes a moment.
+// When the broker accepts no copies (a memory or disk alarm, a missing parked queue), these messages fill the
+// prefetch. The dispatcher then renews the prefetch, so that messages that need no copy keep flowing. mu guards
+// all fields.
 type pendingCopies struct {
 	mu             sync.Mutex
 	waiting        int    // handed over to the driver, or refused and to be tried again
@@ -18,17 +19,17 @@ type pendingCopies struct {
 	refused        int    // those of them that the broker refused
 	lastRefusal    string // the reason for the last refusal
 	prefetch       int    // size of the current prefetch
-	carriedOver    int    // waiting since an earlier prefetch; they occupy no places
+	carriedOver    int    // waiting since an earlier prefetch; they do not count against this one
 	blocked        bool   // the broker said that it takes none
-	waitingAtPoll  int    // how many were waiting at the last look
+	waitingAtPoll  int    // how many were waiting at the last poll
 	endedSincePoll int    // how many have ended since then
-	stalled        bool   // none ended between two looks
+	stalled        bool   // none ended between two polls
 
 	longestWait time.Duration // the longest wait in this session
 }
 
 // maxCopies and maxCopyBytes bound what a consumer keeps in memory for a broker
-// that takes no copies. Beyond them it stands still and is not ready.
+// that takes no copies. Beyond them it takes no more messages and is not ready.
 const (
 	maxCopies    = 1000
 	maxCopyBytes = 64 << 20
@@ -96,7 +97,7 @@ func (c *pendingCopies) brokerAccepts() bool {
 	return !c.blocked
 }
 
-// poll is called once a second.
+// poll detects whether the copies have stalled. It is called once a second.
 func (c *pendingCopies) poll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -123,10 +124,10 @@ func (c *pendingCopies) notWorthWaiting() int {
 }
 
 // startPrefetch records the start of a new prefetch. Messages that are already waiting do not count against it.
-func (c *pendingCopies) startPrefetch(places int) {
+func (c *pendingCopies) startPrefetch(prefetch int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.prefetch, c.carriedOver = places, c.waiting
+	c.prefetch, c.carriedOver = prefetch, c.waiting
 }
 
 // health says how many messages wait for a broker that takes no copies, why, and
@@ -162,8 +163,9 @@ func (c *pendingCopies) crowdPrefetch() bool {
 	return 2*(c.stuckLocked()-c.carriedOver) > c.prefetch && c.waiting < maxCopies+c.prefetch && c.bytes < maxCopyBytes
 }
 
-// bypassStuckCopies wakes the waiters that need not wait for stuck copies. It also wakes the dispatcher if those copies crowd its
-// prefetch, unless it is halted. A halted dispatcher has no room to make, and each nudge would restart its timers.
+// bypassStuckCopies wakes the waiters that need not wait for stuck copies. It also wakes the dispatcher if those
+// copies crowd its prefetch, unless it is halted. A halted dispatcher has no prefetch to renew, and each wake-up
+// would restart its timers.
 func (s *consumerSession) bypassStuckCopies() {
 	s.consumer.counts.recheckWaiters()
 	if s.consumer.copies.crowdPrefetch() && !s.consumer.halted() {
@@ -171,12 +173,12 @@ func (s *consumerSession) bypassStuckCopies() {
 	}
 }
 
-// pendingRequeues are the messages of one queue that go back to it by a copy, from all consumers of this process. The copy can
-// reach any of them at once. If it crashed the process before its original was acknowledged, the message would double
-// with each crash. So no handler starts in the meantime.
+// pendingRequeues counts the messages of one queue that are being requeued as a copy, by all consumers of this
+// process. The copy can reach any of them at once. If it crashed the process before its original was acknowledged,
+// the message would double with each crash. So no handler starts in the meantime.
 //
-// Where the broker's counter is the attempt, a plain release is a return, too. If a handler crashed the process before the
-// broker had heard of the release, both messages would come back together after their lease.
+// Where the broker's counter is the attempt, a plain release counts here, too. If a handler crashed the process
+// before the broker had heard of the release, both messages would come back together after their lease.
 type pendingRequeues struct {
 	mu        sync.Mutex
 	count     int
@@ -184,7 +186,7 @@ type pendingRequeues struct {
 	drained   chan struct{} // closed when there are none any more
 }
 
-// isTrackedRequeue reports whether the job's settlement counts among the returns.
+// isTrackedRequeue reports whether the job's settlement counts among the pendingRequeues.
 func (j *job) isTrackedRequeue() bool {
 	return j.decision.fate == broker.FateRelease && (j.decision.stamped || j.input.brokerCounts)
 }
@@ -209,9 +211,9 @@ func (r *pendingRequeues) end() {
 	}
 }
 
-// wait returns a channel that is closed when no returns are left, and how long to wait for it. The limit keeps callers
-// from waiting for a broker that stores nothing.
-func (r *pendingRequeues) wait() (none <-chan struct{}, most time.Duration) {
+// wait returns a channel that is closed when no requeues are left, and how long to wait for it. The limit keeps
+// callers from waiting for a broker that stores nothing.
+func (r *pendingRequeues) wait() (drained <-chan struct{}, limit time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.count == 0 {
@@ -223,13 +225,13 @@ func (r *pendingRequeues) wait() (none <-chan struct{}, most time.Duration) {
 // awaitRequeues waits until no message of this queue is on its way back.
 func (d *dispatcher) awaitRequeues(ctx context.Context) error {
 	for d.consumer.copies.brokerAccepts() {
-		none, most := d.consumer.requeues.wait()
-		if most <= 0 {
+		drained, limit := d.consumer.requeues.wait()
+		if limit <= 0 {
 			return nil
 		}
 		select {
-		case <-none:
-		case <-time.After(most):
+		case <-drained:
+		case <-time.After(limit):
 		case <-d.session.driver.Done():
 			return d.session.driver.Err()
 		case <-ctx.Done():

@@ -2,7 +2,7 @@ package holdfast
 
 import "testing"
 
-// A copy that is on its way just when somebody looks is not one that the broker does not take.
+// A copy that happens to be in flight during a poll is not stalled.
 func TestStalledCopies(t *testing.T) {
 	t.Parallel()
 	c := &pendingCopies{}

@@ -64,17 +64,16 @@ func (j *job) onSettled(err error) {
 	}
 }
 
-// recordFate writes the fate of a message into the books. Nothing waits for it any
-// more.
+// recordFate updates the counters. After that, the message is no longer in flight.
 func (j *job) recordFate(fate broker.Fate) {
-	s := j.session
+	c := j.session.consumer
 	if !j.copyStart.IsZero() {
-		s.consumer.copies.end(len(j.delivery.Message().Body), time.Since(j.copyStart))
+		c.copies.end(len(j.delivery.Message().Body), time.Since(j.copyStart))
 	}
 	if j.refusals > 0 {
-		s.consumer.copies.removeRefused()
+		c.copies.removeRefused()
 	}
-	s.consumer.counts.addSettled(fate)
+	c.counts.addSettled(fate)
 }
 
 // settleWithoutHandler settles a delivery that the handler does not see.
@@ -88,7 +87,7 @@ func (j *job) settleWithoutHandler() {
 	j.settle()
 }
 
-// requeue gives a message back without a charge.
+// requeue returns a message to its queue, if possible without counting a delivery.
 func (j *job) requeue() {
 	j.decision = decideRequeue(j.input)
 	j.settle()
@@ -128,7 +127,7 @@ func (j *job) settleFallback(err error) {
 // retrySettle retries a settlement that the broker refused, for as long as the session lasts. The delivery is kept
 // meanwhile.
 //
-// Ending the session instead would charge a crash to every innocent neighbour
+// Ending the session instead would count a crash for every innocent neighbour
 // on brokers that count connection ends, once for each try.
 func (j *job) retrySettle(err error) {
 	s := j.session
@@ -166,7 +165,7 @@ var fateEvents = [...]EventKind{
 	broker.FatePark: EventParked, broker.FateDiscard: EventDiscarded, broker.FateRelease: EventReleased,
 }
 
-// fateKeepsCopy are the fates of a message that a person may look for.
+// fateKeepsCopy marks the fates that leave a copy, which a person may search for.
 var fateKeepsCopy = [len(fateEvents)]bool{broker.FateDelay: true, broker.FateHold: true, broker.FatePark: true}
 
 func (j *job) emitFate() {
@@ -185,7 +184,7 @@ func (j *job) emitFate() {
 	j.endSpan(ev)
 }
 
-// maxWatched bounds the name of a watched copy: a producer may have chosen it, and news repeats it.
+// maxWatched bounds the name of a watched copy: a producer may have chosen it, and each outcome report repeats it.
 const maxWatched = 1 << 10
 
 // reportReplayOutcome reports what became of a replayed message, if its replayer waits for that or has asked for a receipt.
@@ -200,9 +199,9 @@ func (j *job) reportReplayOutcome() {
 			teller.Tell(replay, j.replayOutcome(watched))
 		}
 	}
-	if box, replay, wanted := broker.WantsReceipt(headers); wanted {
+	if receiptQueue, replay, wanted := broker.WantsReceipt(headers); wanted {
 		if receipter, can := j.session.driver.(broker.Receipter); can {
-			receipter.Receipt(box, j.replayOutcome(replay))
+			receipter.Receipt(receiptQueue, j.replayOutcome(replay))
 		}
 	}
 }

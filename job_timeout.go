@@ -36,8 +36,9 @@ func (c *Consumer) handlerTimeout() time.Duration {
 	return c.cfg.Policy.Timeout
 }
 
-// A handlerSlot is a place for one running handler. There are Concurrency of them, over
-// all sessions: a handler that outlives its session still counts.
+// handlerSlot is the permit to run one handler, and tracks that call's timeout. There are Concurrency slots across
+// all sessions: a handler that outlives its session still counts. The handler's goroutine shares the slot with
+// enforceTimeouts and Run's goroutine, under mu.
 type handlerSlot struct {
 	mu          sync.Mutex
 	state       callState
@@ -64,20 +65,20 @@ const (
 	callAbandoned           // it did not return: its message was settled without it, and another has its slot
 )
 
-// context returns the handler's context, or its parent if there is a tracer. work is the context of all handlers.
-func (s *handlerSlot) context(work context.Context) context.Context {
+// context returns the handler's context, or its parent if there is a tracer.
+func (s *handlerSlot) context(handlerCtx context.Context) context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx == nil || s.ctx.Err() != nil {
-		s.ctx, s.cancel = context.WithCancelCause(memo.With(work, &s.memo))
+		s.ctx, s.cancel = context.WithCancelCause(memo.With(handlerCtx, &s.memo))
 	}
 	return s.ctx
 }
 
 // retryContext returns the context for another try after ctx was cancelled. It keeps the tracer's values from ctx, and ends with
 // the slot's next context.
-func (s *handlerSlot) retryContext(ctx, work context.Context) context.Context {
-	next := s.context(work)
+func (s *handlerSlot) retryContext(ctx, handlerCtx context.Context) context.Context {
+	next := s.context(handlerCtx)
 	ctx, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	context.AfterFunc(next, func() { end(context.Cause(next)) })
 	return ctx
@@ -121,13 +122,13 @@ func (s *handlerSlot) abandon() *job {
 	return s.job
 }
 
-// checkTimeout ends the context of a call that takes longer than limit, or whose attempt takes longer than
-// whole, unless that is 0. When the handler does not return then, check gives up on it and returns its job.
-func (s *handlerSlot) checkTimeout(now time.Time, limit, whole time.Duration) *job {
+// checkTimeout cancels a call that takes longer than limit, or whose attempt takes longer than attemptLimit,
+// unless that is 0. If the handler still does not return, it abandons the call and returns its job.
+func (s *handlerSlot) checkTimeout(now time.Time, limit, attemptLimit time.Duration) *job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if whole > 0 {
-		limit = min(limit, max(whole-s.spent, 0))
+	if attemptLimit > 0 {
+		limit = min(limit, max(attemptLimit-s.spent, 0))
 	}
 	took := now.Sub(s.began)
 	switch {
@@ -143,7 +144,7 @@ func (s *handlerSlot) checkTimeout(now time.Time, limit, whole time.Duration) *j
 
 // elapsed is how long the handler has run in all tries of this attempt, and how long its message has waited for the
 // handlers of an earlier session. Both are 0 if no handler runs.
-func (s *handlerSlot) elapsed(now time.Time) (ran, behind time.Duration) {
+func (s *handlerSlot) elapsed(now time.Time) (ran, slotWait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.state == callNone || s.state == callAbandoned {
@@ -152,17 +153,17 @@ func (s *handlerSlot) elapsed(now time.Time) (ran, behind time.Duration) {
 	return s.spent + now.Sub(s.began), s.job.slotWait
 }
 
-// attemptExceeds reports whether the attempt has taken whole or longer, unless that is 0.
-func (s *handlerSlot) attemptExceeds(whole time.Duration) bool {
+// attemptExceeds reports whether the attempt has taken attemptLimit or longer, unless that is 0.
+func (s *handlerSlot) attemptExceeds(attemptLimit time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return whole > 0 && s.spent+time.Since(s.began) >= whole
+	return attemptLimit > 0 && s.spent+time.Since(s.began) >= attemptLimit
 }
 
 // abandonAfter is how long a handler gets to return after its context has ended.
 const abandonAfter = 2 * time.Second
 
-// slotPool are the slots of one consumer.
+// slotPool holds the handler slots of one consumer.
 type slotPool struct {
 	free chan *handlerSlot
 
@@ -183,32 +184,32 @@ func (s *slotPool) busy() int { return cap(s.free) - len(s.free) }
 
 // activeCalls counts the handlers that have not returned in time. A slot is busy for longer: until the driver has its message.
 func (s *slotPool) activeCalls() (n int) {
-	for _, one := range s.list() {
-		one.mu.Lock()
-		if one.state != callNone {
+	for _, slot := range s.list() {
+		slot.mu.Lock()
+		if slot.state != callNone {
 			n++
 		}
-		one.mu.Unlock()
+		slot.mu.Unlock()
 	}
 	return n
 }
 
 // longestElapsed is [slot.running] for the message that has been here longest.
-func (s *slotPool) longestElapsed() (ran, behind time.Duration) {
+func (s *slotPool) longestElapsed() (ran, slotWait time.Duration) {
 	now := time.Now()
-	for _, one := range s.list() {
-		if r, b := one.elapsed(now); r+b > ran+behind {
-			ran, behind = r, b
+	for _, slot := range s.list() {
+		if r, b := slot.elapsed(now); r+b > ran+slotWait {
+			ran, slotWait = r, b
 		}
 	}
-	return ran, behind
+	return ran, slotWait
 }
 
 // countRunningFor counts the handlers that have run for at least d.
 func (s *slotPool) countRunningFor(d time.Duration) (n int) {
 	now := time.Now()
-	for _, one := range s.list() {
-		if ran, _ := one.elapsed(now); ran >= d {
+	for _, slot := range s.list() {
+		if ran, _ := slot.elapsed(now); ran >= d {
 			n++
 		}
 	}
@@ -216,14 +217,14 @@ func (s *slotPool) countRunningFor(d time.Duration) (n int) {
 }
 
 // avgDuration is the average duration of a call.
-func (s *slotPool) avgDuration() (usual time.Duration) {
+func (s *slotPool) avgDuration() (avg time.Duration) {
 	list := s.list()
-	for _, one := range list {
-		one.mu.Lock()
-		usual += one.avgDuration
-		one.mu.Unlock()
+	for _, slot := range list {
+		slot.mu.Lock()
+		avg += slot.avgDuration
+		slot.mu.Unlock()
 	}
-	return usual / time.Duration(len(list))
+	return avg / time.Duration(len(list))
 }
 
 func (s *slotPool) list() []*handlerSlot {
@@ -232,7 +233,7 @@ func (s *slotPool) list() []*handlerSlot {
 	return append([]*handlerSlot(nil), s.all...)
 }
 
-// replace gives the place of a handler that does not return to a new slot.
+// replace puts a new slot into the pool for one whose handler was abandoned.
 func (s *slotPool) replace(lost *handlerSlot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -278,19 +279,20 @@ func (t *adaptiveTimeouts) recordSettled(took time.Duration) {
 // adaptTimeouts adapts the limits after the broker has taken back a message that this consumer kept for too long. The broker
 // counts no failure for that, and would redeliver the message for ever.
 //
-// If nothing was prefetched, a handler ran for too long. The next one gets less time, so it fails before the broker acts
-// and the ladder applies. If messages were prefetched, they may have waited for too long. Then the consumer prefetches
-// only while the wait is much shorter. Two cases teach nothing. If the broker accepted no copies, a failed message waited
-// longest. If no handler has run as long as earlier ones that were settled, the one at fault has just ended.
+// If nothing was prefetched, a handler ran for too long. The next one gets less time, so it fails before the
+// broker acts and the backoff schedule applies. If messages were prefetched, they may have waited for too long.
+// Then the consumer prefetches only while the wait is much shorter. Two cases change no limit. If the broker
+// accepted no copies, a failed message waited longest. If no handler has run as long as earlier ones that were
+// settled, the one at fault has just ended.
 //
 // The broker's time also runs while a message waits for the handlers of an earlier session, so that wait counts. If it
 // alone has taken the message beyond the policy's time, the policy already fits the broker.
 //
-// A handler that has run no longer than one that was settled teaches only the second time. A driver can mistake a queue
-// that was declared again for a timeout, and a limit learned from that would fail every message.
+// A handler that has run no longer than one that was settled changes the limit only the second time. A driver can
+// mistake a queue that was declared again for a timeout, and a limit learned from that would fail every message.
 func (c *Consumer) adaptTimeouts() {
-	own, behind := c.slots.longestElapsed()
-	ran, waited := own+behind, c.prefetchWait()
+	own, slotWait := c.slots.longestElapsed()
+	ran, waited := own+slotWait, c.prefetchWait()
 	if most := c.cfg.Policy.Timeout * time.Duration(c.cfg.Policy.Tries); own < most && ran > most {
 		return
 	}
@@ -318,12 +320,12 @@ func (c *Consumer) adaptTimeouts() {
 		ran.Round(time.Millisecond), limit.Round(time.Millisecond))})
 }
 
-// prefetchWait is how long the last message of a full prefetch waits for its turn.
+// prefetchWait is how long the last message of a full prefetch waits for a handler.
 func (c *Consumer) prefetchWait() time.Duration {
 	return c.slots.avgDuration() * time.Duration(c.cfg.Prefetch) / time.Duration(c.cfg.Concurrency)
 }
 
-// defaultMaxPrefetchWait is how long a prefetched message may wait for its turn: RabbitMQ takes it
+// defaultMaxPrefetchWait is how long a prefetched message may wait for a handler: RabbitMQ takes it
 // away after 30 minutes, running or not.
 const defaultMaxPrefetchWait = 5 * time.Minute
 

@@ -9,7 +9,7 @@ import (
 )
 
 // The broker takes a message away, and its handler ends before anybody can look at it. What
-// runs beside it says nothing of the broker's patience.
+// runs beside it says nothing of the broker's timeout.
 func TestTimeoutsDoNotAdaptToAQuickHandler(t *testing.T) {
 	t.Parallel()
 	for ran, learns := range map[time.Duration]bool{time.Second: false, time.Hour: true} {

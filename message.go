@@ -12,17 +12,28 @@ import (
 )
 
 // Message is a message as a handler sees it. Do not change its body or its headers:
-// retried and parked copies are made from them.
+// retried and parked copies are made from them. Its main fields are:
+//
+//   - Body ([]byte) and Headers (map[string]any), as they were published.
+//   - ID, Type, ContentType and Timestamp, if the producer has set them.
+//   - CorrelationID and ReplyTo, for requests.
+//   - Origin: where it was first published.
+//   - Attempt and Try, counted from 1, and Lap, the number of holds so far.
+//   - Redelivered: a handler may already have run on it.
+//
+// [broker.Message] documents all fields.
 type Message = broker.Message
 
-// Origin is where a message was first published.
+// Origin is where a message was first published. Its fields are Exchange (or topic), Key (the routing key or
+// subject) and Queue (from which it was consumed). See [broker.Origin].
 type Origin = broker.Origin
 
-// Reply is the answer to a request: see [ConsumerConfig].Answer. The address and the
-// correlation id come from the request.
+// Reply is the answer to a request: see [ConsumerConfig].Answer. Its fields are Body, Headers, ContentType and
+// Type. The address and the correlation id come from the request. See [broker.Reply].
 type Reply = broker.Reply
 
-// Reason is why a message is parked.
+// Reason is why a message is parked: a string such as "exhausted" ([ReasonExhausted]) or "malformed"
+// ([ReasonMalformed]). The constants of [broker.Reason] explain each of them.
 type Reason = broker.Reason
 
 // The reasons.

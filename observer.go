@@ -16,7 +16,7 @@ const (
 	EventAttached     EventKind = "attached"      // the consumer is attached to its queue
 	EventDetached     EventKind = "detached"      // the session ended; Err says why, Wait is the time until the next try
 	EventDone         EventKind = "done"          // the handler succeeded and the broker was told
-	EventDelayed      EventKind = "delayed"       // the attempt failed; a copy waits on a rung
+	EventDelayed      EventKind = "delayed"       // the attempt failed; a copy waits in a delay queue
 	EventHeld         EventKind = "held"          // a copy waits in a hold
 	EventHoldEnded    EventKind = "returned"      // a held message came back
 	EventParked       EventKind = "parked"        // a copy is kept for a person: somebody should look
@@ -36,7 +36,7 @@ const (
 	EventUnbraked     EventKind = "unbraked"      // it goes on; Text says why
 	EventOutage       EventKind = "outage"        // a dependency is down, and the consumer takes no messages
 	EventOutageOver   EventKind = "outage_over"   // the dependency answers again; Duration is how long it was down
-	EventBadCapture   EventKind = "bad_capture"   // a capture is invalid: the message counts as a new one
+	EventBadCapture   EventKind = "bad_capture"   // the failure headers are invalid: the message counts as a new one
 	EventWarning      EventKind = "warning"       // something that an operator should fix
 	EventStopping     EventKind = "stopping"      // the consumer is stopping
 	EventStopped      EventKind = "stopped"       // it has stopped
@@ -185,7 +185,7 @@ func (c *Consumer) observer() Observer {
 }
 
 // eventLimiter lets one event of a kind through in a minute. Anybody who can publish
-// to a queue can write a capture that does not validate, and must not fill a log.
+// to a queue can write invalid failure headers, and must not fill a log.
 type eventLimiter struct {
 	mu         sync.Mutex
 	last       time.Time
@@ -195,25 +195,25 @@ type eventLimiter struct {
 const eventLimitInterval = time.Minute
 
 // allow reports whether to emit this event, and how many were suppressed since the last one.
-func (t *eventLimiter) allow(now time.Time) (ok bool, kept int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if now.Sub(t.last) < eventLimitInterval {
-		t.suppressed++
+func (l *eventLimiter) allow(now time.Time) (ok bool, suppressed int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Sub(l.last) < eventLimitInterval {
+		l.suppressed++
 		return false, 0
 	}
-	kept, t.last, t.suppressed = t.suppressed, now, 0
-	return true, kept
+	suppressed, l.last, l.suppressed = l.suppressed, now, 0
+	return true, suppressed
 }
 
 func (c *Consumer) emitBadCapture(m *Message, err error) {
-	ok, kept := c.badCaptureEvents.allow(time.Now())
+	ok, suppressed := c.badCaptureEvents.allow(time.Now())
 	if !ok {
 		return
 	}
 	ev := Event{Kind: EventBadCapture, MessageID: m.ID, Origin: m.Origin, Err: err}
-	if kept > 0 {
-		ev.Text = fmt.Sprintf("and %d more since the last such event", kept)
+	if suppressed > 0 {
+		ev.Text = fmt.Sprintf("and %d more since the last such event", suppressed)
 	}
 	c.emit(ev)
 }

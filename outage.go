@@ -16,8 +16,7 @@ const (
 	maxProbes = 10
 )
 
-// outageState is a dependency that is down, for which a consumer stands still over all its
-// sessions.
+// outageState records that a dependency is down. The consumer takes no messages meanwhile, across sessions.
 type outageState struct {
 	mu    sync.Mutex
 	ready func(context.Context) error // nil while there is no outage
@@ -61,8 +60,8 @@ func (o *outageState) state() (text string, since time.Time) {
 	return o.text, o.since
 }
 
-// confirmOutage reports whether a dependency is down, as the handler says. The consumer then stands still. The probe has the last
-// word: if the dependency answers, the message failed for a reason of its own.
+// confirmOutage probes a dependency that the handler reports as down, and begins an outage if it is. If the
+// dependency answers, it returns false: the message failed for a reason of its own.
 func (c *Consumer) confirmOutage(cause error, ready func(context.Context) error) bool {
 	if c.outage.active() != nil {
 		return true
@@ -72,8 +71,8 @@ func (c *Consumer) confirmOutage(cause error, ready func(context.Context) error)
 	answer := make(chan bool, 1)
 	go probeDependency(ctx, ready, answer)
 	select {
-	case there := <-answer:
-		if there {
+	case up := <-answer:
+		if up {
 			return false
 		}
 	case <-ctx.Done():
@@ -90,12 +89,12 @@ func (c *Consumer) confirmOutage(cause error, ready func(context.Context) error)
 func probeDependency(ctx context.Context, ready func(context.Context) error, answer chan<- bool) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	there := true
+	up := true
 	defer func() {
 		_ = recover()
-		answer <- there
+		answer <- up
 	}()
-	there = ready(ctx) == nil
+	up = ready(ctx) == nil
 }
 
 // awaitOutageEnd returns once the outage is over.
@@ -103,12 +102,12 @@ func (d *dispatcher) awaitOutageEnd(ctx context.Context, ready func(context.Cont
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answers, open := make(chan bool, maxProbes), 0
-	lonely, stop := d.queueExpiryTicker()
+	keepAlive, stop := d.queueExpiryTicker()
 	defer stop()
 	for n := 0; ; n++ {
 		select {
-		case there := <-answers:
-			if there {
+		case up := <-answers:
+			if up {
 				if lasted := d.consumer.outage.end(); lasted > 0 {
 					d.consumer.emit(Event{Kind: EventOutageOver, Duration: lasted, Text: "the dependency is back: the consumer continues"})
 				}
@@ -120,7 +119,7 @@ func (d *dispatcher) awaitOutageEnd(ctx context.Context, ready func(context.Cont
 				open++
 				go probeDependency(ctx, ready, answers)
 			}
-		case <-lonely:
+		case <-keepAlive:
 			if err := d.keepQueueAlive(ctx); err != nil {
 				return err
 			}

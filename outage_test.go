@@ -19,12 +19,12 @@ import (
 
 var errRefused = errors.New("connection refused")
 
-// database is what every message of a handler needs.
+// database is a dependency of every message.
 type database struct {
 	down  atomic.Bool
 	calls atomic.Int64 // of the handler
 	later atomic.Int64 // messages that were done on another attempt than the first
-	spend bool         // the broker's counter is the attempt: what was in hand has spent one
+	spend bool         // the broker's counter is the attempt: unacknowledged messages have spent one
 }
 
 func (d *database) ping(context.Context) error {
@@ -88,7 +88,7 @@ func TestAnOutageIsNoFailureOfItsMessages(t *testing.T) {
 	})
 }
 
-// wantOutage is what a consumer says of itself meanwhile.
+// wantOutage checks the consumer's health during an outage.
 func (tr *fixture) wantOutage() {
 	tr.Helper()
 	if h := tr.consumer.Health(); h.Ready() || h.Outage != errRefused.Error() || h.OutageSince.IsZero() {
@@ -231,8 +231,7 @@ func TestAProbeThatHangs(t *testing.T) {
 	})
 }
 
-// TestAnOutageHandsNothingOverWhileAHandlerRuns: a single active consumer that stands
-// still lets the next one begin.
+// TestAnOutageHandsNothingOverWhileAHandlerRuns: a single active consumer that halts lets the next one begin.
 func TestAnOutageHandsNothingOverWhileAHandlerRuns(t *testing.T) {
 	t.Parallel()
 	var running, both atomic.Int64
@@ -320,7 +319,7 @@ func TestAKillerOfAServiceIsParkedAlone(t *testing.T) {
 	}
 }
 
-// TestOneOutageSpendsOneLap: each of many consumers meets the same message before all of them stand still.
+// TestOneOutageSpendsOneLap: each of many consumers meets the same message before all of them have halted.
 func TestOneOutageSpendsOneLap(t *testing.T) {
 	t.Parallel()
 	d := database{}
@@ -358,7 +357,7 @@ func TestOneOutageSpendsOneLap(t *testing.T) {
 	})
 }
 
-// TestAnOutageEndsDuringAnAlarm: a single active consumer waits for its handlers before it stands still, and not for a
+// TestAnOutageEndsDuringAnAlarm: a single active consumer waits for its handlers before it halts, and not for a
 // copy that the broker keeps back.
 func TestAnOutageEndsDuringAnAlarm(t *testing.T) {
 	t.Parallel()

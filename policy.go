@@ -26,16 +26,16 @@ const (
 	maxTimeout = 24 * time.Hour
 )
 
-// NoRetry is the ladder for a single attempt. A nil ladder means the default one instead.
+// NoRetry is the backoff schedule for a single attempt. A nil schedule means the default one instead.
 var NoRetry = []time.Duration{}
 
 // Policy limits what Holdfast does with a message that fails. The zero value is
 // [EventPolicy]. [NewConsumer] copies the policy, fills in the defaults and checks all
 // of it.
 type Policy struct {
-	// Ladder is the delays between attempts. The message waits outside the process.
-	// With n delays there are n+1 attempts. nil means the ladder of [EventPolicy].
-	// [NoRetry], or any other empty ladder, means one attempt. A ladder has at most 32 rungs,
+	// Ladder is the backoff schedule: the delays between attempts. The message waits outside the process.
+	// With n delays there are n+1 attempts. nil means the schedule of [EventPolicy].
+	// [NoRetry], or any other empty schedule, means one attempt. A schedule has at most 32 delays,
 	// each of 1 ms to 24 h.
 	Ladder []time.Duration
 
@@ -56,10 +56,10 @@ type Policy struct {
 	// Crashes is how many deliveries of a message may end without a settlement before
 	// the message is parked without running again, because it may be what kills the
 	// process: 1 to 100. 0 means 5. That leaves room for innocent messages: when a
-	// connection ends, most brokers also charge messages that were only prefetched.
+	// connection ends, most brokers also count a delivery for messages that were only prefetched.
 	Crashes int
 
-	// HoldExhausted holds a message when its ladder is spent, instead of parking it.
+	// HoldExhausted holds a message after its last attempt, instead of parking it.
 	// After each hold it runs again as the last attempt, until its laps are spent, too.
 	HoldExhausted bool
 
@@ -92,8 +92,7 @@ func RequestPolicy() Policy {
 	return Policy{Ladder: []time.Duration{time.Second, 3 * time.Second, 5 * time.Second, 10 * time.Second}}.withDefaults()
 }
 
-// Attempts is how often a message is delivered to the handler before its ladder is
-// spent.
+// Attempts is how often a message is delivered to the handler before its backoff schedule is used up.
 func (p Policy) Attempts() int { return len(p.withDefaults().Ladder) + 1 }
 
 // Outcome returns the event that a consumer would report if the handler returned err on

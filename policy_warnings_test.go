@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
 
-// What the doubts are known by.
+// Phrases that identify the warnings.
 const (
 	senseless     = "they are parked|every failure parks"
 	nativeFirst   = "the effective limit is"

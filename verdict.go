@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A verdict is what a handler says of its failure. Verdicts are errors: they
+// A verdict tells the consumer how to treat a handler's failure. Verdicts are errors: they
 // wrap their cause, work from any depth of the call stack, and are recognised
 // by a method and not by their type, so that two copies of this module in one
 // build still understand each other.
@@ -17,8 +17,7 @@ type verdict struct {
 	err   error
 }
 
-// verdictKind is the closed set of verdicts. The strings are what crosses
-// between two copies of the module.
+// verdictKind is the closed set of verdicts. Two copies of the module exchange these strings.
 type verdictKind string
 
 const (
@@ -34,7 +33,7 @@ const (
 )
 
 // Retry says that another attempt may succeed. The handler is tried again while tries
-// are left, and then the message goes to the next rung of the ladder. An error without
+// are left, and then the message waits for the next delay of the backoff schedule. An error without
 // a verdict means the same. Use Retry to override [Policy.Classify].
 func Retry(err error) error { return &verdict{kind: kindRetry, err: err} }
 
@@ -47,7 +46,7 @@ func RetryAfter(err error, after time.Duration) error {
 
 // Suspect is [Retry] for a message that may have crashed the service or the worker
 // process that handled it. Everything else that was running there has failed, too. So
-// the message is charged a crash, and from the second time on it runs alone. That way
+// a crash is counted for the message, and from the second time on it runs alone. That way
 // innocent messages get through.
 func Suspect(err error) error { return &verdict{kind: kindSuspect, err: err} }
 
@@ -158,7 +157,7 @@ type PanicError struct {
 // Error returns the panic's value and the stack below it.
 func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v\n\n%s", e.Value, e.Stack) }
 
-// HoldfastType is the type in the capture.
+// HoldfastType is the error type in the failure headers.
 func (e *PanicError) HoldfastType() string { return "panic" }
 
 // Unwrap returns the value if the handler panicked with an error.

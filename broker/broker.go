@@ -24,8 +24,9 @@ type Broker interface {
 	Close() error
 }
 
-// Parting is how long [Broker.Close] waits for a broker that does not answer. A process
-// must end within two seconds of its grace period, and its consumers may take one of them.
+// Parting is the close timeout: how long [Broker.Close] waits for a broker that does not
+// answer. A process must end within two seconds of its grace period, and its consumers may
+// take one of them.
 const Parting = 750 * time.Millisecond
 
 // Subscription says what a consumer needs from a queue and from its failure path.
@@ -33,7 +34,7 @@ type Subscription struct {
 	// Queue is the source queue. Its declaration is never touched.
 	Queue string
 
-	// Rungs are the different delays of the consumer's ladder. A settlement with
+	// Rungs are the distinct delays of the consumer's backoff schedule. A settlement with
 	// [FateDelay] names one of them.
 	Rungs []time.Duration
 
@@ -109,24 +110,24 @@ type Session interface {
 
 	// Close pauses the session. It waits until the settlements that were handed over
 	// are carried out, or until ctx ends. It gives back unsettled deliveries in the way
-	// for which this broker charges least, and ends the session. It returns an error if
+	// that counts the fewest deliveries on this broker, and ends the session. It returns an error if
 	// a settlement was cut off. A second call returns nil.
 	Close(ctx context.Context) error
 }
 
 // Delivery is one message that the broker has handed out.
 type Delivery interface {
-	// Message returns the message as it was published, with Attempt and Lap from the
-	// capture. The pointer belongs to the delivery. Do not change body or headers,
-	// because copies are made from them.
+	// Message returns the message as it was published, with Attempt and Lap from the failure
+	// headers. The pointer belongs to the delivery. Do not change body or headers, because copies
+	// are made from them.
 	Message() *Message
 
 	// Facts returns what the driver knows about this delivery.
 	Facts() Facts
 
-	// Lapsed reports whether the broker may already have taken the delivery back,
-	// because its lease or its session is over. The core asks before it runs a message
-	// that has waited, and drops it if it may belong to somebody else.
+	// Lapsed reports whether the delivery has expired: the broker may already have taken it back,
+	// because its lease or its session is over. The core asks before it runs a message that has
+	// waited, and drops it if it may belong to somebody else.
 	Lapsed() bool
 
 	// Settle carries out s, then calls done exactly once with the outcome. It returns
@@ -142,7 +143,7 @@ type Delivery interface {
 	//     open and may be settled again.
 	//   - [ErrUnrouted]: no queue took the copy. The delivery is still open
 	//     and may be settled again, but only a new session makes the missing
-	//     place again.
+	//     queue again.
 	//   - [ErrUnsupported]: the session does not declare what s needs, or can
 	//     never make such a copy of this message. The delivery is still open.
 	//   - [ErrUnknown]: nobody knows whether the copy was stored. The session is

@@ -18,7 +18,7 @@ const (
 	// ReasonVerdict: the handler said that it will never process the message.
 	ReasonVerdict Reason = "verdict"
 
-	// ReasonExhausted: the ladder is spent.
+	// ReasonExhausted: the last attempt has failed.
 	ReasonExhausted Reason = "exhausted"
 
 	// ReasonLapsExhausted: the message was held as often as the policy allows.
@@ -34,8 +34,7 @@ const (
 	// ReasonCrashLoop: too many deliveries of the message ended without a settlement.
 	ReasonCrashLoop Reason = "crash_loop"
 
-	// ReasonOversize: the message's own headers leave no room for a copy on a rung or
-	// in a hold.
+	// ReasonOversize: the message's own headers leave no room for a copy in a delay queue or a hold.
 	ReasonOversize Reason = "oversize"
 )
 
@@ -99,7 +98,7 @@ const (
 	HeaderReplayID = HeaderPrefix + "replay-id"
 	HeaderReplays  = HeaderPrefix + "replays"
 
-	// HeaderHearsay marks a copy with an origin that a producer may have chosen. No
+	// HeaderHearsay marks a copy with an untrusted origin, which a producer may have chosen. No
 	// later copy makes such an origin trustworthy. See [Stored].
 	HeaderHearsay = HeaderPrefix + "hearsay"
 
@@ -123,8 +122,8 @@ const (
 	// of the same replay.
 	HeaderWatched = HeaderPrefix + "watched"
 
-	// HeaderReceipt marks a copy that a plan has sent. It names the box for [News] about it:
-	// see [Collector].
+	// HeaderReceipt marks a copy that a plan has sent. It names the receipt queue for [News] about
+	// it: see [Collector].
 	HeaderReceipt = HeaderPrefix + "receipt"
 
 	// HeaderRepeat marks a copy that a plan sends again, because nobody knows whether the
@@ -142,8 +141,9 @@ const (
 	HeaderOutboxRepublished = HeaderPrefix + "outbox-republished"
 )
 
-// Capture is the record that travels with a failed message. Its counts are facts, and
-// the limits for them are policy. So a lower limit never makes a capture invalid.
+// Capture holds the failure headers: the record that travels with a failed message. Its counts
+// are facts, and the limits for them are policy. So a lower limit never makes a capture
+// invalid.
 type Capture struct {
 	// ID names the failure, for people and for deduplication. All copies of a message
 	// have the same ID.
@@ -181,9 +181,9 @@ type Capture struct {
 	FirstError string
 	Failures   int
 
-	// Wait is how much of the handler's requested delay is left after the rung that
-	// this copy is on. It is a duration and not a time. So each round makes it shorter,
-	// and no clock can make it longer.
+	// Wait is how much of the handler's requested delay is left after this copy leaves its delay
+	// queue. It is a duration and not a time. So each round makes it shorter, and no clock can
+	// make it longer.
 	Wait time.Duration
 
 	// NotBefore is when the handler's requested delay ends. A consumer honours it, and
@@ -192,7 +192,7 @@ type Capture struct {
 	// Deprecated: Set Wait, and read [Capture.WaitLeft].
 	NotBefore time.Time
 
-	// Type is what kind of error the last one was, such as "*pgconn.PgError"; empty where
+	// Type is the type of the last error, such as "*pgconn.PgError"; empty where
 	// its text says it all.
 	Type string
 
@@ -275,9 +275,9 @@ const (
 	maxWait = 24 * time.Hour
 )
 
-// ReadCapture reads the capture of a message. It returns nil and no error if there is
-// none, and an error if it is invalid. In both cases the message counts as a new one.
-// get returns the value of a header: an integer of any width, a string or a byte
+// ReadCapture reads the failure headers of a message into a [Capture]. It returns nil and no
+// error if there is none, and an error if it is invalid. In both cases the message counts as a
+// new one. get returns the value of a header: an integer of any width, a string or a byte
 // string.
 //
 // queue is the queue from which the message is consumed. If a capture names another
@@ -291,7 +291,7 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 	if _, ok := get(HeaderVersion); !ok {
 		return nil, nil
 	}
-	r := reader{get: get}
+	r := headerReader{get: get}
 	if v := r.count(HeaderVersion, 1, 0); r.err == nil && v != CaptureVersion {
 		return nil, fmt.Errorf("broker: capture: version %d is not %d", v, CaptureVersion)
 	}
@@ -328,7 +328,7 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 	switch {
 	case r.err != nil:
 		return nil, r.err
-	case c.ID == "" || strings.ContainsFunc(c.ID, noIDLetter):
+	case c.ID == "" || strings.ContainsFunc(c.ID, invalidIDRune):
 		return nil, fmt.Errorf("broker: capture: %s %.40q is not an id", HeaderID, c.ID)
 	case c.Reason != "" && !c.Reason.Valid():
 		return nil, fmt.Errorf("broker: capture: %s %.40q is not a known reason", HeaderReason, c.Reason)
@@ -340,8 +340,8 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 	return c, nil
 }
 
-// noIDLetter reports whether r is forbidden in an id. People copy ids into commands.
-func noIDLetter(r rune) bool {
+// invalidIDRune reports whether r is forbidden in an id. People copy ids into commands.
+func invalidIDRune(r rune) bool {
 	return r != '-' && (r < '0' || r > '9') && (r < 'A' || r > 'Z') && (r < 'a' || r > 'z')
 }
 
@@ -356,19 +356,19 @@ func CutText(s string, n int) string {
 	return s[:n]
 }
 
-// reader keeps the first error, so that the caller reads as a list of fields.
-type reader struct {
+// headerReader keeps the first error, so that the caller reads as a list of fields.
+type headerReader struct {
 	get func(string) (any, bool)
 	err error
 }
 
-func (r *reader) fail(name string, v any) {
+func (r *headerReader) fail(name string, v any) {
 	if r.err == nil {
 		r.err = fmt.Errorf("broker: capture: %s has no valid value (%T)", name, v)
 	}
 }
 
-func (r *reader) text(name string, longest int) string {
+func (r *headerReader) text(name string, longest int) string {
 	var text string
 	switch v, _ := r.get(name); v := v.(type) {
 	case nil:
@@ -388,12 +388,12 @@ func (r *reader) text(name string, longest int) string {
 
 // count reads a whole number from low to 2^31-1, or returns missing if the header is absent. The upper limit keeps a
 // forged count from overflowing as it grows.
-func (r *reader) count(name string, low int64, missing int) int {
+func (r *headerReader) count(name string, low int64, missing int) int {
 	v, there := r.get(name)
 	if !there {
 		return missing
 	}
-	n, ok := integer(v)
+	n, ok := toInt64(v)
 	if !ok || n < low || n > math.MaxInt32 {
 		r.fail(name, v)
 		return missing
@@ -401,7 +401,7 @@ func (r *reader) count(name string, low int64, missing int) int {
 	return int(n)
 }
 
-func (r *reader) time(name string) time.Time {
+func (r *headerReader) time(name string) time.Time {
 	s := r.text(name, maxID)
 	if s == "" {
 		return time.Time{}
@@ -413,7 +413,7 @@ func (r *reader) time(name string) time.Time {
 	return t
 }
 
-func integer(v any) (int64, bool) {
+func toInt64(v any) (int64, bool) {
 	switch v := v.(type) {
 	case int:
 		return int64(v), true

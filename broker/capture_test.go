@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// written is what a message has as headers once c is on it.
-func written(c *Capture) func(string) (any, bool) {
+// headersOf returns the headers that c writes.
+func headersOf(c *Capture) func(string) (any, bool) {
 	headers := map[string]any{}
 	c.Each(func(name string, v any) { headers[name] = v })
 	return func(name string) (any, bool) { v, ok := headers[name]; return v, ok }
 }
 
-// TestWhatIsWrittenIsRead: a producer chooses his message id, and on some brokers what
+// TestCaptureRoundTrip: a producer chooses his message id, and on some brokers what
 // passes for its route; an error chooses its text. None may cost a message its counts.
-func TestWhatIsWrittenIsRead(t *testing.T) {
+func TestCaptureRoundTrip(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("é", 40<<10)
 	c := &Capture{
@@ -25,7 +25,7 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 		Origin: Origin{Exchange: long, Key: strings.Repeat("k.", 2000), Queue: "q"}, Failures: 7, Wait: time.Hour,
 		FirstFailedAt: time.Now(), FailedAt: time.Now(), Host: long, Token: long, Trace: long,
 	}
-	got, err := ReadCapture(written(c), "q")
+	got, err := ReadCapture(headersOf(c), "q")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,9 +39,9 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 	}
 }
 
-// TestAFirstFailureIsShort: each field costs, and most messages that fail do so for the
+// TestAFirstFailureOmitsDefaultHeaders: each field costs, and most messages that fail do so for the
 // first time. What is left out reads as it was.
-func TestAFirstFailureIsShort(t *testing.T) {
+func TestAFirstFailureOmitsDefaultHeaders(t *testing.T) {
 	t.Parallel()
 	at := time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC)
 	first := Capture{
@@ -60,14 +60,14 @@ func TestAFirstFailureIsShort(t *testing.T) {
 		if n != test.fields {
 			t.Errorf("%s: %d fields, not %d", name, n, test.fields)
 		}
-		if got, err := ReadCapture(written(&test.c), "orders"); err != nil || *got != test.c {
+		if got, err := ReadCapture(headersOf(&test.c), "orders"); err != nil || *got != test.c {
 			t.Errorf("%s: read %+v, %v", name, got, err)
 		}
 	}
 }
 
-// TestHistorySteersNothing: it is what a stranger may say of a message.
-func TestHistorySteersNothing(t *testing.T) {
+// TestHistoryDropsCountsAndRoute: any producer may have written these headers.
+func TestHistoryDropsCountsAndRoute(t *testing.T) {
 	t.Parallel()
 	c := &Capture{
 		ID: "id", Attempt: 9, Lap: 9, Crashes: 9, Reason: ReasonVerdict, Wait: time.Hour, Failures: 3, FirstError: "first", Error: "last",
@@ -90,7 +90,7 @@ func TestNoFieldOfACaptureIsForgotten(t *testing.T) {
 	fill(reflect.ValueOf(&c).Elem())
 	c.Reason, c.FirstFailedAt, c.FailedAt = ReasonVerdict, c.FirstFailedAt.UTC(), c.FailedAt.UTC()
 	c.NotBefore = c.NotBefore.UTC()
-	if got, err := ReadCapture(written(&c), ""); err != nil || *got != c {
+	if got, err := ReadCapture(headersOf(&c), ""); err != nil || *got != c {
 		t.Errorf("Each and ReadCapture turn %+v into %+v, %v", c, got, err)
 	}
 
@@ -114,7 +114,7 @@ func TestNoFieldOfACaptureIsForgotten(t *testing.T) {
 // Such a time could not be written again in UTC, and the next copy would lose its counts.
 func TestATimeBeyondTheYearsOfRFC3339IsRefused(t *testing.T) {
 	t.Parallel()
-	valid := written(&Capture{ID: "id", Attempt: 1})
+	valid := headersOf(&Capture{ID: "id", Attempt: 1})
 	for _, at := range []string{"0000-01-01T00:00:00+23:59", "9999-12-31T23:59:59-23:59"} {
 		_, err := ReadCapture(func(name string) (any, bool) {
 			if name == HeaderFailedAt {

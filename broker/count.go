@@ -25,10 +25,10 @@ func Count(stamp *Capture, deliveries int, attempts bool) (attempt, crashes int)
 	}
 	again := max(deliveries-1, 0)
 	if attempts {
-		return add(attempt, again), crashes
+		return saturatingAdd(attempt, again), crashes
 	}
-	return attempt, add(crashes, again)
+	return attempt, saturatingAdd(crashes, again)
 }
 
-// add does not overflow, whatever a counter says.
-func add(a, b int) int { return int(min(int64(a)+int64(b), math.MaxInt32)) }
+// saturatingAdd does not overflow, whatever a counter says.
+func saturatingAdd(a, b int) int { return int(min(int64(a)+int64(b), math.MaxInt32)) }

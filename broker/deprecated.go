@@ -10,7 +10,7 @@ const HeaderNotBefore = HeaderPrefix + "not-before"
 // readNotBefore ignores an invalid value. It may be a producer's header that a copy has
 // carried along, which must not cost the message its counts.
 func readNotBefore(get func(string) (any, bool)) time.Time {
-	r := reader{get: get}
+	r := headerReader{get: get}
 	if t := r.time(HeaderNotBefore); r.err == nil {
 		return t
 	}

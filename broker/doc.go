@@ -3,13 +3,42 @@
 // The core decides what happens to a delivery. A driver reports facts about the
 // delivery and carries out exactly one [Settlement]. A driver has no retry loop for
 // messages, no budget and no policy. The contracts of this package say what a driver
-// must do. The suite in broker/brokertest tests it, and every driver passes that suite
-// on a real broker.
+// must do, and the suite in broker/brokertest tests them. The drivers for RabbitMQ,
+// JetStream and RocketMQ pass that suite on real servers. Those for SQS and Pub/Sub
+// pass it only on stand-ins, not on the real services.
 //
-// A driver implements [Broker] and [Session]. It may also implement the roles that an
-// operator's tool needs: [Sifter], [Places], [Publisher] and [Watcher]. If a driver
-// lacks a role, it simply does not implement it. If a session does not declare a
-// capability, calls that need it return [ErrUnsupported].
+// # Interfaces
 //
-// The package imports only the standard library.
+// Every driver implements [Broker], [Session] and [Delivery]. The other interfaces are
+// optional: callers find them by a type assertion. If a session does not declare one of
+// its [Capabilities], calls that need it return [ErrUnsupported].
+//
+//	Interface  Ordinary word              Feature
+//	Broker     client                     consuming
+//	Session    subscription               consuming one queue
+//	Delivery   received message           acknowledge, retry, hold, park
+//
+//	Optional, on a Broker:
+//	Sifter     queue scanner              browse, replay, discard, export
+//	Places     queue naming               finding parked and held messages
+//	Publisher  confirmed publisher        import, the outbox relay
+//	Serial     pipelined publisher        faster publishing in order
+//	Outlets    async publisher factory    a faster outbox relay
+//	Door       login check                reporting bad credentials early
+//	Watcher    outcome subscriber         waiting for a replay's outcome
+//	Drainer    batch reader               filling the failure store
+//	Collector  receipt reader             outcomes of a plan's replays
+//	Surveyor   queue inspector            the doctor, queue metrics
+//	Keyless    has no routing keys        checking rules for secrets
+//
+//	Optional, on a Session:
+//	Teller     outcome reporter           the sending side of Watcher
+//	Receipter  receipt sender             the sending side of Collector
+//	Renewer    queue keep-alive           pausing on a queue that expires
+//
+//	Opened by Outlets and by Drainer:
+//	Outlet     async publisher            publishing to one destination
+//	Courier    copy publisher             replays from the failure store
+//
+// The package depends on no other module.
 package broker

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Drainer is a driver from which a failure store takes messages, and through which it
-// sends them back.
+// Drainer is a batch reader: a driver from which a failure store takes messages, and through
+// which it sends them back.
 type Drainer interface {
 	// Drain hands the messages of queue to keep, in batches and from one goroutine, until
 	// ctx ends or something fails. It removes a batch only after keep has returned nil.
@@ -42,9 +42,9 @@ func (b Batch) Full(messages, bytes int) bool {
 	return messages > 0 && (messages >= b.Messages || bytes >= b.Bytes)
 }
 
-// Courier publishes copies of drained messages, many at once. The messages may have been
-// in a database in between. So tables and lists in their headers are map[string]any and
-// []any, and an operator may have edited them.
+// Courier is a copy publisher: it publishes copies of drained messages, many at once. The
+// messages may have been in a database in between. So tables and lists in their headers are
+// map[string]any and []any, and an operator may have edited them.
 //
 // Call Send and Return from one goroutine. They may block while the broker is behind.
 // Copies keep their order where the queue has one.
@@ -59,7 +59,7 @@ type Courier interface {
 	Send(m *Stored, a Action, done func(error))
 
 	// Return puts m back into the queue from which it was drained, with mark as its
-	// [HeaderImported]. A sift then shows the same message, with the same capture and
+	// [HeaderImported]. A scan then shows the same message, with the same capture and
 	// origin, and trusts it no more than before. A message that has no room for the mark
 	// goes back without it. done works as for Send.
 	Return(m *Stored, mark string, done func(error))
@@ -69,14 +69,14 @@ type Courier interface {
 	Close()
 }
 
-// Collector is a driver whose broker keeps [News] until a failure store collects it.
+// Collector is a receipt reader: a driver whose broker keeps [News] until a failure store
+// collects it.
 type Collector interface {
-	// Collect creates the box with this name, unless it exists. A name has at most 32
-	// lower-case letters and digits. Consumers put news there for each message that names
-	// the box in its [HeaderReceipt]. The box keeps news while nobody collects, within
-	// bounds.
+	// Collect creates the receipt queue named box, unless it exists. A name has at most 32
+	// lower-case letters and digits. Consumers put a receipt there for each message that names the
+	// queue in its [HeaderReceipt]. The queue keeps receipts while nobody collects, within bounds.
 	//
-	// Collect calls keep without news as soon as the box exists. Then it works as [Drainer.Drain] does. It drops messages
-	// that are not news.
+	// Collect calls keep without receipts as soon as the queue exists. Then it works as
+	// [Drainer.Drain] does. It drops messages that are not receipts.
 	Collect(ctx context.Context, box string, most Batch, keep func(context.Context, []News) error) error
 }

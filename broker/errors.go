@@ -64,18 +64,19 @@ var (
 	ErrDetached = errors.New("broker: not attached to the queue")
 )
 
-// permanent are the classes that do not go away by waiting, and passing the others.
+// permanentClasses are the classes that do not go away by waiting, and transientClasses the
+// others.
 var (
-	permanent = []error{ErrCredentials, ErrPermission, ErrMismatch, ErrMissing, ErrConfig, ErrUnsupported}
-	passing   = []error{ErrUnreachable, ErrUnrouted, ErrRefused, ErrUnknown, ErrSettled, ErrPaused, ErrClosed, ErrOverdue, ErrDetached}
+	permanentClasses = []error{ErrCredentials, ErrPermission, ErrMismatch, ErrMissing, ErrConfig, ErrUnsupported}
+	transientClasses = []error{ErrUnreachable, ErrUnrouted, ErrRefused, ErrUnknown, ErrSettled, ErrPaused, ErrClosed, ErrOverdue, ErrDetached}
 )
 
 // Permanent reports whether waiting cannot help, because a person has to change
 // something first.
-func Permanent(err error) bool { return isAny(err, permanent) }
+func Permanent(err error) bool { return isAny(err, permanentClasses) }
 
 // HasClass reports whether err is of one of the classes above.
-func HasClass(err error) bool { return isAny(err, permanent) || isAny(err, passing) }
+func HasClass(err error) bool { return isAny(err, permanentClasses) || isAny(err, transientClasses) }
 
 func isAny(err error, classes []error) bool {
 	return slices.ContainsFunc(classes, func(class error) bool { return errors.Is(err, class) })

@@ -37,7 +37,7 @@ type Message struct {
 	Expires time.Time
 
 	// Origin is where the message was first published. It still has the first exchange
-	// and key after the message has waited on a rung or in a hold.
+	// and key after the message has waited in a delay queue or a hold.
 	Origin Origin
 
 	// Attempt is which delivery to the handler this is, counted from 1 as the budget
@@ -70,7 +70,7 @@ type Origin struct {
 	Queue string
 }
 
-// Facts are what a driver knows about one delivery. They are not decisions: the core has
+// Facts are the driver's metadata about one delivery. They are not decisions: the core has
 // the limits and decides.
 type Facts struct {
 	// Redelivered is true if the broker says that it has delivered the message before.
@@ -97,7 +97,7 @@ type Facts struct {
 	// parks such a message as malformed, without running the handler.
 	Unreadable error
 
-	// Oversize is true if the message's own headers leave no room for a copy on a rung
-	// or in a hold. It can still be parked.
+	// Oversize is true if the message's own headers leave no room for a copy in a delay queue or a
+	// hold. It can still be parked.
 	Oversize bool
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// News is what a Holdfast consumer did with a replayed message.
+// News is a replay outcome: it reports what a Holdfast consumer did with a replayed message.
 type News struct {
 	// Copy is the [HeaderWatched] of the message. It says which copy of the replay this
 	// is. For a [Collector], it is the [HeaderReplayID].
@@ -16,8 +16,8 @@ type News struct {
 	// Queue is the queue of that consumer: a copy may have gone to several queues.
 	Queue string `json:"queue"`
 
-	// Fate is what happened to this delivery, as named by [Fate.String]. After
-	// "delayed" and "held" there will be more news.
+	// Fate is the outcome of this delivery, as named by [Fate.String]. After
+	// "delayed" and "held" another outcome follows.
 	Fate string `json:"fate"`
 
 	// Reason and Error say why it failed, as the capture does.
@@ -30,40 +30,41 @@ type News struct {
 	Release string `json:"release,omitempty"`
 }
 
-// Watcher is a driver through which consumers report what happens to the messages that
-// an operator replays. Nothing else shows that a message was processed.
+// Watcher subscribes to replay outcomes. It is a driver through which consumers report what
+// happens to the messages that an operator replays. Nothing else shows that a message was
+// processed.
 type Watcher interface {
-	// Watch calls told with all news about the messages with this [HeaderReplayID],
+	// Watch calls told with each outcome of the messages with this [HeaderReplayID],
 	// until stop is called or the connection ends. told is called from a goroutine of
 	// the driver and must not block.
 	Watch(ctx context.Context, replay string, told func(News)) (stop func(), err error)
 }
 
-// Teller is the other side of [Watcher]: a [Session] whose consumer can send news.
+// Teller is an outcome reporter: a [Session] that can send [News] to a [Watcher].
 type Teller interface {
 	// Tell never blocks, and promises nothing: perhaps nobody is watching any more.
 	Tell(replay string, n News)
 }
 
-// Receipter is the other side of [Collector]: a [Session] whose consumer can put news into a
-// box.
+// Receipter is a receipt sender: a [Session] that can put [News] into a [Collector]'s receipt queue.
 type Receipter interface {
 	// Receipt never blocks, and promises nothing. The name has passed [CheckBox], but a
-	// producer may have chosen it. So a missing or forbidden box must not be created, end the
+	// producer may have chosen it. So a missing or forbidden queue must not be created, end the
 	// session, or be logged for each message.
 	Receipt(box string, n News)
 }
 
 const (
-	maxBox  = 32
-	maxCopy = 128
+	maxReceiptQueueName = 32
+	maxCopyID           = 128
 )
 
-// CheckBox returns an [ErrConfig] unless name can be the name of a [Collector]'s box. Such a
-// name is one word on every broker, so a forged [HeaderReceipt] can lead only to a box.
+// CheckBox returns an [ErrConfig] unless name can be the name of a [Collector]'s receipt
+// queue. Such a name is one word on every broker, so a forged [HeaderReceipt] can lead only to
+// a receipt queue.
 func CheckBox(name string) error {
-	if name == "" || len(name) > maxBox || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789") != "" {
-		return fmt.Errorf("%w: %.40q cannot name a box for receipts: use 1 to %d lower-case letters and digits", ErrConfig, name, maxBox)
+	if name == "" || len(name) > maxReceiptQueueName || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789") != "" {
+		return fmt.Errorf("%w: %.40q cannot name a box for receipts: use 1 to %d lower-case letters and digits", ErrConfig, name, maxReceiptQueueName)
 	}
 	if name == "hold" || name == "parked" {
 		return fmt.Errorf("%w: %q cannot name a box for receipts: Holdfast's own queue names end in that word", ErrConfig, name)
@@ -71,22 +72,23 @@ func CheckBox(name string) error {
 	return nil
 }
 
-// WantsReceipt returns the box that the headers of a message name, and its replay id. ok is
-// false if either is missing or invalid.
+// WantsReceipt returns the receipt queue that the headers of a message name, and its replay
+// id. ok is false if either is missing or invalid.
 func WantsReceipt(headers map[string]any) (box, replay string, ok bool) {
 	if box, _ = headers[HeaderReceipt].(string); box == "" {
 		return "", "", false
 	}
 	replay, _ = headers[HeaderReplayID].(string)
-	return box, replay, CheckBox(box) == nil && validCopy(replay)
+	return box, replay, CheckBox(box) == nil && validCopyID(replay)
 }
 
-func validCopy(id string) bool { return id != "" && len(id) <= maxCopy }
+func validCopyID(id string) bool { return id != "" && len(id) <= maxCopyID }
 
-// ReadNews reads a message from a [Collector]'s box, which is [News] as JSON. It cuts texts
-// that are longer than those of a capture. ok is false if the message is not news.
+// ReadNews reads a message from a [Collector]'s receipt queue, which is [News] as JSON. It
+// cuts texts that are longer than those of a capture. ok is false if the message is not a
+// receipt.
 func ReadNews(body []byte) (n News, ok bool) {
-	if json.Unmarshal(body, &n) != nil || !validCopy(n.Copy) || n.Fate == "" || len(n.Fate) > maxID || len(n.Reason) > maxID {
+	if json.Unmarshal(body, &n) != nil || !validCopyID(n.Copy) || n.Fate == "" || len(n.Fate) > maxID || len(n.Reason) > maxID {
 		return News{}, false
 	}
 	n.Queue, n.Error = CutText(n.Queue, maxRoute), CutText(n.Error, maxText)
@@ -94,8 +96,8 @@ func ReadNews(body []byte) (n News, ok bool) {
 	return n, true
 }
 
-// KeepNews is for drivers that collect by draining the box. It passes the news in each batch
-// to keep, and drops the rest.
+// KeepNews is for drivers that collect by draining the receipt queue. It passes the receipts
+// in each batch to keep, and drops the rest.
 func KeepNews(keep func(context.Context, []News) error) func(context.Context, []*Stored) error {
 	return func(ctx context.Context, batch []*Stored) error {
 		news := make([]News, 0, len(batch))

@@ -2,8 +2,9 @@ package broker
 
 import "context"
 
-// Outlets opens outlets to one destination each. They are for callers that publish many
-// messages without waiting for each one. For a broker without Outlets, use [Publisher].
+// Outlets opens asynchronous publishers to one destination each. They are for callers that
+// publish many messages without waiting for each one. For a broker without Outlets, use
+// [Publisher].
 type Outlets interface {
 	// OpenOutlet opens an outlet to an exchange, a topic or a stream. Without
 	// publishing, it checks that the destination exists and that this user may write to
@@ -16,8 +17,8 @@ type Outlets interface {
 	OpenOutlet(ctx context.Context, destination string, notify func(Notice)) (Outlet, error)
 }
 
-// Door is a driver that can check whether the broker accepts our login, before there is
-// anything to publish.
+// Door is a login check: a driver that can check whether the broker accepts our login, before
+// there is anything to publish.
 type Door interface {
 	// Login connects, unless there is a connection already. It declares and reads
 	// nothing. An error is of class [ErrCredentials], [ErrPermission], [ErrMissing] (a
@@ -25,8 +26,8 @@ type Door interface {
 	Login(ctx context.Context) error
 }
 
-// Outlet publishes to one destination. A problem with that destination ends this outlet
-// and no other. All methods may be called concurrently.
+// Outlet is an asynchronous publisher for one destination. A problem with that destination
+// ends this outlet and no other. All methods may be called concurrently.
 type Outlet interface {
 	// Publish hands m over and returns at once. Do not change m before done is called.
 	// Messages reach the broker in the order of the calls. The caller limits how many

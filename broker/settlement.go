@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Fate is what happens to a delivery. The set is closed.
+// Fate is the outcome of a delivery. The set is closed.
 type Fate uint8
 
 // The fates. Each is durable before the delivery is acknowledged.
@@ -14,31 +14,31 @@ const (
 	// there is one.
 	FateDone Fate = iota + 1
 
-	// FateDelay: a copy with the capture waits for Settlement.Delay outside the process
+	// FateDelay: a copy with the failure headers waits for Settlement.Delay outside the process
 	// and returns to the source queue by itself. If the broker counts attempts, the
 	// message itself is released for that time instead.
 	FateDelay
 
-	// FateHold: a copy with the capture waits for Subscription.Hold and
+	// FateHold: a copy with the failure headers waits for Subscription.Hold and
 	// returns to the source queue by itself.
 	FateHold
 
-	// FatePark: a copy with the capture is kept for a person.
+	// FatePark: a copy with the failure headers is kept for a person.
 	FatePark
 
 	// FateDiscard: the delivery is acknowledged, and nothing is kept.
 	FateDiscard
 
-	// FateRelease: the message goes back to the broker. Without a capture, the delivery
-	// itself goes back. With one, a copy that carries it goes to the source queue, and
-	// the delivery is acknowledged. This keeps the stamp and charges nothing, but the
-	// message loses its place in the queue.
+	// FateRelease: the message goes back to the broker. Without a capture, the delivery itself
+	// goes back. With one, a copy that carries it goes to the source queue, and the delivery is
+	// acknowledged. This keeps the stamp and does not count as a delivery, but the message loses
+	// its position in the queue.
 	FateRelease
 )
 
 var fateNames = [...]string{"", "done", "delayed", "held", "parked", "discarded", "released"}
 
-// String returns the name of the fate in the books: done, delayed, held, parked,
+// String returns the name of the fate in the counters: done, delayed, held, parked,
 // discarded or released.
 func (f Fate) String() string {
 	if int(f) < len(fateNames) {
@@ -51,7 +51,7 @@ func (f Fate) String() string {
 type Settlement struct {
 	Fate Fate
 
-	// Delay is the rung of FateDelay: one of Subscription.Rungs.
+	// Delay is the wait of FateDelay: one of Subscription.Rungs.
 	Delay time.Duration
 
 	// Capture travels with the copy of FateDelay, FateHold, FatePark and a stamped
@@ -85,7 +85,7 @@ type Reply struct {
 	Type        string
 }
 
-// NoticeKind is what a [Notice] is about. The set is closed.
+// NoticeKind says what a [Notice] is about. The set is closed.
 type NoticeKind uint8
 
 // The notices.
@@ -115,7 +115,7 @@ type Notice struct {
 	Text string
 }
 
-// Capabilities are what a broker can do for one source. The suite tests both cases: a
+// Capabilities list what a broker can do for one source. The suite tests both cases: a
 // declared capability works, and one that is not declared returns [ErrUnsupported].
 type Capabilities struct {
 	// Broker is the product and version, for people: "RabbitMQ 4.3.6".
@@ -134,7 +134,7 @@ type Capabilities struct {
 	// Stamp: [FateRelease] with a capture works.
 	Stamp bool
 
-	// FreeRelease: [FateRelease] without a capture charges no crash.
+	// FreeRelease: [FateRelease] without a capture does not count as a crash.
 	FreeRelease bool
 
 	// Counts: the broker counts the deliveries of a message, so that
@@ -167,7 +167,7 @@ type Capabilities struct {
 	// empty if they can.
 	Unenforceable string
 
-	// MaxHeaders is how large the headers of a copy on a rung or in a hold may be, in
+	// MaxHeaders is how large the headers of a copy in a delay queue or a hold may be, in
 	// bytes. 0 if the driver knows no limit.
 	MaxHeaders int
 }

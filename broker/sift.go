@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Sifter goes through the messages that wait in a queue, one by one and in order. It
-// keeps, copies or removes each of them, as the caller decides. Replay, browse,
-// discard, export, answer and the early end of a hold all use this operation, with
-// different picks.
+// Sifter is a queue scanner: it goes through the messages that wait in a queue, one by one and
+// in order. It keeps, copies or removes each of them, as the caller decides. Replay, browse,
+// discard, export, answer and the early end of a hold all use this operation, with different
+// picks.
 type Sifter interface {
 	// Depth counts the messages that wait in queue. If the queue is missing, it returns
 	// [ErrMissing].
@@ -17,25 +17,24 @@ type Sifter interface {
 
 	// Sift takes up to opts.Limit messages from the head of queue. It calls pick for
 	// each of them, from one goroutine and in order, to ask what to do. pick may block,
-	// to slow the work down. If pick returns an error, the sift ends as with VerbStop
+	// to slow the work down. If pick returns an error, the scan ends as with VerbStop
 	// and returns that error.
 	//
-	// A copy is published, confirmed and routed before the original is removed. So even
-	// if the process is killed, a message is in its queue, or at the copy's
-	// destination, or in both. Kept messages are given back in order, in the way for
-	// which this broker and this queue charge least. If a copy fails because of the
-	// message itself, the original stays and the sift goes on: see [SiftOptions.Fail].
-	// An error that concerns other messages, too, ends the sift ([ErrUnknown],
-	// [ErrPermission], …). For a forbidden target, see [SiftOptions.OfCopy].
+	// A copy is published, confirmed and routed before the original is removed. So even if the
+	// process is killed, a message is in its queue, or at the copy's destination, or in both. Kept
+	// messages are given back in order, in the way that counts the fewest deliveries on this
+	// broker and queue. If a copy fails because of the message itself, the original stays and the
+	// scan goes on: see [SiftOptions.Fail]. An error that concerns other messages, too, ends the
+	// scan ([ErrUnknown], [ErrPermission], …). For a forbidden target, see [SiftOptions.OfCopy].
 	//
-	// When ctx ends, the sift ends. It waits for copies in flight, within limits. The
+	// When ctx ends, the scan ends. It waits for copies in flight, within limits. The
 	// returned counts are always right.
 	Sift(ctx context.Context, queue string, opts SiftOptions, pick func(context.Context, *Stored) (Action, error)) (Sifted, error)
 }
 
-// SiftOptions limits a sift.
+// SiftOptions limits a scan.
 type SiftOptions struct {
-	// Limit is the most messages to take. 0 means as many as were waiting when the sift
+	// Limit is the most messages to take. 0 means as many as were waiting when the scan
 	// began, so that it does not touch later ones.
 	Limit int
 
@@ -52,7 +51,7 @@ type SiftOptions struct {
 
 // Fail is for drivers. It records that m stays because err kept its copy from arriving:
 // it counts m in sum and calls Failed. If err also concerns other messages, Fail
-// returns it, and the sift ends.
+// returns it, and the scan ends.
 func (o SiftOptions) Fail(sum *Sifted, m *Stored, err error) error {
 	if !OfOne(err) {
 		sum.Kept++
@@ -66,7 +65,7 @@ func (o SiftOptions) Fail(sum *Sifted, m *Stored, err error) error {
 }
 
 // OfCopy is for drivers, which pass it the error of a copy, never that of a removal. It makes
-// a forbidden target an [ErrRefused] as well, so that the sift goes on: the next message may
+// a forbidden target an [ErrRefused] as well, so that the scan goes on: the next message may
 // have another target. Without Failed nobody would hear of it, and err stays as it is.
 func (o SiftOptions) OfCopy(err error) error {
 	if o.Failed == nil || !errors.Is(err, ErrPermission) {
@@ -91,7 +90,7 @@ type Depth struct {
 	// do not read. A driver that cannot count the queue still sets it, with [ErrUnsupported].
 	Detour bool
 
-	// Charge tells people what it costs to look at the messages of this queue, such as
+	// Charge tells people what it costs to browse the messages of this queue, such as
 	// a count that comes closer to its limit, or an order that changes. It is empty if
 	// it costs nothing.
 	Charge string
@@ -107,19 +106,19 @@ type Depth struct {
 
 // Stored is a message that waits in a queue.
 type Stored struct {
-	// Message is the stored message. Origin, Attempt and Lap come from the capture.
-	// Without one, Origin comes from the broker's dead-letter record, if there is one,
-	// or from the message.
+	// Message is the stored message. Origin, Attempt and Lap come from the failure headers.
+	// Without them, Origin comes from the broker's dead-letter record, if there is one, or from
+	// the message.
 	Message *Message
 
-	// Queue is the queue in which it waits, and Position its place there, counted from
+	// Queue is the queue in which it waits, and Position its index there, counted from
 	// 0.
 	Queue    string
 	Position int
 
-	// MoreParts is how many further places the message takes in its queue, if it was too
-	// large for one. [Depth], Position and the limit of a sift count them. [Sifted] does not.
-	// A sift asks about such a message when it has all its parts, perhaps after later ones.
+	// MoreParts is how many further positions the message takes in its queue, if it was too
+	// large for one. [Depth], Position and the limit of a scan count them. [Sifted] does not.
+	// A scan asks about such a message when it has all its parts, perhaps after later ones.
 	MoreParts int
 
 	// Capture is the message's valid capture, or nil. CaptureErr says why a capture is
@@ -135,8 +134,8 @@ type Stored struct {
 	// message. 0 means never, or that copies cannot have one.
 	Expiration time.Duration
 
-	// Hearsay is true if a producer may have made Origin up, because the only record of
-	// it is one that producers can write. Do not use such an Origin for anything that a
+	// Hearsay is true if Origin is untrusted. A producer may have made it up, because the only
+	// record of it is one that producers can write. Do not use such an Origin for anything that a
 	// producer must not choose.
 	Hearsay bool
 
@@ -150,7 +149,7 @@ type Stored struct {
 	Ref         string
 	Redelivered bool
 
-	// Native is what a [Courier] needs beyond Message, such as a priority or an ordering
+	// Native holds what a [Courier] needs beyond Message, such as a priority or an ordering
 	// key. Only the driver reads it.
 	Native map[string]string
 }
@@ -173,11 +172,11 @@ const (
 	// VerbDrop removes the message.
 	VerbDrop
 
-	// VerbStop leaves this message and all later ones, and ends the sift.
+	// VerbStop leaves this message and all later ones, and ends the scan.
 	VerbStop
 )
 
-// Action is what a sift's pick returns.
+// Action tells a scan what to do with one message.
 type Action struct {
 	Verb   Verb
 	Target Target
@@ -188,8 +187,8 @@ type Action struct {
 	// capture and continues where it was.
 	Fresh bool
 
-	// Claimed is the origin that another library has recorded, if the driver's own record
-	// is of no use. A driver that can mark hearsay writes it into the history of a fresh
+	// Claimed is the origin that another library has recorded, if the driver's own record is of no
+	// use. A driver that can mark an origin as untrusted writes it into the history of a fresh
 	// copy. Others ignore it.
 	Claimed Origin
 
@@ -220,7 +219,7 @@ type Target struct {
 	Direct bool
 }
 
-// Sifted counts what a sift has done.
+// Sifted counts what a scan has done.
 type Sifted struct {
 	Seen    int // asked about
 	Kept    int // left where they were
@@ -250,7 +249,8 @@ func (send Send) AndWait(t Target, m *Message) error {
 	return outcome()
 }
 
-// Serial is a [Publisher] that publishes many messages in order, at a lower cost for each.
+// Serial is a pipelined [Publisher]: it publishes many messages in order, at a lower cost for
+// each.
 type Serial interface {
 	// PublishMany returns a [Send] for one goroutine, which works until ctx ends. Call
 	// end after the last outcome.

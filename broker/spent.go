@@ -2,18 +2,18 @@ package broker
 
 import "math"
 
-// mostSpent is the highest attempt that [Capture.Spent] believes. The attempt must have room to grow, or no delivery would
+// maxTrustedAttempt is the highest attempt that [Capture.Spent] believes. The attempt must have room to grow, or no delivery would
 // count towards the crash limit.
-const mostSpent = math.MaxInt32 / 2
+const maxTrustedAttempt = math.MaxInt32 / 2
 
-// Spent is for a driver whose copies return by the same way as everybody's messages. It
-// returns what that driver can believe of a capture: the [Capture.History], and those
-// counts that can only bring the message closer to its end. If somebody forges a higher
-// count, only their own message is parked sooner.
+// Spent returns the part of untrusted failure headers that is safe to use. It is for a driver
+// whose copies return by the same way as everybody's messages. It keeps the [Capture.History],
+// and those counts that can only bring the message closer to its end. If somebody forges a
+// higher count, only their own message is parked sooner.
 func (c *Capture) Spent(origin Origin) *Capture {
 	h := c.History(origin)
 	if h != nil {
-		h.Attempt, h.Lap, h.Reason = min(c.Attempt, mostSpent), c.Lap, c.Reason
+		h.Attempt, h.Lap, h.Reason = min(c.Attempt, maxTrustedAttempt), c.Lap, c.Reason
 	}
 	return h
 }

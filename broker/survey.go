@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// Surveyor is a driver that can report what its broker knows about sources, without
-// touching a message. If a broker cannot report something, the field stays zero, and
+// Surveyor is a queue inspector: a driver that can report what its broker knows about sources,
+// without touching a message. If a broker cannot report something, the field stays zero, and
 // Unknown names it.
 type Surveyor interface {
-	// Survey examines the given sources and their parked places. If a source does not
+	// Survey examines the given sources and their parked queues. If a source does not
 	// exist, its result has an Err of class [ErrMissing]. Survey returns an error only
 	// if nothing could be asked.
 	Survey(ctx context.Context, queues []string) (Survey, error)
 }
 
-// Survey is what a broker reports about itself.
+// Survey is a broker's status report.
 type Survey struct {
 	Product string
 	Sources []SourceSurvey
@@ -27,11 +27,11 @@ type Survey struct {
 	Unknown []string
 }
 
-// SourceSurvey is one queue, subscription or consumer, with its parked place and dead
+// SourceSurvey is one queue, subscription or consumer, with its parked queue and dead
 // letters.
 type SourceSurvey struct {
 	Queue string
-	Err   error // why it could not be looked at
+	Err   error // why it could not be inspected
 
 	// Ready is how many messages wait, and Unsettled how many are delivered but not
 	// settled. Consumers is how many clients take messages, or -1 if the broker does
@@ -72,7 +72,7 @@ type SourceSurvey struct {
 	// oldest; 0 if the broker does not say. ParkedBounds lists rules of the broker that
 	// will delete some of the parked or held messages (by age, size or number).
 	// ParkedErr says why nothing can be parked or held: [ErrMismatch] or
-	// [ErrPermission]. It is no fault if the place does not exist yet, because the
+	// [ErrPermission]. It is no fault if the queue does not exist yet, because the
 	// first session creates it.
 	Parked       int
 	ParkedOldest time.Duration
@@ -80,7 +80,7 @@ type SourceSurvey struct {
 	ParkedErr    error
 
 	// Retention is how long the broker keeps a message in the source, and
-	// ParkedRetention how long in the parked place; 0 for ever.
+	// ParkedRetention how long in the parked queue; 0 for ever.
 	Retention       time.Duration
 	ParkedRetention time.Duration
 

@@ -85,26 +85,27 @@ func (c Config) Validate() error {
 }
 
 const (
-	// windowParts is how finely a window slides.
-	windowParts = 12
+	// windowBuckets is how finely a window slides.
+	windowBuckets = 12
 
-	// maxFingerprints bounds what one part of a window remembers. Further fingerprints count only towards the totals.
+	// maxFingerprints bounds what one bucket of a window remembers. Further fingerprints count
+	// only towards the totals.
 	maxFingerprints = 64
 )
 
 // Counter counts the final fates of the last [Config].Window. The caller passes the
 // time. Its methods must not be called concurrently.
 type Counter struct {
-	cfg    Config
-	parts  [windowParts]windowPart
-	latest int64 // the interval of the last Add
+	cfg     Config
+	buckets [windowBuckets]windowBucket
+	latest  int64 // the interval of the last Add
 }
 
-type windowPart struct {
-	number   int64 // the interval that it counts, numbered from the Unix epoch
-	all      int
-	failures int
-	failed   map[string]int // by fingerprint
+type windowBucket struct {
+	interval      int64 // the interval that it counts, numbered from the Unix epoch
+	total         int
+	failures      int
+	byFingerprint map[string]int // by fingerprint
 }
 
 // NewCounter returns a counter for c, which must have its defaults and be valid.
@@ -113,35 +114,35 @@ func NewCounter(c Config) *Counter { return &Counter{cfg: c} }
 // Add counts one message that failed with fingerprint, or that did not fail if
 // fingerprint is empty. It reports whether the brake must trip.
 func (w *Counter) Add(now time.Time, fingerprint string) (trips bool) {
-	number := now.UnixNano() / max(int64(w.cfg.Window)/windowParts, 1)
-	p := &w.parts[uint64(number)%windowParts]
-	if p.number != number {
-		*p = windowPart{number: number}
+	number := now.UnixNano() / max(int64(w.cfg.Window)/windowBuckets, 1)
+	p := &w.buckets[uint64(number)%windowBuckets]
+	if p.interval != number {
+		*p = windowBucket{interval: number}
 	}
 	w.latest = number
-	p.all++
+	p.total++
 	if fingerprint == "" {
 		return false
 	}
 	p.failures++
-	if _, known := p.failed[fingerprint]; known || len(p.failed) < maxFingerprints {
-		if p.failed == nil {
-			p.failed = map[string]int{}
+	if _, known := p.byFingerprint[fingerprint]; known || len(p.byFingerprint) < maxFingerprints {
+		if p.byFingerprint == nil {
+			p.byFingerprint = map[string]int{}
 		}
-		p.failed[fingerprint]++
+		p.byFingerprint[fingerprint]++
 	}
 	return w.exceeded()
 }
 
-func (w *Counter) inWindow(p windowPart) bool {
-	return 0 <= w.latest-p.number && w.latest-p.number < windowParts
+func (w *Counter) inWindow(p windowBucket) bool {
+	return 0 <= w.latest-p.interval && w.latest-p.interval < windowBuckets
 }
 
 func (w *Counter) exceeded() bool {
 	all, failures := 0, 0
-	for _, p := range w.parts {
+	for _, p := range w.buckets {
 		if w.inWindow(p) {
-			all += p.all
+			all += p.total
 			failures += p.failures
 		}
 	}
@@ -152,11 +153,11 @@ func (w *Counter) exceeded() bool {
 // the last [Counter.Add], or "" if nothing has failed in it.
 func (w *Counter) MostFrequent() (most string) {
 	sums := map[string]int{}
-	for _, p := range w.parts {
+	for _, p := range w.buckets {
 		if !w.inWindow(p) {
 			continue
 		}
-		for fingerprint, n := range p.failed {
+		for fingerprint, n := range p.byFingerprint {
 			if sums[fingerprint] += n; sums[fingerprint] > sums[most] {
 				most = fingerprint
 			}

@@ -48,8 +48,8 @@ func TestCounter(t *testing.T) {
 			if trips != c.trips {
 				t.Errorf("trips: %v, want %v", trips, c.trips)
 			}
-			for i := range w.parts {
-				if n := len(w.parts[i].failed); n > maxFingerprints {
+			for i := range w.buckets {
+				if n := len(w.buckets[i].byFingerprint); n > maxFingerprints {
 					t.Errorf("%d fingerprints are remembered", n)
 				}
 			}

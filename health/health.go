@@ -49,8 +49,8 @@ const (
 	Database    Symptom = "database_trouble"    // a relay's database does not answer as it should
 	Outage      Symptom = "outage"              // attached, and a dependency is down
 	Paused      Symptom = "paused"              // attached, and paused by its owner
-	Braked      Symptom = "braked"              // attached, and standing still
-	Full        Symptom = "full"                // every place is taken by a message whose copy the broker refuses
+	Braked      Symptom = "braked"              // attached, and stopped by the brake
+	Full        Symptom = "full"                // the prefetch is full of messages whose copies the broker refuses
 
 	// Work goes on.
 	Blocked    Symptom = "blocked"       // the broker accepts no publishes: failing messages wait
@@ -84,8 +84,8 @@ func Readiness(all ...Checker) http.Handler { return handler{all, Symptom.Ready}
 func Liveness(all ...Checker) http.Handler { return handler{all, Symptom.Alive} }
 
 type handler struct {
-	all []Checker
-	ok  func(Symptom) bool
+	checkers []Checker
+	ok       func(Symptom) bool
 }
 
 // ServeHTTP implements [http.Handler].
@@ -98,8 +98,8 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	answer := struct {
 		OK     bool    `json:"ok"`
 		Queues []Check `json:"queues"`
-	}{true, make([]Check, 0, len(h.all))}
-	for _, part := range h.all {
+	}{true, make([]Check, 0, len(h.checkers))}
+	for _, part := range h.checkers {
 		c := part.Check()
 		c.OK = h.ok(c.Reason)
 		answer.OK = answer.OK && c.OK

@@ -10,11 +10,11 @@ import (
 	"github.com/holdfast-mq/holdfast/health"
 )
 
-type part health.Check
+type fixedChecker health.Check
 
-func (p part) Check() health.Check { return health.Check(p) }
+func (p fixedChecker) Check() health.Check { return health.Check(p) }
 
-func ask(h http.Handler, method string) *httptest.ResponseRecorder {
+func request(h http.Handler, method string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(method, "/", nil))
 	return w
@@ -22,7 +22,7 @@ func ask(h http.Handler, method string) *httptest.ResponseRecorder {
 
 func TestReadinessAndLiveness(t *testing.T) {
 	t.Parallel()
-	good, away, dead := part{Name: "good"}, part{Name: "away", Reason: health.Detached}, part{Name: "dead", Reason: health.Failed}
+	good, away, dead := fixedChecker{Name: "good"}, fixedChecker{Name: "away", Reason: health.Detached}, fixedChecker{Name: "dead", Reason: health.Failed}
 	for name, c := range map[string]struct {
 		handler http.Handler
 		code    int
@@ -32,7 +32,7 @@ func TestReadinessAndLiveness(t *testing.T) {
 		"alive without broker": {health.Liveness(good, away), http.StatusOK},
 		"one has ended":        {health.Liveness(dead, good), http.StatusServiceUnavailable},
 	} {
-		if w := ask(c.handler, http.MethodGet); w.Code != c.code {
+		if w := request(c.handler, http.MethodGet); w.Code != c.code {
 			t.Errorf("%s: %d %s", name, w.Code, w.Body)
 		}
 	}
@@ -40,7 +40,7 @@ func TestReadinessAndLiveness(t *testing.T) {
 		OK     bool
 		Queues []health.Check
 	}
-	if err := json.Unmarshal(ask(health.Readiness(good, away), http.MethodGet).Body.Bytes(), &got); err != nil {
+	if err := json.Unmarshal(request(health.Readiness(good, away), http.MethodGet).Body.Bytes(), &got); err != nil {
 		t.Fatal(err)
 	}
 	if got.OK || len(got.Queues) != 2 || !got.Queues[0].OK || got.Queues[1].OK || got.Queues[1].Name != "away" || got.Queues[1].Reason != health.Detached {
@@ -51,10 +51,10 @@ func TestReadinessAndLiveness(t *testing.T) {
 func TestNothingToCheck(t *testing.T) {
 	t.Parallel()
 	for _, none := range []http.Handler{health.Readiness(), health.Liveness()} {
-		if w := ask(none, http.MethodGet); w.Code != http.StatusOK || strings.TrimSpace(w.Body.String()) != `{"ok":true,"queues":[]}` {
+		if w := request(none, http.MethodGet); w.Code != http.StatusOK || strings.TrimSpace(w.Body.String()) != `{"ok":true,"queues":[]}` {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}
-		if w := ask(none, http.MethodPost); w.Code != http.StatusMethodNotAllowed {
+		if w := request(none, http.MethodPost); w.Code != http.StatusMethodNotAllowed {
 			t.Errorf("POST: %d", w.Code)
 		}
 	}

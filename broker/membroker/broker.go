@@ -40,7 +40,7 @@ func (b *Broker) DeclareQueue(name string, opts ...QueueOption) {
 	b.server.lock()
 	defer b.server.unlock()
 	if b.server.queues[name] == nil {
-		b.server.declare(name).setUp(opts)
+		b.server.declare(name).applyOptions(opts)
 	}
 }
 
@@ -59,7 +59,7 @@ func (b *Broker) Bind(exchange, key, queue string) {
 func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	b.server.lock()
 	defer b.server.unlock()
-	if err := b.usable(ctx); err != nil {
+	if err := b.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	q := b.server.queues[sub.Queue]
@@ -67,7 +67,7 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 		return nil, fmt.Errorf("membroker: open %q: %w", sub.Queue, broker.ErrMissing)
 	}
 	s := newSession(b, q, sub)
-	s.declarePlaces()
+	s.declareFailureQueues()
 	b.server.sessions = append(b.server.sessions, s)
 	if reason := b.server.faults.blocked; reason != "" {
 		s.notify(broker.NoticeBlocked, reason)
@@ -75,8 +75,8 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	return s, nil
 }
 
-// usable is what every call asks first.
-func (b *Broker) usable(ctx context.Context) error {
+// checkUsable returns why this client cannot make a call, or nil. Every call begins with it.
+func (b *Broker) checkUsable(ctx context.Context) error {
 	switch {
 	case b.closed:
 		return fmt.Errorf("membroker: %w", broker.ErrClosed)
@@ -100,11 +100,11 @@ func (b *Broker) Close() error {
 }
 
 // endAll ends whatever goes on over this client's connection.
-func (b *Broker) endAll(reason error, charge bool) {
+func (b *Broker) endAll(reason error, counted bool) {
 	for _, s := range b.server.sessionsOf(func(s *session) bool { return s.broker == b }) {
-		s.end(reason, charge)
+		s.end(reason, counted)
 	}
-	b.server.endSiftings(b, reason)
+	b.server.endScans(b, reason)
 	for _, o := range b.server.outletsOf(func(o *outlet) bool { return o.broker == b }) {
 		o.end(reason)
 	}

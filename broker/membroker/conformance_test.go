@@ -41,16 +41,16 @@ func TestConformance(t *testing.T) {
 			t.Parallel()
 			caps := memory.Capabilities()
 			v.caps(&caps)
-			wantWhole(t, brokertest.Run(t, memory.Env(v.name, membroker.New(v.opts...), caps)))
+			wantAllProven(t, brokertest.Run(t, memory.Env(v.name, membroker.New(v.opts...), caps)))
 		})
 	}
 }
 
 func options(opts ...membroker.Option) []membroker.Option { return opts }
 
-// wantWhole checks that nothing stayed unproven: a case that is not for this
+// wantAllProven checks that nothing stayed unproven: a case that is not for this
 // variant has a case in the other direction.
-func wantWhole(t *testing.T, r brokertest.Result) {
+func wantAllProven(t *testing.T, r brokertest.Result) {
 	t.Helper()
 	if r.Broker == "" || r.Count(brokertest.Passed) == 0 {
 		t.Errorf("%s: %d cases passed on broker %q", r.Name, r.Count(brokertest.Passed), r.Broker)

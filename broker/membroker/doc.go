@@ -4,7 +4,7 @@
 // of your own handlers, and its faults for tests of what happens when a broker
 // fails.
 //
-// It keeps nothing beyond the process. It starts no goroutine of its own: what
-// waits, waits in a timer, so that it also works inside a bubble of
-// testing/synctest, where a ladder of hours passes at once.
+// It keeps nothing beyond the process. It starts no goroutine of its own: all waits use
+// timers, so it also works inside a bubble of testing/synctest, where a backoff schedule of
+// hours passes at once.
 package membroker

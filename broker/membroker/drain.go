@@ -16,32 +16,32 @@ var (
 	_ broker.Receipter = (*session)(nil)
 )
 
-// nativeOurs is set in [broker.Stored].Native if the whole capture is believed.
-const nativeOurs = "ours"
+// nativeTrusted is set in [broker.Stored].Native if all failure headers are trusted.
+const nativeTrusted = "ours"
 
-// boxSize is how many receipts a box keeps. It drops the oldest for a new one.
-const boxSize = 100_000
+// maxReceipts is how many receipts a receipt queue keeps. It drops the oldest for a new one.
+const maxReceipts = 100_000
 
 // Drain implements [broker.Drainer].
 func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
-	g, _, err := b.startSifting(ctx, queue, 0)
+	scan, _, err := b.startScan(ctx, queue, 0)
 	if err != nil {
 		return err
 	}
-	defer g.finish()
-	err = b.locked(ctx, func() { b.server.drained[queue] = true })
+	defer scan.finish()
+	err = b.withLock(ctx, func() { b.server.drained[queue] = true })
 	for err == nil {
-		err = g.batch(most, keep)
+		err = scan.drainBatch(most, keep)
 	}
 	return err
 }
 
-// batch waits for one batch, and removes it once it is kept.
-func (g *sifting) batch(most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
+// drainBatch waits for one batch, and removes it once it is kept.
+func (scan *scanRun) drainBatch(most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
 	var batch []*broker.Stored
 	var due <-chan time.Time
 	for size, late := 0, false; !late && !most.Full(len(batch), size); {
-		m, changed, err := g.drainOne()
+		m, changed, err := scan.drainOne()
 		if err != nil {
 			return err
 		}
@@ -54,33 +54,33 @@ func (g *sifting) batch(most broker.Batch, keep func(context.Context, []*broker.
 		}
 		select {
 		case <-changed:
-		case <-g.ctx.Done():
+		case <-scan.ctx.Done():
 		case <-due:
 			late = true
 		}
 	}
-	if err := keep(g.ctx, batch); err != nil {
+	if err := keep(scan.ctx, batch); err != nil {
 		return err
 	}
-	g.broker.server.lock()
-	defer g.broker.server.unlock()
-	for _, e := range g.taken {
-		g.queue.remove(e)
+	scan.broker.server.lock()
+	defer scan.broker.server.unlock()
+	for _, e := range scan.taken {
+		scan.queue.remove(e)
 	}
-	g.taken = nil
-	return g.err
+	scan.taken = nil
+	return scan.err
 }
 
 // drainOne takes the next message. Without one, it returns a signal for when to ask again.
-func (g *sifting) drainOne() (*broker.Stored, <-chan struct{}, error) {
-	s, q := g.broker.server, g.queue
+func (scan *scanRun) drainOne() (*broker.Stored, <-chan struct{}, error) {
+	s, q := scan.broker.server, scan.queue
 	s.lock()
 	defer s.unlock()
 	switch {
-	case g.err != nil:
-		return nil, nil, g.err
-	case g.ctx.Err() != nil:
-		return nil, nil, g.ctx.Err()
+	case scan.err != nil:
+		return nil, nil, scan.err
+	case scan.ctx.Err() != nil:
+		return nil, nil, scan.ctx.Err()
 	case s.queues[q.name] != q:
 		return nil, nil, fmt.Errorf("membroker: queue %q was deleted: %w", q.name, broker.ErrMissing)
 	case len(q.ready) == 0:
@@ -90,21 +90,21 @@ func (g *sifting) drainOne() (*broker.Stored, <-chan struct{}, error) {
 		return nil, q.changed, nil
 	}
 	e := q.take()
-	g.taken = append(g.taken, e)
+	scan.taken = append(scan.taken, e)
 	m := e.stored(q.name, 0)
 	m.Ref, m.Redelivered = s.id+"-"+strconv.FormatUint(e.seq, 10), e.redelivered
 	m.Message.Redelivered, e.redelivered = false, true
-	if e.ours {
-		m.Native = map[string]string{nativeOurs: "true"}
+	if e.trusted {
+		m.Native = map[string]string{nativeTrusted: "true"}
 	}
 	return m, nil, nil
 }
 
-// locked calls f under the lock, if the client is usable.
-func (b *Broker) locked(ctx context.Context, f func()) error {
+// withLock calls f under the lock, if the client is usable.
+func (b *Broker) withLock(ctx context.Context, f func()) error {
 	b.server.lock()
 	defer b.server.unlock()
-	err := b.usable(ctx)
+	err := b.checkUsable(ctx)
 	if err == nil {
 		f()
 	}
@@ -113,31 +113,31 @@ func (b *Broker) locked(ctx context.Context, f func()) error {
 
 // Drained implements [broker.Drainer].
 func (b *Broker) Drained(ctx context.Context, queue string) (marked bool, err error) {
-	err = b.locked(ctx, func() { marked = b.server.drained[queue] })
+	err = b.withLock(ctx, func() { marked = b.server.drained[queue] })
 	return marked, err
 }
 
 // Undrain implements [broker.Drainer].
 func (b *Broker) Undrain(ctx context.Context, queue string) error {
-	return b.locked(ctx, func() { delete(b.server.drained, queue) })
+	return b.withLock(ctx, func() { delete(b.server.drained, queue) })
 }
 
 // OpenCourier implements [broker.Drainer]. Each copy has its outcome when the call returns.
 func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
-	c := &courier{broker: b}
-	if err := b.locked(ctx, func() { c.ctx, c.cancel = context.WithCancel(ctx) }); err != nil {
+	c := &copyPublisher{broker: b}
+	if err := b.withLock(ctx, func() { c.ctx, c.cancel = context.WithCancel(ctx) }); err != nil {
 		return nil, err
 	}
 	return c, nil
 }
 
-type courier struct {
+type copyPublisher struct {
 	broker *Broker
 	ctx    context.Context
 	cancel context.CancelFunc
 }
 
-func (c *courier) Send(m *broker.Stored, a broker.Action, done func(error)) {
+func (c *copyPublisher) Send(m *broker.Stored, a broker.Action, done func(error)) {
 	switch {
 	case a.Verb == broker.VerbCopy:
 		done(c.store(entryOf(m).copyFor(m, a), a.Target))
@@ -149,21 +149,21 @@ func (c *courier) Send(m *broker.Stored, a broker.Action, done func(error)) {
 	}
 }
 
-func (c *courier) Return(m *broker.Stored, mark string, done func(error)) {
+func (c *copyPublisher) Return(m *broker.Stored, mark string, done func(error)) {
 	e := entryOf(m)
 	e.message.Headers = withStamp(e.message.Headers, map[string]any{broker.HeaderImported: mark})
 	done(c.store(e, broker.Target{Queue: m.Queue}))
 }
 
-func (c *courier) Close() { c.cancel() }
+func (c *copyPublisher) Close() { c.cancel() }
 
-func (c *courier) store(e *entry, to broker.Target) error {
+func (c *copyPublisher) store(e *entry, to broker.Target) error {
 	return c.broker.whenUnblocked(c.ctx, func() error { return c.broker.server.store(e, to) })
 }
 
 func entryOf(m *broker.Stored) *entry {
 	from := m.Message.Origin
-	return &entry{message: *m.Message, exchange: from.Exchange, key: from.Key, ours: m.Native[nativeOurs] != ""}
+	return &entry{message: *m.Message, exchange: from.Exchange, key: from.Key, trusted: m.Native[nativeTrusted] != ""}
 }
 
 // Collect implements [broker.Collector].
@@ -171,13 +171,13 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 	if err := broker.CheckBox(box); err != nil {
 		return err
 	}
-	if err := b.locked(ctx, func() { b.server.declare(boxQueue(box)) }); err != nil {
+	if err := b.withLock(ctx, func() { b.server.declare(receiptQueue(box)) }); err != nil {
 		return err
 	}
 	if err := keep(ctx, nil); err != nil {
 		return err
 	}
-	return b.Drain(ctx, boxQueue(box), most, broker.KeepNews(keep))
+	return b.Drain(ctx, receiptQueue(box), most, broker.KeepNews(keep))
 }
 
 // Receipt implements [broker.Receipter].
@@ -185,10 +185,10 @@ func (s *session) Receipt(box string, n broker.News) {
 	body, err := json.Marshal(n)
 	s.server.lock()
 	defer s.server.unlock()
-	if q := s.server.queues[boxQueue(box)]; q != nil && err == nil {
+	if q := s.server.queues[receiptQueue(box)]; q != nil && err == nil {
 		s.server.push(q, &entry{message: broker.Message{Body: body}})
-		q.ready = q.ready[max(0, len(q.ready)-boxSize):]
+		q.ready = q.ready[max(0, len(q.ready)-maxReceipts):]
 	}
 }
 
-func boxQueue(box string) string { return Exchange + ".receipts." + box }
+func receiptQueue(box string) string { return Exchange + ".receipts." + box }

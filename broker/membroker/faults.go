@@ -8,16 +8,16 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// faults is what is wrong with a server now.
-type faults struct {
-	stopped   bool
-	refusal   error
-	refuse    int           // copies to refuse
-	lose      int           // confirms to lose
-	forbidden []string      // exchanges that nobody may write to
-	blocked   string        // why publishes are not accepted
-	unblocked chan struct{} // closed when they are again
-	waiting   []*work
+// injectedFaults holds the faults that are currently switched on.
+type injectedFaults struct {
+	stopped        bool
+	refusal        error
+	copiesToRefuse int           // copies to refuse
+	confirmsToLose int           // confirms to lose
+	forbidden      []string      // exchanges that nobody may write to
+	blocked        string        // why publishes are not accepted
+	unblocked      chan struct{} // closed when they are again
+	waiting        []*pendingSettlement
 }
 
 // Cut ends this client's connection, like a network failure or a killed process. Its
@@ -35,7 +35,7 @@ func (b *Broker) Stop() {
 	b.server.lock()
 	defer b.server.unlock()
 	b.server.faults.stopped = true
-	b.server.cutEverything()
+	b.server.disconnectAll()
 }
 
 // Start ends what [Broker.Stop] began.
@@ -80,7 +80,7 @@ func (b *Broker) DeleteExchange(name string) {
 func (b *Broker) RefuseCopies(n int) {
 	b.server.lock()
 	defer b.server.unlock()
-	b.server.faults.refuse = n
+	b.server.faults.copiesToRefuse = n
 }
 
 // LoseConfirms stores the next n copies or outlet messages, but reports [broker.ErrUnknown]
@@ -88,7 +88,7 @@ func (b *Broker) RefuseCopies(n int) {
 func (b *Broker) LoseConfirms(n int) {
 	b.server.lock()
 	defer b.server.unlock()
-	b.server.faults.lose = n
+	b.server.faults.confirmsToLose = n
 }
 
 // Block makes all publishes wait, and reports the reason to consumers.
@@ -119,7 +119,7 @@ func (b *Broker) Unblock() {
 }
 
 // DeleteQueue deletes a queue with its messages. Its consumers get [broker.ErrDetached]. If
-// it is a parked queue, a hold or a rung, copies fail with [broker.ErrUnrouted] until a new
+// it is a parked queue, a hold or a delay queue, copies fail with [broker.ErrUnrouted] until a new
 // session declares it again.
 func (b *Broker) DeleteQueue(name string) {
 	b.server.lock()
@@ -143,13 +143,13 @@ func (b *Broker) DropConsumers(queue string) {
 	}
 }
 
-func (s *server) cutEverything() {
+func (s *server) disconnectAll() {
 	reason := fmt.Errorf("membroker: stopped: %w", broker.ErrUnreachable)
 	for _, session := range s.sessionsOf(func(*session) bool { return true }) {
 		session.end(reason, true)
 	}
-	for _, g := range s.siftings {
-		g.end(reason)
+	for _, scan := range s.scans {
+		scan.end(reason)
 	}
 	for _, o := range slices.Clone(s.outlets) {
 		o.end(reason)
@@ -161,6 +161,6 @@ func (s *server) notifyAll(kind broker.NoticeKind, text string) {
 		session.notify(kind, text)
 	}
 	for _, o := range s.outlets {
-		o.tell(kind, text)
+		o.sendNotice(kind, text)
 	}
 }

@@ -124,7 +124,7 @@ func TestCutLeavesPeersAlone(t *testing.T) {
 	}
 }
 
-func TestBlockIsToldAndEnds(t *testing.T) {
+func TestBlockAndUnblockAreNotified(t *testing.T) {
 	b := newQueue(t)
 	notices := make(chan broker.Notice, 4)
 	open(t, b, "q", func(n broker.Notice) { notices <- n })
@@ -162,9 +162,9 @@ func TestExchangeReachesEveryBoundQueue(t *testing.T) {
 	}
 }
 
-// TestMessagesAreTheReadersOwn: neither a publisher nor a handler reaches what
+// TestMessagesAreCopied: neither a publisher nor a handler reaches what
 // is stored through what it still holds.
-func TestMessagesAreTheReadersOwn(t *testing.T) {
+func TestMessagesAreCopied(t *testing.T) {
 	b := newQueue(t)
 	m := &broker.Message{Body: []byte("a"), Headers: map[string]any{"k": "v"}}
 	if err := b.Publish(t.Context(), broker.Target{Queue: "q"}, m); err != nil {

@@ -7,19 +7,19 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// captureRoom is what a capture adds to a message's headers at most, about.
-const captureRoom = 8 << 10
+// captureSize is roughly the most that failure headers add to a message, in bytes.
+const captureSize = 8 << 10
 
-func headerOf(m *broker.Message) func(string) (any, bool) {
+func headerGetter(m *broker.Message) func(string) (any, bool) {
 	return func(name string) (any, bool) {
 		v, ok := m.Headers[name]
 		return v, ok
 	}
 }
 
-// stamped returns headers with c in place of any capture that was there,
+// withCapture returns headers with c in place of any capture that was there,
 // forged or not.
-func stamped(headers map[string]any, c *broker.Capture) map[string]any {
+func withCapture(headers map[string]any, c *broker.Capture) map[string]any {
 	out := maps.Clone(headers)
 	if out == nil {
 		out = map[string]any{}
@@ -29,12 +29,12 @@ func stamped(headers map[string]any, c *broker.Capture) map[string]any {
 	return out
 }
 
-// fresh returns headers with nothing of what failure added but its history.
-func fresh(headers map[string]any, history *broker.Capture) map[string]any {
+// freshHeaders returns headers without those that failures have added, except for history.
+func freshHeaders(headers map[string]any, history *broker.Capture) map[string]any {
 	out := maps.Clone(headers)
 	maps.DeleteFunc(out, func(name string, _ any) bool { return broker.FailureField(name) })
 	broker.Renew(out)
-	return stamped(out, history)
+	return withCapture(out, history)
 }
 
 func withStamp(headers, stamp map[string]any) map[string]any {
@@ -53,23 +53,23 @@ func withStamp(headers, stamp map[string]any) map[string]any {
 // read, as with AMQP's client for Go. The broker takes deeper ones.
 const maxDepth = 32
 
-func unreadable(headers map[string]any) error {
-	if depth(headers) > maxDepth {
+func checkHeaderDepth(headers map[string]any) error {
+	if nestingDepth(headers) > maxDepth {
 		return fmt.Errorf("membroker: the headers are nested deeper than %d levels", maxDepth)
 	}
 	return nil
 }
 
-func depth(value any) int {
+func nestingDepth(value any) int {
 	deepest := 0
 	switch v := value.(type) {
 	case map[string]any:
 		for _, inner := range v {
-			deepest = max(deepest, depth(inner))
+			deepest = max(deepest, nestingDepth(inner))
 		}
 	case []any:
 		for _, inner := range v {
-			deepest = max(deepest, depth(inner))
+			deepest = max(deepest, nestingDepth(inner))
 		}
 	default:
 		return 0

@@ -17,7 +17,7 @@ func (b *Broker) Messages(queue string) []broker.Stored {
 	if q == nil {
 		return nil
 	}
-	entries := slices.AppendSeq(slices.Clone(q.ready), maps.Keys(q.out))
+	entries := slices.AppendSeq(slices.Clone(q.ready), maps.Keys(q.unacked))
 	slices.SortFunc(entries, func(a, b *entry) int { return cmp.Compare(a.seq, b.seq) })
 	stored := make([]broker.Stored, len(entries))
 	for i, e := range entries {
@@ -35,6 +35,6 @@ func (b *Broker) Queues() []string {
 
 // stored is the message as an operator sees it.
 func (e *entry) stored(queue string, position int) *broker.Stored {
-	m, c, err := e.view(queue, "")
+	m, c, err := e.toMessage(queue, "")
 	return &broker.Stored{Message: m, Queue: queue, Position: position, Capture: c, CaptureErr: err}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // TestMain lets many cases of the suite run at once, unless told otherwise:
-// they wait for rungs and holds and hardly compute.
+// they wait for delays and holds and hardly compute.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	given := false

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// Exchange is Holdfast's own: whoever may publish there is believed, as on a broker
+// Exchange is Holdfast's own: whoever may publish there is trusted, as on a broker
 // whose permissions keep strangers away from it. Nothing is bound to it at first.
 const Exchange = "holdfast"
 
-// Unrouted is the queue of what could not return to its source because the
+// Unrouted is the queue for messages that could not return to their source because the
 // source is gone.
 const Unrouted = "holdfast.unrouted"
 
@@ -25,7 +25,7 @@ func (*Broker) ParkedPlace(queue string) (name string, shared bool) { return Par
 // HoldPlace implements [broker.Places].
 func (*Broker) HoldPlace(queue string) string { return HoldQueue(queue) }
 
-// RungQueue is the name of the queue where messages of all sources wait for
+// RungQueue is the name of the delay queue where messages of all sources wait for
 // delay.
 func RungQueue(delay time.Duration) string {
 	return fmt.Sprintf("holdfast.retry.%d", delay.Milliseconds())

@@ -5,7 +5,7 @@ import "github.com/holdfast-mq/holdfast/broker"
 // Option limits what a broker can do, so that you can test how a consumer copes.
 type Option func(*broker.Capabilities)
 
-// WithoutDelay is a broker that cannot delay: there are no rungs.
+// WithoutDelay is a broker that cannot delay: there are no delay queues.
 func WithoutDelay(c *broker.Capabilities) { c.Delay = false }
 
 // WithoutHold is a broker that cannot return a held message.
@@ -32,7 +32,7 @@ func WithAttempts(c *broker.Capabilities) {
 	c.Attempts, c.Exact, c.Counts, c.FreeRelease = true, true, false, false
 }
 
-// WithMaxHeaders is a broker whose rungs and holds take a limited size of
+// WithMaxHeaders is a broker whose delay queues and holds take a limited size of
 // headers, in bytes.
 func WithMaxHeaders(n int) Option {
 	return func(c *broker.Capabilities) { c.MaxHeaders = n }

@@ -16,42 +16,42 @@ type outlet struct {
 	exchange string
 	notify   func(broker.Notice)
 
-	closing  bool          // nothing more is taken
-	reason   error         // why it has ended
-	waiting  []*parcel     // for the end of a block, in order
-	underWay int           // messages whose done has not returned
-	idle     chan struct{} // closed when nothing is under way; made by Close
+	closing  bool              // nothing more is taken
+	reason   error             // why it has ended
+	waiting  []*pendingPublish // for the end of a block, in order
+	inFlight int               // messages whose done has not returned
+	idle     chan struct{}     // closed when nothing is under way; made by Close
 	done     chan struct{}
 }
 
-// parcel is a message on its way.
-type parcel struct {
+// pendingPublish is a message that an outlet has accepted and not confirmed yet.
+type pendingPublish struct {
 	entry  *entry
 	target broker.Target
 	done   func(error)
 }
 
 // OpenOutlet implements [broker.Outlets]. An exchange is there as long as
-// something is bound to it; of the one without a name the key is a queue.
+// something is bound to it; for the default exchange, the key names a queue.
 func (b *Broker) OpenOutlet(ctx context.Context, destination string, notify func(broker.Notice)) (broker.Outlet, error) {
 	b.server.lock()
 	defer b.server.unlock()
-	if err := b.usable(ctx); err != nil {
+	if err := b.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	o := &outlet{broker: b, server: b.server, exchange: destination, notify: notify, done: make(chan struct{})}
-	if err := o.allowed(); err != nil {
+	if err := o.checkExchange(); err != nil {
 		return nil, err
 	}
 	b.server.outlets = append(b.server.outlets, o)
 	if reason := b.server.faults.blocked; reason != "" {
-		o.tell(broker.NoticeBlocked, reason)
+		o.sendNotice(broker.NoticeBlocked, reason)
 	}
 	return o, nil
 }
 
-// allowed says what a broker says that is told to publish to the exchange.
-func (o *outlet) allowed() error {
+// checkExchange returns an error if the exchange is forbidden or missing.
+func (o *outlet) checkExchange() error {
 	switch {
 	case slices.Contains(o.server.faults.forbidden, o.exchange):
 		return fmt.Errorf("membroker: publishing to exchange %q is forbidden: %w", o.exchange, broker.ErrPermission)
@@ -61,9 +61,9 @@ func (o *outlet) allowed() error {
 	return nil
 }
 
-func (o *outlet) tell(kind broker.NoticeKind, text string) {
+func (o *outlet) sendNotice(kind broker.NoticeKind, text string) {
 	if o.notify != nil {
-		o.server.later(func() { o.notify(broker.Notice{Kind: kind, Text: text}) })
+		o.server.afterUnlock(func() { o.notify(broker.Notice{Kind: kind, Text: text}) })
 	}
 }
 
@@ -72,48 +72,48 @@ func (o *outlet) Publish(key string, m *broker.Message, done func(error)) {
 	o.server.lock()
 	defer o.server.unlock()
 	if o.closing || o.reason != nil {
-		o.server.later(func() { done(fmt.Errorf("membroker: publish to %q: %w", o.exchange, broker.ErrClosed)) })
+		o.server.afterUnlock(func() { done(fmt.Errorf("membroker: publish to %q: %w", o.exchange, broker.ErrClosed)) })
 		return
 	}
 	target := broker.Target{Exchange: o.exchange, Key: key}
-	p := &parcel{entry: newEntry(m, target), target: target, done: done}
-	o.underWay++
+	p := &pendingPublish{entry: newEntry(m, target), target: target, done: done}
+	o.inFlight++
 	if o.server.faults.blocked != "" {
 		o.waiting = append(o.waiting, p)
 		return
 	}
-	o.carryOut(p)
+	o.execute(p)
 }
 
-// carryOut publishes. What is wrong with the destination ends the outlet, and
-// so does a lost confirm, which a lost connection is the usual reason for.
-func (o *outlet) carryOut(p *parcel) {
-	err := o.allowed()
+// execute publishes. A problem with the destination ends the outlet. So does a lost confirm, which usually means a
+// lost connection.
+func (o *outlet) execute(p *pendingPublish) {
+	err := o.checkExchange()
 	over := err != nil
 	if err == nil {
 		err = o.server.store(p.entry, p.target)
 		over = errors.Is(err, broker.ErrUnknown)
 	}
-	o.answer(p, err)
+	o.complete(p, err)
 	if over {
 		o.end(err)
 	}
 }
 
-// answer calls done once the lock is free.
-func (o *outlet) answer(p *parcel, err error) {
-	o.server.later(func() {
+// complete calls done once the lock is free.
+func (o *outlet) complete(p *pendingPublish, err error) {
+	o.server.afterUnlock(func() {
 		p.done(err)
 		o.server.lock()
 		defer o.server.unlock()
-		o.underWay--
-		o.settled()
+		o.inFlight--
+		o.signalIfIdle()
 	})
 }
 
-// settled tells those who wait for the last outcome.
-func (o *outlet) settled() {
-	if o.underWay > 0 {
+// signalIfIdle wakes Close and closes Done, as needed, once nothing is in flight.
+func (o *outlet) signalIfIdle() {
+	if o.inFlight > 0 {
 		return
 	}
 	if o.idle != nil {
@@ -130,7 +130,7 @@ func (o *outlet) resume() {
 	for len(o.waiting) > 0 {
 		p := o.waiting[0]
 		o.waiting = o.waiting[1:]
-		o.carryOut(p)
+		o.execute(p)
 	}
 }
 
@@ -142,10 +142,10 @@ func (o *outlet) end(reason error) {
 	o.reason = reason
 	o.server.outlets = slices.DeleteFunc(o.server.outlets, func(other *outlet) bool { return other == o })
 	for _, p := range o.waiting {
-		o.answer(p, fmt.Errorf("membroker: publish to %q: %w", o.exchange, broker.ErrClosed))
+		o.complete(p, fmt.Errorf("membroker: publish to %q: %w", o.exchange, broker.ErrClosed))
 	}
 	o.waiting = nil
-	o.settled()
+	o.signalIfIdle()
 }
 
 // Done implements [broker.Outlet].
@@ -178,8 +178,7 @@ func (o *outlet) Close(ctx context.Context) error {
 	return nil
 }
 
-// close takes no more messages, and returns what is closed when none is under
-// way.
+// close stops accepting messages, and returns a channel that is closed when none is in flight.
 func (o *outlet) close() <-chan struct{} {
 	o.server.lock()
 	defer o.server.unlock()
@@ -189,7 +188,7 @@ func (o *outlet) close() <-chan struct{} {
 	}
 	idle := o.idle
 	if o.reason == nil {
-		o.settled()
+		o.signalIfIdle()
 	}
 	return idle
 }

@@ -17,8 +17,8 @@ func openOutlet(t *testing.T, b *membroker.Broker, exchange string) broker.Outle
 	return o
 }
 
-// hand publishes one message and returns where its outcome will come.
-func hand(o broker.Outlet, key string) <-chan error {
+// publishAsync publishes one message and returns where its outcome will come.
+func publishAsync(o broker.Outlet, key string) <-chan error {
 	outcome := make(chan error, 2)
 	o.Publish(key, &broker.Message{Body: []byte("a")}, func(err error) { outcome <- err })
 	return outcome
@@ -35,9 +35,9 @@ func TestOutletThatIsRefusedGoesOn(t *testing.T) {
 	b := newExchange(t)
 	o := openOutlet(t, b, "orders")
 	b.RefuseCopies(1)
-	wantErr(t, <-hand(o, "placed"), broker.ErrRefused)
-	wantErr(t, <-hand(o, "lost"), broker.ErrUnrouted)
-	wantErr(t, <-hand(o, "placed"), nil)
+	wantErr(t, <-publishAsync(o, "placed"), broker.ErrRefused)
+	wantErr(t, <-publishAsync(o, "lost"), broker.ErrUnrouted)
+	wantErr(t, <-publishAsync(o, "placed"), nil)
 	wantErr(t, o.Err(), nil)
 }
 
@@ -45,9 +45,9 @@ func TestOutletWithALostConfirm(t *testing.T) {
 	b := newExchange(t)
 	o := openOutlet(t, b, "orders")
 	b.LoseConfirms(1)
-	wantErr(t, <-hand(o, "placed"), broker.ErrUnknown)
+	wantErr(t, <-publishAsync(o, "placed"), broker.ErrUnknown)
 	<-o.Done()
-	wantErr(t, <-hand(o, "placed"), broker.ErrClosed)
+	wantErr(t, <-publishAsync(o, "placed"), broker.ErrClosed)
 	if n := len(b.Messages("q")); n != 1 {
 		t.Errorf("%d messages are stored, not the one that is unknown", n)
 	}
@@ -62,15 +62,15 @@ func TestOutletWhoseDestinationGoesWrong(t *testing.T) {
 		b.Bind("other", "placed", "q")
 		o, other := openOutlet(t, b, "orders"), openOutlet(t, b, "other")
 		fault(b)
-		wantErr(t, <-hand(o, "placed"), class)
+		wantErr(t, <-publishAsync(o, "placed"), class)
 		<-o.Done()
 		wantErr(t, o.Err(), class)
 		_, err := b.OpenOutlet(t.Context(), "orders", nil)
 		wantErr(t, err, class)
-		wantErr(t, <-hand(other, "placed"), nil)
+		wantErr(t, <-publishAsync(other, "placed"), nil)
 		b.Bind("orders", "placed", "q")
 		b.Forbid("orders", false)
-		wantErr(t, <-hand(openOutlet(t, b, "orders"), "placed"), nil)
+		wantErr(t, <-publishAsync(openOutlet(t, b, "orders"), "placed"), nil)
 	}
 }
 
@@ -85,7 +85,7 @@ func TestOutletOfABlockedBroker(t *testing.T) {
 	if n := <-notices; n.Kind != broker.NoticeBlocked || n.Text != "low on memory" {
 		t.Errorf("notice %+v", n)
 	}
-	first, second := hand(o, "placed"), hand(o, "lost")
+	first, second := publishAsync(o, "placed"), publishAsync(o, "lost")
 	b.Unblock()
 	wantErr(t, <-first, nil)
 	wantErr(t, <-second, broker.ErrUnrouted)
@@ -102,7 +102,7 @@ func TestOutletThatIsCutOff(t *testing.T) {
 		b := newExchange(t)
 		o := openOutlet(t, b, "orders")
 		b.Block("low on memory")
-		waiting := hand(o, "placed")
+		waiting := publishAsync(o, "placed")
 		cut(b)
 		wantErr(t, <-waiting, broker.ErrClosed)
 		<-o.Done()

@@ -32,7 +32,7 @@ func (b *Broker) whenUnblocked(ctx context.Context, publish func() error) error 
 func (b *Broker) tryPublish(ctx context.Context, publish func() error) (blocked <-chan struct{}, err error) {
 	b.server.lock()
 	defer b.server.unlock()
-	if err := b.usable(ctx); err != nil {
+	if err := b.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	if b.server.faults.unblocked != nil {

@@ -19,18 +19,18 @@ type entry struct {
 	redelivered bool
 	crashes     int // deliveries that ended without a settlement
 
-	// ours says that the message came by a way that only Holdfast uses, so that
-	// its capture is believed whole.
-	ours bool
+	// trusted says that the message came by a way that only Holdfast uses, so that
+	// all its failure headers are trusted.
+	trusted bool
 
-	back string        // the source to return to, on a rung or in a hold
-	wait time.Duration // until then
-	over bool          // the wait ended while a sift had it
+	returnTo    string        // the source to return to, from a delay queue or a hold
+	wait        time.Duration // until then
+	waitExpired bool          // the wait ended while a scan had it
 }
 
 // newEntry copies what a publisher may go on using.
 func newEntry(m *broker.Message, t broker.Target) *entry {
-	e := &entry{message: *m, exchange: t.Exchange, key: t.Key, ours: t.Exchange == Exchange}
+	e := &entry{message: *m, exchange: t.Exchange, key: t.Key, trusted: t.Exchange == Exchange}
 	if t.Queue != "" {
 		e.exchange, e.key = "", cmp.Or(t.Key, t.Queue)
 	}
@@ -39,14 +39,13 @@ func newEntry(m *broker.Message, t broker.Target) *entry {
 
 // clone is the same message as another entry, with no history.
 func (e *entry) clone() *entry {
-	c := &entry{message: e.message, exchange: e.exchange, key: e.key, ours: e.ours, back: e.back, wait: e.wait}
+	c := &entry{message: e.message, exchange: e.exchange, key: e.key, trusted: e.trusted, returnTo: e.returnTo, wait: e.wait}
 	c.message.Body = bytes.Clone(e.message.Body)
 	c.message.Headers = maps.Clone(e.message.Headers)
 	return c
 }
 
-// queue is a queue: its waiting messages in order, those that are out with
-// somebody, and the sessions that consume it, in turn.
+// queue holds the ready messages in order, the unacknowledged ones, and the sessions that consume it in turn.
 type queue struct {
 	name            string
 	transient       bool
@@ -54,14 +53,14 @@ type queue struct {
 	nativeLimit     int           // 0 for none
 	consumerTimeout time.Duration // 0 for none
 
-	ready     []*entry
-	out       map[*entry]struct{}
-	consumers []*session
-	turn      int
-	changed   chan struct{} // for drains that wait; nil if none does
+	ready      []*entry
+	unacked    map[*entry]struct{}
+	consumers  []*session
+	roundRobin int
+	changed    chan struct{} // for drains that wait; nil if none does
 }
 
-// wake lets the drains look again.
+// wake wakes the drains that wait for a message.
 func (q *queue) wake() {
 	if q != nil && q.changed != nil {
 		close(q.changed)
@@ -73,35 +72,35 @@ func (q *queue) wake() {
 func (q *queue) take() *entry {
 	e := q.ready[0]
 	q.ready = q.ready[1:]
-	q.out[e] = struct{}{}
+	q.unacked[e] = struct{}{}
 	return e
 }
 
-// giveBack ends a delivery without a settlement. charge says whether the broker
+// requeue ends a delivery without a settlement. counted says whether the broker
 // counts that.
-func (q *queue) giveBack(e *entry, charge bool) {
+func (q *queue) requeue(e *entry, counted bool) {
 	e.redelivered = true
-	if charge {
+	if counted {
 		e.crashes++
 	}
 	if q.nativeLimit > 0 && e.crashes >= q.nativeLimit {
 		q.remove(e)
 		return
 	}
-	q.putBack(e)
+	q.reinsert(e)
 }
 
-// putBack gives a message its place again.
-func (q *queue) putBack(e *entry) {
-	delete(q.out, e)
+// reinsert puts a message back at its original position.
+func (q *queue) reinsert(e *entry) {
+	delete(q.unacked, e)
 	i, _ := slices.BinarySearchFunc(q.ready, e.seq, func(e *entry, seq uint64) int { return cmp.Compare(e.seq, seq) })
 	q.ready = slices.Insert(q.ready, i, e)
 }
 
 // remove forgets a message, wherever it is, and says whether it was there.
 func (q *queue) remove(e *entry) bool {
-	if _, out := q.out[e]; out {
-		delete(q.out, e)
+	if _, out := q.unacked[e]; out {
+		delete(q.unacked, e)
 		return true
 	}
 	i := slices.Index(q.ready, e)
@@ -131,8 +130,8 @@ func (q *queue) nextConsumer() *session {
 		return nil
 	}
 	for range q.consumers {
-		q.turn = (q.turn + 1) % len(q.consumers)
-		if s := q.consumers[q.turn]; s.sent < s.prefetch {
+		q.roundRobin = (q.roundRobin + 1) % len(q.consumers)
+		if s := q.consumers[q.roundRobin]; s.sent < s.prefetch {
 			return s
 		}
 	}

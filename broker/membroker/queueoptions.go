@@ -26,7 +26,7 @@ func WithConsumerTimeout(d time.Duration) QueueOption {
 	return func(q *queue) { q.consumerTimeout = d }
 }
 
-func (q *queue) setUp(opts []QueueOption) {
+func (q *queue) applyOptions(opts []QueueOption) {
 	for _, o := range opts {
 		o(q)
 	}

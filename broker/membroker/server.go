@@ -9,23 +9,23 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// server is what peers have in common: the queues and what goes wrong with
-// them. One lock guards all of it, sessions and deliveries included.
+// server is the state that peers share: the queues and the injected faults. One lock guards
+// all of it, sessions and deliveries included.
 type server struct {
 	caps broker.Capabilities
 	id   string // a store may outlive this server, and must not confuse its messages with those of the next
 
 	mu       sync.Mutex
-	calls    []func() // to make once the lock is free
+	deferred []func() // to make once the lock is free
 	queues   map[string]*queue
 	bindings map[route][]string
 	sessions []*session // the live ones, oldest first
-	siftings []*sifting
+	scans    []*scanRun
 	outlets  []*outlet // the live ones
 	watchers map[string]func(broker.News)
 	drained  map[string]bool
 	seq      uint64
-	faults   faults
+	faults   injectedFaults
 }
 
 type route struct{ exchange, key string }
@@ -44,22 +44,22 @@ func (s *server) lock() { s.mu.Lock() }
 // unlock frees the lock and then makes the calls that were put off: a callback
 // of the caller's may call back, so none is made under the lock.
 func (s *server) unlock() {
-	calls := s.calls
-	s.calls = nil
+	calls := s.deferred
+	s.deferred = nil
 	s.mu.Unlock()
 	for _, call := range calls {
 		call()
 	}
 }
 
-// later puts a call off until the lock is free.
-func (s *server) later(call func()) { s.calls = append(s.calls, call) }
+// afterUnlock puts a call off until the lock is free.
+func (s *server) afterUnlock(call func()) { s.deferred = append(s.deferred, call) }
 
 func (s *server) declare(name string) *queue {
 	if q := s.queues[name]; q != nil {
 		return q
 	}
-	q := &queue{name: name, out: map[*entry]struct{}{}}
+	q := &queue{name: name, unacked: map[*entry]struct{}{}}
 	s.queues[name] = q
 	return q
 }
@@ -69,7 +69,7 @@ func (s *server) push(q *queue, e *entry) {
 	s.seq++
 	e.seq = s.seq
 	q.ready = append(q.ready, e)
-	if e.back != "" {
+	if e.returnTo != "" {
 		s.startWait(q, e)
 	}
 	q.dispatch()
@@ -121,13 +121,13 @@ func (s *server) publish(c *entry, t broker.Target) error {
 // it. After broker.ErrUnknown the copy is stored all the same: the harder of
 // the two cases, since it makes a duplicate.
 func (s *server) store(c *entry, t broker.Target) error {
-	if s.faults.refuse > 0 {
-		s.faults.refuse--
+	if s.faults.copiesToRefuse > 0 {
+		s.faults.copiesToRefuse--
 		return fmt.Errorf("membroker: told to refuse copies: %w", broker.ErrRefused)
 	}
 	err := s.publish(c, t)
-	if err == nil && s.faults.lose > 0 {
-		s.faults.lose--
+	if err == nil && s.faults.confirmsToLose > 0 {
+		s.faults.confirmsToLose--
 		return fmt.Errorf("membroker: the confirm was lost: %w", broker.ErrUnknown)
 	}
 	return err

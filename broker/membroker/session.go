@@ -17,12 +17,12 @@ type session struct {
 	sub    broker.Subscription
 	caps   broker.Capabilities
 
-	prefetch int // 0 while paused
-	round    int // which Consume it is
-	sent     int // unsettled deliveries of this round
-	buffer   []*delivery
-	open     map[*delivery]struct{} // all that are not settled
-	waiting  int                    // settlements that wait for the end of a block
+	prefetch   int // 0 while paused
+	generation int // how often Consume was called
+	sent       int // unsettled deliveries of this generation
+	buffer     []*delivery
+	unsettled  map[*delivery]struct{} // all that are not settled
+	waiting    int                    // settlements that wait for the end of a block
 
 	changed chan struct{} // closed and made anew when something above changes
 	done    chan struct{}
@@ -32,22 +32,22 @@ type session struct {
 func newSession(b *Broker, q *queue, sub broker.Subscription) *session {
 	s := &session{
 		server: b.server, broker: b, queue: q, sub: sub, caps: b.server.caps,
-		open: map[*delivery]struct{}{}, changed: make(chan struct{}), done: make(chan struct{}),
+		unsettled: map[*delivery]struct{}{}, changed: make(chan struct{}), done: make(chan struct{}),
 	}
 	s.caps.Hold = s.caps.Hold && !q.transient
 	s.caps.SingleActive, s.caps.NativeLimit = q.singleActive, q.nativeLimit
 	return s
 }
 
-// declarePlaces makes what the failure path needs.
-func (s *session) declarePlaces() {
+// declareFailureQueues declares the parked, hold and delay queues.
+func (s *session) declareFailureQueues() {
 	s.server.declare(ParkedQueue(s.queue.name))
 	if s.caps.Hold {
 		s.server.declare(HoldQueue(s.queue.name))
 	}
 	if s.caps.Delay {
-		for _, rung := range s.sub.Rungs {
-			s.server.declare(RungQueue(rung))
+		for _, delay := range s.sub.Rungs {
+			s.server.declare(RungQueue(delay))
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (s *session) Consume(_ context.Context, prefetch int) error {
 		return fmt.Errorf("membroker: consuming already: %w", broker.ErrConfig)
 	}
 	s.prefetch, s.sent = prefetch, 0
-	s.round++
+	s.generation++
 	s.queue.consumers = append(s.queue.consumers, s)
 	s.queue.dispatch()
 	return nil
@@ -89,7 +89,7 @@ func (s *session) pause() {
 	s.wake()
 }
 
-// wake tells whoever waits in Receive or Close to look again.
+// wake tells whoever waits in Receive or Close to check again.
 func (s *session) wake() {
 	close(s.changed)
 	s.changed = make(chan struct{})
@@ -131,10 +131,10 @@ func (s *session) next() (broker.Delivery, <-chan struct{}, error) {
 func (s *session) send(e *entry) {
 	d := newDelivery(s, e)
 	s.sent++
-	s.open[d] = struct{}{}
+	s.unsettled[d] = struct{}{}
 	s.buffer = append(s.buffer, d)
 	if limit := s.queue.consumerTimeout; limit > 0 {
-		time.AfterFunc(limit, d.overdue)
+		time.AfterFunc(limit, d.onConsumerTimeout)
 	}
 	s.wake()
 }
@@ -177,7 +177,7 @@ func (s *session) Close(ctx context.Context) error {
 // It returns how many were left when ctx ended.
 func (s *session) drain(ctx context.Context) int {
 	for {
-		n, changed := s.left()
+		n, changed := s.pauseAndCountWaiting()
 		if n == 0 {
 			return 0
 		}
@@ -189,7 +189,7 @@ func (s *session) drain(ctx context.Context) int {
 	}
 }
 
-func (s *session) left() (int, <-chan struct{}) {
+func (s *session) pauseAndCountWaiting() (int, <-chan struct{}) {
 	s.server.lock()
 	defer s.server.unlock()
 	if s.err != nil {
@@ -203,13 +203,13 @@ func (s *session) left() (int, <-chan struct{}) {
 
 func (s *session) notify(kind broker.NoticeKind, text string) {
 	if s.sub.Notify != nil {
-		s.server.later(func() { s.sub.Notify(broker.Notice{Kind: kind, Text: text}) })
+		s.server.afterUnlock(func() { s.sub.Notify(broker.Notice{Kind: kind, Text: text}) })
 	}
 }
 
-// end ends the session and gives back what is not settled; charge says whether
+// end ends the session and gives back what is not settled; counted says whether
 // the broker counts that.
-func (s *session) end(reason error, charge bool) {
+func (s *session) end(reason error, counted bool) {
 	if s.err != nil {
 		return
 	}
@@ -217,11 +217,11 @@ func (s *session) end(reason error, charge bool) {
 	s.pause()
 	close(s.done)
 	s.server.sessions = slices.DeleteFunc(s.server.sessions, func(o *session) bool { return o == s })
-	s.server.cutWaiting(s)
-	for d := range s.open {
-		s.queue.giveBack(d.entry, charge)
+	s.server.failWaiting(s)
+	for d := range s.unsettled {
+		s.queue.requeue(d.entry, counted)
 	}
-	clear(s.open)
+	clear(s.unsettled)
 	s.buffer = nil
 	s.queue.dispatch()
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/sift"
 )
 
-// sifting is a sift under way. The server's lock guards it.
-type sifting struct {
+// scanRun is a running scan or drain. The server's lock guards it.
+type scanRun struct {
 	ctx    context.Context // bounds the wait for the end of a block
 	broker *Broker
 	queue  *queue
@@ -23,7 +23,7 @@ type sifting struct {
 func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	b.server.lock()
 	defer b.server.unlock()
-	if err := b.usable(ctx); err != nil {
+	if err := b.checkUsable(ctx); err != nil {
 		return broker.Depth{}, err
 	}
 	q := b.server.queues[queue]
@@ -38,29 +38,29 @@ func (b *Broker) Sift(
 	ctx context.Context, queue string, opts broker.SiftOptions,
 	pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
-	g, limit, err := b.startSifting(ctx, queue, opts.Limit)
+	scan, limit, err := b.startScan(ctx, queue, opts.Limit)
 	if err != nil {
 		return broker.Sifted{}, err
 	}
-	defer g.finish()
+	defer scan.finish()
 	run := sift.Run{Options: opts, Pick: pick}
 	for run.Sum.Seen < limit {
-		e, err := g.next(ctx)
+		e, err := scan.next(ctx)
 		if e == nil {
 			return run.Sum, err
 		}
 		m := e.stored(queue, run.Sum.Seen)
-		if over, err := run.Ask(ctx, m, one{g, e, m}); over || err != nil {
+		if over, err := run.Ask(ctx, m, scannedMessage{scan, e, m}); over || err != nil {
 			return run.Sum, err
 		}
 	}
 	return run.Sum, nil
 }
 
-func (b *Broker) startSifting(ctx context.Context, queue string, limit int) (*sifting, int, error) {
+func (b *Broker) startScan(ctx context.Context, queue string, limit int) (*scanRun, int, error) {
 	b.server.lock()
 	defer b.server.unlock()
-	if err := b.usable(ctx); err != nil {
+	if err := b.checkUsable(ctx); err != nil {
 		return nil, 0, err
 	}
 	q := b.server.queues[queue]
@@ -70,50 +70,50 @@ func (b *Broker) startSifting(ctx context.Context, queue string, limit int) (*si
 	if limit <= 0 {
 		limit = len(q.ready)
 	}
-	g := &sifting{ctx: ctx, broker: b, queue: q}
-	b.server.siftings = append(b.server.siftings, g)
-	return g, limit, nil
+	scan := &scanRun{ctx: ctx, broker: b, queue: q}
+	b.server.scans = append(b.server.scans, scan)
+	return scan, limit, nil
 }
 
-// next takes the next message, or none when there is none or the sift is over.
-func (g *sifting) next(ctx context.Context) (*entry, error) {
-	s := g.broker.server
+// next takes the next message, or none when there is none or the scan is over.
+func (scan *scanRun) next(ctx context.Context) (*entry, error) {
+	s := scan.broker.server
 	s.lock()
 	defer s.unlock()
 	switch {
-	case g.err != nil:
-		return nil, g.err
+	case scan.err != nil:
+		return nil, scan.err
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
-	case len(g.queue.ready) == 0:
+	case len(scan.queue.ready) == 0:
 		return nil, nil
 	}
-	e := g.queue.take()
-	g.taken = append(g.taken, e)
+	e := scan.queue.take()
+	scan.taken = append(scan.taken, e)
 	return e, nil
 }
 
-// one implements [sift.Hand].
-type one struct {
-	*sifting
-	e *entry
-	m *broker.Stored
+// scannedMessage implements [sift.Hand].
+type scannedMessage struct {
+	*scanRun
+	entry  *entry
+	stored *broker.Stored
 }
 
-func (h one) Copy(_ context.Context, a broker.Action) error {
-	return h.replace(h.e.copyFor(h.m, a), a.Target)
+func (h scannedMessage) Copy(_ context.Context, a broker.Action) error {
+	return h.replace(h.entry.copyFor(h.stored, a), a.Target)
 }
 
-func (h one) Reply(_ context.Context, r *broker.Reply) error {
+func (h scannedMessage) Reply(_ context.Context, r *broker.Reply) error {
 	if r == nil {
 		return fmt.Errorf("membroker: sift: no reply was given: %w", broker.ErrConfig)
 	}
-	to := broker.Target{Queue: h.e.message.ReplyTo}
-	return h.replace(newEntry(replyMessage(r, &h.e.message), to), to)
+	to := broker.Target{Queue: h.entry.message.ReplyTo}
+	return h.replace(newEntry(replyMessage(r, &h.entry.message), to), to)
 }
 
 // replace publishes the copy and removes the original in one step.
-func (h one) replace(c *entry, to broker.Target) error {
+func (h scannedMessage) replace(c *entry, to broker.Target) error {
 	return h.broker.whenUnblocked(h.ctx, func() error {
 		if h.err != nil {
 			return h.err
@@ -121,69 +121,69 @@ func (h one) replace(c *entry, to broker.Target) error {
 		if err := h.broker.server.store(c, to); err != nil {
 			return err
 		}
-		h.remove(h.e)
+		h.remove(h.entry)
 		return sift.ErrReplaced
 	})
 }
 
-func (h one) Remove(context.Context) error {
+func (h scannedMessage) Remove(context.Context) error {
 	s := h.broker.server
 	s.lock()
 	defer s.unlock()
 	if h.err == nil {
-		h.remove(h.e)
+		h.remove(h.entry)
 	}
 	return h.err
 }
 
-func (g *sifting) remove(e *entry) {
-	g.queue.remove(e)
-	g.taken = slices.DeleteFunc(g.taken, func(t *entry) bool { return t == e })
+func (scan *scanRun) remove(e *entry) {
+	scan.queue.remove(e)
+	scan.taken = slices.DeleteFunc(scan.taken, func(t *entry) bool { return t == e })
 }
 
-func (g *sifting) finish() {
-	s := g.broker.server
+func (scan *scanRun) finish() {
+	s := scan.broker.server
 	s.lock()
 	defer s.unlock()
-	g.end(broker.ErrClosed)
-	s.siftings = slices.DeleteFunc(s.siftings, func(o *sifting) bool { return o == g })
+	scan.end(broker.ErrClosed)
+	s.scans = slices.DeleteFunc(s.scans, func(o *scanRun) bool { return o == scan })
 }
 
-// end gives back what was kept, in order and uncharged.
-func (g *sifting) end(reason error) {
-	if g.err != nil {
+// end returns the kept messages in order, without counting a delivery.
+func (scan *scanRun) end(reason error) {
+	if scan.err != nil {
 		return
 	}
-	g.err = reason
-	for _, e := range g.taken {
-		g.queue.putBack(e)
-		if e.over {
-			g.broker.server.waitOver(g.queue, e)
+	scan.err = reason
+	for _, e := range scan.taken {
+		scan.queue.reinsert(e)
+		if e.waitExpired {
+			scan.broker.server.onWaitExpired(scan.queue, e)
 		}
 	}
-	g.taken = nil
-	g.queue.dispatch()
+	scan.taken = nil
+	scan.queue.dispatch()
 }
 
-func (s *server) endSiftings(b *Broker, reason error) {
-	for _, g := range s.siftings {
-		if g.broker == b {
-			g.end(reason)
+func (s *server) endScans(b *Broker, reason error) {
+	for _, scan := range s.scans {
+		if scan.broker == b {
+			scan.end(reason)
 		}
 	}
 }
 
-// copyFor is the copy that a asks for. What goes to an exchange goes the way of
-// producers; and a copy that goes on is believed no more than its original.
+// copyFor makes the copy that a asks for. A copy for an exchange is untrusted, like a producer's message. A copy
+// that is not fresh is trusted no more than its original.
 func (e *entry) copyFor(m *broker.Stored, a broker.Action) *entry {
 	from := &e.message
 	if inner, _ := m.Unwrapped(); a.Fresh && inner != m.Message {
 		from, m = inner, &broker.Stored{Message: inner, Capture: m.Capture}
 	}
 	c := newEntry(from, a.Target)
-	c.ours = a.Target.Queue != "" && (a.Fresh || e.ours)
+	c.trusted = a.Target.Queue != "" && (a.Fresh || e.trusted)
 	if a.Fresh {
-		c.message.Headers = fresh(from.Headers, m.History(a.Target))
+		c.message.Headers = freshHeaders(from.Headers, m.History(a.Target))
 		c.message.Body = slices.Clone(m.FreshBody())
 	}
 	c.message.Headers = withStamp(c.message.Headers, a.Stamp)

@@ -13,7 +13,7 @@ var _ broker.Surveyor = (*Broker)(nil)
 func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, error) {
 	b.server.lock()
 	defer b.server.unlock()
-	if err := b.usable(ctx); err != nil {
+	if err := b.checkUsable(ctx); err != nil {
 		return broker.Survey{}, err
 	}
 	v := broker.Survey{Product: b.server.caps.Broker}
@@ -25,10 +25,10 @@ func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, er
 		if q := b.server.queues[name]; q == nil {
 			s.Err = fmt.Errorf("membroker: survey %q: %w", name, broker.ErrMissing)
 		} else {
-			s.Ready, s.Unsettled, s.Consumers = len(q.ready), len(q.out), len(q.consumers)
+			s.Ready, s.Unsettled, s.Consumers = len(q.ready), len(q.unacked), len(q.consumers)
 		}
 		if parked := b.server.queues[ParkedQueue(name)]; parked != nil {
-			s.Parked = len(parked.ready) + len(parked.out)
+			s.Parked = len(parked.ready) + len(parked.unacked)
 		}
 		v.Sources = append(v.Sources, s)
 	}

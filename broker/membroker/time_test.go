@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
 
-// TestFakeTime shows the default policy, ladder and all, in fake time.
+// TestFakeTime shows the default policy, with its whole backoff schedule, in fake time.
 func TestFakeTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := membroker.New()
@@ -90,8 +90,8 @@ func TestHeldReturnsWithoutConsumer(t *testing.T) {
 	})
 }
 
-// TestStray: the source is gone when the wait ends.
-func TestStray(t *testing.T) {
+// TestReturnToADeletedSource: the source is gone when the wait ends.
+func TestReturnToADeletedSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := membroker.New()
 		defer b.Close()

@@ -7,45 +7,45 @@ import (
 )
 
 // startWait lets e return to its source when its wait is over.
-func (s *server) startWait(place *queue, e *entry) {
+func (s *server) startWait(waitQueue *queue, e *entry) {
 	time.AfterFunc(e.wait, func() {
 		s.lock()
 		defer s.unlock()
-		s.waitOver(place, e)
+		s.onWaitExpired(waitQueue, e)
 	})
 }
 
-func (s *server) waitOver(place *queue, e *entry) {
-	if s.queues[place.name] != place {
+func (s *server) onWaitExpired(waitQueue *queue, e *entry) {
+	if s.queues[waitQueue.name] != waitQueue {
 		return // deleted, and the message with it
 	}
-	if _, out := place.out[e]; out {
-		e.over = true // a sift has it; it returns when it is given back
+	if _, out := waitQueue.unacked[e]; out {
+		e.waitExpired = true // a scan has it; it returns when it is given back
 		return
 	}
-	if place.remove(e) {
-		s.giveReturn(place, e)
+	if waitQueue.remove(e) {
+		s.returnToSource(waitQueue, e)
 	}
 }
 
-// giveReturn stores what waited in its source, or keeps it as a stray.
-func (s *server) giveReturn(place *queue, e *entry) {
+// returnToSource moves a message that has waited to its source, or to [Unrouted] if the source is gone.
+func (s *server) returnToSource(waitQueue *queue, e *entry) {
 	c := e.clone()
-	c.exchange, c.key, c.back = "holdfast.return", e.back, ""
-	source := s.queues[e.back]
+	c.exchange, c.key, c.returnTo = "holdfast.return", e.returnTo, ""
+	source := s.queues[e.returnTo]
 	if source == nil {
 		s.push(s.declare(Unrouted), c)
 		return
 	}
-	if place.name == HoldQueue(e.back) {
-		s.noticeReturn(source, c)
+	if waitQueue.name == HoldQueue(e.returnTo) {
+		s.notifyReturned(source, c)
 	}
 	s.push(source, c)
 }
 
-// noticeReturn tells one session of the source, as the one that returned it
+// notifyReturned tells one session of the source, as the one that returned it
 // would.
-func (s *server) noticeReturn(source *queue, c *entry) {
+func (s *server) notifyReturned(source *queue, c *entry) {
 	for _, session := range s.sessionsOf(func(o *session) bool { return o.queue == source }) {
 		id, _ := c.message.Headers[broker.HeaderID].(string)
 		session.notify(broker.NoticeReturned, id)

@@ -11,7 +11,7 @@ func (s *session) Tell(replay string, n broker.News) {
 	s.server.lock()
 	defer s.server.unlock()
 	if told := s.server.watchers[replay]; told != nil {
-		s.server.later(func() { told(n) })
+		s.server.afterUnlock(func() { told(n) })
 	}
 }
 
@@ -19,7 +19,7 @@ func (s *session) Tell(replay string, n broker.News) {
 func (b *Broker) Watch(ctx context.Context, replay string, told func(broker.News)) (stop func(), err error) {
 	b.server.lock()
 	defer b.server.unlock()
-	if err := b.usable(ctx); err != nil {
+	if err := b.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	b.server.watchers[replay] = told

@@ -36,7 +36,7 @@ var errNoInbox = errors.New("in must not be nil")
 // If fn returns an error, After returns it unchanged and records nothing. fn must use
 // the context that it receives. Ids work as in [Once].
 func After(ctx context.Context, in store.Inbox, consumer string, id ID, fn func(context.Context) error) (Result, error) {
-	if err := errors.Join(checkKey(consumer, id), given(in != nil, errNoInbox), given(fn != nil, errNoFn)); err != nil {
+	if err := errors.Join(checkKey(consumer, id), require(in != nil, errNoInbox), require(fn != nil, errNoFn)); err != nil {
 		return Result{}, err
 	}
 	release, err := reserve(ctx, reservation{consumer, id.Message})
@@ -44,7 +44,7 @@ func After(ctx context.Context, in store.Inbox, consumer string, id ID, fn func(
 		return Result{}, fmt.Errorf("inbox: %s: waiting for another delivery of %s: %w", consumer, id.Message, err)
 	}
 	defer release()
-	defer noteHandled(ctx)
+	defer endEvent(ctx)
 	h := store.Handled{Consumer: consumer, ID: id.Message, Replay: id.Replay}
 	was, err := in.Handled(ctx, consumer, id.Message)
 	switch {
@@ -53,7 +53,7 @@ func After(ctx context.Context, in store.Inbox, consumer string, id ID, fn func(
 	case !errors.Is(err, store.ErrNotFound):
 		return Result{}, fmt.Errorf("inbox: %s: looking for %s: %w", consumer, id.Message, err)
 	}
-	inner, run, end := begin(ctx, reservation{consumer, id.Message})
+	inner, run, end := beginCall(ctx, reservation{consumer, id.Message})
 	defer end()
 	if err := fn(inner); err != nil {
 		return Result{}, err

@@ -16,7 +16,7 @@ import (
 var one = inbox.ID{Message: "1"}
 
 func TestAfter_records_what_was_applied(t *testing.T) {
-	db, e := newTables(), &effect{}
+	db, e := newFakeStore(), &effect{}
 	r, err := inbox.After(t.Context(), db, consumer, one, func(ctx context.Context) error {
 		if len(db.handled) != 0 {
 			t.Error("recorded before the effect")
@@ -33,7 +33,7 @@ func TestAfter_records_what_was_applied(t *testing.T) {
 }
 
 func TestAfter_records_nothing_of_a_failure(t *testing.T) {
-	db, e, down := newTables(), &effect{}, errors.New("the bank is down")
+	db, e, down := newFakeStore(), &effect{}, errors.New("the bank is down")
 	_, err := inbox.After(t.Context(), db, consumer, one, func(context.Context) error { return down })
 	if !errors.Is(err, down) {
 		t.Errorf("got %v", err)
@@ -48,7 +48,7 @@ func TestAfter_records_nothing_of_a_failure(t *testing.T) {
 }
 
 func TestAfter_records_though_the_handlers_time_is_over(t *testing.T) {
-	db := newTables()
+	db := newFakeStore()
 	ctx, cancel := context.WithCancel(t.Context())
 	r, err := inbox.After(ctx, db, consumer, one, func(context.Context) error {
 		cancel()
@@ -60,7 +60,7 @@ func TestAfter_records_though_the_handlers_time_is_over(t *testing.T) {
 }
 
 func TestAfter_a_record_that_fails_is_an_error(t *testing.T) {
-	db := newTables()
+	db := newFakeStore()
 	_, err := inbox.After(t.Context(), db, consumer, one, func(context.Context) error {
 		db.down = store.ErrUnreachable
 		return nil
@@ -94,7 +94,7 @@ func TestAfter_a_second_delivery_waits_for_the_first(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				db, e, gate := newTables(), &effect{}, make(chan struct{})
+				db, e, gate := newFakeStore(), &effect{}, make(chan struct{})
 				var second inbox.Result
 				var wg sync.WaitGroup
 				wg.Go(func() {
@@ -125,7 +125,7 @@ func TestAfter_a_second_delivery_waits_for_the_first(t *testing.T) {
 
 func TestAfter_waits_no_longer_than_its_context(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		db, gate := newTables(), make(chan struct{})
+		db, gate := newFakeStore(), make(chan struct{})
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			_, _ = inbox.After(t.Context(), db, consumer, one, func(context.Context) error { <-gate; return nil })
@@ -144,7 +144,7 @@ func TestAfter_waits_no_longer_than_its_context(t *testing.T) {
 // Another process handles the message at the same time: nobody here can wait
 // for it.
 func TestAfter_says_when_another_process_was_there_too(t *testing.T) {
-	db := newTables()
+	db := newFakeStore()
 	r, err := inbox.After(t.Context(), db, consumer, one, func(ctx context.Context) error {
 		return db.in(func(x *tx) error {
 			_, _, err := x.RecordInbox(ctx, store.Handled{Consumer: consumer, ID: "1", Replay: "theirs"})
@@ -162,7 +162,7 @@ func TestSetAside_inside_is_not_handled(t *testing.T) {
 		return inbox.SetAside(ctx, x, consumer, m, "invalid_state", "")
 	}
 	t.Run("Once", func(t *testing.T) {
-		db, e := newTables(), &effect{}
+		db, e := newFakeStore(), &effect{}
 		err := db.in(func(x *tx) error {
 			r, err := inbox.Once(t.Context(), x, consumer, inbox.ID{Message: "of the body"}, func(ctx context.Context) error {
 				return setAside(ctx, x)
@@ -180,7 +180,7 @@ func TestSetAside_inside_is_not_handled(t *testing.T) {
 		}
 	})
 	t.Run("After", func(t *testing.T) {
-		db, e := newTables(), &effect{}
+		db, e := newFakeStore(), &effect{}
 		r, err := inbox.After(t.Context(), db, consumer, one, func(ctx context.Context) error {
 			return db.in(func(x *tx) error { return setAside(ctx, x) })
 		})

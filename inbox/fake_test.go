@@ -12,9 +12,9 @@ import (
 
 type key struct{ consumer, id string }
 
-// tables is a store in memory with one transaction at a time, for what can be
+// fakeStore is a store in memory with one transaction at a time, for what can be
 // said without a database. What a test does not use is not there.
-type tables struct {
+type fakeStore struct {
 	store.Inbox
 
 	mu      sync.Mutex
@@ -28,32 +28,32 @@ type tables struct {
 	prune  func(limit int) int // how many one call removes
 }
 
-func newTables() *tables {
-	return &tables{handled: map[key]store.Handled{}, marks: map[key]store.Mark{}}
+func newFakeStore() *fakeStore {
+	return &fakeStore{handled: map[key]store.Handled{}, marks: map[key]store.Mark{}}
 }
 
 // tx is a transaction of somebody; begin holds the lock until its end.
 type tx struct {
-	*tables
+	*fakeStore
 	handled map[key]store.Handled
 	marks   map[key]store.Mark
 	asides  int
 }
 
-func (t *tables) begin() *tx {
+func (t *fakeStore) begin() *tx {
 	t.mu.Lock()
-	return &tx{tables: t, handled: maps.Clone(t.handled), marks: maps.Clone(t.marks), asides: len(t.asides)}
+	return &tx{fakeStore: t, handled: maps.Clone(t.handled), marks: maps.Clone(t.marks), asides: len(t.asides)}
 }
 
 func (x *tx) commit() { x.mu.Unlock() }
 
 func (x *tx) rollback() {
-	x.tables.handled, x.tables.marks, x.tables.asides = x.handled, x.marks, x.tables.asides[:x.asides]
+	x.fakeStore.handled, x.fakeStore.marks, x.fakeStore.asides = x.handled, x.marks, x.fakeStore.asides[:x.asides]
 	x.mu.Unlock()
 }
 
 // in runs fn as a caller does: commit when it returns nil, else roll back.
-func (t *tables) in(fn func(x *tx) error) error {
+func (t *fakeStore) in(fn func(x *tx) error) error {
 	x := t.begin()
 	defer func() {
 		if v := recover(); v != nil {
@@ -74,36 +74,36 @@ func (x *tx) RecordInbox(_ context.Context, h store.Handled) (bool, store.Handle
 	if x.down != nil {
 		return false, store.Handled{}, x.down
 	}
-	if was, ok := x.tables.handled[k]; ok {
+	if was, ok := x.fakeStore.handled[k]; ok {
 		was.Duplicates++
-		x.tables.handled[k] = was
+		x.fakeStore.handled[k] = was
 		return false, was, nil
 	}
-	x.tables.handled[k] = h
+	x.fakeStore.handled[k] = h
 	return true, h, nil
 }
 
 func (x *tx) ForgetInbox(_ context.Context, consumer, id string) error {
-	delete(x.tables.handled, key{consumer, id})
+	delete(x.fakeStore.handled, key{consumer, id})
 	return nil
 }
 
 func (x *tx) LockMark(_ context.Context, consumer, aggregate string) (store.Mark, bool, error) {
-	m, ok := x.tables.marks[key{consumer, aggregate}]
+	m, ok := x.fakeStore.marks[key{consumer, aggregate}]
 	return m, ok, x.down
 }
 
 func (x *tx) SetMark(_ context.Context, consumer, aggregate string, m store.Mark) error {
-	x.tables.marks[key{consumer, aggregate}] = m
+	x.fakeStore.marks[key{consumer, aggregate}] = m
 	return nil
 }
 
 func (x *tx) PutAside(_ context.Context, a store.Aside) error {
-	x.tables.asides = append(x.tables.asides, a)
+	x.fakeStore.asides = append(x.fakeStore.asides, a)
 	return x.down
 }
 
-func (t *tables) WithInbox(ctx context.Context, fn func(store.InboxTx) error) error {
+func (t *fakeStore) WithInbox(ctx context.Context, fn func(store.InboxTx) error) error {
 	if t.before != nil {
 		t.before("record")
 	}
@@ -113,7 +113,7 @@ func (t *tables) WithInbox(ctx context.Context, fn func(store.InboxTx) error) er
 	return t.in(func(x *tx) error { return fn(x) })
 }
 
-func (t *tables) Handled(_ context.Context, consumer, id string) (store.Handled, error) {
+func (t *fakeStore) Handled(_ context.Context, consumer, id string) (store.Handled, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	h, ok := t.handled[key{consumer, id}]
@@ -126,7 +126,7 @@ func (t *tables) Handled(_ context.Context, consumer, id string) (store.Handled,
 	return h, nil
 }
 
-func (t *tables) Mark(_ context.Context, consumer, aggregate string) (store.Mark, error) {
+func (t *fakeStore) Mark(_ context.Context, consumer, aggregate string) (store.Mark, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m, ok := t.marks[key{consumer, aggregate}]
@@ -138,7 +138,7 @@ func (t *tables) Mark(_ context.Context, consumer, aggregate string) (store.Mark
 
 // withAsides is a store that also tells what was set aside, as the real ones do.
 type withAsides struct {
-	*tables
+	*fakeStore
 	store.SetAsides
 }
 
@@ -148,7 +148,7 @@ func (t withAsides) Asides(context.Context, store.AsideFilter) ([]store.Aside, e
 	return slices.Clone(t.asides), t.down
 }
 
-func (t *tables) PruneInbox(_ context.Context, _ string, age time.Duration, limit int) (int, error) {
+func (t *fakeStore) PruneInbox(_ context.Context, _ string, age time.Duration, limit int) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.pruned = append(t.pruned, age)

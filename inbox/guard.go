@@ -47,12 +47,12 @@ const firstYear, lastYear = 1678, 2261
 func Latest(ctx context.Context, tx store.InboxTx, consumer, aggregate string, at time.Time) (Order, error) {
 	at = at.UTC().Truncate(time.Microsecond)
 	if at.IsZero() {
-		return "", refused(errors.New("at must not be zero: an event without a time cannot be compared"))
+		return "", parkAsInvalid(errors.New("at must not be zero: an event without a time cannot be compared"))
 	}
 	if y := at.Year(); y < firstYear || y > lastYear {
-		return "", refused(fmt.Errorf("the year of at must be %d to %d, not %d", firstYear, lastYear, y))
+		return "", parkAsInvalid(fmt.Errorf("the year of at must be %d to %d, not %d", firstYear, lastYear, y))
 	}
-	return guard(ctx, tx, consumer, aggregate, func(m *store.Mark) (Order, []any) {
+	return checkOrder(ctx, tx, consumer, aggregate, func(m *store.Mark) (Order, []any) {
 		was := m.Time
 		if !at.After(was) {
 			m.Stale++
@@ -87,9 +87,9 @@ func Latest(ctx context.Context, tx store.InboxTx, consumer, aggregate string, a
 // where it starts. Call Sequence in the same way as [Latest].
 func Sequence(ctx context.Context, tx store.InboxTx, consumer, aggregate string, n int64) (Order, error) {
 	if n < 1 {
-		return "", refused(fmt.Errorf("n must be at least 1, not %d: the first event of an aggregate is number 1", n))
+		return "", parkAsInvalid(fmt.Errorf("n must be at least 1, not %d: the first event of an aggregate is number 1", n))
 	}
-	return guard(ctx, tx, consumer, aggregate, func(m *store.Mark) (Order, []any) {
+	return checkOrder(ctx, tx, consumer, aggregate, func(m *store.Mark) (Order, []any) {
 		last := m.Sequence
 		switch {
 		case n <= last:
@@ -104,8 +104,8 @@ func Sequence(ctx context.Context, tx store.InboxTx, consumer, aggregate string,
 	})
 }
 
-// guard reads the mark, lets judge change it, and writes it.
-func guard(
+// checkOrder reads the mark, lets judge change it, and writes it.
+func checkOrder(
 	ctx context.Context, tx store.InboxTx, consumer, aggregate string, judge func(*store.Mark) (Order, []any),
 ) (Order, error) {
 	m, _, err := lockMark(ctx, tx, consumer, aggregate)
@@ -117,7 +117,7 @@ func guard(
 	if err := setMark(ctx, tx, consumer, aggregate, m); err != nil {
 		return "", err
 	}
-	noteStep(ctx, step{consumer, aggregate, was, m})
+	recordMarkChange(ctx, markChange{consumer, aggregate, was, m})
 	if order != InOrder {
 		slog.InfoContext(ctx, "holdfast: event out of order",
 			append([]any{"consumer", consumer, "aggregate", aggregate, "order", string(order)}, details...)...)
@@ -126,8 +126,8 @@ func guard(
 }
 
 func lockMark(ctx context.Context, tx store.InboxTx, consumer, aggregate string) (store.Mark, bool, error) {
-	err := refused(errors.Join(checkText("consumer", consumer, MaxConsumer), checkText("aggregate", aggregate, MaxAggregate)))
-	if err = errors.Join(err, given(tx != nil, errNoTx)); err != nil {
+	err := parkAsInvalid(errors.Join(checkText("consumer", consumer, MaxConsumer), checkText("aggregate", aggregate, MaxAggregate)))
+	if err = errors.Join(err, require(tx != nil, errNoTx)); err != nil {
 		return store.Mark{}, false, err
 	}
 	m, found, err := tx.LockMark(ctx, consumer, aggregate)

@@ -15,7 +15,7 @@ import (
 const aggregate = "order-7"
 
 func TestLatest(t *testing.T) {
-	db := newTables()
+	db := newFakeStore()
 	base := time.Date(2026, 3, 1, 12, 0, 0, 123_456_000, time.UTC)
 	for _, c := range []struct {
 		name string
@@ -29,7 +29,7 @@ func TestLatest(t *testing.T) {
 		{"newer", base.Add(time.Microsecond), inbox.InOrder},
 		{"older", base.Add(-time.Hour), inbox.Stale},
 	} {
-		order, err := inbox.Latest(t.Context(), &tx{tables: db}, consumer, aggregate, c.at)
+		order, err := inbox.Latest(t.Context(), &tx{fakeStore: db}, consumer, aggregate, c.at)
 		if err != nil || order != c.want {
 			t.Errorf("%s: %s, %v, want %s", c.name, order, err, c.want)
 		}
@@ -38,20 +38,20 @@ func TestLatest(t *testing.T) {
 	if m.Stale != 4 || !m.Time.Equal(base.Add(time.Microsecond)) {
 		t.Errorf("mark %+v", m)
 	}
-	if order, err := inbox.Latest(t.Context(), &tx{tables: db}, consumer, "order-8", base); order != inbox.InOrder || err != nil {
+	if order, err := inbox.Latest(t.Context(), &tx{fakeStore: db}, consumer, "order-8", base); order != inbox.InOrder || err != nil {
 		t.Errorf("another aggregate: %s, %v", order, err)
 	}
 }
 
 func TestSequence(t *testing.T) {
-	db := newTables()
+	db := newFakeStore()
 	for _, c := range []struct {
 		n    int64
 		want inbox.Order
 	}{
 		{2, inbox.Gap}, {1, inbox.InOrder}, {1, inbox.Stale}, {2, inbox.InOrder}, {5, inbox.Gap}, {3, inbox.InOrder}, {2, inbox.Stale},
 	} {
-		if order, err := inbox.Sequence(t.Context(), &tx{tables: db}, consumer, aggregate, c.n); err != nil || order != c.want {
+		if order, err := inbox.Sequence(t.Context(), &tx{fakeStore: db}, consumer, aggregate, c.n); err != nil || order != c.want {
 			t.Errorf("%d: %s, %v, want %s", c.n, order, err, c.want)
 		}
 	}
@@ -61,8 +61,8 @@ func TestSequence(t *testing.T) {
 }
 
 func TestAdvance_goes_on_after_a_gap_and_never_back(t *testing.T) {
-	db := newTables()
-	x := &tx{tables: db}
+	db := newFakeStore()
+	x := &tx{fakeStore: db}
 	for _, n := range []int64{56, 3} {
 		if err := inbox.Advance(t.Context(), x, consumer, aggregate, n); err != nil {
 			t.Fatal(err)
@@ -74,8 +74,8 @@ func TestAdvance_goes_on_after_a_gap_and_never_back(t *testing.T) {
 }
 
 func TestRewind_lets_in_what_was_kept_out(t *testing.T) {
-	db := newTables()
-	x := &tx{tables: db}
+	db := newFakeStore()
+	x := &tx{fakeStore: db}
 	now := time.Now()
 	future, correction := now.Add(24*time.Hour), now
 	_, _ = inbox.Latest(t.Context(), x, consumer, aggregate, future)
@@ -103,7 +103,7 @@ func TestRewind_lets_in_what_was_kept_out(t *testing.T) {
 }
 
 func TestGuards_refuse(t *testing.T) {
-	x := &tx{tables: newTables()}
+	x := &tx{fakeStore: newFakeStore()}
 	_, noTime := inbox.Latest(t.Context(), x, consumer, aggregate, time.Time{})
 	_, tooLate := inbox.Latest(t.Context(), x, consumer, aggregate, time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC))
 	_, tooEarly := inbox.Latest(t.Context(), x, consumer, aggregate, time.Date(1601, 1, 1, 0, 0, 0, 0, time.UTC))
@@ -129,7 +129,7 @@ func TestGuards_are_visible_at_info(t *testing.T) {
 	was := slog.Default()
 	slog.SetDefault(slog.New(slog.NewTextHandler(&out, nil)))
 	defer slog.SetDefault(was)
-	x := &tx{tables: newTables()}
+	x := &tx{fakeStore: newFakeStore()}
 	for _, n := range []int64{1, 1, 3} {
 		_, _ = inbox.Sequence(t.Context(), x, consumer, aggregate, n)
 	}
@@ -141,8 +141,8 @@ func TestGuards_are_visible_at_info(t *testing.T) {
 }
 
 func TestRewind_clears_the_time_if_a_mark_cannot_hold_it(t *testing.T) {
-	db := newTables()
-	x := &tx{tables: db}
+	db := newFakeStore()
+	x := &tx{fakeStore: db}
 	_, _ = inbox.Latest(t.Context(), x, consumer, aggregate, time.Now())
 	err := inbox.Rewind(t.Context(), x, consumer, aggregate, store.Mark{Time: time.Date(1601, 1, 1, 0, 0, 0, 0, time.UTC)})
 	if m := db.marks[key{consumer, aggregate}]; err != nil || !m.Time.IsZero() {

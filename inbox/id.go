@@ -71,11 +71,11 @@ func checkKey(consumer string, id ID) error {
 	default:
 		err = checkText("id.Message", id.Message, MaxID)
 	}
-	return refused(err)
+	return parkAsInvalid(err)
 }
 
-// refused wraps err in store.ErrConfig with the verdict park. It returns nil for nil.
-func refused(err error) error {
+// parkAsInvalid wraps err in store.ErrConfig with the verdict park. It returns nil for nil.
+func parkAsInvalid(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// pruneEvery is how often the records of a consumer are pruned. askEvery is the longest that a process waits before
+	// pruneInterval is how often the records of a consumer are pruned. pruneCheckInterval is the longest that a process waits before
 	// it checks whether pruning is due.
-	pruneEvery = 24 * time.Hour
-	askEvery   = time.Hour
+	pruneInterval      = 24 * time.Hour
+	pruneCheckInterval = time.Hour
 
-	// lastPruned names the mark that records a consumer's last pruning. Its Time is when that happened. Its Sequence is
+	// lastPrunedMark names the mark that records a consumer's last pruning. Its Time is when that happened. Its Sequence is
 	// when the oldest message then parked or set aside began to wait, in Unix microseconds.
-	lastPruned = "holdfast: inbox pruned"
+	lastPrunedMark = "holdfast: inbox pruned"
 )
 
 // KeepPruned prunes the records of consumer once a day, as [Prune] does, until ctx
@@ -40,31 +40,31 @@ func KeepPruned(ctx context.Context, in store.Inbox, consumer string, r Retentio
 		return err
 	}
 	for ctx.Err() == nil {
-		if err := pruneInTurn(ctx, in, consumer, r); err != nil && ctx.Err() == nil {
+		if err := pruneIfDue(ctx, in, consumer, r); err != nil && ctx.Err() == nil {
 			slog.WarnContext(ctx, "holdfast: inbox not pruned", "consumer", consumer, "error", err)
 		}
 		select {
-		case <-time.After(askEvery/2 + rand.N(askEvery/2)):
+		case <-time.After(pruneCheckInterval/2 + rand.N(pruneCheckInterval/2)):
 		case <-ctx.Done():
 		}
 	}
 	return nil
 }
 
-func pruneInTurn(ctx context.Context, in store.Inbox, consumer string, r Retention) error {
-	was, err := in.Mark(ctx, consumer, lastPruned)
+func pruneIfDue(ctx context.Context, in store.Inbox, consumer string, r Retention) error {
+	was, err := in.Mark(ctx, consumer, lastPrunedMark)
 	known := err == nil
 	switch {
 	case err != nil && !errors.Is(err, store.ErrNotFound):
 		return fmt.Errorf("asking when it was done last: %w", err)
-	case known && time.Since(was.Time).Abs() < pruneEvery:
+	case known && time.Since(was.Time).Abs() < pruneInterval:
 		return nil
 	}
 	at, found, err := r.OldestParked(ctx)
 	if err != nil {
 		return err
 	}
-	waits, waiting, err := orAside(ctx, in, consumer, at, found)
+	waits, waiting, err := oldestParkedOrAside(ctx, in, consumer, at, found)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func pruneInTurn(ctx context.Context, in store.Inbox, consumer string, r Retenti
 	if waiting {
 		now.Sequence = waits.UnixMicro()
 	}
-	mine, err := takeTurn(ctx, in, consumer, was, now)
+	mine, err := claimPruning(ctx, in, consumer, was, now)
 	if err != nil || !mine || !known { // on the first day, nobody knows what was parked the day before
 		return err
 	}
@@ -84,9 +84,9 @@ func pruneInTurn(ctx context.Context, in store.Inbox, consumer string, r Retenti
 	return err
 }
 
-// orAside returns when the oldest message began to wait, whether it is parked (at, if found) or set aside in the same
+// oldestParkedOrAside returns when the oldest message began to wait, whether it is parked (at, if found) or set aside in the same
 // tables.
-func orAside(ctx context.Context, in store.Inbox, consumer string, at time.Time, found bool) (time.Time, bool, error) {
+func oldestParkedOrAside(ctx context.Context, in store.Inbox, consumer string, at time.Time, found bool) (time.Time, bool, error) {
 	s, ok := in.(store.SetAsides)
 	if !ok {
 		return at, found, nil
@@ -98,14 +98,14 @@ func orAside(ctx context.Context, in store.Inbox, consumer string, at time.Time,
 	return at, found, err
 }
 
-// takeTurn replaces the mark was with now, unless another process has changed it first.
-func takeTurn(ctx context.Context, in store.Inbox, consumer string, was, now store.Mark) (mine bool, err error) {
+// claimPruning replaces the mark was with now, unless another process has changed it first.
+func claimPruning(ctx context.Context, in store.Inbox, consumer string, was, now store.Mark) (mine bool, err error) {
 	err = in.WithInbox(ctx, func(tx store.InboxTx) error {
-		is, _, err := lockMark(ctx, tx, consumer, lastPruned)
+		is, _, err := lockMark(ctx, tx, consumer, lastPrunedMark)
 		if mine = err == nil && is.Time.Equal(was.Time); !mine {
 			return err
 		}
-		return setMark(ctx, tx, consumer, lastPruned, now)
+		return setMark(ctx, tx, consumer, lastPrunedMark, now)
 	})
 	return mine && err == nil, err
 }

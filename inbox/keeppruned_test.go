@@ -18,7 +18,7 @@ const day = 24 * time.Hour
 // TestKeepPruned has three processes, of which one prunes each day.
 func TestKeepPruned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		db := newTables()
+		db := newFakeStore()
 		db.prune = func(int) int { return 0 }
 		begin := time.Now()
 		var mu sync.Mutex
@@ -84,7 +84,7 @@ func TestKeepPruned(t *testing.T) {
 // second day, and is not consumed yet.
 func TestKeepPruned_knows_what_was_set_aside(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		db := newTables()
+		db := newFakeStore()
 		db.prune = func(int) int { return 0 }
 		db.asides = []store.Aside{{Consumer: consumer, At: time.Now().Add(-30 * day)}}
 		ctx, stop := context.WithTimeout(t.Context(), 2*day+3*time.Hour)
@@ -94,7 +94,7 @@ func TestKeepPruned_knows_what_was_set_aside(t *testing.T) {
 			defer db.mu.Unlock()
 			db.asides = nil
 		})
-		if err := inbox.KeepPruned(ctx, withAsides{tables: db}, consumer, parked(time.Time{}, false, nil)); err != nil {
+		if err := inbox.KeepPruned(ctx, withAsides{fakeStore: db}, consumer, parked(time.Time{}, false, nil)); err != nil {
 			t.Error(err)
 		}
 		var ages []time.Duration
@@ -108,7 +108,7 @@ func TestKeepPruned_knows_what_was_set_aside(t *testing.T) {
 }
 
 func TestKeepPruned_refuses_what_never_works(t *testing.T) {
-	if err := inbox.KeepPruned(t.Context(), newTables(), consumer, inbox.Retention{}); !errors.Is(err, store.ErrConfig) {
+	if err := inbox.KeepPruned(t.Context(), newFakeStore(), consumer, inbox.Retention{}); !errors.Is(err, store.ErrConfig) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -19,7 +19,7 @@ func Advance(ctx context.Context, tx store.InboxTx, consumer, aggregate string, 
 	}
 	if was := m; n > m.Sequence {
 		m.Sequence = n
-		noteStep(ctx, step{consumer, aggregate, was, m})
+		recordMarkChange(ctx, markChange{consumer, aggregate, was, m})
 	}
 	return setMark(ctx, tx, consumer, aggregate, m)
 }
@@ -55,57 +55,58 @@ func setMark(ctx context.Context, tx store.InboxTx, consumer, aggregate string, 
 	return nil
 }
 
-// step is what a handler did to a mark.
-type step struct {
+// markChange is one change that a handler made to a mark.
+type markChange struct {
 	consumer, aggregate string
 	from, to            store.Mark
 }
 
-// trail is the steps of one event, last first. A message may have several events.
-type trail struct {
-	step
-	before  *trail
-	handled bool // the next step belongs to another event
+// markUndoLog lists the mark changes of one event, last first. A message may have several events.
+type markUndoLog struct {
+	markChange
+	previous *markUndoLog
+	handled  bool // the next change belongs to another event
 }
 
-func noteStep(ctx context.Context, s step) {
-	next := trail{step: s}
-	if t, ok := memo.Of(ctx).Get().(trail); ok && !t.handled {
-		next.before = &t
+func recordMarkChange(ctx context.Context, s markChange) {
+	next := markUndoLog{markChange: s}
+	if t, ok := memo.Of(ctx).Get().(markUndoLog); ok && !t.handled {
+		next.previous = &t
 	}
 	memo.Of(ctx).Put(next)
 }
 
-// noteHandled ends an event. Its steps stay until the next one: the handler may still set a part of it aside.
-func noteHandled(ctx context.Context) {
-	if t, ok := memo.Of(ctx).Get().(trail); ok {
+// endEvent ends an event. Its changes stay until the next one: the handler may still set a
+// part of it aside.
+func endEvent(ctx context.Context) {
+	if t, ok := memo.Of(ctx).Get().(markUndoLog); ok {
 		t.handled = true
 		memo.Of(ctx).Put(t)
 	}
 }
 
-// stepBack undoes the steps of the handler's last event. Otherwise a message that is set aside would be stale when it is
-// given back, and never be applied.
-func stepBack(ctx context.Context, aside store.SetAsideTx, consumer string) (err error) {
-	last, _ := memo.Of(ctx).Get().(trail)
+// undoMarkChanges undoes the mark changes of the handler's last event. Otherwise a message
+// that is set aside would be stale when it is given back, and never be applied.
+func undoMarkChanges(ctx context.Context, aside store.SetAsideTx, consumer string) (err error) {
+	last, _ := memo.Of(ctx).Get().(markUndoLog)
 	tx, ok := aside.(store.InboxTx)
-	for t := &last; ok && t != nil && err == nil; t = t.before {
+	for t := &last; ok && t != nil && err == nil; t = t.previous {
 		err = t.undo(ctx, tx, consumer)
 	}
 	return err
 }
 
-func (s step) undo(ctx context.Context, tx store.InboxTx, consumer string) error {
-	if s.consumer != consumer || level(s.from, s.to) {
+func (s markChange) undo(ctx context.Context, tx store.InboxTx, consumer string) error {
+	if s.consumer != consumer || samePosition(s.from, s.to) {
 		return nil
 	}
 	m, _, err := lockMark(ctx, tx, consumer, s.aggregate)
-	if err != nil || !level(m, s.to) { // the step was rolled back, or the mark has moved on
+	if err != nil || !samePosition(m, s.to) { // the change was rolled back, or the mark has moved on
 		return err
 	}
 	m.Time, m.Sequence = s.from.Time, s.from.Sequence
 	return setMark(ctx, tx, consumer, s.aggregate, m)
 }
 
-// level reports whether two marks are at the same position.
-func level(a, b store.Mark) bool { return a.Sequence == b.Sequence && a.Time.Equal(b.Time) }
+// samePosition reports whether two marks are at the same position.
+func samePosition(a, b store.Mark) bool { return a.Sequence == b.Sequence && a.Time.Equal(b.Time) }

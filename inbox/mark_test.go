@@ -11,10 +11,10 @@ import (
 	"github.com/holdfast-mq/holdfast/inbox"
 )
 
-// consumed runs each function in a transaction, as the handler of one message of one consumer.
-func consumed(t *testing.T, handlers ...func(context.Context, *tx) error) {
+// runAsHandlers runs each function in a transaction, as the handler of one message of one consumer.
+func runAsHandlers(t *testing.T, handlers ...func(context.Context, *tx) error) {
 	t.Helper()
-	db, b, results := newTables(), membroker.New(), make(chan error, len(handlers))
+	db, b, results := newFakeStore(), membroker.New(), make(chan error, len(handlers))
 	b.DeclareQueue("orders")
 	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{Queue: "orders", Concurrency: 1, Handler: func(ctx context.Context, m *holdfast.Message) error {
 		results <- db.in(func(x *tx) error { return handlers[m.Body[0]](ctx, x) })
@@ -66,7 +66,7 @@ func TestSetAside_moves_back_the_mark_of_its_own_message_only(t *testing.T) {
 					return then(ctx, x)
 				}
 			}
-			consumed(t, is(inbox.InOrder, aside), is(inbox.InOrder, apply), aside, is(inbox.Stale, aside), is(inbox.Stale, apply))
+			runAsHandlers(t, is(inbox.InOrder, aside), is(inbox.InOrder, apply), aside, is(inbox.Stale, aside), is(inbox.Stale, apply))
 		})
 	}
 }
@@ -77,7 +77,7 @@ func TestSetAside_moves_back_all_marks_of_an_event_and_none_of_one_that_was_appl
 			t.Errorf("%s: %s, want %s: %v", aggregate, got, want, err)
 		}
 	}
-	consumed(t, func(ctx context.Context, x *tx) error {
+	runAsHandlers(t, func(ctx context.Context, x *tx) error {
 		ask(ctx, x, "applied", 1, inbox.InOrder)
 		if _, err := inbox.Once(ctx, x, "c", inbox.ID{Message: "first"}, func(context.Context) error { return nil }); err != nil {
 			return err

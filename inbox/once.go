@@ -33,10 +33,10 @@ var (
 //
 // A message without an id is refused with [store.ErrConfig] and the verdict park.
 func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func(context.Context) error) (Result, error) {
-	if err := errors.Join(checkKey(consumer, id), given(tx != nil, errNoTx), given(fn != nil, errNoFn)); err != nil {
+	if err := errors.Join(checkKey(consumer, id), require(tx != nil, errNoTx), require(fn != nil, errNoFn)); err != nil {
 		return Result{}, err
 	}
-	defer noteHandled(ctx)
+	defer endEvent(ctx)
 	first, was, err := tx.RecordInbox(ctx, store.Handled{Consumer: consumer, ID: id.Message, Replay: id.Replay})
 	if err != nil {
 		return Result{}, fmt.Errorf("inbox: %s: recording %s: %w", consumer, id.Message, err)
@@ -44,7 +44,7 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 	if !first {
 		return Result{Outcome: Duplicate, Earlier: was}, nil
 	}
-	ctx, run, end := begin(ctx, reservation{consumer, id.Message})
+	ctx, run, end := beginCall(ctx, reservation{consumer, id.Message})
 	defer end()
 	if err := fn(ctx); err != nil {
 		return Result{}, err
@@ -58,9 +58,9 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 	return Result{Outcome: Aside}, nil
 }
 
-func given(ok bool, err error) error {
+func require(ok bool, err error) error {
 	if ok {
 		return nil
 	}
-	return refused(err)
+	return parkAsInvalid(err)
 }

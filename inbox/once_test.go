@@ -23,7 +23,7 @@ func (e *effect) apply(context.Context) error {
 	return nil
 }
 
-func once(t *testing.T, db *tables, id inbox.ID, fn func(context.Context) error) inbox.Result {
+func once(t *testing.T, db *fakeStore, id inbox.ID, fn func(context.Context) error) inbox.Result {
 	t.Helper()
 	var r inbox.Result
 	err := db.in(func(x *tx) (err error) {
@@ -37,7 +37,7 @@ func once(t *testing.T, db *tables, id inbox.ID, fn func(context.Context) error)
 }
 
 func TestOnce_a_duplicate_is_a_result(t *testing.T) {
-	db, e := newTables(), &effect{}
+	db, e := newFakeStore(), &effect{}
 	if r := once(t, db, inbox.ID{Message: "1", Replay: "r1"}, e.apply); r.Outcome != inbox.Applied {
 		t.Errorf("first: %+v", r)
 	}
@@ -61,7 +61,7 @@ func TestOnce_a_duplicate_is_a_result(t *testing.T) {
 }
 
 func TestOnce_a_rolled_back_message_is_no_duplicate_of_itself(t *testing.T) {
-	db, e := newTables(), &effect{}
+	db, e := newFakeStore(), &effect{}
 	down := errors.New("the bank is down")
 	err := db.in(func(x *tx) error {
 		_, err := inbox.Once(t.Context(), x, consumer, inbox.ID{Message: "1"}, func(context.Context) error { return holdfast.Hold(down) })
@@ -79,7 +79,7 @@ func TestOnce_a_rolled_back_message_is_no_duplicate_of_itself(t *testing.T) {
 }
 
 func TestOnce_after_a_panic_runs_again(t *testing.T) {
-	db, e := newTables(), &effect{}
+	db, e := newFakeStore(), &effect{}
 	func() {
 		defer func() { _ = recover() }()
 		_ = db.in(func(x *tx) error {
@@ -93,7 +93,7 @@ func TestOnce_after_a_panic_runs_again(t *testing.T) {
 }
 
 func TestOnce_refuses(t *testing.T) {
-	db := newTables()
+	db := newFakeStore()
 	fn := func(context.Context) error { return nil }
 	for name, c := range map[string]struct {
 		consumer string
@@ -102,13 +102,13 @@ func TestOnce_refuses(t *testing.T) {
 		fn       func(context.Context) error
 		want     string
 	}{
-		"an empty id":           {consumer, "", &tx{tables: db}, fn, "take an id from the body"},
-		"a long id":             {consumer, strings.Repeat("x", 1025), &tx{tables: db}, fn, "id.Message must have at most 1024 bytes, not 1025"},
-		"an id that is no text": {consumer, "a\xff", &tx{tables: db}, fn, "UTF-8"},
-		"an id with a NUL":      {consumer, "a\x00", &tx{tables: db}, fn, "NUL"},
-		"no consumer":           {"", "1", &tx{tables: db}, fn, "consumer must not be empty"},
+		"an empty id":           {consumer, "", &tx{fakeStore: db}, fn, "take an id from the body"},
+		"a long id":             {consumer, strings.Repeat("x", 1025), &tx{fakeStore: db}, fn, "id.Message must have at most 1024 bytes, not 1025"},
+		"an id that is no text": {consumer, "a\xff", &tx{fakeStore: db}, fn, "UTF-8"},
+		"an id with a NUL":      {consumer, "a\x00", &tx{fakeStore: db}, fn, "NUL"},
+		"no consumer":           {"", "1", &tx{fakeStore: db}, fn, "consumer must not be empty"},
 		"no transaction":        {consumer, "1", nil, fn, "tx must not be nil"},
-		"no function":           {consumer, "1", &tx{tables: db}, nil, "fn must not be nil"},
+		"no function":           {consumer, "1", &tx{fakeStore: db}, nil, "fn must not be nil"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := inbox.Once(t.Context(), c.tx, c.consumer, inbox.ID{Message: c.id}, c.fn)
@@ -131,9 +131,9 @@ func TestOnce_refuses(t *testing.T) {
 }
 
 func TestOnce_a_database_that_is_down_runs_nothing(t *testing.T) {
-	db, e := newTables(), &effect{}
+	db, e := newFakeStore(), &effect{}
 	db.down = store.ErrUnreachable
-	_, err := inbox.Once(t.Context(), &tx{tables: db}, consumer, inbox.ID{Message: "1"}, e.apply)
+	_, err := inbox.Once(t.Context(), &tx{fakeStore: db}, consumer, inbox.ID{Message: "1"}, e.apply)
 	if !errors.Is(err, store.ErrUnreachable) || !strings.Contains(err.Error(), "billing: recording 1") || e.applied != 0 {
 		t.Errorf("got %v, applied %d", err, e.applied)
 	}

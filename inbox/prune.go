@@ -79,7 +79,7 @@ func Prune(ctx context.Context, in store.Inbox, consumer string, r Retention) (i
 	if err := r.check(in, consumer); err != nil {
 		return 0, err
 	}
-	age, err := r.age(ctx)
+	age, err := r.pruneAge(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("inbox: %s: nothing was pruned, because the parked messages could not be checked: %w", consumer, err)
 	}
@@ -96,9 +96,9 @@ func Prune(ctx context.Context, in store.Inbox, consumer string, r Retention) (i
 	}
 }
 
-// age is the age at which a record may be removed. The age of parked messages is measured by this process's clock, and
+// pruneAge is the age at which a record may be removed. The age of parked messages is measured by this process's clock, and
 // Keep leaves room for clock skew.
-func (r Retention) age(ctx context.Context) (time.Duration, error) {
+func (r Retention) pruneAge(ctx context.Context) (time.Duration, error) {
 	at, found, err := r.OldestParked(ctx)
 	switch {
 	case err != nil:

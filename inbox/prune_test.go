@@ -29,7 +29,7 @@ func TestPrune_keeps_what_a_replay_can_need(t *testing.T) {
 			"something is":                       {parked(time.Now().Add(-30*24*time.Hour), true, nil), week + 30*24*time.Hour},
 			"something is, by a clock far ahead": {parked(time.Now().Add(time.Hour), true, nil), week},
 		} {
-			db := newTables()
+			db := newFakeStore()
 			db.prune = func(limit int) int { return limit - len(db.pruned)/3 }
 			n, err := inbox.Prune(t.Context(), db, consumer, c.r)
 			if err != nil || n != 2999 || !reflect.DeepEqual(db.pruned, []time.Duration{c.want, c.want, c.want}) {
@@ -40,7 +40,7 @@ func TestPrune_keeps_what_a_replay_can_need(t *testing.T) {
 }
 
 func TestPrune_removes_nothing_when_it_is_not_known_what_is_parked(t *testing.T) {
-	db := newTables()
+	db := newFakeStore()
 	down := errors.New("the broker is down")
 	if _, err := inbox.Prune(t.Context(), db, consumer, parked(time.Time{}, false, down)); !errors.Is(err, down) {
 		t.Errorf("got %v", err)
@@ -54,7 +54,7 @@ func TestPrune_removes_nothing_when_it_is_not_known_what_is_parked(t *testing.T)
 }
 
 func TestPrune_returns_what_it_removed_with_an_error(t *testing.T) {
-	db := newTables()
+	db := newFakeStore()
 	db.down = store.ErrUnreachable
 	if n, err := inbox.Prune(t.Context(), db, consumer, parked(time.Time{}, false, nil)); n != 1 || !errors.Is(err, store.ErrUnreachable) {
 		t.Errorf("%d, %v", n, err)
@@ -68,7 +68,7 @@ func TestPrune_refuses(t *testing.T) {
 		"Retention.Keep must be 1s to 87600h0m0s, not 90000h": {Keep: 90000 * time.Hour, OldestParked: never},
 		"Retention.OldestParked must not be nil":              {Keep: week},
 	} {
-		if _, err := inbox.Prune(t.Context(), newTables(), consumer, r); !errors.Is(err, store.ErrConfig) || !strings.Contains(err.Error(), want) {
+		if _, err := inbox.Prune(t.Context(), newFakeStore(), consumer, r); !errors.Is(err, store.ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// Outcome is what happened to one delivery. The set is closed.
+// Outcome says what happened to one delivery. The set is closed.
 type Outcome string
 
 // The outcomes.
@@ -28,7 +28,7 @@ const (
 	Overlapped Outcome = "overlapped"
 )
 
-// Result is what happened to one delivery.
+// Result is the outcome of one delivery, with any earlier record of the message.
 type Result struct {
 	Outcome Outcome
 
@@ -37,32 +37,32 @@ type Result struct {
 	Earlier store.Handled
 }
 
-// call is one run of fn. fn's context carries it.
-type call struct {
+// activeCall is one run of fn. fn's context carries it.
+type activeCall struct {
 	aside atomic.Bool
-	outer *call // the run in which this one is nested
+	outer *activeCall // the run in which this one is nested
 }
 
 type callKey struct{}
 
-// calls are the runs of this process by message: fn may have set the message aside with a context other than its own.
-var calls sync.Map // of reservation to *call
+// activeCalls are the runs of this process by message: fn may have set the message aside with a context other than its own.
+var activeCalls sync.Map // of reservation to *call
 
-// begin is called before fn runs, and end after it.
-func begin(ctx context.Context, r reservation) (inner context.Context, c *call, end func()) {
-	c = &call{}
-	c.outer, _ = ctx.Value(callKey{}).(*call)
-	calls.Store(r, c)
-	return context.WithValue(ctx, callKey{}, c), c, func() { calls.CompareAndDelete(r, c) }
+// beginCall is called before fn runs, and end after it.
+func beginCall(ctx context.Context, r reservation) (inner context.Context, c *activeCall, end func()) {
+	c = &activeCall{}
+	c.outer, _ = ctx.Value(callKey{}).(*activeCall)
+	activeCalls.Store(r, c)
+	return context.WithValue(ctx, callKey{}, c), c, func() { activeCalls.CompareAndDelete(r, c) }
 }
 
-// noteAside flags the run of fn that sets a message aside, and all runs around it: any record would stop the replay.
-func noteAside(ctx context.Context, r reservation) {
+// flagSetAside flags the run of fn that sets a message aside, and all runs around it: any record would stop the replay.
+func flagSetAside(ctx context.Context, r reservation) {
 	c := ctx.Value(callKey{})
 	if c == nil {
-		c, _ = calls.Load(r)
+		c, _ = activeCalls.Load(r)
 	}
-	for c, _ := c.(*call); c != nil; c = c.outer {
+	for c, _ := c.(*activeCall); c != nil; c = c.outer {
 		c.aside.Store(true)
 	}
 }

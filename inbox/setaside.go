@@ -22,7 +22,7 @@ const (
 	maxNote = 2 << 10
 )
 
-// The properties that a row has no column for ride with the headers, under
+// The properties that a row has no column for are stored with the headers, under
 // names that no copy of the message keeps.
 const (
 	headerReplyTo         = broker.HeaderPrefix + "reply-to"
@@ -62,7 +62,7 @@ func SetAside(ctx context.Context, tx store.SetAsideTx, consumer string, m *hold
 	if m == nil {
 		err = errors.Join(err, errors.New("m must not be nil"))
 	}
-	if err = errors.Join(refused(err), given(tx != nil, errNoTx)); err != nil {
+	if err = errors.Join(parkAsInvalid(err), require(tx != nil, errNoTx)); err != nil {
 		return err
 	}
 	a := asideOf(consumer, m, reason, note)
@@ -75,8 +75,8 @@ func SetAside(ctx context.Context, tx store.SetAsideTx, consumer string, m *hold
 	if err != nil {
 		return fmt.Errorf("inbox: %s: setting %s aside: %w", consumer, m.ID, err)
 	}
-	noteAside(ctx, reservation{consumer, m.ID})
-	return stepBack(ctx, tx, consumer)
+	flagSetAside(ctx, reservation{consumer, m.ID})
+	return undoMarkChanges(ctx, tx, consumer)
 }
 
 func asideOf(consumer string, m *holdfast.Message, reason, note string) store.Aside {
@@ -84,13 +84,13 @@ func asideOf(consumer string, m *holdfast.Message, reason, note string) store.As
 		ID: store.NewID(), Consumer: consumer, Queue: store.Text(m.Origin.Queue), Reason: reason, Note: store.Text(note[:min(len(note), maxNote)]),
 		MessageID: store.Text(m.ID), CorrelationID: store.Text(m.CorrelationID), Exchange: store.Text(m.Origin.Exchange), Key: store.Text(m.Origin.Key),
 		Type: store.Text(m.Type), ContentType: store.Text(m.ContentType), Headers: typed.Marshal(headersOf(m)), Payload: m.Body,
-		At: waitsSince(m),
+		At: firstFailedAt(m),
 	}
 }
 
-// waitsSince returns when a replayed message was first set aside or failed, and zero for any other message. Its row
+// firstFailedAt returns when a replayed message was first set aside or failed, and zero for any other message. Its row
 // must keep that time, or the records of events that were applied then would be pruned.
-func waitsSince(m *holdfast.Message) time.Time {
+func firstFailedAt(m *holdfast.Message) time.Time {
 	c, _ := broker.ReadCapture(func(name string) (any, bool) { v, ok := m.Headers[name]; return v, ok }, "")
 	if c == nil || replayOf(m) == "" {
 		return time.Time{}
@@ -133,15 +133,15 @@ func Restore(a store.Aside) (*holdfast.Message, error) {
 		Body: a.Payload, Headers: headers, ID: a.MessageID, CorrelationID: a.CorrelationID, ContentType: a.ContentType,
 		Type: a.Type, Origin: holdfast.Origin{Queue: a.Queue, Exchange: a.Exchange, Key: a.Key},
 	}
-	m.ID = cmp.Or(m.ID, take[string](headers, headerMessageID))
-	m.ReplyTo = take[string](headers, headerReplyTo)
-	m.ContentEncoding = take[string](headers, headerContentEncoding)
-	m.AppID = take[string](headers, headerAppID)
-	m.Timestamp = take[time.Time](headers, headerTimestamp)
+	m.ID = cmp.Or(m.ID, popHeader[string](headers, headerMessageID))
+	m.ReplyTo = popHeader[string](headers, headerReplyTo)
+	m.ContentEncoding = popHeader[string](headers, headerContentEncoding)
+	m.AppID = popHeader[string](headers, headerAppID)
+	m.Timestamp = popHeader[time.Time](headers, headerTimestamp)
 	return m, nil
 }
 
-func take[T any](headers map[string]any, name string) T {
+func popHeader[T any](headers map[string]any, name string) T {
 	v, _ := headers[name].(T)
 	delete(headers, name)
 	return v

@@ -19,8 +19,8 @@ type table map[string]any // as drivers have types of their own
 
 func setAside(t *testing.T, m *holdfast.Message) store.Aside {
 	t.Helper()
-	db := newTables()
-	if err := inbox.SetAside(t.Context(), &tx{tables: db}, consumer, m, "invalid_state", "not final yet"); err != nil {
+	db := newFakeStore()
+	if err := inbox.SetAside(t.Context(), &tx{fakeStore: db}, consumer, m, "invalid_state", "not final yet"); err != nil {
 		t.Fatal(err)
 	}
 	return db.asides[0]
@@ -84,7 +84,7 @@ func TestSetAside_takes_text_that_a_database_refuses(t *testing.T) {
 }
 
 func TestSetAside_refuses(t *testing.T) {
-	x := &tx{tables: newTables()}
+	x := &tx{fakeStore: newFakeStore()}
 	m := &holdfast.Message{ID: "1"}
 	for want, err := range map[string]error{
 		"reason must not be empty":     inbox.SetAside(t.Context(), x, consumer, m, "", ""),
@@ -113,7 +113,7 @@ func TestRestore_of_what_is_no_object(t *testing.T) {
 
 // A wrapper records the message, and its handler records each event in it.
 func TestSetAside_within_nested_calls_is_recorded_by_none(t *testing.T) {
-	db, runs := newTables(), 0
+	db, runs := newFakeStore(), 0
 	for range 2 {
 		err := db.in(func(x *tx) error {
 			once := func(id string, fn func(context.Context) error) func(context.Context) error {

@@ -21,8 +21,8 @@ import (
 
 const queue = "orders.billing"
 
-// consuming runs a consumer until the test ends.
-func consuming(t *testing.T, b broker.Broker, p holdfast.Policy, h holdfast.Handler) *holdfast.Consumer {
+// startConsumer runs a consumer until the test ends.
+func startConsumer(t *testing.T, b broker.Broker, p holdfast.Policy, h holdfast.Handler) *holdfast.Consumer {
 	t.Helper()
 	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{Queue: queue, Policy: p, Handler: h})
 	if err != nil {
@@ -53,7 +53,7 @@ func publish(t *testing.T, p broker.Publisher, m *holdfast.Message) {
 // The connection ends between the commit and the acknowledgement, and between
 // the effect and the commit; and the producer sends some twice.
 func TestConsumer_that_loses_its_connection(t *testing.T) {
-	each(t, func(t *testing.T, _ address, s *service) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 		b := membroker.New()
 		t.Cleanup(func() { _ = b.Close() })
 		b.DeclareQueue(queue)
@@ -63,7 +63,7 @@ func TestConsumer_that_loses_its_connection(t *testing.T) {
 			publish(t, b, &holdfast.Message{ID: fmt.Sprint(i)})
 		}
 		var n, duplicates atomic.Int64
-		c := consuming(t, b, holdfast.Policy{Crashes: 100, Ladder: []time.Duration{}}, func(ctx context.Context, m *holdfast.Message) error {
+		c := startConsumer(t, b, holdfast.Policy{Crashes: 100, Ladder: []time.Duration{}}, func(ctx context.Context, m *holdfast.Message) error {
 			turn := n.Add(1)
 			r, err := s.handle(ctx, inbox.Of(m), func() error {
 				if turn%5 == 2 {
@@ -80,10 +80,10 @@ func TestConsumer_that_loses_its_connection(t *testing.T) {
 			}
 			return err
 		})
-		testenv.Eventually(t, patience, "all are handled", func() bool {
+		testenv.Eventually(t, waitTimeout, "all are handled", func() bool {
 			return len(b.Messages(queue)) == 0 && c.Books().InFlight == 0
 		})
-		s.same(t, numbers(messages)...)
+		s.wantEffects(t, numbers(messages)...)
 		if duplicates.Load() < messages || len(b.Messages(queue+".parked")) != 0 {
 			t.Errorf("%d duplicates, %d parked", duplicates.Load(), len(b.Messages(queue+".parked")))
 		}
@@ -95,7 +95,7 @@ func TestConsumer_that_loses_its_connection(t *testing.T) {
 func TestConsumer_that_is_killed(t *testing.T) {
 	for _, r := range testenv.RabbitMQs(t) {
 		t.Run(r.Name, func(t *testing.T) {
-			on(t, []string{onSQLite, onPostgres}, func(t *testing.T, at address, s *service) {
+			onDatabases(t, []string{onSQLite, onPostgres}, func(t *testing.T, at dbAddress, s *service) {
 				url := r.VHost(t)
 				const messages = 12
 				channel := declare(t, url)
@@ -104,15 +104,15 @@ func TestConsumer_that_is_killed(t *testing.T) {
 					send(t, channel, amqp.Publishing{MessageId: fmt.Sprint(i), Body: []byte(body), DeliveryMode: amqp.Persistent})
 				}
 				const kills = 8 // one for each message that does it
-				killed, j := 0, job{At: at, AMQP: url, Queue: queue, Killed: t.TempDir()}
+				killed, j := 0, workerConfig{At: at, AMQP: url, Queue: queue, Killed: t.TempDir()}
 				for {
 					done := func() bool { return killed == kills && len(s.effects(t)) == messages && ready(t, channel) == 0 }
-					if until(t, start(t, j), done) {
+					if runUntil(t, startWorker(t, j), done) {
 						break
 					}
 					killed++
 				}
-				s.same(t, numbers(messages)...)
+				s.wantEffects(t, numbers(messages)...)
 				if n := ready(t, channel); n != 0 || killed != kills {
 					t.Errorf("%d processes were killed, %d messages are left", killed, n)
 				}
@@ -121,15 +121,15 @@ func TestConsumer_that_is_killed(t *testing.T) {
 	}
 }
 
-// until stops the process when done, and returns true; or false when it was
+// runUntil stops the process when done, and returns true; or false when it was
 // killed before.
-func until(t *testing.T, p *process, done func() bool) bool {
+func runUntil(t *testing.T, p *process, done func() bool) bool {
 	t.Helper()
 	ended := make(chan error, 1)
 	go func() { ended <- p.Wait() }()
 	var end error
 	over := false
-	testenv.Eventually(t, patience, "all messages are handled, or the process is killed", func() bool {
+	testenv.Eventually(t, waitTimeout, "all messages are handled, or the process is killed", func() bool {
 		select {
 		case end = <-ended:
 			over = true

@@ -13,7 +13,7 @@ func TestMain(m *testing.M) {
 	if told == "" {
 		os.Exit(m.Run())
 	}
-	var j job
+	var j workerConfig
 	err := json.Unmarshal([]byte(told), &j)
 	if err == nil {
 		err = j.work()

@@ -36,12 +36,12 @@ func (s *service) handle(ctx context.Context, id inbox.ID, before func() error) 
 }
 
 func TestOnce_effect_and_record_share_their_fate(t *testing.T) {
-	each(t, func(t *testing.T, _ address, s *service) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 		ctx, id, down := t.Context(), inbox.ID{Message: "1", Replay: "r-1"}, errors.New("the bank is down")
 		if _, err := s.handle(ctx, id, func() error { return down }); !errors.Is(err, down) {
 			t.Fatalf("got %v", err)
 		}
-		s.same(t)
+		s.wantEffects(t)
 		if r, err := s.handle(ctx, id, nil); err != nil || r.Outcome != inbox.Applied {
 			t.Fatalf("redelivered after a rollback: %+v, %v", r, err)
 		}
@@ -51,14 +51,14 @@ func TestOnce_effect_and_record_share_their_fate(t *testing.T) {
 				t.Errorf("redelivered after a commit: %+v, %v", r, err)
 			}
 		}
-		s.same(t, "1")
+		s.wantEffects(t, "1")
 	})
 }
 
 func TestOnce_two_deliveries_at_once(t *testing.T) {
 	for name, fate := range map[string]error{"the first commits": nil, "the first rolls back": errors.New("no")} {
 		t.Run(name, func(t *testing.T) {
-			each(t, func(t *testing.T, _ address, s *service) {
+			eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 				inside, coming, results := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 				go func() {
 					_, err := s.handle(context.WithoutCancel(t.Context()), inbox.ID{Message: "1"}, func() error {
@@ -81,14 +81,14 @@ func TestOnce_two_deliveries_at_once(t *testing.T) {
 				if err := <-results; !errors.Is(err, fate) {
 					t.Errorf("the first: %v", err)
 				}
-				s.same(t, "1")
+				s.wantEffects(t, "1")
 			})
 		})
 	}
 }
 
 func TestAfter_with_a_database(t *testing.T) {
-	each(t, func(t *testing.T, _ address, s *service) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 		ctx := t.Context()
 		apply := func(ctx context.Context) error {
 			return s.in(ctx, func(tx transaction) error { return tx.apply(ctx, "1") })
@@ -113,7 +113,7 @@ func TestAfter_with_a_database(t *testing.T) {
 		if count[inbox.Applied] != 1 || count[inbox.Duplicate] != 3 {
 			t.Errorf("outcomes %v", count)
 		}
-		s.same(t, "1")
+		s.wantEffects(t, "1")
 		if h, err := s.Handled(ctx, consumer, "1"); err != nil || h.Duplicates != 3 {
 			t.Errorf("%+v, %v", h, err)
 		}
@@ -121,7 +121,7 @@ func TestAfter_with_a_database(t *testing.T) {
 }
 
 func TestGuards_hold_with_many_at_once(t *testing.T) {
-	each(t, func(t *testing.T, _ address, s *service) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 		ctx, base := t.Context(), time.Now()
 		const events = 40
 		var wg sync.WaitGroup
@@ -157,7 +157,7 @@ func TestGuards_hold_with_many_at_once(t *testing.T) {
 }
 
 func TestSequence_a_gap_is_set_aside_and_heals(t *testing.T) {
-	each(t, func(t *testing.T, _ address, s *service) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 		ctx := t.Context()
 		handle := func(m *holdfast.Message, n int64) error {
 			return s.in(ctx, func(tx transaction) error {
@@ -180,7 +180,7 @@ func TestSequence_a_gap_is_set_aside_and_heals(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		s.same(t, "e1", "e2")
+		s.wantEffects(t, "e1", "e2")
 		rows, err := s.Asides(ctx, store.AsideFilter{Consumer: consumer, Reason: "gap"})
 		if err != nil || len(rows) != 1 {
 			t.Fatalf("%d rows, %v", len(rows), err)
@@ -198,7 +198,7 @@ func TestSequence_a_gap_is_set_aside_and_heals(t *testing.T) {
 		if err := handle(again, 3); err != nil {
 			t.Fatal(err)
 		}
-		s.same(t, "e1", "e2", "e3")
+		s.wantEffects(t, "e1", "e2", "e3")
 		if mark, err := s.Mark(ctx, consumer, "order-7"); err != nil || mark.Sequence != 3 || mark.Gaps != 2 {
 			t.Errorf("mark %+v, %v", mark, err)
 		}
@@ -206,7 +206,7 @@ func TestSequence_a_gap_is_set_aside_and_heals(t *testing.T) {
 }
 
 func TestSetAside_inside_Once_runs_when_given_back(t *testing.T) {
-	each(t, func(t *testing.T, _ address, s *service) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 		ctx, final := t.Context(), false
 		m := &holdfast.Message{ID: "m-1", Body: []byte{0, 0xff}, Headers: map[string]any{"n": int32(7)}, ContentEncoding: "gzip"}
 		id := inbox.ID{Message: "of the body"}
@@ -247,12 +247,12 @@ func TestSetAside_inside_Once_runs_when_given_back(t *testing.T) {
 		if r := handle(again); r.Outcome != inbox.Duplicate {
 			t.Errorf("and again: %+v", r)
 		}
-		s.same(t, "m-1")
+		s.wantEffects(t, "m-1")
 	})
 }
 
 func TestPrune_keeps_records_while_something_older_is_parked(t *testing.T) {
-	each(t, func(t *testing.T, _ address, s *service) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 		ctx := t.Context()
 		for _, id := range []string{"1", "2"} {
 			if _, err := s.handle(ctx, inbox.ID{Message: id}, nil); err != nil {
@@ -270,7 +270,7 @@ func TestPrune_keeps_records_while_something_older_is_parked(t *testing.T) {
 			return n
 		}
 		removed := 0
-		testenv.Eventually(t, patience, "the records are old enough to go", func() bool {
+		testenv.Eventually(t, waitTimeout, "the records are old enough to go", func() bool {
 			if n := prune(time.Now().Add(-time.Hour), true); n != 0 {
 				t.Fatalf("%d removed, with something older parked", n)
 			}
@@ -286,7 +286,7 @@ func TestPrune_keeps_records_while_something_older_is_parked(t *testing.T) {
 // TestSetAside_of_a_duplicate: a message that was applied stays so, though it comes
 // again and cannot be applied by then.
 func TestSetAside_of_a_duplicate(t *testing.T) {
-	each(t, func(t *testing.T, _ address, s *service) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 		ctx := t.Context()
 		m := &holdfast.Message{ID: "m-1"}
 		once := func() error {
@@ -303,13 +303,13 @@ func TestSetAside_of_a_duplicate(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		s.same(t, "m-1")
+		s.wantEffects(t, "m-1")
 	})
 }
 
 // TestSetAside_inside_Once_with_another_context must not lose the message.
 func TestSetAside_inside_Once_with_another_context(t *testing.T) {
-	each(t, func(t *testing.T, _ address, s *service) {
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 		ctx := t.Context()
 		m := &holdfast.Message{ID: "m-1"}
 		var r inbox.Result

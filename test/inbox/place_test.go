@@ -21,11 +21,11 @@ import (
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-// patience is how long a test waits for what must happen.
-const patience = 60 * time.Second
+// waitTimeout is how long a test waits for what must happen.
+const waitTimeout = 60 * time.Second
 
-// address is where the tables of one test are, for any process.
-type address struct{ Kind, URL, Schema string }
+// dbAddress is where the tables of one test are, for any process.
+type dbAddress struct{ Kind, URL, Schema string }
 
 // The kinds of a service's transaction.
 const (
@@ -34,7 +34,7 @@ const (
 	onPostgresSQL = "postgres over database/sql"
 )
 
-// stores is what the tests need of a store.
+// stores is the part of a store that the tests use.
 type stores interface {
 	store.Outbox
 	store.Inbox
@@ -44,12 +44,12 @@ type stores interface {
 
 // transaction is one of a service, in which it has a table of its own.
 type transaction struct {
-	wrapped
+	storeTx
 	// apply is the effect: a row for each time that it came to be.
 	apply func(ctx context.Context, id string) error
 }
 
-type wrapped interface {
+type storeTx interface {
 	store.InboxTx
 	store.SetAsideTx
 }
@@ -83,16 +83,16 @@ func (s *service) effects(t *testing.T) map[string]int {
 	return times
 }
 
-// each runs f on every kind of database and transaction.
-func each(t *testing.T, f func(t *testing.T, at address, s *service)) {
-	on(t, []string{onSQLite, onPostgres, onPostgresSQL}, f)
+// eachDatabase runs f on every kind of database and transaction.
+func eachDatabase(t *testing.T, f func(t *testing.T, at dbAddress, s *service)) {
+	onDatabases(t, []string{onSQLite, onPostgres, onPostgresSQL}, f)
 }
 
-// on runs f on these kinds, each in a place of its own.
-func on(t *testing.T, kinds []string, f func(t *testing.T, at address, s *service)) {
+// onDatabases runs f on these kinds, each with its own tables.
+func onDatabases(t *testing.T, kinds []string, f func(t *testing.T, at dbAddress, s *service)) {
 	for _, kind := range kinds {
 		t.Run(strings.ReplaceAll(kind, " ", "_"), func(t *testing.T) {
-			at := newPlace(t, kind)
+			at := newDatabase(t, kind)
 			s, err := at.open(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -103,9 +103,9 @@ func on(t *testing.T, kinds []string, f func(t *testing.T, at address, s *servic
 	}
 }
 
-func newPlace(t *testing.T, kind string) address {
+func newDatabase(t *testing.T, kind string) dbAddress {
 	t.Helper()
-	at := address{Kind: kind}
+	at := dbAddress{Kind: kind}
 	if kind == onSQLite {
 		at.URL = filepath.Join(t.TempDir(), "service.db")
 	} else {
@@ -127,13 +127,13 @@ func newPlace(t *testing.T, kind string) address {
 	return at
 }
 
-func (a address) drop(t *testing.T) {
+func (a dbAddress) drop(t *testing.T) {
 	if err := a.exec(context.Background(), "DROP SCHEMA "+a.Schema+" CASCADE"); err != nil {
 		t.Errorf("cleaning up: %v", err)
 	}
 }
 
-func (a address) exec(ctx context.Context, statement string) error {
+func (a dbAddress) exec(ctx context.Context, statement string) error {
 	db, err := a.database()
 	if err != nil {
 		return err
@@ -143,22 +143,22 @@ func (a address) exec(ctx context.Context, statement string) error {
 	return err
 }
 
-func (a address) table() string {
+func (a dbAddress) table() string {
 	if a.Kind == onSQLite {
 		return "effects"
 	}
 	return a.Schema + ".effects"
 }
 
-func (a address) database() (*sql.DB, error) {
+func (a dbAddress) database() (*sql.DB, error) {
 	if a.Kind == onSQLite {
 		return sql.Open("sqlite", "file:"+a.URL+"?_txlock=immediate&_pragma=busy_timeout(30000)&_pragma=journal_mode(wal)")
 	}
 	return sql.Open("pgx", a.URL)
 }
 
-// open connects to the place as one process does.
-func (a address) open(ctx context.Context) (s *service, err error) {
+// open connects to the database as one process does.
+func (a dbAddress) open(ctx context.Context) (s *service, err error) {
 	s = &service{}
 	defer func() {
 		if err != nil {
@@ -183,19 +183,19 @@ func (a address) open(ctx context.Context) (s *service, err error) {
 		s.usePool(a, pool, layout)
 		return s, nil
 	}
-	return s, s.useDatabase(a, "$1", func(tx *sql.Tx) wrapped { return layout.SQLTx(tx) })
+	return s, s.useDatabase(a, "$1", func(tx *sql.Tx) storeTx { return layout.SQLTx(tx) })
 }
 
-func (s *service) openSQLite(ctx context.Context, a address) error {
+func (s *service) openSQLite(ctx context.Context, a dbAddress) error {
 	st, err := sqlite.Open(ctx, sqlite.Config{Path: a.URL})
 	if err != nil {
 		return err
 	}
 	s.stores, s.closing = st, append(s.closing, func() { st.Close() })
-	return s.useDatabase(a, "?", func(tx *sql.Tx) wrapped { return st.Tx(tx) })
+	return s.useDatabase(a, "?", func(tx *sql.Tx) storeTx { return st.Tx(tx) })
 }
 
-func (s *service) usePool(a address, pool *pgxpool.Pool, layout postgres.Layout) {
+func (s *service) usePool(a dbAddress, pool *pgxpool.Pool, layout postgres.Layout) {
 	s.in = func(ctx context.Context, fn func(transaction) error) error {
 		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 			return fn(transaction{layout.Tx(tx), func(ctx context.Context, id string) error {
@@ -213,7 +213,7 @@ func (s *service) usePool(a address, pool *pgxpool.Pool, layout postgres.Layout)
 	}
 }
 
-func (s *service) useDatabase(a address, parameter string, wrap func(*sql.Tx) wrapped) error {
+func (s *service) useDatabase(a dbAddress, parameter string, wrap func(*sql.Tx) storeTx) error {
 	db, err := a.database()
 	if err != nil {
 		return err
@@ -252,8 +252,8 @@ func (s *service) useDatabase(a address, parameter string, wrap func(*sql.Tx) wr
 	return nil
 }
 
-// same fails unless the effects are these, each once.
-func (s *service) same(t *testing.T, ids ...string) {
+// wantEffects fails unless the effects are these, each once.
+func (s *service) wantEffects(t *testing.T, ids ...string) {
 	t.Helper()
 	want := map[string]int{}
 	for _, id := range ids {

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// operated is a broker that a consumer and an operator use.
-type operated interface {
+// operatorBroker is a broker that a consumer and an operator use.
+type operatorBroker interface {
 	broker.Broker
 	broker.Sifter
 	broker.Publisher
@@ -27,16 +27,16 @@ type operated interface {
 
 func TestReplay(t *testing.T) {
 	t.Run("membroker", func(t *testing.T) {
-		each(t, func(t *testing.T, _ address, s *service) {
+		eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 			b := membroker.New()
 			t.Cleanup(func() { _ = b.Close() })
 			b.DeclareQueue(queue)
-			replayed(t, b, s)
+			checkReplay(t, b, s)
 		})
 	})
 	for _, r := range testenv.RabbitMQs(t) {
 		t.Run(r.Name, func(t *testing.T) {
-			on(t, []string{onPostgres}, func(t *testing.T, _ address, s *service) {
+			onDatabases(t, []string{onPostgres}, func(t *testing.T, _ dbAddress, s *service) {
 				url := r.VHost(t)
 				declare(t, url)
 				b, err := rabbitmq.Open(t.Context(), rabbitmq.Config{URL: url})
@@ -44,21 +44,21 @@ func TestReplay(t *testing.T) {
 					t.Fatal(err)
 				}
 				t.Cleanup(func() { _ = b.Close() })
-				replayed(t, b, s)
+				checkReplay(t, b, s)
 			})
 		})
 	}
 }
 
-// replayed parks one message whose effect was committed and one whose effect
+// checkReplay parks one message whose effect was committed and one whose effect
 // was not, and replays both: the one is a duplicate, and the other runs. While
 // they are parked, no record is pruned.
-func replayed(t *testing.T, b operated, s *service) {
+func checkReplay(t *testing.T, b operatorBroker, s *service) {
 	const committed, uncommitted = "committed", "uncommitted"
 	var mu sync.Mutex
 	outcomes := map[string][]inbox.Outcome{}
 	mended := false
-	c := consuming(t, b, holdfast.Policy{Ladder: []time.Duration{}}, func(ctx context.Context, m *holdfast.Message) error {
+	c := startConsumer(t, b, holdfast.Policy{Ladder: []time.Duration{}}, func(ctx context.Context, m *holdfast.Message) error {
 		mu.Lock()
 		defer mu.Unlock()
 		r, err := s.handle(ctx, inbox.Of(m), func() error {
@@ -75,7 +75,7 @@ func replayed(t *testing.T, b operated, s *service) {
 	})
 	publish(t, b, &holdfast.Message{ID: committed})
 	publish(t, b, &holdfast.Message{ID: uncommitted})
-	testenv.Eventually(t, patience, "both are parked", func() bool { return c.Books().Parked == 2 })
+	testenv.Eventually(t, waitTimeout, "both are parked", func() bool { return c.Books().Parked == 2 })
 
 	parked, _ := b.ParkedPlace(queue)
 	retention := inbox.Retention{Keep: inbox.MinKeep, OldestParked: oldestParked(b, parked)}
@@ -83,7 +83,7 @@ func replayed(t *testing.T, b operated, s *service) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	testenv.Eventually(t, patience, "the record is older than it is kept for without anything parked", func() bool {
+	testenv.Eventually(t, waitTimeout, "the record is older than it is kept for without anything parked", func() bool {
 		n, err := inbox.Prune(t.Context(), s, consumer, retention)
 		if err != nil || n != 0 {
 			t.Fatalf("%d records pruned, %v", n, err)
@@ -98,32 +98,32 @@ func replayed(t *testing.T, b operated, s *service) {
 	if err != nil || moved.Moved != 2 {
 		t.Fatalf("replayed %+v, %v", moved, err)
 	}
-	testenv.Eventually(t, patience, "the replay is consumed", func() bool { return c.Books().Done == 2 })
+	testenv.Eventually(t, waitTimeout, "the replay is consumed", func() bool { return c.Books().Done == 2 })
 	mu.Lock()
 	got := fmt.Sprint(outcomes)
 	mu.Unlock()
 	if got != "map[committed:[applied duplicate] uncommitted:[ applied]]" {
 		t.Errorf("outcomes %s", got)
 	}
-	s.same(t, committed, uncommitted)
-	s.appliedBy(t, committed, "")
-	s.appliedBy(t, uncommitted, id)
-	s.prunes(t, retention, 2)
+	s.wantEffects(t, committed, uncommitted)
+	s.wantAppliedBy(t, committed, "")
+	s.wantAppliedBy(t, uncommitted, id)
+	s.awaitPruned(t, retention, 2)
 }
 
-// appliedBy says which replay brought the message that was applied.
-func (s *service) appliedBy(t *testing.T, message, replay string) {
+// wantAppliedBy says which replay brought the message that was applied.
+func (s *service) wantAppliedBy(t *testing.T, message, replay string) {
 	t.Helper()
 	if h, err := s.Handled(t.Context(), consumer, message); err != nil || h.Replay != replay {
 		t.Errorf("%s was applied by the replay %q, want %q; %v", message, h.Replay, replay, err)
 	}
 }
 
-// prunes waits until so many records are removed.
-func (s *service) prunes(t *testing.T, r inbox.Retention, records int) {
+// awaitPruned waits until so many records are removed.
+func (s *service) awaitPruned(t *testing.T, r inbox.Retention, records int) {
 	t.Helper()
 	removed := 0
-	testenv.Eventually(t, patience, "with nothing parked the records go", func() bool {
+	testenv.Eventually(t, waitTimeout, "with nothing parked the records go", func() bool {
 		n, err := inbox.Prune(t.Context(), s, consumer, r)
 		if err != nil {
 			t.Fatal(err)

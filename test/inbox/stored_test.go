@@ -22,19 +22,19 @@ type oldest = func(context.Context) (time.Time, bool, error)
 // the inbox keeps records. Then the inbox is pruned, and a plan replays the message.
 func TestReplay_from_the_failure_store(t *testing.T) {
 	for name, c := range map[string]struct {
-		ask     func(operated, *failures.Store) oldest
+		ask     func(operatorBroker, *failures.Store) oldest
 		refusal string
 		applied int
 	}{
-		"a look at the queue alone applies it twice": {func(b operated, _ *failures.Store) oldest { return oldestParked(b, membroker.ParkedQueue(queue)) }, "", 2},
-		"triage refuses to prune":                    {func(b operated, _ *failures.Store) oldest { return triage.OldestParked(b, queue) }, "a failure store has the messages", 1},
-		"the store keeps the record":                 {func(b operated, s *failures.Store) oldest { return s.OldestParked(b, queue) }, "", 1},
+		"a look at the queue alone applies it twice": {func(b operatorBroker, _ *failures.Store) oldest { return oldestParked(b, membroker.ParkedQueue(queue)) }, "", 2},
+		"triage refuses to prune":                    {func(b operatorBroker, _ *failures.Store) oldest { return triage.OldestParked(b, queue) }, "a failure store has the messages", 1},
+		"the store keeps the record":                 {func(b operatorBroker, s *failures.Store) oldest { return s.OldestParked(b, queue) }, "", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			on(t, []string{onSQLite}, func(t *testing.T, _ address, s *service) {
+			onDatabases(t, []string{onSQLite}, func(t *testing.T, _ dbAddress, s *service) {
 				b, kept := storedAfterItsCommit(t, s)
-				testenv.Eventually(t, patience, "the inbox is pruned, or says why not", func() bool {
+				testenv.Eventually(t, waitTimeout, "the inbox is pruned, or says why not", func() bool {
 					_, err := inbox.Prune(t.Context(), s, consumer, inbox.Retention{Keep: inbox.MinKeep, OldestParked: c.ask(b, kept)})
 					return (err == nil) == (c.refusal == "") && (err == nil || strings.Contains(err.Error(), c.refusal))
 				})
@@ -47,7 +47,7 @@ func TestReplay_from_the_failure_store(t *testing.T) {
 				if n := s.effects(t)["order"]; n != c.applied {
 					t.Errorf("applied %d times, want %d", n, c.applied)
 				}
-				s.prunes(t, inbox.Retention{Keep: inbox.MinKeep, OldestParked: kept.OldestParked(b, queue)}, 1)
+				s.awaitPruned(t, inbox.Retention{Keep: inbox.MinKeep, OldestParked: kept.OldestParked(b, queue)}, 1)
 			})
 		})
 	}
@@ -55,9 +55,9 @@ func TestReplay_from_the_failure_store(t *testing.T) {
 
 func TestPrune_does_not_believe_another_failure_store(t *testing.T) {
 	t.Parallel()
-	on(t, []string{onSQLite}, func(t *testing.T, _ address, s *service) {
+	onDatabases(t, []string{onSQLite}, func(t *testing.T, _ dbAddress, s *service) {
 		b, _ := storedAfterItsCommit(t, s)
-		on(t, []string{onSQLite}, func(t *testing.T, _ address, other *service) {
+		onDatabases(t, []string{onSQLite}, func(t *testing.T, _ dbAddress, other *service) {
 			wrong := failures.New(other.stores.(failures.Database))
 			if _, _, err := wrong.OldestParked(b, queue)(t.Context()); !errors.Is(err, failures.ErrConflict) {
 				t.Errorf("a drained queue: %v", err)
@@ -72,7 +72,7 @@ func TestPrune_does_not_believe_another_failure_store(t *testing.T) {
 // Such a message names no queue, but a person can still replay it to one.
 func TestPrune_waits_for_a_stored_message_without_a_capture(t *testing.T) {
 	t.Parallel()
-	on(t, []string{onSQLite}, func(t *testing.T, _ address, s *service) {
+	onDatabases(t, []string{onSQLite}, func(t *testing.T, _ dbAddress, s *service) {
 		ctx, b, kept := t.Context(), membroker.New(), failures.New(s.stores.(failures.Database))
 		t.Cleanup(func() { _ = b.Close() })
 		if err := kept.Migrate(ctx); err != nil {
@@ -103,14 +103,14 @@ func storedAfterItsCommit(t *testing.T, s *service) (*membroker.Broker, *failure
 	b, kept := membroker.New(), failures.New(s.stores.(failures.Database))
 	t.Cleanup(func() { _ = b.Close() })
 	b.DeclareQueue(queue)
-	c := consuming(t, b, holdfast.Policy{Ladder: []time.Duration{}}, func(ctx context.Context, m *holdfast.Message) error {
+	c := startConsumer(t, b, holdfast.Policy{Ladder: []time.Duration{}}, func(ctx context.Context, m *holdfast.Message) error {
 		if _, err := s.handle(ctx, inbox.Of(m), func() error { return nil }); err != nil || m.Headers[broker.HeaderReplayID] != nil {
 			return err
 		}
 		return holdfast.Park(errors.New("failed after the commit"))
 	})
 	publish(t, b, &holdfast.Message{ID: "order"})
-	testenv.Eventually(t, patience, "it is parked", func() bool { return c.Books().Parked == 1 })
+	testenv.Eventually(t, waitTimeout, "it is parked", func() bool { return c.Books().Parked == 1 })
 	parked := time.Now()
 	server, err := failures.NewServer(kept, failures.ServerConfig{Brokers: []failures.Broker{{Name: "default", Driver: b, Queues: []string{membroker.ParkedQueue(queue)}}}})
 	if err != nil {
@@ -124,13 +124,13 @@ func storedAfterItsCommit(t *testing.T, s *service) (*membroker.Broker, *failure
 		}
 	})
 	awaitState(t, kept, failures.Waiting)
-	testenv.Eventually(t, patience, "its record is old", func() bool { return time.Since(parked) > inbox.MinKeep*11/10 })
+	testenv.Eventually(t, waitTimeout, "its record is old", func() bool { return time.Since(parked) > inbox.MinKeep*11/10 })
 	return b, kept
 }
 
 func awaitState(t *testing.T, s *failures.Store, state failures.State) {
 	t.Helper()
-	testenv.Eventually(t, patience, "the message is "+string(state), func() bool {
+	testenv.Eventually(t, waitTimeout, "the message is "+string(state), func() bool {
 		status, _ := s.Status(t.Context()) // the server may not have created the store yet
 		return status.Books.States[state] == 1
 	})

@@ -22,9 +22,9 @@ import (
 
 const workerEnv = "HOLDFAST_INBOX_WORKER"
 
-// job is what a second process is told, as JSON in workerEnv.
-type job struct {
-	At address
+// workerConfig configures a second process, as JSON in workerEnv.
+type workerConfig struct {
+	At dbAddress
 
 	// Messages are handled one after the other, without a broker, after a line
 	// came on the standard input.
@@ -35,7 +35,7 @@ type job struct {
 	AMQP, Queue, Killed string
 }
 
-func (j job) work() error {
+func (j workerConfig) work() error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	s, err := j.At.open(ctx)
@@ -68,7 +68,7 @@ func (s *service) race(ctx context.Context, messages int) error {
 }
 
 // first is true once for each message, over all processes.
-func (j job) first(id string) bool {
+func (j workerConfig) first(id string) bool {
 	f, err := os.OpenFile(filepath.Join(j.Killed, id), os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		_ = f.Close()
@@ -82,7 +82,7 @@ const (
 	killsBeforeAck    = "before-ack"
 )
 
-func (s *service) consume(ctx context.Context, j job) error {
+func (s *service) consume(ctx context.Context, j workerConfig) error {
 	rmq, err := rabbitmq.Open(ctx, rabbitmq.Config{URL: j.AMQP})
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ type process struct {
 	errs bytes.Buffer
 }
 
-func start(t *testing.T, j job) *process {
+func startWorker(t *testing.T, j workerConfig) *process {
 	t.Helper()
 	told, err := json.Marshal(j)
 	if err != nil {
@@ -148,9 +148,9 @@ func (p *process) line(t *testing.T) string {
 }
 
 func TestOnce_in_two_processes(t *testing.T) {
-	each(t, func(t *testing.T, at address, s *service) {
+	eachDatabase(t, func(t *testing.T, at dbAddress, s *service) {
 		const messages = 50
-		racers := []*process{start(t, job{At: at, Messages: messages}), start(t, job{At: at, Messages: messages})}
+		racers := []*process{startWorker(t, workerConfig{At: at, Messages: messages}), startWorker(t, workerConfig{At: at, Messages: messages})}
 		for _, p := range racers {
 			p.line(t) // it is ready
 		}
@@ -171,7 +171,7 @@ func TestOnce_in_two_processes(t *testing.T) {
 		if applied != messages || duplicates != messages {
 			t.Errorf("%d applied, %d duplicates of %d messages", applied, duplicates, messages)
 		}
-		s.same(t, numbers(messages)...)
+		s.wantEffects(t, numbers(messages)...)
 	})
 }
 

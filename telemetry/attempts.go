@@ -8,21 +8,21 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// attempts counts the handler's calls for a queue: first attempts, second ones and so on; the last count includes all
+// attemptCounts counts the handler's calls for a queue: first attempts, second ones and so on; the last count includes all
 // later ones. It is read at each collection, because a histogram would cost as much per message as all other metrics
 // together.
-type attempts [10]atomic.Int64
+type attemptCounts [10]atomic.Int64
 
-func (a *attempts) add(attempt int) { a[min(max(attempt, 1), len(a))-1].Add(1) }
+func (a *attemptCounts) add(attempt int) { a[min(max(attempt, 1), len(a))-1].Add(1) }
 
-func (t *Telemetry) observeAttempts(m *maker) {
-	total := m.total("holdfast.attempts", "{attempt}", "Calls of the handler, by attempt.")
+func (t *Telemetry) observeAttempts(m *instrumentBuilder) {
+	total := m.observableCounter("holdfast.attempts", "{attempt}", "Calls of the handler, by attempt.")
 	m.callback(func(_ context.Context, o metric.Observer) error {
 		t.queues.Range(func(_, v any) bool {
-			q := v.(*queue)
+			q := v.(*queueSeries)
 			for i := range q.attempts {
 				if n := q.attempts[i].Load(); n > 0 || i < 2 {
-					o.ObserveInt64(total, n, labels(keyQueue.String(q.name), keyNumber.String(strconv.Itoa(i+1))))
+					o.ObserveInt64(total, n, labels(keyQueue.String(q.name), keyAttemptNumber.String(strconv.Itoa(i+1))))
 				}
 			}
 			return true

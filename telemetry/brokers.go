@@ -19,14 +19,14 @@ const (
 	maxBrokerQueues = 2000
 )
 
-// BrokerLook is the state of a broker at the last look. `holdfast serve` looks periodically.
+// BrokerLook is a snapshot of a broker from the last poll. `holdfast serve` polls periodically.
 type BrokerLook struct {
-	// Up is true if the last look succeeded. Otherwise the other fields are from an
-	// earlier look. They stay, because an alert that waits for some minutes would start
+	// Up is true if the last poll succeeded. Otherwise the other fields are from an
+	// earlier poll. They stay, because an alert that waits for some minutes would start
 	// again after each gap.
 	Up bool
 
-	// ExaminedAt is when a look was last complete; zero for never.
+	// ExaminedAt is when a poll was last complete; zero for never.
 	ExaminedAt time.Time
 
 	// Queues are reported up to 2,000, in their order. The numbers of further queues
@@ -44,7 +44,7 @@ type BrokerLook struct {
 	Findings []FindingCount
 }
 
-// QueueLook is the state of one queue.
+// QueueLook is a snapshot of one queue.
 type QueueLook struct {
 	VHost, Queue string
 
@@ -58,13 +58,13 @@ type QueueLook struct {
 	Finished int64
 }
 
-// ParkedLook is the oldest message of a parked queue. An empty queue has no age.
+// ParkedLook is a snapshot of the oldest message of a parked queue. An empty queue has no age.
 type ParkedLook struct {
 	VHost, Queue string
 	Oldest       time.Duration
 }
 
-// NodeLook says which resources one node of a broker lacks.
+// NodeLook is a snapshot of one broker node's resource alarms.
 type NodeLook struct {
 	Node                string
 	Memory, Disk, Files bool
@@ -77,23 +77,23 @@ type FindingCount struct {
 	Count    int
 }
 
-// WatchBroker reports the result of look at each collection, until stop is called. look
-// must return at once.
-func (t *Telemetry) WatchBroker(look func() BrokerLook) (stop func()) {
-	return t.watched.brokers.add(look)
+// WatchBroker reports the result of snapshot at each collection, until stop is called.
+// snapshot must return at once.
+func (t *Telemetry) WatchBroker(snapshot func() BrokerLook) (stop func()) {
+	return t.watched.brokers.add(snapshot)
 }
 
-func lookAt(look func() BrokerLook) (b BrokerLook) {
+func safeBrokerSnapshot(snapshot func() BrokerLook) (b BrokerLook) {
 	defer func() {
 		if recover() != nil {
 			b = BrokerLook{}
 		}
 	}()
-	return look()
+	return snapshot()
 }
 
-// folded adds up the queues beyond the limit.
-func folded(queues []QueueLook) []QueueLook {
+// foldExcessQueues adds up the queues beyond the limit.
+func foldExcessQueues(queues []QueueLook) []QueueLook {
 	if len(queues) <= maxBrokerQueues {
 		return queues
 	}
@@ -101,7 +101,7 @@ func folded(queues []QueueLook) []QueueLook {
 	for _, q := range queues[maxBrokerQueues:] {
 		sum := rest[[2]string{q.VHost, q.Role}]
 		if sum == nil {
-			sum = &QueueLook{VHost: q.VHost, Queue: other, Role: q.Role}
+			sum = &QueueLook{VHost: q.VHost, Queue: otherLabel, Role: q.Role}
 			rest[[2]string{q.VHost, q.Role}] = sum
 		}
 		sum.Messages += q.Messages
@@ -125,38 +125,38 @@ type brokerInstruments struct {
 	oldest, examined                                          metric.Float64Observable
 }
 
-func (t *Telemetry) observeBrokers(m *maker) {
+func (t *Telemetry) observeBrokers(m *instrumentBuilder) {
 	i := brokerInstruments{
 		messages:   m.gauge("holdfast.queue.messages", "{message}", "Messages in a queue of the broker."),
 		ready:      m.gauge("holdfast.queue.ready", "{message}", "Messages that wait in a queue."),
 		unacked:    m.gauge("holdfast.queue.unacked", "{message}", "Messages of a queue that consumers have not acknowledged yet."),
 		consumers:  m.gauge("holdfast.queue.consumers", "{consumer}", "Consumers of it."),
 		deadLetter: m.gauge("holdfast.queue.dead_letter_messages", "{message}", "Messages that a queue keeps until their dead-letter target takes them."),
-		finished:   m.total("holdfast.queue.finished", "{message}", "Messages of a queue that consumers have finished."),
-		oldest:     m.age("holdfast.parked.oldest", "Age of the oldest message of a parked queue; 0 when it is empty."),
+		finished:   m.observableCounter("holdfast.queue.finished", "{message}", "Messages of a queue that consumers have finished."),
+		oldest:     m.secondsGauge("holdfast.parked.oldest", "Age of the oldest message of a parked queue; 0 when it is empty."),
 		alarm:      m.gauge("holdfast.node_alarm", "", "1 while a node is short of memory, disk or files."),
 		blocked:    m.gauge("holdfast.connections_blocked", "{connection}", "Connections that may not publish."),
 		findings:   m.gauge("holdfast.findings", "{finding}", "What the doctor finds, by check and severity."),
-		examined:   m.age("holdfast.examined_timestamp", "When the last look at the broker was complete."),
+		examined:   m.secondsGauge("holdfast.examined_timestamp", "When the last look at the broker was complete."),
 		up:         m.gauge("holdfast.broker_up", "", "1 while the broker can be looked at."),
 	}
 	m.callback(func(_ context.Context, o metric.Observer) error {
-		for _, look := range t.watched.brokers.list() {
-			i.observe(o, lookAt(look))
+		for _, snapshot := range t.watched.brokers.list() {
+			i.observe(o, safeBrokerSnapshot(snapshot))
 		}
 		return nil
 	}, i.messages, i.ready, i.unacked, i.consumers, i.deadLetter, i.finished, i.oldest, i.alarm, i.blocked, i.findings, i.examined, i.up)
 }
 
 func (i brokerInstruments) observe(o metric.Observer, b BrokerLook) {
-	o.ObserveInt64(i.up, one(b.Up))
+	o.ObserveInt64(i.up, boolGauge(b.Up))
 	if !b.ExaminedAt.IsZero() {
-		o.ObserveFloat64(i.examined, unix(b.ExaminedAt))
+		o.ObserveFloat64(i.examined, unixSeconds(b.ExaminedAt))
 	}
 	for _, f := range b.Findings {
 		o.ObserveInt64(i.findings, int64(f.Count), labels(keyID.String(f.ID), keySeverity.String(f.Severity)))
 	}
-	for _, q := range folded(b.Queues) {
+	for _, q := range foldExcessQueues(b.Queues) {
 		set := labels(keyVHost.String(q.VHost), keyQueue.String(q.Queue), keyRole.String(q.Role))
 		o.ObserveInt64(i.messages, q.Messages, set)
 		o.ObserveInt64(i.ready, q.Ready, set)
@@ -170,7 +170,7 @@ func (i brokerInstruments) observe(o metric.Observer, b BrokerLook) {
 	}
 	for _, n := range b.Nodes {
 		for resource, short := range map[string]bool{"memory": n.Memory, "disk": n.Disk, "files": n.Files} {
-			o.ObserveInt64(i.alarm, one(short), labels(keyNode.String(n.Node), keyResource.String(resource)))
+			o.ObserveInt64(i.alarm, boolGauge(short), labels(keyNode.String(n.Node), keyResource.String(resource)))
 		}
 	}
 	if len(b.Nodes) > 0 {

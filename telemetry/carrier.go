@@ -31,11 +31,11 @@ func Inject[M ~map[string]V, V any](ctx context.Context, headers M) M {
 	return headers
 }
 
-// carrier reads the headers of a message that was received. Their values are of
+// headerCarrier reads the headers of a message that was received. Their values are of
 // the broker's own types: text is a string with one client and bytes with another.
-type carrier map[string]any
+type headerCarrier map[string]any
 
-func (c carrier) Get(key string) string {
+func (c headerCarrier) Get(key string) string {
 	v, ok := c[key]
 	if !ok {
 		// Some clients write names as HTTP does.
@@ -52,9 +52,9 @@ func (c carrier) Get(key string) string {
 }
 
 // Set is never called: headers of a message that was received are not changed.
-func (c carrier) Set(string, string) {}
+func (c headerCarrier) Set(string, string) {}
 
-func (c carrier) Keys() []string {
+func (c headerCarrier) Keys() []string {
 	keys := make([]string, 0, len(c))
 	for k := range c {
 		keys = append(keys, k)

@@ -15,8 +15,8 @@ type Consumer interface {
 	Health() holdfast.Health
 }
 
-// Watch reads the books and the health of c at each collection, until stop is called.
-// The books balance in each collection. Two consumers of one queue in one process share
+// Watch reads the counters and the health of c at each collection, until stop is called.
+// The counters balance in each collection. Two consumers of one queue in one process share
 // a series: their counts are added, and the worse health counts.
 func (t *Telemetry) Watch(c Consumer) (stop func()) {
 	queue := healthOf(c).Queue
@@ -24,25 +24,25 @@ func (t *Telemetry) Watch(c Consumer) (stop func()) {
 	return t.watched.consumers.add(c)
 }
 
-// watched holds everything that is read at each collection.
-type watched struct {
-	consumers set[Consumer]
-	relays    set[Relay]
-	outboxes  set[*kept[outboxLook]]
-	inboxes   set[*kept[inboxLook]]
-	asides    set[*kept[asideLook]]
-	stores    set[failureStore]
-	brokers   set[func() BrokerLook]
+// watchedSources holds everything that is read at each collection.
+type watchedSources struct {
+	consumers watchSet[Consumer]
+	relays    watchSet[Relay]
+	outboxes  watchSet[*cachedQuery[outboxSnapshot]]
+	inboxes   watchSet[*cachedQuery[inboxSnapshot]]
+	asides    watchSet[*cachedQuery[asideSnapshot]]
+	stores    watchSet[failureStore]
+	brokers   watchSet[func() BrokerLook]
 }
 
-// set is a set of things that need not be comparable.
-type set[T any] struct {
+// watchSet is a set of things that need not be comparable.
+type watchSet[T any] struct {
 	mu   sync.Mutex
 	next int
 	all  map[int]T
 }
 
-func (s *set[T]) add(v T) (remove func()) {
+func (s *watchSet[T]) add(v T) (remove func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all == nil {
@@ -58,7 +58,7 @@ func (s *set[T]) add(v T) (remove func()) {
 	}
 }
 
-func (s *set[T]) list() []T {
+func (s *watchSet[T]) list() []T {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := make([]T, 0, len(s.all))
@@ -78,21 +78,21 @@ func healthOf(c Consumer) (h holdfast.Health) {
 	return c.Health()
 }
 
-// standing is the combined health of the consumers of one queue.
-type standing struct {
-	books  holdfast.Books
+// queueHealth is the combined health of the consumers of one queue.
+type queueHealth struct {
+	counts holdfast.Books
 	stuck  int
 	proven time.Time // the earliest; zero while one was never attached
 
-	attached, blocked, alone, refused, paused, braked, outage bool
+	attached, blocked, oneAtATime, refused, paused, braked, outage bool
 }
 
-func (s standing) with(h holdfast.Health) standing {
-	add(&s.books, h.Books)
+func (s queueHealth) merge(h holdfast.Health) queueHealth {
+	addCounts(&s.counts, h.Books)
 	s.stuck += h.Stuck
 	s.attached = s.attached && h.State == holdfast.StateAttached
 	s.blocked = s.blocked || h.Blocked != ""
-	s.alone = s.alone || h.OneAtATime
+	s.oneAtATime = s.oneAtATime || h.OneAtATime
 	s.refused = s.refused || h.Credentials
 	s.paused = s.paused || !h.PausedSince.IsZero()
 	s.braked = s.braked || h.Braked != ""
@@ -103,7 +103,7 @@ func (s standing) with(h holdfast.Health) standing {
 	return s
 }
 
-func add(to *holdfast.Books, b holdfast.Books) {
+func addCounts(to *holdfast.Books, b holdfast.Books) {
 	to.Received += b.Received
 	to.Done += b.Done
 	to.Delayed += b.Delayed
@@ -114,9 +114,9 @@ func add(to *holdfast.Books, b holdfast.Books) {
 	to.InFlight += b.InFlight
 }
 
-// standings reads all consumers, each once.
-func (t *Telemetry) standings() map[*queue]standing {
-	all := map[*queue]standing{}
+// healthByQueue reads all consumers, each once.
+func (t *Telemetry) healthByQueue() map[*queueSeries]queueHealth {
+	all := map[*queueSeries]queueHealth{}
 	for _, c := range t.watched.consumers.list() {
 		h := healthOf(c)
 		if h.Queue == "" {
@@ -125,21 +125,21 @@ func (t *Telemetry) standings() map[*queue]standing {
 		q := t.queue(h.Queue)
 		s, known := all[q]
 		if !known {
-			s = standing{attached: true, proven: h.ProvenAt}
+			s = queueHealth{attached: true, proven: h.ProvenAt}
 		}
-		all[q] = s.with(h)
+		all[q] = s.merge(h)
 	}
 	return all
 }
 
-func (t *Telemetry) observeConsumers(m *maker) {
-	received := m.total("holdfast.received", "{delivery}", "Deliveries handed over by the broker.")
-	consumed := m.total("messaging.client.consumed.messages", "{message}", "Number of messages that were delivered to the application.")
-	settled := m.total("holdfast.settled", "{delivery}", "Deliveries settled, by their fate.")
+func (t *Telemetry) observeConsumers(m *instrumentBuilder) {
+	received := m.observableCounter("holdfast.received", "{delivery}", "Deliveries handed over by the broker.")
+	consumed := m.observableCounter("messaging.client.consumed.messages", "{message}", "Number of messages that were delivered to the application.")
+	settled := m.observableCounter("holdfast.settled", "{delivery}", "Deliveries settled, by their fate.")
 	inFlight := m.gauge("holdfast.in_flight", "{delivery}", "Deliveries not settled yet.")
 	stuck := m.gauge("holdfast.stuck", "{delivery}", "Deliveries whose copy the broker refuses.")
 	attached := m.gauge("holdfast.attached", "", "1 while the consumer is attached to its queue.")
-	proven := m.age("holdfast.proven_timestamp", "When the broker last confirmed the attachment.")
+	proven := m.secondsGauge("holdfast.proven_timestamp", "When the broker last confirmed the attachment.")
 	blocked := m.gauge("holdfast.blocked", "", "1 while the broker accepts no publishes.")
 	alone := m.gauge("holdfast.one_at_a_time", "", "1 while one message is taken at a time, since one may have killed a process.")
 	refused := m.gauge("holdfast.credentials_refused", "", "1 while the broker refuses the login.")
@@ -147,41 +147,41 @@ func (t *Telemetry) observeConsumers(m *maker) {
 	braked := m.gauge("holdfast.braked", "", "1 while the brake is on: most messages would be parked.")
 	outage := m.gauge("holdfast.outage", "", "1 while the consumer takes no messages, because a dependency is down.")
 	m.callback(func(_ context.Context, o metric.Observer) error {
-		for q, s := range t.standings() {
-			o.ObserveInt64(received, s.books.Received, q.labels)
-			o.ObserveInt64(consumed, s.books.Received, labels(q.conventional()...))
-			for fate, n := range settledBy(s.books) {
+		for q, s := range t.healthByQueue() {
+			o.ObserveInt64(received, s.counts.Received, q.labels)
+			o.ObserveInt64(consumed, s.counts.Received, labels(q.semconvAttributes()...))
+			for fate, n := range settledByFate(s.counts) {
 				o.ObserveInt64(settled, n, labels(keyQueue.String(q.name), keyFate.String(fate)))
 			}
-			o.ObserveInt64(inFlight, s.books.InFlight, q.labels)
+			o.ObserveInt64(inFlight, s.counts.InFlight, q.labels)
 			o.ObserveInt64(stuck, int64(s.stuck), q.labels)
-			o.ObserveInt64(attached, one(s.attached), q.labels)
+			o.ObserveInt64(attached, boolGauge(s.attached), q.labels)
 			if !s.proven.IsZero() {
-				o.ObserveFloat64(proven, unix(s.proven), q.labels)
+				o.ObserveFloat64(proven, unixSeconds(s.proven), q.labels)
 			}
-			o.ObserveInt64(blocked, one(s.blocked), q.labels)
-			o.ObserveInt64(alone, one(s.alone), q.labels)
-			o.ObserveInt64(refused, one(s.refused), q.labels)
-			o.ObserveInt64(paused, one(s.paused), q.labels)
-			o.ObserveInt64(braked, one(s.braked), q.labels)
-			o.ObserveInt64(outage, one(s.outage), q.labels)
+			o.ObserveInt64(blocked, boolGauge(s.blocked), q.labels)
+			o.ObserveInt64(alone, boolGauge(s.oneAtATime), q.labels)
+			o.ObserveInt64(refused, boolGauge(s.refused), q.labels)
+			o.ObserveInt64(paused, boolGauge(s.paused), q.labels)
+			o.ObserveInt64(braked, boolGauge(s.braked), q.labels)
+			o.ObserveInt64(outage, boolGauge(s.outage), q.labels)
 		}
 		return nil
 	}, received, consumed, settled, inFlight, stuck, attached, proven, blocked, alone, refused, paused, braked, outage)
 }
 
-func settledBy(b holdfast.Books) map[string]int64 {
+func settledByFate(b holdfast.Books) map[string]int64 {
 	return map[string]int64{
-		fates[holdfast.EventDone]: b.Done, fates[holdfast.EventDelayed]: b.Delayed, fates[holdfast.EventHeld]: b.Held,
-		fates[holdfast.EventParked]: b.Parked, fates[holdfast.EventDiscarded]: b.Discarded, fates[holdfast.EventReleased]: b.Released,
+		fateLabels[holdfast.EventDone]: b.Done, fateLabels[holdfast.EventDelayed]: b.Delayed, fateLabels[holdfast.EventHeld]: b.Held,
+		fateLabels[holdfast.EventParked]: b.Parked, fateLabels[holdfast.EventDiscarded]: b.Discarded, fateLabels[holdfast.EventReleased]: b.Released,
 	}
 }
 
-func one(yes bool) int64 {
+func boolGauge(yes bool) int64 {
 	if yes {
 		return 1
 	}
 	return 0
 }
 
-func unix(at time.Time) float64 { return float64(at.UnixMilli()) / 1e3 }
+func unixSeconds(at time.Time) float64 { return float64(at.UnixMilli()) / 1e3 }

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// BenchmarkMessage is what telemetry adds to a message that succeeds: its metrics, and a span for one message in a hundred,
-// chosen by us or by the sampler, or for each.
+// BenchmarkMessage measures what telemetry adds to a message that succeeds: its metrics, and a
+// span for one message in a hundred, chosen by us or by the sampler, or for each.
 func BenchmarkMessage(b *testing.B) {
 	for name, c := range map[string]struct {
 		sampler sdktrace.Sampler

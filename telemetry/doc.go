@@ -2,7 +2,7 @@
 // inboxes through OpenTelemetry.
 //
 // A [Telemetry] is a [holdfast.Observer] and a [holdfast.Tracer]. The observer counts
-// events. The books and the health of consumers are read at each collection, from those
+// events. The counters and the health of consumers are read at each collection, from those
 // that you register with [Telemetry.Watch]. [NewPrometheus] makes a scrape endpoint for
 // your service's own mux.
 //

@@ -16,31 +16,31 @@ import (
 
 // The attributes of Holdfast's own metrics. They are short, since they are typed into queries and rules.
 const (
-	keyQueue  = attribute.Key("queue")
-	keyFate   = attribute.Key("fate")
-	keyReason = attribute.Key("reason")
-	keyNumber = attribute.Key("attempt")
+	keyQueue         = attribute.Key("queue")
+	keyFate          = attribute.Key("fate")
+	keyReason        = attribute.Key("reason")
+	keyAttemptNumber = attribute.Key("attempt")
 )
 
-// events are the instruments that count what happens.
-type events struct {
+// eventInstruments are the instruments that count what happens.
+type eventInstruments struct {
 	parked, unsettled, detached, slow, returned, crashes metric.Int64Counter
 
 	process, settle metric.Float64Histogram
 	lap             metric.Int64Histogram
 }
 
-func newEvents(m *maker) events {
-	return events{
+func newEventInstruments(m *instrumentBuilder) eventInstruments {
+	return eventInstruments{
 		parked:    m.counter("holdfast.parked", "{message}", "Messages parked for a human, by reason."),
 		unsettled: m.counter("holdfast.unsettled", "{settlement}", "Settlements that failed; the original stays."),
 		detached:  m.counter("holdfast.detached", "{session}", "Sessions with the broker that ended or did not begin."),
 		slow:      m.counter("holdfast.slow_handlers", "{handler}", "Handlers that neared the broker's own limit."),
 		returned:  m.counter("holdfast.returned", "{message}", "Held messages that came back."),
 		crashes:   m.counter("holdfast.crashes", "{delivery}", "Deliveries that arrived charged with a crash."),
-		process:   m.seconds("messaging.process.duration", "Duration of processing operation."),
-		settle:    m.seconds("holdfast.settle.duration", "From the handler's end until a copy was confirmed."),
-		lap:       m.steps("holdfast.lap", "{lap}", "Holds that a message has been through, at each hold."),
+		process:   m.durationHistogram("messaging.process.duration", "Duration of processing operation."),
+		settle:    m.durationHistogram("holdfast.settle.duration", "From the handler's end until a copy was confirmed."),
+		lap:       m.countHistogram("holdfast.lap", "{lap}", "Holds that a message has been through, at each hold."),
 	}
 }
 
@@ -48,14 +48,14 @@ func newEvents(m *maker) events {
 // must not become a label.
 const serverNamed = "amq.gen"
 
-// fates are the words for what became of a delivery.
-var fates = map[holdfast.EventKind]string{
+// fateLabels maps events to the values of the fate label.
+var fateLabels = map[holdfast.EventKind]string{
 	holdfast.EventDone: "done", holdfast.EventDelayed: "delayed", holdfast.EventHeld: "held",
 	holdfast.EventParked: "parked", holdfast.EventDiscarded: "discarded", holdfast.EventReleased: "released",
 }
 
-// queue caches what all events of a source queue share.
-type queue struct {
+// queueSeries caches what all events of a source queue share.
+type queueSeries struct {
 	name    string
 	system  attribute.KeyValue // invalid until the broker is known
 	labels  metric.MeasurementOption
@@ -63,24 +63,24 @@ type queue struct {
 	record  []metric.RecordOption
 	success []metric.RecordOption // of messaging.process.duration
 
-	attempts *attempts
+	attempts *attemptCounts
 
-	span  string // the name of an attempt's span, and how it begins
-	begin []trace.SpanStartOption
+	spanName    string // the name of an attempt's span, and how it begins
+	spanOptions []trace.SpanStartOption
 }
 
-func newQueue(name, system string) *queue {
-	q := &queue{name: name, labels: labels(keyQueue.String(name)), attempts: &attempts{}}
+func newQueueSeries(name, system string) *queueSeries {
+	q := &queueSeries{name: name, labels: labels(keyQueue.String(name)), attempts: &attemptCounts{}}
 	if system != "" {
 		q.system = semconv.MessagingSystemKey.String(system)
 	}
 	q.add = []metric.AddOption{q.labels}
 	q.record = []metric.RecordOption{q.labels}
-	q.success = []metric.RecordOption{labels(q.conventional()...)}
-	q.span = process + " " + name
-	q.begin = []trace.SpanStartOption{
+	q.success = []metric.RecordOption{labels(q.semconvAttributes()...)}
+	q.spanName = processOperation + " " + name
+	q.spanOptions = []trace.SpanStartOption{
 		trace.WithSpanKind(trace.SpanKindConsumer),
-		trace.WithAttributes(q.conventional(semconv.MessagingOperationTypeProcess)...),
+		trace.WithAttributes(q.semconvAttributes(semconv.MessagingOperationTypeProcess)...),
 	}
 	return q
 }
@@ -89,9 +89,9 @@ func labels(kv ...attribute.KeyValue) metric.MeasurementOption {
 	return metric.WithAttributeSet(attribute.NewSet(kv...))
 }
 
-// conventional returns the attributes that the conventions require on metrics.
-func (q *queue) conventional(more ...attribute.KeyValue) []attribute.KeyValue {
-	kv := append([]attribute.KeyValue{semconv.MessagingDestinationName(q.name), semconv.MessagingOperationName(process)}, more...)
+// semconvAttributes returns the attributes that the conventions require on metrics.
+func (q *queueSeries) semconvAttributes(more ...attribute.KeyValue) []attribute.KeyValue {
+	kv := append([]attribute.KeyValue{semconv.MessagingDestinationName(q.name), semconv.MessagingOperationName(processOperation)}, more...)
 	if q.system.Valid() {
 		kv = append(kv, q.system)
 	}
@@ -99,23 +99,23 @@ func (q *queue) conventional(more ...attribute.KeyValue) []attribute.KeyValue {
 }
 
 // queue returns what is known of a queue. All queues beyond the limit share one entry.
-func (t *Telemetry) queue(name string) *queue {
+func (t *Telemetry) queue(name string) *queueSeries {
 	if q, ok := t.queues.Load(name); ok {
-		return q.(*queue)
+		return q.(*queueSeries)
 	}
 	if strings.HasPrefix(name, serverNamed) {
 		name = serverNamed
 	}
-	bound := t.names.bound(name)
-	q, known := t.queues.LoadOrStore(bound, newQueue(bound, ""))
+	bound := t.queueNames.label(name)
+	q, known := t.queues.LoadOrStore(bound, newQueueSeries(bound, ""))
 	if !known {
-		t.begin(q.(*queue))
+		t.initSeries(q.(*queueSeries))
 	}
-	return q.(*queue)
+	return q.(*queueSeries)
 }
 
-// begin makes the series of a queue.
-func (t *Telemetry) begin(q *queue) {
+// initSeries makes the series of a queue.
+func (t *Telemetry) initSeries(q *queueSeries) {
 	ctx := context.Background()
 	for _, c := range []metric.Int64Counter{t.events.unsettled, t.events.detached, t.events.slow, t.events.returned, t.events.crashes} {
 		c.Add(ctx, 0, q.add...)
@@ -130,7 +130,7 @@ func (t *Telemetry) Observe(e holdfast.Event) {
 	q, ctx := t.queue(e.Queue), context.Background()
 	switch e.Kind {
 	case holdfast.EventAttached:
-		t.learn(q, e.Text)
+		t.setSystem(q, e.Text)
 	case holdfast.EventDetached:
 		t.events.detached.Add(ctx, 1, q.add...)
 	case holdfast.EventUnsettled:
@@ -142,26 +142,26 @@ func (t *Telemetry) Observe(e holdfast.Event) {
 	case holdfast.EventIsolated:
 		t.events.crashes.Add(ctx, 1, q.add...)
 	default:
-		if fate := fates[e.Kind]; fate != "" {
-			t.settled(ctx, q, fate, e)
+		if fate := fateLabels[e.Kind]; fate != "" {
+			t.recordSettled(ctx, q, fate, e)
 		}
 	}
 }
 
-// learn remembers which broker a queue is on.
-func (t *Telemetry) learn(q *queue, product string) {
+// setSystem remembers which broker a queue is on.
+func (t *Telemetry) setSystem(q *queueSeries, product string) {
 	if system := systemOf(product); system != q.system.Value.AsString() {
-		known := newQueue(q.name, system)
+		known := newQueueSeries(q.name, system)
 		known.attempts = q.attempts
 		t.queues.Store(q.name, known)
 	}
 }
 
-// settled counts one settled delivery.
-func (t *Telemetry) settled(ctx context.Context, q *queue, fate string, e holdfast.Event) {
+// recordSettled counts one settled delivery.
+func (t *Telemetry) recordSettled(ctx context.Context, q *queueSeries, fate string, e holdfast.Event) {
 	ev := &t.events
 	if e.Duration > 0 { // the handler ran
-		ev.process.Record(ctx, e.Duration.Seconds(), q.processed(e)...)
+		ev.process.Record(ctx, e.Duration.Seconds(), q.processOptions(e)...)
 		q.attempts.add(e.Attempt)
 	}
 	if e.Crashes > 0 {
@@ -179,19 +179,19 @@ func (t *Telemetry) settled(ctx context.Context, q *queue, fate string, e holdfa
 	ev.settle.Record(ctx, e.Settling.Seconds(), labels(keyQueue.String(q.name), keyFate.String(fate)))
 }
 
-func (q *queue) processed(e holdfast.Event) []metric.RecordOption {
+func (q *queueSeries) processOptions(e holdfast.Event) []metric.RecordOption {
 	class := errorClass(e)
 	if class == "" {
 		return q.success
 	}
-	return []metric.RecordOption{labels(q.conventional(semconv.ErrorTypeKey.String(class))...)}
+	return []metric.RecordOption{labels(q.semconvAttributes(semconv.ErrorTypeKey.String(class))...)}
 }
 
 func reasonOf(e holdfast.Event) string {
 	if e.Reason.Valid() {
 		return string(e.Reason)
 	}
-	return other
+	return otherLabel
 }
 
 // errorClass is the class of failure that an attempt ended with: why it was parked, or else what the verdict was. It is
@@ -215,8 +215,8 @@ func errorClass(e holdfast.Event) string {
 	}
 }
 
-// settlements are the classes of settlements that failed, by their name.
-var settlements = []struct {
+// settlementClasses are the classes of settlements that failed, by their name.
+var settlementClasses = []struct {
 	class error
 	name  string
 }{
@@ -231,7 +231,7 @@ var settlements = []struct {
 
 // settlementClass is why a delivery could not be settled.
 func settlementClass(err error) string {
-	for _, s := range settlements {
+	for _, s := range settlementClasses {
 		if errors.Is(err, s.class) {
 			return s.name
 		}

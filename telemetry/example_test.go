@@ -79,7 +79,7 @@ func ExampleInject() {
 	_ = publish
 }
 
-// A relay tells its events as they come, and is read for the rest.
+// A relay's status is read at each collection.
 func ExampleTelemetry_WatchRelay() {
 	var rows store.Outbox    // of store/postgres or store/sqlite
 	var out broker.Publisher // a driver

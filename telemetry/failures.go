@@ -10,7 +10,7 @@ import (
 
 const keyBroker = attribute.Key("broker")
 
-// StoreLook is the state of a whole failure store. All its servers report the same numbers.
+// StoreLook is a snapshot of a whole failure store. All its servers report the same numbers.
 type StoreLook struct {
 	States map[string]int64
 	Queues []StoredLook
@@ -20,8 +20,8 @@ type StoreLook struct {
 	StoppedPlans     int64
 }
 
-// StoredLook describes the waiting messages that came from one parked or dead-letter queue. List a queue without any,
-// too: a series that begins at 500 shows no growth.
+// StoredLook is a snapshot of the waiting messages that came from one parked or dead-letter
+// queue. List a queue without any, too: a series that begins at 500 shows no growth.
 type StoredLook struct {
 	Broker, Queue string
 	Waiting       int64
@@ -29,44 +29,45 @@ type StoredLook struct {
 }
 
 type failureStore struct {
-	*kept[StoreLook]
+	*cachedQuery[StoreLook]
 	trouble func() error
 }
 
-// WatchStore reports a failure store until stop is called. It calls look as often as [Telemetry.WatchOutbox] queries an
-// outbox. trouble returns the current error of this process's server, and must not block. Pass nil if there is no server.
-func (t *Telemetry) WatchStore(look func(context.Context) (StoreLook, error), trouble func() error) (stop func()) {
-	return t.watched.stores.add(failureStore{&kept[StoreLook]{under: t.underway, ask: look}, trouble})
+// WatchStore reports a failure store until stop is called. It calls snapshot as often as
+// [Telemetry.WatchOutbox] queries an outbox. trouble returns the current error of this
+// process's server, and must not block. Pass nil if there is no server.
+func (t *Telemetry) WatchStore(snapshot func(context.Context) (StoreLook, error), trouble func() error) (stop func()) {
+	return t.watched.stores.add(failureStore{&cachedQuery[StoreLook]{group: t.queries, query: snapshot}, trouble})
 }
 
-func (t *Telemetry) observeFailures(m *maker) {
+func (t *Telemetry) observeFailures(m *instrumentBuilder) {
 	messages := m.gauge("holdfast.store.messages", "{message}", "Messages in the whole failure store, by state.")
 	waiting := m.gauge("holdfast.store.waiting", "{message}", "Stored messages that wait for a person, by the queue from which they were taken.")
-	oldest := m.age("holdfast.store.oldest", "Age of the oldest of them; 0 for none.")
+	oldest := m.secondsGauge("holdfast.store.oldest", "Age of the oldest of them; 0 for none.")
 	unread := m.gauge("holdfast.store.unread", "{message}", "Stored messages that have no group yet.")
 	expiring := m.gauge("holdfast.store.expiring", "{message}", "Waiting messages that retention will remove within three days.")
 	stopped := m.gauge("holdfast.store.plans_stopped", "{plan}", "Plans that have stopped by themselves.")
 	trouble := m.gauge("holdfast.store.trouble", "", "1 while this server cannot read the failure store, or some of its work fails.")
 	m.callback(func(ctx context.Context, o metric.Observer) error {
 		for _, s := range t.watched.stores.list() {
-			look, err := s.get(ctx, t.cfg.Refresh)
+			snapshot, err := s.get(ctx, t.cfg.Refresh)
 			if s.trouble != nil {
-				o.ObserveInt64(trouble, one(err != nil || s.trouble() != nil))
+				o.ObserveInt64(trouble, boolGauge(err != nil || s.trouble() != nil))
 			}
 			if err != nil {
 				continue
 			}
-			for state, n := range look.States {
+			for state, n := range snapshot.States {
 				o.ObserveInt64(messages, n, labels(keyState.String(state)))
 			}
-			for _, q := range look.Queues {
+			for _, q := range snapshot.Queues {
 				set := labels(keyBroker.String(q.Broker), keyQueue.String(q.Queue))
 				o.ObserveInt64(waiting, q.Waiting, set)
 				o.ObserveFloat64(oldest, q.Oldest.Seconds(), set)
 			}
-			o.ObserveInt64(unread, look.Unread)
-			o.ObserveInt64(expiring, look.Expiring)
-			o.ObserveInt64(stopped, look.StoppedPlans)
+			o.ObserveInt64(unread, snapshot.Unread)
+			o.ObserveInt64(expiring, snapshot.Expiring)
+			o.ObserveInt64(stopped, snapshot.StoppedPlans)
 		}
 		return nil
 	}, messages, waiting, oldest, unread, expiring, stopped, trouble)

@@ -9,126 +9,126 @@ import (
 )
 
 const (
-	// askTimeout bounds one database query.
-	askTimeout = 10 * time.Second
+	// queryTimeout bounds one database query.
+	queryTimeout = 10 * time.Second
 
-	// patience is how long a collection waits for the answer, which must not delay the other metrics.
-	patience = time.Second
+	// collectWait is how long a collection waits for the answer, which must not delay the other metrics.
+	collectWait = time.Second
 
-	// oldest is the age at which an answer expires. Otherwise stale numbers from an unresponsive database would look
+	// maxCacheAge is the age at which an answer expires. Otherwise stale numbers from an unresponsive database would look
 	// current.
-	oldest = 2 * time.Minute
+	maxCacheAge = 2 * time.Minute
 )
 
 // errSlow says that a database has not answered yet, or not for a long time.
 var errSlow = errors.New("telemetry: no answer yet")
 
-// kept caches a database's answer for a while, because collections are frequent. It caches errors too. Only a collection
+// cachedQuery caches a database's answer for a while, because collections are frequent. It caches errors too. Only a collection
 // triggers a query, so the database never computes numbers that nobody collects.
-type kept[T any] struct {
-	ask   func(context.Context) (T, error)
-	under *underway
+type cachedQuery[T any] struct {
+	query func(context.Context) (T, error)
+	group *queryGroup
 
-	mu     sync.Mutex
-	at     time.Time     // when the answer came
-	took   time.Duration // 0 for an error
-	value  T
-	err    error
-	asking chan struct{} // closed when the answer has come; nil while nothing is asked
+	mu        sync.Mutex
+	at        time.Time     // when the answer came
+	took      time.Duration // 0 for an error
+	value     T
+	err       error
+	refreshed chan struct{} // closed when the answer has come; nil while nothing is asked
 }
 
 // get waits briefly for a fresh answer if needed, and returns the latest one.
-func (k *kept[T]) get(ctx context.Context, fresh time.Duration) (T, error) {
+func (k *cachedQuery[T]) get(ctx context.Context, fresh time.Duration) (T, error) {
 	k.mu.Lock()
-	fresh = max(fresh, min(50*k.took, oldest/2)) // counting a large table must not be most of a database's work
+	fresh = max(fresh, min(50*k.took, maxCacheAge/2)) // counting a large table must not be most of a database's work
 	if !k.at.IsZero() && time.Since(k.at) < fresh {
 		defer k.mu.Unlock()
 		return k.value, k.err
 	}
-	if k.asking == nil {
-		k.begin()
+	if k.refreshed == nil {
+		k.startRefresh()
 	}
-	asking := k.asking
+	refreshed := k.refreshed
 	k.mu.Unlock()
 
-	late := time.NewTimer(patience)
+	late := time.NewTimer(collectWait)
 	defer late.Stop()
 	select {
-	case <-asking:
+	case <-refreshed:
 	case <-late.C:
 	case <-ctx.Done():
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.at.IsZero() || time.Since(k.at) > oldest {
+	if k.at.IsZero() || time.Since(k.at) > maxCacheAge {
 		return k.value, errSlow
 	}
 	return k.value, k.err
 }
 
-// begin starts a query. The caller holds the lock.
-func (k *kept[T]) begin() {
-	asking := make(chan struct{})
-	if k.under.start(func(ctx context.Context) {
+// startRefresh starts a query. The caller holds the lock.
+func (k *cachedQuery[T]) startRefresh() {
+	refreshed := make(chan struct{})
+	if k.group.start(func(ctx context.Context) {
 		start := time.Now()
-		value, err := k.call(ctx)
+		value, err := k.runQuery(ctx)
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		if k.took = 0; err == nil { // after an error, ask again soon
 			k.took = time.Since(start)
 		}
-		k.value, k.err, k.at, k.asking = value, err, time.Now(), nil
-		close(asking)
+		k.value, k.err, k.at, k.refreshed = value, err, time.Now(), nil
+		close(refreshed)
 	}) {
-		k.asking = asking
+		k.refreshed = refreshed
 		return
 	}
-	close(asking) // shutting down: no more queries
-	k.asking = asking
+	close(refreshed) // shutting down: no more queries
+	k.refreshed = refreshed
 }
 
-func (k *kept[T]) call(ctx context.Context) (value T, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func (k *cachedQuery[T]) runQuery(ctx context.Context) (value T, err error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	defer func() {
 		if v := recover(); v != nil {
 			err = fmt.Errorf("telemetry: a store panicked: %v", v)
 		}
 	}()
-	return k.ask(ctx)
+	return k.query(ctx)
 }
 
-// underway tracks the running queries.
-type underway struct {
-	mu    sync.Mutex
-	ended bool
-	work  context.Context
-	cut   context.CancelFunc
-	all   sync.WaitGroup
+// queryGroup tracks the running queries.
+type queryGroup struct {
+	mu     sync.Mutex
+	ended  bool
+	ctx    context.Context
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
 }
 
-func newUnderway() *underway {
-	u := &underway{}
-	u.work, u.cut = context.WithCancel(context.Background())
+func newQueryGroup() *queryGroup {
+	u := &queryGroup{}
+	u.ctx, u.cancel = context.WithCancel(context.Background())
 	return u
 }
 
-// start runs f, unless end was called.
-func (u *underway) start(f func(context.Context)) bool {
+// start runs f, unless stop was called.
+func (u *queryGroup) start(f func(context.Context)) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.ended {
 		return false
 	}
-	u.all.Go(func() { f(u.work) })
+	u.wg.Go(func() { f(u.ctx) })
 	return true
 }
 
-// end cancels the running queries and waits for them.
-func (u *underway) end() {
+// stop cancels the running queries and waits for them.
+func (u *queryGroup) stop() {
 	u.mu.Lock()
 	u.ended = true
 	u.mu.Unlock()
-	u.cut()
-	u.all.Wait()
+	u.cancel()
+	u.wg.Wait()
 }

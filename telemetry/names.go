@@ -2,8 +2,8 @@ package telemetry
 
 import "sync"
 
-// other stands for all names beyond the bound.
-const other = "other"
+// otherLabel stands for all names beyond the bound.
+const otherLabel = "other"
 
 const (
 	maxQueues       = 500
@@ -12,31 +12,33 @@ const (
 	maxReasons      = 50
 )
 
-// names limits how many distinct names of one kind a process reports. The first ones keep their names, so that a series
+// labelLimiter limits how many distinct names of one kind a process reports. The first ones keep their names, so that a series
 // never changes its meaning.
-type names struct {
-	mu   sync.RWMutex
-	seen map[string]bool
-	most int
+type labelLimiter struct {
+	mu    sync.RWMutex
+	seen  map[string]bool
+	limit int
 }
 
-func newNames(most int) *names { return &names{seen: map[string]bool{}, most: most} }
+func newLabelLimiter(limit int) *labelLimiter {
+	return &labelLimiter{seen: map[string]bool{}, limit: limit}
+}
 
-// bound returns name, or other once there are too many.
-func (n *names) bound(name string) string {
+// label returns name, or otherLabel once there are too many.
+func (n *labelLimiter) label(name string) string {
 	n.mu.RLock()
-	known, full := n.seen[name], len(n.seen) >= n.most
+	known, full := n.seen[name], len(n.seen) >= n.limit
 	n.mu.RUnlock()
 	switch {
 	case known:
 		return name
 	case full:
-		return other
+		return otherLabel
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(n.seen) >= n.most && !n.seen[name] {
-		return other
+	if len(n.seen) >= n.limit && !n.seen[name] {
+		return otherLabel
 	}
 	n.seen[name] = true
 	return name

@@ -25,8 +25,8 @@ func (t *Telemetry) WatchRelay(r Relay) (stop func()) {
 	return t.watched.relays.add(r)
 }
 
-// relaying is the combined status of the process's relays.
-type relaying struct {
+// relayTotals is the combined status of the process's relays.
+type relayTotals struct {
 	rows         map[string]int64
 	lanes        int
 	up           bool
@@ -43,33 +43,33 @@ func statusOf(r Relay) (s outbox.RelayStatus) {
 	return r.Status()
 }
 
-func (t *Telemetry) relaying(relays []Relay) relaying {
-	all := relaying{rows: map[string]int64{}, up: true, destinations: map[string]bool{}}
+func (t *Telemetry) sumRelays(relays []Relay) relayTotals {
+	all := relayTotals{rows: map[string]int64{}, up: true, destinations: map[string]bool{}}
 	for _, r := range relays {
 		s := statusOf(r)
 		for outcome, n := range outcomes(s.Books) {
 			all.rows[outcome] += n
 		}
 		all.lanes += s.Lanes
-		all.up = all.up && answers(s.State)
+		all.up = all.up && databaseUp(s.State)
 		all.blocked = all.blocked || s.State == outbox.RelayHeldUp
 		for _, d := range s.Destinations {
-			name := t.places.bound(d.Destination)
+			name := t.destinationNames.label(d.Destination)
 			open, known := all.destinations[name]
-			all.destinations[name] = (open || !known) && passes(d.State)
+			all.destinations[name] = (open || !known) && destinationOpen(d.State)
 		}
 	}
 	return all
 }
 
-// answers reports whether a relay in this state can reach its database.
-func answers(s outbox.RelayState) bool {
+// databaseUp reports whether a relay in this state can reach its database.
+func databaseUp(s outbox.RelayState) bool {
 	return s == outbox.RelayRunning || s == outbox.RelayIdle || s == outbox.RelayHeldUp || s == outbox.RelayBroker
 }
 
-// passes reports whether a destination takes rows or is not known yet. One that has not been tried is not closed: that
+// destinationOpen reports whether a destination takes rows or is not known yet. One that has not been tried is not closed: that
 // would raise an alert at each start.
-func passes(s outbox.DestinationState) bool {
+func destinationOpen(s outbox.DestinationState) bool {
 	return s == outbox.DestinationOpen || s == outbox.DestinationIdle || s == outbox.DestinationOpening
 }
 
@@ -80,8 +80,8 @@ func outcomes(b outbox.RelayBooks) map[string]int64 {
 	}
 }
 
-func (t *Telemetry) observeRelays(m *maker) {
-	rows := m.total("holdfast.relay.rows", "{row}", "What became of the rows of the outbox that this relay has claimed.")
+func (t *Telemetry) observeRelays(m *instrumentBuilder) {
+	rows := m.observableCounter("holdfast.relay.rows", "{row}", "What became of the rows of the outbox that this relay has claimed.")
 	lanes := m.gauge("holdfast.relay.lanes", "{lane}", "Lanes that this relay holds.")
 	up := m.gauge("holdfast.relay.up", "", "1 while the database answers.")
 	blocked := m.gauge("holdfast.relay.blocked", "", "1 while the broker accepts no publishes.")
@@ -91,15 +91,15 @@ func (t *Telemetry) observeRelays(m *maker) {
 		if len(relays) == 0 {
 			return nil
 		}
-		all := t.relaying(relays)
+		all := t.sumRelays(relays)
 		for outcome, n := range all.rows {
 			o.ObserveInt64(rows, n, labels(keyOutcome.String(outcome)))
 		}
 		o.ObserveInt64(lanes, int64(all.lanes))
-		o.ObserveInt64(up, one(all.up))
-		o.ObserveInt64(blocked, one(all.blocked))
+		o.ObserveInt64(up, boolGauge(all.up))
+		o.ObserveInt64(blocked, boolGauge(all.blocked))
 		for name, isOpen := range all.destinations {
-			o.ObserveInt64(open, one(isOpen), labels(keyDestination.String(name)))
+			o.ObserveInt64(open, boolGauge(isOpen), labels(keyDestination.String(name)))
 		}
 		return nil
 	}, rows, lanes, up, blocked, open)

@@ -18,16 +18,16 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-const patience = time.Minute
+const collectWait = time.Minute
 
-// scene is an endpoint and what writes to it.
-type scene struct {
+// scrapeFixture is an endpoint and what writes to it.
+type scrapeFixture struct {
 	*testing.T
 	*telemetry.Telemetry
 	endpoint *telemetry.Prometheus
 }
 
-func newScene(t *testing.T, cfg telemetry.Config) scene {
+func newScrapeFixture(t *testing.T, cfg telemetry.Config) scrapeFixture {
 	t.Helper()
 	p, err := telemetry.NewPrometheus()
 	if err != nil {
@@ -43,11 +43,11 @@ func newScene(t *testing.T, cfg telemetry.Config) scene {
 			t.Error(err)
 		}
 	})
-	return scene{t, tel, p}
+	return scrapeFixture{t, tel, p}
 }
 
 // scrape returns the series by their text, such as name{label="value"}.
-func (s scene) scrape() map[string]string {
+func (s scrapeFixture) scrape() map[string]string {
 	s.Helper()
 	answer := httptest.NewRecorder()
 	s.endpoint.ServeHTTP(answer, httptest.NewRequest("GET", "/metrics", nil))
@@ -66,7 +66,7 @@ func (s scene) scrape() map[string]string {
 	return series
 }
 
-func (s scene) want(series map[string]string, want map[string]string) {
+func (s scrapeFixture) want(series map[string]string, want map[string]string) {
 	s.Helper()
 	for name, value := range want {
 		got, ok := series[name]
@@ -97,10 +97,10 @@ var eventsOfBilling = []holdfast.Event{
 	{Kind: holdfast.EventReleased},
 }
 
-// healthy is a consumer with every number in its books.
-type healthy struct{ h holdfast.Health }
+// fakeConsumer is a consumer with every number in its counters.
+type fakeConsumer struct{ h holdfast.Health }
 
-func (h healthy) Health() holdfast.Health { return h.h }
+func (h fakeConsumer) Health() holdfast.Health { return h.h }
 
 type relay struct{ s outbox.RelayStatus }
 
@@ -138,7 +138,7 @@ func (d *database) AsideReasons(context.Context) ([]store.AsideGroup, error) {
 	}, d.err
 }
 
-// contract is what the alert rules select: each series of the scene below.
+// contract lists the series that the alert rules select, for the fixture below.
 var contract = map[string]string{
 	`holdfast_received_total{queue="billing"}`:                              "27",
 	`holdfast_settled_total{fate="done",queue="billing"}`:                   "1",
@@ -224,12 +224,12 @@ var contract = map[string]string{
 // and labels as they are scraped, to the letter.
 func TestScrape_has_the_names_that_the_alert_rules_use(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, telemetry.Config{})
+	s := newScrapeFixture(t, telemetry.Config{})
 	for _, e := range eventsOfBilling {
 		e.Queue = "billing"
 		s.Observe(e)
 	}
-	s.Watch(healthy{holdfast.Health{
+	s.Watch(fakeConsumer{holdfast.Health{
 		Queue: "billing", State: holdfast.StateAttached, ProvenAt: time.Unix(1700000000, 0), Stuck: 2, Blocked: "disk", OneAtATime: true, Braked: "f", OutageSince: time.Unix(1700000000, 0), PausedSince: time.Unix(1700000000, 0),
 		Books: holdfast.Books{Received: 27, Done: 1, Delayed: 2, Held: 3, Parked: 4, Discarded: 5, Released: 6, InFlight: 6},
 	}})
@@ -269,7 +269,7 @@ var lookOfBroker = telemetry.BrokerLook{
 // TestScrape_of_a_broker_that_is_down tells nothing of queues that nobody has seen.
 func TestScrape_of_a_broker_that_is_down(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, telemetry.Config{})
+	s := newScrapeFixture(t, telemetry.Config{})
 	s.WatchBroker(func() telemetry.BrokerLook {
 		return telemetry.BrokerLook{ExaminedAt: lookOfBroker.ExaminedAt}
 	})
@@ -286,9 +286,9 @@ func TestScrape_of_a_broker_that_is_down(t *testing.T) {
 // is attached from hiding one that is not.
 func TestScrape_takes_the_worse_of_two_consumers_of_one_queue(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, telemetry.Config{})
-	s.Watch(healthy{holdfast.Health{Queue: "q", State: holdfast.StateAttached, ProvenAt: time.Unix(2e9, 0), Books: holdfast.Books{Received: 2, Done: 2}}})
-	stop := s.Watch(healthy{holdfast.Health{Queue: "q", State: holdfast.StateReconnecting, Credentials: true, ProvenAt: time.Unix(1e9, 0), Books: holdfast.Books{Received: 3, InFlight: 3}}})
+	s := newScrapeFixture(t, telemetry.Config{})
+	s.Watch(fakeConsumer{holdfast.Health{Queue: "q", State: holdfast.StateAttached, ProvenAt: time.Unix(2e9, 0), Books: holdfast.Books{Received: 2, Done: 2}}})
+	stop := s.Watch(fakeConsumer{holdfast.Health{Queue: "q", State: holdfast.StateReconnecting, Credentials: true, ProvenAt: time.Unix(1e9, 0), Books: holdfast.Books{Received: 3, InFlight: 3}}})
 	for range 20 { // they are read in any order
 		s.want(s.scrape(), map[string]string{
 			`holdfast_attached{queue="q"}`: "0", `holdfast_credentials_refused{queue="q"}`: "1",
@@ -300,10 +300,10 @@ func TestScrape_takes_the_worse_of_two_consumers_of_one_queue(t *testing.T) {
 	s.want(s.scrape(), map[string]string{`holdfast_attached{queue="q"}`: "1", `holdfast_received_total{queue="q"}`: "2"})
 }
 
-// TestScrape_bounds_the_names_it_tells_apart feeds more names than it takes.
-func TestScrape_bounds_the_names_it_tells_apart(t *testing.T) {
+// TestScrape_limits_label_values feeds more names than it takes.
+func TestScrape_limits_label_values(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, telemetry.Config{})
+	s := newScrapeFixture(t, telemetry.Config{})
 	const many = 3000
 	s.Observe(holdfast.Event{Kind: holdfast.EventStopping, Queue: "amq.gen-first"})
 	groups := make([]store.Group, many)
@@ -354,7 +354,7 @@ func TestScrape_does_not_hammer_the_database(t *testing.T) {
 	for name, err := range map[string]error{"up": nil, "down": store.ErrUnreachable} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newScene(t, telemetry.Config{Refresh: time.Hour})
+			s := newScrapeFixture(t, telemetry.Config{Refresh: time.Hour})
 			db := &database{err: err}
 			s.WatchOutbox(db)
 			for range 5 {
@@ -372,10 +372,10 @@ func TestScrape_does_not_hammer_the_database(t *testing.T) {
 	}
 }
 
-// TestScrape_survives_what_panics tells all that can be told.
+// TestScrape_survives_what_panics still reports the other metrics.
 func TestScrape_survives_what_panics(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, telemetry.Config{})
+	s := newScrapeFixture(t, telemetry.Config{})
 	s.Watch((*holdfast.Consumer)(nil))
 	s.WatchRelay((*outbox.Relay)(nil))
 	s.WatchOutbox(statusFunc(func() (store.Status, error) { panic("store") }))
@@ -384,10 +384,10 @@ func TestScrape_survives_what_panics(t *testing.T) {
 	s.want(s.scrape(), map[string]string{`holdfast_outbox_up`: "0", `holdfast_broker_up`: "0", `holdfast_relay_up`: "0"})
 }
 
-// TestScrape_books_balance scrapes again and again while a consumer works.
-func TestScrape_books_balance(t *testing.T) {
+// TestScrape_counters_balance scrapes again and again while a consumer works.
+func TestScrape_counters_balance(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, telemetry.Config{})
+	s := newScrapeFixture(t, telemetry.Config{})
 	b := membroker.New()
 	t.Cleanup(func() { _ = b.Close() })
 	b.DeclareQueue("busy")
@@ -414,7 +414,7 @@ func TestScrape_books_balance(t *testing.T) {
 	s.Watch(c)
 	ended := make(chan error, 1)
 	go func() { ended <- c.Run(ctx) }()
-	for deadline := time.Now().Add(patience); ; {
+	for deadline := time.Now().Add(collectWait); ; {
 		got := s.scrape()
 		sum := 0
 		for _, fate := range []string{"done", "delayed", "held", "parked", "discarded", "released"} {
@@ -424,7 +424,7 @@ func TestScrape_books_balance(t *testing.T) {
 		if received := number(t, got[`holdfast_received_total{queue="busy"}`]); received != sum {
 			t.Fatalf("received %d, settled and in flight %d", received, sum)
 		}
-		// Events come after the books.
+		// Events come after the counters.
 		if got[`holdfast_parked_total{queue="busy",reason="verdict"}`] == "200" && got[`holdfast_settled_total{fate="done",queue="busy"}`] == "1800" {
 			s.want(got, map[string]string{`holdfast_attached{queue="busy"}`: "1", `holdfast_settled_total{fate="parked",queue="busy"}`: "200"})
 			break

@@ -20,13 +20,13 @@ type Telemetry struct {
 	tracer     trace.Tracer
 	propagator propagation.TextMapPropagator
 
-	events events
-	queues sync.Map // of a queue's name to its *queue
-	names  *names
-	places *names // destinations
+	events           eventInstruments
+	queues           sync.Map // of a queue's name to its *queue
+	queueNames       *labelLimiter
+	destinationNames *labelLimiter // destinations
 
-	watched      watched
-	underway     *underway
+	watched      watchedSources
+	queries      *queryGroup
 	registration []metric.Registration
 }
 
@@ -37,11 +37,11 @@ func New(cfg Config) (*Telemetry, error) {
 	cfg = cfg.withDefaults()
 	t := &Telemetry{
 		cfg: cfg, propagator: cfg.Propagator,
-		tracer: cfg.TracerProvider.Tracer(scope),
-		names:  newNames(maxQueues), places: newNames(maxDestinations), underway: newUnderway(),
+		tracer:     cfg.TracerProvider.Tracer(scope),
+		queueNames: newLabelLimiter(maxQueues), destinationNames: newLabelLimiter(maxDestinations), queries: newQueryGroup(),
 	}
-	m := &maker{meter: cfg.MeterProvider.Meter(scope)}
-	t.events = newEvents(m)
+	m := &instrumentBuilder{meter: cfg.MeterProvider.Meter(scope)}
+	t.events = newEventInstruments(m)
 	t.observeConsumers(m)
 	t.observeAttempts(m)
 	t.observeRelays(m)
@@ -60,7 +60,7 @@ func New(cfg Config) (*Telemetry, error) {
 
 // Close ends all watching, cancels running database queries and waits for them. Events and spans are still accepted.
 func (t *Telemetry) Close() error {
-	t.underway.end()
+	t.queries.stop()
 	var errs []error
 	for _, r := range t.registration {
 		errs = append(errs, r.Unregister())
@@ -68,60 +68,60 @@ func (t *Telemetry) Close() error {
 	return errors.Join(errs...)
 }
 
-// maker makes instruments and collects the errors, so that the calling code reads as a plain list.
-type maker struct {
+// instrumentBuilder makes instruments and collects the errors, so that the calling code reads as a plain list.
+type instrumentBuilder struct {
 	meter         metric.Meter
 	errs          []error
 	registrations []metric.Registration
 }
 
-func (m *maker) note(err error) {
+func (m *instrumentBuilder) recordError(err error) {
 	if err != nil {
 		m.errs = append(m.errs, err)
 	}
 }
 
-func (m *maker) counter(name, unit, text string) metric.Int64Counter {
+func (m *instrumentBuilder) counter(name, unit, text string) metric.Int64Counter {
 	i, err := m.meter.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(text))
-	m.note(err)
+	m.recordError(err)
 	return i
 }
 
-func (m *maker) seconds(name, text string) metric.Float64Histogram {
+func (m *instrumentBuilder) durationHistogram(name, text string) metric.Float64Histogram {
 	i, err := m.meter.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(text),
 		metric.WithExplicitBucketBoundaries(0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10))
-	m.note(err)
+	m.recordError(err)
 	return i
 }
 
-func (m *maker) steps(name, unit, text string) metric.Int64Histogram {
+func (m *instrumentBuilder) countHistogram(name, unit, text string) metric.Int64Histogram {
 	i, err := m.meter.Int64Histogram(name, metric.WithUnit(unit), metric.WithDescription(text),
 		metric.WithExplicitBucketBoundaries(1, 2, 3, 5, 8, 13))
-	m.note(err)
+	m.recordError(err)
 	return i
 }
 
-func (m *maker) total(name, unit, text string) metric.Int64Observable {
+func (m *instrumentBuilder) observableCounter(name, unit, text string) metric.Int64Observable {
 	i, err := m.meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(text))
-	m.note(err)
+	m.recordError(err)
 	return i
 }
 
-func (m *maker) gauge(name, unit, text string) metric.Int64Observable {
+func (m *instrumentBuilder) gauge(name, unit, text string) metric.Int64Observable {
 	i, err := m.meter.Int64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(text))
-	m.note(err)
+	m.recordError(err)
 	return i
 }
 
-func (m *maker) age(name, text string) metric.Float64Observable {
+func (m *instrumentBuilder) secondsGauge(name, text string) metric.Float64Observable {
 	i, err := m.meter.Float64ObservableGauge(name, metric.WithUnit("s"), metric.WithDescription(text))
-	m.note(err)
+	m.recordError(err)
 	return i
 }
 
-func (m *maker) callback(f metric.Callback, instruments ...metric.Observable) {
+func (m *instrumentBuilder) callback(f metric.Callback, instruments ...metric.Observable) {
 	r, err := m.meter.RegisterCallback(f, instruments...)
-	m.note(err)
+	m.recordError(err)
 	if err == nil {
 		m.registrations = append(m.registrations, r)
 	}

@@ -15,19 +15,19 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// process is the operation's name: what the conventions call the handling of
+// processOperation is the operation's name: what the conventions call the handling of
 // one message.
-const process = "process"
+const processOperation = "process"
 
 // Holdfast's own span attributes.
 const (
-	keyAttempt = attribute.Key("holdfast.attempt")
-	keyTries   = attribute.Key("holdfast.tries")
-	keyLap     = attribute.Key("holdfast.lap")
-	keyCrashes = attribute.Key("holdfast.crashes")
-	keyEnd     = attribute.Key("holdfast.fate")
-	keyWhy     = attribute.Key("holdfast.reason")
-	keyCapture = attribute.Key("holdfast.capture.id")
+	keyAttempt    = attribute.Key("holdfast.attempt")
+	keyTries      = attribute.Key("holdfast.tries")
+	keyLap        = attribute.Key("holdfast.lap")
+	keyCrashes    = attribute.Key("holdfast.crashes")
+	keySpanFate   = attribute.Key("holdfast.fate")
+	keySpanReason = attribute.Key("holdfast.reason")
+	keyCapture    = attribute.Key("holdfast.capture.id")
 
 	// keyLink says what a link leads to.
 	keyLink = attribute.Key("holdfast.link")
@@ -48,7 +48,7 @@ var (
 func (t *Telemetry) Start(ctx context.Context, m *holdfast.Message, earlier string) (context.Context, holdfast.Span) {
 	from := context.Background()
 	if len(m.Headers) > 0 {
-		from = t.propagator.Extract(from, carrier(m.Headers))
+		from = t.propagator.Extract(from, headerCarrier(m.Headers))
 		if bag := baggage.FromContext(from); bag.Len() > 0 {
 			ctx = baggage.ContextWithBaggage(ctx, bag)
 		}
@@ -57,18 +57,18 @@ func (t *Telemetry) Start(ctx context.Context, m *holdfast.Message, earlier stri
 		return untraced(ctx), nil
 	}
 	q := t.queue(m.Origin.Queue)
-	begin := q.begin
+	begin := q.spanOptions
 	if trace.SpanContextFromContext(ctx).IsValid() { // the option costs three allocations
 		begin = append(begin[:len(begin):len(begin)], trace.WithNewRoot())
 	}
 	if found := links(from, earlier); len(found) > 0 { // at the start, because a sampler may use them
 		begin = append(begin[:len(begin):len(begin)], trace.WithLinks(found...))
 	}
-	ctx, span := t.tracer.Start(ctx, q.span, begin...)
+	ctx, span := t.tracer.Start(ctx, q.spanName, begin...)
 	if !span.IsRecording() {
 		return ctx, nil // most attempts: not recorded, so nothing can link to them
 	}
-	return ctx, &attempt{telemetry: t, span: span, message: m}
+	return ctx, &attemptSpan{telemetry: t, span: span, message: m}
 }
 
 // untraced is the context of an attempt without a span. Its ids tell the attempts apart in logs, and parent-based
@@ -88,44 +88,44 @@ func links(from context.Context, earlier string) (found []trace.Link) {
 	if earlier == "" {
 		return found
 	}
-	if sc := parse(earlier); sc.IsValid() {
+	if sc := parseTraceParent(earlier); sc.IsValid() {
 		found = append(found, trace.Link{SpanContext: sc, Attributes: linkFirst})
 	}
 	return found
 }
 
-// attempt wraps a span as a [holdfast.Span].
-type attempt struct {
+// attemptSpan wraps a span as a [holdfast.Span].
+type attemptSpan struct {
 	telemetry *Telemetry
 	span      trace.Span
 	message   *holdfast.Message
 }
 
-// w3c writes and reads what a capture carries, whatever the propagator is.
+// w3c writes and reads the trace in the failure headers, whatever the propagator is.
 var w3c propagation.TraceContext
 
 const traceparent = "traceparent"
 
 // TraceParent implements [holdfast.Span].
-func (a *attempt) TraceParent() string {
+func (a *attemptSpan) TraceParent() string {
 	out := propagation.MapCarrier{}
 	w3c.Inject(trace.ContextWithSpanContext(context.Background(), a.span.SpanContext()), out)
 	return out[traceparent]
 }
 
-func parse(text string) trace.SpanContext {
+func parseTraceParent(text string) trace.SpanContext {
 	return trace.SpanContextFromContext(w3c.Extract(context.Background(), propagation.MapCarrier{traceparent: text}))
 }
 
 // End implements [holdfast.Span]. It leaves out the error's text, which may contain message data: more people read traces
 // than logs. The capture's id leads to it.
-func (a *attempt) End(e holdfast.Event) {
+func (a *attemptSpan) End(e holdfast.Event) {
 	defer a.span.End()
-	fate := fates[e.Kind]
+	fate := fateLabels[e.Kind]
 	if fate == "" {
-		fate = fates[holdfast.EventReleased] // unsettled: the broker has it back
+		fate = fateLabels[holdfast.EventReleased] // unsettled: the broker has it back
 	}
-	kv := append(make([]attribute.KeyValue, 0, 12), keyEnd.String(fate), keyAttempt.Int(max(a.message.Attempt, 1)))
+	kv := append(make([]attribute.KeyValue, 0, 12), keySpanFate.String(fate), keyAttempt.Int(max(a.message.Attempt, 1)))
 	text := func(key attribute.Key, v string) {
 		if v != "" {
 			kv = append(kv, key.String(v))
@@ -138,7 +138,7 @@ func (a *attempt) End(e holdfast.Event) {
 	}
 	q := a.telemetry.queue(e.Queue)
 	if e.Queue != a.message.Origin.Queue { // it was replayed to another queue, which nobody knew at the start
-		a.span.SetName(q.span)
+		a.span.SetName(q.spanName)
 	}
 	if e.Queue != a.message.Origin.Queue || e.Queue != q.name { // a span may say what a label may not
 		text(semconv.MessagingDestinationNameKey, e.Queue)
@@ -150,7 +150,7 @@ func (a *attempt) End(e holdfast.Event) {
 	number(keyTries, e.Try, 2)
 	number(keyCrashes, e.Crashes, 1)
 	if e.Reason != "" {
-		text(keyWhy, reasonOf(e))
+		text(keySpanReason, reasonOf(e))
 	}
 	if class := errorClass(e); class != "" {
 		text(semconv.ErrorTypeKey, class)

@@ -91,8 +91,8 @@ func TestStart_is_a_root(t *testing.T) {
 	}
 }
 
-// TestStart_follows_one_in_so_many: what the handlers of the others begin is no trace either, and has ids of its own.
-func TestStart_follows_one_in_so_many(t *testing.T) {
+// TestStart_honours_TraceOneIn: what the handlers of the others begin is no trace either, and has ids of its own.
+func TestStart_honours_TraceOneIn(t *testing.T) {
 	t.Parallel()
 	spans := tracetest.NewSpanRecorder()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
@@ -158,9 +158,9 @@ func TestEnd_says_the_class_of_a_failure(t *testing.T) {
 	}
 }
 
-// TestEnd_names_the_queue_that_it_was_on_really, where a message was replayed to
+// TestEnd_names_the_actual_queue, where a message was replayed to
 // another queue than its own.
-func TestEnd_names_the_queue_that_it_was_on_really(t *testing.T) {
+func TestEnd_names_the_actual_queue(t *testing.T) {
 	t.Parallel()
 	tel, spans := newTracer(t)
 	_, span := tel.Start(t.Context(), &holdfast.Message{Origin: holdfast.Origin{Queue: "old"}}, "")
@@ -175,7 +175,7 @@ func TestEnd_names_the_queue_that_it_was_on_really(t *testing.T) {
 // TestObserve_allocates_nothing where a message succeeds: it is on the way of
 // every message.
 func TestObserve_allocates_nothing(t *testing.T) {
-	s := newScene(t, telemetry.Config{})
+	s := newScrapeFixture(t, telemetry.Config{})
 	done := holdfast.Event{Kind: holdfast.EventDone, Queue: "q", Duration: time.Millisecond, Attempt: 1}
 	s.Observe(done)
 	if n := testing.AllocsPerRun(1000, func() { s.Observe(done) }); n > 0 {

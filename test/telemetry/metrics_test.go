@@ -16,7 +16,7 @@ import (
 // TestMetrics_of_a_relay_and_its_database follows a row from a real relay to the
 // scrape.
 func TestMetrics_of_a_relay_and_its_database(t *testing.T) {
-	each(t, func(t *testing.T, b operated) {
+	eachBroker(t, func(t *testing.T, b operatorBroker) {
 		p, err := telemetry.NewPrometheus()
 		if err != nil {
 			t.Fatal(err)
@@ -30,7 +30,7 @@ func TestMetrics_of_a_relay_and_its_database(t *testing.T) {
 		tel.WatchOutbox(rows)
 		tel.WatchInbox(rows)
 		tel.WatchSetAsides(rows)
-		consume(t, b, holdfast.ConsumerConfig{Handler: (&script{}).handle})
+		consume(t, b, holdfast.ConsumerConfig{Handler: (&scriptedHandler{}).handle})
 		want := []string{
 			`holdfast_relay_up 1`,
 			`holdfast_relay_rows_total{outcome="published"} 1`,

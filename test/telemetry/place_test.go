@@ -26,16 +26,16 @@ const (
 	queue    = "work"
 )
 
-// operated is a broker that a consumer and an operator use.
-type operated interface {
+// operatorBroker is a broker that a consumer and an operator use.
+type operatorBroker interface {
 	broker.Broker
 	broker.Sifter
 	broker.Publisher
 	broker.Places
 }
 
-// each runs f on a broker in memory and on each RabbitMQ, with an empty queue.
-func each(t *testing.T, f func(t *testing.T, b operated)) {
+// eachBroker runs f on a broker in memory and on each RabbitMQ, with an empty queue.
+func eachBroker(t *testing.T, f func(t *testing.T, b operatorBroker)) {
 	t.Run("membroker", func(t *testing.T) {
 		b := membroker.New()
 		t.Cleanup(func() { _ = b.Close() })
@@ -72,14 +72,14 @@ func declare(t *testing.T, url string) {
 	}
 }
 
-// script is what a handler returns, call by call; nil after its end.
-type script struct {
+// scriptedHandler returns the given errors, call by call, and then nil.
+type scriptedHandler struct {
 	mu    sync.Mutex
 	turns []error
 	seen  []context.Context
 }
 
-func (s *script) handle(ctx context.Context, _ *holdfast.Message) error {
+func (s *scriptedHandler) handle(ctx context.Context, _ *holdfast.Message) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.seen = append(s.seen, ctx)
@@ -91,7 +91,7 @@ func (s *script) handle(ctx context.Context, _ *holdfast.Message) error {
 	return err
 }
 
-func (s *script) contexts() []context.Context {
+func (s *scriptedHandler) contexts() []context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]context.Context(nil), s.seen...)

@@ -19,34 +19,34 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// log is what a command writes, for whoever waits for a line.
-type log struct {
+// logBuffer collects a command's output, so that a test can wait for a line.
+type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (l *log) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *log) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-// serving is `holdfast serve` until the test ends.
-type serving struct {
+// serveProcess is `holdfast serve` until the test ends.
+type serveProcess struct {
 	*testing.T
 	base string
-	log  *log
+	log  *logBuffer
 }
 
-func serve(t *testing.T, url, management string, args ...string) *serving {
+func serve(t *testing.T, url, management string, args ...string) *serveProcess {
 	t.Helper()
-	s := &serving{T: t, log: &log{}}
+	s := &serveProcess{T: t, log: &logBuffer{}}
 	signals, ended := make(chan os.Signal, 1), make(chan int, 1)
 	env := cli.Env{
 		Args:  append([]string{"serve", "--listen", "127.0.0.1:0", "--every", "1s"}, args...),
@@ -74,7 +74,7 @@ func serve(t *testing.T, url, management string, args ...string) *serving {
 	return s
 }
 
-func (s *serving) get(path string) (int, string) {
+func (s *serveProcess) get(path string) (int, string) {
 	s.Helper()
 	resp, err := http.Get(s.base + path)
 	if err != nil {
@@ -88,8 +88,8 @@ func (s *serving) get(path string) (int, string) {
 	return resp.StatusCode, string(body)
 }
 
-// shows waits until /metrics has all of the lines.
-func (s *serving) shows(lines ...string) {
+// awaitMetrics waits until /metrics has all of the lines.
+func (s *serveProcess) awaitMetrics(lines ...string) {
 	s.Helper()
 	var missing []string
 	defer func() {
@@ -141,9 +141,9 @@ func parkOne(t *testing.T, url string) {
 
 func vhostOf(url string) string { return url[strings.LastIndexByte(url, '/')+1:] }
 
-// TestServe_tells_what_a_broker_has: queues by role, and how old the oldest
+// TestServe_reports_broker_queues: queues by role, and how old the oldest
 // parked message is where that costs nothing.
-func TestServe_tells_what_a_broker_has(t *testing.T) {
+func TestServe_reports_broker_queues(t *testing.T) {
 	for _, r := range testenv.RabbitMQs(t) {
 		t.Run(r.Name, func(t *testing.T) {
 			url := r.VHost(t)
@@ -153,7 +153,7 @@ func TestServe_tells_what_a_broker_has(t *testing.T) {
 			label := func(queue, role string) string {
 				return `\{queue="` + queue + `",role="` + role + `",vhost="` + vhostOf(url) + `"\}`
 			}
-			s.shows(
+			s.awaitMetrics(
 				`holdfast_broker_up 1`,
 				`holdfast_examined_timestamp_seconds \S+`,
 				`holdfast_queue_messages`+label(queue, "source")+` 0`,
@@ -168,7 +168,7 @@ func TestServe_tells_what_a_broker_has(t *testing.T) {
 			)
 			oldest := `holdfast_parked_oldest_seconds\{queue="work\.parked",vhost="` + vhostOf(url) + `"\} `
 			if r.Name == "rabbitmq4" {
-				s.shows(oldest + `[0-9.e+-]*[1-9][0-9.e+-]*`)
+				s.awaitMetrics(oldest + `[0-9.e+-]*[1-9][0-9.e+-]*`)
 			} else if _, metrics := s.get("/metrics"); regexp.MustCompile(oldest).MatchString(metrics) {
 				t.Error("a look that a delivery limit may count was taken")
 			}
@@ -183,7 +183,7 @@ func TestServe_tells_what_a_broker_has(t *testing.T) {
 	}
 }
 
-func noSecret(t *testing.T, s *serving, r testenv.RabbitMQ) {
+func noSecret(t *testing.T, s *serveProcess, r testenv.RabbitMQ) {
 	t.Helper()
 	all := s.log.String()
 	for _, path := range []string{"/metrics", "/health", "/findings"} {
@@ -195,15 +195,15 @@ func noSecret(t *testing.T, s *serving, r testenv.RabbitMQ) {
 	}
 }
 
-// TestServe_outlives_its_broker: a broker that is killed is told to be down, and
-// is told to be up when it is back.
+// TestServe_outlives_its_broker: a broker that is killed is reported as down, and as up when
+// it is back.
 func TestServe_outlives_its_broker(t *testing.T) {
 	r := testenv.Need(t, "rabbitmq4")
 	url := r.VHost(t)
 	s := serve(t, url, r.ManagementURL)
-	s.shows(`holdfast_broker_up 1`)
+	s.awaitMetrics(`holdfast_broker_up 1`)
 	r.Kill(t)
-	s.shows(`holdfast_broker_up 0`)
+	s.awaitMetrics(`holdfast_broker_up 0`)
 	if code, body := s.get("/health/ready"); code != http.StatusServiceUnavailable {
 		t.Errorf("it is ready: %s", body)
 	}
@@ -211,7 +211,7 @@ func TestServe_outlives_its_broker(t *testing.T) {
 		t.Error("a broker that is down is no reason to restart it")
 	}
 	r.Start(t)
-	s.shows(`holdfast_broker_up 1`)
+	s.awaitMetrics(`holdfast_broker_up 1`)
 	if code, body := s.get("/health/ready"); code != http.StatusOK {
 		t.Errorf("it is not ready again: %s", body)
 	}

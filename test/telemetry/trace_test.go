@@ -18,15 +18,15 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// tracing keeps the spans of one test in memory.
-type tracing struct {
+// traceFixture keeps the spans of one test in memory.
+type traceFixture struct {
 	*testing.T
 	provider *sdktrace.TracerProvider
 	kept     *tracetest.InMemoryExporter
 	tel      *telemetry.Telemetry
 }
 
-func newTracing(t *testing.T) *tracing {
+func newTraceFixture(t *testing.T) *traceFixture {
 	t.Helper()
 	kept := tracetest.NewInMemoryExporter()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(kept))
@@ -34,11 +34,11 @@ func newTracing(t *testing.T) *tracing {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &tracing{t, provider, kept, tel}
+	return &traceFixture{t, provider, kept, tel}
 }
 
 // produced is the context of a producer, with baggage, and its headers.
-func (tr *tracing) produced() (trace.SpanContext, map[string]any) {
+func (tr *traceFixture) produced() (trace.SpanContext, map[string]any) {
 	ctx, span := tr.provider.Tracer("producer").Start(tr.Context(), "order")
 	defer span.End()
 	member, err := baggage.NewMember("tenant", "acme")
@@ -53,7 +53,7 @@ func (tr *tracing) produced() (trace.SpanContext, map[string]any) {
 }
 
 // attempts waits for so many spans of attempts and returns them in their order.
-func (tr *tracing) attempts(n int) []tracetest.SpanStub {
+func (tr *traceFixture) attempts(n int) []tracetest.SpanStub {
 	tr.Helper()
 	var spans []tracetest.SpanStub
 	testenv.Eventually(tr, patience, "the spans", func() bool {
@@ -71,7 +71,7 @@ func (tr *tracing) attempts(n int) []tracetest.SpanStub {
 	return spans
 }
 
-// want is what a span is to say.
+// want describes an expected span.
 type want struct {
 	fate, class string
 	attempt     int64
@@ -80,7 +80,7 @@ type want struct {
 	producer, first trace.SpanContext
 }
 
-func (tr *tracing) check(got tracetest.SpanStub, w want) {
+func (tr *traceFixture) check(got tracetest.SpanStub, w want) {
 	tr.Helper()
 	if got.Name != "process "+queue || got.Parent.IsValid() {
 		tr.Errorf("span %q has the parent %v", got.Name, got.Parent)
@@ -115,7 +115,7 @@ func (tr *tracing) check(got tracetest.SpanStub, w want) {
 	tr.linked(links, "first_attempt", w.first)
 }
 
-func (tr *tracing) linked(links map[string]trace.SpanContext, kind string, to trace.SpanContext) {
+func (tr *traceFixture) linked(links map[string]trace.SpanContext, kind string, to trace.SpanContext) {
 	tr.Helper()
 	got := links[kind]
 	if got.TraceID() != to.TraceID() || got.SpanID() != to.SpanID() {
@@ -123,25 +123,25 @@ func (tr *tracing) linked(links map[string]trace.SpanContext, kind string, to tr
 	}
 }
 
-func (tr *tracing) publish(b operated, headers map[string]any) {
+func (tr *traceFixture) publish(b operatorBroker, headers map[string]any) {
 	tr.Helper()
 	if err := b.Publish(tr.Context(), broker.Target{Queue: queue}, &broker.Message{ID: "m1", Body: []byte("x"), Headers: headers}); err != nil {
 		tr.Fatal(err)
 	}
 }
 
-func (tr *tracing) consume(b operated, s *script) *holdfast.Consumer {
+func (tr *traceFixture) consume(b operatorBroker, s *scriptedHandler) *holdfast.Consumer {
 	return consume(tr.T, b, holdfast.ConsumerConfig{Handler: s.handle, Tracer: tr.tel, Observer: tr.tel})
 }
 
 // TestTrace_through_retries_and_holds: each attempt finds the producer and the
 // attempt that failed first.
 func TestTrace_through_retries_and_holds(t *testing.T) {
-	each(t, func(t *testing.T, b operated) {
-		tr := newTracing(t)
+	eachBroker(t, func(t *testing.T, b operatorBroker) {
+		tr := newTraceFixture(t)
 		producer, headers := tr.produced()
 		tr.publish(b, headers)
-		s := &script{turns: []error{errFailed, holdfast.Hold(errFailed), errFailed}}
+		s := &scriptedHandler{turns: []error{errFailed, holdfast.Hold(errFailed), errFailed}}
 		tr.consume(b, s)
 		spans := tr.attempts(4)
 		first := spans[0].SpanContext
@@ -163,11 +163,11 @@ func TestTrace_through_retries_and_holds(t *testing.T) {
 // TestTrace_through_a_park_and_a_replay: the replayed message is fresh, and its
 // producer is still its producer.
 func TestTrace_through_a_park_and_a_replay(t *testing.T) {
-	each(t, func(t *testing.T, b operated) {
-		tr := newTracing(t)
+	eachBroker(t, func(t *testing.T, b operatorBroker) {
+		tr := newTraceFixture(t)
 		producer, headers := tr.produced()
 		tr.publish(b, headers)
-		s := &script{turns: []error{errFailed, holdfast.Park(errFailed)}}
+		s := &scriptedHandler{turns: []error{errFailed, holdfast.Park(errFailed)}}
 		c := tr.consume(b, s)
 		spans := tr.attempts(2)
 		tr.check(spans[1], want{fate: "parked", class: "verdict", attempt: 2, producer: producer, first: spans[0].SpanContext})
@@ -186,13 +186,13 @@ func TestTrace_through_a_park_and_a_replay(t *testing.T) {
 // TestTrace_through_an_outbox: a row carries the context under which it was added,
 // and the relay publishes it.
 func TestTrace_through_an_outbox(t *testing.T) {
-	each(t, func(t *testing.T, b operated) {
-		tr := newTracing(t)
+	eachBroker(t, func(t *testing.T, b operatorBroker) {
+		tr := newTraceFixture(t)
 		ctx, span := tr.provider.Tracer("producer").Start(t.Context(), "order")
 		const id = "0190a1b2-c3d4-7e5f-8a9b-0c1d2e3f4a5b"
 		addToOutbox(ctx, t, b, outbox.Message{ID: id, Key: queue, Payload: []byte("x")})
 		span.End()
-		tr.consume(b, &script{turns: []error{errFailed}})
+		tr.consume(b, &scriptedHandler{turns: []error{errFailed}})
 		spans := tr.attempts(2)
 		producer := span.SpanContext()
 		for i, s := range spans {
@@ -210,14 +210,14 @@ func TestTrace_through_an_outbox(t *testing.T) {
 
 // TestTrace_of_a_message_without_a_context is a span like any other.
 func TestTrace_of_a_message_without_a_context(t *testing.T) {
-	each(t, func(t *testing.T, b operated) {
+	eachBroker(t, func(t *testing.T, b operatorBroker) {
 		for _, headers := range []map[string]any{nil, {"traceparent": "00-zz"}, {"traceparent": int32(7)}} {
-			tr := newTracing(t)
+			tr := newTraceFixture(t)
 			tr.publish(b, headers)
 			ctx, stop := context.WithCancel(t.Context())
 			done := make(chan error, 1)
 			c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
-				Queue: queue, Handler: (&script{}).handle, Tracer: tr.tel, Observer: tr.tel,
+				Queue: queue, Handler: (&scriptedHandler{}).handle, Tracer: tr.tel, Observer: tr.tel,
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -194,7 +194,7 @@ func (s *slotPool) activeCalls() (n int) {
 	return n
 }
 
-// longestElapsed is [slot.running] for the message that has been here longest.
+// longestElapsed is [handlerSlot.elapsed] for the message that has been here longest.
 func (s *slotPool) longestElapsed() (ran, slotWait time.Duration) {
 	now := time.Now()
 	for _, slot := range s.list() {

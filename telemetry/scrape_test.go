@@ -79,7 +79,7 @@ func (s scrapeFixture) want(series map[string]string, want map[string]string) {
 	}
 }
 
-// events are one of each kind that counts.
+// eventsOfBilling are one of each kind that counts.
 var eventsOfBilling = []holdfast.Event{
 	{Kind: holdfast.EventAttached, Text: "RabbitMQ 4.3.6"},
 	{Kind: holdfast.EventDetached, Err: broker.ErrUnreachable},

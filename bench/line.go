@@ -3,13 +3,15 @@ package main
 import (
 	"context"
 	"errors"
-	"io"
 	"net"
+	"net/netip"
 	"strconv"
 	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/internal/netfault"
 )
 
 // line leads to a broker, and cuts the connections that are open at one moment. Later ones stay.
@@ -31,17 +33,13 @@ func (l *line) before(ctx context.Context, c cell) (cell, error) {
 	}
 	address := net.JoinHostPort(uri.Host, strconv.Itoa(uri.Port))
 	l.dial = func() (net.Conn, error) { return net.Dial("tcp", address) }
-	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	proxy, err := netfault.Start(func(context.Context) (net.Conn, error) { return l.InProcessConn() })
 	if err != nil {
 		return c, err
 	}
-	context.AfterFunc(ctx, func() { _ = listener.Close() })
-	go func() {
-		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
-			go l.forward(client)
-		}
-	}()
-	uri.Host, uri.Port = "127.0.0.1", listener.Addr().(*net.TCPAddr).Port
+	context.AfterFunc(ctx, proxy.Close)
+	through := netip.MustParseAddrPort(proxy.Addr())
+	uri.Host, uri.Port = through.Addr().String(), int(through.Port())
 	return cell{url: uri.String()}, nil
 }
 
@@ -56,17 +54,4 @@ func (l *line) InProcessConn() (net.Conn, error) {
 		})
 	}
 	return conn, err
-}
-
-func (l *line) forward(client net.Conn) {
-	defer client.Close()
-	server, err := l.InProcessConn()
-	if err != nil {
-		return
-	}
-	go func() {
-		defer server.Close()
-		_, _ = io.Copy(server, client)
-	}()
-	_, _ = io.Copy(client, server)
 }

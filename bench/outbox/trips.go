@@ -23,7 +23,7 @@ func measureTrips(ctx context.Context, g *ground) ([]figure.Row, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer w.close()
+	defer w.Close()
 	var rows []figure.Row
 	for _, d := range []struct {
 		name  string

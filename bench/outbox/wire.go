@@ -1,21 +1,22 @@
 package main
 
 import (
-	"bufio"
+	"bytes"
+	"context"
 	"encoding/binary"
 	"io"
 	"net"
 	"net/url"
 	"sync/atomic"
+
+	"github.com/holdfast-mq/holdfast/internal/netfault"
 )
 
-// wire stands before the database and counts how often it says that it is ready for the next request: once for each
-// round trip.
+// wire is a proxy that counts PostgreSQL's ReadyForQuery messages: one for each round trip.
 type wire struct {
-	url      string
-	server   string
-	listener net.Listener
-	ready    atomic.Int64
+	*netfault.Proxy
+	url   string
+	ready atomic.Int64
 }
 
 func openWire(server string) (*wire, error) {
@@ -23,55 +24,42 @@ func openWire(server string) (*wire, error) {
 	if err != nil {
 		return nil, err
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	w, dial := &wire{}, netfault.TCP(u.Host)
+	w.Proxy, err = netfault.Start(func(ctx context.Context) (net.Conn, error) {
+		conn, err := dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return &countingConn{Conn: conn, ready: &w.ready}, nil
+	})
 	if err != nil {
 		return nil, err
 	}
-	w := &wire{server: u.Host, listener: l}
-	u.Host, u.RawQuery = l.Addr().String(), "sslmode=disable"
+	u.Host, u.RawQuery = w.Addr(), "sslmode=disable"
 	w.url = u.String()
-	go w.accept()
 	return w, nil
 }
 
-func (w *wire) close() { _ = w.listener.Close() }
-
-func (w *wire) accept() {
-	for {
-		client, err := w.listener.Accept()
-		if err != nil {
-			return
-		}
-		go w.forward(client)
-	}
+// countingConn reads whole messages from the server, and counts each before the client can see it.
+type countingConn struct {
+	net.Conn
+	ready   *atomic.Int64
+	message bytes.Buffer // the unread part
 }
 
-func (w *wire) forward(client net.Conn) {
-	defer client.Close()
-	server, err := net.Dial("tcp", w.server)
-	if err != nil {
-		return
-	}
-	defer server.Close()
-	go func() {
-		_, _ = io.Copy(server, client)
-		_ = server.Close()
-	}()
-	answers := bufio.NewReader(server)
-	for {
+func (c *countingConn) Read(b []byte) (int, error) {
+	if c.message.Len() == 0 {
 		var head [5]byte // a type, and a length that counts itself
-		if _, err := io.ReadFull(answers, head[:]); err != nil {
-			return
+		if _, err := io.ReadFull(c.Conn, head[:]); err != nil {
+			return 0, err
 		}
-		body := make([]byte, binary.BigEndian.Uint32(head[1:])-4)
-		if _, err := io.ReadFull(answers, body); err != nil {
-			return
+		c.message.Write(head[:])
+		if _, err := io.CopyN(&c.message, c.Conn, int64(binary.BigEndian.Uint32(head[1:]))-4); err != nil {
+			return 0, err
 		}
 		if head[0] == 'Z' {
-			w.ready.Add(1)
-		}
-		if _, err := client.Write(append(head[:], body...)); err != nil {
-			return
+			c.ready.Add(1)
 		}
 	}
+	return c.message.Read(b)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/netfault"
 )
 
 // fault is one way to break things. Without cause, it affects other users of the broker, and
@@ -142,7 +143,7 @@ func (r *run) deploy(context.Context, *rand.Rand) error {
 
 func (r *run) cut(_ context.Context, dice *rand.Rand) error {
 	for _, c := range r.victims(dice) {
-		c.proxy.cut()
+		c.proxy.Reset()
 	}
 	return nil
 }
@@ -150,16 +151,16 @@ func (r *run) cut(_ context.Context, dice *rand.Rand) error {
 // silence is sometimes too short to be noticed, and sometimes ends the sessions.
 func (r *run) silence(ctx context.Context, dice *rand.Rand) error {
 	for _, c := range r.victims(dice) {
-		c.proxy.set(silent)
-		defer c.proxy.set(calm)
+		c.proxy.Freeze(true)
+		defer c.proxy.Freeze(false)
 	}
 	return pause(ctx, between(dice, time.Second, 8*time.Second))
 }
 
 func (r *run) drop(ctx context.Context, dice *rand.Rand) error {
 	for _, c := range r.victims(dice) {
-		c.proxy.set([]weather{losingRequests, losingAnswers}[dice.IntN(2)])
-		defer c.proxy.cut()
+		c.proxy.Drop([]netfault.Direction{netfault.ToServer, netfault.ToClient}[dice.IntN(2)], true)
+		defer c.proxy.Reset()
 	}
 	return pause(ctx, between(dice, 100*time.Millisecond, time.Second))
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/netfault"
 )
 
 const (
@@ -66,7 +68,7 @@ type place struct {
 
 type consumer struct {
 	*child
-	proxy *proxy
+	proxy *netfault.Proxy // its own, so that a network fault hits nobody else
 }
 
 // Run makes one run. When signal ends, no further fault begins, but the run still counts its
@@ -176,16 +178,16 @@ func (r *run) remove(ctx context.Context, refused bool) error {
 
 func (r *run) startChildren(ctx context.Context) error {
 	for _, name := range []string{"consumer 1", "consumer 2"} {
-		p, err := startProxy(func() []string { return r.site().servers() })
+		p, err := netfault.Start(r.dialBroker)
 		if err != nil {
 			return err
 		}
 		r.atEnd(func() error {
-			p.close()
+			p.Close()
 			return nil
 		})
 		c := &child{name: name, fail: r.fail, hear: func(line []byte) { r.ledger.hear(name, line) }, command: func() *exec.Cmd {
-			return r.command([]string{order{r.place.Load().url, r.report.Name, p.listener.Addr().String()}.variable()}, "consumer")
+			return r.command([]string{order{r.place.Load().url, r.report.Name, p.Addr()}.variable()}, "consumer")
 		}}
 		r.keep(c.start())
 		r.consumers = append(r.consumers, consumer{c, p})
@@ -200,6 +202,17 @@ func (r *run) startChildren(ctx context.Context) error {
 		})
 	}
 	return nil
+}
+
+// dialBroker connects to the first server that answers. There is always at least one address.
+func (r *run) dialBroker(ctx context.Context) (conn net.Conn, err error) {
+	dialer := net.Dialer{Timeout: 5 * time.Second}
+	for _, address := range r.site().servers() {
+		if conn, err = dialer.DialContext(ctx, "tcp", address); err == nil {
+			break
+		}
+	}
+	return conn, err
 }
 
 // storm causes one fault after the other, in rounds: each round has every fault once. A signal

@@ -31,7 +31,7 @@ func measureCore(ctx context.Context, o options) ([]figure.Row, error) {
 		bounds[i] = result{allocs: coreBound}
 	}
 	name := fmt.Sprintf("allocations for a successful message / the limit of %d", coreBound)
-	return []figure.Row{compare(name, "allocs/msg", results, bounds, result.byAllocs).Most(1)}, nil
+	return []figure.Row{figure.CompareBy(name, "allocs/msg", results, bounds, result.byAllocs).Most(1)}, nil
 }
 
 func runCore(ctx context.Context, clock *clock) error {

@@ -79,5 +79,5 @@ func compareStarts(ctx context.Context, ours, idle string) (figure.Row, error) {
 			times[i] = append(times[i], result{wall: float64(time.Since(began).Microseconds()) / 1000})
 		}
 	}
-	return compare("start of holdfast version / a program that does nothing", "ms", times[0], times[1], result.byWall), nil
+	return figure.CompareBy("start of holdfast version / a program that does nothing", "ms", times[0], times[1], result.byWall), nil
 }

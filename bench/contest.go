@@ -60,21 +60,19 @@ func copyContest(name string, messages int, end func() error, copies string, to 
 	}
 }
 
-// run lets all contestants take turns, and begins each round with another one,
-// so that what one leaves behind in the broker meets each of the others.
+// run measures Holdfast and each peer, and compares them.
 func (c contest) run(ctx context.Context, g ground, label string, rounds int) ([]figure.Row, error) {
 	all := append([]contestant{c.ours}, c.peers...)
-	results := make([][]result, len(all))
-	for round := range rounds {
-		for i := range all {
-			k := (round + i) % len(all)
-			r, err := measure(ctx, g, c, all[k])
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", all[k].name, err)
-			}
-			say("  round %d: %-40s %8.0f msg/s %6.1f us cpu %6.1f allocs", round+1, all[k].name, r.rate, r.cpu, r.allocs)
-			results[k] = append(results[k], r)
+	results, err := figure.Rounds(rounds, all, func(round int, p contestant) (result, error) {
+		r, err := measure(ctx, g, c, p)
+		if err != nil {
+			return r, fmt.Errorf("%s: %w", p.name, err)
 		}
+		say("  round %d: %-40s %8.0f msg/s %6.1f us cpu %6.1f allocs", round, p.name, r.rate, r.cpu, r.allocs)
+		return r, nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return c.rows(label, results), nil
 }
@@ -84,18 +82,14 @@ func (c contest) rows(label string, results [][]result) []figure.Row {
 	for i, peer := range c.peers {
 		mine, theirs := results[0], results[i+1]
 		title := fmt.Sprintf("%s: %s / %s", label, paths[c.name], peer.name)
-		rows = append(rows, compare(title, "msg/s", mine, theirs, result.byRate).Least(c.targets[i]))
+		rows = append(rows, figure.CompareBy(title, "msg/s", mine, theirs, result.byRate).Least(c.targets[i]))
 		if c.usage {
 			rows = append(rows,
-				compare(title+", client CPU", "us/msg", mine, theirs, result.byCPU),
-				compare(title+", allocations", "allocs/msg", mine, theirs, result.byAllocs))
+				figure.CompareBy(title+", client CPU", "us/msg", mine, theirs, result.byCPU),
+				figure.CompareBy(title+", allocations", "allocs/msg", mine, theirs, result.byAllocs))
 		}
 	}
 	return rows
-}
-
-func compare(name, unit string, ours, peer []result, by func(result) float64) figure.Row {
-	return figure.Compare(name, unit, figure.Values(ours, by), figure.Values(peer, by))
 }
 
 func (r result) byRate() float64   { return r.rate }

@@ -97,7 +97,7 @@ func (s server) examined(ctx context.Context, vhost string, o options) ([]figure
 	}
 	name := fmt.Sprintf("%s, %d queues with messages: ", s.label, o.queues/busyShare)
 	return []figure.Row{
-		compare(name+"all checks / fetching the lists once", "ms", ours, plain, result.byWall).Most(3),
+		figure.CompareBy(name+"all checks / fetching the lists once", "ms", ours, plain, result.byWall).Most(3),
 		figure.Once(name+"memory / the limit of 200 MiB", "MiB", most, 200).Most(1),
 		figure.Once(name+"calls / at an empty broker", "calls", calls, callsAtLeast),
 	}, nil

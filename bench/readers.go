@@ -41,8 +41,8 @@ func measureReaders(ctx context.Context, o options) ([]figure.Row, error) {
 		}
 		name := d.label + " reader: %s / without the count"
 		rows = append(rows,
-			compare(fmt.Sprintf(name, "allocations"), "allocs/msg", counted, plain, result.byAllocs).Most(1),
-			compare(fmt.Sprintf(name, "time"), "us/msg", counted, plain, result.byRead))
+			figure.CompareBy(fmt.Sprintf(name, "allocations"), "allocs/msg", counted, plain, result.byAllocs).Most(1),
+			figure.CompareBy(fmt.Sprintf(name, "time"), "us/msg", counted, plain, result.byRead))
 	}
 	return rows, nil
 }

@@ -1,4 +1,4 @@
-// Package figure has the row in which every benchmark reports a ratio, and the table that shows such rows.
+// Package figure runs the rounds of a benchmark, and reports its ratios as the rows of a table.
 package figure
 
 import "slices"

@@ -55,18 +55,20 @@ type work func(p *producer, ctx context.Context, tx pgx.Tx) error
 // measureCost compares transactions of addClients at once with and without a message.
 func measureCost(ctx context.Context, g *ground) ([]figure.Row, error) {
 	say("outbox.Add, %d rounds of %d transactions", g.rounds, addClients*addEach)
-	works := []work{(*producer).alone, (*producer).added, (*producer).batched}
-	rates := make([][]float64, len(works))
-	for round := range g.rounds {
-		for i := range works {
-			n := (round + i) % len(works)
-			rate, err := produce(ctx, g, works[n])
-			if err != nil {
-				return nil, err
-			}
-			say("  round %d: %-19s %8.0f tx/s", round+1, []string{"without a message", "with outbox.Add", "both in one batch"}[n], rate)
-			rates[n] = append(rates[n], rate)
+	type namedWork struct {
+		name string
+		do   work
+	}
+	works := []namedWork{{"without a message", (*producer).alone}, {"with outbox.Add", (*producer).added}, {"both in one batch", (*producer).batched}}
+	rates, err := figure.Rounds(g.rounds, works, func(round int, w namedWork) (float64, error) {
+		rate, err := produce(ctx, g, w.do)
+		if err == nil {
+			say("  round %d: %-19s %8.0f tx/s", round, w.name, rate)
 		}
+		return rate, err
+	})
+	if err != nil {
+		return nil, err
 	}
 	title := fmt.Sprintf("%d clients: a row and outbox.Add", addClients)
 	return []figure.Row{

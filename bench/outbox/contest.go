@@ -52,26 +52,26 @@ func names(all []contestant) []string {
 	return n
 }
 
-// measureRelays lets all contestants take turns, and begins each round with another one.
+// measureRelays reports the completed rounds even after an error.
 func measureRelays(ctx context.Context, g *ground) ([]figure.Row, error) {
 	all := contestants()
 	if len(g.only) > 0 {
 		all = slices.DeleteFunc(all, func(c contestant) bool { return c.name != base && !slices.Contains(g.only, c.name) })
 	}
 	say("%s: relay, %d rounds of %d rows", g.broker, g.rounds, g.rows)
-	results := map[string][]result{}
-	for round := range g.rounds {
-		for i := range all {
-			c := all[(round+i)%len(all)]
-			r, err := measure(ctx, g, c)
-			if err != nil {
-				return report(g, results), fmt.Errorf("%s: %w", c.name, err)
-			}
-			say("  round %d: %-10s %8.0f rows/s %6.1f us cpu", round+1, c.name, r.rate, r.cpu)
-			results[c.name] = append(results[c.name], r)
+	results, err := figure.Rounds(g.rounds, all, func(round int, c contestant) (result, error) {
+		r, err := measure(ctx, g, c)
+		if err != nil {
+			return r, fmt.Errorf("%s: %w", c.name, err)
 		}
+		say("  round %d: %-10s %8.0f rows/s %6.1f us cpu", round, c.name, r.rate, r.cpu)
+		return r, nil
+	})
+	byName := map[string][]result{}
+	for i, c := range all {
+		byName[c.name] = results[i]
 	}
-	return report(g, results), nil
+	return report(g, byName), err
 }
 
 func measure(ctx context.Context, g *ground, c contestant) (result, error) {
@@ -114,9 +114,8 @@ func report(g *ground, results map[string][]result) (rows []figure.Row) {
 	rate := func(r result) float64 { return r.rate }
 	cpu := func(r result) float64 { return r.cpu }
 	line := func(title, unit, ours, peer string, by func(result) float64, least float64) {
-		a, b := results[ours], results[peer]
-		if n := min(len(a), len(b)); n > 0 { // after a failure not all have made the same rounds
-			rows = append(rows, figure.Compare("relay"+title, unit, figure.Values(a[:n], by), figure.Values(b[:n], by)).Least(least))
+		if a, b := results[ours], results[peer]; len(a) > 0 && len(b) > 0 {
+			rows = append(rows, figure.CompareBy("relay"+title, unit, a, b, by).Least(least))
 		}
 	}
 	line(" / Watermill's SQL forwarder", "rows/s", base, "watermill", rate, 5)

@@ -38,14 +38,14 @@ type Config struct {
 	// Replicas is that of the source stream on JetStream.
 	Replicas int
 
-	// Patience is how long nothing may happen before a missing message counts as lost.
+	// Patience is the idle timeout after which a missing message counts as lost.
 	Patience time.Duration
 
 	// Program is the holdfast binary. Its commands "chaos consumer", "chaos broker" and "chaos serve"
 	// run [Consume], [Embed] and serve, until their stdin ends.
 	Program string
 
-	// Environ is what these children inherit. It must not name a broker, a store or a configuration.
+	// Environ is the environment of these children. It must not name a broker, a store or a configuration.
 	Environ []string
 
 	// Say reports progress to a person.

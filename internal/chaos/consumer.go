@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// orderVariable has the order of a child. Other users of the machine could see an argument.
-	orderVariable = "HOLDFAST_CHAOS_ORDER"
+	// childConfigEnv holds a child's configuration. Other users of the machine could see an argument.
+	childConfigEnv = "HOLDFAST_CHAOS_ORDER"
 
 	// crashCode is the exit code of a consumer that has met a killer.
 	crashCode = 70
 
-	// work is how long a call takes. It bounds the load on the broker: 200 calls in a second.
-	work        = 40 * time.Millisecond
+	// handlerTime is how long a call takes. It bounds the load on the broker: 200 calls in a second.
+	handlerTime = 40 * time.Millisecond
 	concurrency = 4
 	prefetch    = 20
 )
@@ -35,20 +35,20 @@ var policy = holdfast.Policy{
 	Crashes: 5,
 }
 
-// order tells a consumer where to work.
-type order struct {
+// childConfig tells a consumer where to work.
+type childConfig struct {
 	URL   string
 	Name  string
 	Proxy string
 }
 
-func (o order) variable() string {
+func (o childConfig) envEntry() string {
 	text, _ := json.Marshal(o) // strings cannot fail
-	return orderVariable + "=" + string(text)
+	return childConfigEnv + "=" + string(text)
 }
 
-func readOrder(getenv func(string) string) (o order, err error) {
-	if json.Unmarshal([]byte(getenv(orderVariable)), &o) != nil {
+func readChildConfig(getenv func(string) string) (o childConfig, err error) {
+	if json.Unmarshal([]byte(getenv(childConfigEnv)), &o) != nil {
 		return o, fmt.Errorf("%w: only holdfast chaos starts this command", broker.ErrConfig)
 	}
 	return o, nil
@@ -56,11 +56,11 @@ func readOrder(getenv func(string) string) (o order, err error) {
 
 // Consume is a consumer of a run, until ctx ends. It reports to out, which must not buffer.
 func Consume(ctx context.Context, getenv func(string) string, out io.Writer) error {
-	o, err := readOrder(getenv)
+	o, err := readChildConfig(getenv)
 	if err != nil {
 		return err
 	}
-	s, err := siteAt(o.URL, o.Name)
+	s, err := newSandbox(o.URL, o.Name)
 	if err != nil {
 		return err
 	}
@@ -86,14 +86,14 @@ type handler struct {
 }
 
 func (h *handler) handle(_ context.Context, m *holdfast.Message) error {
-	var b body
+	var b messageBody
 	if err := json.Unmarshal(m.Body, &b); err != nil {
 		return holdfast.Malformed(err)
 	}
-	time.Sleep(work)
+	time.Sleep(handlerTime)
 	verdict := b.Kind.verdict(m)
 	h.mu.Lock()
-	err := h.out.Encode(call{ID: b.ID, Done: verdict == nil, Marked: m.Redelivered})
+	err := h.out.Encode(handlerCall{ID: b.ID, Done: verdict == nil, Marked: m.Redelivered})
 	h.mu.Unlock()
 	switch {
 	case err != nil, b.Kind == killer:
@@ -105,7 +105,7 @@ func (h *handler) handle(_ context.Context, m *holdfast.Message) error {
 }
 
 // verdict needs no memory: all counts come with the message.
-func (k kind) verdict(m *holdfast.Message) error {
+func (k messageKind) verdict(m *holdfast.Message) error {
 	failure := errors.New("a " + string(k) + " message fails on purpose")
 	switch {
 	case k == held && m.Lap == 0:

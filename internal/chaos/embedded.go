@@ -15,7 +15,7 @@ import (
 // Embed is the embedded broker of a run, until ctx ends. It works in the current folder, and
 // writes its URL to out, with the token.
 func Embed(ctx context.Context, getenv func(string) string, out io.Writer) error {
-	o, err := readOrder(getenv)
+	o, err := readChildConfig(getenv)
 	if err != nil {
 		return err
 	}
@@ -23,7 +23,7 @@ func Embed(ctx context.Context, getenv func(string) string, out io.Writer) error
 	if err != nil {
 		return err
 	}
-	options.Listen, options.Wait = "127.0.0.1:0", recoveryTime
+	options.Listen, options.Wait = "127.0.0.1:0", recoveryTimeout
 	server, err := embedded.Start("broker", options)
 	if err != nil {
 		return err
@@ -34,38 +34,38 @@ func Embed(ctx context.Context, getenv func(string) string, out io.Writer) error
 	return server.Close()
 }
 
-// embed starts a broker for the run alone, in a new folder inside the user's. So it has their disk
+// startEmbedded starts a broker for the run alone, in a new folder inside the user's. So it has their disk
 // and their options, and it may be killed.
-func (r *run) embed(ctx context.Context) error {
+func (r *run) startEmbedded(ctx context.Context) error {
 	parent, _, err := app.ParseEmbedded(r.URL)
 	if err != nil {
 		return fmt.Errorf("%w: %w", broker.ErrConfig, err)
 	}
 	if os.Mkdir(parent, 0o700) == nil {
-		r.atEnd(func() error {
+		r.onCleanup(func() error {
 			_ = os.Remove(parent) // unless somebody else uses it by now
 			return nil
 		})
 	}
-	dir, err := r.folder(parent)
+	dir, err := r.tempDir(parent)
 	if err != nil {
 		return err
 	}
-	r.logins = make(chan string, 1)
-	r.server = (&child{name: "the embedded broker", fail: r.fail, hear: func(line []byte) { r.logins <- string(line) }, command: func() *exec.Cmd {
-		cmd := r.command([]string{order{URL: r.URL}.variable()}, "broker")
+	r.embeddedURLs = make(chan string, 1)
+	r.embeddedBroker = (&supervisor{name: "the embedded broker", fail: r.fail, onLine: func(line []byte) { r.embeddedURLs <- string(line) }, command: func() *exec.Cmd {
+		cmd := r.command([]string{childConfig{URL: r.URL}.envEntry()}, "broker")
 		cmd.Dir = dir
 		return cmd
 	}}).start()
-	r.keep(r.server)
-	return r.findEmbedded(ctx)
+	r.killOnCleanup(r.embeddedBroker)
+	return r.awaitEmbedded(ctx)
 }
 
-// findEmbedded waits for the broker that has just been started. Its port and its token are new.
-func (r *run) findEmbedded(ctx context.Context) error {
+// awaitEmbedded waits for the broker that has just been started. Its port and its token are new.
+func (r *run) awaitEmbedded(ctx context.Context) error {
 	select {
-	case url := <-r.logins:
-		return r.locate(url)
+	case url := <-r.embeddedURLs:
+		return r.setEndpoint(url)
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -73,15 +73,15 @@ func (r *run) findEmbedded(ctx context.Context) error {
 
 // restartEmbedded also restarts the broker's clients, as docs/serve.md asks for.
 func (r *run) restartEmbedded(ctx context.Context, gracefully bool) error {
-	r.server.end(gracefully, true)
-	if err := r.findEmbedded(ctx); err != nil {
+	r.embeddedBroker.terminate(gracefully, true)
+	if err := r.awaitEmbedded(ctx); err != nil {
 		return err
 	}
 	for _, c := range r.consumers {
 		c.stopAndStart()
 	}
-	if r.keeper != nil {
-		r.keeper.stopAndStart()
+	if r.storeServer != nil {
+		r.storeServer.stopAndStart()
 	}
 	return nil
 }

@@ -10,40 +10,40 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// kind says what the handler does with a message.
-type kind string
+// messageKind says what the handler does with a message.
+type messageKind string
 
 const (
-	good    kind = "good"
-	flaky   kind = "flaky"   // fails twice
-	held    kind = "held"    // is held once
-	bad     kind = "bad"     // fails until it is replayed
-	hanging kind = "hanging" // its first attempt outlasts the timeout
-	killer  kind = "killer"  // ends the process
+	good    messageKind = "good"
+	flaky   messageKind = "flaky"   // fails twice
+	held    messageKind = "held"    // is held once
+	bad     messageKind = "bad"     // fails until it is replayed
+	hanging messageKind = "hanging" // its first attempt outlasts the timeout
+	killer  messageKind = "killer"  // ends the process
 )
 
-// deserves is the only reason for which a message may be parked. It is empty for the innocent.
-func (k kind) deserves() broker.Reason {
-	return map[kind]broker.Reason{bad: broker.ReasonExhausted, killer: broker.ReasonCrashLoop}[k]
+// expectedReason is the only reason for which a message may be parked. It is empty for the innocent.
+func (k messageKind) expectedReason() broker.Reason {
+	return map[messageKind]broker.Reason{bad: broker.ReasonExhausted, killer: broker.ReasonCrashLoop}[k]
 }
 
-// body is that of a message. Ids count from 1.
-type body struct {
-	ID      int    `json:"id"`
-	Kind    kind   `json:"kind"`
-	Padding string `json:"padding,omitempty"`
+// messageBody is the JSON payload. Ids count from 1.
+type messageBody struct {
+	ID      int         `json:"id"`
+	Kind    messageKind `json:"kind"`
+	Padding string      `json:"padding,omitempty"`
 }
 
-// call is what a consumer reports, as one line, before its handler returns.
-type call struct {
+// handlerCall is the line that a consumer prints before its handler returns.
+type handlerCall struct {
 	ID     int  `json:"id"`
 	Done   bool `json:"done"`
 	Marked bool `json:"marked"` // as a redelivery
 }
 
-// entry is what is known of one message.
-type entry struct {
-	kind      kind
+// ledgerEntry records the history of one message.
+type ledgerEntry struct {
+	kind      messageKind
 	confirmed bool
 	calls     int
 	done      int
@@ -55,7 +55,7 @@ type entry struct {
 	forgotten bool
 }
 
-func (e *entry) String() string {
+func (e *ledgerEntry) String() string {
 	return fmt.Sprintf("%d calls, %d without a mark, %d done, parked as %q", e.calls, e.unmarked, e.done, e.parked)
 }
 
@@ -63,26 +63,26 @@ func (e *entry) String() string {
 type ledger struct {
 	replays bool // a bad message must be done in the end, by a plan
 
-	mu      sync.Mutex
-	entries []entry        // by id - 1
-	newest  map[string]int // the highest id that each consumer has reported
-	heard   time.Time      // of the last call
-	round   int            // how many faults have begun
-	forgets []int          // the rounds in which the broker may have forgotten deliveries
+	mu              sync.Mutex
+	entries         []ledgerEntry  // by id - 1
+	newest          map[string]int // the highest id that each consumer has reported
+	lastCall        time.Time      // of the last call
+	round           int            // how many faults have begun
+	forgetfulRounds []int          // the rounds in which the broker may have forgotten deliveries
 }
 
 func newLedger(replays bool) *ledger { return &ledger{replays: replays, newest: map[string]int{}} }
 
 // add enters a message before it is sent, and returns its id.
-func (l *ledger) add(k kind) int {
+func (l *ledger) add(k messageKind) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.entries = append(l.entries, entry{kind: k})
+	l.entries = append(l.entries, ledgerEntry{kind: k})
 	return len(l.entries)
 }
 
-// change ignores an id that was never sent: the message that it stands for will be missed.
-func (l *ledger) change(id int, do func(*entry)) {
+// update ignores an id that was never sent: the message that it stands for will be missed.
+func (l *ledger) update(id int, do func(*ledgerEntry)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if id >= 1 && id <= len(l.entries) {
@@ -90,15 +90,15 @@ func (l *ledger) change(id int, do func(*entry)) {
 	}
 }
 
-func (l *ledger) confirm(id int) { l.change(id, func(e *entry) { e.confirmed = true }) }
+func (l *ledger) confirm(id int) { l.update(id, func(e *ledgerEntry) { e.confirmed = true }) }
 
-// hear takes a line from a consumer. The order of two consumers' lines means nothing, so the rule
+// recordCall takes a line from a consumer. The order of two consumers' lines means nothing, so the rule
 // is that only one call of a message may be unmarked, whichever it is.
-func (l *ledger) hear(consumer string, line []byte) {
-	var c call
+func (l *ledger) recordCall(consumer string, line []byte) {
+	var c handlerCall
 	_ = json.Unmarshal(line, &c) // a line that a kill has cut off has the id 0, and its message was not acknowledged
-	l.change(c.ID, func(e *entry) {
-		l.newest[consumer], l.heard = max(l.newest[consumer], c.ID), time.Now()
+	l.update(c.ID, func(e *ledgerEntry) {
+		l.newest[consumer], l.lastCall = max(l.newest[consumer], c.ID), time.Now()
 		e.calls++
 		if c.Done {
 			e.done++
@@ -117,21 +117,21 @@ func (l *ledger) hear(consumer string, line []byte) {
 
 // forgotSince reports whether the broker was killed during that round, or to begin the next.
 func (l *ledger) forgotSince(round int) bool {
-	return slices.Contains(l.forgets, round) || slices.Contains(l.forgets, round+1)
+	return slices.Contains(l.forgetfulRounds, round) || slices.Contains(l.forgetfulRounds, round+1)
 }
 
-// begin notes that a fault begins.
-func (l *ledger) begin(forgets bool) {
+// beginFault notes that a fault begins.
+func (l *ledger) beginFault(forgets bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.round++; forgets {
-		l.forgets = append(l.forgets, l.round)
+		l.forgetfulRounds = append(l.forgetfulRounds, l.round)
 	}
 }
 
-// park enters a copy that was found in the parked queue or in the failure store.
-func (l *ledger) park(m *broker.Stored) {
-	var b body
+// recordParked enters a copy that was found in the parked queue or in the failure store.
+func (l *ledger) recordParked(m *broker.Stored) {
+	var b messageBody
 	_ = json.Unmarshal(m.Message.Body, &b) // a damaged copy has the id 0
 	reason := broker.Reason("no capture")
 	if m.Capture != nil {
@@ -141,7 +141,7 @@ func (l *ledger) park(m *broker.Stored) {
 	if reason == broker.ReasonExhausted && m.Capture.Attempt <= len(policy.Ladder) {
 		reason = broker.Reason(fmt.Sprintf("exhausted at attempt %d", m.Capture.Attempt))
 	}
-	l.change(b.ID, func(e *entry) {
+	l.update(b.ID, func(e *ledgerEntry) {
 		e.copies++
 		if !slices.Contains(e.parked, reason) {
 			e.parked = append(e.parked, reason)
@@ -156,22 +156,22 @@ func (l *ledger) sent() int {
 	return len(l.entries)
 }
 
-// reached is the highest id that a consumer has reported.
-func (l *ledger) reached(consumer string) int {
+// highestID is the highest id that a consumer has reported.
+func (l *ledger) highestID(consumer string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.newest[consumer]
 }
 
-func (l *ledger) lastHeard() time.Time {
+func (l *ledger) lastCallTime() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.heard
+	return l.lastCall
 }
 
-// ended reports whether a message is done or parked.
-func (l *ledger) ended(id int) (is bool) {
-	l.change(id, func(e *entry) { is = e.done > 0 || len(e.parked) > 0 })
+// isSettled reports whether a message is done or parked.
+func (l *ledger) isSettled(id int) (is bool) {
+	l.update(id, func(e *ledgerEntry) { is = e.done > 0 || len(e.parked) > 0 })
 	return is
 }
 
@@ -181,7 +181,7 @@ func (l *ledger) account() *Account {
 	a := &Account{Sent: len(l.entries)}
 	for i := range l.entries {
 		e := &l.entries[i]
-		l.judge(a, i+1, e)
+		l.classify(a, i+1, e)
 		if e.unmarked > 1 {
 			a.Unmarked.add(i+1, e)
 		}
@@ -198,11 +198,11 @@ func (l *ledger) account() *Account {
 	return a
 }
 
-// judge counts the fate of one message.
-func (l *ledger) judge(a *Account, id int, e *entry) {
-	wantsDone := e.kind.deserves() == "" || e.kind == bad && l.replays
+// classify adds the outcome of one message to a.
+func (l *ledger) classify(a *Account, id int, e *ledgerEntry) {
+	wantsDone := e.kind.expectedReason() == "" || e.kind == bad && l.replays
 	switch {
-	case slices.ContainsFunc(e.parked, func(r broker.Reason) bool { return r != e.kind.deserves() }), e.done > 0 && !wantsDone:
+	case slices.ContainsFunc(e.parked, func(r broker.Reason) bool { return r != e.kind.expectedReason() }), e.done > 0 && !wantsDone:
 		a.WrongFate.add(id, e)
 	case e.done > 0:
 		a.Done++

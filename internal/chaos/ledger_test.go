@@ -8,12 +8,12 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// TestLedger tells the story of one message. A word with a capital is a marked call.
+// TestLedger replays the events of one message. A word with a capital is a marked call.
 func TestLedger(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		kind        kind
-		story, want string
+		kind         messageKind
+		events, want string
 	}{
 		{good, "confirmed done", "done"},
 		{good, "done", "done"},
@@ -41,19 +41,19 @@ func TestLedger(t *testing.T) {
 		{good, "done fault kill done", "done repeated unmarked"},
 		{good, "kill fault done done", "done repeated unmarked"},
 	} {
-		l := newLedger(strings.HasPrefix(c.story, "serve"))
+		l := newLedger(strings.HasPrefix(c.events, "serve"))
 		id := l.add(c.kind)
 		park := func(reason broker.Reason, attempt int) {
-			l.park(&broker.Stored{Message: &broker.Message{Body: fmt.Appendf(nil, `{"id":%d}`, id)}, Capture: &broker.Capture{Reason: reason, Attempt: attempt}})
+			l.recordParked(&broker.Stored{Message: &broker.Message{Body: fmt.Appendf(nil, `{"id":%d}`, id)}, Capture: &broker.Capture{Reason: reason, Attempt: attempt}})
 		}
-		for word := range strings.FieldsSeq(strings.TrimPrefix(c.story, "serve")) {
+		for word := range strings.FieldsSeq(strings.TrimPrefix(c.events, "serve")) {
 			switch lower := strings.ToLower(word); lower {
 			case "confirmed":
 				l.confirm(id)
 			case "kill", "fault":
-				l.begin(word == "kill")
+				l.beginFault(word == "kill")
 			case "done", "fails":
-				l.hear("one", fmt.Appendf(nil, `{"id":%d,"done":%t,"marked":%t}`, id, lower == "done", lower != word))
+				l.recordCall("one", fmt.Appendf(nil, `{"id":%d,"done":%t,"marked":%t}`, id, lower == "done", lower != word))
 			case "early":
 				park(broker.ReasonExhausted, 4)
 			default:
@@ -66,11 +66,11 @@ func TestLedger(t *testing.T) {
 			"lost": a.Lost.Count, "wrong": a.WrongFate.Count, "unmarked": a.Unmarked.Count, "twice": a.ParkedTwice,
 		} {
 			if n != strings.Count(c.want, word) {
-				t.Errorf("a %s message, %q: %s is %d, want %q", c.kind, c.story, word, n, c.want)
+				t.Errorf("a %s message, %q: %s is %d, want %q", c.kind, c.events, word, n, c.want)
 			}
 		}
 		if fails := c.want == "lost" || strings.HasPrefix(c.want, "wrong") || strings.HasSuffix(c.want, "unmarked"); fails != (len(a.problems()) > 0) {
-			t.Errorf("a %s message, %q: the problems are %q", c.kind, c.story, a.problems())
+			t.Errorf("a %s message, %q: the problems are %q", c.kind, c.events, a.problems())
 		}
 	}
 }

@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// backlog is how far the producer is ahead of the consumers: enough to keep their hands full.
+	// backlog is how far the producer runs ahead: enough to fill the consumers' prefetch.
 	backlog = 3 * prefetch
 
-	// trickle is how often it sends a message all the same, since the backlog may have been lost.
-	trickle = 200 * time.Millisecond
+	// maxSendInterval keeps messages coming even with a full backlog, since that may have been lost.
+	maxSendInterval = 200 * time.Millisecond
 )
 
 // kindOf makes one in twenty messages bad, one flaky and one held.
-func kindOf(seed uint64, n int) kind {
+func kindOf(seed uint64, n int) messageKind {
 	if i := rand.New(rand.NewPCG(seed, uint64(n))).IntN(20); i < 3 {
-		return []kind{bad, flaky, held}[i]
+		return []messageKind{bad, flaky, held}[i]
 	}
 	return good
 }
@@ -32,11 +32,11 @@ func kindOf(seed uint64, n int) kind {
 // produce sends messages until ctx ends. It never sends one again, so every repetition is the
 // work of Holdfast or of the broker.
 func (r *run) produce(ctx context.Context) {
-	for ; ctx.Err() == nil; _ = pause(ctx, time.Second) {
+	for ; ctx.Err() == nil; _ = sleep(ctx, time.Second) {
 		_ = r.withOutlet(ctx, func(out broker.Outlet) error { // if it never works again, the consumers seem to stand still
 			var last time.Time
-			for out.Err() == nil && pause(ctx, 20*time.Millisecond) == nil {
-				for r.ledger.sent()-r.reached() < backlog || time.Since(last) > trickle {
+			for out.Err() == nil && sleep(ctx, 20*time.Millisecond) == nil {
+				for r.ledger.sent()-r.highestID() < backlog || time.Since(last) > maxSendInterval {
 					r.send(out, kindOf(r.Seed, r.ledger.sent()), 0, func(error) {})
 					last = time.Now()
 				}
@@ -46,10 +46,10 @@ func (r *run) produce(ctx context.Context) {
 	}
 }
 
-// reached is the highest id that any consumer has reported.
-func (r *run) reached() (id int) {
+// highestID is the highest id that any consumer has reported.
+func (r *run) highestID() (id int) {
 	for _, c := range r.consumers {
-		id = max(id, r.ledger.reached(c.name))
+		id = max(id, r.ledger.highestID(c.name))
 	}
 	return id
 }
@@ -57,7 +57,7 @@ func (r *run) reached() (id int) {
 // withOutlet goes around the proxies, and returns when the outcome of each message is known.
 func (r *run) withOutlet(ctx context.Context, do func(broker.Outlet) error) error {
 	return r.withDriver(ctx, func(d driver) error {
-		destination, _ := r.site().entrance()
+		destination, _ := r.sandbox().publishTarget()
 		out, err := d.OpenOutlet(ctx, destination, nil)
 		if err != nil {
 			return err
@@ -70,10 +70,10 @@ func (r *run) withOutlet(ctx context.Context, do func(broker.Outlet) error) erro
 	})
 }
 
-func (r *run) send(out broker.Outlet, k kind, padding int, done func(error)) (id int) {
+func (r *run) send(out broker.Outlet, k messageKind, padding int, done func(error)) (id int) {
 	id = r.ledger.add(k)
-	text, _ := json.Marshal(body{ID: id, Kind: k, Padding: strings.Repeat("x", padding)}) // numbers and strings cannot fail
-	_, key := r.site().entrance()
+	text, _ := json.Marshal(messageBody{ID: id, Kind: k, Padding: strings.Repeat("x", padding)}) // numbers and strings cannot fail
+	_, key := r.sandbox().publishTarget()
 	out.Publish(key, &broker.Message{ID: strconv.Itoa(id), Body: text}, func(err error) {
 		if err == nil {
 			r.ledger.confirm(id)
@@ -83,8 +83,8 @@ func (r *run) send(out broker.Outlet, k kind, padding int, done func(error)) (id
 	return id
 }
 
-// follow sends one message, and waits until it is done or parked.
-func (r *run) follow(ctx context.Context, k kind, padding int) error {
+// sendAndAwait sends one message, and waits until it is done or parked.
+func (r *run) sendAndAwait(ctx context.Context, k messageKind, padding int) error {
 	var id int
 	err := r.retry(ctx, "send a "+string(k)+" message", func() error {
 		outcome := make(chan error, 1)
@@ -102,8 +102,8 @@ func (r *run) follow(ctx context.Context, k kind, padding int) error {
 		return err
 	}
 	return r.retry(ctx, "see the end of a "+string(k)+" message", func() error {
-		err := r.collect(ctx)
-		if r.ledger.ended(id) {
+		err := r.collectParked(ctx)
+		if r.ledger.isSettled(id) {
 			return nil
 		}
 		return cmp.Or(err, fmt.Errorf("message %d is neither done nor parked", id))

@@ -22,8 +22,8 @@ type Report struct {
 	Problems []string `json:"problems"`
 }
 
-// skipTheRest names the faults that had no turn. Otherwise a short run would seem to have tried all that it could.
-func (r *Report) skipTheRest() {
+// markUntriedSkipped names the faults that had no turn. Otherwise a short run would seem to have tried all that it could.
+func (r *Report) markUntriedSkipped() {
 	for _, name := range Names() {
 		if r.Faults[name].Count == 0 && r.Skipped[name] == "" {
 			r.Skipped[name] = "the run ended before its turn"
@@ -38,7 +38,7 @@ type Tally struct {
 	Recovery float64 `json:"longest_recovery_seconds"`
 }
 
-// Account has every message: Sent = Done + Parked + Unconfirmed + Lost + WrongFate.
+// Account counts all messages by outcome: Sent = Done + Parked + Unconfirmed + Lost + WrongFate.
 type Account struct {
 	Sent        int `json:"sent"`
 	Done        int `json:"done"`
@@ -64,10 +64,10 @@ type Finding struct {
 	Examples []string `json:"examples,omitempty"`
 }
 
-const mostExamples = 20
+const maxExamples = 20
 
-func (f *Finding) add(id int, e *entry) {
-	if f.Count++; f.Count <= mostExamples {
+func (f *Finding) add(id int, e *ledgerEntry) {
+	if f.Count++; f.Count <= maxExamples {
 		f.Examples = append(f.Examples, fmt.Sprintf("message %d (%s): %v", id, e.kind, e))
 	}
 }

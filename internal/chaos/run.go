@@ -19,55 +19,55 @@ import (
 )
 
 const (
-	// callTime bounds one request to the broker.
-	callTime = 30 * time.Second
+	// requestTimeout bounds one request to the broker.
+	requestTimeout = 30 * time.Second
 
-	// recoveryTime bounds each wait for the broker or the consumers. After a restart, RabbitMQ
+	// recoveryTimeout bounds each wait for the broker or the consumers. After a restart, RabbitMQ
 	// can keep retries back for three minutes.
-	recoveryTime = 5 * time.Minute
+	recoveryTimeout = 5 * time.Minute
 
-	// reminder is how often a long wait says why it lasts.
-	reminder = 30 * time.Second
+	// reminderInterval is how often a long wait says why it lasts.
+	reminderInterval = 30 * time.Second
 
-	// quiet is how long no handler may have run before the work counts as over.
-	quiet = 3 * time.Second
+	// idlePeriod is how long no handler may have run before the work counts as over.
+	idlePeriod = 3 * time.Second
 
-	// grace is how long the current fault may go on after a signal, and then the count. Without
+	// signalGrace is how long the current fault may go on after a signal, and then the count. Without
 	// a bound, people would send a second signal, which leaves the queues behind.
-	grace = 30 * time.Second
+	signalGrace = 30 * time.Second
 )
 
 var (
-	errSignal = errors.New("a signal has ended the faults early")
-	errLate   = fmt.Errorf("after a signal, the run waits only %v", grace)
+	errSignal    = errors.New("a signal has ended the faults early")
+	errGraceOver = fmt.Errorf("after a signal, the run waits only %v", signalGrace)
 )
 
-// run is one run. Its goroutines share only the ledger and the place.
+// run is the state of one call of [Run]. Its goroutines share only the ledger and the endpoint.
 type run struct {
 	Config
-	report Report
-	ledger *ledger
-	fail   context.CancelCauseFunc
-	ends   []func() error
+	report   Report
+	ledger   *ledger
+	fail     context.CancelCauseFunc
+	cleanups []func() error
 
-	place    atomic.Pointer[place]
-	declared time.Time // when the last queue was made
+	endpoint   atomic.Pointer[brokerEndpoint]
+	declaredAt time.Time // when the last queue was made
 
-	consumers    []consumer
-	stopProducer func()
-	keeper       *keeper // with Serve
-	server       *child  // with the embedded broker
-	logins       chan string
+	consumers      []consumer
+	stopProducer   func()
+	storeServer    *storeServer // with Serve
+	embeddedBroker *supervisor  // with the embedded broker
+	embeddedURLs   chan string
 }
 
-// place changes when the embedded broker restarts.
-type place struct {
-	url  string
-	site site
+// brokerEndpoint changes when the embedded broker restarts.
+type brokerEndpoint struct {
+	url     string
+	sandbox sandbox
 }
 
 type consumer struct {
-	*child
+	*supervisor
 	proxy *netfault.Proxy // its own, so that a network fault hits nobody else
 }
 
@@ -88,41 +88,41 @@ func Run(signal context.Context, cfg Config) (*Report, error) {
 	defer fail(nil)
 	r.fail = fail
 	outliveSignal := context.AfterFunc(signal, func() { fail(errSignal) }) // there is nothing to count yet
-	if err := r.begin(ctx); err != nil {
-		return nil, errors.Join(err, r.end())
+	if err := r.setUp(ctx); err != nil {
+		return nil, errors.Join(err, r.cleanUp())
 	}
 	outliveSignal()
 	defer context.AfterFunc(signal, func() {
 		r.Say("a signal has come: finishing this fault, counting the messages and cleaning up. A second signal leaves the queues behind")
 	})()
-	err := withGrace(ctx, signal, func(ctx context.Context) error { return r.storm(ctx, signal) })
+	err := withGrace(ctx, signal, func(ctx context.Context) error { return r.runFaults(ctx, signal) })
 	if !errors.Is(err, context.Cause(ctx)) { // which the audit reports
-		r.note(err)
+		r.addProblem(err)
 	}
-	r.report.skipTheRest()
-	r.note(withGrace(ctx, signal, r.audit))
-	r.note(r.end())
+	r.report.markUntriedSkipped()
+	r.addProblem(withGrace(ctx, signal, r.audit))
+	r.addProblem(r.cleanUp())
 	r.report.OK, r.report.Elapsed = len(r.report.Problems) == 0, seconds(time.Since(began))
 	return &r.report, nil
 }
 
-func (r *run) note(problem error) {
+func (r *run) addProblem(problem error) {
 	if problem != nil {
 		r.report.Problems = append(r.report.Problems, problem.Error())
 	}
 }
 
-func (r *run) begin(ctx context.Context) (err error) {
+func (r *run) setUp(ctx context.Context) (err error) {
 	if schemeOf(r.URL) == "embedded" {
-		err = r.embed(ctx)
+		err = r.startEmbedded(ctx)
 	} else {
-		err = r.locate(r.URL)
+		err = r.setEndpoint(r.URL)
 	}
 	if err == nil {
 		err = r.withDriver(ctx, func(d driver) error { return d.Login(ctx) })
 	}
 	if err == nil && r.Serve {
-		err = r.openKeeper(ctx)
+		err = r.openStoreServer(ctx)
 	}
 	if err == nil {
 		err = r.create(ctx)
@@ -138,39 +138,39 @@ func (r *run) create(ctx context.Context) error {
 	r.Say("seed %d; the names of all that this run creates begin with %s", r.Seed, r.report.Name)
 	// A request that Ctrl-C has cut off could still be carried out after the removal.
 	ctx = context.WithoutCancel(ctx)
-	err := r.site().create(ctx, r.Replicas)
-	if r.server == nil { // the embedded broker goes with its folder
+	err := r.sandbox().create(ctx, r.Replicas)
+	if r.embeddedBroker == nil { // the embedded broker goes with its folder
 		refused := errors.Is(err, broker.ErrPermission)
-		r.atEnd(func() error { return r.remove(ctx, refused) })
+		r.onCleanup(func() error { return r.remove(ctx, refused) })
 	}
 	if err != nil {
-		return fmt.Errorf("creating %s: %w", r.site().queue(), err)
+		return fmt.Errorf("creating %s: %w", r.sandbox().queue(), err)
 	}
 	return r.withDriver(ctx, func(d driver) error {
-		s, err := d.Open(ctx, broker.Subscription{Queue: r.site().queue(), Rungs: slices.Compact(slices.Clone(policy.Ladder)), Hold: policy.Hold})
+		s, err := d.Open(ctx, broker.Subscription{Queue: r.sandbox().queue(), Rungs: slices.Compact(slices.Clone(policy.Ladder)), Hold: policy.Hold})
 		if err != nil {
 			return err
 		}
-		r.report.Broker, r.declared = s.Capabilities().Broker, time.Now()
+		r.report.Broker, r.declaredAt = s.Capabilities().Broker, time.Now()
 		return s.Close(ctx)
 	})
 }
 
 // remove does not complain that it may not remove what it was not allowed to create.
 func (r *run) remove(ctx context.Context, refused bool) error {
-	box := ""
-	if r.keeper != nil {
-		box = r.keeper.box
+	receiptQueue := ""
+	if r.storeServer != nil {
+		receiptQueue = r.storeServer.receiptQueue
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {
-		err := r.site().remove(ctx, box)
+		err := r.sandbox().remove(ctx, receiptQueue)
 		forbidden := errors.Is(err, broker.ErrPermission)
 		if err == nil || forbidden && refused {
 			return nil
 		}
-		if forbidden || pause(ctx, time.Second) != nil {
+		if forbidden || sleep(ctx, time.Second) != nil {
 			return fmt.Errorf("remove by hand what is left of %s: %w", r.report.Name, err)
 		}
 	}
@@ -182,22 +182,22 @@ func (r *run) startChildren(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.atEnd(func() error {
+		r.onCleanup(func() error {
 			p.Close()
 			return nil
 		})
-		c := &child{name: name, fail: r.fail, hear: func(line []byte) { r.ledger.hear(name, line) }, command: func() *exec.Cmd {
-			return r.command([]string{order{r.place.Load().url, r.report.Name, p.Addr()}.variable()}, "consumer")
+		c := &supervisor{name: name, fail: r.fail, onLine: func(line []byte) { r.ledger.recordCall(name, line) }, command: func() *exec.Cmd {
+			return r.command([]string{childConfig{r.endpoint.Load().url, r.report.Name, p.Addr()}.envEntry()}, "consumer")
 		}}
-		r.keep(c.start())
+		r.killOnCleanup(c.start())
 		r.consumers = append(r.consumers, consumer{c, p})
 	}
-	if r.keeper != nil {
-		r.keep(r.keeper.start())
-		stop := background(ctx, r.keeper.operate)
-		r.atEnd(func() error {
+	if r.storeServer != nil {
+		r.killOnCleanup(r.storeServer.start())
+		stop := background(ctx, r.storeServer.runPlans)
+		r.onCleanup(func() error {
 			stop()
-			r.report.Plans = r.keeper.plans
+			r.report.Plans = r.storeServer.plans
 			return nil
 		})
 	}
@@ -207,7 +207,7 @@ func (r *run) startChildren(ctx context.Context) error {
 // dialBroker connects to the first server that answers. There is always at least one address.
 func (r *run) dialBroker(ctx context.Context) (conn net.Conn, err error) {
 	dialer := net.Dialer{Timeout: 5 * time.Second}
-	for _, address := range r.site().servers() {
+	for _, address := range r.sandbox().servers() {
 		if conn, err = dialer.DialContext(ctx, "tcp", address); err == nil {
 			break
 		}
@@ -215,20 +215,20 @@ func (r *run) dialBroker(ctx context.Context) (conn net.Conn, err error) {
 	return conn, err
 }
 
-// storm causes one fault after the other, in rounds: each round has every fault once. A signal
+// runFaults causes one fault after the other, in rounds: each round has every fault once. A signal
 // does not cut a fault short, because a fault that is not undone keeps messages from their end.
-func (r *run) storm(ctx, signal context.Context) error {
+func (r *run) runFaults(ctx, signal context.Context) error {
 	for _, f := range faults {
-		if why := r.whyNot(f); why != "" {
+		if why := r.skipReason(f); why != "" {
 			r.report.Skipped[f.name] = why
 		}
 	}
 	r.stopProducer = background(ctx, r.produce)
 	defer func() { r.stopProducer() }()
-	if err := r.recover(ctx); err != nil {
+	if err := r.awaitRecovery(ctx); err != nil {
 		return err
 	}
-	dice, began := rand.New(rand.NewPCG(r.Seed, 0)), time.Now()
+	rng, began := rand.New(rand.NewPCG(r.Seed, 0)), time.Now()
 	var round []fault
 	for n := 0; r.wantsMore(n, time.Since(began)); round = round[1:] {
 		if signal.Err() != nil {
@@ -236,13 +236,13 @@ func (r *run) storm(ctx, signal context.Context) error {
 		}
 		if len(round) == 0 {
 			round = slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return r.report.Skipped[f.name] != "" })
-			dice.Shuffle(len(round), func(i, j int) { round[i], round[j] = round[j], round[i] })
+			rng.Shuffle(len(round), func(i, j int) { round[i], round[j] = round[j], round[i] })
 		}
 		if len(round) == 0 {
 			return errors.New("every fault is skipped, so the run proves nothing")
 		}
 		name := round[0].name
-		if err := r.strike(ctx, round[0], dice); err != nil {
+		if err := r.runFault(ctx, round[0], rng); err != nil {
 			return fmt.Errorf("fault %d, %s: %w", n+1, name, err)
 		}
 		if r.report.Skipped[name] == "" {
@@ -258,32 +258,32 @@ func (r *run) wantsMore(n int, elapsed time.Duration) bool {
 	return n == 0 || n != r.Faults && (r.Duration == 0 || elapsed < r.Duration)
 }
 
-// strike causes one fault, and waits until the work goes on. Faults do not overlap, because
+// runFault causes one fault, and waits until the work goes on. Faults do not overlap, because
 // five lost deliveries in a row rightly park any message.
-func (r *run) strike(ctx context.Context, f fault, dice *rand.Rand) error {
-	if err := pause(ctx, between(dice, 200*time.Millisecond, time.Second)); err != nil {
+func (r *run) runFault(ctx context.Context, f fault, rng *rand.Rand) error {
+	if err := sleep(ctx, randomDuration(rng, 200*time.Millisecond, time.Second)); err != nil {
 		return err
 	}
-	err := r.cause(ctx, f, dice)
-	if impossible(err) {
+	err := r.inject(ctx, f, rng)
+	if isSkippable(err) {
 		r.report.Skipped[f.name] = err.Error()
 		return nil
 	}
 	over := time.Now()
 	if err == nil {
-		err = r.recover(ctx)
+		err = r.awaitRecovery(ctx)
 	}
 	was := r.report.Faults[f.name]
 	r.report.Faults[f.name] = Tally{Count: was.Count + 1, Recovery: max(was.Recovery, seconds(time.Since(over)))}
 	return err
 }
 
-// recover waits until every consumer has run a message that is not sent yet.
-func (r *run) recover(ctx context.Context) error {
+// awaitRecovery waits until every consumer has run a message that is not sent yet.
+func (r *run) awaitRecovery(ctx context.Context) error {
 	sent := r.ledger.sent()
 	return r.retry(ctx, "see every consumer at work", func() error {
 		for _, c := range r.consumers {
-			if r.ledger.reached(c.name) <= sent {
+			if r.ledger.highestID(c.name) <= sent {
 				return fmt.Errorf("%s has had no new message", c.name)
 			}
 		}
@@ -291,10 +291,10 @@ func (r *run) recover(ctx context.Context) error {
 	})
 }
 
-// audit counts the messages, also after a storm that has ended early.
+// audit counts the messages, even if the faults have ended early.
 func (r *run) audit(ctx context.Context) error {
-	err := r.settle(ctx)
-	if err != nil && !errors.Is(err, errLate) {
+	err := r.awaitIdle(ctx)
+	if err != nil && !errors.Is(err, errGraceOver) {
 		return err
 	}
 	r.report.Messages = r.ledger.account()
@@ -302,45 +302,45 @@ func (r *run) audit(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("messages that count as lost may still be on their way: %w", err)
 	}
-	if r.keeper != nil {
-		return r.keeper.check(ctx)
+	if r.storeServer != nil {
+		return r.storeServer.checkCounters(ctx)
 	}
 	return nil
 }
 
-// settle waits until the work is over and no message is missing, or until nothing has happened for
-// as long as its patience lasts. The producer must be stopped.
-func (r *run) settle(ctx context.Context) error {
+// awaitIdle waits until the work is over and no message is missing, or until nothing has happened for
+// [Config.Patience]. The producer must be stopped.
+func (r *run) awaitIdle(ctx context.Context) error {
 	began, sent := time.Now(), r.ledger.sent()
-	for pause(ctx, 250*time.Millisecond) == nil {
-		heard := r.ledger.lastHeard()
-		still := time.Since(heard)
-		if still < quiet {
+	for sleep(ctx, 250*time.Millisecond) == nil {
+		lastCall := r.ledger.lastCallTime()
+		idle := time.Since(lastCall)
+		if idle < idlePeriod {
 			// A replay and its retries are a few calls for each message.
-			if time.Since(began) > r.Patience+recoveryTime+time.Duration(sent)*work {
+			if time.Since(began) > r.Patience+recoveryTimeout+time.Duration(sent)*handlerTime {
 				return errors.New("the work does not end: messages go round and round")
 			}
 			continue
 		}
-		if err := r.retry(ctx, "read the parked messages", func() error { return r.collect(ctx) }); err != nil {
+		if err := r.retry(ctx, "read the parked messages", func() error { return r.collectParked(ctx) }); err != nil {
 			return err
 		}
-		if r.ledger.lastHeard().Equal(heard) && (r.ledger.account().Lost.Count == 0 || min(still, time.Since(began)) > r.Patience) {
+		if r.ledger.lastCallTime().Equal(lastCall) && (r.ledger.account().Lost.Count == 0 || min(idle, time.Since(began)) > r.Patience) {
 			return nil
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// collect enters the parked messages into the ledger, and takes them out of their queue.
-func (r *run) collect(ctx context.Context) error {
-	if r.keeper != nil {
-		return r.keeper.collect(ctx, r.ledger)
+// collectParked enters the parked messages into the ledger, and takes them out of their queue.
+func (r *run) collectParked(ctx context.Context) error {
+	if r.storeServer != nil {
+		return r.storeServer.collect(ctx, r.ledger)
 	}
 	return r.withDriver(ctx, func(d driver) error {
-		parked, _ := d.ParkedPlace(r.site().queue())
+		parked, _ := d.ParkedPlace(r.sandbox().queue())
 		_, err := d.Sift(ctx, parked, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
-			r.ledger.park(m)
+			r.ledger.recordParked(m)
 			return broker.Action{Verb: broker.VerbDrop}, nil
 		})
 		if errors.Is(err, broker.ErrMissing) { // it was deleted, and nothing has been parked since
@@ -350,18 +350,18 @@ func (r *run) collect(ctx context.Context) error {
 	})
 }
 
-func (r *run) site() site { return r.place.Load().site }
+func (r *run) sandbox() sandbox { return r.endpoint.Load().sandbox }
 
-func (r *run) locate(url string) error {
-	s, err := siteAt(url, r.report.Name)
+func (r *run) setEndpoint(url string) error {
+	s, err := newSandbox(url, r.report.Name)
 	if err == nil {
-		r.place.Store(&place{url, s})
+		r.endpoint.Store(&brokerEndpoint{url, s})
 	}
 	return err
 }
 
 func (r *run) withDriver(ctx context.Context, do func(driver) error) error {
-	d, err := r.site().open(ctx, "")
+	d, err := r.sandbox().open(ctx, "")
 	if err != nil {
 		return err
 	}
@@ -376,28 +376,28 @@ func (r *run) command(variables []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// folder makes a folder that goes with the run. Without a parent, it is among the temporary ones.
-func (r *run) folder(parent string) (string, error) {
+// tempDir makes a folder that goes with the run. Without a parent, it is among the temporary ones.
+func (r *run) tempDir(parent string) (string, error) {
 	dir, err := os.MkdirTemp(parent, "holdfast-chaos-")
 	if err == nil {
-		r.atEnd(func() error { return os.RemoveAll(dir) })
+		r.onCleanup(func() error { return os.RemoveAll(dir) })
 	}
 	return dir, err
 }
 
-// keep ends a child with the run.
-func (r *run) keep(c *child) {
-	r.atEnd(func() error {
+// killOnCleanup ends a child with the run.
+func (r *run) killOnCleanup(c *supervisor) {
+	r.onCleanup(func() error {
 		c.kill()
 		return nil
 	})
 }
 
-func (r *run) atEnd(do func() error) { r.ends = append(r.ends, do) }
+func (r *run) onCleanup(do func() error) { r.cleanups = append(r.cleanups, do) }
 
-// end undoes everything, the last thing first. So no consumer can declare its queues again.
-func (r *run) end() (err error) {
-	for _, do := range slices.Backward(r.ends) {
+// cleanUp undoes everything, the last thing first. So no consumer can declare its queues again.
+func (r *run) cleanUp() (err error) {
+	for _, do := range slices.Backward(r.cleanups) {
 		err = errors.Join(err, do())
 	}
 	return err

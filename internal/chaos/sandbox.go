@@ -8,12 +8,12 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// site is the part of a broker that belongs to one run. Every name in it begins with the run's
-// name, and no method touches any other. A site keeps no connection, so a fault cannot break it.
-type site interface {
-	// queue is the source queue, and entrance is where its messages are published.
+// sandbox is the part of a broker that belongs to one run. Every name in it begins with the run's name,
+// and no method touches any other. It keeps no connection, so a fault cannot break it.
+type sandbox interface {
+	// queue is the source queue, and publishTarget is where its messages are published.
 	queue() string
-	entrance() (destination, key string)
+	publishTarget() (destination, key string)
 
 	// servers are the broker's addresses, as host:port.
 	servers() []string
@@ -21,21 +21,21 @@ type site interface {
 	// open opens the driver. It connects through the proxy at that address, unless that is empty.
 	open(ctx context.Context, proxy string) (driver, error)
 
-	// create makes the source. remove removes it with all that Holdfast has added, including the
-	// box of a failure store, if box is not empty. It may be repeated.
+	// create makes the source. remove removes it with all that Holdfast has added, including the failure
+	// store's receipt queue, if one is named. It may be repeated.
 	create(ctx context.Context, replicas int) error
-	remove(ctx context.Context, box string) error
+	remove(ctx context.Context, receiptQueue string) error
 
 	deleteParked(ctx context.Context) error
 
 	// fillParked makes the broker refuse copies for the parked queue, or take them again.
 	fillParked(ctx context.Context, full bool) error
 
-	// largest is the size of the largest message that the broker takes.
-	largest(ctx context.Context) (int, error)
+	// maxMessageSize is the size of the largest message that the broker takes.
+	maxMessageSize(ctx context.Context) (int, error)
 
-	// forgets reports whether a killed server may forget its last deliveries.
-	forgets() bool
+	// forgetsDeliveries reports whether a killed server may forget its last deliveries.
+	forgetsDeliveries() bool
 }
 
 type driver interface {
@@ -54,12 +54,12 @@ func schemeOf(url string) string {
 	return strings.ToLower(scheme)
 }
 
-func siteAt(url, name string) (site, error) {
+func newSandbox(url, name string) (sandbox, error) {
 	switch schemeOf(url) {
 	case "amqp", "amqps":
-		return newRabbit(url, name)
+		return newRabbitSandbox(url, name)
 	case "nats", "tls":
-		return newJet(url, name)
+		return newJetStreamSandbox(url, name)
 	default:
 		return nil, fmt.Errorf("%w: chaos works on RabbitMQ and JetStream: the URL begins with amqp://, amqps://, nats://, tls:// or embedded:DIR", broker.ErrConfig)
 	}

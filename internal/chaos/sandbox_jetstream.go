@@ -21,15 +21,15 @@ import (
 // let them lapse again and again, until innocent ones were parked.
 const ackWait = 10 * time.Second
 
-// jet is a site on JetStream.
-type jet struct {
+// jetStreamSandbox is a sandbox on JetStream.
+type jetStreamSandbox struct {
 	url       string
 	name      string
 	addresses []string
 }
 
-func newJet(url, name string) (site, error) {
-	j := jet{url: url, name: name}
+func newJetStreamSandbox(url, name string) (sandbox, error) {
+	j := jetStreamSandbox{url: url, name: name}
 	for server := range strings.SplitSeq(url, ",") {
 		if server = strings.TrimSpace(server); !strings.Contains(server, "://") {
 			server = "nats://" + server
@@ -44,35 +44,39 @@ func newJet(url, name string) (site, error) {
 }
 
 // stream names a stream as the driver does.
-func (j jet) stream(suffix string) string { return strings.ReplaceAll(j.name, ".", "_") + "-" + suffix }
-
-func (j jet) queue() string                       { return j.stream("in") + "/work" }
-func (j jet) entrance() (destination, key string) { return j.stream("in"), j.name + ".in" }
-func (j jet) servers() []string                   { return j.addresses }
-func (j jet) forgets() bool                       { return true }
-
-// detour dials a proxy, whichever server is meant. With only another URL, the client would check
-// the wrong name in a certificate, and could go around the proxy to a server that it has heard of.
-type detour string
-
-func (d detour) Dial(network, _ string) (net.Conn, error) {
-	return net.DialTimeout(network, string(d), callTime)
+func (j jetStreamSandbox) stream(suffix string) string {
+	return strings.ReplaceAll(j.name, ".", "_") + "-" + suffix
 }
 
-func (j jet) open(ctx context.Context, proxy string) (driver, error) {
+func (j jetStreamSandbox) queue() string { return j.stream("in") + "/work" }
+func (j jetStreamSandbox) publishTarget() (destination, key string) {
+	return j.stream("in"), j.name + ".in"
+}
+func (j jetStreamSandbox) servers() []string       { return j.addresses }
+func (j jetStreamSandbox) forgetsDeliveries() bool { return true }
+
+// proxyDialer dials a proxy, whichever server is meant. With only another URL, the client would check
+// the wrong name in a certificate, and could go around the proxy to a server that it has heard of.
+type proxyDialer string
+
+func (d proxyDialer) Dial(network, _ string) (net.Conn, error) {
+	return net.DialTimeout(network, string(d), requestTimeout)
+}
+
+func (j jetStreamSandbox) open(ctx context.Context, proxy string) (driver, error) {
 	conf := jetstream.Config{URL: j.url, Namespace: j.name, Name: connectionName}
 	if proxy != "" {
-		conf.Options = []nats.Option{nats.SetCustomDialer(detour(proxy))}
+		conf.Options = []nats.Option{nats.SetCustomDialer(proxyDialer(proxy))}
 	}
 	return jetstream.Open(ctx, conf)
 }
 
-// do runs the calls on a connection of their own.
-func (j jet) do(ctx context.Context, calls func(context.Context, natsjs.JetStream) error) error {
+// withConn runs the calls on a connection of their own.
+func (j jetStreamSandbox) withConn(ctx context.Context, calls func(context.Context, natsjs.JetStream) error) error {
 	ctx, refuse := context.WithCancelCause(ctx)
 	defer refuse(nil)
 	// A forbidden request gets no answer. The server only complains beside it.
-	conn, err := nats.Connect(j.url, nats.Name(connectionName), nats.Timeout(callTime), nats.NoReconnect(),
+	conn, err := nats.Connect(j.url, nats.Name(connectionName), nats.Timeout(requestTimeout), nats.NoReconnect(),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) {
 			if errors.Is(err, nats.ErrPermissionViolation) {
 				refuse(fmt.Errorf("%w: %w", broker.ErrPermission, err))
@@ -86,7 +90,7 @@ func (j jet) do(ctx context.Context, calls func(context.Context, natsjs.JetStrea
 	if err != nil {
 		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, callTime)
+	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := calls(limited, js); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
@@ -94,9 +98,9 @@ func (j jet) do(ctx context.Context, calls func(context.Context, natsjs.JetStrea
 	return nil
 }
 
-func (j jet) create(ctx context.Context, replicas int) error {
-	stream, subject := j.entrance()
-	return j.do(ctx, func(ctx context.Context, js natsjs.JetStream) error {
+func (j jetStreamSandbox) create(ctx context.Context, replicas int) error {
+	stream, subject := j.publishTarget()
+	return j.withConn(ctx, func(ctx context.Context, js natsjs.JetStream) error {
 		s, err := js.CreateStream(ctx, natsjs.StreamConfig{Name: stream, Subjects: []string{subject}, Retention: natsjs.WorkQueuePolicy, Replicas: replicas})
 		if err == nil {
 			_, err = s.CreateConsumer(ctx, natsjs.ConsumerConfig{Durable: "work", AckPolicy: natsjs.AckExplicitPolicy, AckWait: ackWait, MaxDeliver: -1})
@@ -105,16 +109,16 @@ func (j jet) create(ctx context.Context, replicas int) error {
 	})
 }
 
-func (j jet) remove(ctx context.Context, box string) error {
+func (j jetStreamSandbox) remove(ctx context.Context, receiptQueue string) error {
 	err := cmp.Or(j.deleteStream(ctx, "in"), j.deleteStream(ctx, "work"), j.deleteParked(ctx))
-	if box != "" {
-		err = cmp.Or(err, j.deleteStream(ctx, "box-"+box))
+	if receiptQueue != "" {
+		err = cmp.Or(err, j.deleteStream(ctx, "box-"+receiptQueue))
 	}
 	return err
 }
 
-func (j jet) deleteStream(ctx context.Context, suffix string) error {
-	return j.do(ctx, func(ctx context.Context, js natsjs.JetStream) error {
+func (j jetStreamSandbox) deleteStream(ctx context.Context, suffix string) error {
+	return j.withConn(ctx, func(ctx context.Context, js natsjs.JetStream) error {
 		if err := js.DeleteStream(ctx, j.stream(suffix)); !errors.Is(err, natsjs.ErrStreamNotFound) {
 			return err
 		}
@@ -122,12 +126,14 @@ func (j jet) deleteStream(ctx context.Context, suffix string) error {
 	})
 }
 
-func (j jet) deleteParked(ctx context.Context) error { return j.deleteStream(ctx, "parked") }
+func (j jetStreamSandbox) deleteParked(ctx context.Context) error {
+	return j.deleteStream(ctx, "parked")
+}
 
 // fillParked lets the stream take no message above one byte. A limit on its length would make
 // the server delete what is there.
-func (j jet) fillParked(ctx context.Context, full bool) error {
-	return j.do(ctx, func(ctx context.Context, js natsjs.JetStream) error {
+func (j jetStreamSandbox) fillParked(ctx context.Context, full bool) error {
+	return j.withConn(ctx, func(ctx context.Context, js natsjs.JetStream) error {
 		s, err := js.Stream(ctx, j.stream("parked"))
 		if err != nil {
 			return err
@@ -141,8 +147,8 @@ func (j jet) fillParked(ctx context.Context, full bool) error {
 	})
 }
 
-func (j jet) largest(ctx context.Context) (size int, err error) {
-	err = j.do(ctx, func(_ context.Context, js natsjs.JetStream) error {
+func (j jetStreamSandbox) maxMessageSize(ctx context.Context) (size int, err error) {
+	err = j.withConn(ctx, func(_ context.Context, js natsjs.JetStream) error {
 		size = int(js.Conn().MaxPayload())
 		return nil
 	})

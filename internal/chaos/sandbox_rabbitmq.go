@@ -17,32 +17,32 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// rabbit is a site on RabbitMQ.
-type rabbit struct {
+// rabbitSandbox is a sandbox on RabbitMQ.
+type rabbitSandbox struct {
 	url *url.URL
 	ns  topology.Namespace
 }
 
-func newRabbit(at, name string) (site, error) {
+func newRabbitSandbox(at, name string) (sandbox, error) {
 	u, err := address.Parse(at)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the broker's URL: %w", broker.ErrConfig, err)
 	}
-	return rabbit{u, topology.Namespace(name)}, nil
+	return rabbitSandbox{u, topology.Namespace(name)}, nil
 }
 
-func (r rabbit) queue() string                       { return string(r.ns) + ".work" }
-func (r rabbit) parked() string                      { return r.ns.Parked(r.queue(), false) }
-func (r rabbit) full() string                        { return string(r.ns) + ".full" }
-func (r rabbit) entrance() (destination, key string) { return string(r.ns) + ".in", "work" }
-func (r rabbit) forgets() bool                       { return false }
+func (r rabbitSandbox) queue() string                            { return string(r.ns) + ".work" }
+func (r rabbitSandbox) parkedQueue() string                      { return r.ns.Parked(r.queue(), false) }
+func (r rabbitSandbox) fullQueue() string                        { return string(r.ns) + ".full" }
+func (r rabbitSandbox) publishTarget() (destination, key string) { return string(r.ns) + ".in", "work" }
+func (r rabbitSandbox) forgetsDeliveries() bool                  { return false }
 
-func (r rabbit) servers() []string {
+func (r rabbitSandbox) servers() []string {
 	port := map[string]string{"amqp": "5672", "amqps": "5671"}[r.url.Scheme]
 	return []string{net.JoinHostPort(r.url.Hostname(), cmp.Or(r.url.Port(), port))}
 }
 
-func (r rabbit) open(ctx context.Context, proxy string) (driver, error) {
+func (r rabbitSandbox) open(ctx context.Context, proxy string) (driver, error) {
 	u := *r.url
 	if proxy != "" {
 		const serverName = "server_name_indication" // the certificate is the broker's, not the proxy's
@@ -54,13 +54,13 @@ func (r rabbit) open(ctx context.Context, proxy string) (driver, error) {
 	return rabbitmq.Open(ctx, rabbitmq.Config{URL: u.String(), Namespace: string(r.ns), Name: connectionName, Heartbeat: 2 * time.Second})
 }
 
-// do runs the calls on a connection of their own.
-func (r rabbit) do(ctx context.Context, calls func(*amqp.Channel) error) error {
-	conn, err := amqp.DialConfig(r.url.String(), amqp.Config{Properties: amqp.Table{"connection_name": connectionName}, Dial: amqp.DefaultDial(callTime)})
+// withChannel runs the calls on a connection of their own.
+func (r rabbitSandbox) withChannel(ctx context.Context, calls func(*amqp.Channel) error) error {
+	conn, err := amqp.DialConfig(r.url.String(), amqp.Config{Properties: amqp.Table{"connection_name": connectionName}, Dial: amqp.DefaultDial(requestTimeout)})
 	if err != nil {
 		return fmt.Errorf("%w: %w", broker.ErrUnreachable, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	hangUp := func() { _ = conn.CloseDeadline(time.Now().Add(time.Second)) }
 	defer hangUp()
@@ -76,9 +76,9 @@ func (r rabbit) do(ctx context.Context, calls func(*amqp.Channel) error) error {
 }
 
 // create gives the source the lowest delivery limit that docs/guarantees.md advises.
-func (r rabbit) create(ctx context.Context, _ int) error {
-	exchange, key := r.entrance()
-	return r.do(ctx, func(ch *amqp.Channel) error {
+func (r rabbitSandbox) create(ctx context.Context, _ int) error {
+	exchange, key := r.publishTarget()
+	return r.withChannel(ctx, func(ch *amqp.Channel) error {
 		if err := ch.ExchangeDeclare(exchange, "direct", true, false, false, false, nil); err != nil {
 			return err
 		}
@@ -93,12 +93,12 @@ func declare(ch *amqp.Channel, queue, exchange, key string, arguments amqp.Table
 	return ch.QueueBind(queue, key, exchange, false, nil)
 }
 
-func (r rabbit) remove(ctx context.Context, box string) error {
-	entrance, _ := r.entrance()
-	queues := []string{r.queue(), r.full()}
-	exchanges := []string{entrance, r.ns.Replay(r.queue()), topology.DrainMark(r.parked()).Name}
-	if box != "" {
-		queues = append(queues, r.ns.Box(box))
+func (r rabbitSandbox) remove(ctx context.Context, receiptQueue string) error {
+	exchange, _ := r.publishTarget()
+	queues := []string{r.queue(), r.fullQueue()}
+	exchanges := []string{exchange, r.ns.Replay(r.queue()), topology.DrainMark(r.parkedQueue()).Name}
+	if receiptQueue != "" {
+		queues = append(queues, r.ns.Box(receiptQueue))
 	}
 	declared := r.ns.DeclaresFor(topology.Source{Queue: r.queue(), Rungs: policy.Ladder, Hold: true})
 	for _, q := range declared.Queues {
@@ -116,31 +116,33 @@ func (r rabbit) remove(ctx context.Context, box string) error {
 		failures = append(failures, err)
 	}
 	for _, name := range exchanges {
-		failures = append(failures, r.do(ctx, func(ch *amqp.Channel) error { return ch.ExchangeDelete(name, false, false) }))
+		failures = append(failures, r.withChannel(ctx, func(ch *amqp.Channel) error { return ch.ExchangeDelete(name, false, false) }))
 	}
 	return cmp.Or(failures...)
 }
 
-func (r rabbit) deleteQueue(ctx context.Context, name string) error {
-	return r.do(ctx, func(ch *amqp.Channel) error {
+func (r rabbitSandbox) deleteQueue(ctx context.Context, name string) error {
+	return r.withChannel(ctx, func(ch *amqp.Channel) error {
 		_, err := ch.QueueDelete(name, false, false, false)
 		return err
 	})
 }
 
-func (r rabbit) deleteParked(ctx context.Context) error { return r.deleteQueue(ctx, r.parked()) }
+func (r rabbitSandbox) deleteParked(ctx context.Context) error {
+	return r.deleteQueue(ctx, r.parkedQueue())
+}
 
 // fillParked binds a full queue beside the parked one. A limit on the parked queue itself would
 // take a policy, and so an administrator.
-func (r rabbit) fillParked(ctx context.Context, full bool) error {
+func (r rabbitSandbox) fillParked(ctx context.Context, full bool) error {
 	if !full {
-		return r.deleteQueue(ctx, r.full())
+		return r.deleteQueue(ctx, r.fullQueue())
 	}
-	return r.do(ctx, func(ch *amqp.Channel) error {
-		return declare(ch, r.full(), r.ns.Exchange(), r.parked(), amqp.Table{"x-queue-type": "classic", "x-max-length": 0, "x-overflow": "reject-publish"})
+	return r.withChannel(ctx, func(ch *amqp.Channel) error {
+		return declare(ch, r.fullQueue(), r.ns.Exchange(), r.parkedQueue(), amqp.Table{"x-queue-type": "classic", "x-max-length": 0, "x-overflow": "reject-publish"})
 	})
 }
 
-func (r rabbit) largest(context.Context) (int, error) {
+func (r rabbitSandbox) maxMessageSize(context.Context) (int, error) {
 	return 0, fmt.Errorf("%w: only a lower max_message_size makes a copy too large, and that is a setting of the whole broker", broker.ErrUnsupported)
 }

@@ -15,24 +15,24 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
-// blindfold is a management API where nobody can listen. With a real one, serve would look at the
-// heads of other people's parked queues.
-const blindfold = "http://nobody:nothing@127.0.0.1:0"
+// unreachableManagement is an address where nobody can listen. With a real management API, serve would
+// browse the heads of other people's parked queues.
+const unreachableManagement = "http://nobody:nothing@127.0.0.1:0"
 
 var operator = failures.Act{By: "holdfast chaos", Why: "a replay succeeds"}
 
-// keeper is holdfast serve on a store of its own, and the operator who makes its plans.
-type keeper struct {
-	*child
-	store *failures.Store
-	box   string
-	plans int   // that were started
-	read  int64 // the number of the last message that the ledger has
+// storeServer runs holdfast serve on its own store, and makes replay plans as an operator would.
+type storeServer struct {
+	*supervisor
+	store        *failures.Store
+	receiptQueue string
+	plans        int   // that were started
+	lastNumber   int64 // the number of the last message that the ledger has
 }
 
-// openKeeper does not start serve yet.
-func (r *run) openKeeper(ctx context.Context) error {
-	dir, err := r.folder("")
+// openStoreServer does not start serve yet.
+func (r *run) openStoreServer(ctx context.Context) error {
+	dir, err := r.tempDir("")
 	if err != nil {
 		return err
 	}
@@ -41,33 +41,33 @@ func (r *run) openKeeper(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.atEnd(func() error {
+	r.onCleanup(func() error {
 		db.Close()
 		return nil
 	})
-	k := &keeper{store: failures.New(db)}
-	k.child = &child{name: "serve", fail: r.fail, hear: func([]byte) {}, command: func() *exec.Cmd {
-		return r.command([]string{"HOLDFAST_BROKER=" + r.place.Load().url, "HOLDFAST_STORE=" + url, "HOLDFAST_MANAGEMENT=" + blindfold},
+	k := &storeServer{store: failures.New(db)}
+	k.supervisor = &supervisor{name: "serve", fail: r.fail, onLine: func([]byte) {}, command: func() *exec.Cmd {
+		return r.command([]string{"HOLDFAST_BROKER=" + r.endpoint.Load().url, "HOLDFAST_STORE=" + url, "HOLDFAST_MANAGEMENT=" + unreachableManagement},
 			"serve", "--config", file, "--namespace", r.report.Name, "--listen", "127.0.0.1:0", "--console", "off", "--log-level", "error")
 	}}
 	if err := k.store.Migrate(ctx); err != nil {
 		return err
 	}
-	if k.box, err = k.store.Box(ctx); err != nil {
+	if k.receiptQueue, err = k.store.Box(ctx); err != nil {
 		return err
 	}
-	r.keeper = k
-	return os.WriteFile(file, fmt.Appendf(nil, "brokers: {default: {queues: [%q]}}\nlease: 2s\n", r.site().queue()), 0o600)
+	r.storeServer = k
+	return os.WriteFile(file, fmt.Appendf(nil, "brokers: {default: {queues: [%q]}}\nlease: 2s\n", r.sandbox().queue()), 0o600)
 }
 
-// operate keeps a plan at work, until ctx ends. The plans are slow, so that faults hit them.
-func (k *keeper) operate(ctx context.Context) {
-	for pause(ctx, 500*time.Millisecond) == nil {
+// runPlans keeps a plan at work, until ctx ends. The plans are slow, so that faults hit them.
+func (k *storeServer) runPlans(ctx context.Context) {
+	for sleep(ctx, 500*time.Millisecond) == nil {
 		_ = k.nextPlan(ctx) // usually nothing waits. If it never works, the bad messages count as lost
 	}
 }
 
-func (k *keeper) nextPlan(ctx context.Context) error {
+func (k *storeServer) nextPlan(ctx context.Context) error {
 	status, err := k.store.Status(ctx)
 	if err != nil {
 		return err
@@ -92,23 +92,23 @@ func (k *keeper) nextPlan(ctx context.Context) error {
 }
 
 // collect enters the messages that have arrived since the last time.
-func (k *keeper) collect(ctx context.Context, l *ledger) error {
+func (k *storeServer) collect(ctx context.Context, l *ledger) error {
 	filter := "state:all"
-	if k.read > 0 {
-		filter += fmt.Sprintf(" after:%d", k.read)
+	if k.lastNumber > 0 {
+		filter += fmt.Sprintf(" after:%d", k.lastNumber)
 	}
 	return k.store.Messages.Each(ctx, failures.Filter(filter), func(number int64, m *broker.Stored) error {
-		k.read = number
-		l.park(m)
+		k.lastNumber = number
+		l.recordParked(m)
 		return nil
 	})
 }
 
-// check compares the store's books with its rows.
-func (k *keeper) check(ctx context.Context) error {
+// checkCounters compares the store's counters with its rows.
+func (k *storeServer) checkCounters(ctx context.Context) error {
 	differences, err := k.store.Recount(ctx)
 	if len(differences) > 0 {
-		return fmt.Errorf("the books of the failure store are wrong: %s", strings.Join(differences, "; "))
+		return fmt.Errorf("the counters of the failure store are wrong: %s", strings.Join(differences, "; "))
 	}
 	return err
 }

@@ -10,41 +10,41 @@ import (
 	"time"
 )
 
-// stopTime is how long a child may take to stop gracefully.
-const stopTime = time.Minute
+// stopTimeout is how long a child may take to stop gracefully.
+const stopTimeout = time.Minute
 
-// child keeps one process running, as an orchestrator would. The process stops when its stdin
+// supervisor keeps one process running, as an orchestrator would. The process stops when its stdin
 // ends, so it does not outlive a run that is killed. Call its methods from one goroutine.
-type child struct {
+type supervisor struct {
 	name    string
 	command func() *exec.Cmd
-	hear    func(line []byte) // of its stdout
+	onLine  func(line []byte) // of its stdout
 	fail    func(error)       // it has ended without a reason, and is not started again
 
-	orders chan func(*process) (again bool)
-	gone   chan struct{}
+	requests chan func(*process) (again bool)
+	done     chan struct{}
 }
 
-func (c *child) start() *child {
-	c.orders, c.gone = make(chan func(*process) bool), make(chan struct{})
+func (c *supervisor) start() *supervisor {
+	c.requests, c.done = make(chan func(*process) bool), make(chan struct{})
 	go func() {
-		defer close(c.gone)
-		for c.live() {
+		defer close(c.done)
+		for c.runOnce() {
 		}
 	}()
 	return c
 }
 
-// live runs one process, and reports whether another should follow.
-func (c *child) live() (again bool) {
-	p, err := launch(c.command(), c.hear)
+// runOnce runs one process, and reports whether another should follow.
+func (c *supervisor) runOnce() (again bool) {
+	p, err := startProcess(c.command(), c.onLine)
 	if err != nil {
 		c.fail(fmt.Errorf("%s cannot start: %w", c.name, err))
 		return false
 	}
 	select {
-	case obey := <-c.orders:
-		return obey(p)
+	case request := <-c.requests:
+		return request(p)
 	case <-p.ended:
 	}
 	if p.cmd.ProcessState.ExitCode() != crashCode {
@@ -54,10 +54,10 @@ func (c *child) live() (again bool) {
 	return true
 }
 
-// end returns when the process has ended, and all its lines were heard.
-func (c *child) end(gracefully, again bool) {
+// terminate returns when the process has ended and all its output has been read.
+func (c *supervisor) terminate(gracefully, again bool) {
 	done := make(chan struct{})
-	obey := func(p *process) bool {
+	request := func(p *process) bool {
 		defer close(done)
 		if !gracefully {
 			p.kill()
@@ -67,27 +67,27 @@ func (c *child) end(gracefully, again bool) {
 		return again
 	}
 	select {
-	case c.orders <- obey:
+	case c.requests <- request:
 		<-done
-	case <-c.gone:
+	case <-c.done:
 	}
 }
 
-func (c *child) killAndStart() { c.end(false, true) }
-func (c *child) stopAndStart() { c.end(true, true) }
-func (c *child) kill()         { c.end(false, false) }
+func (c *supervisor) killAndStart() { c.terminate(false, true) }
+func (c *supervisor) stopAndStart() { c.terminate(true, true) }
+func (c *supervisor) kill()         { c.terminate(false, false) }
 
 type process struct {
 	cmd    *exec.Cmd
 	stdin  io.Closer
-	stderr tail
+	stderr tailBuffer
 	ended  chan struct{}
 }
 
-func launch(cmd *exec.Cmd, hear func([]byte)) (*process, error) {
+func startProcess(cmd *exec.Cmd, onLine func([]byte)) (*process, error) {
 	p := &process{cmd: cmd, ended: make(chan struct{})}
 	cmd.Stderr = &p.stderr
-	ownGroup(cmd)
+	setProcessGroup(cmd)
 	stdin, inErr := cmd.StdinPipe()
 	stdout, outErr := cmd.StdoutPipe()
 	if err := errors.Join(inErr, outErr); err != nil {
@@ -100,7 +100,7 @@ func launch(cmd *exec.Cmd, hear func([]byte)) (*process, error) {
 	go func() {
 		defer close(p.ended)
 		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			hear(lines.Bytes())
+			onLine(lines.Bytes())
 		}
 		_ = cmd.Wait() // its state says how it has ended
 	}()
@@ -116,9 +116,9 @@ func (p *process) stop() error {
 	_ = p.stdin.Close()
 	select {
 	case <-p.ended:
-	case <-time.After(stopTime):
+	case <-time.After(stopTimeout):
 		p.kill()
-		return fmt.Errorf("it did not stop within %v", stopTime)
+		return fmt.Errorf("it did not stop within %v", stopTimeout)
 	}
 	if p.cmd.ProcessState.ExitCode() == 2 { // as after a panic
 		return fmt.Errorf("it has crashed while it stopped: %v", p)
@@ -131,10 +131,10 @@ func (p *process) String() string {
 	return fmt.Sprintf("%v: %s", p.cmd.ProcessState, strings.TrimSpace(string(p.stderr)))
 }
 
-// tail keeps the end of what is written to it.
-type tail []byte
+// tailBuffer keeps the end of what is written to it.
+type tailBuffer []byte
 
-func (t *tail) Write(b []byte) (int, error) {
+func (t *tailBuffer) Write(b []byte) (int, error) {
 	*t = append(*t, b...)
 	*t = (*t)[max(0, len(*t)-4096):]
 	return len(b), nil

@@ -4,6 +4,6 @@ package chaos
 
 import "os/exec"
 
-func ownGroup(*exec.Cmd) {}
+func setProcessGroup(*exec.Cmd) {}
 
 func shell(line string) *exec.Cmd { return exec.Command("cmd", "/C", line) }

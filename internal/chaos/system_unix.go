@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// ownGroup keeps Ctrl-C away from cmd. A user's command that it cut off would leave a broker down.
-func ownGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
+// setProcessGroup keeps Ctrl-C away from cmd. A user's command that it cut off would leave a broker down.
+func setProcessGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
 func shell(line string) *exec.Cmd { return exec.Command("/bin/sh", "-c", line) }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func pause(ctx context.Context, d time.Duration) error {
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():
@@ -14,7 +14,7 @@ func pause(ctx context.Context, d time.Duration) error {
 	return context.Cause(ctx)
 }
 
-// retry tries until it works, for up to recoveryTime. Its error has no class, so that a refusal
+// retry tries until it works, for up to recoveryTimeout. Its error has no class, so that a refusal
 // in the middle of a fault is not taken for a fault that is impossible.
 func (r *run) retry(ctx context.Context, what string, try func() error) error {
 	for began, said := time.Now(), time.Now(); ; {
@@ -22,26 +22,26 @@ func (r *run) retry(ctx context.Context, what string, try func() error) error {
 		if err == nil {
 			return nil
 		}
-		if time.Since(began) > recoveryTime {
-			return fmt.Errorf("waited %v to %s: %s", recoveryTime, what, err.Error())
+		if time.Since(began) > recoveryTimeout {
+			return fmt.Errorf("waited %v to %s: %s", recoveryTimeout, what, err.Error())
 		}
-		if time.Since(said) > reminder {
+		if time.Since(said) > reminderInterval {
 			r.Say("still waiting to %s: %v", what, err)
 			said = time.Now()
 		}
-		if cause := pause(ctx, 250*time.Millisecond); cause != nil {
+		if cause := sleep(ctx, 250*time.Millisecond); cause != nil {
 			return fmt.Errorf("%w; it was waiting to %s: %s", cause, what, err.Error())
 		}
 	}
 }
 
-// withGrace runs do. Its context ends with errLate when signal has ended and do has had its grace since.
+// withGrace runs do. Its context ends with errGraceOver when signal has ended and do has had its grace since.
 func withGrace(ctx, signal context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(signal, func() {
-		_ = pause(ctx, grace) // it ends early when do has returned
-		cancel(errLate)
+		_ = sleep(ctx, signalGrace) // it ends early when do has returned
+		cancel(errGraceOver)
 	})()
 	return do(ctx)
 }

@@ -11,7 +11,7 @@ import (
 // can kill a whole process and not a goroutine.
 func TestMain(m *testing.M) {
 	if os.Getenv(workerEnv) != "" {
-		os.Exit(work())
+		os.Exit(runWorker())
 	}
 	os.Exit(m.Run())
 }

@@ -38,7 +38,7 @@ func testOutage(t *testing.T, server testenv.RabbitMQ) {
 
 	run.waitForDone(t, outageMessages/10)
 	cutConnections(t, server, address)
-	t.Logf("attached again %v after the connections were cut", run.attachedAgain(t))
+	t.Logf("attached again %v after the connections were cut", run.awaitReattached(t))
 
 	run.waitForDone(t, outageMessages*2/10)
 	alarm(t, server, run)
@@ -46,11 +46,11 @@ func testOutage(t *testing.T, server testenv.RabbitMQ) {
 	run.waitForDone(t, outageMessages*3/10)
 	server.Kill(t)
 	server.Start(t)
-	t.Logf("attached again %v after the broker was back from a kill", run.attachedAgain(t))
+	t.Logf("attached again %v after the broker was back from a kill", run.awaitReattached(t))
 
 	run.waitForDone(t, outageMessages*4/10)
 	server.Restart(t)
-	t.Logf("attached again %v after the broker was back from a restart", run.attachedAgain(t))
+	t.Logf("attached again %v after the broker was back from a restart", run.awaitReattached(t))
 
 	run.finish(t)
 }
@@ -85,7 +85,7 @@ func startOutage(t *testing.T, address string) *outage {
 		c, err := holdfast.NewConsumer(rmq, holdfast.ConsumerConfig{
 			Queue: q, Handler: o.handle,
 			Observer: holdfast.ObserverFunc(o.observe),
-			// The faults of this test charge crashes to whatever is prefetched.
+			// The faults of this test count as crashes of whatever is prefetched.
 			Policy: holdfast.Policy{Ladder: []time.Duration{100 * time.Millisecond, 200 * time.Millisecond}, Crashes: 20},
 		})
 		if err != nil {
@@ -179,10 +179,10 @@ func (o *outage) waitForDone(t *testing.T, n int) {
 	}
 }
 
-// attachedAgain returns how long it took until every consumer was attached,
+// awaitReattached returns how long it took until every consumer was attached,
 // which must be within five seconds, and waits until each has received
 // something new or has nothing left to receive.
-func (o *outage) attachedAgain(t *testing.T) time.Duration {
+func (o *outage) awaitReattached(t *testing.T) time.Duration {
 	t.Helper()
 	began := time.Now()
 	for _, c := range o.consumers {
@@ -208,7 +208,7 @@ func (o *outage) finish(t *testing.T) {
 	rmq := open(t, o.address)
 	var since time.Time
 	testenv.Eventually(t, time.Minute, "all failing messages are parked, and nothing is on the way for a second", func() bool {
-		if kept, moving := o.places(t, rmq); kept < failing || moving > 0 {
+		if kept, moving := o.queueDepths(t, rmq); kept < failing || moving > 0 {
 			since = time.Time{}
 		} else if since.IsZero() {
 			since = time.Now()
@@ -216,7 +216,7 @@ func (o *outage) finish(t *testing.T) {
 		return !since.IsZero() && time.Since(since) > time.Second
 	})
 	o.stop()
-	kept, duplicates := o.kept(t, rmq)
+	kept, duplicates := o.parkedIDs(t, rmq)
 	lost, twice := 0, 0
 	for i := range outageMessages {
 		id := strconv.Itoa(i)
@@ -228,16 +228,16 @@ func (o *outage) finish(t *testing.T) {
 		}
 	}
 	t.Logf("done %d (%d of them more than once), parked %d (%d duplicates), lost %d\n%v",
-		o.count(), twice, len(kept), duplicates, lost, o.books(t))
+		o.count(), twice, len(kept), duplicates, lost, o.counters(t))
 	expect(t, "lost", lost, 0)
 	expect(t, "done", o.count(), outageMessages-failing)
 	expect(t, "parked", len(kept), failing)
-	_, moving := o.places(t, rmq)
+	_, moving := o.queueDepths(t, rmq)
 	expect(t, "left on the way", moving, 0)
 }
 
-// places counts what is parked and what is neither done nor parked.
-func (o *outage) places(t *testing.T, rmq *rabbitmq.Broker) (kept, moving int) {
+// queueDepths counts what is parked and what is neither done nor parked.
+func (o *outage) queueDepths(t *testing.T, rmq *rabbitmq.Broker) (kept, moving int) {
 	for i, q := range o.queues {
 		moving += depth(t, rmq, "holdfast.retry.100."+q) + depth(t, rmq, "holdfast.retry.200."+q)
 		kept += depth(t, rmq, q+".parked")
@@ -246,9 +246,9 @@ func (o *outage) places(t *testing.T, rmq *rabbitmq.Broker) (kept, moving int) {
 	return kept, moving
 }
 
-// kept returns the ids of the parked messages, and how many copies there are
+// parkedIDs returns the ids of the parked messages, and how many copies there are
 // beyond those.
-func (o *outage) kept(t *testing.T, rmq *rabbitmq.Broker) (ids map[string]bool, duplicates int) {
+func (o *outage) parkedIDs(t *testing.T, rmq *rabbitmq.Broker) (ids map[string]bool, duplicates int) {
 	t.Helper()
 	ids = map[string]bool{}
 	for _, q := range o.queues {
@@ -266,7 +266,7 @@ func (o *outage) kept(t *testing.T, rmq *rabbitmq.Broker) (ids map[string]bool, 
 	return ids, duplicates
 }
 
-func (o *outage) books(t *testing.T) (all []string) {
+func (o *outage) counters(t *testing.T) (all []string) {
 	t.Helper()
 	for _, c := range o.consumers {
 		b := c.Books()

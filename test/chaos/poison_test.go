@@ -24,7 +24,7 @@ const workers = 3
 
 // TestPoison is the main promise in one run: a thousand messages, of which 50
 // always fail, 50 fail twice, and 20 kill the whole process. Three processes share
-// them, so that what one takes down with it is soon in the hands of the next.
+// them, so that what one takes down with it soon reaches the next.
 func TestPoison(t *testing.T) {
 	for _, server := range testenv.RabbitMQs(t) {
 		for _, kind := range []string{"quorum", "classic"} {
@@ -45,7 +45,7 @@ func testPoison(t *testing.T, server testenv.RabbitMQ, kind string) {
 		defer close(quiet)
 		var since time.Time
 		testenv.Eventually(t, 4*time.Minute, "930 done, 70 parked, and nothing on the way for a second", func() bool {
-			if len(readLedger(t, ledger)) < 930 || depth(t, rmq, queue+".parked") < 70 || onTheWay(t, rmq, queue) > 0 {
+			if len(readLedger(t, ledger)) < 930 || depth(t, rmq, queue+".parked") < 70 || countPending(t, rmq, queue) > 0 {
 				since = time.Time{}
 			} else if since.IsZero() {
 				since = time.Now()
@@ -57,12 +57,12 @@ func testPoison(t *testing.T, server testenv.RabbitMQ, kind string) {
 	var killed atomic.Int64
 	var wg sync.WaitGroup
 	for range workers {
-		wg.Go(func() { killed.Add(restartUntil(t, job{URL: url, Queue: queue, Ledger: ledger}, quiet)) })
+		wg.Go(func() { killed.Add(restartUntil(t, workerConfig{URL: url, Queue: queue, Ledger: ledger}, quiet)) })
 	}
 	wg.Wait()
 
 	d := readDone(t, ledger, kinds)
-	reasons, duplicates, parkedCrashes := parked(t, rmq, queue, kinds)
+	reasons, duplicates, parkedCrashes := checkParked(t, rmq, queue, kinds)
 	lost := 1000 - d.messages - reasons[broker.ReasonExhausted] - reasons[broker.ReasonCrashLoop]
 	innocent := max(d.crashes, parkedCrashes)
 	t.Logf("done %d (%d of them on their third attempt), parked exhausted %d, parked crash_loop %d, lost %d; "+
@@ -75,16 +75,16 @@ func testPoison(t *testing.T, server testenv.RabbitMQ, kind string) {
 	expect(t, "parked exhausted", reasons[broker.ReasonExhausted], 50)
 	expect(t, "parked crash_loop", reasons[broker.ReasonCrashLoop], 20)
 	expect(t, "kinds of reason", len(reasons), 2)
-	expect(t, "left on the way", onTheWay(t, rmq, queue), 0)
+	expect(t, "left on the way", countPending(t, rmq, queue), 0)
 }
 
-// done sums up the ledger.
-type done struct {
+// doneSummary sums up the ledger.
+type doneSummary struct {
 	messages, onThird, again int
-	crashes                  int // the most that one of them was charged
+	crashes                  int // the highest crash count among them
 }
 
-func readDone(t *testing.T, ledger string, kinds map[string]string) (d done) {
+func readDone(t *testing.T, ledger string, kinds map[string]string) (d doneSummary) {
 	t.Helper()
 	for id, e := range readLedger(t, ledger) {
 		d.messages++
@@ -103,20 +103,18 @@ func readDone(t *testing.T, ledger string, kinds map[string]string) (d done) {
 	return d
 }
 
-// onTheWay counts what is neither done nor parked.
-func onTheWay(t *testing.T, rmq *rabbitmq.Broker, queue string) (n int) {
+// countPending counts what is neither done nor parked.
+func countPending(t *testing.T, rmq *rabbitmq.Broker, queue string) (n int) {
 	for _, place := range []string{queue, queue + ".hold", "holdfast.unrouted", "holdfast.retry.100." + queue, "holdfast.retry.200." + queue, "holdfast.retry.300." + queue} {
 		n += depth(t, rmq, place)
 	}
 	return n
 }
 
-// parked reads the parked messages in place and checks that each is where its
-// kind belongs. It returns how many messages have which reason, how many
-// copies there are beyond those (a kill between the confirm of a copy and the
-// acknowledgement of its original leaves one), and the most crashes that an
-// innocent message was charged.
-func parked(t *testing.T, rmq *rabbitmq.Broker, queue string, kinds map[string]string) (reasons map[broker.Reason]int, duplicates, crashes int) {
+// checkParked browses the parked messages, and checks each reason against the message's kind. It returns
+// the counts by reason, the number of extra copies, and the highest crash count of an innocent message. A
+// kill between a copy's confirm and the original's acknowledgement leaves an extra copy.
+func checkParked(t *testing.T, rmq *rabbitmq.Broker, queue string, kinds map[string]string) (reasons map[broker.Reason]int, duplicates, crashes int) {
 	t.Helper()
 	reasons = map[broker.Reason]int{}
 	captures := map[string]string{}

@@ -20,8 +20,8 @@ import (
 
 const workerEnv = "HOLDFAST_CHAOS_WORKER"
 
-// job is what a worker process is told, as JSON in workerEnv.
-type job struct {
+// workerConfig configures a worker process, as JSON in workerEnv.
+type workerConfig struct {
 	URL, Queue, Ledger string
 }
 
@@ -45,10 +45,10 @@ func chaosPolicy() holdfast.Policy {
 	}
 }
 
-// work is the consumer process. It writes a line to the ledger for each
+// runWorker is the consumer process. It writes a line to the ledger for each
 // message that is done, in one append, so that a kill leaves whole lines.
-func work() int {
-	var j job
+func runWorker() int {
+	var j workerConfig
 	if err := json.Unmarshal([]byte(os.Getenv(workerEnv)), &j); err != nil {
 		return failed(err)
 	}
@@ -113,7 +113,7 @@ func handle(o order, m *holdfast.Message) error {
 
 // restartUntil runs worker processes, one after the other, until done is
 // closed, and returns how many were killed. It may be called concurrently.
-func restartUntil(t *testing.T, j job, done <-chan struct{}) (killed int64) {
+func restartUntil(t *testing.T, j workerConfig, done <-chan struct{}) (killed int64) {
 	t.Helper()
 	told, err := json.Marshal(j)
 	if err != nil {
@@ -149,18 +149,18 @@ func restartUntil(t *testing.T, j job, done <-chan struct{}) (killed int64) {
 	}
 }
 
-// entry is what the ledger says of one message that is done.
-type entry struct {
+// ledgerEntry describes one message that is done.
+type ledgerEntry struct {
 	times, attempt, crashes int
 }
 
-func readLedger(t *testing.T, path string) map[string]entry {
+func readLedger(t *testing.T, path string) map[string]ledgerEntry {
 	t.Helper()
 	content, err := os.ReadFile(path)
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
-	entries := map[string]entry{}
+	entries := map[string]ledgerEntry{}
 	for line := range strings.Lines(string(content)) {
 		var what, id string
 		var n int

@@ -18,27 +18,27 @@ func TestShortRun(t *testing.T) {
 		t.Run(part.name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			report := start(t, "embedded:"+dir, only(part.faults)+part.flags).survives(part.faults)
+			report := start(t, "embedded:"+dir, onlyFlags(part.faults)+part.flags).wantSurvives(part.faults)
 			if (report.Messages.Parked > 0) != part.parked || (report.Plans > 0) == part.parked {
 				t.Errorf("%d are parked after %d plans", report.Messages.Parked, report.Plans)
 			}
-			empty(t, dir)
+			wantEmptyDir(t, dir)
 		})
 	}
 }
 
-func TestMistakes(t *testing.T) {
+func TestUsageErrors(t *testing.T) {
 	t.Parallel()
 	url := "embedded:" + t.TempDir()
 	for _, line := range []string{"--only hunter2", "--command hunter2", "--command kill=hunter2", "--command alarm=", "--faults 0", "--duration -1s"} {
-		start(t, url, line).exits(2)
+		start(t, url, line).wantExit(2)
 	}
-	start(t, "sqs:eu-west-1", "").exits(2)
-	start(t, "amqp://svc:hunter2@127.0.0.1:1", "").exits(3)
-	if report := start(t, url, "--only alarm").reports(1); report.Skipped["alarm"] == "" || len(report.Faults) > 0 {
+	start(t, "sqs:eu-west-1", "").wantExit(2)
+	start(t, "amqp://svc:hunter2@127.0.0.1:1", "").wantExit(3)
+	if report := start(t, url, "--only alarm").wantReport(1); report.Skipped["alarm"] == "" || len(report.Faults) > 0 {
 		t.Errorf("a run without faults: %+v", report)
 	}
-	if report := start(t, url, "--only cut,kill --faults 1").reports(0); len(report.Faults) != 1 {
+	if report := start(t, url, "--only cut,kill --faults 1").wantReport(0); len(report.Faults) != 1 {
 		t.Errorf("a run that is too short for its faults: %+v", report)
 	}
 }

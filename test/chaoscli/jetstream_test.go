@@ -30,18 +30,18 @@ func newNATS(t *testing.T, denied ...string) (string, jetstream.JetStream) {
 		s.Shutdown()
 		s.WaitForShutdown()
 	})
-	if !s.ReadyForConnections(patience) {
+	if !s.ReadyForConnections(waitTimeout) {
 		t.Fatal("the server does not start")
 	}
-	conn, err := nats.Connect(s.ClientURL(), nats.UserInfo("admin", "admin"), nats.Timeout(patience))
+	conn, err := nats.Connect(s.ClientURL(), nats.UserInfo("admin", "admin"), nats.Timeout(waitTimeout))
 	must(t, err)
 	t.Cleanup(conn.Close)
-	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(patience))
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(waitTimeout))
 	must(t, err)
 	return fmt.Sprintf("nats://svc:hunter2@%s", s.Addr()), js
 }
 
-func noStreams(t *testing.T, js jetstream.JetStream) {
+func wantNoStreams(t *testing.T, js jetstream.JetStream) {
 	t.Helper()
 	if info, err := js.AccountInfo(t.Context()); err != nil || info.Streams > 0 {
 		t.Errorf("left behind: %+v, %v", info, err)
@@ -67,25 +67,25 @@ func TestDamageIsFound(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			url, js := newNATS(t)
-			g := newGate(t)
-			r := start(t, url, only("alarm")+c.flags, g.flag(0))
-			run := g.reached()
+			g := newBlockingCommand(t)
+			r := start(t, url, onlyFlags("alarm")+c.flags, g.flag(0))
+			run := g.awaitStarted()
 			parked, err := js.Stream(t.Context(), strings.ReplaceAll(run, ".", "_")+"-parked")
 			must(t, err)
 			var m *jetstream.RawStreamMsg
-			testenv.Eventually(t, patience, "a message is parked", func() bool {
+			testenv.Eventually(t, waitTimeout, "a message is parked", func() bool {
 				m, err = parked.GetMsg(t.Context(), 1)
 				return err == nil
 			})
 			var victim struct{ ID int }
 			must(t, json.Unmarshal(m.Data, &victim))
 			c.damage(t, js, run, parked, m)
-			g.open()
-			found := c.finding(r.reports(1).Messages)
+			g.release()
+			found := c.finding(r.wantReport(1).Messages)
 			if !slices.ContainsFunc(found.Examples, func(s string) bool { return strings.HasPrefix(s, fmt.Sprintf("message %d ", victim.ID)) }) {
 				t.Errorf("message %d is not among %+v", victim.ID, found)
 			}
-			noStreams(t, js)
+			wantNoStreams(t, js)
 		})
 	}
 }
@@ -93,44 +93,44 @@ func TestDamageIsFound(t *testing.T) {
 func TestAForbiddenFaultIsSkipped(t *testing.T) {
 	t.Parallel()
 	url, js := newNATS(t, "$JS.API.STREAM.UPDATE.>")
-	report := start(t, url, "--only fill-parked,cut --faults 2 --serve").reports(0)
+	report := start(t, url, "--only fill-parked,cut --faults 2 --serve").wantReport(0)
 	if !strings.Contains(report.Skipped["fill-parked"], "permission") || report.Faults["cut"].Count != 2 {
 		t.Errorf("%+v", report)
 	}
-	noStreams(t, js)
+	wantNoStreams(t, js)
 }
 
 // TestCtrlC also shows that the user's command gets to its end, and that its failure is reported.
 func TestCtrlC(t *testing.T) {
 	t.Parallel()
 	url, js := newNATS(t)
-	g := newGate(t)
+	g := newBlockingCommand(t)
 	r := start(t, url, "--only alarm --duration 1h", g.flag(42))
-	g.reached()
+	g.awaitStarted()
 	r.pressCtrlC()
-	g.open()
-	report := r.reports(1)
+	g.release()
+	report := r.wantReport(1)
 	if problems := strings.Join(report.Problems, "\n"); !strings.Contains(problems, "exit status 42") {
 		t.Errorf("the problems: %s", problems)
 	}
-	noStreams(t, js)
+	wantNoStreams(t, js)
 }
 
-func TestCtrlCKeepsTheAccount(t *testing.T) {
+func TestCtrlCStillCountsTheMessages(t *testing.T) {
 	t.Parallel()
 	url, js := newNATS(t)
-	g := newGate(t)
+	g := newBlockingCommand(t)
 	r := start(t, url, "--only alarm --duration 1h", g.flag(0))
-	g.reached()
+	g.awaitStarted()
 	r.pressCtrlC()
-	r.says("a signal")
-	g.open()
-	report := r.reports(1)
+	r.awaitOutput("a signal")
+	g.release()
+	report := r.wantReport(1)
 	if !strings.Contains(strings.Join(report.Problems, "\n"), "a signal has ended the faults") || report.Faults["alarm"].Count != 1 {
 		t.Errorf("%+v", report)
 	}
 	if m := report.Messages; m == nil || m.Done == 0 {
 		t.Errorf("the messages: %+v", m)
 	}
-	noStreams(t, js)
+	wantNoStreams(t, js)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-const patience = 2 * time.Minute
+const waitTimeout = 2 * time.Minute
 
 // holdfast is the binary under test.
 var holdfast string
@@ -45,22 +45,22 @@ type run struct {
 	*testing.T
 	cmd            *exec.Cmd
 	temp           string
-	stdout, stderr transcript
+	stdout, stderr syncBuffer
 }
 
-// transcript may be read while the run writes to it.
-type transcript struct {
+// syncBuffer may be read while the run writes to it.
+type syncBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (t *transcript) Write(b []byte) (int, error) {
+func (t *syncBuffer) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.text.Write(b)
 }
 
-func (t *transcript) String() string {
+func (t *syncBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.text.String()
@@ -79,13 +79,13 @@ func start(t *testing.T, url, line string, more ...string) *run {
 // pressCtrlC signals the whole process group, as a terminal does.
 func (r *run) pressCtrlC() { must(r.T, syscall.Kill(-r.cmd.Process.Pid, syscall.SIGINT)) }
 
-func (r *run) says(text string) {
+func (r *run) awaitOutput(text string) {
 	r.Helper()
-	testenv.Eventually(r.T, patience, "it says "+text, func() bool { return strings.Contains(r.stderr.String(), text) })
+	testenv.Eventually(r.T, waitTimeout, "it says "+text, func() bool { return strings.Contains(r.stderr.String(), text) })
 }
 
-// exits returns all that was printed.
-func (r *run) exits(code int) string {
+// wantExit returns all that was printed.
+func (r *run) wantExit(code int) string {
 	r.Helper()
 	_ = r.cmd.Wait()
 	said := r.stdout.String() + r.stderr.String()
@@ -95,13 +95,13 @@ func (r *run) exits(code int) string {
 	if strings.Contains(said, "hunter2") {
 		r.Error("it prints a password")
 	}
-	empty(r.T, r.temp)
+	wantEmptyDir(r.T, r.temp)
 	return said
 }
 
-func (r *run) reports(code int) (report chaos.Report) {
+func (r *run) wantReport(code int) (report chaos.Report) {
 	r.Helper()
-	r.exits(code)
+	r.wantExit(code)
 	must(r.T, json.Unmarshal([]byte(r.stdout.String()), &report))
 	if report.OK != (code == 0) {
 		r.Errorf("ok is %v", report.OK)
@@ -114,10 +114,10 @@ func (r *run) reports(code int) (report chaos.Report) {
 	return report
 }
 
-// survives wants each of these faults once, and every message in the books.
-func (r *run) survives(faults string) chaos.Report {
+// wantSurvives wants each of these faults once, and every message accounted for.
+func (r *run) wantSurvives(faults string) chaos.Report {
 	r.Helper()
-	report := r.reports(0)
+	report := r.wantReport(0)
 	for name := range strings.SplitSeq(faults, ",") {
 		if report.Faults[name].Count != 1 {
 			r.Errorf("%s happened %d times", name, report.Faults[name].Count)
@@ -129,37 +129,39 @@ func (r *run) survives(faults string) chaos.Report {
 	return report
 }
 
-func only(faults string) string {
+func onlyFlags(faults string) string {
 	return fmt.Sprintf("--only %s --faults %d", faults, strings.Count(faults, ",")+1)
 }
 
-func empty(t *testing.T, dir string) {
+func wantEmptyDir(t *testing.T, dir string) {
 	t.Helper()
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
 }
 
-// gate is a user's command that lasts until the test ends it.
-type gate struct {
+// blockingCommand is a user's command that lasts until the test ends it.
+type blockingCommand struct {
 	*testing.T
 	file string
 }
 
-func newGate(t *testing.T) gate { return gate{t, filepath.Join(t.TempDir(), "gate")} }
+func newBlockingCommand(t *testing.T) blockingCommand {
+	return blockingCommand{t, filepath.Join(t.TempDir(), "gate")}
+}
 
-func (g gate) flag(code int) string {
+func (g blockingCommand) flag(code int) string {
 	return fmt.Sprintf(`--command=alarm=echo hunter2; echo "$HOLDFAST_CHAOS_NAME" >'%[1]s'; while [ -e '%[1]s' ]; do sleep 0.1; done; exit %d`, g.file, code)
 }
 
-// reached returns the name of the run.
-func (g gate) reached() string {
+// awaitStarted returns the name of the run.
+func (g blockingCommand) awaitStarted() string {
 	var text []byte
-	testenv.Eventually(g.T, patience, "the command runs", func() bool {
+	testenv.Eventually(g.T, waitTimeout, "the command runs", func() bool {
 		text, _ = os.ReadFile(g.file)
 		return bytes.HasSuffix(text, []byte("\n"))
 	})
 	return strings.TrimSpace(string(text))
 }
 
-func (g gate) open() { must(g.T, os.Remove(g.file)) }
+func (g blockingCommand) release() { must(g.T, os.Remove(g.file)) }

@@ -26,11 +26,11 @@ func TestRabbitMQ(t *testing.T) {
 			_, err = ch.QueueDeclare("svc.work", true, false, false, false, nil)
 			must(t, err)
 
-			if said := start(t, user, "").exits(3); strings.Contains(said, "by hand") {
+			if said := start(t, user, "").wantExit(3); strings.Contains(said, "by hand") {
 				t.Error("it could create nothing, but says that something is left")
 			}
 			const faults = "crash,drop,delete-parked,fill-parked"
-			report := start(t, user, "--namespace svc --serve "+only(faults)).survives(faults)
+			report := start(t, user, "--namespace svc --serve "+onlyFlags(faults)).wantSurvives(faults)
 
 			u, err := url.Parse(vhost)
 			must(t, err)

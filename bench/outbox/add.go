@@ -24,7 +24,7 @@ type producer struct {
 	insert string
 }
 
-func newProducer(ctx context.Context, g *ground) (*producer, error) {
+func newProducer(ctx context.Context, g *testbed) (*producer, error) {
 	s, err := g.newSchema(ctx)
 	if err != nil {
 		return nil, err
@@ -37,7 +37,7 @@ func newProducer(ctx context.Context, g *ground) (*producer, error) {
 	return &producer{s, "INSERT INTO " + s.name + ".orders (body) VALUES ($1)"}, nil
 }
 
-func measureAdd(ctx context.Context, g *ground) ([]figure.Row, error) {
+func measureAdd(ctx context.Context, g *testbed) ([]figure.Row, error) {
 	rows, err := measureTrips(ctx, g)
 	if err != nil {
 		return nil, fmt.Errorf("round trips: %w", err)
@@ -49,21 +49,21 @@ func measureAdd(ctx context.Context, g *ground) ([]figure.Row, error) {
 	return append(rows, cost...), nil
 }
 
-// work is what a transaction of a service does.
-type work func(p *producer, ctx context.Context, tx pgx.Tx) error
+// txBody is the work of a service's transaction.
+type txBody func(p *producer, ctx context.Context, tx pgx.Tx) error
 
 // measureCost compares transactions of addClients at once with and without a message.
-func measureCost(ctx context.Context, g *ground) ([]figure.Row, error) {
-	say("outbox.Add, %d rounds of %d transactions", g.rounds, addClients*addEach)
+func measureCost(ctx context.Context, g *testbed) ([]figure.Row, error) {
+	logf("outbox.Add, %d rounds of %d transactions", g.rounds, addClients*addEach)
 	type namedWork struct {
 		name string
-		do   work
+		do   txBody
 	}
-	works := []namedWork{{"without a message", (*producer).alone}, {"with outbox.Add", (*producer).added}, {"both in one batch", (*producer).batched}}
+	works := []namedWork{{"without a message", (*producer).insertOnly}, {"with outbox.Add", (*producer).insertAndAdd}, {"both in one batch", (*producer).insertAndAddInBatch}}
 	rates, err := figure.Rounds(g.rounds, works, func(round int, w namedWork) (float64, error) {
 		rate, err := produce(ctx, g, w.do)
 		if err == nil {
-			say("  round %d: %-19s %8.0f tx/s", round, w.name, rate)
+			logf("  round %d: %-19s %8.0f tx/s", round, w.name, rate)
 		}
 		return rate, err
 	})
@@ -77,7 +77,7 @@ func measureCost(ctx context.Context, g *ground) ([]figure.Row, error) {
 	}, nil
 }
 
-func produce(ctx context.Context, g *ground, do work) (float64, error) {
+func produce(ctx context.Context, g *testbed, do txBody) (float64, error) {
 	p, err := newProducer(ctx, g)
 	if err != nil {
 		return 0, err
@@ -90,15 +90,15 @@ func produce(ctx context.Context, g *ground, do work) (float64, error) {
 		return 0, err
 	}
 	defer pool.Close()
-	if err := p.everyClient(ctx, pool, addEach/10, do); err != nil { // connects, and prepares what is prepared
+	if err := p.runClients(ctx, pool, addEach/10, do); err != nil { // connects, and prepares what is prepared
 		return 0, err
 	}
 	start := time.Now()
-	err = p.everyClient(ctx, pool, addEach, do)
+	err = p.runClients(ctx, pool, addEach, do)
 	return addClients * addEach / time.Since(start).Seconds(), err
 }
 
-func (p *producer) everyClient(ctx context.Context, pool *pgxpool.Pool, each int, do work) error {
+func (p *producer) runClients(ctx context.Context, pool *pgxpool.Pool, each int, do txBody) error {
 	clients, ctx := errgroup.WithContext(ctx)
 	for range addClients {
 		clients.Go(func() error {
@@ -114,19 +114,19 @@ func (p *producer) everyClient(ctx context.Context, pool *pgxpool.Pool, each int
 	return clients.Wait()
 }
 
-func (p *producer) alone(ctx context.Context, tx pgx.Tx) error {
+func (p *producer) insertOnly(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, p.insert, make([]byte, bodySize))
 	return err
 }
 
-func (p *producer) added(ctx context.Context, tx pgx.Tx) error {
-	if err := p.alone(ctx, tx); err != nil {
+func (p *producer) insertAndAdd(ctx context.Context, tx pgx.Tx) error {
+	if err := p.insertOnly(ctx, tx); err != nil {
 		return err
 	}
 	return outbox.Add(ctx, p.store.Tx(tx), messages("orders", 0, 1, 0)...)
 }
 
-func (p *producer) batched(ctx context.Context, tx pgx.Tx) error {
+func (p *producer) insertAndAddInBatch(ctx context.Context, tx pgx.Tx) error {
 	b := &pgx.Batch{}
 	b.Queue(p.insert, make([]byte, bodySize))
 	if err := outbox.Add(ctx, p.store.Batch(b), messages("orders", 0, 1, 0)...); err != nil {

@@ -19,57 +19,57 @@ import (
 )
 
 const (
-	warmRows = 1_000 // so that each lane was claimed from once
-	warmUp   = 50    // single rows that are not counted
-	pauses   = 20 * time.Millisecond
+	warmRows    = 1_000 // so that each lane was claimed from once
+	warmUp      = 50    // single rows that are not counted
+	rowInterval = 20 * time.Millisecond
 )
 
-// scene is what a new row meets in the table.
-type scene struct {
-	title string
-	make  func(ctx context.Context, s *schema) (end func(), err error)
+// backlogScenario is a state of the table into which new rows are added.
+type backlogScenario struct {
+	title   string
+	prepare func(ctx context.Context, s *schema) (end func(), err error)
 }
 
-func scenes(g *ground) []scene {
+func backlogScenarios(g *testbed) []backlogScenario {
 	nothing := func() {}
 	fewer := min(g.waiting, 200_000) // only the missing exchange has a target for more, and filling takes time
-	return []scene{
+	return []backlogScenario{
 		{"an empty table", func(context.Context, *schema) (func(), error) { return nothing, nil }},
 		{fmt.Sprintf("%d rows for a missing exchange", g.waiting), func(ctx context.Context, s *schema) (func(), error) {
-			return nothing, s.insert(ctx, unique(), "nobody", g.waiting)
+			return nothing, s.insert(ctx, uniqueName(), "nobody", g.waiting)
 		}},
 		{fmt.Sprintf("%d rows under a key without a queue", fewer/10), func(ctx context.Context, s *schema) (func(), error) {
-			return nothing, s.insert(ctx, "", unique(), fewer/10)
+			return nothing, s.insert(ctx, "", uniqueName(), fewer/10)
 		}},
 		{fmt.Sprintf("%d rows behind one that waits, in each lane", fewer/64), func(ctx context.Context, s *schema) (func(), error) {
 			if err := s.insert(ctx, "", "nobody", fewer); err != nil {
 				return nil, err
 			}
-			_, err := s.ground.pool.Exec(ctx, fmt.Sprintf(`
+			_, err := s.testbed.pool.Exec(ctx, fmt.Sprintf(`
 				UPDATE %[1]s.outbox SET ordering_key = 'of lane ' || lane;
 				UPDATE %[1]s.outbox SET holds = true, refusals = 1, due_at = now() + interval '1 hour' WHERE seq <= 64`, s.name))
 			return nothing, err
 		}},
 		{fmt.Sprintf("a snapshot that is older than %d published rows", g.passed), func(ctx context.Context, s *schema) (func(), error) {
-			return s.passUnder(ctx, "SELECT count(*) FROM %s.outbox", g.passed)
+			return s.publishDuringTx(ctx, "SELECT count(*) FROM %s.outbox", g.passed)
 		}},
 		{fmt.Sprintf("a writer that is older than %d published rows", g.passed), func(ctx context.Context, s *schema) (func(), error) {
-			return s.passUnder(ctx, "INSERT INTO %s.outbox (id, lane, destination, keys, payload) VALUES (gen_random_uuid(), 0, '', ARRAY['late'], '')", g.passed)
+			return s.publishDuringTx(ctx, "INSERT INTO %s.outbox (id, lane, destination, keys, payload) VALUES (gen_random_uuid(), 0, '', ARRAY['late'], '')", g.passed)
 		}},
 	}
 }
 
 // insert adds n rows for one destination and key.
 func (s *schema) insert(ctx context.Context, destination, key string, n int) error {
-	_, err := s.ground.pool.Exec(ctx, fmt.Sprintf(`
+	_, err := s.testbed.pool.Exec(ctx, fmt.Sprintf(`
 		INSERT INTO %s.outbox (id, lane, destination, keys, payload)
 		SELECT gen_random_uuid(), n %% 64, $1, ARRAY[$2], decode(repeat('2a', %d), 'hex') FROM generate_series(1, $3) n`, s.name, bodySize), destination, key, n)
 	return err
 }
 
-// passUnder begins a transaction with a statement, and lets n rows be published beside it.
-func (s *schema) passUnder(ctx context.Context, begin string, n int) (end func(), err error) {
-	conn, err := pgx.Connect(ctx, s.ground.postgres)
+// publishDuringTx begins a transaction with a statement, and lets n rows be published beside it.
+func (s *schema) publishDuringTx(ctx context.Context, begin string, n int) (end func(), err error) {
+	conn, err := pgx.Connect(ctx, s.testbed.postgres)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (s *schema) passUnder(ctx context.Context, begin string, n int) (end func()
 	const some = 10_000
 	for passed := 0; passed < n && err == nil; passed += some {
 		if err = s.insert(ctx, "", "passed", some); err == nil {
-			_, err = s.ground.pool.Exec(ctx, "UPDATE "+s.name+".outbox SET state = 'published', published_at = now() WHERE state = 'pending'")
+			_, err = s.testbed.pool.Exec(ctx, "UPDATE "+s.name+".outbox SET state = 'published', published_at = now() WHERE state = 'pending'")
 		}
 	}
 	if err != nil {
@@ -89,19 +89,18 @@ func (s *schema) passUnder(ctx context.Context, begin string, n int) (end func()
 	return end, err
 }
 
-// measureWaiting tells how long a single row waits in each scene, and what that costs the database, against the first of
-// them.
-func measureWaiting(ctx context.Context, g *ground) ([]figure.Row, error) {
-	all := scenes(g)
+// measureWaiting measures a single row's latency and database CPU in each scenario, against the first.
+func measureWaiting(ctx context.Context, g *testbed) ([]figure.Row, error) {
+	all := backlogScenarios(g)
 	latencies, costs := make([][]float64, len(all)), make([][]float64, len(all))
 	for i, sc := range all {
-		say("a single row beside %s", sc.title)
+		logf("a single row beside %s", sc.title)
 		for range g.rounds {
-			latency, cost, err := waitIn(ctx, g, sc)
+			latency, cost, err := measureBacklog(ctx, g, sc)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", sc.title, err)
 			}
-			say("  %6.1f ms, %6.2f ms of the database", latency, cost)
+			logf("  %6.1f ms, %6.2f ms of the database", latency, cost)
 			latencies[i], costs[i] = append(latencies[i], latency), append(costs[i], cost)
 		}
 	}
@@ -115,21 +114,21 @@ func measureWaiting(ctx context.Context, g *ground) ([]figure.Row, error) {
 	return rows, nil
 }
 
-func waitIn(ctx context.Context, g *ground, sc scene) (latency, cost float64, err error) {
+func measureBacklog(ctx context.Context, g *testbed, sc backlogScenario) (latency, cost float64, err error) {
 	s, err := g.newSchema(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
 	defer s.drop()
-	end, err := sc.make(ctx, s)
+	end, err := sc.prepare(ctx, s)
 	if err != nil {
 		return 0, 0, err
 	}
 	defer end()
-	if _, err := g.pool.Exec(ctx, "CHECKPOINT"); err != nil { // or whoever comes next would write what was made
+	if _, err := g.pool.Exec(ctx, "CHECKPOINT"); err != nil { // otherwise the measurement would pay for writing the backlog
 		return 0, 0, err
 	}
-	queue, remove, err := g.declare()
+	queue, remove, err := g.declareQueue()
 	if err != nil {
 		return 0, 0, err
 	}
@@ -146,13 +145,13 @@ func waitIn(ctx context.Context, g *ground, sc scene) (latency, cost float64, er
 	running, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(running) }()
-	latency, cost, err = g.single(ctx, s, queue)
+	latency, cost, err = g.timeSingleRows(ctx, s, queue)
 	stop()
 	return latency, cost, errors.Join(err, <-ended)
 }
 
-// single adds rows one by one, each when the last one has arrived, after some that are not counted.
-func (g *ground) single(ctx context.Context, s *schema, queue string) (latency, cost float64, err error) {
+// timeSingleRows adds rows one by one, each when the last one has arrived, after some that are not counted.
+func (g *testbed) timeSingleRows(ctx context.Context, s *schema, queue string) (latency, cost float64, err error) {
 	arrivals, err := g.ch.ConsumeWithContext(ctx, queue, "", true, false, false, false, nil)
 	if err != nil {
 		return 0, 0, err
@@ -161,7 +160,7 @@ func (g *ground) single(ctx context.Context, s *schema, queue string) (latency, 
 		return 0, 0, err
 	}
 	for range warmRows {
-		if err := arrived(ctx, arrivals); err != nil {
+		if err := awaitDelivery(ctx, arrivals); err != nil {
 			return 0, 0, err
 		}
 	}
@@ -169,23 +168,23 @@ func (g *ground) single(ctx context.Context, s *schema, queue string) (latency, 
 	var before map[int]time.Duration
 	for n := range warmUp + g.singles {
 		if n == warmUp {
-			before = g.backends(ctx)
+			before = g.backendCPU(ctx)
 		}
 		err := pgx.BeginFunc(ctx, g.pool, func(tx pgx.Tx) error { return outbox.Add(ctx, s.store.Tx(tx), messages(queue, 0, 1, 0)...) })
 		if err != nil {
 			return 0, 0, err
 		}
 		start := time.Now()
-		if err := arrived(ctx, arrivals); err != nil {
+		if err := awaitDelivery(ctx, arrivals); err != nil {
 			return 0, 0, err
 		}
 		if before != nil {
 			waits = append(waits, float64(time.Since(start).Microseconds())/1000)
 		}
-		time.Sleep(pauses)
+		time.Sleep(rowInterval)
 	}
 	var used time.Duration
-	for pid, now := range g.backends(ctx) {
+	for pid, now := range g.backendCPU(ctx) {
 		if was, ok := before[pid]; ok {
 			used += now - was
 		}
@@ -193,20 +192,20 @@ func (g *ground) single(ctx context.Context, s *schema, queue string) (latency, 
 	return figure.Median(waits), float64(used.Microseconds()) / 1000 / float64(len(waits)), nil
 }
 
-func arrived(ctx context.Context, arrivals <-chan amqp.Delivery) error {
+func awaitDelivery(ctx context.Context, arrivals <-chan amqp.Delivery) error {
 	select {
 	case <-arrivals:
 		return nil
-	case <-time.After(runTime):
+	case <-time.After(runTimeout):
 		return errors.New("a row does not arrive")
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// backends is the processor time that each of the database's connections has used, where the database is on this machine and tells of
-// them.
-func (g *ground) backends(ctx context.Context) map[int]time.Duration {
+// backendCPU returns the CPU time of each database connection, if the database runs on this machine and
+// lists them.
+func (g *testbed) backendCPU(ctx context.Context) map[int]time.Duration {
 	const tick = 10 * time.Millisecond
 	used := map[int]time.Duration{}
 	rows, err := g.pool.Query(ctx, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend'")

@@ -12,10 +12,10 @@ import (
 
 const bareBatch = 500
 
-// bare is the loop that one would write by hand: it holds a transaction open while it publishes, knows no order, no
+// bareLoop is the loop that one would write by hand: it holds a transaction open while it publishes, knows no order, no
 // lease and no unknown outcome, and stops at whatever goes wrong.
-func bare(ctx context.Context, g *ground, queue string, rows int) (site, error) {
-	table := unique()
+func bareLoop(ctx context.Context, g *testbed, queue string, rows int) (fixture, error) {
+	table := uniqueName()
 	remove := func() { g.dropTable(table) }
 	_, err := g.pool.Exec(ctx, fmt.Sprintf(`
 		CREATE TABLE %[1]s (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, message_id uuid NOT NULL DEFAULT gen_random_uuid(),
@@ -30,18 +30,18 @@ func bare(ctx context.Context, g *ground, queue string, rows int) (site, error) 
 	}
 	if err != nil {
 		remove()
-		return site{}, err
+		return fixture{}, err
 	}
-	return site{func(ctx context.Context, m *meter) error { return runBare(ctx, g, table, m) }, remove}, nil
+	return fixture{func(ctx context.Context, m *stopwatch) error { return runBare(ctx, g, table, m) }, remove}, nil
 }
 
-func (g *ground) dropTable(table string) {
+func (g *testbed) dropTable(table string) {
 	if _, err := g.pool.Exec(context.Background(), "DROP TABLE IF EXISTS "+table); err != nil {
-		say("  the table %s is left behind: %v", table, err)
+		logf("  the table %s is left behind: %v", table, err)
 	}
 }
 
-func runBare(ctx context.Context, g *ground, table string, m *meter) error {
+func runBare(ctx context.Context, g *testbed, table string, m *stopwatch) error {
 	conn, err := amqp.Dial(g.amqp)
 	if err != nil {
 		return err

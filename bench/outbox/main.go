@@ -17,7 +17,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	slog.SetDefault(slog.New(slog.NewTextHandler(io.Discard, nil))) // of what a relay tells, a failure shows in the figures
+	slog.SetDefault(slog.New(slog.NewTextHandler(io.Discard, nil))) // a relay's failures show in the figures
 	o, err := readOptions(os.Args[1:])
 	if errors.Is(err, flag.ErrHelp) {
 		return
@@ -33,7 +33,7 @@ func main() {
 
 // run measures all that was asked and reports what it has, also when a part could not be measured.
 func run(ctx context.Context, o options) error {
-	g, err := openGround(ctx, o)
+	g, err := openTestbed(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -55,4 +55,4 @@ func run(ctx context.Context, o options) error {
 	return errors.Join(append(errs, figure.Report(rows))...)
 }
 
-func say(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
+func logf(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }

@@ -10,12 +10,12 @@ import (
 	"github.com/holdfast-mq/holdfast/bench/host"
 )
 
-// options is what a run measures, and on what.
+// options holds the command's flags and the servers' URLs.
 type options struct {
 	amqp, postgres string // URLs
 
 	parts     []string
-	only      []string // contestants; all when empty
+	only      []string // variants; all when empty
 	rows      int
 	rounds    int
 	published int
@@ -32,9 +32,9 @@ func readOptions(args []string) (options, error) {
 	var wanted, only string
 	f := flag.NewFlagSet("bench/outbox", flag.ContinueOnError)
 	f.StringVar(&wanted, "parts", strings.Join(parts, ","), "the `parts` to measure: the relay, a single row beside others that wait, and what outbox.Add costs")
-	f.StringVar(&only, "only", "", "of the relay the `contestants` to measure, such as holdfast,bare; all when empty: "+strings.Join(names(contestants()), ","))
-	f.IntVar(&o.rows, "rows", 20_000, "rows in a run of the relay; slow contestants get fewer")
-	f.IntVar(&o.rounds, "rounds", 3, "how often each contestant runs")
+	f.StringVar(&only, "only", "", "of the relay the `variants` to measure, such as holdfast,bare; all when empty: "+strings.Join(names(variants()), ","))
+	f.IntVar(&o.rows, "rows", 20_000, "rows in a run of the relay; slow variants get fewer")
+	f.IntVar(&o.rounds, "rounds", 3, "how often each variant runs")
 	f.IntVar(&o.published, "published", 1_000_000, "published rows in the table that has some")
 	f.IntVar(&o.passed, "passed", 1_000_000, "rows that are published while an old transaction is open")
 	f.IntVar(&o.waiting, "waiting", 200_000, "rows that wait for a missing exchange")
@@ -63,7 +63,7 @@ func (o options) check() error {
 		}
 	}
 	unknown("parts", o.parts, parts)
-	unknown("only", o.only, names(contestants()))
+	unknown("only", o.only, names(variants()))
 	unknown("queue", []string{o.queue}, []string{"classic", "quorum"})
 	atLeast("rows", o.rows, 10_000)
 	atLeast("singles", o.singles, 1)

@@ -9,25 +9,25 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// relayOn is what a relay of ours meets.
-type relayOn struct {
+// relaySetup describes the table and the route of a Holdfast relay.
+type relaySetup struct {
 	keys     func(rows int) int // how many ordering keys; nil is none
 	inFlight int                // of each key; 0 is the default
-	old      bool               // the table has published a lot before
+	aged     bool               // the table has published a lot before
 }
 
-func relay(on relayOn) func(context.Context, *ground, string, int) (site, error) {
-	return func(ctx context.Context, g *ground, queue string, rows int) (site, error) {
+func relay(on relaySetup) func(context.Context, *testbed, string, int) (fixture, error) {
+	return func(ctx context.Context, g *testbed, queue string, rows int) (fixture, error) {
 		open := g.newSchema
-		if on.old {
-			open = g.oldSchema
+		if on.aged {
+			open = g.agedSchema
 		}
 		s, err := open(ctx)
 		if err != nil {
-			return site{}, err
+			return fixture{}, err
 		}
 		remove := s.drop
-		if on.old {
+		if on.aged {
 			remove = func() {}
 		}
 		keys := 0
@@ -36,18 +36,18 @@ func relay(on relayOn) func(context.Context, *ground, string, int) (site, error)
 		}
 		if err := s.fill(ctx, queue, rows, keys); err != nil {
 			remove()
-			return site{}, err
+			return fixture{}, err
 		}
-		return site{publishWith(g, s.store, on.inFlight), remove}, nil
+		return fixture{publishWith(g, s.store, on.inFlight), remove}, nil
 	}
 }
 
-// look is how often the relay's own count is read.
-const look = 2 * time.Millisecond
+// pollInterval is how often the relay's own count is read.
+const pollInterval = 2 * time.Millisecond
 
 // publishWith runs a relay with its defaults.
-func publishWith(g *ground, rows store.Outbox, inFlight int) func(context.Context, *meter) error {
-	return func(ctx context.Context, m *meter) error {
+func publishWith(g *testbed, rows store.Outbox, inFlight int) func(context.Context, *stopwatch) error {
+	return func(ctx context.Context, m *stopwatch) error {
 		b, err := rabbitmq.Open(ctx, rabbitmq.Config{URL: g.amqp})
 		if err != nil {
 			return err
@@ -59,7 +59,7 @@ func publishWith(g *ground, rows store.Outbox, inFlight int) func(context.Contex
 		}
 		ended := make(chan error, 1)
 		go func() { ended <- r.Run(ctx) }()
-		ticks := time.NewTicker(look)
+		ticks := time.NewTicker(pollInterval)
 		defer ticks.Stop()
 		seen := 0
 		for {

@@ -13,13 +13,13 @@ import (
 
 // measureTrips counts on the wire what outbox.Add adds to a transaction. The first one of a connection prepares the
 // statement, and is not counted.
-func measureTrips(ctx context.Context, g *ground) ([]figure.Row, error) {
+func measureTrips(ctx context.Context, g *testbed) ([]figure.Row, error) {
 	p, err := newProducer(ctx, g)
 	if err != nil {
 		return nil, err
 	}
 	defer p.drop()
-	w, err := openWire(g.postgres)
+	w, err := startRoundTripCounter(g.postgres)
 	if err != nil {
 		return nil, err
 	}
@@ -27,29 +27,29 @@ func measureTrips(ctx context.Context, g *ground) ([]figure.Row, error) {
 	var rows []figure.Row
 	for _, d := range []struct {
 		name  string
-		trips func(ctx context.Context, w *wire, with bool) (int64, error)
+		trips func(ctx context.Context, w *roundTripCounter, with bool) (int64, error)
 	}{{"pgx.Tx", p.pgxTrips}, {"sql.Tx", p.sqlTrips}} {
 		without, err := d.trips(ctx, w, false)
 		with, err2 := d.trips(ctx, w, true)
 		if err := errors.Join(err, err2); err != nil {
 			return nil, err
 		}
-		say("outbox.Add, %s: %d round trips in a transaction, %d without", d.name, with, without)
+		logf("outbox.Add, %s: %d round trips in a transaction, %d without", d.name, with, without)
 		added := float64(with - without)
 		rows = append(rows, figure.Once("outbox.Add on "+d.name+": round trips added / the limit of 1", "trips", added, 1).Most(1))
 	}
 	return rows, nil
 }
 
-func (p *producer) pgxTrips(ctx context.Context, w *wire, with bool) (int64, error) {
+func (p *producer) pgxTrips(ctx context.Context, w *roundTripCounter, with bool) (int64, error) {
 	conn, err := pgx.Connect(ctx, w.url)
 	if err != nil {
 		return 0, err
 	}
 	defer conn.Close(context.WithoutCancel(ctx))
-	do := p.alone
+	do := p.insertOnly
 	if with {
-		do = p.added
+		do = p.insertAndAdd
 	}
 	once := func() error { return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return do(ctx, tx) }) }
 	if err := once(); err != nil {
@@ -60,7 +60,7 @@ func (p *producer) pgxTrips(ctx context.Context, w *wire, with bool) (int64, err
 	return w.ready.Load() - before, err
 }
 
-func (p *producer) sqlTrips(ctx context.Context, w *wire, with bool) (int64, error) {
+func (p *producer) sqlTrips(ctx context.Context, w *roundTripCounter, with bool) (int64, error) {
 	db, err := sql.Open("pgx", w.url)
 	if err != nil {
 		return 0, err

@@ -12,19 +12,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/netfault"
 )
 
-// wire is a proxy that counts PostgreSQL's ReadyForQuery messages: one for each round trip.
-type wire struct {
+// roundTripCounter is a proxy that counts PostgreSQL's ReadyForQuery messages: one for each round trip.
+type roundTripCounter struct {
 	*netfault.Proxy
 	url   string
 	ready atomic.Int64
 }
 
-func openWire(server string) (*wire, error) {
+func startRoundTripCounter(server string) (*roundTripCounter, error) {
 	u, err := url.Parse(server)
 	if err != nil {
 		return nil, err
 	}
-	w, dial := &wire{}, netfault.TCP(u.Host)
+	w, dial := &roundTripCounter{}, netfault.TCP(u.Host)
 	w.Proxy, err = netfault.Start(func(ctx context.Context) (net.Conn, error) {
 		conn, err := dial(ctx)
 		if err != nil {

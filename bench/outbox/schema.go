@@ -17,13 +17,13 @@ const fillBatch = 1_000
 
 // schema is an outbox in a schema of its own.
 type schema struct {
-	ground *ground
-	name   string
-	store  *postgres.Store
+	testbed *testbed
+	name    string
+	store   *postgres.Store
 }
 
-func (g *ground) newSchema(ctx context.Context) (*schema, error) {
-	s := &schema{ground: g, name: unique()}
+func (g *testbed) newSchema(ctx context.Context) (*schema, error) {
+	s := &schema{testbed: g, name: uniqueName()}
 	var err error
 	if s.store, err = postgres.Open(ctx, postgres.Config{URL: g.postgres, Layout: postgres.Layout{Schema: s.name}}); err != nil {
 		return nil, err
@@ -35,16 +35,16 @@ func (g *ground) newSchema(ctx context.Context) (*schema, error) {
 	return s, nil
 }
 
-// oldSchema is one that has published a lot already. It serves all rounds.
-func (g *ground) oldSchema(ctx context.Context) (*schema, error) {
-	if g.old != nil {
-		return g.old, nil
+// agedSchema returns an outbox with many published rows. All rounds share it.
+func (g *testbed) agedSchema(ctx context.Context) (*schema, error) {
+	if g.aged != nil {
+		return g.aged, nil
 	}
 	s, err := g.newSchema(ctx)
 	if err != nil {
 		return nil, err
 	}
-	say("  %d published rows", g.published)
+	logf("  %d published rows", g.published)
 	_, err = g.pool.Exec(ctx, fmt.Sprintf(`
 		INSERT INTO %s.outbox (id, lane, state, destination, keys, payload, created_at, publishing_since, published_at, relay, token)
 		SELECT gen_random_uuid(), n %% %d, 'published', '', ARRAY['before'], decode(repeat('2a', %d), 'hex'), at, at, at, 'before', 1
@@ -54,7 +54,7 @@ func (g *ground) oldSchema(ctx context.Context) (*schema, error) {
 		s.drop()
 		return nil, err
 	}
-	g.old = s
+	g.aged = s
 	return s, nil
 }
 
@@ -63,8 +63,8 @@ func (s *schema) drop() {
 	s.store.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if _, err := s.ground.pool.Exec(ctx, "DROP SCHEMA IF EXISTS "+s.name+" CASCADE"); err != nil {
-		say("  the schema %s is left behind: %v", s.name, err)
+	if _, err := s.testbed.pool.Exec(ctx, "DROP SCHEMA IF EXISTS "+s.name+" CASCADE"); err != nil {
+		logf("  the schema %s is left behind: %v", s.name, err)
 	}
 }
 
@@ -72,12 +72,12 @@ func (s *schema) drop() {
 // own housekeeping leaves it.
 func (s *schema) fill(ctx context.Context, queue string, n, keys int) error {
 	err := fill(n, func(first, n int) error {
-		return pgx.BeginFunc(ctx, s.ground.pool, func(tx pgx.Tx) error {
+		return pgx.BeginFunc(ctx, s.testbed.pool, func(tx pgx.Tx) error {
 			return outbox.Add(ctx, s.store.Tx(tx), messages(queue, first, n, keys)...)
 		})
 	})
 	if err == nil {
-		_, err = s.ground.pool.Exec(ctx, "VACUUM ANALYZE "+s.name+".outbox")
+		_, err = s.testbed.pool.Exec(ctx, "VACUUM ANALYZE "+s.name+".outbox")
 	}
 	return err
 }

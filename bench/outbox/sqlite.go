@@ -14,15 +14,15 @@ import (
 )
 
 // relayOnSQLite has its table in a file, written as safely as the default is.
-func relayOnSQLite(ctx context.Context, g *ground, queue string, rows int) (site, error) {
+func relayOnSQLite(ctx context.Context, g *testbed, queue string, rows int) (fixture, error) {
 	dir, err := os.MkdirTemp("", "holdfast-bench-")
 	if err != nil {
-		return site{}, err
+		return fixture{}, err
 	}
 	file := filepath.Join(dir, "outbox.db")
 	s, err := sqlite.Open(ctx, sqlite.Config{Path: file})
 	if err != nil {
-		return site{}, errors.Join(err, os.RemoveAll(dir))
+		return fixture{}, errors.Join(err, os.RemoveAll(dir))
 	}
 	remove := func() {
 		s.Close()
@@ -33,9 +33,9 @@ func relayOnSQLite(ctx context.Context, g *ground, queue string, rows int) (site
 	}
 	if err != nil {
 		remove()
-		return site{}, err
+		return fixture{}, err
 	}
-	return site{publishWith(g, s, 0), remove}, nil
+	return fixture{publishWith(g, s, 0), remove}, nil
 }
 
 func fillSQLite(ctx context.Context, s *sqlite.Store, file, queue string, rows int) error {

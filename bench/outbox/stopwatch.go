@@ -7,34 +7,34 @@ import (
 	"github.com/holdfast-mq/holdfast/bench/host"
 )
 
-// meter times one run: from when a tenth of the rows are done to when all are. So connecting, taking leases and the
+// stopwatch times one run: from when a tenth of the rows are done to when all are. So connecting, taking leases and the
 // first plans of the database are not in the figures.
-type meter struct {
+type stopwatch struct {
 	warm, total int
 	done        chan struct{} // closed when all are
 
 	mu           sync.Mutex
 	seen         int
-	began, ended reading
+	began, ended usageSample
 }
 
-type reading struct {
+type usageSample struct {
 	rows int
 	at   time.Time
 	cpu  time.Duration
 }
 
-func newMeter(total int) *meter {
-	return &meter{warm: total / 10, total: total, done: make(chan struct{})}
+func newStopwatch(total int) *stopwatch {
+	return &stopwatch{warm: total / 10, total: total, done: make(chan struct{})}
 }
 
 // add says that n more rows are done: published, confirmed, and recorded.
-func (m *meter) add(n int) {
+func (m *stopwatch) add(n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	before := m.seen
 	m.seen += n
-	now := reading{rows: m.seen, at: time.Now(), cpu: host.ProcessTime()}
+	now := usageSample{rows: m.seen, at: time.Now(), cpu: host.ProcessTime()}
 	if before < m.warm && m.seen >= m.warm {
 		m.began = now
 	}
@@ -44,13 +44,13 @@ func (m *meter) add(n int) {
 	}
 }
 
-// result is what one run took.
+// result holds the measurements of one run.
 type result struct {
 	rate float64 // rows in a second
 	cpu  float64 // microseconds of this process for each row
 }
 
-func (m *meter) result() result {
+func (m *stopwatch) result() result {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := float64(m.ended.rows - m.began.rows)

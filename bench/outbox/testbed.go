@@ -15,26 +15,26 @@ import (
 const (
 	bodySize = 256
 
-	// runTime is far above what any run takes.
-	runTime = 10 * time.Minute
+	// runTimeout is far above what any run takes.
+	runTimeout = 10 * time.Minute
 
-	verifyTime = 10 * time.Second
-	verifyStep = 20 * time.Millisecond
+	verifyTimeout  = 10 * time.Second
+	verifyInterval = 20 * time.Millisecond
 )
 
-// ground is the database and the broker to measure on.
-type ground struct {
+// testbed is the database and the broker to measure on.
+type testbed struct {
 	options
 	pool   *pgxpool.Pool
 	conn   *amqp.Connection
 	ch     *amqp.Channel
 	broker string // product and version
 
-	old *schema // with the published rows, once there is one
+	aged *schema // with the published rows, once there is one
 }
 
-func openGround(ctx context.Context, o options) (*ground, error) {
-	g := &ground{options: o}
+func openTestbed(ctx context.Context, o options) (*testbed, error) {
+	g := &testbed{options: o}
 	var err error
 	if g.pool, err = pgxpool.New(ctx, o.postgres); err != nil {
 		return nil, errors.New("HOLDFAST_POSTGRES is no URL of a PostgreSQL") // the error may show the password
@@ -53,28 +53,28 @@ func openGround(ctx context.Context, o options) (*ground, error) {
 	return g, nil
 }
 
-func (g *ground) close() {
-	if g.old != nil {
-		g.old.drop()
+func (g *testbed) close() {
+	if g.aged != nil {
+		g.aged.drop()
 	}
 	g.pool.Close()
 	_ = g.conn.Close()
 }
 
-// unique is a name that nobody else has.
-func unique() string { return "bench_" + strings.ToLower(rand.Text()[:10]) }
+// uniqueName is a name that nobody else has.
+func uniqueName() string { return "bench_" + strings.ToLower(rand.Text()[:10]) }
 
-// queue declares a queue for one run; the default exchange leads to it.
-func (g *ground) declare() (name string, remove func(), err error) {
-	name = unique()
+// declareQueue declares a queue for one run; the default exchange routes to it.
+func (g *testbed) declareQueue() (name string, remove func(), err error) {
+	name = uniqueName()
 	_, err = g.ch.QueueDeclare(name, true, false, false, false, amqp.Table{"x-queue-type": g.queue})
 	return name, func() { _, _ = g.ch.QueueDelete(name, false, false, false) }, err
 }
 
 // verify makes sure that the queue has every row, and none twice. It polls, since a queue may tell an older count for a
 // moment.
-func (g *ground) verify(ctx context.Context, queue string, want int) error {
-	ctx, cancel := context.WithTimeout(ctx, verifyTime)
+func (g *testbed) verify(ctx context.Context, queue string, want int) error {
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
 	for {
 		q, err := g.ch.QueueDeclarePassive(queue, true, false, false, false, nil)
@@ -87,7 +87,7 @@ func (g *ground) verify(ctx context.Context, queue string, want int) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("the queue has %d messages and should have %d", q.Messages, want)
-		case <-time.After(verifyStep):
+		case <-time.After(verifyInterval):
 		}
 	}
 }

@@ -9,42 +9,42 @@ import (
 	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
-// contestant is one way to publish the rows of a table.
-type contestant struct {
-	name  string
-	share int // it gets one of so many rows; 0 is all
+// variant is one way to publish the rows of a table.
+type variant struct {
+	name    string
+	divisor int // divides the number of rows; 0 means 1
 
 	// prepare makes the table and fills it.
-	prepare func(ctx context.Context, g *ground, queue string, rows int) (site, error)
+	prepare func(ctx context.Context, g *testbed, queue string, rows int) (fixture, error)
 }
 
-// site is the filled table of one run.
-type site struct {
-	// publish tells the meter of each row and returns when ctx ends, or with an error.
-	publish func(ctx context.Context, m *meter) error
+// fixture is the filled table of one run.
+type fixture struct {
+	// publish reports each row to the stopwatch. It returns when ctx ends, or with an error.
+	publish func(ctx context.Context, m *stopwatch) error
 	remove  func()
 }
 
-func contestants() []contestant {
+func variants() []variant {
 	everyRow := func(rows int) int { return rows }
 	times := func(n int) func(int) int { return func(int) int { return n } }
-	return []contestant{
-		{name: base, prepare: relay(relayOn{})},
-		{name: "bare", prepare: bare},
-		{name: "watermill", prepare: watermillForwarder, share: 10},
-		{name: "published", prepare: relay(relayOn{old: true})},
-		{name: "keys-all", prepare: relay(relayOn{keys: everyRow})},
-		{name: "keys-1000", prepare: relay(relayOn{keys: times(1_000)})},
-		{name: "key-1", prepare: relay(relayOn{keys: times(1)}), share: 10},
-		{name: "key-1-100", prepare: relay(relayOn{keys: times(1), inFlight: 100}), share: 5},
-		{name: "sqlite", prepare: relayOnSQLite, share: 5},
+	return []variant{
+		{name: baseline, prepare: relay(relaySetup{})},
+		{name: "bare", prepare: bareLoop},
+		{name: "watermill", prepare: watermillForwarder, divisor: 10},
+		{name: "published", prepare: relay(relaySetup{aged: true})},
+		{name: "keys-all", prepare: relay(relaySetup{keys: everyRow})},
+		{name: "keys-1000", prepare: relay(relaySetup{keys: times(1_000)})},
+		{name: "key-1", prepare: relay(relaySetup{keys: times(1)}), divisor: 10},
+		{name: "key-1-100", prepare: relay(relaySetup{keys: times(1), inFlight: 100}), divisor: 5},
+		{name: "sqlite", prepare: relayOnSQLite, divisor: 5},
 	}
 }
 
-// base is the contestant that the others are compared with.
-const base = "holdfast"
+// baseline is the variant that the others are compared with.
+const baseline = "holdfast"
 
-func names(all []contestant) []string {
+func names(all []variant) []string {
 	var n []string
 	for _, c := range all {
 		n = append(n, c.name)
@@ -53,18 +53,18 @@ func names(all []contestant) []string {
 }
 
 // measureRelays reports the completed rounds even after an error.
-func measureRelays(ctx context.Context, g *ground) ([]figure.Row, error) {
-	all := contestants()
+func measureRelays(ctx context.Context, g *testbed) ([]figure.Row, error) {
+	all := variants()
 	if len(g.only) > 0 {
-		all = slices.DeleteFunc(all, func(c contestant) bool { return c.name != base && !slices.Contains(g.only, c.name) })
+		all = slices.DeleteFunc(all, func(c variant) bool { return c.name != baseline && !slices.Contains(g.only, c.name) })
 	}
-	say("%s: relay, %d rounds of %d rows", g.broker, g.rounds, g.rows)
-	results, err := figure.Rounds(g.rounds, all, func(round int, c contestant) (result, error) {
+	logf("%s: relay, %d rounds of %d rows", g.broker, g.rounds, g.rows)
+	results, err := figure.Rounds(g.rounds, all, func(round int, c variant) (result, error) {
 		r, err := measure(ctx, g, c)
 		if err != nil {
 			return r, fmt.Errorf("%s: %w", c.name, err)
 		}
-		say("  round %d: %-10s %8.0f rows/s %6.1f us cpu", round, c.name, r.rate, r.cpu)
+		logf("  round %d: %-10s %8.0f rows/s %6.1f us cpu", round, c.name, r.rate, r.cpu)
 		return r, nil
 	})
 	byName := map[string][]result{}
@@ -74,28 +74,28 @@ func measureRelays(ctx context.Context, g *ground) ([]figure.Row, error) {
 	return report(g, byName), err
 }
 
-func measure(ctx context.Context, g *ground, c contestant) (result, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, runTime, fmt.Errorf("a run took longer than %v", runTime))
+func measure(ctx context.Context, g *testbed, c variant) (result, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, runTimeout, fmt.Errorf("a run took longer than %v", runTimeout))
 	defer cancel()
-	queue, remove, err := g.declare()
+	queue, remove, err := g.declareQueue()
 	if err != nil {
 		return result{}, err
 	}
 	defer remove()
-	rows := g.rows / max(c.share, 1)
+	rows := g.rows / max(c.divisor, 1)
 	s, err := c.prepare(ctx, g, queue, rows)
 	if err != nil {
 		return result{}, err
 	}
 	defer s.remove()
-	m := newMeter(rows)
+	m := newStopwatch(rows)
 	if err := runUntilDone(ctx, s, m); err != nil {
 		return result{}, err
 	}
 	return m.result(), g.verify(ctx, queue, rows)
 }
 
-func runUntilDone(ctx context.Context, s site, m *meter) error {
+func runUntilDone(ctx context.Context, s fixture, m *stopwatch) error {
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error, 1)
@@ -110,7 +110,7 @@ func runUntilDone(ctx context.Context, s site, m *meter) error {
 }
 
 // report compares what was measured.
-func report(g *ground, results map[string][]result) (rows []figure.Row) {
+func report(g *testbed, results map[string][]result) (rows []figure.Row) {
 	rate := func(r result) float64 { return r.rate }
 	cpu := func(r result) float64 { return r.cpu }
 	line := func(title, unit, ours, peer string, by func(result) float64, least float64) {
@@ -118,14 +118,14 @@ func report(g *ground, results map[string][]result) (rows []figure.Row) {
 			rows = append(rows, figure.CompareBy("relay"+title, unit, a, b, by).Least(least))
 		}
 	}
-	line(" / Watermill's SQL forwarder", "rows/s", base, "watermill", rate, 5)
-	line(" / a bare loop", "rows/s", base, "bare", rate, 0.8)
-	line(" / a bare loop, client CPU", "us/row", base, "bare", cpu, 0)
-	line(fmt.Sprintf(", %d published rows / none", g.published), "rows/s", "published", base, rate, 0.9)
-	line(fmt.Sprintf(", %d ordering keys / none", g.rows), "rows/s", "keys-all", base, rate, 0.7)
-	line(", 1000 ordering keys / none", "rows/s", "keys-1000", base, rate, 0)
-	line(", 1 ordering key, 1 in flight / none", "rows/s", "key-1", base, rate, 0)
-	line(", 1 ordering key, 100 in flight / none", "rows/s", "key-1-100", base, rate, 0)
-	line(" on SQLite / on PostgreSQL", "rows/s", "sqlite", base, rate, 0)
+	line(" / Watermill's SQL forwarder", "rows/s", baseline, "watermill", rate, 5)
+	line(" / a bare loop", "rows/s", baseline, "bare", rate, 0.8)
+	line(" / a bare loop, client CPU", "us/row", baseline, "bare", cpu, 0)
+	line(fmt.Sprintf(", %d published rows / none", g.published), "rows/s", "published", baseline, rate, 0.9)
+	line(fmt.Sprintf(", %d ordering keys / none", g.rows), "rows/s", "keys-all", baseline, rate, 0.7)
+	line(", 1000 ordering keys / none", "rows/s", "keys-1000", baseline, rate, 0)
+	line(", 1 ordering key, 1 in flight / none", "rows/s", "key-1", baseline, rate, 0)
+	line(", 1 ordering key, 100 in flight / none", "rows/s", "key-1-100", baseline, rate, 0)
+	line(" on SQLite / on PostgreSQL", "rows/s", "sqlite", baseline, rate, 0)
 	return rows
 }

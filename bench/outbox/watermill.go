@@ -18,12 +18,12 @@ const watermillBatch = 1_000
 
 // watermillForwarder is Watermill's outbox at its best setting that waits for confirms: the queue schema, which has no
 // fence, deleting what is acknowledged, one channel that is kept.
-func watermillForwarder(ctx context.Context, g *ground, queue string, rows int) (site, error) {
+func watermillForwarder(ctx context.Context, g *testbed, queue string, rows int) (fixture, error) {
 	db, err := stdsql.Open("pgx", g.postgres)
 	if err != nil {
-		return site{}, err
+		return fixture{}, err
 	}
-	topic := unique()
+	topic := uniqueName()
 	remove := func() {
 		db.Close()
 		g.dropTable(`"watermill_` + topic + `"`)
@@ -46,9 +46,9 @@ func watermillForwarder(ctx context.Context, g *ground, queue string, rows int) 
 	}
 	if err != nil {
 		remove()
-		return site{}, err
+		return fixture{}, err
 	}
-	return site{func(ctx context.Context, m *meter) error { return forward(ctx, g, subscriber, topic, m) }, remove}, nil
+	return fixture{func(ctx context.Context, m *stopwatch) error { return forward(ctx, g, subscriber, topic, m) }, remove}, nil
 }
 
 func fillWatermill(ctx context.Context, db *stdsql.DB, schema sql.SchemaAdapter, topic, queue string, rows int) error {
@@ -73,28 +73,29 @@ func fillWatermill(ctx context.Context, db *stdsql.DB, schema sql.SchemaAdapter,
 	})
 }
 
-// counted tells the meter of each message that is confirmed. That it is then deleted in batches is not in the figures.
-type counted struct {
+// countingPublisher reports each confirmed message to the stopwatch. The batched delete that follows is
+// not timed.
+type countingPublisher struct {
 	message.Publisher
-	meter *meter
+	stopwatch *stopwatch
 }
 
-func (c counted) Publish(topic string, messages ...*message.Message) error {
+func (c countingPublisher) Publish(topic string, messages ...*message.Message) error {
 	err := c.Publisher.Publish(topic, messages...)
 	if err == nil {
-		c.meter.add(len(messages))
+		c.stopwatch.add(len(messages))
 	}
 	return err
 }
 
-func forward(ctx context.Context, g *ground, from message.Subscriber, topic string, m *meter) error {
+func forward(ctx context.Context, g *testbed, from message.Subscriber, topic string, m *stopwatch) error {
 	config := amqp.NewDurableQueueConfig(g.amqp)
 	config.Publish.ConfirmDelivery, config.Publish.ChannelPoolSize = true, 1
 	to, err := amqp.NewPublisher(config, watermill.NopLogger{})
 	if err != nil {
 		return err
 	}
-	f, err := forwarder.NewForwarder(from, counted{to, m}, watermill.NopLogger{}, forwarder.Config{ForwarderTopic: topic})
+	f, err := forwarder.NewForwarder(from, countingPublisher{to, m}, watermill.NopLogger{}, forwarder.Config{ForwarderTopic: topic})
 	if err != nil {
 		return errors.Join(err, to.Close())
 	}

@@ -19,16 +19,16 @@ const (
 // A fault is a row of the scorecard.
 type fault struct {
 	name, title, text string
-	why               map[string]string // another library has a better figure than Holdfast
+	explanations      map[string]string // another library has a better figure than Holdfast
 
-	special  kind // of three of the messages
-	restarts bool // it starts processes again and again, so each library needs a core
-	cluster  bool
-	spoils   bool // it can leave the broker changed, so the next trial gets a new one
+	specialKind   kind // of three of the messages
+	restarts      bool // it starts processes again and again, so each library needs a core
+	cluster       bool
+	dirtiesBroker bool // it can leave the broker changed, so the next trial gets a new one
 
 	prepare      action // before the consumers start
 	beforeOrders action
-	strike       action // while the consumers work
+	inject       action // while the consumers work
 }
 
 // Reasons that hold for several faults or figures.
@@ -50,40 +50,40 @@ var faults = []fault{
 		text: "Three messages kill the process that handles them, every time. " +
 			"The plain loop has a delivery limit of 5, because that counts its retries. The others have the default of 20. " +
 			"rascal runs with a counter that a crash erases: see [the settings](#settings).",
-		why:     map[string]string{"twice": sameMoment, "exits": sharedProcess, "pause": sharedProcess},
-		special: crash, restarts: true,
+		explanations: map[string]string{"twice": sameMoment, "exits": sharedProcess, "pause": sharedProcess},
+		specialKind:  crash, restarts: true,
 	},
 	{
 		name: "kill", title: "Consumer killed", text: "The consumer and its children get SIGKILL five times, each after two seconds of work.",
-		restarts: true, strike: each(repeat(5, kill)),
+		restarts: true, inject: each(repeat(5, kill)),
 	},
 	{
 		name: "deploy", title: "Rolling deploy", text: "Three times, a new consumer starts. Once it works, the old one gets SIGTERM.",
-		restarts: true, strike: each(repeat(3, deploy)),
+		restarts: true, inject: each(repeat(3, deploy)),
 	},
 	{
 		name: "restart", title: "Broker restarted", text: "The broker gets SIGTERM and starts again. The fault ends when it accepts connections.",
-		why:    because(letsFinish, "twice"),
-		strike: steps(broker("stop"), startBroker),
+		explanations: explain(letsFinish, "twice"),
+		inject:       steps(brokerCommand("stop"), startBroker),
 	},
 	{
 		name: "broker-kill", title: "Broker killed", text: "The broker gets SIGKILL and starts again. The fault ends when it accepts connections.",
-		why:    because(letsFinish, "twice"),
-		strike: steps(broker("kill"), startBroker),
+		explanations: explain(letsFinish, "twice"),
+		inject:       steps(brokerCommand("kill"), startBroker),
 	},
 	{
 		name: "silence", title: "Silent connection",
 		text:   "Open connections deliver nothing any more, but TCP reports no error, as behind a broken load balancer. New connections work at once.",
-		strike: each(func(_ context.Context, s *subject) error { s.proxy.silence(); return nil }),
+		inject: each(func(_ context.Context, s *libraryRun) error { s.proxy.silence(); return nil }),
 	},
 	{
 		name: "drop", title: "Dropped packets", text: "The kernel drops all packets between consumer and broker for 20 s.",
-		strike: during(drop(true), drop(false)),
+		inject: during(dropPackets(true), dropPackets(false)),
 	},
 	{
 		name: "alarm", title: "Memory alarm", text: "The broker blocks all publishers for 20 s, and for as long as `rabbitmqctl` needs to end that.",
-		spoils: true,
-		strike: during(broker("ctl", "set_vm_memory_high_watermark", "absolute", "1MB"), broker("ctl", "set_vm_memory_high_watermark", "0.6")),
+		dirtiesBroker: true,
+		inject:        during(brokerCommand("ctl", "set_vm_memory_high_watermark", "absolute", "1MB"), brokerCommand("ctl", "set_vm_memory_high_watermark", "0.6")),
 	},
 	{
 		name: "dead-queue", title: "Dead-letter queue deleted",
@@ -95,47 +95,47 @@ var faults = []fault{
 		name: "leader", title: "Cluster leader lost",
 		text: "One of three nodes gets SIGKILL and stays away. It leads the queue, and the consumer is connected to it. " +
 			"A policy frees the messages of that node's consumers after 10 s. With the default of 60 s, whoever finishes first would seem to pause.",
-		why:     because(letsFinish, "twice"),
-		cluster: true, spoils: true, prepare: limit(object{"consumer-disconnected-timeout": 10_000}), strike: killLeader,
+		explanations: explain(letsFinish, "twice"),
+		cluster:      true, dirtiesBroker: true, prepare: setPolicy(object{"consumer-disconnected-timeout": 10_000}), inject: killLeader,
 	},
 	{
 		name: "timeout", title: "Consumer timeout exceeded",
 		text: "A policy sets the consumer timeout to 10 s. The first call of three messages takes 25 s. No library is told of the limit.",
-		why: because("Holdfast gives up its channel and takes a new one, so that work goes on at once. "+
+		explanations: explain("Holdfast gives up its channel and takes a new one, so that work goes on at once. "+
 			"The messages that other handlers had at that moment come again, marked as redelivered.", "twice"),
-		special: slow, prepare: limit(object{"consumer-timeout": consumerTimeout.Milliseconds()}),
+		specialKind: slow, prepare: setPolicy(object{"consumer-timeout": consumerTimeout.Milliseconds()}),
 	},
 	{
 		name: "delivery-limit", title: "Low delivery limit",
 		text: "A policy sets the delivery limit to 2, and three messages kill the process. No library is told of the limit.",
-		why: map[string]string{
+		explanations: map[string]string{
 			"twice": sameMoment, "exits": sharedProcess, "pause": sharedProcess,
 			"innocents": "Holdfast cannot see a limit that a policy sets. The library may run two suspects together in its process, " +
 				"and after that third crash the broker dead-letters both. Celery and the sidecar run each in a process of its own.",
 		},
-		special: crash, restarts: true, prepare: limit(object{"delivery-limit": 2}),
+		specialKind: crash, restarts: true, prepare: setPolicy(object{"delivery-limit": 2}),
 	},
 	{
 		name: "size", title: "Message above the size limit",
 		text: "Three flaky and three bad messages have 128 KiB. While they wait, the broker's limit is lowered to 64 KiB.",
-		why: because("A retry waits in the broker as a copy, and the broker refuses a copy of this size. So Holdfast dead-letters the message at its first failure. "+
+		explanations: explain("A retry waits in the broker as a copy, and the broker refuses a copy of this size. So Holdfast dead-letters the message at its first failure. "+
 			"A consumer that retries in memory, or leaves retries to RabbitMQ 4.3, needs no copy. dramatiq loses these messages instead.", "innocents"),
-		spoils: true, prepare: enlarge, strike: lowerSizeLimit,
+		dirtiesBroker: true, prepare: pickLargeOrders, inject: lowerSizeLimit,
 	},
 	{
 		name: "full", title: "Full queue", text: "For 20 s, the source queue is above its length limit and refuses new messages, including retries.",
-		strike: during(limit(object{"max-length": 1}), limit(nil)),
+		inject: during(setPolicy(object{"max-length": 1}), setPolicy(nil)),
 	},
 	{
 		name: "permission", title: "Permission revoked",
-		text:   "For 20 s, the consumer's user may not write. Its connections are closed first, because a channel remembers permissions.",
-		why:    map[string]string{"pause": bindsFirst, "back": bindsFirst, "twice": letsFinish},
-		strike: during(each(revoke), each(func(ctx context.Context, s *subject) error { return s.permit(ctx, s.vhost, ".*") })),
+		text:         "For 20 s, the consumer's user may not write. Its connections are closed first, because a channel remembers permissions.",
+		explanations: map[string]string{"pause": bindsFirst, "back": bindsFirst, "twice": letsFinish},
+		inject:       during(each(revoke), each(func(ctx context.Context, s *libraryRun) error { return s.permit(ctx, s.vhost, ".*") })),
 	},
 }
 
-// because gives one reason for several figures.
-func because(reason string, figures ...string) map[string]string {
+// explain gives one reason for several figures.
+func explain(reason string, figures ...string) map[string]string {
 	why := map[string]string{}
 	for _, name := range figures {
 		why[name] = reason
@@ -159,23 +159,23 @@ func steps(actions ...action) action {
 
 func during(begin, end action) action {
 	wait := func(ctx context.Context, _ *trial) error { return sleep(ctx, outage) }
-	return steps(begin, each(hit), wait, end, each(over))
+	return steps(begin, each(markFaultStart), wait, end, each(markFaultEnd))
 }
 
-func broker(verb string, args ...string) action {
-	return func(ctx context.Context, t *trial) error { return t.nodes[0].do(ctx, verb, args...) }
+func brokerCommand(verb string, args ...string) action {
+	return func(ctx context.Context, t *trial) error { return t.nodes[0].control(ctx, verb, args...) }
 }
 
 // startBroker ends the fault when the broker answers. scripts/services notices that later than a quick library does.
 func startBroker(ctx context.Context, t *trial) error {
 	started := make(chan error, 1)
-	go func() { started <- t.nodes[0].do(ctx, "start") }()
-	err := await(ctx, setUp, "the broker's port", func() bool { return greets(t.nodes[0].address) })
-	return errors.Join(err, each(over)(ctx, t), <-started)
+	go func() { started <- t.nodes[0].control(ctx, "start") }()
+	err := await(ctx, setupTimeout, "the broker's port", func() bool { return answersAMQP(t.nodes[0].address) })
+	return errors.Join(err, each(markFaultEnd)(ctx, t), <-started)
 }
 
-// greets reports whether a broker answers. An open port proves nothing: one that was killed may still listen for a moment.
-func greets(address string) bool {
+// answersAMQP reports whether a broker answers. An open port proves nothing: one that was killed may still listen for a moment.
+func answersAMQP(address string) bool {
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
 		return false
@@ -187,19 +187,19 @@ func greets(address string) bool {
 	return errors.Join(unsent, late, unread) == nil
 }
 
-func limit(more object) action {
-	return each(func(ctx context.Context, s *subject) error { return s.limit(ctx, more) })
+func setPolicy(more object) action {
+	return each(func(ctx context.Context, s *libraryRun) error { return s.setPolicy(ctx, more) })
 }
 
-func drop(on bool) action {
-	return each(func(_ context.Context, s *subject) error { return s.proxy.drop(on) })
+func dropPackets(on bool) action {
+	return each(func(_ context.Context, s *libraryRun) error { return s.proxy.drop(on) })
 }
 
 // repeat counts from the moment when a process works, so that a library that starts slowly meets the same fault.
-func repeat(times int, do func(context.Context, *subject) error) func(context.Context, *subject) error {
-	return func(ctx context.Context, s *subject) error {
+func repeat(times int, do func(context.Context, *libraryRun) error) func(context.Context, *libraryRun) error {
+	return func(ctx context.Context, s *libraryRun) error {
 		for range times {
-			if await(ctx, patience, "a call", s.instance.working.Load) != nil {
+			if await(ctx, stallTimeout, "a call", s.supervisor.working.Load) != nil {
 				return ctx.Err() // a consumer that does not come back is a result, which finish will find
 			}
 			if err := sleep(ctx, 2*time.Second); err != nil {
@@ -213,24 +213,24 @@ func repeat(times int, do func(context.Context, *subject) error) func(context.Co
 	}
 }
 
-func kill(_ context.Context, s *subject) error {
-	s.instance.kill()
-	return s.hasWork()
+func kill(_ context.Context, s *libraryRun) error {
+	s.supervisor.kill()
+	return s.checkWorkLeft()
 }
 
-func deploy(ctx context.Context, s *subject) error {
-	old := s.instance
+func deploy(ctx context.Context, s *libraryRun) error {
+	old := s.supervisor
 	defer old.stop()
-	s.instance = s.program.start(ctx)
-	if await(ctx, patience, "a call", s.instance.working.Load) != nil && ctx.Err() != nil {
+	s.supervisor = s.program.start(ctx)
+	if await(ctx, stallTimeout, "a call", s.supervisor.working.Load) != nil && ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return s.hasWork()
+	return s.checkWorkLeft()
 }
 
-func deleteDeadQueues(ctx context.Context, s *subject) error {
+func deleteDeadQueues(ctx context.Context, s *libraryRun) error {
 	// A library may declare its dead-letter queue just after it has begun to consume.
-	if err := sleep(ctx, quiet); err != nil {
+	if err := sleep(ctx, idlePeriod); err != nil {
 		return err
 	}
 	queues, err := s.queues(ctx)
@@ -243,7 +243,7 @@ func deleteDeadQueues(ctx context.Context, s *subject) error {
 }
 
 func killLeader(ctx context.Context, t *trial) error {
-	check := each(func(ctx context.Context, s *subject) error {
+	check := each(func(ctx context.Context, s *libraryRun) error {
 		s.node = t.nodes[1]
 		q, err := s.source(ctx)
 		if err == nil && (q.Leader != t.nodes[0].Name || len(q.Online) != 3) {
@@ -251,13 +251,13 @@ func killLeader(ctx context.Context, t *trial) error {
 		}
 		return err
 	})
-	return steps(check, each(hit), broker("kill"))(ctx, t)
+	return steps(check, each(markFaultStart), brokerCommand("kill"))(ctx, t)
 }
 
-// enlarge picks the last flaky and bad orders, so that there is time to lower the limit before they fail.
-func enlarge(_ context.Context, t *trial) error {
+// pickLargeOrders picks the last flaky and bad orders, so that there is time to lower the limit before they fail.
+func pickLargeOrders(_ context.Context, t *trial) error {
 	picked := map[kind]int{}
-	for _, o := range slices.Backward(t.subjects[0].orders) {
+	for _, o := range slices.Backward(t.libraryRuns[0].orders) {
 		if k := o.kind(); k != good && picked[k] < 3 {
 			picked[k]++
 			t.large = append(t.large, o)
@@ -267,16 +267,16 @@ func enlarge(_ context.Context, t *trial) error {
 }
 
 func lowerSizeLimit(ctx context.Context, t *trial) error {
-	inTime := each(func(_ context.Context, s *subject) error {
-		if s.program.ledger.glance().seen > slices.Index(s.orders, t.large[len(t.large)-1]) {
+	inTime := each(func(_ context.Context, s *libraryRun) error {
+		if s.program.ledger.snapshot().seen > slices.Index(s.orders, t.large[len(t.large)-1]) {
 			return errTooLate
 		}
 		return nil
 	})
-	return steps(broker("ctl", "eval", fmt.Sprintf("persistent_term:put(max_message_size, %d).", sizeLimit)), inTime)(ctx, t)
+	return steps(brokerCommand("ctl", "eval", fmt.Sprintf("persistent_term:put(max_message_size, %d).", sizeLimit)), inTime)(ctx, t)
 }
 
-func revoke(ctx context.Context, s *subject) error {
+func revoke(ctx context.Context, s *libraryRun) error {
 	if err := s.permit(ctx, s.vhost, "^$"); err != nil {
 		return err
 	}

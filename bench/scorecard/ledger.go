@@ -19,28 +19,28 @@ type success struct {
 
 // A ledger stands in for the database behind the handlers. It lives in the harness, so it survives every consumer.
 type ledger struct {
-	work time.Duration // how long a call takes
-	log  io.Writer
+	callTime time.Duration // how long a call takes
+	log      io.Writer
 
-	mu        sync.Mutex
-	calls     map[order]int
-	failures  map[order]int
-	successes []success
-	running   int
-	lastCall  time.Time
-	lastNews  time.Time // of the last call that was not part of an endless loop
+	mu           sync.Mutex
+	calls        map[order]int
+	failures     map[order]int
+	successes    []success
+	running      int
+	lastCall     time.Time
+	lastProgress time.Time // of the last call that was not part of an endless loop
 }
 
-// endless is more calls than any message needs: RabbitMQ's default limit allows 21 deliveries.
-const endless = 25
+// maxUsefulCalls is more calls than any message needs: RabbitMQ's default limit allows 21 deliveries.
+const maxUsefulCalls = 25
 
 func newLedger(work time.Duration, log io.Writer) *ledger {
-	return &ledger{work: work, log: log, calls: map[order]int{}, failures: map[order]int{}}
+	return &ledger{callTime: work, log: log, calls: map[order]int{}, failures: map[order]int{}}
 }
 
 // call answers "ok", "fail" or "die". If the caller dies first, nothing takes effect, as with a transaction.
 func (l *ledger) call(ctx context.Context, o order, marked bool) string {
-	number, takes := l.begin(o), l.work
+	number, takes := l.begin(o), l.callTime
 	if number == 1 && o.kind() == slow {
 		takes = slowCall
 	}
@@ -71,22 +71,22 @@ func (l *ledger) begin(o order) (number int) {
 	l.running++
 	l.calls[o]++
 	l.lastCall = time.Now()
-	if l.calls[o] <= endless {
-		l.lastNews = l.lastCall
+	if l.calls[o] <= maxUsefulCalls {
+		l.lastProgress = l.lastCall
 	}
 	return l.calls[o]
 }
 
-// A glance is the state of a ledger at one moment.
-type glance struct {
+// A ledgerSnapshot is the state of a ledger at one moment.
+type ledgerSnapshot struct {
 	seen, running      int // orders that have had a call, and calls that have not ended
 	lastCall, lastNews time.Time
 }
 
-func (l *ledger) glance() glance {
+func (l *ledger) snapshot() ledgerSnapshot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return glance{len(l.calls), l.running, l.lastCall, l.lastNews}
+	return ledgerSnapshot{len(l.calls), l.running, l.lastCall, l.lastProgress}
 }
 
 func (l *ledger) history() []success {

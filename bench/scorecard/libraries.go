@@ -13,11 +13,11 @@ import (
 
 // A library is a column of the scorecard.
 type library struct {
-	name, title string
-	ours        bool
-	language    string // its folder in consumers, if scripts/libraries installs it
-	command     []string
-	pinned      [2]string // a file, and a pattern that finds the version in it
+	name, title   string
+	ours          bool
+	language      string // its folder in consumers, if scripts/libraries installs it
+	command       []string
+	versionSource [2]string // a file, and a pattern that finds the version in it
 
 	arguments amqp.Table // of the source queue
 	exchange  string
@@ -46,7 +46,7 @@ var libraries = []library{
 		sources: []string{"[The sidecar](sidecar.md)", "[Workers](worker.md)"},
 	},
 	{
-		name: "amqp091", title: "amqp091-go", command: []string{"./amqp091"}, pinned: [2]string{"go.mod", `amqp091-go v(\S+)`}, envelope: plain,
+		name: "amqp091", title: "amqp091-go", command: []string{"./amqp091"}, versionSource: [2]string{"go.mod", `amqp091-go v(\S+)`}, envelope: plain,
 		arguments: amqp.Table{
 			"x-queue-type": "quorum", "x-delivery-limit": 5,
 			"x-delayed-retry-type": "failed", "x-delayed-retry-min": 1000, "x-delayed-retry-max": 1000,
@@ -60,7 +60,7 @@ var libraries = []library{
 		},
 	},
 	{
-		name: "watermill", title: "Watermill", command: []string{"./watermill"}, pinned: [2]string{"go.mod", `watermill(?:-amqp/v3)? v(\S+)`},
+		name: "watermill", title: "Watermill", command: []string{"./watermill"}, versionSource: [2]string{"go.mod", `watermill(?:-amqp/v3)? v(\S+)`},
 		arguments: quorum, envelope: forWatermill,
 		settings: "`NewDurableQueueConfig`, the `Retry` and `Recoverer` middleware, and `NoRequeueOnNack`, so that the broker dead-letters. " +
 			"We do not use `PoisonQueue`, because the publisher does not notice a returned message. " +
@@ -70,7 +70,7 @@ var libraries = []library{
 	},
 	{
 		name: "rascal", title: "rascal", language: "node", command: []string{"node", "consumer.js"},
-		pinned: [2]string{"consumers/node/package.json", `"rascal": "(.*)"`}, arguments: quorum, envelope: plain,
+		versionSource: [2]string{"consumers/node/package.json", `"rascal": "(.*)"`}, arguments: quorum, envelope: plain,
 		settings: "`withDefaultConfig`, the `nack` strategy with requeue, the `inMemory` counter with a limit of 5, and `unsubscribeAll` before `shutdown`. " +
 			"Its README advises that counter only for tests, because a crash erases it. So only the broker's delivery limit stops a message that crashes the process. " +
 			"We have not measured `inMemoryCluster`, which the README advises for production, and which needs Node's cluster module. " +
@@ -78,7 +78,7 @@ var libraries = []library{
 		sources: []string{"[README: Message Acknowledgement and Recovery Strategies, Dealing With Redeliveries](https://github.com/onebeyond/rascal#readme)"},
 	},
 	{
-		name: "celery", title: "Celery", language: "python", pinned: [2]string{"consumers/python/requirements.txt", `celery==(.*)`},
+		name: "celery", title: "Celery", language: "python", versionSource: [2]string{"consumers/python/requirements.txt", `celery==(.*)`},
 		command:   strings.Fields("venv/bin/python -m celery -A with_celery worker --without-heartbeat --without-gossip --without-mingle"),
 		arguments: quorum, exchange: "orders", envelope: forCelery,
 		settings: "Ten pool processes, `autoretry_for`, late acknowledgements, `task_reject_on_worker_lost`, no acknowledgement after a failure, " +
@@ -92,7 +92,7 @@ var libraries = []library{
 		},
 	},
 	{
-		name: "dramatiq", title: "dramatiq", language: "python", pinned: [2]string{"consumers/python/requirements.txt", `dramatiq==(.*)`},
+		name: "dramatiq", title: "dramatiq", language: "python", versionSource: [2]string{"consumers/python/requirements.txt", `dramatiq==(.*)`},
 		command:   strings.Fields("env dramatiq_queue_prefetch=10 venv/bin/python -m dramatiq with_dramatiq --processes 1 --threads 10"),
 		arguments: amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders.XQ"}, envelope: forDramatiq,
 		settings: "One process with ten threads, `confirm_delivery`, and the default middleware with `CurrentMessage`. " +
@@ -101,7 +101,7 @@ var libraries = []library{
 	},
 	{
 		name: "spring", title: "Spring AMQP", language: "java", command: strings.Fields("java -XX:TieredStopAtLevel=1 -cp .:jars/* Service"),
-		pinned: [2]string{"consumers/java/pom.xml", `spring-rabbit</artifactId>\s*<version>(.*)<`}, arguments: quorum, envelope: plain,
+		versionSource: [2]string{"consumers/java/pom.xml", `spring-rabbit</artifactId>\s*<version>(.*)<`}, arguments: quorum, envelope: plain,
 		settings: "`SimpleMessageListenerContainer` with ten consumers and `channelTransacted`, stateless retry with `RejectAndDontRequeueRecoverer`, " +
 			"and a `RabbitAdmin`. Neither a missing queue nor a refused login is fatal.",
 		sources: []string{"[Resilience](https://docs.spring.io/spring-amqp/reference/amqp/resilience-recovering-from-errors-and-broker-failures.html)"},
@@ -142,7 +142,7 @@ func (l *library) locate(ctx context.Context) error {
 	}
 	l.dir = "bin/scorecard"
 	if l.language != "" {
-		if l.dir, err = run(ctx, []string{"HOLDFAST_LIBRARIES=" + home + "/consumers"}, "scripts/libraries", "where", l.language); err != nil {
+		if l.dir, err = runCommand(ctx, []string{"HOLDFAST_LIBRARIES=" + home + "/consumers"}, "scripts/libraries", "where", l.language); err != nil {
 			return err
 		}
 	}
@@ -150,19 +150,19 @@ func (l *library) locate(ctx context.Context) error {
 		l.version, err = ourVersion(ctx)
 		return err
 	}
-	text, err := os.ReadFile(filepath.Join(home, l.pinned[0]))
-	l.version = find(text, l.pinned[1])
+	text, err := os.ReadFile(filepath.Join(home, l.versionSource[0]))
+	l.version = find(text, l.versionSource[1])
 	return err
 }
 
 // ourVersion is the last commit that changed the consumer, its driver or the sidecar. Other commits do not make the results old.
 func ourVersion(ctx context.Context) (string, error) {
 	code := strings.Fields("-- :(glob)*.go :(glob)broker/*.go broker/rabbitmq brake internal/cli/sidecar internal/cli/consume*.go :!*_test.go")
-	commit, err := run(ctx, nil, append([]string{"git", "log", "-1", "--format=%h"}, code...)...)
+	commit, err := runCommand(ctx, nil, append([]string{"git", "log", "-1", "--format=%h"}, code...)...)
 	if err != nil {
 		return "", err
 	}
-	changes, err := run(ctx, nil, append([]string{"git", "status", "--porcelain"}, code...)...)
+	changes, err := runCommand(ctx, nil, append([]string{"git", "status", "--porcelain"}, code...)...)
 	if changes != "" {
 		commit += "-dirty"
 	}

@@ -11,17 +11,17 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// A subject is one library in one run. It has its own virtual host, user, network and ledger.
-type subject struct {
+// A libraryRun is one library in one trial. It has its own virtual host, user, network and ledger.
+type libraryRun struct {
 	library
-	vhost    string // and the user's name and password
-	node     *node  // through which the harness looks at the broker
-	proxy    *proxy
-	program  *program
-	instance *instance
-	producer *amqp.Connection
-	channel  *amqp.Channel
-	evidence
+	vhost      string // and the user's name and password
+	node       *node  // through which the harness queries the broker
+	proxy      *proxy
+	program    *program
+	supervisor *supervisor
+	producer   *amqp.Connection
+	channel    *amqp.Channel
+	observations
 }
 
 // safeQueue is RabbitMQ's advice for queues that must lose no dead letter. A queue's own arguments override it.
@@ -32,8 +32,8 @@ var safeQueue = object{
 	"overflow":                "reject-publish",
 }
 
-// provide does the operator's part, before the consumer starts.
-func (s *subject) provide(ctx context.Context) error {
+// provision does the operator's part, before the consumer starts.
+func (s *libraryRun) provision(ctx context.Context) error {
 	err := errors.Join(
 		s.node.api(ctx, "DELETE", "vhosts/"+s.vhost, nil, nil),
 		s.node.api(ctx, "PUT", "vhosts/"+s.vhost, object{"default_queue_type": "quorum"}, nil),
@@ -54,7 +54,7 @@ func (s *subject) provide(ctx context.Context) error {
 	return errors.Join(s.declareDead(ctx), s.channel.Confirm(false))
 }
 
-func (s *subject) dial() (*amqp.Connection, *amqp.Channel, error) {
+func (s *libraryRun) dial() (*amqp.Connection, *amqp.Channel, error) {
 	conn, err := amqp.Dial(amqpURL("guest", s.node.address, s.vhost))
 	if err != nil {
 		return nil, nil, err
@@ -66,23 +66,23 @@ func (s *subject) dial() (*amqp.Connection, *amqp.Channel, error) {
 	return conn, ch, nil
 }
 
-func (s *subject) declareDead(ctx context.Context) error {
+func (s *libraryRun) declareDead(ctx context.Context) error {
 	return s.node.api(ctx, "PUT", "queues/"+s.vhost+"/orders.dead", object{"durable": true, "arguments": object{"x-queue-type": "quorum"}}, nil)
 }
 
-func (s *subject) permit(ctx context.Context, user, write string) error {
+func (s *libraryRun) permit(ctx context.Context, user, write string) error {
 	return s.node.api(ctx, "PUT", "permissions/"+s.vhost+"/"+user, object{"configure": ".*", "write": write, "read": ".*"}, nil)
 }
 
-// limit adds to the source queue's policy. It replaces what an earlier call has added.
-func (s *subject) limit(ctx context.Context, more object) error {
+// setPolicy adds to the source queue's policy. It replaces what an earlier call has added.
+func (s *libraryRun) setPolicy(ctx context.Context, more object) error {
 	definition := maps.Clone(safeQueue)
 	maps.Copy(definition, more)
 	return s.node.api(ctx, "PUT", "policies/"+s.vhost+"/fault", object{"pattern": "^orders$", "apply-to": "queues", "priority": 1, "definition": definition}, nil)
 }
 
 // publish returns when the broker has confirmed every order. So an order that is missing later was lost after that.
-func (s *subject) publish(ctx context.Context, orders, large []order) error {
+func (s *libraryRun) publish(ctx context.Context, orders, large []order) error {
 	returned := s.channel.NotifyReturn(make(chan amqp.Return, len(s.orders)))
 	var confirms []*amqp.DeferredConfirmation
 	for _, o := range orders {
@@ -115,18 +115,18 @@ func (q queue) dead() bool {
 	return q.Name == "orders.dead" || q.Name == "orders.parked" || q.Name == "orders.XQ"
 }
 
-func (s *subject) queues(ctx context.Context) (all []queue, err error) {
+func (s *libraryRun) queues(ctx context.Context) (all []queue, err error) {
 	err = s.node.api(ctx, "GET", "queues/"+s.vhost, nil, &all)
 	return all, err
 }
 
-func (s *subject) source(ctx context.Context) (q queue, err error) {
+func (s *libraryRun) source(ctx context.Context) (q queue, err error) {
 	err = s.node.api(ctx, "GET", "queues/"+s.vhost+"/orders", nil, &q)
 	return q, err
 }
 
 // outstanding counts the messages outside the dead-letter queues. The figure is up to five seconds old.
-func (s *subject) outstanding(ctx context.Context) (n int, err error) {
+func (s *libraryRun) outstanding(ctx context.Context) (n int, err error) {
 	queues, err := s.queues(ctx)
 	for _, q := range queues {
 		if q.Messages == nil {
@@ -139,20 +139,21 @@ func (s *subject) outstanding(ctx context.Context) (n int, err error) {
 	return n, err
 }
 
-// collect empties all queues into the evidence. It looks several times, because delayed messages move on by themselves.
-func (s *subject) collect(ctx context.Context) error {
+// collect empties all queues into the observations. It polls several times, because delayed messages move
+// by themselves.
+func (s *libraryRun) collect(ctx context.Context) error {
 	conn, ch, err := s.dial()
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	s.dead, s.deadTwice, s.waiting = map[order]bool{}, map[order]bool{}, map[order]bool{}
-	for look := 1; ; look++ {
+	for poll := 1; ; poll++ {
 		unreadable, unknown := s.outstanding(ctx)
 		if err := s.drain(ctx, ch); err != nil {
 			return err
 		}
-		if look > 1 && unknown == nil && unreadable == 0 || look == 12 {
+		if poll > 1 && unknown == nil && unreadable == 0 || poll == 12 {
 			s.unreadable = unreadable
 			return unknown
 		}
@@ -162,7 +163,7 @@ func (s *subject) collect(ctx context.Context) error {
 	}
 }
 
-func (s *subject) drain(ctx context.Context, ch *amqp.Channel) error {
+func (s *libraryRun) drain(ctx context.Context, ch *amqp.Channel) error {
 	queues, err := s.queues(ctx)
 	for _, q := range queues {
 		for {
@@ -174,8 +175,8 @@ func (s *subject) drain(ctx context.Context, ch *amqp.Channel) error {
 				break
 			}
 			// Only the body counts: an id in a header is no message that anybody could replay.
-			if id := anOrder.Find(d.Body); id != nil {
-				s.found(order(id), q.dead())
+			if id := orderPattern.Find(d.Body); id != nil {
+				s.recordQueued(order(id), q.dead())
 			}
 		}
 	}

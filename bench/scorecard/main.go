@@ -60,33 +60,33 @@ func scorecard(ctx context.Context, o options) error {
 	if err := errors.Join(unknownFault, unknownLibrary, os.MkdirAll(o.out, 0o755)); err != nil {
 		return err
 	}
-	j, err := openJournal(o.results)
+	j, err := openResultsFile(o.results)
 	if err != nil {
 		return err
 	}
 	defer j.file.Close()
 
-	failed := measure(ctx, o, plan(o, someFaults, someLibraries, current(j.results, libraries, o.messages)), j)
-	results := current(j.results, libraries, o.messages)
+	failed := measure(ctx, o, planTrials(o, someFaults, someLibraries, currentResults(j.results, libraries, o.messages)), j)
+	results := currentResults(j.results, libraries, o.messages)
 	if len(results) == 0 {
 		return errors.Join(failed, errors.New("there are no results for a page"))
 	}
-	text, err := page(faults, libraries, results)
+	text, err := renderPage(faults, libraries, results)
 	if err == nil {
 		err = os.WriteFile(o.page, []byte(text), 0o644)
 	}
 	if err == nil && o.readme != "" && fewestRuns(faults, libraries, results) >= fullRuns {
-		err = replaceTable(o.readme, essence(faults, libraries, results))
+		err = replaceTable(o.readme, readmeTable(faults, libraries, results))
 	}
 	return errors.Join(failed, err)
 }
 
 // measure goes on after a trial that has failed, so that one mishap does not waste a night.
-func measure(ctx context.Context, o options, turns []turn, j *journal) error {
+func measure(ctx context.Context, o options, trials []plannedTrial, j *resultsFile) error {
 	failed := 0
-	for i, next := range turns {
-		log.Printf("trial %d of %d: %s, run %d, seed %d", i+1, len(turns), next.fault.name, next.number, o.seed)
-		err := (&trial{turn: next, options: o}).run(ctx, func(r result) error {
+	for i, next := range trials {
+		log.Printf("trial %d of %d: %s, run %d, seed %d", i+1, len(trials), next.fault.name, next.number, o.seed)
+		err := (&trial{plannedTrial: next, options: o}).run(ctx, func(r result) error {
 			log.Printf("  %s %s: %+v exits %d %s", r.Fault, r.Library, r.score, r.Exits, r.Person)
 			return j.add(r)
 		})

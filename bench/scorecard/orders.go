@@ -24,7 +24,7 @@ func (k kind) innocent() bool { return k != bad && k != crash }
 // An order is the id of a message, such as order-0042-flaky. Each library's envelope keeps it readable.
 type order string
 
-var anOrder = regexp.MustCompile(`order-\d+-[a-z]+`)
+var orderPattern = regexp.MustCompile(`order-\d+-[a-z]+`)
 
 func (o order) kind() kind { return kind(o[strings.LastIndex(string(o), "-")+1:]) }
 

@@ -21,33 +21,33 @@ var pageText string
 // fullRuns is how many runs each cell needs before the README may quote the page.
 const fullRuns = 5
 
-// A figure is a column of a fault's table. Less is always better.
-type figure struct {
-	name  string
-	of    func(result) float64
-	noise float64 // a smaller difference means nothing
-	grave bool    // one bad run counts, however good the others were
+// A metric is a column of a fault's table. Less is always better.
+type metric struct {
+	name           string
+	of             func(result) float64
+	noise          float64 // a smaller difference means nothing
+	worstRunCounts bool    // one bad run counts, however good the others were
 }
 
 var (
-	lost      = figure{name: "lost", grave: true, of: func(r result) float64 { return float64(r.Lost) }}
-	stuck     = figure{name: "stuck", grave: true, of: func(r result) float64 { return float64(r.Stuck) }}
-	innocents = figure{name: "innocents", grave: true, of: func(r result) float64 { return float64(r.Innocents) }}
+	lost      = metric{name: "lost", worstRunCounts: true, of: func(r result) float64 { return float64(r.Lost) }}
+	stuck     = metric{name: "stuck", worstRunCounts: true, of: func(r result) float64 { return float64(r.Stuck) }}
+	innocents = metric{name: "innocents", worstRunCounts: true, of: func(r result) float64 { return float64(r.Innocents) }}
 )
 
-// harms are the figures that the summary shows.
-var harms = []figure{lost, stuck, innocents}
+// summaryMetrics are the figures that the summary shows.
+var summaryMetrics = []metric{lost, stuck, innocents}
 
-var figures = append(slices.Clone(harms),
-	figure{name: "twice", of: func(r result) float64 { return float64(r.Twice) }},
-	figure{name: "unmarked", of: func(r result) float64 { return float64(r.Unmarked) }},
-	figure{name: "dead twice", of: func(r result) float64 { return float64(r.DeadTwice) }},
-	figure{name: "pause", of: func(r result) float64 { return r.Pause }, noise: 1},
-	figure{name: "back", of: func(r result) float64 { return r.Back }, noise: 1},
-	figure{name: "exits", of: func(r result) float64 { return float64(r.Exits) }},
+var metrics = append(slices.Clone(summaryMetrics),
+	metric{name: "twice", of: func(r result) float64 { return float64(r.Twice) }},
+	metric{name: "unmarked", of: func(r result) float64 { return float64(r.Unmarked) }},
+	metric{name: "dead twice", of: func(r result) float64 { return float64(r.DeadTwice) }},
+	metric{name: "pause", of: func(r result) float64 { return r.Pause }, noise: 1},
+	metric{name: "back", of: func(r result) float64 { return r.Back }, noise: 1},
+	metric{name: "exits", of: func(r result) float64 { return float64(r.Exits) }},
 )
 
-var helped = figure{name: "person", grave: true, of: func(r result) float64 { return float64(min(len(r.Person), 1)) }}
+var neededPerson = metric{name: "person", worstRunCounts: true, of: func(r result) float64 { return float64(min(len(r.Person), 1)) }}
 
 type spread struct{ low, median, high float64 }
 
@@ -81,12 +81,12 @@ func (c cell) summary() string {
 		return "not run"
 	}
 	var found []string
-	for _, f := range harms {
+	for _, f := range summaryMetrics {
 		if s := spreadOf(c, f.of); s.high > 0 {
 			found = append(found, f.name+" "+s.String())
 		}
 	}
-	if spreadOf(c, helped.of).high > 0 {
+	if spreadOf(c, neededPerson.of).high > 0 {
 		found = append(found, "needs a person")
 	}
 	return cmp.Or(strings.Join(found, ", "), "ok")
@@ -111,14 +111,16 @@ func distinct(results []result, of func(result) string) []string {
 
 func row(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
 
-func head(names ...string) string { return row(names...) + strings.Repeat("|---", len(names)) + "|\n" }
+func tableHeader(names ...string) string {
+	return row(names...) + strings.Repeat("|---", len(names)) + "|\n"
+}
 
 func summary(faults []fault, libraries []library, results []result) string {
 	names := []string{"fault"}
 	for _, l := range libraries {
 		names = append(names, l.title)
 	}
-	table := head(names...)
+	table := tableHeader(names...)
 	for _, f := range faults {
 		cells := []string{f.title}
 		for _, l := range libraries {
@@ -131,26 +133,26 @@ func summary(faults []fault, libraries []library, results []result) string {
 
 func details(f fault, libraries []library, results []result) string {
 	names := []string{"library", "runs"}
-	for _, figure := range figures {
-		names = append(names, figure.name)
+	for _, metric := range metrics {
+		names = append(names, metric.name)
 	}
-	table := head(append(names, helped.name)...)
+	table := tableHeader(append(names, neededPerson.name)...)
 	for _, l := range libraries {
 		c := cellOf(results, f, l)
 		if len(c) == 0 {
 			continue
 		}
 		cells := []string{l.title, strconv.Itoa(len(c))}
-		for _, figure := range figures {
-			cells = append(cells, spreadOf(c, figure.of).String())
+		for _, metric := range metrics {
+			cells = append(cells, spreadOf(c, metric.of).String())
 		}
 		table += row(append(cells, c.person())...)
 	}
 	return table
 }
 
-// company says what else the machine had to do during the runs of a fault.
-func company(f fault, results []result) string {
+// loadNote says what else the machine had to do during the runs of a fault.
+func loadNote(f fault, results []result) string {
 	runs := slices.DeleteFunc(slices.Clone(results), func(r result) bool { return r.Fault != f.name })
 	if len(runs) == 0 {
 		return "Not run yet."
@@ -159,34 +161,34 @@ func company(f fault, results []result) string {
 		spreadOf(runs, func(r result) float64 { return float64(r.Beside + 1) }), spreadOf(runs, func(r result) float64 { return r.Load }))
 }
 
-// better has a table for each reason why another library did better.
-func better(faults []fault, libraries []library, results []result) string {
+// betterTables has a table for each reason why another library did better.
+func betterTables(faults []fault, libraries []library, results []result) string {
 	var text string
 	for _, f := range faults {
 		rows := map[string]string{}
-		for _, figure := range append(slices.Clone(figures), helped) {
-			why := cmp.Or(f.why[figure.name], "We do not know the reason yet.")
+		for _, metric := range append(slices.Clone(metrics), neededPerson) {
+			why := cmp.Or(f.explanations[metric.name], "We do not know the reason yet.")
 			for _, l := range libraries {
 				ours := cellOf(results, f, l)
-				if !l.ours || len(ours) == 0 || figure.name == "back" && ours.hasOnePause() {
+				if !l.ours || len(ours) == 0 || metric.name == "back" && ours.hasOnePause() {
 					continue
 				}
-				s := spreadOf(ours, figure.of)
-				if others := below(figure.bound(s), figure, f, libraries, results); others != "" {
-					rows[why] += row(figure.name, l.title+" "+s.String(), others)
+				s := spreadOf(ours, metric.of)
+				if others := librariesBelow(metric.bound(s), metric, f, libraries, results); others != "" {
+					rows[why] += row(metric.name, l.title+" "+s.String(), others)
 				}
 			}
 		}
 		for _, why := range slices.Sorted(maps.Keys(rows)) {
-			text += "**" + f.title + ".** " + why + "\n\n" + head("figure", "ours", "better") + rows[why] + "\n"
+			text += "**" + f.title + ".** " + why + "\n\n" + tableHeader("figure", "ours", "better") + rows[why] + "\n"
 		}
 	}
 	return cmp.Or(strings.TrimSuffix(text, "\n"), "Nowhere in the cells that were run.\n")
 }
 
-// bound is what another library must stay below, to be better than these runs of ours.
-func (f figure) bound(ours spread) float64 {
-	if f.grave {
+// bound returns the value that another library must stay below to beat these runs of ours.
+func (f metric) bound(ours spread) float64 {
+	if f.worstRunCounts {
 		return ours.high
 	}
 	return ours.low - f.noise
@@ -208,12 +210,12 @@ func fewestRuns(faults []fault, libraries []library, results []result) int {
 	return fewest
 }
 
-// essence is the README's table. It counts the faults under which any run of a library has shown a harm.
-func essence(faults []fault, libraries []library, results []result) string {
-	table := head("consumer", "cases run", "lost messages in", "dead-lettered innocents in", "needed a person in")
+// readmeTable is the README's table. It counts the faults under which any run of a library has shown a harm.
+func readmeTable(faults []fault, libraries []library, results []result) string {
+	table := tableHeader("consumer", "cases run", "lost messages in", "dead-lettered innocents in", "needed a person in")
 	for _, l := range libraries {
 		cells := []string{l.title}
-		for _, of := range []func(result) float64{func(result) float64 { return 1 }, lost.of, innocents.of, helped.of} {
+		for _, of := range []func(result) float64{func(result) float64 { return 1 }, lost.of, innocents.of, neededPerson.of} {
 			n := 0
 			for _, f := range faults {
 				if c := cellOf(results, f, l); len(c) > 0 && spreadOf(c, of).high > 0 {
@@ -241,28 +243,28 @@ func replaceTable(path, table string) error {
 	return os.WriteFile(path, markedTable.ReplaceAll(text, []byte("${1}"+table)), 0o644)
 }
 
-// below lists the other libraries that stayed below the bound in every run.
-func below(bound float64, figure figure, f fault, libraries []library, results []result) string {
+// librariesBelow lists the other libraries that stayed below the bound in every run.
+func librariesBelow(bound float64, metric metric, f fault, libraries []library, results []result) string {
 	var found []string
 	for _, l := range libraries {
-		if c := cellOf(results, f, l); !l.ours && len(c) > 0 && spreadOf(c, figure.of).high < bound {
-			found = append(found, l.title+" "+spreadOf(c, figure.of).String())
+		if c := cellOf(results, f, l); !l.ours && len(c) > 0 && spreadOf(c, metric.of).high < bound {
+			found = append(found, l.title+" "+spreadOf(c, metric.of).String())
 		}
 	}
 	return strings.Join(found, ", ")
 }
 
-// page writes docs/scorecard.md from one result or more.
-func page(faults []fault, libraries []library, results []result) (string, error) {
+// renderPage writes docs/scorecard.md from one result or more.
+func renderPage(faults []fault, libraries []library, results []result) (string, error) {
 	var sections []object
 	var cells []cell
 	for _, f := range faults {
-		sections = append(sections, object{"Title": f.title, "Text": f.text, "Table": details(f, libraries, results), "Company": company(f, results)})
+		sections = append(sections, object{"Title": f.title, "Text": f.text, "Table": details(f, libraries, results), "Company": loadNote(f, results)})
 		for _, l := range libraries {
 			cells = append(cells, cellOf(results, f, l))
 		}
 	}
-	settings := head("library", "version", "settings", "sources")
+	settings := tableHeader("library", "version", "settings", "sources")
 	for _, l := range libraries {
 		settings += row(l.title, l.version, l.settings, strings.Join(l.sources, ", "))
 	}
@@ -280,7 +282,7 @@ func page(faults []fault, libraries []library, results []result) (string, error)
 		"Messages": results[0].Messages,
 		"Work":     callTime(results[0].Messages),
 		"Summary":  summary(faults, libraries, results),
-		"Better":   better(faults, libraries, results),
+		"Better":   betterTables(faults, libraries, results),
 		"Faults":   sections,
 		"Settings": strings.TrimSpace(settings),
 	})

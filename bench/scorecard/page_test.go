@@ -9,7 +9,7 @@ import (
 )
 
 func TestThePage(t *testing.T) {
-	someFaults := []fault{{name: "kill", title: "Killed", text: "It is killed.", why: because("Ours is careful.", "back")}, {name: "full", title: "Full"}}
+	someFaults := []fault{{name: "kill", title: "Killed", text: "It is killed.", explanations: explain("Ours is careful.", "back")}, {name: "full", title: "Full"}}
 	someLibraries := []library{
 		{name: "ours", title: "Ours", ours: true, version: "abc"},
 		{name: "other", title: "Other", version: "1.2", settings: "Careful ones.", sources: []string{"its manual"}},
@@ -25,7 +25,7 @@ func TestThePage(t *testing.T) {
 		r := &results[i]
 		r.Fault, r.Broker, r.Messages, r.Time = "kill", "4.3.6", 2000, time.Date(2027, 1, 2, 22+i, 0, 0, 0, time.UTC)
 	}
-	text, err := page(someFaults, someLibraries, results)
+	text, err := renderPage(someFaults, someLibraries, results)
 	must(t, err)
 	for _, want := range []string{
 		"Measured from 2027-01-02 to 2027-01-03, on RabbitMQ 4.3.6. Runs for each cell: 1 (0–3). Messages in each run: 2000.",
@@ -50,7 +50,7 @@ func TestThePage(t *testing.T) {
 
 	readme := filepath.Join(t.TempDir(), "README.md")
 	must(t, os.WriteFile(readme, []byte("| stays |\n\n<!-- make scorecard writes it -->\n\n| old |\n|---|\n\nStays.\n"), 0o600))
-	must(t, replaceTable(readme, essence(someFaults, someLibraries, results)))
+	must(t, replaceTable(readme, readmeTable(someFaults, someLibraries, results)))
 	got, err := os.ReadFile(readme)
 	must(t, err)
 	if s := string(got); !strings.HasPrefix(s, "| stays |") || strings.Contains(s, "old") || !strings.HasSuffix(s, "| Ours | 1 | 0 | 1 | 0 |\n| Other | 1 | 1 | 0 | 1 |\n\nStays.\n") {

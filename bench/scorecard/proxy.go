@@ -12,17 +12,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A proxy is the network between a consumer and the broker. Like a load balancer, it uses the first node that answers.
+// A proxy is the network between a consumer and the broker. Like a load balancer, it uses the first node
+// that answers. It drops packets in the kernel, which internal/netfault cannot do.
 type proxy struct {
 	listener *net.TCPListener
 	nodes    []string
 
 	mu       sync.Mutex
-	links    map[*link]bool
+	conns    map[*connPair]bool
 	dropping bool
 }
 
-type link struct {
+type connPair struct {
 	client, server *net.TCPConn
 	silent         atomic.Bool
 }
@@ -34,7 +35,7 @@ func newProxy(nodes []string) (*proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &proxy{listener: listener.(*net.TCPListener), nodes: nodes, links: map[*link]bool{}}
+	p := &proxy{listener: listener.(*net.TCPListener), nodes: nodes, conns: map[*connPair]bool{}}
 	go func() {
 		for {
 			client, err := p.listener.AcceptTCP()
@@ -52,17 +53,17 @@ func (p *proxy) serve(client *net.TCPConn) {
 	for _, node := range p.nodes {
 		if server, err := net.Dial("tcp", node); err == nil {
 			defer server.Close()
-			p.carry(&link{client: client, server: server.(*net.TCPConn)})
+			p.forward(&connPair{client: client, server: server.(*net.TCPConn)})
 			return
 		}
 	}
 }
 
-func (p *proxy) carry(l *link) {
+func (p *proxy) forward(l *connPair) {
 	p.mu.Lock()
-	p.links[l] = true
+	p.conns[l] = true
 	// The proxy's own keep-alive would end a connection that the client or the broker should have found dead.
-	err := errors.Join(l.client.SetKeepAlive(false), l.server.SetKeepAlive(false), filter(l.client, p.dropping), filter(l.server, p.dropping))
+	err := errors.Join(l.client.SetKeepAlive(false), l.server.SetKeepAlive(false), setPacketFilter(l.client, p.dropping), setPacketFilter(l.server, p.dropping))
 	p.mu.Unlock()
 	if err == nil {
 		var pumps sync.WaitGroup
@@ -72,10 +73,10 @@ func (p *proxy) carry(l *link) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.links, l)
+	delete(p.conns, l)
 }
 
-func (l *link) pump(to, from *net.TCPConn) {
+func (l *connPair) pump(to, from *net.TCPConn) {
 	buffer := make([]byte, 32<<10)
 	for {
 		n, err := from.Read(buffer)
@@ -94,7 +95,7 @@ func (l *link) pump(to, from *net.TCPConn) {
 func (p *proxy) silence() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for l := range p.links {
+	for l := range p.conns {
 		l.silent.Store(true)
 	}
 }
@@ -104,16 +105,16 @@ func (p *proxy) drop(on bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.dropping = on
-	errs := []error{filter(p.listener, on)}
-	for l := range p.links {
-		errs = append(errs, filter(l.client, on), filter(l.server, on))
+	errs := []error{setPacketFilter(p.listener, on)}
+	for l := range p.conns {
+		errs = append(errs, setPacketFilter(l.client, on), setPacketFilter(l.server, on))
 	}
 	return errors.Join(errs...)
 }
 
-// filter gives a socket a packet filter that keeps nothing or everything. It runs before TCP sees a packet, so the sender
+// setPacketFilter gives a socket a packet filter that keeps nothing or everything. It runs before TCP sees a packet, so the sender
 // gets no acknowledgement and retransmits. Unlike a firewall rule, it needs no privileges and cannot outlive the harness.
-func filter(socket syscall.Conn, drop bool) error {
+func setPacketFilter(socket syscall.Conn, drop bool) error {
 	keep := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: ^uint32(0)}
 	if drop {
 		keep.K = 0
@@ -133,7 +134,7 @@ func (p *proxy) close() {
 	p.listener.Close()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for l := range p.links {
+	for l := range p.conns {
 		l.client.Close()
 		l.server.Close()
 	}

@@ -22,8 +22,8 @@ type node struct {
 	Version          string `json:"rabbitmq_version"`
 }
 
-// run runs a command and returns its output. The error includes what it said on stderr.
-func run(ctx context.Context, env []string, args ...string) (string, error) {
+// runCommand runs a command and returns its output. The error includes what it said on stderr.
+func runCommand(ctx context.Context, env []string, args ...string) (string, error) {
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &stderr
@@ -34,14 +34,14 @@ func run(ctx context.Context, env []string, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-func (n *node) do(ctx context.Context, verb string, args ...string) error {
-	_, err := run(ctx, []string{"HOLDFAST_SET=" + n.set, "HOLDFAST_PEER=" + n.peer}, append([]string{"scripts/services", verb, "rabbitmq4"}, args...)...)
+func (n *node) control(ctx context.Context, verb string, args ...string) error {
+	_, err := runCommand(ctx, []string{"HOLDFAST_SET=" + n.set, "HOLDFAST_PEER=" + n.peer}, append([]string{"scripts/services", verb, "rabbitmq4"}, args...)...)
 	return err
 }
 
 // start starts the node unless it runs, and finds out where it listens.
 func (n *node) start(ctx context.Context) error {
-	if err := n.do(ctx, "start"); err != nil {
+	if err := n.control(ctx, "start"); err != nil {
 		return err
 	}
 	env, err := os.ReadFile(".services-" + n.set + ".env")
@@ -62,7 +62,7 @@ func startCluster(ctx context.Context) ([]*node, error) {
 			return nodes, err
 		}
 		if n != first {
-			if err := n.do(ctx, "ctl", "join_cluster", first.Name); err != nil {
+			if err := n.control(ctx, "ctl", "join_cluster", first.Name); err != nil {
 				return nodes, err
 			}
 		}

@@ -32,34 +32,34 @@ type result struct {
 	Time     time.Time `json:"time"`
 }
 
-func load() (average float64) {
+func loadPerCore() (average float64) {
 	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
 		_, _ = fmt.Sscan(string(text), &average)
 	}
 	return average / float64(runtime.NumCPU())
 }
 
-// A journal is the results file.
-type journal struct {
+// A resultsFile has one JSON line for each result.
+type resultsFile struct {
 	mu      sync.Mutex
 	file    *os.File
 	results []result
 }
 
-// openJournal reads the results so far. It cuts off a last line that an interruption has left unfinished.
-func openJournal(path string) (*journal, error) {
+// openResultsFile reads the results so far. It cuts off a last line that an interruption has left unfinished.
+func openResultsFile(path string) (*resultsFile, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o644)
 	if err != nil {
 		return nil, err
 	}
-	j := &journal{file: file}
+	j := &resultsFile{file: file}
 	if err := j.read(); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), file.Close())
 	}
 	return j, nil
 }
 
-func (j *journal) read() error {
+func (j *resultsFile) read() error {
 	text, err := io.ReadAll(j.file)
 	if err != nil {
 		return err
@@ -75,16 +75,16 @@ func (j *journal) read() error {
 	return j.file.Truncate(int64(len(whole)))
 }
 
-func (j *journal) add(r result) error {
+func (j *resultsFile) add(r result) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.results = append(j.results, r)
 	return errors.Join(json.NewEncoder(j.file).Encode(r), j.file.Sync())
 }
 
-// current keeps the results that were measured with these versions and this many messages. Of a run that was repeated, it
+// currentResults keeps the results that were measured with these versions and this many messages. Of a run that was repeated, it
 // keeps the last.
-func current(results []result, libraries []library, messages int) (kept []result) {
+func currentResults(results []result, libraries []library, messages int) (kept []result) {
 	for _, r := range results {
 		if r.Messages == messages && slices.ContainsFunc(libraries, func(l library) bool { return l.name == r.Library && l.version == r.Version }) {
 			kept = append(slices.DeleteFunc(kept, func(old result) bool { return old.is(r.Run, r.Fault, r.Library) }), r)
@@ -97,21 +97,21 @@ func (r result) is(run int, fault, library string) bool {
 	return r.Run == run && r.Fault == fault && r.Library == library
 }
 
-// A turn is a trial that is still to be run.
-type turn struct {
+// A plannedTrial has not been run yet.
+type plannedTrial struct {
 	number    int // of the run
 	fault     fault
 	libraries []library
 }
 
-// plan draws the order of the trials, and who runs beside whom. It leaves out what is done, and that changes nothing else.
+// planTrials draws the order of the trials, and who runs beside whom. It leaves out what is done, and that changes nothing else.
 // If one library lacks a result, its whole trial is repeated: alone, it would have more of the machine than the others had.
 // Each run is complete before the next begins, so that a measurement that is cut short still has every cell.
-func plan(o options, faults []fault, libraries []library, done []result) []turn {
+func planTrials(o options, faults []fault, libraries []library, done []result) []plannedTrial {
 	random := rand.New(rand.NewPCG(o.seed, 0))
-	var all []turn
+	var all []plannedTrial
 	for number := 1; number <= o.runs; number++ {
-		var turns []turn
+		var trials []plannedTrial
 		for _, f := range faults {
 			drawn, size := slices.Clone(libraries), o.together
 			random.Shuffle(len(drawn), func(i, j int) { drawn[i], drawn[j] = drawn[j], drawn[i] })
@@ -119,16 +119,16 @@ func plan(o options, faults []fault, libraries []library, done []result) []turn 
 				size = o.restarting
 			}
 			for group := range slices.Chunk(drawn, size) {
-				turns = append(turns, turn{number, f, group})
+				trials = append(trials, plannedTrial{number, f, group})
 			}
 		}
-		random.Shuffle(len(turns), func(i, j int) { turns[i], turns[j] = turns[j], turns[i] })
-		all = append(all, turns...)
+		random.Shuffle(len(trials), func(i, j int) { trials[i], trials[j] = trials[j], trials[i] })
+		all = append(all, trials...)
 	}
-	return slices.DeleteFunc(all, func(t turn) bool { return t.isIn(done) })
+	return slices.DeleteFunc(all, func(t plannedTrial) bool { return t.isIn(done) })
 }
 
-func (t turn) isIn(done []result) bool {
+func (t plannedTrial) isIn(done []result) bool {
 	return !slices.ContainsFunc(t.libraries, func(l library) bool {
 		return !slices.ContainsFunc(done, func(r result) bool { return r.is(t.number, t.fault.name, l.name) })
 	})

@@ -15,8 +15,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func cellsOf(turns []turn) (cells []string) {
-	for _, t := range turns {
+func cellsOf(trials []plannedTrial) (cells []string) {
+	for _, t := range trials {
 		for _, l := range t.libraries {
 			cells = append(cells, fmt.Sprint(t.number, " ", t.fault.name, " ", l.name))
 		}
@@ -26,43 +26,43 @@ func cellsOf(turns []turn) (cells []string) {
 
 func TestAPlanHasEveryRunOnceInTheOrderOfItsSeed(t *testing.T) {
 	o := options{runs: 5, together: 3, restarting: 1, seed: 1}
-	turns := plan(o, faults, libraries, nil)
-	cells := cellsOf(turns)
+	trials := planTrials(o, faults, libraries, nil)
+	cells := cellsOf(trials)
 	if want := 5 * len(faults) * len(libraries); len(cells) != want || len(slices.Compact(slices.Sorted(slices.Values(cells)))) != want {
 		t.Errorf("want %d different runs, got %v", want, cells)
 	}
-	for _, turn := range turns {
-		if n := len(turn.libraries); n > 3 || turn.fault.restarts && n > 1 {
-			t.Errorf("%d libraries meet %s together", n, turn.fault.name)
+	for _, planned := range trials {
+		if n := len(planned.libraries); n > 3 || planned.fault.restarts && n > 1 {
+			t.Errorf("%d libraries meet %s together", n, planned.fault.name)
 		}
 	}
-	if !slices.Equal(cells, cellsOf(plan(o, faults, libraries, nil))) {
+	if !slices.Equal(cells, cellsOf(planTrials(o, faults, libraries, nil))) {
 		t.Error("the same seed gave another order")
 	}
 	o.seed++
-	if slices.Equal(cells, cellsOf(plan(o, faults, libraries, nil))) {
+	if slices.Equal(cells, cellsOf(planTrials(o, faults, libraries, nil))) {
 		t.Error("another seed gave the same order")
 	}
 }
 
 func TestAnInterruptedMeasurementGoesOnWhereItStopped(t *testing.T) {
 	o, path := options{runs: 2, together: 4, restarting: 4, seed: 1}, filepath.Join(t.TempDir(), "results.jsonl")
-	cells := cellsOf(plan(o, faults, libraries, nil))
+	cells := cellsOf(planTrials(o, faults, libraries, nil))
 	for _, cell := range cells[:7] {
 		var r result
 		_, err := fmt.Sscan(cell, &r.Run, &r.Fault, &r.Library)
 		must(t, err)
-		j, err := openJournal(path)
+		j, err := openResultsFile(path)
 		must(t, err)
 		must(t, j.add(r))
 		_, err = j.file.WriteString(`{"fault":"unfinis`)
 		must(t, err)
 		must(t, j.file.Close())
 	}
-	j, err := openJournal(path)
+	j, err := openResultsFile(path)
 	must(t, err)
 	defer j.file.Close()
-	if got := cellsOf(plan(o, faults, libraries, j.results)); !slices.Equal(got, cells[4:]) { // the second trial lacks one of its four
+	if got := cellsOf(planTrials(o, faults, libraries, j.results)); !slices.Equal(got, cells[4:]) { // the second trial lacks one of its four
 		t.Errorf("got %v, want %v", got, cells[4:])
 	}
 }
@@ -70,7 +70,7 @@ func TestAnInterruptedMeasurementGoesOnWhereItStopped(t *testing.T) {
 func TestADamagedResultsFileIsRefused(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "results.jsonl")
 	must(t, os.WriteFile(path, []byte("{}\nnonsense\n{}\n"), 0o644))
-	if _, err := openJournal(path); err == nil {
+	if _, err := openResultsFile(path); err == nil {
 		t.Error("no error")
 	}
 }
@@ -83,7 +83,7 @@ func TestOnlyTheLastResultOfThisVersionAndSizeCounts(t *testing.T) {
 		{Library: "a", Version: "2", Messages: 2000, Exits: 1},
 		{Library: "a", Version: "2", Messages: 2000},
 	}
-	if got := current(results, []library{{name: "a", version: "2"}}, 2000); !slices.Equal(got, results[4:]) {
+	if got := currentResults(results, []library{{name: "a", version: "2"}}, 2000); !slices.Equal(got, results[4:]) {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -93,10 +93,10 @@ func TestEveryOtherLibraryNamesItsVersionAndSources(t *testing.T) {
 		if l.ours {
 			continue
 		}
-		text, err := os.ReadFile(l.pinned[0])
+		text, err := os.ReadFile(l.versionSource[0])
 		must(t, err)
-		if find(text, l.pinned[1]) == "" || len(l.sources) == 0 {
-			t.Errorf("%s has no version in %s, or no sources", l.name, l.pinned[0])
+		if find(text, l.versionSource[1]) == "" || len(l.sources) == 0 {
+			t.Errorf("%s has no version in %s, or no sources", l.name, l.versionSource[0])
 		}
 	}
 }

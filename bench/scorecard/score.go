@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// The evidence is all that is known at the end of a run.
-type evidence struct {
+// observations holds everything that is known at the end of a run.
+type observations struct {
 	orders     []order
 	successes  []success      // in the order of time
 	dead       map[order]bool // found in a dead-letter queue
@@ -17,8 +17,8 @@ type evidence struct {
 	faultBegan, faultEnded, runEnded time.Time
 }
 
-// found notes a message that was in a queue at the end.
-func (e evidence) found(o order, dead bool) {
+// recordQueued notes a message that was in a queue at the end.
+func (e observations) recordQueued(o order, dead bool) {
 	switch {
 	case !dead:
 		e.waiting[o] = true
@@ -29,7 +29,7 @@ func (e evidence) found(o order, dead bool) {
 	}
 }
 
-// A score is what became of the messages of one run. The page explains each figure.
+// A score counts the outcomes of one run's messages. The page explains each figure.
 type score struct {
 	Lost      int     `json:"lost"`
 	Stuck     int     `json:"stuck"`
@@ -41,7 +41,7 @@ type score struct {
 	Back      float64 `json:"back_seconds"`
 }
 
-func (e evidence) score() score {
+func (e observations) score() score {
 	s := score{DeadTwice: len(e.deadTwice)}
 	handled := map[order][]success{}
 	for _, c := range e.successes {
@@ -75,7 +75,7 @@ func (e evidence) score() score {
 
 // longestPause is the longest time in seconds, after from, in which no call succeeded although good messages waited.
 // The time until the first success would be too kind: a consumer may finish what it has prefetched, and only then stand still.
-func (e evidence) longestPause(from time.Time) float64 {
+func (e observations) longestPause(from time.Time) float64 {
 	var longest time.Duration
 	until := e.backlogEnded()
 	for _, c := range e.successes {
@@ -87,7 +87,7 @@ func (e evidence) longestPause(from time.Time) float64 {
 }
 
 // backlogEnded is when the last good message was first handled, or the end of the run if one still waits.
-func (e evidence) backlogEnded() (at time.Time) {
+func (e observations) backlogEnded() (at time.Time) {
 	handled := map[order]bool{}
 	for _, c := range e.successes {
 		if c.order.kind() == good && !handled[c.order] {

@@ -30,21 +30,21 @@ func set(orders ...order) map[order]bool {
 func TestEveryMessageIsAccountedFor(t *testing.T) {
 	once, marked := success{order: good1, call: 1}, success{order: good1, call: 2, marked: true}
 	for name, c := range map[string]struct {
-		evidence
+		observations
 		want score
 	}{
-		"handled or dead as it should be": {evidence{orders: []order{good1, bad1, crash1}, successes: []success{once}, dead: set(bad1, crash1)}, score{}},
-		"a good one is nowhere":           {evidence{orders: []order{good1}}, score{Lost: 1}},
-		"a bad one is nowhere":            {evidence{orders: []order{bad1}}, score{Lost: 1}},
-		"still in a queue":                {evidence{orders: []order{good1, bad1}, waiting: set(good1, bad1)}, score{Stuck: 2}},
-		"only a copy is still in a queue": {evidence{orders: []order{good1, bad1}, successes: []success{once}, dead: set(bad1), waiting: set(good1, bad1)}, score{}},
-		"unreadable ones excuse as many":  {evidence{orders: []order{good1, good2, bad1}, unreadable: 2}, score{Lost: 1, Stuck: 2}},
-		"unreadable copies are no harm":   {evidence{orders: []order{good1}, successes: []success{once}, unreadable: 2}, score{}},
-		"dead although it would work":     {evidence{orders: []order{good1, flaky1}, dead: set(good1, flaky1)}, score{Innocents: 2}},
-		"dead although it did work":       {evidence{orders: []order{good1}, successes: []success{once}, dead: set(good1)}, score{Innocents: 1}},
-		"three times counts once":         {evidence{orders: []order{good1}, successes: []success{once, marked, marked}}, score{Twice: 1}},
-		"a repeat has no mark":            {evidence{orders: []order{good1}, successes: []success{marked, {order: good1, call: 3}}}, score{Twice: 1, Unmarked: 1}},
-		"the repeat overtakes the first":  {evidence{orders: []order{good1}, successes: []success{marked, once}}, score{Twice: 1}},
+		"handled or dead as it should be": {observations{orders: []order{good1, bad1, crash1}, successes: []success{once}, dead: set(bad1, crash1)}, score{}},
+		"a good one is nowhere":           {observations{orders: []order{good1}}, score{Lost: 1}},
+		"a bad one is nowhere":            {observations{orders: []order{bad1}}, score{Lost: 1}},
+		"still in a queue":                {observations{orders: []order{good1, bad1}, waiting: set(good1, bad1)}, score{Stuck: 2}},
+		"only a copy is still in a queue": {observations{orders: []order{good1, bad1}, successes: []success{once}, dead: set(bad1), waiting: set(good1, bad1)}, score{}},
+		"unreadable ones excuse as many":  {observations{orders: []order{good1, good2, bad1}, unreadable: 2}, score{Lost: 1, Stuck: 2}},
+		"unreadable copies are no harm":   {observations{orders: []order{good1}, successes: []success{once}, unreadable: 2}, score{}},
+		"dead although it would work":     {observations{orders: []order{good1, flaky1}, dead: set(good1, flaky1)}, score{Innocents: 2}},
+		"dead although it did work":       {observations{orders: []order{good1}, successes: []success{once}, dead: set(good1)}, score{Innocents: 1}},
+		"three times counts once":         {observations{orders: []order{good1}, successes: []success{once, marked, marked}}, score{Twice: 1}},
+		"a repeat has no mark":            {observations{orders: []order{good1}, successes: []success{marked, {order: good1, call: 3}}}, score{Twice: 1, Unmarked: 1}},
+		"the repeat overtakes the first":  {observations{orders: []order{good1}, successes: []success{marked, once}}, score{Twice: 1}},
 	} {
 		if got := c.score(); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
@@ -53,11 +53,11 @@ func TestEveryMessageIsAccountedFor(t *testing.T) {
 }
 
 func TestADeadLetterThatIsThereTwiceIsCounted(t *testing.T) {
-	e := evidence{orders: []order{bad1, crash1}, dead: set(), deadTwice: set(), waiting: set()}
+	e := observations{orders: []order{bad1, crash1}, dead: set(), deadTwice: set(), waiting: set()}
 	for _, o := range []order{bad1, bad1, bad1, crash1} {
-		e.found(o, true)
+		e.recordQueued(o, true)
 	}
-	e.found(crash1, false)
+	e.recordQueued(crash1, false)
 	if got := e.score(); got != (score{DeadTwice: 1}) {
 		t.Errorf("got %+v", got)
 	}
@@ -76,7 +76,7 @@ func TestPauses(t *testing.T) {
 		"late retries are no pause":      {successes: []success{at(good1, 11), at(flaky1, 50), at(good1, 70)}, pause: 1},
 		"never comes back":               {successes: []success{at(good1, 11)}, waiting: set(good2), pause: 89, back: 70},
 	} {
-		e := evidence{successes: c.successes, waiting: c.waiting, faultBegan: second(10), faultEnded: second(30), runEnded: second(100)}
+		e := observations{successes: c.successes, waiting: c.waiting, faultBegan: second(10), faultEnded: second(30), runEnded: second(100)}
 		if got := e.score(); got.Pause != c.pause || got.Back != c.back {
 			t.Errorf("%s: got %v and %v, want %v and %v", name, got.Pause, got.Back, c.pause, c.back)
 		}
@@ -101,8 +101,8 @@ func TestACallWhoseProcessDiesHasNoEffect(t *testing.T) {
 	l := newLedger(time.Hour, io.Discard)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if answer := l.call(ctx, good1, false); answer == "ok" || len(l.history()) > 0 || l.glance().running > 0 {
-		t.Errorf("answered %s, with %v and %+v", answer, l.history(), l.glance())
+	if answer := l.call(ctx, good1, false); answer == "ok" || len(l.history()) > 0 || l.snapshot().running > 0 {
+		t.Errorf("answered %s, with %v and %+v", answer, l.history(), l.snapshot())
 	}
 }
 
@@ -118,7 +118,7 @@ func TestOrdersHaveTheStatedMix(t *testing.T) {
 
 func TestAnOrderIsFoundInEveryEnvelope(t *testing.T) {
 	for _, l := range libraries {
-		if got := order(anOrder.Find(l.envelope(flaky1, body(flaky1, true)).Body)); got != flaky1 {
+		if got := order(orderPattern.Find(l.envelope(flaky1, body(flaky1, true)).Body)); got != flaky1 {
 			t.Errorf("%s: found %q", l.name, got)
 		}
 	}

@@ -28,8 +28,8 @@ type program struct {
 	exits     atomic.Int64 // how often a process ended by itself
 }
 
-// An instance keeps one process of a program alive, as a supervisor does.
-type instance struct {
+// A supervisor keeps one process of a program alive.
+type supervisor struct {
 	working atomic.Bool // the present process has called a handler
 	kills   chan struct{}
 	cancel  context.CancelFunc
@@ -37,13 +37,13 @@ type instance struct {
 }
 
 // start runs the program until stop is called. If ctx ends first, the process is killed.
-func (p *program) start(ctx context.Context) *instance {
+func (p *program) start(ctx context.Context) *supervisor {
 	wanted, cancel := context.WithCancel(ctx)
-	in := &instance{kills: make(chan struct{}), cancel: cancel, ended: make(chan struct{})}
+	in := &supervisor{kills: make(chan struct{}), cancel: cancel, ended: make(chan struct{})}
 	go func() {
 		defer close(in.ended)
 		for {
-			err := p.once(ctx, wanted, in)
+			err := p.runOnce(ctx, wanted, in)
 			in.working.Store(false)
 			_, _ = fmt.Fprintln(p.log, time.Now().Format("15:04:05.000"), "supervisor: the process ended:", err)
 			if sleep(wanted, restartDelay) != nil {
@@ -54,18 +54,19 @@ func (p *program) start(ctx context.Context) *instance {
 	return in
 }
 
-func (p *program) once(ctx, wanted context.Context, in *instance) error {
-	// Each process has its own door to the ledger. It closes with the process, so that no orphaned child finishes a call.
-	door := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+func (p *program) runOnce(ctx, wanted context.Context, in *supervisor) error {
+	// Each process has its own ledger endpoint. It closes with the process, so that no orphaned child finishes
+	// a call.
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		in.working.Store(true)
 		_, _ = io.WriteString(w, p.ledger.call(r.Context(), order(r.URL.Path[1:]), r.FormValue("again") == "true"))
 	}))
-	defer door.Close()
-	defer door.CloseClientConnections()
+	defer endpoint.Close()
+	defer endpoint.CloseClientConnections()
 
 	cmd := exec.CommandContext(wanted, p.args[0], p.args[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = p.dir, p.log, p.log
-	cmd.Env = append(append(os.Environ(), p.env...), "LEDGER="+door.URL)
+	cmd.Env = append(append(os.Environ(), p.env...), "LEDGER="+endpoint.URL)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, stopGrace
 	if err := cmd.Start(); err != nil {
@@ -89,7 +90,7 @@ func (p *program) once(ctx, wanted context.Context, in *instance) error {
 }
 
 // kill sends SIGKILL to the process and its children. Another process follows.
-func (in *instance) kill() {
+func (in *supervisor) kill() {
 	select {
 	case in.kills <- struct{}{}:
 		in.working.Store(false)
@@ -98,7 +99,7 @@ func (in *instance) kill() {
 }
 
 // stop sends SIGTERM, and SIGKILL after the grace period.
-func (in *instance) stop() {
+func (in *supervisor) stop() {
 	in.cancel()
 	<-in.ended
 }

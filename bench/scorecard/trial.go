@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	quiet    = 8 * time.Second  // longer than the broker's figures lag
-	patience = 90 * time.Second // longer than any library's longest pause between two attempts to connect
-	setUp    = 5 * time.Minute
+	idlePeriod   = 8 * time.Second  // longer than the broker's figures lag
+	stallTimeout = 90 * time.Second // longer than any library's longest pause between two attempts to connect
+	setupTimeout = 5 * time.Minute
 )
 
 var errTooLate = errors.New("the work ran out before the fault came; is the machine busy?")
@@ -26,11 +26,11 @@ func callTime(messages int) time.Duration { return 400 * time.Second / time.Dura
 
 // A trial is one fault, met by one or more libraries side by side.
 type trial struct {
-	turn
+	plannedTrial
 	options
-	nodes    []*node
-	subjects []*subject
-	large    []order
+	nodes       []*node
+	libraryRuns []*libraryRun
+	large       []order
 }
 
 // run hands each library's result to record. An error means that the harness failed: it says nothing about a library.
@@ -38,20 +38,20 @@ func (t *trial) run(ctx context.Context, record func(result) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
 		cancel()
-		t.clear(context.WithoutCancel(ctx))
+		t.tearDown(context.WithoutCancel(ctx))
 	}()
-	if err := t.arrange(ctx); err != nil {
+	if err := t.setUp(ctx); err != nil {
 		return err
 	}
-	if err := steps(t.fault.prepare, each(startConsumer), t.fault.beforeOrders, begin, each(hit), t.fault.strike)(ctx, t); err != nil {
+	if err := steps(t.fault.prepare, each(startConsumer), t.fault.beforeOrders, publishOrders, each(markFaultStart), t.fault.inject)(ctx, t); err != nil {
 		return err
 	}
-	return each(func(ctx context.Context, s *subject) error {
+	return each(func(ctx context.Context, s *libraryRun) error {
 		r, err := s.finish(ctx)
 		if err != nil {
 			return err
 		}
-		r.Fault, r.Run, r.Seed, r.Beside, r.Broker = t.fault.name, t.number, t.seed, len(t.subjects)-1, t.nodes[0].Version
+		r.Fault, r.Run, r.Seed, r.Beside, r.Broker = t.fault.name, t.number, t.seed, len(t.libraryRuns)-1, t.nodes[0].Version
 		return record(r)
 	})(ctx, t)
 }
@@ -59,12 +59,12 @@ func (t *trial) run(ctx context.Context, record func(result) error) error {
 // An action is a step of a trial.
 type action func(context.Context, *trial) error
 
-// each does the same to all subjects at once.
-func each(do func(context.Context, *subject) error) action {
+// each runs do for all libraries at once.
+func each(do func(context.Context, *libraryRun) error) action {
 	return func(ctx context.Context, t *trial) error {
-		errs := make([]error, len(t.subjects))
+		errs := make([]error, len(t.libraryRuns))
 		var running sync.WaitGroup
-		for i, s := range t.subjects {
+		for i, s := range t.libraryRuns {
 			running.Go(func() {
 				if err := do(ctx, s); err != nil {
 					errs[i] = fmt.Errorf("%s: %w", s.name, err)
@@ -76,7 +76,7 @@ func each(do func(context.Context, *subject) error) action {
 	}
 }
 
-func (t *trial) arrange(ctx context.Context) (err error) {
+func (t *trial) setUp(ctx context.Context) (err error) {
 	if t.fault.cluster {
 		t.nodes, err = startCluster(ctx)
 	} else {
@@ -90,9 +90,9 @@ func (t *trial) arrange(ctx context.Context) (err error) {
 	for _, n := range t.nodes {
 		addresses = append(addresses, n.address)
 	}
-	orders := newOrders(t.messages, t.fault.special, rand.New(rand.NewPCG(t.seed, uint64(t.number))))
+	orders := newOrders(t.messages, t.fault.specialKind, rand.New(rand.NewPCG(t.seed, uint64(t.number))))
 	for _, l := range t.libraries {
-		s := &subject{library: l, vhost: t.fault.name + "-" + l.name, node: t.nodes[0], evidence: evidence{orders: orders}}
+		s := &libraryRun{library: l, vhost: t.fault.name + "-" + l.name, node: t.nodes[0], observations: observations{orders: orders}}
 		file, err := os.Create(filepath.Join(t.out, fmt.Sprintf("%s-%d.log", s.vhost, t.number)))
 		if err != nil {
 			return err
@@ -104,62 +104,62 @@ func (t *trial) arrange(ctx context.Context) (err error) {
 			dir: l.dir, args: l.command, log: file, ledger: newLedger(callTime(t.messages), file),
 			env: []string{"AMQP_URL=" + amqpURL(s.vhost, s.proxy.listener.Addr().String(), s.vhost)},
 		}
-		t.subjects = append(t.subjects, s)
+		t.libraryRuns = append(t.libraryRuns, s)
 	}
-	return each(func(ctx context.Context, s *subject) error { return s.provide(ctx) })(ctx, t)
+	return each(func(ctx context.Context, s *libraryRun) error { return s.provision(ctx) })(ctx, t)
 }
 
-func startConsumer(ctx context.Context, s *subject) error {
-	s.instance = s.program.start(ctx)
-	return await(ctx, setUp, "the consumer to attach", func() bool {
+func startConsumer(ctx context.Context, s *libraryRun) error {
+	s.supervisor = s.program.start(ctx)
+	return await(ctx, setupTimeout, "the consumer to attach", func() bool {
 		q, err := s.source(ctx)
 		return err == nil && q.Consumers > 0
 	})
 }
 
-// begin publishes in two parts. The first waits for the slowest library to get going, so that the others do not run ahead.
-func begin(ctx context.Context, t *trial) error {
+// publishOrders publishes in two parts. The first waits for the slowest library to get going, so that the others do not run ahead.
+func publishOrders(ctx context.Context, t *trial) error {
 	few := t.messages / 20
 	feed := func(from, to int) action {
-		return each(func(ctx context.Context, s *subject) error {
+		return each(func(ctx context.Context, s *libraryRun) error {
 			if err := s.publish(ctx, s.orders[from:to], t.large); err != nil {
 				return err
 			}
-			return await(ctx, setUp, "the first calls", func() bool { return s.program.ledger.glance().seen >= from+few })
+			return await(ctx, setupTimeout, "the first calls", func() bool { return s.program.ledger.snapshot().seen >= from+few })
 		})
 	}
 	return steps(feed(0, few), feed(few, t.messages))(ctx, t)
 }
 
-// hit notes that a fault begins. A fault that comes when the work is done would prove nothing.
-func hit(_ context.Context, s *subject) error {
+// markFaultStart notes that a fault begins. A fault that comes when the work is done would prove nothing.
+func markFaultStart(_ context.Context, s *libraryRun) error {
 	s.faultBegan, s.faultEnded = time.Now(), time.Now()
-	return s.hasWork()
+	return s.checkWorkLeft()
 }
 
-func (s *subject) hasWork() error {
-	if s.program.ledger.glance().seen > len(s.orders)*19/20 {
+func (s *libraryRun) checkWorkLeft() error {
+	if s.program.ledger.snapshot().seen > len(s.orders)*19/20 {
 		return errTooLate
 	}
 	return nil
 }
 
-func over(_ context.Context, s *subject) error {
+func markFaultEnd(_ context.Context, s *libraryRun) error {
 	s.faultEnded = time.Now()
 	return nil
 }
 
 // finish waits for the consumer, helps it as a person would if it must, and counts.
-func (s *subject) finish(ctx context.Context) (r result, err error) {
-	settled, err := s.settle(ctx)
+func (s *libraryRun) finish(ctx context.Context) (r result, err error) {
+	settled, err := s.awaitIdle(ctx)
 	if err == nil && !settled {
-		r.Person, err = s.help(ctx)
+		r.Person, err = s.intervene(ctx)
 	}
 	if err != nil {
 		return r, err
 	}
 	s.runEnded = time.Now()
-	s.instance.stop()
+	s.supervisor.stop()
 	s.proxy.close() // the broker takes back what a silent connection still holds
 	if err := s.collect(ctx); err != nil {
 		return r, err
@@ -167,21 +167,21 @@ func (s *subject) finish(ctx context.Context) (r result, err error) {
 	s.successes = s.program.ledger.history()
 	r.score, r.Exits = s.score(), int(s.program.exits.Load())
 	r.Library, r.Version, r.Messages, r.Time = s.name, s.version, len(s.orders), time.Now().UTC().Truncate(time.Second)
-	r.Load = load()
+	r.Load = loadPerCore()
 	return r, nil
 }
 
-// settle reports whether every message came to rest. It gives up when nothing has moved on for too long.
-func (s *subject) settle(ctx context.Context) (bool, error) {
+// awaitIdle reports whether every message came to rest. It gives up when nothing has moved on for too long.
+func (s *libraryRun) awaitIdle(ctx context.Context) (bool, error) {
 	busy, moved, before := time.Now(), time.Now(), 0
 	for {
 		if err := sleep(ctx, 2*time.Second); err != nil {
 			return false, err
 		}
 		n, err := s.outstanding(ctx)
-		g := s.program.ledger.glance()
+		g := s.program.ledger.snapshot()
 		if err == nil && n == 0 && g.running == 0 {
-			if min(time.Since(busy), time.Since(g.lastCall)) > quiet {
+			if min(time.Since(busy), time.Since(g.lastCall)) > idlePeriod {
 				return true, nil
 			}
 			continue
@@ -191,14 +191,14 @@ func (s *subject) settle(ctx context.Context) (bool, error) {
 		if n > 0 && (before == 0 || n < before) {
 			moved, before = time.Now(), n
 		}
-		if min(time.Since(moved), time.Since(g.lastNews)) > patience {
+		if min(time.Since(moved), time.Since(g.lastNews)) > stallTimeout {
 			return false, err
 		}
 	}
 }
 
-// help does what a person on call would do, and says what that was.
-func (s *subject) help(ctx context.Context) (string, error) {
+// intervene does what a person on call would do, and says what that was.
+func (s *libraryRun) intervene(ctx context.Context) (string, error) {
 	queues, err := s.queues(ctx)
 	if err != nil {
 		return "", err
@@ -210,35 +210,35 @@ func (s *subject) help(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	s.instance.stop()
-	s.instance = s.program.start(ctx)
-	settled, err := s.settle(ctx)
+	s.supervisor.stop()
+	s.supervisor = s.program.start(ctx)
+	settled, err := s.awaitIdle(ctx)
 	if !settled {
 		did += ", which did not help"
 	}
 	return did, err
 }
 
-// clear removes what the trial has made, so that the next one meets the same broker.
-func (t *trial) clear(ctx context.Context) {
+// tearDown removes what the trial has made, so that the next one meets the same broker.
+func (t *trial) tearDown(ctx context.Context) {
 	var errs []error
-	for _, s := range t.subjects {
-		if s.instance != nil {
-			s.instance.stop()
+	for _, s := range t.libraryRuns {
+		if s.supervisor != nil {
+			s.supervisor.stop()
 		}
 		if s.producer != nil {
 			s.producer.Close()
 		}
 		s.proxy.close()
 		errs = append(errs, s.program.log.Close())
-		if !t.fault.spoils {
+		if !t.fault.dirtiesBroker {
 			errs = append(errs, s.node.api(ctx, "DELETE", "vhosts/"+s.vhost, nil, nil))
 		}
 	}
-	if t.fault.spoils {
+	if t.fault.dirtiesBroker {
 		for _, n := range slices.Backward(t.nodes) {
-			_ = n.do(ctx, "kill") // it may be dead already. A cluster's last node would need a minute to stop.
-			errs = append(errs, n.do(ctx, "remove"))
+			_ = n.control(ctx, "kill") // it may be dead already. A cluster's last node would need a minute to stop.
+			errs = append(errs, n.control(ctx, "remove"))
 		}
 	}
 	if err := errors.Join(errs...); err != nil {

@@ -75,7 +75,7 @@ func run() error {
 	for i := range 10 { // a subscription handles one message at a time
 		router.AddConsumerHandler("orders-"+strconv.Itoa(i), "orders", subscriber, handle)
 	}
-	// Not plugin.SignalsHandler: it closes the subscriber, which nacks the messages in hand, and they would be dead-lettered.
+	// Not plugin.SignalsHandler: it closes the subscriber, which nacks the unacknowledged messages, and they would be dead-lettered.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	return router.Run(ctx)

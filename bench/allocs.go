@@ -11,8 +11,8 @@ import (
 const (
 	coreMessages = 100_000
 
-	// coreBound is how many allocations the core may add to a message.
-	coreBound = 5
+	// maxCoreAllocs is how many allocations the core may add to a message.
+	maxCoreAllocs = 5
 )
 
 // measureCore runs the core on a broker that allocates nothing, so that every
@@ -20,7 +20,7 @@ const (
 func measureCore(ctx context.Context, o options) ([]figure.Row, error) {
 	results := make([]result, o.rounds)
 	for i := range results {
-		clock := newClock(warmUp, coreMessages)
+		clock := newStopwatch(warmUp, coreMessages)
 		if err := runCore(ctx, clock); err != nil {
 			return nil, fmt.Errorf("core: %w", err)
 		}
@@ -28,19 +28,19 @@ func measureCore(ctx context.Context, o options) ([]figure.Row, error) {
 	}
 	bounds := make([]result, o.rounds)
 	for i := range bounds {
-		bounds[i] = result{allocs: coreBound}
+		bounds[i] = result{allocs: maxCoreAllocs}
 	}
-	name := fmt.Sprintf("allocations for a successful message / the limit of %d", coreBound)
+	name := fmt.Sprintf("allocations for a successful message / the limit of %d", maxCoreAllocs)
 	return []figure.Row{figure.CompareBy(name, "allocs/msg", results, bounds, result.byAllocs).Most(1)}, nil
 }
 
-func runCore(ctx context.Context, clock *clock) error {
+func runCore(ctx context.Context, clock *stopwatch) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	consumer, err := holdfast.NewConsumer(newStill(), holdfast.ConsumerConfig{
+	consumer, err := holdfast.NewConsumer(newStubBroker(), holdfast.ConsumerConfig{
 		Queue: source,
 		Handler: func(context.Context, *holdfast.Message) error {
-			if clock.pass(); clock.done() {
+			if clock.countMessage(); clock.done() {
 				clock.stop()
 				stop()
 			}

@@ -12,16 +12,16 @@ func TestCoreAllocatesWithinItsBound(t *testing.T) {
 		t.Fatal(err)
 	}
 	if rows[0].Missed() {
-		t.Errorf("the core makes %.2f allocations for each message; the bound is %d", rows[0].Ours, coreBound)
+		t.Errorf("the core makes %.2f allocations for each message; the bound is %d", rows[0].Ours, maxCoreAllocs)
 	}
 }
 
-func TestClockStandsStillUntilItStarts(t *testing.T) {
+func TestStopwatchBlocksMessagesUntilItStarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newClock(1, 1)
+		c := newStopwatch(1, 1)
 		go func() {
-			c.pass()
-			c.pass()
+			c.countMessage()
+			c.countMessage()
 			c.stop()
 		}()
 		synctest.Wait()

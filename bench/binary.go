@@ -15,25 +15,24 @@ const (
 	module  = "github.com/holdfast-mq/holdfast"
 	command = module + "/cmd/holdfast"
 
-	// starts is how often a program is started.
-	starts = 20
+	// startCount is how often a program is started.
+	startCount = 20
 
-	// idle is a program that does nothing: what the operating system and the
-	// runtime take in any case.
-	idle = "package main\n\nfunc main() {}\n"
+	// idleProgram does nothing, so it shows the startup cost of the operating system and the runtime.
+	idleProgram = "package main\n\nfunc main() {}\n"
 )
 
 // measureBinary builds the command in both ways, and starts it in turn with a
 // program that does nothing.
 func measureBinary(ctx context.Context) ([]figure.Row, error) {
-	say("binary: two builds, %d starts", starts)
+	logf("binary: two builds, %d starts", startCount)
 	dir, err := os.MkdirTemp("", "holdfast-bench-")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
 	source := filepath.Join(dir, "idle.go")
-	if err := os.WriteFile(source, []byte(idle), 0o600); err != nil {
+	if err := os.WriteFile(source, []byte(idleProgram), 0o600); err != nil {
 		return nil, err
 	}
 	whole, stripped, nothing := filepath.Join(dir, "whole"), filepath.Join(dir, "stripped"), filepath.Join(dir, "nothing")
@@ -70,7 +69,7 @@ func compareSizes(stripped, whole string) (figure.Row, error) {
 // compareStarts measures wall time, with the start of the process.
 func compareStarts(ctx context.Context, ours, idle string) (figure.Row, error) {
 	var times [2][]result
-	for range starts {
+	for range startCount {
 		for i, args := range [][]string{{ours, "version"}, {idle}} {
 			began := time.Now()
 			if err := exec.CommandContext(ctx, args[0], args[1:]...).Run(); err != nil {

@@ -1,8 +1,7 @@
-// Command bench measures Holdfast against what one would write by hand on the
-// same client library, its own use of memory, and what the count costs each driver's reader.
-// bench/README.md says what each line means.
+// Command bench compares Holdfast with hand-written loops on the same client library. It also measures
+// memory, and the cost of the delivery count in each driver's reader. bench/README.md explains each row.
 //
-// Every figure is a ratio inside one run: the contestants take turns in this
+// Every figure is a ratio inside one run: the variants take turns in this
 // one process, on the same broker, with the same connection parameters. On
 // JetStream the broker is in this process too. It is not a test. A target that is missed is marked, and the exit code stays 0.
 package main

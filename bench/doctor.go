@@ -18,17 +18,17 @@ import (
 )
 
 const (
-	// busyShare is the part of the queues that have a message. Of 5,000 that makes 500, the most that the doctor asks about one by one.
-	busyShare = 10
+	// busyOneIn is the part of the queues that have a message. Of 5,000 that makes 500, the most that the doctor asks about one by one.
+	busyOneIn = 10
 
-	importTime = 5 * time.Minute
+	importTimeout = 5 * time.Minute
 )
 
 // measureDoctor compares an examination of a large broker, from the first call to
 // the last check, with fetching its three large lists once and dropping them.
-func measureDoctor(ctx context.Context, s server, o options) ([]figure.Row, error) {
-	say("%s: the doctor at %d queues", s.label, o.queues)
-	address, drop, err := s.vhost(ctx)
+func measureDoctor(ctx context.Context, s rabbitServer, o options) ([]figure.Row, error) {
+	logf("%s: the doctor at %d queues", s.label, o.queues)
+	address, drop, err := s.createVHost(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -37,21 +37,21 @@ func measureDoctor(ctx context.Context, s server, o options) ([]figure.Row, erro
 		return nil, errors.Join(err, drop())
 	}
 	vhost := strings.TrimPrefix(u.Path, "/")
-	rows, err := s.examined(ctx, vhost, o)
+	rows, err := s.timeDoctor(ctx, vhost, o)
 	return rows, errors.Join(err, drop())
 }
 
 // populate makes a large broker that is in use. It returns when the doctor sees the messages: the broker's statistics lag by seconds.
-func (s server) populate(ctx context.Context, client *management.Client, vhost string, queues int) error {
-	ctx, cancel := context.WithTimeout(ctx, importTime)
+func (s rabbitServer) populate(ctx context.Context, client *management.Client, vhost string, queues int) error {
+	ctx, cancel := context.WithTimeout(ctx, importTimeout)
 	defer cancel()
-	if err := s.manage(ctx, http.MethodPost, "/api/definitions/"+vhost, definitions(queues)); err != nil {
+	if err := s.callManagement(ctx, http.MethodPost, "/api/definitions/"+vhost, definitions(queues)); err != nil {
 		return err
 	}
-	busy := queues / busyShare
+	busy := queues / busyOneIn
 	for i := range busy {
 		message := object{"routing_key": "created.x", "payload": "{}", "payload_encoding": "string", "properties": object{}}
-		if err := s.manage(ctx, http.MethodPost, "/api/exchanges/"+vhost+"/"+service(i)+"/publish", message); err != nil {
+		if err := s.callManagement(ctx, http.MethodPost, "/api/exchanges/"+vhost+"/"+serviceName(i)+"/publish", message); err != nil {
 			return err
 		}
 	}
@@ -66,7 +66,7 @@ func (s server) populate(ctx context.Context, client *management.Client, vhost s
 	}
 }
 
-func (s server) examined(ctx context.Context, vhost string, o options) ([]figure.Row, error) {
+func (s rabbitServer) timeDoctor(ctx context.Context, vhost string, o options) ([]figure.Row, error) {
 	client, err := management.New(management.Config{URL: s.management, VHost: vhost})
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (s server) examined(ctx context.Context, vhost string, o options) ([]figure
 			return nil, err
 		}
 		doctor.Examine(&doctor.Facts{Now: time.Now(), RabbitMQ: snapshot})
-		ours = append(ours, result{wall: since(began)})
+		ours = append(ours, result{wall: millisSince(began)})
 		var memory runtime.MemStats
 		runtime.ReadMemStats(&memory)
 		calls, most = float64(snapshot.Calls), max(most, float64(memory.Sys)/(1<<20))
@@ -93,23 +93,23 @@ func (s server) examined(ctx context.Context, vhost string, o options) ([]figure
 				return nil, err
 			}
 		}
-		plain = append(plain, result{wall: since(began)})
+		plain = append(plain, result{wall: millisSince(began)})
 	}
-	name := fmt.Sprintf("%s, %d queues with messages: ", s.label, o.queues/busyShare)
+	name := fmt.Sprintf("%s, %d queues with messages: ", s.label, o.queues/busyOneIn)
 	return []figure.Row{
 		figure.CompareBy(name+"all checks / fetching the lists once", "ms", ours, plain, result.byWall).Most(3),
 		figure.Once(name+"memory / the limit of 200 MiB", "MiB", most, 200).Most(1),
-		figure.Once(name+"calls / at an empty broker", "calls", calls, callsAtLeast),
+		figure.Once(name+"calls / at an empty broker", "calls", calls, minDoctorCalls),
 	}, nil
 }
 
-// callsAtLeast is one for each list, and one for the overview.
-const callsAtLeast = 12
+// minDoctorCalls is one for each list, and one for the overview.
+const minDoctorCalls = 12
 
-func since(t time.Time) float64 { return float64(time.Since(t).Microseconds()) / 1000 }
+func millisSince(t time.Time) float64 { return float64(time.Since(t).Microseconds()) / 1000 }
 
 // fetch reads one list and drops it.
-func (s server) fetch(ctx context.Context, path string) error {
+func (s rabbitServer) fetch(ctx context.Context, path string) error {
 	u, err := url.Parse(strings.TrimSuffix(s.management, "/") + path)
 	if err != nil {
 		return errors.New("the management URL is not one")
@@ -132,17 +132,17 @@ func (s server) fetch(ctx context.Context, path string) error {
 
 type object = map[string]any
 
-func service(i int) string { return fmt.Sprintf("service-%d.events", i) }
+func serviceName(i int) string { return fmt.Sprintf("service-%d.events", i) }
 
 // definitions are of a broker that many services share: each queue has an exchange,
 // dead-letters to the one before it, and is bound four times.
 func definitions(n int) any {
 	var queues, exchanges, bindings []object
 	for i := range n {
-		name := service(i)
+		name := serviceName(i)
 		exchanges = append(exchanges, object{"name": name, "type": "topic", "durable": true, "auto_delete": false, "internal": false, "arguments": object{}})
 		queues = append(queues, object{"name": name, "durable": true, "auto_delete": false, "arguments": object{
-			"x-queue-type": "classic", "x-dead-letter-exchange": service(max(i-1, 0)), "x-dead-letter-routing-key": "created.x",
+			"x-queue-type": "classic", "x-dead-letter-exchange": serviceName(max(i-1, 0)), "x-dead-letter-routing-key": "created.x",
 		}})
 		for _, key := range []string{"created.#", "changed.#", "removed.#", "moved.#"} {
 			bindings = append(bindings, object{"source": name, "destination": name, "destination_type": "queue", "routing_key": key, "arguments": object{}})

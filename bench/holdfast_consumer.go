@@ -19,18 +19,18 @@ func succeed() error { return nil }
 func park() error    { return holdfast.Park(errFailed) }
 func fail() error    { return errFailed }
 
-func openRabbitMQ(ctx context.Context, c cell) (broker.Broker, error) {
+func openRabbitMQ(ctx context.Context, c runEnv) (broker.Broker, error) {
 	return rabbitmq.Open(ctx, rabbitmq.Config{URL: c.url})
 }
 
-// ours is the contestant: a consumer of queue whose handler ends as end says.
-func ours(open func(context.Context, cell) (broker.Broker, error), queue string, prefetch int, end func() error) func(context.Context, cell) error {
-	return oursTold(open, queue, prefetch, end, nil)
+// runHoldfast consumes queue with a handler that returns the result of end.
+func runHoldfast(open func(context.Context, runEnv) (broker.Broker, error), queue string, prefetch int, end func() error) func(context.Context, runEnv) error {
+	return runInstrumented(open, queue, prefetch, end, nil)
 }
 
-// oursTold is the same that tells somebody what it does; tell may be nil.
-func oursTold(open func(context.Context, cell) (broker.Broker, error), queue string, prefetch int, end func() error, tell *told) func(context.Context, cell) error {
-	return func(ctx context.Context, c cell) error {
+// runInstrumented is runHoldfast with telemetry, which may be nil.
+func runInstrumented(open func(context.Context, runEnv) (broker.Broker, error), queue string, prefetch int, end func() error, instr *instrumentation) func(context.Context, runEnv) error {
+	return func(ctx context.Context, c runEnv) error {
 		b, err := open(ctx, c)
 		if err != nil {
 			return err
@@ -39,17 +39,17 @@ func oursTold(open func(context.Context, cell) (broker.Broker, error), queue str
 		cfg := holdfast.ConsumerConfig{
 			Queue:    queue,
 			Prefetch: prefetch,
-			Policy:   holdfast.Policy{Ladder: []time.Duration{longRung}},
+			Policy:   holdfast.Policy{Ladder: []time.Duration{longDelay}},
 			Handler: func(context.Context, *holdfast.Message) error {
-				c.clock.pass()
+				c.clock.countMessage()
 				return end()
 			},
 		}
-		consumer, err := holdfast.NewConsumer(b, tell.of(cfg))
+		consumer, err := holdfast.NewConsumer(b, instr.apply(cfg))
 		if err != nil {
 			return err
 		}
-		defer tell.watch(ctx, consumer)()
+		defer instr.watch(ctx, consumer)()
 		run, stop := context.WithCancel(ctx)
 		defer stop()
 		go func() {
@@ -57,14 +57,14 @@ func oursTold(open func(context.Context, cell) (broker.Broker, error), queue str
 			awaitSettled(run, consumer, c.clock)
 		}()
 		err = consumer.Run(run)
-		return errors.Join(err, checkBooks(consumer.Books(), c.clock.total))
+		return errors.Join(err, checkCounters(consumer.Books(), c.clock.total))
 	}
 }
 
-// awaitSettled stops the clock when the consumer has told the broker of every
+// awaitSettled stops the stopwatch when the consumer has told the broker of every
 // message. It polls only after the last one, so that no observer slows the
 // others down.
-func awaitSettled(ctx context.Context, consumer *holdfast.Consumer, c *clock) {
+func awaitSettled(ctx context.Context, consumer *holdfast.Consumer, c *stopwatch) {
 	select {
 	case <-c.last:
 	case <-ctx.Done():
@@ -79,11 +79,11 @@ func awaitSettled(ctx context.Context, consumer *holdfast.Consumer, c *clock) {
 	}
 }
 
-// checkBooks refuses a run with redeliveries: it did other work than its
+// checkCounters refuses a run with redeliveries: it did other work than its
 // peers.
-func checkBooks(b holdfast.Books, total int) error {
+func checkCounters(b holdfast.Books, total int) error {
 	if n := b.Done + b.Delayed + b.Parked; n != int64(total) || b.Received != n {
-		return fmt.Errorf("the consumer's books are not those of %d messages: %+v", total, b)
+		return fmt.Errorf("the consumer's counters are not those of %d messages: %+v", total, b)
 	}
 	return nil
 }

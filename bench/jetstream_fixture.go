@@ -24,34 +24,34 @@ const (
 	jetQueue    = jetStream + "/" + jetConsumer
 )
 
-// jetGround makes an embedded server for each run: file storage, no network.
-type jetGround struct{}
+// jetTestbed makes an embedded server for each run: file storage, no network.
+type jetTestbed struct{}
 
 func jetLabel() string { return "JetStream " + natsserver.VERSION + ", embedded" }
 
-// jetSite is a server on a folder of its own.
-type jetSite struct {
+// jetFixture is a server on a folder of its own.
+type jetFixture struct {
 	dir    string
 	server *embedded.Server
 	conn   *nats.Conn
 	js     jetstream.JetStream
 }
 
-func (jetGround) prepare(ctx context.Context, prefetch int) (site, error) {
+func (jetTestbed) prepare(ctx context.Context, prefetch int) (fixture, error) {
 	dir, err := os.MkdirTemp("", "holdfast-bench-")
 	if err != nil {
 		return nil, err
 	}
-	s := &jetSite{dir: dir}
+	s := &jetFixture{dir: dir}
 	if err := s.open(ctx, prefetch); err != nil {
 		return nil, errors.Join(err, s.remove())
 	}
 	return s, nil
 }
 
-// open makes the source. Its consumer has the prefetch as its bound, since the
-// client's own is one of what was fetched and not of what is unacknowledged.
-func (s *jetSite) open(ctx context.Context, prefetch int) (err error) {
+// open makes the source. MaxAckPending is the prefetch, because the client's own limit counts fetched
+// messages rather than unacknowledged ones.
+func (s *jetFixture) open(ctx context.Context, prefetch int) (err error) {
 	if s.server, err = embedded.Start(s.dir, embedded.Options{}); err != nil {
 		return err
 	}
@@ -77,13 +77,13 @@ func jetConnect(s nats.InProcessConnProvider) (*nats.Conn, jetstream.JetStream, 
 	return conn, js, err
 }
 
-func openJetStream(ctx context.Context, c cell) (broker.Broker, error) {
+func openJetStream(ctx context.Context, c runEnv) (broker.Broker, error) {
 	return driver.Open(ctx, driver.Config{InProcess: c.local})
 }
 
-func (s *jetSite) cell(c *clock) cell { return cell{local: s.server, clock: c} }
+func (s *jetFixture) env(c *stopwatch) runEnv { return runEnv{local: s.server, clock: c} }
 
-func (s *jetSite) remove() error {
+func (s *jetFixture) remove() error {
 	if s.conn != nil {
 		s.conn.Close()
 	}
@@ -94,7 +94,7 @@ func (s *jetSite) remove() error {
 	return errors.Join(err, os.RemoveAll(s.dir))
 }
 
-func (s *jetSite) fill(ctx context.Context, n int) error {
+func (s *jetFixture) fill(ctx context.Context, n int) error {
 	body := make([]byte, bodySize)
 	waiting := make([]jetstream.PubAckFuture, 0, fillWindow)
 	for i := range n {
@@ -106,7 +106,7 @@ func (s *jetSite) fill(ctx context.Context, n int) error {
 			continue
 		}
 		for _, f := range waiting {
-			if err := stored(ctx, f); err != nil {
+			if err := awaitPubAck(ctx, f); err != nil {
 				return err
 			}
 		}
@@ -115,8 +115,8 @@ func (s *jetSite) fill(ctx context.Context, n int) error {
 	return nil
 }
 
-// stored waits for the PubAck.
-func stored(ctx context.Context, f jetstream.PubAckFuture) error {
+// awaitPubAck waits for the PubAck.
+func awaitPubAck(ctx context.Context, f jetstream.PubAckFuture) error {
 	select {
 	case <-f.Ok():
 		return nil
@@ -127,9 +127,9 @@ func stored(ctx context.Context, f jetstream.PubAckFuture) error {
 	}
 }
 
-func (s *jetSite) verify(ctx context.Context, p contestant, total int) error {
-	if p.copies != "" {
-		if err := s.verifyCopies(ctx, p.copies, total); err != nil {
+func (s *jetFixture) verify(ctx context.Context, p variant, total int) error {
+	if p.copyQueue != "" {
+		if err := s.verifyCopies(ctx, p.copyQueue, total); err != nil {
 			return err
 		}
 	}
@@ -137,7 +137,7 @@ func (s *jetSite) verify(ctx context.Context, p contestant, total int) error {
 	if err != nil {
 		return err
 	}
-	for deadline := time.Now().Add(verifyTime); ; sleep(ctx, verifyStep) {
+	for deadline := time.Now().Add(verifyTimeout); ; sleep(ctx, verifyInterval) {
 		info, err := consumer.Info(ctx)
 		if err != nil {
 			return err
@@ -152,7 +152,7 @@ func (s *jetSite) verify(ctx context.Context, p contestant, total int) error {
 	}
 }
 
-func (s *jetSite) verifyCopies(ctx context.Context, name string, total int) error {
+func (s *jetFixture) verifyCopies(ctx context.Context, name string, total int) error {
 	stream, err := s.js.Stream(ctx, name)
 	if err != nil {
 		return err

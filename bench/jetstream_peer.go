@@ -9,16 +9,16 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// jetConsuming is what every hand-written loop starts from: Consume with a
-// callback, as the client's documentation shows.
-type jetConsuming struct {
+// jetPeerConsumer is the base of the hand-written loops. It uses Consume with a callback, as the client's
+// documentation shows.
+type jetPeerConsumer struct {
 	conn     *nats.Conn
 	js       jetstream.JetStream
 	consumer jetstream.Consumer
 }
 
-func jetConsume(ctx context.Context, c cell) (*jetConsuming, error) {
-	p := &jetConsuming{}
+func jetConsume(ctx context.Context, c runEnv) (*jetPeerConsumer, error) {
+	p := &jetPeerConsumer{}
 	var err error
 	if p.conn, p.js, err = jetConnect(c.local); err != nil {
 		return nil, err
@@ -31,7 +31,7 @@ func jetConsume(ctx context.Context, c cell) (*jetConsuming, error) {
 }
 
 // each calls handle for every message until it returns false or an error.
-func (p *jetConsuming) each(ctx context.Context, prefetch int, handle func(jetstream.Msg) (bool, error)) error {
+func (p *jetPeerConsumer) each(ctx context.Context, prefetch int, handle func(jetstream.Msg) (bool, error)) error {
 	ended := make(chan error, prefetch+1) // what was fetched comes in any case
 	consuming, err := p.consumer.Consume(func(m jetstream.Msg) {
 		if more, err := handle(m); !more || err != nil {
@@ -50,40 +50,40 @@ func (p *jetConsuming) each(ctx context.Context, prefetch int, handle func(jetst
 	}
 }
 
-// finish stops the clock when the server has all acknowledgements: it answers
+// finish stops the stopwatch when the server has all acknowledgements: it answers
 // a flush after what was written before.
-func (p *jetConsuming) finish(ctx context.Context, c *clock) error {
+func (p *jetPeerConsumer) finish(ctx context.Context, c *stopwatch) error {
 	err := p.conn.FlushWithContext(ctx)
 	c.stop()
 	return err
 }
 
 // jetAckEach acknowledges each message in the callback.
-func jetAckEach(prefetch int, ack func(context.Context, jetstream.Msg) error) func(context.Context, cell) error {
-	return func(ctx context.Context, c cell) error {
+func jetAckEach(prefetch int, ack func(context.Context, jetstream.Msg) error) func(context.Context, runEnv) error {
+	return func(ctx context.Context, c runEnv) error {
 		p, err := jetConsume(ctx, c)
 		if err != nil {
 			return err
 		}
 		defer p.conn.Close()
 		err = p.each(ctx, prefetch, func(m jetstream.Msg) (bool, error) {
-			c.clock.pass()
+			c.clock.countMessage()
 			return !c.clock.done(), ack(ctx, m)
 		})
 		return errors.Join(err, p.finish(ctx, c.clock))
 	}
 }
 
-// jetPublished is a copy on its way.
-type jetPublished struct {
+// jetPendingCopy is a copy that waits for its PubAck.
+type jetPendingCopy struct {
 	original jetstream.Msg
 	copied   jetstream.PubAckFuture
 }
 
 // jetCopyPipelined publishes without waiting; a second goroutine takes the
 // PubAcks in order and acknowledges.
-func jetCopyPipelined(prefetch int, to jetTarget) func(context.Context, cell) error {
-	return func(ctx context.Context, c cell) error {
+func jetCopyPipelined(prefetch int, to jetTarget) func(context.Context, runEnv) error {
+	return func(ctx context.Context, c runEnv) error {
 		p, err := jetConsume(ctx, c)
 		if err != nil {
 			return err
@@ -94,14 +94,14 @@ func jetCopyPipelined(prefetch int, to jetTarget) func(context.Context, cell) er
 		}
 		settling, stop := context.WithCancel(ctx)
 		defer stop()
-		pipe := make(chan jetPublished, prefetch)
+		pipe := make(chan jetPendingCopy, prefetch)
 		settled := make(chan error, 1)
 		go func() { settled <- jetSettle(settling, pipe, c.clock.total) }()
 		err = p.each(ctx, prefetch, func(m jetstream.Msg) (bool, error) {
-			c.clock.pass()
+			c.clock.countMessage()
 			copied, err := p.js.PublishMsgAsync(jetCopy(m, to, c.clock.seen))
 			if err == nil {
-				pipe <- jetPublished{m, copied} // has room for all that may be unacknowledged
+				pipe <- jetPendingCopy{m, copied} // has room for all that may be unacknowledged
 			}
 			return !c.clock.done(), err
 		})
@@ -112,7 +112,7 @@ func jetCopyPipelined(prefetch int, to jetTarget) func(context.Context, cell) er
 	}
 }
 
-// jetCopy is what the message had, and nothing added but its address.
+// jetCopy copies the message, and adds only its address.
 func jetCopy(m jetstream.Msg, to jetTarget, number int) *nats.Msg {
 	out := &nats.Msg{Header: maps.Clone(m.Headers()), Data: m.Data()}
 	to.address(out, number)
@@ -120,11 +120,11 @@ func jetCopy(m jetstream.Msg, to jetTarget, number int) *nats.Msg {
 }
 
 // jetSettle acknowledges total messages, each when its copy is stored.
-func jetSettle(ctx context.Context, pipe <-chan jetPublished, total int) error {
+func jetSettle(ctx context.Context, pipe <-chan jetPendingCopy, total int) error {
 	for range total {
 		select {
 		case m := <-pipe:
-			if err := stored(ctx, m.copied); err != nil {
+			if err := awaitPubAck(ctx, m.copied); err != nil {
 				return err
 			}
 			if err := m.original.Ack(); err != nil {

@@ -12,38 +12,38 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// jetContests are the same contests as on RabbitMQ. Client and server are one
-// process, so that its CPU and allocations say nothing of either.
-func jetContests(o options) []contest {
-	return []contest{
+// jetScenarios match those on RabbitMQ. They report no CPU or allocations, because client and server share
+// one process.
+func jetScenarios(o options) []scenario {
+	return []scenario{
 		{
-			name: "happy", messages: o.happy, prefetch: happyPrefetch,
-			ours: contestant{name: "holdfast", run: ours(openJetStream, jetQueue, happyPrefetch, succeed)},
-			peers: []contestant{
+			name: "happy", messages: o.successMessages, prefetch: happyPrefetch,
+			ours: variant{name: "holdfast", run: runHoldfast(openJetStream, jetQueue, happyPrefetch, succeed)},
+			peers: []variant{
 				{name: "a loop with Ack", run: jetAckEach(happyPrefetch, func(_ context.Context, m jetstream.Msg) error { return m.Ack() })},
 				{name: "a loop with DoubleAck", run: jetAckEach(happyPrefetch, func(ctx context.Context, m jetstream.Msg) error { return m.DoubleAck(ctx) })},
 			},
 			targets: []float64{0.9, 0},
 		},
-		jetCopyContest("park", o.copies, park, "holdfast-parked", jetParked{}),
-		jetCopyContest("retry", o.copies, fail, "holdfast-work", jetRung{}),
+		jetCopyScenario("park", o.copyMessages, park, "holdfast-parked", jetParked{}),
+		jetCopyScenario("retry", o.copyMessages, fail, "holdfast-work", jetDelayed{}),
 	}
 }
 
-func jetCopyContest(name string, messages int, end func() error, copies string, to jetTarget) contest {
-	return contest{
+func jetCopyScenario(name string, messages int, end func() error, copies string, to jetTarget) scenario {
+	return scenario{
 		name: name, messages: messages, prefetch: copyPrefetch,
-		ours: contestant{name: "holdfast", run: ours(openJetStream, jetQueue, copyPrefetch, end), copies: copies},
-		peers: []contestant{
-			{name: "a bare pipelined loop", run: jetCopyPipelined(copyPrefetch, to), copies: jetPeer},
-			{name: "a pipelined loop with a capture", run: jetCopyPipelined(copyPrefetch, jetCaptured{to}), copies: jetPeer},
+		ours: variant{name: "holdfast", run: runHoldfast(openJetStream, jetQueue, copyPrefetch, end), copyQueue: copies},
+		peers: []variant{
+			{name: "a bare pipelined loop", run: jetCopyPipelined(copyPrefetch, to), copyQueue: jetPeerStream},
+			{name: "a pipelined loop with a capture", run: jetCopyPipelined(copyPrefetch, jetWithFailureHeaders{to}), copyQueue: jetPeerStream},
 		},
 		targets: []float64{0.8, 0},
 	}
 }
 
-// jetPeer is the stream of a hand-written loop's copies.
-const jetPeer = "peer"
+// jetPeerStream is the stream of a hand-written loop's copies.
+const jetPeerStream = "peer"
 
 // jetTarget is where a hand-written loop puts its copies: the same kind of
 // stream as the driver's.
@@ -56,28 +56,28 @@ type jetTarget interface {
 type jetParked struct{}
 
 func (jetParked) stream() jetstream.StreamConfig {
-	return jetstream.StreamConfig{Name: jetPeer, Subjects: []string{"peer.parked"}}
+	return jetstream.StreamConfig{Name: jetPeerStream, Subjects: []string{"peer.parked"}}
 }
 
 func (jetParked) address(m *nats.Msg, _ int) { m.Subject = "peer.parked" }
 
-// jetRung schedules the return of each copy, which has a subject of its own.
-type jetRung struct{}
+// jetDelayed schedules the return of each copy, which has a subject of its own.
+type jetDelayed struct{}
 
-func (jetRung) stream() jetstream.StreamConfig {
-	return jetstream.StreamConfig{Name: jetPeer, Subjects: []string{"peer.wait.>", "peer.back"}, AllowMsgSchedules: true}
+func (jetDelayed) stream() jetstream.StreamConfig {
+	return jetstream.StreamConfig{Name: jetPeerStream, Subjects: []string{"peer.wait.>", "peer.back"}, AllowMsgSchedules: true}
 }
 
-func (jetRung) address(m *nats.Msg, number int) {
+func (jetDelayed) address(m *nats.Msg, number int) {
 	m.Subject = "peer.wait." + strconv.Itoa(number)
-	m.Header.Set("Nats-Schedule", "@at "+time.Now().Add(longRung).UTC().Format(time.RFC3339Nano))
+	m.Header.Set("Nats-Schedule", "@at "+time.Now().Add(longDelay).UTC().Format(time.RFC3339Nano))
 	m.Header.Set("Nats-Schedule-Target", "peer.back")
 }
 
-// jetCaptured also writes the headers of a capture. That tells their cost apart from the driver's.
-type jetCaptured struct{ jetTarget }
+// jetWithFailureHeaders also writes failure headers, to separate their cost from the driver's.
+type jetWithFailureHeaders struct{ jetTarget }
 
-func (t jetCaptured) address(m *nats.Msg, number int) {
+func (t jetWithFailureHeaders) address(m *nats.Msg, number int) {
 	t.jetTarget.address(m, number)
 	now := time.Now()
 	c := broker.Capture{

@@ -16,7 +16,7 @@ import (
 )
 
 func main() {
-	slog.SetLogLoggerLevel(slog.LevelError + 1) // no contestant logs each parked message
+	slog.SetLogLoggerLevel(slog.LevelError + 1) // no variant logs each parked message
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if url := os.Getenv(childURL); url != "" {
@@ -61,10 +61,10 @@ func run(ctx context.Context, o options) error {
 		measureServer(ctx, s, o, add)
 	}
 	if o.has("jetstream") {
-		add(measureContests(ctx, jetGround{}, jetLabel(), jetContests(o), o))
+		add(measureScenarios(ctx, jetTestbed{}, jetLabel(), jetScenarios(o), o))
 	}
 	if o.has("recovery") {
-		add(recovery{ground: jetGround{}, label: jetLabel(), queue: jetQueue, open: openJetStream, crash: crashJetStream}.measure(ctx, o.rounds))
+		add(recoveryBenchmark{testbed: jetTestbed{}, label: jetLabel(), queue: jetQueue, open: openJetStream, crash: crashJetStream}.measure(ctx, o.rounds))
 	}
 	if o.has("binary") {
 		add(measureBinary(ctx))
@@ -72,33 +72,33 @@ func run(ctx context.Context, o options) error {
 	return errors.Join(append(errs, figure.Report(rows))...)
 }
 
-func measureServer(ctx context.Context, s server, o options, add func([]figure.Row, error)) {
+func measureServer(ctx context.Context, s rabbitServer, o options, add func([]figure.Row, error)) {
 	if o.has("rabbitmq") {
-		add(measureContests(ctx, s, s.label, rabbitContests(o), o))
+		add(measureScenarios(ctx, s, s.label, rabbitScenarios(o), o))
 	}
 	if o.has("recovery") {
 		for _, queueType := range []string{amqp.QueueTypeQuorum, amqp.QueueTypeClassic} {
 			g := s
 			g.queueType = queueType
-			add(recovery{ground: g, label: s.label + ", " + queueType, queue: source, open: openRabbitMQ, crash: crashRabbitMQ}.measure(ctx, o.rounds))
+			add(recoveryBenchmark{testbed: g, label: s.label + ", " + queueType, queue: source, open: openRabbitMQ, crash: crashRabbitMQ}.measure(ctx, o.rounds))
 		}
 	}
 	if o.has("doctor") {
 		add(measureDoctor(ctx, s, o))
 	}
 	if o.has("memory") {
-		add(measureMemory(ctx, s, o.soak))
+		add(measureMemory(ctx, s, o.soakMessages))
 	}
 }
 
-// measureContests runs those that were asked for.
-func measureContests(ctx context.Context, g ground, label string, contests []contest, o options) ([]figure.Row, error) {
+// measureScenarios runs those that were asked for.
+func measureScenarios(ctx context.Context, g testbed, label string, scenarios []scenario, o options) ([]figure.Row, error) {
 	var rows []figure.Row
-	for _, c := range contests {
+	for _, c := range scenarios {
 		if !o.wants(c.name) {
 			continue
 		}
-		say("%s: %s, %d rounds of %d messages", label, c.name, o.rounds, c.messages)
+		logf("%s: %s, %d rounds of %d messages", label, c.name, o.rounds, c.messages)
 		r, err := c.run(ctx, g, label, o.rounds)
 		rows = append(rows, r...)
 		if err != nil {
@@ -108,4 +108,4 @@ func measureContests(ctx context.Context, g ground, label string, contests []con
 	return rows, nil
 }
 
-func say(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
+func logf(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// firstMark is when memory is measured for the first time.
-	firstMark = 100_000
+	// firstCheckpoint is when memory is measured for the first time.
+	firstCheckpoint = 100_000
 
 	// maxBacklog bounds what waits in the broker: when the consumer is that
 	// far behind, publishing stops.
@@ -29,49 +29,48 @@ const (
 	// memoryBound is how much larger the second measurement may be.
 	memoryBound = 1.10
 
-	soakTime = 30 * time.Minute
+	soakTimeout = 30 * time.Minute
 )
 
 // progress is a line that the consuming process writes.
 type progress struct {
 	Seen int `json:"seen"`
 
-	// AsIs and Settled are resident kilobytes at a mark: as an operator sees
-	// them, and after everything that the program does not use was given back
-	// to the system. 0 on other lines.
+	// AsIs and Settled are resident kilobytes at a checkpoint, before and after unused memory is returned to
+	// the system. They are 0 on other lines.
 	AsIs    float64 `json:"as_is,omitempty"`
 	Settled float64 `json:"settled,omitempty"`
 }
 
 // measureMemory publishes from here to a consumer in a process of its own,
 // so that its resident memory is that of one consumer and nothing else.
-func measureMemory(ctx context.Context, s server, total int) ([]figure.Row, error) {
-	say("%s: memory, %d messages", s.label, total)
-	ctx, cancel := context.WithTimeout(ctx, soakTime)
+func measureMemory(ctx context.Context, s rabbitServer, total int) ([]figure.Row, error) {
+	logf("%s: memory, %d messages", s.label, total)
+	ctx, cancel := context.WithTimeout(ctx, soakTimeout)
 	defer cancel()
-	url, drop, err := s.vhost(ctx)
+	url, drop, err := s.createVHost(ctx)
 	if err != nil {
 		return nil, err
 	}
-	marks, err := soakThrough(ctx, url, total)
+	checkpoints, err := runSoak(ctx, url, total)
 	if err := errors.Join(err, drop()); err != nil {
 		return nil, fmt.Errorf("%s: memory: %w", s.label, err)
 	}
-	if len(marks) != 2 {
-		return nil, fmt.Errorf("%d of 2 measurements were made", len(marks))
+	if len(checkpoints) != 2 {
+		return nil, fmt.Errorf("%d of 2 measurements were made", len(checkpoints))
 	}
-	title := fmt.Sprintf("%s: memory after %d / after %d messages, ", s.label, total, firstMark)
+	title := fmt.Sprintf("%s: memory after %d / after %d messages, ", s.label, total, firstCheckpoint)
 	return []figure.Row{
-		figure.Once(title+"as it is", "KiB", marks[1].AsIs, marks[0].AsIs).Most(memoryBound),
-		figure.Once(title+"after a collection", "KiB", marks[1].Settled, marks[0].Settled).Most(memoryBound),
+		figure.Once(title+"as it is", "KiB", checkpoints[1].AsIs, checkpoints[0].AsIs).Most(memoryBound),
+		figure.Once(title+"after a collection", "KiB", checkpoints[1].Settled, checkpoints[0].Settled).Most(memoryBound),
 	}, nil
 }
 
-// soakThrough returns what the consumer measured at the two marks.
-func soakThrough(ctx context.Context, url string, total int) ([]progress, error) {
+// runSoak returns what the consumer measured at the two checkpoints.
+func runSoak(ctx context.Context, url string, total int) ([]progress, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	h, err := openHouse(ctx, url, amqp.QueueTypeQuorum)
+	h, err := openAdminClient(ctx, url, amqp.QueueTypeQuorum)
 	if err != nil {
 		return nil, err
 	}
@@ -91,13 +90,13 @@ func soakThrough(ctx context.Context, url string, total int) ([]progress, error)
 			reports <- p
 		}
 	}()
-	marks, err := feed(ctx, h, reports, total)
+	checkpoints, err := publishAhead(ctx, h, reports, total)
 	if err != nil {
 		stop() // ends the child
 	}
 	for range reports {
 	}
-	return marks, errors.Join(err, child.Wait())
+	return checkpoints, errors.Join(err, child.Wait())
 }
 
 func startChild(ctx context.Context, url string, total int) (*exec.Cmd, io.Reader, error) {
@@ -116,17 +115,17 @@ func startChild(ctx context.Context, url string, total int) (*exec.Cmd, io.Reade
 	return child, lines, child.Start()
 }
 
-// feed publishes, never more than maxBacklog ahead of the consumer, and
-// gathers the marks.
-func feed(ctx context.Context, h *house, reports <-chan progress, total int) ([]progress, error) {
-	var marks []progress
+// publishAhead publishes, never more than maxBacklog ahead of the consumer, and
+// gathers the checkpoints.
+func publishAhead(ctx context.Context, h *adminClient, reports <-chan progress, total int) ([]progress, error) {
+	var checkpoints []progress
 	seen := 0
 	note := func(p progress, ok bool) error {
 		if !ok {
 			return errors.New("the consuming process ended early")
 		}
 		if seen = p.Seen; p.AsIs > 0 {
-			marks = append(marks, p)
+			checkpoints = append(checkpoints, p)
 		}
 		return nil
 	}
@@ -139,7 +138,7 @@ func feed(ctx context.Context, h *house, reports <-chan progress, total int) ([]
 			sent += n
 		}
 		for wait := sent == total || sent-seen >= maxBacklog; ; wait = false {
-			p, ok, got := next(reports, wait)
+			p, ok, got := nextReport(reports, wait)
 			if !got {
 				break
 			}
@@ -151,11 +150,11 @@ func feed(ctx context.Context, h *house, reports <-chan progress, total int) ([]
 			}
 		}
 	}
-	return marks, nil
+	return checkpoints, nil
 }
 
-// next takes a report if there is one, or waits for it.
-func next(reports <-chan progress, wait bool) (p progress, ok, got bool) {
+// nextReport takes a report if there is one, or waits for it.
+func nextReport(reports <-chan progress, wait bool) (p progress, ok, got bool) {
 	if wait {
 		p, ok = <-reports
 		return p, ok, true

@@ -25,14 +25,14 @@ const (
 const (
 	reportEvery = 10_000
 
-	// Memory as it is goes up and down with the collector's cycle, so a mark
+	// Memory as it is goes up and down with the collector's cycle, so a checkpoint
 	// is the median of several samples on the way to it.
 	samples     = 21
 	sampleEvery = 500
 )
 
 // soak consumes all messages and writes its progress, with the memory at the
-// two marks.
+// two checkpoints.
 func soak(ctx context.Context, url string, out io.Writer) error {
 	total, err := strconv.Atoi(os.Getenv(childTotal))
 	if err != nil {
@@ -45,20 +45,20 @@ func soak(ctx context.Context, url string, out io.Writer) error {
 	defer b.Close()
 	run, stop := context.WithCancel(ctx)
 	defer stop()
-	m := &meter{total: total, out: json.NewEncoder(out), stop: stop}
+	m := &memorySampler{total: total, out: json.NewEncoder(out), stop: stop}
 	consumer, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
 		Queue:   source,
-		Handler: func(context.Context, *holdfast.Message) error { m.pass(); return nil },
+		Handler: func(context.Context, *holdfast.Message) error { m.countMessage(); return nil },
 	})
 	if err != nil {
 		return err
 	}
 	err = consumer.Run(run)
-	return errors.Join(err, m.err, checkBooks(consumer.Books(), total))
+	return errors.Join(err, m.err, checkCounters(consumer.Books(), total))
 }
 
-// meter is called by one handler at a time.
-type meter struct {
+// memorySampler is called by one handler at a time.
+type memorySampler struct {
 	total int
 	out   *json.Encoder
 	stop  func()
@@ -68,15 +68,15 @@ type meter struct {
 	err  error
 }
 
-func (m *meter) pass() {
+func (m *memorySampler) countMessage() {
 	m.seen++
-	left := m.left()
+	left := m.untilCheckpoint()
 	if left >= 0 && left < samples*sampleEvery && left%sampleEvery == 0 {
 		m.sample()
 	}
 	switch {
 	case left == 0:
-		m.mark()
+		m.checkpoint()
 	case m.seen%reportEvery == 0:
 		m.report(progress{Seen: m.seen})
 	}
@@ -85,34 +85,34 @@ func (m *meter) pass() {
 	}
 }
 
-// left is how many messages there are until the next mark.
-func (m *meter) left() int {
-	if m.seen <= firstMark {
-		return firstMark - m.seen
+// untilCheckpoint is how many messages there are until the next checkpoint.
+func (m *memorySampler) untilCheckpoint() int {
+	if m.seen <= firstCheckpoint {
+		return firstCheckpoint - m.seen
 	}
 	return m.total - m.seen
 }
 
-func (m *meter) sample() {
+func (m *memorySampler) sample() {
 	kib, err := host.Resident(os.Getpid())
 	m.asIs = append(m.asIs, kib)
-	m.note(err)
+	m.failOn(err)
 }
 
-func (m *meter) mark() {
+func (m *memorySampler) checkpoint() {
 	p := progress{Seen: m.seen, AsIs: figure.Median(m.asIs)}
 	debug.FreeOSMemory()
 	var err error
 	p.Settled, err = host.Resident(os.Getpid())
-	m.note(err)
+	m.failOn(err)
 	m.asIs = m.asIs[:0]
 	m.report(p)
 }
 
-func (m *meter) report(p progress) { m.note(m.out.Encode(p)) }
+func (m *memorySampler) report(p progress) { m.failOn(m.out.Encode(p)) }
 
-// note keeps the first error and ends the run: half a measurement is none.
-func (m *meter) note(err error) {
+// failOn keeps the first error and ends the run: half a measurement is useless.
+func (m *memorySampler) failOn(err error) {
 	if err != nil && m.err == nil {
 		m.err = err
 		m.stop()

@@ -12,34 +12,34 @@ import (
 const (
 	bodySize = 256
 
-	// serialShare is the part of the messages that a contestant gets which
-	// waits for each confirm: it takes a millisecond and more for each.
-	serialShare = 10
+	// serialDivisor shortens the run of a variant that waits for each confirm, which takes a millisecond or
+	// more per message.
+	serialDivisor = 10
 )
 
-// parts are what can be measured. Those in onRabbitMQ run once for each server.
+// parts are the values of -parts. Those in onRabbitMQ run once for each server.
 var (
 	onRabbitMQ = []string{"rabbitmq", "recovery", "doctor", "memory"}
 	parts      = append([]string{"core", "readers", "jetstream", "binary"}, onRabbitMQ...)
 )
 
-// paths are the contests, by name, with what a report calls them.
-var paths = map[string]string{
+// scenarioTitles maps the values of -only to their titles in a report.
+var scenarioTitles = map[string]string{
 	"happy": "successful messages", "park": "parking", "retry": "retrying",
 	"metrics": "with metrics", "traces": "with metrics and 1 trace in 100", "traces-of-all": "with metrics and all traces",
 }
 
-// options is what a run measures.
+// options holds the command's flags.
 type options struct {
 	parts   []string
 	only    []string // paths
-	servers []server
+	servers []rabbitServer
 	rounds  int
 
-	happy  int // messages in each run on the happy path
-	copies int // and where each message is copied
-	soak   int // in the memory run
-	queues int // of the broker that the doctor examines
+	successMessages int // messages in each run on the happy path
+	copyMessages    int // and where each message is copied
+	soakMessages    int // in the memory run
+	queues          int // of the broker that the doctor examines
 }
 
 func readOptions(args []string) (options, error) {
@@ -48,15 +48,15 @@ func readOptions(args []string) (options, error) {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.StringVar(&wanted, "parts", strings.Join(parts, ","), "the `parts` to measure")
 	f.StringVar(&brokers, "brokers", "rabbitmq4,rabbitmq3", "the RabbitMQ `servers` to measure on, if they run")
-	f.StringVar(&only, "only", strings.Join(slices.Sorted(maps.Keys(paths)), ","), "the `paths` to measure in the parts rabbitmq and jetstream")
-	f.IntVar(&o.rounds, "rounds", 5, "how often each contestant runs")
-	f.IntVar(&o.happy, "messages", 20_000, "messages in a run of the happy path; half as many in one of park and retry")
-	f.IntVar(&o.soak, "memory-messages", 1_000_000, "messages in the memory run")
+	f.StringVar(&only, "only", strings.Join(slices.Sorted(maps.Keys(scenarioTitles)), ","), "the `paths` to measure in the parts rabbitmq and jetstream")
+	f.IntVar(&o.rounds, "rounds", 5, "how often each variant runs")
+	f.IntVar(&o.successMessages, "messages", 20_000, "messages in a run of the happy path; half as many in one of park and retry")
+	f.IntVar(&o.soakMessages, "memory-messages", 1_000_000, "messages in the memory run")
 	f.IntVar(&o.queues, "queues", 5000, "queues of the broker that the doctor examines; a tenth of them have a message")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
-	o.copies = o.happy / 2
+	o.copyMessages = o.successMessages / 2
 	o.parts, o.only = fields(wanted), fields(only)
 	if slices.ContainsFunc(onRabbitMQ, o.has) {
 		if o.servers = findServers(fields(brokers)); len(o.servers) == 0 {
@@ -77,18 +77,18 @@ func (o options) check() error {
 		}
 	}
 	for _, path := range o.only {
-		if paths[path] == "" {
+		if scenarioTitles[path] == "" {
 			errs = append(errs, fmt.Errorf("-only: there is no path %q; -help lists them", path))
 		}
 	}
-	if o.happy < minMessages {
-		errs = append(errs, fmt.Errorf("-messages must be at least %d, not %d", minMessages, o.happy))
+	if o.successMessages < minMessages {
+		errs = append(errs, fmt.Errorf("-messages must be at least %d, not %d", minMessages, o.successMessages))
 	}
-	if o.soak < 2*firstMark {
-		errs = append(errs, fmt.Errorf("-memory-messages must be at least %d, not %d", 2*firstMark, o.soak))
+	if o.soakMessages < 2*firstCheckpoint {
+		errs = append(errs, fmt.Errorf("-memory-messages must be at least %d, not %d", 2*firstCheckpoint, o.soakMessages))
 	}
-	if o.queues < busyShare {
-		errs = append(errs, fmt.Errorf("-queues must be at least %d, not %d", busyShare, o.queues))
+	if o.queues < busyOneIn {
+		errs = append(errs, fmt.Errorf("-queues must be at least %d, not %d", busyOneIn, o.queues))
 	}
 	return errors.Join(errs...)
 }

@@ -13,9 +13,9 @@ import (
 const (
 	source = "orders"
 
-	fillWindow = 1_000
-	verifyTime = 3 * time.Second
-	verifyStep = 20 * time.Millisecond
+	fillWindow     = 1_000
+	verifyTimeout  = 3 * time.Second
+	verifyInterval = 20 * time.Millisecond
 )
 
 // dial connects as the driver does: the same frame size, heartbeat and locale.
@@ -34,18 +34,18 @@ func versionOf(conn *amqp.Connection) string {
 	return version
 }
 
-// house is the bench's own access to the broker: it fills queues and counts.
-type house struct {
+// adminClient is the benchmark's own connection, which fills queues and reads their depth.
+type adminClient struct {
 	conn *amqp.Connection
 	ch   *amqp.Channel
 }
 
-func openHouse(ctx context.Context, url, queueType string) (*house, error) {
+func openAdminClient(ctx context.Context, url, queueType string) (*adminClient, error) {
 	conn, err := dial(ctx, url)
 	if err != nil {
 		return nil, err
 	}
-	h := &house{conn: conn}
+	h := &adminClient{conn: conn}
 	if h.ch, err = conn.Channel(); err == nil {
 		err = h.ch.Confirm(false)
 	}
@@ -59,11 +59,11 @@ func openHouse(ctx context.Context, url, queueType string) (*house, error) {
 	return h, nil
 }
 
-func (h *house) close() { _ = h.conn.Close() }
+func (h *adminClient) close() { _ = h.conn.Close() }
 
 // fill publishes n messages to the source and returns when the broker has
 // them all.
-func (h *house) fill(ctx context.Context, n int) error {
+func (h *adminClient) fill(ctx context.Context, n int) error {
 	body := make([]byte, bodySize)
 	waiting := make([]*amqp.DeferredConfirmation, 0, fillWindow)
 	for i := range n {
@@ -93,23 +93,22 @@ func orElse(err, otherwise error) error {
 	return otherwise
 }
 
-// verify finds what was not acknowledged in the source: it would be back by
-// now.
-func (h *house) verify(ctx context.Context, p contestant, total int) error {
-	if err := h.await(ctx, source, 0); err != nil {
+// verify also finds unacknowledged messages, because the broker has requeued them by now.
+func (h *adminClient) verify(ctx context.Context, p variant, total int) error {
+	if err := h.awaitDepth(ctx, source, 0); err != nil {
 		return err
 	}
-	if p.copies == "" {
+	if p.copyQueue == "" {
 		return nil
 	}
-	return h.await(ctx, p.copies, total)
+	return h.awaitDepth(ctx, p.copyQueue, total)
 }
 
 var errIncomplete = errors.New("the run does not count")
 
-// await polls, since a quorum queue may tell an older count for a moment.
-func (h *house) await(ctx context.Context, queue string, want int) error {
-	deadline := time.Now().Add(verifyTime)
+// awaitDepth polls, since a quorum queue may tell an older count for a moment.
+func (h *adminClient) awaitDepth(ctx context.Context, queue string, want int) error {
+	deadline := time.Now().Add(verifyTimeout)
 	for {
 		q, err := h.ch.QueueDeclarePassive(queue, true, false, false, false, nil)
 		if err != nil {
@@ -121,6 +120,6 @@ func (h *house) await(ctx context.Context, queue string, want int) error {
 		if time.Now().After(deadline) || ctx.Err() != nil {
 			return fmt.Errorf("queue %s has %d messages and should have %d: %w", queue, q.Messages, want, errIncomplete)
 		}
-		sleep(ctx, verifyStep)
+		sleep(ctx, verifyInterval)
 	}
 }

@@ -12,39 +12,38 @@ import (
 	"strings"
 )
 
-// cleanupTime allows for the doctor's thousands of queues. If the removal fails, `make bench` drops the rows of the part.
-const cleanupTime = importTime
+// cleanupTimeout allows for the doctor's thousands of queues. If the removal fails, `make bench` drops the rows of the part.
+const cleanupTimeout = importTimeout
 
-// rabbitSite is a virtual host.
-type rabbitSite struct {
-	*house
+// rabbitFixture is a virtual host.
+type rabbitFixture struct {
+	*adminClient
 	url  string
 	drop func() error
 }
 
-func (s server) prepare(ctx context.Context, _ int) (site, error) {
-	url, drop, err := s.vhost(ctx)
+func (s rabbitServer) prepare(ctx context.Context, _ int) (fixture, error) {
+	url, drop, err := s.createVHost(ctx)
 	if err != nil {
 		return nil, err
 	}
-	h, err := openHouse(ctx, url, s.queueType)
+	h, err := openAdminClient(ctx, url, s.queueType)
 	if err != nil {
 		return nil, errors.Join(err, drop())
 	}
-	return &rabbitSite{h, url, drop}, nil
+	return &rabbitFixture{h, url, drop}, nil
 }
 
-func (s *rabbitSite) cell(c *clock) cell { return cell{url: s.url, clock: c} }
+func (s *rabbitFixture) env(c *stopwatch) runEnv { return runEnv{url: s.url, clock: c} }
 
-func (s *rabbitSite) remove() error {
+func (s *rabbitFixture) remove() error {
 	s.close()
 	return s.drop()
 }
 
-// vhost makes a virtual host for one run, so that every contestant starts on
-// a broker that knows nothing of the one before. drop removes it with all that
-// is in it.
-func (s server) vhost(ctx context.Context) (address string, drop func() error, err error) {
+// createVHost makes a virtual host for one run, so that every variant starts afresh. drop removes it with
+// its content.
+func (s rabbitServer) createVHost(ctx context.Context) (address string, drop func() error, err error) {
 	u, err := url.Parse(s.url)
 	if err != nil || u.User == nil {
 		return "", nil, errors.New("the URL of the broker must be amqp://user:password@host:port/")
@@ -53,23 +52,23 @@ func (s server) vhost(ctx context.Context) (address string, drop func() error, e
 	path := "/api/vhosts/" + name
 	drop = func() error {
 		// Also after an interrupt, or the queues would stay.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
-		return s.manage(ctx, http.MethodDelete, path, nil)
+		return s.callManagement(ctx, http.MethodDelete, path, nil)
 	}
-	if err := s.manage(ctx, http.MethodPut, path, struct{}{}); err != nil {
+	if err := s.callManagement(ctx, http.MethodPut, path, struct{}{}); err != nil {
 		return "", nil, err
 	}
 	all := map[string]string{"configure": ".*", "write": ".*", "read": ".*"}
-	if err := s.manage(ctx, http.MethodPut, "/api/permissions/"+name+"/"+url.PathEscape(u.User.Username()), all); err != nil {
+	if err := s.callManagement(ctx, http.MethodPut, "/api/permissions/"+name+"/"+url.PathEscape(u.User.Username()), all); err != nil {
 		return "", nil, errors.Join(err, drop())
 	}
 	u.Path, u.RawPath = "/"+name, ""
 	return u.String(), drop, nil
 }
 
-// manage makes one request to the management API.
-func (s server) manage(ctx context.Context, method, path string, body any) error {
+// callManagement makes one request to the management API.
+func (s rabbitServer) callManagement(ctx context.Context, method, path string, body any) error {
 	var content bytes.Buffer
 	if body != nil {
 		if err := json.NewEncoder(&content).Encode(body); err != nil {

@@ -8,20 +8,20 @@ import (
 )
 
 const (
-	batchSize  = 32
-	batchQuiet = time.Millisecond
+	batchSize = 32
+	batchIdle = time.Millisecond
 )
 
 // ackEach is the loop that the client's documentation shows.
-func ackEach(prefetch int) func(context.Context, cell) error {
-	return func(ctx context.Context, c cell) error {
+func ackEach(prefetch int) func(context.Context, runEnv) error {
+	return func(ctx context.Context, c runEnv) error {
 		p, err := consume(ctx, c.url, prefetch)
 		if err != nil {
 			return err
 		}
 		defer p.close()
 		for d := range p.deliveries {
-			c.clock.pass()
+			c.clock.countMessage()
 			if err := d.Ack(false); err != nil {
 				return err
 			}
@@ -35,15 +35,15 @@ func ackEach(prefetch int) func(context.Context, cell) error {
 
 // ackCoalesced is the same loop with acknowledgements for many at once: every
 // 32, or when nothing came for a millisecond.
-func ackCoalesced(prefetch int) func(context.Context, cell) error {
-	return func(ctx context.Context, c cell) error {
+func ackCoalesced(prefetch int) func(context.Context, runEnv) error {
+	return func(ctx context.Context, c runEnv) error {
 		p, err := consume(ctx, c.url, prefetch)
 		if err != nil {
 			return err
 		}
 		defer p.close()
-		b := &batch{ch: p.ch, quiet: time.NewTimer(batchQuiet)}
-		defer b.quiet.Stop()
+		b := &ackBatch{ch: p.ch, idleTimer: time.NewTimer(batchIdle)}
+		defer b.idleTimer.Stop()
 		for !c.clock.done() {
 			d, ok, err := b.next(p.deliveries)
 			if err != nil {
@@ -52,7 +52,7 @@ func ackCoalesced(prefetch int) func(context.Context, cell) error {
 			if !ok {
 				return errEnded
 			}
-			c.clock.pass()
+			c.clock.countMessage()
 			if err := b.add(d.DeliveryTag); err != nil {
 				return err
 			}
@@ -64,28 +64,28 @@ func ackCoalesced(prefetch int) func(context.Context, cell) error {
 	}
 }
 
-// batch is what was processed and not acknowledged yet.
-type batch struct {
-	ch    *amqp.Channel
-	quiet *time.Timer
-	last  uint64
-	n     int
+// ackBatch tracks processed messages that are still unacknowledged.
+type ackBatch struct {
+	ch        *amqp.Channel
+	idleTimer *time.Timer
+	last      uint64
+	n         int
 }
 
 // next waits for a delivery, and flushes when that takes too long. The timer
 // is not touched while deliveries are there.
-func (b *batch) next(deliveries <-chan amqp.Delivery) (amqp.Delivery, bool, error) {
+func (b *ackBatch) next(deliveries <-chan amqp.Delivery) (amqp.Delivery, bool, error) {
 	select {
 	case d, ok := <-deliveries:
 		return d, ok, nil
 	default:
 	}
 	if b.n > 0 {
-		b.quiet.Reset(batchQuiet)
+		b.idleTimer.Reset(batchIdle)
 		select {
 		case d, ok := <-deliveries:
 			return d, ok, nil
-		case <-b.quiet.C:
+		case <-b.idleTimer.C:
 			if err := b.flush(); err != nil {
 				return amqp.Delivery{}, false, err
 			}
@@ -95,7 +95,7 @@ func (b *batch) next(deliveries <-chan amqp.Delivery) (amqp.Delivery, bool, erro
 	return d, ok, nil
 }
 
-func (b *batch) add(tag uint64) error {
+func (b *ackBatch) add(tag uint64) error {
 	b.last = tag
 	b.n++
 	if b.n < batchSize {
@@ -104,7 +104,7 @@ func (b *batch) add(tag uint64) error {
 	return b.flush()
 }
 
-func (b *batch) flush() error {
+func (b *ackBatch) flush() error {
 	if b.n == 0 {
 		return nil
 	}

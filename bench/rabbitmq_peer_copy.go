@@ -9,23 +9,23 @@ import (
 
 var errNotStored = errors.New("a copy was not stored")
 
-// copying is a loop that publishes a confirmed and mandatory copy of each
+// peerCopier is a loop that publishes a confirmed and mandatory copy of each
 // message and then acknowledges it. It publishes on a connection of its own,
 // as the driver does.
-type copying struct {
-	*consuming
-	target  target
+type peerCopier struct {
+	*peerConsumer
+	target  copyTarget
 	out     *amqp.Connection
 	pub     *amqp.Channel
 	returns chan amqp.Return
 }
 
-func openCopying(ctx context.Context, c cell, prefetch int, to target) (*copying, error) {
+func openPeerCopier(ctx context.Context, c runEnv, prefetch int, to copyTarget) (*peerCopier, error) {
 	out, err := dial(ctx, c.url)
 	if err != nil {
 		return nil, err
 	}
-	p := &copying{target: to, out: out}
+	p := &peerCopier{target: to, out: out}
 	if p.pub, err = out.Channel(); err == nil {
 		err = to.declare(p.pub, versionOf(out))
 	}
@@ -34,7 +34,7 @@ func openCopying(ctx context.Context, c cell, prefetch int, to target) (*copying
 	}
 	if err == nil {
 		p.returns = p.pub.NotifyReturn(make(chan amqp.Return, prefetch))
-		p.consuming, err = consume(ctx, c.url, prefetch)
+		p.peerConsumer, err = consume(ctx, c.url, prefetch)
 	}
 	if err != nil {
 		_ = out.Close()
@@ -43,13 +43,13 @@ func openCopying(ctx context.Context, c cell, prefetch int, to target) (*copying
 	return p, nil
 }
 
-func (p *copying) close() {
-	p.consuming.close()
+func (p *peerCopier) close() {
+	p.peerConsumer.close()
 	_ = p.out.Close()
 }
 
-// publish sends the copy: what the message had, and nothing added.
-func (p *copying) publish(d *amqp.Delivery) (*amqp.DeferredConfirmation, error) {
+// publish sends an unchanged copy.
+func (p *peerCopier) publish(d *amqp.Delivery) (*amqp.DeferredConfirmation, error) {
 	return p.pub.PublishWithDeferredConfirm(p.target.exchange, p.target.key, true, false, amqp.Publishing{
 		Headers: d.Headers, DeliveryMode: amqp.Persistent, MessageId: d.MessageId, Body: d.Body,
 	})
@@ -57,7 +57,7 @@ func (p *copying) publish(d *amqp.Delivery) (*amqp.DeferredConfirmation, error) 
 
 // settle waits until the copy is stored and acknowledges the original. A
 // return is there before its confirm.
-func (p *copying) settle(ctx context.Context, tag uint64, c *amqp.DeferredConfirmation) error {
+func (p *peerCopier) settle(ctx context.Context, tag uint64, c *amqp.DeferredConfirmation) error {
 	stored, err := c.WaitContext(ctx)
 	if err != nil {
 		return err
@@ -69,15 +69,15 @@ func (p *copying) settle(ctx context.Context, tag uint64, c *amqp.DeferredConfir
 }
 
 // copySerial waits for each confirm in turn.
-func copySerial(prefetch int, to target) func(context.Context, cell) error {
-	return func(ctx context.Context, c cell) error {
-		p, err := openCopying(ctx, c, prefetch, to)
+func copySerial(prefetch int, to copyTarget) func(context.Context, runEnv) error {
+	return func(ctx context.Context, c runEnv) error {
+		p, err := openPeerCopier(ctx, c, prefetch, to)
 		if err != nil {
 			return err
 		}
 		defer p.close()
 		for d := range p.deliveries {
-			c.clock.pass()
+			c.clock.countMessage()
 			confirm, err := p.publish(&d)
 			if err != nil {
 				return err
@@ -93,24 +93,24 @@ func copySerial(prefetch int, to target) func(context.Context, cell) error {
 	}
 }
 
-// published is a copy on its way.
-type published struct {
+// pendingCopy is a copy that waits for its confirm.
+type pendingCopy struct {
 	tag     uint64
 	confirm *amqp.DeferredConfirmation
 }
 
 // copyPipelined publishes without waiting; a second goroutine takes the
 // confirms in order and acknowledges.
-func copyPipelined(prefetch int, to target) func(context.Context, cell) error {
-	return func(ctx context.Context, c cell) error {
-		p, err := openCopying(ctx, c, prefetch, to)
+func copyPipelined(prefetch int, to copyTarget) func(context.Context, runEnv) error {
+	return func(ctx context.Context, c runEnv) error {
+		p, err := openPeerCopier(ctx, c, prefetch, to)
 		if err != nil {
 			return err
 		}
 		defer p.close()
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
-		pipe := make(chan published, prefetch)
+		pipe := make(chan pendingCopy, prefetch)
 		settled := make(chan struct{})
 		go func() {
 			defer close(settled)
@@ -131,19 +131,19 @@ func copyPipelined(prefetch int, to target) func(context.Context, cell) error {
 	}
 }
 
-func (p *copying) publishAll(ctx context.Context, c *clock, pipe chan<- published) error {
+func (p *peerCopier) publishAll(ctx context.Context, c *stopwatch, pipe chan<- pendingCopy) error {
 	for !c.done() {
 		select {
 		case d, ok := <-p.deliveries:
 			if !ok {
 				return errEnded
 			}
-			c.pass()
+			c.countMessage()
 			confirm, err := p.publish(&d)
 			if err != nil {
 				return err
 			}
-			pipe <- published{d.DeliveryTag, confirm} // has room for all that may be unacknowledged
+			pipe <- pendingCopy{d.DeliveryTag, confirm} // has room for all that may be unacknowledged
 		case <-ctx.Done():
 			return nil
 		}

@@ -7,12 +7,12 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// longRung is a delay that nothing returns from while the clock runs.
-const longRung = time.Hour
+// longDelay is a delay that nothing returns from while the stopwatch runs.
+const longDelay = time.Hour
 
-// target is where a hand-written loop puts its copies: the same kind of
+// copyTarget is where a hand-written loop puts its copies: the same kind of
 // exchange and queue as the driver's.
-type target struct {
+type copyTarget struct {
 	exchange string
 	key      string
 	queue    string
@@ -20,17 +20,17 @@ type target struct {
 }
 
 // parkedTarget is a quorum queue behind a direct exchange.
-func parkedTarget() target {
-	t := target{exchange: "peer", key: "peer.parked", queue: "peer.parked"}
+func parkedTarget() copyTarget {
+	t := copyTarget{exchange: "peer", key: "peer.parked", queue: "peer.parked"}
 	t.declare = func(ch *amqp.Channel, version string) error {
-		return declare(ch, t, amqp.ExchangeDirect, withoutLimit(version))
+		return declare(ch, t, amqp.ExchangeDirect, unlimitedQueueArgs(version))
 	}
 	return t
 }
 
-// withoutLimit are the arguments of a queue for good. RabbitMQ 3 takes a limit
-// of -1 and drops by it.
-func withoutLimit(version string) amqp.Table {
+// unlimitedQueueArgs describe a queue without a delivery limit. RabbitMQ 3 accepts a limit of -1, but then
+// drops messages.
+func unlimitedQueueArgs(version string) amqp.Table {
 	args := amqp.Table{"x-queue-type": "quorum"}
 	if !strings.HasPrefix(version, "3.") {
 		args["x-delivery-limit"] = int64(-1)
@@ -38,11 +38,11 @@ func withoutLimit(version string) amqp.Table {
 	return args
 }
 
-// rungTarget is a quorum queue behind a fanout, which dead-letters at least
+// delayTarget is a quorum queue behind a fanout, which dead-letters at least
 // once to an exchange that leads back to the source.
-func rungTarget() target {
+func delayTarget() copyTarget {
 	const back = "peer.return"
-	t := target{exchange: "peer.retry", key: source, queue: "peer.retry"}
+	t := copyTarget{exchange: "peer.retry", key: source, queue: "peer.retry"}
 	t.declare = func(ch *amqp.Channel, _ string) error {
 		if err := ch.ExchangeDeclare(back, amqp.ExchangeDirect, true, false, false, false, nil); err != nil {
 			return err
@@ -52,7 +52,7 @@ func rungTarget() target {
 		}
 		return declare(ch, t, amqp.ExchangeFanout, amqp.Table{
 			"x-queue-type":           "quorum",
-			"x-message-ttl":          longRung.Milliseconds(),
+			"x-message-ttl":          longDelay.Milliseconds(),
 			"x-dead-letter-exchange": back,
 			"x-dead-letter-strategy": "at-least-once",
 			"x-overflow":             "reject-publish",
@@ -61,7 +61,7 @@ func rungTarget() target {
 	return t
 }
 
-func declare(ch *amqp.Channel, t target, kind string, args amqp.Table) error {
+func declare(ch *amqp.Channel, t copyTarget, kind string, args amqp.Table) error {
 	if err := ch.ExchangeDeclare(t.exchange, kind, true, false, false, false, nil); err != nil {
 		return err
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/bench/host"
 )
 
-// server is one broker to measure on.
-type server struct {
+// rabbitServer is one broker to measure on.
+type rabbitServer struct {
 	label      string // for people
 	url        string
 	management string
@@ -19,13 +19,13 @@ type server struct {
 
 // findServers returns those of the named brokers that are set in the
 // environment or, where that is silent, in the services file.
-func findServers(names []string) []server {
-	var found []server
+func findServers(names []string) []rabbitServer {
+	var found []rabbitServer
 	for _, name := range names {
 		prefix := "HOLDFAST_" + strings.ToUpper(name)
-		s := server{label: name, queueType: amqp.QueueTypeQuorum, url: host.Setting(prefix + "_URL"), management: host.Setting(prefix + "_MANAGEMENT_URL")}
+		s := rabbitServer{label: name, queueType: amqp.QueueTypeQuorum, url: host.Setting(prefix + "_URL"), management: host.Setting(prefix + "_MANAGEMENT_URL")}
 		if s.url == "" || s.management == "" {
-			say("%s does not run: left out", name)
+			logf("%s does not run: left out", name)
 			continue
 		}
 		found = append(found, s)
@@ -34,7 +34,7 @@ func findServers(names []string) []server {
 }
 
 // identify returns s with the product and version as its label.
-func (s server) identify(ctx context.Context) (server, error) {
+func (s rabbitServer) identify(ctx context.Context) (rabbitServer, error) {
 	conn, err := dial(ctx, s.url)
 	if err != nil {
 		return s, err

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/bench/readers"
 )
 
-// drivers are measured by benchmarks of their own packages, since a driver's reader is its own business.
+// drivers are measured by benchmarks in their own packages, because their readers are unexported.
 var drivers = []struct{ label, pkg string }{
 	{"RabbitMQ", "rabbitmq"},
 	{"JetStream", "jetstream"},
@@ -26,8 +26,8 @@ var drivers = []struct{ label, pkg string }{
 func measureReaders(ctx context.Context, o options) ([]figure.Row, error) {
 	var rows []figure.Row
 	for _, d := range drivers {
-		say("%s: reader, %d rounds of %d messages", d.label, o.rounds, readers.Messages)
-		// One processor: the collector does not work beside the clock.
+		logf("%s: reader, %d rounds of %d messages", d.label, o.rounds, readers.Messages)
+		// One processor: the collector does not work during the timing.
 		test := exec.CommandContext(ctx, "go", "test", "-run", "^$", "-bench", "^BenchmarkReader$", "-cpu", "1",
 			"-benchtime", "1x", "-count", strconv.Itoa(o.rounds), module+"/broker/"+d.pkg)
 		test.Stderr = os.Stderr
@@ -35,7 +35,7 @@ func measureReaders(ctx context.Context, o options) ([]figure.Row, error) {
 		if err != nil {
 			return rows, fmt.Errorf("reader of %s: go test: %w\n%s", d.label, err, out)
 		}
-		counted, plain, err := readReaders(string(out), o.rounds)
+		counted, plain, err := parseReaderResults(string(out), o.rounds)
 		if err != nil {
 			return rows, fmt.Errorf("reader of %s: %w", d.label, err)
 		}
@@ -47,13 +47,13 @@ func measureReaders(ctx context.Context, o options) ([]figure.Row, error) {
 	return rows, nil
 }
 
-// readReaders reads the rounds out of what go test prints.
-func readReaders(out string, rounds int) (counted, plain []result, err error) {
+// parseReaderResults reads the rounds out of what go test prints.
+func parseReaderResults(out string, rounds int) (counted, plain []result, err error) {
 	for line := range strings.Lines(out) {
 		if !strings.HasPrefix(line, "Benchmark") {
 			continue
 		}
-		values, err := readMetrics(line)
+		values, err := parseMetrics(line)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -66,8 +66,8 @@ func readReaders(out string, rounds int) (counted, plain []result, err error) {
 	return counted, plain, nil
 }
 
-// readMetrics reads a line of a benchmark: its name, the number of operations, and values with their units.
-func readMetrics(line string) (map[string]float64, error) {
+// parseMetrics reads a line of a benchmark: its name, the number of operations, and values with their units.
+func parseMetrics(line string) (map[string]float64, error) {
 	fields, values := strings.Fields(line), map[string]float64{}
 	for i := 2; i+1 < len(fields); i += 2 {
 		v, err := strconv.ParseFloat(fields[i], 64)

@@ -18,28 +18,28 @@ const (
 	handlers    = 16
 	handlerTime = 10 * time.Millisecond
 
-	// A consumer has comeback to reach its rate, which is then counted for one window.
-	comeback = 2 * time.Second
-	window   = time.Second
+	// A consumer has rampUp to reach its rate, which is then counted for one window.
+	rampUp = 2 * time.Second
+	window = time.Second
 
-	// backlog outlasts the four consumers of a round. The last one has two comebacks.
-	backlog = handlers * int((5*comeback+5*window)/handlerTime)
+	// backlog outlasts the four consumers of a round. The last one has two ramp-ups.
+	backlog = handlers * int((5*rampUp+5*window)/handlerTime)
 
 	// ackPending is JetStream's default limit. If it were the prefetch, a crash would stop everybody until the ack wait ends.
 	ackPending = 1000
 )
 
-// recovery compares consumers that take over a backlog with the first consumer of that backlog.
-type recovery struct {
-	ground
+// recoveryBenchmark compares consumers that take over a backlog with the first consumer of that backlog.
+type recoveryBenchmark struct {
+	testbed
 	label, queue string
-	open         func(context.Context, cell) (broker.Broker, error)
-	crash        func(context.Context, cell) error
+	open         func(context.Context, runEnv) (broker.Broker, error)
+	crash        func(context.Context, runEnv) error
 }
 
-func (r recovery) measure(ctx context.Context, rounds int) ([]figure.Row, error) {
-	say("%s: recovery, %d rounds", r.label, rounds)
-	stages := []stage{{"its start", r.started}, {"a deploy", r.started}, {"a crash", r.crashed}, {"a lost connection", r.reconnected}}
+func (r recoveryBenchmark) measure(ctx context.Context, rounds int) ([]figure.Row, error) {
+	logf("%s: recovery, %d rounds", r.label, rounds)
+	stages := []recoveryStage{{"its start", r.rateAfterStart}, {"a deploy", r.rateAfterStart}, {"a crash", r.rateAfterCrash}, {"a lost connection", r.rateAfterCut}}
 	rates := make([][]float64, len(stages))
 	for range rounds {
 		s, err := r.prepare(ctx, ackPending)
@@ -55,27 +55,27 @@ func (r recovery) measure(ctx context.Context, rounds int) ([]figure.Row, error)
 	}
 	var rows []figure.Row
 	for i := 1; i < len(stages); i++ {
-		name := fmt.Sprintf("%s: %v after %s / before", r.label, comeback, stages[i].event)
+		name := fmt.Sprintf("%s: %v after %s / before", r.label, rampUp, stages[i].event)
 		rows = append(rows, figure.Compare(name, "msg/s", rates[i], rates[0]).Least(0.9))
 	}
 	return rows, nil
 }
 
-// stage is one consumer, and the event that it has to recover from.
-type stage struct {
+// recoveryStage is one consumer, and the event that it has to recover from.
+type recoveryStage struct {
 	event string
-	rate  func(context.Context, cell) (float64, error)
+	rate  func(context.Context, runEnv) (float64, error)
 }
 
 // recoveryRound adds one rate for each stage.
-func recoveryRound(ctx context.Context, s site, stages []stage, rates [][]float64) error {
-	ctx, cancel := context.WithTimeout(ctx, runTime)
+func recoveryRound(ctx context.Context, s fixture, stages []recoveryStage, rates [][]float64) error {
+	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
 	if err := s.fill(ctx, backlog); err != nil {
 		return err
 	}
 	for i, stage := range stages {
-		rate, err := stage.rate(ctx, s.cell(nil))
+		rate, err := stage.rate(ctx, s.env(nil))
 		if err != nil {
 			return fmt.Errorf("after %s: %w", stage.event, err)
 		}
@@ -84,35 +84,35 @@ func recoveryRound(ctx context.Context, s site, stages []stage, rates [][]float6
 	return nil
 }
 
-// started counts connecting as part of the comeback.
-func (r recovery) started(ctx context.Context, c cell) (float64, error) {
+// rateAfterStart counts connecting as part of the ramp-up.
+func (r recoveryBenchmark) rateAfterStart(ctx context.Context, c runEnv) (float64, error) {
 	return r.rate(ctx, c, time.Now())
 }
 
-func (r recovery) crashed(ctx context.Context, c cell) (float64, error) {
+func (r recoveryBenchmark) rateAfterCrash(ctx context.Context, c runEnv) (float64, error) {
 	if err := r.crash(ctx, c); err != nil {
 		return 0, err
 	}
-	return r.started(ctx, c)
+	return r.rateAfterStart(ctx, c)
 }
 
-// reconnected lets a consumer reach its rate, and then cuts its connections.
-func (r recovery) reconnected(ctx context.Context, c cell) (float64, error) {
-	l := &line{cutAt: time.Now().Add(comeback)}
-	c, err := l.before(ctx, c)
+// rateAfterCut lets a consumer reach its rate, and then cuts its connections.
+func (r recoveryBenchmark) rateAfterCut(ctx context.Context, c runEnv) (float64, error) {
+	l := &connCutter{cutAt: time.Now().Add(rampUp)}
+	c, err := l.wrap(ctx, c)
 	if err != nil {
 		return 0, err
 	}
 	rate, err := r.rate(ctx, c, l.cutAt)
-	if err == nil && !l.cut.Load() {
+	if err == nil && !l.didCut.Load() {
 		err = errors.New("the consumer had no connection to cut")
 	}
 	return rate, err
 }
 
-// rate starts a consumer, counts its messages for one window after the comeback from the event, and stops it in order.
-func (r recovery) rate(ctx context.Context, c cell, event time.Time) (float64, error) {
-	from := event.Add(comeback)
+// rate starts a consumer, counts its messages for one window after the ramp-up from the event, and stops it in order.
+func (r recoveryBenchmark) rate(ctx context.Context, c runEnv, event time.Time) (float64, error) {
+	from := event.Add(rampUp)
 	until := from.Add(window)
 	b, err := r.open(ctx, c)
 	if err != nil {
@@ -141,7 +141,7 @@ func (r recovery) rate(ctx context.Context, c cell, event time.Time) (float64, e
 }
 
 // crashRabbitMQ shows the broker a crash: a connection ends while it holds a full prefetch.
-func crashRabbitMQ(ctx context.Context, c cell) error {
+func crashRabbitMQ(ctx context.Context, c runEnv) error {
 	p, err := consume(ctx, c.url, happyPrefetch)
 	if err != nil {
 		return err
@@ -161,7 +161,7 @@ func crashRabbitMQ(ctx context.Context, c cell) error {
 }
 
 // crashJetStream does the same on JetStream.
-func crashJetStream(ctx context.Context, c cell) error {
+func crashJetStream(ctx context.Context, c runEnv) error {
 	p, err := jetConsume(ctx, c)
 	if err != nil {
 		return err

@@ -14,18 +14,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/netfault"
 )
 
-// line leads to a broker, and cuts the connections that are open at one moment. Later ones stay.
-type line struct {
-	cutAt time.Time
-	dial  func() (net.Conn, error)
-	cut   atomic.Bool // there was a connection to cut
+// connCutter cuts the broker connections that are open at cutAt, and leaves later ones alone.
+type connCutter struct {
+	cutAt  time.Time
+	dial   func() (net.Conn, error)
+	didCut atomic.Bool // there was a connection to cut
 }
 
-// before returns a cell that reaches the broker of c through the line. The line ends with ctx.
-func (l *line) before(ctx context.Context, c cell) (cell, error) {
+// wrap routes c through the cutter until ctx ends. An in-process broker needs no TCP proxy.
+func (l *connCutter) wrap(ctx context.Context, c runEnv) (runEnv, error) {
 	if c.local != nil {
 		l.dial = c.local.InProcessConn
-		return cell{local: l}, nil
+		return runEnv{local: l}, nil
 	}
 	uri, err := amqp.ParseURI(c.url)
 	if err != nil {
@@ -40,16 +40,16 @@ func (l *line) before(ctx context.Context, c cell) (cell, error) {
 	context.AfterFunc(ctx, proxy.Close)
 	through := netip.MustParseAddrPort(proxy.Addr())
 	uri.Host, uri.Port = through.Addr().String(), int(through.Port())
-	return cell{url: uri.String()}, nil
+	return runEnv{url: uri.String()}, nil
 }
 
 // InProcessConn connects to the broker. It has the name that the client of NATS asks for.
-func (l *line) InProcessConn() (net.Conn, error) {
+func (l *connCutter) InProcessConn() (net.Conn, error) {
 	conn, err := l.dial()
 	if left := time.Until(l.cutAt); err == nil && left > 0 {
 		time.AfterFunc(left, func() {
 			if conn.Close() == nil {
-				l.cut.Store(true)
+				l.didCut.Store(true)
 			}
 		})
 	}

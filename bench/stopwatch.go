@@ -8,57 +8,53 @@ import (
 	"github.com/holdfast-mq/holdfast/bench/host"
 )
 
-// clock times one run. Each contestant calls pass for every message, where
-// its handler would be. The first messages warm the contestant up: then it
-// stands still, with as many messages prefetched as it may have, until the
-// clock starts. So connecting, declaring and the one-at-a-time start of a
-// Holdfast consumer are not in the figures.
-type clock struct {
+// stopwatch times one run. A variant calls countMessage where its handler would run. After the warm-up
+// messages that call blocks, with a full prefetch, until the stopwatch starts. So the figures exclude
+// connecting, declaring and the one-at-a-time start of a Holdfast consumer.
+type stopwatch struct {
 	warm, total int
 	seen        int
 
-	warmed chan struct{} // closed by the contestant when it stands still
-	open   chan struct{} // closed when the clock starts
-	last   chan struct{} // closed by the contestant at its last message
+	warmed  chan struct{} // closed by the variant when it stands still
+	started chan struct{} // closed when the stopwatch starts
+	last    chan struct{} // closed by the variant at its last message
 
-	began, ended reading
+	began, ended usageSample
 }
 
-func newClock(warm, messages int) *clock {
-	return &clock{
+func newStopwatch(warm, messages int) *stopwatch {
+	return &stopwatch{
 		warm: warm, total: warm + messages,
-		warmed: make(chan struct{}), open: make(chan struct{}), last: make(chan struct{}),
+		warmed: make(chan struct{}), started: make(chan struct{}), last: make(chan struct{}),
 	}
 }
 
-// pass is called from one goroutine.
-func (c *clock) pass() {
+// countMessage is called from one goroutine.
+func (c *stopwatch) countMessage() {
 	c.seen++
 	switch c.seen {
 	case c.warm:
 		close(c.warmed)
-		<-c.open
+		<-c.started
 	case c.total:
 		close(c.last)
 	}
 }
 
-// done reports whether the last message was seen. It is for the goroutine
-// that calls pass.
-func (c *clock) done() bool { return c.seen >= c.total }
+// done reports whether the last message was seen. Only the caller of countMessage may use it.
+func (c *stopwatch) done() bool { return c.seen >= c.total }
 
-func (c *clock) start() {
+func (c *stopwatch) start() {
 	runtime.GC() // of what filling the queue left behind
-	c.began = read()
-	close(c.open)
+	c.began = sampleUsage()
+	close(c.started)
 }
 
-// stop is called by the contestant when its last acknowledgement is written.
-// How long it then takes to close is not in the figures; whether the broker
-// has everything is looked at afterwards.
-func (c *clock) stop() { c.ended = read() }
+// stop is called when the variant has written its last acknowledgement. Closing is not timed, and the
+// broker's state is verified afterwards.
+func (c *stopwatch) stop() { c.ended = sampleUsage() }
 
-// result is what one run took.
+// result holds the measurements of one run.
 type result struct {
 	rate   float64 // messages in a second
 	allocs float64 // per message
@@ -71,7 +67,7 @@ type result struct {
 	read float64 // microseconds per message
 }
 
-func (c *clock) result() result {
+func (c *stopwatch) result() result {
 	n := float64(c.total - c.warm)
 	return result{
 		rate:   n / c.ended.at.Sub(c.began.at).Seconds(),
@@ -80,16 +76,16 @@ func (c *clock) result() result {
 	}
 }
 
-type reading struct {
+type usageSample struct {
 	at      time.Time
 	mallocs uint64
 	cpu     time.Duration
 }
 
-func read() reading {
+func sampleUsage() usageSample {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return reading{at: time.Now(), mallocs: m.Mallocs, cpu: host.ProcessTime()}
+	return usageSample{at: time.Now(), mallocs: m.Mallocs, cpu: host.ProcessTime()}
 }
 
 // sleep lets the broker come to rest; it returns early with ctx.

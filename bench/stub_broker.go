@@ -7,41 +7,41 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// still is a broker that always has one more message and allocates nothing
+// stubBroker is a broker that always has one more message and allocates nothing
 // for it. Settlements succeed on the spot.
-type still struct {
+type stubBroker struct {
 	done     chan struct{}
-	delivery stillDelivery
+	delivery stubDelivery
 	closed   atomic.Bool
 }
 
-func newStill() *still {
-	s := &still{done: make(chan struct{})}
+func newStubBroker() *stubBroker {
+	s := &stubBroker{done: make(chan struct{})}
 	s.delivery.m = broker.Message{Body: make([]byte, bodySize), ID: "1", Attempt: 1, Origin: broker.Origin{Queue: source}}
 	return s
 }
 
-func (s *still) Open(context.Context, broker.Subscription) (broker.Session, error) {
-	return &stillSession{still: s}, nil
+func (s *stubBroker) Open(context.Context, broker.Subscription) (broker.Session, error) {
+	return &stubSession{stubBroker: s}, nil
 }
 
-func (s *still) Close() error { return nil }
+func (s *stubBroker) Close() error { return nil }
 
-type stillSession struct {
-	*still
+type stubSession struct {
+	*stubBroker
 	paused atomic.Bool
 }
 
-func (s *stillSession) Capabilities() broker.Capabilities {
+func (s *stubSession) Capabilities() broker.Capabilities {
 	return broker.Capabilities{Broker: "still", Delay: true, Hold: true, Stamp: true, FreeRelease: true, Counts: true}
 }
 
-func (s *stillSession) Consume(context.Context, int) error { s.paused.Store(false); return nil }
-func (s *stillSession) Pause(context.Context) error        { s.paused.Store(true); return nil }
-func (s *stillSession) Probe(context.Context) error        { return nil }
-func (s *stillSession) Done() <-chan struct{}              { return s.done }
+func (s *stubSession) Consume(context.Context, int) error { s.paused.Store(false); return nil }
+func (s *stubSession) Pause(context.Context) error        { s.paused.Store(true); return nil }
+func (s *stubSession) Probe(context.Context) error        { return nil }
+func (s *stubSession) Done() <-chan struct{}              { return s.done }
 
-func (s *stillSession) Receive(ctx context.Context) (broker.Delivery, error) {
+func (s *stubSession) Receive(ctx context.Context) (broker.Delivery, error) {
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
@@ -51,26 +51,25 @@ func (s *stillSession) Receive(ctx context.Context) (broker.Delivery, error) {
 	return &s.delivery, nil
 }
 
-func (s *stillSession) Err() error {
+func (s *stubSession) Err() error {
 	if s.closed.Load() {
 		return broker.ErrClosed
 	}
 	return nil
 }
 
-func (s *stillSession) Close(context.Context) error {
+func (s *stubSession) Close(context.Context) error {
 	if s.closed.CompareAndSwap(false, true) {
 		close(s.done)
 	}
 	return nil
 }
 
-// stillDelivery is the same one again and again: a consumer with one handler
-// has one in hand.
-type stillDelivery struct{ m broker.Message }
+// stubDelivery can be reused, because a consumer with one handler processes one delivery at a time.
+type stubDelivery struct{ m broker.Message }
 
-func (d *stillDelivery) Message() *broker.Message { return &d.m }
-func (*stillDelivery) Facts() broker.Facts        { return broker.Facts{} }
-func (*stillDelivery) Lapsed() bool               { return false }
+func (d *stubDelivery) Message() *broker.Message { return &d.m }
+func (*stubDelivery) Facts() broker.Facts        { return broker.Facts{} }
+func (*stubDelivery) Lapsed() bool               { return false }
 
-func (*stillDelivery) Settle(_ broker.Settlement, done func(error)) { done(nil) }
+func (*stubDelivery) Settle(_ broker.Settlement, done func(error)) { done(nil) }

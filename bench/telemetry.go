@@ -14,75 +14,72 @@ import (
 // scrapeEvery is more often than anybody scrapes.
 const scrapeEvery = time.Second
 
-// telemetryTarget is what of the rate is left, at least, once a consumer tells
-// what it does.
+// telemetryTarget is the share of its rate that a consumer must keep with telemetry.
 const telemetryTarget = 0.95
 
-// telemetryContests are Holdfast that tells what it does against Holdfast that
-// does not: metrics alone, with a span for one in a hundred attempts, as where
-// there are many, and with one for each.
-func telemetryContests(messages int) []contest {
-	against := func(name string, target float64, t *told) contest {
-		run := func(t *told) func(context.Context, cell) error {
-			return oursTold(openRabbitMQ, source, happyPrefetch, succeed, t)
+// telemetryScenarios compare Holdfast with and without telemetry: metrics alone, a span for one attempt in
+// a hundred as in a busy service, and a span for each.
+func telemetryScenarios(messages int) []scenario {
+	against := func(name string, target float64, t *instrumentation) scenario {
+		run := func(t *instrumentation) func(context.Context, runEnv) error {
+			return runInstrumented(openRabbitMQ, source, happyPrefetch, succeed, t)
 		}
-		return contest{
-			name: name, messages: messages, prefetch: happyPrefetch, usage: true,
-			ours:    contestant{name: name, run: run(t)},
-			peers:   []contestant{{name: "no telemetry", run: run(nil)}},
+		return scenario{
+			name: name, messages: messages, prefetch: happyPrefetch, reportUsage: true,
+			ours:    variant{name: name, run: run(t)},
+			peers:   []variant{{name: "no telemetry", run: run(nil)}},
 			targets: []float64{target},
 		}
 	}
-	return []contest{
-		against("metrics", telemetryTarget, newTold(0)),
-		against("traces", telemetryTarget, newTold(100)),
-		against("traces-of-all", 0, newTold(1)),
+	return []scenario{
+		against("metrics", telemetryTarget, newInstrumentation(0)),
+		against("traces", telemetryTarget, newInstrumentation(100)),
+		against("traces-of-all", 0, newInstrumentation(1)),
 	}
 }
 
-// told is who a consumer tells what it does. nil is nobody.
-type told struct {
-	metrics *telemetry.Prometheus
-	all     *telemetry.Telemetry
-	traces  bool
+// instrumentation is a consumer's telemetry. nil means none.
+type instrumentation struct {
+	metrics   *telemetry.Prometheus
+	telemetry *telemetry.Telemetry
+	traces    bool
 }
 
-// newTold makes metrics, and traces of one attempt in so many; 0 is none.
-func newTold(oneIn int) *told {
+// newInstrumentation makes metrics, and traces one attempt in oneIn; 0 traces none.
+func newInstrumentation(oneIn int) *instrumentation {
 	metrics, err := telemetry.NewPrometheus()
 	if err != nil {
 		panic(err) // its registry is its own and empty
 	}
 	cfg := telemetry.Config{MeterProvider: metrics, TraceOneIn: oneIn}
 	if oneIn > 0 {
-		// The spans are made and ended as in a service; sending them is the
-		// exporter's business, and none of the consumer's.
-		cfg.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithBatcher(nowhere{}))
+		// Spans are made and ended as in a service. Sending them is the exporter's cost, not the consumer's.
+		cfg.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithBatcher(discardExporter{}))
 	}
 	t, err := telemetry.New(cfg)
 	if err != nil {
 		panic(err)
 	}
-	return &told{metrics, t, oneIn > 0}
+	return &instrumentation{metrics, t, oneIn > 0}
 }
 
-func (t *told) of(cfg holdfast.ConsumerConfig) holdfast.ConsumerConfig {
+func (t *instrumentation) apply(cfg holdfast.ConsumerConfig) holdfast.ConsumerConfig {
 	if t == nil {
 		return cfg
 	}
-	cfg.Observer = t.all
+	cfg.Observer = t.telemetry
 	if t.traces {
-		cfg.Tracer = t.all
+		cfg.Tracer = t.telemetry
 	}
 	return cfg
 }
 
 // watch scrapes until ended is called.
-func (t *told) watch(ctx context.Context, c *holdfast.Consumer) (ended func()) {
+func (t *instrumentation) watch(ctx context.Context, c *holdfast.Consumer) (ended func()) {
 	if t == nil {
 		return func() {}
 	}
-	unwatch := t.all.Watch(c)
+	unwatch := t.telemetry.Watch(c)
 	ctx, stop := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -98,8 +95,8 @@ func (t *told) watch(ctx context.Context, c *holdfast.Consumer) (ended func()) {
 	}
 }
 
-// nowhere takes spans and keeps none.
-type nowhere struct{}
+// discardExporter takes spans and keeps none.
+type discardExporter struct{}
 
-func (nowhere) ExportSpans(context.Context, []sdktrace.ReadOnlySpan) error { return nil }
-func (nowhere) Shutdown(context.Context) error                             { return nil }
+func (discardExporter) ExportSpans(context.Context, []sdktrace.ReadOnlySpan) error { return nil }
+func (discardExporter) Shutdown(context.Context) error                             { return nil }

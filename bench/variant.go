@@ -10,100 +10,96 @@ import (
 )
 
 const (
-	// repeats is how often a run is made again whose work was not complete
-	// when its clock stopped.
-	repeats = 3
+	// maxTries limits how often a run is tried whose work was incomplete when its stopwatch stopped.
+	maxTries = 3
 
-	// runTime is far above what any run takes.
-	runTime = 5 * time.Minute
+	// runTimeout is far above what any run takes.
+	runTimeout = 5 * time.Minute
 
-	// rest is how long everything stands still before the clock starts: the
-	// prefetched messages arrive and the broker finishes what filling began.
-	rest = 200 * time.Millisecond
+	// idleBeforeStart lets the prefetched messages arrive, and the broker finish storing the backlog.
+	idleBeforeStart = 200 * time.Millisecond
 )
 
-// ground is a broker to measure on.
-type ground interface {
-	// prepare makes a place that knows nothing of the run before, for
-	// contestants with this prefetch.
-	prepare(ctx context.Context, prefetch int) (site, error)
+// testbed is a broker to measure on.
+type testbed interface {
+	// prepare makes a fresh fixture for variants with this prefetch.
+	prepare(ctx context.Context, prefetch int) (fixture, error)
 }
 
-// site is the place of one run: a source that can be filled and looked at.
-type site interface {
+// fixture is the source queue of one run.
+type fixture interface {
 	fill(ctx context.Context, n int) error
 
-	// verify checks that the work of p was really done on all of total
-	// messages: none is left in the source, and there is a copy of each where
-	// there shall be.
-	verify(ctx context.Context, p contestant, total int) error
+	// verify checks that p has processed all total messages: the source is empty, and each expected copy
+	// exists.
+	verify(ctx context.Context, p variant, total int) error
 
-	// cell is what a contestant gets to know.
-	cell(*clock) cell
+	// env tells a variant how to reach the broker.
+	env(*stopwatch) runEnv
 
 	// remove leaves nothing behind, also after an interrupt.
 	remove() error
 }
 
-// cell is one run of one contestant on a site of its own.
-type cell struct {
+// runEnv gives one run of a variant its broker and its stopwatch.
+type runEnv struct {
 	url   string                     // where the broker is, or
 	local nats.InProcessConnProvider // the broker itself
-	clock *clock
+	clock *stopwatch
 }
 
-// contestant is one way to do the work of a contest.
-type contestant struct {
-	name  string
-	share int // it gets one of so many messages; 0 is all
+// variant is one implementation of a scenario: Holdfast or a peer.
+type variant struct {
+	name    string
+	divisor int // divides the number of messages; 0 means 1
 
-	// run consumes until clock.done, calls clock.stop when the last
+	// run consumes until stopwatch.done, calls stopwatch.stop when the last
 	// acknowledgement is written, and closes in order.
-	run func(ctx context.Context, c cell) error
+	run func(ctx context.Context, c runEnv) error
 
-	// copies is the queue or stream that must have a copy of every message
+	// copyQueue is the queue or stream that must have a copy of every message
 	// afterwards; empty when there are none.
-	copies string
+	copyQueue string
 }
 
-// measure runs one contestant until a run counts.
-func measure(ctx context.Context, g ground, c contest, p contestant) (res result, err error) {
-	for range repeats {
+// measure runs one variant until a run counts.
+func measure(ctx context.Context, g testbed, c scenario, p variant) (res result, err error) {
+	for range maxTries {
 		res, err = measureOnce(ctx, g, c, p)
 		if !errors.Is(err, errIncomplete) {
 			break
 		}
-		say("  again: %s: %v", p.name, err)
+		logf("  again: %s: %v", p.name, err)
 	}
 	return res, err
 }
 
-func measureOnce(ctx context.Context, g ground, c contest, p contestant) (result, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, runTime, fmt.Errorf("a run took longer than %v", runTime))
+func measureOnce(ctx context.Context, g testbed, c scenario, p variant) (result, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, runTimeout, fmt.Errorf("a run took longer than %v", runTimeout))
 	defer cancel()
 	s, err := g.prepare(ctx, c.prefetch)
 	if err != nil {
 		return result{}, err
 	}
-	res, err := runCell(ctx, s, p, newClock(warmUp, c.messages/max(p.share, 1)))
+	res, err := runVariant(ctx, s, p, newStopwatch(warmUp, c.messages/max(p.divisor, 1)))
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	return res, errors.Join(err, s.remove())
 }
 
-func runCell(ctx context.Context, s site, p contestant, clock *clock) (result, error) {
+func runVariant(ctx context.Context, s fixture, p variant, clock *stopwatch) (result, error) {
 	if err := s.fill(ctx, clock.total); err != nil {
 		return result{}, fmt.Errorf("filling the queue: %w", err)
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- p.run(ctx, s.cell(clock)) }()
+	go func() { ended <- p.run(ctx, s.env(clock)) }()
 	select {
 	case <-clock.warmed:
 	case err := <-ended:
 		return result{}, errors.Join(err, errors.New("ended before it was warm"))
 	}
-	sleep(ctx, rest)
+	sleep(ctx, idleBeforeStart)
 	clock.start()
 	if err := <-ended; err != nil {
 		return result{}, err

@@ -11,7 +11,7 @@ import (
 
 func TestThePageShowsTheCommittedRows(t *testing.T) {
 	root := os.DirFS("../..")
-	want, err := page(root)
+	want, err := renderPage(root)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func TestThePageShowsTheCommittedRows(t *testing.T) {
 
 func TestThePageWarnsOfABusyMachine(t *testing.T) {
 	for cores, warns := range map[string]bool{"0.1": false, "1.5": true} {
-		got, err := page(fstest.MapFS{parts[0].file(): {Data: []byte(`{"load":{"before":` + cores + `},"rows":[{"name":"x"}]}`)}})
+		got, err := renderPage(fstest.MapFS{parts[0].file(): {Data: []byte(`{"load":{"before":` + cores + `},"rows":[{"name":"x"}]}`)}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,50 +11,50 @@ import (
 )
 
 const (
-	// quiet is how many cores other work may keep busy. Idle servers need a little.
-	quiet = 0.3
+	// maxBusyCores is how many cores other work may keep busy. Idle servers need a little.
+	maxBusyCores = 0.3
 
-	glance   = 2 * time.Second
-	patience = 20 * time.Second // a server is still cleaning up after the last part
+	sampleInterval = 2 * time.Second
+	quietTimeout   = 20 * time.Second // a server is still cleaning up after the last part
 )
 
-// load is what the machine did around a part.
-type load struct {
+// machineLoad is the load before and during a part.
+type machineLoad struct {
 	Before float64 `json:"before"` // cores that were busy just before it
 	Mean   float64 `json:"mean"`   // of the load average while it ran, which includes its own work
 	Peak   float64 `json:"peak"`
 }
 
 // Busy reports whether other work ran when the part began.
-func (l load) Busy() bool { return l.Before > quiet }
+func (l machineLoad) Busy() bool { return l.Before > maxBusyCores }
 
 func round(v float64) float64 { return math.Round(v*100) / 100 }
 
 func requireQuiet() error {
-	cores, err := settle()
+	cores, err := awaitQuiet()
 	if err != nil {
 		return fmt.Errorf("cannot tell whether the machine is quiet: %w", err)
 	}
-	if cores > quiet {
-		return fmt.Errorf("the machine is busy: other work uses %.1f cores, and the limit is %.1f", cores, quiet)
+	if cores > maxBusyCores {
+		return fmt.Errorf("the machine is busy: other work uses %.1f cores, and the limit is %.1f", cores, maxBusyCores)
 	}
 	return nil
 }
 
-// settle gives the machine some time to become quiet, and returns how many cores are busy then. It does not ask the load
+// awaitQuiet gives the machine some time to become quiet, and returns how many cores are busy then. It does not ask the load
 // average, which remembers the compiler and the last part for minutes.
-func settle() (cores float64, err error) {
+func awaitQuiet() (cores float64, err error) {
 	for began := time.Now(); ; {
 		before, err := os.ReadFile("/proc/stat")
 		if err != nil {
 			return 0, err
 		}
-		time.Sleep(glance)
+		time.Sleep(sampleInterval)
 		after, err := os.ReadFile("/proc/stat")
 		if err != nil {
 			return 0, err
 		}
-		if cores, err = busyCores(string(before), string(after)); err != nil || cores <= quiet || time.Since(began) > patience {
+		if cores, err = busyCores(string(before), string(after)); err != nil || cores <= maxBusyCores || time.Since(began) > quietTimeout {
 			return cores, err
 		}
 	}
@@ -62,16 +62,16 @@ func settle() (cores float64, err error) {
 
 // busyCores compares two readings of /proc/stat.
 func busyCores(before, after string) (float64, error) {
-	busy0, all0 := ticks(before)
-	busy1, all1 := ticks(after)
+	busy0, all0 := cpuTicks(before)
+	busy1, all1 := cpuTicks(after)
 	if all1 <= all0 {
 		return 0, errors.New("/proc/stat does not count")
 	}
 	return float64(strings.Count(after, "\ncpu")) * (busy1 - busy0) / (all1 - all0), nil
 }
 
-// ticks sums the first line. Time that a hypervisor has stolen counts as busy.
-func ticks(stat string) (busy, all float64) {
+// cpuTicks sums the first line. Time that a hypervisor has stolen counts as busy.
+func cpuTicks(stat string) (busy, all float64) {
 	const idle, iowait, steal = 4, 5, 8
 	line, _, _ := strings.Cut(stat, "\n")
 	fields := strings.Fields(line)
@@ -89,9 +89,9 @@ func watchLoad() (stop func() (mean, peak float64)) {
 	var sum, samples, highest float64
 	stopped := make(chan struct{})
 	go func() {
-		for tick := time.Tick(glance); ; {
+		for tick := time.Tick(sampleInterval); ; {
 			var now float64
-			content, _ := os.ReadFile("/proc/loadavg") // without /proc, settle has failed too, and no load is recorded
+			content, _ := os.ReadFile("/proc/loadavg") // without /proc, awaitQuiet has failed too, and no load is recorded
 			_, _ = fmt.Sscan(string(content), &now)
 			sum, samples, highest = sum+now, samples+1, max(highest, now)
 			select {

@@ -28,7 +28,7 @@ func main() {
 }
 
 func run(names string, busy bool, extra []string) error {
-	chosen, err := choose(names)
+	chosen, err := selectParts(names)
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func run(names string, busy bool, extra []string) error {
 	var rows []figure.Row
 	var errs []error
 	for _, p := range chosen {
-		r := record{Commit: commit, Machine: machine(), Versions: p.versions(versions)}
+		r := record{Commit: commit, Machine: describeMachine(), Versions: p.versions(versions)}
 		if err := p.measure(&r, extra); err != nil {
 			errs = append(errs, fmt.Errorf("%s was not measured, and keeps its old rows: %w", p.Name, err))
 			continue
@@ -63,7 +63,7 @@ func run(names string, busy bool, extra []string) error {
 	return errors.Join(append(errs, figure.Save(rows))...)
 }
 
-func choose(names string) ([]part, error) {
+func selectParts(names string) ([]part, error) {
 	switch names {
 	case "":
 		return parts, nil
@@ -83,20 +83,20 @@ func choose(names string) ([]part, error) {
 
 // measure fills in the rows, and the conditions under which they were measured.
 func (p part) measure(r *record, extra []string) error {
-	before, loadErr := settle()
+	before, loadErr := awaitQuiet()
 	began := time.Now()
 	during := watchLoad()
 	defer func() {
 		r.Date, r.Minutes = began.UTC().Format(time.DateOnly), round(time.Since(began).Minutes())
 		if mean, peak := during(); loadErr == nil {
-			r.Load = &load{Before: round(before), Mean: round(mean), Peak: round(peak)}
+			r.Load = &machineLoad{Before: round(before), Mean: round(mean), Peak: round(peak)}
 		}
 	}()
 	for _, command := range p.commands {
 		args := append(strings.Fields(command), extra...)
 		line := "go " + strings.Join(args, " ")
 		fmt.Fprintf(os.Stderr, "== %s: %s\n", p.Name, line)
-		rows, err := collect(args)
+		rows, err := runBenchmark(args)
 		if err != nil {
 			return fmt.Errorf("%s: %w", line, err)
 		}
@@ -105,8 +105,8 @@ func (p part) measure(r *record, extra []string) error {
 	return nil
 }
 
-// collect runs the go tool, and returns the rows that the benchmark has reported.
-func collect(args []string) (rows []figure.Row, err error) {
+// runBenchmark runs the go tool, and returns the rows that the benchmark has reported.
+func runBenchmark(args []string) (rows []figure.Row, err error) {
 	dir, err := os.MkdirTemp("", "holdfast-bench-")
 	if err != nil {
 		return nil, err

@@ -20,7 +20,7 @@ const (
 )
 
 //go:embed page.tmpl
-var layout string
+var pageTemplate string
 
 // record is the latest measurement of a part.
 type record struct {
@@ -29,7 +29,7 @@ type record struct {
 	Machine  string       `json:"machine"`
 	Versions []string     `json:"versions"`
 	Minutes  float64      `json:"minutes,omitempty"`
-	Load     *load        `json:"load,omitempty"`
+	Load     *machineLoad `json:"load,omitempty"`
 	Commands []string     `json:"commands,omitempty"`
 	Rows     []figure.Row `json:"rows"`
 }
@@ -74,8 +74,8 @@ func readSection(root fs.FS, p part) (section, error) {
 	return s, nil
 }
 
-// page depends on nothing but the results under root.
-func page(root fs.FS) ([]byte, error) {
+// renderPage depends on nothing but the results under root.
+func renderPage(root fs.FS) ([]byte, error) {
 	var sections []section
 	for _, p := range parts {
 		s, err := readSection(root, p)
@@ -87,14 +87,14 @@ func page(root fs.FS) ([]byte, error) {
 	t := template.Must(template.New("").Funcs(template.FuncMap{
 		"table": figure.Table, "join": strings.Join,
 		"anchor": func(title string) string { return strings.ToLower(strings.ReplaceAll(title, " ", "-")) },
-	}).Parse(layout))
+	}).Parse(pageTemplate))
 	var out bytes.Buffer
 	err := t.Execute(&out, sections)
 	return out.Bytes(), err
 }
 
 func writePage() error {
-	content, err := page(os.DirFS("."))
+	content, err := renderPage(os.DirFS("."))
 	if err != nil {
 		return err
 	}

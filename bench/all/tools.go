@@ -90,7 +90,7 @@ func findCommit() (string, error) {
 	return commit, err
 }
 
-func machine() string {
+func describeMachine() string {
 	about := fmt.Sprintf("%d cores, %s/%s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH)
 	info, _ := os.ReadFile("/proc/cpuinfo") // only Linux has it
 	if model := regexp.MustCompile(`model name\s*: (.+)`).FindSubmatch(info); model != nil {

@@ -1,5 +1,5 @@
-// Package readers measures what the count costs a driver's reader. A driver's tests hand in its own reader and the same
-// reading without the count; `make bench` runs their benchmarks.
+// Package readers measures the cost of the delivery count in a driver's reader. A driver's tests pass in
+// their reader with and without the count; `make bench` runs their benchmarks.
 package readers
 
 import (
@@ -23,11 +23,11 @@ const (
 	PlainTime     = "plain-ns/msg"
 )
 
-// rounds is how many passes are made, at most, to find what one allocates at least.
+// rounds limits the passes that look for the lowest number of allocations.
 const rounds = 5
 
-// Read reads captured message i, of 0 to Messages-1, and returns what the core is told of it. It makes a delivery of its own
-// each time, and leaves the captured message fit to be read again.
+// Read decodes captured message i, from 0 to Messages-1, as the core would get it. It makes a new delivery
+// each time, and leaves the captured message reusable.
 type Read func(i int) (*broker.Message, broker.Facts)
 
 // Case is messages of one kind.
@@ -38,7 +38,7 @@ type Case struct {
 	Counted Read
 	Plain   Read
 
-	// Attempt and Crashes are what Counted says of each message.
+	// Attempt and Crashes are the counts that Counted must report for each message.
 	Attempt int
 	Crashes int
 }
@@ -58,7 +58,7 @@ func Check(t *testing.T, cases ...Case) {
 	}
 }
 
-// compare keeps Plain from being another reading than the one that is measured.
+// compare checks that Plain differs from Counted only in the count.
 func (c Case) compare(t *testing.T) {
 	t.Helper()
 	for i := range Messages {
@@ -67,7 +67,7 @@ func (c Case) compare(t *testing.T) {
 			t.Fatalf("message %d: attempt %d and %d crashes, not %d and %d", i, m.Attempt, facts.Crashes, c.Attempt, c.Crashes)
 		}
 		plain, plainFacts := c.Plain(i)
-		// What the counter alone tells.
+		// These fields come from the counter.
 		m.Attempt, facts.Crashes, facts.Unstamped = plain.Attempt, plainFacts.Crashes, plainFacts.Unstamped
 		m.Redelivered, facts.Redelivered = plain.Redelivered, plainFacts.Redelivered
 		if !reflect.DeepEqual(m, plain) || !reflect.DeepEqual(facts, plainFacts) {
@@ -76,13 +76,13 @@ func (c Case) compare(t *testing.T) {
 	}
 }
 
-// allocations are what a message takes in each way: the fewest of some passes, since a runtime that does something else
-// meanwhile adds and never takes away.
+// allocations returns each reader's allocations per message. It takes the lowest of several passes,
+// because background work of the runtime can only add to them.
 func (c Case) allocations() (counted, plain float64) {
 	counted, plain = math.Inf(1), math.Inf(1)
 	for range rounds {
-		counted = min(counted, perMessage(testing.AllocsPerRun(1, func() { pass(c.Counted) })))
-		plain = min(plain, perMessage(testing.AllocsPerRun(1, func() { pass(c.Plain) })))
+		counted = min(counted, perMessage(testing.AllocsPerRun(1, func() { readAll(c.Counted) })))
+		plain = min(plain, perMessage(testing.AllocsPerRun(1, func() { readAll(c.Plain) })))
 		if counted == plain {
 			break
 		}
@@ -90,38 +90,38 @@ func (c Case) allocations() (counted, plain float64) {
 	return counted, plain
 }
 
-// perMessage is what a pass allocates for one message, to two places. The messages are alike, so that what reading one
-// takes, each takes; the rest is a handful of the runtime's own.
+// perMessage divides the allocations of a pass by its messages. It rounds to two decimals: the messages
+// are alike, so any remainder comes from the runtime.
 func perMessage(allocations float64) float64 { return math.Round(100*allocations/Messages) / 100 }
 
-// told keeps what was read from being left on the stack.
-var told struct {
+// sink makes the results escape to the heap.
+var sink struct {
 	message *broker.Message
 	facts   broker.Facts
 }
 
-func pass(read Read) { some(read, 0, Messages) }
+func readAll(read Read) { readRange(read, 0, Messages) }
 
-func some(read Read, from, to int) {
+func readRange(read Read, from, to int) {
 	for i := from; i < to; i++ {
-		told.message, told.facts = read(i)
+		sink.message, sink.facts = read(i)
 	}
 }
 
-// turn is how many messages one way reads until the other has its turn.
-const turn = 100
+// chunkSize is how many messages one reader decodes before the other takes over.
+const chunkSize = 100
 
-// Benchmark measures c. One operation is Messages read in each way, in turns that begin with another way each time: whoever is
-// first pays for the collection before.
+// Benchmark measures c. In one operation both readers decode Messages messages, in chunks. They alternate
+// in going first, because the first pays for the preceding garbage collection.
 func Benchmark(b *testing.B, c Case) {
-	pass(c.Counted)
-	pass(c.Plain)
+	readAll(c.Counted)
+	readAll(c.Plain)
 	counted, plain := &cost{read: c.Counted}, &cost{read: c.Plain}
 	for b.Loop() {
 		first, second := counted, plain
-		for from := 0; from < Messages; from += turn {
-			first.add(from, from+turn)
-			second.add(from, from+turn)
+		for from := 0; from < Messages; from += chunkSize {
+			first.add(from, from+chunkSize)
+			second.add(from, from+chunkSize)
 			first, second = second, first
 		}
 	}
@@ -129,7 +129,7 @@ func Benchmark(b *testing.B, c Case) {
 	plain.report(b, PlainTime, PlainAllocs)
 }
 
-// cost is what reading in one way took so far.
+// cost accumulates one reader's time and allocations.
 type cost struct {
 	read        Read
 	time        time.Duration
@@ -140,7 +140,7 @@ func (c *cost) add(from, to int) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	began := time.Now()
-	some(c.read, from, to)
+	readRange(c.read, from, to)
 	c.time += time.Since(began)
 	runtime.ReadMemStats(&after)
 	c.allocations += after.Mallocs - before.Mallocs

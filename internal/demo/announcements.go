@@ -7,20 +7,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/english"
 )
 
-// The sentences that open the acts of the story.
+// The sentences that announce the steps of the demo.
 const (
-	outage   = "billing is down: orders are held, and come back by themselves"
-	recovery = "billing is back: what was held returns"
+	outageText   = "billing is down: orders are held, and come back by themselves"
+	recoveryText = "billing is back: what was held returns"
 )
 
-func arrivals(orders, sentBefore int) string {
+func arrivalsText(orders, sentBefore int) string {
 	if sentBefore > 0 {
 		return fmt.Sprintf("%d of %d orders are known from an earlier run; going on from there", sentBefore, orders)
 	}
 	return fmt.Sprintf("%d orders come in", orders)
 }
 
-func rest(waiting failures.GroupList) string {
+func parkedText(waiting failures.GroupList) string {
 	if len(waiting.Groups) == 0 {
 		return "every order is settled, and nothing is parked"
 	}
@@ -28,18 +28,18 @@ func rest(waiting failures.GroupList) string {
 		count(int(waiting.Messages.N), "parked order"), count(waiting.Total, "group"), waiting.Groups[0].Title)
 }
 
-func trying(p failures.Plan) string {
+func trialText(p failures.Plan) string {
 	return fmt.Sprintf("the bug is still there, but plan %d replays %s; it tries one first", p.ID, count(int(p.ToGo()), "order"))
 }
 
-func tooEarly(p failures.Plan) string {
+func tooEarlyText(p failures.Plan) string {
 	if p.Stage != failures.Stopped { // it had no second order to hold back
 		return fmt.Sprintf("plan %d came too early: %v", p.ID, errNoRate)
 	}
 	return fmt.Sprintf("plan %d has stopped by itself: %s", p.ID, p.Note)
 }
 
-func replaying(p failures.Plan) string {
+func replayText(p failures.Plan) string {
 	orders := count(int(p.ToGo()), "order")
 	if p.Stage == failures.Ready {
 		return fmt.Sprintf("plan %d replays the %s that failed again", p.ID, orders)
@@ -47,17 +47,17 @@ func replaying(p failures.Plan) string {
 	return fmt.Sprintf("the bug is fixed: plan %d continues with %s", p.ID, orders)
 }
 
-func end(malformed int) string {
+func endText(malformed int) string {
 	if malformed == 0 {
 		return "the end: every order is accounted for"
 	}
-	return fmt.Sprintf("the end: %s malformed and parked, unchanged, until a person decides", are(malformed, "order"))
+	return fmt.Sprintf("the end: %s malformed and parked, unchanged, until a person decides", countWithVerb(malformed, "order"))
 }
 
 func count(n int, noun string) string { return english.Count(n, noun) }
 
-// are is a count as the beginning of a sentence.
-func are(n int, noun string) string {
+// countWithVerb is a count as the beginning of a sentence.
+func countWithVerb(n int, noun string) string {
 	if n == 1 {
 		return count(n, noun) + " is"
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// Result is how the story ended. The books are those of this run's consumer;
-// Lost and Duplicates are about all orders of the ledger, whoever handled them.
+// Result is the outcome of the demo. The counters belong to this run's consumer. Lost and Duplicates cover
+// all orders in the ledger, including those of earlier runs.
 type Result struct {
 	// Received counts deliveries without those that were given back to the
 	// broker and came again, so that
@@ -24,32 +24,30 @@ type Result struct {
 	// Replayed is how many copies this run's plans have sent.
 	Replayed int `json:"replayed"`
 
-	// Lost counts orders of which nothing is known: neither charged, nor
-	// discarded, nor parked. Duplicates counts what is there beyond one fate
-	// for each: copies that came again after their order was done, and which
-	// the service recognised, and second copies of a parked order.
+	// Lost counts orders that are neither charged, discarded nor parked. Duplicates counts deliveries that the
+	// service recognised as already done, and extra copies of parked orders.
 	Lost       int `json:"lost"`
 	Duplicates int `json:"duplicates"`
 
-	// Balanced says that these books and the store's balance, and that nothing is in flight.
+	// Balanced says that these counters and the store's balance, and that nothing is in flight.
 	Balanced bool `json:"balanced"`
 
 	// Elapsed is in seconds.
 	Elapsed float64 `json:"elapsed_seconds"`
 
-	fates fates
+	outcomes outcomeCounts
 }
 
-// OK reports whether the books balance and nothing was lost.
+// OK reports whether the counters balance and nothing was lost.
 func (r Result) OK() bool { return r.Balanced && r.Lost == 0 }
 
-// fates counts orders by what became of them.
-type fates struct {
-	orders, charged, discarded, parked, lost, surplus int
+// outcomeCounts counts orders by what became of them.
+type outcomeCounts struct {
+	orders, charged, discarded, parked, lost, duplicates int
 }
 
-// close looks at everything once more, from the ledger and the store alone.
-func (p *Play) close(ctx context.Context) (Result, error) {
+// finish computes the result. It recounts the orders from the ledger and the store alone.
+func (p *Play) finish(ctx context.Context) (Result, error) {
 	f, err := p.audit(ctx)
 	if err != nil {
 		return Result{}, err
@@ -58,42 +56,42 @@ func (p *Play) close(ctx context.Context) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	p.begin(end(f.parked))
+	p.announce(endText(f.parked))
 	b := p.consumer.Books()
 	return Result{
 		Received: b.Received - b.Released, Done: b.Done, Delayed: b.Delayed, Held: b.Held, Parked: b.Parked, Discarded: b.Discarded,
-		Replayed: int(p.replayed.Load()), Lost: f.lost, Duplicates: f.surplus,
+		Replayed: int(p.replayed.Load()), Lost: f.lost, Duplicates: f.duplicates,
 		Balanced: b.Balanced() && b.InFlight == 0 && status.Books.Balanced(),
 		Elapsed:  float64(time.Since(p.began).Milliseconds()) / 1000,
-		fates:    f,
+		outcomes: f,
 	}, nil
 }
 
-// audit reads the ledger again and the parked orders, and finds the fate of
+// audit reads the ledger again and the parked orders, and finds the outcome of
 // each order that was ever sent.
-func (p *Play) audit(ctx context.Context) (fates, error) {
+func (p *Play) audit(ctx context.Context) (outcomeCounts, error) {
 	l, err := openLedger(p.cfg.Ledger, 0)
 	if err != nil {
-		return fates{}, err
+		return outcomeCounts{}, err
 	}
 	defer func() { _ = l.close() }()
-	waiting, err := p.stored(ctx, failures.Waiting)
+	waiting, err := p.countStored(ctx, failures.Waiting)
 	if err != nil {
-		return fates{}, err
+		return outcomeCounts{}, err
 	}
-	byHand, err := p.stored(ctx, failures.Discarded)
+	byHand, err := p.countStored(ctx, failures.Discarded)
 	if err != nil {
-		return fates{}, err
+		return outcomeCounts{}, err
 	}
-	f := fates{orders: l.orders}
+	f := outcomeCounts{orders: l.orders}
 	for n := range l.orders {
 		id := idOf(n + 1)
-		f.add(l.times(charged, id), l.times(discarded, id)+byHand[id], waiting[id], l.times(again, id))
+		f.add(l.times(charged, id), l.times(discarded, id)+byHand[id], waiting[id], l.times(duplicate, id))
 	}
 	return f, nil
 }
 
-func (f *fates) add(charged, discarded, parked, again int) {
+func (f *outcomeCounts) add(charged, discarded, parked, again int) {
 	switch {
 	case charged > 0:
 		f.charged++
@@ -104,5 +102,5 @@ func (f *fates) add(charged, discarded, parked, again int) {
 	default:
 		f.lost++
 	}
-	f.surplus += again + max(charged+discarded+parked-1, 0)
+	f.duplicates += again + max(charged+discarded+parked-1, 0)
 }

@@ -6,27 +6,26 @@ import (
 	"time"
 )
 
-// errDown is what the service meets while billing is down.
+// errDown is returned while billing is down.
 var errDown = errors.New("billing is down")
 
-// billing is what the service depends on. It is down once in a story: after a
-// number of charges, for some time.
+// billing is the service's dependency. It has one outage, which begins after a number of charges.
 type billing struct {
-	after   int           // how many charges go well before
-	lasts   time.Duration // counted from the first charge that fails, so that one does
-	changed func(down bool)
+	failAfter int           // how many charges go well before
+	downFor   time.Duration // counted from the first charge that fails, so that one does
+	onChange  func(down bool)
 
-	mu      sync.Mutex
-	charges int
-	until   time.Time // zero before the outage
-	back    bool
+	mu        sync.Mutex
+	charges   int
+	until     time.Time // zero before the outage
+	recovered bool
 }
 
 // charge fails while billing is down.
 func (b *billing) charge(now time.Time) error {
-	down, told := b.ask(now)
-	if told {
-		b.changed(down)
+	down, changed := b.advance(now)
+	if changed {
+		b.onChange(down)
 	}
 	if down {
 		return errDown
@@ -34,21 +33,21 @@ func (b *billing) charge(now time.Time) error {
 	return nil
 }
 
-// ask reports whether billing is down, and whether that is news.
-func (b *billing) ask(now time.Time) (down, news bool) {
+// advance counts a charge. It reports whether billing is down, and whether that has just changed.
+func (b *billing) advance(now time.Time) (down, changed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
-	case b.charges < b.after, b.back:
+	case b.charges < b.failAfter, b.recovered:
 		b.charges++
 		return false, false
 	case b.until.IsZero():
-		b.until = now.Add(b.lasts)
+		b.until = now.Add(b.downFor)
 		return true, true
 	case now.Before(b.until):
 		return true, false
 	default:
-		b.back = true
+		b.recovered = true
 		return false, true
 	}
 }

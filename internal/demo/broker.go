@@ -7,12 +7,12 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// Stage is where the story is played: a broker with one source queue.
+// Stage is the demo's broker, with one source queue.
 type Stage interface {
 	broker.Broker
 	broker.Places
 
-	// Its Depth of the parked place includes the messages that a drain has in hand.
+	// Its Depth of the parked queue includes a drain's unacknowledged messages.
 	failures.Driver
 
 	// Queue is the source queue. It is there.
@@ -22,14 +22,13 @@ type Stage interface {
 	// soon, an id that the broker has already is no second order.
 	Send(ctx context.Context, id string, body []byte) error
 
-	// Underway is how many messages will reach the service by themselves:
-	// those that wait in the source, are in a consumer's hand, or wait on a
-	// rung or in a hold.
+	// Underway counts the messages that will reach the service by themselves: those that are ready,
+	// unacknowledged, delayed or held.
 	Underway(ctx context.Context) (int, error)
 }
 
-// parkedPlace is where the service's orders are parked.
-func parkedPlace(s Stage) string {
+// parkedQueue is where the service's orders are parked.
+func parkedQueue(s Stage) string {
 	name, _ := s.ParkedPlace(s.Queue())
 	return name
 }

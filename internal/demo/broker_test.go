@@ -12,7 +12,7 @@ import (
 
 const queue = "orders"
 
-// memStage is a stage in memory.
+// memStage is a [Backend] in memory.
 type memStage struct {
 	*membroker.Broker
 
@@ -23,7 +23,7 @@ type memStage struct {
 func newMemStage(t *testing.T) *memStage {
 	s := &memStage{Broker: membroker.New(membroker.WithoutFreeRelease), sent: map[string]bool{}}
 	s.DeclareQueue(queue)
-	s.DeclareQueue(parkedPlace(s))
+	s.DeclareQueue(parkedQueue(s))
 	t.Cleanup(func() { _ = s.Close() })
 	return s
 }

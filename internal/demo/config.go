@@ -13,7 +13,7 @@ const (
 	MaxOrders     = 20_000
 )
 
-// Config says how the story is played.
+// Config configures the demo.
 type Config struct {
 	// Orders is how many orders the shop sends: 1 to 20,000. 0 means 300, or
 	// as many as the ledger says if there is one already.
@@ -22,26 +22,25 @@ type Config struct {
 	// Ledger is the path of the ledger. It is made if it is not there.
 	Ledger string
 
-	// Store takes the parked orders. The story creates its tables.
+	// Store takes the parked orders. The demo creates its tables.
 	Store *failures.Store
 
-	// Pace is how fast the story is told.
+	// Pace sets the speed.
 	Pace Pace
 
-	// Told is given the first sentence of each act, in order. It may be nil
-	// and must not block.
+	// Told receives the sentence that announces each step, in order. It may be nil and must not block.
 	Told func(sentence string)
 
 	// Example is given a line about a single order now and then. It may be nil and must not block.
 	Example func(line string)
 }
 
-// Pace is how fast the story is told. The zero value is as fast as can be.
+// Pace sets the speed of the demo. The zero value is the fastest.
 type Pace struct {
 	// Arrivals is the time over which the orders come in.
 	Arrivals time.Duration
 
-	// Work is what charging one order takes.
+	// Work is the time to charge one order.
 	Work time.Duration
 
 	// Outage is how long billing is down, from the first order that it fails.
@@ -69,8 +68,8 @@ func (c Config) validate() error {
 	return nil
 }
 
-// work is what charging one of n orders may take, so that many orders take no
-// longer than a few.
+// work returns the time to charge one of n orders. It shrinks so that many orders take no longer than a
+// few.
 func (p Pace) work(n int) time.Duration {
 	return min(p.Work, p.Arrivals*concurrency/time.Duration(2*n))
 }

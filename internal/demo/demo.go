@@ -12,29 +12,30 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// The consumer of the story: the production code with short waits.
+// The consumer of the demo: the production code with short waits.
 const (
 	concurrency = 8
 	prefetch    = 64
 	hold        = time.Second // the shortest that a policy may ask for
 )
 
-// confirmWithin bounds the wait for the broker's confirmation of an order.
-const confirmWithin = 10 * time.Second
+// confirmTimeout bounds the wait for the broker's confirmation of an order.
+const confirmTimeout = 10 * time.Second
 
-func ladder() []time.Duration { return []time.Duration{300 * time.Millisecond, 700 * time.Millisecond} }
+func backoffSchedule() []time.Duration {
+	return []time.Duration{300 * time.Millisecond, 700 * time.Millisecond}
+}
 
-// Play is one telling of the story. [Play.Run] tells it; [Play.Close] ends its
-// consumer and the store's server.
+// Play is one run of the demo. [Demo.Run] runs it; [Demo.Close] stops its consumer and the store's server.
 type Play struct {
 	stage    Stage
 	cfg      Config
 	ledger   *ledger
-	comments *commentary
+	events   *eventPrinter
 	service  *service
 	consumer *holdfast.Consumer
 	server   *failures.Server
-	crew     crew
+	tasks    taskGroup
 	began    time.Time
 	replayed atomic.Int64
 
@@ -55,15 +56,15 @@ func New(stage Stage, cfg Config) (*Play, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Play{stage: stage, cfg: cfg, ledger: l, server: server, crew: crew{ended: make(chan error, 1)}, began: time.Now()}
-	p.comments = newCommentary(cfg.Example)
+	p := &Play{stage: stage, cfg: cfg, ledger: l, server: server, tasks: taskGroup{ended: make(chan error, 1)}, began: time.Now()}
+	p.events = newEventPrinter(cfg.Example)
 	p.service = &service{
 		ledger: l, work: cfg.Pace.work(l.orders),
-		billing: &billing{after: l.orders / 4, lasts: cfg.Pace.Outage, changed: p.billingChanged},
+		billing: &billing{failAfter: l.orders / 4, downFor: cfg.Pace.Outage, onChange: p.billingChanged},
 	}
 	p.consumer, err = holdfast.NewConsumer(stage, holdfast.ConsumerConfig{
-		Queue: stage.Queue(), Handler: p.service.handler(), Observer: p.comments, Name: "holdfast demo", Release: "v1.4",
-		Policy:   holdfast.Policy{Ladder: ladder(), Hold: hold},
+		Queue: stage.Queue(), Handler: p.service.handler(), Observer: p.events, Name: "holdfast demo", Release: "v1.4",
+		Policy:   holdfast.Policy{Ladder: backoffSchedule(), Hold: hold},
 		Prefetch: prefetch, Concurrency: concurrency, Grace: time.Second,
 	})
 	if err != nil {
@@ -75,39 +76,39 @@ func New(stage Stage, cfg Config) (*Play, error) {
 // Close stops the consumer and the server, and waits for them. It may be called
 // at any time after Run, and more than once.
 func (p *Play) Close() error {
-	p.closed.Do(func() { p.err = errors.Join(p.crew.stop(), p.ledger.close()) })
+	p.closed.Do(func() { p.err = errors.Join(p.tasks.stop(), p.ledger.close()) })
 	return p.err
 }
 
-// begin opens an act.
-func (p *Play) begin(sentence string) {
+// announce prints the sentence that opens a step.
+func (p *Play) announce(sentence string) {
 	if p.cfg.Told != nil {
 		p.cfg.Told(sentence)
 	}
 }
 
-// dwell opens an act, and leaves time to read it.
-func (p *Play) dwell(ctx context.Context, sentence string) error {
-	p.begin(sentence)
-	return pause(ctx, p.cfg.Pace.Pause)
+// announceAndWait also leaves time to read the sentence.
+func (p *Play) announceAndWait(ctx context.Context, sentence string) error {
+	p.announce(sentence)
+	return sleep(ctx, p.cfg.Pace.Pause)
 }
 
 func (p *Play) billingChanged(down bool) {
 	if down {
-		p.begin(outage)
+		p.announce(outageText)
 	} else {
-		p.begin(recovery)
+		p.announce(recoveryText)
 	}
 }
 
-// recall takes in what an earlier run has left.
-func (p *Play) recall(ctx context.Context) (sentBefore int, err error) {
+// loadEarlierRun reads which orders an earlier run has sent and parked.
+func (p *Play) loadEarlierRun(ctx context.Context) (sentBefore int, err error) {
 	for n := range p.ledger.orders {
 		sentBefore += p.ledger.times(sent, idOf(n+1))
 	}
-	waiting, err := p.stored(ctx, failures.Waiting)
+	waiting, err := p.countStored(ctx, failures.Waiting)
 	for id := range waiting {
-		p.comments.parkedBefore(id)
+		p.events.parkedBefore(id)
 	}
 	return sentBefore, err
 }
@@ -120,7 +121,7 @@ func (p *Play) send(ctx context.Context) error {
 		if p.ledger.times(sent, id) > 0 {
 			continue
 		}
-		if err := pause(ctx, every); err != nil {
+		if err := sleep(ctx, every); err != nil {
 			return err
 		}
 		if err := p.sendOne(ctx, id, bodyOf(n+1)); err != nil {
@@ -133,10 +134,10 @@ func (p *Play) send(ctx context.Context) error {
 // sendOne waits for the broker's confirmation even if ctx ends. The next run sends an order again that the ledger lacks, and
 // a broker that has restarted no longer knows the ids of consumed messages.
 func (p *Play) sendOne(ctx context.Context, id string, body []byte) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmWithin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmTimeout)
 	defer cancel()
 	if err := p.stage.Send(ctx, id, body); err != nil {
 		return fmt.Errorf("demo: sending %s: %w", id, err)
 	}
-	return p.ledger.note(sent, id)
+	return p.ledger.record(sent, id)
 }

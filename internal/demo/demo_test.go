@@ -25,8 +25,8 @@ func newConfig(t *testing.T, pace Pace, orders int) Config {
 	return Config{Ledger: LedgerIn(dir), Store: failures.New(db), Pace: pace, Orders: orders}
 }
 
-// told plays a story to its end in fake time.
-func told(t *testing.T, s Stage, cfg Config) (Result, []string) {
+// runDemo runs the demo to its end in fake time.
+func runDemo(t *testing.T, s Stage, cfg Config) (Result, []string) {
 	t.Helper()
 	var sentences []string
 	cfg.Told = func(s string) { sentences = append(sentences, s) }
@@ -44,27 +44,27 @@ func told(t *testing.T, s Stage, cfg Config) (Result, []string) {
 	return r, sentences
 }
 
-func TestTheStoryEndsWellAtEveryPace(t *testing.T) {
+func TestTheDemoSucceedsAtEveryPace(t *testing.T) {
 	t.Parallel()
 	for name, pace := range map[string]Pace{"watched": Watched(), "unwatched": Unwatched()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				r, sentences := told(t, newMemStage(t), newConfig(t, pace, 0))
+				r, sentences := runDemo(t, newMemStage(t), newConfig(t, pace, 0))
 				t.Logf("%+v\n%q", r, sentences)
 				if !r.OK() || r.Duplicates != 0 || r.Received != r.Done+r.Delayed+r.Held+r.Parked+r.Discarded {
 					t.Errorf("%+v", r)
 				}
 				// Of each 20 orders one has no rate, one is malformed, and of
 				// each 40 one is a test. The first trial costs one more replay.
-				if want := (fates{orders: 300, charged: 277, discarded: 8, parked: 15}); r.fates != want {
-					t.Errorf("%+v, not %+v", r.fates, want)
+				if want := (outcomeCounts{orders: 300, charged: 277, discarded: 8, parked: 15}); r.outcomes != want {
+					t.Errorf("%+v, not %+v", r.outcomes, want)
 				}
 				if r.Replayed != 16 || r.Parked != 31 || r.Done != 277 || r.Discarded != 8 || r.Held == 0 || r.Delayed < 90 {
 					t.Errorf("%+v", r)
 				}
 				for _, want := range []string{
-					"300 orders come in", outage, recovery,
+					"300 orders come in", outageText, recoveryText,
 					"the failure store has 30 parked orders in 3 groups; the largest: no exchange rate for SEK",
 					"plan 1 has stopped by itself: 1 of 1 failed again: no exchange rate for SEK",
 					"the bug is fixed: plan 1 continues with 14 orders", "plan 2 replays the 1 order that failed again",
@@ -83,16 +83,16 @@ func TestAFewOrdersAreEnough(t *testing.T) {
 	t.Parallel()
 	for orders, charged := range map[int]int{1: 1, 7: 7, 27: 25} {
 		synctest.Test(t, func(t *testing.T) {
-			r, sentences := told(t, newMemStage(t), newConfig(t, Unwatched(), orders))
-			if !r.OK() || r.Duplicates != 0 || r.fates.charged != charged {
+			r, sentences := runDemo(t, newMemStage(t), newConfig(t, Unwatched(), orders))
+			if !r.OK() || r.Duplicates != 0 || r.outcomes.charged != charged {
 				t.Errorf("%+v\n%q", r, sentences)
 			}
 		})
 	}
 }
 
-// TestAStoryThatWasCutShortEndsTheSameWay cuts it short in each act.
-func TestAStoryThatWasCutShortEndsTheSameWay(t *testing.T) {
+// TestAnInterruptedDemoEndsTheSameWay cuts it short in each step.
+func TestAnInterruptedDemoEndsTheSameWay(t *testing.T) {
 	t.Parallel()
 	for after := 100 * time.Millisecond; after < 5*time.Second; after += 900 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
@@ -109,21 +109,21 @@ func TestAStoryThatWasCutShortEndsTheSameWay(t *testing.T) {
 				t.Error(err)
 			}
 			cfg.Orders = 0
-			r, _ := told(t, s, cfg)
-			if !r.OK() || r.Duplicates != 0 || r.fates.charged != 55 || r.fates.parked != 3 {
+			r, _ := runDemo(t, s, cfg)
+			if !r.OK() || r.Duplicates != 0 || r.outcomes.charged != 55 || r.outcomes.parked != 3 {
 				t.Errorf("cut short after %v (%v): %+v", after, cut, r)
 			}
 		})
 	}
 }
 
-// interrupted is a stage on which a signal comes while the broker's confirmation of an order is on its way.
-type interrupted struct {
+// interruptedStage is a [Backend] on which a signal comes while the broker's confirmation of an order is on its way.
+type interruptedStage struct {
 	Stage
 	signal func()
 }
 
-func (s interrupted) Send(ctx context.Context, id string, body []byte) error {
+func (s interruptedStage) Send(ctx context.Context, id string, body []byte) error {
 	err := s.Stage.Send(ctx, id, body)
 	s.signal()
 	return cmp.Or(err, ctx.Err())
@@ -136,13 +136,13 @@ func TestASignalWaitsForTheOrderThatIsBeingSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		p, err := New(interrupted{newMemStage(t), cancel}, newConfig(t, Unwatched(), 2))
+		p, err := New(interruptedStage{newMemStage(t), cancel}, newConfig(t, Unwatched(), 2))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer p.Close()
 		if _, err := p.Run(ctx); !errors.Is(err, context.Canceled) {
-			t.Errorf("the story ended with %v", err)
+			t.Errorf("the demo ended with %v", err)
 		}
 		if first, second := p.ledger.times(sent, idOf(1)), p.ledger.times(sent, idOf(2)); first != 1 || second != 0 {
 			t.Errorf("the ledger has the first order %d times, and the second %d times", first, second)

@@ -20,16 +20,15 @@ const (
 	consumer = "billing"
 	subject  = stream + ".created"
 
-	// ackWait is how long the broker waits before it gives back what a killed
-	// run had in hand: that long the next run waits, too.
+	// ackWait is how long the next run waits for the unacknowledged messages of a killed run.
 	ackWait = 3 * time.Second
 
-	// sameFor is how long the broker knows an id again: longer than anybody
-	// leaves a killed run before the next. A restart keeps only the ids of messages that still wait.
-	sameFor = 24 * time.Hour
+	// dedupWindow is how long the broker remembers an id: longer than the gap between a killed run and the
+	// next. A restart keeps only the ids of messages that still wait.
+	dedupWindow = 24 * time.Hour
 )
 
-// Embedded is a stage on the embedded broker.
+// Embedded is a [Backend] on the embedded broker.
 type Embedded struct {
 	*jetstream.Broker
 	server *embedded.Server
@@ -77,7 +76,7 @@ func (s *Embedded) open(ctx context.Context) (err error) {
 
 func (s *Embedded) makeSource(ctx context.Context) error {
 	_, err := s.js.CreateOrUpdateStream(ctx, natsjs.StreamConfig{
-		Name: stream, Subjects: []string{stream + ".>"}, Retention: natsjs.WorkQueuePolicy, Duplicates: sameFor,
+		Name: stream, Subjects: []string{stream + ".>"}, Retention: natsjs.WorkQueuePolicy, Duplicates: dedupWindow,
 	})
 	if err != nil {
 		return err
@@ -88,31 +87,30 @@ func (s *Embedded) makeSource(ctx context.Context) error {
 	return err
 }
 
-// Queue implements [Stage].
+// Queue implements [Backend].
 func (s *Embedded) Queue() string { return stream + "/" + consumer }
 
-// Send implements [Stage].
+// Send implements [Backend].
 func (s *Embedded) Send(ctx context.Context, id string, body []byte) error {
 	_, err := s.js.Publish(ctx, subject, body, natsjs.WithMsgID(id))
 	return err
 }
 
-// Underway implements [Stage]. It asks the consumers what they still have before
-// them, and not the streams: a killed server can keep a message that was settled,
-// and nobody ever gets that again.
+// Underway implements [Backend]. It asks the consumers rather than the streams, because a killed server can
+// keep a settled message that is never delivered again.
 //
-// From the source nothing is missed, since nothing returns to it. A copy that fails
-// again goes from the driver's consumer to a schedule and back: while that consumer
-// stands still, none can have slipped past between the looks.
+// One poll of the source is enough, since nothing returns to it. A copy that fails again moves from the
+// driver's consumer to a schedule and back. If that consumer delivers nothing between two polls, no copy
+// was missed.
 func (s *Embedded) Underway(ctx context.Context) (int, error) {
-	total, _, err := s.before(ctx, stream, consumer, subject)
+	total, _, err := s.outstanding(ctx, stream, consumer, subject)
 	if err != nil {
 		return 0, err
 	}
 	work, back := jetstream.DefaultNamespace+"-work", stream+"+"+consumer
 	returned := jetstream.DefaultNamespace + ".back." + stream + "." + consumer
 	for {
-		first, stood, err := s.before(ctx, work, back, returned)
+		first, stood, err := s.outstanding(ctx, work, back, returned)
 		if err != nil {
 			return 0, err
 		}
@@ -120,17 +118,16 @@ func (s *Embedded) Underway(ctx context.Context) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		last, stands, err := s.before(ctx, work, back, returned)
+		last, stands, err := s.outstanding(ctx, work, back, returned)
 		if total += waiting + max(first, last); err != nil || total > 0 || stands == stood {
 			return total, err
 		}
 	}
 }
 
-// before is how many messages a consumer will hand out or has handed out, and how
-// many times it has done so.
-func (s *Embedded) before(ctx context.Context, stream, name, filter string) (messages int, handedOut uint64, err error) {
-	newest, err := s.newest(ctx, stream, filter)
+// outstanding returns a consumer's pending and unacknowledged messages, and its total of deliveries.
+func (s *Embedded) outstanding(ctx context.Context, stream, name, filter string) (messages int, handedOut uint64, err error) {
+	newest, err := s.lastSequence(ctx, stream, filter)
 	if err != nil {
 		return 0, 0, fmt.Errorf("demo: counting what is under way: %w", err)
 	}
@@ -149,8 +146,8 @@ func (s *Embedded) before(ctx context.Context, stream, name, filter string) (mes
 	return pending + info.NumAckPending, info.Delivered.Consumer, nil
 }
 
-// newest is the sequence of the last message with a subject, or 0 if there is none.
-func (s *Embedded) newest(ctx context.Context, name, filter string) (uint64, error) {
+// lastSequence is the sequence of the last message with a subject, or 0 if there is none.
+func (s *Embedded) lastSequence(ctx context.Context, name, filter string) (uint64, error) {
 	m := &natsjs.RawStreamMsg{}
 	str, err := s.js.Stream(ctx, name)
 	if err == nil && str.CachedInfo().State.Msgs > 0 { // a stream that is being created may not answer a read
@@ -184,7 +181,7 @@ func (s *Embedded) scheduled(ctx context.Context, name string) (n int, err error
 	return n, nil
 }
 
-// Close implements [Stage]; it stops the broker, too. A second call returns
+// Close implements [Backend]; it stops the broker, too. A second call returns
 // nil.
 func (s *Embedded) Close() error {
 	var err error

@@ -7,10 +7,10 @@ import (
 	natsjs "github.com/nats-io/nats.go/jetstream"
 )
 
-// lagging is a server whose consumers have not counted the new messages yet.
-type lagging struct{ natsjs.JetStream }
+// laggingJetStream is a server whose consumers have not counted the new messages yet.
+type laggingJetStream struct{ natsjs.JetStream }
 
-func (l lagging) Consumer(ctx context.Context, stream, name string) (natsjs.Consumer, error) {
+func (l laggingJetStream) Consumer(ctx context.Context, stream, name string) (natsjs.Consumer, error) {
 	c, err := l.JetStream.Consumer(ctx, stream, name)
 	if err == nil {
 		c.CachedInfo().NumPending = 0
@@ -25,7 +25,7 @@ func TestAnOrderIsUnderwayBeforeTheServerCountsIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	s.js = lagging{s.js}
+	s.js = laggingJetStream{s.js}
 	if err := s.Send(t.Context(), idOf(1), bodyOf(1)); err != nil {
 		t.Fatal(err)
 	}

@@ -8,52 +8,52 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// exampleEvery is how soon the next example of the same fate may come, so that a person can read them.
+// exampleEvery is how soon the next example of the same outcome may come, so that a person can read them.
 const exampleEvery = 1500 * time.Millisecond
 
-// commentary turns the events of the consumer into lines for people.
-type commentary struct {
-	mu    sync.Mutex
-	fates map[string]holdfast.EventKind // the latest of each order
-	last  map[holdfast.EventKind]time.Time
-	all   bool              // not only examples
-	say   func(line string) // may be nil
+// eventPrinter turns the events of the consumer into lines for people.
+type eventPrinter struct {
+	mu          sync.Mutex
+	lastKind    map[string]holdfast.EventKind // the latest of each order
+	lastPrinted map[holdfast.EventKind]time.Time
+	all         bool              // not only examples
+	printLine   func(line string) // may be nil
 }
 
-func newCommentary(say func(string)) *commentary {
-	return &commentary{fates: map[string]holdfast.EventKind{}, last: map[holdfast.EventKind]time.Time{}, say: say}
+func newEventPrinter(say func(string)) *eventPrinter {
+	return &eventPrinter{lastKind: map[string]holdfast.EventKind{}, lastPrinted: map[holdfast.EventKind]time.Time{}, printLine: say}
 }
 
 // Observe implements [holdfast.Observer].
-func (c *commentary) Observe(e holdfast.Event) {
+func (c *eventPrinter) Observe(e holdfast.Event) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	text := describe(e, c.fates[e.MessageID])
+	text := describe(e, c.lastKind[e.MessageID])
 	if text == "" {
 		return
 	}
-	c.fates[e.MessageID] = e.Kind
-	if c.say != nil && (c.all || e.Time.Sub(c.last[e.Kind]) >= exampleEvery) {
-		c.last[e.Kind] = e.Time
-		c.say(fmt.Sprintf("  %-9s  %s  %.66s", e.Kind, e.MessageID, text)) // cut to fit a line
+	c.lastKind[e.MessageID] = e.Kind
+	if c.printLine != nil && (c.all || e.Time.Sub(c.lastPrinted[e.Kind]) >= exampleEvery) {
+		c.lastPrinted[e.Kind] = e.Time
+		c.printLine(fmt.Sprintf("  %-9s  %s  %.66s", e.Kind, e.MessageID, text)) // cut to fit a line
 	}
 }
 
 // parkedBefore notes an order that an earlier run has parked.
-func (c *commentary) parkedBefore(id string) {
+func (c *eventPrinter) parkedBefore(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.fates[id] = holdfast.EventParked
+	c.lastKind[id] = holdfast.EventParked
 }
 
-// sayAll leaves nothing out from now on.
-func (c *commentary) sayAll(say func(string)) {
+// printAll leaves nothing out from now on.
+func (c *eventPrinter) printAll(say func(string)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.say, c.all = say, true
+	c.printLine, c.all = say, true
 }
 
-// describe says what an event means to an order, given its fate before. An
+// describe says what an event means to an order, given its outcome before. An
 // order that is done at once is not worth a line: most are.
 func describe(e holdfast.Event, was holdfast.EventKind) string {
 	switch e.Kind {

@@ -9,27 +9,27 @@ import (
 	"sync"
 )
 
-// effect is what the ledger records of an order.
+// effect is the kind of a ledger line.
 type effect string
 
 const (
-	sent      effect = "sent"      // the shop has the broker's word for it
+	sent      effect = "sent"      // the broker has confirmed it
 	charged   effect = "charged"   // the service did its work
 	discarded effect = "discarded" // the service dropped it on purpose
-	again     effect = "again"     // it came once more after that, and nothing was done
-	learned   effect = "learned"   // not of an order: the service has got the rate of this currency
+	duplicate effect = "again"     // it came once more after that, and nothing was done
+	rateAdded effect = "learned"   // not of an order: the service has got the rate of this currency
 )
 
 const header = "orders"
 
 // ledger is an append-only file of what was done for each order. A line is one
 // write, so that a kill leaves whole lines and at most one torn one, at the
-// end. It is not synced: a power cut is not part of the story.
+// end. It is not synced: a power cut is not part of the demo.
 type ledger struct {
 	mu     sync.Mutex
 	file   *os.File
 	orders int // how many the folder is about
-	did    map[string]map[effect]int
+	counts map[string]map[effect]int
 }
 
 // openLedger opens the ledger at path. A new one is about n orders, or the
@@ -39,10 +39,10 @@ func openLedger(path string, n int) (*ledger, error) {
 	if err != nil {
 		return nil, fmt.Errorf("demo: the ledger: %w", err)
 	}
-	l := &ledger{file: file, did: map[string]map[effect]int{}}
+	l := &ledger{file: file, counts: map[string]map[effect]int{}}
 	err = l.read()
 	if err == nil {
-		err = l.about(n)
+		err = l.setOrderCount(n)
 	}
 	if err != nil {
 		_ = file.Close()
@@ -59,7 +59,7 @@ func (l *ledger) read() error {
 	}
 	whole := content[:bytes.LastIndexByte(content, '\n')+1]
 	for line := range strings.Lines(string(whole)) {
-		if err := l.take(strings.TrimSuffix(line, "\n")); err != nil {
+		if err := l.parseLine(strings.TrimSuffix(line, "\n")); err != nil {
 			return err
 		}
 	}
@@ -70,22 +70,22 @@ func (l *ledger) read() error {
 	return err
 }
 
-func (l *ledger) take(line string) error {
+func (l *ledger) parseLine(line string) error {
 	word, rest, _ := strings.Cut(line, " ")
 	switch e := effect(word); e {
 	case header:
 		if _, err := fmt.Sscanf(rest, "%d", &l.orders); err != nil {
 			return fmt.Errorf("%q is not a number of orders", rest)
 		}
-	case sent, charged, discarded, again, learned:
-		l.count(e, rest)
+	case sent, charged, discarded, duplicate, rateAdded:
+		l.increment(e, rest)
 	default:
 		return fmt.Errorf("%.40q is not a line of a ledger", line)
 	}
 	return nil
 }
 
-func (l *ledger) about(n int) error {
+func (l *ledger) setOrderCount(n int) error {
 	switch {
 	case l.orders == 0:
 		l.orders = n
@@ -100,29 +100,29 @@ func (l *ledger) about(n int) error {
 	}
 }
 
-// do records e for an order unless its effect is recorded already. Then that
-// is recorded and did is false: the order came again.
-func (l *ledger) do(e effect, id string) (did bool, err error) {
+// recordOnce records e for an order. If the order is already settled, it records a duplicate instead and
+// returns false.
+func (l *ledger) recordOnce(e effect, id string) (did bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.settled(id) {
-		e = again
+		e = duplicate
 	}
 	if err := l.write(string(e) + " " + id); err != nil {
 		return false, err
 	}
-	l.count(e, id)
-	return e != again, nil
+	l.increment(e, id)
+	return e != duplicate, nil
 }
 
-// note records an effect that settles no order.
-func (l *ledger) note(e effect, id string) error {
+// record records an effect that settles no order.
+func (l *ledger) record(e effect, id string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.write(string(e) + " " + id); err != nil {
 		return err
 	}
-	l.count(e, id)
+	l.increment(e, id)
 	return nil
 }
 
@@ -131,22 +131,22 @@ func (l *ledger) write(line string) error {
 	return err
 }
 
-func (l *ledger) count(e effect, id string) {
-	if l.did[id] == nil {
-		l.did[id] = map[effect]int{}
+func (l *ledger) increment(e effect, id string) {
+	if l.counts[id] == nil {
+		l.counts[id] = map[effect]int{}
 	}
-	l.did[id][e]++
+	l.counts[id][e]++
 }
 
 // times is how often e is recorded for an order.
 func (l *ledger) times(e effect, id string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.did[id][e]
+	return l.counts[id][e]
 }
 
 func (l *ledger) settled(id string) bool {
-	return l.did[id][charged] > 0 || l.did[id][discarded] > 0
+	return l.counts[id][charged] > 0 || l.counts[id][discarded] > 0
 }
 
 // done reports whether nothing is left to do for an order.

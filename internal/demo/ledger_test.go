@@ -16,7 +16,7 @@ func ledgerWith(t *testing.T, content string) string {
 	return path
 }
 
-func opened(t *testing.T, path string, n int) *ledger {
+func mustOpenLedger(t *testing.T, path string, n int) *ledger {
 	t.Helper()
 	l, err := openLedger(path, n)
 	if err != nil {
@@ -26,19 +26,19 @@ func opened(t *testing.T, path string, n int) *ledger {
 	return l
 }
 
-func TestALedgerIsFoundAgain(t *testing.T) {
+func TestALedgerSurvivesReopening(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "ledger")
-	l := opened(t, path, 40)
-	if err := l.note(sent, "order-001"); err != nil {
+	l := mustOpenLedger(t, path, 40)
+	if err := l.record(sent, "order-001"); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []bool{true, false} {
-		if did, err := l.do(charged, "order-001"); did != want || err != nil {
+		if did, err := l.recordOnce(charged, "order-001"); did != want || err != nil {
 			t.Errorf("charge %d: %v, %v", i+1, did, err)
 		}
 	}
-	found := opened(t, path, 0)
-	for e, want := range map[effect]int{sent: 1, charged: 1, again: 1, discarded: 0} {
+	found := mustOpenLedger(t, path, 0)
+	for e, want := range map[effect]int{sent: 1, charged: 1, duplicate: 1, discarded: 0} {
 		if n := found.times(e, "order-001"); n != want {
 			t.Errorf("%s %d times, not %d", e, n, want)
 		}
@@ -50,8 +50,8 @@ func TestALedgerIsFoundAgain(t *testing.T) {
 
 func TestATornLineIsCutOff(t *testing.T) {
 	path := ledgerWith(t, "orders 40\nsent order-001\ncharged order-0")
-	l := opened(t, path, 0)
-	if _, err := l.do(charged, "order-001"); err != nil {
+	l := mustOpenLedger(t, path, 0)
+	if _, err := l.recordOnce(charged, "order-001"); err != nil {
 		t.Fatal(err)
 	}
 	content, err := os.ReadFile(path)
@@ -60,7 +60,7 @@ func TestATornLineIsCutOff(t *testing.T) {
 	}
 }
 
-func TestALedgerThatIsNoneIsRefused(t *testing.T) {
+func TestAnInvalidLedgerIsRefused(t *testing.T) {
 	for content, want := range map[string]string{
 		"orders 40\n":         "leave the number out, or use another folder",
 		"orders many\n":       "not a number of orders",

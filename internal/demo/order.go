@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// order is what the messages carry.
+// order is the message payload.
 type order struct {
 	ID        string  `json:"id"`
 	Amount    float64 `json:"amount"`
@@ -26,8 +26,7 @@ const firstWithBug = 7
 // idOf is the id of the n-th order, counted from 1.
 func idOf(n int) string { return fmt.Sprintf("order-%03d", n) }
 
-// bodyOf is what the shop sends for the n-th order. It depends on n alone, so
-// that a shop that starts again sends the same.
+// bodyOf returns the payload of the n-th order. It depends on n alone, so a restarted shop sends the same.
 func bodyOf(n int) []byte {
 	o := order{ID: idOf(n), Amount: 5 + float64(n*37%200) + 0.9, Currency: "EUR", Warehouse: "south"}
 	switch n % 20 {
@@ -54,8 +53,7 @@ func malformed(o order, cut bool) []byte {
 	return body
 }
 
-// textOrder is an order as the mended decoder takes it: the amount may be
-// text.
+// textOrder is an order for the lenient decoder: the amount may be text.
 type textOrder struct {
 	order
 	Amount json.Number `json:"amount"`

@@ -14,11 +14,11 @@ const (
 
 	exhaustedOrders failures.Filter = "reason:exhausted"
 
-	// newsWait is how long the story waits for a receipt, which may be lost.
-	newsWait = patience / 2
+	// receiptTimeout is how long the demo waits for a receipt, which may be lost.
+	receiptTimeout = stallTimeout / 2
 )
 
-func because(why string) failures.Act { return failures.Act{By: actor, Why: why} }
+func auditAct(why string) failures.Act { return failures.Act{By: actor, Why: why} }
 
 // repair replays the orders that the bug has parked: first too early, and then after the fix.
 func (p *Play) repair(ctx context.Context) error {
@@ -26,7 +26,7 @@ func (p *Play) repair(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := p.dwell(ctx, rest(groups)); err != nil {
+	if err := p.announceAndWait(ctx, parkedText(groups)); err != nil {
 		return err
 	}
 	if !p.service.fixed() {
@@ -43,11 +43,11 @@ func (p *Play) repair(ctx context.Context) error {
 		if err != nil || !found {
 			return err
 		}
-		p.begin(replaying(plan))
-		if _, err := p.carry(ctx, plan.ID, "the bug is fixed"); err != nil {
+		p.announce(replayText(plan))
+		if _, err := p.runPlan(ctx, plan.ID, "the bug is fixed"); err != nil {
 			return err
 		}
-		if err := p.settled(ctx); err != nil {
+		if err := p.awaitIdle(ctx); err != nil {
 			return err
 		}
 	}
@@ -59,17 +59,17 @@ func (p *Play) replayTooEarly(ctx context.Context) error {
 		return err
 	}
 	if plan.Stage != failures.Stopped {
-		if err := p.dwell(ctx, trying(plan)); err != nil {
+		if err := p.announceAndWait(ctx, trialText(plan)); err != nil {
 			return err
 		}
-		if plan, err = p.carry(ctx, plan.ID, ""); err != nil {
+		if plan, err = p.runPlan(ctx, plan.ID, ""); err != nil {
 			return err
 		}
 	}
-	if err := p.dwell(ctx, tooEarly(plan)); err != nil {
+	if err := p.announceAndWait(ctx, tooEarlyText(plan)); err != nil {
 		return err
 	}
-	return p.settled(ctx) // otherwise the fix would race with the retries of the trial
+	return p.awaitIdle(ctx) // otherwise the fix would race with the retries of the trial
 }
 
 // nextPlan returns the demo's open plan, or makes one if exhausted orders wait.
@@ -83,20 +83,20 @@ func (p *Play) nextPlan(ctx context.Context, why string) (plan failures.Plan, fo
 			return open, true, nil
 		}
 	}
-	plan, err = p.cfg.Store.Plans.New(ctx, failures.Request{Kind: failures.Replay, Filter: exhaustedOrders, Patience: newsWait}, because(why))
+	plan, err = p.cfg.Store.Plans.New(ctx, failures.Request{Kind: failures.Replay, Filter: exhaustedOrders, Patience: receiptTimeout}, auditAct(why))
 	if errors.Is(err, failures.ErrNotFound) {
 		return plan, false, nil
 	}
 	return plan, plan.Stage == failures.Ready, err
 }
 
-// carry starts a plan, and returns it when it has ended or stopped and its news is in.
-func (p *Play) carry(ctx context.Context, id int64, why string) (plan failures.Plan, err error) {
-	if err := p.cfg.Store.Plans.Start(ctx, id, because(why)); err != nil {
+// runPlan starts a plan, and returns it when it has ended or stopped and its receipts have arrived.
+func (p *Play) runPlan(ctx context.Context, id int64, why string) (plan failures.Plan, err error) {
+	if err := p.cfg.Store.Plans.Start(ctx, id, auditAct(why)); err != nil {
 		return plan, err
 	}
 	before := p.replayed.Load()
-	err = p.await(ctx, func(ctx context.Context) (_ int, err error) {
+	err = p.awaitZero(ctx, func(ctx context.Context) (_ int, err error) {
 		if plan, err = p.cfg.Store.Plans.Get(ctx, id); err != nil {
 			return 0, err
 		}
@@ -104,7 +104,7 @@ func (p *Play) carry(ctx context.Context, id int64, why string) (plan failures.P
 		switch {
 		case plan.Stage.Active():
 			return max(int(plan.ToGo()), 1), nil
-		case time.Since(plan.ChangedAt) > newsWait:
+		case time.Since(plan.ChangedAt) > receiptTimeout:
 			return 0, nil
 		default:
 			return int(plan.Trial.Sent - plan.Trial.Heard), nil

@@ -6,40 +6,40 @@ import (
 	"strings"
 )
 
-// widest is the most columns that a line of the report takes.
-const widest = 78
+// maxWidth is the most columns that a line of the report takes.
+const maxWidth = 78
 
-// Report is the books for people, in sentences no wider than width columns.
+// Report describes the counters in sentences no wider than width columns.
 func (r Result) Report(width int) string {
-	f := r.fates
+	f := r.outcomes
 	sentences := []string{
 		fmt.Sprintf("%s: %d charged, %d discarded, %d parked, %d lost; %s.",
-			count(f.orders, "order"), f.charged, f.discarded, f.parked, r.Lost, r.twice()),
+			count(f.orders, "order"), f.charged, f.discarded, f.parked, r.Lost, r.duplicatesText()),
 		fmt.Sprintf("%s: received %d = %d done + %d delayed + %d held + %d parked + %d discarded; %d of those parked were replayed.",
-			r.balance(), r.Received, r.Done, r.Delayed, r.Held, r.Parked, r.Discarded, r.Replayed),
+			r.balanceText(), r.Received, r.Done, r.Delayed, r.Held, r.Parked, r.Discarded, r.Replayed),
 	}
 	var b strings.Builder
 	for _, s := range sentences {
-		b.WriteString(strings.Join(wrap(s, min(cmp.Or(width, widest+1)-1, widest)), "\n") + "\n")
+		b.WriteString(strings.Join(wrap(s, min(cmp.Or(width, maxWidth+1)-1, maxWidth)), "\n") + "\n")
 	}
 	return b.String()
 }
 
-func (r Result) twice() string {
+func (r Result) duplicatesText() string {
 	if r.Duplicates == 0 {
 		return "none came twice"
 	}
 	return fmt.Sprintf("%d came twice, and the second time nothing was done", r.Duplicates)
 }
 
-func (r Result) balance() string {
+func (r Result) balanceText() string {
 	if r.Balanced {
 		return "The books balance"
 	}
 	return "The books do not balance"
 }
 
-// Verdict is what is wrong with the result; empty when nothing is.
+// Verdict describes the result's problem. It is empty if there is none.
 func (r Result) Verdict() string {
 	switch {
 	case r.Lost > 0:

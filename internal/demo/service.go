@@ -26,23 +26,23 @@ type service struct {
 	billing *billing
 	work    time.Duration
 
-	// mended is the release whose decoder takes amounts as text.
-	mended atomic.Bool
+	// lenientDecoder simulates the release that accepts amounts as text.
+	lenientDecoder atomic.Bool
 }
 
 // fix fixes the bug. That is in the ledger, so that a kill does not bring the bug back.
-func (s *service) fix() error { return s.ledger.note(learned, unknownCurrency) }
+func (s *service) fix() error { return s.ledger.record(rateAdded, unknownCurrency) }
 
-func (s *service) fixed() bool { return s.ledger.times(learned, unknownCurrency) > 0 }
+func (s *service) fixed() bool { return s.ledger.times(rateAdded, unknownCurrency) > 0 }
 
-// handler is what a service author writes.
+// handler is the code that a service author would write.
 func (s *service) handler() holdfast.Handler {
 	strict := holdfast.JSON(s.handle)
 	lenient := holdfast.JSON(func(ctx context.Context, o textOrder, m *holdfast.Message) error {
 		return s.handle(ctx, o.order, m)
 	})
 	return func(ctx context.Context, m *holdfast.Message) error {
-		if s.mended.Load() {
+		if s.lenientDecoder.Load() {
 			return lenient(ctx, m)
 		}
 		return strict(ctx, m)
@@ -52,7 +52,7 @@ func (s *service) handler() holdfast.Handler {
 func (s *service) handle(ctx context.Context, o order, m *holdfast.Message) error {
 	switch {
 	case s.ledger.done(o.ID):
-		return s.record(again, o.ID, nil)
+		return s.record(duplicate, o.ID, nil)
 	case o.Test:
 		return s.record(discarded, o.ID, holdfast.Discard(errTest))
 	case o.Currency == unknownCurrency && !s.fixed():
@@ -60,7 +60,7 @@ func (s *service) handle(ctx context.Context, o order, m *holdfast.Message) erro
 	case o.Warehouse == busyWarehouse && m.Attempt <= flakyAttempts:
 		return errLocked
 	}
-	if err := pause(ctx, s.work); err != nil {
+	if err := sleep(ctx, s.work); err != nil {
 		return err
 	}
 	if err := s.billing.charge(time.Now()); err != nil {
@@ -72,13 +72,13 @@ func (s *service) handle(ctx context.Context, o order, m *holdfast.Message) erro
 // record writes to the ledger before the message may be acknowledged. What
 // cannot be recorded was not done.
 func (s *service) record(e effect, id string, verdict error) error {
-	if _, err := s.ledger.do(e, id); err != nil {
+	if _, err := s.ledger.recordOnce(e, id); err != nil {
 		return holdfast.Hold(fmt.Errorf("the ledger: %w", err))
 	}
 	return verdict
 }
 
-func pause(ctx context.Context, d time.Duration) error {
+func sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()
 	}

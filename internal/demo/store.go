@@ -13,12 +13,12 @@ import (
 // textAmounts selects the orders whose amount is text, by the words of the decoder's error.
 const textAmounts failures.Filter = `reason:malformed "unmarshal string"`
 
-// BrokerName is the name of the stage in the failure store.
+// BrokerName is the name of the broker in the failure store.
 const BrokerName = "demo"
 
 func newServer(stage Stage, store *failures.Store) (*failures.Server, error) {
 	return failures.NewServer(store, failures.ServerConfig{
-		Brokers: []failures.Broker{{Name: BrokerName, Driver: stage, Queues: []string{parkedPlace(stage)}}},
+		Brokers: []failures.Broker{{Name: BrokerName, Driver: stage, Queues: []string{parkedQueue(stage)}}},
 		Lease:   time.Second, // the next run waits that long for the plan of a killed one
 		Logger:  slog.New(slog.DiscardHandler),
 	})
@@ -35,19 +35,19 @@ func (p *Play) serve(ctx context.Context) error {
 	if err := p.haltPlans(ctx); err != nil {
 		return err
 	}
-	// This makes JetStream forget the batch that the killed run had in hand, and deliver it at once.
-	if err := p.stage.Undrain(ctx, parkedPlace(p.stage)); err != nil {
+	// This makes JetStream redeliver the killed run's unacknowledged batch at once.
+	if err := p.stage.Undrain(ctx, parkedQueue(p.stage)); err != nil {
 		return err
 	}
-	p.crew.start(ctx, "the store's server", p.server.Run)
-	return p.await(ctx, p.unstored)
+	p.tasks.start(ctx, "the store's server", p.server.Run)
+	return p.awaitZero(ctx, p.countUnstored)
 }
 
 // haltPlans pauses the plans that were at work: their trials may wait for receipts that died
 // with the process, and a new start begins a new trial. It cancels those that were half made.
 func (p *Play) haltPlans(ctx context.Context) error {
 	status, err := p.cfg.Store.Status(ctx)
-	by := because("the demo was interrupted")
+	by := auditAct("the demo was interrupted")
 	for _, plan := range status.Plans {
 		switch {
 		case plan.Stage.Active():
@@ -59,10 +59,10 @@ func (p *Play) haltPlans(ctx context.Context) error {
 	return err
 }
 
-// unstored counts the parked orders that the store cannot show yet. It looks in the direction in
+// countUnstored counts the parked orders that the store cannot show yet. It counts in the direction in
 // which they move, so that it misses none.
-func (p *Play) unstored(ctx context.Context) (int, error) {
-	depth, err := p.stage.Depth(ctx, parkedPlace(p.stage))
+func (p *Play) countUnstored(ctx context.Context) (int, error) {
+	depth, err := p.stage.Depth(ctx, parkedQueue(p.stage))
 	if err != nil && !errors.Is(err, broker.ErrMissing) { // missing until something is parked
 		return 0, err
 	}
@@ -70,11 +70,11 @@ func (p *Play) unstored(ctx context.Context) (int, error) {
 	return depth.Messages + int(status.Books.Unread), err
 }
 
-// stored counts the copies in this state, by the id of their order.
-func (p *Play) stored(ctx context.Context, state failures.State) (map[string]int, error) {
+// countStored counts the copies in this state, by the id of their order.
+func (p *Play) countStored(ctx context.Context, state failures.State) (map[string]int, error) {
 	copies := map[string]int{}
 	err := p.cfg.Store.Messages.Each(ctx, failures.Filter("state:"+state), func(_ int64, m *broker.Stored) error {
-		if m.Capture != nil { // the service has parked all orders, so anything else is none
+		if m.Capture != nil { // the service has parked all orders, so anything else is not an order
 			copies[m.Message.ID]++
 		}
 		return nil
@@ -82,21 +82,21 @@ func (p *Play) stored(ctx context.Context, state failures.State) (map[string]int
 	return copies, err
 }
 
-// Sights are the things in the store that commands can name. A field is zero if there is no such
-// thing, as after a story with very few orders.
+// Sights are example ids from the store, for the commands that the demo suggests. A field is zero if there
+// is no example, as after a run with very few orders.
 type Sights struct {
 	// Order has met the bug. Message is the number of its last failure, and Plan has replayed it first.
 	Order         string
 	Message, Plan int64
 
-	// Mendable is the group of waiting orders that work during [Play.Linger].
+	// Mendable is the group of waiting orders that work during [Demo.KeepRunning].
 	Mendable string
 
 	// NextPlan is the id that the next plan will get.
 	NextPlan int64
 }
 
-// Sights looks into the store after [Play.Run].
+// Sights reads example ids from the store after [Demo.Run].
 func (p *Play) Sights(ctx context.Context) (Sights, error) {
 	s, store := Sights{NextPlan: 1}, p.cfg.Store
 	plans, plansErr := store.Plans.List(ctx, failures.Paging{Size: 1})

@@ -7,13 +7,13 @@ import (
 	"slices"
 )
 
-// crew runs the consumer and the store's server. They outlive the story, until stop.
-type crew struct {
+// taskGroup runs the consumer and the store's server. They outlive [Demo.Run], until stop.
+type taskGroup struct {
 	ended chan error // names the first that has ended
 	stops []func() error
 }
 
-func (c *crew) start(ctx context.Context, name string, run func(context.Context) error) {
+func (c *taskGroup) start(ctx context.Context, name string, run func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	result := make(chan error, 1)
 	go func() {
@@ -30,7 +30,7 @@ func (c *crew) start(ctx context.Context, name string, run func(context.Context)
 }
 
 // stop ends them, the last one first, and returns their errors. Call it once.
-func (c *crew) stop() (err error) {
+func (c *taskGroup) stop() (err error) {
 	for _, stop := range slices.Backward(c.stops) {
 		err = errors.Join(err, stop())
 	}

@@ -30,19 +30,19 @@ func charges(dir string) int {
 
 func TestKilledAtAnyMomentItEndsTheSameWay(t *testing.T) {
 	t.Parallel()
-	for name, reached := range map[string]func(s *started, dir string){
-		"while orders come in": func(s *started, _ string) { s.await("orders come in") },
-		"while it charges": func(s *started, dir string) {
-			testenv.Eventually(s.t, aMinute, "some orders are charged", func() bool { return charges(dir) > 20 })
+	for name, reached := range map[string]func(s *demoProcess, dir string){
+		"while orders come in": func(s *demoProcess, _ string) { s.await("orders come in") },
+		"while it charges": func(s *demoProcess, dir string) {
+			testenv.Eventually(s.t, demoTimeout, "some orders are charged", func() bool { return charges(dir) > 20 })
 		},
-		"in the outage":    func(s *started, _ string) { s.await("billing is down") },
-		"after the outage": func(s *started, _ string) { s.await("billing is back") },
-		"before the trial": func(s *started, _ string) { s.await("it tries one first") },
-		"after the trial":  func(s *started, _ string) { s.await("stopped by itself") },
-		"in the replay":    func(s *started, _ string) { s.await("the bug is fixed") },
-		"after the replay": func(s *started, dir string) {
+		"in the outage":    func(s *demoProcess, _ string) { s.await("billing is down") },
+		"after the outage": func(s *demoProcess, _ string) { s.await("billing is back") },
+		"before the trial": func(s *demoProcess, _ string) { s.await("it tries one first") },
+		"after the trial":  func(s *demoProcess, _ string) { s.await("stopped by itself") },
+		"in the replay":    func(s *demoProcess, _ string) { s.await("the bug is fixed") },
+		"after the replay": func(s *demoProcess, dir string) {
 			s.await("the bug is fixed")
-			testenv.Eventually(s.t, aMinute, "some are replayed and charged", func() bool { return charges(dir) > 264 })
+			testenv.Eventually(s.t, demoTimeout, "some are replayed and charged", func() bool { return charges(dir) > 264 })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -50,11 +50,11 @@ func TestKilledAtAnyMomentItEndsTheSameWay(t *testing.T) {
 			dir := t.TempDir()
 			s := start(t, "--dir", dir)
 			reached(s, dir)
-			if code := s.end(syscall.SIGKILL); code != -1 {
+			if code := s.signalAndWait(syscall.SIGKILL); code != -1 {
 				t.Fatalf("it ended by itself with exit code %d", code)
 			}
 			had := charges(dir)
-			b := ended(t, "--dir", dir)
+			b := runAndCheck(t, "--dir", dir)
 			t.Logf("killed with %d charged; then %+v", had, b)
 			if n := charges(dir); n != 277 {
 				t.Errorf("%d are charged", n)
@@ -68,11 +68,11 @@ func TestKilledAgainAndAgainItEndsTheSameWay(t *testing.T) {
 	dir := t.TempDir()
 	for n := 30; n <= 90; n += 30 {
 		s := start(t, "--dir", dir)
-		testenv.Eventually(t, aMinute, "it goes on", func() bool { return charges(dir) >= n })
-		s.end(syscall.SIGKILL)
+		testenv.Eventually(t, demoTimeout, "it goes on", func() bool { return charges(dir) >= n })
+		s.signalAndWait(syscall.SIGKILL)
 	}
-	ended(t, "--dir", dir)
-	if b := ended(t, "--dir", dir); b.Received != 0 || charges(dir) != 277 {
+	runAndCheck(t, "--dir", dir)
+	if b := runAndCheck(t, "--dir", dir); b.Received != 0 || charges(dir) != 277 {
 		t.Errorf("a run after the end did something: %+v", b)
 	}
 }
@@ -102,10 +102,10 @@ func TestASignalStopsItAndItGoesOnLater(t *testing.T) {
 	s := start(t, "--dir", dir)
 	s.await("billing is down")
 	began := time.Now()
-	if code := s.end(syscall.SIGTERM); code != 1 {
+	if code := s.signalAndWait(syscall.SIGTERM); code != 1 {
 		t.Errorf("exit code %d after %v", code, time.Since(began))
 	}
-	if b := ended(t, "--dir", dir); b.Duplicates != 0 {
+	if b := runAndCheck(t, "--dir", dir); b.Duplicates != 0 {
 		t.Errorf("a stop in order left duplicates: %+v", b)
 	}
 }

@@ -15,14 +15,13 @@ import (
 	"time"
 )
 
-// aMinute is what the demo promises. It is a bound for a machine that is busy
-// with other tests, too; the demo takes some seconds.
-const aMinute = time.Minute
+// demoTimeout is the promised minute. It allows for a busy machine; the demo takes a few seconds.
+const demoTimeout = time.Minute
 
 // command is the binary with a temporary folder of its own.
 func command(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), aMinute)
+	ctx, cancel := context.WithTimeout(t.Context(), demoTimeout)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, holdfast, args...)
 	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir(), "NO_COLOR=", "TERM=xterm-256color", "HOLDFAST_BROKER=", "AMQP_URL=")
@@ -47,22 +46,22 @@ var keys = []string{
 	"balanced", "delayed", "discarded", "done", "duplicates", "elapsed_seconds", "held", "lost", "parked", "received", "replayed",
 }
 
-// books is what --json prints.
-type books struct {
+// counters is the output of --json.
+type counters struct {
 	Received, Done, Delayed, Held, Parked, Discarded, Replayed, Lost, Duplicates int
 	Balanced                                                                     bool
 }
 
-// ended runs the demo with --json and checks all that must be true of every
+// runAndCheck runs the demo with --json and checks all that must be true of every
 // end.
-func ended(t *testing.T, args ...string) books {
+func runAndCheck(t *testing.T, args ...string) counters {
 	t.Helper()
 	stdout, stderr, code := run(t, append([]string{"demo", "--json"}, args...)...)
 	if code != 0 || stderr != "" {
 		t.Fatalf("exit code %d\n%s%s", code, stdout, stderr)
 	}
 	var object map[string]any
-	var b books
+	var b counters
 	if err := errors.Join(json.Unmarshal([]byte(stdout), &object), json.Unmarshal([]byte(stdout), &b)); err != nil {
 		t.Fatalf("%v\n%s", err, stdout)
 	}
@@ -75,10 +74,10 @@ func ended(t *testing.T, args ...string) books {
 	return b
 }
 
-func TestTheDemoEndsWithBalancedBooksAndNothingLost(t *testing.T) {
+func TestTheDemoEndsWithBalancedCountersAndNothingLost(t *testing.T) {
 	t.Parallel()
-	b := ended(t)
-	want := books{Done: 277, Parked: 31, Discarded: 8, Replayed: 16}
+	b := runAndCheck(t)
+	want := counters{Done: 277, Parked: 31, Discarded: 8, Replayed: 16}
 	if b.Done != want.Done || b.Parked != want.Parked || b.Discarded != want.Discarded || b.Replayed != want.Replayed {
 		t.Errorf("%+v, not %+v", b, want)
 	}
@@ -120,10 +119,10 @@ func TestWithoutATerminalItWritesPlainLines(t *testing.T) {
 	}
 }
 
-func TestWhatCannotWorkIsSaidAtOnce(t *testing.T) {
+func TestInvalidOptionsFailAtOnce(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	ended(t, "--dir", dir, "--orders", "3")
+	runAndCheck(t, "--dir", dir, "--orders", "3")
 	for want, args := range map[string][]string{
 		"leave --broker out":                {"--broker", "nats://127.0.0.1:1"},
 		"leave --namespace out":             {"--namespace", "mine"},
@@ -140,17 +139,17 @@ func TestWhatCannotWorkIsSaidAtOnce(t *testing.T) {
 	}
 }
 
-// started is a demo that runs, with its lines as they come.
-type started struct {
+// demoProcess is a demo that runs, with its lines as they come.
+type demoProcess struct {
 	*exec.Cmd
 	t     *testing.T
 	lines chan string
 	said  []string
 }
 
-func start(t *testing.T, args ...string) *started {
+func start(t *testing.T, args ...string) *demoProcess {
 	t.Helper()
-	s := &started{Cmd: command(t, append([]string{"demo"}, args...)...), t: t, lines: make(chan string, 1000)}
+	s := &demoProcess{Cmd: command(t, append([]string{"demo"}, args...)...), t: t, lines: make(chan string, 1000)}
 	out, err := s.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -164,7 +163,7 @@ func start(t *testing.T, args ...string) *started {
 }
 
 // await returns the next line that contains text.
-func (s *started) await(text string) string {
+func (s *demoProcess) await(text string) string {
 	s.t.Helper()
 	for line := range s.lines {
 		s.said = append(s.said, line)
@@ -176,8 +175,8 @@ func (s *started) await(text string) string {
 	return ""
 }
 
-// end sends a signal and returns the exit code, -1 for a killed process.
-func (s *started) end(sig syscall.Signal) int {
+// signalAndWait sends a signal and returns the exit code, -1 for a killed process.
+func (s *demoProcess) signalAndWait(sig syscall.Signal) int {
 	s.t.Helper()
 	if err := s.Process.Signal(sig); err != nil {
 		s.t.Fatal(err)

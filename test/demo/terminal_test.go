@@ -43,11 +43,11 @@ func TestOnATerminalItShowsExamples(t *testing.T) {
 	}
 }
 
-func TestControlCStopsTheStory(t *testing.T) {
+func TestControlCStopsTheDemo(t *testing.T) {
 	t.Parallel()
 	cmd, term := onTerminal(t)
 	lines := bufio.NewReader(term)
-	if _, err := lines.ReadString('\n'); err != nil { // the story has begun
+	if _, err := lines.ReadString('\n'); err != nil { // the demo has begun
 		t.Fatal(err)
 	}
 	if _, err := term.WriteString("\x03"); err != nil {

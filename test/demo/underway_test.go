@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/embedded"
 )
 
-// TestWhatIsSettledIsNotUnderway: a broker that was killed can still have orders
+// TestSettledOrdersAreNotUnderway: a broker that was killed can still have orders
 // that were settled and that nobody will ever get. Nobody waits for them.
-func TestWhatIsSettledIsNotUnderway(t *testing.T) {
+func TestSettledOrdersAreNotUnderway(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, err := demo.OpenEmbedded(t.Context(), dir, "127.0.0.1:0")

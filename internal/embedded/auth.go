@@ -7,21 +7,20 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// guard lets in this process, and who can read the folder: the token is in its lock
-// file. Other users of the machine reach the same loopback address.
-type guard struct{ token string }
+// tokenAuth admits this process, and clients with the token from the folder's lock file. Loopback alone is
+// no protection from other users of the machine.
+type tokenAuth struct{ token string }
 
 // Check implements server.Authentication.
-func (g guard) Check(c server.ClientAuthentication) bool {
+func (g tokenAuth) Check(c server.ClientAuthentication) bool {
 	if from := c.RemoteAddress(); from != nil && from.Network() == "pipe" {
 		return true
 	}
 	return subtle.ConstantTimeCompare([]byte(c.GetOpts().Token), []byte(g.token)) == 1
 }
 
-// login is the address with the token: for a client, and never for a person or a
-// log.
-func login(address, token string) string {
+// urlWithToken returns a URL for clients. Never print or log it.
+func urlWithToken(address, token string) string {
 	u, err := url.Parse(address)
 	if address == "" || err != nil {
 		return ""

@@ -1,13 +1,11 @@
-// Package embedded runs a NATS server with JetStream inside the process, on a
-// folder of its own. It is what `embedded:DIR` and the demo stand on: a real
-// broker with nothing to install.
+// Package embedded runs a NATS server with JetStream inside the process, on its own folder. It gives
+// `embedded:DIR` and the demo a real broker with nothing to install.
 //
 // # What a folder keeps
 //
-// Streams, consumers and messages survive a clean stop and a kill of the
-// process: what was acknowledged to a publisher was written to the file
-// system before. Which deliveries were acknowledged by a consumer is written
-// every 100 ms; after a kill, those of the last moment are delivered again.
+// Streams, consumers and messages survive a clean stop and a kill of the process, because a message is
+// written to the file system before its publisher gets the acknowledgement. Consumers' acknowledgements
+// are written every 100 ms, so the last messages are redelivered after a kill.
 //
 // A power loss or a crash of the machine is another matter. The server asks
 // the disk to flush every two minutes, so that acknowledged messages of up to

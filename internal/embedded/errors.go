@@ -25,7 +25,7 @@ type InUseError struct {
 
 // Login is URL with the token that a client needs; empty where the process does
 // not listen. It is a secret.
-func (e *InUseError) Login() string { return login(e.URL, e.token) }
+func (e *InUseError) Login() string { return urlWithToken(e.URL, e.token) }
 
 // Is reports whether target is [ErrInUse].
 func (e *InUseError) Is(target error) bool { return target == ErrInUse }

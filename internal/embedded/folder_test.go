@@ -32,7 +32,7 @@ func TestFolder_has_one_server(t *testing.T) {
 	start(t, dir, Options{})
 }
 
-func TestInUseError_says_what_is_known(t *testing.T) {
+func TestInUseError_names_the_process_and_its_URL(t *testing.T) {
 	for want, e := range map[string]InUseError{
 		"embedded: /d is in use by process 7, which listens on nats://127.0.0.1:1: other commands reach it by embedded:/d": {Dir: "/d", PID: 7, URL: "nats://127.0.0.1:1"},
 		"embedded: /d is in use by process 7, which does not listen: end it, or start it with a listener":                  {Dir: "/d", PID: 7},
@@ -46,8 +46,7 @@ func TestInUseError_says_what_is_known(t *testing.T) {
 	}
 }
 
-// TestFolder_of_a_dead_process leaves what a kill leaves: the file, with what
-// the dead wrote, and nobody who has it.
+// TestFolder_of_a_dead_process starts on the remains of a kill: a lock file with content, but unlocked.
 func TestFolder_of_a_dead_process(t *testing.T) {
 	dir := t.TempDir()
 	content := []byte(`{"pid":1,"url":"nats://127.0.0.1:65535/and/longer/than/what/comes/next"}`)
@@ -113,7 +112,7 @@ func TestFolder_with_a_damaged_stream_is_refused_and_kept(t *testing.T) {
 	dir := t.TempDir()
 	s := start(t, dir, Options{})
 	js := client(t, s)
-	orders(t, js)
+	createOrdersStream(t, js)
 	publish(t, js, "one")
 	stop(t, s)
 	meta := filepath.Join(dir, "jetstream", globalAccount, "streams", "ORDERS", "meta.inf")
@@ -128,12 +127,12 @@ func TestFolder_with_a_damaged_stream_is_refused_and_kept(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	write(t, meta, good)
-	if got := next(t, client(t, start(t, dir, Options{}))); got != "one" {
+	if got := consumeOne(t, client(t, start(t, dir, Options{}))); got != "one" {
 		t.Errorf("got %q", got)
 	}
 }
 
-func TestFolder_with_a_stream_that_was_never_made_whole(t *testing.T) {
+func TestFolder_with_an_incomplete_stream(t *testing.T) {
 	dir := t.TempDir()
 	stop(t, start(t, dir, Options{}))
 	if err := os.MkdirAll(filepath.Join(dir, "jetstream", globalAccount, "streams", "HALF", "msgs"), 0o700); err != nil {

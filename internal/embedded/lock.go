@@ -10,35 +10,33 @@ import (
 
 const lockName = "holdfast.lock"
 
-// lock is the right to a folder. The operating system takes it back when the
-// process ends in any way, so that a lock is never stale; the file itself
-// stays. What is written in it is for people, and for clients of this machine that
-// may read it.
-type lock struct{ file *os.File }
+// dirLock is an exclusive lock on a folder. The operating system releases it however the process ends, so
+// it is never stale; the file stays. Its content is for people, and for local clients that may read it.
+type dirLock struct{ file *os.File }
 
-// holder is the content of the file.
-type holder struct {
+// lockOwner is the content of the file.
+type lockOwner struct {
 	PID   int    `json:"pid"`
 	URL   string `json:"url,omitempty"`
 	Token string `json:"token,omitempty"` // that the listener asks for
 }
 
-// acquire takes the lock of dir, or returns an [InUseError].
-func acquire(dir string) (*lock, error) {
+// lockDir takes the lock of dir, or returns an [InUseError].
+func lockDir(dir string) (*dirLock, error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("embedded: the folder cannot be written: %w", err)
 	}
-	l := &lock{f}
+	l := &dirLock{f}
 	free, err := tryLock(f)
 	switch {
 	case err != nil:
 		err = fmt.Errorf("embedded: %s cannot be locked: %w", f.Name(), err)
 	case !free:
-		h := l.read()
+		h := l.readOwner()
 		err = &InUseError{Dir: dir, PID: h.PID, URL: h.URL, token: h.Token}
 	default:
-		err = l.describe("", "")
+		err = l.writeOwner("", "")
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -46,9 +44,9 @@ func acquire(dir string) (*lock, error) {
 	return l, nil
 }
 
-// describe writes who has the lock, in one write, since others may be reading.
-func (l *lock) describe(url, token string) error {
-	h := holder{PID: os.Getpid(), URL: url}
+// writeOwner writes who has the lock, in one write, since others may be reading.
+func (l *dirLock) writeOwner(url, token string) error {
+	h := lockOwner{PID: os.Getpid(), URL: url}
 	if url != "" {
 		h.Token = token
 	}
@@ -68,17 +66,17 @@ func (l *lock) describe(url, token string) error {
 	return nil
 }
 
-// read returns what the one who has the lock wrote, as far as it is there.
-func (l *lock) read() (h holder) {
+// readOwner returns the zero value if the owner has not written the file yet.
+func (l *dirLock) readOwner() (h lockOwner) {
 	content, err := os.ReadFile(l.file.Name())
 	if err != nil || json.Unmarshal(content, &h) != nil {
-		return holder{}
+		return lockOwner{}
 	}
 	return h
 }
 
 // release lets go by closing the file. The file is not removed: another
 // process may have opened it and would then lock a file that nobody finds.
-func (l *lock) release() error {
+func (l *dirLock) release() error {
 	return errors.Join(l.file.Truncate(0), l.file.Close())
 }

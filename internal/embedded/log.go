@@ -7,42 +7,41 @@ import (
 	"sync"
 )
 
-// kept is how many of the server's last complaints are kept for an error.
-const kept = 5
+// maxRecentLines is how many warnings and errors are kept for an error message.
+const maxRecentLines = 5
 
-// voice is the server's log: a server that does not start says why nowhere
-// else, so that the last complaints are kept. The errors of one that runs are
-// passed on.
-type voice struct {
-	mu    sync.Mutex
-	log   *slog.Logger // nil until the server runs
-	last  []string
-	fatal string
+// serverLog is the server's logger. It keeps recent warnings and errors, which alone explain a failed
+// start. It forwards the errors of a running server.
+type serverLog struct {
+	mu     sync.Mutex
+	log    *slog.Logger // nil until the server runs
+	recent []string
+	fatal  string
 }
 
-// passOn begins to pass errors on to log, which may be nil.
-func (v *voice) passOn(log *slog.Logger) {
+// forwardTo begins to pass errors on to log, which may be nil.
+func (v *serverLog) forwardTo(log *slog.Logger) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.log = log
 }
 
-// Noticef, Debugf and Tracef drop what is no complaint.
-func (*voice) Noticef(string, ...any) {}
+// Noticef, Debugf and Tracef drop their lines.
+func (*serverLog) Noticef(string, ...any) {}
 
-func (*voice) Debugf(string, ...any) {}
+func (*serverLog) Debugf(string, ...any) {}
 
-func (*voice) Tracef(string, ...any) {}
+func (*serverLog) Tracef(string, ...any) {}
 
 // Warnf keeps the line: it says why a stream was not read.
-func (v *voice) Warnf(format string, args ...any) { v.keep(format, args) }
+func (v *serverLog) Warnf(format string, args ...any) { v.remember(format, args) }
 
 // Errorf passes the line on and keeps it.
-func (v *voice) Errorf(format string, args ...any) { v.complain(format, args) }
+func (v *serverLog) Errorf(format string, args ...any) { v.logError(format, args) }
 
 // Fatalf does what Errorf does and ends nothing: Start returns the error.
-func (v *voice) Fatalf(format string, args ...any) {
-	line := v.complain(format, args)
+func (v *serverLog) Fatalf(format string, args ...any) {
+	line := v.logError(format, args)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.fatal == "" {
@@ -50,8 +49,8 @@ func (v *voice) Fatalf(format string, args ...any) {
 	}
 }
 
-func (v *voice) complain(format string, args []any) string {
-	line := v.keep(format, args)
+func (v *serverLog) logError(format string, args []any) string {
+	line := v.remember(format, args)
 	v.mu.Lock()
 	log := v.log
 	v.mu.Unlock()
@@ -61,25 +60,25 @@ func (v *voice) complain(format string, args []any) string {
 	return line
 }
 
-func (v *voice) keep(format string, args []any) string {
+func (v *serverLog) remember(format string, args []any) string {
 	line := strings.TrimSpace(fmt.Sprintf(format, args...))
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if len(v.last) == kept {
-		v.last = v.last[1:]
+	if len(v.recent) == maxRecentLines {
+		v.recent = v.recent[1:]
 	}
-	v.last = append(v.last, line)
+	v.recent = append(v.recent, line)
 	return line
 }
 
-func (v *voice) fatalLine() string {
+func (v *serverLog) fatalLine() string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.fatal
 }
 
-func (v *voice) lines() string {
+func (v *serverLog) recentLines() string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return strings.Join(v.last, "; ")
+	return strings.Join(v.recent, "; ")
 }

@@ -32,9 +32,8 @@ type Options struct {
 	// power loss costs nothing that was acknowledged.
 	SyncAlways bool
 
-	// Logger gets the server's errors while it runs; what keeps it from
-	// starting is returned by Start, and all else that it says is dropped. Nil
-	// drops everything.
+	// Logger gets the errors of the running server. Start returns startup errors, and other log lines are
+	// dropped. Nil drops everything.
 	Logger *slog.Logger
 }
 
@@ -61,7 +60,7 @@ func (o Options) apply(to *server.Options) error {
 	if host == "localhost" {
 		host = "127.0.0.1"
 	}
-	// The token travels as it is: it must not leave the machine.
+	// The token is sent in clear text, so it must not leave the machine.
 	if ip, err := netip.ParseAddr(host); err != nil || !ip.IsLoopback() {
 		return fmt.Errorf("embedded: Listen must be a loopback address, such as 127.0.0.1, not %q", host)
 	}

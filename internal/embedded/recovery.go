@@ -14,9 +14,8 @@ import (
 // globalAccount is the account of clients that do not log in.
 const globalAccount = "$G"
 
-// checkRestored refuses a folder in which a stream has messages that the
-// server could not read. It would start without that stream and only log it,
-// and whoever then makes the stream anew makes it over what is there.
+// checkRestored refuses a folder with a stream whose messages the server could not read. The server would
+// only log that and start without the stream, and creating it again would overwrite the messages.
 func (s *Server) checkRestored() error {
 	account, err := s.nats.JszAccount(&server.JSzOptions{Account: globalAccount, Streams: true})
 	if err != nil {
@@ -38,15 +37,15 @@ func (s *Server) checkRestored() error {
 			continue
 		}
 		return fmt.Errorf("embedded: stream %q cannot be read and its messages are still there: put a good copy of %s in its place, or move it away (%s)",
-			e.Name(), dir, s.voice.lines())
+			e.Name(), dir, s.log.recentLines())
 	}
 	return nil
 }
 
-// forgetHalfMade removes the description of each stream or consumer that a kill has left without
+// removeIncompleteMetadata removes the description of each stream or consumer that a kill has left without
 // its checksum. The server has skipped it. It would make it again without writing the checksum,
 // and then fail to read it at the next start. checkRestored has checked that it has no messages.
-func forgetHalfMade(dir string) (err error) {
+func removeIncompleteMetadata(dir string) (err error) {
 	for _, pattern := range []string{"jetstream/*/streams/*/meta.inf", "jetstream/*/streams/*/obs/*/meta.inf"} {
 		found, _ := fs.Glob(os.DirFS(dir), pattern) // only a bad pattern fails
 		for _, file := range found {

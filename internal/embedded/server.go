@@ -20,15 +20,14 @@ type Server struct {
 	url   string
 	token string
 	nats  *server.Server
-	lock  *lock
-	voice *voice
+	lock  *dirLock
+	log   *serverLog
 	close func() error
 }
 
-// Start starts a server on the folder dir, which it makes with access for
-// nobody else where it does not exist, and returns when JetStream is ready and
-// everything that the folder holds was read. The errors name the folder and
-// what to do; [ErrInUse] is the one that a caller may want to know.
+// Start starts a server on dir, and creates dir with owner-only access if needed. It returns when
+// JetStream is ready and has read the folder. Errors name the folder and the remedy; callers may check for
+// [ErrInUse].
 func Start(dir string, o Options) (*Server, error) {
 	opts := &server.Options{
 		ServerName: "holdfast-embedded",
@@ -43,21 +42,21 @@ func Start(dir string, o Options) (*Server, error) {
 		return nil, err
 	}
 	opts.StoreDir = dir
-	l, err := acquire(dir)
+	l, err := lockDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{dir: dir, lock: l, voice: new(voice), token: rand.Text()}
-	opts.CustomClientAuthentication = guard{s.token}
+	s := &Server{dir: dir, lock: l, log: new(serverLog), token: rand.Text()}
+	opts.CustomClientAuthentication = tokenAuth{s.token}
 	s.close = sync.OnceValue(s.stop)
 	if s.nats, err = server.NewServer(opts); err != nil {
 		return nil, errors.Join(fmt.Errorf("embedded: the broker on %s: %w", dir, err), l.release())
 	}
-	s.nats.SetLogger(s.voice, false, false)
+	s.nats.SetLogger(s.log, false, false)
 	if err := s.start(o.wait()); err != nil {
 		return nil, err
 	}
-	s.voice.passOn(o.Logger)
+	s.log.forwardTo(o.Logger)
 	return s, nil
 }
 
@@ -99,9 +98,9 @@ func (s *Server) start(wait time.Duration) error {
 		}()
 		return fmt.Errorf("embedded: the broker on %s is not ready after %v: it is still reading what it holds", s.dir, wait)
 	}
-	err := s.check()
+	err := s.checkStarted()
 	if err == nil {
-		err = s.lock.describe(s.url, s.token)
+		err = s.lock.writeOwner(s.url, s.token)
 	}
 	if err != nil {
 		return errors.Join(err, s.Close())
@@ -109,14 +108,13 @@ func (s *Server) start(wait time.Duration) error {
 	return nil
 }
 
-// check finds out whether the server runs whole: it reports what keeps it from
-// that by its log alone.
-func (s *Server) check() error {
-	if why := s.voice.fatalLine(); why != "" {
+// checkStarted checks that the server is fully up. The server reports startup failures only in its log.
+func (s *Server) checkStarted() error {
+	if why := s.log.fatalLine(); why != "" {
 		return fmt.Errorf("embedded: the broker on %s did not start: %s", s.dir, why)
 	}
 	if !s.nats.JetStreamEnabled() {
-		return fmt.Errorf("embedded: the broker on %s did not start: no JetStream; %s", s.dir, s.voice.lines())
+		return fmt.Errorf("embedded: the broker on %s did not start: no JetStream; %s", s.dir, s.log.recentLines())
 	}
 	if addr := s.nats.Addr(); addr != nil {
 		s.url = "nats://" + addr.String()
@@ -124,7 +122,7 @@ func (s *Server) check() error {
 	if err := s.checkRestored(); err != nil {
 		return err
 	}
-	if err := forgetHalfMade(s.dir); err != nil {
+	if err := removeIncompleteMetadata(s.dir); err != nil {
 		return fmt.Errorf("embedded: clearing up after a killed process: %w", err)
 	}
 	return nil
@@ -139,7 +137,7 @@ func (s *Server) InProcessConn() (net.Conn, error) { return s.nats.InProcessConn
 func (s *Server) URL() string { return s.url }
 
 // Login is URL with the token that a client needs. It is a secret.
-func (s *Server) Login() string { return login(s.url, s.token) }
+func (s *Server) Login() string { return urlWithToken(s.url, s.token) }
 
 // Dir is the folder, as an absolute path.
 func (s *Server) Dir() string { return s.dir }

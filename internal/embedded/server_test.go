@@ -23,15 +23,15 @@ func TestRestart_keeps_streams_messages_and_acknowledgements(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "by", "start")
 	s := start(t, dir, Options{})
 	js := client(t, s)
-	orders(t, js)
+	createOrdersStream(t, js)
 	publish(t, js, "one", "two", "three")
-	if got := next(t, js); got != "one" {
+	if got := consumeOne(t, js); got != "one" {
 		t.Fatalf("got %q", got)
 	}
 	stop(t, s)
 
 	js = client(t, start(t, dir, Options{}))
-	if got := next(t, js); got != "two" {
+	if got := consumeOne(t, js); got != "two" {
 		t.Errorf("after the restart %q came, and not what follows the last acknowledged one", got)
 	}
 	info, err := os.Stat(dir)
@@ -82,7 +82,7 @@ func TestListen(t *testing.T) {
 	}
 }
 
-func TestListen_refuses_what_others_could_reach(t *testing.T) {
+func TestListen_refuses_all_but_loopback(t *testing.T) {
 	for listen, want := range map[string]string{
 		"0.0.0.0:4222":        `not "0.0.0.0"`,
 		":4222":               `not ""`,
@@ -128,8 +128,8 @@ func TestLogger_gets_the_errors_of_a_running_server_and_nothing_else(t *testing.
 	if out.Len() > 0 {
 		t.Errorf("starting logs %q", &out)
 	}
-	s.voice.Warnf("a warning")
-	s.voice.Errorf("no space on %s", "disk")
+	s.log.Warnf("a warning")
+	s.log.Errorf("no space on %s", "disk")
 	if got := out.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, `level=ERROR msg="embedded broker: no space on disk"`) {
 		t.Errorf("the log has %q", got)
 	}
@@ -199,8 +199,8 @@ func client(t *testing.T, s *Server) jetstream.JetStream {
 	return js
 }
 
-// orders makes a stream with a consumer.
-func orders(t *testing.T, js jetstream.JetStream) {
+// createOrdersStream makes a stream with a consumer.
+func createOrdersStream(t *testing.T, js jetstream.JetStream) {
 	t.Helper()
 	s, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}})
 	if err == nil {
@@ -220,8 +220,8 @@ func publish(t *testing.T, js jetstream.JetStream, bodies ...string) {
 	}
 }
 
-// next takes one message and acknowledges it.
-func next(t *testing.T, js jetstream.JetStream) string {
+// consumeOne takes one message and acknowledges it.
+func consumeOne(t *testing.T, js jetstream.JetStream) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()

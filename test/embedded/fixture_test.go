@@ -21,9 +21,9 @@ const (
 	durable = "billing"
 	queue   = stream + "/" + durable
 
-	// away is how long a message waits on the rung and in the hold: longer
+	// waitTime is how long a message waits in the delay queue and in the hold: longer
 	// than a stop and a start take.
-	away = 3 * time.Second
+	waitTime = 3 * time.Second
 )
 
 // The bodies say what becomes of a message.
@@ -36,8 +36,8 @@ const (
 
 var bodies = []string{bodyPark, bodyHold, bodyRetry, bodyStay}
 
-// station is a broker with one consumer, on a folder.
-type station struct {
+// fixture is a broker with one consumer, on a folder.
+type fixture struct {
 	server   *embedded.Server
 	js       jetstream.JetStream
 	broker   *driver.Broker
@@ -59,10 +59,10 @@ type success struct {
 	at           time.Time
 }
 
-// openStation starts all of it. With stay, a handler that gets bodyStay does
+// openFixture starts all of it. With stay, a handler that gets bodyStay does
 // not return before it must.
-func openStation(dir string, stay bool) (*station, error) {
-	s := &station{first: map[string]time.Time{}, ready: make(chan struct{})}
+func openFixture(dir string, stay bool) (*fixture, error) {
+	s := &fixture{first: map[string]time.Time{}, ready: make(chan struct{})}
 	s.left.Store(int32(len(bodies)))
 	var err error
 	if s.server, s.js, err = open(dir, embedded.Options{}); err != nil {
@@ -74,18 +74,18 @@ func openStation(dir string, stay bool) (*station, error) {
 	s.consumer, err = holdfast.NewConsumer(s.broker, holdfast.ConsumerConfig{
 		Queue:   queue,
 		Handler: func(ctx context.Context, m *holdfast.Message) error { return s.handle(ctx, m, stay) },
-		Policy:  holdfast.Policy{Ladder: []time.Duration{away}, Hold: away},
+		Policy:  holdfast.Policy{Ladder: []time.Duration{waitTime}, Hold: waitTime},
 		Grace:   -1,
 		Observer: holdfast.ObserverFunc(func(e holdfast.Event) {
 			if e.Kind == holdfast.EventParked || e.Kind == holdfast.EventHeld || e.Kind == holdfast.EventDelayed {
-				s.placed()
+				s.markReady()
 			}
 		}),
 	})
 	return s, err
 }
 
-func (s *station) handle(ctx context.Context, m *holdfast.Message, stay bool) error {
+func (s *fixture) handle(ctx context.Context, m *holdfast.Message, stay bool) error {
 	body := string(m.Body)
 	s.mu.Lock()
 	if _, again := s.first[body]; !again {
@@ -100,7 +100,7 @@ func (s *station) handle(ctx context.Context, m *holdfast.Message, stay bool) er
 	case body == bodyRetry && m.Attempt == 1:
 		return errors.New("it does not work yet")
 	case body == bodyStay && stay:
-		s.placed()
+		s.markReady()
 		<-ctx.Done()
 		return ctx.Err()
 	}
@@ -111,7 +111,7 @@ func (s *station) handle(ctx context.Context, m *holdfast.Message, stay bool) er
 }
 
 // fill makes the source and publishes one message of each kind.
-func (s *station) fill() error {
+func (s *fixture) fill() error {
 	ctx := context.Background()
 	source, err := s.js.CreateStream(ctx, streamConfig())
 	if err != nil {
@@ -129,7 +129,7 @@ func (s *station) fill() error {
 }
 
 // start runs the consumer until stop, which closes everything.
-func (s *station) start() {
+func (s *fixture) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- s.consumer.Run(ctx) }()
@@ -140,7 +140,7 @@ func (s *station) start() {
 }
 
 // successes are the last of each message, by body.
-func (s *station) successes() map[string]success {
+func (s *fixture) successes() map[string]success {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last := map[string]success{}
@@ -150,33 +150,33 @@ func (s *station) successes() map[string]success {
 	return last
 }
 
-// placed counts a message that is where it shall be: in its handler, or away
-// and acknowledged.
-func (s *station) placed() {
+// markReady counts a message that has reached its intended state: in its handler, or copied and
+// acknowledged.
+func (s *fixture) markReady() {
 	if s.left.Add(-1) == 0 {
 		close(s.ready)
 	}
 }
 
 // awaitReady waits until every message is where it shall be.
-func (s *station) awaitReady() error {
+func (s *fixture) awaitReady() error {
 	select {
 	case <-s.ready:
 		return nil
-	case <-time.After(processTakes):
+	case <-time.After(processTimeout):
 		return fmt.Errorf("not all messages are placed: %+v", s.consumer.Books())
 	}
 }
 
-// seen says when each body was first in the handler.
-func (s *station) seen() map[string]time.Time {
+// firstCallTimes says when each body was first in the handler.
+func (s *fixture) firstCallTimes() map[string]time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.first)
 }
 
 // parked returns the bodies of what is parked.
-func (s *station) parked(ctx context.Context) (found []string, err error) {
+func (s *fixture) parked(ctx context.Context) (found []string, err error) {
 	place, _ := s.broker.ParkedPlace(queue)
 	_, err = s.broker.Sift(ctx, place, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		if m.Capture == nil {

@@ -15,8 +15,7 @@ const (
 	dirEnv  = "HOLDFAST_EMBEDDED_DIR"
 )
 
-// roles are what such a process may do. It ends when its input ends, so that
-// none is left over.
+// roles are the programs that such a process can run. It ends with its input, so none is left behind.
 var roles = map[string]func(dir string) error{
 	"publish": publishOrders,
 	"listen":  listen,

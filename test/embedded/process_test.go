@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-const processTakes = 30 * time.Second // at most, for anything it is waited for
+const processTimeout = 30 * time.Second // at most, for anything it is waited for
 
 // process is this test binary in one of its roles.
 type process struct {
@@ -57,8 +57,8 @@ func (p *process) line(t *testing.T) string {
 			t.Fatalf("it ended: %v\n%s", p.cmd.Wait(), p.stderr.String())
 		}
 		return l
-	case <-time.After(processTakes):
-		t.Fatalf("it prints nothing for %v", processTakes)
+	case <-time.After(processTimeout):
+		t.Fatalf("it prints nothing for %v", processTimeout)
 		return ""
 	}
 }

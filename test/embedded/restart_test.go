@@ -14,7 +14,7 @@ import (
 // consumeOrders consumes until it is killed, and prints when each message
 // was first in the handler once all of them are settled and one is in its handler.
 func consumeOrders(dir string) error {
-	s, err := openStation(dir, true)
+	s, err := openFixture(dir, true)
 	if err != nil {
 		return err
 	}
@@ -25,7 +25,7 @@ func consumeOrders(dir string) error {
 	if err := s.awaitReady(); err != nil {
 		return err
 	}
-	for body, at := range s.seen() {
+	for body, at := range s.firstCallTimes() {
 		fmt.Println(body, at.UnixNano())
 	}
 	return errors.Join(untilInputEnds(), s.stop())
@@ -35,7 +35,7 @@ func consumeOrders(dir string) error {
 // and starts it again.
 func TestRestart_keeps_what_waits_and_what_is_parked(t *testing.T) {
 	dir := t.TempDir()
-	s, err := openStation(dir, true)
+	s, err := openFixture(dir, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,9 +47,9 @@ func TestRestart_keeps_what_waits_and_what_is_parked(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	seen := s.seen()
+	seen := s.firstCallTimes()
 	s = startAgain(t, dir)
-	if parked := comeBack(t, s, seen); len(parked) != 1 {
+	if parked := awaitRedeliveries(t, s, seen); len(parked) != 1 {
 		t.Errorf("parked are %q after an orderly stop", parked)
 	}
 	once := map[string]int{}
@@ -78,12 +78,12 @@ func TestKill_keeps_what_waits_and_what_is_parked(t *testing.T) {
 		seen[body] = time.Unix(0, nanos)
 	}
 	p.kill(t)
-	comeBack(t, startAgain(t, dir), seen)
+	awaitRedeliveries(t, startAgain(t, dir), seen)
 }
 
-func startAgain(t *testing.T, dir string) *station {
+func startAgain(t *testing.T, dir string) *fixture {
 	t.Helper()
-	s, err := openStation(dir, false)
+	s, err := openFixture(dir, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,12 +96,11 @@ func startAgain(t *testing.T, dir string) *station {
 	return s
 }
 
-// comeBack waits for the three that were away and checks how they come: none
-// before its time, and each as what it was. The parked one stays; a kill may
-// leave a second copy of it.
-func comeBack(t *testing.T, s *station, seen map[string]time.Time) (parked []string) {
+// awaitRedeliveries waits for the three pending messages. None may come early or with other counts. The
+// parked one stays; a kill may leave a second copy of it.
+func awaitRedeliveries(t *testing.T, s *fixture, seen map[string]time.Time) (parked []string) {
 	t.Helper()
-	testenv.Eventually(t, processTakes, "all three come back", func() bool { return len(s.successes()) == 3 })
+	testenv.Eventually(t, processTimeout, "all three come back", func() bool { return len(s.successes()) == 3 })
 	done := s.successes()
 	for _, want := range []success{{body: bodyStay, attempt: 1}, {body: bodyRetry, attempt: 2}, {body: bodyHold, attempt: 1, lap: 1}} {
 		if got := done[want.body]; got.attempt != want.attempt || got.lap != want.lap {
@@ -111,8 +110,8 @@ func comeBack(t *testing.T, s *station, seen map[string]time.Time) (parked []str
 	for _, body := range []string{bodyRetry, bodyHold} {
 		waited := done[body].at.Sub(seen[body])
 		t.Logf("%s came back after %v", body, waited.Round(time.Millisecond))
-		if waited < away {
-			t.Errorf("%s came back after %v and not after %v", body, waited, away)
+		if waited < waitTime {
+			t.Errorf("%s came back after %v and not after %v", body, waited, waitTime)
 		}
 	}
 	parked, err := s.parked(context.Background())

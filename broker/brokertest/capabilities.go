@@ -12,16 +12,16 @@ var capabilityCases = []testCase{
 	{name: "an_undeclared_delay_is_refused", run: delayRefused, lacks: all(delays)},
 	{name: "a_declared_hold_works", run: holdWorks, needs: all(holds)},
 	{name: "an_undeclared_hold_is_refused", run: holdRefused, lacks: all(holds)},
-	{name: "a_transient_source_declares_no_hold", run: transientRefuses, hook: hasTransient},
+	{name: "a_transient_source_declares_no_hold", run: transientRefuses, requires: hasTransient},
 	{name: "a_declared_reply_works", run: replyWorks, needs: all(replies)},
 	{name: "an_undeclared_reply_is_refused", run: replyRefused, lacks: all(replies)},
 	{name: "a_declared_stamp_works", run: stampedRelease, needs: all(stamps)},
 	{name: "an_undeclared_stamp_is_refused", run: stampRefused, lacks: all(stamps)},
 	{name: "a_declared_free_release_charges_nothing", run: freeReleases, needs: all(freeRelease)},
-	{name: "a_release_that_is_not_free_is_known", run: chargedRelease, lacks: all(freeRelease)},
+	{name: "a_release_that_is_not_free_is_known", run: countedRelease, lacks: all(freeRelease)},
 }
 
-func asDeclared(s *scene) {
+func asDeclared(s *fixture) {
 	got, want := s.attach(s.b).Capabilities(), s.env.Capabilities
 	if got.Broker == "" {
 		s.Error("the session does not name its broker")
@@ -32,8 +32,8 @@ func asDeclared(s *scene) {
 	}
 }
 
-// attempt publishes one message, settles it so, and returns the outcome.
-func (s *scene) attempt(set broker.Settlement) (broker.Session, broker.Delivery, error) {
+// publishAndSettle publishes one message, settles it with set, and returns the outcome.
+func (s *fixture) publishAndSettle(set broker.Settlement) (broker.Session, broker.Delivery, error) {
 	s.Helper()
 	session := s.consume(s.b, 1)
 	s.env.Publish(s.T, s.queue, &broker.Message{Body: []byte("a"), ReplyTo: s.queue + "-nobody"})
@@ -41,112 +41,112 @@ func (s *scene) attempt(set broker.Settlement) (broker.Session, broker.Delivery,
 	return session, d, s.settle(d, set)
 }
 
-// refused proves that nothing was done: the delivery is open and parks.
-func (s *scene) refused(set broker.Settlement) {
+// wantUnsupported proves that nothing was done: the delivery is open and parks.
+func (s *fixture) wantUnsupported(set broker.Settlement) {
 	s.Helper()
-	session, d, err := s.attempt(set)
-	s.wants(err, broker.ErrUnsupported)
-	s.mustSettle(d, s.parking())
+	session, d, err := s.publishAndSettle(set)
+	s.wantError(err, broker.ErrUnsupported)
+	s.mustSettle(d, s.parkSettlement())
 	s.must(session.Close(s.ctx()))
-	s.ends(1)
+	s.wantFinalState(1)
 }
 
-// works proves that the message comes back with its capture.
-func (s *scene) works(set broker.Settlement) {
+// wantReturns proves that the message comes back with its capture.
+func (s *fixture) wantReturns(set broker.Settlement) {
 	s.Helper()
-	session, _, err := s.attempt(set)
+	session, _, err := s.publishAndSettle(set)
 	s.must(err)
 	d := s.receive(session)
-	if m, c := d.Message(), set.Capture; m.Attempt != c.Attempt || m.Lap != c.Lap || d.Facts().Capture == nil && !s.released(set) {
+	if m, c := d.Message(), set.Capture; m.Attempt != c.Attempt || m.Lap != c.Lap || d.Facts().Capture == nil && !s.delaysWithoutCopy(set) {
 		s.Errorf("attempt %d, lap %d, %+v", m.Attempt, m.Lap, d.Facts())
 	}
 	s.mustSettle(d, done)
 	s.must(session.Close(s.ctx()))
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-func (s *scene) delaying() broker.Settlement {
-	return broker.Settlement{Fate: broker.FateDelay, Delay: ladder[0], Capture: newCapture(s.queue, 2)}
+func (s *fixture) delaySettlement() broker.Settlement {
+	return broker.Settlement{Fate: broker.FateDelay, Delay: backoffSchedule[0], Capture: newCapture(s.queue, 2)}
 }
 
-func (s *scene) holding() broker.Settlement {
+func (s *fixture) holdSettlement() broker.Settlement {
 	c := newCapture(s.queue, 1)
 	c.Lap = 1
 	return broker.Settlement{Fate: broker.FateHold, Capture: c}
 }
 
-func replying() broker.Settlement {
+func replySettlement() broker.Settlement {
 	return broker.Settlement{Fate: broker.FateDone, Reply: &broker.Reply{Body: []byte("re")}}
 }
 
-func delayWorks(s *scene)   { s.works(s.delaying()) }
-func delayRefused(s *scene) { s.refused(s.delaying()) }
-func holdWorks(s *scene)    { s.works(s.holding()) }
-func holdRefused(s *scene)  { s.refused(s.holding()) }
+func delayWorks(s *fixture)   { s.wantReturns(s.delaySettlement()) }
+func delayRefused(s *fixture) { s.wantUnsupported(s.delaySettlement()) }
+func holdWorks(s *fixture)    { s.wantReturns(s.holdSettlement()) }
+func holdRefused(s *fixture)  { s.wantUnsupported(s.holdSettlement()) }
 
 // replyRefused also wants a responder not to start: it would work on requests whose answers reach nobody.
-func replyRefused(s *scene) {
-	s.refused(replying())
+func replyRefused(s *fixture) {
+	s.wantUnsupported(replySettlement())
 	r := s.respond(echo)
 	select {
 	case <-r.done:
-		s.wants(r.err, broker.ErrUnsupported)
+		s.wantError(r.err, broker.ErrUnsupported)
 	case <-s.ctx().Done():
 		s.Error("the responder runs")
 	}
 }
 
-func transientRefuses(s *scene) {
+func transientRefuses(s *fixture) {
 	s.queue = s.env.NewTransientQueue(s.T)
-	session, d, err := s.attempt(s.holding())
-	s.wants(err, broker.ErrUnsupported)
+	session, d, err := s.publishAndSettle(s.holdSettlement())
+	s.wantError(err, broker.ErrUnsupported)
 	if session.Capabilities().Hold {
 		s.Error("the session declares a hold")
 	}
 	s.mustSettle(d, done)
 }
 
-func replyWorks(s *scene) {
-	session, _, err := s.attempt(replying())
+func replyWorks(s *fixture) {
+	session, _, err := s.publishAndSettle(replySettlement())
 	s.must(err)
 	s.must(session.Close(s.ctx()))
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-func stampRefused(s *scene) {
-	s.refused(broker.Settlement{Fate: broker.FateRelease, Capture: newCapture(s.queue, 1)})
+func stampRefused(s *fixture) {
+	s.wantUnsupported(broker.Settlement{Fate: broker.FateRelease, Capture: newCapture(s.queue, 1)})
 }
 
-func freeReleases(s *scene) {
-	s.releases(func(f broker.Facts) bool { return f.Crashes == 0 && !f.Unstamped })
+func freeReleases(s *fixture) {
+	s.wantAfterRelease(func(f broker.Facts) bool { return f.Crashes == 0 && !f.Unstamped })
 }
 
-func chargedRelease(s *scene) {
+func countedRelease(s *fixture) {
 	if s.env.Capabilities.Attempts {
-		s.releases(func(f broker.Facts) bool { return f.Crashes == 0 && f.Redelivered && !f.Unstamped })
+		s.wantAfterRelease(func(f broker.Facts) bool { return f.Crashes == 0 && f.Redelivered && !f.Unstamped })
 		return
 	}
-	s.releases(func(f broker.Facts) bool { return f.Crashes == 1 && f.Unstamped == !s.env.Capabilities.Counts })
+	s.wantAfterRelease(func(f broker.Facts) bool { return f.Crashes == 1 && f.Unstamped == !s.env.Capabilities.Counts })
 }
 
-// released reports whether a settlement lets the message itself come again:
+// delaysWithoutCopy reports whether a settlement lets the message itself come again:
 // no copy of it carries the capture.
-func (s *scene) released(set broker.Settlement) bool {
+func (s *fixture) delaysWithoutCopy(set broker.Settlement) bool {
 	return s.env.Capabilities.Attempts && set.Fate == broker.FateDelay
 }
 
-// again is the attempt of a message that came again n times without having
-// failed: where the broker counts attempts, each time was one.
-func (s *scene) again(n int) int {
+// attemptAfter returns the attempt of a message after n redeliveries without a failure. If the broker
+// counts attempts, each redelivery is one.
+func (s *fixture) attemptAfter(n int) int {
 	if s.env.Capabilities.Attempts {
 		return n + 1
 	}
 	return 1
 }
 
-func (s *scene) releases(expected func(broker.Facts) bool) {
+func (s *fixture) wantAfterRelease(expected func(broker.Facts) bool) {
 	s.Helper()
-	session, _, err := s.attempt(broker.Settlement{Fate: broker.FateRelease})
+	session, _, err := s.publishAndSettle(broker.Settlement{Fate: broker.FateRelease})
 	s.must(err)
 	d := s.receive(session)
 	if !expected(d.Facts()) {

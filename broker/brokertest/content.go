@@ -18,17 +18,17 @@ var contentCases = []testCase{
 	{name: "a_retried_message_is_what_was_published", run: retriedAsPublished, needs: all(delays)},
 	{name: "a_held_message_is_what_was_published", run: heldAsPublished, needs: all(holds)},
 	{name: "a_stamped_message_is_what_was_published", run: stampedAsPublished, needs: all(stamps)},
-	{name: "no_headers_at_all", run: content(&broker.Message{Body: []byte("a")})},
-	{name: "an_empty_body", run: content(&broker.Message{ID: "empty"}), hook: emptyBodies},
-	{name: "the_largest_body", run: largestBody, alone: true, heavy: true},
-	{name: "the_largest_headers_park_and_stop_nobody_else", run: largestHeaders, hook: fullHeaders},
-	{name: "a_body_of_every_byte", run: content(&broker.Message{Body: everyByte()})},
+	{name: "no_headers_at_all", run: contentCase(&broker.Message{Body: []byte("a")})},
+	{name: "an_empty_body", run: contentCase(&broker.Message{ID: "empty"}), requires: emptyBodies},
+	{name: "the_largest_body", run: largestBody, serial: true, heavy: true},
+	{name: "the_largest_headers_park_and_stop_nobody_else", run: largestHeaders, requires: fullHeaders},
+	{name: "a_body_of_every_byte", run: contentCase(&broker.Message{Body: everyByte()})},
 	{name: "headers_of_every_kind", run: headersOfEveryKind},
-	{name: "text_beyond_ascii", run: content(beyondASCII())},
+	{name: "text_beyond_ascii", run: contentCase(beyondASCII())},
 }
 
-// rich is a message with everything in it.
-func (s *scene) rich() *broker.Message {
+// fullMessage is a message with everything in it.
+func (s *fixture) fullMessage() *broker.Message {
 	return &broker.Message{
 		Body: append([]byte("{\"body\": \"ü\"}\x00"), everyByte()...), Headers: maps.Clone(s.env.Headers), ID: newID("rich"),
 		CorrelationID: "correlation-1", ReplyTo: "nobody", ContentType: "application/json",
@@ -54,7 +54,7 @@ func beyondASCII() *broker.Message {
 
 // wantSame checks that got carries everything that want does. A broker and
 // Holdfast may add headers; they may not change or lose one.
-func (s *scene) wantSame(where string, got, want *broker.Message) {
+func (s *fixture) wantSame(where string, got, want *broker.Message) {
 	s.Helper()
 	if !bytes.Equal(got.Body, want.Body) {
 		s.Errorf("%s: the body has %d bytes and is not the one of %d bytes that was published", where, len(got.Body), len(want.Body))
@@ -76,13 +76,13 @@ func properties(m *broker.Message) [7]string {
 	return [7]string{m.ID, m.CorrelationID, m.ReplyTo, m.ContentType, m.ContentEncoding, m.Type, m.AppID}
 }
 
-// content parks m at once and compares what the handler saw and what is parked.
-func content(m *broker.Message) func(*scene) {
-	return func(s *scene) {
+// contentCase parks m at once and compares what the handler saw and what is parked.
+func contentCase(m *broker.Message) func(*fixture) {
+	return func(s *fixture) {
 		s.env.Publish(s.T, s.queue, m)
 		r := s.start(s.b, park)
-		parked := s.one()
-		s.wantSame("in the handler", &r.seen()[0].m, m)
+		parked := s.awaitOneParked()
+		s.wantSame("in the handler", &r.handlerCalls()[0].m, m)
 		s.wantSame("parked", parked.Message, m)
 		if len(m.Headers) == 0 {
 			s.wantOnlyAdded(parked.Message)
@@ -93,20 +93,20 @@ func content(m *broker.Message) func(*scene) {
 
 // wantOnlyAdded checks that a message without headers got none but those of
 // Holdfast and of the broker.
-func (s *scene) wantOnlyAdded(m *broker.Message) {
+func (s *fixture) wantOnlyAdded(m *broker.Message) {
 	s.Helper()
 	for name := range m.Headers {
-		if !s.env.adds(name) {
+		if !s.env.isAddedHeader(name) {
 			s.Errorf("a header was added: %q", name)
 		}
 	}
 }
 
-func parkedAsPublished(s *scene) { content(s.rich())(s) }
+func parkedAsPublished(s *fixture) { contentCase(s.fullMessage())(s) }
 
-// largestBody parks what leaves the copy no room, in the only place that the
-// consumer has. One that is to wait has no more room there: what cannot, is parked.
-func largestBody(s *scene) {
+// largestBody uses bodies that leave a copy no room for headers, with a prefetch of one. A message that
+// cannot be delayed or held for that reason is parked.
+func largestBody(s *fixture) {
 	size := cmp.Or(s.env.LargestBody, 1<<20)
 	verdicts := map[byte]func(error) error{'p': holdfast.Park, 'h': holdfast.Hold, 'r': holdfast.Retry}
 	for first := range verdicts {
@@ -118,20 +118,20 @@ func largestBody(s *scene) {
 			return verdicts[m.Body[0]](errFail)
 		}
 		return nil
-	}, wide(1, 1), func(c *holdfast.ConsumerConfig) { c.Policy.Laps = 1 })
+	}, withLimits(1, 1), func(c *holdfast.ConsumerConfig) { c.Policy.Laps = 1 })
 	for _, parked := range s.awaitParked(len(verdicts)) {
 		if body := parked.Message.Body; len(body) != size || bytes.Count(body, body[:1]) != size {
 			s.Errorf("a body of %d bytes is parked, and not one of those of %d bytes", len(body), size)
 		}
 	}
-	r.awaitTold(holdfast.EventDone, 1)
+	r.awaitEvents(holdfast.EventDone, 1)
 	r.stop()
-	s.endsUnwaited(len(verdicts))
+	s.wantFinalDepths(len(verdicts))
 }
 
-// largestHeaders parks messages whose headers leave the capture no room. What is
-// left out of them is each driver's affair; the body is whole.
-func largestHeaders(s *scene) {
+// largestHeaders parks messages that leave no room for failure headers. Each driver decides which headers
+// to omit; the body must be intact.
+func largestHeaders(s *fixture) {
 	const good = 5
 	n := len(s.env.LargestHeaders)
 	want := map[string]bool{}
@@ -141,39 +141,39 @@ func largestHeaders(s *scene) {
 		s.env.Publish(s.T, s.queue, &broker.Message{Body: []byte(body), Headers: headers})
 	}
 	s.publish(numbered("m", good)...)
-	r := s.start(s.b, parksBad, wide(n, 1))
+	r := s.start(s.b, parksBad, withLimits(n, 1))
 	for _, m := range s.awaitParked(n) {
 		delete(want, string(m.Message.Body))
 	}
 	if len(want) > 0 {
 		s.Errorf("not parked as they were: %v", want)
 	}
-	r.awaitBooks("the others are done", func(b holdfast.Books) bool { return b.Done == good })
+	r.awaitCounters("the others are done", func(b holdfast.Books) bool { return b.Done == good })
 	r.stop()
-	s.endsUnwaited(n)
+	s.wantFinalDepths(n)
 }
 
-func headersOfEveryKind(s *scene) {
+func headersOfEveryKind(s *fixture) {
 	if len(s.env.Headers) == 0 {
 		s.Fatal("brokertest: Env.Headers is empty")
 	}
-	content(&broker.Message{Body: []byte("a"), Headers: maps.Clone(s.env.Headers)})(s)
+	contentCase(&broker.Message{Body: []byte("a"), Headers: maps.Clone(s.env.Headers)})(s)
 }
 
-func retriedAsPublished(s *scene) {
-	m := s.rich()
+func retriedAsPublished(s *fixture) {
+	m := s.fullMessage()
 	s.env.Publish(s.T, s.queue, m)
 	r := s.start(s.b, fail)
-	parked := s.one()
-	for _, call := range r.seen() {
+	parked := s.awaitOneParked()
+	for _, call := range r.handlerCalls() {
 		s.wantSame("in the handler", &call.m, m)
 	}
 	s.wantSame("parked", parked.Message, m)
 	r.stop()
 }
 
-func heldAsPublished(s *scene) {
-	m := s.rich()
+func heldAsPublished(s *fixture) {
+	m := s.fullMessage()
 	s.env.Publish(s.T, s.queue, m)
 	r := s.start(s.b, func(_ context.Context, m *holdfast.Message) error {
 		if m.Lap == 0 {
@@ -181,14 +181,14 @@ func heldAsPublished(s *scene) {
 		}
 		return holdfast.Park(errFail)
 	})
-	parked := s.one()
-	s.wantSame("after the hold", &r.await(2)[1].m, m)
+	parked := s.awaitOneParked()
+	s.wantSame("after the hold", &r.awaitCalls(2)[1].m, m)
 	s.wantSame("parked", parked.Message, m)
 	r.stop()
 }
 
-func stampedAsPublished(s *scene) {
-	m := s.rich()
+func stampedAsPublished(s *fixture) {
+	m := s.fullMessage()
 	session := s.consume(s.b, 1)
 	s.env.Publish(s.T, s.queue, m)
 	s.mustSettle(s.receive(session), broker.Settlement{Fate: broker.FateRelease, Capture: newCapture(s.queue, 1)})

@@ -11,12 +11,11 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// The contract is what an author may rely on with the same handler and the
-// same policy on every broker. Each case is a column of docs/conformance.md, so
-// it stands alone, also where another topic looks closer at the same thing.
+// The contract lists the behaviour that the same handler and policy get on every broker. Each case is a
+// column of docs/conformance.md, so it stays even if another topic tests the same thing in more detail.
 var contractCases = []testCase{
-	{name: "a_retry_comes_after_its_delay_and_not_before", run: retryTwoSided, needs: all(delays)},
-	{name: "a_hold_ends_after_its_time_and_not_before", run: holdTwoSided, needs: all(holds)},
+	{name: "a_retry_comes_after_its_delay_and_not_before", run: retryOnTime, needs: all(delays)},
+	{name: "a_hold_ends_after_its_time_and_not_before", run: holdOnTime, needs: all(holds)},
 	{name: "a_release_is_redelivered", run: releaseRedelivered},
 	{name: "a_release_comes_at_once", run: releaseAtOnce},
 	{name: "a_released_message_does_not_block_the_next", run: releaseBlocksNobody},
@@ -24,75 +23,74 @@ var contractCases = []testCase{
 	{name: "an_unacceptable_body_parks_as_malformed_and_not_otherwise", run: unacceptableParks},
 	{name: "a_reject_without_a_reason_is_stamped_all_the_same", run: unspecifiedParks},
 	{name: "a_parked_copy_carries_the_whole_record", run: wholeRecord},
-	{name: "a_reject_without_a_place_to_go_keeps_the_original", run: missingParked, alone: true},
-	{name: "a_parked_copy_put_back_keeps_its_stamp", run: putBack, hook: siftsItself},
-	{name: "a_replayed_copy_starts_anew", run: replayedAnew, hook: siftsItself},
+	{name: "a_reject_without_a_place_to_go_keeps_the_original", run: missingParked, serial: true},
+	{name: "a_parked_copy_put_back_keeps_its_stamp", run: requeuedByHand, requires: hasOwnSifter},
+	{name: "a_replayed_copy_starts_anew", run: replayResetsCounts, requires: hasOwnSifter},
 	{name: "a_spent_budget_parks_exactly_once", run: spentBudget, needs: all(delays)},
 	{name: "a_restart_between_deliveries_changes_no_count", run: restartsBetween, needs: all(delays)},
-	{name: "two_consumers_spend_one_budget", run: twoSpendOne, needs: all(delays)},
+	{name: "two_consumers_spend_one_budget", run: sharedBudget, needs: all(delays)},
 	{name: "a_foreign_count_is_not_believed", run: foreignCount},
-	{name: "a_budget_below_the_native_limit_acts_first", run: budgetFirst, needs: all(delays), hook: hasLimited},
-	{name: "a_native_limit_at_the_budget_is_told", run: limitTold, hook: hasLimited},
+	{name: "a_budget_below_the_native_limit_acts_first", run: budgetBeforeNativeLimit, needs: all(delays), requires: hasLimited},
+	{name: "a_native_limit_at_the_budget_is_told", run: nativeLimitWarns, requires: hasLimited},
 }
 
 const (
-	// wait is a delay that can be told from none.
-	wait = time.Second
+	// measurableDelay is long enough to distinguish from no delay.
+	measurableDelay = time.Second
 
-	// tooEarly is what counts as before it.
-	tooEarly = wait * 7 / 10
+	// tooEarly is the shortest gap that passes for measurableDelay.
+	tooEarly = measurableDelay * 7 / 10
 )
 
-// wantTwoSided checks that the second call came after wait. That it came within
-// the patience of the suite, await has checked.
-func (s *scene) wantTwoSided(calls []seen) {
+// wantDelayed checks that the second call did not come early. awaitCalls has checked the upper bound.
+func (s *fixture) wantDelayed(calls []handlerCall) {
 	s.Helper()
 	if gap := calls[1].at.Sub(calls[0].at); gap < tooEarly {
-		s.Errorf("it came again after %v, and was to come after %v", gap, wait)
+		s.Errorf("it came again after %v, and was to come after %v", gap, measurableDelay)
 	}
 }
 
-// retryTwoSided looks at the attempt too: a message that comes back because its
+// retryOnTime checks the attempt too: a message that comes back because its
 // lease has ended comes late enough, but for the wrong reason.
-func retryTwoSided(s *scene) {
+func retryOnTime(s *fixture) {
 	s.publish("a")
-	r := s.start(s.b, failing(1, errFail), func(c *holdfast.ConsumerConfig) { c.Policy.Ladder = []time.Duration{wait} })
-	calls := r.await(2)
-	s.wantTwoSided(calls)
-	r.awaitTold(holdfast.EventDone, 1)
-	if books := r.stop(); calls[1].m.Attempt != 2 || books.Delayed != 1 || books.Received != 2 {
-		s.Errorf("attempt %d, books %+v", calls[1].m.Attempt, books)
+	r := s.start(s.b, failFirst(1, errFail), func(c *holdfast.ConsumerConfig) { c.Policy.Ladder = []time.Duration{measurableDelay} })
+	calls := r.awaitCalls(2)
+	s.wantDelayed(calls)
+	r.awaitEvents(holdfast.EventDone, 1)
+	if counters := r.stop(); calls[1].m.Attempt != 2 || counters.Delayed != 1 || counters.Received != 2 {
+		s.Errorf("attempt %d, counters %+v", calls[1].m.Attempt, counters)
 	}
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-func holdTwoSided(s *scene) {
+func holdOnTime(s *fixture) {
 	s.publish("a")
-	r := s.start(s.b, failing(1, holdfast.Hold(errFail)), func(c *holdfast.ConsumerConfig) { c.Policy.Hold = wait })
-	calls := r.await(2)
-	s.wantTwoSided(calls)
-	r.awaitTold(holdfast.EventDone, 1)
-	if books := r.stop(); calls[1].m.Lap != 1 || calls[1].m.Attempt != 1 || books.Held != 1 || books.Received != 2 {
-		s.Errorf("attempt %d, lap %d, books %+v", calls[1].m.Attempt, calls[1].m.Lap, books)
+	r := s.start(s.b, failFirst(1, holdfast.Hold(errFail)), func(c *holdfast.ConsumerConfig) { c.Policy.Hold = measurableDelay })
+	calls := r.awaitCalls(2)
+	s.wantDelayed(calls)
+	r.awaitEvents(holdfast.EventDone, 1)
+	if counters := r.stop(); calls[1].m.Lap != 1 || calls[1].m.Attempt != 1 || counters.Held != 1 || counters.Received != 2 {
+		s.Errorf("attempt %d, lap %d, counters %+v", calls[1].m.Attempt, calls[1].m.Lap, counters)
 	}
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-func releaseRedelivered(s *scene) {
+func releaseRedelivered(s *fixture) {
 	session := s.consume(s.b, 1)
 	s.publish("a")
 	s.mustSettle(s.receive(session), broker.Settlement{Fate: broker.FateRelease})
 	d := s.receive(session)
-	if m := d.Message(); string(m.Body) != "a" || m.Attempt != s.again(1) || m.Lap != 0 {
+	if m := d.Message(); string(m.Body) != "a" || m.Attempt != s.attemptAfter(1) || m.Lap != 0 {
 		s.Errorf("%q, attempt %d, lap %d", m.Body, m.Attempt, m.Lap)
 	}
 	s.mustSettle(d, done)
 	s.must(session.Close(s.ctx()))
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
 // releaseAtOnce checks that the release brings the message back, and not the end of its lease.
-func releaseAtOnce(s *scene) {
+func releaseAtOnce(s *fixture) {
 	s.useLongLeases()
 	session := s.consume(s.b, 1)
 	s.publish("a")
@@ -101,12 +99,12 @@ func releaseAtOnce(s *scene) {
 	d := s.receive(session)
 	s.mustSettle(d, done)
 	s.must(session.Close(s.ctx()))
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
 // releaseBlocksNobody expects no order of the two: some brokers put a released
 // message before the next, and some behind it.
-func releaseBlocksNobody(s *scene) {
+func releaseBlocksNobody(s *fixture) {
 	session := s.consume(s.b, 2)
 	s.publish("a", "b")
 	s.mustSettle(s.receive(session), broker.Settlement{Fate: broker.FateRelease})
@@ -120,12 +118,12 @@ func releaseBlocksNobody(s *scene) {
 		s.Errorf("only %v came", came)
 	}
 	s.must(session.Close(s.ctx()))
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
-// published publishes m as a producer would, and returns its origin. Where the
-// broker knows only queues, what it calls a key is its own affair.
-func (s *scene) published(m *broker.Message) broker.Origin {
+// publishWithOrigin publishes m as a producer would, and returns its origin. Where the
+// broker knows only queues, what it calls a key is up to the driver.
+func (s *fixture) publishWithOrigin(m *broker.Message) broker.Origin {
 	s.Helper()
 	if s.env.PublishVia != nil {
 		return s.publishVia(m)
@@ -134,10 +132,10 @@ func (s *scene) published(m *broker.Message) broker.Origin {
 	return broker.Origin{Queue: s.queue}
 }
 
-func rejectParks(s *scene) {
-	want := s.published(&broker.Message{Body: []byte("a"), ID: newID("a")})
+func rejectParks(s *fixture) {
+	want := s.publishWithOrigin(&broker.Message{Body: []byte("a"), ID: newID("a")})
 	r := s.start(s.b, park)
-	m := s.one()
+	m := s.awaitOneParked()
 	s.wantReason(m, broker.ReasonVerdict)
 	got := m.Capture.Origin
 	if s.env.PublishVia == nil {
@@ -146,14 +144,14 @@ func rejectParks(s *scene) {
 	if got != want || m.Capture.Error != errFail.Error() {
 		s.Errorf("parked from %+v with %q, not from %+v with %q", got, m.Capture.Error, want, errFail)
 	}
-	if books := r.stop(); len(r.seen()) != 1 || books.Parked != 1 {
-		s.Errorf("%d calls, books %+v", len(r.seen()), books)
+	if counters := r.stop(); len(r.handlerCalls()) != 1 || counters.Parked != 1 {
+		s.Errorf("%d calls, counters %+v", len(r.handlerCalls()), counters)
 	}
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }
 
 // unacceptableParks parks one that cannot be decoded and one that can.
-func unacceptableParks(s *scene) {
+func unacceptableParks(s *fixture) {
 	s.publish("{broken", "{}")
 	h := holdfast.JSON(func(context.Context, map[string]int, *holdfast.Message) error { return holdfast.Park(errFail) })
 	r := s.start(s.b, h)
@@ -165,25 +163,25 @@ func unacceptableParks(s *scene) {
 		s.wantReason(m, want)
 	}
 	r.stop()
-	s.endsUnwaited(2)
+	s.wantFinalDepths(2)
 }
 
-func unspecifiedParks(s *scene) {
+func unspecifiedParks(s *fixture) {
 	s.publish("a")
 	r := s.start(s.b, returning(holdfast.Park(nil)))
-	s.wantReason(s.one(), broker.ReasonVerdict)
+	s.wantReason(s.awaitOneParked(), broker.ReasonVerdict)
 	r.stop()
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }
 
 // wholeRecord: the record is there, and it does not say that the broker moved
 // the message.
-func wholeRecord(s *scene) {
+func wholeRecord(s *fixture) {
 	long := fmt.Errorf("%s: %w", strings.Repeat("long ", 1000), errFail)
 	s.env.Publish(s.T, s.queue, &broker.Message{Body: []byte("a"), ID: "token-1"})
 	before := time.Now().Add(-time.Second)
 	r := s.start(s.b, returning(holdfast.Park(long)))
-	m := s.one()
+	m := s.awaitOneParked()
 	s.wantReason(m, broker.ReasonVerdict)
 	c := m.Capture
 	if !strings.HasPrefix(long.Error(), c.Error) || c.ErrorSHA256 == "" || c.Cause != errFail.Error() {
@@ -202,12 +200,12 @@ func wholeRecord(s *scene) {
 		s.Errorf("it says that the broker dead-lettered it: %q", m.DeadLettered)
 	}
 	r.stop()
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }
 
 // wantTimes checks the form of the times where each field is a header of its
 // own. Where a driver packs them, reading the capture has checked it.
-func (s *scene) wantTimes(headers map[string]any) {
+func (s *fixture) wantTimes(headers map[string]any) {
 	s.Helper()
 	for _, name := range []string{broker.HeaderFirstFailedAt, broker.HeaderFailedAt} {
 		text, ok := headers[name].(string)

@@ -7,27 +7,27 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-var bookCases = []testCase{
-	{name: "balance_at_every_moment_under_load", run: booksUnderLoad},
-	{name: "balance_at_every_moment_through_cuts", run: booksThroughCuts},
+var counterCases = []testCase{
+	{name: "balance_at_every_moment_under_load", run: countersUnderLoad},
+	{name: "balance_at_every_moment_through_cuts", run: countersThroughCuts},
 }
 
-// audit reads the books thousands of times a second until it is told to stop:
-// all the time would take one of few cores from what is under test.
-func (r *running) audit() (stop func()) {
+// watchCounters checks the counters thousands of times a second until stop. A busy loop would take a core
+// from the code under test.
+func (r *testConsumer) watchCounters() (stop func()) {
 	quit := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		looks := time.NewTicker(100 * time.Microsecond)
-		defer looks.Stop()
+		ticker := time.NewTicker(100 * time.Microsecond)
+		defer ticker.Stop()
 		for {
 			select {
 			case <-quit:
 				return
-			case <-looks.C:
+			case <-ticker.C:
 			}
 			if b := r.Books(); !b.Balanced() || b.InFlight < 0 {
-				r.scene.Errorf("the books do not balance: %+v", b)
+				r.fixture.Errorf("the counters do not balance: %+v", b)
 				return
 			}
 		}
@@ -38,10 +38,10 @@ func (r *running) audit() (stop func()) {
 	})
 }
 
-func booksUnderLoad(s *scene) {
+func countersUnderLoad(s *fixture) {
 	const n = 200
-	r := s.start(s.b, mixed, func(c *holdfast.ConsumerConfig) { c.Concurrency = 4 })
-	stop := r.audit()
+	r := s.start(s.b, mixedVerdicts, func(c *holdfast.ConsumerConfig) { c.Concurrency = 4 })
+	stop := r.watchCounters()
 	defer stop()
 	s.publish(numbered("m", n)...)
 	s.awaitAll(n, r)
@@ -56,22 +56,22 @@ func booksUnderLoad(s *scene) {
 	}
 	b.Released, want.Received = 0, want.Received+b.Released
 	if b != want {
-		s.Errorf("the books say\n %+v, not\n %+v", b, want)
+		s.Errorf("the counters say\n %+v, not\n %+v", b, want)
 	}
-	s.ends(int(want.Parked))
+	s.wantFinalState(int(want.Parked))
 }
 
-func booksThroughCuts(s *scene) {
+func countersThroughCuts(s *fixture) {
 	const n = 200
 	s.publish(numbered("m", n)...)
-	r := s.start(s.b, mixed, func(c *holdfast.ConsumerConfig) { c.Concurrency, c.Policy.Crashes = 4, 100 })
-	stop := r.audit()
+	r := s.start(s.b, mixedVerdicts, func(c *holdfast.ConsumerConfig) { c.Concurrency, c.Policy.Crashes = 4, 100 })
+	stop := r.watchCounters()
 	defer stop()
 	for i := range 2 {
 		settled := int64((i + 1) * n / 5)
-		r.awaitBooks("it goes on", func(b holdfast.Books) bool { return b.Done+b.Parked+b.Discarded >= settled })
+		r.awaitCounters("it goes on", func(b holdfast.Books) bool { return b.Done+b.Parked+b.Discarded >= settled })
 		s.env.Cut(s.T, s.b)
-		r.awaitTold(holdfast.EventAttached, i+2)
+		r.awaitEvents(holdfast.EventAttached, i+2)
 	}
 	s.awaitAll(n, r)
 	r.stop()

@@ -4,11 +4,10 @@
 //
 // Half of the suite is about failures: connections that are cut, queues that are deleted, servers that restart, messages
 // that crash the process. A case waits for what it expects up to a generous deadline, and then checks the exact final state:
-// the source is empty, the parked queue holds only what belongs there, and nothing more comes back from a rung or a hold.
+// the source is empty, the parked queue holds only what belongs there, and nothing more comes back from a delay queue or a hold.
 //
-// The last topic, [Contract], is what an author may rely on everywhere with the
-// same handler and policy. The project's docs/conformance.md has a column for
-// each of its cases and a row for each configuration.
+// The last topic, [Contract], lists the behaviour that the same handler and policy get on every broker.
+// The project's docs/conformance.md has a column for each of its cases and a row for each configuration.
 //
 // There are no skips. A case that needs a capability that the driver does not declare is not run, and another proves instead
 // that the capability is refused. A case is also not run if the author did not supply a hook that it needs. The log of [Run]

@@ -17,36 +17,36 @@ import (
 
 // What a failure store needs of a driver.
 var drainCases = []testCase{
-	{name: "takes_what_a_sift_shows_and_what_arrives_later", run: drainTakes, hook: drains},
-	{name: "a_failed_keep_leaves_the_batch_as_it_was", run: drainFails, hook: drains},
-	{name: "batches_keep_their_bounds_and_order", run: drainBounds, hook: drains},
-	{name: "two_drains_share_a_queue", run: drainShared, hook: drains},
-	{name: "a_missing_queue_is_said_so", run: drainMissing, hook: drains},
-	{name: "the_mark_stays_until_it_is_removed", run: drainMarks, hook: drains},
-	{name: "a_courier_sends_what_a_sift_copies", run: courierCopies, hook: drains},
-	{name: "a_courier_keeps_the_order_and_passes_a_missing_queue", run: courierOrder, hook: drains},
-	{name: "a_courier_replies", run: courierReplies, hook: drains, needs: all(replies)},
-	{name: "a_closed_courier_has_reported_each_copy", run: courierCloses, hook: drains},
-	{name: "a_returned_message_is_the_same", run: returnParked, hook: drains},
-	{name: "a_returned_invalid_capture_stays_invalid", run: returnInvalid, hook: drains},
-	{name: "a_returned_dead_letter_keeps_its_origin", run: returnDead, hook: drainsDead},
-	{name: "the_largest_messages_go_all_the_way", run: courierLargest, hook: drains, alone: true, heavy: true},
-	{name: "receipts_wait_in_their_box_and_tell_each_fate", run: receiptsWait, hook: collects},
-	{name: "a_forged_box_harms_nobody", run: receiptsForged, hook: collects},
+	{name: "takes_what_a_sift_shows_and_what_arrives_later", run: drainTakes, requires: drains},
+	{name: "a_failed_keep_leaves_the_batch_as_it_was", run: drainFails, requires: drains},
+	{name: "batches_keep_their_bounds_and_order", run: drainBounds, requires: drains},
+	{name: "two_drains_share_a_queue", run: drainShared, requires: drains},
+	{name: "a_missing_queue_is_said_so", run: drainMissing, requires: drains},
+	{name: "the_mark_stays_until_it_is_removed", run: drainMarks, requires: drains},
+	{name: "a_courier_sends_what_a_sift_copies", run: courierCopies, requires: drains},
+	{name: "a_courier_keeps_the_order_and_passes_a_missing_queue", run: courierOrder, requires: drains},
+	{name: "a_courier_replies", run: courierReplies, requires: drains, needs: all(replies)},
+	{name: "a_closed_courier_has_reported_each_copy", run: courierCloses, requires: drains},
+	{name: "a_returned_message_is_the_same", run: returnParked, requires: drains},
+	{name: "a_returned_invalid_capture_stays_invalid", run: returnInvalid, requires: drains},
+	{name: "a_returned_dead_letter_keeps_its_origin", run: returnDead, requires: drainsDead},
+	{name: "the_largest_messages_go_all_the_way", run: courierLargest, requires: drains, serial: true, heavy: true},
+	{name: "receipts_wait_in_their_box_and_tell_each_fate", run: receiptsWait, requires: collects},
+	{name: "a_forged_box_harms_nobody", run: receiptsForged, requires: collects},
 }
 
 // smallBatch is complete soon, whatever arrives.
 var smallBatch = broker.Batch{Messages: 10, Bytes: 1 << 20, Wait: 20 * time.Millisecond}
 
 // drainer is a new client, so that a driver can remember nothing between two steps.
-func (s *scene) drainer() broker.Drainer {
+func (s *fixture) drainer() broker.Drainer {
 	d, _ := s.open().(broker.Drainer) // the hook has checked it
 	return d
 }
 
 // drain takes n messages out of queue. It ends the context within the last keep: that batch
 // must be removed all the same. each sees every batch, and may be nil.
-func (s *scene) drain(queue string, n int, most broker.Batch, each func([]*broker.Stored)) (list []*broker.Stored) {
+func (s *fixture) drain(queue string, n int, most broker.Batch, each func([]*broker.Stored)) (list []*broker.Stored) {
 	s.Helper()
 	ctx, cancel := context.WithCancel(s.ctx())
 	defer cancel()
@@ -62,23 +62,23 @@ func (s *scene) drain(queue string, n int, most broker.Batch, each func([]*broke
 	if len(list) != n || !errors.Is(err, context.Canceled) {
 		s.Fatalf("drained %d of %d messages: %v", len(list), n, err)
 	}
-	s.eventually("the drained queue is empty", func() bool { return s.waiting(queue) == 0 })
+	s.eventually("the drained queue is empty", func() bool { return s.depth(queue) == 0 })
 	return list
 }
 
 // refuseBatch returns the first batch of a queue with n messages, and fails to keep it.
-func (s *scene) refuseBatch(queue string, n int) (list []*broker.Stored) {
+func (s *fixture) refuseBatch(queue string, n int) (list []*broker.Stored) {
 	s.Helper()
-	s.wants(s.drainer().Drain(s.ctx(), queue, smallBatch, func(_ context.Context, batch []*broker.Stored) error {
+	s.wantError(s.drainer().Drain(s.ctx(), queue, smallBatch, func(_ context.Context, batch []*broker.Stored) error {
 		list = batch
 		return errFail
 	}), errFail)
-	s.eventually("the batch is back", func() bool { return s.waiting(queue) == n })
+	s.eventually("the batch is back", func() bool { return s.depth(queue) == n })
 	return list
 }
 
-// shelved is m as it comes out of a database: it shares nothing, and has no type of a driver.
-func (s *scene) shelved(m *broker.Stored) *broker.Stored {
+// storedCopy is m as it comes out of a database: it shares nothing, and has no type of a driver.
+func (s *fixture) storedCopy(m *broker.Stored) *broker.Stored {
 	s.Helper()
 	out, msg := *m, *m.Message
 	headers, err := typed.Unmarshal(typed.Marshal(msg.Headers))
@@ -95,12 +95,12 @@ func (s *scene) shelved(m *broker.Stored) *broker.Stored {
 	return &out
 }
 
-// wantAlike compares two looks at a message, without the headers that a broker adds.
-func (s *scene) wantAlike(where string, got, want *broker.Stored) {
+// wantAlike compares two readings of a message, without the headers that a broker adds.
+func (s *fixture) wantAlike(where string, got, want *broker.Stored) {
 	s.Helper()
 	own := *want.Message
 	own.Headers = maps.Clone(own.Headers)
-	maps.DeleteFunc(own.Headers, func(name string, _ any) bool { return s.env.adds(name) })
+	maps.DeleteFunc(own.Headers, func(name string, _ any) bool { return s.env.isAddedHeader(name) })
 	s.wantSame(where, got.Message, &own)
 	facts := func(m *broker.Stored) string {
 		return fmt.Sprintf("in %q, origin %+v, hearsay %v, expiration %v, invalid %v, capture %+v",
@@ -111,13 +111,13 @@ func (s *scene) wantAlike(where string, got, want *broker.Stored) {
 	}
 }
 
-// parkNext lets a consumer park the one message of the source, and returns what a sift shows.
-func (s *scene) parkNext() *broker.Stored {
+// parkNext lets a consumer park the one message of the source, and returns what a scan shows.
+func (s *fixture) parkNext() *broker.Stored {
 	s.Helper()
 	r := s.start(s.b, park)
-	r.awaitBooks("it is parked", func(b holdfast.Books) bool { return b.Parked == 1 })
+	r.awaitCounters("it is parked", func(b holdfast.Books) bool { return b.Parked == 1 })
 	r.stop()
-	return s.one()
+	return s.awaitOneParked()
 }
 
 func bodiesOf(list []*broker.Stored) (bodies []string) {
@@ -127,13 +127,13 @@ func bodiesOf(list []*broker.Stored) (bodies []string) {
 	return bodies
 }
 
-func drainTakes(s *scene) {
-	s.published(s.rich())
+func drainTakes(s *fixture) {
+	s.publishWithOrigin(s.fullMessage())
 	shown := s.parkNext()
 	session := s.consume(s.b, 1)
 	later := sync.OnceFunc(func() {
 		s.publish("later")
-		s.mustSettle(s.receive(session), s.parking())
+		s.mustSettle(s.receive(session), s.parkSettlement())
 	})
 	list := s.drain(shown.Queue, 2, smallBatch, func([]*broker.Stored) { later() })
 	s.wantAlike("drained", list[0], shown)
@@ -142,8 +142,8 @@ func drainTakes(s *scene) {
 	}
 }
 
-func drainFails(s *scene) {
-	parked := s.fill(3)
+func drainFails(s *fixture) {
+	parked := s.fillParked(3)
 	first := s.refuseBatch(parked, 3)
 	second := s.drain(parked, 3, smallBatch, nil)
 	for _, was := range first {
@@ -159,10 +159,10 @@ func drainFails(s *scene) {
 	}
 }
 
-func drainBounds(s *scene) {
+func drainBounds(s *fixture) {
 	const n, size = 6, len("m-000")
 	for _, most := range []broker.Batch{{Messages: 2, Bytes: 1 << 20, Wait: time.Second}, {Messages: 100, Bytes: size + 1, Wait: time.Second}} {
-		got := bodiesOf(s.drain(s.fill(n), n, most, func(batch []*broker.Stored) {
+		got := bodiesOf(s.drain(s.fillParked(n), n, most, func(batch []*broker.Stored) {
 			if len(batch) == 0 || len(batch) > 2 {
 				s.Errorf("a batch of %d within %+v", len(batch), most)
 			}
@@ -177,9 +177,9 @@ func drainBounds(s *scene) {
 	}
 }
 
-func drainShared(s *scene) {
+func drainShared(s *fixture) {
 	const n = 20
-	parked := s.fill(n)
+	parked := s.fillParked(n)
 	ctx, cancel := context.WithCancel(s.ctx())
 	defer cancel()
 	var mu sync.Mutex
@@ -208,16 +208,16 @@ func drainShared(s *scene) {
 		})
 	}
 	both.Wait()
-	s.wants(drainers[0].Drain(ctx, parked, smallBatch, keep), context.Canceled) // a drain may begin when all is over
+	s.wantError(drainers[0].Drain(ctx, parked, smallBatch, keep), context.Canceled) // a drain may begin when all is over
 	s.wantBodies(parked)
 }
 
-func drainMissing(s *scene) {
-	s.wants(s.drainer().Drain(s.ctx(), s.queue+"-missing", smallBatch, func(context.Context, []*broker.Stored) error { return errFail }), broker.ErrMissing)
+func drainMissing(s *fixture) {
+	s.wantError(s.drainer().Drain(s.ctx(), s.queue+"-missing", smallBatch, func(context.Context, []*broker.Stored) error { return errFail }), broker.ErrMissing)
 }
 
-func drainMarks(s *scene) {
-	parked, other := s.fill(1), s.drainer()
+func drainMarks(s *fixture) {
+	parked, other := s.fillParked(1), s.drainer()
 	want := func(when string, want bool) {
 		if got, err := other.Drained(s.ctx(), parked); got != want || err != nil {
 			s.Errorf("%s: drained %v (%v)", when, got, err)

@@ -18,7 +18,7 @@ import (
 
 // This file has the cases of [drainCases] in which messages leave the store again.
 
-func (s *scene) courier() broker.Courier {
+func (s *fixture) courier() broker.Courier {
 	s.Helper()
 	c, err := s.drainer().OpenCourier(s.ctx())
 	s.must(err)
@@ -26,15 +26,15 @@ func (s *scene) courier() broker.Courier {
 	return c
 }
 
-// dispatch sends a copy of m, and returns where the outcome will come.
-func (s *scene) dispatch(c broker.Courier, m *broker.Stored, a broker.Action) <-chan error {
+// sendCopy sends a copy of m, and returns where the outcome will come.
+func (s *fixture) sendCopy(c broker.Courier, m *broker.Stored, a broker.Action) <-chan error {
 	outcome := make(chan error, 2) // room for a second call, which would be a fault
-	c.Send(s.shelved(m), a, func(err error) { outcome <- err })
+	c.Send(s.storedCopy(m), a, func(err error) { outcome <- err })
 	return outcome
 }
 
-// replayOf is what a plan does with m.
-func (s *scene) replayOf(m *broker.Stored) broker.Action {
+// replayOf returns the action with which a plan replays m.
+func (s *fixture) replayOf(m *broker.Stored) broker.Action {
 	return broker.Action{
 		Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue, Key: m.Message.Origin.Key}, Fresh: true,
 		Stamp: map[string]any{broker.HeaderReplayID: newID("replay")},
@@ -43,11 +43,11 @@ func (s *scene) replayOf(m *broker.Stored) broker.Action {
 
 // courierCopies copies one message in both ways. Both copies are parked and drained again,
 // because only that shows their expiration and what is native to the broker.
-func courierCopies(s *scene) {
+func courierCopies(s *fixture) {
 	if s.env.PublishKeyed != nil {
-		s.env.PublishKeyed(s.T, s.queue, "key", s.rich())
+		s.env.PublishKeyed(s.T, s.queue, "key", s.fullMessage())
 	} else {
-		s.published(s.rich())
+		s.publishWithOrigin(s.fullMessage())
 	}
 	parked := s.parkNext().Queue
 	m := s.refuseBatch(parked, 1)[0]
@@ -60,20 +60,20 @@ func courierCopies(s *scene) {
 		if got := d.Message(); got.Attempt != 1 || got.Headers[broker.HeaderReplayID] != a.Stamp[broker.HeaderReplayID] {
 			s.Errorf("the copy is attempt %d, with %v", got.Attempt, got.Headers)
 		}
-		s.mustSettle(d, s.parking())
+		s.mustSettle(d, s.parkSettlement())
 		again := s.drain(parked, 1, smallBatch, nil)[0]
 		again.Message, again.Capture = d.Message(), d.Facts().Capture
 		return again
 	}
-	sifted := arrives(func(a broker.Action) { s.moveParked(func(*broker.Stored) broker.Action { return a }) })
-	sent := arrives(func(a broker.Action) { s.must(s.outcome(s.dispatch(s.courier(), m, a))) })
-	s.wantAlike("sent", sent, sifted)
-	if !maps.Equal(sent.Native, sifted.Native) {
-		s.Errorf("native %v, not %v", sent.Native, sifted.Native)
+	scanned := arrives(func(a broker.Action) { s.moveParked(func(*broker.Stored) broker.Action { return a }) })
+	sent := arrives(func(a broker.Action) { s.must(s.awaitOutcome(s.sendCopy(s.courier(), m, a))) })
+	s.wantAlike("sent", sent, scanned)
+	if !maps.Equal(sent.Native, scanned.Native) {
+		s.Errorf("native %v, not %v", sent.Native, scanned.Native)
 	}
 
 	m.Message.Body, m.Message.Headers["text"] = []byte("edited"), "edited"
-	s.must(s.outcome(s.dispatch(s.courier(), m, s.replayOf(m))))
+	s.must(s.awaitOutcome(s.sendCopy(s.courier(), m, s.replayOf(m))))
 	d := s.receive(session)
 	if got := d.Message(); string(got.Body) != "edited" || got.Headers["text"] != "edited" {
 		s.Errorf("the edited copy is %.40q, with %v", got.Body, got.Headers)
@@ -81,40 +81,40 @@ func courierCopies(s *scene) {
 	s.mustSettle(d, done)
 }
 
-func courierOrder(s *scene) {
-	const n, astray = 10, 5 // a look at a FIFO queue of SQS shows ten of a group
-	list, c := s.drain(s.fill(n), n, smallBatch, nil), s.courier()
+func courierOrder(s *fixture) {
+	const n, unroutable = 10, 5 // a scan of a FIFO queue of SQS shows ten of a group
+	list, c := s.drain(s.fillParked(n), n, smallBatch, nil), s.courier()
 	var outcomes []<-chan error
 	for i, m := range list {
 		a := s.replayOf(m)
-		if i == astray {
+		if i == unroutable {
 			a.Target.Queue += "-missing"
 		}
-		outcomes = append(outcomes, s.dispatch(c, m, a))
+		outcomes = append(outcomes, s.sendCopy(c, m, a))
 	}
 	for i, outcome := range outcomes {
-		if err := s.outcome(outcome); i == astray {
-			s.wants(err, broker.ErrUnrouted)
+		if err := s.awaitOutcome(outcome); i == unroutable {
+			s.wantError(err, broker.ErrUnrouted)
 		} else {
 			s.must(err)
 		}
 	}
-	s.wantBodies(s.queue, slices.Delete(bodiesOf(list), astray, astray+1)...)
+	s.wantBodies(s.queue, slices.Delete(bodiesOf(list), unroutable, unroutable+1)...)
 }
 
-func courierReplies(s *scene) {
+func courierReplies(s *fixture) {
 	address := s.request("a")
 	m := s.drain(s.parkNext().Queue, 1, smallBatch, nil)[0]
-	s.must(s.outcome(s.dispatch(s.courier(), m, broker.Action{Verb: broker.VerbReply, Reply: &broker.Reply{Body: []byte("re: a")}})))
+	s.must(s.awaitOutcome(s.sendCopy(s.courier(), m, broker.Action{Verb: broker.VerbReply, Reply: &broker.Reply{Body: []byte("re: a")}})))
 	s.wantReply(address, "a")
 }
 
-func courierCloses(s *scene) {
+func courierCloses(s *fixture) {
 	const n = 8
-	list, c := s.drain(s.fill(n), n, smallBatch, nil), s.courier()
+	list, c := s.drain(s.fillParked(n), n, smallBatch, nil), s.courier()
 	var outcomes []<-chan error
 	for _, m := range list {
-		outcomes = append(outcomes, s.dispatch(c, m, s.replayOf(m)))
+		outcomes = append(outcomes, s.sendCopy(c, m, s.replayOf(m)))
 	}
 	c.Close()
 	confirmed, unknown := 0, 0
@@ -128,66 +128,66 @@ func courierCloses(s *scene) {
 			unknown++
 		}
 	}
-	if err := s.outcome(s.dispatch(c, list[0], s.replayOf(list[0]))); err == nil || broker.OfOne(err) {
+	if err := s.awaitOutcome(s.sendCopy(c, list[0], s.replayOf(list[0]))); err == nil || broker.OfOne(err) {
 		s.Errorf("a closed courier says %v", err)
 	}
-	s.eventually("the confirmed copies are there", func() bool { return s.waiting(s.queue) >= confirmed })
-	if got := s.waiting(s.queue); got > confirmed+unknown {
+	s.eventually("the confirmed copies are there", func() bool { return s.depth(s.queue) >= confirmed })
+	if got := s.depth(s.queue); got > confirmed+unknown {
 		s.Errorf("%d copies arrived: %d were confirmed, %d unknown", got, confirmed, unknown)
 	}
 }
 
-// roundTrip drains the only message of queue and returns it. It reports what a sift shows then.
-func (s *scene) roundTrip(queue string) *broker.Stored {
+// roundTrip drains the only message of queue and returns it. It reports what a scan shows then.
+func (s *fixture) roundTrip(queue string) *broker.Stored {
 	s.Helper()
 	m, mark, outcome := s.drain(queue, 1, smallBatch, nil)[0], newID("mark"), make(chan error, 2)
-	s.courier().Return(s.shelved(m), mark, func(err error) { outcome <- err })
-	s.must(s.outcome(outcome))
-	back := s.only(queue)
-	if got := back.Message.Headers[broker.HeaderImported]; got != mark && !s.full(m) {
+	s.courier().Return(s.storedCopy(m), mark, func(err error) { outcome <- err })
+	s.must(s.awaitOutcome(outcome))
+	back := s.awaitOneIn(queue)
+	if got := back.Message.Headers[broker.HeaderImported]; got != mark && !s.hasMaxBody(m) {
 		s.Errorf("its mark is %v, not %s", got, mark)
 	}
 	return back
 }
 
-// full reports whether the body of m may leave no room for a mark.
-func (s *scene) full(m *broker.Stored) bool {
+// hasMaxBody reports whether the body of m may leave no room for a mark.
+func (s *fixture) hasMaxBody(m *broker.Stored) bool {
 	return m.Capture == nil && len(m.Message.Body) == s.env.LargestBody
 }
 
-// only waits for the one message of queue.
-func (s *scene) only(queue string) *broker.Stored {
+// awaitOneIn waits for the one message of queue.
+func (s *fixture) awaitOneIn(queue string) *broker.Stored {
 	s.Helper()
 	var list []*broker.Stored
 	s.eventually("one message is in "+queue, func() bool {
-		list = s.stored(queue)
+		list = s.browse(queue)
 		return len(list) == 1
 	})
 	return list[0]
 }
 
-func returnParked(s *scene) {
-	s.published(s.rich())
+func returnParked(s *fixture) {
+	s.publishWithOrigin(s.fullMessage())
 	shown := s.parkNext()
 	for range 2 {
 		s.wantAlike("returned", s.roundTrip(shown.Queue), shown)
 	}
 }
 
-func returnInvalid(s *scene) {
-	set := s.parking()
+func returnInvalid(s *fixture) {
+	set := s.parkSettlement()
 	set.Capture.Reason = "of_a_later_version"
-	_, _, err := s.attempt(set)
+	_, _, err := s.publishAndSettle(set)
 	s.must(err)
-	shown := s.one()
+	shown := s.awaitOneParked()
 	if shown.CaptureErr == nil {
 		s.Fatalf("the capture is valid: %+v", shown.Capture)
 	}
 	s.wantAlike("returned", s.roundTrip(shown.Queue), shown)
 }
 
-func returnDead(s *scene) {
-	shown := s.only(s.env.DeadLetter(s.T, s.rich()))
+func returnDead(s *fixture) {
+	shown := s.awaitOneIn(s.env.DeadLetter(s.T, s.fullMessage()))
 	if shown.DeadLettered == "" {
 		s.Fatalf("it is not a dead letter: %+v", shown)
 	}
@@ -201,7 +201,7 @@ func returnDead(s *scene) {
 	}
 }
 
-func courierLargest(s *scene) {
+func courierLargest(s *fixture) {
 	largest := []*broker.Message{{Body: bytes.Repeat([]byte("x"), cmp.Or(s.env.LargestBody, 1<<20))}}
 	for _, headers := range s.env.LargestHeaders {
 		largest = append(largest, &broker.Message{Body: []byte(newID("headers")), Headers: headers})
@@ -213,7 +213,7 @@ func courierLargest(s *scene) {
 		if m.Message.Origin != shown.Message.Origin || (m.Capture == nil) != (shown.Capture == nil) {
 			s.Errorf("it is from %+v with the capture %+v, not from %+v with %+v", m.Message.Origin, m.Capture, shown.Message.Origin, shown.Capture)
 		}
-		s.must(s.outcome(s.dispatch(s.courier(), m, s.replayOf(m))))
+		s.must(s.awaitOutcome(s.sendCopy(s.courier(), m, s.replayOf(m))))
 		session := s.consume(s.b, 1)
 		d := s.receive(session)
 		if !bytes.Equal(d.Message().Body, published.Body) {
@@ -224,12 +224,12 @@ func courierLargest(s *scene) {
 	}
 }
 
-// collect collects from box with a new client, until keep fails or has enough.
-func (s *scene) collect(box string, keep func([]broker.News) (enough bool, err error)) error {
+// collectReceipts reads a receipt queue with a new client, until keep fails or has enough.
+func (s *fixture) collectReceipts(receiptQueue string, keep func([]broker.News) (enough bool, err error)) error {
 	ctx, cancel := context.WithCancel(s.ctx())
 	defer cancel()
 	c, _ := s.open().(broker.Collector) // the hook has checked it
-	return c.Collect(ctx, box, smallBatch, func(_ context.Context, news []broker.News) error {
+	return c.Collect(ctx, receiptQueue, smallBatch, func(_ context.Context, news []broker.News) error {
 		enough, err := keep(news)
 		if enough {
 			cancel()
@@ -238,17 +238,17 @@ func (s *scene) collect(box string, keep func([]broker.News) (enough bool, err e
 	})
 }
 
-func (s *scene) newBox() string {
+func (s *fixture) newReceiptQueue() string {
 	s.Helper()
-	box := strings.ToLower(rand.Text())
-	s.wants(s.collect(box, func([]broker.News) (bool, error) { return true, nil }), context.Canceled)
-	return box
+	receiptQueue := strings.ToLower(rand.Text())
+	s.wantError(s.collectReceipts(receiptQueue, func([]broker.News) (bool, error) { return true, nil }), context.Canceled)
+	return receiptQueue
 }
 
-// news takes at least n receipts out of box.
-func (s *scene) news(box string, n int) (list []broker.News) {
+// takeReceipts takes n receipts out of a receipt queue.
+func (s *fixture) takeReceipts(receiptQueue string, n int) (list []broker.News) {
 	s.Helper()
-	err := s.collect(box, func(news []broker.News) (bool, error) {
+	err := s.collectReceipts(receiptQueue, func(news []broker.News) (bool, error) {
 		list = append(list, news...)
 		return len(list) >= n, nil
 	})
@@ -258,11 +258,11 @@ func (s *scene) news(box string, n int) (list []broker.News) {
 	return list
 }
 
-func receiptsWait(s *scene) {
-	box, m := s.newBox(), s.drain(s.fill(1), 1, smallBatch, nil)[0]
+func receiptsWait(s *fixture) {
+	receiptQueue, m := s.newReceiptQueue(), s.drain(s.fillParked(1), 1, smallBatch, nil)[0]
 	a := s.replayOf(m)
-	a.Stamp[broker.HeaderReceipt], a.Stamp[broker.HeaderRepeat] = box, "1"
-	s.must(s.outcome(s.dispatch(s.courier(), m, a)))
+	a.Stamp[broker.HeaderReceipt], a.Stamp[broker.HeaderRepeat] = receiptQueue, "1"
+	s.must(s.awaitOutcome(s.sendCopy(s.courier(), m, a)))
 	r := s.start(s.b, func(_ context.Context, m *holdfast.Message) error {
 		switch {
 		case m.Lap == 0 && s.env.Capabilities.Hold:
@@ -272,53 +272,53 @@ func receiptsWait(s *scene) {
 		}
 		return holdfast.Park(errFail)
 	})
-	r.awaitTold(holdfast.EventParked, 1)
+	r.awaitEvents(holdfast.EventParked, 1)
 	r.stop()
 	var got, want []string
-	for _, e := range slices.Concat(r.told(holdfast.EventHeld), r.told(holdfast.EventDelayed), r.told(holdfast.EventParked)) {
+	for _, e := range slices.Concat(r.eventsOf(holdfast.EventHeld), r.eventsOf(holdfast.EventDelayed), r.eventsOf(holdfast.EventParked)) {
 		want = append(want, fmt.Sprint(e.Kind, " ", e.Attempt, " ", e.Reason))
 	}
-	s.wants(s.collect(box, func(news []broker.News) (bool, error) {
+	s.wantError(s.collectReceipts(receiptQueue, func(news []broker.News) (bool, error) {
 		if len(news) > 0 {
 			return false, errFail
 		}
 		return false, nil
 	}), errFail)
-	for _, n := range s.news(box, len(want)) {
+	for _, n := range s.takeReceipts(receiptQueue, len(want)) {
 		got = append(got, fmt.Sprint(n.Fate, " ", n.Attempt, " ", n.Reason))
 		s.wantSender(n, a)
 	}
 	if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
 		s.Errorf("the receipts say %q, not %q", got, want)
 	}
-	if headers := s.one().Message.Headers; headers[broker.HeaderRepeat] != "1" {
+	if headers := s.awaitOneParked().Message.Headers; headers[broker.HeaderRepeat] != "1" {
 		s.Errorf("the parked copy has lost its mark: %v", headers)
 	}
 }
 
-func (s *scene) wantSender(n broker.News, a broker.Action) {
+func (s *fixture) wantSender(n broker.News, a broker.Action) {
 	s.Helper()
 	if n.Copy != a.Stamp[broker.HeaderReplayID] || n.Queue != s.queue || n.Host == "" || n.Release != release || n.Error != errFail.Error() {
 		s.Errorf("the receipt is %+v", n)
 	}
 }
 
-func receiptsForged(s *scene) {
-	s.wants(s.collect("no.box", func([]broker.News) (bool, error) { return true, nil }), broker.ErrConfig)
-	box := s.newBox()
-	named := []string{"nosuchbox", s.queue, box + ".>", strings.Repeat("a", 300), box}
+func receiptsForged(s *fixture) {
+	s.wantError(s.collectReceipts("no.box", func([]broker.News) (bool, error) { return true, nil }), broker.ErrConfig)
+	receiptQueue := s.newReceiptQueue()
+	named := []string{"nosuchbox", s.queue, receiptQueue + ".>", strings.Repeat("a", 300), receiptQueue}
 	for i, name := range named {
 		s.env.Publish(s.T, s.queue, &broker.Message{
 			Body: []byte(name), Headers: map[string]any{broker.HeaderReceipt: name, broker.HeaderReplayID: fmt.Sprint("r", i)},
 		})
 	}
-	r := s.start(s.b, ok)
-	r.awaitTold(holdfast.EventDone, len(named))
-	if n := s.news(box, 1)[0]; n.Copy != "r4" || n.Fate != broker.FateDone.String() {
+	r := s.start(s.b, succeed)
+	r.awaitEvents(holdfast.EventDone, len(named))
+	if n := s.takeReceipts(receiptQueue, 1)[0]; n.Copy != "r4" || n.Fate != broker.FateDone.String() {
 		s.Errorf("the receipt is %+v", n)
 	}
-	if books := r.stop(); int(books.Received) != len(named) || len(r.told(holdfast.EventAttached)) != 1 {
-		s.Errorf("books %+v, attached %d times", books, len(r.told(holdfast.EventAttached)))
+	if counters := r.stop(); int(counters.Received) != len(named) || len(r.eventsOf(holdfast.EventAttached)) != 1 {
+		s.Errorf("counters %+v, attached %d times", counters, len(r.eventsOf(holdfast.EventAttached)))
 	}
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }

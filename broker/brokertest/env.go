@@ -15,15 +15,15 @@ type Env struct {
 	// Name distinguishes this configuration from the others of the same driver.
 	Name string
 
-	// Capabilities is what sessions on the queues of NewQueue must declare.
-	// The text of Broker is not compared.
+	// Capabilities must match the declaration of sessions on the queues of NewQueue. The text of Broker is not
+	// compared.
 	Capabilities broker.Capabilities
 
 	// Open returns a new client of the same broker, as another process would open it. The suite closes it. Required.
 	Open func(t *testing.T) broker.Broker
 
-	// Sifter reads queues for the suite; nil means that the result of Open
-	// implements [broker.Sifter], and that it is under test.
+	// Sifter scans queues for the suite. nil means that the result of Open implements [broker.Sifter], and
+	// that it is under test.
 	Sifter broker.Sifter
 
 	// NewQueue creates an empty source queue with a unique name, and deletes it when the test ends. Required.
@@ -46,9 +46,9 @@ type Env struct {
 	// time. nil where the broker has none.
 	NewSingleActiveQueue func(t *testing.T) string
 
-	// NewImpatientQueue makes a source queue whose broker takes back any delivery not settled within limit, even if its
-	// consumer is alive. The whole server may do so until the test ends: no other case runs meanwhile. nil where the broker
-	// does not.
+	// NewImpatientQueue makes a source queue with a consumer timeout: the broker takes back any delivery not
+	// settled within limit, even if its consumer is alive. The whole server may do so until the test ends: no
+	// other case runs meanwhile. nil where the broker does not.
 	NewImpatientQueue func(t *testing.T, limit time.Duration) string
 
 	// NewLongLeaseQueue and OpenLongLease are like NewQueue and Open, with leases of ten minutes or more. Cases use them to
@@ -74,7 +74,7 @@ type Env struct {
 	// dead-letter queue, whose name it returns. nil where the broker moves nothing.
 	DeadLetter func(t *testing.T, m *broker.Message) (queue string)
 
-	// Parked and Hold name the places of a source queue. Required.
+	// Parked and Hold name the parked queue and the hold queue of a source. Required.
 	Parked func(queue string) string
 	Hold   func(queue string) string
 
@@ -91,7 +91,7 @@ type Env struct {
 	// takes connections. Optional.
 	Restart func(t *testing.T)
 
-	// RestartTakes is the longest a restart takes until the queues are back. A message that waits on a rung across a restart
+	// RestartTakes is the longest a restart takes until the queues are back. A message that waits in a delay queue across a restart
 	// waits longer than this, so no case depends on how a broker treats a wait that ends before the source is back.
 	RestartTakes time.Duration
 
@@ -141,8 +141,7 @@ type Env struct {
 	// that sentence.
 	Without map[string]string
 
-	// Slow multiplies how long the suite waits for anything, and how late a
-	// rung may be. 0 means 1.
+	// Slow multiplies the suite's timeouts, and how late a retry may be. 0 means 1.
 	Slow float64
 
 	// outlets says that what Open returns implements [broker.Outlets].
@@ -152,29 +151,29 @@ type Env struct {
 	drains, collects bool
 }
 
-// The ladder and hold of the suite: the production code, in milliseconds.
+// The suite runs the production code with delays and holds of milliseconds.
 var (
-	ladder = []time.Duration{100 * time.Millisecond, 200 * time.Millisecond, 300 * time.Millisecond}
+	backoffSchedule = []time.Duration{100 * time.Millisecond, 200 * time.Millisecond, 300 * time.Millisecond}
 )
 
 const (
 	holdTime = 150 * time.Millisecond
 
-	// early is how much sooner than asked a message may come back: brokers
+	// earlyTolerance is how much sooner than asked a message may come back: brokers
 	// count in whole milliseconds.
-	early = 2 * time.Millisecond
+	earlyTolerance = 2 * time.Millisecond
 
-	// late is how much later it may, at Slow 1.
-	late = 2 * time.Second
+	// lateTolerance is how much later it may, at Slow 1.
+	lateTolerance = 2 * time.Second
 
-	// patience is how long the suite waits for what must happen, at Slow 1.
-	patience = 20 * time.Second
+	// waitTimeout is how long the suite waits for what must happen, at Slow 1.
+	waitTimeout = 20 * time.Second
 
 	// pollEvery is the pace of a poll.
 	pollEvery = 10 * time.Millisecond
 
-	// quiet is how long it watches for what must not happen.
-	quiet = 150 * time.Millisecond
+	// quietPeriod is how long it watches for what must not happen.
+	quietPeriod = 150 * time.Millisecond
 )
 
 func (e *Env) scaled(d time.Duration) time.Duration {
@@ -200,9 +199,9 @@ func (e *Env) hasTypedHeaders() bool {
 	return false
 }
 
-// adds reports whether a header of that name may be on a copy and not on the
+// isAddedHeader reports whether a header of that name may be on a copy and not on the
 // message.
-func (e *Env) adds(name string) bool {
+func (e *Env) isAddedHeader(name string) bool {
 	prefixes := e.Added
 	if prefixes == nil {
 		prefixes = []string{"x-"}

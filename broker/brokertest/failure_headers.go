@@ -11,31 +11,31 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// captureCases prove that a record counts when Holdfast wrote it, and that nobody
-// else gains anything by writing one.
+// captureCases prove that failure headers count when Holdfast wrote them, and that forging them gains
+// nothing.
 func captureCases() []testCase {
 	cases := []testCase{
 		{name: "one_that_holdfast_wrote_counts", run: captureCounts, needs: all(stamps)},
 		{name: "more_attempts_than_the_policy_allows_park", run: tooManyAttempts, needs: all(stamps)},
 		{name: "more_laps_than_the_policy_allows_park", run: tooManyLaps, needs: all(stamps)},
-		{name: "more_crashes_than_the_policy_allows_park_unrun", run: tooManyCrashes, needs: all(stamps), hook: ownWay},
+		{name: "more_crashes_than_the_policy_allows_park_unrun", run: tooManyCrashes, needs: all(stamps), requires: hasPrivateReturnRoute},
 		{name: "an_id_of_digits_is_one", run: digitsAreAnID, needs: all(stamps)},
 		{name: "counts_at_the_end_of_their_range_do_not_overflow", run: largestCounts, needs: all(stamps)},
-		{name: "a_forged_one_does_not_lift_the_crash_bound", run: forgedKiller, lacks: all(uncounted)},
-		{name: "a_copy_of_a_forged_one_is_believed_no_more", run: copiedForgery, hook: ownWay},
+		{name: "a_forged_one_does_not_lift_the_crash_bound", run: forgedCrashCount, lacks: all(uncounted)},
+		{name: "a_copy_of_a_forged_one_is_believed_no_more", run: copiedForgery, requires: hasPrivateReturnRoute},
 	}
 	for _, f := range forgeries {
-		cases = append(cases, testCase{name: f.name + "_is_ignored", run: f.ignored, hook: f.hook})
+		cases = append(cases, testCase{name: f.name + "_is_ignored", run: f.ignored, requires: f.requires})
 	}
 	return cases
 }
 
 // forgery is one field of a record that a producer wrote.
 type forgery struct {
-	name   string
-	change map[string]any
-	valid  bool // nothing is wrong with the record but who wrote it
-	hook   hook
+	name     string
+	change   map[string]any
+	valid    bool // nothing is wrong with the record but who wrote it
+	requires requirement
 }
 
 var forgeries = []forgery{
@@ -46,7 +46,7 @@ var forgeries = []forgery{
 	{name: "another_key", change: map[string]any{broker.HeaderKey: "payouts.execute"}, valid: true},
 	{name: "no_id", change: map[string]any{broker.HeaderID: ""}},
 	{name: "an_id_of_5_KiB", change: map[string]any{broker.HeaderID: strings.Repeat("x", 5<<10)}},
-	{name: "an_id_that_is_a_number", change: map[string]any{broker.HeaderID: int64(7)}, hook: typedHeaders},
+	{name: "an_id_that_is_a_number", change: map[string]any{broker.HeaderID: int64(7)}, requires: typedHeaders},
 	{name: "a_spent_budget", change: map[string]any{broker.HeaderAttempt: int64(1000)}, valid: true},
 	{name: "a_negative_attempt", change: map[string]any{broker.HeaderAttempt: int64(-1)}},
 	{name: "attempt_zero", change: map[string]any{broker.HeaderAttempt: int64(0)}},
@@ -66,7 +66,7 @@ var forgeries = []forgery{
 		broker.HeaderFirstFailedAt: "9999-01-01T00:00:00Z", broker.HeaderFailedAt: "9999-01-01T00:00:00Z",
 	}, valid: true},
 	{name: "the_largest_number_of_failures", change: map[string]any{broker.HeaderFailures: int64(1<<31 - 1)}, valid: true},
-	// What people read is cut, and nothing is void for it.
+	// Descriptive fields are truncated, and never invalidate the record.
 	{name: "an_error_of_5_KiB", change: map[string]any{broker.HeaderError: strings.Repeat("x", 5<<10)}, valid: true},
 	{name: "a_first_error_of_5_KiB", change: map[string]any{broker.HeaderFirstError: strings.Repeat("x", 5<<10)}, valid: true},
 	{name: "a_cause_of_5_KiB", change: map[string]any{broker.HeaderCause: strings.Repeat("x", 5<<10)}, valid: true},
@@ -78,8 +78,8 @@ var forgeries = []forgery{
 	{name: "a_trace_of_5_KiB", change: map[string]any{broker.HeaderTrace: strings.Repeat("x", 5<<10)}, valid: true},
 }
 
-// captured is a message that a producer publishes with c in its headers.
-func captured(c *broker.Capture, change map[string]any) *broker.Message {
+// withFailureHeaders is a message that a producer publishes with c in its headers.
+func withFailureHeaders(c *broker.Capture, change map[string]any) *broker.Message {
 	headers := map[string]any{"own": "kept"}
 	c.Each(func(name string, value any) { headers[name] = value })
 	maps.Copy(headers, change)
@@ -87,31 +87,31 @@ func captured(c *broker.Capture, change map[string]any) *broker.Message {
 }
 
 // ignored: the message behaves like one that nobody has seen before.
-func (f forgery) ignored(s *scene) {
+func (f forgery) ignored(s *fixture) {
 	forged := newCapture(s.queue, 1)
-	origin := s.published(captured(forged, f.change))
-	r := s.start(s.b, fail, budgeted)
-	parked := s.one()
-	s.wantSpent(r, parked)
-	s.wantFrom(parked, origin)
+	origin := s.publishWithOrigin(withFailureHeaders(forged, f.change))
+	r := s.start(s.b, fail, withBudget)
+	parked := s.awaitOneParked()
+	s.wantExhausted(r, parked)
+	s.wantParkedOrigin(parked, origin)
 	if !f.valid && parked.Capture.ID == forged.ID {
 		s.Error("the id of an invalid record was kept")
 	}
-	if told := len(r.told(holdfast.EventBadCapture)); f.valid != (told == 0) {
-		s.Errorf("%d events tell of it", told)
+	if reported := len(r.eventsOf(holdfast.EventBadCapture)); f.valid != (reported == 0) {
+		s.Errorf("%d events tell of it", reported)
 	}
 	if parked.Message.Headers["own"] != "kept" {
 		s.Error("a header of the message's own was lost")
 	}
 	r.stop()
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }
 
-// wantSpent checks that a message that always fails ran at once, and as often as
+// wantExhausted checks that a message that always fails ran at once, and as often as
 // the policy allows. Where its record may be believed, it ran no more often.
-func (s *scene) wantSpent(r *running, parked *broker.Stored) {
+func (s *fixture) wantExhausted(r *testConsumer, parked *broker.Stored) {
 	s.Helper()
-	calls, allowed := r.seen(), 1
+	calls, allowed := r.handlerCalls(), 1
 	if s.env.Capabilities.Delay {
 		allowed = budget
 	}
@@ -128,17 +128,17 @@ func (s *scene) wantSpent(r *running, parked *broker.Stored) {
 	if m, c := calls[0].m, parked.Capture; m.Attempt != 1 || m.Lap != 0 || c.Lap != 0 || c.Crashes != 0 {
 		s.Errorf("first attempt %d, lap %d; parked with %+v", m.Attempt, m.Lap, *c)
 	}
-	if waits := len(r.told(holdfast.EventDelayed)) + len(r.told(holdfast.EventHeld)); waits >= allowed {
+	if waits := len(r.eventsOf(holdfast.EventDelayed)) + len(r.eventsOf(holdfast.EventHeld)); waits >= allowed {
 		s.Errorf("it waited %d times for %d attempts", waits, allowed)
 	}
-	if len(r.told(holdfast.EventIsolated)) != 0 {
+	if len(r.eventsOf(holdfast.EventIsolated)) != 0 {
 		s.Error("it held up others")
 	}
 }
 
-// wantFrom checks where a parked message says that it comes from, and when it
-// failed. Where the broker knows only queues, a key is its own affair.
-func (s *scene) wantFrom(parked *broker.Stored, want broker.Origin) {
+// wantParkedOrigin checks where a parked message says that it comes from, and when it
+// failed. Where the broker knows only queues, a key is up to the driver.
+func (s *fixture) wantParkedOrigin(parked *broker.Stored, want broker.Origin) {
 	s.Helper()
 	c := parked.Capture
 	got := c.Origin
@@ -153,29 +153,29 @@ func (s *scene) wantFrom(parked *broker.Stored, want broker.Origin) {
 	}
 }
 
-// forgedKiller writes the broker's own counters too.
-func forgedKiller(s *scene) {
+// forgedCrashCount writes the broker's own counters too.
+func forgedCrashCount(s *fixture) {
 	const crashes = 3
-	m := captured(newCapture(s.queue, 1<<31-1), s.env.Counters) // an attempt that has no room to grow
+	m := withFailureHeaders(newCapture(s.queue, 1<<31-1), s.env.Counters) // an attempt that has no room to grow
 	m.Body, m.ID = []byte("killer"), newID("killer")
 	s.env.Publish(s.T, s.queue, m)
-	r := s.start(s.b, s.killed("killer"), func(c *holdfast.ConsumerConfig) { c.Policy.Crashes = crashes })
-	s.wantReason(s.one(), broker.ReasonCrashLoop)
+	r := s.start(s.b, s.crashOn("killer"), func(c *holdfast.ConsumerConfig) { c.Policy.Crashes = crashes })
+	s.wantReason(s.awaitOneParked(), broker.ReasonCrashLoop)
 	most := crashes
 	if s.env.Capabilities.Attempts {
-		most += len(ladder) // any of them may have been a retry
+		most += len(backoffSchedule) // any of them may have been a retry
 	}
-	s.wantKills(r, "killer", most)
+	s.wantCrashes(r, "killer", most)
 	r.stop()
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }
 
 // copiedForgery: an operator who moves a message does not vouch for its headers.
 // Some brokers let nobody take a message out of a source by hand.
-func copiedForgery(s *scene) {
+func copiedForgery(s *fixture) {
 	from := s.env.NewQueue(s.T)
-	s.env.Publish(s.T, from, captured(newCapture(s.queue, 1000), nil))
-	s.eventually("it is there", func() bool { return s.waiting(from) == 1 })
+	s.env.Publish(s.T, from, withFailureHeaders(newCapture(s.queue, 1000), nil))
+	s.eventually("it is there", func() bool { return s.depth(from) == 1 })
 	_, err := s.sifter().Sift(s.ctx(), from, broker.SiftOptions{}, func(context.Context, *broker.Stored) (broker.Action, error) {
 		return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}}, nil
 	})
@@ -190,9 +190,9 @@ func copiedForgery(s *scene) {
 	s.mustSettle(d, done)
 }
 
-// givenBack publishes a message and settles its first delivery so, on a session
-// that gets no second one.
-func (s *scene) givenBack(set broker.Settlement) {
+// settleFirstDelivery publishes a message and settles it with set, on a session that gets no second
+// delivery.
+func (s *fixture) settleFirstDelivery(set broker.Settlement) {
 	s.Helper()
 	session := s.consume(s.open(), 1)
 	s.publish("a")
@@ -202,21 +202,21 @@ func (s *scene) givenBack(set broker.Settlement) {
 	s.must(session.Close(s.ctx()))
 }
 
-func (s *scene) stamped(c *broker.Capture) {
+func (s *fixture) releaseWithCapture(c *broker.Capture) {
 	s.Helper()
-	s.givenBack(broker.Settlement{Fate: broker.FateRelease, Capture: c})
+	s.settleFirstDelivery(broker.Settlement{Fate: broker.FateRelease, Capture: c})
 }
 
-func captureCounts(s *scene) {
+func captureCounts(s *fixture) {
 	c := newCapture(s.queue, 3)
 	c.Lap = 2
 	if !s.env.OpenWay {
 		c.Origin.Exchange, c.Origin.Key = "somewhere", "first.key"
 	}
-	s.stamped(c)
+	s.releaseWithCapture(c)
 	r := s.start(s.b, park)
-	parked := s.one()
-	m := r.seen()[0].m
+	parked := s.awaitOneParked()
+	m := r.handlerCalls()[0].m
 	if m.Attempt != 3 || m.Lap != 2 || m.Origin != c.Origin && !s.env.OpenWay {
 		s.Errorf("attempt %d, lap %d, origin %+v", m.Attempt, m.Lap, m.Origin)
 	}
@@ -225,12 +225,12 @@ func captureCounts(s *scene) {
 		s.Errorf("parked with %+v after %+v", *got, *c)
 	}
 	r.stop()
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }
 
 // digitsAreAnID: an id is text also when it looks like a number, so that a
 // driver must not make one of it.
-func digitsAreAnID(s *scene) {
+func digitsAreAnID(s *fixture) {
 	c := newCapture(s.queue, 1)
 	c.ID = "0007"
 	if got := s.parksWith(c, holdfast.Park(errFail), broker.ReasonVerdict, 1); got.ID != c.ID {
@@ -240,37 +240,37 @@ func digitsAreAnID(s *scene) {
 
 // parksWith gives a message back with c and proves that it parks for the reason
 // after calls of a handler that fails with err.
-func (s *scene) parksWith(c *broker.Capture, err error, reason broker.Reason, calls int) *broker.Capture {
+func (s *fixture) parksWith(c *broker.Capture, err error, reason broker.Reason, calls int) *broker.Capture {
 	s.Helper()
-	s.stamped(c)
+	s.releaseWithCapture(c)
 	r := s.start(s.b, func(context.Context, *holdfast.Message) error { return err })
-	parked := s.one()
+	parked := s.awaitOneParked()
 	s.wantReason(parked, reason)
-	if n := len(r.seen()); n != calls {
+	if n := len(r.handlerCalls()); n != calls {
 		s.Errorf("the handler was called %d times, not %d", n, calls)
 	}
 	r.stop()
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 	return parked.Capture
 }
 
-func tooManyAttempts(s *scene) {
+func tooManyAttempts(s *fixture) {
 	s.parksWith(newCapture(s.queue, 1000), errFail, broker.ReasonExhausted, 1)
 }
 
-func tooManyLaps(s *scene) {
+func tooManyLaps(s *fixture) {
 	c := newCapture(s.queue, 1)
 	c.Lap = 1000
 	s.parksWith(c, holdfast.Hold(errFail), broker.ReasonLapsExhausted, 1)
 }
 
-func tooManyCrashes(s *scene) {
+func tooManyCrashes(s *fixture) {
 	c := newCapture(s.queue, 1)
 	c.Crashes = 1000
 	s.parksWith(c, errFail, broker.ReasonCrashLoop, 0)
 }
 
-func largestCounts(s *scene) {
+func largestCounts(s *fixture) {
 	const most = 1<<31 - 1
 	c := newCapture(s.queue, most)
 	c.Lap = most

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// scene is the stage of one case: a queue of its own, and a client.
-type scene struct {
+// fixture gives one case its own queue and client.
+type fixture struct {
 	*testing.T
 	suite *suite
 	env   *Env // the suite's
@@ -19,15 +19,15 @@ type scene struct {
 	b     broker.Broker // under test
 }
 
-func newScene(t *testing.T, all *suite) *scene {
-	s := &scene{T: t, suite: all, env: all.env}
+func newFixture(t *testing.T, all *suite) *fixture {
+	s := &fixture{T: t, suite: all, env: all.env}
 	s.queue = s.env.NewQueue(t)
 	s.b = s.open()
 	return s
 }
 
 // useLongLeases makes leases outlast the case, so that only the driver can bring a message back. Call it first.
-func (s *scene) useLongLeases() {
+func (s *fixture) useLongLeases() {
 	s.Helper()
 	if s.env.NewLongLeaseQueue != nil {
 		s.queue = s.env.NewLongLeaseQueue(s.T)
@@ -41,7 +41,7 @@ func (s *scene) useLongLeases() {
 }
 
 // open returns a client that is closed at the end.
-func (s *scene) open() broker.Broker {
+func (s *fixture) open() broker.Broker {
 	s.Helper()
 	b := s.env.Open(s.T)
 	s.Cleanup(func() {
@@ -52,21 +52,21 @@ func (s *scene) open() broker.Broker {
 	return b
 }
 
-// ctx ends when nothing that it is given to may still take longer.
-func (s *scene) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), s.env.scaled(patience))
+// ctx returns a context with the suite's timeout.
+func (s *fixture) ctx() context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), s.env.scaled(waitTimeout))
 	s.Cleanup(cancel)
 	return ctx
 }
 
 // eventually polls ok until it is true, and ends the case when that takes too
 // long. It is the only way to wait for what gives no signal.
-func (s *scene) eventually(what string, ok func() bool) {
+func (s *fixture) eventually(what string, ok func() bool) {
 	s.Helper()
-	s.eventuallyWithin(s.env.scaled(patience), what, ok)
+	s.eventuallyWithin(s.env.scaled(waitTimeout), what, ok)
 }
 
-func (s *scene) eventuallyWithin(d time.Duration, what string, ok func() bool) {
+func (s *fixture) eventuallyWithin(d time.Duration, what string, ok func() bool) {
 	s.Helper()
 	deadline := time.Now().Add(d)
 	for !ok() {
@@ -78,27 +78,27 @@ func (s *scene) eventuallyWithin(d time.Duration, what string, ok func() bool) {
 }
 
 // never watches for what must not happen.
-func (s *scene) never(what string, happened func() bool) {
+func (s *fixture) never(what string, happened func() bool) {
 	s.Helper()
-	for end := time.Now().Add(quiet); time.Now().Before(end); time.Sleep(pollEvery) {
+	for end := time.Now().Add(quietPeriod); time.Now().Before(end); time.Sleep(pollEvery) {
 		if happened() {
 			s.Fatalf("it happened: %s", what)
 		}
 	}
 }
 
-// within waits for a signal.
-func (s *scene) within(what string, signal <-chan struct{}) {
+// awaitSignal waits for a signal.
+func (s *fixture) awaitSignal(what string, signal <-chan struct{}) {
 	s.Helper()
 	select {
 	case <-signal:
-	case <-time.After(s.env.scaled(patience)):
-		s.Fatalf("not within %v: %s", s.env.scaled(patience), what)
+	case <-time.After(s.env.scaled(waitTimeout)):
+		s.Fatalf("not within %v: %s", s.env.scaled(waitTimeout), what)
 	}
 }
 
 // must ends the case on an error.
-func (s *scene) must(err error) {
+func (s *fixture) must(err error) {
 	s.Helper()
 	if err != nil {
 		s.Fatalf("%v", err)
@@ -106,7 +106,7 @@ func (s *scene) must(err error) {
 }
 
 // publish publishes a message for each body.
-func (s *scene) publish(bodies ...string) {
+func (s *fixture) publish(bodies ...string) {
 	s.Helper()
 	for _, body := range bodies {
 		s.env.Publish(s.T, s.queue, &broker.Message{Body: []byte(body), ID: newID(body)})

@@ -12,151 +12,151 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// This file is how cases use the seam through the core.
+// This file has the helpers that test a driver through a holdfast.Consumer.
 
-// errFail is what a handler of the suite fails with.
+// errFail is the error of the suite's handlers.
 var errFail = errors.New("the suite says no")
 
-// seen is one call of a handler.
-type seen struct {
+// handlerCall is one call of a handler.
+type handlerCall struct {
 	at time.Time
 	m  holdfast.Message
 }
 
-func (c seen) body() string { return string(c.m.Body) }
+func (c handlerCall) body() string { return string(c.m.Body) }
 
-// runner is what the cases need of a consumer.
+// runner is the part of a consumer that the cases use.
 type runner interface {
 	Run(ctx context.Context) error
 	Books() holdfast.Books
 	Health() holdfast.Health
 }
 
-// running is a consumer at work, with what its handler and its observer saw.
-type running struct {
+// testConsumer is a running consumer that records its handler calls and events.
+type testConsumer struct {
 	runner
-	scene  *scene
-	cancel context.CancelFunc
-	done   chan struct{}
-	err    error // of Run, once done is closed
+	fixture *fixture
+	cancel  context.CancelFunc
+	done    chan struct{}
+	err     error // of Run, once done is closed
 
 	mu     sync.Mutex
-	calls  []seen
+	calls  []handlerCall
 	events []holdfast.Event
 }
 
-type configure func(*holdfast.ConsumerConfig)
+type consumerOption func(*holdfast.ConsumerConfig)
 
-func policy() holdfast.Policy { return holdfast.Policy{Ladder: ladder, Hold: holdTime} }
+func policy() holdfast.Policy { return holdfast.Policy{Ladder: backoffSchedule, Hold: holdTime} }
 
-// start runs a consumer of the case's queue.
-// release is that of every consumer here.
+// release is the version that every consumer of the suite reports.
 const release = "v1.43.0"
 
-func (s *scene) start(b broker.Broker, h holdfast.Handler, options ...configure) *running {
+// start runs a consumer of the case's queue.
+func (s *fixture) start(b broker.Broker, h holdfast.Handler, options ...consumerOption) *testConsumer {
 	s.Helper()
-	r := &running{scene: s, done: make(chan struct{})}
+	r := &testConsumer{fixture: s, done: make(chan struct{})}
 	cfg := holdfast.ConsumerConfig{Queue: s.queue, Policy: policy(), Observer: r, Handler: r.record(h), Release: release}
 	for _, o := range options {
 		o(&cfg)
 	}
 	c, err := holdfast.NewConsumer(b, cfg)
 	s.must(err)
-	r.begin(c)
+	r.start(c)
 	return r
 }
 
-func (r *running) begin(c runner) {
+func (r *testConsumer) start(c runner) {
 	ctx, cancel := context.WithCancel(context.Background())
 	r.runner, r.cancel = c, cancel
 	go func() {
 		defer close(r.done)
 		r.err = c.Run(ctx)
 	}()
-	r.scene.Cleanup(func() {
+	r.fixture.Cleanup(func() {
 		cancel()
 		<-r.done
 	})
 }
 
-func (r *running) record(h holdfast.Handler) holdfast.Handler {
+func (r *testConsumer) record(h holdfast.Handler) holdfast.Handler {
 	return func(ctx context.Context, m *holdfast.Message) error {
-		r.saw(m)
+		r.recordCall(m)
 		return h(ctx, m)
 	}
 }
 
-func (r *running) saw(m *holdfast.Message) {
+func (r *testConsumer) recordCall(m *holdfast.Message) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.calls = append(r.calls, seen{time.Now(), *m})
+	r.calls = append(r.calls, handlerCall{time.Now(), *m})
 }
 
 // Observe keeps the event.
-func (r *running) Observe(e holdfast.Event) {
+func (r *testConsumer) Observe(e holdfast.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.events = append(r.events, e)
 }
 
-func (r *running) seen() []seen {
+func (r *testConsumer) handlerCalls() []handlerCall {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.calls)
 }
 
-func (r *running) told(kind holdfast.EventKind) []holdfast.Event {
+func (r *testConsumer) eventsOf(kind holdfast.EventKind) []holdfast.Event {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(r.events), func(e holdfast.Event) bool { return e.Kind != kind })
 }
 
-// await waits until the handler was called n times and returns the calls.
-func (r *running) await(n int) []seen {
-	r.scene.Helper()
-	r.scene.eventually(fmt.Sprintf("%d calls of the handler", n), func() bool { return len(r.seen()) >= n })
-	return r.seen()
+// awaitCalls waits until the handler was called n times and returns the calls.
+func (r *testConsumer) awaitCalls(n int) []handlerCall {
+	r.fixture.Helper()
+	r.fixture.eventually(fmt.Sprintf("%d calls of the handler", n), func() bool { return len(r.handlerCalls()) >= n })
+	return r.handlerCalls()
 }
 
-// awaitTold waits for n events of a kind and returns them.
-func (r *running) awaitTold(kind holdfast.EventKind, n int) []holdfast.Event {
-	r.scene.Helper()
-	r.scene.eventually(fmt.Sprintf("%d events of kind %s", n, kind), func() bool { return len(r.told(kind)) >= n })
-	return r.told(kind)
+// awaitEvents waits for n events of a kind and returns them.
+func (r *testConsumer) awaitEvents(kind holdfast.EventKind, n int) []holdfast.Event {
+	r.fixture.Helper()
+	r.fixture.eventually(fmt.Sprintf("%d events of kind %s", n, kind), func() bool { return len(r.eventsOf(kind)) >= n })
+	return r.eventsOf(kind)
 }
 
-// awaitBooks waits for counts.
-func (r *running) awaitBooks(what string, ok func(holdfast.Books) bool) {
-	r.scene.Helper()
-	r.scene.eventually(what, func() bool { return ok(r.Books()) })
+// awaitCounters waits for counts.
+func (r *testConsumer) awaitCounters(what string, ok func(holdfast.Books) bool) {
+	r.fixture.Helper()
+	r.fixture.eventually(what, func() bool { return ok(r.Books()) })
 }
 
-func (r *running) awaitState(state holdfast.State) {
-	r.scene.Helper()
-	r.scene.eventually("state "+string(state), func() bool { return r.Health().State == state })
+func (r *testConsumer) awaitState(state holdfast.State) {
+	r.fixture.Helper()
+	r.fixture.eventually("state "+string(state), func() bool { return r.Health().State == state })
 }
 
-// stop stops the consumer in good order and looks at its books.
-func (r *running) stop() holdfast.Books {
-	r.scene.Helper()
+// stop stops the consumer gracefully and checks its counters.
+func (r *testConsumer) stop() holdfast.Books {
+	r.fixture.Helper()
 	r.cancel()
-	r.scene.within("the end of Run", r.done)
+	r.fixture.awaitSignal("the end of Run", r.done)
 	if r.err != nil {
-		r.scene.Errorf("Run: %v", r.err)
+		r.fixture.Errorf("Run: %v", r.err)
 	}
-	books := r.Books()
-	if !books.Balanced() || books.InFlight != 0 {
-		r.scene.Errorf("the books do not close: %+v", books)
+	counters := r.Books()
+	if !counters.Balanced() || counters.InFlight != 0 {
+		r.fixture.Errorf("the counters do not close: %+v", counters)
 	}
-	return books
+	return counters
 }
 
-func ok(context.Context, *holdfast.Message) error { return nil }
+func succeed(context.Context, *holdfast.Message) error { return nil }
 
 func fail(context.Context, *holdfast.Message) error { return errFail }
 
-// failing fails the first n calls for each body.
-func failing(n int, err error) holdfast.Handler {
+// failFirst fails the first n calls for each body.
+func failFirst(n int, err error) holdfast.Handler {
 	var mu sync.Mutex
 	calls := map[string]int{}
 	return func(_ context.Context, m *holdfast.Message) error {
@@ -170,14 +170,14 @@ func failing(n int, err error) holdfast.Handler {
 	}
 }
 
-// one returns the only parked message.
-func (s *scene) one() *broker.Stored {
+// awaitOneParked returns the only parked message.
+func (s *fixture) awaitOneParked() *broker.Stored {
 	s.Helper()
 	return s.awaitParked(1)[0]
 }
 
 // wantReason checks why a message is parked, and that its capture is whole.
-func (s *scene) wantReason(m *broker.Stored, reason broker.Reason) {
+func (s *fixture) wantReason(m *broker.Stored, reason broker.Reason) {
 	s.Helper()
 	c := m.Capture
 	if c == nil {

@@ -9,21 +9,21 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-func (s *scene) sifter() broker.Sifter {
+func (s *fixture) sifter() broker.Sifter {
 	s.Helper()
 	if s.env.Sifter != nil {
 		return s.env.Sifter
 	}
-	sifter, ok := s.suite.eye.(broker.Sifter)
+	sifter, ok := s.suite.inspector.(broker.Sifter)
 	if !ok {
-		s.Fatalf("brokertest: %T is no Sifter and Env.Sifter is not given", s.suite.eye)
+		s.Fatalf("brokertest: %T is no Sifter and Env.Sifter is not given", s.suite.inspector)
 	}
 	return sifter
 }
 
-// waiting counts the messages that wait in a queue. In one that is not made
+// depth counts the messages that wait in a queue. In one that is not made
 // yet there are none.
-func (s *scene) waiting(queue string) int {
+func (s *fixture) depth(queue string) int {
 	s.Helper()
 	depth, err := s.sifter().Depth(s.ctx(), queue)
 	if errors.Is(err, broker.ErrMissing) {
@@ -33,10 +33,9 @@ func (s *scene) waiting(queue string) int {
 	return depth.Messages
 }
 
-// stored reads a queue that nobody consumes and leaves it as it is. What the
-// look took may be back a moment after the look: some brokers give back and do
-// not say when.
-func (s *scene) stored(queue string) []*broker.Stored {
+// browse reads a queue without consumers and leaves it unchanged. It waits until the messages are back,
+// because some brokers requeue asynchronously.
+func (s *fixture) browse(queue string) []*broker.Stored {
 	s.Helper()
 	var list []*broker.Stored
 	_, err := s.sifter().Sift(s.ctx(), queue, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
@@ -44,64 +43,64 @@ func (s *scene) stored(queue string) []*broker.Stored {
 		return broker.Action{}, nil
 	})
 	s.must(err)
-	s.eventually("what a look took is back", func() bool { return s.waiting(queue) >= len(list) })
+	s.eventually("the browsed messages are back", func() bool { return s.depth(queue) >= len(list) })
 	return list
 }
 
 // awaitParked waits until n messages are parked and returns them.
-func (s *scene) awaitParked(n int) []*broker.Stored {
+func (s *fixture) awaitParked(n int) []*broker.Stored {
 	s.Helper()
 	parked := s.env.Parked(s.queue)
-	s.eventually(fmt.Sprintf("%d parked in %s", n, parked), func() bool { return s.waiting(parked) >= n })
-	list := s.stored(parked)
+	s.eventually(fmt.Sprintf("%d parked in %s", n, parked), func() bool { return s.depth(parked) >= n })
+	list := s.browse(parked)
 	if len(list) != n {
 		s.Fatalf("%d messages are parked, not %d", len(list), n)
 	}
 	return list
 }
 
-// ends proves the exact end of a case: n messages are parked, and nothing is
-// left in the source, on a rung or in a hold. Consumers have stopped before.
+// wantFinalState checks the number of parked messages, and that the source, the delay queues and the hold
+// queue are empty. The consumers must have stopped.
 //
-// Rungs and holds keep their order, so a marker goes through each of them:
-// once it is back, everything before it is back too. Only the markers may come.
-func (s *scene) ends(parked int) {
+// Delay and hold queues keep their order, so a marker goes through each. Once it is back, everything
+// before it is back too. Only the markers may arrive.
+func (s *fixture) wantFinalState(parked int) {
 	s.Helper()
-	s.eventually("nothing is left in the source", func() bool { return s.waiting(s.queue) == 0 }) // some count a moment late
-	s.markers()
-	s.endsUnwaited(parked)
+	s.eventually("nothing is left in the source", func() bool { return s.depth(s.queue) == 0 }) // some count a moment late
+	s.flushDelayQueues()
+	s.wantFinalDepths(parked)
 }
 
-// endsUnwaited is ends for a case in which nothing can be on a rung or in a
-// hold. What a look at the parked queue took is given time to go back.
-func (s *scene) endsUnwaited(parked int) {
+// wantFinalDepths is wantFinalState for a case that delays and holds nothing. It allows time for browsed
+// messages to return to the parked queue.
+func (s *fixture) wantFinalDepths(parked int) {
 	s.Helper()
-	s.eventually("nothing is left in the source", func() bool { return s.waiting(s.queue) == 0 }) // some count a moment late
+	s.eventually("nothing is left in the source", func() bool { return s.depth(s.queue) == 0 }) // some count a moment late
 	s.eventually(fmt.Sprintf("%d messages are parked", parked), func() bool {
-		return s.waiting(s.env.Parked(s.queue)) == parked
+		return s.depth(s.env.Parked(s.queue)) == parked
 	})
 }
 
-func (s *scene) markers() {
+func (s *fixture) flushDelayQueues() {
 	s.Helper()
-	waits := s.waits()
+	waits := s.delayAndHoldSettlements()
 	session := s.consume(s.open(), len(waits)+10)
 	s.publish(numbered("marker", len(waits))...)
 	for _, wait := range waits {
-		s.mustSettle(s.marker(session), wait)
+		s.mustSettle(s.receiveMarker(session), wait)
 	}
 	for range waits {
-		s.mustSettle(s.marker(session), broker.Settlement{Fate: broker.FateDone})
+		s.mustSettle(s.receiveMarker(session), broker.Settlement{Fate: broker.FateDone})
 	}
 	s.must(session.Close(s.ctx()))
 }
 
-// waits is a settlement for every place where a message can wait.
-func (s *scene) waits() []broker.Settlement {
+// delayAndHoldSettlements returns a settlement for each queue in which a message can wait.
+func (s *fixture) delayAndHoldSettlements() []broker.Settlement {
 	var all []broker.Settlement
 	if s.env.Capabilities.Delay {
-		for _, rung := range ladder {
-			all = append(all, broker.Settlement{Fate: broker.FateDelay, Delay: rung, Capture: newCapture(s.queue, 2)})
+		for _, delay := range backoffSchedule {
+			all = append(all, broker.Settlement{Fate: broker.FateDelay, Delay: delay, Capture: newCapture(s.queue, 2)})
 		}
 	}
 	if s.env.Capabilities.Hold {
@@ -110,8 +109,8 @@ func (s *scene) waits() []broker.Settlement {
 	return all
 }
 
-// marker receives a marker and nothing else.
-func (s *scene) marker(session broker.Session) broker.Delivery {
+// receiveMarker receives a marker and nothing else.
+func (s *fixture) receiveMarker(session broker.Session) broker.Delivery {
 	s.Helper()
 	for {
 		d := s.receive(session)

@@ -10,21 +10,21 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// What a consumer rides out, through the core.
+// Outages that a consumer must survive.
 var outageCases = []testCase{
-	{name: "a_restart_of_the_server_loses_nothing", run: restart, hook: canRestart, alone: true},
-	{name: "blocked_publishes_do_not_stop_acks", run: blocked, hook: canBlock, alone: true},
-	{name: "a_close_while_blocked_is_bounded_and_loses_nothing", run: closeBlocked, hook: canBlock, alone: true},
-	{name: "a_stop_while_blocked_keeps_its_deadline_and_loses_nothing", run: stopBlocked, hook: canBlock, alone: true},
-	{name: "a_sift_while_blocked_ends_with_its_context", run: siftBlocked, hook: canBlock, alone: true},
+	{name: "a_restart_of_the_server_loses_nothing", run: restart, requires: canRestart, serial: true},
+	{name: "blocked_publishes_do_not_stop_acks", run: blocked, requires: canBlock, serial: true},
+	{name: "a_close_while_blocked_is_bounded_and_loses_nothing", run: closeBlocked, requires: canBlock, serial: true},
+	{name: "a_stop_while_blocked_keeps_its_deadline_and_loses_nothing", run: stopBlocked, requires: canBlock, serial: true},
+	{name: "a_sift_while_blocked_ends_with_its_context", run: scanBlocked, requires: canBlock, serial: true},
 	{name: "a_cut_is_shown_and_the_consumer_attaches_again", run: cutShown},
 	{name: "a_cut_under_the_handler_redelivers", run: cutUnderHandler},
 	{name: "a_queue_deleted_and_made_again_is_consumed_again", run: recreated},
 	{name: "cuts_under_load_lose_nothing", run: cutsUnderLoad},
 }
 
-// mixed makes a mix of fates out of a number at the end of the body.
-func mixed(_ context.Context, m *holdfast.Message) error {
+// mixedVerdicts picks its verdict by the last digit of the body.
+func mixedVerdicts(_ context.Context, m *holdfast.Message) error {
 	switch m.Body[len(m.Body)-1] {
 	case '7':
 		return holdfast.Park(errFail)
@@ -38,13 +38,13 @@ func mixed(_ context.Context, m *holdfast.Message) error {
 	return nil
 }
 
-// fates is what became of each message, by its id. Where a connection was
-// lost an acknowledgement may be lost too, so that a message has a fate twice.
-func fates(list ...*running) map[string]holdfast.EventKind {
+// outcomesByID returns the outcome of each message. A lost connection can lose an acknowledgement, so a
+// message may be settled twice.
+func outcomesByID(list ...*testConsumer) map[string]holdfast.EventKind {
 	found := map[string]holdfast.EventKind{}
 	for _, r := range list {
 		for _, kind := range []holdfast.EventKind{holdfast.EventParked, holdfast.EventDiscarded, holdfast.EventDone} {
-			for _, e := range r.told(kind) {
+			for _, e := range r.eventsOf(kind) {
 				found[e.MessageID] = kind
 			}
 		}
@@ -52,21 +52,21 @@ func fates(list ...*running) map[string]holdfast.EventKind {
 	return found
 }
 
-// awaitAll waits until each of n messages has a fate and nothing is under way.
-func (s *scene) awaitAll(n int, r *running) { s.awaitAllWithin(s.env.scaled(patience), n, r) }
+// awaitAll waits until each of n messages is settled and nothing is under way.
+func (s *fixture) awaitAll(n int, r *testConsumer) { s.awaitAllWithin(s.env.scaled(waitTimeout), n, r) }
 
-func (s *scene) awaitAllWithin(d time.Duration, n int, r *running) {
+func (s *fixture) awaitAllWithin(d time.Duration, n int, r *testConsumer) {
 	s.Helper()
 	s.eventuallyWithin(d, "everything is settled", func() bool {
-		return len(fates(r)) >= n && r.Books().InFlight == 0 && s.waiting(s.queue) == 0
+		return len(outcomesByID(r)) >= n && r.Books().InFlight == 0 && s.depth(s.queue) == 0
 	})
 }
 
 // wantAll checks that none of n messages is lost, and that what is said to be
 // parked is there.
-func (s *scene) wantAll(n int, list ...*running) {
+func (s *fixture) wantAll(n int, list ...*testConsumer) {
 	s.Helper()
-	found, want := fates(list...), map[string]bool{}
+	found, want := outcomesByID(list...), map[string]bool{}
 	for id, kind := range found {
 		if kind == holdfast.EventParked {
 			want[id] = true
@@ -76,8 +76,8 @@ func (s *scene) wantAll(n int, list ...*running) {
 		s.Errorf("%d of %d messages have a fate", len(found), n)
 	}
 	parked := s.env.Parked(s.queue)
-	s.eventually(fmt.Sprintf("%d parked", len(want)), func() bool { return s.waiting(parked) >= len(want) })
-	for _, m := range s.stored(parked) {
+	s.eventually(fmt.Sprintf("%d parked", len(want)), func() bool { return s.depth(parked) >= len(want) })
+	for _, m := range s.browse(parked) {
 		delete(want, m.Message.ID)
 	}
 	for id := range want {
@@ -85,32 +85,32 @@ func (s *scene) wantAll(n int, list ...*running) {
 	}
 }
 
-// restart: the first messages are done, parked, discarded and on a rung when
+// restart: the first messages are done, parked, discarded and in a delay queue when
 // the server goes down, and others come afterwards. The consumer attaches again
 // by itself.
-func restart(s *scene) {
+func restart(s *fixture) {
 	const before, after = 30, 9 // none of the second is retried: that was proven by then
-	rung := s.env.RestartTakes + ladder[0]
+	delay := s.env.RestartTakes + backoffSchedule[0]
 	s.publish(numbered("before", before)...)
-	r := s.start(s.b, mixed, func(c *holdfast.ConsumerConfig) {
-		c.Concurrency, c.Policy.Ladder = 4, []time.Duration{rung}
+	r := s.start(s.b, mixedVerdicts, func(c *holdfast.ConsumerConfig) {
+		c.Concurrency, c.Policy.Ladder = 4, []time.Duration{delay}
 	})
-	r.await(before / 2)
+	r.awaitCalls(before / 2)
 	s.env.Restart(s.T)
 	s.publish(numbered("after", after)...)
-	r.awaitTold(holdfast.EventAttached, 2)
-	s.awaitAllWithin(s.env.scaled(patience)+deadLetterRetry, before+after, r)
+	r.awaitEvents(holdfast.EventAttached, 2)
+	s.awaitAllWithin(s.env.scaled(waitTimeout)+deadLetterRetry, before+after, r)
 	r.stop()
 	s.wantAll(before+after, r)
 }
 
 // deadLetterRetry is how long RabbitMQ keeps what it could not dead-letter, since
-// the target was down when the rung ended: a restart took longer than it should.
+// the target was down when the delay ended: a restart took longer than it should.
 const deadLetterRetry = 3 * time.Minute
 
-// blocked: copies wait, what needs none goes on, and an operator can see why.
-// The first message lets the consumer leave its one-at-a-time start.
-func blocked(s *scene) {
+// blocked: copies wait, messages that need no copy go on, and an operator can see why. The first message
+// lets the consumer leave its one-at-a-time start.
+func blocked(s *fixture) {
 	const good = 7
 	g := newGate()
 	s.publish(append([]string{"first", "second", "m-7"}, numbered("good", good)...)...)
@@ -118,80 +118,80 @@ func blocked(s *scene) {
 		if string(m.Body) != "first" {
 			_ = g.wait(ctx, m)
 		}
-		return mixed(ctx, m)
+		return mixedVerdicts(ctx, m)
 	}, func(c *holdfast.ConsumerConfig) { c.Prefetch, c.Concurrency = 4, 2 })
-	s.within("the start is over", g.entered)
+	s.awaitSignal("the start is over", g.entered)
 	unblock := s.env.Block(s.T)
 	defer unblock()
 	close(g.opened)
-	r.awaitBooks("good ones are done", func(b holdfast.Books) bool { return b.Done == good+2 })
-	r.awaitTold(holdfast.EventBlocked, 1)
+	r.awaitCounters("good ones are done", func(b holdfast.Books) bool { return b.Done == good+2 })
+	r.awaitEvents(holdfast.EventBlocked, 1)
 	s.eventually("the reason is shown", func() bool { return r.Health().Blocked != "" })
 	if b := r.Books(); b.Parked != 0 || b.InFlight != 1 {
-		s.Errorf("books while blocked: %+v", b)
+		s.Errorf("counters while blocked: %+v", b)
 	}
 	unblock()
-	r.awaitBooks("the copy is stored", func(b holdfast.Books) bool { return b.Parked == 1 })
-	r.awaitTold(holdfast.EventUnblocked, 1)
+	r.awaitCounters("the copy is stored", func(b holdfast.Books) bool { return b.Parked == 1 })
+	r.awaitEvents(holdfast.EventUnblocked, 1)
 	s.eventually("no reason is shown", func() bool { return r.Health().Blocked == "" })
 	r.stop()
-	s.ends(1)
+	s.wantFinalState(1)
 }
 
-// closeBlocked is the seam's word on a stop in bad times: Close does not wait
-// for ever, says that it cut something off, and the message is not lost.
-func closeBlocked(s *scene) {
+// closeBlocked closes a session while publishes are blocked. Close must return in time, report the
+// unfinished settlement, and not lose the message.
+func closeBlocked(s *fixture) {
 	s.publish("m-7")
 	session := s.consume(s.b, 1)
 	d := s.receive(session)
 	unblock := s.env.Block(s.T)
 	defer unblock()
-	outcome := s.handOver(d, s.parking())
-	ctx, cancel := context.WithTimeout(context.Background(), quiet)
+	outcome := s.settleAsync(d, s.parkSettlement())
+	ctx, cancel := context.WithTimeout(context.Background(), quietPeriod)
 	defer cancel()
 	if err := session.Close(ctx); err == nil {
 		s.Error("close says that everything was settled")
 	}
-	if err := s.outcome(outcome); !errors.Is(err, broker.ErrClosed) && !errors.Is(err, broker.ErrUnknown) {
+	if err := s.awaitOutcome(outcome); !errors.Is(err, broker.ErrClosed) && !errors.Is(err, broker.ErrUnknown) {
 		s.Errorf("the outcome is %v", err)
 	}
 	unblock()
-	r := s.start(s.open(), mixed)
-	s.eventually("it is parked", func() bool { return s.waiting(s.env.Parked(s.queue)) > 0 && s.waiting(s.queue) == 0 })
+	r := s.start(s.open(), mixedVerdicts)
+	s.eventually("it is parked", func() bool { return s.depth(s.env.Parked(s.queue)) > 0 && s.depth(s.queue) == 0 })
 	r.stop()
 }
 
 // stopBlocked stops a consumer whose copies the broker does not take. The block
 // outlasts the stop, so a stop that waits for it never ends.
-func stopBlocked(s *scene) {
+func stopBlocked(s *fixture) {
 	const n, grace = 20, time.Second
 	s.publish(numbered("bad", n)...)
 	g := newGate()
 	r := s.start(s.b, func(ctx context.Context, m *holdfast.Message) error {
 		_ = g.wait(ctx, m)
 		return parksBad(ctx, m)
-	}, wide(n, 4), func(c *holdfast.ConsumerConfig) { c.Grace = grace })
-	s.within("the handler runs", g.entered)
+	}, withLimits(n, 4), func(c *holdfast.ConsumerConfig) { c.Grace = grace })
+	s.awaitSignal("the handler runs", g.entered)
 	unblock := s.env.Block(s.T)
 	defer unblock()
 	close(g.opened)
-	s.eventually("copies wait", func() bool { return len(r.seen()) == n })
+	s.eventually("copies wait", func() bool { return len(r.handlerCalls()) == n })
 	r.cancel()
-	s.within("the end of Run", r.done)
+	s.awaitSignal("the end of Run", r.done)
 	var err error
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
 		err = s.b.Close()
 	}()
-	s.within("the end of Close", closed)
+	s.awaitSignal("the end of Close", closed)
 	s.must(err)
 	unblock()
 	second := s.start(s.open(), parksBad)
 	s.awaitAll(n, second) // an empty source does not tell: the last message may be on its way
 	second.stop()
 	there := map[string]bool{}
-	for _, m := range s.stored(s.env.Parked(s.queue)) {
+	for _, m := range s.browse(s.env.Parked(s.queue)) {
 		there[string(m.Message.Body)] = true
 	}
 	if len(there) != n {
@@ -199,86 +199,86 @@ func stopBlocked(s *scene) {
 	}
 }
 
-// siftBlocked: who gives up on a replay during an alarm gets his prompt back, and finds all where it was.
-func siftBlocked(s *scene) {
-	parked, target := s.fill(3), s.env.NewQueue(s.T)
+// scanBlocked cancels a replay during an alarm. It must return, and lose no message.
+func scanBlocked(s *fixture) {
+	parked, target := s.fillParked(3), s.env.NewQueue(s.T)
 	unblock := s.env.Block(s.T)
 	defer unblock()
-	ctx, cancel := context.WithTimeout(s.ctx(), quiet)
+	ctx, cancel := context.WithTimeout(s.ctx(), quietPeriod)
 	defer cancel()
-	var sifted broker.Sifted
+	var scanned broker.Sifted
 	var err error
 	ended, pick := make(chan struct{}), s.copyTo(target)
 	go func() {
 		defer close(ended)
-		sifted, err = s.sifter().Sift(ctx, parked, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) { return pick(m), nil })
+		scanned, err = s.sifter().Sift(ctx, parked, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) { return pick(m), nil })
 	}()
-	s.within("the end of the sift", ended)
-	if err == nil || sifted.Copied > 0 {
-		s.Errorf("sifted %+v, and the error is %v", sifted, err)
+	s.awaitSignal("the end of the scan", ended)
+	if err == nil || scanned.Copied > 0 {
+		s.Errorf("scanned %+v, and the error is %v", scanned, err)
 	}
 	unblock()
-	s.eventually("each is in one place at least", func() bool { return s.waiting(parked)+s.waiting(target) >= 3 })
+	s.eventually("each is in one place at least", func() bool { return s.depth(parked)+s.depth(target) >= 3 })
 }
 
 // cutShown cuts an idle consumer off: a cut can lose an acknowledgement that was sent just before.
-func cutShown(s *scene) {
-	r := s.start(s.b, ok)
-	r.awaitTold(holdfast.EventAttached, 1) // the state is set before the broker's name, the event comes after both
+func cutShown(s *fixture) {
+	r := s.start(s.b, succeed)
+	r.awaitEvents(holdfast.EventAttached, 1) // the state is set before the broker's name, the event comes after both
 	if h := r.Health(); h.State != holdfast.StateAttached || h.Broker == "" || h.Queue != s.queue {
 		s.Errorf("health %+v", h)
 	}
 	s.env.Cut(s.T, s.b)
-	if e := r.awaitTold(holdfast.EventDetached, 1)[0]; e.Err == nil || broker.Permanent(e.Err) {
+	if e := r.awaitEvents(holdfast.EventDetached, 1)[0]; e.Err == nil || broker.Permanent(e.Err) {
 		s.Errorf("detached with %v", e.Err)
 	}
-	r.awaitTold(holdfast.EventAttached, 2)
+	r.awaitEvents(holdfast.EventAttached, 2)
 	r.awaitState(holdfast.StateAttached)
 	s.publish("after")
-	r.awaitTold(holdfast.EventDone, 1)
+	r.awaitEvents(holdfast.EventDone, 1)
 	r.stop()
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-func cutUnderHandler(s *scene) {
+func cutUnderHandler(s *fixture) {
 	g := newGate()
 	s.publish("a")
 	r := s.start(s.b, g.wait)
-	s.within("the handler runs", g.entered)
+	s.awaitSignal("the handler runs", g.entered)
 	s.env.Cut(s.T, s.b)
-	r.awaitTold(holdfast.EventDetached, 1)
+	r.awaitEvents(holdfast.EventDetached, 1)
 	close(g.opened)
-	r.awaitTold(holdfast.EventDone, 1)
-	calls := r.seen()
-	if last := calls[len(calls)-1].m; len(calls) != 2 || last.Attempt != s.again(1) {
+	r.awaitEvents(holdfast.EventDone, 1)
+	calls := r.handlerCalls()
+	if last := calls[len(calls)-1].m; len(calls) != 2 || last.Attempt != s.attemptAfter(1) {
 		s.Errorf("%d calls, the last is attempt %d", len(calls), last.Attempt)
 	}
 	r.stop()
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-func recreated(s *scene) {
-	r := s.start(s.b, ok)
+func recreated(s *fixture) {
+	r := s.start(s.b, succeed)
 	r.awaitState(holdfast.StateAttached)
 	s.env.DeleteQueue(s.T, s.queue)
-	r.awaitTold(holdfast.EventDetached, 1)
+	r.awaitEvents(holdfast.EventDetached, 1)
 	s.eventually("health shows it", func() bool { return r.Health().State == holdfast.StateReconnecting })
 	s.env.RecreateQueue(s.T, s.queue)
 	s.publish("a")
-	r.awaitTold(holdfast.EventDone, 1)
+	r.awaitEvents(holdfast.EventDone, 1)
 	r.stop()
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-func cutsUnderLoad(s *scene) {
+func cutsUnderLoad(s *fixture) {
 	const n, cuts = 300, 3
 	s.publish(numbered("m", n)...)
-	r := s.start(s.b, mixed, func(c *holdfast.ConsumerConfig) { c.Concurrency, c.Policy.Crashes = 4, 100 })
+	r := s.start(s.b, mixedVerdicts, func(c *holdfast.ConsumerConfig) { c.Concurrency, c.Policy.Crashes = 4, 100 })
 	for i := range cuts {
 		settled := int64((i + 1) * n / 10)
-		r.awaitBooks("it goes on", func(b holdfast.Books) bool { return b.Done+b.Parked+b.Discarded >= settled })
+		r.awaitCounters("it goes on", func(b holdfast.Books) bool { return b.Done+b.Parked+b.Discarded >= settled })
 		s.env.Cut(s.T, s.b)
-		r.awaitTold(holdfast.EventAttached, i+2)
+		r.awaitEvents(holdfast.EventAttached, i+2)
 	}
 	s.awaitAll(n, r)
 	r.stop()

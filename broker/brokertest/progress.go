@@ -22,103 +22,102 @@ func progressCases() []testCase {
 		{name: "two_restarts_in_a_row_bring_back_full_concurrency", run: restarts(2)},
 		{name: "nothing_that_a_dead_consumer_had_starves_behind_a_backlog", run: noneStarves},
 		{name: "a_message_charged_twice_runs_alone_and_the_others_go_on", run: suspectAlone, needs: all(stamps), lacks: all(attempts, uncounted)},
-		{name: "a_single_active_source_has_one_handler_and_keeps_its_order", run: oneActive, hook: hasSingle},
-		{name: "a_single_active_source_changes_hands_in_order", run: handedOver, hook: hasSingle},
+		{name: "a_single_active_source_has_one_handler_and_keeps_its_order", run: singleActiveOrder, requires: hasSingleActive},
+		{name: "a_single_active_source_changes_hands_in_order", run: singleActiveHandover, requires: hasSingleActive},
 		{name: "a_handler_that_never_returns_is_a_failure", run: endlessHandler},
-		{name: "a_handler_that_the_broker_gives_up_on_is_a_failure", run: overdueHandler, hook: hasImpatient, alone: true},
-		{name: "a_killer_is_parked_before_the_broker_drops_it", run: killerBelowLimit, lacks: all(attempts), hook: hasLimited},
+		{name: "a_handler_that_the_broker_gives_up_on_is_a_failure", run: overdueHandler, requires: hasConsumerTimeout, serial: true},
+		{name: "a_killer_is_parked_before_the_broker_drops_it", run: crashLoopBelowLimit, lacks: all(attempts), requires: hasLimited},
 	}
 	for _, prefetch := range []int{1, 10, 100} {
 		at := fmt.Sprintf("_at_prefetch_%d", prefetch)
 		cases = append(cases,
 			testCase{name: "copies_that_are_refused_stop_nobody_else" + at, run: refusedCopies(prefetch)},
-			testCase{name: "copies_that_are_blocked_stop_nobody_else" + at, run: blockedCopies(prefetch), hook: canBlock, alone: true})
+			testCase{name: "copies_that_are_blocked_stop_nobody_else" + at, run: blockedCopies(prefetch), requires: canBlock, serial: true})
 	}
 	return cases
 }
 
-func wide(prefetch, concurrency int) configure {
+func withLimits(prefetch, concurrency int) consumerOption {
 	return func(c *holdfast.ConsumerConfig) { c.Prefetch, c.Concurrency = prefetch, concurrency }
 }
 
-// crowd is a handler that stays until it is let go, and counts how many do.
-type crowd struct {
-	inside atomic.Int64
-	opened chan struct{}
-	open   func()
+// blockingHandler blocks each call until release, and counts the blocked calls.
+type blockingHandler struct {
+	active   atomic.Int64
+	released chan struct{}
+	release  func()
 }
 
-func newCrowd() *crowd {
-	c := &crowd{opened: make(chan struct{})}
-	c.open = sync.OnceFunc(func() { close(c.opened) })
+func newBlockingHandler() *blockingHandler {
+	c := &blockingHandler{released: make(chan struct{})}
+	c.release = sync.OnceFunc(func() { close(c.released) })
 	return c
 }
 
-func (c *crowd) stay(context.Context, *holdfast.Message) error {
-	c.inside.Add(1)
-	defer c.inside.Add(-1)
-	<-c.opened
+func (c *blockingHandler) handle(context.Context, *holdfast.Message) error {
+	c.active.Add(1)
+	defer c.active.Add(-1)
+	<-c.released
 	return nil
 }
 
-func (s *scene) awaitCrowd(c *crowd, n int64) {
+func (s *fixture) awaitBlocked(c *blockingHandler, n int64) {
 	s.Helper()
-	s.eventually(fmt.Sprintf("%d handlers run at once", n), func() bool { return c.inside.Load() == n })
+	s.eventually(fmt.Sprintf("%d handlers run at once", n), func() bool { return c.active.Load() == n })
 }
 
-func slowFirst(s *scene) {
+func slowFirst(s *fixture) {
 	const n = 20
 	s.publish("slow")
 	s.publish(numbered("m", n)...)
-	slow := newCrowd()
-	defer slow.open()
+	slow := newBlockingHandler()
+	defer slow.release()
 	r := s.start(s.b, func(ctx context.Context, m *holdfast.Message) error {
 		if string(m.Body) == "slow" {
-			return slow.stay(ctx, m)
+			return slow.handle(ctx, m)
 		}
 		return nil
-	}, wide(n, 4))
-	r.awaitBooks("the others are done", func(b holdfast.Books) bool { return b.Done == n })
-	slow.open()
-	r.awaitBooks("all are done", func(b holdfast.Books) bool { return b.Done == n+1 })
+	}, withLimits(n, 4))
+	r.awaitCounters("the others are done", func(b holdfast.Books) bool { return b.Done == n })
+	slow.release()
+	r.awaitCounters("all are done", func(b holdfast.Books) bool { return b.Done == n+1 })
 	r.stop()
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-// restarts stops a consumer in good order while it has a full prefetch, so many
-// times, and expects that the next one uses all its places.
-func restarts(times int) func(*scene) {
-	return func(s *scene) {
-		const n, places = 60, 8
+// restarts repeatedly stops a consumer gracefully with a full prefetch, and expects the next one to reach
+// full concurrency.
+func restarts(times int) func(*fixture) {
+	return func(s *fixture) {
+		const n, concurrency = 60, 8
 		s.publish(numbered("m", n)...)
 		finished := int64(0)
 		for range times {
-			finished += s.shift(n/2, places, func(r *running) {
+			finished += s.startSaturated(n/2, concurrency, func(r *testConsumer) {
 				r.cancel()
 				r.awaitState(holdfast.StateStopping)
 			}).stop().Done
 		}
-		last := s.shift(n/2, places, func(*running) {})
-		last.awaitBooks("the rest is done", func(b holdfast.Books) bool { return finished+b.Done == n })
+		last := s.startSaturated(n/2, concurrency, func(*testConsumer) {})
+		last.awaitCounters("the rest is done", func(b holdfast.Books) bool { return finished+b.Done == n })
 		last.stop()
-		s.ends(0)
+		s.wantFinalState(0)
 	}
 }
 
-// shift starts a consumer, calls full when all its places are taken, and then
-// lets the handlers go on.
-func (s *scene) shift(prefetch, places int, full func(*running)) *running {
+// startSaturated starts a consumer, calls full when all its handlers are busy, and then releases them.
+func (s *fixture) startSaturated(prefetch, concurrency int, full func(*testConsumer)) *testConsumer {
 	s.Helper()
-	c := newCrowd()
-	defer c.open()
-	r := s.start(s.open(), c.stay, wide(prefetch, places))
-	s.awaitCrowd(c, int64(places))
+	c := newBlockingHandler()
+	defer c.release()
+	r := s.start(s.open(), c.handle, withLimits(prefetch, concurrency))
+	s.awaitBlocked(c, int64(concurrency))
 	full(r)
 	return r
 }
 
 // noneStarves keeps a backlog: each message that is done leaves another behind.
-func noneStarves(s *scene) {
+func noneStarves(s *fixture) {
 	const backlog, had = 100, 20
 	s.publish(numbered("m", backlog)...)
 	var enough atomic.Bool
@@ -131,7 +130,7 @@ func noneStarves(s *scene) {
 			s.env.Publish(s.T, s.queue, &broker.Message{Body: []byte("next"), ID: newID("next")})
 		}
 		return nil
-	}, wide(had, 4))
+	}, withLimits(had, 4))
 	victim := s.open()
 	missing := map[string]bool{}
 	for _, d := range s.receiveN(s.consume(victim, had), had) {
@@ -139,25 +138,25 @@ func noneStarves(s *scene) {
 	}
 	s.env.Cut(s.T, victim)
 	s.eventually("all that the dead one had has run", func() bool {
-		for _, e := range r.told(holdfast.EventDone) {
+		for _, e := range r.eventsOf(holdfast.EventDone) {
 			delete(missing, e.MessageID)
 		}
 		return len(missing) == 0
 	})
 	enough.Store(true)
-	r.awaitBooks("the backlog is gone", func(b holdfast.Books) bool { return b.InFlight == 0 && b.Done >= published.Load() })
+	r.awaitCounters("the backlog is gone", func(b holdfast.Books) bool { return b.InFlight == 0 && b.Done >= published.Load() })
 	r.stop()
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
-func suspectAlone(s *scene) {
-	const n, places = 20, 4
+func suspectAlone(s *fixture) {
+	const n, concurrency = 20, 4
 	suspect := newCapture(s.queue, 1)
 	suspect.Crashes = 2
-	s.stamped(suspect)
+	s.releaseWithCapture(suspect)
 	s.publish(numbered("m", n)...)
-	c := newCrowd()
-	defer c.open()
+	c := newBlockingHandler()
+	defer c.release()
 	var running atomic.Int64
 	var tested atomic.Bool
 	r := s.start(s.b, func(ctx context.Context, m *holdfast.Message) error {
@@ -167,118 +166,117 @@ func suspectAlone(s *scene) {
 			defer tested.Store(true)
 			s.never("another handler runs beside it", func() bool { return running.Load() > 1 })
 		} else if tested.Load() {
-			return c.stay(ctx, m)
+			return c.handle(ctx, m)
 		}
 		return nil
-	}, wide(n, places))
-	s.awaitCrowd(c, places)
-	c.open()
-	r.awaitBooks("all are done", func(b holdfast.Books) bool { return b.Done == n+1 })
+	}, withLimits(n, concurrency))
+	s.awaitBlocked(c, concurrency)
+	c.release()
+	r.awaitCounters("all are done", func(b holdfast.Books) bool { return b.Done == n+1 })
 	r.stop()
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-// turns is a handler that notes who has it and in which order.
-type turns struct {
-	mu     sync.Mutex
-	inside int
-	most   int
-	bodies []string
+// orderRecorder is a handler that records the order and the concurrency of its calls.
+type orderRecorder struct {
+	mu        sync.Mutex
+	active    int
+	maxActive int
+	bodies    []string
 }
 
-func (o *turns) take(_ context.Context, m *holdfast.Message) error {
+func (o *orderRecorder) handle(_ context.Context, m *holdfast.Message) error {
 	o.enter(string(m.Body))
 	time.Sleep(time.Millisecond) // the work, in which another one could begin
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.inside--
+	o.active--
 	return nil
 }
 
-func (o *turns) enter(body string) {
+func (o *orderRecorder) enter(body string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.inside++
-	o.most = max(o.most, o.inside)
+	o.active++
+	o.maxActive = max(o.maxActive, o.active)
 	o.bodies = append(o.bodies, body)
 }
 
-func (o *turns) want(s *scene, bodies []string) {
+func (o *orderRecorder) want(s *fixture, bodies []string) {
 	s.Helper()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.most != 1 || !slices.Equal(o.bodies, bodies) {
-		s.Errorf("%d at once, in the order %q", o.most, o.bodies)
+	if o.maxActive != 1 || !slices.Equal(o.bodies, bodies) {
+		s.Errorf("%d at once, in the order %q", o.maxActive, o.bodies)
 	}
 }
 
-func oneActive(s *scene) {
+func singleActiveOrder(s *fixture) {
 	const n = 40
 	s.queue = s.env.NewSingleActiveQueue(s.T)
 	bodies := numbered("m", n)
 	s.publish(bodies[:n/2]...)
-	o := &turns{}
-	first, second := s.start(s.b, o.take), s.start(s.open(), o.take)
+	o := &orderRecorder{}
+	first, second := s.start(s.b, o.handle), s.start(s.open(), o.handle)
 	s.publish(bodies[n/2:]...)
 	s.eventually("all are done", func() bool { return first.Books().Done+second.Books().Done == n })
 	first.stop()
 	second.stop()
 	o.want(s, bodies)
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
-func handedOver(s *scene) {
+func singleActiveHandover(s *fixture) {
 	const n = 20
 	s.queue = s.env.NewSingleActiveQueue(s.T)
 	bodies := numbered("m", n)
 	s.publish(bodies...)
-	o, g := &turns{}, newGate()
+	o, g := &orderRecorder{}, newGate()
 	first := s.start(s.b, func(ctx context.Context, m *holdfast.Message) error {
 		_ = g.wait(ctx, m)
-		return o.take(ctx, m)
+		return o.handle(ctx, m)
 	})
-	s.within("the first one works", g.entered)
-	second := s.start(s.open(), o.take)
+	s.awaitSignal("the first one works", g.entered)
+	second := s.start(s.open(), o.handle)
 	second.awaitState(holdfast.StateAttached)
 	first.cancel()
 	first.awaitState(holdfast.StateStopping)
-	s.never("the second one begins before the first has ended", func() bool { return len(second.seen()) > 0 })
+	s.never("the second one begins before the first has ended", func() bool { return len(second.handlerCalls()) > 0 })
 	close(g.opened)
 	finished := first.stop().Done
-	second.awaitBooks("the rest is done", func(b holdfast.Books) bool { return finished+b.Done == n })
+	second.awaitCounters("the rest is done", func(b holdfast.Books) bool { return finished+b.Done == n })
 	second.stop()
 	o.want(s, bodies)
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
-// endlessHandler has one place, which the handler that never returns must not
-// keep.
-func endlessHandler(s *scene) {
+// endlessHandler has a concurrency of one. A handler that never returns must not keep that slot.
+func endlessHandler(s *fixture) {
 	const n = 5
 	s.publish("endless")
 	s.publish(numbered("m", n)...)
-	endless := newCrowd()
-	defer endless.open()
+	endless := newBlockingHandler()
+	defer endless.release()
 	r := s.start(s.b, func(ctx context.Context, m *holdfast.Message) error {
 		if string(m.Body) == "endless" {
-			return endless.stay(ctx, m)
+			return endless.handle(ctx, m)
 		}
 		return nil
-	}, func(c *holdfast.ConsumerConfig) { c.Policy.Timeout, c.Policy.Ladder = quiet, []time.Duration{} })
-	m := s.one()
+	}, func(c *holdfast.ConsumerConfig) { c.Policy.Timeout, c.Policy.Ladder = quietPeriod, []time.Duration{} })
+	m := s.awaitOneParked()
 	s.wantReason(m, broker.ReasonExhausted)
-	r.awaitBooks("the others are done", func(b holdfast.Books) bool { return b.Done == n })
+	r.awaitCounters("the others are done", func(b holdfast.Books) bool { return b.Done == n })
 	if string(m.Message.Body) != "endless" {
 		s.Errorf("%q is parked", m.Message.Body)
 	}
-	endless.open()
+	endless.release()
 	r.stop()
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }
 
-// overdueHandler takes longer, each time, than the broker leaves a delivery with
-// it, and less than the policy allows. Some brokers count no such delivery.
-func overdueHandler(s *scene) {
+// overdueHandler always exceeds the broker's consumer timeout, but not the policy's timeout. Some brokers
+// do not count such a delivery.
+func overdueHandler(s *fixture) {
 	const n = 5
 	limit := s.env.scaled(500 * time.Millisecond)
 	s.queue = s.env.NewImpatientQueue(s.T, limit)
@@ -289,37 +287,37 @@ func overdueHandler(s *scene) {
 			<-ctx.Done()
 		}
 		return ctx.Err()
-	}, wide(10, 3), func(c *holdfast.ConsumerConfig) { c.Policy.Timeout = 10 * limit })
-	if body := s.one().Message.Body; string(body) != "slow" {
+	}, withLimits(10, 3), func(c *holdfast.ConsumerConfig) { c.Policy.Timeout = 10 * limit })
+	if body := s.awaitOneParked().Message.Body; string(body) != "slow" {
 		s.Errorf("%q is parked", body)
 	}
-	s.eventually("the others are done", func() bool { return len(fates(r)) == n+1 })
+	s.eventually("the others are done", func() bool { return len(outcomesByID(r)) == n+1 })
 	r.stop()
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }
 
-// killerBelowLimit has a policy that allows as many crashes as the broker allows
+// crashLoopBelowLimit has a policy that allows as many crashes as the broker allows
 // deliveries. Where the broker counts attempts, the limit is told instead: see
-// limitTold. Where a lease has to end after each crash, this takes a while.
-func killerBelowLimit(s *scene) {
+// nativeLimitWarns. Where a lease has to end after each crash, this takes a while.
+func crashLoopBelowLimit(s *fixture) {
 	const limit, neighbours = 3, 5
 	s.queue = s.env.NewLimitedQueue(s.T, limit)
 	s.publish("killer")
 	s.publish(numbered("m", neighbours)...)
-	r := s.start(s.b, s.killed("killer"), func(c *holdfast.ConsumerConfig) { c.Policy.Crashes = limit })
+	r := s.start(s.b, s.crashOn("killer"), func(c *holdfast.ConsumerConfig) { c.Policy.Crashes = limit })
 	parked := s.env.Parked(s.queue)
-	s.eventuallyWithin(4*s.env.scaled(patience), "it is parked", func() bool { return s.waiting(parked) > 0 })
-	m := s.one()
+	s.eventuallyWithin(4*s.env.scaled(waitTimeout), "it is parked", func() bool { return s.depth(parked) > 0 })
+	m := s.awaitOneParked()
 	s.wantReason(m, broker.ReasonCrashLoop)
 	if string(m.Message.Body) != "killer" {
 		s.Errorf("%q is parked", m.Message.Body)
 	}
 	s.awaitAll(neighbours+1, r)
 	r.stop()
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }
 
-// parksBad parks what is called so, and nothing else.
+// parksBad parks the messages whose body begins with "bad".
 func parksBad(_ context.Context, m *holdfast.Message) error {
 	if strings.HasPrefix(string(m.Body), "bad") {
 		return holdfast.Park(errFail)
@@ -327,23 +325,23 @@ func parksBad(_ context.Context, m *holdfast.Message) error {
 	return nil
 }
 
-// refusing is a broker that refuses every copy until it is told to take them.
-type refusing struct {
+// refusingBroker is a broker that refuses every copy until it is told to take them.
+type refusingBroker struct {
 	broker.Broker
-	taking atomic.Bool
+	accepting atomic.Bool
 }
 
 type refusingSession struct {
 	broker.Session
-	b *refusing
+	b *refusingBroker
 }
 
 type refusingDelivery struct {
 	broker.Delivery
-	b *refusing
+	b *refusingBroker
 }
 
-func (b *refusing) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (b *refusingBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	session, err := b.Broker.Open(ctx, sub)
 	if err != nil {
 		return nil, err
@@ -360,33 +358,32 @@ func (s refusingSession) Receive(ctx context.Context) (broker.Delivery, error) {
 }
 
 func (d refusingDelivery) Settle(set broker.Settlement, done func(error)) {
-	if set.Capture != nil && !d.b.taking.Load() {
+	if set.Capture != nil && !d.b.accepting.Load() {
 		done(fmt.Errorf("the suite refuses copies: %w", broker.ErrRefused))
 		return
 	}
 	d.Delivery.Settle(set, done)
 }
 
-// refusedCopies has as many messages that cannot be parked as the consumer has
-// places, and others behind them.
-func refusedCopies(prefetch int) func(*scene) {
-	return func(s *scene) {
+// refusedCopies fills the prefetch with messages that cannot be parked, and queues others behind them.
+func refusedCopies(prefetch int) func(*fixture) {
+	return func(s *fixture) {
 		const good = 20
 		s.publish(numbered("bad", prefetch)...)
 		s.publish(numbered("m", good)...)
-		b := &refusing{Broker: s.b}
-		r := s.start(b, parksBad, wide(prefetch, min(prefetch, 4)))
-		r.awaitBooks("the others are done", func(b holdfast.Books) bool { return b.Done == good })
-		b.taking.Store(true)
-		s.eventually("the copies are stored", func() bool { return len(fates(r)) == good+prefetch })
+		b := &refusingBroker{Broker: s.b}
+		r := s.start(b, parksBad, withLimits(prefetch, min(prefetch, 4)))
+		r.awaitCounters("the others are done", func(b holdfast.Books) bool { return b.Done == good })
+		b.accepting.Store(true)
+		s.eventually("the copies are stored", func() bool { return len(outcomesByID(r)) == good+prefetch })
 		r.stop()
-		s.endsUnwaited(prefetch)
+		s.wantFinalDepths(prefetch)
 	}
 }
 
 // blockedCopies is the same with a broker that takes no copies for now.
-func blockedCopies(prefetch int) func(*scene) {
-	return func(s *scene) {
+func blockedCopies(prefetch int) func(*fixture) {
+	return func(s *fixture) {
 		const good = 20
 		s.publish(numbered("bad", prefetch)...)
 		s.publish(numbered("m", good)...)
@@ -394,15 +391,15 @@ func blockedCopies(prefetch int) func(*scene) {
 		r := s.start(s.b, func(ctx context.Context, m *holdfast.Message) error {
 			_ = g.wait(ctx, m)
 			return parksBad(ctx, m)
-		}, wide(prefetch, min(prefetch, 4)))
-		s.within("the first one runs", g.entered)
+		}, withLimits(prefetch, min(prefetch, 4)))
+		s.awaitSignal("the first one runs", g.entered)
 		unblock := s.env.Block(s.T)
 		defer unblock()
 		close(g.opened)
-		r.awaitBooks("the others are done", func(b holdfast.Books) bool { return b.Done == good })
+		r.awaitCounters("the others are done", func(b holdfast.Books) bool { return b.Done == good })
 		unblock()
-		s.eventually("the copies are stored", func() bool { return len(fates(r)) == good+prefetch })
+		s.eventually("the copies are stored", func() bool { return len(outcomesByID(r)) == good+prefetch })
 		r.stop()
-		s.endsUnwaited(prefetch)
+		s.wantFinalDepths(prefetch)
 	}
 }

@@ -9,63 +9,62 @@ import (
 // relies on this, whatever way the message came back.
 var redeliveredCases = []testCase{
 	{name: "is_false_for_a_first_delivery", run: firstDelivery},
-	{name: "is_true_after_a_release", run: againAfterRelease, lacks: all(uncounted)},
-	{name: "is_true_after_a_stamped_release", run: againAfterStamp, needs: all(stamps)},
-	{name: "is_true_after_a_lost_session", run: againAfterLoss, lacks: all(uncounted)},
-	{name: "is_true_after_a_retry", run: againAfter(errFail), needs: all(delays)},
-	{name: "is_true_after_a_hold", run: againAfter(holdfast.Hold(errFail)), needs: all(holds)},
-	{name: "is_true_after_a_replay", run: againAfterReplay, hook: siftsItself},
+	{name: "is_true_after_a_release", run: redeliveredAfterRelease, lacks: all(uncounted)},
+	{name: "is_true_after_a_stamped_release", run: redeliveredAfterStamp, needs: all(stamps)},
+	{name: "is_true_after_a_lost_session", run: redeliveredAfterLoss, lacks: all(uncounted)},
+	{name: "is_true_after_a_retry", run: redeliveredAfter(errFail), needs: all(delays)},
+	{name: "is_true_after_a_hold", run: redeliveredAfter(holdfast.Hold(errFail)), needs: all(holds)},
+	{name: "is_true_after_a_replay", run: redeliveredAfterReplay, requires: hasOwnSifter},
 }
 
-// wantAgain runs the message that waits, and expects that it is known for one
-// that was handed out before.
-func (s *scene) wantAgain() {
+// wantRedeliveredFlag consumes the waiting message, and expects it to be marked as redelivered.
+func (s *fixture) wantRedeliveredFlag() {
 	s.Helper()
-	r := s.start(s.b, ok)
-	r.awaitTold(holdfast.EventDone, 1)
-	if !r.seen()[0].m.Redelivered {
+	r := s.start(s.b, succeed)
+	r.awaitEvents(holdfast.EventDone, 1)
+	if !r.handlerCalls()[0].m.Redelivered {
 		s.Error("the handler is told that it is a first delivery")
 	}
 	r.stop()
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
-func againAfterRelease(s *scene) {
-	s.givenBack(broker.Settlement{Fate: broker.FateRelease})
-	s.wantAgain()
+func redeliveredAfterRelease(s *fixture) {
+	s.settleFirstDelivery(broker.Settlement{Fate: broker.FateRelease})
+	s.wantRedeliveredFlag()
 }
 
-func againAfterStamp(s *scene) {
+func redeliveredAfterStamp(s *fixture) {
 	c := newCapture(s.queue, 1)
 	c.Crashes = 1
-	s.stamped(c)
-	s.wantAgain()
+	s.releaseWithCapture(c)
+	s.wantRedeliveredFlag()
 }
 
-func againAfterLoss(s *scene) {
+func redeliveredAfterLoss(s *fixture) {
 	s.publish("a")
-	s.lose(1)
-	s.wantAgain()
+	s.receiveAndDisconnect(1)
+	s.wantRedeliveredFlag()
 }
 
-func againAfterReplay(s *scene) {
+func redeliveredAfterReplay(s *fixture) {
 	s.publish("a")
 	r := s.start(s.b, park)
-	r.awaitTold(holdfast.EventParked, 1)
+	r.awaitEvents(holdfast.EventParked, 1)
 	r.stop()
 	s.moveParked(s.copyTo(s.queue))
-	s.wantAgain()
+	s.wantRedeliveredFlag()
 }
 
-func againAfter(err error) func(*scene) {
-	return func(s *scene) {
+func redeliveredAfter(err error) func(*fixture) {
+	return func(s *fixture) {
 		s.publish("a")
-		r := s.start(s.b, failing(1, err))
-		r.awaitTold(holdfast.EventDone, 1)
-		if calls := r.seen(); calls[0].m.Redelivered || !calls[1].m.Redelivered {
+		r := s.start(s.b, failFirst(1, err))
+		r.awaitEvents(holdfast.EventDone, 1)
+		if calls := r.handlerCalls(); calls[0].m.Redelivered || !calls[1].m.Redelivered {
 			s.Errorf("redelivered: %v, then %v", calls[0].m.Redelivered, calls[1].m.Redelivered)
 		}
 		r.stop()
-		s.ends(0)
+		s.wantFinalState(0)
 	}
 }

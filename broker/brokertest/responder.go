@@ -20,7 +20,7 @@ var responderCases = []testCase{
 }
 
 // request publishes a request and returns the queue of its replies.
-func (s *scene) request(body string) string {
+func (s *fixture) request(body string) string {
 	s.Helper()
 	address := s.env.NewQueue(s.T)
 	s.env.Publish(s.T, s.queue, &broker.Message{
@@ -29,24 +29,24 @@ func (s *scene) request(body string) string {
 	return address
 }
 
-func (s *scene) respond(h func(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error)) *running {
+func (s *fixture) respond(h func(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error)) *testConsumer {
 	s.Helper()
 	return s.respondTo("*", h)
 }
 
 // respondTo starts a responder that may answer to such addresses alone.
-func (s *scene) respondTo(allowed string, h func(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error)) *running {
+func (s *fixture) respondTo(allowed string, h func(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error)) *testConsumer {
 	s.Helper()
-	r := &running{scene: s, done: make(chan struct{})}
+	r := &testConsumer{fixture: s, done: make(chan struct{})}
 	c, err := holdfast.NewConsumer(s.b, holdfast.ConsumerConfig{
 		Queue: s.queue, Policy: policy(), Observer: r, ReplyTo: []string{allowed},
 		Answer: func(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
-			r.saw(m)
+			r.recordCall(m)
 			return h(ctx, m)
 		},
 	})
 	s.must(err)
-	r.begin(c)
+	r.start(c)
 	return r
 }
 
@@ -55,10 +55,10 @@ func echo(_ context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
 }
 
 // wantReply checks the one message that waits at address.
-func (s *scene) wantReply(address, body string) *broker.Message {
+func (s *fixture) wantReply(address, body string) *broker.Message {
 	s.Helper()
-	s.eventually("the reply is there", func() bool { return s.waiting(address) > 0 })
-	list := s.stored(address)
+	s.eventually("the reply is there", func() bool { return s.depth(address) > 0 })
+	list := s.browse(address)
 	m := list[0].Message
 	if len(list) != 1 || string(m.Body) != "re: "+body || m.CorrelationID != "correlation-"+body {
 		s.Errorf("%d replies, %q, correlation id %q", len(list), m.Body, m.CorrelationID)
@@ -66,14 +66,14 @@ func (s *scene) wantReply(address, body string) *broker.Message {
 	return m
 }
 
-func replyArrives(s *scene) {
+func replyArrives(s *fixture) {
 	address := s.request("a")
 	r := s.respond(func(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
 		reply, err := echo(ctx, m)
 		reply.Headers = maps.Clone(s.env.Headers)
 		return reply, err
 	})
-	r.awaitTold(holdfast.EventDone, 1)
+	r.awaitEvents(holdfast.EventDone, 1)
 	m := s.wantReply(address, "a")
 	if m.ContentType != "text/plain" || m.Type != "answer" {
 		s.Errorf("content type %q, type %q", m.ContentType, m.Type)
@@ -84,54 +84,54 @@ func replyArrives(s *scene) {
 		}
 	}
 	r.stop()
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-func replyUnrouted(s *scene) {
+func replyUnrouted(s *fixture) {
 	s.env.Publish(s.T, s.queue, &broker.Message{Body: []byte("a"), ReplyTo: s.queue + "-nobody", CorrelationID: "1"})
 	r := s.respond(echo)
-	r.awaitTold(holdfast.EventReplyLost, 1)
-	r.awaitTold(holdfast.EventDone, 1)
-	if books := r.stop(); books.Done != 1 || books.Received != 1 {
-		s.Errorf("books %+v", books)
+	r.awaitEvents(holdfast.EventReplyLost, 1)
+	r.awaitEvents(holdfast.EventDone, 1)
+	if counters := r.stop(); counters.Done != 1 || counters.Received != 1 {
+		s.Errorf("counters %+v", counters)
 	}
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-// replyForbidden: whoever sends a request names the address, and would reach every
-// queue with what the handler says.
-func replyForbidden(s *scene) {
+// replyForbidden: the sender of a request names the reply address, and must not be able to reach any queue
+// that way.
+func replyForbidden(s *fixture) {
 	address := s.request("a")
 	r := s.respondTo(address+"-other", echo)
-	s.one()
+	s.awaitOneParked()
 	r.stop()
-	if n := s.waiting(address); n != 0 {
+	if n := s.depth(address); n != 0 {
 		s.Errorf("%d replies are where none may go", n)
 	}
-	s.ends(1)
+	s.wantFinalState(1)
 }
 
-func noReply(s *scene) {
+func noReply(s *fixture) {
 	address := s.request("a")
 	r := s.respond(func(context.Context, *holdfast.Message) (*holdfast.Reply, error) { return nil, nil })
-	r.awaitTold(holdfast.EventDone, 1)
+	r.awaitEvents(holdfast.EventDone, 1)
 	r.stop()
-	if n := s.waiting(address); n != 0 {
+	if n := s.depth(address); n != 0 {
 		s.Errorf("%d replies", n)
 	}
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-func noAddress(s *scene) {
+func noAddress(s *fixture) {
 	s.publish("a")
 	r := s.respond(echo)
-	r.awaitTold(holdfast.EventReplyLost, 1)
-	r.awaitTold(holdfast.EventDone, 1)
+	r.awaitEvents(holdfast.EventReplyLost, 1)
+	r.awaitEvents(holdfast.EventDone, 1)
 	r.stop()
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-func responderParks(s *scene) {
+func responderParks(s *fixture) {
 	address := s.request("a")
 	n := 0
 	r := s.respond(func(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
@@ -141,31 +141,31 @@ func responderParks(s *scene) {
 		}
 		return echo(ctx, m)
 	})
-	r.awaitTold(holdfast.EventParkIgnored, 1)
-	r.awaitTold(holdfast.EventDone, 1)
-	if calls := r.seen(); len(calls) != 2 || calls[1].m.Attempt != 2 {
+	r.awaitEvents(holdfast.EventParkIgnored, 1)
+	r.awaitEvents(holdfast.EventDone, 1)
+	if calls := r.handlerCalls(); len(calls) != 2 || calls[1].m.Attempt != 2 {
 		s.Errorf("%d calls", len(calls))
 	}
 	s.wantReply(address, "a")
 	r.stop()
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
-func answeredLater(s *scene) {
+func answeredLater(s *fixture) {
 	address := s.request("a")
 	r := s.respond(func(context.Context, *holdfast.Message) (*holdfast.Reply, error) { return nil, errFail })
-	m := s.one()
+	m := s.awaitOneParked()
 	s.wantReason(m, broker.ReasonExhausted)
 	if m.Message.ReplyTo != address || m.Message.CorrelationID != "correlation-a" {
 		s.Errorf("reply-to %q, correlation id %q", m.Message.ReplyTo, m.Message.CorrelationID)
 	}
 	r.stop()
-	sifted := s.sift(s.env.Parked(s.queue), broker.SiftOptions{}, func(*broker.Stored) broker.Action {
+	scanned := s.scan(s.env.Parked(s.queue), broker.SiftOptions{}, func(*broker.Stored) broker.Action {
 		return broker.Action{Verb: broker.VerbReply, Reply: &broker.Reply{Body: []byte("re: a")}}
 	})
-	if sifted.Replied != 1 {
-		s.Errorf("sifted %+v", sifted)
+	if scanned.Replied != 1 {
+		s.Errorf("scanned %+v", scanned)
 	}
 	s.wantReply(address, "a")
-	s.ends(0)
+	s.wantFinalState(0)
 }

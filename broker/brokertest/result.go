@@ -49,11 +49,11 @@ type Outcome struct {
 	Cause Cause
 	Why   string
 
-	test ended // of a case that was run
+	test finishedTest // of a case that was run
 }
 
-// ended is a [testing.T] that has ended.
-type ended interface {
+// finishedTest is a [testing.T] that has ended.
+type finishedTest interface {
 	Failed() bool
 	Skipped() bool
 }
@@ -85,9 +85,8 @@ func (r *Result) Count(s Status) int {
 	return n
 }
 
-// conclude asks the tests that were run, all of which have ended by now, what
-// came of them. It is asked then and not at the end of each, so that what a
-// cleanup or the race detector finds late is counted too.
+// conclude reads the status of each case after all have ended, so that late failures from a cleanup or the
+// race detector count too.
 func conclude(outcomes []Outcome) (concluded []Outcome) {
 	for _, o := range outcomes {
 		switch {

@@ -5,18 +5,18 @@ import (
 	"testing"
 )
 
-// end is how a case ended.
-type end struct{ failed, skipped bool }
+// fakeTest is how a case ended.
+type fakeTest struct{ failed, skipped bool }
 
-func (e end) Failed() bool  { return e.failed }
-func (e end) Skipped() bool { return e.skipped }
+func (e fakeTest) Failed() bool  { return e.failed }
+func (e fakeTest) Skipped() bool { return e.skipped }
 
 // TestConclude proves what a Result says of each end that a case can have.
 func TestConclude(t *testing.T) {
 	r := Result{Outcomes: conclude([]Outcome{
-		{Topic: "t", Case: "passed", test: end{}},
-		{Topic: "t", Case: "failed", test: end{failed: true}},
-		{Topic: "t", Case: "skipped", test: end{skipped: true}},
+		{Topic: "t", Case: "passed", test: fakeTest{}},
+		{Topic: "t", Case: "failed", test: fakeTest{failed: true}},
+		{Topic: "t", Case: "skipped", test: fakeTest{skipped: true}},
 		{Topic: "t", Case: "undeclared", Status: NotForBroker, Cause: Undeclared, Why: "Delay is not declared"},
 		{Topic: "t", Case: "left out by a flag"},
 	})}

@@ -19,27 +19,27 @@ type topic struct {
 
 // testCase is one promise.
 type testCase struct {
-	name  string
-	run   func(*scene)
-	needs []capability // all of them
-	lacks []capability // none of them
-	hook  hook
-	alone bool // disturbs others, so it runs by itself
-	heavy bool // takes seconds of a core, so it waits for its turn
+	name     string
+	run      func(*fixture)
+	needs    []capability // all of them
+	lacks    []capability // none of them
+	requires requirement
+	serial   bool // disturbs others, so it runs by itself
+	heavy    bool // takes seconds of a core, so it waits for its turn
 }
 
-// turn lets one heavy case run at a time, in all suites of a process. Eight at once starve each other until leases end.
-var turn sync.Mutex
+// heavyCaseLock lets one heavy case run at a time, in all suites of a process. Eight at once starve each other until leases end.
+var heavyCaseLock sync.Mutex
 
 // Run runs the suite on env as subtests of t, and returns the outcome of each case. The cases of a topic run in parallel
 // with each other, and all have ended when Run returns. An invalid env fails t at once.
 func Run(t *testing.T, env Env) Result {
 	t.Helper()
 	env.check(t)
-	s := &suite{env: &env, eye: (&scene{T: t, env: &env}).open()}
-	_, env.outlets = s.eye.(broker.Outlets)
-	_, env.drains = s.eye.(broker.Drainer)
-	_, env.collects = s.eye.(broker.Collector)
+	s := &suite{env: &env, inspector: (&fixture{T: t, env: &env}).open()}
+	_, env.outlets = s.inspector.(broker.Outlets)
+	_, env.drains = s.inspector.(broker.Drainer)
+	_, env.collects = s.inspector.(broker.Collector)
 	result := Result{Name: env.Name, Whole: true}
 	for _, topic := range topics() {
 		outcomes := make([]Outcome, len(topic.cases))
@@ -53,11 +53,11 @@ func Run(t *testing.T, env Env) Result {
 	return result
 }
 
-// suite is what the cases of one Run have in common.
+// suite is the state that the cases of one Run share.
 type suite struct {
-	env     *Env
-	eye     broker.Broker // looks on; nobody cuts it
-	product string        // as a session declares it; written by one case
+	env       *Env
+	inspector broker.Broker // browses queues; no case cuts it
+	product   string        // as a session declares it; written by one case
 }
 
 func topics() []topic {
@@ -79,9 +79,9 @@ func topics() []topic {
 		{"progress", progressCases()},
 		{"redelivered", redeliveredCases},
 		{"responder", responderCases},
-		{"sift", siftCases},
+		{"sift", scanCases},
 		{"drain", drainCases},
-		{"books", bookCases},
+		{"books", counterCases},
 		{"outlet", outletCases},
 		{Contract, contractCases},
 	}
@@ -93,20 +93,20 @@ func (s *suite) run(t *testing.T, tp topic, outcomes []Outcome) {
 	for i, c := range tp.cases {
 		o := &outcomes[i]
 		o.Topic, o.Case = tp.name, c.name
-		if o.Cause, o.Why = c.whyNot(s.env); o.Cause != "" {
+		if o.Cause, o.Why = c.skipReason(s.env); o.Cause != "" {
 			o.Status = NotForBroker
 			continue
 		}
 		t.Run(c.name, func(t *testing.T) {
 			o.test = t
-			if !c.alone {
+			if !c.serial {
 				t.Parallel()
 			}
 			if c.heavy {
-				turn.Lock()
-				t.Cleanup(turn.Unlock)
+				heavyCaseLock.Lock()
+				t.Cleanup(heavyCaseLock.Unlock)
 			}
-			c.run(newScene(t, s))
+			c.run(newFixture(t, s))
 		})
 	}
 }

@@ -9,60 +9,60 @@ import (
 )
 
 // What an operator does to a queue, and what a driver must not do to it.
-var siftCases = []testCase{
-	{name: "depth_counts_what_waits", run: depthCounts, hook: siftsItself},
-	{name: "a_missing_queue_is_said_so", run: siftMissing, hook: siftsItself},
-	{name: "an_empty_queue_asks_nothing", run: siftEmpty, hook: siftsItself},
-	{name: "keeping_keeps_order_and_counts", run: siftKeeps, hook: siftsItself},
-	{name: "keeping_often_loses_nothing", run: siftOften, hook: siftsItself},
-	{name: "a_look_right_after_a_look_sees_the_same", run: siftAgain, hook: siftsItself},
-	{name: "shows_what_was_stored", run: siftShows, hook: siftsItself},
-	{name: "copy_moves_it", run: siftCopies, hook: siftsItself},
-	{name: "a_fresh_copy_starts_anew", run: siftFresh, hook: siftsItself},
-	{name: "a_copy_that_is_not_fresh_goes_on", run: siftGoesOn, hook: siftsItself},
-	{name: "a_copy_goes_to_that_queue_alone", run: siftQueueAlone, hook: siftsItself},
-	{name: "a_copy_that_no_queue_takes_keeps_the_original", run: siftUnrouted, hook: siftsItself},
-	{name: "drop_removes_it", run: siftDrops, hook: siftsItself},
-	{name: "limit_bounds_it", run: siftLimit, hook: siftsItself},
-	{name: "what_arrives_later_is_not_swept_along", run: siftNewcomers, hook: siftsItself},
-	{name: "stop_leaves_the_rest", run: siftStops, hook: siftsItself},
-	{name: "an_error_of_pick_leaves_the_rest", run: siftError, hook: siftsItself},
-	{name: "the_end_of_its_context_leaves_the_rest", run: siftCancelled, hook: siftsItself},
-	{name: "a_mix_does_each_as_told", run: siftMixed, hook: siftsItself},
-	{name: "tells_how_far_it_is", run: siftTells, hook: siftsItself},
-	{name: "a_cut_leaves_each_in_one_place_at_least", run: siftCut, hook: siftsItself},
+var scanCases = []testCase{
+	{name: "depth_counts_what_waits", run: depthCounts, requires: hasOwnSifter},
+	{name: "a_missing_queue_is_said_so", run: scanMissing, requires: hasOwnSifter},
+	{name: "an_empty_queue_asks_nothing", run: scanEmpty, requires: hasOwnSifter},
+	{name: "keeping_keeps_order_and_counts", run: scanKeeps, requires: hasOwnSifter},
+	{name: "keeping_often_loses_nothing", run: scanOften, requires: hasOwnSifter},
+	{name: "a_look_right_after_a_look_sees_the_same", run: scanAgain, requires: hasOwnSifter},
+	{name: "shows_what_was_stored", run: scanShows, requires: hasOwnSifter},
+	{name: "copy_moves_it", run: scanCopies, requires: hasOwnSifter},
+	{name: "a_fresh_copy_starts_anew", run: scanFreshCopy, requires: hasOwnSifter},
+	{name: "a_copy_that_is_not_fresh_goes_on", run: scanCopyKeepsCounts, requires: hasOwnSifter},
+	{name: "a_copy_goes_to_that_queue_alone", run: scanCopiesToOneQueue, requires: hasOwnSifter},
+	{name: "a_copy_that_no_queue_takes_keeps_the_original", run: scanUnrouted, requires: hasOwnSifter},
+	{name: "drop_removes_it", run: scanDrops, requires: hasOwnSifter},
+	{name: "limit_bounds_it", run: scanLimit, requires: hasOwnSifter},
+	{name: "what_arrives_later_is_not_swept_along", run: scanIgnoresNewMessages, requires: hasOwnSifter},
+	{name: "stop_leaves_the_rest", run: scanStops, requires: hasOwnSifter},
+	{name: "an_error_of_pick_leaves_the_rest", run: scanError, requires: hasOwnSifter},
+	{name: "the_end_of_its_context_leaves_the_rest", run: scanCancelled, requires: hasOwnSifter},
+	{name: "a_mix_does_each_as_told", run: scanMixed, requires: hasOwnSifter},
+	{name: "tells_how_far_it_is", run: scanReportsProgress, requires: hasOwnSifter},
+	{name: "a_cut_leaves_each_in_one_place_at_least", run: scanCut, requires: hasOwnSifter},
 }
 
-// sift sifts with a pick that cannot fail.
-func (s *scene) sift(queue string, o broker.SiftOptions, pick func(*broker.Stored) broker.Action) broker.Sifted {
+// scan scans a queue with a pick that cannot fail.
+func (s *fixture) scan(queue string, o broker.SiftOptions, pick func(*broker.Stored) broker.Action) broker.Sifted {
 	s.Helper()
-	sifted, err := s.sifter().Sift(s.ctx(), queue, o, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+	scanned, err := s.sifter().Sift(s.ctx(), queue, o, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		return pick(m), nil
 	})
 	s.must(err)
-	return sifted
+	return scanned
 }
 
-// fill parks n messages as a consumer does, and returns the parked queue.
-func (s *scene) fill(n int) string {
+// fillParked parks n messages as a consumer does, and returns the parked queue.
+func (s *fixture) fillParked(n int) string {
 	s.Helper()
 	session := s.consume(s.b, max(n, 1))
 	s.publish(numbered("m", n)...)
 	for _, d := range s.inOrder(s.receiveN(session, n)) {
-		s.mustSettle(d, s.parking())
+		s.mustSettle(d, s.parkSettlement())
 	}
 	s.must(session.Close(s.ctx()))
 	parked := s.env.Parked(s.queue)
-	s.eventually("all are parked", func() bool { return s.waiting(parked) == n })
+	s.eventually("all are parked", func() bool { return s.depth(parked) == n })
 	return parked
 }
 
 // wantBodies reads a queue and compares it, in order.
-func (s *scene) wantBodies(queue string, want ...string) {
+func (s *fixture) wantBodies(queue string, want ...string) {
 	s.Helper()
-	s.eventually("the queue holds what it should", func() bool { return s.waiting(queue) == len(want) })
+	s.eventually("the queue holds what it should", func() bool { return s.depth(queue) == len(want) })
 	var got []string
-	for _, m := range s.stored(queue) {
+	for _, m := range s.browse(queue) {
 		got = append(got, string(m.Message.Body))
 	}
 	if s.env.Unordered {
@@ -74,23 +74,23 @@ func (s *scene) wantBodies(queue string, want ...string) {
 	}
 }
 
-func (s *scene) wantSifted(got, want broker.Sifted) {
+func (s *fixture) wantScanCounts(got, want broker.Sifted) {
 	s.Helper()
 	if got != want {
-		s.Errorf("sifted %+v, not %+v", got, want)
+		s.Errorf("scanned %+v, not %+v", got, want)
 	}
 }
 
 func dropAll(*broker.Stored) broker.Action { return broker.Action{Verb: broker.VerbDrop} }
 
-func (s *scene) copyTo(queue string) func(*broker.Stored) broker.Action {
+func (s *fixture) copyTo(queue string) func(*broker.Stored) broker.Action {
 	return func(*broker.Stored) broker.Action {
 		return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: queue}, Fresh: true}
 	}
 }
 
-func depthCounts(s *scene) {
-	if n := s.waiting(s.fill(3)); n != 3 {
+func depthCounts(s *fixture) {
+	if n := s.depth(s.fillParked(3)); n != 3 {
 		s.Errorf("%d wait", n)
 	}
 	session := s.consume(s.b, 1)
@@ -101,67 +101,67 @@ func depthCounts(s *scene) {
 	s.must(session.Close(s.ctx()))
 }
 
-func siftMissing(s *scene) {
+func scanMissing(s *fixture) {
 	_, err := s.sifter().Depth(s.ctx(), s.queue+"-missing")
-	s.wants(err, broker.ErrMissing)
+	s.wantError(err, broker.ErrMissing)
 	_, err = s.sifter().Sift(s.ctx(), s.queue+"-missing", broker.SiftOptions{},
 		func(context.Context, *broker.Stored) (broker.Action, error) { return broker.Action{}, nil })
-	s.wants(err, broker.ErrMissing)
+	s.wantError(err, broker.ErrMissing)
 }
 
-func siftEmpty(s *scene) {
-	s.wantSifted(s.sift(s.fill(0), broker.SiftOptions{}, func(m *broker.Stored) broker.Action {
+func scanEmpty(s *fixture) {
+	s.wantScanCounts(s.scan(s.fillParked(0), broker.SiftOptions{}, func(m *broker.Stored) broker.Action {
 		s.Errorf("asked about %q", m.Message.Body)
 		return broker.Action{}
 	}), broker.Sifted{})
 }
 
-// siftKeeps looks at a source queue, where a count would be a charge.
-func siftKeeps(s *scene) {
+// scanKeeps browses a source queue, where browsing could count as a delivery.
+func scanKeeps(s *fixture) {
 	bodies := numbered("m", 6)
 	s.publish(bodies...)
-	s.eventually("all are there", func() bool { return s.waiting(s.queue) == 6 })
+	s.eventually("all are there", func() bool { return s.depth(s.queue) == 6 })
 	s.wantBodies(s.queue, bodies...)
 	s.wantBodies(s.queue, bodies...)
 	depth, err := s.sifter().Depth(s.ctx(), s.queue)
 	s.must(err)
 	session := s.consume(s.b, 6)
 	for i, d := range s.inOrder(s.receiveN(session, 6)) {
-		charged := depth.Charge != "" && s.env.Capabilities.Attempts
-		if string(d.Message().Body) != bodies[i] || d.Message().Attempt != 1 && !charged {
+		counted := depth.Charge != "" && s.env.Capabilities.Attempts
+		if string(d.Message().Body) != bodies[i] || d.Message().Attempt != 1 && !counted {
 			s.Errorf("delivery %d is %q, attempt %d", i, d.Message().Body, d.Message().Attempt)
 		}
 		if depth.Charge == "" && d.Facts().Crashes > 0 && s.env.Capabilities.Counts {
-			s.Errorf("looking charged %d crashes and Depth gave no warning", d.Facts().Crashes)
+			s.Errorf("browsing counted %d crashes and Depth gave no warning", d.Facts().Crashes)
 		}
 		s.mustSettle(d, done)
 	}
 	s.must(session.Close(s.ctx()))
 }
 
-// siftOften goes beyond the limit of 20 deliveries at which some brokers drop.
-func siftOften(s *scene) {
-	parked := s.fill(3)
+// scanOften goes beyond the limit of 20 deliveries at which some brokers drop.
+func scanOften(s *fixture) {
+	parked := s.fillParked(3)
 	for range 25 {
-		s.sift(parked, broker.SiftOptions{}, func(*broker.Stored) broker.Action { return broker.Action{} })
+		s.scan(parked, broker.SiftOptions{}, func(*broker.Stored) broker.Action { return broker.Action{} })
 	}
 	s.wantBodies(parked, numbered("m", 3)...)
 }
 
-// siftAgain is a preview and then the replay: when a sift returns, what it kept
-// is back. A second one that finds nothing would say that all is done.
-func siftAgain(s *scene) {
-	parked := s.fill(5)
+// scanAgain is a preview followed by a replay. Kept messages must be back when a scan returns, or the
+// second scan would report that nothing is left.
+func scanAgain(s *fixture) {
+	parked := s.fillParked(5)
 	for range 10 {
-		s.wantSifted(s.sift(parked, broker.SiftOptions{}, func(*broker.Stored) broker.Action {
+		s.wantScanCounts(s.scan(parked, broker.SiftOptions{}, func(*broker.Stored) broker.Action {
 			return broker.Action{}
 		}), broker.Sifted{Seen: 5, Kept: 5})
 	}
 }
 
-func siftShows(s *scene) {
-	parked := s.fill(2)
-	for i, m := range s.stored(parked) {
+func scanShows(s *fixture) {
+	parked := s.fillParked(2)
+	for i, m := range s.browse(parked) {
 		if m.Queue != parked || m.Position != i || m.DeadLettered != "" {
 			s.Errorf("message %d is at %d of %s, dead-lettered %q", i, m.Position, m.Queue, m.DeadLettered)
 		}
@@ -172,17 +172,17 @@ func siftShows(s *scene) {
 	}
 }
 
-func siftCopies(s *scene) {
-	parked, target := s.fill(3), s.env.NewQueue(s.T)
-	s.wantSifted(s.sift(parked, broker.SiftOptions{}, s.copyTo(target)), broker.Sifted{Seen: 3, Copied: 3})
+func scanCopies(s *fixture) {
+	parked, target := s.fillParked(3), s.env.NewQueue(s.T)
+	s.wantScanCounts(s.scan(parked, broker.SiftOptions{}, s.copyTo(target)), broker.Sifted{Seen: 3, Copied: 3})
 	s.wantBodies(parked)
 	s.wantBodies(target, numbered("m", 3)...)
 }
 
-func siftFresh(s *scene) {
-	parked := s.fill(1)
+func scanFreshCopy(s *fixture) {
+	parked := s.fillParked(1)
 	var failed *broker.Capture
-	s.sift(parked, broker.SiftOptions{}, func(m *broker.Stored) broker.Action {
+	s.scan(parked, broker.SiftOptions{}, func(m *broker.Stored) broker.Action {
 		failed = m.Capture
 		return broker.Action{
 			Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}, Fresh: true,
@@ -206,9 +206,9 @@ func siftFresh(s *scene) {
 	s.mustSettle(d, done)
 }
 
-func siftGoesOn(s *scene) {
-	parked := s.fill(1)
-	s.sift(parked, broker.SiftOptions{}, func(*broker.Stored) broker.Action {
+func scanCopyKeepsCounts(s *fixture) {
+	parked := s.fillParked(1)
+	s.scan(parked, broker.SiftOptions{}, func(*broker.Stored) broker.Action {
 		return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}}
 	})
 	d := s.receive(s.consume(s.b, 1))
@@ -218,18 +218,18 @@ func siftGoesOn(s *scene) {
 	s.mustSettle(d, done)
 }
 
-func siftQueueAlone(s *scene) {
-	parked, other := s.fill(1), s.env.NewQueue(s.T)
-	s.sift(parked, broker.SiftOptions{}, s.copyTo(s.queue))
+func scanCopiesToOneQueue(s *fixture) {
+	parked, other := s.fillParked(1), s.env.NewQueue(s.T)
+	s.scan(parked, broker.SiftOptions{}, s.copyTo(s.queue))
 	s.wantBodies(s.queue, "m-000")
 	s.wantBodies(other)
 }
 
-func siftUnrouted(s *scene) {
-	parked := s.fill(4)
+func scanUnrouted(s *fixture) {
+	parked := s.fillParked(4)
 	var gone, failed []string
-	sifted := s.sift(parked, broker.SiftOptions{Failed: func(m *broker.Stored, err error) {
-		s.wants(err, broker.ErrUnrouted)
+	scanned := s.scan(parked, broker.SiftOptions{Failed: func(m *broker.Stored, err error) {
+		s.wantError(err, broker.ErrUnrouted)
 		failed = append(failed, string(m.Message.Body))
 	}}, func(m *broker.Stored) broker.Action {
 		if m.Position%2 == 0 {
@@ -238,64 +238,64 @@ func siftUnrouted(s *scene) {
 		gone = append(gone, string(m.Message.Body))
 		return s.copyTo(s.queue)(m)
 	})
-	s.wantSifted(sifted, broker.Sifted{Seen: 4, Copied: 2, Failed: 2})
+	s.wantScanCounts(scanned, broker.Sifted{Seen: 4, Copied: 2, Failed: 2})
 	s.wantBodies(s.queue, gone...)
 	s.wantBodies(parked, failed...)
 }
 
-func siftDrops(s *scene) {
-	parked := s.fill(3)
-	s.wantSifted(s.sift(parked, broker.SiftOptions{}, dropAll), broker.Sifted{Seen: 3, Dropped: 3})
+func scanDrops(s *fixture) {
+	parked := s.fillParked(3)
+	s.wantScanCounts(s.scan(parked, broker.SiftOptions{}, dropAll), broker.Sifted{Seen: 3, Dropped: 3})
 	s.wantBodies(parked)
 }
 
-func siftLimit(s *scene) {
+func scanLimit(s *fixture) {
 	const n = 60
-	parked := s.fill(n)
-	s.wantSifted(s.sift(parked, broker.SiftOptions{Limit: 2}, dropAll), broker.Sifted{Seen: 2, Dropped: 2})
+	parked := s.fillParked(n)
+	s.wantScanCounts(s.scan(parked, broker.SiftOptions{Limit: 2}, dropAll), broker.Sifted{Seen: 2, Dropped: 2})
 	s.wantBodies(parked, numbered("m", n)[2:]...)
-	// Somebody else can have taken some since they were counted. The sift must end without them.
-	s.wantSifted(s.sift(parked, broker.SiftOptions{Limit: 2 * n}, dropAll), broker.Sifted{Seen: n - 2, Dropped: n - 2})
+	// Somebody else can have taken some since they were counted. The scan must end without them.
+	s.wantScanCounts(s.scan(parked, broker.SiftOptions{Limit: 2 * n}, dropAll), broker.Sifted{Seen: n - 2, Dropped: n - 2})
 }
 
-// siftNewcomers copies a queue onto its own end, which would never stop.
-func siftNewcomers(s *scene) {
-	parked := s.fill(3)
-	s.wantSifted(s.sift(parked, broker.SiftOptions{}, s.copyTo(parked)), broker.Sifted{Seen: 3, Copied: 3})
+// scanIgnoresNewMessages copies a queue onto its own end, which would never stop.
+func scanIgnoresNewMessages(s *fixture) {
+	parked := s.fillParked(3)
+	s.wantScanCounts(s.scan(parked, broker.SiftOptions{}, s.copyTo(parked)), broker.Sifted{Seen: 3, Copied: 3})
 	s.wantBodies(parked, numbered("m", 3)...)
 }
 
-func siftStops(s *scene) {
-	parked := s.fill(4)
-	sifted := s.sift(parked, broker.SiftOptions{}, func(m *broker.Stored) broker.Action {
+func scanStops(s *fixture) {
+	parked := s.fillParked(4)
+	scanned := s.scan(parked, broker.SiftOptions{}, func(m *broker.Stored) broker.Action {
 		return []broker.Action{{Verb: broker.VerbDrop}, {}, {Verb: broker.VerbStop}}[m.Position]
 	})
-	if sifted.Dropped != 1 || sifted.Seen != 3 {
-		s.Errorf("sifted %+v", sifted)
+	if scanned.Dropped != 1 || scanned.Seen != 3 {
+		s.Errorf("scanned %+v", scanned)
 	}
 	s.wantBodies(parked, "m-001", "m-002", "m-003")
 }
 
-func siftError(s *scene) {
-	parked := s.fill(3)
-	sifted, err := s.sifter().Sift(s.ctx(), parked, broker.SiftOptions{},
+func scanError(s *fixture) {
+	parked := s.fillParked(3)
+	scanned, err := s.sifter().Sift(s.ctx(), parked, broker.SiftOptions{},
 		func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 			if m.Position == 1 {
 				return broker.Action{Verb: broker.VerbDrop}, errFail
 			}
 			return broker.Action{Verb: broker.VerbDrop}, nil
 		})
-	s.wants(err, errFail)
-	if sifted.Dropped != 1 {
-		s.Errorf("sifted %+v", sifted)
+	s.wantError(err, errFail)
+	if scanned.Dropped != 1 {
+		s.Errorf("scanned %+v", scanned)
 	}
 	s.wantBodies(parked, "m-001", "m-002")
 }
 
-func siftCancelled(s *scene) {
-	parked := s.fill(3)
+func scanCancelled(s *fixture) {
+	parked := s.fillParked(3)
 	ctx, cancel := context.WithCancel(s.ctx())
-	sifted, err := s.sifter().Sift(ctx, parked, broker.SiftOptions{},
+	scanned, err := s.sifter().Sift(ctx, parked, broker.SiftOptions{},
 		func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 			if m.Position == 1 {
 				cancel()
@@ -306,39 +306,39 @@ func siftCancelled(s *scene) {
 	if err != nil && !errors.Is(err, context.Canceled) {
 		s.Errorf("the error is %v", err)
 	}
-	s.eventually("the rest is back", func() bool { return s.waiting(parked) == 3-sifted.Dropped })
-	if sifted.Seen < 2 || sifted.Dropped > 1 {
-		s.Errorf("sifted %+v", sifted)
+	s.eventually("the rest is back", func() bool { return s.depth(parked) == 3-scanned.Dropped })
+	if scanned.Seen < 2 || scanned.Dropped > 1 {
+		s.Errorf("scanned %+v", scanned)
 	}
-	s.wantBodies(parked, numbered("m", 3)[sifted.Dropped:]...)
+	s.wantBodies(parked, numbered("m", 3)[scanned.Dropped:]...)
 }
 
-func siftMixed(s *scene) {
-	parked, target := s.fill(4), s.env.NewQueue(s.T)
-	sifted := s.sift(parked, broker.SiftOptions{}, func(m *broker.Stored) broker.Action {
+func scanMixed(s *fixture) {
+	parked, target := s.fillParked(4), s.env.NewQueue(s.T)
+	scanned := s.scan(parked, broker.SiftOptions{}, func(m *broker.Stored) broker.Action {
 		return []broker.Action{
 			{}, s.copyTo(target)(m), {Verb: broker.VerbDrop}, {},
 		}[m.Position]
 	})
-	s.wantSifted(sifted, broker.Sifted{Seen: 4, Kept: 2, Copied: 1, Dropped: 1})
+	s.wantScanCounts(scanned, broker.Sifted{Seen: 4, Kept: 2, Copied: 1, Dropped: 1})
 	s.wantBodies(parked, "m-000", "m-003")
 	s.wantBodies(target, "m-001")
 }
 
-func siftTells(s *scene) {
-	parked := s.fill(3)
-	var told []broker.Sifted
-	sum := s.sift(parked, broker.SiftOptions{Settled: func(n broker.Sifted) { told = append(told, n) }}, dropAll)
-	if len(told) == 0 || told[len(told)-1] != sum {
-		s.Errorf("told %+v, and the sum is %+v", told, sum)
+func scanReportsProgress(s *fixture) {
+	parked := s.fillParked(3)
+	var reported []broker.Sifted
+	sum := s.scan(parked, broker.SiftOptions{Settled: func(n broker.Sifted) { reported = append(reported, n) }}, dropAll)
+	if len(reported) == 0 || reported[len(reported)-1] != sum {
+		s.Errorf("told %+v, and the sum is %+v", reported, sum)
 	}
 }
 
-// siftCut loses the connection in the middle of a replay. The order of publish
-// and remove is what keeps each message.
-func siftCut(s *scene) {
+// scanCut loses the connection in the middle of a replay. Publishing before removing keeps each message
+// safe.
+func scanCut(s *fixture) {
 	const n = 20
-	parked, target := s.fill(n), s.env.NewQueue(s.T)
+	parked, target := s.fillParked(n), s.env.NewQueue(s.T)
 	b := s.open()
 	sifter, ok := b.(broker.Sifter)
 	if !ok {
@@ -352,13 +352,13 @@ func siftCut(s *scene) {
 			return s.copyTo(target)(m), nil
 		})
 	if err == nil {
-		s.Error("a sift that was cut has no error")
+		s.Error("a scan that was cut has no error")
 	}
-	s.eventually("each is somewhere", func() bool { return s.waiting(parked)+s.waiting(target) >= n })
-	// One that is in both places counts twice, while the lease of another may not have ended yet.
+	s.eventually("each is somewhere", func() bool { return s.depth(parked)+s.depth(target) >= n })
+	// One that is in both queues counts twice, while the lease of another may not have ended yet.
 	s.eventually("none is missing", func() bool {
 		there := map[string]bool{}
-		for _, m := range append(s.stored(parked), s.stored(target)...) {
+		for _, m := range append(s.browse(parked), s.browse(target)...) {
 			there[string(m.Message.Body)] = true
 		}
 		return len(there) == n

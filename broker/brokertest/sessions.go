@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// The life of a session, at the seam.
+// The lifecycle of a driver's session.
 var sessionCases = []testCase{
 	{name: "a_missing_queue_is_a_permanent_error", run: openMissing},
 	{name: "nothing_comes_before_consume", run: nothingBeforeConsume},
@@ -24,39 +24,39 @@ var sessionCases = []testCase{
 	{name: "a_deleted_queue_ends_its_sessions_only", run: deletedQueue},
 	{name: "a_cut_client_opens_again", run: opensAgain},
 	{name: "a_closed_broker_opens_nothing", run: closedBroker},
-	{name: "what_arrives_late_goes_back", run: lateGoesBack},
-	{name: "a_pause_leaves_nothing_behind_a_key", run: pauseWithKeys, hook: hasKeys},
-	{name: "a_lease_that_ended_is_not_settled", run: leaseEnded, hook: canFreeze},
+	{name: "what_arrives_late_goes_back", run: lateDeliveriesRequeued},
+	{name: "a_pause_leaves_nothing_behind_a_key", run: pauseWithKeys, requires: hasKeys},
+	{name: "a_lease_that_ended_is_not_settled", run: leaseEnded, requires: canFreeze},
 	{name: "open_declares_nothing_when_the_source_is_missing", run: missingDeclaresNothing},
 }
 
-func openMissing(s *scene) {
+func openMissing(s *fixture) {
 	sub := s.subscription()
 	sub.Queue += "-missing"
 	_, err := s.b.Open(s.ctx(), sub)
-	s.wants(err, broker.ErrMissing)
+	s.wantError(err, broker.ErrMissing)
 	if !broker.Permanent(err) {
 		s.Errorf("%v is not permanent", err)
 	}
 }
 
-func missingDeclaresNothing(s *scene) {
+func missingDeclaresNothing(s *fixture) {
 	sub := s.subscription()
 	sub.Queue += "-missing"
 	_, err := s.b.Open(s.ctx(), sub)
-	s.wants(err, broker.ErrMissing)
+	s.wantError(err, broker.ErrMissing)
 	_, err = s.sifter().Depth(s.ctx(), s.env.Parked(sub.Queue))
-	s.wants(err, broker.ErrMissing)
+	s.wantError(err, broker.ErrMissing)
 }
 
-func nothingBeforeConsume(s *scene) {
+func nothingBeforeConsume(s *fixture) {
 	s.attach(s.b)
 	s.publish("a")
-	s.eventually("it is counted", func() bool { return s.waiting(s.queue) == 1 }) // some count a moment late
-	s.never("the message leaves its queue", func() bool { return s.waiting(s.queue) != 1 })
+	s.eventually("it is counted", func() bool { return s.depth(s.queue) == 1 }) // some count a moment late
+	s.never("the message leaves its queue", func() bool { return s.depth(s.queue) != 1 })
 }
 
-func prefetchBounds(s *scene) {
+func prefetchBounds(s *fixture) {
 	session := s.consume(s.b, 2)
 	s.publish(numbered("m", 4)...)
 	list := s.receiveN(session, 2)
@@ -69,32 +69,32 @@ func prefetchBounds(s *scene) {
 	}
 	s.mustSettle(s.receive(session), done)
 	s.must(session.Close(s.ctx()))
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
-func pauseDrains(s *scene) {
+func pauseDrains(s *fixture) {
 	session := s.consume(s.b, 3)
 	s.publish(numbered("m", 5)...)
 	held := s.receive(session)
-	s.eventually("three are out", func() bool { return s.waiting(s.queue) == 2 })
+	s.eventually("three are out", func() bool { return s.depth(s.queue) == 2 })
 	s.must(session.Pause(s.ctx()))
 	s.must(session.Pause(s.ctx()))
 	rest := s.receiveN(session, 2)
 	_, err := session.Receive(s.ctx())
-	s.wants(err, broker.ErrPaused)
+	s.wantError(err, broker.ErrPaused)
 	for _, d := range append(rest, held) {
 		s.mustSettle(d, done)
 	}
 	_, err = session.Receive(s.ctx())
-	s.wants(err, broker.ErrPaused)
-	if n := s.waiting(s.queue); n != 2 {
+	s.wantError(err, broker.ErrPaused)
+	if n := s.depth(s.queue); n != 2 {
 		s.Errorf("%d messages are left, not 2", n)
 	}
 }
 
-// pauseResumes: what was delivered before the pause counts for nothing but
-// itself, so a prefetch of one still lets one more come.
-func pauseResumes(s *scene) {
+// pauseResumes: deliveries from before the pause do not count against the new prefetch, so a prefetch of
+// one lets one more arrive.
+func pauseResumes(s *fixture) {
 	session := s.consume(s.b, 1)
 	s.publish(numbered("m", 3)...)
 	first := s.receive(session)
@@ -107,20 +107,20 @@ func pauseResumes(s *scene) {
 	s.mustSettle(second, done)
 	s.mustSettle(s.receive(session), done)
 	s.must(session.Close(s.ctx()))
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
-func receiveEnds(s *scene) {
+func receiveEnds(s *fixture) {
 	session := s.consume(s.b, 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	_, err := session.Receive(ctx)
-	s.wants(err, context.Canceled)
+	s.wantError(err, context.Canceled)
 	s.publish("a")
 	s.mustSettle(s.receive(session), done)
 }
 
-func probeAttached(s *scene) {
+func probeAttached(s *fixture) {
 	session := s.consume(s.b, 1)
 	s.must(session.Probe(s.ctx()))
 	s.must(session.Close(s.ctx()))
@@ -129,33 +129,33 @@ func probeAttached(s *scene) {
 	}
 }
 
-func probeDeleted(s *scene) {
+func probeDeleted(s *fixture) {
 	session := s.consume(s.b, 1)
 	s.env.DeleteQueue(s.T, s.queue)
 	s.eventually("the probe fails", func() bool { return session.Probe(s.ctx()) != nil })
 }
 
-func closeVisible(s *scene) {
+func closeVisible(s *fixture) {
 	session := s.consume(s.b, 1)
 	if err := session.Err(); err != nil {
 		s.Errorf("a live session has an error: %v", err)
 	}
 	s.must(session.Close(s.ctx()))
-	s.within("Done", session.Done())
-	s.wants(session.Err(), broker.ErrClosed)
+	s.awaitSignal("Done", session.Done())
+	s.wantError(session.Err(), broker.ErrClosed)
 	_, err := session.Receive(s.ctx())
-	s.wants(err, broker.ErrClosed)
+	s.wantError(err, broker.ErrClosed)
 	s.must(session.Close(s.ctx()))
 	s.must(s.b.Close())
 	s.must(s.b.Close())
 }
 
-func cutVisible(s *scene) {
+func cutVisible(s *fixture) {
 	session := s.consume(s.b, 2)
 	s.publish("received", "unread")
 	d := s.receive(session)
 	s.env.Cut(s.T, s.b)
-	s.within("Done", session.Done())
+	s.awaitSignal("Done", session.Done())
 	if session.Err() == nil || errors.Is(session.Err(), broker.ErrClosed) || broker.Permanent(session.Err()) {
 		s.Errorf("the reason is %v", session.Err())
 	}
@@ -163,13 +163,13 @@ func cutVisible(s *scene) {
 	if err == nil || err.Error() != session.Err().Error() {
 		s.Errorf("receive: %v, and the session ended with %v", err, session.Err())
 	}
-	s.wants(s.settle(d, done), broker.ErrClosed)
+	s.wantError(s.settle(d, done), broker.ErrClosed)
 	for _, d := range s.receiveN(s.consume(s.open(), 2), 2) {
 		s.mustSettle(d, done)
 	}
 }
 
-func cutWakes(s *scene) {
+func cutWakes(s *fixture) {
 	session := s.consume(s.b, 1)
 	woken := make(chan struct{})
 	var err error
@@ -178,13 +178,13 @@ func cutWakes(s *scene) {
 		_, err = session.Receive(context.Background())
 	}()
 	s.env.Cut(s.T, s.b)
-	s.within("receive returns", woken)
+	s.awaitSignal("receive returns", woken)
 	if err == nil {
 		s.Error("receive returned a delivery")
 	}
 }
 
-func deletedQueue(s *scene) {
+func deletedQueue(s *fixture) {
 	other := s.env.NewQueue(s.T)
 	sub := s.subscription()
 	sub.Queue = other
@@ -193,18 +193,18 @@ func deletedQueue(s *scene) {
 	s.must(stays.Consume(s.ctx(), 1))
 	ends := s.consume(s.b, 1)
 	s.env.DeleteQueue(s.T, s.queue)
-	s.within("Done", ends.Done())
-	s.wants(ends.Err(), broker.ErrDetached)
+	s.awaitSignal("Done", ends.Done())
+	s.wantError(ends.Err(), broker.ErrDetached)
 	s.env.Publish(s.T, other, &broker.Message{Body: []byte("a")})
 	s.mustSettle(s.receive(stays), done)
 	s.must(stays.Close(s.ctx()))
 }
 
 // opensAgain retries as a consumer would: the client may still be finding out.
-func opensAgain(s *scene) {
+func opensAgain(s *fixture) {
 	first := s.consume(s.b, 1)
 	s.env.Cut(s.T, s.b)
-	s.within("Done", first.Done())
+	s.awaitSignal("Done", first.Done())
 	var second broker.Session
 	s.eventually("open succeeds", func() bool {
 		session, err := s.b.Open(s.ctx(), s.subscription())
@@ -217,16 +217,16 @@ func opensAgain(s *scene) {
 	s.must(second.Close(s.ctx()))
 }
 
-func closedBroker(s *scene) {
+func closedBroker(s *fixture) {
 	s.must(s.b.Close())
 	if _, err := s.b.Open(s.ctx(), s.subscription()); err == nil {
 		s.Error("a closed broker opened a session")
 	}
 }
 
-// lateGoesBack ends sessions while messages are on their way to them. The next
+// lateDeliveriesRequeued ends sessions while messages are on their way to them. The next
 // one gets them at once, and not when a lease ends.
-func lateGoesBack(s *scene) {
+func lateDeliveriesRequeued(s *fixture) {
 	const n = 5
 	s.useLongLeases()
 	for range 10 {
@@ -242,12 +242,12 @@ func lateGoesBack(s *scene) {
 		}
 		s.must(next.Close(s.ctx()))
 	}
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
-// pauseWithKeys: what a driver keeps back behind the first message of its key was
-// never received. After the pause it is there for others.
-func pauseWithKeys(s *scene) {
+// pauseWithKeys: a driver may buffer messages behind the first of their ordering key. After a pause, other
+// consumers must get them.
+func pauseWithKeys(s *fixture) {
 	const n = 3
 	session := s.consume(s.b, n)
 	for _, body := range numbered("m", n) {
@@ -274,13 +274,12 @@ func pauseWithKeys(s *scene) {
 		}
 		s.mustSettle(d, done)
 	}
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
-// leaseEnded: a delivery that the broker has given to somebody else is settled by
-// nobody but him. Where a lost connection is the end of the lease, a client needs
-// a moment to find out.
-func leaseEnded(s *scene) {
+// leaseEnded: once the broker has redelivered a message, only the new consumer can settle it. If a lost
+// connection ends the lease, the client needs a moment to notice.
+func leaseEnded(s *fixture) {
 	victim := s.open()
 	session := s.consume(victim, 1)
 	s.publish("a")
@@ -294,7 +293,7 @@ func leaseEnded(s *scene) {
 	if err := s.settle(d, done); err == nil {
 		s.Error("it settled what is somebody else's")
 	}
-	s.mustSettle(again, s.parking())
+	s.mustSettle(again, s.parkSettlement())
 	s.must(other.Close(s.ctx()))
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }

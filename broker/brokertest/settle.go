@@ -22,7 +22,7 @@ var settleCases = []testCase{
 	{name: "a_fate_that_is_none_is_refused", run: noFate},
 }
 
-func (s *scene) parking() broker.Settlement {
+func (s *fixture) parkSettlement() broker.Settlement {
 	c := newCapture(s.queue, 1)
 	c.Reason = broker.ReasonVerdict
 	return broker.Settlement{Fate: broker.FatePark, Capture: c}
@@ -30,21 +30,21 @@ func (s *scene) parking() broker.Settlement {
 
 var done = broker.Settlement{Fate: broker.FateDone}
 
-func settleTwice(s *scene) {
+func settleTwice(s *fixture) {
 	session := s.consume(s.b, 10)
 	s.publish("done", "parked")
 	first, second := s.receive(session), s.receive(session)
 	s.mustSettle(first, done)
-	s.wants(s.settle(first, done), broker.ErrSettled)
-	s.wants(s.settle(first, s.parking()), broker.ErrSettled)
-	s.mustSettle(second, s.parking())
-	s.wants(s.settle(second, s.parking()), broker.ErrSettled)
-	s.wants(s.settle(second, broker.Settlement{Fate: broker.FateRelease}), broker.ErrSettled)
+	s.wantError(s.settle(first, done), broker.ErrSettled)
+	s.wantError(s.settle(first, s.parkSettlement()), broker.ErrSettled)
+	s.mustSettle(second, s.parkSettlement())
+	s.wantError(s.settle(second, s.parkSettlement()), broker.ErrSettled)
+	s.wantError(s.settle(second, broker.Settlement{Fate: broker.FateRelease}), broker.ErrSettled)
 	s.must(session.Close(s.ctx()))
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }
 
-func settleConcurrently(s *scene) {
+func settleConcurrently(s *fixture) {
 	session := s.consume(s.b, 1)
 	s.publish("a")
 	d := s.receive(session)
@@ -52,7 +52,7 @@ func settleConcurrently(s *scene) {
 	var settled sync.WaitGroup
 	for range 8 {
 		settled.Add(1)
-		go d.Settle(s.parking(), func(err error) {
+		go d.Settle(s.parkSettlement(), func(err error) {
 			defer settled.Done()
 			switch {
 			case err == nil:
@@ -67,79 +67,79 @@ func settleConcurrently(s *scene) {
 		s.Errorf("%d succeeded and %d were refused", succeeded.Load(), refused.Load())
 	}
 	s.must(session.Close(s.ctx()))
-	s.endsUnwaited(1)
+	s.wantFinalDepths(1)
 }
 
-// redelivered proves that a message comes again, uncharged in attempts.
-func (s *scene) redelivered(body string) broker.Delivery {
+// receiveRedelivery checks that a message comes again, with no attempt added beyond the broker's own
+// count.
+func (s *fixture) receiveRedelivery(body string) broker.Delivery {
 	s.Helper()
 	d := s.receive(s.consume(s.open(), 1))
-	if m := d.Message(); string(m.Body) != body || m.Attempt != s.again(1) || !s.knownAgain(d) {
+	if m := d.Message(); string(m.Body) != body || m.Attempt != s.attemptAfter(1) || !s.markedRedelivered(d) {
 		s.Errorf("%q, attempt %d, redelivered %v", m.Body, m.Attempt, m.Redelivered)
 	}
 	return d
 }
 
-// knownAgain reports whether a redelivery is known for one, where the broker
-// says anything of that.
-func (s *scene) knownAgain(d broker.Delivery) bool {
+// markedRedelivered reports whether d is marked as a redelivery, or the broker cannot mark it.
+func (s *fixture) markedRedelivered(d broker.Delivery) bool {
 	return d.Message().Redelivered && d.Facts().Redelivered || s.env.Capabilities.Unenforceable != ""
 }
 
-func settleAfterClose(s *scene) {
+func settleAfterClose(s *fixture) {
 	session := s.consume(s.b, 1)
 	s.publish("a")
 	d := s.receive(session)
 	s.must(session.Close(s.ctx()))
-	s.wants(s.settle(d, s.parking()), broker.ErrClosed)
-	s.mustSettle(s.redelivered("a"), done)
-	if n := s.waiting(s.env.Parked(s.queue)); n != 0 {
+	s.wantError(s.settle(d, s.parkSettlement()), broker.ErrClosed)
+	s.mustSettle(s.receiveRedelivery("a"), done)
+	if n := s.depth(s.env.Parked(s.queue)); n != 0 {
 		s.Errorf("%d are parked", n)
 	}
 }
 
-func settleAfterBrokerClose(s *scene) {
+func settleAfterBrokerClose(s *fixture) {
 	session := s.consume(s.b, 1)
 	s.publish("a")
 	d := s.receive(session)
 	s.must(s.b.Close())
-	s.wants(s.settle(d, done), broker.ErrClosed)
-	s.mustSettle(s.redelivered("a"), done)
+	s.wantError(s.settle(d, done), broker.ErrClosed)
+	s.mustSettle(s.receiveRedelivery("a"), done)
 }
 
-func settleAfterCut(s *scene) {
+func settleAfterCut(s *fixture) {
 	session := s.consume(s.b, 1)
 	s.publish("a")
 	d := s.receive(session)
 	s.env.Cut(s.T, s.b)
-	s.within("the end of the session", session.Done())
-	s.wants(s.settle(d, s.parking()), broker.ErrClosed)
-	s.mustSettle(s.redelivered("a"), done)
-	if n := s.waiting(s.env.Parked(s.queue)); n != 0 {
+	s.awaitSignal("the end of the session", session.Done())
+	s.wantError(s.settle(d, s.parkSettlement()), broker.ErrClosed)
+	s.mustSettle(s.receiveRedelivery("a"), done)
+	if n := s.depth(s.env.Parked(s.queue)); n != 0 {
 		s.Errorf("%d are parked", n)
 	}
 }
 
-func releaseSpendsNothing(s *scene) {
+func releaseSpendsNothing(s *fixture) {
 	session := s.consume(s.b, 1)
 	s.publish("a")
 	for n := range 3 {
 		d := s.receive(session)
-		if m := d.Message(); m.Attempt != s.again(n) || m.Lap != 0 {
+		if m := d.Message(); m.Attempt != s.attemptAfter(n) || m.Lap != 0 {
 			s.Errorf("attempt %d, lap %d", m.Attempt, m.Lap)
 		}
 		s.mustSettle(d, broker.Settlement{Fate: broker.FateRelease})
 	}
 	d := s.receive(session)
-	if f := d.Facts(); !s.knownAgain(d) || (s.env.Capabilities.FreeRelease && f.Crashes != 0) {
+	if f := d.Facts(); !s.markedRedelivered(d) || (s.env.Capabilities.FreeRelease && f.Crashes != 0) {
 		s.Errorf("facts %+v", f)
 	}
 	s.mustSettle(d, done)
 	s.must(session.Close(s.ctx()))
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
-func stampedRelease(s *scene) {
+func stampedRelease(s *fixture) {
 	session := s.consume(s.b, 1)
 	s.publish("a")
 	c := newCapture(s.queue, 3)
@@ -156,12 +156,12 @@ func stampedRelease(s *scene) {
 	}
 	s.mustSettle(d, done)
 	s.must(session.Close(s.ctx()))
-	s.ends(0)
+	s.wantFinalState(0)
 }
 
 // settleOutOfOrder settles the last first, which a driver that coalesces
 // acknowledgements must not turn into the loss of the others.
-func settleOutOfOrder(s *scene) {
+func settleOutOfOrder(s *fixture) {
 	session := s.consume(s.b, 5)
 	s.publish(numbered("m", 5)...)
 	list := s.inOrder(s.receiveN(session, 5))
@@ -178,19 +178,19 @@ func settleOutOfOrder(s *scene) {
 		s.mustSettle(d, done)
 	}
 	s.must(second.Close(s.ctx()))
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }
 
-func settlePipelined(s *scene) {
+func settlePipelined(s *fixture) {
 	const n = 200
 	session := s.consume(s.b, n)
 	s.publish(numbered("m", n)...)
 	outcomes := make([]<-chan error, n)
 	for i, d := range s.receiveN(session, n) {
-		outcomes[i] = s.handOver(d, s.parking())
+		outcomes[i] = s.settleAsync(d, s.parkSettlement())
 	}
 	for _, o := range outcomes {
-		s.must(s.outcome(o))
+		s.must(s.awaitOutcome(o))
 	}
 	bodies := map[string]bool{}
 	for _, m := range s.awaitParked(n) {
@@ -200,30 +200,30 @@ func settlePipelined(s *scene) {
 		s.Errorf("%d different messages are parked", len(bodies))
 	}
 	s.must(session.Close(s.ctx()))
-	s.endsUnwaited(n)
+	s.wantFinalDepths(n)
 }
 
-func closeWaits(s *scene) {
+func closeWaits(s *fixture) {
 	const n = 50
 	session := s.consume(s.b, n)
 	s.publish(numbered("m", n)...)
 	outcomes := make([]<-chan error, n)
 	for i, d := range s.receiveN(session, n) {
-		outcomes[i] = s.handOver(d, s.parking())
+		outcomes[i] = s.settleAsync(d, s.parkSettlement())
 	}
 	s.must(session.Close(s.ctx()))
 	for _, o := range outcomes {
-		s.must(s.outcome(o))
+		s.must(s.awaitOutcome(o))
 	}
-	s.endsUnwaited(n)
+	s.wantFinalDepths(n)
 }
 
-func noFate(s *scene) {
+func noFate(s *fixture) {
 	session := s.consume(s.b, 1)
 	s.publish("a")
 	d := s.receive(session)
-	s.wants(s.settle(d, broker.Settlement{}), broker.ErrUnsupported)
+	s.wantError(s.settle(d, broker.Settlement{}), broker.ErrUnsupported)
 	s.mustSettle(d, done)
 	s.must(session.Close(s.ctx()))
-	s.endsUnwaited(0)
+	s.wantFinalDepths(0)
 }

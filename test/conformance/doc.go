@@ -1,4 +1,3 @@
-// Package conformance runs the suite of broker/brokertest on every driver, on
-// real servers, each configuration in a place of its own, and prints one table
-// of all of them at the end.
+// Package conformance runs the suite of broker/brokertest on every driver against real servers. It
+// isolates the configurations from each other, and prints one table at the end.
 package conformance

@@ -21,39 +21,37 @@ const (
 	parkedSuffix = ".parked"
 	parkedStream = jetstream.DefaultNamespace + "-parked"
 
-	// ackWait is how long a message stays with a consumer that is gone, and one
-	// that lives may get no time from a busy machine: what came again for that
-	// would spoil the exact books of a case.
+	// ackWait is how long a dead consumer keeps a message. It must outlast a stall of a busy machine, because
+	// a redelivery would spoil a case's exact counters.
 	ackWait = 10 * time.Second
 
-	// callTakes bounds what the plain client does.
-	callTakes = 20 * time.Second
+	// requestTimeout bounds what the plain client does.
+	requestTimeout = 20 * time.Second
 )
 
-// jet is a server for one configuration, and a plain client that does there
+// jetFixture is a server for one configuration, and a plain client that does there
 // what producers and operators do.
-type jet struct {
+type jetFixture struct {
 	server jetServer
 	names  atomic.Int64
 
 	mu     sync.RWMutex // held for writing while the server restarts
 	client *nats.Conn
 	plain  natsjs.JetStream
-	ways   map[broker.Broker]way
+	ways   map[broker.Broker]connFaults
 }
 
-// way is what a test does to the connections of one client. One within the
-// process cannot be frozen.
-type way struct {
+// connFaults injects faults into one client's connections. In-process connections cannot be frozen.
+type connFaults struct {
 	cut    func()
 	freeze func(bool)
 }
 
 // jetServer is where the server runs.
 type jetServer interface {
-	// through returns how a client reaches the server, and what can be done to
+	// clientConfig returns how a client reaches the server, and what can be done to
 	// the connections of that client alone.
-	through(t *testing.T) (jetstream.Config, way)
+	clientConfig(t *testing.T) (jetstream.Config, connFaults)
 
 	// connect is for the plain client.
 	connect() (*nats.Conn, error)
@@ -62,16 +60,16 @@ type jetServer interface {
 	restart(t *testing.T)
 }
 
-func newJet(t *testing.T, server jetServer) *jet {
+func newJetFixture(t *testing.T, server jetServer) *jetFixture {
 	t.Helper()
-	j := &jet{server: server, ways: map[broker.Broker]way{}}
+	j := &jetFixture{server: server, ways: map[broker.Broker]connFaults{}}
 	j.connect(t)
 	t.Cleanup(func() { j.client.Close() })
 	return j
 }
 
 // connect makes the plain client, and makes it again after a restart.
-func (j *jet) connect(t *testing.T) {
+func (j *jetFixture) connect(t *testing.T) {
 	t.Helper()
 	client, err := j.server.connect()
 	if err != nil {
@@ -85,9 +83,9 @@ func (j *jet) connect(t *testing.T) {
 
 // open opens the driver over connections of its own, so that they can be cut
 // and no other's.
-func (j *jet) open(t *testing.T) broker.Broker {
+func (j *jetFixture) open(t *testing.T) broker.Broker {
 	t.Helper()
-	conf, w := j.server.through(t)
+	conf, w := j.server.clientConfig(t)
 	b, err := jetstream.Open(t.Context(), conf)
 	if err != nil {
 		t.Fatal(err)
@@ -98,23 +96,23 @@ func (j *jet) open(t *testing.T) broker.Broker {
 	return b
 }
 
-func (j *jet) cut(_ *testing.T, b broker.Broker) { j.wayOf(b).cut() }
+func (j *jetFixture) cut(_ *testing.T, b broker.Broker) { j.faultsOf(b).cut() }
 
 // freeze lets what a client and the server say to each other wait on the way. The
 // server takes its deliveries back after the ack wait.
-func (j *jet) freeze(_ *testing.T, b broker.Broker) (thaw func()) {
-	w := j.wayOf(b)
+func (j *jetFixture) freeze(_ *testing.T, b broker.Broker) (thaw func()) {
+	w := j.faultsOf(b)
 	w.freeze(true)
 	return func() { w.freeze(false) }
 }
 
-func (j *jet) wayOf(b broker.Broker) way {
+func (j *jetFixture) faultsOf(b broker.Broker) connFaults {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	return j.ways[b]
 }
 
-func (j *jet) restart(t *testing.T) {
+func (j *jetFixture) restart(t *testing.T) {
 	t.Helper()
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -124,10 +122,10 @@ func (j *jet) restart(t *testing.T) {
 }
 
 // do uses the plain client.
-func (j *jet) do(t *testing.T, what string, request func(context.Context, natsjs.JetStream) error) {
+func (j *jetFixture) do(t *testing.T, what string, request func(context.Context, natsjs.JetStream) error) {
 	t.Helper()
 	// Not the test's own context: cleanups run after its end.
-	ctx, cancel := context.WithTimeout(context.Background(), callTakes)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	j.mu.RLock()
 	defer j.mu.RUnlock()
@@ -139,7 +137,7 @@ func (j *jet) do(t *testing.T, what string, request func(context.Context, natsjs
 // declare makes a stream and its durable consumer, as change has it. Every
 // second stream is a work queue, where what is acknowledged is gone; in the
 // others it stays.
-func (j *jet) declare(t *testing.T, n int64, change func(*natsjs.ConsumerConfig)) (queue string) {
+func (j *jetFixture) declare(t *testing.T, n int64, change func(*natsjs.ConsumerConfig)) (queue string) {
 	t.Helper()
 	stream := fmt.Sprintf("S%d", n)
 	j.do(t, "make "+stream, func(ctx context.Context, js natsjs.JetStream) error {
@@ -161,14 +159,14 @@ func (j *jet) declare(t *testing.T, n int64, change func(*natsjs.ConsumerConfig)
 	return stream + "/c"
 }
 
-func usual(*natsjs.ConsumerConfig) {}
+func defaultConsumer(*natsjs.ConsumerConfig) {}
 
-func (j *jet) newQueue(t *testing.T) string {
+func (j *jetFixture) newQueue(t *testing.T) string {
 	t.Helper()
-	return j.newQueueWith(t, usual)
+	return j.newQueueWith(t, defaultConsumer)
 }
 
-func (j *jet) newQueueWith(t *testing.T, change func(*natsjs.ConsumerConfig)) string {
+func (j *jetFixture) newQueueWith(t *testing.T, change func(*natsjs.ConsumerConfig)) string {
 	t.Helper()
 	queue := j.declare(t, j.names.Add(1), change)
 	t.Cleanup(func() { j.deleteQueue(t, queue) })
@@ -177,30 +175,30 @@ func (j *jet) newQueueWith(t *testing.T, change func(*natsjs.ConsumerConfig)) st
 
 // newTransientQueue makes a consumer that the server deletes when nobody uses
 // it: of its queue nobody can say whether it will still be there.
-func (j *jet) newTransientQueue(t *testing.T) string {
+func (j *jetFixture) newTransientQueue(t *testing.T) string {
 	t.Helper()
 	return j.newQueueWith(t, func(c *natsjs.ConsumerConfig) { c.InactiveThreshold = time.Minute })
 }
 
 // newLimitedQueue makes a consumer that delivers a message so often and then
 // lets it lie.
-func (j *jet) newLimitedQueue(t *testing.T, limit int) string {
+func (j *jetFixture) newLimitedQueue(t *testing.T, limit int) string {
 	t.Helper()
 	return j.newQueueWith(t, func(c *natsjs.ConsumerConfig) { c.MaxDeliver = limit })
 }
 
-func (j *jet) recreateQueue(t *testing.T, queue string) {
+func (j *jetFixture) recreateQueue(t *testing.T, queue string) {
 	t.Helper()
 	var n int64
 	if _, err := fmt.Sscanf(queue, "S%d/", &n); err != nil {
 		t.Fatalf("%q is no queue of the suite: %v", queue, err)
 	}
-	j.declare(t, n, usual)
+	j.declare(t, n, defaultConsumer)
 }
 
-// deleteQueue deletes the stream of a source with all that is in it. All
-// parked places are one stream, which goes as a whole.
-func (j *jet) deleteQueue(t *testing.T, queue string) {
+// deleteQueue deletes a source's stream with its messages. All parked queues share one stream, which is
+// deleted as a whole.
+func (j *jetFixture) deleteQueue(t *testing.T, queue string) {
 	t.Helper()
 	stream, _, _ := strings.Cut(queue, "/")
 	if strings.HasSuffix(queue, parkedSuffix) {

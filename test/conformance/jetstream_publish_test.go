@@ -13,18 +13,18 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-func (j *jet) publish(t *testing.T, queue string, m *broker.Message) {
+func (j *jetFixture) publish(t *testing.T, queue string, m *broker.Message) {
 	t.Helper()
 	j.send(t, queue, "in", m)
 }
 
-func (j *jet) publishVia(t *testing.T, queue string, m *broker.Message) (exchange, key string) {
+func (j *jetFixture) publishVia(t *testing.T, queue string, m *broker.Message) (exchange, key string) {
 	t.Helper()
 	return j.send(t, queue, "first.key", m)
 }
 
 // send publishes to the stream of a queue, under a subject that ends so.
-func (j *jet) send(t *testing.T, queue, end string, m *broker.Message) (stream, subject string) {
+func (j *jetFixture) send(t *testing.T, queue, end string, m *broker.Message) (stream, subject string) {
 	t.Helper()
 	stream, _, _ = strings.Cut(queue, "/")
 	subject = strings.ToLower(stream) + "." + end

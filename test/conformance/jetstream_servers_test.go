@@ -21,10 +21,10 @@ func startExternal(t *testing.T) externalServer {
 	return externalServer{natsserver.Start(t)}
 }
 
-func (e externalServer) through(t *testing.T) (jetstream.Config, way) {
+func (e externalServer) clientConfig(t *testing.T) (jetstream.Config, connFaults) {
 	t.Helper()
 	p, url := faultproxy.Before(t, e.server.URL())
-	return jetstream.Config{URL: url}, way{p.Cut, p.Freeze}
+	return jetstream.Config{URL: url}, connFaults{p.Cut, p.Freeze}
 }
 
 func (e externalServer) connect() (*nats.Conn, error) { return nats.Connect(e.server.URL()) }
@@ -34,9 +34,8 @@ func (e externalServer) restart(t *testing.T) {
 	e.server.Restart(t)
 }
 
-// embeddedServer is a server in this process without a listener. It stands
-// before the server of the moment, since one that has stopped cannot start
-// again.
+// embeddedServer is an in-process server without a listener. It delegates to the current instance, because
+// a stopped server cannot start again.
 type embeddedServer struct {
 	dir string
 
@@ -71,9 +70,9 @@ func (e *embeddedServer) InProcessConn() (net.Conn, error) {
 	return e.now.InProcessConn()
 }
 
-func (e *embeddedServer) through(*testing.T) (jetstream.Config, way) {
-	w := &wires{server: e}
-	return jetstream.Config{InProcess: w}, way{cut: w.cut}
+func (e *embeddedServer) clientConfig(*testing.T) (jetstream.Config, connFaults) {
+	w := &inProcessConns{server: e}
+	return jetstream.Config{InProcess: w}, connFaults{cut: w.cut}
 }
 
 func (e *embeddedServer) connect() (*nats.Conn, error) {
@@ -90,15 +89,15 @@ func (e *embeddedServer) restart(t *testing.T) {
 	e.start(t)
 }
 
-// wires are the connections of one client within the process.
-type wires struct {
+// inProcessConns are the connections of one client within the process.
+type inProcessConns struct {
 	server nats.InProcessConnProvider
 
 	mu    sync.Mutex
 	conns []net.Conn
 }
 
-func (w *wires) InProcessConn() (net.Conn, error) {
+func (w *inProcessConns) InProcessConn() (net.Conn, error) {
 	conn, err := w.server.InProcessConn()
 	if err != nil {
 		return nil, err
@@ -110,7 +109,7 @@ func (w *wires) InProcessConn() (net.Conn, error) {
 }
 
 // cut ends the connections of now; the client may make new ones.
-func (w *wires) cut() {
+func (w *inProcessConns) cut() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, conn := range w.conns {

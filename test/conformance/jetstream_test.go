@@ -17,17 +17,17 @@ import (
 func TestJetStream(t *testing.T) {
 	t.Run("external", func(t *testing.T) {
 		t.Parallel()
-		conform(t, jetEnv("JetStream external", newJet(t, startExternal(t))))
+		runSuite(t, jetEnv("JetStream external", newJetFixture(t, startExternal(t))))
 	})
 	t.Run("embedded", func(t *testing.T) {
 		t.Parallel()
-		env := jetEnv("JetStream embedded", newJet(t, startEmbedded(t)))
+		env := jetEnv("JetStream embedded", newJetFixture(t, startEmbedded(t)))
 		env.Freeze, env.Without["Freeze"] = nil, "a server in the same process is not out of reach"
-		conform(t, env)
+		runSuite(t, env)
 	})
 }
 
-func jetEnv(name string, j *jet) brokertest.Env {
+func jetEnv(name string, j *jetFixture) brokertest.Env {
 	return brokertest.Env{
 		Name:              name,
 		Capabilities:      broker.Capabilities{Delay: true, Hold: true, Stamp: true, Counts: true},
@@ -53,15 +53,15 @@ func jetEnv(name string, j *jet) brokertest.Env {
 			"text": "naïve – 漢字 – 🎈", "empty": "", "twice": []string{"a", "b"},
 		},
 		Added:          []string{"Nats-"},
-		LargestHeaders: jetLargest(),
+		LargestHeaders: jetLargestHeaders(),
 		Without:        map[string]string{"Block": "NATS has no state in which publishes wait"},
 		Slow:           2,
 	}
 }
 
-// jetLargest fills the 64 KiB less one that a stream takes of headers, line ends
+// jetLargestHeaders fills the 64 KiB less one that a stream takes of headers, line ends
 // included.
-func jetLargest() []map[string]any {
+func jetLargestHeaders() []map[string]any {
 	const room = 1<<16 - 1 - len("NATS/1.0\r\n\r\n")
 	names := map[string]any{}
 	for i := range room / 205 {

@@ -9,12 +9,11 @@ import (
 	"github.com/holdfast-mq/holdfast/test/conformance/ledger"
 )
 
-// found is what docs/conformance.md is compared with, or with -update is written
-// from.
-var found ledger.Run
+// ledgerRun collects the results to compare with docs/conformance.md, or to write with -update.
+var ledgerRun ledger.Run
 
 // TestMain lets several cases run at once, unless told otherwise: they mostly
-// wait, for rungs and for the server. At the end it prints what came of it, and
+// wait, for delays and for the server. At the end it prints what came of it, and
 // compares it with the ledger.
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -28,5 +27,5 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "the table:", err)
 		code = max(code, 1)
 	}
-	os.Exit(found.End(code))
+	os.Exit(ledgerRun.End(code))
 }

@@ -15,12 +15,12 @@ import (
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
 
-// largestBody is what RabbitMQ accepts by default since 4.0.
+// largestBody is RabbitMQ's default limit since 4.0.
 const largestBody = 16 << 20
 
-// rabbit is a virtual host for one configuration, and a plain client that does
+// rabbitFixture is a virtual host for one configuration, and a plain client that does
 // there what producers and operators do.
-type rabbit struct {
+type rabbitFixture struct {
 	server testenv.RabbitMQ
 	kind   string
 	url    string
@@ -32,9 +32,9 @@ type rabbit struct {
 	proxies map[broker.Broker]*faultproxy.Proxy
 }
 
-func newRabbit(t *testing.T, server testenv.RabbitMQ, kind string) *rabbit {
+func newRabbitFixture(t *testing.T, server testenv.RabbitMQ, kind string) *rabbitFixture {
 	t.Helper()
-	r := &rabbit{server: server, kind: kind, url: server.VHost(t), proxies: map[broker.Broker]*faultproxy.Proxy{}}
+	r := &rabbitFixture{server: server, kind: kind, url: server.VHost(t), proxies: map[broker.Broker]*faultproxy.Proxy{}}
 	r.connect(t)
 	t.Cleanup(func() { r.client.Close() })
 	// 3.10 takes 128 MiB by default, which would test the machine.
@@ -43,7 +43,7 @@ func newRabbit(t *testing.T, server testenv.RabbitMQ, kind string) *rabbit {
 }
 
 // connect makes the plain client, and makes it again after a restart.
-func (r *rabbit) connect(t *testing.T) {
+func (r *rabbitFixture) connect(t *testing.T) {
 	t.Helper()
 	c, err := amqp.Dial(r.url)
 	if err != nil {
@@ -60,7 +60,7 @@ func (r *rabbit) connect(t *testing.T) {
 
 // open opens the driver through a proxy of its own, so that its connections
 // can be cut and no other's.
-func (r *rabbit) open(t *testing.T) broker.Broker {
+func (r *rabbitFixture) open(t *testing.T) broker.Broker {
 	t.Helper()
 	p, through := faultproxy.Before(t, r.url)
 	b, err := rabbitmq.Open(t.Context(), rabbitmq.Config{URL: through, Heartbeat: 2 * time.Second, ConfirmTimeout: 10 * time.Second})
@@ -73,7 +73,7 @@ func (r *rabbit) open(t *testing.T) broker.Broker {
 	return b
 }
 
-func (r *rabbit) cut(_ *testing.T, b broker.Broker) {
+func (r *rabbitFixture) cut(_ *testing.T, b broker.Broker) {
 	r.mu.Lock()
 	p := r.proxies[b]
 	r.mu.Unlock()
@@ -81,7 +81,7 @@ func (r *rabbit) cut(_ *testing.T, b broker.Broker) {
 }
 
 // do uses the plain client.
-func (r *rabbit) do(t *testing.T, what string, request func(ch *amqp.Channel) error) {
+func (r *rabbitFixture) do(t *testing.T, what string, request func(ch *amqp.Channel) error) {
 	t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,7 +92,7 @@ func (r *rabbit) do(t *testing.T, what string, request func(ch *amqp.Channel) er
 
 // freeze lets what a client and the server say to each other wait on the way. The
 // server takes its deliveries back when heartbeats are missing.
-func (r *rabbit) freeze(_ *testing.T, b broker.Broker) (thaw func()) {
+func (r *rabbitFixture) freeze(_ *testing.T, b broker.Broker) (thaw func()) {
 	r.mu.Lock()
 	p := r.proxies[b]
 	r.mu.Unlock()
@@ -100,12 +100,12 @@ func (r *rabbit) freeze(_ *testing.T, b broker.Broker) (thaw func()) {
 	return func() { p.Freeze(false) }
 }
 
-func (r *rabbit) declare(t *testing.T, queue string) {
+func (r *rabbitFixture) declare(t *testing.T, queue string) {
 	t.Helper()
 	r.declareWith(t, queue, amqp.Table{})
 }
 
-func (r *rabbit) declareWith(t *testing.T, queue string, args amqp.Table) {
+func (r *rabbitFixture) declareWith(t *testing.T, queue string, args amqp.Table) {
 	t.Helper()
 	args["x-queue-type"] = r.kind
 	r.do(t, "declare "+queue, func(ch *amqp.Channel) error {
@@ -114,33 +114,33 @@ func (r *rabbit) declareWith(t *testing.T, queue string, args amqp.Table) {
 	})
 }
 
-func (r *rabbit) newQueue(t *testing.T) string {
+func (r *rabbitFixture) newQueue(t *testing.T) string {
 	t.Helper()
 	return r.newQueueWith(t, amqp.Table{})
 }
 
-func (r *rabbit) newQueueWith(t *testing.T, args amqp.Table) string {
+func (r *rabbitFixture) newQueueWith(t *testing.T, args amqp.Table) string {
 	t.Helper()
 	queue := fmt.Sprintf("source-%d", r.names.Add(1))
 	r.declareWith(t, queue, args)
 	return queue
 }
 
-func (r *rabbit) newSingleActiveQueue(t *testing.T) string {
+func (r *rabbitFixture) newSingleActiveQueue(t *testing.T) string {
 	t.Helper()
 	return r.newQueueWith(t, amqp.Table{"x-single-active-consumer": true})
 }
 
 // newLimitedQueue makes a queue that drops a message after limit deliveries: its
 // own limit counts redeliveries.
-func (r *rabbit) newLimitedQueue(t *testing.T, limit int) string {
+func (r *rabbitFixture) newLimitedQueue(t *testing.T, limit int) string {
 	t.Helper()
 	return r.newQueueWith(t, amqp.Table{"x-delivery-limit": limit - 1})
 }
 
 // newImpatientQueue makes a queue while the whole server takes back what is not settled in
 // time. Consumers that begin meanwhile are held to it.
-func (r *rabbit) newImpatientQueue(t *testing.T, limit time.Duration) string {
+func (r *rabbitFixture) newImpatientQueue(t *testing.T, limit time.Duration) string {
 	t.Helper()
 	const set = "application:set_env(rabbit, consumer_timeout, %d), application:set_env(rabbit, channel_tick_interval, %d)."
 	r.server.Ctl(t, "eval", fmt.Sprintf(set, limit.Milliseconds(), limit.Milliseconds()))
@@ -150,7 +150,7 @@ func (r *rabbit) newImpatientQueue(t *testing.T, limit time.Duration) string {
 
 // newTransientQueue makes a server-named queue, of which nobody can say
 // whether it will still be there.
-func (r *rabbit) newTransientQueue(t *testing.T) (queue string) {
+func (r *rabbitFixture) newTransientQueue(t *testing.T) (queue string) {
 	t.Helper()
 	r.do(t, "declare a server-named queue", func(ch *amqp.Channel) error {
 		q, err := ch.QueueDeclare("", true, false, false, false, nil)
@@ -160,7 +160,7 @@ func (r *rabbit) newTransientQueue(t *testing.T) (queue string) {
 	return queue
 }
 
-func (r *rabbit) deleteQueue(t *testing.T, queue string) {
+func (r *rabbitFixture) deleteQueue(t *testing.T, queue string) {
 	t.Helper()
 	r.do(t, "delete "+queue, func(ch *amqp.Channel) error {
 		_, err := ch.QueueDelete(queue, false, false, false)
@@ -168,7 +168,7 @@ func (r *rabbit) deleteQueue(t *testing.T, queue string) {
 	})
 }
 
-func (r *rabbit) publish(t *testing.T, exchange, key string, m *broker.Message) {
+func (r *rabbitFixture) publish(t *testing.T, exchange, key string, m *broker.Message) {
 	t.Helper()
 	var confirm *amqp.DeferredConfirmation
 	r.do(t, "publish to "+key, func(ch *amqp.Channel) (err error) {
@@ -188,7 +188,7 @@ func publishing(m *broker.Message) amqp.Publishing {
 	}
 }
 
-func (r *rabbit) publishVia(t *testing.T, queue string, m *broker.Message) (exchange, key string) {
+func (r *rabbitFixture) publishVia(t *testing.T, queue string, m *broker.Message) (exchange, key string) {
 	t.Helper()
 	exchange, key = fmt.Sprintf("via-%d", r.names.Add(1)), "first.key"
 	r.do(t, "bind "+exchange, func(ch *amqp.Channel) error {
@@ -202,14 +202,14 @@ func (r *rabbit) publishVia(t *testing.T, queue string, m *broker.Message) (exch
 }
 
 // deadLetter lets m expire in a source of its own.
-func (r *rabbit) deadLetter(t *testing.T, m *broker.Message) string {
+func (r *rabbitFixture) deadLetter(t *testing.T, m *broker.Message) string {
 	t.Helper()
 	dead := r.newQueue(t)
 	r.publishVia(t, r.newQueueWith(t, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead, "x-message-ttl": 1}), m)
 	return dead
 }
 
-func (r *rabbit) restart(t *testing.T) {
+func (r *rabbitFixture) restart(t *testing.T) {
 	t.Helper()
 	r.server.Restart(t)
 	r.mu.Lock()
@@ -218,7 +218,7 @@ func (r *rabbit) restart(t *testing.T) {
 }
 
 // block raises the memory alarm of the server.
-func (r *rabbit) block(t *testing.T) func() {
+func (r *rabbitFixture) block(t *testing.T) func() {
 	t.Helper()
 	usual := "0.6"
 	if r.server.Name == "rabbitmq3" {

@@ -29,23 +29,23 @@ func TestRabbitMQ(t *testing.T) {
 				if server.Name != "rabbitmq3" {
 					caps.NativeLimit = 21 // 20 may come back, unless the queue says otherwise
 				}
-				conform(t, rabbitEnv(newRabbit(t, server, "quorum"), caps))
+				runSuite(t, rabbitEnv(newRabbitFixture(t, server, "quorum"), caps))
 			})
 			t.Run("classic", func(t *testing.T) {
-				conform(t, rabbitEnv(newRabbit(t, server, "classic"), rabbitCapabilities()))
+				runSuite(t, rabbitEnv(newRabbitFixture(t, server, "classic"), rabbitCapabilities()))
 			})
 		})
 	}
 }
 
-// rabbitVersions is what the table calls the servers.
+// rabbitVersions has the servers' names in the table.
 var rabbitVersions = map[string]string{"rabbitmq3": "RabbitMQ 3.10", "rabbitmq4": "RabbitMQ 4.3"}
 
 func rabbitCapabilities() broker.Capabilities {
 	return broker.Capabilities{Delay: true, Hold: true, Replies: true, Stamp: true, MaxHeaders: 64 << 10}
 }
 
-func rabbitEnv(r *rabbit, caps broker.Capabilities) brokertest.Env {
+func rabbitEnv(r *rabbitFixture, caps broker.Capabilities) brokertest.Env {
 	env := brokertest.Env{
 		Name:                 rabbitVersions[r.server.Name] + " " + r.kind,
 		Capabilities:         caps,
@@ -74,7 +74,7 @@ func rabbitEnv(r *rabbit, caps broker.Capabilities) brokertest.Env {
 		RestartTakes:   30 * time.Second,
 		Block:          r.block,
 		LargestBody:    largestBody,
-		LargestHeaders: rabbitLargest(),
+		LargestHeaders: rabbitLargestHeaders(),
 		Counters:       map[string]any{"x-delivery-count": int64(0), "x-acquired-count": int64(0)},
 		Headers:        rabbitHeaders(),
 		Without:        map[string]string{"NewLimitedQueue": "a classic queue has no delivery limit"},
@@ -89,10 +89,10 @@ func rabbitEnv(r *rabbit, caps broker.Capabilities) brokertest.Env {
 	return env
 }
 
-// rabbitLargest fills a frame with headers, which cannot be parted, and leaves
+// rabbitLargestHeaders fills a frame with headers, which cannot be parted, and leaves
 // room for the counters that the broker adds. The last is deeper than the Go
 // client reads.
-func rabbitLargest() []map[string]any {
+func rabbitLargestHeaders() []map[string]any {
 	const room = 130_900
 	names := map[string]any{}
 	for i := range room / 203 {

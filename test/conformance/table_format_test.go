@@ -26,7 +26,7 @@ func TestTable(t *testing.T) {
 		"JetStream embedded": {passed, undeclared},
 		"JetStream external": {failed, undeclared},
 	} {
-		tb.enter(brokertest.Result{Name: name, Broker: "product 1.2", Outcomes: outcomes})
+		tb.add(brokertest.Result{Name: name, Broker: "product 1.2", Outcomes: outcomes})
 	}
 	want := `
 conformance             broker        passed   failed   not for this broker

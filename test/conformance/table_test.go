@@ -21,7 +21,7 @@ var configurations = []string{
 	"RabbitMQ 4.3 quorum", "RabbitMQ 4.3 classic",
 }
 
-// table is what came of the suite on each configuration.
+// table holds the suite's result for each configuration.
 type table struct {
 	mu      sync.Mutex
 	results map[string]brokertest.Result
@@ -30,18 +30,18 @@ type table struct {
 // results is the table of this run of the tests; TestMain prints it.
 var results table
 
-// conform runs the suite on a configuration and keeps the result.
-func conform(t *testing.T, env brokertest.Env) {
+// runSuite runs the suite on a configuration and keeps the result.
+func runSuite(t *testing.T, env brokertest.Env) {
 	t.Helper()
 	if !slices.Contains(configurations, env.Name) {
 		t.Fatalf("the table has no row for %q", env.Name)
 	}
 	r := brokertest.Run(t, env)
-	results.enter(r)
-	found.Add(r)
+	results.add(r)
+	ledgerRun.Add(r)
 }
 
-func (tb *table) enter(r brokertest.Result) {
+func (tb *table) add(r brokertest.Result) {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
 	if tb.results == nil {
@@ -114,8 +114,8 @@ func (tb *table) reasons(w io.Writer) {
 	}
 }
 
-// reason is one for all cases that would prove a refusal of what the broker
-// can do: others prove that it does it.
+// reason explains why a case was not run. Cases that test the refusal of a declared capability share one
+// reason.
 func reason(o brokertest.Outcome) string {
 	if o.Cause == brokertest.Declared {
 		return "the case proves that what is not declared is refused, and it is declared"

@@ -8,8 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/brokertest"
 )
 
-// compare says each thing that the text says otherwise than the results, which
-// are usable.
+// compare reports each difference between the text and the results, which must be usable.
 func compare(text string, results []brokertest.Result) error {
 	said, err := parse(text)
 	if err != nil {

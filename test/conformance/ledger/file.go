@@ -19,9 +19,9 @@ const (
 // Check compares what each configuration was found to do with what
 // docs/conformance.md says of it, and returns every cell and every count that
 // differs. A case that failed, a result that is not whole and a configuration
-// without a row are errors too; the rows of others are not looked at.
+// without a row are errors too; the rows of others are ignored.
 func Check(results []brokertest.Result) error {
-	path, err := find()
+	path, err := findFile()
 	if err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func Check(results []brokertest.Result) error {
 }
 
 func check(path string, results []brokertest.Result) error {
-	good, fault := usable(results)
+	good, fault := usableResults(results)
 	if len(good) == 0 {
 		return fault
 	}
@@ -47,7 +47,7 @@ func check(path string, results []brokertest.Result) error {
 // leaves all others as they are. A configuration of which a case has failed or
 // was left out keeps its row and is an error.
 func Update(results []brokertest.Result) error {
-	path, err := find()
+	path, err := findFile()
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func Update(results []brokertest.Result) error {
 }
 
 func update(path string, results []brokertest.Result) error {
-	good, fault := usable(results)
+	good, fault := usableResults(results)
 	if len(good) == 0 {
 		return errors.Join(fault, errors.New("ledger: there is nothing to write"))
 	}
@@ -71,9 +71,9 @@ func update(path string, results []brokertest.Result) error {
 	return errors.Join(fault, os.WriteFile(path, []byte(p.render()), 0o644))
 }
 
-// find looks for the file in the tree that the tests run in, which may be those
+// findFile looks for the file in the tree that the tests run in, which may be those
 // of a module below it.
-func find() (string, error) {
+func findFile() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
 		return "", fmt.Errorf("ledger: %w", err)

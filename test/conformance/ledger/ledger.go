@@ -11,13 +11,13 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/brokertest"
 )
 
-// page is what the file says.
+// page is the parsed file.
 type page struct {
 	behaviours []string // the columns: the cases of the contract, in order
 	rows       map[string]row
 }
 
-// row is what one configuration was found to do.
+// row holds the results of one configuration.
 type row struct {
 	product string // and version family; empty when nobody ran it
 	passed  int    // of the whole suite
@@ -39,7 +39,7 @@ func (r row) at(behaviour string) cell { return cmp.Or(r.cells[behaviour], missi
 // rowOf is the row that a whole run of the suite gives; it has no failures.
 func rowOf(r brokertest.Result) row {
 	found := row{
-		product: family(r.Broker), passed: r.Count(brokertest.Passed), not: r.Count(brokertest.NotForBroker),
+		product: withoutPatchVersion(r.Broker), passed: r.Count(brokertest.Passed), not: r.Count(brokertest.NotForBroker),
 		cells: map[string]cell{},
 	}
 	for _, o := range r.Outcomes {
@@ -55,22 +55,24 @@ func cellOf(o brokertest.Outcome) cell {
 	case o.Status == brokertest.Passed:
 		return pass
 	case o.Cause == brokertest.Undeclared || o.Cause == brokertest.Declared:
-		return cell("unsupported (" + plain(o.Why) + ")")
+		return cell("unsupported (" + cellText(o.Why) + ")")
 	default:
-		return cell("deferred (" + plain(o.Why) + ")")
+		return cell("deferred (" + cellText(o.Why) + ")")
 	}
 }
 
-// plain keeps a reason inside of its cell.
-func plain(why string) string {
+// cellText keeps a reason inside of its cell.
+func cellText(why string) string {
 	return strings.Join(strings.Fields(strings.ReplaceAll(why, "|", "/")), " ")
 }
 
-var patch = regexp.MustCompile(`(\d+\.\d+)\.\d+\S*`)
+var patchVersion = regexp.MustCompile(`(\d+\.\d+)\.\d+\S*`)
 
-// family leaves out what changes from machine to machine: "RabbitMQ 4.3.6" is
+// withoutPatchVersion leaves out what changes from machine to machine: "RabbitMQ 4.3.6" is
 // "RabbitMQ 4.3".
-func family(product string) string { return plain(patch.ReplaceAllString(product, "$1")) }
+func withoutPatchVersion(product string) string {
+	return cellText(patchVersion.ReplaceAllString(product, "$1"))
+}
 
 // behaviours are the cases of the contract, of which every whole result has all.
 func behaviours(results []brokertest.Result) (list []string) {
@@ -82,11 +84,11 @@ func behaviours(results []brokertest.Result) (list []string) {
 	return list
 }
 
-// usable parts the results that the ledger can take from what keeps others out.
-func usable(results []brokertest.Result) (good []brokertest.Result, err error) {
+// usableResults returns the results that the ledger can record, and an error for the others.
+func usableResults(results []brokertest.Result) (good []brokertest.Result, err error) {
 	var errs []error
 	for _, r := range results {
-		if err := fault(r); err != nil {
+		if err := checkUsable(r); err != nil {
 			errs = append(errs, err)
 			continue
 		}
@@ -95,7 +97,7 @@ func usable(results []brokertest.Result) (good []brokertest.Result, err error) {
 	return good, errors.Join(errs...)
 }
 
-func fault(r brokertest.Result) error {
+func checkUsable(r brokertest.Result) error {
 	var errs []error
 	switch {
 	case !slices.Contains(configurations, r.Name):

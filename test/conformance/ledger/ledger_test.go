@@ -43,8 +43,8 @@ func rabbit() brokertest.Result {
 
 func list(results ...brokertest.Result) []brokertest.Result { return results }
 
-// written is the text of a page that these results were merged into.
-func written(t *testing.T, text string, results ...brokertest.Result) string {
+// mergeAndRender is the text of a page that these results were merged into.
+func mergeAndRender(t *testing.T, text string, results ...brokertest.Result) string {
 	t.Helper()
 	p, err := parse(text)
 	if err != nil {
@@ -56,7 +56,7 @@ func written(t *testing.T, text string, results ...brokertest.Result) string {
 
 func TestRenderShowsEveryConfiguration(t *testing.T) {
 	t.Parallel()
-	text := written(t, "", memory(), rabbit())
+	text := mergeAndRender(t, "", memory(), rabbit())
 	for _, line := range []string{
 		"| configuration | 1 | 2 | 3 |",
 		"2. `parks`",
@@ -77,7 +77,7 @@ func TestRenderShowsEveryConfiguration(t *testing.T) {
 
 func TestParseReadsWhatRenderWrote(t *testing.T) {
 	t.Parallel()
-	text := written(t, "", memory(), rabbit())
+	text := mergeAndRender(t, "", memory(), rabbit())
 	p, err := parse(text)
 	if err != nil {
 		t.Fatal(err)
@@ -107,17 +107,17 @@ func TestUpdateKeepsOtherRows(t *testing.T) {
 	}
 }
 
-// TestNewBehaviour: who ran before a promise was made has not proven it.
+// TestNewBehaviour: a run from before a case was added has not proven it.
 func TestNewBehaviour(t *testing.T) {
 	t.Parallel()
 	more := memory()
 	more.Outcomes = append(more.Outcomes, passed("is_new"))
-	text := written(t, written(t, "", rabbit()), more)
+	text := mergeAndRender(t, mergeAndRender(t, "", rabbit()), more)
 	if want := "| unsupported (Delay is not declared) | pass | deferred (note 1) | deferred (not run yet) |"; !strings.Contains(text, want) {
 		t.Errorf("there is no %q in\n%s", want, text)
 	}
 	wantError(t, compare(text, list(rabbit())), "ledger: it has is_new, and the contract has not")
-	wantError(t, compare(written(t, "", memory()), list(more)), "ledger: it has no is_new",
+	wantError(t, compare(mergeAndRender(t, "", memory()), list(more)), "ledger: it has no is_new",
 		`membroker: is_new: it says "deferred (not run yet)", and the run found "pass"`)
 }
 
@@ -136,7 +136,7 @@ func wantError(t *testing.T, err error, texts ...string) {
 
 func TestCompareNamesWhatDiffers(t *testing.T) {
 	t.Parallel()
-	text := written(t, "", memory(), rabbit())
+	text := mergeAndRender(t, "", memory(), rabbit())
 	for name, c := range map[string]struct {
 		change func(r *brokertest.Result)
 		want   []string
@@ -172,7 +172,7 @@ func TestCompareNamesWhatDiffers(t *testing.T) {
 
 func TestCompareFindsAnEditByHand(t *testing.T) {
 	t.Parallel()
-	text := written(t, "", memory(), rabbit())
+	text := mergeAndRender(t, "", memory(), rabbit())
 	for name, edited := range map[string]string{
 		"a row is gone":           strings.Replace(text, "| RocketMQ | not run yet | - | - |\n", "", 1),
 		"a row nobody has proven": strings.Replace(text, "4 of 72", "72 of 72", 1),
@@ -187,14 +187,14 @@ func TestCompareFindsAnEditByHand(t *testing.T) {
 	wantError(t, compare(strings.Replace(text, "| pass |", "| fine |", 1), list(memory())), `membroker: comes_back: "fine" is no cell`)
 }
 
-func TestFaults(t *testing.T) {
+func TestUnusableResults(t *testing.T) {
 	t.Parallel()
 	failed, part, stranger, unnamed := memory(), memory(), memory(), memory()
 	failed.Outcomes[0].Status = brokertest.Failed
 	part.Whole = false
 	stranger.Name = "Kafka"
 	unnamed.Broker = ""
-	good, err := usable(list(rabbit(), failed, part, stranger, unnamed))
+	good, err := usableResults(list(rabbit(), failed, part, stranger, unnamed))
 	wantError(t, err, "ledger: membroker: park/parks_at_once failed", "ledger: membroker: flags left cases out",
 		`ledger: there is no row for "Kafka"`, "ledger: membroker: no session named its broker")
 	if len(good) != 1 || good[0].Name != rabbit().Name {
@@ -202,8 +202,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// TestFailure: what failed is no reason to keep what others proved from the
-// page, and what is written is no reason to keep silent on the failure.
+// TestFailure: one failed configuration does not keep the others off the page, and is still reported.
 func TestFailure(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "conformance.md")
@@ -221,7 +220,7 @@ func TestFailure(t *testing.T) {
 	}
 }
 
-// TestRun: a configuration of which only a part was run is not looked at, and
+// TestRun: a configuration of which only a part was run is ignored, and
 // one that failed fails the run.
 func TestRun(t *testing.T) {
 	t.Parallel()
@@ -246,7 +245,7 @@ func TestRun(t *testing.T) {
 // last.
 func TestCommitted(t *testing.T) {
 	t.Parallel()
-	path, err := find()
+	path, err := findFile()
 	if err != nil {
 		t.Fatal(err)
 	}

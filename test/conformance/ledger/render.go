@@ -11,8 +11,8 @@ const (
 	contractTitle = "## The contract"
 	suiteTitle    = "## The whole suite"
 
-	// longest is how long a reason may be inside of a cell.
-	longest = 24
+	// maxInlineReason is how long a reason may be inside of a cell.
+	maxInlineReason = 24
 )
 
 const introduction = `# Conformance
@@ -109,7 +109,7 @@ func (c cell) split() (word, why string) {
 // of them once.
 func (c cell) short(notes *[]string) string {
 	word, why := c.split()
-	if len(why) <= longest {
+	if len(why) <= maxInlineReason {
 		return string(c)
 	}
 	i := slices.Index(*notes, why)

@@ -32,7 +32,7 @@ func (r *Run) Add(result brokertest.Result) {
 // End compares the run with the ledger, or writes it, and returns the exit code
 // for the tests, given the one so far. What differs is on standard error.
 //
-// Configurations of which flags left cases out are not looked at, so that one
+// Configurations of which flags left cases out are ignored, so that one
 // topic can be run by itself.
 func (r *Run) End(code int) int {
 	r.mu.Lock()

@@ -1,5 +1,5 @@
-// Package memory is what the suite of broker/brokertest must know of the broker
-// in memory. Its own tests use it, and so does the table of all drivers.
+// Package memory describes the in-memory broker to the suite of broker/brokertest. That broker's tests use
+// it, and so does the table of all drivers.
 package memory
 
 import (
@@ -13,8 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
 
-// Capabilities is what a broker in memory declares that was made without
-// options.
+// Capabilities returns the capabilities of an in-memory broker without options.
 func Capabilities() broker.Capabilities {
 	return broker.Capabilities{Delay: true, Hold: true, Replies: true, Stamp: true, FreeRelease: true, Counts: true}
 }

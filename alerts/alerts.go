@@ -26,8 +26,7 @@ var services []byte
 //go:embed broker.yml
 var Broker []byte
 
-// Rules are all of them as one file: those of [Broker], and those for services that
-// use Holdfast.
+// Rules is one file with all rules: those of [Broker], and those for services that use Holdfast.
 var Rules = append(bytes.Clone(services), groupsOf(Broker)...)
 
 func groupsOf(file []byte) []byte {
@@ -51,8 +50,7 @@ type Rule struct {
 	Annotations map[string]string `yaml:"annotations"`
 }
 
-// All are the rules, in the order of [Rules]. It panics on a file that is none, which
-// its tests rule out.
+// All returns the rules, in the order of [Rules]. It panics on an invalid file, which the tests rule out.
 var All = sync.OnceValue(func() []Rule { return append(parse(services, false), parse(Broker, true)...) })
 
 func parse(content []byte, broker bool) (all []Rule) {
@@ -75,11 +73,11 @@ func parse(content []byte, broker bool) (all []Rule) {
 }
 
 var (
-	metric   = regexp.MustCompile(`\bholdfast_[a-z_]+`)
-	selector = regexp.MustCompile(`\b(holdfast_[a-z_]+)\{([^}]*)\}`)
-	label    = regexp.MustCompile(`([a-z_]+)\s*(?:=~|!~|!=|=)`)
-	grouping = regexp.MustCompile(`\bby\s*\(([^)]*)\)`)
-	joint    = regexp.MustCompile(`\b(?:and|or|unless)\b(?:\s+on\s*\(([^)]*)\))?`)
+	metricPattern      = regexp.MustCompile(`\bholdfast_[a-z_]+`)
+	selectorPattern    = regexp.MustCompile(`\b(holdfast_[a-z_]+)\{([^}]*)\}`)
+	labelPattern       = regexp.MustCompile(`([a-z_]+)\s*(?:=~|!~|!=|=)`)
+	groupingPattern    = regexp.MustCompile(`\bby\s*\(([^)]*)\)`)
+	setOperatorPattern = regexp.MustCompile(`\b(?:and|or|unless)\b(?:\s+on\s*\(([^)]*)\))?`)
 )
 
 // Metrics returns the Holdfast metrics that the rules use, sorted.
@@ -90,7 +88,7 @@ func Metrics() []string { return slices.Sorted(maps.Keys(Labels())) }
 func Labels() map[string][]string {
 	used := map[string]map[string]bool{}
 	for _, r := range All() {
-		used = r.labels(used)
+		used = r.collectLabels(used)
 	}
 	all := map[string][]string{}
 	for name, labels := range used {
@@ -101,30 +99,30 @@ func Labels() map[string][]string {
 
 // Metrics returns the Holdfast metrics that the rule uses, sorted.
 func (r Rule) Metrics() []string {
-	return slices.Sorted(maps.Keys(r.labels(map[string]map[string]bool{})))
+	return slices.Sorted(maps.Keys(r.collectLabels(map[string]map[string]bool{})))
 }
 
-// labels adds what the rule uses. It knows of PromQL what these rules need: what
-// is joined on belongs to the operand before all and to the one that follows.
-func (r Rule) labels(used map[string]map[string]bool) map[string]map[string]bool {
-	joints := joint.FindAllStringSubmatch(r.Expr, -1)
-	operands := joint.Split(r.Expr, -1)
+// collectLabels adds the rule's labels to used. It parses only as much PromQL as these rules need: the
+// labels of an on clause belong to the first operand and to the one that follows.
+func (r Rule) collectLabels(used map[string]map[string]bool) map[string]map[string]bool {
+	joints := setOperatorPattern.FindAllStringSubmatch(r.Expr, -1)
+	operands := setOperatorPattern.Split(r.Expr, -1)
 	for i, operand := range operands {
-		use(used, operand, list(grouping, operand))
+		markUsed(used, operand, matchedNames(groupingPattern, operand))
 		if i > 0 {
-			use(used, operand, names(joints[i-1][1]))
-			use(used, operands[0], names(joints[i-1][1]))
+			markUsed(used, operand, splitNames(joints[i-1][1]))
+			markUsed(used, operands[0], splitNames(joints[i-1][1]))
 		}
-		for _, s := range selector.FindAllStringSubmatch(operand, -1) {
-			use(used, s[1], list(label, s[2]))
+		for _, s := range selectorPattern.FindAllStringSubmatch(operand, -1) {
+			markUsed(used, s[1], matchedNames(labelPattern, s[2]))
 		}
 	}
 	return used
 }
 
-// use says that all metrics of an operand are used with these labels.
-func use(used map[string]map[string]bool, operand string, labels []string) {
-	for _, name := range metric.FindAllString(operand, -1) {
+// markUsed says that all metrics of an operand are used with these labels.
+func markUsed(used map[string]map[string]bool, operand string, labels []string) {
+	for _, name := range metricPattern.FindAllString(operand, -1) {
 		if used[name] == nil {
 			used[name] = map[string]bool{}
 		}
@@ -134,14 +132,14 @@ func use(used map[string]map[string]bool, operand string, labels []string) {
 	}
 }
 
-// list is what all matches of a pattern name.
-func list(pattern *regexp.Regexp, text string) (all []string) {
+// matchedNames returns the names in all matches of a pattern.
+func matchedNames(pattern *regexp.Regexp, text string) (all []string) {
 	for _, m := range pattern.FindAllStringSubmatch(text, -1) {
-		all = append(all, names(m[1])...)
+		all = append(all, splitNames(m[1])...)
 	}
 	return all
 }
 
-func names(text string) []string {
+func splitNames(text string) []string {
 	return strings.FieldsFunc(text, func(c rune) bool { return c == ',' || c == ' ' })
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-func TestEveryRuleIsWhole(t *testing.T) {
+func TestEveryRuleIsComplete(t *testing.T) {
 	seen := map[string]bool{}
 	for _, r := range All() {
 		if seen[r.Name] {
@@ -43,8 +43,8 @@ func TestEveryReasonHasAnAlert(t *testing.T) {
 	}
 }
 
-// TestOneFileHasThemAll: somebody whose services use Holdfast loads one file.
-func TestOneFileHasThemAll(t *testing.T) {
+// TestCombinedFileHasAllRules: somebody whose services use Holdfast loads one file.
+func TestCombinedFileHasAllRules(t *testing.T) {
 	names := func(rules []Rule) (all []string) {
 		for _, r := range rules {
 			all = append(all, r.Name)
@@ -71,7 +71,7 @@ func TestLabelsAreThoseOfTheirOperand(t *testing.T) {
 	}
 }
 
-func TestDashboardIsWhole(t *testing.T) {
+func TestDashboardIsComplete(t *testing.T) {
 	var board struct {
 		UID    string
 		Title  string

@@ -18,9 +18,8 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// system is what a service, its relay and its database, and a broker say of
-// themselves at one scrape.
-type system struct {
+// systemState is the state of a service, its relay, its database and a broker at one scrape.
+type systemState struct {
 	health  holdfast.Health
 	relay   outbox.RelayStatus
 	outbox  store.Status
@@ -31,13 +30,13 @@ type system struct {
 	events  []holdfast.Event // of this scrape
 }
 
-// well is a system at work in which nothing is wrong. n counts scrapes.
-func well(n int64) system {
+// healthyState is a system at work in which nothing is wrong. n counts scrapes.
+func healthyState(n int64) systemState {
 	now := time.Now()
 	queue := func(name, role string, messages, consumers int64) telemetry.QueueLook {
 		return telemetry.QueueLook{VHost: "/", Queue: name, Role: role, Messages: messages, Ready: messages, Consumers: consumers}
 	}
-	return system{
+	return systemState{
 		health: holdfast.Health{
 			Queue: "orders", State: holdfast.StateAttached, ProvenAt: now,
 			Books: holdfast.Books{Received: 10*n + 1, Done: 10 * n, InFlight: 1},
@@ -65,18 +64,18 @@ func well(n int64) system {
 	}
 }
 
-// world tells of a system through package telemetry, as a service does.
-type world struct {
+// fakeService exports a systemState through package telemetry.
+type fakeService struct {
 	endpoint *telemetry.Prometheus
 	tel      *telemetry.Telemetry
 
 	mu      sync.Mutex
 	scrapes int64
-	change  func(*system)
-	now     system
+	change  func(*systemState)
+	now     systemState
 }
 
-func newWorld(t *testing.T) *world {
+func newFakeService(t *testing.T) *fakeService {
 	t.Helper()
 	endpoint, err := telemetry.NewPrometheus()
 	if err != nil {
@@ -86,7 +85,7 @@ func newWorld(t *testing.T) *world {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &world{endpoint: endpoint, tel: tel, change: func(*system) {}, now: well(0)}
+	w := &fakeService{endpoint: endpoint, tel: tel, change: func(*systemState) {}, now: healthyState(0)}
 	t.Cleanup(func() {
 		if err := errors.Join(tel.Close(), endpoint.Close(context.Background())); err != nil {
 			t.Error(err)
@@ -97,7 +96,7 @@ func newWorld(t *testing.T) *world {
 	tel.WatchOutbox(database{w})
 	tel.WatchInbox(database{w})
 	tel.WatchSetAsides(database{w})
-	tel.WatchBroker(w.brokerLook)
+	tel.WatchBroker(w.brokerSnapshot)
 	tel.WatchStore(func(ctx context.Context) (telemetry.StoreLook, error) {
 		_, err := database{w}.Status(ctx)
 		return telemetry.StoreLook{Queues: []telemetry.StoredLook{{Broker: "default", Queue: "orders.parked"}}}, err
@@ -106,17 +105,17 @@ func newWorld(t *testing.T) *world {
 }
 
 // set changes the system from now on, at each scrape.
-func (w *world) set(change func(*system)) {
+func (w *fakeService) set(change func(*systemState)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.change = change
 }
 
-// step is the next scrape: the consumer is asked once in each.
-func (w *world) step() system {
+// nextScrape is the next scrape: the consumer is asked once in each.
+func (w *fakeService) nextScrape() systemState {
 	w.mu.Lock()
 	w.scrapes++
-	w.now = well(w.scrapes)
+	w.now = healthyState(w.scrapes)
 	w.change(&w.now)
 	now := w.now
 	w.mu.Unlock()
@@ -126,55 +125,55 @@ func (w *world) step() system {
 	return now
 }
 
-func (w *world) look() system {
+func (w *fakeService) snapshot() systemState {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.now
 }
 
-func (w *world) brokerLook() telemetry.BrokerLook { return w.look().broker }
+func (w *fakeService) brokerSnapshot() telemetry.BrokerLook { return w.snapshot().broker }
 
-type consumer struct{ w *world }
+type consumer struct{ w *fakeService }
 
-func (c consumer) Health() holdfast.Health { return c.w.step().health }
+func (c consumer) Health() holdfast.Health { return c.w.nextScrape().health }
 
-type relay struct{ w *world }
+type relay struct{ w *fakeService }
 
-func (r relay) Status() outbox.RelayStatus { return r.w.look().relay }
+func (r relay) Status() outbox.RelayStatus { return r.w.snapshot().relay }
 
-type database struct{ w *world }
+type database struct{ w *fakeService }
 
 func (d database) Status(context.Context) (store.Status, error) {
-	s := d.w.look()
+	s := d.w.snapshot()
 	return s.outbox, s.down
 }
 
 func (d database) Inboxes(context.Context) ([]store.InboxStatus, error) {
-	s := d.w.look()
+	s := d.w.snapshot()
 	return s.inboxes, s.down
 }
 
 func (d database) AsideReasons(context.Context) ([]store.AsideGroup, error) {
-	s := d.w.look()
+	s := d.w.snapshot()
 	return s.asides, s.down
 }
 
-func (s *system) queue(name string) *telemetry.QueueLook {
+func (s *systemState) queue(name string) *telemetry.QueueLook {
 	i := slices.IndexFunc(s.broker.Queues, func(q telemetry.QueueLook) bool { return q.Queue == name })
 	return &s.broker.Queues[i]
 }
 
-func (s *system) parked(reason holdfast.Reason) {
+func (s *systemState) parked(reason holdfast.Reason) {
 	s.events = append(s.events, holdfast.Event{Kind: holdfast.EventParked, Queue: "orders", Attempt: 1, Reason: reason})
 }
 
-// faults are what happens to the system, and the alerts that are to fire.
+// faults pairs changes of the state with the alerts that must fire.
 var faults = []struct {
-	change func(*system)
+	change func(*systemState)
 	fire   []string
 }{
 	{ // the password was changed
-		func(s *system) {
+		func(s *systemState) {
 			s.health.State, s.health.Credentials, s.health.ProvenAt = holdfast.StateReconnecting, true, time.Now().Add(-time.Hour)
 			q := s.queue("orders")
 			q.Messages, q.Ready, q.Consumers = 900, 900, 0
@@ -182,7 +181,7 @@ var faults = []struct {
 		[]string{"HoldfastConsumerDetached", "HoldfastCredentialsRefused", "HoldfastQueueUnconsumed"},
 	},
 	{ // a service was deployed that neither it nor its messages are fit for
-		func(s *system) {
+		func(s *systemState) {
 			s.parked(holdfast.ReasonMalformed)
 			s.parked(holdfast.ReasonCrashLoop)
 			s.parked(holdfast.ReasonExhausted)
@@ -192,7 +191,7 @@ var faults = []struct {
 		[]string{"HoldfastPoison", "HoldfastCrashLoop", "HoldfastExhausted", "HoldfastSettlementsStuck", "HoldfastBraked", "HoldfastOutage", "HoldfastParkedMany"},
 	},
 	{ // the consumer says that it is attached, and is not
-		func(s *system) {
+		func(s *systemState) {
 			s.health.ProvenAt = time.Now().Add(-time.Hour)
 			s.health.Books = holdfast.Books{Received: 1, InFlight: 1}
 			q := s.queue("orders")
@@ -202,7 +201,7 @@ var faults = []struct {
 		[]string{"HoldfastConsumerUnproven", "HoldfastQueueQuiet"},
 	},
 	{ // the broker's disk is full
-		func(s *system) {
+		func(s *systemState) {
 			s.health.Blocked, s.relay.State, s.broker.Blocked = "low on disk", outbox.RelayHeldUp, 2
 			s.broker.Nodes[0].Disk = true
 			s.outbox.Groups[1].Oldest = time.Hour
@@ -210,7 +209,7 @@ var faults = []struct {
 		[]string{"HoldfastPublishBlocked", "HoldfastRelayBlocked", "HoldfastConnectionsBlocked", "HoldfastNodeAlarm", "HoldfastOutboxLate"},
 	},
 	{ // one message of last month, one destination that is gone, and somebody's open transaction
-		func(s *system) {
+		func(s *systemState) {
 			s.broker.Parked[0].Oldest = 30 * 24 * time.Hour
 			s.asides[0].Oldest = 25 * time.Hour
 			s.relay.Destinations[0].State = outbox.DestinationMissing
@@ -220,7 +219,7 @@ var faults = []struct {
 		[]string{"HoldfastParkedOld", "HoldfastSetAsideOld", "HoldfastDestinationClosed", "HoldfastOutboxFailed", "HoldfastOutboxHeldBack"},
 	},
 	{ // the broker's management does not answer, and the database does not either
-		func(s *system) {
+		func(s *systemState) {
 			s.broker.Up, s.broker.ExaminedAt = false, time.Now().Add(-time.Hour)
 			s.down = errors.New("no database")
 		},
@@ -228,14 +227,13 @@ var faults = []struct {
 	},
 }
 
-// TestTelemetryTellsEveryMetricOfTheRules compares names only: which labels they
-// have is what HF203 looks at, in a Prometheus.
-func TestTelemetryTellsEveryMetricOfTheRules(t *testing.T) {
-	w := newWorld(t)
-	w.set(func(s *system) {
+// TestTelemetryExportsEveryMetricOfTheRules compares only names. HF203 checks the labels, in a Prometheus.
+func TestTelemetryExportsEveryMetricOfTheRules(t *testing.T) {
+	w := newFakeService(t)
+	w.set(func(s *systemState) {
 		s.broker.Findings = []telemetry.FindingCount{{ID: "HF001", Severity: "error", Count: 1}}
 	})
-	w.step() // the relay may be asked before the consumer
+	w.nextScrape() // the relay may be asked before the consumer
 	answer := httptest.NewRecorder()
 	w.endpoint.ServeHTTP(answer, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
 	for _, metric := range alerts.Metrics() {

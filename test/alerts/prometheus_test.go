@@ -23,11 +23,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// patience is for a loaded machine; everything happens within seconds.
-const patience = 2 * time.Minute
+// waitTimeout is for a loaded machine; everything happens within seconds.
+const waitTimeout = 2 * time.Minute
 
-// soon ends the names of rules that were scaled down.
-const soon = "_soon"
+// scaledSuffix ends the names of rules that were scaled down.
+const scaledSuffix = "_soon"
 
 var (
 	wait   = regexp.MustCompile(`(?m)^( +for: )[1-9][0-9]*[mh]$`)
@@ -36,17 +36,17 @@ var (
 	groups = regexp.MustCompile(`(?m)^( +- name: [\w-]+)$`)
 )
 
-// scaled is the shipped file with each `for` as 1 s and each window of up to an
-// hour as 4 s, under other names. Longer windows bridge outages, and are as they
-// are. So are thresholds: what tells the metrics tells an age of a day at once.
-func scaled() string {
+// scaledRules returns the shipped rules under other names, with each `for` as 1 s and each window of up to
+// an hour as 4 s. Longer windows bridge outages, and stay. So do thresholds: the fake service can report
+// an age of a day at once.
+func scaledRules() string {
 	text := wait.ReplaceAllString(string(alerts.Rules), "${1}1s")
 	text = window.ReplaceAllString(text, "${1}4s")
-	text = groups.ReplaceAllString(text, "${1}"+soon)
-	return names.ReplaceAllString(text, "${1}"+soon)
+	text = groups.ReplaceAllString(text, "${1}"+scaledSuffix)
+	return names.ReplaceAllString(text, "${1}"+scaledSuffix)
 }
 
-// prometheus is one that runs.
+// prometheus is a running server.
 type prometheus struct {
 	*testing.T
 	url string
@@ -72,7 +72,7 @@ func start(t *testing.T, config string, rules map[string]string) prometheus {
 		t.Fatal(err)
 	}
 	address, done := make(chan string, 1), make(chan string, 1)
-	go follow(log, address, done)
+	go readListenAddress(log, address, done)
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		text := <-done
@@ -87,15 +87,15 @@ func start(t *testing.T, config string, rules map[string]string) prometheus {
 			t.Fatal("Prometheus ended before it listened")
 		}
 		return prometheus{t, "http://" + at}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("Prometheus does not listen")
 	}
 	return prometheus{}
 }
 
-// follow reads a log to its end, and tells where Prometheus listens; "" if it
+// readListenAddress reads a log to its end, and tells where Prometheus listens; "" if it
 // never does.
-func follow(log io.Reader, address, done chan<- string) {
+func readListenAddress(log io.Reader, address, done chan<- string) {
 	var text strings.Builder
 	for lines := bufio.NewScanner(log); lines.Scan(); {
 		text.WriteString(lines.Text() + "\n")
@@ -108,7 +108,7 @@ func follow(log io.Reader, address, done chan<- string) {
 	done <- text.String()
 }
 
-func (p prometheus) look() *doctor.PrometheusFacts {
+func (p prometheus) facts() *doctor.PrometheusFacts {
 	p.Helper()
 	facts, err := doctor.LookAtPrometheus(p.Context(), p.url)
 	if err != nil {
@@ -122,7 +122,7 @@ func (p prometheus) look() *doctor.PrometheusFacts {
 func firing(f *doctor.PrometheusFacts) []string {
 	fire := map[string]bool{}
 	for _, r := range f.Rules {
-		if name, ours := strings.CutSuffix(r.Name, soon); ours && r.State == "firing" {
+		if name, ours := strings.CutSuffix(r.Name, scaledSuffix); ours && r.State == "firing" {
 			fire[name] = true
 		}
 	}
@@ -140,18 +140,18 @@ func (p prometheus) wantFiring(want ...string) {
 			p.Logf("these fire: %v, and these were to: %v", got, want)
 		}
 	}()
-	testenv.Eventually(p, patience, fmt.Sprintf("these alerts and no others: %v", want), func() bool {
-		got = firing(p.look())
+	testenv.Eventually(p, waitTimeout, fmt.Sprintf("these alerts and no others: %v", want), func() bool {
+		got = firing(p.facts())
 		return slices.Equal(got, want)
 	})
-	p.wantStill(time.Now().Add(2*time.Second), want)
+	p.wantStillFiring(time.Now().Add(2*time.Second), want)
 }
 
-// wantStill looks until every rule was evaluated after then.
-func (p prometheus) wantStill(then time.Time, want []string) {
+// wantStillFiring polls until every rule was evaluated after then.
+func (p prometheus) wantStillFiring(then time.Time, want []string) {
 	p.Helper()
-	testenv.Eventually(p, patience, "all rules evaluated again", func() bool {
-		facts := p.look()
+	testenv.Eventually(p, waitTimeout, "all rules evaluated again", func() bool {
+		facts := p.facts()
 		if got := firing(facts); len(facts.Rules) > 0 && !slices.Equal(got, want) {
 			p.Fatalf("first these fired and no others: %v; then %v", want, got)
 		}
@@ -163,7 +163,7 @@ func (p prometheus) wantStill(then time.Time, want []string) {
 func (p prometheus) findings() []string {
 	p.Helper()
 	found := []string{}
-	for _, f := range doctor.Examine(&doctor.Facts{Now: time.Now(), Prometheus: p.look()}).Findings {
+	for _, f := range doctor.Examine(&doctor.Facts{Now: time.Now(), Prometheus: p.facts()}).Findings {
 		found = append(found, f.ID+" "+f.Subject)
 	}
 	slices.Sort(found)
@@ -179,7 +179,7 @@ func (p prometheus) wantFindings(want ...string) {
 			p.Logf("found: %q", got)
 		}
 	}()
-	testenv.Eventually(p, patience, fmt.Sprintf("these findings and no others: %q", want), func() bool {
+	testenv.Eventually(p, waitTimeout, fmt.Sprintf("these findings and no others: %q", want), func() bool {
 		got = p.findings()
 		return slices.Equal(got, want)
 	})
@@ -201,7 +201,7 @@ func text(body string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) })
 }
 
-const head = `
+const configHeader = `
 global: {scrape_interval: 250ms, scrape_timeout: 250ms, evaluation_interval: 500ms}
 rule_files: ["*.rules"]
 `
@@ -209,13 +209,13 @@ rule_files: ["*.rules"]
 func TestAlertsThatShouldFireDoAndNoOthers(t *testing.T) {
 	t.Parallel()
 	tool(t, "prometheus")
-	w := newWorld(t)
+	w := newFakeService(t)
 	service := serve(t, w.endpoint)
 	alertmanager := serve(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	p := start(t, head+fmt.Sprintf(`
+	p := start(t, configHeader+fmt.Sprintf(`
 alerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}
 scrape_configs: [{job_name: billing, static_configs: [{targets: [%q]}]}]
-`, hostOf(alertmanager), hostOf(service)), map[string]string{"shipped.rules": string(alerts.Rules), "soon.rules": scaled()})
+`, hostOf(alertmanager), hostOf(service)), map[string]string{"shipped.rules": string(alerts.Rules), "soon.rules": scaledRules()})
 
 	p.wantFindings()
 	p.wantFiring()
@@ -223,21 +223,21 @@ scrape_configs: [{job_name: billing, static_configs: [{targets: [%q]}]}]
 		w.set(fault.change)
 		p.wantFiring(fault.fire...)
 	}
-	w.set(func(*system) {})
+	w.set(func(*systemState) {})
 	p.wantFiring()
 	service.Close()
 	p.wantFiring("HoldfastTargetDown", "HoldfastUnwatched")
 }
 
-func TestTheDoctorFindsWhatIsWrongWithTheWiring(t *testing.T) {
+func TestTheDoctorFindsPrometheusMisconfigurations(t *testing.T) {
 	t.Parallel()
 	tool(t, "prometheus")
-	service := serve(t, newWorld(t).endpoint)
+	service := serve(t, newFakeService(t).endpoint)
 	odd := serve(t, text("holdfast_connections_blocked{severity=\"a\"} 1\nholdfast_connections_blocked{severity=\"b\"} 1\n"))
 	gone := serve(t, text("holdfast_relay_up 1\n"))
 	rules := strings.Replace(string(alerts.Rules), "alert: HoldfastStrays", "alert: SomethingElse", 1)
 	rules = strings.Replace(rules, "holdfast_outbox_blocker_seconds > 300", "holdfast_outbox_blocker_seconds > 3000", 1)
-	p := start(t, head+fmt.Sprintf(`
+	p := start(t, configHeader+fmt.Sprintf(`
 scrape_configs:
   - job_name: billing
     static_configs: [{targets: [%q]}]
@@ -264,6 +264,6 @@ scrape_configs:
 func TestAPrometheusWithoutTheRules(t *testing.T) {
 	t.Parallel()
 	tool(t, "prometheus")
-	p := start(t, head, map[string]string{})
+	p := start(t, configHeader, map[string]string{})
 	p.wantFindings("HF200 alert rules of Holdfast")
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-const tree = "../.."
+const repoRoot = "../.."
 
 // tool is the path of a program of the package prometheus.
 func tool(t *testing.T, name string) string {
@@ -40,7 +40,7 @@ func TestPromtoolSeesEachRuleFireAndNotFire(t *testing.T) {
 func promtool(t *testing.T, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), tool(t, "promtool"), args...)
-	cmd.Dir = filepath.Join(tree, "alerts")
+	cmd.Dir = filepath.Join(repoRoot, "alerts")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("promtool %v: %v\n%s", args, err, out)
 	}
@@ -115,12 +115,12 @@ func anchors(page string) (all []string) {
 }
 
 func TestPagesNameOnlyAlertsThatExist(t *testing.T) {
-	pages, err := filepath.Glob(filepath.Join(tree, "docs/runbooks/*.md"))
+	pages, err := filepath.Glob(filepath.Join(repoRoot, "docs/runbooks/*.md"))
 	if err != nil || len(pages) == 0 {
 		t.Fatal("no runbooks", err)
 	}
-	for _, page := range append(pages, filepath.Join(tree, "docs/alerts.md")) {
-		for _, name := range named(t, page) {
+	for _, page := range append(pages, filepath.Join(repoRoot, "docs/alerts.md")) {
+		for _, name := range alertsNamedIn(t, page) {
 			if !slices.ContainsFunc(alerts.All(), func(r alerts.Rule) bool { return r.Name == name }) {
 				t.Errorf("%s names %s, which is no alert", page, name)
 			}
@@ -129,7 +129,7 @@ func TestPagesNameOnlyAlertsThatExist(t *testing.T) {
 }
 
 func TestTheTableOfAlertsHasThemAll(t *testing.T) {
-	names := named(t, filepath.Join(tree, "docs/alerts.md"))
+	names := alertsNamedIn(t, filepath.Join(repoRoot, "docs/alerts.md"))
 	for _, r := range alerts.All() {
 		if !slices.Contains(names, r.Name) {
 			t.Errorf("docs/alerts.md does not name %s", r.Name)
@@ -139,7 +139,7 @@ func TestTheTableOfAlertsHasThemAll(t *testing.T) {
 
 var alertName = regexp.MustCompile(`\b(?:Holdfast|RabbitMQ)[A-Z]\w+`)
 
-func named(t *testing.T, path string) []string {
+func alertsNamedIn(t *testing.T, path string) []string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -150,7 +150,7 @@ func named(t *testing.T, path string) []string {
 
 func read(t *testing.T, path string) []byte {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(tree, path))
+	text, err := os.ReadFile(filepath.Join(repoRoot, path))
 	if err != nil {
 		t.Fatal(err)
 	}

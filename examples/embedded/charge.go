@@ -9,24 +9,24 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// Order is what the messages carry.
+// Order is the message payload.
 type Order struct {
 	ID     int
 	Amount float64
 }
 
-// charge is the handler: it returns an error, and the rest is not its
-// business. holdfast.JSON decodes the order, and parks what is none.
+// charge is the handler. It only returns an error, and Holdfast does the rest. holdfast.JSON decodes the
+// order, and parks a body that it cannot decode.
 func charge(_ context.Context, o Order, m *holdfast.Message) error {
 	if o.Amount < 0 {
-		return errors.New("the card was declined") // down the ladder
+		return errors.New("the card was declined") // retried on the backoff schedule
 	}
 	fmt.Printf("order %d charged on attempt %d\n", o.ID, m.Attempt)
 	return nil
 }
 
-// whenSettled calls done once each of the messages met its fate. A service
-// runs on; an example ends.
+// whenSettled calls done once every message is done, parked or discarded. A real service would keep
+// running.
 func whenSettled(messages map[string]string, done func()) holdfast.Observer {
 	var mu sync.Mutex
 	settled := map[string]bool{}

@@ -67,8 +67,7 @@ func run(ctx context.Context, dir string) error {
 	return printParked(context.WithoutCancel(ctx), b)
 }
 
-// printParked looks at what is parked as the person on call would, and changes
-// nothing.
+// printParked browses the parked queue, as the person on call would, and changes nothing.
 func printParked(ctx context.Context, b *jetstream.Broker) error {
 	place, _ := b.ParkedPlace(queue)
 	_, err := triage.List(ctx, b, triage.Place{Queue: place}, triage.ListOptions{}, func(m *broker.Stored) error {

@@ -33,7 +33,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rocketmq"
 )
 
-// Order is what the messages carry.
+// Order is the message payload.
 type Order struct {
 	ID     int
 	Amount float64

@@ -17,26 +17,26 @@ const (
 	maxBody        = 64 << 10
 )
 
-var nameForm = regexp.MustCompile(`^[A-Za-z0-9._-]{1,100}$`)
+var namePattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,100}$`)
 
 func isName(all ...string) bool {
 	for _, s := range all {
-		if !nameForm.MatchString(s) {
+		if !namePattern.MatchString(s) {
 			return false
 		}
 	}
 	return true
 }
 
-// acceptance is a row to be written once, and the event that tells of it.
-type acceptance struct {
+// idempotentWrite is a row to write once, and the event that announces it.
+type idempotentWrite struct {
 	valid        bool
 	insert, same string // writes the row unless its id is there; asks whether what is there is the same
 	values       []any
 	tell         func(context.Context, store.OutboxTx) error
 }
 
-func read(w http.ResponseWriter, r *http.Request, into any) bool {
+func decodeBody(w http.ResponseWriter, r *http.Request, into any) bool {
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(into); err != nil {
 		http.Error(w, "the body is no JSON of an order or a payment", http.StatusBadRequest)
 		return false
@@ -48,7 +48,7 @@ func read(w http.ResponseWriter, r *http.Request, into any) bool {
 // earlier request with this key has done so, and 409 when that one said
 // something else. After 503, or no answer, the client asks again with the same
 // key.
-func (s *service) accept(w http.ResponseWriter, r *http.Request, a acceptance) {
+func (s *service) accept(w http.ResponseWriter, r *http.Request, a idempotentWrite) {
 	if !a.valid {
 		http.Error(w, "the Idempotency-Key and all names are up to 100 letters, digits, dots, dashes and underscores; cents is above 0",
 			http.StatusUnprocessableEntity)
@@ -67,7 +67,7 @@ func (s *service) accept(w http.ResponseWriter, r *http.Request, a acceptance) {
 	w.WriteHeader(status)
 }
 
-func (s *service) write(ctx context.Context, tx pgx.Tx, a acceptance) (status int, err error) {
+func (s *service) write(ctx context.Context, tx pgx.Tx, a idempotentWrite) (status int, err error) {
 	done, err := tx.Exec(ctx, a.insert, a.values...)
 	if err != nil {
 		return 0, err

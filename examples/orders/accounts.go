@@ -8,16 +8,15 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// account is the bounded context of accounts.
-func (s *service) account(ctx context.Context) error {
-	s.declared(ctx)
-	return together(ctx,
+// runAccounts is the bounded context of accounts.
+func (s *service) runAccounts(ctx context.Context) error {
+	s.declareWithRetry(ctx)
+	return runAll(ctx,
 		s.consume(invoiced.Queue(accounts), invoiced.Handler(s.onInvoiced)),
 		s.keepPruned(accounts, invoiced.Queue(accounts)))
 }
 
-// onInvoiced adds the invoice to the customer's balance. Done twice, it would be
-// wrong and nothing would tell.
+// onInvoiced adds the invoice to the customer's balance. A duplicate would silently corrupt it.
 func (s *service) onInvoiced(ctx context.Context, i Invoice, m *holdfast.Message) error {
 	return s.once(ctx, accounts, m, func(ctx context.Context, tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `

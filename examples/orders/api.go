@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// takeOrders serves HTTP. It needs the database and not the broker: orders are
+// serveAPI serves HTTP. It needs the database and not the broker: orders are
 // taken while that is down, too.
-func (s *service) takeOrders(ctx context.Context, address string) error {
+func (s *service) serveAPI(ctx context.Context, address string) error {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return err
@@ -37,11 +37,11 @@ func (s *service) takeOrders(ctx context.Context, address string) error {
 
 func (s *service) postOrder(w http.ResponseWriter, r *http.Request) {
 	var o Order
-	if !read(w, r, &o) {
+	if !decodeBody(w, r, &o) {
 		return
 	}
 	o.ID = r.Header.Get(idempotencyKey)
-	s.accept(w, r, acceptance{
+	s.accept(w, r, idempotentWrite{
 		valid:  isName(o.ID, o.Customer) && o.Cents > 0,
 		insert: "INSERT INTO orders (id, customer, cents) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING",
 		same:   "SELECT customer = $2 AND cents = $3 FROM orders WHERE id = $1",
@@ -52,14 +52,14 @@ func (s *service) postOrder(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// postPayment is what the bank calls. It may be quicker than the order.
+// postPayment handles the bank's callback, which may arrive before the order.
 func (s *service) postPayment(w http.ResponseWriter, r *http.Request) {
 	var p Payment
-	if !read(w, r, &p) {
+	if !decodeBody(w, r, &p) {
 		return
 	}
 	p.ID = r.Header.Get(idempotencyKey)
-	s.accept(w, r, acceptance{
+	s.accept(w, r, idempotentWrite{
 		valid:  isName(p.ID, p.Order) && p.Cents > 0,
 		insert: "INSERT INTO payments (id, order_id, cents) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING",
 		same:   "SELECT order_id = $2 AND cents = $3 FROM payments WHERE id = $1",

@@ -10,17 +10,17 @@ import (
 	"github.com/holdfast-mq/holdfast/outbox"
 )
 
-// bill is the bounded context of billing.
-func (s *service) bill(ctx context.Context) error {
-	s.declared(ctx)
-	return together(ctx,
+// runBilling is the bounded context of billing.
+func (s *service) runBilling(ctx context.Context) error {
+	s.declareWithRetry(ctx)
+	return runAll(ctx,
 		s.consume(placed.Queue(billing), placed.Handler(s.onPlaced)),
 		s.consume(paid.Queue(billing), paid.Handler(s.onPaid)),
 		s.keepPruned(billing, placed.Queue(billing), paid.Queue(billing)))
 }
 
-// onPlaced writes the invoice, and tells of it: both, or neither. A second
-// invoice of an order would be refused by the database, and parked for that.
+// onPlaced writes the invoice and its event atomically. The database would refuse a second invoice for an
+// order, and that message would be parked.
 func (s *service) onPlaced(ctx context.Context, o Order, m *holdfast.Message) error {
 	return s.once(ctx, billing, m, func(ctx context.Context, tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "INSERT INTO invoices (order_id, cents) VALUES ($1, $2)", o.ID, o.Cents); err != nil {
@@ -30,8 +30,8 @@ func (s *service) onPlaced(ctx context.Context, o Order, m *holdfast.Message) er
 	})
 }
 
-// onPaid sets a payment aside that comes before its invoice. Nothing is wrong
-// with it, and nobody knows when its time comes.
+// onPaid sets a payment aside if its invoice does not exist yet. The payment is valid, but the wait has no
+// known end.
 func (s *service) onPaid(ctx context.Context, p Payment, m *holdfast.Message) error {
 	return s.once(ctx, billing, m, func(ctx context.Context, tx pgx.Tx) error {
 		done, err := tx.Exec(ctx, "UPDATE invoices SET paid = paid + $2 WHERE order_id = $1", p.Order, p.Cents)

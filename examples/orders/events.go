@@ -27,31 +27,31 @@ var (
 	topology = []outbox.Manifest{placed.Manifest(billing), paid.Manifest(billing), invoiced.Manifest(accounts)}
 )
 
-// Order is what a customer wants. Its id is the client's Idempotency-Key, and
-// so is a payment's: one thing less to map.
+// Order is a customer's order. Its id, like a payment's, is the client's Idempotency-Key, which saves a
+// mapping.
 type Order struct {
 	ID       string `json:"id"`
 	Customer string `json:"customer"`
 	Cents    int64  `json:"cents"`
 }
 
-// Payment is what a customer has paid for an order.
+// Payment is a customer's payment for an order.
 type Payment struct {
 	ID    string `json:"id"`
 	Order string `json:"order"`
 	Cents int64  `json:"cents"`
 }
 
-// Invoice is what billing has made of an order.
+// Invoice is the bill for an order.
 type Invoice struct {
 	Order    string `json:"order"`
 	Customer string `json:"customer"`
 	Cents    int64  `json:"cents"`
 }
 
-// declared declares the topology, and goes on trying while there is no
+// declareWithRetry declares the topology, and goes on trying while there is no
 // broker: nobody can consume or publish before.
-func (s *service) declared(ctx context.Context) {
+func (s *service) declareWithRetry(ctx context.Context) {
 	for {
 		err := declare(s.amqp)
 		if err == nil {

@@ -1,10 +1,10 @@
-// Orders is a whole service on PostgreSQL and RabbitMQ: what it says yes to
-// happens once, whatever is killed in between.
+// Orders is a complete service on PostgreSQL and RabbitMQ. Each accepted request takes effect once,
+// whichever process is killed.
 //
 //   - It takes orders and payments over HTTP, and writes each with the event
-//     that tells of it in one transaction (api.go).
+//     that announces it in one transaction (api.go).
 //   - A relay publishes the events (relay.go).
-//   - Billing writes an invoice once, and tells of it in the same transaction.
+//   - Billing writes an invoice once, and announces it in the same transaction.
 //     A payment of what has no invoice yet is set aside, until `holdfast
 //     setaside replay` gives it back to work (billing.go).
 //   - Accounts books the invoice once (accounts.go).
@@ -25,7 +25,7 @@ import (
 	"time"
 )
 
-// part is what runs until ctx ends, or until it cannot go on.
+// part is a component that runs until ctx ends or it fails.
 type part func(ctx context.Context) error
 
 func main() {
@@ -47,10 +47,10 @@ func serve(ctx context.Context, names []string, listen string, lease time.Durati
 		return err
 	}
 	all := map[string]part{
-		"api":      func(ctx context.Context) error { return s.takeOrders(ctx, listen) },
+		"api":      func(ctx context.Context) error { return s.serveAPI(ctx, listen) },
 		"relay":    func(ctx context.Context) error { return s.relay(ctx, lease) },
-		"billing":  s.bill,
-		"accounts": s.account,
+		"billing":  s.runBilling,
+		"accounts": s.runAccounts,
 	}
 	var parts []part
 	for _, name := range names {
@@ -59,12 +59,12 @@ func serve(ctx context.Context, names []string, listen string, lease time.Durati
 		}
 		parts = append(parts, all[name])
 	}
-	return together(ctx, parts...)
+	return runAll(ctx, parts...)
 }
 
-// together runs the parts until all have ended, and ends all when one cannot
+// runAll runs the parts until all have ended, and ends all when one cannot
 // go on. It returns the error of that one.
-func together(ctx context.Context, parts ...part) error {
+func runAll(ctx context.Context, parts ...part) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	failed := make(chan error, len(parts))

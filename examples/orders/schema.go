@@ -6,9 +6,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// schema is the service's own. What its database refuses twice, an order or an
-// invoice, is a backstop: the inbox is to let none come so far. A balance has
-// no such thing, as most effects have none.
+// schema has the service's own tables. The unique keys of orders and invoices are a backstop: the inbox
+// should stop duplicates first. A balance, like most effects, has no such key.
 const schema = `
 CREATE TABLE IF NOT EXISTS orders   (id text PRIMARY KEY, customer text NOT NULL, cents bigint NOT NULL);
 CREATE TABLE IF NOT EXISTS payments (id text PRIMARY KEY, order_id text NOT NULL, cents bigint NOT NULL);

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// service is what the parts share.
+// service holds the state that the parts share.
 type service struct {
 	amqp   string
 	pool   *pgxpool.Pool
@@ -25,8 +25,7 @@ type service struct {
 	rmq    *rabbitmq.Broker
 }
 
-// open connects to the database and makes the tables. What it has opened by
-// the time of an error, close closes.
+// open connects to the database and makes the tables. Call close even after an error.
 func (s *service) open(ctx context.Context) (err error) {
 	database := os.Getenv("DATABASE_URL")
 	s.amqp = os.Getenv("AMQP_URL")

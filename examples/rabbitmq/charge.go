@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// Order is what the messages carry.
+// Order is the message payload.
 type Order struct {
 	ID     int
 	Amount float64
@@ -16,15 +16,15 @@ type Order struct {
 
 var errBankDown = errors.New("the bank does not answer")
 
-// charge is the handler: it returns an error, and the rest is not its
-// business. holdfast.JSON decodes the order, and parks what is none.
+// charge is the handler. It only returns an error, and Holdfast does the rest. holdfast.JSON decodes the
+// order, and parks a body that it cannot decode.
 func charge(_ context.Context, o Order, m *holdfast.Message) error {
 	err := bill(o, m.Lap)
 	switch {
 	case errors.Is(err, errBankDown):
 		return holdfast.Hold(err) // nothing is wrong with the order
 	case err != nil:
-		return fmt.Errorf("order %d: %w", o.ID, err) // down the ladder
+		return fmt.Errorf("order %d: %w", o.ID, err) // retried on the backoff schedule
 	}
 	fmt.Printf("order %d charged on attempt %d\n", o.ID, m.Attempt)
 	return nil

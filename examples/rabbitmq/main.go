@@ -4,7 +4,7 @@
 //
 //   - two are charged;
 //   - one comes while the bank is down: it is held for a second, and charged;
-//   - one is declined on every attempt: it goes down the ladder and is parked;
+//   - one is declined on every attempt: it is retried and then parked;
 //   - one cannot be decoded: it is parked at once.
 //
 // AMQP_URL says where the broker is. What happens is logged to stderr; the
@@ -72,9 +72,8 @@ func run(ctx context.Context, url string) error {
 	return nil
 }
 
-// whenSettled calls done once each of these messages met its fate. A service
-// runs on; an example ends. Delivery is at least once, so it looks at names
-// and does not count.
+// whenSettled calls done once every message is done, parked or discarded. A real service would keep
+// running. Delivery is at least once, so it tracks ids instead of counting.
 func whenSettled(ids []string, done func()) holdfast.Observer {
 	var mu sync.Mutex
 	open := map[string]bool{}

@@ -21,7 +21,7 @@ func TestEverybroker_runs_where_the_flag_says(t *testing.T) {
 	server := natsserver.Start(t)
 	publishOrders(t, server.URL())
 	ctx := t.Context()
-	cmd := exec.CommandContext(ctx, program(t, "examples/everybroker"), "-broker", server.URL(), "-queue", "ORDERS/billing")
+	cmd := exec.CommandContext(ctx, buildProgram(t, "examples/everybroker"), "-broker", server.URL(), "-queue", "ORDERS/billing")
 	r, w := io.Pipe()
 	cmd.Stdout, cmd.Stderr = w, w
 	if err := cmd.Start(); err != nil {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// tests are which test of this package runs which example.
+// tests maps each example to the test that runs it.
 var tests = map[string]string{
 	"embedded": "TestEmbedded", "everybroker": "TestEverybroker", "orders": "TestOrders", "rabbitmq": "TestRabbitMQ", "sidecar": "TestSidecar", "unittest": "its own",
 	"workers": "TestWorkers",

@@ -17,13 +17,13 @@ import (
 const (
 	root = "../.."
 
-	// within is how long a program may take; those that work take seconds.
-	within = 90 * time.Second
+	// programTimeout is how long a program may take; those that work take seconds.
+	programTimeout = 90 * time.Second
 )
 
-// program builds a package of this module and returns the binary, in a folder
+// buildProgram builds a package of this module and returns the binary, in a folder
 // with nothing else in it.
-func program(t *testing.T, pkg string) string {
+func buildProgram(t *testing.T, pkg string) string {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), filepath.Base(pkg))
 	build := exec.Command("go", "build", "-o", binary, "./"+pkg)
@@ -44,7 +44,7 @@ type outcome struct {
 // the environment, in which no broker is named.
 func run(t *testing.T, stdin string, env []string, name string, args ...string) outcome {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), within)
+	ctx, cancel := context.WithTimeout(t.Context(), programTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir, cmd.Env, cmd.Stdin = root, environ(env...), strings.NewReader(stdin)
@@ -70,9 +70,8 @@ func environ(more ...string) []string {
 	return append(env, more...)
 }
 
-// wants fails the test unless the program ended with that code and said all
-// of that, on either side.
-func (o outcome) wants(t *testing.T, code int, contains ...string) {
+// wantExit checks the exit code, and that stdout or stderr contains each text.
+func (o outcome) wantExit(t *testing.T, code int, contains ...string) {
 	t.Helper()
 	text := o.stdout + o.stderr
 	for _, c := range contains {

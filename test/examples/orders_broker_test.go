@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// tapped has a copy of whatever is published.
-const tapped = "test.tap"
+// tapQueue has a copy of whatever is published.
+const tapQueue = "test.tap"
 
 var (
 	// consumed are the queues of the example, by the type of what each gets,
@@ -25,7 +25,7 @@ var (
 )
 
 // channel is one in confirm mode, for as long as use runs.
-func (s *shop) channel(t *testing.T, use func(*amqp.Channel) error) {
+func (s *ordersFixture) channel(t *testing.T, use func(*amqp.Channel) error) {
 	t.Helper()
 	conn, err := amqp.Dial(s.amqp)
 	if err != nil {
@@ -46,17 +46,17 @@ func (s *shop) channel(t *testing.T, use func(*amqp.Channel) error) {
 
 // tap binds a queue of the test's own, for which the service's exchanges are
 // declared as the service does it.
-func (s *shop) tap(t *testing.T) {
+func (s *ordersFixture) tap(t *testing.T) {
 	t.Helper()
 	s.channel(t, func(ch *amqp.Channel) error {
-		if _, err := ch.QueueDeclare(tapped, true, false, false, false, amqp.Table{"x-queue-type": "quorum"}); err != nil {
+		if _, err := ch.QueueDeclare(tapQueue, true, false, false, false, amqp.Table{"x-queue-type": "quorum"}); err != nil {
 			return err
 		}
 		for exchange, key := range exchanges {
 			if err := ch.ExchangeDeclare(exchange, amqp.ExchangeTopic, true, false, false, false, nil); err != nil {
 				return err
 			}
-			if err := ch.QueueBind(tapped, key, exchange, false, nil); err != nil {
+			if err := ch.QueueBind(tapQueue, key, exchange, false, nil); err != nil {
 				return err
 			}
 		}
@@ -65,7 +65,7 @@ func (s *shop) tap(t *testing.T) {
 }
 
 // publish publishes to queues, and returns when the broker has all of it.
-func (s *shop) publish(t *testing.T, messages []amqp.Publishing, queue func(amqp.Publishing) string) {
+func (s *ordersFixture) publish(t *testing.T, messages []amqp.Publishing, queue func(amqp.Publishing) string) {
 	t.Helper()
 	s.channel(t, func(ch *amqp.Channel) error {
 		var confirms []*amqp.DeferredConfirmation
@@ -87,22 +87,22 @@ func (s *shop) publish(t *testing.T, messages []amqp.Publishing, queue func(amqp
 }
 
 // publishMalformed is a producer with a bug.
-func (s *shop) publishMalformed(t *testing.T) {
+func (s *ordersFixture) publishMalformed(t *testing.T) {
 	t.Helper()
 	var all []amqp.Publishing
 	for n := range malformed {
 		all = append(all, amqp.Publishing{MessageId: fmt.Sprintf("malformed-%d", n), Type: "orders.placed.v1", Body: []byte(`{"id":`)})
 	}
-	s.publish(t, all, ofType)
+	s.publish(t, all, queueForType)
 }
 
-// ofType is the queue in which a message of its type arrives.
-func ofType(m amqp.Publishing) string { return consumed[m.Type] }
+// queueForType is the queue in which a message of its type arrives.
+func queueForType(m amqp.Publishing) string { return consumed[m.Type] }
 
 // publishAllAgain sends a second copy of everything to its consumer, as a
 // broker may that forgot an acknowledgement, and returns how many. Of each id
 // at most one publication came without a mark.
-func (s *shop) publishAllAgain(t *testing.T) int {
+func (s *ordersFixture) publishAllAgain(t *testing.T) int {
 	t.Helper()
 	all := s.drainTap(t)
 	plain := map[string]int{}
@@ -113,15 +113,15 @@ func (s *shop) publishAllAgain(t *testing.T) int {
 			t.Errorf("message %s was published again without a mark", m.MessageId)
 		}
 	}
-	s.publish(t, all, ofType)
+	s.publish(t, all, queueForType)
 	return len(all)
 }
 
-func (s *shop) drainTap(t *testing.T) (all []amqp.Publishing) {
+func (s *ordersFixture) drainTap(t *testing.T) (all []amqp.Publishing) {
 	t.Helper()
 	s.channel(t, func(ch *amqp.Channel) error {
 		for {
-			d, found, err := ch.Get(tapped, true)
+			d, found, err := ch.Get(tapQueue, true)
 			if err != nil || !found {
 				return err
 			}
@@ -133,8 +133,8 @@ func (s *shop) drainTap(t *testing.T) (all []amqp.Publishing) {
 	return all
 }
 
-// waiting is how many messages are in the queues of the consumers.
-func (s *shop) waiting(t *testing.T) (n int) {
+// queueDepth is how many messages are in the queues of the consumers.
+func (s *ordersFixture) queueDepth(t *testing.T) (n int) {
 	t.Helper()
 	for _, queue := range consumed {
 		d, err := s.rmq.Depth(context.Background(), queue)
@@ -149,7 +149,7 @@ func (s *shop) waiting(t *testing.T) (n int) {
 // parked counts the messages that are parked, by why. A second invoice of an
 // order, which the database would have refused, were one of these. A kill in the
 // middle of parking leaves two copies of one message.
-func (s *shop) parked(t *testing.T) map[broker.Reason]int {
+func (s *ordersFixture) parked(t *testing.T) map[broker.Reason]int {
 	t.Helper()
 	why := map[string]broker.Reason{}
 	for _, queue := range consumed {

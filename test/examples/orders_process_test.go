@@ -33,7 +33,7 @@ type process struct {
 
 // start starts the example. What it says on stderr is shown when the test
 // fails.
-func (s *shop) start(t *testing.T, seed uint64, args ...string) *process {
+func (s *ordersFixture) start(t *testing.T, seed uint64, args ...string) *process {
 	t.Helper()
 	said, err := os.Create(filepath.Join(t.TempDir(), "orders.log"))
 	if err != nil {
@@ -120,9 +120,9 @@ func (p *process) signal(s syscall.Signal, stopping bool) {
 	}
 }
 
-func (p *process) up(t *testing.T) {
+func (p *process) awaitUp(t *testing.T) {
 	t.Helper()
-	testenv.Eventually(t, patience, "the service takes orders", func() bool { return p.address.Load() != nil })
+	testenv.Eventually(t, waitTimeout, "the service takes orders", func() bool { return p.address.Load() != nil })
 }
 
 // stop ends it as a deploy does, which is to end it in good order.
@@ -134,34 +134,34 @@ func (p *process) stop(t *testing.T) {
 		if err != nil {
 			t.Errorf("the process did not stop in good order: %v", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Error("the process does not stop")
 	}
 }
 
-// storm kills processes at random.
-type storm struct {
+// randomKiller kills processes at random.
+type randomKiller struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 }
 
-func beginStorm(victims ...*process) *storm {
+func startRandomKiller(victims ...*process) *randomKiller {
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &storm{cancel: cancel}
+	s := &randomKiller{cancel: cancel}
 	for _, p := range victims {
-		s.running.Go(func() { p.killAgainAndAgain(ctx) })
+		s.running.Go(func() { p.killRepeatedly(ctx) })
 	}
 	return s
 }
 
-func (s *storm) end() {
+func (s *randomKiller) end() {
 	s.cancel()
 	s.running.Wait()
 }
 
-// killAgainAndAgain leaves it 1 to 5 s each time, of which a relay needs 2 to
+// killRepeatedly leaves it 1 to 5 s each time, of which a relay needs 2 to
 // see that another one is dead.
-func (p *process) killAgainAndAgain(ctx context.Context) {
+func (p *process) killRepeatedly(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():

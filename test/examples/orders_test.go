@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// ordersStorm is how long processes are killed, as a duration; 15 s without.
-	ordersStorm = "HOLDFAST_ORDERS_STORM"
+	// killDurationEnv is how long processes are killed, as a duration; 15 s without.
+	killDurationEnv = "HOLDFAST_ORDERS_STORM"
 
-	// patience is far above what anything here takes on a loaded machine.
-	patience = 3 * time.Minute
+	// waitTimeout is far above what anything here takes on a loaded machine.
+	waitTimeout = 3 * time.Minute
 
-	// rememberQueues is how long RabbitMQ takes until a quorum queue that is new
+	// newQueueSyncTime is how long RabbitMQ takes until a quorum queue that is new
 	// outlives a SIGKILL with what it has confirmed: 4.3.6 lost all of it after a
 	// second, and nothing after ten.
-	rememberQueues = 12 * time.Second
+	newQueueSyncTime = 12 * time.Second
 
 	earlyPayments = 20
 	malformed     = 5
@@ -31,21 +31,21 @@ const (
 // that was accepted has one invoice, which was booked once.
 func TestOrders_take_effect_once_whatever_is_killed(t *testing.T) {
 	server := testenv.Need(t, "rabbitmq4")
-	s := openShop(t, server)
+	s := openOrdersFixture(t, server)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 
 	whole := s.start(t, seed, "-listen", "127.0.0.1:0")
 	relay := s.start(t, seed+1, "-run", "relay")
-	whole.up(t)
+	whole.awaitUp(t)
 	s.tap(t)
-	remembered := time.After(rememberQueues)
+	remembered := time.After(newQueueSyncTime)
 	s.payEarly(t, whole)
 	s.publishMalformed(t)
 
-	storm := beginStorm(whole, relay)
+	storm := startRandomKiller(whole, relay)
 	lastOrder := s.postOrders(t, whole)
-	calm := time.After(stormLength(t))
+	calm := time.After(killDuration(t))
 	<-remembered // orders are taken meanwhile
 	server.Kill(t)
 	server.Start(t)
@@ -55,12 +55,12 @@ func TestOrders_take_effect_once_whatever_is_killed(t *testing.T) {
 	s.accepted = lastOrder()
 
 	calmed := time.Now()
-	s.settles(t)
+	s.awaitIdle(t)
 	settled := time.Since(calmed).Round(time.Second)
 	before := s.duplicates(t)
 	again := s.publishAllAgain(t)
-	s.sawDuplicates(t, before+again)
-	s.settles(t)
+	s.awaitDuplicates(t, before+again)
+	s.awaitIdle(t)
 	whole.stop(t)
 	relay.stop(t)
 	t.Logf("orders accepted %d after %d refused or broken requests; processes killed %d and %d times; "+
@@ -69,21 +69,21 @@ func TestOrders_take_effect_once_whatever_is_killed(t *testing.T) {
 	s.check(t)
 }
 
-func stormLength(t *testing.T) time.Duration {
+func killDuration(t *testing.T) time.Duration {
 	t.Helper()
-	value := os.Getenv(ordersStorm)
+	value := os.Getenv(killDurationEnv)
 	if value == "" {
 		return 15 * time.Second
 	}
 	d, err := time.ParseDuration(value)
 	if err != nil {
-		t.Fatalf("%s: %v", ordersStorm, err)
+		t.Fatalf("%s: %v", killDurationEnv, err)
 	}
 	return d
 }
 
 func TestOrders_says_what_is_missing(t *testing.T) {
-	binary := program(t, "examples/orders")
+	binary := buildProgram(t, "examples/orders")
 	for name, tc := range map[string]struct{ database, amqp, says string }{
 		"nothing_set":     {"", "", "set DATABASE_URL"},
 		"no_broker_named": {"postgres://u:hidden@127.0.0.1:1/orders", "", "AMQP_URL"},
@@ -92,7 +92,7 @@ func TestOrders_says_what_is_missing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := run(t, "", []string{"DATABASE_URL=" + tc.database, "AMQP_URL=" + tc.amqp}, binary)
-			o.wants(t, 1, tc.says)
+			o.wantExit(t, 1, tc.says)
 			if strings.Contains(o.stdout+o.stderr, "hid") {
 				t.Errorf("it shows the password: %s%s", o.stdout, o.stderr)
 			}

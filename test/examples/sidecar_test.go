@@ -12,9 +12,9 @@ import (
 
 var fence = regexp.MustCompile("(?s)```sh\n(.*?)```")
 
-// typed returns the blocks of commands in the sidecar's README: the command,
+// readmeCommands returns the blocks of commands in the sidecar's README: the command,
 // the server, and the consumer that calls it.
-func typed(t *testing.T) (command, server, http string) {
+func readmeCommands(t *testing.T) (command, server, http string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(root, "examples", "sidecar", "README.md"))
 	if err != nil {
@@ -27,9 +27,9 @@ func typed(t *testing.T) (command, server, http string) {
 	return blocks[0][1], blocks[1][1], blocks[2][1]
 }
 
-// asTyped runs a block as a reader does, in a virtual host of its own, with
+// runReadmeBlock runs a block as a reader does, in a virtual host of its own, with
 // the binary in the PATH.
-func asTyped(t *testing.T, block string, env ...string) outcome {
+func runReadmeBlock(t *testing.T, block string, env ...string) outcome {
 	t.Helper()
 	holdfast := testenv.Command(t)
 	env = append(env,
@@ -40,8 +40,8 @@ func asTyped(t *testing.T, block string, env ...string) outcome {
 
 func TestSidecar_with_a_command(t *testing.T) {
 	testenv.Need(t, "rabbitmq4")
-	command, _, _ := typed(t)
-	asTyped(t, command).wants(t, 0,
+	command, _, _ := readmeCommands(t)
+	runReadmeBlock(t, command).wantExit(t, 0,
 		"received 9: done 4, delayed 2, held 1, parked 2, discarded 0, released 0, in flight 0",
 		"2 messages, 2 causes", "orders.shell.parked", ", exhausted, ", ", malformed, ",
 		"order 3: the card was declined", "no order: it has no id or no amount")
@@ -49,16 +49,16 @@ func TestSidecar_with_a_command(t *testing.T) {
 
 func TestSidecar_with_an_HTTP_endpoint(t *testing.T) {
 	testenv.Need(t, "rabbitmq4")
-	_, server, http := typed(t)
+	_, server, http := readmeCommands(t)
 	port := startServer(t, strings.TrimSpace(server))
-	asTyped(t, http, "PORT="+port).wants(t, 0,
+	runReadmeBlock(t, http, "PORT="+port).wantExit(t, 0,
 		"received 9: done 3, delayed 2, held 1, parked 2, discarded 1, released 0, in flight 0",
 		"2 messages, 2 causes", "orders.python.parked", ", exhausted, ", ", malformed, ",
 		"order 3: the card was declined", "HTTP 422 Unprocessable Entity: no order")
 }
 
 func TestPublish_says_what_is_missing(t *testing.T) {
-	publish := program(t, "examples/sidecar/publish")
-	run(t, "", nil, publish).wants(t, 1, "usage: publish QUEUE")
-	run(t, "", []string{"AMQP_URL=amqp://guest:hidden@127.0.0.1:1/"}, publish, "q").wants(t, 1, "AMQP_URL does not lead to a broker")
+	publish := buildProgram(t, "examples/sidecar/publish")
+	run(t, "", nil, publish).wantExit(t, 1, "usage: publish QUEUE")
+	run(t, "", []string{"AMQP_URL=amqp://guest:hidden@127.0.0.1:1/"}, publish, "q").wantExit(t, 1, "AMQP_URL does not lead to a broker")
 }

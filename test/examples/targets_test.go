@@ -16,8 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// orders are what both of the sidecar's targets are asked, and what they are
-// to say: an exit code, and a status.
+// orders are the inputs for both of the sidecar's targets, with the expected exit code and HTTP status.
 var orders = map[string]struct {
 	body   string
 	lap    string
@@ -39,7 +38,7 @@ func TestShellTarget_gives_its_verdict(t *testing.T) {
 	for name, tc := range orders {
 		t.Run(name, func(t *testing.T) {
 			o := run(t, tc.body, []string{"HOLDFAST_LAP=" + tc.lap}, "examples/sidecar/handle-order")
-			o.wants(t, tc.exit)
+			o.wantExit(t, tc.exit)
 			if (tc.exit == 0) != (o.stderr == "") {
 				t.Errorf("exit code %d, and on stderr %q", o.code, o.stderr)
 			}
@@ -100,7 +99,7 @@ func startServer(t *testing.T, typed string) (port string) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	stuck := time.AfterFunc(within, func() { _ = cmd.Process.Kill() })
+	stuck := time.AfterFunc(programTimeout, func() { _ = cmd.Process.Kill() })
 	t.Cleanup(func() {
 		_ = cmd.Process.Signal(syscall.SIGINT)
 		if err := cmd.Wait(); err != nil {

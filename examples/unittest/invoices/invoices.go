@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast-mq/holdfast"
 )
 
-// Invoice is what the messages carry.
+// Invoice is the message payload.
 type Invoice struct {
 	Number string `json:"number"`
 	Cents  int64  `json:"cents"`
 }
 
-// ErrBooksClosed is what a Ledger returns while nothing can be booked.
+// ErrBooksClosed is returned by a Ledger while nothing can be booked.
 var ErrBooksClosed = errors.New("the ledger is closed")
 
 // Ledger is where invoices are booked. Book must be idempotent: a message may
@@ -25,9 +25,8 @@ type Ledger interface {
 	Book(ctx context.Context, i Invoice) error
 }
 
-// Handler books each invoice: an amount that cannot be is parked, and while
-// the ledger is closed the invoice is held. Whatever else the ledger says goes
-// down the ladder.
+// Handler books each invoice. It parks an impossible amount, and holds the invoice while the ledger is
+// closed. Other errors are retried on the backoff schedule.
 func Handler(ledger Ledger) holdfast.Handler {
 	return holdfast.JSON(func(ctx context.Context, i Invoice, _ *holdfast.Message) error {
 		if i.Cents <= 0 {

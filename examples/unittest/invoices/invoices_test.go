@@ -43,7 +43,7 @@ func (l *ledger) Book(_ context.Context, i invoices.Invoice) error {
 
 // consume runs the handler on one message for a day, which passes at once:
 // the clock of a synctest bubble goes on as soon as everybody waits. It
-// returns the books, and what is parked.
+// returns the counters and the parked messages.
 func consume(t *testing.T, l *ledger, body string) (books holdfast.Books, parked []broker.Stored) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"encoding"
 	"net/http"
 	"reflect"
@@ -145,13 +146,51 @@ func (s schemas) of(t reflect.Type) object {
 	return object{"type": "integer"}
 }
 
+// schemaNames pins the published names of private types, so that these can be renamed or moved. Public types use their Go names.
+var schemaNames = map[reflect.Type]string{
+	reflect.TypeFor[action]():          "console.action",
+	reflect.TypeFor[advice]():          "console.advice",
+	reflect.TypeFor[asideGroup]():      "console.asideGroup",
+	reflect.TypeFor[auditPage]():       "console.auditPage",
+	reflect.TypeFor[done]():            "console.done",
+	reflect.TypeFor[failure]():         "console.failure",
+	reflect.TypeFor[failureList]():     "console.failureList",
+	reflect.TypeFor[failurePage]():     "console.failurePage",
+	reflect.TypeFor[findingsPage]():    "console.findingsPage",
+	reflect.TypeFor[header]():          "console.header",
+	reflect.TypeFor[hold]():            "console.hold",
+	reflect.TypeFor[mapLink]():         "console.mapLink",
+	reflect.TypeFor[mapNode]():         "console.mapNode",
+	reflect.TypeFor[messageList]():     "console.messageList",
+	reflect.TypeFor[messagePage]():     "console.messagePage",
+	reflect.TypeFor[openSession]():     "console.openSession",
+	reflect.TypeFor[outage]():          "console.outage",
+	reflect.TypeFor[outagesPage]():     "console.outagesPage",
+	reflect.TypeFor[outboxGroup]():     "console.outboxGroup",
+	reflect.TypeFor[outboxPage]():      "console.outboxPage",
+	reflect.TypeFor[outboxRow]():       "console.outboxRow",
+	reflect.TypeFor[outcome]():         "console.outcome",
+	reflect.TypeFor[overviewPage]():    "console.overviewPage",
+	reflect.TypeFor[payload]():         "console.payload",
+	reflect.TypeFor[permissionsPage](): "console.permissionsPage",
+	reflect.TypeFor[person]():          "console.person",
+	reflect.TypeFor[planList]():        "console.planList",
+	reflect.TypeFor[planPage]():        "console.planPage",
+	reflect.TypeFor[problem]():         "console.problem",
+	reflect.TypeFor[queue]():           "console.queue",
+	reflect.TypeFor[queueMap]():        "console.queueMap",
+	reflect.TypeFor[queuesPage]():      "console.queuesPage",
+	reflect.TypeFor[wider]():           "console.wider",
+}
+
 func (s schemas) named(t reflect.Type) object {
-	if s[t.String()] == nil {
+	name := cmp.Or(schemaNames[t], t.String())
+	if s[name] == nil {
 		fields := object{}
-		s[t.String()] = object{"type": "object", "properties": fields}
+		s[name] = object{"type": "object", "properties": fields}
 		s.addFields(t, fields)
 	}
-	return object{"$ref": "#/components/schemas/" + t.String()}
+	return object{"$ref": "#/components/schemas/" + name}
 }
 
 func (s schemas) addFields(t reflect.Type, fields object) {

@@ -24,7 +24,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-var update = flag.Bool("update", false, "write the table of routes into docs/console.md")
+var update = flag.Bool("update", false, "rewrite testdata/openapi.json and the table of routes in docs/console.md")
 
 // visitors are the columns of the table. Each has a token with its name.
 var visitors = []Token{

@@ -7,47 +7,14 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // failure is a group with what to do about it.
 type failure struct {
 	failures.Group
-	Advice advice `json:"advice,omitzero"`
-}
-
-// situation also returns the status that it comes from.
-func (v *visit) situation() (*situation, failures.Status, error) {
-	status, err := v.mine.Status(v.ctx)
-	if err != nil {
-		return nil, status, err
-	}
-	var retrying failures.GroupList
-	if status.Books.States[failures.Retrying] > 0 || !v.mine.Whole() { // a part of the store has no books
-		retrying, err = v.mine.Groups.List(v.ctx, failures.Filter("").And("state", string(failures.Retrying)), 200)
-	}
-	queues := v.survey.queues(status.Backlogs, v.mine)
-	return &situation{now: status.At, plans: status.Plans, queues: queues, retrying: retrying.Groups, inherited: v.inherited(&status)}, status, err
-}
-
-// inherited judges a group by its newest message, and only if enough replays have failed to explain all of its messages.
-// If the store does not answer, the advice goes by the other facts.
-func (v *visit) inherited(status *failures.Status) func(*failures.Group) bool {
-	return func(g *failures.Group) bool {
-		if v.mine.Whole() && g.Count > status.Books.States[failures.FailedAgain] {
-			return false
-		}
-		newest, err := v.mine.Messages.List(v.ctx, failures.Filter("").And("group", g.ID), failures.Paging{Size: 1})
-		if err != nil || len(newest.Items) == 0 || newest.Items[0].Size > failures.MaxEdit { // pages are fetched again and again
-			return false
-		}
-		m, err := v.mine.Messages.Get(v.ctx, newest.Items[0].Number)
-		if err != nil || m.Earlier == 0 {
-			return false
-		}
-		earlier, err := v.mine.Messages.Get(v.ctx, m.Earlier)
-		return err == nil && earlier.Release != m.Release
-	}
+	Advice advice.Advice `json:"advice,omitzero"`
 }
 
 // operates reports whether the person may see payloads of all these queues, and act on them.
@@ -63,33 +30,16 @@ type failureList struct {
 	Messages failures.Count  `json:"messages"`
 }
 
-func (v *visit) failures(s *situation, f failures.Filter, limit int) (failureList, error) {
+func (v *visit) failures(s *snapshot, f failures.Filter, limit int) (failureList, error) {
 	groups, err := v.mine.Groups.List(v.ctx, f, limit)
-	return s.about(f).list(f, groups), err
+	return newGroupList(s.advisor.WithFilter(f), f, groups), err
 }
 
-// about leaves out the plans that may not have the messages of a filter. A plan only knows its groups and its queues, so for
-// any finer filter it must have been made with that very filter.
-func (s *situation) about(f failures.Filter) *situation {
-	finer := f
-	for _, field := range []string{"group", "queue", "broker", "state", "upto"} {
-		finer = finer.Without(field)
-	}
-	if finer == "" {
-		return s
-	}
-	own := *s
-	own.plans = slices.DeleteFunc(slices.Clone(s.plans), func(p failures.Plan) bool { return p.Filter.Without("upto") != f.Without("upto") })
-	return &own
-}
-
-func (s *situation) list(f failures.Filter, groups failures.GroupList) failureList {
+func newGroupList(advisor *advice.Advisor, f failures.Filter, groups failures.GroupList) failureList {
 	l := failureList{Filter: f, Failures: []failure{}, Total: groups.Total, Messages: groups.Messages}
 	for _, g := range groups.Groups {
-		one := failure{Group: g}
-		if one.Blanks = nil; g.States[failures.Waiting] == g.Count {
-			one.Advice = s.advise(&g)
-		}
+		one := failure{Group: g, Advice: advisor.ForGroup(&g)}
+		one.Blanks = nil
 		l.Failures = append(l.Failures, one)
 	}
 	return l
@@ -132,7 +82,7 @@ func showOverview(v *visit) (page overviewPage, err error) {
 		return page, err
 	}
 	troubles := append(status.Troubles(), outdated(s.queues)...)
-	page = overviewPage{Outages: s.outages(), Queues: s.queues, Troubles: troubles, Status: status, Retrying: v.onRungs(), Whole: v.mine.Whole()}
+	page = overviewPage{Outages: groupOutages(s.queues, status.At), Queues: s.queues, Troubles: troubles, Status: status, Retrying: v.onRungs(), Whole: v.mine.Whole()}
 	for _, o := range page.Outages {
 		page.Held += o.Held
 	}
@@ -143,7 +93,7 @@ func showOverview(v *visit) (page overviewPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	page.failureList = s.list("", groups)
+	page.failureList = newGroupList(s.advisor, "", groups)
 	slices.SortStableFunc(page.Failures, func(a, b failure) int { return cmp.Or(b.urgency()-a.urgency(), cmp.Compare(b.Count, a.Count)) })
 	if page.Failures = page.Failures[:min(len(page.Failures), shown)]; page.Total == 0 {
 		last, err := v.mine.Messages.List(v.ctx, "state:all", failures.Paging{Size: 1})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/internal/shell"
 )
@@ -23,8 +24,8 @@ var formats = template.FuncMap{
 	"verb":     func(n any, one, many string) string { return map[bool]string{true: one, false: many}[whole(n) == 1] },
 	"counted":  counted,
 	"size":     size,
-	"duration": duration,
-	"age":      func(t time.Time) template.HTML { return moment(t, duration(time.Since(t))) },
+	"duration": advice.FormatDuration,
+	"age":      func(t time.Time) template.HTML { return moment(t, advice.FormatDuration(time.Since(t))) },
 	"clock":    clock,
 	"spark":    spark,
 	"peak":     peak,
@@ -34,7 +35,7 @@ var formats = template.FuncMap{
 	"words":    func(name any) string { return strings.ReplaceAll(fmt.Sprint(name), "_", " ") },
 	"capital":  func(text any) string { return capital(fmt.Sprint(text)) },
 	"short":    short,
-	"release":  known,
+	"release":  advice.KnownRelease,
 	"join":     strings.Join,
 	"begins":   strings.HasPrefix,
 	"largest":  english.LargestFirst[string],
@@ -92,18 +93,6 @@ func size(n int) string {
 		return fmt.Sprintf("%.1f KB", float64(n)/1e3)
 	}
 	return fmt.Sprintf("%.1f MB", float64(n)/1e6)
-}
-
-func duration(d time.Duration) string {
-	switch d = max(d, 0); {
-	case d < time.Minute:
-		return fmt.Sprintf("%d s", d/time.Second)
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%d min", d/time.Minute)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%d h", d/time.Hour)
-	}
-	return fmt.Sprintf("%d days", d/(24*time.Hour))
 }
 
 // moment has the exact time in its title. The script adds the local one.

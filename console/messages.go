@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/difference"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -155,11 +156,11 @@ const mostShown = 64 << 10
 
 type messagePage struct {
 	failures.Message
-	Title   string       `json:"title"` // of its group
-	Advice  advice       `json:"advice,omitzero"`
-	Record  triage.Entry `json:"record"`
-	Failure string       `json:"failure"`
-	Older   int64        `json:"older,omitempty"` // the next message of its group
+	Title   string        `json:"title"` // of its group
+	Advice  advice.Advice `json:"advice,omitzero"`
+	Record  triage.Entry  `json:"record"`
+	Failure string        `json:"failure"`
+	Older   int64         `json:"older,omitempty"` // the next message of its group
 
 	// Payload is only for operators.
 	Payload *payload `json:"payload,omitempty"`
@@ -259,7 +260,7 @@ func (v *visit) message(prepare func(*opened) error) (page messagePage, err erro
 	if page.Record.DeletedBy = ""; v.operates(m.Queue) {
 		page.Payload = payloadOf(&m, v.flag("raw"))
 	}
-	s.plans = slices.DeleteFunc(s.plans, func(p failures.Plan) bool {
+	s.advisor.Plans = slices.DeleteFunc(s.advisor.Plans, func(p failures.Plan) bool {
 		return !slices.ContainsFunc(m.Items, func(i failures.Item) bool {
 			return i.Plan == p.ID && i.Mark != failures.Refused && i.Mark != failures.Skipped
 		})
@@ -269,8 +270,8 @@ func (v *visit) message(prepare func(*opened) error) (page messagePage, err erro
 	for _, f := range siblings.Failures {
 		page.Title, page.Advice = f.Title, f.Advice
 	}
-	if m.State == failures.Waiting && len(s.plans) > 0 {
-		page.Advice = advisePlan(&s.plans[0])
+	if m.State == failures.Waiting && len(s.advisor.Plans) > 0 {
+		page.Advice = advice.ForPlan(&s.advisor.Plans[0])
 	}
 	older, failed := v.mine.Messages.List(v.ctx, group.And("state", string(m.State)), failures.Paging{From: m.Number, Size: 1})
 	for _, next := range older.Items {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
@@ -149,7 +150,7 @@ func (s schemas) of(t reflect.Type) object {
 // schemaNames pins the published names of private types, so that these can be renamed or moved. Public types use their Go names.
 var schemaNames = map[reflect.Type]string{
 	reflect.TypeFor[action]():          "console.action",
-	reflect.TypeFor[advice]():          "console.advice",
+	reflect.TypeFor[advice.Advice]():   "console.advice",
 	reflect.TypeFor[asideGroup]():      "console.asideGroup",
 	reflect.TypeFor[auditPage]():       "console.auditPage",
 	reflect.TypeFor[done]():            "console.done",

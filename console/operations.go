@@ -12,10 +12,9 @@ import (
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/english"
-	"github.com/holdfast-mq/holdfast/internal/shell"
 	"github.com/holdfast-mq/holdfast/store"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
 type queuesPage struct {
@@ -37,87 +36,6 @@ func showQueues(v *visit) (page queuesPage, err error) {
 		}
 	}
 	return page, nil
-}
-
-type outagesPage struct {
-	Outages []outage `json:"outages"`
-	Held    int64    `json:"held"`
-
-	// Idle are the queues that have messages and no consumer, and Unseen those about which their broker does not answer.
-	Idle   []queue `json:"idle"`
-	Unseen []queue `json:"unseen"`
-
-	// Retrying is how many messages wait on rungs. It is only known on RabbitMQ.
-	Retrying int64 `json:"retrying,omitempty"`
-
-	Warnings []string `json:"warnings,omitempty"`
-
-	Resumed int64           `json:"-"` // by the person, a moment ago
-	Watched int             `json:"-"`
-	May     map[string]bool `json:"-"` // by queue
-}
-
-func showOutages(v *visit) (page outagesPage, err error) {
-	s, _, err := v.situation()
-	if err != nil {
-		return page, err
-	}
-	page = outagesPage{Outages: s.outages(), Retrying: v.onRungs(), Warnings: outdated(s.queues), Resumed: v.number("resumed"), May: map[string]bool{}}
-	for _, q := range s.queues {
-		if page.Held, page.May[q.Name] = page.Held+q.Hold.Held, v.operates(q.Name); q.Ready >= 0 {
-			page.Watched++
-		}
-		if q.Trouble != "" {
-			page.Unseen = append(page.Unseen, q)
-		} else if q.stalled() {
-			page.Idle = append(page.Idle, q)
-		}
-	}
-	return page, nil
-}
-
-// onRungs counts the messages that wait for another attempt. It only knows them on RabbitMQ, and only for all queues together.
-func (v *visit) onRungs() (n int64) {
-	if look := v.Look(); look.Facts != nil && look.Facts.RabbitMQ != nil && v.mine.Whole() {
-		for i := range look.Facts.RabbitMQ.Queues {
-			if q := &look.Facts.RabbitMQ.Queues[i]; q.VHost == look.VHost && look.Facts.RoleOf(q) == doctor.RoleRung {
-				n += q.Messages
-			}
-		}
-	}
-	return n
-}
-
-func resume(v *visit) (done, error) {
-	name := v.text("queue")
-	i := slices.IndexFunc(v.Brokers, func(b Broker) bool { return b.Name == v.text("broker") && slices.Contains(b.Queues, name) })
-	if i < 0 || !v.mine.Has(name) {
-		return done{}, refuse(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, v.text("broker"))
-	}
-	v.survey.holds.Lock()
-	defer v.survey.holds.Unlock()
-	driver := v.Brokers[i].Driver
-	place := triage.Place{Queue: driver.HoldPlace(name)}
-	depth, err := driver.Depth(v.ctx, place.Queue)
-	switch {
-	case err != nil:
-		return done{}, refuse(http.StatusBadGateway, "nothing was resumed: %v", err)
-	case depth.Charge != "":
-		return done{}, refuse(http.StatusConflict, "nothing was resumed, because it has a side effect: %s. To accept that: holdfast resume --accept-charge %s",
-			depth.Charge, shell.Operands(name))
-	case depth.Messages == 0:
-		return done{Location: "outages"}, nil
-	}
-	if err := v.mine.Record(v.ctx, failures.Event{Action: "resume started", Queue: name, Count: int64(depth.Messages)}, v.act()); err != nil {
-		return done{}, err
-	}
-	defer v.survey.outdate()
-	outcome, err := triage.Resume(v.ctx, driver, place, name, triage.Bounds{Window: depth.Messages})
-	if err != nil || outcome.Failed+outcome.Refused > 0 {
-		return done{}, refuse(http.StatusBadGateway, "resumed %d of %d messages; the others return when their hold ends. %s",
-			outcome.Moved, depth.Messages, strings.TrimPrefix(fmt.Sprint(err), "<nil>"))
-	}
-	return done{Location: fmt.Sprint("outages?resumed=", outcome.Moved), Count: int64(outcome.Moved)}, nil
 }
 
 type outboxPage struct {
@@ -208,7 +126,7 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 	}
 	for _, b := range status.Blockers {
 		if b.Age > time.Minute {
-			page.Warnings = append(page.Warnings, fmt.Sprintf("a transaction of %s (process %d) has been open for %s, and may hold rows back", b.User, b.PID, duration(b.Age)))
+			page.Warnings = append(page.Warnings, fmt.Sprintf("a transaction of %s (process %d) has been open for %s, and may hold rows back", b.User, b.PID, advice.FormatDuration(b.Age)))
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/english"
 )
 
@@ -262,7 +263,7 @@ func (page planPage) Headline() string {
 	case p.Stage == failures.Ready:
 		return name + " is ready"
 	case !p.Stage.Active() && !p.Stage.Final():
-		return name + " " + stageVerbs[p.Stage]
+		return name + " " + advice.StagePhrase(p.Stage)
 	case p.Fates[failures.Waiting] > 0:
 		return name + " was undone"
 	case p.Stage == failures.Cancelled:

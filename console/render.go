@@ -12,6 +12,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"time"
 	"unicode"
 	"unicode/utf8"
 )
@@ -143,7 +144,7 @@ func (v *visit) wanted() string {
 func (v *visit) count(f *frame) {
 	mine := v.as(Reader)
 	groups, _ := mine.Groups.List(v.ctx, "", 0) // the page is of use without the number
-	f.Failures, f.Outages = groups.Total, len((&situation{queues: v.survey.join(v.survey.current(0), nil, mine)}).outages())
+	f.Failures, f.Outages = groups.Total, len(groupOutages(v.survey.join(v.survey.current(0), nil, mine), time.Time{}))
 	if mine.Whole() {
 		f.Findings = len(v.Look().Report.Findings)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/cause"
 	"github.com/holdfast-mq/holdfast/topology"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -50,7 +51,7 @@ func (q queue) stalled() bool { return q.Consumers == 0 && q.Ready > 0 }
 func outdated(queues []queue) []string {
 	for i := range queues {
 		if at := queues[i].AnsweredAt; !at.IsZero() && time.Since(at) > surveyOld {
-			return []string{"the brokers' numbers are " + duration(time.Since(at)) + " old, so outages and stopped consumers may be missing: reload in a moment"}
+			return []string{"the brokers' numbers are " + advice.FormatDuration(time.Since(at)) + " old, so outages and stopped consumers may be missing: reload in a moment"}
 		}
 	}
 	return nil
@@ -308,7 +309,7 @@ func (l Look) addConsumers(q *queue) {
 		if c.VHost != l.VHost || c.Queue != q.Name {
 			continue
 		}
-		if q.Releases = append(q.Releases, known(c.Release)); c.Hold > 0 && !q.Hold.began.IsZero() {
+		if q.Releases = append(q.Releases, advice.KnownRelease(c.Release)); c.Hold > 0 && !q.Hold.began.IsZero() {
 			q.Hold.Returns = q.Hold.began.Add(c.Hold)
 		}
 	}
@@ -322,12 +323,4 @@ func (l Look) addConsumers(q *queue) {
 	if q.Releases = slices.Compact(q.Releases); slices.Contains(q.Releases, "") || q.Consumers == 0 {
 		q.Releases = nil
 	}
-}
-
-// known returns a release, or nothing if its service has not named one.
-func known(release string) string {
-	if release == failures.UnknownRelease {
-		return ""
-	}
-	return release
 }

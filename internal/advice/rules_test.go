@@ -1,4 +1,4 @@
-package console
+package advice
 
 import (
 	"strings"
@@ -23,24 +23,24 @@ func TestAdviceGoesByFacts(t *testing.T) {
 		quiet   time.Duration
 		queues  []in
 		planned int64
-		want    advice
+		want    Advice
 	}{
-		{ago, []in{silent}, 0, advice{Do: "Fix it first: it failed 12 s ago"}},
-		{ago, []in{newer, same}, 0, advice{Do: "Roll back 1.43 first: a replay would fail", Futile: true}},
-		{ago, []in{{"1.43", "1.43", []string{"1.42", "1.43"}, 2}}, 0, advice{Do: "Roll back 1.43 first: a replay would fail", Futile: true}},
-		{ago, []in{{"1.40", "1.43", []string{"1.43"}, 1}}, 0, advice{Do: "Fix it first: 1.43 still runs", Futile: true}},
-		{ago, []in{newer, newer}, 0, advice{Do: "Replay: 1.44 runs now", Replay: true}},
-		{ago, []in{newer, {"7.0", "7.0", []string{"7.1"}, 1}}, 0, advice{Do: "Replay: 1.44 or 7.1 runs now", Replay: true}},
-		{ago, []in{newer, {"1.42", "1.43", []string{"1.42"}, 1}}, 0, advice{Do: "Try a replay, but it also failed in 1.42"}},
-		{ago, []in{newer, silent}, 0, advice{Do: "Fix it first: it failed 12 s ago"}},
-		{ago, []in{{"unknown", "unknown", []string{"1.44"}, 1}}, 0, advice{Do: "Fix it first: it failed 12 s ago"}},
-		{time.Second, []in{newer}, 0, advice{Do: "Fix it first: it failed 1 s ago"}}, // since the last look
-		{old, []in{same}, 0, advice{Do: "Try a replay, but 1.43 still runs"}},
-		{old, []in{silent}, 0, advice{Do: "Try a replay: none for 20 min", Replay: true}},
-		{ago, []in{newer, {"7.0", "7.0", nil, 0}}, 0, advice{Do: "Fix or roll back 7.0: the consumer of b has stopped"}},
-		{old, []in{{"7.0", "7.0", nil, 0}, newer}, 0, advice{Do: "Check the consumer of a"}},
-		{ago, []in{newer}, 10, advice{Do: "Plan 7 is paused", Plan: 7}},
-		{ago, []in{newer}, 1, advice{Do: "Replay: 1.44 runs now", Replay: true}},
+		{ago, []in{silent}, 0, Advice{Do: "Fix it first: it failed 12 s ago"}},
+		{ago, []in{newer, same}, 0, Advice{Do: "Roll back 1.43 first: a replay would fail", Futile: true}},
+		{ago, []in{{"1.43", "1.43", []string{"1.42", "1.43"}, 2}}, 0, Advice{Do: "Roll back 1.43 first: a replay would fail", Futile: true}},
+		{ago, []in{{"1.40", "1.43", []string{"1.43"}, 1}}, 0, Advice{Do: "Fix it first: 1.43 still runs", Futile: true}},
+		{ago, []in{newer, newer}, 0, Advice{Do: "Replay: 1.44 runs now", Replay: true}},
+		{ago, []in{newer, {"7.0", "7.0", []string{"7.1"}, 1}}, 0, Advice{Do: "Replay: 1.44 or 7.1 runs now", Replay: true}},
+		{ago, []in{newer, {"1.42", "1.43", []string{"1.42"}, 1}}, 0, Advice{Do: "Try a replay, but it also failed in 1.42"}},
+		{ago, []in{newer, silent}, 0, Advice{Do: "Fix it first: it failed 12 s ago"}},
+		{ago, []in{{"unknown", "unknown", []string{"1.44"}, 1}}, 0, Advice{Do: "Fix it first: it failed 12 s ago"}},
+		{time.Second, []in{newer}, 0, Advice{Do: "Fix it first: it failed 1 s ago"}}, // since the last poll
+		{old, []in{same}, 0, Advice{Do: "Try a replay, but 1.43 still runs"}},
+		{old, []in{silent}, 0, Advice{Do: "Try a replay: none for 20 min", Replay: true}},
+		{ago, []in{newer, {"7.0", "7.0", nil, 0}}, 0, Advice{Do: "Fix or roll back 7.0: the consumer of b has stopped"}},
+		{old, []in{{"7.0", "7.0", nil, 0}, newer}, 0, Advice{Do: "Check the consumer of a"}},
+		{ago, []in{newer}, 10, Advice{Do: "Plan 7 is paused", Plan: 7}},
+		{ago, []in{newer}, 1, Advice{Do: "Replay: 1.44 runs now", Replay: true}},
 	} {
 		plan := failures.Plan{ID: 7, Stage: failures.Paused, Preview: failures.Preview{Total: c.planned, Groups: map[string]int64{"5f1c": 100}}}
 		plan.Kind, plan.Sources = failures.Discard, map[string]bool{"a": true}
@@ -50,11 +50,11 @@ func TestAdviceGoesByFacts(t *testing.T) {
 		elsewhere := failures.Plan{ID: 8, Stage: failures.Ready, Request: failures.Request{Kind: failures.Replay}, Preview: plan.Preview}
 		elsewhere.Total, elsewhere.Targets = 100, []failures.Target{{Broker: "other", Queue: "a"}}
 		// The group has also failed on another broker, later, in a queue of the same name. A filter has left that out.
-		s := &situation{now: now, plans: []failures.Plan{elsewhere, discard, again, plan}, queues: []queue{{Broker: "other", Name: "a", Waiting: 1}}}
+		s := &Advisor{Now: now, Plans: []failures.Plan{elsewhere, discard, again, plan}, Queues: []Queue{{Broker: "other", Name: "a"}}}
 		g := &failures.Group{ID: "5f1c", LastAt: now, LastRelease: "9", Spans: map[failures.Source]failures.Span{}}
 		for i, q := range c.queues {
 			name := string(rune('a' + i))
-			s.queues = append(s.queues, queue{Name: name, Waiting: 10, Consumers: q.consumers, Releases: q.runs, looked: now.Add(-5 * time.Second)})
+			s.Queues = append(s.Queues, Queue{Name: name, Consumers: q.consumers, Releases: q.runs, ReleasesAt: now.Add(-5 * time.Second)})
 			g.Count += 10
 			g.Spans[failures.Source{Queue: name}] = failures.Span{FirstAt: now.Add(-time.Hour), LastAt: now.Add(-c.quiet), FirstRelease: q.first, LastRelease: q.last}
 		}
@@ -68,8 +68,8 @@ func TestAdviceGoesByFacts(t *testing.T) {
 func TestAnOutageIsNotBlamedOnARelease(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 12, 17, 3, 12, 0, 0, time.UTC)
-	s := &situation{now: now, queues: []queue{{Name: "a", Consumers: 1, Releases: []string{"1.43"}, looked: now}}}
-	for quiet, want := range map[time.Duration]advice{
+	s := &Advisor{Now: now, Queues: []Queue{{Name: "a", Consumers: 1, Releases: []string{"1.43"}, ReleasesAt: now}}}
+	for quiet, want := range map[time.Duration]Advice{
 		time.Second:      {Do: "Replay when the outage is over"},
 		20 * time.Minute: {Do: "Try a replay: none for 20 min", Replay: true},
 	} {
@@ -92,22 +92,22 @@ func TestAStrayMessageDoesNotDecideTheAdvice(t *testing.T) {
 	for _, c := range []struct {
 		runs        string // in orders
 		began, mail time.Duration
-		want        advice
+		want        Advice
 	}{
-		{"1.43", time.Hour, time.Minute, advice{Do: "Roll back 1.43 first: a replay would fail", Futile: true}},
-		{"1.43", time.Hour, 72 * time.Hour, advice{Do: "Roll back 1.43 first: a replay would fail", Futile: true}},
-		{"1.43", 72 * time.Hour, time.Minute, advice{Do: "Fix it first: 1.43 still runs", Futile: true}},
-		{"", time.Hour, time.Minute, advice{Do: "Fix it first: it failed 1 min ago"}},
-		{"1.44", time.Hour, time.Minute, advice{Do: "Replay only those of orders: 1.44 runs now"}},
+		{"1.43", time.Hour, time.Minute, Advice{Do: "Roll back 1.43 first: a replay would fail", Futile: true}},
+		{"1.43", time.Hour, 72 * time.Hour, Advice{Do: "Roll back 1.43 first: a replay would fail", Futile: true}},
+		{"1.43", 72 * time.Hour, time.Minute, Advice{Do: "Fix it first: 1.43 still runs", Futile: true}},
+		{"", time.Hour, time.Minute, Advice{Do: "Fix it first: it failed 1 min ago"}},
+		{"1.44", time.Hour, time.Minute, Advice{Do: "Replay only those of orders: 1.44 runs now"}},
 	} {
 		g := &failures.Group{
 			Count: 101, Queues: map[string]int64{"orders": 100, "mail": 1},
 			Spans: map[failures.Source]failures.Span{{Queue: "orders"}: span("1.43", c.began), {Queue: "mail"}: span("7.2", c.mail)},
 		}
-		orders := queue{Name: "orders", Consumers: 1, Releases: strings.Fields(c.runs), looked: now}
-		mail := queue{Name: "mail", Consumers: 1, Releases: []string{"7.2"}, looked: now}
-		for _, queues := range [][]queue{{orders, mail}, {mail, orders}} {
-			got := (&situation{now: now, queues: queues}).advise(g)
+		orders := Queue{Name: "orders", Consumers: 1, Releases: strings.Fields(c.runs), ReleasesAt: now}
+		mail := Queue{Name: "mail", Consumers: 1, Releases: []string{"7.2"}, ReleasesAt: now}
+		for _, queues := range [][]Queue{{orders, mail}, {mail, orders}} {
+			got := (&Advisor{Now: now, Queues: queues}).advise(g)
 			if got.Because = ""; got != c.want {
 				t.Errorf("want %+v, got %+v", c.want, got)
 			}
@@ -115,7 +115,7 @@ func TestAStrayMessageDoesNotDecideTheAdvice(t *testing.T) {
 	}
 }
 
-// The store only learns of a copy's release when the copy is parked, and a ladder may take an hour.
+// The store only learns of a copy's release when the copy is parked, and a backoff schedule may take an hour.
 func TestAReplayThatHasJustFailedIsNotRecommended(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 12, 17, 3, 12, 0, 0, time.UTC)
@@ -123,11 +123,11 @@ func TestAReplayThatHasJustFailedIsNotRecommended(t *testing.T) {
 	in := func(queue string) failures.Group {
 		return failures.Group{ID: "5f1c", Count: 1, Spans: map[failures.Source]failures.Span{{Queue: queue}: span}}
 	}
-	for name, want := range map[string]advice{
+	for name, want := range map[string]Advice{
 		"a": {Do: "Check the fix: a replay has failed again"},
 		"b": {Do: "Replay: 1.44 runs now", Replay: true},
 	} {
-		s := &situation{now: now, retrying: []failures.Group{in(name)}, queues: []queue{{Name: "a", Consumers: 1, Releases: []string{"1.44"}, looked: now}}}
+		s := &Advisor{Now: now, retrying: []failures.Group{in(name)}, Queues: []Queue{{Name: "a", Consumers: 1, Releases: []string{"1.44"}, ReleasesAt: now}}}
 		got := s.advise(new(in("a")))
 		if got.Because = ""; got != want {
 			t.Errorf("want %+v, got %+v", want, got)
@@ -153,8 +153,8 @@ func TestNoAdviceSuggestsAReplayWhileOneIsFailing(t *testing.T) {
 		g := failures.Group{
 			Count: 40, Queues: map[string]int64{"orders": 30, "mail": 10}, Spans: map[failures.Source]failures.Span{{Queue: "orders"}: span, {Queue: "mail"}: span},
 		}
-		s := &situation{now: now, queues: []queue{
-			{Name: "orders", Consumers: 1, Releases: []string{c.orders}, looked: now}, {Name: "mail", Consumers: 1, Releases: []string{c.mail}, looked: now},
+		s := &Advisor{Now: now, Queues: []Queue{
+			{Name: "orders", Consumers: 1, Releases: []string{c.orders}, ReleasesAt: now}, {Name: "mail", Consumers: 1, Releases: []string{c.mail}, ReleasesAt: now},
 		}}
 		before := s.advise(&g).Do
 		s.retrying = []failures.Group{{Count: 1, Spans: map[failures.Source]failures.Span{{Queue: "orders"}: span}}}
@@ -176,8 +176,8 @@ func TestAReleaseThatHasFailedInAnotherQueueIsNoFix(t *testing.T) {
 		Spans: map[failures.Source]failures.Span{{Queue: "orders"}: span("1.43"), {Queue: "mail"}: span("1.44")},
 	}
 	for mail, want := range map[string]string{"1.44": "Fix it first: it failed 1 min ago", "1.45": "Try a replay, but it also failed in 1.44"} {
-		s := &situation{now: now, queues: []queue{
-			{Name: "orders", Consumers: 1, Releases: []string{"1.44"}, looked: now}, {Name: "mail", Consumers: 1, Releases: []string{mail}, looked: now},
+		s := &Advisor{Now: now, Queues: []Queue{
+			{Name: "orders", Consumers: 1, Releases: []string{"1.44"}, ReleasesAt: now}, {Name: "mail", Consumers: 1, Releases: []string{mail}, ReleasesAt: now},
 		}}
 		if got := s.advise(g); got.Do != want || got.Replay {
 			t.Errorf("want %q, got %+v", want, got)

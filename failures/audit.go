@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// Act says who does something, and why. By is required. The store believes it: the caller has to
-// know who the person is.
+// Act names the actor and the reason for the audit log. By is required. The store trusts it: the caller has to know
+// who the person is.
 type Act struct {
 	By  string
 	Why string
 }
 
-// byItself is what the store does without a person.
-var byItself = Act{By: "holdfast"}
+// systemAct is the actor of everything that the store does on its own.
+var systemAct = Act{By: "holdfast"}
 
 // Event is a line of the audit log. It is written in the same transaction as its action, and
 // the database refuses to change or remove it.
@@ -33,27 +33,27 @@ type Event struct {
 	Detail  string    `json:"detail,omitempty"`
 }
 
-// do runs a transaction for a person.
-func (a Act) do(ctx context.Context, db database, doing string, fn func(*tx) error) error {
+// transact validates the actor and the reason, and runs a write transaction.
+func (a Act) transact(ctx context.Context, db database, operation string, fn func(*tx) error) error {
 	switch {
-	case a.By == "" || a.By != strings.TrimSpace(clean(a.By, maxName)):
+	case a.By == "" || a.By != strings.TrimSpace(sanitize(a.By, maxName)):
 		return errorf(ErrInvalid, "the audit log needs your name: 1 to %d bytes of text, without spaces around it", maxName)
 	case len(a.Why) > maxNote:
 		return errorf(ErrInvalid, "a reason has at most %d bytes", maxNote)
 	}
-	return db.write(ctx, doing, fn)
+	return db.write(ctx, operation, fn)
 }
 
-func (a Act) log(t *tx, e Event) {
+func (a Act) audit(t *tx, e Event) {
 	t.Exec(`INSERT INTO {audit} (seq, at, actor, action, plan_id, group_id, queue, message, n, why, detail) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`,
-		t.nextID("audit"), microsOf(t.now), a.By, e.Action, e.Plan, e.Group, clean(e.Queue, maxLine), e.Message, e.Count, clean(a.Why, maxNote), clean(e.Detail, maxNote))
+		t.nextID("audit"), microsOf(t.now), a.By, e.Action, e.Plan, e.Group, sanitize(e.Queue, maxLine), e.Message, e.Count, sanitize(a.Why, maxNote), sanitize(e.Detail, maxNote))
 }
 
 // Record adds an event about something that the store does not do itself. Call it before you act. It sets the number, the time, the
 // actor and the reason.
 func (s *Store) Record(ctx context.Context, e Event, by Act) error {
-	return by.do(ctx, s.db, "writing the audit log", func(t *tx) error {
-		by.log(t, e)
+	return by.transact(ctx, s.db, "writing the audit log", func(t *tx) error {
+		by.audit(t, e)
 		return nil
 	})
 }
@@ -75,13 +75,14 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 			if err != nil {
 				return err
 			}
-			groups = column[string](t, `SELECT id FROM {groups} WHERE root = $1`, g.Root)
+			groups = queryColumn[string](t, `SELECT id FROM {groups} WHERE root = $1`, g.Root)
 		}
-		// In a part of the store, most events may be about other queues. Then the page may be short, and still have a next one.
+		// In a scoped store, most events may be about other queues. Then the page may be short, and still have a next
+		// one.
 		for round := 0; round == 0 || len(page.Items) == 0 && page.Next != 0 && round < 20; round++ {
-			found := events(t, `seq < $1 AND at >= $2 AND $3 IN ('', actor) AND CAST($4 AS bigint) IN (0, plan_id)
+			found := queryEvents(t, `seq < $1 AND at >= $2 AND $3 IN ('', actor) AND CAST($4 AS bigint) IN (0, plan_id)
 				AND ($5 = '' OR group_id = ANY($6) OR plan_id IN (SELECT plan_id FROM {plan_groups} WHERE group_id = ANY($6)))
-				ORDER BY seq DESC LIMIT $7`, p.below(), microsOf(f.Since), clean(f.Actor, maxName), f.Plan, f.Group, groups, p.size()+1)
+				ORDER BY seq DESC LIMIT $7`, p.below(), microsOf(f.Since), sanitize(f.Actor, maxName), f.Plan, f.Group, groups, p.size()+1)
 			page = pageFrom(found, p, func(e Event) int64 { return e.Number })
 			page.Items, p.From = slices.DeleteFunc(page.Items, func(e Event) bool { return !t.scope.hasEvent(t, e) }), page.Next
 		}
@@ -90,9 +91,9 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 	return page, err
 }
 
-func events(t *tx, where string, args ...any) (all []Event) {
+func queryEvents(t *tx, where string, args ...any) (all []Event) {
 	var e Event
 	t.Each(`SELECT seq, at, actor, action, plan_id, group_id, queue, message, n, why, detail FROM {audit} WHERE `+where, args,
-		list{&e.Number, (*micros)(&e.At), &e.Actor, &e.Action, &e.Plan, &e.Group, &e.Queue, &e.Message, &e.Count, &e.Why, &e.Detail}, func() { all = append(all, e) })
+		sqlArgs{&e.Number, (*micros)(&e.At), &e.Actor, &e.Action, &e.Plan, &e.Group, &e.Queue, &e.Message, &e.Count, &e.Why, &e.Detail}, func() { all = append(all, e) })
 	return all
 }

@@ -11,182 +11,184 @@ import (
 )
 
 const (
-	// Two parcels are on their way at once, so that the broker works while the database does.
-	// If a server is killed, that many messages are in doubt.
-	parcelsAtOnce = 2
+	// Two batches are in flight at once, so that the broker works while the database does. If a server is killed, that
+	// many messages are in doubt.
+	maxBatchesInFlight = 2
 
-	// tick is how often a server looks for wishes of people.
-	tick = 200 * time.Millisecond
+	// pollInterval is how often a server checks for plans that were started, paused or cancelled.
+	pollInterval = 200 * time.Millisecond
 
-	// parting is how long work that is stopped may take to record what it has done.
-	parting = 3 * time.Second
+	// shutdownGrace is how long work that is stopped may take to record what it has done.
+	shutdownGrace = 3 * time.Second
 
-	// brokerPause is how long a plan waits after a broker has failed.
-	brokerPause = time.Second
+	// brokerRetryDelay is how long a plan waits after a broker has failed.
+	brokerRetryDelay = time.Second
 
-	// maxDoubts bounds the duplicates of a message whose confirm never comes, or is never recorded.
-	maxDoubts = 10
+	// maxUnconfirmedLeases bounds the duplicates of a message whose confirm never comes, or is never recorded.
+	maxUnconfirmedLeases = 10
 )
 
 var errTakenOver = errors.New("another server has taken the plan over")
 
-// carrier carries out a plan under one lease. After any trouble it waits for the outcomes that
-// are due, and ends. The next lease begins at the cursor.
-type carrier struct {
+// planExecutor carries out a plan under one lease. After any error it waits for the outcomes that are due, and ends.
+// The next lease begins at the cursor.
+type planExecutor struct {
 	db        database
 	id, token int64
 	lease     time.Duration
-	sender    *sender
+	publisher *batchPublisher
 
-	// withdraw soon ends the couriers. One whose broker is blocked would send its copies much later.
-	withdraw func()
+	// cancelPublishing closes the publishers after shutdownGrace. One whose broker is blocked would otherwise send its
+	// copies much later.
+	cancelPublishing func()
 
-	flying  []*parcel // reserved and not settled, oldest first
-	trouble error     // why it reserves no more
-	over    bool
+	inFlight []*reservedBatch // reserved and not settled, oldest first
+	stopErr  error            // why it reserves no more
+	finished bool
 
-	// The last parcel had paid messages, and was due at paidAt.
-	paid   int
-	paidAt time.Time
+	// The rate limit counts from the last batch.
+	lastBatchSize  int
+	lastBatchDueAt time.Time
 
-	// The first parcel has landed. A rate counts from then, because that one waits for the connection.
+	// connected is true once the first batch is confirmed. A rate counts from then, because that one waits for the
+	// connection.
 	connected bool
 }
 
-func (c *carrier) run(ctx context.Context) error {
-	wanted, withdraw := context.WithCancel(ctx)
-	defer withdraw()
-	c.withdraw = withdraw
-	confirms, stop := linger.After(wanted, parting)
+func (e *planExecutor) run(ctx context.Context) error {
+	wanted, cancelPublishing := context.WithCancel(ctx)
+	defer cancelPublishing()
+	e.cancelPublishing = cancelPublishing
+	confirms, stop := linger.After(wanted, shutdownGrace)
 	defer stop()
-	records, stopRecords := linger.After(ctx, 2*parting)
+	records, stopRecords := linger.After(ctx, 2*shutdownGrace)
 	defer stopRecords()
-	defer c.sender.start(confirms)()
-	var landed *parcel
+	defer e.publisher.start(confirms)()
+	var completed *reservedBatch
 	for {
 		if ctx.Err() != nil {
-			c.trouble = cmp.Or(c.trouble, errUnsent)
+			e.stopErr = cmp.Or(e.stopErr, errUnsent)
 		}
-		var next *parcel
+		var next *reservedBatch
 		var wait time.Duration
-		err := c.db.write(records, "carrying out a plan", func(t *tx) (err error) {
-			next, wait, err = c.step(t, landed)
+		err := e.db.write(records, "carrying out a plan", func(t *tx) (err error) {
+			next, wait, err = e.step(t, completed)
 			return err
 		})
-		if err != nil || c.over {
+		if err != nil || e.finished {
 			return err
 		}
-		c.sender.halt.Store(c.trouble != nil)
+		e.publisher.halted.Store(e.stopErr != nil)
 		if next != nil {
-			c.sender.parcels <- next
+			e.publisher.batches <- next
 		}
-		landed = c.await(wait)
+		completed = e.awaitOldestBatch(wait)
 	}
 }
 
-// await returns the oldest parcel, if all its outcomes are known in time.
-func (c *carrier) await(wait time.Duration) (landed *parcel) {
+// awaitOldestBatch returns the oldest batch, if all its outcomes are known in time.
+func (e *planExecutor) awaitOldestBatch(wait time.Duration) (completed *reservedBatch) {
 	var known <-chan struct{}
-	if len(c.flying) > 0 {
-		known = c.flying[0].known
+	if len(e.inFlight) > 0 {
+		known = e.inFlight[0].done
 	}
 	select {
 	case <-known:
-		landed, c.flying = c.flying[0], c.flying[1:]
-		if !c.connected {
-			c.connected, c.paidAt = true, time.Now()
+		completed, e.inFlight = e.inFlight[0], e.inFlight[1:]
+		if !e.connected {
+			e.connected, e.lastBatchDueAt = true, time.Now()
 		}
 	case <-time.After(wait):
 	}
-	return landed
+	return completed
 }
 
-// step records a parcel, renews the lease, and returns the next parcel and when to come again.
-func (c *carrier) step(t *tx, landed *parcel) (next *parcel, wait time.Duration, err error) {
-	p, err := findPlan(t, c.id)
-	if err != nil || p.Token != c.token {
+// step records a batch, renews the lease, and returns the next batch and the time until the next step.
+func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatch, wait time.Duration, err error) {
+	p, err := findPlan(t, e.id)
+	if err != nil || p.Token != e.token {
 		return nil, 0, cmp.Or(err, errTakenOver)
 	}
 	defer p.save(t)
 	if !p.leased(t) { // this server was frozen, or had no database
-		p.Trial.interrupt()
+		p.Trial.resetSilence()
 	}
-	p.SeenAt, p.Until = t.now, t.now.Add(c.lease)
-	if landed != nil {
-		if c.trouble = cmp.Or(c.trouble, p.settle(t, landed)); c.trouble == nil && p.Stage.Active() {
+	p.SeenAt, p.Until = t.now, t.now.Add(e.lease)
+	if completed != nil {
+		if e.stopErr = cmp.Or(e.stopErr, p.settleBatch(t, completed)); e.stopErr == nil && p.Stage.Active() {
 			p.Note = ""
 		}
 	}
-	if p.judge(t); !p.Stage.Active() {
-		c.withdraw()
-		c.trouble = cmp.Or(c.trouble, errUnsent)
+	if p.advanceStage(t); !p.Stage.Active() {
+		e.cancelPublishing()
+		e.stopErr = cmp.Or(e.stopErr, errUnsent)
 	}
-	if c.trouble != nil {
-		if c.over = len(c.flying) == 0; c.over {
-			c.release(t, p)
+	if e.stopErr != nil {
+		if e.finished = len(e.inFlight) == 0; e.finished {
+			e.releaseLease(t, p)
 		}
-		return nil, tick, nil
+		return nil, pollInterval, nil
 	}
-	n, wait := c.room(p)
+	n, wait := e.nextBatchSize(p)
 	if n == 0 {
 		return nil, wait, nil
 	}
 	next = p.reserve(t, n)
-	if c.pay(p, next); p.Kind == Discard { // in the same transaction, so that nothing is in doubt
-		return nil, time.Millisecond, p.settle(t, next)
+	if e.advanceRateLimit(p, next); p.Kind == Discard { // in the same transaction, so that nothing is in doubt
+		return nil, time.Millisecond, p.settleBatch(t, next)
 	}
-	c.flying = append(c.flying, next)
-	_, wait = c.room(p)
+	e.inFlight = append(e.inFlight, next)
+	_, wait = e.nextBatchSize(p)
 	return next, wait, nil
 }
 
-// room returns how many messages may be reserved now, or how long to wait.
-func (c *carrier) room(p *plan) (n int, wait time.Duration) {
-	allowed := p.allowance()
-	for _, f := range c.flying {
+// nextBatchSize returns how many messages may be reserved now, or how long to wait.
+func (e *planExecutor) nextBatchSize(p *planRecord) (n int, wait time.Duration) {
+	allowed := p.trialAllowance()
+	for _, f := range e.inFlight {
 		allowed -= int64(len(f.items))
 	}
-	connecting := p.Rate > 0 && !c.connected && len(c.flying) > 0
-	if connecting || len(c.flying) == parcelsAtOnce || allowed <= 0 || p.Reserved >= p.Last {
-		return 0, tick
+	connecting := p.Rate > 0 && !e.connected && len(e.inFlight) > 0
+	if connecting || len(e.inFlight) == maxBatchesInFlight || allowed <= 0 || p.Reserved >= p.Last {
+		return 0, pollInterval
 	}
-	if wait = time.Until(c.due(p)); wait > 0 {
-		return 0, min(wait, tick)
+	if wait = time.Until(e.nextBatchDueAt(p)); wait > 0 {
+		return 0, min(wait, pollInterval)
 	}
-	if n = int(min(allowed, int64(p.parcelSize()))); p.Rate > 0 {
+	if n = int(min(allowed, int64(p.batchSize()))); p.Rate > 0 {
 		n = min(n, max(1, int(p.Rate/10)))
 	}
 	return n, 0
 }
 
-// due returns when the rate allows the next parcel. It uses the rate of now, so a change acts at once.
-func (c *carrier) due(p *plan) time.Time {
+// nextBatchDueAt returns when the rate allows the next batch. It uses the current rate, so a change acts at once.
+func (e *planExecutor) nextBatchDueAt(p *planRecord) time.Time {
 	if p.Rate == 0 {
-		return c.paidAt
+		return e.lastBatchDueAt
 	}
-	return c.paidAt.Add(time.Duration(float64(c.paid) / p.Rate * float64(time.Second)))
+	return e.lastBatchDueAt.Add(time.Duration(float64(e.lastBatchSize) / p.Rate * float64(time.Second)))
 }
 
-// pay makes up for a small delay, but not for a pause.
-func (c *carrier) pay(p *plan, next *parcel) {
-	if c.paidAt, c.paid = c.due(p), len(next.items); time.Since(c.paidAt) > tick {
-		c.paidAt = time.Now()
+// advanceRateLimit makes up for a small delay, but not for a pause.
+func (e *planExecutor) advanceRateLimit(p *planRecord, next *reservedBatch) {
+	if e.lastBatchDueAt, e.lastBatchSize = e.nextBatchDueAt(p), len(next.items); time.Since(e.lastBatchDueAt) > pollInterval {
+		e.lastBatchDueAt = time.Now()
 	}
 }
 
-func (c *carrier) release(t *tx, p *plan) {
+func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 	p.Reserved, p.Server, p.Until = p.Cursor, "", time.Time{}
-	unknown := errors.Is(c.trouble, broker.ErrUnknown)
+	unknown := errors.Is(e.stopErr, broker.ErrUnknown)
 	if unknown {
 		p.Doubts++
 	}
 	switch {
-	case !p.Stage.Active() || errors.Is(c.trouble, errUnsent):
-	case unknown && p.Doubts >= maxDoubts:
-		p.enter(t, Stopped, because("copies got no confirm %d times in a row, and each time may have left duplicates: %v", p.Doubts, c.trouble), "stopped")
-	case broker.Permanent(c.trouble) && !unknown:
-		p.enter(t, Stopped, because("%v", c.trouble), "stopped")
+	case !p.Stage.Active() || errors.Is(e.stopErr, errUnsent):
+	case unknown && p.Doubts >= maxUnconfirmedLeases:
+		p.enterStage(t, Stopped, systemActf("copies got no confirm %d times in a row, and each time may have left duplicates: %v", p.Doubts, e.stopErr), "stopped")
+	case broker.Permanent(e.stopErr) && !unknown:
+		p.enterStage(t, Stopped, systemActf("%v", e.stopErr), "stopped")
 	default:
-		p.Note, p.Until = clean("waits for the broker: "+c.trouble.Error(), maxNote), t.now.Add(brokerPause)
+		p.Note, p.Until = sanitize("waits for the broker: "+e.stopErr.Error(), maxNote), t.now.Add(brokerRetryDelay)
 	}
 }

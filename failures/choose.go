@@ -35,129 +35,129 @@ func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
 	if r.Edit != nil && r.Edit.Key != "" && ps.db.scope != nil { // the broker may route a rejected copy by it
 		return Plan{}, errorf(ErrOutside, "another routing key may lead to queues that are not yours: to change it, you need all queues")
 	}
-	p := &plan{Plan: Plan{Request: r, Stage: Choosing, Author: by.By, Why: by.Why}, Secret: secret(), Again: r.Again(), Places: map[int64]bool{}}
-	recipe, err := newRecipe(p)
+	p := &planRecord{Plan: Plan{Request: r, Stage: Choosing, Author: by.By, Why: by.Why}, Secret: randomToken(), Again: r.Again(), Places: map[int64]bool{}}
+	actions, err := newActionBuilder(p)
 	if err != nil {
 		return Plan{}, err
 	}
-	c := &chooser{recipe: recipe, db: ps.db, hash: sha256.New(), seed: maphash.MakeSeed(), met: map[uint64]bool{}, targets: map[[2]string]int{}}
-	if err := c.choose(ctx, by); err != nil {
+	c := &planBuilder{actionBuilder: actions, db: ps.db, hash: sha256.New(), seed: maphash.MakeSeed(), seenIdentities: map[uint64]bool{}, targetIndexes: map[[2]string]int{}}
+	if err := c.build(ctx, by); err != nil {
 		return Plan{}, err
 	}
 	return ps.Get(ctx, p.ID)
 }
 
-// chooser fills a plan, in short transactions. If its process dies, a server cancels the plan.
-type chooser struct {
-	*recipe
-	db       database
-	brokers  map[int64]string // by place
-	targets  map[[2]string]int
-	hash     hash.Hash
-	seed     maphash.Seed
-	met      map[uint64]bool
-	copies   *copyFinder
-	patience time.Duration
+// planBuilder fills a plan, in short transactions. If its process dies, a server cancels the plan.
+type planBuilder struct {
+	*actionBuilder
+	db             database
+	brokerNames    map[int64]string // by queue id
+	targetIndexes  map[[2]string]int
+	hash           hash.Hash
+	seed           maphash.Seed
+	seenIdentities map[uint64]bool
+	copies         *fanoutDetector
+	patience       time.Duration
 }
 
-func (c *chooser) choose(ctx context.Context, by Act) error {
-	seqs, beyond, err := oldest(ctx, c.db, c.Filter, MaxPlan)
+func (pb *planBuilder) build(ctx context.Context, by Act) error {
+	seqs, beyond, err := oldestMatches(ctx, pb.db, pb.Filter, MaxPlan)
 	switch {
 	case err != nil:
 		return err
 	case len(seqs) == 0:
-		return errorf(ErrNotFound, "no message matches, so there is nothing to %s", strings.ReplaceAll(string(c.Kind), "-", " "))
-	case c.Edit != nil && len(seqs) > 1:
+		return errorf(ErrNotFound, "no message matches, so there is nothing to %s", strings.ReplaceAll(string(pb.Kind), "-", " "))
+	case pb.Edit != nil && len(seqs) > 1:
 		return errorf(ErrInvalid, "%d messages match, and an edit or an answer is for one: name it by its number", len(seqs))
 	}
-	c.Beyond, c.Newest = beyond, seqs[len(seqs)-1]
-	if err := by.do(ctx, c.db, "making a plan", func(t *tx) error { return c.begin(t, seqs[0], by) }); err != nil {
+	pb.Beyond, pb.Newest = beyond, seqs[len(seqs)-1]
+	if err := by.transact(ctx, pb.db, "making a plan", func(t *tx) error { return pb.begin(t, seqs[0], by) }); err != nil {
 		return err
 	}
-	for limit := cmp.Or(c.Limit, MaxPlan); err == nil && len(seqs) > 0 && int(c.Total) < limit; {
-		n := min(len(seqs), max(limit-int(c.Total), batch.Messages))
-		err = inBatches(ctx, c.db, seqs[:n], func(some []stored) error {
-			readings := readAll(some)
-			return c.change(ctx, func(t *tx) { c.add(t, readings) })
+	for limit := cmp.Or(pb.Limit, MaxPlan); err == nil && len(seqs) > 0 && int(pb.Total) < limit; {
+		n := min(len(seqs), max(limit-int(pb.Total), batchLimits.Messages))
+		err = forEachBatch(ctx, pb.db, seqs[:n], func(some []storedMessage) error {
+			parsed := parseMessages(some)
+			return pb.updatePlan(ctx, func(t *tx) { pb.addMessages(t, parsed) })
 		})
 		seqs = seqs[n:]
 	}
-	if c.Beyond += int64(len(seqs)); err == nil {
-		return c.change(ctx, func(t *tx) { c.finish(t, by) })
+	if pb.Beyond += int64(len(seqs)); err == nil {
+		return pb.updatePlan(ctx, func(t *tx) { pb.finish(t, by) })
 	}
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), parting)
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()
-	_ = c.change(last, func(t *tx) { c.enter(t, Cancelled, because("%v", err), "cancelled") }) // or a server does it
+	_ = pb.updatePlan(last, func(t *tx) { pb.enterStage(t, Cancelled, systemActf("%v", err), "cancelled") }) // or a server does it
 	return err
 }
 
-func (c *chooser) begin(t *tx, first int64, by Act) error {
-	freeAbandoned(t, by)
-	c.ID, c.MadeAt, c.ChangedAt = t.nextID("plans"), t.now, t.now
-	c.Fates, c.Taken, c.Sources, c.brokers = map[State]int64{}, map[int64]int64{}, map[string]bool{}, map[int64]string{}
-	for _, place := range places(t) {
-		c.brokers[place.id] = place.Broker
+func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
+	releaseAbandonedPlans(t, by)
+	pb.ID, pb.MadeAt, pb.ChangedAt = t.nextID("plans"), t.now, t.now
+	pb.Fates, pb.Taken, pb.Sources, pb.brokerNames = map[State]int64{}, map[int64]int64{}, map[string]bool{}, map[int64]string{}
+	for _, place := range loadDrainedQueues(t) {
+		pb.brokerNames[place.id] = place.Broker
 	}
-	c.copies = newCopyFinder(c.brokers)
-	c.hash.Write([]byte(t.record(c.Request)))
-	if e := c.Edit; e != nil {
-		for _, m := range load(t, []int64{first}) {
-			if err := e.check(m.Message, c.Kind); err != nil {
+	pb.copies = newFanoutDetector(pb.brokerNames)
+	pb.hash.Write([]byte(t.encodeRecord(pb.Request)))
+	if e := pb.Edit; e != nil {
+		for _, m := range loadMessages(t, []int64{first}) {
+			if err := e.check(m.Message, pb.Kind); err != nil {
 				return err
 			}
 		}
 		head := envelope.Append(nil, e.message())
-		t.Exec(`INSERT INTO {edits} (plan_id, seq, envelope, body) VALUES ($1, $2, $3, $4)`, c.ID, first, head, e.Body)
-		c.hash.Write([]byte(rand.Text())) // or somebody could try out hidden values until the hash fits
-		c.hash.Write(head)
-		c.hash.Write(e.Body)
+		t.Exec(`INSERT INTO {edits} (plan_id, seq, envelope, body) VALUES ($1, $2, $3, $4)`, pb.ID, first, head, e.Body)
+		pb.hash.Write([]byte(rand.Text())) // or somebody could try out hidden values until the hash fits
+		pb.hash.Write(head)
+		pb.hash.Write(e.Body)
 	}
-	c.save(t)
+	pb.save(t)
 	return nil
 }
 
-// change writes to the plan, unless somebody has cancelled it.
-func (c *chooser) change(ctx context.Context, do func(*tx)) error {
-	return c.db.write(ctx, "making a plan", func(t *tx) error {
-		if now, err := findPlan(t, c.ID); err != nil || now.Stage != Choosing {
-			return errorf(ErrConflict, "plan %d was cancelled before it was ready", c.ID)
+// updatePlan writes to the plan, unless somebody has cancelled it.
+func (pb *planBuilder) updatePlan(ctx context.Context, do func(*tx)) error {
+	return pb.db.write(ctx, "making a plan", func(t *tx) error {
+		if now, err := findPlan(t, pb.ID); err != nil || now.Stage != Choosing {
+			return errorf(ErrConflict, "plan %d was cancelled before it was ready", pb.ID)
 		}
-		c.ChangedAt = t.now
+		pb.ChangedAt = t.now
 		do(t)
-		c.save(t)
+		pb.save(t)
 		return nil
 	})
 }
 
-func (c *chooser) add(t *tx, readings []*reading) {
-	bySeq, seqs := numbered(readings)
-	taken, messages := takenBy(t, seqs), standings(t, seqs)
-	roots, doubtful, edited := c.noteGroups(t, messages), leftInDoubt(t, seqs), sentEdited(t, messages)
-	c.secrets = secretRule(t)
-	var rows []list
+func (pb *planBuilder) addMessages(t *tx, parsed []*parsedMessage) {
+	bySeq, seqs := indexBySeq(parsed)
+	taken, messages := owningPlans(t, seqs), loadStates(t, seqs)
+	roots, doubtful, edited := pb.linkGroups(t, messages), leftInDoubt(t, seqs), sentEdited(t, messages)
+	pb.secrets = secretRule(t)
+	var rows []sqlArgs
 	for _, m := range messages {
 		r := bySeq[m.seq]
-		switch c.Sources[clean(r.entry.OriginQueue, maxLine)] = true; {
-		case int(c.Total) == cmp.Or(c.Limit, MaxPlan):
-			c.Beyond++
-		case !c.mayTake(m):
-			countText(&c.Refused, "its state is "+string(m.state))
-		case edited[m.seq] && c.Edit == nil:
-			countText(&c.Refused, "an edited copy was sent, and this plan would send the original: edit it again")
+		switch pb.Sources[sanitize(r.entry.OriginQueue, maxLine)] = true; {
+		case int(pb.Total) == cmp.Or(pb.Limit, MaxPlan):
+			pb.Beyond++
+		case !pb.mayTake(m):
+			countText(&pb.Refused, "its state is "+string(m.state))
+		case edited[m.seq] && pb.Edit == nil:
+			countText(&pb.Refused, "an edited copy was sent, and this plan would send the original: edit it again")
 		case taken[m.seq] != nil && taken[m.seq].Stage.Final(): // people would be told to cancel it again
-			countText(&c.Refused, fmt.Sprintf("plan %d is cancelled, but a copy may be on its way: try again in a moment", taken[m.seq].ID))
+			countText(&pb.Refused, fmt.Sprintf("plan %d is cancelled, but a copy may be on its way: try again in a moment", taken[m.seq].ID))
 		case taken[m.seq] != nil:
-			c.Taken[taken[m.seq].ID]++
+			pb.Taken[taken[m.seq].ID]++
 		default:
-			it := c.take(t, r, roots[m.bin], c.Kind != Discard && (m.state != Waiting || doubtful[m.seq]))
-			rows = append(rows, list{c.ID, it.seq, it.target, it.weight, string(it.mark), it.note})
+			it := pb.newItem(t, r, roots[m.bin], pb.Kind != Discard && (m.state != Waiting || doubtful[m.seq]))
+			rows = append(rows, sqlArgs{pb.ID, it.seq, it.target, it.storedBytes, string(it.mark), it.note})
 		}
 	}
 	t.Insert("items", []string{"plan_id", "seq", "target", "weight", "mark", "note"}, rows)
 }
 
 // sentEdited returns those of the messages whose last plan has sent an edited copy.
-func sentEdited(t *tx, messages []standing) map[int64]bool {
+func sentEdited(t *tx, messages []messageState) map[int64]bool {
 	edited := map[int64]bool{}
 	var plans []int64
 	for _, m := range messages {
@@ -166,66 +166,65 @@ func sentEdited(t *tx, messages []standing) map[int64]bool {
 		}
 	}
 	if len(plans) > 0 { // an edit is a plan of one message, so it is the last plan of no other
-		for _, seq := range column[int64](t, `SELECT seq FROM {edits} WHERE plan_id = ANY($1)`, plans) {
+		for _, seq := range queryColumn[int64](t, `SELECT seq FROM {edits} WHERE plan_id = ANY($1)`, plans) {
 			edited[seq] = true
 		}
 	}
 	return edited
 }
 
-// noteGroups makes the plan part of the history of the messages' groups, and returns these by bin.
-func (c *chooser) noteGroups(t *tx, messages []standing) map[int64]string {
+// linkGroups makes the plan part of the history of the messages' groups, and returns these by bin.
+func (pb *planBuilder) linkGroups(t *tx, messages []messageState) map[int64]string {
 	var bins []int64
 	for _, m := range messages {
 		bins = append(bins, m.bin)
 	}
-	t.Exec(`INSERT INTO {plan_groups} (group_id, plan_id) SELECT group_id, CAST($1 AS integer) FROM {bins} WHERE id = ANY($2) ON CONFLICT DO NOTHING`, c.ID, bins)
+	t.Exec(`INSERT INTO {plan_groups} (group_id, plan_id) SELECT group_id, CAST($1 AS integer) FROM {bins} WHERE id = ANY($2) ON CONFLICT DO NOTHING`, pb.ID, bins)
 	roots := map[int64]string{}
-	var b shelf
-	t.Each(`SELECT b.id, g.root FROM {bins} b JOIN {groups} g ON g.id = b.group_id WHERE b.id = ANY($1)`, list{bins}, list{&b.id, &b.root}, func() { roots[b.id] = b.root })
+	var b namedBin
+	t.Each(`SELECT b.id, g.root FROM {bins} b JOIN {groups} g ON g.id = b.group_id WHERE b.id = ANY($1)`, sqlArgs{bins}, sqlArgs{&b.id, &b.root}, func() { roots[b.id] = b.root })
 	return roots
 }
 
-func (c *chooser) take(t *tx, r *reading, group string, repeat bool) item {
-	it := item{seq: r.seq, weight: r.weight}
-	a, refusal := c.action(r.stored)
-	if refusal == "" && c.Kind == Replay && c.Edit == nil && !repeat {
-		refusal = c.copies.refusal(t, r)
+func (pb *planBuilder) newItem(t *tx, r *parsedMessage, group string, repeat bool) planItem {
+	it := planItem{seq: r.seq, storedBytes: r.storedBytes}
+	a, refusal := pb.action(r.storedMessage)
+	if refusal == "" && pb.Kind == Replay && pb.Edit == nil && !repeat {
+		refusal = pb.copies.refusal(t, r)
 	}
 	if refusal != "" {
-		it.mark, it.note = Refused, clean(refusal, maxLine)
-		countText(&c.Refused, it.note)
+		it.mark, it.note = Refused, sanitize(refusal, maxLine)
+		countText(&pb.Refused, it.note)
 		return it
 	}
-	c.Total, c.Last, c.Places[r.place] = c.Total+1, r.seq, true
-	c.hash.Write(binary.AppendVarint(nil, r.seq))
-	countText(&c.Groups, group)
-	if c.Kind != Discard {
-		it.target = c.target(c.brokers[r.place], a, r)
+	pb.Total, pb.Last, pb.Places[r.queueID] = pb.Total+1, r.seq, true
+	pb.hash.Write(binary.AppendVarint(nil, r.seq))
+	countText(&pb.Groups, group)
+	if pb.Kind != Discard {
+		it.target = pb.countTarget(pb.brokerNames[r.queueID], a, r)
 	}
 	if repeat {
-		it.note = sentBefore
+		it.note = sentBeforeNote
 	}
-	if c.meet(r) || repeat || r.twice {
-		c.Twins++
+	if pb.recordIdentity(r) || repeat || r.maybeDuplicate {
+		pb.Twins++
 	}
-	c.patience = max(c.patience, r.patience())
+	pb.patience = max(pb.patience, r.timeToFailAgain())
 	return it
 }
 
-// meet remembers a message, and reports whether the plan has another copy of it. It does not matter
-// how often each was replayed: after a restore, an original waits beside its copy that failed again.
-func (c *chooser) meet(r *reading) (twin bool) {
-	// A copy may have a capture, and so an id, that its original lacks. Without a message id, the mark
-	// of a replay, a give-back or an import shows a copy. The first two have the number of the
-	// original. Another message with that number and the same body also counts: a needless warning
-	// is better than a missing one.
+// recordIdentity records a message, and reports whether the plan has another copy of it. It does not matter how often
+// each was replayed: after a restore, an original waits beside its copy that failed again.
+func (pb *planBuilder) recordIdentity(r *parsedMessage) (duplicate bool) {
+	// A copy may have failure headers, and so an id, that its original lacks. Without a message id, the mark of a
+	// replay, a give-back or an import shows a copy. The first two have the number of the original. Another message
+	// with that number and the same body also counts: a needless warning is better than a missing one.
 	names := []string{r.id(), r.entry.MessageID}
 	if r.entry.MessageID == "" {
 		imported, _ := r.Message.Headers[broker.HeaderImported].(string)
 		names = []string{r.id(), fmt.Sprint("#", r.seq), imported, r.entry.ReplayID}
 	}
-	body := maphash.Bytes(c.seed, r.Message.Body)
+	body := maphash.Bytes(pb.seed, r.Message.Body)
 	var keys []uint64
 	for _, name := range names {
 		if id, ours := parseReplayID(name); ours {
@@ -233,39 +232,39 @@ func (c *chooser) meet(r *reading) (twin bool) {
 		} else if name == "" || name == r.entry.ReplayID { // all messages of a replay without a store share it
 			continue
 		}
-		key := body ^ maphash.Comparable(c.seed, [2]string{name, r.entry.OriginQueue})
-		keys, twin = append(keys, key), twin || c.met[key]
+		key := body ^ maphash.Comparable(pb.seed, [2]string{name, r.entry.OriginQueue})
+		keys, duplicate = append(keys, key), duplicate || pb.seenIdentities[key]
 	}
 	for _, key := range keys {
-		c.met[key] = true
+		pb.seenIdentities[key] = true
 	}
-	return twin
+	return duplicate
 }
 
-func (c *chooser) target(brokerName string, a broker.Action, r *reading) int {
-	queue := clean(a.Target.Queue, maxLine)
+func (pb *planBuilder) countTarget(brokerName string, a broker.Action, r *parsedMessage) int {
+	queue := sanitize(a.Target.Queue, maxLine)
 	key := [2]string{brokerName, queue}
-	i, there := c.targets[key]
+	i, there := pb.targetIndexes[key]
 	if !there {
-		i = len(c.Targets)
-		c.targets[key], c.Targets = i, append(c.Targets, Target{Broker: brokerName, Queue: queue})
+		i = len(pb.Targets)
+		pb.targetIndexes[key], pb.Targets = i, append(pb.Targets, Target{Broker: brokerName, Queue: queue})
 	}
-	c.Targets[i].Count++
-	c.LargeHeaders = c.LargeHeaders || c.Kind != Answer && triage.LargeHeaders(r.Message, c.Kind == Replay)
+	pb.Targets[i].Count++
+	pb.LargeHeaders = pb.LargeHeaders || pb.Kind != Answer && triage.LargeHeaders(r.Message, pb.Kind == Replay)
 	if r.entry.Reason != "" && r.entry.OriginQueue == queue {
-		c.Targets[i].Ours = true
+		pb.Targets[i].Ours = true
 	}
 	if r.entry.Library != "" && triage.NeedsRetryPermission(r.Stored, a) {
-		c.Targets[i].Republisher = cmp.Or(c.Targets[i].Republisher, triage.Republisher(r.Stored))
+		pb.Targets[i].Republisher = cmp.Or(pb.Targets[i].Republisher, triage.Republisher(r.Stored))
 	}
-	c.Targets[i].FailedIn = clean(r.entry.Release, maxName)
+	pb.Targets[i].FailedIn = sanitize(r.entry.Release, maxName)
 	return i
 }
 
-// patience is how long the message may take to fail again: see [Request].
-func (r *reading) patience() time.Duration {
+// timeToFailAgain is how long the message may take to fail again: see [Request].
+func (r *parsedMessage) timeToFailAgain() time.Duration {
 	began := cmp.Or(r.entry.FirstFailedAt, r.entry.Timestamp)
-	untimed := began.IsZero() || r.entry.Replays > 0 // its first failure was in another life
+	untimed := began.IsZero() || r.entry.Replays > 0 // its first failure was before a replay
 	least := 30 * time.Second
 	if r.entry.Reason != "" || untimed && r.entry.Attempt > 1 { // by default, Celery retries for nine minutes
 		least = 5 * time.Minute
@@ -273,33 +272,33 @@ func (r *reading) patience() time.Duration {
 	if untimed {
 		return least
 	}
-	return min(max(r.failed.Sub(began).Round(time.Second), least), newsTime)
+	return min(max(r.failedAt.Sub(began).Round(time.Second), least), outcomeTimeout)
 }
 
 // followRedirect makes a trial listen where the failures of the chosen queue have last arrived,
 // if the store has seen any.
-func (c *chooser) followRedirect(t *tx) {
-	if c.Queue == "" {
+func (pb *planBuilder) followRedirect(t *tx) {
+	if pb.Queue == "" {
 		return
 	}
-	for _, target := range c.Targets {
-		place := single[int64](t, `SELECT b.place FROM {bins} b JOIN {places} p ON p.id = b.place
+	for _, target := range pb.Targets {
+		place := queryValue[int64](t, `SELECT b.place FROM {bins} b JOIN {places} p ON p.id = b.place
 			WHERE b.queue = $1 AND p.broker = $2 ORDER BY b.last_at DESC LIMIT 1`, target.Queue, target.Broker)
 		if place != 0 {
-			maps.DeleteFunc(c.Places, func(id int64, _ bool) bool { return c.brokers[id] == target.Broker })
-			c.Places[place] = true
+			maps.DeleteFunc(pb.Places, func(id int64, _ bool) bool { return pb.brokerNames[id] == target.Broker })
+			pb.Places[place] = true
 		}
 	}
 }
 
-func (c *chooser) finish(t *tx, by Act) {
-	c.Hash = hex.EncodeToString(c.hash.Sum(nil)[:6])
-	if c.hasTrial() {
-		c.Patience = cmp.Or(c.Patience, c.patience)
-		c.followRedirect(t)
+func (pb *planBuilder) finish(t *tx, by Act) {
+	pb.Hash = hex.EncodeToString(pb.hash.Sum(nil)[:6])
+	if pb.hasTrial() {
+		pb.Patience = cmp.Or(pb.Patience, pb.patience)
+		pb.followRedirect(t)
 	}
-	c.enter(t, Ready, by, "planned")
-	if c.Total == 0 {
-		c.enter(t, Cancelled, because("it can take none of the messages that match"), "cancelled")
+	pb.enterStage(t, Ready, by, "planned")
+	if pb.Total == 0 {
+		pb.enterStage(t, Cancelled, systemActf("it can take none of the messages that match"), "cancelled")
 	}
 }

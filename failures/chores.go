@@ -11,29 +11,29 @@ import (
 	"time"
 )
 
-const longestPause = 5 * time.Second
+const maxRetryDelay = 5 * time.Second
 
-// chores repeats the work of a server, and knows what fails.
-type chores struct {
+// periodicTasks runs the background tasks of a server, and tracks which of them fail.
+type periodicTasks struct {
 	logger *slog.Logger
 
 	mu      sync.Mutex
 	failing map[string]error
 }
 
-// repeat runs a chore at least once, and until ctx ends.
-func (c *chores) repeat(ctx context.Context, name string, every time.Duration, do func(context.Context) error) {
-	for pause := tick; ; {
+// repeat runs a task at least once, and until ctx ends.
+func (pt *periodicTasks) repeat(ctx context.Context, name string, every time.Duration, do func(context.Context) error) {
+	for pause := pollInterval; ; {
 		err := do(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		if c.text(name) == "" {
-			pause = tick
+		if pt.errorText(name) == "" {
+			pause = pollInterval
 		}
 		wait := every
-		if c.note(name, err); err != nil {
-			wait, pause = pause, min(2*pause, longestPause)
+		if pt.recordResult(name, err); err != nil {
+			wait, pause = pause, min(2*pause, maxRetryDelay)
 		}
 		if !sleep(ctx, wait) {
 			return
@@ -41,12 +41,12 @@ func (c *chores) repeat(ctx context.Context, name string, every time.Duration, d
 	}
 }
 
-// insist tries until it works or ctx ends.
-func (c *chores) insist(ctx context.Context, name string, do func() error) error {
-	for pause := tick; ; pause = min(2*pause, longestPause) {
+// retryUntilDone tries until it works or ctx ends.
+func (pt *periodicTasks) retryUntilDone(ctx context.Context, name string, do func() error) error {
+	for pause := pollInterval; ; pause = min(2*pause, maxRetryDelay) {
 		err := do()
 		if ctx.Err() == nil {
-			c.note(name, err)
+			pt.recordResult(name, err)
 		}
 		if err == nil || !sleep(ctx, pause) {
 			return err
@@ -54,36 +54,36 @@ func (c *chores) insist(ctx context.Context, name string, do func() error) error
 	}
 }
 
-// note logs only changes, so that an outage takes two lines.
-func (c *chores) note(name string, err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	failed := c.failing[name] != nil && !errors.Is(c.failing[name], errStarting)
+// recordResult logs only changes, so that an outage takes two lines.
+func (pt *periodicTasks) recordResult(name string, err error) {
+	pt.mu.Lock()
+	defer pt.mu.Unlock()
+	failed := pt.failing[name] != nil && !errors.Is(pt.failing[name], errStarting)
 	if err == nil {
-		if delete(c.failing, name); failed {
-			c.logger.Info("working again", "at", name)
+		if delete(pt.failing, name); failed {
+			pt.logger.Info("working again", "at", name)
 		}
 		return
 	}
-	if c.failing[name] = err; !failed {
-		c.logger.Error("failing", "at", name, "error", err)
+	if pt.failing[name] = err; !failed {
+		pt.logger.Error("failing", "at", name, "error", err)
 	}
 }
 
-func (c *chores) text(name string) string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err := c.failing[name]; err != nil {
+func (pt *periodicTasks) errorText(name string) string {
+	pt.mu.Lock()
+	defer pt.mu.Unlock()
+	if err := pt.failing[name]; err != nil {
 		return err.Error()
 	}
 	return ""
 }
 
-func (c *chores) trouble() (all error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(c.failing)) {
-		all = errors.Join(all, fmt.Errorf("%s: %w", name, c.failing[name]))
+func (pt *periodicTasks) currentErrors() (all error) {
+	pt.mu.Lock()
+	defer pt.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(pt.failing)) {
+		all = errors.Join(all, fmt.Errorf("%s: %w", name, pt.failing[name]))
 	}
 	return all
 }

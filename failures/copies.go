@@ -7,50 +7,51 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// copyFinder keeps a replay from sending a failure that an exchange has put into several queues more than once.
-type copyFinder struct {
-	brokers  map[int64]string // by place
-	seen     map[string]triage.Copies
-	searched map[[2]int64]bool // by place and second of failure
+// fanoutDetector keeps a replay from sending a failed message that an exchange has put into several queues more than
+// once.
+type fanoutDetector struct {
+	brokerNames map[int64]string // by queue id
+	seen        map[string]triage.Copies
+	searched    map[[2]int64]bool // by queue id and second of failure
 }
 
-func newCopyFinder(brokers map[int64]string) *copyFinder {
-	return &copyFinder{brokers: brokers, seen: map[string]triage.Copies{}, searched: map[[2]int64]bool{}}
+func newFanoutDetector(brokers map[int64]string) *fanoutDetector {
+	return &fanoutDetector{brokerNames: brokers, seen: map[string]triage.Copies{}, searched: map[[2]int64]bool{}}
 }
 
 // refusal says why r stays, if this plan or another has a copy of it from another queue.
-func (f *copyFinder) refusal(t *tx, r *reading) string {
-	if len(f.brokers) < 2 || r.entry.Reason != "" {
+func (f *fanoutDetector) refusal(t *tx, r *parsedMessage) string {
+	if len(f.brokerNames) < 2 || r.entry.Reason != "" {
 		return ""
 	}
 	f.addReplayed(t, r)
-	if first := f.add(r.stored); first != "" {
+	if first := f.add(r.storedMessage); first != "" {
 		return fmt.Sprintf("a plan already has its copy from %s: discard this one", first)
 	}
 	return ""
 }
 
-func (f *copyFinder) add(m stored) (first string) {
-	name := f.brokers[m.place]
+func (f *fanoutDetector) add(m storedMessage) (first string) {
+	name := f.brokerNames[m.queueID]
 	if f.seen[name] == nil {
 		f.seen[name] = triage.Copies{}
 	}
 	return f.seen[name].Add(m.Stored)
 }
 
-// addReplayed adds the messages of other queues that failed in the same second as r, and that a
-// plan has sent or will send. A mark begins with that second.
-func (f *copyFinder) addReplayed(t *tx, r *reading) {
+// addReplayed adds the messages of other queues that failed in the same second as r, and that a plan has sent or will
+// send. A dedup key begins with that second.
+func (f *fanoutDetector) addReplayed(t *tx, r *parsedMessage) {
 	second := triage.FailedAt(r.Stored).Unix()
-	key := [2]int64{r.place, second}
+	key := [2]int64{r.queueID, second}
 	if second <= 0 || f.searched[key] {
 		return
 	}
 	f.searched[key] = true
-	others := column[int64](t, `SELECT seq FROM {messages} WHERE mark >= $1 AND mark < $2 AND place <> $3 ORDER BY seq`, second<<31, (second+1)<<31, r.place)
-	for seqs := range slices.Chunk(others, batch.Messages) {
-		for rest := inReplays(t, seqs); len(rest) > 0; {
-			var some []stored
+	others := queryColumn[int64](t, `SELECT seq FROM {messages} WHERE mark >= $1 AND mark < $2 AND place <> $3 ORDER BY seq`, second<<31, (second+1)<<31, r.queueID)
+	for seqs := range slices.Chunk(others, batchLimits.Messages) {
+		for rest := replayedOrPlanned(t, seqs); len(rest) > 0; {
+			var some []storedMessage
 			some, rest = loadBatch(t, rest)
 			for _, m := range some {
 				f.add(m)
@@ -59,9 +60,9 @@ func (f *copyFinder) addReplayed(t *tx, r *reading) {
 	}
 }
 
-func inReplays(t *tx, seqs []int64) (found []int64) {
-	taken := takenBy(t, seqs)
-	for _, m := range standings(t, seqs) {
+func replayedOrPlanned(t *tx, seqs []int64) (found []int64) {
+	taken := owningPlans(t, seqs)
+	for _, m := range loadStates(t, seqs) {
 		if p := taken[m.seq]; p != nil && p.Kind == Replay || oneOf(m.state, Sent, Retrying, Done, FailedAgain, NoNews) {
 			found = append(found, m.seq)
 		}

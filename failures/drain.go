@@ -12,24 +12,24 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// drain moves the messages of one queue into the store.
-type drain struct {
+// queueDrainer moves the messages of one queue into the store.
+type queueDrainer struct {
 	Intake
 	broker *Broker
-	chores *chores
+	tasks  *periodicTasks
 }
 
-func (d *drain) name() string {
+func (d *queueDrainer) taskName() string {
 	return fmt.Sprintf("taking messages out of %s on %s", d.queue, d.broker.Name)
 }
 
-// run takes nothing unless the store has room. If that ends, it keeps its batch in hand:
-// each return would count towards the queue's delivery limit.
-func (d *drain) run(ctx context.Context) error {
+// run takes nothing unless the store has room. If it fills up, the batch stays unacknowledged: each requeue would
+// count towards the queue's delivery limit.
+func (d *queueDrainer) run(ctx context.Context) error {
 	if _, err := d.broker.Driver.Depth(ctx, d.queue); err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		return err
 	}
-	if err := d.tryRoom(ctx); err != nil {
+	if err := d.probeFreeSpace(ctx); err != nil {
 		return err
 	}
 	// A drain of an empty queue never says that it works. It does if it has not failed for a while.
@@ -37,8 +37,8 @@ func (d *drain) run(ctx context.Context) error {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		if sleep(quiet, reportEvery) {
-			d.chores.note(d.name(), nil)
+		if sleep(quiet, heartbeatInterval) {
+			d.tasks.recordResult(d.taskName(), nil)
 		}
 	}()
 	busy := func() {
@@ -50,14 +50,14 @@ func (d *drain) run(ctx context.Context) error {
 	if take == nil {
 		take = d.broker.Driver.Drain
 	}
-	return take(ctx, d.queue, batch, func(ctx context.Context, messages []*broker.Stored) error {
+	return take(ctx, d.queue, batchLimits, func(ctx context.Context, messages []*broker.Stored) error {
 		busy()
-		commit, cancel := linger.After(ctx, parting)
+		commit, cancel := linger.After(ctx, shutdownGrace)
 		defer cancel()
-		return d.chores.insist(ctx, d.name(), func() error {
+		return d.tasks.retryUntilDone(ctx, d.taskName(), func() error {
 			err := d.Keep(commit, messages)
 			if errors.Is(err, store.ErrFull) {
-				d.needRoom(commit, messages)
+				d.recordNeededSpace(commit, messages)
 			}
 			for _, m := range messages {
 				m.Redelivered = true
@@ -67,41 +67,41 @@ func (d *drain) run(ctx context.Context) error {
 	})
 }
 
-// leastRoom is for the headers and index entries of a first batch, in bytes.
-const leastRoom = 64 << 10
+// minFreeBytes is for the headers and index entries of a first batch, in bytes.
+const minFreeBytes = 64 << 10
 
-// room names the counter with the size of a batch that did not fit, and the setting that tries it out.
-func (d *drain) room() string { return fmt.Sprint("room_", d.place) }
+// spaceProbeKey names the counter with the size of a batch that did not fit, and the setting that tries it out.
+func (d *queueDrainer) spaceProbeKey() string { return fmt.Sprint("room_", d.queueID) }
 
-// needRoom tells the next server what did not fit. If even that fails, so will its tryRoom.
-func (d *drain) needRoom(ctx context.Context, messages []*broker.Stored) {
+// recordNeededSpace tells the next server what did not fit. If even that fails, so will its probeFreeSpace.
+func (d *queueDrainer) recordNeededSpace(ctx context.Context, messages []*broker.Stored) {
 	var size int64
 	for _, m := range messages {
 		size += int64(len(m.Message.Body))
 	}
-	_ = d.db.writeUnder(ctx, lockArrivals, "noting that the database is full", func(t *tx) error {
-		t.set(d.room(), size)
+	_ = d.db.writeWithLock(ctx, lockArrivals, "noting that the database is full", func(t *tx) error {
+		t.setCounter(d.spaceProbeKey(), size)
 		return nil
 	})
 }
 
-// tryRoom commits a filler and removes it. A full disk still takes small writes, so without
+// probeFreeSpace commits a filler and removes it. A full disk still takes small writes, so without
 // this each restart would take the same messages, until their delivery limit drops them.
-func (d *drain) tryRoom(ctx context.Context) error {
-	const doing = "checking for room"
-	err := d.db.writeUnder(ctx, lockArrivals, doing, func(t *tx) error {
-		filler := make([]byte, (leastRoom+t.counters[d.room()])*3/4)
+func (d *queueDrainer) probeFreeSpace(ctx context.Context) error {
+	const operation = "checking for room"
+	err := d.db.writeWithLock(ctx, lockArrivals, operation, func(t *tx) error {
+		filler := make([]byte, (minFreeBytes+t.counters[d.spaceProbeKey()])*3/4)
 		_, _ = rand.Read(filler) // it never fails; PostgreSQL would compress zeros
 		t.Exec(`INSERT INTO {settings} (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = excluded.value`,
-			d.room(), base64.StdEncoding.EncodeToString(filler))
+			d.spaceProbeKey(), base64.StdEncoding.EncodeToString(filler))
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	return d.db.writeUnder(ctx, lockArrivals, doing, func(t *tx) error {
-		t.Exec(`DELETE FROM {settings} WHERE name = $1`, d.room())
-		t.Exec(`DELETE FROM {counters} WHERE name = $1`, d.room())
+	return d.db.writeWithLock(ctx, lockArrivals, operation, func(t *tx) error {
+		t.Exec(`DELETE FROM {settings} WHERE name = $1`, d.spaceProbeKey())
+		t.Exec(`DELETE FROM {counters} WHERE name = $1`, d.spaceProbeKey())
 		return nil
 	})
 }

@@ -40,7 +40,7 @@ type Filter string
 
 // And returns f with another field, or with a phrase if field is empty. It quotes the value.
 func (f Filter) And(field, value string) Filter {
-	if !plain.MatchString(value) || operatorIn(field, value) != "" {
+	if !unquotedValuePattern.MatchString(value) || operatorIn(field, value) != "" {
 		value = strconv.Quote(value)
 	}
 	if field != "" {
@@ -54,7 +54,7 @@ func (f Filter) Has(field string) bool { return len(f.Values(field)) > 0 }
 
 // Values returns what f names for a field.
 func (f Filter) Values(field string) (all []string) {
-	for _, m := range part.FindAllStringSubmatch(string(f), -1) {
+	for _, m := range filterPartPattern.FindAllStringSubmatch(string(f), -1) {
 		if m[1] == field {
 			unquoted, _ := strconv.Unquote(m[2]) // empty if it has no quotes
 			all = append(all, cmp.Or(unquoted, m[2]))
@@ -64,7 +64,7 @@ func (f Filter) Values(field string) (all []string) {
 }
 
 // Parts returns the words, phrases and fields of f, as they are written.
-func (f Filter) Parts() []string { return part.FindAllString(string(f), -1) }
+func (f Filter) Parts() []string { return filterPartPattern.FindAllString(string(f), -1) }
 
 // Without returns f without a field.
 func (f Filter) Without(field string) Filter {
@@ -91,9 +91,9 @@ func (f Filter) Pinned(now time.Time, newest int64) Filter {
 }
 
 var (
-	plain   = regexp.MustCompile(`^[\w.*?/@=+-]+$`)
-	part    = regexp.MustCompile(`(?:([a-z]+):)?("(?:[^"\\]|\\.)*"|\S+)`)
-	groupID = regexp.MustCompile(`^[0-9a-f]{4,12}$`)
+	unquotedValuePattern = regexp.MustCompile(`^[\w.*?/@=+-]+$`)
+	filterPartPattern    = regexp.MustCompile(`(?:([a-z]+):)?("(?:[^"\\]|\\.)*"|\S+)`)
+	groupIDPattern       = regexp.MustCompile(`^[0-9a-f]{4,12}$`)
 )
 
 // The reasons of messages that Holdfast has not parked.
@@ -103,8 +103,8 @@ const (
 	reasonOther        = "other"
 )
 
-// query is a filter that was read.
-type query struct {
+// parsedFilter is a [Filter] after parsing.
+type parsedFilter struct {
 	names           map[string][]*regexp.Regexp // of queue, place and broker
 	wildcards       int                         // in these
 	groups, reasons []string
@@ -124,15 +124,15 @@ const (
 	maxWildcards = 64
 )
 
-func (f Filter) parse(now time.Time) (*query, error) {
+func (f Filter) parse(now time.Time) (*parsedFilter, error) {
 	if len(f) > maxFilter {
 		return nil, errorf(ErrInvalid, "a filter has at most %d bytes", maxFilter)
 	}
 	if err := f.CheckOperators(); err != nil {
 		return nil, err
 	}
-	q := &query{names: map[string][]*regexp.Regexp{}, terms: map[words.Term]int{}, below: math.MaxInt64}
-	for _, m := range part.FindAllStringSubmatch(string(f), -1) {
+	q := &parsedFilter{names: map[string][]*regexp.Regexp{}, terms: map[words.Term]int{}, below: math.MaxInt64}
+	for _, m := range filterPartPattern.FindAllStringSubmatch(string(f), -1) {
 		if err := q.addPart(m[0], m[1], m[2], now); err != nil {
 			return nil, err
 		}
@@ -149,8 +149,8 @@ func (f Filter) parse(now time.Time) (*query, error) {
 	return q, nil
 }
 
-// addPart takes a match of [part].
-func (q *query) addPart(whole, field, value string, now time.Time) error {
+// addPart takes a match of [filterPartPattern].
+func (q *parsedFilter) addPart(whole, field, value string, now time.Time) error {
 	switch name, bare := strings.CutSuffix(whole, ":"); {
 	case bare && isField(name):
 		return errorf(ErrInvalid, "%s has no value: write one after the colon, without a space. To search for this text, put it in double quotes", whole)
@@ -167,18 +167,18 @@ func (q *query) addPart(whole, field, value string, now time.Time) error {
 }
 
 func isField(name string) bool {
-	return fields[name] != nil || oneOf(name, "queue", "place", "broker", "group", "reason", "state", "number", "upto", "after", "since", "before")
+	return indexedFields[name] != nil || oneOf(name, "queue", "place", "broker", "group", "reason", "state", "number", "upto", "after", "since", "before")
 }
 
-func (q *query) add(field, value string, now time.Time) error {
+func (q *parsedFilter) add(field, value string, now time.Time) error {
 	switch field {
 	case "":
-		return q.addWords(literal.Replace(value))
+		return q.addWords(literalBackslashes.Replace(value))
 	case "queue", "place", "broker":
 		if q.wildcards += strings.Count(value, "*") + strings.Count(value, "?"); q.wildcards > maxWildcards {
 			return errorf(ErrInvalid, "a filter has at most %d wildcards", maxWildcards)
 		}
-		q.names[field] = append(q.names[field], wildcard(value))
+		q.names[field] = append(q.names[field], compileWildcard(value))
 	case "group":
 		q.groups = append(q.groups, value)
 	case "reason":
@@ -193,16 +193,16 @@ func (q *query) add(field, value string, now time.Time) error {
 	case "since", "before":
 		return q.addTime(field, value, now)
 	default:
-		if fields[field] == nil {
+		if indexedFields[field] == nil {
 			return errorf(ErrInvalid, "a filter has no field %.60q: use queue, place, broker, group, reason, state, number, upto, after, since, before, %s. "+
-				"To search for this text, put it in double quotes", field, strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
+				"To search for this text, put it in double quotes", field, strings.Join(slices.Sorted(maps.Keys(indexedFields)), ", "))
 		}
 		q.terms[words.Field(field, value)] = len(value)
 	}
 	return nil
 }
 
-func (q *query) addWords(text string) error {
+func (q *parsedFilter) addWords(text string) error {
 	phrase := words.Phrase(text)
 	if len(phrase) == 0 {
 		return errorf(ErrInvalid, "%.60q has no letter or digit to search for", text)
@@ -216,7 +216,7 @@ func (q *query) addWords(text string) error {
 	for term, length := range words.In(text) {
 		q.terms[term] = length
 	}
-	for _, word := range withDigit.FindAllString(text, -1) {
+	for _, word := range wordWithDigit.FindAllString(text, -1) {
 		if term := words.Phrase(word)[0]; q.terms[term] > 0 {
 			q.terms[term] *= 4
 		}
@@ -224,13 +224,13 @@ func (q *query) addWords(text string) error {
 	return nil
 }
 
-var withDigit = regexp.MustCompile(`[A-Za-z]*[0-9][0-9A-Za-z]*`)
+var wordWithDigit = regexp.MustCompile(`[A-Za-z]*[0-9][0-9A-Za-z]*`)
 
-func (q *query) rarestFirst() []words.Term {
+func (q *parsedFilter) rarestFirst() []words.Term {
 	return slices.SortedFunc(maps.Keys(q.terms), func(a, b words.Term) int { return cmp.Or(q.terms[b]-q.terms[a], cmp.Compare(a, b)) })
 }
 
-func (q *query) addState(s State) error {
+func (q *parsedFilter) addState(s State) error {
 	switch {
 	case s == "all":
 		q.states = States()
@@ -242,7 +242,7 @@ func (q *query) addState(s State) error {
 	return nil
 }
 
-func (q *query) addNumber(field, value string) error {
+func (q *parsedFilter) addNumber(field, value string) error {
 	n, err := strconv.ParseUint(value, 10, 62)
 	switch {
 	case err != nil:
@@ -257,7 +257,7 @@ func (q *query) addNumber(field, value string) error {
 	return nil
 }
 
-func (q *query) addTime(field, value string, now time.Time) (err error) {
+func (q *parsedFilter) addTime(field, value string, now time.Time) (err error) {
 	bound := &q.since
 	if field == "before" {
 		bound = &q.before
@@ -287,17 +287,17 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 
 const day = 24 * time.Hour
 
-// byBins reports whether the tallies know how many messages match.
-func (q *query) byBins() bool {
-	return q.bySlots() && q.after == 0 && q.below == math.MaxInt64
+// countableFromTallies reports whether the table tallies knows how many messages match.
+func (q *parsedFilter) countableFromTallies() bool {
+	return q.matchesWholeBuckets() && q.after == 0 && q.below == math.MaxInt64
 }
 
-// bySlots reports whether all messages of the matching slots match, within the bounds of the number.
-func (q *query) bySlots() bool {
+// matchesWholeBuckets reports whether all messages of the matching buckets match, within the bounds of the number.
+func (q *parsedFilter) matchesWholeBuckets() bool {
 	return len(q.terms) == 0 && len(q.numbers) == 0 && q.since.IsZero() && q.before.IsZero()
 }
 
-func (q *query) allows(field, name string) bool {
+func (q *parsedFilter) matchesName(field, name string) bool {
 	patterns := q.names[field]
 	return len(patterns) == 0 || anyMatches(patterns, name)
 }

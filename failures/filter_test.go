@@ -15,7 +15,7 @@ func FuzzFilter(f *testing.F) {
 		if _, err := Filter(text).parse(time.Now()); err != nil && !errors.Is(err, ErrInvalid) {
 			t.Errorf("an error without a class: %v", err)
 		}
-		name := clean(text, maxLine)
+		name := sanitize(text, maxLine)
 		q, err := Filter("").And("queue", name).parse(time.Now())
 		if strings.Count(name, "*")+strings.Count(name, "?") > maxWildcards {
 			if !errors.Is(err, ErrInvalid) {
@@ -23,14 +23,14 @@ func FuzzFilter(f *testing.F) {
 			}
 			return
 		}
-		if err != nil || len(q.names["queue"]) != 1 || !q.allows("queue", name) || !q.byBins() || len(q.states) != 1 {
+		if err != nil || len(q.names["queue"]) != 1 || !q.matchesName("queue", name) || !q.countableFromTallies() || len(q.states) != 1 {
 			t.Errorf("the name %q has left its quotes: %+v, %v", name, q, err)
 		}
 	})
 }
 
 // In a script, queue:$Q with an empty Q would find every dead letter, because x-death has that word.
-func TestAFieldWithoutAValueIsNoWord(t *testing.T) {
+func TestFilter_rejects_a_field_without_a_value(t *testing.T) {
 	t.Parallel()
 	for filter, want := range map[Filter]error{"queue:": ErrInvalid, "bank id: since:2h": ErrInvalid, `"queue:"`: nil, "error: queue": nil, "key:id:": nil} {
 		if _, err := filter.parse(time.Now()); !errors.Is(err, want) {

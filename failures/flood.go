@@ -11,23 +11,23 @@ const (
 	// maxFloodGroups bounds a queue's new groups in an hour, however different their titles are.
 	maxFloodGroups = 1000
 
-	// A word is common once commonAt titles have it. maxAlike is larger, so that the words of a
+	// A word is common once commonWordThreshold titles have it. maxSimilarTitles is larger, so that the words of a
 	// second flood become common before it takes the room of unrelated errors.
-	commonAt = 20
-	maxAlike = 2 * commonAt
+	commonWordThreshold = 20
+	maxSimilarTitles    = 2 * commonWordThreshold
 )
 
-// flood holds the recent titles of a queue that has used up maxNewGroups. It tells a new cause
-// from another variant of those that flood the queue. It never changes the id of a group.
-type flood struct {
-	titles [][]string
-	uses   map[string]int // how many titles have a word
-	shapes map[string]int // how many have a shape; nil if that must be counted again
+// groupLimiter holds the recent titles of a queue that has used up maxNewGroups. It tells a new error from another
+// variant of those that flood the queue. It never changes the id of a group.
+type groupLimiter struct {
+	titles      [][]string
+	wordCounts  map[string]int // how many titles have a word
+	shapeCounts map[string]int // how many have a shape; nil if that must be counted again
 }
 
-func loadFlood(t *tx, queue string, unsaved []string) *flood {
-	f := &flood{uses: map[string]int{}}
-	for _, g := range records[struct{ Title string }](t, `SELECT record FROM {groups}
+func loadGroupLimiter(t *tx, queue string, unsaved []string) *groupLimiter {
+	f := &groupLimiter{wordCounts: map[string]int{}}
+	for _, g := range queryRecords[struct{ Title string }](t, `SELECT record FROM {groups}
 		WHERE id IN (SELECT group_id FROM {bins} WHERE queue = $1 AND made_at > $2) LIMIT $3`, queue, microsOf(t.now.Add(-time.Hour)), maxFloodGroups) {
 		f.add(titleWords(g.Title))
 	}
@@ -41,18 +41,18 @@ func titleWords(title string) []string {
 	return strings.FieldsFunc(title, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' && r != '_' })
 }
 
-func (f *flood) add(words []string) {
-	f.titles, f.shapes = append(f.titles, words), nil
+func (l *groupLimiter) add(words []string) {
+	l.titles, l.shapeCounts = append(l.titles, words), nil
 	for _, word := range slices.Compact(slices.Sorted(slices.Values(words))) {
-		f.uses[word]++
+		l.wordCounts[word]++
 	}
 }
 
 // shape is a title with only its common words, such as "no stock for *".
-func (f *flood) shape(words []string) string {
+func (l *groupLimiter) shape(words []string) string {
 	shape := slices.Clone(words)
 	for i, word := range shape {
-		if f.uses[word] < commonAt {
+		if l.wordCounts[word] < commonWordThreshold {
 			shape[i] = "*"
 		}
 	}
@@ -60,20 +60,20 @@ func (f *flood) shape(words []string) string {
 }
 
 // admit reports whether a title gets its own group: it needs a new word, and a shape that few others have.
-func (f *flood) admit(title string) bool {
+func (l *groupLimiter) admit(title string) bool {
 	words := titleWords(title)
-	if len(f.titles) >= maxFloodGroups || !slices.ContainsFunc(words, func(word string) bool { return f.uses[word] == 0 }) {
+	if len(l.titles) >= maxFloodGroups || !slices.ContainsFunc(words, func(word string) bool { return l.wordCounts[word] == 0 }) {
 		return false
 	}
-	if f.shapes == nil {
-		f.shapes = map[string]int{}
-		for _, other := range f.titles {
-			f.shapes[f.shape(other)]++
+	if l.shapeCounts == nil {
+		l.shapeCounts = map[string]int{}
+		for _, other := range l.titles {
+			l.shapeCounts[l.shape(other)]++
 		}
 	}
-	if f.shapes[f.shape(words)] >= maxAlike {
+	if l.shapeCounts[l.shape(words)] >= maxSimilarTitles {
 		return false
 	}
-	f.add(words)
+	l.add(words)
 	return true
 }

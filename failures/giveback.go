@@ -23,7 +23,7 @@ func (s *Server) GiveBack(ctx context.Context, f Filter, by Act) (plans []Plan, 
 	for more := true; more; {
 		id, resumed, err := s.nextGiveBack(ctx, f, by)
 		if err != nil || id == 0 {
-			return plans, cmp.Or(err, s.undrain(ctx))
+			return plans, cmp.Or(err, s.clearDrainMarks(ctx))
 		}
 		carried := s.Carry(ctx, id)
 		p, err := s.store.Plans.Get(context.WithoutCancel(ctx), id)
@@ -32,7 +32,7 @@ func (s *Server) GiveBack(ctx context.Context, f Filter, by Act) (plans []Plan, 
 		}
 		more = p.Stage == Finished && (resumed || p.Beyond > 0 && len(p.Fates) > 0)
 	}
-	return plans, s.undrain(ctx)
+	return plans, s.clearDrainMarks(ctx)
 }
 
 // nextGiveBack starts a plan, or continues one that was interrupted. It returns 0 if no message matches.
@@ -65,15 +65,15 @@ func (s *Server) nextGiveBack(ctx context.Context, f Filter, by Act) (id int64, 
 
 // awaitUndrained reports whether messages match. It gives a server that has just left the time to count as gone.
 func (s *Server) awaitUndrained(ctx context.Context, f Filter) (waiting bool, err error) {
-	for began := time.Now(); ; sleep(ctx, tick) {
-		last := time.Since(began) > 2*reportEvery // before the read, which may be slow
+	for began := time.Now(); ; sleep(ctx, pollInterval) {
+		last := time.Since(began) > 2*heartbeatInterval // before the read, which may be slow
 		err = s.store.db.read(ctx, "looking for servers", func(t *tx) error {
 			found, err := newSearch(t, f)
 			if err != nil {
 				return err
 			}
-			waiting = len(found.shelves) > 0
-			return s.mayGiveBack(t, found.shelves)
+			waiting = len(found.bins) > 0
+			return s.checkGiveBack(t, found.bins)
 		})
 		if !errors.Is(err, ErrConflict) || last {
 			return waiting, err
@@ -90,35 +90,35 @@ func (s *Store) PlacesOf(ctx context.Context, f Filter) (all []Place, err error)
 	err = s.db.read(ctx, "looking for queues", func(t *tx) error {
 		found, err := newSearch(t, f)
 		if err == nil {
-			all = placesOf(t, found.shelves)
+			all = drainedQueuesOf(t, found.bins)
 		}
 		return err
 	})
 	return all, err
 }
 
-func placesOf(t *tx, shelves map[int64]*shelf) []Place {
+func drainedQueuesOf(t *tx, bins map[int64]*namedBin) []Place {
 	from := map[int64]bool{}
-	for _, b := range shelves {
-		from[b.place] = true
+	for _, b := range bins {
+		from[b.queueID] = true
 	}
-	return slices.DeleteFunc(places(t), func(p Place) bool { return !from[p.id] })
+	return slices.DeleteFunc(loadDrainedQueues(t), func(p Place) bool { return !from[p.id] })
 }
 
-func (s *Server) mayGiveBack(t *tx, shelves map[int64]*shelf) error {
-	for _, place := range placesOf(t, shelves) {
+func (s *Server) checkGiveBack(t *tx, bins map[int64]*namedBin) error {
+	for _, place := range drainedQueuesOf(t, bins) {
 		switch {
 		case s.brokers[place.Broker] == nil:
 			return errorf(ErrInvalid, "some messages came from the broker %q, which is not configured: add it, or select others with broker:NAME", place.Broker)
 		case place.Drained:
 			return errorf(ErrConflict, "holdfast serve still takes messages out of %s, and would take them again: stop it, or remove the queue from its configuration. "+
-				"A server that was killed counts as running for %v", place.Queue, goneAfter)
+				"A server that was killed counts as running for %v", place.Queue, heartbeatTimeout)
 		}
 	}
 	return nil
 }
 
-func (s *Server) undrain(ctx context.Context) error {
+func (s *Server) clearDrainMarks(ctx context.Context) error {
 	status, err := s.store.Status(ctx)
 	waiting := map[[2]string]bool{}
 	for _, b := range status.Backlogs {
@@ -135,12 +135,12 @@ func (s *Server) undrain(ctx context.Context) error {
 }
 
 // returnMark keeps the mark that a message already has, because an import that is run again looks for it.
-func (r *recipe) returnMark(m stored) string {
-	if mark, _ := m.Message.Headers[broker.HeaderImported].(string); ownMark.MatchString(mark) {
+func (b *actionBuilder) returnMark(m storedMessage) string {
+	if mark, _ := m.Message.Headers[broker.HeaderImported].(string); importMarkPattern.MatchString(mark) {
 		return mark
 	}
-	return r.id(m)
+	return b.replayIDFor(m)
 }
 
-// ownMark is the form of the marks that imports and give-backs write.
-var ownMark = regexp.MustCompile(`^([0-9a-f]{16}|\d{1,10}-\w{1,64}\.\d{1,19})$`)
+// importMarkPattern is the form of the marks that imports and give-backs write.
+var importMarkPattern = regexp.MustCompile(`^([0-9a-f]{16}|\d{1,10}-\w{1,64}\.\d{1,19})$`)

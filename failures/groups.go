@@ -20,7 +20,7 @@ const (
 	minutesShown = 120
 )
 
-// Group is the failures with one cause, in any queue.
+// Group is the messages that failed for the same reason, in any queue.
 type Group struct {
 	ID    string `json:"id"`
 	Title string `json:"title"` // the error, with # for what differs between its messages
@@ -63,23 +63,23 @@ type Group struct {
 // Source is a queue that a service consumes.
 type Source struct{ Broker, Queue string }
 
-// Span is the first and the last failure of a group in one queue.
+// Span is the time range between the first and the last failure of a group in one queue.
 type Span struct {
 	FirstAt, LastAt           time.Time
 	FirstRelease, LastRelease string
 }
 
-func (s Span) with(b *bin) Span {
-	if s.FirstAt.IsZero() || b.first.Before(s.FirstAt) {
-		s.FirstAt, s.FirstRelease = b.first, b.firstRelease
+func (s Span) extendedBy(b *bin) Span {
+	if s.FirstAt.IsZero() || b.firstAt.Before(s.FirstAt) {
+		s.FirstAt, s.FirstRelease = b.firstAt, b.firstRelease
 	}
-	if b.last.After(s.LastAt) {
-		s.LastAt, s.LastRelease = b.last, b.lastRelease
+	if b.lastAt.After(s.LastAt) {
+		s.LastAt, s.LastRelease = b.lastAt, b.lastRelease
 	}
 	return s
 }
 
-// Notes is what people have said about a group.
+// Notes holds the annotations that people have added to a group.
 type Notes struct {
 	Owner      string    `json:"owner,omitempty"`
 	Note       string    `json:"note,omitempty"`
@@ -89,8 +89,8 @@ type Notes struct {
 	MutedUntil time.Time `json:"muted_until,omitzero"`
 }
 
-// Blank counts the values behind one # of a title. If there were more than 20, Many is true, and
-// Values has only frequent or recent ones, with counts that may be too low.
+// Blank counts the values behind one placeholder (#) of a title. If there were more than 20, Many is true, and Values
+// has only frequent or recent ones, with counts that may be too low.
 type Blank struct {
 	Values map[string]int64 `json:"values"`
 	Many   bool             `json:"many,omitempty"`
@@ -101,8 +101,8 @@ const (
 	maxBlanks = 8
 )
 
-// see counts a value by the method of Misra and Gries, which keeps the frequent ones.
-func (b *Blank) see(value string) {
+// countValue counts a value by the method of Misra and Gries, which keeps the frequent ones.
+func (b *Blank) countValue(value string) {
 	if b.Values[value] > 0 || len(b.Values) < maxValues {
 		b.Values[value]++
 		return
@@ -115,8 +115,8 @@ func (b *Blank) see(value string) {
 	}
 }
 
-// group is the stored record of a group.
-type group struct {
+// groupRecord is the stored record of a group. The names of its fields are stored as JSON.
+type groupRecord struct {
 	ID, Title string
 	Root      string // the group that it was joined to, or itself
 	Split     int    // the # whose values have a group each, counted from 1
@@ -125,33 +125,33 @@ type group struct {
 	Notes     Notes
 }
 
-func (g *group) see(values []cause.Value) {
+func (g *groupRecord) countValues(values []cause.Value) {
 	for i, v := range values[:min(len(values), maxBlanks)] {
 		if i == len(g.Blanks) {
 			g.Blanks = append(g.Blanks, Blank{Values: map[string]int64{}})
 		}
-		g.Blanks[i].see(clean(v.Text, maxName))
+		g.Blanks[i].countValue(sanitize(v.Text, maxName))
 	}
 }
 
-func (g *group) save(t *tx) {
-	t.Exec(`INSERT INTO {groups} (id, root, record) VALUES ($1, $2, $3) ON CONFLICT (id) DO UPDATE SET root = $2, record = $3`, g.ID, g.Root, t.record(g))
+func (g *groupRecord) save(t *tx) {
+	t.Exec(`INSERT INTO {groups} (id, root, record) VALUES ($1, $2, $3) ON CONFLICT (id) DO UPDATE SET root = $2, record = $3`, g.ID, g.Root, t.encodeRecord(g))
 }
 
-func groupsByID(t *tx, ids []string) map[string]*group {
-	all := map[string]*group{}
-	for _, g := range records[group](t, `SELECT record FROM {groups} WHERE id = ANY($1)`, ids) {
+func groupsByID(t *tx, ids []string) map[string]*groupRecord {
+	all := map[string]*groupRecord{}
+	for _, g := range queryRecords[groupRecord](t, `SELECT record FROM {groups} WHERE id = ANY($1)`, ids) {
 		all[g.ID] = g
 	}
 	return all
 }
 
-func findGroup(t *tx, start string) (*group, error) {
-	if !groupID.MatchString(start) {
+func findGroup(t *tx, start string) (*groupRecord, error) {
+	if !groupIDPattern.MatchString(start) {
 		return nil, errorf(ErrInvalid, "a group is named by 4 to 12 characters of its id, not by %.60q: see holdfast groups", start)
 	}
-	found := slices.DeleteFunc(records[group](t, `SELECT record FROM {groups} WHERE id LIKE $1`, start+"%"), func(g *group) bool {
-		some, _ := t.scope.share(t, g)
+	found := slices.DeleteFunc(queryRecords[groupRecord](t, `SELECT record FROM {groups} WHERE id LIKE $1`, start+"%"), func(g *groupRecord) bool {
+		some, _ := t.scope.groupOverlap(t, g)
 		return !some
 	})
 	switch len(found) {
@@ -183,8 +183,8 @@ func (gs Groups) List(ctx context.Context, f Filter, limit int) (GroupList, erro
 // Then come the older ones that have happened again in that time.
 func (gs Groups) NewFirst(ctx context.Context, f Filter, limit int) (GroupList, error) {
 	return gs.list(ctx, f, limit, func(groups []Group, now time.Time) []Group {
-		old, fresh := divide(groups, func(g *Group) bool { return g.anySpan(func(s Span) bool { return now.Sub(s.FirstAt) >= day }) })
-		again, resting := divide(old, func(g *Group) bool { return g.anySpan(func(s Span) bool { return now.Sub(s.LastAt) < day }) })
+		old, fresh := partitionGroups(groups, func(g *Group) bool { return g.anySpan(func(s Span) bool { return now.Sub(s.FirstAt) >= day }) })
+		again, resting := partitionGroups(old, func(g *Group) bool { return g.anySpan(func(s Span) bool { return now.Sub(s.LastAt) < day }) })
 		return slices.Concat(fresh, again, resting)
 	})
 }
@@ -193,30 +193,30 @@ func (g *Group) anySpan(is func(Span) bool) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(g.Spans)), is)
 }
 
-// mostMuted is how many muted groups a list passes over to find others.
-const mostMuted = 1000
+// maxMutedSkipped is how many muted groups a list passes over to find others.
+const maxMutedSkipped = 1000
 
 func (gs Groups) list(ctx context.Context, f Filter, limit int, order func([]Group, time.Time) []Group) (l GroupList, err error) {
 	err = gs.db.read(ctx, "listing groups", func(t *tx) error {
 		if l, err = countGroups(t, f); err != nil {
 			return err
 		}
-		var loud, muted []Group
-		for rest := order(l.Groups, t.now); len(rest) > 0 && len(loud) < limit && len(muted) < mostMuted; {
-			n := min(len(rest), max(limit-len(loud), len(muted)))
+		var unmuted, muted []Group
+		for rest := order(l.Groups, t.now); len(rest) > 0 && len(unmuted) < limit && len(muted) < maxMutedSkipped; {
+			n := min(len(rest), max(limit-len(unmuted), len(muted)))
 			describeGroups(t, rest[:n])
-			quiet, others := divide(rest[:n], func(g *Group) bool { return g.Muted })
-			loud, muted, rest = append(loud, others...), append(muted, quiet...), rest[n:]
+			quiet, others := partitionGroups(rest[:n], func(g *Group) bool { return g.Muted })
+			unmuted, muted, rest = append(unmuted, others...), append(muted, quiet...), rest[n:]
 		}
-		l.Groups = append(loud, muted...)
+		l.Groups = append(unmuted, muted...)
 		l.Groups = l.Groups[:min(max(limit, 0), len(l.Groups))]
 		return nil
 	})
 	return l, err
 }
 
-// divide keeps the order.
-func divide(groups []Group, is func(*Group) bool) (yes, no []Group) {
+// partitionGroups keeps the order.
+func partitionGroups(groups []Group, is func(*Group) bool) (yes, no []Group) {
 	for i := range groups {
 		if is(&groups[i]) {
 			yes = append(yes, groups[i])
@@ -248,10 +248,10 @@ func countGroups(t *tx, f Filter) (l GroupList, err error) {
 	if err != nil {
 		return l, err
 	}
-	slots, more := s.tally(t)
+	buckets, more := s.countByBucket(t)
 	all := map[string]Group{}
-	for at, n := range slots {
-		b := s.shelves[at.bin]
+	for at, n := range buckets {
+		b := s.bins[at.bin]
 		g, there := all[b.root]
 		if !there {
 			g = Group{ID: b.root, Queues: map[string]int64{}, Reasons: map[string]int64{}, States: map[State]int64{}, Spans: map[Source]Span{}}
@@ -260,7 +260,7 @@ func countGroups(t *tx, f Filter) (l GroupList, err error) {
 		g.Queues[b.queue] += n
 		g.Reasons[b.reason] += n
 		g.States[at.state] += n
-		g.Spans[Source{b.broker, b.queue}] = g.Spans[Source{b.broker, b.queue}].with(&b.bin)
+		g.Spans[Source{b.broker, b.queue}] = g.Spans[Source{b.broker, b.queue}].extendedBy(&b.bin)
 		all[b.root] = g
 		l.Messages.N += n
 	}
@@ -276,22 +276,22 @@ func describeGroups(t *tx, groups []Group) {
 		byID[groups[i].ID] = &groups[i]
 	}
 	ids := slices.Collect(maps.Keys(byID))
-	var b shelf
+	var b namedBin
 	t.Each(`SELECT `+binColumns+`, g.root, p.broker FROM {groups} g JOIN {bins} b ON b.group_id = g.id JOIN {places} p ON p.id = b.place
-		WHERE g.root = ANY($1)`, list{ids}, append(b.pointers(), &b.root, &b.broker), func() {
+		WHERE g.root = ANY($1)`, sqlArgs{ids}, append(b.scanTargets(), &b.root, &b.broker), func() {
 		if !t.scope.has(b.queue) {
 			shared[b.root] = true
 			return
 		}
 		byBin[b.id] = byID[b.root]
-		byID[b.root].include(&b)
+		byID[b.root].addBin(&b)
 	})
 	var bin, at, n int64
 	bins, hour, minute := slices.Collect(maps.Keys(byBin)), hourOf(t.now), minuteOf(t.now)
-	t.Each(`SELECT bin, hour, n FROM {hours} WHERE bin = ANY($1) AND hour > $2 AND hour <= $3`, list{bins, hour - hoursShown, hour},
-		list{&bin, &at, &n}, func() { byBin[bin].Hours[hoursShown-1-(hour-at)] += n })
-	t.Each(`SELECT bin, minute, n FROM {minutes} WHERE bin = ANY($1) AND minute > $2 AND minute <= $3`, list{bins, minute - minutesShown, minute},
-		list{&bin, &at, &n}, func() { byBin[bin].Minutes[minutesShown-1-(minute-at)] += n })
+	t.Each(`SELECT bin, hour, n FROM {hours} WHERE bin = ANY($1) AND hour > $2 AND hour <= $3`, sqlArgs{bins, hour - hoursShown, hour},
+		sqlArgs{&bin, &at, &n}, func() { byBin[bin].Hours[hoursShown-1-(hour-at)] += n })
+	t.Each(`SELECT bin, minute, n FROM {minutes} WHERE bin = ANY($1) AND minute > $2 AND minute <= $3`, sqlArgs{bins, minute - minutesShown, minute},
+		sqlArgs{&bin, &at, &n}, func() { byBin[bin].Minutes[minutesShown-1-(minute-at)] += n })
 	for id, record := range groupsByID(t, ids) {
 		g := byID[id]
 		if g.Title, g.Notes, g.Split = record.Title, record.Notes, record.Split; !shared[id] { // the values may come from any queue
@@ -304,36 +304,36 @@ func describeGroups(t *tx, groups []Group) {
 	}
 }
 
-func (g *Group) include(b *shelf) {
-	all := Span{g.FirstAt, g.LastAt, g.FirstRelease, g.LastRelease}.with(&b.bin)
+func (g *Group) addBin(b *namedBin) {
+	all := Span{g.FirstAt, g.LastAt, g.FirstRelease, g.LastRelease}.extendedBy(&b.bin)
 	g.FirstAt, g.LastAt, g.FirstRelease, g.LastRelease = all.FirstAt, all.LastAt, all.FirstRelease, all.LastRelease
 	if span, matches := g.Spans[Source{b.broker, b.queue}]; matches {
-		g.Spans[Source{b.broker, b.queue}] = span.with(&b.bin)
+		g.Spans[Source{b.broker, b.queue}] = span.extendedBy(&b.bin)
 	}
 	if b.group != g.ID && !oneOf(b.group, g.Joined...) {
 		g.Joined = append(g.Joined, b.group)
 	}
 }
 
-func groupToChange(t *tx, id string) (*group, error) {
+func findWritableGroup(t *tx, id string) (*groupRecord, error) {
 	g, err := findGroup(t, id)
 	if err != nil {
 		return nil, err
 	}
-	return g, t.scope.mayChange(t, g)
+	return g, t.scope.checkWritable(t, g)
 }
 
 // change runs one action on a group, and logs it with the detail that it returns.
-func (gs Groups) change(ctx context.Context, id string, by Act, action string, do func(*tx, *group) (string, error)) error {
-	return by.do(ctx, gs.db, "changing a group", func(t *tx) error {
-		g, err := groupToChange(t, id)
+func (gs Groups) change(ctx context.Context, id string, by Act, action string, do func(*tx, *groupRecord) (string, error)) error {
+	return by.transact(ctx, gs.db, "changing a group", func(t *tx) error {
+		g, err := findWritableGroup(t, id)
 		if err != nil {
 			return err
 		}
 		detail, err := do(t, g)
 		if err == nil {
 			g.save(t)
-			by.log(t, Event{Action: action, Group: g.ID, Detail: detail})
+			by.audit(t, Event{Action: action, Group: g.ID, Detail: detail})
 		}
 		return err
 	})
@@ -348,14 +348,14 @@ type Annotation struct {
 
 // Annotate changes the notes of a group. None of them affects its messages or an alert.
 func (gs Groups) Annotate(ctx context.Context, id string, a Annotation, by Act) error {
-	return gs.change(ctx, id, by, "group changed", func(t *tx, g *group) (string, error) {
+	return gs.change(ctx, id, by, "group changed", func(t *tx, g *groupRecord) (string, error) {
 		if g.Root != g.ID {
 			return "", errorf(ErrConflict, "group %s was joined to group %s: change that one", g.ID, g.Root)
 		}
 		var said []string
 		set := func(name string, field, to *string) {
 			if to != nil {
-				*field = clean(*to, maxNote)
+				*field = sanitize(*to, maxNote)
 				said = append(said, fmt.Sprintf("%s %q", name, *field))
 			}
 		}
@@ -382,15 +382,15 @@ func (gs Groups) Annotate(ctx context.Context, id string, a Annotation, by Act) 
 
 // Join shows a group as part of another one, with all its later failures.
 func (gs Groups) Join(ctx context.Context, id, to string, by Act) error {
-	return gs.change(ctx, id, by, "group joined", func(t *tx, g *group) (string, error) {
-		other, err := groupToChange(t, to)
+	return gs.change(ctx, id, by, "group joined", func(t *tx, g *groupRecord) (string, error) {
+		other, err := findWritableGroup(t, to)
 		if err != nil {
 			return "", err
 		}
 		if other.Root == g.Root {
 			return "", errorf(ErrConflict, "%s and %s are one group already", g.ID, other.ID)
 		}
-		for _, member := range records[group](t, `SELECT record FROM {groups} WHERE root = $1`, g.ID) {
+		for _, member := range queryRecords[groupRecord](t, `SELECT record FROM {groups} WHERE root = $1`, g.ID) {
 			member.Root = other.Root
 			member.save(t)
 		}
@@ -399,9 +399,9 @@ func (gs Groups) Join(ctx context.Context, id, to string, by Act) error {
 	})
 }
 
-// Part undoes [Groups.Join].
+// Part separates a group from the one that it was joined to. It undoes [Groups.Join].
 func (gs Groups) Part(ctx context.Context, id string, by Act) error {
-	return gs.change(ctx, id, by, "group parted", func(_ *tx, g *group) (string, error) {
+	return gs.change(ctx, id, by, "group parted", func(_ *tx, g *groupRecord) (string, error) {
 		if g.Root == g.ID {
 			return "", errorf(ErrConflict, "group %s is not joined to another one", g.ID)
 		}
@@ -414,7 +414,7 @@ func (gs Groups) Part(ctx context.Context, id string, by Act) error {
 // Split gives each value behind one # of the title a group of its own, now and later. blank
 // counts from 1. If Split is interrupted, call it again. To undo it, join the new groups.
 func (gs Groups) Split(ctx context.Context, id string, blank int, by Act) error {
-	err := gs.change(ctx, id, by, "group split", func(_ *tx, g *group) (string, error) {
+	err := gs.change(ctx, id, by, "group split", func(_ *tx, g *groupRecord) (string, error) {
 		switch {
 		case blank < 1 || blank > len(g.Blanks):
 			return "", errorf(ErrInvalid, "group %s can be split at %d places, so not at number %d", g.ID, len(g.Blanks), blank)
@@ -429,11 +429,11 @@ func (gs Groups) Split(ctx context.Context, id string, blank int, by Act) error 
 	if err != nil {
 		return err
 	}
-	return walk(ctx, gs.db, Filter("state:all").And("group", id), func(seqs []int64) error {
-		return inBatches(ctx, gs.db, seqs, func(some []stored) error {
-			readings := readAll(some)
+	return walkMatches(ctx, gs.db, Filter("state:all").And("group", id), func(seqs []int64) error {
+		return forEachBatch(ctx, gs.db, seqs, func(some []storedMessage) error {
+			parsed := parseMessages(some)
 			return gs.db.write(ctx, "splitting a group", func(t *tx) error {
-				refile(t, readings)
+				regroupMessages(t, parsed)
 				return nil
 			})
 		})

@@ -9,8 +9,9 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Hiding names sensitive values. No search finds them, and the console does not show them. The store keeps them, and a replay
-// sends them. Headers with credentials, such as Authorization, are always hidden. Case does not matter.
+// Hiding lists the sensitive values to redact. No search finds them, and the console does not show them. The store
+// keeps them, and a replay sends them. Headers with credentials, such as Authorization, are always hidden. Case does
+// not matter.
 type Hiding struct {
 	Headers []string `json:"headers,omitempty"`
 	// Fields are paths in JSON bodies, such as card or customer.email. They match at any depth, and in all items of a list.

@@ -17,26 +17,26 @@ const (
 	// Searched is how many bytes of a body a search sees.
 	Searched = 256 << 10
 
-	// shortID is how many characters of an id are enough to find it.
-	shortID = 8
+	// idPrefixLength is how many characters of an id are enough to find it.
+	idPrefixLength = 8
 
-	// shortestBinary is the shortest word in a text that is not UTF-8. Shorter ones occur by chance.
-	shortestBinary = 4
+	// minBinaryWordLength is the shortest word in a text that is not UTF-8. Shorter ones occur by chance.
+	minBinaryWordLength = 4
 )
 
-// tooLong is the term of the messages whose bodies are searched only in part.
-var tooLong = words.Field("body", "too long")
+// truncatedBodyTerm is the term of the messages whose bodies are searched only in part.
+var truncatedBodyTerm = words.Field("body", "too long")
 
-// texts returns everything of a message that a search sees.
-func (r *reading) texts(rules hide.Rules) []string {
+// searchableTexts returns everything of a message that a search sees.
+func (r *parsedMessage) searchableTexts(rules hide.Rules) []string {
 	m, e := r.Message, &r.entry
 	body, _ := rules.Body(m.Body)
 	texts := []string{
 		broker.CutText(string(body[:min(len(body), Searched+utf8.UTFMax)]), Searched),
-		r.failure, e.Cause, e.FirstError, e.ErrorType, e.ID, m.ID, e.Token, m.CorrelationID, m.Type, m.AppID,
+		r.errorText, e.Cause, e.FirstError, e.ErrorType, e.ID, m.ID, e.Token, m.CorrelationID, m.Type, m.AppID,
 		e.Exchange, e.Key, e.Host, e.Release,
 	}
-	if start := short(r.id()); len(words.Phrase(start)) == 1 { // "order-20" would add the word 20
+	if start := idPrefix(r.id()); len(words.Phrase(start)) == 1 { // "order-20" would add the word 20
 		texts = append(texts, start)
 	}
 	for name, v := range m.Headers {
@@ -50,51 +50,51 @@ func (r *reading) texts(rules hide.Rules) []string {
 	return withLiterals(texts)
 }
 
-// literal keeps the letter after a backslash, which package words would read as an escape.
-var literal = strings.NewReplacer(`\\`, " ", `\n`, " n", `\r`, " r", `\t`, " t")
+// literalBackslashes keeps the letter after a backslash, which the tokenizer would read as an escape.
+var literalBackslashes = strings.NewReplacer(`\\`, " ", `\n`, " n", `\r`, " r", `\t`, " t")
 
-// withLiterals adds a second reading of texts that are not JSON. They may quote JSON, or name C:\temp.
+// withLiterals adds a second, unescaped form of texts that are not JSON. They may quote JSON, or name C:\temp.
 func withLiterals(texts []string) []string {
 	for _, text := range texts {
 		if strings.Contains(text, `\`) && utf8.ValidString(text) && !json.Valid([]byte(text)) {
-			texts = append(texts, literal.Replace(text))
+			texts = append(texts, literalBackslashes.Replace(text))
 		}
 	}
 	return texts
 }
 
-// short only cuts long ids. The start of ORD-10023 is the whole id of another message.
-func short(id string) string {
-	if len(id) < 2*shortID {
+// idPrefix only cuts long ids. The start of ORD-10023 is the whole id of another message.
+func idPrefix(id string) string {
+	if len(id) < 2*idPrefixLength {
 		return id
 	}
-	return broker.CutText(id, shortID)
+	return broker.CutText(id, idPrefixLength)
 }
 
-func (r *reading) ids() []string {
-	return []string{r.libraryID, r.entry.ID, r.entry.MessageID, short(r.libraryID), short(r.entry.ID), short(r.entry.MessageID)}
+func (r *parsedMessage) ids() []string {
+	return []string{r.libraryID, r.entry.ID, r.entry.MessageID, idPrefix(r.libraryID), idPrefix(r.entry.ID), idPrefix(r.entry.MessageID)}
 }
 
-// fields are what a [Filter] can name, beside what a bin knows.
-var fields = map[string]func(*reading) []string{
-	"id":      (*reading).ids,
-	"host":    func(r *reading) []string { return []string{r.entry.Host} },
-	"release": func(r *reading) []string { return []string{r.entry.Release} },
-	"key":     func(r *reading) []string { return []string{r.entry.Key} },
-	"type":    func(r *reading) []string { return []string{r.kind(), r.entry.ErrorType} },
-	"library": func(r *reading) []string { return []string{r.entry.Library} },
+// indexedFields are the fields of a [Filter] that the search index answers. Bins answer the others.
+var indexedFields = map[string]func(*parsedMessage) []string{
+	"id":      (*parsedMessage).ids,
+	"host":    func(r *parsedMessage) []string { return []string{r.entry.Host} },
+	"release": func(r *parsedMessage) []string { return []string{r.entry.Release} },
+	"key":     func(r *parsedMessage) []string { return []string{r.entry.Key} },
+	"type":    func(r *parsedMessage) []string { return []string{r.messageType(), r.entry.ErrorType} },
+	"library": func(r *parsedMessage) []string { return []string{r.entry.Library} },
 }
 
-func (r *reading) index(lists words.Lists, rules hide.Rules) {
-	for _, text := range r.texts(rules) {
+func (r *parsedMessage) index(lists words.Lists, rules hide.Rules) {
+	for _, text := range r.searchableTexts(rules) {
 		binary := !utf8.ValidString(text) && !mostlyText(text)
 		for term, length := range words.In(text) {
-			if !binary || length >= shortestBinary {
+			if !binary || length >= minBinaryWordLength {
 				lists.Add(term, r.seq)
 			}
 		}
 	}
-	for name, values := range fields {
+	for name, values := range indexedFields {
 		for _, value := range values(r) {
 			if value != "" {
 				lists.Add(words.Field(name, value), r.seq)
@@ -102,7 +102,7 @@ func (r *reading) index(lists words.Lists, rules hide.Rules) {
 		}
 	}
 	if len(r.Message.Body) > Searched {
-		lists.Add(tooLong, r.seq)
+		lists.Add(truncatedBodyTerm, r.seq)
 	}
 }
 
@@ -116,10 +116,10 @@ func mostlyText(text string) bool {
 	return high < len(text)/3
 }
 
-// has reports whether the words of each phrase follow each other somewhere in the message.
-func (r *reading) has(phrases [][]words.Term, rules hide.Rules) bool {
+// containsPhrases reports whether the words of each phrase follow each other somewhere in the message.
+func (r *parsedMessage) containsPhrases(phrases [][]words.Term, rules hide.Rules) bool {
 	missing := slices.Clone(phrases)
-	for _, text := range r.texts(rules) {
+	for _, text := range r.searchableTexts(rules) {
 		for rest := words.Phrase(text); len(rest) > 0 && len(missing) > 0; rest = rest[1:] {
 			missing = slices.DeleteFunc(missing, func(phrase []words.Term) bool { return slices.Equal(rest[:min(len(phrase), len(rest))], phrase) })
 		}
@@ -130,29 +130,29 @@ func (r *reading) has(phrases [][]words.Term, rules hide.Rules) bool {
 	return false
 }
 
-// run is the index of the messages from first to last. It is written once, in order, which
-// costs a fraction of a GIN index. Small runs are merged, so that a search reads few.
-type run struct {
+// indexSegment is the index of the messages from first to last. It is written once, in order, which costs a fraction
+// of a GIN index. Small segments are merged, so that a search reads few.
+type indexSegment struct {
 	id, first, last int64
 	messages        int64 // when it was written
 	size            int64
 }
 
 const (
-	mergedAtOnce = 8
-	largestRun   = 24 << 20
+	segmentsPerMerge = 8
+	maxSegmentBytes  = 24 << 20
 )
 
-func allRuns(t *tx) (all []run) {
-	var r run
+func loadSegments(t *tx) (all []indexSegment) {
+	var r indexSegment
 	t.Each(`SELECT id, first_seq, last_seq, messages, size FROM {runs} ORDER BY first_seq`, nil,
-		list{&r.id, &r.first, &r.last, &r.messages, &r.size}, func() { all = append(all, r) })
+		sqlArgs{&r.id, &r.first, &r.last, &r.messages, &r.size}, func() { all = append(all, r) })
 	return all
 }
 
-// putRun replaces the index of some messages. A run that begins before them must end before them.
-func putRun(t *tx, r run, pages []words.Page) {
-	for _, id := range column[int64](t, `DELETE FROM {runs} WHERE first_seq >= $1 AND last_seq <= $2 RETURNING id`, r.first, r.last) {
+// saveSegment replaces the index of some messages. A segment that begins before them must end before them.
+func saveSegment(t *tx, r indexSegment, pages []words.Page) {
+	for _, id := range queryColumn[int64](t, `DELETE FROM {runs} WHERE first_seq >= $1 AND last_seq <= $2 RETURNING id`, r.first, r.last) {
 		t.Exec(`DELETE FROM {words} WHERE run = $1`, id)
 	}
 	t.Exec(`UPDATE {runs} SET first_seq = $2 WHERE first_seq >= $1 AND first_seq < $2`, r.first, r.last+1)
@@ -160,96 +160,96 @@ func putRun(t *tx, r run, pages []words.Page) {
 		return
 	}
 	r.id = t.nextID("runs")
-	rows := make([]list, len(pages))
+	rows := make([]sqlArgs, len(pages))
 	for i, p := range pages {
-		rows[i] = list{r.id, int64(p.High), int64(p.Low), p.Lists}
+		rows[i] = sqlArgs{r.id, int64(p.High), int64(p.Low), p.Lists}
 		r.size += int64(len(p.Lists))
 	}
 	t.Exec(`INSERT INTO {runs} (id, first_seq, last_seq, messages, size) VALUES ($1, $2, $3, $4, $5)`, r.id, r.first, r.last, r.messages, r.size)
 	t.Insert("words", []string{"run", "high", "low", "lists"}, rows)
 }
 
-// mergeRuns merges neighbours of a similar size, so that each word is rewritten only a few times.
-func mergeRuns(ctx context.Context, db database) error {
-	return rewriteRuns(ctx, db, func(t *tx) ([]run, func(int64) bool) {
-		for runs := allRuns(t); len(runs) >= mergedAtOnce; runs = runs[1:] {
+// mergeSegments merges neighbours of a similar size, so that each word is rewritten only a few times.
+func mergeSegments(ctx context.Context, db database) error {
+	return rewriteSegments(ctx, db, func(t *tx) ([]indexSegment, func(int64) bool) {
+		for segments := loadSegments(t); len(segments) >= segmentsPerMerge; segments = segments[1:] {
 			var sum, largest int64
-			for _, r := range runs[:mergedAtOnce] {
+			for _, r := range segments[:segmentsPerMerge] {
 				sum, largest = sum+r.size, max(largest, r.size)
 			}
-			if sum <= largestRun && largest <= sum/4 && !rereadWithin(t, runs[:mergedAtOnce]) {
-				return runs[:mergedAtOnce], func(int64) bool { return false }
+			if sum <= maxSegmentBytes && largest <= sum/4 && !rereadWithin(t, segments[:segmentsPerMerge]) {
+				return segments[:segmentsPerMerge], func(int64) bool { return false }
 			}
 		}
 		return nil, nil
 	})
 }
 
-// rereadWithin reports whether a reread would go on in the middle of the merged runs, which
-// putRun does not allow.
-func rereadWithin(t *tx, runs []run) bool {
-	at := t.counters[reread]
-	return at < t.counters[rereadTo] && runs[0].first <= at && at < runs[len(runs)-1].last
+// rereadWithin reports whether a reread would go on in the middle of the merged segments, which saveSegment does not
+// allow.
+func rereadWithin(t *tx, segments []indexSegment) bool {
+	at := t.counters[counterReread]
+	return at < t.counters[counterRereadTo] && segments[0].first <= at && at < segments[len(segments)-1].last
 }
 
-// thinRun rewrites a run without its removed messages, once they are half of it.
-func thinRun(ctx context.Context, db database, r run) error {
-	return rewriteRuns(ctx, db, func(t *tx) ([]run, func(int64) bool) {
-		if single[int64](t, `SELECT count(*) FROM {states} WHERE seq BETWEEN $1 AND $2`, r.first, r.last) > r.messages/2 {
+// compactSegment rewrites a segment without its removed messages, once they are half of it.
+func compactSegment(ctx context.Context, db database, r indexSegment) error {
+	return rewriteSegments(ctx, db, func(t *tx) ([]indexSegment, func(int64) bool) {
+		if queryValue[int64](t, `SELECT count(*) FROM {states} WHERE seq BETWEEN $1 AND $2`, r.first, r.last) > r.messages/2 {
 			return nil, nil
 		}
-		left := column[int64](t, `SELECT seq FROM {states} WHERE seq BETWEEN $1 AND $2 ORDER BY seq`, r.first, r.last)
+		left := queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq BETWEEN $1 AND $2 ORDER BY seq`, r.first, r.last)
 		r.messages = int64(len(left))
-		return []run{r}, func(seq int64) bool { return !among(left, seq) }
+		return []indexSegment{r}, func(seq int64) bool { return !containsSorted(left, seq) }
 	})
 }
 
-func among(sorted []int64, seq int64) bool {
+func containsSorted(sorted []int64, seq int64) bool {
 	_, there := slices.BinarySearch(sorted, seq)
 	return there
 }
 
-// rewriteRuns replaces the chosen runs by one. It only holds the lock to write the result.
-func rewriteRuns(ctx context.Context, db database, choose func(*tx) (runs []run, gone func(int64) bool)) error {
-	var runs []run
+// rewriteSegments replaces the chosen segments by one. It only holds the lock to write the result.
+func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segments []indexSegment, gone func(int64) bool)) error {
+	var segments []indexSegment
 	var gone func(int64) bool
 	var contents []words.Run
 	var messages int64
 	err := db.read(ctx, "reading the search index", func(t *tx) error {
-		runs, gone = choose(t)
-		for _, r := range runs {
+		segments, gone = choose(t)
+		for _, r := range segments {
 			all := make([]byte, 0, r.size)
 			var page []byte
-			t.Each(`SELECT lists FROM {words} WHERE run = $1 ORDER BY high`, list{r.id}, list{&page}, func() { all = append(all, page...) })
+			t.Each(`SELECT lists FROM {words} WHERE run = $1 ORDER BY high`, sqlArgs{r.id}, sqlArgs{&page}, func() { all = append(all, page...) })
 			contents, messages = append(contents, words.Run{Lists: all, First: r.first}), messages+r.messages
 		}
 		return nil
 	})
-	if err != nil || len(runs) == 0 {
+	if err != nil || len(segments) == 0 {
 		return err
 	}
-	merged, pages := run{first: runs[0].first, last: runs[len(runs)-1].last, messages: messages}, words.Merge(contents, gone)
+	merged, pages := indexSegment{first: segments[0].first, last: segments[len(segments)-1].last, messages: messages}, words.Merge(contents, gone)
 	return db.write(ctx, "writing the search index", func(t *tx) error {
-		now := slices.DeleteFunc(allRuns(t), func(r run) bool { return r.last < merged.first || r.first > merged.last })
-		if slices.EqualFunc(now, runs, func(a, b run) bool { return a.id == b.id && a.first == b.first }) && !rereadWithin(t, runs) {
-			putRun(t, merged, pages)
+		now := slices.DeleteFunc(loadSegments(t), func(r indexSegment) bool { return r.last < merged.first || r.first > merged.last })
+		if slices.EqualFunc(now, segments, func(a, b indexSegment) bool { return a.id == b.id && a.first == b.first }) && !rereadWithin(t, segments) {
+			saveSegment(t, merged, pages)
 		}
 		return nil
 	})
 }
 
-// pageOf is the page of run r that may have the term $1.
-const pageOf = `(SELECT CASE WHEN low <= $1 THEN lists END FROM {words} WHERE run = r.id AND high >= $1 ORDER BY high LIMIT 1)`
+// termPageSQL is the page of segment r that may have the term $1.
+const termPageSQL = `(SELECT CASE WHEN low <= $1 THEN lists END FROM {words} WHERE run = r.id AND high >= $1 ORDER BY high LIMIT 1)`
 
-// lookUp returns the messages below a number that have all terms, highest first. It reads that
-// many runs, and returns where they begin, or 0 if there are no others. Name the rarest term first.
-func lookUp(t *tx, terms []words.Term, below int64, runs int) (found []int64, from int64) {
+// lookUpTerms returns the messages below a number that have all terms, highest first. It reads that many segments, and
+// returns where they begin, or 0 if there are no others. Name the rarest term first.
+func lookUpTerms(t *tx, terms []words.Term, below int64, segments int) (found []int64, from int64) {
 	var id int64
 	var page words.Run
 	var hit []int64
-	t.Each(`SELECT id, first_seq, `+pageOf+` FROM {runs} r WHERE first_seq < $2 ORDER BY first_seq DESC LIMIT $3`,
-		list{int64(terms[0]), below, runs}, list{&id, &page.First, &page.Lists}, func() {
-			if runs--; runs == 0 {
+	t.Each(`SELECT id, first_seq, `+termPageSQL+` FROM {runs} r WHERE first_seq < $2 ORDER BY first_seq DESC LIMIT $3`,
+		sqlArgs{int64(terms[0]), below, segments}, sqlArgs{&id, &page.First, &page.Lists}, func() {
+			if segments--; segments == 0 {
 				from = page.First
 			}
 			if seqs := page.Find(terms[0], below); len(seqs) > 0 {
@@ -262,12 +262,12 @@ func lookUp(t *tx, terms []words.Term, below int64, runs int) (found []int64, fr
 			break
 		}
 		var also []int64
-		t.Each(`SELECT first_seq, `+pageOf+` FROM {runs} r WHERE id = ANY($2) ORDER BY first_seq`, list{int64(term), hit},
-			list{&page.First, &page.Lists}, func() {
+		t.Each(`SELECT first_seq, `+termPageSQL+` FROM {runs} r WHERE id = ANY($2) ORDER BY first_seq`, sqlArgs{int64(term), hit},
+			sqlArgs{&page.First, &page.Lists}, func() {
 				page.First = max(page.First, found[len(found)-1])
 				also = append(also, page.Find(term, found[0]+1)...)
 			})
-		found = slices.DeleteFunc(found, func(seq int64) bool { return !among(also, seq) })
+		found = slices.DeleteFunc(found, func(seq int64) bool { return !containsSorted(also, seq) })
 	}
 	return found, from
 }

@@ -2,7 +2,7 @@ package failures
 
 import "context"
 
-// Mark is what is special about a message in a plan. Most have none.
+// Mark flags a message in a plan that was refused, skipped, in doubt or repeated. Most have none.
 type Mark string
 
 // The marks.
@@ -34,7 +34,7 @@ type Item struct {
 // returns those with a mark or a note.
 func (ps Plans) Items(ctx context.Context, id int64, troubled bool, p Paging) (page Page[Item], err error) {
 	err = ps.db.read(ctx, "listing the messages of a plan", func(t *tx) error {
-		if _, err := ownPlan(t, id); err != nil {
+		if _, err := findPlanInScope(t, id); err != nil {
 			return err
 		}
 		found := describeItems(t, `i.plan_id = $1 AND i.seq > $2 AND (NOT $3 OR mark <> '' OR note <> '') ORDER BY i.seq LIMIT $4`, id, p.From, troubled, p.size()+1)
@@ -52,27 +52,27 @@ func describeItems(t *tx, where string, args ...any) (all []Item) {
 	var i Item
 	t.Each(`SELECT i.plan_id, i.seq, f.id, s.state, s.plan_id, mark, note, again
 		FROM {items} i LEFT JOIN {states} s ON s.seq = i.seq LEFT JOIN {facts} f ON f.seq = i.seq WHERE `+where, args,
-		list{&i.Plan, &i.Number, &i.ID, (*string)(&i.State), &i.ChangedBy, (*string)(&i.Mark), &i.Note, &i.Again}, func() { all = append(all, i) })
+		sqlArgs{&i.Plan, &i.Number, &i.ID, (*string)(&i.State), &i.ChangedBy, (*string)(&i.Mark), &i.Note, &i.Again}, func() { all = append(all, i) })
 	return all
 }
 
-// item is the stored part of an [Item]. Its row only changes if something special happens.
-type item struct {
-	seq, again     int64
-	target, weight int
-	mark           Mark
-	note           string
+// planItem is the stored part of an [Item]. Its row only changes if something special happens.
+type planItem struct {
+	seq, failedAgainSeq int64
+	target, storedBytes int
+	mark                Mark
+	note                string
 }
 
 // items returns items of the plan. The condition's parameters begin at $2.
-func (p *plan) items(t *tx, where string, args ...any) []item {
-	return findItems(t, `plan_id = $1 AND `+where, append(list{p.ID}, args...))
+func (p *planRecord) items(t *tx, where string, args ...any) []planItem {
+	return findItems(t, `plan_id = $1 AND `+where, append(sqlArgs{p.ID}, args...))
 }
 
 // itemsAt goes by the messages. PostgreSQL has no statistics on a new plan, and would read all
 // its items for each batch.
-func (p *plan) itemsAt(t *tx, seqs []int64) []item {
-	return findItems(t, `-seq = ANY($1) AND plan_id + 0 = $2`, list{negated(seqs), p.ID})
+func (p *planRecord) itemsAt(t *tx, seqs []int64) []planItem {
+	return findItems(t, `-seq = ANY($1) AND plan_id + 0 = $2`, sqlArgs{negated(seqs), p.ID})
 }
 
 // negated is for the index that finds the items of a message.
@@ -84,20 +84,20 @@ func negated(seqs []int64) []int64 {
 	return keys
 }
 
-func findItems(t *tx, where string, args list) (all []item) {
-	var i item
+func findItems(t *tx, where string, args sqlArgs) (all []planItem) {
+	var i planItem
 	t.Each(`SELECT seq, again, target, weight, mark, note FROM {items} WHERE `+where, args,
-		list{&i.seq, &i.again, &i.target, &i.weight, (*string)(&i.mark), &i.note}, func() { all = append(all, i) })
+		sqlArgs{&i.seq, &i.failedAgainSeq, &i.target, &i.storedBytes, (*string)(&i.mark), &i.note}, func() { all = append(all, i) })
 	return all
 }
 
 // itemsAfter returns the next n items that are part of Total.
-func (p *plan) itemsAfter(t *tx, seq int64, n int) []item {
+func (p *planRecord) itemsAfter(t *tx, seq int64, n int) []planItem {
 	return p.items(t, `seq > $2 AND mark <> 'refused' ORDER BY seq LIMIT $3`, seq, n)
 }
 
-// update replaces an item, and keeps the plan's counts of marks.
-func (p *plan) update(t *tx, was, now item) {
+// updateItem replaces an item, and keeps the plan's counts of marks.
+func (p *planRecord) updateItem(t *tx, was, now planItem) {
 	if was == now {
 		return
 	}
@@ -111,42 +111,42 @@ func (p *plan) update(t *tx, was, now item) {
 	if now.mark == Skipped {
 		countText(&p.Skipped, now.note)
 	}
-	t.Exec(`UPDATE {items} SET mark = $1, note = $2, again = $3 WHERE plan_id = $4 AND seq = $5`, string(now.mark), now.note, now.again, p.ID, now.seq)
+	t.Exec(`UPDATE {items} SET mark = $1, note = $2, again = $3 WHERE plan_id = $4 AND seq = $5`, string(now.mark), now.note, now.failedAgainSeq, p.ID, now.seq)
 }
 
-func (i item) with(mark Mark, note string) item {
-	i.mark, i.note = mark, clean(note, maxLine)
+func (i planItem) withMark(mark Mark, note string) planItem {
+	i.mark, i.note = mark, sanitize(note, maxLine)
 	return i
 }
 
-// pair is an item with the standing of its message.
-type pair struct {
-	item
-	message standing
+// itemWithState is an item with the state of its message.
+type itemWithState struct {
+	planItem
+	message messageState
 }
 
-func pairs(t *tx, items []item) (all []pair) {
+func withStates(t *tx, items []planItem) (all []itemWithState) {
 	if len(items) == 0 {
 		return nil
 	}
-	bySeq := make(map[int64]item, len(items))
+	bySeq := make(map[int64]planItem, len(items))
 	seqs := make([]int64, len(items))
 	for i, it := range items {
 		bySeq[it.seq], seqs[i] = it, it.seq
 	}
-	for _, m := range standings(t, seqs) {
-		all = append(all, pair{bySeq[m.seq], m})
+	for _, m := range loadStates(t, seqs) {
+		all = append(all, itemWithState{bySeq[m.seq], m})
 	}
 	return all
 }
 
-// takenBy returns the open plan that has yet to deal with each of these messages. A message is in
+// owningPlans returns the open plan that has yet to deal with each of these messages. A message is in
 // one at most, and nobody else changes it meanwhile.
-func takenBy(t *tx, seqs []int64) map[int64]*plan {
-	taken := map[int64]*plan{}
+func owningPlans(t *tx, seqs []int64) map[int64]*planRecord {
+	taken := map[int64]*planRecord{}
 	for _, p := range openPlans(t) {
 		for _, it := range p.itemsAt(t, seqs) {
-			if it.seq > p.Cursor && (!p.Stage.Final() || it.seq <= p.Reserved) && p.sends(it) {
+			if it.seq > p.Cursor && (!p.Stage.Final() || it.seq <= p.Reserved) && p.maySend(it) {
 				taken[it.seq] = p
 			}
 		}
@@ -154,18 +154,20 @@ func takenBy(t *tx, seqs []int64) map[int64]*plan {
 	return taken
 }
 
-// sentBefore is the note of an item whose first copy is already a repeat. The mark [InDoubt] would
+// sentBeforeNote is the note of an item whose first copy is already a repeat. The mark [InDoubt] would
 // not do: it is about this plan's own copy, and may keep the plan from sending.
-const sentBefore = "an earlier plan may have delivered it"
+const sentBeforeNote = "an earlier plan may have delivered it"
 
 // leftInDoubt returns those of the messages that some plan has in doubt.
 func leftInDoubt(t *tx, seqs []int64) map[int64]bool {
 	doubtful := map[int64]bool{}
-	for _, seq := range column[int64](t, `SELECT seq FROM {items} WHERE -seq = ANY($1) AND mark = 'in_doubt'`, negated(seqs)) {
+	for _, seq := range queryColumn[int64](t, `SELECT seq FROM {items} WHERE -seq = ANY($1) AND mark = 'in_doubt'`, negated(seqs)) {
 		doubtful[seq] = true
 	}
 	return doubtful
 }
 
-// sends reports whether the mark of an item lets the plan send it.
-func (p *plan) sends(it item) bool { return it.mark == "" || it.mark == InDoubt && !p.LeaveDoubtful }
+// maySend reports whether the mark of an item lets the plan send it.
+func (p *planRecord) maySend(it planItem) bool {
+	return it.mark == "" || it.mark == InDoubt && !p.LeaveDoubtful
+}

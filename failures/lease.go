@@ -7,15 +7,15 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// This file has what a server writes while it carries out a plan. It reserves messages, sends
-// them, and then records the outcomes. Whoever finds reserved messages without a live server
-// knows that exactly these are in doubt.
+// This file has the state changes that a server makes while it carries out a plan. It reserves messages, sends them,
+// and then records the outcomes. Whoever finds reserved messages without a live server knows that exactly these are in
+// doubt.
 
-func (p *plan) leased(t *tx) bool { return t.now.Before(p.Until) }
+func (p *planRecord) leased(t *tx) bool { return t.now.Before(p.Until) }
 
-// behind returns a plan that is sending to one of the same queues. Two at once would double the
+// blockingPlan returns a plan that is sending to one of the same queues. Two at once would double the
 // rate that a person has chosen.
-func (p *plan) behind(t *tx, open []*plan) *plan {
+func (p *planRecord) blockingPlan(t *tx, open []*planRecord) *planRecord {
 	ours := map[[2]string]bool{}
 	for _, target := range p.Targets {
 		ours[[2]string{target.Broker, target.Queue}] = true
@@ -29,31 +29,31 @@ func (p *plan) behind(t *tx, open []*plan) *plan {
 	return nil
 }
 
-// flying returns the reserved items that have no final outcome yet.
-func (p *plan) flying(t *tx) []pair {
+// inFlightItems returns the reserved items that have no final outcome yet.
+func (p *planRecord) inFlightItems(t *tx) []itemWithState {
 	items := p.items(t, `seq > $2 AND seq <= $3`, p.Cursor, p.Reserved)
-	return slices.DeleteFunc(pairs(t, items), func(it pair) bool { return !p.sends(it.item) || !p.mayTake(it.message) })
+	return slices.DeleteFunc(withStates(t, items), func(it itemWithState) bool { return !p.maySend(it.planItem) || !p.mayTake(it.message) })
 }
 
-// takeOver shuts out the last server, and marks what that may have sent.
-func (p *plan) takeOver(t *tx, server string) {
-	if doubtful := p.flying(t); len(doubtful) > 0 {
+// takeOver fences off the previous server, and marks what that may have sent.
+func (p *planRecord) takeOver(t *tx, server string) {
+	if doubtful := p.inFlightItems(t); len(doubtful) > 0 {
 		for _, it := range doubtful {
-			p.update(t, it.item, it.with(InDoubt, "its server ended before it could record an outcome"))
+			p.updateItem(t, it.planItem, it.withMark(InDoubt, "its server ended before it could record an outcome"))
 		}
-		because("%s has left messages in doubt", p.Server).log(t, Event{Action: "plan taken over", Plan: p.ID, Count: int64(len(doubtful)), Detail: "by " + server})
-		if p.Doubts++; p.Doubts >= maxDoubts && p.Stage.Active() {
-			p.enter(t, Stopped, because("no outcome was recorded %d times in a row, and each time may have left duplicates: "+
+		systemActf("%s has left messages in doubt", p.Server).audit(t, Event{Action: "plan taken over", Plan: p.ID, Count: int64(len(doubtful)), Detail: "by " + server})
+		if p.Doubts++; p.Doubts >= maxUnconfirmedLeases && p.Stage.Active() {
+			p.enterStage(t, Stopped, systemActf("no outcome was recorded %d times in a row, and each time may have left duplicates: "+
 				"check the log of holdfast serve, and that the database has room", p.Doubts), "stopped")
 		}
 	}
 	p.Token, p.Server, p.Reserved = p.Token+1, server, p.Cursor
-	p.Trial.interrupt()
+	p.Trial.resetSilence()
 }
 
-// freeAbandoned ends the cancelled plans whose server has died with messages on their way. A server
-// does that too, but a discard and a give-back need none.
-func freeAbandoned(t *tx, by Act) {
+// releaseAbandonedPlans ends the cancelled plans whose server has died with messages in flight. A server does that
+// too, but a discard and a give-back need none.
+func releaseAbandonedPlans(t *tx, by Act) {
 	for _, p := range openPlans(t) {
 		if p.Stage.Final() && !p.leased(t) {
 			p.takeOver(t, by.By)
@@ -63,35 +63,37 @@ func freeAbandoned(t *tx, by Act) {
 	}
 }
 
-// parcel is the messages that are reserved together: those that are due among the numbers after
+// reservedBatch is the messages that are reserved together: those that are due among the numbers after
 // one and up to another.
-type parcel struct {
+type reservedBatch struct {
 	after, upTo int64
-	items       []item
-	outcomes    []error // one for each item, once known is closed
-	known       chan struct{}
+	items       []planItem
+	outcomes    []error // one for each item, once done is closed
+	done        chan struct{}
 }
 
-// parcelSize weighs speed against the duplicates after a kill. A plan has one in a hundred of
-// its messages on their way, but at least 200 and at most 1,000.
-func (p *plan) parcelSize() int { return int(min(max(p.Total/100, 200), 1000)) / parcelsAtOnce }
+// batchSize weighs speed against the duplicates after a kill. A plan has one in a hundred of its messages in flight,
+// but at least 200 and at most 1,000.
+func (p *planRecord) batchSize() int {
+	return int(min(max(p.Total/100, 200), 1000)) / maxBatchesInFlight
+}
 
 // reserve returns up to n more messages.
-func (p *plan) reserve(t *tx, n int) *parcel {
+func (p *planRecord) reserve(t *tx, n int) *reservedBatch {
 	items := p.itemsAfter(t, p.Reserved, n)
-	items = items[:fitting(items, func(it item) int { return it.weight })]
-	next := &parcel{after: p.Reserved, upTo: p.Last, known: make(chan struct{})}
+	items = items[:countFittingBatch(items, func(it planItem) int { return it.storedBytes })]
+	next := &reservedBatch{after: p.Reserved, upTo: p.Last, done: make(chan struct{})}
 	if len(items) > 0 {
 		next.upTo = items[len(items)-1].seq
 	}
-	for _, it := range pairs(t, items) {
+	for _, it := range withStates(t, items) {
 		switch {
-		case !p.sends(it.item) || it.message.plan == p.ID:
-		case !p.mayTake(it.message): // late news of an earlier plan
-			p.update(t, it.item, it.with(Skipped, "its state is "+string(it.message.state)))
+		case !p.maySend(it.planItem) || it.message.plan == p.ID:
+		case !p.mayTake(it.message): // a late outcome of an earlier plan
+			p.updateItem(t, it.planItem, it.withMark(Skipped, "its state is "+string(it.message.state)))
 		default:
-			next.items = append(next.items, it.item)
-			p.Trial.aims(it.target)
+			next.items = append(next.items, it.planItem)
+			p.Trial.addTarget(it.target)
 		}
 	}
 	p.Reserved, next.outcomes = next.upTo, make([]error, len(next.items))
@@ -106,29 +108,29 @@ type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
-// settle records the outcomes of a parcel. If some messages have to be tried again, it returns why.
-func (p *plan) settle(t *tx, done *parcel) (trouble error) {
+// settleBatch records the outcomes of a batch. If some messages have to be tried again, it returns why.
+func (p *planRecord) settleBatch(t *tx, done *reservedBatch) (trouble error) {
 	outcomes, repeats := make(map[int64]error, len(done.items)), map[int64]bool{}
 	for i, it := range done.items {
 		if outcomes[it.seq] = done.outcomes[i]; it.mark == InDoubt {
 			repeats[it.seq] = true
 		}
 	}
-	var arrived []standing
-	for _, it := range pairs(t, p.current(t, done)) {
+	var arrived []messageState
+	for _, it := range withStates(t, p.reloadItems(t, done)) {
 		err := outcomes[it.seq]
 		if err == nil && repeats[it.seq] {
-			p.update(t, it.item, it.with(Repeated, it.note))
+			p.updateItem(t, it.planItem, it.withMark(Repeated, it.note))
 		}
 		switch {
-		case it.message.plan == p.ID: // its news was faster
+		case it.message.plan == p.ID: // its outcome was recorded first
 		case err == nil:
 			arrived = append(arrived, it.message)
-		case !p.fail(t, it.item, err) && (trouble == nil || errors.Is(trouble, errUnsent)):
+		case !p.recordSendFailure(t, it.planItem, err) && (trouble == nil || errors.Is(trouble, errUnsent)):
 			trouble = err
 		}
 	}
-	move(t, arrived, result[p.Kind], p)
+	changeState(t, arrived, stateAfterKind[p.Kind], p)
 	if trouble == nil && p.Cursor == done.after {
 		p.Cursor = done.upTo
 		if len(done.items) > 0 || !p.LeaveDoubtful { // passing over messages in doubt is no progress
@@ -138,9 +140,9 @@ func (p *plan) settle(t *tx, done *parcel) (trouble error) {
 	return trouble
 }
 
-// current returns the items of a parcel. News can have changed those that were in doubt.
-func (p *plan) current(t *tx, done *parcel) []item {
-	if !slices.ContainsFunc(done.items, func(it item) bool { return it.mark == InDoubt }) {
+// reloadItems returns the items of a batch. Outcomes may have changed those that were in doubt.
+func (p *planRecord) reloadItems(t *tx, done *reservedBatch) []planItem {
+	if !slices.ContainsFunc(done.items, func(it planItem) bool { return it.mark == InDoubt }) {
 		return done.items
 	}
 	var seqs []int64
@@ -150,24 +152,24 @@ func (p *plan) current(t *tx, done *parcel) []item {
 	return p.itemsAt(t, seqs)
 }
 
-// fail records that there is no confirm for a message. It reports whether the plan is done with it.
-func (p *plan) fail(t *tx, it item, err error) (final bool) {
+// recordSendFailure records that there is no confirm for a message. It reports whether the plan is done with it.
+func (p *planRecord) recordSendFailure(t *tx, it planItem, err error) (final bool) {
 	_, refused := errors.AsType[refusal](err)
 	switch {
 	case errors.Is(err, broker.ErrUnknown):
-		p.update(t, it, it.with(InDoubt, err.Error()))
+		p.updateItem(t, it, it.withMark(InDoubt, err.Error()))
 		return false
 	case !refused && !broker.OfOne(err), errors.Is(err, broker.ErrPermission): // a person can grant it, and continue
 		return false
 	case it.mark != InDoubt: // otherwise its first copy may still have arrived
-		p.update(t, it, it.with(Skipped, err.Error()))
+		p.updateItem(t, it, it.withMark(Skipped, err.Error()))
 	}
 	if !refused && !oneOf(it.seq, p.Ahead...) {
-		p.Trial.sent(t.now)
-		p.Trial.heard(true)
+		p.Trial.recordSent(t.now)
+		p.Trial.recordOutcome(true)
 		p.Trial.Unsent++
-		p.Trial.Error = clean(err.Error(), maxLine)
-		if it.mark == InDoubt { // news of its first copy would count it again
+		p.Trial.Error = sanitize(err.Error(), maxLine)
+		if it.mark == InDoubt { // the outcome of its first copy would count it again
 			p.Ahead = append(p.Ahead, it.seq)
 		}
 	}

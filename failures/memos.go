@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Memos are small records that expire, such as sessions. The consoles of all servers share them.
+// Memos are small key-value records that expire, such as sessions. The consoles of all servers share them.
 type Memos struct{ db database }
 
-// Memo is one of them. Its kind and its key name it.
+// Memo is one expiring record. Its kind and its key name it.
 type Memo struct {
 	Kind, Key, Value string
 	Until            time.Time
@@ -19,7 +19,7 @@ func (ms Memos) Add(ctx context.Context, m Memo) (stored Memo, err error) {
 	err = ms.db.write(ctx, "storing a memo", func(t *tx) error {
 		t.Exec(`DELETE FROM {memos} WHERE until_at <= $1`, microsOf(t.now))
 		t.Exec(`INSERT INTO {memos} (kind, name, until_at, value) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`, m.Kind, m.Key, microsOf(m.Until), m.Value)
-		stored = append(memos(t, m.Kind, `AND name = $3`, m.Key), m)[0]
+		stored = append(queryMemos(t, m.Kind, `AND name = $3`, m.Key), m)[0]
 		return nil
 	})
 	return stored, err
@@ -36,7 +36,7 @@ func (ms Memos) Change(ctx context.Context, m Memo) error {
 // Remove removes a memo, if there is one.
 func (ms Memos) Remove(ctx context.Context, kind, key string) error {
 	return ms.db.write(ctx, "removing a memo", func(t *tx) error {
-		t.Exec(`DELETE FROM {memos} WHERE kind = $1 AND name = $2`, kind, clean(key, maxName))
+		t.Exec(`DELETE FROM {memos} WHERE kind = $1 AND name = $2`, kind, sanitize(key, maxName))
 		return nil
 	})
 }
@@ -44,7 +44,7 @@ func (ms Memos) Remove(ctx context.Context, kind, key string) error {
 // Get returns a memo, or [ErrNotFound].
 func (ms Memos) Get(ctx context.Context, kind, key string) (m Memo, err error) {
 	err = ms.db.read(ctx, "reading a memo", func(t *tx) error {
-		for _, m = range memos(t, kind, `AND name = $3`, clean(key, maxName)) {
+		for _, m = range queryMemos(t, kind, `AND name = $3`, sanitize(key, maxName)) {
 			return nil
 		}
 		return errorf(ErrNotFound, "there is no such %s", kind)
@@ -55,15 +55,15 @@ func (ms Memos) Get(ctx context.Context, kind, key string) (m Memo, err error) {
 // List returns up to 1,000 memos of a kind, those that last longest first.
 func (ms Memos) List(ctx context.Context, kind string) (all []Memo, err error) {
 	err = ms.db.read(ctx, "listing memos", func(t *tx) error {
-		all = memos(t, kind, `ORDER BY until_at DESC LIMIT 1000`)
+		all = queryMemos(t, kind, `ORDER BY until_at DESC LIMIT 1000`)
 		return nil
 	})
 	return all, err
 }
 
-func memos(t *tx, kind, rest string, args ...any) (all []Memo) {
+func queryMemos(t *tx, kind, rest string, args ...any) (all []Memo) {
 	m := Memo{Kind: kind}
-	t.Each(`SELECT name, until_at, value FROM {memos} WHERE kind = $1 AND until_at > $2 `+rest, append(list{kind, microsOf(t.now)}, args...),
-		list{&m.Key, (*micros)(&m.Until), &m.Value}, func() { all = append(all, m) })
+	t.Each(`SELECT name, until_at, value FROM {memos} WHERE kind = $1 AND until_at > $2 `+rest, append(sqlArgs{kind, microsOf(t.now)}, args...),
+		sqlArgs{&m.Key, (*micros)(&m.Until), &m.Value}, func() { all = append(all, m) })
 	return all
 }

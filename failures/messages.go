@@ -19,8 +19,8 @@ type Messages struct{ db database }
 
 // Summary is one line about a stored message.
 type Summary struct {
-	// Number names the message in the store. If it is replayed and fails again, it gets a new
-	// number and keeps its ID, which is that of its capture, its library or its producer.
+	// Number names the message in the store. If it is replayed and fails again, it gets a new number and keeps its ID,
+	// which is that of its failure headers, its library or its producer.
 	Number int64  `json:"number"`
 	ID     string `json:"id,omitempty"`
 
@@ -75,7 +75,7 @@ func pageFrom[T any](items []T, p Paging, key func(T) int64) Page[T] {
 	return Page[T]{Items: items}
 }
 
-// Found is a page of messages, with what the search could not see.
+// Found is a search result: a page of messages, with what the search could not see.
 type Found struct {
 	Page[Summary]
 
@@ -99,13 +99,13 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 		}
 		s.cursor = min(s.cursor, p.below())
 		found.Page = pageFrom(s.summaries(t, s.take(t, p.size()+1)), p, func(m Summary) int64 { return m.Number })
-		found.Unread = t.counters[arrived] - t.counters[grouped]
+		found.Unread = t.counters[counterArrived] - t.counters[counterGrouped]
 		if found.Next == 0 && !s.ended() {
 			found.Next = s.cursor
-			found.SearchedTo = timeOf(single[int64](t, `SELECT arrived_at FROM {facts} WHERE seq >= $1 ORDER BY seq LIMIT 1`, s.cursor))
+			found.SearchedTo = timeOf(queryValue[int64](t, `SELECT arrived_at FROM {facts} WHERE seq >= $1 ORDER BY seq LIMIT 1`, s.cursor))
 		}
 		if len(found.Items) == 0 && len(s.terms) > 0 {
-			long, _ := lookUp(t, []words.Term{tooLong}, math.MaxInt64, math.MaxInt32)
+			long, _ := lookUpTerms(t, []words.Term{truncatedBodyTerm}, math.MaxInt64, math.MaxInt32)
 			found.LongBodies = len(long) > 0
 		}
 		return nil
@@ -135,41 +135,41 @@ func (ms Messages) Count(ctx context.Context, f Filter) (c Count, err error) {
 	return c, err
 }
 
-func (s *search) count(t *tx) (c Count) {
-	var slots tallies
-	slots, c.More = s.tally(t)
-	for _, n := range slots {
+func (s *messageSearch) count(t *tx) (c Count) {
+	var buckets bucketCounts
+	buckets, c.More = s.countByBucket(t)
+	for _, n := range buckets {
 		c.N += n
 	}
 	return c
 }
 
-// tally counts the matches in each slot, and reports whether it had to stop.
-func (s *search) tally(t *tx) (slots tallies, more bool) {
-	if s.byBins() {
-		return s.slots, false
+// countByBucket counts the matches in each bucket, and reports whether it had to stop.
+func (s *messageSearch) countByBucket(t *tx) (buckets bucketCounts, more bool) {
+	if s.countableFromTallies() {
+		return s.buckets, false
 	}
-	if s.bySlots() && s.after == 0 && t.counters[grouped]-s.below < MaxCounted {
-		return s.withoutNewer(t), false
+	if s.matchesWholeBuckets() && s.after == 0 && t.counters[counterGrouped]-s.below < MaxCounted {
+		return s.countWithoutNewer(t), false
 	}
-	seqs, slots := s.take(t, MaxCounted+1), tallies{}
-	for _, m := range standings(t, seqs[:min(len(seqs), MaxCounted)]) {
-		slots[m.slot]++
+	seqs, buckets := s.take(t, MaxCounted+1), bucketCounts{}
+	for _, m := range loadStates(t, seqs[:min(len(seqs), MaxCounted)]) {
+		buckets[m.stateBucket]++
 	}
-	return slots, len(seqs) > MaxCounted || !s.ended()
+	return buckets, len(seqs) > MaxCounted || !s.ended()
 }
 
-// withoutNewer counts up to a recent number. It takes the few messages above that from the tallies.
+// countWithoutNewer counts up to a recent number. It takes the few messages above that from the tallies.
 // Without the + 0, SQLite would read the whole index of bins to get them in order.
-func (s *search) withoutNewer(t *tx) tallies {
-	var at slot
+func (s *messageSearch) countWithoutNewer(t *tx) bucketCounts {
+	var at stateBucket
 	var n int64
-	t.Each(`SELECT bin + 0, state, count(*) FROM {states} WHERE seq >= $1 GROUP BY 1, 2`, list{s.below}, list{&at.bin, (*string)(&at.state), &n}, func() {
-		if s.slots[at] -= n; s.slots[at] <= 0 {
-			delete(s.slots, at)
+	t.Each(`SELECT bin + 0, state, count(*) FROM {states} WHERE seq >= $1 GROUP BY 1, 2`, sqlArgs{s.below}, sqlArgs{&at.bin, (*string)(&at.state), &n}, func() {
+		if s.buckets[at] -= n; s.buckets[at] <= 0 {
+			delete(s.buckets, at)
 		}
 	})
-	return s.slots
+	return s.buckets
 }
 
 // Message is all that the store knows about a message.
@@ -183,7 +183,7 @@ type Message struct {
 	// Edited is true if its Plan has sent an edited copy. Stored is the original.
 	Edited bool `json:"edited,omitempty"`
 
-	// Twins are other copies of this message from the same failure, as a crash can leave them.
+	// Twins are duplicates: other copies of this message from the same failure, as a crash can leave them.
 	Twins []int64 `json:"twins,omitempty"`
 
 	// Items are its parts in plans, and History what people did with it and with these plans. Both begin with the newest.
@@ -194,46 +194,46 @@ type Message struct {
 // Get returns the message with this number.
 func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error) {
 	err = ms.db.read(ctx, "reading a message", func(t *tx) error {
-		whole := readAll(load(t, []int64{number}))
+		whole := parseMessages(loadMessages(t, []int64{number}))
 		if len(whole) == 0 {
-			return noMessage(t, number)
+			return messageNotFound(t, number)
 		}
-		s, err := newSearch(t, Filter("state:all").And("id", clean(whole[0].id(), maxNote)))
+		s, err := newSearch(t, Filter("state:all").And("id", sanitize(whole[0].id(), maxNote)))
 		if err != nil {
 			return err
 		}
 		found := s.summaries(t, []int64{number})
 		if len(found) == 0 {
-			return noMessage(t, number)
+			return messageNotFound(t, number)
 		}
 		m = Message{Summary: found[0], Stored: whole[0].Stored, Items: itemsOf(t, number)}
 		m.Items = slices.DeleteFunc(m.Items, func(i Item) bool { return !t.scope.hasEvent(t, Event{Plan: i.Plan}) })
-		m.Edited = sentEdited(t, standings(t, []int64{number}))[number]
-		m.relate(t, whole[0], s.take(t, 20))
+		m.Edited = sentEdited(t, loadStates(t, []int64{number}))[number]
+		m.findRelated(t, whole[0], s.take(t, 20))
 		var plans []int64
 		for _, item := range m.Items {
 			plans = append(plans, item.Plan)
 		}
-		m.History = events(t, `seq IN (SELECT seq FROM {audit} WHERE plan_id = ANY($1) UNION SELECT seq FROM {audit} WHERE message = $2) ORDER BY seq DESC`, plans, number)
+		m.History = queryEvents(t, `seq IN (SELECT seq FROM {audit} WHERE plan_id = ANY($1) UNION SELECT seq FROM {audit} WHERE message = $2) ORDER BY seq DESC`, plans, number)
 		return nil
 	})
 	return m, err
 }
 
-// relate finds Twins and Earlier, given the messages with the same id.
-func (m *Message) relate(t *tx, own *reading, namesakes []int64) {
+// findRelated finds Twins and Earlier, given the messages with the same id.
+func (m *Message) findRelated(t *tx, own *parsedMessage, sameID []int64) {
 	id, _ := parseReplayID(own.entry.ReplayID)
-	others, _ := loadBatch(t, namesakes)
-	for _, other := range readAll(others) {
-		if other.seq != own.seq && other.life() == own.life() && bytes.Equal(other.Message.Body, own.Message.Body) {
+	others, _ := loadBatch(t, sameID)
+	for _, other := range parseMessages(others) {
+		if other.seq != own.seq && other.replayGeneration() == own.replayGeneration() && bytes.Equal(other.Message.Body, own.Message.Body) {
 			m.Twins = append(m.Twins, other.seq)
 		}
 	}
-	m.Earlier = single[int64](t, `SELECT seq FROM {items} WHERE -seq = ANY($1) AND again = $2`, negated(append(namesakes, id.seq)), own.seq)
+	m.Earlier = queryValue[int64](t, `SELECT seq FROM {items} WHERE -seq = ANY($1) AND again = $2`, negated(append(sameID, id.seq)), own.seq)
 }
 
-// life is equal for copies of one message that were replayed equally often. Two plans may have sent the same stored message.
-func (r *reading) life() [3]string {
+// replayGeneration is equal for copies of one message that were replayed equally often. Two plans may have sent the same stored message.
+func (r *parsedMessage) replayGeneration() [3]string {
 	replay := r.entry.ReplayID
 	if id, ours := parseReplayID(replay); ours {
 		replay = fmt.Sprint(id.seq)
@@ -241,8 +241,8 @@ func (r *reading) life() [3]string {
 	return [3]string{r.id(), r.entry.OriginQueue, replay}
 }
 
-func noMessage(t *tx, number int64) error {
-	if number > 0 && number <= t.counters[grouped] && t.scope == nil {
+func messageNotFound(t *tx, number int64) error {
+	if number > 0 && number <= t.counters[counterGrouped] && t.scope == nil {
 		return errorf(ErrNotFound, "retention has removed message %d: see holdfast audit", number)
 	}
 	return errorf(ErrNotFound, "there is no message %d", number)
@@ -250,35 +250,35 @@ func noMessage(t *tx, number int64) error {
 
 // Export calls write for each message that matches, oldest first. It leaves a line in the audit log.
 func (ms Messages) Export(ctx context.Context, f Filter, by Act, write func(*broker.Stored) error) error {
-	seqs, _, err := oldest(ctx, ms.db, f, math.MaxInt)
+	seqs, _, err := oldestMatches(ctx, ms.db, f, math.MaxInt)
 	if err != nil {
 		return err
 	}
 	if err := ms.LogExport(ctx, f, int64(len(seqs)), by); err != nil {
 		return err
 	}
-	return ms.visit(ctx, seqs, func(_ int64, m *broker.Stored) error { return write(m) })
+	return ms.forEachStored(ctx, seqs, func(_ int64, m *broker.Stored) error { return write(m) })
 }
 
 // LogExport leaves that line for a caller that picks n of the matching messages with [Messages.Each].
 func (ms Messages) LogExport(ctx context.Context, f Filter, n int64, by Act) error {
-	return by.do(ctx, ms.db, "exporting messages", func(t *tx) error {
-		by.log(t, Event{Action: "export started", Count: n, Detail: string(f)})
+	return by.transact(ctx, ms.db, "exporting messages", func(t *tx) error {
+		by.audit(t, Event{Action: "export started", Count: n, Detail: string(f)})
 		return nil
 	})
 }
 
 // Each calls do for each message that matches, oldest first, until do fails. It writes nothing.
 func (ms Messages) Each(ctx context.Context, f Filter, do func(number int64, m *broker.Stored) error) error {
-	seqs, _, err := oldest(ctx, ms.db, f, math.MaxInt)
+	seqs, _, err := oldestMatches(ctx, ms.db, f, math.MaxInt)
 	if err != nil {
 		return err
 	}
-	return ms.visit(ctx, seqs, do)
+	return ms.forEachStored(ctx, seqs, do)
 }
 
-func (ms Messages) visit(ctx context.Context, seqs []int64, do func(int64, *broker.Stored) error) error {
-	return inBatches(ctx, ms.db, seqs, func(some []stored) error {
+func (ms Messages) forEachStored(ctx context.Context, seqs []int64, do func(int64, *broker.Stored) error) error {
+	return forEachBatch(ctx, ms.db, seqs, func(some []storedMessage) error {
 		for _, m := range some {
 			if err := do(m.seq, m.Stored); err != nil {
 				return err
@@ -288,9 +288,9 @@ func (ms Messages) visit(ctx context.Context, seqs []int64, do func(int64, *brok
 	})
 }
 
-// oldest returns up to n of the oldest messages that match, in order, and how many others there are.
-func oldest(ctx context.Context, db database, f Filter, n int) (seqs []int64, others int64, err error) {
-	err = walk(ctx, db, f, func(some []int64) error {
+// oldestMatches returns up to n of the oldest messages that match, in order, and how many others there are.
+func oldestMatches(ctx context.Context, db database, f Filter, n int) (seqs []int64, others int64, err error) {
+	err = walkMatches(ctx, db, f, func(some []int64) error {
 		seqs = append(seqs, some...)
 		if over := len(seqs) - n; over > 0 {
 			seqs, others = seqs[over:], others+int64(over)
@@ -305,11 +305,11 @@ func oldest(ctx context.Context, db database, f Filter, n int) (seqs []int64, ot
 // time, among those that may still reach a consumer. Discarded ones count, because a discard
 // can be undone. An inbox must keep its records since then. Without queues, all count.
 func (ms Messages) OldestWaiting(ctx context.Context, queues ...string) (at time.Time, found bool, err error) {
-	return ms.oldest(ctx, "queue", queues...)
+	return ms.oldestFailureTime(ctx, "queue", queues...)
 }
 
-// oldest selects by the field "queue" or "place".
-func (ms Messages) oldest(ctx context.Context, field string, queues ...string) (at time.Time, found bool, err error) {
+// oldestFailureTime selects by the field "queue" or "place".
+func (ms Messages) oldestFailureTime(ctx context.Context, field string, queues ...string) (at time.Time, found bool, err error) {
 	f := Filter("state:waiting state:sent state:retrying state:no_news state:discarded state:returned")
 	for _, queue := range queues {
 		f = f.And(field, queue)
@@ -320,21 +320,21 @@ func (ms Messages) oldest(ctx context.Context, field string, queues ...string) (
 		if err != nil {
 			return err
 		}
-		unread, _ := loadBatch(t, span(t.counters[grouped], t.counters[arrived]))
-		if behind := t.counters[arrived] - t.counters[grouped]; behind > int64(len(unread)) {
+		unread, _ := loadBatch(t, seqRange(t.counters[counterGrouped], t.counters[counterArrived]))
+		if behind := t.counters[counterArrived] - t.counters[counterGrouped]; behind > int64(len(unread)) {
 			return errorf(ErrConflict, "the failure store has not read %d messages yet: try again later, and check that holdfast serve runs", behind)
 		}
 		from := map[int64]string{}
-		for _, p := range places(t) {
+		for _, p := range loadDrainedQueues(t) {
 			from[p.id] = p.Queue
 		}
-		for _, r := range readAll(unread) {
-			if s.allows("queue", r.entry.OriginQueue) && s.allows("place", from[r.place]) {
-				times = append(times, microsOf(r.firstFailed()))
+		for _, r := range parseMessages(unread) {
+			if s.matchesName("queue", r.entry.OriginQueue) && s.matchesName("place", from[r.queueID]) {
+				times = append(times, microsOf(r.firstFailedAt()))
 			}
 		}
-		times = append(times, column[int64](t, `SELECT min(first_failed_at) FROM {states} s JOIN {facts} f ON f.seq = s.seq
-			WHERE bin = ANY($1) AND state = ANY($2) GROUP BY bin`, slices.Collect(maps.Keys(s.shelves)), s.stateNames())...)
+		times = append(times, queryColumn[int64](t, `SELECT min(first_failed_at) FROM {states} s JOIN {facts} f ON f.seq = s.seq
+			WHERE bin = ANY($1) AND state = ANY($2) GROUP BY bin`, slices.Collect(maps.Keys(s.bins)), s.stateNames())...)
 		return nil
 	})
 	if err != nil || len(times) == 0 {

@@ -14,41 +14,42 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
 
-// letter is a copy of the message on the broker. The broker has it until it is acknowledged.
-type letter struct {
-	place whereabouts
-	job
+// brokerCopy is a copy of the message on the broker. The broker has it until it is acknowledged.
+type brokerCopy struct {
+	place copyLocation
+	deliveryFacts
 
-	// What has really happened on its way, whatever its stamp says: retries, laps, and runs in a row without a settlement.
+	// What has really happened on its way, whatever its headers say: retries, laps, and runs in a row without a
+	// settlement.
 	retries, laps, deaths uint8
 }
 
-// job is all that a consumer learns about a delivery.
-type job struct {
-	stamp
+// deliveryFacts is all that a consumer learns about a delivery.
+type deliveryFacts struct {
+	failureCounts
 	returns   uint8 // what the broker has counted, from 0
 	replay    uint8 // the stored message of which it is a replay, or 0
 	verdict   verdict
 	objection uint8 // the broker's first answer, as an index of objections
 }
 
-// stamp is the counts of a capture. It is zero if there is none.
-type stamp struct{ attempt, lap, crashes, wait uint8 }
+// failureCounts is the counts in the failure headers. It is zero if there are none.
+type failureCounts struct{ attempt, lap, crashes, wait uint8 }
 
-type whereabouts uint8
+type copyLocation uint8
 
 const (
-	nowhere whereabouts = iota
+	nowhere copyLocation = iota
 	inQueue
-	inHand // a consumer has chosen its fate
-	copied // the broker has its copy, too
+	unacknowledged // a consumer has chosen its fate
+	copied         // the broker has its copy, too
 	onRung
 	inHold
 	parked
 	drained // the store has committed it
 )
 
-func (l letter) String() string {
+func (l brokerCopy) String() string {
 	where := [...]string{"", "in the queue", "in hand", "in hand and copied", "on a rung", "in the hold", "parked", "parked and stored"}[l.place]
 	if l.attempt == 0 {
 		return "a copy is " + where
@@ -56,9 +57,9 @@ func (l letter) String() string {
 	return fmt.Sprintf("a copy with attempt %d, lap %d, crashes %d is %s", l.attempt, l.lap, l.crashes, where)
 }
 
-func (l letter) underWay() bool { return !oneOf(l.place, nowhere, inQueue, parked) }
+func (l brokerCopy) underWay() bool { return !oneOf(l.place, nowhere, inQueue, parked) }
 
-func (l letter) order() (n uint64) {
+func (l brokerCopy) order() (n uint64) {
 	for _, v := range [...]uint8{uint8(l.place), l.attempt, l.lap, l.crashes, l.wait, l.returns, l.replay, uint8(l.verdict), l.objection, l.retries, l.laps, l.deaths} {
 		n = n<<5 | uint64(v)
 	}
@@ -100,9 +101,9 @@ var verdicts = [...]struct {
 
 var objections = []error{nil, broker.ErrRefused, broker.ErrUnrouted, broker.ErrUnsupported}
 
-func (m *model) overLimit(l *letter) string {
+func (m *model) overLimit(l *brokerCopy) string {
 	deaths := m.policy.Crashes
-	if m.broker.Attempts { // such a broker cannot tell a crash from a retry until the ladder is spent
+	if m.broker.Attempts { // such a broker cannot tell a crash from a retry until the backoff schedule is used up
 		deaths += len(m.policy.Ladder)
 	}
 	switch {
@@ -116,12 +117,12 @@ func (m *model) overLimit(l *letter) string {
 	return ""
 }
 
-// letterSteps adds what can happen to l. w is the state without it.
-func (m *model) letterSteps(w world, l letter) {
+// copySteps adds what can happen to l. w is the state without it.
+func (m *model) copySteps(w modelState, l brokerCopy) {
 	switch l.place {
 	case inQueue:
 		m.deliver(w, l)
-	case inHand:
+	case unacknowledged:
 		m.copyOrEnd(w, l)
 	case copied:
 		m.acknowledge(w, l)
@@ -137,11 +138,11 @@ func (m *model) letterSteps(w world, l letter) {
 	}
 }
 
-func (m *model) deliver(w world, l letter) {
+func (m *model) deliver(w modelState, l brokerCopy) {
 	for _, v := range m.verdicts {
 		to := w
-		l.place, l.verdict = inHand, v
-		s := m.settlement(l.job)
+		l.place, l.verdict = unacknowledged, v
+		s := m.settlement(l.deliveryFacts)
 		if s.ran && v >= brakes {
 			to = to.fault()
 		}
@@ -154,13 +155,13 @@ func (m *model) deliver(w world, l letter) {
 }
 
 // copyOrEnd is the driver's half of a settlement.
-func (m *model) copyOrEnd(w world, l letter) {
-	s := m.settlement(l.job)
+func (m *model) copyOrEnd(w modelState, l brokerCopy) {
+	s := m.settlement(l.deliveryFacts)
 	switch {
-	case s.fate == broker.FateRelease && s.stamp == stamp{}:
+	case s.fate == broker.FateRelease && s.stamp == failureCounts{}:
 		m.may("the consumer releases it", w.with(m.returned(l, !m.broker.FreeRelease)))
 	case s.fate == broker.FateDelay && m.broker.Attempts:
-		hidden := m.returned(l.spending(s), true)
+		hidden := m.returned(l.withCost(s), true)
 		hidden.place = onRung
 		m.may("the broker hides it for a while", w.with(hidden).receipt(l.replay, s.receipt))
 	case oneOf(s.fate, broker.FateDone, broker.FateDiscard):
@@ -175,14 +176,14 @@ func (m *model) copyOrEnd(w world, l letter) {
 	m.may("the consumer dies or loses its connection, and the broker has got no copy", w.fault())
 }
 
-func (m *model) publishCopy(w world, l letter, s *settlement) {
-	c := l.spending(s)
-	c.place, c.job = destinations[s.fate], job{stamp: s.stamp, replay: l.replay}
+func (m *model) publishCopy(w modelState, l brokerCopy, s *settlement) {
+	c := l.withCost(s)
+	c.place, c.deliveryFacts = destinations[s.fate], deliveryFacts{failureCounts: s.stamp, replay: l.replay}
 	if c.place == parked { // its counts steer nothing any more
-		c = letter{place: parked, job: job{replay: l.replay}}
+		c = brokerCopy{place: parked, deliveryFacts: deliveryFacts{replay: l.replay}}
 	}
 	if m.flaw == countInMemory {
-		c.stamp = stamp{}
+		c.failureCounts = failureCounts{}
 	}
 	original := l
 	original.place = copied
@@ -195,28 +196,28 @@ func (m *model) publishCopy(w world, l letter, s *settlement) {
 		if m.flaw == ignoreReturn && errors.Is(objections[l.objection], broker.ErrUnrouted) {
 			m.may(what+", and the driver takes the confirm for success", w.with(original).fault())
 		}
-		m.steps = append(m.steps, step{what, w.with(l).fault(), m.settlement(l.job).wrong})
+		m.steps = append(m.steps, step{what, w.with(l).fault(), m.settlement(l.deliveryFacts).wrong})
 	}
 }
 
-var destinations = [...]whereabouts{broker.FateDelay: onRung, broker.FateHold: inHold, broker.FatePark: parked, broker.FateRelease: inQueue}
+var destinations = [...]copyLocation{broker.FateDelay: onRung, broker.FateHold: inHold, broker.FatePark: parked, broker.FateRelease: inQueue}
 
-func (m *model) acknowledge(w world, l letter) {
-	told := w.receipt(l.replay, m.settlement(l.job).receipt)
+func (m *model) acknowledge(w modelState, l brokerCopy) {
+	told := w.receipt(l.replay, m.settlement(l.deliveryFacts).receipt)
 	m.may("the consumer acknowledges the delivery", told)
 	m.may("the consumer's acknowledgement is lost", told.with(m.unsettled(l)).fault())
 	m.may("the consumer dies or misses the confirm, before it acknowledges", w.with(m.unsettled(l)).fault())
 }
 
-// spending notes what a settlement costs.
-func (l letter) spending(s *settlement) letter {
+// withCost notes what a settlement costs.
+func (l brokerCopy) withCost(s *settlement) brokerCopy {
 	if !s.ran {
 		return l
 	}
 	switch {
 	case s.fate == broker.FateDelay:
 		l.retries++
-	case s.fate == broker.FateHold, s.fate == broker.FateRelease && l.verdict == awaits && s.stamp != stamp{}:
+	case s.fate == broker.FateHold, s.fate == broker.FateRelease && l.verdict == awaits && s.stamp != failureCounts{}:
 		l.laps++
 	}
 	l.deaths = 0
@@ -224,14 +225,14 @@ func (l letter) spending(s *settlement) letter {
 }
 
 // unsettled is a delivery that the broker takes back.
-func (m *model) unsettled(l letter) letter {
-	if m.settlement(l.job).ran {
+func (m *model) unsettled(l brokerCopy) brokerCopy {
+	if m.settlement(l.deliveryFacts).ran {
 		l.deaths++
 	}
 	return m.returned(l, m.flaw != crashIsFree)
 }
 
-func (m *model) returned(l letter, charged bool) letter {
+func (m *model) returned(l brokerCopy, charged bool) brokerCopy {
 	if charged && (m.broker.Counts || l.returns == 0) {
 		l.returns++
 	}
@@ -239,18 +240,18 @@ func (m *model) returned(l letter, charged bool) letter {
 	return l
 }
 
-// settlement is what the real consumer does with a job.
+// settlement records what the real consumer does with a delivery.
 type settlement struct {
-	ran     bool
-	fate    broker.Fate
-	stamp   stamp
-	receipt broker.Fate // that it sends once the settlement has succeeded
-	books   holdfast.Books
+	ran      bool
+	fate     broker.Fate
+	stamp    failureCounts
+	receipt  broker.Fate // that it sends once the settlement has succeeded
+	counters holdfast.Books
 
 	what, wrong string
 }
 
-func (m *model) settlement(j job) *settlement {
+func (m *model) settlement(j deliveryFacts) *settlement {
 	if s := m.settlements[j]; s != nil {
 		return s
 	}
@@ -259,28 +260,28 @@ func (m *model) settlement(j job) *settlement {
 	if s.ran {
 		s.what = fmt.Sprintf("a consumer takes a copy, and the handler %s (fate: %s)", verdicts[j.verdict].what, s.fate)
 	}
-	b := s.books
+	b := s.counters
 	counted := [...]int64{0, b.Done, b.Delayed, b.Held, b.Parked, b.Discarded, b.Released}[s.fate]
 	if !b.Balanced() || b.Received != 1 || counted != 1 {
 		s.wrong = fmt.Sprintf("the consumer's books are wrong after the settlement: %+v", b)
 	}
-	if doubt.books != (holdfast.Books{Received: 1, Released: 1}) || doubt.receipt != 0 {
-		s.wrong = fmt.Sprintf("without a confirm, the consumer has the books %+v and sends the receipt %q", doubt.books, doubt.receipt)
+	if doubt.counters != (holdfast.Books{Received: 1, Released: 1}) || doubt.receipt != 0 {
+		s.wrong = fmt.Sprintf("without a confirm, the consumer has the books %+v and sends the receipt %q", doubt.counters, doubt.receipt)
 	}
 	m.settlements[j] = s
 	return s
 }
 
 // consume gives one delivery to a real consumer, on a clock that costs no time. outcome is the broker's last answer.
-func (m *model) consume(j job, outcome error) *settlement {
-	p := &puppet{model: m, job: j, answers: []error{outcome}}
+func (m *model) consume(j deliveryFacts, outcome error) *settlement {
+	p := &fakeDelivery{model: m, job: j, answers: []error{outcome}}
 	if j.objection != 0 {
 		p.answers = []error{objections[j.objection], outcome}
 	}
 	synctest.Test(m.t, func(t *testing.T) {
 		ctx, stop := context.WithTimeout(t.Context(), 5*time.Second) // enough to try a refused copy again
 		defer stop()
-		cfg := holdfast.ConsumerConfig{Queue: modelQueue, Policy: m.policy, Grace: time.Millisecond, Observer: unobserved{}}
+		cfg := holdfast.ConsumerConfig{Queue: modelQueue, Policy: m.policy, Grace: time.Millisecond, Observer: noopObserver{}}
 		cfg.Handler = func(ctx context.Context, _ *holdfast.Message) error {
 			if p.ran = true; j.verdict == stops {
 				stop()
@@ -295,85 +296,85 @@ func (m *model) consume(j job, outcome error) *settlement {
 		defer empty.Close()
 		empty.DeclareQueue(modelQueue)
 		var err error
-		if p.consumer, err = holdfast.NewConsumer(puppetBroker{empty, p}, cfg); err == nil {
+		if p.consumer, err = holdfast.NewConsumer(fakeBroker{empty, p}, cfg); err == nil {
 			err = p.consumer.Run(ctx)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if p.books = p.consumer.Books(); len(p.answers) > 0 { // it has left the delivery to the end of the session
-			p.fate, p.stamp = broker.FateRelease, stamp{}
+		if p.counters = p.consumer.Books(); len(p.answers) > 0 { // it has left the delivery to the end of the session
+			p.fate, p.stamp = broker.FateRelease, failureCounts{}
 		}
 	})
 	return &p.settlement
 }
 
-type unobserved struct{}
+type noopObserver struct{}
 
-func (unobserved) Observe(holdfast.Event) {}
+func (noopObserver) Observe(holdfast.Event) {}
 
-// puppet is the delivery of a job. It notes what the consumer does with it.
-type puppet struct {
+// fakeDelivery is the delivery that deliveryFacts describe. It notes what the consumer does with it.
+type fakeDelivery struct {
 	settlement
 	model    *model
-	job      job
+	job      deliveryFacts
 	answers  []error
 	consumer *holdfast.Consumer
 	message  *broker.Message
 }
 
-func (p *puppet) Message() *broker.Message { return p.message }
-func (p *puppet) Lapsed() bool             { return false }
+func (p *fakeDelivery) Message() *broker.Message { return p.message }
+func (p *fakeDelivery) Lapsed() bool             { return false }
 
-func (p *puppet) Facts() broker.Facts {
+func (p *fakeDelivery) Facts() broker.Facts {
 	f := broker.Facts{Redelivered: p.job.returns > 0, Unstamped: p.job.returns > 0 && !p.model.broker.Counts}
-	if s := p.job.stamp; s != (stamp{}) {
+	if s := p.job.failureCounts; s != (failureCounts{}) {
 		f.Capture = &broker.Capture{Attempt: int(s.attempt), Lap: int(s.lap), Crashes: int(s.crashes), Wait: time.Duration(s.wait) * time.Second}
 	}
 	p.message.Attempt, f.Crashes = broker.Count(f.Capture, int(p.job.returns)+1, p.model.broker.Attempts)
 	return f
 }
 
-func (p *puppet) Settle(s broker.Settlement, done func(error)) {
+func (p *fakeDelivery) Settle(s broker.Settlement, done func(error)) {
 	if b := p.consumer.Books(); b != (holdfast.Books{Received: 1, InFlight: 1}) {
 		p.wrong = fmt.Sprintf("the consumer's books are wrong before the settlement: %+v", b)
 	}
-	p.fate, p.stamp = s.Fate, stamp{}
+	p.fate, p.stamp = s.Fate, failureCounts{}
 	if c := s.Capture; c != nil {
-		p.stamp = stamp{uint8(c.Attempt), uint8(c.Lap), uint8(c.Crashes), uint8(c.Wait / time.Second)}
+		p.stamp = failureCounts{uint8(c.Attempt), uint8(c.Lap), uint8(c.Crashes), uint8(c.Wait / time.Second)}
 	}
 	answer := p.answers[0]
 	p.answers = p.answers[1:]
 	done(answer)
 }
 
-// puppetBroker has an empty queue, but for the puppet.
-type puppetBroker struct {
+// fakeBroker has an empty queue, but for the fakeDelivery.
+type fakeBroker struct {
 	broker.Broker
-	*puppet
+	*fakeDelivery
 }
 
-func (b puppetBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+func (b fakeBroker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	s, err := b.Broker.Open(ctx, sub)
-	return puppetSession{s, b.puppet}, err
+	return fakeSession{s, b.fakeDelivery}, err
 }
 
-type puppetSession struct {
+type fakeSession struct {
 	broker.Session
-	*puppet
+	*fakeDelivery
 }
 
-func (s puppetSession) Capabilities() broker.Capabilities { return s.model.broker }
+func (s fakeSession) Capabilities() broker.Capabilities { return s.model.broker }
 
-func (s puppetSession) Receive(ctx context.Context) (broker.Delivery, error) {
+func (s fakeSession) Receive(ctx context.Context) (broker.Delivery, error) {
 	if s.message != nil {
 		return s.Session.Receive(ctx)
 	}
 	s.message = &broker.Message{ID: "1", Lap: int(s.job.lap), Headers: replayHeaders(s.job.replay)}
-	return s.puppet, nil
+	return s.fakeDelivery, nil
 }
 
-func (s puppetSession) Receipt(_ string, n broker.News) {
+func (s fakeSession) Receipt(_ string, n broker.News) {
 	for fate := broker.FateDone; fate <= broker.FateRelease; fate++ {
 		if fate.String() == n.Fate {
 			s.receipt = fate

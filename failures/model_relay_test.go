@@ -26,21 +26,21 @@ type outboxRow struct {
 	marked, unmarked, refused uint8
 }
 
-// relayHand is what a relay has in memory. It is zero if that is nothing.
-type relayHand struct {
+// relayMemory is a relay's in-memory state. It is zero if the relay has no row.
+type relayMemory struct {
 	claimed, answered  bool
 	refusals, unknowns uint8 // of the row, at the claim
 	publication        uint8 // an index of publications
 }
 
-// publication is what can become of a publish. All but the first are faults.
-type publication struct {
+// publishOutcome is a possible result of a publish. All but the first are faults.
+type publishOutcome struct {
 	what    string
 	arrives bool
 	answer  error
 }
 
-var publications = []publication{
+var publications = []publishOutcome{
 	{"the broker confirms it", true, nil},
 	{"its confirm is lost", true, broker.ErrUnknown},
 	{"it is lost on the way", false, broker.ErrUnknown},
@@ -49,7 +49,7 @@ var publications = []publication{
 	{"our queue takes it, and another one refuses it", true, broker.ErrPartly}, // only a relay publishes to exchanges
 }
 
-func (m *model) brokenRow(w *world) string {
+func (m *model) rowViolation(w *modelState) string {
 	switch r := w.row; {
 	case r.unmarked > 1:
 		return "the row was published twice without a mark"
@@ -63,17 +63,17 @@ func (m *model) brokenRow(w *world) string {
 	return ""
 }
 
-func (m *model) relaySteps(w world) {
+func (m *model) relaySteps(w modelState) {
 	switch to := w; {
 	case w.relay.claimed:
 		m.relayWorks(w, false)
-		to.relay = relayHand{}
+		to.relay = relayMemory{}
 		m.may("the relay dies", to.fault())
 		if to.frozen = w.relay; !w.frozen.claimed {
 			m.may("the relay freezes, and loses its lane", to.fault())
 		}
 	case w.row.state == rowPending:
-		to.row.state, to.relay = rowPublishing, relayHand{claimed: true, refusals: w.row.refusals, unknowns: w.row.unknowns}
+		to.row.state, to.relay = rowPublishing, relayMemory{claimed: true, refusals: w.row.refusals, unknowns: w.row.unknowns}
 		m.may("a relay claims the row", to)
 	case w.row.state == rowPublishing && m.flaw != orphansStay:
 		if to.row.state = rowPending; m.leave {
@@ -89,14 +89,14 @@ func (m *model) relaySteps(w world) {
 	}
 }
 
-func (m *model) relayWorks(w world, frozen bool) {
+func (m *model) relayWorks(w modelState, frozen bool) {
 	hand, who := &w.relay, "the relay"
 	if frozen {
 		hand, who = &w.frozen, "the frozen relay"
 	}
 	if hand.answered {
-		r, p := m.relaying(*hand), publications[hand.publication]
-		if *hand = (relayHand{}); !frozen || m.flaw == noFencing {
+		r, p := m.runRelay(*hand), publications[hand.publication]
+		if *hand = (relayMemory{}); !frozen || m.flaw == noFencing {
 			w.row = w.row.after(p, r.outcome)
 		}
 		m.steps = append(m.steps, step{who + " asks the database to record the outcome", w, r.wrong})
@@ -109,7 +109,7 @@ func (m *model) relayWorks(w world, frozen bool) {
 			to = to.fault()
 		}
 		if p.arrives {
-			if to = to.with(letter{place: inQueue}); m.relaying(*hand).marked {
+			if to = to.with(brokerCopy{place: inQueue}); m.runRelay(*hand).marked {
 				to.row.marked++
 			} else {
 				to.row.unmarked++
@@ -119,7 +119,7 @@ func (m *model) relayWorks(w world, frozen bool) {
 	}
 }
 
-func (r outboxRow) after(p publication, o store.Outcome) outboxRow {
+func (r outboxRow) after(p publishOutcome, o store.Outcome) outboxRow {
 	if r.state = uint8(slices.Index(rowStates, o.State)); o.Refused {
 		r.refusals++
 	}
@@ -132,19 +132,19 @@ func (r outboxRow) after(p publication, o store.Outcome) outboxRow {
 	return r
 }
 
-// relaying is what the real relay does with a row.
-type relaying struct {
+// relayResult records what the real relay does with a row.
+type relayResult struct {
 	marked  bool
 	outcome store.Outcome
 	wrong   string
 }
 
-// relaying gives one row to a real relay, on a clock that costs no time.
-func (m *model) relaying(h relayHand) *relaying {
+// runRelay gives one row to a real relay, on a clock that costs no time.
+func (m *model) runRelay(h relayMemory) *relayResult {
 	if r := m.relayings[h]; r != nil {
 		return r
 	}
-	o := &oneRow{answer: publications[h.publication].answer, rows: []store.Row{{
+	o := &singleRowOutbox{answer: publications[h.publication].answer, rows: []store.Row{{
 		Entry:    store.Entry{ID: "1", Destination: modelQueue, Keys: []string{modelQueue}, Leave: m.leave},
 		Refusals: int(h.refusals), Unknowns: int(h.unknowns),
 	}}}
@@ -170,14 +170,14 @@ func (m *model) relaying(h relayHand) *relaying {
 	if m.flaw == refusalIsFree {
 		o.outcome.Refused = false
 	}
-	m.relayings[h] = &o.relaying
-	return &o.relaying
+	m.relayings[h] = &o.relayResult
+	return &o.relayResult
 }
 
-// oneRow is the outbox and the broker of a relay that gets one row.
-type oneRow struct {
+// singleRowOutbox is the outbox and the broker of a relay that gets one row.
+type singleRowOutbox struct {
 	store.Outbox // the relay needs no other method
-	relaying
+	relayResult
 	answer error
 
 	mu    sync.Mutex
@@ -185,24 +185,24 @@ type oneRow struct {
 	lease store.Lease
 }
 
-func (o *oneRow) Check(context.Context) error                              { return nil }
-func (o *oneRow) Status(context.Context) (store.Status, error)             { return store.Status{}, nil }
-func (o *oneRow) Yield(context.Context, string, []store.Lease, bool) error { return nil }
+func (o *singleRowOutbox) Check(context.Context) error                              { return nil }
+func (o *singleRowOutbox) Status(context.Context) (store.Status, error)             { return store.Status{}, nil }
+func (o *singleRowOutbox) Yield(context.Context, string, []store.Lease, bool) error { return nil }
 
-func (o *oneRow) Beat(_ context.Context, self store.Relay) (store.Standing, error) {
+func (o *singleRowOutbox) Beat(_ context.Context, self store.Relay) (store.Standing, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return store.Standing{Relays: []store.Relay{self}, Leases: []store.Lease{o.lease}}, nil
 }
 
-func (o *oneRow) Take(_ context.Context, relay string, _ []store.Lease) ([]store.Lease, error) {
+func (o *singleRowOutbox) Take(_ context.Context, relay string, _ []store.Lease) ([]store.Lease, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.lease = store.Lease{Relay: relay, Token: 1}
 	return []store.Lease{o.lease}, nil
 }
 
-func (o *oneRow) Look(context.Context, string, []store.Lease) (found store.Found, _ error) {
+func (o *singleRowOutbox) Look(context.Context, string, []store.Lease) (found store.Found, _ error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, row := range o.rows {
@@ -211,19 +211,19 @@ func (o *oneRow) Look(context.Context, string, []store.Lease) (found store.Found
 	return found, nil
 }
 
-func (o *oneRow) Claim(context.Context, store.Claim) (rows []store.Row, _ error) {
+func (o *singleRowOutbox) Claim(context.Context, store.Claim) (rows []store.Row, _ error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	rows, o.rows = o.rows, nil
 	return rows, nil
 }
 
-func (o *oneRow) Record(_ context.Context, _ string, outcomes []store.Outcome) (written, busy []string, _ error) {
+func (o *singleRowOutbox) Record(_ context.Context, _ string, outcomes []store.Outcome) (written, busy []string, _ error) {
 	o.outcome = outcomes[0]
 	return []string{o.outcome.ID}, nil, nil
 }
 
-func (o *oneRow) Publish(_ context.Context, _ broker.Target, m *broker.Message) error {
+func (o *singleRowOutbox) Publish(_ context.Context, _ broker.Target, m *broker.Message) error {
 	o.marked = m.Headers[broker.HeaderOutboxRepeat] != nil
 	return o.answer
 }

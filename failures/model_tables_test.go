@@ -15,11 +15,11 @@ import (
 // modelTime is the database's clock. It stands still, or no state would equal another.
 var modelTime = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// tables is a database that knows only the statements of intake, plans and news. Unlike SQLite, it is cheap to copy and
-// to compare.
-type tables struct {
+// fakeTables is a database that knows only the statements of intake, plans and outcomes. Unlike SQLite, it is cheap to
+// copy and to compare.
+type fakeTables struct {
 	messages []messageRow // number 1 first
-	items    []item
+	items    []planItem
 	tallies  map[State]int64
 	record   string // of the plan
 }
@@ -32,27 +32,27 @@ type messageRow struct {
 	unmarked int // no column: how often a queue has really got it without the mark of a repetition
 }
 
-func (b *tables) clone() tables {
-	c := tables{slices.Clone(b.messages), slices.Clone(b.items), map[State]int64{}, b.record}
+func (b *fakeTables) clone() fakeTables {
+	c := fakeTables{slices.Clone(b.messages), slices.Clone(b.items), map[State]int64{}, b.record}
 	maps.Copy(c.tallies, b.tallies)
 	return c
 }
 
-func (b *tables) plan() (p *plan) {
+func (b *fakeTables) plan() (p *planRecord) {
 	_ = json.Unmarshal([]byte(b.record), &p) // it stays nil if there is none
 	return p
 }
 
-func (b *tables) database() database { return database{DB: transactions{tables: b}} }
+func (b *fakeTables) database() database { return database{DB: transactions{tables: b}} }
 
-func (b *tables) write(do func(*tx)) error {
+func (b *fakeTables) write(do func(*tx)) error {
 	return b.database().write(context.Background(), "", func(t *tx) error {
 		do(t)
 		return nil
 	})
 }
 
-func (b *tables) edit(do func(*plan, *tx)) error {
+func (b *fakeTables) edit(do func(*planRecord, *tx)) error {
 	return b.write(func(t *tx) {
 		p := b.plan()
 		do(p, t)
@@ -62,7 +62,7 @@ func (b *tables) edit(do func(*plan, *tx)) error {
 
 type transactions struct {
 	sqldb.DB // nobody migrates
-	tables   *tables
+	tables   *fakeTables
 }
 
 func (x transactions) Read(_ context.Context, _ string, fn func(sqldb.Tx) error) error {
@@ -73,14 +73,14 @@ func (x transactions) Write(_ context.Context, _, _ string, fn func(sqldb.Tx) er
 	return fn(x.tables)
 }
 
-func (b *tables) Insert(_ string, columns []string, rows [][]any) {
+func (b *fakeTables) Insert(_ string, columns []string, rows [][]any) {
 	for _, row := range rows {
 		text := func(column string) string { return string(row[slices.Index(columns, column)].([]byte)) }
 		b.messages = append(b.messages, messageRow{digest: text("digest"), envelope: text("envelope"), state: Waiting})
 	}
 }
 
-func (b *tables) Exec(statement string, args ...any) {
+func (b *fakeTables) Exec(statement string, args ...any) {
 	switch has := within(statement); {
 	case has("UPDATE {states}"):
 		for _, seq := range args[3].([]int64) {
@@ -88,7 +88,7 @@ func (b *tables) Exec(statement string, args ...any) {
 		}
 	case has("UPDATE {items}"):
 		it := &b.items[args[4].(int64)-1]
-		it.mark, it.note, it.again = Mark(args[0].(string)), args[1].(string), args[2].(int64)
+		it.mark, it.note, it.failedAgainSeq = Mark(args[0].(string)), args[1].(string), args[2].(int64)
 	case has("INTO {tallies}"):
 		state := State(args[1].(string))
 		if b.tallies[state] += args[2].(int64); b.tallies[state] == 0 {
@@ -102,7 +102,7 @@ func (b *tables) Exec(statement string, args ...any) {
 	}
 }
 
-func (b *tables) Each(statement string, args, into []any, row func()) {
+func (b *fakeTables) Each(statement string, args, into []any, row func()) {
 	found := func(values ...any) {
 		for i, v := range values {
 			if v != nil {
@@ -114,8 +114,8 @@ func (b *tables) Each(statement string, args, into []any, row func()) {
 	}
 	switch has := within(statement); {
 	case has("FROM {counters}"):
-		found("version", version, modelTime)
-		found(arrived, len(b.messages), modelTime)
+		found("version", schemaVersion, modelTime)
+		found(counterArrived, len(b.messages), modelTime)
 	case has("SELECT id FROM {places}"):
 		found(1)
 	case has("FROM {plans}"):
@@ -127,7 +127,7 @@ func (b *tables) Each(statement string, args, into []any, row func()) {
 	case has("FROM {items}"):
 		for _, it := range b.items {
 			if selects(statement, args, it.seq) {
-				found(it.seq, it.again, it.target, it.weight, it.mark, it.note)
+				found(it.seq, it.failedAgainSeq, it.target, it.storedBytes, it.mark, it.note)
 			}
 		}
 	case has("FROM {settings}", "FROM {queues}", "FROM {places}", "SELECT arrived_at"):
@@ -136,7 +136,7 @@ func (b *tables) Each(statement string, args, into []any, row func()) {
 	}
 }
 
-func (b *tables) eachDigest(found func(...any)) {
+func (b *fakeTables) eachDigest(found func(...any)) {
 	waiting := map[string]int{}
 	for _, r := range b.messages {
 		n := waiting[r.digest]
@@ -150,7 +150,7 @@ func (b *tables) eachDigest(found func(...any)) {
 	}
 }
 
-func (b *tables) eachMessage(states bool, seqs []int64, found func(...any)) {
+func (b *fakeTables) eachMessage(states bool, seqs []int64, found func(...any)) {
 	for _, seq := range slices.Sorted(slices.Values(seqs)) {
 		if r := b.messages[seq-1]; states {
 			found(seq, 0, r.state, r.plan)

@@ -40,7 +40,7 @@ var (
 	everyVerdict = []verdict{succeeds, fails, holds, parks, discards, delays, suspects, awaits, brakes, stops}
 
 	withTrial  = &Request{Kind: Replay}
-	oneByOne   = &Request{Kind: Replay, NoTrial: true, Rate: 1} // each message is a parcel
+	oneByOne   = &Request{Kind: Replay, NoTrial: true, Rate: 1} // each message is a batch
 	askInDoubt = &Request{Kind: Replay, NoTrial: true, LeaveDoubtful: true}
 )
 
@@ -64,7 +64,7 @@ func TestModel(t *testing.T) {
 			s.faults += uint8(*moreFaults)
 			m := newModel(t, s)
 			states, violation := m.explore()
-			t.Logf("%d states; the real code has made %d settlements, %d outcomes of rows and %d states of the store", states, len(m.settlements), len(m.relayings), len(m.desks))
+			t.Logf("%d states; the real code has made %d settlements, %d outcomes of rows and %d states of the store", states, len(m.settlements), len(m.relayings), len(m.storeStates))
 			if violation != "" {
 				t.Error(violation)
 			}
@@ -121,7 +121,7 @@ func TestModel_finds_flaws(t *testing.T) {
 	}
 }
 
-func TestModel_tells_the_shortest_way(t *testing.T) {
+func TestModel_reports_the_shortest_trace(t *testing.T) {
 	const want = `the message is lost:
  1. a producer commits the row
     -> the row is pending

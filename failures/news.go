@@ -11,45 +11,46 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/words"
 )
 
-// news is a receipt, a record in an inbox, or a copy that has come back with the number again.
-type news struct {
+// replayOutcome reports what happened to a replayed message. It comes from a receipt, from a record in an inbox, or
+// from a copy that was stored again under the number failedAgainSeq.
+type replayOutcome struct {
 	broker.News
-	again int64
+	failedAgainSeq int64
 }
 
-var fates = map[string]State{
+var stateByFate = map[string]State{
 	broker.FateDone.String(): Done, broker.FateDiscard.String(): Done,
 	broker.FateDelay.String(): Retrying, broker.FateHold.String(): Retrying,
 	broker.FatePark.String(): FailedAgain,
 }
 
-// rank orders news, which may come twice and in any order. If one of two copies was processed
-// and the other parked, a person has to know of the parked one.
-var rank = map[State]int{Retrying: 1, Done: 2, FailedAgain: 3}
+// outcomePriority orders outcomes, which may come twice and in any order. If one of two copies was processed and the
+// other parked, a person has to know of the parked one.
+var outcomePriority = map[State]int{Retrying: 1, Done: 2, FailedAgain: 3}
 
-// cameBack returns the news that these arrivals are.
-func cameBack(t *tx, readings []*reading) (all []news) {
+// outcomesFromArrivals returns an outcome for each new message that is a replayed copy, and so has failed again.
+func outcomesFromArrivals(t *tx, parsed []*parsedMessage) (all []replayOutcome) {
 	awaited := sync.OnceValue(func() []string {
-		return column[string](t, `SELECT DISTINCT queue FROM {tallies} t JOIN {bins} b ON b.id = t.bin WHERE state IN ('sent', 'no_news') AND n > 0`)
+		return queryColumn[string](t, `SELECT DISTINCT queue FROM {tallies} t JOIN {bins} b ON b.id = t.bin WHERE state IN ('sent', 'no_news') AND n > 0`)
 	})
-	for _, r := range readings {
+	for _, r := range parsed {
 		e := &r.entry
 		id := e.ReplayID
 		if id == "" && e.Library != "" && e.ID != "" && oneOf(e.OriginQueue, awaited()...) {
-			id = lostReplayID(t, r)
+			id = recoverReplayID(t, r)
 		}
 		if id != "" {
-			all = append(all, news{broker.News{Copy: id, Queue: e.OriginQueue, Fate: broker.FatePark.String(), Error: r.failure}, r.seq})
+			all = append(all, replayOutcome{broker.News{Copy: id, Queue: e.OriginQueue, Fate: broker.FatePark.String(), Error: r.errorText}, r.seq})
 		}
 	}
 	return all
 }
 
-// lostReplayID finds a replay by the id that a library has given the message. dramatiq drops all
+// recoverReplayID finds a replay by the id that a library has given the message. dramatiq drops all
 // headers when it retries, and a trial would take its failures for silence.
-func lostReplayID(t *tx, r *reading) string {
-	seqs, _ := lookUp(t, []words.Term{words.Field("id", r.entry.ID)}, r.seq, math.MaxInt32)
-	for _, m := range standings(t, seqs[:min(len(seqs), 10)]) {
+func recoverReplayID(t *tx, r *parsedMessage) string {
+	seqs, _ := lookUpTerms(t, []words.Term{words.Field("id", r.entry.ID)}, r.seq, math.MaxInt32)
+	for _, m := range loadStates(t, seqs[:min(len(seqs), 10)]) {
 		if !oneOf(m.state, Sent, NoNews) {
 			continue
 		}
@@ -60,99 +61,99 @@ func lostReplayID(t *tx, r *reading) string {
 	return ""
 }
 
-func (p *plan) sentTo(t *tx, seq int64) (queue string) {
+func (p *planRecord) sentTo(t *tx, seq int64) (queue string) {
 	for _, it := range p.items(t, `seq = $2`, seq) {
 		queue = p.Targets[it.target].Queue
 	}
 	return queue
 }
 
-// hear applies news. It drops what is not about a copy that a plan of this store has sent.
-func hear(t *tx, all []news) {
-	byPlan := map[replayID]map[int64][]news{}
+// recordOutcomes applies outcomes. It ignores those that are not about a copy sent by a plan of this store.
+func recordOutcomes(t *tx, all []replayOutcome) {
+	byPlan := map[replayID]map[int64][]replayOutcome{}
 	for _, n := range all {
-		if id, ok := parseReplayID(n.Copy); ok && fates[n.Fate] != "" {
+		if id, ok := parseReplayID(n.Copy); ok && stateByFate[n.Fate] != "" {
 			key := replayID{plan: id.plan, secret: id.secret}
 			if byPlan[key] == nil {
-				byPlan[key] = map[int64][]news{}
+				byPlan[key] = map[int64][]replayOutcome{}
 			}
 			byPlan[key][id.seq] = append(byPlan[key][id.seq], n)
 		}
 	}
 	for id, bySeq := range byPlan {
 		if p, err := findPlan(t, id.plan); err == nil && p.Secret == id.secret && p.Kind == Replay {
-			p.hear(t, bySeq)
+			p.applyOutcomes(t, bySeq)
 			p.save(t)
 		}
 	}
 }
 
-func (p *plan) hear(t *tx, bySeq map[int64][]news) {
+func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 	var seqs []int64
 	for seq := range bySeq {
 		seqs = append(seqs, seq)
 	}
-	moves, releases := map[State][]standing{}, map[int]string{}
-	for _, it := range pairs(t, p.itemsAt(t, seqs)) {
-		if !p.maySent(it) {
+	moves, releases := map[State][]messageState{}, map[int]string{}
+	for _, it := range withStates(t, p.itemsAt(t, seqs)) {
+		if !p.mayHaveSent(it) {
 			continue
 		}
-		n := weightiest(bySeq[it.seq], p.Targets[it.target].Queue)
-		to := fates[n.Fate]
-		if to == "" || rank[to] < rank[it.message.state] {
+		n := highestPriorityOutcome(bySeq[it.seq], p.Targets[it.target].Queue)
+		to := stateByFate[n.Fate]
+		if to == "" || outcomePriority[to] < outcomePriority[it.message.state] {
 			continue
 		}
-		now := it.after(n)
-		if p.update(t, it.item, now); to != Done {
+		now := it.withOutcome(n)
+		if p.updateItem(t, it.planItem, now); to != Done {
 			p.Trial.Error = now.note
 		}
-		it.message.heard = it.hasNews()
+		it.message.hadOutcome = it.hasOutcome()
 		moves[to] = append(moves[to], it.message)
 		if n.Release != "" {
-			releases[it.target] = clean(n.Release, maxName)
+			releases[it.target] = sanitize(n.Release, maxName)
 		}
 	}
 	for to, messages := range moves {
-		move(t, messages, to, p)
+		changeState(t, messages, to, p)
 	}
 	for target, release := range releases {
-		changeSighting(t, p.Targets[target], func(s *Sighting) { s.Release, s.ReleaseAt = release, t.now })
+		updateQueueStatus(t, p.Targets[target], func(s *Sighting) { s.Release, s.ReleaseAt = release, t.now })
 	}
 }
 
-// maySent reports whether the plan has sent the message last, or may have. News can be faster
-// than the record of the confirm.
-func (p *plan) maySent(it pair) bool {
-	flying := it.mark == "" && p.Cursor < it.seq && it.seq <= p.Reserved
-	return it.message.plan == p.ID || p.mayTake(it.message) && (flying || it.mark == InDoubt)
+// mayHaveSent reports whether the plan has sent the message last, or may have. An outcome can arrive before the
+// confirm is recorded.
+func (p *planRecord) mayHaveSent(it itemWithState) bool {
+	inFlight := it.mark == "" && p.Cursor < it.seq && it.seq <= p.Reserved
+	return it.message.plan == p.ID || p.mayTake(it.message) && (inFlight || it.mark == InDoubt)
 }
 
-// weightiest ignores news from other queues: a handler may pass its headers on to new messages.
-func weightiest(all []news, queue string) (best news) {
+// highestPriorityOutcome ignores outcomes from other queues: a handler may pass its headers on to new messages.
+func highestPriorityOutcome(all []replayOutcome, queue string) (best replayOutcome) {
 	for _, n := range all {
-		if (n.Queue == queue || n.Queue == "") && rank[fates[n.Fate]] >= rank[fates[best.Fate]] {
+		if (n.Queue == queue || n.Queue == "") && outcomePriority[stateByFate[n.Fate]] >= outcomePriority[stateByFate[best.Fate]] {
 			best = n
 		}
 	}
 	return best
 }
 
-// hasNews reports whether the note is certainly a consumer's error. With a mark, it may explain that instead.
-func (i item) hasNews() bool { return i.mark == "" && !oneOf(i.note, "", sentBefore) }
+// hasOutcome reports whether the note is certainly a consumer's error. With a mark, it may explain that instead.
+func (i planItem) hasOutcome() bool { return i.mark == "" && !oneOf(i.note, "", sentBeforeNote) }
 
-func (i item) after(n news) item {
-	if i.again = cmp.Or(n.again, i.again); i.mark == InDoubt {
+func (i planItem) withOutcome(n replayOutcome) planItem {
+	if i.failedAgainSeq = cmp.Or(n.failedAgainSeq, i.failedAgainSeq); i.mark == InDoubt {
 		i.mark = ""
 	}
 	if n.Fate == broker.FateDiscard.String() {
-		return i.with(i.mark, "its consumer has dropped it: "+cause.Line(n.Error))
+		return i.withMark(i.mark, "its consumer has dropped it: "+cause.Line(n.Error))
 	}
-	return i.with(i.mark, cause.Line(n.Error))
+	return i.withMark(i.mark, cause.Line(n.Error))
 }
 
-// Sighting is what a server knows about a queue. It looks when a replay to it is ready or on trial.
+// Sighting is the last polled status of a queue. A server polls it while a replay to it is ready or on trial.
 type Sighting struct {
-	// At is zero until it has looked. Trouble says why it has seen nothing.
+	// At is zero until the first poll. Trouble says why the poll has failed.
 	At      time.Time `json:"at,omitzero"`
 	Trouble string    `json:"trouble,omitempty"`
 
@@ -175,14 +176,14 @@ type Sighting struct {
 	ReleaseAt time.Time `json:"release_at,omitzero"`
 }
 
-// withSightings returns a copy of the targets with Seen.
-func withSightings(t *tx, targets []Target) (seen []Target) {
+// withQueueStatus returns a copy of the targets with Seen.
+func withQueueStatus(t *tx, targets []Target) (seen []Target) {
 	var queues []string
 	for _, target := range targets {
 		queues = append(queues, target.Queue)
 	}
 	known := map[[2]string]Sighting{}
-	for _, target := range records[Target](t, `SELECT record FROM {queues} WHERE queue = ANY($1)`, queues) {
+	for _, target := range queryRecords[Target](t, `SELECT record FROM {queues} WHERE queue = ANY($1)`, queues) {
 		known[[2]string{target.Broker, target.Queue}] = target.Seen
 	}
 	for _, target := range targets {
@@ -192,10 +193,10 @@ func withSightings(t *tx, targets []Target) (seen []Target) {
 	return seen
 }
 
-func changeSighting(t *tx, of Target, change func(*Sighting)) {
-	target := withSightings(t, []Target{{Broker: of.Broker, Queue: of.Queue}})[0]
+func updateQueueStatus(t *tx, of Target, change func(*Sighting)) {
+	target := withQueueStatus(t, []Target{{Broker: of.Broker, Queue: of.Queue}})[0]
 	change(&target.Seen)
-	t.nextID(steps)
+	t.nextID(counterPlanSaves)
 	t.Exec(`INSERT INTO {queues} (queue, broker, record) VALUES ($1, $2, $3) ON CONFLICT (queue, broker) DO UPDATE SET record = $3`,
-		target.Queue, target.Broker, t.record(target))
+		target.Queue, target.Broker, t.encodeRecord(target))
 }

@@ -15,16 +15,16 @@ import (
 func (s *Store) OldestParked(b triage.Parking, queues ...string) func(context.Context) (time.Time, bool, error) {
 	onBroker := triage.OldestParked(struct{ triage.Parking }{b}, queues...) // hides the marks, which it refuses
 	return func(ctx context.Context) (time.Time, bool, error) {
-		// Messages move from the broker to the store. In the other order, both looks could miss one.
+		// Messages move from the broker to the store. In the other order, both reads could miss one.
 		parked, found, err := onBroker(ctx)
 		if err != nil {
 			return time.Time{}, false, err
 		}
-		if err := s.answersFor(ctx, b, queues); err != nil {
+		if err := s.checkNoneElsewhere(ctx, b, queues); err != nil {
 			return time.Time{}, false, err
 		}
-		for field, names := range selection(b, queues) {
-			stored, inStore, err := s.Messages.oldest(ctx, field, names...)
+		for field, names := range filterFieldsFor(b, queues) {
+			stored, inStore, err := s.Messages.oldestFailureTime(ctx, field, names...)
 			switch {
 			case err != nil && !errors.Is(err, ErrNoStore):
 				return time.Time{}, false, err
@@ -36,9 +36,9 @@ func (s *Store) OldestParked(b triage.Parking, queues ...string) func(context.Co
 	}
 }
 
-// selection returns the filter fields that find the messages of these queues. As on the broker,
-// everything in a queue's own parked place counts: a message with a broken capture names no queue.
-func selection(b triage.Parking, queues []string) map[string][]string {
+// filterFieldsFor returns the filter fields that find the messages of these queues. As on the broker, everything in a
+// queue's own parked queue counts: a message with broken failure headers names no queue.
+func filterFieldsFor(b triage.Parking, queues []string) map[string][]string {
 	fields := map[string][]string{"queue": queues}
 	for _, queue := range queues {
 		if place, shared := b.ParkedPlace(queue); !shared {
@@ -48,9 +48,9 @@ func selection(b triage.Parking, queues []string) map[string][]string {
 	return fields
 }
 
-// answersFor returns an error if messages may be where neither the broker nor this store shows
-// them: in another store, or in the hands of a server that cannot commit them.
-func (s *Store) answersFor(ctx context.Context, b triage.Parking, queues []string) error {
+// checkNoneElsewhere returns an error if messages may be where neither the broker nor this store shows them: in
+// another store, or unacknowledged at a server that cannot commit them.
+func (s *Store) checkNoneElsewhere(ctx context.Context, b triage.Parking, queues []string) error {
 	status, err := s.Status(ctx)
 	if err != nil && !errors.Is(err, ErrNoStore) {
 		return err

@@ -15,11 +15,11 @@ const (
 	Choosing  Stage = "choosing"  // its messages are being selected
 	Ready     Stage = "ready"     // they are fixed, and it waits for its start
 	Asked     Stage = "asked"     // it waits for the approval of a second person
-	Trying    Stage = "trial"     // it sends a few messages, and waits for news of them
+	Trying    Stage = "trial"     // it sends a few messages, and waits for their outcomes
 	Running   Stage = "running"   // it sends the rest
 	Paused    Stage = "paused"    // by a person
 	Stopped   Stage = "stopped"   // by itself; Note says why
-	Finished  Stage = "done"      // it has dealt with every message; news may still come
+	Finished  Stage = "done"      // it has dealt with every message; outcomes may still come
 	Cancelled Stage = "cancelled" // the messages that it has not reached stay as they are
 )
 
@@ -53,7 +53,7 @@ type Plan struct {
 	SeenAt time.Time `json:"seen_at,omitzero"`
 }
 
-// Preview is what a plan will do.
+// Preview describes what a plan will do.
 type Preview struct {
 	// Total is the number of its messages. Hash stands for them and for the request.
 	Total int64  `json:"total"`
@@ -65,8 +65,8 @@ type Preview struct {
 	// Sources are the queues in which its messages have failed, and those that it has left out.
 	Sources map[string]bool `json:"sources,omitempty"`
 
-	// Twins is how many of Total are second copies of another one, or may be. That includes those
-	// that an earlier plan has left in doubt or without news.
+	// Twins is how many of Total are duplicates of another one, or may be. That includes those that an earlier plan
+	// has left in doubt or without an outcome.
 	Twins int64 `json:"twins,omitempty"`
 
 	// LargeHeaders is true if one of its messages has [triage.LargeHeaders].
@@ -96,11 +96,11 @@ type Target struct {
 	// Republisher is the [triage.Republisher] of one whose copy [triage.NeedsRetryPermission].
 	Republisher string `json:"republisher,omitempty"`
 
-	// Seen is what a server knows about the queue. Only [Plans.Get] sets it.
+	// Seen is the last polled status of the queue. Only [Plans.Get] sets it.
 	Seen Sighting `json:"seen,omitzero"`
 }
 
-// Progress is what a plan has done.
+// Progress counts what a plan has done.
 type Progress struct {
 	// Fates counts the messages that it has dealt with, by their state. [Waiting] means undone.
 	Fates map[State]int64 `json:"fates"`
@@ -113,8 +113,8 @@ type Progress struct {
 	InDoubt  int64 `json:"in_doubt,omitempty"`
 	Repeated int64 `json:"repeated,omitempty"`
 
-	// Unconfirmed messages were on their way when the plan was paused, stopped or cancelled, and
-	// no server has recorded their outcome yet. Their copies may have arrived.
+	// Unconfirmed messages were in flight when the plan was paused, stopped or cancelled, and no server has recorded
+	// their outcome yet. Their copies may have arrived.
 	Unconfirmed int64 `json:"unconfirmed,omitempty"`
 
 	Trial Trial `json:"trial,omitzero"`
@@ -144,25 +144,25 @@ func countText(counts *map[string]int64, text string) {
 	(*counts)[text]++
 }
 
-// plan is the stored record of a plan.
-type plan struct {
+// planRecord is the stored record of a plan. The names of its fields are stored as JSON.
+type planRecord struct {
 	Plan
 
 	// Secret is part of its replay ids, so that a stranger cannot report on its messages.
 	Secret string
 
-	// It has dealt with its messages up to the number Cursor. Those up to Reserved may be on
-	// their way. Last is its last message, and Newest the last that it could have chosen.
+	// It has dealt with its messages up to the number Cursor. Those up to Reserved may be in flight. Last is its last
+	// message, and Newest the last that it could have chosen.
 	Cursor, Reserved, Last, Newest int64
 
 	// Again are the states from which it sends messages although they have left the store before.
 	Again []State `json:",omitempty"`
 
-	// Places are where its messages arrive if they fail again.
+	// Places has the ids of the queues in which its messages arrive if they fail again.
 	Places map[int64]bool
 
-	// Ahead are the messages whose news the trial does not count: those beyond Cursor that were
-	// already sent when it began, and those in doubt that it has counted as refused.
+	// Ahead are the messages whose outcomes the trial does not count: those beyond Cursor that were already sent when
+	// it began, and those in doubt that it has counted as refused.
 	Ahead []int64 `json:",omitempty"`
 
 	// Doubts is how many leases in a row have ended with unknown outcomes, and without progress.
@@ -173,29 +173,29 @@ type plan struct {
 	Until time.Time
 }
 
-func findPlan(t *tx, id int64) (*plan, error) {
-	if found := records[plan](t, `SELECT record FROM {plans} WHERE id = $1`, id); len(found) > 0 {
+func findPlan(t *tx, id int64) (*planRecord, error) {
+	if found := queryRecords[planRecord](t, `SELECT record FROM {plans} WHERE id = $1`, id); len(found) > 0 {
 		return found[0], nil
 	}
-	return nil, noPlan(id)
+	return nil, planNotFound(id)
 }
 
-func noPlan(id int64) error {
+func planNotFound(id int64) error {
 	return errorf(ErrNotFound, "there is no plan %d: see holdfast plan list", id)
 }
 
 // openPlans returns the plans that may still send something, oldest first.
-func openPlans(t *tx) []*plan {
-	return records[plan](t, `SELECT record FROM {plans} WHERE open ORDER BY id`)
+func openPlans(t *tx) []*planRecord {
+	return queryRecords[planRecord](t, `SELECT record FROM {plans} WHERE open ORDER BY id`)
 }
 
-func (p *plan) unsettled() bool { return p.Reserved > p.Cursor }
+func (p *planRecord) hasUnsettledItems() bool { return p.Reserved > p.Cursor }
 
-// shown is the plan as people see it.
-func (p *plan) shown(t *tx) Plan {
+// public returns the plan as callers see it.
+func (p *planRecord) public(t *tx) Plan {
 	shown := p.Plan
-	if p.unsettled() && !p.Stage.Active() {
-		for _, it := range p.flying(t) {
+	if p.hasUnsettledItems() && !p.Stage.Active() {
+		for _, it := range p.inFlightItems(t) {
 			if it.mark != InDoubt { // those have their own count
 				shown.Unconfirmed++
 			}
@@ -204,31 +204,32 @@ func (p *plan) shown(t *tx) Plan {
 	return shown
 }
 
-func (p *plan) save(t *tx) {
-	t.nextID(steps)
+func (p *planRecord) save(t *tx) {
+	t.nextID(counterPlanSaves)
 	t.Exec(`INSERT INTO {plans} (id, open, record) VALUES ($1, $2, $3) ON CONFLICT (id) DO UPDATE SET open = $2, record = $3`,
-		p.ID, !p.Stage.Final() || p.unsettled(), t.record(p))
+		p.ID, !p.Stage.Final() || p.hasUnsettledItems(), t.encodeRecord(p))
 }
 
-// enter changes the stage, and logs what has happened.
-func (p *plan) enter(t *tx, stage Stage, by Act, happened string) {
+// enterStage changes the stage, and logs what has happened.
+func (p *planRecord) enterStage(t *tx, stage Stage, by Act, happened string) {
 	p.Stage, p.ChangedAt, p.Note = stage, t.now, ""
 	if oneOf(stage, Paused, Stopped, Cancelled) {
-		p.Note = clean(by.Why, maxNote)
+		p.Note = sanitize(by.Why, maxNote)
 	}
 	n := sum(p.Fates)
-	if oneOf(stage, Ready, Asked, Trying, Running) && by != byItself { // a trial that has passed counts what it has sent
+	if oneOf(stage, Ready, Asked, Trying, Running) && by != systemAct { // a trial that has passed counts what it has sent
 		n = p.ToGo()
 	}
-	by.log(t, Event{Action: string(p.Kind) + " " + happened, Plan: p.ID, Count: n, Detail: "hash " + p.Hash})
+	by.audit(t, Event{Action: string(p.Kind) + " " + happened, Plan: p.ID, Count: n, Detail: "hash " + p.Hash})
 }
 
-func because(format string, args ...any) Act {
-	return Act{By: byItself.By, Why: fmt.Sprintf(format, args...)}
+// systemActf is systemAct with a reason.
+func systemActf(format string, args ...any) Act {
+	return Act{By: systemAct.By, Why: fmt.Sprintf(format, args...)}
 }
 
-// count notes that a message gets another state.
-func (p *plan) count(m standing, to State, now time.Time) {
+// countTransition notes that a message gets another state.
+func (p *planRecord) countTransition(m messageState, to State, now time.Time) {
 	first := m.plan != p.ID
 	if !first {
 		if p.Fates[m.state]--; p.Fates[m.state] == 0 {
@@ -240,15 +241,15 @@ func (p *plan) count(m standing, to State, now time.Time) {
 		return
 	}
 	if first {
-		p.Trial.sent(now)
+		p.Trial.recordSent(now)
 	}
-	if (first || m.state == Sent || m.state == NoNews && !m.heard) && !oneOf(to, Sent, NoNews) {
-		p.Trial.heard(to != Done)
+	if (first || m.state == Sent || m.state == NoNews && !m.hadOutcome) && !oneOf(to, Sent, NoNews) {
+		p.Trial.recordOutcome(to != Done)
 	}
 }
 
 // mayTake reports whether the plan still has to deal with a message.
-func (p *plan) mayTake(m standing) bool {
+func (p *planRecord) mayTake(m messageState) bool {
 	return m.plan != p.ID && (m.state == Waiting || oneOf(m.state, p.Again...))
 }
 

@@ -7,23 +7,23 @@ import (
 	"strings"
 )
 
-// Plans makes plans and steers them. A [Server] carries them out.
+// Plans makes plans and starts, pauses or cancels them. A [Server] carries them out.
 type Plans struct{ db database }
 
-const behindNote = "waits for plan "
+const blockedNotePrefix = "waits for plan "
 
 // Get returns a plan.
 func (ps Plans) Get(ctx context.Context, id int64) (found Plan, err error) {
 	err = ps.db.read(ctx, "reading a plan", func(t *tx) error {
-		p, err := ownPlan(t, id)
+		p, err := findPlanInScope(t, id)
 		if err != nil {
 			return err
 		}
 		p.loadEdit(t)
-		found = p.shown(t)
-		found.Targets = withSightings(t, p.Targets)
-		if other := p.behind(t, openPlans(t)); other != nil && p.Stage.Active() {
-			found.Note = fmt.Sprint(behindNote, other.ID, ", which sends to the same queue")
+		found = p.public(t)
+		found.Targets = withQueueStatus(t, p.Targets)
+		if other := p.blockingPlan(t, openPlans(t)); other != nil && p.Stage.Active() {
+			found.Note = fmt.Sprint(blockedNotePrefix, other.ID, ", which sends to the same queue")
 		}
 		if s, err := newSearch(t, p.Filter.Without("upto")); err == nil && p.Beyond == 0 { // retention may have removed its group
 			s.after = max(s.after, p.Newest)
@@ -39,11 +39,11 @@ func (ps Plans) List(ctx context.Context, p Paging) (page Page[Plan], err error)
 	err = ps.db.read(ctx, "listing plans", func(t *tx) error {
 		var found []Plan
 		for below := p.below(); len(found) <= p.size() && below > 1; {
-			some := records[plan](t, `SELECT record FROM {plans} WHERE id < $1 ORDER BY id DESC LIMIT $2`, below, p.size()+1)
+			some := queryRecords[planRecord](t, `SELECT record FROM {plans} WHERE id < $1 ORDER BY id DESC LIMIT $2`, below, p.size()+1)
 			below = 0
 			for _, record := range some {
 				if below = record.ID; t.scope.hasPlan(record) {
-					found = append(found, record.shown(t))
+					found = append(found, record.public(t))
 				}
 			}
 		}
@@ -53,12 +53,12 @@ func (ps Plans) List(ctx context.Context, p Paging) (page Page[Plan], err error)
 	return page, err
 }
 
-var unfinished = []Stage{Choosing, Ready, Asked, Trying, Running, Paused, Stopped}
+var unfinishedStages = []Stage{Choosing, Ready, Asked, Trying, Running, Paused, Stopped}
 
 // change runs one action on a plan that is in one of these stages.
-func (ps Plans) change(ctx context.Context, id int64, by Act, verb string, stages []Stage, do func(*tx, *plan) error) error {
-	return by.do(ctx, ps.db, "changing a plan", func(t *tx) error {
-		p, err := ownPlan(t, id)
+func (ps Plans) change(ctx context.Context, id int64, by Act, verb string, stages []Stage, do func(*tx, *planRecord) error) error {
+	return by.transact(ctx, ps.db, "changing a plan", func(t *tx) error {
+		p, err := findPlanInScope(t, id)
 		if err != nil {
 			return err
 		}
@@ -75,13 +75,13 @@ func (ps Plans) change(ctx context.Context, id int64, by Act, verb string, stage
 // Start starts a plan, or continues one that is paused or has stopped. A replay then begins
 // its trial again. If the [Policy] wants an approval, the plan is [Asked] instead.
 func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
-	return ps.change(ctx, id, by, "start", []Stage{Ready, Asked, Paused, Stopped}, func(t *tx, p *plan) error {
-		if p.Stage == Asked && policyOf(t).Approval { // otherwise the policy has changed since
+	return ps.change(ctx, id, by, "start", []Stage{Ready, Asked, Paused, Stopped}, func(t *tx, p *planRecord) error {
+		if p.Stage == Asked && loadPolicy(t).Approval { // otherwise the policy has changed since
 			return errorf(ErrConflict, "you cannot start plan %d, because it waits for the approval of a second person", id)
 		}
 		p.Starter = by.By
-		if policyOf(t).Approval && p.Approver == "" && p.Kind != GiveBack {
-			p.enter(t, Asked, by, "needs approval")
+		if loadPolicy(t).Approval && p.Approver == "" && p.Kind != GiveBack {
+			p.enterStage(t, Asked, by, "needs approval")
 		} else {
 			p.start(t, by, "started")
 		}
@@ -89,17 +89,17 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 	})
 }
 
-func (p *plan) start(t *tx, by Act, happened string) {
+func (p *planRecord) start(t *tx, by Act, happened string) {
 	stage := Running
 	if p.hasTrial() {
 		stage, p.Trial, p.Ahead = Trying, Trial{Step: 1, After: p.Cursor}, p.sentAhead(t)
 	}
-	p.enter(t, stage, by, happened)
+	p.enterStage(t, stage, by, happened)
 }
 
 // Approve starts a plan that waits for a second person. hash is the one that this person has seen.
 func (ps Plans) Approve(ctx context.Context, id int64, hash string, by Act) error {
-	return ps.change(ctx, id, by, "approve", []Stage{Asked}, func(t *tx, p *plan) error {
+	return ps.change(ctx, id, by, "approve", []Stage{Asked}, func(t *tx, p *planRecord) error {
 		switch {
 		case strings.EqualFold(by.By, p.Author) || strings.EqualFold(by.By, p.Starter):
 			return errorf(ErrConflict, "you have made or started plan %d, so somebody else must approve it", id)
@@ -114,24 +114,24 @@ func (ps Plans) Approve(ctx context.Context, id int64, hash string, by Act) erro
 
 // Pause pauses a plan within a second. It keeps its messages.
 func (ps Plans) Pause(ctx context.Context, id int64, by Act) error {
-	return ps.change(ctx, id, by, "pause", []Stage{Trying, Running}, func(t *tx, p *plan) error {
-		p.enter(t, Paused, by, "paused")
+	return ps.change(ctx, id, by, "pause", []Stage{Trying, Running}, func(t *tx, p *planRecord) error {
+		p.enterStage(t, Paused, by, "paused")
 		return nil
 	})
 }
 
 // Cancel ends a plan within a second. The messages that it has not reached are free for another.
 func (ps Plans) Cancel(ctx context.Context, id int64, by Act) error {
-	return ps.change(ctx, id, by, "cancel", unfinished, func(t *tx, p *plan) error {
-		p.enter(t, Cancelled, by, "cancelled")
+	return ps.change(ctx, id, by, "cancel", unfinishedStages, func(t *tx, p *planRecord) error {
+		p.enterStage(t, Cancelled, by, "cancelled")
 		return nil
 	})
 }
 
 // SetRate changes the rate of a plan within a second. 0 means no limit.
 func (ps Plans) SetRate(ctx context.Context, id int64, rate float64, by Act) error {
-	return ps.change(ctx, id, by, "set the rate of", []Stage{Ready, Trying, Running, Paused, Stopped}, func(t *tx, p *plan) error {
-		by.log(t, Event{Action: "rate changed", Plan: id, Detail: fmt.Sprintf("from %v to %v a second", p.Rate, rate)})
+	return ps.change(ctx, id, by, "set the rate of", []Stage{Ready, Trying, Running, Paused, Stopped}, func(t *tx, p *planRecord) error {
+		by.audit(t, Event{Action: "rate changed", Plan: id, Detail: fmt.Sprintf("from %v to %v a second", p.Rate, rate)})
 		p.Rate = rate
 		return checkRate(rate)
 	})
@@ -142,23 +142,23 @@ func (ps Plans) SetRate(ctx context.Context, id int64, rate float64, by Act) err
 // If Undo is interrupted, call it again.
 func (ps Plans) Undo(ctx context.Context, id int64, by Act) (undone int64, err error) {
 	for after, more := int64(0), true; more; {
-		var back []standing
-		err := ps.change(ctx, id, by, "undo", slices.Concat(unfinished, []Stage{Finished, Cancelled}), func(t *tx, p *plan) error {
+		var back []messageState
+		err := ps.change(ctx, id, by, "undo", slices.Concat(unfinishedStages, []Stage{Finished, Cancelled}), func(t *tx, p *planRecord) error {
 			if p.Kind != Discard {
 				return errorf(ErrConflict, "only a discard can be undone, and plan %d is of the kind %s", id, p.Kind)
 			}
 			if !p.Stage.Final() {
-				p.enter(t, Cancelled, by, "cancelled")
+				p.enterStage(t, Cancelled, by, "cancelled")
 			}
-			some := pairs(t, p.items(t, `seq > $2 ORDER BY seq LIMIT $3`, after, walkStep))
+			some := withStates(t, p.items(t, `seq > $2 ORDER BY seq LIMIT $3`, after, walkStep))
 			more = len(some) == walkStep
 			for _, it := range some {
 				if after = it.seq; it.message.plan == id && it.message.state == Discarded {
 					back = append(back, it.message)
 				}
 			}
-			if move(t, back, Waiting, p); len(back) > 0 {
-				by.log(t, Event{Action: "discard undone", Plan: id, Count: int64(len(back))})
+			if changeState(t, back, Waiting, p); len(back) > 0 {
+				by.audit(t, Event{Action: "discard undone", Plan: id, Count: int64(len(back))})
 			}
 			return nil
 		})

@@ -11,10 +11,10 @@ import (
 // A worker that polls, as those of Symfony and Laravel do, is no consumer to the broker.
 // The only sign of it is that its queue becomes empty.
 
-const expiryLimit = "the broker removes a message that has waited for "
+const expiryLimitPrefix = "the broker removes a message that has waited for "
 
 func (s *Sighting) expires() bool {
-	return slices.ContainsFunc(s.Limits, func(limit string) bool { return strings.HasPrefix(limit, expiryLimit) })
+	return slices.ContainsFunc(s.Limits, func(limit string) bool { return strings.HasPrefix(limit, expiryLimitPrefix) })
 }
 
 // emptyAt returns EmptyAt for a new sighting.
@@ -25,9 +25,9 @@ func (s *Sighting) emptyAt(previous time.Time) time.Time {
 	return previous
 }
 
-// unconsumed says why nobody may have got the copies in a queue, or returns "". Other messages
+// whyUnconsumed says why nobody may have got the copies in a queue, or returns "". Other messages
 // wait between two polls, so a backlog is tolerated for the time of grace.
-func (p *plan) unconsumed(target *Target, grace time.Duration) string {
+func (p *planRecord) whyUnconsumed(target *Target, grace time.Duration) string {
 	why := "queue " + target.Queue + " has no consumer"
 	switch seen := &target.Seen; {
 	case seen.Consumers != 0:
@@ -42,8 +42,8 @@ func (p *plan) unconsumed(target *Target, grace time.Duration) string {
 }
 
 // mayBeRequeued reports whether a worker may have died with a copy, which then waits again.
-func (p *plan) mayBeRequeued(t *tx) bool {
-	for i, target := range withSightings(t, p.Targets) {
+func (p *planRecord) mayBeRequeued(t *tx) bool {
+	for i, target := range withQueueStatus(t, p.Targets) {
 		if p.Trial.Targets[i] && target.Seen.Consumers == 0 && target.Seen.Ready != 0 {
 			return true
 		}

@@ -6,7 +6,7 @@ import (
 )
 
 func TestATrialToleratesOnlyAShortBacklogBetweenPolls(t *testing.T) {
-	var p plan
+	var p planRecord
 	p.Trial.SentAt = time.Unix(0, 0)
 	var target Target
 	for i, look := range []struct {
@@ -16,7 +16,7 @@ func TestATrialToleratesOnlyAShortBacklogBetweenPolls(t *testing.T) {
 		seen := Sighting{At: time.Unix(int64(i+1), 0), Ready: look.ready}
 		seen.EmptyAt = seen.emptyAt(target.Seen.EmptyAt)
 		target.Seen = seen
-		if why := p.unconsumed(&target, time.Second); (why != "") != look.waits {
+		if why := p.whyUnconsumed(&target, time.Second); (why != "") != look.waits {
 			t.Errorf("look %d, %+v: %q", i, look, why)
 		}
 	}

@@ -27,15 +27,15 @@ func (p Policy) Drops(was Policy) (dropped []string) {
 func (s *Server) applyPolicy(ctx context.Context) error {
 	var was Policy
 	err := s.store.db.read(ctx, "reading the policy", func(t *tx) error {
-		was = policyOf(t)
+		was = loadPolicy(t)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
 	if dropped := s.policy.Drops(was); len(dropped) > 0 {
-		s.chores.logger.Warn("holdfast: dropping rules of the failure store that this configuration lacks; to keep them, add them and restart",
+		s.tasks.logger.Warn("holdfast: dropping rules of the failure store that this configuration lacks; to keep them, add them and restart",
 			"dropped", strings.Join(dropped, ", "))
 	}
-	return s.store.SetPolicy(ctx, *s.policy, because("the configuration of %s", s.foreman.name))
+	return s.store.SetPolicy(ctx, *s.policy, systemActf("the configuration of %s", s.scheduler.serverName))
 }

@@ -15,15 +15,15 @@ import (
 // It is a step of its own, so that a message that is hard to read never holds up a broker.
 func (s *Store) CatchUp(ctx context.Context) error {
 	for {
-		fresh, err := readBatch(ctx, s.db, grouped, arrived)
+		fresh, err := groupBatch(ctx, s.db, counterGrouped, counterArrived)
 		if err != nil {
 			return err
 		}
-		old, err := readBatch(ctx, s.db, reread, rereadTo)
+		old, err := groupBatch(ctx, s.db, counterReread, counterRereadTo)
 		if err != nil || !fresh && !old {
 			return err
 		}
-		if err := mergeRuns(ctx, s.db); err != nil {
+		if err := mergeSegments(ctx, s.db); err != nil {
 			return err
 		}
 	}
@@ -32,72 +32,72 @@ func (s *Store) CatchUp(ctx context.Context) error {
 // Reread has all messages read again, so that a newer Holdfast applies its rules to them.
 // Their states stay. [Store.CatchUp] does the work.
 func (s *Store) Reread(ctx context.Context, by Act) error {
-	return by.do(ctx, s.db, "starting to read again", func(t *tx) error {
+	return by.transact(ctx, s.db, "starting to read again", func(t *tx) error {
 		startReread(t, by)
 		return nil
 	})
 }
 
 func startReread(t *tx, by Act) {
-	t.set(reread, 0)
-	t.set(rereadTo, t.counters[grouped])
-	by.log(t, Event{Action: "reread started", Count: t.counters[grouped] - t.counters[removed]})
+	t.setCounter(counterReread, 0)
+	t.setCounter(counterRereadTo, t.counters[counterGrouped])
+	by.audit(t, Event{Action: "reread started", Count: t.counters[counterGrouped] - t.counters[counterRemoved]})
 }
 
-// readBatch moves one counter towards another, and reports whether there was something to do.
-func readBatch(ctx context.Context, db database, cursor, end string) (bool, error) {
+// groupBatch moves one counter towards another, and reports whether there was something to do.
+func groupBatch(ctx context.Context, db database, cursor, end string) (bool, error) {
 	var after, upTo, hiding int64
-	var messages []stored
+	var messages []storedMessage
 	var rules hide.Rules
 	err := db.read(ctx, "reading messages", func(t *tx) error {
 		after, upTo = t.counters[cursor], t.counters[cursor]
-		if seqs := span(after, t.counters[end]); len(seqs) > 0 {
+		if seqs := seqRange(after, t.counters[end]); len(seqs) > 0 {
 			var rest []int64
 			messages, rest = loadBatch(t, seqs)
 			upTo += int64(len(seqs) - len(rest))
-			rules, hiding = policyOf(t).Hide.rules(), t.counters[hidings]
+			rules, hiding = loadPolicy(t).Hide.rules(), t.counters[counterHideChanges]
 		}
 		return nil
 	})
 	if err != nil || upTo == after {
 		return false, err
 	}
-	readings, lists := readAll(messages), words.Lists{}
-	for _, r := range readings {
+	parsed, lists := parseMessages(messages), words.Lists{}
+	for _, r := range parsed {
 		r.index(lists, rules)
 	}
 	pages := lists.Pages()
 	return true, db.write(ctx, "grouping messages", func(t *tx) error {
-		if t.counters[cursor] != after || t.counters[hidings] != hiding { // another server was faster, or the rules have changed
+		if t.counters[cursor] != after || t.counters[counterHideChanges] != hiding { // another server was faster, or the rules have changed
 			return nil
 		}
-		if cursor == grouped {
-			file(t, readings)
+		if cursor == counterGrouped {
+			groupMessages(t, parsed)
 		} else {
-			refile(t, readings)
+			regroupMessages(t, parsed)
 		}
-		putRun(t, run{first: after + 1, last: upTo, messages: int64(len(readings))}, pages)
-		t.set(cursor, upTo)
+		saveSegment(t, indexSegment{first: after + 1, last: upTo, messages: int64(len(parsed))}, pages)
+		t.setCounter(cursor, upTo)
 		return nil
 	})
 }
 
-// reading is what this program makes of a stored message.
-type reading struct {
-	stored
-	entry   triage.Entry
-	failure string
-	failed  time.Time // never after its arrival
+// parsedMessage is a stored message with the details of its failure, read from its headers and body.
+type parsedMessage struct {
+	storedMessage
+	entry     triage.Entry
+	errorText string
+	failedAt  time.Time // never after its arrival
 
 	libraryID string
 }
 
-func readAll(messages []stored) []*reading {
-	all := make([]*reading, len(messages))
+func parseMessages(messages []storedMessage) []*parsedMessage {
+	all := make([]*parsedMessage, len(messages))
 	for i, m := range messages {
-		r := &reading{stored: m, entry: triage.NewEntry(m.Stored, triage.Detail{}), failure: triage.Failure(m.Stored), failed: m.arrived}
-		if at := r.entry.FailedAt; at.Unix() > 0 && at.Before(m.arrived) {
-			r.failed = at
+		r := &parsedMessage{storedMessage: m, entry: triage.NewEntry(m.Stored, triage.Detail{}), errorText: triage.Failure(m.Stored), failedAt: m.arrivedAt}
+		if at := r.entry.FailedAt; at.Unix() > 0 && at.Before(m.arrivedAt) {
+			r.failedAt = at
 		}
 		if r.entry.Library != "" {
 			r.libraryID = triage.LibraryID(m.Stored)
@@ -107,21 +107,21 @@ func readAll(messages []stored) []*reading {
 	return all
 }
 
-func numbered(readings []*reading) (bySeq map[int64]*reading, seqs []int64) {
-	bySeq = make(map[int64]*reading, len(readings))
-	for _, r := range readings {
+func indexBySeq(parsed []*parsedMessage) (bySeq map[int64]*parsedMessage, seqs []int64) {
+	bySeq = make(map[int64]*parsedMessage, len(parsed))
+	for _, r := range parsed {
 		bySeq[r.seq], seqs = r, append(seqs, r.seq)
 	}
 	return bySeq, seqs
 }
 
 // id prefers the library's id, which a message has before and after a replay.
-func (r *reading) id() string { return cmp.Or(r.libraryID, r.entry.ID, r.entry.MessageID) }
+func (r *parsedMessage) id() string { return cmp.Or(r.libraryID, r.entry.ID, r.entry.MessageID) }
 
-func (r *reading) kind() string { return cmp.Or(r.entry.Task, r.entry.MessageType) }
+func (r *parsedMessage) messageType() string { return cmp.Or(r.entry.Task, r.entry.MessageType) }
 
-// reason is that of the capture, or says why the message has none.
-func (r *reading) reason() string {
+// reason is that of the failure headers, or says why the message has none.
+func (r *parsedMessage) reason() string {
 	switch {
 	case r.CaptureErr != nil:
 		return reasonUnreadable
@@ -133,53 +133,53 @@ func (r *reading) reason() string {
 	return reasonOther
 }
 
-// firstFailed is zero if the message does not say.
-func (r *reading) firstFailed() time.Time {
+// firstFailedAt is zero if the message does not say.
+func (r *parsedMessage) firstFailedAt() time.Time {
 	return cmp.Or(r.entry.FirstFailedAt, r.entry.FailedAt, r.entry.Timestamp)
 }
 
-func putFacts(t *tx, readings []*reading) {
-	rows := make([]list, len(readings))
-	for i, r := range readings {
+func insertFacts(t *tx, parsed []*parsedMessage) {
+	rows := make([]sqlArgs, len(parsed))
+	for i, r := range parsed {
 		e := &r.entry
-		rows[i] = list{
-			r.seq, microsOf(r.arrived), microsOf(r.failed), microsOf(r.firstFailed()), e.Attempt, e.Size, r.twice,
-			clean(r.id(), maxLine), clean(r.kind(), maxName), clean(e.Host, maxName), clean(e.Release, maxName), clean(cause.Line(r.failure), maxLine),
+		rows[i] = sqlArgs{
+			r.seq, microsOf(r.arrivedAt), microsOf(r.failedAt), microsOf(r.firstFailedAt()), e.Attempt, e.Size, r.maybeDuplicate,
+			sanitize(r.id(), maxLine), sanitize(r.messageType(), maxName), sanitize(e.Host, maxName), sanitize(e.Release, maxName), sanitize(cause.Line(r.errorText), maxLine),
 		}
 	}
 	t.Insert("facts", []string{"seq", "arrived_at", "failed_at", "first_failed_at", "attempts", "size", "twice", "id", "type", "host", "version", "error"}, rows)
 }
 
-// file gives new messages a group and a state.
-func file(t *tx, readings []*reading) {
-	sorter, change := newSorter(t, readings), tallies{}
-	rows := make([]list, len(readings))
-	for i, r := range readings {
-		b := sorter.binFor(r)
-		sorter.add(b, r)
-		change[slot{b.id, Waiting}]++
-		rows[i] = list{r.seq, microsOf(t.now), b.id, 0, string(Waiting)}
+// groupMessages gives new messages a group and a state.
+func groupMessages(t *tx, parsed []*parsedMessage) {
+	grouper, change := newMessageGrouper(t, parsed), bucketCounts{}
+	rows := make([]sqlArgs, len(parsed))
+	for i, r := range parsed {
+		b := grouper.binFor(r)
+		grouper.add(b, r)
+		change[stateBucket{b.id, Waiting}]++
+		rows[i] = sqlArgs{r.seq, microsOf(t.now), b.id, 0, string(Waiting)}
 	}
-	putFacts(t, readings)
+	insertFacts(t, parsed)
 	t.Insert("states", []string{"seq", "changed_at", "bin", "plan_id", "state"}, rows)
-	sorter.save()
+	grouper.save()
 	change.apply(t)
-	hear(t, cameBack(t, readings))
+	recordOutcomes(t, outcomesFromArrivals(t, parsed))
 }
 
-// refile moves messages into the groups to which they belong now.
-func refile(t *tx, readings []*reading) {
-	bySeq, seqs := numbered(readings)
-	sorter, change, moved := newSorter(t, readings), tallies{}, map[int64][]int64{}
-	var there []*reading
-	for _, m := range standings(t, seqs) {
+// regroupMessages moves messages into the groups to which they belong now.
+func regroupMessages(t *tx, parsed []*parsedMessage) {
+	bySeq, seqs := indexBySeq(parsed)
+	grouper, change, moved := newMessageGrouper(t, parsed), bucketCounts{}, map[int64][]int64{}
+	var there []*parsedMessage
+	for _, m := range loadStates(t, seqs) {
 		r := bySeq[m.seq]
 		there = append(there, r)
-		if b := sorter.binFor(r); b.id != m.bin {
-			sorter.add(b, r)
-			sorter.countTime(m.bin, r, -1)
-			change[m.slot]--
-			change[slot{b.id, m.state}]++
+		if b := grouper.binFor(r); b.id != m.bin {
+			grouper.add(b, r)
+			grouper.addToHistograms(m.bin, r, -1)
+			change[m.stateBucket]--
+			change[stateBucket{b.id, m.state}]++
 			moved[b.id] = append(moved[b.id], m.seq)
 		}
 	}
@@ -187,7 +187,7 @@ func refile(t *tx, readings []*reading) {
 		t.Exec(`UPDATE {states} SET bin = $1 WHERE seq = ANY($2)`, bin, seqs)
 	}
 	t.Exec(`DELETE FROM {facts} WHERE seq = ANY($1)`, seqs)
-	putFacts(t, there)
-	sorter.save()
+	insertFacts(t, there)
+	grouper.save()
 	change.apply(t)
 }

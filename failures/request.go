@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Kind is what a plan does with its messages. The set is closed.
+// Kind is the action that a plan applies to its messages. The set is closed.
 type Kind string
 
 // The kinds.
@@ -26,8 +26,8 @@ const (
 	GiveBack Kind = "give-back" // puts each back where the store took it from; see [Server.GiveBack]
 )
 
-// result is the state in which each kind leaves a message.
-var result = map[Kind]State{Replay: Sent, Discard: Discarded, Answer: Answered, GiveBack: Returned}
+// stateAfterKind is the state in which each kind leaves a message.
+var stateAfterKind = map[Kind]State{Replay: Sent, Discard: Discarded, Answer: Answered, GiveBack: Returned}
 
 // The bounds of a plan.
 const (
@@ -51,10 +51,10 @@ type Request struct {
 	// NoTrial sends all messages at once, and does not stop if they fail. See [Trial].
 	NoTrial bool `json:"no_trial,omitempty"`
 
-	// Patience is how long a trial waits before it takes silence for success. With 0, it is as
-	// long as the messages took from their first failure to their last, but at least 30 seconds.
-	// If Holdfast has parked them, receipts are expected, and it is at least 5 minutes. It is also
-	// 5 minutes for messages that were retried and do not say for how long.
+	// Patience is the timeout of a trial: how long it waits before it takes silence for success. With 0, it is as long
+	// as the messages took from their first failure to their last, but at least 30 seconds. If Holdfast has parked
+	// them, receipts are expected, and it is at least 5 minutes. It is also 5 minutes for messages that were retried
+	// and do not say for how long.
 	Patience time.Duration `json:"patience_ns,omitempty"`
 
 	// LeaveDoubtful lets a message wait for a person if nobody knows whether its copy has
@@ -112,7 +112,7 @@ func (r *Request) Again() (states []State) {
 
 func (r *Request) check() error {
 	switch {
-	case result[r.Kind] == "":
+	case stateAfterKind[r.Kind] == "":
 		return errorf(ErrInvalid, "a plan is a replay, a discard or an answer, not %.60q", r.Kind)
 	case r.Limit < 0 || r.Limit > MaxPlan:
 		return errorf(ErrInvalid, "the limit of a plan is 1 to %d messages, not %d", MaxPlan, r.Limit)
@@ -120,7 +120,7 @@ func (r *Request) check() error {
 		return errorf(ErrInvalid, "the patience of a trial cannot be %v", r.Patience)
 	case r.Expiration != "" && !oneOf(r.Expiration, triage.Expirations()...):
 		return errorf(ErrInvalid, "an expiration is one of %s, not %.60q", triage.Expirations(), r.Expiration)
-	case r.Queue != clean(r.Queue, maxLine):
+	case r.Queue != sanitize(r.Queue, maxLine):
 		return errorf(ErrInvalid, "%.60q is not the name of a queue", r.Queue)
 	case r.Kind != Replay && (r.Edit != nil) != (r.Kind == Answer):
 		return errorf(ErrInvalid, "an answer needs a reply, and only a replay can be edited")
@@ -147,16 +147,16 @@ func (e *Edit) check(m *broker.Message, kind Kind) error {
 	return nil
 }
 
-// recipe says what a plan publishes for a message. The preview and the work use the same one.
-type recipe struct {
-	*plan
+// actionBuilder decides what a plan publishes for a message. The preview and the execution both use it.
+type actionBuilder struct {
+	*planRecord
 	replay triage.ReplayOptions
 
 	secrets sensitive.Rule // read for each batch, because the policy may change after the preview
 }
 
-func newRecipe(p *plan) (*recipe, error) {
-	r := &recipe{plan: p, replay: triage.ReplayOptions{
+func newActionBuilder(p *planRecord) (*actionBuilder, error) {
+	r := &actionBuilder{planRecord: p, replay: triage.ReplayOptions{
 		Queue: p.Queue, Force: p.Queue != "", Malformed: p.Malformed || p.Edit != nil, AcceptOrigin: p.AcceptOrigin, Expiration: p.Expiration,
 		Named: p.Filter.Values("queue"), RetryPermitted: p.RetryPermitted,
 	}}
@@ -167,57 +167,59 @@ func newRecipe(p *plan) (*recipe, error) {
 	return r, nil
 }
 
-func (r *recipe) id(m stored) string { return replayID{r.ID, r.Secret, m.seq}.String() }
+func (b *actionBuilder) replayIDFor(m storedMessage) string {
+	return replayID{b.ID, b.Secret, m.seq}.String()
+}
 
 // action returns what to do with m, or why it is refused. Its target is always a queue. It
 // applies an edit to m.
-func (r *recipe) action(m stored) (a broker.Action, refusal string) {
+func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string) {
 	switch {
-	case r.Kind == Discard:
+	case b.Kind == Discard:
 		return broker.Action{Verb: broker.VerbDrop}, ""
-	case r.Kind != Answer && isSecret(r.secrets, m.Stored):
+	case b.Kind != Answer && isSecret(b.secrets, m.Stored):
 		return a, sensitive.Refusal
-	case r.Kind == GiveBack:
+	case b.Kind == GiveBack:
 		return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: m.Queue}}, ""
-	case r.Kind == Answer && m.Message.ReplyTo == "":
+	case b.Kind == Answer && m.Message.ReplyTo == "":
 		return a, "it has no reply address"
-	case r.Kind == Answer:
-		reply := &broker.Reply{Body: r.Edit.Body, Headers: r.Edit.Headers, ContentType: cmp.Or(r.Edit.ContentType, m.Message.ContentType)}
+	case b.Kind == Answer:
+		reply := &broker.Reply{Body: b.Edit.Body, Headers: b.Edit.Headers, ContentType: cmp.Or(b.Edit.ContentType, m.Message.ContentType)}
 		return broker.Action{Verb: broker.VerbReply, Target: broker.Target{Queue: m.Message.ReplyTo}, Reply: reply}, ""
 	}
-	o := r.replay
-	o.ID = r.id(m)
-	if a, refusal = o.Copy(m.Stored); refusal == "" && r.Edit != nil {
-		if a.Target.Direct && !oneOf(r.Edit.Key, "", a.Target.Key) {
+	o := b.replay
+	o.ID = b.replayIDFor(m)
+	if a, refusal = o.Copy(m.Stored); refusal == "" && b.Edit != nil {
+		if a.Target.Direct && !oneOf(b.Edit.Key, "", a.Target.Key) {
 			return a, "its copy goes by the default exchange, where the key cannot change: see --retry-permitted"
 		}
-		r.edit(m.Message, &a)
+		b.applyEdit(m.Message, &a)
 		refusal = triage.Unreplayable(m.Stored)
 	}
 	return a, refusal
 }
 
-func (r *recipe) edit(m *broker.Message, a *broker.Action) {
-	e := r.Edit
+func (b *actionBuilder) applyEdit(m *broker.Message, a *broker.Action) {
+	e := b.Edit
 	a.Stamp[broker.HeaderEdited] = strings.TrimPrefix(triage.Text(m.Headers[broker.HeaderEdited])+"; "+e.What, "; ")
-	a.Stamp[broker.HeaderEditedBy] = r.Author
+	a.Stamp[broker.HeaderEditedBy] = b.Author
 	a.Target.Key = cmp.Or(e.Key, a.Target.Key)
 	maps.DeleteFunc(m.Headers, func(name string, _ any) bool { return !strings.HasPrefix(name, broker.HeaderPrefix) })
 	maps.Copy(m.Headers, e.Headers)
 	m.Body, m.ContentType = e.Body, cmp.Or(e.ContentType, m.ContentType)
 }
 
-// message is how an edit is stored.
+// message returns the form in which an edit is stored.
 func (e *Edit) message() *broker.Stored {
 	return &broker.Stored{Message: &broker.Message{Headers: e.Headers, ContentType: e.ContentType, Origin: broker.Origin{Key: e.Key}}}
 }
 
 // loadEdit reads the rest of the plan's edit, unless retention has removed it with its message.
-func (p *plan) loadEdit(t *tx) {
+func (p *planRecord) loadEdit(t *tx) {
 	if e := p.Edit; e != nil {
 		var head []byte
-		t.Each(`SELECT envelope, body FROM {edits} WHERE plan_id = $1`, list{p.ID}, list{&head, &e.Body}, func() {
-			m := unpack(head, nil).Message
+		t.Each(`SELECT envelope, body FROM {edits} WHERE plan_id = $1`, sqlArgs{p.ID}, sqlArgs{&head, &e.Body}, func() {
+			m := decodeEnvelope(head, nil).Message
 			e.Headers, e.ContentType, e.Key = m.Headers, m.ContentType, m.Origin.Key
 		})
 	}

@@ -29,50 +29,49 @@ type Rescued struct {
 	Unreadable []int64 `json:"unreadable"`
 }
 
-// Rescue gets the waiting messages with a number above after out of a damaged database. It
-// calls keep for each, oldest first, with the name of its broker. The Position of a message is its
-// number minus one. Rescue goes around the damage, needs no groups, and writes nothing, not even
-// to the audit log.
+// Rescue recovers the waiting messages with a number above after from a damaged database. It calls keep for each,
+// oldest first, with the name of its broker. The Position of a message is its number minus one. Rescue goes around the
+// damage, needs no groups, and writes nothing, not even to the audit log.
 func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName string, m *broker.Stored) error) (Rescued, error) {
 	if !s.Whole() {
 		return Rescued{}, errorf(ErrOutside, "to rescue a store, you need all queues")
 	}
-	r := &rescue{db: s.db, keep: keep, brokers: map[int64]string{}}
+	r := &rescuer{db: s.db, keep: keep, brokerNames: map[int64]string{}}
 	if err := s.db.read(ctx, "counting messages", func(t *tx) error { r.counters = t.counters; return nil }); err != nil {
 		return Rescued{}, err
 	}
-	last := r.counters[arrived]
+	last := r.counters[counterArrived]
 	if after > last {
 		return Rescued{}, errorf(ErrInvalid, "only %d messages have arrived in this file, so it is older than the backup: "+
 			"check that it is the right one, and that its -wal file is beside it", last)
 	}
-	_, err := r.try(ctx, func(t *tx) {
-		for _, place := range places(t) {
-			r.brokers[place.id] = place.Broker
+	_, err := r.tryRead(ctx, func(t *tx) {
+		for _, place := range loadDrainedQueues(t) {
+			r.brokerNames[place.id] = place.Broker
 		}
 	})
-	for ; err == nil && after < last; after += int64(batch.Messages) {
-		err = r.all(ctx, span(after, last))
+	for ; err == nil && after < last; after += int64(batchLimits.Messages) {
+		err = r.rescueBatch(ctx, seqRange(after, last))
 	}
-	if n := int64(len(r.gone)); n <= r.counters[removed] {
+	if n := int64(len(r.missingSeqs)); n <= r.counters[counterRemoved] {
 		r.Removed = n
 	} else {
-		r.Unreadable = slices.Sorted(slices.Values(slices.Concat(r.Unreadable, r.gone)))
+		r.Unreadable = slices.Sorted(slices.Values(slices.Concat(r.Unreadable, r.missingSeqs)))
 	}
 	return r.Rescued, err
 }
 
-type rescue struct {
+type rescuer struct {
 	Rescued
-	db       database
-	keep     func(string, *broker.Stored) error
-	brokers  map[int64]string // by place
-	counters map[string]int64
-	gone     []int64 // numbers with neither a message nor a state
+	db          database
+	keep        func(string, *broker.Stored) error
+	brokerNames map[int64]string // by queue id
+	counters    map[string]int64
+	missingSeqs []int64 // numbers with neither a message nor a state
 }
 
-// try reads, and does not take damage for an error. An error without a class is a value that does not fit its column.
-func (r *rescue) try(ctx context.Context, read func(*tx)) (damaged bool, err error) {
+// tryRead reads, and does not take damage for an error. An error without a class is a value that does not fit its column.
+func (r *rescuer) tryRead(ctx context.Context, read func(*tx)) (damaged bool, err error) {
 	err = r.db.read(ctx, "rescuing messages", func(t *tx) error { read(t); return nil })
 	if errors.Is(err, store.ErrDamaged) || err != nil && ctx.Err() == nil && !sqldb.HasClass(err) {
 		return true, nil
@@ -80,15 +79,15 @@ func (r *rescue) try(ctx context.Context, read func(*tx)) (damaged bool, err err
 	return false, err
 }
 
-// all reads the messages together, and one by one if that meets the damage.
-func (r *rescue) all(ctx context.Context, seqs []int64) error {
+// rescueBatch reads the messages together, and one by one if that meets the damage.
+func (r *rescuer) rescueBatch(ctx context.Context, seqs []int64) error {
 	for len(seqs) > 0 {
-		var some []stored
-		var states []standing
+		var some []storedMessage
+		var states []messageState
 		var rest []int64
-		damaged, err := r.try(ctx, func(t *tx) {
+		damaged, err := r.tryRead(ctx, func(t *tx) {
 			some, rest = loadBatch(t, seqs)
-			states = standings(t, seqs)
+			states = loadStates(t, seqs)
 		})
 		if damaged {
 			break
@@ -101,21 +100,21 @@ func (r *rescue) all(ctx context.Context, seqs []int64) error {
 		}
 	}
 	for _, seq := range seqs {
-		if err := r.one(ctx, seq); err != nil {
+		if err := r.rescueMessage(ctx, seq); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (r *rescue) one(ctx context.Context, seq int64) error {
-	var message []stored
-	var state []standing
+func (r *rescuer) rescueMessage(ctx context.Context, seq int64) error {
+	var message []storedMessage
+	var state []messageState
 	seqs := []int64{seq}
-	if _, err := r.try(ctx, func(t *tx) { state = standings(t, seqs) }); err != nil {
+	if _, err := r.tryRead(ctx, func(t *tx) { state = loadStates(t, seqs) }); err != nil {
 		return err
 	}
-	destroyed, err := r.try(ctx, func(t *tx) { message = load(t, seqs) })
+	destroyed, err := r.tryRead(ctx, func(t *tx) { message = loadMessages(t, seqs) })
 	if err != nil {
 		return err
 	}
@@ -127,8 +126,8 @@ func (r *rescue) one(ctx context.Context, seq int64) error {
 }
 
 // deliver goes by the numbers, not by the rows: SQLite may take a broken page for one with fewer rows.
-func (r *rescue) deliver(seqs []int64, messages []stored, states []standing) error {
-	messageOf, stateOf := map[int64]stored{}, map[int64]State{}
+func (r *rescuer) deliver(seqs []int64, messages []storedMessage, states []messageState) error {
+	messageOf, stateOf := map[int64]storedMessage{}, map[int64]State{}
 	for _, m := range messages {
 		messageOf[m.seq] = m
 	}
@@ -140,7 +139,7 @@ func (r *rescue) deliver(seqs []int64, messages []stored, states []standing) err
 	for _, seq := range seqs {
 		m, there := messageOf[seq]
 		state := stateOf[seq]
-		if seq > r.counters[grouped] {
+		if seq > r.counters[counterGrouped] {
 			state = Waiting
 		}
 		switch {
@@ -149,12 +148,12 @@ func (r *rescue) deliver(seqs []int64, messages []stored, states []standing) err
 		case !there && state == Waiting:
 			r.Unreadable = append(r.Unreadable, seq)
 		case !there:
-			r.gone = append(r.gone, seq)
+			r.missingSeqs = append(r.missingSeqs, seq)
 		default:
 			if m.Position = int(seq) - 1; state == "" {
 				r.Unsure++
 			}
-			if err := r.keep(cmp.Or(r.brokers[m.place], UnknownBroker), m.Stored); err != nil {
+			if err := r.keep(cmp.Or(r.brokerNames[m.queueID], UnknownBroker), m.Stored); err != nil {
 				return err
 			}
 		}

@@ -35,13 +35,13 @@ const (
 	// Warning is how long before its removal a waiting message counts as expiring.
 	Warning = 3 * day
 
-	// keepGroups is long enough to see that a failure of last year is back.
-	keepGroups = 400 * day
+	// groupRetention is long enough to see that a failure of last year is back.
+	groupRetention = 400 * day
 
-	// A plan is cancelled if nobody has started it for keepUnused, or if whoever makes it has
-	// been silent for keepChoosing.
-	keepUnused   = day
-	keepChoosing = 2 * time.Minute
+	// A plan is cancelled if nobody has started it for unstartedPlanTimeout, or if whoever makes it has
+	// been silent for planBuildTimeout.
+	unstartedPlanTimeout = day
+	planBuildTimeout     = 2 * time.Minute
 )
 
 func (p Policy) withDefaults() Policy {
@@ -53,7 +53,7 @@ func (p Policy) withDefaults() Policy {
 func (p Policy) String() string {
 	waiting, approval := "for ever", "need no approval"
 	if p.KeepWaiting > 0 {
-		waiting = "for " + period(p.KeepWaiting)
+		waiting = "for " + formatPeriod(p.KeepWaiting)
 	}
 	if p.Approval {
 		approval = "need the approval of a second person"
@@ -64,18 +64,18 @@ func (p Policy) String() string {
 	if len(p.SensitiveKeys) > 0 {
 		approval += "; never stored or replayed are " + strings.Join(p.SensitiveKeys, ", ")
 	}
-	return fmt.Sprintf("waiting messages stay %s, others for %s; plans %s", waiting, period(p.withDefaults().KeepClosed), approval)
+	return fmt.Sprintf("waiting messages stay %s, others for %s; plans %s", waiting, formatPeriod(p.withDefaults().KeepClosed), approval)
 }
 
-func period(d time.Duration) string {
+func formatPeriod(d time.Duration) string {
 	if d%day == 0 {
 		return english.Count(int64(d/day), "day")
 	}
 	return d.String()
 }
 
-func policyOf(t *tx) Policy {
-	return append(records[Policy](t, `SELECT value FROM {settings} WHERE name = 'policy'`), &Policy{})[0].withDefaults()
+func loadPolicy(t *tx) Policy {
+	return append(queryRecords[Policy](t, `SELECT value FROM {settings} WHERE name = 'policy'`), &Policy{})[0].withDefaults()
 }
 
 // SetPolicy replaces the policy, and logs it if that changes something.
@@ -86,26 +86,26 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 	if err := p.checkSensitiveKeys(nil); err != nil {
 		return err
 	}
-	return by.do(ctx, s.db, "setting the policy", func(t *tx) error {
-		was := policyOf(t)
+	return by.transact(ctx, s.db, "setting the policy", func(t *tx) error {
+		was := loadPolicy(t)
 		if p.KeepWaiting > 0 && (was.KeepWaiting == 0 || p.KeepWaiting < was.KeepWaiting) {
-			t.set(sparedTo, microsOf(t.now.Add(min(Warning, p.KeepWaiting))))
+			t.setCounter(counterSparedTo, microsOf(t.now.Add(min(Warning, p.KeepWaiting))))
 		}
 		if !was.Hide.equal(p.Hide) {
-			if t.nextID(hidings); t.counters[grouped] > 0 {
+			if t.nextID(counterHideChanges); t.counters[counterGrouped] > 0 {
 				startReread(t, by)
 			}
 		}
-		if t.record(was) != t.record(p) {
-			t.Exec(`INSERT INTO {settings} (name, value) VALUES ('policy', $1) ON CONFLICT (name) DO UPDATE SET value = $1`, t.record(p))
-			by.log(t, Event{Action: "policy changed", Detail: p.String()})
+		if t.encodeRecord(was) != t.encodeRecord(p) {
+			t.Exec(`INSERT INTO {settings} (name, value) VALUES ('policy', $1) ON CONFLICT (name) DO UPDATE SET value = $1`, t.encodeRecord(p))
+			by.audit(t, Event{Action: "policy changed", Detail: p.String()})
 		}
 		return nil
 	})
 }
 
-// keeps returns how long a message stays in a state; 0 is for ever.
-func (p Policy) keeps(s State) time.Duration {
+// retentionFor returns how long a message stays in a state; 0 is for ever.
+func (p Policy) retentionFor(s State) time.Duration {
 	switch s {
 	case Waiting:
 		return p.KeepWaiting
@@ -119,21 +119,21 @@ func (p Policy) keeps(s State) time.Duration {
 // A [Server] does this once an hour.
 func (s *Store) Prune(ctx context.Context) error {
 	var policy Policy
-	var runs []run
+	var segments []indexSegment
 	err := s.db.read(ctx, "reading the policy", func(t *tx) error {
-		policy, runs = policyOf(t), allRuns(t)
+		policy, segments = loadPolicy(t), loadSegments(t)
 		return nil
 	})
 	for _, state := range States() {
-		if keep := policy.keeps(state); err == nil && keep > 0 {
-			err = overdue(ctx, s.db, state, keep, remove)
+		if keep := policy.retentionFor(state); err == nil && keep > 0 {
+			err = forEachOverdue(ctx, s.db, state, keep, removeMessages)
 		}
 	}
 	if err == nil {
 		err = s.countExpiring(ctx, policy)
 	}
-	for i := 0; err == nil && i < len(runs); i++ {
-		err = thinRun(ctx, s.db, runs[i])
+	for i := 0; err == nil && i < len(segments); i++ {
+		err = compactSegment(ctx, s.db, segments[i])
 	}
 	if err != nil {
 		return err
@@ -147,30 +147,30 @@ func (s *Store) Prune(ctx context.Context) error {
 func (s *Store) countExpiring(ctx context.Context, policy Policy) error {
 	var soon int64
 	if policy.KeepWaiting > 0 {
-		if err := overdue(ctx, s.db, Waiting, policy.KeepWaiting-Warning, func(_ *tx, old []standing) { soon += int64(len(old)) }); err != nil {
+		if err := forEachOverdue(ctx, s.db, Waiting, policy.KeepWaiting-Warning, func(_ *tx, old []messageState) { soon += int64(len(old)) }); err != nil {
 			return err
 		}
 	}
 	return s.db.write(ctx, "counting old messages", func(t *tx) error {
-		t.set(expiring, soon)
+		t.setCounter(counterExpiring, soon)
 		return nil
 	})
 }
 
-// overdue calls do with the messages that have been in a state for longer than age, in short
+// forEachOverdue calls do with the messages that have been in a state for longer than age, in short
 // transactions. It only takes the lock if there are some.
-func overdue(ctx context.Context, db database, state State, age time.Duration, do func(*tx, []standing)) error {
-	return walk(ctx, db, Filter("").And("state", string(state)), func(seqs []int64) error {
+func forEachOverdue(ctx context.Context, db database, state State, age time.Duration, do func(*tx, []messageState)) error {
+	return walkMatches(ctx, db, Filter("").And("state", string(state)), func(seqs []int64) error {
 		err := db.read(ctx, "looking for old messages", func(t *tx) error {
-			seqs = column[int64](t, `SELECT seq FROM {states} WHERE seq = ANY($1) AND changed_at < $2`, seqs, microsOf(t.now.Add(-age)))
+			seqs = queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq = ANY($1) AND changed_at < $2`, seqs, microsOf(t.now.Add(-age)))
 			return nil
 		})
-		for some := range slices.Chunk(seqs, batch.Messages) {
+		for some := range slices.Chunk(seqs, batchLimits.Messages) {
 			if err != nil {
 				break
 			}
 			err = db.write(ctx, "dealing with old messages", func(t *tx) error {
-				do(t, slices.DeleteFunc(standings(t, some), func(m standing) bool { return m.state != state || t.now.Sub(m.changed) < age }))
+				do(t, slices.DeleteFunc(loadStates(t, some), func(m messageState) bool { return m.state != state || t.now.Sub(m.changedAt) < age }))
 				return nil
 			})
 		}
@@ -178,22 +178,22 @@ func overdue(ctx context.Context, db database, state State, age time.Duration, d
 	})
 }
 
-// remove spares the messages of open plans, and those that a changed policy keeps. It also
+// removeMessages spares the messages of open plans, and those that a changed policy keeps. It also
 // spares waiting messages while their limit is so new that nobody was warned.
-func remove(t *tx, messages []standing) {
-	if microsOf(t.now) < t.counters[sparedTo] {
-		messages = slices.DeleteFunc(messages, func(m standing) bool { return m.state == Waiting })
+func removeMessages(t *tx, messages []messageState) {
+	if microsOf(t.now) < t.counters[counterSparedTo] {
+		messages = slices.DeleteFunc(messages, func(m messageState) bool { return m.state == Waiting })
 	}
 	var seqs []int64
 	for _, m := range messages {
 		seqs = append(seqs, m.seq)
 	}
-	taken, policy, change := takenBy(t, seqs), policyOf(t), tallies{}
+	taken, policy, change := owningPlans(t, seqs), loadPolicy(t), bucketCounts{}
 	seqs = nil
 	for _, m := range messages {
-		if keep := policy.keeps(m.state); taken[m.seq] == nil && keep > 0 && t.now.Sub(m.changed) >= keep {
+		if keep := policy.retentionFor(m.state); taken[m.seq] == nil && keep > 0 && t.now.Sub(m.changedAt) >= keep {
 			seqs = append(seqs, m.seq)
-			change[m.slot]--
+			change[m.stateBucket]--
 		}
 	}
 	if len(seqs) == 0 {
@@ -204,43 +204,43 @@ func remove(t *tx, messages []standing) {
 	}
 	t.Exec(`DELETE FROM {items} WHERE -seq = ANY($1)`, negated(seqs))
 	change.apply(t)
-	t.set(removed, t.counters[removed]+int64(len(seqs)))
+	t.setCounter(counterRemoved, t.counters[counterRemoved]+int64(len(seqs)))
 	state := messages[0].state
-	because("retention: %s for more than %s", state, period(policy.keeps(state))).
-		log(t, Event{Action: "removed", Count: int64(len(seqs)), Detail: fmt.Sprintf("numbers between %d and %d", seqs[0], seqs[len(seqs)-1])})
+	systemActf("retention: %s for more than %s", state, formatPeriod(policy.retentionFor(state))).
+		audit(t, Event{Action: "removed", Count: int64(len(seqs)), Detail: fmt.Sprintf("numbers between %d and %d", seqs[0], seqs[len(seqs)-1])})
 }
 
 func removeGroups(t *tx) {
 	t.Exec(`DELETE FROM {hours} WHERE hour <= $1`, hourOf(t.now)-hoursShown)
 	t.Exec(`DELETE FROM {minutes} WHERE minute <= $1`, minuteOf(t.now)-minutesShown)
 	t.Exec(`DELETE FROM {tallies} WHERE n = 0`)
-	t.Exec(`DELETE FROM {bins} WHERE last_at < $1 AND made_at < $1 AND id NOT IN (SELECT bin FROM {tallies})`, microsOf(t.now.Add(-keepGroups)))
-	gone := column[string](t, `DELETE FROM {groups} WHERE id NOT IN (SELECT group_id FROM {bins}) AND id NOT IN (SELECT root FROM {groups} WHERE root <> id) RETURNING id`)
+	t.Exec(`DELETE FROM {bins} WHERE last_at < $1 AND made_at < $1 AND id NOT IN (SELECT bin FROM {tallies})`, microsOf(t.now.Add(-groupRetention)))
+	gone := queryColumn[string](t, `DELETE FROM {groups} WHERE id NOT IN (SELECT group_id FROM {bins}) AND id NOT IN (SELECT root FROM {groups} WHERE root <> id) RETURNING id`)
 	if len(gone) > 0 {
 		t.Exec(`DELETE FROM {plan_groups} WHERE group_id = ANY($1)`, gone)
-		because("retention: no failure for %s", period(keepGroups)).log(t, Event{Action: "groups removed", Detail: fmt.Sprint(gone)})
+		systemActf("retention: no failure for %s", formatPeriod(groupRetention)).audit(t, Event{Action: "groups removed", Detail: fmt.Sprint(gone)})
 	}
 }
 
-// Expire stops waiting for news that is overdue, and cancels plans that nobody uses. A [Server]
-// does this once a minute.
+// Expire stops waiting for outcomes that are overdue, and cancels plans that nobody uses. A [Server] does this once a
+// minute.
 func (s *Store) Expire(ctx context.Context) error {
 	for _, state := range []State{Sent, Retrying} {
-		if err := overdue(ctx, s.db, state, newsTime, giveUp); err != nil {
+		if err := forEachOverdue(ctx, s.db, state, outcomeTimeout, markNoNews); err != nil {
 			return err
 		}
 	}
 	var warned *Policy
 	err := s.db.write(ctx, "cancelling unused plans", func(t *tx) error {
-		if t.counters[expiring] > 0 {
-			warned = new(policyOf(t))
+		if t.counters[counterExpiring] > 0 {
+			warned = new(loadPolicy(t))
 		}
 		for _, p := range openPlans(t) {
 			switch idle := t.now.Sub(p.ChangedAt); {
-			case p.Stage == Choosing && idle > keepChoosing:
-				p.enter(t, Cancelled, because("the command that was making it has ended"), "cancelled")
-			case oneOf(p.Stage, Ready, Asked) && idle > keepUnused:
-				p.enter(t, Cancelled, because("nobody has started it within 24 hours"), "cancelled")
+			case p.Stage == Choosing && idle > planBuildTimeout:
+				p.enterStage(t, Cancelled, systemActf("the command that was making it has ended"), "cancelled")
+			case oneOf(p.Stage, Ready, Asked) && idle > unstartedPlanTimeout:
+				p.enterStage(t, Cancelled, systemActf("nobody has started it within 24 hours"), "cancelled")
 			default:
 				continue
 			}
@@ -254,14 +254,14 @@ func (s *Store) Expire(ctx context.Context) error {
 	return s.countExpiring(ctx, *warned) // somebody may have heeded the warning
 }
 
-func giveUp(t *tx, messages []standing) {
-	byPlan := map[int64][]standing{}
+func markNoNews(t *tx, messages []messageState) {
+	byPlan := map[int64][]messageState{}
 	for _, m := range messages {
 		byPlan[m.plan] = append(byPlan[m.plan], m)
 	}
 	for id, silent := range byPlan {
 		if p, err := findPlan(t, id); err == nil {
-			move(t, silent, NoNews, p)
+			changeState(t, silent, NoNews, p)
 			p.save(t)
 		}
 	}

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// Within returns the part of the store that belongs to some source queues, for a person who may not see the others. * and ?
-// are wildcards. It has only their messages and groups, and the plans and events that concern no other queue. Anything else
-// is not found. It cannot change a group that also occurs elsewhere. Do not give it to a [Server].
+// Within returns a view of the store that is scoped to some source queues, for a person who may not see the others. *
+// and ? are wildcards. It has only their messages and groups, and the plans and events that concern no other queue.
+// Anything else is not found. It cannot change a group that also occurs elsewhere. Do not give it to a [Server].
 func (s *Store) Within(queues ...string) *Store {
 	db := s.db
 	if !slices.Contains(queues, "*") {
-		db.scope = &scope{outer: db.scope}
+		db.scope = &queueScope{outer: db.scope}
 		for _, queue := range queues {
-			db.scope.queues = append(db.scope.queues, wildcard(queue))
+			db.scope.queues = append(db.scope.queues, compileWildcard(queue))
 		}
 	}
 	return storeOn(db)
@@ -27,8 +27,8 @@ func (s *Store) Has(queue string) bool { return s.db.scope.has(queue) }
 // Whole reports whether this is the whole store, and not a part of it.
 func (s *Store) Whole() bool { return s.db.scope == nil }
 
-func wildcard(pattern string) *regexp.Regexp {
-	pattern = strings.NewReplacer(`\*`, `.*`, `\?`, `.`).Replace(regexp.QuoteMeta(clean(pattern, maxLine)))
+func compileWildcard(pattern string) *regexp.Regexp {
+	pattern = strings.NewReplacer(`\*`, `.*`, `\?`, `.`).Replace(regexp.QuoteMeta(sanitize(pattern, maxLine)))
 	return regexp.MustCompile(`(?s)\A` + pattern + `\z`)
 }
 
@@ -36,17 +36,17 @@ func anyMatches(patterns []*regexp.Regexp, name string) bool {
 	return slices.ContainsFunc(patterns, func(p *regexp.Regexp) bool { return p.MatchString(name) })
 }
 
-// scope is the queues of a part of the store. nil is the whole.
-type scope struct {
+// queueScope limits a store to some source queues. nil means all queues.
+type queueScope struct {
 	queues []*regexp.Regexp
-	outer  *scope
+	outer  *queueScope
 }
 
-func (s *scope) has(queue string) bool {
+func (s *queueScope) has(queue string) bool {
 	return s == nil || anyMatches(s.queues, queue) && s.outer.has(queue)
 }
 
-func (s *scope) hasPlan(p *plan) bool {
+func (s *queueScope) hasPlan(p *planRecord) bool {
 	if s == nil {
 		return true
 	}
@@ -58,39 +58,39 @@ func (s *scope) hasPlan(p *plan) bool {
 	return len(p.Sources) > 0 && (p.Queue == "" || s.has(p.Queue))
 }
 
-// share reports whether a group occurs in some queues of the scope, and in no others.
-func (s *scope) share(t *tx, g *group) (some, all bool) {
+// groupOverlap reports whether a group occurs in some queues of the scope, and in no others.
+func (s *queueScope) groupOverlap(t *tx, g *groupRecord) (some, all bool) {
 	if s == nil {
 		return true, true
 	}
-	queues := column[string](t, `SELECT DISTINCT queue FROM {bins} b JOIN {groups} g ON g.id = b.group_id WHERE g.root = $1`, g.Root)
+	queues := queryColumn[string](t, `SELECT DISTINCT queue FROM {bins} b JOIN {groups} g ON g.id = b.group_id WHERE g.root = $1`, g.Root)
 	return slices.ContainsFunc(queues, s.has), !slices.ContainsFunc(queues, func(queue string) bool { return !s.has(queue) })
 }
 
-// mayChange returns an error if a change to a group would affect other queues.
-func (s *scope) mayChange(t *tx, g *group) error {
-	if _, all := s.share(t, g); !all {
+// checkWritable returns an error if a change to a group would affect other queues.
+func (s *queueScope) checkWritable(t *tx, g *groupRecord) error {
+	if _, all := s.groupOverlap(t, g); !all {
 		return errorf(ErrOutside, "group %s also occurs in queues that are not yours, so you cannot change it", g.ID)
 	}
 	return nil
 }
 
-func (s *scope) hasEvent(t *tx, e Event) bool {
+func (s *queueScope) hasEvent(t *tx, e Event) bool {
 	switch {
 	case s == nil:
 		return true
 	case e.Queue != "":
 		return s.has(e.Queue)
 	case e.Plan != 0:
-		_, err := ownPlan(t, e.Plan)
+		_, err := findPlanInScope(t, e.Plan)
 		return err == nil
 	}
 	_, err := findGroup(t, e.Group)
 	return err == nil
 }
 
-// narrow removes from a status what is about other queues. The books are about all of them.
-func (s *scope) narrow(status *Status) {
+// filterStatus removes from a status what is about other queues. The counters cover all of them.
+func (s *queueScope) filterStatus(status *Status) {
 	if s == nil {
 		return
 	}
@@ -99,11 +99,11 @@ func (s *scope) narrow(status *Status) {
 	status.Places = slices.DeleteFunc(status.Places, func(p Place) bool { return !s.has(p.Queue) && status.WaitingIn(p) == 0 })
 }
 
-// ownPlan is findPlan for a person.
-func ownPlan(t *tx, id int64) (*plan, error) {
+// findPlanInScope is findPlan, but does not find a plan outside the scope.
+func findPlanInScope(t *tx, id int64) (*planRecord, error) {
 	p, err := findPlan(t, id)
 	if err == nil && !t.scope.hasPlan(p) {
-		return nil, noPlan(id)
+		return nil, planNotFound(id)
 	}
 	return p, err
 }

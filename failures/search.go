@@ -8,31 +8,31 @@ import (
 	"time"
 )
 
-// shelf is a bin with the names that people know it by.
-type shelf struct {
+// namedBin is a bin with the names of its root group, its broker and its drained queue.
+type namedBin struct {
 	bin
-	root, broker, placeName string
+	root, broker, drainedQueue string
 }
 
-// search walks through the messages that match a filter, from the newest to the oldest. It may
+// messageSearch walks through the messages that match a filter, from the newest to the oldest. It may
 // go on in another transaction.
-type search struct {
-	*query
-	shelves map[int64]*shelf
-	slots   tallies
+type messageSearch struct {
+	*parsedFilter
+	bins    map[int64]*namedBin
+	buckets bucketCounts
 
 	// cursor is the number below which nothing was examined. It is 0 at the end.
 	cursor int64
 
-	// pending are candidates that the filter names or the index has given, highest first.
-	// The index was read down to indexed, and is read in growing steps.
-	pending []int64
-	indexed int64
-	runs    int
-	inVain  bool // none of the last candidates has matched
+	// pending are candidates that the filter names or the index has given, highest first. The index was read down to
+	// indexCursor, and is read in growing steps.
+	pending         []int64
+	indexCursor     int64
+	segmentsPerRead int
+	lastBatchMissed bool // none of the last candidates has matched
 }
 
-func newSearch(t *tx, f Filter) (*search, error) {
+func newSearch(t *tx, f Filter) (*messageSearch, error) {
 	q, err := f.parse(t.now)
 	if err != nil {
 		return nil, err
@@ -44,13 +44,13 @@ func newSearch(t *tx, f Filter) (*search, error) {
 		}
 		q.groups[i] = g.ID
 	}
-	s := &search{query: q, shelves: map[int64]*shelf{}, slots: tallies{}, cursor: min(q.below, t.counters[grouped]+1), runs: 1}
+	s := &messageSearch{parsedFilter: q, bins: map[int64]*namedBin{}, buckets: bucketCounts{}, cursor: min(q.below, t.counters[counterGrouped]+1), segmentsPerRead: 1}
 	if len(q.terms) > 0 {
-		s.indexed = s.cursor
+		s.indexCursor = s.cursor
 	} else {
 		s.pending = slices.Compact(descending(slices.Clone(q.numbers)))
 	}
-	s.findSlots(t)
+	s.findBuckets(t)
 	return s, nil
 }
 
@@ -59,70 +59,70 @@ func descending(seqs []int64) []int64 {
 	return seqs
 }
 
-func (s *search) stateNames() (names []string) {
+func (s *messageSearch) stateNames() (names []string) {
 	for _, state := range s.states {
 		names = append(names, string(state))
 	}
 	return names
 }
 
-func (s *search) findSlots(t *tx) {
-	var b shelf
+func (s *messageSearch) findBuckets(t *tx) {
+	var b namedBin
 	var state string
 	var n int64
 	t.Each(`SELECT `+binColumns+`, g.root, p.broker, p.queue, t.state, t.n
 		FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id JOIN {places} p ON p.id = b.place
-		WHERE t.state = ANY($1) AND t.n > 0`, list{s.stateNames()}, append(b.pointers(), &b.root, &b.broker, &b.placeName, &state, &n), func() {
+		WHERE t.state = ANY($1) AND t.n > 0`, sqlArgs{s.stateNames()}, append(b.scanTargets(), &b.root, &b.broker, &b.drainedQueue, &state, &n), func() {
 		if s.matches(&b) && t.scope.has(b.queue) {
-			s.shelves[b.id], s.slots[slot{b.id, State(state)}] = new(b), n
+			s.bins[b.id], s.buckets[stateBucket{b.id, State(state)}] = new(b), n
 		}
 	})
-	if len(s.slots) == 0 {
+	if len(s.buckets) == 0 {
 		s.cursor = 0
 	}
 }
 
-func (s *search) matches(b *shelf) bool {
-	return s.allows("queue", b.queue) && s.allows("place", b.placeName) && s.allows("broker", b.broker) &&
+func (s *messageSearch) matches(b *namedBin) bool {
+	return s.matchesName("queue", b.queue) && s.matchesName("place", b.drainedQueue) && s.matchesName("broker", b.broker) &&
 		(len(s.reasons) == 0 || oneOf(b.reason, s.reasons...)) &&
 		(len(s.groups) == 0 || oneOf(b.root, s.groups...) || oneOf(b.group, s.groups...))
 }
 
-func (s *search) ended() bool { return s.cursor <= s.after+1 }
+func (s *messageSearch) ended() bool { return s.cursor <= s.after+1 }
 
 // next examines up to n more messages, and returns those that match.
-func (s *search) next(t *tx, n int) []int64 {
+func (s *messageSearch) next(t *tx, n int) []int64 {
 	if s.ended() {
 		return nil
 	}
 	var seqs []int64
 	if len(s.terms) == 0 && len(s.numbers) == 0 {
-		if seqs, s.cursor = s.inSlots(t, n), 0; len(seqs) == n {
+		if seqs, s.cursor = s.newestInBuckets(t, n), 0; len(seqs) == n {
 			s.cursor = seqs[n-1]
 		}
 	} else {
 		seqs = s.candidates(t, n)
 	}
-	if s.bySlots() || len(seqs) == 0 {
+	if s.matchesWholeBuckets() || len(seqs) == 0 {
 		return seqs
 	}
-	seqs = s.withFacts(t, seqs)
-	s.inVain = len(seqs) == 0
-	return s.withPhrases(t, seqs)
+	seqs = s.filterByFacts(t, seqs)
+	s.lastBatchMissed = len(seqs) == 0
+	return s.filterByPhrases(t, seqs)
 }
 
-// inSlots returns the n highest numbers below the cursor. It asks each slot for its highest, and
-// reads on only in those that can contribute. So it needs one index, and never skips rows.
-func (s *search) inSlots(t *tx, n int) (seqs []int64) {
+// newestInBuckets returns the n highest numbers below the cursor. It asks each bucket for its highest, and reads on
+// only in those that can contribute. So it needs one index, and never skips rows.
+func (s *messageSearch) newestInBuckets(t *tx, n int) (seqs []int64) {
 	type head struct {
-		slot
+		stateBucket
 		seq int64
 	}
 	var heads []head
 	var h head
 	t.Each(`SELECT bin, state, coalesce((SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state AND -seq > $1 ORDER BY -seq LIMIT 1), 0) AS head
 		FROM {tallies} t WHERE state = ANY($2) AND bin = ANY($3) AND n > 0 ORDER BY head DESC LIMIT $4`,
-		list{-s.cursor, s.stateNames(), slices.Collect(maps.Keys(s.shelves)), n}, list{&h.bin, (*string)(&h.state), &h.seq}, func() {
+		sqlArgs{-s.cursor, s.stateNames(), slices.Collect(maps.Keys(s.bins)), n}, sqlArgs{&h.bin, (*string)(&h.state), &h.seq}, func() {
 			if h.seq > s.after {
 				heads, seqs = append(heads, h), append(seqs, h.seq)
 			}
@@ -135,7 +135,7 @@ func (s *search) inSlots(t *tx, n int) (seqs []int64) {
 		if h.seq <= floor {
 			break
 		}
-		seqs = descending(append(seqs, column[int64](t, `SELECT seq FROM {states} WHERE bin = $1 AND state = $2 AND -seq > $3 AND -seq < $4 ORDER BY -seq LIMIT $5`,
+		seqs = descending(append(seqs, queryColumn[int64](t, `SELECT seq FROM {states} WHERE bin = $1 AND state = $2 AND -seq > $3 AND -seq < $4 ORDER BY -seq LIMIT $5`,
 			h.bin, string(h.state), -h.seq, -floor, n)...))
 		seqs = seqs[:min(n, len(seqs))]
 	}
@@ -143,29 +143,29 @@ func (s *search) inSlots(t *tx, n int) (seqs []int64) {
 }
 
 // candidates returns the next messages that have all terms, or that the filter names.
-func (s *search) candidates(t *tx, n int) []int64 {
-	if s.inVain && len(s.pending) > n { // a common word: skip what is in no matching slot
-		next := append(s.inSlots(t, 1), 0)
+func (s *messageSearch) candidates(t *tx, n int) []int64 {
+	if s.lastBatchMissed && len(s.pending) > n { // a common word: skip what is in no matching bucket
+		next := append(s.newestInBuckets(t, 1), 0)
 		s.cursor = next[0] + 1
 	}
 	for len(s.pending) > 0 && s.pending[0] >= s.cursor {
 		s.pending = s.pending[1:]
 	}
-	if len(s.pending) == 0 && s.indexed > 0 {
-		s.pending, s.indexed = lookUp(t, s.rarestFirst(), min(s.indexed, s.cursor), s.runs)
-		if s.runs = min(2*s.runs, 8); len(s.pending) == 0 { // a rare word
-			s.runs = 128
+	if len(s.pending) == 0 && s.indexCursor > 0 {
+		s.pending, s.indexCursor = lookUpTerms(t, s.rarestFirst(), min(s.indexCursor, s.cursor), s.segmentsPerRead)
+		if s.segmentsPerRead = min(2*s.segmentsPerRead, 8); len(s.pending) == 0 { // a rare word
+			s.segmentsPerRead = 128
 		}
 	}
 	if len(s.pending) <= n {
-		s.cursor = s.indexed
+		s.cursor = s.indexCursor
 		return s.pending
 	}
 	s.cursor = s.pending[n-1]
 	return s.pending[:n]
 }
 
-func (s *search) withFacts(t *tx, seqs []int64) (matching []int64) {
+func (s *messageSearch) filterByFacts(t *tx, seqs []int64) (matching []int64) {
 	for _, m := range s.summaries(t, seqs) {
 		if m.ArrivedAt.Before(s.since) { // older messages have failed even earlier
 			s.cursor = 0
@@ -178,9 +178,9 @@ func (s *search) withFacts(t *tx, seqs []int64) (matching []int64) {
 	return matching
 }
 
-// withPhrases reads the messages, because the index does not know the order of words. If they
-// are too heavy for one batch, it leaves the others for the next call.
-func (s *search) withPhrases(t *tx, seqs []int64) (matching []int64) {
+// filterByPhrases reads the messages, because the index does not know the order of words. If they are too large for
+// one batch, it leaves the others for the next call.
+func (s *messageSearch) filterByPhrases(t *tx, seqs []int64) (matching []int64) {
 	if len(s.phrases) == 0 || len(seqs) == 0 {
 		return seqs
 	}
@@ -188,27 +188,27 @@ func (s *search) withPhrases(t *tx, seqs []int64) (matching []int64) {
 	if len(rest) > 0 {
 		s.cursor = rest[0] + 1
 	}
-	rules := policyOf(t).Hide.rules()
-	for _, r := range slices.Backward(readAll(some)) {
-		if r.has(s.phrases, rules) {
+	rules := loadPolicy(t).Hide.rules()
+	for _, r := range slices.Backward(parseMessages(some)) {
+		if r.containsPhrases(s.phrases, rules) {
 			matching = append(matching, r.seq)
 		}
 	}
 	return matching
 }
 
-// summaries returns those of the messages that are in a matching slot, newest first.
-func (s *search) summaries(t *tx, seqs []int64) (all []Summary) {
+// summaries returns those of the messages that are in a matching bucket, newest first.
+func (s *messageSearch) summaries(t *tx, seqs []int64) (all []Summary) {
 	var m Summary
 	var bin int64
 	t.Each(`SELECT s.seq, bin, state, plan_id, changed_at, arrived_at, failed_at, attempts, size, twice, id, type, host, version, error
-		FROM {states} s JOIN {facts} f ON f.seq = s.seq WHERE s.seq = ANY($1) ORDER BY s.seq`, list{seqs},
-		list{
+		FROM {states} s JOIN {facts} f ON f.seq = s.seq WHERE s.seq = ANY($1) ORDER BY s.seq`, sqlArgs{seqs},
+		sqlArgs{
 			&m.Number, &bin, (*string)(&m.State), &m.Plan, (*micros)(&m.ChangedAt), (*micros)(&m.ArrivedAt), (*micros)(&m.FailedAt),
 			&m.Attempts, &m.Size, &m.MaybeTwice, &m.ID, &m.MessageType, &m.Host, &m.Release, &m.Error,
 		}, func() {
-			if b := s.shelves[bin]; b != nil && oneOf(m.State, s.states...) {
-				m.Group, m.Queue, m.Reason, m.Broker, m.Place = b.root, b.queue, b.reason, b.broker, b.placeName
+			if b := s.bins[bin]; b != nil && oneOf(m.State, s.states...) {
+				m.Group, m.Queue, m.Reason, m.Broker, m.Place = b.root, b.queue, b.reason, b.broker, b.drainedQueue
 				all = append(all, m)
 			}
 		})
@@ -216,13 +216,13 @@ func (s *search) summaries(t *tx, seqs []int64) (all []Summary) {
 	return all
 }
 
-// searchTime is how long a person waits for a page or a count.
-const searchTime = 3 * time.Second
+// searchTimeout is how long a person waits for a page or a count.
+const searchTimeout = 3 * time.Second
 
 // take returns up to n matches. With fewer, the search has ended or has run out of time.
-func (s *search) take(t *tx, n int) (seqs []int64) {
+func (s *messageSearch) take(t *tx, n int) (seqs []int64) {
 	step := min(n, walkStep)
-	for began := time.Now(); len(seqs) < n && !s.ended() && time.Since(began) < searchTime; step = min(2*step, walkStep) {
+	for began := time.Now(); len(seqs) < n && !s.ended() && time.Since(began) < searchTimeout; step = min(2*step, walkStep) {
 		seqs = append(seqs, s.next(t, step)...)
 	}
 	return seqs[:min(n, len(seqs))]
@@ -230,10 +230,10 @@ func (s *search) take(t *tx, n int) (seqs []int64) {
 
 const walkStep = 2000
 
-// walk calls visit with all matches, newest first. No transaction is open meanwhile. Messages
+// walkMatches calls visit with all matches, newest first. No transaction is open meanwhile. Messages
 // that arrive during the walk are not part of it.
-func walk(ctx context.Context, db database, f Filter, visit func(seqs []int64) error) error {
-	for s := (*search)(nil); s == nil || !s.ended(); {
+func walkMatches(ctx context.Context, db database, f Filter, visit func(seqs []int64) error) error {
+	for s := (*messageSearch)(nil); s == nil || !s.ended(); {
 		var seqs []int64
 		err := db.read(ctx, "selecting messages", func(t *tx) (err error) {
 			if s == nil {
@@ -254,10 +254,10 @@ func walk(ctx context.Context, db database, f Filter, visit func(seqs []int64) e
 	return nil
 }
 
-// inBatches calls visit with the messages, a batch at a time. No transaction is open meanwhile.
-func inBatches(ctx context.Context, db database, seqs []int64, visit func([]stored) error) error {
+// forEachBatch calls visit with the messages, a batch at a time. No transaction is open meanwhile.
+func forEachBatch(ctx context.Context, db database, seqs []int64, visit func([]storedMessage) error) error {
 	for len(seqs) > 0 {
-		var some []stored
+		var some []storedMessage
 		err := db.read(ctx, "reading messages", func(t *tx) error {
 			some, seqs = loadBatch(t, seqs)
 			return nil

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// secretsDropped is the counter of messages that were not stored. It changes under lockArrivals.
-const secretsDropped = "secrets_dropped"
+// counterSecretsDropped is the counter of messages that were not stored. It changes under lockArrivals.
+const counterSecretsDropped = "secrets_dropped"
 
 // checkSensitiveKeys refuses a rule that cannot be read, or that could not work on one of the brokers.
 func (p *Policy) checkSensitiveKeys(brokers []Broker) error {
@@ -32,9 +32,9 @@ func (p *Policy) checkSensitiveKeys(brokers []Broker) error {
 
 // secretRule fails the transaction if the stored rule cannot be read.
 func secretRule(t *tx) sensitive.Rule {
-	rule, err := sensitive.Parse(policyOf(t).SensitiveKeys)
+	rule, err := sensitive.Parse(loadPolicy(t).SensitiveKeys)
 	if err != nil {
-		t.damage = errors.Join(t.damage, fmt.Errorf("%w: sensitive_keys: %w", store.ErrSchema, err))
+		t.recordErr = errors.Join(t.recordErr, fmt.Errorf("%w: sensitive_keys: %w", store.ErrSchema, err))
 	}
 	return rule
 }
@@ -44,19 +44,19 @@ func isSecret(rule sensitive.Rule, m *broker.Stored) bool {
 	return rule.On() && (rule.Covers(m.Queue) || rule.Match(m.Message.Origin, headers) || rule.Match(triage.Origin(m), headers))
 }
 
-// secretReport is what the rule has done with one batch.
+// secretReport records what the rule has done with one batch.
 type secretReport struct {
 	dropped   []*broker.Stored
 	unchecked int
 }
 
 // dropSecrets returns the arrivals that may be stored, and counts the others.
-func dropSecrets(t *tx, arrivals []arrival) (kept []arrival, report secretReport) {
+func dropSecrets(t *tx, incoming []incomingMessage) (kept []incomingMessage, report secretReport) {
 	rule := secretRule(t)
 	if !rule.On() {
-		return arrivals, report
+		return incoming, report
 	}
-	for _, a := range arrivals {
+	for _, a := range incoming {
 		if isSecret(rule, a.Stored) {
 			report.dropped = append(report.dropped, a.Stored)
 			continue
@@ -66,7 +66,7 @@ func dropSecrets(t *tx, arrivals []arrival) (kept []arrival, report secretReport
 		}
 	}
 	if n := len(report.dropped); n > 0 {
-		t.set(secretsDropped, t.counters[secretsDropped]+int64(n))
+		t.setCounter(counterSecretsDropped, t.counters[counterSecretsDropped]+int64(n))
 	}
 	return kept, report
 }
@@ -74,7 +74,7 @@ func dropSecrets(t *tx, arrivals []arrival) (kept []arrival, report secretReport
 func (r secretReport) log(logger *slog.Logger, in Intake) {
 	for _, m := range r.dropped {
 		logger.Warn("a message matches sensitive_keys: it was dropped and not stored", "broker", in.brokerName, "queue", in.queue,
-			"key", clean(triage.Origin(m).Key, maxName), "message_id", clean(m.Message.ID, maxName))
+			"key", sanitize(triage.Origin(m).Key, maxName), "message_id", sanitize(m.Message.ID, maxName))
 	}
 	if r.unchecked > 0 {
 		logger.Warn("messages have no routing key to compare with sensitive_keys, and were stored; if their queue carries secrets, add queue:NAME",

@@ -9,46 +9,45 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// sender publishes parcels in a goroutine of its own, so that a broker that blocks does not
-// cost the lease.
-type sender struct {
-	*recipe
-	db      database
-	brokers map[string]*Broker
-	box     string
+// batchPublisher publishes batches in a goroutine of its own, so that a broker that blocks does not cost the lease.
+type batchPublisher struct {
+	*actionBuilder
+	db           database
+	brokers      map[string]*Broker
+	receiptQueue string
 
-	parcels  chan *parcel
-	halt     atomic.Bool
+	batches  chan *reservedBatch
+	halted   atomic.Bool
 	couriers map[string]broker.Courier
 }
 
-func (s *sender) start(ctx context.Context) (stop func()) {
+func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	s.parcels, s.couriers = make(chan *parcel, parcelsAtOnce), map[string]broker.Courier{}
+	bp.batches, bp.couriers = make(chan *reservedBatch, maxBatchesInFlight), map[string]broker.Courier{}
 	var running sync.WaitGroup
 	running.Go(func() {
 		for ctx.Err() == nil {
 			select {
-			case next := <-s.parcels:
-				s.send(ctx, next)
+			case next := <-bp.batches:
+				bp.send(ctx, next)
 			case <-ctx.Done():
 			}
 		}
-		for _, courier := range s.couriers {
-			courier.Close()
+		for _, publisher := range bp.couriers {
+			publisher.Close()
 		}
-		for next := range s.parcels {
-			s.send(ctx, next) // reports that nothing was sent
+		for next := range bp.batches {
+			bp.send(ctx, next) // reports that nothing was sent
 		}
 	})
 	return func() {
 		cancel()
-		close(s.parcels)
+		close(bp.batches)
 		running.Wait()
 	}
 }
 
-func (s *sender) send(ctx context.Context, next *parcel) {
+func (bp *batchPublisher) send(ctx context.Context, next *reservedBatch) {
 	if next == nil {
 		return
 	}
@@ -56,10 +55,10 @@ func (s *sender) send(ctx context.Context, next *parcel) {
 	for i, it := range next.items {
 		seqs[i] = it.seq
 	}
-	messages := make(map[int64]stored, len(seqs))
-	err := s.db.read(ctx, "reading messages", func(t *tx) error {
-		s.secrets = secretRule(t)
-		for _, m := range load(t, seqs) {
+	messages := make(map[int64]storedMessage, len(seqs))
+	err := bp.db.read(ctx, "reading messages", func(t *tx) error {
+		bp.secrets = secretRule(t)
+		for _, m := range loadMessages(t, seqs) {
 			messages[m.seq] = m
 		}
 		return nil
@@ -68,7 +67,7 @@ func (s *sender) send(ctx context.Context, next *parcel) {
 	open.Store(int64(len(seqs)) + 1)
 	known := func() {
 		if open.Add(-1) == 0 {
-			close(next.known)
+			close(next.done)
 		}
 	}
 	defer known()
@@ -78,39 +77,39 @@ func (s *sender) send(ctx context.Context, next *parcel) {
 			known()
 		}
 		switch m, there := messages[it.seq]; {
-		case s.halt.Load() || ctx.Err() != nil:
+		case bp.halted.Load() || ctx.Err() != nil:
 			done(errUnsent)
 		case err != nil || !there:
 			done(cmp.Or[error](err, refusal("it is no longer in the store")))
 		default:
-			err = s.sendOne(ctx, it, m, done)
+			err = bp.sendOne(ctx, it, m, done)
 		}
 	}
 }
 
 // sendOne calls done, and also returns its error if the broker cannot be reached.
-func (s *sender) sendOne(ctx context.Context, it item, m stored, done func(error)) error {
-	name := s.Targets[it.target].Broker
-	if s.couriers[name] == nil {
-		courier, err := s.brokers[name].Driver.OpenCourier(ctx)
+func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMessage, done func(error)) error {
+	name := bp.Targets[it.target].Broker
+	if bp.couriers[name] == nil {
+		publisher, err := bp.brokers[name].Driver.OpenCourier(ctx)
 		if err != nil {
 			done(err)
 			return err
 		}
-		s.couriers[name] = courier
+		bp.couriers[name] = publisher
 	}
-	switch a, why := s.action(m); {
+	switch a, why := bp.action(m); {
 	case why != "":
 		done(refusal(why))
-	case s.Kind == GiveBack:
-		s.couriers[name].Return(m.Stored, s.returnMark(m), done)
+	case bp.Kind == GiveBack:
+		bp.couriers[name].Return(m.Stored, bp.returnMark(m), done)
 	default:
-		if s.Kind == Replay {
-			if a.Stamp[broker.HeaderReceipt] = s.box; it.mark == InDoubt || it.note == sentBefore {
+		if bp.Kind == Replay {
+			if a.Stamp[broker.HeaderReceipt] = bp.receiptQueue; it.mark == InDoubt || it.note == sentBeforeNote {
 				a.Stamp[broker.HeaderRepeat] = "1"
 			}
 		}
-		s.couriers[name].Send(m.Stored, a, done)
+		bp.couriers[name].Send(m.Stored, a, done)
 	}
 	return nil
 }

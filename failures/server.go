@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// Driver is what a server needs of a broker. If it is also a [broker.Collector], plans get receipts.
+// Driver is the interface that a server needs from a broker. If it is also a [broker.Collector], plans get receipts.
 type Driver interface {
 	broker.Drainer
 	Depth(ctx context.Context, queue string) (broker.Depth, error)
@@ -67,18 +67,18 @@ type ServerConfig struct {
 
 // Server does the work of a store. Several may serve one store.
 type Server struct {
-	store   *Store
-	policy  *Policy
-	brokers map[string]*Broker
-	foreman *foreman
-	chores  *chores
+	store     *Store
+	policy    *Policy
+	brokers   map[string]*Broker
+	scheduler *planScheduler
+	tasks     *periodicTasks
 
-	reported atomic.Pointer[time.Time] // when its last report has ended
+	lastHeartbeat atomic.Pointer[time.Time] // when its last heartbeat ended
 }
 
 // NewServer checks a configuration, and returns [ErrInvalid] if it can never work.
 func NewServer(s *Store, c ServerConfig) (*Server, error) {
-	if c.Lease = cmp.Or(c.Lease, goneAfter); c.Lease < time.Second {
+	if c.Lease = cmp.Or(c.Lease, heartbeatTimeout); c.Lease < time.Second {
 		return nil, errorf(ErrInvalid, "the lease must be at least a second, not %v", c.Lease)
 	}
 	brokers := map[string]*Broker{}
@@ -94,22 +94,22 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 	host, _ := os.Hostname() // the name is unique without it
 	return &Server{
 		store: s, policy: c.Policy, brokers: brokers,
-		foreman: &foreman{db: s.db, brokers: brokers, lease: c.Lease, name: clean(host, maxName/2) + "/" + secret()[:6]},
-		chores:  &chores{logger: cmp.Or(c.Logger, slog.Default()), failing: map[string]error{opening: errStarting}},
+		scheduler: &planScheduler{db: s.db, brokers: brokers, lease: c.Lease, serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6]},
+		tasks:     &periodicTasks{logger: cmp.Or(c.Logger, slog.Default()), failing: map[string]error{taskOpenStore: errStarting}},
 	}, nil
 }
 
-const opening = "opening the failure store"
+const taskOpenStore = "opening the failure store"
 
 var errStarting = errors.New("not done yet")
 
 // Name returns the name under which plans and the audit log show this server.
-func (s *Server) Name() string { return s.foreman.name }
+func (s *Server) Name() string { return s.scheduler.serverName }
 
-// Trouble returns what fails now, or nil. The server keeps trying.
+// Trouble returns the errors of the tasks that fail now, or nil. The server keeps trying.
 func (s *Server) Trouble() error {
-	err := s.chores.trouble()
-	if at := s.reported.Load(); err == nil && at != nil && time.Since(*at) > goneAfter { // a database that hangs gives no error for long
+	err := s.tasks.currentErrors()
+	if at := s.lastHeartbeat.Load(); err == nil && at != nil && time.Since(*at) > heartbeatTimeout { // a database that hangs gives no error for long
 		return fmt.Errorf("%w: nothing could be written for %v", store.ErrUnreachable, time.Since(*at).Round(time.Second))
 	}
 	return err
@@ -118,62 +118,63 @@ func (s *Server) Trouble() error {
 // Run creates or migrates the store, and works until ctx ends. It waits for a database or a
 // broker that is down. It only returns an error if it can never open the store.
 func (s *Server) Run(ctx context.Context) error {
-	drains, box, err := s.open(ctx)
+	drainers, receiptQueue, err := s.open(ctx)
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
-	var running, boxes sync.WaitGroup
+	var running, receiptQueues sync.WaitGroup
 	every := func(pause time.Duration, name string, do func(context.Context) error) {
-		running.Go(func() { s.chores.repeat(ctx, name, pause, do) })
+		running.Go(func() { s.tasks.repeat(ctx, name, pause, do) })
 	}
-	for _, d := range drains {
-		every(0, d.name(), d.run)
+	for _, d := range drainers {
+		every(0, d.taskName(), d.run)
 	}
 	for _, b := range s.brokers {
-		w := &witness{Broker: b, store: s.store, chores: s.chores, box: box}
-		every(tick, "looking at the queues of "+b.Name, w.look)
+		w := &outcomeTracker{Broker: b, store: s.store, tasks: s.tasks, receiptQueue: receiptQueue}
+		every(pollInterval, "looking at the queues of "+b.Name, w.pollTargetQueues)
 		if len(b.Inboxes) > 0 {
-			every(time.Second, "reading the inboxes of "+b.Name, w.inboxReader(w.urgent()...))
-			// This finds late copies and those in another queue. It is slower, because some stay without news for weeks.
-			every(longestPause, "searching the inboxes of "+b.Name, w.inboxReader(justSent, "state:no_news"))
+			every(time.Second, "reading the inboxes of "+b.Name, w.inboxReader(w.perInboxFilters()...))
+			// This finds late copies and those in another queue. It is slower, because some stay without an outcome
+			// for weeks.
+			every(maxRetryDelay, "searching the inboxes of "+b.Name, w.inboxReader(awaitingOutcome, "state:no_news"))
 		}
 		if _, can := b.Driver.(broker.Collector); can {
-			boxes.Add(1)
-			w.tried = sync.OnceFunc(boxes.Done)
-			every(0, w.collecting(), w.collect)
+			receiptQueues.Add(1)
+			w.signalReady = sync.OnceFunc(receiptQueues.Done)
+			every(0, w.collectTaskName(), w.collectReceipts)
 		}
 	}
-	every(tick/2, "grouping messages", s.store.CatchUp)
+	every(pollInterval/2, "grouping messages", s.store.CatchUp)
 	every(time.Minute, "expiring plans and news", s.store.Expire)
 	every(time.Hour, "removing old messages", s.store.Prune)
-	every(reportEvery, "reporting to the store", func(ctx context.Context) error {
-		defer func() { s.reported.Store(new(time.Now())) }()
-		return s.report(ctx, drains, true)
+	every(heartbeatInterval, "reporting to the store", func(ctx context.Context) error {
+		defer func() { s.lastHeartbeat.Store(new(time.Now())) }()
+		return s.heartbeat(ctx, drainers, true)
 	})
-	boxes.Wait() // a receipt without a box is lost
-	every(tick, "looking for plans", func(ctx context.Context) error { return s.foreman.startAll(ctx, s.chores, &running) })
+	receiptQueues.Wait() // a receipt is lost if the receipt queue does not exist
+	every(pollInterval, "looking for plans", func(ctx context.Context) error { return s.scheduler.startAll(ctx, s.tasks, &running) })
 	running.Wait()
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	_ = s.report(last, drains, false) // otherwise the others notice it a little later
+	_ = s.heartbeat(last, drainers, false) // otherwise the others notice it a little later
 	return nil
 }
 
-func (s *Server) open(ctx context.Context) (drains []*drain, box string, err error) {
-	for pause := tick; ; pause = min(2*pause, longestPause) {
-		drains, box, err = s.prepare(ctx)
+func (s *Server) open(ctx context.Context) (drainers []*queueDrainer, receiptQueue string, err error) {
+	for pause := pollInterval; ; pause = min(2*pause, maxRetryDelay) {
+		drainers, receiptQueue, err = s.prepare(ctx)
 		if ctx.Err() != nil {
 			return nil, "", nil
 		}
-		s.chores.note(opening, err)
+		s.tasks.recordResult(taskOpenStore, err)
 		if !errors.Is(err, store.ErrUnreachable) && !errors.Is(err, store.ErrBusy) && !errors.Is(err, store.ErrFull) {
-			return drains, box, err
+			return drainers, receiptQueue, err
 		}
 		sleep(ctx, pause)
 	}
 }
 
-func (s *Server) prepare(ctx context.Context) (drains []*drain, box string, err error) {
+func (s *Server) prepare(ctx context.Context) (drainers []*queueDrainer, receiptQueue string, err error) {
 	if err := s.store.db.Verify(ctx); err != nil { // the backup that replaces a damaged file lacks all that we take now
 		return nil, "", err
 	}
@@ -191,64 +192,63 @@ func (s *Server) prepare(ctx context.Context) (drains []*drain, box string, err 
 			if err != nil {
 				return nil, "", err
 			}
-			in.logger = s.chores.logger
-			drains = append(drains, &drain{Intake: in, broker: b, chores: s.chores})
+			in.logger = s.tasks.logger
+			drainers = append(drainers, &queueDrainer{Intake: in, broker: b, tasks: s.tasks})
 		}
 	}
-	err = s.store.db.write(ctx, opening, func(t *tx) error {
-		box = boxOf(t)
+	err = s.store.db.write(ctx, taskOpenStore, func(t *tx) error {
+		receiptQueue = receiptQueueName(t)
 		return nil
 	})
-	return drains, box, err
+	return drainers, receiptQueue, err
 }
 
-// Box returns the name under which brokers keep the receipts for this store: see [broker.Collector].
-// You need it to remove a store's traces from a broker.
+// Box returns the name of this store's receipt queue: see [broker.Collector]. You need it to remove a store's traces
+// from a broker.
 func (s *Store) Box(ctx context.Context) (name string, err error) {
 	err = s.db.write(ctx, "naming the box", func(t *tx) error {
-		name = boxOf(t)
+		name = receiptQueueName(t)
 		return nil
 	})
 	return name, err
 }
 
-func boxOf(t *tx) string {
-	t.Exec(`INSERT INTO {settings} (name, value) VALUES ('box', $1) ON CONFLICT DO NOTHING`, secret())
-	return single[string](t, `SELECT value FROM {settings} WHERE name = 'box'`)
+func receiptQueueName(t *tx) string {
+	t.Exec(`INSERT INTO {settings} (name, value) VALUES ('box', $1) ON CONFLICT DO NOTHING`, randomToken())
+	return queryValue[string](t, `SELECT value FROM {settings} WHERE name = 'box'`)
 }
 
-// report says that this server is at work. When it leaves, its last report counts only until
-// any other server has reported again.
-func (s *Server) report(ctx context.Context, drains []*drain, staying bool) error {
+// heartbeat records that this server is running. When it shuts down, its last heartbeat counts only until any other
+// server has sent one.
+func (s *Server) heartbeat(ctx context.Context, drainers []*queueDrainer, staying bool) error {
 	return s.store.db.write(ctx, "reporting", func(t *tx) error {
 		at := t.now
 		if !staying {
-			at = at.Add(reportEvery + time.Second - goneAfter)
+			at = at.Add(heartbeatInterval + time.Second - heartbeatTimeout)
 		}
-		t.set(servedAt, microsOf(at))
+		t.setCounter(counterServedAt, microsOf(at))
 		byTrouble := map[string][]int64{}
-		for _, d := range drains {
-			trouble := s.chores.text(d.name())
-			byTrouble[trouble] = append(byTrouble[trouble], d.place)
+		for _, d := range drainers {
+			trouble := s.tasks.errorText(d.taskName())
+			byTrouble[trouble] = append(byTrouble[trouble], d.queueID)
 		}
 		for trouble, ids := range byTrouble {
-			// While another server takes the messages, this one's trouble is not that of the place.
+			// While another server takes the messages, this one's error is not recorded for the queue.
 			t.Exec(`UPDATE {places} SET seen_at = $1, trouble = $2, seen_by = $4 WHERE id = ANY($3) AND ($2 = '' OR trouble <> '' OR seen_by = $4 OR seen_at < $5)`,
-				microsOf(at), clean(trouble, maxNote), ids, s.Name(), microsOf(t.now.Add(-3*reportEvery)))
+				microsOf(at), sanitize(trouble, maxNote), ids, s.Name(), microsOf(t.now.Add(-3*heartbeatInterval)))
 		}
 		return nil
 	})
 }
 
-// Carry carries out one plan that was started, for a caller that does not [Server.Run]. It returns
-// when the plan is no longer active, even if another server does the work. It collects no news,
-// so it is not for replays.
+// Carry executes one plan that was started, for a caller that does not [Server.Run]. It returns when the plan is no
+// longer active, even if another server does the work. It collects no outcomes, so it is not for replays.
 func (s *Server) Carry(ctx context.Context, id int64) error {
 	for {
-		c, err := s.foreman.claim(ctx, id)
+		c, err := s.scheduler.claim(ctx, id)
 		if c != nil {
-			if err = c.run(ctx); err == nil && !errors.Is(c.trouble, errUnsent) {
-				err = c.trouble
+			if err = c.run(ctx); err == nil && !errors.Is(c.stopErr, errUnsent) {
+				err = c.stopErr
 			}
 		}
 		if err != nil {
@@ -257,6 +257,6 @@ func (s *Server) Carry(ctx context.Context, id int64) error {
 		if p, err := s.store.Plans.Get(ctx, id); err != nil || !p.Stage.Active() {
 			return err
 		}
-		sleep(ctx, tick)
+		sleep(ctx, pollInterval)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// State is what has become of a stored message. The set is closed.
+// State is the status of a stored message. The set is closed.
 type State string
 
 // The states.
@@ -13,7 +13,7 @@ const (
 	// Waiting: the message needs a person. It stays so until the broker has confirmed a copy.
 	Waiting State = "waiting"
 
-	// Sent: a plan has replayed the message, and there is no news yet.
+	// Sent: a plan has replayed the message, and no outcome is known yet.
 	Sent State = "sent"
 
 	// Retrying: the copy has failed, and its consumer will try it again.
@@ -25,7 +25,8 @@ const (
 	// FailedAgain: the copy was parked or dead-lettered. It arrives as a new message.
 	FailedAgain State = "failed_again"
 
-	// NoNews: nobody has reported on the copy for a long time. Later news still counts.
+	// NoNews: the outcome is unknown, because nobody has reported on the copy for a long time. A later report still
+	// counts.
 	NoNews State = "no_news"
 
 	// Discarded: a person has dropped the message. See [Plans.Undo].
@@ -45,52 +46,52 @@ func States() []State {
 
 func oneOf[T comparable](v T, of ...T) bool { return slices.Contains(of, v) }
 
-// slot is the messages of one bin in one state. The store counts and lists by slots.
-type slot struct {
+// stateBucket is the messages of one bin in one state. The store counts and lists by buckets.
+type stateBucket struct {
 	bin   int64
 	state State
 }
 
-// standing is the part of a message that changes.
-type standing struct {
-	slot
-	seq     int64
-	plan    int64 // that has changed it last
-	changed time.Time
+// messageState is the part of a message that changes.
+type messageState struct {
+	stateBucket
+	seq       int64
+	plan      int64 // that has changed it last
+	changedAt time.Time
 
-	// heard is set along with news that is not the first: a slow retry passes through [NoNews].
-	heard bool
+	// hadOutcome is set along with an outcome that is not the first: a slow retry passes through [NoNews].
+	hadOutcome bool
 }
 
-// standings leaves out messages that were removed, or have no group yet.
-func standings(t *tx, seqs []int64) (all []standing) {
-	var s standing
-	t.Each(`SELECT seq, bin, state, plan_id, changed_at FROM {states} WHERE seq = ANY($1) ORDER BY seq`, list{seqs},
-		list{&s.seq, &s.bin, (*string)(&s.state), &s.plan, (*micros)(&s.changed)}, func() { all = append(all, s) })
+// loadStates leaves out messages that were removed, or have no group yet.
+func loadStates(t *tx, seqs []int64) (all []messageState) {
+	var s messageState
+	t.Each(`SELECT seq, bin, state, plan_id, changed_at FROM {states} WHERE seq = ANY($1) ORDER BY seq`, sqlArgs{seqs},
+		sqlArgs{&s.seq, &s.bin, (*string)(&s.state), &s.plan, (*micros)(&s.changedAt)}, func() { all = append(all, s) })
 	return all
 }
 
-// move is the only way in which the state of a message changes. The caller saves the plan.
-func move(t *tx, messages []standing, to State, by *plan) {
+// changeState is the only way in which the state of a message changes. The caller saves the plan.
+func changeState(t *tx, messages []messageState, to State, by *planRecord) {
 	if len(messages) == 0 {
 		return
 	}
-	change := tallies{}
+	change := bucketCounts{}
 	seqs := make([]int64, len(messages))
 	for i, m := range messages {
 		seqs[i] = m.seq
-		change[m.slot]--
-		change[slot{m.bin, to}]++
-		by.count(m, to, t.now)
+		change[m.stateBucket]--
+		change[stateBucket{m.bin, to}]++
+		by.countTransition(m, to, t.now)
 	}
 	t.Exec(`UPDATE {states} SET state = $1, plan_id = $2, changed_at = $3 WHERE seq = ANY($4)`, string(to), by.ID, microsOf(t.now), seqs)
 	change.apply(t)
 }
 
-// tallies are numbers of messages, or changes to them.
-type tallies map[slot]int64
+// bucketCounts are numbers of messages, or changes to them.
+type bucketCounts map[stateBucket]int64
 
-func (change tallies) apply(t *tx) {
+func (change bucketCounts) apply(t *tx) {
 	for s, n := range change {
 		if n != 0 {
 			t.Exec(`INSERT INTO {tallies} AS t (bin, state, n) VALUES ($1, $2, $3) ON CONFLICT (state, bin) DO UPDATE SET n = t.n + excluded.n`,

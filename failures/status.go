@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Books accounts for every message that has ever arrived.
+// Books holds the counters that account for every message that has ever arrived.
 type Books struct {
 	Arrived int64           `json:"arrived"`
 	Unread  int64           `json:"unread"` // stored, but not grouped yet
@@ -38,7 +38,8 @@ type Status struct {
 	// every minute while there are some.
 	Expiring int64 `json:"expiring,omitempty"`
 
-	// SecretsDropped is how many messages matched [Policy].SensitiveKeys and were not stored. It is 0 in a part of the store.
+	// SecretsDropped is how many messages matched [Policy].SensitiveKeys and were not stored. It is 0 in a scoped
+	// store.
 	SecretsDropped int64 `json:"secrets_dropped,omitempty"`
 
 	Places   []Place   `json:"places"`
@@ -46,7 +47,7 @@ type Status struct {
 	Plans    []Plan    `json:"open_plans"`
 }
 
-// Place is a queue from which the store takes messages, or once did.
+// Place is a parked or dead-letter queue from which the store takes messages, or once did.
 type Place struct {
 	Broker string `json:"broker"`
 	Queue  string `json:"queue"`
@@ -58,7 +59,7 @@ type Place struct {
 	id int64
 }
 
-// Backlog is the waiting messages of one source queue that came by one place.
+// Backlog is the waiting messages of one source queue that came through one drained queue.
 type Backlog struct {
 	Broker  string `json:"broker"`
 	Place   string `json:"place"`
@@ -69,98 +70,99 @@ type Backlog struct {
 	Oldest time.Time `json:"oldest"`
 }
 
-// A server reports every reportEvery, and counts as gone after goneAfter.
+// A server sends a heartbeat every heartbeatInterval, and counts as gone after heartbeatTimeout.
 const (
-	reportEvery = 2 * time.Second
-	goneAfter   = 15 * time.Second
+	heartbeatInterval = 2 * time.Second
+	heartbeatTimeout  = 15 * time.Second
 )
 
 // Status returns the status. Its cost depends on the number of groups, not of messages.
 func (s *Store) Status(ctx context.Context) (status Status, err error) {
 	err = s.db.read(ctx, "reading the status", func(t *tx) error {
 		status = Status{
-			At: t.now, Books: books(t), Policy: policyOf(t), UnreadSince: oldestUnread(t), ServedAt: timeOf(t.counters[servedAt]),
-			Expiring: t.counters[expiring], Places: places(t), Backlogs: backlogs(t),
+			At: t.now, Books: loadCounts(t), Policy: loadPolicy(t), UnreadSince: oldestUnread(t), ServedAt: timeOf(t.counters[counterServedAt]),
+			Expiring: t.counters[counterExpiring], Places: loadDrainedQueues(t), Backlogs: loadBacklogs(t),
 		}
 		status.Expiring = min(status.Expiring, status.Books.States[Waiting])
-		status.Served = t.now.Sub(status.ServedAt) < goneAfter
+		status.Served = t.now.Sub(status.ServedAt) < heartbeatTimeout
 		for _, p := range openPlans(t) {
 			if t.scope.hasPlan(p) {
-				status.Plans = append(status.Plans, p.shown(t))
+				status.Plans = append(status.Plans, p.public(t))
 			}
 		}
 		if t.scope == nil {
-			status.SecretsDropped = t.counters[secretsDropped]
+			status.SecretsDropped = t.counters[counterSecretsDropped]
 		}
-		t.scope.narrow(&status)
+		t.scope.filterStatus(&status)
 		return nil
 	})
 	return status, err
 }
 
-// Pulse returns a number that changes whenever messages, plans or the audit log change. It costs one small query.
+// Pulse returns a change counter, which changes whenever messages, plans or the audit log change. It costs one small
+// query.
 func (s *Store) Pulse(ctx context.Context) (n int64, err error) {
 	err = s.db.read(ctx, "looking for changes", func(t *tx) error {
-		n = t.counters[grouped] + t.counters[reread] + t.counters[steps] + t.counters["audit"]
+		n = t.counters[counterGrouped] + t.counters[counterReread] + t.counters[counterPlanSaves] + t.counters["audit"]
 		return nil
 	})
 	return n, err
 }
 
-func books(t *tx) Books {
+func loadCounts(t *tx) Books {
 	return Books{
-		Arrived: t.counters[arrived], Unread: t.counters[arrived] - t.counters[grouped], Removed: t.counters[removed],
-		States: byState(t, `SELECT state, CAST(sum(n) AS bigint) FROM {tallies} WHERE n <> 0 GROUP BY state`),
+		Arrived: t.counters[counterArrived], Unread: t.counters[counterArrived] - t.counters[counterGrouped], Removed: t.counters[counterRemoved],
+		States: countByState(t, `SELECT state, CAST(sum(n) AS bigint) FROM {tallies} WHERE n <> 0 GROUP BY state`),
 	}
 }
 
-func byState(t *tx, query string) map[State]int64 {
+func countByState(t *tx, query string) map[State]int64 {
 	counts := map[State]int64{}
 	var state string
 	var n int64
-	t.Each(query, nil, list{&state, &n}, func() { counts[State(state)] += n })
+	t.Each(query, nil, sqlArgs{&state, &n}, func() { counts[State(state)] += n })
 	return counts
 }
 
 func oldestUnread(t *tx) time.Time {
-	return timeOf(single[int64](t, `SELECT arrived_at FROM {messages} WHERE seq = $1`, t.counters[grouped]+1))
+	return timeOf(queryValue[int64](t, `SELECT arrived_at FROM {messages} WHERE seq = $1`, t.counters[counterGrouped]+1))
 }
 
-func places(t *tx) (all []Place) {
+func loadDrainedQueues(t *tx) (all []Place) {
 	var p Place
 	var seen time.Time
-	t.Each(`SELECT id, broker, queue, seen_at, trouble FROM {places} ORDER BY id`, nil, list{&p.id, &p.Broker, &p.Queue, (*micros)(&seen), &p.Trouble}, func() {
-		p.Drained = t.now.Sub(seen) < goneAfter
+	t.Each(`SELECT id, broker, queue, seen_at, trouble FROM {places} ORDER BY id`, nil, sqlArgs{&p.id, &p.Broker, &p.Queue, (*micros)(&seen), &p.Trouble}, func() {
+		p.Drained = t.now.Sub(seen) < heartbeatTimeout
 		all = append(all, p)
 	})
 	return all
 }
 
-func backlogs(t *tx) (all []Backlog) {
+func loadBacklogs(t *tx) (all []Backlog) {
 	var b Backlog
 	t.Each(`SELECT p.broker, p.queue, b.queue, CAST(sum(n) AS bigint), min((SELECT failed_at FROM {facts} WHERE seq = (
 			SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq DESC LIMIT 1)))
 		FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {places} p ON p.id = b.place WHERE state = 'waiting' AND n > 0 GROUP BY 1, 2, 3`,
-		nil, list{&b.Broker, &b.Place, &b.Queue, &b.Waiting, (*micros)(&b.Oldest)}, func() { all = append(all, b) })
+		nil, sqlArgs{&b.Broker, &b.Place, &b.Queue, &b.Waiting, (*micros)(&b.Oldest)}, func() { all = append(all, b) })
 	slices.SortFunc(all, func(a, b Backlog) int {
 		return cmp.Or(cmp.Compare(b.Waiting, a.Waiting), cmp.Compare(a.Broker+a.Place+a.Queue, b.Broker+b.Place+b.Queue))
 	})
 	return all
 }
 
-// Recount counts the rows of the store, and says where they differ from the books. It reads an
-// index entry for each message, so it takes about a second for a million.
+// Recount counts the rows of the store, and says where they differ from the counters. It reads an index entry for each
+// message, so it takes about a second for a million.
 func (s *Store) Recount(ctx context.Context) (differences []string, err error) {
 	err = s.db.read(ctx, "counting the store", func(t *tx) error {
-		b := books(t)
-		differ := func(what string, rows, booked int64) {
-			if rows != booked {
-				differences = append(differences, fmt.Sprintf("the books say %d %s, but there are %d", booked, what, rows))
+		b := loadCounts(t)
+		differ := func(what string, rows, counted int64) {
+			if rows != counted {
+				differences = append(differences, fmt.Sprintf("the books say %d %s, but there are %d", counted, what, rows))
 			}
 		}
-		differ("stored messages", single[int64](t, `SELECT count(*) FROM {messages}`), b.Arrived-b.Removed)
-		differ("grouped messages", single[int64](t, `SELECT count(*) FROM {facts}`), b.Arrived-b.Removed-b.Unread)
-		rows := byState(t, `SELECT state, count(*) FROM {states} GROUP BY bin, state`)
+		differ("stored messages", queryValue[int64](t, `SELECT count(*) FROM {messages}`), b.Arrived-b.Removed)
+		differ("grouped messages", queryValue[int64](t, `SELECT count(*) FROM {facts}`), b.Arrived-b.Removed-b.Unread)
+		rows := countByState(t, `SELECT state, count(*) FROM {states} GROUP BY bin, state`)
 		differ("messages with a state", sum(rows), b.Arrived-b.Removed-b.Unread)
 		for _, state := range slices.Sorted(maps.Keys(b.States)) {
 			differ("messages in the state "+string(state), rows[state], b.States[state])

@@ -72,8 +72,8 @@ func storeOn(db database) *Store {
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// version is that of the tables, and of the records in them.
-const version = 1
+// schemaVersion is that of the tables, and of the records in them.
+const schemaVersion = 1
 
 // Check returns nil if the store exists and has this program's version. Otherwise it returns
 // [ErrNoStore] or [store.ErrSchema].
@@ -96,27 +96,26 @@ func (s *Store) Migrate(ctx context.Context) error {
 
 type database struct {
 	sqldb.DB
-	scope *scope
+	scope *queueScope
 }
 
-// There are two locks. Arrivals take turns, so that messages are numbered in the order of
-// their commits. Everything else that writes takes turns, too. So no count can be wrong and
-// nobody can deadlock, as long as each transaction is short.
+// There are two locks. Ingests are serialized, so that messages are numbered in the order of their commits. All other
+// writes are serialized, too. So no count can be wrong and nobody can deadlock, as long as each transaction is short.
 const (
 	lockArrivals = "arrivals"
 	lockStates   = "states"
 )
 
-func (d database) read(ctx context.Context, doing string, fn func(*tx) error) error {
-	return d.transact(fn, func(run func(sqldb.Tx) error) error { return d.Read(ctx, doing, run) })
+func (d database) read(ctx context.Context, operation string, fn func(*tx) error) error {
+	return d.transact(fn, func(run func(sqldb.Tx) error) error { return d.Read(ctx, operation, run) })
 }
 
-func (d database) write(ctx context.Context, doing string, fn func(*tx) error) error {
-	return d.writeUnder(ctx, lockStates, doing, fn)
+func (d database) write(ctx context.Context, operation string, fn func(*tx) error) error {
+	return d.writeWithLock(ctx, lockStates, operation, fn)
 }
 
-func (d database) writeUnder(ctx context.Context, lock, doing string, fn func(*tx) error) error {
-	return d.transact(fn, func(run func(sqldb.Tx) error) error { return d.Write(ctx, doing, lock, run) })
+func (d database) writeWithLock(ctx context.Context, lock, operation string, fn func(*tx) error) error {
+	return d.transact(fn, func(run func(sqldb.Tx) error) error { return d.Write(ctx, operation, lock, run) })
 }
 
 // transact checks the version in each transaction, because a newer program may migrate the
@@ -127,14 +126,14 @@ func (d database) transact(fn func(*tx) error, in func(func(sqldb.Tx) error) err
 		var name string
 		var n int64
 		t.Tx = statements
-		t.Each(`SELECT name, n, {now} FROM {counters}`, nil, list{&name, &n, (*micros)(&t.now)}, func() { t.counters[name] = n })
-		if have := t.counters["version"]; have != version {
-			return errorf(store.ErrSchema, "the failure store has version %d, and this program works with version %d: use the same Holdfast as the newest holdfast serve", have, version)
+		t.Each(`SELECT name, n, {now} FROM {counters}`, nil, sqlArgs{&name, &n, (*micros)(&t.now)}, func() { t.counters[name] = n })
+		if have := t.counters["version"]; have != schemaVersion {
+			return errorf(store.ErrSchema, "the failure store has version %d, and this program works with version %d: use the same Holdfast as the newest holdfast serve", have, schemaVersion)
 		}
-		if err := fn(t); t.damage == nil {
+		if err := fn(t); t.recordErr == nil {
 			return err
 		}
-		return t.damage
+		return t.recordErr
 	})
 	if len(t.counters) == 0 && errors.Is(err, store.ErrSchema) {
 		return ErrNoStore
@@ -144,60 +143,60 @@ func (d database) transact(fn func(*tx) error, in func(func(sqldb.Tx) error) err
 
 // The counters. The others hand out ids, and are named after their table.
 const (
-	arrived  = "arrived"   // the number of the last message; changed under lockArrivals
-	grouped  = "grouped"   // the number up to which messages have a group and a state
-	reread   = "reread"    // the number up to which they were read again
-	rereadTo = "reread_to" // and up to which they should be
-	removed  = "removed"   // how many messages retention has removed
-	expiring = "expiring"  // how many waiting messages it will remove soon
-	sparedTo = "spared_to" // the time before which it removes none of them
-	servedAt = "served_at" // when a server has last reported
-	steps    = "steps"     // how often a plan, or what is known of its queues, was saved
-	hidings  = "hidings"   // how often the policy has changed what is hidden
+	counterArrived     = "arrived"   // the number of the last message; changed under lockArrivals
+	counterGrouped     = "grouped"   // the number up to which messages have a group and a state
+	counterReread      = "reread"    // the number up to which they were read again
+	counterRereadTo    = "reread_to" // and up to which they should be
+	counterRemoved     = "removed"   // how many messages retention has removed
+	counterExpiring    = "expiring"  // how many waiting messages it will remove soon
+	counterSparedTo    = "spared_to" // the time before which it removes none of them
+	counterServedAt    = "served_at" // when a server has last reported
+	counterPlanSaves   = "steps"     // how often a plan, or what is known of its queues, was saved
+	counterHideChanges = "hidings"   // how often the policy has changed what is hidden
 )
 
 // tx is a transaction, with the counters and the database's time at its start.
 type tx struct {
 	sqldb.Tx
-	scope    *scope
-	counters map[string]int64
-	now      time.Time
-	damage   error // a record could not be read or written
+	scope     *queueScope
+	counters  map[string]int64
+	now       time.Time
+	recordErr error // a record could not be read or written
 }
 
-// list is the arguments of a statement, or the pointers for its columns.
-type list = []any
+// sqlArgs is the arguments of a statement, or the pointers for its columns.
+type sqlArgs = []any
 
-func (t *tx) set(counter string, n int64) {
+func (t *tx) setCounter(counter string, n int64) {
 	t.counters[counter] = n
 	t.Exec(`INSERT INTO {counters} (name, n) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET n = excluded.n`, counter, n)
 }
 
 func (t *tx) nextID(table string) int64 {
-	t.set(table, t.counters[table]+1)
+	t.setCounter(table, t.counters[table]+1)
 	return t.counters[table]
 }
 
-// column returns the only column of a query.
-func column[T any](t *tx, query string, args ...any) (all []T) {
+// queryColumn returns the only column of a query.
+func queryColumn[T any](t *tx, query string, args ...any) (all []T) {
 	var v T
-	t.Each(query, args, list{&v}, func() { all = append(all, v) })
+	t.Each(query, args, sqlArgs{&v}, func() { all = append(all, v) })
 	return all
 }
 
-// single returns the only value of a query, or zero.
-func single[T any](t *tx, query string, args ...any) (v T) {
-	t.Each(query, args, list{&v}, func() {})
+// queryValue returns the only value of a query, or zero.
+func queryValue[T any](t *tx, query string, args ...any) (v T) {
+	t.Each(query, args, sqlArgs{&v}, func() {})
 	return v
 }
 
-// records returns the only column of a query, which is JSON. What no statement searches is
+// queryRecords returns the only column of a query, which is JSON. What no statement searches is
 // kept that way.
-func records[T any](t *tx, query string, args ...any) (all []*T) {
-	for _, text := range column[string](t, query, args...) {
+func queryRecords[T any](t *tx, query string, args ...any) (all []*T) {
+	for _, text := range queryColumn[string](t, query, args...) {
 		v := new(T)
 		if err := json.Unmarshal([]byte(text), v); err != nil {
-			t.damage = fmt.Errorf("%w: a record of type %T is damaged: %w", store.ErrSchema, v, err)
+			t.recordErr = fmt.Errorf("%w: a record of type %T is damaged: %w", store.ErrSchema, v, err)
 			return nil
 		}
 		all = append(all, v)
@@ -205,9 +204,9 @@ func records[T any](t *tx, query string, args ...any) (all []*T) {
 	return all
 }
 
-func (t *tx) record(v any) string {
+func (t *tx) encodeRecord(v any) string {
 	text, err := json.Marshal(v)
-	t.damage = errors.Join(t.damage, err)
+	t.recordErr = errors.Join(t.recordErr, err)
 	return string(text)
 }
 
@@ -241,10 +240,10 @@ const (
 	maxNote = 4096
 )
 
-// clean makes a stranger's text fit for a column.
-func clean(text string, most int) string {
+// sanitize makes untrusted text fit for a column.
+func sanitize(text string, most int) string {
 	return broker.CutText(store.Text(broker.CutText(text, most)), most)
 }
 
-// secret returns a word that nobody can guess.
-func secret() string { return strings.ToLower(rand.Text()[:12]) }
+// randomToken returns a word that nobody can guess.
+func randomToken() string { return strings.ToLower(rand.Text()[:12]) }

@@ -6,14 +6,13 @@ import (
 	"time"
 )
 
-// Trial is what a replay has learned since it was last started. It sends one message, then
-// five, then a tenth of all, and waits for news after each step. It stops if more than one in
-// twenty have failed, even after the last step.
+// Trial is the state of a replay's gradual start, since it was last started. It sends one message, then five, then a
+// tenth of all, and waits for outcomes after each step. It stops if more than one in twenty have failed, even after
+// the last step.
 type Trial struct {
 	Step int `json:"step"` // 1 to 3
 
-	// Sent messages have got their first news in Heard cases, and bad news in Failed ones.
-	// Error is the latest bad news.
+	// Of the Sent messages, Heard have a first outcome, and Failed have a bad one. Error is the latest error.
 	Sent   int64  `json:"sent"`
 	Heard  int64  `json:"heard"`
 	Failed int64  `json:"failed"`
@@ -35,27 +34,27 @@ type Trial struct {
 }
 
 const (
-	trialSteps = 3
-	oneIn      = 20
+	trialSteps              = 3
+	sentPerToleratedFailure = 20
 
-	// newsTime is how long news of a copy may take.
-	newsTime = 30 * time.Minute
+	// outcomeTimeout is how long the outcome of a copy may take.
+	outcomeTimeout = 30 * time.Minute
 )
 
-func (r *Trial) sent(now time.Time) { r.Sent, r.SentAt, r.QuietAt = r.Sent+1, now, time.Time{} }
+func (r *Trial) recordSent(now time.Time) { r.Sent, r.SentAt, r.QuietAt = r.Sent+1, now, time.Time{} }
 
-// interrupt forgets the silence so far. While no server was at work, bad news stayed in the broker.
-func (r *Trial) interrupt() { r.QuietAt = time.Time{} }
+// resetSilence forgets the silence so far. While no server was at work, reports of failures stayed in the broker.
+func (r *Trial) resetSilence() { r.QuietAt = time.Time{} }
 
-func (r *Trial) heard(failed bool) {
+func (r *Trial) recordOutcome(failed bool) {
 	r.Heard++
 	if failed {
 		r.Failed++
 	}
 }
 
-// how says in which way its messages have failed.
-func (r *Trial) how() string {
+// failurePhrase says in which way its messages have failed.
+func (r *Trial) failurePhrase() string {
 	switch r.Unsent {
 	case 0:
 		return "failed again"
@@ -65,10 +64,10 @@ func (r *Trial) how() string {
 	return "failed again or could not be sent"
 }
 
-// sentAhead returns what the plan has sent of parcels that it could not complete. News of these
-// copies must neither pass nor stop a new trial.
-func (p *plan) sentAhead(t *tx) (seqs []int64) {
-	for _, it := range pairs(t, p.itemsAfter(t, p.Cursor, parcelsAtOnce*p.parcelSize())) {
+// sentAhead returns what the plan has sent of batches that it could not complete. The outcomes of these copies must
+// neither pass nor stop a new trial.
+func (p *planRecord) sentAhead(t *tx) (seqs []int64) {
+	for _, it := range withStates(t, p.itemsAfter(t, p.Cursor, maxBatchesInFlight*p.batchSize())) {
 		if it.message.plan == p.ID {
 			seqs = append(seqs, it.seq)
 		}
@@ -76,47 +75,47 @@ func (p *plan) sentAhead(t *tx) (seqs []int64) {
 	return seqs
 }
 
-// allowance returns how many more messages the plan may send before it needs news.
-func (p *plan) allowance() int64 {
+// trialAllowance returns how many more messages the plan may send before it needs outcomes.
+func (p *planRecord) trialAllowance() int64 {
 	if p.Stage != Trying {
 		return math.MaxInt32
 	}
 	return [trialSteps]int64{1, 6, 6 + p.Total/10}[p.Trial.Step-1] - p.Trial.Sent
 }
 
-// judge ends a plan, stops it, or lets it take the next step. It is the only place that does.
-func (p *plan) judge(t *tx) {
+// advanceStage ends a plan, stops it, or lets it take the next step. It is the only place that does.
+func (p *planRecord) advanceStage(t *tx) {
 	r := &p.Trial
 	switch {
 	case !p.Stage.Active():
 	case p.Cursor >= p.Last:
-		p.enter(t, Finished, byItself, "finished")
-	case p.hasTrial() && r.Failed*oneIn > r.Sent:
-		p.enter(t, Stopped, because("%d of %d %s: %s", r.Failed, r.Sent, r.how(), r.Error), "stopped")
-	case p.allowance() > 0:
-	case (r.Sent-r.Heard+r.Failed)*oneIn <= r.Sent: // even if all others fail
-		p.pass(t)
-	case p.silentForLong(t):
+		p.enterStage(t, Finished, systemAct, "finished")
+	case p.hasTrial() && r.Failed*sentPerToleratedFailure > r.Sent:
+		p.enterStage(t, Stopped, systemActf("%d of %d %s: %s", r.Failed, r.Sent, r.failurePhrase(), r.Error), "stopped")
+	case p.trialAllowance() > 0:
+	case (r.Sent-r.Heard+r.Failed)*sentPerToleratedFailure <= r.Sent: // even if all others fail
+		p.passTrialStep(t)
+	case p.silenceElapsed(t):
 		r.Assumed = true
-		because("no bad news within %v", p.silence(t)).log(t, Event{Action: "silence taken for success", Plan: p.ID, Count: r.Sent - r.Heard})
-		p.pass(t)
+		systemActf("no bad news within %v", p.silence(t)).audit(t, Event{Action: "silence taken for success", Plan: p.ID, Count: r.Sent - r.Heard})
+		p.passTrialStep(t)
 	}
 }
 
-func (p *plan) hasTrial() bool { return p.Kind == Replay && !p.NoTrial }
+func (p *planRecord) hasTrial() bool { return p.Kind == Replay && !p.NoTrial }
 
-func (p *plan) pass(t *tx) {
+func (p *planRecord) passTrialStep(t *tx) {
 	if p.Note = ""; p.Trial.Step < trialSteps {
 		p.Trial.Step++
 		return
 	}
-	p.enter(t, Running, byItself, "passed its trial")
+	p.enterStage(t, Running, systemAct, "passed its trial")
 }
 
-// silentForLong also says in Note what the plan waits for.
-func (p *plan) silentForLong(t *tx) bool {
+// silenceElapsed also says in Note what the plan waits for.
+func (p *planRecord) silenceElapsed(t *tx) bool {
 	r := &p.Trial
-	if why := p.deaf(t); why != "" {
+	if why := p.whySilenceIsInconclusive(t); why != "" {
 		p.Note, r.QuietAt = "waits for news: "+why, time.Time{}
 		return false
 	}
@@ -129,28 +128,28 @@ func (p *plan) silentForLong(t *tx) bool {
 	return t.now.After(end) && (unread.IsZero() || unread.After(end)) && !p.mayBeRequeued(t)
 }
 
-// Silence is how long a trial waits without news: its patience, plus the time that a broker needs
-// to dead-letter a copy, up to 30 minutes. Holdfast's consumers do not wait for that.
-func (p *Plan) Silence() time.Duration { return p.Patience + redelivery(p.Targets) }
+// Silence is how long a trial waits without an outcome: its patience, plus the time that a broker needs to dead-letter
+// a copy, up to 30 minutes. Holdfast's consumers do not wait for that.
+func (p *Plan) Silence() time.Duration { return p.Patience + maxRedeliveryTime(p.Targets) }
 
-func (p *plan) silence(t *tx) time.Duration {
-	return p.Patience + redelivery(withSightings(t, p.Targets))
+func (p *planRecord) silence(t *tx) time.Duration {
+	return p.Patience + maxRedeliveryTime(withQueueStatus(t, p.Targets))
 }
 
-func redelivery(targets []Target) (longest time.Duration) {
+func maxRedeliveryTime(targets []Target) (longest time.Duration) {
 	for _, target := range targets {
 		if !target.Ours {
 			longest = max(longest, target.Seen.Redelivers)
 		}
 	}
-	return min(longest, newsTime)
+	return min(longest, outcomeTimeout)
 }
 
-// deaf says why silence proves nothing now.
-func (p *plan) deaf(t *tx) string {
+// whySilenceIsInconclusive says why silence proves nothing now.
+func (p *planRecord) whySilenceIsInconclusive(t *tx) string {
 	r := &p.Trial
-	for i, target := range withSightings(t, p.Targets) {
-		unconsumed := p.unconsumed(&target, p.Patience/2)
+	for i, target := range withQueueStatus(t, p.Targets) {
+		unconsumed := p.whyUnconsumed(&target, p.Patience/2)
 		switch seen := target.Seen; {
 		case !r.Targets[i]:
 		case !seen.At.After(r.SentAt):
@@ -159,13 +158,13 @@ func (p *plan) deaf(t *tx) string {
 			return seen.Trouble
 		case unconsumed != "":
 			return unconsumed
-		case r.mayLieUnread(seen):
+		case r.copiesMayBeUnread(seen):
 			return fmt.Sprintf("only a consumer or sidecar of Holdfast gets copies for %s, and none has reported yet", target.Queue)
-		case r.QuietAt.IsZero() && seen.Ready > 0 && (seen.Consumers < 0 || t.now.Sub(r.SentAt) < newsTime):
+		case r.QuietAt.IsZero() && seen.Ready > 0 && (seen.Consumers < 0 || t.now.Sub(r.SentAt) < outcomeTimeout):
 			return fmt.Sprintf("queue %s has a backlog of %d", target.Queue, seen.Ready)
 		}
 	}
-	for _, place := range places(t) {
+	for _, place := range loadDrainedQueues(t) {
 		if p.Places[place.id] && (!place.Drained || place.Trouble != "") {
 			return fmt.Sprintf("nobody takes failures out of %s now, so a new one would go unnoticed", place.Queue)
 		}
@@ -173,12 +172,12 @@ func (p *plan) deaf(t *tx) string {
 	return ""
 }
 
-// mayLieUnread reports whether nothing shows that anybody reads where the copies wait.
-func (r *Trial) mayLieUnread(seen Sighting) bool {
+// copiesMayBeUnread reports whether nothing shows that anybody reads where the copies wait.
+func (r *Trial) copiesMayBeUnread(seen Sighting) bool {
 	return seen.Detour && r.Heard == 0 && r.QuietAt.IsZero() && seen.Ready != 0
 }
 
-func (r *Trial) aims(target int) {
+func (r *Trial) addTarget(target int) {
 	if r.Targets == nil {
 		r.Targets = map[int]bool{}
 	}

@@ -10,14 +10,14 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file has what the command line and the console both tell people.
+// This file has the warnings that the command line and the console share.
 
 // UnknownRelease is the release of a service that has not named one. Two of these are not the same release.
 const UnknownRelease = "unknown"
 
-const noServe = "no holdfast serve runs on this store"
+const noServerWarning = "no holdfast serve runs on this store"
 
-// WaitingIn returns how many waiting messages the store has taken from a place.
+// WaitingIn returns how many waiting messages the store has taken from a queue.
 func (s *Status) WaitingIn(p Place) (n int64) {
 	for _, b := range s.Backlogs {
 		if b.Broker == p.Broker && b.Place == p.Queue {
@@ -27,12 +27,12 @@ func (s *Status) WaitingIn(p Place) (n int64) {
 	return n
 }
 
-// Troubles says why the store may not show the whole truth, or will lose something.
+// Troubles returns warnings that the store may be incomplete, or will lose something.
 func (s *Status) Troubles() (all []string) {
 	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
 	if !s.Served {
 		// On a full or locked database, a serve that runs cannot report either.
-		add("%s, or it cannot write to the database: new failures stay in their queues, and replays wait", noServe)
+		add("%s, or it cannot write to the database: new failures stay in their queues, and replays wait", noServerWarning)
 	}
 	for _, p := range s.Places {
 		switch {
@@ -60,7 +60,7 @@ func (p *Plan) Awaited() int64 { return p.Fates[Sent] + p.Fates[Retrying] }
 // Failed counts the messages whose copy has failed, whether or not its consumer still retries it.
 func (p *Plan) Failed() int64 { return p.Fates[FailedAgain] + p.Fates[Retrying] }
 
-// Sighted reports whether a server keeps its look at one of the plan's queues up to date.
+// Sighted reports whether a server is polling one of the plan's queues, so that its status is current.
 func (p *Plan) Sighted(t Target, s *Status) bool {
 	return s.Served && !t.Seen.At.Before(p.MadeAt) && !p.Stage.Final() && p.Stage != Running
 }
@@ -73,7 +73,7 @@ func (p *Plan) Warnings(s *Status) (all []string) {
 	case p.Kind == GiveBack:
 		return []string{"only holdfast store give-back carries this plan out: if that has ended, run it again with the same filter, or cancel the plan"}
 	case !s.Served:
-		all = append(all, noServe+": the plan does nothing and hears nothing until you start one")
+		all = append(all, noServerWarning+": the plan does nothing and hears nothing until you start one")
 	}
 	if p.Kind == Answer && p.Twins > 0 {
 		all = append(all, "its caller may have an answer already, because of an earlier plan or crash")
@@ -88,7 +88,7 @@ func (p *Plan) Warnings(s *Status) (all []string) {
 }
 
 func (p *Plan) replayWarnings(s *Status) (all []string) {
-	if quiet := min(s.At.Sub(p.SeenAt), s.At.Sub(p.ChangedAt)); s.Served && p.Stage.Active() && quiet > goneAfter && !strings.HasPrefix(p.Note, behindNote) {
+	if quiet := min(s.At.Sub(p.SeenAt), s.At.Sub(p.ChangedAt)); s.Served && p.Stage.Active() && quiet > heartbeatTimeout && !strings.HasPrefix(p.Note, blockedNotePrefix) {
 		all = append(all, fmt.Sprintf("no serve has worked on this plan for %s: check that one has all its brokers, and that the database has room", english.Age(quiet)))
 	}
 	if p.Twins > 0 {
@@ -99,8 +99,8 @@ func (p *Plan) replayWarnings(s *Status) (all []string) {
 			all = append(all, RepublishWarning(t.Republisher, t.Queue))
 		}
 		if p.Sighted(t, s) {
-			all = append(all, t.dangers(p.nameOf(t), s.At)...)
-		} else if s.Served && !p.Stage.Active() && s.At.Sub(p.MadeAt) > reportEvery {
+			all = append(all, t.warnings(p.targetName(t), s.At)...)
+		} else if s.Served && !p.Stage.Active() && s.At.Sub(p.MadeAt) > heartbeatInterval {
 			all = append(all, fmt.Sprintf("no serve has looked at %s yet: check that one has the broker %s", t.Queue, t.Broker))
 		}
 	}
@@ -110,8 +110,8 @@ func (p *Plan) replayWarnings(s *Status) (all []string) {
 	return append(grave, slices.DeleteFunc(all, func(warning string) bool { return !routine(warning) })...)
 }
 
-// nameOf adds the broker where two have a queue of that name.
-func (p *Plan) nameOf(t Target) string {
+// targetName adds the broker where two have a queue of that name.
+func (p *Plan) targetName(t Target) string {
 	for _, other := range p.Targets {
 		if other.Queue == t.Queue && other.Broker != t.Broker {
 			return t.Queue + " on " + t.Broker
@@ -120,7 +120,7 @@ func (p *Plan) nameOf(t Target) string {
 	return t.Queue
 }
 
-func (t *Target) dangers(queue string, now time.Time) (all []string) {
+func (t *Target) warnings(queue string, now time.Time) (all []string) {
 	if t.Seen.Trouble != "" {
 		return []string{fmt.Sprintf("queue %s cannot take messages now: %s", queue, t.Seen.Trouble)}
 	}

@@ -14,7 +14,7 @@ func TestAPreviewWarnsOfTheSameReleaseOnlyIfItIsKnown(t *testing.T) {
 	t.Parallel()
 	for release, want := range map[string]int{"1.43": 1, UnknownRelease: 0, "": 0} {
 		target := Target{Queue: "orders", FailedIn: release, Seen: Sighting{Consumers: 1, Release: release}}
-		if got := target.dangers("orders", time.Now()); len(got) != want {
+		if got := target.warnings("orders", time.Now()); len(got) != want {
 			t.Errorf("release %q: got the warnings %q, want %d", release, got, want)
 		}
 	}
@@ -33,11 +33,11 @@ func TestWarningsNameTheBrokerWhereItMatters(t *testing.T) {
 
 func TestAServerIsInTroubleWhileItsDatabaseHangs(t *testing.T) {
 	t.Parallel()
-	s := &Server{chores: &chores{}}
-	if s.reported.Store(new(time.Now())); s.Trouble() != nil {
+	s := &Server{tasks: &periodicTasks{}}
+	if s.lastHeartbeat.Store(new(time.Now())); s.Trouble() != nil {
 		t.Error(s.Trouble())
 	}
-	if s.reported.Store(new(time.Now().Add(-time.Minute))); !errors.Is(s.Trouble(), store.ErrUnreachable) {
+	if s.lastHeartbeat.Store(new(time.Now().Add(-time.Minute))); !errors.Is(s.Trouble(), store.ErrUnreachable) {
 		t.Error(s.Trouble())
 	}
 }

@@ -37,18 +37,18 @@ var (
 )
 
 // opener makes a store.
-type opener func() (*site, location)
+type opener func() (*testStore, location)
 
 // location says where a store is, as the flags of serve do. size is a query for its size in bytes.
 type location struct{ url, schema, size string }
 
-// tally collects the rounds of one database's rows.
-type tally struct {
+// benchResults collects the rounds of one database's rows.
+type benchResults struct {
 	rows       []figure.Row // their names, units and targets
 	ours, peer map[string][]float64
 }
 
-func (t *tally) add(row figure.Row, ours, peer float64) {
+func (t *benchResults) add(row figure.Row, ours, peer float64) {
 	if t.ours[row.Name] == nil {
 		t.rows = append(t.rows, row)
 	}
@@ -56,35 +56,35 @@ func (t *tally) add(row figure.Row, ours, peer float64) {
 }
 
 // benchBoth runs a benchmark on both databases, and reports its rows.
-func benchBoth(b *testing.B, run func(*testing.B, opener, *tally)) {
+func benchBoth(b *testing.B, run func(*testing.B, opener, *benchResults)) {
 	var rows []figure.Row
-	on := func(database string, open func(*testing.B) (*site, location)) {
-		t := &tally{ours: map[string][]float64{}, peer: map[string][]float64{}}
-		b.Run(database, func(b *testing.B) { run(b, func() (*site, location) { return open(b) }, t) })
+	on := func(database string, open func(*testing.B) (*testStore, location)) {
+		t := &benchResults{ours: map[string][]float64{}, peer: map[string][]float64{}}
+		b.Run(database, func(b *testing.B) { run(b, func() (*testStore, location) { return open(b) }, t) })
 		for _, r := range t.rows {
 			rows = append(rows, figure.Compare(database+": "+r.Name, r.Unit, t.ours[r.Name], t.peer[r.Name]).Least(r.AtLeast).Most(r.AtMost))
 		}
 	}
-	on("SQLite", func(b *testing.B) (*site, location) {
+	on("SQLite", func(b *testing.B) (*testStore, location) {
 		file := filepath.Join(b.TempDir(), "store.db")
-		return newSite(b, openSQLite(b, sqlite.Config{Path: file, Bulk: true})),
+		return newTestStore(b, openSQLite(b, sqlite.Config{Path: file, Bulk: true})),
 			location{url: "sqlite:" + file, size: `SELECT page_count * page_size FROM pragma_page_count, pragma_page_size`}
 	})
-	on("PostgreSQL", func(b *testing.B) (*site, location) {
+	on("PostgreSQL", func(b *testing.B) (*testStore, location) {
 		at := location{url: testenv.NeedPostgres(b).URL, schema: newSchema(b)}
 		at.size = `SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class WHERE relkind = 'r' AND relnamespace = '` + at.schema + `'::regnamespace`
-		return newSite(b, openPostgres(b, at.url, at.schema)), at
+		return newTestStore(b, openPostgres(b, at.url, at.schema)), at
 	})
 	must(b, figure.Report(rows))
 }
 
 // rates adds a row from the seconds that two contestants took for the same messages.
-func (t *tally) rates(name string, least, ours, peer float64) {
+func (t *benchResults) rates(name string, least, ours, peer float64) {
 	t.add(figure.Row{Name: name, Unit: "msg/s", AtLeast: least}, float64(*moved)/ours, float64(*moved)/peer)
 }
 
-// typical is a parked order with 1 KB of JSON, four ids of its own, and one of six errors.
-func typical(queue string, n int) *broker.Stored {
+// typicalMessage is a parked order with 1 KB of JSON, four ids of its own, and one of six errors.
+func typicalMessage(queue string, n int) *broker.Stored {
 	body := fmt.Sprintf(`{"order":"ORD-%d","customer":%d,"session":"%x","lines":[`, 1e6+n, rand.Int64(), rand.Int64())
 	for len(body) < 920 {
 		body += fmt.Sprintf(`{"article":"A%d","title":"a box of assorted things","quantity":%d,"currency":"EUR"},`, rand.IntN(2000), rand.IntN(9))
@@ -94,13 +94,13 @@ func typical(queue string, n int) *broker.Stored {
 	return m
 }
 
-func (s *site) fill(n, queues int) {
+func (s *testStore) fill(n, queues int) {
 	for i := 0; i < n; {
 		var batch []*broker.Stored
 		for ; i < n && len(batch) < 500; i++ {
-			batch = append(batch, typical(fmt.Sprint("orders", i%queues), i))
+			batch = append(batch, typicalMessage(fmt.Sprint("orders", i%queues), i))
 		}
-		s.put(batch...)
+		s.ingestAndGroup(batch...)
 	}
 }
 
@@ -145,28 +145,28 @@ func servingMemory(b *testing.B, binary string, at location) float64 {
 
 // BenchmarkLarge compares questions to a large store with the same ones to a small store.
 func BenchmarkLarge(b *testing.B) {
-	list := func(f failures.Filter) func(*site) {
-		return func(s *site) {
+	list := func(f failures.Filter) func(*testStore) {
+		return func(s *testStore) {
 			found, err := s.Messages.List(s.ctx, f, failures.Paging{})
 			equal(s, string(f), err == nil && len(found.Items) > 0, true)
 		}
 	}
-	questions := map[string]func(*site){
+	questions := map[string]func(*testStore){
 		"list of all":                   list(""),
 		"list by queue":                 list("queue:orders3"),
 		"list by a word that all have":  list("bank"),
 		"list by age":                   list("since:2h"),
 		"list by group":                 list(failures.Filter("").And("group", broker.Fingerprint("order 1: bank answered 503"))),
-		"list of groups":                func(s *site) { s.groups("") },
+		"list of groups":                func(s *testStore) { s.groups("") },
 		"search by id":                  list("ORD-1000123"),
-		"count by queue":                func(s *site) { s.count("queue:orders3") },
-		"count by a word that all have": func(s *site) { s.count("bank") },
-		"status":                        func(s *site) { s.status() },
-		"one message":                   func(s *site) { s.message(123) },
+		"count by queue":                func(s *testStore) { s.count("queue:orders3") },
+		"count by a word that all have": func(s *testStore) { s.count("bank") },
+		"status":                        func(s *testStore) { s.status() },
+		"one message":                   func(s *testStore) { s.message(123) },
 	}
 	sizes := fmt.Sprintf(", %d stored / 1000 stored", *large)
 	binary := testenv.Command(b)
-	benchBoth(b, func(b *testing.B, open opener, t *tally) {
+	benchBoth(b, func(b *testing.B, open opener, t *benchResults) {
 		small, smallAt := open()
 		small.fill(1000, 12)
 		big, bigAt := open()
@@ -217,7 +217,7 @@ func newRabbit(b *testing.B, queues ...string) *rabbit {
 		must(b, ch.QueueBind(queue, queue, "amq.direct", false, nil))
 	}
 	for i := range *moved {
-		m := typical("orders0", i).Message
+		m := typicalMessage("orders0", i).Message
 		r.messages = append(r.messages, amqp.Publishing{Headers: m.Headers, Body: m.Body, MessageId: m.ID, ContentType: m.ContentType, DeliveryMode: amqp.Persistent})
 	}
 	return r
@@ -269,7 +269,7 @@ func until(ok func() bool) {
 
 // BenchmarkIngest measures ingest alone, and then a whole server, which also groups.
 func BenchmarkIngest(b *testing.B) {
-	benchBoth(b, func(b *testing.B, open opener, t *tally) {
+	benchBoth(b, func(b *testing.B, open opener, t *benchResults) {
 		r := newRabbit(b, "a.parked", "b.parked", "c.parked")
 		r.publish("a.parked")
 		bare := timed(func() { r.take("a.parked") })
@@ -281,7 +281,7 @@ func BenchmarkIngest(b *testing.B) {
 		alone := timed(func() {
 			ctx, stop := context.WithCancel(s.ctx)
 			left := *moved
-			is(b, r.driver.Drain(ctx, "b.parked", broker.Batch{Messages: 500, Bytes: 8 << 20, Wait: 200 * time.Millisecond}, func(_ context.Context, batch []*broker.Stored) error {
+			wantErrorIs(b, r.driver.Drain(ctx, "b.parked", broker.Batch{Messages: 500, Bytes: 8 << 20, Wait: 200 * time.Millisecond}, func(_ context.Context, batch []*broker.Stored) error {
 				if left -= len(batch); left == 0 {
 					defer stop()
 				}
@@ -292,7 +292,7 @@ func BenchmarkIngest(b *testing.B) {
 
 		r.publish("c.parked")
 		s, _ = open()
-		defer (&shop{site: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: r.driver, Queues: []string{"c.parked"}}}}}).serve()()
+		defer (&brokerEnv{testStore: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: r.driver, Queues: []string{"c.parked"}}}}}).serve()()
 		served := timed(func() { until(func() bool { return s.status().Books.Arrived == int64(*moved) }) })
 		behind := timed(func() { until(func() bool { return s.status().Books.Unread == 0 }) })
 		t.rates("ingest / taking messages without storing them", 0.8, alone, bare)
@@ -303,7 +303,7 @@ func BenchmarkIngest(b *testing.B) {
 }
 
 func BenchmarkPlan(b *testing.B) {
-	benchBoth(b, func(b *testing.B, open opener, t *tally) {
+	benchBoth(b, func(b *testing.B, open opener, t *benchResults) {
 		r := newRabbit(b, "bare", "shovelled", "orders0")
 		r.server.Ctl(b, "eval", "rabbit:start_apps([amqp10_client, rabbitmq_shovel]).")
 		s, _ := open()
@@ -318,7 +318,7 @@ func BenchmarkPlan(b *testing.B) {
 			}
 		}
 		bare := timed(func() { r.publish("bare") })
-		stop := (&shop{site: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: r.driver}}}}).serve()
+		stop := (&brokerEnv{testStore: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: r.driver}}}}).serve()
 		plan := timed(func() {
 			must(b, s.Plans.Start(s.ctx, p.ID, anna))
 			until(full("orders0"))

@@ -12,13 +12,13 @@ import (
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-// damagedSite has a hole in the body of its first message. Its second one is sound.
-func damagedSite(t *testing.T) *site {
+// damagedStore has a hole in the body of its first message. Its second one is sound.
+func damagedStore(t *testing.T) *testStore {
 	file := sqlite.Config{Path: filepath.Join(t.TempDir(), "store.db")}
 	db := openSQLite(t, file)
-	s := &site{TB: t, Store: failures.New(db), ctx: t.Context()}
+	s := &testStore{TB: t, Store: failures.New(db), ctx: t.Context()}
 	must(s, s.Migrate(s.ctx))
-	s.put(parked("orders", "old", strings.Repeat("#", 1<<20)), parked("orders", "old", ""))
+	s.ingestAndGroup(parked("orders", "old", strings.Repeat("#", 1<<20)), parked("orders", "old", ""))
 	db.Close()
 
 	// No chore reads the body of an old message, so none would meet this hole.
@@ -33,7 +33,7 @@ func damagedSite(t *testing.T) *site {
 
 func TestGiveBack_names_the_rescue_if_it_meets_damage(t *testing.T) {
 	t.Parallel()
-	_, err := newShop(damagedSite(t)).server().GiveBack(t.Context(), "", anna)
+	_, err := newBrokerEnv(damagedStore(t)).server().GiveBack(t.Context(), "", anna)
 	if !strings.Contains(fmt.Sprint(err), "holdfast store rescue") {
 		t.Errorf("got %v", err)
 	}
@@ -41,8 +41,8 @@ func TestGiveBack_names_the_rescue_if_it_meets_damage(t *testing.T) {
 
 func TestServer_takes_nothing_into_a_file_that_was_damaged_before_its_start(t *testing.T) {
 	t.Parallel()
-	s := damagedSite(t)
-	shop := newShop(s)
+	s := damagedStore(t)
+	shop := newBrokerEnv(s)
 	shop.park(3)
 	server := shop.server()
 	stop := shop.background(server.Run)

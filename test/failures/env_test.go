@@ -31,23 +31,23 @@ var (
 	ben  = failures.Act{By: "ben"}
 )
 
-// site is a store for one test. At the end of the test, its books must agree with its rows.
-type site struct {
+// testStore is a store for one test. At the end of the test, its counters must agree with its rows.
+type testStore struct {
 	testing.TB
 	*failures.Store
 	ctx context.Context
 	db  failures.Database
 }
 
-func onBoth(t *testing.T, test func(s *site)) {
+func onBothDatabases(t *testing.T, test func(s *testStore)) {
 	t.Parallel()
 	t.Run("sqlite", func(t *testing.T) {
 		t.Parallel()
-		test(newSite(t, openSQLite(t, sqlite.Config{Path: filepath.Join(t.TempDir(), "store.db")})))
+		test(newTestStore(t, openSQLite(t, sqlite.Config{Path: filepath.Join(t.TempDir(), "store.db")})))
 	})
 	t.Run("postgres", func(t *testing.T) {
 		t.Parallel()
-		test(newSite(t, openPostgres(t, testenv.NeedPostgres(t).URL, newSchema(t))))
+		test(newTestStore(t, openPostgres(t, testenv.NeedPostgres(t).URL, newSchema(t))))
 	})
 }
 
@@ -77,8 +77,8 @@ func openPostgres(t testing.TB, url, schema string) *postgres.Store {
 	return db
 }
 
-func newSite(t testing.TB, db failures.Database) *site {
-	s := &site{TB: t, Store: failures.New(db), ctx: context.Background(), db: db}
+func newTestStore(t testing.TB, db failures.Database) *testStore {
+	s := &testStore{TB: t, Store: failures.New(db), ctx: context.Background(), db: db}
 	must(s, s.Migrate(s.ctx))
 	t.Cleanup(func() {
 		differences, err := s.Recount(s.ctx)
@@ -96,7 +96,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func is(t testing.TB, err, class error) {
+func wantErrorIs(t testing.TB, err, class error) {
 	t.Helper()
 	if !errors.Is(err, class) {
 		t.Fatalf("got %v, want an error of the class %q", err, class)
@@ -126,7 +126,7 @@ func parkedAt(at time.Time, queue, failure, body string) *broker.Stored {
 	return &broker.Stored{Message: m, Queue: queue + ".parked", Capture: c}
 }
 
-// orders are n messages with one cause. Their bodies count from 1.
+// orders are n messages of one group. Their bodies count from 1.
 func orders(queue string, n int) (all []*broker.Stored) {
 	for i := 1; i <= n; i++ {
 		all = append(all, parked(queue, fmt.Sprintf("order %d: bank answered 503", i), fmt.Sprint(i)))
@@ -134,21 +134,21 @@ func orders(queue string, n int) (all []*broker.Stored) {
 	return all
 }
 
-// keep stores messages, and put also groups them.
-func (s *site) keep(messages ...*broker.Stored) {
+// ingest stores messages, and ingestAndGroup also groups them.
+func (s *testStore) ingest(messages ...*broker.Stored) {
 	s.Helper()
 	in, err := s.Intake(s.ctx, "main", "orders.parked")
 	must(s, err)
 	must(s, in.Keep(s.ctx, messages))
 }
 
-func (s *site) put(messages ...*broker.Stored) {
+func (s *testStore) ingestAndGroup(messages ...*broker.Stored) {
 	s.Helper()
-	s.keep(messages...)
+	s.ingest(messages...)
 	must(s, s.CatchUp(s.ctx))
 }
 
-func (s *site) status() failures.Status {
+func (s *testStore) status() failures.Status {
 	s.Helper()
 	status, err := s.Status(s.ctx)
 	must(s, err)
@@ -156,7 +156,7 @@ func (s *site) status() failures.Status {
 }
 
 // find returns the numbers on all pages.
-func (s *site) find(f failures.Filter) (numbers []int64) {
+func (s *testStore) find(f failures.Filter) (numbers []int64) {
 	s.Helper()
 	for p := (failures.Paging{Size: 37}); ; {
 		page, err := s.Messages.List(s.ctx, f, p)
@@ -170,29 +170,29 @@ func (s *site) find(f failures.Filter) (numbers []int64) {
 	}
 }
 
-func (s *site) count(f failures.Filter) int64 {
+func (s *testStore) count(f failures.Filter) int64 {
 	s.Helper()
 	c, err := s.Messages.Count(s.ctx, f)
 	must(s, err)
 	return c.N
 }
 
-func (s *site) message(number int64) failures.Message {
+func (s *testStore) message(number int64) failures.Message {
 	s.Helper()
 	m, err := s.Messages.Get(s.ctx, number)
 	must(s, err)
 	return m
 }
 
-func (s *site) groups(f failures.Filter) []failures.Group {
+func (s *testStore) groups(f failures.Filter) []failures.Group {
 	s.Helper()
 	l, err := s.Groups.List(s.ctx, f, 1000)
 	must(s, err)
 	return l.Groups
 }
 
-// actions returns the audit log, oldest first.
-func (s *site) actions(f failures.AuditFilter) (all []string) {
+// auditActions returns the audit log, oldest first.
+func (s *testStore) auditActions(f failures.AuditFilter) (all []string) {
 	s.Helper()
 	page, err := s.Audit(s.ctx, f, failures.Paging{Size: 1000})
 	must(s, err)
@@ -202,36 +202,36 @@ func (s *site) actions(f failures.AuditFilter) (all []string) {
 	return all
 }
 
-// byHand runs a statement behind the store's back.
-func (s *site) byHand(statement string, args ...any) error {
+// execSQL runs a statement behind the store's back.
+func (s *testStore) execSQL(statement string, args ...any) error {
 	return s.db.FailureTables().Write(s.ctx, "testing", "states", func(tx sqldb.Tx) error {
 		tx.Exec(statement, args...)
 		return nil
 	})
 }
 
-// age lets time pass for the states of all messages.
-func (s *site) age(d time.Duration) {
+// ageMessages lets time pass for the states of all messages.
+func (s *testStore) ageMessages(d time.Duration) {
 	s.Helper()
-	must(s, s.byHand(`UPDATE {states} SET changed_at = changed_at - $1`, d.Microseconds()))
-	must(s, s.byHand(`UPDATE {counters} SET n = n - $1 WHERE name = 'spared_to'`, d.Microseconds()))
+	must(s, s.execSQL(`UPDATE {states} SET changed_at = changed_at - $1`, d.Microseconds()))
+	must(s, s.execSQL(`UPDATE {counters} SET n = n - $1 WHERE name = 'spared_to'`, d.Microseconds()))
 }
 
-func (s *site) plan(r failures.Request) failures.Plan {
+func (s *testStore) plan(r failures.Request) failures.Plan {
 	s.Helper()
 	p, err := s.Plans.New(s.ctx, r, anna)
 	must(s, err)
 	return p
 }
 
-func (s *site) start(r failures.Request) int64 {
+func (s *testStore) start(r failures.Request) int64 {
 	s.Helper()
 	id := s.plan(r).ID
 	must(s, s.Plans.Start(s.ctx, id, anna))
 	return id
 }
 
-func (s *site) discard(f failures.Filter) int64 {
+func (s *testStore) discard(f failures.Filter) int64 {
 	s.Helper()
 	id := s.start(failures.Request{Kind: failures.Discard, Filter: f})
 	server, err := failures.NewServer(s.Store, failures.ServerConfig{})

@@ -9,7 +9,7 @@ import (
 )
 
 // deadLetter stores a message without an id that the broker has moved from queue to place.
-func (s *site) deadLetter(place, queue, reason string) {
+func (s *testStore) deadLetter(place, queue, reason string) {
 	s.Helper()
 	in, err := s.Intake(s.ctx, "main", place)
 	must(s, err)
@@ -21,7 +21,7 @@ func (s *site) deadLetter(place, queue, reason string) {
 }
 
 func TestPlan_replays_one_of_a_fanouts_copies(t *testing.T) {
-	inShops(t, 0, func(s *shop) {
+	withBrokerEnv(t, 0, func(s *brokerEnv) {
 		for _, place := range []string{"orders.dlq", "mail.dlq", "mail.dlq", "orders.dlq"} { // two equal messages
 			s.deadLetter(place, "orders", "rejected")
 		}
@@ -36,7 +36,7 @@ func TestPlan_replays_one_of_a_fanouts_copies(t *testing.T) {
 }
 
 func TestPlan_sends_nothing_to_a_delay_queue(t *testing.T) {
-	onBoth(t, func(s *site) {
+	onBothDatabases(t, func(s *testStore) {
 		s.deadLetter("orders.dlq", "orders.retry", "expired")
 		s.deadLetter("failed", "later", "expired")
 		p := s.plan(failures.Request{Kind: failures.Replay})

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-func TestGroups_show_a_new_cause_during_a_flood(t *testing.T) {
-	onBoth(t, func(s *site) {
+func TestGroups_show_a_new_error_during_a_flood(t *testing.T) {
+	onBothDatabases(t, func(s *testStore) {
 		for q, floods := range [][]string{
 			{"Insufficient stock for STEEL-%c-%c-%c"},
 			{"customer Al%c Bo%c Cu%c is unknown"},
@@ -24,7 +24,7 @@ func TestGroups_show_a_new_cause_during_a_flood(t *testing.T) {
 			}
 			for _, text := range []string{"card refused%c", "handle order: charge: card expired%c", "column total%c does not exist"} {
 				text = fmt.Sprintf(text, 'x'+q)
-				s.put(append(all, parked(queue, text, ""))...)
+				s.ingestAndGroup(append(all, parked(queue, text, ""))...)
 				all = nil
 				equal(s, text, s.count(failures.Filter("group:"+broker.Fingerprint(text))), 1)
 			}

@@ -31,7 +31,7 @@ func TestServer_spends_no_deliveries_on_restarts_while_the_disk_is_full(t *testi
 	small, err := sql.Open("sqlite", "file:"+path+"?_pragma=busy_timeout(60000)&_pragma=max_page_count(200)")
 	must(t, err)
 	t.Cleanup(func() { small.Close() })
-	s := newShop(newSite(t, openSQLite(t, sqlite.Config{DB: small})))
+	s := newBrokerEnv(newTestStore(t, openSQLite(t, sqlite.Config{DB: small})))
 	drains := &countedDrains{Driver: s.broker}
 	s.config.Brokers[0].Driver = drains
 	must(s, s.broker.Publish(s.ctx, broker.Target{Queue: "orders.parked"}, &broker.Message{Body: make([]byte, 1<<20)}))
@@ -42,7 +42,7 @@ func TestServer_spends_no_deliveries_on_restarts_while_the_disk_is_full(t *testi
 		stop()
 	}
 	equal(s, "drains", drains.n.Load(), 1)
-	s.site = newSite(t, openSQLite(t, sqlite.Config{Path: path}))
+	s.testStore = newTestStore(t, openSQLite(t, sqlite.Config{Path: path}))
 	s.serve()
 	testenv.Eventually(s, patience, "it arrives", func() bool { return s.status().Books.Arrived == 1 })
 }

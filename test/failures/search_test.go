@@ -14,12 +14,12 @@ import (
 )
 
 func TestSearch_finds_any_id_or_word(t *testing.T) {
-	onBoth(t, func(s *site) {
+	onBothDatabases(t, func(s *testStore) {
 		m := parkedAt(time.Now().Add(-3*time.Hour), "orders.billing", "invoice INV-77: no funds",
 			`{"order":"ORD-10023","customer":2272963852315277554,"name":"M\u00fcller\nBerlin","city":"東京都"}`)
 		m.Message.Headers["tenant"] = map[string]any{"name": []byte("acme")}
 		m.Message.ID, m.Message.CorrelationID = "0c11fe02-77aa-4b1c", "call-5"
-		s.put(m, parked("mail", "funds: no", `{"order":"ORD-9","amount":10023,"city":"京都"}`))
+		s.ingestAndGroup(m, parked("mail", "funds: no", `{"order":"ORD-9","amount":10023,"city":"京都"}`))
 		for _, f := range []string{
 			"ORD-10023", "ord-10023", "2272963852315277554", "müller", "berlin", "東京", "acme", "INV-77", `"no funds"`, "call-5", m.Message.ID,
 			m.Capture.ID, m.Capture.ID[:8], "id:" + m.Capture.ID[:8], "id:" + m.Message.ID, "queue:orders.*", "before:2h", "upto:1", "number:1 number:99",
@@ -33,28 +33,28 @@ func TestSearch_finds_any_id_or_word(t *testing.T) {
 		}
 		for _, f := range []failures.Filter{"quue:orders", "state:gone", "reason:x", "since:never", `"open`, "***", "number:-1", "group:%"} {
 			_, err := s.Messages.Count(s.ctx, f)
-			is(s, err, failures.ErrInvalid)
+			wantErrorIs(s, err, failures.ErrInvalid)
 		}
 	})
 }
 
-// watched calls written after each transaction that writes.
-type watched struct {
+// writeHookDB calls written after each transaction that writes.
+type writeHookDB struct {
 	sqldb.DB
 	written func()
 }
 
-func (w watched) FailureTables() sqldb.DB { return w }
+func (w writeHookDB) FailureTables() sqldb.DB { return w }
 
-func (w watched) Write(ctx context.Context, doing, lock string, fn func(sqldb.Tx) error) error {
+func (w writeHookDB) Write(ctx context.Context, doing, lock string, fn func(sqldb.Tx) error) error {
 	defer w.written()
 	return w.DB.Write(ctx, doing, lock, fn)
 }
 
 func TestSearch_does_not_take_one_id_for_the_start_of_another(t *testing.T) {
-	onBoth(t, func(s *site) {
+	onBothDatabases(t, func(s *testStore) {
 		for _, id := range []string{"ORD-1002", "ORD-10023"} {
-			s.put(&broker.Stored{Message: &broker.Message{ID: id}})
+			s.ingestAndGroup(&broker.Stored{Message: &broker.Message{ID: id}})
 		}
 		for _, f := range []failures.Filter{"ORD-1002", "1002", "id:ORD-1002"} {
 			equal(s, string(f), s.find(f), []int64{1})
@@ -63,8 +63,8 @@ func TestSearch_does_not_take_one_id_for_the_start_of_another(t *testing.T) {
 }
 
 func TestSearch_finds_a_word_after_a_backslash(t *testing.T) {
-	onBoth(t, func(s *site) {
-		s.put(parked("orders", `open C:\temp\report.txt: "no\naccess"`, `{"user":"CORP\\nina","text":"dry\nice"}`))
+	onBothDatabases(t, func(s *testStore) {
+		s.ingestAndGroup(parked("orders", `open C:\temp\report.txt: "no\naccess"`, `{"user":"CORP\\nina","text":"dry\nice"}`))
 		for _, f := range []failures.Filter{"report.txt", `C:\temp`, "access", `CORP\nina`, `CORP\\nina`, `"dry\nice"`} {
 			equal(s, string(f), s.find(f), []int64{1})
 		}
@@ -74,7 +74,7 @@ func TestSearch_finds_a_word_after_a_backslash(t *testing.T) {
 
 // The index is merged, read again and thinned. Lists must always agree with a plain loop.
 func TestSearch_agrees_with_a_loop_over_all_messages(t *testing.T) {
-	onBoth(t, func(s *site) {
+	onBothDatabases(t, func(s *testStore) {
 		seed := rand.Uint64()
 		s.Log("seed", seed)
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -87,7 +87,7 @@ func TestSearch_agrees_with_a_loop_over_all_messages(t *testing.T) {
 					batch = append(batch, parked(queue, strings.Repeat("very ", random.IntN(15))+"bad", body))
 					all = append(all, fmt.Sprintf("state:all state:waiting bad queue:%s %s %s ", queue, body, strings.ReplaceAll(body, "-", " ")))
 				}
-				s.put(batch...)
+				s.ingestAndGroup(batch...)
 			}
 		}
 		compare := func() {
@@ -125,10 +125,10 @@ func TestSearch_agrees_with_a_loop_over_all_messages(t *testing.T) {
 		change("w0 ", strings.NewReplacer("waiting", "discarded").Replace)
 		compare()
 		must(s, s.Reread(s.ctx, anna))
-		must(s, failures.New(watched{s.db.FailureTables(), compare}).CatchUp(s.ctx))
+		must(s, failures.New(writeHookDB{s.db.FailureTables(), compare}).CatchUp(s.ctx))
 		add(3)
 		compare()
-		s.age(15 * day)
+		s.ageMessages(15 * day)
 		must(s, s.Prune(s.ctx))
 		change("discarded", func(string) string { return "" })
 		compare()
@@ -136,10 +136,10 @@ func TestSearch_agrees_with_a_loop_over_all_messages(t *testing.T) {
 }
 
 func TestGroups_show_an_incident_in_twelve_queues_as_one(t *testing.T) {
-	onBoth(t, func(s *site) {
-		s.put(parkedAt(time.Now().Add(-6*day), "files", "no such file", ""))
+	onBothDatabases(t, func(s *testStore) {
+		s.ingestAndGroup(parkedAt(time.Now().Add(-6*day), "files", "no such file", ""))
 		for i := range 12 {
-			s.keep(orders(fmt.Sprint("orders.", i), 25)...)
+			s.ingest(orders(fmt.Sprint("orders.", i), 25)...)
 		}
 		must(s, s.CatchUp(s.ctx))
 		groups := s.groups("")
@@ -150,31 +150,31 @@ func TestGroups_show_an_incident_in_twelve_queues_as_one(t *testing.T) {
 		equal(s, "the old one is new or growing", groups[1].New || groups[1].Growing, false)
 		equal(s, "with a word", s.groups("17")[0].Count, 12)
 		equal(s, "the oldest of the smallest backlog", s.status().Backlogs[12].Oldest, groups[1].FirstAt)
-		is(s, s.Groups.Split(s.ctx, g.ID, 1, anna), failures.ErrConflict)
+		wantErrorIs(s, s.Groups.Split(s.ctx, g.ID, 1, anna), failures.ErrConflict)
 	})
 }
 
 func TestGroups_keep_notes_and_say_when_a_failure_is_back(t *testing.T) {
-	onBoth(t, func(s *site) {
-		s.put(parkedAt(time.Now().Add(-time.Hour), "orders", "boom", ""))
+	onBothDatabases(t, func(s *testStore) {
+		s.ingestAndGroup(parkedAt(time.Now().Add(-time.Hour), "orders", "boom", ""))
 		id := s.groups("")[0].ID
 		must(s, s.Groups.Annotate(s.ctx, id, failures.Annotation{Note: new("see the ticket"), Resolved: new(true), Mute: new(time.Hour)}, ben))
 		equal(s, "back", s.groups("")[0].Back, false)
 		s.discard("")
-		s.put(parked("orders", "boom", ""), parked("orders", "boom", ""), parked("orders", "bang", ""))
+		s.ingestAndGroup(parked("orders", "boom", ""), parked("orders", "boom", ""), parked("orders", "bang", ""))
 		g := s.groups("")[1]
 		equal(s, "the group", []any{g.Back, g.Muted, g.ResolvedBy, g.Note}, []any{true, true, "ben", "see the ticket"})
-		equal(s, "its history", s.actions(failures.AuditFilter{Group: id}),
+		equal(s, "its history", s.auditActions(failures.AuditFilter{Group: id}),
 			[]string{"ben: group changed 0", "anna: discard planned 1", "anna: discard started 1", "holdfast: discard finished 1"})
 	})
 }
 
 func TestGroups_are_joined_and_split_for_later_messages_too(t *testing.T) {
-	onBoth(t, func(s *site) {
+	onBothDatabases(t, func(s *testStore) {
 		arrive := func(want map[string]int64, texts ...string) {
 			s.Helper()
 			for _, text := range texts {
-				s.put(parked("orders", text, ""))
+				s.ingestAndGroup(parked("orders", text, ""))
 			}
 			got := map[string]int64{}
 			for _, g := range s.groups("") {
@@ -186,7 +186,7 @@ func TestGroups_are_joined_and_split_for_later_messages_too(t *testing.T) {
 		equal(s, "the values", s.groups("")[0].Blanks, []failures.Blank{{Values: map[string]int64{"3": 2, "4": 1}}})
 		must(s, s.Groups.Split(s.ctx, broker.Fingerprint("version 3"), 1, anna))
 		must(s, s.Groups.Join(s.ctx, broker.Fingerprint("globex"), broker.Fingerprint("acme"), anna))
-		is(s, s.Groups.Join(s.ctx, broker.Fingerprint("acme"), broker.Fingerprint("globex"), anna), failures.ErrConflict)
+		wantErrorIs(s, s.Groups.Join(s.ctx, broker.Fingerprint("acme"), broker.Fingerprint("globex"), anna), failures.ErrConflict)
 		must(s, s.Reread(s.ctx, anna))
 		arrive(map[string]int64{"version 3": 2, "version 4": 2, "acme": 3}, "version 4", "globex")
 		must(s, s.Groups.Part(s.ctx, broker.Fingerprint("globex"), anna))
@@ -195,12 +195,12 @@ func TestGroups_are_joined_and_split_for_later_messages_too(t *testing.T) {
 }
 
 func TestGroups_stay_few_in_a_flood_of_different_errors(t *testing.T) {
-	onBoth(t, func(s *site) {
+	onBothDatabases(t, func(s *testStore) {
 		var flood []*broker.Stored
 		for i := range 1200 {
 			flood = append(flood, parked("orders", strings.Map(func(r rune) rune { return r - '0' + 'k' }, fmt.Sprint(i))+" is blocked", ""))
 		}
-		s.put(append(flood, parked("mail", "boom", ""))...)
+		s.ingestAndGroup(append(flood, parked("mail", "boom", ""))...)
 		groups := s.groups("queue:orders")
 		equal(s, "groups, and messages in the last resort", []int{len(groups), int(groups[0].Count)}, []int{201, 1000})
 		equal(s, "another queue", s.groups("queue:mail")[0].Title, "boom")

@@ -12,7 +12,7 @@ import (
 )
 
 func TestSecrets_are_dropped_counted_and_logged(t *testing.T) {
-	inShops(t, 0, func(s *shop) {
+	withBrokerEnv(t, 0, func(s *brokerEnv) {
 		var out strings.Builder
 		s.config.Policy, s.config.Logger = &failures.Policy{SensitiveKeys: []string{"invite.*"}}, slog.New(slog.NewTextHandler(&out, nil))
 		for _, key := range []string{"invite.sent", "order.created"} {
@@ -32,7 +32,7 @@ func TestSecrets_are_dropped_counted_and_logged(t *testing.T) {
 }
 
 func TestSecrets_from_before_the_rule_are_not_replayed(t *testing.T) {
-	inShops(t, 3, func(s *shop) {
+	withBrokerEnv(t, 3, func(s *brokerEnv) {
 		earlier := s.start(blindly)
 		s.config.Policy = &failures.Policy{SensitiveKeys: []string{"order.*"}}
 		s.serve()
@@ -48,13 +48,13 @@ type keylessDriver struct{ failures.Driver }
 func (keylessDriver) Keyless() bool { return true }
 
 func TestSecrets_need_a_rule_that_can_work(t *testing.T) {
-	onBoth(t, func(s *site) {
-		is(s, s.SetPolicy(s.ctx, failures.Policy{SensitiveKeys: []string{"invite.#"}}, anna), failures.ErrInvalid)
+	onBothDatabases(t, func(s *testStore) {
+		wantErrorIs(s, s.SetPolicy(s.ctx, failures.Policy{SensitiveKeys: []string{"invite.#"}}, anna), failures.ErrInvalid)
 		for pattern, want := range map[string]error{"invite.*": failures.ErrInvalid, "queue:invites": nil} {
 			_, err := failures.NewServer(s.Store, failures.ServerConfig{
 				Policy: &failures.Policy{SensitiveKeys: []string{pattern}}, Brokers: []failures.Broker{{Name: "main", Driver: keylessDriver{}}},
 			})
-			is(s, err, want)
+			wantErrorIs(s, err, want)
 		}
 	})
 }

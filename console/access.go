@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/address"
 )
 
-// Role is what a person may do. Each includes those before it.
+// Role is a level of access. Each includes those before it.
 type Role int
 
 // The roles.
@@ -20,8 +20,8 @@ const (
 	anyone   Role = iota - 1 // even without signing in
 	signedIn                 // even without a grant
 
-	Reader   // sees failures, errors, plans and the audit log, but no headers and no bodies
-	Operator // also sees those, reveals hidden values, and makes and steers plans
+	Reader   // sees groups, errors, plans and the audit log, but no headers and no bodies
+	Operator // also sees those, reveals hidden values, and makes and controls plans
 	Admin    // also exports messages, skips trials, replays to other queues and ends sessions
 )
 
@@ -93,38 +93,39 @@ type OIDC struct {
 	UserClaim, GroupsClaim string
 }
 
-// Proxy believes headers that a proxy has set. The proxy must remove them from the requests that it gets.
+// Proxy trusts the headers that an authenticating reverse proxy has set. The proxy must remove them from the requests
+// that it gets.
 type Proxy struct {
 	From         []netip.Prefix // the addresses of the proxy
 	UserHeader   string
 	GroupsHeader string // separated by commas; optional
 }
 
-const shortestToken = 24
+const minTokenLength = 24
 
 // Guarded reports whether people have to sign in.
 func (a *Access) Guarded() bool { return len(a.Tokens) > 0 || a.OIDC != nil || a.Proxy != nil }
 
 // Check returns all mistakes. They quote no secret.
 func (a *Access) Check() error {
-	var m mistakes
+	var m configErrors
 	names, secrets := map[string]bool{}, map[string]bool{}
 	for i, t := range a.Tokens {
-		m.unless(validName(t.Name) && !names[strings.ToLower(t.Name)], "token %d needs a name of its own, of up to 128 bytes", i+1)
-		m.unless(len(t.Secret) >= shortestToken && !secrets[t.Secret],
-			"token %d needs a secret of its own with at least %d characters: make one with openssl rand -hex 24", i+1, shortestToken)
-		m.unless(t.valid(), "token %d needs a role: reader, operator or admin", i+1)
+		m.require(validName(t.Name) && !names[strings.ToLower(t.Name)], "token %d needs a name of its own, of up to 128 bytes", i+1)
+		m.require(len(t.Secret) >= minTokenLength && !secrets[t.Secret],
+			"token %d needs a secret of its own with at least %d characters: make one with openssl rand -hex 24", i+1, minTokenLength)
+		m.require(t.valid(), "token %d needs a role: reader, operator or admin", i+1)
 		names[strings.ToLower(t.Name)], secrets[t.Secret] = true, true
 	}
 	for i, g := range a.Grants {
-		m.unless(g.valid() && len(g.Users)+len(g.Groups) > 0, "grant %d needs a role, and users or groups", i+1)
+		m.require(g.valid() && len(g.Users)+len(g.Groups) > 0, "grant %d needs a role, and users or groups", i+1)
 	}
 	byName := a.OIDC != nil || a.Proxy != nil
-	m.unless(byName || len(a.Grants) == 0, "grants are for people who sign in with OpenID Connect or through a proxy: configure one of them")
-	m.unless(!byName || len(a.Grants) > 0, "nobody who signs in would have a role: add a grant")
-	m.unless(a.PublicURL == "" || a.origin() != "", "the public URL must look like https://ops.example.com/holdfast")
-	m.unless(a.PublicURL == "" || a.Guarded(), "a console with a public URL needs tokens, OpenID Connect or a proxy")
-	m.unless(a.Local == "" || validName(a.Local), "the local name must have up to 128 bytes")
+	m.require(byName || len(a.Grants) == 0, "grants are for people who sign in with OpenID Connect or through a proxy: configure one of them")
+	m.require(!byName || len(a.Grants) > 0, "nobody who signs in would have a role: add a grant")
+	m.require(a.PublicURL == "" || a.origin() != "", "the public URL must look like https://ops.example.com/holdfast")
+	m.require(a.PublicURL == "" || a.Guarded(), "a console with a public URL needs tokens, OpenID Connect or a proxy")
+	m.require(a.Local == "" || validName(a.Local), "the local name must have up to 128 bytes")
 	if a.OIDC != nil {
 		a.OIDC.check(&m, a.PublicURL)
 	}
@@ -134,32 +135,32 @@ func (a *Access) Check() error {
 	return m.all
 }
 
-type mistakes struct{ all error }
+type configErrors struct{ all error }
 
-func (m *mistakes) unless(ok bool, format string, args ...any) {
+func (m *configErrors) require(ok bool, format string, args ...any) {
 	if !ok {
 		m.all = errors.Join(m.all, fmt.Errorf(format, args...))
 	}
 }
 
-func (o *OIDC) check(m *mistakes, publicURL string) {
+func (o *OIDC) check(m *configErrors, publicURL string) {
 	u, err := address.Parse(o.Issuer)
-	m.unless(err == nil && (u.Scheme == "https" || u.Scheme == "http" && address.Loopback(u.Hostname())), "the OpenID issuer must be an https URL")
-	m.unless(o.ClientID != "", "OpenID Connect needs a client id")
-	m.unless(publicURL != "", "OpenID Connect needs the console's public URL, so that the provider can send people back")
+	m.require(err == nil && (u.Scheme == "https" || u.Scheme == "http" && address.Loopback(u.Hostname())), "the OpenID issuer must be an https URL")
+	m.require(o.ClientID != "", "OpenID Connect needs a client id")
+	m.require(publicURL != "", "OpenID Connect needs the console's public URL, so that the provider can send people back")
 }
 
-func (p *Proxy) check(m *mistakes) {
-	m.unless(len(p.From) > 0 && p.UserHeader != "", "a proxy needs its addresses, and the header in which it names the user")
-	m.unless(!slices.ContainsFunc(p.From, func(from netip.Prefix) bool { return from.Bits() <= 0 }),
+func (p *Proxy) check(m *configErrors) {
+	m.require(len(p.From) > 0 && p.UserHeader != "", "a proxy needs its addresses, and the header in which it names the user")
+	m.require(!slices.ContainsFunc(p.From, func(from netip.Prefix) bool { return from.Bits() <= 0 }),
 		"with a proxy at every address, anybody could claim any name: give the proxy's own addresses")
 }
 
 func (p Permission) valid() bool { return Reader <= p.Role && p.Role <= Admin }
 
-// validName also keeps the name under which the store acts by itself.
+// validName also reserves the name under which the store acts by itself.
 func validName(name string) bool {
-	return name != "" && len(name) <= 128 && name == strings.TrimSpace(name) && name == visible(name) && !strings.ContainsAny(name, "\r\n\t") &&
+	return name != "" && len(name) <= 128 && name == strings.TrimSpace(name) && name == escapeInvisible(name) && !strings.ContainsAny(name, "\r\n\t") &&
 		!strings.EqualFold(name, "holdfast")
 }
 
@@ -172,8 +173,8 @@ func (a *Access) origin() string {
 	return u.Scheme + "://" + u.Host
 }
 
-// person is who has sent a request.
-type person struct {
+// principal is the authenticated sender of a request.
+type principal struct {
 	Name        string       `json:"name"`
 	Via         string       `json:"via"`
 	Groups      []string     `json:"groups,omitempty"`
@@ -190,8 +191,8 @@ const (
 	viaProxy   = "a proxy"
 )
 
-func (a *Access) granted(name, via string, groups []string) *person {
-	p := &person{Name: name, Via: via, Groups: groups, Permissions: []Permission{}}
+func (a *Access) principalFor(name, via string, groups []string) *principal {
+	p := &principal{Name: name, Via: via, Groups: groups, Permissions: []Permission{}}
 	for _, g := range a.Grants {
 		if slices.ContainsFunc(g.Users, func(user string) bool { return user == "*" || lowerASCII(user) == lowerASCII(name) }) ||
 			slices.ContainsFunc(g.Groups, func(group string) bool { return slices.Contains(groups, group) }) {
@@ -212,7 +213,7 @@ func lowerASCII(s string) string {
 }
 
 // queues returns the patterns of the queues for which the person has at least this role.
-func (p *person) queues(role Role) (patterns []string) {
+func (p *principal) queues(role Role) (patterns []string) {
 	for _, has := range p.Permissions {
 		if has.Role >= role {
 			if patterns = append(patterns, has.Queues...); len(has.Queues) == 0 {
@@ -224,7 +225,7 @@ func (p *person) queues(role Role) (patterns []string) {
 }
 
 // Role returns the highest that the person has for any queue.
-func (p *person) Role() (highest Role) {
+func (p *principal) Role() (highest Role) {
 	for _, has := range p.Permissions {
 		highest = max(highest, has.Role)
 	}

@@ -34,7 +34,7 @@ type Config struct {
 	// Brokers let it show consumers and held messages. It asks them only while somebody has a page open.
 	Brokers []Broker
 
-	// Look returns what the doctor has seen last. It must not block.
+	// Look returns the result of the doctor's last poll. It must not block.
 	Look func() Look
 
 	// Outbox is the database with an outbox and with messages that are set aside.
@@ -54,11 +54,11 @@ type Broker struct {
 	Queues []string // that services consume
 }
 
-// Look is the doctor's last look at one broker.
+// Look is the result of the doctor's last poll of one broker.
 type Look struct {
 	Broker string
 	VHost  string        // on RabbitMQ
-	Facts  *doctor.Facts // nil before the first look
+	Facts  *doctor.Facts // nil before the first poll
 	Report doctor.Report
 	Err    error // why there is no newer one
 }
@@ -71,9 +71,9 @@ type Outbox interface {
 
 type console struct {
 	Config
-	door   *door
-	survey *survey
-	pulse  *pulse
+	auth     *authenticator
+	poller   *queuePoller
+	notifier *changeNotifier
 }
 
 // Handler returns a console. It returns an error if the configuration can never work, and connects to nothing.
@@ -88,21 +88,21 @@ func Handler(config Config) (http.Handler, error) {
 	if config.Look == nil {
 		config.Look = func() Look { return Look{} }
 	}
-	c := &console{Config: config, door: &door{Access: config.Access, memos: config.Store.Memos}}
-	c.survey = &survey{store: c.Store, brokers: c.Brokers, look: c.Look, failing: map[queueKey]bool{}}
-	c.pulse = &pulse{store: c.Store, survey: c.survey}
+	c := &console{Config: config, auth: &authenticator{Access: config.Access, memos: config.Store.Memos}}
+	c.poller = &queuePoller{store: c.Store, brokers: c.Brokers, doctorResult: c.Look, failing: map[queueKey]bool{}}
+	c.notifier = &changeNotifier{store: c.Store, poller: c.poller}
 
 	mux := http.NewServeMux()
 	for _, r := range routes() {
-		if r.forPeople {
+		if r.servesHTML {
 			mux.Handle(r.method+" /"+cmp.Or(r.path, "{$}"), c.serve(r, false))
 		}
-		if r.forPrograms {
+		if r.servesAPI {
 			mux.Handle(r.method+" /"+r.apiPath(), c.serve(r, true))
 		}
 	}
-	mux.Handle("/", c.serve(nowhere, false))
-	mux.Handle("/"+apiPrefix, c.serve(nowhere, true))
+	mux.Handle("/", c.serve(notFoundRoute, false))
+	mux.Handle("/"+apiPrefix, c.serve(notFoundRoute, true))
 
 	origins := http.NewCrossOriginProtection()
 	if origin := config.Access.origin(); origin != "" {
@@ -110,17 +110,17 @@ func Handler(config Config) (http.Handler, error) {
 			return nil, fmt.Errorf("console: the public URL: %w", err)
 		}
 	}
-	return guarded(origins.Handler(mux)), nil
+	return withSecurityHeaders(origins.Handler(mux)), nil
 }
 
-const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
 
-// guarded sets the headers that every response has.
-func guarded(next http.Handler) http.Handler {
+// withSecurityHeaders sets the headers that every response has.
+func withSecurityHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", contentPolicy)
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")

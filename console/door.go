@@ -22,36 +22,36 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/address"
 )
 
-// door finds out who has sent a request.
-type door struct {
+// authenticator finds out who has sent a request.
+type authenticator struct {
 	Access
 	memos    failures.Memos
 	provider atomic.Pointer[oidc.Provider] // once it has answered
 }
 
-var errSignIn = refuse(http.StatusUnauthorized, "sign in first; a program sends the header Authorization: Bearer TOKEN")
+var errSignIn = httpErrorf(http.StatusUnauthorized, "sign in first; a program sends the header Authorization: Bearer TOKEN")
 
-func (d *door) identify(r *http.Request) (*person, error) {
-	if !d.Guarded() {
-		return d.local(r)
+func (a *authenticator) authenticate(r *http.Request) (*principal, error) {
+	if !a.Guarded() {
+		return a.authenticateLocal(r)
 	}
-	if p, err := d.Proxy.vouches(r, &d.Access); p != nil || err != nil {
+	if p, err := a.Proxy.authenticate(r, &a.Access); p != nil || err != nil {
 		return p, err
 	}
 	if scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "bearer") {
-		return d.withToken(digest(strings.TrimSpace(secret)))
+		return a.authenticateToken(digest(strings.TrimSpace(secret)))
 	}
 	for _, cookie := range sessionCookies(r) {
-		if p, err := d.withSession(r.Context(), cookie.Value); !errors.Is(err, errSignIn) {
+		if p, err := a.authenticateSession(r.Context(), cookie.Value); !errors.Is(err, errSignIn) {
 			return p, err
 		}
 	}
 	return nil, errSignIn
 }
 
-// local also checks the host, because a page from anywhere can make its own name mean 127.0.0.1. And a proxy on this machine
+// authenticateLocal also checks the host, because a page from anywhere can make its own name mean 127.0.0.1. And a proxy on this machine
 // may be open to the world.
-func (d *door) local(r *http.Request) (*person, error) {
+func (a *authenticator) authenticateLocal(r *http.Request) (*principal, error) {
 	host, _, err := net.SplitHostPort(r.Host)
 	if err != nil {
 		host = strings.Trim(r.Host, "[]")
@@ -59,20 +59,20 @@ func (d *door) local(r *http.Request) (*person, error) {
 	forwarded := slices.ContainsFunc([]string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-Ip", "Via"},
 		func(name string) bool { return len(r.Header.Values(name)) > 0 })
 	// By default, nginx shows itself only by speaking HTTP/1.0.
-	if !peer(r).IsLoopback() || !address.Loopback(host) || forwarded || !r.ProtoAtLeast(1, 1) {
-		return nil, refuse(http.StatusForbidden, "this console has no login, so it only answers on localhost: configure tokens, OpenID Connect or a proxy")
+	if !remoteAddr(r).IsLoopback() || !address.Loopback(host) || forwarded || !r.ProtoAtLeast(1, 1) {
+		return nil, httpErrorf(http.StatusForbidden, "this console has no login, so it only answers on localhost: configure tokens, OpenID Connect or a proxy")
 	}
-	return &person{Name: cmp.Or(d.Local, "local"), Via: viaMachine, Permissions: []Permission{{Role: Admin}}}, nil
+	return &principal{Name: cmp.Or(a.Local, "local"), Via: viaMachine, Permissions: []Permission{{Role: Admin}}}, nil
 }
 
-func peer(r *http.Request) netip.Addr {
+func remoteAddr(r *http.Request) netip.Addr {
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // the zero address is in no network
 	return from.Addr().Unmap().WithZone("")
 }
 
-// vouches returns nil if the request is not from the proxy, or names nobody.
-func (p *Proxy) vouches(r *http.Request, a *Access) (*person, error) {
-	if p == nil || !slices.ContainsFunc(p.From, func(from netip.Prefix) bool { return from.Contains(peer(r)) }) {
+// authenticate returns nil if the request is not from the proxy, or names nobody.
+func (p *Proxy) authenticate(r *http.Request, a *Access) (*principal, error) {
+	if p == nil || !slices.ContainsFunc(p.From, func(from netip.Prefix) bool { return from.Contains(remoteAddr(r)) }) {
 		return nil, nil
 	}
 	names, lists := r.Header.Values(p.UserHeader), r.Header.Values(p.GroupsHeader)
@@ -80,7 +80,7 @@ func (p *Proxy) vouches(r *http.Request, a *Access) (*person, error) {
 		return nil, nil
 	}
 	if len(names) > 1 || len(lists) > 1 || !validName(names[0]) { // the proxy may have added its header to the client's
-		return nil, refuse(http.StatusForbidden, "the proxy must name one user in %s, and replace the headers that it gets", p.UserHeader)
+		return nil, httpErrorf(http.StatusForbidden, "the proxy must name one user in %s, and replace the headers that it gets", p.UserHeader)
 	}
 	var groups []string
 	for group := range strings.SplitSeq(strings.Join(lists, ""), ",") {
@@ -88,19 +88,19 @@ func (p *Proxy) vouches(r *http.Request, a *Access) (*person, error) {
 			groups = append(groups, group)
 		}
 	}
-	return a.granted(names[0], viaProxy, groups), nil
+	return a.principalFor(names[0], viaProxy, groups), nil
 }
 
-// digest is what is compared and stored of a secret. The time of a comparison tells nothing about the secret.
+// digest hashes a secret for comparison and storage. The time of a comparison then reveals nothing about the secret.
 func digest(secret string) string {
 	sum := sha256.Sum256([]byte(secret))
 	return hex.EncodeToString(sum[:])
 }
 
-func (d *door) withToken(sum string) (*person, error) {
-	for _, t := range d.Tokens {
+func (a *authenticator) authenticateToken(sum string) (*principal, error) {
+	for _, t := range a.Tokens {
 		if digest(t.Secret) == sum {
-			return &person{Name: t.Name, Via: viaToken, Permissions: []Permission{t.Permission}}, nil
+			return &principal{Name: t.Name, Via: viaToken, Permissions: []Permission{t.Permission}}, nil
 		}
 	}
 	return nil, errSignIn
@@ -109,7 +109,7 @@ func (d *door) withToken(sum string) (*person, error) {
 const (
 	sessionCookie = "holdfast_session"
 	sessionKind   = "session"
-	sessionTime   = 12 * time.Hour
+	sessionTTL    = 12 * time.Hour
 )
 
 // sessionCookies may include those of other consoles on this host. Each costs a query.
@@ -126,11 +126,11 @@ type session struct {
 	Proof  string // of the token
 }
 
-// proof shows that a session's owner had a token. It is salted with the session's id, so the database cannot be used to guess the token.
-func proof(id, secret string) string { return digest(id + secret) }
+// tokenProof shows that a session's owner had a token. It is salted with the session's id, so the database cannot be used to guess the token.
+func tokenProof(id, secret string) string { return digest(id + secret) }
 
-func (d *door) withSession(ctx context.Context, id string) (p *person, err error) {
-	memo, err := d.memos.Get(ctx, sessionKind, digest(id))
+func (a *authenticator) authenticateSession(ctx context.Context, id string) (p *principal, err error) {
+	memo, err := a.memos.Get(ctx, sessionKind, digest(id))
 	if errors.Is(err, failures.ErrNotFound) || errors.Is(err, failures.ErrNoStore) {
 		return nil, errSignIn
 	}
@@ -138,10 +138,10 @@ func (d *door) withSession(ctx context.Context, id string) (p *person, err error
 	if err = cmp.Or(err, json.Unmarshal([]byte(memo.Value), &s)); err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(d.Tokens, func(t Token) bool { return proof(id, t.Secret) == s.Proof }); i >= 0 {
-		p, _ = d.withToken(digest(d.Tokens[i].Secret))
-	} else if d.OIDC != nil && s.Issuer == d.OIDC.Issuer {
-		p = d.granted(s.Name, viaOIDC, s.Groups)
+	if i := slices.IndexFunc(a.Tokens, func(t Token) bool { return tokenProof(id, t.Secret) == s.Proof }); i >= 0 {
+		p, _ = a.authenticateToken(digest(a.Tokens[i].Secret))
+	} else if a.OIDC != nil && s.Issuer == a.OIDC.Issuer {
+		p = a.principalFor(s.Name, viaOIDC, s.Groups)
 	} else {
 		return nil, errSignIn
 	}
@@ -151,101 +151,101 @@ func (d *door) withSession(ctx context.Context, id string) (p *person, err error
 
 func randomID() string { return rand.Text() + rand.Text() }
 
-// admit begins a session, and sends the person to the page that they wanted.
-func (v *visit) admit(id string, s session, via, back string) (done, error) {
+// startSession begins a session, and sends the person to the page that they wanted.
+func (rc *requestContext) startSession(id string, s session, via, back string) (actionResult, error) {
 	record, err := json.Marshal(s)
 	if err == nil {
-		err = v.Store.Record(v.ctx, failures.Event{Action: "signed in", Detail: "with " + via}, failures.Act{By: s.Name})
+		err = rc.Store.Record(rc.ctx, failures.Event{Action: "signed in", Detail: "with " + via}, failures.Act{By: s.Name})
 	}
 	if err == nil {
-		_, err = v.Store.Memos.Add(v.ctx, failures.Memo{Kind: sessionKind, Key: digest(id), Value: string(record), Until: time.Now().Add(sessionTime)})
+		_, err = rc.Store.Memos.Add(rc.ctx, failures.Memo{Kind: sessionKind, Key: digest(id), Value: string(record), Until: time.Now().Add(sessionTTL)})
 	}
 	if err == nil {
-		v.setCookie(sessionCookie, id, sessionTime)
+		rc.setCookie(sessionCookie, id, sessionTTL)
 	}
 	if path, _, _ := strings.Cut(back, "?"); strings.ContainsAny(path, ".%") { // it may lead out of the console
 		back = ""
 	}
-	return done{Location: back}, err
+	return actionResult{Location: back}, err
 }
 
 // setCookie names no path. So the browser takes the folder of the request, which is wherever the console is mounted.
-func (v *visit) setCookie(name, value string, lasts time.Duration) {
-	http.SetCookie(v.w, &http.Cookie{
+func (rc *requestContext) setCookie(name, value string, lasts time.Duration) {
+	http.SetCookie(rc.w, &http.Cookie{
 		Name: name, Value: value, MaxAge: int(lasts.Seconds()), HttpOnly: true, SameSite: http.SameSiteLaxMode,
-		Secure: v.r.TLS != nil || strings.HasPrefix(v.Access.PublicURL, "https:"),
+		Secure: rc.r.TLS != nil || strings.HasPrefix(rc.Access.PublicURL, "https:"),
 	})
 }
 
-func signIn(v *visit) (done, error) {
-	id, secret := randomID(), strings.TrimSpace(v.text("token"))
-	p, err := v.door.withToken(digest(secret))
+func signIn(rc *requestContext) (actionResult, error) {
+	id, secret := randomID(), strings.TrimSpace(rc.param("token"))
+	p, err := rc.auth.authenticateToken(digest(secret))
 	if err != nil {
-		v.Logger.Warn("holdfast: somebody tried a wrong token on the console", "from", v.r.RemoteAddr)
-		return done{}, refuse(http.StatusUnauthorized, "this token is not known")
+		rc.Logger.Warn("holdfast: somebody tried a wrong token on the console", "from", rc.r.RemoteAddr)
+		return actionResult{}, httpErrorf(http.StatusUnauthorized, "this token is not known")
 	}
-	return v.admit(id, session{Name: p.Name, Proof: proof(id, secret)}, viaToken, v.text("back"))
+	return rc.startSession(id, session{Name: p.Name, Proof: tokenProof(id, secret)}, viaToken, rc.param("back"))
 }
 
-func signOut(v *visit) (_ done, err error) {
-	for _, cookie := range sessionCookies(v.r) {
-		err = errors.Join(err, v.Store.Memos.Remove(v.ctx, sessionKind, digest(cookie.Value)))
+func signOut(rc *requestContext) (_ actionResult, err error) {
+	for _, cookie := range sessionCookies(rc.r) {
+		err = errors.Join(err, rc.Store.Memos.Remove(rc.ctx, sessionKind, digest(cookie.Value)))
 	}
-	v.setCookie(sessionCookie, "", -time.Second)
-	return done{}, err
+	rc.setCookie(sessionCookie, "", -time.Second)
+	return actionResult{}, err
 }
 
 type permissionsPage struct {
-	You      *person       `json:"you"`
-	Actions  []action      `json:"actions"`
-	Sessions []openSession `json:"sessions,omitempty"`
+	You      *principal        `json:"you"`
+	Actions  []routePermission `json:"actions"`
+	Sessions []sessionInfo     `json:"sessions,omitempty"`
 }
 
-// action is a route, as one person may use it.
-type action struct {
+// routePermission says for which queues the user may use a route.
+type routePermission struct {
 	Summary string   `json:"summary"`
 	Needs   Role     `json:"needs"`
 	Queues  []string `json:"queues"` // empty if the person may not
 }
 
-type openSession struct {
+type sessionInfo struct {
 	ID    string    `json:"id"`
 	Name  string    `json:"name"`
 	Since time.Time `json:"since"`
 }
 
-func showPermissions(v *visit) (page permissionsPage, err error) {
-	page.You = v.you
+func showPermissions(rc *requestContext) (page permissionsPage, err error) {
+	page.You = rc.user
 	for _, r := range routes() {
-		if r.role >= Reader && r.forPrograms && r.result != selfServing {
-			a := action{r.summary, r.role, []string{}}
-			if v.may(r) == nil {
-				a.Queues = v.you.queues(r.role)
+		if r.role >= Reader && r.servesAPI && r.result != rawResponseType {
+			a := routePermission{r.summary, r.role, []string{}}
+			if rc.checkRole(r) == nil {
+				a.Queues = rc.user.queues(r.role)
 			}
 			page.Actions = append(page.Actions, a)
 		}
 	}
-	if !v.as(Admin).Whole() || !v.Access.Guarded() {
+	if !rc.storeFor(Admin).Whole() || !rc.Access.Guarded() {
 		return page, nil
 	}
-	memos, err := v.Store.Memos.List(v.ctx, sessionKind)
+	memos, err := rc.Store.Memos.List(rc.ctx, sessionKind)
 	for _, memo := range memos {
 		var s session
 		_ = json.Unmarshal([]byte(memo.Value), &s) // a damaged one can still be ended
-		page.Sessions = append(page.Sessions, openSession{memo.Key, s.Name, memo.Until.Add(-sessionTime)})
+		page.Sessions = append(page.Sessions, sessionInfo{memo.Key, s.Name, memo.Until.Add(-sessionTTL)})
 	}
 	return page, err
 }
 
-func endSession(v *visit) (done, error) {
-	memo, err := v.Store.Memos.Get(v.ctx, sessionKind, v.text("session"))
+func endSession(rc *requestContext) (actionResult, error) {
+	memo, err := rc.Store.Memos.Get(rc.ctx, sessionKind, rc.param("session"))
 	if err != nil {
-		return done{}, err
+		return actionResult{}, err
 	}
 	var s session
 	_ = json.Unmarshal([]byte(memo.Value), &s) // as above
-	if err := v.Store.Record(v.ctx, failures.Event{Action: "session ended", Detail: "of " + s.Name}, v.act()); err != nil {
-		return done{}, err
+	if err := rc.Store.Record(rc.ctx, failures.Event{Action: "session ended", Detail: "of " + s.Name}, rc.act()); err != nil {
+		return actionResult{}, err
 	}
-	return done{Location: "permissions"}, v.Store.Memos.Remove(v.ctx, sessionKind, memo.Key)
+	return actionResult{Location: "permissions"}, rc.Store.Memos.Remove(rc.ctx, sessionKind, memo.Key)
 }

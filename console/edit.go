@@ -28,36 +28,36 @@ type editPage struct {
 	Editable, Covered bool
 }
 
-// toEdit opens the message that the path names, if it can still be replayed.
-func (v *visit) toEdit() (opened, error) {
-	m, err := v.requested()
+// editableMessage loads the message that the path names, if it can still be replayed.
+func (rc *requestContext) editableMessage() (loadedMessage, error) {
+	m, err := rc.requestedMessage()
 	if err == nil && m.State != failures.Waiting {
-		err = refuse(http.StatusConflict, "message %d no longer waits: plan %d has dealt with it", m.Number, m.Plan)
+		err = httpErrorf(http.StatusConflict, "message %d no longer waits: plan %d has dealt with it", m.Number, m.Plan)
 	}
 	return m, err
 }
 
-func showEditor(v *visit) (editPage, error) {
-	m, err := v.toEdit()
+func showEditor(rc *requestContext) (editPage, error) {
+	m, err := rc.editableMessage()
 	if err != nil {
 		return editPage{}, err
 	}
-	return editorOf(&m), nil
+	return newEditPage(&m), nil
 }
 
-func revealEditor(v *visit) (editPage, error) {
-	m, err := v.toEdit()
+func revealEditor(rc *requestContext) (editPage, error) {
+	m, err := rc.editableMessage()
 	if err == nil {
-		err = v.uncover(&m)
+		err = rc.revealHidden(&m)
 	}
 	if err != nil {
 		return editPage{}, err
 	}
-	return editorOf(&m), nil
+	return newEditPage(&m), nil
 }
 
-func editorOf(m *opened) editPage {
-	page := editPage{Summary: m.Summary, Key: triage.Origin(m.Stored).Key, Covered: m.covered()}
+func newEditPage(m *loadedMessage) editPage {
+	page := editPage{Summary: m.Summary, Key: triage.Origin(m.Stored).Key, Covered: m.bodyRedacted()}
 	page.Hearsay = triage.NewEntry(m.Stored, triage.Detail{}).QueueHearsay
 	for _, h := range payloadOf(m, true).Headers {
 		if !strings.HasPrefix(h.Name, broker.HeaderPrefix) {
@@ -65,24 +65,24 @@ func editorOf(m *opened) editPage {
 		}
 	}
 	if !page.Covered {
-		page.Body, page.Editable = asText(m.Stored.Message.Body)
+		page.Body, page.Editable = bodyToTextarea(m.Stored.Message.Body)
 	}
 	return page
 }
 
-// asText returns a body for a text area, unless a browser would change it by itself.
-func asText(body []byte) (text string, ok bool) {
+// bodyToTextarea returns a body for a text area, unless a browser would change it by itself.
+func bodyToTextarea(body []byte) (text string, ok bool) {
 	indented, _ := difference.Indented(body)
-	if text = string(indented); len(text) > failures.MaxEdit || strings.Contains(text, "\r") || visible(text) != text {
+	if text = string(indented); len(text) > failures.MaxEdit || strings.Contains(text, "\r") || escapeInvisible(text) != text {
 		return "", false
 	}
 	return text, true
 }
 
-// fromText undoes what asText and the browser have done.
-func fromText(text string, original []byte) []byte {
+// bodyFromTextarea undoes what bodyToTextarea and the browser have done.
+func bodyFromTextarea(text string, original []byte) []byte {
 	text = strings.ReplaceAll(text, "\r\n", "\n")
-	if was, _ := asText(original); text == was {
+	if was, _ := bodyToTextarea(original); text == was {
 		return original
 	}
 	var compact bytes.Buffer
@@ -92,77 +92,77 @@ func fromText(text string, original []byte) []byte {
 	return []byte(text)
 }
 
-// touchHidden logs an edit that replaces hidden values. Whether it changes anything tells whether they were guessed.
-func (v *visit) touchHidden(m *opened) error {
-	set := strings.Join(v.form["set"], "\n")
-	if m.covered() && strings.Contains(v.text("body"), hide.Mask) || strings.Contains(set, "="+hide.Mask) {
-		return refuse(http.StatusBadRequest, "the edit has %s in the place of a value, and the consumer would get that: reveal the values, and edit those", hide.Mask)
+// auditHiddenEdit logs an edit that replaces hidden values. Whether it changes anything tells whether they were guessed.
+func (rc *requestContext) auditHiddenEdit(m *loadedMessage) error {
+	set := strings.Join(rc.form["set"], "\n")
+	if m.bodyRedacted() && strings.Contains(rc.param("body"), hide.Mask) || strings.Contains(set, "="+hide.Mask) {
+		return httpErrorf(http.StatusBadRequest, "the edit has %s in the place of a value, and the consumer would get that: reveal the values, and edit those", hide.Mask)
 	}
-	if m.covered() && v.form.Has("body") || slices.ContainsFunc(m.hidden, func(name string) bool {
+	if m.bodyRedacted() && rc.form.Has("body") || slices.ContainsFunc(m.hidden, func(name string) bool {
 		header, is := strings.CutPrefix(name, "header ")
 		return is && strings.Contains(set, header)
 	}) {
-		return v.uncoverAs("hidden values edited", m)
+		return rc.revealHiddenAs("hidden values edited", m)
 	}
 	return nil
 }
 
-func planEdit(v *visit) (done, error) {
-	m, err := v.toEdit()
+func planEdit(rc *requestContext) (actionResult, error) {
+	m, err := rc.editableMessage()
 	if err == nil {
-		err = v.touchHidden(&m)
+		err = rc.auditHiddenEdit(&m)
 	}
 	if err != nil {
-		return done{}, err
+		return actionResult{}, err
 	}
 	e := triage.Edit{Body: m.Stored.Message.Body, Headers: map[string]any{}}
 	maps.Copy(e.Headers, m.Stored.Message.Headers)
-	if v.form.Has("body") && v.api {
-		e.Body = []byte(v.text("body"))
-	} else if v.form.Has("body") {
-		e.Body = fromText(v.text("body"), e.Body)
+	if rc.form.Has("body") && rc.api {
+		e.Body = []byte(rc.param("body"))
+	} else if rc.form.Has("body") {
+		e.Body = bodyFromTextarea(rc.param("body"), e.Body)
 	}
 	if !utf8.Valid(e.Body) && utf8.Valid(m.Stored.Message.Body) { // an approver could not read it
-		return done{}, refuse(http.StatusBadRequest, "the edited body is not valid UTF-8")
+		return actionResult{}, httpErrorf(http.StatusBadRequest, "the edited body is not valid UTF-8")
 	}
-	if err := v.editHeaders(m.Stored.Message, e.Headers); err != nil {
-		return done{}, err
+	if err := rc.editHeaders(m.Stored.Message, e.Headers); err != nil {
+		return actionResult{}, err
 	}
-	what, key := difference.What(m.Stored, e), strings.TrimSpace(v.text("key"))
+	what, key := difference.What(m.Stored, e), strings.TrimSpace(rc.param("key"))
 	if key == triage.Origin(m.Stored).Key {
 		key = ""
 	} else if key != "" {
 		what = strings.TrimPrefix(what+", key", ", ")
 	}
 	if what == "" {
-		return done{}, refuse(http.StatusBadRequest, "nothing was changed: to send the message as it is, replay it")
+		return actionResult{}, httpErrorf(http.StatusBadRequest, "nothing was changed: to send the message as it is, replay it")
 	}
-	return v.plan(failures.Request{
-		Kind: failures.Replay, Filter: numbered("", "number", m.Number), AcceptOrigin: v.flag("accept_origin"), RetryPermitted: v.flag("retry_permitted"),
+	return rc.createPlan(failures.Request{
+		Kind: failures.Replay, Filter: withNumber("", "number", m.Number), AcceptOrigin: rc.boolParam("accept_origin"), RetryPermitted: rc.boolParam("retry_permitted"),
 		Edit: &failures.Edit{Body: e.Body, Headers: e.Headers, Key: key, What: what},
 	})
 }
 
-func (v *visit) editHeaders(m *broker.Message, headers map[string]any) (err error) {
-	for _, name := range v.form["remove"] {
+func (rc *requestContext) editHeaders(m *broker.Message, headers map[string]any) (err error) {
+	for _, name := range rc.form["remove"] {
 		if err := checkHeader(m, name); err != nil {
 			return err
 		}
 		delete(headers, name)
 	}
-	for line := range strings.Lines(strings.Join(v.form["set"], "\n")) {
+	for line := range strings.Lines(strings.Join(rc.form["set"], "\n")) {
 		name, value, ok := strings.Cut(strings.TrimRight(line, "\r\n"), "=")
 		if name = strings.TrimSpace(name); name == "" && !ok {
 			continue
 		}
 		if !ok || name == "" {
-			return refuse(http.StatusBadRequest, "set a header as NAME=VALUE")
+			return httpErrorf(http.StatusBadRequest, "set a header as NAME=VALUE")
 		}
 		if err := checkHeader(m, name); err != nil {
 			return err
 		}
 		if headers[name], err = typed.Like(headers[name], value); err != nil {
-			return refuse(http.StatusBadRequest, "header %.60q keeps its type: %v; to make it text, also remove it", name, err)
+			return httpErrorf(http.StatusBadRequest, "header %.60q keeps its type: %v; to make it text, also remove it", name, err)
 		}
 	}
 	return nil
@@ -170,25 +170,25 @@ func (v *visit) editHeaders(m *broker.Message, headers map[string]any) (err erro
 
 func checkHeader(m *broker.Message, name string) error {
 	if strings.HasPrefix(strings.ToLower(name), broker.HeaderPrefix) {
-		return refuse(http.StatusBadRequest, "you can change the message's own headers, but not those of Holdfast")
+		return httpErrorf(http.StatusBadRequest, "you can change the message's own headers, but not those of Holdfast")
 	}
 	if err := difference.CheckHeader(m, name); err != nil {
-		return refuse(http.StatusBadRequest, "%v", err)
+		return httpErrorf(http.StatusBadRequest, "%v", err)
 	}
 	return nil
 }
 
-// changes shows an edit to an operator, without hidden values.
-func (v *visit) changes(p *failures.Plan, status *failures.Status) ([]string, error) {
+// editDiff shows an edit to an operator, without hidden values.
+func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([]string, error) {
 	if p.Edit == nil {
 		return nil, nil
 	}
-	items, err := v.mine.Plans.Items(v.ctx, p.ID, false, failures.Paging{Size: 1})
+	items, err := rc.scoped.Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})
 	if err != nil || len(items.Items) == 0 {
 		return nil, err
 	}
-	m, err := v.open(items.Items[0].Number, status)
-	if err != nil || !v.operates(m.Queue) {
+	m, err := rc.loadMessage(items.Items[0].Number, status)
+	if err != nil || !rc.canOperate(m.Queue) {
 		return nil, err
 	}
 	edited := &broker.Message{Body: p.Edit.Body, Headers: p.Edit.Headers}
@@ -200,7 +200,7 @@ func (v *visit) changes(p *failures.Plan, status *failures.Status) ([]string, er
 	if p.Edit.Key != "" {
 		lines = []string{"- key: " + triage.Origin(m.Stored).Key, "+ key: " + p.Edit.Key}
 	}
-	for _, line := range difference.All(m.shown, triage.Edit{Body: after.Message.Body, Headers: after.Message.Headers}) {
+	for _, line := range difference.All(m.redacted, triage.Edit{Body: after.Message.Body, Headers: after.Message.Headers}) {
 		lines = append(lines, strings.ReplaceAll(line, "\n", `\n`)) // a line break in a header must not pass for another change
 	}
 	if !status.Policy.Hide.Same(m.Stored.Message, edited) {

@@ -17,23 +17,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/shell"
 )
 
-// formats are the functions of the templates. Those that return HTML put only numbers and times into it.
-var formats = template.FuncMap{
-	"figure":   func(n any) string { return english.Figure(whole(n)) },
-	"amount":   func(n any, noun string) string { return english.Amount(whole(n), noun) },
-	"verb":     func(n any, one, many string) string { return map[bool]string{true: one, false: many}[whole(n) == 1] },
-	"counted":  counted,
-	"size":     size,
+// templateFuncs are the functions of the templates. Those that return HTML put only numbers and times into it.
+var templateFuncs = template.FuncMap{
+	"figure":   func(n any) string { return english.Figure(toInt64(n)) },
+	"amount":   func(n any, noun string) string { return english.Amount(toInt64(n), noun) },
+	"verb":     func(n any, one, many string) string { return map[bool]string{true: one, false: many}[toInt64(n) == 1] },
+	"counted":  formatCount,
+	"size":     formatSize,
 	"duration": advice.FormatDuration,
-	"age":      func(t time.Time) template.HTML { return moment(t, advice.FormatDuration(time.Since(t))) },
-	"clock":    clock,
-	"spark":    spark,
-	"peak":     peak,
-	"chart":    chart,
-	"progress": progress,
-	"differ":   differ,
+	"age":      func(t time.Time) template.HTML { return timeElement(t, advice.FormatDuration(time.Since(t))) },
+	"clock":    clockTime,
+	"spark":    sparkline,
+	"peak":     sparklinePeak,
+	"chart":    newBarChart,
+	"progress": progressSegments,
+	"differ":   splitAtDifference,
 	"words":    func(name any) string { return strings.ReplaceAll(fmt.Sprint(name), "_", " ") },
-	"capital":  func(text any) string { return capital(fmt.Sprint(text)) },
+	"capital":  func(text any) string { return capitalize(fmt.Sprint(text)) },
 	"short":    short,
 	"release":  advice.KnownRelease,
 	"join":     strings.Join,
@@ -54,7 +54,7 @@ var formats = template.FuncMap{
 	"plus":       func(a, b int) int { return a + b },
 }
 
-func whole(n any) int64 {
+func toInt64(n any) int64 {
 	if small, ok := n.(int); ok {
 		return int64(small)
 	}
@@ -62,14 +62,14 @@ func whole(n any) int64 {
 	return large
 }
 
-func counted(c failures.Count) string {
+func formatCount(c failures.Count) string {
 	if c.More {
 		return "more than " + english.Figure(c.N)
 	}
 	return english.Figure(c.N)
 }
 
-func capital(text string) string {
+func capitalize(text string) string {
 	first, n := utf8.DecodeRuneInString(text)
 	if n == 0 {
 		return ""
@@ -85,7 +85,7 @@ func short(most int, name string) string {
 	return broker.CutText(name, most-1) + "…"
 }
 
-func size(n int) string {
+func formatSize(n int) string {
 	switch {
 	case n < 1000:
 		return fmt.Sprintf("%d B", n)
@@ -95,8 +95,8 @@ func size(n int) string {
 	return fmt.Sprintf("%.1f MB", float64(n)/1e6)
 }
 
-// moment has the exact time in its title. The script adds the local one.
-func moment(t time.Time, text string) template.HTML {
+// timeElement has the exact time in its title. The script adds the local one.
+func timeElement(t time.Time, text string) template.HTML {
 	if t.IsZero() {
 		return ""
 	}
@@ -104,41 +104,41 @@ func moment(t time.Time, text string) template.HTML {
 	return template.HTML(fmt.Sprintf(`<time datetime="%s" title="%s">%s</time>`, t.Format(time.RFC3339), t.Format("2 Jan 2006, 15:04:05 UTC"), text))
 }
 
-func clock(t time.Time) template.HTML {
+func clockTime(t time.Time) template.HTML {
 	if time.Since(t).Abs() < 20*time.Hour {
-		return moment(t, t.UTC().Format(time.TimeOnly))
+		return timeElement(t, t.UTC().Format(time.TimeOnly))
 	}
-	return moment(t, t.UTC().Format("2 Jan 15:04"))
+	return timeElement(t, t.UTC().Format("2 Jan 15:04"))
 }
 
-const sparkStep = 5 // minutes
+const sparklineStep = 5 // minutes
 
-func steps(g *failures.Group) (all []int64) {
-	for minutes := range slices.Chunk(g.Minutes[:], sparkStep) {
-		all = append(all, total(minutes))
+func sparklineBuckets(g *failures.Group) (all []int64) {
+	for minutes := range slices.Chunk(g.Minutes[:], sparklineStep) {
+		all = append(all, sumCounts(minutes))
 	}
 	return all
 }
 
-func total(counts []int64) (sum int64) {
+func sumCounts(counts []int64) (sum int64) {
 	for _, n := range counts {
 		sum += n
 	}
 	return sum
 }
 
-// peak is the one scale for the small charts of a list.
-func peak(list []failure) (most int64) {
+// sparklinePeak is the one scale for the small charts of a list.
+func sparklinePeak(list []advisedGroup) (most int64) {
 	for i := range list {
-		most = max(most, slices.Max(steps(&list[i].Group)))
+		most = max(most, slices.Max(sparklineBuckets(&list[i].Group)))
 	}
 	return most
 }
 
-// spark draws the last two hours. With the cube root, 5 can be seen beside 500.
-func spark(f failure, peak int64) template.HTML {
+// sparkline draws the last two hours. With the cube root, 5 can be seen beside 500.
+func sparkline(f advisedGroup, peak int64) template.HTML {
 	var path strings.Builder
-	all := steps(&f.Group)
+	all := sparklineBuckets(&f.Group)
 	for i, n := range all {
 		height := 1.0
 		if n > 0 {
@@ -147,28 +147,28 @@ func spark(f failure, peak int64) template.HTML {
 		fmt.Fprintf(&path, "M%d 18v-%.0f", 2+5*i, height)
 	}
 	return template.HTML(fmt.Sprintf(`<svg class="spark" viewBox="0 0 119 18" role="img" aria-label="%d in the last 2 hours, %d in the last %d minutes"><path d="%s"/></svg>`,
-		total(all), all[len(all)-1], sparkStep, path.String()))
+		sumCounts(all), all[len(all)-1], sparklineStep, path.String()))
 }
 
-// bars is the chart of one failure.
-type bars struct {
+// barChart is the chart of one group.
+type barChart struct {
 	Unit      string
 	Peak, Now int64
-	Bars      []bar
+	Bars      []chartBar
 	Width     float64 // in percent, as X is
 	From, To  time.Time
 }
 
-type bar struct {
+type chartBar struct {
 	X         float64
 	Y, Height int64
 	N         int64
 	At        time.Time
 }
 
-// chart takes the shortest time that shows when a failure began. It returns nil if there was none for a day.
-func chart(g failures.Group) *bars {
-	c, counts, step := bars{Unit: "minute"}, g.Minutes[:], time.Minute
+// newBarChart takes the shortest time that shows when a group began. It returns nil if it had no message for a day.
+func newBarChart(g failures.Group) *barChart {
+	c, counts, step := barChart{Unit: "minute"}, g.Minutes[:], time.Minute
 	switch age := time.Since(g.FirstAt); {
 	case age < 25*time.Minute:
 		counts = counts[len(counts)-30:]
@@ -183,30 +183,30 @@ func chart(g failures.Group) *bars {
 	c.From = c.To.Add(-time.Duration(len(counts)-1) * step)
 	for i, n := range counts {
 		if h := max(2, n*height/c.Peak); n > 0 {
-			c.Bars = append(c.Bars, bar{100 * float64(i) / float64(len(counts)), height - h, h, n, c.From.Add(time.Duration(i) * step)})
+			c.Bars = append(c.Bars, chartBar{100 * float64(i) / float64(len(counts)), height - h, h, n, c.From.Add(time.Duration(i) * step)})
 		}
 	}
 	return &c
 }
 
-// segment is a part of a plan's bar, in percent.
-type segment struct {
+// progressSegment is a part of a plan's bar, in percent.
+type progressSegment struct {
 	Tone     string
 	X, Width float64
 }
 
-func progress(page planPage) (all []segment) {
+func progressSegments(page planPage) (all []progressSegment) {
 	x := 0.0
 	for _, o := range page.Outcomes {
 		if width := 100 * float64(o.Count) / float64(page.Plan.Total); o.Tone != "" {
-			all, x = append(all, segment{o.Tone, x, width}), x+width
+			all, x = append(all, progressSegment{o.Tone, x, width}), x+width
 		}
 	}
 	return all
 }
 
-// differ cuts an error into the words that it shares with all others in its list, those that differ, and those that it shares again.
-func differ(text string, among []failures.Summary) [3]string {
+// splitAtDifference cuts an error into the words that it shares with all others in its list, those that differ, and those that it shares again.
+func splitAtDifference(text string, among []failures.Summary) [3]string {
 	own := strings.SplitAfter(text, " ")
 	before, after := len(own), len(own)
 	for i := range among {

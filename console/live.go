@@ -13,56 +13,56 @@ import (
 )
 
 const (
-	// beat is how often the store is asked for changes while pages are open, however many they are.
-	beat = 2 * time.Second
+	// changePollInterval is how often the store is asked for changes while pages are open, however many they are.
+	changePollInterval = 2 * time.Second
 
-	// streamTime ends a stream, so that the browser has to show again who it is.
-	streamTime = 5 * time.Minute
+	// maxStreamDuration ends a stream, so that the browser has to authenticate again.
+	maxStreamDuration = 5 * time.Minute
 )
 
-// pulse knows whether pages should be fetched again.
-type pulse struct {
+// changeNotifier tells open pages when to refresh.
+type changeNotifier struct {
 	store  *failures.Store
-	survey *survey
+	poller *queuePoller
 
-	asking sync.Mutex
-	asked  time.Time
-	token  atomic.Pointer[string]
+	pollMu   sync.Mutex
+	polledAt time.Time
+	token    atomic.Pointer[string]
 }
 
-// last returns the token without asking the store. If it is outdated, the page is fetched once more than it needs to be.
-func (p *pulse) last() string { return *cmp.Or(p.token.Load(), new("none")) }
+// cachedToken returns the token without asking the store. If it is outdated, the page is fetched once more than it needs to be.
+func (cn *changeNotifier) cachedToken() string { return *cmp.Or(cn.token.Load(), new("none")) }
 
-// now returns a text that changes with the store and the brokers, and once a minute for the ages on a page.
-func (p *pulse) now() string {
-	p.asking.Lock()
-	defer p.asking.Unlock()
-	if time.Since(p.asked) >= beat {
-		p.asked = time.Now()
-		ctx, cancel := context.WithTimeout(context.Background(), beat)
+// currentToken returns a token that changes with the store and the brokers, and once a minute for the ages on a page.
+func (cn *changeNotifier) currentToken() string {
+	cn.pollMu.Lock()
+	defer cn.pollMu.Unlock()
+	if time.Since(cn.polledAt) >= changePollInterval {
+		cn.polledAt = time.Now()
+		ctx, cancel := context.WithTimeout(context.Background(), changePollInterval)
 		defer cancel()
-		n, err := p.store.Pulse(ctx)
-		p.token.Store(new(digest(fmt.Sprint(n, err == nil, p.survey.digest(), time.Now().Unix()/60))[:12]))
+		n, err := cn.store.Pulse(ctx)
+		cn.token.Store(new(digest(fmt.Sprint(n, err == nil, cn.poller.digest(), time.Now().Unix()/60))[:12]))
 	}
-	return p.last()
+	return cn.cachedToken()
 }
 
-// stream sends the token at each beat. A page that hears nothing knows that the server is gone.
-func stream(v *visit) (own, error) {
+// streamChanges sends the token at each poll. A page that hears nothing knows that the server is gone.
+func streamChanges(rc *requestContext) (rawResponse, error) {
 	return func() error {
-		v.w.Header().Set("Content-Type", "text/event-stream")
-		v.w.Header().Set("X-Accel-Buffering", "no") // for nginx
-		out, end := http.NewResponseController(v.w), time.After(streamTime)
+		rc.w.Header().Set("Content-Type", "text/event-stream")
+		rc.w.Header().Set("X-Accel-Buffering", "no") // for nginx
+		out, end := http.NewResponseController(rc.w), time.After(maxStreamDuration)
 		for {
-			_ = out.SetWriteDeadline(time.Now().Add(5 * beat)) // a server's own limit would end the stream
-			if _, err := fmt.Fprintf(v.w, "retry: 1000\ndata: %s\n\n", v.pulse.now()); err != nil || out.Flush() != nil {
+			_ = out.SetWriteDeadline(time.Now().Add(5 * changePollInterval)) // a server's own limit would end the stream
+			if _, err := fmt.Fprintf(rc.w, "retry: 1000\ndata: %s\n\n", rc.notifier.currentToken()); err != nil || out.Flush() != nil {
 				return nil
 			}
 			select {
-			case <-time.After(beat):
+			case <-time.After(changePollInterval):
 			case <-end:
 				return nil
-			case <-v.ctx.Done():
+			case <-rc.ctx.Done():
 				return nil
 			}
 		}

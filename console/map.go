@@ -36,7 +36,7 @@ type mapNode struct {
 	X, Y   int    `json:"-"`
 }
 
-// mapLink joins two nodes, by their places in the list.
+// mapLink joins two nodes, by their indexes in the list.
 type mapLink struct {
 	From int    `json:"from"`
 	To   int    `json:"to"`
@@ -47,11 +47,11 @@ type mapLink struct {
 const (
 	nodeWidth, nodeHeight = 300, 28
 	columnStep, rowStep   = 400, 36
-	mostMapped            = 40
+	maxMappedQueues       = 40
 )
 
-// node finds or adds a node. It stands beside the queue that is being drawn, or below the others of its column.
-func (m *queueMap) node(n mapNode) int {
+// addNode finds or adds a node. It stands beside the queue that is being drawn, or below the others of its column.
+func (m *queueMap) addNode(n mapNode) int {
 	if i := slices.IndexFunc(m.Nodes, func(o mapNode) bool { return o.Name == n.Name && o.Column == n.Column && o.Note == n.Note }); i >= 0 {
 		return i
 	}
@@ -64,7 +64,7 @@ func (m *queueMap) node(n mapNode) int {
 	return len(m.Nodes) - 1
 }
 
-func (m *queueMap) link(from, to int, tone string) {
+func (m *queueMap) addLink(from, to int, tone string) {
 	a, b := m.Nodes[from], m.Nodes[to]
 	const bend = (columnStep - nodeWidth) / 2
 	y1, y2 := a.Y+nodeHeight/2, b.Y+nodeHeight/2
@@ -74,37 +74,37 @@ func (m *queueMap) link(from, to int, tone string) {
 	}
 }
 
-// wiring is the exchanges and dead-letter paths of a RabbitMQ. It is empty for other brokers.
-type wiring struct {
+// rabbitTopology is the exchanges and dead-letter paths of a RabbitMQ. It is empty for other brokers.
+type rabbitTopology struct {
 	index *topology.Index
 	names doctor.Names
 	paths map[string]topology.Path
 }
 
-func wiringOf(look Look) (w wiring, sources []string) {
-	w = wiring{index: topology.NewIndex(&topology.Topology{}), paths: map[string]topology.Path{}}
-	if look.Facts == nil || look.Facts.RabbitMQ == nil {
+func rabbitTopologyOf(doctorResult Look) (w rabbitTopology, sources []string) {
+	w = rabbitTopology{index: topology.NewIndex(&topology.Topology{}), paths: map[string]topology.Path{}}
+	if doctorResult.Facts == nil || doctorResult.Facts.RabbitMQ == nil {
 		return w, nil
 	}
-	s := look.Facts.RabbitMQ
-	if t := doctor.Topologies(s)[look.VHost]; t != nil {
-		w.index, w.names = topology.NewIndex(t), look.Facts.Names
+	s := doctorResult.Facts.RabbitMQ
+	if t := doctor.Topologies(s)[doctorResult.VHost]; t != nil {
+		w.index, w.names = topology.NewIndex(t), doctorResult.Facts.Names
 	}
 	for _, p := range topology.Paths(w.index, topology.RulesOf(s.Overview.Version)) {
 		w.paths[p.Queue] = p
 	}
 	for i := range s.Queues {
-		if q := &s.Queues[i]; q.VHost == look.VHost && !q.Exclusive && look.Facts.RoleOf(q) == doctor.RoleSource {
+		if q := &s.Queues[i]; q.VHost == doctorResult.VHost && !q.Exclusive && doctorResult.Facts.RoleOf(q) == doctor.RoleSource {
 			sources = append(sources, q.Name)
 		}
 	}
 	return w, sources
 }
 
-func (v *visit) drawMap(look Look, known []queue, backlogs []failures.Backlog) (m queueMap) {
-	w, sources := wiringOf(look)
+func (rc *requestContext) drawMap(doctorResult Look, known []queueStatus, backlogs []failures.Backlog) (m queueMap) {
+	w, sources := rabbitTopologyOf(doctorResult)
 	places := map[queueKey][]string{} // from which the store takes the failures of a queue
-	for _, b := range v.Brokers {
+	for _, b := range rc.Brokers {
 		for _, name := range b.Queues {
 			parked, _ := b.Driver.ParkedPlace(name)
 			places[queueKey{b.Name, name}] = []string{parked}
@@ -118,30 +118,30 @@ func (v *visit) drawMap(look Look, known []queue, backlogs []failures.Backlog) (
 		all[queueKey{q.Broker, q.Name}] = true
 	}
 	for _, name := range sources {
-		all[queueKey{look.Broker, name}] = true
+		all[queueKey{doctorResult.Broker, name}] = true
 	}
-	maps.DeleteFunc(all, func(at queueKey, _ bool) bool { return at.name == "" || !strings.Contains(at.name, v.text("queue")) })
+	maps.DeleteFunc(all, func(at queueKey, _ bool) bool { return at.name == "" || !strings.Contains(at.name, rc.param("queue")) })
 	for i, at := range slices.SortedFunc(maps.Keys(all), func(a, b queueKey) int { return strings.Compare(a.broker+" "+a.name, b.broker+" "+b.name) }) {
-		if i >= mostMapped {
+		if i >= maxMappedQueues {
 			m.More++
 			continue
 		}
-		self := m.node(mapNode{Name: at.name, Column: queueColumn, Note: map[bool]string{true: at.broker}[len(v.Brokers) > 1]})
+		self := m.addNode(mapNode{Name: at.name, Column: queueColumn, Note: map[bool]string{true: at.broker}[len(rc.Brokers) > 1]})
 		for _, place := range places[at] {
-			m.link(self, m.node(mapNode{Name: place, Column: failedColumn, Note: "to the store", Tone: "good"}), "")
+			m.addLink(self, m.addNode(mapNode{Name: place, Column: failedColumn, Note: "to the store", Tone: "good"}), "")
 		}
-		if at.broker == look.Broker {
+		if at.broker == doctorResult.Broker {
 			w.draw(&m, self, places[at])
 		}
 	}
 	return m
 }
 
-func (w *wiring) draw(m *queueMap, self int, stored []string) {
+func (w *rabbitTopology) draw(m *queueMap, self int, stored []string) {
 	name := m.Nodes[self].Name
 	for _, b := range w.index.To(name) {
 		if b.Source != "" && w.names.Role(b.Source) == doctor.RoleForeign {
-			m.link(m.node(mapNode{Name: b.Source, Column: exchangeColumn}), self, "")
+			m.addLink(m.addNode(mapNode{Name: b.Source, Column: exchangeColumn}), self, "")
 		}
 	}
 	path := w.paths[name]
@@ -151,12 +151,12 @@ func (w *wiring) draw(m *queueMap, self int, stored []string) {
 			if path.Hops[0].Promise == topology.Confirmed {
 				n.Tone = ""
 			}
-			m.link(self, m.node(n), "")
+			m.addLink(self, m.addNode(n), "")
 		}
 	}
 	if w.index.Queue(name) != nil && len(path.Ends) == 0 && len(stored) == 0 && w.index.Queue(name+topology.ParkedSuffix) == nil && !path.Cycle {
-		m.link(self, m.node(mapNode{Name: "nowhere", Column: failedColumn, Note: "rejected messages are deleted", Tone: "bad"}), "bad")
+		m.addLink(self, m.addNode(mapNode{Name: "nowhere", Column: failedColumn, Note: "rejected messages are deleted", Tone: "bad"}), "bad")
 	} else if parked := name + topology.ParkedSuffix; w.index.Queue(parked) != nil && !slices.Contains(stored, parked) {
-		m.link(self, m.node(mapNode{Name: parked, Column: failedColumn, Note: "not in the store"}), "")
+		m.addLink(self, m.addNode(mapNode{Name: parked, Column: failedColumn, Note: "not in the store"}), "")
 	}
 }

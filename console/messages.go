@@ -22,7 +22,7 @@ import (
 )
 
 type messageList struct {
-	// Filter is what the person has typed. Pinned selects the messages that Count counts, and no later ones.
+	// Filter is the user's input. Pinned selects the messages that Count counts, and no later ones.
 	Filter failures.Filter `json:"filter"`
 	Pinned failures.Filter `json:"pinned"`
 	UpTo   int64           `json:"upto"`
@@ -37,8 +37,8 @@ type messageList struct {
 	Unread     int64     `json:"unread,omitempty"`
 	LongBodies bool      `json:"long_bodies,omitempty"`
 
-	// Wider are similar filters that find something, if this one does not.
-	Wider []wider `json:"wider,omitempty"`
+	// Wider lists broader filters that find something, if this one does not.
+	Wider []filterSuggestion `json:"wider,omitempty"`
 
 	Later bool `json:"-"` // it is not the first page
 	May   bool `json:"-"`
@@ -49,41 +49,41 @@ func (l messageList) Again() bool {
 	return len((&failures.Request{Kind: failures.Replay, Filter: l.Filter}).Again()) > 0
 }
 
-type wider struct {
+type filterSuggestion struct {
 	Change string          `json:"change"`
 	Filter failures.Filter `json:"filter"`
 	Count  failures.Count  `json:"count"`
 }
 
-func both(a, b failures.Filter) failures.Filter {
+func combineFilters(a, b failures.Filter) failures.Filter {
 	return failures.Filter(strings.TrimSpace(string(a + " " + b)))
 }
 
-func numbered(f failures.Filter, field string, n int64) failures.Filter {
+func withNumber(f failures.Filter, field string, n int64) failures.Filter {
 	return f.And(field, fmt.Sprint(n))
 }
 
-// messages lists those that match the request's filter and the page's own. New ones wait behind a link, so that rows never move.
-func (v *visit) messages(own failures.Filter) (l messageList, err error) {
-	l = messageList{Filter: v.filter(), UpTo: v.number("upto"), Later: v.number("from") != 0, May: v.you.Role() >= Operator, Messages: []failures.Summary{}}
+// listMessages lists those that match the request's filter and the page's own. New ones wait behind a link, so that rows never move.
+func (rc *requestContext) listMessages(own failures.Filter) (l messageList, err error) {
+	l = messageList{Filter: rc.filter(), UpTo: rc.intParam("upto"), Later: rc.intParam("from") != 0, May: rc.user.Role() >= Operator, Messages: []failures.Summary{}}
 	if own != "" {
 		l.Filter = l.Filter.Without("group") // a second one would add its messages
 	}
-	f, all := both(own, l.Filter), v.mine.Messages
+	f, all := combineFilters(own, l.Filter), rc.scoped.Messages
 	if l.UpTo != 0 {
-		if l.Newer, err = all.Count(v.ctx, numbered(f, "after", l.UpTo)); err != nil {
+		if l.Newer, err = all.Count(rc.ctx, withNumber(f, "after", l.UpTo)); err != nil {
 			return l, err
 		}
-		f = numbered(f, "upto", l.UpTo)
+		f = withNumber(f, "upto", l.UpTo)
 	}
-	found, err := all.List(v.ctx, f, v.paging())
+	found, err := all.List(rc.ctx, f, rc.paging())
 	if err != nil {
 		return l, err
 	}
 	l.Messages, l.Next = append(l.Messages, found.Items...), found.Next
 	l.SearchedTo, l.Unread, l.LongBodies = found.SearchedTo, found.Unread, found.LongBodies
 	if len(found.Items) == 0 && !l.Later {
-		l.Wider = v.wider(own, l.Filter)
+		l.Wider = rc.suggestFilters(own, l.Filter)
 		return l, nil
 	}
 	if l.Pinned = f; !l.Later {
@@ -93,15 +93,15 @@ func (v *visit) messages(own failures.Filter) (l messageList, err error) {
 		l.Pinned = f.Pinned(time.Now(), l.UpTo)
 	}
 	if l.Count.N = int64(len(found.Items)); l.Next != 0 || l.Later {
-		l.Count, err = all.Count(v.ctx, l.Pinned)
+		l.Count, err = all.Count(rc.ctx, l.Pinned)
 	}
 	return l, err
 }
 
-func (v *visit) wider(own, f failures.Filter) (all []wider) {
+func (rc *requestContext) suggestFilters(own, f failures.Filter) (all []filterSuggestion) {
 	try := func(change string, other failures.Filter) {
-		if n, err := v.mine.Messages.Count(v.ctx, both(own, other)); err == nil && n.N > 0 {
-			all = append(all, wider{change, other, n})
+		if n, err := rc.scoped.Messages.Count(rc.ctx, combineFilters(own, other)); err == nil && n.N > 0 {
+			all = append(all, filterSuggestion{change, other, n})
 		}
 	}
 	if !f.Has("state") {
@@ -119,40 +119,40 @@ func withoutPart(f failures.Filter, i int) failures.Filter {
 	return failures.Filter(strings.Join(slices.Delete(f.Parts(), i, i+1), " "))
 }
 
-func showMessages(v *visit) (messageList, error) { return v.messages("") }
+func showMessages(rc *requestContext) (messageList, error) { return rc.listMessages("") }
 
 const groupIDLength = 12
 
-// find takes whatever somebody has pasted. If that is not a filter, it is a text to search for.
-func find(v *visit) (done, error) {
+// quickSearch takes whatever somebody has pasted. If that is not a filter, it is a text to search for.
+func quickSearch(rc *requestContext) (actionResult, error) {
 	var f failures.Filter
 	var found failures.Found
 	err := failures.ErrInvalid
-	for _, try := range []failures.Filter{v.filter(), failures.Filter("").And("", string(v.filter()))} {
+	for _, try := range []failures.Filter{rc.filter(), failures.Filter("").And("", string(rc.filter()))} {
 		if errors.Is(err, failures.ErrInvalid) {
 			if f = try; !f.Has("state") {
 				f = f.And("state", "all")
 			}
-			found, err = v.mine.Messages.List(v.ctx, f, failures.Paging{Size: 1})
+			found, err = rc.scoped.Messages.List(rc.ctx, f, failures.Paging{Size: 1})
 		}
 	}
 	if err == nil {
-		err = v.checkPasted(found)
+		err = rc.checkSearchOperators(found)
 	}
 	if err == nil && len(found.Items) == 1 && found.Next == 0 {
-		return done{Location: fmt.Sprint("messages/", found.Items[0].Number)}, nil
+		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number)}, nil
 	}
 	// Only a whole id counts: its first four characters may be an order number.
-	if id := strings.TrimSpace(string(v.filter())); len(found.Items) == 0 && len(id) == groupIDLength {
-		if g, err := v.mine.Groups.Get(v.ctx, id); err == nil {
-			return done{Location: "failures/" + g.ID}, nil
+	if id := strings.TrimSpace(string(rc.filter())); len(found.Items) == 0 && len(id) == groupIDLength {
+		if g, err := rc.scoped.Groups.Get(rc.ctx, id); err == nil {
+			return actionResult{Location: "failures/" + g.ID}, nil
 		}
 	}
-	return done{Location: "messages?q=" + url.QueryEscape(string(f))}, err
+	return actionResult{Location: "messages?q=" + url.QueryEscape(string(f))}, err
 }
 
-// mostShown is how many bytes of a body or of a header a page has.
-const mostShown = 64 << 10
+// maxShownBytes is how many bytes of a body or of a header a page has.
+const maxShownBytes = 64 << 10
 
 type messagePage struct {
 	failures.Message
@@ -166,7 +166,7 @@ type messagePage struct {
 	Payload *payload `json:"payload,omitempty"`
 }
 
-var fates = map[failures.State]string{
+var stateDescriptions = map[failures.State]string{
 	failures.Sent:        "has replayed it",
 	failures.Retrying:    "has replayed it. The copy has failed, and its consumer will retry it",
 	failures.Done:        "has replayed it. A consumer has processed the copy, or has dropped it on purpose",
@@ -178,7 +178,7 @@ var fates = map[failures.State]string{
 }
 
 // Fate says what its plan has done with a message that no longer waits.
-func (page messagePage) Fate() string { return fates[page.State] }
+func (page messagePage) Fate() string { return stateDescriptions[page.State] }
 
 type payload struct {
 	Headers []header `json:"headers"`
@@ -196,69 +196,77 @@ type header struct {
 	Value string `json:"value"`
 }
 
-// opened is a stored message, and the same without its hidden values.
-type opened struct {
+// loadedMessage is a stored message, and the same without its hidden values.
+type loadedMessage struct {
 	failures.Message
-	shown  *broker.Stored
-	hidden []string
+	redacted *broker.Stored
+	hidden   []string
 }
 
-// covered reports whether the body is shown without some of its values.
-func (m *opened) covered() bool { return !bytes.Equal(m.shown.Message.Body, m.Stored.Message.Body) }
+// bodyRedacted reports whether the body is shown without some of its values.
+func (m *loadedMessage) bodyRedacted() bool {
+	return !bytes.Equal(m.redacted.Message.Body, m.Stored.Message.Body)
+}
 
-func (v *visit) open(number int64, status *failures.Status) (m opened, err error) {
-	if m.Message, err = v.mine.Messages.Get(v.ctx, number); err == nil {
-		m.shown, m.hidden = status.Policy.Hide.Apply(m.Stored)
+func (rc *requestContext) loadMessage(number int64, status *failures.Status) (m loadedMessage, err error) {
+	if m.Message, err = rc.scoped.Messages.Get(rc.ctx, number); err == nil {
+		m.redacted, m.hidden = status.Policy.Hide.Apply(m.Stored)
 	}
 	return m, err
 }
 
-// requested opens the message that the path names.
-func (v *visit) requested() (opened, error) {
-	status, err := v.mine.Status(v.ctx)
+// requestedMessage loads the message that the path names.
+func (rc *requestContext) requestedMessage() (loadedMessage, error) {
+	status, err := rc.scoped.Status(rc.ctx)
 	if err != nil {
-		return opened{}, err
+		return loadedMessage{}, err
 	}
-	return v.open(v.number("number"), &status)
+	return rc.loadMessage(rc.intParam("number"), &status)
 }
 
-// uncover is the only way to the hidden values of a message.
-func (v *visit) uncover(m *opened) error { return v.uncoverAs("hidden values shown", m) }
+// revealHidden is the only way to the hidden values of a message.
+func (rc *requestContext) revealHidden(m *loadedMessage) error {
+	return rc.revealHiddenAs("hidden values shown", m)
+}
 
-func (v *visit) uncoverAs(action string, m *opened) error {
+func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error {
 	if len(m.hidden) == 0 {
 		return nil
 	}
-	if v.act().Why == "" {
-		return refuse(http.StatusBadRequest, "say why you need the hidden values, for the audit log")
+	if rc.act().Why == "" {
+		return httpErrorf(http.StatusBadRequest, "say why you need the hidden values, for the audit log")
 	}
 	e := failures.Event{Action: action, Message: m.Number, Queue: m.Queue, Group: m.Group, Count: 1, Detail: strings.Join(m.hidden, ", ")}
-	if err := v.mine.Record(v.ctx, e, v.act()); err != nil {
+	if err := rc.scoped.Record(rc.ctx, e, rc.act()); err != nil {
 		return err
 	}
-	m.shown = m.Stored
+	m.redacted = m.Stored
 	return nil
 }
 
-func showMessage(v *visit) (messagePage, error) { return v.message(func(*opened) error { return nil }) }
+func showMessage(rc *requestContext) (messagePage, error) {
+	return rc.buildMessagePage(func(*loadedMessage) error { return nil })
+}
 
-func reveal(v *visit) (messagePage, error) { return v.message(v.uncover) }
+func revealMessage(rc *requestContext) (messagePage, error) {
+	return rc.buildMessagePage(rc.revealHidden)
+}
 
-func (v *visit) message(prepare func(*opened) error) (page messagePage, err error) {
-	s, status, err := v.situation()
+func (rc *requestContext) buildMessagePage(prepare func(*loadedMessage) error) (page messagePage, err error) {
+	s, status, err := rc.loadSnapshot()
 	if err != nil {
 		return page, err
 	}
-	m, err := v.open(v.number("number"), &status)
+	m, err := rc.loadMessage(rc.intParam("number"), &status)
 	if err == nil {
 		err = prepare(&m)
 	}
 	if err != nil {
 		return page, err
 	}
-	page = messagePage{Message: m.Message, Record: triage.NewEntry(m.Stored, triage.Detail{}), Failure: broker.CutText(triage.Failure(m.Stored), mostShown)}
-	if page.Record.DeletedBy = ""; v.operates(m.Queue) {
-		page.Payload = payloadOf(&m, v.flag("raw"))
+	page = messagePage{Message: m.Message, Record: triage.NewEntry(m.Stored, triage.Detail{}), Failure: broker.CutText(triage.Failure(m.Stored), maxShownBytes)}
+	if page.Record.DeletedBy = ""; rc.canOperate(m.Queue) {
+		page.Payload = payloadOf(&m, rc.boolParam("raw"))
 	}
 	s.advisor.Plans = slices.DeleteFunc(s.advisor.Plans, func(p failures.Plan) bool {
 		return !slices.ContainsFunc(m.Items, func(i failures.Item) bool {
@@ -266,55 +274,55 @@ func (v *visit) message(prepare func(*opened) error) (page messagePage, err erro
 		})
 	})
 	group := failures.Filter("").And("group", m.Group)
-	siblings, err := v.failures(s, group.And("state", string(m.State)).And("broker", m.Broker).And("queue", m.Queue), 1)
+	siblings, err := rc.listGroups(s, group.And("state", string(m.State)).And("broker", m.Broker).And("queue", m.Queue), 1)
 	for _, f := range siblings.Failures {
 		page.Title, page.Advice = f.Title, f.Advice
 	}
 	if m.State == failures.Waiting && len(s.advisor.Plans) > 0 {
 		page.Advice = advice.ForPlan(&s.advisor.Plans[0])
 	}
-	older, failed := v.mine.Messages.List(v.ctx, group.And("state", string(m.State)), failures.Paging{From: m.Number, Size: 1})
+	older, failed := rc.scoped.Messages.List(rc.ctx, group.And("state", string(m.State)), failures.Paging{From: m.Number, Size: 1})
 	for _, next := range older.Items {
 		page.Older = next.Number
 	}
 	return page, cmp.Or(err, failed)
 }
 
-func payloadOf(m *opened, raw bool) *payload {
-	p := &payload{Headers: []header{}, Form: "text", Hidden: m.hidden, Revealed: len(m.hidden) > 0 && m.shown == m.Stored}
-	body, headers := m.shown.Message.Body, m.shown.Message.Headers
+func payloadOf(m *loadedMessage, raw bool) *payload {
+	p := &payload{Headers: []header{}, Form: "text", Hidden: m.hidden, Revealed: len(m.hidden) > 0 && m.redacted == m.Stored}
+	body, headers := m.redacted.Message.Body, m.redacted.Message.Headers
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		p.Headers = append(p.Headers, header{name, broker.CutText(triage.Text(headers[name]), mostShown)})
+		p.Headers = append(p.Headers, header{name, broker.CutText(triage.Text(headers[name]), maxShownBytes)})
 	}
 	if !utf8.Valid(body) || bytes.IndexByte(body, 0) >= 0 {
-		const most = mostShown / 8
+		const most = maxShownBytes / 8
 		p.Body, p.Form, p.Cut = hex.Dump(body[:min(len(body), most)]), "hex", len(body) > most
 		return p
 	}
 	if indented, did := difference.Indented(body); did && !raw {
 		body, p.Form = indented, "JSON"
 	}
-	p.Body, p.Cut = broker.CutText(string(body[:min(len(body), mostShown+utf8.UTFMax)]), mostShown), len(body) > mostShown
+	p.Body, p.Cut = broker.CutText(string(body[:min(len(body), maxShownBytes+utf8.UTFMax)]), maxShownBytes), len(body) > maxShownBytes
 	return p
 }
 
-func saveBody(v *visit) (own, error) {
-	m, err := v.requested()
+func downloadBody(rc *requestContext) (rawResponse, error) {
+	m, err := rc.requestedMessage()
 	return func() error {
 		name := fmt.Sprintf("message-%d.bin", m.Number)
-		if m.covered() {
+		if m.bodyRedacted() {
 			name = fmt.Sprintf("message-%d-without-hidden-values.bin", m.Number)
 		}
-		v.attach(name)
-		_, _ = v.w.Write(m.shown.Message.Body) // the client has left
+		rc.setAttachment(name)
+		_, _ = rc.w.Write(m.redacted.Message.Body) // the client has left
 		return nil
 	}, err
 }
 
-func export(v *visit) (own, error) {
-	status, err := v.mine.Status(v.ctx)
-	return v.lines("messages.jsonl", func(write func(any) error) error {
-		return v.mine.Messages.Export(v.ctx, v.filter(), v.act(), func(m *broker.Stored) error {
+func exportMessages(rc *requestContext) (rawResponse, error) {
+	status, err := rc.scoped.Status(rc.ctx)
+	return rc.streamJSONLines("messages.jsonl", func(write func(any) error) error {
+		return rc.scoped.Messages.Export(rc.ctx, rc.filter(), rc.act(), func(m *broker.Stored) error {
 			shown, hidden := status.Policy.Hide.Apply(m)
 			line, payload := triage.NewEntry(m, triage.Detail{}), triage.NewEntry(shown, triage.Detail{Headers: true, Body: true})
 			if line.Headers, line.Body = payload.Headers, payload.Body; len(hidden) > 0 {

@@ -15,25 +15,25 @@ import (
 )
 
 const (
-	attemptCookie = "holdfast_sign_in"
-	attemptTime   = 10 * time.Minute
+	signInCookie = "holdfast_sign_in"
+	signInTTL    = 10 * time.Minute
 )
 
 var providerClient = &http.Client{Timeout: 10 * time.Second}
 
-// client asks the provider only when somebody signs in, so that the console starts while the provider is down.
-func (d *door) client(ctx context.Context) (*oauth2.Config, *oidc.Provider, error) {
-	o := d.OIDC
+// oauthClient asks the provider only when somebody signs in, so that the console starts while the provider is down.
+func (a *authenticator) oauthClient(ctx context.Context) (*oauth2.Config, *oidc.Provider, error) {
+	o := a.OIDC
 	if o == nil {
 		return nil, nil, errSignIn
 	}
-	provider := d.provider.Load()
+	provider := a.provider.Load()
 	if provider == nil {
 		var err error
 		if provider, err = oidc.NewProvider(oidc.ClientContext(ctx, providerClient), o.Issuer); err != nil {
 			return nil, nil, &refusal{http.StatusBadGateway, "the OpenID provider does not answer: try again, or sign in with a token", err}
 		}
-		d.provider.Store(provider)
+		a.provider.Store(provider)
 	}
 	scopes := o.Scopes
 	if scopes == nil {
@@ -41,47 +41,47 @@ func (d *door) client(ctx context.Context) (*oauth2.Config, *oidc.Provider, erro
 	}
 	return &oauth2.Config{
 		ClientID: o.ClientID, ClientSecret: o.ClientSecret, Endpoint: provider.Endpoint(), Scopes: append([]string{oidc.ScopeOpenID}, scopes...),
-		RedirectURL: strings.TrimSuffix(d.PublicURL, "/") + "/signed-in",
+		RedirectURL: strings.TrimSuffix(a.PublicURL, "/") + "/signed-in",
 	}, provider, nil
 }
 
 // beginOIDC keeps one secret in a cookie. State, nonce and the proof key all come from it, so an answer counts only in this browser.
-func beginOIDC(v *visit) (own, error) {
-	client, _, err := v.door.client(v.ctx)
+func beginOIDC(rc *requestContext) (rawResponse, error) {
+	client, _, err := rc.auth.oauthClient(rc.ctx)
 	if err != nil {
 		return nil, err
 	}
 	secret := randomID()
-	v.setCookie(attemptCookie, url.Values{"secret": {secret}, "back": {v.wanted()}}.Encode(), attemptTime)
+	rc.setCookie(signInCookie, url.Values{"secret": {secret}, "back": {rc.returnPath()}}.Encode(), signInTTL)
 	to := client.AuthCodeURL(digest("state"+secret), oidc.Nonce(digest("nonce"+secret)), oauth2.S256ChallengeOption(secret))
 	return func() error {
-		http.Redirect(v.w, v.r, to, http.StatusSeeOther)
+		http.Redirect(rc.w, rc.r, to, http.StatusSeeOther)
 		return nil
 	}, nil
 }
 
-func finishOIDC(v *visit) (done, error) {
+func finishOIDC(rc *requestContext) (actionResult, error) {
 	var attempt url.Values
-	if cookie, err := v.r.Cookie(attemptCookie); err == nil {
+	if cookie, err := rc.r.Cookie(signInCookie); err == nil {
 		attempt, _ = url.ParseQuery(cookie.Value) // without a secret it fails below
 	}
 	secret := attempt.Get("secret")
-	if secret == "" || v.text("state") != digest("state"+secret) {
-		return done{}, refuse(http.StatusUnauthorized, "this sign-in has expired, or began in another browser: try again")
+	if secret == "" || rc.param("state") != digest("state"+secret) {
+		return actionResult{}, httpErrorf(http.StatusUnauthorized, "this sign-in has expired, or began in another browser: try again")
 	}
-	v.setCookie(attemptCookie, "", -time.Second)
-	s, err := v.door.redeem(v.ctx, v.form, secret)
+	rc.setCookie(signInCookie, "", -time.Second)
+	s, err := rc.auth.exchangeCode(rc.ctx, rc.form, secret)
 	if err != nil {
-		return done{}, &refusal{http.StatusUnauthorized, "the OpenID provider has not confirmed who you are; the console's log says why", err}
+		return actionResult{}, &refusal{http.StatusUnauthorized, "the OpenID provider has not confirmed who you are; the console's log says why", err}
 	}
-	return v.admit(randomID(), s, viaOIDC, attempt.Get("back"))
+	return rc.startSession(randomID(), s, viaOIDC, attempt.Get("back"))
 }
 
-func (d *door) redeem(ctx context.Context, sent url.Values, secret string) (session, error) {
+func (a *authenticator) exchangeCode(ctx context.Context, sent url.Values, secret string) (session, error) {
 	if sent.Has("error") {
 		return session{}, fmt.Errorf("the provider has refused: %.60q, %.300q", sent.Get("error"), sent.Get("error_description"))
 	}
-	client, provider, err := d.client(ctx)
+	client, provider, err := a.oauthClient(ctx)
 	if err != nil {
 		return session{}, err
 	}
@@ -102,7 +102,7 @@ func (d *door) redeem(ctx context.Context, sent url.Values, secret string) (sess
 	if err := token.Claims(&claims); err != nil {
 		return session{}, err
 	}
-	return d.OIDC.sessionOf(claims)
+	return a.OIDC.sessionOf(claims)
 }
 
 func (o *OIDC) sessionOf(claims map[string]any) (session, error) {

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
-type object = map[string]any
+type jsonObject = map[string]any
 
 // parameters explains each name that a route takes: its JSON type, and its meaning. A type that ends in s is a list.
 var parameters = map[string][2]string{
@@ -54,155 +54,157 @@ var parameters = map[string][2]string{
 	"session":         {"string", "The id of a session"},
 }
 
-func describeAPI(*visit) (object, error) {
-	paths, types := map[string]object{}, schemas{}
+func describeAPI(*requestContext) (jsonObject, error) {
+	paths, types := map[string]jsonObject{}, schemaRegistry{}
 	for _, r := range routes() {
-		if path := "/" + strings.TrimPrefix(r.apiPath(), apiPrefix); r.forPrograms {
+		if path := "/" + strings.TrimPrefix(r.apiPath(), apiPrefix); r.servesAPI {
 			if paths[path] == nil {
-				paths[path] = object{}
+				paths[path] = jsonObject{}
 			}
 			paths[path][strings.ToLower(r.method)] = types.operation(r)
 		}
 	}
-	return object{
-		"openapi": "3.1.0", "info": object{"title": "Holdfast", "version": "1"}, "servers": []object{{"url": "."}}, "paths": paths,
-		"security":   []object{{"token": []string{}}},
-		"components": object{"schemas": types, "securitySchemes": object{"token": object{"type": "http", "scheme": "bearer"}}},
+	return jsonObject{
+		"openapi": "3.1.0", "info": jsonObject{"title": "Holdfast", "version": "1"}, "servers": []jsonObject{{"url": "."}}, "paths": paths,
+		"security":   []jsonObject{{"token": []string{}}},
+		"components": jsonObject{"schemas": types, "securitySchemes": jsonObject{"token": jsonObject{"type": "http", "scheme": "bearer"}}},
 	}, nil
 }
 
-var inPath = regexp.MustCompile(`\{(\w+)\}`)
+var pathParamPattern = regexp.MustCompile(`\{(\w+)\}`)
 
-// schemas are the named types of the results.
-type schemas object
+// schemaRegistry holds the named types of the results.
+type schemaRegistry jsonObject
 
-func (s schemas) operation(r route) object {
-	params, fields := []object{}, object{}
-	for _, name := range inPath.FindAllStringSubmatch(r.path, -1) {
+func (s schemaRegistry) operation(r route) jsonObject {
+	params, fields := []jsonObject{}, jsonObject{}
+	for _, name := range pathParamPattern.FindAllStringSubmatch(r.path, -1) {
 		p := parameters[name[1]]
-		params = append(params, object{"name": name[1], "in": "path", "required": true, "description": p[1], "schema": object{"type": strings.TrimSuffix(p[0], "s")}})
+		params = append(params, jsonObject{"name": name[1], "in": "path", "required": true, "description": p[1], "schema": jsonObject{"type": strings.TrimSuffix(p[0], "s")}})
 	}
 	for _, name := range r.params {
 		kind, many := strings.CutSuffix(parameters[name][0], "s")
-		schema := object{"type": kind}
+		schema := jsonObject{"type": kind}
 		if many {
-			schema = object{"type": "array", "items": schema}
+			schema = jsonObject{"type": "array", "items": schema}
 		}
 		if schema["description"] = parameters[name][1]; r.method == http.MethodGet {
-			params = append(params, object{"name": name, "in": "query", "schema": schema})
+			params = append(params, jsonObject{"name": name, "in": "query", "schema": schema})
 		} else {
 			fields[name] = schema
 		}
 	}
-	if r.repeatable() {
-		params = append(params, object{
-			"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string"},
+	if r.acceptsIdempotencyKey() {
+		params = append(params, jsonObject{
+			"name": "Idempotency-Key", "in": "header", "schema": jsonObject{"type": "string"},
 			"description": "For 24 hours, the same request with the same key does nothing and gets the first result",
 		})
 	}
-	result := object{"description": "A file or a stream"}
-	if r.result != selfServing {
-		result = object{"description": "The result", "content": asJSON(s.of(r.result))}
+	result := jsonObject{"description": "A file or a stream"}
+	if r.result != rawResponseType {
+		result = jsonObject{"description": "The result", "content": asJSON(s.schemaFor(r.result))}
 	}
-	op := object{
-		"summary": r.summary, "description": "Needs: " + r.needs(), "parameters": params,
-		"responses": object{"200": result, "default": object{"description": "An error", "content": asJSON(s.of(reflect.TypeFor[problem]()))}},
+	op := jsonObject{
+		"summary": r.summary, "description": "Needs: " + r.requiredRoleText(), "parameters": params,
+		"responses": jsonObject{"200": result, "default": jsonObject{"description": "An error", "content": asJSON(s.schemaFor(reflect.TypeFor[errorResponse]()))}},
 	}
 	if len(fields) > 0 {
-		op["requestBody"] = object{"content": asJSON(object{"type": "object", "properties": fields})}
+		op["requestBody"] = jsonObject{"content": asJSON(jsonObject{"type": "object", "properties": fields})}
 	}
 	return op
 }
 
-func (r route) needs() string {
-	if r.whole {
+func (r route) requiredRoleText() string {
+	if r.needsAllQueues {
 		return r.role.String() + ", for all queues"
 	}
 	return r.role.String()
 }
 
-func asJSON(schema object) object { return object{"application/json": object{"schema": schema}} }
+func asJSON(schema jsonObject) jsonObject {
+	return jsonObject{"application/json": jsonObject{"schema": schema}}
+}
 
-func (s schemas) of(t reflect.Type) object {
+func (s schemaRegistry) schemaFor(t reflect.Type) jsonObject {
 	switch kind := t.Kind(); {
 	case t == reflect.TypeFor[time.Time]():
-		return object{"type": "string", "format": "date-time"}
+		return jsonObject{"type": "string", "format": "date-time"}
 	case t == reflect.TypeFor[typed.Value](), kind == reflect.Interface:
-		return object{}
+		return jsonObject{}
 	case kind == reflect.Pointer:
-		return s.of(t.Elem())
+		return s.schemaFor(t.Elem())
 	case kind == reflect.String, t == reflect.TypeFor[[]byte](), t.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
-		return object{"type": "string"}
+		return jsonObject{"type": "string"}
 	case kind == reflect.Slice, kind == reflect.Array:
-		return object{"type": []string{"array", "null"}, "items": s.of(t.Elem())}
+		return jsonObject{"type": []string{"array", "null"}, "items": s.schemaFor(t.Elem())}
 	case kind == reflect.Map:
-		return object{"type": []string{"object", "null"}, "additionalProperties": s.of(t.Elem())}
+		return jsonObject{"type": []string{"object", "null"}, "additionalProperties": s.schemaFor(t.Elem())}
 	case kind == reflect.Struct:
-		return s.named(t)
+		return s.schemaRef(t)
 	case kind == reflect.Bool:
-		return object{"type": "boolean"}
+		return jsonObject{"type": "boolean"}
 	case kind == reflect.Float64:
-		return object{"type": "number"}
+		return jsonObject{"type": "number"}
 	}
-	return object{"type": "integer"}
+	return jsonObject{"type": "integer"}
 }
 
 // schemaNames pins the published names of private types, so that these can be renamed or moved. Public types use their Go names.
 var schemaNames = map[reflect.Type]string{
-	reflect.TypeFor[action]():          "console.action",
-	reflect.TypeFor[advice.Advice]():   "console.advice",
-	reflect.TypeFor[asideGroup]():      "console.asideGroup",
-	reflect.TypeFor[auditPage]():       "console.auditPage",
-	reflect.TypeFor[done]():            "console.done",
-	reflect.TypeFor[failure]():         "console.failure",
-	reflect.TypeFor[failureList]():     "console.failureList",
-	reflect.TypeFor[failurePage]():     "console.failurePage",
-	reflect.TypeFor[findingsPage]():    "console.findingsPage",
-	reflect.TypeFor[header]():          "console.header",
-	reflect.TypeFor[hold]():            "console.hold",
-	reflect.TypeFor[mapLink]():         "console.mapLink",
-	reflect.TypeFor[mapNode]():         "console.mapNode",
-	reflect.TypeFor[messageList]():     "console.messageList",
-	reflect.TypeFor[messagePage]():     "console.messagePage",
-	reflect.TypeFor[openSession]():     "console.openSession",
-	reflect.TypeFor[outage]():          "console.outage",
-	reflect.TypeFor[outagesPage]():     "console.outagesPage",
-	reflect.TypeFor[outboxGroup]():     "console.outboxGroup",
-	reflect.TypeFor[outboxPage]():      "console.outboxPage",
-	reflect.TypeFor[outboxRow]():       "console.outboxRow",
-	reflect.TypeFor[outcome]():         "console.outcome",
-	reflect.TypeFor[overviewPage]():    "console.overviewPage",
-	reflect.TypeFor[payload]():         "console.payload",
-	reflect.TypeFor[permissionsPage](): "console.permissionsPage",
-	reflect.TypeFor[person]():          "console.person",
-	reflect.TypeFor[planList]():        "console.planList",
-	reflect.TypeFor[planPage]():        "console.planPage",
-	reflect.TypeFor[problem]():         "console.problem",
-	reflect.TypeFor[queue]():           "console.queue",
-	reflect.TypeFor[queueMap]():        "console.queueMap",
-	reflect.TypeFor[queuesPage]():      "console.queuesPage",
-	reflect.TypeFor[wider]():           "console.wider",
+	reflect.TypeFor[routePermission]():  "console.action",
+	reflect.TypeFor[advice.Advice]():    "console.advice",
+	reflect.TypeFor[setAsideGroup]():    "console.asideGroup",
+	reflect.TypeFor[auditPage]():        "console.auditPage",
+	reflect.TypeFor[actionResult]():     "console.done",
+	reflect.TypeFor[advisedGroup]():     "console.failure",
+	reflect.TypeFor[groupList]():        "console.failureList",
+	reflect.TypeFor[groupPage]():        "console.failurePage",
+	reflect.TypeFor[findingsPage]():     "console.findingsPage",
+	reflect.TypeFor[header]():           "console.header",
+	reflect.TypeFor[holdStatus]():       "console.hold",
+	reflect.TypeFor[mapLink]():          "console.mapLink",
+	reflect.TypeFor[mapNode]():          "console.mapNode",
+	reflect.TypeFor[messageList]():      "console.messageList",
+	reflect.TypeFor[messagePage]():      "console.messagePage",
+	reflect.TypeFor[sessionInfo]():      "console.openSession",
+	reflect.TypeFor[outage]():           "console.outage",
+	reflect.TypeFor[outagesPage]():      "console.outagesPage",
+	reflect.TypeFor[outboxGroup]():      "console.outboxGroup",
+	reflect.TypeFor[outboxPage]():       "console.outboxPage",
+	reflect.TypeFor[outboxRow]():        "console.outboxRow",
+	reflect.TypeFor[planOutcome]():      "console.outcome",
+	reflect.TypeFor[overviewPage]():     "console.overviewPage",
+	reflect.TypeFor[payload]():          "console.payload",
+	reflect.TypeFor[permissionsPage]():  "console.permissionsPage",
+	reflect.TypeFor[principal]():        "console.person",
+	reflect.TypeFor[planList]():         "console.planList",
+	reflect.TypeFor[planPage]():         "console.planPage",
+	reflect.TypeFor[errorResponse]():    "console.problem",
+	reflect.TypeFor[queueStatus]():      "console.queue",
+	reflect.TypeFor[queueMap]():         "console.queueMap",
+	reflect.TypeFor[queuesPage]():       "console.queuesPage",
+	reflect.TypeFor[filterSuggestion](): "console.wider",
 }
 
-func (s schemas) named(t reflect.Type) object {
+func (s schemaRegistry) schemaRef(t reflect.Type) jsonObject {
 	name := cmp.Or(schemaNames[t], t.String())
 	if s[name] == nil {
-		fields := object{}
-		s[name] = object{"type": "object", "properties": fields}
+		fields := jsonObject{}
+		s[name] = jsonObject{"type": "object", "properties": fields}
 		s.addFields(t, fields)
 	}
-	return object{"$ref": "#/components/schemas/" + name}
+	return jsonObject{"$ref": "#/components/schemas/" + name}
 }
 
-func (s schemas) addFields(t reflect.Type, fields object) {
+func (s schemaRegistry) addFields(t reflect.Type, fields jsonObject) {
 	for f := range t.Fields() {
 		switch name, _, _ := strings.Cut(f.Tag.Get("json"), ","); {
 		case f.Anonymous && name == "":
 			s.addFields(f.Type, fields)
 		case name == "" && f.IsExported():
-			fields[f.Name] = s.of(f.Type)
+			fields[f.Name] = s.schemaFor(f.Type)
 		case name != "" && name != "-":
-			fields[name] = s.of(f.Type)
+			fields[name] = s.schemaFor(f.Type)
 		}
 	}
 }

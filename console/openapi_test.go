@@ -14,7 +14,7 @@ func TestTheOpenAPIDocumentIsUnchanged(t *testing.T) {
 	t.Parallel()
 	const golden = "testdata/openapi.json"
 	var got bytes.Buffer
-	if err := json.Indent(&got, ask(newHandler(t), "reader", http.MethodGet, "api/v1/openapi.json").Body.Bytes(), "", "\t"); err != nil {
+	if err := json.Indent(&got, doRequest(newHandler(t), "reader", http.MethodGet, "api/v1/openapi.json").Body.Bytes(), "", "\t"); err != nil {
 		t.Fatal(err)
 	}
 	if *update {

@@ -18,18 +18,18 @@ import (
 )
 
 type queuesPage struct {
-	Queues   []queue          `json:"queues"`
+	Queues   []queueStatus    `json:"queues"`
 	Places   []failures.Place `json:"places"`
 	Warnings []string         `json:"warnings,omitempty"`
 	Troubled int              `json:"-"`
 }
 
-func showQueues(v *visit) (page queuesPage, err error) {
-	s, status, err := v.situation()
+func showQueues(rc *requestContext) (page queuesPage, err error) {
+	s, status, err := rc.loadSnapshot()
 	if err != nil {
 		return page, err
 	}
-	page = queuesPage{Queues: s.queues, Places: status.Places, Warnings: outdated(s.queues)}
+	page = queuesPage{Queues: s.queues, Places: status.Places, Warnings: staleWarnings(s.queues)}
 	for _, q := range s.queues {
 		if q.Waiting > 0 {
 			page.Troubled++
@@ -42,14 +42,14 @@ type outboxPage struct {
 	There bool `json:"there"` // the database has an outbox
 
 	// Unpublished, Failed and Expired count rows, and each includes the next. Rows are the oldest failed ones that have not expired.
-	Unpublished int64         `json:"unpublished"`
-	Failed      int64         `json:"failed"`
-	Expired     int64         `json:"expired"`
-	Groups      []outboxGroup `json:"groups"`
-	Rows        []outboxRow   `json:"rows"`
-	Relays      []string      `json:"relays"`
-	Warnings    []string      `json:"warnings,omitempty"`
-	SetAside    []asideGroup  `json:"set_aside"`
+	Unpublished int64           `json:"unpublished"`
+	Failed      int64           `json:"failed"`
+	Expired     int64           `json:"expired"`
+	Groups      []outboxGroup   `json:"groups"`
+	Rows        []outboxRow     `json:"rows"`
+	Relays      []string        `json:"relays"`
+	Warnings    []string        `json:"warnings,omitempty"`
+	SetAside    []setAsideGroup `json:"set_aside"`
 
 	May bool `json:"-"`
 }
@@ -71,7 +71,7 @@ type outboxRow struct {
 	MaybeSent   bool      `json:"maybe_sent,omitempty"`
 }
 
-type asideGroup struct {
+type setAsideGroup struct {
 	Consumer string    `json:"consumer"`
 	Reason   string    `json:"reason"`
 	Type     string    `json:"type"`
@@ -79,20 +79,20 @@ type asideGroup struct {
 	Oldest   time.Time `json:"oldest"`
 }
 
-func showOutbox(v *visit) (page outboxPage, err error) {
-	if v.Outbox == nil {
+func showOutbox(rc *requestContext) (page outboxPage, err error) {
+	if rc.Outbox == nil {
 		return page, nil
 	}
-	status, err := v.Outbox.Status(v.ctx)
+	status, err := rc.Outbox.Status(rc.ctx)
 	if errors.Is(err, store.ErrSchema) {
 		return page, nil
 	}
 	if err != nil {
 		return page, err
 	}
-	page = outboxPage{There: true, May: v.as(Operator).Whole()}
+	page = outboxPage{There: true, May: rc.storeFor(Operator).Whole()}
 	page.addStatus(status, time.Now())
-	return page, page.addRows(v.ctx, v.Outbox)
+	return page, page.addRows(rc.ctx, rc.Outbox)
 }
 
 func (page *outboxPage) addStatus(status store.Status, now time.Time) {
@@ -153,53 +153,53 @@ func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 	}
 	asides, err := db.AsideReasons(ctx)
 	for _, g := range asides {
-		page.SetAside = append(page.SetAside, asideGroup{g.Consumer, g.Reason, g.Type, int64(g.Count), time.Now().Add(-g.Oldest)})
+		page.SetAside = append(page.SetAside, setAsideGroup{g.Consumer, g.Reason, g.Type, int64(g.Count), time.Now().Add(-g.Oldest)})
 	}
 	return err
 }
 
-func rearm(v *visit) (done, error) {
+func rearmOutboxRows(rc *requestContext) (actionResult, error) {
 	const most = 100 // the audit log names each
-	ids := v.form["row"]
-	if v.Outbox == nil || len(ids) == 0 || len(ids) > most {
-		return done{}, refuse(http.StatusBadRequest, "tick 1 to %d failed rows; holdfast outbox rearm takes more", most)
+	ids := rc.form["row"]
+	if rc.Outbox == nil || len(ids) == 0 || len(ids) > most {
+		return actionResult{}, httpErrorf(http.StatusBadRequest, "tick 1 to %d failed rows; holdfast outbox rearm takes more", most)
 	}
 	f := store.Filter{IDs: ids, State: store.Failed, Limit: most}
-	rows, err := v.Outbox.List(v.ctx, f)
+	rows, err := rc.Outbox.List(rc.ctx, f)
 	if err == nil && len(rows) == 0 {
-		return done{}, refuse(http.StatusConflict, "none of these is a failed row any more")
+		return actionResult{}, httpErrorf(http.StatusConflict, "none of these is a failed row any more")
 	}
 	if err == nil {
-		err = v.mine.Record(v.ctx, failures.Event{Action: "outbox rearmed", Count: int64(len(rows)), Detail: strings.Join(ids, " ")}, v.act())
+		err = rc.scoped.Record(rc.ctx, failures.Event{Action: "outbox rearmed", Count: int64(len(rows)), Detail: strings.Join(ids, " ")}, rc.act())
 	}
 	if err != nil {
-		return done{}, err
+		return actionResult{}, err
 	}
-	n, err := v.Outbox.Rearm(v.ctx, f)
-	return done{Location: "outbox", Count: int64(n)}, err
+	n, err := rc.Outbox.Rearm(rc.ctx, f)
+	return actionResult{Location: "outbox", Count: int64(n)}, err
 }
 
 type findingsPage struct {
 	LookedAt time.Time        `json:"looked_at,omitzero"`
-	Error    string           `json:"error,omitempty"` // why there is no newer look
+	Error    string           `json:"error,omitempty"` // why there is no newer poll
 	Findings []doctor.Finding `json:"findings"`
 	Blind    []string         `json:"blind,omitempty"`
 	Checks   int              `json:"checks"`
 	Map      queueMap         `json:"map"`
 }
 
-func showFindings(v *visit) (page findingsPage, err error) {
-	s, status, err := v.situation()
+func showFindings(rc *requestContext) (page findingsPage, err error) {
+	s, status, err := rc.loadSnapshot()
 	if err != nil {
 		return page, err
 	}
-	look := v.Look()
-	page = findingsPage{Findings: look.Report.Findings, Blind: look.Report.Blind, Checks: look.Report.Ran}
-	if page.Map = v.drawMap(look, s.queues, status.Backlogs); look.Facts != nil {
-		page.LookedAt = look.Facts.Now
+	doctorResult := rc.Look()
+	page = findingsPage{Findings: doctorResult.Report.Findings, Blind: doctorResult.Report.Blind, Checks: doctorResult.Report.Ran}
+	if page.Map = rc.drawMap(doctorResult, s.queues, status.Backlogs); doctorResult.Facts != nil {
+		page.LookedAt = doctorResult.Facts.Now
 	}
-	if look.Err != nil {
-		page.Error = look.Err.Error()
+	if doctorResult.Err != nil {
+		page.Error = doctorResult.Err.Error()
 	}
 	return page, nil
 }
@@ -209,21 +209,21 @@ type auditPage struct {
 	Next   int64            `json:"next,omitempty"`
 }
 
-func (v *visit) auditFilter() failures.AuditFilter {
-	since := parsed(v, "since", "an age such as 90m or 3d, or a date", func(text string) (time.Time, error) { return failures.ParseTime(text, time.Now()) })
-	return failures.AuditFilter{Actor: strings.TrimSpace(v.text("actor")), Plan: v.number("plan"), Group: v.text("group"), Since: since}
+func (rc *requestContext) auditFilter() failures.AuditFilter {
+	since := parseParam(rc, "since", "an age such as 90m or 3d, or a date", func(text string) (time.Time, error) { return failures.ParseTime(text, time.Now()) })
+	return failures.AuditFilter{Actor: strings.TrimSpace(rc.param("actor")), Plan: rc.intParam("plan"), Group: rc.param("group"), Since: since}
 }
 
-func showAudit(v *visit) (auditPage, error) {
-	page, err := v.mine.Audit(v.ctx, v.auditFilter(), v.paging())
+func showAudit(rc *requestContext) (auditPage, error) {
+	page, err := rc.scoped.Audit(rc.ctx, rc.auditFilter(), rc.paging())
 	return auditPage{page.Items, page.Next}, err
 }
 
-func saveAudit(v *visit) (own, error) {
-	f := v.auditFilter()
-	return v.lines("audit.jsonl", func(write func(any) error) error {
+func downloadAudit(rc *requestContext) (rawResponse, error) {
+	f := rc.auditFilter()
+	return rc.streamJSONLines("audit.jsonl", func(write func(any) error) error {
 		for p := (failures.Paging{Size: 1000}); ; {
-			page, err := v.mine.Audit(v.ctx, f, p)
+			page, err := rc.scoped.Audit(rc.ctx, f, p)
 			for i := 0; err == nil && i < len(page.Items); i++ {
 				err = write(page.Items[i])
 			}

@@ -21,12 +21,12 @@ type outage struct {
 	Title  string        `json:"title"`
 	Held   int64         `json:"held"`
 	Since  time.Time     `json:"since,omitzero"`
-	Queues []queue       `json:"queues"`
+	Queues []queueStatus `json:"queues"`
 	Advice advice.Advice `json:"advice"`
 }
 
 // groupOutages groups the queues that have held messages by their error.
-func groupOutages(queues []queue, now time.Time) (all []outage) {
+func groupOutages(queues []queueStatus, now time.Time) (all []outage) {
 	for _, q := range queues {
 		if q.Hold.Held == 0 {
 			continue
@@ -55,10 +55,10 @@ type outagesPage struct {
 	Held    int64    `json:"held"`
 
 	// Idle are the queues that have messages and no consumer, and Unseen those about which their broker does not answer.
-	Idle   []queue `json:"idle"`
-	Unseen []queue `json:"unseen"`
+	Idle   []queueStatus `json:"idle"`
+	Unseen []queueStatus `json:"unseen"`
 
-	// Retrying is how many messages wait on rungs. It is only known on RabbitMQ.
+	// Retrying is how many messages wait in delay queues. It is only known on RabbitMQ.
 	Retrying int64 `json:"retrying,omitempty"`
 
 	Warnings []string `json:"warnings,omitempty"`
@@ -68,14 +68,14 @@ type outagesPage struct {
 	May     map[string]bool `json:"-"` // by queue
 }
 
-func showOutages(v *visit) (page outagesPage, err error) {
-	s, status, err := v.situation()
+func showOutages(rc *requestContext) (page outagesPage, err error) {
+	s, status, err := rc.loadSnapshot()
 	if err != nil {
 		return page, err
 	}
-	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: v.onRungs(), Warnings: outdated(s.queues), Resumed: v.number("resumed"), May: map[string]bool{}}
+	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: rc.countDelayed(), Warnings: staleWarnings(s.queues), Resumed: rc.intParam("resumed"), May: map[string]bool{}}
 	for _, q := range s.queues {
-		if page.Held, page.May[q.Name] = page.Held+q.Hold.Held, v.operates(q.Name); q.Ready >= 0 {
+		if page.Held, page.May[q.Name] = page.Held+q.Hold.Held, rc.canOperate(q.Name); q.Ready >= 0 {
 			page.Watched++
 		}
 		if q.Trouble != "" {
@@ -87,11 +87,11 @@ func showOutages(v *visit) (page outagesPage, err error) {
 	return page, nil
 }
 
-// onRungs counts the messages that wait for another attempt. It only knows them on RabbitMQ, and only for all queues together.
-func (v *visit) onRungs() (n int64) {
-	if look := v.Look(); look.Facts != nil && look.Facts.RabbitMQ != nil && v.mine.Whole() {
-		for i := range look.Facts.RabbitMQ.Queues {
-			if q := &look.Facts.RabbitMQ.Queues[i]; q.VHost == look.VHost && look.Facts.RoleOf(q) == doctor.RoleRung {
+// countDelayed counts the messages that wait for another attempt. It only knows them on RabbitMQ, and only for all queues together.
+func (rc *requestContext) countDelayed() (n int64) {
+	if doctorResult := rc.Look(); doctorResult.Facts != nil && doctorResult.Facts.RabbitMQ != nil && rc.scoped.Whole() {
+		for i := range doctorResult.Facts.RabbitMQ.Queues {
+			if q := &doctorResult.Facts.RabbitMQ.Queues[i]; q.VHost == doctorResult.VHost && doctorResult.Facts.RoleOf(q) == doctor.RoleRung {
 				n += q.Messages
 			}
 		}
@@ -99,34 +99,34 @@ func (v *visit) onRungs() (n int64) {
 	return n
 }
 
-func resume(v *visit) (done, error) {
-	name := v.text("queue")
-	i := slices.IndexFunc(v.Brokers, func(b Broker) bool { return b.Name == v.text("broker") && slices.Contains(b.Queues, name) })
-	if i < 0 || !v.mine.Has(name) {
-		return done{}, refuse(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, v.text("broker"))
+func resumeHold(rc *requestContext) (actionResult, error) {
+	name := rc.param("queue")
+	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == rc.param("broker") && slices.Contains(b.Queues, name) })
+	if i < 0 || !rc.scoped.Has(name) {
+		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, rc.param("broker"))
 	}
-	v.survey.holds.Lock()
-	defer v.survey.holds.Unlock()
-	driver := v.Brokers[i].Driver
+	rc.poller.holdQueueMu.Lock()
+	defer rc.poller.holdQueueMu.Unlock()
+	driver := rc.Brokers[i].Driver
 	place := triage.Place{Queue: driver.HoldPlace(name)}
-	depth, err := driver.Depth(v.ctx, place.Queue)
+	depth, err := driver.Depth(rc.ctx, place.Queue)
 	switch {
 	case err != nil:
-		return done{}, refuse(http.StatusBadGateway, "nothing was resumed: %v", err)
+		return actionResult{}, httpErrorf(http.StatusBadGateway, "nothing was resumed: %v", err)
 	case depth.Charge != "":
-		return done{}, refuse(http.StatusConflict, "nothing was resumed, because it has a side effect: %s. To accept that: holdfast resume --accept-charge %s",
+		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed, because it has a side effect: %s. To accept that: holdfast resume --accept-charge %s",
 			depth.Charge, shell.Operands(name))
 	case depth.Messages == 0:
-		return done{Location: "outages"}, nil
+		return actionResult{Location: "outages"}, nil
 	}
-	if err := v.mine.Record(v.ctx, failures.Event{Action: "resume started", Queue: name, Count: int64(depth.Messages)}, v.act()); err != nil {
-		return done{}, err
+	if err := rc.scoped.Record(rc.ctx, failures.Event{Action: "resume started", Queue: name, Count: int64(depth.Messages)}, rc.act()); err != nil {
+		return actionResult{}, err
 	}
-	defer v.survey.outdate()
-	outcome, err := triage.Resume(v.ctx, driver, place, name, triage.Bounds{Window: depth.Messages})
+	defer rc.poller.invalidate()
+	outcome, err := triage.Resume(rc.ctx, driver, place, name, triage.Bounds{Window: depth.Messages})
 	if err != nil || outcome.Failed+outcome.Refused > 0 {
-		return done{}, refuse(http.StatusBadGateway, "resumed %d of %d messages; the others return when their hold ends. %s",
+		return actionResult{}, httpErrorf(http.StatusBadGateway, "resumed %d of %d messages; the others return when their hold ends. %s",
 			outcome.Moved, depth.Messages, strings.TrimPrefix(fmt.Sprint(err), "<nil>"))
 	}
-	return done{Location: fmt.Sprint("outages?resumed=", outcome.Moved), Count: int64(outcome.Moved)}, nil
+	return actionResult{Location: fmt.Sprint("outages?resumed=", outcome.Moved), Count: int64(outcome.Moved)}, nil
 }

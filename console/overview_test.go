@@ -25,7 +25,7 @@ func TestTheOverviewNamesAQueueThatNobodyConsumes(t *testing.T) {
 		}
 	}
 	h := newHandler(t, Broker{Name: "main", Driver: b, Queues: queues})
-	page := func(who, path string) string { return ask(h, who, http.MethodGet, path).Body.String() }
+	page := func(who, path string) string { return doRequest(h, who, http.MethodGet, path).Body.String() }
 	testenv.Eventually(t, time.Minute, "the broker's numbers", func() bool { return strings.Contains(page("reader", "outages"), "watches 9 queues") })
 	for _, want := range []string{"<title>Nobody consumes shipping", "<h1>Nobody consumes shipping, and 3 messages wait in it", "<b>3</b>", "Check the consumer of shipping"} {
 		if !strings.Contains(page("reader", ""), want) {

@@ -9,13 +9,13 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// mainOf renders the content of a page.
-func mainOf(t *testing.T, page string, view any) string {
+// renderMain renders the content of a page.
+func renderMain(t *testing.T, page string, view any) string {
 	t.Helper()
 	var out strings.Builder
 	tmpl, err := templateFor(page, "./")
 	if err == nil {
-		err = tmpl.ExecuteTemplate(&out, "main", frame{View: view})
+		err = tmpl.ExecuteTemplate(&out, "main", templateData{View: view})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -28,18 +28,18 @@ func TestACancelledPlanDoesNotClaimThatAllAreSent(t *testing.T) {
 	for total, want := range map[int64]string{120: "It has not reached 119, which still wait. It waits for news of 1.", 1: "All are sent. It waits for news of 1."} {
 		p := &failures.Plan{Stage: failures.Cancelled}
 		p.Kind, p.Total, p.Fates = failures.Replay, total, map[failures.State]int64{failures.Retrying: 1}
-		if got := mainOf(t, "plan", planPage{Plan: p, Status: &failures.Status{}, May: true}); !strings.Contains(got, want) {
+		if got := renderMain(t, "plan", planPage{Plan: p, Status: &failures.Status{}, May: true}); !strings.Contains(got, want) {
 			t.Errorf("want %q in %s", want, got)
 		}
 	}
 }
 
-// With a long ladder, every message may fail for an hour before the first one reaches the store.
+// With a long backoff schedule, every message may fail for an hour before the first one reaches the store.
 func TestAnEmptyOverviewMentionsRetries(t *testing.T) {
 	t.Parallel()
 	for _, removed := range []int64{0, 1} {
 		page := overviewPage{Retrying: 200, Status: failures.Status{Books: failures.Books{Removed: removed}}}
-		if got, want := mainOf(t, "overview", page), "200 messages have failed, and wait for another attempt"; !strings.Contains(got, want) {
+		if got, want := renderMain(t, "overview", page), "200 messages have failed, and wait for another attempt"; !strings.Contains(got, want) {
 			t.Errorf("want %q in %s", want, got)
 		}
 	}
@@ -51,7 +51,7 @@ func TestAPlanSaysWhatItHasNotDone(t *testing.T) {
 	p := &failures.Plan{Stage: failures.Finished}
 	p.Kind, p.Total, p.Fates = failures.Replay, 3, map[failures.State]int64{failures.Done: 2}
 	p.Skipped, p.Refused = map[string]int64{"the queue is full": 1}, map[string]int64{malformed: 1}
-	got := mainOf(t, "plan", planPage{Plan: p, Outcomes: outcomes(p), Items: []failures.Item{{Note: malformed}}, Status: &failures.Status{}, May: true})
+	got := renderMain(t, "plan", planPage{Plan: p, Outcomes: planOutcomes(p), Items: []failures.Item{{Note: malformed}}, Status: &failures.Status{}, May: true})
 	for _, want := range []string{"2 done, none failed again, 1 not sent</h1>", "dropped it on purpose", "tick “Also replay”"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q in %s", want, got)
@@ -66,7 +66,7 @@ func TestThePlansCountARetryingCopyAsFailed(t *testing.T) {
 	t.Parallel()
 	p := &failures.Plan{Stage: failures.Stopped}
 	p.Fates = map[failures.State]int64{failures.Retrying: 2, failures.FailedAgain: 1}
-	if got, want := mainOf(t, "plans", planList{Plans: []*failures.Plan{p}}), "3 <i>failed again"; !strings.Contains(got, want) {
+	if got, want := renderMain(t, "plans", planList{Plans: []*failures.Plan{p}}), "3 <i>failed again"; !strings.Contains(got, want) {
 		t.Errorf("want %q in %s", want, got)
 	}
 }
@@ -79,12 +79,12 @@ func TestAMessageSaysWhatItsPlanHasDone(t *testing.T) {
 	} {
 		var page messagePage
 		page.Plan, page.State = 5, state
-		if got := mainOf(t, "message", page); !strings.Contains(got, want) {
+		if got := renderMain(t, "message", page); !strings.Contains(got, want) {
 			t.Errorf("want %q in %s", want, got)
 		}
 	}
 	for _, state := range failures.States() {
-		if fates[state] == "" && state != failures.Waiting {
+		if stateDescriptions[state] == "" && state != failures.Waiting {
 			t.Errorf("no sentence for %s", state)
 		}
 	}

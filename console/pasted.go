@@ -8,27 +8,27 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// checkPasted refuses a search with operators, unless the message that it found has that very text.
+// checkSearchOperators refuses a search with operators, unless the message that it found has that very text.
 // So "NOT NULL constraint failed" is found, and qty != 1 does not lead to the messages with qty 1.
-func (v *visit) checkPasted(found failures.Found) error {
-	refusal := v.filter().CheckOperators()
+func (rc *requestContext) checkSearchOperators(found failures.Found) error {
+	refusal := rc.filter().CheckOperators()
 	if refusal == nil || len(found.Items) == 0 {
 		return refusal
 	}
-	status, err := v.mine.Status(v.ctx)
+	status, err := rc.scoped.Status(rc.ctx)
 	if err != nil {
 		return err
 	}
-	m, err := v.open(found.Items[0].Number, &status)
+	m, err := rc.loadMessage(found.Items[0].Number, &status)
 	if err != nil {
 		return err
 	}
-	shown := m.shown.Message
-	texts := []string{triage.Failure(m.shown), shown.ID, shown.CorrelationID, string(shown.Body)}
+	shown := m.redacted.Message
+	texts := []string{triage.Failure(m.redacted), shown.ID, shown.CorrelationID, string(shown.Body)}
 	for _, value := range shown.Headers {
 		texts = append(texts, triage.Text(value))
 	}
-	pasted := spacedWords(string(v.filter()))
+	pasted := spacedWords(string(rc.filter()))
 	if slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(spacedWords(text), pasted) }) {
 		return nil
 	}

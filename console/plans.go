@@ -20,8 +20,8 @@ type planList struct {
 	Next  int64            `json:"next,omitempty"`
 }
 
-func showPlans(v *visit) (planList, error) {
-	page, err := v.mine.Plans.List(v.ctx, v.paging())
+func showPlans(rc *requestContext) (planList, error) {
+	page, err := rc.scoped.Plans.List(rc.ctx, rc.paging())
 	l := planList{Plans: []*failures.Plan{}, Next: page.Next}
 	for i := range page.Items {
 		l.Plans = append(l.Plans, &page.Items[i])
@@ -29,11 +29,11 @@ func showPlans(v *visit) (planList, error) {
 	return l, err
 }
 
-// request reads what a plan should do with which messages.
-func (v *visit) request() failures.Request {
-	r := failures.Request{Kind: failures.Kind(v.text("kind")), Filter: v.filter()}
+// planRequest reads what a plan should do with which messages.
+func (rc *requestContext) planRequest() failures.Request {
+	r := failures.Request{Kind: failures.Kind(rc.param("kind")), Filter: rc.filter()}
 	const most = 1000
-	numbers := v.form["number"]
+	numbers := rc.form["number"]
 	if len(numbers) > 0 { // further numbers would add to those of the filter
 		r.Filter = r.Filter.Without("number")
 	}
@@ -42,17 +42,17 @@ func (v *visit) request() failures.Request {
 	}
 	switch {
 	case r.Kind != failures.Replay && r.Kind != failures.Discard:
-		v.bad = refuse(http.StatusBadRequest, "kind must be replay or discard")
+		rc.paramErr = httpErrorf(http.StatusBadRequest, "kind must be replay or discard")
 	case len(numbers) > most:
-		v.bad = refuse(http.StatusBadRequest, "name at most %d messages by their numbers, or use a filter", most)
-	case v.flag("ticked") && len(numbers) == 0:
-		v.bad = refuse(http.StatusBadRequest, "no message is ticked: go back, and tick some")
+		rc.paramErr = httpErrorf(http.StatusBadRequest, "name at most %d messages by their numbers, or use a filter", most)
+	case rc.boolParam("ticked") && len(numbers) == 0:
+		rc.paramErr = httpErrorf(http.StatusBadRequest, "no message is ticked: go back, and tick some")
 	}
 	return r
 }
 
 type draftPage struct {
-	failureList
+	groupList
 	Kind      failures.Kind
 	Malformed int64
 	Again     bool // it sends messages that were sent before
@@ -62,8 +62,8 @@ type draftPage struct {
 	Once      string
 }
 
-// takeable leaves out the states from which a plan takes nothing, so that the form counts what the plan will have.
-func takeable(r failures.Request) failures.Filter {
+// plannableFilter leaves out the states from which a plan takes nothing, so that the form counts what the plan will have.
+func plannableFilter(r failures.Request) failures.Filter {
 	if !r.Filter.Has("state") {
 		return r.Filter
 	}
@@ -81,22 +81,22 @@ func takeable(r failures.Request) failures.Filter {
 }
 
 // showDraft pins the filter, so that the plan takes no message that has arrived while the person was typing.
-func showDraft(v *visit) (page draftPage, err error) {
-	r := v.request()
-	r.Filter = takeable(r)
-	s, status, err := v.situation()
+func showDraft(rc *requestContext) (page draftPage, err error) {
+	r := rc.planRequest()
+	r.Filter = plannableFilter(r)
+	s, status, err := rc.loadSnapshot()
 	if err != nil {
 		return page, err
 	}
-	newest, err := v.mine.Messages.List(v.ctx, r.Filter, failures.Paging{Size: 1})
+	newest, err := rc.scoped.Messages.List(rc.ctx, r.Filter, failures.Paging{Size: 1})
 	if err != nil {
 		return page, err
 	}
 	for _, m := range newest.Items {
 		r.Filter = r.Filter.Pinned(status.At, m.Number)
 	}
-	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: v.you.Role() >= Admin, Once: randomID(), Again: len(r.Again()) > 0}
-	page.failureList, err = v.failures(s, r.Filter, 10)
+	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, Once: randomID(), Again: len(r.Again()) > 0}
+	page.groupList, err = rc.listGroups(s, r.Filter, 10)
 	for _, f := range page.Failures {
 		page.Malformed += f.Reasons[string(broker.ReasonMalformed)]
 		for reason := range f.Reasons {
@@ -106,66 +106,68 @@ func showDraft(v *visit) (page draftPage, err error) {
 	return page, err
 }
 
-func makePlan(v *visit) (done, error) {
-	r := v.request()
+func makePlan(rc *requestContext) (actionResult, error) {
+	r := rc.planRequest()
 	if len(r.Filter.Parts()) == 0 {
-		return done{}, refuse(http.StatusBadRequest, "which messages? Give a filter as q, such as group:5b0c; state:waiting takes all")
+		return actionResult{}, httpErrorf(http.StatusBadRequest, "which messages? Give a filter as q, such as group:5b0c; state:waiting takes all")
 	}
-	r.Rate, r.Limit = v.rate(), int(v.number("limit"))
-	r.Malformed, r.AcceptOrigin, r.NoTrial = v.flag("malformed"), v.flag("accept_origin"), v.flag("no_trial")
-	r.RetryPermitted = v.flag("retry_permitted")
-	r.Queue = strings.TrimSpace(v.text("to_queue"))
+	r.Rate, r.Limit = rc.rateParam(), int(rc.intParam("limit"))
+	r.Malformed, r.AcceptOrigin, r.NoTrial = rc.boolParam("malformed"), rc.boolParam("accept_origin"), rc.boolParam("no_trial")
+	r.RetryPermitted = rc.boolParam("retry_permitted")
+	r.Queue = strings.TrimSpace(rc.param("to_queue"))
 	if r.Kind == failures.Discard && (r.Malformed || r.AcceptOrigin || r.NoTrial || r.RetryPermitted || r.Queue != "") {
-		return done{}, refuse(http.StatusBadRequest, "retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
+		return actionResult{}, httpErrorf(http.StatusBadRequest, "retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
 	}
 	if r.NoTrial || r.Queue != "" {
-		if v.mine = v.as(Admin); v.you.Role() < Admin {
-			return done{}, v.lacks(Admin, " to skip the trial, or to replay to another queue")
+		if rc.scoped = rc.storeFor(Admin); rc.user.Role() < Admin {
+			return actionResult{}, rc.missingRoleError(Admin, " to skip the trial, or to replay to another queue")
 		}
 	}
-	return v.plan(r)
+	return rc.createPlan(r)
 }
 
-func (v *visit) plan(r failures.Request) (done, error) {
-	if v.bad != nil {
-		return done{}, v.bad
+func (rc *requestContext) createPlan(r failures.Request) (actionResult, error) {
+	if rc.paramErr != nil {
+		return actionResult{}, rc.paramErr
 	}
-	p, err := v.mine.Plans.New(v.ctx, r, v.act())
-	return done{Location: fmt.Sprint("plans/", p.ID), Plan: p.ID, Count: p.Total}, err
+	p, err := rc.scoped.Plans.New(rc.ctx, r, rc.act())
+	return actionResult{Location: fmt.Sprint("plans/", p.ID), Plan: p.ID, Count: p.Total}, err
 }
 
-// steer runs an action on the plan that the path names.
-func (v *visit) steer(do func(failures.Plans, context.Context, int64, failures.Act) error) (done, error) {
-	id := v.number("plan")
-	if v.bad != nil {
-		return done{}, v.bad
+// controlPlan runs an action on the plan that the path names.
+func (rc *requestContext) controlPlan(do func(failures.Plans, context.Context, int64, failures.Act) error) (actionResult, error) {
+	id := rc.intParam("plan")
+	if rc.paramErr != nil {
+		return actionResult{}, rc.paramErr
 	}
-	return done{Location: fmt.Sprint("plans/", id), Plan: id}, do(v.mine.Plans, v.ctx, id, v.act())
+	return actionResult{Location: fmt.Sprint("plans/", id), Plan: id}, do(rc.scoped.Plans, rc.ctx, id, rc.act())
 }
 
-func startPlan(v *visit) (done, error)  { return v.steer(failures.Plans.Start) }
-func pausePlan(v *visit) (done, error)  { return v.steer(failures.Plans.Pause) }
-func cancelPlan(v *visit) (done, error) { return v.steer(failures.Plans.Cancel) }
+func startPlan(rc *requestContext) (actionResult, error) { return rc.controlPlan(failures.Plans.Start) }
+func pausePlan(rc *requestContext) (actionResult, error) { return rc.controlPlan(failures.Plans.Pause) }
+func cancelPlan(rc *requestContext) (actionResult, error) {
+	return rc.controlPlan(failures.Plans.Cancel)
+}
 
-func approvePlan(v *visit) (done, error) {
-	return v.steer(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
-		return ps.Approve(ctx, id, v.text("hash"), by)
+func approvePlan(rc *requestContext) (actionResult, error) {
+	return rc.controlPlan(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
+		return ps.Approve(ctx, id, rc.param("hash"), by)
 	})
 }
 
-func setRate(v *visit) (done, error) {
-	rate := v.rate()
-	if strings.TrimSpace(v.text("rate")) == "" {
-		return done{}, refuse(http.StatusBadRequest, "give a rate; 0 is no limit")
+func setRate(rc *requestContext) (actionResult, error) {
+	rate := rc.rateParam()
+	if strings.TrimSpace(rc.param("rate")) == "" {
+		return actionResult{}, httpErrorf(http.StatusBadRequest, "give a rate; 0 is no limit")
 	}
-	return v.steer(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
+	return rc.controlPlan(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
 		return ps.SetRate(ctx, id, rate, by)
 	})
 }
 
-func undoPlan(v *visit) (d done, err error) {
+func undoPlan(rc *requestContext) (d actionResult, err error) {
 	var undone int64
-	d, err = v.steer(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) (err error) {
+	d, err = rc.controlPlan(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) (err error) {
 		undone, err = ps.Undo(ctx, id, by)
 		return err
 	})
@@ -175,7 +177,7 @@ func undoPlan(v *visit) (d done, err error) {
 
 type planPage struct {
 	Plan     *failures.Plan    `json:"plan"`
-	Outcomes []outcome         `json:"outcomes"`
+	Outcomes []planOutcome     `json:"outcomes"`
 	Warnings []string          `json:"warnings,omitempty"`
 	Changes  []string          `json:"changes,omitempty"` // of an edit; only for operators
 	Titles   map[string]string `json:"titles"`            // of its groups
@@ -188,56 +190,56 @@ type planPage struct {
 	UndoUntil time.Time        `json:"-"`
 }
 
-// outcome counts the messages of a plan that have ended in one way.
-type outcome struct {
+// planOutcome counts the messages of a plan that have ended in one way.
+type planOutcome struct {
 	Name    string `json:"name"`
 	Count   int64  `json:"count"`
 	Meaning string `json:"meaning"`
 	Tone    string `json:"-"`
 }
 
-func showPlan(v *visit) (page planPage, err error) {
-	p, err := v.mine.Plans.Get(v.ctx, v.number("plan"))
+func showPlan(rc *requestContext) (page planPage, err error) {
+	p, err := rc.scoped.Plans.Get(rc.ctx, rc.intParam("plan"))
 	if err != nil {
 		return page, err
 	}
-	status, err := v.mine.Status(v.ctx)
+	status, err := rc.scoped.Status(rc.ctx)
 	if err != nil {
 		return page, err
 	}
-	page = planPage{Plan: &p, Outcomes: outcomes(&p), Warnings: p.Warnings(&status), Titles: map[string]string{}, Status: &status, All: v.flag("all")}
+	page = planPage{Plan: &p, Outcomes: planOutcomes(&p), Warnings: p.Warnings(&status), Titles: map[string]string{}, Status: &status, All: rc.boolParam("all")}
 	if until := p.ChangedAt.Add(status.Policy.KeepClosed); p.Fates[failures.Discarded] > 0 && until.After(status.At) {
 		page.UndoUntil = until
 	}
-	_, err = v.as(Operator).Plans.Items(v.ctx, p.ID, false, failures.Paging{Size: 1})
+	_, err = rc.storeFor(Operator).Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})
 	page.May = err == nil
 	for id := range p.Groups {
-		g, _ := v.mine.Groups.Get(v.ctx, id) // retention may have removed it, and then the id has to do
+		g, _ := rc.scoped.Groups.Get(rc.ctx, id) // retention may have removed it, and then the id has to do
 		page.Titles[id] = cmp.Or(g.Title, id)
 	}
-	history, err := v.mine.Audit(v.ctx, failures.AuditFilter{Plan: p.ID}, failures.Paging{Size: 20})
-	items, failed := v.mine.Plans.Items(v.ctx, p.ID, !page.All, v.paging())
+	history, err := rc.scoped.Audit(rc.ctx, failures.AuditFilter{Plan: p.ID}, failures.Paging{Size: 20})
+	items, failed := rc.scoped.Plans.Items(rc.ctx, p.ID, !page.All, rc.paging())
 	page.History, page.Items, page.Next = history.Items, items.Items, items.Next
 	if slices.Reverse(page.History); err != nil || failed != nil {
 		return page, cmp.Or(err, failed)
 	}
-	page.Changes, err = v.changes(&p, &status)
+	page.Changes, err = rc.editDiff(&p, &status)
 	return page, err
 }
 
-func skipped(p *failures.Plan) (all int64) {
+func countSkipped(p *failures.Plan) (all int64) {
 	for _, n := range p.Skipped {
 		all += n
 	}
 	return all
 }
 
-func outcomes(p *failures.Plan) []outcome {
-	rest := outcome{"to go", p.ToGo(), "oldest first", ""}
+func planOutcomes(p *failures.Plan) []planOutcome {
+	rest := planOutcome{"to go", p.ToGo(), "oldest first", ""}
 	if p.Stage.Final() {
 		rest.Name, rest.Meaning = "not reached", "they still wait"
 	}
-	return slices.DeleteFunc([]outcome{
+	return slices.DeleteFunc([]planOutcome{
 		{"done", p.Fates[failures.Done], "a consumer has processed it, or has dropped it on purpose", "good"},
 		{"failed again", p.Fates[failures.FailedAgain], "it is back in the store, as a new message", "bad"},
 		{"retrying", p.Fates[failures.Retrying], "it failed again, and its consumer will retry it", "warn"},
@@ -247,17 +249,17 @@ func outcomes(p *failures.Plan) []outcome {
 		{"answered", p.Fates[failures.Answered], "the caller got a reply", "good"},
 		{"returned", p.Fates[failures.Returned], "it is back in the queue from which the store took it", "dim"},
 		{"undone", p.Fates[failures.Waiting], "it waits again", "dim"},
-		{"not sent", skipped(p), "no copy has arrived; the list below says why", "warn"},
+		{"not sent", countSkipped(p), "no copy has arrived; the list below says why", "warn"},
 		{"in doubt", p.InDoubt, "nobody knows whether its copy has arrived", "warn"},
 		{"sent without a confirm", p.Unconfirmed, "its copy may have arrived", "warn"},
 		rest,
-	}, func(o outcome) bool { return o.Count == 0 })
+	}, func(o planOutcome) bool { return o.Count == 0 })
 }
 
 // Headline says what the plan has done.
 func (page planPage) Headline() string {
 	p := page.Plan
-	name := capital(fmt.Sprintf("%s of %s", p.Kind, english.Amount(p.Total, "message")))
+	name := capitalize(fmt.Sprintf("%s of %s", p.Kind, english.Amount(p.Total, "message")))
 	again := p.Failed()
 	switch {
 	case p.Stage == failures.Ready:
@@ -277,7 +279,7 @@ func (page planPage) Headline() string {
 	if again > 0 {
 		failed = english.Figure(again)
 	}
-	if n := skipped(p); n > 0 {
+	if n := countSkipped(p); n > 0 {
 		unsent = ", " + english.Figure(n) + " not sent"
 	}
 	return fmt.Sprintf("%s: %s done, %s failed again%s", name, english.Figure(p.Fates[failures.Done]), failed, unsent)

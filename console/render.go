@@ -31,31 +31,31 @@ var assetVersion = sync.OnceValue(func() string {
 	return digest(string(all))[:8]
 })
 
-func asset(v *visit) (own, error) {
-	name := path.Join("assets", path.Base(v.r.PathValue("file")))
+func serveAsset(rc *requestContext) (rawResponse, error) {
+	name := path.Join("assets", path.Base(rc.r.PathValue("file")))
 	kind := map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}[path.Ext(name)]
 	content, err := files.ReadFile(name)
 	if err != nil {
-		return nil, refuse(http.StatusNotFound, "there is no such file")
+		return nil, httpErrorf(http.StatusNotFound, "there is no such file")
 	}
 	return func() error {
-		if v.w.Header().Set("Content-Type", kind); v.text("v") == assetVersion() {
-			v.w.Header().Set("Cache-Control", "max-age=31536000, immutable")
+		if rc.w.Header().Set("Content-Type", kind); rc.param("v") == assetVersion() {
+			rc.w.Header().Set("Cache-Control", "max-age=31536000, immutable")
 		}
-		_, _ = v.w.Write(content) // the client has left
+		_, _ = rc.w.Write(content) // the client has left
 		return nil
 	}, nil
 }
 
-// frame is what a template gets.
-type frame struct {
+// templateData is the data of every template.
+type templateData struct {
 	Name, Ask, Assets string
 	Page              string // the name of the template
 	Path              string // relative to the top of the console
 	Params            url.Values
-	You               *person // nil before they have signed in
+	You               *principal // nil before they have signed in
 	Access            *Access
-	Live              string // the pulse from before the page was read; empty if it is not to be fetched again
+	Live              string // the change token from before the page was read; empty if it is not to be fetched again
 	View              any
 
 	// These count for the navigation.
@@ -63,7 +63,7 @@ type frame struct {
 }
 
 // With returns the address of this page with other parameters. An empty value removes one.
-func (f frame) With(pairs ...any) string {
+func (f templateData) With(pairs ...any) string {
 	params := url.Values{}
 	for name, values := range f.Params {
 		params[name] = values
@@ -77,8 +77,8 @@ func (f frame) With(pairs ...any) string {
 	return "?" + params.Encode()
 }
 
-// Of returns the frame for a part of the view.
-func (f frame) Of(view any) frame {
+// Of returns the data for a part of the view.
+func (f templateData) Of(view any) templateData {
 	f.View = view
 	return f
 }
@@ -86,16 +86,16 @@ func (f frame) Of(view any) frame {
 // templates has each page once for each depth of its path, since its links begin with a different number of "../".
 var templates sync.Map
 
-const deepest = 4
+const maxPathDepth = 4
 
 func templateFor(page, root string) (*template.Template, error) {
 	if t, ok := templates.Load([2]string{page, root}); ok {
 		return t.(*template.Template), nil
 	}
-	if strings.Count(root, "../") > deepest {
+	if strings.Count(root, "../") > maxPathDepth {
 		return nil, errors.New("no page is that deep")
 	}
-	t, err := template.New("frame.html").Funcs(formats).Funcs(template.FuncMap{"root": func() string { return root }}).
+	t, err := template.New("frame.html").Funcs(templateFuncs).Funcs(template.FuncMap{"root": func() string { return root }}).
 		ParseFS(files, "pages/frame.html", "pages/parts.html", "pages/"+page+".html")
 	if err == nil {
 		templates.Store([2]string{page, root}, t)
@@ -103,37 +103,37 @@ func templateFor(page, root string) (*template.Template, error) {
 	return t, err
 }
 
-func (v *visit) render(status int, page string, view any) error {
-	t, err := templateFor(page, v.root())
+func (rc *requestContext) render(status int, page string, view any) error {
+	t, err := templateFor(page, rc.relativeRoot())
 	if err != nil {
 		return err
 	}
-	f := frame{
-		Name: v.Name, Ask: v.whomToAsk(), Assets: assetVersion(), Page: page, Path: v.r.URL.EscapedPath()[1:], Params: v.r.URL.Query(),
-		You: v.you, Access: &v.Access, Live: v.pulseBefore, View: view,
+	f := templateData{
+		Name: rc.Name, Ask: rc.whomToAsk(), Assets: assetVersion(), Page: page, Path: rc.r.URL.EscapedPath()[1:], Params: rc.r.URL.Query(),
+		You: rc.user, Access: &rc.Access, Live: rc.changeToken, View: view,
 	}
 	if page == "sign-in" {
-		f.Path = v.wanted()
+		f.Path = rc.returnPath()
 	}
-	if v.you != nil && v.you.Role() >= Reader && status < http.StatusInternalServerError {
-		v.count(&f)
+	if rc.user != nil && rc.user.Role() >= Reader && status < http.StatusInternalServerError {
+		rc.addNavigationCounts(&f)
 	}
 	var out bytes.Buffer
 	if err := t.Execute(&out, f); err != nil {
 		return err
 	}
-	v.w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	v.w.WriteHeader(status)
-	_, _ = v.w.Write([]byte(visible(out.String()))) // the client has left
+	rc.w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	rc.w.WriteHeader(status)
+	_, _ = rc.w.Write([]byte(escapeInvisible(out.String()))) // the client has left
 	return nil
 }
 
-// wanted is the page to which a person should come after signing in. Its address must fit into a small form, and into a cookie.
-func (v *visit) wanted() string {
+// returnPath is the page to which a person should come after signing in. Its address must fit into a small form, and into a cookie.
+func (rc *requestContext) returnPath() string {
 	const longest = 2000
-	page := v.r.URL.RequestURI()[1:]
-	if v.r.Method != http.MethodGet || strings.HasPrefix(v.r.URL.Path, "/sign") {
-		page = v.text("back")
+	page := rc.r.URL.RequestURI()[1:]
+	if rc.r.Method != http.MethodGet || strings.HasPrefix(rc.r.URL.Path, "/sign") {
+		page = rc.param("back")
 	}
 	if len(page) > longest {
 		return ""
@@ -141,18 +141,18 @@ func (v *visit) wanted() string {
 	return page
 }
 
-func (v *visit) count(f *frame) {
-	mine := v.as(Reader)
-	groups, _ := mine.Groups.List(v.ctx, "", 0) // the page is of use without the number
-	f.Failures, f.Outages = groups.Total, len(groupOutages(v.survey.join(v.survey.current(0), nil, mine), time.Time{}))
-	if mine.Whole() {
-		f.Findings = len(v.Look().Report.Findings)
+func (rc *requestContext) addNavigationCounts(f *templateData) {
+	scoped := rc.storeFor(Reader)
+	groups, _ := scoped.Groups.List(rc.ctx, "", 0) // the page is of use without the number
+	f.Failures, f.Outages = groups.Total, len(groupOutages(rc.poller.merge(rc.poller.current(0), nil, scoped), time.Time{}))
+	if scoped.Whole() {
+		f.Findings = len(rc.Look().Report.Findings)
 	}
 }
 
-// visible writes out the characters that a browser would obey or not show, such as those that turn the writing direction round.
+// escapeInvisible writes out the characters that a browser would obey or not show, such as those that turn the writing direction round.
 // It is applied to whole pages, so that no template can forget it.
-func visible(text string) string {
+func escapeInvisible(text string) string {
 	unseen := func(r rune) bool {
 		if r < utf8.RuneSelf {
 			return (r < ' ' || r == 0x7f) && r != '\n' && r != '\t' && r != '\r'

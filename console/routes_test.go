@@ -26,15 +26,15 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata/openapi.json and the table of routes in docs/console.md")
 
-// visitors are the columns of the table. Each has a token with its name.
-var visitors = []Token{
+// testTokens are the columns of the table. Each has a token with its name.
+var testTokens = []Token{
 	{Name: "reader", Permission: Permission{Role: Reader}},
 	{Name: "operator of some queues", Permission: Permission{Role: Operator, Queues: []string{"orders.*"}}},
 	{Name: "operator", Permission: Permission{Role: Operator}},
 	{Name: "admin", Permission: Permission{Role: Admin}},
 }
 
-func secretOf(name string) string { return strings.Repeat("0", shortestToken) + name }
+func secretOf(name string) string { return strings.Repeat("0", minTokenLength) + name }
 
 func newHandler(t *testing.T, brokers ...Broker) http.Handler {
 	db, err := sqlite.Open(t.Context(), sqlite.Config{Path: filepath.Join(t.TempDir(), "store.db")})
@@ -46,7 +46,7 @@ func newHandler(t *testing.T, brokers ...Broker) http.Handler {
 	if err := c.Store.Migrate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for _, token := range visitors {
+	for _, token := range testTokens {
 		token.Secret = secretOf(token.Name)
 		c.Access.Tokens = append(c.Access.Tokens, token)
 	}
@@ -57,22 +57,22 @@ func newHandler(t *testing.T, brokers ...Broker) http.Handler {
 	return h
 }
 
-// leaving is a client that leaves as soon as a stream has begun.
-type leaving struct {
+// disconnectingClient is a client that leaves as soon as a stream has begun.
+type disconnectingClient struct {
 	*httptest.ResponseRecorder
 	leave func()
 }
 
-func (l leaving) Flush() { l.leave() }
+func (l disconnectingClient) Flush() { l.leave() }
 
-func ask(h http.Handler, who, method, path string) *httptest.ResponseRecorder {
+func doRequest(h http.Handler, who, method, path string) *httptest.ResponseRecorder {
 	ctx, leave := context.WithCancel(context.Background())
 	defer leave()
-	r, out := httptest.NewRequestWithContext(ctx, method, "/"+inPath.ReplaceAllString(path, "1234"), nil), httptest.NewRecorder()
+	r, out := httptest.NewRequestWithContext(ctx, method, "/"+pathParamPattern.ReplaceAllString(path, "1234"), nil), httptest.NewRecorder()
 	if who != "" {
 		r.Header.Set("Authorization", "Bearer "+secretOf(who))
 	}
-	h.ServeHTTP(leaving{out, leave}, r)
+	h.ServeHTTP(disconnectingClient{out, leave}, r)
 	return out
 }
 
@@ -82,12 +82,12 @@ func TestWhoMayUseWhichRoute(t *testing.T) {
 	h := newHandler(t)
 	table := "| route | API | what it does | not signed in | reader | operator of some queues | operator | admin |\n|---|---|---|---|---|---|---|---|\n"
 	for _, r := range routes() {
-		table += fmt.Sprintf("| `%s /%s` | %s | %s |", r.method, r.path, map[[2]bool]string{{true, true}: "too", {false, true}: "only"}[[2]bool{r.forPeople, r.forPrograms}], r.summary)
-		for _, who := range append([]Token{{}}, visitors...) {
+		table += fmt.Sprintf("| `%s /%s` | %s | %s |", r.method, r.path, map[[2]bool]string{{true, true}: "too", {false, true}: "only"}[[2]bool{r.servesHTML, r.servesAPI}], r.summary)
+		for _, who := range append([]Token{{}}, testTokens...) {
 			verdicts := map[string]bool{}
-			for path, there := range map[string]bool{r.path: r.forPeople, r.apiPath(): r.forPrograms} {
+			for path, there := range map[string]bool{r.path: r.servesHTML, r.apiPath(): r.servesAPI} {
 				if there {
-					verdicts[verdict(t, r, ask(h, who.Name, r.method, path))] = true
+					verdicts[accessCell(t, r, doRequest(h, who.Name, r.method, path))] = true
 				}
 			}
 			for v := range verdicts { // two would break the table
@@ -112,8 +112,8 @@ func TestWhoMayUseWhichRoute(t *testing.T) {
 	}
 }
 
-func verdict(t *testing.T, r route, out *httptest.ResponseRecorder) string {
-	if out.Code >= http.StatusInternalServerError || out.Header().Get("Content-Security-Policy") != contentPolicy {
+func accessCell(t *testing.T, r route, out *httptest.ResponseRecorder) string {
+	if out.Code >= http.StatusInternalServerError || out.Header().Get("Content-Security-Policy") != contentSecurityPolicy {
 		t.Errorf("%s /%s: status %d with %v", r.method, r.path, out.Code, out.Header())
 	}
 	if r.role != anyone && (out.Code == http.StatusUnauthorized || out.Code == http.StatusForbidden) {
@@ -129,7 +129,7 @@ func TestOnlyAKnownTokenLetsAProgramIn(t *testing.T) {
 		"reader": http.StatusOK, "stranger": http.StatusUnauthorized,
 		"reade": http.StatusUnauthorized, "readers": http.StatusUnauthorized, "Reader": http.StatusUnauthorized,
 	} {
-		if got := ask(h, who, http.MethodGet, "api/v1/permissions").Code; got != want {
+		if got := doRequest(h, who, http.MethodGet, "api/v1/permissions").Code; got != want {
 			t.Errorf("the token of %q gets status %d, want %d", who, got, want)
 		}
 	}
@@ -137,7 +137,7 @@ func TestOnlyAKnownTokenLetsAProgramIn(t *testing.T) {
 
 func TestTheAPIDescribesItself(t *testing.T) {
 	t.Parallel()
-	text := ask(newHandler(t), "reader", http.MethodGet, "api/v1/openapi.json").Body.Bytes()
+	text := doRequest(newHandler(t), "reader", http.MethodGet, "api/v1/openapi.json").Body.Bytes()
 	var document struct {
 		Paths      map[string]map[string]struct{ Summary string }
 		Components struct{ Schemas map[string]any }
@@ -146,7 +146,7 @@ func TestTheAPIDescribesItself(t *testing.T) {
 		t.Fatalf("%v: %.200s", err, text)
 	}
 	for _, r := range routes() {
-		if !r.forPrograms {
+		if !r.servesAPI {
 			continue
 		}
 		if got := document.Paths["/"+strings.TrimPrefix(r.apiPath(), apiPrefix)][strings.ToLower(r.method)].Summary; got != r.summary {
@@ -165,7 +165,7 @@ func TestTheAPIDescribesItself(t *testing.T) {
 	}
 }
 
-func TestAccessThatCannotWork(t *testing.T) {
+func TestInvalidAccessIsRejected(t *testing.T) {
 	t.Parallel()
 	reader := Permission{Role: Reader}
 	all, long := []Grant{{Users: []string{"*"}, Permission: reader}}, secretOf("s3cret")
@@ -188,15 +188,15 @@ func TestAccessThatCannotWork(t *testing.T) {
 	}
 }
 
-// counting counts the transactions on a database.
-type counting struct {
+// countingDB counts the transactions on a database.
+type countingDB struct {
 	sqldb.DB
 	reads atomic.Int64
 }
 
-func (c *counting) FailureTables() sqldb.DB { return c }
+func (c *countingDB) FailureTables() sqldb.DB { return c }
 
-func (c *counting) Read(context.Context, string, func(sqldb.Tx) error) error {
+func (c *countingDB) Read(context.Context, string, func(sqldb.Tx) error) error {
 	c.reads.Add(1)
 	return store.ErrUnreachable
 }
@@ -204,7 +204,7 @@ func (c *counting) Read(context.Context, string, func(sqldb.Tx) error) error {
 func TestOpenPagesShareOneQuery(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db := &counting{}
+		db := &countingDB{}
 		h, err := Handler(Config{Store: failures.New(db)})
 		if err != nil {
 			t.Fatal(err)
@@ -225,7 +225,7 @@ func TestOpenPagesShareOneQuery(t *testing.T) {
 }
 
 // Each byte of a JSON list costs sixty to read. So a few large requests could use up the memory of a serve.
-func TestStrangersCostLittleMemory(t *testing.T) {
+func TestUnprivilegedRequestsUseLittleMemory(t *testing.T) {
 	t.Parallel()
 	h, list := newHandler(t), `{"token":[`+strings.Repeat("1,", 100_000)+`1]}`
 	for _, path := range []string{"/sign-in", "/sign-out", "/nowhere", "/plans"} {
@@ -236,7 +236,7 @@ func TestStrangersCostLittleMemory(t *testing.T) {
 			t.Errorf("%s has read %d bytes", path, len(list)-body.Len())
 		}
 	}
-	if out := ask(h, "", http.MethodGet, "messages?q="+strings.Repeat("'", 100_000)); out.Code != http.StatusUnauthorized || out.Body.Len() > 20<<10 {
+	if out := doRequest(h, "", http.MethodGet, "messages?q="+strings.Repeat("'", 100_000)); out.Code != http.StatusUnauthorized || out.Body.Len() > 20<<10 {
 		t.Errorf("status %d, and a page of %d bytes", out.Code, out.Body.Len())
 	}
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// queue is a source queue, as the store, its broker and the doctor know it.
-type queue struct {
+// queueStatus is a source queue, as the store, its broker and the doctor know it.
+type queueStatus struct {
 	Broker string `json:"broker"`
 	Name   string `json:"name"`
 
@@ -35,30 +35,31 @@ type queue struct {
 	Releases  []string `json:"releases,omitempty"`
 	Trouble   string   `json:"trouble,omitempty"`
 
-	Hold     hold             `json:"hold,omitzero"`
+	Hold     holdStatus       `json:"hold,omitzero"`
 	Findings []doctor.Finding `json:"findings,omitempty"`
 
-	// AnsweredAt is when the broker gave its numbers. That may be long ago, since it is only asked while somebody looks.
+	// AnsweredAt is when the broker gave its numbers. That may be long ago, since it is only asked while a page is
+	// open.
 	AnsweredAt time.Time `json:"answered_at,omitzero"`
 
-	looked time.Time // for Releases
+	releasesAt time.Time // for Releases
 }
 
 // stalled reports whether the queue has messages and no consumer.
-func (q queue) stalled() bool { return q.Consumers == 0 && q.Ready > 0 }
+func (q queueStatus) stalled() bool { return q.Consumers == 0 && q.Ready > 0 }
 
-// outdated warns if a page has not waited for the brokers, and shows what they said long ago.
-func outdated(queues []queue) []string {
+// staleWarnings warns if a page has not waited for the brokers, and shows what they said long ago.
+func staleWarnings(queues []queueStatus) []string {
 	for i := range queues {
-		if at := queues[i].AnsweredAt; !at.IsZero() && time.Since(at) > surveyOld {
+		if at := queues[i].AnsweredAt; !at.IsZero() && time.Since(at) > pollStaleAge {
 			return []string{"the brokers' numbers are " + advice.FormatDuration(time.Since(at)) + " old, so outages and stopped consumers may be missing: reload in a moment"}
 		}
 	}
 	return nil
 }
 
-// hold is the messages of a queue that wait for the end of an outage. All but Held and Charge describe one of the oldest.
-type hold struct {
+// holdStatus is the messages of a queue that wait for the end of an outage. All but Held and Charge describe one of the oldest.
+type holdStatus struct {
 	Held    int64     `json:"held"`
 	Error   string    `json:"error,omitempty"`
 	Since   time.Time `json:"since,omitzero"`
@@ -66,121 +67,123 @@ type hold struct {
 	Returns time.Time `json:"returns,omitzero"`
 	Charge  string    `json:"charge,omitempty"` // as in [broker.Depth]
 
-	began time.Time // this lap
+	lapStartedAt time.Time // this lap
 }
 
 type queueKey struct{ broker, name string }
 
 const (
-	surveyEvery = 5 * time.Second
-	surveyTime  = 10 * time.Second
+	pollInterval = 5 * time.Second
+	pollTimeout  = 10 * time.Second
 
-	// surveyWait is how long a page waits if the last survey is outdated. A broker that hangs must not hold up the console.
-	surveyWait = 300 * time.Millisecond
+	// pollWait is how long a page waits if the last poll is outdated. A broker that hangs must not hold up the
+	// console.
+	pollWait = 300 * time.Millisecond
 
-	// surveyOld is an age that a survey only reaches if nobody has looked.
-	surveyOld = 2 * surveyTime
+	// pollStaleAge is an age that a poll only reaches if no page was open.
+	pollStaleAge = 2 * pollTimeout
 
-	// mostSurveyed bounds the queues that are not configured: producers can make their names up.
-	mostSurveyed = 200
+	// maxUnconfiguredQueues bounds the queues that are not configured: producers can make their names up.
+	maxUnconfiguredQueues = 200
 )
 
-// survey asks the brokers about their queues, but only while somebody wants to know.
-type survey struct {
-	store   *failures.Store
-	brokers []Broker
-	look    func() Look
+// queuePoller polls the brokers for the state of their queues, but only while pages are requested.
+type queuePoller struct {
+	store        *failures.Store
+	brokers      []Broker
+	doctorResult func() Look
 
-	// holds keeps a look and a resume apart. Each would miss the messages that the other has in hand.
-	holds sync.Mutex
+	// holdQueueMu keeps browsing a hold queue apart from resuming it. Each would miss the other's unacknowledged
+	// messages.
+	holdQueueMu sync.Mutex
 
-	mu      sync.Mutex
-	seen    map[queueKey]queue // never changed, only replaced
-	failing map[queueKey]bool  // the queues with failures, as pages have last seen them
-	began   time.Time
-	renewed int           // how often outdated numbers were replaced
-	running chan struct{} // nil unless one runs
+	mu             sync.Mutex
+	latest         map[queueKey]queueStatus // never changed, only replaced
+	failing        map[queueKey]bool        // the queues with failures, as pages have last seen them
+	startedAt      time.Time
+	staleRefreshes int           // how often outdated numbers were replaced
+	running        chan struct{} // nil unless one runs
 }
 
-// current starts a survey if one is due, and returns the last one.
-func (s *survey) current(patience time.Duration) map[queueKey]queue {
-	s.mu.Lock()
-	age := time.Since(s.began)
-	if age > surveyEvery && s.running == nil && len(s.brokers) > 0 {
-		s.began, s.running = time.Now(), make(chan struct{})
-		go s.run(maps.Clone(s.failing))
+// current starts a poll if one is due, and returns the last one.
+func (p *queuePoller) current(maxWait time.Duration) map[queueKey]queueStatus {
+	p.mu.Lock()
+	age := time.Since(p.startedAt)
+	if age > pollInterval && p.running == nil && len(p.brokers) > 0 {
+		p.startedAt, p.running = time.Now(), make(chan struct{})
+		go p.poll(maps.Clone(p.failing))
 	}
-	running := s.running
-	s.mu.Unlock()
-	if age > 2*surveyEvery && running != nil {
+	running := p.running
+	p.mu.Unlock()
+	if age > 2*pollInterval && running != nil {
 		select {
 		case <-running:
-		case <-time.After(patience):
+		case <-time.After(maxWait):
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.seen
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.latest
 }
 
-// note keeps the queues that have failures in a part of the store, so that a survey need not ask the database.
-func (s *survey) note(backlogs []failures.Backlog, part *failures.Store) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.failing, func(at queueKey, _ bool) bool { return part.Has(at.name) })
+// trackFailingQueues keeps the queues that have failures in a scoped store, so that a poll need not ask the database.
+func (p *queuePoller) trackFailingQueues(backlogs []failures.Backlog, part *failures.Store) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.failing, func(at queueKey, _ bool) bool { return part.Has(at.name) })
 	for _, b := range backlogs {
-		if b.Queue != "" && len(s.failing) < mostSurveyed {
-			s.failing[queueKey{b.Broker, b.Queue}] = true
+		if b.Queue != "" && len(p.failing) < maxUnconfiguredQueues {
+			p.failing[queueKey{b.Broker, b.Queue}] = true
 		}
 	}
 }
 
-// outdate makes the next page ask again.
-func (s *survey) outdate() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.began = time.Time{}
+// invalidate makes the next page ask again.
+func (p *queuePoller) invalidate() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.startedAt = time.Time{}
 }
 
-func (s *survey) run(failing map[queueKey]bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), surveyTime)
+func (p *queuePoller) poll(failing map[queueKey]bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout)
 	defer cancel()
-	looking := s.holds.TryLock()
-	if looking {
-		defer s.holds.Unlock()
+	mayBrowse := p.holdQueueMu.TryLock()
+	if mayBrowse {
+		defer p.holdQueueMu.Unlock()
 	}
-	var asking sync.WaitGroup
+	var polls sync.WaitGroup
 	var mu sync.Mutex
-	seen := map[queueKey]queue{}
-	for _, b := range s.brokers {
-		turns := make(chan struct{}, 4)
-		for i, name := range b.surveyed(failing) {
-			asking.Go(func() {
-				turns <- struct{}{}
-				q := b.ask(ctx, name)
+	seen := map[queueKey]queueStatus{}
+	for _, b := range p.brokers {
+		semaphore := make(chan struct{}, 4)
+		for i, name := range b.queuesToPoll(failing) {
+			polls.Go(func() {
+				semaphore <- struct{}{}
+				q := b.pollQueue(ctx, name)
 				if i < len(b.Queues) && q.Trouble == "" {
-					q.Hold = b.askHold(ctx, b.Driver.HoldPlace(name), looking)
+					q.Hold = b.pollHoldQueue(ctx, b.Driver.HoldPlace(name), mayBrowse)
 				}
 				q.AnsweredAt = time.Now()
-				<-turns
+				<-semaphore
 				mu.Lock()
 				defer mu.Unlock()
 				seen[queueKey{b.Name, name}] = q
 			})
 		}
 	}
-	asking.Wait()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	close(s.running)
-	if outdated(slices.Collect(maps.Values(s.seen))) != nil {
-		s.renewed++
+	polls.Wait()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	close(p.running)
+	if staleWarnings(slices.Collect(maps.Values(p.latest))) != nil {
+		p.staleRefreshes++
 	}
-	s.seen, s.running = seen, nil
+	p.latest, p.running = seen, nil
 }
 
-// surveyed returns the configured queues, and then others that have failures.
-func (b *Broker) surveyed(failing map[queueKey]bool) []string {
+// queuesToPoll returns the configured queues, and then others that have failures.
+func (b *Broker) queuesToPoll(failing map[queueKey]bool) []string {
 	names := slices.Clone(b.Queues)
 	for at := range failing {
 		if at.broker == b.Name && !slices.Contains(b.Queues, at.name) {
@@ -190,11 +193,11 @@ func (b *Broker) surveyed(failing map[queueKey]bool) []string {
 	return names
 }
 
-func unknownQueue(at queueKey) queue {
-	return queue{Broker: at.broker, Name: at.name, Consumers: -1, Ready: -1}
+func unknownQueue(at queueKey) queueStatus {
+	return queueStatus{Broker: at.broker, Name: at.name, Consumers: -1, Ready: -1}
 }
 
-func (b *Broker) ask(ctx context.Context, name string) queue {
+func (b *Broker) pollQueue(ctx context.Context, name string) queueStatus {
 	q := unknownQueue(queueKey{b.Name, name})
 	switch depth, err := b.Driver.Depth(ctx, name); {
 	case errors.Is(err, broker.ErrUnsupported):
@@ -208,17 +211,17 @@ func (b *Broker) ask(ctx context.Context, name string) queue {
 	return q
 }
 
-// askHold looks at one message, if that has no side effects.
-func (b *Broker) askHold(ctx context.Context, place string, look bool) hold {
-	depth, err := b.Driver.Depth(ctx, place)
+// pollHoldQueue browses one message, if that has no side effects.
+func (b *Broker) pollHoldQueue(ctx context.Context, queue string, mayBrowse bool) holdStatus {
+	depth, err := b.Driver.Depth(ctx, queue)
 	if err != nil || depth.Messages == 0 {
-		return hold{}
+		return holdStatus{}
 	}
-	h := hold{Held: int64(depth.Messages), Charge: depth.Charge}
-	if look && h.Charge == "" {
-		_, _ = triage.List(ctx, b.Driver, triage.Place{Queue: place}, triage.ListOptions{Look: 1}, func(m *broker.Stored) error { // the number has to do
+	h := holdStatus{Held: int64(depth.Messages), Charge: depth.Charge}
+	if mayBrowse && h.Charge == "" {
+		_, _ = triage.List(ctx, b.Driver, triage.Place{Queue: queue}, triage.ListOptions{Look: 1}, func(m *broker.Stored) error { // the number has to do
 			if c := m.Capture; c != nil {
-				h.Error, h.Since, h.Lap, h.began = short(512, cause.Line(triage.Failure(m))), heldSince(m), c.Lap, c.FailedAt
+				h.Error, h.Since, h.Lap, h.lapStartedAt = short(512, cause.Line(triage.Failure(m))), heldSince(m), c.Lap, c.FailedAt
 			}
 			return nil
 		})
@@ -238,26 +241,26 @@ func heldSince(m *broker.Stored) time.Time {
 }
 
 // digest changes when a page would. It leaves out the backlog, which changes all the time in a queue that is well.
-func (s *survey) digest() string {
+func (p *queuePoller) digest() string {
 	var b strings.Builder
-	for _, q := range s.join(s.current(0), nil, s.store) {
+	for _, q := range p.merge(p.current(0), nil, p.store) {
 		fmt.Fprintln(&b, q.Name, q.Consumers, q.stalled(), q.Releases, q.Trouble == "", q.Hold.Held, q.Hold.Lap)
 	}
-	fmt.Fprintln(&b, len(s.look().Report.Findings))
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return fmt.Sprint(b.String(), s.renewed)
+	fmt.Fprintln(&b, len(p.doctorResult().Report.Findings))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return fmt.Sprint(b.String(), p.staleRefreshes)
 }
 
-// queues returns those of a part of the store, the most troubled first.
-func (s *survey) queues(backlogs []failures.Backlog, part *failures.Store) []queue {
-	s.note(backlogs, part)
-	return s.join(s.current(surveyWait), backlogs, part)
+// queues returns those of a scoped store, the most troubled first.
+func (p *queuePoller) queues(backlogs []failures.Backlog, part *failures.Store) []queueStatus {
+	p.trackFailingQueues(backlogs, part)
+	return p.merge(p.current(pollWait), backlogs, part)
 }
 
-func (s *survey) join(seen map[queueKey]queue, backlogs []failures.Backlog, part *failures.Store) []queue {
-	all := map[queueKey]queue{}
-	for _, b := range s.brokers {
+func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.Backlog, part *failures.Store) []queueStatus {
+	all := map[queueKey]queueStatus{}
+	for _, b := range p.brokers {
 		for _, name := range b.Queues {
 			all[queueKey{b.Name, name}] = unknownQueue(queueKey{b.Name, name})
 		}
@@ -274,20 +277,20 @@ func (s *survey) join(seen map[queueKey]queue, backlogs []failures.Backlog, part
 		}
 		all[at] = q
 	}
-	look, list := s.look(), []queue{}
+	doctorResult, list := p.doctorResult(), []queueStatus{}
 	for _, q := range all {
 		if part.Has(q.Name) {
-			list = append(list, look.add(q, part.Whole()))
+			list = append(list, doctorResult.annotateQueue(q, part.Whole()))
 		}
 	}
-	slices.SortFunc(list, func(a, b queue) int {
+	slices.SortFunc(list, func(a, b queueStatus) int {
 		return cmp.Or(cmp.Compare(b.Waiting, a.Waiting), cmp.Compare(b.Hold.Held, a.Hold.Held), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Broker, b.Broker))
 	})
 	return list
 }
 
-// add adds what the doctor knows about a queue. Findings may name other queues, so only those who see all get them.
-func (l Look) add(q queue, findings bool) queue {
+// annotateQueue adds what the doctor knows about a queue. Findings may name other queues, so only those who see all get them.
+func (l Look) annotateQueue(q queueStatus, findings bool) queueStatus {
 	if l.Facts == nil || l.Broker != q.Broker {
 		return q
 	}
@@ -303,18 +306,18 @@ func (l Look) add(q queue, findings bool) queue {
 	return q
 }
 
-func (l Look) addConsumers(q *queue) {
-	q.looked = l.Facts.RabbitMQ.AskedAt
+func (l Look) addConsumers(q *queueStatus) {
+	q.releasesAt = l.Facts.RabbitMQ.AskedAt
 	for _, c := range l.Facts.RabbitMQ.Consumers {
 		if c.VHost != l.VHost || c.Queue != q.Name {
 			continue
 		}
-		if q.Releases = append(q.Releases, advice.KnownRelease(c.Release)); c.Hold > 0 && !q.Hold.began.IsZero() {
-			q.Hold.Returns = q.Hold.began.Add(c.Hold)
+		if q.Releases = append(q.Releases, advice.KnownRelease(c.Release)); c.Hold > 0 && !q.Hold.lapStartedAt.IsZero() {
+			q.Hold.Returns = q.Hold.lapStartedAt.Add(c.Hold)
 		}
 	}
 	for i := range l.Facts.RabbitMQ.Queues {
-		// A consumer has the first held message in hand until it is due.
+		// A consumer keeps the first held message unacknowledged until it is due.
 		if other := &l.Facts.RabbitMQ.Queues[i]; other.VHost == l.VHost && other.Name == topology.Hold(q.Name) {
 			q.Hold.Held += min(other.Unacked, max(q.Consumers, 0))
 		}

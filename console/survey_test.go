@@ -13,13 +13,13 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 )
 
-// distant is a broker whose answers take longer than a page waits.
-type distant struct {
+// slowBroker is a broker whose answers take longer than a page waits.
+type slowBroker struct {
 	*membroker.Broker
 	ready atomic.Int64
 }
 
-func (d *distant) Depth(_ context.Context, queue string) (broker.Depth, error) {
+func (d *slowBroker) Depth(_ context.Context, queue string) (broker.Depth, error) {
 	<-time.After(time.Second)
 	if queue != "shipping" {
 		return broker.Depth{}, nil
@@ -27,14 +27,14 @@ func (d *distant) Depth(_ context.Context, queue string) (broker.Depth, error) {
 	return broker.Depth{Messages: int(d.ready.Load())}, nil
 }
 
-// Brokers are only asked while somebody looks. So the first page of the night may have the numbers of the day before.
+// Brokers are only asked while a page is open. So the first page of the night may have the numbers of the day before.
 func TestPagesSayWhenTheBrokersNumbersAreOld(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &distant{Broker: membroker.New()}
+		b := &slowBroker{Broker: membroker.New()}
 		defer func() { _ = b.Close() }()
 		h := newHandler(t, Broker{Name: "main", Driver: b, Queues: []string{"shipping"}})
-		page := func(path string) string { return ask(h, "reader", http.MethodGet, path).Body.String() }
+		page := func(path string) string { return doRequest(h, "reader", http.MethodGet, path).Body.String() }
 		page("")
 		for _, path := range []string{"", "outages", "queues"} {
 			<-time.After(8*time.Hour + time.Minute)

@@ -19,125 +19,127 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// visit is one request.
-type visit struct {
+// requestContext holds the state of one HTTP request.
+type requestContext struct {
 	*console
 	w   http.ResponseWriter
 	r   *http.Request
 	ctx context.Context
 	api bool
 
-	you  *person
-	mine *failures.Store // the queues for which the person has the route's role
-	form url.Values
-	bad  error // the first parameter that could not be read
+	user     *principal
+	scoped   *failures.Store // the queues for which the person has the route's role
+	form     url.Values
+	paramErr error // the first parameter that could not be read
 
-	// pulseBefore is set for a page that the browser should keep up to date.
-	pulseBefore string
+	// changeToken is set for a page that the browser should keep up to date.
+	changeToken string
 }
 
-// done is the result of an action.
-type done struct {
+// actionResult is the result of an action.
+type actionResult struct {
 	Location string `json:"page"` // that shows the result, relative to the console
 	Plan     int64  `json:"plan,omitempty"`
 	Count    int64  `json:"count,omitempty"`
 }
 
-// own is a result that writes the response itself.
-type own func() error
+// rawResponse is a result that writes the response itself.
+type rawResponse func() error
 
-var selfServing = reflect.TypeFor[own]()
+var rawResponseType = reflect.TypeFor[rawResponse]()
 
-// actionTime bounds an action. It goes on if the browser leaves, so that a second click leaves nothing half done.
-const actionTime = 10 * time.Minute
+// actionTimeout bounds an action. It goes on if the browser leaves, so that a second click leaves nothing half done.
+const actionTimeout = 10 * time.Minute
 
 func (c *console) serve(r route, api bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, request *http.Request) {
-		v := &visit{console: c, w: w, r: request, ctx: request.Context(), api: api}
+		rc := &requestContext{console: c, w: w, r: request, ctx: request.Context(), api: api}
 		if request.Method == http.MethodPost {
 			var cancel context.CancelFunc
-			v.ctx, cancel = context.WithTimeout(context.WithoutCancel(v.ctx), actionTime)
+			rc.ctx, cancel = context.WithTimeout(context.WithoutCancel(rc.ctx), actionTimeout)
 			defer cancel()
 		}
-		result, err := v.perform(r)
+		result, err := rc.handle(r)
 		if err == nil {
-			err = v.answer(r, result)
+			err = rc.writeResult(r, result)
 		}
 		if err != nil {
-			v.fail(err)
+			rc.writeError(err)
 		}
 	}
 }
 
-func (v *visit) perform(r route) (result any, err error) {
-	if err := v.enter(r); err != nil {
+func (rc *requestContext) handle(r route) (result any, err error) {
+	if err := rc.authorize(r); err != nil {
 		return nil, err
 	}
-	v.r.Body = http.MaxBytesReader(v.w, v.r.Body, r.maxBody())
-	if v.form, err = readForm(v.r, r.maxBody()); err != nil {
-		return nil, refuse(http.StatusBadRequest, "the request cannot be read: %v", err)
+	rc.r.Body = http.MaxBytesReader(rc.w, rc.r.Body, r.maxBody())
+	if rc.form, err = readForm(rc.r, r.maxBody()); err != nil {
+		return nil, httpErrorf(http.StatusBadRequest, "the request cannot be read: %v", err)
 	}
-	if err := r.takes(v.form); v.api && err != nil {
+	if err := r.checkParams(rc.form); rc.api && err != nil {
 		return nil, err
 	}
-	if key := cmp.Or(v.r.Header.Get("Idempotency-Key"), v.text("once")); key != "" && r.repeatable() {
-		return v.once(key, r)
+	if key := cmp.Or(rc.r.Header.Get("Idempotency-Key"), rc.param("once")); key != "" && r.acceptsIdempotencyKey() {
+		return rc.runIdempotent(key, r)
 	}
-	if r.live() && v.you.Role() >= Reader {
-		v.pulseBefore = v.pulse.last()
+	if r.autoRefreshes() && rc.user.Role() >= Reader {
+		rc.changeToken = rc.notifier.cachedToken()
 	}
-	if result, err = r.run(v); v.bad != nil {
-		return nil, v.bad
+	if result, err = r.run(rc); rc.paramErr != nil {
+		return nil, rc.paramErr
 	}
 	return result, err
 }
 
-// takes refuses what the route would ignore. A misspelt limit, or half of a filter, must not make a plan of everything.
-func (r route) takes(form url.Values) error {
+// checkParams refuses what the route would ignore. A misspelt limit, or half of a filter, must not make a plan of everything.
+func (r route) checkParams(form url.Values) error {
 	for name, values := range form {
 		switch {
 		case !slices.Contains(r.params, name):
-			return refuse(http.StatusBadRequest, "this request takes no parameter %.60q, only these: %s", name, strings.Join(r.params, ", "))
+			return httpErrorf(http.StatusBadRequest, "this request takes no parameter %.60q, only these: %s", name, strings.Join(r.params, ", "))
 		case len(values) > 1 && !strings.HasSuffix(parameters[name][0], "s"):
-			return refuse(http.StatusBadRequest, "%s takes only one value", name)
+			return httpErrorf(http.StatusBadRequest, "%s takes only one value", name)
 		}
 	}
 	return nil
 }
 
-// enter is the only place that lets a request in.
-func (v *visit) enter(r route) (err error) {
-	if r.role == anyone && v.Access.Guarded() {
+// authorize is the only place that lets a request in.
+func (rc *requestContext) authorize(r route) (err error) {
+	if r.role == anyone && rc.Access.Guarded() {
 		return nil
 	}
-	if v.you, err = v.door.identify(v.r); err != nil {
+	if rc.user, err = rc.auth.authenticate(rc.r); err != nil {
 		return err
 	}
-	v.mine = v.as(r.role)
-	return v.may(r)
+	rc.scoped = rc.storeFor(r.role)
+	return rc.checkRole(r)
 }
 
-// as returns the part of the store for which the person has a role.
-func (v *visit) as(role Role) *failures.Store { return v.Store.Within(v.you.queues(role)...) }
+// storeFor returns the store, scoped to the queues for which the person has a role.
+func (rc *requestContext) storeFor(role Role) *failures.Store {
+	return rc.Store.Within(rc.user.queues(role)...)
+}
 
-func (v *visit) may(r route) error {
+func (rc *requestContext) checkRole(r route) error {
 	switch {
-	case v.you.Role() < r.role:
-		return v.lacks(r.role, "")
-	case r.whole && !v.as(r.role).Whole():
-		return v.lacks(r.role, " for all queues")
+	case rc.user.Role() < r.role:
+		return rc.missingRoleError(r.role, "")
+	case r.needsAllQueues && !rc.storeFor(r.role).Whole():
+		return rc.missingRoleError(r.role, " for all queues")
 	}
 	return nil
 }
 
-func (v *visit) lacks(role Role, where string) error {
-	return refuse(http.StatusForbidden, "you need the role %v%s: ask %s", role, where, v.whomToAsk())
+func (rc *requestContext) missingRoleError(role Role, where string) error {
+	return httpErrorf(http.StatusForbidden, "you need the role %v%s: ask %s", role, where, rc.whomToAsk())
 }
 
 func (c *console) whomToAsk() string { return cmp.Or(c.Access.Ask, "whoever runs this console") }
 
-func (v *visit) act() failures.Act {
-	return failures.Act{By: v.you.Name, Why: strings.TrimSpace(v.text("why"))}
+func (rc *requestContext) act() failures.Act {
+	return failures.Act{By: rc.user.Name, Why: strings.TrimSpace(rc.param("why"))}
 }
 
 // readForm also takes a JSON object, whose values are texts, numbers, booleans or lists of them.
@@ -175,78 +177,83 @@ func readForm(r *http.Request, most int64) (url.Values, error) {
 	return form, nil
 }
 
-func (v *visit) text(name string) string { return v.form.Get(name) }
+func (rc *requestContext) param(name string) string { return rc.form.Get(name) }
 
-func (v *visit) filter() failures.Filter { return failures.Filter(strings.TrimSpace(v.text("q"))) }
+func (rc *requestContext) filter() failures.Filter {
+	return failures.Filter(strings.TrimSpace(rc.param("q")))
+}
 
-// parsed reads a part of the path, or a parameter. A missing one is zero. An action checks v.bad before it acts.
-func parsed[T any](v *visit, name, want string, parse func(string) (T, error)) (value T) {
-	text := cmp.Or(v.r.PathValue(name), strings.TrimSpace(v.text(name)))
+// parseParam reads a part of the path, or a parameter. A missing one is zero. An action checks rc.paramErr before it
+// acts.
+func parseParam[T any](rc *requestContext, name, want string, parse func(string) (T, error)) (value T) {
+	text := cmp.Or(rc.r.PathValue(name), strings.TrimSpace(rc.param(name)))
 	if text == "" {
 		return value
 	}
 	value, err := parse(text)
 	if err != nil {
-		v.bad = cmp.Or(v.bad, refuse(http.StatusBadRequest, "%s must be %s, not %.60q", name, want, text))
+		rc.paramErr = cmp.Or(rc.paramErr, httpErrorf(http.StatusBadRequest, "%s must be %s, not %.60q", name, want, text))
 	}
 	return value
 }
 
-func (v *visit) number(name string) int64 {
+func (rc *requestContext) intParam(name string) int64 {
 	bits := map[bool]int{true: 31, false: 62}[name == "plan"] // as in the tables
-	return int64(parsed(v, name, "a whole number", func(text string) (uint64, error) { return strconv.ParseUint(text, 10, bits) }))
+	return int64(parseParam(rc, name, "a whole number", func(text string) (uint64, error) { return strconv.ParseUint(text, 10, bits) }))
 }
 
-func (v *visit) flag(name string) bool { return parsed(v, name, "true or false", strconv.ParseBool) }
-
-func (v *visit) rate() float64 {
-	return parsed(v, "rate", "a number of messages a second", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
+func (rc *requestContext) boolParam(name string) bool {
+	return parseParam(rc, name, "true or false", strconv.ParseBool)
 }
 
-func (v *visit) paging() failures.Paging { return failures.Paging{From: v.number("from")} }
-
-// root leads from the requested page to the top of the console.
-func (v *visit) root() string {
-	return "./" + strings.Repeat("../", strings.Count(v.r.URL.EscapedPath(), "/")-1)
+func (rc *requestContext) rateParam() float64 {
+	return parseParam(rc, "rate", "a number of messages a second", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
 }
 
-func (v *visit) answer(r route, result any) error {
-	if write, ok := result.(own); ok {
+func (rc *requestContext) paging() failures.Paging { return failures.Paging{From: rc.intParam("from")} }
+
+// relativeRoot leads from the requested page to the top of the console.
+func (rc *requestContext) relativeRoot() string {
+	return "./" + strings.Repeat("../", strings.Count(rc.r.URL.EscapedPath(), "/")-1)
+}
+
+func (rc *requestContext) writeResult(r route, result any) error {
+	if write, ok := result.(rawResponse); ok {
 		return write()
 	}
-	if v.api {
-		return v.json(http.StatusOK, result)
+	if rc.api {
+		return rc.writeJSON(http.StatusOK, result)
 	}
-	if d, ok := result.(done); ok {
-		v.w.Header().Set("Location", v.root()+d.Location) // http.Redirect would make it absolute, without the prefix
-		v.w.WriteHeader(http.StatusSeeOther)
+	if d, ok := result.(actionResult); ok {
+		rc.w.Header().Set("Location", rc.relativeRoot()+d.Location) // http.Redirect would make it absolute, without the prefix
+		rc.w.WriteHeader(http.StatusSeeOther)
 		return nil
 	}
-	return v.render(http.StatusOK, r.page, result)
+	return rc.render(http.StatusOK, r.page, result)
 }
 
-func (v *visit) json(status int, result any) error {
+func (rc *requestContext) writeJSON(status int, result any) error {
 	text, err := json.Marshal(result)
 	if err != nil {
 		return err
 	}
-	v.w.Header().Set("Content-Type", "application/json")
-	v.w.WriteHeader(status)
-	_, _ = terminal.JSON(v.w).Write(append(text, '\n')) // the client has left
+	rc.w.Header().Set("Content-Type", "application/json")
+	rc.w.WriteHeader(status)
+	_, _ = terminal.JSON(rc.w).Write(append(text, '\n')) // the client has left
 	return nil
 }
 
-// attach makes the response a file that no browser shows or runs.
-func (v *visit) attach(name string) {
-	v.w.Header().Set("Content-Type", "application/octet-stream")
-	v.w.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`)
+// setAttachment makes the response a file that no browser shows or runs.
+func (rc *requestContext) setAttachment(name string) {
+	rc.w.Header().Set("Content-Type", "application/octet-stream")
+	rc.w.Header().Set("Content-Disposition", `attachment; filename="`+name+`"`)
 }
 
-// lines sends a file of JSON lines. An error after the first line breaks the connection, so that nobody takes a part for the whole.
-func (v *visit) lines(name string, each func(write func(any) error) error) own {
+// streamJSONLines sends a file of JSON lines. An error after the first line breaks the connection, so that nobody takes a part for the whole.
+func (rc *requestContext) streamJSONLines(name string, each func(write func(any) error) error) rawResponse {
 	return func() error {
-		out, begun := json.NewEncoder(terminal.JSON(v.w)), false
-		v.attach(name)
+		out, begun := json.NewEncoder(terminal.JSON(rc.w)), false
+		rc.setAttachment(name)
 		err := each(func(line any) error {
 			begun = true
 			return out.Encode(line)
@@ -258,7 +265,7 @@ func (v *visit) lines(name string, each func(write func(any) error) error) own {
 	}
 }
 
-// refusal is an error for the person. Its cause is only for the log.
+// refusal is an HTTP error whose text is shown to the user. Its cause is only for the log.
 type refusal struct {
 	status int
 	text   string
@@ -267,11 +274,11 @@ type refusal struct {
 
 func (r *refusal) Error() string { return r.text }
 
-func refuse(status int, format string, args ...any) error {
+func httpErrorf(status int, format string, args ...any) error {
 	return &refusal{status: status, text: fmt.Sprintf(format, args...)}
 }
 
-var statuses = map[error]int{
+var statusByError = map[error]int{
 	failures.ErrInvalid: http.StatusBadRequest, failures.ErrNotFound: http.StatusNotFound, failures.ErrConflict: http.StatusConflict,
 	failures.ErrOutside: http.StatusForbidden, failures.ErrNoStore: http.StatusServiceUnavailable,
 }
@@ -280,7 +287,7 @@ func refusalOf(err error) *refusal {
 	if r, ok := errors.AsType[*refusal](err); ok {
 		return r
 	}
-	for class, status := range statuses {
+	for class, status := range statusByError {
 		if errors.Is(err, class) {
 			return &refusal{status: status, text: err.Error()}
 		}
@@ -293,24 +300,24 @@ func refusalOf(err error) *refusal {
 	return &refusal{http.StatusInternalServerError, "something went wrong; the console's log says what", err}
 }
 
-type problem struct {
+type errorResponse struct {
 	Error  string `json:"error"`
 	Status int    `json:"status"`
 }
 
-func (v *visit) fail(err error) {
+func (rc *requestContext) writeError(err error) {
 	r := refusalOf(err)
-	if r.cause != nil && v.r.Context().Err() == nil {
-		v.Logger.Error("holdfast: the console could not answer", "route", v.r.Pattern, "error", r.cause)
+	if r.cause != nil && rc.r.Context().Err() == nil {
+		rc.Logger.Error("holdfast: the console could not answer", "route", rc.r.Pattern, "error", r.cause)
 	}
 	page := "problem"
-	if v.w.Header().Del("Content-Disposition"); r.status == http.StatusUnauthorized {
+	if rc.w.Header().Del("Content-Disposition"); r.status == http.StatusUnauthorized {
 		page = "sign-in"
-		v.w.Header().Set("WWW-Authenticate", `Bearer realm="holdfast"`)
+		rc.w.Header().Set("WWW-Authenticate", `Bearer realm="holdfast"`)
 	}
-	if p := (problem{r.text, r.status}); v.api {
-		_ = v.json(r.status, p) // it has only a text and a number
-	} else if v.render(r.status, page, p) != nil {
-		http.Error(v.w, r.text, r.status)
+	if p := (errorResponse{r.text, r.status}); rc.api {
+		_ = rc.writeJSON(r.status, p) // it has only a text and a number
+	} else if rc.render(r.status, page, p) != nil {
+		http.Error(rc.w, r.text, r.status)
 	}
 }

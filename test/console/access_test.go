@@ -26,8 +26,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// everything returns all that somebody can read about message 1, its group and plan 1, as pages and through the API.
-func (c client) everything(group string, requests ...string) string {
+// readAllPages returns all that somebody can read about message 1, its group and plan 1, as pages and through the API.
+func (c client) readAllPages(group string, requests ...string) string {
 	var all strings.Builder
 	for _, page := range append([]string{
 		"failures?q=state:all", "messages?q=state:all", "failures/" + group, "messages/1", "messages/1?raw=true", "messages/1/body", "messages/1/edit",
@@ -57,7 +57,7 @@ func wantNone(t *testing.T, all string, secrets ...string) {
 
 func TestWithoutALoginOnlyThisMachineIsServed(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{})
+	w := newTestEnv(t, envConfig{})
 	c := client{TB: t, url: w.url}
 	policy := c.want(http.StatusOK, "GET permissions", "You are local, admin").header.Get("Content-Security-Policy")
 	if policy != "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'" {
@@ -82,13 +82,13 @@ func TestWithoutALoginOnlyThisMachineIsServed(t *testing.T) {
 
 func TestHiddenValuesNeverLeaveTheServer(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team, policy: cards})
+	w := newTestEnv(t, envConfig{access: team, policy: cards})
 	m := parked("payroll", "declined", `{"pay":{"card":"c4rd5ecret"},"name":"visible"}`)
 	m.Message.Headers["X-Customer"], m.Message.Headers["Authorization"] = "cu5tomer5ecret", "Basic t0ken5ecret"
 	w.put(m, parked("payroll", "declined", `{"card":"c4rd5ecret`))
 	ada := w.as("ada")
 	ada.want(http.StatusOK, `POST api/v1/messages/1/plan {"body":"{\"pay\":{\"card\":\"n3w5ecret\"}}","set":"Authorization=n3w5ecret","why":"x"}`)
-	all := ada.everything(broker.Fingerprint("declined"), "GET messages/2", "GET messages/2/body", "POST messages/1/reveal", "POST messages/1/edit")
+	all := ada.readAllPages(broker.Fingerprint("declined"), "GET messages/2", "GET messages/2/body", "POST messages/1/reveal", "POST messages/1/edit")
 	for line := range strings.Lines(ada.want(http.StatusOK, "POST export", "message_without_hidden_values").body) {
 		var exported struct{ Body []byte }
 		must(t, json.Unmarshal([]byte(line), &exported))
@@ -100,20 +100,20 @@ func TestHiddenValuesNeverLeaveTheServer(t *testing.T) {
 	for word, n := range map[string]int{"visible": 1, "c4rd5ecret": 0, "cu5tomer5ecret": 0, "t0ken5ecret": 0} {
 		ada.want(http.StatusOK, "GET api/v1/messages?q="+word, fmt.Sprintf(`"count":{"n":%d}`, n))
 	}
-	wantNone(t, w.as("rita").everything(broker.Fingerprint("declined")), "visible", "acme")
+	wantNone(t, w.as("rita").readAllPages(broker.Fingerprint("declined")), "visible", "acme")
 
 	b := w.signIn("anna")
 	b.open("messages/1")
 	b.click("Hidden: card, header Authorization, header X-Customer")
 	b.submit("why", "does it begin with 4?")
-	b.see("c4rd5ecret", "cu5tomer5ecret")
+	b.awaitText("c4rd5ecret", "cu5tomer5ecret")
 	b.click("Hide them again")
-	b.see("anna: hidden values shown (card, header Authorization, header X-Customer) “does it begin with 4?”")
+	b.awaitText("anna: hidden values shown (card, header Authorization, header X-Customer) “does it begin with 4?”")
 }
 
 func TestAnEditIsNoWayAroundHiddenValues(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team, policy: cards})
+	w := newTestEnv(t, envConfig{access: team, policy: cards})
 	m := parked("payroll", "declined", `{"card":1}`)
 	m.Message.Headers["x-customer"] = "7"
 	w.put(m)
@@ -141,15 +141,15 @@ func TestAnEditIsNoWayAroundHiddenValues(t *testing.T) {
 	}
 }
 
-func TestARoleEndsAtItsQueues(t *testing.T) {
+func TestARoleIsLimitedToItsQueues(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.put(parked("payroll", "salary of 90210 is refused", `"payslip"`), parked("payroll", fmt.Sprintf(bank, 31337), `"payslip"`))
 	w.fail("orders.billing", 1, 2)
 	ada, otto, theirs := w.as("ada"), w.as("otto"), broker.Fingerprint("salary of 1 is refused")
 	ada.want(http.StatusOK, `POST api/v1/plans {"kind":"discard","number":[1,4],"why":"bonuses"}`)
 	ada.want(http.StatusOK, `POST api/v1/failures/`+theirs+`/notes {"note":"bonuses"}`)
-	all := otto.everything(theirs, "GET failures/"+bankGroup, "GET api/v1/failures/"+bankGroup, "GET messages?q=queue:*", "GET messages/4", "GET api/v1/messages/4", "GET messages?q=number:2", "GET find?q=90210x")
+	all := otto.readAllPages(theirs, "GET failures/"+bankGroup, "GET api/v1/failures/"+bankGroup, "GET messages?q=queue:*", "GET messages/4", "GET api/v1/messages/4", "GET messages?q=number:2", "GET find?q=90210x")
 	wantNone(t, all, "payroll", "salary", "payslip", "bonuses", "31337")
 
 	for request, status := range map[string]int{
@@ -170,7 +170,7 @@ func TestARoleEndsAtItsQueues(t *testing.T) {
 
 func TestAnApproverSeesWhichChecksAPlanSkips(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team, policy: failures.Policy{Approval: true}})
+	w := newTestEnv(t, envConfig{access: team, policy: failures.Policy{Approval: true}})
 	w.fail("payroll", 1, 2)
 	ada, ben := w.as("ada"), w.as("ben")
 	ada.want(http.StatusOK, `POST api/v1/plans {"kind":"replay","number":1,"why":"x","no_trial":true,"malformed":true,"accept_origin":true}`)
@@ -183,17 +183,17 @@ func TestAnApproverSeesWhichChecksAPlanSkips(t *testing.T) {
 
 func TestAReaderSeesWhomToAsk(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.fail("payroll", 1, 2)
 	b := w.signIn("rita")
 	b.click("Open the failure")
-	b.see("you need the role operator for its queues. Ask #ops.")
+	b.awaitText("you need the role operator for its queues. Ask #ops.")
 	b.until(`[...document.querySelectorAll("main button:enabled")].map((b) => b.innerText) == "Filter"`)
 	b.click("1")
-	b.see("Only operators see bodies and headers")
+	b.awaitText("Only operators see bodies and headers")
 }
 
-func cookieOf(t *testing.T, a answer) string {
+func cookieOf(t *testing.T, a httpResult) string {
 	t.Helper()
 	c, err := http.ParseSetCookie(a.header.Get("Set-Cookie"))
 	if must(t, err); !c.HttpOnly || c.SameSite != http.SameSiteLaxMode {
@@ -204,7 +204,7 @@ func cookieOf(t *testing.T, a answer) string {
 
 func TestSessions(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	nobody := client{TB: t, url: w.url}
 	nobody.want(http.StatusUnauthorized, "POST sign-in token=wrong", "This token is not known")
 	signIn := func(back string) (client, string) {
@@ -245,7 +245,7 @@ func TestAProxy(t *testing.T) {
 	proxy := func(from string) console.Access {
 		return console.Access{Grants: grants, Proxy: &console.Proxy{From: []netip.Prefix{netip.MustParsePrefix(from)}, UserHeader: "X-User", GroupsHeader: "X-Groups"}}
 	}
-	w := newWorld(t, setup{access: proxy("127.0.0.1/32")})
+	w := newTestEnv(t, envConfig{access: proxy("127.0.0.1/32")})
 	w.put(parked("payroll", "x", `"payslip"`))
 	w.fail("orders.mail", 1, 1)
 	c := client{TB: t, url: w.url}
@@ -264,21 +264,21 @@ func TestAProxy(t *testing.T) {
 	eve.with("X-Forwarded-For", "10.0.0.1").want(http.StatusUnauthorized, "GET ")
 }
 
-// provider is an OpenID provider that signs in whoever comes, with these claims.
-type provider struct {
+// oidcProvider is an OpenID provider that signs in whoever comes, with these claims.
+type oidcProvider struct {
 	url    string
 	mu     sync.Mutex
 	claims map[string]any
 }
 
-func newProvider(t *testing.T) *provider {
+func newOIDCProvider(t *testing.T) *oidcProvider {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	must(t, err)
 	keys, mux := &oidctest.Server{PublicKeys: []oidctest.PublicKey{{PublicKey: key.Public(), KeyID: "k", Algorithm: oidc.RS256}}}, http.NewServeMux()
 	web := httptest.NewServer(mux)
 	t.Cleanup(web.Close)
 	keys.SetIssuer(web.URL)
-	p := &provider{url: web.URL}
+	p := &oidcProvider{url: web.URL}
 	mux.Handle("/", keys)
 	mux.HandleFunc("/auth", func(w http.ResponseWriter, r *http.Request) {
 		back := url.Values{"state": {r.FormValue("state")}, "code": {r.FormValue("nonce") + " " + r.FormValue("code_challenge")}}
@@ -301,7 +301,7 @@ func newProvider(t *testing.T) *provider {
 	return p
 }
 
-func (p *provider) says(claims map[string]any) {
+func (p *oidcProvider) setClaims(claims map[string]any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.claims = claims
@@ -309,8 +309,8 @@ func (p *provider) says(claims map[string]any) {
 
 func TestOpenIDConnect(t *testing.T) {
 	t.Parallel()
-	p := newProvider(t)
-	w := newWorld(t, setup{access: console.Access{Grants: grants, OIDC: &console.OIDC{Issuer: p.url, ClientID: "console", ClientSecret: "s"}}})
+	p := newOIDCProvider(t)
+	w := newTestEnv(t, envConfig{access: console.Access{Grants: grants, OIDC: &console.OIDC{Issuer: p.url, ClientID: "console", ClientSecret: "s"}}})
 	nobody := client{TB: t, url: w.url}
 	begin := func() (client, string) {
 		a := nobody.want(http.StatusSeeOther, "GET sign-in")
@@ -320,11 +320,11 @@ func TestOpenIDConnect(t *testing.T) {
 	for _, wrong := range []map[string]any{
 		{"aud": "another"}, {"nonce": "another"}, {"exp": 1}, {"iss": "https://evil.example"}, {"email_verified": false}, {"email_verified": nil}, {"email": ""},
 	} {
-		p.says(wrong)
+		p.setClaims(wrong)
 		c, back := begin()
 		c.want(http.StatusUnauthorized, back, "has not confirmed who you are")
 	}
-	p.says(map[string]any{"groups": []string{"billing"}})
+	p.setClaims(map[string]any{"groups": []string{"billing"}})
 	victim, _ := begin()
 	refused, back := begin()
 	refused.want(http.StatusUnauthorized, back+"&error=invalid_scope", "has not confirmed who you are")
@@ -333,18 +333,18 @@ func TestOpenIDConnect(t *testing.T) {
 
 	b := newTab(t, w.url)
 	b.open("permissions?from=the-link")
-	b.accessible()
-	b.shoot("sign-in")
+	b.checkAccessibility()
+	b.screenshot("sign-in")
 	b.click("Sign in with your account")
-	b.see("You are eve@example.com, operator", "yes, in orders.*")
+	b.awaitText("You are eve@example.com, operator", "yes, in orders.*")
 	b.until(`location.search == "?from=the-link"`)
 	b.click("Sign out")
-	b.see("Sign in with your account")
+	b.awaitText("Sign in with your account")
 }
 
-func TestARequestWithAKeyActsOnce(t *testing.T) {
+func TestARequestWithAnIdempotencyKeyActsOnce(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	const request = `POST api/v1/plans {"kind":"discard","q":"bank","limit":1,"why":"x"}`
 	anna := w.as("anna").with("Idempotency-Key", "k")
 	anna.want(http.StatusNotFound, request) // that does not use the key up
@@ -362,7 +362,7 @@ func TestARequestWithAKeyActsOnce(t *testing.T) {
 
 func TestBadRequests(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.fail("payroll", 1, 2)
 	ada := w.as("ada")
 	ada.want(http.StatusOK, `POST api/v1/plans {"kind":"replay","number":[1],"rate":5,"why":"x"}`)

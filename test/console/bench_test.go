@@ -15,14 +15,14 @@ var stored = flag.Int("stored", 1_000_000, "how many messages the benchmark stor
 
 // BenchmarkPages compares the first paint of each page with that of a copy of it, which a server has in memory.
 func BenchmarkPages(b *testing.B) {
-	w := newWorld(b, setup{})
+	w := newTestEnv(b, envConfig{})
 	for i := range 12 {
 		w.fail(fmt.Sprint("orders.", i), i**stored/12, *stored/12)
 	}
 	c := client{TB: b, url: w.url}
 	c.want(http.StatusOK, `POST api/v1/plans {"kind":"discard","q":"queue:orders.1","limit":1000,"why":"x"}`)
 	pages := append([]string{"failures/" + bankGroup, "messages/123", "messages?q=bank", "messages?q=ORD-123", "plans/1", "plans/new?kind=replay"}, lists...)
-	copies := map[string]answer{}
+	copies := map[string]httpResult{}
 	for _, page := range append([]string{"assets/console.css", "assets/console.js", "assets/icon.svg"}, pages...) {
 		copies["/"+page] = c.want(http.StatusOK, "GET "+page)
 	}
@@ -60,6 +60,6 @@ func BenchmarkPages(b *testing.B) {
 	t.url = w.url
 	for name, page := range map[string]string{"large-overview": "", "large-failure": "failures/" + bankGroup} {
 		t.open(page)
-		t.shoot(name)
+		t.screenshot(name)
 	}
 }

@@ -138,7 +138,7 @@ func (b *tab) until(expression string, args ...any) {
 	})
 }
 
-func (b *tab) see(texts ...string) {
+func (b *tab) awaitText(texts ...string) {
 	b.Helper()
 	for _, text := range texts {
 		b.until(`document.body.innerText.replace(/\s+/g, " ").includes($?)`, text)
@@ -178,12 +178,12 @@ func (b *tab) submit(name, text string) {
 	b.press(kb.Enter)
 }
 
-func (w *world) signIn(name string) *tab {
+func (w *testEnv) signIn(name string) *tab {
 	w.Helper()
 	b := newTab(w.TB, w.url)
 	b.open("")
 	b.submit("token", secretOf(name))
-	b.see("Overview")
+	b.awaitText("Overview")
 	return b
 }
 
@@ -191,13 +191,13 @@ func (w *world) signIn(name string) *tab {
 func (b *tab) plan(button, why string) {
 	b.Helper()
 	b.click(button)
-	b.see("Show the preview")
+	b.awaitText("Show the preview")
 	b.submit("why", why)
-	b.see("is ready")
+	b.awaitText("is ready")
 }
 
-// accessible runs axe-core on the page, and checks that it does not scroll sideways.
-func (b *tab) accessible() {
+// checkAccessibility runs axe-core on the page, and checks that it does not scroll sideways.
+func (b *tab) checkAccessibility() {
 	b.Helper()
 	version, err := os.ReadFile("axe-core.version")
 	must(b, err)
@@ -216,10 +216,10 @@ func (b *tab) accessible() {
 	if found := b.value(run); found != "" {
 		b.Errorf("%s: %s", b.value("location.pathname + ' at ' + innerWidth"), found)
 	}
-	b.fits()
+	b.checkFitsScreen()
 }
 
-func (b *tab) fits() {
+func (b *tab) checkFitsScreen() {
 	b.Helper()
 	if wide := b.value("document.documentElement.scrollWidth - innerWidth"); wide != "0" {
 		b.Errorf("%s is %s pixels too wide", b.value("location.pathname + ' at ' + innerWidth"), wide)
@@ -228,8 +228,8 @@ func (b *tab) fits() {
 
 var shots = flag.String("shots", "", "write screenshots into this `folder`")
 
-// shoot takes the page in both themes and on a phone, if it was asked to.
-func (b *tab) shoot(name string) {
+// screenshot takes the page in both themes and on a phone, if it was asked to.
+func (b *tab) screenshot(name string) {
 	if *shots == "" {
 		return
 	}

@@ -22,8 +22,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// shop is five services on a RabbitMQ, and a holdfast serve in a process of its own.
-type shop struct {
+// incidentEnv is five services on a RabbitMQ, and a holdfast serve in a process of its own.
+type incidentEnv struct {
 	*testing.T
 	dir, address string
 	channel      *amqp.Channel
@@ -37,13 +37,13 @@ type shop struct {
 
 var services = []string{"orders.billing", "orders.refunds", "subscriptions.renewals", "inventory.reservations", "payments.capture"}
 
-func newShop(t *testing.T) *shop {
+func newIncidentEnv(t *testing.T) *incidentEnv {
 	server := testenv.Need(t, "rabbitmq4")
 	url := server.VHost(t)
 	conn, err := amqp.Dial(url)
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	s := &shop{T: t, dir: t.TempDir(), address: testenv.FreeAddress(t)}
+	s := &incidentEnv{T: t, dir: t.TempDir(), address: testenv.FreeAddress(t)}
 	s.channel, err = conn.Channel()
 	must(t, err)
 	must(t, s.channel.ExchangeDeclare("shop", "topic", true, false, false, false, nil))
@@ -62,9 +62,9 @@ func newShop(t *testing.T) *shop {
 	return s
 }
 
-func (s *shop) api() client { return client{TB: s.T, url: "http://" + s.address + "/"} }
+func (s *incidentEnv) api() client { return client{TB: s.T, url: "http://" + s.address + "/"} }
 
-func (s *shop) serve() {
+func (s *incidentEnv) serve() {
 	path, err := testenv.BuildCommand()
 	must(s, err)
 	cmd := exec.Command(path, "serve", "--config", "serve.yaml", "--listen", s.address, "--every", "3s")
@@ -87,7 +87,7 @@ type order struct {
 }
 
 // deploy replaces all consumers. Release 1.43.0 has three bugs.
-func (s *shop) deploy(release string) {
+func (s *incidentEnv) deploy(release string) {
 	for _, stop := range s.stops {
 		stop()
 	}
@@ -117,7 +117,7 @@ func (s *shop) deploy(release string) {
 
 var lastOrder atomic.Int64
 
-func (s *shop) publish(n int, queue, kind, quantity string) {
+func (s *incidentEnv) publish(n int, queue, kind, quantity string) {
 	for range n {
 		id := 4471880000 + lastOrder.Add(1)
 		must(s, s.channel.Publish("shop", queue, false, false, amqp.Publishing{
@@ -127,7 +127,7 @@ func (s *shop) publish(n int, queue, kind, quantity string) {
 	}
 }
 
-func (s *shop) awaitProcessed(want int) {
+func (s *incidentEnv) awaitProcessed(want int) {
 	s.Helper()
 	testenv.Eventually(s, patience, fmt.Sprint(want, " orders are processed"), func() bool {
 		n := 0
@@ -141,7 +141,7 @@ func (s *shop) awaitProcessed(want int) {
 // TestAnIncident has three bugs, an outage and a broken producer, among 2,000 messages in five queues. With -shots it also takes
 // the pictures in docs/media.
 func TestAnIncident(t *testing.T) {
-	s := newShop(t)
+	s := newIncidentEnv(t)
 	s.down.Store(true)
 	s.publish(1009, "orders.billing", "discounted", "2")
 	s.publish(90, "subscriptions.renewals", "discounted", "1")
@@ -153,43 +153,43 @@ func TestAnIncident(t *testing.T) {
 	s.publish(246, "orders.billing", "plain", "1")
 	b := newTab(t, s.api().url)
 	b.open("")
-	b.see("1,131 messages failed in 3 queues", "since release 1.43.0", "Roll back 1.43.0 first: a replay would fail", "Fix the sender", "1,612 waiting, 142 held",
+	b.awaitText("1,131 messages failed in 3 queues", "since release 1.43.0", "Roll back 1.43.0 first: a replay would fail", "Fix the sender", "1,612 waiting, 142 held",
 		"Nothing: they return by themselves at")
-	b.shoot("overview")
-	s.tour(b)
+	b.screenshot("overview")
+	s.visitBrokerPages(b)
 
 	s.deploy("1.42.4")
 	s.down.Store(false)
 	b.open("")
-	b.see("Replay: 1.42.4 runs now")
+	b.awaitText("Replay: 1.42.4 runs now")
 	began := time.Now()
 	b.clicks = 0
 	b.click("Messages")
 	b.plan("Replay all 1,612…", "rolled back to 1.42.4, INC-2291")
-	b.see("Replay of 1,204 messages is ready", "408 refused")
+	b.awaitText("Replay of 1,204 messages is ready", "408 refused")
 	b.click("Start")
-	b.see("1,204 done, none failed again")
+	b.awaitText("1,204 done, none failed again")
 	b.click("Outages")
 	b.click("Resume 14")
 	b.submit("why", "payments is back")
-	b.see("message is held") // none, or the one that the consumer has in hand
+	b.awaitText("message is held") // none, or the one that the consumer keeps unacknowledged
 	b.click("Messages")
 	b.plan("Discard all…", "shop-mobile will send them again")
 	b.click("Start: discard 408")
-	b.see("is done")
+	b.awaitText("is done")
 	b.click("Overview")
-	b.see("1,612 arrived = 0 waiting + 1,204 done + 408 discarded. It balances.")
+	b.awaitText("1,612 arrived = 0 waiting + 1,204 done + 408 discarded. It balances.")
 	t.Logf("done with %d clicks and three reasons, in %v", b.clicks, time.Since(began).Round(100*time.Millisecond))
 
 	s.awaitProcessed(2000 - 408 - 1)
 	for name, page := range map[string]string{"plan": "plans/1", "plans": "plans", "audit": "audit"} {
 		b.open(page)
-		b.shoot(name)
+		b.screenshot(name)
 	}
 }
 
-// tour opens the pages that only show something with a real broker.
-func (s *shop) tour(b *tab) {
+// visitBrokerPages opens the pages that only show something with a real broker.
+func (s *incidentEnv) visitBrokerPages(b *tab) {
 	for _, stop := range [][3]string{
 		{"Open the failure", "failure", "Where it breaks"},
 		{"Replay 1,131…", "new-plan", "Show the preview"},
@@ -201,29 +201,29 @@ func (s *shop) tour(b *tab) {
 		{"anna, admin", "permissions", "What you may do"},
 	} {
 		b.click(stop[0])
-		if b.see(stop[2]); stop[1] == "findings" || stop[1] == "outages" {
-			b.accessible()
+		if b.awaitText(stop[2]); stop[1] == "findings" || stop[1] == "outages" {
+			b.checkAccessibility()
 		}
-		b.shoot(stop[1])
+		b.screenshot(stop[1])
 	}
 	b.open("messages?q=KeyError")
 	b.value(`document.querySelector(".msgs .row").click()`)
-	b.see(`"card": "(hidden)"`)
-	b.shoot("message")
+	b.awaitText(`"card": "(hidden)"`)
+	b.screenshot("message")
 }
 
-// TestSomebodyRestartedItInTheMiddleItWentOn keeps the page open. test/serve has the same with twenty kills and two replicas.
-func TestSomebodyRestartedItInTheMiddleItWentOn(t *testing.T) {
-	s := newShop(t)
+// TestAReplayContinuesAfterARestart keeps the page open. test/serve has the same with twenty kills and two replicas.
+func TestAReplayContinuesAfterARestart(t *testing.T) {
+	s := newIncidentEnv(t)
 	s.publish(300, "orders.billing", "discounted", "1")
 	b := newTab(t, s.api().url)
 	b.open("")
-	b.see("300 messages failed")
+	b.awaitText("300 messages failed")
 	s.deploy("1.42.4")
 	s.api().want(http.StatusOK, `POST api/v1/plans {"kind":"replay","q":"KeyError","rate":50,"why":"rolled back"}`)
 	b.click("Replay of 300")
 	b.click("Start")
-	b.see("What became of them")
+	b.awaitText("What became of them")
 	b.value("window.same = true")
 	after := 1 + rand.IntN(150)
 	t.Logf("killed after %d messages", after)
@@ -232,9 +232,9 @@ func TestSomebodyRestartedItInTheMiddleItWentOn(t *testing.T) {
 		return there
 	})
 	kill(s.serving)
-	b.see("The server does not answer", "This page shows how things were at")
+	b.awaitText("The server does not answer", "This page shows how things were at")
 	s.serve()
-	b.see("300 done, none failed again")
+	b.awaitText("300 done, none failed again")
 	b.until(`window.same && !document.querySelector("#link").innerText`)
 	s.awaitProcessed(300)
 }

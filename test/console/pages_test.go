@@ -31,7 +31,7 @@ const hostile = `"'></title></textarea></pre><script>console.log(1)</script><img
 // TestEveryPage has the longest and the most hostile texts that a producer can think of. The browser reports what they run.
 func TestEveryPage(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team, policy: cards})
+	w := newTestEnv(t, envConfig{access: team, policy: cards})
 	long := strings.Repeat("VeryLongName", 20)
 	for _, text := range []string{hostile, long} {
 		m := parked(text, text+" 7", `{"card":"4111","text":`+fmt.Sprintf("%q", long)+`}`)
@@ -59,22 +59,22 @@ func TestEveryPage(t *testing.T) {
 		for width, theme := range map[int64]string{1440: "light", 360: "dark"} {
 			b.size(width, 800)
 			b.theme(theme)
-			b.accessible()
+			b.checkAccessibility()
 		}
 		b.size(1024, 800)
-		b.fits()
+		b.checkFitsScreen()
 	}
 	b.open("messages/6")
-	b.see(`<script>console.log(1)</script>`, `\u202e`)
+	b.awaitText(`<script>console.log(1)</script>`, `\u202e`)
 	api.want(http.StatusOK, "GET messages/7", "Hidden: the whole body")
 	api.want(http.StatusOK, "POST messages/7/reveal why=x", "hex, ", "00000000  22 27 3e")
 	b.open("failures/" + nasty)
-	b.shoot("hostile")
+	b.screenshot("hostile")
 }
 
 func TestEmptyPagesSayWhatToDo(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	c := w.as("ada")
 	testenv.Eventually(t, patience, "the broker's numbers", func() bool { return strings.Contains(c.do("GET outages").body, "watches 3 queues") })
 	for i, text := range []string{
@@ -93,9 +93,9 @@ func TestEmptyPagesSayWhatToDo(t *testing.T) {
 	c.want(http.StatusOK, "GET messages?q=bank", "In all states: 41")
 }
 
-func TestUpdatesNeverGetInTheWay(t *testing.T) {
+func TestLiveUpdatesDoNotDisturbTheUser(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{})
+	w := newTestEnv(t, envConfig{})
 	w.fail("orders.billing", 1, 60)
 	b := newTab(t, w.url)
 	b.open("failures/" + bankGroup)
@@ -110,28 +110,28 @@ func TestUpdatesNeverGetInTheWay(t *testing.T) {
 		t.Fatal(before)
 	}
 	w.fail("orders.billing", 61, 12)
-	b.see("72 messages wait", "12 newer", "Replay all 60…")
+	b.awaitText("72 messages wait", "12 newer", "Replay all 60…")
 	if after := b.value(state); after != before {
 		t.Errorf("before the update %s, after it %s", before, after)
 	}
 
 	b.value(`(document.activeElement.blur(), getSelection().selectAllChildren(document.querySelector("h1")))`)
 	w.fail("payroll", 1000, 1)
-	b.see("They wait while you have text selected")
+	b.awaitText("They wait while you have text selected")
 	b.value("getSelection().empty()")
-	b.see("73 messages wait")
+	b.awaitText("73 messages wait")
 	b.press(".")
-	b.see("Updates are paused")
+	b.awaitText("Updates are paused")
 	b.until("live.source.readyState == EventSource.CLOSED")
 	w.fail("orders.billing", 73, 1)
 	b.press(".")
 	b.click("14 newer")
-	b.see("Replay all 74…")
+	b.awaitText("Replay all 74…")
 }
 
 func TestTheFormCountsWhatThePlanWillTake(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.fail("payroll", 1, 9)
 	c := w.as("anna")
 	c.want(http.StatusOK, `POST api/v1/plans {"kind":"discard","number":[8,9],"why":"x"}`)
@@ -148,7 +148,7 @@ func TestTheFormCountsWhatThePlanWillTake(t *testing.T) {
 
 func TestTwoPeopleAtOnce(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.fail("orders.billing", 1, 5)
 	anna, ben := w.signIn("anna"), w.signIn("ben")
 	ben.open("failures/" + bankGroup)
@@ -157,46 +157,46 @@ func TestTwoPeopleAtOnce(t *testing.T) {
 	anna.open("failures/" + bankGroup)
 	anna.plan("Replay 5…", "fixed")
 	ben.click("Show the preview")
-	ben.see("5 are in plan 1. Cancel that one to free them")
+	ben.awaitText("5 are in plan 1. Cancel that one to free them")
 	ben.click("plan 1")
 	ben.click("Cancel the plan")
-	anna.see("was cancelled", "replay cancelled by ben")
+	anna.awaitText("was cancelled", "replay cancelled by ben")
 	w.as("anna").want(http.StatusConflict, "POST plans/1/start", "cannot start plan 1")
 }
 
 func TestEditAndReplay(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{policy: cards})
+	w := newTestEnv(t, envConfig{policy: cards})
 	w.fixed.Store(true)
 	m := parked("orders.billing", "no rate for EUT", `{"customer":2272963852315277554,"card":"4111","currency":"EUT"}`)
 	m.Message.Headers["priority"], m.Message.Headers["stale"] = int32(1), "yes"
 	w.put(m)
 	b := newTab(t, w.url)
 	b.open("messages/1")
-	b.see(`"customer": 2272963852315277554, "card": "(hidden)"`)
+	b.awaitText(`"customer": 2272963852315277554, "card": "(hidden)"`)
 	b.press("e")
-	b.see("The body has hidden values")
+	b.awaitText("The body has hidden values")
 	b.until(`((field) => (field.value = "the currency is wrong", field.form.requestSubmit(), true))(document.querySelector("[name=why]"))`)
 	b.until(`((area) => area && (area.value = area.value.replace("EUT", "EUR")))(document.querySelector("[name=body]"))`)
 	b.click("stale=yes")
 	b.fill("set", "priority=7")
 	b.submit("why", "a typo of the shop")
-	b.see(`- "currency": "EUT" + "currency": "EUR"`, "- priority: 1 + priority: 7 - stale: yes")
+	b.awaitText(`- "currency": "EUT" + "currency": "EUR"`, "- priority: 1 + priority: 7 - stale: yes")
 	b.until(`!/4111|Hidden values change/.test(document.body.innerText)`)
-	b.shoot("edit-plan")
+	b.screenshot("edit-plan")
 	b.click("Start")
-	b.see("1 done")
-	got := w.got()[0]
+	b.awaitText("1 done")
+	got := w.received()[0]
 	if string(got.Body) != `{"customer":2272963852315277554,"card":"4111","currency":"EUR"}` || got.Headers["priority"] != int32(7) || got.Headers["stale"] != nil {
 		t.Errorf("%s with %v", got.Body, got.Headers)
 	}
 	b.open("messages/1")
-	b.see("This is the original. Plan 1 has sent an edited copy")
+	b.awaitText("This is the original. Plan 1 has sent an edited copy")
 }
 
 func TestAnEditKeepsWhatNobodyChanged(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.put(parked("payroll", "x", `{"a": 1}`), parked("payroll", "x", "a\r\nb"))
 	c := w.as("anna")
 	c.want(http.StatusBadRequest, "POST messages/1/plan why=x&key=order.created&body=%7B%0D%0A++%22a%22:+1%0D%0A%7D", "Nothing was changed")
@@ -207,7 +207,7 @@ func TestAnEditKeepsWhatNobodyChanged(t *testing.T) {
 
 func TestADeadLetterOfAnotherLibrary(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team, policy: cards})
+	w := newTestEnv(t, envConfig{access: team, policy: cards})
 	w.put(&broker.Stored{Queue: "error", Message: &broker.Message{Body: []byte("{}"), Headers: map[string]any{
 		"NServiceBus.MessageId": "m-1", "NServiceBus.FailedQ": "payroll", "NServiceBus.ExceptionInfo.ExceptionType": "System.ArgumentException",
 		"NServiceBus.ExceptionInfo.Message": "charge(card=card) has failed",
@@ -223,7 +223,7 @@ func TestADeadLetterOfAnotherLibrary(t *testing.T) {
 
 func TestABodyOf16MB(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team, policy: cards})
+	w := newTestEnv(t, envConfig{access: team, policy: cards})
 	body := `{"card":"4111","lines":[` + strings.Repeat(`"0123456789abcde",`, 16<<20/18) + `0]}`
 	w.put(parked("payroll", "too large", body))
 	if page := w.as("anna").want(http.StatusOK, "GET messages/1", "This is the beginning", "!4111"); len(page.body) > 200<<10 {
@@ -235,36 +235,36 @@ func TestABodyOf16MB(t *testing.T) {
 	}
 	b := w.signIn("anna")
 	b.open("messages/1")
-	b.see("16.8 MB")
-	b.fits()
+	b.awaitText("16.8 MB")
+	b.checkFitsScreen()
 }
 
 func TestNotesJoinAndSplit(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{})
+	w := newTestEnv(t, envConfig{})
 	w.put(parked("payroll", "version 3 is unknown", "1"), parked("payroll", "version 4 is unknown", "2"), parked("payroll", "other", "3"))
 	versions, other := broker.Fingerprint("version 3 is unknown"), broker.Fingerprint("other")
 	b := newTab(t, w.url)
 	b.open("failures/" + other)
 	b.click("Add a note")
 	b.submit("link", "https://tickets.example/SHOP-812")
-	b.see("Ticket https://tickets.example/SHOP-812")
+	b.awaitText("Ticket https://tickets.example/SHOP-812")
 	b.click("Resolve")
-	b.see("RESOLVED", "Resolved by local")
+	b.awaitText("RESOLVED", "Resolved by local")
 	b.click("Add a note")
 	b.submit("to", versions)
-	b.see("version # is unknown", "3 messages wait")
+	b.awaitText("version # is unknown", "3 messages wait")
 	b.click("part it again")
-	b.see("2 messages wait")
+	b.awaitText("2 messages wait")
 	b.click("stands for 2 values")
 	b.click("Split into 2 failures")
-	b.see("3 failures, with 3 messages", "version 4 is unknown")
+	b.awaitText("3 failures, with 3 messages", "version 4 is unknown")
 }
 
-// A ticket has the address of the failure, and its note may say what must not be done.
-func TestASplitFailureKeepsItsNotesAndSaysWhereItsMessagesAre(t *testing.T) {
+// A ticket has the address of the group, and its note may say what must not be done.
+func TestASplitGroupKeepsItsNotesAndSaysWhereItsMessagesAre(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.put(parked("payroll", "version 3 is unknown", "1"), parked("payroll", "version 4 is unknown", "2"))
 	anna, whole := w.as("anna"), "failures/"+broker.Fingerprint("version 3 is unknown")
 	anna.want(http.StatusOK, "POST api/v1/"+whole+`/notes {"owner":"ben","note":"do not replay"}`)
@@ -273,9 +273,9 @@ func TestASplitFailureKeepsItsNotesAndSaysWhereItsMessagesAre(t *testing.T) {
 	anna.want(http.StatusOK, "GET api/v1/failures", "version 4 is unknown", `"ben"`, "do not replay")
 }
 
-func TestTheKeyForAReplayFollowsTheFilter(t *testing.T) {
+func TestTheReplayShortcutFollowsTheFilter(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.fail("payroll", 1, 2)
 	w.fail("orders.mail", 3, 3)
 	w.as("anna").want(http.StatusOK, "GET failures/"+bankGroup, `data-key="r">Replay 5…`)
@@ -284,7 +284,7 @@ func TestTheKeyForAReplayFollowsTheFilter(t *testing.T) {
 
 func TestResumeAHold(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	old := parked("payroll", "an old failure must not hide the outage", "{}")
 	old.Capture.FailedAt = time.Now().Add(-48 * time.Hour)
 	w.put(old)
@@ -295,27 +295,27 @@ func TestResumeAHold(t *testing.T) {
 	}
 	testenv.Eventually(t, patience, "all are held", func() bool { return len(w.broker.Messages(w.broker.HoldPlace("payroll"))) == 3 })
 	b := w.signIn("anna")
-	b.see("3 messages are held in an outage", "Nothing: they return by themselves", "payments refuses connections")
+	b.awaitText("3 messages are held in an outage", "Nothing: they return by themselves", "payments refuses connections")
 	w.as("otto").want(http.StatusNotFound, `POST api/v1/outages/resume {"broker":"main","queue":"payroll"}`)
 	w.down.Store(false)
 	b.click("payments refuses")
 	b.click("Resume 3…")
-	b.accessible()
+	b.checkAccessibility()
 	b.fill("why", "payments is")
 	// An outage is named by the error of its first message, which changes as they return.
 	b.value(`(document.querySelector("main section").id = "earlier", live.pulse = "earlier")`)
 	b.until(`!document.querySelector("#earlier")`)
 	b.until(`document.querySelector("details").open && document.activeElement.value == "payments is"`)
 	b.submit("why", "payments is back")
-	b.see("No message is held", "You have resumed 3 messages")
-	testenv.Eventually(t, patience, "all are processed", func() bool { return len(w.got()) == 3 })
+	b.awaitText("No message is held", "You have resumed 3 messages")
+	testenv.Eventually(t, patience, "all are processed", func() bool { return len(w.received()) == 3 })
 	w.as("rita").want(http.StatusOK, "GET audit", "resume started", "payments is back")
 }
 
 // A replayed message remembers its first failure, which may have nothing to do with the outage.
 func TestAnOutageIsNotAsOldAsAReplayedMessage(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	began, old := time.Now(), parked("payroll", "no such account", "{}")
 	old.Capture.FirstFailedAt = began.Add(-7 * 24 * time.Hour)
 	old.Capture.Each(func(name string, v any) { old.Message.Headers[name] = v })
@@ -341,9 +341,9 @@ func TestAnOutageIsNotAsOldAsAReplayedMessage(t *testing.T) {
 
 var errDown = holdfast.Hold(errors.New("payments refuses connections"))
 
-func TestASmallNewFailureComesBeforeLargeOldOnes(t *testing.T) {
+func TestASmallNewGroupComesBeforeLargeOldOnes(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	var old []*broker.Stored
 	for i := range 120 {
 		m := parked("payroll", "old "+strings.Repeat("x", 1+i/2), "{}")
@@ -365,9 +365,9 @@ func TestASmallNewFailureComesBeforeLargeOldOnes(t *testing.T) {
 }
 
 // It is not new, nobody has resolved it, and after a few hours it no longer grows.
-func TestTheOverviewNamesAnOldFailureThatHappensAgain(t *testing.T) {
+func TestTheOverviewNamesAnOldGroupWithNewMessages(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	put := func(n int, failure string, ago time.Duration) {
 		for range n {
 			m := parked("payroll", failure, "{}")
@@ -385,10 +385,10 @@ func TestTheOverviewNamesAnOldFailureThatHappensAgain(t *testing.T) {
 	c.want(http.StatusOK, "GET ", "8 messages wait, nothing new")
 }
 
-// The overview only looks at some of the failures, and a team that tidies up seldom has more.
-func TestAFailureThatIsBackComesBeforeLargerOnesThatRest(t *testing.T) {
+// The overview only considers some of the groups, and a team that tidies up seldom has more.
+func TestAGroupThatIsBackComesBeforeLargerDormantOnes(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	old := []*broker.Stored{parked("payroll", "ledger is locked", "{}")}
 	for i := range 180 {
 		old = append(old, parked("payroll", "old "+strings.Repeat("x", 1+i/3), "{}"))
@@ -402,35 +402,35 @@ func TestAFailureThatIsBackComesBeforeLargerOnesThatRest(t *testing.T) {
 	w.as("anna").want(http.StatusOK, "GET ", "a resolved failure is back", "ledger is locked", "!nothing new")
 }
 
-// transferred is what the browser has downloaded for a page, without the page's own refreshes.
+// transferred counts what the browser has downloaded for a page, without the page's own refreshes.
 const transferred = `performance.getEntries().filter((e) => e.transferSize && e.initiatorType != "fetch")`
 
 func TestTheOverviewIsSmall(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{})
+	w := newTestEnv(t, envConfig{})
 	for i := range 30 {
 		w.put(parked(fmt.Sprint("subscriptions.renewals.eu-central-", i), strings.Repeat("long ", 12)+strings.Repeat("x", 1+i)+" is not known", "{}"))
 	}
 	b := newTab(t, w.url)
 	b.open("")
-	b.see("All 30 failures")
+	b.awaitText("All 30 failures")
 	b.until(`((all) => all.length >= 3 && all.reduce((sum, e) => sum + e.transferSize, 0) < 60000)(` + transferred + `)`)
 }
 
 // TestTheDatabaseIsDown closes it under the console.
 func TestTheDatabaseIsDown(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{})
+	w := newTestEnv(t, envConfig{})
 	b := newTab(t, w.url)
 	b.open("")
-	b.see("Nothing has arrived yet")
+	b.awaitText("Nothing has arrived yet")
 	w.db.Close()
-	b.see("This page shows how things were at", "Nothing has arrived yet")
+	b.awaitText("This page shows how things were at", "Nothing has arrived yet")
 }
 
 func TestTheOutbox(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	must(t, w.db.Migrate(t.Context()))
 	w.as("rita").want(http.StatusOK, "GET outbox", "Everything is published", "No consumer has set a message aside")
 	const row = "0198c7d2-5f0e-7b7a-9f0a-3c2f0b1d4e5f"
@@ -447,19 +447,19 @@ func TestTheOutbox(t *testing.T) {
 
 	b := w.signIn("anna")
 	b.click("Outbox")
-	b.see("1 row could not be published", "no queue is bound to order.placed", "holdfast setaside replay --consumer billing --reason", "--type OrderShipped")
-	b.accessible()
-	b.shoot("outbox")
+	b.awaitText("1 row could not be published", "no queue is bound to order.placed", "holdfast setaside replay --consumer billing --reason", "--type OrderShipped")
+	b.checkAccessibility()
+	b.screenshot("outbox")
 	b.until(`(document.querySelector("[name=row]").click(), true)`)
 	b.submit("why", "the queue is bound now")
-	b.see("1 row is not published yet", "No relay runs, so nothing is published")
+	b.awaitText("1 row is not published yet", "No relay runs, so nothing is published")
 	w.as("rita").want(http.StatusOK, "GET audit", "outbox rearmed", "the queue is bound now", row)
 }
 
 // An expired row stays for good, and would only fail again. So it must not take the place of a row that a person can publish.
 func TestTheOutboxOffersOnlyRowsThatCanBePublished(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	must(t, w.db.Migrate(t.Context()))
 	raw, err := sql.Open("sqlite", w.file+"?_txlock=immediate&_pragma=busy_timeout(10000)")
 	must(t, err)
@@ -488,7 +488,7 @@ func TestTheOutboxOffersOnlyRowsThatCanBePublished(t *testing.T) {
 // A rearmed row is published under all of its keys, also under those that have worked.
 func TestTheOutboxWarnsOfARowThatSomeQueuesHave(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	must(t, w.db.Migrate(t.Context()))
 	raw, err := sql.Open("sqlite", w.file+"?_txlock=immediate&_pragma=busy_timeout(10000)")
 	must(t, err)
@@ -505,10 +505,10 @@ func TestTheOutboxWarnsOfARowThatSomeQueuesHave(t *testing.T) {
 	w.as("anna").want(http.StatusOK, "GET outbox", "may arrive twice")
 }
 
-// Who looks up one order, and reads that a plan is running, does nothing more about it.
+// A user who looks up one order, and reads that a plan is running, does nothing more about it.
 func TestAdviceNamesAPlanOnlyForItsOwnMessages(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.fail("payroll", 1001, 5)
 	anna, named := w.as("anna"), "Plan 1 waits for its start"
 	anna.want(http.StatusOK, `POST api/v1/plans {"kind":"replay","q":"group:`+bankGroup+`","why":"fixed"}`)
@@ -530,7 +530,7 @@ func TestAdviceNamesAPlanOnlyForItsOwnMessages(t *testing.T) {
 // The browser's Back shows the form with its old key.
 func TestADraftMakesANewPlanAfterItsFirstWasCancelled(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.fail("payroll", 1, 3)
 	anna := w.as("anna")
 	submit := func(want string) {
@@ -554,7 +554,7 @@ func TestBackTicksNoOtherMessage(t *testing.T) {
 		want    string
 	}{"with_scripts": {func(*tab) {}, "5"}, "without_scripts": {(*tab).withoutScripts, ""}} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, setup{})
+			w := newTestEnv(t, envConfig{})
 			w.fail("payroll", 1, 9)
 			b := newTab(t, w.url)
 			c.prepare(b)
@@ -562,13 +562,13 @@ func TestBackTicksNoOtherMessage(t *testing.T) {
 			b.until(`(document.querySelector("#m8 input").click(), document.querySelector("#m5 input").click(), true)`)
 			b.value(`addEventListener("unload", () => {})`) // or the browser may keep the whole page
 			b.click("8")
-			b.see("Why it is here")
+			b.awaitText("Why it is here")
 			admin := client{w, w.url, nil}
 			admin.want(http.StatusOK, `POST api/v1/plans {"kind":"discard","q":"number:8","why":"a test order"}`)
 			admin.want(http.StatusOK, "POST api/v1/plans/1/start")
 			w.await(failures.Discarded, 1)
 			b.value("history.back()")
-			b.see("Replay all 8…")
+			b.awaitText("Replay all 8…")
 			if got := b.value(`[...document.querySelectorAll("#ticks :checked")].map((box) => box.value)`); got != c.want {
 				t.Errorf("ticked are %q, want %q", got, c.want)
 			}
@@ -577,9 +577,9 @@ func TestBackTicksNoOtherMessage(t *testing.T) {
 }
 
 // The new release has mended one bug, and the replayed messages now run into the next. A rollback would bring the first one back.
-func TestNoRollbackForAFailureThatOnlyReplayedMessagesHave(t *testing.T) {
+func TestNoRollbackForAGroupOfOnlyReplayedMessages(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team, look: func() console.Look {
+	w := newTestEnv(t, envConfig{access: team, look: func() console.Look {
 		running := []management.Consumer{{Queue: "payroll", Release: "1.43.0"}}
 		return console.Look{Broker: "main", Facts: &doctor.Facts{RabbitMQ: &management.Snapshot{AskedAt: time.Now(), Consumers: running}}}
 	}})
@@ -599,9 +599,9 @@ func TestNoRollbackForAFailureThatOnlyReplayedMessagesHave(t *testing.T) {
 	anna.want(http.StatusOK, "GET failures/"+bankGroup, "Roll back 1.43.0 first")
 }
 
-func TestBlanksAroundAnotherQueueDoNotCount(t *testing.T) {
+func TestSpacesAroundTheTargetQueueAreTrimmed(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.fail("payroll", 1, 1)
 	ada := w.as("ada")
 	ada.want(http.StatusOK, `POST api/v1/plans {"kind":"replay","number":1,"to_queue":" orders.billing ","why":"x"}`)
@@ -610,7 +610,7 @@ func TestBlanksAroundAnotherQueueDoNotCount(t *testing.T) {
 
 func TestACopyThatWasNotSentHasNotFailedAgain(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.fail("payroll", 1, 3)
 	ada := w.as("ada")
 	ada.want(http.StatusOK, `POST api/v1/plans {"kind":"replay","q":"queue:payroll","to_queue":"deleted","why":"x"}`)

@@ -12,11 +12,11 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// The ten things that a person on call should be able to say. The fifth is in incident_test.go, since it needs a process to kill.
+// Ten tasks of a person on call. The fifth is in incident_test.go, since it needs a process to kill.
 
-func TestTheFirstScreenToldMe(t *testing.T) {
+func TestTheOverviewExplainsWhatIsWrong(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{})
+	w := newTestEnv(t, envConfig{})
 	for i := range 12 {
 		w.fail(fmt.Sprint("orders.", i), 100*i, 100)
 	}
@@ -24,15 +24,15 @@ func TestTheFirstScreenToldMe(t *testing.T) {
 	b := newTab(t, w.url)
 	b.size(1280, 620)
 	b.open("")
-	b.see("1,200 messages failed in 12 queues in the last", "since release 1.43.0", "Fix it first")
+	b.awaitText("1,200 messages failed in 12 queues in the last", "since release 1.43.0", "Fix it first")
 	const row = `document.querySelector("#wrong tbody tr")`
 	b.until(row + `.innerText.replace(/\s+/g, " ").startsWith("NEW order #: bank answered 503 12 queues 1,200")`)
 	b.until(row + `.getBoundingClientRect().bottom < innerHeight && ` + row + `.offsetHeight < 40 && document.querySelectorAll("#wrong tbody tr").length == 2`)
 }
 
-func TestIPastedTheOrderNumberFromTheTicketAndHadTheMessage(t *testing.T) {
+func TestSearchFindsAPastedOrderNumber(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{})
+	w := newTestEnv(t, envConfig{})
 	w.fail("orders.billing", 10_000, 2000)
 	special := parked("payroll", "refund R-77: no account", `{"url":"https://shop.example/o/a1b2"}`)
 	special.Message.Headers["trace"] = "4bf92f3577b34da6"
@@ -48,45 +48,45 @@ func TestIPastedTheOrderNumberFromTheTicketAndHadTheMessage(t *testing.T) {
 	b.until(`location.pathname == $?`, prefix+"/failures/"+bankGroup)
 }
 
-func TestItReplayedWhatIHadSeenAndNothingElse(t *testing.T) {
+func TestAReplayTakesOnlyTheMessagesShown(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{})
+	w := newTestEnv(t, envConfig{})
 	w.fail("orders.billing", 1, 500)
 	w.fixed.Store(true)
 	b := newTab(t, w.url)
 	b.open("failures/" + bankGroup)
 	b.click("Replay 500…")
-	b.see("Replay 500 messages")
+	b.awaitText("Replay 500 messages")
 	w.fail("orders.billing", 501, 300) // while the person types
 	b.submit("why", "the bank is back")
-	b.see("Replay of 500 messages is ready", "300 newer ones are not part of this")
+	b.awaitText("Replay of 500 messages is ready", "300 newer ones are not part of this")
 	b.click("Start")
-	b.see("500 done, none failed again")
-	if got, books := len(w.got()), w.books(); got != 500 || books.States[failures.Waiting] != 300 {
+	b.awaitText("500 done, none failed again")
+	if got, books := len(w.received()), w.counters(); got != 500 || books.States[failures.Waiting] != 300 {
 		t.Errorf("%d were sent: %+v", got, books)
 	}
 }
 
-func TestTheFixWasNotOutYetItCostOneMessage(t *testing.T) {
+func TestAReplayBeforeTheFixStopsAfterOneMessage(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{})
+	w := newTestEnv(t, envConfig{})
 	w.fail("orders.billing", 1, 200)
 	b := newTab(t, w.url)
 	b.open("failures/" + bankGroup)
 	b.plan("Replay 200…", "I think it is fixed")
 	b.click("Start")
-	b.see("has stopped by itself", "1 of 1 failed again: order 1: bank answered 503", "The other 199 still wait")
-	if got := len(w.got()); got != 1 {
+	b.awaitText("has stopped by itself", "1 of 1 failed again: order 1: bank answered 503", "The other 199 still wait")
+	if got := len(w.received()); got != 1 {
 		t.Errorf("%d were sent", got)
 	}
 	w.fixed.Store(true)
 	b.click("Continue with 199")
-	b.see("199 done, 1 failed again")
+	b.awaitText("199 done, 1 failed again")
 }
 
-func TestIKnowWhatBecameOfEachOfThem(t *testing.T) {
+func TestAPlanShowsTheOutcomeOfEachMessage(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{})
+	w := newTestEnv(t, envConfig{})
 	w.fixed.Store(true)
 	w.fail("orders.billing", 1, 40)
 	w.put(parked("orders.billing", fmt.Sprintf(bank, 41), `"hopeless"`))
@@ -95,41 +95,41 @@ func TestIKnowWhatBecameOfEachOfThem(t *testing.T) {
 	b := newTab(t, w.url)
 	b.open("messages")
 	b.plan("Replay all 42…", "the bank is back")
-	b.see("Nobody consumes silent now")
+	b.awaitText("Nobody consumes silent now")
 	b.click("Start")
-	b.see("40 done a consumer has processed it", "1 failed again it is back in the store", "1 no news yet")
+	b.awaitText("40 done a consumer has processed it", "1 failed again it is back in the store", "1 no news yet")
 	b.click("Each message")
-	b.see("40 done", "41 failed again now message 43", "42 no news yet")
+	b.awaitText("40 done", "41 failed again now message 43", "42 no news yet")
 	b.click("now message 43")
-	b.see("replayed from message 41")
+	b.awaitText("replayed from message 41")
 	b.click("message 41")
-	b.see("It came back as message 43")
+	b.awaitText("It came back as message 43")
 }
 
-func TestIClickedTheWrongButtonAndTookItBack(t *testing.T) {
+func TestADiscardCanBeUndone(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{})
+	w := newTestEnv(t, envConfig{})
 	w.fail("orders.billing", 1, 30)
 	b := newTab(t, w.url)
 	b.open("failures/" + bankGroup)
 	b.plan("Discard 30…", "test orders")
 	b.click("Start: discard 30")
-	b.see("Discard of 30 messages is done", "You can undo this until")
+	b.awaitText("Discard of 30 messages is done", "You can undo this until")
 	w.await(failures.Discarded, 30)
 	b.click("Undo: bring back 30")
-	b.see("was undone")
+	b.awaitText("was undone")
 	w.await(failures.Waiting, 30)
 }
 
-func TestISentHerTheLinkAndSheSawWhatISaw(t *testing.T) {
+func TestASharedLinkShowsTheSameView(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team})
+	w := newTestEnv(t, envConfig{access: team})
 	w.fail("orders.billing", 1, 160)
 	w.fail("payroll", 161, 20)
 	anna := w.signIn("anna")
 	anna.open("messages")
 	anna.submit("q", "queue:orders.* bank")
-	anna.see("160 messages")
+	anna.awaitText("160 messages")
 	anna.click("Older")
 	anna.until(`document.querySelector("#m110")`)
 	const rows = `[...document.querySelectorAll(".msgs .row")].map((a) => a.innerText).join()`
@@ -140,20 +140,20 @@ func TestISentHerTheLinkAndSheSawWhatISaw(t *testing.T) {
 	rita.open("")
 	rita.submit("token", secretOf("rita"))
 	rita.until(rows+" == $?", seen)
-	rita.see("7 newer", "queue:orders.* ×")
+	rita.awaitText("7 newer", "queue:orders.* ×")
 
 	anna.click("70")
-	anna.see("order 70: bank answered 503", "Why it is here")
+	anna.awaitText("order 70: bank answered 503", "Why it is here")
 	anna.value("history.back()")
 	anna.until(`document.activeElement.innerText == "70" && `+rows+" == $?", seen)
 	anna.until(`((box) => box.top > 48 && box.bottom < innerHeight)(document.activeElement.getBoundingClientRect())`)
 }
 
-func TestIDidItOnThePhoneOnTheTrain(t *testing.T) {
+func TestAReplayWorksOnAPhone(t *testing.T) {
 	t.Parallel()
 	for name, prepare := range map[string]func(*tab){"with_scripts": func(*tab) {}, "without_scripts": (*tab).withoutScripts} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, setup{})
+			w := newTestEnv(t, envConfig{})
 			w.fail("orders.billing", 1, 8)
 			w.fixed.Store(true)
 			b := newTab(t, w.url)
@@ -161,23 +161,23 @@ func TestIDidItOnThePhoneOnTheTrain(t *testing.T) {
 			prepare(b)
 			b.open("")
 			b.click("Open the failure")
-			b.see("8 messages wait")
-			b.fits()
+			b.awaitText("8 messages wait")
+			b.checkFitsScreen()
 			b.until(`(document.querySelector("#m3 input").click(), true)`)
 			b.click("Replay " + map[string]string{"with_scripts": "1…", "without_scripts": "ticked…"}[name])
-			b.see("Replay 1 message")
-			b.fits()
+			b.awaitText("Replay 1 message")
+			b.checkFitsScreen()
 			b.submit("why", "from the train")
 			b.click("Start")
-			b.see("replay started") // a reload fails while the browser is between two pages
+			b.awaitText("replay started") // a reload fails while the browser is between two pages
 			w.await(failures.Done, 1)
 			b.do(chromedp.Reload())
-			b.see("1 done, none failed again")
-			b.fits()
+			b.awaitText("1 done, none failed again")
+			b.checkFitsScreen()
 		})
 	}
 	t.Run("with_the_keyboard", func(t *testing.T) {
-		w := newWorld(t, setup{})
+		w := newTestEnv(t, envConfig{})
 		w.fail("orders.billing", 1, 8)
 		w.fixed.Store(true)
 		b := newTab(t, w.url)
@@ -193,48 +193,48 @@ func TestIDidItOnThePhoneOnTheTrain(t *testing.T) {
 			{"r", "Replay 2 messages"},
 		} {
 			b.press(step[0])
-			b.see(step[1])
+			b.awaitText(step[1])
 		}
 		b.until(`document.activeElement.name == "why"`)
 		b.press("by keyboard" + kb.Enter)
-		b.see("is ready")
+		b.awaitText("is ready")
 		for tabs := 0; !strings.HasPrefix(b.value("document.activeElement.localName + document.activeElement.innerText"), "buttonStart"); tabs++ {
 			if b.press(kb.Tab); tabs > 30 {
 				t.Fatal("Tab does not reach the button")
 			}
 		}
 		b.press(kb.Enter)
-		b.see("2 done")
-		if got := fmt.Sprintf("%s %s", w.got()[0].Body, w.got()[1].Body); got != `{"order":"ORD-5"} {"order":"ORD-7"}` {
+		b.awaitText("2 done")
+		if got := fmt.Sprintf("%s %s", w.received()[0].Body, w.received()[1].Body); got != `{"order":"ORD-5"} {"order":"ORD-7"}` {
 			t.Errorf("it sent %s", got)
 		}
 	})
 }
 
-func TestItSaysWhoDidItAndWhy(t *testing.T) {
+func TestTheAuditLogSaysWhoActedAndWhy(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, setup{access: team, policy: failures.Policy{Approval: true}})
+	w := newTestEnv(t, envConfig{access: team, policy: failures.Policy{Approval: true}})
 	w.fail("orders.billing", 1, 3)
 	w.fixed.Store(true)
 	anna, ben := w.signIn("anna"), w.signIn("ben")
 	anna.open("failures/" + bankGroup)
 	anna.click("take it")
-	anna.see("Owner anna")
+	anna.awaitText("Owner anna")
 	anna.plan("Replay 3…", "bank is back, INC-2291")
 	anna.click("Ask for approval")
-	anna.see("waits for approval")
+	anna.awaitText("waits for approval")
 	anna.until(`document.querySelector("[name=hash]").disabled`)
 
 	w.as("anna").want(http.StatusConflict, `POST api/v1/plans/1/rate {"rate":0}`) // ben approves what he has read
 	ben.click("Replay of 3")                                                      // it has appeared on his overview
 	ben.click("Approve: replay 3")
-	anna.see("3 done, none failed again", "replay approved by ben")
+	anna.awaitText("3 done, none failed again", "replay approved by ben")
 	for _, page := range []string{"failures/" + bankGroup, "messages/2"} {
 		ben.open(page)
-		ben.see("anna: replay planned (3) “bank is back, INC-2291”", "ben: replay approved")
+		ben.awaitText("anna: replay planned (3) “bank is back, INC-2291”", "ben: replay approved")
 	}
 	ben.open("audit")
 	ben.submit("actor", "anna")
 	ben.until(`location.search.includes("actor=anna") && !document.querySelector("#list").innerText.includes("ben")`)
-	ben.see(`anna group changed failure `+bankGroup+` owner "anna"`, "anna signed in")
+	ben.awaitText(`anna group changed failure `+bankGroup+` owner "anna"`, "anna signed in")
 }

@@ -32,8 +32,8 @@ const (
 	bank     = "order %d: bank answered 503"
 )
 
-// world is a store with its server, a broker with consumers, and a console under a prefix.
-type world struct {
+// testEnv is a store with its server, a broker with consumers, and a console under a prefix.
+type testEnv struct {
 	testing.TB
 	file   string
 	db     *sqlite.Store
@@ -48,7 +48,7 @@ type world struct {
 	handled []holdfast.Message
 }
 
-type setup struct {
+type envConfig struct {
 	access console.Access
 	policy failures.Policy
 	look   func() console.Look
@@ -78,12 +78,12 @@ func background(t testing.TB, run func(context.Context) error) (stop func()) {
 	return stop
 }
 
-func newWorld(t testing.TB, s setup) *world {
+func newTestEnv(t testing.TB, s envConfig) *testEnv {
 	file := filepath.Join(t.TempDir(), "store.db")
 	db, err := sqlite.Open(t.Context(), sqlite.Config{Path: file})
 	must(t, err)
 	t.Cleanup(db.Close)
-	w := &world{TB: t, file: file, db: db, store: failures.New(db), broker: membroker.New(), look: s.look}
+	w := &testEnv{TB: t, file: file, db: db, store: failures.New(db), broker: membroker.New(), look: s.look}
 	t.Cleanup(func() { _ = w.broker.Close() })
 	must(t, w.store.Migrate(t.Context()))
 	must(t, w.store.SetPolicy(t.Context(), s.policy, failures.Act{By: "the test"}))
@@ -104,7 +104,7 @@ func newWorld(t testing.TB, s setup) *world {
 }
 
 // mount starts one more console on the store.
-func (w *world) mount(access console.Access) string {
+func (w *testEnv) mount(access console.Access) string {
 	mux := http.NewServeMux()
 	web := httptest.NewServer(mux)
 	w.Cleanup(func() {
@@ -123,7 +123,7 @@ func (w *world) mount(access console.Access) string {
 	return web.URL + prefix + "/"
 }
 
-func (w *world) handle(_ context.Context, m *holdfast.Message) error {
+func (w *testEnv) handle(_ context.Context, m *holdfast.Message) error {
 	if w.down.Load() {
 		return errDown
 	}
@@ -136,8 +136,8 @@ func (w *world) handle(_ context.Context, m *holdfast.Message) error {
 	return nil
 }
 
-// got returns what the consumers have got so far.
-func (w *world) got() []holdfast.Message {
+// received returns what the consumers have got so far.
+func (w *testEnv) received() []holdfast.Message {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.handled[:len(w.handled):len(w.handled)]
@@ -156,7 +156,7 @@ func parked(queue, failure, body string) *broker.Stored {
 }
 
 // put stores messages of one queue.
-func (w *world) put(messages ...*broker.Stored) {
+func (w *testEnv) put(messages ...*broker.Stored) {
 	w.Helper()
 	in, err := w.store.Intake(w.Context(), "main", messages[0].Queue)
 	must(w, err)
@@ -164,8 +164,8 @@ func (w *world) put(messages ...*broker.Stored) {
 	must(w, w.store.CatchUp(w.Context()))
 }
 
-// fail stores n messages with one cause. Their orders are numbered from first.
-func (w *world) fail(queue string, first, n int) {
+// fail stores n messages of one group. Their orders are numbered from first.
+func (w *testEnv) fail(queue string, first, n int) {
 	w.Helper()
 	for n > 0 {
 		var batch []*broker.Stored
@@ -178,16 +178,16 @@ func (w *world) fail(queue string, first, n int) {
 
 var bankGroup = broker.Fingerprint(fmt.Sprintf(bank, 1))
 
-func (w *world) books() failures.Books {
+func (w *testEnv) counters() failures.Books {
 	w.Helper()
 	status, err := w.store.Status(w.Context())
 	must(w, err)
 	return status.Books
 }
 
-func (w *world) await(state failures.State, n int64) {
+func (w *testEnv) await(state failures.State, n int64) {
 	w.Helper()
-	testenv.Eventually(w, patience, fmt.Sprintf("%d messages %s", n, state), func() bool { return w.books().States[state] == n })
+	testenv.Eventually(w, patience, fmt.Sprintf("%d messages %s", n, state), func() bool { return w.counters().States[state] == n })
 }
 
 // token gives somebody a role. Their secret is made of their name.
@@ -209,7 +209,7 @@ type client struct {
 	headers map[string]string
 }
 
-func (w *world) as(name string) client {
+func (w *testEnv) as(name string) client {
 	return client{w, w.url, map[string]string{"Authorization": "Bearer " + secretOf(name)}}
 }
 
@@ -223,14 +223,14 @@ func (c client) with(name, value string) client {
 	return client{c.TB, c.url, headers}
 }
 
-type answer struct {
+type httpResult struct {
 	status int
 	header http.Header
 	body   string
 }
 
 // do takes a request such as "GET plans/1" or "POST api/v1/plans {…}". A body that is not JSON is a form.
-func (c client) do(request string) answer {
+func (c client) do(request string) httpResult {
 	c.Helper()
 	words := append(strings.SplitN(request, " ", 3), "", "")
 	r, err := http.NewRequestWithContext(c.Context(), words[0], c.url+words[1], strings.NewReader(words[2]))
@@ -249,11 +249,11 @@ func (c client) do(request string) answer {
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	must(c, err)
-	return answer{response.StatusCode, response.Header, string(body)}
+	return httpResult{response.StatusCode, response.Header, string(body)}
 }
 
 // want checks the status, and texts in the body. One that begins with ! must not be there.
-func (c client) want(status int, request string, texts ...string) answer {
+func (c client) want(status int, request string, texts ...string) httpResult {
 	c.Helper()
 	a := c.do(request)
 	if a.status != status {

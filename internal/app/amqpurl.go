@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/address"
 )
 
-// amqpURL is what an AMQP URL says of who and where.
+// amqpURL holds the parts of an AMQP URL.
 type amqpURL struct {
 	secure   bool
 	host     string // without the port
@@ -41,13 +41,11 @@ func parseAMQP(at string) (amqpURL, bool) {
 	return a, true
 }
 
-// ManagementURL is where the management API of a RabbitMQ is: where given says,
-// under the broker's credentials if it has none of its own; without it at the
-// broker's host and the port that RabbitMQ gives it. It is empty where nothing
-// is given and the broker is not RabbitMQ. What cannot be read is returned as
-// it is, for the API's client to refuse.
+// ManagementURL returns the URL of RabbitMQ's management API. It uses given, with the broker's credentials if given
+// has none. Without given, it uses the broker's host and the default port, or returns "" if the broker is not
+// RabbitMQ. An invalid URL is returned unchanged, for the API's client to reject.
 //
-// An error is that the password of an amqps URL would cross a network in clear.
+// It fails if the password of an amqps URL would cross a network in clear.
 func ManagementURL(given, brokerURL string) (string, error) {
 	at, isRabbit := parseAMQP(brokerURL)
 	if given == "" {
@@ -83,6 +81,6 @@ func VHostOf(at string) string {
 	return a.vhost
 }
 
-// LocalManagement is where RabbitMQ's management API is on the machine of somebody
-// who tries it, with the user that RabbitMQ makes and lets in from there only.
+// LocalManagement is the management API of a local RabbitMQ, with the default user, who may only connect from
+// localhost.
 const LocalManagement = "http://guest:guest@localhost:15672"

@@ -1,5 +1,5 @@
-// Package app turns a configuration into a broker. It is the only package that
-// imports the drivers.
+// Package app opens brokers and databases from their configuration, and assembles serve and doctor from them. It is
+// the only package that imports the drivers.
 package app
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// DefaultNamespace begins the names of what the consumers of a broker share.
+// DefaultNamespace is the prefix of the queues and exchanges that the consumers of a broker share.
 const DefaultNamespace = "holdfast"
 
 // Config says which broker, and how its queues are named.
@@ -41,13 +41,13 @@ type Broker interface {
 	broker.Places
 }
 
-// opener opens the broker of a URL.
-type opener func(ctx context.Context, cfg Config) (Broker, error)
+// brokerOpener opens the broker of a URL.
+type brokerOpener func(ctx context.Context, cfg Config) (Broker, error)
 
-// kinds are the brokers that [Open] knows, by how their URLs begin.
-var kinds = []struct {
+// brokerSchemes are the brokers that [Open] knows, by how their URLs begin.
+var brokerSchemes = []struct {
 	form string
-	open opener
+	open brokerOpener
 }{
 	{"amqp://", openRabbitMQ},
 	{"amqps://", openRabbitMQ},
@@ -59,10 +59,10 @@ var kinds = []struct {
 	{"rocketmq://", openRocketMQ},
 }
 
-// Forms is how the URLs of brokers begin, as people are told.
+// Forms lists the supported forms of broker URLs, for help and error texts.
 func Forms() string {
-	all := make([]string, len(kinds))
-	for i, k := range kinds {
+	all := make([]string, len(brokerSchemes))
+	for i, k := range brokerSchemes {
 		all[i] = k.form
 	}
 	return strings.Join(all, ", ")
@@ -74,12 +74,12 @@ func Open(ctx context.Context, cfg Config) (Broker, error) {
 	if open := openerOf(cfg.URL); open != nil {
 		return open(ctx, cfg)
 	}
-	// Nothing of what was given: without a scheme, it begins with the user or the password.
+	// Do not quote the URL: without a scheme, it begins with the user or the password.
 	return nil, fmt.Errorf("%w: a broker URL begins with one of %s", broker.ErrConfig, Forms())
 }
 
-func openerOf(url string) opener {
-	for _, k := range kinds {
+func openerOf(url string) brokerOpener {
+	for _, k := range brokerSchemes {
 		if schemeOf(k.form) == schemeOf(url) {
 			return k.open
 		}

@@ -33,7 +33,7 @@ func TestOpen_knows_its_schemes(t *testing.T) {
 	}
 }
 
-func TestOpen_passes_on_where_messages_wait(t *testing.T) {
+func TestOpen_passes_on_queue_naming(t *testing.T) {
 	const rabbit, nats = "amqp://127.0.0.1:1", "nats://127.0.0.1:1"
 	for _, tc := range []struct {
 		url    string

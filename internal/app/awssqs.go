@@ -25,14 +25,13 @@ func openSQS(ctx context.Context, cfg Config) (Broker, error) {
 	}
 	b, err := awssqs.Open(ctx, conf)
 	if err != nil {
-		return nil, err // not a nil *Broker in a Broker that is not nil
+		return nil, err // avoid a typed nil in the interface
 	}
 	return b, nil
 }
 
-// sqsConfig reads the address. The names of the queues beside a source begin
-// with the namespace where it is not the default one, which would say nothing:
-// they stand beside their source.
+// sqsConfig parses the URL. The names of a source's extra queues begin with the namespace, unless it is the default
+// one.
 func sqsConfig(cfg Config) (awssqs.Config, error) {
 	_, rest, _ := strings.Cut(cfg.URL, ":")
 	region, query, _ := strings.Cut(strings.TrimPrefix(rest, "//"), "?")

@@ -13,24 +13,24 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
-// Console returns the console of the store. Call [Keeper.Server] first: it opens the brokers.
+// Console returns the console of the store. Call [StoreService.Server] first: it opens the brokers.
 func (k *Keeper) Console(ctx context.Context, l *Lookout, local string, logger *slog.Logger) (http.Handler, error) {
-	db, err := k.ownDatabase(ctx)
+	db, err := k.openStoreDatabase(ctx)
 	if err != nil {
 		return nil, err
 	}
 	c, watched := k.Config.Console, k.Config.Watched()
-	c.Store, c.Outbox, c.Brokers, c.Logger, c.Access.Local = failures.New(db), db, k.shown, logger, local
+	c.Store, c.Outbox, c.Brokers, c.Logger, c.Access.Local = failures.New(db), db, k.consoleBrokers, logger, local
 	vhost := VHostOf(watched.Config.URL)
 	c.Look = func() console.Look {
-		s := l.sight()
+		s := l.lastResult()
 		return console.Look{Broker: watched.Name, VHost: vhost, Facts: s.facts, Report: s.report, Err: s.err}
 	}
 	return console.Handler(c)
 }
 
-// entries refuses an empty list: a template that has left it empty must not switch a protection off.
-func entries(v settings.Value) []settings.Value {
+// nonEmptyList refuses an empty list: a template that has left it empty must not switch a protection off.
+func nonEmptyList(v settings.Value) []settings.Value {
 	list := v.List()
 	if len(list) == 0 {
 		v.Fail("must have an entry, or be left out")
@@ -39,7 +39,7 @@ func entries(v settings.Value) []settings.Value {
 }
 
 func readTexts(v settings.Value) (texts []string) {
-	for _, entry := range entries(v) {
+	for _, entry := range nonEmptyList(v) {
 		texts = append(texts, entry.Text())
 	}
 	return texts
@@ -77,7 +77,7 @@ func readConsole(v settings.Value, c *console.Config) {
 		"oidc":       func(v settings.Value) { a.OIDC = readOIDC(v) },
 		"proxy":      func(v settings.Value) { a.Proxy = readProxy(v) },
 		"tokens": func(v settings.Value) {
-			for _, entry := range entries(v) {
+			for _, entry := range nonEmptyList(v) {
 				var t console.Token
 				readPermission(entry, &t.Permission, settings.Fields{
 					"name":   func(v settings.Value) { t.Name = v.Text() },

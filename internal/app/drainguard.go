@@ -17,14 +17,15 @@ import (
 )
 
 const (
-	// topologyWait bounds a look at the management API, and topologyAge is how long all queues share its answer.
-	topologyWait, topologyAge = 10 * time.Second, 30 * time.Second
+	// topologyTimeout bounds a request to the management API, and topologyCacheTTL is how long all queues share its
+	// answer.
+	topologyTimeout, topologyCacheTTL = 10 * time.Second, 30 * time.Second
 
-	// sampled is how many messages --check looks at.
-	sampled = 10
+	// checkSampleSize is how many messages --check browses.
+	checkSampleSize = 10
 
-	// crowdedBody is the size in bytes from which SQS may have had no room for a capture on a parked copy.
-	crowdedBody = 250 << 10
+	// nearSQSLimitBytes is the size in bytes from which SQS may have had no room for failure headers on a parked copy.
+	nearSQSLimitBytes = 250 << 10
 )
 
 // drainGuard keeps the failure store from taking live work out of the queues of one broker.
@@ -37,23 +38,23 @@ type drainGuard struct {
 	// each new try would count towards that message's delivery limit.
 	stopped sync.Map
 
-	mu     sync.Mutex
-	facts  *doctor.Facts // nil if the management API does not answer
-	looked time.Time
+	mu        sync.Mutex
+	facts     *doctor.Facts // nil if the management API does not answer
+	fetchedAt time.Time
 }
 
-// refusal is in the text of each liveError. The failure store keeps only that text.
-const refusal = "serve takes nothing out of"
+// refusalMarker is in the text of each liveQueueError. The failure store keeps only that text.
+const refusalMarker = "serve takes nothing out of"
 
 // Refused reports whether serve leaves the queue of p alone because it seems to have live work.
-func Refused(p failures.Place) bool { return strings.Contains(p.Trouble, refusal) }
+func Refused(p failures.Place) bool { return strings.Contains(p.Trouble, refusalMarker) }
 
-func liveError(queue, why string) error {
+func liveQueueError(queue, why string) error {
 	return fmt.Errorf("%w: %s %s, which seems to have live work: %s. Check the name. "+
-		"If all its messages have failed, list it under unchecked_dead_letters", broker.ErrConfig, refusal, queue, why)
+		"If all its messages have failed, list it under unchecked_dead_letters", broker.ErrConfig, refusalMarker, queue, why)
 }
 
-func lists(queues []Named, queue string) bool {
+func containsQueue(queues []Named, queue string) bool {
 	return slices.ContainsFunc(queues, func(q Named) bool { return q.Name == queue })
 }
 
@@ -63,7 +64,7 @@ func (g *drainGuard) drain(ctx context.Context, queue string, most broker.Batch,
 	if err, is := stopped.(error); is {
 		return err
 	}
-	dead, err := g.examine(ctx, queue)
+	dead, err := g.classifyQueue(ctx, queue)
 	if err != nil {
 		return err
 	}
@@ -89,35 +90,35 @@ func (g *drainGuard) drain(ctx context.Context, queue string, most broker.Batch,
 	return err
 }
 
-// check is for --check. It looks at messages only where that costs nothing.
+// check is for --check. It browses messages only where that does not count as a delivery.
 func (g *drainGuard) check(ctx context.Context, queue string, say func(string, ...any)) error {
-	if dead, err := g.examine(ctx, queue); dead || err != nil {
+	if dead, err := g.classifyQueue(ctx, queue); dead || err != nil {
 		return err
 	}
 	if depth, err := g.driver.Depth(ctx, queue); err == nil && depth.Messages > 0 && depth.Charge == "" {
-		_, err := g.broker.Sift(ctx, queue, broker.SiftOptions{Limit: min(sampled, depth.Messages)}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+		_, err := g.broker.Sift(ctx, queue, broker.SiftOptions{Limit: min(checkSampleSize, depth.Messages)}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 			return broker.Action{}, g.checkMessage(queue, m)
 		})
 		if !errors.Is(err, broker.ErrUnsupported) {
 			return err
 		}
 	}
-	if lists(g.served.DeadLetters, queue) {
+	if containsQueue(g.served.DeadLetters, queue) {
 		say("nothing shows that %s is a dead-letter queue: serve will stop at the first message there that has no record of a failure", queue)
 	}
 	return nil
 }
 
-// examine fails for a queue with live work. Unless the queue is known to be dead, each message must show that it has failed.
-func (g *drainGuard) examine(ctx context.Context, queue string) (dead bool, err error) {
-	if lists(g.served.Unchecked, queue) {
+// classifyQueue fails for a queue with live work. Unless the queue is known to be dead, each message must show that it has failed.
+func (g *drainGuard) classifyQueue(ctx context.Context, queue string) (dead bool, err error) {
+	if containsQueue(g.served.Unchecked, queue) {
 		return true, nil
 	}
-	if g.consumed(ctx, queue) {
-		return false, liveError(queue, "somebody consumes it")
+	if g.hasForeignConsumer(ctx, queue) {
+		return false, liveQueueError(queue, "somebody consumes it")
 	}
-	if !lists(g.served.DeadLetters, queue) {
-		// SQS and Pub/Sub name parked places so, and would not show a neighbour's consumers.
+	if !containsQueue(g.served.DeadLetters, queue) {
+		// SQS and Pub/Sub name parked queues so, and would not show a neighbour's consumers.
 		return !strings.HasSuffix(strings.TrimSuffix(queue, ".fifo"), "-parked"), nil
 	}
 	why := ""
@@ -128,14 +129,14 @@ func (g *drainGuard) examine(ctx context.Context, queue string) (dead bool, err 
 		why = g.failurePath(ctx, queue)
 	}
 	if why != "" {
-		return false, liveError(queue, why)
+		return false, liveQueueError(queue, why)
 	}
 	return dead, nil
 }
 
-// consumed reports whether a queue has a consumer that cannot be another serve. A serve marks the queue before it
+// hasForeignConsumer reports whether a queue has a consumer that cannot be another serve. A serve marks the queue before it
 // consumes, so the mark is read last.
-func (g *drainGuard) consumed(ctx context.Context, queue string) bool {
+func (g *drainGuard) hasForeignConsumer(ctx context.Context, queue string) bool {
 	if depth, err := g.driver.Depth(ctx, queue); err != nil || depth.Blind || depth.Consumers == 0 {
 		return false
 	}
@@ -152,7 +153,7 @@ func (g *drainGuard) failurePath(ctx context.Context, queue string) string {
 		}
 	}
 	parked, shared := g.broker.ParkedPlace(queue)
-	// JetStream and RocketMQ count an empty parked place for any queue, and their names have a slash.
+	// JetStream and RocketMQ count an empty parked queue for any queue, and their names have a slash.
 	if depth, err := g.driver.Depth(ctx, parked); err == nil && !shared && (depth.Messages > 0 || !strings.Contains(queue, "/") && strings.HasPrefix(parked, queue)) {
 		return "its consumer parks messages in " + parked
 	}
@@ -163,20 +164,20 @@ func (g *drainGuard) topology(ctx context.Context) *doctor.Facts {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	b := g.served
-	if vhost := VHostOf(b.Config.URL); vhost != "" && b.Management != "" && time.Since(g.looked) > topologyAge {
+	if vhost := VHostOf(b.Config.URL); vhost != "" && b.Management != "" && time.Since(g.fetchedAt) > topologyCacheTTL {
 		// Without an answer, the broker and the messages decide.
-		g.facts, _ = Gather(ctx, GatherConfig{Management: b.Management, VHost: vhost, Broker: Config{Namespace: b.Config.Namespace}, Timeout: topologyWait})
-		g.looked = time.Now()
+		g.facts, _ = Gather(ctx, GatherConfig{Management: b.Management, VHost: vhost, Broker: Config{Namespace: b.Config.Namespace}, Timeout: topologyTimeout})
+		g.fetchedAt = time.Now()
 	}
 	return g.facts
 }
 
 func (g *drainGuard) checkMessage(queue string, m *broker.Stored) error {
-	parked := !lists(g.served.DeadLetters, queue)
-	if GivenUp(m) || parked && (m.Capture != nil || m.CaptureErr != nil || len(m.Message.Body) >= crowdedBody) {
+	parked := !containsQueue(g.served.DeadLetters, queue)
+	if GivenUp(m) || parked && (m.Capture != nil || m.CaptureErr != nil || len(m.Message.Body) >= nearSQSLimitBytes) {
 		return nil
 	}
-	return liveError(queue, "a message there has no record of a failure")
+	return liveQueueError(queue, "a message there has no record of a failure")
 }
 
 // GivenUp reports whether Holdfast, the broker or a library has recorded that m failed in another queue. A message

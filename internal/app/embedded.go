@@ -14,11 +14,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/embedded"
 )
 
-// embeddedWait is enough for a folder of many million messages to be read
+// embeddedStartTimeout is enough for a folder of many million messages to be read
 // again after a kill.
-const embeddedWait = time.Minute
+const embeddedStartTimeout = time.Minute
 
-// embeddedBroker is the driver and the server that it is alone on.
+// embeddedBroker is the driver together with its in-process server.
 type embeddedBroker struct {
 	*jetstream.Broker
 	server *embedded.Server
@@ -36,14 +36,14 @@ func openEmbedded(ctx context.Context, cfg Config) (Broker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", broker.ErrConfig, err)
 	}
-	o.Wait, o.Logger = embeddedWait, slog.Default()
+	o.Wait, o.Logger = embeddedStartTimeout, slog.Default()
 	server, err := embedded.Start(dir, o)
 	var in *embedded.InUseError
 	if errors.As(err, &in) && in.URL != "" {
 		cfg.URL = in.Login()
 		b, err := openJetStream(ctx, cfg, nil)
 		if err != nil {
-			return nil, err // not a nil *Broker in a Broker that is not nil
+			return nil, err // avoid a typed nil in the interface
 		}
 		return b, nil
 	}
@@ -86,8 +86,8 @@ func ParseEmbedded(address string) (dir string, o embedded.Options, err error) {
 	return dir, o, o.Check()
 }
 
-// listening gives an embedded broker a listener, so that other processes can use it.
-func listening(address string) string {
+// withListener gives an embedded broker a listener, so that other processes can use it.
+func withListener(address string) string {
 	if _, o, err := ParseEmbedded(address); schemeOf(address) != "embedded" || err != nil || o.Listen != "" {
 		return address
 	}

@@ -50,7 +50,7 @@ func TestEmbedded_listens_when_asked(t *testing.T) {
 	}
 }
 
-func TestEmbedded_without_a_listener_is_for_one(t *testing.T) {
+func TestEmbedded_without_a_listener_serves_one_process(t *testing.T) {
 	dir := t.TempDir()
 	b, err := Open(t.Context(), Config{URL: "embedded:" + dir})
 	if err != nil {

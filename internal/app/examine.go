@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,22 +16,20 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// DefaultObserve is the time between two looks at a broker, from which
-// standing still and growth are told: longer than RabbitMQ takes to count anew
-// (5 s).
+// DefaultObserve is the time between two snapshots of a broker, which show stalls and growth. It is longer than
+// RabbitMQ's statistics interval of 5 s.
 const DefaultObserve = 10 * time.Second
 
-// DefaultTimeout bounds the look at one source, without the time between two.
+// DefaultTimeout bounds the probe of one source, not counting the time between two snapshots.
 const DefaultTimeout = 45 * time.Second
 
-// GatherConfig says what to look at. Every source is optional, one is needed.
+// GatherConfig lists the sources to probe. Each is optional, but one is required.
 type GatherConfig struct {
 	// Broker has no URL where no broker is asked.
 	Broker Config
 
-	// Management is the URL of RabbitMQ's management API with its credentials;
-	// see [ManagementURL]. Empty is none. VHost limits the look to one virtual
-	// host; empty is all that the user may see.
+	// Management is the URL of RabbitMQ's management API with its credentials; see [ManagementURL]. Empty is none.
+	// VHost limits the probe to one virtual host; empty is all that the user may see.
 	Management string
 	VHost      string
 
@@ -39,16 +38,16 @@ type GatherConfig struct {
 	Manifests  []string // files
 	Service    ServiceConfig
 
-	// Observe is the time between two looks at a RabbitMQ, 0 for one look. With
-	// Before, which is an earlier look, there is one look, too.
+	// Observe is the time between two snapshots of RabbitMQ. Only one is taken if it is 0, or if Before has an earlier
+	// one.
 	Observe time.Duration
 	Before  *management.Snapshot
 
-	// Timeout bounds each look at a source. 0 means [DefaultTimeout].
+	// Timeout bounds each probe of a source. 0 means [DefaultTimeout].
 	Timeout time.Duration
 
-	// Heads also looks at the oldest message of parked queues whose age the
-	// broker does not tell, where a look costs nothing.
+	// Heads also browses the oldest message of each parked queue whose age the broker does not report, unless that
+	// counts as a delivery.
 	Heads bool
 
 	// Recount also counts the rows of a failure store, which takes a second for a million.
@@ -83,73 +82,72 @@ func (c GatherConfig) withDefaults() GatherConfig {
 	return c
 }
 
-// look is the look at one source.
-type look struct {
+// sourceProbe gathers the facts of one source.
+type sourceProbe struct {
 	source doctor.Source
 	name   string // for people
 
-	// beside is one that proves nothing of the system by itself.
-	beside bool
+	// auxiliary is true if an answer from this source alone does not count as success.
+	auxiliary bool
 
-	// take looks, and returns what it has to say of facts.
-	take func(context.Context) (fill func(*doctor.Facts), err error)
+	// run probes the source, and returns a function that adds the results to the facts.
+	run func(context.Context) (fill func(*doctor.Facts), err error)
 }
 
-// Gather looks at all sources beside each other. One that does not answer is
-// named in [doctor.Facts.Blind] and Missed, and the others count. An error is
-// that no source answered, with the class of each, or of class
-// [broker.ErrConfig] where what is asked can never work.
+// Gather probes all sources concurrently. A source that does not answer is named in [doctor.Facts.Blind] and Missed.
+// Gather fails if no source answers, wrapping the error of each, or with [broker.ErrConfig] if the request can never
+// work.
 func Gather(ctx context.Context, cfg GatherConfig) (*doctor.Facts, error) {
 	cfg = cfg.withDefaults()
 	manifests, err := readManifests(cfg.Manifests)
 	if err != nil {
 		return nil, err
 	}
-	looks := cfg.looks()
-	if len(looks)+len(manifests) == 0 {
+	probes := cfg.probes()
+	if len(probes)+len(manifests) == 0 {
 		return nil, fmt.Errorf("%w: there is nothing to look at: name a broker, a management API, a database, a Prometheus or manifests", broker.ErrConfig)
 	}
 	f := &doctor.Facts{Names: doctor.Names{Namespaces: []string{cfg.Broker.Namespace}}, Manifests: manifests, Limits: cfg.Limits}
-	if err := lookBeside(ctx, looks, f); err != nil {
+	if err := runProbes(ctx, probes, f); err != nil {
 		return nil, err
 	}
 	if f.RabbitMQ != nil {
-		f.Names.Namespaces = namespaces(f.RabbitMQ, cfg.Broker.Namespace)
-		cfg.lookHeads(ctx, f)
-		cfg.lookBack(ctx, f)
+		f.Names.Namespaces = discoverNamespaces(f.RabbitMQ, cfg.Broker.Namespace)
+		cfg.gatherOldestAges(ctx, f)
+		cfg.gatherHistory(ctx, f)
 	}
 	f.Now = time.Now()
 	return f, nil
 }
 
-// looks are those that cfg asks for.
-func (c GatherConfig) looks() []look {
-	var all []look
+// probes returns a probe for each configured source.
+func (c GatherConfig) probes() []sourceProbe {
+	var all []sourceProbe
 	if c.Management != "" {
-		all = append(all, c.lookRabbitMQ())
+		all = append(all, c.rabbitMQProbe())
 	}
 	if c.Broker.URL != "" {
 		if _, isRabbit := parseAMQP(c.Broker.URL); isRabbit {
-			all = append(all, c.lookService())
+			all = append(all, c.loginProbe())
 		} else {
-			all = append(all, c.lookBroker())
+			all = append(all, c.brokerProbe())
 		}
 	}
 	if c.Store.URL != "" {
-		all = append(all, c.lookStore())
+		all = append(all, c.databaseProbe())
 	}
 	if c.Prometheus != "" {
-		all = append(all, c.lookPrometheus())
+		all = append(all, c.prometheusProbe())
 	}
 	return all
 }
 
-// lookBeside takes all looks at once and fills in f in their order.
-func lookBeside(ctx context.Context, looks []look, f *doctor.Facts) error {
-	fills, errs := make([]func(*doctor.Facts), len(looks)), make([]error, len(looks))
+// runProbes runs the probes concurrently, and fills in f in their order.
+func runProbes(ctx context.Context, probes []sourceProbe, f *doctor.Facts) error {
+	fills, errs := make([]func(*doctor.Facts), len(probes)), make([]error, len(probes))
 	var all sync.WaitGroup
-	for i, l := range looks {
-		all.Go(func() { fills[i], errs[i] = l.take(ctx) })
+	for i, l := range probes {
+		all.Go(func() { fills[i], errs[i] = l.run(ctx) })
 	}
 	all.Wait()
 	if err := ctx.Err(); err != nil {
@@ -157,10 +155,10 @@ func lookBeside(ctx context.Context, looks []look, f *doctor.Facts) error {
 	}
 	var failed []error
 	answered := false
-	for i, l := range looks {
+	for i, l := range probes {
 		if errs[i] == nil {
 			fills[i](f)
-			answered = answered || !l.beside
+			answered = answered || !l.auxiliary
 			continue
 		}
 		if errors.Is(errs[i], broker.ErrConfig) {
@@ -177,16 +175,15 @@ func lookBeside(ctx context.Context, looks []look, f *doctor.Facts) error {
 	return nil
 }
 
-// MissedError is a source that gave nothing. Its text, of one line, says what
-// to do about it.
+// MissedError reports a source that did not answer. Its text is one line, and says what to do.
 type MissedError struct {
-	look look
-	err  error
+	probe sourceProbe
+	err   error
 }
 
 // Error implements error.
 func (e *MissedError) Error() string {
-	text := fmt.Sprintf("%s: %v", e.look.name, e.err)
+	text := fmt.Sprintf("%s: %v", e.probe.name, e.err)
 	if todo := e.advice(); todo != "" {
 		text += "; " + todo
 	}
@@ -196,10 +193,10 @@ func (e *MissedError) Error() string {
 // Unwrap returns what the source's client says.
 func (e *MissedError) Unwrap() error { return e.err }
 
-// advice is what the error of a client cannot know: what a look needs.
+// advice suggests a remedy, which the client's own error cannot know.
 func (e *MissedError) advice() string {
 	refused := errors.Is(e.err, broker.ErrCredentials) || errors.Is(e.err, broker.ErrPermission)
-	switch source := e.look.source; {
+	switch source := e.probe.source; {
 	case errors.Is(e.err, context.DeadlineExceeded):
 		return "it may only be slow: give it more time with --timeout"
 	case source == doctor.SourceRabbitMQ && refused:
@@ -219,10 +216,9 @@ func (e *MissedError) advice() string {
 	}
 }
 
-// lookRabbitMQ looks twice where a second look can tell something: without
-// numbers of messages it cannot.
-func (c GatherConfig) lookRabbitMQ() look {
-	return look{source: doctor.SourceRabbitMQ, name: "RabbitMQ", take: func(ctx context.Context) (func(*doctor.Facts), error) {
+// rabbitMQProbe takes two snapshots, unless statistics are off and a second one would show nothing.
+func (c GatherConfig) rabbitMQProbe() sourceProbe {
+	return sourceProbe{source: doctor.SourceRabbitMQ, name: "RabbitMQ", run: func(ctx context.Context) (func(*doctor.Facts), error) {
 		client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})
 		if err != nil {
 			return nil, err
@@ -232,10 +228,10 @@ func (c GatherConfig) lookRabbitMQ() look {
 			return nil, err
 		}
 		before := c.Before
-		if before == nil && c.Observe > 0 && !last.Overview.StatsOff && wait(ctx, c.Observe) {
+		if before == nil && c.Observe > 0 && !last.Overview.StatsOff && sleep(ctx, c.Observe) {
 			first := last
 			if last, err = c.snapshot(ctx, client); err != nil {
-				return nil, err // a broker that just went away is nothing to judge by its past
+				return nil, err // the first snapshot says nothing about a broker that has just gone down
 			}
 			before = first
 		}
@@ -247,18 +243,18 @@ func (c GatherConfig) snapshot(ctx context.Context, client *management.Client) (
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	s, err := client.Snapshot(ctx)
-	return s, hung(ctx, err)
+	return s, classifyTimeout(ctx, err)
 }
 
-// hung gives a look that took too long its class.
-func hung(ctx context.Context, err error) error {
+// classifyTimeout turns a timeout into [broker.ErrUnreachable].
+func classifyTimeout(ctx context.Context, err error) error {
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(err, broker.ErrUnreachable) {
 		return fmt.Errorf("%w: no answer in time: %w", broker.ErrUnreachable, context.DeadlineExceeded)
 	}
 	return err
 }
 
-func wait(ctx context.Context, d time.Duration) bool {
+func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
 		return false
@@ -267,9 +263,8 @@ func wait(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// lookHeads needs what the two looks at a RabbitMQ have found out: its queues,
-// and that it lets us in.
-func (c GatherConfig) lookHeads(ctx context.Context, f *doctor.Facts) {
+// gatherOldestAges runs after the probes, because it needs the list of queues and a successful login.
+func (c GatherConfig) gatherOldestAges(ctx context.Context, f *doctor.Facts) {
 	if !c.Heads || f.Service == nil || f.Service.Login != nil {
 		return
 	}
@@ -278,19 +273,18 @@ func (c GatherConfig) lookHeads(ctx context.Context, f *doctor.Facts) {
 		return // the login has just said the same
 	}
 	defer func() { _ = b.Close() }()
-	h := heads{sifter: b, vhost: f.Service.VHost}
-	h.look(ctx, f)
+	h := oldestAgeCache{sifter: b, vhost: f.Service.VHost}
+	h.refresh(ctx, f)
 	f.Heads = map[doctor.Head]time.Time{}
-	for queue, head := range h.seen {
-		if !head.at.IsZero() {
-			f.Heads[doctor.Head{VHost: h.vhost, Queue: queue}] = head.at
+	for queue, head := range h.entries {
+		if !head.failedAt.IsZero() {
+			f.Heads[doctor.Head{VHost: h.vhost, Queue: queue}] = head.failedAt
 		}
 	}
 }
 
-// lookBack asks for the past of what two looks leave open. Where it stays unknown, the
-// checks say less.
-func (c GatherConfig) lookBack(ctx context.Context, f *doctor.Facts) {
+// gatherHistory fetches past statistics where two snapshots are inconclusive. Without them, the checks report less.
+func (c GatherConfig) gatherHistory(ctx context.Context, f *doctor.Facts) {
 	client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})
 	if err != nil {
 		return // it has just been asked
@@ -305,10 +299,10 @@ func (c GatherConfig) lookBack(ctx context.Context, f *doctor.Facts) {
 	}
 }
 
-// lookBroker asks a broker that is not RabbitMQ through its driver.
-func (c GatherConfig) lookBroker() look {
-	return look{source: doctor.SourceBroker, name: "the broker", take: func(ctx context.Context) (func(*doctor.Facts), error) {
-		if err := c.Broker.there(); err != nil {
+// brokerProbe asks a broker that is not RabbitMQ through its driver.
+func (c GatherConfig) brokerProbe() sourceProbe {
+	return sourceProbe{source: doctor.SourceBroker, name: "the broker", run: func(ctx context.Context) (func(*doctor.Facts), error) {
+		if err := c.Broker.checkExists(); err != nil {
 			return nil, err
 		}
 		b, err := c.Open(ctx, c.Broker)
@@ -324,9 +318,9 @@ func (c GatherConfig) lookBroker() look {
 		defer cancel()
 		survey, err := s.Survey(ctx, c.Service.Queues)
 		if err != nil {
-			return nil, hung(ctx, err)
+			return nil, classifyTimeout(ctx, err)
 		}
-		drained := drainedPlaces(ctx, b, &survey)
+		drained := drainedParkedQueues(ctx, b, &survey)
 		return func(f *doctor.Facts) {
 			f.Broker = &doctor.BrokerFacts{Product: survey.Product, Survey: survey, Drained: drained}
 			if len(c.Service.Queues) == 0 {
@@ -336,9 +330,9 @@ func (c GatherConfig) lookBroker() look {
 	}}
 }
 
-// namespaces are the one that was given and those of other services, which are
-// known by what each of them has: the exchanges ns and ns.return.
-func namespaces(s *management.Snapshot, given string) []string {
+// discoverNamespaces returns the given namespace and those of other services, recognised by their exchanges ns and
+// ns.return.
+func discoverNamespaces(s *management.Snapshot, given string) []string {
 	type exchange struct{ vhost, name string }
 	there := map[exchange]bool{}
 	for i := range s.Exchanges {
@@ -347,8 +341,8 @@ func namespaces(s *management.Snapshot, given string) []string {
 	found := map[string]bool{}
 	for i := range s.Queues {
 		q := &s.Queues[i]
-		ns, isStrays := cutStrays(q.Name)
-		if isStrays && there[exchange{q.VHost, ns}] && there[exchange{q.VHost, ns + ".return"}] {
+		ns, isUnrouted := strings.CutSuffix(q.Name, ".unrouted")
+		if isUnrouted && there[exchange{q.VHost, ns}] && there[exchange{q.VHost, ns + ".return"}] {
 			found[ns] = true
 		}
 	}

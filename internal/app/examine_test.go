@@ -86,36 +86,38 @@ func TestNamespaces_finds_those_of_other_services(t *testing.T) {
 	for _, name := range []string{"billing.hf.unrouted", "shop.unrouted", "holdfast.unrouted", "x.unrouted", "orders"} {
 		s.Queues = append(s.Queues, management.Queue{VHost: "/", Name: name})
 	}
-	if got := namespaces(s, "holdfast"); !slices.Equal(got, []string{"holdfast", "billing.hf"}) {
+	if got := discoverNamespaces(s, "holdfast"); !slices.Equal(got, []string{"holdfast", "billing.hf"}) {
 		t.Errorf("%v", got)
 	}
 }
 
-// surveyed is a broker in memory that can tell how it is.
-type surveyed struct {
+// surveyBroker is a broker in memory that can tell how it is.
+type surveyBroker struct {
 	*membroker.Broker
 	survey broker.Survey
 	err    error
 }
 
-func (s surveyed) Survey(context.Context, []string) (broker.Survey, error) { return s.survey, s.err }
+func (s surveyBroker) Survey(context.Context, []string) (broker.Survey, error) {
+	return s.survey, s.err
+}
 
-// door is one that lets nobody in, or everybody.
-type door struct {
+// loginBroker accepts or refuses every login.
+type loginBroker struct {
 	*membroker.Broker
 	err error
 }
 
-func (d door) Login(context.Context) error { return d.err }
+func (d loginBroker) Login(context.Context) error { return d.err }
 
-func opens(b Broker) func(context.Context, Config) (Broker, error) {
+func openerFor(b Broker) func(context.Context, Config) (Broker, error) {
 	return func(context.Context, Config) (Broker, error) { return b, nil }
 }
 
 func TestGather_goes_on_with_the_sources_that_answer(t *testing.T) {
-	b := surveyed{Broker: membroker.New(), survey: broker.Survey{Product: "Mem"}}
+	b := surveyBroker{Broker: membroker.New(), survey: broker.Survey{Product: "Mem"}}
 	f, err := Gather(t.Context(), GatherConfig{
-		Broker: Config{URL: "nats://u:secret@h"}, Open: opens(b), Prometheus: "http://u:secret@127.0.0.1:1",
+		Broker: Config{URL: "nats://u:secret@h"}, Open: openerFor(b), Prometheus: "http://u:secret@127.0.0.1:1",
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -143,12 +145,12 @@ func TestGather_fails_when_nobody_answers(t *testing.T) {
 		"the management API is away":    {GatherConfig{Management: "http://u:secret@" + silent.Listener.Addr().String()}, broker.ErrUnreachable},
 		"the management URL is nothing": {GatherConfig{Management: "x:secret"}, broker.ErrConfig},
 		"only the login answers": {GatherConfig{
-			Broker: Config{URL: "amqp://u:secret@h"}, Management: "http://u:secret@" + silent.Listener.Addr().String(), Open: opens(door{Broker: membroker.New()}),
+			Broker: Config{URL: "amqp://u:secret@h"}, Management: "http://u:secret@" + silent.Listener.Addr().String(), Open: openerFor(loginBroker{Broker: membroker.New()}),
 		}, broker.ErrUnreachable},
 		"a SQLite file that is not there":      {GatherConfig{Store: StoreConfig{URL: "sqlite:" + missing}}, store.ErrUnreachable},
 		"an embedded broker that is not there": {GatherConfig{Broker: Config{URL: "embedded:" + missing}}, broker.ErrUnreachable},
 		"a manifest that is none":              {GatherConfig{Manifests: []string{os.DevNull}}, broker.ErrConfig},
-		"the broker refuses us":                {GatherConfig{Broker: Config{URL: "nats://h"}, Open: opens(surveyed{Broker: membroker.New(), err: refused})}, broker.ErrCredentials},
+		"the broker refuses us":                {GatherConfig{Broker: Config{URL: "nats://h"}, Open: openerFor(surveyBroker{Broker: membroker.New(), err: refused})}, broker.ErrCredentials},
 	} {
 		f, err := Gather(t.Context(), tc.cfg)
 		if f != nil || !errors.Is(err, tc.class) || strings.Contains(err.Error(), "secret") {
@@ -160,14 +162,14 @@ func TestGather_fails_when_nobody_answers(t *testing.T) {
 	}
 }
 
-func TestGather_tells_a_login_that_is_refused_as_a_fact(t *testing.T) {
+func TestGather_reports_a_refused_login_as_a_fact(t *testing.T) {
 	refused := fmt.Errorf("%w: no", broker.ErrCredentials)
 	file := filepath.Join(t.TempDir(), "m.json")
 	if err := os.WriteFile(file, []byte(`{"version":1,"service":"billing","declares":{}}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	cfg := GatherConfig{
-		Broker: Config{URL: "amqp://bill:secret@h/shop", SharedParked: true, Namespace: "b.hf"}, Open: opens(door{membroker.New(), refused}), Manifests: []string{file},
+		Broker: Config{URL: "amqp://bill:secret@h/shop", SharedParked: true, Namespace: "b.hf"}, Open: openerFor(loginBroker{membroker.New(), refused}), Manifests: []string{file},
 		Service: ServiceConfig{Queues: []string{"orders"}, Stored: func() (string, error) { return "other", nil }},
 	}
 	f, err := Gather(t.Context(), cfg)
@@ -190,13 +192,13 @@ func TestGather_as_a_service(t *testing.T) {
 	defer api.Close()
 	cfg := GatherConfig{
 		Broker: Config{URL: "amqp://bill:secret@h/shop"}, Management: "http://bill:secret@" + api.Listener.Addr().String(),
-		Open: opens(door{Broker: membroker.New()}), Service: ServiceConfig{Queues: []string{"orders"}},
+		Open: openerFor(loginBroker{Broker: membroker.New()}), Service: ServiceConfig{Queues: []string{"orders"}},
 	}
 	f, err := Gather(t.Context(), cfg)
 	if err != nil || f.Service.Login != nil || !slices.Equal(f.Missed, []doctor.Source{doctor.SourceRabbitMQ}) {
 		t.Errorf("%+v, %v", f, err)
 	}
-	cfg.Open = opens(door{membroker.New(), fmt.Errorf("%w: no answer", broker.ErrUnreachable)})
+	cfg.Open = openerFor(loginBroker{membroker.New(), fmt.Errorf("%w: no answer", broker.ErrUnreachable)})
 	if f, err = Gather(t.Context(), cfg); f != nil || !errors.Is(err, broker.ErrUnreachable) {
 		t.Errorf("a broker that is away: %+v, %v", f, err)
 	}
@@ -205,7 +207,7 @@ func TestGather_as_a_service(t *testing.T) {
 func TestGather_ends_with_its_context(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if f, err := Gather(ctx, GatherConfig{Broker: Config{URL: "nats://h"}, Open: opens(surveyed{Broker: membroker.New()})}); f != nil || !errors.Is(err, context.Canceled) {
+	if f, err := Gather(ctx, GatherConfig{Broker: Config{URL: "nats://h"}, Open: openerFor(surveyBroker{Broker: membroker.New()})}); f != nil || !errors.Is(err, context.Canceled) {
 		t.Errorf("%v, %v", f, err)
 	}
 }

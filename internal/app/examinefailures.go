@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// lookFailures adds the failure store to the look at a database.
-func (c GatherConfig) lookFailures(ctx context.Context, db Store, tables *doctor.StoreFacts) func(*doctor.Facts) {
+// gatherFailureStore adds the failure store to the facts about a database.
+func (c GatherConfig) gatherFailureStore(ctx context.Context, db Store, tables *doctor.StoreFacts) func(*doctor.Facts) {
 	s, facts := failures.New(db), &doctor.FailureFacts{Name: tables.Name, SQLite: schemeOf(c.Store.URL) == "sqlite"}
 	var err, uncounted error
 	if facts.Status, err = s.Status(ctx); err == nil && c.Recount {
@@ -36,8 +36,8 @@ func (c GatherConfig) lookFailures(ctx context.Context, db Store, tables *doctor
 	}
 }
 
-// drainedPlaces returns the parked places that a failure store empties.
-func drainedPlaces(ctx context.Context, b Broker, survey *broker.Survey) (places []string) {
+// drainedParkedQueues returns the parked queues that a failure store empties.
+func drainedParkedQueues(ctx context.Context, b Broker, survey *broker.Survey) (places []string) {
 	d, can := b.(broker.Drainer)
 	for i := range survey.Sources {
 		source := &survey.Sources[i]

@@ -17,25 +17,22 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// ServiceConfig is what a service is configured to do, beside the [Config] of
-// its broker.
+// ServiceConfig describes a service, in addition to the [Config] of its broker.
 type ServiceConfig struct {
-	// Queues are those that it consumes, Rungs its ladder.
+	// Queues are those that it consumes, and Rungs is its backoff schedule.
 	Queues []string
 	Rungs  []time.Duration
 
-	// Stored reads the password from a second place where it is kept, as it is
-	// or as the AMQP URL that has it. nil is no second place.
+	// Stored reads a second copy of the password, either plain or within an AMQP URL. It may be nil.
 	Stored func() (string, error)
 }
 
-// lookService logs in as the service does. A login that is refused is a fact
-// and no error. Who names the queues of a service asks for that: a service's own
-// user seldom has a tag, and nothing else answers him.
-func (c GatherConfig) lookService() look {
+// loginProbe logs in as the service does. A refused login is a fact, not an error. If queues are named, this probe
+// alone counts as an answer: a service's user seldom has the tag that the management API requires.
+func (c GatherConfig) loginProbe() sourceProbe {
 	at, _ := parseAMQP(c.Broker.URL)
 	asked := len(c.Service.Queues) > 0
-	return look{source: doctor.SourceService, name: "the login of user " + at.user, beside: !asked, take: func(ctx context.Context) (func(*doctor.Facts), error) {
+	return sourceProbe{source: doctor.SourceService, name: "the login of user " + at.user, auxiliary: !asked, run: func(ctx context.Context) (func(*doctor.Facts), error) {
 		s := &doctor.ServiceFacts{
 			User: at.user, VHost: at.vhost, Queues: c.Service.Queues, Rungs: c.Service.Rungs,
 			Namespace: c.Broker.Namespace, SharedParked: c.Broker.SharedParked,
@@ -66,17 +63,16 @@ func (c GatherConfig) login(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = b.Close() }()
-	door, ok := b.(broker.Door)
+	authenticator, ok := b.(broker.Door)
 	if !ok {
 		return errors.New("this driver cannot try a login")
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	return hung(ctx, door.Login(ctx))
+	return classifyTimeout(ctx, authenticator.Login(ctx))
 }
 
-// samePassword compares the two in a time that does not tell how much of them
-// agrees. Nothing of either is kept.
+// samePassword compares in constant time, and keeps neither password.
 func samePassword(password, stored string) bool {
 	stored = strings.TrimRight(stored, "\r\n") // of a file
 	if at, isURL := parseAMQP(stored); isURL {
@@ -86,32 +82,30 @@ func samePassword(password, stored string) bool {
 	return subtle.ConstantTimeCompare(a[:], b[:]) == 1
 }
 
-func cutStrays(queue string) (ns string, ok bool) { return strings.CutSuffix(queue, ".unrouted") }
-
-// lookStore asks an outbox, an inbox, what is set aside, and a failure store.
-func (c GatherConfig) lookStore() look {
-	name := c.Store.place()
-	return look{source: doctor.SourceStore, name: "the database " + name, take: func(ctx context.Context) (func(*doctor.Facts), error) {
+// databaseProbe asks an outbox, an inbox, what is set aside, and a failure store.
+func (c GatherConfig) databaseProbe() sourceProbe {
+	name := c.Store.displayName()
+	return sourceProbe{source: doctor.SourceStore, name: "the database " + name, run: func(ctx context.Context) (func(*doctor.Facts), error) {
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
-		if err := c.Store.there(); err != nil {
+		if err := c.Store.checkExists(); err != nil {
 			return nil, err
 		}
 		s, err := c.OpenStore(ctx, c.Store)
 		if err != nil {
-			return nil, hung(ctx, err)
+			return nil, classifyTimeout(ctx, err)
 		}
 		defer s.Close()
 		facts, err := doctor.LookAtStore(ctx, s, name)
 		if err != nil {
-			return nil, hung(ctx, err)
+			return nil, classifyTimeout(ctx, err)
 		}
-		return c.lookFailures(ctx, s, facts), nil
+		return c.gatherFailureStore(ctx, s, facts), nil
 	}}
 }
 
-// there keeps a look from making the folder of an embedded broker.
-func (c Config) there() error {
+// checkExists keeps a probe from creating the folder of an embedded broker.
+func (c Config) checkExists() error {
 	if schemeOf(c.URL) != "embedded" {
 		return nil
 	}
@@ -125,8 +119,8 @@ func (c Config) there() error {
 	return nil
 }
 
-// there keeps a look from making a SQLite file that is not there.
-func (c StoreConfig) there() error {
+// checkExists keeps a probe from creating a SQLite file that is not there.
+func (c StoreConfig) checkExists() error {
 	scheme, rest, _ := strings.Cut(c.URL, ":")
 	if !strings.EqualFold(scheme, "sqlite") {
 		return nil
@@ -141,29 +135,29 @@ func (c StoreConfig) there() error {
 	return nil
 }
 
-// place names the database for people, without who logs in. What follows a
-// question mark may be a key. A text that is not the URL of a store may have a password anywhere.
-func (c StoreConfig) place() string {
+// displayName names the database for people, without credentials. What follows a question mark may be a key. A text
+// that is not the URL of a store may have a password anywhere.
+func (c StoreConfig) displayName() string {
 	scheme, rest, _ := strings.Cut(c.URL, ":")
 	if strings.EqualFold(scheme, "sqlite") {
 		file, _, _ := strings.Cut(strings.TrimPrefix(rest, "//"), "?")
 		return file
 	}
 	u, err := address.Parse(c.URL)
-	if _, unknown := c.dialect(); err != nil || unknown != nil {
+	if _, unknown := c.backend(); err != nil || unknown != nil {
 		return "of --store"
 	}
 	return u.Host + u.Path
 }
 
-// lookPrometheus asks a Prometheus what it has loaded and what it scrapes.
-func (c GatherConfig) lookPrometheus() look {
-	return look{source: doctor.SourcePrometheus, name: "the Prometheus at " + address.Of(c.Prometheus, "an address that cannot be read"), take: func(ctx context.Context) (func(*doctor.Facts), error) {
+// prometheusProbe asks a Prometheus what it has loaded and what it scrapes.
+func (c GatherConfig) prometheusProbe() sourceProbe {
+	return sourceProbe{source: doctor.SourcePrometheus, name: "the Prometheus at " + address.Of(c.Prometheus, "an address that cannot be read"), run: func(ctx context.Context) (func(*doctor.Facts), error) {
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 		facts, err := doctor.LookAtPrometheus(ctx, c.Prometheus)
 		if err != nil {
-			return nil, hung(ctx, err)
+			return nil, classifyTimeout(ctx, err)
 		}
 		return func(f *doctor.Facts) { f.Prometheus = facts }, nil
 	}}

@@ -13,14 +13,14 @@ import (
 )
 
 // How long one reading of the routes may take, and how long it is used.
-const routesWait, routesAge = 10 * time.Second, time.Minute
+const routesTimeout, routesCacheTTL = 10 * time.Second, time.Minute
 
 // FollowExpiries has a RabbitMQ driver look up dead-letter routes in the management API. The API
 // is only asked once an expired message turns up.
 func FollowExpiries(b Broker, managementURL, vhost string) {
 	driver, is := b.(*rabbitmq.Broker)
 	if client, err := management.New(management.Config{URL: managementURL, VHost: vhost}); is && err == nil {
-		driver.SetDeadLetterRoutes((&deadLetterRoutes{client: client, vhost: vhost, index: topology.NewIndex(&topology.Topology{})}).from)
+		driver.SetDeadLetterRoutes((&deadLetterRoutes{client: client, vhost: vhost, index: topology.NewIndex(&topology.Topology{})}).destinations)
 	}
 }
 
@@ -33,7 +33,7 @@ func DeadLetterRoutes(managementURL, vhost string) Routes {
 	if err != nil {
 		return func(context.Context, string, string) []string { return nil }
 	}
-	return (&deadLetterRoutes{client: client, vhost: vhost, index: topology.NewIndex(&topology.Topology{})}).from
+	return (&deadLetterRoutes{client: client, vhost: vhost, index: topology.NewIndex(&topology.Topology{})}).destinations
 }
 
 type deadLetterRoutes struct {
@@ -45,11 +45,11 @@ type deadLetterRoutes struct {
 	readAt time.Time
 }
 
-func (r *deadLetterRoutes) from(ctx context.Context, queue, key string) []string {
+func (r *deadLetterRoutes) destinations(ctx context.Context, queue, key string) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.readAt) > routesAge {
-		r.read(ctx)
+	if time.Since(r.readAt) > routesCacheTTL {
+		r.refresh(ctx)
 		r.readAt = time.Now()
 	}
 	if q := r.index.Queue(queue); q != nil {
@@ -60,9 +60,9 @@ func (r *deadLetterRoutes) from(ctx context.Context, queue, key string) []string
 	return nil
 }
 
-// read keeps the old routes if it fails. Without a route, a replay goes by the names or asks.
-func (r *deadLetterRoutes) read(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, routesWait)
+// refresh keeps the old routes if it fails. Without a route, a replay goes by the names or asks.
+func (r *deadLetterRoutes) refresh(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, routesTimeout)
 	defer cancel()
 	if s, err := r.client.Snapshot(ctx); err == nil {
 		if t := doctor.Topologies(s)[r.vhost]; t != nil {

@@ -24,14 +24,13 @@ func openPubSub(ctx context.Context, cfg Config) (Broker, error) {
 	}
 	b, err := gcppubsub.Open(ctx, conf)
 	if err != nil {
-		return nil, err // not a nil *Broker in a Broker that is not nil
+		return nil, err // avoid a typed nil in the interface
 	}
 	return b, nil
 }
 
-// pubsubConfig reads the address. The names of the places of a source begin
-// with the namespace where it is not the default one, which would say nothing:
-// they stand beside their source.
+// pubsubConfig parses the URL. The names of a source's extra subscriptions begin with the namespace, unless it is the
+// default one.
 func pubsubConfig(cfg Config) (gcppubsub.Config, error) {
 	_, rest, _ := strings.Cut(cfg.URL, ":")
 	project, query, _ := strings.Cut(strings.TrimPrefix(rest, "//"), "?")

@@ -10,16 +10,16 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
 )
 
-// openJetStream opens the driver on the server of cfg.URL or, where there is
-// one, on the server in this process.
+// openNATS opens the JetStream driver on the server of cfg.URL.
 func openNATS(ctx context.Context, cfg Config) (Broker, error) {
 	b, err := openJetStream(ctx, cfg, nil)
 	if err != nil {
-		return nil, err // not a nil *Broker in a Broker that is not nil
+		return nil, err // avoid a typed nil in the interface
 	}
 	return b, nil
 }
 
+// openJetStream connects to cfg.URL, or to inProcess if that is not nil.
 func openJetStream(ctx context.Context, cfg Config, inProcess nats.InProcessConnProvider) (*jetstream.Broker, error) {
 	// Ignoring it would leave the operator looking in the wrong place.
 	if cfg.SharedParked {

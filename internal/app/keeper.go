@@ -15,15 +15,16 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// Keeper opens what a [ServeConfig] describes. Close it, even after an error.
+// Keeper opens the failure store, the brokers and the console that a [ServeConfig] describes. Close it, even after an
+// error.
 type Keeper struct {
 	Config    *ServeConfig
 	Open      func(context.Context, Config) (Broker, error)
 	OpenStore func(context.Context, StoreConfig) (Store, error)
 
-	brokers   []Broker
-	shown     []console.Broker
-	databases map[StoreConfig]Store
+	brokers        []Broker
+	consoleBrokers []console.Broker
+	databases      map[StoreConfig]Store
 }
 
 // Close closes the brokers and the databases.
@@ -36,14 +37,14 @@ func (k *Keeper) Close() {
 	}
 }
 
-// ownDatabase opens the database of the failure store.
-func (k *Keeper) ownDatabase(ctx context.Context) (Store, error) {
+// openStoreDatabase opens the database of the failure store.
+func (k *Keeper) openStoreDatabase(ctx context.Context) (Store, error) {
 	c := k.Config.Store
 	c.Bulk = true
-	return k.database(ctx, c)
+	return k.openDatabase(ctx, c)
 }
 
-func (k *Keeper) database(ctx context.Context, c StoreConfig) (Store, error) {
+func (k *Keeper) openDatabase(ctx context.Context, c StoreConfig) (Store, error) {
 	if k.databases == nil {
 		k.databases = map[StoreConfig]Store{}
 	}
@@ -59,10 +60,10 @@ func (k *Keeper) database(ctx context.Context, c StoreConfig) (Store, error) {
 
 // Store returns the failure store if it exists. It creates nothing.
 func (k *Keeper) Store(ctx context.Context) (*failures.Store, error) {
-	if err := k.Config.Store.there(); errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", k.Config.Store.place(), failures.ErrNoStore)
+	if err := k.Config.Store.checkExists(); errors.Is(err, os.ErrNotExist) {
+		return nil, fmt.Errorf("%s: %w", k.Config.Store.displayName(), failures.ErrNoStore)
 	}
-	db, err := k.ownDatabase(ctx)
+	db, err := k.openStoreDatabase(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -77,10 +78,10 @@ func (k *Keeper) Server(ctx context.Context, logger *slog.Logger) (*failures.Ser
 			return nil, fmt.Errorf("%w: start serve in a folder that it may write to, or set HOLDFAST_STORE", err)
 		}
 	}
-	db, all := k.ownDatabase(ctx)
+	db, all := k.openStoreDatabase(ctx)
 	c := failures.ServerConfig{Policy: k.Config.Policy, Lease: k.Config.Lease, Logger: logger}
 	for _, b := range k.Config.Brokers {
-		opened, err := k.broker(ctx, b)
+		opened, err := k.openBroker(ctx, b)
 		c.Brokers, all = append(c.Brokers, opened), errors.Join(all, err)
 	}
 	if all != nil {
@@ -90,15 +91,15 @@ func (k *Keeper) Server(ctx context.Context, logger *slog.Logger) (*failures.Ser
 	if err != nil {
 		return nil, err
 	}
-	logger.Info("holdfast: keeping failed messages", "server", server.Name(), "database", k.Config.Store.place())
+	logger.Info("holdfast: keeping failed messages", "server", server.Name(), "database", k.Config.Store.displayName())
 	for _, b := range c.Brokers {
 		logger.Info("holdfast: taking messages only out of these queues", "broker", b.Name, "queues", b.Queues)
 	}
 	return server, nil
 }
 
-// broker returns as much as it could open, and all errors.
-func (k *Keeper) broker(ctx context.Context, b *ServedBroker) (out failures.Broker, all error) {
+// openBroker returns as much as it could open, and all errors.
+func (k *Keeper) openBroker(ctx context.Context, b *ServedBroker) (out failures.Broker, all error) {
 	opened, err := k.Open(ctx, b.Config)
 	if err != nil {
 		return out, b.errorf("%w", err)
@@ -113,7 +114,7 @@ func (k *Keeper) broker(ctx context.Context, b *ServedBroker) (out failures.Brok
 	}
 	slices.Sort(shown.Queues)
 	shown.Queues = slices.Compact(shown.Queues)
-	k.shown = append(k.shown, shown)
+	k.consoleBrokers = append(k.consoleBrokers, shown)
 	driver, can := opened.(failures.Driver)
 	if !can {
 		return out, b.errorf("%w: the failure store cannot take messages out of this broker", broker.ErrUnsupported)
@@ -122,14 +123,14 @@ func (k *Keeper) broker(ctx context.Context, b *ServedBroker) (out failures.Brok
 	out = failures.Broker{Name: b.Name, Driver: driver, Limits: b.limits(opened)}
 	b.guard = &drainGuard{served: b, broker: opened, driver: driver}
 	out.Drain = b.guard.drain
-	out.Queues, all = b.places(opened)
-	out.Inboxes, err = k.inboxes(ctx, b)
+	out.Queues, all = b.queuesToDrain(opened)
+	out.Inboxes, err = k.openInboxes(ctx, b)
 	return out, errors.Join(all, err)
 }
 
-func (k *Keeper) inboxes(ctx context.Context, b *ServedBroker) (out []failures.Inbox, all error) {
+func (k *Keeper) openInboxes(ctx context.Context, b *ServedBroker) (out []failures.Inbox, all error) {
 	for _, in := range b.Inboxes {
-		records, err := k.inbox(ctx, in.Store)
+		records, err := k.openInbox(ctx, in.Store)
 		if err != nil {
 			all = errors.Join(all, in.Queue.errorf("the inbox: %w", err))
 			continue
@@ -139,7 +140,8 @@ func (k *Keeper) inboxes(ctx context.Context, b *ServedBroker) (out []failures.I
 	return out, all
 }
 
-// Losses lists the ways in which a place may lose messages that are given back to it. Call [Keeper.Server] first.
+// Losses lists the ways in which a queue may lose messages that are given back to it. Call [StoreService.Server]
+// first.
 func (k *Keeper) Losses(ctx context.Context, p failures.Place) []string {
 	i := slices.IndexFunc(k.Config.Brokers, func(b *ServedBroker) bool { return b.Name == p.Broker })
 	if i < 0 {
@@ -152,27 +154,27 @@ func (k *Keeper) Losses(ctx context.Context, p failures.Place) []string {
 	return losses
 }
 
-func (k *Keeper) inbox(ctx context.Context, c StoreConfig) (Store, error) {
+func (k *Keeper) openInbox(ctx context.Context, c StoreConfig) (Store, error) {
 	c = cmp.Or(c, k.Config.Store)
 	c.URL = cmp.Or(c.URL, k.Config.Store.URL)
-	if err := c.there(); err != nil {
+	if err := c.checkExists(); err != nil {
 		return nil, err
 	}
-	return k.database(ctx, c)
+	return k.openDatabase(ctx, c)
 }
 
-// places returns the queues to drain, each once.
-func (b *ServedBroker) places(names broker.Places) (queues []string, all error) {
+// queuesToDrain returns the queues to drain, each once.
+func (b *ServedBroker) queuesToDrain(names broker.Places) (queues []string, all error) {
 	for _, q := range b.Queues {
-		place, _ := names.ParkedPlace(q.Name)
-		if slices.ContainsFunc(b.Queues, func(source Named) bool { return source.Name == place }) {
+		parked, _ := names.ParkedPlace(q.Name)
+		if slices.ContainsFunc(b.Queues, func(source Named) bool { return source.Name == parked }) {
 			all = errors.Join(all, q.errorf("%w: the parked place of this queue is also named as a source", broker.ErrConfig))
 		}
-		queues = append(queues, place)
+		queues = append(queues, parked)
 	}
 	for _, q := range b.DeadLetters {
-		if isHold(names, q.Name) {
-			all = errors.Join(all, q.errorf("%w: %w", broker.ErrConfig, errUnderway))
+		if isHoldQueue(names, q.Name) {
+			all = errors.Join(all, q.errorf("%w: %w", broker.ErrConfig, errInternalQueue))
 		}
 		queues = append(queues, q.Name)
 	}
@@ -180,8 +182,8 @@ func (b *ServedBroker) places(names broker.Places) (queues []string, all error) 
 	return slices.Compact(queues), all
 }
 
-// isHold asks the driver, because each adds its own ending to the name of the source.
-func isHold(names broker.Places, queue string) bool {
+// isHoldQueue asks the driver, because each adds its own ending to the name of the source.
+func isHoldQueue(names broker.Places, queue string) bool {
 	stem := strings.TrimSuffix(queue, ".fifo")
 	for end := 1; end < len(stem); end++ {
 		if names.HoldPlace(stem[:end]+queue[len(stem):]) == queue {

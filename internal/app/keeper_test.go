@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-func TestTheFileOfThePageIsValid(t *testing.T) {
+func TestTheDocumentedConfigIsValid(t *testing.T) {
 	page, err := os.ReadFile("../../docs/serve.md")
 	if err != nil {
 		t.Fatal(err)
@@ -38,14 +38,14 @@ func TestRabbitLimits_takes_the_lower_of_argument_and_policy(t *testing.T) {
 	}
 }
 
-func TestStoreLook_adds_up_by_place_and_keeps_empty_ones(t *testing.T) {
+func TestStoreMetrics_add_up_by_queue_and_keep_empty_ones(t *testing.T) {
 	now := time.Now()
-	look := storeLook(&failures.Status{
+	probe := storeMetrics(&failures.Status{
 		At: now, Places: []failures.Place{{Queue: "empty"}, {Queue: "shared"}}, Plans: []failures.Plan{{Stage: failures.Stopped}, {Stage: failures.Paused}},
 		Backlogs: []failures.Backlog{{Place: "shared", Waiting: 2, Oldest: now.Add(-time.Hour)}, {Place: "shared", Waiting: 1}},
 	})
-	if want := []telemetry.StoredLook{{Queue: "empty"}, {Queue: "shared", Waiting: 3, Oldest: time.Hour}}; !reflect.DeepEqual(look.Queues, want) || look.StoppedPlans != 1 {
-		t.Errorf("%+v", look)
+	if want := []telemetry.StoredLook{{Queue: "empty"}, {Queue: "shared", Waiting: 3, Oldest: time.Hour}}; !reflect.DeepEqual(probe.Queues, want) || probe.StoppedPlans != 1 {
+		t.Errorf("%+v", probe)
 	}
 }
 

@@ -32,14 +32,14 @@ func (k *Keeper) Check(ctx context.Context, timeout time.Duration, say func(stri
 
 func (k *Keeper) checkStore(ctx context.Context, say func(string, ...any)) error {
 	c := k.Config.Store
-	if gone, ok := errors.AsType[*os.PathError](c.there()); ok && c.URL != LocalStore {
+	if gone, ok := errors.AsType[*os.PathError](c.checkExists()); ok && c.URL != LocalStore {
 		if _, err := os.Stat(filepath.Dir(gone.Path)); err != nil {
 			return fmt.Errorf("%w: create the folder of the database: %w", store.ErrConfig, err)
 		}
 	}
 	s, err := k.Store(ctx)
 	if errors.Is(err, failures.ErrNoStore) {
-		say("serve will create a failure store in %s: %s", c.place(), cmp.Or(k.Config.Policy, &failures.Policy{}))
+		say("serve will create a failure store in %s: %s", c.displayName(), cmp.Or(k.Config.Policy, &failures.Policy{}))
 		return nil
 	}
 	if err != nil {
@@ -49,7 +49,7 @@ func (k *Keeper) checkStore(ctx context.Context, say func(string, ...any)) error
 	if err != nil {
 		return err
 	}
-	say("%s has a failure store: %s", c.place(), status.Policy)
+	say("%s has a failure store: %s", c.displayName(), status.Policy)
 	if k.Config.Policy != nil && status.Policy.String() != k.Config.Policy.String() {
 		say("serve will change that: %s", k.Config.Policy)
 	}
@@ -60,7 +60,7 @@ func (k *Keeper) checkStore(ctx context.Context, say func(string, ...any)) error
 }
 
 func (k *Keeper) checkBroker(ctx context.Context, b *ServedBroker, say func(string, ...any)) error {
-	if errors.Is(b.Config.there(), os.ErrNotExist) {
+	if errors.Is(b.Config.checkExists(), os.ErrNotExist) {
 		say("serve will create the embedded broker %q", b.Name)
 		for _, q := range b.Queues {
 			say("serve will take the parked messages of %s there, once that queue exists", q.Name)
@@ -68,16 +68,16 @@ func (k *Keeper) checkBroker(ctx context.Context, b *ServedBroker, say func(stri
 		for _, q := range b.DeadLetters {
 			say("serve will empty %s there, once that queue exists", q.Name)
 		}
-		inboxes, err := k.inboxes(ctx, b)
+		inboxes, err := k.openInboxes(ctx, b)
 		return errors.Join(err, b.checkInboxes(ctx, inboxes))
 	}
-	opened, all := k.broker(ctx, b)
+	opened, all := k.openBroker(ctx, b)
 	if opened.Driver == nil {
 		return all
 	}
 	all = errors.Join(all, b.checkInboxes(ctx, opened.Inboxes))
-	look := GatherConfig{Broker: b.Config, Management: b.Management, VHost: VHostOf(b.Config.URL), Open: k.Open}
-	if err := Reach(ctx, look); err != nil {
+	probe := GatherConfig{Broker: b.Config, Management: b.Management, VHost: VHostOf(b.Config.URL), Open: k.Open}
+	if err := Reach(ctx, probe); err != nil {
 		all = errors.Join(all, b.errorf("%w", err))
 	}
 	return errors.Join(all, b.checkDrains(ctx, opened, say))
@@ -125,11 +125,11 @@ func (b *ServedBroker) checkInboxes(ctx context.Context, inboxes []failures.Inbo
 	return all
 }
 
-// Reach looks once, and returns an error for each source that does not answer or refuses us.
+// Reach probes once, and returns an error for each source that does not answer or refuses us.
 func Reach(ctx context.Context, c GatherConfig) (all error) {
 	var f doctor.Facts
-	for _, l := range c.withDefaults().looks() {
-		if fill, err := l.take(ctx); err != nil {
+	for _, l := range c.withDefaults().probes() {
+		if fill, err := l.run(ctx); err != nil {
 			all = errors.Join(all, &MissedError{l, err})
 		} else {
 			fill(&f)

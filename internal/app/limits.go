@@ -45,14 +45,14 @@ func (b *ServedBroker) losses(ctx context.Context, queue string) []string {
 	if err := client.Queue(ctx, &q); err != nil {
 		return []string{unknownLimits + err.Error()}
 	}
-	return slices.DeleteFunc(waitingLimits(&q), func(limit string) bool { return strings.Contains(limit, refuses) })
+	return slices.DeleteFunc(waitingLimits(&q), func(limit string) bool { return strings.Contains(limit, refusesWhenFull) })
 }
 
 const (
-	unknownLimits = "its limits are not known: "
-	refuses       = "refuses new messages"
-	ageLimit      = "the broker removes a message that has waited for %v"
-	deliveryLimit = "the broker removes a message at its delivery limit of %d"
+	unknownLimits   = "its limits are not known: "
+	refusesWhenFull = "refuses new messages"
+	ageLimit        = "the broker removes a message that has waited for %v"
+	deliveryLimit   = "the broker removes a message at its delivery limit of %d"
 )
 
 func rabbitLimits(q *management.Queue) []string {
@@ -65,7 +65,7 @@ func rabbitLimits(q *management.Queue) []string {
 
 // waitingLimits are those that act on messages which nobody consumes.
 func waitingLimits(q *management.Queue) (limits []string) {
-	full := refuses
+	full := refusesWhenFull
 	if !q.InForce().RefusesWhenFull() {
 		full = "drops its oldest messages"
 	}

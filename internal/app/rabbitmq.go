@@ -11,7 +11,7 @@ func openRabbitMQ(ctx context.Context, cfg Config) (Broker, error) {
 		URL: cfg.URL, Namespace: cfg.Namespace, SharedParked: cfg.SharedParked, Name: cfg.Name,
 	})
 	if err != nil {
-		return nil, err // not a nil *Broker in a Broker that is not nil
+		return nil, err // avoid a typed nil in the interface
 	}
 	return b, nil
 }

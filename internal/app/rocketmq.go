@@ -15,7 +15,7 @@ func openRocketMQ(ctx context.Context, cfg Config) (Broker, error) {
 	}
 	b, err := rocketmq.Open(ctx, rocketmq.Config{URL: cfg.URL, Namespace: cfg.Namespace, Name: cfg.Name})
 	if err != nil {
-		return nil, err // not a nil *Broker in a Broker that is not nil
+		return nil, err // avoid a typed nil in the interface
 	}
 	return b, nil
 }

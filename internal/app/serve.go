@@ -16,22 +16,21 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// memory is for how long the last look counts while the broker cannot be looked at:
-// an alert that waits for five minutes has to live through a slow answer.
-const memory = 5 * time.Minute
+// maxResultAge is how long the last result stays in use while the broker does not answer. An alert that waits for five
+// minutes must survive a slow answer.
+const maxResultAge = 5 * time.Minute
 
-// LookoutConfig says what a [Lookout] looks at.
+// LookoutConfig configures a [BrokerMonitor].
 type LookoutConfig struct {
-	// Examine gathers the facts of one look, as [Gather] does; before is what
-	// the look before saw of a RabbitMQ. An error is that nothing answered.
+	// Examine gathers the facts of one poll, as [Gather] does. before is the previous snapshot of RabbitMQ. It fails
+	// if no source answers.
 	Examine func(ctx context.Context, before *management.Snapshot) (*doctor.Facts, error)
 
-	// Every is the time from one look to the next, Timeout the most that one takes: a
-	// broker that hangs is one that cannot be looked at, and the next look is due.
+	// Every is the interval between polls, and Timeout bounds each one, so that a broker that hangs counts as down.
 	Every, Timeout time.Duration
 
-	// Heads looks at the oldest message of parked queues in the virtual host
-	// VHost, where the broker does not tell its age. It may be nil.
+	// Heads browses the oldest message of parked queues in the virtual host VHost, where the broker does not tell its
+	// age. It may be nil.
 	Heads broker.Sifter
 	VHost string
 
@@ -41,39 +40,38 @@ type LookoutConfig struct {
 	Logger *slog.Logger
 }
 
-// Lookout looks at a broker again and again and knows what it saw last. A broker
-// that is down is something to tell, and never an end. Its methods may be called
-// concurrently.
+// Lookout polls a broker and keeps the latest result. It reports a broker that is down, and keeps running. Its methods
+// may be called concurrently.
 type Lookout struct {
-	cfg     LookoutConfig
-	heads   heads
-	crowded sync.Once
+	cfg            LookoutConfig
+	oldestAges     oldestAgeCache
+	warnSQLiteOnce sync.Once
 
-	mu   sync.Mutex
-	seen sight
+	mu     sync.Mutex
+	latest pollResult
 }
 
-// sight is what was seen.
-type sight struct {
-	began    time.Time     // the last look
-	complete time.Time     // the last one that missed nothing it was to look at
-	facts    *doctor.Facts // of the last one that was answered
-	report   doctor.Report // made of them
-	err      error         // why the last one was not answered
+// pollResult holds the results of the latest polls.
+type pollResult struct {
+	startedAt  time.Time     // of the last poll
+	completeAt time.Time     // of the last poll in which every source answered
+	facts      *doctor.Facts // of the last one that was answered
+	report     doctor.Report // made of them
+	err        error         // why the last one was not answered
 }
 
-// NewLookout makes a lookout that has seen nothing yet.
+// NewLookout returns a monitor that has not polled yet.
 func NewLookout(cfg LookoutConfig) *Lookout {
-	return &Lookout{cfg: cfg, heads: heads{sifter: cfg.Heads, vhost: cfg.VHost}}
+	return &Lookout{cfg: cfg, oldestAges: oldestAgeCache{sifter: cfg.Heads, vhost: cfg.VHost}}
 }
 
-// Run looks until ctx ends and returns nil then. An error is of the first look,
-// and that what it was told to look at can never be looked at.
+// Run polls until ctx ends, and then returns nil. It only fails if the first poll shows that the configuration can
+// never work.
 func (l *Lookout) Run(ctx context.Context) error {
 	tick := time.NewTicker(l.cfg.Every)
 	defer tick.Stop()
-	l.look(ctx)
-	if err := l.sight().err; errors.Is(err, broker.ErrConfig) || errors.Is(err, store.ErrConfig) {
+	l.poll(ctx)
+	if err := l.lastResult().err; errors.Is(err, broker.ErrConfig) || errors.Is(err, store.ErrConfig) {
 		return err
 	}
 	for {
@@ -81,48 +79,48 @@ func (l *Lookout) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-			l.look(ctx)
+			l.poll(ctx)
 		}
 	}
 }
 
-func (l *Lookout) look(ctx context.Context) {
+func (l *Lookout) poll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, l.cfg.Timeout)
 	defer cancel()
 	var before *management.Snapshot
-	l.note(func(s *sight) {
-		s.began = time.Now()
+	l.updateResult(func(s *pollResult) {
+		s.startedAt = time.Now()
 		if s.facts != nil {
 			before = s.facts.RabbitMQ
 		}
 	})
 	facts, err := l.cfg.Examine(ctx, before)
 	if err != nil {
-		l.failed(ctx, err)
+		l.recordFailure(ctx, err)
 		return
 	}
 	report := doctor.Examine(facts)
 	if facts.RabbitMQ != nil {
-		l.heads.look(ctx, facts)
+		l.oldestAges.refresh(ctx, facts)
 	}
 	if facts.Failures != nil && facts.Failures.Crowded() {
-		l.crowded.Do(func() {
+		l.warnSQLiteOnce.Do(func() {
 			l.cfg.Logger.Warn("holdfast: the failure store has outgrown SQLite: see holdfast doctor --only HF143")
 		})
 	}
-	var last sight
-	l.note(func(s *sight) {
+	var last pollResult
+	l.updateResult(func(s *pollResult) {
 		last = *s
 		s.facts, s.report, s.err = facts, report, nil
 		if len(facts.Missed) == 0 {
-			s.complete = time.Now()
+			s.completeAt = time.Now()
 		}
 	})
-	l.answered(last, facts)
+	l.logSourceChanges(last, facts)
 }
 
-// answered logs a change in the sources that do not answer. Each of them keeps serve from being ready.
-func (l *Lookout) answered(last sight, facts *doctor.Facts) {
+// logSourceChanges logs a change in the sources that do not answer. Each of them keeps serve from being ready.
+func (l *Lookout) logSourceChanges(last pollResult, facts *doctor.Facts) {
 	var missed []doctor.Source
 	if last.facts != nil {
 		missed = last.facts.Missed
@@ -136,45 +134,44 @@ func (l *Lookout) answered(last sight, facts *doctor.Facts) {
 	}
 }
 
-// failed tells of the first failure in a row.
-func (l *Lookout) failed(ctx context.Context, err error) {
+// recordFailure stores the error, and logs the first of a series.
+func (l *Lookout) recordFailure(ctx context.Context, err error) {
 	if ctx.Err() == context.Canceled {
-		return // it is the end, and no fault
+		return // shutting down
 	}
 	var before error
-	l.note(func(s *sight) { before, s.err = s.err, err })
+	l.updateResult(func(s *pollResult) { before, s.err = s.err, err })
 	if before == nil {
 		l.cfg.Logger.Error("holdfast: nothing can be looked at", "error", err)
 	}
 }
 
-func (l *Lookout) note(f func(*sight)) {
+func (l *Lookout) updateResult(f func(*pollResult)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	f(&l.seen)
+	f(&l.latest)
 }
 
-func (l *Lookout) sight() sight {
+func (l *Lookout) lastResult() pollResult {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.seen
+	return l.latest
 }
 
-// Look is what metrics tell of the last look, and for some minutes of the one before
-// the broker fell silent.
+// Look returns the metrics of the last successful poll. If the broker stops answering, they stay for maxResultAge.
 func (l *Lookout) Look() telemetry.BrokerLook {
-	s := l.sight()
-	look := telemetry.BrokerLook{ExaminedAt: s.complete}
-	if s.facts == nil || s.err != nil && time.Since(s.facts.Now) > memory {
+	s := l.lastResult()
+	look := telemetry.BrokerLook{ExaminedAt: s.completeAt}
+	if s.facts == nil || s.err != nil && time.Since(s.facts.Now) > maxResultAge {
 		return look
 	}
 	look.Up = s.err == nil && (s.facts.RabbitMQ != nil || s.facts.Broker != nil)
 	switch {
 	case s.facts.RabbitMQ != nil:
-		look.Queues, look.Nodes, look.Blocked = queueLooks(s.facts), nodeLooks(s.facts), blockedConnections(s.facts)
-		look.Parked = l.heads.ages(s.facts, time.Now())
+		look.Queues, look.Nodes, look.Blocked = queueMetrics(s.facts), nodeMetrics(s.facts), blockedConnections(s.facts)
+		look.Parked = l.oldestAges.ages(s.facts, time.Now())
 	case s.facts.Broker != nil:
-		look.Queues = surveyLooks(s.facts.Broker)
+		look.Queues = surveyMetrics(s.facts.Broker)
 	}
 	look.Findings = countFindings(s.report)
 	return look

@@ -21,8 +21,8 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// seeing is a lookout whose looks the test makes.
-func seeing(t *testing.T, look func(before *management.Snapshot) (*doctor.Facts, error)) *Lookout {
+// newTestMonitor returns a monitor whose polls the test supplies.
+func newTestMonitor(t *testing.T, look func(before *management.Snapshot) (*doctor.Facts, error)) *Lookout {
 	t.Helper()
 	return NewLookout(LookoutConfig{
 		Every: 30 * time.Second, Timeout: time.Minute, Logger: slog.New(slog.DiscardHandler),
@@ -30,8 +30,8 @@ func seeing(t *testing.T, look func(before *management.Snapshot) (*doctor.Facts,
 	})
 }
 
-// ask returns the status and the body that a path answers with.
-func ask(t *testing.T, l *Lookout, path string) (code int, body map[string]any) {
+// httpGet returns the status and the body that a path answers with.
+func httpGet(t *testing.T, l *Lookout, path string) (code int, body map[string]any) {
 	t.Helper()
 	answer := httptest.NewRecorder()
 	l.Handler(http.NotFoundHandler()).ServeHTTP(answer, httptest.NewRequest("GET", path, nil))
@@ -41,29 +41,29 @@ func ask(t *testing.T, l *Lookout, path string) (code int, body map[string]any) 
 	return answer.Code, body
 }
 
-// answers fails the test unless the path answers so, with the text in its error.
-func answers(t *testing.T, l *Lookout, path string, want int, says string) {
+// wantResponse fails the test unless the path answers so, with the text in its error.
+func wantResponse(t *testing.T, l *Lookout, path string, want int, says string) {
 	t.Helper()
-	code, body := ask(t, l, path)
+	code, body := httpGet(t, l, path)
 	if code != want || !strings.Contains(fmt.Sprint(body["error"]), says) {
 		t.Errorf("%s answers %d %v, not %d", path, code, body, want)
 	}
 }
 
-// TestLookout_of_a_broker_that_goes_down_and_comes_back never ends by itself,
-// tells the broker's absence, and keeps the last findings with a word on it.
-func TestLookout_of_a_broker_that_goes_down_and_comes_back(t *testing.T) {
+// TestBrokerMonitor_survives_a_broker_outage never ends by itself, reports the outage, and keeps the last findings,
+// marked as old.
+func TestBrokerMonitor_survives_a_broker_outage(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var down atomic.Bool
-		l := seeing(t, func(*management.Snapshot) (*doctor.Facts, error) {
+		l := newTestMonitor(t, func(*management.Snapshot) (*doctor.Facts, error) {
 			if down.Load() {
 				return nil, fmt.Errorf("nobody answers: %w", broker.ErrUnreachable)
 			}
 			return &doctor.Facts{Now: time.Now(), RabbitMQ: &management.Snapshot{Queues: []management.Queue{{VHost: "/", Name: "orders"}}}}, nil
 		})
-		answers(t, l, "/health/ready", 503, "")
-		answers(t, l, "/findings", 503, "")
+		wantResponse(t, l, "/health/ready", 503, "")
+		wantResponse(t, l, "/findings", 503, "")
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- l.Run(ctx) }()
@@ -72,7 +72,7 @@ func TestLookout_of_a_broker_that_goes_down_and_comes_back(t *testing.T) {
 		if look := l.Look(); !look.Up || !look.ExaminedAt.Equal(first) {
 			t.Errorf("it saw %+v", look)
 		}
-		answers(t, l, "/health", 200, "")
+		wantResponse(t, l, "/health", 200, "")
 
 		down.Store(true)
 		time.Sleep(31 * time.Second)
@@ -80,11 +80,11 @@ func TestLookout_of_a_broker_that_goes_down_and_comes_back(t *testing.T) {
 		if look := l.Look(); look.Up || !look.ExaminedAt.Equal(first) || len(look.Queues) != 1 {
 			t.Errorf("of a broker that fell silent it tells %+v", look)
 		}
-		answers(t, l, "/health/ready", 503, "nobody answers")
-		answers(t, l, "/health/live", 200, "nobody answers")
-		answers(t, l, "/findings", 200, "nobody answers")
+		wantResponse(t, l, "/health/ready", 503, "nobody answers")
+		wantResponse(t, l, "/health/live", 200, "nobody answers")
+		wantResponse(t, l, "/findings", 200, "nobody answers")
 
-		time.Sleep(memory)
+		time.Sleep(maxResultAge)
 		if look := l.Look(); look.Up || !look.ExaminedAt.Equal(first) || look.Queues != nil {
 			t.Errorf("of a broker that is down it tells %+v", look)
 		}
@@ -102,47 +102,47 @@ func TestLookout_of_a_broker_that_goes_down_and_comes_back(t *testing.T) {
 	})
 }
 
-// TestLookout_gives_each_look_the_one_before, so that growth can be told without
-// waiting for a second look.
-func TestLookout_gives_each_look_the_one_before(t *testing.T) {
+// TestBrokerMonitor_passes_the_previous_snapshot_to_each_poll, so that growth shows without waiting for a second
+// snapshot.
+func TestBrokerMonitor_passes_the_previous_snapshot_to_each_poll(t *testing.T) {
 	t.Parallel()
 	var befores, all []*management.Snapshot
-	l := seeing(t, func(before *management.Snapshot) (*doctor.Facts, error) {
+	l := newTestMonitor(t, func(before *management.Snapshot) (*doctor.Facts, error) {
 		befores, all = append(befores, before), append(all, &management.Snapshot{})
 		return &doctor.Facts{RabbitMQ: all[len(all)-1]}, nil
 	})
-	l.look(t.Context())
-	l.look(t.Context())
+	l.poll(t.Context())
+	l.poll(t.Context())
 	if befores[0] != nil || befores[1] != all[0] {
 		t.Errorf("the looks before are %p and %p", befores[0], befores[1])
 	}
 }
 
-// TestLookout_of_a_broker_that_is_missed beside a database that answers tells
+// TestBrokerMonitor_with_an_unreachable_broker beside a database that answers tells
 // what the database shows, and is not ready.
-func TestLookout_of_a_broker_that_is_missed(t *testing.T) {
+func TestBrokerMonitor_with_an_unreachable_broker(t *testing.T) {
 	t.Parallel()
-	l := seeing(t, func(*management.Snapshot) (*doctor.Facts, error) {
+	l := newTestMonitor(t, func(*management.Snapshot) (*doctor.Facts, error) {
 		return &doctor.Facts{
 			Store: &doctor.StoreFacts{}, Missed: []doctor.Source{doctor.SourceRabbitMQ}, Blind: []string{"nobody answers there"},
 		}, nil
 	})
-	l.look(t.Context())
+	l.poll(t.Context())
 	if look := l.Look(); look.Up || !look.ExaminedAt.IsZero() {
 		t.Errorf("it tells %+v", look)
 	}
-	if code, body := ask(t, l, "/health"); code != 503 || !strings.Contains(fmt.Sprint(body["blind"]), "nobody answers there") {
+	if code, body := httpGet(t, l, "/health"); code != 503 || !strings.Contains(fmt.Sprint(body["blind"]), "nobody answers there") {
 		t.Errorf("it answers %d %v", code, body)
 	}
 }
 
-// TestLookout_logs_why_it_is_not_ready once: the answer of a probe does not reach an operator.
-func TestLookout_logs_why_it_is_not_ready(t *testing.T) {
+// TestBrokerMonitor_logs_why_it_is_not_ready once: the answer of a probe does not reach an operator.
+func TestBrokerMonitor_logs_why_it_is_not_ready(t *testing.T) {
 	t.Parallel()
 	missed := &doctor.Facts{Missed: []doctor.Source{doctor.SourceRabbitMQ}, Blind: []string{"nobody answers there"}}
 	var facts *doctor.Facts
 	var log strings.Builder
-	l := seeing(t, func(*management.Snapshot) (*doctor.Facts, error) {
+	l := newTestMonitor(t, func(*management.Snapshot) (*doctor.Facts, error) {
 		if facts == nil {
 			return nil, broker.ErrUnreachable
 		}
@@ -162,26 +162,26 @@ func TestLookout_logs_why_it_is_not_ready(t *testing.T) {
 	} {
 		facts = step.facts
 		log.Reset()
-		l.look(t.Context())
+		l.poll(t.Context())
 		if got := log.String(); !strings.Contains(got, step.want) || step.want == "" && got != "" {
 			t.Errorf("look %d logs %q, want %q", i+1, got, step.want)
 		}
 	}
 }
 
-// TestLookout_that_can_never_look ends at once: failing to start is better than
+// TestBrokerMonitor_with_an_invalid_config ends at once: failing to start is better than
 // failing at night.
-func TestLookout_that_can_never_look(t *testing.T) {
+func TestBrokerMonitor_with_an_invalid_config(t *testing.T) {
 	t.Parallel()
-	l := seeing(t, func(*management.Snapshot) (*doctor.Facts, error) { return nil, broker.ErrConfig })
+	l := newTestMonitor(t, func(*management.Snapshot) (*doctor.Facts, error) { return nil, broker.ErrConfig })
 	if err := l.Run(t.Context()); !errors.Is(err, broker.ErrConfig) {
 		t.Errorf("it returned %v", err)
 	}
 }
 
-// TestLookout_tells_the_role_of_each_queue: where dead-lettering ends is dead,
+// TestBrokerMonitor_reports_the_role_of_each_queue: where dead-lettering ends is dead,
 // where it waits or comes back to is not.
-func TestLookout_tells_the_role_of_each_queue(t *testing.T) {
+func TestBrokerMonitor_reports_the_role_of_each_queue(t *testing.T) {
 	t.Parallel()
 	leads := func(exchange string) management.Arguments {
 		return management.Arguments{"x-dead-letter-exchange": exchange}
@@ -215,7 +215,7 @@ func TestLookout_tells_the_role_of_each_queue(t *testing.T) {
 		},
 	}
 	got := map[string]string{}
-	for _, q := range queueLooks(&doctor.Facts{RabbitMQ: s}) {
+	for _, q := range queueMetrics(&doctor.Facts{RabbitMQ: s}) {
 		got[q.VHost+" "+q.Queue] = q.Role
 		if q.Queue == "orders" && (q.Messages != 7 || q.Ready != 5 || q.Unacked != 2 || q.Consumers != 1 || q.DeadLetter != 3) {
 			t.Errorf("its numbers are %+v", q)
@@ -236,8 +236,8 @@ func TestLookout_tells_the_role_of_each_queue(t *testing.T) {
 	}
 }
 
-// TestLookout_tells_alarms_and_blocked_connections counts what is short.
-func TestLookout_tells_alarms_and_blocked_connections(t *testing.T) {
+// TestBrokerMonitor_reports_alarms_and_blocked_connections counts what is short.
+func TestBrokerMonitor_reports_alarms_and_blocked_connections(t *testing.T) {
 	t.Parallel()
 	f := &doctor.Facts{RabbitMQ: &management.Snapshot{
 		Nodes: []management.Node{
@@ -248,7 +248,7 @@ func TestLookout_tells_alarms_and_blocked_connections(t *testing.T) {
 		Connections: []management.Connection{{State: "running"}, {State: "blocked"}, {State: "blocking"}, {State: "flow"}},
 	}}
 	want := []telemetry.NodeLook{{Node: "a", Memory: true}, {Node: "b", Disk: true, Files: true}, {Node: "c"}}
-	if got := nodeLooks(f); !slices.Equal(got, want) {
+	if got := nodeMetrics(f); !slices.Equal(got, want) {
 		t.Errorf("%+v", got)
 	}
 	if n := blockedConnections(f); n != 2 {
@@ -256,23 +256,23 @@ func TestLookout_tells_alarms_and_blocked_connections(t *testing.T) {
 	}
 }
 
-// toHoldfast binds queues as Holdfast binds its own.
-func toHoldfast(queues []management.Queue) (all []management.Binding) {
+// holdfastBindings binds queues as Holdfast binds its own.
+func holdfastBindings(queues []management.Queue) (all []management.Binding) {
 	for _, q := range queues {
 		all = append(all, management.Binding{VHost: q.VHost, Source: "holdfast", Destination: q.Name, Key: q.Name})
 	}
 	return all
 }
 
-// sifter has one message at the head of each queue, and counts the looks.
-type sifter struct {
+// countingSifter has one message at the head of each queue, and counts how often it is browsed.
+type countingSifter struct {
 	broker.Sifter
 	failedAt time.Time
 	err      error
 	looks    []string
 }
 
-func (s *sifter) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
+func (s *countingSifter) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
 	s.looks = append(s.looks, queue)
 	if s.err != nil {
 		return broker.Sifted{}, s.err
@@ -284,9 +284,9 @@ func (s *sifter) Sift(ctx context.Context, queue string, o broker.SiftOptions, p
 	return broker.Sifted{Seen: 1, Kept: 1}, err
 }
 
-// TestHeads_are_looked_at_only_where_it_is_free, once a minute, and never where
+// TestOldestAge_browses_only_where_that_is_safe, once a minute, and never where
 // the broker tells.
-func TestHeads_are_looked_at_only_where_it_is_free(t *testing.T) {
+func TestOldestAge_browses_only_where_that_is_safe(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		now := time.Now()
@@ -301,16 +301,16 @@ func TestHeads_are_looked_at_only_where_it_is_free(t *testing.T) {
 			{VHost: "/", Name: "cars.parked", Type: "classic", Messages: 1}, // somebody else's
 			{VHost: "elsewhere", Name: "classic.parked", Type: "classic", Messages: 1},
 		}}}
-		f.RabbitMQ.Bindings = toHoldfast(f.RabbitMQ.Queues[:6])
-		s := &sifter{failedAt: now.Add(-2 * time.Minute)}
-		h := &heads{sifter: s, vhost: "/"}
-		h.look(t.Context(), f)
-		h.look(t.Context(), f)
+		f.RabbitMQ.Bindings = holdfastBindings(f.RabbitMQ.Queues[:6])
+		s := &countingSifter{failedAt: now.Add(-2 * time.Minute)}
+		h := &oldestAgeCache{sifter: s, vhost: "/"}
+		h.refresh(t.Context(), f)
+		h.refresh(t.Context(), f)
 		if !slices.Equal(s.looks, []string{"classic.parked", "quorum.parked"}) {
 			t.Errorf("it looked at %v", s.looks)
 		}
-		time.Sleep(headEvery)
-		h.look(t.Context(), f)
+		time.Sleep(oldestAgeInterval)
+		h.refresh(t.Context(), f)
 		if len(s.looks) != 4 {
 			t.Errorf("after a minute it has looked at %v", s.looks)
 		}
@@ -327,14 +327,14 @@ func TestHeads_are_looked_at_only_where_it_is_free(t *testing.T) {
 	})
 }
 
-// TestHeads_that_cannot_be_looked_at_have_no_age, and no zero that would say
+// TestOldestAge_is_absent_if_browsing_fails, and no zero that would say
 // that nothing is old.
-func TestHeads_that_cannot_be_looked_at_have_no_age(t *testing.T) {
+func TestOldestAge_is_absent_if_browsing_fails(t *testing.T) {
 	t.Parallel()
 	f := &doctor.Facts{RabbitMQ: &management.Snapshot{Queues: []management.Queue{{VHost: "/", Name: "q.parked", Type: "classic", Messages: 1}}}}
-	f.RabbitMQ.Bindings = toHoldfast(f.RabbitMQ.Queues)
-	h := &heads{sifter: &sifter{err: broker.ErrPermission}, vhost: "/"}
-	h.look(t.Context(), f)
+	f.RabbitMQ.Bindings = holdfastBindings(f.RabbitMQ.Queues)
+	h := &oldestAgeCache{sifter: &countingSifter{err: broker.ErrPermission}, vhost: "/"}
+	h.refresh(t.Context(), f)
 	if got := h.ages(f, time.Now()); len(got) != 0 {
 		t.Errorf("%+v", got)
 	}

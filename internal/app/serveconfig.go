@@ -71,10 +71,10 @@ type ServedInbox struct {
 	Store    StoreConfig
 }
 
-// unreadable stands for a URL whose mistake was reported, so that no default takes its place.
-const unreadable = "?"
+// invalidURL stands for a URL whose mistake was reported, so that no default takes its place.
+const invalidURL = "?"
 
-var brokerName = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,62}$`)
+var brokerNamePattern = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,62}$`)
 
 // Read fills c from a file, as far as it can, and returns all mistakes.
 func (c *ServeConfig) Read(file *settings.File, content []byte) error {
@@ -84,7 +84,7 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 		"store": c.Store.read,
 		"brokers": func(v settings.Value) {
 			v.Each(func(name string, key, v settings.Value) {
-				if !brokerName.MatchString(name) {
+				if !brokerNamePattern.MatchString(name) {
 					key.Fail("must have names of up to 63 lower-case letters, digits, - and _, with a letter first")
 				}
 				c.Broker(Named{name, key.Where()}).read(v)
@@ -118,7 +118,7 @@ func StoreIn(file *settings.File) (StoreConfig, error) {
 	if err := c.Read(file, content); errors.Is(err, settings.ErrSyntax) || errors.Is(err, settings.ErrEmpty) { // serve reports the other mistakes
 		return StoreConfig{}, err
 	}
-	if c.Store.URL == unreadable {
+	if c.Store.URL == invalidURL {
 		c.Store.URL = ""
 		return c.Store, errors.New("store.url is empty, or names a variable or a file that this command does not have")
 	}
@@ -127,18 +127,18 @@ func StoreIn(file *settings.File) (StoreConfig, error) {
 
 func (c *StoreConfig) read(v settings.Value) {
 	v.Fields(settings.Fields{
-		"url":    func(v settings.Value) { c.URL = cmp.Or(v.Secret(), unreadable) },
+		"url":    func(v settings.Value) { c.URL = cmp.Or(v.Secret(), invalidURL) },
 		"schema": func(v settings.Value) { c.Schema = v.Text() },
 		"prefix": func(v settings.Value) { c.Prefix = v.Text() },
 	})
-	if _, err := c.dialect(); err != nil && c.URL != "" && c.URL != unreadable {
+	if _, err := c.backend(); err != nil && c.URL != "" && c.URL != invalidURL {
 		v.Fail("cannot be used: %v", err)
 	}
 }
 
 func (b *ServedBroker) read(v settings.Value) {
 	v.Fields(settings.Fields{
-		"url":           func(v settings.Value) { b.Config.URL = cmp.Or(v.Secret(), unreadable) },
+		"url":           func(v settings.Value) { b.Config.URL = cmp.Or(v.Secret(), invalidURL) },
 		"management":    func(v settings.Value) { b.Management = v.Secret() },
 		"namespace":     func(v settings.Value) { b.Config.Namespace = v.Text() },
 		"shared_parked": func(v settings.Value) { b.Config.SharedParked = v.Bool() },
@@ -186,7 +186,7 @@ func (c *ServeConfig) Broker(name Named) *ServedBroker {
 	return c.Brokers[len(c.Brokers)-1]
 }
 
-// Watched returns the broker that the doctor looks at: the default one, or else the first.
+// Watched returns the broker that the doctor polls: the default one, or else the first.
 func (c *ServeConfig) Watched() *ServedBroker {
 	return c.Brokers[max(0, slices.IndexFunc(c.Brokers, func(b *ServedBroker) bool { return b.Name == DefaultBroker }))]
 }
@@ -211,21 +211,21 @@ func (c *ServeConfig) Complete() (mistakes error) {
 		return errors.Join(mistakes, errors.New("which database should keep the messages? It will have their only copy. Set store.url or HOLDFAST_STORE to "+storeForms))
 	}
 	if c.Store.URL = cmp.Or(c.Store.URL, LocalStore); mistakes == nil { // the file may have reported it
-		_, mistakes = c.Store.dialect()
+		_, mistakes = c.Store.backend()
 	}
 	return mistakes
 }
 
 func (b *ServedBroker) complete() (err error) {
 	switch url := b.Config.URL; {
-	case url == unreadable:
+	case url == invalidURL:
 		return nil
 	case url == "":
 		return b.errorf("which broker? Give it a url in the file. For the broker %q, you can also set HOLDFAST_BROKER", DefaultBroker)
 	case openerOf(url) == nil:
 		return b.errorf("a broker URL begins with one of %s", Forms())
 	}
-	b.Config.URL, b.Config.Name = listening(b.Config.URL), "holdfast serve"
+	b.Config.URL, b.Config.Name = withListener(b.Config.URL), "holdfast serve"
 	if b.Management, err = ManagementURL(b.Management, b.Config.URL); err == nil && b.Management != "" {
 		_, err = management.New(management.Config{URL: b.Management})
 	}
@@ -235,14 +235,14 @@ func (b *ServedBroker) complete() (err error) {
 	return nil
 }
 
-var errUnderway = errors.New("this queue is one of Holdfast's own, and its messages are still on their way: name the queue that the service consumes, under queues")
+var errInternalQueue = errors.New("this queue is one of Holdfast's own, and its messages are still on their way: name the queue that the service consumes, under queues")
 
 // sourcesAt returns the queues that services consume at a URL, and where each is named.
 // Brokers with different namespaces may share the URL.
 func (c *ServeConfig) sourcesAt(url string) map[string]string {
 	sources := map[string]string{}
 	for _, b := range c.Brokers {
-		if listening(b.Config.URL) != url {
+		if withListener(b.Config.URL) != url {
 			continue
 		}
 		for _, in := range b.Inboxes {
@@ -262,7 +262,7 @@ func (b *ServedBroker) checkQueues(sources map[string]string) (mistakes error) {
 		case q.Name == "" || strings.Contains(q.Name, "://") && strings.Contains(q.Name, "@"):
 			err = q.errorf("this is not the name of a queue")
 		case slices.Contains([]topology.Place{topology.PlaceRung, topology.PlaceHold, topology.PlaceBox}, place):
-			err = q.errorf("%w", errUnderway)
+			err = q.errorf("%w", errInternalQueue)
 		case source && place == topology.PlaceParked:
 			err = q.errorf("this is a parked queue: name the queue that the service consumes, or move this one to dead_letters")
 		case !source && sources[q.Name] != "":

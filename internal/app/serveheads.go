@@ -15,70 +15,71 @@ import (
 )
 
 const (
-	// headEvery is how often the head of one queue is taken and given back. It
-	// is for a moment not where an operator's verb would find it.
-	headEvery = time.Minute
+	// oldestAgeInterval is how often the first message of a queue is fetched and requeued. For that moment, an
+	// operator's command would miss it.
+	oldestAgeInterval = time.Minute
 
-	// headsTime is what the heads of one look may take together; the queues that
-	// were not looked at for longest come first.
-	headsTime = 10 * time.Second
+	// oldestAgeTimeout bounds the browsing in one poll. The queues that were checked longest ago come first.
+	oldestAgeTimeout = 10 * time.Second
 )
 
-// heads knows how old the oldest messages of parked queues are, of the queues
-// where the broker does not tell and a look costs nothing.
-type heads struct {
+// oldestAgeCache holds the age of the oldest message of each parked queue, where the broker does not report it and
+// browsing is safe.
+type oldestAgeCache struct {
 	sifter broker.Sifter
 	vhost  string
 
-	mu   sync.Mutex
-	seen map[string]head
+	mu      sync.Mutex
+	entries map[string]oldestAgeEntry
 }
 
-// head is what was seen of one queue; at is zero when it said nothing of its age.
-type head struct {
-	at     time.Time
-	looked time.Time
+// oldestAgeEntry is the result for one queue. failedAt is zero if the age is unknown.
+type oldestAgeEntry struct {
+	failedAt  time.Time
+	checkedAt time.Time
 }
 
-// look looks at the heads whose turn it is.
-func (h *heads) look(ctx context.Context, f *doctor.Facts) {
+// refresh browses the first message of each queue that is due.
+func (h *oldestAgeCache) refresh(ctx context.Context, f *doctor.Facts) {
 	if h.sifter == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, headsTime)
+	ctx, cancel := context.WithTimeout(ctx, oldestAgeTimeout)
 	defer cancel()
-	for _, queue := range h.due(f, time.Now()) {
+	for _, queue := range h.dueQueues(f, time.Now()) {
 		at, err := h.oldest(ctx, queue)
 		if ctx.Err() != nil {
 			return
 		}
 		if err != nil {
-			at = time.Time{} // not known: the look after the next will try again
+			at = time.Time{} // not known: a later poll will try again
 		}
 		h.mu.Lock()
-		h.seen[queue] = head{at, time.Now()}
+		h.entries[queue] = oldestAgeEntry{at, time.Now()}
 		h.mu.Unlock()
 	}
 }
 
-// due are the queues to look at, and forgets those that are gone.
-func (h *heads) due(f *doctor.Facts, now time.Time) []string {
+// dueQueues returns the queues to browse, and forgets those that are gone.
+func (h *oldestAgeCache) dueQueues(f *doctor.Facts, now time.Time) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	before := h.seen
-	h.seen = map[string]head{}
+	before := h.entries
+	h.entries = map[string]oldestAgeEntry{}
 	var due []string
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
-		if q.VHost != h.vhost || !isParked(f, q) || q.Messages == 0 || !q.HeadAt.IsZero() || !free(q) {
+		if q.VHost != h.vhost || !isParked(f, q) || q.Messages == 0 || !q.HeadAt.IsZero() || !safeToBrowse(q) {
 			continue
 		}
-		h.seen[q.Name] = before[q.Name]
-		if now.Sub(before[q.Name].looked) >= headEvery {
+		h.entries[q.Name] = before[q.Name]
+		if now.Sub(before[q.Name].checkedAt) >= oldestAgeInterval {
 			due = append(due, q.Name)
 		}
 	}
-	slices.SortStableFunc(due, func(a, b string) int { return cmp.Compare(before[a].looked.UnixNano(), before[b].looked.UnixNano()) })
+	slices.SortStableFunc(due, func(a, b string) int {
+		return cmp.Compare(before[a].checkedAt.UnixNano(), before[b].checkedAt.UnixNano())
+	})
 	return due
 }
 
@@ -86,14 +87,13 @@ func isParked(f *doctor.Facts, q *management.Queue) bool {
 	return f.RoleOf(q) == doctor.RoleParked
 }
 
-// free reports whether a message can be looked at without being counted towards
-// a limit: a classic queue does not count, and a quorum queue without a limit
-// counts towards none. Where the version does not tell the limit, it is not free.
-func free(q *management.Queue) bool {
+// safeToBrowse reports whether browsing counts towards no delivery limit. That holds for classic queues, and for
+// quorum queues without a limit. It is false if the broker's version does not report the limit.
+func safeToBrowse(q *management.Queue) bool {
 	return q.Type == "classic" || q.Type == "quorum" && q.DeliveryLimit == -1
 }
 
-func (h *heads) oldest(ctx context.Context, queue string) (at time.Time, err error) {
+func (h *oldestAgeCache) oldest(ctx context.Context, queue string) (at time.Time, err error) {
 	_, err = h.sifter.Sift(ctx, queue, broker.SiftOptions{Limit: 1}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		at = triage.FailedAt(m)
 		return broker.Action{Verb: broker.VerbKeep}, nil
@@ -101,9 +101,8 @@ func (h *heads) oldest(ctx context.Context, queue string) (at time.Time, err err
 	return at, err
 }
 
-// ages are those of all parked queues of which one is known. An empty one has
-// none and is told as such, so that an alert ends.
-func (h *heads) ages(f *doctor.Facts, now time.Time) []telemetry.ParkedLook {
+// ages returns the known ages of all parked queues. An empty queue is reported with age zero, so that its alert ends.
+func (h *oldestAgeCache) ages(f *doctor.Facts, now time.Time) []telemetry.ParkedLook {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var out []telemetry.ParkedLook
@@ -114,7 +113,7 @@ func (h *heads) ages(f *doctor.Facts, now time.Time) []telemetry.ParkedLook {
 		}
 		at := q.HeadAt
 		if at.IsZero() && q.VHost == h.vhost {
-			at = h.seen[q.Name].at
+			at = h.entries[q.Name].failedAt
 		}
 		look := telemetry.ParkedLook{VHost: q.VHost, Queue: q.Name}
 		switch {

@@ -8,38 +8,36 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-func queueLooks(f *doctor.Facts) []telemetry.QueueLook {
-	looks := make([]telemetry.QueueLook, 0, len(f.RabbitMQ.Queues))
+func queueMetrics(f *doctor.Facts) []telemetry.QueueLook {
+	metrics := make([]telemetry.QueueLook, 0, len(f.RabbitMQ.Queues))
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
-		if !lasting(q) {
+		if !hasMeaningfulMetrics(q) {
 			continue
 		}
-		looks = append(looks, telemetry.QueueLook{
+		metrics = append(metrics, telemetry.QueueLook{
 			VHost: q.VHost, Queue: q.Name, Role: string(f.RoleOf(q)),
 			Messages: q.Messages, Ready: q.Ready, Unacked: q.Unacked, Consumers: q.Consumers, DeadLetter: q.DeadLetter,
 			Finished: q.Totals.Finished(),
 		})
 	}
-	return looks
+	return metrics
 }
 
-// lasting reports whether a queue has numbers that mean something over time. One
-// of a single connection goes with it and has a name that is an id; a stream
-// keeps what was consumed.
-func lasting(q *management.Queue) bool {
+// hasMeaningfulMetrics leaves out temporary queues, whose names are ids, and streams, which keep consumed messages.
+func hasMeaningfulMetrics(q *management.Queue) bool {
 	return !q.Exclusive && !strings.HasPrefix(q.Name, "amq.") && q.Type != "stream"
 }
 
-func nodeLooks(f *doctor.Facts) []telemetry.NodeLook {
-	var looks []telemetry.NodeLook
+func nodeMetrics(f *doctor.Facts) []telemetry.NodeLook {
+	var metrics []telemetry.NodeLook
 	for _, n := range f.RabbitMQ.Nodes {
-		looks = append(looks, telemetry.NodeLook{
+		metrics = append(metrics, telemetry.NodeLook{
 			Node: n.Name, Memory: n.MemoryAlarm, Disk: n.DiskAlarm,
 			Files: n.FilesTotal > 0 && n.FilesUsed >= n.FilesTotal || n.SocketsTotal > 0 && n.SocketsUsed >= n.SocketsTotal,
 		})
 	}
-	return looks
+	return metrics
 }
 
 // blockedConnections counts those that may not publish, or may not once they
@@ -53,22 +51,22 @@ func blockedConnections(f *doctor.Facts) (n int) {
 	return n
 }
 
-// surveyLooks are the sources of a broker that is not RabbitMQ, each with the
-// parked messages that belong to it.
-func surveyLooks(b *doctor.BrokerFacts) []telemetry.QueueLook {
-	var looks []telemetry.QueueLook
+// surveyMetrics describes the sources of a broker that is not RabbitMQ, each with the parked messages that belong to
+// it.
+func surveyMetrics(b *doctor.BrokerFacts) []telemetry.QueueLook {
+	var metrics []telemetry.QueueLook
 	for _, s := range b.Survey.Sources {
 		if s.Err != nil {
 			continue
 		}
-		looks = append(looks,
+		metrics = append(metrics,
 			telemetry.QueueLook{
 				Queue: s.Queue, Role: string(doctor.RoleSource), Messages: int64(s.Ready + s.Unsettled),
 				Ready: int64(s.Ready), Unacked: int64(s.Unsettled), Consumers: int64(max(s.Consumers, 0)),
 			},
 			telemetry.QueueLook{Queue: s.Queue, Role: string(doctor.RoleParked), Messages: int64(s.Parked), Ready: int64(s.Parked)})
 	}
-	return looks
+	return metrics
 }
 
 func countFindings(r doctor.Report) []telemetry.FindingCount {

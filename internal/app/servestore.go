@@ -12,9 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// LateStore is a database of which numbers are asked, and which may be down when
-// that begins: it is opened when it is asked, and kept from then on. Its methods
-// may be called concurrently.
+// LateStore supplies metrics from a database that may be down at the start. It opens the database on first use, and
+// keeps it open. Its methods may be called concurrently.
 type LateStore struct {
 	// Open opens it.
 	Open func(context.Context) (Store, error)
@@ -63,31 +62,31 @@ func (l *LateStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 		return telemetry.StoreLook{}, err
 	}
 	status, err := failures.New(s).Status(ctx)
-	return storeLook(&status), err
+	return storeMetrics(&status), err
 }
 
-func storeLook(s *failures.Status) telemetry.StoreLook {
-	look := telemetry.StoreLook{States: map[string]int64{}, Unread: s.Books.Unread, Expiring: s.Expiring}
+func storeMetrics(s *failures.Status) telemetry.StoreLook {
+	metrics := telemetry.StoreLook{States: map[string]int64{}, Unread: s.Books.Unread, Expiring: s.Expiring}
 	for _, state := range failures.States() {
-		look.States[string(state)] = s.Books.States[state]
+		metrics.States[string(state)] = s.Books.States[state]
 	}
 	for i := range s.Plans {
 		if s.Plans[i].Stage == failures.Stopped {
-			look.StoppedPlans++
+			metrics.StoppedPlans++
 		}
 	}
 	index := map[[2]string]int{}
 	for i, p := range s.Places {
 		index[[2]string{p.Broker, p.Queue}] = i
-		look.Queues = append(look.Queues, telemetry.StoredLook{Broker: p.Broker, Queue: p.Queue})
+		metrics.Queues = append(metrics.Queues, telemetry.StoredLook{Broker: p.Broker, Queue: p.Queue})
 	}
 	for _, b := range s.Backlogs {
-		q := &look.Queues[index[[2]string{b.Broker, b.Place}]]
+		q := &metrics.Queues[index[[2]string{b.Broker, b.Place}]]
 		if q.Waiting += b.Waiting; !b.Oldest.IsZero() {
 			q.Oldest = max(q.Oldest, s.At.Sub(b.Oldest))
 		}
 	}
-	return look
+	return metrics
 }
 
 // Inboxes counts the records of each consumer.

@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// TestLateStore_opens_once_it_can: a database that is down at first is asked
+// TestLazyStore_opens_once_it_can: a database that is down at first is asked
 // again, and one that is there is opened once.
-func TestLateStore_opens_once_it_can(t *testing.T) {
+func TestLazyStore_opens_once_it_can(t *testing.T) {
 	t.Parallel()
 	down, opened := true, 0
 	l := &LateStore{Open: func(ctx context.Context) (Store, error) {

@@ -9,29 +9,29 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/terminal"
 )
 
-// lookoutHealth is what a lookout says of itself.
-type lookoutHealth struct {
+// healthResponse is the body of /health.
+type healthResponse struct {
 	Live  bool `json:"live"`
 	Ready bool `json:"ready"`
 
-	// Error is why nothing answered, Blind what else could not be looked at.
+	// Error says why no source answered. Blind lists what could not be checked.
 	Error      string    `json:"error,omitempty"`
-	ExaminedAt time.Time `json:"examined_at,omitzero"` // the last complete look
+	ExaminedAt time.Time `json:"examined_at,omitzero"` // the last complete poll
 	Findings   int       `json:"findings"`
 	Blind      []string  `json:"blind,omitempty"`
 
-	// Trouble is what fails in the failure store.
+	// Trouble has the current errors of the failure store.
 	Trouble string `json:"trouble,omitempty"`
 }
 
-// health is alive as long as looks begin, and ready while they are complete. A
-// broker that is down makes it not ready, and restarting it would mend nothing.
-func (l *Lookout) health(now time.Time) lookoutHealth {
-	s := l.sight()
-	h := lookoutHealth{
-		Live:       s.began.IsZero() || now.Sub(s.began) < l.cfg.Every+2*l.cfg.Timeout,
-		Ready:      s.err == nil && !s.complete.IsZero() && now.Sub(s.complete) < l.cfg.Every+l.cfg.Timeout,
-		ExaminedAt: s.complete.UTC(), Findings: len(s.report.Findings), Blind: s.report.Blind,
+// health reports live as long as polls start, and ready while they complete. A broker that is down only affects
+// readiness, because a restart would not help.
+func (l *Lookout) health(now time.Time) healthResponse {
+	s := l.lastResult()
+	h := healthResponse{
+		Live:       s.startedAt.IsZero() || now.Sub(s.startedAt) < l.cfg.Every+2*l.cfg.Timeout,
+		Ready:      s.err == nil && !s.completeAt.IsZero() && now.Sub(s.completeAt) < l.cfg.Every+l.cfg.Timeout,
+		ExaminedAt: s.completeAt.UTC(), Findings: len(s.report.Findings), Blind: s.report.Blind,
 	}
 	if s.err != nil {
 		h.Error = s.err.Error()
@@ -44,11 +44,11 @@ func (l *Lookout) health(now time.Time) lookoutHealth {
 	return h
 }
 
-// lookoutReport is the last look that was answered.
-type lookoutReport struct {
+// findingsResponse is the body of /findings: the report of the last successful poll.
+type findingsResponse struct {
 	ExaminedAt time.Time `json:"examined_at,omitzero"`
 
-	// Error says that what follows is of an earlier look, and why.
+	// Error says that what follows is of an earlier poll, and why.
 	Error string `json:"error,omitempty"`
 	doctor.Report
 }
@@ -58,19 +58,19 @@ type lookoutReport struct {
 func (l *Lookout) Handler(metrics http.Handler) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", metrics)
-	answer := func(ok func(lookoutHealth) bool) http.HandlerFunc {
+	answer := func(ok func(healthResponse) bool) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
 			h := l.health(time.Now())
 			writeJSON(w, ok(h), h)
 		}
 	}
-	ready := answer(func(h lookoutHealth) bool { return h.Ready })
+	ready := answer(func(h healthResponse) bool { return h.Ready })
 	mux.Handle("GET /health", ready)
 	mux.Handle("GET /health/ready", ready)
-	mux.Handle("GET /health/live", answer(func(h lookoutHealth) bool { return h.Live }))
+	mux.Handle("GET /health/live", answer(func(h healthResponse) bool { return h.Live }))
 	mux.HandleFunc("GET /findings", func(w http.ResponseWriter, _ *http.Request) {
-		s := l.sight()
-		out := lookoutReport{ExaminedAt: s.complete.UTC(), Report: s.report}
+		s := l.lastResult()
+		out := findingsResponse{ExaminedAt: s.completeAt.UTC(), Report: s.report}
 		if s.err != nil {
 			out.Error = s.err.Error()
 		}
@@ -90,5 +90,5 @@ func writeJSON(w http.ResponseWriter, ok bool, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(terminal.JSON(w)).Encode(v) // the client is gone, and it was its answer
+	_ = json.NewEncoder(terminal.JSON(w)).Encode(v) // the client has left
 }

@@ -49,8 +49,8 @@ type Store interface {
 
 const storeForms = "postgres://user:password@host/database or sqlite:FILE"
 
-// dialect is a database behind one of the schemes.
-type dialect struct {
+// storeBackend is a database behind one of the schemes.
+type storeBackend struct {
 	open   func(context.Context) (Store, error)
 	script func(down bool) (string, error)
 }
@@ -58,7 +58,7 @@ type dialect struct {
 // OpenStore opens the database that cfg names. It asks nothing of the tables:
 // see [store.Outbox.Check].
 func OpenStore(ctx context.Context, cfg StoreConfig) (Store, error) {
-	d, err := cfg.dialect()
+	d, err := cfg.backend()
 	if err != nil {
 		return nil, err
 	}
@@ -68,14 +68,14 @@ func OpenStore(ctx context.Context, cfg StoreConfig) (Store, error) {
 // StoreScript returns the SQL that makes the tables, or with down removes
 // them, for a migration tool of the user's own.
 func StoreScript(cfg StoreConfig, down bool) (string, error) {
-	d, err := cfg.dialect()
+	d, err := cfg.backend()
 	if err != nil {
 		return "", err
 	}
 	return d.script(down)
 }
 
-func (c StoreConfig) dialect() (dialect, error) {
+func (c StoreConfig) backend() (storeBackend, error) {
 	scheme, rest, _ := strings.Cut(c.URL, ":")
 	switch strings.ToLower(scheme) {
 	case "postgres", "postgresql":
@@ -83,17 +83,17 @@ func (c StoreConfig) dialect() (dialect, error) {
 	case "sqlite":
 		return c.sqlite(rest)
 	default:
-		return dialect{}, fmt.Errorf("%w: the URL of a store is %s", store.ErrConfig, storeForms)
+		return storeBackend{}, fmt.Errorf("%w: the URL of a store is %s", store.ErrConfig, storeForms)
 	}
 }
 
-func (c StoreConfig) postgres() dialect {
+func (c StoreConfig) postgres() storeBackend {
 	layout := postgres.Layout{Schema: c.Schema, Prefix: c.Prefix}
-	return dialect{
+	return storeBackend{
 		open: func(ctx context.Context) (Store, error) {
 			s, err := postgres.Open(ctx, postgres.Config{URL: c.URL, Layout: layout})
 			if err != nil {
-				return nil, err // not a nil *Store in a Store that is not nil
+				return nil, err // avoid a typed nil in the interface
 			}
 			return s, nil
 		},
@@ -101,19 +101,19 @@ func (c StoreConfig) postgres() dialect {
 	}
 }
 
-func (c StoreConfig) sqlite(file string) (dialect, error) {
+func (c StoreConfig) sqlite(file string) (storeBackend, error) {
 	if c.Schema != "" {
-		return dialect{}, fmt.Errorf("%w: SQLite has no schemas: name the tables by a prefix", store.ErrConfig)
+		return storeBackend{}, fmt.Errorf("%w: SQLite has no schemas: name the tables by a prefix", store.ErrConfig)
 	}
 	if strings.Contains(file, "://") { // errors name the file, and this one may have a password
-		return dialect{}, fmt.Errorf("%w: sqlite: is followed by another URL; a store is %s", store.ErrConfig, storeForms)
+		return storeBackend{}, fmt.Errorf("%w: sqlite: is followed by another URL; a store is %s", store.ErrConfig, storeForms)
 	}
 	file, err := url.PathUnescape(strings.TrimPrefix(file, "//"))
 	if err != nil || strings.Contains(file, "?") {
-		return dialect{}, fmt.Errorf("%w: the URL of a store is %s, and a file's name has no question mark", store.ErrConfig, storeForms)
+		return storeBackend{}, fmt.Errorf("%w: the URL of a store is %s, and a file's name has no question mark", store.ErrConfig, storeForms)
 	}
 	layout := sqlite.Layout{Prefix: c.Prefix}
-	return dialect{
+	return storeBackend{
 		open: func(ctx context.Context) (Store, error) {
 			if _, err := os.Stat(file); c.Existing && errors.Is(err, os.ErrNotExist) {
 				return nil, fmt.Errorf("%w: there is no file %s", store.ErrConfig, file)

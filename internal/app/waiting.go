@@ -16,10 +16,10 @@ type Waiting struct {
 	// Messages is how many there were some seconds ago.
 	Messages int
 
-	// Taken is how many of them somebody had in hand.
+	// Taken is how many of them were unacknowledged.
 	Taken int
 
-	// Free says that a look at the messages has no price, where the broker tells.
+	// Free is true if browsing is known not to count towards a delivery limit.
 	Free bool
 
 	// Removals says when the broker removes messages from it, and is empty for never.
@@ -33,15 +33,15 @@ func FindWaiting(ctx context.Context, management, vhost, namespace string) ([]Wa
 	if err != nil {
 		return nil, err
 	}
-	byQueue, ofAny := inHand(f.RabbitMQ)
-	costless, removals := map[string]bool{}, map[string]string{}
+	byQueue, ofAny := unackedByQueue(f.RabbitMQ)
+	browsable, removals := map[string]bool{}, map[string]string{}
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
-		costless[q.Name], removals[q.Name] = free(q), policies.Removals(q)
+		browsable[q.Name], removals[q.Name] = safeToBrowse(q), policies.Removals(q)
 	}
 	consumed := f.ConsumedDeadLetters(vhost)
 	var found []Waiting
-	for _, q := range queueLooks(f) {
+	for _, q := range queueMetrics(f) {
 		role := doctor.Role(q.Role)
 		if consumed[q.Queue] && q.Ready > 0 { // while its consumer keeps up, nothing waits there
 			role = doctor.RoleDead
@@ -49,17 +49,17 @@ func FindWaiting(ctx context.Context, management, vhost, namespace string) ([]Wa
 		switch role {
 		case doctor.RoleParked, doctor.RoleHold, doctor.RoleStrays, doctor.RoleDead:
 			taken := min(q.Unacked, byQueue[q.Queue]+ofAny)
-			found = append(found, Waiting{Queue: q.Queue, Role: role, Messages: int(q.Messages), Taken: int(taken), Free: costless[q.Queue], Removals: removals[q.Queue]})
+			found = append(found, Waiting{Queue: q.Queue, Role: role, Messages: int(q.Messages), Taken: int(taken), Free: browsable[q.Queue], Removals: removals[q.Queue]})
 		}
 	}
 	return found, nil
 }
 
-// inHand is how many messages of a queue clients can have in hand. The number of a queue stays for some seconds
-// after its client has gone, and the client's own goes with it: who looks after a replay sees no ghosts.
+// unackedByQueue bounds the unacknowledged messages of each queue by the counts of the channels. A queue's own count
+// stays stale for some seconds after its client has gone, as after a replay. A channel's count goes with the client.
 //
 // A channel counts for the queues that it consumes. Without a consumer it may have messages of any queue.
-func inHand(s *management.Snapshot) (byQueue map[string]int64, ofAny int64) {
+func unackedByQueue(s *management.Snapshot) (byQueue map[string]int64, ofAny int64) {
 	queues := map[string][]string{}
 	for _, c := range s.Consumers {
 		queues[c.Channel] = append(queues[c.Channel], c.Queue)

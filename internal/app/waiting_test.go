@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestFindWaiting_sees_no_ghosts: for some seconds the number of a queue has what a client had in hand
-// that is gone. What services have in hand from other queues does not make it true.
-func TestFindWaiting_sees_no_ghosts(t *testing.T) {
+// TestFindWaiting_ignores_stale_unacked_counts: for some seconds a queue still counts the unacknowledged messages of a
+// client that has gone. Unacknowledged messages of other queues must not confirm that count.
+func TestFindWaiting_ignores_stale_unacked_counts(t *testing.T) {
 	t.Parallel()
 	for channels, want := range map[string]int{
 		`[]`: 0,

@@ -21,27 +21,27 @@ func TestKills(t *testing.T) {
 	t.Parallel()
 	t.Run("two_serves_on_postgres", func(t *testing.T) {
 		t.Parallel()
-		survive(newSite(t, onPostgres(t), "1s"), 2)
+		runWithKills(newTestEnv(t, onPostgres(t), "1s"), 2)
 	})
 	t.Run("one_serve_on_sqlite", func(t *testing.T) {
 		t.Parallel()
-		survive(newSite(t, onSQLite(t), "1s"), 1)
+		runWithKills(newTestEnv(t, onSQLite(t), "1s"), 1)
 	})
 }
 
 type killer struct {
-	*site
+	*testEnv
 	*rand.Rand
 	serves []*process
 }
 
-// survive gives each kill its own share of the messages, so that the work cannot run out early.
-func survive(s *site, serves int) {
+// runWithKills gives each kill its own share of the messages, so that the work cannot run out early.
+func runWithKills(s *testEnv, serves int) {
 	kills, err := strconv.ParseInt(cmp.Or(os.Getenv("HOLDFAST_KILLS"), "2"), 10, 64)
 	must(s.t, err)
 	seed := rand.Uint64()
 	s.t.Logf("seed %d", seed)
-	k := &killer{site: s, Rand: rand.New(rand.NewPCG(seed, 0))}
+	k := &killer{testEnv: s, Rand: rand.New(rand.NewPCG(seed, 0))}
 	for range serves {
 		k.serves = append(k.serves, s.serve())
 	}
@@ -57,15 +57,15 @@ func survive(s *site, serves int) {
 			inPlans++
 		}
 	}
-	twice := s.settle(k.serves)
+	twice := s.verifyProcessed(k.serves)
 	s.t.Logf("%d kills during ingest (%d left work undone), %d during plans (%d left work undone): %d marked duplicates", kills, inIngest, kills, inPlans, twice)
 }
 
-// strike waits for a random moment soon after due. It polls fast, because a batch takes milliseconds.
-func (k *killer) strike(due func() bool) {
+// killSoonAfter waits for a random moment soon after due. It polls fast, because a batch takes milliseconds.
+func (k *killer) killSoonAfter(due func() bool) {
 	for end := time.Now().Add(patience); !due(); <-time.After(2 * time.Millisecond) {
 		if time.Now().After(end) {
-			k.t.Fatalf("the work stands still: %+v", k.books())
+			k.t.Fatalf("the work stands still: %+v", k.counters())
 		}
 	}
 	<-time.After(time.Duration(k.Int64N(int64(10 * time.Millisecond))))
@@ -73,16 +73,16 @@ func (k *killer) strike(due func() bool) {
 
 func (k *killer) duringIngest(n int64) (undone bool) {
 	mark, afterCommit := k.sent+1+k.Int64N(n), k.IntN(2) == 0
-	k.order(n)
-	k.strike(func() bool {
+	k.publishOrders(n)
+	k.killSoonAfter(func() bool {
 		if afterCommit {
-			return k.books().Arrived >= mark
+			return k.counters().Arrived >= mark
 		}
 		return int64(k.consumer.Books().Parked) >= mark
 	})
 	victim := k.IntN(len(k.serves))
 	k.serves[victim].kill()
-	undone = k.books().States[failures.Waiting] < k.sent
+	undone = k.counters().States[failures.Waiting] < k.sent
 	k.serves[victim] = k.serve()
 	return undone
 }
@@ -95,7 +95,7 @@ func (k *killer) duringPlan(n int64, stalled bool) (undone bool) {
 		defer k.mu.Unlock()
 	}
 	p, left := k.replay(failures.Request{Limit: int(n), NoTrial: stalled}), n-1-k.Int64N(n/2)
-	k.strike(func() bool {
+	k.killSoonAfter(func() bool {
 		p = k.plan(p.ID)
 		return p.ToGo() <= left
 	})
@@ -107,7 +107,7 @@ func (k *killer) duringPlan(n int64, stalled bool) (undone bool) {
 	return undone
 }
 
-func (s *site) replay(r failures.Request) *failures.Plan {
+func (s *testEnv) replay(r failures.Request) *failures.Plan {
 	r.Kind = failures.Replay
 	p, err := s.store.Plans.New(s.t.Context(), r, anna)
 	must(s.t, err)
@@ -115,20 +115,20 @@ func (s *site) replay(r failures.Request) *failures.Plan {
 	return &p
 }
 
-// settle checks that each message was stored once and processed, and returns the number of duplicates.
-func (s *site) settle(serves []*process) (twice int) {
+// verifyProcessed checks that each message was stored once and processed, and returns the number of duplicates.
+func (s *testEnv) verifyProcessed(serves []*process) (twice int) {
 	t := s.t
 	s.await(failures.Done)
 	for _, p := range serves {
 		p.stop()
 	}
 	differences, err := s.store.Recount(t.Context())
-	if b, left := s.books(), s.depth("orders.parked"); err != nil || len(differences) > 0 || b.Arrived != s.sent || left > 0 {
+	if b, left := s.counters(), s.depth("orders.parked"); err != nil || len(differences) > 0 || b.Arrived != s.sent || left > 0 {
 		t.Errorf("%d were sent, %d are still parked; %+v; %v, %v", s.sent, left, b, differences, err)
 	}
 	// One more order shows that the consumer has seen all copies before it.
 	orders := s.sent
-	s.order(1)
+	s.publishOrders(1)
 	testenv.Eventually(t, patience, "the queue is empty", func() bool { return int64(s.consumer.Books().Parked) == s.sent })
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,9 +144,9 @@ func (s *site) settle(serves []*process) (twice int) {
 
 func TestTwoServesDoNothingTwice(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, onPostgres(t), "5m")
+	s := newTestEnv(t, onPostgres(t), "5m")
 	serves := []*process{s.serve(), s.serve()}
-	s.order(1000)
+	s.publishOrders(1000)
 	s.await(failures.Waiting)
 	for _, p := range serves {
 		var metrics string
@@ -157,7 +157,7 @@ func TestTwoServesDoNothingTwice(t *testing.T) {
 	}
 	s.replay(failures.Request{Limit: 500})
 	s.replay(failures.Request{Limit: 500})
-	if twice := s.settle(serves); twice > 0 || len(s.marked) > 0 {
+	if twice := s.verifyProcessed(serves); twice > 0 || len(s.marked) > 0 {
 		t.Errorf("%d duplicates, %d marked copies", twice, len(s.marked))
 	}
 }

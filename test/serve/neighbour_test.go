@@ -16,20 +16,20 @@ import (
 )
 
 // withMail adds a service that is down, and its dead-letter queue with an unusual name.
-func (s *site) withMail() {
+func (s *testEnv) withMail() {
 	for queue, args := range map[string]amqp.Table{"attic": nil, "mail": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "attic"}} {
 		_, err := s.channel.QueueDeclare(queue, true, false, false, false, args)
 		must(s.t, err)
 	}
 }
 
-func (s *site) deadLetters(queues string) {
+func (s *testEnv) deadLetters(queues string) {
 	must(s.t, os.WriteFile(filepath.Join(s.dir, "serve.yaml"), []byte("brokers: {default: {dead_letters: ["+queues+"]}}"), 0o600))
 }
 
 func TestTwoServesTakeDeadLettersAndNoLiveWork(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, onSQLite(t), "5m")
+	s := newTestEnv(t, onSQLite(t), "5m")
 	s.withMail()
 	s.deadLetters("orders, mail, attic")
 	if s.run(2, "serve --check", "nothing out of orders", "nothing out of mail", "will empty attic"); t.Failed() {
@@ -45,14 +45,14 @@ func TestTwoServesTakeDeadLettersAndNoLiveWork(t *testing.T) {
 	for _, expiration := range []string{"0", ""} {
 		must(t, s.channel.Publish("", "mail", false, false, amqp.Publishing{Expiration: expiration}))
 	}
-	testenv.Eventually(t, patience, "only the dead letter is stored", func() bool { return s.books().States[failures.Waiting] == 1 && s.depth("mail") == 1 })
+	testenv.Eventually(t, patience, "only the dead letter is stored", func() bool { return s.counters().States[failures.Waiting] == 1 && s.depth("mail") == 1 })
 	s.deadLetters("attic")
 	s.run(0, "serve --check")
 }
 
 func TestASiteWideTTLIsReported(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, onSQLite(t), "5m")
+	s := newTestEnv(t, onSQLite(t), "5m")
 	s.withMail()
 	s.env = s.env[1:3] // the broker and its management API
 	const consume, says = "consume --queue mail --exec true", "after 25m0s"

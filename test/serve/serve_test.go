@@ -38,14 +38,14 @@ func TestWithNothingConfigured(t *testing.T) {
 func TestIntoTheStoreAndBack(t *testing.T) {
 	t.Parallel()
 	at := onPostgres(t)
-	s := newSite(t, at, "5m")
+	s := newTestEnv(t, at, "5m")
 	s.run(0, "serve --check", "will empty orders.parked")
 	s.run(2, "serve --check --ingest typo", "typo.parked")
 	if err := s.store.Check(t.Context()); !errors.Is(err, failures.ErrNoStore) {
 		t.Errorf("after --check: %v", err)
 	}
 	p := s.serve()
-	s.order(3)
+	s.publishOrders(3)
 	s.await(failures.Waiting)
 
 	const doctor = "doctor --observe 0 --fail-on never"
@@ -93,7 +93,7 @@ func TestIntoTheStoreAndBack(t *testing.T) {
 
 func TestGiveBackAsksBeforeAQueueMayDeleteMessages(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, onSQLite(t), "5m")
+	s := newTestEnv(t, onSQLite(t), "5m")
 	must(t, s.store.Migrate(t.Context()))
 	for queue, overflow := range map[string]string{"drops": "drop-head", "refuses": "reject-publish"} {
 		_, err := s.channel.QueueDeclare(queue, true, false, false, false, amqp.Table{"x-max-length-bytes": 10, "x-overflow": overflow})

@@ -122,8 +122,8 @@ func (p *process) get(path string) string {
 	return string(body)
 }
 
-// site is a RabbitMQ, a database, and a service that parks each order and processes each replay.
-type site struct {
+// testEnv is a RabbitMQ, a database, and a service that parks each order and processes each replay.
+type testEnv struct {
 	host
 	store    *failures.Store
 	broker   app.Broker
@@ -151,10 +151,10 @@ func onPostgres(t *testing.T) app.StoreConfig {
 	return c
 }
 
-func newSite(t *testing.T, at app.StoreConfig, lease string) *site {
+func newTestEnv(t *testing.T, at app.StoreConfig, lease string) *testEnv {
 	rabbit := testenv.Need(t, "rabbitmq4")
 	url := rabbit.VHost(t)
-	s := &site{unmarked: map[string]int{}, marked: map[string]int{}, host: host{t, t.TempDir(), []string{
+	s := &testEnv{unmarked: map[string]int{}, marked: map[string]int{}, host: host{t, t.TempDir(), []string{
 		"HOLDFAST_CONFIG=serve.yaml", "HOLDFAST_BROKER=" + url, "HOLDFAST_MANAGEMENT=" + rabbit.ManagementURL, "HOLDFAST_STORE=" + at.URL,
 	}}}
 	config := "brokers: {default: {queues: [orders]}}\nlease: " + lease
@@ -187,7 +187,7 @@ func newSite(t *testing.T, at app.StoreConfig, lease string) *site {
 	return s
 }
 
-func (s *site) handle(_ context.Context, m *holdfast.Message) error {
+func (s *testEnv) handle(_ context.Context, m *holdfast.Message) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -201,15 +201,15 @@ func (s *site) handle(_ context.Context, m *holdfast.Message) error {
 	return nil
 }
 
-func (s *site) order(n int64) {
+func (s *testEnv) publishOrders(n int64) {
 	for range n {
 		s.sent++
 		must(s.t, s.channel.Publish("", "orders", false, false, amqp.Publishing{MessageId: strconv.FormatInt(s.sent, 10), Body: []byte(`{"cents":100}`)}))
 	}
 }
 
-// books also checks that they balance, whenever a test looks.
-func (s *site) books() failures.Books {
+// counters also checks that they balance, whenever a test looks.
+func (s *testEnv) counters() failures.Books {
 	status, err := s.store.Status(s.t.Context())
 	must(s.t, err)
 	if !status.Books.Balanced() {
@@ -218,19 +218,19 @@ func (s *site) books() failures.Books {
 	return status.Books
 }
 
-func (s *site) await(state failures.State) {
+func (s *testEnv) await(state failures.State) {
 	s.t.Helper()
-	defer func() { s.t.Logf("%+v", s.books()) }()
-	testenv.Eventually(s.t, patience, "all messages are "+string(state), func() bool { return s.books().States[state] >= s.sent })
+	defer func() { s.t.Logf("%+v", s.counters()) }()
+	testenv.Eventually(s.t, patience, "all messages are "+string(state), func() bool { return s.counters().States[state] >= s.sent })
 }
 
-func (s *site) depth(queue string) int {
+func (s *testEnv) depth(queue string) int {
 	depth, err := s.broker.Depth(s.t.Context(), queue)
 	must(s.t, err)
 	return depth.Messages
 }
 
-func (s *site) plan(id int64) *failures.Plan {
+func (s *testEnv) plan(id int64) *failures.Plan {
 	p, err := s.store.Plans.Get(s.t.Context(), id)
 	must(s.t, err)
 	if p.Stage == failures.Stopped {

@@ -1,9 +1,8 @@
-// Package cause tells which failures are one: it finds the line of an error's text
-// that names the cause, and replaces in it what differs from one message to the next.
+// Package cause computes the group of a failed message from its error text. It finds the line that names the cause,
+// and replaces the parts that differ between messages.
 //
-// The text is all that it reads. Whoever asks, the consumer that logs a failure or
-// the person who looks at the parked message a day later, has that text and gets the
-// same answer.
+// The result depends only on the text. So the consumer that logs a failure, and a tool that reads the parked message a
+// day later, get the same group.
 package cause
 
 import (
@@ -12,13 +11,13 @@ import (
 	"slices"
 )
 
-// version begins what is hashed: a rule that changes makes other groups.
-const version = "1 "
+// hashVersion is hashed before the title, because changed rules make different groups.
+const hashVersion = "1 "
 
-// ID names the group that a failure with this text belongs to: 12 hexadecimal digits.
-// The text cannot be had from it.
+// ID names the group that a failure with this text belongs to: 12 hexadecimal digits. The text cannot be recovered
+// from it.
 func ID(text string) string {
-	sum := sha256.Sum256([]byte(version + Title(text)))
+	sum := sha256.Sum256([]byte(hashVersion + Title(text)))
 	return hex.EncodeToString(sum[:6])
 }
 

@@ -67,7 +67,7 @@ func FuzzTitle(f *testing.F) {
 }
 
 // Joining them all would take time that grows with the square of their number.
-func TestLine_joins_no_endless_announcements(t *testing.T) {
+func TestLine_limits_joined_lines(t *testing.T) {
 	if got := Line(strings.Repeat("a:\n", 30_000)); len(got) > 2*maxJoined {
 		t.Errorf("the line has %d bytes", len(got))
 	}

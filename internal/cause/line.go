@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// escaped undoes what JSON does to a stack: services answer with one in a field, or with a list of its lines.
-var escaped = strings.NewReplacer(`\n","`, "\n", `\n", "`, "\n", `\r`, "", `\n`, "\n", `\t`, "\t", `\"`, `"`, `":"`, "\n")
+// jsonUnescaper undoes what JSON does to a stack: services answer with one in a field, or with a list of its lines.
+var jsonUnescaper = strings.NewReplacer(`\n","`, "\n", `\n", "`, "\n", `\r`, "", `\n`, "\n", `\t`, "\t", `\"`, `"`, `":"`, "\n")
 
-// killed is what the sidecar says of a program that had no chance to name a cause. The output
-// that follows is its ordinary log, which differs from one message to the next.
-var killed = []string{
+// killedPrefixes are the sidecar's errors for a program that had no chance to name a cause. The output that follows is
+// its ordinary log, which differs from one message to the next.
+var killedPrefixes = []string{
 	"the worker was killed: it took longer than --timeout allows",
 	"the command was killed: it took longer than --timeout allows",
 	"the worker ended (signal: killed)",
@@ -23,37 +23,36 @@ var killed = []string{
 // differ: Python ends with it, Java has the innermost last, Go and Node have it before
 // the first frame.
 func Line(text string) string {
-	for _, how := range killed {
+	for _, how := range killedPrefixes {
 		if strings.HasPrefix(text, how) {
 			return how
 		}
 	}
-	if parts := strings.SplitN(text, "\n"+left+"\n", 3); len(parts) == 3 && !strings.Contains(parts[1], "\n") {
+	if parts := strings.SplitN(text, "\n"+truncationMarker+"\n", 3); len(parts) == 3 && !strings.Contains(parts[1], "\n") {
 		return parts[1] // the sidecar has seen the whole text, and kept this line of it
 	}
-	text, program := quoted(strings.TrimSpace(text))
-	text = compact(text)
+	text, program := stripSidecarPrefix(strings.TrimSpace(text))
+	text = compactJSON(text)
 	if strings.Contains(text, `\n `) || strings.Contains(text, `\n\t`) {
-		if plain := escaped.Replace(text); namesCause(plain) {
+		if plain := jsonUnescaper.Replace(text); namesCause(plain) {
 			text = plain
 		}
 	}
 	if strings.Contains(text, "\n") {
-		for _, find := range []func(string) string{afterPython, innermost, nodeCause} {
+		for _, find := range []func(string) string{pythonCause, lastCausedBy, nodeCause} {
 			if found := find(text); found != "" {
 				return found
 			}
 		}
 	}
-	if text = paragraphs(text); !strings.Contains(text, "\n") {
+	if text = htmlText(text); !strings.Contains(text, "\n") {
 		return text
 	}
-	return beforeFrames(text, program)
+	return causeAboveFrames(text, program)
 }
 
-// quoted is what a service said, without the words that the sidecar puts before it: the
-// answer to a call, or the end of what a program wrote to stderr.
-func quoted(text string) (said string, program bool) {
+// stripSidecarPrefix returns a service's own text: its HTTP response, or the end of its stderr.
+func stripSidecarPrefix(text string) (said string, program bool) {
 	var end string
 	switch {
 	case strings.HasPrefix(text, "the command "):
@@ -70,26 +69,26 @@ func quoted(text string) (said string, program bool) {
 }
 
 var (
-	page      = regexp.MustCompile(`(?i)<!doctype html|<html`)
-	paragraph = regexp.MustCompile(`(?is)<(?:p|pre)(?: [^>]*)?>(.*?)(?:</p|$)`)
-	tag       = regexp.MustCompile(`<[^>]*>`)
-	markup    = strings.NewReplacer("<br>", "\n", "&nbsp;", " ")
+	htmlPage       = regexp.MustCompile(`(?i)<!doctype html|<html`)
+	htmlParagraph  = regexp.MustCompile(`(?is)<(?:p|pre)(?: [^>]*)?>(.*?)(?:</p|$)`)
+	htmlTag        = regexp.MustCompile(`<[^>]*>`)
+	htmlWhitespace = strings.NewReplacer("<br>", "\n", "&nbsp;", " ")
 )
 
-// paragraphs is what a web page says: its beginning is the same for every cause. Any other
-// text stays as it is.
-func paragraphs(text string) string {
+// htmlText returns the paragraphs of a web page, because its beginning is the same for every error. Any other text
+// stays as it is.
+func htmlText(text string) string {
 	first, _, _ := strings.Cut(text, "\n")
 	if !strings.Contains(first, "<") { // spares most texts the slow search
 		return text
 	}
-	at := page.FindStringIndex(first)
+	at := htmlPage.FindStringIndex(first)
 	if at == nil {
 		return text
 	}
 	var said strings.Builder
-	for _, p := range paragraph.FindAllStringSubmatch(text, -1) {
-		said.WriteString(html.UnescapeString(tag.ReplaceAllString(markup.Replace(p[1]), "")) + " ")
+	for _, p := range htmlParagraph.FindAllStringSubmatch(text, -1) {
+		said.WriteString(html.UnescapeString(htmlTag.ReplaceAllString(htmlWhitespace.Replace(p[1]), "")) + " ")
 	}
 	if strings.TrimSpace(said.String()) == "" {
 		return text
@@ -100,8 +99,8 @@ func paragraphs(text string) string {
 // fieldName begins a line of indented JSON.
 var fieldName = regexp.MustCompile(`^("[^"]*") ?: `)
 
-// compact is indented JSON as it would be on one line. Any other text stays as it is.
-func compact(text string) string {
+// compactJSON puts indented JSON on one line. Any other text stays as it is.
+func compactJSON(text string) string {
 	first, _, _ := strings.Cut(text, "\n")
 	first = strings.TrimSpace(first)
 	object := strings.HasSuffix(first, "{") && strings.HasSuffix(text, "\n}")
@@ -117,21 +116,21 @@ func compact(text string) string {
 }
 
 func hasStack(text string) bool {
-	return strings.Contains(text, `  File "`) || innermost(text) != "" ||
-		slices.ContainsFunc(slices.Collect(strings.Lines(text)), frame)
+	return strings.Contains(text, `  File "`) || lastCausedBy(text) != "" ||
+		slices.ContainsFunc(slices.Collect(strings.Lines(text)), isStackFrame)
 }
 
 // namesCause reports whether a text has a stack with a line that names the cause. Beside bare
 // frames, another field of the JSON names it.
 func namesCause(text string) bool {
-	return afterPython(text) != "" || innermost(text) != "" || hasStack(text) && slices.ContainsFunc(above(text), tells)
+	return pythonCause(text) != "" || lastCausedBy(text) != "" || hasStack(text) && slices.ContainsFunc(linesAboveFrames(text), isErrorLine)
 }
 
-// left is the line that the sidecar writes where it left out the middle of a long text.
-const left = "[…]"
+// truncationMarker is the line that the sidecar writes where it left out the middle of a long text.
+const truncationMarker = "[…]"
 
-// afterPython is the first line after the last frame of Python's last stack.
-func afterPython(text string) string {
+// pythonCause is the first line after the last frame of Python's last stack.
+func pythonCause(text string) string {
 	from := max(strings.LastIndex(text, "Traceback (most recent call last)"), strings.LastIndex(text, "\n  File \""))
 	if from < 0 {
 		return ""
@@ -141,16 +140,16 @@ func afterPython(text string) string {
 		if l[0] == '"' { // a field of JSON ends after the last frame
 			break
 		}
-		if text := strings.TrimSpace(l); !indented(l) && text != "" && text != left {
+		if text := strings.TrimSpace(l); !indented(l) && text != "" && text != truncationMarker {
 			return text
 		}
 	}
 	return ""
 }
 
-// innermost is the last cause of Java ("Caused by: …"), or of Rust, which lists them below
+// lastCausedBy is the last cause of Java ("Caused by: …"), or of Rust, which lists them below
 // that line.
-func innermost(text string) string {
+func lastCausedBy(text string) string {
 	const by = "\nCaused by:"
 	from := strings.LastIndex(text, by)
 	if from < 0 {
@@ -179,19 +178,19 @@ func nodeCause(text string) string {
 	}
 	text = text[from+len(by):]
 	first, _, _ := strings.Cut(text, "\n")
-	lines := above(text)
-	if len(lines) == 0 || !tells(first) || strings.HasPrefix(first, "{") || strings.HasSuffix(lines[0], "[") {
+	lines := linesAboveFrames(text)
+	if len(lines) == 0 || !isErrorLine(first) || strings.HasPrefix(first, "{") || strings.HasSuffix(lines[0], "[") {
 		return "" // a plain object, or the bracket of a list, says less than the outer error
 	}
 	return lines[0]
 }
 
-// beforeFrames looks above the stack, where other lines of a log may be, too. Where none
-// begins as errors do, a program's last words tell most, and of anything else the first.
-func beforeFrames(text string, program bool) string {
-	lines := above(text)
+// causeAboveFrames searches the lines above the stack, which may include log lines. If none looks like an error, it
+// takes the last line of a program's output, or the first of any other text.
+func causeAboveFrames(text string, program bool) string {
+	lines := linesAboveFrames(text)
 	for _, l := range slices.Backward(lines) {
-		if tells(l) {
+		if isErrorLine(l) {
 			return strings.TrimPrefix(l, "---> ") // .NET's inner exception
 		}
 	}
@@ -205,14 +204,13 @@ func beforeFrames(text string, program bool) string {
 	}
 }
 
-// maxJoined is the length from which a line takes no more of those that it announces.
+// maxJoined is the length at which linesAboveFrames stops joining lines.
 const maxJoined = 4 * maxTitle
 
-// above returns the lines above the first frame. One that ends with a colon announces the
-// next, and is one with it.
-func above(text string) (lines []string) {
+// linesAboveFrames returns the lines above the first frame. One that ends with a colon is joined with the next.
+func linesAboveFrames(text string) (lines []string) {
 	for l := range strings.Lines(text) {
-		if frame(l) {
+		if isStackFrame(l) {
 			break
 		}
 		l = strings.TrimSpace(l)
@@ -228,8 +226,8 @@ func above(text string) (lines []string) {
 	return lines
 }
 
-// tells reports whether a line begins as runtimes begin the line of an error.
-func tells(l string) bool {
+// isErrorLine reports whether a line begins as runtimes begin the line of an error.
+func isErrorLine(l string) bool {
 	head, _, ok := strings.Cut(l, ": ")
 	if !ok {
 		return false
@@ -244,8 +242,8 @@ func tells(l string) bool {
 
 func indented(l string) bool { return l[0] == ' ' || l[0] == '\t' }
 
-// frame reports whether a stack begins with this line.
-func frame(l string) bool {
+// isStackFrame reports whether a stack begins with this line.
+func isStackFrame(l string) bool {
 	marks := []string{"goroutine ", "Stack trace:", "stack backtrace:", "Stack backtrace:"}
 	if indented(l) {
 		marks = []string{"at ", "from ", "... "}

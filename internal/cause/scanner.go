@@ -10,47 +10,46 @@ import (
 // mostly the message itself.
 const maxTitle = 256
 
-// scanner reads a line once, from left to right, and writes its title. It was measured
-// against one regular expression of the same rules, which took twenty times as long on
-// the way of each message that is parked.
+// scanner reads a line once, from left to right, and writes its title. It runs for every parked message, and a regular
+// expression with the same rules takes twenty times as long.
 type scanner struct {
 	in  string
-	at  int
+	pos int
 	out []byte
 
-	// before and word are the last two words of letters alone, and from is where the last
-	// one ended: they tell what a number or a quoted text after them is.
-	before, word string
-	from         int
+	// previousWord and lastWord are the last two words without digits. They decide whether a number or a quoted text
+	// after them is kept.
+	previousWord, lastWord string
+	lastWordEnd            int
 
-	// closing is the quote that ends a text which is read like the rest.
-	closing int
+	// closingQuote is the index of the quote that ends a quoted text which is kept.
+	closingQuote int
 
 	values []Value // nil unless somebody asks for them
 }
 
 func (s *scanner) scan() string {
-	s.out, s.closing = make([]byte, 0, min(len(s.in), maxTitle)+utf8.UTFMax), -1
-	for s.at < len(s.in) && len(s.out) < maxTitle {
-		switch c := s.in[s.at]; {
-		case inWord(c):
+	s.out, s.closingQuote = make([]byte, 0, min(len(s.in), maxTitle)+utf8.UTFMax), -1
+	for s.pos < len(s.in) && len(s.out) < maxTitle {
+		switch c := s.in[s.pos]; {
+		case isWordByte(c):
 			s.readWord()
-		case s.sign():
-			s.at++
+		case s.atNumberSign():
+			s.pos++
 		case c == '"' || c == '`' || c == '\'' && !s.afterWord():
 			s.readQuote(c)
 		case c == '[' && s.readIPv6():
 		case c <= ' ':
-			s.space()
+			s.writeSpace()
 		default:
 			s.copy(1)
 		}
 	}
-	return strings.TrimSpace(string(s.out[:whole(s.out)]))
+	return strings.TrimSpace(string(s.out[:truncatedLength(s.out)]))
 }
 
-// whole is how much of a title to keep: its last character may be cut.
-func whole(title []byte) int {
+// truncatedLength is how much of a title to keep: its last character may be cut.
+func truncatedLength(title []byte) int {
 	n := min(len(title), maxTitle)
 	for n > 0 && n < len(title) && !utf8.RuneStart(title[n]) {
 		n--
@@ -59,28 +58,28 @@ func whole(title []byte) int {
 }
 
 func (s *scanner) copy(n int) {
-	s.out = append(s.out, s.in[s.at:s.at+n]...)
-	s.at += n
+	s.out = append(s.out, s.in[s.pos:s.pos+n]...)
+	s.pos += n
 }
 
-func (s *scanner) space() {
+func (s *scanner) writeSpace() {
 	if n := len(s.out); n > 0 && s.out[n-1] != ' ' {
 		s.out = append(s.out, ' ')
 	}
-	s.at++
+	s.pos++
 }
 
 // mask writes a # for the next n bytes, or lets the one that is there stand for them, too:
 // a list or a date is one thing, however many parts it has.
 func (s *scanner) mask(n int) {
-	s.hide(s.in[s.at : s.at+n])
-	s.at += n
+	s.writePlaceholder(s.in[s.pos : s.pos+n])
+	s.pos += n
 }
 
-func (s *scanner) hide(text string) {
+func (s *scanner) writePlaceholder(text string) {
 	var gap []byte
-	if s.masked() {
-		end := len(bytes.TrimRight(s.out, between))
+	if s.afterPlaceholder() {
+		end := len(bytes.TrimRight(s.out, separators))
 		s.out, gap = s.out[:end], s.out[end:]
 	} else {
 		s.out = append(s.out, '#')
@@ -94,37 +93,39 @@ func (s *scanner) hide(text string) {
 	}
 }
 
-const between = " ,;:./|+-="
+const separators = " ,;:./|+-="
 
-// masked reports whether nothing but punctuation was written since the last #.
-func (s *scanner) masked() bool { return bytes.HasSuffix(bytes.TrimRight(s.out, between), []byte("#")) }
-
-// sign reports whether a number has its sign here.
-func (s *scanner) sign() bool {
-	rest := s.in[s.at:]
-	return (rest[0] == '-' || rest[0] == '+') && len(rest) > 1 && digit(rest[1]) && !s.afterWord()
+// afterPlaceholder reports whether nothing but punctuation was written since the last #.
+func (s *scanner) afterPlaceholder() bool {
+	return bytes.HasSuffix(bytes.TrimRight(s.out, separators), []byte("#"))
 }
 
-func (s *scanner) afterWord() bool { return s.at > 0 && inWord(s.in[s.at-1]) }
+// atNumberSign reports whether a number has its sign here.
+func (s *scanner) atNumberSign() bool {
+	rest := s.in[s.pos:]
+	return (rest[0] == '-' || rest[0] == '+') && len(rest) > 1 && isDigit(rest[1]) && !s.afterWord()
+}
+
+func (s *scanner) afterWord() bool { return s.pos > 0 && isWordByte(s.in[s.pos-1]) }
 
 // readWord reads a run of letters, digits, _ and -. A URL and a mail address begin with one.
 func (s *scanner) readWord() {
-	n := run(s.in[s.at:])
-	rest := s.in[s.at+n:]
+	n := wordLength(s.in[s.pos:])
+	rest := s.in[s.pos+n:]
 	if strings.HasPrefix(rest, "://") {
 		s.readURL(n + len("://"))
 		return
 	}
-	if n := mail(s.in[s.at:]); n > 0 {
+	if n := emailLength(s.in[s.pos:]); n > 0 {
 		s.mask(n)
 		return
 	}
-	word := s.in[s.at : s.at+n]
+	word := s.in[s.pos : s.pos+n]
 	switch {
 	case strings.ContainsAny(word, "0123456789"):
 		s.readNumber(word)
 		return
-	case (word == "UTC" || word == "GMT" || word == "m" && strings.HasPrefix(rest, "=+")) && s.masked(): // of a time
+	case (word == "UTC" || word == "GMT" || word == "m" && strings.HasPrefix(rest, "=+")) && s.afterPlaceholder(): // of a time
 		s.mask(n)
 		return
 	case len(word) >= 16 && strings.Trim(word, "abcdefABCDEF") == "":
@@ -132,17 +133,17 @@ func (s *scanner) readWord() {
 		return
 	}
 	s.copy(n)
-	s.before, s.word, s.from = s.word, word, s.at
+	s.previousWord, s.lastWord, s.lastWordEnd = s.lastWord, word, s.pos
 }
 
 // readURL keeps the host: that is who failed.
 func (s *scanner) readURL(n int) {
-	s.at += n
-	end := strings.IndexAny(s.in[s.at:], " \t\n\"'`<>)]}")
+	s.pos += n
+	end := strings.IndexAny(s.in[s.pos:], " \t\n\"'`<>)]}")
 	if end < 0 {
-		end = len(s.in) - s.at
+		end = len(s.in) - s.pos
 	}
-	url := strings.TrimRight(s.in[s.at:s.at+end], ".,:;")
+	url := strings.TrimRight(s.in[s.pos:s.pos+end], ".,:;")
 	host, _, _ := strings.Cut(url, "/")
 	host, _, _ = strings.Cut(host, "?")
 	host = host[strings.LastIndexByte(host, '@')+1:]
@@ -150,7 +151,7 @@ func (s *scanner) readURL(n int) {
 	name, port, _ := strings.Cut(host, ":")
 	for label := range strings.SplitSeq(name, ".") {
 		if strings.ContainsAny(label, "0123456789") {
-			s.hide(label)
+			s.writePlaceholder(label)
 		} else {
 			s.out = append(s.out, label...)
 		}
@@ -161,22 +162,22 @@ func (s *scanner) readURL(n int) {
 		s.out = append(append(s.out, ':'), port...)
 	}
 	s.out = append(s.out, '/')
-	s.at += len(url)
+	s.pos += len(url)
 }
 
 // readNumber reads a word with a digit in it, and what belongs to it: 1.5s, 03:01:22, 80 %.
 func (s *scanner) readNumber(word string) {
-	if s.code(word) || short(word) {
+	if s.isErrorCode(word) || isShortName(word) {
 		s.copy(len(word))
 		return
 	}
 	n, dots := len(word), 0
 	for {
-		rest := s.in[s.at+n:]
+		rest := s.in[s.pos+n:]
 		if len(rest) < 2 || strings.IndexByte(".,:", rest[0]) < 0 {
 			break
 		}
-		next := rest[1 : 1+run(rest[1:])]
+		next := rest[1 : 1+wordLength(rest[1:])]
 		if !strings.ContainsAny(next, "0123456789") {
 			break
 		}
@@ -191,8 +192,8 @@ func (s *scanner) readNumber(word string) {
 		n += 1 + len(next)
 	}
 	s.mask(n)
-	if s.at < len(s.in) && s.in[s.at] == '%' {
-		s.at++
+	if s.pos < len(s.in) && s.in[s.pos] == '%' {
+		s.pos++
 	}
 }
 
@@ -204,22 +205,22 @@ func (s *scanner) readPort(port string) {
 		s.copy(1 + len(port))
 		return
 	}
-	s.at += 1 + len(port)
+	s.pos += 1 + len(port)
 }
 
 // readIPv6 reads an address in brackets.
 func (s *scanner) readIPv6() bool {
-	end := strings.IndexByte(s.in[s.at:], ']')
+	end := strings.IndexByte(s.in[s.pos:], ']')
 	if end < 0 {
 		return false
 	}
-	address, _, _ := strings.Cut(s.in[s.at+1:s.at+end], "%")
+	address, _, _ := strings.Cut(s.in[s.pos+1:s.pos+end], "%")
 	if strings.Count(address, ":") < 2 || strings.Trim(address, "0123456789abcdefABCDEF:.") != "" {
 		return false
 	}
 	s.mask(end + 1)
-	if rest := s.in[s.at:]; len(rest) > 1 && rest[0] == ':' && digit(rest[1]) {
-		s.readPort(rest[1 : 1+run(rest[1:])])
+	if rest := s.in[s.pos:]; len(rest) > 1 && rest[0] == ':' && isDigit(rest[1]) {
+		s.readPort(rest[1 : 1+wordLength(rest[1:])])
 	}
 	return true
 }
@@ -227,73 +228,72 @@ func (s *scanner) readIPv6() bool {
 // readQuote reads a quoted text. It is somebody's value and replaced, unless the word
 // before it says that it names a thing of the program, or tells what went wrong.
 func (s *scanner) readQuote(quote byte) {
-	if s.at == s.closing {
+	if s.pos == s.closingQuote {
 		s.copy(1)
 		return
 	}
 	within := len(s.in)
-	if s.closing > s.at {
-		within = s.closing
+	if s.closingQuote > s.pos {
+		within = s.closingQuote
 	}
-	end := closing(s.in[s.at+1:within], quote)
+	end := closingQuoteIndex(s.in[s.pos+1:within], quote)
 	switch {
 	case end < 0:
 		s.copy(1)
-	case s.closing < s.at && (s.told() || s.jsonKey(end) || strings.Contains(s.in[s.at:s.at+end], "://")):
-		s.closing = s.at + 1 + end
+	case s.closingQuote < s.pos && (s.keepsQuotedText() || s.isJSONKey(end) || strings.Contains(s.in[s.pos:s.pos+end], "://")):
+		s.closingQuote = s.pos + 1 + end
 		s.copy(1)
 	default:
 		s.mask(end + 2)
 	}
 }
 
-// closing is where a quoted text ends, or -1.
-func closing(text string, quote byte) int {
+// closingQuoteIndex is where a quoted text ends, or -1.
+func closingQuoteIndex(text string, quote byte) int {
 	for i := 0; i < len(text); i++ {
 		switch {
 		case text[i] == '\\':
 			i++
-		case text[i] == quote && (quote != '\'' || i+1 == len(text) || !inWord(text[i+1])):
+		case text[i] == quote && (quote != '\'' || i+1 == len(text) || !isWordByte(text[i+1])):
 			return i
 		}
 	}
 	return -1
 }
 
-// about is the last word, in small letters, where it is about what comes now.
-func (s *scanner) about() string {
+// adjacentWord returns the last word in lower case, if it comes directly before the current position.
+func (s *scanner) adjacentWord() string {
 	const near = 3 // bytes between them, as ": "
-	if s.at-s.from > near {
+	if s.pos-s.lastWordEnd > near {
 		return ""
 	}
-	return strings.ToLower(s.word)
+	return strings.ToLower(s.lastWord)
 }
 
-// told reports whether the word before a quoted text says that its words matter.
-func (s *scanner) told() bool {
-	word := strings.TrimSuffix(s.about(), "s")
-	return strings.HasSuffix(word, "error") || strings.HasSuffix(word, "exception") || telling[word] ||
-		word == "name" && s.before == "NameError" || word == "named" && s.before == "module"
+// keepsQuotedText reports whether the word before a quoted text says that its words matter.
+func (s *scanner) keepsQuotedText() bool {
+	word := strings.TrimSuffix(s.adjacentWord(), "s")
+	return strings.HasSuffix(word, "error") || strings.HasSuffix(word, "exception") || keepQuoteAfter[word] ||
+		word == "name" && s.previousWord == "NameError" || word == "named" && s.previousWord == "module"
 }
 
-// telling are words before the names of a program's own things, and before texts that say
+// keepQuoteAfter are words before the names of a program's own things, and before texts that say
 // what went wrong.
-var telling = words(`attribute column constraint exchange field function header host index invoke key method
+var keepQuoteAfter = wordSet(`attribute column constraint exchange field function header host index invoke key method
 	module parameter property queue reading relation schema stream table topic type variable
 	code desc description detail error_description error_message errormessage exceptionmessage message msg reason title`)
 
-// jsonKey reports whether the quoted text, of n bytes, is the name of a field.
-func (s *scanner) jsonKey(n int) bool {
+// isJSONKey reports whether the quoted text, of n bytes, is the name of a field.
+func (s *scanner) isJSONKey(n int) bool {
 	before := bytes.TrimRight(s.out, " ")
 	return len(before) > 0 && (before[len(before)-1] == '{' || before[len(before)-1] == ',') &&
-		strings.HasPrefix(s.in[s.at+n+2:], ":")
+		strings.HasPrefix(s.in[s.pos+n+2:], ":")
 }
 
-// code reports whether a word with a digit says what went wrong, and is none of the
-// message's.
-func (s *scanner) code(word string) bool {
-	last, before := s.about(), strings.ToLower(s.before)
-	field := last == "code" && s.in[s.from] == '"' // of JSON
+// isErrorCode reports whether a word with a digit says what went wrong, and is not a value from the message.
+func (s *scanner) isErrorCode(word string) bool {
+	last, before := s.adjacentWord(), strings.ToLower(s.previousWord)
+	field := last == "code" && s.in[s.lastWordEnd] == '"' // of JSON
 	switch {
 	case strings.HasPrefix(word, "ORA-"), field && len(word) <= 8:
 		return true
@@ -301,22 +301,22 @@ func (s *scanner) code(word string) bool {
 		return last == "sqlstate"
 	case last == "":
 		return false
-	case coding[last], before == "exit":
+	case keepNumberAfter[last], before == "exit":
 		return true
-	case last == "error" && s.in[s.from] != ':', last == "code" && before == "error":
+	case last == "error" && s.in[s.lastWordEnd] != ':', last == "code" && before == "error":
 		return len(word) >= 3 && len(word) <= 5
 	default:
-		return answering[last] && len(word) == 3 && (word[0] == '4' || word[0] == '5')
+		return keepStatusAfter[last] && len(word) == 3 && (word[0] == '4' || word[0] == '5')
 	}
 }
 
-// coding are words whose number always says what went wrong, or where.
-var coding = words("sqlstate port errno exit")
+// keepNumberAfter are words whose number always says what went wrong, or where.
+var keepNumberAfter = wordSet("sqlstate port errno exit")
 
-// answering are words before the status of an answer.
-var answering = words("status code http answered returned responded response")
+// keepStatusAfter are words before the status code of a response.
+var keepStatusAfter = wordSet("status code http answered returned responded response")
 
-func words(list string) map[string]bool {
+func wordSet(list string) map[string]bool {
 	set := map[string]bool{}
 	for _, word := range strings.Fields(list) {
 		set[word] = true
@@ -324,28 +324,28 @@ func words(list string) map[string]bool {
 	return set
 }
 
-// short reports whether a word with a digit is a name, as S3, EC2 and IPv4 are.
-func short(word string) bool {
+// isShortName reports whether a word with a digit is a name, as S3, EC2 and IPv4 are.
+func isShortName(word string) bool {
 	const most = 8
 	letters := strings.TrimLeft(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ")
 	before := len(word) - len(letters)
-	if before < 1 || before > 5 || len(word) > most || !digit(letters[0]) {
+	if before < 1 || before > 5 || len(word) > most || !isDigit(letters[0]) {
 		return false
 	}
 	return len(letters) <= 3 && strings.IndexFunc(letters[1:], func(r rune) bool { return r < 'A' || r > 'z' || r == '_' }) < 0
 }
 
-// mail is the length of the mail address that text begins with, or 0.
-func mail(text string) int {
+// emailLength is the length of the mail address that text begins with, or 0.
+func emailLength(text string) int {
 	name := 0
-	for name < len(text) && (inWord(text[name]) || strings.IndexByte(".+%", text[name]) >= 0) {
+	for name < len(text) && (isWordByte(text[name]) || strings.IndexByte(".+%", text[name]) >= 0) {
 		name++
 	}
 	if name == len(text) || text[name] != '@' {
 		return 0
 	}
 	host := name + 1
-	for host < len(text) && (inWord(text[host]) || text[host] == '.') {
+	for host < len(text) && (isWordByte(text[host]) || text[host] == '.') {
 		host++
 	}
 	if host = len(strings.TrimRight(text[:host], ".")); host == name+1 {
@@ -354,10 +354,10 @@ func mail(text string) int {
 	return host
 }
 
-// run is the length of the word that text begins with.
-func run(text string) int {
+// wordLength is the length of the word that text begins with.
+func wordLength(text string) int {
 	n := 0
-	for n < len(text) && (inWord(text[n]) || text[n] == '-' && n > 0) {
+	for n < len(text) && (isWordByte(text[n]) || text[n] == '-' && n > 0) {
 		n++
 	}
 	for n > 0 && text[n-1] == '-' {
@@ -366,8 +366,8 @@ func run(text string) int {
 	return n
 }
 
-func inWord(c byte) bool {
-	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || digit(c) || c == '_' || c >= utf8.RuneSelf
+func isWordByte(c byte) bool {
+	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || isDigit(c) || c == '_' || c >= utf8.RuneSelf
 }
 
-func digit(c byte) bool { return c >= '0' && c <= '9' }
+func isDigit(c byte) bool { return c >= '0' && c <= '9' }

@@ -18,14 +18,14 @@ const Mask = "(hidden)"
 // WholeBody names a body that is hidden entirely, because its fields cannot be told apart.
 const WholeBody = "the whole body"
 
-// credentials are parts of the names of headers that are always hidden.
-var credentials = []string{"authorization", "cookie", "password", "secret", "token", "api-key", "api_key", "apikey"}
+// credentialNameParts are parts of the names of headers that are always hidden.
+var credentialNameParts = []string{"authorization", "cookie", "password", "secret", "token", "api-key", "api_key", "apikey"}
 
 // Rules say what to hide. Case never matters.
 type Rules struct {
-	headers []string
-	fields  [][]string // the names along each path
-	quoted  int        // how many texts are around the document that is being read
+	headers    []string
+	fields     [][]string // the names along each path
+	quoteDepth int        // how many texts are around the document that is being read
 }
 
 // New returns the rules for some headers, and for some fields of JSON bodies, such as card or customer.email.
@@ -54,33 +54,33 @@ func (r Rules) Header(name string, value any, text string) bool {
 	case is && own != "aside", name == "x-death":
 		return slices.Contains(r.headers, name)
 	}
-	return r.named(name) || r.quotedIn(text) || r.hiddenInJSON(text, headersMember) || r.nestedIn(reflect.ValueOf(value)) ||
+	return r.isHiddenHeader(name) || r.mayQuoteField(text) || r.hiddenInJSON(text, headersMember) || r.hasNestedHeader(reflect.ValueOf(value)) ||
 		slices.ContainsFunc(r.headers, func(other string) bool { return strings.Contains(strings.ToLower(text), other+"=") }) // as in baggage
 }
 
-// mostQuoted bounds the documents in texts in documents. Each may take as much time and memory as the whole body.
-const mostQuoted = 3
+// maxQuoteDepth bounds the documents in texts in documents. Each may take as much time and memory as the whole body.
+const maxQuoteDepth = 3
 
 // hiddenInJSON reports whether a text is a JSON document with something to hide, if that stood at path.
 func (r Rules) hiddenInJSON(text string, path ...string) bool {
-	r.quoted++
+	r.quoteDepth++
 	return (strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")) && json.Valid([]byte(text)) &&
-		(r.quoted > mostQuoted || len(r.walk([]byte(text), path...).hidden) > 0)
+		(r.quoteDepth > maxQuoteDepth || len(r.redactJSON([]byte(text), path...).hidden) > 0)
 }
 
-func (r Rules) named(name string) bool {
+func (r Rules) isHiddenHeader(name string) bool {
 	name = strings.ToLower(name)
-	return slices.Contains(r.headers, name) || slices.ContainsFunc(credentials, func(part string) bool { return strings.Contains(name, part) })
+	return slices.Contains(r.headers, name) || slices.ContainsFunc(credentialNameParts, func(part string) bool { return strings.Contains(name, part) })
 }
 
-// nestedIn reports whether a table or a list has an entry with the name of a hidden header. Each broker has its own types for them.
-func (r Rules) nestedIn(v reflect.Value) bool {
+// hasNestedHeader reports whether a table or a list has an entry with the name of a hidden header. Each broker has its own types for them.
+func (r Rules) hasNestedHeader(v reflect.Value) bool {
 	switch kind := v.Kind(); {
 	case kind == reflect.Interface:
-		return r.nestedIn(v.Elem())
+		return r.hasNestedHeader(v.Elem())
 	case kind == reflect.Map, kind == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8:
 		for key, entry := range v.Seq2() {
-			if key.Kind() == reflect.String && r.named(key.String()) || r.nestedIn(entry) {
+			if key.Kind() == reflect.String && r.isHiddenHeader(key.String()) || r.hasNestedHeader(entry) {
 				return true
 			}
 		}
@@ -88,8 +88,8 @@ func (r Rules) nestedIn(v reflect.Value) bool {
 	return false
 }
 
-// quotedIn reports whether a text may be a document with one of the fields.
-func (r Rules) quotedIn(text string) bool {
+// mayQuoteField reports whether a text may be a document with one of the fields.
+func (r Rules) mayQuoteField(text string) bool {
 	if len(r.fields) == 0 {
 		return false
 	}
@@ -109,27 +109,27 @@ func (r Rules) quotedIn(text string) bool {
 
 // Body returns a body without its hidden values, and the names of those. All other bytes stay as they are.
 func (r Rules) Body(body []byte) (shown []byte, hidden []string) {
-	shown, hidden, _ = r.part(body)
+	shown, hidden, _ = r.redactBody(body)
 	return shown, hidden
 }
 
 // Values returns what [Rules.Body] leaves out.
 func (r Rules) Values(body []byte) []string {
-	_, _, values := r.part(body)
+	_, _, values := r.redactBody(body)
 	return values
 }
 
-func (r Rules) part(body []byte) (shown []byte, hidden, values []string) {
+func (r Rules) redactBody(body []byte) (shown []byte, hidden, values []string) {
 	// Protocol buffers may be all ASCII.
 	binary := len(r.fields) > 0 && (!utf8.Valid(body) || bytes.ContainsFunc(body, func(c rune) bool { return c < ' ' && c != '\t' && c != '\r' && c != '\n' }))
-	fields := !binary && len(r.fields) > 0 && r.mayBeIn(body)
+	fields := !binary && len(r.fields) > 0 && r.mayContainField(body)
 	switch text := bytes.TrimPrefix(body, []byte("\ufeff")); {
 	case (fields || repeatsHeaders(body)) && json.Valid(text):
-		w := r.walk(text)
+		w := r.redactJSON(text)
 		if slices.Sort(w.hidden); len(w.hidden) == 0 {
 			return body, nil, nil
 		}
-		return append(w.shown, text[w.copied:]...), slices.Compact(w.hidden), w.values
+		return append(w.out, text[w.copied:]...), slices.Compact(w.hidden), w.values
 	case binary || fields:
 		return []byte(Mask), []string{WholeBody}, []string{string(body)}
 	}
@@ -141,24 +141,24 @@ func repeatsHeaders(body []byte) bool {
 	return bytes.Contains(body, []byte("eaders")) || bytes.Contains(body, []byte("EADERS"))
 }
 
-func (r Rules) walk(text []byte, path ...string) *walker {
-	w := &walker{Rules: r, body: text, tokens: json.NewDecoder(bytes.NewReader(text))}
+func (r Rules) redactJSON(text []byte, path ...string) *jsonRedactor {
+	w := &jsonRedactor{Rules: r, body: text, tokens: json.NewDecoder(bytes.NewReader(text))}
 	w.tokens.UseNumber()
 	w.value(path)
 	return w
 }
 
-func (r Rules) mayBeIn(body []byte) bool {
+func (r Rules) mayContainField(body []byte) bool {
 	body = bytes.ToLower(body)
 	return bytes.Contains(body, []byte(`\u`)) || slices.ContainsFunc(r.fields, func(path []string) bool { return bytes.Contains(body, []byte(path[len(path)-1])) })
 }
 
-// deepest bounds the time that one body takes.
-const deepest = 64
+// maxPathDepth bounds the time that one body takes.
+const maxPathDepth = 64
 
-// covering returns the rule that ends with the last name of a path, and whose other names occur in it in order.
-func (r Rules) covering(path []string) (rule string) {
-	if len(path) > deepest {
+// matchingRule returns the rule that ends with the last name of a path, and whose other names occur in it in order.
+func (r Rules) matchingRule(path []string) (rule string) {
+	if len(path) > maxPathDepth {
 		return "what is nested too deeply"
 	}
 	for _, names := range r.fields {
@@ -175,21 +175,21 @@ func (r Rules) covering(path []string) (rule string) {
 	return ""
 }
 
-// walker copies a valid JSON text, so its decoder cannot fail.
-type walker struct {
+// jsonRedactor copies a valid JSON text, so its decoder cannot fail.
+type jsonRedactor struct {
 	Rules
 	body           []byte
 	tokens         *json.Decoder
-	shown          []byte
-	copied         int // how much of body is in shown
+	out            []byte
+	copied         int // how much of body is in out
 	hidden, values []string
 }
 
-func (w *walker) value(path []string) {
+func (w *jsonRedactor) value(path []string) {
 	start := int(w.tokens.InputOffset())
 	switch token, _ := w.tokens.Token(); token := token.(type) {
 	case string:
-		if w.quotedIn(token) || repeatsHeaders([]byte(token)) && w.hiddenInJSON(token) {
+		if w.mayQuoteField(token) || repeatsHeaders([]byte(token)) && w.hiddenInJSON(token) {
 			w.mask(start, "a text that contains a hidden field")
 		}
 	case json.Delim:
@@ -204,17 +204,17 @@ func (w *walker) value(path []string) {
 	}
 }
 
-func (w *walker) member(path []string) {
+func (w *jsonRedactor) member(path []string) {
 	key, _ := w.tokens.Token()
 	name, _ := key.(string)
-	if w.named(name) && slices.ContainsFunc(path, func(outer string) bool { return strings.HasSuffix(outer, headersMember) }) {
-		w.skip("a header in the body")
+	if w.isHiddenHeader(name) && slices.ContainsFunc(path, func(outer string) bool { return strings.HasSuffix(outer, headersMember) }) {
+		w.maskNextValue("a header in the body")
 		return
 	}
 	for name := range strings.SplitSeq(strings.ToLower(name), ".") {
 		path = append(path, name)
-		if rule := w.covering(path); rule != "" {
-			w.skip(rule)
+		if rule := w.matchingRule(path); rule != "" {
+			w.maskNextValue(rule)
 			return
 		}
 	}
@@ -224,17 +224,17 @@ func (w *walker) member(path []string) {
 // headersMember ends the name of a member whose own members count as headers.
 const headersMember = "headers"
 
-// skip masks the next value.
-func (w *walker) skip(name string) {
+// maskNextValue masks the next value.
+func (w *jsonRedactor) maskNextValue(name string) {
 	start := int(w.tokens.InputOffset())
 	_ = w.tokens.Decode(new(json.RawMessage))
 	w.mask(start, name)
 }
 
 // mask replaces the value that was just read. start may be before its colon or comma.
-func (w *walker) mask(start int, name string) {
+func (w *jsonRedactor) mask(start int, name string) {
 	start = len(w.body) - len(bytes.TrimLeft(w.body[start:], ":, \t\r\n"))
-	w.shown = append(append(w.shown, w.body[w.copied:start]...), `"`+Mask+`"`...)
+	w.out = append(append(w.out, w.body[w.copied:start]...), `"`+Mask+`"`...)
 	w.copied, w.hidden = int(w.tokens.InputOffset()), append(w.hidden, name)
 	w.values = append(w.values, string(w.body[start:w.copied]))
 }

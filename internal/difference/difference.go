@@ -20,13 +20,13 @@ import (
 )
 
 // Of returns the changes of an edit. Lines begin with - or +, and those around them with a space.
-func Of(m *broker.Stored, e triage.Edit) []string { return changes(m, e, mostLines) }
+func Of(m *broker.Stored, e triage.Edit) []string { return diffMessage(m, e, maxLines) }
 
 // All is [Of] with every line that the edit adds, for somebody who approves it.
-func All(m *broker.Stored, e triage.Edit) []string { return changes(m, e, math.MaxInt) }
+func All(m *broker.Stored, e triage.Edit) []string { return diffMessage(m, e, math.MaxInt) }
 
-func changes(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string) {
-	for _, name := range headers(m, e) {
+func diffMessage(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string) {
+	for _, name := range changedHeaders(m, e) {
 		before, had := m.Message.Headers[name]
 		after, has := e.Headers[name]
 		if had {
@@ -36,14 +36,14 @@ func changes(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string) {
 			lines = append(lines, fmt.Sprintf("+ %s: %s", name, triage.Text(after)))
 		}
 	}
-	body := ofLines(Readable(m.Message.Body), Readable(e.Body), mostAdded)
+	body := diffLines(Readable(m.Message.Body), Readable(e.Body), mostAdded)
 	if len(body) == 0 && !bytes.Equal(m.Message.Body, e.Body) { // it still breaks a signature
 		body = []string{"in the body, only white space changes"}
 	}
 	return append(lines, body...)
 }
 
-// Readable has the fields of a JSON body one below the other. What is no text has its size alone.
+// Readable returns the lines of a body, with JSON indented. For a binary body, it returns the size and a hash.
 func Readable(body []byte) []string {
 	if !utf8.Valid(body) {
 		return []string{fmt.Sprintf("(%s of binary data, SHA-256 %x)", english.Count(len(body), "byte"), sha256.Sum256(body))}
@@ -81,18 +81,18 @@ func Indented(body []byte) (text []byte, did bool) {
 }
 
 const (
-	// around is how many equal lines are shown before and after a difference.
-	around = 2
+	// contextLines is how many equal lines are shown before and after a difference.
+	contextLines = 2
 
-	// mostLines is how much is shown of each side, so that the question after it is still seen.
-	mostLines = 30
+	// maxLines is how much is shown of each side, so that the prompt after it stays on the screen.
+	maxLines = 30
 
-	// mostChanges is how many changes are shown one by one. The rest is shown as one.
-	mostChanges = 20
+	// maxHunks is how many changes are shown one by one. The rest is shown as one.
+	maxHunks = 20
 )
 
-// ofLines shows each change between the equal lines around it.
-func ofLines(before, after []string, mostAdded int) (lines []string) {
+// diffLines shows each change between the equal lines around it.
+func diffLines(before, after []string, mostAdded int) (lines []string) {
 	for shown := 0; ; shown++ {
 		n := 0
 		for n < min(len(before), len(after)) && before[n] == after[n] {
@@ -101,19 +101,19 @@ func ofLines(before, after []string, mostAdded int) (lines []string) {
 		equal := before[:n]
 		before, after = before[n:], after[n:]
 		if shown > 0 {
-			lines, equal = append(lines, Marked(" ", equal[:min(around, n)])...), equal[min(around, n):]
+			lines, equal = append(lines, Marked(" ", equal[:min(contextLines, n)])...), equal[min(contextLines, n):]
 		}
 		if len(before)+len(after) == 0 {
 			return lines
 		}
-		if shown > 0 && len(equal) > around {
+		if shown > 0 && len(equal) > contextLines {
 			lines = append(lines, "  …")
 		}
 		removed, added := len(before), len(after)
-		if shown < mostChanges {
+		if shown < maxHunks {
 			removed, added = nextEqual(before, after)
 		}
-		lines = slices.Concat(lines, Marked(" ", equal[max(len(equal)-around, 0):]), Marked("-", before[:removed]), marked("+", after[:added], mostAdded))
+		lines = slices.Concat(lines, Marked(" ", equal[max(len(equal)-contextLines, 0):]), Marked("-", before[:removed]), prefixLines("+", after[:added], mostAdded))
 		before, after = before[removed:], after[added:]
 	}
 }
@@ -133,10 +133,10 @@ func nextEqual(before, after []string) (inBefore, inAfter int) {
 	return inBefore, inAfter
 }
 
-// Marked begins the first lines with a sign, and counts the others.
-func Marked(sign string, part []string) []string { return marked(sign, part, mostLines) }
+// Marked prefixes the first lines with a sign, and counts the others.
+func Marked(sign string, part []string) []string { return prefixLines(sign, part, maxLines) }
 
-func marked(sign string, part []string, most int) (lines []string) {
+func prefixLines(sign string, part []string, most int) (lines []string) {
 	for i, line := range part {
 		if i == most {
 			return append(lines, fmt.Sprintf("%s … and %s", sign, english.Count(len(part)-i, "more line")))
@@ -146,8 +146,8 @@ func marked(sign string, part []string, most int) (lines []string) {
 	return lines
 }
 
-// headers returns the names of those that an edit changes.
-func headers(m *broker.Stored, e triage.Edit) []string {
+// changedHeaders returns the names of the headers that an edit changes.
+func changedHeaders(m *broker.Stored, e triage.Edit) []string {
 	before := m.Message.Headers
 	names := slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(e.Headers))
 	slices.Sort(names)
@@ -164,7 +164,7 @@ func What(m *broker.Stored, e triage.Edit) string {
 	if !bytes.Equal(e.Body, m.Message.Body) {
 		changed = append(changed, "body")
 	}
-	for _, name := range headers(m, e) {
+	for _, name := range changedHeaders(m, e) {
 		changed = append(changed, "header "+name)
 	}
 	return strings.Join(changed, ", ")

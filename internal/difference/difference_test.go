@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-func TestDifference_leaves_room_for_the_question(t *testing.T) {
+func TestDifference_is_truncated_to_keep_the_prompt_visible(t *testing.T) {
 	t.Parallel()
-	if lines := ofLines(nil, make([]string, 1000), mostLines); len(lines) != mostLines+1 || lines[mostLines] != "+ … and 970 more lines" {
+	if lines := diffLines(nil, make([]string, 1000), maxLines); len(lines) != maxLines+1 || lines[maxLines] != "+ … and 970 more lines" {
 		t.Errorf("%d lines, at last %q", len(lines), lines[len(lines)-1])
 	}
 	if lines := Readable([]byte{0xff, '\n', '\n'}); len(lines) != 1 || !strings.HasPrefix(lines[0], "(3 bytes of binary data") {
@@ -28,7 +28,7 @@ func TestDifference(t *testing.T) {
 		{"aab", "aaab", " a, a,+a, b"},
 		{"ab", "abc", " a, b,+c"},
 	} {
-		got := ofLines(lines(tc.before), lines(tc.after), mostLines)
+		got := diffLines(lines(tc.before), lines(tc.after), maxLines)
 		for i := range got {
 			got[i] = strings.Replace(got[i], " ", "", 1)
 			if got[i][0] != '-' && got[i][0] != '+' {

@@ -69,7 +69,7 @@ func inCharset(name string, body []byte) bool {
 	case strings.HasPrefix(name, "utf8"):
 		return utf8.Valid(body)
 	case strings.HasPrefix(name, "utf16"), strings.HasPrefix(name, "utf32"):
-		return len(body)%2 == 0 && !plainText(body)
+		return len(body)%2 == 0 && !isPlainText(body)
 	case strings.HasSuffix(name, "ascii"):
 		return ascii
 	}

@@ -11,29 +11,29 @@ import (
 	"io"
 )
 
-// mostUnpacked bounds the memory of a check. A body that unpacks to more is accepted.
-const mostUnpacked = 16 << 20
+// maxDecodedBytes bounds the memory of a check. A body that unpacks to more is accepted.
+const maxDecodedBytes = 16 << 20
 
-// signatures are the first bytes of the formats that are not unpacked.
-var signatures = map[string]string{"zstd": "\x28\xb5\x2f\xfd", "xz": "\xfd7zXZ", "zip": "PK"}
+// magicBytes are the first bytes of the formats that are not unpacked.
+var magicBytes = map[string]string{"zstd": "\x28\xb5\x2f\xfd", "xz": "\xfd7zXZ", "zip": "PK"}
 
-// unpack removes an encoding. If it cannot, but the body may be right, it returns false and no error.
-func unpack(encoding string, body, original []byte) (plain []byte, readable bool, err error) {
+// decodeBody removes an encoding. If it cannot, but the body may be right, it returns false and no error.
+func decodeBody(encoding string, body, original []byte) (plain []byte, readable bool, err error) {
 	wrong := fmt.Errorf("the message is labelled %.60q, but the edited body is not encoded that way, so its consumer could not read it: "+
 		"encode it first, and give that file with --body", encoding)
 	switch r, err := decoder(encoding, body); {
 	case encoding == "":
 		return body, true, nil
-	case err != nil, !bytes.HasPrefix(body, []byte(signatures[encoding])):
+	case err != nil, !bytes.HasPrefix(body, []byte(magicBytes[encoding])):
 		return nil, false, wrong
 	case r != nil:
-		if plain, err = io.ReadAll(io.LimitReader(r, mostUnpacked)); err != nil {
+		if plain, err = io.ReadAll(io.LimitReader(r, maxDecodedBytes)); err != nil {
 			return nil, false, wrong
 		}
-		return plain, len(plain) < mostUnpacked, nil
-	case signatures[encoding] == "" && !hasControls(original): // producers write all sorts of things there
+		return plain, len(plain) < maxDecodedBytes, nil
+	case magicBytes[encoding] == "" && !hasControls(original): // producers write all sorts of things there
 		return body, true, nil
-	case plainText(body):
+	case isPlainText(body):
 		return nil, false, wrong
 	}
 	return nil, false, nil

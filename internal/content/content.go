@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// labels are what a message says about its body, in lower case.
-type labels struct {
+// declaredFormat holds the content type and the encodings that a message declares, in lower case.
+type declaredFormat struct {
 	mediaType, charset string
 	encodings          string // without charsets, separated by spaces
 }
@@ -30,8 +30,8 @@ var (
 	binaryFormat = regexp.MustCompile(`(protobuf|msgpack|cbor|avro/binary|java-serialized-object|python-serialize)$`)
 )
 
-func labelsOf(m *broker.Message) (l labels) {
-	kind, encodings := strings.ToLower(property(m, m.ContentType, "content-type")), strings.ToLower(property(m, m.ContentEncoding, "content-encoding"))
+func declaredFormatOf(m *broker.Message) (l declaredFormat) {
+	kind, encodings := strings.ToLower(propertyOrHeader(m, m.ContentType, "content-type")), strings.ToLower(propertyOrHeader(m, m.ContentEncoding, "content-encoding"))
 	_, parameters, _ := mime.ParseMediaType(kind) // an invalid type names no charset
 	l.mediaType, _, _ = strings.Cut(kind, ";")
 	l.charset = parameters["charset"]
@@ -49,23 +49,23 @@ func labelsOf(m *broker.Message) (l labels) {
 	return l
 }
 
-// property falls back on a header, which producers use where the broker has no such property.
-func property(m *broker.Message, value, header string) string {
+// propertyOrHeader falls back on a header, which producers use where the broker has no such property.
+func propertyOrHeader(m *broker.Message, value, header string) string {
 	text, _ := m.Headers[header].(string)
 	return cmp.Or(value, text)
 }
 
 // Check returns an error if the body of edited contradicts its compression, its charset or its content type.
 func Check(original, edited *broker.Message) error {
-	l, before := labelsOf(edited), labelsOf(original)
+	l, before := declaredFormatOf(edited), declaredFormatOf(original)
 	if l == before && bytes.Equal(original.Body, edited.Body) {
 		return nil
 	}
-	body, readable, err := unpack(l.encodings, edited.Body, original.Body)
+	body, readable, err := decodeBody(l.encodings, edited.Body, original.Body)
 	if !readable {
 		return err
 	}
-	was, _, _ := unpack(before.encodings, original.Body, original.Body) // it may be broken
+	was, _, _ := decodeBody(before.encodings, original.Body, original.Body) // it may be broken
 	if binaryFormat.MatchString(l.mediaType) {
 		if json.Valid(body) && bytes.ContainsAny(body, "{[") && !json.Valid(was) {
 			return fmt.Errorf("the edited body is JSON, but the message is labelled %.60q: encode it first", l.mediaType)
@@ -96,4 +96,4 @@ func hasControls(body []byte) bool {
 	return slices.ContainsFunc(body, func(c byte) bool { return c < ' ' && c != '\n' && c != '\r' && c != '\t' })
 }
 
-func plainText(body []byte) bool { return utf8.Valid(body) && !hasControls(body) }
+func isPlainText(body []byte) bool { return utf8.Valid(body) && !hasControls(body) }

@@ -213,7 +213,7 @@ func (q *parsedFilter) addWords(text string) error {
 	if len(phrase) > 1 {
 		q.phrases = append(q.phrases, phrase)
 	}
-	for term, length := range words.In(text) {
+	for term, length := range words.Tokenize(text) {
 		q.terms[term] = length
 	}
 	for _, word := range wordWithDigit.FindAllString(text, -1) {

@@ -85,10 +85,10 @@ var indexedFields = map[string]func(*parsedMessage) []string{
 	"library": func(r *parsedMessage) []string { return []string{r.entry.Library} },
 }
 
-func (r *parsedMessage) index(lists words.Lists, rules hide.Rules) {
+func (r *parsedMessage) index(lists words.Postings, rules hide.Rules) {
 	for _, text := range r.searchableTexts(rules) {
 		binary := !utf8.ValidString(text) && !mostlyText(text)
-		for term, length := range words.In(text) {
+		for term, length := range words.Tokenize(text) {
 			if !binary || length >= minBinaryWordLength {
 				lists.Add(term, r.seq)
 			}
@@ -213,7 +213,7 @@ func containsSorted(sorted []int64, seq int64) bool {
 func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segments []indexSegment, gone func(int64) bool)) error {
 	var segments []indexSegment
 	var gone func(int64) bool
-	var contents []words.Run
+	var contents []words.Segment
 	var messages int64
 	err := db.read(ctx, "reading the search index", func(t *tx) error {
 		segments, gone = choose(t)
@@ -221,7 +221,7 @@ func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segment
 			all := make([]byte, 0, r.size)
 			var page []byte
 			t.Each(`SELECT lists FROM {words} WHERE run = $1 ORDER BY high`, sqlArgs{r.id}, sqlArgs{&page}, func() { all = append(all, page...) })
-			contents, messages = append(contents, words.Run{Lists: all, First: r.first}), messages+r.messages
+			contents, messages = append(contents, words.Segment{Lists: all, First: r.first}), messages+r.messages
 		}
 		return nil
 	})
@@ -245,7 +245,7 @@ const termPageSQL = `(SELECT CASE WHEN low <= $1 THEN lists END FROM {words} WHE
 // returns where they begin, or 0 if there are no others. Name the rarest term first.
 func lookUpTerms(t *tx, terms []words.Term, below int64, segments int) (found []int64, from int64) {
 	var id int64
-	var page words.Run
+	var page words.Segment
 	var hit []int64
 	t.Each(`SELECT id, first_seq, `+termPageSQL+` FROM {runs} r WHERE first_seq < $2 ORDER BY first_seq DESC LIMIT $3`,
 		sqlArgs{int64(terms[0]), below, segments}, sqlArgs{&id, &page.First, &page.Lists}, func() {

@@ -62,7 +62,7 @@ func groupBatch(ctx context.Context, db database, cursor, end string) (bool, err
 	if err != nil || upTo == after {
 		return false, err
 	}
-	parsed, lists := parseMessages(messages), words.Lists{}
+	parsed, lists := parseMessages(messages), words.Postings{}
 	for _, r := range parsed {
 		r.index(lists, rules)
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// pageSize is where a page is full. A search reads one page of each run.
+// pageSize is where a page is full. A search reads one page of each segment.
 const pageSize = 900
 
 // Page has the lists of the terms from Low to High. A list is its term in eight bytes, the
@@ -19,31 +19,31 @@ type Page struct {
 	Lists     []byte
 }
 
-// Lists has the numbers of the messages for each term. Numbers are positive.
-type Lists map[Term][]int64
+// Postings has the numbers of the messages for each term. Numbers are positive.
+type Postings map[Term][]int64
 
 // Add notes that a message has the term. Call it in the order of the messages.
-func (l Lists) Add(term Term, number int64) {
+func (l Postings) Add(term Term, number int64) {
 	if list := l[term]; len(list) == 0 || list[len(list)-1] != number {
 		l[term] = append(list, number)
 	}
 }
 
 // Pages returns the lists in the order of their terms.
-func (l Lists) Pages() []Page {
-	var w writer
+func (l Postings) Pages() []Page {
+	var w pageWriter
 	for _, term := range slices.Sorted(maps.Keys(l)) {
 		w.add(term, l[term])
 	}
 	return w.pages
 }
 
-type writer struct {
+type pageWriter struct {
 	pages []Page
 	list  []byte
 }
 
-func (w *writer) add(term Term, numbers []int64) {
+func (w *pageWriter) add(term Term, numbers []int64) {
 	if len(numbers) == 0 {
 		return
 	}
@@ -60,15 +60,15 @@ func (w *writer) add(term Term, numbers []int64) {
 	page.High, page.Lists = term, append(page.Lists, w.list...)
 }
 
-// Run is the lists of one page, or of all pages of some messages, one after the other.
-type Run struct {
+// Segment is the lists of one page, or of all pages of some messages, one after the other.
+type Segment struct {
 	Lists []byte
 
 	// First is the lowest number that counts. Lower ones were indexed again elsewhere.
 	First int64
 }
 
-func (r *Run) term() (Term, bool) {
+func (r *Segment) peekTerm() (Term, bool) {
 	if len(r.Lists) < 8 {
 		return 0, false
 	}
@@ -76,7 +76,7 @@ func (r *Run) term() (Term, bool) {
 }
 
 // pop removes the first list, and appends its numbers below a bound.
-func (r *Run) pop(numbers []int64, below int64) []int64 {
+func (r *Segment) pop(numbers []int64, below int64) []int64 {
 	list, rest, _ := bytes.Cut(r.Lists[8:], []byte{0}) // no byte of a distance is zero
 	r.Lists = rest
 	numbers = slices.Grow(numbers, int(max(0, min(int64(len(list)), below-r.First))))
@@ -92,8 +92,8 @@ func (r *Run) pop(numbers []int64, below int64) []int64 {
 }
 
 // Find returns the messages below a number that have the term, lowest first.
-func (r Run) Find(want Term, below int64) []int64 {
-	for term, more := r.term(); more && term <= want; term, more = r.term() {
+func (r Segment) Find(want Term, below int64) []int64 {
+	for term, more := r.peekTerm(); more && term <= want; term, more = r.peekTerm() {
 		if term == want {
 			return r.pop(nil, below)
 		}
@@ -102,15 +102,15 @@ func (r Run) Find(want Term, below int64) []int64 {
 	return nil
 }
 
-// Merge uses up runs, which follow each other, and returns their pages as one run. It leaves
-// out the messages that are gone.
-func Merge(runs []Run, gone func(number int64) bool) []Page {
-	var w writer
+// Merge consumes consecutive segments, and returns their pages as one segment. It leaves out the messages that are
+// gone.
+func Merge(segments []Segment, gone func(number int64) bool) []Page {
+	var w pageWriter
 	var numbers []int64
 	for {
 		lowest, found := Term(0), false
-		for i := range runs {
-			if term, more := runs[i].term(); more && (!found || term < lowest) {
+		for i := range segments {
+			if term, more := segments[i].peekTerm(); more && (!found || term < lowest) {
 				lowest, found = term, true
 			}
 		}
@@ -118,9 +118,9 @@ func Merge(runs []Run, gone func(number int64) bool) []Page {
 			return w.pages
 		}
 		numbers = numbers[:0]
-		for i := range runs {
-			if term, more := runs[i].term(); more && term == lowest {
-				numbers = runs[i].pop(numbers, math.MaxInt64)
+		for i := range segments {
+			if term, more := segments[i].peekTerm(); more && term == lowest {
+				numbers = segments[i].pop(numbers, math.MaxInt64)
 			}
 		}
 		w.add(lowest, slices.DeleteFunc(numbers, gone))

@@ -1,5 +1,5 @@
-// Package words splits texts into words, and keeps lists of the messages that have each word.
-// The failure store searches with it, in the same way on every database.
+// Package words is an inverted index: it splits texts into words, and lists the messages that have each word. The
+// failure store searches with it, in the same way on every database.
 package words
 
 import (
@@ -15,34 +15,34 @@ type Term int64
 
 // The constants of FNV-1a.
 const (
-	basis uint64 = 14695981039346656037
-	prime uint64 = 1099511628211
+	fnvOffsetBasis uint64 = 14695981039346656037
+	fnvPrime       uint64 = 1099511628211
 )
 
-// In yields the words of a text, each with its length in characters. A word is a run of
+// Tokenize yields the words of a text, each with its length in characters. A word is a run of
 // letters and digits, in any case. Escapes count as what they stand for in JSON, because most
 // bodies are JSON. In scripts without spaces, each character is a word.
-func In(text string) iter.Seq2[Term, int] {
+func Tokenize(text string) iter.Seq2[Term, int] {
 	return func(yield func(Term, int) bool) {
-		hash, length, alone := basis, 0, false
+		hash, length, alone := fnvOffsetBasis, 0, false
 		for at := 0; at <= len(text); {
-			r, size := next(text[at:])
+			r, size := nextFoldedRune(text[at:])
 			at += size
 			single := r > unicode.MaxLatin1 && unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai)
 			if length > 0 && (r == 0 || single || alone) {
 				if !yield(Term(hash), length) {
 					return
 				}
-				hash, length = basis, 0
+				hash, length = fnvOffsetBasis, 0
 			}
 			if r != 0 {
-				hash, length, alone = (hash^uint64(r))*prime, length+1, single
+				hash, length, alone = (hash^uint64(r))*fnvPrime, length+1, single
 			}
 		}
 	}
 }
 
-var ascii = func() (table [utf8.RuneSelf]rune) {
+var foldedASCII = func() (table [utf8.RuneSelf]rune) {
 	for c := range table {
 		table[c] = fold(rune(c))
 	}
@@ -56,21 +56,21 @@ func fold(r rune) rune {
 	return 0
 }
 
-// next returns the first character in lower case, or 0 if it is not part of a word.
-func next(text string) (r rune, size int) {
+// nextFoldedRune returns the first character in lower case, or 0 if it is not part of a word.
+func nextFoldedRune(text string) (r rune, size int) {
 	switch {
 	case text == "":
 		return 0, 1
 	case text[0] == '\\' && len(text) > 1:
-		return escape(text)
+		return decodeEscape(text)
 	case text[0] < utf8.RuneSelf:
-		return ascii[text[0]], 1
+		return foldedASCII[text[0]], 1
 	}
 	r, size = utf8.DecodeRuneInString(text)
 	return fold(r), size
 }
 
-func escape(text string) (r rune, size int) {
+func decodeEscape(text string) (r rune, size int) {
 	switch text[1] {
 	case 'n', 'r', 't', '\\':
 		return 0, 2
@@ -84,7 +84,7 @@ func escape(text string) (r rune, size int) {
 
 // Phrase returns the words of a text, in order.
 func Phrase(text string) (terms []Term) {
-	for term := range In(text) {
+	for term := range Tokenize(text) {
 		terms = append(terms, term)
 	}
 	return terms
@@ -92,9 +92,9 @@ func Phrase(text string) (terms []Term) {
 
 // Field returns the term for the whole value of a field, in any case.
 func Field(name, value string) Term {
-	hash := basis
+	hash := fnvOffsetBasis
 	for _, r := range name + ":" + value {
-		hash = (hash ^ uint64(unicode.ToLower(r))) * prime
+		hash = (hash ^ uint64(unicode.ToLower(r))) * fnvPrime
 	}
 	return Term(hash)
 }

@@ -22,19 +22,19 @@ func TestTerms_stay_as_they_are_stored(t *testing.T) {
 }
 
 func TestMerge_leaves_out_what_is_gone_or_indexed_elsewhere(t *testing.T) {
-	runs := []Run{{First: 2}, {}}
-	for i := range runs {
-		lists := Lists{}
+	segments := []Segment{{First: 2}, {}}
+	for i := range segments {
+		lists := Postings{}
 		for n := int64(1 + 500*i); n <= int64(500+500*i); n++ {
 			lists.Add(Term(n%250-100), n)
 			lists.Add(Term(n%250-100), n)
 		}
 		for _, page := range lists.Pages() {
-			runs[i].Lists = append(runs[i].Lists, page.Lists...)
+			segments[i].Lists = append(segments[i].Lists, page.Lists...)
 		}
 	}
-	pages := Merge(runs, func(n int64) bool { return n == 501 })
-	if got := (Run{Lists: pages[0].Lists}).Find(-99, 1000); len(pages) < 2 || !slices.Equal(got, []int64{251, 751}) {
+	pages := Merge(segments, func(n int64) bool { return n == 501 })
+	if got := (Segment{Lists: pages[0].Lists}).Find(-99, 1000); len(pages) < 2 || !slices.Equal(got, []int64{251, 751}) {
 		t.Errorf("got %v on the first of %d pages", got, len(pages))
 	}
 }

@@ -10,33 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/store"
 )
-
-type queuesPage struct {
-	Queues   []queueStatus    `json:"queues"`
-	Places   []failures.Place `json:"places"`
-	Warnings []string         `json:"warnings,omitempty"`
-	Troubled int              `json:"-"`
-}
-
-func showQueues(rc *requestContext) (page queuesPage, err error) {
-	s, status, err := rc.loadSnapshot()
-	if err != nil {
-		return page, err
-	}
-	page = queuesPage{Queues: s.queues, Places: status.Places, Warnings: staleWarnings(s.queues)}
-	for _, q := range s.queues {
-		if q.Waiting > 0 {
-			page.Troubled++
-		}
-	}
-	return page, nil
-}
 
 type outboxPage struct {
 	There bool `json:"there"` // the database has an outbox
@@ -177,59 +155,4 @@ func rearmOutboxRows(rc *requestContext) (actionResult, error) {
 	}
 	n, err := rc.Outbox.Rearm(rc.ctx, f)
 	return actionResult{Location: "outbox", Count: int64(n)}, err
-}
-
-type findingsPage struct {
-	LookedAt time.Time        `json:"looked_at,omitzero"`
-	Error    string           `json:"error,omitempty"` // why there is no newer poll
-	Findings []doctor.Finding `json:"findings"`
-	Blind    []string         `json:"blind,omitempty"`
-	Checks   int              `json:"checks"`
-	Map      queueMap         `json:"map"`
-}
-
-func showFindings(rc *requestContext) (page findingsPage, err error) {
-	s, status, err := rc.loadSnapshot()
-	if err != nil {
-		return page, err
-	}
-	doctorResult := rc.Look()
-	page = findingsPage{Findings: doctorResult.Report.Findings, Blind: doctorResult.Report.Blind, Checks: doctorResult.Report.Ran}
-	if page.Map = rc.drawMap(doctorResult, s.queues, status.Backlogs); doctorResult.Facts != nil {
-		page.LookedAt = doctorResult.Facts.Now
-	}
-	if doctorResult.Err != nil {
-		page.Error = doctorResult.Err.Error()
-	}
-	return page, nil
-}
-
-type auditPage struct {
-	Events []failures.Event `json:"events"`
-	Next   int64            `json:"next,omitempty"`
-}
-
-func (rc *requestContext) auditFilter() failures.AuditFilter {
-	since := parseParam(rc, "since", "an age such as 90m or 3d, or a date", func(text string) (time.Time, error) { return failures.ParseTime(text, time.Now()) })
-	return failures.AuditFilter{Actor: strings.TrimSpace(rc.param("actor")), Plan: rc.intParam("plan"), Group: rc.param("group"), Since: since}
-}
-
-func showAudit(rc *requestContext) (auditPage, error) {
-	page, err := rc.scoped.Audit(rc.ctx, rc.auditFilter(), rc.paging())
-	return auditPage{page.Items, page.Next}, err
-}
-
-func downloadAudit(rc *requestContext) (rawResponse, error) {
-	f := rc.auditFilter()
-	return rc.streamJSONLines("audit.jsonl", func(write func(any) error) error {
-		for p := (failures.Paging{Size: 1000}); ; {
-			page, err := rc.scoped.Audit(rc.ctx, f, p)
-			for i := 0; err == nil && i < len(page.Items); i++ {
-				err = write(page.Items[i])
-			}
-			if p.From = page.Next; err != nil || p.From == 0 {
-				return err
-			}
-		}
-	}), nil
 }

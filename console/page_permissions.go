@@ -1,0 +1,63 @@
+package console
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+)
+
+type permissionsPage struct {
+	You      *principal        `json:"you"`
+	Actions  []routePermission `json:"actions"`
+	Sessions []sessionInfo     `json:"sessions,omitempty"`
+}
+
+// routePermission says for which queues the user may use a route.
+type routePermission struct {
+	Summary string   `json:"summary"`
+	Needs   Role     `json:"needs"`
+	Queues  []string `json:"queues"` // empty if the person may not
+}
+
+type sessionInfo struct {
+	ID    string    `json:"id"`
+	Name  string    `json:"name"`
+	Since time.Time `json:"since"`
+}
+
+func showPermissions(rc *requestContext) (page permissionsPage, err error) {
+	page.You = rc.user
+	for _, r := range routes() {
+		if r.role >= Reader && r.servesAPI && r.result != rawResponseType {
+			a := routePermission{r.summary, r.role, []string{}}
+			if rc.checkRole(r) == nil {
+				a.Queues = rc.user.queues(r.role)
+			}
+			page.Actions = append(page.Actions, a)
+		}
+	}
+	if !rc.storeFor(Admin).Whole() || !rc.Access.Guarded() {
+		return page, nil
+	}
+	memos, err := rc.Store.Memos.List(rc.ctx, sessionKind)
+	for _, memo := range memos {
+		var s session
+		_ = json.Unmarshal([]byte(memo.Value), &s) // a damaged one can still be ended
+		page.Sessions = append(page.Sessions, sessionInfo{memo.Key, s.Name, memo.Until.Add(-sessionTTL)})
+	}
+	return page, err
+}
+
+func endSession(rc *requestContext) (actionResult, error) {
+	memo, err := rc.Store.Memos.Get(rc.ctx, sessionKind, rc.param("session"))
+	if err != nil {
+		return actionResult{}, err
+	}
+	var s session
+	_ = json.Unmarshal([]byte(memo.Value), &s) // as above
+	if err := rc.Store.Record(rc.ctx, failures.Event{Action: "session ended", Detail: "of " + s.Name}, rc.act()); err != nil {
+		return actionResult{}, err
+	}
+	return actionResult{Location: "permissions"}, rc.Store.Memos.Remove(rc.ctx, sessionKind, memo.Key)
+}

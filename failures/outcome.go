@@ -171,7 +171,7 @@ type Sighting struct {
 	// Limits are the broker's rules that may drop or refuse copies.
 	Limits []string `json:"limits,omitempty"`
 
-	// Release is what a consumer ran at ReleaseAt, as its receipt says.
+	// Release is the one that a consumer ran at ReleaseAt, as its receipt says.
 	Release   string    `json:"release,omitempty"`
 	ReleaseAt time.Time `json:"release_at,omitzero"`
 }

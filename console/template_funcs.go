@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"html/template"
 	"math"
@@ -33,6 +34,8 @@ var templateFuncs = template.FuncMap{
 	"progress": progressSegments,
 	"differ":   splitAtDifference,
 	"words":    func(name any) string { return strings.ReplaceAll(fmt.Sprint(name), "_", " ") },
+	"reason":   reasonLabel,
+	"ordinal":  ordinal,
 	"capital":  func(text any) string { return capitalize(fmt.Sprint(text)) },
 	"short":    short,
 	"release":  advice.KnownRelease,
@@ -52,6 +55,23 @@ var templateFuncs = template.FuncMap{
 	},
 	"auditFlags": func() []string { return []string{"actor", "since", "plan", "group"} },
 	"plus":       func(a, b int) int { return a + b },
+}
+
+// reasonLabels spell out the reasons whose names do not explain themselves.
+var reasonLabels = map[broker.Reason]string{
+	broker.ReasonExhausted:     "retries exhausted",
+	broker.ReasonLapsExhausted: "holds exhausted",
+	broker.ReasonVerdict:       "handler's verdict",
+	"dead_lettered":            "dead-lettered",
+}
+
+func reasonLabel(reason string) string {
+	return cmp.Or(reasonLabels[broker.Reason(reason)], strings.ReplaceAll(reason, "_", " "))
+}
+
+// ordinal is correct up to 20. A group has fewer placeholders than that.
+func ordinal(n int) string {
+	return fmt.Sprint(n) + cmp.Or(map[int]string{1: "st", 2: "nd", 3: "rd"}[n], "th")
 }
 
 func toInt64(n any) int64 {

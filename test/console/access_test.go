@@ -177,8 +177,8 @@ func TestAnApproverSeesWhichChecksAPlanSkips(t *testing.T) {
 	ada.want(http.StatusOK, `POST api/v1/plans {"kind":"replay","number":2,"why":"x"}`)
 	ada.want(http.StatusOK, "POST api/v1/plans/1/start")
 	ada.want(http.StatusOK, "POST api/v1/plans/2/start")
-	ben.want(http.StatusOK, "GET plans/1", "Approve: replay 1", "It has no trial", "Also takes", "Believes")
-	ben.want(http.StatusOK, "GET plans/2", "Approve: replay 1", "!It has no trial", "!Also takes", "!Believes")
+	ben.want(http.StatusOK, "GET plans/1", "Approve: replay 1", "It has no trial", "Also takes", "Trusts")
+	ben.want(http.StatusOK, "GET plans/2", "Approve: replay 1", "!It has no trial", "!Also takes", "!Trusts")
 }
 
 func TestAReaderSeesWhomToAsk(t *testing.T) {
@@ -186,7 +186,7 @@ func TestAReaderSeesWhomToAsk(t *testing.T) {
 	w := newTestEnv(t, envConfig{access: team})
 	w.fail("payroll", 1, 2)
 	b := w.signIn("rita")
-	b.click("Open the failure")
+	b.click("Open the group")
 	b.awaitText("you need the role operator for its queues. Ask #ops.")
 	b.until(`[...document.querySelectorAll("main button:enabled")].map((b) => b.innerText) == "Filter"`)
 	b.click("1")

@@ -153,7 +153,7 @@ func TestAnIncident(t *testing.T) {
 	s.publish(246, "orders.billing", "plain", "1")
 	b := newTab(t, s.api().url)
 	b.open("")
-	b.awaitText("1,131 messages failed in 3 queues", "since release 1.43.0", "Roll back 1.43.0 first: a replay would fail", "Fix the sender", "1,612 waiting, 142 held",
+	b.awaitText("1,131 messages failed in 3 queues", "since release 1.43.0 (1 of 4 groups)", "Roll back 1.43.0 first: a replay would fail", "Fix the sender", "1,612 waiting, 142 held",
 		"Nothing: they return by themselves at")
 	b.screenshot("overview")
 	s.visitBrokerPages(b)
@@ -178,7 +178,7 @@ func TestAnIncident(t *testing.T) {
 	b.click("Start: discard 408")
 	b.awaitText("is done")
 	b.click("Overview")
-	b.awaitText("1,612 arrived = 0 waiting + 1,204 done + 408 discarded. It balances.")
+	b.awaitText("1,612 arrived = 0 waiting + 1,204 done + 408 discarded. Every message is accounted for.")
 	t.Logf("done with %d clicks and three reasons, in %v", b.clicks, time.Since(began).Round(100*time.Millisecond))
 
 	s.awaitProcessed(2000 - 408 - 1)
@@ -191,11 +191,11 @@ func TestAnIncident(t *testing.T) {
 // visitBrokerPages opens the pages that only show something with a real broker.
 func (s *incidentEnv) visitBrokerPages(b *tab) {
 	for _, stop := range [][3]string{
-		{"Open the failure", "failure", "Where it breaks"},
+		{"Open the group", "failure", "Where it breaks"},
 		{"Replay 1,131…", "new-plan", "Show the preview"},
-		{"Failures", "failures", "4 failures, with 1,612 messages"},
+		{"Groups", "failures", "4 groups, with 1,612 messages"},
 		{"Messages", "messages", "1,612 messages"},
-		{"Queues", "queues", "1 on 1.43.0"},
+		{"Queues", "queues", "1 on release 1.43.0"},
 		{"Outages", "outages", "next return at about"},
 		{"Findings", "findings", "to the store"},
 		{"anna, admin", "permissions", "What you may do"},

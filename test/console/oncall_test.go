@@ -160,7 +160,7 @@ func TestAReplayWorksOnAPhone(t *testing.T) {
 			b.size(360, 640)
 			prepare(b)
 			b.open("")
-			b.click("Open the failure")
+			b.click("Open the group")
 			b.awaitText("8 messages wait")
 			b.checkFitsScreen()
 			b.until(`(document.querySelector("#m3 input").click(), true)`)
@@ -184,7 +184,7 @@ func TestAReplayWorksOnAPhone(t *testing.T) {
 		b.open("audit")
 		for _, step := range [][2]string{
 			{"?", "No key changes anything"},
-			{kb.Escape + "gg", "1 failure, with 8 messages"},
+			{kb.Escape + "gg", "1 group, with 8 messages"},
 			{"j" + kb.Enter, "8 messages wait"},
 			{"jj" + kb.Enter, "order 7: bank"},
 			{"j", "order 6: bank"},
@@ -236,5 +236,5 @@ func TestTheAuditLogSaysWhoActedAndWhy(t *testing.T) {
 	ben.open("audit")
 	ben.submit("actor", "anna")
 	ben.until(`location.search.includes("actor=anna") && !document.querySelector("#list").innerText.includes("ben")`)
-	ben.awaitText(`anna group changed failure `+bankGroup+` owner "anna"`, "anna signed in")
+	ben.awaitText(`anna group changed group `+bankGroup+` owner "anna"`, "anna signed in")
 }

@@ -79,7 +79,7 @@ func TestEmptyPagesSayWhatToDo(t *testing.T) {
 	testenv.Eventually(t, patience, "the broker's numbers", func() bool { return strings.Contains(c.do("GET outages").body, "watches 3 queues") })
 	for i, text := range []string{
 		"Nothing has arrived yet", "Nothing waits", "Nothing waits.", "No plans yet", "No queue has failed messages", "No message is held",
-		"This database has no outbox", "has not looked yet", "queue added", "You are ada, admin",
+		"This database has no outbox", "has not run yet", "queue added", "You are ada, admin",
 	} {
 		c.want(http.StatusOK, "GET "+lists[i], text, "As a command")
 	}
@@ -89,7 +89,7 @@ func TestEmptyPagesSayWhatToDo(t *testing.T) {
 	c.want(http.StatusOK, `POST api/v1/plans {"kind":"discard","q":"bank","why":"tests"}`)
 	c.want(http.StatusOK, "POST api/v1/plans/1/start")
 	w.await(failures.Discarded, 41)
-	c.want(http.StatusOK, "GET ", "Nothing waits", "The last failure was", "41 discarded", "It balances")
+	c.want(http.StatusOK, "GET ", "Nothing waits", "The last message failed", "41 discarded", "Every message is accounted for")
 	c.want(http.StatusOK, "GET messages?q=bank", "In all states: 41")
 }
 
@@ -254,11 +254,11 @@ func TestNotesJoinAndSplit(t *testing.T) {
 	b.click("Add a note")
 	b.submit("to", versions)
 	b.awaitText("version # is unknown", "3 messages wait")
-	b.click("part it again")
+	b.click("separate it again")
 	b.awaitText("2 messages wait")
 	b.click("stands for 2 values")
-	b.click("Split into 2 failures")
-	b.awaitText("3 failures, with 3 messages", "version 4 is unknown")
+	b.click("Split into 2 groups")
+	b.awaitText("3 groups, with 3 messages", "version 4 is unknown")
 }
 
 // A ticket has the address of the group, and its note may say what must not be done.
@@ -379,7 +379,7 @@ func TestTheOverviewNamesAnOldGroupWithNewMessages(t *testing.T) {
 	put(1, "deadlock detected", 48*time.Hour)
 	put(2, "deadlock detected", 5*time.Hour)
 	c, id := w.as("anna"), broker.Fingerprint("deadlock detected")
-	c.want(http.StatusOK, "GET ", "8 messages wait: an old failure has happened again", "“deadlock detected” had 2 messages in the last 24 hours", "Try a replay")
+	c.want(http.StatusOK, "GET ", "8 messages wait: an old group has new messages", "“deadlock detected” had 2 messages in the last 24 hours", "Try a replay")
 
 	must(t, w.store.Groups.Annotate(t.Context(), id, failures.Annotation{Resolved: new(true)}, failures.Act{By: "anna"}))
 	c.want(http.StatusOK, "GET ", "8 messages wait, nothing new")
@@ -399,7 +399,7 @@ func TestAGroupThatIsBackComesBeforeLargerDormantOnes(t *testing.T) {
 	w.put(old...)
 	must(t, w.store.Groups.Annotate(t.Context(), broker.Fingerprint("ledger is locked"), failures.Annotation{Resolved: new(true)}, failures.Act{By: "anna"}))
 	w.put(parked("payroll", "ledger is locked", "{}"))
-	w.as("anna").want(http.StatusOK, "GET ", "a resolved failure is back", "ledger is locked", "!nothing new")
+	w.as("anna").want(http.StatusOK, "GET ", "a resolved group is back", "ledger is locked", "!nothing new")
 }
 
 // transferred counts what the browser has downloaded for a page, without the page's own refreshes.
@@ -413,7 +413,7 @@ func TestTheOverviewIsSmall(t *testing.T) {
 	}
 	b := newTab(t, w.url)
 	b.open("")
-	b.awaitText("All 30 failures")
+	b.awaitText("All 30 groups")
 	b.until(`((all) => all.length >= 3 && all.reduce((sum, e) => sum + e.transferSize, 0) < 60000)(` + transferred + `)`)
 }
 

@@ -22,11 +22,11 @@ import (
 // root leads from this package's folder to the top of the tree.
 const root = ".."
 
-// TestCoverage keeps docs/coverage.md true: it has a row for every requirement
+// TestCoverage keeps testdata/coverage.md true: it has a row for every requirement
 // of testdata/requirements.txt, and whatever a row names exists.
 func TestCoverage(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join(root, "docs", "coverage.md"))
+	page, err := os.ReadFile(filepath.Join("testdata", "coverage.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,9 +59,9 @@ func TestCoverage_finds_what_is_wrong(t *testing.T) {
 		"| A-001 | x | docs/gone.md |":                                  "docs/gone.md",
 		"| A-001 | x | gone.go |":                                       "gone.go",
 		"| A-001 | x | test/coverage_test.go, `check" + "Nothing` |":    "is not in test/coverage_test.go",
-		"| A-002 | x | docs/coverage.md |":                              "A-001 is not on the page",
+		"| A-002 | x | docs/design.md |":                                "A-001 is not on the page",
 		"| A-001 | x | HF001 |\n" + notCovered + "\n| A-001 | x |":      "A-001 is covered above",
-		"| A-001 … 003 | x | docs/coverage.md |":                        "A-002 is no requirement",
+		"| A-001 … 003 | x | docs/design.md |":                          "A-002 is no requirement",
 		"| A-001 | x | HF001, HF998 |":                                  "HF998",
 		"| A-001 | x | `HoldfastNothingHappens` (alerts) |":             "HoldfastNothingHappens",
 		"| A-001 | x | `TestCoverage` (test); `TestGoneToo` (broker) |": "TestGoneToo",
@@ -87,13 +87,13 @@ func checkCoverage(page string, wanted []string) (problems []string) {
 		}
 		for _, id := range requirements(cells[0]) {
 			if refused && answered[id] {
-				problems = append(problems, fmt.Sprintf("docs/coverage.md:%d: %s is covered above", number+1, id))
+				problems = append(problems, fmt.Sprintf("testdata/coverage.md:%d: %s is covered above", number+1, id))
 			}
 			there[id], answered[id] = true, !refused
 		}
 		for _, clause := range strings.Split(strings.Join(cells[1:], ";"), ";") {
 			for _, problem := range checkClause(clause) {
-				problems = append(problems, fmt.Sprintf("docs/coverage.md:%d: %s", number+1, problem))
+				problems = append(problems, fmt.Sprintf("testdata/coverage.md:%d: %s", number+1, problem))
 			}
 		}
 	}

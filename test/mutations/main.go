@@ -3,7 +3,7 @@
 //
 // Run it from the root of the tree, with the services running:
 //
-//	make mutations                    all of them; writes docs/mutations.md
+//	make mutations                    all of them; writes docs/dev/mutations.md
 //	go run ./test/mutations NAME...   only these, with the output of their tests
 //
 // It exits with 0 only if every mutation was caught.

@@ -36,20 +36,6 @@ func block(t *testing.T, language string, n int) string {
 	return ""
 }
 
-func TestTheConsumerCompilesAsWritten(t *testing.T) {
-	dir, err := os.MkdirTemp(filepath.Join(root, "test", "readme"), "written")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(block(t, "go", 0)), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := exec.Command("go", "vet", "./"+filepath.Base(dir)).CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
-	}
-}
-
 // TestTheFirstCommandWorksAsTyped leaves out the second, which is what runs
 // this.
 func TestTheFirstCommandWorksAsTyped(t *testing.T) {
@@ -99,11 +85,5 @@ func TestThePictureMovesAndIsSmall(t *testing.T) {
 	}
 	if len(picture.Image) < 20 || len(content) > 1_500_000 {
 		t.Errorf("%d frames in %d bytes", len(picture.Image), len(content))
-	}
-}
-
-func TestTheConsumerCatchesSIGTERM(t *testing.T) {
-	if !regexp.MustCompile(`NotifyContext\(.*syscall\.SIGTERM`).MatchString(block(t, "go", 0)) {
-		t.Error("a deploy would kill the README's program before it has drained")
 	}
 }

@@ -6,7 +6,7 @@
 //	go run ./test/runner NAME...   only these parts
 //	go run ./test/runner -list     the parts, and what they need
 //
-// CONTRIBUTING.md lists the environment variables.
+// docs/dev/testing.md lists the environment variables.
 package main
 
 import (

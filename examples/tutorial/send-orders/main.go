@@ -1,0 +1,56 @@
+// Send-orders is the producer of docs/getting-started.md. It creates the queue
+// ORDERS/billing in the folder of an embedded broker, and publishes three orders.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/internal/embedded"
+)
+
+func main() {
+	if len(os.Args) != 2 {
+		log.Fatal("usage: send-orders DIR")
+	}
+	server, err := embedded.Start(os.Args[1], embedded.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := errors.Join(publish(context.Background(), server), server.Close()); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func publish(ctx context.Context, server nats.InProcessConnProvider) error {
+	conn, err := nats.Connect("", nats.InProcessServer(server))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	js, err := jetstream.New(conn)
+	if err != nil {
+		return err
+	}
+	stream, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.*"}})
+	if err != nil {
+		return err
+	}
+	if _, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "billing"}); err != nil {
+		return err
+	}
+	for i, currency := range []string{"EUR", "SEK", "EUR"} {
+		body := fmt.Sprintf(`{"order":%d,"currency":%q}`, i+1, currency)
+		if _, err := js.Publish(ctx, "orders.created", []byte(body), jetstream.WithMsgID(fmt.Sprintf("order-%d", i+1))); err != nil {
+			return err
+		}
+		fmt.Println("sent", body)
+	}
+	return nil
+}

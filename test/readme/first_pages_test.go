@@ -1,0 +1,106 @@
+package readme
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+var codeBlock = regexp.MustCompile("(?s)```(sh|go|text)\n(.*?)```")
+
+func pageText(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// The commands run in one shell. A text block is part of the output of the commands before it, where … is any text.
+func TestTheTutorialWorksAsTyped(t *testing.T) {
+	const separator = "end-of-step"
+	var script strings.Builder
+	var shown []string
+	for _, m := range codeBlock.FindAllStringSubmatch(pageText(t, "docs/getting-started.md"), -1) {
+		if m[1] == "sh" {
+			script.WriteString(m[2])
+			continue
+		}
+		script.WriteString("echo " + separator + "\n")
+		shown = append(shown, m[2])
+	}
+	cmd := exec.Command("sh", "-euc", script.String())
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "TMPDIR="+t.TempDir())
+	out, err := cmd.CombinedOutput()
+	if err != nil || len(shown) == 0 {
+		t.Fatalf("%d steps: %v\n%s", len(shown), err, out)
+	}
+	printed := strings.Split(string(out), separator)
+	for i, want := range shown {
+		if !regexp.MustCompile("(?s)" + strings.ReplaceAll(regexp.QuoteMeta(want), "…", ".*")).MatchString(printed[i]) {
+			t.Errorf("the page shows\n%s\nbut the commands print%s", want, printed[i])
+		}
+	}
+}
+
+func TestTheConsumerGuideCompilesAndItsTestPasses(t *testing.T) {
+	dir, err := os.MkdirTemp(".", "_guide") // the underscore hides it from ./...
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	for i, m := range codeBlock.FindAllStringSubmatch(pageText(t, "docs/consumer.md"), -1) {
+		name := fmt.Sprintf("block%d.go", i)
+		if strings.Contains(m[2], `"testing"`) {
+			name = fmt.Sprintf("block%d_test.go", i)
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(m[2]), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if out, err := exec.Command("go", "test", "-vet=all", "-v", dir).CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS") {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+func TestTheHandlerOfTheREADMEIsThatOfTheGuide(t *testing.T) {
+	if !strings.Contains(pageText(t, "docs/consumer.md"), block(t, "go", 0)) {
+		t.Error("no test compiles the README's handler")
+	}
+}
+
+func TestTheConsumerCatchesSIGTERM(t *testing.T) {
+	if !regexp.MustCompile(`NotifyContext\(.*syscall\.SIGTERM`).MatchString(pageText(t, "docs/consumer.md")) {
+		t.Error("a deploy would kill the guide's program before it has drained")
+	}
+}
+
+func TestTheFirstReadingPathIsShort(t *testing.T) {
+	size := 0
+	for _, name := range []string{"README.md", "docs/README.md", "docs/getting-started.md", "docs/concepts.md", "docs/consumer.md"} {
+		size += len(pageText(t, name))
+	}
+	if size >= 30_000 {
+		t.Errorf("a newcomer must read %d bytes", size)
+	}
+}
+
+func TestTheIndexHasEveryPage(t *testing.T) {
+	index, docs := pageText(t, "docs/README.md"), filepath.Join(root, "docs")
+	for _, pattern := range []string{"*.md", "brokers/*.md", "dev/*.md"} {
+		paths, err := filepath.Glob(filepath.Join(docs, pattern))
+		if err != nil || len(paths) == 0 {
+			t.Fatalf("no pages match %s: %v", pattern, err)
+		}
+		for _, path := range paths {
+			if name := filepath.ToSlash(path[len(docs)+1:]); name != "README.md" && !strings.Contains(index, "("+name+")") {
+				t.Errorf("docs/README.md does not link to %s", name)
+			}
+		}
+	}
+}

@@ -60,6 +60,7 @@ func TestRescue_goes_around_the_damage(t *testing.T) {
 	o.park("orders.parked", "destroyed", func(_ *broker.Capture, m *broker.Message) { m.Body = bytes.Repeat([]byte("#"), 1<<20) })
 	o.park("orders.parked", "the-last", nil)
 	o.drainOnce("orders.parked")
+	o.must(o.store.CatchUp(t.Context()))
 
 	for _, c := range []struct {
 		tables, says, want []string

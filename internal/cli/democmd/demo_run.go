@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
@@ -144,9 +145,12 @@ func formatCommands(pairs ...string) string {
 	return b.String()
 }
 
+// builtByGoRun matches a path in Go's temporary folder or in its build cache, wherever GOCACHE points.
+var builtByGoRun = regexp.MustCompile(`/go-build|/[0-9a-f]{64}-d/`)
+
 // programName returns the command with which the user started this program.
 func programName() string {
-	if strings.Contains(filepath.ToSlash(os.Args[0]), "/go-build") {
+	if builtByGoRun.MatchString(filepath.ToSlash(os.Args[0])) {
 		return "go run ./cmd/holdfast"
 	}
 	return shell.Word(os.Args[0])

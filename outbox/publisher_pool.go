@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -91,11 +92,12 @@ func (pool *publisherPool) acquireSlot() bool {
 
 // leastRecentlyUsed returns the publisher whose outlet has been idle for longest, or nil if all are in use.
 func (pool *publisherPool) leastRecentlyUsed() (longest *destinationPublisher) {
+	var lastUsed time.Duration
 	pool.each(func(p *destinationPublisher) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.outlet != nil && p.cancelOutlet != nil && p.users == 0 && (longest == nil || p.lastUsed < longest.lastUsed) {
-			longest = p
+		if p.outlet != nil && p.cancelOutlet != nil && p.users == 0 && (longest == nil || p.lastUsed < lastUsed) {
+			longest, lastUsed = p, p.lastUsed
 		}
 	})
 	return longest

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 // shutdownMargin is how long a stop may take beyond the grace period: for handlers to return once their context has ended, and
@@ -46,9 +47,9 @@ func (c *Consumer) Run(ctx context.Context) error {
 	defer cancelHandlers()
 	defer cancelShutdown()
 	defer context.AfterFunc(ctx, func() {
-		if sleep(c.shutdownCtx, max(c.cfg.Grace, 0)) {
+		if wait.Sleep(c.shutdownCtx, max(c.cfg.Grace, 0)) {
 			cancelHandlers()
-			sleep(c.shutdownCtx, shutdownMargin)
+			wait.Sleep(c.shutdownCtx, shutdownMargin)
 			cancelShutdown()
 		}
 	})()
@@ -67,11 +68,11 @@ func (c *Consumer) Run(ctx context.Context) error {
 
 // reconnectLoop runs one session after another until ctx ends.
 func (c *Consumer) reconnectLoop(ctx context.Context, cancelHandlers context.CancelFunc) error {
-	var wait reconnectBackoff
+	var backoff reconnectBackoff
 	c.status.set(StateConnecting, nil)
 	for {
 		c.copies.takeLongestWait() // forget the waits of the last session
-		d, err := c.runSession(ctx, cancelHandlers, &wait)
+		d, err := c.runSession(ctx, cancelHandlers, &backoff)
 		if errors.Is(err, broker.ErrOverdue) {
 			c.adaptTimeouts()
 		}
@@ -86,7 +87,7 @@ func (c *Consumer) reconnectLoop(ctx context.Context, cancelHandlers context.Can
 			c.status.set(StateConnecting, err)
 		}
 		c.emit(Event{Kind: EventDetached, Err: err, Wait: d})
-		if !sleep(ctx, d) {
+		if !wait.Sleep(ctx, d) {
 			return c.waitForGoroutines()
 		}
 	}
@@ -236,16 +237,4 @@ func backoffCeiling(n int, first, limit time.Duration) time.Duration {
 		first *= 2
 	}
 	return min(first, limit)
-}
-
-// sleep waits for d and reports whether it did: false when ctx ended first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 // dispatcher receives the deliveries of one session and starts their handlers.
@@ -338,7 +339,7 @@ func (d *dispatcher) controlFlow(ctx context.Context, request func(context.Conte
 	requestCtx, cancel := context.WithCancel(d.consumer.shutdownCtx)
 	defer cancel()
 	defer context.AfterFunc(d.session.stopCtx, func() {
-		sleep(requestCtx, requestTimeout)
+		wait.Sleep(requestCtx, requestTimeout)
 		cancel()
 	})()
 	if err := request(requestCtx); err != nil {

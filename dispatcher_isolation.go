@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 // isolationTimeout bounds each half of an isolation: the wait for those that run before a
@@ -240,7 +241,7 @@ func (d *dispatcher) lockIsolation(ctx context.Context) (unlock func(), err erro
 	select {
 	case d.consumer.isolation.held <- struct{}{}:
 		if d.consumer.isolation.shared() {
-			sleep(ctx, peerRequeueWait)
+			wait.Sleep(ctx, peerRequeueWait)
 		}
 		return func() { <-d.consumer.isolation.held }, nil
 	default:

@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/memo"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 // enforceTimeouts cuts off handlers that run for too long, until ctx ends.
 func (c *Consumer) enforceTimeouts(ctx context.Context) {
 	for {
 		limit := c.handlerTimeout()
-		if !sleep(ctx, min(max(limit/20, 10*time.Millisecond), 10*time.Second)) {
+		if !wait.Sleep(ctx, min(max(limit/20, 10*time.Millisecond), 10*time.Second)) {
 			return
 		}
 		now := time.Now()

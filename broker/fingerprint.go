@@ -3,7 +3,7 @@ package broker
 import (
 	"unicode/utf8"
 
-	"github.com/holdfast-mq/holdfast/internal/cause"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // maxErrorText is where the error texts of a [Capture] are cut, in bytes.
@@ -23,5 +23,5 @@ func Fingerprint(text string) string {
 	if text = CutText(text, maxErrorText); !utf8.ValidString(text) {
 		text = string([]rune(text)) // as in a capture
 	}
-	return cause.ID(text)
+	return fingerprint.ID(text)
 }

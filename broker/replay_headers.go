@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/dialect"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 )
 
 // captureFields are the headers that a capture may set.
@@ -30,12 +30,12 @@ func FailureField(name string) bool {
 	if strings.HasPrefix(name, HeaderPrefix) {
 		return name != HeaderEdited && name != HeaderEditedBy && name != HeaderPart
 	}
-	return dialect.FailureField(name)
+	return dlqformat.FailureField(name)
 }
 
 // Renew does for a fresh copy what [FailureField] cannot decide from a name alone. It
 // is for brokers whose headers are tables. It copies a table before it changes it.
-func Renew(headers map[string]any) { dialect.Renew(headers) }
+func Renew(headers map[string]any) { dlqformat.Renew(headers) }
 
 // FreshBody returns the body for a fresh copy of s. That is the body itself, unless dramatiq
 // or Symfony Messenger gave the message up: they record the failure there.
@@ -43,5 +43,5 @@ func (s *Stored) FreshBody() []byte {
 	if s.Capture != nil && s.Capture.Reason != "" {
 		return s.Message.Body
 	}
-	return dialect.RenewBody(s.Message.Body)
+	return dlqformat.RenewBody(s.Message.Body)
 }

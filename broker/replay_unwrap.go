@@ -1,6 +1,6 @@
 package broker
 
-import "github.com/holdfast-mq/holdfast/internal/dialect"
+import "github.com/holdfast-mq/holdfast/internal/dlqformat"
 
 // Unwrapped returns the message from which a fresh copy of s is made. That is s.Message itself,
 // unless a library such as EasyNetQ has wrapped the message in a report of its failure. Only
@@ -9,7 +9,7 @@ func (s *Stored) Unwrapped() (m *Message, priority uint8) {
 	if s.Capture != nil && s.Capture.Reason != "" {
 		return s.Message, 0
 	}
-	o, _ := dialect.Unwrap(dialect.Letter{Type: s.Message.Type, Headers: s.Message.Headers, Body: s.Message.Body}) // a replay refuses on an error
+	o, _ := dlqformat.Unwrap(dlqformat.DeadLetter{Type: s.Message.Type, Headers: s.Message.Headers, Body: s.Message.Body}) // a replay refuses on an error
 	if o == nil {
 		return s.Message, 0
 	}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/difference"
-	"github.com/holdfast-mq/holdfast/internal/hide"
+	"github.com/holdfast-mq/holdfast/internal/msgdiff"
+	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -72,7 +72,7 @@ func newEditPage(m *loadedMessage) editPage {
 
 // bodyToTextarea returns a body for a text area, unless a browser would change it by itself.
 func bodyToTextarea(body []byte) (text string, ok bool) {
-	indented, _ := difference.Indented(body)
+	indented, _ := msgdiff.Indented(body)
 	if text = string(indented); len(text) > failures.MaxEdit || strings.Contains(text, "\r") || escapeInvisible(text) != text {
 		return "", false
 	}
@@ -86,7 +86,7 @@ func bodyFromTextarea(text string, original []byte) []byte {
 		return original
 	}
 	var compact bytes.Buffer
-	if _, indented := difference.Indented(original); indented && !bytes.Contains(bytes.TrimSpace(original), []byte("\n")) && json.Compact(&compact, []byte(text)) == nil {
+	if _, indented := msgdiff.Indented(original); indented && !bytes.Contains(bytes.TrimSpace(original), []byte("\n")) && json.Compact(&compact, []byte(text)) == nil {
 		return compact.Bytes()
 	}
 	return []byte(text)
@@ -95,8 +95,8 @@ func bodyFromTextarea(text string, original []byte) []byte {
 // auditHiddenEdit logs an edit that replaces hidden values. Whether it changes anything tells whether they were guessed.
 func (rc *requestContext) auditHiddenEdit(m *loadedMessage) error {
 	set := strings.Join(rc.form["set"], "\n")
-	if m.bodyRedacted() && strings.Contains(rc.param("body"), hide.Mask) || strings.Contains(set, "="+hide.Mask) {
-		return httpErrorf(http.StatusBadRequest, "the edit has %s in the place of a value, and the consumer would get that: reveal the values, and edit those", hide.Mask)
+	if m.bodyRedacted() && strings.Contains(rc.param("body"), redact.Mask) || strings.Contains(set, "="+redact.Mask) {
+		return httpErrorf(http.StatusBadRequest, "the edit has %s in the place of a value, and the consumer would get that: reveal the values, and edit those", redact.Mask)
 	}
 	if m.bodyRedacted() && rc.form.Has("body") || slices.ContainsFunc(m.hidden, func(name string) bool {
 		header, is := strings.CutPrefix(name, "header ")
@@ -128,7 +128,7 @@ func planEdit(rc *requestContext) (actionResult, error) {
 	if err := rc.editHeaders(m.Stored.Message, e.Headers); err != nil {
 		return actionResult{}, err
 	}
-	what, key := difference.What(m.Stored, e), strings.TrimSpace(rc.param("key"))
+	what, key := msgdiff.Summary(m.Stored, e), strings.TrimSpace(rc.param("key"))
 	if key == triage.Origin(m.Stored).Key {
 		key = ""
 	} else if key != "" {
@@ -172,7 +172,7 @@ func checkHeader(m *broker.Message, name string) error {
 	if strings.HasPrefix(strings.ToLower(name), broker.HeaderPrefix) {
 		return httpErrorf(http.StatusBadRequest, "you can change the message's own headers, but not those of Holdfast")
 	}
-	if err := difference.CheckHeader(m, name); err != nil {
+	if err := msgdiff.CheckHeader(m, name); err != nil {
 		return httpErrorf(http.StatusBadRequest, "%v", err)
 	}
 	return nil
@@ -194,13 +194,13 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 	edited := &broker.Message{Body: p.Edit.Body, Headers: p.Edit.Headers}
 	after, _ := status.Policy.Hide.Apply(&broker.Stored{Message: edited})
 	if p.Kind == failures.Answer {
-		return difference.All(&broker.Stored{Message: &broker.Message{}}, triage.Edit{Body: after.Message.Body}), nil
+		return msgdiff.All(&broker.Stored{Message: &broker.Message{}}, triage.Edit{Body: after.Message.Body}), nil
 	}
 	var lines []string
 	if p.Edit.Key != "" {
 		lines = []string{"- key: " + triage.Origin(m.Stored).Key, "+ key: " + p.Edit.Key}
 	}
-	for _, line := range difference.All(m.redacted, triage.Edit{Body: after.Message.Body, Headers: after.Message.Headers}) {
+	for _, line := range msgdiff.All(m.redacted, triage.Edit{Body: after.Message.Body, Headers: after.Message.Headers}) {
 		lines = append(lines, strings.ReplaceAll(line, "\n", `\n`)) // a line break in a header must not pass for another change
 	}
 	if !status.Policy.Hide.Same(m.Stored.Message, edited) {

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
-	"github.com/holdfast-mq/holdfast/internal/difference"
+	"github.com/holdfast-mq/holdfast/internal/msgdiff"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -299,7 +299,7 @@ func payloadOf(m *loadedMessage, raw bool) *payload {
 		p.Body, p.Form, p.Cut = hex.Dump(body[:min(len(body), most)]), "hex", len(body) > most
 		return p
 	}
-	if indented, did := difference.Indented(body); did && !raw {
+	if indented, did := msgdiff.Indented(body); did && !raw {
 		body, p.Form = indented, "JSON"
 	}
 	p.Body, p.Cut = broker.CutText(string(body[:min(len(body), maxShownBytes+utf8.UTFMax)]), maxShownBytes), len(body) > maxShownBytes

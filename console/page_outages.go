@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
-	"github.com/holdfast-mq/holdfast/internal/cause"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -33,7 +33,7 @@ func groupOutages(queues []queueStatus, now time.Time) (all []outage) {
 		}
 		title := cmp.Or(q.Hold.Error, "held messages of "+q.Name)
 		i := slices.IndexFunc(all, func(o outage) bool {
-			return o.Title == title || q.Hold.Error != "" && cause.ID(o.Title) == cause.ID(title)
+			return o.Title == title || q.Hold.Error != "" && fingerprint.ID(o.Title) == fingerprint.ID(title)
 		})
 		if i < 0 {
 			i, all = len(all), append(all, outage{Title: title})
@@ -115,7 +115,7 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 		return actionResult{}, httpErrorf(http.StatusBadGateway, "nothing was resumed: %v", err)
 	case depth.Charge != "":
 		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed, because it has a side effect: %s. To accept that: holdfast resume --accept-charge %s",
-			depth.Charge, shell.Operands(name))
+			depth.Charge, textfmt.ShellOperands(name))
 	case depth.Messages == 0:
 		return actionResult{Location: "outages"}, nil
 	}

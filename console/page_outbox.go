@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -88,7 +88,7 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 		if g.Holding > 0 {
 			page.Warnings = append(page.Warnings, fmt.Sprintf("destination %q is strict, so the rows behind %s wait until you publish the failed ones again. "+
 				"To give up their order instead: holdfast outbox release",
-				g.Destination, english.Amount(int64(g.Holding), "failed row")))
+				g.Destination, textfmt.Amount(int64(g.Holding), "failed row")))
 		}
 	}
 	for _, relay := range status.Relays {
@@ -100,7 +100,7 @@ func (page *outboxPage) addStatus(status store.Status, now time.Time) {
 		page.Warnings = append(page.Warnings, "no relay runs, so nothing is published: start holdfast relay")
 	}
 	for _, w := range status.Waiting(now) {
-		page.Warnings = append(page.Warnings, fmt.Sprintf("destination %q is %s, and holds up %s", w.Destination, w.State, english.Count(w.Rows, "row")))
+		page.Warnings = append(page.Warnings, fmt.Sprintf("destination %q is %s, and holds up %s", w.Destination, w.State, textfmt.Count(w.Rows, "row")))
 	}
 	for _, b := range status.Blockers {
 		if b.Age > time.Minute {

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 type planList struct {
@@ -259,7 +259,7 @@ func planOutcomes(p *failures.Plan) []planOutcome {
 // Headline says what the plan has done.
 func (page planPage) Headline() string {
 	p := page.Plan
-	name := capitalize(fmt.Sprintf("%s of %s", p.Kind, english.Amount(p.Total, "message")))
+	name := capitalize(fmt.Sprintf("%s of %s", p.Kind, textfmt.Amount(p.Total, "message")))
 	again := p.Failed()
 	switch {
 	case p.Stage == failures.Ready:
@@ -273,16 +273,16 @@ func (page planPage) Headline() string {
 	case p.Kind != failures.Replay && p.Stage == failures.Finished:
 		return name + " is done"
 	case p.Kind != failures.Replay:
-		return fmt.Sprintf("%s: %s to go", name, english.Figure(p.ToGo()))
+		return fmt.Sprintf("%s: %s to go", name, textfmt.Number(p.ToGo()))
 	}
 	failed, unsent := "none", ""
 	if again > 0 {
-		failed = english.Figure(again)
+		failed = textfmt.Number(again)
 	}
 	if n := countSkipped(p); n > 0 {
-		unsent = ", " + english.Figure(n) + " not sent"
+		unsent = ", " + textfmt.Number(n) + " not sent"
 	}
-	return fmt.Sprintf("%s: %s done, %s failed again%s", name, english.Figure(p.Fates[failures.Done]), failed, unsent)
+	return fmt.Sprintf("%s: %s done, %s failed again%s", name, textfmt.Number(p.Fates[failures.Done]), failed, unsent)
 }
 
 // Worded returns a refusal that names the form's tick box in the place of the command's flag.

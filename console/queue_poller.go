@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
-	"github.com/holdfast-mq/holdfast/internal/cause"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/topology"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -221,7 +221,7 @@ func (b *Broker) pollHoldQueue(ctx context.Context, queue string, mayBrowse bool
 	if mayBrowse && h.Charge == "" {
 		_, _ = triage.List(ctx, b.Driver, triage.Place{Queue: queue}, triage.ListOptions{Look: 1}, func(m *broker.Stored) error { // the number has to do
 			if c := m.Capture; c != nil {
-				h.Error, h.Since, h.Lap, h.lapStartedAt = short(512, cause.Line(triage.Failure(m))), heldSince(m), c.Lap, c.FailedAt
+				h.Error, h.Since, h.Lap, h.lapStartedAt = short(512, fingerprint.Line(triage.Failure(m))), heldSince(m), c.Lap, c.FailedAt
 			}
 			return nil
 		})

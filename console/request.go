@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/terminal"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -239,7 +239,7 @@ func (rc *requestContext) writeJSON(status int, result any) error {
 	}
 	rc.w.Header().Set("Content-Type", "application/json")
 	rc.w.WriteHeader(status)
-	_, _ = terminal.JSON(rc.w).Write(append(text, '\n')) // the client has left
+	_, _ = textfmt.TerminalJSON(rc.w).Write(append(text, '\n')) // the client has left
 	return nil
 }
 
@@ -252,7 +252,7 @@ func (rc *requestContext) setAttachment(name string) {
 // streamJSONLines sends a file of JSON lines. An error after the first line breaks the connection, so that nobody takes a part for the whole.
 func (rc *requestContext) streamJSONLines(name string, each func(write func(any) error) error) rawResponse {
 	return func() error {
-		out, begun := json.NewEncoder(terminal.JSON(rc.w)), false
+		out, begun := json.NewEncoder(textfmt.TerminalJSON(rc.w)), false
 		rc.setAttachment(name)
 		err := each(func(line any) error {
 			begun = true

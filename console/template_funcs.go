@@ -14,14 +14,13 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
-	"github.com/holdfast-mq/holdfast/internal/english"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // templateFuncs are the functions of the templates. Those that return HTML put only numbers and times into it.
 var templateFuncs = template.FuncMap{
-	"figure":   func(n any) string { return english.Figure(toInt64(n)) },
-	"amount":   func(n any, noun string) string { return english.Amount(toInt64(n), noun) },
+	"figure":   func(n any) string { return textfmt.Number(toInt64(n)) },
+	"amount":   func(n any, noun string) string { return textfmt.Amount(toInt64(n), noun) },
 	"verb":     func(n any, one, many string) string { return map[bool]string{true: one, false: many}[toInt64(n) == 1] },
 	"counted":  formatCount,
 	"size":     formatSize,
@@ -41,14 +40,14 @@ var templateFuncs = template.FuncMap{
 	"release":  advice.KnownRelease,
 	"join":     strings.Join,
 	"begins":   strings.HasPrefix,
-	"largest":  english.LargestFirst[string],
+	"largest":  textfmt.LargestFirst[string],
 	"states":   failures.States,
 	"where": func(f failures.Filter, field string, value any) failures.Filter {
 		return f.And(field, fmt.Sprint(value))
 	},
 	"without":  withoutPart,
-	"word":     shell.Word,
-	"operands": func(f failures.Filter) string { return shell.Operands(f.Parts()...) },
+	"word":     textfmt.ShellWord,
+	"operands": func(f failures.Filter) string { return textfmt.ShellOperands(f.Parts()...) },
 	"fate":     func(p *failures.Plan, s failures.State) int64 { return p.Fates[s] },
 	"hints": func() []string {
 		return []string{"since:15m", "since:2h", "since:1d", "reason:exhausted", "reason:malformed", "queue:", "release:", "host:", "type:"}
@@ -84,9 +83,9 @@ func toInt64(n any) int64 {
 
 func formatCount(c failures.Count) string {
 	if c.More {
-		return "more than " + english.Figure(c.N)
+		return "more than " + textfmt.Number(c.N)
 	}
-	return english.Figure(c.N)
+	return textfmt.Number(c.N)
 }
 
 func capitalize(text string) string {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -50,7 +50,7 @@ func findUnconsumed(f *Facts) (found []Finding) {
 				Remedy: []string{
 					"Start the service that consumes it. If it runs, its log says why it takes nothing: perhaps it waits for a service that is down, or RabbitMQ refuses its login. " +
 						"Check the login: put the service's own URL into HOLDFAST_BROKER, and type:",
-					"holdfast doctor --queue " + shell.Word(q.Name),
+					"holdfast doctor --queue " + textfmt.ShellWord(q.Name),
 				},
 				Limits: "a consumer that comes and goes, such as a nightly job, looks the same between its runs",
 			})

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -81,9 +81,9 @@ func findBlackHoles(_ *Facts, v *vhost) (found []Finding) {
 		}
 	}
 	for exchange, from := range queues {
-		why, remedy := "that exchange does not exist", "Declare the exchange "+shell.Quote(exchange)+" and bind a queue to it."
+		why, remedy := "that exchange does not exist", "Declare the exchange "+textfmt.ShellQuote(exchange)+" and bind a queue to it."
 		if v.index.Exchange(exchange) != nil {
-			why, remedy = "no queue is bound to that exchange", "Bind a queue to the exchange "+shell.Quote(exchange)+"."
+			why, remedy = "no queue is bound to that exchange", "Bind a queue to the exchange "+textfmt.ShellQuote(exchange)+"."
 		}
 		found = append(found, Finding{
 			Severity: Error, Subject: v.subject("exchange", exchange),
@@ -147,10 +147,10 @@ func lostKeyFinding(v *vhost, h topology.Hop) Finding {
 	case len(h.Lost) < len(h.Keys), waits && v.byName[h.Queue].Messages == 0:
 		severity = Warning
 	}
-	remedy := fmt.Sprintf("Bind the dead-letter queue to %s with the key %s, too.", shell.Quote(h.Exchange), shell.Quote(h.Lost[0]))
+	remedy := fmt.Sprintf("Bind the dead-letter queue to %s with the key %s, too.", textfmt.ShellQuote(h.Exchange), textfmt.ShellQuote(h.Lost[0]))
 	switch {
 	case h.Exchange == "" && named: // nobody may bind anything to it
-		remedy = "Declare a durable queue " + shell.Quote(h.Lost[0]) + "."
+		remedy = "Declare a durable queue " + textfmt.ShellQuote(h.Lost[0]) + "."
 	case h.Exchange == "":
 		remedy = "Give this queue a dead-letter routing key that is the name of a queue: dead-letter-routing-key in a policy."
 	case strings.ContainsAny(h.Lost[0], "*#"):
@@ -284,8 +284,8 @@ func (f *Facts) deadLetterPolicies(v *vhost, name string, queues []string) (comm
 			free = fmt.Sprintf("%s-%d", name, n)
 		}
 		taken[free] = true
-		commands = append(commands, "rabbitmqctl set_policy -p "+shell.Word(v.name)+p.priority+" --apply-to queues "+
-			shell.Operands(free, "^("+strings.Join(patterns[p], "|")+")$", p.definition))
+		commands = append(commands, "rabbitmqctl set_policy -p "+textfmt.ShellWord(v.name)+p.priority+" --apply-to queues "+
+			textfmt.ShellOperands(free, "^("+strings.Join(patterns[p], "|")+")$", p.definition))
 	}
 	return commands
 }
@@ -418,7 +418,7 @@ func findMissingAlternates(_ *Facts, v *vhost) (found []Finding) {
 			Summary:  fmt.Sprintf("RabbitMQ deletes unroutable messages: the alternate exchange %q does not exist", e.Alternate),
 			Evidence: []string{"alternate-exchange: " + fmt.Sprintf("%q", e.Alternate)},
 			Notice:   "messages with a key that nobody has bound are gone, although the alternate exchange was meant to catch them",
-			Remedy:   []string{"Declare the exchange " + shell.Quote(e.Alternate) + " and bind a queue to it."},
+			Remedy:   []string{"Declare the exchange " + textfmt.ShellQuote(e.Alternate) + " and bind a queue to it."},
 		})
 	}
 	return found

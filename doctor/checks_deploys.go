@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -164,7 +164,7 @@ func (f *Facts) missingGrantFindings(m topology.Manifest, v *vhost) []Finding {
 		Notice:   "the service does not start, or it uses names that are not in its manifest",
 		Remedy: []string{
 			"Often the name is wrong, and not the permission. See what is there, and correct the manifest:",
-			"holdfast topology export --service " + shell.Word(m.Service) + " --vhost " + shell.Word(v.name),
+			"holdfast topology export --service " + textfmt.ShellWord(m.Service) + " --vhost " + textfmt.ShellWord(v.name),
 			"Or grant what is listed, with wider patterns than these:", setPermissions(m.User, v.name, g),
 		},
 		Limits: "a passive declaration needs less; keys with wildcards are not compared with topic permissions",
@@ -332,7 +332,7 @@ var loginRefusedCheck = Check{
 			Notice: "only this service has stopped, or will stop at its next restart",
 			Remedy: []string{
 				"Decide which password is right, and update the other side. This command prompts for it:",
-				"rabbitmqctl change_password " + shell.Operands(s.User),
+				"rabbitmqctl change_password " + textfmt.ShellOperands(s.User),
 				"Do not delete the user: its permissions would go with it.",
 			},
 			Limits: "the login was tried from here; the broker may treat the service's address differently",

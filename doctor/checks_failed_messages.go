@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -98,11 +98,11 @@ func (v *vhost) origins(queue string) (from []string) {
 // browseCommand is the command that lists the messages of a queue.
 func browseCommand(queue string, role Role, from []string) string {
 	if source, ok := strings.CutSuffix(queue, topology.ParkedSuffix); ok && role == RoleParked {
-		return "holdfast parked " + shell.Operands(source)
+		return "holdfast parked " + textfmt.ShellOperands(source)
 	}
-	text := "holdfast parked --from " + shell.Word(queue)
+	text := "holdfast parked --from " + textfmt.ShellWord(queue)
 	if len(from) == 1 {
-		text += " " + shell.Operands(from[0])
+		text += " " + textfmt.ShellOperands(from[0])
 	}
 	return text
 }
@@ -247,8 +247,8 @@ func findDeletingRules(f *Facts) (found []Finding) {
 				Evidence: evidence,
 				Notice:   "messages that were parked, held or delayed are gone without a trace",
 				Remedy: []string{
-					"Change the pattern of the policy so that it leaves out " + shell.Quote(q.Name) + ". These are the policies:",
-					"rabbitmqctl list_policies -p " + shell.Word(v.name),
+					"Change the pattern of the policy so that it leaves out " + textfmt.ShellQuote(q.Name) + ". These are the policies:",
+					"rabbitmqctl list_policies -p " + textfmt.ShellWord(v.name),
 				},
 				Limits: "messages that are gone already cannot be counted",
 			})
@@ -297,7 +297,7 @@ func findFederated(f *Facts) (found []Finding) {
 				Notice:   "messages that failed at another site also run here, and are parked here",
 				Remedy: []string{
 					"Change the pattern of the policy so that it leaves them out. These are the policies:",
-					"rabbitmqctl list_policies -p " + shell.Word(v.name),
+					"rabbitmqctl list_policies -p " + textfmt.ShellWord(v.name),
 				},
 				Limits: "it does no harm if no upstream site uses the same names",
 			})

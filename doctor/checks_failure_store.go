@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -98,7 +98,7 @@ func findStored(f *Facts) (found []Finding) {
 			Severity: Warning, Subject: fmt.Sprintf("messages of %q from %q on broker %q", b.Queue, b.Place, b.Broker),
 			Summary: summary, Evidence: []string{"they are in " + s.Name},
 			Notice: "these messages have not been processed",
-			Remedy: []string{"holdfast groups " + shell.Word(string(failures.Filter("").And("place", b.Place)))},
+			Remedy: []string{"holdfast groups " + textfmt.ShellWord(string(failures.Filter("").And("place", b.Place)))},
 		})
 	}
 	if s.Expiring > 0 {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // nodeChecks inspect the broker itself and at its clients.
@@ -41,7 +41,7 @@ func findDelayedOnOneNode(f *Facts) (found []Finding) {
 			Summary:  "only one node has the messages that this exchange delays, and loses them with its disk",
 			Evidence: []string{"type x-delayed-message, of the delayed-message plugin"},
 			Notice:   "delayed messages are gone after a node was lost, or late after a restart",
-			Remedy:   []string{"Use quorum queues with x-message-ttl and a dead-letter exchange instead of " + shell.Quote(e.Name) + "."},
+			Remedy:   []string{"Use quorum queues with x-message-ttl and a dead-letter exchange instead of " + textfmt.ShellQuote(e.Name) + "."},
 		})
 	}
 	return found
@@ -112,7 +112,7 @@ func findSingleMemberQueues(f *Facts) (found []Finding) {
 				Summary:  fmt.Sprintf("only one of %d nodes has this queue: it stops whenever that node does", len(f.RabbitMQ.Nodes)),
 				Evidence: []string{"members: " + quoteList(q.Members)},
 				Notice:   "its messages wait whenever that node is restarted",
-				Remedy:   []string{"Add members. Run this with each of the other nodes as NODE:", "rabbitmq-queues grow NODE all --queue-pattern " + shell.Word("^"+regexp.QuoteMeta(q.Name)+"$")},
+				Remedy:   []string{"Add members. Run this with each of the other nodes as NODE:", "rabbitmq-queues grow NODE all --queue-pattern " + textfmt.ShellWord("^"+regexp.QuoteMeta(q.Name)+"$")},
 			})
 		}
 	}

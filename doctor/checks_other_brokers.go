@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // brokerChecks inspect a broker that is not RabbitMQ, as its driver surveyed it.
@@ -55,8 +55,8 @@ var brokerChecks = []Check{
 			remedy := []string{"Raise or remove the limit, so that no more follow. It does not bring these back."}
 			if stream, consumer, ok := strings.Cut(s.Queue, "/"); ok {
 				remedy = append(remedy,
-					"nats consumer edit --max-deliver=-1 "+shell.Operands(stream, consumer),
-					"nats stream get "+shell.Operands(stream, s.Stranded[0]),
+					"nats consumer edit --max-deliver=-1 "+textfmt.ShellOperands(stream, consumer),
+					"nats stream get "+textfmt.ShellOperands(stream, s.Stranded[0]),
 				)
 			}
 			remedy = append(remedy, "Publish each of them again, and only then delete the old one.")
@@ -163,7 +163,7 @@ var brokerChecks = []Check{
 				Severity: Error, Summary: fmt.Sprintf("the broker deletes the oldest parked message in %s", left),
 				Evidence: []string{fmt.Sprintf("%s parked, the oldest for %s; the broker keeps them for %s", count(int64(s.Parked), "message"), formatAge(s.ParkedOldest), formatAge(s.ParkedRetention))},
 				Notice:   "nothing yet; after that nobody can replay it",
-				Remedy:   []string{"Save the parked messages:", "holdfast export --file parked.jsonl " + shell.Operands(s.Queue), "Then replay or discard them."},
+				Remedy:   []string{"Save the parked messages:", "holdfast export --file parked.jsonl " + textfmt.ShellOperands(s.Queue), "Then replay or discard them."},
 			}
 		}),
 	},
@@ -298,9 +298,9 @@ func sourceSubject(s *broker.SourceSurvey) string { return fmt.Sprintf("queue %q
 func listParkedCommand(f *Facts, s *broker.SourceSurvey) string {
 	text := "holdfast parked "
 	if given := f.Names.Namespaces; len(given) > 0 && given[0] != "holdfast" { // in any other, nothing waits
-		text += "--namespace " + shell.Word(given[0]) + " "
+		text += "--namespace " + textfmt.ShellWord(given[0]) + " "
 	}
-	return text + shell.Operands(s.Queue)
+	return text + textfmt.ShellOperands(s.Queue)
 }
 
 // blindSpots lists the facts that the broker could not report.

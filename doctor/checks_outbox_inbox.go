@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -67,7 +67,7 @@ var storeChecks = []Check{
 					Notice:   "these events are not sent until somebody acts",
 					Remedy: []string{
 						cmp.Or(classRemedies[g.Class], "Read the error of one: holdfast outbox list"),
-						fmt.Sprintf("holdfast outbox rearm --class %s --destination %s", g.Class, shell.Word(g.Destination)),
+						fmt.Sprintf("holdfast outbox rearm --class %s --destination %s", g.Class, textfmt.ShellWord(g.Destination)),
 					},
 				})
 			}
@@ -239,7 +239,7 @@ var storeChecks = []Check{
 					Summary:  fmt.Sprintf("%s; the oldest was set aside %s ago", countWaiting(int64(g.Count), "message"), formatAge(g.Oldest)),
 					Evidence: []string{fmt.Sprintf("%d messages; the newest was set aside %s ago", g.Count, g.Newest.Round(time.Second))},
 					Notice:   "something is stuck in an old state: the event that should change it came too early, and waits",
-					Remedy:   []string{"holdfast setaside list --consumer " + shell.Word(g.Consumer), "holdfast setaside replay --consumer " + shell.Word(g.Consumer) + " --reason " + shell.Word(g.Reason)},
+					Remedy:   []string{"holdfast setaside list --consumer " + textfmt.ShellWord(g.Consumer), "holdfast setaside replay --consumer " + textfmt.ShellWord(g.Consumer) + " --reason " + textfmt.ShellWord(g.Reason)},
 				})
 			}
 			return found
@@ -327,8 +327,8 @@ func preparedTransactionFinding(f *Facts, b store.Blocker) Finding {
 		Notice:   "the events that it wrote are not sent before it commits; all others are",
 		Remedy: []string{
 			"Ask whoever coordinates it for the outcome: all databases of this transaction need the same. Then type one of these:",
-			"psql -c " + shell.Word("COMMIT PREPARED "+name),
-			"psql -c " + shell.Word("ROLLBACK PREPARED "+name),
+			"psql -c " + textfmt.ShellWord("COMMIT PREPARED "+name),
+			"psql -c " + textfmt.ShellWord("ROLLBACK PREPARED "+name),
 		},
 		Limits: "the doctor cannot know the right outcome",
 	}

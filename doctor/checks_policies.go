@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/internal/policies"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -51,8 +51,8 @@ func (f *Facts) otherRemovals(v *vhost) (found []Finding) {
 				Severity: severity, Subject: v.subject("queue", q.Name), Summary: summary, Evidence: []string{"it removes them " + when},
 				Notice: "failed messages are gone before anybody has looked at them",
 				Remedy: []string{
-					fmt.Sprintf("Change the pattern of the policy so that it leaves out %s. These are the policies:", shell.Quote(q.Name)),
-					"rabbitmqctl list_policies -p " + shell.Word(v.name),
+					fmt.Sprintf("Change the pattern of the policy so that it leaves out %s. These are the policies:", textfmt.ShellQuote(q.Name)),
+					"rabbitmqctl list_policies -p " + textfmt.ShellWord(v.name),
 				},
 			})
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/alerts"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // prometheusChecks verify that alerts would arrive. They inspect the running Prometheus, not the rule file.
@@ -56,7 +56,7 @@ var prometheusChecks = []Check{
 					Notice: "nobody is warned: a rule that fails looks the same as one that has nothing to report",
 					Remedy: []string{
 						"promtool check rules holdfast.yml",
-						"See what Prometheus reports about it: " + shell.Quote(f.Prometheus.URL+"/rules"),
+						"See what Prometheus reports about it: " + textfmt.ShellQuote(f.Prometheus.URL+"/rules"),
 						"If many rules are late, Prometheus is overloaded: see prometheus_rule_group_iterations_missed_total.",
 					},
 					Limits: "a Prometheus that has just started has not evaluated anything yet",
@@ -147,7 +147,7 @@ var prometheusChecks = []Check{
 					Summary:  "Prometheus scraped it within the last day, but cannot any more",
 					Evidence: []string{"the last scrape: " + t.LastError},
 					Notice:   "alerts that need its metrics cannot fire; if its process is gone, its work has stopped, too",
-					Remedy:   []string{"curl " + shell.Word("http://"+t.Address+"/metrics"), "Check that its process is running, and that Prometheus can reach this address."},
+					Remedy:   []string{"curl " + textfmt.ShellWord("http://"+t.Address+"/metrics"), "Check that its process is running, and that Prometheus can reach this address."},
 				})
 			}
 			if len(found) > 0 {
@@ -183,7 +183,7 @@ func shippedRule(name string) (alerts.Rule, bool) {
 
 // reloadCommand returns the command that makes Prometheus reload its rules.
 func (p *PrometheusFacts) reloadCommand() string {
-	return "curl -X POST " + shell.Word(p.URL+"/-/reload")
+	return "curl -X POST " + textfmt.ShellWord(p.URL+"/-/reload")
 }
 
 // hasServices reports whether services that use Holdfast are scraped. Without one the

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // findDropped goes by what RabbitMQ counts for each channel. Many events have no
@@ -39,7 +39,7 @@ func findDropped(f *Facts) (found []Finding) {
 			Summary:  fmt.Sprintf("it publishes messages that no queue receives: %d in %v", n, roundSeconds(f.traffic().interval())),
 			Evidence: append(evidence, f.traffic().describeClient(channel[p])),
 			Notice:   "these messages are never processed, and the publisher gets no error",
-			Remedy:   []string{"Compare the routing keys of the publisher with the bindings: rabbitmqctl list_bindings -p " + shell.Word(v.name)},
+			Remedy:   []string{"Compare the routing keys of the publisher with the bindings: rabbitmqctl list_bindings -p " + textfmt.ShellWord(v.name)},
 			Limits:   "an event that has no subscriber on purpose looks the same",
 		})
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"regexp"
 
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -78,5 +78,5 @@ func permissionName(name string) string {
 }
 
 func setPermissions(user, vhost string, g grants) string {
-	return "rabbitmqctl set_permissions -p " + shell.Word(vhost) + " " + shell.Operands(user, g[configure], g[write], g[read])
+	return "rabbitmqctl set_permissions -p " + textfmt.ShellWord(vhost) + " " + textfmt.ShellOperands(user, g[configure], g[write], g[read])
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 type (
@@ -153,6 +153,6 @@ func (t traffic) growthText(v *vhost, now *managementQueue) string {
 	return fmt.Sprintf("%d %s than in the first snapshot, %v before", more, word, roundSeconds(t.interval()))
 }
 
-func count(n int64, noun string) string { return english.Count(n, noun) }
+func count(n int64, noun string) string { return textfmt.Count(n, noun) }
 
 func roundSeconds(d time.Duration) time.Duration { return d.Round(second) }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/words"
+	"github.com/holdfast-mq/holdfast/internal/searchindex"
 )
 
 // Filter selects messages. It is a line of text, as people type it:
@@ -112,8 +112,8 @@ type parsedFilter struct {
 	numbers         []int64
 	after, below    int64 // bounds of the number
 	since, before   time.Time
-	terms           map[words.Term]int // each with a guess at how rare it is
-	phrases         [][]words.Term
+	terms           map[searchindex.Term]int // each with a guess at how rare it is
+	phrases         [][]searchindex.Term
 }
 
 const (
@@ -131,7 +131,7 @@ func (f Filter) parse(now time.Time) (*parsedFilter, error) {
 	if err := f.CheckOperators(); err != nil {
 		return nil, err
 	}
-	q := &parsedFilter{names: map[string][]*regexp.Regexp{}, terms: map[words.Term]int{}, below: math.MaxInt64}
+	q := &parsedFilter{names: map[string][]*regexp.Regexp{}, terms: map[searchindex.Term]int{}, below: math.MaxInt64}
 	for _, m := range filterPartPattern.FindAllStringSubmatch(string(f), -1) {
 		if err := q.addPart(m[0], m[1], m[2], now); err != nil {
 			return nil, err
@@ -197,13 +197,13 @@ func (q *parsedFilter) add(field, value string, now time.Time) error {
 			return errorf(ErrInvalid, "a filter has no field %.60q: use queue, place, broker, group, reason, state, number, upto, after, since, before, %s. "+
 				"To search for this text, put it in double quotes", field, strings.Join(slices.Sorted(maps.Keys(indexedFields)), ", "))
 		}
-		q.terms[words.Field(field, value)] = len(value)
+		q.terms[searchindex.Field(field, value)] = len(value)
 	}
 	return nil
 }
 
 func (q *parsedFilter) addWords(text string) error {
-	phrase := words.Phrase(text)
+	phrase := searchindex.Phrase(text)
 	if len(phrase) == 0 {
 		return errorf(ErrInvalid, "%.60q has no letter or digit to search for", text)
 	}
@@ -213,11 +213,11 @@ func (q *parsedFilter) addWords(text string) error {
 	if len(phrase) > 1 {
 		q.phrases = append(q.phrases, phrase)
 	}
-	for term, length := range words.Tokenize(text) {
+	for term, length := range searchindex.Tokenize(text) {
 		q.terms[term] = length
 	}
 	for _, word := range wordWithDigit.FindAllString(text, -1) {
-		if term := words.Phrase(word)[0]; q.terms[term] > 0 {
+		if term := searchindex.Phrase(word)[0]; q.terms[term] > 0 {
 			q.terms[term] *= 4
 		}
 	}
@@ -226,8 +226,8 @@ func (q *parsedFilter) addWords(text string) error {
 
 var wordWithDigit = regexp.MustCompile(`[A-Za-z]*[0-9][0-9A-Za-z]*`)
 
-func (q *parsedFilter) rarestFirst() []words.Term {
-	return slices.SortedFunc(maps.Keys(q.terms), func(a, b words.Term) int { return cmp.Or(q.terms[b]-q.terms[a], cmp.Compare(a, b)) })
+func (q *parsedFilter) rarestFirst() []searchindex.Term {
+	return slices.SortedFunc(maps.Keys(q.terms), func(a, b searchindex.Term) int { return cmp.Or(q.terms[b]-q.terms[a], cmp.Compare(a, b)) })
 }
 
 func (q *parsedFilter) addState(s State) error {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/cause"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // A name in an error text must not make 100,000 groups. If a queue has got more than maxNewGroups within an hour,
@@ -91,15 +91,15 @@ func (mg *messageGrouper) groupFor(r *parsedMessage, queue string) *groupRecord 
 	if g != nil && g.Split == 0 {
 		return g
 	}
-	id, title, notes := r.entry.Group, cause.Title(r.errorText), Notes{}
-	if values := cause.Values(r.errorText); g != nil && g.Split <= len(values) {
+	id, title, notes := r.entry.Group, fingerprint.Title(r.errorText), Notes{}
+	if values := fingerprint.Values(r.errorText); g != nil && g.Split <= len(values) {
 		v := values[g.Split-1]
 		sum := sha256.Sum256([]byte(id + v.Text))
 		id, title = hex.EncodeToString(sum[:])[:len(id)], title[:v.At]+v.Text+title[v.At+1:]
 		notes = g.Notes // what was said about the whole holds for each part
 	}
 	if mg.group(id) == nil && !mg.admitNewGroup(queue, sanitize(title, maxLine)) {
-		id, title, notes = cause.ID(overflowGroupTitle), overflowGroupTitle, Notes{}
+		id, title, notes = fingerprint.ID(overflowGroupTitle), overflowGroupTitle, Notes{}
 	}
 	if mg.group(id) == nil {
 		mg.groups[id] = &groupRecord{ID: id, Root: id, Title: sanitize(title, maxLine), Mixed: id != r.entry.Group, Notes: notes}
@@ -133,7 +133,7 @@ func (mg *messageGrouper) add(b *bin, r *parsedMessage) {
 	}
 	mg.addToHistograms(b.id, r, 1)
 	if g := mg.groups[b.group]; !g.Mixed {
-		g.countValues(cause.Values(r.errorText))
+		g.countValues(fingerprint.Values(r.errorText))
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/cause"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // Groups lists groups, and keeps what people say about them.
@@ -125,7 +125,7 @@ type groupRecord struct {
 	Notes     Notes
 }
 
-func (g *groupRecord) countValues(values []cause.Value) {
+func (g *groupRecord) countValues(values []fingerprint.Value) {
 	for i, v := range values[:min(len(values), maxBlanks)] {
 		if i == len(g.Blanks) {
 			g.Blanks = append(g.Blanks, Blank{Values: map[string]int64{}})

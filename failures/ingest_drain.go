@@ -8,7 +8,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/linger"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -37,7 +37,7 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		if sleep(quiet, heartbeatInterval) {
+		if wait.Sleep(quiet, heartbeatInterval) {
 			d.tasks.recordResult(d.taskName(), nil)
 		}
 	}()
@@ -52,7 +52,7 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	}
 	return take(ctx, d.queue, batchLimits, func(ctx context.Context, messages []*broker.Stored) error {
 		busy()
-		commit, cancel := linger.After(ctx, shutdownGrace)
+		commit, cancel := wait.GracePeriod(ctx, shutdownGrace)
 		defer cancel()
 		return d.tasks.retryUntilDone(ctx, d.taskName(), func() error {
 			err := d.Keep(commit, messages)

@@ -5,9 +5,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/cause"
-	"github.com/holdfast-mq/holdfast/internal/hide"
-	"github.com/holdfast-mq/holdfast/internal/words"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/searchindex"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -48,7 +48,7 @@ func startReread(t *tx, by Act) {
 func groupBatch(ctx context.Context, db database, cursor, end string) (bool, error) {
 	var after, upTo, hiding int64
 	var messages []storedMessage
-	var rules hide.Rules
+	var rules redact.Rules
 	err := db.read(ctx, "reading messages", func(t *tx) error {
 		after, upTo = t.counters[cursor], t.counters[cursor]
 		if seqs := seqRange(after, t.counters[end]); len(seqs) > 0 {
@@ -62,7 +62,7 @@ func groupBatch(ctx context.Context, db database, cursor, end string) (bool, err
 	if err != nil || upTo == after {
 		return false, err
 	}
-	parsed, lists := parseMessages(messages), words.Postings{}
+	parsed, lists := parseMessages(messages), searchindex.Postings{}
 	for _, r := range parsed {
 		r.index(lists, rules)
 	}
@@ -144,7 +144,7 @@ func insertFacts(t *tx, parsed []*parsedMessage) {
 		e := &r.entry
 		rows[i] = sqlArgs{
 			r.seq, microsOf(r.arrivedAt), microsOf(r.failedAt), microsOf(r.firstFailedAt()), e.Attempt, e.Size, r.maybeDuplicate,
-			sanitize(r.id(), maxLine), sanitize(r.messageType(), maxName), sanitize(e.Host, maxName), sanitize(e.Release, maxName), sanitize(cause.Line(r.errorText), maxLine),
+			sanitize(r.id(), maxLine), sanitize(r.messageType(), maxName), sanitize(e.Host, maxName), sanitize(e.Release, maxName), sanitize(fingerprint.Line(r.errorText), maxLine),
 		}
 	}
 	t.Insert("facts", []string{"seq", "arrived_at", "failed_at", "first_failed_at", "attempts", "size", "twice", "id", "type", "host", "version", "error"}, rows)

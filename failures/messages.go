@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/words"
+	"github.com/holdfast-mq/holdfast/internal/searchindex"
 )
 
 // Messages finds stored messages.
@@ -105,7 +105,7 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 			found.SearchedTo = timeOf(queryValue[int64](t, `SELECT arrived_at FROM {facts} WHERE seq >= $1 ORDER BY seq LIMIT 1`, s.cursor))
 		}
 		if len(found.Items) == 0 && len(s.terms) > 0 {
-			long, _ := lookUpTerms(t, []words.Term{truncatedBodyTerm}, math.MaxInt64, math.MaxInt32)
+			long, _ := lookUpTerms(t, []searchindex.Term{truncatedBodyTerm}, math.MaxInt64, math.MaxInt32)
 			found.LongBodies = len(long) > 0
 		}
 		return nil

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/cause"
-	"github.com/holdfast-mq/holdfast/internal/words"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/searchindex"
 )
 
 // replayOutcome reports what happened to a replayed message. It comes from a receipt, from a record in an inbox, or
@@ -49,7 +49,7 @@ func outcomesFromArrivals(t *tx, parsed []*parsedMessage) (all []replayOutcome) 
 // recoverReplayID finds a replay by the id that a library has given the message. dramatiq drops all
 // headers when it retries, and a trial would take its failures for silence.
 func recoverReplayID(t *tx, r *parsedMessage) string {
-	seqs, _ := lookUpTerms(t, []words.Term{words.Field("id", r.entry.ID)}, r.seq, math.MaxInt32)
+	seqs, _ := lookUpTerms(t, []searchindex.Term{searchindex.Field("id", r.entry.ID)}, r.seq, math.MaxInt32)
 	for _, m := range loadStates(t, seqs[:min(len(seqs), 10)]) {
 		if !oneOf(m.state, Sent, NoNews) {
 			continue
@@ -146,9 +146,9 @@ func (i planItem) withOutcome(n replayOutcome) planItem {
 		i.mark = ""
 	}
 	if n.Fate == broker.FateDiscard.String() {
-		return i.withMark(i.mark, "its consumer has dropped it: "+cause.Line(n.Error))
+		return i.withMark(i.mark, "its consumer has dropped it: "+fingerprint.Line(n.Error))
 	}
-	return i.withMark(i.mark, cause.Line(n.Error))
+	return i.withMark(i.mark, fingerprint.Line(n.Error))
 }
 
 // Sighting is the last polled status of a queue. A server polls it while a replay to it is ready or on trial.

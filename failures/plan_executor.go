@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/linger"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 const (
@@ -59,9 +59,9 @@ func (e *planExecutor) run(ctx context.Context) error {
 	wanted, cancelPublishing := context.WithCancel(ctx)
 	defer cancelPublishing()
 	e.cancelPublishing = cancelPublishing
-	confirms, stop := linger.After(wanted, shutdownGrace)
+	confirms, stop := wait.GracePeriod(wanted, shutdownGrace)
 	defer stop()
-	records, stopRecords := linger.After(ctx, 2*shutdownGrace)
+	records, stopRecords := wait.GracePeriod(ctx, 2*shutdownGrace)
 	defer stopRecords()
 	defer e.publisher.start(confirms)()
 	var completed *reservedBatch

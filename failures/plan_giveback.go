@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 // GiveBack returns the waiting messages that match to the queues from which the store took them,
@@ -65,7 +66,7 @@ func (s *Server) nextGiveBack(ctx context.Context, f Filter, by Act) (id int64, 
 
 // awaitUndrained reports whether messages match. It gives a server that has just left the time to count as gone.
 func (s *Server) awaitUndrained(ctx context.Context, f Filter) (waiting bool, err error) {
-	for began := time.Now(); ; sleep(ctx, pollInterval) {
+	for began := time.Now(); ; wait.Sleep(ctx, pollInterval) {
 		last := time.Since(began) > 2*heartbeatInterval // before the read, which may be slow
 		err = s.store.db.read(ctx, "looking for servers", func(t *tx) error {
 			found, err := newSearch(t, f)

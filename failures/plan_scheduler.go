@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 // planScheduler finds the plans that no server executes, and starts a planExecutor for each.
@@ -39,7 +41,7 @@ func (s *planScheduler) startAll(ctx context.Context, tasks *periodicTasks, runn
 				defer s.executing.Delete(id)
 				if err := c.run(ctx); err != nil {
 					tasks.logger.Warn("a plan was interrupted, and will continue", "plan", id, "error", err)
-					sleep(ctx, brokerRetryDelay)
+					wait.Sleep(ctx, brokerRetryDelay)
 				}
 			})
 		}

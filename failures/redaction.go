@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/hide"
+	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -19,7 +19,7 @@ type Hiding struct {
 	Fields []string `json:"fields,omitempty"`
 }
 
-func (h Hiding) rules() hide.Rules { return hide.New(h.Headers, h.Fields) }
+func (h Hiding) rules() redact.Rules { return redact.New(h.Headers, h.Fields) }
 
 func (h Hiding) equal(other Hiding) bool {
 	return slices.Equal(h.Headers, other.Headers) && slices.Equal(h.Fields, other.Fields)
@@ -32,7 +32,7 @@ func (h Hiding) Apply(m *broker.Stored) (shown *broker.Stored, hidden []string) 
 	message.Body, hidden = rules.Body(message.Body)
 	for _, name := range slices.Sorted(maps.Keys(message.Headers)) {
 		if value := message.Headers[name]; rules.Header(name, value, triage.Text(value)) {
-			message.Headers[name], hidden = hide.Mask, append(hidden, "header "+name)
+			message.Headers[name], hidden = redact.Mask, append(hidden, "header "+name)
 		}
 	}
 	return &stored, hidden

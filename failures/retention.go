@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // Policy is the rules of a store. They are kept in it, so that all its users obey the same ones.
@@ -69,7 +69,7 @@ func (p Policy) String() string {
 
 func formatPeriod(d time.Duration) string {
 	if d%day == 0 {
-		return english.Count(int64(d/day), "day")
+		return textfmt.Count(int64(d/day), "day")
 	}
 	return d.String()
 }

@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/hide"
-	"github.com/holdfast-mq/holdfast/internal/words"
+	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/searchindex"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -25,10 +25,10 @@ const (
 )
 
 // truncatedBodyTerm is the term of the messages whose bodies are searched only in part.
-var truncatedBodyTerm = words.Field("body", "too long")
+var truncatedBodyTerm = searchindex.Field("body", "too long")
 
 // searchableTexts returns everything of a message that a search sees.
-func (r *parsedMessage) searchableTexts(rules hide.Rules) []string {
+func (r *parsedMessage) searchableTexts(rules redact.Rules) []string {
 	m, e := r.Message, &r.entry
 	body, _ := rules.Body(m.Body)
 	texts := []string{
@@ -36,7 +36,7 @@ func (r *parsedMessage) searchableTexts(rules hide.Rules) []string {
 		r.errorText, e.Cause, e.FirstError, e.ErrorType, e.ID, m.ID, e.Token, m.CorrelationID, m.Type, m.AppID,
 		e.Exchange, e.Key, e.Host, e.Release,
 	}
-	if start := idPrefix(r.id()); len(words.Phrase(start)) == 1 { // "order-20" would add the word 20
+	if start := idPrefix(r.id()); len(searchindex.Phrase(start)) == 1 { // "order-20" would add the word 20
 		texts = append(texts, start)
 	}
 	for name, v := range m.Headers {
@@ -85,10 +85,10 @@ var indexedFields = map[string]func(*parsedMessage) []string{
 	"library": func(r *parsedMessage) []string { return []string{r.entry.Library} },
 }
 
-func (r *parsedMessage) index(lists words.Postings, rules hide.Rules) {
+func (r *parsedMessage) index(lists searchindex.Postings, rules redact.Rules) {
 	for _, text := range r.searchableTexts(rules) {
 		binary := !utf8.ValidString(text) && !mostlyText(text)
-		for term, length := range words.Tokenize(text) {
+		for term, length := range searchindex.Tokenize(text) {
 			if !binary || length >= minBinaryWordLength {
 				lists.Add(term, r.seq)
 			}
@@ -97,7 +97,7 @@ func (r *parsedMessage) index(lists words.Postings, rules hide.Rules) {
 	for name, values := range indexedFields {
 		for _, value := range values(r) {
 			if value != "" {
-				lists.Add(words.Field(name, value), r.seq)
+				lists.Add(searchindex.Field(name, value), r.seq)
 			}
 		}
 	}
@@ -117,11 +117,11 @@ func mostlyText(text string) bool {
 }
 
 // containsPhrases reports whether the words of each phrase follow each other somewhere in the message.
-func (r *parsedMessage) containsPhrases(phrases [][]words.Term, rules hide.Rules) bool {
+func (r *parsedMessage) containsPhrases(phrases [][]searchindex.Term, rules redact.Rules) bool {
 	missing := slices.Clone(phrases)
 	for _, text := range r.searchableTexts(rules) {
-		for rest := words.Phrase(text); len(rest) > 0 && len(missing) > 0; rest = rest[1:] {
-			missing = slices.DeleteFunc(missing, func(phrase []words.Term) bool { return slices.Equal(rest[:min(len(phrase), len(rest))], phrase) })
+		for rest := searchindex.Phrase(text); len(rest) > 0 && len(missing) > 0; rest = rest[1:] {
+			missing = slices.DeleteFunc(missing, func(phrase []searchindex.Term) bool { return slices.Equal(rest[:min(len(phrase), len(rest))], phrase) })
 		}
 		if len(missing) == 0 {
 			return true
@@ -151,7 +151,7 @@ func loadSegments(t *tx) (all []indexSegment) {
 }
 
 // saveSegment replaces the index of some messages. A segment that begins before them must end before them.
-func saveSegment(t *tx, r indexSegment, pages []words.Page) {
+func saveSegment(t *tx, r indexSegment, pages []searchindex.Page) {
 	for _, id := range queryColumn[int64](t, `DELETE FROM {runs} WHERE first_seq >= $1 AND last_seq <= $2 RETURNING id`, r.first, r.last) {
 		t.Exec(`DELETE FROM {words} WHERE run = $1`, id)
 	}
@@ -213,7 +213,7 @@ func containsSorted(sorted []int64, seq int64) bool {
 func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segments []indexSegment, gone func(int64) bool)) error {
 	var segments []indexSegment
 	var gone func(int64) bool
-	var contents []words.Segment
+	var contents []searchindex.Segment
 	var messages int64
 	err := db.read(ctx, "reading the search index", func(t *tx) error {
 		segments, gone = choose(t)
@@ -221,14 +221,14 @@ func rewriteSegments(ctx context.Context, db database, choose func(*tx) (segment
 			all := make([]byte, 0, r.size)
 			var page []byte
 			t.Each(`SELECT lists FROM {words} WHERE run = $1 ORDER BY high`, sqlArgs{r.id}, sqlArgs{&page}, func() { all = append(all, page...) })
-			contents, messages = append(contents, words.Segment{Lists: all, First: r.first}), messages+r.messages
+			contents, messages = append(contents, searchindex.Segment{Lists: all, First: r.first}), messages+r.messages
 		}
 		return nil
 	})
 	if err != nil || len(segments) == 0 {
 		return err
 	}
-	merged, pages := indexSegment{first: segments[0].first, last: segments[len(segments)-1].last, messages: messages}, words.Merge(contents, gone)
+	merged, pages := indexSegment{first: segments[0].first, last: segments[len(segments)-1].last, messages: messages}, searchindex.Merge(contents, gone)
 	return db.write(ctx, "writing the search index", func(t *tx) error {
 		now := slices.DeleteFunc(loadSegments(t), func(r indexSegment) bool { return r.last < merged.first || r.first > merged.last })
 		if slices.EqualFunc(now, segments, func(a, b indexSegment) bool { return a.id == b.id && a.first == b.first }) && !rereadWithin(t, segments) {
@@ -243,9 +243,9 @@ const termPageSQL = `(SELECT CASE WHEN low <= $1 THEN lists END FROM {words} WHE
 
 // lookUpTerms returns the messages below a number that have all terms, highest first. It reads that many segments, and
 // returns where they begin, or 0 if there are no others. Name the rarest term first.
-func lookUpTerms(t *tx, terms []words.Term, below int64, segments int) (found []int64, from int64) {
+func lookUpTerms(t *tx, terms []searchindex.Term, below int64, segments int) (found []int64, from int64) {
 	var id int64
-	var page words.Segment
+	var page searchindex.Segment
 	var hit []int64
 	t.Each(`SELECT id, first_seq, `+termPageSQL+` FROM {runs} r WHERE first_seq < $2 ORDER BY first_seq DESC LIMIT $3`,
 		sqlArgs{int64(terms[0]), below, segments}, sqlArgs{&id, &page.First, &page.Lists}, func() {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -170,7 +171,7 @@ func (s *Server) open(ctx context.Context) (drainers []*queueDrainer, receiptQue
 		if !errors.Is(err, store.ErrUnreachable) && !errors.Is(err, store.ErrBusy) && !errors.Is(err, store.ErrFull) {
 			return drainers, receiptQueue, err
 		}
-		sleep(ctx, pause)
+		wait.Sleep(ctx, pause)
 	}
 }
 
@@ -257,6 +258,6 @@ func (s *Server) Carry(ctx context.Context, id int64) error {
 		if p, err := s.store.Plans.Get(ctx, id); err != nil || !p.Stage.Active() {
 			return err
 		}
-		sleep(ctx, pollInterval)
+		wait.Sleep(ctx, pollInterval)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 const maxRetryDelay = 5 * time.Second
@@ -31,11 +33,11 @@ func (pt *periodicTasks) repeat(ctx context.Context, name string, every time.Dur
 		if pt.errorText(name) == "" {
 			pause = pollInterval
 		}
-		wait := every
+		delay := every
 		if pt.recordResult(name, err); err != nil {
-			wait, pause = pause, min(2*pause, maxRetryDelay)
+			delay, pause = pause, min(2*pause, maxRetryDelay)
 		}
-		if !sleep(ctx, wait) {
+		if !wait.Sleep(ctx, delay) {
 			return
 		}
 	}
@@ -48,7 +50,7 @@ func (pt *periodicTasks) retryUntilDone(ctx context.Context, name string, do fun
 		if ctx.Err() == nil {
 			pt.recordResult(name, err)
 		}
-		if err == nil || !sleep(ctx, pause) {
+		if err == nil || !wait.Sleep(ctx, pause) {
 			return err
 		}
 	}
@@ -86,13 +88,4 @@ func (pt *periodicTasks) currentErrors() (all error) {
 		all = errors.Join(all, fmt.Errorf("%s: %w", name, pt.failing[name]))
 	}
 	return all
-}
-
-// sleep returns false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

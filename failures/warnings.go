@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -43,10 +43,10 @@ func (s *Status) Troubles() (all []string) {
 		}
 	}
 	if s.Books.Unread > 0 && s.At.Sub(s.UnreadSince) > time.Minute {
-		add("grouping is %s behind", english.Age(s.At.Sub(s.UnreadSince)))
+		add("grouping is %s behind", textfmt.Age(s.At.Sub(s.UnreadSince)))
 	}
 	if s.Expiring > 0 {
-		add("retention will remove %s within %s: replay or export them", english.Amount(s.Expiring, "waiting message"), english.Age(Warning))
+		add("retention will remove %s within %s: replay or export them", textfmt.Amount(s.Expiring, "waiting message"), textfmt.Age(Warning))
 	}
 	if !s.Books.Balanced() {
 		add("the books do not balance: holdfast store status --recount says where")
@@ -89,10 +89,10 @@ func (p *Plan) Warnings(s *Status) (all []string) {
 
 func (p *Plan) replayWarnings(s *Status) (all []string) {
 	if quiet := min(s.At.Sub(p.SeenAt), s.At.Sub(p.ChangedAt)); s.Served && p.Stage.Active() && quiet > heartbeatTimeout && !strings.HasPrefix(p.Note, blockedNotePrefix) {
-		all = append(all, fmt.Sprintf("no serve has worked on this plan for %s: check that one has all its brokers, and that the database has room", english.Age(quiet)))
+		all = append(all, fmt.Sprintf("no serve has worked on this plan for %s: check that one has all its brokers, and that the database has room", textfmt.Age(quiet)))
 	}
 	if p.Twins > 0 {
-		all = append(all, fmt.Sprintf("%s of its messages may be second copies of others: their consumer gets both", english.Figure(p.Twins)))
+		all = append(all, fmt.Sprintf("%s of its messages may be second copies of others: their consumer gets both", textfmt.Number(p.Twins)))
 	}
 	for _, t := range p.Targets {
 		if t.Republisher != "" {
@@ -135,7 +135,7 @@ func (t *Target) warnings(queue string, now time.Time) (all []string) {
 	}
 	if t.FailedIn != "" && t.FailedIn != UnknownRelease && t.FailedIn == t.Seen.Release {
 		all = append(all, fmt.Sprintf("%s ago, a consumer of %s ran release %s, the same in which these messages failed",
-			english.Age(now.Sub(t.Seen.ReleaseAt)), queue, t.FailedIn))
+			textfmt.Age(now.Sub(t.Seen.ReleaseAt)), queue, t.FailedIn))
 	}
 	return all
 }

@@ -1,7 +1,6 @@
 package outbox
 
 import (
-	"context"
 	"math/rand/v2"
 	"time"
 )
@@ -36,16 +35,4 @@ func exponentialDelay(first time.Duration, n int, limit time.Duration) time.Dura
 		first *= 2
 	}
 	return min(first, limit)
-}
-
-// sleep waits for d, or reports false when ctx ended first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

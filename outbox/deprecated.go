@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/storecompat"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -196,7 +197,7 @@ func NewReaper(cfg ReaperConfig) (*Reaper, error) {
 
 // Run scans until ctx ends, and then returns nil. It reports a failed scan and goes on.
 func (r *Reaper) Run(ctx context.Context) error {
-	for due := time.Now().Add(r.cfg.FirstScan); sleep(ctx, time.Until(due)); {
+	for due := time.Now().Add(r.cfg.FirstScan); wait.Sleep(ctx, time.Until(due)); {
 		s := r.Status()
 		s.ScanAt, s.Lag, s.Scanning = time.Now(), time.Since(due), true
 		r.setStatus(s)

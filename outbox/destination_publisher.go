@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -91,7 +92,7 @@ func (p *destinationPublisher) run(ctx, graceCtx context.Context) {
 			case <-ctx.Done():
 			}
 		default:
-			sleep(ctx, p.recordOutletFailure(err, p.relay.now()-start))
+			wait.Sleep(ctx, p.recordOutletFailure(err, p.relay.now()-start))
 		}
 	}
 }

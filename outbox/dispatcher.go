@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -116,7 +117,7 @@ func (d *dispatcher) heartbeat(ctx context.Context) {
 
 // prune removes rows that were published long ago, for as long as the relay runs.
 func (r *Relay) prune(ctx context.Context) {
-	for sleep(ctx, pruneInterval) {
+	for wait.Sleep(ctx, pruneInterval) {
 		for n := pruneBatch; n == pruneBatch; {
 			var err error
 			_ = r.callStoreLong(ctx, func(ctx context.Context) error {
@@ -127,7 +128,7 @@ func (r *Relay) prune(ctx context.Context) {
 			})
 			if errors.Is(err, store.ErrRefused) {
 				r.emit(RelayEvent{Kind: RelayUnpruned, Err: err})
-				sleep(ctx, time.Hour) // a login may work again, or somebody grants the right
+				wait.Sleep(ctx, time.Hour) // a login may work again, or somebody grants the right
 			}
 		}
 	}

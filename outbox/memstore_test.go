@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -66,7 +67,7 @@ func (s *memStore) failWith(err error) {
 
 // Status counts what waits.
 func (s *memStore) Status(ctx context.Context) (status store.Status, err error) {
-	sleep(ctx, time.Duration(s.slow.Swap(0)))
+	wait.Sleep(ctx, time.Duration(s.slow.Swap(0)))
 	if err := s.begin(ctx); err != nil {
 		return status, err
 	}

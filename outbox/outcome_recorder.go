@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -68,7 +69,7 @@ func (r *outcomeRecorder) write(ctx context.Context, outcomes []store.Outcome, l
 		if len(outcomes) == 0 {
 			return
 		}
-		if !sleep(ctx, b.next(minBackoff, maxDatabaseBackoff)) {
+		if !wait.Sleep(ctx, b.next(minBackoff, maxDatabaseBackoff)) {
 			r.countWritten(outcomes, nil, nil)
 			return
 		}

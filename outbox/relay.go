@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -96,7 +97,7 @@ func (r *Relay) waitForDatabase(ctx context.Context) error {
 		case errors.Is(err, store.ErrSchema), errors.Is(err, store.ErrRefused), errors.Is(err, store.ErrConfig):
 			return fmt.Errorf("relay: %w", err)
 		}
-		sleep(ctx, b.next(minBackoff, maxDatabaseBackoff))
+		wait.Sleep(ctx, b.next(minBackoff, maxDatabaseBackoff))
 	}
 }
 

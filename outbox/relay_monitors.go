@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -26,14 +27,14 @@ func (r *Relay) monitorLogin(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		wait := loginCheckInterval
+		delay := loginCheckInterval
 		if err == nil {
 			b.reset()
 		} else {
-			wait = b.next(minBackoff, loginCheckInterval)
+			delay = b.next(minBackoff, loginCheckInterval)
 		}
-		r.trackError(&r.loginErr, err, RelayEvent{Kind: RelayClosed, Wait: wait, Err: err}, RelayEvent{Kind: RelayOpened})
-		sleep(ctx, wait)
+		r.trackError(&r.loginErr, err, RelayEvent{Kind: RelayClosed, Wait: delay, Err: err}, RelayEvent{Kind: RelayOpened})
+		wait.Sleep(ctx, delay)
 	}
 	r.mu.Lock()
 	r.loginErr = nil
@@ -48,19 +49,19 @@ const waitingCountInterval = 10 * time.Second
 // steps, because one slow answer may be due to a lock or an outage.
 func (r *Relay) monitorWaitingRows(ctx context.Context) {
 	refusals := int64(0)
-	for wait := waitingCountInterval; sleep(ctx, wait); {
+	for delay := waitingCountInterval; wait.Sleep(ctx, delay); {
 		was := refusals
 		refusals = r.counters.refusals.Load()
 		r.mu.Lock()
 		known := len(r.waiting) + len(r.closedAndEmpty)
 		r.mu.Unlock()
 		if refusals == was && known == 0 && len(r.publishers.closedDestinations()) == 0 {
-			wait = waitingCountInterval
+			delay = waitingCountInterval
 			continue
 		}
 		start := r.now()
 		status, err := r.cfg.Outbox.Status(ctx)
-		wait = max(waitingCountInterval, min(300*(r.now()-start), 4*wait))
+		delay = max(waitingCountInterval, min(300*(r.now()-start), 4*delay))
 		if err != nil {
 			continue // the heartbeat reports what is wrong with the database
 		}

@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/cause"
-	"github.com/holdfast-mq/holdfast/internal/dialect"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
@@ -113,7 +113,7 @@ type Detail struct {
 func NewEntry(m *broker.Stored, show Detail) Entry {
 	f, from := libraryRecord(m), originOf(m)
 	e := Entry{
-		Type: "message", Queue: m.Queue, Position: m.Position + 1, Group: cause.ID(failureText(m, f)),
+		Type: "message", Queue: m.Queue, Position: m.Position + 1, Group: fingerprint.ID(failureText(m, f)),
 		MessageID: m.Message.ID, Lap: m.Message.Lap,
 		OriginKnown: from.Queue != "", OriginHearsay: from.routeUntrusted, QueueHearsay: from.queueUnconfirmed,
 		OriginQueue: from.Queue, Exchange: from.Exchange, Key: from.Key,
@@ -180,7 +180,7 @@ func (e *Entry) setCapture(c *broker.Capture) {
 	e.ErrorType, e.Host, e.Release, e.Token = c.Type, c.Host, c.Release, c.Token
 }
 
-func (e *Entry) setLibraryRecord(f dialect.Record) {
+func (e *Entry) setLibraryRecord(f dlqformat.Record) {
 	e.Library, e.Task, e.DeletedBy, e.ID = f.Library, f.Task, f.DeletedBy, cmp.Or(e.ID, f.ID)
 	if n := cmp.Or(f.Attempts, countRejections(e.Deaths, e.OriginQueue)); n > 0 || f.Library != "" {
 		e.Attempt = n

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/cause"
-	"github.com/holdfast-mq/holdfast/internal/dialect"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // groupDigits is how long the id of a group is.
@@ -37,10 +37,10 @@ type Groups map[string]*Group
 // Add counts m.
 func (all Groups) Add(m *broker.Stored) {
 	text := Failure(m)
-	id := cause.ID(text)
+	id := fingerprint.ID(text)
 	g := all[id]
 	if g == nil {
-		g = &Group{ID: id, Title: cause.Title(text), Queues: map[string]int{}}
+		g = &Group{ID: id, Title: fingerprint.Title(text), Queues: map[string]int{}}
 		all[id] = g
 	}
 	g.Count++
@@ -74,7 +74,7 @@ const noErrorPrefix = "no error was recorded: "
 func Failure(m *broker.Stored) string { return failureText(m, libraryRecord(m)) }
 
 // failureText prefers f to a history: a replayed message may have failed in another library since.
-func failureText(m *broker.Stored, f dialect.Record) string {
+func failureText(m *broker.Stored, f dlqformat.Record) string {
 	switch c := m.Capture; {
 	case parkedByHoldfast(m):
 		return c.Error

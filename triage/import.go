@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/cause"
-	"github.com/holdfast-mq/holdfast/internal/dialect"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
@@ -338,7 +338,7 @@ func preserveOrigin(e Entry, m *broker.Message, to string) {
 
 // movedAfterReplay reports whether another library has given up on a replayed copy.
 func movedAfterReplay(m *broker.Stored) bool {
-	claim := dialect.Origin(letterOf(m))
+	claim := dlqformat.Origin(letterOf(m))
 	return claim.Moved && replayedTo(m, claim) != ""
 }
 
@@ -351,7 +351,7 @@ func preserveGroup(e Entry, m *broker.Message) {
 	}
 	c.Error = Failure(&broker.Stored{Message: m, Capture: c, DeadLettered: e.DeadLettered})
 	for _, d := range e.Deaths { // the group may be named after a delay queue
-		if text := noErrorPrefix + e.DeadLettered + ", from " + d.Queue; cause.ID(text) == e.Group && cause.ID(c.Error) != e.Group {
+		if text := noErrorPrefix + e.DeadLettered + ", from " + d.Queue; fingerprint.ID(text) == e.Group && fingerprint.ID(c.Error) != e.Group {
 			c.Error = text
 		}
 	}

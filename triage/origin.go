@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dialect"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 )
 
 // parkedByHoldfast reports whether Holdfast parked m. The headers of other libraries are then older than this
@@ -13,16 +13,16 @@ import (
 func parkedByHoldfast(m *broker.Stored) bool { return m.Capture != nil && m.Capture.Reason != "" }
 
 // letterOf converts m for the readers of other libraries' formats.
-func letterOf(m *broker.Stored) dialect.Letter {
-	return dialect.Letter{Place: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body}
+func letterOf(m *broker.Stored) dlqformat.DeadLetter {
+	return dlqformat.DeadLetter{Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body}
 }
 
 // libraryRecord returns the record of the library that dead-lettered m. It is zero if Holdfast parked m.
-func libraryRecord(m *broker.Stored) dialect.Record {
+func libraryRecord(m *broker.Stored) dlqformat.Record {
 	if parkedByHoldfast(m) {
-		return dialect.Record{}
+		return dlqformat.Record{}
 	}
-	return dialect.Read(letterOf(m))
+	return dlqformat.Read(letterOf(m))
 }
 
 // LibraryID returns the id by which the library that dead-lettered m knows it, if there is one. After a
@@ -86,9 +86,9 @@ func (p provenance) isDirect() bool { return p.known && p.Exchange == "" && p.Ke
 // producer may have written the dead-letter record. If not, its producer has written the claim. So a queue
 // is only confirmed if the name of the dead-letter queue or the dead-letter record agrees with the claim,
 // and no record contradicts it.
-func movedOrigin(m *broker.Stored, recorded provenance, c dialect.Claim) provenance {
+func movedOrigin(m *broker.Stored, recorded provenance, c dlqformat.Claim) provenance {
 	died := m.DeadLettered != "" && (c.Delays == "" || !strings.HasPrefix(recorded.Queue, c.Delays))
-	placed := c.Queue != "" && c.Queue == dialect.Owner(m.Queue)
+	placed := c.Queue != "" && c.Queue == dlqformat.Owner(m.Queue)
 	if died && (recorded.Queue == c.Queue || !placed && m.DeadLettered != "expired") { // an expiry may be the end of a delay
 		recorded.routeUntrusted, recorded.queueUnconfirmed = true, c.Disputed || recorded.Queue != c.Queue
 		return recorded
@@ -98,7 +98,7 @@ func movedOrigin(m *broker.Stored, recorded provenance, c dialect.Claim) provena
 	return p
 }
 
-func claimedOrigin(c dialect.Claim) provenance {
+func claimedOrigin(c dlqformat.Claim) provenance {
 	o := broker.Origin{Queue: c.Queue, Exchange: c.Exchange, Key: c.Key}
 	if o.Exchange == "" {
 		o.Key = cmp.Or(o.Key, o.Queue)
@@ -107,12 +107,12 @@ func claimedOrigin(c dialect.Claim) provenance {
 }
 
 // claimOf returns what the headers of other libraries say about the origin of m.
-func claimOf(m *broker.Stored) dialect.Claim {
-	c := dialect.Origin(letterOf(m))
+func claimOf(m *broker.Stored) dlqformat.Claim {
+	c := dlqformat.Origin(letterOf(m))
 	// After a replay, a library takes the replay's exchange for the first one. The copy's headers have the
 	// real one.
 	if queue := replayedTo(m, c); queue != "" {
-		c.Queue, c.Exchange = cmp.Or(c.Queue, queue), broker.CutText(textOf(m.Message.Headers[broker.HeaderExchange]), dialect.MaxRoute)
+		c.Queue, c.Exchange = cmp.Or(c.Queue, queue), broker.CutText(textOf(m.Message.Headers[broker.HeaderExchange]), dlqformat.MaxRoute)
 	}
 	if c.Queue == m.Queue {
 		c.Queue = "" // a replay would go round in a circle
@@ -121,7 +121,7 @@ func claimOf(m *broker.Stored) dialect.Claim {
 }
 
 // replayedTo returns the queue that the headers of m name, if c is about the exchange of a replay to it, or else "".
-func replayedTo(m *broker.Stored, c dialect.Claim) string {
+func replayedTo(m *broker.Stored, c dlqformat.Claim) string {
 	if queue := textOf(m.Message.Headers[broker.HeaderQueue]); strings.HasSuffix(c.Exchange, ".replay."+queue) {
 		return queue
 	}

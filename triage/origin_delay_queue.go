@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dialect"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/expiry"
 )
 
@@ -29,8 +29,8 @@ func originOf(m *broker.Stored) provenance {
 // headers say where it was replayed to, and count as much as those of a library.
 func originAfterReplay(m *broker.Stored, p provenance) provenance {
 	headers := m.Message.Headers
-	c := dialect.Claim{Queue: textOf(headers[broker.HeaderQueue]), Exchange: textOf(headers[broker.HeaderExchange]), Key: textOf(headers[broker.HeaderKey])}
-	if m.Capture == nil || ReplayID(m) == "" || c.Queue == "" || c.Queue == m.Queue || max(len(c.Queue), len(c.Exchange), len(c.Key)) > dialect.MaxRoute {
+	c := dlqformat.Claim{Queue: textOf(headers[broker.HeaderQueue]), Exchange: textOf(headers[broker.HeaderExchange]), Key: textOf(headers[broker.HeaderKey])}
+	if m.Capture == nil || ReplayID(m) == "" || c.Queue == "" || c.Queue == m.Queue || max(len(c.Queue), len(c.Exchange), len(c.Key)) > dlqformat.MaxRoute {
 		return p
 	}
 	p = movedOrigin(m, p, c)
@@ -83,12 +83,12 @@ func (d Death) key() string {
 	if len(d.Keys) == 0 {
 		return ""
 	}
-	return broker.CutText(d.Keys[0], dialect.MaxRoute)
+	return broker.CutText(d.Keys[0], dlqformat.MaxRoute)
 }
 
 func (p provenance) expiredIn(d Death) provenance {
 	if d.Queue != p.Queue {
-		p.Origin = broker.Origin{Queue: d.Queue, Exchange: broker.CutText(d.Exchange, dialect.MaxRoute), Key: d.key()}
+		p.Origin = broker.Origin{Queue: d.Queue, Exchange: broker.CutText(d.Exchange, dlqformat.MaxRoute), Key: d.key()}
 		p.fromLibrary, p.routeUntrusted = true, true
 	}
 	return p

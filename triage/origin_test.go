@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/cause"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -169,7 +169,7 @@ func describeMessage(m *broker.Stored) string {
 	line("name", triage.Name(m))
 	line("task", e.Task)
 	line("attempts", e.Attempt)
-	line("group", cause.Title(triage.Failure(m)))
+	line("group", fingerprint.Title(triage.Failure(m)))
 	line("type", e.ErrorType)
 	line("cause", e.Cause)
 	line("failed", e.FailedAt)

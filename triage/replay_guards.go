@@ -5,7 +5,7 @@ import (
 	"maps"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dialect"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 )
 
 // Unreplayable says why the library that dead-lettered m would not get its message from a copy, or would
@@ -15,7 +15,7 @@ func Unreplayable(m *broker.Stored) string {
 	if parkedByHoldfast(m) {
 		return ""
 	}
-	return dialect.Refusal(letterOf(m))
+	return dlqformat.Refusal(letterOf(m))
 }
 
 // guardAgainstLoss changes a so that the copy of m is not lost if it fails again, or says why it cannot.
@@ -33,7 +33,7 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 	if library == "" || a.Target.Queue == "" || o.RetryPermitted {
 		return ""
 	}
-	last, can := dialect.LastAttempt(m.Message.Headers)
+	last, can := dlqformat.LastAttempt(m.Message.Headers)
 	switch {
 	case can:
 		maps.Copy(a.Stamp, last)
@@ -49,7 +49,7 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 // NeedsRetryPermission reports whether the [Republisher] of m will publish the retries of the
 // copy a to an exchange of Holdfast.
 func NeedsRetryPermission(m *broker.Stored, a broker.Action) bool {
-	last, _ := dialect.LastAttempt(a.Stamp)
+	last, _ := dlqformat.LastAttempt(a.Stamp)
 	return a.Target.Queue != "" && !a.Target.Direct && last == nil && Republisher(m) != ""
 }
 

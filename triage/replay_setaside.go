@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/inbox"
-	"github.com/holdfast-mq/holdfast/internal/linger"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -53,7 +53,7 @@ const confirmGrace = 2 * time.Second
 // id. If a copy fails, its row stays, and the others go on.
 func ReplayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, rows []store.Aside, o AsideOptions) (id string, done AsideOutcome, err error) {
 	o.ID = cmp.Or(o.ID, NewReplayID())
-	sending, cut := linger.After(ctx, confirmGrace)
+	sending, cut := wait.GracePeriod(ctx, confirmGrace)
 	defer cut()
 	send, end := broker.PublishMany(sending, p)
 	defer end()

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/cause"
-	"github.com/holdfast-mq/holdfast/internal/dialect"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // Selection selects messages. All its conditions must be true. The zero value selects
@@ -94,7 +94,7 @@ func (s Selection) Match(m *broker.Stored, now time.Time) bool {
 }
 
 func (s Selection) matchGroup(m *broker.Stored) bool {
-	return len(s.Groups) == 0 || slices.Contains(s.Groups, cause.ID(Failure(m)))
+	return len(s.Groups) == 0 || slices.Contains(s.Groups, fingerprint.ID(Failure(m)))
 }
 
 func (s Selection) matchReason(m *broker.Stored) bool {
@@ -188,7 +188,7 @@ func FailedAt(m *broker.Stored) (at time.Time) {
 	if parkedByHoldfast(m) {
 		return at
 	}
-	if said := dialect.Read(letterOf(m)).FailedAt; said.After(at) && isPlausibleTime(said) {
+	if said := dlqformat.Read(letterOf(m)).FailedAt; said.After(at) && isPlausibleTime(said) {
 		at = said.UTC()
 	}
 	if m.Capture != nil && !isDeadLettered(m) {

@@ -119,7 +119,7 @@ func (s *scanRun) visit(ctx context.Context, list []*rawMessage) (stop bool, err
 			return true, err
 		}
 		stored.Position = s.Sum.Seen
-		if over, err := s.Ask(ctx, stored, scannedMessage{s, l, stored}); over || err != nil {
+		if over, err := s.Visit(ctx, stored, scannedMessage{s, l, stored}); over || err != nil {
 			return true, err
 		}
 	}

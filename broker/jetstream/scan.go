@@ -115,7 +115,7 @@ func (s *scanRun) scan(ctx context.Context, run *sequenceRange) (over bool, err 
 			return false, err
 		}
 		seq = raw.Sequence
-		if over, err := s.Ask(ctx, s.toStored(run, raw), scannedMessage{s, run, raw}); over || err != nil {
+		if over, err := s.Visit(ctx, s.toStored(run, raw), scannedMessage{s, run, raw}); over || err != nil {
 			return true, err
 		}
 	}

@@ -50,7 +50,7 @@ func (b *Broker) Sift(
 			return run.Sum, err
 		}
 		m := e.stored(queue, run.Sum.Seen)
-		if over, err := run.Ask(ctx, m, scannedMessage{scan, e, m}); over || err != nil {
+		if over, err := run.Visit(ctx, m, scannedMessage{scan, e, m}); over || err != nil {
 			return run.Sum, err
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dialect"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 )
 
 // Our headers that are not strings in memory.
@@ -57,7 +57,7 @@ func headersFromText(headers amqp.Table) {
 		}
 		headers[headerCut] = names
 	}
-	if dialect.TextOnly(headers) { // a handler may pass them on to Watermill
+	if dlqformat.TextOnly(headers) { // a handler may pass them on to Watermill
 		return
 	}
 	for _, name := range numberHeaders {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/amqp10"
-	"github.com/holdfast-mq/holdfast/internal/linger"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 // placeholderText describes the placeholder for a message that RabbitMQ accepted but cannot deliver.
@@ -78,7 +78,7 @@ func (b messageRepairer) replaceWithPlaceholder(ctx context.Context, queue strin
 	if err := out.replace(&amqp10.Message{Delivery: amqp.Delivery{RoutingKey: queue, Headers: amqp.Table{}}, Faults: []string{placeholderText}}, queue, target); err != nil {
 		return 0, err
 	}
-	last, end := linger.After(ctx, broker.Parting) // a stop in between would lose what only we have
+	last, end := wait.GracePeriod(ctx, broker.Parting) // a stop in between would lose what only we have
 	defer end()
 	taken, err := b.getAutoAck(last, queue)
 	for _, m := range taken {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/linger"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 // scanWindow is how many messages a scan takes ahead of what it has settled.
@@ -203,7 +203,7 @@ func (b *Broker) scanOnce(
 	copies := newPublisher(b.ctx, b.publish, replayErrorPolicy{}, b.cancelOnLongBlock(cancel), cancel)
 	go copies.run()
 	defer copies.stop()
-	last, end := linger.After(ctx, scanCleanupTimeout)
+	last, end := wait.GracePeriod(ctx, scanCleanupTimeout)
 	defer end()
 	defer context.AfterFunc(b.ctx, func() {
 		cancel(broker.ErrClosed)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
-	"github.com/holdfast-mq/holdfast/internal/linger"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -171,7 +171,7 @@ func (v *queueDrain) runChannel(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	last, end := linger.After(ctx, scanCleanupTimeout)
+	last, end := wait.GracePeriod(ctx, scanCleanupTimeout)
 	defer end()
 	t := &drainChannel{queueDrain: v, conn: c, ch: ch, closedError: closedErrorFunc(c, ch, v.queue), cleanupCtx: last}
 	defer t.requeueAndClose()

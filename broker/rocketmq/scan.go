@@ -158,7 +158,7 @@ func (s *scanRun) scan(ctx context.Context, run *offsetRange) (over bool, err er
 		}
 		stored := s.broker.names.toStored(s.queue, s.ref, m)
 		stored.Position = s.Sum.Seen
-		return s.Ask(ctx, stored, scannedMessage{s, k, m, stored})
+		return s.Visit(ctx, stored, scannedMessage{s, k, m, stored})
 	})
 }
 

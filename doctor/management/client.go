@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/address"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 const (
@@ -122,7 +122,7 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 			return errDenied
 		}
 		return fmt.Errorf("%w: the management API at %s refuses the login of %q: the password, or the user has no tag (rabbitmqctl set_user_tags %s)",
-			broker.ErrCredentials, c.base.Host, c.user, shell.Operands(c.user, "monitoring"))
+			broker.ErrCredentials, c.base.Host, c.user, textfmt.ShellOperands(c.user, "monitoring"))
 	case http.StatusForbidden:
 		return errDenied
 	case http.StatusNotFound:

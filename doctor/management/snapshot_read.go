@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // Snapshot reads all lists, some concurrently. What the user may not see is named in
@@ -169,7 +169,7 @@ func (c *Client) list(ctx context.Context, l listEndpoint, s *Snapshot) error {
 		})
 		if errors.Is(err, errDenied) && l.grant == "" {
 			return fmt.Errorf("%w: user %[2]q cannot see a virtual host %[3]q. If it exists, let the user look, and nothing else: rabbitmqctl set_permissions -p %[4]s %[5]s '^$' '^$' '^$'",
-				broker.ErrMissing, c.user, c.vhost, shell.Word(c.vhost), shell.Operands(c.user))
+				broker.ErrMissing, c.user, c.vhost, textfmt.ShellWord(c.vhost), textfmt.ShellOperands(c.user))
 		}
 		if n > 1 && errors.Is(err, errNoPage) {
 			return nil // what was on it has gone since the page before

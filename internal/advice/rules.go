@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // ongoingWindow is how long after its last message a group counts as still failing. The default backoff schedule takes
@@ -214,7 +214,7 @@ func (e evidence) advisePartialReplay() Advice {
 func (e evidence) adviseIdle() Advice {
 	a := Advice{Do: "Check the consumer of " + e.idleQueue.Name, Because: "It takes no messages: it is down, paused, or stopped by its brake because most of them failed."}
 	if e.idleQueue.Ready > 0 {
-		a.Because += " Its backlog is " + english.Figure(e.idleQueue.Ready) + "."
+		a.Because += " Its backlog is " + textfmt.Number(e.idleQueue.Ready) + "."
 	}
 	if e.sinceLastFailure <= ongoingWindow {
 		fix := "Fix it"
@@ -237,7 +237,7 @@ func ForOutage(held int64, queues []Queue, now time.Time) Advice {
 			next = at
 		}
 	}
-	a := Advice{Do: "Nothing: they return by themselves", Because: english.Amount(held, "message") + " will be tried again when the hold ends. None is lost."}
+	a := Advice{Do: "Nothing: they return by themselves", Because: textfmt.Amount(held, "message") + " will be tried again when the hold ends. None is lost."}
 	if !next.IsZero() {
 		a.Do += " at " + next.UTC().Format("15:04") + " UTC"
 	}

@@ -59,8 +59,8 @@ var brokerSchemes = []struct {
 	{"rocketmq://", openRocketMQ},
 }
 
-// Forms lists the supported forms of broker URLs, for help and error texts.
-func Forms() string {
+// URLForms lists the supported forms of broker URLs, for help and error texts.
+func URLForms() string {
 	all := make([]string, len(brokerSchemes))
 	for i, k := range brokerSchemes {
 		all[i] = k.form
@@ -75,7 +75,7 @@ func Open(ctx context.Context, cfg Config) (Broker, error) {
 		return open(ctx, cfg)
 	}
 	// Do not quote the URL: without a scheme, it begins with the user or the password.
-	return nil, fmt.Errorf("%w: a broker URL begins with one of %s", broker.ErrConfig, Forms())
+	return nil, fmt.Errorf("%w: a broker URL begins with one of %s", broker.ErrConfig, URLForms())
 }
 
 func openerOf(url string) brokerOpener {

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -46,15 +47,15 @@ type GatherConfig struct {
 	// Timeout bounds each probe of a source. 0 means [DefaultTimeout].
 	Timeout time.Duration
 
-	// Heads also browses the oldest message of each parked queue whose age the broker does not report, unless that
+	// OldestAges also browses the oldest message of each parked queue whose age the broker does not report, unless that
 	// counts as a delivery.
-	Heads bool
+	OldestAges bool
 
 	// Recount also counts the rows of a failure store, which takes a second for a million.
 	Recount bool
 
-	// Keeps says that the database is meant for a failure store, even if it has none yet.
-	Keeps bool
+	// ExpectFailureStore says that the database is meant for a failure store, even if it has none yet.
+	ExpectFailureStore bool
 
 	Limits doctor.Limits
 
@@ -228,7 +229,7 @@ func (c GatherConfig) rabbitMQProbe() sourceProbe {
 			return nil, err
 		}
 		before := c.Before
-		if before == nil && c.Observe > 0 && !last.Overview.StatsOff && sleep(ctx, c.Observe) {
+		if before == nil && c.Observe > 0 && !last.Overview.StatsOff && wait.Sleep(ctx, c.Observe) {
 			first := last
 			if last, err = c.snapshot(ctx, client); err != nil {
 				return nil, err // the first snapshot says nothing about a broker that has just gone down
@@ -254,18 +255,9 @@ func classifyTimeout(ctx context.Context, err error) error {
 	return err
 }
 
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 // gatherOldestAges runs after the probes, because it needs the list of queues and a successful login.
 func (c GatherConfig) gatherOldestAges(ctx context.Context, f *doctor.Facts) {
-	if !c.Heads || f.Service == nil || f.Service.Login != nil {
+	if !c.OldestAges || f.Service == nil || f.Service.Login != nil {
 		return
 	}
 	b, err := c.Open(ctx, c.Broker)

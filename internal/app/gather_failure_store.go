@@ -21,7 +21,7 @@ func (c GatherConfig) gatherFailureStore(ctx context.Context, db Store, tables *
 	}
 	none := errors.Is(err, failures.ErrNoStore)
 	return func(f *doctor.Facts) {
-		if none && !c.Keeps || !errors.Is(tables.Err, schema.ErrAbsent) {
+		if none && !c.ExpectFailureStore || !errors.Is(tables.Err, schema.ErrAbsent) {
 			f.Store = tables
 		}
 		if err == nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// LateStore supplies metrics from a database that may be down at the start. It opens the database on first use, and
+// LazyStore supplies metrics from a database that may be down at the start. It opens the database on first use, and
 // keeps it open. Its methods may be called concurrently.
-type LateStore struct {
+type LazyStore struct {
 	// Open opens it.
 	Open func(context.Context) (Store, error)
 
@@ -25,7 +25,7 @@ type LateStore struct {
 	onlyFailures atomic.Bool
 }
 
-func (l *LateStore) get(ctx context.Context) (Store, error) {
+func (l *LazyStore) get(ctx context.Context) (Store, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.opened != nil {
@@ -40,7 +40,7 @@ func (l *LateStore) get(ctx context.Context) (Store, error) {
 }
 
 // Status counts the rows of the outbox.
-func (l *LateStore) Status(ctx context.Context) (store.Status, error) {
+func (l *LazyStore) Status(ctx context.Context) (store.Status, error) {
 	s, err := l.get(ctx)
 	if err != nil {
 		return store.Status{}, err
@@ -56,7 +56,7 @@ func (l *LateStore) Status(ctx context.Context) (store.Status, error) {
 }
 
 // Failures counts the messages of the failure store.
-func (l *LateStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
+func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 	s, err := l.get(ctx)
 	if err != nil {
 		return telemetry.StoreLook{}, err
@@ -90,7 +90,7 @@ func storeMetrics(s *failures.Status) telemetry.StoreLook {
 }
 
 // Inboxes counts the records of each consumer.
-func (l *LateStore) Inboxes(ctx context.Context) ([]store.InboxStatus, error) {
+func (l *LazyStore) Inboxes(ctx context.Context) ([]store.InboxStatus, error) {
 	s, err := l.get(ctx)
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (l *LateStore) Inboxes(ctx context.Context) ([]store.InboxStatus, error) {
 }
 
 // AsideReasons counts what is set aside.
-func (l *LateStore) AsideReasons(ctx context.Context) ([]store.AsideGroup, error) {
+func (l *LazyStore) AsideReasons(ctx context.Context) ([]store.AsideGroup, error) {
 	s, err := l.get(ctx)
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (l *LateStore) AsideReasons(ctx context.Context) ([]store.AsideGroup, error
 }
 
 // Close closes it, if it was opened.
-func (l *LateStore) Close() {
+func (l *LazyStore) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.opened != nil {

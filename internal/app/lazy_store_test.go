@@ -14,7 +14,7 @@ import (
 func TestLazyStore_opens_once_it_can(t *testing.T) {
 	t.Parallel()
 	down, opened := true, 0
-	l := &LateStore{Open: func(ctx context.Context) (Store, error) {
+	l := &LazyStore{Open: func(ctx context.Context) (Store, error) {
 		if down {
 			return nil, store.ErrUnreachable
 		}

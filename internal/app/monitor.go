@@ -20,8 +20,8 @@ import (
 // minutes must survive a slow answer.
 const maxResultAge = 5 * time.Minute
 
-// LookoutConfig configures a [BrokerMonitor].
-type LookoutConfig struct {
+// BrokerMonitorConfig configures a [BrokerMonitor].
+type BrokerMonitorConfig struct {
 	// Examine gathers the facts of one poll, as [Gather] does. before is the previous snapshot of RabbitMQ. It fails
 	// if no source answers.
 	Examine func(ctx context.Context, before *management.Snapshot) (*doctor.Facts, error)
@@ -29,10 +29,10 @@ type LookoutConfig struct {
 	// Every is the interval between polls, and Timeout bounds each one, so that a broker that hangs counts as down.
 	Every, Timeout time.Duration
 
-	// Heads browses the oldest message of parked queues in the virtual host VHost, where the broker does not tell its
+	// Browser browses the oldest message of parked queues in the virtual host VHost, where the broker does not tell its
 	// age. It may be nil.
-	Heads broker.Sifter
-	VHost string
+	Browser broker.Sifter
+	VHost   string
 
 	// Trouble says what fails in the server of the failure store. It is nil without one.
 	Trouble func() error
@@ -40,10 +40,10 @@ type LookoutConfig struct {
 	Logger *slog.Logger
 }
 
-// Lookout polls a broker and keeps the latest result. It reports a broker that is down, and keeps running. Its methods
+// BrokerMonitor polls a broker and keeps the latest result. It reports a broker that is down, and keeps running. Its methods
 // may be called concurrently.
-type Lookout struct {
-	cfg            LookoutConfig
+type BrokerMonitor struct {
+	cfg            BrokerMonitorConfig
 	oldestAges     oldestAgeCache
 	warnSQLiteOnce sync.Once
 
@@ -60,14 +60,14 @@ type pollResult struct {
 	err        error         // why the last one was not answered
 }
 
-// NewLookout returns a monitor that has not polled yet.
-func NewLookout(cfg LookoutConfig) *Lookout {
-	return &Lookout{cfg: cfg, oldestAges: oldestAgeCache{sifter: cfg.Heads, vhost: cfg.VHost}}
+// NewBrokerMonitor returns a monitor that has not polled yet.
+func NewBrokerMonitor(cfg BrokerMonitorConfig) *BrokerMonitor {
+	return &BrokerMonitor{cfg: cfg, oldestAges: oldestAgeCache{sifter: cfg.Browser, vhost: cfg.VHost}}
 }
 
 // Run polls until ctx ends, and then returns nil. It only fails if the first poll shows that the configuration can
 // never work.
-func (l *Lookout) Run(ctx context.Context) error {
+func (l *BrokerMonitor) Run(ctx context.Context) error {
 	tick := time.NewTicker(l.cfg.Every)
 	defer tick.Stop()
 	l.poll(ctx)
@@ -84,7 +84,7 @@ func (l *Lookout) Run(ctx context.Context) error {
 	}
 }
 
-func (l *Lookout) poll(ctx context.Context) {
+func (l *BrokerMonitor) poll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, l.cfg.Timeout)
 	defer cancel()
 	var before *management.Snapshot
@@ -120,7 +120,7 @@ func (l *Lookout) poll(ctx context.Context) {
 }
 
 // logSourceChanges logs a change in the sources that do not answer. Each of them keeps serve from being ready.
-func (l *Lookout) logSourceChanges(last pollResult, facts *doctor.Facts) {
+func (l *BrokerMonitor) logSourceChanges(last pollResult, facts *doctor.Facts) {
 	var missed []doctor.Source
 	if last.facts != nil {
 		missed = last.facts.Missed
@@ -135,7 +135,7 @@ func (l *Lookout) logSourceChanges(last pollResult, facts *doctor.Facts) {
 }
 
 // recordFailure stores the error, and logs the first of a series.
-func (l *Lookout) recordFailure(ctx context.Context, err error) {
+func (l *BrokerMonitor) recordFailure(ctx context.Context, err error) {
 	if ctx.Err() == context.Canceled {
 		return // shutting down
 	}
@@ -146,20 +146,20 @@ func (l *Lookout) recordFailure(ctx context.Context, err error) {
 	}
 }
 
-func (l *Lookout) updateResult(f func(*pollResult)) {
+func (l *BrokerMonitor) updateResult(f func(*pollResult)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f(&l.latest)
 }
 
-func (l *Lookout) lastResult() pollResult {
+func (l *BrokerMonitor) lastResult() pollResult {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.latest
 }
 
-// Look returns the metrics of the last successful poll. If the broker stops answering, they stay for maxResultAge.
-func (l *Lookout) Look() telemetry.BrokerLook {
+// Metrics returns the metrics of the last successful poll. If the broker stops answering, they stay for maxResultAge.
+func (l *BrokerMonitor) Metrics() telemetry.BrokerLook {
 	s := l.lastResult()
 	look := telemetry.BrokerLook{ExaminedAt: s.completeAt}
 	if s.facts == nil || s.err != nil && time.Since(s.facts.Now) > maxResultAge {

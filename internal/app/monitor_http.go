@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/internal/terminal"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // healthResponse is the body of /health.
@@ -26,7 +26,7 @@ type healthResponse struct {
 
 // health reports live as long as polls start, and ready while they complete. A broker that is down only affects
 // readiness, because a restart would not help.
-func (l *Lookout) health(now time.Time) healthResponse {
+func (l *BrokerMonitor) health(now time.Time) healthResponse {
 	s := l.lastResult()
 	h := healthResponse{
 		Live:       s.startedAt.IsZero() || now.Sub(s.startedAt) < l.cfg.Every+2*l.cfg.Timeout,
@@ -55,7 +55,7 @@ type findingsResponse struct {
 
 // Handler serves /metrics, /health (live and ready in one answer, 503 when it is
 // not ready), /health/live, /health/ready and /findings.
-func (l *Lookout) Handler(metrics http.Handler) *http.ServeMux {
+func (l *BrokerMonitor) Handler(metrics http.Handler) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", metrics)
 	answer := func(ok func(healthResponse) bool) http.HandlerFunc {
@@ -90,5 +90,5 @@ func writeJSON(w http.ResponseWriter, ok bool, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(terminal.JSON(w)).Encode(v) // the client has left
+	_ = json.NewEncoder(textfmt.TerminalJSON(w)).Encode(v) // the client has left
 }

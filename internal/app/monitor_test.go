@@ -22,16 +22,16 @@ import (
 )
 
 // newTestMonitor returns a monitor whose polls the test supplies.
-func newTestMonitor(t *testing.T, look func(before *management.Snapshot) (*doctor.Facts, error)) *Lookout {
+func newTestMonitor(t *testing.T, look func(before *management.Snapshot) (*doctor.Facts, error)) *BrokerMonitor {
 	t.Helper()
-	return NewLookout(LookoutConfig{
+	return NewBrokerMonitor(BrokerMonitorConfig{
 		Every: 30 * time.Second, Timeout: time.Minute, Logger: slog.New(slog.DiscardHandler),
 		Examine: func(_ context.Context, before *management.Snapshot) (*doctor.Facts, error) { return look(before) },
 	})
 }
 
 // httpGet returns the status and the body that a path answers with.
-func httpGet(t *testing.T, l *Lookout, path string) (code int, body map[string]any) {
+func httpGet(t *testing.T, l *BrokerMonitor, path string) (code int, body map[string]any) {
 	t.Helper()
 	answer := httptest.NewRecorder()
 	l.Handler(http.NotFoundHandler()).ServeHTTP(answer, httptest.NewRequest("GET", path, nil))
@@ -42,7 +42,7 @@ func httpGet(t *testing.T, l *Lookout, path string) (code int, body map[string]a
 }
 
 // wantResponse fails the test unless the path answers so, with the text in its error.
-func wantResponse(t *testing.T, l *Lookout, path string, want int, says string) {
+func wantResponse(t *testing.T, l *BrokerMonitor, path string, want int, says string) {
 	t.Helper()
 	code, body := httpGet(t, l, path)
 	if code != want || !strings.Contains(fmt.Sprint(body["error"]), says) {
@@ -69,7 +69,7 @@ func TestBrokerMonitor_survives_a_broker_outage(t *testing.T) {
 		go func() { ended <- l.Run(ctx) }()
 		synctest.Wait()
 		first := time.Now()
-		if look := l.Look(); !look.Up || !look.ExaminedAt.Equal(first) {
+		if look := l.Metrics(); !look.Up || !look.ExaminedAt.Equal(first) {
 			t.Errorf("it saw %+v", look)
 		}
 		wantResponse(t, l, "/health", 200, "")
@@ -77,7 +77,7 @@ func TestBrokerMonitor_survives_a_broker_outage(t *testing.T) {
 		down.Store(true)
 		time.Sleep(31 * time.Second)
 		synctest.Wait()
-		if look := l.Look(); look.Up || !look.ExaminedAt.Equal(first) || len(look.Queues) != 1 {
+		if look := l.Metrics(); look.Up || !look.ExaminedAt.Equal(first) || len(look.Queues) != 1 {
 			t.Errorf("of a broker that fell silent it tells %+v", look)
 		}
 		wantResponse(t, l, "/health/ready", 503, "nobody answers")
@@ -85,14 +85,14 @@ func TestBrokerMonitor_survives_a_broker_outage(t *testing.T) {
 		wantResponse(t, l, "/findings", 200, "nobody answers")
 
 		time.Sleep(maxResultAge)
-		if look := l.Look(); look.Up || !look.ExaminedAt.Equal(first) || look.Queues != nil {
+		if look := l.Metrics(); look.Up || !look.ExaminedAt.Equal(first) || look.Queues != nil {
 			t.Errorf("of a broker that is down it tells %+v", look)
 		}
 
 		down.Store(false)
 		time.Sleep(30 * time.Second)
 		synctest.Wait()
-		if look := l.Look(); !look.Up || look.ExaminedAt.Equal(first) {
+		if look := l.Metrics(); !look.Up || look.ExaminedAt.Equal(first) {
 			t.Errorf("after it came back it tells %+v", look)
 		}
 		stop()
@@ -128,7 +128,7 @@ func TestBrokerMonitor_with_an_unreachable_broker(t *testing.T) {
 		}, nil
 	})
 	l.poll(t.Context())
-	if look := l.Look(); look.Up || !look.ExaminedAt.IsZero() {
+	if look := l.Metrics(); look.Up || !look.ExaminedAt.IsZero() {
 		t.Errorf("it tells %+v", look)
 	}
 	if code, body := httpGet(t, l, "/health"); code != 503 || !strings.Contains(fmt.Sprint(body["blind"]), "nobody answers there") {

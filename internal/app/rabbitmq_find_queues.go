@@ -16,11 +16,11 @@ type Waiting struct {
 	// Messages is how many there were some seconds ago.
 	Messages int
 
-	// Taken is how many of them were unacknowledged.
-	Taken int
+	// Unacked is how many of them were unacknowledged.
+	Unacked int
 
-	// Free is true if browsing is known not to count towards a delivery limit.
-	Free bool
+	// SafeToBrowse is true if browsing is known not to count towards a delivery limit.
+	SafeToBrowse bool
 
 	// Removals says when the broker removes messages from it, and is empty for never.
 	Removals string
@@ -49,7 +49,7 @@ func FindWaiting(ctx context.Context, management, vhost, namespace string) ([]Wa
 		switch role {
 		case doctor.RoleParked, doctor.RoleHold, doctor.RoleStrays, doctor.RoleDead:
 			taken := min(q.Unacked, byQueue[q.Queue]+ofAny)
-			found = append(found, Waiting{Queue: q.Queue, Role: role, Messages: int(q.Messages), Taken: int(taken), Free: browsable[q.Queue], Removals: removals[q.Queue]})
+			found = append(found, Waiting{Queue: q.Queue, Role: role, Messages: int(q.Messages), Unacked: int(taken), SafeToBrowse: browsable[q.Queue], Removals: removals[q.Queue]})
 		}
 	}
 	return found, nil

@@ -36,7 +36,7 @@ func TestFindWaiting_ignores_stale_unacked_counts(t *testing.T) {
 		}))
 		defer api.Close()
 		found, err := FindWaiting(t.Context(), strings.Replace(api.URL, "//", "//u:p@", 1), "/", "holdfast")
-		if err != nil || len(found) != 1 || found[0].Messages != 43 || found[0].Taken != want {
+		if err != nil || len(found) != 1 || found[0].Messages != 43 || found[0].Unacked != want {
 			t.Errorf("%+v, %v; want %d taken", found, err, want)
 		}
 	}

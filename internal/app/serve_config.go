@@ -223,7 +223,7 @@ func (b *ServedBroker) complete() (err error) {
 	case url == "":
 		return b.errorf("which broker? Give it a url in the file. For the broker %q, you can also set HOLDFAST_BROKER", DefaultBroker)
 	case openerOf(url) == nil:
-		return b.errorf("a broker URL begins with one of %s", Forms())
+		return b.errorf("a broker URL begins with one of %s", URLForms())
 	}
 	b.Config.URL, b.Config.Name = withListener(b.Config.URL), "holdfast serve"
 	if b.Management, err = ManagementURL(b.Management, b.Config.URL); err == nil && b.Management != "" {

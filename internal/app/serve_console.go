@@ -9,12 +9,12 @@ import (
 
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/hide"
+	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
 // Console returns the console of the store. Call [StoreService.Server] first: it opens the brokers.
-func (k *Keeper) Console(ctx context.Context, l *Lookout, local string, logger *slog.Logger) (http.Handler, error) {
+func (k *StoreService) Console(ctx context.Context, l *BrokerMonitor, local string, logger *slog.Logger) (http.Handler, error) {
 	db, err := k.openStoreDatabase(ctx)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func readHiding(v settings.Value, h *failures.Hiding) {
 		"fields": func(v settings.Value) {
 			h.Fields = readTexts(v)
 			for _, path := range h.Fields {
-				if names := hide.Names(path); path != "" && (len(names) == 0 || strings.ContainsAny(strings.Join(names, ""), patterns)) {
+				if names := redact.Names(path); path != "" && (len(names) == 0 || strings.ContainsAny(strings.Join(names, ""), patterns)) {
 					v.Fail("must have whole names joined by dots, such as customer.email")
 				}
 			}

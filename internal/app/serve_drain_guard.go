@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
-	libraries "github.com/holdfast-mq/holdfast/internal/dialect"
+	libraries "github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -174,22 +174,22 @@ func (g *drainGuard) topology(ctx context.Context) *doctor.Facts {
 
 func (g *drainGuard) checkMessage(queue string, m *broker.Stored) error {
 	parked := !containsQueue(g.served.DeadLetters, queue)
-	if GivenUp(m) || parked && (m.Capture != nil || m.CaptureErr != nil || len(m.Message.Body) >= nearSQSLimitBytes) {
+	if HasFailureRecord(m) || parked && (m.Capture != nil || m.CaptureErr != nil || len(m.Message.Body) >= nearSQSLimitBytes) {
 		return nil
 	}
 	return liveQueueError(queue, "a message there has no record of a failure")
 }
 
-// GivenUp reports whether Holdfast, the broker or a library has recorded that m failed in another queue. A message
+// HasFailureRecord reports whether Holdfast, the broker or a library has recorded that m failed in another queue. A message
 // that has failed in its present queue is a retry.
-func GivenUp(m *broker.Stored) bool {
+func HasFailureRecord(m *broker.Stored) bool {
 	if m.Capture != nil && m.Capture.Reason != "" || m.Message.Headers[broker.HeaderImported] != nil {
 		return true
 	}
 	if source := triage.Source(m); source != "" {
 		return source != m.Queue
 	}
-	l := libraries.Letter{Place: m.Queue, Headers: m.Message.Headers, Body: m.Message.Body}
+	l := libraries.DeadLetter{Queue: m.Queue, Headers: m.Message.Headers, Body: m.Message.Body}
 	claim := libraries.Origin(l)
 	return claim.Queue != m.Queue && (m.DeadLettered != "" || claim.Moved || libraries.Read(l).Error != "")
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// Keeper opens the failure store, the brokers and the console that a [ServeConfig] describes. Close it, even after an
+// StoreService opens the failure store, the brokers and the console that a [ServeConfig] describes. Close it, even after an
 // error.
-type Keeper struct {
+type StoreService struct {
 	Config    *ServeConfig
 	Open      func(context.Context, Config) (Broker, error)
 	OpenStore func(context.Context, StoreConfig) (Store, error)
@@ -28,7 +28,7 @@ type Keeper struct {
 }
 
 // Close closes the brokers and the databases.
-func (k *Keeper) Close() {
+func (k *StoreService) Close() {
 	for _, b := range slices.Backward(k.brokers) {
 		_ = b.Close() // all that was done is durable
 	}
@@ -38,13 +38,13 @@ func (k *Keeper) Close() {
 }
 
 // openStoreDatabase opens the database of the failure store.
-func (k *Keeper) openStoreDatabase(ctx context.Context) (Store, error) {
+func (k *StoreService) openStoreDatabase(ctx context.Context) (Store, error) {
 	c := k.Config.Store
 	c.Bulk = true
 	return k.openDatabase(ctx, c)
 }
 
-func (k *Keeper) openDatabase(ctx context.Context, c StoreConfig) (Store, error) {
+func (k *StoreService) openDatabase(ctx context.Context, c StoreConfig) (Store, error) {
 	if k.databases == nil {
 		k.databases = map[StoreConfig]Store{}
 	}
@@ -59,7 +59,7 @@ func (k *Keeper) openDatabase(ctx context.Context, c StoreConfig) (Store, error)
 }
 
 // Store returns the failure store if it exists. It creates nothing.
-func (k *Keeper) Store(ctx context.Context) (*failures.Store, error) {
+func (k *StoreService) Store(ctx context.Context) (*failures.Store, error) {
 	if err := k.Config.Store.checkExists(); errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", k.Config.Store.displayName(), failures.ErrNoStore)
 	}
@@ -72,7 +72,7 @@ func (k *Keeper) Store(ctx context.Context) (*failures.Store, error) {
 }
 
 // Server returns a server that does not run yet. Databases and brokers may be down.
-func (k *Keeper) Server(ctx context.Context, logger *slog.Logger) (*failures.Server, error) {
+func (k *StoreService) Server(ctx context.Context, logger *slog.Logger) (*failures.Server, error) {
 	if k.Config.Store.URL == LocalStore {
 		if err := os.MkdirAll(localFolder, 0o700); err != nil {
 			return nil, fmt.Errorf("%w: start serve in a folder that it may write to, or set HOLDFAST_STORE", err)
@@ -99,7 +99,7 @@ func (k *Keeper) Server(ctx context.Context, logger *slog.Logger) (*failures.Ser
 }
 
 // openBroker returns as much as it could open, and all errors.
-func (k *Keeper) openBroker(ctx context.Context, b *ServedBroker) (out failures.Broker, all error) {
+func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out failures.Broker, all error) {
 	opened, err := k.Open(ctx, b.Config)
 	if err != nil {
 		return out, b.errorf("%w", err)
@@ -128,7 +128,7 @@ func (k *Keeper) openBroker(ctx context.Context, b *ServedBroker) (out failures.
 	return out, errors.Join(all, err)
 }
 
-func (k *Keeper) openInboxes(ctx context.Context, b *ServedBroker) (out []failures.Inbox, all error) {
+func (k *StoreService) openInboxes(ctx context.Context, b *ServedBroker) (out []failures.Inbox, all error) {
 	for _, in := range b.Inboxes {
 		records, err := k.openInbox(ctx, in.Store)
 		if err != nil {
@@ -142,7 +142,7 @@ func (k *Keeper) openInboxes(ctx context.Context, b *ServedBroker) (out []failur
 
 // Losses lists the ways in which a queue may lose messages that are given back to it. Call [StoreService.Server]
 // first.
-func (k *Keeper) Losses(ctx context.Context, p failures.Place) []string {
+func (k *StoreService) Losses(ctx context.Context, p failures.Place) []string {
 	i := slices.IndexFunc(k.Config.Brokers, func(b *ServedBroker) bool { return b.Name == p.Broker })
 	if i < 0 {
 		return nil
@@ -154,7 +154,7 @@ func (k *Keeper) Losses(ctx context.Context, p failures.Place) []string {
 	return losses
 }
 
-func (k *Keeper) openInbox(ctx context.Context, c StoreConfig) (Store, error) {
+func (k *StoreService) openInbox(ctx context.Context, c StoreConfig) (Store, error) {
 	c = cmp.Or(c, k.Config.Store)
 	c.URL = cmp.Or(c.URL, k.Config.Store.URL)
 	if err := c.checkExists(); err != nil {

@@ -17,7 +17,7 @@ import (
 
 // Check connects to the database, the brokers and the inboxes, and changes nothing. It says
 // what serve would do, and returns all that fails. The database and each broker get timeout.
-func (k *Keeper) Check(ctx context.Context, timeout time.Duration, say func(string, ...any)) (all error) {
+func (k *StoreService) Check(ctx context.Context, timeout time.Duration, say func(string, ...any)) (all error) {
 	try := func(check func(context.Context) error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
@@ -30,7 +30,7 @@ func (k *Keeper) Check(ctx context.Context, timeout time.Duration, say func(stri
 	return all
 }
 
-func (k *Keeper) checkStore(ctx context.Context, say func(string, ...any)) error {
+func (k *StoreService) checkStore(ctx context.Context, say func(string, ...any)) error {
 	c := k.Config.Store
 	if gone, ok := errors.AsType[*os.PathError](c.checkExists()); ok && c.URL != LocalStore {
 		if _, err := os.Stat(filepath.Dir(gone.Path)); err != nil {
@@ -59,7 +59,7 @@ func (k *Keeper) checkStore(ctx context.Context, say func(string, ...any)) error
 	return nil
 }
 
-func (k *Keeper) checkBroker(ctx context.Context, b *ServedBroker, say func(string, ...any)) error {
+func (k *StoreService) checkBroker(ctx context.Context, b *ServedBroker, say func(string, ...any)) error {
 	if errors.Is(b.Config.checkExists(), os.ErrNotExist) {
 		say("serve will create the embedded broker %q", b.Name)
 		for _, q := range b.Queues {
@@ -77,7 +77,7 @@ func (k *Keeper) checkBroker(ctx context.Context, b *ServedBroker, say func(stri
 	}
 	all = errors.Join(all, b.checkInboxes(ctx, opened.Inboxes))
 	probe := GatherConfig{Broker: b.Config, Management: b.Management, VHost: VHostOf(b.Config.URL), Open: k.Open}
-	if err := Reach(ctx, probe); err != nil {
+	if err := CheckReachable(ctx, probe); err != nil {
 		all = errors.Join(all, b.errorf("%w", err))
 	}
 	return errors.Join(all, b.checkDrains(ctx, opened, say))
@@ -125,8 +125,8 @@ func (b *ServedBroker) checkInboxes(ctx context.Context, inboxes []failures.Inbo
 	return all
 }
 
-// Reach probes once, and returns an error for each source that does not answer or refuses us.
-func Reach(ctx context.Context, c GatherConfig) (all error) {
+// CheckReachable probes once, and returns an error for each source that does not answer or refuses us.
+func CheckReachable(ctx context.Context, c GatherConfig) (all error) {
 	var f doctor.Facts
 	for _, l := range c.withDefaults().probes() {
 		if fill, err := l.run(ctx); err != nil {

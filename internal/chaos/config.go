@@ -48,8 +48,8 @@ type Config struct {
 	// Environ is the environment of these children. It must not name a broker, a store or a configuration.
 	Environ []string
 
-	// Say reports progress to a person.
-	Say func(format string, args ...any)
+	// Logf reports progress to a person.
+	Logf func(format string, args ...any)
 }
 
 func (c *Config) check() error {
@@ -64,8 +64,8 @@ func (c *Config) check() error {
 	unless(c.Replicas >= 1 && c.Replicas <= 5, "--replicas must be 1 to 5, not %d", c.Replicas)
 	// A wrong name is not quoted: it may be a part of a command, with a password in it.
 	unless(allIn(c.Only, Names()), "--only takes %s", strings.Join(Names(), ", "))
-	unless(allIn(slices.Collect(maps.Keys(c.Commands)), Commanded()) && !slices.Contains(slices.Collect(maps.Values(c.Commands)), ""),
-		"--command takes FAULT=COMMAND, where FAULT is one of %s", strings.Join(Commanded(), ", "))
+	unless(allIn(slices.Collect(maps.Keys(c.Commands)), CommandFaults()) && !slices.Contains(slices.Collect(maps.Values(c.Commands)), ""),
+		"--command takes FAULT=COMMAND, where FAULT is one of %s", strings.Join(CommandFaults(), ", "))
 	return errors.Join(mistakes...)
 }
 

@@ -57,8 +57,8 @@ func Names() (names []string) {
 	return names
 }
 
-// Commanded returns the names of the faults that take a command.
-func Commanded() (names []string) {
+// CommandFaults returns the names of the faults that take a command.
+func CommandFaults() (names []string) {
 	for _, f := range faults {
 		if f.inject == nil {
 			names = append(names, f.name)
@@ -108,7 +108,7 @@ func (r *run) runUserCommand(ctx context.Context, name string) error {
 	cmd := shell(r.Commands[name])
 	cmd.Env = append(os.Environ(), "HOLDFAST_CHAOS_NAME="+r.report.Name, "HOLDFAST_CHAOS_QUEUE="+r.sandbox().queue())
 	setProcessGroup(cmd)
-	defer context.AfterFunc(ctx, func() { r.Say("waiting for the end of the command for %s", name) })()
+	defer context.AfterFunc(ctx, func() { r.Logf("waiting for the end of the command for %s", name) })()
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("its command has failed, so check that the broker is in order: %w", err)
 	}

@@ -93,7 +93,7 @@ func Run(signal context.Context, cfg Config) (*Report, error) {
 	}
 	outliveSignal()
 	defer context.AfterFunc(signal, func() {
-		r.Say("a signal has come: finishing this fault, counting the messages and cleaning up. A second signal leaves the queues behind")
+		r.Logf("a signal has come: finishing this fault, counting the messages and cleaning up. A second signal leaves the queues behind")
 	})()
 	err := withGrace(ctx, signal, func(ctx context.Context) error { return r.runFaults(ctx, signal) })
 	if !errors.Is(err, context.Cause(ctx)) { // which the audit reports
@@ -135,7 +135,7 @@ func (r *run) setUp(ctx context.Context) (err error) {
 
 // create attaches once, as a consumer would. So a missing permission shows before anything runs.
 func (r *run) create(ctx context.Context) error {
-	r.Say("seed %d; the names of all that this run creates begin with %s", r.Seed, r.report.Name)
+	r.Logf("seed %d; the names of all that this run creates begin with %s", r.Seed, r.report.Name)
 	// A request that Ctrl-C has cut off could still be carried out after the removal.
 	ctx = context.WithoutCancel(ctx)
 	err := r.sandbox().create(ctx, r.Replicas)
@@ -247,7 +247,7 @@ func (r *run) runFaults(ctx, signal context.Context) error {
 		}
 		if r.report.Skipped[name] == "" {
 			n++
-			r.Say("fault %d, %s: work goes on; %d messages so far", n, name, r.ledger.sent())
+			r.Logf("fault %d, %s: work goes on; %d messages so far", n, name, r.ledger.sent())
 		}
 	}
 	return nil

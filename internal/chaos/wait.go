@@ -26,7 +26,7 @@ func (r *run) retry(ctx context.Context, what string, try func() error) error {
 			return fmt.Errorf("waited %v to %s: %s", recoveryTimeout, what, err.Error())
 		}
 		if time.Since(said) > reminderInterval {
-			r.Say("still waiting to %s: %v", what, err)
+			r.Logf("still waiting to %s: %v", what, err)
 			said = time.Now()
 		}
 		if cause := sleep(ctx, 250*time.Millisecond); cause != nil {

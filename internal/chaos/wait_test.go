@@ -20,7 +20,7 @@ func TestRetryReportsWhyItWaits(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				var said []string
-				r := &run{Config: Config{Say: func(format string, args ...any) { said = append(said, fmt.Sprintf(format, args...)) }}}
+				r := &run{Config: Config{Logf: func(format string, args ...any) { said = append(said, fmt.Sprintf(format, args...)) }}}
 				ctx, cancel := context.WithTimeoutCause(t.Context(), cutOff, errGraceOver)
 				defer cancel()
 				err := r.retry(ctx, "read", func() error { return broker.ErrPermission })

@@ -36,7 +36,7 @@ func newFake(t *testing.T) *fake {
 	}
 	f := &fake{Broker: b, t: t, waiting: []app.Waiting{
 		{Queue: "holdfast.parked", Role: doctor.RoleParked},
-		{Queue: "orders.dlq", Role: doctor.RoleDead, Free: true},
+		{Queue: "orders.dlq", Role: doctor.RoleDead, SafeToBrowse: true},
 		{Queue: "orders.hold", Role: doctor.RoleHold},
 		{Queue: "orders.parked", Role: doctor.RoleParked},
 	}}

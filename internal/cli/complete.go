@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -66,7 +66,7 @@ func completerFor(r *cmdutil.Runtime, operands string) func(cmd *cobra.Command, 
 // script treats special characters in its own way.
 func completionsWithPrefix(typed, field string, names []string) (words []string) {
 	for _, name := range names {
-		if rest := strings.Map(asASCII, name); shell.Word(rest) == rest && name[0] != '-' && strings.HasPrefix(field+name, typed) {
+		if rest := strings.Map(asASCII, name); textfmt.ShellWord(rest) == rest && name[0] != '-' && strings.HasPrefix(field+name, typed) {
 			words = append(words, field+name)
 		}
 	}

@@ -29,10 +29,10 @@ func TestDocsHaveCompleteLists(t *testing.T) {
 	rungs := strings.Split(strings.ReplaceAll(events, "s", " s"), ",")
 	last := len(rungs) - 1
 	for page, lists := range map[string][]string{
-		"cli.md":                        {app.Forms(), broker.ReasonList()},
+		"cli.md":                        {app.URLForms(), broker.ReasonList()},
 		"sidecar.md":                    {"`" + events + "` (with `--request` `" + requests + "`)"},
 		"headers.md":                    strings.Split(reasons, ", "),
-		"../README.md":                  {"after " + strings.Join(rungs[:last], ", ") + " and " + rungs[last]},
+		"consumer.md":                   {"after " + strings.Join(rungs[:last], ", ") + " and " + rungs[last]},
 		"../examples/sidecar/README.md": {"(" + strings.Join(rungs, ", ") + ";"},
 	} {
 		text, err := os.ReadFile(filepath.Join("../../docs", page))

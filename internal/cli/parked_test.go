@@ -143,7 +143,7 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 	} {
 		f := newFake(t)
 		vat, refused := f.parkIncident()
-		f.waiting[1].Free = false
+		f.waiting[1].SafeToBrowse = false
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 			return sideEffectBroker{Broker: f.Peer(), depth: depth, only: "orders.dlq"}, nil
 		}
@@ -161,7 +161,7 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 // TestParked_names_the_queue_where_browsing_counts_as_a_delivery, so that those of others are left alone.
 func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T) {
 	f := newFake(t)
-	f.waiting[1].Free = false
+	f.waiting[1].SafeToBrowse = false
 	f.park("orders.dlq", "dead-1", nil)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Charge: "a look is counted"}}, nil
@@ -172,7 +172,7 @@ func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T
 // TestParked_while_somebody_replays slowly: the depth leaves out unacknowledged messages.
 func TestParked_while_somebody_replays(t *testing.T) {
 	f := newFake(t)
-	f.waiting[3].Messages, f.waiting[3].Taken = 43, 40
+	f.waiting[3].Messages, f.waiting[3].Unacked = 43, 40
 	all := []string{"none of these messages was looked at", "(not looked at)        40  -                 -  orders.parked", "was holding them"}
 	f.want(f.run("parked"), cmdutil.ExitOK, all...)
 	f.want(f.run("parked", "orders"), cmdutil.ExitOK, "nothing waits in orders.parked")
@@ -193,7 +193,7 @@ func TestEveryCommandWarnsOfOtherReaders(t *testing.T) {
 	consumed.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: consumed.Peer(), depth: broker.Depth{Consumers: 1}}, nil
 	}
-	taken.waiting[3].Messages, taken.waiting[3].Taken = 40, 40
+	taken.waiting[3].Messages, taken.waiting[3].Unacked = 40, 40
 	taken.env.Getenv = func(name string) string {
 		return map[string]string{"HOLDFAST_BROKER": "amqp://u:secret@h/", "HOLDFAST_MANAGEMENT": "http://u:secret@h:15672"}[name]
 	}

@@ -43,7 +43,7 @@ func NewRoot(env Env) *cobra.Command {
 		RunE:                       func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	flags := cmd.PersistentFlags()
-	flags.StringVar(&r.BrokerURL, "broker", "", "broker `URL` ("+app.Forms()+"); default $HOLDFAST_BROKER, else $AMQP_URL. Prefer the variable: other users can see flags")
+	flags.StringVar(&r.BrokerURL, "broker", "", "broker `URL` ("+app.URLForms()+"); default $HOLDFAST_BROKER, else $AMQP_URL. Prefer the variable: other users can see flags")
 	flags.StringVar(&r.Namespace, "namespace", app.DefaultNamespace, "prefix of the names that consumers share")
 	flags.StringVar(&r.Output, "output", cmdutil.OutputText, "text, or json with one object per line")
 	flags.BoolVar(&r.Yes, "yes", false, "answer yes to every question")

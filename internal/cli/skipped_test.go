@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/cause"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 func TestSkipping_everything_is_no_success(t *testing.T) {
@@ -25,11 +25,11 @@ func TestSkipping_everything_is_no_success(t *testing.T) {
 func TestReplay_asks_which_of_a_fanouts_copies(t *testing.T) {
 	f := newFake(t)
 	f.DeclareQueue("mail.dlq")
-	f.waiting = append([]app.Waiting{{Queue: "mail.dlq", Role: doctor.RoleDead, Free: true}}, f.waiting...)
+	f.waiting = append([]app.Waiting{{Queue: "mail.dlq", Role: doctor.RoleDead, SafeToBrowse: true}}, f.waiting...)
 	for _, place := range []string{"mail.dlq", "orders.dlq"} {
 		f.park(place, "payment", func(c *broker.Capture, _ *broker.Message) { c.Reason = "" })
 	}
-	group := cause.ID("bank down")
+	group := fingerprint.ID("bank down")
 	f.want(f.run("parked"), cmdutil.ExitOK, "replay --group "+group+" --from orders.dlq")
 	f.want(f.run("replay", "--group", group, "--yes"), cmdutil.ExitIncomplete, "--from orders.dlq")
 	f.want(f.run("replay", "--group", group, "--to-queue", "orders"), cmdutil.ExitIncomplete, "--from orders.dlq")

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // The sentences that announce the steps of the demo.
@@ -54,7 +54,7 @@ func endText(malformed int) string {
 	return fmt.Sprintf("the end: %s malformed and parked, unchanged, until a person decides", countWithVerb(malformed, "order"))
 }
 
-func count(n int, noun string) string { return english.Count(n, noun) }
+func count(n int, noun string) string { return textfmt.Count(n, noun) }
 
 // countWithVerb is a count as the beginning of a sentence.
 func countWithVerb(n int, noun string) string {

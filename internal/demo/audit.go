@@ -47,7 +47,7 @@ type outcomeCounts struct {
 }
 
 // finish computes the result. It recounts the orders from the ledger and the store alone.
-func (p *Play) finish(ctx context.Context) (Result, error) {
+func (p *Demo) finish(ctx context.Context) (Result, error) {
 	f, err := p.audit(ctx)
 	if err != nil {
 		return Result{}, err
@@ -69,7 +69,7 @@ func (p *Play) finish(ctx context.Context) (Result, error) {
 
 // audit reads the ledger again and the parked orders, and finds the outcome of
 // each order that was ever sent.
-func (p *Play) audit(ctx context.Context) (outcomeCounts, error) {
+func (p *Demo) audit(ctx context.Context) (outcomeCounts, error) {
 	l, err := openLedger(p.cfg.Ledger, 0)
 	if err != nil {
 		return outcomeCounts{}, err

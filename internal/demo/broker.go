@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// Stage is the demo's broker, with one source queue.
-type Stage interface {
+// Backend is the demo's broker, with one source queue.
+type Backend interface {
 	broker.Broker
 	broker.Places
 
@@ -28,7 +28,7 @@ type Stage interface {
 }
 
 // parkedQueue is where the service's orders are parked.
-func parkedQueue(s Stage) string {
+func parkedQueue(s Backend) string {
 	name, _ := s.ParkedPlace(s.Queue())
 	return name
 }

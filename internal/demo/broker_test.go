@@ -12,25 +12,25 @@ import (
 
 const queue = "orders"
 
-// memStage is a [Backend] in memory.
-type memStage struct {
+// memBackend is a [Backend] in memory.
+type memBackend struct {
 	*membroker.Broker
 
 	mu   sync.Mutex
 	sent map[string]bool
 }
 
-func newMemStage(t *testing.T) *memStage {
-	s := &memStage{Broker: membroker.New(membroker.WithoutFreeRelease), sent: map[string]bool{}}
+func newMemBackend(t *testing.T) *memBackend {
+	s := &memBackend{Broker: membroker.New(membroker.WithoutFreeRelease), sent: map[string]bool{}}
 	s.DeclareQueue(queue)
 	s.DeclareQueue(parkedQueue(s))
 	t.Cleanup(func() { _ = s.Close() })
 	return s
 }
 
-func (s *memStage) Queue() string { return queue }
+func (s *memBackend) Queue() string { return queue }
 
-func (s *memStage) Send(ctx context.Context, id string, body []byte) error {
+func (s *memBackend) Send(ctx context.Context, id string, body []byte) error {
 	s.mu.Lock()
 	known := s.sent[id]
 	s.sent[id] = true
@@ -41,13 +41,13 @@ func (s *memStage) Send(ctx context.Context, id string, body []byte) error {
 	return s.Publish(ctx, broker.Target{Queue: queue}, &broker.Message{ID: id, Body: body})
 }
 
-func (s *memStage) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+func (s *memBackend) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	depth, err := s.Broker.Depth(ctx, queue)
 	depth.Messages = len(s.Messages(queue))
 	return depth, err
 }
 
-func (s *memStage) Underway(context.Context) (int, error) {
+func (s *memBackend) Underway(context.Context) (int, error) {
 	n := 0
 	for _, q := range s.Queues() {
 		if !strings.HasSuffix(q, ".parked") {

@@ -28,11 +28,11 @@ type Config struct {
 	// Pace sets the speed.
 	Pace Pace
 
-	// Told receives the sentence that announces each step, in order. It may be nil and must not block.
-	Told func(sentence string)
+	// OnStep receives the sentence that announces each step, in order. It may be nil and must not block.
+	OnStep func(sentence string)
 
-	// Example is given a line about a single order now and then. It may be nil and must not block.
-	Example func(line string)
+	// OnExample is given a line about a single order now and then. It may be nil and must not block.
+	OnExample func(line string)
 }
 
 // Pace sets the speed of the demo. The zero value is the fastest.
@@ -50,16 +50,16 @@ type Pace struct {
 	Pause time.Duration
 }
 
-// Watched is the pace for a person who watches.
-func Watched() Pace {
+// InteractivePace is the pace for a person who watches.
+func InteractivePace() Pace {
 	return Pace{
 		Arrivals: 4 * time.Second, Work: 20 * time.Millisecond,
 		Outage: 3 * time.Second, Pause: 1800 * time.Millisecond,
 	}
 }
 
-// Unwatched is the pace for a script: only what must take time does.
-func Unwatched() Pace { return Pace{Outage: 1500 * time.Millisecond} }
+// ScriptPace is the pace for a script: only what must take time does.
+func ScriptPace() Pace { return Pace{Outage: 1500 * time.Millisecond} }
 
 func (c Config) validate() error {
 	if c.Orders < 0 || c.Orders > MaxOrders {

@@ -26,9 +26,9 @@ func backoffSchedule() []time.Duration {
 	return []time.Duration{300 * time.Millisecond, 700 * time.Millisecond}
 }
 
-// Play is one run of the demo. [Demo.Run] runs it; [Demo.Close] stops its consumer and the store's server.
-type Play struct {
-	stage    Stage
+// Demo is one run of the demo. [Demo.Run] runs it; [Demo.Close] stops its consumer and the store's server.
+type Demo struct {
+	backend  Backend
 	cfg      Config
 	ledger   *ledger
 	events   *eventPrinter
@@ -44,7 +44,7 @@ type Play struct {
 }
 
 // New opens the ledger and prepares everything. It starts nothing.
-func New(stage Stage, cfg Config) (*Play, error) {
+func New(stage Backend, cfg Config) (*Demo, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
@@ -56,8 +56,8 @@ func New(stage Stage, cfg Config) (*Play, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Play{stage: stage, cfg: cfg, ledger: l, server: server, tasks: taskGroup{ended: make(chan error, 1)}, began: time.Now()}
-	p.events = newEventPrinter(cfg.Example)
+	p := &Demo{backend: stage, cfg: cfg, ledger: l, server: server, tasks: taskGroup{ended: make(chan error, 1)}, began: time.Now()}
+	p.events = newEventPrinter(cfg.OnExample)
 	p.service = &service{
 		ledger: l, work: cfg.Pace.work(l.orders),
 		billing: &billing{failAfter: l.orders / 4, downFor: cfg.Pace.Outage, onChange: p.billingChanged},
@@ -75,25 +75,25 @@ func New(stage Stage, cfg Config) (*Play, error) {
 
 // Close stops the consumer and the server, and waits for them. It may be called
 // at any time after Run, and more than once.
-func (p *Play) Close() error {
+func (p *Demo) Close() error {
 	p.closed.Do(func() { p.err = errors.Join(p.tasks.stop(), p.ledger.close()) })
 	return p.err
 }
 
 // announce prints the sentence that opens a step.
-func (p *Play) announce(sentence string) {
-	if p.cfg.Told != nil {
-		p.cfg.Told(sentence)
+func (p *Demo) announce(sentence string) {
+	if p.cfg.OnStep != nil {
+		p.cfg.OnStep(sentence)
 	}
 }
 
 // announceAndWait also leaves time to read the sentence.
-func (p *Play) announceAndWait(ctx context.Context, sentence string) error {
+func (p *Demo) announceAndWait(ctx context.Context, sentence string) error {
 	p.announce(sentence)
 	return sleep(ctx, p.cfg.Pace.Pause)
 }
 
-func (p *Play) billingChanged(down bool) {
+func (p *Demo) billingChanged(down bool) {
 	if down {
 		p.announce(outageText)
 	} else {
@@ -102,7 +102,7 @@ func (p *Play) billingChanged(down bool) {
 }
 
 // loadEarlierRun reads which orders an earlier run has sent and parked.
-func (p *Play) loadEarlierRun(ctx context.Context) (sentBefore int, err error) {
+func (p *Demo) loadEarlierRun(ctx context.Context) (sentBefore int, err error) {
 	for n := range p.ledger.orders {
 		sentBefore += p.ledger.times(sent, idOf(n+1))
 	}
@@ -114,7 +114,7 @@ func (p *Play) loadEarlierRun(ctx context.Context) (sentBefore int, err error) {
 }
 
 // send publishes the orders that the ledger does not know as sent.
-func (p *Play) send(ctx context.Context) error {
+func (p *Demo) send(ctx context.Context) error {
 	every := p.cfg.Pace.Arrivals / time.Duration(p.ledger.orders)
 	for n := range p.ledger.orders {
 		id := idOf(n + 1)
@@ -133,10 +133,10 @@ func (p *Play) send(ctx context.Context) error {
 
 // sendOne waits for the broker's confirmation even if ctx ends. The next run sends an order again that the ledger lacks, and
 // a broker that has restarted no longer knows the ids of consumed messages.
-func (p *Play) sendOne(ctx context.Context, id string, body []byte) error {
+func (p *Demo) sendOne(ctx context.Context, id string, body []byte) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmTimeout)
 	defer cancel()
-	if err := p.stage.Send(ctx, id, body); err != nil {
+	if err := p.backend.Send(ctx, id, body); err != nil {
 		return fmt.Errorf("demo: sending %s: %w", id, err)
 	}
 	return p.ledger.record(sent, id)

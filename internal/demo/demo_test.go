@@ -26,10 +26,10 @@ func newConfig(t *testing.T, pace Pace, orders int) Config {
 }
 
 // runDemo runs the demo to its end in fake time.
-func runDemo(t *testing.T, s Stage, cfg Config) (Result, []string) {
+func runDemo(t *testing.T, s Backend, cfg Config) (Result, []string) {
 	t.Helper()
 	var sentences []string
-	cfg.Told = func(s string) { sentences = append(sentences, s) }
+	cfg.OnStep = func(s string) { sentences = append(sentences, s) }
 	p, err := New(s, cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -46,11 +46,11 @@ func runDemo(t *testing.T, s Stage, cfg Config) (Result, []string) {
 
 func TestTheDemoSucceedsAtEveryPace(t *testing.T) {
 	t.Parallel()
-	for name, pace := range map[string]Pace{"watched": Watched(), "unwatched": Unwatched()} {
+	for name, pace := range map[string]Pace{"watched": InteractivePace(), "unwatched": ScriptPace()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				r, sentences := runDemo(t, newMemStage(t), newConfig(t, pace, 0))
+				r, sentences := runDemo(t, newMemBackend(t), newConfig(t, pace, 0))
 				t.Logf("%+v\n%q", r, sentences)
 				if !r.OK() || r.Duplicates != 0 || r.Received != r.Done+r.Delayed+r.Held+r.Parked+r.Discarded {
 					t.Errorf("%+v", r)
@@ -83,7 +83,7 @@ func TestAFewOrdersAreEnough(t *testing.T) {
 	t.Parallel()
 	for orders, charged := range map[int]int{1: 1, 7: 7, 27: 25} {
 		synctest.Test(t, func(t *testing.T) {
-			r, sentences := runDemo(t, newMemStage(t), newConfig(t, Unwatched(), orders))
+			r, sentences := runDemo(t, newMemBackend(t), newConfig(t, ScriptPace(), orders))
 			if !r.OK() || r.Duplicates != 0 || r.outcomes.charged != charged {
 				t.Errorf("%+v\n%q", r, sentences)
 			}
@@ -96,8 +96,8 @@ func TestAnInterruptedDemoEndsTheSameWay(t *testing.T) {
 	t.Parallel()
 	for after := 100 * time.Millisecond; after < 5*time.Second; after += 900 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
-			s := newMemStage(t)
-			cfg := newConfig(t, Unwatched(), 60)
+			s := newMemBackend(t)
+			cfg := newConfig(t, ScriptPace(), 60)
 			p, err := New(s, cfg)
 			if err != nil {
 				t.Fatal(err)
@@ -117,14 +117,14 @@ func TestAnInterruptedDemoEndsTheSameWay(t *testing.T) {
 	}
 }
 
-// interruptedStage is a [Backend] on which a signal comes while the broker's confirmation of an order is on its way.
-type interruptedStage struct {
-	Stage
+// interruptedBackend is a [Backend] on which a signal comes while the broker's confirmation of an order is on its way.
+type interruptedBackend struct {
+	Backend
 	signal func()
 }
 
-func (s interruptedStage) Send(ctx context.Context, id string, body []byte) error {
-	err := s.Stage.Send(ctx, id, body)
+func (s interruptedBackend) Send(ctx context.Context, id string, body []byte) error {
+	err := s.Backend.Send(ctx, id, body)
 	s.signal()
 	return cmp.Or(err, ctx.Err())
 }
@@ -136,7 +136,7 @@ func TestASignalWaitsForTheOrderThatIsBeingSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		p, err := New(interruptedStage{newMemStage(t), cancel}, newConfig(t, Unwatched(), 2))
+		p, err := New(interruptedBackend{newMemBackend(t), cancel}, newConfig(t, ScriptPace(), 2))
 		if err != nil {
 			t.Fatal(err)
 		}

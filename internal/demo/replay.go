@@ -21,7 +21,7 @@ const (
 func auditAct(why string) failures.Act { return failures.Act{By: actor, Why: why} }
 
 // repair replays the orders that the bug has parked: first too early, and then after the fix.
-func (p *Play) repair(ctx context.Context) error {
+func (p *Demo) repair(ctx context.Context) error {
 	groups, err := p.cfg.Store.Groups.List(ctx, "", 1)
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (p *Play) repair(ctx context.Context) error {
 	}
 }
 
-func (p *Play) replayTooEarly(ctx context.Context) error {
+func (p *Demo) replayTooEarly(ctx context.Context) error {
 	plan, found, err := p.nextPlan(ctx, "the exchange rate should be there by now")
 	if err != nil || !found {
 		return err
@@ -73,7 +73,7 @@ func (p *Play) replayTooEarly(ctx context.Context) error {
 }
 
 // nextPlan returns the demo's open plan, or makes one if exhausted orders wait.
-func (p *Play) nextPlan(ctx context.Context, why string) (plan failures.Plan, found bool, err error) {
+func (p *Demo) nextPlan(ctx context.Context, why string) (plan failures.Plan, found bool, err error) {
 	status, err := p.cfg.Store.Status(ctx)
 	if err != nil {
 		return plan, false, err
@@ -91,7 +91,7 @@ func (p *Play) nextPlan(ctx context.Context, why string) (plan failures.Plan, fo
 }
 
 // runPlan starts a plan, and returns it when it has ended or stopped and its receipts have arrived.
-func (p *Play) runPlan(ctx context.Context, id int64, why string) (plan failures.Plan, err error) {
+func (p *Demo) runPlan(ctx context.Context, id int64, why string) (plan failures.Plan, err error) {
 	if err := p.cfg.Store.Plans.Start(ctx, id, auditAct(why)); err != nil {
 		return plan, err
 	}

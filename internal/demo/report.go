@@ -39,8 +39,8 @@ func (r Result) balanceText() string {
 	return "The books do not balance"
 }
 
-// Verdict describes the result's problem. It is empty if there is none.
-func (r Result) Verdict() string {
+// Problem describes the result's problem. It is empty if there is none.
+func (r Result) Problem() string {
 	switch {
 	case r.Lost > 0:
 		return count(r.Lost, "order") + " lost: neither charged, nor discarded, nor parked"

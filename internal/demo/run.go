@@ -17,7 +17,7 @@ const (
 
 // Run runs the demo and returns its result. An error means that it could not finish; unbalanced counters
 // show only in the result. The consumer and the server keep running until [Demo.Close].
-func (p *Play) Run(ctx context.Context) (Result, error) {
+func (p *Demo) Run(ctx context.Context) (Result, error) {
 	if err := p.serve(ctx); err != nil {
 		return Result{}, err
 	}
@@ -40,9 +40,9 @@ func (p *Play) Run(ctx context.Context) (Result, error) {
 }
 
 // awaitIdle waits until nothing is under way any more, and the store has all parked orders.
-func (p *Play) awaitIdle(ctx context.Context) error {
+func (p *Demo) awaitIdle(ctx context.Context) error {
 	err := p.awaitZero(ctx, func(ctx context.Context) (int, error) {
-		n, err := p.stage.Underway(ctx)
+		n, err := p.backend.Underway(ctx)
 		return max(n, int(p.consumer.Books().InFlight)), err
 	})
 	if err != nil {
@@ -52,7 +52,7 @@ func (p *Play) awaitIdle(ctx context.Context) error {
 }
 
 // awaitZero waits until a count of messages has fallen to zero.
-func (p *Play) awaitZero(ctx context.Context, underway func(context.Context) (int, error)) error {
+func (p *Demo) awaitZero(ctx context.Context, underway func(context.Context) (int, error)) error {
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
 	var seen stallDetector
@@ -75,9 +75,9 @@ func (p *Play) awaitZero(ctx context.Context, underway func(context.Context) (in
 	}
 }
 
-// Linger keeps the demo running with a lenient decoder, so that some malformed orders can be replayed. It
+// KeepRunning keeps the demo running with a lenient decoder, so that some malformed orders can be replayed. It
 // reports every further event to each, and returns when ctx, the consumer or the server ends.
-func (p *Play) Linger(ctx context.Context, each func(line string)) error {
+func (p *Demo) KeepRunning(ctx context.Context, each func(line string)) error {
 	p.service.lenientDecoder.Store(true)
 	p.events.printAll(each)
 	select {

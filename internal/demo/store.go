@@ -16,7 +16,7 @@ const textAmounts failures.Filter = `reason:malformed "unmarshal string"`
 // BrokerName is the name of the broker in the failure store.
 const BrokerName = "demo"
 
-func newServer(stage Stage, store *failures.Store) (*failures.Server, error) {
+func newServer(stage Backend, store *failures.Store) (*failures.Server, error) {
 	return failures.NewServer(store, failures.ServerConfig{
 		Brokers: []failures.Broker{{Name: BrokerName, Driver: stage, Queues: []string{parkedQueue(stage)}}},
 		Lease:   time.Second, // the next run waits that long for the plan of a killed one
@@ -28,7 +28,7 @@ func newServer(stage Stage, store *failures.Store) (*failures.Server, error) {
 //
 // It first clears up after a killed run. A server would get over that by itself, but only after
 // timeouts that are too long to watch.
-func (p *Play) serve(ctx context.Context) error {
+func (p *Demo) serve(ctx context.Context) error {
 	if err := p.cfg.Store.Migrate(ctx); err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (p *Play) serve(ctx context.Context) error {
 		return err
 	}
 	// This makes JetStream redeliver the killed run's unacknowledged batch at once.
-	if err := p.stage.Undrain(ctx, parkedQueue(p.stage)); err != nil {
+	if err := p.backend.Undrain(ctx, parkedQueue(p.backend)); err != nil {
 		return err
 	}
 	p.tasks.start(ctx, "the store's server", p.server.Run)
@@ -45,7 +45,7 @@ func (p *Play) serve(ctx context.Context) error {
 
 // haltPlans pauses the plans that were at work: their trials may wait for receipts that died
 // with the process, and a new start begins a new trial. It cancels those that were half made.
-func (p *Play) haltPlans(ctx context.Context) error {
+func (p *Demo) haltPlans(ctx context.Context) error {
 	status, err := p.cfg.Store.Status(ctx)
 	by := auditAct("the demo was interrupted")
 	for _, plan := range status.Plans {
@@ -61,8 +61,8 @@ func (p *Play) haltPlans(ctx context.Context) error {
 
 // countUnstored counts the parked orders that the store cannot show yet. It counts in the direction in
 // which they move, so that it misses none.
-func (p *Play) countUnstored(ctx context.Context) (int, error) {
-	depth, err := p.stage.Depth(ctx, parkedQueue(p.stage))
+func (p *Demo) countUnstored(ctx context.Context) (int, error) {
+	depth, err := p.backend.Depth(ctx, parkedQueue(p.backend))
 	if err != nil && !errors.Is(err, broker.ErrMissing) { // missing until something is parked
 		return 0, err
 	}
@@ -71,7 +71,7 @@ func (p *Play) countUnstored(ctx context.Context) (int, error) {
 }
 
 // countStored counts the copies in this state, by the id of their order.
-func (p *Play) countStored(ctx context.Context, state failures.State) (map[string]int, error) {
+func (p *Demo) countStored(ctx context.Context, state failures.State) (map[string]int, error) {
 	copies := map[string]int{}
 	err := p.cfg.Store.Messages.Each(ctx, failures.Filter("state:"+state), func(_ int64, m *broker.Stored) error {
 		if m.Capture != nil { // the service has parked all orders, so anything else is not an order
@@ -82,30 +82,30 @@ func (p *Play) countStored(ctx context.Context, state failures.State) (map[strin
 	return copies, err
 }
 
-// Sights are example ids from the store, for the commands that the demo suggests. A field is zero if there
+// ExampleIDs are example ids from the store, for the commands that the demo suggests. A field is zero if there
 // is no example, as after a run with very few orders.
-type Sights struct {
+type ExampleIDs struct {
 	// Order has met the bug. Message is the number of its last failure, and Plan has replayed it first.
 	Order         string
 	Message, Plan int64
 
-	// Mendable is the group of waiting orders that work during [Demo.KeepRunning].
-	Mendable string
+	// ReplayableGroup is the group of waiting orders that work during [Demo.KeepRunning].
+	ReplayableGroup string
 
 	// NextPlan is the id that the next plan will get.
 	NextPlan int64
 }
 
-// Sights reads example ids from the store after [Demo.Run].
-func (p *Play) Sights(ctx context.Context) (Sights, error) {
-	s, store := Sights{NextPlan: 1}, p.cfg.Store
+// ExampleIDs reads example ids from the store after [Demo.Run].
+func (p *Demo) ExampleIDs(ctx context.Context) (ExampleIDs, error) {
+	s, store := ExampleIDs{NextPlan: 1}, p.cfg.Store
 	plans, plansErr := store.Plans.List(ctx, failures.Paging{Size: 1})
 	for _, plan := range plans.Items {
 		s.NextPlan = plan.ID + 1
 	}
 	mendable, mendableErr := store.Messages.List(ctx, textAmounts, failures.Paging{Size: 1})
 	for _, m := range mendable.Items {
-		s.Mendable = m.Group
+		s.ReplayableGroup = m.Group
 	}
 	order := idOf(firstWithBug)
 	lives, err := store.Messages.List(ctx, failures.Filter("state:all "+order), failures.Paging{})

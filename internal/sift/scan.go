@@ -40,9 +40,9 @@ type Message interface {
 // step.
 var ErrReplaced = errors.New("the original went with its copy")
 
-// Ask calls Pick for m, and applies the action. Cancelling ctx does not interrupt an action that has begun. It reports
+// Visit calls Pick for m, and applies the action. Cancelling ctx does not interrupt an action that has begun. It reports
 // whether the scan is over.
-func (r *Run) Ask(ctx context.Context, m *broker.Stored, h Message) (over bool, err error) {
+func (r *Run) Visit(ctx context.Context, m *broker.Stored, h Message) (over bool, err error) {
 	a, err := r.Pick(ctx, m)
 	r.Sum.Seen++
 	if err != nil {

@@ -24,10 +24,10 @@ func TestOnlyAForbiddenCopyIsSkipped(t *testing.T) {
 			return broker.Action{Verb: broker.VerbCopy}, nil
 		},
 	}
-	if over, err := r.Ask(t.Context(), &broker.Stored{}, failingMessage{copying: broker.ErrPermission}); over || !errors.Is(told, broker.ErrPermission) {
+	if over, err := r.Visit(t.Context(), &broker.Stored{}, failingMessage{copying: broker.ErrPermission}); over || !errors.Is(told, broker.ErrPermission) {
 		t.Errorf("a forbidden copy: ended with %v, told %v", err, told)
 	}
-	if _, err := r.Ask(t.Context(), &broker.Stored{}, failingMessage{removing: broker.ErrPermission}); !errors.Is(err, broker.ErrPermission) {
+	if _, err := r.Visit(t.Context(), &broker.Stored{}, failingMessage{removing: broker.ErrPermission}); !errors.Is(err, broker.ErrPermission) {
 		t.Errorf("a forbidden removal: %v", err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -23,7 +23,7 @@ const (
 const recordInboxSQL = `
 INSERT INTO {Inbox} AS i (consumer, id, replay) VALUES ($1, $2, $3)
 ON CONFLICT (consumer, id) DO UPDATE SET duplicates = i.duplicates + 1
-RETURNING ` + scan.HandledColumns
+RETURNING ` + storesql.HandledColumns
 
 // RecordInbox implements [store.InboxTx].
 func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (bool, store.Handled, error) {
@@ -31,7 +31,7 @@ func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (bool, store.Hand
 	if err != nil {
 		return false, store.Handled{}, err
 	}
-	was, err := scan.Handled(t.conn.queryRow(ctx, n.sql(recordInboxSQL), h.Consumer, h.ID, store.Text(h.Replay)))
+	was, err := storesql.ScanHandled(t.conn.queryRow(ctx, n.sql(recordInboxSQL), h.Consumer, h.ID, store.Text(h.Replay)))
 	if err != nil {
 		return false, store.Handled{}, classify("recording in the inbox", n.grants(grantInbox), err)
 	}
@@ -72,7 +72,7 @@ func (t *Tx) LockMark(ctx context.Context, consumer, aggregate string) (store.Ma
 		return store.Mark{}, false, err
 	}
 	var there bool
-	m, err := scan.MarkAnd(t.conn.queryRow(ctx, n.sql(lockMarkSQL), consumer, aggregate), &there)
+	m, err := storesql.ScanMarkAnd(t.conn.queryRow(ctx, n.sql(lockMarkSQL), consumer, aggregate), &there)
 	return m, there, classify("locking a mark", n.grants(grantMarks), err)
 }
 
@@ -106,18 +106,18 @@ func (s *Store) WithInbox(ctx context.Context, fn func(store.InboxTx) error) err
 
 // Handled implements [store.Inbox].
 func (s *Store) Handled(ctx context.Context, consumer, id string) (store.Handled, error) {
-	const query = `SELECT ` + scan.HandledColumns + ` FROM {Inbox} WHERE consumer = $1 AND id = $2`
-	return byKey(ctx, s, "the inbox", grantInbox, scan.Handled, query, consumer, id)
+	const query = `SELECT ` + storesql.HandledColumns + ` FROM {Inbox} WHERE consumer = $1 AND id = $2`
+	return byKey(ctx, s, "the inbox", grantInbox, storesql.ScanHandled, query, consumer, id)
 }
 
 // Mark implements [store.Inbox].
 func (s *Store) Mark(ctx context.Context, consumer, aggregate string) (store.Mark, error) {
 	const query = `SELECT time, sequence, stale, gaps FROM {Marks} WHERE consumer = $1 AND aggregate = $2 AND set_at IS NOT NULL`
-	return byKey(ctx, s, "the marks", grantMarks, scan.Mark, query, consumer, aggregate)
+	return byKey(ctx, s, "the marks", grantMarks, storesql.ScanMark, query, consumer, aggregate)
 }
 
 // byKey reads a consumer's row of a table, or returns [store.ErrNotFound].
-func byKey[T any](ctx context.Context, s *Store, table, grants string, read func(scan.Row) (T, error), query, consumer, key string) (v T, err error) {
+func byKey[T any](ctx context.Context, s *Store, table, grants string, read func(storesql.Row) (T, error), query, consumer, key string) (v T, err error) {
 	if store.IsText(consumer) && store.IsText(key) {
 		v, err = read(s.pool.QueryRow(ctx, s.sql(query), consumer, key))
 		if !errors.Is(err, pgx.ErrNoRows) {
@@ -157,7 +157,7 @@ func (s *Store) Inboxes(ctx context.Context) ([]store.InboxStatus, error) {
 	var inboxes []store.InboxStatus
 	err := s.runBatch(ctx, "counting the inbox", grantInbox, func(b *pgx.Batch) {
 		b.Queue(indexScanSettings)
-		b.Queue(s.sql(inboxesSQL), store.MaxCounted).Query(collectInto(&inboxes, scan.InboxStatus))
+		b.Queue(s.sql(inboxesSQL), store.MaxCounted).Query(collectInto(&inboxes, storesql.ScanInboxStatus))
 	})
 	return inboxes, err
 }

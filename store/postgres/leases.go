@@ -5,7 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -35,8 +35,8 @@ func (s *Store) Beat(ctx context.Context, self store.Relay) (store.Standing, err
 
 func (s *Store) queueStanding(b *pgx.Batch, standing *store.Standing) {
 	b.Queue(`SELECT pg_postmaster_start_time()`).QueryRow(func(row pgx.Row) error { return row.Scan(&standing.Started) })
-	b.Queue(s.sql(relaysSQL)).Query(collectInto(&standing.Relays, scan.Relay))
-	b.Queue(s.sql(leasesSQL)).Query(collectInto(&standing.Leases, scan.Lease))
+	b.Queue(s.sql(relaysSQL)).Query(collectInto(&standing.Relays, storesql.ScanRelay))
+	b.Queue(s.sql(leasesSQL)).Query(collectInto(&standing.Leases, storesql.ScanLease))
 }
 
 // takeSQL waits for no lock: a frozen relay may hold one, and would stop the taker's own lanes, too.
@@ -53,7 +53,7 @@ RETURNING l.lane, l.relay, l.token`
 // Take implements [store.Outbox].
 func (s *Store) Take(ctx context.Context, relay string, seen []store.Lease) ([]store.Lease, error) {
 	lanes, relays, tokens := leaseColumns(seen)
-	return queryAll(ctx, s, "taking leases", grantLeases, scan.Lease, s.sql(takeSQL), relay, lanes, relays, tokens)
+	return queryAll(ctx, s, "taking leases", grantLeases, storesql.ScanLease, s.sql(takeSQL), relay, lanes, relays, tokens)
 }
 
 const yieldSQL = `

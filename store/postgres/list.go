@@ -9,19 +9,19 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/holdfast-mq/holdfast/internal/where"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
 // dialect uses statement_timestamp(), which works with an index. clock_timestamp() differs for each row.
-var dialect = where.Dialect{
+var dialect = storesql.Dialect{
 	Param: "$%d", Ago: "statement_timestamp() - $%d::bigint * interval '1 microsecond'",
-	HasID: "id = ANY($%d::text[]::uuid[])", List: func(ids []string) any { return where.IDs(ids) },
+	HasID: "id = ANY($%d::text[]::uuid[])", List: func(ids []string) any { return storesql.IDs(ids) },
 }
 
 // onlyPublished limits w to published rows. No row is published before it is written, so the index of published rows can find
 // the recently written ones.
-func onlyPublished(w *where.Clause, since time.Duration) {
+func onlyPublished(w *storesql.Where, since time.Duration) {
 	w.And("published_at IS NOT NULL")
 	w.Age("published_at", 0, since)
 }
@@ -83,7 +83,7 @@ func (s *Store) Republish(ctx context.Context, f store.Filter) (int, error) {
 		headers = coalesce(headers, jsonb_build_object()) || jsonb_build_object('`+store.HeaderRepublished+`', (unknowns + 1)::text)`)
 }
 
-func (s *Store) updateRows(ctx context.Context, doing string, w *where.Clause, change string) (int, error) {
+func (s *Store) updateRows(ctx context.Context, doing string, w *storesql.Where, change string) (int, error) {
 	return s.execCount(ctx, doing, grantClaim, s.fill(fmt.Sprintf(changeSQL, change, w.OrderBy("seq"))), w.Args...)
 }
 

@@ -4,7 +4,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -30,7 +30,7 @@ func scanRow(row pgx.CollectableRow) (r store.Row, err error) {
 	var headers []byte
 	var keys pgtype.FlatArray[pgtype.Text]
 	var confirmed int32
-	into := scan.Outbox(&r, &keys, &headers, &confirmed)
+	into := storesql.OutboxFields(&r, &keys, &headers, &confirmed)
 	err = row.Scan(into[:len(row.FieldDescriptions())]...) // only a claim has the last column
 	for _, key := range keys {
 		r.Keys = append(r.Keys, key.String)
@@ -38,6 +38,6 @@ func scanRow(row pgx.CollectableRow) (r store.Row, err error) {
 	if len(r.Keys) == 0 {
 		r.Keys = []string{""}
 	}
-	r.Headers, r.Confirmed = scan.Headers(headers, ""), uint32(confirmed)
+	r.Headers, r.Confirmed = storesql.Headers(headers, ""), uint32(confirmed)
 	return r, err
 }

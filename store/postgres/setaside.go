@@ -9,8 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
-	"github.com/holdfast-mq/holdfast/internal/where"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -68,14 +67,14 @@ FROM {Aside} GROUP BY consumer, reason, type ORDER BY consumer, reason, type`
 
 // AsideReasons implements [store.SetAsides].
 func (s *Store) AsideReasons(ctx context.Context) ([]store.AsideGroup, error) {
-	return queryAll(ctx, s, "counting what is set aside", grantAside, scan.AsideGroup, s.sql(asideReasonsSQL))
+	return queryAll(ctx, s, "counting what is set aside", grantAside, storesql.ScanAsideGroup, s.sql(asideReasonsSQL))
 }
 
 // Asides implements [store.SetAsides].
 func (s *Store) Asides(ctx context.Context, f store.AsideFilter) ([]store.Aside, error) {
 	w := dialect.Asides(f)
 	query := s.fill(`SELECT ` + asideColumns + `, NULL::bytea FROM {Aside}` + w.OrderBy("at, id"))
-	return queryAll(ctx, s, "listing what is set aside", grantAside, scan.Aside, query, w.Args...)
+	return queryAll(ctx, s, "listing what is set aside", grantAside, storesql.ScanAside, query, w.Args...)
 }
 
 // Aside implements [store.SetAsides].
@@ -84,7 +83,7 @@ func (s *Store) Aside(ctx context.Context, id string) (store.Aside, error) {
 	if !store.IsID(id) {
 		return store.Aside{}, missing
 	}
-	found, err := queryAll(ctx, s, "reading what is set aside", grantAside, scan.Aside, s.sql(asidesSQL), []string{id})
+	found, err := queryAll(ctx, s, "reading what is set aside", grantAside, storesql.ScanAside, s.sql(asidesSQL), []string{id})
 	if err != nil || len(found) == 0 {
 		return store.Aside{}, cmp.Or(err, missing)
 	}
@@ -109,9 +108,9 @@ func (s *Store) ReplayAsides(ctx context.Context, ids []string, publish func([]s
 	if _, err := tx.Exec(ctx, "SELECT "+requiredSettings); err != nil {
 		return err
 	}
-	rows, _ := tx.Query(ctx, s.sql(asidesSQL+` FOR UPDATE SKIP LOCKED`), where.IDs(ids)) // rows has the error
+	rows, _ := tx.Query(ctx, s.sql(asidesSQL+` FOR UPDATE SKIP LOCKED`), storesql.IDs(ids)) // rows has the error
 	var asides []store.Aside
-	if err := collectInto(&asides, scan.Aside)(rows); err != nil {
+	if err := collectInto(&asides, storesql.ScanAside)(rows); err != nil {
 		return err
 	}
 	locked := make([]string, len(asides))

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -52,9 +52,9 @@ ORDER BY 5 DESC`
 func (s *Store) Status(ctx context.Context) (store.Status, error) {
 	var status store.Status
 	err := s.runBatch(ctx, "counting", "SELECT ON {Outbox}; GRANT SELECT ON {Relays}; GRANT SELECT ON {Leases}", func(b *pgx.Batch) {
-		b.Queue(s.sql(groupsSQL)).Query(collectInto(&status.Groups, scan.Group))
+		b.Queue(s.sql(groupsSQL)).Query(collectInto(&status.Groups, storesql.ScanGroup))
 		b.Queue(s.sql(oldestPublishedSQL)).QueryRow(func(row pgx.Row) (err error) {
-			status.OldestPublished, err = scan.Duration(row)
+			status.OldestPublished, err = storesql.ScanDuration(row)
 			return err
 		})
 		b.Queue(s.sql(blockersSQL)).Query(collectInto(&status.Blockers, scanBlocker))
@@ -63,7 +63,7 @@ func (s *Store) Status(ctx context.Context) (store.Status, error) {
 	return status, err
 }
 
-func scanBlocker(row scan.Row) (b store.Blocker, err error) {
+func scanBlocker(row storesql.Row) (b store.Blocker, err error) {
 	var age float64
 	err = row.Scan(&b.PID, &b.User, &b.Application, &b.State, &age, &b.Query)
 	b.Age, b.Query = time.Duration(age*float64(time.Second)), withoutValues(b.Query)

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/holdfast-mq/holdfast/internal/address"
-	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -202,13 +202,13 @@ func (s *Store) inTx(ctx context.Context, doing, grants string, fn func(pgx.Tx) 
 }
 
 // queryAll returns the rows of one query, in a short transaction.
-func queryAll[T any](ctx context.Context, s *Store, doing, grants string, read func(scan.Row) (T, error), query string, args ...any) (found []T, err error) {
+func queryAll[T any](ctx context.Context, s *Store, doing, grants string, read func(storesql.Row) (T, error), query string, args ...any) (found []T, err error) {
 	err = s.runBatch(ctx, doing, grants, func(b *pgx.Batch) { b.Queue(query, args...).Query(collectInto(&found, read)) })
 	return found, err
 }
 
 // collectInto scans every row of a result into a slice.
-func collectInto[T any](into *[]T, read func(scan.Row) (T, error)) func(pgx.Rows) error {
+func collectInto[T any](into *[]T, read func(storesql.Row) (T, error)) func(pgx.Rows) error {
 	return func(rows pgx.Rows) (err error) {
 		*into, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (T, error) { return read(row) })
 		return err

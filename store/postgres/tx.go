@@ -5,8 +5,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
 	"github.com/holdfast-mq/holdfast/internal/sqltx"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -31,7 +31,7 @@ var (
 // conn abstracts over pgx and database/sql transactions.
 type conn interface {
 	exec(ctx context.Context, statement string, args ...any) error
-	queryRow(ctx context.Context, statement string, args ...any) scan.Row
+	queryRow(ctx context.Context, statement string, args ...any) storesql.Row
 }
 
 type pgxTx struct{ tx pgx.Tx }
@@ -41,7 +41,7 @@ func (c pgxTx) exec(ctx context.Context, statement string, args ...any) error {
 	return err
 }
 
-func (c pgxTx) queryRow(ctx context.Context, statement string, args ...any) scan.Row {
+func (c pgxTx) queryRow(ctx context.Context, statement string, args ...any) storesql.Row {
 	return c.tx.QueryRow(ctx, statement, c.asParameters(args)...)
 }
 
@@ -82,7 +82,7 @@ func (c sqlTx) exec(ctx context.Context, statement string, args ...any) error {
 	return err
 }
 
-func (c sqlTx) queryRow(ctx context.Context, statement string, args ...any) scan.Row {
+func (c sqlTx) queryRow(ctx context.Context, statement string, args ...any) storesql.Row {
 	if err := c.check(ctx); err != nil {
 		return sqltx.Row(func(...any) error { return err })
 	}

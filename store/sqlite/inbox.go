@@ -5,8 +5,8 @@ import (
 	"database/sql"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
 	"github.com/holdfast-mq/holdfast/internal/sqltx"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -17,8 +17,8 @@ func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (first bool, was 
 	}
 	const statement = `
 INSERT INTO {inbox} (consumer, id, replay) VALUES (?, ?, ?)
-ON CONFLICT (consumer, id) DO UPDATE SET duplicates = duplicates + 1 RETURNING ` + scan.HandledColumns
-	was, err = scan.Handled(sqltx.QueryRow(ctx, t.conn, t.sql(statement), h.Consumer, h.ID, h.Replay))
+ON CONFLICT (consumer, id) DO UPDATE SET duplicates = duplicates + 1 RETURNING ` + storesql.HandledColumns
+	was, err = storesql.ScanHandled(sqltx.QueryRow(ctx, t.conn, t.sql(statement), h.Consumer, h.ID, h.Replay))
 	return err == nil && was.Duplicates == 0, was, classify("recording in the inbox", err)
 }
 
@@ -42,7 +42,7 @@ func (t *Tx) LockMark(ctx context.Context, consumer, aggregate string) (store.Ma
 	if _, err := t.conn.ExecContext(ctx, t.sql(`UPDATE {marks} SET stale = stale WHERE consumer = ? AND aggregate = ?`), consumer, aggregate); err != nil {
 		return store.Mark{}, false, classify("locking a mark", err)
 	}
-	marks, err := queryAll(ctx, t.conn, "locking a mark", scan.Mark, t.sql(markSQL), consumer, aggregate)
+	marks, err := queryAll(ctx, t.conn, "locking a mark", storesql.ScanMark, t.sql(markSQL), consumer, aggregate)
 	if err != nil || len(marks) == 0 {
 		return store.Mark{}, false, err
 	}
@@ -76,13 +76,13 @@ func (s *Store) WithInbox(ctx context.Context, fn func(store.InboxTx) error) err
 
 // Handled implements [store.Inbox].
 func (s *Store) Handled(ctx context.Context, consumer, id string) (store.Handled, error) {
-	const statement = `SELECT ` + scan.HandledColumns + ` FROM {inbox} WHERE consumer = ? AND id = ?`
-	return get(ctx, s, "a record of the inbox", scan.Handled, statement, consumer, id)
+	const statement = `SELECT ` + storesql.HandledColumns + ` FROM {inbox} WHERE consumer = ? AND id = ?`
+	return get(ctx, s, "a record of the inbox", storesql.ScanHandled, statement, consumer, id)
 }
 
 // Mark implements [store.Inbox].
 func (s *Store) Mark(ctx context.Context, consumer, aggregate string) (store.Mark, error) {
-	return get(ctx, s, "a mark", scan.Mark, markSQL, consumer, aggregate)
+	return get(ctx, s, "a mark", storesql.ScanMark, markSQL, consumer, aggregate)
 }
 
 // PruneInbox implements [store.Inbox].
@@ -109,5 +109,5 @@ FROM c WHERE name IS NOT NULL ORDER BY name`
 
 // Inboxes implements [store.Inbox].
 func (s *Store) Inboxes(ctx context.Context) ([]store.InboxStatus, error) {
-	return list(ctx, s, "counting the inbox", scan.InboxStatus, inboxesSQL, store.MaxCounted)
+	return list(ctx, s, "counting the inbox", storesql.ScanInboxStatus, inboxesSQL, store.MaxCounted)
 }

@@ -3,7 +3,7 @@ package sqlite
 import (
 	"context"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -23,11 +23,11 @@ ON CONFLICT (id) DO UPDATE SET beat = beat + 1, name = excluded.name, lease = ex
 }
 
 func (s *Store) readStanding(ctx context.Context, tx Execer) (standing store.Standing, err error) {
-	standing.Relays, err = queryAll(ctx, tx, "reading the relays", scan.Relay, s.sql(`SELECT id, name, beat, lease, closed, seen_at FROM {relays} ORDER BY id`))
+	standing.Relays, err = queryAll(ctx, tx, "reading the relays", storesql.ScanRelay, s.sql(`SELECT id, name, beat, lease, closed, seen_at FROM {relays} ORDER BY id`))
 	if err != nil {
 		return standing, err
 	}
-	standing.Leases, err = queryAll(ctx, tx, "reading the leases", scan.Lease, s.sql(`SELECT lane, relay, token FROM {leases} ORDER BY lane`))
+	standing.Leases, err = queryAll(ctx, tx, "reading the leases", storesql.ScanLease, s.sql(`SELECT lane, relay, token FROM {leases} ORDER BY lane`))
 	return standing, err
 }
 

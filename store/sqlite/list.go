@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/where"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-var dialect = where.Dialect{
+var dialect = storesql.Dialect{
 	Param: "?%d", Ago: "{now} - ?%d",
 	HasID: "id IN (SELECT value FROM json_each(?%d))", List: func(ids []string) any { return jsonOf(ids) },
 }

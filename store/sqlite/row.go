@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -15,9 +15,9 @@ const rowColumns = `seq, id, lane, state, destination, keys, ordering_key, type,
 
 func scanRow(from scanner) (r store.Row, err error) {
 	var keys, headers []byte
-	into := scan.Outbox(&r, &keys, &headers, &r.Confirmed)
+	into := storesql.OutboxFields(&r, &keys, &headers, &r.Confirmed)
 	err = from.Scan(into[:len(into)-1]...) // there are no row locks, so no claim needs More
-	r.Keys, r.Headers = textsOf(keys), scan.Headers(headers, "null")
+	r.Keys, r.Headers = textsOf(keys), storesql.Headers(headers, "null")
 	return r, err
 }
 
@@ -37,7 +37,7 @@ func textsOf(array []byte) []string {
 	}
 	texts := make([]string, len(values))
 	for i, value := range values {
-		texts[i] = scan.Text(value, "null")
+		texts[i] = storesql.Text(value, "null")
 	}
 	return texts
 }

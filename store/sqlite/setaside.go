@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -48,21 +48,21 @@ func (s *Store) AsideReasons(ctx context.Context) ([]store.AsideGroup, error) {
 	const statement = `
 SELECT consumer, reason, type, count(*), max({now} - min(at), 0), max({now} - max(at), 0) FROM {set_aside}
 GROUP BY consumer, reason, type ORDER BY consumer, reason, type`
-	return list(ctx, s, "counting what is set aside", scan.AsideGroup, statement)
+	return list(ctx, s, "counting what is set aside", storesql.ScanAsideGroup, statement)
 }
 
 // Asides implements [store.SetAsides].
 func (s *Store) Asides(ctx context.Context, f store.AsideFilter) ([]store.Aside, error) {
 	w := dialect.Asides(f)
 	statement := `SELECT ` + asideColumns + `, NULL FROM {set_aside}` + w.OrderBy("at, rowid")
-	return list(ctx, s, "listing what is set aside", scan.Aside, statement, w.Args...)
+	return list(ctx, s, "listing what is set aside", storesql.ScanAside, statement, w.Args...)
 }
 
 const asideSQL = `SELECT ` + asideColumns + `, payload FROM {set_aside} WHERE id = ?`
 
 // Aside implements [store.SetAsides].
 func (s *Store) Aside(ctx context.Context, id string) (store.Aside, error) {
-	return get(ctx, s, "set aside "+id, scan.Aside, asideSQL, id)
+	return get(ctx, s, "set aside "+id, storesql.ScanAside, asideSQL, id)
 }
 
 // maxWriteLockTime is how long a publication may keep others from writing. They give up after
@@ -117,7 +117,7 @@ type asideReplay struct {
 // runLocked records the attempt and passes the rows to the publisher. It removes the sent rows if their ids
 // arrive within maxWriteLockTime.
 func (r *asideReplay) runLocked(ctx context.Context, tx Execer) error {
-	rows, err := queryAll(ctx, tx, "replaying", scan.Aside, r.store.sql(asidesSQL), jsonOf(r.ids))
+	rows, err := queryAll(ctx, tx, "replaying", storesql.ScanAside, r.store.sql(asidesSQL), jsonOf(r.ids))
 	if err != nil {
 		return err
 	}

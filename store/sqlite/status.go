@@ -3,7 +3,7 @@ package sqlite
 import (
 	"context"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -24,9 +24,9 @@ const oldestPublishedSQL = `SELECT coalesce(max({now} - min(published_at), 0), 0
 // say who has a file open.
 func (s *Store) Status(ctx context.Context) (status store.Status, err error) {
 	err = s.read(ctx, "counting the outbox", func(tx Execer) (err error) {
-		status.Groups, err = queryAll(ctx, tx, "counting the outbox", scan.Group, s.sql(groupsSQL), store.MaxCounted)
+		status.Groups, err = queryAll(ctx, tx, "counting the outbox", storesql.ScanGroup, s.sql(groupsSQL), store.MaxCounted)
 		if err == nil {
-			status.OldestPublished, err = queryOne(ctx, tx, "an age", scan.Duration, s.sql(oldestPublishedSQL))
+			status.OldestPublished, err = queryOne(ctx, tx, "an age", storesql.ScanDuration, s.sql(oldestPublishedSQL))
 		}
 		if err == nil {
 			status.Standing, err = s.readStanding(ctx, tx)

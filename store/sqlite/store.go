@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/scan"
+	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -190,6 +190,6 @@ func get[T any](ctx context.Context, s *Store, what string, read func(scanner) (
 }
 
 // scanner is a row to be read.
-type scanner = scan.Row
+type scanner = storesql.Row
 
-var scanText, scanInt = scan.Value[string], scan.Value[int]
+var scanText, scanInt = storesql.ScanValue[string], storesql.ScanValue[int]

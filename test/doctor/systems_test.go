@@ -92,7 +92,7 @@ func examine(t *testing.T, server testenv.RabbitMQ, all []*runningSystem) (findi
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	looked := 0
-	lookout := app.NewLookout(app.LookoutConfig{
+	lookout := app.NewBrokerMonitor(app.BrokerMonitorConfig{
 		Every: app.DefaultObserve, Timeout: within, Logger: slog.New(slog.DiscardHandler),
 		Examine: func(ctx context.Context, before *management.Snapshot) (*doctor.Facts, error) {
 			if looked > 0 {
@@ -116,7 +116,7 @@ func examine(t *testing.T, server testenv.RabbitMQ, all []*runningSystem) (findi
 			return facts, nil
 		},
 	})
-	unwatch := tel.WatchBroker(lookout.Look)
+	unwatch := tel.WatchBroker(lookout.Metrics)
 	if err := lookout.Run(ctx); err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dialect"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
@@ -113,7 +113,7 @@ func TestReplayOfWhatOthersDeadLettered(t *testing.T) {
 				}
 				// What comq and Celery do for another attempt.
 				p.publish(d.Exchange, d.RoutingKey, amqp.Publishing{Headers: d.Headers, Body: d.Body})
-				if again := p.get(source); !slices.Equal(again.Body, dialect.RenewBody(m.Body)) {
+				if again := p.get(source); !slices.Equal(again.Body, dlqformat.RenewBody(m.Body)) {
 					t.Errorf("%q came back", again.Body)
 				}
 				if !p.hasReplayExchange(source) {

@@ -1,8 +1,8 @@
 package main
 
 // concurrent is the code that make test runs with the race detector.
-const concurrent = ". ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq ./health ./inbox ./outbox " +
-	"./internal/lease ./internal/sift ./internal/cli/sidecar"
+const concurrent = ". ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
+	"./internal/lease ./internal/netfault ./internal/sift ./internal/cli/sidecar"
 
 var (
 	rabbitMQs           = []string{"rabbitmq3", "rabbitmq4"}
@@ -32,7 +32,7 @@ var parts = []part{
 		{packages: "./test/conformance", run: "^TestRabbitMQ$", race: true},
 	}},
 	{name: "runbooks", in: makeTestAll, cores: 0.5, needs: append([]string{"prometheus"}, allServers...), steps: []step{
-		{packages: "./test/sheets ./test/alerts ./test/telemetry"},
+		{packages: "./test/runbooks ./test/alerts ./test/telemetry"},
 	}},
 	{name: "examples", in: makeTestAll, cores: 0.5, needs: rabbitMQAndPostgres, steps: []step{
 		{packages: "./test/examples ./test/demo"},
@@ -88,9 +88,10 @@ var parts = []part{
 	{name: "race-rest", in: makeTestAll, steps: []step{
 		{
 			packages: "./broker/awssqs ./broker/gcppubsub ./broker/rocketmq ./console ./doctor/management ./failures ./store/sqlite " +
-				"./telemetry ./triage ./internal/app ./internal/chaos ./internal/cli ./internal/demo ./internal/embedded",
-			skip: "^TestModel$|PrintsAPassword$", // long, and one step at a time; the part unit runs them
-			race: true,
+				"./telemetry ./triage ./internal/app ./internal/chaos ./internal/cli/... ./internal/demo ./internal/embedded",
+			except: "./internal/cli/sidecar",
+			skip:   "^TestModel$|PrintsAPassword$", // long, and one step at a time; the part unit runs them
+			race:   true,
 		},
 	}},
 	{name: "compatibility", in: bothTargets, needs: rabbitMQAndPostgres, steps: []step{

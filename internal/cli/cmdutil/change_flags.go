@@ -20,8 +20,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/content"
-	"github.com/holdfast-mq/holdfast/internal/difference"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/msgdiff"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -60,7 +60,7 @@ func (f *ChangeFlags) CleanUpDraft(r *Runtime, err error) {
 	case err == nil, errors.As(err, &usage) && !f.bodyRejected:
 		_ = os.RemoveAll(filepath.Dir(f.draft))
 	default:
-		r.Notef("your text is saved: to use it, add --body %s", shell.Word(f.draft))
+		r.Notef("your text is saved: to use it, add --body %s", textfmt.ShellWord(f.draft))
 	}
 }
 
@@ -81,14 +81,14 @@ func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored)
 	}
 	for _, text := range slices.Concat(f.removeHeaders, f.setHeaders) {
 		name, _, _ := strings.Cut(text, "=")
-		if err := difference.CheckHeader(m.Message, name); err != nil {
+		if err := msgdiff.CheckHeader(m.Message, name); err != nil {
 			return e, AsUsage(err)
 		}
 	}
-	if e.What = difference.What(m, e); e.What == "" {
+	if e.What = msgdiff.Summary(m, e); e.What == "" {
 		return e, Usagef("nothing was changed: to replay the message as it is, use replay --id, or a plan without --edit")
 	}
-	f.Diff = difference.Of(m, e)
+	f.Diff = msgdiff.Of(m, e)
 	return e, f.checkBody(m.Message, e)
 }
 
@@ -113,7 +113,7 @@ func (f *ChangeFlags) applyHeaders(headers map[string]any) (err error) {
 			return Usagef("--set-header must be NAME=VALUE, for a header that is not Holdfast's own, not %q", text)
 		}
 		if headers[name], err = typed.Like(headers[name], value); err != nil {
-			return Usagef("--set-header %s: it keeps its type: %v; to make it text, also give --remove-header %s", name, err, shell.Word(name))
+			return Usagef("--set-header %s: it keeps its type: %v; to make it text, also give --remove-header %s", name, err, textfmt.ShellWord(name))
 		}
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -157,14 +157,14 @@ func WithExitCode(text string, code int) error { return &fateError{text, code} }
 func ReplayResultError(ends map[triage.End]int, done error) error {
 	switch silent := ends[triage.EndUnknown] + ends[triage.EndWaiting]; {
 	case ends[triage.EndOther] > 0:
-		return errors.Join(done, WithExitCode(fmt.Sprintf("%s failed for another reason than before", english.Count(ends[triage.EndOther], "message")), ExitFailedOtherwise))
+		return errors.Join(done, WithExitCode(fmt.Sprintf("%s failed for another reason than before", textfmt.Count(ends[triage.EndOther], "message")), ExitFailedOtherwise))
 	case ends[triage.EndSame] > 0:
-		return errors.Join(done, WithExitCode(fmt.Sprintf("%s failed again for the same reason", english.Count(ends[triage.EndSame], "message")), ExitFailedAgain))
+		return errors.Join(done, WithExitCode(fmt.Sprintf("%s failed again for the same reason", textfmt.Count(ends[triage.EndSame], "message")), ExitFailedAgain))
 	case done != nil:
 		return done
 	case silent > 0:
 		return WithExitCode(fmt.Sprintf("no final result yet for %s: they are waiting or running, or their consumer uses another library and reports nothing",
-			english.Count(silent, "message")), ExitNoNews)
+			textfmt.Count(silent, "message")), ExitNoNews)
 	}
 	return nil
 }

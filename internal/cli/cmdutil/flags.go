@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // DefaultListLimit is the default --limit of a listing. Each message is fetched with its body,
@@ -34,7 +34,7 @@ func AddWhy(cmd *cobra.Command, why *string) {
 func FlagArgs(name string, values ...string) (words []string) {
 	for _, v := range values {
 		if v != "" {
-			words = append(words, "--"+name, shell.Word(v))
+			words = append(words, "--"+name, textfmt.ShellWord(v))
 		}
 	}
 	return words

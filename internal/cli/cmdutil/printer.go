@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/terminal"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // Printer writes a command's output and asks its questions.
@@ -33,7 +33,7 @@ func (s *Printer) Warnf(format string, args ...any) {
 
 // EmitJSON writes one object as one line.
 func (s *Printer) EmitJSON(v any) error {
-	lines := json.NewEncoder(terminal.JSON(s.Stdout))
+	lines := json.NewEncoder(textfmt.TerminalJSON(s.Stdout))
 	lines.SetEscapeHTML(false)
 	return lines.Encode(v)
 }

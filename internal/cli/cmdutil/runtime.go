@@ -66,7 +66,7 @@ func (r *Runtime) CheckOutputFlag() error {
 func (r *Runtime) BrokerConfig(shared bool) (app.Config, error) {
 	url := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if url == "" {
-		return app.Config{}, Usagef("which broker? Set HOLDFAST_BROKER (or AMQP_URL), such as amqp://user:password@host/vhost: it begins with one of %s", app.Forms())
+		return app.Config{}, Usagef("which broker? Set HOLDFAST_BROKER (or AMQP_URL), such as amqp://user:password@host/vhost: it begins with one of %s", app.URLForms())
 	}
 	return app.Config{URL: url, Namespace: r.Namespace, SharedParked: shared}, nil
 }

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/terminal"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // Server is a running HTTP server for health, metrics or the console.
@@ -65,5 +65,5 @@ func WriteJSON(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(terminal.JSON(w)).Encode(v) // fails only if the client is gone
+	_ = json.NewEncoder(textfmt.TerminalJSON(w)).Encode(v) // fails only if the client is gone
 }

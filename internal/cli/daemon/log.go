@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/terminal"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // LogFlags configure the log of a long-running command.
@@ -32,7 +32,7 @@ func (f *LogFlags) Logger(r *cmdutil.Runtime) (*slog.Logger, error) {
 	case cmdutil.OutputText:
 		return slog.New(slog.NewTextHandler(r.Stderr, o)), nil
 	case cmdutil.OutputJSON:
-		return slog.New(slog.NewJSONHandler(terminal.JSON(r.Stderr), o)), nil
+		return slog.New(slog.NewJSONHandler(textfmt.TerminalJSON(r.Stderr), o)), nil
 	default:
 		return nil, cmdutil.Usagef("--log must be text or json, not %q", f.format)
 	}

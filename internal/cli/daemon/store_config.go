@@ -30,7 +30,7 @@ func (f *ConfigFlags) IsSet(r *cmdutil.Runtime) bool {
 }
 
 // Load reads the configuration, and returns all its mistakes. It opens nothing.
-func (f *ConfigFlags) Load(r *cmdutil.Runtime, db cmdutil.StoreFlags, management string) (*app.Keeper, error) {
+func (f *ConfigFlags) Load(r *cmdutil.Runtime, db cmdutil.StoreFlags, management string) (*app.StoreService, error) {
 	c := &app.ServeConfig{}
 	var mistakes error
 	if name := r.FlagOrEnv(f.file, cmdutil.ConfigVariables); name != "" {
@@ -54,7 +54,7 @@ func (f *ConfigFlags) Load(r *cmdutil.Runtime, db cmdutil.StoreFlags, management
 	if mistakes = errors.Join(mistakes, c.Complete()); mistakes != nil {
 		return nil, cmdutil.AsUsage(mistakes)
 	}
-	return &app.Keeper{Config: c, Open: r.Open, OpenStore: r.OpenStore}, nil
+	return &app.StoreService{Config: c, Open: r.Open, OpenStore: r.OpenStore}, nil
 }
 
 func (f *ConfigFlags) addDefaultBroker(r *cmdutil.Runtime, c *app.ServeConfig) {

@@ -54,7 +54,7 @@ func NewChaos(r *cmdutil.Runtime) *cobra.Command {
 	flags.DurationVar(&cfg.Duration, "duration", time.Minute, "begin no fault after this time; with --faults, there is no limit unless you set one")
 	flags.IntVar(&cfg.Faults, "faults", 0, "stop after `N` faults")
 	flags.StringSliceVar(&cfg.Only, "only", nil, "cause only these `FAULTS`: "+strings.Join(chaos.Names(), ", "))
-	flags.StringArrayVar(&commands, "command", nil, "cause a fault by a shell command, as `FAULT=COMMAND` (repeatable): "+strings.Join(chaos.Commanded(), ", "))
+	flags.StringArrayVar(&commands, "command", nil, "cause a fault by a shell command, as `FAULT=COMMAND` (repeatable): "+strings.Join(chaos.CommandFaults(), ", "))
 	flags.BoolVar(&cfg.Serve, "serve", false, "also run and kill holdfast serve, on a temporary store, and replay parked messages by plans")
 	flags.IntVar(&cfg.Replicas, "replicas", 1, "on JetStream, give the streams `N` replicas: 1 to 5")
 	flags.DurationVar(&cfg.Patience, "patience", 4*time.Minute, "count a missing message as lost when nothing has happened for this long")
@@ -75,7 +75,7 @@ func runChaos(ctx context.Context, r *cmdutil.Runtime, cfg chaos.Config) error {
 		name, _, _ := strings.Cut(variable, "=")
 		return cmdutil.IsSecretVariable(name)
 	})
-	cfg.Say = func(format string, args ...any) { fmt.Fprintf(r.Stderr, "holdfast: "+format+"\n", args...) }
+	cfg.Logf = func(format string, args ...any) { fmt.Fprintf(r.Stderr, "holdfast: "+format+"\n", args...) }
 	defer cmdutil.CatchSIGPIPE()() // it must live to remove its queues
 	report, err := chaos.Run(ctx, cfg)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/demo"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // demoRun is one run of the command.
@@ -24,14 +24,14 @@ type demoRun struct {
 }
 
 func (s *demoRun) config(store *failures.Store) demo.Config {
-	cfg := demo.Config{Orders: s.flags.orders, Ledger: demo.LedgerIn(s.dir), Store: store, Pace: demo.Unwatched(), Told: s.printLine}
+	cfg := demo.Config{Orders: s.flags.orders, Ledger: demo.LedgerIn(s.dir), Store: store, Pace: demo.ScriptPace(), OnStep: s.printLine}
 	if s.StdoutTerminal && !s.flags.json {
-		cfg.Pace, cfg.Example = demo.Watched(), s.printLine
+		cfg.Pace, cfg.OnExample = demo.InteractivePace(), s.printLine
 	}
 	return cfg
 }
 
-func (s *demoRun) run(ctx context.Context, play *demo.Play) error {
+func (s *demoRun) run(ctx context.Context, play *demo.Demo) error {
 	result, err := play.Run(ctx)
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -39,18 +39,18 @@ func (s *demoRun) run(ctx context.Context, play *demo.Play) error {
 	case err != nil:
 		return err
 	}
-	sights, err := play.Sights(context.WithoutCancel(ctx))
+	sights, err := play.ExampleIDs(context.WithoutCancel(ctx))
 	if err != nil {
 		return err
 	}
 	if err := s.report(result, s.nextSteps(sights)); err != nil {
 		return err
 	}
-	if why := result.Verdict(); why != "" {
+	if why := result.Problem(); why != "" {
 		return cmdutil.Incomplete(why)
 	}
 	if s.flags.keep {
-		return play.Linger(ctx, s.printLine)
+		return play.KeepRunning(ctx, s.printLine)
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (s *demoRun) printLine(l string) {
 }
 
 // nextSteps suggests commands that can be pasted as they are.
-func (s *demoRun) nextSteps(in demo.Sights) string {
+func (s *demoRun) nextSteps(in demo.ExampleIDs) string {
 	me := programName()
 	switch {
 	case s.flags.keep:
@@ -100,11 +100,11 @@ func (s *demoRun) nextSteps(in demo.Sights) string {
 }
 
 // browseSuggestions lists the commands that only read.
-func (s *demoRun) browseSuggestions(in demo.Sights) string {
+func (s *demoRun) browseSuggestions(in demo.ExampleIDs) string {
 	me := programName()
 	pairs := []string{
-		"export HOLDFAST_STORE=" + shell.Word(demo.StoreIn(s.dir)), "",
-		"export HOLDFAST_BROKER=" + shell.Word("embedded:"+demo.BrokerIn(s.dir)), "",
+		"export HOLDFAST_STORE=" + textfmt.ShellWord(demo.StoreIn(s.dir)), "",
+		"export HOLDFAST_BROKER=" + textfmt.ShellWord("embedded:"+demo.BrokerIn(s.dir)), "",
 		me + " groups state:all", "what has failed, by cause",
 	}
 	if in.Plan != 0 {
@@ -117,12 +117,12 @@ func (s *demoRun) browseSuggestions(in demo.Sights) string {
 }
 
 // replaySuggestions lists the commands that replay the orders that the decoder can read now.
-func replaySuggestions(in demo.Sights) string {
-	if in.Mendable == "" {
+func replaySuggestions(in demo.ExampleIDs) string {
+	if in.ReplayableGroup == "" {
 		return ""
 	}
 	return "\nThe decoder is fixed now, too. Replay the orders whose amount is text:\n\n" + formatCommands(
-		programName()+" plan new group:"+in.Mendable+" --malformed --why 'the decoder is fixed'", "",
+		programName()+" plan new group:"+in.ReplayableGroup+" --malformed --why 'the decoder is fixed'", "",
 		fmt.Sprint(programName(), " plan start ", in.NextPlan, " --watch"), "")
 }
 
@@ -153,5 +153,5 @@ func programName() string {
 	if builtByGoRun.MatchString(filepath.ToSlash(os.Args[0])) {
 		return "go run ./cmd/holdfast"
 	}
-	return shell.Word(os.Args[0])
+	return textfmt.ShellWord(os.Args[0])
 }

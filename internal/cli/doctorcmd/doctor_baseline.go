@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // baselineFlags say which findings are accepted.
@@ -59,6 +59,6 @@ func (f *baselineFlags) save(r *cmdutil.Runtime, rep doctor.Report) error {
 	if err := errors.Join(err, file.Close()); err != nil {
 		return err
 	}
-	r.Notef("%s to fill in: %s", english.Count(len(rep.Findings), "reason"), f.write)
+	r.Notef("%s to fill in: %s", textfmt.Count(len(rep.Findings), "reason"), f.write)
 	return nil
 }

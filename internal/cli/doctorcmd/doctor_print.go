@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/report"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 const (
@@ -67,7 +67,7 @@ func (d *doctorRun) writeSection(b *strings.Builder, s doctor.Severity, findings
 	if len(of) == 0 {
 		return
 	}
-	fmt.Fprintf(b, "%s\n\n", d.colourBySeverity(english.Count(len(of), severityNoun[s]), s))
+	fmt.Fprintf(b, "%s\n\n", d.colourBySeverity(textfmt.Count(len(of), severityNoun[s]), s))
 	for _, f := range of {
 		d.writeFinding(b, f)
 		b.WriteString("\n")
@@ -196,9 +196,9 @@ func doctorSummary(rep doctor.Report) string {
 	n := countBySeverity(rep)
 	found := "nothing found"
 	if len(rep.Findings) > 0 {
-		parts := []string{english.Count(n[doctor.Error], "error"), english.Count(n[doctor.Warning], "warning")}
+		parts := []string{textfmt.Count(n[doctor.Error], "error"), textfmt.Count(n[doctor.Warning], "warning")}
 		if n[doctor.Info] > 0 {
-			parts = append(parts, english.Count(n[doctor.Info], "remark"))
+			parts = append(parts, textfmt.Count(n[doctor.Info], "remark"))
 		}
 		found = strings.Join(parts, ", ")
 	}

@@ -48,7 +48,7 @@ func (f *sourceFlags) add(cmd *cobra.Command) {
 
 func (f *sourceFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	c := app.GatherConfig{
-		Manifests: f.manifests, Observe: f.observe, Timeout: f.timeout, Heads: true, Open: r.Open, OpenStore: r.OpenStore,
+		Manifests: f.manifests, Observe: f.observe, Timeout: f.timeout, OldestAges: true, Open: r.Open, OpenStore: r.OpenStore,
 		Prometheus: r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables),
 	}
 	if f.observe < 0 {

@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
-	"github.com/holdfast-mq/holdfast/internal/terminal"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -65,7 +64,7 @@ func newTopologyExport(r *cmdutil.Runtime) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = terminal.JSON(r.Stdout).Write(text)
+			_, err = textfmt.TerminalJSON(r.Stdout).Write(text)
 			return err
 		},
 	}
@@ -102,10 +101,10 @@ func newTopologyCheck(r *cmdutil.Runtime) *cobra.Command {
 				}
 			}
 			if len(faults) > 0 {
-				return cmdutil.Incomplete(english.Count(len(faults), "fault"))
+				return cmdutil.Incomplete(textfmt.Count(len(faults), "fault"))
 			}
 			if !r.JSON() {
-				fmt.Fprintf(r.Stdout, "%s agree\n", english.Count(len(manifests), "manifest"))
+				fmt.Fprintf(r.Stdout, "%s agree\n", textfmt.Count(len(manifests), "manifest"))
 			}
 			return nil
 		},
@@ -174,7 +173,7 @@ func showChanges(r *cmdutil.Runtime, changes []topology.Change) error {
 		}
 	}
 	if len(changes) > 0 {
-		return cmdutil.Incomplete(english.Count(len(changes), "difference"))
+		return cmdutil.Incomplete(textfmt.Count(len(changes), "difference"))
 	}
 	if !r.JSON() {
 		fmt.Fprintln(r.Stdout, "no difference")

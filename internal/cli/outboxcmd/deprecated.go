@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/internal/storecompat"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -157,7 +157,7 @@ func newOutboxStuck(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				r.Notef("%s being published now or stuck; %d stuck for over %s shown", english.Count(total, "row"), len(rows), older)
+				r.Notef("%s being published now or stuck; %d stuck for over %s shown", textfmt.Count(total, "row"), len(rows), older)
 				return showRows(r, rows)
 			})
 		},

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -105,7 +105,7 @@ func warnOfLosses(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
 		return err
 	}
 	if rows > 0 {
-		r.Warnf("%s of the outbox were never published and would be lost", english.Count(rows, "row"))
+		r.Warnf("%s of the outbox were never published and would be lost", textfmt.Count(rows, "row"))
 	}
 	groups, err := s.AsideReasons(ctx)
 	aside := 0
@@ -113,7 +113,7 @@ func warnOfLosses(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
 		aside += g.Count
 	}
 	if aside > 0 {
-		r.Warnf("%s set aside would be lost, and there is no other copy: see holdfast setaside", english.Count(aside, "message"))
+		r.Warnf("%s set aside would be lost, and there is no other copy: see holdfast setaside", textfmt.Count(aside, "message"))
 	}
 	return err
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -121,7 +121,7 @@ func lanesByRelay(s store.Standing) map[string]int {
 func printStatus(r *cmdutil.Runtime, status store.Status) error {
 	t := render.Table{Headers: []string{"STATE", "DESTINATION", "LAST FAILURE", "ROWS", "OLDEST"}, Shrinkable: []int{1}}
 	for _, g := range status.Groups {
-		t.AddRow(render.Printable(string(g.State)), render.Printable(render.OrDash(g.Destination)), render.Printable(render.OrDash(string(g.Class))), strconv.Itoa(g.Count), english.Age(g.Oldest))
+		t.AddRow(render.Printable(string(g.State)), render.Printable(render.OrDash(g.Destination)), render.Printable(render.OrDash(string(g.Class))), strconv.Itoa(g.Count), textfmt.Age(g.Oldest))
 	}
 	if len(t.Rows) == 0 {
 		fmt.Fprintln(r.Stdout, "the outbox is empty")
@@ -131,21 +131,21 @@ func printStatus(r *cmdutil.Runtime, status store.Status) error {
 	for _, g := range status.Groups {
 		if g.Holding > 0 {
 			fmt.Fprintf(r.Stdout, "%s: the rows behind %s that failed wait: holdfast outbox rearm publishes them again, release lets the others go on\n",
-				render.Printable(cmp.Or(g.Destination, "the default exchange")), english.Count(g.Holding, "row"))
+				render.Printable(cmp.Or(g.Destination, "the default exchange")), textfmt.Count(g.Holding, "row"))
 		}
 	}
 	for _, w := range status.Waiting(r.Now()) {
-		fmt.Fprintf(r.Stdout, "%s: %s for %s, %s waiting\n", render.Printable(cmp.Or(w.Destination, "the default exchange")), render.Printable(w.State), render.Age(w.Since, r.Now()), english.Count(w.Rows, "row"))
+		fmt.Fprintf(r.Stdout, "%s: %s for %s, %s waiting\n", render.Printable(cmp.Or(w.Destination, "the default exchange")), render.Printable(w.State), render.Age(w.Since, r.Now()), textfmt.Count(w.Rows, "row"))
 	}
 	printRelays(r, status)
 	for _, b := range status.Blockers {
 		if b.PID == 0 {
 			fmt.Fprintf(r.Stdout, "held back by a transaction that %s prepared %s ago: COMMIT PREPARED or ROLLBACK PREPARED '%s'\n",
-				render.Printable(render.OrDash(b.User)), english.Age(b.Age), strings.ReplaceAll(render.Printable(b.Application), "'", "''"))
+				render.Printable(render.OrDash(b.User)), textfmt.Age(b.Age), strings.ReplaceAll(render.Printable(b.Application), "'", "''"))
 			continue
 		}
 		fmt.Fprintf(r.Stdout, "held back by pid %d (%s, %s), %s for %s: %s\n", b.PID, render.Printable(render.OrDash(b.User)), render.Printable(render.OrDash(b.Application)),
-			render.Printable(b.State), english.Age(b.Age), render.FirstLine(b.Query))
+			render.Printable(b.State), textfmt.Age(b.Age), render.FirstLine(b.Query))
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -63,11 +63,11 @@ func (f *pruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox
 		n, err := s.Prune(ctx, f.older, f.batch, keep)
 		total += n
 		if err != nil {
-			r.Notef("removed %s before this:", english.Count(total, "row"))
+			r.Notef("removed %s before this:", textfmt.Count(total, "row"))
 			return err
 		}
 		if n < f.batch {
-			return r.PrintResult(rowsResult{"result", "pruned", total, 0}, fmt.Sprintf("removed %s", english.Count(total, "published row")), 0, 0)
+			return r.PrintResult(rowsResult{"result", "pruned", total, 0}, fmt.Sprintf("removed %s", textfmt.Count(total, "published row")), 0, 0)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -96,11 +96,11 @@ func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Comma
 					if err := showRows(r, rows); err != nil {
 						return err
 					}
-					r.Notef("dry run: would publish %s again", english.Count(len(rows), "row"))
+					r.Notef("dry run: would publish %s again", textfmt.Count(len(rows), "row"))
 					return nil
 				}
-				r.Notef("publishing %s of the last %v again", english.Count(len(rows), "row"), f.Since)
-				if err := r.Confirm(cmd.Context(), "Publish %s again, to every consumer of %s?", english.Count(len(rows), "row"), f.Type); err != nil {
+				r.Notef("publishing %s of the last %v again", textfmt.Count(len(rows), "row"), f.Since)
+				if err := r.Confirm(cmd.Context(), "Publish %s again, to every consumer of %s?", textfmt.Count(len(rows), "row"), f.Type); err != nil {
 					return err
 				}
 				n, err := changeListed(cmd.Context(), rows, s.Republish)
@@ -108,7 +108,7 @@ func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Comma
 					return err
 				}
 				return r.PrintResult(rowsResult{"result", "republished", n, len(rows) - n},
-					fmt.Sprintf("%s will be published again%s", english.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, 0)
+					fmt.Sprintf("%s will be published again%s", textfmt.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, 0)
 			})
 		},
 	}
@@ -140,11 +140,11 @@ func (f *rearmFlags) release(ctx context.Context, r *cmdutil.Runtime, s store.Ou
 		if err := showRows(r, rows); err != nil {
 			return err
 		}
-		r.Notef("dry run: would release %s", english.Count(len(rows), "row"))
+		r.Notef("dry run: would release %s", textfmt.Count(len(rows), "row"))
 		return nil
 	}
 	if len(rows) > 0 {
-		if err := r.Confirm(ctx, "Skip %s, and publish the rows that wait behind?", english.Count(len(rows), "row")); err != nil {
+		if err := r.Confirm(ctx, "Skip %s, and publish the rows that wait behind?", textfmt.Count(len(rows), "row")); err != nil {
 			return err
 		}
 	}
@@ -153,7 +153,7 @@ func (f *rearmFlags) release(ctx context.Context, r *cmdutil.Runtime, s store.Ou
 		return err
 	}
 	return r.PrintResult(rowsResult{"result", "released", n, len(rows) - n},
-		fmt.Sprintf("released %s%s", english.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
+		fmt.Sprintf("released %s%s", textfmt.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
 }
 
 func (f *rearmFlags) filter(ids []string) (store.Filter, error) {
@@ -186,14 +186,14 @@ func (f *rearmFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox
 		if err := showRows(r, rows); err != nil {
 			return err
 		}
-		r.Notef("dry run: would rearm at most %s", english.Count(len(rows), "row"))
+		r.Notef("dry run: would rearm at most %s", textfmt.Count(len(rows), "row"))
 		return nil
 	}
 	if uncertain > 0 {
 		r.Warnf("%d of them may have been delivered: if you rearm them, they may arrive twice", uncertain)
 	}
 	if len(rows) > 0 {
-		if err := r.Confirm(ctx, "Arm %s again?", english.Count(len(rows), "row")); err != nil {
+		if err := r.Confirm(ctx, "Arm %s again?", textfmt.Count(len(rows), "row")); err != nil {
 			return err
 		}
 	}
@@ -202,7 +202,7 @@ func (f *rearmFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.Outbox
 		return err
 	}
 	return r.PrintResult(rowsResult{"result", "rearmed", n, len(rows) - n},
-		fmt.Sprintf("armed %s again%s", english.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
+		fmt.Sprintf("armed %s again%s", textfmt.Count(n, "row"), movedMeanwhileSuffix(len(rows)-n)), len(rows)-n, len(filter.IDs)-len(rows))
 }
 
 // changeBatch is how many rows one transaction changes.
@@ -219,7 +219,7 @@ func changeListed(ctx context.Context, rows []store.Row, change func(context.Con
 		}
 		n, err := change(ctx, f)
 		if err != nil {
-			return changed, fmt.Errorf("after %d of %s: %w", changed, english.Count(len(rows), "row"), err)
+			return changed, fmt.Errorf("after %d of %s: %w", changed, textfmt.Count(len(rows), "row"), err)
 		}
 		changed += n
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -135,10 +135,10 @@ func showRow(r *cmdutil.Runtime, w store.Row) error {
 	v.Field("relay", w.Relay)
 	v.Field("place", fmt.Sprintf("lane %d, number %d", w.Lane, w.Seq))
 	if w.Refusals > 0 {
-		v.Field("refused", english.Count(w.Refusals, "time"))
+		v.Field("refused", textfmt.Count(w.Refusals, "time"))
 	}
 	if w.Unknowns > 0 {
-		v.Field("unknown", english.Count(w.Unknowns, "time")+": each may have been delivered")
+		v.Field("unknown", textfmt.Count(w.Unknowns, "time")+": each may have been delivered")
 	}
 	v.Field("failure", string(w.Class))
 	v.Lines("error", w.Error)

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -140,7 +140,7 @@ func warnPending(ctx context.Context, r *cmdutil.Runtime, s store.Outbox) {
 		}
 	}
 	if pending > 0 {
-		r.Warnf("stopped with %s still pending: see holdfast outbox status", english.Count(pending, "row"))
+		r.Warnf("stopped with %s still pending: see holdfast outbox status", textfmt.Count(pending, "row"))
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -27,14 +27,14 @@ type rowFlags struct {
 }
 
 func (f *rowFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.state, "state", string(store.Failed), "only rows in this `STATE`: "+english.Or(rowStates))
+	cmd.Flags().StringVar(&f.state, "state", string(store.Failed), "only rows in this `STATE`: "+textfmt.Or(rowStates))
 	f.addFilters(cmd)
 }
 
 func (f *rowFlags) addFilters(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	addDestination(cmd, &f.destination, &f.defaultExchange)
-	flags.StringVar(&f.class, "class", "", "only rows whose last failure has this `CLASS`: "+english.Or(rowClasses))
+	flags.StringVar(&f.class, "class", "", "only rows whose last failure has this `CLASS`: "+textfmt.Or(rowClasses))
 	flags.StringVar(&f.eventType, "type", "", "only rows with this event `TYPE`")
 	flags.DurationVar(&f.older, "older-than", 0, "only rows written longer ago than this `AGE`, such as 90s or 2h")
 	flags.IntVar(&f.limit, "limit", cmdutil.DefaultListLimit, "at most `N` rows")
@@ -67,9 +67,9 @@ func (f *rowFlags) filter(ids []string) (store.Filter, error) {
 	}
 	switch {
 	case out.State != "" && !slices.Contains(rowStates, out.State):
-		return out, cmdutil.Usagef("--state must be %s, not %q", english.Or(rowStates), f.state)
+		return out, cmdutil.Usagef("--state must be %s, not %q", textfmt.Or(rowStates), f.state)
 	case out.Class != store.ClassNone && !slices.Contains(rowClasses, out.Class):
-		return out, cmdutil.Usagef("--class must be %s, not %q", english.Or(rowClasses), f.class)
+		return out, cmdutil.Usagef("--class must be %s, not %q", textfmt.Or(rowClasses), f.class)
 	case f.limit < 1:
 		return out, cmdutil.Usagef("--limit must be a number of rows, not %d", f.limit)
 	case f.older < 0:

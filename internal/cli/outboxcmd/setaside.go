@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -70,7 +70,7 @@ func printAsideReasons(ctx context.Context, r *cmdutil.Runtime, f *cmdutil.Store
 				}
 				continue
 			}
-			t.AddRow(render.Printable(g.Consumer), render.Printable(g.Reason), render.Printable(render.OrDash(g.Type)), strconv.Itoa(g.Count), english.Age(g.Oldest), english.Age(g.Newest))
+			t.AddRow(render.Printable(g.Consumer), render.Printable(g.Reason), render.Printable(render.OrDash(g.Type)), strconv.Itoa(g.Count), textfmt.Age(g.Oldest), textfmt.Age(g.Newest))
 		}
 		switch {
 		case r.JSON():
@@ -250,7 +250,7 @@ func showAside(r *cmdutil.Runtime, a store.Aside) error {
 			fmt.Fprintf(v.W, "    %s: %s\n", render.Printable(name), render.Printable(triage.Text(headers[name])))
 		}
 	}
-	v.Field("payload", cmp.Or(a.ContentType, "of no declared type")+", "+english.Count(len(a.Payload), "byte"))
+	v.Field("payload", cmp.Or(a.ContentType, "of no declared type")+", "+textfmt.Count(len(a.Payload), "byte"))
 	fmt.Fprint(v.W, render.PrintableBody(a.Payload, "    "))
 	return nil
 }
@@ -319,10 +319,10 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 			return err
 		}
 		f.printDestinations(r, rows)
-		r.Notef("dry run: would give back %s", english.Count(len(rows), "message"))
+		r.Notef("dry run: would give back %s", textfmt.Count(len(rows), "message"))
 		return nil
 	}
-	r.Notef("giving back %s", english.Count(len(rows), "message"))
+	r.Notef("giving back %s", textfmt.Count(len(rows), "message"))
 	f.printDestinations(r, rows)
 	return r.WithBroker(ctx, false, func(b app.Broker) error {
 		if err := f.confirm(ctx, r, b, rows); err != nil {
@@ -339,7 +339,7 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 		})
 		p.Clear()
 		printed := r.PrintResult(asideResult{"result", f.verb, id, done},
-			fmt.Sprintf("gave back %d of %s; replay id %s", done.Moved, english.Count(done.Total, "message"), id), done.Gone+done.Failed, len(filter.IDs)-done.Total)
+			fmt.Sprintf("gave back %d of %s; replay id %s", done.Moved, textfmt.Count(done.Total, "message"), id), done.Gone+done.Failed, len(filter.IDs)-done.Total)
 		if err != nil {
 			return err
 		}
@@ -359,7 +359,7 @@ func (f *asideReplayFlags) confirm(ctx context.Context, r *cmdutil.Runtime, b ap
 	if err := r.CheckOverflow(ctx, b, &f.management, false, slices.Sorted(maps.Keys(queues))...); err != nil {
 		return err
 	}
-	return r.Confirm(ctx, "Replay %s?", english.Count(len(rows), "message"))
+	return r.Confirm(ctx, "Replay %s?", textfmt.Count(len(rows), "message"))
 }
 
 // printDestinations says how many messages go where, and why they were set aside.
@@ -396,7 +396,7 @@ func newAsideDrop(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 				if !r.Yes && !r.StdinTerminal {
 					return cmdutil.Usagef("nothing was removed: there is no terminal to ask for confirmation, so give --yes")
 				}
-				if err := r.Confirm(ctx, "Remove %s for good? This cannot be undone.", english.Count(len(ids), "message")); err != nil {
+				if err := r.Confirm(ctx, "Remove %s for good? This cannot be undone.", textfmt.Count(len(ids), "message")); err != nil {
 					return err
 				}
 				n := 0
@@ -409,7 +409,7 @@ func newAsideDrop(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 						n++
 					}
 				}
-				return r.PrintResult(rowsResult{"result", "dropped", n, len(ids) - n}, fmt.Sprintf("removed %s", english.Count(n, "message")), 0, len(ids)-n)
+				return r.PrintResult(rowsResult{"result", "dropped", n, len(ids) - n}, fmt.Sprintf("removed %s", textfmt.Count(n, "message")), 0, len(ids)-n)
 			})
 		},
 	}

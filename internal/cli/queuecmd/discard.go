@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -56,7 +56,7 @@ func (v *moveRun) discard(ctx context.Context, b app.Broker, steps []moveStep, g
 		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
 	}
 	if goal > 0 {
-		if err := v.Confirm(ctx, "Discard %s? This cannot be undone.", english.Count(goal, "message")); err != nil {
+		if err := v.Confirm(ctx, "Discard %s? This cannot be undone.", textfmt.Count(goal, "message")); err != nil {
 			return err
 		}
 	}

@@ -15,8 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/english"
-	"github.com/holdfast-mq/holdfast/internal/terminal"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -95,13 +94,13 @@ func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, api *cmdu
 	}
 	queues := slices.Sorted(maps.Keys(would.Queues))
 	for _, queue := range queues {
-		r.Notef("%s: putting back %s", queue, english.Count(would.Queues[queue], "message"))
+		r.Notef("%s: putting back %s", queue, textfmt.Count(would.Queues[queue], "message"))
 	}
 	if err := r.CheckOverflow(ctx, b, api, o.DryRun, queues...); err != nil {
 		return err
 	}
 	if !o.DryRun && would.Moved > 0 {
-		if err := r.Confirm(ctx, "Import %s?", english.Count(would.Moved, "message")); err != nil {
+		if err := r.Confirm(ctx, "Import %s?", textfmt.Count(would.Moved, "message")); err != nil {
 			return err
 		}
 	}
@@ -117,7 +116,7 @@ func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, api *cmdu
 		err = printErr
 	}
 	if err == nil && done.Bad > 0 {
-		err = cmdutil.Incomplete(fmt.Sprintf("%s could not be put back: see the warnings", english.Count(done.Bad, "line")))
+		err = cmdutil.Incomplete(fmt.Sprintf("%s could not be put back: see the warnings", textfmt.Count(done.Bad, "line")))
 	}
 	return err
 }
@@ -147,7 +146,7 @@ func printImported(r *cmdutil.Runtime, i triage.Imported, dry bool, err error) e
 	if dry {
 		verb = "dry run: would import"
 	}
-	_, printErr := fmt.Fprintf(r.Stdout, "%s %d of %s, already there %d, bad %d\n", verb, i.Moved, english.Count(i.Lines, "line"), i.There, i.Bad)
+	_, printErr := fmt.Fprintf(r.Stdout, "%s %d of %s, already there %d, bad %d\n", verb, i.Moved, textfmt.Count(i.Lines, "line"), i.There, i.Bad)
 	return printErr
 }
 
@@ -209,7 +208,7 @@ func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, step
 		return nil
 	}
 	if f.remove {
-		if err := v.Confirm(ctx, "Export and remove %s?", english.Count(goal, "message")); err != nil {
+		if err := v.Confirm(ctx, "Export and remove %s?", textfmt.Count(goal, "message")); err != nil {
 			return err
 		}
 	}
@@ -233,13 +232,13 @@ func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, step
 func (f *exportFlags) writeToStdout(ctx context.Context, v *moveRun, b broker.Sifter, steps []moveStep) error {
 	var all triage.Outcome
 	for _, s := range steps {
-		outcome, err := triage.Export(ctx, b, s.Place, s.Bounds, terminal.JSON(v.Stdout), false)
+		outcome, err := triage.Export(ctx, b, s.Place, s.Bounds, textfmt.TerminalJSON(v.Stdout), false)
 		countMissing(&outcome, s.Bounds, s.expected, err)
 		all.Add(outcome)
 		if err != nil {
 			return err
 		}
 	}
-	v.Notef("exported %s", english.Count(all.Moved, "message"))
+	v.Notef("exported %s", textfmt.Count(all.Moved, "message"))
 	return v.checkComplete(all)
 }

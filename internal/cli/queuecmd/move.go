@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -114,13 +114,13 @@ func (v *moveRun) finish(o triage.Outcome, err error) error {
 	}
 	switch {
 	case stopped && cmdutil.IsAny(err, broker.ErrUnknown, broker.ErrDetached): // copies or removals are in doubt, and err says so
-		err = errors.Join(cmdutil.Incomplete("stopped after "+english.Count(o.Moved, "message")), err)
+		err = errors.Join(cmdutil.Incomplete("stopped after "+textfmt.Count(o.Moved, "message")), err)
 	case stopped && v.readOnly:
 		err = cmdutil.Incomplete(fmt.Sprintf("stopped after %s; %d were not looked at; the next run begins with the first message again",
-			english.Count(o.Moved, "message"), o.Left()))
+			textfmt.Count(o.Moved, "message"), o.Left()))
 	case stopped:
 		err = cmdutil.Incomplete(fmt.Sprintf("stopped after %s; %d were not looked at; run the same command again to continue",
-			english.Count(o.Moved, "message"), o.Left()))
+			textfmt.Count(o.Moved, "message"), o.Left()))
 	case err == nil:
 		err = v.checkComplete(o)
 	}
@@ -142,17 +142,17 @@ func warnOfLimit(err error, limit, moved int) error {
 func (v *moveRun) checkComplete(o triage.Outcome) error {
 	switch {
 	case cmdutil.IsAny(v.failure, broker.ErrPermission):
-		return fmt.Errorf("no copy of %s arrived, so they stay: %w", english.Count(o.Failed, "message"), v.failure)
+		return fmt.Errorf("no copy of %s arrived, so they stay: %w", textfmt.Count(o.Failed, "message"), v.failure)
 	case v.fansOut && cmdutil.IsAny(v.failure, broker.ErrRefused):
 		return cmdutil.Incomplete(fmt.Sprintf("the copies of %s failed, so they stay. If one subscriber's queue is full, the others may have got these copies, "+
-			"and get them again with each replay: check that before you run the same command again", english.Count(o.Failed, "message")))
+			"and get them again with each replay: check that before you run the same command again", textfmt.Count(o.Failed, "message")))
 	case o.Failed > 0:
-		return cmdutil.Incomplete(fmt.Sprintf("no copy of %s arrived, so they stay: %s", english.Count(o.Failed, "message"), cmdutil.ErrorAdvice(v.failure)))
+		return cmdutil.Incomplete(fmt.Sprintf("no copy of %s arrived, so they stay: %s", textfmt.Count(o.Failed, "message"), cmdutil.ErrorAdvice(v.failure)))
 	case o.Gone > 0:
 		return cmdutil.Incomplete(fmt.Sprintf("%s that had been counted could not be found: somebody else took them, or is looking at them; run the same command again to find out",
-			english.Count(o.Gone, "message")))
+			textfmt.Count(o.Gone, "message")))
 	case o.Refused > 0:
-		return cmdutil.Incomplete(fmt.Sprintf("%s refused and left where they were", english.Count(o.Refused, "message")))
+		return cmdutil.Incomplete(fmt.Sprintf("%s refused and left where they were", textfmt.Count(o.Refused, "message")))
 	}
 	return nil
 }
@@ -236,7 +236,7 @@ func (n *unknownOriginCount) add(m *broker.Stored) {
 
 func (n *unknownOriginCount) warn(r *cmdutil.Runtime, p triage.Place) {
 	if *n > 0 && p.Of != "" {
-		r.Warnf("%s: this includes %s of unknown queues: if other services use it, too, pick yours with --header or --group", p.Queue, english.Count(int(*n), "message"))
+		r.Warnf("%s: this includes %s of unknown queues: if other services use it, too, pick yours with --header or --group", p.Queue, textfmt.Count(int(*n), "message"))
 	}
 }
 
@@ -310,7 +310,7 @@ func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *locationFlags,
 	s.expected = found.Moved
 	f.noteSkipped(v.Runtime, s.Queue, found)
 	if found.Gone > 0 {
-		v.Warnf("%s: %s could not be looked at: somebody else has them in hand, as a replay does", s.Queue, english.Count(found.Gone, "message"))
+		v.Warnf("%s: %s could not be looked at: somebody else has them in hand, as a replay does", s.Queue, textfmt.Count(found.Gone, "message"))
 		f.incomplete = true
 	}
 	return nil

@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/english"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -137,7 +136,7 @@ func (f *locationFlags) replayTargets(ctx context.Context, r *cmdutil.Runtime, b
 		for _, q := range slices.Sorted(maps.Keys(sources)) {
 			if q == "" {
 				f.incomplete = true
-				r.Warnf("%s: %s left out, since nothing says where they came from: --to-queue says where to send them", queue, english.Count(sources[q], "message"))
+				r.Warnf("%s: %s left out, since nothing says where they came from: --to-queue says where to send them", queue, textfmt.Count(sources[q], "message"))
 				continue
 			}
 			all = addSource(all, triage.Place{Queue: queue, Of: q, Strict: true}, q)
@@ -194,7 +193,7 @@ func noSuchMessage(pick triage.Selection) error {
 // lacksFailureRecord reports whether nothing but its queue suggests that m has failed. It may be live work, as in
 // payment.failed, and it shares its group with such messages of every other service.
 func lacksFailureRecord(m *broker.Stored) bool {
-	return m.Capture == nil && m.CaptureErr == nil && !app.GivenUp(m)
+	return m.Capture == nil && m.CaptureErr == nil && !app.HasFailureRecord(m)
 }
 
 // skipsUnrecorded reports whether a command must leave a queue alone in which it has picked n unrecorded messages.
@@ -203,7 +202,7 @@ func (f *locationFlags) skipsUnrecorded(r *cmdutil.Runtime, w app.Waiting, n int
 		return false
 	}
 	r.Warnf("%s was left alone: it has %s with no record of a failure, which may be live work. If they have failed, name the queue with --from %s",
-		w.Queue, english.Count(n, "matching message"), shell.Word(w.Queue))
+		w.Queue, textfmt.Count(n, "matching message"), textfmt.ShellWord(w.Queue))
 	f.incomplete = true
 	return true
 }
@@ -217,7 +216,7 @@ func (f *locationFlags) noteSkipped(r *cmdutil.Runtime, queue string, o triage.O
 	}
 	if skipped > 0 && o.Moved+o.Refused+o.Failed+o.Unmatched == 0 {
 		r.Warnf("%s: every message was skipped, because none is known to belong to a queue that you named. To see their queues: %s",
-			queue, suggestedCommand(r, "parked --from "+shell.Word(queue), &locationFlags{}))
+			queue, suggestedCommand(r, "parked --from "+textfmt.ShellWord(queue), &locationFlags{}))
 		f.incomplete = true
 	}
 }

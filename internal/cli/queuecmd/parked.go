@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -219,7 +219,7 @@ func (l *parkedListing) countBrowsable(ctx context.Context, b app.Broker, s list
 // unackedByOthers counts the messages that another client has not acknowledged, which a queue's depth
 // leaves out. In a hold queue they are normal: its consumer keeps them.
 func unackedByOthers(s listedQueue, told app.Waiting, now broker.Depth) skippedQueue {
-	n := min(told.Taken, told.Messages-now.Messages)
+	n := min(told.Unacked, told.Messages-now.Messages)
 	if told.Role == doctor.RoleHold || n <= 0 {
 		return skippedQueue{}
 	}
@@ -292,7 +292,7 @@ func (l *parkedListing) noteLeftOut(s listedQueue, depth broker.Depth, o triage.
 	l.beyondLimit += depth.Messages - o.Total - o.MoreParts
 	add := func(n int, text string) {
 		if n > 0 {
-			l.notes = append(l.notes, fmt.Sprintf("%s: %d %s: %s", s.Queue, n, text, l.command("parked --from "+shell.Word(s.Queue), nil)))
+			l.notes = append(l.notes, fmt.Sprintf("%s: %d %s: %s", s.Queue, n, text, l.command("parked --from "+textfmt.ShellWord(s.Queue), nil)))
 		}
 	}
 	add(o.Elsewhere, "belong to other queues")

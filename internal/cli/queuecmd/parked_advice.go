@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -46,12 +46,12 @@ func (l *parkedListing) advise(g *triage.Group) {
 func (l *parkedListing) locationArgs(g *triage.Group, queues []string) string {
 	switch {
 	case l.location.from != "":
-		return " --from " + shell.Word(l.location.from)
+		return " --from " + textfmt.ShellWord(l.location.from)
 	case l.location.shared, slices.Contains(l.queues, l.Namespace): // its parked queue is the one that all share
 		return " --shared"
 	case len(l.queues) == 1 && !slices.Contains(queues, l.queues[0]): // as in the shared queue of another namespace
 		parked, _ := l.queueNames.ParkedPlace(l.queues[0])
-		return " --from " + shell.Word(parked)
+		return " --from " + textfmt.ShellWord(parked)
 	case l.location.acceptCharge && len(l.queues) == 0:
 		return l.narrowToGroupQueue(g)
 	}
@@ -64,7 +64,7 @@ func (l *parkedListing) narrowToGroupQueue(g *triage.Group) (where string) {
 	l.location.acceptCharge = false
 	for queue := range l.groupQueues[g.ID] {
 		l.location.acceptCharge = l.location.acceptCharge || l.location.sideEffectAccepted[queue]
-		where = " --from " + shell.Word(queue)
+		where = " --from " + textfmt.ShellWord(queue)
 	}
 	if !l.location.acceptCharge || len(l.groupQueues[g.ID]) > 1 {
 		return ""
@@ -79,14 +79,14 @@ func (l *parkedListing) adviseReplay(g *triage.Group, where string, queues []str
 	case l.adviseUnrecorded(g), l.adviseAmbiguous(g):
 	case !unknown && len(queues) == 0 && l.unprovenOrigin[g.ID] && len(l.groupQueues[g.ID]) == 1: // replay refuses them unless their queue is named
 		if where == "" {
-			where = " --from " + shell.Word(slices.Collect(maps.Keys(l.groupQueues[g.ID]))[0])
+			where = " --from " + textfmt.ShellWord(slices.Collect(maps.Keys(l.groupQueues[g.ID]))[0])
 		}
 		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --dry-run", slices.Sorted(maps.Keys(g.Queues))))
 		l.Notef("               check the queue first: only the messages name it, and their producer could have chosen it")
 	case !unknown || len(g.Queues) > 1:
 		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --dry-run", queues))
 	case len(l.queues) == 1:
-		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --to-queue "+shell.Word(l.queues[0])+" --dry-run", nil))
+		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --to-queue "+textfmt.ShellWord(l.queues[0])+" --dry-run", nil))
 	default:
 		l.Notef("nothing says where they came from: replay sends them to the queue that you give with --to-queue")
 	}
@@ -99,7 +99,7 @@ func (l *parkedListing) showCommand(e triage.Entry) string {
 		e.OriginQueue = e.Queue
 	}
 	if own, _ := l.queueNames.ParkedPlace(e.OriginQueue); own != e.Queue {
-		words += " --from " + shell.Word(e.Queue)
+		words += " --from " + textfmt.ShellWord(e.Queue)
 	} else if l.location.shared { // only that flag made it the source's parked queue
 		words += " --shared"
 	}
@@ -117,10 +117,10 @@ func (l *parkedListing) command(words string, queues []string) string {
 		words += " --accept-charge"
 	}
 	if l.Namespace != app.DefaultNamespace {
-		words += " --namespace " + shell.Word(l.Namespace)
+		words += " --namespace " + textfmt.ShellWord(l.Namespace)
 	}
 	if len(queues) > 0 {
-		words += " " + shell.Operands(queues...)
+		words += " " + textfmt.ShellOperands(queues...)
 	}
 	return words
 }
@@ -154,7 +154,7 @@ func (l *parkedListing) adviseAmbiguous(g *triage.Group) bool {
 	if len(l.queues) > 0 || len(places) != 1 || sources[0] == "" {
 		return false
 	}
-	replay := "replay --group " + g.ID + " --from " + shell.Word(places[0])
+	replay := "replay --group " + g.ID + " --from " + textfmt.ShellWord(places[0])
 	switch {
 	case d.mayBeDelay:
 		l.Notef("if a service consumes %s:   %s", topNames(g.Queues), l.command(replay+" --dry-run", sources))
@@ -177,7 +177,7 @@ func (l *parkedListing) adviseUnrecorded(g *triage.Group) bool {
 	l.Notef("messages with no record of a failure may be live work: replay and discard take them only from a queue that you name with --from")
 	l.Notef("replay sends them to the queue that you give with --to-queue")
 	for _, place := range slices.Sorted(maps.Keys(l.groupQueues[g.ID])) {
-		l.Notef("if they have failed:   %s", l.command("replay --group "+g.ID+" --from "+shell.Word(place)+" --to-queue QUEUE --dry-run", nil))
+		l.Notef("if they have failed:   %s", l.command("replay --group "+g.ID+" --from "+textfmt.ShellWord(place)+" --to-queue QUEUE --dry-run", nil))
 	}
 	return true
 }

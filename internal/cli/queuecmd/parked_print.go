@@ -10,10 +10,10 @@ import (
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/cause"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -34,7 +34,7 @@ func (l *parkedListing) print(looked []listedQueue) error {
 	if l.seen == 0 && len(l.skipped) == 0 {
 		return l.printNothing(looked)
 	}
-	heading := fmt.Sprintf("%s, %s, %s", english.Count(l.seen, "message"), english.Count(len(groups), "cause"), english.Count(len(l.sources()), "queue"))
+	heading := fmt.Sprintf("%s, %s, %s", textfmt.Count(l.seen, "message"), textfmt.Count(len(groups), "cause"), textfmt.Count(len(l.sources()), "queue"))
 	switch {
 	case l.seen == 0:
 		heading = "none of these messages was looked at"
@@ -79,7 +79,7 @@ func (l *parkedListing) printLeftOut() {
 	}
 	places := map[string][]string{}
 	for _, c := range l.skipped {
-		places[c.why] = append(places[c.why], fmt.Sprintf("%s (%s)", c.Queue, english.Count(c.messages, "message")))
+		places[c.why] = append(places[c.why], fmt.Sprintf("%s (%s)", c.Queue, textfmt.Count(c.messages, "message")))
 	}
 	for _, why := range slices.Sorted(maps.Keys(places)) {
 		l.notes = append(l.notes, fmt.Sprintf("not looked at: %s: %s", strings.Join(places[why], ", "), why))
@@ -141,7 +141,7 @@ func (l *parkedListing) printGroups(groups []*triage.Group) {
 	const indent = "          "
 	for i, g := range groups {
 		if i == render.MaxGroups {
-			fmt.Fprintf(l.Stdout, "\n… and %s (--output json lists all)\n", english.Count(len(groups)-i, "more cause"))
+			fmt.Fprintf(l.Stdout, "\n… and %s (--output json lists all)\n", textfmt.Count(len(groups)-i, "more cause"))
 			return
 		}
 		about := []string{"group " + g.ID, topNames(g.Queues), topNames(l.reasons[g.ID])}
@@ -189,7 +189,7 @@ func (t *messageTable) add(r *cmdutil.Runtime, source string, e triage.Entry) {
 	t.showReplays, t.showKey = t.showReplays || e.Replays > 0, t.showKey || e.Key != source
 	t.rows = append(t.rows, []string{
 		shortID(r, e), render.Printable(cmp.Or(source, "(unknown)")), render.Printable(reasonLabel(e)), numberOrDash(e.Attempt), render.Age(e.FailedAt, r.Now()),
-		strconv.FormatInt(e.Replays, 10), render.Printable(e.Key), render.Printable(render.OrDash(cause.Line(e.Error))),
+		strconv.FormatInt(e.Replays, 10), render.Printable(e.Key), render.Printable(render.OrDash(fingerprint.Line(e.Error))),
 	})
 }
 

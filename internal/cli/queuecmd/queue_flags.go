@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -288,7 +288,7 @@ func (f *locationFlags) listFromAPI(ctx context.Context, r *cmdutil.Runtime) ([]
 	f.freeToBrowse, f.apiQueues, f.sideEffectAccepted = map[string]bool{}, map[string]app.Waiting{}, map[string]bool{}
 	for _, w := range all {
 		f.apiQueues[w.Queue] = w
-		f.freeToBrowse[w.Queue] = w.Free || w.Role != doctor.RoleDead // ours have no delivery limit
+		f.freeToBrowse[w.Queue] = w.SafeToBrowse || w.Role != doctor.RoleDead // ours have no delivery limit
 	}
 	return all, nil
 }
@@ -332,13 +332,13 @@ func suggestedCommand(r *cmdutil.Runtime, verb string, where *locationFlags, ope
 		text += " --shared"
 	}
 	if where.from != "" {
-		text += " --from " + shell.Word(where.from)
+		text += " --from " + textfmt.ShellWord(where.from)
 	}
 	if where.acceptCharge {
 		text += " --accept-charge"
 	}
 	if r.Namespace != app.DefaultNamespace {
-		text += " --namespace " + shell.Word(r.Namespace)
+		text += " --namespace " + textfmt.ShellWord(r.Namespace)
 	}
-	return strings.TrimSpace(text + " " + shell.Operands(operands...))
+	return strings.TrimSpace(text + " " + textfmt.ShellOperands(operands...))
 }

@@ -17,8 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -176,7 +175,7 @@ func warnOfCopies(r *cmdutil.Runtime, o *triage.ReplayOptions) {
 	}
 	o.LargeHeaders = func() { once(triage.LargeHeadersWarning) }
 	o.OtherNamespace = func(other string) {
-		once("messages were parked in another namespace. If their service still uses it, give --namespace " + shell.Word(other) +
+		once("messages were parked in another namespace. If their service still uses it, give --namespace " + textfmt.ShellWord(other) +
 			": without that, the copies lose their original exchange, and --wait gets no news")
 	}
 	o.Republished = func(library, queue string) { once(failures.RepublishWarning(library, queue)) }
@@ -375,7 +374,7 @@ func (v *replayRun) confirmReplay(ctx context.Context, goal, waiting int) error 
 	if goal == 0 {
 		return nil
 	}
-	return v.Confirm(ctx, "Replay %s?", english.Count(goal, "message"))
+	return v.Confirm(ctx, "Replay %s?", textfmt.Count(goal, "message"))
 }
 
 func warnUnconsumed(r *cmdutil.Runtime, q destination, expiration triage.Expiration) {
@@ -463,7 +462,7 @@ func (t targetCounts) lines() []string {
 		case to.Exchange == "":
 			what = fmt.Sprintf("queue %q", to.Key)
 		case len(keys) > 0:
-			what = fmt.Sprintf("exchange %q, %s", to.Exchange, english.Count(keys[to], "key"))
+			what = fmt.Sprintf("exchange %q, %s", to.Exchange, textfmt.Count(keys[to], "key"))
 		}
 		lines = append(lines, fmt.Sprintf("%6d to %s", told[to], what))
 	}

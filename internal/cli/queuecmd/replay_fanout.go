@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/expiry"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -111,5 +111,5 @@ func (c *duplicateQueues) add(m *broker.Stored) {
 
 func (c *duplicateQueues) advice() string {
 	return fmt.Sprintf("the same messages wait in %s: replay them from one queue, such as --from %s, and then discard the copies in the others",
-		render.Printable(strings.Join(slices.Sorted(maps.Keys(c.queues)), ", ")), shell.Word(c.preferred))
+		render.Printable(strings.Join(slices.Sorted(maps.Keys(c.queues)), ", ")), textfmt.ShellWord(c.preferred))
 }

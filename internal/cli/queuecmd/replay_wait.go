@@ -14,10 +14,10 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/cause"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -101,7 +101,7 @@ func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id stri
 		err = p.EmitJSON(replayResultsLine{"fates", id, p.Ends()})
 	} else {
 		p.printFailures()
-		_, err = fmt.Fprintf(p.Stdout, "of %s: %s\n", english.Count(len(p.Fates()), "message"), resultsText(p.Ends()))
+		_, err = fmt.Fprintf(p.Stdout, "of %s: %s\n", textfmt.Count(len(p.Fates()), "message"), resultsText(p.Ends()))
 	}
 	if err != nil {
 		return err
@@ -169,7 +169,7 @@ func (p *replayWatcher) printFailures() {
 		}
 		text := fmt.Sprintf("#%d %s %s", f.Position, render.OrDash(messageName(f)), end)
 		if f.Error != "" {
-			text += ": " + cause.Line(f.Error)
+			text += ": " + fingerprint.Line(f.Error)
 		}
 		fmt.Fprintln(p.Stdout, render.Printable(text))
 	}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -51,7 +51,7 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 				if err := r.CheckOverflow(ctx, b, &place.management, goal == 0, q); err != nil {
 					return v.ensureJSONResult(err)
 				}
-				if err := r.Confirm(ctx, "Resume %s?", english.Count(goal, "message")); err != nil {
+				if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(goal, "message")); err != nil {
 					return err
 				}
 				outcome, err := triage.Resume(ctx, b, p, q, v.withProgress(bounds, goal))

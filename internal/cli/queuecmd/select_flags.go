@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -127,7 +127,7 @@ func parseConditions(all []string) ([]triage.Condition, error) {
 // warnUnmatched warns if a filter has left out every message. That is no error, because scripts repeat filtered commands.
 func warnUnmatched(r *cmdutil.Runtime, queue string, s triage.Selection, o triage.Outcome) {
 	if !s.Empty() && o.Unmatched > 0 && o.Moved+o.Refused+o.Failed+o.Gone+o.Left() == 0 {
-		r.Warnf("%s: the filter matches none of %s%s", queue, english.Count(o.Unmatched, "waiting message"), commaHint(s))
+		r.Warnf("%s: the filter matches none of %s%s", queue, textfmt.Count(o.Unmatched, "waiting message"), commaHint(s))
 	}
 }
 

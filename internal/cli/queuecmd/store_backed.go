@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -156,7 +156,7 @@ func (v *storeBackedBroker) warnIfGroupInStore(ctx context.Context, groups []str
 	for _, id := range groups {
 		f := failures.Filter("").And("group", id)
 		if n, err := v.store.Messages.Count(ctx, f); err == nil && n.N > 0 {
-			v.r.Warnf("the failure store has %s in group %s: %s", english.Amount(n.N, "waiting message"), id, v.store.Command("messages", f))
+			v.r.Warnf("the failure store has %s in group %s: %s", textfmt.Amount(n.N, "waiting message"), id, v.store.Command("messages", f))
 			found = true
 		}
 	}
@@ -192,7 +192,7 @@ func (v *storeBackedBroker) announceStored(p *failures.Place, waiting int64, lef
 		v.r.Notef("%s: its messages are in the failure store", p.Queue)
 	}
 	if left > 0 {
-		v.r.Warnf("%s: this leaves out %s that the store has not taken yet; --no-store works on those", p.Queue, english.Count(left, "message"))
+		v.r.Warnf("%s: this leaves out %s that the store has not taken yet; --no-store works on those", p.Queue, textfmt.Count(left, "message"))
 		v.flags.incomplete = true
 	}
 }
@@ -352,7 +352,7 @@ func (v *storeBackedBroker) suggestEquivalentPlan(ctx context.Context, places []
 	case len(numbers) == 0:
 		return "no waiting message fits. To see what the store has: " + d.Command("messages", within.And("state", "all"))
 	}
-	same := fmt.Sprintf("this plans the same for %s: ", english.Count(len(numbers), "message"))
+	same := fmt.Sprintf("this plans the same for %s: ", textfmt.Count(len(numbers), "message"))
 	var own []string // a plan believes an unproven origin only if its filter names that queue
 	if w.namedQueuesOnly {
 		own = w.queues

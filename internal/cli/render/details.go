@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -85,7 +85,7 @@ func (v *Details) Failure(e triage.Entry, now time.Time) {
 			d.Reason, d.Queue, d.Count, Timestamp(d.Time), d.Exchange, strings.Join(d.Keys, ", ")))
 	}
 	if e.Replays > 0 {
-		v.Field("replayed", fmt.Sprintf("%s, last as %s", english.Count(int(e.Replays), "time"), OrDash(e.ReplayID)))
+		v.Field("replayed", fmt.Sprintf("%s, last as %s", textfmt.Count(int(e.Replays), "time"), OrDash(e.ReplayID)))
 	}
 	v.Field("message id", e.MessageID)
 	v.Field("reply to", e.ReplyTo)
@@ -129,7 +129,7 @@ func (v *Details) Body(e triage.Entry, show triage.Detail) {
 	if !show.Body {
 		return
 	}
-	about := []string{english.Count(e.Size, "byte")}
+	about := []string{textfmt.Count(e.Size, "byte")}
 	for _, s := range []string{e.ContentType, e.ContentEncoding} {
 		if s != "" {
 			about = append(about, s)

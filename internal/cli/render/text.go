@@ -11,7 +11,7 @@ import (
 
 	"github.com/rivo/uniseg"
 
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // Printable makes untrusted text safe for a terminal: control characters,
@@ -107,7 +107,7 @@ func Age(t, now time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
-	return english.Age(now.Sub(t))
+	return textfmt.Age(now.Sub(t))
 }
 
 // OrDash returns s, or "-" if it is empty.

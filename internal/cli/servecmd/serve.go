@@ -103,15 +103,15 @@ func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	}
 	logger.Info("holdfast: only watching; pass --ingest or --config to run a failure store")
 	if f.checkOnly {
-		return daemon.ReportCheck(r, app.Reach(ctx, cfg))
+		return daemon.ReportCheck(r, app.CheckReachable(ctx, cfg))
 	}
 	return f.serve(ctx, r, cfg, nil, nil, logger)
 }
 
-func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, k *app.Keeper, logger *slog.Logger) error {
+func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, logger *slog.Logger) error {
 	cfg := f.monitor.configWithStore(r, k.Config)
 	if f.checkOnly {
-		return daemon.ReportCheck(r, errors.Join(k.Check(ctx, cfg.Timeout, r.Notef), app.Reach(ctx, f.monitor.baseConfig(r))))
+		return daemon.ReportCheck(r, errors.Join(k.Check(ctx, cfg.Timeout, r.Notef), app.CheckReachable(ctx, f.monitor.baseConfig(r))))
 	}
 	server, err := k.Server(ctx, logger)
 	if err != nil {
@@ -125,13 +125,13 @@ func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, k *ap
 }
 
 // serve runs the monitor, the HTTP servers and, if there is one, the failure store's server.
-func (f *serveFlags) serve(ctx context.Context, r *cmdutil.Runtime, cfg app.GatherConfig, k *app.Keeper, server *failures.Server, logger *slog.Logger) error {
+func (f *serveFlags) serve(ctx context.Context, r *cmdutil.Runtime, cfg app.GatherConfig, k *app.StoreService, server *failures.Server, logger *slog.Logger) error {
 	m, err := daemon.NewMetrics()
 	if err != nil {
 		return err
 	}
 	defer m.Shutdown()
-	lookout := app.LookoutConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg)}
+	lookout := app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg)}
 	var work []func(context.Context) error
 	if server != nil {
 		lookout.Trouble, work = server.Trouble, append(work, server.Run)
@@ -142,16 +142,16 @@ func (f *serveFlags) serve(ctx context.Context, r *cmdutil.Runtime, cfg app.Gath
 			return err
 		}
 		defer func() { _ = heads.Close() }()
-		lookout.Heads, lookout.VHost = heads, app.VHostOf(cfg.Broker.URL)
+		lookout.Browser, lookout.VHost = heads, app.VHostOf(cfg.Broker.URL)
 	}
 	if cfg.Store.URL != "" {
-		s := &app.LateStore{Open: func(ctx context.Context) (app.Store, error) { return r.OpenStore(ctx, cfg.Store) }}
+		s := &app.LazyStore{Open: func(ctx context.Context) (app.Store, error) { return r.OpenStore(ctx, cfg.Store) }}
 		defer s.Close()
 		m.WatchTables(s)
 		m.WatchStore(s.Failures, lookout.Trouble)
 	}
-	l := app.NewLookout(lookout)
-	m.WatchBroker(l.Look)
+	l := app.NewBrokerMonitor(lookout)
+	m.WatchBroker(l.Metrics)
 	var pages http.Handler
 	if k != nil && f.console != consoleOff {
 		if pages, err = k.Console(ctx, l, r.LocalUserName(), logger); err != nil {

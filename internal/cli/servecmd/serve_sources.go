@@ -60,7 +60,7 @@ func (f *monitorFlags) isSet(r *cmdutil.Runtime) bool {
 // configWithStore returns the sources to poll when serve runs a failure store.
 func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, c *app.ServeConfig) app.GatherConfig {
 	b, cfg := c.Watched(), f.baseConfig(r)
-	cfg.Broker, cfg.Management, cfg.Store, cfg.Keeps = b.Config, b.Management, c.Store, true
+	cfg.Broker, cfg.Management, cfg.Store, cfg.ExpectFailureStore = b.Config, b.Management, c.Store, true
 	cfg.Service.Queues = slices.Compact(slices.Sorted(slices.Values(append(b.Surveyed(), f.queues...))))
 	if !f.management.AllVHosts {
 		cfg.VHost = app.VHostOf(b.Config.URL)

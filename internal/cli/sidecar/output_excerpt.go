@@ -5,7 +5,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/cause"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 
 // excerpt keeps the beginning and the end of what is written to it. Some errors say
 // what is wrong in their first line, and the traces of Python in their last. Java has it
-// somewhere between, so that line is kept too, between two marks: [cause.Line] takes it from there.
+// somewhere between, so that line is kept too, between two marks: [fingerprint.Line] takes it from there.
 type excerpt struct{ head, tail []byte }
 
 // Write keeps more than text needs, so that the edges of the gap are cut away with it.
@@ -42,9 +42,9 @@ func (e *excerpt) text() string {
 	if len(s) <= maxText {
 		return s
 	}
-	line := broker.CutText(cause.Line(s), maxCause)
-	group, ends := cause.ID(s), elideMiddle(s, cutMark)
-	if withCause := elideMiddle(s, cutMark+line+cutMark); cause.ID(ends) != group && cause.ID(withCause) == group {
+	line := broker.CutText(fingerprint.Line(s), maxCause)
+	group, ends := fingerprint.ID(s), elideMiddle(s, cutMark)
+	if withCause := elideMiddle(s, cutMark+line+cutMark); fingerprint.ID(ends) != group && fingerprint.ID(withCause) == group {
 		return withCause
 	}
 	return ends

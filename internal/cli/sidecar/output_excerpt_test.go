@@ -6,7 +6,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/holdfast-mq/holdfast/internal/cause"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 func TestExcerpt(t *testing.T) {
@@ -61,8 +61,8 @@ func TestExcerpt_keeps_the_line_that_names_the_cause(t *testing.T) {
 		} {
 			var e excerpt
 			_, _ = e.Write([]byte(said))
-			if got := e.text(); cause.Line(got) != want || len(got) > maxText {
-				t.Fatalf("%.40q, padded by %d: %d bytes with the cause %q, want %q", said, pad, len(got), cause.Line(got), want)
+			if got := e.text(); fingerprint.Line(got) != want || len(got) > maxText {
+				t.Fatalf("%.40q, padded by %d: %d bytes with the cause %q, want %q", said, pad, len(got), fingerprint.Line(got), want)
 			}
 		}
 	}

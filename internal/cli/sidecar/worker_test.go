@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/internal/cause"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -176,7 +176,7 @@ func TestWorker_that_is_killed_forms_one_group(t *testing.T) {
 			_, err = c.Handle(t.Context(), &holdfast.Message{Body: []byte("Alice")})
 			return verdictOf(err) == "retry" && strings.Contains(err.Error(), "Alice")
 		})
-		if title := cause.Title(err.Error()); strings.Contains(title, "Alice") {
+		if title := fingerprint.Title(err.Error()); strings.Contains(title, "Alice") {
 			t.Errorf("%s: the group is %q", end, title)
 		}
 	}

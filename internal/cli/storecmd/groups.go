@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 const filterHelp = "A FILTER is words and fields, and a message must match all of them. Words are found in the error,\n" +
@@ -99,11 +99,11 @@ func (o overview) headline(l failures.GroupList) string {
 	if o.filter != "" {
 		head = "Matching"
 	}
-	text := fmt.Sprintf("%s: %s in %s. ", head, formatCount(l.Messages, "message"), english.Count(l.Total, "group"))
+	text := fmt.Sprintf("%s: %s in %s. ", head, formatCount(l.Messages, "message"), textfmt.Count(l.Total, "group"))
 	if l.Total == 1 {
 		return text + "It began " + o.ago(g.FirstAt) + releaseSuffix(g.FirstRelease) + "."
 	}
-	return text + fmt.Sprintf("The first has %s and began %s%s.", english.Figure(g.Count), o.ago(g.FirstAt), releaseSuffix(g.FirstRelease))
+	return text + fmt.Sprintf("The first has %s and began %s%s.", textfmt.Number(g.Count), o.ago(g.FirstAt), releaseSuffix(g.FirstRelease))
 }
 
 func releaseSuffix(release string) string {
@@ -116,13 +116,13 @@ func releaseSuffix(release string) string {
 // printGroups gives each group two lines, as parked does.
 func (o overview) printGroups(l failures.GroupList) {
 	for _, g := range l.Groups {
-		where := english.Count(len(g.Queues), "queue")
+		where := textfmt.Count(len(g.Queues), "queue")
 		if len(g.Queues) == 1 {
-			where = cmp.Or(english.LargestFirst(g.Queues)[0], "unknown queue")
+			where = cmp.Or(textfmt.LargestFirst(g.Queues)[0], "unknown queue")
 		}
 		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.ago(g.FirstAt), render.UnlessZero(" in release ", g.FirstRelease), o.ago(g.LastAt))
 		o.printf("")
-		o.printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", english.Figure(g.Count), groupBadges(g), g.Title)), o.TextWidth()))
+		o.printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", textfmt.Number(g.Count), groupBadges(g), g.Title)), o.TextWidth()))
 		for _, line := range []string{about, o.notes(g)} {
 			if line != "" {
 				o.printf("%s", render.Truncate(render.Printable(strings.Repeat(" ", 11)+line), o.TextWidth()))
@@ -130,7 +130,7 @@ func (o overview) printGroups(l failures.GroupList) {
 		}
 	}
 	if more := l.Total - len(l.Groups); more > 0 {
-		o.printf("… and %s: see --limit, or give a filter", english.Count(more, "smaller group"))
+		o.printf("… and %s: see --limit, or give a filter", textfmt.Count(more, "smaller group"))
 	}
 }
 
@@ -167,12 +167,12 @@ func (o overview) printQueues() {
 		if several {
 			b.Place += " on " + b.Broker
 		}
-		t.AddRow(cmp.Or(b.Queue, "(unknown)"), fmt.Sprintf("%7s", english.Figure(b.Waiting)), render.Age(b.Oldest, o.Snapshot.At), b.Place)
+		t.AddRow(cmp.Or(b.Queue, "(unknown)"), fmt.Sprintf("%7s", textfmt.Number(b.Waiting)), render.Age(b.Oldest, o.Snapshot.At), b.Place)
 	}
 	o.printf("")
 	o.printRows(t, "QUEUE")
 	if more := len(all) - len(t.Rows); more > 0 {
-		o.printf("… and %s: %s", english.Count(more, "more queue"), o.Command("store status", ""))
+		o.printf("… and %s: %s", textfmt.Count(more, "more queue"), o.Command("store status", ""))
 	}
 }
 
@@ -260,5 +260,5 @@ func hourlySparkline(hours []int64) string {
 	for _, n := range hours {
 		chart = append(chart, bars[(max(n, 0)*int64(len(bars)-1)+most-1)/most])
 	}
-	return fmt.Sprintf("%s now; at most %s in an hour", string(chart), english.Figure(most))
+	return fmt.Sprintf("%s now; at most %s in an hour", string(chart), textfmt.Number(most))
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -127,7 +127,7 @@ func (d *Session) explainEmpty(ctx context.Context, f failures.Filter) error {
 	case len(s.Places) == 0:
 		d.printf("Nothing has arrived yet. To begin, name your queues in the configuration of holdfast serve.")
 	case s.Books.Arrived == 0:
-		d.printf("Nothing has arrived yet from %s.", english.Count(len(s.Places), "queue"))
+		d.printf("Nothing has arrived yet from %s.", textfmt.Count(len(s.Places), "queue"))
 	case s.Books.Unread > 0:
 		d.printf("Nothing matches among the messages that the store has read so far.")
 	case f == "":

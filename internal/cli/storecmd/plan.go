@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // planCommands makes the commands below plan.
@@ -181,12 +181,12 @@ func (v *planCommands) undo() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		p.Notef("brought back %s", english.Amount(n, "message"))
+		p.Notef("brought back %s", textfmt.Amount(n, "message"))
 		if err := p.Report(ctx, 0); err != nil {
 			return err
 		}
 		if gone := p.Plan.Fates[failures.Discarded]; gone > 0 {
-			return cmdutil.Incomplete(fmt.Sprintf("retention has already removed %s: %s", english.Amount(gone, "message"), p.Command("audit --actor holdfast", "")))
+			return cmdutil.Incomplete(fmt.Sprintf("retention has already removed %s: %s", textfmt.Amount(gone, "message"), p.Command("audit --actor holdfast", "")))
 		}
 		return nil
 	}))

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/difference"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/msgdiff"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -32,14 +32,14 @@ func (d *Session) listPlans(plans []failures.Plan) {
 	t := render.Table{Headers: []string{"PLAN", "KIND", "STAGE", "REACHED", "FAILED", "AGE", "BY", "WHY"}}
 	for _, p := range plans {
 		d.emitIfJSON(planLine{lineType: lineType{"plan"}, Plan: p, Left: p.ToGo()})
-		t.AddRow(fmt.Sprint(p.ID), string(p.Kind), string(p.Stage), english.Figure(p.Total-p.ToGo())+" of "+english.Figure(p.Total),
+		t.AddRow(fmt.Sprint(p.ID), string(p.Kind), string(p.Stage), textfmt.Number(p.Total-p.ToGo())+" of "+textfmt.Number(p.Total),
 			render.UnlessZero("", p.Failed()), render.Age(p.MadeAt, d.Snapshot.At), p.Author, p.Why)
 	}
 	d.printRows(t, "BY")
 }
 
 func (p *PlanView) name() string {
-	return fmt.Sprintf("plan %d, %s of %s", p.Plan.ID, p.Plan.Kind, english.Amount(p.Plan.Total, "message"))
+	return fmt.Sprintf("plan %d, %s of %s", p.Plan.ID, p.Plan.Kind, textfmt.Amount(p.Plan.Total, "message"))
 }
 
 func (p *PlanView) subcommand(verb string, flags ...string) string {
@@ -86,14 +86,14 @@ func stageText(p *failures.Plan) string {
 
 // printScope says which failures the plan has, and where they go.
 func (p *PlanView) printScope(ctx context.Context, v *render.Details) {
-	for _, id := range english.LargestFirst(p.Plan.Groups) {
+	for _, id := range textfmt.LargestFirst(p.Plan.Groups) {
 		g, _ := p.Groups.Get(ctx, id) // retention may have removed it, and then the id has to do
-		v.Field("group", fmt.Sprintf("%s (%s)%s", id, english.Figure(p.Plan.Groups[id]), render.UnlessZero(": ", g.Title)))
+		v.Field("group", fmt.Sprintf("%s (%s)%s", id, textfmt.Number(p.Plan.Groups[id]), render.UnlessZero(": ", g.Title)))
 	}
 	for _, t := range p.Plan.Targets {
-		text := fmt.Sprintf("%s on %s (%s)", t.Queue, t.Broker, english.Figure(t.Count))
+		text := fmt.Sprintf("%s on %s (%s)", t.Queue, t.Broker, textfmt.Number(t.Count))
 		if p.Plan.Sighted(t, &p.Snapshot) && t.Seen.Trouble == "" && t.Seen.Consumers >= 0 {
-			text += fmt.Sprintf(": %s, a backlog of %d", english.Count(t.Seen.Consumers, "consumer"), t.Seen.Ready)
+			text += fmt.Sprintf(": %s, a backlog of %d", textfmt.Count(t.Seen.Consumers, "consumer"), t.Seen.Ready)
 		}
 		v.Field("to", text)
 	}
@@ -123,14 +123,14 @@ func printPlanOptions(v *render.Details, p *failures.Plan) {
 }
 
 func printPlanExclusions(v *render.Details, p *failures.Plan) {
-	for _, why := range english.LargestFirst(p.Refused) {
-		v.Field("left out", english.Figure(p.Refused[why])+" refused: "+why)
+	for _, why := range textfmt.LargestFirst(p.Refused) {
+		v.Field("left out", textfmt.Number(p.Refused[why])+" refused: "+why)
 	}
-	for _, other := range english.LargestFirst(p.Taken) {
-		v.Field("left out", fmt.Sprintf("%s in plan %d; cancel that one to free them for a new plan", english.Figure(p.Taken[other]), other))
+	for _, other := range textfmt.LargestFirst(p.Taken) {
+		v.Field("left out", fmt.Sprintf("%s in plan %d; cancel that one to free them for a new plan", textfmt.Number(p.Taken[other]), other))
 	}
 	if p.Beyond > 0 {
-		v.Field("left out", english.Figure(p.Beyond)+" beyond the limit")
+		v.Field("left out", textfmt.Number(p.Beyond)+" beyond the limit")
 	}
 	if p.Newer.N == 1 {
 		v.Field("left out", "1 newer one is not part of this")
@@ -143,11 +143,11 @@ func printPlanProgress(v *render.Details, p *failures.Plan) {
 	if p.Starter == "" || p.Stage == failures.Asked {
 		return
 	}
-	for _, why := range english.LargestFirst(p.Skipped) {
-		v.Field("not sent", english.Figure(p.Skipped[why])+": "+why)
+	for _, why := range textfmt.LargestFirst(p.Skipped) {
+		v.Field("not sent", textfmt.Number(p.Skipped[why])+": "+why)
 	}
 	if p.Repeated > 0 {
-		v.Field("sent again", english.Figure(p.Repeated)+" in doubt; their consumer may have got them twice")
+		v.Field("sent again", textfmt.Number(p.Repeated)+" in doubt; their consumer may have got them twice")
 	}
 	if p.Trial.Assumed {
 		v.Field("trial", "it has taken silence for success")
@@ -193,13 +193,13 @@ func (p *PlanView) editDiff(ctx context.Context) ([]string, error) {
 	}
 	lines := []string{e.What + render.UnlessZero(", key ", e.Key) + render.UnlessZero(", content type ", e.ContentType)}
 	if p.Plan.Kind == failures.Answer {
-		return append(lines, difference.Marked("+", difference.Readable(e.Body))...), nil
+		return append(lines, msgdiff.Marked("+", msgdiff.Readable(e.Body))...), nil
 	}
 	m, err := p.Messages.Get(ctx, items.Items[0].Number)
 	if err != nil {
 		return nil, err
 	}
-	for _, line := range difference.Of(m.Stored, triage.Edit{Body: e.Body, Headers: e.Headers}) {
+	for _, line := range msgdiff.Of(m.Stored, triage.Edit{Body: e.Body, Headers: e.Headers}) {
 		lines = append(lines, render.Printable(line)) // a line break in a header must not pass for another change
 	}
 	return lines, nil
@@ -234,7 +234,7 @@ func (p *PlanView) advise() {
 		p.Suggest("the troubles", p.subcommand("show", "--troubled"))
 	}
 	if plan.Fates[failures.Discarded] > 0 && p.Snapshot.At.Sub(plan.ChangedAt) < p.Snapshot.Policy.KeepClosed {
-		p.Suggest("undo ("+english.Age(p.Snapshot.Policy.KeepClosed)+")", p.subcommand("undo"))
+		p.Suggest("undo ("+textfmt.Age(p.Snapshot.Policy.KeepClosed)+")", p.subcommand("undo"))
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -123,7 +123,7 @@ func (p *PlanView) resultError(ctx context.Context) error {
 	case plan.Stage != failures.Finished && plan.ToGo() == 0:
 		undone = cmdutil.Incomplete(fmt.Sprintf("plan %d has not finished", plan.ID))
 	case plan.Stage != failures.Finished:
-		undone = cmdutil.Incomplete(fmt.Sprintf("plan %d has not reached %s", plan.ID, english.Amount(plan.ToGo(), "message")))
+		undone = cmdutil.Incomplete(fmt.Sprintf("plan %d has not reached %s", plan.ID, textfmt.Amount(plan.ToGo(), "message")))
 	case len(plan.Refused)+len(plan.Skipped) > 0 || plan.InDoubt > 0:
 		undone = cmdutil.Incomplete("some messages were refused, were not sent, or are in doubt")
 	}

@@ -13,8 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // printf writes a line of the result.
@@ -35,7 +34,7 @@ func (d *Session) Command(verb string, f failures.Filter, flags ...string) strin
 		url = "URL"
 	}
 	flags = slices.Concat(flags, cmdutil.FlagArgs("store", url), cmdutil.FlagArgs("schema", d.flags.Schema), cmdutil.FlagArgs("prefix", d.flags.Prefix))
-	filter := strings.Fields(shell.Operands(f.Parts()...))
+	filter := strings.Fields(textfmt.ShellOperands(f.Parts()...))
 	if slices.Contains(filter, "--") {
 		filter, flags = flags, filter
 	}
@@ -56,20 +55,20 @@ func (d *Session) Suggest(purpose, command string) {
 
 func formatCount(c failures.Count, noun string) string {
 	if c.More {
-		return "at least " + english.Amount(c.N, noun)
+		return "at least " + textfmt.Amount(c.N, noun)
 	}
-	return english.Amount(c.N, noun)
+	return textfmt.Amount(c.N, noun)
 }
 
 // formatLargestCounts lists the largest counts.
 func formatLargestCounts(counts map[string]int64) string {
 	var parts []string
-	for i, name := range english.LargestFirst(counts) {
+	for i, name := range textfmt.LargestFirst(counts) {
 		if i == render.MaxGroups {
 			parts = append(parts, fmt.Sprintf("%d more", len(counts)-i))
 			break
 		}
-		parts = append(parts, fmt.Sprintf("%s (%s)", cmp.Or(name, "unknown"), english.Figure(counts[name])))
+		parts = append(parts, fmt.Sprintf("%s (%s)", cmp.Or(name, "unknown"), textfmt.Number(counts[name])))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -88,7 +87,7 @@ func appendCount(parts []string, name string, n int64) []string {
 	if n == 0 {
 		return parts
 	}
-	return append(parts, name+" "+english.Figure(n))
+	return append(parts, name+" "+textfmt.Number(n))
 }
 
 // pageFlags ask for one page of a list.

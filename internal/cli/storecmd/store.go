@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // NewStore returns the command holdfast store.
@@ -109,7 +109,7 @@ func (d *Session) showStatus(troubles []string) {
 		if p.Drained {
 			ingest = cmp.Or(p.Trouble, "works")
 		}
-		t.AddRow(p.Broker, p.Queue, fmt.Sprintf("%7s", english.Figure(d.Snapshot.WaitingIn(p))), ingest)
+		t.AddRow(p.Broker, p.Queue, fmt.Sprintf("%7s", textfmt.Number(d.Snapshot.WaitingIn(p))), ingest)
 	}
 	d.printf("")
 	d.printRows(t)
@@ -129,7 +129,7 @@ func countersText(b failures.Books) string {
 	if !b.Balanced() {
 		verdict = "It does NOT balance."
 	}
-	return fmt.Sprintf("Store: arrived %s = %s. %s", english.Figure(b.Arrived), cmp.Or(strings.Join(parts, " + "), "0"), verdict)
+	return fmt.Sprintf("Store: arrived %s = %s. %s", textfmt.Number(b.Arrived), cmp.Or(strings.Join(parts, " + "), "0"), verdict)
 }
 
 // problems returns the reasons why the store may be incomplete, or will lose something.
@@ -143,7 +143,7 @@ func (d *Session) problems() (all []string) {
 // WarnIfIncomplete warns of unread messages and of problems that may leave gaps in a list.
 func (d *Session) WarnIfIncomplete() {
 	if n := d.Snapshot.Books.Unread; n > 0 {
-		d.Warnf("this leaves out %s that the store has not read yet", english.Amount(n, "new message"))
+		d.Warnf("this leaves out %s that the store has not read yet", textfmt.Amount(n, "new message"))
 	}
 	for _, trouble := range d.problems() {
 		d.Warnf("%s", trouble)

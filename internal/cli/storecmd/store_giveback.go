@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
-	"github.com/holdfast-mq/holdfast/internal/english"
 	"github.com/holdfast-mq/holdfast/internal/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -80,7 +80,7 @@ func (f *giveBackFlags) run(ctx context.Context, r *cmdutil.Runtime, filter fail
 
 // confirmGiveBack needs a yes, as a discard does, if a queue may delete what it gets back. Over
 // time, the store collects more than a queue with a limit can hold.
-func confirmGiveBack(ctx context.Context, r *cmdutil.Runtime, k *app.Keeper, s *failures.Store, filter failures.Filter) error {
+func confirmGiveBack(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, s *failures.Store, filter failures.Filter) error {
 	places, err := s.PlacesOf(ctx, filter)
 	if err != nil {
 		return err
@@ -127,10 +127,10 @@ func reportGiveBack(ctx context.Context, r *cmdutil.Runtime, s *failures.Store, 
 	if r.JSON() {
 		err = r.EmitJSON(g)
 	} else {
-		fmt.Fprintf(r.Stdout, "returned %s\n", english.Count(int(g.Returned), "message"))
+		fmt.Fprintf(r.Stdout, "returned %s\n", textfmt.Count(int(g.Returned), "message"))
 		for _, state := range []failures.State{failures.Waiting, failures.Sent, failures.Retrying, failures.NoNews, failures.Discarded} {
 			if n := g.Stored[state]; n > 0 {
-				fmt.Fprintf(r.Stdout, "the store still has %s in the state %s\n", english.Count(int(n), "message"), state)
+				fmt.Fprintf(r.Stdout, "the store still has %s in the state %s\n", textfmt.Count(int(n), "message"), state)
 			}
 		}
 	}
@@ -161,17 +161,17 @@ func (g *giveBackResult) advice() string {
 func warnNotReturned(r *cmdutil.Runtime, p *failures.Plan) {
 	for _, reasons := range []map[string]int64{p.Refused, p.Skipped} {
 		for _, why := range slices.Sorted(maps.Keys(reasons)) {
-			r.Warnf("%s stayed: %s", english.Count(int(reasons[why]), "message"), why)
+			r.Warnf("%s stayed: %s", textfmt.Count(int(reasons[why]), "message"), why)
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.Taken)) {
-		r.Warnf("%s stayed in plan %d: cancel it with holdfast plan cancel %[2]d", english.Count(int(p.Taken[id]), "message"), id)
+		r.Warnf("%s stayed in plan %d: cancel it with holdfast plan cancel %[2]d", textfmt.Count(int(p.Taken[id]), "message"), id)
 	}
 	if n := p.InDoubt + p.Repeated; n > 0 {
-		r.Warnf("%s may exist twice, because a confirm was lost", english.Count(int(n), "message"))
+		r.Warnf("%s may exist twice, because a confirm was lost", textfmt.Count(int(n), "message"))
 	}
 	if p.Twins > 0 {
-		r.Warnf("%s may exist twice, because of an earlier plan, crash or import", english.Count(int(p.Twins), "message"))
+		r.Warnf("%s may exist twice, because of an earlier plan, crash or import", textfmt.Count(int(p.Twins), "message"))
 	}
 	if p.Note != "" {
 		r.Warnf("plan %d: %s", p.ID, p.Note)

@@ -18,8 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/english"
-	"github.com/holdfast-mq/holdfast/internal/shell"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -122,25 +121,25 @@ func reportRescue(r *cmdutil.Runtime, files map[string]int, done failures.Rescue
 		}{lineType{"rescue"}, files, done})
 	} else {
 		for _, path := range slices.Sorted(maps.Keys(files)) {
-			fmt.Fprintf(r.Stdout, "rescued %s: set HOLDFAST_BROKER to their broker, and run holdfast import %s\n", english.Count(files[path], "message"), render.Printable(shell.Word(path)))
+			fmt.Fprintf(r.Stdout, "rescued %s: set HOLDFAST_BROKER to their broker, and run holdfast import %s\n", textfmt.Count(files[path], "message"), render.Printable(textfmt.ShellWord(path)))
 		}
 		if len(files) == 0 {
 			fmt.Fprintln(r.Stdout, "rescued no message")
 		}
 		if done.Settled > 0 {
-			fmt.Fprintf(r.Stdout, "left out %s that a plan has dealt with\n", english.Count(int(done.Settled), "message"))
+			fmt.Fprintf(r.Stdout, "left out %s that a plan has dealt with\n", textfmt.Count(int(done.Settled), "message"))
 		}
 		if done.Removed > 0 {
-			fmt.Fprintf(r.Stdout, "found nothing of %s that retention may have removed\n", english.Count(int(done.Removed), "message"))
+			fmt.Fprintf(r.Stdout, "found nothing of %s that retention may have removed\n", textfmt.Count(int(done.Removed), "message"))
 		}
 	}
 	if done.Unsure > 0 {
 		err = errors.Join(err, cmdutil.Incomplete(fmt.Sprintf("the state of %s cannot be read: they were rescued, but a plan may have replayed or discarded them",
-			english.Count(int(done.Unsure), "message"))))
+			textfmt.Count(int(done.Unsure), "message"))))
 	}
 	if n := len(done.Unreadable); n > 0 {
 		err = errors.Join(err, cmdutil.Incomplete(fmt.Sprintf("%s between numbers %d and %d cannot be read: keep the damaged file, because sqlite3's .recover may find more",
-			english.Count(n, "message"), done.Unreadable[0], done.Unreadable[n-1])))
+			textfmt.Count(n, "message"), done.Unreadable[0], done.Unreadable[n-1])))
 	}
 	return err
 }

@@ -1,0 +1,30 @@
+package dlqformat
+
+import "cmp"
+
+// brighter counts its requeues in HandledCount. On RabbitMQ it then rejects the message.
+// On other brokers it moves the message itself, and says why.
+var brighter = library{
+	name:   "Brighter",
+	fields: []string{"HandledCount", "originalTopic", "originalMessageType", "rejectionReason", "rejectionMessage", "rejectionTimestamp"},
+	read: func(l DeadLetter) (Record, bool) {
+		h := table(l.Headers)
+		if !h.has("rejectionReason") && !h.has("HandledCount") {
+			return Record{}, false
+		}
+		r := Record{
+			ID:    h.text("x-original-message-id"), // each requeue has a new message id
+			Task:  cmp.Or(h.text("originalTopic"), h.text("Topic")),
+			Error: cmp.Or(h.text("rejectionMessage"), h.text("rejectionReason")), ErrorType: h.text("rejectionReason"),
+			FailedAt: h.time("rejectionTimestamp"), Attempts: h.count("HandledCount") + 1,
+		}
+		if h.has("rejectionReason") { // Brighter made this copy after it had counted the last attempt
+			r.Attempts = max(r.Attempts-1, 1)
+		}
+		return r, true
+	},
+	// It records only the topic, which is also the queue where there is one consumer.
+	claim: func(_ string, h table) Claim {
+		return Claim{Queue: h.text("originalTopic"), Moved: h.has("originalTopic")}
+	},
+}

@@ -1,0 +1,57 @@
+package dlqformat
+
+import (
+	"cmp"
+	"strconv"
+	"time"
+)
+
+// comqParked begins the name of a parked queue of one source. The latest versions of comq
+// have a single queue for all, "comq.parked".
+const comqParked = "comq.parked."
+
+// comq 0.12 counts its retries in x-attempt, and then rejects the message. Later versions
+// park it themselves, with the headers of their docs/headers.md.
+var comq = library{
+	name: "comq",
+	fields: []string{
+		"x-attempt", "x-comq-attempt", "x-comq-queue", "x-comq-exchange", "x-comq-key", "x-comq-reason", "x-comq-cause", "x-comq-at",
+	},
+	read: func(l DeadLetter) (Record, bool) {
+		h := table(l.Headers)
+		if !h.has("x-attempt") && !h.has("x-comq-queue") {
+			return Record{}, false
+		}
+		r := Record{
+			Error: h.text("x-comq-reason"), Cause: h.text("x-comq-cause"),
+			Attempts: cmp.Or(h.count("x-comq-attempt"), h.count("x-attempt")+1), Republishes: !h.has("x-comq-queue"),
+		}
+		if ms, err := strconv.ParseInt(h.text("x-comq-at"), 10, 64); err == nil {
+			r.FailedAt = time.UnixMilli(ms)
+		}
+		return r, true
+	},
+	claim: func(_ string, h table) Claim {
+		if !h.has("x-comq-queue") {
+			return Claim{}
+		}
+		return Claim{
+			Queue: h.text("x-comq-queue"), Exchange: h.text("x-comq-exchange"), Key: h.text("x-comq-key"),
+			Moved: true, Delays: "comq.retry.",
+		}
+	},
+}
+
+// comqRetries is the count at which comq 0.12 rejects a message. It is not a setting.
+const comqRetries = 5
+
+// LastAttempt returns the headers with which comq 0.12 rejects a failed copy instead of publishing
+// it again. can is false for a message without its counter. With another count than comq's last,
+// there are no such headers: the name is common in hand-built loops.
+func LastAttempt(headers map[string]any) (last map[string]any, can bool) {
+	h := table(headers)
+	if h.count("x-attempt") == comqRetries {
+		last = map[string]any{"x-attempt": h["x-attempt"]}
+	}
+	return last, h.has("x-attempt")
+}

@@ -1,0 +1,101 @@
+// Package dlqformat knows what other libraries write on a message that they dead-letter, and what a replay
+// must remove so that they process it again. Each library has one file.
+//
+// Any producer can write the same headers. So this package only reports what a message
+// says. Package triage decides what to believe.
+package dlqformat
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// DeadLetter is a dead-lettered message. Tables in its headers may have a driver's own type.
+type DeadLetter struct {
+	Queue   string // the queue in which it waits
+	Type    string // the property
+	Headers map[string]any
+	Body    []byte
+}
+
+// Record is a library's record of a failure. A field is zero if the library does not write it.
+type Record struct {
+	Library string
+	ID      string // that the library gave the message
+	Task    string // the function, or the type of message, that failed
+
+	Error     string
+	ErrorType string
+	Cause     string
+	FailedAt  time.Time
+	Attempts  int
+	Host      string
+	Release   string
+
+	// DeletedBy tells people what will remove the message from its queue.
+	DeletedBy string
+
+	// Republishes is true if the library retries by publishing to the exchange that delivered
+	// the message. It does not wait for the broker's answer.
+	Republishes bool
+}
+
+// library describes one library's dead-letter format. Only name and read are required.
+type library struct {
+	name string
+
+	// read reports false if the letter is not this library's.
+	read func(DeadLetter) (Record, bool)
+
+	// claim returns the zero Claim if the library has recorded no origin.
+	claim func(place string, h table) Claim
+
+	// claimOfLetter replaces claim where the headers are not enough.
+	claimOfLetter func(DeadLetter) Claim
+
+	// A replay removes the headers in fields, and those that begin with one of prefixes.
+	// renew removes what cannot be told by its name alone.
+	fields, prefixes []string
+	renew            func(table)
+}
+
+// libraries begins with those that only mark a message when it fails. The marks of the
+// later ones may also be those of a producer whose consumer uses another library.
+var libraries = []library{easyNetQ, symfony, massTransit, nServiceBus, rebus, spring, watermill, rascal, comq, brighter, celery, dramatiq}
+
+// Read returns the record of the library that dead-lettered l, or the zero Record. Its cost does not grow
+// with the size of the payload, except in a report of EasyNetQ.
+func Read(l DeadLetter) Record {
+	for _, lib := range libraries {
+		if r, ok := lib.read(l); ok {
+			r.Library = lib.name
+			for _, name := range []*string{&r.ID, &r.Task, &r.ErrorType, &r.Host, &r.Release} {
+				*name = strings.ToValidUTF8((*name)[:min(len(*name), maxName)], "")
+			}
+			return r
+		}
+	}
+	return Record{}
+}
+
+// maxName is the most bytes of a name in a Record, as in the failure headers.
+const maxName = 1 << 10
+
+// FailureField reports whether a library adds this header when a message fails.
+func FailureField(name string) bool {
+	begins := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+	return slices.ContainsFunc(libraries, func(lib library) bool {
+		return slices.Contains(lib.fields, name) || slices.ContainsFunc(lib.prefixes, begins)
+	})
+}
+
+// Renew removes what failures have added and [FailureField] cannot tell by its name. It
+// copies a nested table before it changes it.
+func Renew(headers map[string]any) {
+	for _, lib := range libraries {
+		if lib.renew != nil {
+			lib.renew(headers)
+		}
+	}
+}

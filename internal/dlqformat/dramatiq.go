@@ -1,0 +1,122 @@
+package dlqformat
+
+import (
+	"bytes"
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// dramatiq keeps everything in its JSON body, in this order: queue_name, actor_name, args,
+// kwargs, options, message_id, message_timestamp. The arguments can be huge, so we read
+// only what comes before and after them.
+//
+// It rejects a message as it was delivered. So the traceback is that of the attempt before
+// the last (middleware/retries.py).
+var dramatiq = library{
+	name: "dramatiq",
+	read: func(l DeadLetter) (Record, bool) {
+		actor, ok := dramatiqActor(l.Body)
+		if !ok {
+			return Record{}, false
+		}
+		r := Record{Task: actor}
+		if strings.HasSuffix(l.Queue, ".XQ") {
+			r.DeletedBy = "the broker, after 7 days in an .XQ queue, unless the workers set dramatiq_dead_message_ttl"
+		}
+		var end table
+		if at := dramatiqOptions(l.Body); at > 0 && json.Unmarshal(append([]byte("{"+optionsKey), l.Body[at:]...), &end) == nil {
+			options := end.table("options")
+			r.ID, r.Attempts = end.text("message_id"), options.count("retries")+1
+			r.Error = options.text("traceback")
+			r.ErrorType = exceptionClass(r.Error)
+		}
+		return r, true
+	},
+}
+
+const (
+	// How many bytes we read at each end of a body.
+	dramatiqHead = 1 << 10
+	dramatiqTail = 256 << 10
+
+	optionsKey = `"options":`
+)
+
+var dramatiqStart = regexp.MustCompile(`^\{\s*(?:"queue_name":\s*"[^"]*",\s*)?"actor_name":\s*("[^"]*")`)
+
+func dramatiqActor(body []byte) (actor string, ok bool) {
+	found := dramatiqStart.FindSubmatch(body[:min(len(body), dramatiqHead)])
+	ok = found != nil && json.Unmarshal(found[1], &actor) == nil
+	return actor, ok
+}
+
+// dramatiqOptions returns where the value of "options" begins, or 0. It walks backwards and
+// counts braces, because arguments and the later messages of a pipeline have options, too.
+func dramatiqOptions(body []byte) int {
+	from := max(len(body)-dramatiqTail, 0)
+	tail := body[from:]
+	depth, quoted := 0, false
+	for i, c := range slices.Backward(tail) {
+		switch {
+		case c == '"' && !endsWithEscape(tail[:i]):
+			if quoted && depth == 1 && bytes.HasPrefix(tail[i:], []byte(optionsKey)) {
+				return from + i + len(optionsKey)
+			}
+			quoted = !quoted
+		case quoted:
+		case c == '}':
+			depth++
+		case c == '{':
+			depth--
+		}
+	}
+	return 0
+}
+
+// endsWithEscape reports whether text ends with a backslash that escapes the next character.
+func endsWithEscape(text []byte) bool { return (len(text)-len(bytes.TrimRight(text, `\`)))%2 == 1 }
+
+// renewDramatiq returns body without the options that dramatiq adds when a message fails. It
+// cuts them out and encodes nothing again, so every number keeps its digits. It returns
+// any other body as it is, and never writes to body.
+func renewDramatiq(body []byte) []byte {
+	if _, ok := dramatiqActor(body); !ok {
+		return body
+	}
+	at := dramatiqOptions(body)
+	if at == 0 {
+		return body
+	}
+	options, size := removeJSONMembers(body[at:], "retries", "traceback", "requeue_timestamp")
+	if size == 0 {
+		return body
+	}
+	return slices.Concat(body[:at], options, body[at+size:])
+}
+
+// removeJSONMembers returns the JSON object at the start of text without some members, and how many
+// bytes it took in text. size is 0 if there is no object, or nothing to remove.
+func removeJSONMembers(text []byte, names ...string) (object []byte, size int) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	if open, _ := d.Token(); open != json.Delim('{') {
+		return nil, 0
+	}
+	var kept [][]byte
+	members := 0
+	for ; d.More(); members++ {
+		from := d.InputOffset()
+		key, err := d.Token()
+		if err != nil || d.Decode(new(json.RawMessage)) != nil {
+			return nil, 0
+		}
+		if name, _ := key.(string); !slices.Contains(names, name) {
+			kept = append(kept, bytes.TrimLeft(text[from:d.InputOffset()], ", \t\r\n"))
+		}
+	}
+	if _, err := d.Token(); err != nil || len(kept) == members {
+		return nil, 0
+	}
+	return slices.Concat([]byte("{"), bytes.Join(kept, []byte(",")), []byte("}")), int(d.InputOffset())
+}

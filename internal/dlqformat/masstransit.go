@@ -1,0 +1,44 @@
+package dlqformat
+
+import (
+	"cmp"
+	"net/url"
+	"strings"
+)
+
+// massTransit moves a message to <queue>_error if its consumer fails, and to <queue>_skipped
+// if it has no consumer. The names are those of its class MessageHeaders.
+var massTransit = library{
+	name:     "MassTransit",
+	fields:   []string{"MT-Reason", "MT-Redelivery-Count"},
+	prefixes: []string{"MT-Fault-"},
+	read: func(l DeadLetter) (Record, bool) {
+		h := table(l.Headers)
+		if !massTransitMoved(h) {
+			return Record{}, false
+		}
+		r := Record{
+			Task:      cmp.Or(h.text("MT-Fault-ConsumerType"), h.text("MT-Fault-MessageType")),
+			ErrorType: h.text("MT-Fault-ExceptionType"), FailedAt: h.time("MT-Fault-Timestamp"),
+			Attempts: h.count("MT-Fault-RetryCount") + h.count("MT-Fault-RedeliveryCount") + 1,
+			Host:     h.text("MT-Host-MachineName"), Release: h.text("MT-Host-AssemblyVersion"),
+		}
+		r.Error = cmp.Or(
+			formatException(r.ErrorType, h.text("MT-Fault-Message"), h.text("MT-Fault-StackTrace")),
+			"MassTransit has skipped the message: "+h.text("MT-Reason"))
+		return r, true
+	},
+	claim: func(place string, h table) Claim {
+		if !massTransitMoved(h) {
+			return Claim{}
+		}
+		// Skipped messages have no address, and neither have those of old versions.
+		c := Claim{Queue: Owner(place), Moved: true}
+		if address, err := url.Parse(h.text("MT-Fault-InputAddress")); err == nil && address.Path != "" {
+			c.Queue = address.Path[strings.LastIndex(address.Path, "/")+1:]
+		}
+		return c
+	},
+}
+
+func massTransitMoved(h table) bool { return h.has("MT-Reason") || h.has("MT-Fault-Message") }

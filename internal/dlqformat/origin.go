@@ -1,0 +1,65 @@
+package dlqformat
+
+import "strings"
+
+// Claim is the claimed origin of a message, according to the headers of a library.
+type Claim struct {
+	// Queue is where the message failed. It is empty if the library does not record it.
+	Queue string
+
+	// Exchange and Key say how the message was published. Both are empty if the library
+	// does not record them.
+	Exchange, Key string
+
+	// Moved is true if the library has published the message to the dead-letter queue. It has then copied all
+	// headers, including any x-death that the producer made up.
+	Moved bool
+
+	// Disputed is true if several libraries say that they have moved the message.
+	Disputed bool
+
+	// Delays is the name prefix of the queues in which the library lets retries wait.
+	Delays string
+}
+
+// MaxRoute is the most bytes that AMQP allows in a name or a key.
+const MaxRoute = 255
+
+// Origin returns what l says about its origin, or the zero Claim.
+func Origin(l DeadLetter) (found Claim) {
+	for _, lib := range libraries {
+		var c Claim
+		if lib.claim != nil {
+			c = lib.claim(l.Queue, l.Headers)
+		} else if lib.claimOfLetter != nil {
+			c = lib.claimOfLetter(l)
+		}
+		switch {
+		case c.Moved && found.Moved:
+			found.Disputed = true
+		case c.Moved, found == Claim{}:
+			found = c
+		}
+	}
+	if max(len(found.Queue), len(found.Exchange), len(found.Key)) > MaxRoute {
+		return Claim{Moved: found.Moved} // a copy with such a route would end the whole replay
+	}
+	return found
+}
+
+// Owner returns the queue after which the dead-letter queue place is named, such as "orders" for
+// "orders_error", or "" if place has no such name.
+func Owner(place string) string {
+	for _, prefix := range []string{comqParked, springErrors} {
+		if queue, ok := strings.CutPrefix(place, prefix); ok {
+			return queue
+		}
+	}
+	if at := strings.LastIndexAny(place, "._-"); at > 0 {
+		switch place[at+1:] {
+		case "error", "errors", "skipped", "dlq", "poison":
+			return place[:at]
+		}
+	}
+	return ""
+}

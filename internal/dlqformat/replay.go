@@ -1,0 +1,99 @@
+package dlqformat
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"maps"
+	"strings"
+	"time"
+)
+
+// RenewBody returns body without what dramatiq or Symfony Messenger add when a message fails.
+// It returns any other body as it is, and never writes to body.
+func RenewBody(body []byte) []byte {
+	if e := parseEnvelope(body, nil); e.failed() {
+		if renewed := e.withoutFailureStamps(); renewed != nil {
+			return renewed
+		}
+	}
+	return renewDramatiq(body)
+}
+
+// Refusal says why no copy of l would be both the message that failed and safe to fail again, or returns "".
+func Refusal(l DeadLetter) string {
+	if _, err := Unwrap(l); err != nil {
+		return "its library has wrapped it, and the original cannot be restored: " + err.Error()
+	}
+	return symfonyRefusal(l)
+}
+
+// Original is a message as it was before a library wrapped it in a report of its failure.
+type Original struct {
+	Body    []byte
+	Headers map[string]any
+
+	ID, CorrelationID, ReplyTo, ContentType, ContentEncoding, Type, AppID string
+
+	Timestamp time.Time
+	Priority  uint8
+}
+
+// Unwrap returns the message inside l, or nil if l is no wrapper. Errors quote nothing from the message.
+func Unwrap(l DeadLetter) (o *Original, err error) {
+	switch {
+	case isEasyNetQ(l):
+		o, err = unwrapEasyNetQ(l)
+	case table(l.Headers).has(sneakersInfo):
+		o = unwrapSneakers(l)
+	}
+	if o == nil {
+		return nil, err
+	}
+	longest := max(len(o.ID), len(o.CorrelationID), len(o.ReplyTo), len(o.ContentType), len(o.ContentEncoding), len(o.Type), len(o.AppID))
+	headers := map[string]any{}
+	for name, v := range o.Headers {
+		if !isDeathHeader(name) {
+			headers[name], longest = headerValue(v), max(longest, len(name))
+		}
+	}
+	if longest > MaxRoute {
+		return nil, errors.New("a property or the name of a header is too long")
+	}
+	maps.Copy(headers, l.Headers) // an edit sets its headers on the wrapper
+	delete(headers, sneakersInfo)
+	o.Headers = headers
+	return o, nil
+}
+
+func isDeathHeader(name string) bool {
+	return name == "x-death" || strings.HasPrefix(name, "x-first-death-") || strings.HasPrefix(name, "x-last-death-")
+}
+
+// decodeJSON keeps the digits of numbers.
+func decodeJSON(text []byte, into any) bool {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	return d.Decode(into) == nil
+}
+
+// headerValue gives the numbers in v the types of headers.
+func headerValue(v any) any {
+	switch v := v.(type) {
+	case json.Number:
+		if n, err := v.Int64(); err == nil {
+			return n
+		}
+		f, _ := v.Float64()
+		return f
+	case []any:
+		for i := range v {
+			v[i] = headerValue(v[i])
+		}
+	case map[string]any:
+		for name := range v {
+			v[name] = headerValue(v[name])
+		}
+	}
+	return v
+}

@@ -1,0 +1,24 @@
+package dlqformat
+
+const watermillID = "_watermill_message_uuid"
+
+// watermill is Watermill's PoisonQueue middleware. Its Retry middleware counts in memory.
+var watermill = library{
+	name: "Watermill",
+	fields: []string{
+		"reason_poisoned", "topic_poisoned", "handler_poisoned", "subscriber_poisoned",
+		"_watermill_delayed_for", "_watermill_delayed_until", // DelayOnError multiplies the last delay
+	},
+	read: func(l DeadLetter) (Record, bool) {
+		h := table(l.Headers)
+		return Record{ID: h.text(watermillID), Task: h.text("handler_poisoned"), Error: h.text("reason_poisoned")}, h.has("reason_poisoned")
+	},
+	// A queue has the name of its topic, unless the service has chosen another.
+	claim: func(_ string, h table) Claim {
+		return Claim{Queue: h.text("topic_poisoned"), Moved: h.has("topic_poisoned")}
+	},
+}
+
+// TextOnly reports whether all headers of this message must be strings. Watermill's AMQP
+// subscriber cannot read a message with any other header, and requeues it for ever.
+func TextOnly(headers map[string]any) bool { return table(headers).has(watermillID) }

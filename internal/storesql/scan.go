@@ -1,0 +1,161 @@
+package storesql
+
+import (
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// Row is a row of pgx or of database/sql.
+type Row interface{ Scan(into ...any) error }
+
+// ScanValue reads a row of one column.
+func ScanValue[T any](row Row) (v T, err error) {
+	err = row.Scan(&v)
+	return v, err
+}
+
+// ScanDuration reads a row of one duration.
+func ScanDuration(row Row) (d time.Duration, err error) {
+	err = row.Scan(durationScanner{&d})
+	return d, err
+}
+
+// OutboxFields returns where the columns of a row of the outbox go. Each store reads three of them
+// in its own way. The last column, More, is only in some queries.
+func OutboxFields(r *store.Row, keys, headers, confirmed any) []any {
+	return []any{
+		&r.Seq, &r.ID, &r.Lane, &r.State, &r.Destination, keys, &r.OrderingKey, &r.Type, &r.ContentType, headers,
+		&r.Leave, &r.CorrelationID, &r.ReplyTo, timeInto(&r.Expires), timeInto(&r.NotBefore), timeInto(&r.CreatedAt), timeInto(&r.PublishingSince),
+		timeInto(&r.PublishedAt), timeInto(&r.DueAt), &r.Relay, &r.Token, confirmed, &r.Refusals, &r.Unknowns,
+		&r.Holds, &r.Class, &r.Error, timeInto(&r.ErrorAt), &r.Payload, &r.More,
+	}
+}
+
+// Headers reads a JSON object, and each of its values as [Text] does.
+func Headers(object []byte, null string) map[string]string {
+	var values map[string]json.RawMessage
+	if len(object) == 0 || json.Unmarshal(object, &values) != nil {
+		return nil
+	}
+	headers := make(map[string]string, len(values))
+	for name, value := range values {
+		headers[name] = Text(value, null)
+	}
+	return headers
+}
+
+// Text reads a JSON string, or returns null for JSON's null. Somebody may have written another
+// value by hand: it is taken as its JSON, since a row that cannot be read would stop its lane.
+func Text(value json.RawMessage, null string) string {
+	text := null
+	if json.Unmarshal(value, &text) != nil {
+		return string(value)
+	}
+	return text
+}
+
+// ScanGroup reads a count of rows of the outbox.
+func ScanGroup(row Row) (g store.Group, err error) {
+	err = row.Scan(&g.State, &g.Destination, &g.Class, &g.Count, durationScanner{&g.Oldest}, &g.Holding)
+	return g, err
+}
+
+// ScanRelay reads a running relay.
+func ScanRelay(row Row) (r store.Relay, err error) {
+	var closed string
+	err = row.Scan(&r.ID, &r.Name, &r.Beat, durationScanner{&r.Lease}, &closed, timeInto(&r.SeenAt))
+	r.Closed = store.ClosedOf(closed)
+	return r, err
+}
+
+// ScanLease reads the lease of a lane.
+func ScanLease(row Row) (l store.Lease, err error) {
+	err = row.Scan(&l.Lane, &l.Relay, &l.Token)
+	return l, err
+}
+
+// HandledColumns are the columns that [Handled] reads.
+const HandledColumns = `consumer, id, replay, at, duplicates`
+
+// ScanHandled reads a record of the inbox.
+func ScanHandled(row Row) (h store.Handled, err error) {
+	err = row.Scan(&h.Consumer, &h.ID, &h.Replay, timeInto(&h.At), &h.Duplicates)
+	return h, err
+}
+
+// ScanMark reads the mark of an aggregate.
+func ScanMark(row Row) (store.Mark, error) { return ScanMarkAnd(row) }
+
+// ScanMarkAnd reads a mark, and the columns after it into more.
+func ScanMarkAnd(row Row, more ...any) (m store.Mark, err error) {
+	var nanos sql.NullInt64
+	err = row.Scan(append([]any{&nanos, &m.Sequence, &m.Stale, &m.Gaps}, more...)...)
+	if nanos.Valid {
+		m.Time = time.Unix(0, nanos.Int64).UTC()
+	}
+	return m, err
+}
+
+// ScanInboxStatus reads the counts of one consumer.
+func ScanInboxStatus(row Row) (i store.InboxStatus, err error) {
+	err = row.Scan(&i.Consumer, &i.Count, durationScanner{&i.Oldest}, &i.Duplicates)
+	return i, err
+}
+
+// ScanAside reads a message that is set aside.
+func ScanAside(row Row) (a store.Aside, err error) {
+	err = row.Scan(&a.ID, &a.Consumer, &a.Queue, &a.Reason, &a.Note, &a.MessageID, &a.CorrelationID, &a.Exchange, &a.Key,
+		&a.Type, &a.ContentType, &a.Headers, timeInto(&a.At), timeInto(&a.ReplayedAt), &a.Replays, &a.Size, &a.Payload)
+	a.RedrivenAt, a.Redrives = a.ReplayedAt, a.Replays //nolint:staticcheck // older callers read these names
+	return a, err
+}
+
+// ScanAsideGroup reads a count of messages that are set aside.
+func ScanAsideGroup(row Row) (g store.AsideGroup, err error) {
+	err = row.Scan(&g.Consumer, &g.Reason, &g.Type, &g.Count, durationScanner{&g.Oldest}, durationScanner{&g.Newest})
+	return g, err
+}
+
+// timeScanner reads a timestamp, or microseconds since 1970. Null and '-infinity' leave the time zero.
+type timeScanner struct{ to *time.Time }
+
+// maxJSONTime is the last day that JSON can represent.
+var maxJSONTime = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
+
+func timeInto(to *time.Time) sql.Scanner { return timeScanner{to} }
+
+func (m timeScanner) Scan(value any) error {
+	switch v := value.(type) {
+	case time.Time:
+		*m.to = v.UTC()
+	case int64:
+		*m.to = time.UnixMicro(v).UTC()
+	case string:
+		if v == "infinity" {
+			*m.to = maxJSONTime
+		}
+	}
+	if m.to.Year() > maxJSONTime.Year() { // producers in other languages write such times to mean "never"
+		*m.to = maxJSONTime
+	}
+	return nil
+}
+
+// durationScanner reads a duration: microseconds from an integer, seconds from a float.
+type durationScanner struct{ to *time.Duration }
+
+func (s durationScanner) Scan(value any) error {
+	switch v := value.(type) {
+	case int64:
+		*s.to = time.Duration(v) * time.Microsecond
+	case float64:
+		*s.to = time.Duration(v * float64(time.Second))
+	default:
+		return fmt.Errorf("%T is no length of time", value)
+	}
+	return nil
+}

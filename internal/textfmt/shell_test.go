@@ -1,0 +1,45 @@
+package textfmt
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+	"unicode"
+)
+
+var hostile = []string{
+	"", "orders", "or ders", "it's", "$(touch seen)", "`touch seen`", "${HOME}", "a;b", "a|b", "a&b", "a>seen", "*", "~", "#x", "!x", `\`, `"`,
+	"a\nb", "a\rb", "\x1b]0;x\a", "\u009b2J", "a\u202eb", "Aufträge", "\xff", "'\n$(touch seen)", "{a,b}", "[a-z]", "=ls", "-x",
+}
+
+// A real shell reads what was written.
+func TestAShellSeesOneWord(t *testing.T) {
+	t.Parallel()
+	for _, s := range hostile {
+		for _, written := range []string{ShellWord(s), ShellQuote(s)} {
+			cmd := exec.Command("bash", "-c", `set -- `+written+`; printf '%s\0' "$@"`)
+			cmd.Dir = t.TempDir()
+			out, err := cmd.CombinedOutput()
+			if err != nil || string(out) != s+"\x00" {
+				t.Errorf("%q as %s: the shell sees %q (%v)", s, written, out, err)
+			}
+			if strings.IndexFunc(written, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }) >= 0 {
+				t.Errorf("%q as %q: a terminal would obey it, or break it", s, written)
+			}
+		}
+	}
+}
+
+func TestOperandsAreNoFlags(t *testing.T) {
+	t.Parallel()
+	for want, words := range map[string][]string{
+		"orders":        {"orders"},
+		"-- --yes":      {"--yes"},
+		"-- a -x -y":    {"a", "-x", "-y"},
+		"a 'b;c' '' ''": {"a", "b;c", "", ""},
+	} {
+		if got := ShellOperands(words...); got != want {
+			t.Errorf("%q: %s, want %s", words, got, want)
+		}
+	}
+}

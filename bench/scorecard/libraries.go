@@ -157,7 +157,7 @@ func (l *library) locate(ctx context.Context) error {
 
 // ourVersion is the last commit that changed the consumer, its driver or the sidecar. Other commits do not make the results old.
 func ourVersion(ctx context.Context) (string, error) {
-	code := strings.Fields("-- :(glob)*.go :(glob)broker/*.go broker/rabbitmq brake internal/cli/sidecar internal/cli/consume*.go :!*_test.go")
+	code := strings.Fields("-- :(glob)*.go :(glob)broker/*.go broker/rabbitmq brake internal/cli/sidecar internal/cli/consumecmd :!*_test.go")
 	commit, err := runCommand(ctx, nil, append([]string{"git", "log", "-1", "--format=%h"}, code...)...)
 	if err != nil {
 		return "", err

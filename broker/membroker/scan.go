@@ -93,7 +93,7 @@ func (scan *scanRun) next(ctx context.Context) (*entry, error) {
 	return e, nil
 }
 
-// scannedMessage implements [sift.Hand].
+// scannedMessage implements [sift.Message].
 type scannedMessage struct {
 	*scanRun
 	entry  *entry

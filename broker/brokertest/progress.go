@@ -133,10 +133,15 @@ func noneStarves(s *fixture) {
 	}, withLimits(had, 4))
 	victim := s.open()
 	missing := map[string]bool{}
-	for _, d := range s.receiveN(s.consume(victim, had), had) {
+	session := s.consume(victim, had)
+	for _, d := range s.receiveN(session, had) {
 		missing[d.Message().ID] = true
 	}
 	s.env.Cut(s.T, victim)
+	// A session with leases can outlast a cut. It would take messages again, and keep them for good.
+	ended, cancel := context.WithCancel(s.Context())
+	cancel()
+	_ = session.Close(ended)
 	s.eventually("all that the dead one had has run", func() bool {
 		for _, e := range r.eventsOf(holdfast.EventDone) {
 			delete(missing, e.MessageID)

@@ -65,7 +65,7 @@ func withConsumerAfter(t *testing.T, cfg holdfast.ConsumerConfig, before, f func
 			t.Errorf("Run: %v", err)
 		}
 		if b := c.Books(); !b.Balanced() || b.InFlight != 0 {
-			t.Errorf("the books do not balance: %+v", b)
+			t.Errorf("the counters do not add up: %+v", b)
 		}
 		_ = tr.broker.Close()
 	})

@@ -31,7 +31,7 @@ func (s *FailureFacts) subject() string { return "failure store in " + s.Name }
 
 // failureChecks inspect a failure store.
 var failureChecks = []Check{
-	{ID: "HF140", Title: "failure store whose books do not balance", Needs: SourceFailures, Runbook: deadLetterPage, Find: findUnbalanced},
+	{ID: "HF140", Title: "failure store whose counters do not add up", Needs: SourceFailures, Runbook: deadLetterPage, Find: findUnbalanced},
 	{ID: "HF141", Title: "failure store that is stuck or behind", Needs: SourceFailures, Runbook: deadLetterPage, Find: findStuckIngest},
 	{ID: "HF142", Title: "failed messages that wait in the failure store", Needs: SourceFailures, Runbook: deadLetterPage, Find: findStored},
 	{ID: "HF143", Title: "failure store that has outgrown SQLite", Needs: SourceFailures, Runbook: deadLetterPage, Find: findOutgrownSQLite},

@@ -157,7 +157,7 @@ func (s *Store) Recount(ctx context.Context) (differences []string, err error) {
 		b := loadCounts(t)
 		differ := func(what string, rows, counted int64) {
 			if rows != counted {
-				differences = append(differences, fmt.Sprintf("the books say %d %s, but there are %d", counted, what, rows))
+				differences = append(differences, fmt.Sprintf("the counters say %d %s, but there are %d", counted, what, rows))
 			}
 		}
 		differ("stored messages", queryValue[int64](t, `SELECT count(*) FROM {messages}`), b.Arrived-b.Removed)

@@ -49,7 +49,7 @@ func (s *Status) Troubles() (all []string) {
 		add("retention will remove %s within %s: replay or export them", textfmt.Amount(s.Expiring, "waiting message"), textfmt.Age(Warning))
 	}
 	if !s.Books.Balanced() {
-		add("the books do not balance: holdfast store status --recount says where")
+		add("the counters do not add up: holdfast store status --recount says where")
 	}
 	return all
 }

@@ -34,6 +34,6 @@ type AmbiguousError struct {
 // Error names some of the messages.
 func (e *AmbiguousError) Error() string {
 	some := e.Fits[:min(len(e.Fits), 5)]
-	return fmt.Sprintf("triage: %q fits %d messages (%s): give more of the id, or its place as #1, #2, …",
+	return fmt.Sprintf("triage: %q fits %d messages (%s): give more of the id, or its position as #1, #2, …",
 		e.ID, len(e.Fits), strings.Join(some, ", "))
 }

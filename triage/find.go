@@ -85,7 +85,7 @@ func (f *finder) result(queue string) (*broker.Stored, error) {
 func findAt(ctx context.Context, s broker.Sifter, p Place, position string, window int) (*broker.Stored, error) {
 	n, err := strconv.Atoi(position)
 	if err != nil || n < 1 {
-		return nil, fmt.Errorf("triage: #%s is not a place in a queue: the head is #1", position)
+		return nil, fmt.Errorf("triage: #%s is not a position in a queue: the head is #1", position)
 	}
 	var found *broker.Stored
 	seen, err := List(ctx, s, Place{Queue: p.Queue}, ListOptions{Look: n, Window: window}, func(m *broker.Stored) error {
@@ -98,7 +98,7 @@ func findAt(ctx context.Context, s broker.Sifter, p Place, position string, wind
 		return nil, err
 	}
 	if found == nil && seen.MoreParts > 0 && seen.Total+seen.MoreParts >= n {
-		return nil, fmt.Errorf("%w: #%d in %s is a later part of a large message: give the place of its first part", ErrNotFound, n, p.Queue)
+		return nil, fmt.Errorf("%w: #%d in %s is a later part of a large message: give the position of its first part", ErrNotFound, n, p.Queue)
 	}
 	if found == nil {
 		return nil, fmt.Errorf("%w: fewer than %d wait in %s", ErrNotFound, n, p.Queue)

@@ -193,7 +193,7 @@ func TestFind(t *testing.T) {
 	}
 	for ref, want := range map[string]string{
 		"abcdefgh": "fits 2 messages", "twice": "fits 2 messages", "abc": "no such message",
-		"#9": "no such message", "#0": "not a place", "#x": "not a place", "": "empty id",
+		"#9": "no such message", "#0": "not a position", "#x": "not a position", "": "empty id",
 	} {
 		if _, err := triage.Find(t.Context(), d, place, ref); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", ref, err, want)

@@ -158,7 +158,7 @@ func (p *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, 
 	p.Select.reportFound(m)
 	if p.hasAmbiguousID(m) {
 		// Its position belongs to another message as soon as the first one has left.
-		p.refuse(m, "another message has this id, too. Places change when messages leave: name this one by its new place, which peek shows")
+		p.refuse(m, "another message has this id, too. Positions change when messages leave: name this one by its new position, which peek shows")
 		return broker.Action{}, nil
 	}
 	if p.Counted != nil && !p.Counted.take(m) {

@@ -168,7 +168,7 @@ func (b *ServedBroker) queuesToDrain(names broker.Places) (queues []string, all 
 	for _, q := range b.Queues {
 		parked, _ := names.ParkedPlace(q.Name)
 		if slices.ContainsFunc(b.Queues, func(source Named) bool { return source.Name == parked }) {
-			all = errors.Join(all, q.errorf("%w: the parked place of this queue is also named as a source", broker.ErrConfig))
+			all = errors.Join(all, q.errorf("%w: the parked queue of this queue is also named as a source", broker.ErrConfig))
 		}
 		queues = append(queues, parked)
 	}

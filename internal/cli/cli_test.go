@@ -196,7 +196,7 @@ func TestAccidentalValues_are_refused(t *testing.T) {
 func TestUsage(t *testing.T) {
 	f := newFake(t)
 	for line, want := range map[string]string{
-		"replay":                                     "or --group, which acts on every queue with that cause",
+		"replay":                                     "or --group, which acts on every queue with that group",
 		"discard":                                    "needs the name of a queue, or several",
 		"resume a b":                                 "needs the name of one queue",
 		"parked --group 5b0c":                        "12 hexadecimal digits",
@@ -271,7 +271,7 @@ func TestParked(t *testing.T) {
 		c.Reason, c.Error, c.FailedAt = broker.ReasonVerdict, "line one\nline two \x1b[31mred", now.Add(-26*time.Hour)
 	})
 	r := f.run("parked", "orders")
-	f.want(r, cmdutil.ExitOK, "3 messages, 2 causes, 1 queue", "orders         3  26h              +0  orders.parked",
+	f.want(r, cmdutil.ExitOK, "3 messages, 2 groups, 1 queue", "orders         3  26h              +0  orders.parked",
 		"2  bank down\n", ", orders, exhausted, 1h ago", "capture-01", "line one", "orders.created")
 	if strings.Contains(r.out, "\x1b") || strings.Contains(r.out, "line two") {
 		t.Errorf("control characters or further lines of an error in a table:\n%q", r.out)

@@ -74,7 +74,7 @@ func TestImport_asks_for_each_queue(t *testing.T) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Charge: "a look is counted"}}, nil
 	}
 	f.env.StdinTerminal = true
-	f.want(f.runWith("y\n", "import", both), cmdutil.ExitIncomplete, "other.dlq has a price", "nothing was done")
+	f.want(f.runWith("y\n", "import", both), cmdutil.ExitIncomplete, "other.dlq has a side effect", "nothing was done")
 }
 
 // As in: holdfast import <(zcat orders.jsonl.gz).

@@ -56,7 +56,7 @@ func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
 	vat, refused := f.parkIncident()
 	r := f.run("parked")
 	f.want(r, cmdutil.ExitOK,
-		"12 messages, 2 causes, 2 queues",
+		"12 messages, 2 groups, 2 queues",
 		"orders         8  1h               +0  orders.parked",
 		"bills          1  3m               +1  bills.parked",
 		"bills          1  2h               +0  orders.dlq (dead letters)",
@@ -67,10 +67,10 @@ func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
 	if strings.Contains(r.out, "orders-0") {
 		t.Errorf("twelve messages are listed without being asked for:\n%s", r.out)
 	}
-	f.want(f.run("parked", "--group", vat, "--messages"), cmdutil.ExitOK, "9 messages, 1 cause, 2 queues", "orders-0", "KeyError: 'no rate for order 0'")
+	f.want(f.run("parked", "--group", vat, "--messages"), cmdutil.ExitOK, "9 messages, 1 group, 2 queues", "orders-0", "KeyError: 'no rate for order 0'")
 	f.want(f.run("parked", "--field", "customer.id=13"), cmdutil.ExitOK, "1 message", "shared-orders")
 	f.want(f.run("parked", "--output", "json"), cmdutil.ExitOK, `{"type":"group","id":"`+vat+`"`, `"queues":{"bills":1,"orders":8}`, `"role":"dead"`, `"last_10_minutes":1`)
-	f.want(f.run("parked", "--from", "orders.dlq"), cmdutil.ExitOK, "2 messages, 1 cause, 2 queues")
+	f.want(f.run("parked", "--from", "orders.dlq"), cmdutil.ExitOK, "2 messages, 1 group, 2 queues")
 	f.want(f.run("parked", "orders", "--from", "orders.dlq"), cmdutil.ExitOK, "1 message", "orders.dlq: 1 belong to other queues: holdfast parked --from orders.dlq")
 }
 
@@ -148,9 +148,9 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 			return sideEffectBroker{Broker: f.Peer(), depth: depth, only: "orders.dlq"}, nil
 		}
 		f.want(f.run("parked"), cmdutil.ExitOK, "10 messages", "not looked at: orders.dlq (2 messages): ", why)
-		f.want(f.run("parked", "--accept-charge"), cmdutil.ExitOK, "12 messages", "looking at the messages of orders.dlq has a price: ", why,
+		f.want(f.run("parked", "--accept-charge"), cmdutil.ExitOK, "12 messages", "browsing orders.dlq has a side effect: ", why,
 			"holdfast replay --group "+vat+" --dry-run\n") // which is in none of those queues
-		f.want(f.run("replay", "--group", vat, "--dry-run", "--accept-charge"), cmdutil.ExitOK, "looking at the messages of orders.dlq has a price: ", why)
+		f.want(f.run("replay", "--group", vat, "--dry-run", "--accept-charge"), cmdutil.ExitOK, "browsing orders.dlq has a side effect: ", why)
 		f.want(f.run("parked", "--group", refused, "--output", "json"), cmdutil.ExitOK, `"waiting":0,"not_looked_at":2,"why":"`)
 		f.want(f.run("replay", "--group", refused), cmdutil.ExitIncomplete, "orders.dlq was not looked at: ", why, "the result is incomplete")
 		f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "replayed 8, ", "replayed 1, ")
@@ -184,11 +184,11 @@ func TestParked_while_somebody_replays(t *testing.T) {
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Consumers: 1}}, nil
 	}
-	f.want(f.run("parked", "orders"), cmdutil.ExitOK, append(all[1:], "3 messages, 1 cause, 1 queue; others were not looked at")...)
+	f.want(f.run("parked", "orders"), cmdutil.ExitOK, append(all[1:], "3 messages, 1 group, 1 queue; others were not looked at")...)
 }
 
 func TestEveryCommandWarnsOfOtherReaders(t *testing.T) {
-	const warning = "somebody else has messages of orders.parked in hand"
+	const warning = "somebody else has unacknowledged messages of orders.parked"
 	consumed, taken := newFake(t), newFake(t)
 	consumed.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: consumed.Peer(), depth: broker.Depth{Consumers: 1}}, nil

@@ -171,7 +171,7 @@ func TestDiscard_of_an_id_that_different_messages_have(t *testing.T) {
 	f := newFake(t)
 	f.park("orders.parked", "one-event", nil)
 	f.park("orders.parked", "one-event", func(_ *broker.Capture, m *broker.Message) { m.Headers["tenant"] = "globex" })
-	f.want(f.run("discard", "orders", "--id", "one-event", "--yes"), cmdutil.ExitIncomplete, "nothing was discarded", "by its place")
+	f.want(f.run("discard", "orders", "--id", "one-event", "--yes"), cmdutil.ExitIncomplete, "nothing was discarded", "by its position")
 	f.wantDepth("orders.parked", 2)
 	f.want(f.run("replay", "orders", "--id", "one-event", "--dry-run"), cmdutil.ExitOK, "refused #2", "by its new place, which peek shows")
 	f.want(f.run("peek", "orders", "--id", "one-event"), cmdutil.ExitOK, "2 of 2 shown")
@@ -428,7 +428,7 @@ func TestPositionsAreRefusedWhileAnotherClientReads(t *testing.T) {
 		{"edit", "orders", "#1", "--set-header", "tenant=acme"},
 		{"answer", "orders", "#1", "--body", "42"},
 	} {
-		f.want(f.run(args...), cmdutil.ExitIncomplete, "a place may be another message's")
+		f.want(f.run(args...), cmdutil.ExitIncomplete, "a position may be another message's")
 		f.wantDepth("orders.parked", 3)
 	}
 	f.want(f.run("discard", "orders", "--id", "capture-02", "--yes"), cmdutil.ExitIncomplete, "discarded 1")
@@ -438,7 +438,7 @@ func TestReplay_warns_against_reusing_positions(t *testing.T) {
 	f := newFake(t)
 	f.parkMany(4)
 	f.RefuseCopies(1)
-	f.want(f.run("replay", "orders", "--id", "#1", "--id", "#2"), cmdutil.ExitIncomplete, "replayed 1", "the places have changed")
+	f.want(f.run("replay", "orders", "--id", "#1", "--id", "#2"), cmdutil.ExitIncomplete, "replayed 1", "positions change")
 }
 
 func TestGiveBack_asks_if_only_Holdfast_would_see_the_messages(t *testing.T) {

@@ -34,9 +34,9 @@ func (r Result) duplicatesText() string {
 
 func (r Result) balanceText() string {
 	if r.Balanced {
-		return "The books balance"
+		return "The counters add up"
 	}
-	return "The books do not balance"
+	return "The counters do not add up"
 }
 
 // Problem describes the result's problem. It is empty if there is none.
@@ -45,7 +45,7 @@ func (r Result) Problem() string {
 	case r.Lost > 0:
 		return count(r.Lost, "order") + " lost: neither charged, nor discarded, nor parked"
 	case !r.Balanced:
-		return "the books do not balance"
+		return "the counters do not add up"
 	default:
 		return ""
 	}

@@ -271,7 +271,7 @@ func (o *outage) counters(t *testing.T) (all []string) {
 	for _, c := range o.consumers {
 		b := c.Books()
 		if !b.Balanced() || b.InFlight != 0 {
-			t.Errorf("the books do not balance: %+v", b)
+			t.Errorf("the counters do not add up: %+v", b)
 		}
 		all = append(all, fmt.Sprintf("%+v", b))
 	}

@@ -45,14 +45,14 @@ func TestFind(t *testing.T) {
 			return r
 		}
 		found := find(0, []string{
-			"14 messages, 2 causes, 3 queues", "12  bank down", "2  x.BankException: card # was declined",
+			"14 messages, 2 groups, 3 queues", "12  bank down", "2  x.BankException: card # was declined",
 			"billing-service.bills + billing-service.refunds, (dead: rejected)", "letters (dead letters)", parked,
 		}, "parked")
 		id := regexp.MustCompile(`was declined\n +group ([0-9a-f]{12})`).FindStringSubmatch(found.out.String())
 		if id == nil {
 			t.Fatalf("no group of the dead letters:\n%s", &found.out)
 		}
-		find(0, []string{"2 messages, 1 cause, 2 queues", "of billing-service.bills"}, "parked", "--from", "letters")
+		find(0, []string{"2 messages, 1 group, 2 queues", "of billing-service.bills"}, "parked", "--from", "letters")
 		find(0, []string{"replayed 2, ", `1 to queue "billing-service.bills"`, `1 to queue "billing-service.refunds"`}, "replay", "--group", id[1])
 		s.wantDepth("letters", 0)
 		for _, q := range sources {

@@ -171,7 +171,7 @@ func TestReplay_from_a_plain_dead_letter_queue(t *testing.T) {
 
 		look := []string{"--from", dlq, "--accept-charge"}
 		s.want(s.holdfast(append([]string{"parked", queue}, look...)...), 0,
-			"4 messages, 2 causes", "3  no error was recorded: rejected, from "+queue, "1  nothing says why it is here", "orders.invited")
+			"4 messages, 2 groups", "3  no error was recorded: rejected, from "+queue, "1  nothing says why it is here", "orders.invited")
 		s.want(s.holdfast(append([]string{"show", queue, "o-1"}, look...)...), 0, `rejected from queue "billing-service.orders", 1 times`, `key "orders.created"`)
 		refuse := append([]string{"replay", queue, "--refuse-keys", "orders.invited"}, look...)
 		if s.name == "rabbitmq3" { // it believes an x-death that a producer sends
@@ -285,7 +285,7 @@ func TestReplay_while_somebody_else_has_them(t *testing.T) {
 		s.must(err)
 		s.wantDepth(parked, 0)
 		for _, verb := range []string{"replay", "discard", "export"} {
-			s.want(s.holdfast(verb, queue), 1, "somebody else has messages of "+parked+" in hand", "run the same command again")
+			s.want(s.holdfast(verb, queue), 1, "somebody else has unacknowledged messages of "+parked, "run the same command again")
 		}
 		s.must(look.Close())
 		s.wantDepth(parked, 3)

@@ -50,10 +50,10 @@ func (s *fixture) consume() *commandRun {
 func (s *fixture) checkBrowsing() {
 	s.t.Helper()
 	for range 2 {
-		s.want(s.holdfast("parked", queue), 0, "9 messages, 3 causes, 1 queue", parked, queue+".hold (held: they come back by themselves)",
+		s.want(s.holdfast("parked", queue), 0, "9 messages, 3 groups, 1 queue", parked, queue+".hold (held: they come back by themselves)",
 			"3  no such customer", "3  boom", "3  bank down", ", "+queue+", exhausted, ", ", "+queue+", verdict, ", ", "+queue+", (held), ", "orders.created")
 	}
-	s.want(s.holdfast("parked", queue, "--from", queue+".hold", "--accept-charge"), 0, "3 messages, 1 cause", "bank down")
+	s.want(s.holdfast("parked", queue, "--from", queue+".hold", "--accept-charge"), 0, "3 messages, 1 group", "bank down")
 	first := s.holdfast("peek", queue, "--limit", "2")
 	s.want(first, 0, `{"kind":"bad"}`, "2 of 6 shown", `exchange "shop" key "orders.created"`)
 	if again := s.holdfast("peek", queue, "--limit", "2"); ids(again) != ids(first) {

@@ -109,7 +109,7 @@ func TestWithoutATerminalItWritesPlainLines(t *testing.T) {
 	for _, want := range []string{
 		"300 orders come in\n", "billing is down", "billing is back", "30 parked orders in 3 groups",
 		"plan 1 has stopped by itself: 1 of 1 failed again", "the bug is fixed: plan 1 continues with 14 orders\n",
-		"the end: 15 orders are malformed and parked", "277 charged, 8 discarded, 15 parked, 0 lost", "The books balance: received ", "demo --keep",
+		"the end: 15 orders are malformed and parked", "277 charged, 8 discarded, 15 parked, 0 lost", "The counters add up: received ", "demo --keep",
 	} {
 		i := strings.Index(stdout[at:], want)
 		if i < 0 {

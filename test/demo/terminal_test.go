@@ -36,7 +36,7 @@ func TestOnATerminalItShowsExamples(t *testing.T) {
 	if err := cmd.Wait(); err != nil || strings.Contains(text, "\x1b") {
 		t.Fatalf("%v\n%q", err, text)
 	}
-	for _, want := range []string{"300 orders come in", "  held  ", "  parked  ", "0 lost", "The books balance", "demo --keep"} {
+	for _, want := range []string{"300 orders come in", "  held  ", "  parked  ", "0 lost", "The counters add up", "demo --keep"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("it lacks %q:\n%s", want, text)
 		}

@@ -42,7 +42,7 @@ func (f findings) paste(t *testing.T, all []*runningSystem) {
 				out, _ := cmd.CombinedOutput()
 				code := cmd.ProcessState.ExitCode()
 				finds := code == 1 && strings.Contains(line, "doctor")
-				asks := strings.Contains(string(out), "--accept-charge") // before RabbitMQ 4.3 a snapshot has a price
+				asks := strings.Contains(string(out), "--accept-charge") // before RabbitMQ 4.3 a snapshot has a side effect
 				if code != 0 && !finds && !asks {
 					t.Errorf("%s tells to type this, which ends with %d:\n%s\n%s", one.ID, code, line, out)
 				}

@@ -22,5 +22,5 @@ func TestWorkers_run_as_typed(t *testing.T) {
 	}
 	const books = ": received 8: done 4, delayed 1, held 1, parked 2, discarded 0, released 0, in flight 0"
 	runReadmeBlock(t, fence.FindStringSubmatch(string(text))[1]).wantExit(t, 0,
-		"orders.python"+books, "orders.node"+books, "orders.shell"+books, "2 messages, 2 causes", "the card was declined")
+		"orders.python"+books, "orders.node"+books, "orders.shell"+books, "2 messages, 2 groups", "the card was declined")
 }

@@ -117,7 +117,7 @@ func TestRecount_notices_a_change_by_hand(t *testing.T) {
 		must(s, s.execSQL(`UPDATE {states} SET state = 'done' WHERE seq = 2`))
 		differences, err := s.Recount(s.ctx)
 		must(s, err)
-		equal(s, "differences", differences, []string{"the books say 3 messages in the state waiting, but there are 2"})
+		equal(s, "differences", differences, []string{"the counters say 3 messages in the state waiting, but there are 2"})
 		must(s, s.execSQL(`UPDATE {states} SET state = 'waiting'`))
 	})
 }

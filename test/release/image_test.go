@@ -88,7 +88,7 @@ func TestTheDemoRunsFromTheImageAlone(t *testing.T) {
 	if t.Logf("%s", out); err != nil {
 		t.Fatal(err)
 	}
-	wantContains(t, string(out), "balance")
+	wantContains(t, string(out), "The counters add up")
 }
 
 func TestTheImageKnowsWhetherItIsHealthy(t *testing.T) {

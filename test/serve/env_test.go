@@ -213,7 +213,7 @@ func (s *testEnv) counters() failures.Books {
 	status, err := s.store.Status(s.t.Context())
 	must(s.t, err)
 	if !status.Books.Balanced() {
-		s.t.Fatalf("the books do not balance: %+v", status.Books)
+		s.t.Fatalf("the counters do not add up: %+v", status.Books)
 	}
 	return status.Books
 }

@@ -61,7 +61,7 @@ func ParseBackoff(text string, request bool) ([]time.Duration, error) {
 	for i, rung := range strings.Split(text, ",") {
 		d, err := time.ParseDuration(strings.TrimSpace(rung))
 		if err != nil {
-			return nil, Usagef("--ladder: rung %d is not a duration: write it as 1s,10s,30s,90s, or none", i+1)
+			return nil, Usagef("--ladder: delay %d is not a duration: write it as 1s,10s,30s,90s, or none", i+1)
 		}
 		ladder = append(ladder, d)
 	}

@@ -105,7 +105,7 @@ func (s *demoRun) browseSuggestions(in demo.ExampleIDs) string {
 	pairs := []string{
 		"export HOLDFAST_STORE=" + textfmt.ShellWord(demo.StoreIn(s.dir)), "",
 		"export HOLDFAST_BROKER=" + textfmt.ShellWord("embedded:"+demo.BrokerIn(s.dir)), "",
-		me + " groups state:all", "what has failed, by cause",
+		me + " groups state:all", "what has failed, in groups",
 	}
 	if in.Plan != 0 {
 		pairs = append(pairs,

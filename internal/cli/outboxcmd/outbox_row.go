@@ -133,7 +133,7 @@ func showRow(r *cmdutil.Runtime, w store.Row) error {
 		v.Field("holds", "the rows of its ordering key wait behind it")
 	}
 	v.Field("relay", w.Relay)
-	v.Field("place", fmt.Sprintf("lane %d, number %d", w.Lane, w.Seq))
+	v.Field("position", fmt.Sprintf("lane %d, number %d", w.Lane, w.Seq))
 	if w.Refusals > 0 {
 		v.Field("refused", textfmt.Count(w.Refusals, "time"))
 	}

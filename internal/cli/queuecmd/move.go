@@ -125,7 +125,7 @@ func (v *moveRun) finish(o triage.Outcome, err error) error {
 		err = v.checkComplete(o)
 	}
 	if err != nil && v.byPosition && o.Moved > 0 { // the same command would take other messages
-		return fmt.Errorf("%w\nthe places have changed where messages have left: look with peek first, and name the rest by their ids", err)
+		return fmt.Errorf("%w\npositions change when messages leave: run peek first, and name the rest by their ids", err)
 	}
 	return err
 }
@@ -310,7 +310,7 @@ func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *locationFlags,
 	s.expected = found.Moved
 	f.noteSkipped(v.Runtime, s.Queue, found)
 	if found.Gone > 0 {
-		v.Warnf("%s: %s could not be looked at: somebody else has them in hand, as a replay does", s.Queue, textfmt.Count(found.Gone, "message"))
+		v.Warnf("%s: %s could not be looked at: another client has them unacknowledged, as a replay does", s.Queue, textfmt.Count(found.Gone, "message"))
 		f.incomplete = true
 	}
 	return nil

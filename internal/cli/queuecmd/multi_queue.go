@@ -183,7 +183,7 @@ func (f *locationFlags) queuesToScan(ctx context.Context, r *cmdutil.Runtime, b 
 
 func ambiguousIDError(done, queue string) error {
 	return cmdutil.Incomplete("nothing was " + done + ": different messages in " + queue + " have the same id. " +
-		"Name the one that you mean by its place, which peek shows, or add a filter such as --header")
+		"Name the one that you mean by its position, which peek shows, or add a filter such as --header")
 }
 
 func noSuchMessage(pick triage.Selection) error {

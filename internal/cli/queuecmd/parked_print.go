@@ -34,7 +34,7 @@ func (l *parkedListing) print(looked []listedQueue) error {
 	if l.seen == 0 && len(l.skipped) == 0 {
 		return l.printNothing(looked)
 	}
-	heading := fmt.Sprintf("%s, %s, %s", textfmt.Count(l.seen, "message"), textfmt.Count(len(groups), "cause"), textfmt.Count(len(l.sources()), "queue"))
+	heading := fmt.Sprintf("%s, %s, %s", textfmt.Count(l.seen, "message"), textfmt.Count(len(groups), "group"), textfmt.Count(len(l.sources()), "queue"))
 	switch {
 	case l.seen == 0:
 		heading = "none of these messages was looked at"
@@ -141,7 +141,7 @@ func (l *parkedListing) printGroups(groups []*triage.Group) {
 	const indent = "          "
 	for i, g := range groups {
 		if i == render.MaxGroups {
-			fmt.Fprintf(l.Stdout, "\n… and %s (--output json lists all)\n", textfmt.Count(len(groups)-i, "more cause"))
+			fmt.Fprintf(l.Stdout, "\n… and %s (--output json lists all)\n", textfmt.Count(len(groups)-i, "more group"))
 			return
 		}
 		about := []string{"group " + g.ID, topNames(g.Queues), topNames(l.reasons[g.ID])}

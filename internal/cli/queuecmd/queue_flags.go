@@ -66,7 +66,7 @@ func (f *locationFlags) warnOfOtherReaders(r *cmdutil.Runtime, queue string, sig
 	}
 	f.readersChecked[queue] = true
 	if signs > 0 {
-		r.Warnf("somebody else has messages of %s in hand, as a look or a replay does, and they are left out: run the same command again", queue)
+		r.Warnf("somebody else has unacknowledged messages of %s, as a browse or a replay does, and they are left out: run the same command again", queue)
 		f.incomplete = true
 	}
 }
@@ -95,7 +95,7 @@ func (f *locationFlags) prepareBrowse(ctx context.Context, r *cmdutil.Runtime, s
 func (f *locationFlags) prepareBrowseByID(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, p triage.Place, ids ...string) (broker.Depth, error) {
 	depth, err := f.prepareBrowse(ctx, r, s, p)
 	if err == nil && depth.Messages > 0 && depth.Consumers > 0 && slices.ContainsFunc(ids, isPosition) {
-		err = cmdutil.Incomplete("nothing was done in " + p.Queue + ": while somebody else has messages in hand, a place may be another message's. " +
+		err = cmdutil.Incomplete("nothing was done in " + p.Queue + ": while somebody else has unacknowledged messages, a position may be another message's. " +
 			"Name the message by its id, or wait and look again with peek")
 	}
 	return depth, err
@@ -162,7 +162,7 @@ func (f *locationFlags) depthWithConsent(ctx context.Context, r *cmdutil.Runtime
 	if depth.Charge == "" || depth.Messages == 0 || f.sideEffectAccepted[p.Queue] || f.isFreeToBrowse(ctx, r, p.Queue) {
 		return depth, nil
 	}
-	r.Warnf("looking at the messages of %s has a price: %s", p.Queue, depth.Charge)
+	r.Warnf("browsing %s has a side effect: %s", p.Queue, depth.Charge)
 	switch {
 	case f.from == "":
 		// Holdfast's own queues have no delivery limit, unless a policy gives
@@ -172,7 +172,7 @@ func (f *locationFlags) depthWithConsent(ctx context.Context, r *cmdutil.Runtime
 		return depth, nil
 	case !r.StdinTerminal || r.Yes:
 		// --yes is not enough: it agrees to the command, not to this side effect.
-		return depth, cmdutil.Usagef("nothing was looked at: give --accept-charge to pay that price")
+		return depth, cmdutil.Usagef("nothing was looked at: give --accept-charge to accept that")
 	}
 	err = r.Confirm(ctx, "Look at %d messages anyway?", depth.Messages)
 	f.acceptCharge = err == nil // to ask once is enough
@@ -215,7 +215,7 @@ func (f *locationFlags) depthOfDiscovered(ctx context.Context, r *cmdutil.Runtim
 		err = nil
 	case err != nil:
 	case foreign && depth.Consumers > 0:
-		price = "somebody consumes it, and a look takes its messages away for a moment"
+		price = "somebody consumes it, and browsing takes its messages away for a moment"
 	case foreign && depth.Charge != "" && !f.freeToBrowse[w.Queue]:
 		price = "each look may count towards its delivery limit, and RabbitMQ deletes a message that has reached it"
 	}
@@ -229,9 +229,9 @@ func (f *locationFlags) depthOfDiscovered(ctx context.Context, r *cmdutil.Runtim
 // reason for skipping the queue.
 func (f *locationFlags) acceptSideEffect(r *cmdutil.Runtime, queue, price string) (why string) {
 	if !f.acceptCharge {
-		return price + "; --accept-charge looks anyway"
+		return price + "; --accept-charge browses anyway"
 	}
-	r.Warnf("looking at the messages of %s has a price: %s", queue, price)
+	r.Warnf("browsing %s has a side effect: %s", queue, price)
 	f.sideEffectAccepted[queue] = true
 	return ""
 }
@@ -305,7 +305,7 @@ func queueAndID(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	if len(args) != 2 {
-		return fmt.Errorf("%s needs a queue and a message's id, or its place as '#1': holdfast %s", cmd.Name(), cmd.Use)
+		return fmt.Errorf("%s needs a queue and a message's id, or its position as '#1': holdfast %s", cmd.Name(), cmd.Use)
 	}
 	return nil
 }
@@ -320,7 +320,7 @@ func queuesOrGroup(cmd *cobra.Command, args []string) error {
 		return errors.New("the name of a queue is empty")
 	}
 	if len(args) == 0 && !cmd.Flags().Changed("group") && !cmd.Flags().Changed("from") {
-		return errors.New(cmd.Name() + " needs the name of a queue, or several: holdfast " + cmd.Use + "; or --group, which acts on every queue with that cause")
+		return errors.New(cmd.Name() + " needs the name of a queue, or several: holdfast " + cmd.Use + "; or --group, which acts on every queue with that group")
 	}
 	return nil
 }

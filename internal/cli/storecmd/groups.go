@@ -243,7 +243,7 @@ func (o overview) printDetails(g failures.Group) {
 		if b.Many {
 			values = "many different values, probably ids"
 		}
-		v.Field(fmt.Sprintf("# number %d", i+1), values)
+		v.Field(fmt.Sprintf("values of # %d", i+1), values)
 	}
 	v.Lines("notes", o.notes(g))
 	if g.Muted {

@@ -41,7 +41,7 @@ func newStoreStatus(r *cmdutil.Runtime) *cobra.Command {
 					return err
 				}
 				if troubles = append(troubles, differences...); len(differences) == 0 {
-					defer d.Notef("the rows agree with the books")
+					defer d.Notef("the rows agree with the counters")
 				}
 			}
 			d.showStatus(troubles)
@@ -125,9 +125,9 @@ func (d *Session) printOpenPlans() {
 
 func countersText(b failures.Books) string {
 	parts := appendCount(appendCount(stateCounts(b.States), "unread", b.Unread), "removed", b.Removed)
-	verdict := "It balances."
+	verdict := "Every message is accounted for."
 	if !b.Balanced() {
-		verdict = "It does NOT balance."
+		verdict = "The counters do NOT add up."
 	}
 	return fmt.Sprintf("Store: arrived %s = %s. %s", textfmt.Number(b.Arrived), cmp.Or(strings.Join(parts, " + "), "0"), verdict)
 }

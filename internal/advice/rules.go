@@ -26,7 +26,7 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 		}
 	}
 	if g.Reasons[string(broker.ReasonMalformed)] == g.Count {
-		return Advice{Do: "Fix the sender, then edit or discard", Because: "Their consumer could not decode them, so a replay fails unless its decoder has changed."}
+		return ForMalformed()
 	}
 	e := a.gatherEvidence(g)
 	if e.beganInRelease && a.inherited != nil && a.inherited(g) {
@@ -242,4 +242,9 @@ func ForOutage(held int64, queues []Queue, now time.Time) Advice {
 		a.Do += " at " + next.UTC().Format("15:04") + " UTC"
 	}
 	return a
+}
+
+// ForMalformed returns the advice for a group whose messages could not be decoded.
+func ForMalformed() Advice {
+	return Advice{Do: "Fix the sender, then edit or discard", Because: "Their consumer could not decode them, so a replay fails unless its decoder has changed."}
 }

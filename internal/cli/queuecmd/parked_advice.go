@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
@@ -38,6 +39,8 @@ func (l *parkedListing) advise(g *triage.Group) {
 	}
 	if l.reasons[g.ID][string(broker.ReasonMalformed)] == g.Count {
 		where += " --malformed"
+		a := advice.ForMalformed()
+		l.Notef("advice:        %s. %s", a.Do, a.Because)
 	}
 	l.adviseReplay(g, where, queues)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
@@ -89,7 +90,7 @@ func (o overview) show(ctx context.Context, limit int) error {
 	if l.Total > 0 {
 		o.Notef("")
 		o.Suggest("the first", o.Command("groups show "+l.Groups[0].ID, ""))
-		o.advise(l.Groups[0])
+		return o.advise(ctx, l.Groups[0])
 	}
 	return err
 }
@@ -176,15 +177,23 @@ func (o overview) printQueues() {
 	}
 }
 
-func (o overview) advise(g failures.Group) {
+func (o overview) advise(ctx context.Context, g failures.Group) error {
 	f := o.filter
 	if !f.Has("group") { // a second one would widen the filter
 		f = f.And("group", g.ID)
 	}
 	o.Suggest("its messages", o.Command("messages", f))
+	a, err := advice.Lookup(ctx, o.Store, &o.Snapshot, o.filter, g.ID)
+	if err != nil {
+		return err
+	}
+	if a.Do != "" {
+		o.Suggest("advice", render.Printable(a.Do+". "+a.Because))
+	}
 	if g.States[failures.Waiting] > 0 {
 		o.suggestReplay("replay them", f.Pinned(o.Snapshot.At, o.Snapshot.Books.Arrived-o.Snapshot.Books.Unread), g.Reasons[string(broker.ReasonMalformed)] == g.Count)
 	}
+	return nil
 }
 
 // suggestReplay takes only waiting messages. Those without news may have been processed.
@@ -221,8 +230,7 @@ func newGroupShow(r *cmdutil.Runtime, db *Flags) *cobra.Command {
 			if history.Next != 0 {
 				d.Suggest("all actions", d.Command("audit --group "+g.ID, ""))
 			}
-			o.advise(g)
-			return nil
+			return o.advise(ctx, g)
 		}),
 	}
 }

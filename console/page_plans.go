@@ -144,7 +144,9 @@ func (rc *requestContext) controlPlan(do func(failures.Plans, context.Context, i
 }
 
 func startPlan(rc *requestContext) (actionResult, error) { return rc.controlPlan(failures.Plans.Start) }
+
 func pausePlan(rc *requestContext) (actionResult, error) { return rc.controlPlan(failures.Plans.Pause) }
+
 func cancelPlan(rc *requestContext) (actionResult, error) {
 	return rc.controlPlan(failures.Plans.Cancel)
 }

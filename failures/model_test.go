@@ -1,6 +1,6 @@
 package failures
 
-// The model of how messages are settled: see docs/model.md. It is in this package because only here can a test run the
+// The model of how messages are settled: see docs/dev/model.md. It is in this package because only here can a test run the
 // transactions of a plan one by one. Consumers and relays can be driven from outside.
 
 import (

@@ -61,14 +61,14 @@ func forbidden(name, dep string) bool {
 			strings.HasPrefix(p, "/store/") && p != "/store/storetest"
 	}
 	switch {
-	case name == dep:
+	case name == dep, name != "" && strings.HasPrefix(dep, name+"/internal/"):
 		return false
 	case slices.ContainsFunc(programs, func(p string) bool { return strings.HasPrefix(dep, p) }):
 		return true
 	case driver(dep):
 		return true
 	case name == "" || name == "/broker":
-		return !slices.Contains([]string{"/broker", "/brake", "/health", "/internal/fingerprint", "/internal/dlqformat", "/internal/memo", "/internal/sensitive"}, dep)
+		return !slices.Contains([]string{"/broker", "/brake", "/health", "/internal/fingerprint", "/internal/dlqformat", "/internal/memo", "/internal/sensitive", "/internal/wait"}, dep)
 	case name == "/store":
 		return true
 	default:
@@ -81,7 +81,7 @@ func importable(t *testing.T) (packages []string) {
 	for _, pkg := range list(t, "{{.ImportPath}}", module+"/...") {
 		name := strings.TrimPrefix(pkg, module)
 		part, _, _ := strings.Cut(strings.TrimPrefix(name, "/"), "/")
-		if !slices.Contains([]string{"internal", "test", "cmd", "examples", "bench"}, part) {
+		if !slices.Contains([]string{"internal", "test", "cmd", "examples", "bench"}, part) && !strings.Contains(name, "/internal/") {
 			packages = append(packages, pkg)
 		}
 	}

@@ -31,7 +31,7 @@ jobs:
         with:
           fetch-depth: 0 # the previous release
           persist-credentials: false
-      - name: Later versions can test this one's data (docs/upgrades.md)
+      - name: Later versions can test this one's data (docs/dev/releasing.md)
         run: |
           minor=$(echo "$VERSION" | cut -d. -f1,2)
           test -d "test/upgrade/testdata/$minor"

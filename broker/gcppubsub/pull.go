@@ -108,6 +108,7 @@ func (responseDetector) HandleRPC(ctx context.Context, s stats.RPCStats) {
 }
 
 func (responseDetector) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context { return ctx }
+
 func (responseDetector) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context {
 	return ctx
 }

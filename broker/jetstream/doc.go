@@ -14,6 +14,6 @@
 // reads from both consumers.
 //
 // Every copy has its PubAck before the original is acknowledged, and every acknowledgement is answered by the server.
-// JetStream answers both once it has handed them to the operating system: docs/guarantees.md says what a loss of power can
+// JetStream answers both once it has handed them to the operating system: docs/brokers/jetstream.md says what a loss of power can
 // undo.
 package jetstream

@@ -86,7 +86,7 @@ func (r *run) skipReason(f fault) string {
 func (r *run) inject(ctx context.Context, f fault, rng *rand.Rand) error {
 	kills := f.name == killBroker || f.name == loseLeader
 	if kills && !r.sandbox().forgetsDeliveries() {
-		// RabbitMQ can lose a whole quorum queue that it has just declared: see docs/guarantees.md.
+		// RabbitMQ can lose a whole quorum queue that it has just declared: see docs/brokers/rabbitmq.md.
 		if err := sleep(ctx, time.Until(r.declaredAt.Add(15*time.Second))); err != nil {
 			return err
 		}

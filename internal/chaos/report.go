@@ -46,7 +46,7 @@ type Account struct {
 	Unconfirmed int `json:"unconfirmed"` // the broker did not confirm them, and they never arrived
 
 	// Repeated were done more than once. Forgotten ran twice without a mark, because a JetStream
-	// server was killed just after the first time: see docs/guarantees.md.
+	// server was killed just after the first time: see docs/brokers/jetstream.md.
 	Repeated  int `json:"repeated"`
 	Forgotten int `json:"forgotten"`
 

@@ -75,7 +75,7 @@ func (r rabbitSandbox) withChannel(ctx context.Context, calls func(*amqp.Channel
 	return err
 }
 
-// create gives the source the lowest delivery limit that docs/guarantees.md advises.
+// create gives the source the lowest delivery limit that docs/brokers/rabbitmq.md advises.
 func (r rabbitSandbox) create(ctx context.Context, _ int) error {
 	exchange, key := r.publishTarget()
 	return r.withChannel(ctx, func(ch *amqp.Channel) error {

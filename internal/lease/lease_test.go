@@ -70,7 +70,9 @@ func (b *fakeTransport) StoreCopy(l *Delivery[string], c Copy, done func(error))
 	b.record(fmt.Sprintf("store%d", c.To), l)
 	b.store(done)
 }
+
 func (b *fakeTransport) Ack(l *Delivery[string], done func(error)) { b.record("ack", l); b.end(done) }
+
 func (b *fakeTransport) Nack(l *Delivery[string], wait time.Duration, done func(error)) {
 	b.record(fmt.Sprintf("return%v", wait), l)
 	b.end(done)

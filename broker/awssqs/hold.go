@@ -140,7 +140,7 @@ func (r *holdPoller) partition(list []types.Message) (due, later []heldMessage, 
 			foreign = append(foreign, visibilityChange{h.receipt, 0})
 			continue
 		}
-		h.capture, _ = h.rawMessage.readCapture("")
+		h.capture, _ = h.readCapture("")
 		r.transport.client.clock.observe(h.sent)
 		wait := cmp.Or(time.Duration(h.packed.Wait)*time.Millisecond, r.transport.sub.Hold)
 		if h.due = h.sent.Add(wait); r.until(h.due) > 0 {

@@ -173,7 +173,7 @@ func TestDiscard_of_an_id_that_different_messages_have(t *testing.T) {
 	f.park("orders.parked", "one-event", func(_ *broker.Capture, m *broker.Message) { m.Headers["tenant"] = "globex" })
 	f.want(f.run("discard", "orders", "--id", "one-event", "--yes"), cmdutil.ExitIncomplete, "nothing was discarded", "by its position")
 	f.wantDepth("orders.parked", 2)
-	f.want(f.run("replay", "orders", "--id", "one-event", "--dry-run"), cmdutil.ExitOK, "refused #2", "by its new place, which peek shows")
+	f.want(f.run("replay", "orders", "--id", "one-event", "--dry-run"), cmdutil.ExitOK, "refused #2", "by its new position, which peek shows")
 	f.want(f.run("peek", "orders", "--id", "one-event"), cmdutil.ExitOK, "2 of 2 shown")
 	f.want(f.run("parked", "orders", "--id", "one-event"), cmdutil.ExitOK, "2 messages")
 	f.want(f.run("discard", "orders", "--id", "one-event", "--header", "tenant=globex", "--yes"), cmdutil.ExitOK, "discarded 1, kept 1")

@@ -1,7 +1,6 @@
 package triage
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -18,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
@@ -64,7 +64,7 @@ type Imported struct {
 // or, without one, by their content.
 //
 // A wrong line does not stop the others. Import returns errors of the broker, of r and
-// of ctx.
+// of ctx, and stops at a line over 256 MiB.
 func Import(ctx context.Context, b Importer, r io.Reader, o ImportOptions) (Imported, error) {
 	send, end := broker.PublishMany(ctx, b)
 	defer end()
@@ -72,13 +72,10 @@ func Import(ctx context.Context, b Importer, r io.Reader, o ImportOptions) (Impo
 		ImportOptions: o, importer: b, publish: send.AndWait, indexes: map[string]*queueIndex{}, usedMarks: map[string]bool{}, equalCounts: map[string]int{},
 		outcome: Imported{Queues: map[string]int{}},
 	}
-	lines := bufio.NewReader(r)
+	lines := inputfile.NewLines(r, inputfile.Line)
 	for {
-		line, err := lines.ReadBytes('\n')
+		line, err := lines.Next()
 		i.lineNumber++
-		if i.lineNumber == 1 {
-			line = bytes.TrimPrefix(line, []byte("\ufeff")) // a byte order mark, which some editors write
-		}
 		if len(bytes.TrimSpace(line)) > 0 {
 			i.outcome.Lines++
 			if err := i.importLine(ctx, line); err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -351,7 +351,7 @@ func readManifests(files []string) ([]topology.Manifest, error) {
 	var all []topology.Manifest
 	var errs []error
 	for _, file := range files {
-		content, err := os.ReadFile(file)
+		content, err := inputfile.Text(file, inputfile.Document)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%w: --manifest: %w", broker.ErrConfig, err))
 			continue

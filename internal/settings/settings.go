@@ -11,7 +11,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -21,7 +20,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
 )
 
 // File is a file of settings.
@@ -227,17 +226,9 @@ func (v Value) fromFile() string {
 // Load returns the text of a small file, without a byte order mark. Its error leaves out the path, which may be a
 // secret in the wrong place.
 func Load(path string) (text []byte, err error) {
-	const most = 1 << 20
-	file, err := os.Open(path)
-	if err == nil {
-		defer func() { _ = file.Close() }()
-		text, err = io.ReadAll(io.LimitReader(file, most+1))
-	}
+	text, err = inputfile.Text(path, inputfile.Small)
 	if failed, ok := errors.AsType[*fs.PathError](err); ok {
 		return nil, failed.Err
 	}
-	if len(text) > most {
-		return nil, errors.New("it is larger than 1 MiB")
-	}
-	return content.WithoutBOM(text), err
+	return text, err
 }

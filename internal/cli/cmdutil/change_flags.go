@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"os/exec"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/msgdiff"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/typed"
@@ -123,9 +123,9 @@ func (f *ChangeFlags) applyHeaders(headers map[string]any) (err error) {
 func (f *ChangeFlags) newBody(ctx context.Context, r *Runtime, m *broker.Stored) ([]byte, error) {
 	switch {
 	case f.bodyFile == "-":
-		return io.ReadAll(r.Stdin)
+		return inputfile.ReadAll(r.Stdin, inputfile.Body)
 	case f.bodyFile != "":
-		body, err := os.ReadFile(f.bodyFile)
+		body, err := inputfile.Bytes(f.bodyFile, inputfile.Body)
 		if err != nil {
 			return nil, AsUsage(err)
 		}
@@ -170,7 +170,7 @@ func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([
 	defer r.editing.Store(false)
 	f.draft = path
 	ended := cmd.Run()
-	edited, err := os.ReadFile(path)
+	edited, err := inputfile.Bytes(path, inputfile.Body)
 	if ended != nil {
 		if files, _ := os.ReadDir(dir); bytes.Equal(edited, body) && len(files) == 1 { // else it has saved something
 			f.draft, err = "", os.RemoveAll(dir)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
@@ -28,7 +29,7 @@ func (f *baselineFlags) load() (*doctor.Baseline, error) {
 	if f.file == "" {
 		return nil, nil
 	}
-	content, err := os.ReadFile(f.file)
+	content, err := inputfile.Text(f.file, inputfile.Document)
 	if err != nil {
 		return nil, cmdutil.AsUsage(err)
 	}

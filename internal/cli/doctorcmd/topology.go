@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -227,7 +227,7 @@ func topologyToDraw(ctx context.Context, r *cmdutil.Runtime, at *topologyFlags, 
 func readManifests(files []string) (all []topology.Manifest, err error) {
 	var errs []error
 	for _, name := range files {
-		text, err := os.ReadFile(name)
+		text, err := inputfile.Text(name, inputfile.Document)
 		if err != nil {
 			errs = append(errs, cmdutil.AsUsage(err))
 			continue

@@ -3,13 +3,13 @@ package doctorcmd
 import (
 	"context"
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -46,7 +46,7 @@ func (f *topologyFlags) loadDefinitions() (vhostTopology, error) {
 	if s.vhost == "" {
 		s.vhost = "/"
 	}
-	text, err := os.ReadFile(f.definitions)
+	text, err := inputfile.Text(f.definitions, inputfile.Document)
 	if err != nil {
 		return vhostTopology{}, cmdutil.AsUsage(err)
 	}

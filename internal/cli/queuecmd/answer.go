@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -115,7 +114,7 @@ func (f *answerFlags) readBody(r *cmdutil.Runtime, given bool) ([]byte, error) {
 	case given:
 		return []byte(f.body), nil
 	case f.file != "" && f.file != "-":
-		body, err := os.ReadFile(f.file)
+		body, err := inputfile.Bytes(f.file, inputfile.Body)
 		if err != nil {
 			return nil, cmdutil.AsUsage(err)
 		}
@@ -123,7 +122,7 @@ func (f *answerFlags) readBody(r *cmdutil.Runtime, given bool) ([]byte, error) {
 	case f.file == "" && r.StdinTerminal:
 		return nil, cmdutil.Usagef("what is the answer? Give --body, --file, or the body on stdin (--file -)")
 	}
-	body, err := io.ReadAll(r.Stdin)
+	body, err := inputfile.ReadAll(r.Stdin, inputfile.Body)
 	if err != nil {
 		return nil, fmt.Errorf("reading the answer from stdin: %w", err)
 	}

@@ -1,7 +1,6 @@
 package queuecmd
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -66,7 +66,7 @@ func (f *locationFlags) beforeImport(ctx context.Context, r *cmdutil.Runtime, b 
 	return err
 }
 
-// importFile keeps a pipe's content in memory, because an import reads its lines twice.
+// importFile copies a pipe to a temporary file, because an import reads its lines twice.
 func importFile(ctx context.Context, r *cmdutil.Runtime, b app.Broker, api *cmdutil.ManagementFlags, path string, o triage.ImportOptions) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -76,11 +76,7 @@ func importFile(ctx context.Context, r *cmdutil.Runtime, b app.Broker, api *cmdu
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
 		return importFrom(ctx, r, b, api, file, o)
 	}
-	all, err := io.ReadAll(file)
-	if err != nil {
-		return err
-	}
-	return importFrom(ctx, r, b, api, bytes.NewReader(all), o)
+	return inputfile.Spool(file, inputfile.Line, func(copied io.ReadSeeker) error { return importFrom(ctx, r, b, api, copied, o) })
 }
 
 // importFrom goes through the file once to know what it will do, and then does it.

@@ -1,0 +1,114 @@
+package inputfile
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"unicode/utf16"
+)
+
+// Lines reads a text of any length, in the encodings that [Text] takes.
+type Lines struct {
+	text   *bufio.Reader
+	limit  Limit
+	number int
+}
+
+// NewLines limits each line of r.
+func NewLines(r io.Reader, limit Limit) *Lines { return &Lines{text: decode(r), limit: limit} }
+
+// Next returns a line with its line break. The last one comes with [io.EOF], and may be empty.
+func (l *Lines) Next() ([]byte, error) {
+	l.number++
+	var parts [][]byte // one growing slice would need several times the limit
+	for size := Limit(0); ; {
+		part, err := l.text.ReadSlice('\n')
+		if size += Limit(len(part)); size > l.limit {
+			return nil, fmt.Errorf("line %d: %w", l.number, TooLargeError{l.limit})
+		}
+		if !errors.Is(err, bufio.ErrBufferFull) {
+			return bytes.Join(append(parts, part), nil), err
+		}
+		parts = append(parts, bytes.Clone(part))
+	}
+}
+
+// Spool copies a text to a private temporary file, so that use can read it twice. It limits each line.
+func Spool(r io.Reader, limit Limit, use func(io.ReadSeeker) error) error {
+	file, err := os.CreateTemp("", "holdfast-")
+	if err != nil {
+		return fmt.Errorf("a pipe needs a temporary file: set TMPDIR, or give a file: %w", err)
+	}
+	// Without a name, nothing stays behind after a kill. Windows removes only closed files.
+	if os.Remove(file.Name()) != nil {
+		defer func() { _ = os.Remove(file.Name()) }()
+	}
+	defer func() { _ = file.Close() }()
+	for lines := NewLines(io.TeeReader(r, file), limit); err == nil; {
+		_, err = lines.Next()
+	}
+	if !errors.Is(err, io.EOF) {
+		return err
+	}
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	return use(file)
+}
+
+// decode removes a byte order mark, and converts the UTF-16 that it may announce.
+func decode(r io.Reader) *bufio.Reader {
+	text := bufio.NewReader(r)
+	switch {
+	case skip(text, "\xef\xbb\xbf"):
+	case skip(text, "\xff\xfe"):
+		return bufio.NewReader(&utf16Reader{source: text, order: binary.LittleEndian})
+	case skip(text, "\xfe\xff"):
+		return bufio.NewReader(&utf16Reader{source: text, order: binary.BigEndian})
+	}
+	return text
+}
+
+func skip(r *bufio.Reader, prefix string) bool {
+	if start, _ := r.Peek(len(prefix)); string(start) != prefix { // the next read reports an error
+		return false
+	}
+	_, _ = r.Discard(len(prefix))
+	return true
+}
+
+type utf16Reader struct {
+	source  io.Reader
+	order   binary.ByteOrder
+	unit    [2]byte
+	decoded bytes.Buffer
+	err     error
+}
+
+func (u *utf16Reader) Read(p []byte) (int, error) {
+	for u.err == nil && u.decoded.Len() < len(p) {
+		r := u.next()
+		if u.err != nil {
+			break
+		}
+		if utf16.IsSurrogate(r) {
+			r = utf16.DecodeRune(r, u.next())
+		}
+		u.decoded.WriteRune(r)
+	}
+	if u.decoded.Len() == 0 {
+		return 0, u.err
+	}
+	return u.decoded.Read(p)
+}
+
+func (u *utf16Reader) next() rune {
+	if _, u.err = io.ReadFull(u.source, u.unit[:]); errors.Is(u.err, io.ErrUnexpectedEOF) {
+		u.err = errors.New("the UTF-16 text ends in the middle of a character")
+	}
+	return rune(u.order.Uint16(u.unit[:]))
+}

@@ -3,10 +3,10 @@ package console
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
+	"github.com/holdfast-mq/holdfast/internal/timetext"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -136,7 +136,7 @@ func (rc *requestContext) changeGroup(change func(id string) error) (actionResul
 func annotateGroup(rc *requestContext) (actionResult, error) {
 	a := failures.Annotation{
 		Owner: optionalParam(rc, "owner", rc.param("owner")), Note: optionalParam(rc, "note", rc.param("note")), Link: optionalParam(rc, "link", rc.param("link")),
-		Resolved: optionalParam(rc, "resolved", rc.boolParam("resolved")), Mute: optionalParam(rc, "mute", parseParam(rc, "mute", "a duration such as 8h", time.ParseDuration)),
+		Resolved: optionalParam(rc, "resolved", rc.boolParam("resolved")), Mute: optionalParam(rc, "mute", parseParam(rc, "mute", "a duration such as 8h", timetext.Duration)),
 	}
 	return rc.changeGroup(func(id string) error { return rc.scoped.Groups.Annotate(rc.ctx, id, a, rc.act()) })
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/searchindex"
+	"github.com/holdfast-mq/holdfast/internal/timetext"
 )
 
 // Filter selects messages. It is a line of text, as people type it:
@@ -269,18 +270,10 @@ func (q *parsedFilter) addTime(field, value string, now time.Time) (err error) {
 	return err
 }
 
-// ParseTime reads an age such as 90m or 3d, a date in UTC, or an RFC 3339 time.
+// ParseTime reads an age such as 90m or 3d, or a date with or without a time. The default zone is UTC.
 func ParseTime(text string, now time.Time) (time.Time, error) {
-	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 14); err == nil && strings.HasSuffix(text, "d") {
-		return now.Add(-time.Duration(days) * day), nil
-	}
-	if age, err := time.ParseDuration(text); err == nil && age >= 0 {
-		return now.Add(-age), nil
-	}
-	for _, layout := range []string{time.RFC3339, time.DateOnly} {
-		if at, err := time.Parse(layout, text); err == nil && at.Unix() > 0 {
-			return at, nil
-		}
+	if at, ok := timetext.Time(text, now); ok {
+		return at, nil
 	}
 	return time.Time{}, errorf(ErrInvalid, "%.60q is not a time: write 90m, 3d, 2026-12-17 or 2026-12-17T03:00:00Z", text)
 }

@@ -25,7 +25,7 @@ type Env = cmdutil.Env
 func Main() int { return Run(context.Background(), cmdutil.SystemEnv()) }
 
 // Run runs one command line and returns its exit code.
-func Run(ctx context.Context, env Env) int { return cmdutil.Execute(ctx, env, NewRoot) }
+func Run(ctx context.Context, env Env) int { return cmdutil.Execute(ctx, env, newRootWithDurations) }
 
 // NewRoot builds the command tree.
 func NewRoot(env Env) *cobra.Command {

@@ -21,6 +21,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/holdfast-mq/holdfast/internal/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/timetext"
 )
 
 // File is a file of settings.
@@ -156,13 +157,26 @@ func (v Value) Text() string {
 	return v.scalar()
 }
 
-// Bool reads true or false, in any case.
+// Bool reads true, yes, on, false, no or off, in any case.
 func (v Value) Bool() bool {
-	text := strings.ToLower(v.scalar())
-	if text != "true" && text != "false" {
+	switch strings.ToLower(v.scalar()) {
+	case "true", "yes", "on":
+		return true
+	case "false", "no", "off":
+	default:
 		v.Fail("must be true or false")
 	}
-	return text == "true"
+	return false
+}
+
+// DurationText reads any duration, and returns it in Go's spelling. After a mistake it returns fallback.
+func (v Value) DurationText(fallback string) string {
+	d, err := timetext.Duration(v.scalar())
+	if err != nil {
+		v.Fail("must be a duration, such as 30s")
+		return fallback
+	}
+	return d.String()
 }
 
 // Number reads a whole number within bounds.
@@ -177,7 +191,7 @@ func (v Value) Number(least, most int) int {
 
 // Duration reads a duration within bounds.
 func (v Value) Duration(least, most time.Duration) time.Duration {
-	d, err := time.ParseDuration(v.scalar())
+	d, err := timetext.Duration(v.scalar())
 	if err != nil || d < least || d > most {
 		v.Fail("must be a duration from %v to %v", least, most)
 		return 0

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/timetext"
 )
 
 // DefaultListLimit is the default --limit of a listing. Each message is fetched with its body,
@@ -59,7 +60,7 @@ func ParseBackoff(text string, request bool) ([]time.Duration, error) {
 	}
 	var ladder []time.Duration
 	for i, rung := range strings.Split(text, ",") {
-		d, err := time.ParseDuration(strings.TrimSpace(rung))
+		d, err := timetext.Duration(strings.TrimSpace(rung))
 		if err != nil {
 			return nil, Usagef("--ladder: delay %d is not a duration: write it as 1s,10s,30s,90s, or none", i+1)
 		}

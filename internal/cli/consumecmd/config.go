@@ -114,6 +114,8 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 		q.sensitiveKeys = app.ReadSensitiveKeys(v)
 	case isList:
 		_ = list.Replace(texts()) // any text is a string
+	case flag.Value.Type() == "duration":
+		_ = flag.Value.Set(v.DurationText(flag.DefValue))
 	case flag.Value.Type() == "bool":
 		_ = flag.Value.Set(fmt.Sprint(v.Bool()))
 	default:
@@ -124,4 +126,4 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 	}
 }
 
-var flagTypeDescriptions = map[string]string{"int": "a whole number", "float64": "a number", "duration": "a duration, such as 30s"}
+var flagTypeDescriptions = map[string]string{"int": "a whole number", "float64": "a number"}

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/timetext"
 	"github.com/holdfast-mq/holdfast/topology"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -31,7 +32,7 @@ func addWait(cmd *cobra.Command, wait *time.Duration) {
 // taken for a queue.
 func rejectDetachedWaitValue(cmd *cobra.Command, args []string) error {
 	for _, arg := range args {
-		if _, err := time.ParseDuration(arg); err == nil && cmd.Flags().Changed("wait") {
+		if _, err := timetext.Duration(arg); err == nil && cmd.Flags().Changed("wait") {
 			return fmt.Errorf("write the time of --wait after an equals sign: --wait=%s", arg)
 		}
 	}

@@ -1,0 +1,76 @@
+// Package timetext parses durations and times as people type them.
+package timetext
+
+import (
+	"errors"
+	"math"
+	"regexp"
+	"strings"
+	"time"
+)
+
+var (
+	errDuration = errors.New("write a duration with its unit, such as 30s, 90m, 1.5h or 7d")
+
+	// A comma before three digits may separate thousands.
+	part = regexp.MustCompile(`^(\d+(?:\.\d+|,\d\d?)?) ?([a-zA-Z]+) ?`)
+	iso  = regexp.MustCompile(`^P((?:[\d.]+[WD])*)(?:T((?:[\d.]+[HMS])+))?$`)
+
+	secondsIn = map[string]time.Duration{
+		"s": 1, "sec": 1, "secs": 1, "second": 1, "seconds": 1,
+		"m": 60, "min": 60, "mins": 60, "minute": 60, "minutes": 60,
+		"h": 3600, "hr": 3600, "hrs": 3600, "hour": 3600, "hours": 3600,
+		"d": 86400, "day": 86400, "days": 86400,
+		"w": 604800, "week": 604800, "weeks": 604800,
+	}
+)
+
+// Duration reads Go's durations, and forms such as 1d12h, 30 min and PT2H.
+func Duration(text string) (sum time.Duration, err error) {
+	text = strings.Join(strings.Fields(text), " ")
+	if d, err := time.ParseDuration(text); err == nil {
+		return d, nil
+	}
+	if m := iso.FindStringSubmatch(text); m != nil {
+		text = strings.ToLower(m[1] + m[2])
+	}
+	for {
+		m := part.FindStringSubmatch(text)
+		if m == nil || m[2] == "M" { // it may mean months
+			return 0, errDuration
+		}
+		unit, factor := strings.ToLower(m[2]), time.Duration(1)
+		if n, ok := secondsIn[unit]; ok {
+			unit, factor = "s", n
+		}
+		d, err := time.ParseDuration(strings.Replace(m[1], ",", ".", 1) + unit)
+		if err != nil || d > (math.MaxInt64-sum)/factor {
+			return 0, errDuration
+		}
+		if sum, text = sum+d*factor, text[len(m[0]):]; text == "" {
+			return sum, nil
+		}
+	}
+}
+
+// Time reads an age, a date with or without a time, today or yesterday. The default zone is UTC.
+func Time(text string, now time.Time) (time.Time, bool) {
+	if age, err := Duration(strings.TrimSuffix(text, " ago")); err == nil {
+		return now.Add(-age), age >= 0
+	}
+	text = strings.ToUpper(strings.Join(strings.Fields(text), " "))
+	if days, ok := map[string]int{"TODAY": 0, "YESTERDAY": -1}[text]; ok {
+		text = now.UTC().AddDate(0, 0, days).Format(time.DateOnly)
+	}
+	if at, err := time.Parse(time.DateOnly, text); err == nil {
+		return at, at.Unix() > 0
+	}
+	for _, clock := range []string{"T15:04:05", "T15:04", " 15:04:05", " 15:04"} {
+		for _, zone := range []string{"Z07:00", "", "Z0700", "Z07", " Z07:00", " Z0700", " UTC"} {
+			if at, err := time.Parse(time.DateOnly+clock+zone, text); err == nil {
+				return at, at.Unix() > 0
+			}
+		}
+	}
+	return time.Time{}, false
+}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/credentials"
+	"github.com/holdfast-mq/holdfast/internal/amqpurl"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -48,8 +50,10 @@ const (
 type Config struct {
 	// URL is amqp://user:password@host:port/vhost, or amqps. Reserved
 	// characters in user, password and vhost are percent-encoded. The query
-	// may carry cacertfile, certfile, keyfile and server_name_indication.
-	// Required.
+	// may carry heartbeat, connection_timeout, channel_max, auth_mechanism,
+	// cacertfile, certfile, keyfile, verify and server_name_indication; a field
+	// that is set takes precedence. For the nodes of a cluster, join hosts or
+	// whole URLs by commas. Required.
 	URL string
 
 	// Namespace is the name prefix of everything that the sources share. Empty means "holdfast". All consumers of a queue
@@ -68,7 +72,7 @@ type Config struct {
 	// that long and half as long again, but at least 4 s more. So the default drops it after 15 s.
 	Heartbeat time.Duration
 
-	// DialTimeout bounds a connect with its handshakes, CallTimeout each request to the broker,
+	// DialTimeout bounds a connect to one host with its handshakes, CallTimeout each request to the broker,
 	// ConfirmTimeout the wait for a publisher confirm once the message is written. Each is at most 10 min;
 	// 0 means 10 s, 10 s and 30 s. Answers queue behind incoming messages, so CallTimeout is up to five
 	// times as long while messages arrive. No single message may take longer than that. While a message
@@ -90,6 +94,10 @@ type Config struct {
 	// TLS is used for amqps URLs instead of the system's defaults and of the
 	// files that the URL names. It is copied.
 	TLS *tls.Config
+
+	// Credentials replaces the URL's user and password, and is asked at each connect. If the password is an OAuth 2
+	// token (a JWT), it is also asked at least once a minute, and open connections switch to a new token.
+	Credentials credentials.Source
 }
 
 func (c Config) withDefaults() Config {
@@ -98,6 +106,10 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Name == "" {
 		c.Name = defaultName()
+	}
+	if u, err := amqpurl.Parse(c.URL); err == nil { // check reports the error
+		setDefault(&c.Heartbeat, min(u.Heartbeat, maxHeartbeat))
+		setDefault(&c.DialTimeout, min(u.DialTimeout, maxTimeout))
 	}
 	setDefault(&c.Heartbeat, DefaultHeartbeat)
 	setDefault(&c.DialTimeout, DefaultDialTimeout)

@@ -3,15 +3,14 @@ package rabbitmq
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/url"
-	"os"
-	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
 )
 
 // endpoint is a broker's address with our credentials.
@@ -22,55 +21,27 @@ type endpoint struct {
 	user     string
 	password string
 	vhost    string
-	query    url.Values
-}
 
-// errURL omits the value, which contains the password.
-var errURL = errors.New("rabbitmq: Config.URL must be amqp://user:password@host:port/vhost or amqps")
-
-// urlParameters are the query parameters that are read. Others are refused rather than ignored, because the user expects
-// them to take effect.
-var urlParameters = map[string]bool{
-	"cacertfile": true, "certfile": true, "keyfile": true, "server_name_indication": true,
+	url      *amqpurl.URL      // all hosts, and the parameters
+	failover *address.Failover // shared by the connections of a Broker
 }
 
 func parseURL(raw string) (endpoint, error) {
 	if raw == "" {
 		return endpoint{}, errors.New("rabbitmq: Config.URL must be set")
 	}
-	u, err := address.Parse(raw)
+	u, err := amqpurl.Parse(raw)
 	if err != nil {
-		return endpoint{}, fmt.Errorf("%w: %w", errURL, err)
+		return endpoint{}, fmt.Errorf("rabbitmq: the broker's URL: %w", err)
 	}
-	if u.Hostname() == "" || u.Fragment != "" || u.Opaque != "" {
-		return endpoint{}, errURL
-	}
-	e := endpoint{host: u.Hostname(), port: u.Port(), user: "guest", password: "guest", vhost: "/"}
-	switch u.Scheme {
-	case "amqp":
-		e.port = cmp.Or(e.port, "5672")
-	case "amqps":
-		e.secure, e.port = true, cmp.Or(e.port, "5671")
-	default:
-		return endpoint{}, errURL
-	}
-	if u.User != nil {
-		e.user = u.User.Username()
-		e.password, _ = u.User.Password()
-	}
-	if vhost := strings.TrimPrefix(u.Path, "/"); vhost != "" {
-		e.vhost = vhost
-	}
-	if e.query, err = url.ParseQuery(u.RawQuery); err != nil {
-		return endpoint{}, errURL
-	}
-	for name := range e.query {
-		if !urlParameters[name] {
-			return endpoint{}, fmt.Errorf("rabbitmq: Config.URL must not have the parameter %q: "+
-				"set the fields of Config instead", name)
-		}
-	}
-	return e, nil
+	e := endpoint{secure: u.Secure, user: u.User, password: u.Password, vhost: u.VHost, url: &u, failover: &address.Failover{}}
+	return e.atHost(0), nil
+}
+
+// atHost returns the endpoint for host i of the URL.
+func (e endpoint) atHost(i int) endpoint {
+	e.host, e.port, _ = net.SplitHostPort(e.url.Hosts[i]) // JoinHostPort has made it
+	return e
 }
 
 func (e endpoint) address() string { return net.JoinHostPort(e.host, e.port) }
@@ -89,38 +60,10 @@ func (e endpoint) String() string {
 func (e endpoint) tlsConfig(given *tls.Config) (*tls.Config, error) {
 	conf := given.Clone()
 	if conf == nil {
-		conf = &tls.Config{MinVersion: tls.VersionTLS12}
-		if err := e.readFiles(conf); err != nil {
-			return nil, err
-		}
+		return tlsfiles.Config(e.url.TLS, e.host, nil)
 	}
-	if conf.ServerName == "" {
-		conf.ServerName = cmp.Or(e.query.Get("server_name_indication"), e.host)
-	}
+	conf.ServerName = cmp.Or(conf.ServerName, e.url.TLS.Get(tlsfiles.ServerName), e.host)
 	return conf, nil
-}
-
-func (e endpoint) readFiles(conf *tls.Config) error {
-	if path := e.query.Get("cacertfile"); path != "" {
-		pem, err := os.ReadFile(path)
-		if err != nil {
-			return fmt.Errorf("rabbitmq: cacertfile: %w", err)
-		}
-		conf.RootCAs = x509.NewCertPool()
-		if !conf.RootCAs.AppendCertsFromPEM(pem) {
-			return fmt.Errorf("rabbitmq: cacertfile %s holds no certificate", path)
-		}
-	}
-	cert, key := e.query.Get("certfile"), e.query.Get("keyfile")
-	if cert == "" && key == "" {
-		return nil
-	}
-	pair, err := tls.LoadX509KeyPair(cert, key)
-	if err != nil {
-		return fmt.Errorf("rabbitmq: certfile and keyfile: %w", err)
-	}
-	conf.Certificates = []tls.Certificate{pair}
-	return nil
 }
 
 // String returns the broker's address without the password.

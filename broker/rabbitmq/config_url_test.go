@@ -23,7 +23,7 @@ func TestURL(t *testing.T) {
 		"amqp://svc%40home:secret@rabbit.example/a%20b": {host: "rabbit.example", port: "5672", user: "svc@home", vhost: "a b"},
 	} {
 		got, err := parseURL(raw)
-		got.password, got.query = "", nil
+		got.password, got.url, got.failover = "", nil, nil
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %#v (%v), want %#v", raw, got, err, want)
 		}
@@ -35,7 +35,7 @@ func TestURLErrorsHideThePassword(t *testing.T) {
 	t.Parallel()
 	for _, raw := range []string{
 		"", "amqp://", "http://svc:hunter2@rabbit", "amqp://svc:hunter2@", "amqp://svc:hunt/er2@rabbit", "amqp://svc:hunter2#@rabbit",
-		"amqp://svc:hunter2@rabbit:port", "amqp://svc:hunter2%@rabbit", "amqp://svc:hunter2@rabbit?heartbeat=1", "amqp:svc:hunter2@rabbit",
+		"amqp://svc:hunter2@rabbit:port", "amqp://svc:hunter2%@rabbit", "amqp://svc:hunter2@rabbit?heartbeat=hunter2", "amqp:svc:hunter2@rabbit",
 		"amqp://svc:hunter2@rab bit", "amqp://svc:hunter2@rabbit?%",
 		"amqp://svc:/hunter2@rabbit/prod", "amqp://svc:?hunter2@rabbit/prod", "amqp://svc:#hunter2@rabbit/prod", "amqp://svc:12/hunter2@rabbit/prod",
 	} {
@@ -58,7 +58,7 @@ func TestURLErrorsHideThePassword(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	conf := Config{URL: "amqp://svc:hunter2@rabbit"}
-	for _, printed := range []string{fmt.Sprintf("%v %+v %#v", conf, conf, &conf), fmt.Sprint(b), fmt.Sprintf("%v", plainAuth{"svc", "hunter2", nil}), b.endpoint.String()} {
+	for _, printed := range []string{fmt.Sprintf("%v %+v %#v", conf, conf, &conf), fmt.Sprint(b), fmt.Sprintf("%v", saslLogin{"PLAIN", "svc", "hunter2", nil}), b.endpoint.String()} {
 		if strings.Contains(printed, "hunter2") {
 			t.Errorf("printed: %s", printed)
 		}

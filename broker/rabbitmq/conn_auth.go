@@ -1,26 +1,95 @@
 package rabbitmq
 
-import amqp "github.com/rabbitmq/amqp091-go"
+import (
+	"context"
+	"encoding/binary"
+	"time"
 
-// plainAuth is PLAIN, and asks the broker to say why it refuses. The client does
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/rotation"
+)
+
+// saslLogin is one way to log in, and asks the broker to say why it refuses. The client does
 // not: a wrong password is then a connection closed without a word, which
 // cannot be told from a broker that is going down.
-type plainAuth struct {
+type saslLogin struct {
+	mechanism      string
 	user, password string
 	properties     amqp.Table
 }
 
+// logins returns the mechanisms to try, the preferred one first.
+func (e endpoint) logins(properties amqp.Table) (all []amqp.Authentication) {
+	mechanisms := e.url.Mechanisms
+	if mechanisms == nil {
+		mechanisms = []string{"PLAIN"}
+	}
+	for _, m := range mechanisms {
+		all = append(all, saslLogin{m, e.user, e.password, properties})
+	}
+	return all
+}
+
 // Mechanism implements [amqp.Authentication].
-func (plainAuth) Mechanism() string { return "PLAIN" }
+func (l saslLogin) Mechanism() string { return l.mechanism }
 
 // Response implements [amqp.Authentication]. The client has just written its
 // capabilities into the properties and is about to send them.
-func (l plainAuth) Response() string {
+func (l saslLogin) Response() string {
 	if capabilities, ok := l.properties["capabilities"].(amqp.Table); ok {
 		capabilities["authentication_failure_close"] = true
 	}
-	return "\x00" + l.user + "\x00" + l.password
+	switch l.mechanism {
+	case "PLAIN":
+		return "\x00" + l.user + "\x00" + l.password
+	case "AMQPLAIN": // the fields of a table
+		sized := func(s string) string { return string(binary.BigEndian.AppendUint32(nil, uint32(len(s)))) + s }
+		return "\x05LOGINS" + sized(l.user) + "\x08PASSWORDS" + sized(l.password)
+	}
+	return ""
 }
 
 // String keeps the password out of whatever prints a connection's config.
-func (l plainAuth) String() string { return "login of " + l.user }
+func (l saslLogin) String() string { return "login of " + l.user }
+
+// currentLogin returns the endpoint with the credentials that are valid now.
+func (l *lazyConn) currentLogin(ctx context.Context) (at endpoint, err error) {
+	if at = l.endpoint; l.conf.Credentials == nil {
+		return at, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, l.conf.DialTimeout)
+	defer cancel()
+	if at.user, at.password, err = l.conf.Credentials.Login(ctx); err != nil {
+		return at, classified(broker.ErrUnreachable, "no credentials for %s: %v", at, err) // their source may come back
+	}
+	return at, nil
+}
+
+// renewToken gives the broker each new OAuth 2 token, for as long as c lives. Otherwise the connection would end
+// with its first token, and the messages in progress would run twice.
+func (l *lazyConn) renewToken(c *conn) {
+	for token := c.endpoint.password; ; {
+		expiry, expires := rotation.TokenExpiry(token)
+		if !expires {
+			return
+		}
+		select {
+		case <-c.dead:
+			return
+		case <-time.After(min(max(time.Until(expiry)/4, time.Second), time.Minute)):
+		}
+		now, err := l.currentLogin(l.ctx)
+		if err != nil || now.password == token {
+			continue // if the token expires, the next dial reports why
+		}
+		if !c.awaitUnblocked(l.ctx) {
+			return
+		}
+		if callErr(l.ctx, c, func() error { return c.UpdateSecret(now.password, "renewed token") }) != nil {
+			return // the broker refuses a token by closing the connection
+		}
+		token = now.password
+	}
+}

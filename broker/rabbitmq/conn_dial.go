@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/amqp10"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
 )
 
 // minHeartbeatSlack is how late a heartbeat may be at least, however short its timeout.
@@ -85,22 +86,45 @@ func (l *lazyConn) dialAndWatch(f *dialCall) {
 	l.mu.Unlock()
 	close(f.done)
 	if f.conn != nil {
+		if l.conf.Credentials != nil {
+			l.wg.Go(func() { l.renewToken(f.conn) })
+		}
 		f.conn.watch()
 	}
 }
 
-// dial connects and shakes hands within the dial timeout.
-func (l *lazyConn) dial() (*conn, error) {
-	ctx, cancel := context.WithTimeout(l.ctx, l.conf.DialTimeout)
-	defer cancel()
-	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", l.endpoint.address())
+// tryHosts calls connect with the current login for one host after the other, until one is reachable.
+func (l *lazyConn) tryHosts(ctx context.Context, connect func(at endpoint, within time.Duration) error) error {
+	at, err := l.currentLogin(ctx)
 	if err != nil {
-		return nil, dialError(l.endpoint, err)
+		return err
+	}
+	return at.failover.Try(ctx, len(at.url.Hosts), l.conf.DialTimeout, func(host int, within time.Duration) (bool, error) {
+		err := connect(at.atHost(host), within)
+		return !errors.Is(err, broker.ErrUnreachable), err
+	})
+}
+
+func (l *lazyConn) dial() (c *conn, err error) {
+	err = l.tryHosts(l.ctx, func(at endpoint, within time.Duration) (err error) {
+		c, err = l.dialHost(at, within)
+		return err
+	})
+	return c, err
+}
+
+// dialHost connects and shakes hands.
+func (l *lazyConn) dialHost(at endpoint, within time.Duration) (*conn, error) {
+	ctx, cancel := context.WithTimeout(l.ctx, within)
+	defer cancel()
+	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", at.address())
+	if err != nil {
+		return nil, dialError(at, err)
 	}
 	sock := wire.NewSocket(raw)
 	stop := context.AfterFunc(ctx, func() { sock.Close() })
 	defer stop()
-	client, err := l.handshake(ctx, sock)
+	client, err := l.handshake(ctx, at, sock)
 	if err == nil && !stop() {
 		err = ctx.Err()
 	}
@@ -109,11 +133,14 @@ func (l *lazyConn) dial() (*conn, error) {
 		if ctx.Err() != nil {
 			err = ctx.Err()
 		}
-		return nil, dialError(l.endpoint, err)
+		return nil, dialError(at, err)
+	}
+	if at.url.External() {
+		at.user = "" // the broker takes the name from the certificate, and would refuse another as a user-id
 	}
 	sock.SetTimeout(readTimeout(client.Config.Heartbeat))
 	return &conn{
-		Connection: client, sock: sock, endpoint: l.endpoint, server: readServerVersion(client.Properties), timeout: l.conf.CallTimeout,
+		Connection: client, sock: sock, endpoint: at, server: readServerVersion(client.Properties), timeout: l.conf.CallTimeout,
 		dead: make(chan struct{}), listeners: map[*blockListener]bool{},
 	}, nil
 }
@@ -124,21 +151,22 @@ func readTimeout(heartbeat time.Duration) time.Duration {
 	return heartbeat + max(heartbeat/2, minHeartbeatSlack)
 }
 
-func (l *lazyConn) handshake(ctx context.Context, sock *wire.Socket) (*amqp.Connection, error) {
-	stream, err := l.wrapTLS(ctx, sock)
+func (l *lazyConn) handshake(ctx context.Context, at endpoint, sock *wire.Socket) (*amqp.Connection, error) {
+	stream, err := l.wrapTLS(ctx, at, sock)
 	if err != nil {
 		return nil, err
 	}
 	ahead := sock.Reader()
-	if l.endpoint.secure {
+	if at.secure {
 		ahead = bufio.NewReaderSize(stream, wire.ReadBufferSize)
 	}
 	in := wire.NewFrameSanitizer(ahead, ownHeaders)
 	properties := amqp.NewConnectionProperties()
 	properties.SetClientConnectionName(l.conf.Name + " " + l.role)
 	client, err := amqp.Open(wire.Stream{Reader: in, WriteCloser: stream}, amqp.Config{
-		SASL:       []amqp.Authentication{plainAuth{l.endpoint.user, l.endpoint.password, properties}},
-		Vhost:      l.endpoint.vhost,
+		SASL:       at.logins(properties),
+		ChannelMax: at.url.ChannelMax,
+		Vhost:      at.vhost,
 		FrameSize:  wire.FrameMax,
 		Heartbeat:  l.conf.Heartbeat,
 		Locale:     "en_US",
@@ -151,16 +179,16 @@ func (l *lazyConn) handshake(ctx context.Context, sock *wire.Socket) (*amqp.Conn
 }
 
 // wrapTLS is sock, with TLS where the URL asks for it.
-func (l *lazyConn) wrapTLS(ctx context.Context, sock net.Conn) (net.Conn, error) {
-	if !l.endpoint.secure {
+func (l *lazyConn) wrapTLS(ctx context.Context, at endpoint, sock net.Conn) (net.Conn, error) {
+	if !at.secure {
 		return sock, nil
 	}
-	conf, err := l.endpoint.tlsConfig(l.conf.TLS)
+	conf, err := at.tlsConfig(l.conf.TLS)
 	if err != nil {
 		return nil, err
 	}
 	secure := tls.Client(sock, conf)
-	return secure, secure.HandshakeContext(ctx)
+	return secure, tlsfiles.Explain(secure.HandshakeContext(ctx))
 }
 
 // newPrivate returns a private connection with the same settings. Pass it to closePrivate when done.
@@ -243,17 +271,25 @@ func (l *lazyConn) closeChannelAsync(c *conn, ch channelCloser) {
 
 // openAMQP10Receiver opens a separate AMQP 1.0 connection to read queue. The connection closes when ctx ends.
 func (l *lazyConn) openAMQP10Receiver(ctx context.Context, queue string) (*amqp10.Receiver, error) {
-	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", l.endpoint.address())
+	var raw net.Conn
+	var at endpoint
+	err := l.tryHosts(ctx, func(host endpoint, within time.Duration) (err error) {
+		at = host
+		if raw, err = (&net.Dialer{Timeout: within}).DialContext(ctx, "tcp", at.address()); err != nil {
+			return dialError(at, err)
+		}
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { raw.Close() })
-	stream, err := l.wrapTLS(ctx, raw)
+	stream, err := l.wrapTLS(ctx, at, raw)
 	if err != nil {
 		return nil, err
 	}
 	return amqp10.Open(stream, amqp10.Config{
-		User: l.endpoint.user, Password: l.endpoint.password, VHost: l.endpoint.vhost,
+		User: at.user, Password: at.password, External: at.url.External(), VHost: at.vhost,
 		Name: l.conf.Name, Queue: queue, Classify: queueDownError,
 	})
 }

@@ -59,8 +59,14 @@ func isChannelError(code int) bool {
 func dialError(at endpoint, err error) error {
 	amqpErr := serverError(err)
 	switch {
+	case errors.Is(err, amqp.ErrSASL):
+		return classified(broker.ErrCredentials, "%s does not offer this kind of login: check auth_mechanism in the URL. "+
+			"For external, the broker needs the plugin rabbitmq_auth_mechanism_ssl, and EXTERNAL in auth_mechanisms", at)
 	case amqpErr == nil:
 		return classified(broker.ErrUnreachable, "no connection to %s: %s", at, clientErrorText(err))
+	case amqpErr.Code == amqp.AccessRefused && at.url != nil && at.url.External():
+		return classified(broker.ErrCredentials,
+			"%s refuses the login by certificate: check certfile in the URL, and that a user has the certificate's name (%s)", at, amqpErr.Reason)
 	case amqpErr.Code == amqp.AccessRefused:
 		return classified(broker.ErrCredentials,
 			"%s refuses the login of user %q: check the user name and the password (%s)", at, at.user, amqpErr.Reason)

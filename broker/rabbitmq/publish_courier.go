@@ -80,7 +80,7 @@ func (c *courier) Send(m *broker.Stored, a broker.Action, done func(error)) {
 func (c *courier) Return(m *broker.Stored, mark string, done func(error)) {
 	c.submit(m, c.atLeastOnce, done, func(l *rawMessage, done func(error)) error {
 		to := broker.Target{Queue: m.Queue, Key: m.Native[nativeKey]}
-		return c.router.publishEncoded(c.ctx, to, l.giveBackCopy(m, mark, c.broker.endpoint.user), done)
+		return c.router.publishEncoded(c.ctx, to, l.giveBackCopy(m, mark, c.router.conn.endpoint.user), done)
 	})
 }
 

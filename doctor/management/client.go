@@ -13,8 +13,9 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/credentials"
 	"github.com/holdfast-mq/holdfast/internal/address"
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/rotation"
 )
 
 const (
@@ -36,7 +37,8 @@ var maxResponseBytes int64 = 64 << 20
 // Config says which broker.
 type Config struct {
 	// URL is http(s)://user:password@host:15672, with a path where a proxy adds
-	// one. It is never printed.
+	// one. It may end in /api, list several nodes, and carry the TLS parameters of an AMQP
+	// URL, such as cacertfile. It is never printed.
 	URL string
 
 	// VHost limits the lists to one virtual host; empty is all that the user may
@@ -44,7 +46,12 @@ type Config struct {
 	VHost string
 
 	// HTTP is the client to use. The default follows no redirect, which could take the password from https to http.
+	// With a client of your own, the URL's TLS parameters have no effect.
 	HTTP *http.Client
+
+	// Credentials replaces the URL's user and password, and is asked before each call. An OAuth 2 token without a user
+	// is sent as a bearer token.
+	Credentials credentials.Source
 }
 
 // String returns the address of the API, without the password.
@@ -57,32 +64,36 @@ func (c Config) GoString() string { return c.String() }
 type Client struct {
 	base     *url.URL // without credentials
 	user     string
-	password func() string // fmt cannot print what a function holds
+	login    credentials.Source
+	nodes    []node
+	failover address.Failover
 	vhost    string
 	http     *http.Client
 	calls    atomic.Int64
+
+	apiIsPrefix atomic.Bool // see [Client.sendTo]
 }
 
 // New makes a client, but does not connect. Its error is of class [broker.ErrConfig].
 func New(cfg Config) (*Client, error) {
-	u, err := address.Parse(cfg.URL)
+	list, err := address.ParseList(cfg.URL)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the URL of the management API: %w", broker.ErrConfig, err)
 	}
-	if u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return nil, fmt.Errorf("%w: the URL of the management API is http(s)://user:password@host:15672", broker.ErrConfig)
+	c := &Client{user: list[0].User.Username(), login: cfg.Credentials, vhost: cfg.VHost, http: cfg.HTTP}
+	for _, u := range list {
+		n, err := newNode(u, list[0])
+		if err != nil {
+			return nil, err
+		}
+		c.nodes = append(c.nodes, n)
 	}
-	if u.User == nil {
-		return nil, fmt.Errorf("%w: the URL of the management API has no user", broker.ErrConfig)
-	}
-	c := &Client{user: u.User.Username(), vhost: cfg.VHost, http: cfg.HTTP}
-	password, _ := u.User.Password()
-	c.password = func() string { return password }
-	u.User, u.RawQuery, u.Fragment = nil, "", ""
-	u.Path = strings.TrimSuffix(u.Path, "/")
-	c.base = u
-	if c.http == nil {
-		c.http = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	c.base = c.nodes[0].base
+	if c.login == nil {
+		if list[0].User == nil {
+			return nil, fmt.Errorf("%w: the URL of the management API has no user", broker.ErrConfig)
+		}
+		c.login = credentials.FromFunc(func(context.Context) (string, string, error) { return loginOf(rotation.Latest(cfg.URL)) })
 	}
 	return c, nil
 }
@@ -103,15 +114,11 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 		ctx, cancel = context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base.String()+"/api/"+path, nil)
+	ctx, done := context.WithCancel(ctx)
+	defer done()
+	resp, err := c.send(ctx, path)
 	if err != nil {
-		return fmt.Errorf("%w: the management API: the path %q is not valid", broker.ErrConfig, path)
-	}
-	req.SetBasicAuth(c.user, c.password())
-	c.calls.Add(1)
-	resp, err := c.http.Do(req)
-	if err != nil {
-		return fmt.Errorf("%w: the management API at %s does not answer: %w", broker.ErrUnreachable, c.base.Host, withoutURL(err))
+		return err
 	}
 	defer resp.Body.Close()
 	resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
@@ -121,8 +128,7 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 		if listRefused(resp.Body) {
 			return errDenied
 		}
-		return fmt.Errorf("%w: the management API at %s refuses the login of %q: the password, or the user has no tag (rabbitmqctl set_user_tags %s)",
-			broker.ErrCredentials, c.base.Host, c.user, textfmt.ShellOperands(c.user, "monitoring"))
+		return c.loginError(resp)
 	case http.StatusForbidden:
 		return errDenied
 	case http.StatusNotFound:

@@ -66,13 +66,13 @@ func hasAtAfterHost(raw string) bool {
 // a parameter may have one.
 func Show(u *url.URL) string { return u.Scheme + "://" + u.Host }
 
-// Of is [Show] for an unparsed URL. It returns otherwise if raw is invalid or has no host.
+// Of is [Show] for an unparsed URL, or the first of a list. It returns otherwise if raw is invalid or has no host.
 func Of(raw, otherwise string) string {
-	u, err := Parse(raw)
-	if err != nil || u.Host == "" {
+	list, err := ParseList(raw)
+	if err != nil || list[0].Host == "" {
 		return otherwise
 	}
-	return Show(u)
+	return Show(list[0])
 }
 
 // Loopback reports whether a host, without its port, is this machine. It does

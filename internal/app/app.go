@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/amqpurl"
 )
 
 // DefaultNamespace is the prefix of the queues and exchanges that the consumers of a broker share.
@@ -90,5 +91,5 @@ func openerOf(url string) brokerOpener {
 // schemeOf reads the scheme and nothing else: the driver reads the rest.
 func schemeOf(at string) string {
 	scheme, _, _ := strings.Cut(at, ":")
-	return strings.ToLower(scheme)
+	return amqpurl.Scheme(strings.ToLower(scheme))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/rotation"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -30,7 +31,7 @@ type ServiceConfig struct {
 // loginProbe logs in as the service does. A refused login is a fact, not an error. If queues are named, this probe
 // alone counts as an answer: a service's user seldom has the tag that the management API requires.
 func (c GatherConfig) loginProbe() sourceProbe {
-	at, _ := parseAMQP(c.Broker.URL)
+	at, _ := parseAMQP(rotation.Latest(c.Broker.URL))
 	asked := len(c.Service.Queues) > 0
 	return sourceProbe{source: doctor.SourceService, name: "the login of user " + at.user, auxiliary: !asked, run: func(ctx context.Context) (func(*doctor.Facts), error) {
 		s := &doctor.ServiceFacts{

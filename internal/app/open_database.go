@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/rotation"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/postgres"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
@@ -76,7 +78,7 @@ func StoreScript(cfg StoreConfig, down bool) (string, error) {
 }
 
 func (c StoreConfig) backend() (storeBackend, error) {
-	scheme, rest, _ := strings.Cut(c.URL, ":")
+	scheme, rest, _ := strings.Cut(address.Postgres(c.URL), ":")
 	switch strings.ToLower(scheme) {
 	case "postgres", "postgresql":
 		return c.postgres(), nil
@@ -91,7 +93,7 @@ func (c StoreConfig) postgres() storeBackend {
 	layout := postgres.Layout{Schema: c.Schema, Prefix: c.Prefix}
 	return storeBackend{
 		open: func(ctx context.Context) (Store, error) {
-			s, err := postgres.Open(ctx, postgres.Config{URL: c.URL, Layout: layout})
+			s, err := postgres.Open(ctx, postgres.Config{URL: c.URL, Layout: layout, Credentials: rotation.Credentials(c.URL, postgresLogin)})
 			if err != nil {
 				return nil, err // avoid a typed nil in the interface
 			}

@@ -26,7 +26,7 @@ func openJetStream(ctx context.Context, cfg Config, inProcess nats.InProcessConn
 		return nil, fmt.Errorf("%w: JetStream has no shared parked queue: the parked messages of all sources are in one stream already, and each source has its own place in it",
 			broker.ErrConfig)
 	}
-	return jetstream.Open(ctx, jetstream.Config{
+	return jetstream.Open(ctx, withRotatingLogin(jetstream.Config{
 		URL: cfg.URL, InProcess: inProcess, Namespace: cfg.Namespace, Name: cfg.Name,
-	})
+	}, cfg.URL))
 }

@@ -4,11 +4,14 @@ import (
 	"context"
 
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/internal/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/rotation"
 )
 
 func openRabbitMQ(ctx context.Context, cfg Config) (Broker, error) {
 	b, err := rabbitmq.Open(ctx, rabbitmq.Config{
 		URL: cfg.URL, Namespace: cfg.Namespace, SharedParked: cfg.SharedParked, Name: cfg.Name,
+		Credentials: rotation.Credentials(cfg.URL, amqpurl.Login),
 	})
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface

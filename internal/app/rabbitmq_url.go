@@ -1,19 +1,20 @@
 package app
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/url"
-	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/rotation"
+	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
 )
 
 // amqpURL holds the parts of an AMQP URL.
 type amqpURL struct {
-	secure   bool
-	host     string // without the port
 	user     string
 	password string
 	vhost    string
@@ -22,57 +23,80 @@ type amqpURL struct {
 // parseAMQP reads a URL as the driver does. It reports false for the URL of
 // any other broker, and for one that the driver will refuse with its reasons.
 func parseAMQP(at string) (amqpURL, bool) {
-	u, err := address.Parse(at)
-	if err != nil || u.Hostname() == "" {
-		return amqpURL{}, false
-	}
-	scheme := strings.ToLower(u.Scheme)
-	if scheme != "amqp" && scheme != "amqps" {
-		return amqpURL{}, false
-	}
-	a := amqpURL{secure: scheme == "amqps", host: u.Hostname(), user: "guest", password: "guest", vhost: "/"}
-	if u.User != nil {
-		a.user = u.User.Username()
-		a.password, _ = u.User.Password()
-	}
-	if vhost := strings.TrimPrefix(u.Path, "/"); vhost != "" {
-		a.vhost = vhost
-	}
-	return a, true
+	a, _ := amqpurl.Parse(at) // the driver reports a wrong parameter
+	return amqpURL{user: a.User, password: a.Password, vhost: a.VHost}, a.Hosts != nil
 }
 
 // ManagementURL returns the URL of RabbitMQ's management API. It uses given, with the broker's credentials if given
-// has none. Without given, it uses the broker's host and the default port, or returns "" if the broker is not
+// has none. Without given, it uses the broker's hosts and the default port, or returns "" if the broker is not
 // RabbitMQ. An invalid URL is returned unchanged, for the API's client to reject.
 //
+// An https URL gets the broker's certificates, unless it names its own.
 // It fails if the password of an amqps URL would cross a network in clear.
 func ManagementURL(given, brokerURL string) (string, error) {
-	at, isRabbit := parseAMQP(brokerURL)
-	if given == "" {
-		return at.management(isRabbit), nil
+	joined, err := completeManagement(given, brokerURL)
+	if joined != given && (rotation.Tracked(given) || rotation.Tracked(brokerURL)) {
+		rotation.Track(joined, func() (string, error) { return completeManagement(rotation.Latest(given), rotation.Latest(brokerURL)) })
 	}
-	u, err := address.Parse(given)
-	if err != nil || u.Host == "" || u.User != nil || !isRabbit {
-		return given, nil
-	}
-	if at.secure && u.Scheme != "https" && !address.Loopback(u.Hostname()) {
-		return "", fmt.Errorf("%w: the URL of the management API is plain HTTP and has no user: the password of the broker's amqps URL is not sent in clear; use https, or give it a user of its own",
-			broker.ErrConfig)
-	}
-	u.User = url.UserPassword(at.user, at.password)
-	return u.String(), nil
+	return joined, err
 }
 
-func (a amqpURL) management(isRabbit bool) string {
-	if !isRabbit {
-		return ""
+func completeManagement(given, brokerURL string) (string, error) {
+	at, _ := amqpurl.Parse(brokerURL) // the driver reports a wrong parameter
+	list, err := address.ParseList(cmp.Or(given, defaultManagement(&at)))
+	if err != nil || at.Hosts == nil || list[0].Host == "" {
+		return given, nil
 	}
+	ownUser := list[0].User != nil
+	if ownUser && len(at.TLS) == 0 {
+		return given, nil
+	}
+	for _, u := range list {
+		if u.Scheme == "https" {
+			inheritTLS(u, &at)
+		}
+		if ownUser {
+			continue
+		}
+		if at.Secure && u.Scheme != "https" && !address.Loopback(u.Hostname()) {
+			return "", fmt.Errorf("%w: the URL of the management API is plain HTTP and has no user: the password of the broker's amqps URL is not sent in clear; use https, or give it a user of its own",
+				broker.ErrConfig)
+		}
+		u.User = url.UserPassword(at.User, at.Password)
+	}
+	return address.Join(list), nil
+}
+
+func defaultManagement(at *amqpurl.URL) string {
 	scheme, port := "http", "15672"
-	if a.secure {
+	if at.Secure {
 		scheme, port = "https", "15671"
 	}
-	u := url.URL{Scheme: scheme, User: url.UserPassword(a.user, a.password), Host: net.JoinHostPort(a.host, port)}
-	return u.String()
+	var list []*url.URL
+	for i := range at.Hosts {
+		list = append(list, &url.URL{Scheme: scheme, Host: net.JoinHostPort(at.Hostname(i), port)})
+	}
+	return address.Join(list)
+}
+
+// inheritTLS gives u the broker's TLS parameters. Those that relax the check of a server apply only to the
+// broker's own hosts.
+func inheritTLS(u *url.URL, at *amqpurl.URL) {
+	query, names := u.Query(), []string{tlsfiles.CA}
+	if !query.Has(tlsfiles.Cert) {
+		names = append(names, tlsfiles.Cert, tlsfiles.Key)
+	}
+	for i := range at.Hosts {
+		if at.Hostname(i) == u.Hostname() && !query.Has(tlsfiles.CA) {
+			names = append(names, tlsfiles.ServerName, tlsfiles.Verify)
+		}
+	}
+	for _, name := range names {
+		if at.TLS.Has(name) && !query.Has(name) {
+			query[name] = at.TLS[name]
+		}
+	}
+	u.RawQuery = query.Encode()
 }
 
 // VHostOf is the virtual host of an AMQP URL, and empty for any other.

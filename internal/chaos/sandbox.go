@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/amqpurl"
 )
 
 // sandbox is the part of a broker that belongs to one run. Every name in it begins with the run's name,
@@ -51,7 +52,7 @@ const connectionName = "holdfast chaos"
 
 func schemeOf(url string) string {
 	scheme, _, _ := strings.Cut(url, ":")
-	return strings.ToLower(scheme)
+	return amqpurl.Scheme(strings.ToLower(scheme))
 }
 
 func newSandbox(url, name string) (sandbox, error) {

@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"maps"
 	"net/url"
 	"time"
 
@@ -14,21 +14,25 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/rotation"
+	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // rabbitSandbox is a sandbox on RabbitMQ.
 type rabbitSandbox struct {
-	url *url.URL
+	raw string
+	url *amqpurl.URL
 	ns  topology.Namespace
 }
 
 func newRabbitSandbox(at, name string) (sandbox, error) {
-	u, err := address.Parse(at)
+	u, err := amqpurl.Parse(at)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the broker's URL: %w", broker.ErrConfig, err)
 	}
-	return rabbitSandbox{u, topology.Namespace(name)}, nil
+	return rabbitSandbox{at, &u, topology.Namespace(name)}, nil
 }
 
 func (r rabbitSandbox) queue() string                            { return string(r.ns) + ".work" }
@@ -37,26 +41,54 @@ func (r rabbitSandbox) fullQueue() string                        { return string
 func (r rabbitSandbox) publishTarget() (destination, key string) { return string(r.ns) + ".in", "work" }
 func (r rabbitSandbox) forgetsDeliveries() bool                  { return false }
 
-func (r rabbitSandbox) servers() []string {
-	port := map[string]string{"amqp": "5672", "amqps": "5671"}[r.url.Scheme]
-	return []string{net.JoinHostPort(r.url.Hostname(), cmp.Or(r.url.Port(), port))}
-}
+func (r rabbitSandbox) servers() []string { return r.url.Hosts }
 
 func (r rabbitSandbox) open(ctx context.Context, proxy string) (driver, error) {
-	u := *r.url
-	if proxy != "" {
-		const serverName = "server_name_indication" // the certificate is the broker's, not the proxy's
-		query := u.Query()
-		query.Set(serverName, cmp.Or(query.Get(serverName), u.Hostname()))
-		u.Host, u.RawQuery = proxy, query.Encode()
+	list, err := address.ParseList(r.raw)
+	if err != nil {
+		return nil, err
 	}
-	// With the default heartbeat, a silence would have to last 15 s to be noticed.
-	return rabbitmq.Open(ctx, rabbitmq.Config{URL: u.String(), Namespace: string(r.ns), Name: connectionName, Heartbeat: 2 * time.Second})
+	if proxy != "" {
+		u, query := list[0], list[0].Query()
+		maps.Copy(query, r.url.TLS)
+		query.Set(tlsfiles.ServerName, cmp.Or(query.Get(tlsfiles.ServerName), u.Hostname())) // the certificate is the broker's, not the proxy's
+		u.Host, u.RawQuery, list = proxy, query.Encode(), list[:1]
+	}
+	return rabbitmq.Open(ctx, rabbitmq.Config{
+		URL: address.Join(list), Credentials: rotation.Credentials(r.raw, amqpurl.Login), Namespace: string(r.ns), Name: connectionName,
+		Heartbeat: 2 * time.Second, // with the default, a silence would have to last 15 s to be noticed
+	})
+}
+
+// dial connects to the first host that lets it in.
+func (r rabbitSandbox) dial() (conn *amqp.Connection, err error) {
+	user, password, err := amqpurl.Login(rotation.Latest(r.raw))
+	if err != nil {
+		return nil, err
+	}
+	for i, host := range r.url.Hosts {
+		u := url.URL{Scheme: "amqp", Host: host}
+		conf := amqp.Config{Vhost: r.url.VHost, Properties: amqp.Table{"connection_name": connectionName}, Dial: amqp.DefaultDial(requestTimeout)}
+		if r.url.External() {
+			conf.SASL = append(conf.SASL, &amqp.ExternalAuth{})
+		}
+		conf.SASL = append(conf.SASL, &amqp.PlainAuth{Username: user, Password: password})
+		if r.url.Secure {
+			u.Scheme = "amqps"
+			if conf.TLSClientConfig, err = tlsfiles.Config(r.url.TLS, r.url.Hostname(i), nil); err != nil {
+				return nil, err
+			}
+		}
+		if conn, err = amqp.DialConfig(u.String(), conf); err == nil {
+			break
+		}
+	}
+	return conn, tlsfiles.Explain(err)
 }
 
 // withChannel runs the calls on a connection of their own.
 func (r rabbitSandbox) withChannel(ctx context.Context, calls func(*amqp.Channel) error) error {
-	conn, err := amqp.DialConfig(r.url.String(), amqp.Config{Properties: amqp.Table{"connection_name": connectionName}, Dial: amqp.DefaultDial(requestTimeout)})
+	conn, err := r.dial()
 	if err != nil {
 		return fmt.Errorf("%w: %w", broker.ErrUnreachable, err)
 	}

@@ -234,6 +234,7 @@ func (v Value) fromFile() string {
 	} else if len(text) == 0 {
 		v.Fail("is empty")
 	}
+	TrackSecret(string(text), path)
 	return string(text)
 }
 

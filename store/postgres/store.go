@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/holdfast-mq/holdfast/credentials"
 	"github.com/holdfast-mq/holdfast/internal/address"
 	"github.com/holdfast-mq/holdfast/internal/storesql"
 	"github.com/holdfast-mq/holdfast/store"
@@ -30,6 +31,10 @@ type Config struct {
 	Pool *pgxpool.Pool
 
 	Layout
+
+	// Credentials replaces the URL's user and password, unless it returns them empty. It is asked whenever a connection is
+	// made or taken from the pool, and the connections of a former user are closed. It does not apply to Pool.
+	Credentials credentials.Source
 }
 
 // String says where the database is, without the password.
@@ -75,7 +80,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		return nil, fmt.Errorf("%w: one of URL and Pool is required", store.ErrConfig)
 	}
 	if c.Pool == nil {
-		if s.pool, err = openPool(ctx, c.URL); err != nil {
+		if s.pool, err = openPool(ctx, c.URL, c.Credentials); err != nil {
 			return nil, err
 		}
 		s.ownsPool = true
@@ -102,19 +107,17 @@ func checkURL(url string) error {
 // two minutes before it tried the next host of the URL.
 const connectTimeout = 10 * time.Second
 
-func openPool(ctx context.Context, url string) (*pgxpool.Pool, error) {
-	if err := checkURL(url); err != nil {
+func openPool(ctx context.Context, url string, login credentials.Source) (*pgxpool.Pool, error) {
+	config, err := parseURL(url)
+	if err != nil {
 		return nil, err
-	}
-	config, err := pgxpool.ParseConfig(url)
-	if err != nil { // its text has the URL
-		return nil, fmt.Errorf("%w: the database's URL cannot be read: want postgres://user:password@host:5432/database", store.ErrConfig)
 	}
 	if config.ConnConfig.RuntimeParams["application_name"] == "" {
 		config.ConnConfig.RuntimeParams["application_name"] = "holdfast"
 	}
 	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, connectTimeout)
 	withPooler(config, url)
+	withCredentials(config, login)
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return nil, classify("opening", "", err)

@@ -24,6 +24,8 @@ type Runtime struct {
 	BrokerURL string
 	Namespace string
 	Version   string // of this program
+
+	warnedURL string // see [Runtime.WarnAboutURL]
 }
 
 // Execute builds the command tree, runs one command line and returns its exit code.
@@ -68,6 +70,7 @@ func (r *Runtime) BrokerConfig(shared bool) (app.Config, error) {
 	if url == "" {
 		return app.Config{}, Usagef("which broker? Set HOLDFAST_BROKER (or AMQP_URL), such as amqp://user:password@host/vhost: it begins with one of %s", app.URLForms())
 	}
+	r.WarnAboutURL(url)
 	return app.Config{URL: url, Namespace: r.Namespace, SharedParked: shared}, nil
 }
 

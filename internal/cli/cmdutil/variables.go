@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-mq/holdfast/internal/amqpurl"
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
@@ -63,7 +64,20 @@ func (e Env) urlInFile(name string) (string, error) {
 	if url == "" {
 		return "", fmt.Errorf("the file in %s is empty: put the URL into it", file)
 	}
+	settings.TrackSecret(url, e.Getenv(file))
 	return url, nil
+}
+
+// WarnAboutURL names the parameters of a broker's URL that have no effect or are unsafe, once for each URL.
+func (r *Runtime) WarnAboutURL(url string) {
+	at, err := amqpurl.Parse(url)
+	if err != nil || at.Warnings == nil || r.warnedURL == url {
+		return
+	}
+	r.warnedURL = url
+	for _, warning := range at.Warnings {
+		fmt.Fprintln(r.Stderr, "warning: the broker's URL:", warning)
+	}
 }
 
 // FlagOrEnv returns flag or, if it is empty, the first of the variables that is set.

@@ -54,6 +54,7 @@ type Receiver struct {
 // Config says how a [Receiver] logs in, and which queue it reads.
 type Config struct {
 	User, Password string
+	External       bool // log in by the TLS certificate instead
 	VHost          string
 	Name           string // of the container and the link
 	Queue          string
@@ -67,7 +68,7 @@ type Config struct {
 // any call, and after an error.
 func Open(stream net.Conn, conf Config) (*Receiver, error) {
 	r := &Receiver{sock: stream, in: bufio.NewReaderSize(stream, wire.ReadBufferSize), classify: conf.Classify}
-	if err := r.login(conf.User, conf.Password); err != nil {
+	if err := r.login(conf); err != nil {
 		return nil, err
 	}
 	if err := r.attach(conf.VHost, conf.Name, conf.Queue); err != nil {
@@ -82,19 +83,23 @@ func (r *Receiver) Received() int { return r.received }
 // LastID is the delivery id of the latest message, for [Receiver.Accept].
 func (r *Receiver) LastID() uint32 { return r.lastID }
 
-func (r *Receiver) login(user, password string) error {
+func (r *Receiver) login(conf Config) error {
+	mechanism, response := "PLAIN", "\x00"+conf.User+"\x00"+conf.Password
+	if conf.External {
+		mechanism, response = "EXTERNAL", ""
+	}
 	if err := r.negotiateProtocol("AMQP\x03\x01\x00\x00"); err != nil {
 		return err
 	}
 	if _, err := r.awaitFrame(saslMechanisms); err != nil {
 		return err
 	}
-	if err := r.writeFrame(1, saslInit, encodeText(0xb3, "PLAIN"), encodeText(0xb0, "\x00"+user+"\x00"+password)); err != nil {
+	if err := r.writeFrame(1, saslInit, encodeText(0xb3, mechanism), encodeText(0xb0, response)); err != nil {
 		return err
 	}
 	outcome, err := r.awaitFrame(saslOutcome)
 	if err == nil && outcome.field(0).integer() != 0 {
-		err = fmt.Errorf("it refuses the login of user %q", user)
+		err = fmt.Errorf("it refuses the login of user %q", conf.User)
 	}
 	if err != nil {
 		return err

@@ -1,0 +1,140 @@
+package management
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/rotation"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
+)
+
+// node is one of the servers that answer for a cluster.
+type node struct {
+	base *url.URL   // without credentials
+	tls  url.Values // nil without TLS parameters
+}
+
+func newNode(u, first *url.URL) (node, error) {
+	if u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		return node{}, fmt.Errorf("%w: the URL of the management API is http(s)://user:password@host:15672", broker.ErrConfig)
+	}
+	if u.Scheme != first.Scheme || u.User != nil && u.User.String() != first.User.String() {
+		return node{}, fmt.Errorf("%w: all URLs of the management API need the same scheme and login", broker.ErrConfig)
+	}
+	n := node{base: &url.URL{Scheme: u.Scheme, Host: u.Host, Path: strings.TrimRight(u.Path, "/"), RawPath: u.RawPath}}
+	if u.Scheme == "https" && slices.ContainsFunc(tlsfiles.Parameters, u.Query().Has) {
+		n.tls = u.Query()
+	}
+	return n, nil
+}
+
+// client returns a client that follows no redirect. With TLS parameters it serves one call, so that renewed
+// certificates are picked up.
+func (n node) client() (*http.Client, error) {
+	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	if n.tls == nil {
+		return client, nil
+	}
+	roots, _ := x509.SystemCertPool() // a proxy with a public certificate may stand before the API
+	conf, err := tlsfiles.Config(n.tls, n.base.Hostname(), roots)
+	client.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf, DisableKeepAlives: true}
+	return client, err
+}
+
+func loginOf(raw string) (user, password string, err error) {
+	list, err := address.ParseList(raw)
+	if err != nil {
+		return "", "", err
+	}
+	password, _ = list[0].User.Password()
+	return list[0].User.Username(), password, nil
+}
+
+// send makes a request to the first node that answers. ctx must end when the response has been read.
+func (c *Client) send(ctx context.Context, path string) (resp *http.Response, err error) {
+	user, password, err := c.login.Login(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("%w: no credentials for the management API at %s: %w", broker.ErrUnreachable, c.base.Host, err)
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "/"+path, nil)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the management API: the path %q is not valid", broker.ErrConfig, path)
+	}
+	req.SetBasicAuth(user, password)
+	if _, isToken := rotation.TokenExpiry(password); isToken && user == "" {
+		req.Header.Set("Authorization", "Bearer "+password)
+	}
+	c.calls.Add(1)
+	err = c.failover.Try(ctx, len(c.nodes), callTimeout, func(i int, within time.Duration) (bool, error) {
+		if resp, err = c.sendTo(c.nodes[i], req, within); err != nil {
+			return false, fmt.Errorf("%w: the management API at %s does not answer: %w", broker.ErrUnreachable, c.nodes[i].base.Host, tlsfiles.Explain(withoutURL(err)))
+		}
+		return true, nil
+	})
+	return resp, err
+}
+
+// sendTo finds out what a URL that ends in /api means: usually the API itself, but it may be a proxy's prefix.
+func (c *Client) sendTo(n node, req *http.Request, connectWithin time.Duration) (*http.Response, error) {
+	base := n.base.String()
+	if strings.HasSuffix(n.base.Path, "/api") && !c.apiIsPrefix.Load() {
+		resp, err := c.do(n, base, req, connectWithin)
+		if err != nil || resp.StatusCode != http.StatusNotFound {
+			return resp, err
+		}
+		again, err := c.do(n, base+"/api", req, connectWithin)
+		if err != nil {
+			return resp, nil
+		}
+		if again.StatusCode == http.StatusOK || again.StatusCode == http.StatusUnauthorized {
+			c.apiIsPrefix.Store(again.StatusCode == http.StatusOK)
+			resp, again = again, resp
+		}
+		_ = again.Body.Close()
+		return resp, nil
+	}
+	return c.do(n, base+"/api", req, connectWithin)
+}
+
+func (c *Client) do(n node, root string, req *http.Request, connectWithin time.Duration) (resp *http.Response, err error) {
+	client := c.http
+	if client == nil {
+		if client, err = n.client(); err != nil {
+			return nil, err
+		}
+	}
+	ctx, cancel := context.WithCancelCause(req.Context())
+	late := time.AfterFunc(connectWithin, func() { cancel(errors.New("no connection in time")) })
+	defer late.Stop()
+	req = req.Clone(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { late.Stop() }}))
+	if req.URL, err = url.Parse(root + req.URL.String()); err != nil {
+		return nil, err
+	}
+	return client.Do(req)
+}
+
+// loginError explains a refused login.
+func (c *Client) loginError(resp *http.Response) error {
+	req := cmp.Or(resp.Request, &http.Request{URL: c.base})
+	user, password, basic := req.BasicAuth()
+	why := fmt.Sprintf("the login of %q: the password, or the user has no tag (rabbitmqctl set_user_tags %s)", user, textfmt.ShellOperands(user, "monitoring"))
+	switch {
+	case !basic:
+		why = "the token: it has expired, or lacks the scope tag:monitoring"
+	case password == "":
+		why = "a login without a password, even with a certificate: put a user and a password into the management URL"
+	}
+	return fmt.Errorf("%w: the management API at %s refuses %s", broker.ErrCredentials, req.URL.Host, why)
+}

@@ -1,0 +1,84 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/holdfast-mq/holdfast/credentials"
+	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// foreignParameters tune Prisma, Doctrine or Rails. pgx would send them to the server, which refuses them. Prisma's
+// schema is the application's: the [Layout] alone says where our tables are.
+var foreignParameters = strings.Fields(`schema pgbouncer connection_limit pool_timeout socket_timeout statement_cache_size
+	max_connection_lifetime max_idle_connection_lifetime sslaccept serverVersion charset
+	pool encoding prepared_statements checkout_timeout reaping_frequency`)
+
+var (
+	strictTLS = regexp.MustCompile(`[?&]sslaccept=strict(&|$)`)
+	laxMode   = regexp.MustCompile(`([?&])sslmode=(allow|prefer|require)`)
+)
+
+// parseURL reads a URL that may have been written for another client.
+func parseURL(url string) (*pgxpool.Config, error) {
+	url = address.Postgres(url)
+	if err := checkURL(url); err != nil {
+		return nil, err
+	}
+	if strictTLS.MatchString(url) { // Prisma's way to ask for a verified server
+		if url = laxMode.ReplaceAllString(url, "${1}sslmode=verify-full"); !strings.Contains(url, "sslmode=") {
+			url += "&sslmode=verify-full"
+		}
+	}
+	config, err := pgxpool.ParseConfig(url)
+	if err != nil && !strings.Contains(url, "sslkey=") && !strings.Contains(url, "sslrootcert=") { // Prisma's sslcert is the CA
+		config, err = pgxpool.ParseConfig(strings.NewReplacer("?sslcert=", "?sslrootcert=", "&sslcert=", "&sslrootcert=").Replace(url))
+	}
+	if err != nil { // its text has the URL
+		return nil, fmt.Errorf("%w: the database's URL cannot be read: want postgres://user:password@host:5432/database", store.ErrConfig)
+	}
+	if config.ConnConfig.RuntimeParams["sslidentity"] != "" {
+		return nil, fmt.Errorf("%w: the database's URL: sslidentity is not supported: name PEM files in sslcert and sslkey", store.ErrConfig)
+	}
+	for _, name := range foreignParameters {
+		delete(config.ConnConfig.RuntimeParams, name)
+	}
+	return config, nil
+}
+
+// withCredentials asks source before each connection, and before anything else that connects.
+func withCredentials(config *pgxpool.Config, source credentials.Source) {
+	if source == nil {
+		return
+	}
+	next := config.BeforeConnect
+	config.BeforeConnect = func(ctx context.Context, c *pgx.ConnConfig) error {
+		limited, cancel := context.WithTimeout(ctx, c.ConnectTimeout)
+		defer cancel()
+		user, password, err := source.Login(limited)
+		if err != nil {
+			return fmt.Errorf("no credentials: %w", err)
+		}
+		if user != "" {
+			c.User = user
+		}
+		if password != "" {
+			c.Password = password
+		}
+		if next == nil {
+			return nil
+		}
+		return next(ctx, c)
+	}
+	// A user that was revoked keeps its sessions, but loses its grants.
+	config.PrepareConn = func(ctx context.Context, c *pgx.Conn) (bool, error) {
+		user, _, err := source.Login(ctx)
+		return err != nil || user == "" || user == c.Config().User, nil
+	}
+}

@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"context"
 	"encoding/binary"
+	"maps"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -92,4 +93,16 @@ func (l *lazyConn) renewToken(c *conn) {
 		}
 		token = now.password
 	}
+}
+
+// asUser moves a user-id that the broker would refuse from user into a header. After a rotation, the connection
+// that publishes a copy may have another user than the one that received the message.
+func asUser(m amqp.Publishing, user string) amqp.Publishing {
+	if m.UserId != "" && m.UserId != user {
+		headers := amqp.Table{}
+		maps.Copy(headers, m.Headers)
+		headers[headerUserID] = m.UserId
+		m.Headers, m.UserId = headers, ""
+	}
+	return m
 }

@@ -26,10 +26,13 @@ type confirmation interface {
 }
 
 // confirmChannel is a channel in confirm mode.
-type confirmChannel struct{ *amqp.Channel }
+type confirmChannel struct {
+	*amqp.Channel
+	user string // of its connection
+}
 
 func (c confirmChannel) publish(exchange, key string, m amqp.Publishing) (confirmation, error) {
-	return c.PublishWithDeferredConfirm(exchange, key, true, false, m)
+	return c.PublishWithDeferredConfirm(exchange, key, true, false, asUser(m, c.user))
 }
 
 // publishChannel is a confirm-mode channel with its returns and close notifications.
@@ -49,7 +52,7 @@ func openPublishChannel(ctx context.Context, c *conn) (*publishChannel, error) {
 		return nil, err
 	}
 	o := &publishChannel{
-		conn: c, ch: confirmChannel{ch},
+		conn: c, ch: confirmChannel{ch, c.endpoint.user},
 		returns: ch.NotifyReturn(make(chan amqp.Return, confirmWindow+1)),
 		closes:  ch.NotifyClose(make(chan *amqp.Error, 1)),
 	}

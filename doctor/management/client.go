@@ -120,6 +120,7 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 	if err != nil {
 		return err
 	}
+	host := c.requestOf(resp).URL.Host
 	defer resp.Body.Close()
 	resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
 	switch resp.StatusCode {
@@ -134,15 +135,15 @@ func (c *Client) get(ctx context.Context, path string, read func(*http.Response)
 	case http.StatusNotFound:
 		return errNotFound
 	case http.StatusBadRequest:
-		return fmt.Errorf("%w: the management API at %s answers %s to %s: %w", broker.ErrUnreachable, c.base.Host, resp.Status, withoutQuery(path), errNoPage)
+		return fmt.Errorf("%w: the management API at %s answers %s to %s: %w", broker.ErrUnreachable, host, resp.Status, withoutQuery(path), errNoPage)
 	default:
-		return fmt.Errorf("%w: the management API at %s answers %s to %s", broker.ErrUnreachable, c.base.Host, resp.Status, withoutQuery(path))
+		return fmt.Errorf("%w: the management API at %s answers %s to %s", broker.ErrUnreachable, host, resp.Status, withoutQuery(path))
 	}
 	if strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") {
-		return fmt.Errorf("%w: %s answers with a web page, and not as the management API: is it a proxy that asks for a login?", broker.ErrUnreachable, c.base.Host)
+		return fmt.Errorf("%w: %s answers with a web page, and not as the management API: is it a proxy that asks for a login?", broker.ErrUnreachable, host)
 	}
 	if err := read(resp); err != nil {
-		return fmt.Errorf("%w: the management API at %s: the answer to %s cannot be read: %w", broker.ErrUnreachable, c.base.Host, withoutQuery(path), err)
+		return fmt.Errorf("%w: the management API at %s: the answer to %s cannot be read: %w", broker.ErrUnreachable, host, withoutQuery(path), err)
 	}
 	return nil
 }

@@ -125,9 +125,14 @@ func (c *Client) do(n node, root string, req *http.Request, connectWithin time.D
 	return client.Do(req)
 }
 
+// requestOf returns the request that resp answers. A caller's own transport may not have set it.
+func (c *Client) requestOf(resp *http.Response) *http.Request {
+	return cmp.Or(resp.Request, &http.Request{URL: c.base})
+}
+
 // loginError explains a refused login.
 func (c *Client) loginError(resp *http.Response) error {
-	req := cmp.Or(resp.Request, &http.Request{URL: c.base})
+	req := c.requestOf(resp)
 	user, password, basic := req.BasicAuth()
 	why := fmt.Sprintf("the login of %q: the password, or the user has no tag (rabbitmqctl set_user_tags %s)", user, textfmt.ShellOperands(user, "monitoring"))
 	switch {

@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"slices"
@@ -202,7 +203,7 @@ func (e *MissedError) advice() string {
 		return "it may only be slow: give it more time with --timeout"
 	case source == doctor.SourceRabbitMQ && refused:
 		return "give --management a user who may look"
-	case source == doctor.SourceRabbitMQ && errors.Is(e.err, broker.ErrMissing):
+	case source == doctor.SourceRabbitMQ && errors.Is(e.err, broker.ErrMissing), errors.As(e.err, new(*tls.CertificateVerificationError)):
 		return "" // it says so itself
 	case source == doctor.SourceRabbitMQ:
 		return "check the address in --management, and that the plugin is enabled (rabbitmq-plugins enable rabbitmq_management)"

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/address"
@@ -76,7 +77,7 @@ func defaultManagement(at *amqpurl.URL) string {
 	for i := range at.Hosts {
 		list = append(list, &url.URL{Scheme: scheme, Host: net.JoinHostPort(at.Hostname(i), port)})
 	}
-	return address.Join(list)
+	return address.Join(slices.CompactFunc(list, func(a, b *url.URL) bool { return a.Host == b.Host }))
 }
 
 // inheritTLS gives u the broker's TLS parameters. Those that relax the check of a server apply only to the

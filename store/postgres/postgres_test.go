@@ -112,7 +112,7 @@ func TestScriptsNameTheirLayout(t *testing.T) {
 func TestConnectingToASilentHostTimesOut(t *testing.T) {
 	t.Setenv("PGCONNECT_TIMEOUT", "")
 	for url, want := range map[string]time.Duration{"postgres://a,b/d": 10 * time.Second, "postgres://a,b/d?connect_timeout=60": time.Minute} {
-		pool, err := openPool(t.Context(), url)
+		pool, err := openPool(t.Context(), url, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -21,6 +21,7 @@ var parts = []part{
 	}},
 	{name: "outbox", in: makeTestAll, cores: 0.5, needs: allServers, steps: []step{
 		{packages: "./test/outbox ./test/inbox", race: true},
+		{packages: "./test/connect", race: true},
 	}},
 	{name: "rabbitmq", in: makeTestAll, needs: rabbitMQs, steps: []step{
 		{packages: "./test/rabbitmq", race: true},

@@ -50,6 +50,7 @@ func (f *ConfigFlags) Load(r *cmdutil.Runtime, db cmdutil.StoreFlags, management
 	watched.Management = r.FlagOrEnv(cmp.Or(management, watched.Management), cmdutil.ManagementVariables)
 	for _, b := range c.Brokers {
 		b.Config.Namespace = cmp.Or(b.Config.Namespace, r.Namespace)
+		r.WarnAboutURL(b.Config.URL)
 	}
 	if mistakes = errors.Join(mistakes, c.Complete()); mistakes != nil {
 		return nil, cmdutil.AsUsage(mistakes)

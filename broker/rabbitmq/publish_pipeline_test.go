@@ -105,7 +105,8 @@ func startPublishingFor(t *testing.T, e errorPolicy) *scriptedPublisher {
 		t: t, fake: &fakeAMQPPublisher{grown: make(chan struct{}, confirmWindow)}, returns: make(chan amqp.Return, confirmWindow+1),
 		closes: make(chan *amqp.Error, 1), failed: make(chan error, 2), told: map[int]error{}, all: make(chan struct{}, 2*confirmWindow),
 	}
-	l := &lazyConn{conf: Config{ConfirmTimeout: time.Minute, CallTimeout: time.Minute}, ctx: t.Context()}
+	nowhere, _ := parseURL("amqp://127.0.0.1:0") // without a DialTimeout, each dial fails at once
+	l := &lazyConn{endpoint: nowhere, conf: Config{ConfirmTimeout: time.Minute, CallTimeout: time.Minute}, ctx: t.Context()}
 	p.publisher = newPublisher(t.Context(), l, e, func(broker.Notice) {}, func(err error) { p.failed <- err })
 	p.channel = &publishChannel{conn: c, ch: p.fake, returns: p.returns, closes: p.closes}
 	go p.run()

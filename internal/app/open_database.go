@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/address"
-	"github.com/holdfast-mq/holdfast/internal/rotation"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/postgres"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
@@ -93,7 +92,7 @@ func (c StoreConfig) postgres() storeBackend {
 	layout := postgres.Layout{Schema: c.Schema, Prefix: c.Prefix}
 	return storeBackend{
 		open: func(ctx context.Context) (Store, error) {
-			s, err := postgres.Open(ctx, postgres.Config{URL: c.URL, Layout: layout, Credentials: rotation.Credentials(c.URL, postgresLogin)})
+			s, err := postgres.Open(ctx, postgres.Config{URL: c.URL, Layout: layout, Credentials: postgresCredentials(c.URL)})
 			if err != nil {
 				return nil, err // avoid a typed nil in the interface
 			}

@@ -7,9 +7,21 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
+	"github.com/holdfast-mq/holdfast/credentials"
 	"github.com/holdfast-mq/holdfast/internal/address"
 	"github.com/holdfast-mq/holdfast/internal/rotation"
 )
+
+// postgresCredentials follows the file of a database's URL. Until that changes, it leaves the login to pgx, which
+// reads more forms than net/url.
+func postgresCredentials(original string) credentials.Source {
+	return rotation.Credentials(original, func(url string) (user, password string, err error) {
+		if url == original {
+			return "", "", nil
+		}
+		return postgresLogin(url)
+	})
+}
 
 // postgresLogin returns the login of a database's URL, which may be in its parameters.
 func postgresLogin(url string) (user, password string, err error) {

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"os"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/rotation"
@@ -8,6 +9,9 @@ import (
 
 // TrackSecret makes clients follow the file at path, from which secret was read.
 func TrackSecret(secret, path string) {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return // a second read of a pipe would wait for ever
+	}
 	rotation.Track(secret, func() (string, error) {
 		text, err := Load(path)
 		return strings.TrimSpace(string(text)), err

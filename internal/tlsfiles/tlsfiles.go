@@ -8,7 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
+
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
 )
 
 // The names of the parameters.
@@ -70,7 +71,7 @@ func readPair(certFile, keyFile string) (tls.Certificate, error) {
 }
 
 func read(parameter, path string) ([]byte, error) {
-	pem, err := os.ReadFile(path)
+	pem, err := inputfile.Text(path, inputfile.Small)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", parameter, err)
 	}

@@ -88,7 +88,7 @@ func (p *Proxy) authenticate(r *http.Request, a *Access) (*principal, error) {
 			groups = append(groups, group)
 		}
 	}
-	return a.principalFor(names[0], viaProxy, groups), nil
+	return a.principalFor(names[0], domainOf(names[0]), viaProxy, groups), nil
 }
 
 // digest hashes a secret for comparison and storage. The time of a comparison then reveals nothing about the secret.
@@ -122,8 +122,11 @@ func sessionCookies(r *http.Request) []*http.Cookie {
 type session struct {
 	Name   string
 	Groups []string
+	Domain string `json:",omitempty"` // of the verified email address
 	Issuer string // or else:
 	Proof  string // of the token
+
+	warnings []string // for the log, at sign-in
 }
 
 // tokenProof shows that a session's owner had a token. It is salted with the session's id, so the database cannot be used to guess the token.
@@ -141,7 +144,7 @@ func (a *authenticator) authenticateSession(ctx context.Context, id string) (p *
 	if i := slices.IndexFunc(a.Tokens, func(t Token) bool { return tokenProof(id, t.Secret) == s.Proof }); i >= 0 {
 		p, _ = a.authenticateToken(digest(a.Tokens[i].Secret))
 	} else if a.OIDC != nil && s.Issuer == a.OIDC.Issuer {
-		p = a.principalFor(s.Name, viaOIDC, s.Groups)
+		p = a.principalFor(s.Name, s.Domain, viaOIDC, s.Groups)
 	} else {
 		return nil, errSignIn
 	}

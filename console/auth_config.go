@@ -76,7 +76,8 @@ type Token struct {
 	Permission
 }
 
-// Grant gives a permission to some people. The user * is everybody who can sign in. The case of a user does not matter.
+// Grant gives a permission to some people. The user * is everybody who can sign in, and *@example.com is everybody with a
+// verified email address in that domain. The case of a user does not matter.
 type Grant struct {
 	Users, Groups []string
 	Permission
@@ -89,7 +90,8 @@ type OIDC struct {
 	// Scopes are asked for beside openid; by default email and profile.
 	Scopes []string
 
-	// UserClaim and GroupsClaim name the claims of the ID token; by default email and groups.
+	// UserClaim and GroupsClaim name the claims of the ID token or of userinfo; by default email and groups.
+	// Dots lead to a nested claim, as in realm_access.roles.
 	UserClaim, GroupsClaim string
 }
 
@@ -191,10 +193,16 @@ const (
 	viaProxy   = "a proxy"
 )
 
-func (a *Access) principalFor(name, via string, groups []string) *principal {
+func (a *Access) principalFor(name, domain, via string, groups []string) *principal {
 	p := &principal{Name: name, Via: via, Groups: groups, Permissions: []Permission{}}
+	matches := func(user string) bool {
+		if wanted, ok := strings.CutPrefix(user, "*@"); ok {
+			return domain != "" && lowerASCII(wanted) == domain
+		}
+		return user == "*" || lowerASCII(user) == lowerASCII(name)
+	}
 	for _, g := range a.Grants {
-		if slices.ContainsFunc(g.Users, func(user string) bool { return user == "*" || lowerASCII(user) == lowerASCII(name) }) ||
+		if slices.ContainsFunc(g.Users, matches) ||
 			slices.ContainsFunc(g.Groups, func(group string) bool { return slices.Contains(groups, group) }) {
 			p.Permissions = append(p.Permissions, g.Permission)
 		}

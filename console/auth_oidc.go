@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,8 +29,8 @@ func (a *authenticator) oauthClient(ctx context.Context) (*oauth2.Config, *oidc.
 	provider := a.provider.Load()
 	if provider == nil {
 		var err error
-		if provider, err = oidc.NewProvider(oidc.ClientContext(ctx, providerClient), o.Issuer); err != nil {
-			return nil, nil, &refusal{http.StatusBadGateway, "the OpenID provider does not answer: try again, or sign in with a token", err}
+		if provider, err = discover(ctx, o.Issuer); err != nil {
+			return nil, nil, err
 		}
 		a.provider.Store(provider)
 	}
@@ -74,6 +73,9 @@ func finishOIDC(rc *requestContext) (actionResult, error) {
 	if err != nil {
 		return actionResult{}, &refusal{http.StatusUnauthorized, "the OpenID provider has not confirmed who you are; the console's log says why", err}
 	}
+	for _, warning := range s.warnings {
+		rc.Logger.Warn("holdfast: "+warning+"; see docs/sign-in.md", "user", s.Name)
+	}
 	return rc.startSession(randomID(), s, viaOIDC, attempt.Get("back"))
 }
 
@@ -98,28 +100,33 @@ func (a *authenticator) exchangeCode(ctx context.Context, sent url.Values, secre
 	if token.Nonce != digest("nonce"+secret) {
 		return session{}, errors.New("the ID token is for another sign-in")
 	}
-	var claims map[string]any
-	if err := token.Claims(&claims); err != nil {
+	var c claims
+	if err := token.Claims(&c); err != nil {
 		return session{}, err
 	}
-	return a.OIDC.sessionOf(claims)
+	return a.identify(c, func() (more claims, _ error) {
+		info, err := provider.UserInfo(ctx, oauth2.StaticTokenSource(answer))
+		if err != nil {
+			return nil, errors.New(strings.ReplaceAll(err.Error(), answer.AccessToken, "(hidden)")) // it quotes the provider's answer
+		}
+		err = info.Claims(&more)
+		return more, err
+	})
 }
 
-func (o *OIDC) sessionOf(claims map[string]any) (session, error) {
-	s, claim := session{Issuer: o.Issuer}, cmp.Or(o.UserClaim, "email")
-	if s.Name, _ = claims[claim].(string); !validName(s.Name) {
-		return s, fmt.Errorf("the ID token has no usable claim %q: ask for its scope, or set user_claim", claim)
-	}
-	if claim == "email" && fmt.Sprint(claims["email_verified"]) != "true" { // some providers let people type any address
-		return s, errors.New("the ID token does not say that the email address is verified: set user_claim to a claim that people cannot choose")
-	}
-	switch groups := claims[cmp.Or(o.GroupsClaim, "groups")].(type) {
-	case string:
-		s.Groups = []string{groups}
-	case []any:
-		for _, group := range groups {
-			s.Groups = append(s.Groups, fmt.Sprint(group))
+// discover forgives a slash at the end of the issuer. Tokens must still have the provider's own spelling.
+func discover(ctx context.Context, issuer string) (*oidc.Provider, error) {
+	ctx = oidc.ClientContext(ctx, providerClient)
+	provider, err := oidc.NewProvider(ctx, issuer)
+	var other *oidc.IssuerMismatchError
+	if errors.As(err, &other) {
+		if strings.TrimSuffix(other.Discovered, "/") != strings.TrimSuffix(issuer, "/") {
+			return nil, &refusal{http.StatusBadGateway, "the OpenID provider has another issuer than the configured one; the console's log names both", err}
 		}
+		provider, err = oidc.NewProvider(ctx, other.Discovered)
 	}
-	return s, nil
+	if err != nil {
+		return nil, &refusal{http.StatusBadGateway, "the OpenID provider does not answer: try again, or sign in with a token", err}
+	}
+	return provider, nil
 }

@@ -1,0 +1,123 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const googleIssuer = "https://accounts.google.com"
+
+// claims are what an OpenID provider says about a person, in an ID token or at its userinfo endpoint.
+type claims map[string]any
+
+// at returns the claim at a path, or nil. A whole name wins, because names may contain dots.
+func (c claims) at(path string) any {
+	if value, ok := c[path]; ok {
+		return value
+	}
+	for i := strings.LastIndexByte(path, '.'); i > 0; i = strings.LastIndexByte(path[:i], '.') {
+		if inner, ok := c[path[:i]].(map[string]any); ok {
+			return claims(inner).at(path[i+1:])
+		}
+	}
+	return nil
+}
+
+func (c claims) text(path string) string {
+	text, _ := c.at(path).(string)
+	return text
+}
+
+func (c claims) list(path string) (texts []string) {
+	switch value := c.at(path).(type) {
+	case string:
+		return []string{value}
+	case []any:
+		for _, entry := range value {
+			texts = append(texts, fmt.Sprint(entry))
+		}
+	}
+	return texts
+}
+
+// verifiedEmail returns "" unless the provider vouches for the address: some let people type any.
+func (c claims) verifiedEmail() string {
+	verified := fmt.Sprint(c["email_verified"]) == "true"
+	if c["email_verified"] == nil { // Entra ID has its own claim
+		verified = slices.Contains([]string{"true", "1"}, fmt.Sprint(c["xms_edov"]))
+	}
+	if !verified {
+		return ""
+	}
+	return c.text("email")
+}
+
+// complete adds the claims that only userinfo has. It never lets the verification of one address count for another.
+func (c claims) complete(userinfo func() (claims, error)) error {
+	more, err := userinfo()
+	if err != nil {
+		return fmt.Errorf("userinfo cannot be read: %.300q", err.Error())
+	}
+	if c.text("sub") == "" || more.text("sub") != c.text("sub") {
+		return errors.New("userinfo describes another person than the ID token")
+	}
+	if c["email"] == nil {
+		delete(c, "email_verified")
+		delete(c, "xms_edov")
+	} else if lowerASCII(c.text("email")) != lowerASCII(more.text("email")) {
+		delete(more, "email_verified")
+		delete(more, "xms_edov")
+	}
+	for name, value := range more {
+		if c[name] == nil {
+			c[name] = value
+		}
+	}
+	return nil
+}
+
+func domainOf(email string) string {
+	_, domain, _ := strings.Cut(email, "@")
+	return lowerASCII(domain)
+}
+
+// identify makes a session from the claims of an ID token. It asks userinfo only if the token lacks something.
+func (a *Access) identify(c claims, userinfo func() (claims, error)) (session, error) {
+	user, groups := cmp.Or(a.OIDC.UserClaim, "email"), cmp.Or(a.OIDC.GroupsClaim, "groups")
+	byGroup := slices.ContainsFunc(a.Grants, func(g Grant) bool { return len(g.Groups) > 0 })
+	var unread error
+	if c.text(user) == "" || c.verifiedEmail() == "" || byGroup && c.at(groups) == nil {
+		unread = c.complete(userinfo)
+	}
+	s := session{Issuer: a.OIDC.Issuer, Name: c.text(user), Groups: c.list(groups), Domain: domainOf(c.verifiedEmail())}
+	if !validName(s.Name) {
+		return session{}, errors.Join(fmt.Errorf("the provider sends no usable claim %q: ask for its scope, or set user_claim", user), unread)
+	}
+	if user == "email" && c.verifiedEmail() == "" {
+		return session{}, errors.Join(errors.New("the provider does not say that the email address is verified: "+
+			"verify it, add the claim xms_edov in Entra ID, or set user_claim to a claim that people cannot choose"), unread)
+	}
+	if byGroup && len(s.Groups) == 0 {
+		s.warnings = append(s.warnings, c.whyNoGroups(groups, unread))
+	}
+	// A private Google account keeps its verified work address after its owner has left the company.
+	if strings.TrimSuffix(s.Issuer, "/") == googleIssuer && c.text("hd") == "" {
+		s.Domain = ""
+		s.warnings = append(s.warnings, "a private Google account has signed in: the user * includes it, and *@DOMAIN does not")
+	}
+	return s, nil
+}
+
+func (c claims) whyNoGroups(claim string, unread error) string {
+	const effect = "no grant for a group applies: "
+	switch {
+	case c.at("_claim_names."+claim) != nil, c["hasgroups"] != nil:
+		return effect + "the person has too many groups for a token; use app roles, or send only the groups assigned to the application"
+	case unread != nil:
+		return fmt.Sprintf("%sthe ID token lists nothing in the claim %q, and %v", effect, claim, unread)
+	}
+	return fmt.Sprintf("%sthe provider lists nothing in the claim %q; check groups_claim and scopes", effect, claim)
+}

@@ -53,6 +53,7 @@ func Open(_ context.Context, conf Config) (*Broker, error) {
 	if err := conf.check(); err != nil {
 		return nil, err
 	}
+	conf.params, _ = readParams(conf.URL) // checked above
 	return &Broker{
 		conf: &conf, names: names{conf.Namespace}, dialing: make(chan struct{}, 1),
 		sessions: map[*session]bool{}, lost: map[source][]lostDelivery{},

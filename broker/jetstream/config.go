@@ -38,6 +38,9 @@ type Config struct {
 	// URL is nats://user:password@host:port, or tls, ws or wss; several
 	// servers of one cluster are separated by commas. Required unless
 	// InProcess is set.
+	//
+	// Its parameters are domain, max_bytes, server_name_indication, and the files creds, nkey, cacertfile, certfile and
+	// keyfile, which are read at each connect. See docs/brokers/jetstream.md.
 	URL string
 
 	// InProcess is dialled in place of URL: a server in this process.
@@ -64,6 +67,8 @@ type Config struct {
 	// Options for reconnecting have no effect, since a session ends with its
 	// connection.
 	Options []nats.Option
+
+	params urlParams
 }
 
 func (c Config) withDefaults() Config {
@@ -121,6 +126,13 @@ func (c Config) checkURL() error {
 		case u.Hostname() == "":
 			return errors.New("jetstream: Config.URL names no host")
 		}
+	}
+	params, err := readParams(c.URL)
+	if err == nil {
+		_, err = params.options()
+	}
+	if err != nil {
+		return fmt.Errorf("jetstream: Config.URL: %w", err)
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/tlsparams"
 )
 
 const (
@@ -30,6 +30,8 @@ type conn struct {
 	requests    *requestMux
 	callTimeout time.Duration
 	dead        chan struct{}
+	params      urlParams
+	limit       workLimit
 
 	watchers, receipts outcomePublisher
 
@@ -40,16 +42,23 @@ type conn struct {
 }
 
 func dial(conf Config) (*conn, error) {
-	c := &conn{callTimeout: conf.CallTimeout, dead: make(chan struct{}), denied: map[*denialListener]bool{}}
+	c := &conn{params: conf.params, callTimeout: conf.CallTimeout, dead: make(chan struct{}), denied: map[*denialListener]bool{}}
 	n := names{ns: conf.Namespace}
 	c.watchers.prefix, c.receipts.prefix = n.watch(""), n.receiptSubject("")
-	nc, err := nats.Connect(conf.URL, c.options(conf)...)
+	fromFiles, err := conf.params.options()
 	if err != nil {
+		return nil, classify("connect", err) // not permanent: the files may be rotating
+	}
+	nc, err := nats.Connect(conf.URL, append(fromFiles, c.options(conf)...)...)
+	if err != nil {
+		if advice := tlsparams.Advice(err); advice != "" {
+			err = fmt.Errorf("%w: %w; %s", broker.ErrCredentials, err, advice)
+		}
 		return nil, classify("connect", err)
 	}
 	c.nc = nc
-	if c.js, err = jetstream.New(nc); err == nil {
-		c.requests, err = newRequestMux(nc)
+	if c.js, err = jetstream.NewWithAPIPrefix(nc, inDomain(c.params.domain, apiPrefix)); err == nil {
+		c.requests, err = newRequestMux(nc, c.params.domain)
 	}
 	if err == nil {
 		err = checkVersion(nc.ConnectedServerVersion())
@@ -100,7 +109,7 @@ func (c *conn) onAsyncError(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for l := range c.denied {
-		if strings.Contains(text, l.quoted) {
+		if namesSubject(text, c.params.domain, l.subject) {
 			select {
 			case l.text <- text:
 			default: // it knows already
@@ -153,12 +162,12 @@ func (c *conn) alive() bool {
 
 // denialListener receives the permission error for one subject.
 type denialListener struct {
-	quoted string
-	text   chan string
+	subject string
+	text    chan string
 }
 
 func (c *conn) watchDenials(subject string) *denialListener {
-	l := &denialListener{quoted: strconv.Quote(subject), text: make(chan string, 1)}
+	l := &denialListener{subject: subject, text: make(chan string, 1)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.denied[l] = true
@@ -224,8 +233,11 @@ func (c *conn) explain(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w: %w", errNoResponse, err)
 	}
+	if errors.Is(err, nats.ErrNoResponders) && c.params.domain != "" {
+		return fmt.Errorf("JetStream does not answer in domain %q; check the name, and the leaf node's link: %w", c.params.domain, err)
+	}
 	if on, _ := c.nc.ConnectedServerJetStream(); errors.Is(err, nats.ErrNoResponders) && !on && c.alive() {
-		return fmt.Errorf("JetStream is not enabled on this server: %w: %w", broker.ErrUnsupported, err)
+		return fmt.Errorf("JetStream is not enabled on this server (on a leaf node, add ?domain=NAME to the URL): %w: %w", broker.ErrUnsupported, err)
 	}
 	return err
 }

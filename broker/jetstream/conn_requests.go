@@ -32,6 +32,7 @@ type responseHandler func(*nats.Msg, error)
 // goroutine each; here an answer is a callback, so that thousands of copies can be in flight.
 type requestMux struct {
 	nc     *nats.Conn
+	domain string
 	prefix string
 	stop   chan struct{}
 
@@ -49,8 +50,8 @@ type pendingRequest struct {
 
 const timeoutCheckInterval = 250 * time.Millisecond
 
-func newRequestMux(nc *nats.Conn) (*requestMux, error) {
-	c := &requestMux{nc: nc, prefix: nc.NewInbox() + ".", stop: make(chan struct{}), pending: map[uint64]pendingRequest{}}
+func newRequestMux(nc *nats.Conn, domain string) (*requestMux, error) {
+	c := &requestMux{nc: nc, domain: domain, prefix: nc.NewInbox() + ".", stop: make(chan struct{}), pending: map[uint64]pendingRequest{}}
 	sub, err := nc.Subscribe(c.prefix+"*", c.onResponse)
 	if err != nil {
 		return nil, err
@@ -75,6 +76,7 @@ func (c *requestMux) send(m *nats.Msg, within time.Duration, done responseHandle
 	number := c.next
 	c.pending[number] = pendingRequest{subject: m.Subject, deadline: time.Now().Add(within), done: done}
 	c.mu.Unlock()
+	m.Subject = inDomain(c.domain, m.Subject)
 	m.Reply = c.prefix + strconv.FormatUint(number, 36)
 	if err := c.nc.PublishMsg(m); err != nil {
 		c.finish(number, nil, fmt.Errorf("%w: %w", errUnsent, err))
@@ -147,6 +149,11 @@ func (c *requestMux) end(err error) {
 // connection-level error.
 func (c *requestMux) failDenied(text string) {
 	c.fail(fmt.Errorf("%w: %s", broker.ErrPermission, text), func(call pendingRequest) bool {
-		return strings.Contains(text, `"`+call.subject+`"`)
+		return namesSubject(text, c.domain, call.subject)
 	})
+}
+
+// namesSubject reports whether a permission error is about subject. Only servers outside the domain include its name.
+func namesSubject(text, domain, subject string) bool {
+	return strings.Contains(text, strconv.Quote(subject)) || strings.Contains(text, strconv.Quote(inDomain(domain, subject)))
 }

@@ -92,7 +92,7 @@ func (t *drainReader) pull(ctx context.Context, f sourceInfo, ask drainPullReque
 	defer t.conn.unwatchDenials(denied)
 	t.lastRequest++
 	reply := t.inbox + strconv.FormatUint(t.lastRequest, 10)
-	err = t.conn.nc.PublishRequest(nextSubject(f.source), reply, body)
+	err = t.conn.nc.PublishRequest(inDomain(t.conn.params.domain, nextSubject(f.source)), reply, body)
 	for silent := time.After(ask.Expires + t.conn.callTimeout); err == nil && len(list) < ask.Batch; {
 		select {
 		case m := <-t.incoming:

@@ -70,6 +70,9 @@ const (
 	codeNoReplicas      jetstream.ErrorCode = 10074 // several replicas on a standalone server
 	codeSubjectsOverlap jetstream.ErrorCode = 10065 // another stream has our subjects
 	codeNoPeers         jetstream.ErrorCode = 10005 // fewer servers than replicas
+	codeNoStorage       jetstream.ErrorCode = 10047 // a size limit exceeds the free storage
+	codeLimitRequired   jetstream.ErrorCode = 10113 // the account requires a size limit
+	codeStreamTooLarge  jetstream.ErrorCode = 10122 // a size limit exceeds what the account allows a stream
 )
 
 // offlineCodes say that a stream or a consumer exists but its servers are down.

@@ -94,7 +94,7 @@ func (c *conn) publish(ctx context.Context, list []outgoing, stream string) erro
 // publishAsync sends the first message of list at once. outcome waits until stream has all of them.
 func (c *conn) publishAsync(ctx context.Context, list []outgoing, stream string) (outcome func() error) {
 	result := make(chan error, 1)
-	c.send(list, stream, func(err error) { result <- err })
+	c.sendIfRoom(list, stream, movedCopyPercent, func(err error) { result <- err })
 	return func() error {
 		select {
 		case err := <-result:

@@ -257,9 +257,9 @@ func (p *puller) reserveSlots(from feed, request pullRequest) pullRequest {
 func (p *puller) subject(from feed) string {
 	s := p.session
 	if from == feedBack {
-		return nextSubject(source{s.names().workStream(), s.source.backConsumer()})
+		return inDomain(s.conn.params.domain, nextSubject(source{s.names().workStream(), s.source.backConsumer()}))
 	}
-	return nextSubject(s.source.source)
+	return inDomain(s.conn.params.domain, nextSubject(s.source.source))
 }
 
 // finish clears the requested count, and returns how many messages did not arrive.

@@ -157,7 +157,11 @@ func (d *delivery) copyThenAck(m outgoing, stream string, done func(error)) {
 	s := d.session
 	list := s.names().splitIntoParts(m, s.source.source, stream, s.conn.nc.MaxPayload())
 	defer recycleHeaders(m.Header) // it is sent, or in parts
-	s.conn.send(list, stream, func(err error) {
+	percent := int64(replacementPercent)
+	if d.feed == feedSource {
+		percent = newCopyPercent
+	}
+	s.conn.sendIfRoom(list, stream, percent, func(err error) {
 		switch {
 		case err == nil:
 			s.acks[d.feed].add(d, done)

@@ -28,13 +28,13 @@ func (v *survey) inspectOwnQueues(ctx context.Context, s *broker.SourceSurvey, s
 		}
 		v.testWrite(ctx, want, seen.stream)
 		have := seen.stream.CachedInfo()
-		switch bounds, err := evictionRules(have.Config), checkLossless(have.Config, want); {
+		switch bounds, err := evictionRules(withoutGuardedLimit(have.Config)), checkLossless(have.Config, want); {
 		case len(bounds) > 0:
 			s.ParkedBounds = append(s.ParkedBounds, bounds...)
 		case err != nil:
 			s.ParkedErr = errors.Join(s.ParkedErr, err)
-		case fullStream(have.State, have.Config) != "":
-			v.reportFullStream(want.Name, fullStream(have.State, have.Config))
+		case fullStream(have.State, usableLimits(have.Config)) != "":
+			v.reportFullStream(want.Name, fullStream(have.State, usableLimits(have.Config)))
 		}
 		if want.Name == n.parkedStream() {
 			s.ParkedRetention = have.Config.MaxAge

@@ -146,6 +146,8 @@ func (c *conn) ensureTopology(ctx context.Context, n names, f *sourceInfo, repli
 	for _, want := range []jetstream.StreamConfig{workStream(n, replicas), parkedStream(n, replicas)} {
 		err := c.ensureStream(ctx, f, want)
 		if errors.Is(err, broker.ErrUnreachable) && c.alive() && ctx.Err() == nil {
+			want.MaxBytes = c.params.maxBytes // it may come back with this limit
+			c.limit.observe(want)
 			f.offlineStreams = append(f.offlineStreams, want.Name)
 			f.warn("failed messages for stream %s stay with the consumer until the stream is back: %v", want.Name, err)
 			continue
@@ -200,6 +202,7 @@ func (c *conn) ensureStream(ctx context.Context, f *sourceInfo, want jetstream.S
 	if err != nil {
 		return missingAsDetached(err)
 	}
+	c.limit.observe(have)
 	if have.Replicas < want.Replicas {
 		f.warn("stream %s has %d replicas and should have %d, as %s: while the server that has it is away, nothing can be retried, held or parked; "+
 			"fix it with: nats stream edit %s --replicas %d", have.Name, have.Replicas, want.Replicas, f.stream, have.Name, want.Replicas)
@@ -217,6 +220,8 @@ func (c *conn) makeStream(ctx context.Context, want jetstream.StreamConfig) erro
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNameAlreadyInUse):
 		return nil // made by somebody else meanwhile, and checked next
+	case isCode(err, codeLimitRequired) && want.MaxBytes == 0:
+		return c.makeLimitedStream(ctx, want)
 	case isCode(err, codeNoPeers) && want.Replicas > 1:
 		want.Replicas = 1 // a server is down; the next check of the stream warns
 		return c.makeStream(ctx, want)
@@ -239,7 +244,7 @@ func checkLossless(have, want jetstream.StreamConfig) error {
 		return fmt.Errorf("jetstream: stream %s %s: %w; fix it (nats stream edit), or let Holdfast create a new one under another namespace",
 			have.Name, what, broker.ErrMismatch)
 	}
-	limited := have.MaxMsgs > 0 || have.MaxBytes > 0 || have.MaxMsgsPerSubject > 0
+	limited := have.MaxMsgs > 0 || withoutGuardedLimit(have).MaxBytes > 0 || have.MaxMsgsPerSubject > 0
 	// A limit per subject drops the oldest even so, unless this is set, too.
 	drops := have.Discard == jetstream.DiscardOld || have.MaxMsgsPerSubject > 0 && !have.DiscardNewPerSubject
 	switch {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/tlsparams"
 )
 
 // The defaults of a [Config].
@@ -34,6 +35,9 @@ type Config struct {
 	// URL is rocketmq://key:secret@host:9876, with the addresses of the name
 	// servers separated by commas. The access key and its secret are left out
 	// where the brokers ask for none. Required.
+	//
+	// The parameter tls=true turns TLS on. So do server_name_indication and the files cacertfile, certfile and keyfile,
+	// which are read at each connect.
 	URL string
 
 	// Namespace prefixes the names of the driver's topics. Empty means "holdfast". It may contain letters, digits, "-", "_"
@@ -54,12 +58,14 @@ type Config struct {
 	Name string
 
 	// Dial connects to name servers and brokers in place of a plain TCP
-	// connection: TLS, or a proxy. It may be nil, and is called from several
+	// connection, as through a proxy. It may be nil, and is called from several
 	// goroutines at once.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	nameServers []string
 	key, secret string
+	useTLS      bool
+	tls         tlsparams.Params
 }
 
 // String returns the addresses of the name servers, without the secret.
@@ -110,7 +116,7 @@ func defaultName() string {
 // check reads the URL and returns one line per fault, each with the field, its bound and the value. It never shows a URL.
 func (c *Config) check() error {
 	err := errors.Join(
-		c.readURL(), checkNamespace(c.Namespace),
+		c.readURL(), c.checkTLSFiles(), checkNamespace(c.Namespace),
 		checkTime("Lease", c.Lease, minLease, maxLease),
 		checkTime("DialTimeout", c.DialTimeout, time.Millisecond, maxTimeout),
 		checkTime("CallTimeout", c.CallTimeout, time.Millisecond, maxTimeout),
@@ -137,6 +143,7 @@ func (c *Config) readURL() error {
 		}
 		rest = rest[at+1:]
 	}
+	rest, query, _ := strings.Cut(rest, "?")
 	c.nameServers = nil
 	for address := range strings.SplitSeq(strings.TrimSuffix(rest, "/"), ",") {
 		host, port, err := net.SplitHostPort(strings.TrimSpace(address))
@@ -145,7 +152,7 @@ func (c *Config) readURL() error {
 		}
 		c.nameServers = append(c.nameServers, net.JoinHostPort(host, port))
 	}
-	return nil
+	return c.readParams(query)
 }
 
 func checkNamespace(ns string) error {

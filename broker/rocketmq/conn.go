@@ -48,9 +48,9 @@ type pendingRequest struct {
 func dial(ctx context.Context, conf Config, addr string) (*conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, conf.DialTimeout)
 	defer cancel()
-	raw, err := conf.Dial(ctx, "tcp", addr)
+	raw, err := conf.connect(ctx, addr)
 	if err != nil {
-		return nil, fmt.Errorf("rocketmq: connect to %s: %w: %w", addr, broker.ErrUnreachable, err)
+		return nil, connectError(addr, err)
 	}
 	c := &conn{
 		addr: addr, key: conf.key, secret: conf.secret, callTimeout: conf.CallTimeout, raw: raw,

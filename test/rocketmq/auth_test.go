@@ -12,12 +12,16 @@ import (
 // TestCredentials: requests are signed, and a wrong secret is reported without being shown. The broker's own topic
 // exists from the start, so an authenticated client misses only the group.
 func TestCredentials(t *testing.T) {
+	certificate := offerMutualTLS(t)
 	s := Start(t, "authenticationEnabled=true",
 		"authenticationProvider=org.apache.rocketmq.auth.authentication.provider.DefaultAuthenticationProvider",
 		"authenticationMetadataProvider=org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider",
 		`initAuthenticationUser={"username":"holdfast","password":"correct horse"}`,
 		`innerClientAuthenticationCredentials={"accessKey":"holdfast","secretKey":"correct horse"}`,
 	)
+	t.Run("mutual TLS", func(t *testing.T) {
+		checkMutualTLS(t, "rocketmq://holdfast:correct%20horse@"+s.nameAddr, certificate)
+	})
 	for secret, want := range map[string]error{
 		"correct%20horse":  broker.ErrMissing,
 		"battery%20staple": broker.ErrCredentials,

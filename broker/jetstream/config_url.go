@@ -1,0 +1,115 @@
+package jetstream
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"math"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nkeys"
+
+	"github.com/holdfast-mq/holdfast/internal/tlsparams"
+)
+
+// urlParams are the parameters of Config.URL. They apply to all of its servers.
+type urlParams struct {
+	creds, nkey string // paths
+	tls         tlsparams.Params
+	domain      string
+	maxBytes    int64
+}
+
+// readParams quotes nothing in its errors, since any part of a URL may be a secret.
+func readParams(urls string) (p urlParams, err error) {
+	query := url.Values{}
+	for part := range strings.SplitSeq(urls, ",") {
+		_, raw, _ := strings.Cut(strings.TrimSpace(part), "?")
+		more, err := url.ParseQuery(raw)
+		if err != nil {
+			return p, errors.New("its parameters cannot be read: join them with &, and write % as %25")
+		}
+		maps.Copy(query, more)
+	}
+	var size string
+	for name, to := range map[string]*string{"creds": &p.creds, "nkey": &p.nkey, "domain": &p.domain, "max_bytes": &size} {
+		if *to = query.Get(name); *to != "" {
+			query.Del(name)
+		}
+	}
+	p.tls = tlsparams.Take(query)
+	switch {
+	case len(query) > 0 && !strings.HasPrefix(urls, "ws"): // a WebSocket proxy may have its own
+		err = errors.New("a parameter is empty or unknown: it takes creds, nkey, domain, max_bytes, " + tlsparams.Names)
+	case p.creds != "" && p.nkey != "":
+		err = errors.New("give creds or nkey, not both")
+	case strings.ContainsAny(p.domain, ".*> \t\r\n"):
+		err = errors.New("domain must be one name, without dots, spaces or wildcards")
+	case size != "":
+		p.maxBytes, err = parseMaxBytes(size)
+	}
+	return p, err
+}
+
+// parseMaxBytes reads MB and GB as powers of two, as the server's configuration does.
+func parseMaxBytes(text string) (int64, error) {
+	unit := strings.TrimLeft(text, "0123456789")
+	shift, known := map[string]int{"": 0, "mb": 20, "mib": 20, "gb": 30, "gib": 30}[strings.ToLower(unit)]
+	n, err := strconv.ParseInt(strings.TrimSuffix(text, unit), 10, 64)
+	if err != nil || !known || n > math.MaxInt64>>shift || n<<shift < minStreamBytes {
+		return 0, errors.New("max_bytes must be a size of 32MiB or more, such as 500MiB or 2GiB")
+	}
+	return n << shift, nil
+}
+
+// options reads the files. Each connect calls it, so they can rotate.
+func (p urlParams) options() (all []nats.Option, _ error) {
+	if p.tls.Given() {
+		conf, err := p.tls.Load()
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, nats.Secure(conf))
+	}
+	if p.creds == "" && p.nkey == "" {
+		return all, nil
+	}
+	login, err := p.login()
+	return append(all, login), err
+}
+
+func (p urlParams) login() (nats.Option, error) {
+	parameter := "creds"
+	if p.nkey != "" {
+		parameter = "nkey"
+	}
+	data, err := tlsparams.ReadFile(parameter, cmp.Or(p.nkey, p.creds))
+	if err != nil {
+		return nil, err
+	}
+	key, err := nkeys.ParseDecoratedUserNKey(data)
+	if err != nil {
+		return nil, errors.New(parameter + " must name a file with a user's seed, which begins with SU")
+	}
+	if p.nkey != "" {
+		public, err := key.PublicKey()
+		return nats.Nkey(public, key.Sign), err
+	}
+	// Without a JWT the parser returns the seed, which must not be sent.
+	jwt, err := nkeys.ParseDecoratedJWT(data)
+	if err != nil || strings.Count(jwt, ".") != 2 || strings.Contains(jwt, "\n") {
+		return nil, errors.New("creds names a file without a user's JWT: for a seed alone, use nkey")
+	}
+	return nats.UserJWT(func() (string, error) { return jwt, nil }, key.Sign), nil
+}
+
+// inDomain redirects a subject of the JetStream API to a domain. Other subjects stay as they are.
+func inDomain(domain, subject string) string {
+	if rest, ok := strings.CutPrefix(subject, apiPrefix); ok && domain != "" {
+		return "$JS." + domain + ".API." + rest
+	}
+	return subject
+}

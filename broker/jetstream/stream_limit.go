@@ -1,0 +1,126 @@
+package jetstream
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// Some accounts require a size limit on every stream. The parked stream then refuses new messages when it is full.
+// The server does not allow that for a stream with schedules, so the driver keeps the work stream well below its limit.
+const (
+	minStreamBytes = 32 << 20
+
+	// guardedKey marks, in its metadata, a work stream that has had its limit from the start. All its writers know of it.
+	guardedKey = "holdfast_guarded"
+
+	// How far copies may fill such a stream. The rest is for other processes that write at the same moment, and for due
+	// copies, which the server briefly stores twice. A copy that replaces another gets more, or a full stream could not empty.
+	newCopyPercent     = 30
+	movedCopyPercent   = 35 // replayed, resumed or overdue
+	replacementPercent = 40
+)
+
+// workLimit is a connection's state for a work stream with a size limit.
+type workLimit struct {
+	stream atomic.Pointer[string]        // its name, once it was seen
+	last   atomic.Pointer[chan struct{}] // closed when the latest copy has its result
+}
+
+func (l *workLimit) observe(have jetstream.StreamConfig) {
+	if name := have.Name; have.AllowMsgSchedules && have.MaxBytes > 0 {
+		l.stream.Store(&name)
+	}
+}
+
+func (l *workLimit) covers(stream string) bool {
+	name := l.stream.Load()
+	return name != nil && *name == stream
+}
+
+// withoutGuardedLimit omits a size limit that the driver keeps the stream from reaching.
+func withoutGuardedLimit(have jetstream.StreamConfig) jetstream.StreamConfig {
+	if have.AllowMsgSchedules && have.Metadata[guardedKey] != "" && have.MaxBytes >= minStreamBytes {
+		have.MaxBytes = -1
+	}
+	return have
+}
+
+// makeLimitedStream creates a stream that the account has refused for its lack of a limit.
+func (c *conn) makeLimitedStream(ctx context.Context, want jetstream.StreamConfig) error {
+	if want.MaxBytes = c.params.maxBytes; want.MaxBytes == 0 {
+		return fmt.Errorf("jetstream: %w: the account requires a size limit for stream %s: add one to the URL, as in ?max_bytes=1GiB", broker.ErrConfig, want.Name)
+	}
+	if want.AllowMsgSchedules {
+		want.Metadata = map[string]string{guardedKey: "true"}
+	}
+	err := c.makeStream(ctx, want)
+	if isCode(err, codeStreamTooLarge) || isCode(err, codeNoStorage) {
+		return fmt.Errorf("jetstream: %w: the account cannot reserve %d bytes for stream %s: lower max_bytes in the URL", broker.ErrConfig, want.MaxBytes, want.Name)
+	}
+	return err
+}
+
+// sendIfRoom is send, but fills a limited work stream only up to percent. Copies go there one at a time, in order.
+func (c *conn) sendIfRoom(list []outgoing, stream string, percent int64, done func(error)) {
+	if !c.limit.covers(stream) {
+		c.send(list, stream, done)
+		return
+	}
+	own, size := cloneMessages(list) // the caller reuses the headers
+	finished := make(chan struct{})
+	previous := c.limit.last.Swap(&finished)
+	finish := func(err error) {
+		close(finished)
+		done(err)
+	}
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), c.callTimeout)
+		defer cancel()
+		if previous != nil {
+			<-*previous
+		}
+		if err := c.checkRoom(ctx, stream, size, percent); err != nil {
+			finish(err)
+			return
+		}
+		c.send(own, stream, finish)
+	}()
+}
+
+func cloneMessages(list []outgoing) (own []outgoing, size int64) {
+	for _, m := range list {
+		clone := &nats.Msg{Subject: m.Subject, Header: nats.Header{}, Data: slices.Clone(m.Data)}
+		for name, values := range m.Header {
+			clone.Header[name] = slices.Clone(values)
+		}
+		own, size = append(own, clone), size+int64(clone.Size())
+	}
+	return own, size
+}
+
+func (c *conn) checkRoom(ctx context.Context, name string, size, percent int64) error {
+	stream, err := c.stream(ctx, name)
+	if err != nil {
+		return fmt.Errorf("jetstream: the copy was not sent: %w: %s", broker.ErrRefused, err.Error())
+	}
+	if info := stream.CachedInfo(); info.Config.MaxBytes > 0 && int64(info.State.Bytes)+size > info.Config.MaxBytes/100*percent {
+		return fmt.Errorf("jetstream: stream %s is as full as is safe, %d%% of its limit: %w; raise it with: nats stream edit %[1]s --max-bytes SIZE",
+			name, percent, broker.ErrRefused)
+	}
+	return nil
+}
+
+// usableLimits replaces a guarded size limit with the part that new copies may fill.
+func usableLimits(have jetstream.StreamConfig) jetstream.StreamConfig {
+	if withoutGuardedLimit(have).MaxBytes != have.MaxBytes {
+		have.MaxBytes, have.Discard = have.MaxBytes/100*newCopyPercent, jetstream.DiscardNew
+	}
+	return have
+}

@@ -1,0 +1,62 @@
+package rocketmq
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/tlsparams"
+)
+
+// readParams reads the parameters of the URL. Each of them turns TLS on.
+func (c *Config) readParams(raw string) error {
+	query, err := url.ParseQuery(raw)
+	c.useTLS = len(query) > 0
+	c.tls = tlsparams.Take(query)
+	if query.Get("tls") == "true" {
+		query.Del("tls")
+	}
+	if err != nil || len(query) > 0 {
+		return errors.New("rocketmq: Config.URL: a parameter is empty or unknown: it takes tls=true, " + tlsparams.Names)
+	}
+	return nil
+}
+
+func (c *Config) checkTLSFiles() error {
+	if _, err := c.tls.Load(); err != nil {
+		return fmt.Errorf("rocketmq: Config.URL: %w", err)
+	}
+	return nil
+}
+
+// connect reads the TLS files each time, so they can rotate.
+func (c *Config) connect(ctx context.Context, addr string) (net.Conn, error) {
+	conf, err := c.tls.Load()
+	if err != nil {
+		return nil, err
+	}
+	raw, err := c.Dial(ctx, "tcp", addr)
+	if err != nil || !c.useTLS {
+		return raw, err
+	}
+	if conf.ServerName == "" {
+		conf.ServerName, _, _ = net.SplitHostPort(addr) // without a name the handshake fails
+	}
+	secured := tls.Client(raw, conf)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		raw.Close()
+		return nil, fmt.Errorf("TLS handshake: %w", err)
+	}
+	return secured, nil
+}
+
+func connectError(addr string, err error) error {
+	if advice := tlsparams.Advice(err); advice != "" {
+		return fmt.Errorf("rocketmq: connect to %s: %w: %w; %s", addr, broker.ErrCredentials, err, advice)
+	}
+	return fmt.Errorf("rocketmq: connect to %s: %w: %w", addr, broker.ErrUnreachable, err)
+}

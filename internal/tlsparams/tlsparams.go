@@ -1,0 +1,94 @@
+// Package tlsparams reads the TLS parameters of a broker's URL. They have the same names as in an AMQP URL.
+package tlsparams
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/url"
+	"os"
+	"strings"
+)
+
+// Names lists the parameters, for errors.
+const Names = "cacertfile, certfile, keyfile and server_name_indication"
+
+// Params are the paths of PEM files, and the name to expect in the server's certificate. All are optional.
+type Params struct{ ca, cert, key, serverName string }
+
+// Take removes the TLS parameters from query and returns them.
+func Take(query url.Values) (p Params) {
+	for name, to := range map[string]*string{"cacertfile": &p.ca, "certfile": &p.cert, "keyfile": &p.key, "server_name_indication": &p.serverName} {
+		if *to = query.Get(name); *to != "" { // an empty one stays, to be refused: it must not switch TLS off
+			query.Del(name)
+		}
+	}
+	return p
+}
+
+// Given reports whether the URL had any of the parameters.
+func (p Params) Given() bool { return p != Params{} }
+
+// Load reads the files. Call it for each connection, so that they can rotate.
+func (p Params) Load() (*tls.Config, error) {
+	conf := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: p.serverName}
+	if p.ca != "" {
+		pem, err := ReadFile("cacertfile", p.ca)
+		if err != nil {
+			return nil, err
+		}
+		if conf.RootCAs = x509.NewCertPool(); !conf.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, errors.New("cacertfile has no certificate in PEM format")
+		}
+	}
+	if p.cert == "" && p.key == "" {
+		return conf, nil
+	}
+	cert, errCert := ReadFile("certfile", p.cert)
+	key, errKey := ReadFile("keyfile", cmp.Or(p.key, p.cert))
+	if err := cmp.Or(errCert, errKey); err != nil {
+		return nil, err
+	}
+	pair, err := tls.X509KeyPair(cert, key)
+	if err != nil {
+		return nil, fmt.Errorf("certfile and keyfile: %w", err)
+	}
+	conf.Certificates = []tls.Certificate{pair}
+	return conf, nil
+}
+
+const maxFileSize = 4 << 20
+
+// ReadFile reads the file that a parameter names. Errors omit the path, because people paste secrets in its place.
+func ReadFile(parameter, path string) (data []byte, err error) {
+	f, err := os.Open(path)
+	if err == nil {
+		defer f.Close()
+		data, err = io.ReadAll(io.LimitReader(f, maxFileSize+1))
+	}
+	var failed *fs.PathError
+	if errors.As(err, &failed) {
+		return nil, fmt.Errorf("%s must name a readable file: %w", parameter, failed.Err)
+	}
+	if len(data) > maxFileSize {
+		return nil, fmt.Errorf("%s must name a file of at most 4 MiB", parameter)
+	}
+	return data, err
+}
+
+// Advice returns what to do if one side has rejected the other's certificate, or else "".
+func Advice(err error) string {
+	var untrusted *tls.CertificateVerificationError
+	if errors.As(err, &untrusted) {
+		return "the server's certificate is not trusted: check cacertfile and server_name_indication in the URL"
+	}
+	// crypto/tls does not export the alerts that it receives.
+	if _, alert, _ := strings.Cut(err.Error(), "remote error: tls: "); strings.Contains(alert, "certificate") {
+		return "the server wants a client certificate that it trusts: check certfile and keyfile in the URL"
+	}
+	return ""
+}

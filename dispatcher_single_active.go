@@ -42,7 +42,7 @@ func (r singleActiveRules) receivesDuringStop() bool {
 func (r singleActiveRules) warnIfConcurrent() {
 	if n := r.consumer.cfg.Concurrency; r.enabled && n > 1 {
 		r.consumer.emit(Event{Kind: EventWarning, Text: fmt.Sprintf("the queue has a single active consumer, and %d handlers run at once: its order is lost, "+
-			"and a message that crashes the process is parked with those that ran beside it; set Concurrency to 1", n)})
+			"and a message that crashes the process is parked with those that ran beside it; set the concurrency to 1", n)})
 	}
 }
 

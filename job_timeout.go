@@ -317,7 +317,7 @@ func (c *Consumer) adaptTimeouts() {
 	c.timeouts.maxAttempt.Store(int64(limit))
 	c.emit(Event{Kind: EventWarning, Duration: ran, Text: fmt.Sprintf(
 		"the broker took a message away from a running handler after %v; from now on a handler gets %v for all its tries: "+
-			"set Policy.Timeout below the broker's consumer timeout, divided by Policy.Tries",
+			"set the handler's timeout below the broker's consumer timeout, divided by the number of tries",
 		ran.Round(time.Millisecond), limit.Round(time.Millisecond))})
 }
 

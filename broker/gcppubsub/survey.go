@@ -65,7 +65,7 @@ func (v *survey) inspectSource(ctx context.Context, s *broker.SourceSurvey) erro
 	}
 	s.Unknown = append(s.Unknown, "how old the oldest message is: Pub/Sub reports it only to Cloud Monitoring, as oldest_unacked_message_age")
 	if v.broker.conf.Backlog == nil {
-		s.Unknown = append(s.Unknown, "how many messages wait or are parked: give Config.Backlog, or look at num_undelivered_messages in Cloud Monitoring")
+		s.Unknown = append(s.Unknown, "how many messages wait or are parked: look at num_undelivered_messages in Cloud Monitoring")
 	}
 	s.Ready = v.backlog(ctx, s, src.path)
 	v.inspectDeadLetters(ctx, s, f)

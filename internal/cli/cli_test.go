@@ -222,7 +222,7 @@ func TestUsage(t *testing.T) {
 		"consume --queue orders":                     "either --http or --exec",
 		"consume --queue orders --http ftp://x":      "must begin with http",
 		"consume --queue orders --exec x --ladder 9": "not a duration",
-		"consume --queue orders --exec x --hold 1us": "Hold must be",
+		"consume --queue orders --exec x --hold 1us": "--hold must be",
 		"consume --queue orders --exec x --log xml":  "text or json",
 		"consume --exec x":                           "which queue?",
 	} {

@@ -55,7 +55,7 @@ func TestDeprecatedOutboxUsage(t *testing.T) {
 		"outbox rearm --state publishing":                  "which rows?",
 		"outbox rearm --state publishing --class unrouted": "--class unknown",
 		"outbox stuck --limit 0":                           "number of rows",
-		"relay --scan 1ms":                                 "Interval must be",
+		"relay --scan 1ms":                                 "--scan must be",
 	} {
 		f.want(f.run(strings.Fields(line)...), cmdutil.ExitUsage, want)
 	}

@@ -90,7 +90,7 @@ func TestStoreUsage(t *testing.T) {
 		"setaside list --limit 0":               "number of messages",
 		"setaside list --since -1s":             "must be an age",
 		"migrate --print --check":               "none of the others can be",
-		"relay --batch 9999":                    "Batch must be",
+		"relay --batch 9999":                    "--batch must be",
 		"relay --log xml":                       "--log must be text or json",
 		"outbox status --store mysql://h/db":    "postgres://user:password@host/database or sqlite:FILE",
 		"outbox status --schema x":              "SQLite has no schemas",

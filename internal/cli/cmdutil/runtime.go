@@ -42,7 +42,7 @@ func Execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int
 	cmd.SetIn(env.Stdin)
 	cmd.SetOut(env.Stdout)
 	cmd.SetErr(env.Stderr)
-	err := cmd.ExecuteContext(ctx)
+	ran, err := cmd.ExecuteContextC(ctx)
 	lost := out.flush()
 	if err == nil && lost != nil {
 		err = &commandError{lost}
@@ -51,7 +51,7 @@ func Execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int
 		return ExitClosedPipe
 	}
 	if err != nil {
-		PrintError(env.Stderr, err)
+		PrintError(env.Stderr, NameFlags(ran, err))
 	}
 	return ExitCode(err)
 }

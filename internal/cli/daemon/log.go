@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
@@ -13,10 +14,12 @@ import (
 type LogFlags struct {
 	format string
 	level  string
+	cmd    *cobra.Command
 }
 
 // Add registers --log and --log-level.
 func (f *LogFlags) Add(cmd *cobra.Command) {
+	f.cmd = cmd
 	cmd.Flags().StringVar(&f.format, "log", cmdutil.OutputText, "text or json: the form of the log on stderr")
 	cmd.Flags().StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
 }
@@ -27,7 +30,12 @@ func (f *LogFlags) Logger(r *cmdutil.Runtime) (*slog.Logger, error) {
 	if err := level.UnmarshalText([]byte(f.level)); err != nil {
 		return nil, cmdutil.Usagef("--log-level must be debug, info, warn or error, not %q", f.level)
 	}
-	o := &slog.HandlerOptions{Level: level, ReplaceAttr: timeInUTC}
+	o := &slog.HandlerOptions{Level: level, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
+		if err, ok := a.Value.Any().(error); ok && broker.HasClass(err) { // a handler's error stays as it is
+			a.Value = slog.AnyValue(cmdutil.NameFlags(f.cmd, err))
+		}
+		return timeInUTC(groups, a)
+	}}
 	switch f.format {
 	case cmdutil.OutputText:
 		return slog.New(slog.NewTextHandler(r.Stderr, o)), nil

@@ -15,6 +15,9 @@ type listEndpoint struct {
 	options string // more of the query
 	paged   bool
 
+	// required lists make up the topology. A snapshot does without the others.
+	required bool
+
 	// perVHost lists exist per virtual host.
 	perVHost bool
 
@@ -43,17 +46,17 @@ const bypassCache = "node_stats_age=5&node_stats_incr=5"
 var listEndpoints = []listEndpoint{
 	{path: "nodes", grant: monitoring, add: addNode, columns: "name,running,mem_alarm,mem_used,mem_limit,disk_free_alarm,disk_free,disk_free_limit," +
 		"fd_used,fd_total,sockets_used,sockets_total,partitions,enabled_plugins,uptime"},
-	{path: "queues", paged: true, perVHost: true, options: bypassCache, add: addQueue, columns: queueColumns},
-	{path: "exchanges", paged: true, perVHost: true, add: addExchange, columns: "vhost,name,type,durable,auto_delete,internal,arguments,policy,message_stats"},
-	{path: "bindings", perVHost: true, add: addBinding, columns: "vhost,source,destination,destination_type,routing_key,arguments"},
+	{path: "queues", required: true, paged: true, perVHost: true, options: bypassCache, add: addQueue, columns: queueColumns},
+	{path: "exchanges", required: true, paged: true, perVHost: true, add: addExchange, columns: "vhost,name,type,durable,auto_delete,internal,arguments,policy,message_stats"},
+	{path: "bindings", required: true, perVHost: true, add: addBinding, columns: "vhost,source,destination,destination_type,routing_key,arguments"},
 	{path: "policies", perVHost: true, grant: administrator, add: addPolicy(false)},
 	{path: "operator-policies", perVHost: true, grant: administrator, add: addPolicy(true)},
 	{path: "permissions", grant: "the tag administrator", add: addPermission},
 	{path: "topic-permissions", grant: "the tag administrator", add: addTopicPermission},
-	{path: "connections", paged: true, options: bypassCache, add: addConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at"},
-	{path: "channels", paged: true, options: bypassCache, add: addChannel, columns: "name,connection_details,vhost,user,number,prefetch_count,global_prefetch_count," +
+	{path: "connections", grant: monitoring, paged: true, options: bypassCache, add: addConnection, columns: "name,client_properties,user_provided_name,vhost,user,state,node,channels,connected_at"},
+	{path: "channels", grant: monitoring, paged: true, options: bypassCache, add: addChannel, columns: "name,connection_details,vhost,user,number,prefetch_count,global_prefetch_count," +
 		"messages_unacknowledged,messages_unconfirmed,consumer_count,confirm,state,idle_since,message_stats"},
-	{path: "consumers", perVHost: true, add: addConsumer},
+	{path: "consumers", grant: monitoring, perVHost: true, add: addConsumer},
 }
 
 func addNode(s *Snapshot, o object) {
@@ -190,6 +193,8 @@ func (s *Snapshot) filterVHost(vhost string) {
 	s.Channels = slices.DeleteFunc(s.Channels, func(c Channel) bool { return other(c.VHost) })
 }
 
+func listName(path string) string { return "the list of " + strings.ReplaceAll(path, "-", " ") }
+
 func (s *Snapshot) recordDenied(l listEndpoint) {
-	s.Denied = append(s.Denied, "the list of "+strings.ReplaceAll(l.path, "-", " ")+" may not be read: give the user "+l.grant)
+	s.Denied = append(s.Denied, listName(l.path)+" may not be read: give the user "+l.grant)
 }

@@ -36,7 +36,7 @@ func withoutStatistics(l listEndpoint) listEndpoint {
 // QueueNames lists the names of the queues. It is one cheap call, however many there are.
 func (c *Client) QueueNames(ctx context.Context) (names []string, err error) {
 	take := func(_ *Snapshot, o object) { names = append(names, o.text("name")) }
-	err = c.list(ctx, listEndpoint{path: "queues", perVHost: true, options: "disable_stats=true", columns: "name", add: take}, nil)
+	err = c.list(ctx, listEndpoint{path: "queues", required: true, perVHost: true, options: "disable_stats=true", columns: "name", add: take}, nil)
 	return names, err
 }
 
@@ -74,7 +74,7 @@ func (c *Client) loadBusyQueueStatistics(ctx context.Context, s *Snapshot) error
 
 // loadStatistics completes a queue. One that is gone by now stays as it was.
 func (c *Client) loadStatistics(ctx context.Context, q *Queue) error {
-	if err := c.Queue(ctx, q); !errors.Is(err, errDenied) {
+	if _, err := c.readQueue(ctx, q); !errors.Is(err, errDenied) {
 		return err
 	}
 	return nil
@@ -82,12 +82,21 @@ func (c *Client) loadStatistics(ctx context.Context, q *Queue) error {
 
 // Queue fills in the queue that has the VHost and the Name of q.
 func (c *Client) Queue(ctx context.Context, q *Queue) error {
-	path := "queues/" + url.PathEscape(q.VHost) + "/" + url.PathEscape(q.Name) + "?columns=" + queueColumns
-	err := c.get(ctx, path, func(resp *http.Response) error {
+	hasPolicies, err := c.readQueue(ctx, q)
+	if err != nil || hasPolicies {
+		return err
+	}
+	return c.loadPolicies(ctx, q)
+}
+
+func (c *Client) readQueue(ctx context.Context, q *Queue) (hasPolicies bool, err error) {
+	path := "queues/" + url.PathEscape(q.VHost) + "/" + url.PathEscape(q.Name) + "?columns=" + queueColumns + "&enable_queue_totals=true"
+	err = c.get(ctx, path, func(resp *http.Response) error {
 		var o object
 		if err := decode(resp.Body, &o); err != nil {
 			return err
 		}
+		_, hasPolicies = o["effective_policy_definition"]
 		var one Snapshot
 		addQueue(&one, o)
 		listed := q.Consumers
@@ -96,14 +105,14 @@ func (c *Client) Queue(ctx context.Context, q *Queue) error {
 		return nil
 	})
 	if errors.Is(err, errNotFound) { // RabbitMQ also says so to a user who has no permissions on the virtual host
-		return fmt.Errorf("the management API at %s shows no queue %q to %q: check its URL, and the user's permissions on the virtual host %q: %w",
+		return false, fmt.Errorf("the management API at %s shows no queue %q to %q: check its URL, and the user's permissions on the virtual host %q: %w",
 			c.base.Host, q.Name, c.user, q.VHost, err)
 	}
 	if errors.Is(err, errDenied) {
-		return fmt.Errorf("%w: the management API at %s does not show queues to %q, who needs the tag monitoring and permissions on the virtual host %q: %w",
+		return false, fmt.Errorf("%w: the management API at %s does not show queues to %q, who needs the tag monitoring and permissions on the virtual host %q: %w",
 			broker.ErrPermission, c.base.Host, c.user, q.VHost, err)
 	}
-	return err
+	return hasPolicies, err
 }
 
 // policyDefinition is that of a policy, and nil for none.

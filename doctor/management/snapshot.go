@@ -116,7 +116,7 @@ type Queue struct {
 	// Deprecated: Compare the Totals of two snapshots.
 	Rates QueueRates
 
-	// Brief says that the broker has too many queues to ask for the statistics of
+	// Brief says that the broker has no statistics, or too many queues to ask for those of
 	// each: of this one there are no totals, bytes, capacity and times.
 	Brief bool
 }

@@ -32,24 +32,15 @@ func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 	var errs []error
 	slots := make(chan struct{}, maxConcurrentCalls)
 	var reading sync.WaitGroup
-	large := s.Overview.Queues > largeBrokerQueues
-	for _, l := range listEndpoints {
-		if large && l.path == "queues" {
-			l = withoutStatistics(l)
-		}
+	for _, l := range endpointsFor(s.Overview) {
 		slots <- struct{}{}
 		reading.Go(func() {
 			defer func() { <-slots }()
-			var part Snapshot
-			err := c.list(ctx, l, &part)
+			part, err := c.readList(ctx, l)
 			mu.Lock()
 			defer mu.Unlock()
-			if errors.Is(err, errDenied) {
-				part.recordDenied(l)
-				err = nil
-			}
 			errs = append(errs, err)
-			s.merge(&part)
+			s.merge(part)
 		})
 	}
 	reading.Wait()
@@ -57,7 +48,9 @@ func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 		return nil, firstError(errs)
 	}
 	s.countConsumers()
-	if large {
+	if s.Overview.StatsOff {
+		s.completeWithoutStatistics()
+	} else if s.Overview.Queues > largeBrokerQueues {
 		if err := c.loadBusyQueueStatistics(ctx, s); err != nil {
 			return nil, err
 		}
@@ -67,8 +60,30 @@ func (c *Client) Snapshot(ctx context.Context) (*Snapshot, error) {
 		s.filterVHost(c.vhost)
 	}
 	slices.Sort(s.Denied)
+	s.Denied = slices.Compact(s.Denied)
 	s.TakenAt, s.Calls = time.Now(), int(c.calls.Load()-before)
 	return s, nil
+}
+
+// readList reads one list into a partial snapshot. Only the lists of the topology are required.
+func (c *Client) readList(ctx context.Context, l listEndpoint) (*Snapshot, error) {
+	var part, missing Snapshot
+	switch err := c.list(ctx, l, &part); {
+	case errors.Is(err, errDenied):
+		missing.recordDenied(l)
+	case err != nil && !l.required && ctx.Err() == nil:
+		missing.Denied = []string{listName(l.path) + " could not be read: " + err.Error()}
+	default:
+		return &part, err
+	}
+	return &missing, nil
+}
+
+// ListsClients reports whether the lists of channels and consumers could be read.
+func (s *Snapshot) ListsClients() bool {
+	return !s.Overview.StatsOff && !slices.ContainsFunc(s.Denied, func(line string) bool {
+		return strings.HasPrefix(line, listName("channels")) || strings.HasPrefix(line, listName("consumers"))
+	})
 }
 
 // countConsumers takes the greater of two numbers: that of a queue is some seconds old,
@@ -167,7 +182,7 @@ func (c *Client) list(ctx context.Context, l listEndpoint, s *Snapshot) error {
 			pages, err = decodePage(resp.Body, take)
 			return err
 		})
-		if errors.Is(err, errDenied) && l.grant == "" {
+		if errors.Is(err, errDenied) && l.required {
 			return fmt.Errorf("%w: user %[2]q cannot see a virtual host %[3]q. If it exists, let the user look, and nothing else: rabbitmqctl set_permissions -p %[4]s %[5]s '^$' '^$' '^$'",
 				broker.ErrMissing, c.user, c.vhost, textfmt.ShellWord(c.vhost), textfmt.ShellOperands(c.user))
 		}

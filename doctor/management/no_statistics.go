@@ -1,0 +1,66 @@
+package management
+
+import (
+	"context"
+	"fmt"
+	"slices"
+)
+
+// Without statistics, RabbitMQ shows no consumers, channels or alarms, and queue lengths only on request.
+// It also leaves out what policies do to most queues, so that a queue with a limit seems to have none.
+
+const statisticsOff = "consumers, alarms, and whether messages move: RabbitMQ's management statistics are off " +
+	"(management_agent.disable_metrics_collector or management.disable_stats)"
+
+// endpointsFor returns the lists to request from a broker.
+func endpointsFor(o Overview) (lists []listEndpoint) {
+	for _, l := range listEndpoints {
+		switch {
+		case o.StatsOff && (l.path == "channels" || l.path == "consumers"):
+			continue
+		case l.path == "queues" && (o.StatsOff || o.Queues > largeBrokerQueues):
+			l = withoutStatistics(l)
+		}
+		lists = append(lists, l)
+	}
+	return lists
+}
+
+// completeWithoutStatistics works out the policies of the queues, and records what stays unknown.
+func (s *Snapshot) completeWithoutStatistics() {
+	s.Denied = append(s.Denied, statisticsOff)
+	for i := range s.Queues {
+		q := &s.Queues[i]
+		if q.Effective != nil {
+			continue
+		}
+		if err := q.resolvePolicies(s.Policies, true); err != nil {
+			s.Denied = append(s.Denied, "the limits and dead-letter routes of some queues: "+err.Error())
+		}
+	}
+}
+
+// resolvePolicies fills in q.Effective. If named is set, q.Policy comes from the broker, and no pattern overrides it.
+func (q *Queue) resolvePolicies(all []Policy, named bool) error {
+	if named {
+		own := Policy{VHost: q.VHost, Name: q.Policy, Definition: (&Snapshot{Policies: all}).policyDefinition(q.VHost, q.Policy)}
+		if own.Name != "" && own.Definition == nil {
+			return fmt.Errorf("policy %q cannot be read", q.Policy)
+		}
+		all = append(slices.DeleteFunc(slices.Clone(all), func(p Policy) bool { return !p.Operator }), own)
+	}
+	return q.ApplyPolicies(all)
+}
+
+// loadPolicies completes a queue that came without the effect of its policies.
+func (c *Client) loadPolicies(ctx context.Context, q *Queue) error {
+	all, err := c.Policies(ctx)
+	if err == nil {
+		err = q.resolvePolicies(all, q.Policy != "") // RabbitMQ 3 does not even name the policy of a single queue
+	}
+	var s Snapshot
+	if err != nil && c.overview(ctx, &s) == nil && s.Overview.StatsOff {
+		return fmt.Errorf("without statistics, RabbitMQ does not show the limits of queue %q: %w", q.Name, err)
+	}
+	return nil // with statistics, only a queue that is some seconds old lacks them
+}

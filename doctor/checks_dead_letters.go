@@ -358,13 +358,18 @@ func findCycles(_ *Facts, v *vhost) (found []Finding) {
 			continue
 		}
 		reported[ring] = true
-		found = append(found, Finding{
+		cycle := Finding{
 			Severity: Error, Subject: v.subject("queue", p.Queue),
 			Summary:  "RabbitMQ deletes delayed messages of this queue: they would come back to it without a consumer in between",
 			Evidence: []string{"messages expire from one of these to the next: " + ring},
 			Notice:   "messages that are delayed here never come back",
 			Remedy:   []string{"Let the last of these queues dead-letter to a queue that has a consumer and no TTL."},
-		})
+		}
+		if v.statsOff || slices.ContainsFunc(members, v.isOrWasConsumed) { // a rejection makes the cycle a retry loop
+			cycle.Severity, cycle.Summary = Warning, "RabbitMQ deletes a message of this queue if it expires all the way round before a consumer gets it"
+			cycle.Notice = "messages are lost while their service is down or behind"
+		}
+		found = append(found, cycle)
 	}
 	return found
 }
@@ -387,7 +392,7 @@ func findExpiringQueues(_ *Facts, v *vhost) (found []Finding) {
 		found = append(found, Finding{
 			Severity: Warning, Subject: v.subject("queue", q.Name),
 			Summary:  fmt.Sprintf("RabbitMQ deletes this queue with its messages when nobody has used it for %v", time.Duration(ms)*time.Millisecond),
-			Evidence: []string{fmt.Sprintf("x-expires: %d ms; %s, %s", ms, count(q.Messages, "message"), count(q.Consumers, "consumer"))},
+			Evidence: []string{fmt.Sprintf("x-expires: %d ms; %s", ms, count(q.Messages, "message"))},
 			Notice:   "when its service is down for that long, everything that waited for it is gone",
 			Remedy:   []string{"Recreate the queue without x-expires, or take expires out of the policy that sets it."},
 		})

@@ -19,7 +19,7 @@ var failedMessageChecks = []Check{
 	{ID: "HF027", Title: "failed messages that wait for a person", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findWaitingFailures},
 	{ID: "HF028", Title: "policy or argument that can delete messages which Holdfast keeps", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findDeletingRules},
 	{ID: "HF030", Title: "federation policy that matches Holdfast's own exchanges or queues", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findFederated},
-	{ID: "HF032", Title: "wait queue in which a short delay can wait for a long one", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findMixedDelays},
+	{ID: "HF032", Title: "delay queue in which a short delay can wait for a long one", Needs: SourceRabbitMQ, Runbook: deadLetterPage, Find: findMixedDelays},
 }
 
 // burstThreshold is how many new failed messages between two snapshots count as a burst.
@@ -58,7 +58,7 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 				evidence = append(evidence, "the failure store has not taken them yet: holdfast serve is behind, or does not run")
 			}
 			if len(evidence) == 0 {
-				evidence = []string{"nobody consumes them"}
+				evidence = []string{"the doctor sees no consumer"}
 			}
 			found = append(found, Finding{
 				Severity: severity, Subject: v.subject("queue", q.Name), Summary: summary + removalNote(q), Evidence: evidence,
@@ -70,6 +70,23 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 		found = v.mergeFanouts(found)
 	}
 	return found
+}
+
+// failureStreams is for [Report.Blind]. A stream keeps processed messages, so its length proves nothing.
+func (f *Facts) failureStreams() (blind []string) {
+	for _, v := range f.vhosts() {
+		for i := range v.queues {
+			q := &v.queues[i]
+			if q.Type != "stream" {
+				continue
+			}
+			name := strings.TrimRight(strings.TrimSuffix(strings.ToLower(q.Name), "stream"), "._:-")
+			if namedForFailures(name) || len(v.origins(q.Name)) > 0 {
+				blind = append(blind, "failed messages in "+v.subject("stream", q.Name)+": Holdfast does not read streams; use a stream client")
+			}
+		}
+	}
+	return blind
 }
 
 // hasWaitingFailures reports whether messages wait in a queue for a person.
@@ -253,6 +270,7 @@ func findDeletingRules(f *Facts) (found []Finding) {
 				Limits: "messages that are gone already cannot be counted",
 			})
 		}
+		found = f.mergeByPolicy(v, found)
 	}
 	return found
 }

@@ -164,10 +164,10 @@ func (f *Facts) storedElsewhere() []string {
 	return slices.DeleteFunc(f.drainedQueues(), f.Failures.hasQueue)
 }
 
-func (f *Facts) oldestStored() (oldest time.Duration, where string) {
+func (f *Facts) oldestStored(of func(queue string) bool) (oldest time.Duration, where string) {
 	if s := f.Failures; s != nil {
 		for _, b := range s.Backlogs {
-			if waited := s.At.Sub(b.Oldest); !b.Oldest.IsZero() && waited > oldest {
+			if waited := s.At.Sub(b.Oldest); of(b.Queue) && !b.Oldest.IsZero() && waited > oldest {
 				oldest, where = waited, fmt.Sprintf("the failure store, from %q", b.Place)
 			}
 		}

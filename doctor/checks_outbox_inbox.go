@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // storeChecks inspect an outbox, an inbox and what is set aside.
@@ -167,11 +168,8 @@ var storeChecks = []Check{
 	{
 		ID: "HF110", Title: "inbox that forgets messages while they are parked", Needs: SourceStore, Runbook: "duplicate-delivery.md",
 		Find: func(f *Facts) (found []Finding) {
-			oldest, where := f.oldestParked()
-			if where == "" {
-				return nil
-			}
 			for _, i := range f.Store.Inboxes {
+				oldest, where := f.oldestParked(func(queue string) bool { return f.usesInbox(queue, i.Consumer) })
 				if i.Count == 0 || i.Oldest >= oldest {
 					continue
 				}
@@ -181,7 +179,7 @@ var storeChecks = []Check{
 					Evidence: []string{fmt.Sprintf("the oldest record is from %s ago", i.Oldest.Round(time.Second)), fmt.Sprintf("the oldest parked message is in %s", where)},
 					Notice:   "after a replay, something is done twice",
 					Remedy:   []string{"Prune it with inbox.KeepPruned, which keeps what a parked message can need.", "Check older messages before you replay them."},
-					Limits:   "the message may not be for this consumer; and an inbox that is younger than the message has forgotten nothing",
+					Limits:   "the doctor matches queues to an inbox by name, manifest and --queue; an inbox that is younger than the message has forgotten nothing",
 				})
 			}
 			return found
@@ -204,7 +202,7 @@ var storeChecks = []Check{
 			if len(f.storedElsewhere()) > 0 {
 				return found // messages of any age may need the records
 			}
-			parked, where := f.oldestParked()
+			parked, where := f.oldestParked(anyQueue)
 			for _, i := range f.Store.Inboxes {
 				waits := parked
 				for _, g := range f.Store.Asides {
@@ -353,12 +351,12 @@ func mayBeTransient(w store.Waiting, now time.Time) bool {
 }
 
 // oldestParked is the oldest message that is parked on any broker or waits in the
-// failure store; where is empty without one whose age is known.
-func (f *Facts) oldestParked() (oldest time.Duration, where string) {
-	oldest, where = f.oldestStored()
+// failure store; where is empty without one whose age is known. It covers the source queues that of accepts.
+func (f *Facts) oldestParked(of func(queue string) bool) (oldest time.Duration, where string) {
+	oldest, where = f.oldestStored(of)
 	if f.Broker != nil {
 		for i := range f.Broker.Survey.Sources {
-			if s := &f.Broker.Survey.Sources[i]; s.Parked > 0 && s.ParkedOldest > oldest {
+			if s := &f.Broker.Survey.Sources[i]; of(s.Queue) && s.Parked > 0 && s.ParkedOldest > oldest {
 				oldest, where = s.ParkedOldest, "the parked queue of "+sourceSubject(s)
 			}
 		}
@@ -369,7 +367,7 @@ func (f *Facts) oldestParked() (oldest time.Duration, where string) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
-			if v.roles[q.Name] != RoleParked || q.Messages == 0 {
+			if v.roles[q.Name] != RoleParked || q.Messages == 0 || !of(strings.TrimSuffix(q.Name, topology.ParkedSuffix)) {
 				continue
 			}
 			if since, known := f.waitingSince(q); known && f.Now.Sub(since) > oldest {

@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/policies"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
@@ -68,6 +69,50 @@ func (f *Facts) otherRemovals(v *vhost) (found []Finding) {
 		}
 	}
 	return found
+}
+
+// mergeByPolicy replaces the findings of several queues by one for the policy that deletes their messages.
+func (f *Facts) mergeByPolicy(v *vhost, all []Finding) (found []Finding) {
+	planned, _ := f.plannedQueues(v) // see unknownPolicies
+	causes, groups := map[string]string{}, map[string][]Finding{}
+	for _, q := range slices.Concat(v.queues, planned) {
+		if policies.Removals(&managementQueue{Type: q.Type, Effective: q.Effective}) != "" {
+			causes[v.subject("queue", q.Name)] = v.policySubject(&q)
+		}
+	}
+	for _, one := range all {
+		groups[causes[one.Subject]] = append(groups[causes[one.Subject]], one)
+	}
+	for policy, group := range groups {
+		if policy == "" || len(group) == 1 {
+			found = append(found, group...)
+			continue
+		}
+		merged := Finding{
+			Subject: policy, Summary: fmt.Sprintf("it lets RabbitMQ delete messages that %d queues must keep", len(group)),
+			Notice: "failed messages are gone before anybody has looked at them",
+			Remedy: []string{
+				"Change the pattern of the policy so that it leaves out parked, hold, delay and dead-letter queues. These are the policies:",
+				"rabbitmqctl list_policies -p " + textfmt.ShellWord(v.name),
+			},
+		}
+		for _, one := range group {
+			merged.Severity = max(merged.Severity, one.Severity)
+			merged.Evidence = truncateList(append(merged.Evidence, one.Subject+": "+strings.Join(one.Evidence, "; ")))
+		}
+		found = append(found, merged)
+	}
+	return found
+}
+
+func (v *vhost) policySubject(q *managementQueue) string {
+	switch {
+	case q.Operator == "":
+		return v.subject("policy", q.Policy)
+	case q.Policy == "":
+		return v.subject("operator policy", q.Operator)
+	}
+	return fmt.Sprintf("policy %q or %s", q.Policy, v.subject("operator policy", q.Operator))
 }
 
 func (v *vhost) sharesPolicy(q *managementQueue) bool {

@@ -33,7 +33,9 @@ func TestPoliciesAreMatchedAgainstQueuesThatDoNotExistYet(t *testing.T) {
 			f.RabbitMQ.Policies = append(f.RabbitMQ.Policies, p)
 		}
 		r := Examine(f)
-		found := slices.ContainsFunc(r.Findings, func(x Finding) bool { return x.ID == "HF028" && strings.Contains(x.Subject, "mail.parked") })
+		found := slices.ContainsFunc(r.Findings, func(x Finding) bool {
+			return x.ID == "HF028" && strings.Contains(x.Subject+strings.Join(x.Evidence, " "), "mail.parked")
+		})
 		if found != c.found || len(r.Blind) > 0 {
 			t.Errorf("%s: found is %v; blind: %v", name, found, r.Blind)
 		}

@@ -200,6 +200,7 @@ var faults = map[string]func(f *Facts){
 		named(f.RabbitMQ, "orders").Effective = management.Arguments{"dead-letter-exchange": "dlx", "dead-letter-routing-key": "dead"}
 	},
 	"HF038": func(f *Facts) { named(f.RabbitMQ, "orders").Totals.Redelivered = 200 },
+	"HF049": stickDeliveries,
 	"HF039": func(f *Facts) {
 		for _, s := range []*management.Snapshot{f.RabbitMQ, f.Before} {
 			named(s, "orders").Consumers = 2

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -95,13 +96,15 @@ func (f *Facts) blindSpots() []string {
 	if f.RabbitMQ != nil {
 		all = append(all[:len(all):len(all)], f.RabbitMQ.Denied...)
 		all = append(all, f.unknownPolicies()...)
-		if f.countersUnknown() {
-			all = append(all, "whether anything moves: this broker counts no messages (management.rates_mode is none, or its statistics are off)")
+		all = append(all, f.failureStreams()...)
+		if f.countersUnknown() && !f.RabbitMQ.Overview.StatsOff { // the snapshot reports that itself
+			all = append(all, "whether anything moves: this broker counts no messages (management.rates_mode is none)")
 		}
 	}
 	if f.Broker != nil {
 		all = append(all[:len(all):len(all)], f.Broker.blindSpots()...)
 	}
+	all = slices.Concat(all, f.unmatchedInboxes())
 	if queues := f.storedElsewhere(); len(queues) > 0 {
 		all = append(all[:len(all):len(all)], "the failed messages of "+quoteList(queues)+": a failure store has them; name its database with --store")
 	}

@@ -62,7 +62,7 @@ func (f *Facts) ConsumedDeadLetters(vhost string) map[string]bool {
 			continue
 		}
 		for _, next := range reached {
-			if _, goesOn := v.index.Queue(next).DeadLetter(); !goesOn && v.roles[next] == RoleSource && !v.isHoldfastSource(next) {
+			if v.endsIn(queue, next) && v.roles[next] == RoleSource && !v.isHoldfastSource(next) {
 				found[next] = true
 			}
 		}
@@ -82,11 +82,19 @@ func (v *vhost) findRoles() {
 		}
 		for _, next := range reached {
 			open := slices.Contains([]Role{RoleSource, RoleFetched, RoleReply}, v.roles[next])
-			if _, goesOn := v.index.Queue(next).DeadLetter(); open && next != queue && !goesOn && !v.hasService(next) {
+			if open && v.endsIn(queue, next) && !v.hasService(next) {
 				v.roles[next] = RoleDead
 			}
 		}
 	}
+}
+
+// endsIn reports whether the dead letters of queue stay in next. A dead-letter policy for all queues gives next a
+// route to itself, which does not count.
+func (v *vhost) endsIn(queue, next string) bool {
+	_, goesOn := v.index.Queue(next).DeadLetter()
+	onward := v.deadLetterTargets[next]
+	return !goesOn || slices.Contains(onward, next) && !slices.Contains(onward, queue)
 }
 
 // initialRole is the role that a queue has whatever the roles of others are.
@@ -155,16 +163,21 @@ func (v *vhost) isDelayQueue(q *managementQueue) bool {
 	if v.leadsToFailures(q.Name) {
 		return false
 	}
+	if v.statsOff && delayNames.MatchString(q.Name) {
+		return true // or the work queue behind it would pass for a dead-letter queue
+	}
 	_, ttl := in.Number(topology.ArgMessageTTL)
 	return ttl && !v.sharesTTL(q) || slices.ContainsFunc(reached, func(next string) bool { return next != q.Name && v.isOrWasConsumed(next) })
 }
+
+var delayNames = regexp.MustCompile(`(?i)retry|retries|delay|wait|backoff|defer|schedul`)
 
 // keepsOnlyLatest reports whether a queue drops its oldest messages, and nobody has ever consumed
 // one.
 func (v *vhost) keepsOnlyLatest(q *managementQueue) bool {
 	in := v.index.Queue(q.Name)
 	_, goesOn := in.DeadLetter()
-	return v.hasLengthLimit(q.Name) && !in.RefusesWhenFull() && !goesOn && !v.isOrWasConsumed(q.Name)
+	return !v.statsOff && v.hasLengthLimit(q.Name) && !in.RefusesWhenFull() && !goesOn && !v.isOrWasConsumed(q.Name)
 }
 
 // getsOnlyUnroutable reports whether a queue gets what no binding of another exchange takes, and

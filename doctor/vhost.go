@@ -14,6 +14,7 @@ import (
 type vhost struct {
 	name         string
 	oneOfSeveral bool // there are others: subjects name it
+	statsOff     bool // nothing is known about consumers
 	index        *topology.Index
 	rules        topology.Rules
 	paths        []topology.Path
@@ -53,7 +54,7 @@ func splitByVHost(f *Facts) []*vhost {
 	all := map[string]*vhost{}
 	for name, t := range topologies {
 		v := &vhost{
-			name: name, oneOfSeveral: len(topologies) > 1, index: topology.NewIndex(t), rules: rules, names: f.Names,
+			name: name, oneOfSeveral: len(topologies) > 1, index: topology.NewIndex(t), rules: rules, names: f.Names, statsOff: s.Overview.StatsOff,
 			exchanges: t.Exchanges, byName: map[string]*management.Queue{}, deadLetterTargets: map[string][]string{}, boundToReturn: map[string]bool{},
 		}
 		v.paths = topology.Paths(v.index, rules)

@@ -51,6 +51,7 @@ type QueueLook struct {
 	// Role is source, waiting, reply, dead, parked, hold, rung or strays.
 	Role string
 
+	// Consumers is negative if the broker does not say.
 	Messages, Ready, Unacked, Consumers, DeadLetter int64
 
 	// Finished is how many messages consumers have finished; 0 if the broker does not
@@ -161,7 +162,9 @@ func (i brokerInstruments) observe(o metric.Observer, b BrokerLook) {
 		o.ObserveInt64(i.messages, q.Messages, set)
 		o.ObserveInt64(i.ready, q.Ready, set)
 		o.ObserveInt64(i.unacked, q.Unacked, set)
-		o.ObserveInt64(i.consumers, q.Consumers, set)
+		if q.Consumers >= 0 {
+			o.ObserveInt64(i.consumers, q.Consumers, set)
+		}
 		o.ObserveInt64(i.deadLetter, q.DeadLetter, set)
 		o.ObserveInt64(i.finished, q.Finished, set)
 	}

@@ -58,6 +58,9 @@ type GatherConfig struct {
 	// ExpectFailureStore says that the database is meant for a failure store, even if it has none yet.
 	ExpectFailureStore bool
 
+	// StoreOptional says that only DATABASE_URL names the database, so it may have nothing to do with Holdfast.
+	StoreOptional bool
+
 	Limits doctor.Limits
 
 	// Open and OpenStore are [Open] and [OpenStore] when nil.
@@ -136,7 +139,7 @@ func (c GatherConfig) probes() []sourceProbe {
 		}
 	}
 	if c.Store.URL != "" {
-		all = append(all, c.databaseProbe())
+		all = append(all, c.optionalIfGuessed(c.databaseProbe()))
 	}
 	if c.Prometheus != "" {
 		all = append(all, c.prometheusProbe())
@@ -317,7 +320,7 @@ func (c GatherConfig) brokerProbe() sourceProbe {
 		return func(f *doctor.Facts) {
 			f.Broker = &doctor.BrokerFacts{Product: survey.Product, Survey: survey, Drained: drained}
 			if len(c.Service.Queues) == 0 {
-				f.Blind = append(f.Blind, "the sources of "+survey.Product+": name them with --queue")
+				f.Blind = append(f.Blind, "the queues of "+survey.Product+": name them with --queue")
 			}
 		}, nil
 	}}

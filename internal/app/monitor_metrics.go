@@ -15,9 +15,13 @@ func queueMetrics(f *doctor.Facts) []telemetry.QueueLook {
 		if !hasMeaningfulMetrics(q) {
 			continue
 		}
+		consumers := q.Consumers
+		if f.RabbitMQ.Overview.StatsOff {
+			consumers = -1
+		}
 		metrics = append(metrics, telemetry.QueueLook{
 			VHost: q.VHost, Queue: q.Name, Role: string(f.RoleOf(q)),
-			Messages: q.Messages, Ready: q.Ready, Unacked: q.Unacked, Consumers: q.Consumers, DeadLetter: q.DeadLetter,
+			Messages: q.Messages, Ready: q.Ready, Unacked: q.Unacked, Consumers: consumers, DeadLetter: q.DeadLetter,
 			Finished: q.Totals.Finished(),
 		})
 	}
@@ -30,6 +34,9 @@ func hasMeaningfulMetrics(q *management.Queue) bool {
 }
 
 func nodeMetrics(f *doctor.Facts) []telemetry.NodeLook {
+	if f.RabbitMQ.Overview.StatsOff {
+		return nil // alarms are unknown
+	}
 	var metrics []telemetry.NodeLook
 	for _, n := range f.RabbitMQ.Nodes {
 		metrics = append(metrics, telemetry.NodeLook{

@@ -49,6 +49,9 @@ func FindWaiting(ctx context.Context, management, vhost, namespace string) ([]Wa
 		switch role {
 		case doctor.RoleParked, doctor.RoleHold, doctor.RoleStrays, doctor.RoleDead:
 			taken := min(q.Unacked, byQueue[q.Queue]+ofAny)
+			if !f.RabbitMQ.ListsClients() {
+				taken = q.Unacked
+			}
 			found = append(found, Waiting{Queue: q.Queue, Role: role, Messages: int(q.Messages), Unacked: int(taken), SafeToBrowse: browsable[q.Queue], Removals: removals[q.Queue]})
 		}
 	}

@@ -33,6 +33,11 @@ func (f *StoreFlags) Config(r *Runtime) (app.StoreConfig, error) {
 	return app.StoreConfig{URL: url, Schema: f.Schema, Prefix: f.Prefix}, nil
 }
 
+// Guessed reports whether nothing but DATABASE_URL points to a database. That may be meant for another program.
+func (f *StoreFlags) Guessed(r *Runtime) bool {
+	return r.FlagOrEnv(f.URL, StoreVariables[:1])+f.Schema+f.Prefix == ""
+}
+
 // WithStore opens the database while do runs. It does not check the tables.
 func (f *StoreFlags) WithStore(ctx context.Context, r *Runtime, do func(app.Store) error) error {
 	cfg, err := f.Config(r)

@@ -52,16 +52,17 @@ func (f *sourceFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 		Prometheus: r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables),
 	}
 	if f.observe < 0 {
-		return c, cmdutil.Usagef("--observe must be the time between two looks, not %v", f.observe)
+		return c, cmdutil.Usagef("--observe must be the time between two polls, not %v", f.observe)
 	}
 	if f.timeout <= 0 {
-		return c, cmdutil.Usagef("--timeout must be the time for one look, not %v", f.timeout)
+		return c, cmdutil.Usagef("--timeout must be the time for one poll, not %v", f.timeout)
 	}
 	// No broker and no store are no mistakes here: which sources there are is
 	// for the caller to say.
 	c.Broker, _ = r.BrokerConfig(f.shared)
 	c.Broker.Namespace, c.Broker.SharedParked = r.Namespace, f.shared
 	c.Store, _ = f.store.Config(r)
+	c.StoreOptional = f.store.Guessed(r)
 	var err error
 	if c.Management, c.VHost, err = f.management.Address(r, c.Broker.URL); err != nil {
 		return c, err

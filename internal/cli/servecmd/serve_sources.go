@@ -46,7 +46,7 @@ func (f *monitorFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	cfg.Broker = broker
 	cfg.Broker.Namespace, cfg.Broker.Name = r.Namespace, "holdfast serve"
 	if store, err := f.store.Config(r); err == nil {
-		cfg.Store = store
+		cfg.Store, cfg.StoreOptional = store, f.store.Guessed(r)
 	}
 	return cfg, nil
 }

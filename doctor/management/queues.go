@@ -90,7 +90,7 @@ func (c *Client) Queue(ctx context.Context, q *Queue) error {
 }
 
 func (c *Client) readQueue(ctx context.Context, q *Queue) (hasPolicies bool, err error) {
-	path := "queues/" + url.PathEscape(q.VHost) + "/" + url.PathEscape(q.Name) + "?columns=" + queueColumns + "&enable_queue_totals=true"
+	path := "queues/" + url.PathEscape(q.VHost) + "/" + url.PathEscape(q.Name) + "?columns=" + queueColumns
 	err = c.get(ctx, path, func(resp *http.Response) error {
 		var o object
 		if err := decode(resp.Body, &o); err != nil {

@@ -29,7 +29,7 @@ func (c GatherConfig) optionalIfGuessed(database sourceProbe) sourceProbe {
 		} else if err == nil || alone {
 			return fill, err
 		}
-		why, _, _ := strings.Cut(err.Error(), "\n")
+		why := strings.Join(strings.Fields(err.Error()), " ")
 		return func(f *doctor.Facts) {
 			f.Blind = append(f.Blind, fmt.Sprintf("the database in DATABASE_URL: %s. If Holdfast uses it, name it in HOLDFAST_STORE", why))
 		}, nil

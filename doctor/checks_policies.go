@@ -117,7 +117,9 @@ func (v *vhost) policySubject(q *managementQueue) string {
 
 func (v *vhost) sharesPolicy(q *managementQueue) bool {
 	return slices.ContainsFunc(v.queues, func(other managementQueue) bool {
-		return v.roles[other.Name] == RoleSource && (q.Policy != "" && other.Policy == q.Policy || q.Operator != "" && other.Operator == q.Operator)
+		// The length limit of such a policy gives an idle work queue the role latest.
+		works := slices.Contains([]Role{RoleSource, RoleFetched, RoleLatest}, v.roles[other.Name])
+		return works && (q.Policy != "" && other.Policy == q.Policy || q.Operator != "" && other.Operator == q.Operator)
 	})
 }
 

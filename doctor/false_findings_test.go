@@ -91,3 +91,14 @@ func TestNoErrorForUnknownConsumersOrARetryLoop(t *testing.T) {
 		}
 	}
 }
+
+func TestASiteWideLimitIsFoundBeforeAnyServiceRuns(t *testing.T) {
+	f := healthyFacts()
+	for _, name := range []string{"work", "work.dlq"} {
+		q := queue(f.RabbitMQ, name, nil)
+		q.Policy, q.Effective = "all", management.Arguments{"message-ttl": 20000.0, "max-length": 1000.0}
+	}
+	if found := checkOf("HF028").run(f); len(found) != 1 {
+		t.Errorf("%+v", found)
+	}
+}

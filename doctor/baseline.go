@@ -9,6 +9,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/timetext"
 )
 
 // BaselineDays is for how many days [NewBaseline] accepts a finding.
@@ -52,11 +55,11 @@ func (d Day) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
 // UnmarshalText implements [encoding.TextUnmarshaler].
 func (d *Day) UnmarshalText(text []byte) error {
-	t, err := time.Parse(time.DateOnly, string(text))
-	if err != nil {
-		return fmt.Errorf("write a date as 2026-11-30, not %q", text)
+	t, ok := timetext.Date(string(text))
+	if !ok {
+		return fmt.Errorf("%swrite a date as 2026-11-30, not %q", timetext.Ambiguity(string(text)), text)
 	}
-	d.Begin = t
+	d.Begin = time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC)
 	return nil
 }
 
@@ -68,7 +71,7 @@ func ParseBaseline(content []byte) (*Baseline, error) {
 	in := json.NewDecoder(bytes.NewReader(content))
 	in.DisallowUnknownFields()
 	if err := in.Decode(&b); err != nil {
-		return nil, fmt.Errorf("doctor: baseline%s: %w", baselineLine(content, err), err)
+		return nil, fmt.Errorf("doctor: baseline%s: %w", baselineLine(content, err), inputfile.ExplainJSON(content, err))
 	}
 	if _, err := in.Token(); err != io.EOF {
 		return nil, errors.New("doctor: baseline: there is more text after the JSON object")

@@ -275,7 +275,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	if at, ok := timetext.Time(text, now); ok {
 		return at, nil
 	}
-	return time.Time{}, errorf(ErrInvalid, "%.60q is not a time: write 90m, 3d, 2026-12-17 or 2026-12-17T03:00:00Z", text)
+	return time.Time{}, errorf(ErrInvalid, "%.60q is not a time: %swrite 90m, 3d, 2026-12-17 or 2026-12-17T03:00:00Z", text, timetext.Ambiguity(text))
 }
 
 const day = 24 * time.Hour

@@ -15,7 +15,8 @@ type Limit int64
 // The limits that docs/limits.md states.
 const (
 	Small    Limit = 1 << 20   // settings and secrets
-	Document Limit = 128 << 20 // manifests, definitions, baselines and certificates
+	PEM      Limit = 4 << 20   // certificates and keys
+	Document Limit = 128 << 20 // manifests, definitions and baselines
 	Body     Limit = 128 << 20 // a message body
 	Line     Limit = 256 << 20 // a line of an export, with its body in Base64
 )

@@ -1,7 +1,9 @@
 package inputfile
 
 import (
+	"encoding/json"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -42,4 +44,32 @@ func FuzzLinesLoseNothing(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestCommonMistakesInJSONAreNamed(t *testing.T) {
+	for text, want := range map[string]string{
+		" \n": "empty", `{"a":`: "in the middle", "{ // b\n}": "no comments", "{“a”:1}": "double quotes", "[1,\n]": "no comma",
+		"{\u00a0}": "no-break", "{\x00}\x00": "UTF-8", "[1 2]": "invalid character",
+	} {
+		err := ExplainJSON([]byte(text), json.NewDecoder(strings.NewReader(text)).Decode(new(any)))
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
+
+func TestOnlyALargePipeNeedsATemporaryFile(t *testing.T) {
+	dir := t.TempDir()
+	for size, folder := range map[int]string{100: filepath.Join(dir, "missing"), spoolInMemory + 100: dir} {
+		t.Setenv("TMPDIR", folder)
+		text := strings.Repeat("0123456789abcde\n", size/16)
+		var got []byte
+		err := Spool(strings.NewReader(text), Line, func(r io.ReadSeeker) (err error) {
+			got, err = io.ReadAll(r)
+			return err
+		})
+		if left, _ := os.ReadDir(dir); err != nil || string(got) != text || len(left) > 0 {
+			t.Errorf("%d of %d bytes, %d files left: %v", len(got), len(text), len(left), err)
+		}
+	}
 }

@@ -37,11 +37,22 @@ func (l *Lines) Next() ([]byte, error) {
 	}
 }
 
-// Spool copies a text to a private temporary file, so that use can read it twice. It limits each line.
+// spoolInMemory lets usual pipes work in a container without a writable folder.
+const spoolInMemory = 32 << 20
+
+// Spool copies a text, so that use can read it twice. A large one goes to a private temporary file, with a limit for each line.
 func Spool(r io.Reader, limit Limit, use func(io.ReadSeeker) error) error {
+	head, err := io.ReadAll(io.LimitReader(r, spoolInMemory))
+	if err != nil {
+		return err
+	}
+	if len(head) < spoolInMemory {
+		return use(bytes.NewReader(head))
+	}
+	r = io.MultiReader(bytes.NewReader(head), r)
 	file, err := os.CreateTemp("", "holdfast-")
 	if err != nil {
-		return fmt.Errorf("a pipe needs a temporary file: set TMPDIR, or give a file: %w", err)
+		return fmt.Errorf("a pipe of 32 MiB or more needs a temporary file: set TMPDIR, or give a file: %w", err)
 	}
 	// Without a name, nothing stays behind after a kill. Windows removes only closed files.
 	if os.Remove(file.Name()) != nil {

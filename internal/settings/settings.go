@@ -81,7 +81,7 @@ func (f *File) read(text []byte, fields Fields) error {
 			whole := Value{f, document.Content[0], "the file"}
 			empty = whole.Empty()
 			whole.Fields(fields)
-		default:
+		case document.Content[0].Tag != "!!null": // templates often end with ---
 			Value{f, &document, "the file"}.Fail("must have only one document")
 		}
 	}
@@ -173,15 +173,27 @@ func (v Value) Bool() bool {
 func (v Value) DurationText(fallback string) string {
 	d, err := timetext.Duration(v.scalar())
 	if err != nil {
-		v.Fail("must be a duration, such as 30s")
+		v.Fail("must be a duration: %v", err)
 		return fallback
 	}
 	return d.String()
 }
 
+// NumberText returns the value, with YAML's other spellings of a whole number (1_000, 1e3, 14.0) as plain digits.
+func (v Value) NumberText() string {
+	var n float64
+	if !otherNumber.MatchString(v.scalar()) || v.node.Decode(&n) != nil {
+		return v.scalar()
+	}
+	return strconv.FormatFloat(n, 'f', -1, 64)
+}
+
+// otherNumber leaves out 1.000, which may mean a thousand.
+var otherNumber = regexp.MustCompile(`^[1-9][\d_]*(\.0)?([eE]\+?\d+)?$`)
+
 // Number reads a whole number within bounds.
 func (v Value) Number(least, most int) int {
-	n, err := strconv.Atoi(v.scalar())
+	n, err := strconv.Atoi(v.NumberText())
 	if err != nil || n < least || n > most {
 		v.Fail("must be a whole number from %d to %d", least, most)
 		return 0
@@ -192,7 +204,11 @@ func (v Value) Number(least, most int) int {
 // Duration reads a duration within bounds.
 func (v Value) Duration(least, most time.Duration) time.Duration {
 	d, err := timetext.Duration(v.scalar())
-	if err != nil || d < least || d > most {
+	if err != nil {
+		v.Fail("must be a duration from %v to %v: %v", least, most, err)
+		return 0
+	}
+	if d < least || d > most {
 		v.Fail("must be a duration from %v to %v", least, most)
 		return 0
 	}

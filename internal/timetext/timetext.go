@@ -3,8 +3,10 @@ package timetext
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -26,7 +28,15 @@ var (
 )
 
 // Duration reads Go's durations, and forms such as 1d12h, 30 min and PT2H.
-func Duration(text string) (sum time.Duration, err error) {
+func Duration(text string) (time.Duration, error) {
+	d, err := parseDuration(text)
+	if err != nil {
+		return 0, fmt.Errorf("%s%w", Ambiguity(text), err)
+	}
+	return d, nil
+}
+
+func parseDuration(text string) (sum time.Duration, err error) {
 	text = strings.Join(strings.Fields(text), " ")
 	if d, err := time.ParseDuration(text); err == nil {
 		return d, nil
@@ -62,13 +72,26 @@ func Time(text string, now time.Time) (time.Time, bool) {
 	if days, ok := map[string]int{"TODAY": 0, "YESTERDAY": -1}[text]; ok {
 		text = now.UTC().AddDate(0, 0, days).Format(time.DateOnly)
 	}
-	if at, err := time.Parse(time.DateOnly, text); err == nil {
-		return at, at.Unix() > 0
+	return Date(text)
+}
+
+var unixTime = regexp.MustCompile(`^[12]\d{9}(\d{3})?$`)
+
+// Date reads a date with or without a time, or Unix seconds or milliseconds. The default zone is UTC.
+func Date(text string) (time.Time, bool) {
+	if unixTime.MatchString(text) {
+		millis, err := strconv.ParseInt((text + "000")[:13], 10, 64)
+		return time.UnixMilli(millis).UTC(), err == nil
 	}
-	for _, clock := range []string{"T15:04:05", "T15:04", " 15:04:05", " 15:04"} {
-		for _, zone := range []string{"Z07:00", "", "Z0700", "Z07", " Z07:00", " Z0700", " UTC"} {
-			if at, err := time.Parse(time.DateOnly+clock+zone, text); err == nil {
-				return at, at.Unix() > 0
+	for _, date := range []string{"2006-1-2", "2006/1/2", "2.1.2006"} {
+		for _, clock := range []string{"", "T15:04:05", "T15:04", " 15:04:05", " 15:04"} {
+			for _, zone := range []string{"", "Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " UTC", " GMT"} {
+				if clock == "" && zone != "" { // 2026-12-27-08 would be read as a zone
+					break
+				}
+				if at, err := time.Parse(date+clock+zone, text); err == nil {
+					return at, at.Unix() > 0
+				}
 			}
 		}
 	}

@@ -7,11 +7,11 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net/url"
-	"os"
 	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
 )
 
 // Names lists the parameters, for errors.
@@ -61,21 +61,12 @@ func (p Params) Load() (*tls.Config, error) {
 	return conf, nil
 }
 
-const maxFileSize = 4 << 20
-
 // ReadFile reads the file that a parameter names. Errors omit the path, because people paste secrets in its place.
 func ReadFile(parameter, path string) (data []byte, err error) {
-	f, err := os.Open(path)
-	if err == nil {
-		defer f.Close()
-		data, err = io.ReadAll(io.LimitReader(f, maxFileSize+1))
-	}
+	data, err = inputfile.Text(path, inputfile.PEM)
 	var failed *fs.PathError
 	if errors.As(err, &failed) {
 		return nil, fmt.Errorf("%s must name a readable file: %w", parameter, failed.Err)
-	}
-	if len(data) > maxFileSize {
-		return nil, fmt.Errorf("%s must name a file of at most 4 MiB", parameter)
 	}
 	return data, err
 }

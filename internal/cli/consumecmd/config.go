@@ -116,6 +116,7 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 		_ = list.Replace(texts()) // any text is a string
 	case flag.Value.Type() == "duration":
 		_ = flag.Value.Set(v.DurationText(flag.DefValue))
+	case flag.Value.Type() == "int" && flag.Value.Set(v.NumberText()) == nil:
 	case flag.Value.Type() == "bool":
 		_ = flag.Value.Set(fmt.Sprint(v.Bool()))
 	default:

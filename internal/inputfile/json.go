@@ -1,0 +1,43 @@
+package inputfile
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+)
+
+// ExplainJSON adds the cause to an error from decoding text, if the mistake is a common one.
+func ExplainJSON(text []byte, err error) error {
+	cause := ""
+	syntax, isSyntax := errors.AsType[*json.SyntaxError](err)
+	switch {
+	case errors.Is(err, io.EOF):
+		cause = "the file is empty"
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		cause = "the file ends in the middle of the JSON"
+	case isSyntax && syntax.Offset > 0 && syntax.Offset <= int64(len(text)):
+		cause = syntaxCause(bytes.TrimSpace(text[:syntax.Offset-1]), text[syntax.Offset-1:])
+	}
+	if cause == "" {
+		return err
+	}
+	return fmt.Errorf("%s: %w", cause, err)
+}
+
+func syntaxCause(before, rest []byte) string {
+	switch {
+	case bytes.IndexAny(rest, "/#") == 0:
+		return "JSON has no comments"
+	case bytes.IndexAny(rest, "'“”‘’") == 0:
+		return "JSON needs straight double quotes"
+	case bytes.IndexAny(rest, "]}") == 0 && bytes.HasSuffix(before, []byte(",")):
+		return "JSON allows no comma after the last entry"
+	case bytes.HasPrefix(rest, []byte("\u00a0")):
+		return "replace the no-break space with an ordinary one"
+	case rest[0] == 0:
+		return "the file has zero bytes in it, so save it as UTF-8"
+	}
+	return ""
+}

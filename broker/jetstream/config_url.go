@@ -6,22 +6,26 @@ import (
 	"maps"
 	"math"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
-	"github.com/holdfast-mq/holdfast/internal/tlsparams"
+	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
 )
 
 // urlParams are the parameters of Config.URL. They apply to all of its servers.
 type urlParams struct {
 	creds, nkey string // paths
-	tls         tlsparams.Params
+	tls         tlsfiles.Params
 	domain      string
 	maxBytes    int64
 }
+
+// unsafeToIgnore matches parameters that ask for security or a limit. Others may be meant for another client of the same URL.
+var unsafeToIgnore = regexp.MustCompile(`(?i)tls|ssl|^ca|cert|key|cred|verify|server_name|domain|max_?bytes`)
 
 // readParams quotes nothing in its errors, since any part of a URL may be a secret.
 func readParams(urls string) (p urlParams, err error) {
@@ -40,10 +44,11 @@ func readParams(urls string) (p urlParams, err error) {
 			query.Del(name)
 		}
 	}
-	p.tls = tlsparams.Take(query)
+	p.tls = tlsfiles.Take(query)
+	maps.DeleteFunc(query, func(name string, _ []string) bool { return !unsafeToIgnore.MatchString(name) })
 	switch {
 	case len(query) > 0 && !strings.HasPrefix(urls, "ws"): // a WebSocket proxy may have its own
-		err = errors.New("a parameter is empty or unknown: it takes creds, nkey, domain, max_bytes, " + tlsparams.Names)
+		err = errors.New("a parameter is empty or unknown: it takes creds, nkey, domain, max_bytes, " + tlsfiles.Names)
 	case p.creds != "" && p.nkey != "":
 		err = errors.New("give creds or nkey, not both")
 	case strings.ContainsAny(p.domain, ".*> \t\r\n"):
@@ -86,7 +91,7 @@ func (p urlParams) login() (nats.Option, error) {
 	if p.nkey != "" {
 		parameter = "nkey"
 	}
-	data, err := tlsparams.ReadFile(parameter, cmp.Or(p.nkey, p.creds))
+	data, err := tlsfiles.ReadFile(parameter, cmp.Or(p.nkey, p.creds))
 	if err != nil {
 		return nil, err
 	}

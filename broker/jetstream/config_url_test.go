@@ -9,7 +9,7 @@ import (
 
 func TestBadURLParameters(t *testing.T) {
 	for query, want := range map[string]string{
-		"hunter2=1": "unknown", "cacertfile=": "empty", "nkey=hunter2": "readable file", "creds=doc.go": "seed", "creds=a&nkey=b": "not both",
+		"tls_hunter2=1": "unknown", "cacertfile=": "empty", "nkey=hunter2": "readable file", "creds=doc.go": "seed", "creds=a&nkey=b": "not both",
 		"domain=a.b": "one name", "max_bytes=1MB": "32MiB", "cacertfile=doc.go": "PEM", "keyfile=doc.go": "certfile",
 	} {
 		_, err := Open(t.Context(), Config{URL: "nats://127.0.0.1:1,nats://127.0.0.1:2?" + query})

@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/tlsparams"
+	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
 )
 
 const (
@@ -51,7 +51,7 @@ func dial(conf Config) (*conn, error) {
 	}
 	nc, err := nats.Connect(conf.URL, append(fromFiles, c.options(conf)...)...)
 	if err != nil {
-		if advice := tlsparams.Advice(err); advice != "" {
+		if advice := tlsfiles.Advice(err); advice != "" {
 			err = fmt.Errorf("%w: %w; %s", broker.ErrCredentials, err, advice)
 		}
 		return nil, classify("connect", err)

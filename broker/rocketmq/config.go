@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/tlsparams"
+	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
 )
 
 // The defaults of a [Config].
@@ -65,7 +65,7 @@ type Config struct {
 	nameServers []string
 	key, secret string
 	useTLS      bool
-	tls         tlsparams.Params
+	tls         tlsfiles.Params
 }
 
 // String returns the addresses of the name servers, without the secret.

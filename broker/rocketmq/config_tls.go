@@ -9,19 +9,19 @@ import (
 	"net/url"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/tlsparams"
+	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
 )
 
 // readParams reads the parameters of the URL. Each of them turns TLS on.
 func (c *Config) readParams(raw string) error {
 	query, err := url.ParseQuery(raw)
 	c.useTLS = len(query) > 0
-	c.tls = tlsparams.Take(query)
+	c.tls = tlsfiles.Take(query)
 	if query.Get("tls") == "true" {
 		query.Del("tls")
 	}
 	if err != nil || len(query) > 0 {
-		return errors.New("rocketmq: Config.URL: a parameter is empty or unknown: it takes tls=true, " + tlsparams.Names)
+		return errors.New("rocketmq: Config.URL: a parameter is empty or unknown: it takes tls=true, " + tlsfiles.Names)
 	}
 	return nil
 }
@@ -55,7 +55,7 @@ func (c *Config) connect(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 func connectError(addr string, err error) error {
-	if advice := tlsparams.Advice(err); advice != "" {
+	if advice := tlsfiles.Advice(err); advice != "" {
 		return fmt.Errorf("rocketmq: connect to %s: %w: %w; %s", addr, broker.ErrCredentials, err, advice)
 	}
 	return fmt.Errorf("rocketmq: connect to %s: %w: %w", addr, broker.ErrUnreachable, err)

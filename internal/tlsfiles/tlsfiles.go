@@ -1,4 +1,4 @@
-// Package tlsfiles turns the TLS parameters of RabbitMQ's URLs into a TLS configuration, for AMQP and HTTPS alike.
+// Package tlsfiles turns the TLS parameters of a URL into a TLS configuration. All brokers use RabbitMQ's names for them.
 package tlsfiles
 
 import (
@@ -8,8 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-
-	"github.com/holdfast-mq/holdfast/internal/inputfile"
 )
 
 // The names of the parameters.
@@ -32,7 +30,7 @@ var Parameters = []string{CA, Cert, Key, ServerName, Verify}
 func Config(query url.Values, host string, roots *x509.CertPool) (*tls.Config, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: cmp.Or(query.Get(ServerName), host), InsecureSkipVerify: query.Get(Verify) == VerifyNone}
 	if query.Get(CA) != "" {
-		pem, err := read(CA, query.Get(CA))
+		pem, err := ReadFile(CA, query.Get(CA))
 		if err != nil {
 			return nil, err
 		}
@@ -55,11 +53,11 @@ func readPair(certFile, keyFile string) (tls.Certificate, error) {
 	if certFile == "" {
 		return tls.Certificate{}, errors.New("keyfile needs a certfile")
 	}
-	cert, err := read(Cert, certFile)
+	cert, err := ReadFile(Cert, certFile)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := read(Key, cmp.Or(keyFile, certFile)) // one file may hold both
+	key, err := ReadFile(Key, cmp.Or(keyFile, certFile)) // one file may hold both
 	if err != nil {
 		return tls.Certificate{}, err
 	}
@@ -68,14 +66,6 @@ func readPair(certFile, keyFile string) (tls.Certificate, error) {
 		return pair, fmt.Errorf("certfile and keyfile must be a matching pair in PEM format, without a passphrase: %w", err)
 	}
 	return pair, nil
-}
-
-func read(parameter, path string) ([]byte, error) {
-	pem, err := inputfile.Text(path, inputfile.Small)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", parameter, err)
-	}
-	return pem, nil
 }
 
 // disableServerName sends no name and checks none, as Erlang does. The chain is still checked.

@@ -1,10 +1,7 @@
-// Package tlsparams reads the TLS parameters of a broker's URL. They have the same names as in an AMQP URL.
-package tlsparams
+package tlsfiles
 
 import (
-	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,7 +19,7 @@ type Params struct{ ca, cert, key, serverName string }
 
 // Take removes the TLS parameters from query and returns them.
 func Take(query url.Values) (p Params) {
-	for name, to := range map[string]*string{"cacertfile": &p.ca, "certfile": &p.cert, "keyfile": &p.key, "server_name_indication": &p.serverName} {
+	for name, to := range map[string]*string{CA: &p.ca, Cert: &p.cert, Key: &p.key, ServerName: &p.serverName} {
 		if *to = query.Get(name); *to != "" { // an empty one stays, to be refused: it must not switch TLS off
 			query.Del(name)
 		}
@@ -35,30 +32,7 @@ func (p Params) Given() bool { return p != Params{} }
 
 // Load reads the files. Call it for each connection, so that they can rotate.
 func (p Params) Load() (*tls.Config, error) {
-	conf := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: p.serverName}
-	if p.ca != "" {
-		pem, err := ReadFile("cacertfile", p.ca)
-		if err != nil {
-			return nil, err
-		}
-		if conf.RootCAs = x509.NewCertPool(); !conf.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, errors.New("cacertfile has no certificate in PEM format")
-		}
-	}
-	if p.cert == "" && p.key == "" {
-		return conf, nil
-	}
-	cert, errCert := ReadFile("certfile", p.cert)
-	key, errKey := ReadFile("keyfile", cmp.Or(p.key, p.cert))
-	if err := cmp.Or(errCert, errKey); err != nil {
-		return nil, err
-	}
-	pair, err := tls.X509KeyPair(cert, key)
-	if err != nil {
-		return nil, fmt.Errorf("certfile and keyfile: %w", err)
-	}
-	conf.Certificates = []tls.Certificate{pair}
-	return conf, nil
+	return Config(url.Values{CA: {p.ca}, Cert: {p.cert}, Key: {p.key}, ServerName: {p.serverName}}, "", nil)
 }
 
 // ReadFile reads the file that a parameter names. Errors omit the path, because people paste secrets in its place.

@@ -14,7 +14,10 @@ func parkedByHoldfast(m *broker.Stored) bool { return m.Capture != nil && m.Capt
 
 // letterOf converts m for the readers of other libraries' formats.
 func letterOf(m *broker.Stored) dlqformat.DeadLetter {
-	return dlqformat.DeadLetter{Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body}
+	return dlqformat.DeadLetter{
+		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
+		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "",
+	}
 }
 
 // libraryRecord returns the record of the library that dead-lettered m. It is zero if Holdfast parked m.
@@ -103,7 +106,7 @@ func claimedOrigin(c dlqformat.Claim) provenance {
 	if o.Exchange == "" {
 		o.Key = cmp.Or(o.Key, o.Queue)
 	}
-	return provenance{Origin: o, known: o != broker.Origin{}, fromLibrary: true, routeUntrusted: true}
+	return provenance{Origin: o, known: o != broker.Origin{}, fromLibrary: true, routeUntrusted: true, routeUnknown: c.KeyOnly}
 }
 
 // claimOf returns what the headers of other libraries say about the origin of m.

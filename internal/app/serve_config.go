@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/settings"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -37,6 +38,7 @@ type ServeConfig struct {
 	Store   StoreConfig
 	Brokers []*ServedBroker
 	Policy  *failures.Policy // nil without a file
+	Headers dlqformat.Custom
 	Lease   time.Duration
 	Console console.Config // only its name and its access
 }
@@ -81,7 +83,8 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 	days := func(v settings.Value) time.Duration { return time.Duration(v.Number(1, 36500)) * 24 * time.Hour }
 	c.Policy = &failures.Policy{}
 	return file.Read(content, settings.Fields{
-		"store": c.Store.read,
+		"store":   c.Store.read,
+		"headers": c.readHeaders,
 		"brokers": func(v settings.Value) {
 			v.Each(func(name string, key, v settings.Value) {
 				if !brokerNamePattern.MatchString(name) {

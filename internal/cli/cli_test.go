@@ -216,7 +216,6 @@ func TestUsage(t *testing.T) {
 		"replay orders --rate -1":                    "messages a second",
 		"replay orders --wait 30s":                   "--wait=30s",
 		"edit orders m --wait 30s":                   "--wait=30s",
-		"parked orders.parked":                       "where the messages of orders wait: name orders",
 		"replay orders --from orders":                "name another queue",
 		"export orders --remove":                     "--remove needs --file",
 		"consume --queue orders":                     "either --http or --exec",

@@ -49,9 +49,10 @@ func NewRoot(env Env) *cobra.Command {
 	flags.BoolVar(&r.Yes, "yes", false, "answer yes to every question")
 	cmd.SetFlagErrorFunc(redactFlagError)
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		return errors.Join(r.CheckOutputFlag(), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args), rejectGoTestFlags(cmd, env.Args), r.ReadURLFiles())
+		return errors.Join(r.CheckOutputFlag(), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args), rejectGoTestFlags(cmd, env.Args), r.ReadURLFiles(), useHeaderFlags(cmd, env))
 	}
 	addCommands(cmd, r)
+	addHeaderFlags(cmd)
 	addCompletion(r, cmd)
 	return cmd
 }

@@ -17,6 +17,9 @@ type DeadLetter struct {
 	Type    string // the property
 	Headers map[string]any
 	Body    []byte
+
+	Key          string // with which it came to Queue
+	DeadLettered bool   // by the broker
 }
 
 // Record is a library's record of a failure. A field is zero if the library does not write it.
@@ -62,11 +65,13 @@ type library struct {
 
 // libraries begins with those that only mark a message when it fails. The marks of the
 // later ones may also be those of a producer whose consumer uses another library.
-var libraries = []library{easyNetQ, symfony, massTransit, nServiceBus, rebus, spring, watermill, rascal, comq, brighter, celery, dramatiq}
+var libraries = []library{easyNetQ, symfony, massTransit, nServiceBus, rebus, sneakers, spring, watermill, rascal, comq, brighter, celery, dramatiq, laravel}
 
 // Read returns the record of the library that dead-lettered l, or the zero Record. Its cost does not grow
-// with the size of the payload, except in a report of EasyNetQ.
-func Read(l DeadLetter) Record {
+// with the size of the payload, except in a report of EasyNetQ or of old Sneakers.
+func Read(l DeadLetter) Record { return withCustom(readLibrary(l), l.Headers) }
+
+func readLibrary(l DeadLetter) Record {
 	for _, lib := range libraries {
 		if r, ok := lib.read(l); ok {
 			r.Library = lib.name
@@ -85,7 +90,7 @@ const maxName = 1 << 10
 // FailureField reports whether a library adds this header when a message fails.
 func FailureField(name string) bool {
 	begins := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
-	return slices.ContainsFunc(libraries, func(lib library) bool {
+	return isCustomFailureField(name) || slices.ContainsFunc(libraries, func(lib library) bool {
 		return slices.Contains(lib.fields, name) || slices.ContainsFunc(lib.prefixes, begins)
 	})
 }

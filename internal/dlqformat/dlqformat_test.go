@@ -46,6 +46,8 @@ func FuzzLetter(f *testing.F) {
 	for _, body := range bodies {
 		f.Add(`{}`, head+body[0])
 	}
+	f.Add(`{"laravel":{"attempts":2},"x-error":"e"}`, laravelJob)
+	f.Add(`{}`, oldSneakers)
 	f.Add(`{"rascal":{"originalQueue":"q","recovery":{"q":{"forwarded":1}},"error":{"code":7}}}`, "")
 	f.Add(`{"MT-Reason":"fault","MT-Fault-InputAddress":"rabbitmq://b/q","MT-Fault-RetryCount":1e30}`, "")
 	f.Add(`{"NServiceBus.FailedQ":"q","NServiceBus.TimeOfFailure":"2025-05-17 06:09:57:123456 Z"}`, "")

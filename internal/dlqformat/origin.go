@@ -11,6 +11,9 @@ type Claim struct {
 	// does not record them.
 	Exchange, Key string
 
+	// KeyOnly is true if Exchange is empty because it is not known.
+	KeyOnly bool
+
 	// Moved is true if the library has published the message to the dead-letter queue. It has then copied all
 	// headers, including any x-death that the producer made up.
 	Moved bool
@@ -41,6 +44,7 @@ func Origin(l DeadLetter) (found Claim) {
 			found = c
 		}
 	}
+	found = customClaim(found, l)
 	if max(len(found.Queue), len(found.Exchange), len(found.Key)) > MaxRoute {
 		return Claim{Moved: found.Moved} // a copy with such a route would end the whole replay
 	}

@@ -1,14 +1,42 @@
 package dlqformat
 
-const rebusQueue = "rbs2-source-queue"
+import (
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+const (
+	rebusQueue = "rbs2-source-queue"
+	rebusError = "rbs2-error-details"
+)
+
+// The details begin with the number of attempts. Each attempt's exception follows, in some versions after its time.
+var (
+	rebusSummary   = regexp.MustCompile(`^(?:System\.AggregateException: )?(\d{1,6}) unhandled exceptions`)
+	rebusException = regexp.MustCompile(`([\w.+]*Exception)(?: \(\w+\))?: `)
+)
 
 // rebus moves the failures of all services to one queue, usually "error".
 var rebus = library{
 	name:   "Rebus",
-	fields: []string{rebusQueue, "rbs2-error-details"},
+	fields: []string{rebusQueue, rebusError},
 	read: func(l DeadLetter) (Record, bool) {
 		h := table(l.Headers)
-		return Record{ID: h.text("rbs2-msg-id"), Task: h.text("rbs2-msg-type")}, h.has(rebusQueue)
+		if !h.has(rebusQueue) {
+			return Record{}, false
+		}
+		r := Record{ID: h.text("rbs2-msg-id"), Error: h.text(rebusError)}
+		r.Task, _, _ = strings.Cut(h.text("rbs2-msg-type"), ",") // its assembly follows
+		if summary := rebusSummary.FindStringSubmatch(r.Error); summary != nil {
+			r.Attempts, _ = strconv.Atoi(summary[1])
+			rest := r.Error[len(summary[0]):]
+			if at := rebusException.FindStringIndex(rest); at != nil {
+				r.Error = rest[at[0]:]
+			}
+		}
+		r.ErrorType = exceptionClass(r.Error)
+		return r, true
 	},
 	claim: func(_ string, h table) Claim { return Claim{Queue: h.text(rebusQueue), Moved: h.has(rebusQueue)} },
 }

@@ -41,11 +41,10 @@ type Original struct {
 
 // Unwrap returns the message inside l, or nil if l is no wrapper. Errors quote nothing from the message.
 func Unwrap(l DeadLetter) (o *Original, err error) {
-	switch {
-	case isEasyNetQ(l):
+	if isEasyNetQ(l) {
 		o, err = unwrapEasyNetQ(l)
-	case table(l.Headers).has(sneakersInfo):
-		o = unwrapSneakers(l)
+	} else {
+		o, err = unwrapSneakers(l)
 	}
 	if o == nil {
 		return nil, err

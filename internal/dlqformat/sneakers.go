@@ -1,6 +1,10 @@
 package dlqformat
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"errors"
 	"math"
 	"time"
 )
@@ -9,14 +13,73 @@ import (
 // message. It is JSON, and holds the original headers and properties.
 const sneakersInfo = "retry_info"
 
-// unwrapSneakers returns nil if the header is somebody else's.
-func unwrapSneakers(l DeadLetter) *Original {
-	var info table
-	if !decodeJSON([]byte(table(l.Headers).text(sneakersInfo)), &info) || !info.has("num_attempts") || info.table("properties") == nil {
-		return nil
+// sneakers is also Kicks, its successor.
+var sneakers = library{
+	name: "Sneakers",
+	read: func(l DeadLetter) (Record, bool) {
+		info, _ := sneakersReport(l)
+		if info == nil {
+			return Record{}, false
+		}
+		class := info.text("error_class")
+		return Record{
+			ID: info.table("properties").text("message_id"), Task: info.table("properties").text("type"),
+			Error: formatException(class, cmp.Or(info.text("error_message"), info.text("error")), ""), ErrorType: class,
+			FailedAt: info.time("failed_at"), Attempts: info.count("num_attempts"),
+		}, true
+	},
+	claimOfLetter: func(l DeadLetter) Claim {
+		info, _ := sneakersReport(l)
+		if info == nil {
+			return Claim{}
+		}
+		c := Claim{Queue: Owner(l.Queue), Key: l.Key, KeyOnly: true, Moved: true}
+		deaths, _ := info.table("properties").table("headers")["x-death"].([]any)
+		for _, death := range deaths {
+			if d := (table{"": death}).table(""); d.text("reason") == "rejected" {
+				c.Queue = d.text("queue")
+				break
+			}
+		}
+		return c
+	},
+}
+
+// sneakersReport returns nil for anybody else's message. Old versions publish the report as the
+// body, with the message and its properties in base64.
+func sneakersReport(l DeadLetter) (info table, inBody bool) {
+	if text := table(l.Headers).text(sneakersInfo); text != "" {
+		if decodeJSON([]byte(text), &info) && info.has("num_attempts") && info.table("properties") != nil {
+			return info, false
+		}
+		return nil, false
+	}
+	if !bytes.HasPrefix(l.Body, []byte(`{"error":`)) || !decodeJSON(l.Body, &info) {
+		return nil, false
+	}
+	if _, isText := info["payload"].(string); !isText || !info.has("num_attempts") || !info.has("failed_at") {
+		return nil, false
+	}
+	var properties table
+	if text, err := base64.StdEncoding.DecodeString(info.text("properties")); err == nil && decodeJSON(text, &properties) {
+		info["properties"] = properties
+	}
+	return info, true
+}
+
+// unwrapSneakers returns nil for anybody else's message.
+func unwrapSneakers(l DeadLetter) (o *Original, err error) {
+	info, inBody := sneakersReport(l)
+	if info == nil {
+		return o, nil
+	}
+	if inBody {
+		if l.Body, err = base64.StdEncoding.DecodeString(info.text("payload")); err != nil {
+			return nil, errors.New("the payload in the report of Sneakers is not base64")
+		}
 	}
 	p := info.table("properties")
-	o := &Original{
+	o = &Original{
 		Body: l.Body, Headers: p.table("headers"), ID: p.text("message_id"), CorrelationID: p.text("correlation_id"), ReplyTo: p.text("reply_to"),
 		ContentType: p.text("content_type"), ContentEncoding: p.text("content_encoding"), Type: p.text("type"), AppID: p.text("app_id"),
 		Timestamp: p.time("timestamp"), Priority: uint8(min(p.count("priority"), math.MaxUint8)),
@@ -24,5 +87,5 @@ func unwrapSneakers(l DeadLetter) *Original {
 	if at, err := time.Parse("2006-01-02 15:04:05 -0700", p.text("timestamp")); err == nil { // Ruby without Rails
 		o.Timestamp = at
 	}
-	return o
+	return o, nil
 }

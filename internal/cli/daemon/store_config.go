@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
@@ -55,6 +56,7 @@ func (f *ConfigFlags) Load(r *cmdutil.Runtime, db cmdutil.StoreFlags, management
 	if mistakes = errors.Join(mistakes, c.Complete()); mistakes != nil {
 		return nil, cmdutil.AsUsage(mistakes)
 	}
+	dlqformat.Use(c.Headers) // for the rest of the process
 	return &app.StoreService{Config: c, Open: r.Open, OpenStore: r.OpenStore}, nil
 }
 

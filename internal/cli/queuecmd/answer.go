@@ -43,7 +43,7 @@ func NewAnswer(r *cmdutil.Runtime) *cobra.Command {
 			if len(body) == 0 && !cmd.Flags().Changed("body") { // the command that should write it may have failed
 				return cmdutil.Usagef("the answer is empty, so nothing was sent: if you mean that, give --body ''")
 			}
-			return f.location.withBroker(ctx, r, func(b app.Broker) error {
+			return f.location.withQueue(ctx, r, &args[0], func(b app.Broker) error {
 				p := f.location.queueFor(b, args[0])
 				if _, err := f.location.prepareBrowseByID(ctx, r, f.location.broker, p, args[1]); err != nil {
 					return err

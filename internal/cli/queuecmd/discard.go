@@ -22,7 +22,7 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 		Example: "  holdfast discard orders --reason malformed\n  holdfast discard --group 5b0c8f2a91de",
 		Args:    queuesOrGroup,
 		RunE: func(cmd *cobra.Command, queues []string) error {
-			return place.withBroker(cmd.Context(), r, func(b app.Broker) error {
+			return place.withQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
 				v := moveRun{Runtime: r, pastVerb: "discarded", irreversible: true}
 				if err := place.broker.redirectToPlan(cmd.Context(), moveRequest{queues: queues, selector: pick, planArgs: []string{"--discard"}}); err != nil {
 					return v.ensureJSONResult(err)

@@ -40,7 +40,12 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 		Args:    queueAndID,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			return f.location.withBroker(ctx, r, func(b app.Broker) error {
+			return f.location.withQueue(ctx, r, &args[0], func(b app.Broker) error {
+				if args[0] == "" && f.toQueue == "" {
+					if args[0] = f.location.sourceByName(ctx, f.location.from); args[0] == "" {
+						return cmdutil.Usagef("which queue should get the message? Name it with --to-queue")
+					}
+				}
 				flags := slices.Concat([]string{"--edit"}, f.changes.Args(), cmdutil.ReplayFlagArgs(failures.Request{Queue: f.toQueue, RetryPermitted: f.retryPermitted}))
 				if err := f.location.broker.redirectToPlan(ctx, moveRequest{queues: args[:1], selector: selectFlags{ids: args[1:]}, namedQueuesOnly: f.toQueue == "", planArgs: flags}); err != nil {
 					return err

@@ -165,7 +165,7 @@ func NewExport(r *cmdutil.Runtime) *cobra.Command {
 			if f.remove && f.file == "" {
 				return cmdutil.Usagef("--remove needs --file: messages must be on disk before they are removed")
 			}
-			return f.location.withBroker(cmd.Context(), r, func(app.Broker) error {
+			return f.location.withQueues(cmd.Context(), r, &queues, func(app.Broker) error {
 				b := f.location.broker
 				v := moveRun{Runtime: r, pastVerb: "exported", readOnly: !f.remove}
 				doing := "writing"

@@ -98,7 +98,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 					return d.ShowOverview(cmd.Context())
 				}
 			}
-			return l.location.withBroker(cmd.Context(), r, func(b app.Broker) error {
+			return l.location.withQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
 				l.queues, l.queueNames = queues, b
 				return l.run(cmd.Context(), l.location.broker)
 			})

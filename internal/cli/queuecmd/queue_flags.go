@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -157,7 +158,7 @@ func (f *locationFlags) depthWithConsent(ctx context.Context, r *cmdutil.Runtime
 		return depth, err
 	}
 	if err != nil {
-		return depth, fmt.Errorf("%s: %w%s", p.Queue, err, missingHint(p.Queue, err))
+		return depth, fmt.Errorf("%s: %w%s", p.Queue, err, missingHint(err))
 	}
 	if depth.Charge == "" || depth.Messages == 0 || f.sideEffectAccepted[p.Queue] || f.isFreeToBrowse(ctx, r, p.Queue) {
 		return depth, nil
@@ -236,15 +237,11 @@ func (f *locationFlags) acceptSideEffect(r *cmdutil.Runtime, queue, price string
 	return ""
 }
 
-func missingHint(queue string, err error) string {
-	source, twice := strings.CutSuffix(queue, ".parked.parked")
-	switch {
-	case !cmdutil.IsAny(err, broker.ErrMissing):
+func missingHint(err error) string {
+	if !cmdutil.IsAny(err, broker.ErrMissing) {
 		return ""
-	case twice:
-		return fmt.Sprintf("\n%s.parked is where the messages of %s wait: name %s", source, source, source)
 	}
-	return "\nnothing was parked there yet, or it has another name: see --from, --shared and --namespace"
+	return "\nnothing was parked there yet, or it has another name: see --from, --shared and --namespace. Without a name, holdfast parked lists the queues"
 }
 
 // discoverQueues returns the queues of a command that names no source: that of --from or --shared, or
@@ -336,6 +333,10 @@ func suggestedCommand(r *cmdutil.Runtime, verb string, where *locationFlags, ope
 	}
 	if where.acceptCharge {
 		text += " --accept-charge"
+	}
+	custom := dlqformat.InUse() // the groups and queues that were shown depend on them
+	for _, arg := range slices.Concat(cmdutil.FlagArgs("error-header", custom.Error...), cmdutil.FlagArgs("origin-header", custom.Origin...), cmdutil.FlagArgs("counter-header", custom.Counter...)) {
+		text += " " + arg
 	}
 	if r.Namespace != app.DefaultNamespace {
 		text += " --namespace " + textfmt.ShellWord(r.Namespace)

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -28,6 +29,7 @@ type replayFlags struct {
 	toQueue        string
 	rate           float64
 	refuseKeys     []string
+	removeHeaders  []string
 	acceptOrigin   bool
 	malformed      bool
 	retryPermitted bool
@@ -54,7 +56,9 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return f.location.withBroker(cmd.Context(), r, func(b app.Broker) error {
+			defer dlqformat.Use(dlqformat.Custom{Remove: f.removeHeaders})()
+			return f.location.withQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
+				o.Named = queues
 				if err := f.location.broker.redirectToPlan(cmd.Context(), f.moveRequest(queues)); err != nil {
 					return (&moveRun{Runtime: r, pastVerb: "replayed", replayID: o.ID}).ensureJSONResult(err)
 				}
@@ -69,6 +73,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 	flags.StringVar(&f.toQueue, "to-queue", "", cmdutil.HelpToQueue)
 	flags.Float64Var(&f.rate, "rate", 0, "replay at most `N` messages a second; 0 is no limit")
 	flags.StringArrayVar(&f.refuseKeys, "refuse-keys", nil, cmdutil.HelpRefuseKeys)
+	flags.StringArrayVar(&f.removeHeaders, "remove-header", nil, "leave the header with this `NAME` out of every copy (repeatable)")
 	flags.BoolVar(&f.acceptOrigin, "accept-origin", false, cmdutil.HelpAcceptOrigin)
 	flags.BoolVar(&f.malformed, "malformed", false, cmdutil.HelpMalformed)
 	flags.StringVar(&f.expiration, "expiration", string(triage.ExpirationDrop), cmdutil.HelpExpiration)
@@ -86,6 +91,9 @@ func (f *replayFlags) moveRequest(queues []string) moveRequest {
 	})...)
 	if f.to == string(triage.RouteOrigin) {
 		w.noPlanReason = "a plan sends to queues only: leave out --to origin, or use holdfast store give-back first"
+	}
+	if len(f.removeHeaders) > 0 {
+		w.noPlanReason = "a plan has no --remove-header: name the header under headers.remove in the file of serve, and leave out the flag"
 	}
 	return w
 }
@@ -208,6 +216,11 @@ func (f *replayFlags) options(queues []string) (triage.ReplayOptions, error) {
 	}
 	if o.RefuseKeys, err = triage.ParseRefusedKeys(f.refuseKeys); err != nil {
 		return o, cmdutil.AsUsage(err)
+	}
+	for _, name := range f.removeHeaders {
+		if err := dlqformat.CheckName(name); err != nil {
+			return o, cmdutil.Usagef("--remove-header: %w", err)
+		}
 	}
 	o.Limit, o.Rate, o.RetryPermitted = f.selector.limit, f.rate, f.retryPermitted
 	switch {

@@ -31,6 +31,9 @@ func NewShow(r *cmdutil.Runtime) *cobra.Command {
 			return queueAndID(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 && place.from != "" && isPosition(args[0]) {
+				args = []string{"", args[0]}
+			}
 			if len(args) == 1 {
 				err := place.store.RunE(r, func(ctx context.Context, d *storecmd.Session, _ []string) error {
 					number, err := d.ResolveMessage(ctx, args[0])
@@ -44,7 +47,7 @@ func NewShow(r *cmdutil.Runtime) *cobra.Command {
 				}
 				return err
 			}
-			return place.withBroker(cmd.Context(), r, func(app.Broker) error {
+			return place.withQueue(cmd.Context(), r, &args[0], func(app.Broker) error {
 				b := place.broker
 				p := place.queueFor(b, args[0])
 				if _, err := place.prepareBrowse(cmd.Context(), r, b, p); err != nil {
@@ -97,8 +100,16 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "peek Q",
 		Short: "Show the first parked messages with their bodies; this changes nothing",
-		Args:  oneQueue,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 && place.from != "" {
+				return nil
+			}
+			return oneQueue(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				args = []string{""} // every source
+			}
 			selection, err := pick.selection()
 			if err != nil {
 				return err
@@ -106,7 +117,7 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 			if bytes < 0 {
 				return cmdutil.Usagef("--bytes must be a number of bytes, not %d", bytes)
 			}
-			return place.withBroker(cmd.Context(), r, func(app.Broker) error {
+			return place.withQueue(cmd.Context(), r, &args[0], func(app.Broker) error {
 				b := place.broker
 				p := place.queueFor(b, args[0])
 				depth, err := place.prepareBrowse(cmd.Context(), r, b, p)

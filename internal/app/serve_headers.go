@@ -1,0 +1,37 @@
+package app
+
+import (
+	"os"
+
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/settings"
+)
+
+func (c *ServeConfig) readHeaders(v settings.Value) {
+	into := func(names *[]string) func(settings.Value) {
+		return func(v settings.Value) {
+			for _, entry := range v.List() {
+				name := entry.Text()
+				if err := dlqformat.CheckName(name); err != nil {
+					entry.Fail("cannot be used: %v", err)
+					continue
+				}
+				*names = append(*names, name)
+			}
+		}
+	}
+	h := &c.Headers
+	v.Fields(settings.Fields{"error": into(&h.Error), "origin": into(&h.Origin), "counter": into(&h.Counter), "remove": into(&h.Remove)})
+}
+
+// HeadersIn returns the headers that the file of serve names. Serve reports its mistakes.
+func HeadersIn(file *settings.File) dlqformat.Custom {
+	var c ServeConfig
+	if info, err := os.Stat(file.Name); err != nil || !info.Mode().IsRegular() { // a pipe can be read only once
+		return c.Headers
+	}
+	if content, err := settings.Load(file.Name); err == nil {
+		_ = c.Read(file, content)
+	}
+	return c.Headers
+}

@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/settings"
+)
+
+// headerFlags name the headers of a site's own retry code.
+var headerFlags = []struct {
+	name, variable, holds string
+	list                  func(*dlqformat.Custom) *[]string
+}{
+	{"error-header", "HOLDFAST_ERROR_HEADER", "the error", func(c *dlqformat.Custom) *[]string { return &c.Error }},
+	{"origin-header", "HOLDFAST_ORIGIN_HEADER", "the queue in which a message failed", func(c *dlqformat.Custom) *[]string { return &c.Origin }},
+	{"counter-header", "HOLDFAST_COUNTER_HEADER", "its count of retries", func(c *dlqformat.Custom) *[]string { return &c.Counter }},
+}
+
+// addHeaderFlags gives these flags to the commands that read or replay dead letters.
+func addHeaderFlags(root *cobra.Command) {
+	for _, cmd := range root.Commands() {
+		switch cmd.Name() {
+		case "console", "parked", "replay", "peek", "show", "edit", "answer", "resume", "discard", "export", "import", "serve", "messages", "plan":
+			for _, f := range headerFlags {
+				cmd.PersistentFlags().StringArray(f.name, nil, "`NAME` of the header in which your own code records "+f.holds+" (repeatable); default $"+f.variable)
+			}
+		}
+	}
+}
+
+// useHeaderFlags applies the flags, or else their variables, and the file of serve, until the command ends.
+func useHeaderFlags(cmd *cobra.Command, env Env) error {
+	var custom dlqformat.Custom
+	for _, f := range headerFlags {
+		given, _ := cmd.Flags().GetStringArray(f.name) // other commands have only the variables
+		names := env.FlagOrEnv(strings.Join(given, ","), cmdutil.Variables{f.variable})
+		if names == "" {
+			continue
+		}
+		for name := range strings.SplitSeq(names, ",") {
+			name = strings.TrimSpace(name)
+			if err := dlqformat.CheckName(name); err != nil {
+				return cmdutil.Usagef("--%s or %s: %w", f.name, f.variable, err)
+			}
+			*f.list(&custom) = append(*f.list(&custom), name)
+		}
+	}
+	if run := cmd.RunE; run != nil {
+		cmd.RunE = func(cmd *cobra.Command, args []string) error {
+			defer dlqformat.Use(custom)()
+			defer dlqformat.Use(app.HeadersIn(&settings.File{Name: env.FlagOrEnv("", cmdutil.ConfigVariables), Getenv: env.Getenv}))()
+			return run(cmd, args)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+package queuecmd
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/expiry"
+)
+
+// deadLetterSuffixes are tried without the management API.
+var deadLetterSuffixes = []string{".dlq", "-dlq", "_dlq", ".DLQ", ".dead", ".error", "-error", "_error", ".failed", ".XQ"}
+
+// withQueues is withBroker for a command whose operands name queues, or their dead-letter queues. A
+// dead-letter queue is taken out of names, and works like --from.
+func (f *locationFlags) withQueues(ctx context.Context, r *cmdutil.Runtime, names *[]string, do func(app.Broker) error) error {
+	return f.withBroker(ctx, r, func(b app.Broker) error {
+		for i, name := range *names {
+			source, from, err := f.resolveName(ctx, r, name)
+			switch {
+			case err != nil:
+				return err
+			case from == "":
+				(*names)[i] = source
+			case len(*names) > 1:
+				r.Notef("%s is a dead-letter queue: name it alone, in a command of its own", from)
+			case source == "":
+				f.from, *names = from, nil
+			default:
+				r.Notef("the dead letters of %s are in %s", source, from)
+				f.from = from
+			}
+		}
+		return do(b)
+	})
+}
+
+// withQueue is withQueues for one name, which becomes empty if it is that of a dead-letter queue.
+func (f *locationFlags) withQueue(ctx context.Context, r *cmdutil.Runtime, name *string, do func(app.Broker) error) error {
+	names := []string{*name}
+	return f.withQueues(ctx, r, &names, func(b app.Broker) error {
+		*name = strings.Join(names, "")
+		return do(b)
+	})
+}
+
+// resolveName returns the source and the dead-letter queue that name stands for. A queue that has a
+// parked queue always stands for that.
+func (f *locationFlags) resolveName(ctx context.Context, r *cmdutil.Runtime, name string) (source, from string, err error) {
+	parked, shared := f.broker.ParkedPlace(name)
+	if f.from != "" || shared || f.isStored(parked) {
+		return name, "", nil
+	}
+	if _, err := f.broker.Broker.Depth(ctx, parked); !errors.Is(err, broker.ErrMissing) {
+		return name, "", nil
+	}
+	if at := strings.LastIndexAny(name, "._-"); at > 0 {
+		if own, _ := f.broker.ParkedPlace(name[:at]); own == name {
+			return name[:at], "", nil
+		}
+	}
+	switch found := f.deadLetterQueuesOf(ctx, r, name); {
+	case len(found) == 1:
+		return name, found[0], nil
+	case len(found) > 1:
+		return "", "", cmdutil.Usagef("%s has several dead-letter queues: choose one of %s with --from", name, strings.Join(found, ", "))
+	case f.isDeadLetterQueue(ctx, r, name):
+		return "", name, nil
+	}
+	return name, "", nil
+}
+
+func (f *locationFlags) deadLetterQueuesOf(ctx context.Context, r *cmdutil.Runtime, source string) []string {
+	f.apiInfo(ctx, r, source)
+	names := slices.DeleteFunc(slices.Collect(maps.Keys(f.apiQueues)), func(q string) bool { return !expiry.NamedAfter(q, source) })
+	for _, suffix := range deadLetterSuffixes {
+		names = append(names, source+suffix)
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(q string) bool { return !f.isDeadLetterQueue(ctx, r, q) })
+}
+
+// isDeadLetterQueue is cautious, because a name such as payment.failed may be that of a work queue.
+func (f *locationFlags) isDeadLetterQueue(ctx context.Context, r *cmdutil.Runtime, queue string) bool {
+	if f.isStored(queue) {
+		return true
+	}
+	if depth, err := f.broker.Broker.Depth(ctx, queue); err != nil || depth.Consumers > 0 {
+		return false
+	}
+	return f.apiInfo(ctx, r, queue).Role == doctor.RoleDead || f.sourceByName(ctx, queue) != ""
+}
+
+// sourceByName returns the existing queue after which a dead-letter queue is named, or "".
+func (f *locationFlags) sourceByName(ctx context.Context, queue string) string {
+	for _, suffix := range deadLetterSuffixes {
+		if source, ok := strings.CutSuffix(queue, suffix); ok && source != "" {
+			if _, err := f.broker.Broker.Depth(ctx, source); err == nil {
+				return source
+			}
+		}
+	}
+	return ""
+}
+
+func (f *locationFlags) isStored(queue string) bool {
+	for _, p := range f.broker.storeQueues(false) {
+		if p.Queue == queue {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,117 @@
+package dlqformat
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// Custom names the headers of a site's own retry code. In each list, the first that a message has counts.
+type Custom struct {
+	Error   []string // the text of the error; a replay removes it
+	Origin  []string // the queue in which the message failed
+	Counter []string // the number of retries so far; a replay removes it
+	Remove  []string // anything else that a replay removes
+}
+
+// usual needs no setting. It leaves out names such as "error" and "x-retries", which may be a producer's
+// data or a limit. A replay removes only the counters.
+var usual = Custom{
+	Error:   []string{"x-error", "x-error-message", "x-last-error", "x-error-reason", "x-failure-reason", "x-exception"},
+	Origin:  []string{"x-original-queue", "x-origin-queue", "x-source-queue"},
+	Counter: []string{"x-retry-count", "x-retries-count", "x-retry-attempt", "x-redelivered-count"},
+}
+
+// CheckName says why a header cannot be part of a [Custom].
+func CheckName(name string) error {
+	switch lower := strings.ToLower(name); {
+	case name == "" || len(name) > MaxRoute:
+		return fmt.Errorf("the name of a header has 1 to %d bytes", MaxRoute)
+	case strings.HasPrefix(lower, "x-holdfast-"), isDeathHeader(lower):
+		return fmt.Errorf("%q is a header of Holdfast or of the broker, and needs no setting", name)
+	}
+	return nil
+}
+
+// inUse belongs to the process, because every driver, the store and the console must agree on what
+// a failure has added to a message.
+var inUse struct {
+	sync.RWMutex
+	all    []*Custom
+	merged Custom
+}
+
+// Use adds c to the formats that this process knows, after those added earlier, until undo is called.
+func Use(c Custom) (undo func()) {
+	changeInUse(func(all []*Custom) []*Custom { return append(all, &c) })
+	return func() {
+		changeInUse(func(all []*Custom) []*Custom {
+			return slices.DeleteFunc(all, func(other *Custom) bool { return other == &c })
+		})
+	}
+}
+
+func changeInUse(change func([]*Custom) []*Custom) {
+	inUse.Lock()
+	defer inUse.Unlock()
+	inUse.all = change(inUse.all)
+	var m Custom
+	for _, c := range inUse.all {
+		m.Error, m.Origin = append(m.Error, c.Error...), append(m.Origin, c.Origin...)
+		m.Counter, m.Remove = append(m.Counter, c.Counter...), append(m.Remove, c.Remove...)
+	}
+	inUse.merged = m
+}
+
+// InUse returns all that [Use] has added. Do not change its lists.
+func InUse() Custom {
+	inUse.RLock()
+	defer inUse.RUnlock()
+	return inUse.merged
+}
+
+// firstText returns the first of these headers that is not empty.
+func (t table) firstText(names []string) string {
+	for _, name := range names {
+		if text := t.text(name); text != "" {
+			return text
+		}
+	}
+	return ""
+}
+
+// attempts returns 0 if t has none of these counters.
+func (t table) attempts(counters []string) int {
+	if i := slices.IndexFunc(counters, t.has); i >= 0 {
+		return t.count(counters[i]) + 1
+	}
+	return 0
+}
+
+// withCustom lets named headers override a library's record. The usual ones only fill its gaps.
+func withCustom(r Record, h table) Record {
+	c := InUse()
+	r.Error = cmp.Or(h.firstText(c.Error), r.Error, h.firstText(usual.Error))
+	r.Attempts = cmp.Or(h.attempts(c.Counter), r.Attempts, h.attempts(usual.Counter))
+	return r
+}
+
+// customClaim adds a queue to a claim that has none.
+func customClaim(c Claim, l DeadLetter) Claim {
+	h := table(l.Headers)
+	queue := h.firstText(InUse().Origin)
+	if queue == "" && !l.DeadLettered && !h.has("x-death") { // a guess must not cast doubt on the broker's record
+		queue = h.firstText(usual.Origin)
+	}
+	if c.Queue == "" && queue != "" {
+		c.Queue, c.Moved = queue, true
+	}
+	return c
+}
+
+func isCustomFailureField(name string) bool {
+	c := InUse()
+	return slices.Contains(usual.Counter, name) || slices.Contains(c.Counter, name) || slices.Contains(c.Error, name) || slices.Contains(c.Remove, name)
+}

@@ -61,7 +61,10 @@ func sneakersReport(l DeadLetter) (info table, inBody bool) {
 		return nil, false
 	}
 	var properties table
-	if text, err := base64.StdEncoding.DecodeString(info.text("properties")); err == nil && decodeJSON(text, &properties) {
+	if text, err := base64.StdEncoding.DecodeString(info.text("properties")); err == nil && len(text) > 0 {
+		if !decodeJSON(text, &properties) { // without Rails it is Ruby's debug text, which must not be lost
+			properties = table{"headers": table{"sneakers_properties": string(text)}}
+		}
 		info["properties"] = properties
 	}
 	return info, true

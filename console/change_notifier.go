@@ -24,6 +24,7 @@ const (
 type changeNotifier struct {
 	store  *failures.Store
 	poller *queuePoller
+	mirror *failures.Mirror // may be nil
 
 	pollMu   sync.Mutex
 	polledAt time.Time
@@ -42,7 +43,11 @@ func (cn *changeNotifier) currentToken() string {
 		ctx, cancel := context.WithTimeout(context.Background(), changePollInterval)
 		defer cancel()
 		n, err := cn.store.Pulse(ctx)
-		cn.token.Store(new(digest(fmt.Sprint(n, err == nil, cn.poller.digest(), time.Now().Unix()/60))[:12]))
+		var copied failures.MirrorStatus
+		if cn.mirror != nil {
+			copied = cn.mirror.Status()
+		}
+		cn.token.Store(new(digest(fmt.Sprint(n, err == nil, copied, cn.poller.digest(), time.Now().Unix()/60))[:12]))
 	}
 	return cn.cachedToken()
 }

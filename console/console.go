@@ -42,6 +42,10 @@ type Config struct {
 
 	// Logger is told about errors and about failed attempts to sign in.
 	Logger *slog.Logger
+
+	// Mirror is set if Store is its temporary copy. ServeConfig then returns a file for holdfast serve, and may be nil.
+	Mirror      *failures.Mirror
+	ServeConfig func() string
 }
 
 // Broker is a broker of the store.
@@ -90,10 +94,10 @@ func Handler(config Config) (http.Handler, error) {
 	}
 	c := &console{Config: config, auth: &authenticator{Access: config.Access, memos: config.Store.Memos}}
 	c.poller = &queuePoller{store: c.Store, brokers: c.Brokers, doctorResult: c.Look, failing: map[queueKey]bool{}}
-	c.notifier = &changeNotifier{store: c.Store, poller: c.poller}
+	c.notifier = &changeNotifier{store: c.Store, poller: c.poller, mirror: c.Mirror}
 
 	mux := http.NewServeMux()
-	for _, r := range routes() {
+	for _, r := range append(routes(), c.copyRoutes()...) {
 		if r.servesHTML {
 			mux.Handle(r.method+" /"+cmp.Or(r.path, "{$}"), c.serve(r, false))
 		}

@@ -210,7 +210,9 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 		return page, err
 	}
 	page = planPage{Plan: &p, Outcomes: planOutcomes(&p), Warnings: p.Warnings(&status), Titles: map[string]string{}, Status: &status, All: rc.boolParam("all")}
-	if until := p.ChangedAt.Add(status.Policy.KeepClosed); p.Fates[failures.Discarded] > 0 && until.After(status.At) {
+	if rc.Mirror != nil {
+		rewordForCopy(page.Outcomes)
+	} else if until := p.ChangedAt.Add(status.Policy.KeepClosed); p.Fates[failures.Discarded] > 0 && until.After(status.At) {
 		page.UndoUntil = until
 	}
 	_, err = rc.storeFor(Operator).Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})

@@ -60,6 +60,8 @@ type templateData struct {
 
 	// These count for the navigation.
 	Failures, Outages, Findings int
+
+	Copy *copyBanner // nil unless the store is a temporary copy
 }
 
 // With returns the address of this page with other parameters. An empty value removes one.
@@ -117,6 +119,7 @@ func (rc *requestContext) render(status int, page string, view any) error {
 	}
 	if rc.user != nil && rc.user.Role() >= Reader && status < http.StatusInternalServerError {
 		rc.addNavigationCounts(&f)
+		f.Copy = rc.copyBanner()
 	}
 	var out bytes.Buffer
 	if err := t.Execute(&out, f); err != nil {

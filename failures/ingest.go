@@ -78,9 +78,9 @@ func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
 				known[a.digest] = 1 // a broker may hand out one copy twice in a batch
 			}
 			seq++
-			rows = append(rows, sqlArgs{seq, microsOf(t.now), a.dedupKey, in.queueID, len(a.envelope) + len(a.Message.Body), twice, []byte(a.digest), a.envelope, a.Message.Body})
+			rows = append(rows, a.row(t, seq, in.queueID, twice))
 		}
-		t.Insert("messages", []string{"seq", "arrived_at", "mark", "place", "weight", "twice", "digest", "envelope", "body"}, rows)
+		t.Insert("messages", messageColumns, rows)
 		t.setCounter(counterArrived, seq)
 		return nil
 	})
@@ -148,6 +148,12 @@ func newIncomingMessage(m *broker.Stored, envelope []byte) incomingMessage {
 	h.Write([]byte(m.Ref))
 	digest := h.Sum(nil)[:16]
 	return incomingMessage{m, envelope, string(digest), triage.FailedAt(m).Unix()<<31 | int64(binary.BigEndian.Uint32(digest)>>1), false}
+}
+
+var messageColumns = []string{"seq", "arrived_at", "mark", "place", "weight", "twice", "digest", "envelope", "body"}
+
+func (a incomingMessage) row(t *tx, seq, queueID int64, twice bool) sqlArgs {
+	return sqlArgs{seq, microsOf(t.now), a.dedupKey, queueID, len(a.envelope) + len(a.Message.Body), twice, []byte(a.digest), a.envelope, a.Message.Body}
 }
 
 // withoutRoute is the part of an envelope that every delivery has: the management API may answer for only one.

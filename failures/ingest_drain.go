@@ -27,6 +27,9 @@ func (d *queueDrainer) taskName() string {
 // count towards the queue's delivery limit.
 func (d *queueDrainer) run(ctx context.Context) error {
 	if _, err := d.broker.Driver.Depth(ctx, d.queue); err != nil && !errors.Is(err, broker.ErrUnsupported) {
+		if hint := d.broker.MissingHint; hint != nil && errors.Is(err, broker.ErrMissing) {
+			return fmt.Errorf("%w%s", err, hint(d.queue))
+		}
 		return err
 	}
 	if err := d.probeFreeSpace(ctx); err != nil {

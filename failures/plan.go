@@ -51,6 +51,9 @@ type Plan struct {
 	// Server carries the plan out, and has last shown that at SeenAt.
 	Server string    `json:"server,omitempty"`
 	SeenAt time.Time `json:"seen_at,omitzero"`
+
+	// SideEffects says what it costs to browse the queues of the plan. Only the plans of a [Mirror] do that.
+	SideEffects []string `json:"side_effects,omitempty"`
 }
 
 // Preview describes what a plan will do.

@@ -92,6 +92,9 @@ func (pb *planBuilder) build(ctx context.Context, by Act) error {
 }
 
 func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
+	if t.mirrored() && (pb.Edit != nil || pb.Kind == GiveBack) {
+		return errorf(ErrInvalid, "a temporary copy can only replay and discard: to change a message, use holdfast edit")
+	}
 	releaseAbandonedPlans(t, by)
 	pb.ID, pb.MadeAt, pb.ChangedAt = t.nextID("plans"), t.now, t.now
 	pb.Fates, pb.Taken, pb.Sources, pb.brokerNames = map[State]int64{}, map[int64]int64{}, map[string]bool{}, map[int64]string{}
@@ -209,7 +212,7 @@ func (pb *planBuilder) newItem(t *tx, r *parsedMessage, group string, repeat boo
 	if pb.recordIdentity(r) || repeat || r.maybeDuplicate {
 		pb.Twins++
 	}
-	pb.patience = max(pb.patience, r.timeToFailAgain())
+	pb.patience = max(pb.patience, r.timeToFailAgain(!t.mirrored()))
 	return it
 }
 
@@ -262,11 +265,11 @@ func (pb *planBuilder) countTarget(brokerName string, a broker.Action, r *parsed
 }
 
 // timeToFailAgain is how long the message may take to fail again: see [Request].
-func (r *parsedMessage) timeToFailAgain() time.Duration {
+func (r *parsedMessage) timeToFailAgain(receipts bool) time.Duration {
 	began := cmp.Or(r.entry.FirstFailedAt, r.entry.Timestamp)
 	untimed := began.IsZero() || r.entry.Replays > 0 // its first failure was before a replay
 	least := 30 * time.Second
-	if r.entry.Reason != "" || untimed && r.entry.Attempt > 1 { // by default, Celery retries for nine minutes
+	if receipts && r.entry.Reason != "" || untimed && r.entry.Attempt > 1 { // by default, Celery retries for nine minutes
 		least = 5 * time.Minute
 	}
 	if untimed {
@@ -293,6 +296,9 @@ func (pb *planBuilder) followRedirect(t *tx) {
 
 func (pb *planBuilder) finish(t *tx, by Act) {
 	pb.Hash = hex.EncodeToString(pb.hash.Sum(nil)[:6])
+	if t.mirrored() {
+		pb.adaptToMirror(t)
+	}
 	if pb.hasTrial() {
 		pb.Patience = cmp.Or(pb.Patience, pb.patience)
 		pb.followRedirect(t)

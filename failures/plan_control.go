@@ -144,6 +144,9 @@ func (ps Plans) Undo(ctx context.Context, id int64, by Act) (undone int64, err e
 	for after, more := int64(0), true; more; {
 		var back []messageState
 		err := ps.change(ctx, id, by, "undo", slices.Concat(unfinishedStages, []Stage{Finished, Cancelled}), func(t *tx, p *planRecord) error {
+			if t.mirrored() {
+				return errorf(ErrConflict, "a plan on a temporary copy cannot be undone")
+			}
 			if p.Kind != Discard {
 				return errorf(ErrConflict, "only a discard can be undone, and plan %d is of the kind %s", id, p.Kind)
 			}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -134,7 +135,7 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 		return nil, wait, nil
 	}
 	next = p.reserve(t, n)
-	if e.advanceRateLimit(p, next); p.Kind == Discard { // in the same transaction, so that nothing is in doubt
+	if e.advanceRateLimit(p, next); p.Kind == Discard && !t.mirrored() { // in the same transaction, so that nothing is in doubt
 		return nil, time.Millisecond, p.settleBatch(t, next)
 	}
 	e.inFlight = append(e.inFlight, next)
@@ -145,6 +146,12 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 // nextBatchSize returns how many messages may be reserved now, or how long to wait.
 func (e *planExecutor) nextBatchSize(p *planRecord) (n int, wait time.Duration) {
 	allowed := p.trialAllowance()
+	if m := e.publisher.inPlace; m != nil { // it keeps the rate within a batch
+		if m.rate.Store(math.Float64bits(p.Rate)); len(e.inFlight) > 0 || p.Reserved >= p.Last {
+			return 0, pollInterval
+		}
+		return int(max(0, min(allowed, m.batchSize(p)))), pollInterval
+	}
 	for _, f := range e.inFlight {
 		allowed -= int64(len(f.items))
 	}
@@ -186,7 +193,7 @@ func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 	case !p.Stage.Active() || errors.Is(e.stopErr, errUnsent):
 	case unknown && p.Doubts >= maxUnconfirmedLeases:
 		p.enterStage(t, Stopped, systemActf("copies got no confirm %d times in a row, and each time may have left duplicates: %v", p.Doubts, e.stopErr), "stopped")
-	case broker.Permanent(e.stopErr) && !unknown:
+	case broker.Permanent(e.stopErr) && !unknown, t.mirrored(): // there, each new try may count as a delivery
 		p.enterStage(t, Stopped, systemActf("%v", e.stopErr), "stopped")
 	default:
 		p.Note, p.Until = sanitize("waits for the broker: "+e.stopErr.Error(), maxNote), t.now.Add(brokerRetryDelay)

@@ -81,7 +81,9 @@ func (p *planRecord) batchSize() int {
 // reserve returns up to n more messages.
 func (p *planRecord) reserve(t *tx, n int) *reservedBatch {
 	items := p.itemsAfter(t, p.Reserved, n)
-	items = items[:countFittingBatch(items, func(it planItem) int { return it.storedBytes })]
+	if !t.mirrored() { // a mirror loads no bodies
+		items = items[:countFittingBatch(items, func(it planItem) int { return it.storedBytes })]
+	}
 	next := &reservedBatch{after: p.Reserved, upTo: p.Last, done: make(chan struct{})}
 	if len(items) > 0 {
 		next.upTo = items[len(items)-1].seq

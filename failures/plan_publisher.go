@@ -19,6 +19,8 @@ type batchPublisher struct {
 	batches  chan *reservedBatch
 	halted   atomic.Bool
 	couriers map[string]broker.Courier
+
+	inPlace *mirrorExecutor // set if the messages are still on the broker
 }
 
 func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
@@ -49,6 +51,10 @@ func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
 
 func (bp *batchPublisher) send(ctx context.Context, next *reservedBatch) {
 	if next == nil {
+		return
+	}
+	if bp.inPlace != nil {
+		bp.inPlace.send(ctx, bp, next)
 		return
 	}
 	seqs := make([]int64, len(next.items))

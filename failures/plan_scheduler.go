@@ -16,6 +16,8 @@ type planScheduler struct {
 	lease      time.Duration
 	brokers    map[string]*Broker
 	executing  sync.Map // the ids of the plans that have an executor here
+
+	mirror *Mirror // nil in a store that drains its queues
 }
 
 func (s *planScheduler) startAll(ctx context.Context, tasks *periodicTasks, running *sync.WaitGroup) error {
@@ -77,6 +79,9 @@ func (s *planScheduler) claim(ctx context.Context, id int64) (c *planExecutor, e
 		p.loadEdit(t)
 		actions, err := newActionBuilder(p)
 		c = &planExecutor{db: s.db, id: id, token: p.Token, lease: s.lease, publisher: &batchPublisher{actionBuilder: actions, db: s.db, brokers: s.brokers, receiptQueue: receiptQueueName(t)}}
+		if s.mirror != nil {
+			c.publisher.inPlace = &mirrorExecutor{mirror: s.mirror}
+		}
 		return err
 	})
 	if err != nil {

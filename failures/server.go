@@ -40,6 +40,9 @@ type Broker struct {
 
 	// Limits lists the broker's rules that may drop or refuse messages in a queue. It may be nil.
 	Limits func(ctx context.Context, queue string) []string
+
+	// MissingHint is appended to the error about one of Queues that does not exist. It may be nil.
+	MissingHint func(queue string) string
 }
 
 // Inbox is where the consumer of a queue records the message ids that it has handled.

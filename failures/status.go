@@ -45,6 +45,8 @@ type Status struct {
 	Places   []Place   `json:"places"`
 	Backlogs []Backlog `json:"backlogs"`
 	Plans    []Plan    `json:"open_plans"`
+
+	mirrored bool
 }
 
 // Place is a parked or dead-letter queue from which the store takes messages, or once did.
@@ -81,7 +83,7 @@ func (s *Store) Status(ctx context.Context) (status Status, err error) {
 	err = s.db.read(ctx, "reading the status", func(t *tx) error {
 		status = Status{
 			At: t.now, Books: loadCounts(t), Policy: loadPolicy(t), UnreadSince: oldestUnread(t), ServedAt: timeOf(t.counters[counterServedAt]),
-			Expiring: t.counters[counterExpiring], Places: loadDrainedQueues(t), Backlogs: loadBacklogs(t),
+			mirrored: t.mirrored(), Expiring: t.counters[counterExpiring], Places: loadDrainedQueues(t), Backlogs: loadBacklogs(t),
 		}
 		status.Expiring = min(status.Expiring, status.Books.States[Waiting])
 		status.Served = t.now.Sub(status.ServedAt) < heartbeatTimeout

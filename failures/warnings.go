@@ -29,6 +29,9 @@ func (s *Status) WaitingIn(p Place) (n int64) {
 
 // Troubles returns warnings that the store may be incomplete, or will lose something.
 func (s *Status) Troubles() (all []string) {
+	if s.mirrored { // see [Mirror.Status]
+		return nil
+	}
 	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
 	if !s.Served {
 		// On a full or locked database, a serve that runs cannot report either.

@@ -66,6 +66,12 @@ var parts = []part{
 		commands: []string{"test ./test/console -run ^$ -benchtime 1x -timeout 0 -bench Pages"},
 	},
 	{
+		Name: "copy", Title: "The console without a store",
+		About:    "Dead letters of 1 KB in 50 classic queues on RabbitMQ, timed from the start of the command.",
+		needs:    []string{"rabbitmq4"},
+		commands: []string{"test ./test/console -run ^$ -benchtime 1x -timeout 0 -bench FirstGroups"},
+	},
+	{
 		Name: "doctor", Title: "The doctor",
 		About:    "A broker with 5,000 queues, 5,000 exchanges and 20,000 bindings.",
 		needs:    []string{"rabbitmq4"},

@@ -21,6 +21,9 @@ func (k *StoreService) Console(ctx context.Context, l *BrokerMonitor, local stri
 	}
 	c, watched := k.Config.Console, k.Config.Watched()
 	c.Store, c.Outbox, c.Brokers, c.Logger, c.Access.Local = failures.New(db), db, k.consoleBrokers, logger, local
+	if c.Mirror != nil {
+		c.Outbox = nil
+	}
 	vhost := VHostOf(watched.Config.URL)
 	c.Look = func() console.Look {
 		s := l.lastResult()

@@ -122,7 +122,7 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 	FollowExpiries(opened, b.Management, VHostOf(b.Config.URL))
 	out = failures.Broker{Name: b.Name, Driver: driver, Limits: b.limits(opened)}
 	b.guard = &drainGuard{served: b, broker: opened, driver: driver}
-	out.Drain = b.guard.drain
+	out.Drain, out.MissingHint = b.guard.drain, b.deadLettersHint
 	out.Queues, all = b.queuesToDrain(opened)
 	out.Inboxes, err = k.openInboxes(ctx, b)
 	return out, errors.Join(all, err)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -105,15 +106,20 @@ func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, 
 	return all
 }
 
+const findQueuesHint = ". holdfast console finds and shows dead-letter queues, and its --print-config writes the file"
+
 // deadLettersHint is for a parked queue that is missing, perhaps because a dead-letter queue was named as a source.
 func (b *ServedBroker) deadLettersHint(missing string) string {
 	for _, q := range b.Queues {
 		if parked, _ := b.guard.broker.ParkedPlace(q.Name); parked == missing {
 			return fmt.Sprintf(". If %s is itself a dead-letter queue, list it under dead_letters in the --config file instead: "+
-				"brokers: {%s: {dead_letters: [%q]}}", q.Name, b.Name, q.Name)
+				"brokers: {%s: {dead_letters: [%q]}}", q.Name, b.Name, q.Name) + findQueuesHint
 		}
 	}
-	return ""
+	if strings.ContainsAny(missing, "*?") {
+		return ". dead_letters takes whole names, not patterns" + findQueuesHint
+	}
+	return findQueuesHint
 }
 
 func (b *ServedBroker) checkInboxes(ctx context.Context, inboxes []failures.Inbox) (all error) {

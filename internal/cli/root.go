@@ -71,9 +71,9 @@ func addCommands(root *cobra.Command, r *cmdutil.Runtime) {
 		}
 	}
 	group("start", "Start here:",
-		democmd.NewDemo(r), doctorcmd.NewDoctor(r), consumecmd.NewConsume(r), queuecmd.NewParked(r), queuecmd.NewReplay(r))
+		democmd.NewDemo(r), servecmd.NewConsole(r), doctorcmd.NewDoctor(r), consumecmd.NewConsume(r), queuecmd.NewParked(r))
 	group("queue", "Inspect and fix failed messages:",
-		queuecmd.NewPeek(r), queuecmd.NewShow(r), queuecmd.NewEdit(r), queuecmd.NewAnswer(r),
+		queuecmd.NewPeek(r), queuecmd.NewShow(r), queuecmd.NewReplay(r), queuecmd.NewEdit(r), queuecmd.NewAnswer(r),
 		queuecmd.NewResume(r), queuecmd.NewDiscard(r), queuecmd.NewExport(r), queuecmd.NewImport(r))
 	group("store", "Use the failure store and the web console:",
 		servecmd.NewServe(r), storecmd.NewGroups(r), storecmd.NewMessages(r), storecmd.NewPlan(r), storecmd.NewAudit(r), storecmd.NewStore(r))

@@ -51,6 +51,8 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 		Long: "With --config or --ingest, serve moves the failed messages of the queues that you name into a\n" +
 			"database, groups them and carries out plans. If you configure nothing at all, it uses SQLite and\n" +
 			"an embedded broker in ./holdfast-data. Otherwise it only watches.\n\n" +
+			"List dead-letter queues under dead_letters in the file. holdfast console shows them without moving\n" +
+			"a message, and its --print-config writes that file.\n\n" +
 			"In every mode it runs the checks of holdfast doctor at regular intervals. It can also check a\n" +
 			"database and a Prometheus. It serves the last result:\n\n" +
 			"  /metrics       for Prometheus: queues by role, parked ages, alarms, findings by check\n" +
@@ -96,12 +98,12 @@ func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	}
 	cfg, err := f.monitor.config(r)
 	if f.console != "" && f.console != consoleOff {
-		err = errors.Join(err, cmdutil.Usagef("the console shows a failure store: pass --ingest or --config"))
+		err = errors.Join(err, cmdutil.Usagef("the console shows a failure store: pass --ingest or --config, or run holdfast console"))
 	}
 	if err := errors.Join(mistakes, err); err != nil {
 		return err
 	}
-	logger.Info("holdfast: only watching; pass --ingest or --config to run a failure store")
+	logger.Info("holdfast: only watching; pass --ingest or --config to run a failure store, or see dead letters with holdfast console")
 	if f.checkOnly {
 		return daemon.ReportCheck(r, app.CheckReachable(ctx, cfg))
 	}
@@ -158,7 +160,11 @@ func (f *serveFlags) serve(ctx context.Context, r *cmdutil.Runtime, cfg app.Gath
 			return err
 		}
 	}
-	stop, err := f.listen(l.Handler(m.Endpoint), pages, logger)
+	mux := l.Handler(m.Endpoint)
+	if k == nil {
+		mux.HandleFunc("GET /{$}", explainNoConsole)
+	}
+	stop, err := f.listen(mux, pages, logger)
 	var refused *os.SyscallError
 	if errors.As(err, &refused) && !errors.Is(err, os.ErrPermission) {
 		// A port can become free, and an address can appear late in a boot. After a usageError, systemd would not try again.
@@ -169,6 +175,12 @@ func (f *serveFlags) serve(ctx context.Context, r *cmdutil.Runtime, cfg app.Gath
 	}
 	defer stop()
 	return daemon.RunUntilOneEnds(ctx, append(work, l.Run))
+}
+
+func explainNoConsole(w http.ResponseWriter, _ *http.Request) {
+	http.Error(w, "This holdfast serve only watches: see /findings, /metrics and /health.\n\n"+
+		"To see dead letters and leave them where they are: holdfast console\n"+
+		"To move them into a failure store, list them under dead_letters: holdfast console --print-config", http.StatusNotFound)
 }
 
 const consoleOff = "off"

@@ -1,0 +1,59 @@
+package console
+
+import "github.com/holdfast-mq/holdfast/failures"
+
+// copyRoutes exist only on a temporary copy.
+func (c *console) copyRoutes() []route {
+	if c.Mirror == nil {
+		return nil
+	}
+	return []route{
+		newRoute("GET /copy", Reader, showCopy, "How old and how complete the temporary copy is").withPage("copy").allQueues(),
+		newRoute("POST /copy/refresh", Operator, refreshCopy, "Read the queues again, and accept the side effect for one", "queue").allQueues(),
+	}
+}
+
+type copyPage struct {
+	failures.MirrorStatus
+	ServeConfig string `json:"serve_config,omitempty"`
+}
+
+func showCopy(rc *requestContext) (copyPage, error) {
+	page := copyPage{MirrorStatus: rc.Mirror.Status()}
+	if rc.ServeConfig != nil {
+		page.ServeConfig = rc.ServeConfig()
+	}
+	return page, nil
+}
+
+func refreshCopy(rc *requestContext) (actionResult, error) {
+	return actionResult{Location: "copy"}, rc.Mirror.Refresh(rc.param("queue"))
+}
+
+// copyBanner is on every page of a temporary copy. Only people with all queues see its counts.
+type copyBanner struct {
+	failures.MirrorStatus
+	Whole, MayRefresh bool
+}
+
+func (rc *requestContext) copyBanner() *copyBanner {
+	if rc.Mirror == nil {
+		return nil
+	}
+	return &copyBanner{rc.Mirror.Status(), rc.storeFor(Reader).Whole(), rc.user.Role() >= Operator && rc.storeFor(Operator).Whole()}
+}
+
+// rewordForCopy corrects the meanings that speak of a store.
+func rewordForCopy(outcomes []planOutcome) {
+	meanings := map[string]string{
+		"failed again": "it waits on the broker again, as a new message",
+		"discarded":    "it was removed from the broker for good",
+		"no news yet":  "the broker has it; this console does not hear of a success",
+		"no news":      "it was not seen to fail again",
+	}
+	for i, o := range outcomes {
+		if meaning := meanings[o.Name]; meaning != "" {
+			outcomes[i].Meaning = meaning
+		}
+	}
+}

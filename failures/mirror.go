@@ -1,0 +1,214 @@
+package failures
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// counterMirror is 1 in the store of a [Mirror].
+const counterMirror = "mirror"
+
+func (t *tx) mirrored() bool { return t.counters[counterMirror] != 0 }
+
+// MirrorConfig says which queues a [Mirror] copies.
+type MirrorConfig struct {
+	// Broker is the broker's name. Limits works as in [Broker].
+	Broker string
+	Driver broker.Sifter
+	Limits func(ctx context.Context, queue string) []string
+
+	// Find lists the queues. Each refresh calls it again.
+	Find func(context.Context) ([]MirrorSource, error)
+
+	// AcceptCharge allows side effects in the first read, and in no later one.
+	AcceptCharge bool
+
+	// These work as in [ServerConfig].
+	Policy *Policy
+	Logger *slog.Logger
+}
+
+// MirrorSource is a queue to copy.
+type MirrorSource struct {
+	Queue    string
+	Messages int  // an estimate
+	Parked   bool // it is one of Holdfast's own, so browsing needs no consent
+	Free     bool // browsing counts towards no limit, even if the driver cannot tell
+
+	// Check may refuse a message, which ends the read. It may be nil.
+	Check func(*broker.Stored) error
+}
+
+// MirrorQueue says how old and how complete the copy of one queue is.
+type MirrorQueue struct {
+	Queue    string    `json:"queue"`
+	Messages int       `json:"messages"`
+	Read     int       `json:"read"`
+	ReadAt   time.Time `json:"read_at,omitzero"`
+
+	// SideEffect is what a read costs. NeedsConsent is true if the last refresh skipped the queue for that reason.
+	SideEffect   string `json:"side_effect,omitempty"`
+	NeedsConsent bool   `json:"needs_consent,omitempty"`
+
+	// Problem says why messages may be missing.
+	Problem string `json:"problem,omitempty"`
+}
+
+// MirrorStatus sums up the queues of a [Mirror].
+type MirrorStatus struct {
+	Reading    bool          `json:"reading"`
+	Messages   int           `json:"messages"`
+	Read       int           `json:"read"`
+	ReadAt     time.Time     `json:"read_at,omitzero"`  // of the oldest copy
+	Incomplete int           `json:"incomplete"`        // queues
+	Problem    string        `json:"problem,omitempty"` // why the last refresh could not list the queues
+	Queues     []MirrorQueue `json:"queues"`
+}
+
+// Mirror fills a temporary store with copies of messages that stay in their queues. Its plans find the originals on the
+// broker and act on those, so the store may be deleted at any moment. They cannot edit, and cannot be undone.
+type Mirror struct {
+	config   MirrorConfig
+	store    *Store
+	server   *Server
+	requests chan func(queue string) (consent bool)
+
+	mu      sync.Mutex
+	queues  []*mirroredQueue // only grows
+	pending int              // refreshes
+	problem string
+}
+
+// NewMirror creates the tables in s, which must be new. It returns the error of the first Find.
+func NewMirror(ctx context.Context, s *Store, c MirrorConfig) (*Mirror, error) {
+	if err := s.Check(ctx); !errors.Is(err, ErrNoStore) { // a refresh would delete the only copy of a drained message
+		return nil, errors.Join(errorf(ErrInvalid, "a mirror needs a database without a failure store"), err)
+	}
+	server, err := NewServer(s, ServerConfig{Policy: c.Policy, Logger: c.Logger, Brokers: []Broker{{Name: c.Broker, Driver: scanOnlyDriver{Sifter: c.Driver}, Limits: c.Limits}}})
+	if err != nil {
+		return nil, err
+	}
+	m := &Mirror{config: c, store: s, server: server, requests: make(chan func(string) bool, 1), pending: 1}
+	server.scheduler.mirror = m
+	if _, _, err := server.prepare(ctx); err != nil {
+		return nil, err
+	}
+	err = s.db.write(ctx, "creating a temporary copy", func(t *tx) error {
+		t.setCounter(counterMirror, 1)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return m, m.findQueues(ctx)
+}
+
+// scanOnlyDriver hides [broker.Collector], whose receipt queue would outlive the mirror. Drainer is nil: the server has
+// no queues to drain, and its plans use no courier.
+type scanOnlyDriver struct {
+	broker.Sifter
+	broker.Drainer
+}
+
+// Run reads the queues and carries out plans until ctx ends.
+func (m *Mirror) Run(ctx context.Context) error {
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	reader.Go(func() {
+		m.readAll(ctx, nil, func(string) bool { return m.config.AcceptCharge })
+		for pause := time.Second; ctx.Err() == nil; {
+			select {
+			case consent := <-m.requests:
+				m.readAll(ctx, m.findQueues(ctx), consent)
+			case <-time.After(pause):
+				began := time.Now()
+				for _, q := range m.allQueues() {
+					q.watch(ctx)
+				}
+				pause = time.Second + min(time.Since(began), heartbeatInterval)
+			case <-ctx.Done():
+			}
+		}
+	})
+	return m.server.Run(ctx)
+}
+
+// Refresh starts to read the queues again. It skips those that need consent, except for the accepted ones.
+func (m *Mirror) Refresh(accepted ...string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.pending > 0 {
+		return errorf(ErrConflict, "the queues are being read now: wait until that has ended")
+	}
+	m.pending++
+	m.requests <- func(queue string) bool { return slices.Contains(accepted, queue) }
+	return nil
+}
+
+// Status asks neither the broker nor the database.
+func (m *Mirror) Status() MirrorStatus {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := MirrorStatus{Reading: m.pending > 0, Problem: m.problem}
+	for _, queue := range m.queues {
+		q := queue.snapshot().MirrorQueue
+		s.Queues, s.Messages, s.Read = append(s.Queues, q), s.Messages+q.Messages, s.Read+q.Read
+		if q.NeedsConsent || q.Problem != "" {
+			s.Incomplete++
+		}
+		if s.ReadAt.IsZero() || !q.ReadAt.IsZero() && q.ReadAt.Before(s.ReadAt) {
+			s.ReadAt = q.ReadAt
+		}
+	}
+	return s
+}
+
+func (m *Mirror) allQueues() []*mirroredQueue {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.queues
+}
+
+func (m *Mirror) findQueues(ctx context.Context) error {
+	sources, err := m.config.Find(ctx)
+	known := map[string]*mirroredQueue{}
+	for _, q := range m.allQueues() {
+		known[q.queue] = q
+		q.update(func(s *mirrorState) { s.source.Free = false }) // a policy may have changed
+	}
+	for _, source := range sources {
+		if known[source.Queue] == nil {
+			in, err := m.store.Intake(ctx, m.config.Broker, source.Queue)
+			if err != nil {
+				return err
+			}
+			q := &mirroredQueue{Intake: in, driver: m.config.Driver}
+			q.state.MirrorQueue = MirrorQueue{Queue: source.Queue, Messages: source.Messages}
+			m.mu.Lock()
+			m.queues, known[source.Queue] = append(m.queues, q), q
+			m.mu.Unlock()
+		}
+		known[source.Queue].update(func(s *mirrorState) { s.source = source })
+	}
+	return err
+}
+
+func (m *Mirror) readAll(ctx context.Context, findErr error, consent func(queue string) bool) {
+	for _, q := range m.allQueues() {
+		q.refresh(ctx, consent(q.queue))
+	}
+	err := errors.Join(findErr, m.store.CatchUp(ctx))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.pending, m.problem = m.pending-1, ""; err != nil {
+		m.problem = err.Error()
+	}
+}

@@ -1,0 +1,181 @@
+package failures
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/wait"
+)
+
+// adaptToMirror limits a plan to one scan where scans have side effects. It never repeats a message in doubt, because
+// the second scan could take an equal one that is not part of the plan.
+func (pb *planBuilder) adaptToMirror(t *tx) {
+	pb.LeaveDoubtful = true
+	for _, place := range loadDrainedQueues(t) {
+		if !pb.Places[place.id] {
+			continue
+		}
+		if cost := queryValue[string](t, `SELECT value FROM {settings} WHERE name = $1`, sideEffectKey(place.id)); cost != "" {
+			pb.NoTrial = true
+			pb.SideEffects = append(pb.SideEffects, fmt.Sprintf("each start of this plan browses %s once more: %s", place.Queue, cost))
+		}
+	}
+}
+
+// mirrorExecutor carries out the batches of one plan on the originals.
+type mirrorExecutor struct {
+	mirror *Mirror
+	rate   atomic.Uint64 // the bits of a float64
+	lastAt time.Time     // when the last message was due
+}
+
+// batchSize is large, because each batch costs a scan.
+func (e *mirrorExecutor) batchSize(p *planRecord) int64 {
+	switch size := max(p.Total/10, int64(batchLimits.Messages)); {
+	case len(p.SideEffects) > 0:
+		return p.Total
+	case p.Rate > 0:
+		return min(size, 1+int64(5*p.Rate))
+	default:
+		return size
+	}
+}
+
+// awaitTurn reports whether the plan may go on.
+func (e *mirrorExecutor) awaitTurn(ctx context.Context, halted *atomic.Bool) bool {
+	for !halted.Load() && ctx.Err() == nil {
+		rate := math.Float64frombits(e.rate.Load())
+		if rate == 0 {
+			return true
+		}
+		due := e.lastAt.Add(time.Duration(float64(time.Second) / rate))
+		if left := time.Until(due); left > 0 {
+			wait.Sleep(ctx, min(left, pollInterval))
+			continue
+		}
+		if e.lastAt = due; time.Since(due) > pollInterval {
+			e.lastAt = time.Now()
+		}
+		return true
+	}
+	return false
+}
+
+func (e *mirrorExecutor) send(ctx context.Context, bp *batchPublisher, batch *reservedBatch) {
+	defer close(batch.done)
+	seqs, indexes := make([]int64, len(batch.items)), map[int64]int{}
+	for i, it := range batch.items {
+		seqs[i], indexes[it.seq] = it.seq, i
+	}
+	scans := map[int64]*planScan{}
+	err := bp.db.read(ctx, "reading messages", func(t *tx) error {
+		bp.secrets = secretRule(t)
+		var seq, queueID int64
+		var digest []byte
+		t.Each(`SELECT seq, place, digest FROM {messages} WHERE seq = ANY($1) ORDER BY seq`, sqlArgs{seqs}, sqlArgs{&seq, &queueID, &digest}, func() {
+			if scans[queueID] == nil {
+				scans[queueID] = &planScan{plan: bp, batch: batch, wanted: map[string][]int{}, picked: map[string][]int{}}
+			}
+			wanted := scans[queueID].wanted
+			wanted[string(digest)] = append(wanted[string(digest)], indexes[seq])
+		})
+		return nil
+	})
+	for i := range batch.outcomes {
+		batch.outcomes[i] = cmp.Or(err, errUnsent)
+	}
+	for _, q := range e.mirror.allQueues() {
+		if s := scans[q.queueID]; s != nil && err == nil && !bp.halted.Load() {
+			err = s.run(ctx, q)
+		}
+		if bp.Kind == Replay && bp.Places[q.queueID] {
+			q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) }) // the longest step of a trial
+		}
+	}
+}
+
+// planScan finds the messages of a batch in one queue. The driver removes each after its copy is confirmed.
+type planScan struct {
+	plan    *batchPublisher
+	batch   *reservedBatch
+	wanted  map[string][]int // indexes into the batch, by digest
+	stopped bool
+
+	mu       sync.Mutex
+	picked   map[string][]int // handed to the driver, and not reported as failed
+	expected int              // how many these are
+}
+
+func (s *planScan) run(ctx context.Context, q *mirroredQueue) error {
+	q.scanMu.Lock()
+	defer q.scanMu.Unlock()
+	sum, err := q.driver.Sift(ctx, q.queue, broker.SiftOptions{Failed: s.recordFailure, Paced: s.plan.Rate > 0}, s.pick)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	removed := sum.Copied + sum.Dropped
+	q.update(func(s *mirrorState) { s.Messages, s.Read = max(0, s.Messages-removed), max(0, s.Read-removed) })
+	if removed == s.expected {
+		s.setOutcomes(s.picked, nil)
+	} else { // the driver does not say which
+		s.setOutcomes(s.picked, errorf(broker.ErrUnknown, "%d of %d have left %s; refresh to see which still wait: %v", removed, s.expected, q.queue, err))
+	}
+	switch {
+	case err != nil: // its class is about other messages
+		s.setOutcomes(s.wanted, errorf(ErrConflict, "%s: %v", q.queue, err))
+	case !s.stopped:
+		s.setOutcomes(s.wanted, refusal("it is no longer in its queue, or another client has it"))
+	}
+	return err
+}
+
+func (s *planScan) setOutcomes(of map[string][]int, outcome error) {
+	for _, indexes := range of {
+		for _, i := range indexes {
+			s.batch.outcomes[i] = outcome
+		}
+	}
+}
+
+func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, error) {
+	digest := identify(m).digest
+	indexes := s.wanted[digest]
+	s.stopped = len(s.wanted) == 0 || s.plan.halted.Load() || len(indexes) > 0 && !s.plan.inPlace.awaitTurn(ctx, &s.plan.halted)
+	if s.stopped {
+		return broker.Action{Verb: broker.VerbStop}, nil
+	}
+	if len(indexes) == 0 {
+		return broker.Action{}, nil
+	}
+	if s.wanted[digest] = indexes[1:]; len(indexes) == 1 {
+		delete(s.wanted, digest)
+	}
+	it := s.batch.items[indexes[0]]
+	a, why := s.plan.action(storedMessage{Stored: m, seq: it.seq})
+	if why == "" && s.plan.Kind == Replay && sanitize(a.Target.Queue, maxLine) != s.plan.Targets[it.target].Queue {
+		why = "it would now go to another queue than in the preview"
+	}
+	if why != "" {
+		s.batch.outcomes[indexes[0]] = refusal(why)
+		return broker.Action{}, nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.picked[digest], s.expected = append(s.picked[digest], indexes[0]), s.expected+1
+	return a, nil
+}
+
+func (s *planScan) recordFailure(m *broker.Stored, err error) {
+	digest := identify(m).digest
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if indexes := s.picked[digest]; len(indexes) > 0 {
+		last := len(indexes) - 1
+		s.batch.outcomes[indexes[last]], s.picked[digest], s.expected = err, indexes[:last], s.expected-1
+	}
+}

@@ -1,0 +1,233 @@
+package failures
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/envelope"
+)
+
+// mirroredQueue keeps the copy of one queue.
+type mirroredQueue struct {
+	Intake
+	driver broker.Sifter
+	scanMu sync.Mutex // two scans would hide messages from each other
+
+	mu    sync.Mutex
+	state mirrorState
+}
+
+type mirrorState struct {
+	MirrorQueue
+	source     MirrorSource
+	watchUntil time.Time // until then, a replayed message may come back
+	failed     bool      // the last read
+}
+
+func (q *mirroredQueue) update(change func(*mirrorState)) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	change(&q.state)
+}
+
+func (q *mirroredQueue) snapshot() mirrorState {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.state
+}
+
+// identify returns m with a digest that is the same in every scan. Messages with equal digests are interchangeable.
+func identify(m *broker.Stored) incomingMessage {
+	stable, message := *m, *m.Message
+	message.Headers = maps.Clone(message.Headers)
+	maps.DeleteFunc(message.Headers, func(name string, _ any) bool {
+		return oneOf(name, "x-delivery-count", "x-acquired-count", "googclient_deliveryattempt")
+	})
+	stable.Message, stable.Native, stable.Ref, message.Attempt = &message, nil, "", 0
+	in := newIncomingMessage(&stable, envelope.Append(nil, &stable))
+	in.Stored, in.envelope = m, nil
+	return in
+}
+
+func (s MirrorSource) sideEffect(d broker.Depth) string {
+	var all []string
+	if d.Charge != "" && !s.Free {
+		all = append(all, d.Charge)
+	}
+	if d.Consumers > 0 && !s.Parked {
+		all = append(all, "somebody consumes it, and browsing takes its messages away for a moment")
+	}
+	return strings.Join(all, "; ")
+}
+
+func sideEffectKey(queueID int64) string { return fmt.Sprint("side_effect_", queueID) }
+
+// watch looks for replayed messages that have failed again, and tells trials that it did.
+func (q *mirroredQueue) watch(ctx context.Context) {
+	s := q.snapshot()
+	if time.Now().After(s.watchUntil) {
+		return
+	}
+	depth, err := q.driver.Depth(ctx, q.queue)
+	if err != nil || s.source.sideEffect(depth) != "" {
+		return
+	}
+	if depth.Messages != s.Messages || s.failed {
+		q.refresh(ctx, false)
+	}
+	if q.snapshot().failed {
+		return
+	}
+	_ = q.db.write(ctx, "reporting", func(t *tx) error { // without the report, a trial waits
+		t.Exec(`UPDATE {places} SET seen_at = $1 WHERE id = $2`, microsOf(t.now), q.queueID)
+		return nil
+	})
+}
+
+func (q *mirroredQueue) refresh(ctx context.Context, consent bool) {
+	q.scanMu.Lock()
+	defer q.scanMu.Unlock()
+	if err := q.read(ctx, consent); err != nil {
+		q.update(func(s *mirrorState) { s.Problem, s.failed = sanitize(err.Error(), maxNote), true })
+	}
+}
+
+func (q *mirroredQueue) read(ctx context.Context, consent bool) error {
+	depth, err := q.driver.Depth(ctx, q.queue)
+	if err != nil && !errors.Is(err, broker.ErrMissing) { // a deleted queue is empty
+		return err
+	}
+	source := q.snapshot().source
+	cost := source.sideEffect(depth)
+	skip := cost != "" && depth.Messages > 0 && !source.Parked && !consent
+	q.update(func(s *mirrorState) {
+		s.Messages, s.SideEffect, s.NeedsConsent, s.Problem, s.failed = depth.Messages, cost, skip, "", false
+	})
+	r := &mirrorRead{mirroredQueue: q, check: source.Check, unseen: map[string][]int64{}, began: time.Now().UTC()}
+	if err := r.begin(ctx, cost); err != nil || skip {
+		return err
+	}
+	if depth.Messages > 0 {
+		if _, err := q.driver.Sift(ctx, q.queue, broker.SiftOptions{Limit: depth.Messages}, r.add); err != nil {
+			return err
+		}
+	}
+	return r.finish(ctx, depth)
+}
+
+// mirrorRead is one scan that brings the copy of a queue up to date.
+type mirrorRead struct {
+	*mirroredQueue
+	check  func(*broker.Stored) error
+	began  time.Time
+	unseen map[string][]int64 // the waiting copies that the scan has not met yet, by digest
+	batch  []incomingMessage
+
+	batchBytes, seen, secrets int
+}
+
+func (r *mirrorRead) begin(ctx context.Context, cost string) error {
+	return r.db.write(ctx, "listing copies", func(t *tx) error {
+		t.Exec(`INSERT INTO {settings} (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, sideEffectKey(r.queueID), cost)
+		if r.snapshot().ReadAt.IsZero() {
+			return nil
+		}
+		var seq int64
+		var digest []byte
+		t.Each(`SELECT seq, digest FROM {messages} m WHERE place = $1
+			AND NOT EXISTS (SELECT 1 FROM {states} s WHERE s.seq = m.seq AND s.state <> 'waiting') ORDER BY seq`,
+			sqlArgs{r.queueID}, sqlArgs{&seq, &digest}, func() { r.unseen[string(digest)] = append(r.unseen[string(digest)], seq) })
+		return nil
+	})
+}
+
+func (r *mirrorRead) add(ctx context.Context, m *broker.Stored) (keep broker.Action, err error) {
+	if r.check != nil {
+		if err := r.check(m); err != nil {
+			return keep, err
+		}
+	}
+	r.seen += 1 + m.MoreParts
+	in := identify(m)
+	if seqs := r.unseen[in.digest]; len(seqs) > 0 {
+		r.unseen[in.digest] = seqs[1:]
+		return keep, nil
+	}
+	in.envelope = envelope.Append(nil, m)
+	r.batch, r.batchBytes = append(r.batch, in), r.batchBytes+len(in.envelope)+len(m.Message.Body)
+	if batchLimits.Full(len(r.batch), r.batchBytes) {
+		err = r.flush(ctx)
+	}
+	return keep, err
+}
+
+func (r *mirrorRead) flush(ctx context.Context) error {
+	err := r.db.writeWithLock(ctx, lockArrivals, "copying messages", func(t *tx) error {
+		seq, rule := t.counters[counterArrived], secretRule(t)
+		var rows []sqlArgs
+		for _, a := range r.batch {
+			if isSecret(rule, a.Stored) {
+				r.secrets++
+				continue
+			}
+			seq++
+			rows = append(rows, a.row(t, seq, r.queueID, false))
+		}
+		t.Insert("messages", messageColumns, rows)
+		t.setCounter(counterArrived, seq)
+		return nil
+	})
+	r.batch, r.batchBytes = nil, 0
+	r.update(func(s *mirrorState) { s.Read, s.ReadAt = r.seen-r.secrets, r.began })
+	return err
+}
+
+func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
+	if err := r.flush(ctx); err != nil {
+		return err
+	}
+	r.update(func(s *mirrorState) {
+		if r.seen < depth.Messages || depth.Consumers > 0 {
+			s.Problem = "another client, such as a replay or holdfast serve, may have messages of this queue"
+		} else if r.secrets > 0 {
+			s.Problem = "messages that match sensitive_keys are left out"
+		}
+	})
+	gone := slices.Concat(slices.Collect(maps.Values(r.unseen))...)
+	for seqs := range slices.Chunk(gone, batchLimits.Messages) {
+		if err := r.db.write(ctx, "removing copies", func(t *tx) error {
+			removeCopies(t, seqs)
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removeCopies forgets waiting messages that have left their queue. A plan reports on its own messages, so these stay.
+func removeCopies(t *tx, candidates []int64) {
+	taken, change := owningPlans(t, candidates), bucketCounts{}
+	var seqs []int64
+	for _, m := range loadStates(t, candidates) {
+		if m.state == Waiting && taken[m.seq] == nil {
+			seqs = append(seqs, m.seq)
+			change[m.stateBucket]--
+		}
+	}
+	if len(seqs) == 0 {
+		return
+	}
+	for _, table := range []string{"{messages}", "{facts}", "{states}"} {
+		t.Exec(`DELETE FROM `+table+` WHERE seq = ANY($1)`, seqs)
+	}
+	change.apply(t)
+	t.setCounter(counterRemoved, t.counters[counterRemoved]+int64(len(seqs)))
+}

@@ -1,0 +1,152 @@
+package servecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
+)
+
+const defaultConsoleAddress = "127.0.0.1:9470"
+
+type consoleFlags struct {
+	address      string
+	acceptCharge bool
+	printConfig  bool
+	config       daemon.ConfigFlags
+	management   cmdutil.ManagementFlags
+}
+
+// NewConsole returns the command holdfast console.
+func NewConsole(r *cmdutil.Runtime) *cobra.Command {
+	var f consoleFlags
+	cmd := &cobra.Command{
+		Use:   "console [Q…]",
+		Short: "Show a broker's dead letters in your browser, and leave them where they are",
+		Long: "Console finds the dead-letter and parked queues, and shows their messages in the web console. It\n" +
+			"works on a temporary copy, which it deletes when it ends. A message leaves its queue only if you\n" +
+			"replay or discard it, after a preview.\n\n" +
+			"Without a name it finds the queues through RabbitMQ's management API. Otherwise name each queue,\n" +
+			"or its dead-letter queue.\n\n" +
+			"On any address but localhost, it needs a way to sign in, as serve does: see docs/console.md.",
+		Example: "  holdfast console\n  holdfast console orders invoices.dlq\n  holdfast console --print-config > serve.yaml",
+		Args: func(_ *cobra.Command, names []string) error {
+			if slices.ContainsFunc(names, func(name string) bool { return name == "" || strings.Contains(name, "://") }) {
+				return errors.New("console takes names of queues: put the broker's URL into HOLDFAST_BROKER or --broker")
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, names []string) error { return f.run(cmd.Context(), r, names) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.address, "listen", "", "serve on this `ADDRESS`; default "+defaultConsoleAddress+", or a free port")
+	flags.BoolVar(&f.acceptCharge, "accept-charge", false, "read each queue once even if that has side effects, such as counting as a delivery")
+	flags.BoolVar(&f.printConfig, "print-config", false, "print a file with which holdfast serve keeps these messages for good, then exit")
+	f.config.AddFile(cmd)
+	flags.Lookup("config").Usage = "serve's YAML `FILE`, for sign-in and hidden values; its store is not used; default $HOLDFAST_CONFIG"
+	f.management.AddURL(cmd)
+	return cmd
+}
+
+func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []string) (err error) {
+	if _, err := r.BrokerConfig(false); err != nil && !f.config.IsSet(r) {
+		return err
+	}
+	folder, err := newCopyFolder()
+	if err != nil {
+		return fmt.Errorf("cannot make a temporary copy: %w: set TMPDIR to a folder that you may write to", err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
+	k, err := f.load(r, "sqlite:"+filepath.Join(folder, "copy.db"))
+	if err != nil {
+		return err
+	}
+	defer k.Close()
+	if b := k.Config.Watched(); len(names) == 0 {
+		for _, q := range slices.Concat(b.Queues, b.DeadLetters) {
+			names = append(names, q.Name)
+		}
+	}
+	logger := slog.New(slog.NewTextHandler(r.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	mirror, err := k.Mirror(ctx, names, f.acceptCharge, logger)
+	if err != nil {
+		return err
+	}
+	if f.printConfig {
+		text := k.Config.Console.ServeConfig()
+		return printValue(r, "config", strings.TrimSpace(text))
+	}
+	return f.serve(ctx, r, k, mirror, logger)
+}
+
+func printValue(r *cmdutil.Runtime, name, value string) error {
+	if r.JSON() {
+		return r.EmitJSON(map[string]string{"type": "console", name: value})
+	}
+	_, err := fmt.Fprintln(r.Stdout, value)
+	return err
+}
+
+func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreService, error) {
+	k, err := f.config.Load(r, cmdutil.StoreFlags{URL: storeURL}, f.management.URL)
+	if err != nil {
+		return nil, err
+	}
+	c := k.Config
+	c.Store, c.Watched().Config.Name = app.StoreConfig{URL: storeURL}, "holdfast console"
+	if c.Policy != nil {
+		c.Policy.KeepWaiting = 0
+	}
+	host, _, err := net.SplitHostPort(cmp.Or(f.address, defaultConsoleAddress))
+	if err != nil {
+		return nil, cmdutil.Usagef("--listen must be an address with a port, such as %s", defaultConsoleAddress)
+	}
+	if !address.Loopback(host) && !c.Console.Access.Guarded() {
+		return nil, cmdutil.Usagef("other machines could reach the console, and it has no login. Configure console.tokens, console.oidc or "+
+			"console.proxy in a --config file (see docs/console.md), or pass --listen %s", defaultConsoleAddress)
+	}
+	return k, nil
+}
+
+func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, mirror *failures.Mirror, logger *slog.Logger) error {
+	b := k.Config.Watched()
+	monitor := app.NewBrokerMonitor(app.BrokerMonitorConfig{
+		Every: defaultServeEvery, Timeout: defaultServeEvery, Logger: slog.New(slog.DiscardHandler), // the page of findings shows its errors
+		Examine: newGatherFunc(app.GatherConfig{
+			Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Service: app.ServiceConfig{Queues: b.Surveyed()}, Open: r.Open,
+		}),
+	})
+	pages, err := k.Console(ctx, monitor, r.LocalUserName(), logger)
+	if err != nil {
+		return err
+	}
+	web, err := daemon.StartServer("--listen", "the console", cmp.Or(f.address, defaultConsoleAddress), pages, logger)
+	if err != nil && f.address == "" {
+		web, err = daemon.StartServer("--listen", "the console", "127.0.0.1:0", pages, logger)
+	}
+	if err != nil {
+		return err
+	}
+	defer web.Stop()
+	r.Notef("found %s for failed messages; all messages stay where they are. Open this address, and press Ctrl-C when you are done:",
+		textfmt.Amount(int64(len(mirror.Status().Queues)), "queue"))
+	if err := printValue(r, "url", web.URL); err != nil {
+		return err
+	}
+	return daemon.RunUntilOneEnds(ctx, []func(context.Context) error{mirror.Run, monitor.Run})
+}

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // maxErrorText is where error texts are cut, in bytes. The hash of the whole
@@ -139,7 +140,7 @@ func errorTexts(err error) (text, cause string) {
 			text, cause = fmt.Sprintf("an error of type %T that cannot be printed", err), ""
 		}
 	}()
-	return err.Error(), causeText(err)
+	return fingerprint.Named(groupName(err), err.Error()), causeText(err)
 }
 
 // causeText returns the first text in err's chain that differs from err's own, such as the cause of a verdict's cause.

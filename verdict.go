@@ -139,7 +139,7 @@ func unwrapAwait(err error) (ready func(context.Context) error, failure error) {
 	if !ok {
 		return nil, err
 	}
-	return v.HoldfastAwait(), errors.Unwrap(v)
+	return v.HoldfastAwait(), InGroup(errors.Unwrap(v), groupName(err))
 }
 
 // malformedError is the verdict of [Malformed].

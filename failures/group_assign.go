@@ -1,6 +1,7 @@
 package failures
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"maps"
@@ -42,9 +43,10 @@ type messageGrouper struct {
 	t               *tx
 	groups          map[string]*groupRecord // nil for one that is known not to exist
 	bins            map[binKey]*bin
-	recentBinCounts map[string]int           // bins of the last hour, by queue
-	unsavedTitles   map[string][]string      // titles of new groups, by queue
-	limiters        map[string]*groupLimiter // by queue
+	recentBinCounts map[string]int                 // bins of the last hour, by queue
+	unsavedTitles   map[string][]string            // titles of new groups, by queue
+	limiters        map[string]*groupLimiter       // by queue
+	patterns        map[string]fingerprint.Pattern // by title
 	dirtyBins       map[*bin]bool
 	hours           map[[2]int64]int64 // by bin and hour
 	minutes         map[[2]int64]int64
@@ -87,24 +89,48 @@ func (mg *messageGrouper) binFor(r *parsedMessage) *bin {
 }
 
 func (mg *messageGrouper) groupFor(r *parsedMessage, queue string) *groupRecord {
-	g := mg.group(r.entry.Group)
-	if g != nil && g.Split == 0 {
+	if g := mg.group(r.entry.Group); g != nil {
+		return mg.partFor(g, r.group, queue)
+	}
+	g := &groupRecord{ID: r.entry.Group, Title: r.group.Title}
+	parent, former := mg.formerGroup(r) // its id, owner and mute go on
+	switch {
+	case parent == nil:
+		parent, g.Joinable = mg.parentFor(r), !r.group.Exact
+	case parent.Split > 0:
+		return mg.partFor(parent, former, queue)
+	}
+	return mg.create(g, parent, queue)
+}
+
+// partFor returns g, or the part for an error's value if g was split.
+func (mg *messageGrouper) partFor(g *groupRecord, own fingerprint.Group, queue string) *groupRecord {
+	if g.Split == 0 || g.Split > len(own.Values) {
 		return g
 	}
-	id, title, notes := r.entry.Group, fingerprint.Title(r.errorText), Notes{}
-	if values := fingerprint.Values(r.errorText); g != nil && g.Split <= len(values) {
-		v := values[g.Split-1]
-		sum := sha256.Sum256([]byte(id + v.Text))
-		id, title = hex.EncodeToString(sum[:])[:len(id)], title[:v.At]+v.Text+title[v.At+1:]
-		notes = g.Notes // what was said about the whole holds for each part
+	v := own.Values[g.Split-1]
+	sum := sha256.Sum256([]byte(g.ID + v.Text))
+	id := hex.EncodeToString(sum[:])[:len(g.ID)]
+	if part := mg.group(id); part != nil {
+		return part
 	}
-	if mg.group(id) == nil && !mg.admitNewGroup(queue, sanitize(title, maxLine)) {
-		id, title, notes = fingerprint.ID(overflowGroupTitle), overflowGroupTitle, Notes{}
+	// What was said about the whole holds for each part.
+	return mg.create(&groupRecord{ID: id, Title: own.Title[:v.At] + v.Text + own.Title[v.At+1:], Mixed: true, Notes: g.Notes}, nil, queue)
+}
+
+// create adds a group, joined to parent if there is one. In a flood it returns the group that takes its messages instead.
+func (mg *messageGrouper) create(g, parent *groupRecord, queue string) *groupRecord {
+	if g.Title = sanitize(g.Title, maxLine); !mg.admitNewGroup(queue, g.Title) {
+		g = &groupRecord{ID: fingerprint.ID(overflowGroupTitle), Title: overflowGroupTitle, Mixed: true}
+		if instead := cmp.Or(parent, mg.group(g.ID)); instead != nil {
+			return instead
+		}
 	}
-	if mg.group(id) == nil {
-		mg.groups[id] = &groupRecord{ID: id, Root: id, Title: sanitize(title, maxLine), Mixed: id != r.entry.Group, Notes: notes}
+	if g.Root, g.Rules = g.ID, currentRules; parent != nil {
+		g.Root = parent.Root
 	}
-	return mg.groups[id]
+	mg.groups[g.ID] = g
+	return g
 }
 
 func (mg *messageGrouper) admitNewGroup(queue, title string) bool {
@@ -132,8 +158,8 @@ func (mg *messageGrouper) add(b *bin, r *parsedMessage) {
 		b.lastAt, b.lastRelease = r.failedAt, r.entry.Release
 	}
 	mg.addToHistograms(b.id, r, 1)
-	if g := mg.groups[b.group]; !g.Mixed {
-		g.countValues(fingerprint.Values(r.errorText))
+	if g := mg.groups[b.group]; !g.Mixed && g.ID == r.group.ID {
+		g.countValues(r.group.Values)
 	}
 }
 

@@ -25,6 +25,11 @@ type Group struct {
 	ID    string `json:"id"`
 	Title string `json:"title"` // the error, with # for what differs between its messages
 
+	// Headline is Title with the values that all of several messages share. Hint says how to get a cause from a service
+	// that answers with a stock error page.
+	Headline string `json:"headline,omitempty"`
+	Hint     string `json:"hint,omitempty"`
+
 	// Count is how many of its messages match the filter. The maps divide that number.
 	Count   int64            `json:"count"`
 	Queues  map[string]int64 `json:"queues"`
@@ -123,7 +128,13 @@ type groupRecord struct {
 	Mixed     bool   // its title is not that of its errors, so it has no blanks
 	Blanks    []Blank
 	Notes     Notes
+
+	Rules    int      `json:",omitempty"` // the version of the rules that made it; 0 is release e3ab7eb
+	Joinable bool     `json:",omitempty"` // it may be joined with similar groups, because no person has changed it
+	Earlier  []string `json:",omitempty"` // the patterns that it was joined to before Root
 }
+
+const currentRules = 1
 
 func (g *groupRecord) countValues(values []fingerprint.Value) {
 	for i, v := range values[:min(len(values), maxBlanks)] {
@@ -297,6 +308,7 @@ func describeGroups(t *tx, groups []Group) {
 		if g.Title, g.Notes, g.Split = record.Title, record.Notes, record.Split; !shared[id] { // the values may come from any queue
 			g.Blanks = record.Blanks
 		}
+		g.Headline, g.Hint = g.headline(), fingerprint.StockPageHint(g.Title)
 		g.New, g.Muted = t.now.Sub(g.FirstAt) < day, t.now.Before(g.MutedUntil)
 		g.Back = !g.ResolvedAt.IsZero() && g.LastAt.After(g.ResolvedAt)
 		last := g.Hours[hoursShown-4:]
@@ -332,6 +344,7 @@ func (gs Groups) change(ctx context.Context, id string, by Act, action string, d
 		}
 		detail, err := do(t, g)
 		if err == nil {
+			g.Joinable = false
 			g.save(t)
 			by.audit(t, Event{Action: action, Group: g.ID, Detail: detail})
 		}
@@ -394,7 +407,8 @@ func (gs Groups) Join(ctx context.Context, id, to string, by Act) error {
 			member.Root = other.Root
 			member.save(t)
 		}
-		g.Root = other.Root
+		g.Root, other.Joinable = other.Root, false
+		other.save(t)
 		return "to " + g.Root, nil
 	})
 }
@@ -406,7 +420,7 @@ func (gs Groups) Part(ctx context.Context, id string, by Act) error {
 			return "", errorf(ErrConflict, "group %s is not joined to another one", g.ID)
 		}
 		from := g.Root
-		g.Root = g.ID
+		g.Root, g.Earlier = g.ID, nil
 		return "from " + from, nil
 	})
 }

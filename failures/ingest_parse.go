@@ -87,6 +87,7 @@ type parsedMessage struct {
 	storedMessage
 	entry     triage.Entry
 	errorText string
+	group     fingerprint.Group
 	failedAt  time.Time // never after its arrival
 
 	libraryID string
@@ -96,6 +97,7 @@ func parseMessages(messages []storedMessage) []*parsedMessage {
 	all := make([]*parsedMessage, len(messages))
 	for i, m := range messages {
 		r := &parsedMessage{storedMessage: m, entry: triage.NewEntry(m.Stored, triage.Detail{}), errorText: triage.Failure(m.Stored), failedAt: m.arrivedAt}
+		r.group = fingerprint.Of(r.errorText)
 		if at := r.entry.FailedAt; at.Unix() > 0 && at.Before(m.arrivedAt) {
 			r.failedAt = at
 		}
@@ -153,6 +155,7 @@ func insertFacts(t *tx, parsed []*parsedMessage) {
 // groupMessages gives new messages a group and a state.
 func groupMessages(t *tx, parsed []*parsedMessage) {
 	grouper, change := newMessageGrouper(t, parsed), bucketCounts{}
+	grouper.findPatterns(parsed)
 	rows := make([]sqlArgs, len(parsed))
 	for i, r := range parsed {
 		b := grouper.binFor(r)
@@ -172,7 +175,10 @@ func regroupMessages(t *tx, parsed []*parsedMessage) {
 	bySeq, seqs := indexBySeq(parsed)
 	grouper, change, moved := newMessageGrouper(t, parsed), bucketCounts{}, map[int64][]int64{}
 	var there []*parsedMessage
-	for _, m := range loadStates(t, seqs) {
+	states := loadStates(t, seqs)
+	grouper.keepFormerGroups(bySeq, states)
+	grouper.findPatterns(parsed)
+	for _, m := range states {
 		r := bySeq[m.seq]
 		there = append(there, r)
 		if b := grouper.binFor(r); b.id != m.bin {

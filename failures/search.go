@@ -43,6 +43,7 @@ func newSearch(t *tx, f Filter) (*messageSearch, error) {
 			return nil, err
 		}
 		q.groups[i] = g.ID
+		q.groups = append(q.groups, formerMembers(t, g)...)
 	}
 	s := &messageSearch{parsedFilter: q, bins: map[int64]*namedBin{}, buckets: bucketCounts{}, cursor: min(q.below, t.counters[counterGrouped]+1), segmentsPerRead: 1}
 	if len(q.terms) > 0 {

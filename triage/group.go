@@ -3,6 +3,7 @@ package triage
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -21,6 +22,11 @@ type Group struct {
 	Title string `json:"title"` // the error, with # for what differs between its messages
 	Count int    `json:"count"`
 
+	// Headline is Title with the values that all of several messages share. Hint says how to get a cause from a service
+	// that answers with a stock error page.
+	Headline string `json:"headline,omitempty"`
+	Hint     string `json:"hint,omitempty"`
+
 	// Queues has the number of messages for each source queue. Messages without a known
 	// source count under the empty name.
 	Queues map[string]int `json:"queues"`
@@ -29,6 +35,12 @@ type Group struct {
 	// messages carry a time.
 	First time.Time `json:"first_failed_at,omitzero"`
 	Last  time.Time `json:"last_failed_at,omitzero"`
+
+	// Joined are the groups that this one stands for, because their titles differ only in a value.
+	Joined []string `json:"joined,omitempty"`
+
+	shared []fingerprint.Value // the values that all its messages have
+	exact  bool
 }
 
 // Groups collects groups.
@@ -36,16 +48,19 @@ type Groups map[string]*Group
 
 // Add counts m.
 func (all Groups) Add(m *broker.Stored) {
-	text := Failure(m)
-	id := fingerprint.ID(text)
-	g := all[id]
+	own := fingerprint.Of(Failure(m))
+	g := all[own.ID]
 	if g == nil {
-		g = &Group{ID: id, Title: fingerprint.Title(text), Queues: map[string]int{}}
-		all[id] = g
+		g = &Group{ID: own.ID, Title: own.Title, Hint: fingerprint.StockPageHint(own.Title), Queues: map[string]int{}, shared: own.Values, exact: own.Exact}
+		all[own.ID] = g
 	}
+	g.shared = slices.DeleteFunc(g.shared, func(v fingerprint.Value) bool { return !slices.Contains(own.Values, v) })
 	g.Count++
 	g.Queues[Source(m)]++
-	at := jsonSafeTime(FailedAt(m))
+	g.addTime(jsonSafeTime(FailedAt(m)))
+}
+
+func (g *Group) addTime(at time.Time) {
 	if at.IsZero() {
 		return
 	}
@@ -57,18 +72,43 @@ func (all Groups) Add(m *broker.Stored) {
 	}
 }
 
-// Sorted returns the groups, largest first.
+// Sorted returns the groups, largest first. It joins those whose titles differ only in a value.
 func (all Groups) Sorted() []*Group {
 	sorted := make([]*Group, 0, len(all))
-	for _, g := range all {
+	for _, g := range all.joined() {
+		if g.Headline = g.Title; g.Count > 1 {
+			g.Headline = fingerprint.Fill(g.Title, g.shared)
+		}
 		sorted = append(sorted, g)
 	}
 	slices.SortFunc(sorted, func(a, b *Group) int { return cmp.Or(b.Count-a.Count, cmp.Compare(a.ID, b.ID)) })
 	return sorted
 }
 
-// noErrorPrefix begins the text that stands for the error of a dead letter without one.
-const noErrorPrefix = "no error was recorded: "
+func (all Groups) joined() Groups {
+	var titles []string
+	for _, g := range all {
+		if !g.exact {
+			titles = append(titles, g.Title)
+		}
+	}
+	patterns, joined := fingerprint.Join(titles), Groups{}
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		g, p := all[id], patterns[all[id].Title]
+		if p == "" || g.exact {
+			joined[id] = g
+			continue
+		}
+		whole := cmp.Or(joined[p.ID()], &Group{ID: p.ID(), Title: string(p), Queues: map[string]int{}})
+		joined[whole.ID], whole.Count, whole.Joined = whole, whole.Count+g.Count, append(whole.Joined, id)
+		whole.addTime(g.First)
+		whole.addTime(g.Last)
+		for queue, n := range g.Queues {
+			whole.Queues[queue] += n
+		}
+	}
+	return joined
+}
 
 // Failure returns the text that decides the group of m: the error, or what is known without one.
 func Failure(m *broker.Stored) string { return failureText(m, libraryRecord(m)) }
@@ -81,12 +121,16 @@ func failureText(m *broker.Stored, f dlqformat.Record) string {
 	case f.Error != "":
 		return f.Error
 	case m.DeadLettered != "": // not Source: an id must not depend on whether a route could be looked up
-		return fmt.Sprintf("%s%s, from %s", noErrorPrefix, m.DeadLettered, cmp.Or(f.Task, statedOrigin(m).Queue))
+		text := fmt.Sprintf("%s%s, from ", fingerprint.NoError, m.DeadLettered)
+		if f.Task != "" && f.Library != "Laravel" { // the released ids of Laravel's jobs come from their queue
+			return text + f.Task
+		}
+		return fingerprint.WithMessageType(text+statedOrigin(m).Queue, cmp.Or(f.Task, typeForGroup(m.Message)))
 	case c != nil:
 		return c.Error
 	case m.CaptureErr != nil:
 		return "its capture does not validate"
 	default:
-		return "nothing says why it is here"
+		return fingerprint.WithMessageType(fingerprint.Unexplained, cmp.Or(f.Task, typeForGroup(m.Message)))
 	}
 }

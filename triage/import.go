@@ -348,7 +348,8 @@ func preserveGroup(e Entry, m *broker.Message) {
 	}
 	c.Error = Failure(&broker.Stored{Message: m, Capture: c, DeadLettered: e.DeadLettered})
 	for _, d := range e.Deaths { // the group may be named after a delay queue
-		if text := noErrorPrefix + e.DeadLettered + ", from " + d.Queue; fingerprint.ID(text) == e.Group && fingerprint.ID(c.Error) != e.Group {
+		text := fingerprint.WithMessageType(fingerprint.NoError+e.DeadLettered+", from "+d.Queue, typeForGroup(m))
+		if ids := []string{e.Group}; fingerprint.Selects(ids, text) && !fingerprint.Selects(ids, c.Error) {
 			c.Error = text
 		}
 	}

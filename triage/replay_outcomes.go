@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // End is the outcome of a replayed message. The set is closed.
@@ -138,8 +139,8 @@ func failureReason(m *broker.Stored) (reason, text string) {
 		return m.DeadLettered, f.Error
 	case m.DeadLettered != "":
 		return m.DeadLettered, ""
-	case m.Capture != nil && m.Capture.Reason == "" && strings.HasPrefix(m.Capture.Error, noErrorPrefix): // see preserveGroup
-		reason, _, _ = strings.Cut(strings.TrimPrefix(m.Capture.Error, noErrorPrefix), ",")
+	case m.Capture != nil && m.Capture.Reason == "" && strings.HasPrefix(m.Capture.Error, fingerprint.NoError): // see preserveGroup
+		reason, _, _ = strings.Cut(strings.TrimPrefix(m.Capture.Error, fingerprint.NoError), ",")
 		return reason, ""
 	case m.Capture != nil:
 		return string(m.Capture.Reason), m.Capture.Error

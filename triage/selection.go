@@ -94,7 +94,7 @@ func (s Selection) Match(m *broker.Stored, now time.Time) bool {
 }
 
 func (s Selection) matchGroup(m *broker.Stored) bool {
-	return len(s.Groups) == 0 || slices.Contains(s.Groups, fingerprint.ID(Failure(m)))
+	return len(s.Groups) == 0 || fingerprint.Selects(s.Groups, Failure(m))
 }
 
 func (s Selection) matchReason(m *broker.Stored) bool {

@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 // A worker for holdfast consume --worker, with or without --batch. See docs/worker.md.
 const readline = require("node:readline");
+const { inspect } = require("node:util");
 
 async function handle(message) {
   let amount;
@@ -21,7 +22,7 @@ async function handle(message) {
 
 readline.createInterface({ input: process.stdin }).on("line", async (line) => {
   for (const message of [JSON.parse(line)].flat()) {
-    const answer = await handle(message).catch((error) => ({ verdict: "retry", error: String(error) }));
+    const answer = await handle(message).catch((error) => ({ verdict: "retry", error: inspect(error) }));
     console.log(JSON.stringify({ id: message.id, ...answer }));
   }
 });

@@ -3,6 +3,7 @@
 import base64
 import json
 import sys
+import traceback
 
 
 def handle(message):
@@ -24,6 +25,6 @@ for line in sys.stdin.buffer:
     for message in got if isinstance(got, list) else [got]:
         try:
             answer = handle(message)
-        except Exception as error:
-            answer = {"verdict": "retry", "error": f"{type(error).__name__}: {error}"}
+        except Exception:
+            answer = {"verdict": "retry", "error": traceback.format_exc()}
         print(json.dumps({"id": message["id"], **answer}), flush=True)

@@ -6,29 +6,29 @@
 package fingerprint
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
 )
 
-// hashVersion is hashed before the title, because changed rules make different groups.
-const hashVersion = "1 "
+// These are hashed before a title. They never change, so a title that new rules leave alone keeps its id.
+const (
+	titleDomain   = "1 "
+	nameDomain    = "name "
+	patternDomain = "pattern "
+)
 
-// ID names the group that a failure with this text belongs to: 12 hexadecimal digits. The text cannot be recovered
-// from it.
-func ID(text string) string {
-	sum := sha256.Sum256([]byte(hashVersion + Title(text)))
+func hash(text string) string {
+	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:6])
 }
 
-// Title is the text of a group: one line, in which # stands for what differs between its
-// messages. It may hold whatever else was in the text: escape it before a terminal sees it.
-func Title(text string) string {
-	s := scanner{in: Line(text)}
-	if title := s.scan(); title != "" {
-		return title
-	}
-	return "(an error without a text)"
+// Group is what one error text says about its group.
+type Group struct {
+	ID, Title string
+	Values    []Value
+	Exact     bool // it has a name, or stands for a type of message, and is never joined with similar ones
 }
 
 // Value is the text for which the # at one byte of a title stands.
@@ -37,9 +37,67 @@ type Value struct {
 	Text string
 }
 
-// Values returns what [Title] has replaced, in order.
-func Values(text string) []Value {
-	s := scanner{in: Line(text), values: []Value{}}
-	title := s.scan()
-	return slices.DeleteFunc(s.values, func(v Value) bool { return v.At >= len(title) || title[v.At] != '#' })
+// Of returns the group of a failure with this text.
+func Of(text string) Group { return groupOf(text, []Value{}) }
+
+// ID names the group that a failure with this text belongs to: 12 hexadecimal digits. The text cannot be recovered
+// from it.
+func ID(text string) string { return groupOf(text, nil).ID }
+
+// Title is the text of a group: one line, in which # stands for what differs between its
+// messages. It may hold whatever else was in the text: escape it before a terminal sees it.
+func Title(text string) string { return groupOf(text, nil).Title }
+
+// Former returns the group that release e3ab7eb gave to this text. Stores and scripts still have its ids.
+func Former(text string) Group {
+	if name, _ := cutName(text); name != "" {
+		return Of(text)
+	}
+	text, _ = cutMessageType(text)
+	s := scanner{in: basicLine(text), values: []Value{}, former: true}
+	return s.group("")
+}
+
+func groupOf(text string, values []Value) Group {
+	if name, _ := cutName(text); name != "" {
+		return Group{ID: hash(nameDomain + name), Title: name, Exact: true}
+	}
+	if isErrorless(text) {
+		text, kind := cutMessageType(text)
+		s := scanner{in: basicLine(text), values: values, former: true}
+		g := s.group(labelled(typeMark, oneLine(kind, maxName)))
+		g.Exact = true
+		return g
+	}
+	c := readCause(text)
+	s := scanner{in: c.line + labelled(outerMark, c.outer), values: values}
+	return s.group(labelled(placeMark, c.place))
+}
+
+// group scans the line, and ends its title with suffix, in which nothing is replaced.
+func (s *scanner) group(suffix string) Group {
+	title := cmp.Or(cut(s.scan(), maxTitle-len(suffix)), "(an error without a text)")
+	values := slices.DeleteFunc(s.values, func(v Value) bool { return v.At >= len(title) || title[v.At] != '#' })
+	return Group{ID: hash(titleDomain + title + suffix), Title: title + suffix, Values: values}
+}
+
+// Selects reports whether one of the ids names a group of this text: its own, its former one, or a [Pattern].
+func Selects(ids []string, text string) bool {
+	g := groupOf(text, nil)
+	if slices.Contains(ids, g.ID) || slices.Contains(ids, Former(text).ID) {
+		return true
+	}
+	return !g.Exact && slices.ContainsFunc(ids, isPatternID) &&
+		slices.ContainsFunc(Patterns(g.Title), func(p Pattern) bool { return slices.Contains(ids, p.ID()) })
+}
+
+// Fill puts values back into a title, in the order of [Group.Values]. It skips those that are empty or long.
+func Fill(title string, values []Value) string {
+	const longest = 60
+	for _, v := range slices.Backward(values) {
+		if v.Text != "" && len(v.Text) <= longest && v.At < len(title) && title[v.At] == '#' {
+			title = title[:v.At] + v.Text + title[v.At+1:]
+		}
+	}
+	return title
 }

@@ -19,10 +19,11 @@ var killedPrefixes = []string{
 	"the command ended by a signal (signal: killed)",
 }
 
-// Line finds the line that names the cause, as it is. A text without a stack has it first. Stacks
+// basicLine finds the line that names the cause. [Former] depends on it, so its results must not change.
+// A text without a stack has it first. Stacks
 // differ: Python ends with it, Java has the innermost last, Go and Node have it before
 // the first frame.
-func Line(text string) string {
+func basicLine(text string) string {
 	for _, how := range killedPrefixes {
 		if strings.HasPrefix(text, how) {
 			return how

@@ -25,6 +25,8 @@ type scanner struct {
 	// closingQuote is the index of the quote that ends a quoted text which is kept.
 	closingQuote int
 
+	former bool // leaves out the rules of scanner_values.go
+
 	values []Value // nil unless somebody asks for them
 }
 
@@ -32,6 +34,7 @@ func (s *scanner) scan() string {
 	s.out, s.closingQuote = make([]byte, 0, min(len(s.in), maxTitle)+utf8.UTFMax), -1
 	for s.pos < len(s.in) && len(s.out) < maxTitle {
 		switch c := s.in[s.pos]; {
+		case c >= utf8.RuneSelf && !s.former && s.readWide():
 		case isWordByte(c):
 			s.readWord()
 		case s.atNumberSign():
@@ -106,22 +109,24 @@ func (s *scanner) atNumberSign() bool {
 	return (rest[0] == '-' || rest[0] == '+') && len(rest) > 1 && isDigit(rest[1]) && !s.afterWord()
 }
 
-func (s *scanner) afterWord() bool { return s.pos > 0 && isWordByte(s.in[s.pos-1]) }
+func (s *scanner) afterWord() bool { return s.pos > 0 && isWordByte(s.in[s.pos-1]) && !s.afterWide() }
 
 // readWord reads a run of letters, digits, _ and -. A URL and a mail address begin with one.
 func (s *scanner) readWord() {
-	n := wordLength(s.in[s.pos:])
+	n := s.wordLength(s.in[s.pos:])
 	rest := s.in[s.pos+n:]
 	if strings.HasPrefix(rest, "://") {
 		s.readURL(n + len("://"))
 		return
 	}
 	if n := emailLength(s.in[s.pos:]); n > 0 {
-		s.mask(n)
+		s.mask(s.beforeWide(s.in[s.pos : s.pos+n]))
 		return
 	}
 	word := s.in[s.pos : s.pos+n]
 	switch {
+	case !s.former && s.readKnownWord(word, rest):
+		return
 	case strings.ContainsAny(word, "0123456789"):
 		s.readNumber(word)
 		return
@@ -139,7 +144,7 @@ func (s *scanner) readWord() {
 // readURL keeps the host: that is who failed.
 func (s *scanner) readURL(n int) {
 	s.pos += n
-	end := strings.IndexAny(s.in[s.pos:], " \t\n\"'`<>)]}")
+	end := s.urlLength()
 	if end < 0 {
 		end = len(s.in) - s.pos
 	}
@@ -162,6 +167,7 @@ func (s *scanner) readURL(n int) {
 		s.out = append(append(s.out, ':'), port...)
 	}
 	s.out = append(s.out, '/')
+	s.out = append(s.out, s.missingResource(url)...)
 	s.pos += len(url)
 }
 
@@ -177,7 +183,7 @@ func (s *scanner) readNumber(word string) {
 		if len(rest) < 2 || strings.IndexByte(".,:", rest[0]) < 0 {
 			break
 		}
-		next := rest[1 : 1+wordLength(rest[1:])]
+		next := rest[1 : 1+s.wordLength(rest[1:])]
 		if !strings.ContainsAny(next, "0123456789") {
 			break
 		}
@@ -236,11 +242,11 @@ func (s *scanner) readQuote(quote byte) {
 	if s.closingQuote > s.pos {
 		within = s.closingQuote
 	}
-	end := closingQuoteIndex(s.in[s.pos+1:within], quote)
+	end := s.closingQuoteIndex(s.in[s.pos+1:within], quote)
 	switch {
 	case end < 0:
 		s.copy(1)
-	case s.closingQuote < s.pos && (s.keepsQuotedText() || s.isJSONKey(end) || strings.Contains(s.in[s.pos:s.pos+end], "://")):
+	case s.closingQuote < s.pos && (s.keepsQuote(end) || s.isJSONKey(end) || strings.Contains(s.in[s.pos:s.pos+end], "://")):
 		s.closingQuote = s.pos + 1 + end
 		s.copy(1)
 	default:
@@ -249,12 +255,12 @@ func (s *scanner) readQuote(quote byte) {
 }
 
 // closingQuoteIndex is where a quoted text ends, or -1.
-func closingQuoteIndex(text string, quote byte) int {
+func (s *scanner) closingQuoteIndex(text string, quote byte) int {
 	for i := 0; i < len(text); i++ {
 		switch {
 		case text[i] == '\\':
 			i++
-		case text[i] == quote && (quote != '\'' || i+1 == len(text) || !isWordByte(text[i+1])):
+		case text[i] == quote && (quote != '\'' || i+1 == len(text) || s.wordLength(text[i+1:]) == 0):
 			return i
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 func TestGroups_show_a_new_error_during_a_flood(t *testing.T) {
@@ -19,7 +20,7 @@ func TestGroups_show_a_new_error_during_a_flood(t *testing.T) {
 			var all []*broker.Stored
 			for _, format := range floods {
 				for i := range 400 {
-					all = append(all, parked(queue, fmt.Sprintf(format, 'g'+i%10, 'g'+i/10%10, 'g'+i/100), ""))
+					all = append(all, parked(queue, fingerprint.Named(fmt.Sprintf(format, 'g'+i%10, 'g'+i/10%10, 'g'+i/100), ""), "")) // names are never joined
 				}
 			}
 			for _, text := range []string{"card refused%c", "handle order: charge: card expired%c", "column total%c does not exist"} {

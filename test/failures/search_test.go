@@ -198,7 +198,7 @@ func TestGroups_stay_few_in_a_flood_of_different_errors(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		var flood []*broker.Stored
 		for i := range 1200 {
-			flood = append(flood, parked("orders", strings.Map(func(r rune) rune { return r - '0' + 'k' }, fmt.Sprint(i))+" is blocked", ""))
+			flood = append(flood, parked("orders", strings.Map(func(r rune) rune { return r - '0' + 'k' }, fmt.Sprint(i))+" is required", ""))
 		}
 		s.ingestAndGroup(append(flood, parked("mail", "boom", ""))...)
 		groups := s.groups("queue:orders")

@@ -21,7 +21,7 @@ import (
 const maxNames = 3
 
 func (l *parkedListing) print(looked []listedQueue) error {
-	groups := l.groups.Sorted()
+	groups := l.sortedGroups()
 	if l.JSON() {
 		for _, g := range groups {
 			if err := l.EmitJSON(parkedGroupLine{"group", g}); err != nil {
@@ -148,8 +148,11 @@ func (l *parkedListing) printGroups(groups []*triage.Group) {
 		if when := l.ageRange(g); when != "" {
 			about = append(about, when)
 		}
-		fmt.Fprintf(l.Stdout, "\n%8d  %s\n", g.Count, render.Truncate(render.Printable(g.Title), max(l.TextWidth()-len(indent), 0)))
+		fmt.Fprintf(l.Stdout, "\n%8d  %s\n", g.Count, render.Truncate(render.Printable(g.Headline), max(l.TextWidth()-len(indent), 0)))
 		fmt.Fprintln(l.Stdout, render.Truncate(indent+strings.Join(about, ", "), l.TextWidth()))
+		if g.Hint != "" {
+			fmt.Fprintln(l.Stdout, indent+strings.ReplaceAll(g.Hint, "\n", "\n"+indent))
+		}
 	}
 }
 

@@ -154,7 +154,7 @@ func (e *endpoint) readResponse(ctx context.Context, m *holdfast.Message, resp *
 		e.needsPing.Store(true)
 	}
 	if v != done {
-		return nil, v.outcome(statusError(resp), wait)
+		return nil, v.outcome(holdfast.InGroup(statusError(resp), resp.Header.Get("Holdfast-Group")), wait)
 	}
 	if !e.reply || m.ReplyTo == "" {
 		return nil, nil

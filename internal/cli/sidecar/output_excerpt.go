@@ -4,7 +4,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
@@ -42,7 +41,7 @@ func (e *excerpt) text() string {
 	if len(s) <= maxText {
 		return s
 	}
-	line := broker.CutText(fingerprint.Line(s), maxCause)
+	line := fingerprint.Summary(s, maxCause)
 	group, ends := fingerprint.ID(s), elideMiddle(s, cutMark)
 	if withCause := elideMiddle(s, cutMark+line+cutMark); fingerprint.ID(ends) != group && fingerprint.ID(withCause) == group {
 		return withCause

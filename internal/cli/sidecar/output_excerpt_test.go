@@ -56,7 +56,7 @@ func TestExcerpt_keeps_the_line_that_names_the_cause(t *testing.T) {
 			`{"trace":` + strconv.Quote(java) + "}": refused,
 			"Traceback (most recent call last):\n" + strings.Repeat("  File \"shop.py\", line 2, in charge\n", 50) +
 				unique + "\n[SQL: " + strings.Repeat("x", 500+pad) + "]": unique,
-			python + "KeyError: " + strings.Repeat("1", pad) + "\n\nThe above exception was the direct cause of the following exception:\n\n" +
+			python + "KeyError: " + strings.Repeat("1", pad) + "\n\nDuring handling of the above exception, another exception occurred:\n\n" +
 				python + unique + "\n[SQL: " + strings.Repeat("x", 2000) + "]": unique,
 		} {
 			var e excerpt

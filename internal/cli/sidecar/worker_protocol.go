@@ -73,6 +73,7 @@ type workerResponse struct {
 	ID          string  `json:"id"`
 	Verdict     string  `json:"verdict"`
 	Error       string  `json:"error"`
+	Group       string  `json:"group"`
 	After       float64 `json:"after"`
 	Reply       []byte  `json:"reply"`
 	ContentType string  `json:"content_type"`
@@ -98,7 +99,8 @@ func (resp *workerResponse) result(m *holdfast.Message, replies bool) (*holdfast
 		_, _ = said.Write([]byte(resp.Error))
 		const day = 24 * 60 * 60 // the longest wait; much more would overflow
 		wait := time.Duration(min(max(resp.After, 0), day) * float64(time.Second))
-		return nil, v.outcome(withText(typedError{fmt.Errorf("the worker said %s", v), "worker"}, said.text()), wait)
+		failure := withText(typedError{fmt.Errorf("the worker said %s", v), "worker"}, said.text())
+		return nil, v.outcome(holdfast.InGroup(failure, resp.Group), wait)
 	case !replies || m.ReplyTo == "":
 		return nil, nil
 	case len(resp.Reply) > maxReply:

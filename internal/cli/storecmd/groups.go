@@ -123,7 +123,7 @@ func (o overview) printGroups(l failures.GroupList) {
 		}
 		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.ago(g.FirstAt), render.UnlessZero(" in release ", g.FirstRelease), o.ago(g.LastAt))
 		o.printf("")
-		o.printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", textfmt.Number(g.Count), groupBadges(g), g.Title)), o.TextWidth()))
+		o.printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", textfmt.Number(g.Count), groupBadges(g), g.Headline)), o.TextWidth()))
 		for _, line := range []string{about, o.notes(g)} {
 			if line != "" {
 				o.printf("%s", render.Truncate(render.Printable(strings.Repeat(" ", 11)+line), o.TextWidth()))
@@ -237,6 +237,9 @@ func newGroupShow(r *cmdutil.Runtime, db *Flags) *cobra.Command {
 
 func (o overview) printDetails(g failures.Group) {
 	o.printTitle(groupBadges(g) + g.Title)
+	if g.Hint != "" {
+		o.printf("\n%s\n", g.Hint)
+	}
 	v := render.Details{W: o.Stdout}
 	v.Field("group", g.ID)
 	v.Field("joined", strings.Join(g.Joined, ", "))

@@ -1,0 +1,142 @@
+package fingerprint
+
+import (
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+const (
+	minValues         = 3
+	minDoubtfulValues = 5
+	maxSpanWords      = 6
+	maxPairedSpans    = 40 // bounds the patterns of one title
+)
+
+// word is a word of a title, or one character of a script without spaces.
+type word struct {
+	text     string
+	from, to int
+	fixed    bool // it says what went wrong
+	weak     bool // a common word: it can fill a pattern, but does not prove one
+	opens    bool // it follows a bracket
+	doubtful bool // the name of a field could stand here, too
+}
+
+func splitWords(line string, placed bool) (words []word) {
+	for at := 0; at < len(line); {
+		r, n := utf8.DecodeRuneInString(line[at:])
+		if !endsWord(r) && r != '\'' {
+			if n = strings.IndexFunc(line[at:], endsWord); n < 0 {
+				n = len(line) - at
+			}
+		}
+		if text := strings.TrimRight(line[at:at+n], ".'"); text != "" && (!endsWord(r) || unicode.IsLetter(r)) {
+			w, previous := word{text: text, from: at, to: at + len(text)}, word{}
+			if len(words) > 0 {
+				previous = words[len(words)-1]
+			}
+			words = append(words, w.classified(line, previous).loosened(line, placed))
+		}
+		at += n
+	}
+	return words
+}
+
+// endsWord keeps a run of katakana together, because it spells one name.
+func endsWord(r rune) bool {
+	return strings.ContainsRune(" ,;:=()[]{}<>\"`!?", r) || isWide(r) && r != 'ー' && !unicode.Is(unicode.Katakana, r)
+}
+
+// loosened lets a common word be part of a value, as in "Bank of Lagos". A known function makes that safer.
+func (w word) loosened(line string, placed bool) word {
+	w.opens = w.from > 0 && strings.IndexByte("[(\"'", line[w.from-1]) >= 0
+	if !w.weak {
+		return w
+	}
+	capital := isUpper(w.text[0]) && (len(w.text) == 1 || !isUpper(w.text[1]))
+	switch lower := strings.ToLower(w.text); {
+	case lower == "of", lower == "the", lower == "a":
+		w.fixed = false
+	case !grammar[lower]:
+		w.fixed = !capital && (!placed || w.to == len(line))
+	}
+	return w
+}
+
+func (w word) classified(line string, previous word) word {
+	last, gap, rest := strings.ToLower(previous.text), line[previous.to:w.from], strings.TrimLeft(line[w.to:], "\"'`")
+	switch {
+	case w.text == "#":
+	case isProgramName(w.text), beforeNames[last], hasAnyPrefix(rest, afterNames...) && !beforeOwners[last], isLabel(w.text, last == "" || gap == ": ", rest):
+		w.fixed = true
+	case isState(w.text, last, line):
+	case beforeValues[last] && gap == " " && !grammar[w.text] && rest != "":
+		w.doubtful = isCommon(w.text)
+	default:
+		w.fixed = isCommon(w.text)
+		w.weak = w.fixed
+		w.doubtful = mayBeField(w.text, last, gap, rest)
+	}
+	return w
+}
+
+// isState recognises both ends of "from shipped to paid".
+func isState(text, last, line string) bool {
+	return (last == "from" || last == "to") && isCommon(text) && !grammar[text] && strings.Contains(after(line, " from "), " to ") &&
+		(last == "from" || strings.Contains(after(line, " from "), " to "+text))
+}
+
+// isLabel recognises the first word of "coupon # not found" and of "saving order".
+func isLabel(text string, first bool, rest string) bool {
+	return first && (strings.HasPrefix(rest, " #") || !isUpper(text[0]) && strings.HasSuffix(text, "ing") && rest != "")
+}
+
+func mayBeField(text, last, gap, rest string) bool {
+	if isCode(text) && !strings.Contains(text, "_") {
+		return false
+	}
+	return last == "" || gap == ": " && rest != "" || strings.ContainsAny(gap, "\"'`") || last == "to" && !isUpper(text[0]) || last == "invalid"
+}
+
+// isProgramName recognises a kept number or host, an exception, and a character that states a failure.
+func isProgramName(text string) bool {
+	return isDigit(text[0]) || hasAnyPrefix(text, "//", "$.", "ORA-", "ERR_", "ECONN") || containsAny(text, "Error", "Exception") ||
+		strings.ContainsAny(text, "不已未无無没失败敗错誤误超过がはをに")
+}
+
+// isCommon reports whether a word belongs to the language of errors. NotFound and card_declined do, too.
+func isCommon(text string) bool {
+	lower := strings.ToLower(text)
+	if len(text) == 2 && isUpper(text[1]) || len(text) == 1 && isUpper(text[0]) { // a country, or an initial
+		return false
+	}
+	if grammar[lower] || vocabulary[lower] || vocabulary[strings.TrimSuffix(lower, "s")] {
+		return true
+	}
+	if strings.ContainsAny(text, "./-") {
+		return false
+	}
+	return text == lower && len(text) > 5 && strings.HasSuffix(text, "ed") ||
+		containsAny(lower, "notfound", "not_", "invalid", "denied", "exceeded", "expired", "failed", "insufficient", "nosuch", "exists")
+}
+
+var (
+	// A name of the program follows beforeNames, and precedes afterNames.
+	beforeNames = wordSet(`attribute column constraint exchange field function header host index invoke method module parameter property queue reading
+		relation schema table topic variable argument lookup tcp enotfound sqlstate keyerror failed missing because class`)
+	afterNames = []string{" is required", " is a required", " must ", " should ", " is not defined", " is not a function", " is missing", " can't be", " tag", " service"}
+
+	causeKeys    = wordSet("code status reason error err cause msg message desc kind type op operation service error_code errorcode")
+	beforeOwners = wordSet("of for customer tenant user product")
+	beforeValues = wordSet("status state user tenant role")
+
+	grammar = wordSet(`a an the is are was were be been has have had do does did not no cannot can can't could must should will to of in on at for from by with
+		without into or but if than too already still while when after before`)
+	vocabulary = wordSet(`error failure fail invalid valid unknown missing empty null nil none undefined true false found exist bad wrong illegal unavailable
+		forbidden unauthorized conflict internal timeout reset broken down up full busy gone open close read write load save get put post set create update delete insert
+		select send fetch parse decode encode connect start stop begin commit lock locked closed frozen inactive active paid sent overdue duplicate negative positive zero
+		large small long short high low many few old required corrupt stale eof string number int integer float bool boolean object array list dict str
+		order customer user account product invoice payment item address email phone name date time amount price quantity currency country id file token
+		request response connection server client database cache message body key value type status state limit card stock tenant signature`)
+)

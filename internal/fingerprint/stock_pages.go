@@ -1,0 +1,52 @@
+package fingerprint
+
+import "strings"
+
+// stockPages are the titles that the default error pages of web frameworks get, with code that returns the exception.
+var stockPages = []struct{ prefix, suffix, fix string }{
+	{"The server encountered an internal error and was unable", "error in the application.", `# Flask
+@app.errorhandler(500)
+def failed(e):
+    return "".join(traceback.format_exception(e.original_exception or e)), 500`},
+	{"Internal Server Error", "Internal Server Error", `# FastAPI
+@app.exception_handler(Exception)
+def failed(request, e):
+    return PlainTextResponse("".join(traceback.format_exception(e)), 500)
+
+// Express, after the routes
+app.use((e, req, res, next) => res.status(e.status ?? 500).type("text").send(util.inspect(e)));`},
+	{"Server Error (500)", ")", `# Django, in urls.py
+def handler500(request):
+    return HttpResponseServerError(traceback.format_exc(), content_type="text/plain")`},
+	{`{"timestamp":`, `"error":"Internal Server Error","path":#}`, `# Spring Boot, in application.properties (from version 4: spring.web.error.include-stacktrace)
+server.error.include-stacktrace=always`},
+	{`{"statusCode":`, `"message":"Internal server error"}`, `// NestJS
+app.useGlobalFilters({ catch: (e, host) => host.switchToHttp().getResponse().status(e.getStatus?.() ?? 500).send(util.inspect(e)) });`},
+	{`{"message":"Server Error"}`, "}", laravelFix},
+	{"Server Error", "Server Error", laravelFix},
+	{"HTTP 500 Internal Server Error", "Server Error", `// The answer was empty. In ASP.NET Core:
+app.UseExceptionHandler(a => a.Run(c => c.Response.WriteAsync(c.Features.Get<IExceptionHandlerFeature>()!.Error.ToString())));`},
+}
+
+const laravelFix = `// Laravel, in withExceptions of bootstrap/app.php
+$exceptions->respond(fn ($response, $e) => $response->getStatusCode() === 500 ? response((string) $e, 500) : $response);`
+
+// StockPageHint says how to get a cause from a service whose group has this title. It is empty unless the title is that of
+// a stock error page.
+func StockPageHint(title string) string {
+	for _, p := range stockPages {
+		if strings.HasPrefix(title, p.prefix) && strings.HasSuffix(title, p.suffix) {
+			return "This stock error page names no cause, so the group may mix several bugs.\n" +
+				"Return the exception instead, if only Holdfast can reach the service:\n\n" + p.fix
+		}
+	}
+	return ""
+}
+
+// pageTitle replaces the first line of a web page without paragraphs, which is the same for all pages.
+func pageTitle(line, text string) string {
+	if !hasAnyPrefix(line, "<!doctype", "<!DOCTYPE", "<html") || !strings.Contains(text, "<title>") {
+		return line
+	}
+	return oneLine(before(after(text, "<title>"), "<"), maxTitle)
+}

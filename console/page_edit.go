@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/msgdiff"
 	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/internal/typed"
@@ -65,7 +66,9 @@ func newEditPage(m *loadedMessage) editPage {
 		}
 	}
 	if !page.Covered {
-		page.Body, page.Editable = bodyToTextarea(m.Stored.Message.Body)
+		if body := content.Decode(m.Stored.Message); body.Editable() {
+			page.Body, page.Editable = bodyToTextarea(body.Text)
+		}
 	}
 	return page
 }
@@ -117,16 +120,17 @@ func planEdit(rc *requestContext) (actionResult, error) {
 	}
 	e := triage.Edit{Body: m.Stored.Message.Body, Headers: map[string]any{}}
 	maps.Copy(e.Headers, m.Stored.Message.Headers)
-	if rc.form.Has("body") && rc.api {
-		e.Body = []byte(rc.param("body"))
-	} else if rc.form.Has("body") {
-		e.Body = bodyFromTextarea(rc.param("body"), e.Body)
+	if rc.form.Has("body") {
+		e.Body = rc.editedText(m.Stored.Message)
 	}
 	if !utf8.Valid(e.Body) && utf8.Valid(m.Stored.Message.Body) { // an approver could not read it
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "the edited body is not valid UTF-8")
 	}
 	if err := rc.editHeaders(m.Stored.Message, e.Headers); err != nil {
 		return actionResult{}, err
+	}
+	if e.Body, err = content.Encode(m.Stored.Message, e.Body, e.Headers); err != nil {
+		return actionResult{}, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
 	what, key := msgdiff.Summary(m.Stored, e), strings.TrimSpace(rc.param("key"))
 	if key == triage.Origin(m.Stored).Key {
@@ -141,6 +145,13 @@ func planEdit(rc *requestContext) (actionResult, error) {
 		Kind: failures.Replay, Filter: withNumber("", "number", m.Number), AcceptOrigin: rc.boolParam("accept_origin"), RetryPermitted: rc.boolParam("retry_permitted"),
 		Edit: &failures.Edit{Body: e.Body, Headers: e.Headers, Key: key, What: what},
 	})
+}
+
+func (rc *requestContext) editedText(m *broker.Message) []byte {
+	if rc.api {
+		return []byte(rc.param("body"))
+	}
+	return bodyFromTextarea(rc.param("body"), content.Decode(m).Text)
 }
 
 func (rc *requestContext) editHeaders(m *broker.Message, headers map[string]any) (err error) {
@@ -191,7 +202,7 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 	if err != nil || !rc.canOperate(m.Queue) {
 		return nil, err
 	}
-	edited := &broker.Message{Body: p.Edit.Body, Headers: p.Edit.Headers}
+	edited := content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)
 	after, _ := status.Policy.Hide.Apply(&broker.Stored{Message: edited})
 	if p.Kind == failures.Answer {
 		return msgdiff.All(&broker.Stored{Message: &broker.Message{}}, triage.Edit{Body: after.Message.Body}), nil

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/msgdiff"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -36,6 +37,8 @@ type messageList struct {
 	SearchedTo time.Time `json:"searched_to,omitzero"`
 	Unread     int64     `json:"unread,omitempty"`
 	LongBodies bool      `json:"long_bodies,omitempty"`
+
+	UnreadableBodies int64 `json:"unreadable_bodies,omitempty"`
 
 	// Wider lists broader filters that find something, if this one does not.
 	Wider []filterSuggestion `json:"wider,omitempty"`
@@ -82,6 +85,7 @@ func (rc *requestContext) listMessages(own failures.Filter) (l messageList, err 
 	}
 	l.Messages, l.Next = append(l.Messages, found.Items...), found.Next
 	l.SearchedTo, l.Unread, l.LongBodies = found.SearchedTo, found.Unread, found.LongBodies
+	l.UnreadableBodies = found.UnreadableBodies
 	if len(found.Items) == 0 && !l.Later {
 		l.Wider = rc.suggestFilters(own, l.Filter)
 		return l, nil
@@ -185,6 +189,9 @@ type payload struct {
 	Body    string   `json:"body"`
 	Form    string   `json:"form"` // JSON, text or hex
 	Cut     bool     `json:"cut,omitempty"`
+
+	DecodedFrom string `json:"decoded_from,omitempty"`
+	Unreadable  string `json:"unreadable,omitempty"` // why decoding stopped
 
 	// Hidden names the values that are hidden, or were until the person revealed them.
 	Hidden   []string `json:"hidden,omitempty"`
@@ -293,6 +300,15 @@ func payloadOf(m *loadedMessage, raw bool) *payload {
 	body, headers := m.redacted.Message.Body, m.redacted.Message.Headers
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		p.Headers = append(p.Headers, header{name, broker.CutText(triage.Text(headers[name]), maxShownBytes)})
+	}
+	if !raw {
+		stored := content.Decode(m.Stored.Message)
+		if p.DecodedFrom = stored.Form(); stored.Problem != nil {
+			p.Unreadable = stored.Problem.Error()
+		}
+		if !m.bodyRedacted() {
+			body = stored.Text
+		}
 	}
 	if !utf8.Valid(body) || bytes.IndexByte(body, 0) >= 0 {
 		const most = maxShownBytes / 8

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -24,7 +25,7 @@ func (rc *requestContext) checkSearchOperators(found failures.Found) error {
 		return err
 	}
 	shown := m.redacted.Message
-	texts := []string{triage.Failure(m.redacted), shown.ID, shown.CorrelationID, string(shown.Body)}
+	texts := []string{triage.Failure(m.redacted), shown.ID, shown.CorrelationID, string(content.Decode(shown).Text)}
 	for _, value := range shown.Headers {
 		texts = append(texts, triage.Text(value))
 	}

@@ -86,6 +86,9 @@ type Found struct {
 	// Unread is how many messages have arrived but cannot be found yet.
 	Unread int64
 
+	// UnreadableBodies is set if words were not found. It counts the bodies in the store that could not be decoded, up to [MaxCounted].
+	UnreadableBodies int64
+
 	// LongBodies is true if words were not found, and some bodies are longer than [Searched].
 	LongBodies bool
 }
@@ -107,6 +110,9 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 		if len(found.Items) == 0 && len(s.terms) > 0 {
 			long, _ := lookUpTerms(t, []searchindex.Term{truncatedBodyTerm}, math.MaxInt64, math.MaxInt32)
 			found.LongBodies = len(long) > 0
+			if seqs, _ := lookUpTerms(t, []searchindex.Term{unreadableBodyTerm}, math.MaxInt64, math.MaxInt32); len(seqs) > 0 {
+				found.UnreadableBodies = queryValue[int64](t, `SELECT count(*) FROM {states} WHERE seq = ANY($1)`, seqs[:min(len(seqs), MaxCounted)])
+			}
 		}
 		return nil
 	})

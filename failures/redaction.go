@@ -14,8 +14,8 @@ import (
 // not matter.
 type Hiding struct {
 	Headers []string `json:"headers,omitempty"`
-	// Fields are paths in JSON bodies, such as card or customer.email. They match at any depth, and in all items of a list.
-	// With Fields, a body that is not JSON is hidden entirely if it is binary or contains one of the names.
+	// Fields are paths in decoded bodies, such as card or customer.email. They match at any depth, and in all items of a list.
+	// With Fields, a body is hidden entirely if it cannot be decoded, or is plain text with one of the names.
 	Fields []string `json:"fields,omitempty"`
 }
 
@@ -25,11 +25,14 @@ func (h Hiding) equal(other Hiding) bool {
 	return slices.Equal(h.Headers, other.Headers) && slices.Equal(h.Fields, other.Fields)
 }
 
-// Apply returns a copy of m without its sensitive values, and the names of those.
+// Apply returns a copy of m without its sensitive values, and the names of those. A body that had some is returned decoded.
 func (h Hiding) Apply(m *broker.Stored) (shown *broker.Stored, hidden []string) {
 	rules, stored, message := h.rules(), *m, *m.Message
 	stored.Message, message.Headers = &message, maps.Clone(message.Headers)
-	message.Body, hidden = rules.Body(message.Body)
+	body, hidden, _ := rules.Message(m.Message)
+	if len(hidden) > 0 {
+		message.Body = body.Text
+	}
 	for _, name := range slices.Sorted(maps.Keys(message.Headers)) {
 		if value := message.Headers[name]; rules.Header(name, value, triage.Text(value)) {
 			message.Headers[name], hidden = redact.Mask, append(hidden, "header "+name)
@@ -50,5 +53,7 @@ func (h Hiding) Same(a, b *broker.Message) bool {
 		}
 		return texts
 	}
-	return slices.Equal(rules.Values(a.Body), rules.Values(b.Body)) && maps.Equal(headers(a), headers(b))
+	_, _, inA := rules.Message(a)
+	_, _, inB := rules.Message(b)
+	return slices.Equal(inA, inB) && maps.Equal(headers(a), headers(b))
 }

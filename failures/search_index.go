@@ -27,10 +27,12 @@ const (
 // truncatedBodyTerm is the term of the messages whose bodies are searched only in part.
 var truncatedBodyTerm = searchindex.Field("body", "too long")
 
+// unreadableBodyTerm is the term of the messages whose bodies could not be decoded.
+var unreadableBodyTerm = searchindex.Field("body", "unreadable")
+
 // searchableTexts returns everything of a message that a search sees.
-func (r *parsedMessage) searchableTexts(rules redact.Rules) []string {
+func (r *parsedMessage) searchableTexts(body []byte, rules redact.Rules) []string {
 	m, e := r.Message, &r.entry
-	body, _ := rules.Body(m.Body)
 	texts := []string{
 		broker.CutText(string(body[:min(len(body), Searched+utf8.UTFMax)]), Searched),
 		r.errorText, e.Cause, e.FirstError, e.ErrorType, e.ID, m.ID, e.Token, m.CorrelationID, m.Type, m.AppID,
@@ -86,7 +88,8 @@ var indexedFields = map[string]func(*parsedMessage) []string{
 }
 
 func (r *parsedMessage) index(lists searchindex.Postings, rules redact.Rules) {
-	for _, text := range r.searchableTexts(rules) {
+	body, _, _ := rules.Message(r.Message)
+	for _, text := range r.searchableTexts(body.Text, rules) {
 		binary := !utf8.ValidString(text) && !mostlyText(text)
 		for term, length := range searchindex.Tokenize(text) {
 			if !binary || length >= minBinaryWordLength {
@@ -101,7 +104,10 @@ func (r *parsedMessage) index(lists searchindex.Postings, rules redact.Rules) {
 			}
 		}
 	}
-	if len(r.Message.Body) > Searched {
+	if body.Problem != nil {
+		lists.Add(unreadableBodyTerm, r.seq)
+	}
+	if len(body.Text) > Searched {
 		lists.Add(truncatedBodyTerm, r.seq)
 	}
 }
@@ -119,7 +125,8 @@ func mostlyText(text string) bool {
 // containsPhrases reports whether the words of each phrase follow each other somewhere in the message.
 func (r *parsedMessage) containsPhrases(phrases [][]searchindex.Term, rules redact.Rules) bool {
 	missing := slices.Clone(phrases)
-	for _, text := range r.searchableTexts(rules) {
+	body, _, _ := rules.Message(r.Message)
+	for _, text := range r.searchableTexts(body.Text, rules) {
 		for rest := searchindex.Phrase(text); len(rest) > 0 && len(missing) > 0; rest = rest[1:] {
 			missing = slices.DeleteFunc(missing, func(phrase []searchindex.Term) bool { return slices.Equal(rest[:min(len(phrase), len(rest))], phrase) })
 		}

@@ -96,6 +96,11 @@ type Entry struct {
 	Body     []byte `json:"body,omitempty"`
 	BodyText string `json:"body_text,omitempty"`
 	BodyCut  bool   `json:"body_cut,omitempty"`
+
+	// Decoded is the text of an encoded body, or its beginning if DecodedCut is true. DecodedFrom names the encodings.
+	Decoded     string `json:"decoded,omitempty"`
+	DecodedFrom string `json:"decoded_from,omitempty"`
+	DecodedCut  bool   `json:"decoded_cut,omitempty"`
 }
 
 // Detail says how much of a message an [Entry] shows.
@@ -140,7 +145,9 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		e.Headers, e.Binary = typed.Table(m.Message.Headers), e.binaryProperties()
 	}
 	if show.Body {
-		e.setBody(m.Message.Body, show)
+		if e.setBody(m.Message.Body, show); show.Text {
+			e.setDecoded(m.Message, show)
+		}
 	}
 	return e
 }

@@ -90,7 +90,7 @@ func (s Selection) Match(m *broker.Stored, now time.Time) bool {
 	return s.matchReason(m) && s.matchKey(m) && s.matchError(m) && s.matchGroup(m) && s.matchID(m) && s.matchAge(m, now) &&
 		(len(s.ReplayIDs) == 0 || slices.Contains(s.ReplayIDs, ReplayID(m))) &&
 		matchAll(s.Headers, m.Message.Headers) &&
-		(len(s.Fields) == 0 || matchAll(s.Fields, decodeJSONBody(m.Message.Body)))
+		(len(s.Fields) == 0 || matchBody(s.Fields, m.Message))
 }
 
 func (s Selection) matchGroup(m *broker.Stored) bool {

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/queuecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/servecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/content"
 )
 
 // Env is the environment in which [Run] runs a command.
@@ -49,6 +50,9 @@ func NewRoot(env Env) *cobra.Command {
 	flags.BoolVar(&r.Yes, "yes", false, "answer yes to every question")
 	cmd.SetFlagErrorFunc(redactFlagError)
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if err := content.LoadSchemas(r.Getenv("HOLDFAST_SCHEMAS")); err != nil {
+			return cmdutil.AsUsage(err)
+		}
 		return errors.Join(r.CheckOutputFlag(), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args), rejectGoTestFlags(cmd, env.Args), r.ReadURLFiles(), useHeaderFlags(cmd, env))
 	}
 	addCommands(cmd, r)

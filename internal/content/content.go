@@ -1,5 +1,5 @@
-// Package content checks that an edited body is what its message says it is. An edit keeps the
-// content type and the encoding, and a consumer believes them.
+// Package content decodes bodies for viewing, searching, filtering, hiding and editing. It encodes an
+// edited body again, and checks that it is what its message says it is.
 package content
 
 import (

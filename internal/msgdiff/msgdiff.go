@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -36,9 +37,13 @@ func diffMessage(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string
 			lines = append(lines, fmt.Sprintf("+ %s: %s", name, triage.Text(after)))
 		}
 	}
-	body := diffLines(Readable(m.Message.Body), Readable(e.Body), mostAdded)
+	was, is := content.Decode(m.Message), content.Decode(content.Edited(m.Message, e.Body, e.Headers))
+	body := diffLines(Readable(was.Text), Readable(is.Text), mostAdded)
 	if len(body) == 0 && !bytes.Equal(m.Message.Body, e.Body) { // it still breaks a signature
 		body = []string{"in the body, only white space changes"}
+		if was.Form()+is.Form() != "" {
+			body = []string{"in the body, only the encoding or white space changes"}
+		}
 	}
 	return append(lines, body...)
 }

@@ -85,6 +85,9 @@ func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored)
 			return e, AsUsage(err)
 		}
 	}
+	if e.Body, err = content.Encode(m.Message, e.Body, e.Headers); err != nil {
+		return e, AsUsage(err)
+	}
 	if e.What = msgdiff.Summary(m, e); e.What == "" {
 		return e, Usagef("nothing was changed: to replay the message as it is, use replay --id, or a plan without --edit")
 	}
@@ -134,6 +137,9 @@ func (f *ChangeFlags) newBody(ctx context.Context, r *Runtime, m *broker.Stored)
 		return m.Message.Body, nil
 	case !r.StdinTerminal || !r.StdoutTerminal:
 		return nil, Usagef("what should change? Without a terminal for an editor, give --body, --set-header or --remove-header")
+	}
+	if body := content.Decode(m.Message); body.Editable() && body.Problem == nil {
+		return f.runEditor(ctx, r, body.Text)
 	}
 	return f.runEditor(ctx, r, m.Message.Body)
 }

@@ -135,6 +135,10 @@ func (v *Details) Body(e triage.Entry, show triage.Detail) {
 			about = append(about, s)
 		}
 	}
+	if e.DecodedFrom != "" {
+		about = append(about, "decoded from "+e.DecodedFrom)
+		e.Body, e.BodyText, e.BodyCut = []byte(e.Decoded), e.Decoded, e.DecodedCut
+	}
 	if e.BodyCut {
 		about = append(about, fmt.Sprintf("the first %d here", len(e.Body)))
 	}

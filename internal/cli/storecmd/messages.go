@@ -47,6 +47,7 @@ type searchLine struct {
 	Unread     int64           `json:"unread"`
 	SearchedTo time.Time       `json:"searched_to,omitzero"`
 	LongBodies bool            `json:"long_bodies,omitempty"`
+	Unreadable int64           `json:"unreadable_bodies,omitempty"`
 }
 
 func (d *Session) listMessages(ctx context.Context, f failures.Filter, page pageFlags) error {
@@ -65,7 +66,7 @@ func (d *Session) listMessages(ctx context.Context, f failures.Filter, page page
 		}
 	}
 	d.listSummaries(found.Items, f.Has("state"))
-	d.emitIfJSON(searchLine{lineType{"summary"}, total, seen, d.Snapshot.Books.Unread, found.SearchedTo, found.LongBodies})
+	d.emitIfJSON(searchLine{lineType{"summary"}, total, seen, d.Snapshot.Books.Unread, found.SearchedTo, found.LongBodies, found.UnreadableBodies})
 	switch {
 	case d.JSON():
 	case total == failures.Count{} && found.Next == 0:
@@ -79,6 +80,9 @@ func (d *Session) listMessages(ctx context.Context, f failures.Filter, page page
 
 // reportSearchLimits says which bodies and messages a search did not cover.
 func (d *Session) reportSearchLimits(found failures.Found) error {
+	if found.UnreadableBodies > 0 {
+		d.Warnf("bodies that could not be decoded: %d. If they need a schema, set HOLDFAST_SCHEMAS and run holdfast store reread", found.UnreadableBodies)
+	}
 	if found.LongBodies {
 		d.Warnf("some bodies are long, and only their first %d KiB are searched", failures.Searched>>10)
 	}

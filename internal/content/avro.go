@@ -1,0 +1,71 @@
+package content
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/linkedin/goavro/v2"
+
+	"github.com/holdfast-mq/holdfast/internal/inputfile"
+)
+
+func loadAvro(path string) ([]schema, error) {
+	text, err := inputfile.Text(path, inputfile.Small)
+	if err != nil {
+		return nil, err
+	}
+	codec, err := goavro.NewCodec(string(text))
+	if err != nil {
+		return nil, fmt.Errorf("it is not an Avro schema: %w", err)
+	}
+	goavro.MaxBlockCount = 1 << 16 // it allocates as many items as a body claims
+	name, _, _ := member([]byte(codec.CanonicalSchema()), "name")
+	return []schema{{"Avro", name, func(body []byte) ([]byte, encoder) {
+		text, encode := readAvro(codec, nil, body)
+		switch {
+		case text != nil:
+		case len(body) > 5 && body[0] == 0: // a schema registry's id
+			return readAvro(codec, body[:5], body[5:])
+		case len(body) > 10 && bytes.HasPrefix(body, []byte("\xc3\x01")): // single-object encoding
+			return readAvro(codec, body[:10], body[10:])
+		}
+		return text, encode
+	}}}, nil
+}
+
+func readAvro(codec *goavro.Codec, prefix, body []byte) ([]byte, encoder) {
+	value, rest, err := codec.NativeFromBinary(body)
+	if err != nil || len(rest) > 0 {
+		return nil, nil
+	}
+	text, err := codec.TextualFromNative(nil, value)
+	if err != nil || !json.Valid(text) {
+		return nil, nil
+	}
+	encode := func(text []byte) ([]byte, error) {
+		value, _, err := codec.NativeFromTextual(text)
+		if err = cmp.Or(CheckJSON(text), err); err != nil {
+			return nil, err
+		}
+		return codec.BinaryFromNative(bytes.Clone(prefix), value)
+	}
+	shown, _ := marshal(jsonTree(text))
+	if again, _ := encode(shown); !sameBytes(again, slices.Concat(prefix, body)) {
+		return text, nil
+	}
+	return text, encode
+}
+
+// sameBytes ignores the order, because fields and the entries of maps have none.
+func sameBytes(a, b []byte) bool {
+	count := func(data []byte) (n [256]int) {
+		for _, c := range data {
+			n[c]++
+		}
+		return n
+	}
+	return count(a) == count(b)
+}

@@ -1,0 +1,103 @@
+package content
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// envelope is a JSON object that has another body as the text of a member.
+type envelope struct {
+	name, marker, member, typeMember string
+	base64                           bool
+}
+
+var envelopes = []envelope{
+	{"SNS", `TopicArn"`, "Message", "", false},
+	{"CloudEvents", `_base64"`, "data_base64", "datacontenttype", true},
+	{"Celery", `body_encoding"`, "body", "content-type", true},
+}
+
+// member returns the text of a member, and where its value is. The end is 0 if there is none.
+func member(object []byte, name string) (text string, start, end int) {
+	d := json.NewDecoder(bytes.NewReader(object))
+	if first, _ := d.Token(); first != json.Delim('{') {
+		return "", 0, 0
+	}
+	for d.More() {
+		var value json.RawMessage
+		key, err := d.Token()
+		if err != nil || d.Decode(&value) != nil {
+			break
+		}
+		if key == name {
+			_ = json.Unmarshal(value, &text) // other values have no text
+			return text, int(d.InputOffset()) - len(value), int(d.InputOffset())
+		}
+	}
+	return "", 0, 0
+}
+
+func (b *Body) openEnvelope(room int) error {
+	if bytes.HasPrefix(b.Text, []byte("eyJ")) { // JSON in Base64, as Celery sends it to SQS
+		if text, err := base64.StdEncoding.AppendDecode(nil, b.Text); err == nil && json.Valid(text) {
+			b.add("Base64", text, func(text []byte) ([]byte, error) { return base64.StdEncoding.AppendEncode(nil, text), nil })
+		}
+	}
+	for _, e := range envelopes {
+		if bytes.Contains(b.Text, []byte(e.marker)) {
+			if opened, err := e.open(b, room); opened || err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// open puts the decoded payload in the place of its text.
+func (e envelope) open(b *Body, room int) (opened bool, err error) {
+	text, start, end := member(b.Text, e.member)
+	if text == "" {
+		return false, nil
+	}
+	if room == 0 {
+		return false, errors.New("it has too many envelopes")
+	}
+	m := &broker.Message{Body: []byte(text)}
+	if e.base64 {
+		m.ContentType, _, _ = member(b.Text, e.typeMember)
+		if m.Body, err = base64.StdEncoding.DecodeString(text); err != nil {
+			return false, err
+		}
+	}
+	inner := decode(m, room-1)
+	if _, isText := jsonTree(inner.Text).(string); isText || !json.Valid(inner.Text) {
+		if e.base64 {
+			err = cmp.Or(inner.Problem, errors.New("the payload of its envelope is not JSON"))
+		}
+		return false, err
+	}
+	b.add(e.name, slices.Concat(b.Text[:start], inner.Text, b.Text[end:]), func(text []byte) ([]byte, error) { return e.wrap(text, inner) })
+	return true, inner.Problem
+}
+
+func (e envelope) wrap(text []byte, inner Body) ([]byte, error) {
+	_, start, end := member(text, e.member)
+	if end == 0 || text[start] == '"' {
+		return text, CheckJSON(text)
+	}
+	payload, err := inner.encode(text[start:end])
+	if err != nil {
+		return nil, err
+	}
+	if e.base64 {
+		payload = base64.StdEncoding.AppendEncode(nil, payload)
+	}
+	quoted, err := marshal(string(payload))
+	return slices.Concat(text[:start], quoted, text[end:]), err
+}

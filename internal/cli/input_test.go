@@ -75,7 +75,8 @@ func TestInput_an_edit_has_the_declared_encoding(t *testing.T) {
 				m.ContentType, m.ContentEncoding, m.Body = "application/json", encoding, []byte(bodies[0])
 			})
 			try := func(line string) {
-				o.want(o.runWith("[22]", strings.Fields(line)...), cmdutil.ExitUsage, encoding)
+				o.want(o.runWith("[22", strings.Fields(line)...), cmdutil.ExitUsage, "not JSON")
+				o.want(o.runWith("[22]", strings.Fields(line)...), cmdutil.ExitOK)
 				o.want(o.runWith(bodies[1], strings.Fields(line)...), cmdutil.ExitOK)
 			}
 			try("edit orders one --body - --dry-run")

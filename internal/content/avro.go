@@ -46,7 +46,7 @@ func readAvro(codec *goavro.Codec, prefix, body []byte) ([]byte, encoder) {
 		return nil, nil
 	}
 	encode := func(text []byte) ([]byte, error) {
-		value, _, err := codec.NativeFromTextual(text)
+		value, _, err := codec.NativeFromTextual(escapeLatin1(text))
 		if err = cmp.Or(CheckJSON(text), err); err != nil {
 			return nil, err
 		}
@@ -57,6 +57,18 @@ func readAvro(codec *goavro.Codec, prefix, body []byte) ([]byte, encoder) {
 		return text, nil
 	}
 	return text, encode
+}
+
+// escapeLatin1 writes the characters that stand for bytes as escapes, or the library would take their UTF-8.
+func escapeLatin1(text []byte) (out []byte) {
+	for _, c := range string(text) {
+		if c >= 0x80 && c <= 0xff {
+			out = fmt.Appendf(out, `\u%04x`, c)
+		} else {
+			out = append(out, string(c)...)
+		}
+	}
+	return out
 }
 
 // sameBytes ignores the order, because fields and the entries of maps have none.

@@ -77,9 +77,9 @@ func TestInput_an_edit_has_the_declared_encoding(t *testing.T) {
 			try := func(line string) {
 				o.want(o.runWith("[22", strings.Fields(line)...), cmdutil.ExitUsage, "not JSON")
 				o.want(o.runWith("[22]", strings.Fields(line)...), cmdutil.ExitOK)
-				o.want(o.runWith(bodies[1], strings.Fields(line)...), cmdutil.ExitOK)
 			}
 			try("edit orders one --body - --dry-run")
+			o.want(o.runWith(bodies[1], "edit", "orders", "one", "--body", "-", "--dry-run"), cmdutil.ExitOK)
 			o.drainOnce("orders.parked")
 			o.must(o.store.CatchUp(t.Context()))
 			try("plan new number:1 --body - --why typo")

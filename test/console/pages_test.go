@@ -409,7 +409,7 @@ func TestTheOverviewIsSmall(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t, envConfig{})
 	for i := range 30 {
-		w.put(parked(fmt.Sprint("subscriptions.renewals.eu-central-", i), strings.Repeat("long ", 12)+strings.Repeat("x", 1+i)+" is not known", "{}"))
+		w.put(parked(fmt.Sprint("subscriptions.renewals.eu-central-", i), strings.Repeat("long ", 12)+strings.Repeat("x", 1+i)+" is required", "{}"))
 	}
 	b := newTab(t, w.url)
 	b.open("")

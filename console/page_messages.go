@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -59,6 +58,9 @@ type filterSuggestion struct {
 }
 
 func combineFilters(a, b failures.Filter) failures.Filter {
+	if _, err := b.States(); err != nil { // "OR x" must not become valid
+		return b
+	}
 	return failures.Filter(strings.TrimSpace(string(a + " " + b)))
 }
 
@@ -87,7 +89,9 @@ func (rc *requestContext) listMessages(own failures.Filter) (l messageList, err 
 	l.SearchedTo, l.Unread, l.LongBodies = found.SearchedTo, found.Unread, found.LongBodies
 	l.UnreadableBodies = found.UnreadableBodies
 	if len(found.Items) == 0 && !l.Later {
-		l.Wider = rc.suggestFilters(own, l.Filter)
+		if found.Next == 0 { // else each suggestion would run out of time, too
+			l.Wider = rc.suggestFilters(own, l.Filter)
+		}
 		return l, nil
 	}
 	if l.Pinned = f; !l.Later {
@@ -129,20 +133,7 @@ const groupIDLength = 12
 
 // quickSearch takes whatever somebody has pasted. If that is not a filter, it is a text to search for.
 func quickSearch(rc *requestContext) (actionResult, error) {
-	var f failures.Filter
-	var found failures.Found
-	err := failures.ErrInvalid
-	for _, try := range []failures.Filter{rc.filter(), failures.Filter("").And("", string(rc.filter()))} {
-		if errors.Is(err, failures.ErrInvalid) {
-			if f = try; !f.Has("state") {
-				f = f.And("state", "all")
-			}
-			found, err = rc.scoped.Messages.List(rc.ctx, f, failures.Paging{Size: 1})
-		}
-	}
-	if err == nil {
-		err = rc.checkSearchOperators(found)
-	}
+	f, found, err := rc.searchPasted()
 	if err == nil && len(found.Items) == 1 && found.Next == 0 {
 		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number)}, nil
 	}

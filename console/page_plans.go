@@ -53,6 +53,8 @@ func (rc *requestContext) planRequest() failures.Request {
 
 type draftPage struct {
 	groupList
+	Selects   string
+	Sample    []failures.Summary
 	Kind      failures.Kind
 	Malformed int64
 	Again     bool // it sends messages that were sent before
@@ -67,12 +69,18 @@ func plannableFilter(r failures.Request) failures.Filter {
 	if !r.Filter.Has("state") {
 		return r.Filter
 	}
-	f, named := r.Filter.Without("state"), r.Filter.Values("state")
-	if slices.Contains(named, "all") || slices.Contains(named, string(failures.Waiting)) {
+	states, err := r.Filter.States()
+	if err != nil { // the search reports it
+		return r.Filter
+	}
+	f := r.Filter.Without("state")
+	if slices.Contains(states, failures.Waiting) {
 		f = f.And("state", string(failures.Waiting))
 	}
 	for _, state := range r.Again() {
-		f = f.And("state", string(state))
+		if slices.Contains(states, state) {
+			f = f.And("state", string(state))
+		}
 	}
 	if !f.Has("state") {
 		return f.And("upto", "0")
@@ -88,14 +96,15 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	newest, err := rc.scoped.Messages.List(rc.ctx, r.Filter, failures.Paging{Size: 1})
+	newest, err := rc.scoped.Messages.Search(rc.ctx, r.Filter, failures.Paging{Size: failures.Samples})
 	if err != nil {
 		return page, err
 	}
-	for _, m := range newest.Items {
-		r.Filter = r.Filter.Pinned(status.At, m.Number)
+	if len(newest.Items) > 0 {
+		r.Filter = r.Filter.Pinned(status.At, newest.Items[0].Number)
 	}
 	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, Once: randomID(), Again: len(r.Again()) > 0}
+	page.Selects, page.Sample = r.Filter.Describe(status.At), newest.Items
 	page.groupList, err = rc.listGroups(s, r.Filter, 10)
 	for _, f := range page.Failures {
 		page.Malformed += f.Reasons[string(broker.ReasonMalformed)]
@@ -178,14 +187,16 @@ func undoPlan(rc *requestContext) (d actionResult, err error) {
 }
 
 type planPage struct {
-	Plan     *failures.Plan    `json:"plan"`
-	Outcomes []planOutcome     `json:"outcomes"`
-	Warnings []string          `json:"warnings,omitempty"`
-	Changes  []string          `json:"changes,omitempty"` // of an edit; only for operators
-	Titles   map[string]string `json:"titles"`            // of its groups
-	History  []failures.Event  `json:"history"`
-	Items    []failures.Item   `json:"items"`
-	Next     int64             `json:"next,omitempty"`
+	Plan     *failures.Plan     `json:"plan"`
+	Outcomes []planOutcome      `json:"outcomes"`
+	Warnings []string           `json:"warnings,omitempty"`
+	Changes  []string           `json:"changes,omitempty"` // of an edit; only for operators
+	Titles   map[string]string  `json:"titles"`            // of its groups
+	Selects  string             `json:"selects"`           // its filter in words
+	Sample   []failures.Summary `json:"sample,omitempty"`
+	History  []failures.Event   `json:"history"`
+	Items    []failures.Item    `json:"items"`
+	Next     int64              `json:"next,omitempty"`
 
 	Status    *failures.Status `json:"-"`
 	All, May  bool             `json:"-"`
@@ -226,6 +237,10 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	page.History, page.Items, page.Next = history.Items, items.Items, items.Next
 	if slices.Reverse(page.History); err != nil || failed != nil {
 		return page, cmp.Or(err, failed)
+	}
+	page.Selects = p.Filter.Describe(p.MadeAt)
+	if page.Sample, err = rc.scoped.Plans.Sample(rc.ctx, p.ID); err != nil {
+		return page, err
 	}
 	page.Changes, err = rc.editDiff(&p, &status)
 	return page, err

@@ -119,7 +119,7 @@ func (rc *requestContext) authorize(r route) (err error) {
 
 // storeFor returns the store, scoped to the queues for which the person has a role.
 func (rc *requestContext) storeFor(role Role) *failures.Store {
-	return rc.Store.Within(rc.user.queues(role)...)
+	return rc.Store.Within(rc.user.queues(role)...).WithBodiesOf(rc.user.queues(Operator)...)
 }
 
 func (rc *requestContext) checkRole(r route) error {

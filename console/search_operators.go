@@ -1,28 +1,47 @@
 package console
 
 import (
+	"errors"
 	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// checkSearchOperators refuses a search with operators, unless the message that it found has that very text.
-// So "NOT NULL constraint failed" is found, and qty != 1 does not lead to the messages with qty 1.
-func (rc *requestContext) checkSearchOperators(found failures.Found) error {
-	refusal := rc.filter().CheckOperators()
-	if refusal == nil || len(found.Items) == 0 {
-		return refusal
+// searchPasted reads a search as a filter, or else as a text. A text with operators wins only if the message that it
+// finds has that very text. So "NOT NULL constraint failed" is found, and qty != 1 does not lead to the messages with qty 1.
+func (rc *requestContext) searchPasted() (f failures.Filter, found failures.Found, err error) {
+	search := func(try failures.Filter) {
+		if f = try; !f.Has("state") {
+			f = f.And("state", "all")
+		}
+		found, err = rc.scoped.Messages.List(rc.ctx, f, failures.Paging{Size: 1})
 	}
+	text, operators := failures.Filter("").And("", string(rc.filter())), filter.HasOperators(string(rc.filter()))
+	if operators {
+		if search(text); len(found.Items) > 0 {
+			if has, err := rc.hasPastedText(found.Items[0].Number); has || err != nil {
+				return f, found, err
+			}
+		}
+	}
+	if search(rc.filter()); errors.Is(err, failures.ErrInvalid) && !operators {
+		search(text)
+	}
+	return f, found, err
+}
+
+func (rc *requestContext) hasPastedText(number int64) (bool, error) {
 	status, err := rc.scoped.Status(rc.ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
-	m, err := rc.loadMessage(found.Items[0].Number, &status)
+	m, err := rc.loadMessage(number, &status)
 	if err != nil {
-		return err
+		return false, err
 	}
 	shown := m.redacted.Message
 	texts := []string{triage.Failure(m.redacted), shown.ID, shown.CorrelationID, string(content.Decode(shown).Text)}
@@ -30,10 +49,7 @@ func (rc *requestContext) checkSearchOperators(found failures.Found) error {
 		texts = append(texts, triage.Text(value))
 	}
 	pasted := spacedWords(string(rc.filter()))
-	if slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(spacedWords(text), pasted) }) {
-		return nil
-	}
-	return refusal
+	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(spacedWords(text), pasted) }), nil
 }
 
 // spacedWords puts one space around each word, so that -acme is not found in eu-acme.

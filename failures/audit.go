@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/filter"
 )
 
 // Act names the actor and the reason for the audit log. By is required. The store trusts it: the caller has to know
@@ -94,6 +96,11 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 func queryEvents(t *tx, where string, args ...any) (all []Event) {
 	var e Event
 	t.Each(`SELECT seq, at, actor, action, plan_id, group_id, queue, message, n, why, detail FROM {audit} WHERE `+where, args,
-		sqlArgs{&e.Number, (*micros)(&e.At), &e.Actor, &e.Action, &e.Plan, &e.Group, &e.Queue, &e.Message, &e.Count, &e.Why, &e.Detail}, func() { all = append(all, e) })
+		sqlArgs{&e.Number, (*micros)(&e.At), &e.Actor, &e.Action, &e.Plan, &e.Group, &e.Queue, &e.Message, &e.Count, &e.Why, &e.Detail}, func() {
+			if t.bodies != nil && e.Action == "export started" {
+				e.Detail = filter.MaskValues(e.Detail)
+			}
+			all = append(all, e)
+		})
 	return all
 }

@@ -10,9 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/searchindex"
-	"github.com/holdfast-mq/holdfast/internal/timetext"
 )
 
 // Filter selects messages. It is a line of text, as people type it:
@@ -36,184 +35,207 @@ import (
 //	id: host: release: key: type: library:   the whole value; of an id of 16 characters or more also the first eight
 //
 // A message must match every part. If a field from queue to number is repeated, one of its
-// values is enough. There are no operators: see [Filter.CheckOperators].
+// values is enough. A part can also be:
+//
+//	-acme   NOT (a b)                  a negation
+//	a OR b                             alternatives; OR binds more tightly than a space
+//	INV-10*   key:order.*              a word or a value with wildcards
+//	body.qty>1   header.tenant=acme    a comparison, with = != < <= > or >=
+//	error:timeo   replay:ID            any part of the error, and the id of a replay
 type Filter string
 
-// And returns f with another field, or with a phrase if field is empty. It quotes the value.
+// And returns f with another field, or with a phrase if field is empty. It quotes the value. The field may be a path,
+// such as body.qty.
 func (f Filter) And(field, value string) Filter {
-	if !unquotedValuePattern.MatchString(value) || operatorIn(field, value) != "" {
-		value = strconv.Quote(value)
-	}
-	if field != "" {
-		value = field + ":" + value
-	}
-	return Filter(strings.TrimSpace(string(f) + " " + value))
+	return Filter(filter.Append(string(f), filter.Part(field, value)))
 }
 
-// Has reports whether f names the field.
-func (f Filter) Has(field string) bool { return len(f.Values(field)) > 0 }
+// parts keeps a filter with a mistake in one piece, so that it is reported as it was typed.
+func (f Filter) parts() []*filter.Node {
+	root, err := filter.Parse(string(f), time.Now())
+	if err != nil {
+		return []*filter.Node{{Kind: filter.Words, Text: string(f)}}
+	}
+	return root.Children
+}
 
-// Values returns what f names for a field.
+// Has reports whether a part of f is only about the field.
+func (f Filter) Has(field string) bool {
+	return slices.ContainsFunc(f.parts(), func(p *filter.Node) bool { return p.Only(field) })
+}
+
+// Values returns what f asks for in a field. It leaves out negated values, and alternatives to other conditions.
 func (f Filter) Values(field string) (all []string) {
-	for _, m := range filterPartPattern.FindAllStringSubmatch(string(f), -1) {
-		if m[1] == field {
-			unquoted, _ := strconv.Unquote(m[2]) // empty if it has no quotes
-			all = append(all, cmp.Or(unquoted, m[2]))
-		}
+	for _, p := range f.parts() {
+		all = append(all, p.Values(field)...)
 	}
 	return all
 }
 
-// Parts returns the words, phrases and fields of f, as they are written.
-func (f Filter) Parts() []string { return filterPartPattern.FindAllString(string(f), -1) }
+// Parts returns the parts of f that a message must match, as they are written. "a OR b" is one.
+func (f Filter) Parts() (all []string) {
+	for _, p := range f.parts() {
+		all = append(all, p.Text)
+	}
+	return all
+}
 
-// Without returns f without a field.
+// Without returns f without the parts that are only about a field.
 func (f Filter) Without(field string) Filter {
-	parts := slices.DeleteFunc(f.Parts(), func(p string) bool { return strings.HasPrefix(p, field+":") })
-	return Filter(strings.Join(parts, " "))
+	var kept []string
+	for _, p := range f.parts() {
+		if !p.Only(field) {
+			kept = append(kept, p.Text)
+		}
+	}
+	return Filter(strings.Join(kept, " "))
 }
 
 // Pinned keeps a filter to the messages that it selects now: it bounds their numbers, and turns ages into times.
 func (f Filter) Pinned(now time.Time, newest int64) Filter {
-	var parts []string
-	for _, part := range f.Parts() {
-		field, value, _ := strings.Cut(part, ":")
-		value = strings.Trim(value, `"`)
-		if n, err := strconv.ParseInt(value, 10, 64); field == "upto" && err == nil {
-			newest = min(newest, n)
-			continue
-		}
-		if at, err := ParseTime(value, now); err == nil && (field == "since" || field == "before") {
-			part = field + ":" + at.UTC().Format(time.RFC3339Nano)
-		}
-		parts = append(parts, part)
+	for _, value := range f.Values("upto") {
+		newest = min(newest, messageNumber(value))
 	}
-	return Filter(strings.Join(parts, " ")).And("upto", strconv.FormatInt(newest, 10))
+	return Filter(filter.FixTimes(string(f.Without("upto")), now)).And("upto", strconv.FormatInt(newest, 10))
 }
 
-var (
-	unquotedValuePattern = regexp.MustCompile(`^[\w.*?/@=+-]+$`)
-	filterPartPattern    = regexp.MustCompile(`(?:([a-z]+):)?("(?:[^"\\]|\\.)*"|\S+)`)
-	groupIDPattern       = regexp.MustCompile(`^[0-9a-f]{4,12}$`)
-)
+// States returns the states of the messages that f selects.
+func (f Filter) States() ([]State, error) {
+	q, err := f.parse(time.Now())
+	if err != nil {
+		return nil, err
+	}
+	return q.states, nil
+}
 
-// The reasons of messages that Holdfast has not parked.
-const (
-	reasonDeadLettered = "dead_lettered"
-	reasonUnreadable   = "unreadable"
-	reasonOther        = "other"
-)
+// Describe says in words what f selects at the time now.
+func (f Filter) Describe(now time.Time) string {
+	switch root, err := filter.Parse(string(f), now); {
+	case err != nil:
+		return "messages that match " + string(f)
+	case len(root.Children) == 0:
+		return "all waiting messages"
+	case f.Has("state"):
+		return "messages where " + root.Describe()
+	default:
+		return "waiting messages where " + root.Describe()
+	}
+}
 
-// parsedFilter is a [Filter] after parsing.
+var groupIDPattern = regexp.MustCompile(`^[0-9a-f]{4,12}$`)
+
+// parsedFilter is a [Filter], with each part sorted by the cheapest way to answer it.
 type parsedFilter struct {
-	names           map[string][]*regexp.Regexp // of queue, place and broker
-	wildcards       int                         // in these
-	groups, reasons []string
-	states          []State
-	numbers         []int64
-	after, below    int64 // bounds of the number
-	since, before   time.Time
-	terms           map[searchindex.Term]int // each with a guess at how rare it is
-	phrases         [][]searchindex.Term
+	root          *filter.Node
+	states        []State
+	numbers       []int64
+	after, below  int64 // bounds of the number
+	since, before time.Time
+	terms         map[searchindex.Term]int // each with a guess at how rare it is
+	alternatives  [][]searchindex.Term     // a match also has all terms of one of these
+	scanned       []*filter.Node           // only the message itself answers these
 }
 
 const (
-	maxFilter = 64 << 10
-	maxTerms  = 64
-	maxNames  = 1000
-
-	maxWildcards = 64
+	maxTerms     = filter.MaxWords
+	maxWildcards = filter.MaxWildcards
+	maxNames     = 1000
 )
 
 func (f Filter) parse(now time.Time) (*parsedFilter, error) {
-	if len(f) > maxFilter {
-		return nil, errorf(ErrInvalid, "a filter has at most %d bytes", maxFilter)
+	root, err := filter.Parse(string(f), now)
+	if err != nil {
+		return nil, errorf(ErrInvalid, "%v", err)
 	}
-	if err := f.CheckOperators(); err != nil {
-		return nil, err
-	}
-	q := &parsedFilter{names: map[string][]*regexp.Regexp{}, terms: map[searchindex.Term]int{}, below: math.MaxInt64}
-	for _, m := range filterPartPattern.FindAllStringSubmatch(string(f), -1) {
-		if err := q.addPart(m[0], m[1], m[2], now); err != nil {
-			return nil, err
+	q := &parsedFilter{root: root, terms: map[searchindex.Term]int{}, below: math.MaxInt64, states: []State{Waiting}}
+	names := 0
+	for c := range root.Conditions() {
+		switch {
+		case c.Is("state") && c.Value != "all" && !oneOf(State(c.Value), States()...):
+			return nil, errorf(ErrInvalid, "a state is all or one of %s, not %.60q", States(), c.Value)
+		case c.Is("state"):
+			q.states = States()
+		case c.Is("queue", "place", "broker"):
+			c.Value = sanitize(c.Value, maxLine) // as the names in bins
+			names++
+		case !c.Is("number", "upto", "after"):
+			names++
 		}
 	}
-	if len(q.terms) > maxTerms || len(q.phrases) > maxTerms {
-		return nil, errorf(ErrInvalid, "a filter has at most %d words", maxTerms)
+	if names > maxNames {
+		return nil, errorf(ErrInvalid, "a filter names at most %d groups, queues and other values", maxNames)
 	}
-	if len(q.groups)+len(q.names["queue"])+len(q.names["place"])+len(q.names["broker"]) > maxNames {
-		return nil, errorf(ErrInvalid, "a filter names at most %d groups and queues", maxNames)
-	}
-	if len(q.states) == 0 {
-		q.states = []State{Waiting}
-	}
-	return q, nil
+	q.states = slices.DeleteFunc(q.states, func(s State) bool {
+		return !q.allows(func(c *filter.Node) bool { return c.Matches("all", string(s)) }, "state")
+	})
+	return q, q.addParts()
 }
 
-// addPart takes a match of [filterPartPattern].
-func (q *parsedFilter) addPart(whole, field, value string, now time.Time) error {
-	switch name, bare := strings.CutSuffix(whole, ":"); {
-	case bare && isField(name):
-		return errorf(ErrInvalid, "%s has no value: write one after the colon, without a space. To search for this text, put it in double quotes", whole)
-	case !isField(field) && pastedURL.MatchString(whole):
-		field, value = "", whole
-	case value[0] == '"':
-		unquoted, err := strconv.Unquote(value)
-		if err != nil {
-			return errorf(ErrInvalid, "the quotes of %.60s are wrong: close them, and write a backslash twice", value)
+// allows reports whether a message can match, given only the results for some fields.
+func (q *parsedFilter) allows(matches func(*filter.Node) bool, fields ...string) bool {
+	return q.root.Eval(func(c *filter.Node) filter.Result {
+		if c.Is(fields...) {
+			return filter.If(matches(c))
 		}
-		value = unquoted
+		return filter.Unknown
+	}) != filter.No
+}
+
+func (q *parsedFilter) addParts() error {
+	for _, part := range q.root.Children {
+		if part.Is("since") && !q.since.IsZero() || part.Is("before") && !q.before.IsZero() {
+			return errorf(ErrInvalid, "a filter names %s only once", part.Name)
+		}
+		q.add(part)
 	}
-	return q.add(field, value, now)
-}
-
-func isField(name string) bool {
-	return indexedFields[name] != nil || oneOf(name, "queue", "place", "broker", "group", "reason", "state", "number", "upto", "after", "since", "before")
-}
-
-func (q *parsedFilter) add(field, value string, now time.Time) error {
-	switch field {
-	case "":
-		return q.addWords(literalBackslashes.Replace(value))
-	case "queue", "place", "broker":
-		if q.wildcards += strings.Count(value, "*") + strings.Count(value, "?"); q.wildcards > maxWildcards {
-			return errorf(ErrInvalid, "a filter has at most %d wildcards", maxWildcards)
+	for _, part := range q.scanned {
+		if q.alternatives == nil && part.Kind != filter.Words {
+			q.alternatives = indexCover(part)
 		}
-		q.names[field] = append(q.names[field], compileWildcard(value))
-	case "group":
-		q.groups = append(q.groups, value)
-	case "reason":
-		if !broker.Reason(value).Valid() && !oneOf(value, reasonDeadLettered, reasonUnreadable, reasonOther) {
-			return errorf(ErrInvalid, "a reason is one of %s, %s, %s or %s, not %.60q", broker.ReasonList(), reasonDeadLettered, reasonUnreadable, reasonOther, value)
+		if len(q.numbers) == 0 {
+			for _, value := range part.Values("number") {
+				q.numbers = append(q.numbers, messageNumber(value))
+			}
 		}
-		q.reasons = append(q.reasons, value)
-	case "state":
-		return q.addState(State(value))
-	case "number", "upto", "after":
-		return q.addNumber(field, value)
-	case "since", "before":
-		return q.addTime(field, value, now)
-	default:
-		if indexedFields[field] == nil {
-			return errorf(ErrInvalid, "a filter has no field %.60q: use queue, place, broker, group, reason, state, number, upto, after, since, before, %s. "+
-				"To search for this text, put it in double quotes", field, strings.Join(slices.Sorted(maps.Keys(indexedFields)), ", "))
-		}
-		q.terms[searchindex.Field(field, value)] = len(value)
+	}
+	if len(q.terms) > maxTerms {
+		return errorf(ErrInvalid, "a filter has at most %d words", maxTerms)
 	}
 	return nil
 }
 
-func (q *parsedFilter) addWords(text string) error {
-	phrase := searchindex.Phrase(text)
-	if len(phrase) == 0 {
-		return errorf(ErrInvalid, "%.60q has no letter or digit to search for", text)
+func (q *parsedFilter) add(part *filter.Node) {
+	switch {
+	case part.Only(binFields...), part.Only("state"):
+	case part.Is("number"):
+		q.numbers = append(q.numbers, messageNumber(part.Value))
+	case part.Is("after"):
+		q.after = max(q.after, messageNumber(part.Value))
+	case part.Is("upto"):
+		q.below = min(q.below, messageNumber(part.Value)+1)
+	case part.Is("since"):
+		q.since = part.Time
+	case part.Is("before"):
+		q.before = part.Time
+	case len(part.Phrase) > 0:
+		q.addWords(part)
+	case part.Kind == filter.Field && indexedFields[part.Name] != nil && !part.Wild():
+		q.terms[searchindex.Field(part.Name, part.Value)] = len(part.Value)
+	default:
+		q.scanned = append(q.scanned, part)
 	}
-	if len(phrase) > maxTerms {
-		return errorf(ErrInvalid, "a filter has at most %d words", maxTerms)
+}
+
+func messageNumber(value string) int64 {
+	n, _ := strconv.ParseInt(value, 10, 64) // the parser has checked it
+	return n
+}
+
+func (q *parsedFilter) addWords(words *filter.Node) {
+	if len(words.Phrase) > 1 { // the index does not know their order
+		q.scanned = append(q.scanned, words)
 	}
-	if len(phrase) > 1 {
-		q.phrases = append(q.phrases, phrase)
-	}
+	text := filter.LiteralBackslashes.Replace(words.Value)
 	for term, length := range searchindex.Tokenize(text) {
 		q.terms[term] = length
 	}
@@ -222,7 +244,6 @@ func (q *parsedFilter) addWords(text string) error {
 			q.terms[term] *= 4
 		}
 	}
-	return nil
 }
 
 var wordWithDigit = regexp.MustCompile(`[A-Za-z]*[0-9][0-9A-Za-z]*`)
@@ -231,51 +252,13 @@ func (q *parsedFilter) rarestFirst() []searchindex.Term {
 	return slices.SortedFunc(maps.Keys(q.terms), func(a, b searchindex.Term) int { return cmp.Or(q.terms[b]-q.terms[a], cmp.Compare(a, b)) })
 }
 
-func (q *parsedFilter) addState(s State) error {
-	switch {
-	case s == "all":
-		q.states = States()
-	case oneOf(s, States()...):
-		q.states = append(q.states, s)
-	default:
-		return errorf(ErrInvalid, "a state is all or one of %s, not %.60q", States(), s)
-	}
-	return nil
-}
-
-func (q *parsedFilter) addNumber(field, value string) error {
-	n, err := strconv.ParseUint(value, 10, 62)
-	switch {
-	case err != nil:
-		return errorf(ErrInvalid, "%s takes the number of a message, not %.60q", field, value)
-	case field == "number":
-		q.numbers = append(q.numbers, int64(n))
-	case field == "after":
-		q.after = max(q.after, int64(n))
-	default:
-		q.below = min(q.below, int64(n)+1)
-	}
-	return nil
-}
-
-func (q *parsedFilter) addTime(field, value string, now time.Time) (err error) {
-	bound := &q.since
-	if field == "before" {
-		bound = &q.before
-	}
-	if !bound.IsZero() {
-		return errorf(ErrInvalid, "a filter names %s only once", field)
-	}
-	*bound, err = ParseTime(value, now)
-	return err
-}
-
 // ParseTime reads an age such as 90m or 3d, or a date with or without a time. The default zone is UTC.
 func ParseTime(text string, now time.Time) (time.Time, error) {
-	if at, ok := timetext.Time(text, now); ok {
-		return at, nil
+	at, err := filter.ParseTime(text, now)
+	if err != nil {
+		return at, errorf(ErrInvalid, "%v", err)
 	}
-	return time.Time{}, errorf(ErrInvalid, "%.60q is not a time: %swrite 90m, 3d, 2026-12-17 or 2026-12-17T03:00:00Z", text, timetext.Ambiguity(text))
+	return at, nil
 }
 
 const day = 24 * time.Hour
@@ -287,10 +270,11 @@ func (q *parsedFilter) countableFromTallies() bool {
 
 // matchesWholeBuckets reports whether all messages of the matching buckets match, within the bounds of the number.
 func (q *parsedFilter) matchesWholeBuckets() bool {
-	return len(q.terms) == 0 && len(q.numbers) == 0 && q.since.IsZero() && q.before.IsZero()
+	return len(q.terms) == 0 && len(q.scanned) == 0 && len(q.numbers) == 0 && q.since.IsZero() && q.before.IsZero()
 }
 
+func (q *parsedFilter) usesIndex() bool { return len(q.terms)+len(q.alternatives) > 0 }
+
 func (q *parsedFilter) matchesName(field, name string) bool {
-	patterns := q.names[field]
-	return len(patterns) == 0 || anyMatches(patterns, name)
+	return q.allows(func(c *filter.Node) bool { return c.Matches(name) }, field)
 }

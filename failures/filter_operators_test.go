@@ -1,18 +1,19 @@
 package failures
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
 	"time"
 )
 
-func TestFilter_refuses_operators_outside_quotes(t *testing.T) {
+func TestFilter_refuses_what_it_could_misread(t *testing.T) {
 	t.Parallel()
-	for _, text := range append(strings.Fields(`-acme !acme –acme -42 -queue:a qty!=1 qty>1 qty<1 qty<=1 qty<>1 qty==1 a.qty:>1 "qty">1 größe≥1
-		tenant=acme INV-100* *100 INV-10? 1..9 a||b acme~ type:invoice.* key:order.# queue:!a queue:-a queue:a,b queue:a|b id:!7
-		release:>1.4 Queue:a (queue:a) NOT(a) -https://a.example`), "a OR b", "a AND b", "NOT a", `-"no funds"`, "qty = 1", "id:a id:b") {
-		if err := Filter(text).CheckOperators(); !errors.Is(err, ErrInvalid) {
+	for _, text := range append(strings.Fields(`–acme -42 --acme a.qty:>1 größe≥1 qty=>1 qty=~1 qty>many qty=1,2 body.qty= queue=a tenant='a'
+		1..9 a||b acme~ key:order.# queue:!a queue:-a queue:a,b queue:a|b id:!7 release:>1.4 Queue:a (a a) -upto:3`),
+		"a OR", "OR a", "a NOT", "a AND b OR c", "a OR b AND c", "not qty=1", "a OR state:done", "id:a id:b", "since:2026-12-27 25:00", "since:2h 08:00") {
+		if _, err := Filter(text).Without("group").And("queue", "q").Pinned(time.Now(), 9).States(); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s is accepted", text)
 		}
 		for _, field := range []string{"", "queue", "id", "type"} {
@@ -31,5 +32,30 @@ func TestFilter_takes_pasted_text(t *testing.T) {
 		if _, err := Filter(text).parse(time.Now()); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
+	}
+}
+
+func TestFilter_keeps_its_meaning_when_it_is_changed(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2026, 12, 27, 9, 0, 0, 0, time.UTC)
+	f := Filter("a OR queue:b -queue:c -since:1h upto:7").And("body.first name", "A*").Pinned(now, 9)
+	for got, want := range map[string]string{
+		string(f.Without("queue")):          `a OR queue:b -since:2026-12-27T08:00:00Z body."first name"="A*" upto:7`,
+		strings.Join(f.Values("queue"), ""): "",
+		Filter("since:2026-12-27 08:00 -(a OR qty>1)").Describe(now): `waiting messages where the failure is at or after 2026-12-27 08:00:00 UTC and ` +
+			`(the text does not contain "a" and the body field or header qty is missing or not above 1)`,
+	} {
+		if got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestFilter_of_an_earlier_plan_has_no_operators(t *testing.T) {
+	t.Parallel()
+	var p planRecord
+	err := json.Unmarshal([]byte(`{"filter":"queue:a* -acme OR qty!=1 (x) INV-1* key:a.* ORD-7 since:2026-12-27 08:00 upto:3"}`), &p)
+	if want := Filter(`queue:a* "-acme" "OR" "qty!=1" "(x)" "INV-1*" key:"a.*" ORD-7 since:2026-12-27 "08:00" upto:3`); err != nil || p.Filter != want {
+		t.Errorf("got %s, %v", p.Filter, err)
 	}
 }

@@ -15,6 +15,7 @@ func FuzzFilter(f *testing.F) {
 		if _, err := Filter(text).parse(time.Now()); err != nil && !errors.Is(err, ErrInvalid) {
 			t.Errorf("an error without a class: %v", err)
 		}
+		_ = Filter(text).Pinned(time.Now(), 1).Describe(time.Now())
 		name := sanitize(text, maxLine)
 		q, err := Filter("").And("queue", name).parse(time.Now())
 		if strings.Count(name, "*")+strings.Count(name, "?") > maxWildcards {
@@ -23,7 +24,7 @@ func FuzzFilter(f *testing.F) {
 			}
 			return
 		}
-		if err != nil || len(q.names["queue"]) != 1 || !q.matchesName("queue", name) || !q.countableFromTallies() || len(q.states) != 1 {
+		if err != nil || len(q.root.Children) != 1 || !q.matchesName("queue", name) || !q.countableFromTallies() || len(q.states) != 1 {
 			t.Errorf("the name %q has left its quotes: %+v, %v", name, q, err)
 		}
 	})

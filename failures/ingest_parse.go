@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/internal/searchindex"
@@ -122,18 +123,7 @@ func (r *parsedMessage) id() string { return cmp.Or(r.libraryID, r.entry.ID, r.e
 
 func (r *parsedMessage) messageType() string { return cmp.Or(r.entry.Task, r.entry.MessageType) }
 
-// reason is that of the failure headers, or says why the message has none.
-func (r *parsedMessage) reason() string {
-	switch {
-	case r.CaptureErr != nil:
-		return reasonUnreadable
-	case r.entry.Reason != "":
-		return string(r.entry.Reason)
-	case r.DeadLettered != "":
-		return reasonDeadLettered
-	}
-	return reasonOther
-}
+func (r *parsedMessage) reason() string { return filter.ReasonOf(r.Stored, r.entry.Reason) }
 
 // firstFailedAt is zero if the message does not say.
 func (r *parsedMessage) firstFailedAt() time.Time {

@@ -107,9 +107,9 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 			found.Next = s.cursor
 			found.SearchedTo = timeOf(queryValue[int64](t, `SELECT arrived_at FROM {facts} WHERE seq >= $1 ORDER BY seq LIMIT 1`, s.cursor))
 		}
-		if len(found.Items) == 0 && len(s.terms) > 0 {
+		if len(found.Items) == 0 && s.usesIndex() || s.root.Contains(readsValues) {
 			long, _ := lookUpTerms(t, []searchindex.Term{truncatedBodyTerm}, math.MaxInt64, math.MaxInt32)
-			found.LongBodies = len(long) > 0
+			found.LongBodies = len(long) > 0 && len(found.Items) == 0
 			if seqs, _ := lookUpTerms(t, []searchindex.Term{unreadableBodyTerm}, math.MaxInt64, math.MaxInt32); len(seqs) > 0 {
 				found.UnreadableBodies = queryValue[int64](t, `SELECT count(*) FROM {states} WHERE seq = ANY($1)`, seqs[:min(len(seqs), MaxCounted)])
 			}

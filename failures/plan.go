@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/filter"
 )
 
 // Stage is how far a plan has come. The set is closed.
@@ -154,6 +156,9 @@ type planRecord struct {
 	// Secret is part of its replay ids, so that a stranger cannot report on its messages.
 	Secret string
 
+	// Operators is false if the filter is from a release that read -acme as acme.
+	Operators bool
+
 	// It has dealt with its messages up to the number Cursor. Those up to Reserved may be in flight. Last is its last
 	// message, and Newest the last that it could have chosen.
 	Cursor, Reserved, Last, Newest int64
@@ -197,6 +202,9 @@ func (p *planRecord) hasUnsettledItems() bool { return p.Reserved > p.Cursor }
 // public returns the plan as callers see it.
 func (p *planRecord) public(t *tx) Plan {
 	shown := p.Plan
+	if !t.bodies.hasPlan(p) {
+		shown.Filter = Filter(filter.MaskValues(string(p.Filter)))
+	}
 	if p.hasUnsettledItems() && !p.Stage.Active() {
 		for _, it := range p.inFlightItems(t) {
 			if it.mark != InDoubt { // those have their own count

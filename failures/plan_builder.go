@@ -35,7 +35,7 @@ func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
 	if r.Edit != nil && r.Edit.Key != "" && ps.db.scope != nil { // the broker may route a rejected copy by it
 		return Plan{}, errorf(ErrOutside, "another routing key may lead to queues that are not yours: to change it, you need all queues")
 	}
-	p := &planRecord{Plan: Plan{Request: r, Stage: Choosing, Author: by.By, Why: by.Why}, Secret: randomToken(), Again: r.Again(), Places: map[int64]bool{}}
+	p := &planRecord{Plan: Plan{Request: r, Stage: Choosing, Author: by.By, Why: by.Why}, Secret: randomToken(), Operators: true, Again: r.Again(), Places: map[int64]bool{}}
 	actions, err := newActionBuilder(p)
 	if err != nil {
 		return Plan{}, err

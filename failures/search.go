@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/filter"
 )
 
 // namedBin is a bin with the names of its root group, its broker and its drained queue.
@@ -18,6 +20,7 @@ type namedBin struct {
 // go on in another transaction.
 type messageSearch struct {
 	*parsedFilter
+	groups  map[string][]string // the ids for each value of group:
 	bins    map[int64]*namedBin
 	buckets bucketCounts
 
@@ -37,22 +40,24 @@ func newSearch(t *tx, f Filter) (*messageSearch, error) {
 	if err != nil {
 		return nil, err
 	}
-	for i, start := range q.groups {
-		g, err := findGroup(t, start)
-		if err != nil {
-			return nil, err
+	groups := map[string][]string{}
+	for c := range q.root.Conditions() {
+		if c.Is("group") {
+			g, err := findGroup(t, c.Value)
+			if err != nil {
+				return nil, err
+			}
+			groups[c.Value] = append(formerMembers(t, g), g.ID)
 		}
-		q.groups[i] = g.ID
-		q.groups = append(q.groups, formerMembers(t, g)...)
 	}
-	s := &messageSearch{parsedFilter: q, bins: map[int64]*namedBin{}, buckets: bucketCounts{}, cursor: min(q.below, t.counters[counterGrouped]+1), segmentsPerRead: 1}
-	if len(q.terms) > 0 {
+	s := &messageSearch{parsedFilter: q, groups: groups, bins: map[int64]*namedBin{}, buckets: bucketCounts{}, cursor: min(q.below, t.counters[counterGrouped]+1), segmentsPerRead: 1}
+	if q.usesIndex() {
 		s.indexCursor = s.cursor
 	} else {
 		s.pending = slices.Compact(descending(slices.Clone(q.numbers)))
 	}
 	s.findBuckets(t)
-	return s, nil
+	return s, s.checkBodyAccess(t)
 }
 
 func descending(seqs []int64) []int64 {
@@ -84,9 +89,7 @@ func (s *messageSearch) findBuckets(t *tx) {
 }
 
 func (s *messageSearch) matches(b *namedBin) bool {
-	return s.matchesName("queue", b.queue) && s.matchesName("place", b.drainedQueue) && s.matchesName("broker", b.broker) &&
-		(len(s.reasons) == 0 || oneOf(b.reason, s.reasons...)) &&
-		(len(s.groups) == 0 || oneOf(b.root, s.groups...) || oneOf(b.group, s.groups...))
+	return s.allows(func(c *filter.Node) bool { return s.binMatches(c, b) }, binFields...)
 }
 
 func (s *messageSearch) ended() bool { return s.cursor <= s.after+1 }
@@ -97,7 +100,10 @@ func (s *messageSearch) next(t *tx, n int) []int64 {
 		return nil
 	}
 	var seqs []int64
-	if len(s.terms) == 0 && len(s.numbers) == 0 {
+	if !s.usesIndex() && len(s.numbers) == 0 {
+		if len(s.scanned) > 0 {
+			n = min(n, batchLimits.Messages)
+		}
 		if seqs, s.cursor = s.newestInBuckets(t, n), 0; len(seqs) == n {
 			s.cursor = seqs[n-1]
 		}
@@ -109,7 +115,7 @@ func (s *messageSearch) next(t *tx, n int) []int64 {
 	}
 	seqs = s.filterByFacts(t, seqs)
 	s.lastBatchMissed = len(seqs) == 0
-	return s.filterByPhrases(t, seqs)
+	return s.filterByContent(t, seqs)
 }
 
 // newestInBuckets returns the n highest numbers below the cursor. It asks each bucket for its highest, and reads on
@@ -153,7 +159,7 @@ func (s *messageSearch) candidates(t *tx, n int) []int64 {
 		s.pending = s.pending[1:]
 	}
 	if len(s.pending) == 0 && s.indexCursor > 0 {
-		s.pending, s.indexCursor = lookUpTerms(t, s.rarestFirst(), min(s.indexCursor, s.cursor), s.segmentsPerRead)
+		s.pending, s.indexCursor = s.lookUp(t)
 		if s.segmentsPerRead = min(2*s.segmentsPerRead, 8); len(s.pending) == 0 { // a rare word
 			s.segmentsPerRead = 128
 		}
@@ -174,25 +180,6 @@ func (s *messageSearch) filterByFacts(t *tx, seqs []int64) (matching []int64) {
 		inTime := !m.FailedAt.Before(s.since) && (s.before.IsZero() || m.FailedAt.Before(s.before))
 		if inTime && m.Number > s.after && (len(s.numbers) == 0 || oneOf(m.Number, s.numbers...)) {
 			matching = append(matching, m.Number)
-		}
-	}
-	return matching
-}
-
-// filterByPhrases reads the messages, because the index does not know the order of words. If they are too large for
-// one batch, it leaves the others for the next call.
-func (s *messageSearch) filterByPhrases(t *tx, seqs []int64) (matching []int64) {
-	if len(s.phrases) == 0 || len(seqs) == 0 {
-		return seqs
-	}
-	some, rest := loadBatch(t, seqs)
-	if len(rest) > 0 {
-		s.cursor = rest[0] + 1
-	}
-	rules := loadPolicy(t).Hide.rules()
-	for _, r := range slices.Backward(parseMessages(some)) {
-		if r.containsPhrases(s.phrases, rules) {
-			matching = append(matching, r.seq)
 		}
 	}
 	return matching
@@ -234,6 +221,7 @@ const walkStep = 2000
 // walkMatches calls visit with all matches, newest first. No transaction is open meanwhile. Messages
 // that arrive during the walk are not part of it.
 func walkMatches(ctx context.Context, db database, f Filter, visit func(seqs []int64) error) error {
+	var top int64
 	for s := (*messageSearch)(nil); s == nil || !s.ended(); {
 		var seqs []int64
 		err := db.read(ctx, "selecting messages", func(t *tx) (err error) {
@@ -242,6 +230,7 @@ func walkMatches(ctx context.Context, db database, f Filter, visit func(seqs []i
 					return err
 				}
 			}
+			top = max(top, s.cursor)
 			seqs = s.next(t, walkStep)
 			return nil
 		})
@@ -251,6 +240,7 @@ func walkMatches(ctx context.Context, db database, f Filter, visit func(seqs []i
 		if err != nil {
 			return err
 		}
+		reportProgress(ctx, top, s.cursor)
 	}
 	return nil
 }

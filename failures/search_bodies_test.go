@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/searchindex"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 )
 
 func TestSearchSeesDecodedBodiesWithoutHiddenValues(t *testing.T) {
@@ -12,7 +12,7 @@ func TestSearchSeesDecodedBodiesWithoutHiddenValues(t *testing.T) {
 	r, rules := parsedMessage{}, Hiding{Fields: []string{"card"}}.rules()
 	r.Stored = m
 	for word, want := range map[string]bool{"7712345": true, "4111": false} {
-		if got := r.containsPhrases([][]searchindex.Term{searchindex.Phrase(word)}, rules); got != want {
+		if got := Filter(word).parts()[0].Eval(new(messageSearch).visiblePart(&r, nil, rules).Test) == filter.Yes; got != want {
 			t.Errorf("%s found: %v", word, got)
 		}
 	}

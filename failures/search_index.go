@@ -2,12 +2,11 @@ package failures
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/internal/searchindex"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -49,20 +48,7 @@ func (r *parsedMessage) searchableTexts(body []byte, rules redact.Rules) []strin
 			texts = append(texts, text)
 		}
 	}
-	return withLiterals(texts)
-}
-
-// literalBackslashes keeps the letter after a backslash, which the tokenizer would read as an escape.
-var literalBackslashes = strings.NewReplacer(`\\`, " ", `\n`, " n", `\r`, " r", `\t`, " t")
-
-// withLiterals adds a second, unescaped form of texts that are not JSON. They may quote JSON, or name C:\temp.
-func withLiterals(texts []string) []string {
-	for _, text := range texts {
-		if strings.Contains(text, `\`) && utf8.ValidString(text) && !json.Valid([]byte(text)) {
-			texts = append(texts, literalBackslashes.Replace(text))
-		}
-	}
-	return texts
+	return filter.WithLiterals(texts)
 }
 
 // idPrefix only cuts long ids. The start of ORD-10023 is the whole id of another message.
@@ -120,21 +106,6 @@ func mostlyText(text string) bool {
 		high += int(text[i] >> 7)
 	}
 	return high < len(text)/3
-}
-
-// containsPhrases reports whether the words of each phrase follow each other somewhere in the message.
-func (r *parsedMessage) containsPhrases(phrases [][]searchindex.Term, rules redact.Rules) bool {
-	missing := slices.Clone(phrases)
-	body, _, _ := rules.Message(r.Message)
-	for _, text := range r.searchableTexts(body.Text, rules) {
-		for rest := searchindex.Phrase(text); len(rest) > 0 && len(missing) > 0; rest = rest[1:] {
-			missing = slices.DeleteFunc(missing, func(phrase []searchindex.Term) bool { return slices.Equal(rest[:min(len(phrase), len(rest))], phrase) })
-		}
-		if len(missing) == 0 {
-			return true
-		}
-	}
-	return false
 }
 
 // indexSegment is the index of the messages from first to last. It is written once, in order, which costs a fraction

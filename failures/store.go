@@ -97,6 +97,8 @@ func (s *Store) Migrate(ctx context.Context) error {
 type database struct {
 	sqldb.DB
 	scope *queueScope
+
+	bodies *queueScope // see [Store.WithBodiesOf]
 }
 
 // There are two locks. Ingests are serialized, so that messages are numbered in the order of their commits. All other
@@ -121,7 +123,7 @@ func (d database) writeWithLock(ctx context.Context, lock, operation string, fn 
 // transact checks the version in each transaction, because a newer program may migrate the
 // store while this one runs.
 func (d database) transact(fn func(*tx) error, in func(func(sqldb.Tx) error) error) error {
-	t := &tx{scope: d.scope, counters: map[string]int64{}}
+	t := &tx{scope: d.scope, bodies: d.bodies, counters: map[string]int64{}}
 	err := in(func(statements sqldb.Tx) error {
 		var name string
 		var n int64
@@ -159,6 +161,7 @@ const (
 type tx struct {
 	sqldb.Tx
 	scope     *queueScope
+	bodies    *queueScope
 	counters  map[string]int64
 	now       time.Time
 	recordErr error // a record could not be read or written

@@ -49,6 +49,9 @@ type Selection struct {
 	// message without such a time matches neither.
 	OlderThan time.Duration
 	NewerThan time.Duration
+
+	// Filter also has negation, alternatives and comparisons.
+	Filter Filter
 }
 
 // minIDPrefix is how much of a capture id must be given. A shorter prefix would match other messages too.
@@ -56,7 +59,7 @@ const minIDPrefix = 8
 
 // Empty reports whether the selection selects every message.
 func (s Selection) Empty() bool {
-	return len(s.Reasons) == 0 && len(s.Keys) == 0 && s.Error == "" && len(s.Groups) == 0 && len(s.IDs) == 0 &&
+	return s.Filter.root == nil && len(s.Reasons) == 0 && len(s.Keys) == 0 && s.Error == "" && len(s.Groups) == 0 && len(s.IDs) == 0 &&
 		len(s.ReplayIDs) == 0 && len(s.Headers) == 0 && len(s.Fields) == 0 && s.OlderThan == 0 && s.NewerThan == 0
 }
 
@@ -72,8 +75,8 @@ func (s Selection) Validate() error {
 		errs = append(errs, errors.New("triage: an id is empty"))
 	}
 	for _, g := range s.Groups {
-		if len(g) != groupDigits || strings.Trim(g, "0123456789abcdef") != "" {
-			errs = append(errs, fmt.Errorf("triage: group %q is not %d hexadecimal digits", g, groupDigits))
+		if !isGroupPrefix(g) {
+			errs = append(errs, fmt.Errorf("triage: group %q is not 4 to %d hexadecimal digits", g, groupDigits))
 		}
 	}
 	if s.OlderThan < 0 || s.NewerThan < 0 {
@@ -89,12 +92,15 @@ func (s Selection) Validate() error {
 func (s Selection) Match(m *broker.Stored, now time.Time) bool {
 	return s.matchReason(m) && s.matchKey(m) && s.matchError(m) && s.matchGroup(m) && s.matchID(m) && s.matchAge(m, now) &&
 		(len(s.ReplayIDs) == 0 || slices.Contains(s.ReplayIDs, ReplayID(m))) &&
-		matchAll(s.Headers, m.Message.Headers) &&
+		matchAll(s.Headers, m.Message.Headers) && s.Filter.match(m) &&
 		(len(s.Fields) == 0 || matchBody(s.Fields, m.Message))
 }
 
 func (s Selection) matchGroup(m *broker.Stored) bool {
-	return len(s.Groups) == 0 || fingerprint.Selects(s.Groups, Failure(m))
+	return len(s.Groups) == 0 || fingerprint.Selects(s.Groups, Failure(m)) ||
+		slices.ContainsFunc(s.Groups, func(id string) bool {
+			return len(id) < groupDigits && strings.HasPrefix(fingerprint.ID(Failure(m)), id)
+		})
 }
 
 func (s Selection) matchReason(m *broker.Stored) bool {

@@ -131,7 +131,7 @@ func where(t *testing.T, all ...string) (out []triage.Condition) {
 
 // TestSelection_that_cannot_match_is_refused is refused before anything is looked at.
 func TestSelection_that_cannot_match_is_refused(t *testing.T) {
-	for _, s := range []triage.Selection{{Groups: []string{"5b0c"}}, {Groups: []string{"5B0C8F2A91DE"}}, {IDs: []string{""}}, {ReplayIDs: []string{""}}} {
+	for _, s := range []triage.Selection{{Groups: []string{"5b0"}}, {Groups: []string{"5B0C8F2A91DE"}}, {IDs: []string{""}}, {ReplayIDs: []string{""}}} {
 		if s.Validate() == nil || s.Empty() {
 			t.Errorf("%+v is accepted", s)
 		}
@@ -202,6 +202,9 @@ func TestEmptyKnowsEveryFieldOfASelection(t *testing.T) {
 			v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		case reflect.String:
 			v.SetString("x")
+		case reflect.Struct:
+			f, _ := triage.ParseFilter("x", time.Now())
+			v.Set(reflect.ValueOf(f))
 		default:
 			v.SetInt(1)
 		}

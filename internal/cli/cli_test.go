@@ -199,7 +199,7 @@ func TestUsage(t *testing.T) {
 		"replay":                                     "or --group, which acts on every queue with that group",
 		"discard":                                    "needs the name of a queue, or several",
 		"resume a b":                                 "needs the name of one queue",
-		"parked --group 5b0c":                        "12 hexadecimal digits",
+		"parked --group 5b0":                         "12 hexadecimal digits",
 		"parked --header tenant":                     "write it as name=value",
 		"parked --field =7":                          "write it as name=value",
 		"show orders":                                "needs a queue and a message's id",

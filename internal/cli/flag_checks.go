@@ -90,7 +90,7 @@ func redactFlagError(cmd *cobra.Command, err error) error {
 func unknownFlag(cmd *cobra.Command) error {
 	hint := ""
 	if strings.Contains(cmd.Use, "FILTER") {
-		hint = `. Filters have no negation. To search for a text that begins with a dash, put it in double quotes: '"-text"'`
+		hint = `. To leave something out, write NOT before it. To search for a text that begins with a dash, put it in double quotes: '"-text"'`
 	}
 	return fmt.Errorf("unknown flag, not shown since it may contain a password. Write flags as --name=value: see %s --help%s", cmd.CommandPath(), hint)
 }

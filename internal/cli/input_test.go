@@ -17,10 +17,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-func TestInput_operators_select_nothing(t *testing.T) {
+func TestInput_unknown_operators_select_nothing(t *testing.T) {
 	o := newStoreFixture(t)
 	o.storeFailures("GET https://bank.example/pay?id=7 gave code=-1", "no such file")
-	for _, filter := range []string{"queue:orders -bank", "odd!=1", "odd>0", "ORD-1 OR ORD-2", "ORD*"} {
+	for _, filter := range []string{"queue:orders --bank", "odd=~1", "ORD-1 || ORD-2", "ORD-1 OR"} {
 		o.want(o.run("plan", "new", filter, "--discard", "--why", "test"), cmdutil.ExitUsage, "double quotes")
 	}
 	for _, filter := range []string{`"code=-1"`, "https://bank.example/pay?id=7"} {
@@ -55,8 +55,9 @@ func TestInput_the_console_tells_pasted_text_from_operators(t *testing.T) {
 	await := f.startServe("--ingest", "orders")
 	await("/find?q="+url.QueryEscape(failure), 200, "qty")
 	for _, q := range []string{"-acme", "qty != 1", "tenant -acme"} {
-		await("/find?q="+url.QueryEscape(q), 400, "double quotes")
+		await("/find?q="+url.QueryEscape(q), 200, "Nothing matches")
 	}
+	await("/find?q="+url.QueryEscape("qty =~ 1"), 400, "double quotes")
 }
 
 func gzipped(text string) string {

@@ -227,6 +227,13 @@ func TestStore_takes_a_discard_back(t *testing.T) {
 	s.runLine("plan start 2 --watch", 0, "done 3")
 }
 
+func TestStore_replays_in_one_command(t *testing.T) {
+	s := newStoreFixture(t)
+	s.fail(3)
+	s.deploy(fixed)
+	s.runLine("replay 'NOT number:2' --why fixed --wait", 0, "the number is not 2", "done 2")
+}
+
 func TestStore_says_who_did_it_and_why(t *testing.T) {
 	s := newStoreFixture(t)
 	s.fail(2)

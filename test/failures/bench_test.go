@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -159,6 +160,9 @@ func BenchmarkLarge(b *testing.B) {
 		"list by group":                 list(failures.Filter("").And("group", broker.Fingerprint("order 1: bank answered 503"))),
 		"list of groups":                func(s *testStore) { s.groups("") },
 		"search by id":                  list("ORD-1000123"),
+		"search by either of two ids":   list("ORD-1000123 OR ORD-1000124"),
+		"search by id and a negation":   list("ORD-1000123 -acme -header.tenant=acme"),
+		"list without a queue":          list("-queue:orders3"),
 		"count by queue":                func(s *testStore) { s.count("queue:orders3") },
 		"count by a word that all have": func(s *testStore) { s.count("bank") },
 		"status":                        func(s *testStore) { s.status() },
@@ -186,7 +190,23 @@ func BenchmarkLarge(b *testing.B) {
 		for range 3 {
 			t.add(figure.Row{Name: "resident memory of serve" + sizes, Unit: "MiB", AtMost: 1.1}, servingMemory(b, binary, bigAt), servingMemory(b, binary, smallAt))
 		}
+		t.add(figure.Row{Name: "live heap of a filter that scans" + sizes, Unit: "MiB", AtMost: 1.5}, scanningMemory(big), scanningMemory(small))
 	})
+}
+
+// scanningMemory returns the largest live heap, in MiB, while a filter reads every message.
+func scanningMemory(s *testStore) (peak float64) {
+	last := -1
+	ctx := failures.WithProgress(s.ctx, func(percent int) {
+		if percent != last {
+			var m runtime.MemStats
+			runtime.GC()
+			runtime.ReadMemStats(&m)
+			last, peak = percent, max(peak, float64(m.HeapAlloc)/(1<<20))
+		}
+	})
+	must(s, s.Messages.Each(ctx, "body.absent>1", func(int64, *broker.Stored) error { return nil }))
+	return peak
 }
 
 // rabbit is a virtual host with quorum queues, and the messages that go through it.

@@ -5,8 +5,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -16,6 +18,10 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 	var place locationFlags
 	var pick selectFlags
 	var dryRun bool
+	request := func(queues []string) moveRequest {
+		action := storecmd.Action{Request: failures.Request{Kind: failures.Discard}, Why: place.why, DryRun: dryRun}
+		return moveRequest{queues: queues, selector: pick, planArgs: []string{"--discard"}, action: action}
+	}
 	cmd := &cobra.Command{
 		Use:     "discard Q…",
 		Short:   "Remove parked messages for good; 'export --remove' keeps a copy",
@@ -24,7 +30,9 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 		RunE: func(cmd *cobra.Command, queues []string) error {
 			return place.withQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
 				v := moveRun{Runtime: r, pastVerb: "discarded", irreversible: true}
-				if err := place.broker.redirectToPlan(cmd.Context(), moveRequest{queues: queues, selector: pick, planArgs: []string{"--discard"}}); err != nil {
+				if done, err := place.broker.redirectToPlan(cmd.Context(), request(queues)); done {
+					return err
+				} else if err != nil {
 					return v.ensureJSONResult(err)
 				}
 				doing := "discarding"
@@ -48,6 +56,9 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 	place.addWithDiscovery(cmd)
 	pick.add(cmd, 0, "discard at most `N` messages")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count")
+	pick.takeFilters(r, cmd, &place, func(ctx context.Context, d *storecmd.Session, selected failures.Filter) error {
+		return request(nil).runOnStore(ctx, d, selected)
+	})
 	return cmd
 }
 

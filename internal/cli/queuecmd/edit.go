@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -35,11 +37,15 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Change one parked message, see the difference, and replay it",
 		Long: "Edit opens the body of one message in $EDITOR, or takes it from a file. It shows what would\n" +
 			"change, asks, and replays the changed message. It removes the original only after the copy was\n" +
-			"confirmed and routed. The copy records what was changed, and by whom.",
+			"confirmed and routed. The copy records what was changed, and by whom.\n\n" +
+			"A stored message needs only its number, or a filter that matches it alone, and --why.",
 		Example: "  holdfast edit orders 892b338c\n  holdfast edit orders 892b338c --body mended.json --set-header tenant=acme --yes",
-		Args:    queueAndID,
+		Args:    editOperands,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
+			if len(args) == 1 {
+				return f.location.store.RunE(r, f.editStored)(cmd, args)
+			}
 			return f.location.withQueue(ctx, r, &args[0], func(b app.Broker) error {
 				if args[0] == "" && f.toQueue == "" {
 					if args[0] = f.location.sourceByName(ctx, f.location.from); args[0] == "" {
@@ -47,7 +53,7 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 					}
 				}
 				flags := slices.Concat([]string{"--edit"}, f.changes.Args(), cmdutil.ReplayFlagArgs(failures.Request{Queue: f.toQueue, RetryPermitted: f.retryPermitted}))
-				if err := f.location.broker.redirectToPlan(ctx, moveRequest{queues: args[:1], selector: selectFlags{ids: args[1:]}, namedQueuesOnly: f.toQueue == "", planArgs: flags}); err != nil {
+				if done, err := f.location.broker.redirectToPlan(ctx, moveRequest{queues: args[:1], selector: selectFlags{ids: args[1:]}, namedQueuesOnly: f.toQueue == "", planArgs: flags, action: f.action()}); done || err != nil {
 					return err
 				}
 				o := triage.ReplayOptions{Queue: args[0], ID: triage.NewReplayID(), RetryPermitted: f.retryPermitted}
@@ -85,7 +91,28 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 	flags.BoolVar(&f.dryRun, "dry-run", false, "show the difference, and change nothing")
 	cmdutil.AddRetryPermitted(cmd, &f.retryPermitted)
 	addWait(cmd, &f.wait)
+	cmdutil.AddWhy(cmd, &f.location.why)
 	return cmd
+}
+
+func editOperands(cmd *cobra.Command, args []string) error {
+	if len(args) == 1 && (len(messageNumbers(args)) == 1 || filter.IsOperand(args[0])) && !cmd.Flags().Changed("from") && !cmd.Flags().Changed("no-store") {
+		return nil
+	}
+	return queueAndID(cmd, args)
+}
+
+func (f *editFlags) action() storecmd.Action {
+	return storecmd.Action{
+		Request: failures.Request{Kind: failures.Replay, Queue: f.toQueue, RetryPermitted: f.retryPermitted},
+		Why:     f.location.why, DryRun: f.dryRun, Wait: f.wait, Changes: &f.changes,
+	}
+}
+
+func (f *editFlags) editStored(ctx context.Context, d *storecmd.Session, args []string) error {
+	a := f.action()
+	a.Filter = cmp.Or(storecmd.NumberFilter(messageNumbers(args)...), failures.Filter(args[0]))
+	return d.Run(ctx, a)
 }
 
 // errDryRun ends a dry run.

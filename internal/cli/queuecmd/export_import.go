@@ -12,8 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -163,7 +165,7 @@ func NewExport(r *cmdutil.Runtime) *cobra.Command {
 		Args:    queuesOrGroup,
 		RunE: func(cmd *cobra.Command, queues []string) error {
 			if f.remove && f.file == "" {
-				return cmdutil.Usagef("--remove needs --file: messages must be on disk before they are removed")
+				return errRemoveNeedsFile
 			}
 			return f.location.withQueues(cmd.Context(), r, &queues, func(app.Broker) error {
 				b := f.location.broker
@@ -171,7 +173,9 @@ func NewExport(r *cmdutil.Runtime) *cobra.Command {
 				doing := "writing"
 				if f.remove {
 					doing = "removing, once they are on disk,"
-					if err := b.redirectToPlan(cmd.Context(), moveRequest{queues: queues, selector: f.selector, planArgs: []string{"--discard"}}); err != nil {
+					if done, err := b.redirectToPlan(cmd.Context(), f.removal(queues)); done {
+						return err
+					} else if err != nil {
 						return v.ensureJSONResult(fmt.Errorf("%w\nno file was written: to keep a copy, export without --remove first", err))
 					}
 				}
@@ -193,7 +197,28 @@ func NewExport(r *cmdutil.Runtime) *cobra.Command {
 	f.selector.add(cmd, 0, "export at most `N` messages")
 	cmd.Flags().StringVar(&f.file, "file", "", "write to this new `FILE` instead of stdout; an existing file is never overwritten")
 	cmd.Flags().BoolVar(&f.remove, "remove", false, "remove each message once its line is safely on disk")
+	f.selector.takeFilters(r, cmd, &f.location, f.exportStored)
 	return cmd
+}
+
+var errRemoveNeedsFile = cmdutil.Usagef("--remove needs --file: messages must be on disk before they are removed")
+
+// removal discards stored messages once they are on disk.
+func (f *exportFlags) removal(queues []string) moveRequest {
+	return moveRequest{queues: queues, selector: f.selector, planArgs: []string{"--discard"}, action: storecmd.Action{
+		Request: failures.Request{Kind: failures.Discard}, Why: f.location.why,
+		BeforeStart: func(ctx context.Context, p *storecmd.PlanView) error { return p.ExportItems(ctx, f.file) },
+	}}
+}
+
+func (f *exportFlags) exportStored(ctx context.Context, d *storecmd.Session, selected failures.Filter) error {
+	switch {
+	case !f.remove:
+		return d.Export(ctx, failures.Request{Filter: selected, Limit: f.selector.limit}, f.file, f.location.why)
+	case f.file == "":
+		return errRemoveNeedsFile
+	}
+	return f.removal(nil).runOnStore(ctx, d, selected)
 }
 
 func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, steps []moveStep, goal int) error {

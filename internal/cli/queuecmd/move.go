@@ -214,9 +214,11 @@ func countMatching(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, p t
 	}
 	b.Counted = triage.Counted{}
 	var unknown unknownOriginCount
+	shown := preview{r: r, selection: b.Select}
 	outcome, err := triage.List(ctx, s, p, triage.ListOptions{Select: b.Select, Limit: b.Limit, Window: b.Window}, func(m *broker.Stored) error {
 		b.Counted.Add(m)
 		unknown.add(m)
+		shown.add(m)
 		return nil
 	})
 	unknown.warn(r, p)

@@ -24,6 +24,8 @@ import (
 // locationFlags say which queue holds the failed messages of Q. They also remember what the command
 // has learned about those queues.
 type locationFlags struct {
+	why string // for the audit log of a failure store
+
 	shared       bool
 	from         string
 	acceptCharge bool
@@ -316,7 +318,7 @@ func queuesOrGroup(cmd *cobra.Command, args []string) error {
 	if slices.Contains(args, "") { // with --from it would stand for every queue
 		return errors.New("the name of a queue is empty")
 	}
-	if len(args) == 0 && !cmd.Flags().Changed("group") && !cmd.Flags().Changed("from") {
+	if len(args) == 0 && !cmd.Flags().Changed("group") && !cmd.Flags().Changed("filter") && !cmd.Flags().Changed("from") {
 		return errors.New(cmd.Name() + " needs the name of a queue, or several: holdfast " + cmd.Use + "; or --group, which acts on every queue with that group")
 	}
 	return nil
@@ -325,6 +327,10 @@ func queuesOrGroup(cmd *cobra.Command, args []string) error {
 // suggestedCommand returns a command for the user to paste, with the flags of where.
 func suggestedCommand(r *cmdutil.Runtime, verb string, where *locationFlags, operands ...string) string {
 	text := "holdfast " + verb
+	if name, _, _ := strings.Cut(verb, " "); slices.Contains([]string{"replay", "discard", "export"}, name) && !strings.Contains(verb, " --filter ") &&
+		(filterStart(operands) >= 0 || len(messageNumbers(operands)) > 0) {
+		text += " " + anyQueueFilter
+	}
 	if where.shared {
 		text += " --shared"
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -59,7 +60,9 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 			defer dlqformat.Use(dlqformat.Custom{Remove: f.removeHeaders})()
 			return f.location.withQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
 				o.Named = queues
-				if err := f.location.broker.redirectToPlan(cmd.Context(), f.moveRequest(queues)); err != nil {
+				if done, err := f.location.broker.redirectToPlan(cmd.Context(), f.moveRequest(queues)); done {
+					return err
+				} else if err != nil {
 					return (&moveRun{Runtime: r, pastVerb: "replayed", replayID: o.ID}).ensureJSONResult(err)
 				}
 				return f.run(cmd.Context(), r, b, queues, o)
@@ -80,15 +83,24 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 	cmdutil.AddRetryPermitted(cmd, &f.retryPermitted)
 	addWait(cmd, &f.wait)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "count and list the messages, and change nothing")
+	f.selector.takeFilters(r, cmd, &f.location, func(ctx context.Context, d *storecmd.Session, selected failures.Filter) error {
+		flags := f
+		flags.selector = selectFlags{} // it is checked already
+		if _, err := flags.options(nil); err != nil {
+			return err
+		}
+		return f.moveRequest(nil).runOnStore(ctx, d, selected)
+	})
 	return cmd
 }
 
 func (f *replayFlags) moveRequest(queues []string) moveRequest {
 	w := moveRequest{queues: queues, selector: f.selector, namedQueuesOnly: len(queues) > 0 && f.toQueue == ""}
-	w.planArgs = append(cmdutil.FlagArgs("rate", render.UnlessZero("", f.rate)), cmdutil.ReplayFlagArgs(failures.Request{
+	w.action = storecmd.Action{Why: f.location.why, DryRun: f.dryRun, Wait: f.wait, Request: failures.Request{
 		Queue: f.toQueue, RefuseKeys: f.refuseKeys, AcceptOrigin: f.acceptOrigin, Malformed: f.malformed, Expiration: triage.Expiration(f.expiration),
-		RetryPermitted: f.retryPermitted,
-	})...)
+		RetryPermitted: f.retryPermitted, Kind: failures.Replay, Rate: f.rate,
+	}}
+	w.planArgs = append(cmdutil.FlagArgs("rate", render.UnlessZero("", f.rate)), cmdutil.ReplayFlagArgs(w.action.Request)...)
 	if f.to == string(triage.RouteOrigin) {
 		w.noPlanReason = "a plan sends to queues only: leave out --to origin, or use holdfast store give-back first"
 	}
@@ -269,6 +281,7 @@ func (v *replayRun) run(ctx context.Context, s broker.Sifter, f *locationFlags) 
 		queues = append(queues, q.name)
 	}
 	if v.dryRun {
+		(&preview{r: v.Runtime, selection: v.options.Select}).describe()
 		return errors.Join(v.CheckOverflow(ctx, s, &f.management, true, queues...), v.runDry(ctx, s))
 	}
 	goal, err := v.countExpected(ctx, s)
@@ -357,10 +370,12 @@ func (v *replayRun) countExpected(ctx context.Context, s broker.Sifter) (int, er
 		return capAtLimit(o.Window, o.Limit), nil
 	}
 	v.options.Counted = triage.Counted{}
+	shown := preview{r: v.Runtime, selection: o.Select}
 	o.Refused = func(f triage.Refusal) { v.options.Counted.Add(f.Message) }
 	outcome, err := triage.Rehearse(ctx, s, v.source, o, func(m *broker.Stored) {
 		v.countTarget(m)
 		v.options.Counted.Add(m)
+		shown.add(m)
 	})
 	v.unknown.warn(v.Runtime, v.source)
 	v.expectedRefusals = outcome.Refused

@@ -1,15 +1,22 @@
 package queuecmd
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -27,12 +34,14 @@ type selectFlags struct {
 	older     time.Duration
 	newer     time.Duration
 	limit     int
+	filters   []string
 
 	found map[string]bool // the ids that have selected a message
 }
 
 func (f *selectFlags) add(cmd *cobra.Command, limit int, limitHelp string) {
 	flags := cmd.Flags()
+	flags.StringArrayVar(&f.filters, "filter", nil, "only messages that match this `FILTER`, such as 'body.qty>1 -acme (INV-10* OR key:order.*)' (repeatable)")
 	flags.StringSliceVar(&f.reasons, "reason", nil, "only messages parked for this `REASON` (repeatable): "+broker.ReasonList())
 	flags.StringArrayVar(&f.keys, "key", nil, "only messages whose original routing key matches this `GLOB` (repeatable); * matches any characters")
 	flags.StringVar(&f.errorText, "error", "", "only messages with this `TEXT` in their error, ignoring case")
@@ -82,6 +91,12 @@ func (f *selectFlags) selection() (triage.Selection, error) {
 		s.Reasons = append(s.Reasons, broker.Reason(reason))
 	}
 	var err error
+	if s.Filter, err = triage.ParseFilter(strings.Join(f.filters, " "), time.Now()); err != nil {
+		return s, cmdutil.AsUsage(err)
+	}
+	if len(f.filters) > 0 && s.Filter.String() == "" {
+		return s, cmdutil.Usagef("--filter is empty")
+	}
 	if s.Keys, err = parseGlobs(f.keys); err != nil {
 		return s, err
 	}
@@ -154,8 +169,165 @@ func (f *selectFlags) args() []string {
 		ids = nil
 	}
 	return slices.Concat(
+		cmdutil.FlagArgs("filter", f.filters...),
 		cmdutil.FlagArgs("reason", f.reasons...), cmdutil.FlagArgs("key", f.keys...), cmdutil.FlagArgs("error", f.errorText), cmdutil.FlagArgs("group", f.groups...),
 		cmdutil.FlagArgs("id", ids...), cmdutil.FlagArgs("replay-id", f.replays...), cmdutil.FlagArgs("header", f.headers...), cmdutil.FlagArgs("field", f.fields...),
 		cmdutil.FlagArgs("older-than", render.UnlessZero("", f.older)), cmdutil.FlagArgs("newer-than", render.UnlessZero("", f.newer)),
 	)
+}
+
+// filterOf writes the filter for which the flags of a selection are shorthand.
+func filterOf(s triage.Selection) failures.Filter {
+	parts := []string{
+		alternatives(filter.Part, "reason", s.Reasons...), alternatives(filter.Part, "group", s.Groups...), alternatives(filter.Glob, "key", s.Keys...),
+		alternatives(filter.Part, "id", s.IDs...), alternatives(filter.Part, "replay", s.ReplayIDs...), alternatives(filter.Part, "error", s.Error),
+		alternatives(filter.Part, "before", render.UnlessZero("", s.OlderThan)), alternatives(filter.Part, "since", render.UnlessZero("", s.NewerThan)),
+	}
+	for _, c := range s.Headers {
+		parts = append(parts, filter.Glob("header."+c.Path, c.Value.String()))
+	}
+	for _, c := range s.Fields {
+		parts = append(parts, filter.Glob("body."+c.Path, c.Value.String()))
+	}
+	return failures.Filter(strings.Join(slices.DeleteFunc(append(parts, s.Filter.String()), func(p string) bool { return p == "" }), " "))
+}
+
+func alternatives[T any](write func(field, value string) string, field string, values ...T) string {
+	var parts []string
+	for _, v := range values {
+		if text := fmt.Sprint(v); text != "" {
+			parts = append(parts, write(field, text))
+		}
+	}
+	return strings.Join(parts, " OR ")
+}
+
+// preview says what a selection takes from a queue, and shows its first messages.
+type preview struct {
+	r         *cmdutil.Runtime
+	selection triage.Selection
+	shown     int
+}
+
+func (p *preview) describe() {
+	if !p.selection.Empty() && !p.r.JSON() {
+		p.r.Notef("selects %s", render.Printable(filterOf(p.selection).Describe(time.Now())))
+	}
+}
+
+func (p *preview) add(m *broker.Stored) {
+	if p.shown++; p.shown == 1 {
+		p.describe()
+	}
+	if p.shown <= failures.Samples && !p.r.JSON() {
+		e := triage.NewEntry(m, triage.Detail{})
+		failure, _, _ := strings.Cut(e.Error, "\n")
+		p.r.Notef("  such as #%d %s key %q%s", e.Position, render.Printable(render.OrDash(triage.Name(m))), e.Key, render.UnlessZero(": ", render.Printable(broker.CutText(failure, 80))))
+	}
+}
+
+const filterOperandHelp = "Instead of queues, or beside them, give a filter such as group:5b0c or 'body.qty>1', or numbers of stored\n" +
+	"messages. In a failure store, the command works through a plan, and needs --why to change anything."
+
+// anyQueueFilter selects every message, and so only makes all operands queues.
+const anyQueueFilter = "--filter 'queue:*'"
+
+// takeFilters lets cmd take a filter or numbers as operands. With those alone, it calls onStore if there is a failure store.
+func (f *selectFlags) takeFilters(r *cmdutil.Runtime, cmd *cobra.Command, at *locationFlags, onStore func(context.Context, *storecmd.Session, failures.Filter) error) {
+	cmd.Long = cmp.Or(cmd.Long, cmd.Short+".") + "\n\n" + filterOperandHelp
+	cmdutil.AddWhy(cmd, &at.why)
+	run := cmd.RunE
+	onBroker := func(cmd *cobra.Command, queues []string) error {
+		if len(queues) == 0 && at.from == "" && len(f.filters) > 0 && !cmd.Flags().Changed("filter") { // orders.* may be meant as a queue
+			return cmdutil.Usagef("name a queue before the filter, or give it as --filter to work on every queue of the broker. If it is the name of a queue, add %s", anyQueueFilter)
+		}
+		return run(cmd, queues)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		queues, err := f.splitOperands(args)
+		if err != nil {
+			return err
+		}
+		numbers := messageNumbers(queues)
+		if cmd.Flags().Changed("filter") {
+			numbers = nil
+		}
+		if len(numbers) < len(queues) || len(numbers)+len(f.filters) == 0 || len(f.ids) > 0 || at.noStore || at.from != "" {
+			return onBroker(cmd, queues)
+		}
+		d, err := at.store.Open(cmd.Context(), r)
+		if cmdutil.IsAny(err, storecmd.ErrNotConfigured, failures.ErrNoStore) {
+			return onBroker(cmd, queues)
+		} else if err != nil {
+			return fmt.Errorf("%w\nto work on the broker alone, give --no-store", err)
+		}
+		defer d.Close()
+		selected, err := f.storeFilter(numbers)
+		if err != nil {
+			return err
+		}
+		r.Notef("this works on the failure store; for messages that are still in a queue, give --no-store")
+		d.WarnIfIncomplete()
+		warnOfMissingNumbers(cmd.Context(), d, selected, numbers)
+		return onStore(cmd.Context(), d, selected)
+	}
+}
+
+// splitOperands takes the filter out of the operands: the first that looks like one, and all after it. With --filter,
+// all are queues, so that a queue can have any name.
+func (f *selectFlags) splitOperands(args []string) (queues []string, err error) {
+	if i := filterStart(args); i >= 0 && len(f.filters) == 0 {
+		args, f.filters = args[:i], args[i:]
+	}
+	text := failures.Filter(strings.Join(f.filters, " "))
+	if len(f.filters) > 0 && len(text.Parts()) == 0 {
+		return nil, cmdutil.Usagef("--filter is empty")
+	}
+	if len(f.reasons) > 0 && text.Has("reason") || len(f.groups) > 0 && text.Has("group") {
+		return nil, cmdutil.Usagef("name groups and reasons either in the filter or with flags")
+	}
+	_, err = text.States()
+	return args, err
+}
+
+// filterStart returns -1 if all operands are queues. The name of the first may begin with a dash.
+func filterStart(args []string) int {
+	for i, arg := range args {
+		if i == 0 {
+			arg = strings.TrimLeft(arg, "-")
+		}
+		if filter.IsOperand(arg) {
+			return i
+		}
+	}
+	return -1
+}
+
+func messageNumbers(args []string) (numbers []int64) {
+	for _, arg := range args {
+		if n, err := strconv.ParseInt(arg, 10, 64); err == nil && arg[0] > '0' {
+			numbers = append(numbers, n)
+		}
+	}
+	return numbers
+}
+
+func warnOfMissingNumbers(ctx context.Context, d *storecmd.Session, selected failures.Filter, numbers []int64) {
+	if len(numbers) == 0 {
+		return
+	}
+	found, err := d.Messages.Numbers(ctx, selected, 0) // the command itself reports an error
+	for _, n := range numbers {
+		if err == nil && !slices.Contains(found, n) {
+			d.Warnf("message %d is left out, because it does not wait or does not match: %s", n, d.Command(fmt.Sprint("show ", n), ""))
+		}
+	}
+}
+
+// storeFilter joins the filter, the flags and the numbers.
+func (f *selectFlags) storeFilter(numbers []int64) (failures.Filter, error) {
+	flags := *f
+	flags.filters = nil // they may have fields that a broker does not know
+	s, err := flags.selection()
+	return failures.Filter(strings.Join(slices.Concat(f.filters, filterOf(s).Parts(), storecmd.NumberFilter(numbers...).Parts()), " ")), err
 }

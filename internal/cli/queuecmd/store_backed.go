@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -13,7 +12,6 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -256,36 +254,58 @@ func (v *storeBackedBroker) Sift(
 	return sum, err
 }
 
-// moveRequest describes a command that moves messages, so that an equivalent plan can be suggested.
+// moveRequest describes a command that moves messages, so that an equivalent plan can be made.
 type moveRequest struct {
 	queues          []string
 	selector        selectFlags
-	namedQueuesOnly bool     // it would refuse the messages of other queues than the named ones
-	planArgs        []string // of the plan that does the same
-	noPlanReason    string   // why no plan does
+	namedQueuesOnly bool            // it would refuse the messages of other queues than the named ones
+	planArgs        []string        // of the plan that does the same
+	noPlanReason    string          // why no plan does
+	action          storecmd.Action // without its filter
 }
 
-// redirectToPlan returns nil if a command may go on at the broker. If a failure store has its messages, the
-// error names the plan that does the same.
-func (v *storeBackedBroker) redirectToPlan(ctx context.Context, w moveRequest) error {
+// runOnStore carries the command out through a plan.
+func (w moveRequest) runOnStore(ctx context.Context, d *storecmd.Session, f failures.Filter) error {
+	if w.noPlanReason != "" {
+		return cmdutil.Usagef("nothing was done: %s", w.noPlanReason)
+	}
+	w.action.Filter, w.action.Limit = f, w.selector.limit
+	return d.Run(ctx, w.action)
+}
+
+// redirectToPlan carries a command out if a failure store has its messages. Without a reason for the audit log, the
+// error names the plan that does the same. If it returns false and nil, the command goes on at the broker.
+func (v *storeBackedBroker) redirectToPlan(ctx context.Context, w moveRequest) (done bool, err error) {
 	selection, err := w.selector.selection()
 	if err != nil {
-		return err
+		return false, err
 	}
 	named := len(w.queues) > 0 || v.flags.from != ""
 	places, others, err := v.queuesInStore(ctx, w.queues, named)
 	if err != nil || len(places) == 0 {
-		return err
+		return false, err
 	}
 	numbers, err := v.selectedNumbers(ctx, places, selection, w)
 	if err != nil || len(numbers) == 0 && !named {
-		return err
+		return false, err
 	}
-	text := "nothing was done: only a plan moves messages of the failure store.\n" + v.suggestEquivalentPlan(ctx, places, numbers, w)
+	const elsewhere = "for messages that are still in a queue, run your command with --no-store"
+	f, text := v.equivalentPlan(ctx, places, numbers, selection, w)
+	if f != "" && w.canRun(v.r) {
+		if err = w.runOnStore(ctx, v.store, f); err == nil && others {
+			err = cmdutil.Incomplete(elsewhere)
+		}
+		return true, err
+	}
 	if others {
-		text += "\nfor messages that are still in a queue, run your command with --no-store"
+		text += "\n" + elsewhere
 	}
-	return cmdutil.Incomplete(text)
+	return false, cmdutil.Incomplete("nothing was done: " + text)
+}
+
+// canRun is false for a script that was written for a broker, and so gives no reason.
+func (w moveRequest) canRun(r *cmdutil.Runtime) bool {
+	return w.action.Why != "" || w.action.DryRun || r.StdinTerminal && !r.Yes
 }
 
 // queuesInStore returns the command's queues that the store has drained, and whether there are others.
@@ -339,53 +359,45 @@ func (v *storeBackedBroker) selectedNumbers(ctx context.Context, places []triage
 // maxSuggestedNumbers is how many messages a suggested command names one by one.
 const maxSuggestedNumbers = 100
 
-// suggestEquivalentPlan names the plan for exactly these messages. Filters and flags differ in many small
-// ways, so it tries a filter out before it suggests it.
-func (v *storeBackedBroker) suggestEquivalentPlan(ctx context.Context, places []triage.Place, numbers []int64, w moveRequest) string {
+// equivalentPlan returns the filter for exactly these messages, if there is one, and advice.
+// Filters and flags differ in small ways, such as hidden values, so it tries the filter out.
+func (v *storeBackedBroker) equivalentPlan(ctx context.Context, places []triage.Place, numbers []int64, s triage.Selection, w moveRequest) (failures.Filter, string) {
 	d, within := v.store, failures.Filter("")
 	for _, p := range places {
 		within = within.And("place", p.Queue)
 	}
 	switch {
 	case w.noPlanReason != "":
-		return w.noPlanReason
+		return "", w.noPlanReason
 	case len(numbers) == 0:
-		return "no waiting message fits. To see what the store has: " + d.Command("messages", within.And("state", "all"))
+		return "", "no waiting message fits. To see what the store has: " + d.Command("messages", within.And("state", "all"))
 	}
-	same := fmt.Sprintf("this plans the same for %s: ", textfmt.Count(len(numbers), "message"))
+	same := fmt.Sprintf("the failure store needs a reason for its audit log, so give --why.\nthis plans the same for %s: ", textfmt.Count(len(numbers), "message"))
 	var own []string // a plan believes an unproven origin only if its filter names that queue
 	if w.namedQueuesOnly {
 		own = w.queues
 	}
 	if len(numbers) > 1 {
-		guess := w.selector.approximateFilter(within)
+		guess := within + " " + filterOf(s)
 		for _, f := range []failures.Filter{storecmd.AndAnyOf(guess, "queue", own...), storecmd.AndAnyOf(guess, "queue", w.queues...)} {
 			if f = f.Pinned(d.Snapshot.At, slices.Max(numbers)); d.SelectsExactly(ctx, f, numbers) {
-				return same + d.PlanCommand(f, w.planArgs...)
+				return f, same + d.PlanCommand(f, w.planArgs...)
 			}
 		}
 	}
 	if len(numbers) <= maxSuggestedNumbers {
-		return same + d.PlanCommand(storecmd.AndAnyOf(storecmd.NumberFilter(numbers...), "queue", own...), w.planArgs...)
+		f := storecmd.AndAnyOf(storecmd.NumberFilter(numbers...), "queue", own...)
+		return f, same + d.PlanCommand(f, w.planArgs...)
 	}
-	return fmt.Sprintf("no filter selects exactly these %d messages. Take them with --limit %d at a time, or add words to this search: %s",
+	return "", fmt.Sprintf("no filter selects exactly these %d messages. Take them with --limit %d at a time, or add words to this search: %s",
 		len(numbers), maxSuggestedNumbers, d.Command("messages", within))
-}
-
-// approximateFilter adds the conditions that come closest to the flags.
-func (f *selectFlags) approximateFilter(to failures.Filter) failures.Filter {
-	to = storecmd.AndAnyOf(storecmd.AndAnyOf(storecmd.AndAnyOf(to, "reason", f.reasons...), "group", f.groups...), "", f.errorText)
-	if len(f.keys) == 1 && !strings.ContainsAny(f.keys[0], "*?") {
-		to = to.And("key", f.keys[0])
-	}
-	return storecmd.AndAnyOf(storecmd.AndAnyOf(to, "before", render.UnlessZero("", f.older)), "since", render.UnlessZero("", f.newer))
 }
 
 // logExport tells the audit log which stored messages are about to leave.
 func (v *storeBackedBroker) logExport(ctx context.Context, steps []moveStep) error {
 	for _, s := range steps {
 		if p := v.storedQueues[s.Queue]; p != nil && s.expected > 0 {
-			if err := v.store.Messages.LogExport(ctx, storecmd.QueueFilter(p), int64(s.expected), v.r.AuditAction("")); err != nil {
+			if err := v.store.Messages.LogExport(ctx, storecmd.QueueFilter(p), int64(s.expected), v.r.AuditAction(v.flags.why)); err != nil {
 				return err
 			}
 		}

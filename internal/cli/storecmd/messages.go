@@ -3,7 +3,6 @@ package storecmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -51,11 +50,13 @@ type searchLine struct {
 }
 
 func (d *Session) listMessages(ctx context.Context, f failures.Filter, page pageFlags) error {
-	if _, err := d.Messages.Count(ctx, "upto:0 "+f); err != nil { // a mistake is reported as it was typed
+	if _, err := f.States(); err != nil { // a mistake is reported as it was typed
 		return err
 	}
 	seen := f.Pinned(d.Snapshot.At, d.Snapshot.Books.Arrived-d.Snapshot.Books.Unread)
-	found, err := d.Messages.List(ctx, seen, page.Paging)
+	ctx, clearProgress := d.ShowSearch(ctx)
+	found, err := d.Messages.Search(ctx, seen, page.Paging)
+	clearProgress()
 	if err != nil {
 		return err
 	}
@@ -65,6 +66,7 @@ func (d *Session) listMessages(ctx context.Context, f failures.Filter, page page
 			return err
 		}
 	}
+	total.N = max(total.N, int64(len(found.Items))) // a count may run out of time
 	d.listSummaries(found.Items, f.Has("state"))
 	d.emitIfJSON(searchLine{lineType{"summary"}, total, seen, d.Snapshot.Books.Unread, found.SearchedTo, found.LongBodies, found.UnreadableBodies})
 	switch {
@@ -75,21 +77,18 @@ func (d *Session) listMessages(ctx context.Context, f failures.Filter, page page
 		d.adviseMessages(found.Items, total, seen)
 	}
 	page.suggestNextPage(d, found.Next, "messages", seen)
-	return errors.Join(err, d.reportSearchLimits(found))
+	d.reportSearchLimits(found)
+	return err
 }
 
-// reportSearchLimits says which bodies and messages a search did not cover.
-func (d *Session) reportSearchLimits(found failures.Found) error {
+// reportSearchLimits says which bodies a search did not cover.
+func (d *Session) reportSearchLimits(found failures.Found) {
 	if found.UnreadableBodies > 0 {
 		d.Warnf("bodies that could not be decoded: %d. If they need a schema, set HOLDFAST_SCHEMAS and run holdfast store reread", found.UnreadableBodies)
 	}
 	if found.LongBodies {
 		d.Warnf("some bodies are long, and only their first %d KiB are searched", failures.Searched>>10)
 	}
-	if !found.SearchedTo.IsZero() {
-		return cmdutil.Incomplete(fmt.Sprintf("the search ran out of time at the messages of %s: the next page continues it", render.Timestamp(found.SearchedTo)))
-	}
-	return nil
 }
 
 func (d *Session) listSummaries(all []failures.Summary, states bool) {

@@ -83,14 +83,21 @@ func (f *planFlags) run(ctx context.Context, d *Session) (err error) {
 	if err != nil {
 		return err
 	}
-	// A server checks the target queues as soon as it sees the plan.
+	if err := p.awaitTargetCheck(ctx); err != nil {
+		return err
+	}
+	return p.Report(ctx, 0)
+}
+
+// awaitTargetCheck waits briefly, because a server checks the target queues as soon as it sees the plan.
+func (p *PlanView) awaitTargetCheck(ctx context.Context) error {
 	const moment = 3 * time.Second
 	for began := time.Now(); p.Snapshot.Served && slices.ContainsFunc(p.Plan.Targets, p.targetUnchecked) && time.Since(began) < moment; {
 		if err := p.waitAndRefresh(ctx); err != nil {
 			return err
 		}
 	}
-	return p.Report(ctx, 0)
+	return nil
 }
 
 // MakePlan returns a plan that is ready, or shows why it has no messages.
@@ -101,7 +108,9 @@ func (d *Session) MakePlan(ctx context.Context, r failures.Request, why string) 
 	if why == "REASON" {
 		return nil, cmdutil.Usagef("replace REASON with your reason, for the audit log, such as --why 'the bank is back'")
 	}
+	ctx, clearProgress := d.ShowSearch(ctx)
 	plan, err := d.Plans.New(ctx, r, d.AuditAction(why))
+	clearProgress()
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +126,7 @@ func (d *Session) MakePlan(ctx context.Context, r failures.Request, why string) 
 
 // composeEdit lets the person change the one message that matches.
 func (f *planFlags) composeEdit(ctx context.Context, d *Session) error {
-	found, err := d.Messages.List(ctx, f.request.Filter, failures.Paging{Size: 1})
+	found, err := d.Messages.Search(ctx, f.request.Filter, failures.Paging{Size: 2})
 	if err != nil {
 		return err
 	}

@@ -60,6 +60,13 @@ func (p *PlanView) show(ctx context.Context) error {
 	v.Field("why", plan.Why)
 	v.Field("made by", plan.Author+", "+p.ago(plan.MadeAt)+render.UnlessZero("; started by ", plan.Starter)+render.UnlessZero("; approved by ", plan.Approver))
 	v.Field("filter", cmp.Or(string(plan.Filter), "all waiting messages"))
+	if plan.Stage == failures.Ready || plan.Stage == failures.Asked {
+		sample, err := p.Plans.Sample(ctx, plan.ID)
+		if err != nil {
+			return err
+		}
+		printSelection(&v, plan.Filter.Describe(plan.MadeAt), sample)
+	}
 	v.Field("options", strings.Join(cmdutil.ReplayFlagArgs(plan.Request), " "))
 	v.Field("hash", plan.Hash)
 	p.printScope(ctx, &v)

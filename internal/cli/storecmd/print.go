@@ -34,7 +34,10 @@ func (d *Session) Command(verb string, f failures.Filter, flags ...string) strin
 		url = "URL"
 	}
 	flags = slices.Concat(flags, cmdutil.FlagArgs("store", url), cmdutil.FlagArgs("schema", d.flags.Schema), cmdutil.FlagArgs("prefix", d.flags.Prefix))
-	filter := strings.Fields(textfmt.ShellOperands(f.Parts()...))
+	filter := strings.Split(textfmt.ShellOperands(f.Parts()...), " ") // two spaces in a value count
+	if len(f.Parts()) == 0 {
+		filter = nil
+	}
 	if slices.Contains(filter, "--") {
 		filter, flags = flags, filter
 	}

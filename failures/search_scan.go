@@ -1,0 +1,209 @@
+package failures
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"sync"
+
+	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/filter"
+	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/searchindex"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// WithBodiesOf returns a view of the store for a person who may read the bodies and headers of only these source queues.
+// On others, a filter with a comparison or with a wildcard in a word is an [ErrOutside]: it could spell out a value.
+// Plans and the audit log hide the values that their filters compare.
+func (s *Store) WithBodiesOf(queues ...string) *Store {
+	if slices.Contains(queues, "*") {
+		return s
+	}
+	db := s.db
+	db.bodies = &queueScope{outer: db.bodies}
+	for _, queue := range queues {
+		db.bodies.queues = append(db.bodies.queues, compileWildcard(queue))
+	}
+	return storeOn(db)
+}
+
+func readsValues(c *filter.Node) bool {
+	return c.Kind == filter.Comparison || c.Kind == filter.Words && c.Wild()
+}
+
+func (s *messageSearch) checkBodyAccess(t *tx) error {
+	for c := range s.root.Conditions() {
+		if readsValues(c) {
+			for _, b := range s.bins {
+				if !t.bodies.has(b.queue) {
+					return errorf(ErrOutside, "%.60s reads bodies and headers, which your role may not do in queue %.60q: search for whole words, or name other queues", c.Text, b.queue)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+type progressKey struct{}
+
+// WithProgress returns a context in which a plan, an export and [Messages.Search] report how far their selection has got.
+func WithProgress(ctx context.Context, report func(percent int)) context.Context {
+	return context.WithValue(ctx, progressKey{}, report)
+}
+
+// reportProgress is for a search that goes down from the number top, and has reached at.
+func reportProgress(ctx context.Context, top, at int64) {
+	if report, ok := ctx.Value(progressKey{}).(func(int)); ok && top > 0 {
+		report(int(100 * (top - at) / top))
+	}
+}
+
+// Search is [Messages.List] without its time limit. It goes on until the page is full, or ctx ends.
+func (ms Messages) Search(ctx context.Context, f Filter, p Paging) (Found, error) {
+	found, err := ms.List(ctx, f, p)
+	for top := found.Next; err == nil && !found.SearchedTo.IsZero() && len(found.Items) < p.size(); {
+		reportProgress(ctx, top, found.Next)
+		earlier := found.Items
+		found, err = ms.List(ctx, f, Paging{From: found.Next, Size: p.size() - len(earlier)})
+		found.Items = slices.Concat(earlier, found.Items)
+	}
+	if err == nil {
+		found.SearchedTo = timeOf(0)
+	}
+	return found, err
+}
+
+// Numbers returns the numbers of the oldest messages that match, in order. A limit of 0 takes all.
+func (ms Messages) Numbers(ctx context.Context, f Filter, limit int) ([]int64, error) {
+	seqs, _, err := oldestMatches(ctx, ms.db, f, cmp.Or(max(limit, 0), math.MaxInt))
+	return seqs, err
+}
+
+// indexCover returns sets of terms, so that each match of n has all terms of one set. It is nil if there are none.
+func indexCover(n *filter.Node) (sets [][]searchindex.Term) {
+	switch {
+	case n.Kind == filter.Not, n.Wild():
+		return nil
+	case n.Kind == filter.Words:
+		words := parsedFilter{terms: map[searchindex.Term]int{}}
+		words.addWords(n)
+		return append(sets, words.rarestFirst())
+	case n.Kind == filter.Field && indexedFields[n.Name] != nil:
+		return append(sets, []searchindex.Term{searchindex.Field(n.Name, n.Value)})
+	}
+	for _, child := range n.Children {
+		some := indexCover(child)
+		if n.Kind == filter.All && some != nil || n.Kind == filter.Any && some == nil {
+			return some
+		}
+		sets = append(sets, some...)
+	}
+	return sets
+}
+
+// lookUp reads the next segments of the index, the same ones for each alternative.
+func (s *messageSearch) lookUp(t *tx) (found []int64, from int64) {
+	below := min(s.indexCursor, s.cursor)
+	if len(s.alternatives) == 0 {
+		return lookUpTerms(t, s.rarestFirst(), below, s.segmentsPerRead)
+	}
+	for _, terms := range s.alternatives {
+		some, next := lookUpTerms(t, slices.Concat(terms, s.rarestFirst()), below, s.segmentsPerRead)
+		found, from = slices.Compact(descending(append(found, some...))), next
+	}
+	return found, from
+}
+
+var binFields = []string{"queue", "place", "broker", "group", "reason"}
+
+// binMatches tests a condition on one of binFields.
+func (s *messageSearch) binMatches(c *filter.Node, b *namedBin) bool {
+	switch c.Name {
+	case "queue":
+		return c.Matches(b.queue)
+	case "place":
+		return c.Matches(b.drainedQueue)
+	case "broker":
+		return c.Matches(b.broker)
+	case "reason":
+		return c.Value == b.reason
+	}
+	return oneOf(b.root, s.groups[c.Value]...) || oneOf(b.group, s.groups[c.Value]...)
+}
+
+// filterByContent reads the messages, for the parts that neither bins nor the index answer. If they are too large for
+// one batch, it leaves the others for the next call.
+func (s *messageSearch) filterByContent(t *tx, seqs []int64) (matching []int64) {
+	if len(s.scanned) == 0 || len(seqs) == 0 {
+		return seqs
+	}
+	some, rest := loadBatch(t, seqs)
+	if len(rest) > 0 {
+		s.cursor = rest[0] + 1
+	}
+	rules, bins := loadPolicy(t).Hide.rules(), map[int64]*namedBin{}
+	for _, m := range loadStates(t, seqs[:len(seqs)-len(rest)]) {
+		bins[m.seq] = s.bins[m.bin]
+	}
+	for _, r := range slices.Backward(parseMessages(some)) {
+		seen := s.visiblePart(r, bins[r.seq], rules)
+		if bins[r.seq] != nil && !slices.ContainsFunc(s.scanned, func(part *filter.Node) bool { return part.Eval(seen.Test) != filter.Yes }) {
+			matching = append(matching, r.seq)
+		}
+	}
+	return matching
+}
+
+// visiblePart is all that a filter gets of a message, so no result depends on a hidden value.
+func (s *messageSearch) visiblePart(r *parsedMessage, b *namedBin, rules redact.Rules) *filter.Message {
+	body := sync.OnceValue(func() content.Body {
+		decoded, _, _ := rules.Message(r.Message)
+		return decoded
+	})
+	masked := sync.OnceValue(func() *parsedMessage { return r.withMaskedHeaders(rules) })
+	return &filter.Message{
+		FailedAt: r.failedAt, Format: triage.Text,
+		Headers: func() any { return masked().Message.Headers },
+		Texts:   sync.OnceValue(func() []string { return masked().searchableTexts(body().Text, rules) }),
+		Body: sync.OnceValue(func() any {
+			if tree := body().Tree(); tree != nil || body().Problem == nil && string(body().Text) != redact.Mask {
+				return tree
+			}
+			return redact.Mask
+		}),
+		Field: func(c *filter.Node) bool {
+			switch {
+			case c.Is(binFields...):
+				return s.binMatches(c, b)
+			case c.Is("number"):
+				return c.Value == strconv.FormatInt(r.seq, 10)
+			case c.Is("error"):
+				return c.Matches(masked().entry.Error, masked().entry.Cause)
+			case c.Is("replay"):
+				return c.Matches(masked().entry.ReplayID)
+			case c.Is("id") && c.Wild(): // not their first characters, which would match *42
+				return c.Matches(masked().libraryID, masked().entry.ID, r.entry.MessageID)
+			}
+			return c.Matches(indexedFields[c.Name](masked())...)
+		},
+	}
+}
+
+// withMaskedHeaders reads the message again if it has hidden headers, because its error may come from one of them.
+func (r *parsedMessage) withMaskedHeaders(rules redact.Rules) *parsedMessage {
+	m, stored, message, hidden := r.storedMessage, *r.Stored, *r.Message, false
+	m.Stored, stored.Message, message.Headers = &stored, &message, maps.Clone(message.Headers)
+	for name, v := range message.Headers {
+		if rules.Header(name, v, triage.Text(v)) {
+			message.Headers[name], hidden = redact.Mask, true
+		}
+	}
+	if !hidden {
+		return r
+	}
+	return parseMessages([]storedMessage{m})[0]
+}

@@ -1,0 +1,127 @@
+package storecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
+)
+
+// Action is a replay, a discard or an edit of stored messages, in one command.
+type Action struct {
+	failures.Request
+	Why     string
+	DryRun  bool
+	Wait    time.Duration
+	Changes *cmdutil.ChangeFlags // of an edit
+
+	// BeforeStart may be nil. If it fails, the plan is cancelled.
+	BeforeStart func(context.Context, *PlanView) error
+}
+
+// Run makes the plan for an action, shows it, asks, and starts it.
+func (d *Session) Run(ctx context.Context, a Action) (err error) {
+	if err := d.checkAction(&a); err != nil {
+		return err
+	}
+	f := planFlags{request: a.Request}
+	if a.Changes != nil {
+		f.changes = *a.Changes
+		defer func() { f.changes.CleanUpDraft(d.Runtime, err) }()
+		if err := f.composeEdit(ctx, d); err != nil {
+			return err
+		}
+	}
+	if a.DryRun {
+		return d.dryRun(ctx, f.request, f.changes.Diff)
+	}
+	p, err := d.MakePlan(ctx, f.request, cmp.Or(a.Why, "REASON"))
+	if err != nil {
+		return err
+	}
+	if err := p.confirmAndStart(ctx, &a); err != nil { // an open plan would keep its messages from the next one
+		return errors.Join(err, d.Plans.Cancel(context.WithoutCancel(ctx), p.Plan.ID, d.AuditAction("it was not started")))
+	}
+	if err = p.afterStart(ctx, a.Wait); err == nil && len(p.Plan.Refused)+len(p.Plan.Taken) > 0 {
+		err = cmdutil.Incomplete("some messages that match were left out: " + p.subcommand("show"))
+	}
+	return err
+}
+
+func (d *Session) checkAction(a *Action) error {
+	switch _, err := a.Filter.States(); {
+	case err != nil, a.DryRun:
+		return err
+	case a.Why == "" && !d.StdinTerminal:
+		return cmdutil.Usagef("nothing was done: the failure store needs a reason for its audit log, so give --why")
+	case a.Kind == failures.Discard && a.BeforeStart == nil && !d.Yes && !d.StdinTerminal:
+		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
+	case !d.Snapshot.Served && a.Kind != failures.Discard:
+		return cmdutil.Incomplete("nothing was done: start holdfast serve, which sends the messages of the failure store")
+	}
+	return nil
+}
+
+func (p *PlanView) confirmAndStart(ctx context.Context, a *Action) error {
+	err := p.awaitTargetCheck(ctx)
+	if err == nil {
+		err = p.show(ctx)
+	}
+	if err == nil {
+		err = p.Confirm(ctx, "Start %s?", p.name())
+	}
+	if err == nil && a.BeforeStart != nil {
+		err = a.BeforeStart(ctx, p)
+	}
+	if err != nil {
+		return err
+	}
+	return p.Plans.Start(ctx, p.Plan.ID, p.AuditAction(p.Plan.Why))
+}
+
+// dryRun makes no plan, so it does not know which messages one would refuse.
+func (d *Session) dryRun(ctx context.Context, r failures.Request, changes []string) error {
+	numbers, err := d.selectNumbers(ctx, r)
+	n, oldest := int64(len(numbers)), []failures.Summary{}
+	if err == nil && n > 0 {
+		err = d.eachSummary(ctx, NumberFilter(numbers[:min(n, failures.Samples)]...).And("state", "all"), func(m failures.Summary) { oldest = append(oldest, m) })
+	}
+	if err != nil {
+		return err
+	}
+	selects := r.Filter.Describe(d.Snapshot.At)
+	if d.JSON() {
+		return d.EmitJSON(map[string]any{
+			"type": "result", "verb": string(r.Kind) + "ed", "dry_run": true, "moved": n, "selects": selects, "sample": oldest, "difference": changes,
+		})
+	}
+	v := render.Details{W: d.Stdout}
+	printSelection(&v, selects, oldest)
+	v.Lines("changes", strings.Join(changes, "\n"))
+	d.printf("dry run: would %s up to %s; nothing was changed", r.Kind, textfmt.Amount(n, "stored message"))
+	return nil
+}
+
+func printSelection(v *render.Details, selects string, sample []failures.Summary) {
+	v.Field("selects", selects)
+	for _, m := range sample {
+		v.Field("such as", fmt.Sprintf("number %d%s%s%s", m.Number, render.UnlessZero(", id ", m.ID), render.UnlessZero(", of ", m.Queue), render.UnlessZero(": ", m.Error)))
+	}
+}
+
+// ShowSearch returns a context in which a long search draws its progress, and a function that removes the line.
+func (d *Session) ShowSearch(ctx context.Context) (context.Context, func()) {
+	line := d.NewProgress("", 0)
+	return failures.WithProgress(ctx, func(percent int) {
+		if percent < 100 {
+			line.Draw(func(time.Time) string { return fmt.Sprintf("searching the store: %d%%; Ctrl-C stops it", percent) })
+		}
+	}), line.Clear
+}

@@ -1,0 +1,85 @@
+package filter
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Describe says in words what a filter selects, as a clause that can follow "messages where".
+func (n *Node) Describe() string { return n.describe(false, false) }
+
+func (n *Node) describe(negated, nested bool) string {
+	children, joint := n.Children, " or "
+	switch n.Kind {
+	case Not:
+		return children[0].describe(!negated, nested)
+	case All:
+		children = n.merged
+	case Any:
+	default:
+		return n.describeCondition(negated)
+	}
+	if len(children) == 1 {
+		return children[0].describe(negated, nested)
+	}
+	if (n.Kind == All) != negated {
+		joint = " and "
+	}
+	var clauses []string
+	for _, c := range children {
+		clauses = append(clauses, c.describe(negated, true))
+	}
+	if len(clauses) > 10 && !negated && n.Values("number") != nil {
+		return fmt.Sprintf("the number is one of the %d given", len(clauses))
+	}
+	if nested {
+		return "(" + strings.Join(clauses, joint) + ")"
+	}
+	return strings.Join(clauses, joint)
+}
+
+var (
+	subjects = map[string]string{
+		"place": "parked or dead-letter queue", "key": "routing key", "replay": "replay id", "upto": "number", "after": "number", "since": "failure", "before": "failure",
+	}
+	relations = map[string]string{
+		">": "above ", ">=": "at least ", "<": "below ", "<=": "at most ", "!=": "present and not ", "upto": "at most ", "after": "above ", "since": "at or after ", "before": "before ",
+	}
+	sources = map[string]string{"body": "body field ", "header": "header ", "": "body field or header "}
+)
+
+func (n *Node) describeCondition(negated bool) string {
+	is, contains, value := " is ", " contains ", n.describeValue()
+	if negated {
+		is, contains = " is not ", " does not contain "
+	}
+	switch {
+	case n.Kind == Words:
+		return "the text" + contains + value
+	case n.Is("error"):
+		return "the error" + contains + value
+	case n.Kind == Comparison && negated && n.operator == "!=":
+		return "the " + sources[n.source] + n.Name + " is missing or " + value
+	case n.Kind == Comparison && negated:
+		return "the " + sources[n.source] + n.Name + " is missing or not " + relations[n.operator] + value
+	case n.Kind == Comparison:
+		return "the " + sources[n.source] + n.Name + is + relations[n.operator] + value
+	case subjects[n.Name] != "":
+		return "the " + subjects[n.Name] + is + relations[n.Name] + value
+	}
+	return "the " + n.Name + is + value
+}
+
+func (n *Node) describeValue() string {
+	switch {
+	case n.Is("since", "before"):
+		return n.Time.UTC().Format("2006-01-02 15:04:05 UTC")
+	case n.Is("state") && n.Value == "all":
+		return "any"
+	case n.Wild():
+		return fmt.Sprintf("something like %q", n.Value)
+	case n.number != nil, n.Is("number", "upto", "after", "reason"):
+		return n.Value
+	}
+	return fmt.Sprintf("%q", n.Value)
+}

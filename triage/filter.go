@@ -1,0 +1,96 @@
+package triage
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/filter"
+	"github.com/holdfast-mq/holdfast/internal/redact"
+)
+
+// Filter selects messages in the language of docs/filters.md. The zero value selects every message.
+type Filter struct {
+	text string
+	root *filter.Node
+}
+
+// ParseFilter reads a filter such as "body.qty>1 -header.tenant=acme". Ages count back from now. It refuses the
+// fields that only a failure store has.
+func ParseFilter(text string, now time.Time) (Filter, error) {
+	root, err := filter.Parse(text, now)
+	if err != nil || len(root.Children) == 0 {
+		return Filter{}, err
+	}
+	for c := range root.Conditions() {
+		switch {
+		case c.Is("broker", "state", "number", "upto", "after"):
+			return Filter{}, fmt.Errorf("%.60s needs a failure store, and a filter alone: name a queue in it as queue:NAME", c.Text)
+		case c.Is("group") && !isGroupPrefix(c.Value):
+			return Filter{}, fmt.Errorf("group %.60q is not 4 to %d hexadecimal digits", c.Value, groupDigits)
+		}
+	}
+	return Filter{text, root}, nil
+}
+
+func isGroupPrefix(id string) bool {
+	return len(id) >= 4 && len(id) <= groupDigits && strings.Trim(id, "0123456789abcdef") == ""
+}
+
+// String returns the text of the filter.
+func (f Filter) String() string { return f.text }
+
+func (f Filter) match(m *broker.Stored) bool {
+	if f.root == nil {
+		return true
+	}
+	e, body := NewEntry(m, Detail{}), sync.OnceValue(func() content.Body { return content.Decode(m.Message) })
+	seen := filter.Message{
+		FailedAt: e.FailedAt, Format: Text,
+		Field:   func(c *filter.Node) bool { return matchField(c, m, &e) },
+		Texts:   sync.OnceValue(func() []string { return searchedTexts(m, &e, body().Text) }),
+		Headers: func() any { return m.Message.Headers },
+		Body: sync.OnceValue(func() any {
+			if tree := body().Tree(); tree != nil || body().Problem == nil {
+				return tree
+			}
+			return redact.Mask
+		}),
+	}
+	return f.root.Eval(seen.Test) == filter.Yes
+}
+
+func searchedTexts(m *broker.Stored, e *Entry, body []byte) []string {
+	texts := []string{
+		string(body), Failure(m), e.Cause, e.FirstError, e.ErrorType, e.ID, e.MessageID, e.Token, e.CorrelationID, e.MessageType, e.AppID,
+		e.Exchange, e.Key, e.Host, e.Release,
+	}
+	for name, v := range m.Message.Headers {
+		if m.Capture == nil || !broker.CaptureField(name) {
+			texts = append(texts, Text(v))
+		}
+	}
+	return filter.WithLiterals(texts)
+}
+
+func matchField(c *filter.Node, m *broker.Stored, e *Entry) bool {
+	switch c.Name {
+	case "group":
+		return Selection{Groups: []string{c.Value}}.matchGroup(m)
+	case "id":
+		return c.Matches(e.ID, e.MessageID, LibraryID(m)) || matchByID(m, c.Value) == prefixMatch
+	case "type":
+		return c.Matches(cmp.Or(e.Task, e.MessageType), e.ErrorType)
+	case "error":
+		return c.Matches(e.Error, e.Cause)
+	case "reason":
+		return c.Value == filter.ReasonOf(m, e.Reason)
+	}
+	return c.Matches(map[string]string{
+		"queue": e.OriginQueue, "place": m.Queue, "host": e.Host, "release": e.Release, "key": e.Key, "library": e.Library, "replay": e.ReplayID,
+	}[c.Name])
+}

@@ -28,6 +28,7 @@ var lists = map[string]string{
 	"/store/sqlite":     "sqlite.txt",
 	"/outbox":           "outbox.txt",
 	"/inbox":            "inbox.txt",
+	"/triage":           "triage.txt",
 	"/failures":         "failures.txt",
 	"/console":          "console.txt",
 	"/topology":         "topology.txt",

@@ -171,6 +171,9 @@ func (v Value) Bool() bool {
 
 // DurationText reads any duration, and returns it in Go's spelling. After a mistake it returns fallback.
 func (v Value) DurationText(fallback string) string {
+	if v.Text() == "" {
+		return fallback
+	}
 	d, err := timetext.Duration(v.scalar())
 	if err != nil {
 		v.Fail("must be a duration: %v", err)

@@ -83,8 +83,8 @@ func (p *parser) condition() (*Node, error) {
 	switch {
 	case p.wildcards > MaxWildcards:
 		return nil, errWildcards
-	case p.reads > 4*MaxWords:
-		return nil, fmt.Errorf("a filter has at most %d words and comparisons", 4*MaxWords)
+	case p.reads > MaxWords:
+		return nil, fmt.Errorf("a filter has at most %d words and comparisons", MaxWords)
 	case !n.quoted && n.hasForeignOperator():
 		return nil, fmt.Errorf("%.60s has an operator that filters do not know: they have -a, a OR b, a*, field:a, and name=1 with = != < <= > >=. %s", n.Text, quoteHint)
 	case n.Kind == Field:

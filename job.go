@@ -215,13 +215,6 @@ func (j *job) handleGoexit(slot *handlerSlot) {
 
 var errHandlerAbandoned = errors.New("the handler did not return in time; it was left behind, and may still be running")
 
-// abandonHandler settles the message of a handler that does not return.
-func (j *job) abandonHandler(took time.Duration) {
-	j.took = took
-	j.emit(EventSlowHandler, 0, errHandlerAbandoned)
-	j.failLostHandler(errHandlerAbandoned)
-}
-
 // failLostHandler fails an attempt whose handler will not return. Where the handler had the dispatcher's goroutine, a new session
 // gets a new one.
 func (j *job) failLostHandler(err error) {

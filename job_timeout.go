@@ -334,3 +334,10 @@ const defaultMaxPrefetchWait = 5 * time.Minute
 func (c *Consumer) prefetchFitsTimeout() bool {
 	return c.prefetchWait() < c.timeouts.prefetchWaitLimit()
 }
+
+// abandonHandler settles the message of a handler that does not return.
+func (j *job) abandonHandler(took time.Duration) {
+	j.took = took
+	j.emit(EventSlowHandler, 0, errHandlerAbandoned)
+	j.failLostHandler(errHandlerAbandoned)
+}

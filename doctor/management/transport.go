@@ -78,7 +78,7 @@ func (c *Client) send(ctx context.Context, path string) (resp *http.Response, er
 	}
 	c.calls.Add(1)
 	err = c.failover.Try(ctx, len(c.nodes), callTimeout, func(i int, within time.Duration) (bool, error) {
-		if resp, err = c.sendTo(c.nodes[i], req, within); err != nil {
+		if resp, err = c.sendTo(c.nodes[i], req, within); err != nil { //nolint:bodyclose // the caller closes it
 			return false, fmt.Errorf("%w: the management API at %s does not answer: %w", broker.ErrUnreachable, c.nodes[i].base.Host, tlsfiles.Explain(withoutURL(err)))
 		}
 		return true, nil

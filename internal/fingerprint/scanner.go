@@ -39,7 +39,7 @@ func (s *scanner) scan() string {
 			s.readWord()
 		case s.atNumberSign():
 			s.pos++
-		case c == '"' || c == '`' || c == '\'' && !s.afterWord():
+		case s.opensQuote(c):
 			s.readQuote(c)
 		case c == '[' && s.readIPv6():
 		case c <= ' ':
@@ -49,6 +49,11 @@ func (s *scanner) scan() string {
 		}
 	}
 	return strings.TrimSpace(string(s.out[:truncatedLength(s.out)]))
+}
+
+// opensQuote tells a quote from an apostrophe.
+func (s *scanner) opensQuote(c byte) bool {
+	return c == '"' || c == '`' || c == '\'' && !s.afterWord()
 }
 
 // truncatedLength is how much of a title to keep: its last character may be cut.

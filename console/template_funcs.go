@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
@@ -47,7 +48,7 @@ var templateFuncs = template.FuncMap{
 	},
 	"without":  withoutPart,
 	"word":     textfmt.ShellWord,
-	"operands": func(f failures.Filter) string { return textfmt.ShellOperands(f.Parts()...) },
+	"operands": func(f failures.Filter) string { return textfmt.ShellOperands(filter.Operands(f.Parts())...) },
 	"fate":     func(p *failures.Plan, s failures.State) int64 { return p.Fates[s] },
 	"hints": func() []string {
 		return []string{"since:15m", "since:2h", "since:1d", "reason:exhausted", "reason:malformed", "queue:", "release:", "host:", "type:"}

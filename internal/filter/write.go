@@ -135,3 +135,15 @@ func HasOperators(text string) bool {
 
 // IsOperand tells a filter on a command line from the name of a queue. It also recognises a filter with a mistake.
 func IsOperand(arg string) bool { return operand.MatchString(arg) }
+
+// Operands splits the parts of a filter into words for a command, which joins them again. A space would need an escape.
+func Operands(parts []string) (words []string) {
+	for _, part := range parts {
+		if strings.Contains(part, `"`) {
+			words = append(words, part)
+		} else {
+			words = append(words, strings.Fields(part)...)
+		}
+	}
+	return words
+}

@@ -161,7 +161,7 @@ func BenchmarkLarge(b *testing.B) {
 		"list of groups":                func(s *testStore) { s.groups("") },
 		"search by id":                  list("ORD-1000123"),
 		"search by either of two ids":   list("ORD-1000123 OR ORD-1000124"),
-		"search by id and a negation":   list("ORD-1000123 -acme -header.tenant=acme"),
+		"search by id and a negation":   list("ORD-1000123 -globex header.tenant!=globex"),
 		"list without a queue":          list("-queue:orders3"),
 		"count by queue":                func(s *testStore) { s.count("queue:orders3") },
 		"count by a word that all have": func(s *testStore) { s.count("bank") },

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
@@ -34,14 +35,11 @@ func (d *Session) Command(verb string, f failures.Filter, flags ...string) strin
 		url = "URL"
 	}
 	flags = slices.Concat(flags, cmdutil.FlagArgs("store", url), cmdutil.FlagArgs("schema", d.flags.Schema), cmdutil.FlagArgs("prefix", d.flags.Prefix))
-	filter := strings.Split(textfmt.ShellOperands(f.Parts()...), " ") // two spaces in a value count
-	if len(f.Parts()) == 0 {
-		filter = nil
+	words := strings.Fields(textfmt.ShellOperands(filter.Operands(f.Parts())...))
+	if slices.Contains(words, "--") {
+		words, flags = flags, words
 	}
-	if slices.Contains(filter, "--") {
-		filter, flags = flags, filter
-	}
-	return strings.Join(slices.Concat([]string{"holdfast", verb}, filter, flags), " ")
+	return strings.Join(slices.Concat([]string{"holdfast", verb}, words, flags), " ")
 }
 
 // PlanCommand returns a plan new command for the user to paste.

@@ -3,9 +3,11 @@ package console
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
+	"github.com/holdfast-mq/holdfast/internal/columns"
 	"github.com/holdfast-mq/holdfast/internal/timetext"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -31,7 +33,9 @@ type groupList struct {
 
 func (rc *requestContext) listGroups(s *snapshot, f failures.Filter, limit int) (groupList, error) {
 	groups, err := rc.scoped.Groups.List(rc.ctx, f, limit)
-	return newGroupList(s.advisor.WithFilter(f), f, groups), err
+	l := newGroupList(s.advisor.WithFilter(f), f, groups)
+	rc.showSplitValues(l.Failures)
+	return l, err
 }
 
 func newGroupList(advisor *advice.Advisor, f failures.Filter, groups failures.GroupList) groupList {
@@ -69,6 +73,7 @@ type groupPage struct {
 	Example string           `json:"example,omitempty"` // the whole error of a recent message
 	History []failures.Event `json:"history"`
 	List    messageList      `json:"list"`
+	Common  *columns.Common  `json:"common,omitempty"` // of the messages that List selects; only for operators
 	May     bool             `json:"-"`
 }
 
@@ -87,6 +92,9 @@ func showGroup(rc *requestContext) (page groupPage, err error) {
 	}
 	for _, f := range waiting.Failures {
 		page.Advice, page.Waiting, page.Queues, page.Reasons = f.Advice, f.Count, f.Queues, f.Reasons
+		if page.PartBy != "" {
+			page.Headline = f.Headline
+		}
 	}
 	// The values come from all messages that the group ever had, and the scoped store knows whether they are all the
 	// person's.
@@ -100,7 +108,10 @@ func showGroup(rc *requestContext) (page groupPage, err error) {
 		return page, err
 	}
 	page.Example = rc.exampleError(page.List.Messages)
-	return page, nil
+	if page.May && page.List.May && len(page.List.Messages) > 0 {
+		page.Common, err = rc.commonValues(&page.List)
+	}
+	return page, err
 }
 
 // exampleError skips large messages, because the page is fetched again and again.
@@ -151,6 +162,11 @@ func unjoinGroup(rc *requestContext) (actionResult, error) {
 
 func splitGroup(rc *requestContext) (actionResult, error) {
 	blank := int(rc.intParam("blank"))
-	_, err := rc.changeGroup(func(id string) error { return rc.scoped.Groups.Split(rc.ctx, id, blank, rc.act()) })
+	_, err := rc.changeGroup(func(id string) error {
+		if field := strings.TrimSpace(rc.param("field")); field != "" {
+			return rc.scoped.Groups.SplitBy(rc.ctx, id, field, rc.act())
+		}
+		return rc.scoped.Groups.Split(rc.ctx, id, blank, rc.act())
+	})
 	return actionResult{Location: "failures"}, err
 }

@@ -31,6 +31,7 @@ type messageList struct {
 
 	Messages []failures.Summary `json:"messages"`
 	Next     int64              `json:"next,omitempty"`
+	listColumns
 
 	// These are as in [failures.Found].
 	SearchedTo time.Time `json:"searched_to,omitzero"`
@@ -88,6 +89,9 @@ func (rc *requestContext) listMessages(own failures.Filter) (l messageList, err 
 	l.Messages, l.Next = append(l.Messages, found.Items...), found.Next
 	l.SearchedTo, l.Unread, l.LongBodies = found.SearchedTo, found.Unread, found.LongBodies
 	l.UnreadableBodies = found.UnreadableBodies
+	if l.listColumns, err = rc.loadColumns(l.Messages); err != nil {
+		return l, err
+	}
 	if len(found.Items) == 0 && !l.Later {
 		if found.Next == 0 { // else each suggestion would run out of time, too
 			l.Wider = rc.suggestFilters(own, l.Filter)

@@ -65,6 +65,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 		}
 		return page, err
 	}
+	rc.showSplitValues(page.Failures)
 	switch first := &page.Failures[0]; first.urgency() {
 	case urgencyHigh:
 		page.Top = first

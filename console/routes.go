@@ -56,7 +56,7 @@ func (r route) noAPI() route               { r.servesAPI = false; return r }
 func (r route) onlyAPI() route             { r.servesHTML = false; return r }
 
 func routes() []route {
-	list, planned := []string{"q", "upto", "from"}, []string{"kind", "q", "number", "why", "rate", "limit", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted"}
+	list, planned := []string{"q", "upto", "from", "columns"}, []string{"kind", "q", "number", "why", "rate", "limit", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted"}
 	return []route{
 		newRoute("GET /", Reader, showOverview, "What is wrong, since when, and what you can do").withPage("overview"),
 		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q").withPage("failures"),
@@ -64,7 +64,7 @@ func routes() []route {
 		newRoute("POST /failures/{group}/notes", Operator, annotateGroup, "Change the notes of a group", "owner", "note", "link", "resolved", "mute", "why"),
 		newRoute("POST /failures/{group}/join", Operator, joinGroup, "Show a group as part of another", "to", "why"),
 		newRoute("POST /failures/{group}/part", Operator, unjoinGroup, "Undo a join", "why"),
-		newRoute("POST /failures/{group}/split", Operator, splitGroup, "Give each value behind one # a group of its own", "blank", "why"),
+		newRoute("POST /failures/{group}/split", Operator, splitGroup, "Give each value behind one #, or of a field, a group of its own", "blank", "field", "why"),
 
 		newRoute("GET /find", Reader, quickSearch, "Search all states, and open the message if there is only one", "q").noAPI(),
 		newRoute("GET /messages", Reader, showMessages, "The messages that match, newest first", list...).withPage("messages"),

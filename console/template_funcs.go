@@ -115,7 +115,7 @@ func formatSize(n int) string {
 	return fmt.Sprintf("%.1f MB", float64(n)/1e6)
 }
 
-// timeElement has the exact time in its title. The script adds the local one.
+// timeElement has the exact time in its title. The script rewrites a time of day in the local zone.
 func timeElement(t time.Time, text string) template.HTML {
 	if t.IsZero() {
 		return ""

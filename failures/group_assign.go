@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/redact"
 )
 
 // A name in an error text must not make 100,000 groups. If a queue has got more than maxNewGroups within an hour,
@@ -47,6 +48,7 @@ type messageGrouper struct {
 	unsavedTitles   map[string][]string            // titles of new groups, by queue
 	limiters        map[string]*groupLimiter       // by queue
 	patterns        map[string]fingerprint.Pattern // by title
+	hide            *redact.Rules                  // loaded for the first split by a field
 	dirtyBins       map[*bin]bool
 	hours           map[[2]int64]int64 // by bin and hour
 	minutes         map[[2]int64]int64
@@ -81,7 +83,7 @@ func (mg *messageGrouper) group(id string) *groupRecord {
 // binFor returns the bin of a message, and makes it if it is new.
 func (mg *messageGrouper) binFor(r *parsedMessage) *bin {
 	key := binKey{queueID: r.queueID, queue: sanitize(r.entry.OriginQueue, maxLine), reason: r.reason()}
-	key.group = mg.groupFor(r, key.queue).ID
+	key.group = mg.followFieldSplits(mg.groupFor(r, key.queue), r).ID
 	if mg.bins[key] == nil {
 		mg.bins[key] = &bin{binKey: key, id: mg.t.nextID("bins")}
 	}

@@ -63,6 +63,10 @@ type Group struct {
 
 	// Split is the #, counted from 1, whose values have a group each. Those groups have its messages.
 	Split int `json:"split,omitempty"`
+
+	// SplitBy is the field whose values have a group each. Those groups name it in PartBy.
+	SplitBy string `json:"split_by,omitempty"`
+	PartBy  string `json:"part_by,omitempty"`
 }
 
 // Source is a queue that a service consumes.
@@ -132,6 +136,9 @@ type groupRecord struct {
 	Rules    int      `json:",omitempty"` // the version of the rules that made it; 0 is release e3ab7eb
 	Joinable bool     `json:",omitempty"` // it may be joined with similar groups, because no person has changed it
 	Earlier  []string `json:",omitempty"` // the patterns that it was joined to before Root
+
+	ByField *fieldSplit `json:",omitempty"`
+	PartBy  string      `json:",omitempty"`
 }
 
 const currentRules = 1
@@ -309,6 +316,9 @@ func describeGroups(t *tx, groups []Group) {
 			g.Blanks = record.Blanks
 		}
 		g.Headline, g.Hint = g.headline(), fingerprint.StockPageHint(g.Title)
+		if g.PartBy = record.PartBy; record.hasSeparateParts(t) {
+			g.SplitBy = record.ByField.Field
+		}
 		g.New, g.Muted = t.now.Sub(g.FirstAt) < day, t.now.Before(g.MutedUntil)
 		g.Back = !g.ResolvedAt.IsZero() && g.LastAt.After(g.ResolvedAt)
 		last := g.Hours[hoursShown-4:]
@@ -443,6 +453,10 @@ func (gs Groups) Split(ctx context.Context, id string, blank int, by Act) error 
 	if err != nil {
 		return err
 	}
+	return gs.regroup(ctx, id)
+}
+
+func (gs Groups) regroup(ctx context.Context, id string) error {
 	return walkMatches(ctx, gs.db, Filter("state:all").And("group", id), func(seqs []int64) error {
 		return forEachBatch(ctx, gs.db, seqs, func(some []storedMessage) error {
 			parsed := parseMessages(some)

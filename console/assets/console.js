@@ -15,8 +15,22 @@ function nextTheme() {
   dress();
 }
 
+// localTimes rewrites the server's times of day, which are in UTC, in the browser's zone. Ages stay.
+function localTimes() {
+  const minute = (at) => at.toTimeString().slice(0, 5);
+  const write = (node, text) => { if (node.textContent !== text) node.textContent = text; };
+  const day = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
+  for (const node of all("time[datetime]").filter((time) => time.textContent.includes(":"))) {
+    const at = new Date(node.dateTime);
+    write(node, node.textContent.includes(" ") ? `${day.format(at)} ${minute(at)}` : at.toTimeString().slice(0, 8));
+  }
+  for (const node of all("[data-minute]")) write(node, minute(new Date(Number(node.dataset.minute))) + node.textContent.slice(5));
+  write(one("#zone"), day.resolvedOptions().timeZone ?? "your time zone");
+}
+
 // dress adds what only the browser knows. It runs after each update.
 function dress() {
+  localTimes();
   for (const button of all(".scripted")) button.hidden = false;
   one("#theme").textContent = "Theme: " + theme;
   one("#pause").textContent = live.paused ? "Resume updates" : "Pause updates";

@@ -50,6 +50,9 @@ type Advisor struct {
 
 	// inherited reports whether a group's messages had failed in another release before they were replayed. It may be nil.
 	inherited func(*failures.Group) bool
+
+	// hasEarlier reports whether a queue's service is known to have had a release before this one. It may be nil.
+	hasEarlier func(in failures.Source, release string) bool
 }
 
 // Lookup returns the advice for the messages of one group that match f, using only the store. The group replaces any
@@ -73,7 +76,11 @@ func Load(ctx context.Context, store *failures.Store, status *failures.Status) (
 	if status.Books.States[failures.Retrying] > 0 || !store.Whole() { // a scoped store has no counters
 		retrying, err = store.Groups.List(ctx, failures.Filter("").And("state", string(failures.Retrying)), 200)
 	}
-	return Advisor{Now: status.At, Plans: status.Plans, retrying: retrying.Groups, inherited: inheritedCheck(ctx, store, status)}, err
+	hasEarlier := func(in failures.Source, release string) bool {
+		found, err := store.Groups.HasEarlierRelease(ctx, in, release)
+		return err == nil && found
+	}
+	return Advisor{Now: status.At, Plans: status.Plans, retrying: retrying.Groups, inherited: inheritedCheck(ctx, store, status), hasEarlier: hasEarlier}, err
 }
 
 // ForGroup returns the advice for a group. It is zero unless all messages that g counts are waiting.

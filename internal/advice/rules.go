@@ -84,6 +84,9 @@ type evidence struct {
 	failingRelease string
 	beganInRelease bool
 
+	// canRollBack is true if a release before failingRelease is known.
+	canRollBack bool
+
 	// newReleases have replaced the releases that failed: in all queues, or else in fixedQueues, which have most of
 	// the messages.
 	newReleases []string
@@ -114,16 +117,22 @@ func (a *Advisor) gatherEvidence(g *failures.Group) evidence {
 		case !there, e.idleQueue != nil:
 		case q.Consumers == 0:
 			e.idleQueue, e.failingRelease = &q, failed
+			e.canRollBack = a.canRollBack(&q, failed)
 		case failed == "" || len(q.Releases) == 0:
 		case slices.Contains(q.Releases, failed):
 			if g.Queues[q.Name] == most {
 				e.failingRelease, e.beganInRelease = failed, span.FirstRelease == failed && a.Now.Sub(span.FirstAt) < 24*time.Hour
+				e.canRollBack = a.canRollBack(&q, failed)
 			}
 		case q.ReleasesAt.After(span.LastAt): // an older poll may not know of the release that fails
 			e.fixedQueues, e.newReleases = append(e.fixedQueues, q.Name), append(e.newReleases, q.Releases...)
 		}
 	}
 	return e.forMajority(g)
+}
+
+func (a *Advisor) canRollBack(q *Queue, release string) bool {
+	return a.hasEarlier != nil && a.hasEarlier(failures.Source{Broker: q.Broker, Queue: q.Name}, release)
 }
 
 // forMajority drops what does not hold for most of a group's messages.
@@ -186,7 +195,7 @@ func (e evidence) advise() Advice {
 		return Advice{Do: "Try a replay: none for " + FormatDuration(e.sinceLastFailure), Because: last + "." + trial, Replay: true}
 	case e.outage:
 		return Advice{Do: "Replay when the outage is over", Because: last + ". They were held as often as their consumer allows: check what it needs." + trial}
-	case e.beganInRelease:
+	case e.beganInRelease && e.canRollBack:
 		return Advice{Do: fmt.Sprintf("Roll back %s first: a replay would fail", e.failingRelease), Because: last + ". It began in that release, which still runs.", Futile: true}
 	case e.failingRelease != "":
 		return Advice{Do: fmt.Sprintf("Fix it first: %s still runs", e.failingRelease), Because: last + ", in that release. A replay would fail.", Futile: true}
@@ -218,7 +227,7 @@ func (e evidence) adviseIdle() Advice {
 	}
 	if e.sinceLastFailure <= ongoingWindow {
 		fix := "Fix it"
-		if e.failingRelease != "" {
+		if e.failingRelease != "" && e.canRollBack {
 			fix = "Fix or roll back " + e.failingRelease
 		}
 		a.Do = fix + ": the consumer of " + e.idleQueue.Name + " has stopped"

@@ -354,7 +354,7 @@ func TestASmallNewGroupComesBeforeLargeOldOnes(t *testing.T) {
 	c := w.as("anna")
 	c.want(http.StatusOK, "GET ", "120 messages wait, nothing new")
 	w.fail("payroll", 1, 1)
-	c.want(http.StatusOK, "GET ", "1 message failed in the last")
+	c.want(http.StatusOK, "GET ", "<h1>1 of ", "failed with one error in the last")
 
 	for _, m := range old {
 		must(t, w.store.Groups.Annotate(t.Context(), broker.Fingerprint(m.Capture.Error), failures.Annotation{Mute: new(time.Hour)}, failures.Act{By: "anna"}))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/columns"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
@@ -48,6 +50,7 @@ func NewGroups(r *cmdutil.Runtime) *cobra.Command {
 type storedGroupLine struct {
 	lineType
 	failures.Group
+	Common *columns.Common `json:"common,omitempty"`
 }
 
 // overview shows the groups of the messages that match a filter.
@@ -66,11 +69,16 @@ func (o overview) show(ctx context.Context, limit int) error {
 	if err != nil {
 		return err
 	}
+	for i := range l.Groups {
+		if err := o.Groups.ShowValue(ctx, &l.Groups[i]); err != nil {
+			return err
+		}
+	}
 	defer o.WarnIfIncomplete()
 	switch {
 	case o.JSON():
 		for _, g := range l.Groups {
-			o.emitIfJSON(storedGroupLine{lineType{"group"}, g})
+			o.emitIfJSON(storedGroupLine{lineType{"group"}, g, nil})
 		}
 		o.emitIfJSON(struct {
 			storeStatusLine
@@ -223,9 +231,14 @@ func newGroupShow(r *cmdutil.Runtime, db *Flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			common, err := d.commonValues(ctx, g.ID)
+			if err := cmp.Or(err, d.Groups.ShowValue(ctx, &g)); err != nil {
+				return err
+			}
 			o := overview{Session: d}
-			if d.emitIfJSON(storedGroupLine{lineType{"group"}, g}); !d.JSON() {
+			if d.emitIfJSON(storedGroupLine{lineType{"group"}, g, common}); !d.JSON() {
 				o.printDetails(g)
+				d.printCommon(common, g.ID)
 			}
 			d.printHistory(history.Items)
 			if history.Next != 0 {
@@ -237,18 +250,22 @@ func newGroupShow(r *cmdutil.Runtime, db *Flags) *cobra.Command {
 }
 
 func (o overview) printDetails(g failures.Group) {
+	if g.PartBy != "" {
+		g.Title = g.Headline
+	}
 	o.printTitle(groupBadges(g) + g.Title)
 	if g.Hint != "" {
 		o.printf("\n%s\n", g.Hint)
 	}
 	v := render.Details{W: o.Stdout}
 	v.Field("group", g.ID)
+	v.Field("split by", g.SplitBy)
 	v.Field("joined", strings.Join(g.Joined, ", "))
 	v.Field("messages", cmp.Or(strings.Join(stateCounts(g.States), ", "), "none"))
 	v.Field("queues", formatLargestCounts(g.Queues))
 	v.Field("reasons", formatLargestCounts(g.Reasons))
-	v.Field("first", fmt.Sprintf("%s (%s)%s", render.Timestamp(g.FirstAt), o.ago(g.FirstAt), releaseSuffix(g.FirstRelease)))
-	v.Field("last", fmt.Sprintf("%s (%s)%s", render.Timestamp(g.LastAt), o.ago(g.LastAt), releaseSuffix(g.LastRelease)))
+	v.Field("first", fmt.Sprintf("%s (%s)%s", localTime(g.FirstAt), o.ago(g.FirstAt), releaseSuffix(g.FirstRelease)))
+	v.Field("last", fmt.Sprintf("%s (%s)%s", localTime(g.LastAt), o.ago(g.LastAt), releaseSuffix(g.LastRelease)))
 	v.Field("24 hours", hourlySparkline(g.Hours[:]))
 	for i, b := range g.Blanks {
 		values := formatLargestCounts(b.Values)
@@ -259,8 +276,15 @@ func (o overview) printDetails(g failures.Group) {
 	}
 	v.Lines("notes", o.notes(g))
 	if g.Muted {
-		v.Field("muted until", render.Timestamp(g.MutedUntil))
+		v.Field("muted until", localTime(g.MutedUntil))
 	}
+}
+
+func localTime(t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return t.Local().Format(time.RFC3339)
 }
 
 func hourlySparkline(hours []int64) string {

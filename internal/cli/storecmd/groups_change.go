@@ -84,19 +84,23 @@ func newGroupPart(r *cmdutil.Runtime, db *Flags) *cobra.Command {
 func newGroupSplit(r *cmdutil.Runtime, db *Flags) *cobra.Command {
 	var why string
 	cmd := &cobra.Command{
-		Use:   "split GROUP N",
-		Short: "Split a group by the value of the Nth # in its title; groups show lists the values",
-		Args:  exactArgs(2),
+		Use:     "split GROUP FIELD|N",
+		Short:   "Split a group by a field, a header, the type or the Nth # in its title; groups show lists the values",
+		Example: "  holdfast groups split 5b0c body.currency\n  holdfast groups split 5b0c header.tenant\n  holdfast groups split 5b0c type",
+		Args:    exactArgs(2),
 		RunE: db.RunE(r, func(ctx context.Context, d *Session, args []string) error {
 			blank, err := strconv.Atoi(args[1])
-			if err != nil {
-				return cmdutil.Usagef("at which # of the title? Give its number: the first is 1")
+			how := "by " + args[1]
+			if err == nil {
+				how, err = fmt.Sprint("at # number ", blank), d.Groups.Split(ctx, args[0], blank, d.AuditAction(why))
+			} else {
+				err = d.Groups.SplitBy(ctx, args[0], args[1], d.AuditAction(why))
 			}
-			if err := d.Groups.Split(ctx, args[0], blank, d.AuditAction(why)); err != nil {
+			if err != nil {
 				return err
 			}
 			defer d.Suggest("the new ones", d.Command("groups", ""))
-			return d.reportAction("split", args[0], fmt.Sprintf("split group %s at # number %d", args[0], blank))
+			return d.reportAction("split", args[0], fmt.Sprintf("split group %s %s", args[0], how))
 		}),
 	}
 	cmdutil.AddWhy(cmd, &why)

@@ -1,7 +1,6 @@
 package storecmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/columns"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -23,18 +23,24 @@ import (
 func NewMessages(r *cmdutil.Runtime) *cobra.Command {
 	var db Flags
 	var page pageFlags
+	var chosen []string
 	cmd := &cobra.Command{
 		Use:     "messages [FILTER]",
 		Short:   "Find messages in the failure store by any id or word",
 		Long:    "Messages lists the stored messages that match, the newest first.\n\n" + filterHelp,
 		Example: "  holdfast messages ORD-10023\n  holdfast messages group:5b0c since:2h\n  holdfast messages state:all '\"no funds\"'",
 		RunE: db.RunE(r, func(ctx context.Context, d *Session, args []string) error {
+			names, err := columns.Parse(chosen...)
+			if err != nil {
+				return cmdutil.Usagef("--columns: %v", err)
+			}
 			defer d.WarnIfIncomplete()
-			return d.listMessages(ctx, filterFromArgs(args), page)
+			return d.listMessages(ctx, filterFromArgs(args), page, names...)
 		}),
 	}
 	db.Add(cmd)
 	page.add(cmd, 20)
+	cmd.Flags().StringArrayVar(&chosen, "columns", nil, "show these `FIELDS`, such as body.customer.id,header.tenant, instead of those that differ")
 	return cmd
 }
 
@@ -49,7 +55,7 @@ type searchLine struct {
 	Unreadable int64           `json:"unreadable_bodies,omitempty"`
 }
 
-func (d *Session) listMessages(ctx context.Context, f failures.Filter, page pageFlags) error {
+func (d *Session) listMessages(ctx context.Context, f failures.Filter, page pageFlags, chosen ...string) error {
 	if _, err := f.States(); err != nil { // a mistake is reported as it was typed
 		return err
 	}
@@ -67,7 +73,9 @@ func (d *Session) listMessages(ctx context.Context, f failures.Filter, page page
 		}
 	}
 	total.N = max(total.N, int64(len(found.Items))) // a count may run out of time
-	d.listSummaries(found.Items, f.Has("state"))
+	if err := d.listWithColumns(ctx, found.Items, f.Has("state"), chosen); err != nil {
+		return err
+	}
 	d.emitIfJSON(searchLine{lineType{"summary"}, total, seen, d.Snapshot.Books.Unread, found.SearchedTo, found.LongBodies, found.UnreadableBodies})
 	switch {
 	case d.JSON():
@@ -76,7 +84,7 @@ func (d *Session) listMessages(ctx context.Context, f failures.Filter, page page
 	default:
 		d.adviseMessages(found.Items, total, seen)
 	}
-	page.suggestNextPage(d, found.Next, "messages", seen)
+	page.suggestNextPage(d, found.Next, "messages", seen, cmdutil.FlagArgs("columns", strings.Join(chosen, ","))...)
 	d.reportSearchLimits(found)
 	return err
 }
@@ -89,27 +97,6 @@ func (d *Session) reportSearchLimits(found failures.Found) {
 	if found.LongBodies {
 		d.Warnf("some bodies are long, and only their first %d KiB are searched", failures.Searched>>10)
 	}
-}
-
-func (d *Session) listSummaries(all []failures.Summary, states bool) {
-	t := render.Table{Headers: []string{"NUMBER", "ID", "STATE", "AGE", "QUEUE", "REASON", "ERROR"}}
-	for _, m := range all {
-		d.emitIfJSON(struct {
-			lineType
-			failures.Summary
-		}{lineType{"stored"}, m})
-		if !states {
-			m.State = ""
-		}
-		if d.StdoutTerminal { // the number names it, and the error needs the room
-			m.ID = ""
-		}
-		if m.MaybeTwice {
-			m.Error = "(may be here twice) " + m.Error
-		}
-		t.AddRow(fmt.Sprint(m.Number), m.ID, displayName(m.State), render.Age(m.FailedAt, d.Snapshot.At), cmp.Or(m.Queue, "(unknown)"), m.Reason, m.Error)
-	}
-	d.printRows(t, "QUEUE")
 }
 
 func (d *Session) adviseMessages(shown []failures.Summary, total failures.Count, seen failures.Filter) {

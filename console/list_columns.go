@@ -1,0 +1,80 @@
+package console
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/columns"
+)
+
+// listColumns are the fields that a list shows. They are only for operators of a message's queue.
+type listColumns struct {
+	Columns []string   `json:"columns,omitempty"`
+	Cells   [][]string `json:"cells,omitempty"` // a row for each message
+
+	Offered []string `json:"-"`
+}
+
+func (rc *requestContext) loadColumns(listed []failures.Summary) (c listColumns, err error) {
+	const automatic, offered = 4, 30
+	chosen, err := columns.Parse(rc.form["columns"]...)
+	if err != nil {
+		return c, httpErrorf(http.StatusBadRequest, "%v", err)
+	}
+	if rc.user.Role() < Operator || len(listed) == 0 {
+		return c, nil
+	}
+	rows, err := rc.storeFor(Operator).Messages.Fields(rc.ctx, listed)
+	if c.Columns = chosen; len(chosen) == 0 {
+		c.Columns = columns.Differing(rows, automatic)
+	}
+	c.Offered = slices.DeleteFunc(columns.Names(rows, offered), func(name string) bool {
+		return slices.Contains(c.Columns, name) || strings.Contains(name, ",")
+	})
+	for _, m := range listed {
+		cells := make([]string, len(c.Columns))
+		if row, permitted := rows[m.Number]; permitted {
+			for i, name := range c.Columns {
+				cells[i] = columns.Cell(row, name)
+			}
+		}
+		c.Cells = append(c.Cells, cells)
+	}
+	return c, err
+}
+
+// Varies says which of the fixed columns differ between the rows. The others are stated once, above the list.
+func (l messageList) Varies() map[string]bool {
+	varies := map[string]bool{}
+	for _, m := range l.Messages {
+		first := &l.Messages[0]
+		for name, differs := range map[string]bool{
+			"error": m.Error != first.Error, "queue": m.Queue != first.Queue, "type": m.MessageType != first.MessageType,
+			"attempts": m.Attempts != first.Attempts, "host": m.Host != first.Host,
+		} {
+			varies[name] = varies[name] || differs || len(l.Messages) == 1
+		}
+	}
+	return varies
+}
+
+// commonValues compares the messages of a list, as far as the person may read them.
+func (rc *requestContext) commonValues(l *messageList) (*columns.Common, error) {
+	if !l.Later && (l.Next == 0 || !l.SearchedTo.IsZero()) { // a second search would find no more, and may be slow
+		rows, err := rc.storeFor(Operator).Messages.Fields(rc.ctx, l.Messages)
+		return columns.Compare(rows, l.Next != 0 || int64(len(rows)) < l.Count.N), err
+	}
+	rows, more, err := rc.storeFor(Operator).Messages.Sample(rc.ctx, l.Pinned)
+	return columns.Compare(rows, more || int64(len(rows)) < l.Count.N), err
+}
+
+// showSplitValues names the value of each group that a split by a field has made.
+func (rc *requestContext) showSplitValues(groups []advisedGroup) {
+	for i := range groups {
+		if groups[i].PartBy != "" && rc.user.Role() >= Operator {
+			_ = rc.storeFor(Operator).Groups.ShowValue(rc.ctx, &groups[i].Group) // for others' queues, the title stays
+		}
+	}
+}

@@ -1,0 +1,134 @@
+package failures
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/columns"
+)
+
+// fieldSplit is the stored rule of a group that was split by a field. It has no values, because titles and ids are
+// shown to people who may not read bodies. Salt keeps them from testing a guess against an id.
+type fieldSplit struct {
+	Field, Salt string
+	Parts       []string
+}
+
+// SplitBy gives each value of a field a group of its own, now and later. Fields are named as in [Messages.Fields].
+// Messages that lack the field stay, and so do those with a value beyond the first 20. If SplitBy is interrupted, call
+// it again. To undo it, join the new groups to the old one.
+func (gs Groups) SplitBy(ctx context.Context, id, field string, by Act) error {
+	if err := columns.Check(field); err != nil {
+		return errorf(ErrInvalid, "%v", err)
+	}
+	whole, err := gs.Get(ctx, id)
+	if err != nil {
+		return err
+	}
+	rows, _, err := Messages(gs).Sample(ctx, Filter("state:all").And("group", whole.ID))
+	if err != nil {
+		return err
+	}
+	err = gs.change(ctx, whole.ID, by, "group split", func(t *tx, g *groupRecord) (string, error) {
+		if g.ByField != nil && g.ByField.Field == field {
+			return "by " + field, nil
+		}
+		if g.hasSeparateParts(t) {
+			return "", errorf(ErrConflict, "group %s is already split by %s: split one of the new groups, or join them to it first", g.ID, g.ByField.Field)
+		}
+		g.ByField = &fieldSplit{Field: field, Salt: rand.Text()}
+		return "by " + field, checkSplittable(rows, field)
+	})
+	if err != nil {
+		return err
+	}
+	return gs.regroup(ctx, whole.ID)
+}
+
+func (g *groupRecord) hasSeparateParts(t *tx) bool {
+	return g.ByField != nil && queryValue[int](t, `SELECT count(*) FROM {groups} WHERE id = ANY($1) AND root <> $2`, g.ByField.Parts, g.ID) > 0
+}
+
+func checkSplittable(rows map[int64]columns.Row, field string) error {
+	values := map[string]bool{}
+	for _, row := range rows {
+		if value, found := columns.Value(row, field); found && columns.Visible(value) {
+			values[value] = true
+		}
+	}
+	switch {
+	case len(values) == 0:
+		return errorf(ErrInvalid, "%s is missing, hidden or unreadable in the group's newest messages", field)
+	case len(values) > maxValues:
+		return errorf(ErrConflict, "%s has more than %d values, which are probably ids: search for one of them instead", field, maxValues)
+	}
+	return nil
+}
+
+// followFieldSplits returns g, or the part that takes the message. A part may have been split again, or joined back.
+func (mg *messageGrouper) followFieldSplits(g *groupRecord, r *parsedMessage) *groupRecord {
+	var seen []*groupRecord
+	for {
+		whole := g
+		if g.ByField == nil && g.Root != g.ID {
+			whole = mg.group(g.Root)
+		}
+		if whole == nil || whole.ByField == nil || slices.Contains(seen, whole) {
+			return g
+		}
+		if part := mg.fieldPart(whole, r); part != nil {
+			g = part
+		}
+		seen = append(seen, whole)
+	}
+}
+
+// fieldPart returns nil for a message that stays.
+func (mg *messageGrouper) fieldPart(whole *groupRecord, r *parsedMessage) *groupRecord {
+	if mg.hide == nil {
+		mg.hide = new(loadPolicy(mg.t).Hide.rules())
+	}
+	split := whole.ByField
+	row, _ := r.fieldValues(*mg.hide)
+	value, found := columns.Value(row, split.Field)
+	if !found || !columns.Visible(value) {
+		return nil
+	}
+	sum := sha256.Sum256([]byte(split.Salt + value))
+	id := hex.EncodeToString(sum[:])[:len(whole.ID)]
+	if !slices.Contains(split.Parts, id) {
+		if len(split.Parts) == maxValues {
+			return nil
+		}
+		split.Parts = append(split.Parts, id)
+		whole.save(mg.t)
+	}
+	if mg.group(id) == nil {
+		title := fmt.Sprintf("[%s, value %d] %s", split.Field, slices.Index(split.Parts, id)+1, whole.Title)
+		mg.groups[id] = &groupRecord{ID: id, Root: id, Title: sanitize(title, maxLine), Mixed: true, Notes: whole.Notes, Rules: currentRules, PartBy: split.Field}
+	}
+	return mg.groups[id]
+}
+
+// ShowValue puts the value into the Headline of a group that [Groups.SplitBy] has made. It reads the group's newest
+// message, so call it only for people who may read bodies.
+func (gs Groups) ShowValue(ctx context.Context, g *Group) error {
+	if g.PartBy == "" || len(g.Joined) > 0 {
+		return nil
+	}
+	newest, err := Messages(gs).List(ctx, Filter("state:all").And("group", g.ID), Paging{Size: 1})
+	if err != nil {
+		return err
+	}
+	rows, err := Messages(gs).Fields(ctx, newest.Items)
+	for _, row := range rows {
+		_, title, _ := strings.Cut(strings.TrimPrefix(g.Title, "["+g.PartBy), "] ")
+		g.Headline = fmt.Sprintf("[%s: %s] %s", g.PartBy, columns.Cell(row, g.PartBy), title)
+	}
+	return err
+}

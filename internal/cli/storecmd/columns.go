@@ -1,0 +1,108 @@
+package storecmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/columns"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
+)
+
+// listWithColumns prints messages with the chosen fields, or else with those that differ.
+func (d *Session) listWithColumns(ctx context.Context, all []failures.Summary, states bool, names []string) error {
+	const automatic = 3
+	rows, err := d.Messages.Fields(ctx, all)
+	if err != nil {
+		return err
+	}
+	if len(names) == 0 && !d.JSON() {
+		names = columns.Differing(rows, automatic)
+	}
+	var heads []string
+	for _, name := range names {
+		heads = append(heads, render.Printable(name))
+	}
+	t := render.Table{Headers: slices.Concat([]string{"NUMBER", "ID", "STATE", "AGE", "QUEUE", "REASON"}, heads, []string{"ERROR"})}
+	for _, m := range all {
+		cells, values := selectCells(rows[m.Number], names)
+		d.emitIfJSON(struct {
+			lineType
+			failures.Summary
+			Columns map[string]string `json:"columns,omitempty"`
+		}{lineType{"stored"}, m, values})
+		if !states {
+			m.State = ""
+		}
+		if m.MaybeTwice {
+			m.Error = "(may be here twice) " + m.Error
+		}
+		fixed := []string{fmt.Sprint(m.Number), m.ID, displayName(m.State), render.Age(m.FailedAt, d.Snapshot.At), cmp.Or(m.Queue, "(unknown)"), m.Reason}
+		t.AddRow(slices.Concat(fixed, cells, []string{m.Error})...)
+	}
+	if d.StdoutTerminal && !d.JSON() && len(all) > 1 {
+		d.printConstantColumns(&t)
+	}
+	d.printRows(t, append(heads, "ID", "QUEUE")...)
+	return nil
+}
+
+// selectCells returns fields as a table shows them, and uncut.
+func selectCells(row columns.Row, names []string) (cells []string, values map[string]string) {
+	values = map[string]string{}
+	for _, name := range names {
+		cells = append(cells, cmp.Or(columns.Cell(row, name), "-"))
+		if value, found := columns.Value(row, name); found {
+			values[name] = value
+		} else if row == nil {
+			values[name] = columns.Unread
+		}
+	}
+	return cells, values
+}
+
+// printConstantColumns states once what all rows share, and takes it out of the table.
+func (d *Session) printConstantColumns(t *render.Table) {
+	for _, head := range []string{"ERROR", "QUEUE", "REASON"} {
+		i := slices.Index(t.Headers, head)
+		if first := t.Rows[0][i]; first != "" && !slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != first }) {
+			d.printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%-8s%s", strings.ToLower(head)+":", first)), d.TextWidth()))
+			t.DropColumn(head)
+		}
+	}
+}
+
+// commonValues compares the waiting messages of a group.
+func (d *Session) commonValues(ctx context.Context, group string) (*columns.Common, error) {
+	rows, more, err := d.Messages.Sample(ctx, failures.Filter("").And("group", group))
+	return columns.Compare(rows, more), err
+}
+
+func (d *Session) printCommon(c *columns.Common, group string) {
+	if c == nil {
+		return
+	}
+	if len(c.Shared) > 0 {
+		d.printf("\nOf the waiting messages, %s have", c.Subject())
+	}
+	for _, f := range c.Shared {
+		d.printf("  %s", render.Printable(f.Name+": "+f.Values[0].Value))
+	}
+	if len(c.Varying) == 0 {
+		return
+	}
+	d.printf("\nDifferences among %s", c.Subject())
+	for _, f := range c.Varying {
+		var shares []string
+		for _, s := range f.Values {
+			shares = append(shares, fmt.Sprintf("%s (%d)", s.Value, s.Count))
+		}
+		d.printf("  %s", render.Printable(f.Name+": "+strings.Join(shares, ", ")+render.UnlessZero(", missing in ", f.Missing)))
+	}
+	d.Notef("")
+	d.Suggest("split it", d.Command("groups split "+group+" "+render.Printable(textfmt.ShellWord(c.Varying[0].Name)), ""))
+}

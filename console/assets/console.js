@@ -25,7 +25,8 @@ function localTimes() {
     write(node, node.textContent.includes(" ") ? `${day.format(at)} ${minute(at)}` : at.toTimeString().slice(0, 8));
   }
   for (const node of all("[data-minute]")) write(node, minute(new Date(Number(node.dataset.minute))) + node.textContent.slice(5));
-  write(one("#zone"), day.resolvedOptions().timeZone ?? "your time zone");
+  const zone = day.resolvedOptions().timeZone ?? "your time zone";
+  if (zone !== "UTC") write(one("#zone"), `${zone}; a time that you type is in UTC`);
 }
 
 // dress adds what only the browser knows. It runs after each update.

@@ -15,13 +15,12 @@ import (
 
 // listWithColumns prints messages with the chosen fields, or else with those that differ.
 func (d *Session) listWithColumns(ctx context.Context, all []failures.Summary, states bool, names []string) error {
-	const automatic = 3
 	rows, err := d.Messages.Fields(ctx, all)
 	if err != nil {
 		return err
 	}
 	if len(names) == 0 && !d.JSON() {
-		names = columns.Differing(rows, automatic)
+		names = columns.Differing(rows, d.roomForColumns(all))
 	}
 	var heads []string
 	for _, name := range names {
@@ -51,6 +50,15 @@ func (d *Session) listWithColumns(ctx context.Context, all []failures.Summary, s
 	return nil
 }
 
+// roomForColumns leaves a narrow terminal's room to the errors, if those differ.
+func (d *Session) roomForColumns(all []failures.Summary) int {
+	const wide = 120
+	if d.StdoutTerminal && d.TextWidth() < wide && slices.ContainsFunc(all, func(m failures.Summary) bool { return m.Error != all[0].Error }) {
+		return 1
+	}
+	return 3
+}
+
 // selectCells returns fields as a table shows them, and uncut.
 func selectCells(row columns.Row, names []string) (cells []string, values map[string]string) {
 	values = map[string]string{}
@@ -70,7 +78,7 @@ func (d *Session) printConstantColumns(t *render.Table) {
 	for _, head := range []string{"ERROR", "QUEUE", "REASON"} {
 		i := slices.Index(t.Headers, head)
 		if first := t.Rows[0][i]; first != "" && !slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != first }) {
-			d.printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%-8s%s", strings.ToLower(head)+":", first)), d.TextWidth()))
+			d.printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%s %s", "all shown have the "+strings.ToLower(head)+":", first)), d.TextWidth()))
 			t.DropColumn(head)
 		}
 	}

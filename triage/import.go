@@ -263,7 +263,7 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	var headers struct {
 		Headers json.RawMessage `json:"headers"`
 	}
-	if err := cmp.Or(json.Unmarshal(line, &e), json.Unmarshal(line, &headers)); err != nil {
+	if err := cmp.Or(unmarshalEntry(line, &e), json.Unmarshal(line, &headers)); err != nil {
 		return e, nil, fmt.Errorf("triage: not a JSON line of an export: %w", err)
 	}
 	switch {

@@ -117,3 +117,25 @@ func (f *locationFlags) isStored(queue string) bool {
 	}
 	return false
 }
+
+// allAreQueues reports whether the broker has each of these queues, or its parked queue. Such a name wins over a
+// filter or a number that is spelled the same.
+func allAreQueues(ctx context.Context, r *cmdutil.Runtime, names []string) bool {
+	ctx, cancel := context.WithTimeout(ctx, optionalStoreTimeout)
+	defer cancel()
+	if url := r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables); strings.HasPrefix(url, "embedded:") {
+		return false // opening it starts a server
+	}
+	return r.WithBroker(ctx, false, func(b app.Broker) error {
+		for _, name := range names {
+			_, err := b.Depth(ctx, name)
+			if parked, shared := b.ParkedPlace(name); errors.Is(err, broker.ErrMissing) && !shared {
+				_, err = b.Depth(ctx, parked)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}) == nil
+}

@@ -244,6 +244,10 @@ func (f *selectFlags) takeFilters(r *cmdutil.Runtime, cmd *cobra.Command, at *lo
 		return run(cmd, queues)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ambiguous := len(f.filters) == 0 && (filterStart(args) >= 0 || len(messageNumbers(args)) > 0)
+		if ambiguous && allAreQueues(cmd.Context(), r, args) {
+			return run(cmd, args)
+		}
 		queues, err := f.splitOperands(args)
 		if err != nil {
 			return err

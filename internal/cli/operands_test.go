@@ -1,0 +1,36 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+)
+
+func TestAQueueThatIsNamedLikeAFilterStaysAQueue(t *testing.T) {
+	o := newStoreFixture(t)
+	o.storeFailures("number 1 in the store")
+	for _, queue := range []string{"1", "queue:mail", "orders.*"} {
+		o.DeclareQueue(queue)
+		o.DeclareQueue(queue + ".parked")
+		o.park(queue+".parked", "on-the-broker", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = queue })
+		o.want(o.run("replay", queue, "--yes"), cmdutil.ExitOK, "replayed 1")
+		o.wantDepth(queue, 1)
+	}
+}
+
+func TestImportReadsTimesThatAnotherToolHasRewritten(t *testing.T) {
+	f, other, path := newFake(t), newFake(t), filepath.Join(t.TempDir(), "export.jsonl")
+	f.parkMany(1)
+	spaced := regexp.MustCompile(`(_at":"[\d-]+)T`).ReplaceAllString(f.run("export", "orders").out, "$1 ")
+	if err := os.WriteFile(path, []byte(spaced), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	other.want(other.run("import", path, "--yes"), cmdutil.ExitOK)
+	if got, want := other.Messages("orders.parked")[0].Capture.FailedAt, f.Messages("orders.parked")[0].Capture.FailedAt; !got.Equal(want) {
+		t.Errorf("it failed at %v, want %v", got, want)
+	}
+}

@@ -10,7 +10,7 @@ import (
 // tests maps each example to the test that runs it.
 var tests = map[string]string{
 	"embedded": "TestEmbedded", "everybroker": "TestEverybroker", "orders": "TestOrders", "rabbitmq": "TestRabbitMQ", "sidecar": "TestSidecar", "unittest": "its own",
-	"workers": "TestWorkers",
+	"tutorial": "TestTheTutorialWorksAsTyped in test/readme", "workers": "TestWorkers",
 }
 
 func TestEachExample_is_run_by_a_test(t *testing.T) {

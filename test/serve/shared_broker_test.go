@@ -69,10 +69,10 @@ func TestASiteWideTTLIsReported(t *testing.T) {
 		return
 	}
 	const doctor = "doctor --observe 0 --fail-on never --queue mail"
-	s.run(0, doctor, "will declare this queue")
+	s.run(0, doctor, `policy "all"`, `queue "mail.parked": it removes them`)
 	s.run(0, "parked orders", "orders.parked "+says)
 	testenv.Eventually(t, patience, "the statistics show the policy", func() bool {
-		return strings.Contains(s.run(0, "parked"), says) && strings.Contains(s.run(0, doctor), "policy for work queues")
+		return strings.Contains(s.run(0, "parked"), says) && strings.Contains(s.run(0, doctor), `queue "attic": it removes them`)
 	})
 	log, err := os.CreateTemp(t.TempDir(), "log")
 	must(t, err)

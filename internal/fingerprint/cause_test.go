@@ -50,7 +50,8 @@ func TestJoin(t *testing.T) {
 		{"order #: tenant * is suspended", "acme|globex|Harbour Bakery", true},
 		{"sync *: permission denied", "acme|globex|hooli|Bank of Lagos|Blue Sky Ltd.", true},
 		{"booking * is closed", "#|ABCDEF", true},
-		{"客户*的余额不足", "张三|李四|王小明", true},
+		{"客户*的余额不足", "张三|李四|王小明|马超|华联超市", true},
+		{"订单处理请求*请稍后再试", "超时|超限|繁忙|冲突", false},
 		{"tenant * is suspended", "acme|globex", false},
 		{"the bank answered *", "404|500|503", false},
 		{`column "*" does not exist`, "vat|zip|iban|note|sku", false},
@@ -83,6 +84,19 @@ func TestStockPageHint(t *testing.T) {
 	} {
 		if got := StockPageHint(Title("HTTP 500 Internal Server Error: " + page)); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%q has the hint %q", page, got)
+		}
+	}
+}
+
+func TestStockPageHint_imports_what_it_uses(t *testing.T) {
+	for _, p := range stockPages {
+		for use, imported := range map[string]string{
+			"traceback.": "import traceback", "PlainTextResponse(": "import PlainTextResponse",
+			"HttpResponseServerError(": "import HttpResponseServerError", "inspect(": "node:util",
+		} {
+			if strings.Contains(p.fix, use) && !strings.Contains(p.fix, imported) {
+				t.Errorf("%q is missing from\n%s", imported, p.fix)
+			}
 		}
 	}
 }

@@ -68,7 +68,7 @@ func (w word) classified(line string, previous word) word {
 	last, gap, rest := strings.ToLower(previous.text), line[previous.to:w.from], strings.TrimLeft(line[w.to:], "\"'`")
 	switch {
 	case w.text == "#":
-	case isProgramName(w.text), beforeNames[last], hasAnyPrefix(rest, afterNames...) && !beforeOwners[last], isLabel(w.text, last == "" || gap == ": ", rest):
+	case isProgramName(w.text), statesExcess(w.text, rest), beforeNames[last], hasAnyPrefix(rest, afterNames...) && !beforeOwners[last], isLabel(w.text, last == "" || gap == ": ", rest):
 		w.fixed = true
 	case isState(w.text, last, line):
 	case beforeValues[last] && gap == " " && !grammar[w.text] && rest != "":
@@ -102,7 +102,13 @@ func mayBeField(text, last, gap, rest string) bool {
 // isProgramName recognises a kept number or host, an exception, and a character that states a failure.
 func isProgramName(text string) bool {
 	return isDigit(text[0]) || hasAnyPrefix(text, "//", "$.", "ORA-", "ERR_", "ECONN") || containsAny(text, "Error", "Exception") ||
-		strings.ContainsAny(text, "不已未无無没失败敗错誤误超过がはをに")
+		strings.ContainsAny(text, "不已未无無没失败敗错誤误过がはをに")
+}
+
+// statesExcess recognises 超 in words such as 超时 (timeout). Elsewhere it is common in the names of people and shops.
+func statesExcess(text, rest string) bool {
+	next, _ := utf8.DecodeRuneInString(rest)
+	return text == "超" && strings.ContainsRune("时時过過出限额額期长長重载載卖賣售标標量え", next)
 }
 
 // isCommon reports whether a word belongs to the language of errors. NotFound and card_declined do, too.

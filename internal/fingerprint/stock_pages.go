@@ -5,22 +5,31 @@ import "strings"
 // stockPages are the titles that the default error pages of web frameworks get, with code that returns the exception.
 var stockPages = []struct{ prefix, suffix, fix string }{
 	{"The server encountered an internal error and was unable", "error in the application.", `# Flask
+import traceback
 @app.errorhandler(500)
 def failed(e):
     return "".join(traceback.format_exception(e.original_exception or e)), 500`},
 	{"Internal Server Error", "Internal Server Error", `# FastAPI
+import traceback
+from fastapi.responses import PlainTextResponse
 @app.exception_handler(Exception)
 def failed(request, e):
     return PlainTextResponse("".join(traceback.format_exception(e)), 500)
 
 // Express, after the routes
-app.use((e, req, res, next) => res.status(e.status ?? 500).type("text").send(util.inspect(e)));`},
+app.use(async (e, req, res, next) => {
+  const { inspect } = await import("node:util");
+  res.status(e.status ?? 500).type("text").send(inspect(e));
+});`},
 	{"Server Error (500)", ")", `# Django, in urls.py
+import traceback
+from django.http import HttpResponseServerError
 def handler500(request):
     return HttpResponseServerError(traceback.format_exc(), content_type="text/plain")`},
 	{`{"timestamp":`, `"error":"Internal Server Error","path":#}`, `# Spring Boot, in application.properties (from version 4: spring.web.error.include-stacktrace)
 server.error.include-stacktrace=always`},
 	{`{"statusCode":`, `"message":"Internal server error"}`, `// NestJS
+import * as util from "node:util";
 app.useGlobalFilters({ catch: (e, host) => host.switchToHttp().getResponse().status(e.getStatus?.() ?? 500).send(util.inspect(e)) });`},
 	{`{"message":"Server Error"}`, "}", laravelFix},
 	{"Server Error", "Server Error", laravelFix},

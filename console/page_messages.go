@@ -300,6 +300,8 @@ func payloadOf(m *loadedMessage, raw bool) *payload {
 		stored := content.Decode(m.Stored.Message)
 		if p.DecodedFrom = stored.Form(); stored.Problem != nil {
 			p.Unreadable = stored.Problem.Error()
+		} else if stored.Guessed && m.bodyRedacted() {
+			p.Unreadable = content.ErrGuessed.Error()
 		}
 		if !m.bodyRedacted() {
 			body = stored.Text

@@ -23,14 +23,23 @@ func loadAvro(path string) ([]schema, error) {
 	}
 	goavro.MaxBlockCount = 1 << 16 // it allocates as many items as a body claims
 	name, _, _ := member([]byte(codec.CanonicalSchema()), "name")
-	return []schema{{"Avro", name, func(body []byte) ([]byte, encoder) {
-		text, encode := readAvro(codec, nil, body)
+	var tree any
+	_ = json.Unmarshal(text, &tree) // the library has parsed it
+	root := avroNames{}.parse(tree, "")
+	read := func(prefix, body []byte) ([]byte, encoder) {
+		if !root.withinLimits(body) {
+			return nil, nil
+		}
+		return readAvro(codec, prefix, body)
+	}
+	return []schema{{format: "Avro", name: name, read: func(body []byte) ([]byte, encoder) {
+		text, encode := read(nil, body)
 		switch {
 		case text != nil:
 		case len(body) > 5 && body[0] == 0: // a schema registry's id
-			return readAvro(codec, body[:5], body[5:])
+			return read(body[:5], body[5:])
 		case len(body) > 10 && bytes.HasPrefix(body, []byte("\xc3\x01")): // single-object encoding
-			return readAvro(codec, body[:10], body[10:])
+			return read(body[:10], body[10:])
 		}
 		return text, encode
 	}}}, nil

@@ -28,6 +28,8 @@ type Body struct {
 	Text []byte
 	// Problem says why the body, or a part of it, could not be read.
 	Problem error
+	// Guessed is true if the names of fields come from a schema that merely fits.
+	Guessed bool
 
 	layers []layer // from the outside in
 }

@@ -83,6 +83,7 @@ func (e envelope) open(b *Body, room int) (opened bool, err error) {
 		return false, err
 	}
 	b.add(e.name, slices.Concat(b.Text[:start], inner.Text, b.Text[end:]), func(text []byte) ([]byte, error) { return e.wrap(text, inner) })
+	b.Guessed = b.Guessed || inner.Guessed
 	return true, inner.Problem
 }
 

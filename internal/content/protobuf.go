@@ -31,7 +31,7 @@ func loadDescriptors(path string) (all []schema, err error) {
 	for file := range files.RangeFiles {
 		for i := 0; i < file.Messages().Len() && file.Package() != "google.protobuf"; i++ {
 			d := file.Messages().Get(i)
-			all = append(all, schema{"protobuf", string(d.FullName()), func(body []byte) ([]byte, encoder) { return readProtobuf(d, types, body) }})
+			all = append(all, schema{format: "protobuf", name: string(d.FullName()), read: func(body []byte) ([]byte, encoder) { return readProtobuf(d, types, body) }})
 		}
 	}
 	return all, nil

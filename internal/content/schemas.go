@@ -17,7 +17,12 @@ type schema struct {
 	format, name string
 	// read returns a body as JSON, or nil unless the schema accounts for all of it.
 	read func(body []byte) ([]byte, encoder)
+	// chosen is true if the message or the user has named it.
+	chosen bool
 }
+
+// ErrGuessed says why fields cannot be hidden by name in a body whose schema was guessed.
+var ErrGuessed = errors.New("its schema is a guess, so hidden fields may have other names: confirm it in HOLDFAST_SCHEMAS, as FILE#NAME")
 
 var schemas atomic.Pointer[[]schema]
 
@@ -38,7 +43,10 @@ func LoadSchemas(list string) error {
 		if found = slices.DeleteFunc(found, func(s schema) bool { return name != "" && s.name != name }); len(found) == 0 {
 			return fmt.Errorf("HOLDFAST_SCHEMAS: %q names no message type", entry)
 		}
-		all = append(all, found...)
+		for _, s := range found {
+			s.chosen = name != ""
+			all = append(all, s)
+		}
 	}
 	if len(all) > 0 {
 		schemas.Store(&all)
@@ -52,6 +60,7 @@ func schemasFor(m *broker.Message, format string) []schema {
 	names := strings.FieldsFunc(m.Type+" "+propertyOrHeader(m, m.ContentType, "content-type"), func(r rune) bool { return strings.ContainsRune(` ;="/`, r) })
 	for _, s := range *cmp.Or(schemas.Load(), new([]schema)) {
 		if slices.Contains(names, s.name) {
+			s.chosen = true
 			named = append(named, s)
 		} else if format == "" || s.format == format {
 			others = append(others, s)
@@ -66,6 +75,7 @@ func schemasFor(m *broker.Message, format string) []schema {
 func (b *Body) readWithSchema(m *broker.Message, format string) error {
 	var text []byte
 	var found layer
+	var chosen bool
 	for _, s := range schemasFor(m, format) {
 		read, encode := s.read(b.Text)
 		if read == nil {
@@ -76,10 +86,12 @@ func (b *Body) readWithSchema(m *broker.Message, format string) error {
 			return errors.New("several schemas fit it: choose one in HOLDFAST_SCHEMAS, as FILE#NAME")
 		}
 		text, found = read, layer{s.format + " " + s.name, encode}
+		chosen = chosen || s.chosen
 	}
 	if text == nil {
 		return fmt.Errorf("HOLDFAST_SCHEMAS has no %s schema that fits it", format)
 	}
+	b.Guessed = !chosen
 	b.add(found.name, text, found.encode)
 	return nil
 }

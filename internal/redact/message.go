@@ -17,6 +17,9 @@ import (
 func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []string) {
 	body = content.Decode(m)
 	text := body.Text
+	if body.Guessed && body.Problem == nil && len(r.fields) > 0 {
+		body.Problem = content.ErrGuessed
+	}
 	if body.Problem != nil && len(r.fields) > 0 {
 		body.Text = []byte(Mask)
 		return body, []string{WholeBody}, []string{string(text)}

@@ -27,7 +27,7 @@ func sampleBodies(tb testing.TB) (all []*broker.Message) {
 	descriptors, _ := proto.Marshal(&set)
 	path := filepath.Join(tb.TempDir(), "order.pb")
 	data, _ := os.ReadFile("testdata/bodies.json")
-	err = errors.Join(err, os.WriteFile(path, descriptors, 0o600), json.Unmarshal(data, &all), content.LoadSchemas(path+":testdata/order.avsc:testdata/refund.avsc"))
+	err = errors.Join(err, os.WriteFile(path, descriptors, 0o600), json.Unmarshal(data, &all), content.LoadSchemas(path+"#Order:testdata/order.avsc#order:testdata/refund.avsc#refund"))
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -76,4 +76,24 @@ func FuzzMessage(f *testing.F) {
 			t.Errorf("an unchanged body became %q: %v", same, err)
 		}
 	})
+}
+
+func TestAGuessedSchemaRevealsNothing(t *testing.T) {
+	const payment = "\x084111\x02" // a card and an amount, which a refund's schema takes for an order and an amount
+	if err := content.LoadSchemas("testdata/refund.avsc"); err != nil {
+		t.Fatal(err)
+	}
+	rules := New(nil, []string{"card", "amount"})
+	for _, body := range []string{payment, `{"data_base64":"CDQxMTEC"}`} {
+		m := &broker.Message{Body: []byte(body)}
+		if shown, _, _ := rules.Message(m); string(shown.Text) != Mask || shown.Problem == nil {
+			t.Errorf("%q is shown as %s", body, shown.Text)
+		}
+		if shown, _, _ := New(nil, nil).Message(m); !bytes.Contains(shown.Text, []byte(`"4111"`)) {
+			t.Errorf("without rules, %q is shown as %s", body, shown.Text)
+		}
+	}
+	if shown, _, _ := rules.Message(&broker.Message{Type: "refund", Body: []byte(payment)}); shown.Problem != nil {
+		t.Errorf("a message that names its schema: %v", shown.Problem)
+	}
 }

@@ -86,7 +86,8 @@ type Found struct {
 	// Unread is how many messages have arrived but cannot be found yet.
 	Unread int64
 
-	// UnreadableBodies is set if words were not found. It counts the bodies in the store that could not be decoded, up to [MaxCounted].
+	// UnreadableBodies is set if the filter has words or comparisons. It counts the bodies that could not be decoded in the
+	// queues, groups and states that were searched, among the newest [MaxCounted] such bodies of the store.
 	UnreadableBodies int64
 
 	// LongBodies is true if words were not found, and some bodies are longer than [Searched].
@@ -110,10 +111,8 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 		if len(found.Items) == 0 && s.usesIndex() || s.root.Contains(readsValues) {
 			long, _ := lookUpTerms(t, []searchindex.Term{truncatedBodyTerm}, math.MaxInt64, math.MaxInt32)
 			found.LongBodies = len(long) > 0 && len(found.Items) == 0
-			if seqs, _ := lookUpTerms(t, []searchindex.Term{unreadableBodyTerm}, math.MaxInt64, math.MaxInt32); len(seqs) > 0 {
-				found.UnreadableBodies = queryValue[int64](t, `SELECT count(*) FROM {states} WHERE seq = ANY($1)`, seqs[:min(len(seqs), MaxCounted)])
-			}
 		}
+		found.UnreadableBodies = s.countUnreadable(t)
 		return nil
 	})
 	return found, err

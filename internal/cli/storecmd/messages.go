@@ -92,7 +92,7 @@ func (d *Session) listMessages(ctx context.Context, f failures.Filter, page page
 // reportSearchLimits says which bodies a search did not cover.
 func (d *Session) reportSearchLimits(found failures.Found) {
 	if found.UnreadableBodies > 0 {
-		d.Warnf("bodies that could not be decoded: %d. If they need a schema, set HOLDFAST_SCHEMAS and run holdfast store reread", found.UnreadableBodies)
+		d.Warnf("bodies that could not be decoded: %d. If they need a schema, set HOLDFAST_SCHEMAS to FILE#NAME and run holdfast store reread", found.UnreadableBodies)
 	}
 	if found.LongBodies {
 		d.Warnf("some bodies are long, and only their first %d KiB are searched", failures.Searched>>10)

@@ -152,7 +152,15 @@ func (rc *requestContext) controlPlan(do func(failures.Plans, context.Context, i
 	return actionResult{Location: fmt.Sprint("plans/", id), Plan: id}, do(rc.scoped.Plans, rc.ctx, id, rc.act())
 }
 
-func startPlan(rc *requestContext) (actionResult, error) { return rc.controlPlan(failures.Plans.Start) }
+func startPlan(rc *requestContext) (actionResult, error) {
+	if !rc.boolParam("no_trial") {
+		return rc.controlPlan(failures.Plans.Start)
+	}
+	if rc.scoped = rc.storeFor(Admin); rc.user.Role() < Admin {
+		return actionResult{}, rc.missingRoleError(Admin, " to continue despite failures")
+	}
+	return rc.controlPlan(failures.Plans.ContinueDespiteFailures)
+}
 
 func pausePlan(rc *requestContext) (actionResult, error) { return rc.controlPlan(failures.Plans.Pause) }
 
@@ -199,6 +207,7 @@ type planPage struct {
 	Next     int64              `json:"next,omitempty"`
 
 	Status    *failures.Status `json:"-"`
+	Admin     bool             `json:"-"`
 	All, May  bool             `json:"-"`
 	UndoUntil time.Time        `json:"-"`
 }
@@ -227,7 +236,7 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 		page.UndoUntil = until
 	}
 	_, err = rc.storeFor(Operator).Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})
-	page.May = err == nil
+	page.May, page.Admin = err == nil, rc.user.Role() >= Admin
 	for id := range p.Groups {
 		g, _ := rc.scoped.Groups.Get(rc.ctx, id) // retention may have removed it, and then the id has to do
 		page.Titles[id] = cmp.Or(g.Title, id)

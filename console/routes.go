@@ -80,7 +80,7 @@ func routes() []route {
 		newRoute("GET /plans/new", Operator, showDraft, "The form for a plan", "kind", "q", "number", "ticked").withPage("draft").noAPI(),
 		newRoute("POST /plans", Operator, makePlan, "Make a plan; it does nothing until it is started", planned...),
 		newRoute("GET /plans/{plan}", Reader, showPlan, "One plan, and what became of its messages", "all", "from").withPage("plan"),
-		newRoute("POST /plans/{plan}/start", Operator, startPlan, "Start or continue a plan", "why"),
+		newRoute("POST /plans/{plan}/start", Operator, startPlan, "Start or continue a plan; no_trial continues a stopped replay despite failures", "why", "no_trial"),
 		newRoute("POST /plans/{plan}/approve", Operator, approvePlan, "Approve somebody else's plan, which starts it", "hash", "why"),
 		newRoute("POST /plans/{plan}/pause", Operator, pausePlan, "Pause a plan", "why"),
 		newRoute("POST /plans/{plan}/cancel", Operator, cancelPlan, "Cancel a plan", "why"),

@@ -26,8 +26,7 @@ func (ps Plans) Get(ctx context.Context, id int64) (found Plan, err error) {
 			found.Note = fmt.Sprint(blockedNotePrefix, other.ID, ", which sends to the same queue")
 		}
 		if s, err := newSearch(t, p.Filter.Without("upto")); err == nil && p.Beyond == 0 { // retention may have removed its group
-			s.after = max(s.after, p.Newest)
-			found.Newer = s.count(t)
+			found.Newer = p.countNewer(t, s)
 		}
 		return nil
 	})
@@ -79,7 +78,7 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 		if p.Stage == Asked && loadPolicy(t).Approval { // otherwise the policy has changed since
 			return errorf(ErrConflict, "you cannot start plan %d, because it waits for the approval of a second person", id)
 		}
-		p.Starter = by.By
+		p.Starter, p.Trial.Waived = by.By, p.Trial.Waived && p.Stage == Asked
 		if loadPolicy(t).Approval && p.Approver == "" && p.Kind != GiveBack {
 			p.enterStage(t, Asked, by, "needs approval")
 		} else {
@@ -91,7 +90,7 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 
 func (p *planRecord) start(t *tx, by Act, happened string) {
 	stage := Running
-	if p.hasTrial() {
+	if waived := p.Stage == Asked && p.Trial.Waived; p.hasTrial() && !waived {
 		stage, p.Trial, p.Ahead = Trying, Trial{Step: 1, After: p.Cursor}, p.sentAhead(t)
 	}
 	p.enterStage(t, stage, by, happened)

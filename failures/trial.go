@@ -24,6 +24,9 @@ type Trial struct {
 	// Assumed is true if it took silence for success.
 	Assumed bool `json:"assumed,omitempty"`
 
+	// Waived is true if a person lets the plan continue despite failures.
+	Waived bool `json:"waived,omitempty"`
+
 	// Only messages with a number above After count. They went to these Targets.
 	After   int64        `json:"after,omitempty"`
 	Targets map[int]bool `json:"targets,omitempty"`
@@ -90,7 +93,7 @@ func (p *planRecord) advanceStage(t *tx) {
 	case !p.Stage.Active():
 	case p.Cursor >= p.Last:
 		p.enterStage(t, Finished, systemAct, "finished")
-	case p.hasTrial() && r.Failed*sentPerToleratedFailure > r.Sent:
+	case p.hasTrial() && !r.Waived && r.Failed*sentPerToleratedFailure > r.Sent:
 		p.enterStage(t, Stopped, systemActf("%d of %d %s: %s", r.Failed, r.Sent, r.failurePhrase(), r.Error), "stopped")
 	case p.trialAllowance() > 0:
 	case (r.Sent-r.Heard+r.Failed)*sentPerToleratedFailure <= r.Sent: // even if all others fail

@@ -116,15 +116,22 @@ func (v *planCommands) show() *cobra.Command {
 }
 
 func (v *planCommands) start() *cobra.Command {
-	return v.withWhyFlag(v.withWatchFlag(v.commandOnPlan("start PLAN", "Start a plan, or continue one that is paused or has stopped", func(ctx context.Context, p *PlanView, _ []string) error {
-		if err := p.Confirm(ctx, "Start %s (%s: %q)?", p.name(), p.Plan.Author, p.Plan.Why); err != nil {
+	var despite bool
+	cmd := v.withWhyFlag(v.withWatchFlag(v.commandOnPlan("start PLAN", "Start a plan, or continue one that is paused or has stopped", func(ctx context.Context, p *PlanView, _ []string) error {
+		start, how := p.Plans.Start, ""
+		if despite {
+			start, how = p.Plans.ContinueDespiteFailures, ", however many fail again"
+		}
+		if err := p.Confirm(ctx, "Start %s (%s: %q)%s?", p.name(), p.Plan.Author, p.Plan.Why, how); err != nil {
 			return err
 		}
-		if err := p.Plans.Start(ctx, p.Plan.ID, p.AuditAction(v.why)); err != nil {
+		if err := start(ctx, p.Plan.ID, p.AuditAction(v.why)); err != nil {
 			return err
 		}
 		return p.afterStart(ctx, v.watch)
 	})))
+	cmd.Flags().BoolVar(&despite, "despite-failures", false, "let a stopped replay send the rest, however many fail again")
+	return cmd
 }
 
 func (v *planCommands) approve() *cobra.Command {

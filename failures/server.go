@@ -67,6 +67,10 @@ type ServerConfig struct {
 
 	// Logger is told when something begins to fail and when it works again, and of dropped secrets. nil means [slog.Default].
 	Logger *slog.Logger
+
+	// Notifier gets the notifications, as Logger does. It may be nil. Their links begin with ConsoleURL.
+	Notifier   Notifier
+	ConsoleURL string
 }
 
 // Server does the work of a store. Several may serve one store.
@@ -76,6 +80,7 @@ type Server struct {
 	brokers   map[string]*Broker
 	scheduler *planScheduler
 	tasks     *periodicTasks
+	senders   []*notificationSender
 
 	lastHeartbeat atomic.Pointer[time.Time] // when its last heartbeat ended
 }
@@ -98,6 +103,7 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 	host, _ := os.Hostname() // the name is unique without it
 	return &Server{
 		store: s, policy: c.Policy, brokers: brokers,
+		senders:   newNotificationSenders(s.db, c, cmp.Or(c.Logger, slog.Default())),
 		scheduler: &planScheduler{db: s.db, brokers: brokers, lease: c.Lease, serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6]},
 		tasks:     &periodicTasks{logger: cmp.Or(c.Logger, slog.Default()), failing: map[string]error{taskOpenStore: errStarting}},
 	}, nil
@@ -149,6 +155,9 @@ func (s *Server) Run(ctx context.Context) error {
 		}
 	}
 	every(pollInterval/2, "grouping messages", s.store.CatchUp)
+	for _, sender := range s.senders {
+		every(notifyPollInterval, "notifying the "+sender.name, sender.send)
+	}
 	every(time.Minute, "expiring plans and news", s.store.Expire)
 	every(time.Hour, "removing old messages", s.store.Prune)
 	every(heartbeatInterval, "reporting to the store", func(ctx context.Context) error {

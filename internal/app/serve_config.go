@@ -39,6 +39,7 @@ type ServeConfig struct {
 	Brokers []*ServedBroker
 	Policy  *failures.Policy // nil without a file
 	Headers dlqformat.Custom
+	Webhook failures.Notifier
 	Lease   time.Duration
 	Console console.Config // only its name and its access
 }
@@ -102,6 +103,7 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 		},
 		"hide":     func(v settings.Value) { readHiding(v, &c.Policy.Hide) },
 		"console":  func(v settings.Value) { readConsole(v, &c.Console) },
+		"webhook":  c.readWebhook,
 		"approval": func(v settings.Value) { c.Policy.Approval = v.Bool() },
 		"lease":    func(v settings.Value) { c.Lease = v.Duration(time.Second, 10*time.Minute) },
 	})

@@ -1,0 +1,17 @@
+package failures
+
+import (
+	"context"
+	"time"
+)
+
+// NotifyNow runs the server's notifier once. With later, the pause between digests has ended.
+func (s *Server) NotifyNow(ctx context.Context, later bool) error {
+	sender := s.senders[1]
+	if later {
+		if err := sender.update(ctx, func(r *notificationRecord, _ time.Time) { r.NextAt = time.Time{} }); err != nil {
+			return err
+		}
+	}
+	return sender.send(ctx)
+}

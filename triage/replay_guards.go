@@ -30,7 +30,7 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 		return "it is a library's report of a failure, and was dead-lettered itself: choose a queue for the message inside with --to-queue"
 	}
 	library := Republisher(m)
-	if library == "" || a.Target.Queue == "" || o.RetryPermitted {
+	if library == "" || library == handBuiltLoop || a.Target.Queue == "" || o.RetryPermitted {
 		return ""
 	}
 	last, can := dlqformat.LastAttempt(m.Message.Headers)

@@ -17,6 +17,8 @@ type jsonObject = map[string]any
 
 // parameters explains each name that a route takes: its JSON type, and its meaning. A type that ends in s is a list.
 var parameters = map[string][2]string{
+	"value":           {"string", "The address or id to erase; never in the URL"},
+	"confirm":         {"boolean", "Erase for good, instead of a preview"},
 	"q":               {"string", "A filter, as on the command line: queue:orders.* since:2h bank"},
 	"upto":            {"integer", "List only messages up to this number, and count the newer ones"},
 	"from":            {"integer", "The value of next in the previous page"},

@@ -1,0 +1,37 @@
+package console
+
+import (
+	"net/http"
+
+	"github.com/holdfast-mq/holdfast/failures"
+)
+
+type erasePage struct {
+	failures.Erasure
+	value string
+}
+
+// Value is for the form that confirms a preview. It is in no JSON, because that may be stored.
+func (p erasePage) Value() string { return p.value }
+
+func showErase(rc *requestContext) (erasePage, error) {
+	if rc.Mirror != nil {
+		return erasePage{}, httpErrorf(http.StatusNotFound, "a temporary copy cannot erase: the messages are on the broker")
+	}
+	return erasePage{}, nil
+}
+
+func eraseValue(rc *requestContext) (erasePage, error) {
+	page, err := showErase(rc)
+	switch {
+	case err != nil:
+	case rc.r.URL.Query().Has("value"):
+		err = httpErrorf(http.StatusBadRequest, "send the value in the body: URLs are logged")
+	case rc.boolParam("confirm"):
+		page.Erasure, err = rc.Store.Erase(rc.ctx, rc.param("value"), rc.act())
+	default:
+		page.value = rc.param("value")
+		page.Erasure, err = rc.Store.PreviewErase(rc.ctx, page.value)
+	}
+	return page, err
+}

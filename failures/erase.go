@@ -1,0 +1,159 @@
+package failures
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// Erasure says what [Store.Erase] has removed, or would remove. It never has the value.
+type Erasure struct {
+	Erased     bool     `json:"erased"`     // false in a preview
+	Messages   []int64  `json:"messages"`   // their numbers
+	Texts      int64    `json:"texts"`      // of groups, plans and the audit log
+	Cancelled  []int64  `json:"cancelled"`  // open plans that have the value, or one of the messages
+	Unreadable int64    `json:"unreadable"` // bodies that stay and could not be decoded
+	Remains    []string `json:"remains"`    // where the value may still be
+}
+
+type sqliteFile interface{ Vacuum(context.Context) error }
+
+type eraser struct {
+	Erasure
+	valueMatcher
+	db   database
+	file sqliteFile // nil on PostgreSQL
+}
+
+// PreviewErase returns what [Store.Erase] would do now. It writes nothing.
+func (s *Store) PreviewErase(ctx context.Context, value string) (Erasure, error) {
+	e, err := s.findErasable(ctx, value)
+	if err != nil {
+		return Erasure{}, err
+	}
+	err = s.db.read(ctx, "previewing an erasure", func(t *tx) error {
+		for _, p := range e.affectedPlans(t) {
+			e.Cancelled = append(e.Cancelled, p.ID)
+		}
+		return e.scrubTexts(t)
+	})
+	return e.Erasure, err
+}
+
+// Erase deletes each message that has a value, and replaces the value in groups, plans and the audit log.
+// It cannot be undone. If it is interrupted, call it again.
+func (s *Store) Erase(ctx context.Context, value string, by Act) (Erasure, error) {
+	e, err := s.findErasable(ctx, value)
+	if err != nil {
+		return Erasure{}, err
+	}
+	e.Erased, by.Why = true, e.scrub(by.Why)
+	if err := by.transact(ctx, s.db, "erasing", func(t *tx) error { return e.erase(t, by) }); err != nil {
+		return Erasure{}, err
+	}
+	if err = e.cleanIndex(ctx); err == nil && e.file != nil {
+		err = e.file.Vacuum(ctx)
+	}
+	if err != nil {
+		err = fmt.Errorf("the erasure is not complete, so run it again: %w", err)
+	}
+	return e.Erasure, err
+}
+
+func (s *Store) findErasable(ctx context.Context, value string) (*eraser, error) {
+	if !s.Whole() || s.db.bodies != nil {
+		return nil, errorf(ErrOutside, "erasing needs access to all queues")
+	}
+	if value = strings.TrimSpace(value); len(value) < 3 || len(value) > maxName || !utf8.ValidString(value) || strings.ContainsAny(value, "\r\n") {
+		return nil, errorf(ErrInvalid, "the value to erase must be one line of 3 to %d bytes", maxName)
+	}
+	e := &eraser{valueMatcher: newValueMatcher(value), db: s.db}
+	e.Remains = []string{"backups, disk snapshots, exports, program logs and sent notifications", "the broker's queues, the outbox, and messages that arrive from now on"}
+	if e.file, _ = s.db.DB.(sqliteFile); e.file == nil {
+		e.Remains = append(e.Remains, "PostgreSQL's write-ahead log, statement log and replicas, and its files until VACUUM FULL ANALYZE")
+	}
+	for after, before := int64(0), int64(-1); after != before; {
+		before = after
+		if err := s.db.read(ctx, "looking for a value", func(t *tx) error { after = e.scanBatch(t, after); return nil }); err != nil {
+			return nil, err
+		}
+	}
+	return e, nil
+}
+
+// scanBatch reads the messages themselves, because the index has no hidden values. It returns the last number.
+func (e *eraser) scanBatch(t *tx, after int64) int64 {
+	seqs := queryColumn[int64](t, `SELECT seq FROM {messages} WHERE seq > $1 ORDER BY seq LIMIT $2`, after, batchLimits.Messages)
+	var seq int64
+	var head, body []byte
+	edited := map[int64]bool{}
+	t.Each(`SELECT seq, envelope, body FROM {edits} WHERE seq = ANY($1)`, sqlArgs{seqs}, sqlArgs{&seq, &head, &body}, func() {
+		if found, _ := e.inMessage(decodeEnvelope(head, body)); found {
+			edited[seq] = true
+		}
+	})
+	batch, _ := loadBatch(t, seqs)
+	for _, m := range batch {
+		if found, unreadable := e.inMessage(m.Stored); found || edited[m.seq] {
+			e.Messages = append(e.Messages, m.seq)
+		} else if unreadable {
+			e.Unreadable++
+		}
+		after = m.seq
+	}
+	return after
+}
+
+func (e *eraser) affectedPlans(t *tx) []*planRecord {
+	return slices.DeleteFunc(openPlans(t), func(p *planRecord) bool {
+		return p.Stage.Final() && !p.hasUnsettledItems() || len(p.itemsAt(t, e.Messages)) == 0 && !e.in(t.encodeRecord(p))
+	})
+}
+
+func (e *eraser) erase(t *tx, by Act) error {
+	if n := len(e.Messages); n > 0 && e.Messages[n-1] > t.counters[counterGrouped] || t.counters[counterReread] < t.counters[counterRereadTo] {
+		return errorf(ErrConflict, "holdfast serve has yet to index some messages: erase when it has")
+	}
+	for _, p := range e.affectedPlans(t) {
+		if p.hasUnsettledItems() || p.Stage == Choosing {
+			return errorf(ErrConflict, "plan %d is at work on this data: pause it or wait, then erase again", p.ID)
+		}
+		p.enterStage(t, Cancelled, Act{By: by.By, Why: "some of its data was erased"}, "cancelled")
+		p.save(t)
+		e.Cancelled = append(e.Cancelled, p.ID)
+	}
+	// No plan may go on waiting for the outcome of a deleted message.
+	markNoNews(t, slices.DeleteFunc(loadStates(t, e.Messages), func(m messageState) bool { return !oneOf(m.state, Sent, Retrying) }))
+	states, change := loadStates(t, e.Messages), bucketCounts{}
+	for _, m := range states {
+		change[m.stateBucket]--
+	}
+	for _, table := range []string{"{messages}", "{facts}", "{states}", "{edits}"} {
+		t.Exec(`DELETE FROM `+table+` WHERE seq = ANY($1)`, e.Messages)
+	}
+	t.Exec(`DELETE FROM {items} WHERE -seq = ANY($1)`, negated(e.Messages))
+	change.apply(t)
+	t.setCounter(counterRemoved, t.counters[counterRemoved]+int64(len(states)))
+	by.audit(t, Event{Action: "erased", Count: int64(len(states))})
+	return e.scrubTexts(t)
+}
+
+// cleanIndex rewrites each segment that has lost messages, also to retention or an interrupted erasure.
+func (e *eraser) cleanIndex(ctx context.Context) (err error) {
+	for more := true; more && err == nil; {
+		more = false
+		err = rewriteSegments(ctx, e.db, func(t *tx) ([]indexSegment, func(int64) bool) {
+			for _, r := range loadSegments(t) {
+				left := queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq BETWEEN $1 AND $2 ORDER BY seq`, r.first, r.last)
+				if n := int64(len(left)); n < r.messages {
+					r.messages, more = n, true
+					return []indexSegment{r}, func(seq int64) bool { return !containsSorted(left, seq) }
+				}
+			}
+			return nil, nil
+		})
+	}
+	return err
+}

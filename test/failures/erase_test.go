@@ -1,0 +1,70 @@
+package failures
+
+import (
+	"encoding/base64"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/store/sqlite"
+)
+
+const erasedValue = "c42@example.com"
+
+var erasedPattern = regexp.MustCompile(`[^b]c42@example`)
+
+func eraseCustomer(s *testStore, stored func() string) {
+	must(s, s.SetPolicy(s.ctx, failures.Policy{Hide: failures.Hiding{Fields: []string{"to"}}}, anna))
+	s.ingestAndGroup(parked("orders", "no user "+erasedValue, ""), parked("orders", "no", `{"to":"C42\u0040example.com"}`),
+		parked("orders", "no", base64.StdEncoding.EncodeToString([]byte(`{"to":"c42@example.com"}`))),
+		parked("orders", "no", "c421@example.com abc42@example.com"))
+	must(s, s.Groups.Annotate(s.ctx, s.groups("")[0].ID, failures.Annotation{Note: new("ask " + erasedValue)}, failures.Act{By: "anna", Why: "for " + erasedValue}))
+	s.discard(erasedValue)
+	open := s.plan(failures.Request{Kind: failures.Discard})
+	e, err := s.PreviewErase(s.ctx, erasedValue)
+	must(s, err)
+	equal(s, "the preview", []any{e.Messages, e.Cancelled, erasedPattern.MatchString(stored())}, []any{[]int64{1, 2, 3}, []int64{open.ID}, true})
+	for range 2 {
+		_, err = s.Erase(s.ctx, erasedValue, failures.Act{By: "anna", Why: "for " + erasedValue})
+		must(s, err)
+		equal(s, "what is left", []any{s.count("state:all"), erasedPattern.MatchString(stored())}, []any{int64(1), false})
+	}
+	equal(s, "the log is protected", s.execSQL(`UPDATE {audit} SET why = ''`) != nil, true)
+}
+
+func TestErase_leaves_nothing_in_the_SQLite_files(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "store.db")
+	eraseCustomer(newTestStore(t, openSQLite(t, sqlite.Config{Path: path})), func() string {
+		file, err := os.ReadFile(path)
+		must(t, err)
+		log, err := os.ReadFile(path + "-wal")
+		must(t, err)
+		return string(file) + string(log)
+	})
+}
+
+func TestErase_leaves_nothing_in_any_PostgreSQL_column(t *testing.T) {
+	schema := newSchema(t)
+	db := openPostgres(t, testenv.NeedPostgres(t).URL, schema)
+	eraseCustomer(newTestStore(t, db), func() string {
+		var all strings.Builder
+		must(t, db.FailureTables().Read(t.Context(), "scanning", func(tx sqldb.Tx) error {
+			var query string
+			var queries []string
+			tx.Each(`SELECT format('SELECT %I FROM %I.%I', column_name, table_schema, table_name) FROM information_schema.columns WHERE table_schema = $1`,
+				[]any{schema}, []any{&query}, func() { queries = append(queries, query) })
+			for _, query := range queries {
+				var value any
+				tx.Each(query, nil, []any{&value}, func() { fmt.Fprintf(&all, " %s", value) })
+			}
+			return nil
+		}))
+		return all.String()
+	})
+}

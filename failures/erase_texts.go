@@ -71,6 +71,13 @@ func (e *eraser) scrubTexts(t *tx) error {
 	e.scrubColumn(t, "{groups}", "record", recordScrubber[groupRecord](t, e.valueMatcher))
 	e.scrubColumn(t, "{plans}", "record", recordScrubber[planRecord](t, e.valueMatcher))
 	e.scrubColumn(t, "{memos}", "value", recordScrubber[any](t, e.valueMatcher))
+	policy := queryValue[string](t, `SELECT value FROM {settings} WHERE name = 'policy'`)
+	e.scrubColumn(t, "{settings}", "value", func(text string) string {
+		if text == policy { // what is hidden must stay so
+			return text
+		}
+		return recordScrubber[any](t, e.valueMatcher)(text)
+	})
 	e.scrubColumn(t, "{items}", "note", e.scrub)
 	e.scrubColumn(t, "{places}", "trouble", e.scrub)
 	e.scrubColumn(t, "{audit}", "why", e.scrub)

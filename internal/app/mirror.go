@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -54,7 +55,7 @@ func (b *ServedBroker) serveConfig(queues []failures.MirrorQueue) string {
 	for _, q := range queues {
 		text += fmt.Sprintf("      - %q\n", q.Queue)
 	}
-	return text
+	return text + formatHeaders(dlqformat.InUse())
 }
 
 // sourceFinder finds the queues that a mirror copies.

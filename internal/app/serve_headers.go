@@ -1,7 +1,9 @@
 package app
 
 import (
+	"fmt"
 	"os"
+	"slices"
 
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/settings"
@@ -34,4 +36,27 @@ func HeadersIn(file *settings.File) dlqformat.Custom {
 		_ = c.Read(file, content)
 	}
 	return c.Headers
+}
+
+// formatHeaders returns h as a section of serve's file, or nothing if h is empty.
+func formatHeaders(h dlqformat.Custom) string {
+	text := formatHeaderList("error", h.Error) + formatHeaderList("origin", h.Origin) +
+		formatHeaderList("counter", h.Counter) + formatHeaderList("remove", h.Remove)
+	if text == "" {
+		return ""
+	}
+	return "headers:\n" + text
+}
+
+func formatHeaderList(key string, names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	text := "  " + key + ":\n"
+	for i, name := range names {
+		if !slices.Contains(names[:i], name) {
+			text += fmt.Sprintf("    - %q\n", name)
+		}
+	}
+	return text
 }

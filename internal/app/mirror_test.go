@@ -1,0 +1,26 @@
+package app
+
+import (
+	"os"
+	"path/filepath"
+	"reflect"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/settings"
+)
+
+func TestPrintedConfigKeepsTheHeaderSettings(t *testing.T) {
+	want := dlqformat.Custom{Error: []string{"why", "a: #b"}, Origin: []string{"came-from"}, Counter: []string{"tries"}, Remove: []string{"stale"}}
+	defer dlqformat.Use(want)()
+	defer dlqformat.Use(want)() // a flag and a file may name the same header
+	text := new(ServedBroker).serveConfig([]failures.MirrorQueue{{Queue: "orders.dlq"}})
+	name := filepath.Join(t.TempDir(), "serve.yaml")
+	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := HeadersIn(&settings.File{Name: name, Getenv: os.Getenv}); !reflect.DeepEqual(got, want) {
+		t.Errorf("serve reads %+v, want %+v, from:\n%s", got, want, text)
+	}
+}

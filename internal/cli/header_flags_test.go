@@ -38,7 +38,7 @@ func TestOwnHeaders(t *testing.T) {
 		f := withInvoice(t, map[string]any{"own-why": "no VAT rate", "own-queue": "invoices", "own-tries": 2, "own-lock": "1", "tenant": "acme"})
 		env["HOLDFAST_BROKER"] = f.env.Getenv("HOLDFAST_BROKER")
 		f.env.Getenv = func(name string) string { return env[name] }
-		f.want(f.run(strings.Fields("parked invoices "+flags)...), cmdutil.ExitOK, "no VAT rate")
+		f.want(f.run(strings.Fields("parked invoices "+flags)...), cmdutil.ExitOK, "no VAT rate", "--counter-header own-tries")
 		f.want(f.run(strings.Fields("replay invoices.dlq --yes --remove-header own-lock "+flags)...), cmdutil.ExitOK)
 		got := f.run("show", "--from", "invoices", "#1")
 		f.want(got, cmdutil.ExitOK, "tenant")

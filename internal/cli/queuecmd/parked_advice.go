@@ -112,7 +112,7 @@ func (l *parkedListing) showCommand(e triage.Entry) string {
 
 // command completes a command that somebody can copy, whatever the names of the queues are.
 func (l *parkedListing) command(words string, queues []string) string {
-	words = "holdfast " + words
+	words = "holdfast " + words + ownHeaderArgs()
 	if l.location.noStore {
 		words += " --no-store"
 	}

@@ -340,12 +340,18 @@ func suggestedCommand(r *cmdutil.Runtime, verb string, where *locationFlags, ope
 	if where.acceptCharge {
 		text += " --accept-charge"
 	}
-	custom := dlqformat.InUse() // the groups and queues that were shown depend on them
-	for _, arg := range slices.Concat(cmdutil.FlagArgs("error-header", custom.Error...), cmdutil.FlagArgs("origin-header", custom.Origin...), cmdutil.FlagArgs("counter-header", custom.Counter...)) {
-		text += " " + arg
-	}
+	text += ownHeaderArgs()
 	if r.Namespace != app.DefaultNamespace {
 		text += " --namespace " + textfmt.ShellWord(r.Namespace)
 	}
 	return strings.TrimSpace(text + " " + textfmt.ShellOperands(operands...))
+}
+
+// ownHeaderArgs repeats the names of a site's own headers for a suggested command.
+func ownHeaderArgs() (text string) {
+	custom := dlqformat.InUse() // the groups and queues that were shown depend on them
+	for _, arg := range slices.Concat(cmdutil.FlagArgs("error-header", custom.Error...), cmdutil.FlagArgs("origin-header", custom.Origin...), cmdutil.FlagArgs("counter-header", custom.Counter...)) {
+		text += " " + arg
+	}
+	return text
 }

@@ -32,8 +32,7 @@ func libraryRecord(m *broker.Stored) dlqformat.Record {
 // replay, [Entry].ID comes from the failure headers instead.
 func LibraryID(m *broker.Stored) string { return libraryRecord(m).ID }
 
-// handBuiltLoop is the [Republisher] of a message that has only a site's own counter. Most such loops publish
-// to a fixed exchange, so they get a warning, and neither a refusal nor a route that needs more permissions.
+// handBuiltLoop is the [Republisher] of a message that has only a site's own counter, and shows no delay queue.
 const handBuiltLoop = "any service that publishes its retries to the exchange of the delivery"
 
 // Republisher returns the library that dead-lettered m, if it publishes its retries to the exchange that
@@ -42,7 +41,7 @@ func Republisher(m *broker.Stored) string {
 	switch f := libraryRecord(m); {
 	case f.Republishes:
 		return f.Library
-	case f.Library == "" && f.Attempts > 0:
+	case f.Library == "" && f.Attempts > 0 && !dlqformat.WasDelayed(m.Message.Headers):
 		return handBuiltLoop
 	}
 	return ""

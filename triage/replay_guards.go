@@ -30,11 +30,13 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 		return "it is a library's report of a failure, and was dead-lettered itself: choose a queue for the message inside with --to-queue"
 	}
 	library := Republisher(m)
-	if library == "" || library == handBuiltLoop || a.Target.Queue == "" || o.RetryPermitted {
+	if library == "" || a.Target.Queue == "" || o.RetryPermitted {
 		return ""
 	}
 	last, can := dlqformat.LastAttempt(m.Message.Headers)
 	switch {
+	case library == handBuiltLoop: // with its counter, a copy that fails again is dead-lettered at once
+		maps.Copy(a.Stamp, dlqformat.GuessedCounters(m.Message.Headers))
 	case can:
 		maps.Copy(a.Stamp, last)
 	case from.isDirect():
@@ -50,7 +52,7 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 // copy a to an exchange of Holdfast.
 func NeedsRetryPermission(m *broker.Stored, a broker.Action) bool {
 	last, _ := dlqformat.LastAttempt(a.Stamp)
-	return a.Target.Queue != "" && !a.Target.Direct && last == nil && Republisher(m) != ""
+	return a.Target.Queue != "" && !a.Target.Direct && last == nil && len(dlqformat.GuessedCounters(a.Stamp)) == 0 && Republisher(m) != ""
 }
 
 // prepareImportAsReplay makes m a fresh copy for an import to the queue in which it failed, and returns its target.

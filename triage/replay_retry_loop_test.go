@@ -7,13 +7,20 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-func TestCopy_warns_if_it_restarts_a_hand_built_loop(t *testing.T) {
+func TestCopy_restarts_a_hand_built_loop_only_if_that_is_safe_or_asked_for(t *testing.T) {
 	t.Parallel()
-	for header, want := range map[string]bool{"x-retry-count": true, "x-error": false} {
-		m := &broker.Stored{Message: &broker.Message{Headers: map[string]any{header: "2"}}}
-		a, refusal := triage.ReplayOptions{Queue: source, Force: true}.Copy(m)
-		if got := triage.NeedsRetryPermission(m, a); got != want || refusal != "" {
-			t.Errorf("with %s: warning %t, refusal %q", header, got, refusal)
+	for _, c := range []struct {
+		death                   string
+		permitted, kept, warned bool
+	}{
+		{death: "expired"},
+		{death: "rejected", kept: true},
+		{death: "rejected", permitted: true, warned: true},
+	} {
+		m := &broker.Stored{Message: &broker.Message{Headers: map[string]any{"x-retry-count": int32(2), "x-death": []any{map[string]any{"reason": c.death}}}}}
+		a, refusal := triage.ReplayOptions{Queue: source, Force: true, RetryPermitted: c.permitted}.Copy(m)
+		if kept, warned := a.Stamp["x-retry-count"] == int32(2), triage.NeedsRetryPermission(m, a); kept != c.kept || warned != c.warned || refusal != "" {
+			t.Errorf("%+v: kept %t, warned %t, refusal %q", c, kept, warned, refusal)
 		}
 	}
 }

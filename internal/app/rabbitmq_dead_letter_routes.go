@@ -52,9 +52,13 @@ func (r *deadLetterRoutes) destinations(ctx context.Context, queue, key string) 
 		r.refresh(ctx)
 		r.readAt = time.Now()
 	}
-	if q := r.index.Queue(queue); q != nil {
+	return deadLetterDestinations(r.index, queue, key)
+}
+
+func deadLetterDestinations(index *topology.Index, queue, key string) []string {
+	if q := index.Queue(queue); q != nil {
 		if exchange, has := q.DeadLetter(); has {
-			return r.index.Route(exchange, cmp.Or(q.Text(topology.ArgDeadLetterKey), key))
+			return index.Route(exchange, cmp.Or(q.Text(topology.ArgDeadLetterKey), key))
 		}
 	}
 	return nil

@@ -1,11 +1,13 @@
 package app
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/policies"
+	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // Waiting is a queue in which messages wait for a person, or for the end of a hold.
@@ -24,6 +26,9 @@ type Waiting struct {
 
 	// Removals says when the broker removes messages from it, and is empty for never.
 	Removals string
+
+	// Sources are the queues whose dead letters go there, if they were published under the name of their queue.
+	Sources []string
 }
 
 // FindWaiting lists these queues of one virtual host, also the empty ones, through the
@@ -39,6 +44,7 @@ func FindWaiting(ctx context.Context, management, vhost, namespace string) ([]Wa
 		q := &f.RabbitMQ.Queues[i]
 		browsable[q.Name], removals[q.Name] = safeToBrowse(q), policies.Removals(q)
 	}
+	sources := deadLetterSources(f.RabbitMQ, vhost)
 	consumed := f.ConsumedDeadLetters(vhost)
 	var found []Waiting
 	for _, q := range queueMetrics(f) {
@@ -52,10 +58,26 @@ func FindWaiting(ctx context.Context, management, vhost, namespace string) ([]Wa
 			if !f.RabbitMQ.ListsClients() {
 				taken = q.Unacked
 			}
-			found = append(found, Waiting{Queue: q.Queue, Role: role, Messages: int(q.Messages), Unacked: int(taken), SafeToBrowse: browsable[q.Queue], Removals: removals[q.Queue]})
+			found = append(found, Waiting{
+				Queue: q.Queue, Role: role, Messages: int(q.Messages), Unacked: int(taken),
+				SafeToBrowse: browsable[q.Queue], Removals: removals[q.Queue], Sources: sources[q.Queue],
+			})
 		}
 	}
 	return found, nil
+}
+
+func deadLetterSources(s *management.Snapshot, vhost string) map[string][]string {
+	t, sources := cmp.Or(doctor.Topologies(s)[vhost], &topology.Topology{}), map[string][]string{}
+	index := topology.NewIndex(t)
+	for _, q := range t.Queues {
+		for _, to := range deadLetterDestinations(index, q.Name, q.Name) {
+			if to != q.Name {
+				sources[to] = append(sources[to], q.Name)
+			}
+		}
+	}
+	return sources
 }
 
 // unackedByQueue bounds the unacknowledged messages of each queue by the counts of the channels. A queue's own count

@@ -115,3 +115,20 @@ func isCustomFailureField(name string) bool {
 	c := InUse()
 	return slices.Contains(usual.Counter, name) || slices.Contains(c.Counter, name) || slices.Contains(c.Error, name) || slices.Contains(c.Remove, name)
 }
+
+// GuessedCounters returns the usual counters among headers that nobody has named.
+func GuessedCounters(headers map[string]any) map[string]any {
+	c, found := InUse(), map[string]any{}
+	for _, name := range usual.Counter {
+		if v, there := headers[name]; there && !slices.Contains(c.Counter, name) && !slices.Contains(c.Remove, name) {
+			found[name] = v
+		}
+	}
+	return found
+}
+
+// WasDelayed reports whether a message has expired in a queue, as it does in a loop with a delay queue.
+func WasDelayed(headers map[string]any) bool {
+	deaths, _ := headers["x-death"].([]any)
+	return slices.ContainsFunc(deaths, func(d any) bool { return table{"": d}.table("").text("reason") == "expired" })
+}

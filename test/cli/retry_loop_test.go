@@ -134,3 +134,19 @@ func TestFanout_copies_are_replayed_once(t *testing.T) {
 		}
 	})
 }
+
+func TestADeadLetterQueueIsFoundByItsRoute_and_an_unknown_loop_keeps_its_counter(t *testing.T) {
+	onEachRabbitMQ(t, func(s *fixture) {
+		s.declare("graveyard", amqp.Table{"x-queue-type": "classic"})
+		s.declare("pay", amqp.Table{"x-queue-type": "classic", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "graveyard"})
+		m := order("a", "1")
+		m.Headers["x-retry-count"] = int32(3)
+		s.publish("", "pay", m)
+		s.rejectAll("pay", 1)
+		s.wantDepth("graveyard", 1)
+		s.want(s.withAPI(s.broker.ManagementURL, "replay", "pay", "--yes"), 0, "are in graveyard", "replayed 1")
+		if got := s.drain("pay"); len(got) != 1 || got[0].Headers["x-retry-count"] != int32(3) {
+			s.t.Errorf("the service gets %v", got)
+		}
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
@@ -16,6 +17,8 @@ import (
 
 // deadLetterSuffixes are tried without the management API.
 var deadLetterSuffixes = []string{".dlq", "-dlq", "_dlq", ".DLQ", ".dead", ".error", "-error", "_error", ".failed", ".XQ"}
+
+const routeLookupTimeout = 5 * time.Second
 
 // withQueues is withBroker for a command whose operands name queues, or their dead-letter queues. A
 // dead-letter queue is taken out of names, and works like --from.
@@ -73,7 +76,26 @@ func (f *locationFlags) resolveName(ctx context.Context, r *cmdutil.Runtime, nam
 	case f.isDeadLetterQueue(ctx, r, name):
 		return "", name, nil
 	}
-	return name, "", nil
+	return name, f.routedDeadLetterQueue(ctx, r, name), nil
+}
+
+// routedDeadLetterQueue returns the only dead-letter queue of source, whatever its name, or "".
+func (f *locationFlags) routedDeadLetterQueue(ctx context.Context, r *cmdutil.Runtime, source string) string {
+	if _, err := f.broker.Broker.Depth(ctx, source); err == nil && !f.askedAPI {
+		soon, cancel := context.WithTimeout(ctx, routeLookupTimeout)
+		defer cancel()
+		_, _ = f.listFromAPI(soon, r) // on an error, the command reports the missing parked queue
+	}
+	var found []string
+	for q, w := range f.apiQueues {
+		if slices.Contains(w.Sources, source) && f.isDeadLetterQueue(ctx, r, q) {
+			found = append(found, q)
+		}
+	}
+	if len(found) != 1 {
+		return ""
+	}
+	return found[0]
 }
 
 func (f *locationFlags) deadLetterQueuesOf(ctx context.Context, r *cmdutil.Runtime, source string) []string {

@@ -96,7 +96,8 @@ func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, 
 		case errors.Is(err, broker.ErrUnsupported):
 			say("serve will empty %s on the broker %q, which cannot count the messages there", queue, b.Name)
 		case errors.Is(err, broker.ErrMissing):
-			all = errors.Join(all, b.errorf("%w: check the name; a consumer creates its parked queue when it first starts%s", err, b.deadLettersHint(queue)))
+			hints := strings.ReplaceAll(b.deadLettersHint(queue), ". ", "\n")
+			all = errors.Join(all, b.errorf("%w: there is no queue %q. A consumer creates its parked queue when it first starts%s", broker.ErrMissing, queue, hints))
 		case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrCredentials):
 			return errors.Join(all, b.errorf("%w", err)) // the other queues would say the same
 		default:

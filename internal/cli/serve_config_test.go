@@ -259,3 +259,13 @@ console:
 		f.want(f.run("serve", "--check"), cmdutil.ExitUsage, "must have an entry")
 	}
 }
+
+func TestServe_leads_on_from_a_missing_queue(t *testing.T) {
+	t.Parallel()
+	for setting, says := range map[string]string{
+		"queues: [orders.dlq]": `dead_letters: ["orders.dlq"]`, `dead_letters: ["*.dlq"]`: "not patterns", "dead_letters: [gone]": `no queue "gone"`,
+	} {
+		f, _ := newFakeWithConfig(t, "brokers: {default: {"+setting+"}}")
+		f.want(f.run("serve", "--check"), cmdutil.ExitUsage, says, "holdfast console finds")
+	}
+}

@@ -57,9 +57,9 @@ func (t table) table(name string) table {
 	return nested
 }
 
-// exceptionClass returns the class of the innermost exception in a stack trace of Java or Python.
+// exceptionClass returns the class of the last exception in a stack trace of Java or Python.
 func exceptionClass(trace string) string {
-	class, _, _ := strings.Cut(fingerprint.Line(trace), ":")
+	class, _, _ := strings.Cut(fingerprint.RaisedLine(trace), ":")
 	if strings.ContainsAny(class, " \t") {
 		return ""
 	}

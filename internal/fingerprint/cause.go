@@ -26,6 +26,9 @@ func Line(text string) string {
 	return cmp.Or(readCause(text).line, name)
 }
 
+// RaisedLine is like [Line], but for Python it is the exception that was raised last, not its cause.
+func RaisedLine(text string) string { return basicLine(text) }
+
 // Summary is one line with all that decides the group of a text. The sidecar keeps it when it shortens the text.
 func Summary(text string, mostPerError int) string {
 	c := readCause(text)

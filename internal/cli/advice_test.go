@@ -1,11 +1,22 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
+
+func TestGroupsShowPrintsItsAdviceInLines(t *testing.T) {
+	const page = "The server encountered an internal error and was unable to complete your request. Either the server is overloaded or there is an error in the application."
+	o := newStoreFixture(t)
+	o.storeFailures(page, page, page, page)
+	show := o.suggestedCommand(o.run("groups"), "groups show")
+	if r := o.runLine(show, cmdutil.ExitOK, "\nimport traceback\n", "\nDifferences"); strings.Contains(r.out, `\n`) {
+		t.Errorf("a line break is escaped:\n%s", r.out)
+	}
+}
 
 func TestMalformedMessagesGetTheAdviceOfTheConsole(t *testing.T) {
 	const want = "Fix the sender, then edit or discard"

@@ -95,7 +95,8 @@ func (d *Session) printCommon(c *columns.Common, group string) {
 		return
 	}
 	if len(c.Shared) > 0 {
-		d.printf("\nOf the waiting messages, %s have", c.Subject())
+		d.printf("")
+		d.printf("Of the waiting messages, %s have", c.Subject())
 	}
 	for _, f := range c.Shared {
 		d.printf("  %s", render.Printable(f.Name+": "+f.Values[0].Value))
@@ -103,7 +104,8 @@ func (d *Session) printCommon(c *columns.Common, group string) {
 	if len(c.Varying) == 0 {
 		return
 	}
-	d.printf("\nDifferences among %s", c.Subject())
+	d.printf("")
+	d.printf("Differences among %s", c.Subject())
 	for _, f := range c.Varying {
 		var shares []string
 		for _, s := range f.Values {

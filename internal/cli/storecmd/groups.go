@@ -255,7 +255,9 @@ func (o overview) printDetails(g failures.Group) {
 	}
 	o.printTitle(groupBadges(g) + g.Title)
 	if g.Hint != "" {
-		o.printf("\n%s\n", g.Hint)
+		for line := range strings.SplitSeq("\n"+g.Hint+"\n", "\n") {
+			o.printf("%s", strings.ReplaceAll(line, "\t", "    "))
+		}
 	}
 	v := render.Details{W: o.Stdout}
 	v.Field("group", g.ID)

@@ -49,7 +49,7 @@ var parameters = map[string][2]string{
 	"no_trial":        {"boolean", "Send all at once, and do not stop if they fail. Only for admins"},
 	"to_queue":        {"string", "Replay to this queue instead. Only for admins"},
 	"all":             {"boolean", "List all messages of the plan, and not only those with trouble"},
-	"hash":            {"string", "The hash of the plan that you have read"},
+	"hash":            {"string", "The hash of the plan or preview that you have read"},
 	"broker":          {"string", "The name of a broker"},
 	"queue":           {"string", "The name of a queue"},
 	"row":             {"strings", "The id of a row in the outbox"},

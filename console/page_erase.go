@@ -28,7 +28,7 @@ func eraseValue(rc *requestContext) (erasePage, error) {
 	case rc.r.URL.Query().Has("value"):
 		err = httpErrorf(http.StatusBadRequest, "send the value in the body: URLs are logged")
 	case rc.boolParam("confirm"):
-		page.Erasure, err = rc.Store.Erase(rc.ctx, rc.param("value"), rc.act())
+		page.Erasure, err = rc.Store.EraseAsPreviewed(rc.ctx, rc.param("value"), rc.param("hash"), rc.act())
 	default:
 		page.value = rc.param("value")
 		page.Erasure, err = rc.Store.PreviewErase(rc.ctx, page.value)

@@ -13,6 +13,8 @@ func TestErasePreviewsAndKeepsTheValueOutOfURLs(t *testing.T) {
 		{"/erase", `{"value":"c42@x"}`, "Erase for good"},
 		{"/erase", `{"value":"c42@x"}`, "Erase data</a>"},
 		{"/erase", `{"value":"c42@x","confirm":true}`, "Erased 0 messages"},
+		{"/erase", `{"value":"c42@x"}`, `name="hash"`},
+		{"/erase", `{"value":"c42@x","confirm":true,"hash":"0123456789ab"}`, "changed since the preview"},
 		{"/api/v1/erase", `{"value":"c42@x"}`, `"erased":false`},
 		{"/api/v1/erase?value=c42@x", `{}`, "URLs are logged"},
 	} {

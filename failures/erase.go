@@ -2,6 +2,7 @@ package failures
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ type Erasure struct {
 	Cancelled  []int64  `json:"cancelled"`  // open plans that have the value, or one of the messages
 	Unreadable int64    `json:"unreadable"` // bodies that stay and could not be decoded
 	Remains    []string `json:"remains"`    // where the value may still be
+	Hash       string   `json:"hash"`       // of Messages and Cancelled, for [Store.EraseAsPreviewed]
 }
 
 type sqliteFile interface{ Vacuum(context.Context) error }
@@ -34,9 +36,7 @@ func (s *Store) PreviewErase(ctx context.Context, value string) (Erasure, error)
 		return Erasure{}, err
 	}
 	err = s.db.read(ctx, "previewing an erasure", func(t *tx) error {
-		for _, p := range e.affectedPlans(t) {
-			e.Cancelled = append(e.Cancelled, p.ID)
-		}
+		e.notePlans(e.affectedPlans(t))
 		return e.scrubTexts(t)
 	})
 	return e.Erasure, err
@@ -45,12 +45,18 @@ func (s *Store) PreviewErase(ctx context.Context, value string) (Erasure, error)
 // Erase deletes each message that has a value, and replaces the value in groups, plans and the audit log.
 // It cannot be undone. If it is interrupted, call it again.
 func (s *Store) Erase(ctx context.Context, value string, by Act) (Erasure, error) {
+	return s.EraseAsPreviewed(ctx, value, "", by)
+}
+
+// EraseAsPreviewed is like [Store.Erase], but returns [ErrConflict] if it would affect other messages or plans than
+// the preview with this hash. An empty hash accepts any.
+func (s *Store) EraseAsPreviewed(ctx context.Context, value, hash string, by Act) (Erasure, error) {
 	e, err := s.findErasable(ctx, value)
 	if err != nil {
 		return Erasure{}, err
 	}
 	e.Erased, by.Why = true, e.scrub(by.Why)
-	if err := by.transact(ctx, s.db, "erasing", func(t *tx) error { return e.erase(t, by) }); err != nil {
+	if err := by.transact(ctx, s.db, "erasing", func(t *tx) error { return e.erase(t, hash, by) }); err != nil {
 		return Erasure{}, err
 	}
 	if err = e.cleanIndex(ctx); err == nil && e.file != nil {
@@ -112,17 +118,30 @@ func (e *eraser) affectedPlans(t *tx) []*planRecord {
 	})
 }
 
-func (e *eraser) erase(t *tx, by Act) error {
+// notePlans records the plans to cancel, which completes the hash.
+func (e *eraser) notePlans(plans []*planRecord) {
+	e.Cancelled = nil
+	for _, p := range plans {
+		e.Cancelled = append(e.Cancelled, p.ID)
+	}
+	slices.Sort(e.Cancelled)
+	e.Hash = fmt.Sprintf("%.6x", sha256.Sum256(fmt.Append(nil, e.Messages, e.Cancelled)))
+}
+
+func (e *eraser) erase(t *tx, hash string, by Act) error {
+	plans := e.affectedPlans(t)
+	if e.notePlans(plans); hash != "" && hash != e.Hash {
+		return errorf(ErrConflict, "nothing was erased: the messages or plans have changed since the preview, so check a new one")
+	}
 	if n := len(e.Messages); n > 0 && e.Messages[n-1] > t.counters[counterGrouped] || t.counters[counterReread] < t.counters[counterRereadTo] {
 		return errorf(ErrConflict, "holdfast serve has yet to index some messages: erase when it has")
 	}
-	for _, p := range e.affectedPlans(t) {
+	for _, p := range plans {
 		if p.hasUnsettledItems() || p.Stage == Choosing {
 			return errorf(ErrConflict, "plan %d is at work on this data: pause it or wait, then erase again", p.ID)
 		}
 		p.enterStage(t, Cancelled, Act{By: by.By, Why: "some of its data was erased"}, "cancelled")
 		p.save(t)
-		e.Cancelled = append(e.Cancelled, p.ID)
 	}
 	// No plan may go on waiting for the outcome of a deleted message.
 	markNoNews(t, slices.DeleteFunc(loadStates(t, e.Messages), func(m messageState) bool { return !oneOf(m.state, Sent, Retrying) }))

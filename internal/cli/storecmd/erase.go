@@ -16,34 +16,70 @@ import (
 func NewErase(r *cmdutil.Runtime) *cobra.Command {
 	var db Flags
 	var yes bool
-	var why string
+	var why, hash string
 	cmd := &cobra.Command{
 		Use:     "erase",
 		Short:   "Erase one customer's data from the failure store; reads the value from stdin",
 		Example: "  holdfast erase\n  holdfast erase --yes --why 'request 118'",
 		Args:    cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, d *Session, _ []string) error {
-			d.Notef("reading the value from stdin; if you type it, end with Enter and Ctrl-D")
-			value, err := io.ReadAll(io.LimitReader(r.Stdin, 4096))
+			value, err := d.readErasedValue(ctx)
 			if err != nil {
 				return err
 			}
-			var e failures.Erasure
 			if yes {
-				e, err = d.Erase(ctx, string(value), d.AuditAction(why))
-			} else {
-				e, err = d.PreviewErase(ctx, string(value))
+				return d.erase(ctx, value, hash, why)
 			}
-			if err == nil {
-				d.printErasure(e)
-			}
-			return err
+			return d.previewErasure(ctx, value, why)
 		}),
 	}
 	db.Add(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "erase for good; without it, you get a preview")
 	cmd.Flags().StringVar(&why, "why", "", "the `REASON`, for the audit log")
+	cmd.Flags().StringVar(&hash, "hash", "", "with --yes, erase nothing unless it matches the preview with this `HASH`")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if cmd.Flags().Changed("hash") && hash == "" {
+			return cmdutil.Usagef("--hash is empty: give the one from the preview")
+		}
+		return nil
+	}
 	return cmd
+}
+
+func (d *Session) readErasedValue(ctx context.Context) (string, error) {
+	if d.StdinTerminal {
+		return d.Ask(ctx, "Address or id to erase:"), ctx.Err()
+	}
+	value, err := io.ReadAll(io.LimitReader(d.Stdin, 4096))
+	return string(value), err
+}
+
+// previewErasure goes on to erase if a person at a terminal agrees.
+func (d *Session) previewErasure(ctx context.Context, value, why string) error {
+	e, err := d.PreviewErase(ctx, value)
+	if err != nil {
+		return err
+	}
+	d.printErasure(e)
+	if !d.StdinTerminal {
+		d.Notef("nothing was erased; to erase this, add --yes --hash %s", e.Hash)
+		return nil
+	}
+	if err := d.Confirm(ctx, "Erase for good?"); err != nil {
+		return err
+	}
+	return d.erase(ctx, value, e.Hash, why)
+}
+
+func (d *Session) erase(ctx context.Context, value, hash, why string) error {
+	if hash == "" {
+		d.Notef("without --hash, this also erases messages that arrived after any preview")
+	}
+	e, err := d.EraseAsPreviewed(ctx, value, hash, d.AuditAction(why))
+	if err == nil {
+		d.printErasure(e)
+	}
+	return err
 }
 
 func (d *Session) printErasure(e failures.Erasure) {
@@ -54,13 +90,17 @@ func (d *Session) printErasure(e failures.Erasure) {
 		}{lineType{"erasure"}, e})
 		return
 	}
-	verb := "With --yes, this erases"
+	verb := "This erases"
 	if e.Erased {
 		verb = "Erased"
 	}
 	d.printf("%s %s, and the value in %s.", verb, textfmt.Count(len(e.Messages), "message"), textfmt.Count(e.Texts, "other text"))
-	d.printf("First messages: %v", e.Messages[:min(len(e.Messages), 20)])
-	d.printf("Plans that this cancels: %v", e.Cancelled)
+	if len(e.Messages) > 0 {
+		d.printf("First messages: %v", e.Messages[:min(len(e.Messages), 20)])
+	}
+	if len(e.Cancelled) > 0 {
+		d.printf("Plans that this cancels: %v", e.Cancelled)
+	}
 	d.printf("Bodies that could not be read: %d", e.Unreadable)
 	d.printf("The value may remain in %s.", strings.Join(e.Remains, "; "))
 }

@@ -8,6 +8,10 @@ groups:
           max by (vhost, queue) (delta(holdfast_queue_messages{role=~"parked|dead|strays"}[1h])) > 100 or max by (broker, queue) (delta(holdfast_store_waiting[1h])) > 100
         for: 5m
         labels:
+          owner: |-
+            {{ with $labels.owner }}{{ . }}{{ else -}}
+            {{ range $i, $s := printf "max by (owner) (holdfast_store_owned{broker=%q,queue=%q})" $labels.broker $labels.queue | query | sortByLabel "owner" -}}
+            {{ if $i }}, {{ end }}{{ label "owner" $s }}{{ end }}{{ end }}
           severity: critical
         annotations:
           summary: "{{ $labels.queue }} has {{ $value | printf \"%.0f\" }} more parked or dead-lettered messages than an hour ago"
@@ -18,6 +22,10 @@ groups:
           holdfast_parked_oldest_seconds > 86400 or max by (broker, queue) (holdfast_store_oldest_seconds) > 86400
         for: 1h
         labels:
+          owner: |-
+            {{ with $labels.owner }}{{ . }}{{ else -}}
+            {{ range $i, $s := printf "max by (owner) (holdfast_store_owned{broker=%q,queue=%q})" $labels.broker $labels.queue | query | sortByLabel "owner" -}}
+            {{ if $i }}, {{ end }}{{ label "owner" $s }}{{ end }}{{ end }}
           severity: warning
         annotations:
           summary: "The oldest message in {{ $labels.queue }} has waited for a person for more than a day"

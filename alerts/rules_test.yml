@@ -1088,3 +1088,37 @@ tests:
       - {series: 'rabbitmq_connections_opened_total{instance="a"}', values: '0 9000x40'}
     alert_rule_test:
       - {eval_time: 20m, alertname: RabbitMQConnectionChurn, exp_alerts: []}
+  - name: 'HoldfastParkedOld fires: with each owner of its queue once'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_store_oldest_seconds{broker="main",queue="dlq"}', values: '90000x90'}
+      - {series: 'holdfast_store_owned{broker="main",queue="dlq",owner="shop",instance="a"}', values: '1x90'}
+      - {series: 'holdfast_store_owned{broker="main",queue="dlq",owner="shop",instance="b"}', values: '1x90'}
+      - {series: 'holdfast_store_owned{broker="main",queue="dlq",owner="billing",instance="a"}', values: '1x90'}
+      - {series: 'holdfast_store_owned{broker="main",queue="other",owner="mail",instance="a"}', values: '1x90'}
+    alert_rule_test:
+      - eval_time: 70m
+        alertname: HoldfastParkedOld
+        exp_alerts:
+          - exp_labels: {broker: 'main', queue: 'dlq', owner: 'billing, shop', severity: 'warning'}
+            exp_annotations:
+              summary: "The oldest message in dlq has waited for a person for more than a day"
+              description: "What users see: one thing or a few did not happen, some of them days ago. This is an old problem, not a new one."
+              runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection"
+  - name: 'HoldfastParkedMany fires: with each owner of its queue once'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_store_waiting{broker="main",queue="dlq"}', values: '0+10x90'}
+      - {series: 'holdfast_store_owned{broker="main",queue="dlq",owner="shop",instance="a"}', values: '1x90'}
+      - {series: 'holdfast_store_owned{broker="main",queue="dlq",owner="shop",instance="b"}', values: '1x90'}
+      - {series: 'holdfast_store_owned{broker="main",queue="dlq",owner="billing",instance="a"}', values: '1x90'}
+      - {series: 'holdfast_store_owned{broker="main",queue="other",owner="mail",instance="a"}', values: '1x90'}
+    alert_rule_test:
+      - eval_time: 70m
+        alertname: HoldfastParkedMany
+        exp_alerts:
+          - exp_labels: {broker: 'main', queue: 'dlq', owner: 'billing, shop', severity: 'critical'}
+            exp_annotations:
+              summary: "dlq has 600 more parked or dead-lettered messages than an hour ago"
+              description: "What users see: many things did not happen within the last hour."
+              runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection"

@@ -369,7 +369,7 @@ type Annotation struct {
 	Mute              *time.Duration
 }
 
-// Annotate changes the notes of a group. None of them affects its messages or an alert.
+// Annotate changes the notes of a group. None of them affects its messages or silences an alert.
 func (gs Groups) Annotate(ctx context.Context, id string, a Annotation, by Act) error {
 	return gs.change(ctx, id, by, "group changed", func(t *tx, g *groupRecord) (string, error) {
 		if g.Root != g.ID {

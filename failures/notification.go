@@ -43,22 +43,19 @@ func currentNotifications(t *tx) (all []Notification, err error) {
 	l, err := countGroups(t, "")
 	recent, _ := partitionGroups(l.Groups, func(g *Group) bool { return g.anySpan(func(s Span) bool { return t.now.Sub(s.LastAt) < day }) })
 	describeGroups(t, recent)
-	withTitles := loadPolicy(t).Hide.equal(Hiding{}) // an error may quote a hidden value
 	for i := range recent {
 		if !recent[i].Muted {
-			all = append(all, recent[i].notifications(withTitles)...)
+			all = append(all, recent[i].notifications()...)
 		}
 	}
 	return all, err
 }
 
-func (g *Group) notifications(withTitle bool) (all []Notification) {
+// notifications have the title, as any reader sees it, but not the values behind its placeholders.
+func (g *Group) notifications() (all []Notification) {
 	add := func(kind, occasion string) {
 		queues := sanitize(strings.Join(slices.Sorted(maps.Keys(g.Queues)), ", "), maxName)
-		text := fmt.Sprintf("Group %s is %s, with %s from %s", g.ID, kind, textfmt.Amount(g.Count, "message"), queues)
-		if withTitle {
-			text += ": " + g.Title
-		}
+		text := fmt.Sprintf("Group %s is %s, with %s from %s: %s", g.ID, kind, textfmt.Amount(g.Count, "message"), queues, g.Title)
 		all = append(all, Notification{ID: kind + "/" + g.ID + occasion, Kind: kind, Text: text, Group: g.ID, Owner: g.Owner, Link: "failures/" + g.ID})
 	}
 	if g.Back {

@@ -1,6 +1,7 @@
 package failures
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -37,6 +38,13 @@ func newNotificationSenders(db database, c ServerConfig, logger *slog.Logger) []
 		all = append(all, &notificationSender{db, "webhook", c.ConsoleURL, c.Notifier, logger})
 	}
 	return all
+}
+
+// SetDefaultConsoleURL sets where links lead without [ServerConfig].ConsoleURL. Call it before [Server.Run].
+func (s *Server) SetDefaultConsoleURL(url string) {
+	for _, sender := range s.senders {
+		sender.consoleURL = cmp.Or(sender.consoleURL, url)
+	}
 }
 
 func (s *notificationSender) load(t *tx) *notificationRecord {

@@ -14,6 +14,7 @@ const keyBroker = attribute.Key("broker")
 type StoreLook struct {
 	States map[string]int64
 	Queues []StoredLook
+	Owners []OwnerLook
 
 	// Unread messages have no group yet. Retention will soon remove the Expiring ones.
 	Unread, Expiring int64
@@ -26,6 +27,12 @@ type StoredLook struct {
 	Broker, Queue string
 	Waiting       int64
 	Oldest        time.Duration
+}
+
+// OwnerLook counts those messages of a [StoredLook] whose groups have one owner.
+type OwnerLook struct {
+	Broker, Queue, Owner string
+	Waiting              int64
 }
 
 type failureStore struct {
@@ -44,6 +51,7 @@ func (t *Telemetry) observeFailures(m *instrumentBuilder) {
 	messages := m.gauge("holdfast.store.messages", "{message}", "Messages in the whole failure store, by state.")
 	waiting := m.gauge("holdfast.store.waiting", "{message}", "Stored messages that wait for a person, by the queue from which they were taken.")
 	oldest := m.secondsGauge("holdfast.store.oldest", "Age of the oldest of them; 0 for none.")
+	owned := m.gauge("holdfast.store.owned", "{message}", "Waiting messages, by the owner of their group.")
 	unread := m.gauge("holdfast.store.unread", "{message}", "Stored messages that have no group yet.")
 	expiring := m.gauge("holdfast.store.expiring", "{message}", "Waiting messages that retention will remove within three days.")
 	stopped := m.gauge("holdfast.store.plans_stopped", "{plan}", "Plans that have stopped by themselves.")
@@ -65,10 +73,13 @@ func (t *Telemetry) observeFailures(m *instrumentBuilder) {
 				o.ObserveInt64(waiting, q.Waiting, set)
 				o.ObserveFloat64(oldest, q.Oldest.Seconds(), set)
 			}
+			for _, q := range snapshot.Owners {
+				o.ObserveInt64(owned, q.Waiting, labels(keyBroker.String(q.Broker), keyQueue.String(q.Queue), attribute.String("owner", q.Owner)))
+			}
 			o.ObserveInt64(unread, snapshot.Unread)
 			o.ObserveInt64(expiring, snapshot.Expiring)
 			o.ObserveInt64(stopped, snapshot.StoppedPlans)
 		}
 		return nil
-	}, messages, waiting, oldest, unread, expiring, stopped, trouble)
+	}, messages, waiting, oldest, owned, unread, expiring, stopped, trouble)
 }

@@ -342,6 +342,10 @@ spec:
           > 100 or max by (broker, queue) (delta(holdfast_store_waiting[1h])) > 100
         for: 5m
         labels:
+          owner: |-
+            {{ with $labels.owner }}{{ . }}{{ else -}}
+            {{ range $i, $s := printf "max by (owner) (holdfast_store_owned{broker=%q,queue=%q})" $labels.broker $labels.queue | query | sortByLabel "owner" -}}
+            {{ if $i }}, {{ end }}{{ label "owner" $s }}{{ end }}{{ end }}
           severity: critical
       - alert: HoldfastParkedOld
         annotations:
@@ -354,6 +358,10 @@ spec:
           > 86400
         for: 1h
         labels:
+          owner: |-
+            {{ with $labels.owner }}{{ . }}{{ else -}}
+            {{ range $i, $s := printf "max by (owner) (holdfast_store_owned{broker=%q,queue=%q})" $labels.broker $labels.queue | query | sortByLabel "owner" -}}
+            {{ if $i }}, {{ end }}{{ label "owner" $s }}{{ end }}{{ end }}
           severity: warning
       - alert: HoldfastStoreFailing
         annotations:

@@ -62,7 +62,15 @@ func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 		return telemetry.StoreLook{}, err
 	}
 	status, err := failures.New(s).Status(ctx)
-	return storeMetrics(&status), err
+	if err != nil {
+		return telemetry.StoreLook{}, err
+	}
+	metrics := storeMetrics(&status)
+	owners, err := failures.New(s).Groups.Owners(ctx)
+	for o, n := range owners {
+		metrics.Owners = append(metrics.Owners, telemetry.OwnerLook{Broker: o.Broker, Queue: o.Queue, Owner: o.Owner, Waiting: n})
+	}
+	return metrics, err
 }
 
 func storeMetrics(s *failures.Status) telemetry.StoreLook {

@@ -81,7 +81,7 @@ func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) error {
 }
 
 func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Broker, c *consumeConfig, logger *slog.Logger) error {
-	m, err := daemon.NewMetrics()
+	m, err := daemon.NewMetrics(r.Version)
 	if err != nil {
 		return err
 	}

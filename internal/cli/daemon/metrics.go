@@ -4,6 +4,9 @@ import (
 	"context"
 	"net/http"
 
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/metric"
+
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
@@ -15,7 +18,7 @@ type Metrics struct {
 }
 
 // NewMetrics creates the instruments and their Prometheus endpoint.
-func NewMetrics() (*Metrics, error) {
+func NewMetrics(version string) (*Metrics, error) {
 	endpoint, err := telemetry.NewPrometheus()
 	if err != nil {
 		return nil, err
@@ -24,6 +27,11 @@ func NewMetrics() (*Metrics, error) {
 	if err != nil {
 		return nil, err
 	}
+	build, err := endpoint.Meter("holdfast").Int64Gauge("holdfast.build.info", metric.WithDescription("Always 1. Its label is the version of Holdfast."))
+	if err != nil {
+		return nil, err
+	}
+	build.Record(context.Background(), 1, metric.WithAttributes(attribute.String("version", version)))
 	return &Metrics{t, endpoint}, nil
 }
 

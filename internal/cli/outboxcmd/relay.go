@@ -76,7 +76,7 @@ func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	}
 	return f.store.WithStore(ctx, r, func(s app.Store) error {
 		return r.WithBroker(ctx, false, func(b app.Broker) error {
-			m, err := daemon.NewMetrics()
+			m, err := daemon.NewMetrics(r.Version)
 			if err != nil {
 				return err
 			}

@@ -128,7 +128,7 @@ func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, k *ap
 
 // serve runs the monitor, the HTTP servers and, if there is one, the failure store's server.
 func (f *serveFlags) serve(ctx context.Context, r *cmdutil.Runtime, cfg app.GatherConfig, k *app.StoreService, server *failures.Server, logger *slog.Logger) error {
-	m, err := daemon.NewMetrics()
+	m, err := daemon.NewMetrics(r.Version)
 	if err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (f *serveFlags) serve(ctx context.Context, r *cmdutil.Runtime, cfg app.Gath
 	if k == nil {
 		mux.HandleFunc("GET /{$}", explainNoConsole)
 	}
-	stop, err := f.listen(mux, pages, logger)
+	stop, err := f.listen(mux, pages, server, logger)
 	var refused *os.SyscallError
 	if errors.As(err, &refused) && !errors.Is(err, os.ErrPermission) {
 		// A port can become free, and an address can appear late in a boot. After a usageError, systemd would not try again.
@@ -186,7 +186,7 @@ func explainNoConsole(w http.ResponseWriter, _ *http.Request) {
 const consoleOff = "off"
 
 // listen serves the console's pages, if there are any, beside the rest or on an address of their own.
-func (f *serveFlags) listen(rest *http.ServeMux, pages http.Handler, logger *slog.Logger) (stop func(), err error) {
+func (f *serveFlags) listen(rest *http.ServeMux, pages http.Handler, server *failures.Server, logger *slog.Logger) (stop func(), err error) {
 	if pages != nil && f.console == "" {
 		rest.Handle("/", pages)
 	}
@@ -196,6 +196,7 @@ func (f *serveFlags) listen(rest *http.ServeMux, pages http.Handler, logger *slo
 	}
 	if f.console == "" {
 		logger.Info("holdfast: open the console in your browser", "url", web.URL)
+		server.SetDefaultConsoleURL(withHostName(web.URL))
 		return web.Stop, nil
 	}
 	own, err := daemon.StartServer("--console", "the console", f.console, pages, logger)
@@ -203,10 +204,18 @@ func (f *serveFlags) listen(rest *http.ServeMux, pages http.Handler, logger *slo
 		web.Stop()
 		return nil, err
 	}
+	server.SetDefaultConsoleURL(withHostName(own.URL))
 	return func() {
 		own.Stop()
 		web.Stop()
 	}, nil
+}
+
+// withHostName replaces the address of all interfaces, to which no link can lead.
+func withHostName(url string) string {
+	host, _ := os.Hostname()
+	host = "//" + cmp.Or(host, "localhost") + ":"
+	return strings.NewReplacer("//[::]:", host, "//0.0.0.0:", host).Replace(url)
 }
 
 func (f *serveFlags) checkConsole(access *console.Access) error {

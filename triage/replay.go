@@ -301,7 +301,7 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	case m.Message.Headers[broker.HeaderPart] != nil:
 		return "it is only a part of a large message, which can only be replayed from a queue that has all its parts"
 	case !o.Malformed && m.Capture != nil && m.Capture.Reason == broker.ReasonMalformed:
-		return "malformed: its body could not be decoded; once the decoder is fixed, replay it with --malformed"
+		return "malformed: its consumer could not decode it, or found it invalid; once that is fixed, replay it with --malformed"
 	case !from.known && (o.Route == RouteOrigin || !o.Force):
 		return "nothing says where it came from"
 	case o.Route == RouteOrigin:

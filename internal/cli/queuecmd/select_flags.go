@@ -244,8 +244,7 @@ func (f *selectFlags) takeFilters(r *cmdutil.Runtime, cmd *cobra.Command, at *lo
 		return run(cmd, queues)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ambiguous := len(f.filters) == 0 && (filterStart(args) >= 0 || len(messageNumbers(args)) > 0)
-		if ambiguous && allAreQueues(cmd.Context(), r, args) {
+		if f.namesQueuesLikeFilters(cmd.Context(), r, args) {
 			return run(cmd, args)
 		}
 		queues, err := f.splitOperands(args)
@@ -266,15 +265,23 @@ func (f *selectFlags) takeFilters(r *cmdutil.Runtime, cmd *cobra.Command, at *lo
 			return fmt.Errorf("%w\nto work on the broker alone, give --no-store", err)
 		}
 		defer d.Close()
-		selected, err := f.storeFilter(numbers)
-		if err != nil {
-			return err
-		}
-		r.Notef("this works on the failure store; for messages that are still in a queue, give --no-store")
-		d.WarnIfIncomplete()
-		warnOfMissingNumbers(cmd.Context(), d, selected, numbers)
-		return onStore(cmd.Context(), d, selected)
+		return f.runOnStore(cmd.Context(), d, numbers, onStore)
 	}
+}
+
+func (f *selectFlags) namesQueuesLikeFilters(ctx context.Context, r *cmdutil.Runtime, args []string) bool {
+	return len(f.filters) == 0 && (filterStart(args) >= 0 || len(messageNumbers(args)) > 0) && allAreQueues(ctx, r, args)
+}
+
+func (f *selectFlags) runOnStore(ctx context.Context, d *storecmd.Session, numbers []int64, do func(context.Context, *storecmd.Session, failures.Filter) error) error {
+	selected, err := f.storeFilter(numbers)
+	if err != nil {
+		return err
+	}
+	d.Notef("this works on the failure store; for messages that are still in a queue, give --no-store")
+	d.WarnIfIncomplete()
+	warnOfMissingNumbers(ctx, d, selected, numbers)
+	return do(ctx, d, selected)
 }
 
 // splitOperands takes the filter out of the operands: the first that looks like one, and all after it. With --filter,

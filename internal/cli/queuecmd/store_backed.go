@@ -35,6 +35,8 @@ type storeBackedBroker struct {
 // optionalStoreTimeout is how long a command waits for a database server that it may not need.
 const optionalStoreTimeout = 2 * time.Second
 
+const noStoreHint = "\nfor the messages that have arrived in the queue since, give --no-store"
+
 // WithBroker opens the broker, and the failure store if there is one. do gets the broker itself.
 // To read messages wherever they are, it uses f.broker.
 func (f *locationFlags) withBroker(ctx context.Context, r *cmdutil.Runtime, do func(app.Broker) error) error {
@@ -106,9 +108,9 @@ func (v *storeBackedBroker) locate(ctx context.Context, queue string) (*failures
 	case !marked:
 		v.storedQueues[queue] = nil
 	case v.store != nil:
-		return nil, cmdutil.Incomplete(taken + ", but this store does not know that queue: " + storecmd.ConfigureStoreHint)
+		return nil, cmdutil.Incomplete(taken + ", but this store does not know that queue: " + storecmd.ConfigureStoreHint + noStoreHint)
 	case errors.Is(v.storeErr, storecmd.ErrNotConfigured):
-		return nil, cmdutil.Incomplete(taken + ": " + storecmd.ConfigureStoreHint)
+		return nil, cmdutil.Incomplete(taken + ": " + storecmd.ConfigureStoreHint + noStoreHint)
 	default:
 		return nil, fmt.Errorf("%s, and cannot be read: check HOLDFAST_STORE (or --store): %w", taken, v.storeErr)
 	}

@@ -130,7 +130,7 @@ func (o overview) printGroups(l failures.GroupList) {
 		if len(g.Queues) == 1 {
 			where = cmp.Or(textfmt.LargestFirst(g.Queues)[0], "unknown queue")
 		}
-		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.ago(g.FirstAt), render.UnlessZero(" in release ", g.FirstRelease), o.ago(g.LastAt))
+		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.ago(g.FirstAt), render.UnlessZero(" in release ", advice.KnownRelease(g.FirstRelease)), o.ago(g.LastAt))
 		o.printf("")
 		o.printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", textfmt.Number(g.Count), groupBadges(g), g.Headline)), o.TextWidth()))
 		for _, line := range []string{about, o.notes(g)} {

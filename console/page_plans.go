@@ -162,6 +162,15 @@ func startPlan(rc *requestContext) (actionResult, error) {
 	return rc.controlPlan(failures.Plans.ContinueDespiteFailures)
 }
 
+func startAfterRelease(rc *requestContext) (actionResult, error) {
+	return rc.controlPlan(failures.Plans.StartAfterRelease)
+}
+
+func announceRelease(rc *requestContext) (actionResult, error) {
+	n, err := rc.scoped.Plans.AnnounceRelease(rc.ctx, rc.param("queue"), rc.param("release"), rc.act())
+	return actionResult{Location: "plans", Count: n}, err
+}
+
 func pausePlan(rc *requestContext) (actionResult, error) { return rc.controlPlan(failures.Plans.Pause) }
 
 func cancelPlan(rc *requestContext) (actionResult, error) {

@@ -83,6 +83,8 @@ func routes() []route {
 		newRoute("POST /plans", Operator, makePlan, "Make a plan; it does nothing until it is started", planned...),
 		newRoute("GET /plans/{plan}", Reader, showPlan, "One plan, and what became of its messages", "all", "from").withPage("plan"),
 		newRoute("POST /plans/{plan}/start", Operator, startPlan, "Start or continue a plan; no_trial continues a stopped replay despite failures", "why", "no_trial"),
+		newRoute("POST /plans/{plan}/after-release", Operator, startAfterRelease, "Start a replay after the next release of its consumer", "why"),
+		newRoute("POST /releases", Operator, announceRelease, "Tell waiting plans that a release is deployed", "queue", "release", "why"),
 		newRoute("POST /plans/{plan}/approve", Operator, approvePlan, "Approve somebody else's plan, which starts it", "hash", "why"),
 		newRoute("POST /plans/{plan}/pause", Operator, pausePlan, "Pause a plan", "why"),
 		newRoute("POST /plans/{plan}/cancel", Operator, cancelPlan, "Cancel a plan", "why"),

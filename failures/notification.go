@@ -14,7 +14,7 @@ import (
 // Notification says that a group or a plan needs a person.
 type Notification struct {
 	ID    string `json:"id"`   // the same if it is sent again
-	Kind  string `json:"kind"` // new, back, growing or plan_stopped
+	Kind  string `json:"kind"` // new, back, growing, plan_stopped or plan_finished
 	Text  string `json:"text"`
 	Group string `json:"group,omitempty"`
 	Plan  int64  `json:"plan,omitempty"`
@@ -40,6 +40,7 @@ func currentNotifications(t *tx) (all []Notification, err error) {
 			all = append(all, p.stopNotification(t))
 		}
 	}
+	all = append(all, resultNotifications(t)...)
 	l, err := countGroups(t, "")
 	recent, _ := partitionGroups(l.Groups, func(g *Group) bool { return g.anySpan(func(s Span) bool { return t.now.Sub(s.LastAt) < day }) })
 	describeGroups(t, recent)

@@ -19,7 +19,7 @@ const (
 	Asked     Stage = "asked"     // it waits for the approval of a second person
 	Trying    Stage = "trial"     // it sends a few messages, and waits for their outcomes
 	Running   Stage = "running"   // it sends the rest
-	Paused    Stage = "paused"    // by a person
+	Paused    Stage = "paused"    // by a person, or until a release
 	Stopped   Stage = "stopped"   // by itself; Note says why
 	Finished  Stage = "done"      // it has dealt with every message; outcomes may still come
 	Cancelled Stage = "cancelled" // the messages that it has not reached stay as they are
@@ -46,6 +46,10 @@ type Plan struct {
 	MadeAt   time.Time `json:"made_at"`
 	Starter  string    `json:"started_by,omitempty"`
 	Approver string    `json:"approved_by,omitempty"`
+
+	// AwaitsRelease is true while it waits as [Plans.StartAfterRelease] says. Release is the one that has started it.
+	AwaitsRelease bool   `json:"awaits_release,omitempty"`
+	Release       string `json:"release,omitempty"`
 
 	Preview
 	Progress
@@ -173,6 +177,9 @@ type planRecord struct {
 	// it began, and those in doubt that it has counted as refused.
 	Ahead []int64 `json:",omitempty"`
 
+	// Releases has an entry for each target, if it awaits a release.
+	Releases []releaseWatch `json:",omitempty"`
+
 	// Doubts is how many leases in a row have ended with unknown outcomes, and without progress.
 	Doubts int
 
@@ -226,6 +233,10 @@ func (p *planRecord) enterStage(t *tx, stage Stage, by Act, happened string) {
 	p.Stage, p.ChangedAt, p.Note = stage, t.now, ""
 	if oneOf(stage, Paused, Stopped, Cancelled) {
 		p.Note = sanitize(by.Why, maxNote)
+	}
+	p.AwaitsRelease = p.AwaitsRelease && !stage.Final()
+	if stage == Finished && p.Release != "" {
+		p.rememberResult(t)
 	}
 	n := sum(p.Fates)
 	if oneOf(stage, Ready, Asked, Trying, Running) && by != systemAct { // a trial that has passed counts what it has sent

@@ -50,7 +50,13 @@ func TestAStoppedPlanContinuesDespiteFailures(t *testing.T) {
 			}
 		}
 	}
-	check(store.Plans.Start(ctx, plan.ID, by))
+	check(store.Plans.StartAfterRelease(ctx, plan.ID, by))
+	await(failures.Paused, 0)
+	for queue, want := range map[string]int64{"other": 0, "orders": 1} {
+		if n, err := store.Plans.AnnounceRelease(ctx, queue, "next", by); n != want || err != nil {
+			t.Fatalf("a release of %s reached %d plans: %v", queue, n, err)
+		}
+	}
 	if await(failures.Stopped, 1); plan.Newer.N != 0 {
 		t.Errorf("%d of its own copies count as newer", plan.Newer.N)
 	}

@@ -78,6 +78,7 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 		if p.Stage == Asked && loadPolicy(t).Approval { // otherwise the policy has changed since
 			return errorf(ErrConflict, "you cannot start plan %d, because it waits for the approval of a second person", id)
 		}
+		p.AwaitsRelease = false
 		p.Starter, p.Trial.Waived = by.By, p.Trial.Waived && p.Stage == Asked
 		if loadPolicy(t).Approval && p.Approver == "" && p.Kind != GiveBack {
 			p.enterStage(t, Asked, by, "needs approval")
@@ -89,6 +90,11 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 }
 
 func (p *planRecord) start(t *tx, by Act, happened string) {
+	if p.AwaitsRelease {
+		p.enterStage(t, Paused, by, happened)
+		p.Note = "waits for the next release"
+		return
+	}
 	stage := Running
 	if waived := p.Stage == Asked && p.Trial.Waived; p.hasTrial() && !waived {
 		stage, p.Trial, p.Ahead = Trying, Trial{Step: 1, After: p.Cursor}, p.sentAhead(t)

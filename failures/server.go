@@ -41,6 +41,9 @@ type Broker struct {
 	// Limits lists the broker's rules that may drop or refuse messages in a queue. It may be nil.
 	Limits func(ctx context.Context, queue string) []string
 
+	// Releases returns the release of each consumer of a queue, or "" for one that names none. It may be nil.
+	Releases func(ctx context.Context, queue string) ([]string, error)
+
 	// MissingHint is appended to the error about one of Queues that does not exist. It may be nil.
 	MissingHint func(queue string) string
 }
@@ -165,6 +168,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return s.heartbeat(ctx, drainers, true)
 	})
 	receiptQueues.Wait() // a receipt is lost if the receipt queue does not exist
+	every(time.Second, "looking for releases", s.scheduler.watchReleases)
 	every(pollInterval, "looking for plans", func(ctx context.Context) error { return s.scheduler.startAll(ctx, s.tasks, &running) })
 	running.Wait()
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)

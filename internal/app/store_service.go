@@ -120,7 +120,7 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 		return out, b.errorf("%w: the failure store cannot take messages out of this broker", broker.ErrUnsupported)
 	}
 	FollowExpiries(opened, b.Management, VHostOf(b.Config.URL))
-	out = failures.Broker{Name: b.Name, Driver: driver, Limits: b.limits(opened)}
+	out = failures.Broker{Name: b.Name, Driver: driver, Limits: b.limits(opened), Releases: b.releases()}
 	b.guard = &drainGuard{served: b, broker: opened, driver: driver}
 	out.Drain, out.MissingHint = b.guard.drain, b.deadLettersHint
 	out.Queues, all = b.queuesToDrain(opened)

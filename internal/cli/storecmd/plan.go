@@ -34,7 +34,7 @@ func NewPlan(r *cmdutil.Runtime) *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	v.db.Add(cmd)
-	cmd.AddCommand(newPlanNew(r, &v.db), v.list(), v.show(), v.start(), v.approve(), v.rate(), v.undo(),
+	cmd.AddCommand(newPlanNew(r, &v.db), v.list(), v.show(), v.start(), v.approve(), v.rate(), v.undo(), v.deployed(),
 		v.stopCommand("pause PLAN", "Pause a plan within a second; start continues it", failures.Plans.Pause),
 		v.stopCommand("cancel PLAN", "End a plan within a second; messages that it has not reached keep waiting", failures.Plans.Cancel))
 	return cmd
@@ -116,9 +116,12 @@ func (v *planCommands) show() *cobra.Command {
 }
 
 func (v *planCommands) start() *cobra.Command {
-	var despite bool
+	var despite, afterRelease bool
 	cmd := v.withWhyFlag(v.withWatchFlag(v.commandOnPlan("start PLAN", "Start a plan, or continue one that is paused or has stopped", func(ctx context.Context, p *PlanView, _ []string) error {
 		start, how := p.Plans.Start, ""
+		if afterRelease {
+			start, how = p.Plans.StartAfterRelease, " after the next release"
+		}
 		if despite {
 			start, how = p.Plans.ContinueDespiteFailures, ", however many fail again"
 		}
@@ -131,6 +134,23 @@ func (v *planCommands) start() *cobra.Command {
 		return p.afterStart(ctx, v.watch)
 	})))
 	cmd.Flags().BoolVar(&despite, "despite-failures", false, "let a stopped replay send the rest, however many fail again")
+	cmd.Flags().BoolVar(&afterRelease, "after-release", false, "let a replay wait for the next release of its consumer")
+	cmd.MarkFlagsMutuallyExclusive("after-release", "despite-failures")
+	cmd.MarkFlagsMutuallyExclusive("after-release", "watch")
+	return cmd
+}
+
+func (v *planCommands) deployed() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "deployed QUEUE RELEASE", Short: "Tell waiting plans that the consumer of a queue runs a new release", Args: exactArgs(2),
+		RunE: v.db.RunE(v.r, func(ctx context.Context, d *Session, args []string) error {
+			n, err := d.Plans.AnnounceRelease(ctx, args[0], args[1], d.AuditAction(""))
+			if err == nil {
+				d.Notef("this release is new for %s", textfmt.Amount(n, "waiting plan"))
+			}
+			return err
+		}),
+	}
 	return cmd
 }
 

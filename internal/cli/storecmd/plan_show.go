@@ -228,6 +228,7 @@ func (p *PlanView) advise() {
 		p.Suggest("they type", p.subcommand("approve"))
 	case failures.Paused, failures.Stopped:
 		p.Suggest("continue", p.subcommand("start", watch...))
+		p.adviseAfterFailures()
 	case failures.Trying, failures.Running:
 		p.Suggest("follow it", p.subcommand("show", "--watch"))
 	}
@@ -242,6 +243,13 @@ func (p *PlanView) advise() {
 	}
 	if plan.Fates[failures.Discarded] > 0 && p.Snapshot.At.Sub(plan.ChangedAt) < p.Snapshot.Policy.KeepClosed {
 		p.Suggest("undo ("+textfmt.Age(p.Snapshot.Policy.KeepClosed)+")", p.subcommand("undo"))
+	}
+}
+
+func (p *PlanView) adviseAfterFailures() {
+	if plan := &p.Plan; plan.Stage == failures.Stopped && plan.Kind == failures.Replay && !plan.NoTrial && plan.Trial.Failed > 0 {
+		p.Suggest("after a fix", p.subcommand("start", "--after-release"))
+		p.Suggest("send anyway", p.subcommand("start", "--despite-failures"))
 	}
 }
 

@@ -45,7 +45,19 @@ func (p *PlanView) afterStart(ctx context.Context, watch time.Duration) error {
 			return errors.Join(err, fmt.Errorf("holdfast serve will finish the discard. To take it back: %s", p.subcommand("undo")))
 		}
 	}
+	if err := p.awaitReleaseCheck(ctx); err != nil {
+		return err
+	}
 	return p.Report(ctx, watch)
+}
+
+// awaitReleaseCheck waits briefly, until a server has noted whether it can see the consumer's release.
+func (p *PlanView) awaitReleaseCheck(ctx context.Context) error {
+	err := p.refresh(ctx)
+	for note, began := p.Plan.Note, time.Now(); err == nil && p.Snapshot.Served && p.Plan.AwaitsRelease && p.Plan.Note == note && time.Since(began) < 3*time.Second; {
+		err = p.waitAndRefresh(ctx)
+	}
+	return err
 }
 
 // Report shows the plan. With watch, it follows the plan first, and returns its result as an error.

@@ -1,0 +1,104 @@
+package failures
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
+)
+
+// memoReleased is the kind of the memos that name the plans whose result is reported.
+const memoReleased = "released plan"
+
+// StartAfterRelease starts a replay when the consumers of all its queues run a new release. Until then it is [Paused],
+// so a server that knows nothing of releases leaves it alone. If the [Policy] wants an approval, that comes first.
+func (ps Plans) StartAfterRelease(ctx context.Context, id int64, by Act) error {
+	return ps.change(ctx, id, by, "schedule", []Stage{Ready, Paused, Stopped}, func(t *tx, p *planRecord) error {
+		if t.mirrored() || p.Kind != Replay {
+			return errorf(ErrConflict, "only a replay in the store of holdfast serve can wait for a release")
+		}
+		p.Starter, p.Trial.Waived, p.AwaitsRelease = by.By, false, true
+		p.Releases = make([]releaseWatch, len(p.Targets))
+		if loadPolicy(t).Approval && p.Approver == "" {
+			p.enterStage(t, Asked, by, "needs approval")
+			p.Note = "once approved, it waits for the next release"
+		} else {
+			p.start(t, by, "waits for a release")
+		}
+		return nil
+	})
+}
+
+// AnnounceRelease tells the plans that wait for the consumer of a queue that a release is deployed, and returns for how
+// many it is new. They still wait while a server sees the old release.
+func (ps Plans) AnnounceRelease(ctx context.Context, queue, release string, by Act) (plans int64, err error) {
+	if queue == "" || strings.TrimSpace(release) == "" || release != sanitize(release, maxName) {
+		return 0, errorf(ErrInvalid, "name a queue, and a release of at most %d bytes", maxName)
+	}
+	if !ps.db.scope.has(queue) {
+		return 0, errorf(ErrOutside, "queue %.60q is not one of yours", queue)
+	}
+	err = by.transact(ctx, ps.db, "announcing a release", func(t *tx) error {
+		plans = 0
+		for _, p := range openPlans(t) {
+			if p.AwaitsRelease && p.announce(queue, release) {
+				plans++
+				by.audit(t, Event{Action: "release announced", Plan: p.ID, Detail: release + " for " + queue})
+				p.save(t)
+			}
+		}
+		return nil
+	})
+	return plans, err
+}
+
+func (p *planRecord) announce(queue, release string) (isNew bool) {
+	for i, target := range p.Targets {
+		if w := &p.Releases[i]; target.Queue == queue && release != target.FailedIn && !slices.Contains(w.Old, release) {
+			w.Announced, isNew = release, true
+		}
+	}
+	return isNew
+}
+
+// startIfReleased starts a waiting plan, or says in its note what it waits for.
+func (p *planRecord) startIfReleased(t *tx) {
+	var names []string
+	for i, w := range p.Releases {
+		release, waitsFor := w.verdict(p.Targets[i].Queue)
+		if release == "" {
+			p.Note = sanitize(waitsFor, maxNote)
+			return
+		}
+		names = append(names, release)
+	}
+	slices.Sort(names)
+	p.AwaitsRelease, p.Release = false, sanitize(strings.Join(slices.Compact(names), ", "), maxName)
+	p.start(t, systemActf("release %s is deployed", p.Release), "started")
+}
+
+// rememberResult lets resultNotifications find a plan that is no longer open.
+func (p *planRecord) rememberResult(t *tx) {
+	t.Exec(`INSERT INTO {memos} (kind, name, until_at, value) VALUES ($1, $2, $3, '') ON CONFLICT DO NOTHING`,
+		memoReleased, strconv.FormatInt(p.ID, 10), microsOf(t.now.Add(day)))
+}
+
+// resultNotifications reports the finished plans that a release has started, because nobody watches those.
+func resultNotifications(t *tx) (all []Notification) {
+	for _, m := range queryMemos(t, memoReleased, `ORDER BY until_at`) {
+		id, _ := strconv.ParseInt(m.Key, 10, 64) // there is no plan 0
+		p, err := findPlan(t, id)
+		if err != nil || p.Awaited() > 0 && t.now.Sub(p.ChangedAt) < outcomeTimeout {
+			continue
+		}
+		n := p.stopNotification(t)
+		n.ID, n.Kind = "plan_finished/"+m.Key, "plan_finished"
+		n.Text = fmt.Sprintf("Plan %d has finished after release %s. Of %s: %d done, %d failed again, %d without news, %d not sent",
+			id, p.Release, textfmt.Amount(p.Total, "message"), p.Fates[Done], p.Failed(), p.Fates[Sent]+p.Fates[NoNews]+p.InDoubt, sum(p.Skipped))
+		all = append(all, n)
+	}
+	return all
+}

@@ -52,7 +52,7 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 			from := v.origins(q.Name)
 			evidence := withOwner(f, q.VHost, q.Name, f.traffic().growthText(v, q))
 			if len(from) > 0 {
-				evidence = append(evidence, "they come from "+quoteList(from))
+				evidence = append(evidence, "they can come from "+quoteList(from))
 			}
 			if v.drained(q.Name) {
 				evidence = append(evidence, "the failure store has not taken them yet: holdfast serve is behind, or does not run")

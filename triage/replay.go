@@ -322,7 +322,7 @@ func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string 
 	case len(extraRoutingKeys(m, from.Queue)) > 0:
 		return "it had several routing keys (CC), and a copy with only the first may miss its queue: replay it to its queue"
 	case from.routeUntrusted && !o.AcceptOrigin:
-		return "its producer may have chosen the origin that it shows: look at it, and accept its origin or replay it to its queue"
+		return "its producer may have chosen the origin that it shows: check it, and accept its origin (--accept-origin) or replay it to its queue"
 	}
 	return ""
 }
@@ -357,9 +357,9 @@ func (o *ReplayOptions) keyRefusal(m *broker.Stored, from provenance) string {
 	case o.AcceptOrigin:
 		return ""
 	case from.routeUntrusted:
-		return "its producer may have chosen the original key that it shows, to get past those that are refused: look at it, and accept its origin or discard it"
+		return "its producer may have chosen the original key that it shows, to get past those that are refused: check it, and accept its origin (--accept-origin) or discard it"
 	case from.isDirect():
-		return "it came to its queue directly, perhaps from a library that republishes failed messages, so its first key is not known: look at it, and accept its origin or discard it"
+		return "it came to its queue directly, perhaps from a library that republishes failed messages, so its first key is not known: check it, and accept its origin (--accept-origin) or discard it"
 	}
 	return ""
 }

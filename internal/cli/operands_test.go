@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
@@ -20,6 +22,16 @@ func TestAQueueThatIsNamedLikeAFilterStaysAQueue(t *testing.T) {
 		o.want(o.run("replay", queue, "--yes"), cmdutil.ExitOK, "replayed 1")
 		o.wantDepth(queue, 1)
 	}
+}
+
+func TestTheRouteWinsOverAnEmptyQueueWithTheUsualName(t *testing.T) {
+	f := newFake(t)
+	for _, queue := range []string{"pay", "pay.dlq", "graveyard"} {
+		f.DeclareQueue(queue)
+	}
+	f.waiting = append(f.waiting, app.Waiting{Queue: "graveyard", Role: doctor.RoleDead, SafeToBrowse: true, Sources: []string{"pay"}})
+	f.park("graveyard", "rejected", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "pay" })
+	f.want(f.run("parked", "pay"), cmdutil.ExitOK, "are in graveyard", "1 message")
 }
 
 func TestImportReadsTimesThatAnotherToolHasRewritten(t *testing.T) {

@@ -1,6 +1,7 @@
 package queuecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -70,13 +71,21 @@ func (f *locationFlags) resolveName(ctx context.Context, r *cmdutil.Runtime, nam
 	}
 	switch found := f.deadLetterQueuesOf(ctx, r, name); {
 	case len(found) == 1:
-		return name, found[0], nil
+		return name, f.preferRouteIfEmpty(ctx, r, name, found[0]), nil
 	case len(found) > 1:
 		return "", "", cmdutil.Usagef("%s has several dead-letter queues: choose one of %s with --from", name, strings.Join(found, ", "))
 	case f.isDeadLetterQueue(ctx, r, name):
 		return "", name, nil
 	}
 	return name, f.routedDeadLetterQueue(ctx, r, name), nil
+}
+
+// preferRouteIfEmpty avoids a false all-clear from a queue that has the right name, but no binding.
+func (f *locationFlags) preferRouteIfEmpty(ctx context.Context, r *cmdutil.Runtime, source, named string) string {
+	if depth, err := f.broker.Broker.Depth(ctx, named); err != nil || depth.Messages > 0 || f.isStored(named) {
+		return named
+	}
+	return cmp.Or(f.routedDeadLetterQueue(ctx, r, source), named)
 }
 
 // routedDeadLetterQueue returns the only dead-letter queue of source, whatever its name, or "".

@@ -4,9 +4,6 @@ import (
 	"context"
 	"net/http"
 
-	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/metric"
-
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
@@ -27,11 +24,9 @@ func NewMetrics(version string) (*Metrics, error) {
 	if err != nil {
 		return nil, err
 	}
-	build, err := endpoint.Meter("holdfast").Int64Gauge("holdfast.build.info", metric.WithDescription("Always 1. Its label is the version of Holdfast."))
-	if err != nil {
+	if err := t.ReportVersion(version); err != nil {
 		return nil, err
 	}
-	build.Record(context.Background(), 1, metric.WithAttributes(attribute.String("version", version)))
 	return &Metrics{t, endpoint}, nil
 }
 

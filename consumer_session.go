@@ -29,11 +29,14 @@ type consumerSession struct {
 
 	// failed carries the consumer's first reason to give up the session. Any goroutine may send, and monitor receives.
 	failed chan error
+
+	due dueRetries
 }
 
 // serve dispatches deliveries until the session ends, a settlement cannot be
 // made, or ctx ends. It leaves no session behind.
 func (s *consumerSession) serve(ctx context.Context, cancelHandlers context.CancelFunc) error {
+	s.due.jobs = make(chan *job)
 	var stop context.CancelFunc
 	s.stopCtx, stop = context.WithCancel(ctx)
 	d, dispatched := newDispatcher(s), make(chan struct{})

@@ -27,6 +27,7 @@ type decisionInput struct {
 	canDelay       bool          // the broker can delay
 	canHold        bool          // the message could be returned to its source
 	canStamp       bool          // a copy could be put back on its source
+	canKeep        bool          // a retry for which no copy fits may wait in the consumer
 	releaseCounts  bool          // the broker would count a plain release as a crash
 	remainingDelay time.Duration // what is left of the delay that the handler asked for
 	lapJustSpent   bool          // it spent a lap a moment ago, so this is the same outage
@@ -162,7 +163,7 @@ func (d decision) retry(p Policy, f decisionInput, after time.Duration) decision
 			return d.hold(p, f)
 		}
 		return d.park(f, broker.ReasonExhausted)
-	case f.oversize:
+	case f.oversize && !f.canKeep:
 		return d.park(f, broker.ReasonOversize)
 	case !f.canDelay:
 		return d.park(f, broker.ReasonExhausted)

@@ -97,6 +97,8 @@ func (d *dispatcher) receiveNext(ctx context.Context) error {
 		return nil
 	case len(d.pending) > 0:
 		return d.dispatch(ctx, d.pending.pop())
+	case d.session.due.count.Load() > 0:
+		return d.dispatchDueRetry(ctx)
 	case d.consumer.copies.crowdPrefetch() && d.session.singleActive.mayPauseNow():
 		return d.renewPrefetch(ctx)
 	}

@@ -52,6 +52,7 @@ func (s *consumerSession) newJob(delivery broker.Delivery) *job {
 		s.consumer.emitBadCapture(m, err)
 	}
 	j.input = newDecisionInput(m, j.driverFacts, s.caps)
+	j.input.canKeep = s.mayRetryUncopied(j.driverFacts)
 	j.retryAfter = j.input.remainingDelay
 	return j
 }

@@ -21,6 +21,11 @@ func (j *job) settle() {
 	case broker.FateDone:
 		set.Reply = j.replyToSend()
 	case broker.FateDelay:
+		if j.input.oversize {
+			j.settleStart = now
+			j.settleFallback(errNoRoomForCopy)
+			return
+		}
 		set.Delay = j.decision.wait
 		set.Capture = newCapture(j, now)
 	case broker.FateHold, broker.FatePark:
@@ -34,8 +39,7 @@ func (j *job) settle() {
 		j.session.consumer.requeues.begin()
 	}
 	if (set.Capture != nil || set.Reply != nil) && j.copyStart.IsZero() {
-		j.copyStart = now
-		j.session.consumer.copies.begin(len(j.delivery.Message().Body))
+		j.beginCopyWait(now)
 		j.session.bypassStuckCopies()
 	}
 	j.settleStart = now
@@ -69,6 +73,19 @@ func (j *job) onSettled(err error) {
 
 // recordFate updates the counters. After that, the message is no longer in flight.
 func (j *job) recordFate(fate broker.Fate) {
+	j.endCopyWait()
+	j.session.consumer.counts.addSettled(fate)
+	j.endTurn(fate)
+}
+
+func (j *job) beginCopyWait(now time.Time) {
+	if j.copyStart.IsZero() {
+		j.copyStart = now
+		j.session.consumer.copies.begin(len(j.delivery.Message().Body))
+	}
+}
+
+func (j *job) endCopyWait() {
 	c := j.session.consumer
 	if !j.copyStart.IsZero() {
 		c.copies.end(len(j.delivery.Message().Body), time.Since(j.copyStart))
@@ -76,8 +93,6 @@ func (j *job) recordFate(fate broker.Fate) {
 	if j.refusals > 0 {
 		c.copies.removeRefused()
 	}
-	c.counts.addSettled(fate)
-	j.endTurn(fate)
 }
 
 // settleWithoutHandler settles a delivery that the handler does not see.
@@ -117,6 +132,9 @@ func (j *job) replyToSend() *Reply {
 
 // settleFallback deals with a settlement that can never be made.
 func (j *job) settleFallback(err error) {
+	if j.retryUncopied() {
+		return
+	}
 	before := j.decision
 	if j.decision = before.fallback(j.input, j.cause != nil); j.decision == before {
 		j.retrySettle(err)

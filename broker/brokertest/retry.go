@@ -18,7 +18,7 @@ var retryCases = []testCase{
 	{name: "retry_after_beyond_the_longest_rung_spends_one_attempt", run: retryAfterLong, needs: all(delays)},
 	{name: "tries_stay_inside_the_attempt", run: triesInside},
 	{name: "parks_at_once_where_nothing_can_delay", run: noDelay, lacks: all(delays)},
-	{name: "headers_that_leave_no_room_park_as_oversize", run: oversize, needs: all(delays, headerLimit)},
+	{name: "headers_that_leave_no_room_are_parked_whole", run: oversize, needs: all(delays, headerLimit)},
 }
 
 func firstDelivery(s *fixture) {
@@ -181,12 +181,17 @@ func oversize(s *fixture) {
 	s.env.Publish(s.T, s.queue, &broker.Message{
 		Body: []byte("a"), Headers: map[string]any{"big": string(big)},
 	})
+	want := broker.ReasonExhausted // its retries wait in the consumer
+	if s.env.Capabilities.Attempts {
+		want = broker.ReasonOversize
+	}
 	if !s.env.Capabilities.Counts {
 		s.receiveAndDisconnect(1) // only a copy could count that, and there is no room for one
+		want = broker.ReasonOversize
 	}
 	r := s.start(s.b, fail)
 	m := s.awaitOneParked()
-	s.wantReason(m, broker.ReasonOversize)
+	s.wantReason(m, want)
 	if m.Message.Headers["big"] != string(big) {
 		s.Error("its headers did not stay as they were")
 	}

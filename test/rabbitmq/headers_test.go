@@ -34,6 +34,9 @@ func TestLargeHeaders(t *testing.T) {
 				if m.Attempt == 1 {
 					return errors.New(strings.Repeat("e", 300_000))
 				}
+				if parks[m.ID] { // its retry needed no copy, but a hold does
+					return holdfast.Hold(errors.New(strings.Repeat("e", 300_000)))
+				}
 				mu.Lock()
 				defer mu.Unlock()
 				if text, _ := m.Headers["own"].(string); len(text) == sizes[m.ID] {
@@ -53,8 +56,8 @@ func TestLargeHeaders(t *testing.T) {
 		w.wantEvents(holdfast.EventDone, 2)
 		w.wantEvents(holdfast.EventParked, 2)
 		for _, e := range w.of(holdfast.EventParked) {
-			if e.Reason != holdfast.ReasonOversize {
-				p.Errorf("%s is parked as %s", e.MessageID, e.Reason)
+			if e.Reason != holdfast.ReasonOversize || e.Attempt != 2 {
+				p.Errorf("%s is parked as %s at attempt %d", e.MessageID, e.Reason, e.Attempt)
 			}
 		}
 		p.wantDepth("orders.parked", 2)

@@ -82,7 +82,7 @@ func TestParkAboveALoweredLimit(t *testing.T) {
 		p.setMaxMessage(limit)
 		b := p.open() // RabbitMQ 3 reads the limit once for each channel
 		run := p.runConsumer(b, holdfast.ConsumerConfig{
-			Queue: "orders", Concurrency: 4, Policy: holdfast.Policy{Hold: time.Millisecond},
+			Queue: "orders", Concurrency: 4, Policy: holdfast.Policy{Hold: time.Millisecond, Ladder: []time.Duration{time.Hour}}, // too long to wait in place
 			Handler: failAsNamed,
 		})
 		testenv.Eventually(t, waitTimeout, "all are parked", func() bool {

@@ -48,7 +48,20 @@ func (d *delivery) nearDeliveryLimit(crashes int) bool {
 	}
 	caps := &d.session.capabilities
 	near := crashes > 0 && caps.NativeLimit > 0 && caps.NativeLimit-crashes <= spareDeliveries
+	near = near || crashes >= assumedPolicyLimit && d.session.guardsAgainstPolicyLimit()
 	return near && !caps.SingleActive && !d.session.copies.watchdog.isPaused() && !d.session.urgentCopies.watchdog.isPaused()
+}
+
+// assumedPolicyLimit is the lowest delivery limit that a policy may set without harm to innocent messages. AMQP does not
+// show policies. Assuming 1 would send a whole prefetch to the end of the queue after each lost connection.
+const assumedPolicyLimit = 2
+
+// guardsAgainstPolicyLimit reports whether another message could spend a suspect's last delivery, and a copy would
+// break no order that the caller asked for.
+func (s *session) guardsAgainstPolicyLimit() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.prefetch > 1 && !s.sub.CallerOrders && !s.sub.StrictOrder
 }
 
 // Lapsed implements [broker.Delivery].

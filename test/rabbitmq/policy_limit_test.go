@@ -1,0 +1,63 @@
+package rabbitmq_test
+
+import (
+	"context"
+	"net/http"
+	"sync/atomic"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+func (p *fixture) setQueuePolicy(queue string, definition map[string]any) {
+	p.Helper()
+	p.broker.Management(p, http.MethodPut, "/api/policies/"+p.vhost()+"/"+queue,
+		map[string]any{"pattern": "^" + queue + "$", "apply-to": "queues", "definition": definition}, nil)
+}
+
+// crashHolding takes n messages on a channel that then ends.
+func (p *fixture) crashHolding(queue string, n int) {
+	p.Helper()
+	feed, err := p.plain.Consume(queue, "", false, false, false, false, amqp.Table{})
+	if err != nil {
+		p.Fatal(err)
+	}
+	for range n {
+		<-feed
+	}
+	p.plain.Close()
+	p.connect()
+	p.wantDepth(queue, n)
+}
+
+// Three messages have two crashes each. The first runs alone, and the other two share a third crash.
+func TestADeliveryLimitInAPolicyCostsNoInnocent(t *testing.T) {
+	t.Parallel()
+	each(t, func(t *testing.T, r testenv.RabbitMQ) {
+		p := newFixture(t, r)
+		p.setQueuePolicy("orders", map[string]any{"delivery-limit": 2})
+		p.declare("orders", quorum)
+		p.fill("orders", 3)
+		p.crashHolding("orders", 3)
+		p.crashHolding("orders", 3)
+		var calls atomic.Int32
+		crashed := make(chan struct{})
+		c := p.runConsumer(p.open(), holdfast.ConsumerConfig{
+			Queue: "orders", Concurrency: 10,
+			Handler: func(context.Context, *holdfast.Message) error {
+				if calls.Add(1) > 1 {
+					<-crashed
+				}
+				return nil
+			},
+		})
+		testenv.Eventually(t, waitTimeout, "two suspects to run together", func() bool { return calls.Load() == 3 })
+		r.Ctl(t, "close_all_connections", "--vhost", p.vhost(), "cut by a test")
+		c.wantEvents(holdfast.EventDetached, 1)
+		close(crashed)
+		c.wantEvents(holdfast.EventDone, 3)
+	})
+}

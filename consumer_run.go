@@ -101,10 +101,17 @@ func (c *Consumer) reconnectLoop(ctx context.Context, cancelHandlers context.Can
 func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.CancelFunc, wait *reconnectBackoff) (time.Duration, error) {
 	s := &consumerSession{consumer: c, failed: make(chan error, 1)}
 	c.copies.setBlocked(false) // a block applied only to the last session
-	if err := declare(ctx, c.broker, c.cfg.Queue, c.cfg.declaration()); err != nil {
+	sub := c.subscription(s.onNotice)
+	sub.Reattach = c.status.attachedOnce()
+	if err := declare(ctx, c.broker, c.cfg.Queue, c.cfg.declaration()); sub.Reattach && errors.Is(err, broker.ErrPermission) {
+		c.emit(Event{Kind: EventWarning, Err: err, Text: "the queue and its bindings cannot be declared again for now; the consumer uses them as they are"})
+		sessionCtx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		c.wg.Go(func() { c.declareWhenPermitted(sessionCtx) })
+	} else if err != nil {
 		return wait.afterFailedOpen(err), err
 	}
-	session, err := c.broker.Open(ctx, c.subscription(s.onNotice))
+	session, err := c.broker.Open(ctx, sub)
 	if err != nil {
 		return wait.afterFailedOpen(err), err
 	}
@@ -122,6 +129,15 @@ func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.Cancel
 		c.emit(Event{Kind: EventWarning, Err: err, Text: "the session was not closed cleanly; unsettled messages go back to the broker"})
 	}
 	return wait.afterSession(err, time.Since(began)), err
+}
+
+// declareWhenPermitted repeats a refused declaration until it succeeds or ctx ends.
+func (c *Consumer) declareWhenPermitted(ctx context.Context) {
+	for wait.Sleep(ctx, maxUnavailableBackoff) {
+		if declare(ctx, c.broker, c.cfg.Queue, c.cfg.declaration()) == nil {
+			return
+		}
+	}
 }
 
 // checkSupported refuses a source on which the consumer cannot do what it was asked to.
@@ -220,7 +236,7 @@ func (b *reconnectBackoff) afterSession(err error, lasted time.Duration) time.Du
 	switch {
 	case errors.Is(err, broker.ErrUnknown):
 		least = steadyAfter
-	case queueUnavailable(err):
+	case queueUnavailable(err), errors.Is(err, broker.ErrPermission):
 		limit = maxUnavailableBackoff
 	}
 	if lasted >= least {

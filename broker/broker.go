@@ -58,6 +58,10 @@ type Subscription struct {
 	// StrictOrder is true if the caller relies on [Capabilities].Order, and keeps deliveries open while they wait for a retry.
 	StrictOrder bool
 
+	// Reattach is true if the caller has consumed this source before. A driver may then open the session although it
+	// lacks a permission that only copies need. It fails them with [ErrRefused] until it has that permission.
+	Reattach bool
+
 	// Name is shown to operators beside the consumer, if the broker shows one. If it is
 	// empty, the driver chooses.
 	Name string

@@ -127,13 +127,9 @@ func (b *Broker) openSession(ctx context.Context, sub broker.Subscription) (*ses
 	if err := l.source.check(sub.Queue); err != nil {
 		return nil, err
 	}
-	var found declareResult
-	err = b.declareSlots.run(ctx, func() (err error) {
-		found, err = declare(ctx, c, l)
-		return err
-	})
-	if err != nil {
-		return nil, err
+	found, refusal := b.declareLayout(ctx, c, l)
+	if refusal != nil && !mayOpenReadOnly(sub, refusal) {
+		return nil, refusal
 	}
 	if err := b.repairIfNeeded(ctx, l, &found); err != nil {
 		return nil, err
@@ -148,7 +144,9 @@ func (b *Broker) openSession(ctx context.Context, sub broker.Subscription) (*ses
 		s.end(broker.ErrClosed)
 		return nil, broker.ErrClosed
 	}
-	if s.hold != nil {
+	if refusal != nil {
+		s.beginReadOnly(l, refusal)
+	} else if s.hold != nil {
 		b.clock.sync(ctx, s)
 	}
 	if sub.Replies {
@@ -160,6 +158,14 @@ func (b *Broker) openSession(ctx context.Context, sub broker.Subscription) (*ses
 		s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: text})
 	}
 	return s, nil
+}
+
+func (b *Broker) declareLayout(ctx context.Context, c *conn, l layout) (found declareResult, err error) {
+	err = b.declareSlots.run(ctx, func() (err error) {
+		found, err = declare(ctx, c, l)
+		return err
+	})
+	return found, err
 }
 
 func (b *Broker) layout(c *conn, sub broker.Subscription) layout {

@@ -36,7 +36,9 @@ type session struct {
 	receipts           receiptPublisher
 	replayOutcomeBytes atomic.Int64 // of the replay outcomes that wait among the copies
 	unroutedSeen       atomic.Int64 // how many the last probe saw
-	returnRouteMu      sync.Mutex   // held by checkReturnRoute, and for good once the session is over
+	returnRouteMu      sync.Mutex   // held by checkReturnRoute and awaitPermission, and for good once the session is over
+
+	readOnly atomic.Pointer[error] // why copies are refused for now, or nil
 
 	ctx     context.Context // ends with the session
 	cancel  context.CancelFunc
@@ -325,7 +327,7 @@ func (s *session) consume(ctx context.Context, prefetch int) error {
 	s.confirmedTag, s.paused = tag, false
 	s.wakeReceivers()
 	s.mu.Unlock()
-	if s.hold != nil {
+	if s.hold != nil && s.mayPublish() {
 		s.hold.start()
 	}
 	return nil

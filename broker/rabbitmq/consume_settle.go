@@ -157,6 +157,10 @@ func (d *delivery) publishCopy(publish func(*publishRequest), c *broker.Capture,
 		notify(classified(broker.ErrUnsupported, "a copy without failure headers"))
 		return
 	}
+	if err := s.readOnly.Load(); err != nil {
+		notify(*err)
+		return
+	}
 	headers := filterHeaders(d.msg.Headers, keptOnCopy)
 	if d.wasDeadLettered() {
 		headers[broker.HeaderHearsay] = true

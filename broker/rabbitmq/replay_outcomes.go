@@ -26,6 +26,9 @@ const maxReplayOutcomeBytes = 4 << 20
 
 // Tell implements [broker.Teller]: it reports the outcome of a replayed message.
 func (s *session) Tell(replay string, n broker.News) {
+	if !s.mayPublish() {
+		return
+	}
 	key, ok := s.names.watchQueue(replay)
 	body, err := json.Marshal(n)
 	if !ok || err != nil || s.replayOutcomeBytes.Load() >= maxReplayOutcomeBytes {

@@ -111,6 +111,9 @@ func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.Cancel
 	} else if err != nil {
 		return wait.afterFailedOpen(err), err
 	}
+	if c.cfg.Concurrency > 1 && c.cfg.OrderBy == nil && !c.cfg.StrictOrder { // only a new session restores an order
+		sub.OnOverdue = c.onOverdue
+	}
 	session, err := c.broker.Open(ctx, sub)
 	if err != nil {
 		return wait.afterFailedOpen(err), err

@@ -110,7 +110,7 @@ func (d *dispatcher) receiveNext(ctx context.Context) error {
 		d.resetReceiveCtx(ctx) // woken by wakeDispatcher: check the state again
 		return nil
 	case errors.Is(err, broker.ErrPaused) && ctx.Err() == nil:
-		return d.startFlow(ctx, d.mode) // the last handler handed over, but the halt has since ended
+		return d.startFlow(ctx, flowNoPrefetch) // a message was overdue, or the last handler handed over and the halt has since ended
 	default:
 		return err
 	}

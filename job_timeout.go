@@ -249,13 +249,14 @@ func (s *slotPool) replace(lost *handlerSlot) {
 // adaptiveTimeouts holds what the consumer has learned about the broker's own delivery timeout. Durations are in
 // nanoseconds, and 0 means unknown. Any goroutine may read them.
 type adaptiveTimeouts struct {
-	// Written by Run's goroutine between sessions.
+	// Written by Run's goroutine between sessions, or by onOverdue.
 	maxAttempt      atomic.Int64 // limit for an attempt, where the broker allows less than the policy
 	maxPrefetchWait atomic.Int64 // limit for the wait of a prefetched message
 	ignoredOnce     atomic.Bool  // a timeout that contradicts longestSettled was ignored
 
 	// Written by the driver's callbacks.
-	longestSettled atomic.Int64 // the longest handler call whose message could still be settled
+	longestSettled atomic.Int64              // the longest handler call whose message could still be settled
+	overdueAt      atomic.Pointer[time.Time] // the last timeout that a session outlived
 }
 
 // attemptLimit is how long all tries of an attempt may take together, since the broker's clock keeps running between
@@ -272,9 +273,20 @@ func (t *adaptiveTimeouts) prefetchWaitLimit() time.Duration {
 
 // recordSettled notes that the broker accepted a settlement after a handler call of this length.
 func (t *adaptiveTimeouts) recordSettled(took time.Duration) {
+	if at := t.overdueAt.Load(); at != nil && time.Since(*at) < took {
+		return // the broker ignores a late acknowledgement without an error
+	}
 	if int64(took) > t.longestSettled.Load() {
 		t.longestSettled.Store(int64(took))
 	}
+}
+
+// onOverdue is called when the broker has taken a message back, and the session goes on.
+func (c *Consumer) onOverdue() {
+	now := time.Now()
+	c.timeouts.overdueAt.Store(&now)
+	c.emit(Event{Kind: EventWarning, Text: "a message exceeded the broker's consumer timeout, and is delivered again"})
+	c.adaptTimeouts()
 }
 
 // adaptTimeouts adapts the limits after the broker has taken back a message that this consumer kept for too long. The broker

@@ -72,6 +72,11 @@ type Subscription struct {
 	// Notify is called when something happens to the session outside of a settlement.
 	// It is called from the driver's goroutines and must not block. It may be nil.
 	Notify func(Notice)
+
+	// OnOverdue, unless nil, lets the driver pause the session instead of ending it with [ErrOverdue]. The driver calls it
+	// first, and it must not block. The caller receives until [ErrPaused], and may then consume again. Earlier deliveries
+	// that have not started are lapsed. The others can still be acknowledged, but a copy fails with [ErrOverdue].
+	OnOverdue func()
 }
 
 // MayReplyTo reports whether ReplyTo allows the address.

@@ -64,8 +64,14 @@ func (s *session) guardsAgainstPolicyLimit() bool {
 	return s.prefetch > 1 && !s.sub.CallerOrders && !s.sub.StrictOrder
 }
 
-// Lapsed implements [broker.Delivery].
-func (d *delivery) Lapsed() bool { return d.session.ctx.Err() != nil }
+// Lapsed implements [broker.Delivery]. It gives back a delivery that may be overdue, since the caller will not settle it.
+func (d *delivery) Lapsed() bool {
+	if d.mayBeOverdue() {
+		d.giveBack()
+		return true
+	}
+	return d.session.ctx.Err() != nil
+}
 
 // Settle implements [broker.Delivery].
 func (d *delivery) Settle(s broker.Settlement, done func(error)) {

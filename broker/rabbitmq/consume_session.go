@@ -48,6 +48,8 @@ type session struct {
 	latestTag  atomic.Uint64 // the tag of the last delivery
 	awaitedTag atomic.Uint64 // the tag that Receive waits for
 
+	doubtfulUpTo atomic.Uint64 // the broker may have taken back the deliveries up to this tag
+
 	mu             sync.Mutex
 	err            error
 	closing        bool
@@ -148,7 +150,7 @@ func (s *session) watch(closes <-chan *amqp.Error, cancels <-chan string) {
 			}
 			if s.lostConsumer(tag) {
 				// Ask in another goroutine: the client reads nothing while it waits for this loop to take further cancels.
-				asking.Go(func() { s.end(s.cancelledError()) })
+				asking.Go(func() { s.onCancelled(tag) })
 			}
 		case <-s.ctx.Done():
 			alive = false
@@ -196,6 +198,9 @@ func (s *session) lostConsumer(tag string) bool {
 	ours := tag == s.tag
 	if ours {
 		s.tag = ""
+	}
+	if ours && s.outlivesTimeout() {
+		s.doubtfulUpTo.Store(allTags)
 	}
 	return ours
 }
@@ -354,6 +359,7 @@ func (s *session) nextTag(prefetch int) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.consumerSeq++
+	s.doubtfulUpTo.CompareAndSwap(allTags, s.latestTag.Load())
 	s.prefetch = prefetch
 	name := broker.CutText(cmp.Or(s.sub.Name, s.broker.conf.Name), maxName)
 	s.tag = fmt.Sprintf("%s %d", name, s.consumerSeq)
@@ -452,7 +458,9 @@ func (s *session) removeFeed(feed <-chan amqp.Delivery) {
 }
 
 func (s *session) newDelivery(m *amqp.Delivery) *delivery {
-	s.latestTag.Store(m.DeliveryTag)
+	if last := s.latestTag.Swap(m.DeliveryTag); s.doubtfulUpTo.Load() > 0 {
+		s.requeueDropped(last, m.DeliveryTag)
+	}
 	d := &delivery{session: s, tag: m.DeliveryTag}
 	d.read(m, s.sub.Queue)
 	d.readCapture(s.sub.Queue)

@@ -21,6 +21,10 @@ func (d *delivery) settle(what broker.Settlement, done func(error)) {
 		d.onSettled(broker.ErrClosed, done)
 		return
 	}
+	if what.Capture != nil && d.mayBeOverdue() {
+		d.requeueUncopied(done)
+		return
+	}
 	switch what.Fate {
 	case broker.FateDone:
 		if what.Reply == nil {

@@ -103,7 +103,8 @@ func (f failureTables) checkFileIdentity(doing string) error {
 
 func (f failureTables) adaptTx(ctx context.Context, doing string, fn func(sqldb.Tx) error) func(Execer) error {
 	return func(c Execer) error {
-		tx := &failureTx{tablePrefix: f.tablePrefix, ctx: ctx, conn: c.(*sql.Conn)}
+		tx := &failureTx{tablePrefix: f.tablePrefix, ctx: ctx, conn: c.(*sql.Conn), prepared: map[string]*sql.Stmt{}}
+		defer tx.closeStatements()
 		own := fn(tx)
 		return cmp.Or(classify(doing, tx.err), own)
 	}
@@ -114,13 +115,14 @@ type failureTx struct {
 	tablePrefix string
 	ctx         context.Context
 	conn        *sql.Conn
+	prepared    map[string]*sql.Stmt // a transaction repeats its statements for each bin
 	err         error
 }
 
 var anyOf = regexp.MustCompile(`= ANY\((\$\d+)\)`)
 
-// translate passes lists as JSON, because SQLite has no arrays.
-func (s *failureTx) translate(statement string, args []any) (string, []any) {
+// listsAsJSON passes lists as JSON, because SQLite has no arrays.
+func listsAsJSON(args []any) []any {
 	args = slices.Clone(args)
 	for i, arg := range args {
 		switch arg.(type) {
@@ -129,31 +131,45 @@ func (s *failureTx) translate(statement string, args []any) (string, []any) {
 			args[i] = string(text)
 		}
 	}
-	return sqldb.Fill(anyOf.ReplaceAllString(statement, "IN (SELECT value FROM json_each($1))"), s.tablePrefix, nowMicrosSQL), args
+	return args
 }
 
-// statementContext returns the context for a statement, and whether to run it. Statements are short, and
-// the driver starts a goroutine for each one that can be cancelled.
-func (s *failureTx) statementContext() (context.Context, bool) {
-	s.err = cmp.Or(s.err, s.ctx.Err())
-	return context.WithoutCancel(s.ctx), s.err == nil
+// prepare returns nil if the statement must not run. Its context cannot be cancelled: statements are short, and
+// the driver would start a goroutine for each one.
+func (s *failureTx) prepare(statement string) (context.Context, *sql.Stmt) {
+	ctx := context.WithoutCancel(s.ctx)
+	if s.err = cmp.Or(s.err, s.ctx.Err()); s.err != nil {
+		return ctx, nil
+	}
+	prepared := s.prepared[statement]
+	if prepared == nil {
+		text := sqldb.Fill(anyOf.ReplaceAllString(statement, "IN (SELECT value FROM json_each($1))"), s.tablePrefix, nowMicrosSQL)
+		if prepared, s.err = s.conn.PrepareContext(ctx, text); s.err == nil {
+			s.prepared[statement] = prepared
+		}
+	}
+	return ctx, prepared
+}
+
+func (s *failureTx) closeStatements() {
+	for _, prepared := range s.prepared {
+		prepared.Close()
+	}
 }
 
 func (s *failureTx) Exec(statement string, args ...any) {
-	if ctx, ok := s.statementContext(); ok {
-		statement, args = s.translate(statement, args)
-		_, s.err = s.conn.ExecContext(ctx, statement, args...)
+	if ctx, prepared := s.prepare(statement); prepared != nil {
+		_, s.err = prepared.ExecContext(ctx, listsAsJSON(args)...)
 	}
 }
 
 func (s *failureTx) Each(statement string, args, into []any, row func()) {
-	ctx, ok := s.statementContext()
-	if !ok {
+	ctx, prepared := s.prepare(statement)
+	if prepared == nil {
 		return
 	}
-	statement, args = s.translate(statement, args)
 	var rows *sql.Rows
-	if rows, s.err = s.conn.QueryContext(ctx, statement, args...); s.err != nil {
+	if rows, s.err = prepared.QueryContext(ctx, listsAsJSON(args)...); s.err != nil {
 		return
 	}
 	defer rows.Close()
@@ -166,20 +182,23 @@ func (s *failureTx) Each(statement string, args, into []any, row func()) {
 	s.err = rows.Err()
 }
 
+// rowsPerInsert weighs the cost of running a statement against that of parsing it.
+const rowsPerInsert = 20
+
+// Insert says OR FAIL, so that SQLite keeps no journal for undoing one statement. An error undoes the whole transaction.
 func (s *failureTx) Insert(table string, columns []string, rows [][]any) {
-	ctx, ok := s.statementContext()
-	if !ok || len(rows) == 0 {
-		return
-	}
-	statement := fmt.Sprintf("INSERT INTO %s%s (%s) VALUES (?%s)", s.tablePrefix, table, strings.Join(columns, ", "), strings.Repeat(", ?", len(columns)-1))
-	var insert *sql.Stmt
-	if insert, s.err = s.conn.PrepareContext(ctx, statement); s.err != nil {
-		return
-	}
-	defer insert.Close()
-	for _, row := range rows {
-		if _, s.err = insert.ExecContext(ctx, row...); s.err != nil {
+	values := "(?" + strings.Repeat(", ?", len(columns)-1) + ")"
+	first := fmt.Sprintf("INSERT OR FAIL INTO {%s} (%s) VALUES %s", table, strings.Join(columns, ", "), values)
+	var args []any
+	for some := range slices.Chunk(rows, rowsPerInsert) {
+		ctx, insert := s.prepare(first + strings.Repeat(", "+values, len(some)-1))
+		if insert == nil {
 			return
 		}
+		args = args[:0]
+		for _, row := range some {
+			args = append(args, row...)
+		}
+		_, s.err = insert.ExecContext(ctx, args...)
 	}
 }

@@ -91,6 +91,13 @@ func changeState(t *tx, messages []messageState, to State, by *planRecord) {
 // bucketCounts are numbers of messages, or changes to them.
 type bucketCounts map[stateBucket]int64
 
+func (change bucketCounts) total() (sum int64) {
+	for _, n := range change {
+		sum += n
+	}
+	return sum
+}
+
 func (change bucketCounts) apply(t *tx) {
 	for s, n := range change {
 		if n != 0 {

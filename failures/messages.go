@@ -143,43 +143,6 @@ func (ms Messages) Count(ctx context.Context, f Filter) (c Count, err error) {
 	return c, err
 }
 
-func (s *messageSearch) count(t *tx) (c Count) {
-	var buckets bucketCounts
-	buckets, c.More = s.countByBucket(t)
-	for _, n := range buckets {
-		c.N += n
-	}
-	return c
-}
-
-// countByBucket counts the matches in each bucket, and reports whether it had to stop.
-func (s *messageSearch) countByBucket(t *tx) (buckets bucketCounts, more bool) {
-	if s.countableFromTallies() {
-		return s.buckets, false
-	}
-	if s.matchesWholeBuckets() && s.after == 0 && t.counters[counterGrouped]-s.below < MaxCounted {
-		return s.countWithoutNewer(t), false
-	}
-	seqs, buckets := s.take(t, MaxCounted+1), bucketCounts{}
-	for _, m := range loadStates(t, seqs[:min(len(seqs), MaxCounted)]) {
-		buckets[m.stateBucket]++
-	}
-	return buckets, len(seqs) > MaxCounted || !s.ended()
-}
-
-// countWithoutNewer counts up to a recent number. It takes the few messages above that from the tallies.
-// Without the + 0, SQLite would read the whole index of bins to get them in order.
-func (s *messageSearch) countWithoutNewer(t *tx) bucketCounts {
-	var at stateBucket
-	var n int64
-	t.Each(`SELECT bin + 0, state, count(*) FROM {states} WHERE seq >= $1 GROUP BY 1, 2`, sqlArgs{s.below}, sqlArgs{&at.bin, (*string)(&at.state), &n}, func() {
-		if s.buckets[at] -= n; s.buckets[at] <= 0 {
-			delete(s.buckets, at)
-		}
-	})
-	return s.buckets
-}
-
 // Message is all that the store knows about a message.
 type Message struct {
 	Summary

@@ -212,9 +212,12 @@ func (s *messageSearch) summaries(t *tx, seqs []int64) (all []Summary) {
 const searchTimeout = 3 * time.Second
 
 // take returns up to n matches. With fewer, the search has ended or has run out of time.
-func (s *messageSearch) take(t *tx, n int) (seqs []int64) {
-	step := min(n, walkStep)
-	for began := time.Now(); len(seqs) < n && !s.ended() && time.Since(began) < searchTimeout; step = min(2*step, walkStep) {
+func (s *messageSearch) take(t *tx, n int) []int64 {
+	return s.takeUntil(t, n, time.Now().Add(searchTimeout))
+}
+
+func (s *messageSearch) takeUntil(t *tx, n int, deadline time.Time) (seqs []int64) {
+	for step := min(n, walkStep); len(seqs) < n && !s.ended() && time.Now().Before(deadline); step = min(2*step, walkStep) {
 		if seqs = append(seqs, s.next(t, step)...); s.onProgress != nil && len(seqs) < n {
 			s.onProgress()
 		}

@@ -3,6 +3,7 @@ package failures
 import (
 	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/filter"
@@ -16,15 +17,12 @@ import (
 // It is a step of its own, so that a message that is hard to read never holds up a broker.
 func (s *Store) CatchUp(ctx context.Context) error {
 	for {
-		fresh, err := groupBatch(ctx, s.db, counterGrouped, counterArrived)
+		fresh, err := groupBatches(ctx, s.db, counterGrouped, counterArrived)
 		if err != nil {
 			return err
 		}
-		old, err := groupBatch(ctx, s.db, counterReread, counterRereadTo)
+		old, err := groupBatches(ctx, s.db, counterReread, counterRereadTo)
 		if err != nil || !fresh && !old {
-			return err
-		}
-		if err := mergeSegments(ctx, s.db); err != nil {
 			return err
 		}
 	}
@@ -45,42 +43,88 @@ func startReread(t *tx, by Act) {
 	by.audit(t, Event{Action: "reread started", Count: t.counters[counterGrouped] - t.counters[counterRemoved]})
 }
 
-// groupBatch moves one counter towards another, and reports whether there was something to do.
-func groupBatch(ctx context.Context, db database, cursor, end string) (bool, error) {
-	var after, upTo, hiding int64
+// batchesPerTurn is how long new messages and a reread wait for each other.
+const batchesPerTurn = 16
+
+// groupBatches moves one counter towards another, and reports whether there was something to do. It parses the next
+// batch while the database writes this one.
+func groupBatches(ctx context.Context, db database, cursor, end string) (bool, error) {
+	batch, err := parseBatch(ctx, db, cursor, end, 0)
+	found := batch != nil
+	for n := 1; batch != nil && err == nil; n++ {
+		var next *parsedBatch
+		var parsing sync.WaitGroup
+		if batch.more && n < batchesPerTurn {
+			parsing.Go(func() { next, err = parseBatch(ctx, db, cursor, end, batch.upTo) })
+		}
+		saved, saveErr := batch.save(ctx, db, cursor)
+		if saveErr == nil {
+			saveErr = mergeSegments(ctx, db)
+		}
+		if parsing.Wait(); saveErr != nil || !saved {
+			return true, saveErr
+		}
+		batch = next
+	}
+	return found, err
+}
+
+// parsedBatch is the messages after one number and up to another, with their index.
+type parsedBatch struct {
+	after, upTo int64
+	more        bool  // other messages follow
+	hideChanges int64 // when it was indexed
+	messages    []*parsedMessage
+	pages       []searchindex.Page
+}
+
+var postingsPool = sync.Pool{New: func() any { return new(searchindex.Postings) }}
+
+// parseBatch reads the messages that follow both the cursor and after. It returns nil if there are none.
+func parseBatch(ctx context.Context, db database, cursor, end string, after int64) (b *parsedBatch, err error) {
 	var messages []storedMessage
 	var rules redact.Rules
-	err := db.read(ctx, "reading messages", func(t *tx) error {
-		after, upTo = t.counters[cursor], t.counters[cursor]
+	err = db.read(ctx, "reading messages", func(t *tx) error {
+		after = max(after, t.counters[cursor])
 		if seqs := seqRange(after, t.counters[end]); len(seqs) > 0 {
 			var rest []int64
 			messages, rest = loadBatch(t, seqs)
-			upTo += int64(len(seqs) - len(rest))
-			rules, hiding = loadPolicy(t).Hide.rules(), t.counters[counterHideChanges]
+			upTo := after + int64(len(seqs)-len(rest))
+			b = &parsedBatch{after: after, upTo: upTo, more: upTo < t.counters[end], hideChanges: t.counters[counterHideChanges]}
+			rules = loadPolicy(t).Hide.rules()
 		}
 		return nil
 	})
-	if err != nil || upTo == after {
-		return false, err
+	if err != nil || b == nil {
+		return nil, err
 	}
-	parsed, lists := parseMessages(messages), searchindex.Postings{}
-	for _, r := range parsed {
+	lists := postingsPool.Get().(*searchindex.Postings)
+	defer postingsPool.Put(lists)
+	lists.Reset()
+	b.messages = parseMessages(messages)
+	for _, r := range b.messages {
 		r.index(lists, rules)
 	}
-	pages := lists.Pages()
-	return true, db.write(ctx, "grouping messages", func(t *tx) error {
-		if t.counters[cursor] != after || t.counters[counterHideChanges] != hiding { // another server was faster, or the rules have changed
+	b.pages = lists.Pages()
+	return b, nil
+}
+
+// save does nothing if another server was faster, or if the rules have changed.
+func (b *parsedBatch) save(ctx context.Context, db database, cursor string) (saved bool, err error) {
+	err = db.write(ctx, "grouping messages", func(t *tx) error {
+		if saved = t.counters[cursor] == b.after && t.counters[counterHideChanges] == b.hideChanges; !saved {
 			return nil
 		}
 		if cursor == counterGrouped {
-			groupMessages(t, parsed)
+			groupMessages(t, b.messages)
 		} else {
-			regroupMessages(t, parsed)
+			regroupMessages(t, b.messages)
 		}
-		saveSegment(t, indexSegment{first: after + 1, last: upTo, messages: int64(len(parsed))}, pages)
-		t.setCounter(cursor, upTo)
+		saveSegment(t, indexSegment{first: b.after + 1, last: b.upTo, messages: int64(len(b.messages))}, b.pages)
+		t.setCounter(cursor, b.upTo)
 		return nil
 	})
+	return saved, err
 }
 
 // parsedMessage is a stored message with the details of its failure, read from its headers and body.
@@ -97,8 +141,9 @@ type parsedMessage struct {
 func parseMessages(messages []storedMessage) []*parsedMessage {
 	all := make([]*parsedMessage, len(messages))
 	for i, m := range messages {
-		r := &parsedMessage{storedMessage: m, entry: triage.NewEntry(m.Stored, triage.Detail{}), errorText: triage.Failure(m.Stored), failedAt: m.arrivedAt}
+		r := &parsedMessage{storedMessage: m, entry: triage.NewEntry(m.Stored, triage.Detail{NoGroup: true}), errorText: triage.Failure(m.Stored), failedAt: m.arrivedAt}
 		r.group = fingerprint.Of(r.errorText)
+		r.entry.Group = r.group.ID
 		if at := r.entry.FailedAt; at.Unix() > 0 && at.Before(m.arrivedAt) {
 			r.failedAt = at
 		}

@@ -73,7 +73,7 @@ var indexedFields = map[string]func(*parsedMessage) []string{
 	"library": func(r *parsedMessage) []string { return []string{r.entry.Library} },
 }
 
-func (r *parsedMessage) index(lists searchindex.Postings, rules redact.Rules) {
+func (r *parsedMessage) index(lists *searchindex.Postings, rules redact.Rules) {
 	body, _, _ := rules.Message(r.Message)
 	for _, text := range r.searchableTexts(body.Text, rules) {
 		binary := !utf8.ValidString(text) && !mostlyText(text)

@@ -112,13 +112,16 @@ type Detail struct {
 	Body  bool
 	Bytes int
 	Text  bool
+
+	// NoGroup leaves Group empty. Finding the group takes most of the time.
+	NoGroup bool
 }
 
 // NewEntry describes m.
 func NewEntry(m *broker.Stored, show Detail) Entry {
 	f, from := libraryRecord(m), originOf(m)
 	e := Entry{
-		Type: "message", Queue: m.Queue, Position: m.Position + 1, Group: fingerprint.ID(failureText(m, f)),
+		Type: "message", Queue: m.Queue, Position: m.Position + 1,
 		MessageID: m.Message.ID, Lap: m.Message.Lap,
 		OriginKnown: from.Queue != "", OriginHearsay: from.routeUntrusted, QueueHearsay: from.queueUnconfirmed,
 		OriginQueue: from.Queue, Exchange: from.Exchange, Key: from.Key,
@@ -128,6 +131,9 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		ContentType: m.Message.ContentType, ContentEncoding: m.Message.ContentEncoding,
 		MessageType: m.Message.Type, AppID: m.Message.AppID, Timestamp: jsonSafeTime(m.Message.Timestamp),
 		Size: len(m.Message.Body),
+	}
+	if !show.NoGroup {
+		e.Group = fingerprint.ID(failureText(m, f))
 	}
 	if e.Timestamp.IsZero() && !m.Message.Timestamp.IsZero() {
 		e.FarTimestamp = m.Message.Timestamp.Unix()

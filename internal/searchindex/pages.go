@@ -3,7 +3,6 @@ package searchindex
 import (
 	"bytes"
 	"encoding/binary"
-	"maps"
 	"math"
 	"slices"
 )
@@ -17,25 +16,6 @@ const pageSize = 900
 type Page struct {
 	Low, High Term
 	Lists     []byte
-}
-
-// Postings has the numbers of the messages for each term. Numbers are positive.
-type Postings map[Term][]int64
-
-// Add notes that a message has the term. Call it in the order of the messages.
-func (l Postings) Add(term Term, number int64) {
-	if list := l[term]; len(list) == 0 || list[len(list)-1] != number {
-		l[term] = append(list, number)
-	}
-}
-
-// Pages returns the lists in the order of their terms.
-func (l Postings) Pages() []Page {
-	var w pageWriter
-	for _, term := range slices.Sorted(maps.Keys(l)) {
-		w.add(term, l[term])
-	}
-	return w.pages
 }
 
 type pageWriter struct {

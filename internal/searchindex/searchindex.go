@@ -24,22 +24,41 @@ const (
 // bodies are JSON. In scripts without spaces, each character is a word.
 func Tokenize(text string) iter.Seq2[Term, int] {
 	return func(yield func(Term, int) bool) {
-		hash, length, alone := fnvOffsetBasis, 0, false
-		for at := 0; at <= len(text); {
-			r, size := nextFoldedRune(text[at:])
-			at += size
-			single := r > unicode.MaxLatin1 && unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai)
-			if length > 0 && (r == 0 || single || alone) {
-				if !yield(Term(hash), length) {
-					return
-				}
-				hash, length = fnvOffsetBasis, 0
+		for text := text; text != ""; {
+			term, length, end := firstWord(text)
+			if length == 0 || !yield(term, length) {
+				return
 			}
-			if r != 0 {
-				hash, length, alone = (hash^uint64(r))*fnvPrime, length+1, single
-			}
+			text = text[end:]
 		}
 	}
+}
+
+// firstWord returns a word, and where the search for the next one begins. The length is 0 if there is none.
+func firstWord(text string) (term Term, length, end int) {
+	hash := fnvOffsetBasis
+	for end < len(text) {
+		c := text[end]
+		r, size := foldedASCII[c%utf8.RuneSelf], 1
+		if c >= utf8.RuneSelf || c == '\\' {
+			if r, size = nextFoldedRune(text[end:]); isWordAlone(r) {
+				if length > 0 {
+					break
+				}
+				return Term((hash ^ uint64(r)) * fnvPrime), 1, end + size
+			}
+		}
+		if end += size; r != 0 {
+			hash, length = (hash^uint64(r))*fnvPrime, length+1
+		} else if length > 0 {
+			break
+		}
+	}
+	return Term(hash), length, end
+}
+
+func isWordAlone(r rune) bool {
+	return r > unicode.MaxLatin1 && unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai)
 }
 
 var foldedASCII = func() (table [utf8.RuneSelf]rune) {
@@ -58,13 +77,8 @@ func fold(r rune) rune {
 
 // nextFoldedRune returns the first character in lower case, or 0 if it is not part of a word.
 func nextFoldedRune(text string) (r rune, size int) {
-	switch {
-	case text == "":
-		return 0, 1
-	case text[0] == '\\' && len(text) > 1:
+	if text[0] == '\\' && len(text) > 1 {
 		return decodeEscape(text)
-	case text[0] < utf8.RuneSelf:
-		return foldedASCII[text[0]], 1
 	}
 	r, size = utf8.DecodeRuneInString(text)
 	return fold(r), size

@@ -86,7 +86,13 @@ var parts = []part{
 		Name: "store", Title: "The failure store",
 		About:    "Messages of 1 KB, from and to quorum queues on RabbitMQ.",
 		needs:    []string{"rabbitmq4", "postgres"},
-		commands: []string{failureStore + "Ingest -count 3", failureStore + "Plan -count 3", failureStore + "Large"},
+		commands: []string{failureStore + "Ingest", failureStore + "Plan"},
+	},
+	{
+		Name: "search", Title: "Searching the failure store",
+		About:    "The same questions to a store with 1,000,000 messages of 1 KB, and to one with 1,000.",
+		needs:    []string{"postgres"},
+		commands: []string{failureStore + "Large"},
 	},
 	{
 		Name: "pubsub", Title: "A replay on Pub/Sub",

@@ -95,13 +95,24 @@ func typicalMessage(queue string, n int) *broker.Stored {
 	return m
 }
 
+// fill stores and groups at the same time, as a server does.
 func (s *testStore) fill(n, queues int) {
-	for i := 0; i < n; {
-		var batch []*broker.Stored
-		for ; i < n && len(batch) < 500; i++ {
-			batch = append(batch, typicalMessage(fmt.Sprint("orders", i%queues), i))
+	in, err := s.Intake(s.ctx, "main", "orders.parked")
+	must(s, err)
+	stored := make(chan error, n/500+1)
+	go func() {
+		defer close(stored)
+		for i := 0; i < n && s.Context().Err() == nil; {
+			var batch []*broker.Stored
+			for ; i < n && len(batch) < 500; i++ {
+				batch = append(batch, typicalMessage(fmt.Sprint("orders", i%queues), i))
+			}
+			stored <- in.Keep(s.ctx, batch)
 		}
-		s.ingestAndGroup(batch...)
+	}()
+	for err := range stored {
+		must(s, err)
+		must(s, s.CatchUp(s.ctx))
 	}
 }
 
@@ -317,7 +328,7 @@ func BenchmarkIngest(b *testing.B) {
 		behind := timed(func() { until(func() bool { return s.status().Books.Unread == 0 }) })
 		t.rates("ingest / taking messages without storing them", 0.8, alone, bare)
 		t.rates("grouping / ingest, each alone", 1, grouping, alone)
-		t.rates("ingest while the server also groups / taking messages without storing them", 0, served, bare)
+		t.rates("ingest while the server also groups / taking messages without storing them", 0.7, served, bare)
 		t.rates("grouping / ingest, both at once", 0, served+behind, served)
 	})
 }

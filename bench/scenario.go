@@ -44,7 +44,7 @@ func successScenario(messages int) scenario {
 			{name: "a loop that acks each message", run: ackEach(happyPrefetch)},
 			{name: "a loop that coalesces acks", run: ackCoalesced(happyPrefetch)},
 		},
-		targets: []float64{1.4, 0.85},
+		targets: []float64{1.4, 1},
 	}
 }
 
@@ -56,7 +56,7 @@ func copyScenario(name string, messages int, end func() error, copies string, to
 			{name: "a loop that waits for each confirm", run: copySerial(copyPrefetch, to), divisor: serialDivisor, copyQueue: to.queue},
 			{name: "a bare pipelined loop", run: copyPipelined(copyPrefetch, to), copyQueue: to.queue},
 		},
-		targets: []float64{10, 0.8},
+		targets: []float64{10, 1},
 	}
 }
 

@@ -425,6 +425,15 @@ func (s *session) Receive(ctx context.Context) (broker.Delivery, error) {
 			s.awaitedTag.Store(0) // the caller may work through its buffer before it asks again
 			return nil, broker.ErrPaused
 		}
+		if ctx.Err() == nil {
+			select { // under load a delivery is waiting, and this locks one channel instead of four
+			case m, ok := <-feed:
+				if ok {
+					return s.newDelivery(&m), nil
+				}
+			default:
+			}
+		}
 		select {
 		case m, ok := <-feed:
 			if ok {

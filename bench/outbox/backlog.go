@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,22 +27,23 @@ const (
 
 // backlogScenario is a state of the table into which new rows are added.
 type backlogScenario struct {
+	name    string
 	title   string
 	prepare func(ctx context.Context, s *schema) (end func(), err error)
 }
 
-func backlogScenarios(g *testbed) []backlogScenario {
+func backlogScenarios(g options) []backlogScenario {
 	nothing := func() {}
 	fewer := min(g.waiting, 200_000) // only the missing exchange has a target for more, and filling takes time
 	return []backlogScenario{
-		{"an empty table", func(context.Context, *schema) (func(), error) { return nothing, nil }},
-		{fmt.Sprintf("%d rows for a missing exchange", g.waiting), func(ctx context.Context, s *schema) (func(), error) {
+		{emptyTable, "an empty table", func(context.Context, *schema) (func(), error) { return nothing, nil }},
+		{"missing", fmt.Sprintf("%d rows for a missing exchange", g.waiting), func(ctx context.Context, s *schema) (func(), error) {
 			return nothing, s.insert(ctx, uniqueName(), "nobody", g.waiting)
 		}},
-		{fmt.Sprintf("%d rows under a key without a queue", fewer/10), func(ctx context.Context, s *schema) (func(), error) {
+		{"unrouted", fmt.Sprintf("%d rows under a key without a queue", fewer/10), func(ctx context.Context, s *schema) (func(), error) {
 			return nothing, s.insert(ctx, "", uniqueName(), fewer/10)
 		}},
-		{fmt.Sprintf("%d rows behind one that waits, in each lane", fewer/64), func(ctx context.Context, s *schema) (func(), error) {
+		{"held", fmt.Sprintf("%d rows behind one that waits, in each lane", fewer/64), func(ctx context.Context, s *schema) (func(), error) {
 			if err := s.insert(ctx, "", "nobody", fewer); err != nil {
 				return nil, err
 			}
@@ -50,13 +52,24 @@ func backlogScenarios(g *testbed) []backlogScenario {
 				UPDATE %[1]s.outbox SET holds = true, refusals = 1, due_at = now() + interval '1 hour' WHERE seq <= 64`, s.name))
 			return nothing, err
 		}},
-		{fmt.Sprintf("a snapshot that is older than %d published rows", g.passed), func(ctx context.Context, s *schema) (func(), error) {
+		{"snapshot", fmt.Sprintf("a snapshot that is older than %d published rows", g.passed), func(ctx context.Context, s *schema) (func(), error) {
 			return s.publishDuringTx(ctx, "SELECT count(*) FROM %s.outbox", g.passed)
 		}},
-		{fmt.Sprintf("a writer that is older than %d published rows", g.passed), func(ctx context.Context, s *schema) (func(), error) {
+		{"writer", fmt.Sprintf("a writer that is older than %d published rows", g.passed), func(ctx context.Context, s *schema) (func(), error) {
 			return s.publishDuringTx(ctx, "INSERT INTO %s.outbox (id, lane, destination, keys, payload) VALUES (gen_random_uuid(), 0, '', ARRAY['late'], '')", g.passed)
 		}},
 	}
+}
+
+// emptyTable is the scenario that the others are compared with.
+const emptyTable = "empty"
+
+func scenarioNames() []string {
+	var n []string
+	for _, sc := range backlogScenarios(options{}) {
+		n = append(n, sc.name)
+	}
+	return n
 }
 
 // insert adds n rows for one destination and key.
@@ -91,7 +104,10 @@ func (s *schema) publishDuringTx(ctx context.Context, begin string, n int) (end 
 
 // measureWaiting measures a single row's latency and database CPU in each scenario, against the first.
 func measureWaiting(ctx context.Context, g *testbed) ([]figure.Row, error) {
-	all := backlogScenarios(g)
+	all := backlogScenarios(g.options)
+	if len(g.beside) > 0 {
+		all = slices.DeleteFunc(all, func(sc backlogScenario) bool { return sc.name != emptyTable && !slices.Contains(g.beside, sc.name) })
+	}
 	latencies, costs := make([][]float64, len(all)), make([][]float64, len(all))
 	for i, sc := range all {
 		logf("a single row beside %s", sc.title)

@@ -16,6 +16,7 @@ type options struct {
 
 	parts     []string
 	only      []string // variants; all when empty
+	beside    []string // backlog scenarios; all when empty
 	rows      int
 	rounds    int
 	published int
@@ -29,10 +30,11 @@ var parts = []string{"relay", "waiting", "add"}
 
 func readOptions(args []string) (options, error) {
 	var o options
-	var wanted, only string
+	var wanted, only, beside string
 	f := flag.NewFlagSet("bench/outbox", flag.ContinueOnError)
 	f.StringVar(&wanted, "parts", strings.Join(parts, ","), "the `parts` to measure: the relay, a single row beside others that wait, and what outbox.Add costs")
 	f.StringVar(&only, "only", "", "of the relay the `variants` to measure, such as holdfast,bare; all when empty: "+strings.Join(names(variants()), ","))
+	f.StringVar(&beside, "beside", "", "the `backlogs` to measure a single row beside; all when empty: "+strings.Join(scenarioNames(), ","))
 	f.IntVar(&o.rows, "rows", 20_000, "rows in a run of the relay; slow variants get fewer")
 	f.IntVar(&o.rounds, "rounds", 3, "how often each variant runs")
 	f.IntVar(&o.published, "published", 1_000_000, "published rows in the table that has some")
@@ -43,7 +45,7 @@ func readOptions(args []string) (options, error) {
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
-	o.parts, o.only = fields(wanted), fields(only)
+	o.parts, o.only, o.beside = fields(wanted), fields(only), fields(beside)
 	o.amqp, o.postgres = host.Setting("HOLDFAST_RABBITMQ4_URL"), host.Setting("HOLDFAST_POSTGRES")
 	return o, o.check()
 }
@@ -64,6 +66,7 @@ func (o options) check() error {
 	}
 	unknown("parts", o.parts, parts)
 	unknown("only", o.only, names(variants()))
+	unknown("beside", o.beside, scenarioNames())
 	unknown("queue", []string{o.queue}, []string{"classic", "quorum"})
 	atLeast("rows", o.rows, 10_000)
 	atLeast("singles", o.singles, 1)

@@ -13,6 +13,7 @@ import (
 type variant struct {
 	name    string
 	divisor int // divides the number of rows; 0 means 1
+	factor  int // multiplies it; 0 means 1
 
 	// prepare makes the table and fills it.
 	prepare func(ctx context.Context, g *testbed, queue string, rows int) (fixture, error)
@@ -31,6 +32,8 @@ func variants() []variant {
 	return []variant{
 		{name: baseline, prepare: relay(relaySetup{})},
 		{name: "bare", prepare: bareLoop},
+		{name: "small", prepare: relay(relaySetup{}), divisor: smallDivisor},
+		{name: "large", prepare: relay(relaySetup{}), factor: largeFactor},
 		{name: "watermill", prepare: watermillForwarder, divisor: 10},
 		{name: "published", prepare: relay(relaySetup{aged: true})},
 		{name: "keys-all", prepare: relay(relaySetup{keys: everyRow})},
@@ -40,6 +43,12 @@ func variants() []variant {
 		{name: "sqlite", prepare: relayOnSQLite, divisor: 5},
 	}
 }
+
+// The large backlog has ten times the rows of the small one.
+const (
+	smallDivisor = 5
+	largeFactor  = 2
+)
 
 // baseline is the variant that the others are compared with.
 const baseline = "holdfast"
@@ -82,7 +91,7 @@ func measure(ctx context.Context, g *testbed, c variant) (result, error) {
 		return result{}, err
 	}
 	defer remove()
-	rows := g.rows / max(c.divisor, 1)
+	rows := g.rows * max(c.factor, 1) / max(c.divisor, 1)
 	s, err := c.prepare(ctx, g, queue, rows)
 	if err != nil {
 		return result{}, err
@@ -121,6 +130,7 @@ func report(g *testbed, results map[string][]result) (rows []figure.Row) {
 	line(" / Watermill's SQL forwarder", "rows/s", baseline, "watermill", rate, 5)
 	line(" / a bare loop", "rows/s", baseline, "bare", rate, 0.8)
 	line(" / a bare loop, client CPU", "us/row", baseline, "bare", cpu, 0)
+	line(fmt.Sprintf(", %d rows / %d rows", g.rows*largeFactor, g.rows/smallDivisor), "rows/s", "large", "small", rate, 0.95)
 	line(fmt.Sprintf(", %d published rows / none", g.published), "rows/s", "published", baseline, rate, 0.9)
 	line(fmt.Sprintf(", %d ordering keys / none", g.rows), "rows/s", "keys-all", baseline, rate, 0.7)
 	line(", 1000 ordering keys / none", "rows/s", "keys-1000", baseline, rate, 0)

@@ -5,9 +5,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
@@ -20,10 +17,12 @@ type Broker struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	client   *kgo.Client // for single requests; each session has a client of its own
-	admin    *kadm.Client
+	cluster  *cluster
+	logs     logReader
 	producer *producer
-	operator operatorCache
+	marks    *markStore
+	removals *removalStore
+	readers  *readerIndex
 	sessions sessionSet
 
 	closeOnce sync.Once
@@ -44,14 +43,16 @@ func Open(_ context.Context, conf Config) (*Broker, error) {
 	}
 	b := &Broker{conf: &conf, names: names{conf.Namespace}}
 	b.ctx, b.cancel = context.WithCancel(context.Background())
-	if b.client, err = b.newClient(kgo.RequestRetries(requestRetries)); err == nil {
-		b.admin = kadm.NewClient(b.client)
-		b.producer, err = b.newProducer()
+	if b.cluster, err = newCluster(b.ctx, b.conf); err == nil {
+		b.producer, err = newProducer(b.cluster)
 	}
 	if err != nil {
 		b.cancel()
 		return nil, err
 	}
+	b.logs, b.readers = logReader{b.cluster}, &readerIndex{cluster: b.cluster}
+	b.marks = &markStore{cluster: b.cluster, logs: b.logs, producer: b.producer}
+	b.removals = &removalStore{cluster: b.cluster, logs: b.logs, producer: b.producer, marks: b.marks}
 	return b, nil
 }
 
@@ -71,7 +72,7 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 		return nil, errClosed
 	}
 	for _, text := range topology.warnings {
-		s.notify(broker.NoticeWarning, text)
+		s.notices.notify(broker.NoticeWarning, text)
 	}
 	return s, nil
 }
@@ -82,7 +83,7 @@ func (b *Broker) Close() error {
 		b.sessions.close()
 		b.cancel()
 		b.producer.close()
-		b.client.Close()
+		b.cluster.client.Close()
 	})
 	return nil
 }
@@ -98,16 +99,8 @@ func (*Broker) Keyless() bool { return true }
 
 // ParkedPlace returns the topic in which the records of queue are parked.
 func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
-	return b.place(queue, parkedTopic), false
+	return b.names.place(queue, parkedTopic), false
 }
 
 // HoldPlace returns the topic in which the held records of queue wait.
-func (b *Broker) HoldPlace(queue string) string { return b.place(queue, holdTopic) }
-
-func (b *Broker) place(queue string, kind topicKind) string {
-	src, err := parseSource(queue)
-	if err != nil {
-		return b.names.build(string(kind), queue) // no consumer makes this topic
-	}
-	return b.names.topic(src, kind)
-}
+func (b *Broker) HoldPlace(queue string) string { return b.names.place(queue, holdTopic) }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,10 +19,29 @@ const requestRetries = 6
 
 func backoff(tries int) time.Duration { return min(10*time.Millisecond<<min(tries, 10), time.Second) }
 
+// cluster makes single requests about topics and groups.
+type cluster struct {
+	conf  *Config
+	names names
+	ctx   context.Context // the Broker's
+
+	client *kgo.Client // each session has another one
+	admin  *kadm.Client
+}
+
+func newCluster(ctx context.Context, conf *Config) (c *cluster, err error) {
+	c = &cluster{conf: conf, names: names{conf.Namespace}, ctx: ctx}
+	if c.client, err = c.newClient(kgo.RequestRetries(requestRetries)); err != nil {
+		return nil, err
+	}
+	c.admin = kadm.NewClient(c.client)
+	return c, nil
+}
+
 // newClient makes a client that does not connect yet. The caller closes it.
-func (b *Broker) newClient(options ...kgo.Opt) (*kgo.Client, error) {
-	client, err := kgo.NewClient(slices.Concat(b.conf.connectOptions(), []kgo.Opt{
-		kgo.WithContext(b.ctx), kgo.ClientID(b.conf.Name), kgo.DisableClientMetrics(),
+func (c *cluster) newClient(options ...kgo.Opt) (*kgo.Client, error) {
+	client, err := kgo.NewClient(slices.Concat(c.conf.connectOptions(), []kgo.Opt{
+		kgo.WithContext(c.ctx), kgo.ClientID(c.conf.Name), kgo.DisableClientMetrics(),
 		kgo.RetryBackoffFn(backoff), kgo.MetadataMinAge(250 * time.Millisecond),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 	}, options)...)
@@ -32,8 +52,8 @@ func (b *Broker) newClient(options ...kgo.Opt) (*kgo.Client, error) {
 }
 
 // callContext bounds one request.
-func (b *Broker) callContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, b.conf.CallTimeout)
+func (c *cluster) callContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, c.conf.CallTimeout)
 }
 
 // topicInfo is what a broker says about a topic.
@@ -50,20 +70,20 @@ func (t topicInfo) allows(op kmsg.ACLOperation) bool {
 }
 
 // describeTopics asks a broker, never a cache, and creates nothing. The results are in the order of topics.
-func (b *Broker) describeTopics(ctx context.Context, topics ...string) ([]topicInfo, error) {
-	if b.ctx.Err() != nil {
+func (c *cluster) describeTopics(ctx context.Context, topics ...string) ([]topicInfo, error) {
+	if c.ctx.Err() != nil {
 		return nil, errClosed
 	}
-	ctx, cancel := b.callContext(ctx)
+	ctx, cancel := c.callContext(ctx)
 	defer cancel()
 	req := kmsg.NewPtrMetadataRequest()
 	req.IncludeTopicAuthorizedOperations = true
 	for _, name := range topics {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	resp, err := req.RequestWith(ctx, b.client)
+	resp, err := req.RequestWith(ctx, c.client)
 	if err != nil {
-		return nil, classify("ask "+b.String()+" for its topics", err)
+		return nil, classify("ask "+c.conf.String()+" for its topics", err)
 	}
 	infos := make([]topicInfo, len(topics))
 	for i, name := range topics {
@@ -78,8 +98,8 @@ func (b *Broker) describeTopics(ctx context.Context, topics ...string) ([]topicI
 }
 
 // describeTopic is describeTopics for one topic, whose error it returns.
-func (b *Broker) describeTopic(ctx context.Context, topic string) (topicInfo, error) {
-	infos, err := b.describeTopics(ctx, topic)
+func (c *cluster) describeTopic(ctx context.Context, topic string) (topicInfo, error) {
+	infos, err := c.describeTopics(ctx, topic)
 	if err != nil {
 		return topicInfo{}, err
 	}
@@ -87,17 +107,17 @@ func (b *Broker) describeTopic(ctx context.Context, topic string) (topicInfo, er
 }
 
 // topicSettings returns the settings of a topic, defaults included. It needs DescribeConfigs.
-func (b *Broker) topicSettings(ctx context.Context, topic string) (map[string]string, error) {
-	ctx, cancel := b.callContext(ctx)
+func (c *cluster) topicSettings(ctx context.Context, topic string) (map[string]string, error) {
+	ctx, cancel := c.callContext(ctx)
 	defer cancel()
-	resources, err := b.admin.DescribeTopicConfigs(ctx, topic)
+	resources, err := c.admin.DescribeTopicConfigs(ctx, topic)
 	settings := map[string]string{}
 	for _, r := range resources {
 		if r.Err != nil {
 			err = r.Err
 		}
-		for _, c := range r.Configs {
-			settings[c.Key] = c.MaybeValue()
+		for _, setting := range r.Configs {
+			settings[setting.Key] = setting.MaybeValue()
 		}
 	}
 	return settings, classify("read the settings of topic "+topic, err)

@@ -45,7 +45,7 @@ func (d *delivery) buildCopy(set broker.Settlement) *kgo.Record {
 func (d *delivery) storeLargeCopy(set broker.Settlement) error {
 	b, out := d.session.broker, d.buildCopy(set)
 	needed := recordSize(out) + copyHeadroom
-	raised := b.raiseMaxBytes(b.ctx, out.Topic, needed) == nil
+	raised := b.cluster.raiseMaxBytes(b.ctx, out.Topic, needed) == nil
 	if c := set.Capture; !raised && c != nil {
 		c.Error, c.FirstError, c.Cause = broker.CutText(c.Error, leanText), broker.CutText(c.FirstError, leanText), ""
 		out = d.buildCopy(set)

@@ -37,7 +37,7 @@ type copyBuilder struct {
 
 func (c *copyBuilder) resolve(ctx context.Context, t broker.Target) (destination, error) {
 	t.Key = ""
-	return c.targets.Get(t, func() (destination, error) { return c.broker.resolveTarget(ctx, t) })
+	return c.targets.Get(t, func() (destination, error) { return c.broker.cluster.resolveTarget(ctx, t) })
 }
 
 // checkRead refuses a copy that would be stranded in a retry topic.
@@ -47,8 +47,8 @@ func (c *copyBuilder) checkRead(ctx context.Context, t broker.Target, to destina
 		return nil
 	}
 	why, err := c.unread.Get(t, func() (string, error) {
-		members, err := c.broker.describeMembers(ctx, group)
-		return c.broker.unreadRetries(source{topic, group}, members), err
+		members, err := c.broker.cluster.describeMembers(ctx, group)
+		return c.broker.names.unreadRetries(source{topic, group}, members), err
 	})
 	if why != "" {
 		return fmt.Errorf("kafka: %s: %w", why, broker.ErrUnrouted)
@@ -110,7 +110,7 @@ func (c *copyBuilder) Copy(ctx context.Context, m *broker.Stored, a broker.Actio
 	if err != nil {
 		return sift.PreparedCopy{}, err
 	}
-	return sift.PreparedCopy{Publish: c.broker.beginPublish(ctx, out)}, nil
+	return sift.PreparedCopy{Publish: c.broker.producer.beginSend(ctx, out)}, nil
 }
 
 func (*copyBuilder) Reply(context.Context, *broker.Stored, *broker.Reply) (sift.PreparedCopy, error) {
@@ -123,7 +123,7 @@ func (c *copyBuilder) Return(ctx context.Context, m *broker.Stored, mark string)
 		return sift.PreparedCopy{}, err
 	}
 	r := restoreRecord(m)
-	await := c.broker.beginPublish(ctx, to.address(r.with(broker.HeaderImported, mark)))
+	await := c.broker.producer.beginSend(ctx, to.address(r.with(broker.HeaderImported, mark)))
 	return sift.PreparedCopy{Publish: func() error {
 		if err := await(); !isTooLarge(err) {
 			return err

@@ -60,7 +60,7 @@ func (d *delivery) Lapsed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if d.state <= stateStarted {
-		if !d.partition.revoking && !s.lost && time.Until(s.validUntil) > 0 {
+		if !d.partition.revoking && !s.member.lost && time.Until(s.member.validUntil) > 0 {
 			d.state = stateStarted
 			return false
 		}
@@ -126,7 +126,7 @@ func (d *delivery) beginSettlement(set broker.Settlement, done func(error)) (pub
 	case set.Fate == broker.FateRelease:
 		s.recall(func(other *delivery) bool { return other == d || other.unreceived() && other.follows(d) })
 		d.state = stateSettled
-		s.afterCommit(commitWaiter{done: done})
+		s.commits.afterCommit(commitWaiter{done: done})
 	case d.partition.kind == holdTopic:
 		return true, nil
 	default:
@@ -177,7 +177,7 @@ func (d *delivery) acknowledge(w commitWaiter) {
 	d.partition.settle(d.entry)
 	d.freeKey()
 	d.finish(stateSettled)
-	d.session.afterCommit(w)
+	d.session.commits.afterCommit(w)
 }
 
 func (d *delivery) finish(as deliveryState) {

@@ -20,7 +20,7 @@ const maxIdlePoll = 2 * time.Second
 func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
 	q, err := b.backlogOf(ctx, queue)
 	if err == nil {
-		err = b.prepareRemovals(ctx, q)
+		err = b.removals.prepare(ctx, q)
 	}
 	if err == nil {
 		err = b.setDrained(ctx, queue, true)
@@ -33,7 +33,7 @@ func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, kee
 
 // Drained implements [broker.Drainer].
 func (b *Broker) Drained(ctx context.Context, queue string) (drained bool, err error) {
-	err = b.readMarks(ctx, func(x *markIndex) { drained = x.others[drainedMark+queue] })
+	err = b.marks.read(ctx, func(x *markIndex) { drained = x.others[drainedMark+queue] })
 	return drained, err
 }
 
@@ -46,10 +46,10 @@ func (b *Broker) setDrained(ctx context.Context, queue string, drained bool) err
 	if is, err := b.Drained(ctx, queue); err == nil && is == drained {
 		return nil
 	}
-	if err := b.prepareMarks(ctx); err != nil {
+	if err := b.marks.prepare(ctx); err != nil {
 		return err
 	}
-	return b.producer.sendAndWait(ctx, b.mark(drainedMark+queue, drained))
+	return b.producer.sendAndWait(ctx, b.marks.mark(drainedMark+queue, drained))
 }
 
 // drainReader implements [sift.Queue] for a topic.
@@ -66,7 +66,7 @@ func (b *Broker) newDrainReader(topic string) *drainReader {
 }
 
 func (d *drainReader) Fetch(ctx context.Context, room broker.Batch, idle bool) (list []waitingRecord, err error) {
-	logs, err := d.broker.listLogs(ctx, d.topic)
+	logs, err := d.broker.logs.list(ctx, d.topic)
 	logs = slices.DeleteFunc(logs, func(p *partitionLog) bool { return d.next[p.logID] >= p.to })
 	if len(logs) == 0 {
 		if idle && err == nil {
@@ -74,13 +74,13 @@ func (d *drainReader) Fetch(ctx context.Context, room broker.Batch, idle bool) (
 		}
 		return nil, err
 	}
-	if err := d.broker.loadRemovals(ctx, logs); err != nil {
+	if err := d.broker.removals.load(ctx, logs); err != nil {
 		return nil, err
 	}
 	d.turn, d.lastBusy = (d.turn+1)%len(logs), time.Now()
 	for _, p := range slices.Concat(logs[d.turn:], logs[:d.turn]) {
 		p.gone.add(0, d.next[p.logID])
-		for r, err := range d.broker.waitingIn(ctx, p) {
+		for r, err := range d.broker.logs.waitingIn(ctx, p) {
 			if err != nil {
 				return list, err
 			}
@@ -102,7 +102,7 @@ func (d *drainReader) Read(_ context.Context, r waitingRecord) (*broker.Stored, 
 }
 
 func (d *drainReader) Remove(_ context.Context, list []waitingRecord) error {
-	return d.broker.removeRecords(list)
+	return d.broker.removals.remove(list)
 }
 
 func (*drainReader) Close([]waitingRecord) {}

@@ -51,34 +51,42 @@ func (d *delivery) endHold(w commitWaiter) {
 	tombstone.Headers = appendHeader(nil, headerReturned, d.raw.Offset)
 	d.session.broker.producer.send(tombstone, func(err error) {
 		if err != nil {
-			d.session.warn("a record has left its hold, but is still listed there: %v", err)
+			d.session.notices.warn("a record has left its hold, but is still listed there: %v", err)
 		}
 		d.endSettlement(w, nil)
 	})
 }
 
-// removalsLoop also runs while nothing is due, because Kafka deletes tombstones after a day.
-func (s *session) removalsLoop() {
+// holdReader is the second reader.
+type holdReader struct {
+	session  *session
+	checkNow signal
+}
+
+// run also runs while nothing is due, because Kafka deletes tombstones after a day.
+func (h *holdReader) run() {
+	s := h.session
 	for {
 		select {
-		case <-s.checkHolds:
+		case <-h.checkNow:
 		case <-time.After(time.Minute):
 		case <-s.Done():
 			return
 		}
 		s.mu.Lock()
-		held := slices.DeleteFunc(slices.Clone(s.partitions), func(p *partition) bool { return p.kind != holdTopic || len(p.waiting) == 0 })
+		held := slices.DeleteFunc(slices.Clone(s.assigned.partitions), func(p *partition) bool { return p.kind != holdTopic || len(p.waiting) == 0 })
 		s.mu.Unlock()
 		for _, p := range held {
-			if err := s.readRemovals(p); err != nil && wait.Sleep(s.ctx, time.Second) {
-				s.warn("held records wait longer: %v", err)
+			if err := h.readRemovals(p); err != nil && wait.Sleep(s.ctx, time.Second) {
+				s.notices.warn("held records wait longer: %v", err)
 			}
 		}
 	}
 }
 
-func (s *session) readRemovals(p *partition) error {
-	logs, err := s.broker.listLogs(s.ctx, p.topic)
+func (h *holdReader) readRemovals(p *partition) error {
+	s := h.session
+	logs, err := s.broker.logs.list(s.ctx, p.topic)
 	if err != nil || int(p.index) >= len(logs) {
 		return err
 	}
@@ -86,7 +94,7 @@ func (s *session) readRemovals(p *partition) error {
 	next, undelivered := max(p.removals.next, p.read), p.next
 	s.mu.Unlock()
 	found := map[string]bool{}
-	err = s.broker.readToEnd(s.ctx, logs[p.index], &next, func(r *kgo.Record) {
+	err = s.broker.logs.readToEnd(s.ctx, logs[p.index], &next, func(r *kgo.Record) {
 		if r.Value != nil {
 			return
 		}

@@ -18,10 +18,10 @@ func (s subscriptions) include(topic string) bool {
 }
 
 // describeMembers asks in both group protocols, because each denies the groups of the other.
-func (b *Broker) describeMembers(ctx context.Context, group string) (members subscriptions, err error) {
-	ctx, cancel := b.callContext(ctx)
+func (c *cluster) describeMembers(ctx context.Context, group string) (members subscriptions, err error) {
+	ctx, cancel := c.callContext(ctx)
 	defer cancel()
-	classic, err := b.admin.DescribeGroups(ctx, group)
+	classic, err := c.admin.DescribeGroups(ctx, group)
 	if err = cmp.Or(err, classic[group].Err); !errors.Is(err, kerr.GroupIDNotFound) && classic[group].State != "Dead" {
 		members = make(subscriptions, len(classic[group].Members))
 		for i, m := range classic[group].Members {
@@ -31,7 +31,7 @@ func (b *Broker) describeMembers(ctx context.Context, group string) (members sub
 		}
 		return members, classify(fmt.Sprintf("describe group %q", group), err)
 	}
-	modern, _ := b.admin.DescribeConsumerGroups(ctx, group) // an older broker has no such groups
+	modern, _ := c.admin.DescribeConsumerGroups(ctx, group) // an older broker has no such groups
 	for _, m := range modern[group].Members {
 		members = append(members, slices.Concat(m.SubscribedTopics, m.Assignment.Topics())) // a pattern names no topics
 	}
@@ -39,8 +39,8 @@ func (b *Broker) describeMembers(ctx context.Context, group string) (members sub
 }
 
 // unreadRetries returns an explanation if members read the source and none reads its retry topic, or else "".
-func (b *Broker) unreadRetries(src source, members subscriptions) string {
-	retry := b.names.topic(src, retryTopic)
+func (n names) unreadRetries(src source, members subscriptions) string {
+	retry := n.topic(src, retryTopic)
 	if !members.include(src.topic) || members.include(retry) {
 		return ""
 	}

@@ -87,3 +87,11 @@ func (n names) kindOf(topic string) topicKind {
 	}
 	return foreignTopic
 }
+
+func (n names) place(queue string, kind topicKind) string {
+	src, err := parseSource(queue)
+	if err != nil {
+		return n.build(string(kind), queue) // no consumer makes this topic
+	}
+	return n.topic(src, kind)
+}

@@ -16,13 +16,13 @@ import (
 
 // Login implements [broker.Door].
 func (b *Broker) Login(ctx context.Context) error {
-	_, err := b.describeTopics(ctx, b.marksTopic().name) // any one topic: no name at all asks for every topic
+	_, err := b.cluster.describeTopics(ctx, b.names.marksTopic().name) // any one topic: no name at all asks for every topic
 	return err
 }
 
 // OpenOutlet implements [broker.Outlets]. The destination is a topic, and there is no default one.
 func (b *Broker) OpenOutlet(ctx context.Context, topic string, _ func(broker.Notice)) (broker.Outlet, error) {
-	to, err := b.findDestination(ctx, topic)
+	to, err := b.cluster.findDestination(ctx, topic)
 	if err = cmp.Or(ctx.Err(), err); err != nil {
 		return nil, err
 	}

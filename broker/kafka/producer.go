@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -40,14 +41,14 @@ type producer struct {
 }
 
 // newProducer prefers gzip, the only codec that KafkaJS reads without a plug-in. A record may fit its topic only with zstd.
-func (b *Broker) newProducer() (*producer, error) {
-	batched, err := b.newProducerClient(maxBatch, kgo.GzipCompression().WithLevel(gzip.BestSpeed))
+func newProducer(c *cluster) (*producer, error) {
+	batched, err := newProducerClient(c, maxBatch, kgo.GzipCompression().WithLevel(gzip.BestSpeed))
 	if err != nil {
 		return nil, err
 	}
-	p := &producer{timeout: b.conf.CallTimeout, batched: batched, purges: map[string]purge{}}
+	p := &producer{timeout: c.conf.CallTimeout, batched: batched, purges: map[string]purge{}}
 	for _, codec := range []kgo.CompressionCodec{kgo.GzipCompression().WithLevel(gzip.BestCompression), kgo.ZstdCompression()} {
-		single, err := b.newProducerClient(maxRecord, codec)
+		single, err := newProducerClient(c, maxRecord, codec)
 		if err != nil {
 			p.close()
 			return nil, err
@@ -57,10 +58,10 @@ func (b *Broker) newProducer() (*producer, error) {
 	return p, nil
 }
 
-func (b *Broker) newProducerClient(batchBytes int32, codec kgo.CompressionCodec) (*kgo.Client, error) {
-	return b.newClient(
+func newProducerClient(c *cluster, batchBytes int32, codec kgo.CompressionCodec) (*kgo.Client, error) {
+	return c.newClient(
 		kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(batchBytes), kgo.AllowIdempotentProduceCancellation(),
-		kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(partitioner(b.conf.Partitioner)),
+		kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(partitioner(c.conf.Partitioner)),
 	)
 }
 
@@ -100,14 +101,38 @@ func (p *producer) send(r *kgo.Record, done func(error)) {
 
 // sendAndWait is send for one record. If ctx ends first, the outcome is unknown.
 func (p *producer) sendAndWait(ctx context.Context, r *kgo.Record) error {
+	return p.beginSend(ctx, r)()
+}
+
+func (p *producer) sendAsync(r *kgo.Record) <-chan error {
 	outcome := make(chan error, 1)
 	p.send(r, func(err error) { outcome <- err })
-	select {
-	case err := <-outcome:
-		return err
-	case <-ctx.Done():
-		return publishResult(r.Topic, ctx.Err())
+	return outcome
+}
+
+// beginSend sends r at once, so that records keep the order of the calls. Call await once.
+func (p *producer) beginSend(ctx context.Context, r *kgo.Record) (await func() error) {
+	outcome := p.sendAsync(r)
+	return func() error {
+		select {
+		case err := <-outcome:
+			return err
+		case <-ctx.Done():
+			return publishResult(r.Topic, ctx.Err())
+		}
 	}
+}
+
+// sendAll waits for all outcomes, and returns one of the errors.
+func (p *producer) sendAll(records []*kgo.Record) (err error) {
+	outcomes := make(chan error, len(records))
+	for _, r := range records {
+		p.send(r, func(err error) { outcomes <- err })
+	}
+	for range records {
+		err = cmp.Or(err, <-outcomes)
+	}
+	return err
 }
 
 // afterFailure returns the final outcome of a record whose batch has failed.

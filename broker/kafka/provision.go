@@ -89,18 +89,18 @@ func (b *Broker) commandsFor(ctx context.Context, n broker.Needs) ([]string, err
 		return nil, err
 	}
 	if n.Role == broker.RoleConsumer {
-		receipts := grantCommand("topic", b.receiptTopic("").name, "Write") + " --resource-pattern-type prefixed"
-		return append(b.setupCommands(src, b.ownTopics(ctx, src, provisionedDelays)), receipts), nil
+		receipts := grantCommand("topic", b.names.receiptTopic("").name, "Write") + " --resource-pattern-type prefixed"
+		return append(b.names.setupCommands(src, b.cluster.ownTopics(ctx, src, provisionedDelays)), receipts), nil
 	}
-	topics := []topicSpec{b.marksTopic()}
+	topics := []topicSpec{b.names.marksTopic()}
 	if box := boxOf(n); box != "" {
-		topics = append(topics, b.receiptTopic(box))
+		topics = append(topics, b.names.receiptTopic(box))
 	}
 	commands := createCommands(topics)
 	if n.Queue != "" {
 		commands = append(commands, grantCommand("group", src.group, "Describe"))
 	}
-	for _, g := range b.topicGrants(n, src) {
+	for _, g := range b.names.topicGrants(n, src) {
 		var operations []string
 		for _, op := range slices.Concat(g.needed, g.optional) {
 			operations = append(operations, operationNames[op])
@@ -124,22 +124,22 @@ type topicGrant struct {
 	needed, optional []kmsg.ACLOperation
 }
 
-func (b *Broker) topicGrants(n broker.Needs, src source) []topicGrant {
+func (n names) topicGrants(needs broker.Needs, src source) []topicGrant {
 	both := []kmsg.ACLOperation{kmsg.ACLOperationRead, kmsg.ACLOperationWrite}
 	read, write := both[:1], both[1:]
-	retry, hold, parked := b.names.topic(src, retryTopic), b.names.topic(src, holdTopic), b.names.topic(src, parkedTopic)
-	if n.Role == broker.RoleConsumer {
+	retry, hold, parked := n.topic(src, retryTopic), n.topic(src, holdTopic), n.topic(src, parkedTopic)
+	if needs.Role == broker.RoleConsumer {
 		return []topicGrant{{src.topic, read, nil}, {retry, both, nil}, {hold, both, nil}, {parked, write, nil}}
 	}
-	grants := []topicGrant{{b.marksTopic().name, both, nil}}
-	if box := boxOf(n); box != "" {
-		grants = append(grants, topicGrant{b.receiptTopic(box).name, read, nil})
+	grants := []topicGrant{{n.marksTopic().name, both, nil}}
+	if box := boxOf(needs); box != "" {
+		grants = append(grants, topicGrant{n.receiptTopic(box).name, read, nil})
 	}
 	onSource := read
-	for _, topic := range n.DeadLetters {
+	for _, topic := range needs.DeadLetters {
 		grants, onSource = append(grants, topicGrant{topic, read, nil}), both // their replays go to the source
 	}
-	if n.Queue != "" {
+	if needs.Queue != "" {
 		grants = append(grants, topicGrant{src.topic, nil, onSource}, topicGrant{retry, write, read}, topicGrant{hold, nil, both}, topicGrant{parked, both, nil})
 	}
 	return grants
@@ -152,15 +152,15 @@ func (b *Broker) CheckGrants(ctx context.Context, n broker.Needs) error {
 		return err
 	}
 	var missing []error
-	for _, g := range b.topicGrants(n, src) {
-		infos, err := b.describeTopics(ctx, g.topic)
+	for _, g := range b.names.topicGrants(n, src) {
+		infos, err := b.cluster.describeTopics(ctx, g.topic)
 		if err != nil {
 			return err
 		}
 		missing = append(missing, errors.Unwrap(infos[0].needs(g.needed...)))
 	}
 	if n.Queue != "" {
-		if _, err := b.describeSource(ctx, src); isDenied(err) {
+		if _, err := b.cluster.describeSource(ctx, src); isDenied(err) {
 			missing = append(missing, err)
 		}
 	}

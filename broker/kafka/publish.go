@@ -31,7 +31,7 @@ func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func())
 		if err != nil {
 			return nil, err
 		}
-		return b.beginPublish(ctx, to.address(publishedRecord(m, target.Key))), nil
+		return b.producer.beginSend(ctx, to.address(publishedRecord(m, target.Key))), nil
 	}, func() {}
 }
 
@@ -49,37 +49,6 @@ func publishedRecord(m *broker.Message, key string) record {
 	return r
 }
 
-func (b *Broker) publishAsync(r *kgo.Record) <-chan error {
-	outcome := make(chan error, 1)
-	b.producer.send(r, func(err error) { outcome <- err })
-	return outcome
-}
-
-// beginPublish sends r at once, so that records keep the order of the calls. Call await once.
-func (b *Broker) beginPublish(ctx context.Context, r *kgo.Record) (await func() error) {
-	outcome := b.publishAsync(r)
-	return func() error {
-		select {
-		case err := <-outcome:
-			return err
-		case <-ctx.Done():
-			return publishResult(r.Topic, ctx.Err())
-		}
-	}
-}
-
-// publishAll waits for all outcomes, and returns one of the errors.
-func (b *Broker) publishAll(records []*kgo.Record) (err error) {
-	outcomes := make(chan error, len(records))
-	for _, r := range records {
-		b.producer.send(r, func(err error) { outcomes <- err })
-	}
-	for range records {
-		err = cmp.Or(err, <-outcomes)
-	}
-	return err
-}
-
 // destination is a topic that exists, and to which we may write.
 type destination struct {
 	topicInfo
@@ -93,16 +62,16 @@ func (d destination) address(r record) *kgo.Record {
 	return r.wrapped(d.name, replayPartition, 0)
 }
 
-func (b *Broker) resolveTarget(ctx context.Context, t broker.Target) (to destination, err error) {
+func (c *cluster) resolveTarget(ctx context.Context, t broker.Target) (to destination, err error) {
 	topic := cmp.Or(t.Queue, t.Exchange)
 	if topic == "" {
 		return to, fmt.Errorf("%w: kafka: a target is a queue, or a topic (Exchange) and a key", broker.ErrConfig)
 	}
 	if strings.Contains(t.Queue, "/") {
-		topic, err = b.topicForGroup(ctx, t.Queue)
+		topic, err = c.topicForGroup(ctx, t.Queue)
 	}
 	if err == nil {
-		to, err = b.findDestination(ctx, topic)
+		to, err = c.findDestination(ctx, topic)
 	}
 	if errors.Is(err, broker.ErrMissing) {
 		err = fmt.Errorf("%w: %w", broker.ErrUnrouted, err)
@@ -110,33 +79,33 @@ func (b *Broker) resolveTarget(ctx context.Context, t broker.Target) (to destina
 	return to, err
 }
 
-func (b *Broker) findDestination(ctx context.Context, topic string) (destination, error) {
+func (c *cluster) findDestination(ctx context.Context, topic string) (destination, error) {
 	if !validTopic(topic) {
 		return destination{}, fmt.Errorf("kafka: %.100q is not the name of a topic: %w", topic, broker.ErrMissing)
 	}
-	info, err := b.describeTopic(ctx, topic)
-	return destination{info, b.names.kindOf(topic)}, cmp.Or(info.needs(kmsg.ACLOperationWrite), err)
+	info, err := c.describeTopic(ctx, topic)
+	return destination{info, c.names.kindOf(topic)}, cmp.Or(info.needs(kmsg.ACLOperationWrite), err)
 }
 
 // topicForGroup chooses the source only if it is certain that the group exists, and that it is not Holdfast's.
-func (b *Broker) topicForGroup(ctx context.Context, queue string) (string, error) {
+func (c *cluster) topicForGroup(ctx context.Context, queue string) (string, error) {
 	src, err := parseSource(queue)
 	if err != nil {
 		return "", err
 	}
-	own, err := b.describeTopics(ctx, b.names.topic(src, retryTopic), b.names.topic(src, parkedTopic))
+	own, err := c.describeTopics(ctx, c.names.topic(src, retryTopic), c.names.topic(src, parkedTopic))
 	if err != nil {
 		return "", err
 	}
 	if !errors.Is(own[0].err, broker.ErrMissing) || own[1].err == nil {
 		return own[0].name, nil
 	}
-	group, err := b.describeSource(ctx, src)
+	group, err := c.describeSource(ctx, src)
 	if err == nil && len(group.commits[src.topic]) == 0 {
 		err = fmt.Errorf("kafka: group %q has never read topic %s: %w", src.group, src.topic, broker.ErrMissing)
 	}
 	for topic := range group.commits {
-		if ns, ok := strings.CutSuffix(topic, strings.TrimPrefix(own[0].name, b.names.ns)); ok {
+		if ns, ok := strings.CutSuffix(topic, strings.TrimPrefix(own[0].name, c.names.ns)); ok {
 			err = fmt.Errorf("%w: kafka: the consumers of %v use the namespace %q", broker.ErrConfig, src, ns)
 		}
 	}

@@ -21,8 +21,8 @@ const watchBox = "watch"
 const watchInterval = 100 * time.Millisecond
 
 // receiptTopic keeps receipts for a week.
-func (b *Broker) receiptTopic(box string) topicSpec {
-	return topicSpec{b.names.build(box, "replay-receipts"), 1, map[string]string{settingCleanup: "delete", settingRetention: "604800000"}}
+func (n names) receiptTopic(box string) topicSpec {
+	return topicSpec{n.build(box, "replay-receipts"), 1, map[string]string{settingCleanup: "delete", settingRetention: "604800000"}}
 }
 
 // Collect implements [broker.Collector].
@@ -30,11 +30,11 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 	if err := broker.CheckBox(box); err != nil {
 		return err
 	}
-	spec := b.receiptTopic(box)
-	if _, err := b.ensureTopics(ctx, spec); err != nil {
+	spec := b.names.receiptTopic(box)
+	if _, err := b.cluster.ensureTopics(ctx, spec); err != nil {
 		return err
 	}
-	if err := b.prepareMarks(ctx); err != nil {
+	if err := b.marks.prepare(ctx); err != nil {
 		return err
 	}
 	return sift.Collect(ctx, b.newDrainReader(spec.name), most, keep)
@@ -42,13 +42,13 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 
 // sendReceipts looks for the topic first, because the client would wait for a missing one.
 func (b *Broker) sendReceipts(ctx context.Context, box string, bodies [][]byte) {
-	to, err := b.findDestination(ctx, b.receiptTopic(box).name)
+	to, err := b.cluster.findDestination(ctx, b.names.receiptTopic(box).name)
 	if err != nil {
 		return
 	}
 	var last func() error
 	for _, body := range bodies {
-		last = b.beginPublish(ctx, &kgo.Record{Topic: to.name, Value: body})
+		last = b.producer.beginSend(ctx, &kgo.Record{Topic: to.name, Value: body})
 	}
 	if last != nil {
 		_ = last() // best effort
@@ -63,14 +63,14 @@ func tellWatcher(s broker.Receipter, replay string, n broker.News) {
 
 // Watch implements [broker.Watcher].
 func (b *Broker) Watch(ctx context.Context, replay string, told func(broker.News)) (stop func(), err error) {
-	infos, err := b.ensureTopics(ctx, b.receiptTopic(watchBox))
+	infos, err := b.cluster.ensureTopics(ctx, b.names.receiptTopic(watchBox))
 	if err == nil {
 		err = infos[0].needs(kmsg.ACLOperationRead)
 	}
 	if err != nil {
 		return nil, err
 	}
-	logs, err := b.listLogs(ctx, infos[0].name)
+	logs, err := b.logs.list(ctx, infos[0].name)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (b *Broker) Watch(ctx context.Context, replay string, told func(broker.News
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		for next := logs[0].to; wait.Sleep(watching, watchInterval); {
-			_ = b.readToEnd(watching, logs[0], &next, report) // the next round goes on from there
+			_ = b.logs.readToEnd(watching, logs[0], &next, report) // the next round goes on from there
 		}
 	})
 	return func() {

@@ -26,17 +26,17 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	if err != nil {
 		return broker.Depth{}, err
 	}
-	n, exact, err := b.countWaiting(ctx, q.logs)
+	n, exact, err := b.logs.countWaiting(ctx, q.logs)
 	d := broker.Depth{Messages: n, Approximate: !exact, Consumers: q.members}
 	switch {
 	case err != nil:
 	case q.group != nil:
 		if d.Detour, d.Unread = q.detour, q.unread; !d.Detour {
-			d.Fanout = b.otherReaders(ctx, q.group.source)
+			d.Fanout = b.readers.otherReaders(ctx, q.group.source)
 		}
 	case b.names.kindOf(queue) == foreignTopic:
 		if d.Blind, d.Retained = true, true; !deadLetterName.MatchString(queue) {
-			d.Fanout = b.otherReaders(ctx, source{topic: queue})
+			d.Fanout = b.readers.otherReaders(ctx, source{topic: queue})
 		}
 	}
 	return d, err
@@ -54,7 +54,7 @@ func (b *Broker) Sift(
 	}
 	s := &scanRun{
 		broker: b, backlog: q, options: opts, copies: copyBuilder{broker: b},
-		prepare: sync.OnceValue(func() error { return b.prepareRemovals(context.WithoutCancel(ctx), q) }),
+		prepare: sync.OnceValue(func() error { return b.removals.prepare(context.WithoutCancel(ctx), q) }),
 		moves:   make(chan pendingMove, scanWindow), slots: make(chan struct{}, scanWindow),
 	}
 	var remover sync.WaitGroup
@@ -89,7 +89,7 @@ type pendingMove struct {
 
 func (s *scanRun) scan(ctx context.Context, pick func(context.Context, *broker.Stored) (broker.Action, error)) error {
 	position, loadedAt := 0, time.Now()
-	for r, err := range s.broker.waitingIn(ctx, s.backlog.logs...) {
+	for r, err := range s.broker.logs.waitingIn(ctx, s.backlog.logs...) {
 		if err = cmp.Or(ctx.Err(), err, s.failure()); err != nil {
 			return err
 		}
@@ -105,7 +105,7 @@ func (s *scanRun) scan(ctx context.Context, pick func(context.Context, *broker.S
 			return err
 		}
 		if s.backlog.group == nil && time.Since(loadedAt) > removalsInterval {
-			if err := s.broker.loadRemovals(ctx, s.backlog.logs); err != nil {
+			if err := s.broker.removals.load(ctx, s.backlog.logs); err != nil {
 				return err
 			}
 			loadedAt = time.Now()
@@ -131,7 +131,7 @@ func (s *scanRun) move(ctx context.Context, r waitingRecord, m *broker.Stored, a
 			s.fail(m, s.options.OfCopy(err))
 			return nil
 		}
-		move.copied = s.broker.publishAsync(out)
+		move.copied = s.broker.producer.sendAsync(out)
 	}
 	s.moves <- move
 	return nil
@@ -149,7 +149,7 @@ func (s *scanRun) removeMoved() {
 		for i, move := range batch {
 			records[i] = move.record
 		}
-		err := s.broker.removeRecords(records)
+		err := s.broker.removals.remove(records)
 		for _, move := range batch {
 			counter := &s.sum.Copied
 			if move.copied == nil {

@@ -30,11 +30,11 @@ func (b *Broker) backlogOf(ctx context.Context, queue string) (*backlog, error) 
 	if strings.Contains(queue, "/") {
 		return b.groupBacklog(ctx, queue)
 	}
-	logs, err := b.listLogs(ctx, queue)
+	logs, err := b.logs.list(ctx, queue)
 	if err != nil {
 		return nil, err
 	}
-	return &backlog{queue: queue, logs: logs}, b.loadRemovals(ctx, logs)
+	return &backlog{queue: queue, logs: logs}, b.removals.load(ctx, logs)
 }
 
 // groupBacklog covers the source and the group's replays, but no copy that waits for its time.
@@ -43,27 +43,27 @@ func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, erro
 	if err != nil {
 		return nil, err
 	}
-	group, err := b.describeSource(ctx, src)
+	group, err := b.cluster.describeSource(ctx, src)
 	if err != nil {
 		return nil, err
 	}
-	members, err := b.describeMembers(ctx, src.group)
+	members, err := b.cluster.describeMembers(ctx, src.group)
 	if err != nil {
 		return nil, err
 	}
 	q := &backlog{queue: queue, group: &group, members: len(members)}
-	if q.logs, err = b.listLogs(ctx, src.topic); err != nil {
+	if q.logs, err = b.logs.list(ctx, src.topic); err != nil {
 		return nil, err
 	}
 	if len(group.commits[src.topic]) == 0 && b.conf.Start == StartLatest {
 		q.logs = nil
 	}
-	retries, err := b.listLogs(ctx, b.names.topic(src, retryTopic))
+	retries, err := b.logs.list(ctx, b.names.topic(src, retryTopic))
 	if err != nil && !isAbsent(err) {
 		return nil, err
 	}
 	if q.detour = len(retries) > 0; q.detour {
-		q.unread = b.unreadRetries(src, members)
+		q.unread = b.names.unreadRetries(src, members)
 	}
 	q.logs = append(q.logs, retries[:min(len(retries), replayPartition+1)]...)
 	for _, p := range q.logs {
@@ -98,11 +98,11 @@ type waitingRecord struct {
 }
 
 // waitingIn yields the records of logs that are not gone, one partition after the other. It ends after an error.
-func (b *Broker) waitingIn(ctx context.Context, logs ...*partitionLog) iter.Seq2[waitingRecord, error] {
+func (l logReader) waitingIn(ctx context.Context, logs ...*partitionLog) iter.Seq2[waitingRecord, error] {
 	return func(yield func(waitingRecord, error) bool) {
 		for _, p := range logs {
 			for at := p.gone.skip(p.from); at < p.to; {
-				page, err := b.fetchPage(ctx, p, at)
+				page, err := l.fetchPage(ctx, p, at)
 				if err = cmp.Or(err, p.checkNamespace(page.records)); err != nil {
 					yield(waitingRecord{}, err)
 					return
@@ -135,7 +135,7 @@ func (p *partitionLog) checkNamespace(records []*kgo.Record) error {
 const maxExactCount = 1000
 
 // countWaiting counts a large backlog by its offsets. Transactions and compaction make that too high.
-func (b *Broker) countWaiting(ctx context.Context, logs []*partitionLog) (n int, exact bool, err error) {
+func (l logReader) countWaiting(ctx context.Context, logs []*partitionLog) (n int, exact bool, err error) {
 	offsets, exact := 0, true
 	for _, p := range logs {
 		some := int(p.gone.missing(p.offsetRange))
@@ -144,7 +144,7 @@ func (b *Broker) countWaiting(ctx context.Context, logs []*partitionLog) (n int,
 	if exact || offsets > maxExactCount {
 		return offsets, exact, nil
 	}
-	for _, err := range b.waitingIn(ctx, logs...) {
+	for _, err := range l.waitingIn(ctx, logs...) {
 		if isDenied(err) {
 			return offsets, false, nil
 		} else if err != nil {

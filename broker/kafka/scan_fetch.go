@@ -43,8 +43,8 @@ type partitionLog struct {
 }
 
 // duringElections repeats a request while a partition has no leader.
-func (b *Broker) duringElections(ctx context.Context, what string, request func(ctx context.Context, again bool) error) error {
-	limited, cancel := b.callContext(ctx)
+func (c *cluster) duringElections(ctx context.Context, what string, request func(ctx context.Context, again bool) error) error {
+	limited, cancel := c.callContext(ctx)
 	defer cancel()
 	for tries := 0; ; tries++ {
 		err := request(limited, tries > 0)
@@ -58,23 +58,26 @@ func (b *Broker) duringElections(ctx context.Context, what string, request func(
 	}
 }
 
-// listLogs returns the partitions of a topic, up to their last committed transaction.
-func (b *Broker) listLogs(ctx context.Context, topic string) (logs []*partitionLog, err error) {
+// logReader reads partitions without joining a group.
+type logReader struct{ cluster *cluster }
+
+// list returns the partitions of a topic, up to their last committed transaction.
+func (l logReader) list(ctx context.Context, topic string) (logs []*partitionLog, err error) {
 	if !validTopic(topic) {
 		return nil, fmt.Errorf("%w: kafka: %.100q is neither a topic nor TOPIC/GROUP", broker.ErrConfig, topic)
 	}
-	err = b.duringElections(ctx, "list the offsets of topic "+topic, func(ctx context.Context, _ bool) error {
-		info, err := b.describeTopic(ctx, topic)
+	err = l.cluster.duringElections(ctx, "list the offsets of topic "+topic, func(ctx context.Context, _ bool) error {
+		info, err := l.cluster.describeTopic(ctx, topic)
 		if err != nil {
 			return err
 		}
-		starts, startErr := b.offsetsAt(ctx, info, earliestOffset)
-		ends, endErr := b.offsetsAt(ctx, info, latestOffset)
+		starts, startErr := l.offsetsAt(ctx, info, earliestOffset)
+		ends, endErr := l.offsetsAt(ctx, info, latestOffset)
 		logs = nil
 		for _, p := range info.partitions {
 			logs = append(logs, &partitionLog{
 				logID: logID{topic, info.id, p.Partition}, offsetRange: offsetRange{starts[p.Partition], ends[p.Partition]},
-				leader: p.Leader, kind: b.names.kindOf(topic),
+				leader: p.Leader, kind: l.cluster.names.kindOf(topic),
 			})
 		}
 		return cmp.Or(startErr, endErr)
@@ -85,7 +88,7 @@ func (b *Broker) listLogs(ctx context.Context, topic string) (logs []*partitionL
 	return logs, nil
 }
 
-func (b *Broker) offsetsAt(ctx context.Context, info topicInfo, timestamp int64) (map[int32]int64, error) {
+func (l logReader) offsetsAt(ctx context.Context, info topicInfo, timestamp int64) (map[int32]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.IsolationLevel, req.Topics = isolationCommitted, []kmsg.ListOffsetsRequestTopic{{Topic: info.name}}
 	for _, p := range info.partitions {
@@ -93,7 +96,7 @@ func (b *Broker) offsetsAt(ctx context.Context, info topicInfo, timestamp int64)
 		one.Partition, one.Timestamp = p.Partition, timestamp
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, one)
 	}
-	resp, err := req.RequestWith(ctx, b.client)
+	resp, err := req.RequestWith(ctx, l.cluster.client)
 	if err != nil {
 		return nil, err
 	}
@@ -114,14 +117,14 @@ type fetchedPage struct {
 }
 
 // fetchPage reads committed records from an offset on, without waiting for new ones.
-func (b *Broker) fetchPage(ctx context.Context, p *partitionLog, offset int64) (page fetchedPage, err error) {
-	err = b.duringElections(ctx, "read topic "+p.topic, func(ctx context.Context, again bool) error {
+func (l logReader) fetchPage(ctx context.Context, p *partitionLog, offset int64) (page fetchedPage, err error) {
+	err = l.cluster.duringElections(ctx, "read topic "+p.topic, func(ctx context.Context, again bool) error {
 		if !again {
-			if page, err = b.fetchFromLeader(ctx, p, offset); !errors.Is(err, kerr.OffsetOutOfRange) {
+			if page, err = l.fetchFromLeader(ctx, p, offset); !errors.Is(err, kerr.OffsetOutOfRange) {
 				return err
 			}
 		}
-		logs, err := b.listLogs(ctx, p.topic) // the leader has changed, or retention has passed the offset
+		logs, err := l.list(ctx, p.topic) // the leader has changed, or retention has passed the offset
 		if err != nil {
 			return err
 		}
@@ -129,7 +132,7 @@ func (b *Broker) fetchPage(ctx context.Context, p *partitionLog, offset int64) (
 			return fmt.Errorf("it was deleted and made again: %w", broker.ErrDetached)
 		}
 		p.leader = logs[p.partition].leader
-		page, err = b.fetchFromLeader(ctx, p, max(offset, logs[p.partition].from))
+		page, err = l.fetchFromLeader(ctx, p, max(offset, logs[p.partition].from))
 		return err
 	})
 	if isDenied(err) {
@@ -138,13 +141,13 @@ func (b *Broker) fetchPage(ctx context.Context, p *partitionLog, offset int64) (
 	return page, err
 }
 
-func (b *Broker) fetchFromLeader(ctx context.Context, p *partitionLog, offset int64) (fetchedPage, error) {
+func (l logReader) fetchFromLeader(ctx context.Context, p *partitionLog, offset int64) (fetchedPage, error) {
 	wanted := kmsg.NewFetchRequestTopicPartition()
 	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = p.partition, offset, scanFetchBytes
 	req := kmsg.NewPtrFetchRequest()
 	req.IsolationLevel = isolationCommitted
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: p.topic, TopicID: p.topicID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
-	resp, err := req.RequestWith(ctx, b.client.Broker(int(p.leader)))
+	resp, err := req.RequestWith(ctx, l.cluster.client.Broker(int(p.leader)))
 	if err != nil {
 		return fetchedPage{}, err
 	}
@@ -161,9 +164,9 @@ func (b *Broker) fetchFromLeader(ctx context.Context, p *partitionLog, offset in
 }
 
 // readToEnd visits the records from *next to the partition's present end, and moves *next along.
-func (b *Broker) readToEnd(ctx context.Context, p *partitionLog, next *int64, visit func(*kgo.Record)) error {
+func (l logReader) readToEnd(ctx context.Context, p *partitionLog, next *int64, visit func(*kgo.Record)) error {
 	for end := int64(-1); end < 0 || *next < end; {
-		page, err := b.fetchPage(ctx, p, max(*next, p.from))
+		page, err := l.fetchPage(ctx, p, max(*next, p.from))
 		if err != nil {
 			return err
 		}

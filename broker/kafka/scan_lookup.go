@@ -17,9 +17,9 @@ var deadLetterName = regexp.MustCompile(`(?i)(^|[._-])(dlt|dlq|dead[._-]?letters
 
 // FailureQueues implements [broker.FailureQueueFinder]. It knows dead-letter topics by their names, such as orders-dlt.
 func (b *Broker) FailureQueues(ctx context.Context, queue string) (found []broker.FailureQueue, err error) {
-	ctx, cancel := b.callContext(ctx)
+	ctx, cancel := b.cluster.callContext(ctx)
 	defer cancel()
-	topics, err := b.admin.ListTopics(ctx)
+	topics, err := b.cluster.admin.ListTopics(ctx)
 	if err != nil {
 		return nil, classify("ask "+b.String()+" for its topics", err)
 	}
@@ -31,7 +31,7 @@ func (b *Broker) FailureQueues(ctx context.Context, queue string) (found []broke
 		case !q.Parked && !deadLetterName.MatchString(name):
 			continue
 		case queue == "":
-			q.Sources = b.sourcesOfParked(name)
+			q.Sources = b.names.sourcesOfParked(name)
 		case name == parked || !q.Parked && deadLetterName.ReplaceAllString(name, "") == topic:
 			q.Sources = []string{queue}
 		default:
@@ -43,9 +43,9 @@ func (b *Broker) FailureQueues(ctx context.Context, queue string) (found []broke
 }
 
 // sourcesOfParked reads the queue from the name of a parked topic, unless that has a hash.
-func (b *Broker) sourcesOfParked(topic string) []string {
-	parts := strings.Split(strings.TrimPrefix(topic, b.names.ns+"."), ".")
-	if len(parts) == 3 && b.names.topic(source{parts[0], parts[1]}, parkedTopic) == topic {
+func (n names) sourcesOfParked(topic string) []string {
+	parts := strings.Split(strings.TrimPrefix(topic, n.ns+"."), ".")
+	if len(parts) == 3 && n.topic(source{parts[0], parts[1]}, parkedTopic) == topic {
 		return []string{parts[0] + "/" + parts[1]}
 	}
 	return nil
@@ -53,23 +53,24 @@ func (b *Broker) sourcesOfParked(topic string) []string {
 
 // readerIndex says which groups have offsets on each topic. Kafka can only be asked the other way round.
 type readerIndex struct {
+	cluster *cluster
+
 	mu      sync.Mutex
 	readAt  time.Time
 	byTopic map[string][]string
 }
 
 // otherReaders is [broker.Depth].Fanout for copies that go to the topic of src.
-func (b *Broker) otherReaders(ctx context.Context, src source) string {
+func (x *readerIndex) otherReaders(ctx context.Context, src source) string {
 	const maxNames = 20
-	ctx, cancel := b.callContext(ctx)
+	ctx, cancel := x.cluster.callContext(ctx)
 	defer cancel()
-	x := &b.operator.readers
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if time.Since(x.readAt) > time.Minute {
 		x.readAt, x.byTopic = time.Now(), map[string][]string{}
-		groups, _ := b.admin.ListGroups(ctx) // the text never claims to know all
-		for group, offsets := range b.admin.FetchManyOffsets(ctx, groups.Groups()...) {
+		groups, _ := x.cluster.admin.ListGroups(ctx) // the text never claims to know all
+		for group, offsets := range x.cluster.admin.FetchManyOffsets(ctx, groups.Groups()...) {
 			for topic := range offsets.Fetched {
 				x.byTopic[topic] = append(x.byTopic[topic], group)
 			}
@@ -87,7 +88,7 @@ func (b *Broker) otherReaders(ctx context.Context, src source) string {
 	} else {
 		text += ", including " + strings.Join(others, ", ")
 	}
-	if b.conf.Partitioner == "" {
+	if x.cluster.conf.Partitioner == "" {
 		text += ". If its producers use librdkafka (confluent-kafka), add partitioner=crc32 to the URL, or a key may change its partition"
 	}
 	return text

@@ -25,6 +25,14 @@ const (
 	removedMark = "removed %s %x %d %d %d"
 )
 
+// markStore reads and writes the marks topic.
+type markStore struct {
+	cluster  *cluster
+	logs     logReader
+	producer *producer
+	index    markIndex
+}
+
 // markIndex is the content of the marks topic.
 type markIndex struct {
 	mu      sync.Mutex
@@ -36,12 +44,12 @@ type markIndex struct {
 }
 
 // marksTopic begins a segment every four hours, because Kafka never compacts the newest one.
-func (b *Broker) marksTopic() topicSpec {
-	return topicSpec{b.names.build("marks"), 1, map[string]string{settingCleanup: "compact", "segment.ms": "14400000"}}
+func (n names) marksTopic() topicSpec {
+	return topicSpec{n.build("marks"), 1, map[string]string{settingCleanup: "compact", "segment.ms": "14400000"}}
 }
 
-func (b *Broker) mark(key string, holds bool) *kgo.Record {
-	r := &kgo.Record{Topic: b.names.build("marks"), Key: []byte(key)}
+func (m *markStore) mark(key string, holds bool) *kgo.Record {
+	r := &kgo.Record{Topic: m.cluster.names.build("marks"), Key: []byte(key)}
 	if holds {
 		r.Value = []byte("1")
 	}
@@ -66,31 +74,31 @@ func (x *markIndex) enter(r *kgo.Record) {
 	x.removed[log] = set
 }
 
-// readMarks calls read with the present marks, unless the topic is missing.
-func (b *Broker) readMarks(ctx context.Context, read func(*markIndex)) error {
-	logs, err := b.listLogs(ctx, b.marksTopic().name)
+// read calls visit with the present marks, unless the topic is missing.
+func (m *markStore) read(ctx context.Context, visit func(*markIndex)) error {
+	logs, err := m.logs.list(ctx, m.cluster.names.marksTopic().name)
 	if errors.Is(err, broker.ErrMissing) {
 		return nil
 	} else if len(logs) == 0 {
 		return err
 	}
-	x := &b.operator.marks
+	x := &m.index
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.log != logs[0].logID || time.Since(x.readAt) > maxIndexAge {
 		x.log, x.next, x.others, x.removed = logs[0].logID, 0, map[string]bool{}, map[logID]offsetSet{}
 	}
-	if err := b.readToEnd(ctx, logs[0], &x.next, x.enter); err != nil {
+	if err := m.logs.readToEnd(ctx, logs[0], &x.next, x.enter); err != nil {
 		return err
 	}
 	x.readAt = time.Now()
-	read(x)
+	visit(x)
 	return nil
 }
 
-// loadMarks shows all records to a user who may not read the marks. prepareMarks keeps that user from replaying.
-func (b *Broker) loadMarks(ctx context.Context, logs []*partitionLog) error {
-	err := b.readMarks(ctx, func(x *markIndex) {
+// load shows all records to a user who may not read the marks. prepare keeps that user from replaying.
+func (m *markStore) load(ctx context.Context, logs []*partitionLog) error {
+	err := m.read(ctx, func(x *markIndex) {
 		for _, p := range logs {
 			p.gone = slices.Clone(x.removed[p.logID])
 		}
@@ -101,9 +109,9 @@ func (b *Broker) loadMarks(ctx context.Context, logs []*partitionLog) error {
 	return err
 }
 
-func (b *Broker) prepareMarks(ctx context.Context) error {
-	spec := b.marksTopic()
-	infos, err := b.ensureTopics(ctx, spec)
+func (m *markStore) prepare(ctx context.Context) error {
+	spec := m.cluster.names.marksTopic()
+	infos, err := m.cluster.ensureTopics(ctx, spec)
 	if isDenied(err) && !errors.As(err, new(*setupError)) {
 		return &setupError{err, append(createCommands([]topicSpec{spec}), grantCommand("topic", spec.name, "Read", "Write"))}
 	} else if err != nil {
@@ -113,9 +121,9 @@ func (b *Broker) prepareMarks(ctx context.Context) error {
 }
 
 // markRemoved writes the ranges of records, joined with their neighbours, and then deletes the neighbours' marks.
-func (b *Broker) markRemoved(records []waitingRecord) error {
+func (m *markStore) markRemoved(records []waitingRecord) error {
 	before, after := map[logID]offsetSet{}, map[logID]*offsetSet{}
-	x := &b.operator.marks
+	x := &m.index
 	x.mu.Lock()
 	for _, r := range records {
 		id := r.log.logID
@@ -128,13 +136,13 @@ func (b *Broker) markRemoved(records []waitingRecord) error {
 	x.mu.Unlock()
 	var added, replaced []*kgo.Record
 	for id := range after {
-		added = append(added, b.rangeMarks(id, *after[id], before[id], true)...)
-		replaced = append(replaced, b.rangeMarks(id, before[id], *after[id], false)...)
+		added = append(added, m.rangeMarks(id, *after[id], before[id], true)...)
+		replaced = append(replaced, m.rangeMarks(id, before[id], *after[id], false)...)
 	}
-	if err := b.publishAll(added); err != nil {
+	if err := m.producer.sendAll(added); err != nil {
 		return err
 	}
-	_ = b.publishAll(replaced) // they only take up room
+	_ = m.producer.sendAll(replaced) // they only take up room
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, r := range added {
@@ -146,10 +154,10 @@ func (b *Broker) markRemoved(records []waitingRecord) error {
 }
 
 // rangeMarks returns a mark for each range of set that except does not have.
-func (b *Broker) rangeMarks(id logID, set, except offsetSet, hold bool) (marks []*kgo.Record) {
+func (m *markStore) rangeMarks(id logID, set, except offsetSet, hold bool) (marks []*kgo.Record) {
 	for _, r := range set {
 		if i, j, _ := except.touching(r); i == j || except[i] != r {
-			marks = append(marks, b.mark(fmt.Sprintf(removedMark, id.topic, id.topicID, id.partition, r.from, r.to), hold))
+			marks = append(marks, m.mark(fmt.Sprintf(removedMark, id.topic, id.topicID, id.partition, r.from, r.to), hold))
 		}
 	}
 	return marks

@@ -21,11 +21,13 @@ import (
 // maxIndexAge is far below delete.retention.ms, after which a reader could miss a tombstone.
 const maxIndexAge = 10 * time.Minute
 
-// operatorCache is what a Broker remembers between scans, so that each reads only what is new.
-type operatorCache struct {
+// removalStore removes records, and remembers which are gone, so that each scan reads only what is new.
+type removalStore struct {
+	cluster    *cluster
+	logs       logReader
+	producer   *producer
+	marks      *markStore
 	tombstones sync.Map // a *tombstoneIndex by logID
-	marks      markIndex
-	readers    readerIndex
 }
 
 // tombstoneIndex says which offsets of a compacted partition have no live record.
@@ -51,8 +53,8 @@ func (x *tombstoneIndex) enter(r *kgo.Record) {
 	x.next = r.Offset + 1
 }
 
-func (b *Broker) loadTombstones(ctx context.Context, p *partitionLog) error {
-	cached, _ := b.operator.tombstones.LoadOrStore(p.logID, new(tombstoneIndex))
+func (s *removalStore) loadTombstones(ctx context.Context, p *partitionLog) error {
+	cached, _ := s.tombstones.LoadOrStore(p.logID, new(tombstoneIndex))
 	x, _ := cached.(*tombstoneIndex)
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -60,7 +62,7 @@ func (b *Broker) loadTombstones(ctx context.Context, p *partitionLog) error {
 		x.next, x.live, x.gone = 0, map[string]int64{}, nil
 	}
 	next := x.next
-	err := b.readToEnd(ctx, p, &next, x.enter)
+	err := s.logs.readToEnd(ctx, p, &next, x.enter)
 	x.gone.add(x.next, next)
 	if x.next, p.gone = next, slices.Clone(x.gone); err == nil {
 		x.readAt = time.Now()
@@ -68,28 +70,28 @@ func (b *Broker) loadTombstones(ctx context.Context, p *partitionLog) error {
 	return err
 }
 
-// loadRemovals finds out what is gone from partitions of one topic.
-func (b *Broker) loadRemovals(ctx context.Context, logs []*partitionLog) (err error) {
+// load finds out what is gone from partitions of one topic.
+func (s *removalStore) load(ctx context.Context, logs []*partitionLog) (err error) {
 	for _, p := range logs {
 		if p.kind == foreignTopic {
-			return b.loadMarks(ctx, logs)
+			return s.marks.load(ctx, logs)
 		}
 		if p.kind != retryTopic && err == nil {
-			err = b.loadTombstones(ctx, p)
+			err = s.loadTombstones(ctx, p)
 		}
 	}
 	return err
 }
 
-// prepareRemovals fails before the first copy if its original could not be removed.
-func (b *Broker) prepareRemovals(ctx context.Context, q *backlog) error {
-	switch kind := b.names.kindOf(q.queue); {
+// prepare fails before the first copy if its original could not be removed.
+func (s *removalStore) prepare(ctx context.Context, q *backlog) error {
+	switch kind := s.cluster.names.kindOf(q.queue); {
 	case q.group != nil, kind == retryTopic:
 		return unsupported("only its consumers can take records out of %s", q.queue)
 	case kind == foreignTopic:
-		return b.prepareMarks(ctx)
+		return s.marks.prepare(ctx)
 	}
-	info, err := b.describeTopic(ctx, q.queue)
+	info, err := s.cluster.describeTopic(ctx, q.queue)
 	return cmp.Or(err, info.needs(kmsg.ACLOperationWrite))
 }
 
@@ -109,14 +111,14 @@ func (t topicInfo) needs(operations ...kmsg.ACLOperation) error {
 
 var operationNames = map[kmsg.ACLOperation]string{kmsg.ACLOperationRead: "Read", kmsg.ACLOperationWrite: "Write"}
 
-// removeRecords removes records of one topic.
-func (b *Broker) removeRecords(records []waitingRecord) error {
+// remove removes records of one topic.
+func (s *removalStore) remove(records []waitingRecord) error {
 	if len(records) > 0 && records[0].log.kind == foreignTopic {
-		return b.markRemoved(records)
+		return s.marks.markRemoved(records)
 	}
 	tombstones := make([]*kgo.Record, len(records))
 	for i, r := range records {
 		tombstones[i] = removal(r.Record)
 	}
-	return b.publishAll(tombstones)
+	return s.producer.sendAll(tombstones)
 }

@@ -44,26 +44,19 @@ type session struct {
 	cancel     context.CancelFunc
 	goroutines sync.WaitGroup
 	finished   chan struct{} // closed when they have ended
-	checkNow   signal        // of the topics
-	checkHolds signal
-	lostAnswer lostAnswerHook
-	warned     sync.Map // by subject
 
-	// Set by the first Consume, before any goroutine starts.
-	client     *kgo.Client
-	instanceID *string
+	client  *kgo.Client // set by the first Consume, before any goroutine starts
+	member  *groupMember
+	commits *committer
+	watcher *topicWatcher
+	holds   *holdReader
+	notices *notifier
 
 	mu      sync.Mutex
 	changed chan struct{} // made by a waiter, closed by the next change
 	err     error
 
-	memberID   string       // empty until it has joined
-	validUntil time.Time    // the coordinator cannot have dropped the member before then
-	lost       bool         // it has
-	partitions []*partition // the driver's own topics first
-	turn       int          // the index of the partition that claims next
-
-	sourcePartitions int // how many of them are of the source
+	assigned assignment
 
 	prefetch     int // 0 while paused
 	flow         int // counts the calls of Consume
@@ -74,8 +67,6 @@ type session struct {
 	unread     []*delivery            // wait for Receive
 	keys       map[string]*delivery   // the received delivery of each key
 	settling   int                    // settlements whose done was not called yet
-
-	commits commitQueue
 }
 
 var (
@@ -96,10 +87,11 @@ func (s signal) raise() {
 
 func newSession(b *Broker, sub broker.Subscription, topology queueTopology) *session {
 	s := &session{
-		Receipts: lease.NewReceipts(), broker: b, sub: sub, topology: topology, commits: newCommitQueue(),
-		finished: make(chan struct{}), checkNow: make(signal, 1), checkHolds: make(signal, 1),
-		deliveries: map[*delivery]struct{}{}, keys: map[string]*delivery{},
+		Receipts: lease.NewReceipts(), broker: b, sub: sub, topology: topology, notices: &notifier{listener: sub.Notify},
+		finished: make(chan struct{}), deliveries: map[*delivery]struct{}{}, keys: map[string]*delivery{},
 	}
+	s.member, s.commits = &groupMember{session: s}, newCommitter(s)
+	s.watcher, s.holds = &topicWatcher{s, make(signal, 1)}, &holdReader{s, make(signal, 1)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -118,7 +110,7 @@ func (s *session) Consume(ctx context.Context, prefetch int) error {
 	if err := s.startFlow(prefetch); err != nil {
 		return err
 	}
-	return s.await(ctx, func() bool { return s.memberID != "" })
+	return s.await(ctx, func() bool { return s.member.id != "" })
 }
 
 func (s *session) startFlow(prefetch int) error {
@@ -165,7 +157,7 @@ func (s *session) Receive(ctx context.Context) (broker.Delivery, error) {
 		return nil, broker.ErrPaused
 	}
 	if c := d.facts.Capture; d.partition.kind == holdTopic && c != nil && !d.facts.Redelivered {
-		s.notify(broker.NoticeReturned, c.ID)
+		s.notices.notify(broker.NoticeReturned, c.ID)
 	}
 	return d, nil
 }
@@ -180,7 +172,7 @@ func (s *session) nextRunnable() *delivery {
 	}
 	if i < 0 {
 		if len(s.unread) > 0 {
-			s.scheduleCommitForBlocked()
+			s.commits.scheduleForBlocked()
 		}
 		return nil
 	}
@@ -248,20 +240,8 @@ func (s *session) end(reason error) {
 	}()
 }
 
-func (s *session) notify(kind broker.NoticeKind, text string) {
-	if s.sub.Notify != nil {
-		s.sub.Notify(broker.Notice{Kind: kind, Text: text})
-	}
-}
-
-// warn reports a fault, at most once a minute for each format. The lock is not held.
-func (s *session) warn(format string, args ...any) {
-	last, _ := s.warned.Load(format)
-	if at, _ := last.(time.Time); time.Since(at) > time.Minute {
-		s.warned.Store(format, time.Now())
-		s.notify(broker.NoticeWarning, fmt.Sprintf(format, args...))
-	}
-}
+// patience is how long a session outlasts a silent cluster.
+func (s *session) patience() time.Duration { return 2 * s.broker.conf.SessionTimeout }
 
 // broadcast wakes the callers of await. The lock is held.
 func (s *session) broadcast() {

@@ -19,14 +19,14 @@ const (
 func (s *session) claim(now time.Time) {
 	s.passSlowKeys(now)
 	ready := 0
-	for _, p := range s.partitions {
+	for _, p := range s.assigned.partitions {
 		ready += min(len(p.waiting), 1)
 	}
 	share := max(minShare, s.prefetch/max(ready, 1))
-	for idle := 0; idle < len(s.partitions) && s.prefetchUsed < s.prefetch; idle++ {
-		s.turn %= len(s.partitions)
-		p := s.partitions[s.turn]
-		s.turn++
+	for idle := 0; idle < len(s.assigned.partitions) && s.prefetchUsed < s.prefetch; idle++ {
+		s.assigned.turn %= len(s.assigned.partitions)
+		p := s.assigned.partitions[s.assigned.turn]
+		s.assigned.turn++
 		choose := func(e *entry) choice { return s.choose(p, e, now) }
 		for _, e := range p.claim(min(share, s.prefetch-s.prefetchUsed), ledgerRoom(s.commits.metadataLimit), choose) {
 			d := &delivery{session: s, partition: p, entry: e, raw: e.raw, counted: e.openRecord, flow: s.flow}
@@ -48,7 +48,7 @@ func (s *session) choose(p *partition, e *entry, now time.Time) choice {
 		}
 		return stop
 	case p.kind == holdTopic && !p.removals.fresh(now):
-		s.checkHolds.raise()
+		s.holds.checkNow.raise()
 		return stop
 	case holder != nil && holder.slow(now):
 		return skip

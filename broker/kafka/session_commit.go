@@ -28,8 +28,12 @@ const (
 	minMetadata = 64
 )
 
-// commitQueue has what waits for the next commit, and says when that is due. The session's lock guards it.
-type commitQueue struct {
+// committer makes a session's commits, one at a time, and decides when the next is due.
+type committer struct {
+	session    *session
+	lostAnswer lostAnswerHook
+
+	// The session's lock guards the rest.
 	waiters       []commitWaiter
 	metadataLimit int
 
@@ -51,79 +55,82 @@ type commitWaiter struct {
 	unanswered bool // a commit that carried it may have arrived
 }
 
-func newCommitQueue() commitQueue {
-	q := commitQueue{metadataLimit: maxMetadata, wake: make(signal, 1), linger: noCommitDue, over: make(chan struct{})}
-	q.timer = time.AfterFunc(0, q.wake.raise)
-	return q
+func newCommitter(s *session) *committer {
+	c := &committer{session: s, metadataLimit: maxMetadata, wake: make(signal, 1), linger: noCommitDue, over: make(chan struct{})}
+	c.timer = time.AfterFunc(0, c.wake.raise)
+	return c
 }
 
 // within asks for a commit after linger at the latest.
-func (q *commitQueue) within(linger time.Duration) {
-	if linger >= q.linger {
+func (c *committer) within(linger time.Duration) {
+	if linger >= c.linger {
 		return
 	}
-	if q.linger = linger; linger == 0 {
-		q.wake.raise()
+	if c.linger = linger; linger == 0 {
+		c.wake.raise()
 	} else {
-		q.wakeBy(time.Now().Add(linger))
+		c.wakeBy(time.Now().Add(linger))
 	}
 }
 
-func (q *commitQueue) wakeBy(at time.Time) {
-	if q.wakeAt.IsZero() || at.Before(q.wakeAt) {
-		q.wakeAt = at
-		q.timer.Reset(time.Until(at))
+func (c *committer) wakeBy(at time.Time) {
+	if c.wakeAt.IsZero() || at.Before(c.wakeAt) {
+		c.wakeAt = at
+		c.timer.Reset(time.Until(at))
 	}
 }
 
-// scheduleCommit commits at once only if a handler could run out of work. The lock is held.
-func (s *session) scheduleCommit() {
+// schedule commits at once only if a handler could run out of work. The lock is held.
+func (c *committer) schedule() {
+	s := c.session
 	switch {
 	case len(s.unread)+len(s.claimed) == 0, s.prefetch == 0:
-		s.commits.within(0)
+		c.within(0)
 	case 2*s.prefetchUsed <= s.prefetch:
-		s.commits.within(shortLinger)
+		c.within(shortLinger)
 	default:
-		s.commits.within(longLinger)
+		c.within(longLinger)
 	}
 }
 
-// scheduleCommitForBlocked asks for records of other keys, because all unread ones wait for theirs. The lock is held.
-func (s *session) scheduleCommitForBlocked() {
+// scheduleForBlocked asks for records of other keys, because all unread ones wait for theirs. The lock is held.
+func (c *committer) scheduleForBlocked() {
+	s := c.session
 	switch {
-	case 2*len(s.commits.waiters) >= s.prefetch:
-		s.commits.within(0)
-	case len(s.commits.waiters) > 0, s.keys[s.unread[0].entry.key].slowAt.IsZero():
-		s.commits.within(shortLinger)
+	case 2*len(c.waiters) >= s.prefetch:
+		c.within(0)
+	case len(c.waiters) > 0, s.keys[s.unread[0].entry.key].slowAt.IsZero():
+		c.within(shortLinger)
 	}
 }
 
 // afterCommit calls w.done when the ledgers, as they are now, are committed. The lock is held, and the session has not ended.
-func (s *session) afterCommit(w commitWaiter) {
-	s.commits.waiters = append(s.commits.waiters, w)
-	s.scheduleCommit()
+func (c *committer) afterCommit(w commitWaiter) {
+	c.waiters = append(c.waiters, w)
+	c.schedule()
 }
 
-// commitLoop commits until the session ends, and once more for the records that this gives back. ctx lasts a little longer
+// run commits until the session ends, and once more for the records that this gives back. ctx lasts a little longer
 // than the session.
-func (s *session) commitLoop(ctx context.Context) {
+func (c *committer) run(ctx context.Context) {
+	s := c.session
 	for last := false; !last; {
 		select {
-		case <-s.commits.wake:
-			if s.postponeCommit() {
+		case <-c.wake:
+			if c.postpone() {
 				continue
 			}
 		case <-s.Done():
 			last = true
 		}
-		if err := s.commitPatiently(ctx); err != nil {
+		if err := c.commitPatiently(ctx); err != nil {
 			s.end(err)
 		}
 	}
-	close(s.commits.over)
+	close(c.over)
 	s.mu.Lock()
-	s.commits.timer.Stop()
-	left := s.commits.waiters
+	c.timer.Stop()
+	left := c.waiters
 	s.mu.Unlock()
 	for _, w := range left {
 		if w.unanswered {
@@ -134,54 +141,53 @@ func (s *session) commitLoop(ctx context.Context) {
 	}
 }
 
-// postponeCommit gives fast handlers the time to finish a prefetch. A small commit now would hold up the full one.
-func (s *session) postponeCommit() bool {
+// postpone gives fast handlers the time to finish a prefetch. A small commit now would hold up the full one.
+func (c *committer) postpone() bool {
+	s := c.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q := &s.commits
-	if q.linger == 0 || len(s.unread) == 0 || time.Until(q.restUntil) <= 0 {
+	if c.linger == 0 || len(s.unread) == 0 || time.Until(c.restUntil) <= 0 {
 		return false
 	}
-	q.wakeAt = time.Time{}
-	q.wakeBy(q.restUntil)
+	c.wakeAt = time.Time{}
+	c.wakeBy(c.restUntil)
 	return true
 }
 
 // commitPatiently outlasts a rebalance and the move of a coordinator. Each try is built anew, so that it has no partition
 // that was revoked meanwhile: the coordinator would accept that.
-func (s *session) commitPatiently(ctx context.Context) error {
+func (c *committer) commitPatiently(ctx context.Context) error {
+	s := c.session
 	giveUp := time.Now().Add(s.patience())
 	for tries := 0; ; tries++ {
-		err := s.commit(ctx)
+		err := c.commit(ctx)
 		switch {
 		case err == nil:
 			return nil
 		case isAny(err, kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.StaleMemberEpoch):
-		case isAny(err, kerr.OffsetMetadataTooLarge, kerr.InvalidCommitOffsetSize) && s.shrinkLedgers():
+		case isAny(err, kerr.OffsetMetadataTooLarge, kerr.InvalidCommitOffsetSize) && c.shrinkLedgers():
 		case s.ctx.Err() != nil, broker.HasClass(err):
-			return s.groupError(err)
+			return s.member.explain(err)
 		case isUnknownTopic(err):
-			s.checkNow.raise()
+			s.watcher.checkNow.raise()
 		case !errors.Is(classOf(err), broker.ErrUnreachable):
-			return s.groupError(err)
+			return s.member.explain(err)
 		}
 		if time.Now().After(giveUp) || !wait.Sleep(ctx, backoff(tries)/4) {
-			return s.groupError(err)
+			return s.member.explain(err)
 		}
 	}
 }
 
-// patience is how long a session outlasts a silent cluster.
-func (s *session) patience() time.Duration { return 2 * s.broker.conf.SessionTimeout }
-
 // shrinkLedgers adapts to a broker with a lower offset.metadata.max.bytes.
-func (s *session) shrinkLedgers() bool {
+func (c *committer) shrinkLedgers() bool {
+	s := c.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.commits.metadataLimit <= minMetadata {
+	if c.metadataLimit <= minMetadata {
 		return false
 	}
-	s.commits.metadataLimit /= 2
+	c.metadataLimit /= 2
 	s.recall((*delivery).unreceived)
 	return true
 }
@@ -195,8 +201,8 @@ type commitRound struct {
 	waiters []commitWaiter
 }
 
-func (s *session) commit(ctx context.Context) error {
-	round, err := s.beginCommit()
+func (c *committer) commit(ctx context.Context) error {
+	round, err := c.begin()
 	if err != nil {
 		return err
 	}
@@ -208,41 +214,42 @@ func (s *session) commit(ctx context.Context) error {
 			}
 			close(decoded)
 		}()
-		err = s.sendCommit(ctx, round.request)
+		err = c.send(ctx, round.request)
 		<-decoded
 	}
 	if err != nil {
-		s.undoCommit(round, err)
+		c.undo(round, err)
 		return err
 	}
 	for _, w := range round.waiters { // first, or the caller would count more open deliveries than its prefetch
 		w.done(nil)
 	}
-	s.endCommit(round)
+	c.confirm(round)
 	return nil
 }
 
-func (s *session) beginCommit() (commitRound, error) {
+func (c *committer) begin() (commitRound, error) {
+	s := c.session
 	req := kmsg.NewPtrOffsetCommitRequest()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	req.Group, req.InstanceID = s.topology.group, s.instanceID
+	req.Group, req.InstanceID = s.topology.group, s.member.instanceID
 	req.MemberID, req.Generation = s.client.GroupMetadata()
-	if s.lost || len(s.partitions) > 0 && req.MemberID != s.memberID {
+	if s.member.lost || len(s.assigned.partitions) > 0 && req.MemberID != s.member.id {
 		return commitRound{}, kerr.UnknownMemberID
 	}
 	now := time.Now()
-	s.commits.linger, s.commits.wakeAt = noCommitDue, time.Time{}
-	s.commits.wakeBy(now.Add(s.broker.conf.SessionTimeout / 4))
-	s.commits.begun++
+	c.linger, c.wakeAt = noCommitDue, time.Time{}
+	c.wakeBy(now.Add(s.broker.conf.SessionTimeout / 4))
+	c.begun++
 	s.claim(now)
-	round := commitRound{now, req, map[*partition]int64{}, slices.Clone(s.claimed), s.commits.waiters}
-	s.commits.waiters = nil
-	renew := s.validUntil.Sub(now) < s.broker.conf.SessionTimeout*2/3 // an accepted commit proves the membership
-	for i, p := range s.partitions {
+	round := commitRound{now, req, map[*partition]int64{}, slices.Clone(s.claimed), c.waiters}
+	c.waiters = nil
+	renew := s.member.validUntil.Sub(now) < s.broker.conf.SessionTimeout*2/3 // an accepted commit proves the membership
+	for i, p := range s.assigned.partitions {
 		s.throttle(p)
 		if p.advance(); p.changed || renew && i == 0 {
-			offset, metadata := p.snapshot().encode(s.commits.metadataLimit)
+			offset, metadata := p.snapshot().encode(c.metadataLimit)
 			round.offsets[p], p.changed = offset, false
 			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.topic {
 				req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: p.topic, TopicID: s.topology.topics[p.kind].id})
@@ -254,12 +261,12 @@ func (s *session) beginCommit() (commitRound, error) {
 	return round, nil
 }
 
-// sendCommit sends a plain request: the client's own commit waits for the end of a rebalance.
-func (s *session) sendCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, s.broker.conf.SessionTimeout)
+// send sends a plain request: the client's own commit waits for the end of a rebalance.
+func (c *committer) send(ctx context.Context, req *kmsg.OffsetCommitRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, c.session.broker.conf.SessionTimeout)
 	defer cancel()
-	s.lostAnswer.seen.Store(false)
-	resp, err := req.RequestWith(ctx, s.client)
+	c.lostAnswer.seen.Store(false)
+	resp, err := req.RequestWith(ctx, c.session.client)
 	if err != nil {
 		return err
 	}
@@ -281,29 +288,30 @@ func (h *lostAnswerHook) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, result kgo
 	}
 }
 
-func (s *session) undoCommit(round commitRound, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (c *committer) undo(round commitRound, err error) {
+	c.session.mu.Lock()
+	defer c.session.mu.Unlock()
 	for p := range round.offsets {
 		p.changed = true
 	}
-	if s.lostAnswer.seen.Load() || !errors.As(err, new(*kerr.Error)) {
+	if c.lostAnswer.seen.Load() || !errors.As(err, new(*kerr.Error)) {
 		for i := range round.waiters {
 			round.waiters[i].unanswered = true
 		}
 	}
-	s.commits.waiters = append(round.waiters, s.commits.waiters...)
+	c.waiters = append(round.waiters, c.waiters...)
 }
 
-func (s *session) endCommit(round commitRound) {
+func (c *committer) confirm(round commitRound) {
+	s := c.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for p, offset := range round.offsets {
-		p.commit, s.validUntil = offset, round.began.Add(s.broker.conf.SessionTimeout)
+		p.commit, s.member.validUntil = offset, round.began.Add(s.broker.conf.SessionTimeout)
 	}
 	s.unread, s.claimed = append(s.unread, s.claimed...), nil
-	s.commits.restUntil = time.Now().Add(min(max(time.Since(round.began), shortLinger), longLinger))
-	s.commits.confirmed = s.commits.begun
+	c.restUntil = time.Now().Add(min(max(time.Since(round.began), shortLinger), longLinger))
+	c.confirmed = c.begun
 	s.settling -= len(round.waiters)
 	s.broadcast()
 }

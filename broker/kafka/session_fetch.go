@@ -27,7 +27,7 @@ func (s *session) fetchLoop() {
 		fetches := s.client.PollFetches(s.ctx)
 		fetches.EachPartition(func(f kgo.FetchTopicPartition) {
 			if problem := s.buffer(f); problem != "" {
-				s.warn("partition %d of topic %s: %s", f.Partition, f.Topic, problem)
+				s.notices.warn("partition %d of topic %s: %s", f.Partition, f.Topic, problem)
 			}
 			if f.Err != nil && s.ctx.Err() == nil {
 				s.onFetchError(f)
@@ -40,15 +40,15 @@ func (s *session) fetchLoop() {
 func (s *session) onFetchError(f kgo.FetchTopicPartition) {
 	switch err := classify("read topic "+f.Topic, f.Err); {
 	case errors.As(f.Err, new(*kgo.ErrGroupSession)):
-		s.end(s.groupError(f.Err))
+		s.end(s.member.explain(f.Err))
 	case isUnknownTopic(err):
-		s.checkNow.raise()
+		s.watcher.checkNow.raise()
 	case isDenied(err):
 		s.end(&setupError{err, []string{grantCommand("topic", f.Topic, "Read")}})
 	case broker.Permanent(err), errors.Is(err, broker.ErrClosed):
 		s.end(err)
 	default: // the other partitions go on
-		s.warn("partition %d of topic %s cannot be read: %v", f.Partition, f.Topic, f.Err)
+		s.notices.warn("partition %d of topic %s cannot be read: %v", f.Partition, f.Topic, f.Err)
 	}
 }
 
@@ -56,7 +56,7 @@ func (s *session) onFetchError(f kgo.FetchTopicPartition) {
 func (s *session) buffer(f kgo.FetchTopicPartition) (problem string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p := s.partition(partitionID{f.Topic, f.Partition})
+	p := s.assigned.partition(partitionID{f.Topic, f.Partition})
 	if p == nil || p.revoking || len(f.Records) == 0 {
 		return ""
 	}
@@ -80,7 +80,7 @@ func (s *session) buffer(f kgo.FetchTopicPartition) (problem string) {
 		p.applyRemovals(f.Records)
 	}
 	s.throttle(p)
-	s.scheduleCommit()
+	s.commits.schedule()
 	return problem
 }
 
@@ -101,7 +101,7 @@ func (s *session) orderKey(r *kgo.Record, kind topicKind) string {
 func (s *session) throttle(p *partition) {
 	limit := copyBuffer
 	if p.kind == foreignTopic {
-		limit = sourceBuffer / s.sourcePartitions
+		limit = sourceBuffer / s.assigned.sourcePartitions
 	}
 	s.setPaused(p, p.bytes > limit || p.paused && p.bytes > limit/2)
 }

@@ -22,71 +22,91 @@ func (s *session) join() error {
 	ctx, cancel := wait.GracePeriod(s.ctx, leaveTimeout)
 	options := append(balancerOptions(conf.Assignor),
 		kgo.WithContext(ctx), kgo.ConsumerGroup(s.topology.group), kgo.ConsumeTopics(s.topology.consumed()...),
-		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.KeepControlRecords(), kgo.WithHooks(&s.lostAnswer),
+		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.KeepControlRecords(), kgo.WithHooks(&s.commits.lostAnswer),
 		kgo.FetchMaxWait(fetchWait), kgo.FetchMaxBytes(maxFetchBytes),
 		kgo.SessionTimeout(conf.SessionTimeout), kgo.RebalanceTimeout(conf.RevokeTimeout+conf.CallTimeout),
 		kgo.HeartbeatInterval(min(conf.SessionTimeout/10, 500*time.Millisecond)), // a member hears of a rebalance by its heartbeat
-		kgo.OnPartitionsAssigned(s.onAssigned), kgo.OnOffsetsFetched(s.onOffsetsFetched), kgo.AdjustFetchOffsetsFn(s.fetchOffsets),
-		kgo.OnPartitionsRevoked(s.onRevoked), kgo.OnPartitionsLost(s.onLost),
+		kgo.OnPartitionsAssigned(s.member.onAssigned), kgo.OnOffsetsFetched(s.member.onOffsetsFetched), kgo.AdjustFetchOffsetsFn(s.member.fetchOffsets),
+		kgo.OnPartitionsRevoked(s.member.onRevoked), kgo.OnPartitionsLost(s.member.onLost),
 	)
 	if conf.InstanceID != "" {
-		s.instanceID = new(s.broker.sessions.instanceID(s, conf.InstanceID))
-		options = append(options, kgo.InstanceID(*s.instanceID))
+		s.member.instanceID = new(s.broker.sessions.instanceID(s, conf.InstanceID))
+		options = append(options, kgo.InstanceID(*s.member.instanceID))
 	}
 	var err error
-	if s.client, err = s.broker.newClient(options...); err != nil {
+	if s.client, err = s.broker.cluster.newClient(options...); err != nil {
 		cancel()
 		return err
 	}
 	s.goroutines.Go(s.fetchLoop)
-	s.goroutines.Go(s.watchLoop)
-	s.goroutines.Go(s.removalsLoop)
+	s.goroutines.Go(s.watcher.run)
+	s.goroutines.Go(s.holds.run)
 	s.goroutines.Go(func() { s.SendUntil(s.Done(), s.broker.sendReceipts) })
 	s.goroutines.Go(func() {
 		defer cancel()
 		defer context.AfterFunc(s.broker.ctx, cancel)()
-		s.commitLoop(ctx)
+		s.commits.run(ctx)
 		s.client.Close()
 		if errors.Is(s.Err(), broker.ErrClosed) {
-			s.trim(ctx)
+			s.watcher.trim(ctx)
 		}
 	})
 	return nil
 }
 
-// partition returns an assigned partition, or nil. The lock is held.
-func (s *session) partition(id partitionID) *partition {
-	if i := slices.IndexFunc(s.partitions, func(p *partition) bool { return p.partitionID == id }); i >= 0 {
-		return s.partitions[i]
+// assignment has the partitions of a session, whose lock guards it.
+type assignment struct {
+	partitions       []*partition // the driver's own topics first
+	sourcePartitions int          // how many of them are of the source
+	turn             int          // the index of the partition that claims next
+}
+
+// partition returns an assigned partition, or nil.
+func (a *assignment) partition(id partitionID) *partition {
+	if i := slices.IndexFunc(a.partitions, func(p *partition) bool { return p.partitionID == id }); i >= 0 {
+		return a.partitions[i]
 	}
 	return nil
 }
 
-func (s *session) setPartitions(list []*partition) {
-	slices.SortFunc(list, func(a, b *partition) int { return cmp.Or(cmp.Compare(b.kind, a.kind), cmp.Compare(a.index, b.index)) })
-	s.partitions, s.sourcePartitions = list, 0
+func (a *assignment) set(list []*partition) {
+	slices.SortFunc(list, func(p, q *partition) int { return cmp.Or(cmp.Compare(q.kind, p.kind), cmp.Compare(p.index, q.index)) })
+	a.partitions, a.sourcePartitions = list, 0
 	for _, p := range list {
 		if p.kind == foreignTopic {
-			s.sourcePartitions++
+			a.sourcePartitions++
 		}
 	}
 }
 
+// groupMember follows a session's membership of its group through rebalances.
+type groupMember struct {
+	session    *session
+	instanceID *string // of a static member; set before it joins
+
+	// The session's lock guards these.
+	id         string    // empty until it has joined
+	validUntil time.Time // the coordinator cannot have dropped the member before then
+	lost       bool      // it has
+}
+
 // onAssigned ends the session if the client has joined again under a new id. Others may have had its partitions meanwhile.
-func (s *session) onAssigned(_ context.Context, client *kgo.Client, _ map[string][]int32) {
+func (m *groupMember) onAssigned(_ context.Context, client *kgo.Client, _ map[string][]int32) {
+	s := m.session
 	id, _ := client.GroupMetadata()
 	s.mu.Lock()
-	s.memberID = cmp.Or(s.memberID, id)
-	replaced := s.memberID != id
+	m.id = cmp.Or(m.id, id)
+	replaced := m.id != id
 	s.broadcast()
 	s.mu.Unlock()
 	if replaced {
-		s.end(s.groupError(kerr.UnknownMemberID))
+		s.end(m.explain(kerr.UnknownMemberID))
 	}
 }
 
 // onOffsetsFetched reads the ledgers of new partitions.
-func (s *session) onOffsetsFetched(_ context.Context, _ *kgo.Client, resp *kmsg.OffsetFetchResponse) error {
+func (m *groupMember) onOffsetsFetched(_ context.Context, _ *kgo.Client, resp *kmsg.OffsetFetchResponse) error {
+	s := m.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, group := range resp.Groups {
@@ -96,7 +116,7 @@ func (s *session) onOffsetsFetched(_ context.Context, _ *kgo.Client, resp *kmsg.
 				return kerr.UnknownTopicID
 			}
 			for _, commit := range t.Partitions {
-				if err := s.addPartition(kind, commit); err != nil {
+				if err := m.addPartition(kind, commit); err != nil {
 					return err
 				}
 			}
@@ -106,26 +126,28 @@ func (s *session) onOffsetsFetched(_ context.Context, _ *kgo.Client, resp *kmsg.
 	return nil
 }
 
-func (s *session) addPartition(kind topicKind, commit kmsg.OffsetFetchResponseGroupTopicPartition) error {
+func (m *groupMember) addPartition(kind topicKind, commit kmsg.OffsetFetchResponseGroupTopicPartition) error {
+	s := m.session
 	id := partitionID{s.topology.topics[kind].name, commit.Partition}
-	if commit.ErrorCode != 0 || s.partition(id) != nil {
+	if commit.ErrorCode != 0 || s.assigned.partition(id) != nil {
 		return kerr.ErrorForCode(commit.ErrorCode)
 	}
 	l := decodeLedger(commit.Offset, *cmp.Or(commit.Metadata, new("")))
 	if commit.Offset < 0 && kind == foreignTopic {
 		l.next = s.topology.start[id.index] // 0 for a partition that was added since
 	}
-	s.setPartitions(append(s.partitions, newPartition(id, kind, l)))
+	s.assigned.set(append(s.assigned.partitions, newPartition(id, kind, l)))
 	return nil
 }
 
 // fetchOffsets makes the client start where the ledgers do.
-func (s *session) fetchOffsets(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+func (m *groupMember) fetchOffsets(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	s := m.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for topic, partitions := range offsets {
 		for index := range partitions {
-			p := s.partition(partitionID{topic, index})
+			p := s.assigned.partition(partitionID{topic, index})
 			if p == nil {
 				return nil, fmt.Errorf("the coordinator sent no offset for partition %d of topic %s", index, topic)
 			}
@@ -136,12 +158,13 @@ func (s *session) fetchOffsets(_ context.Context, offsets map[string]map[int32]k
 }
 
 // onRevoked hands partitions over: it takes back the records that have not started, waits for the others, and commits.
-func (s *session) onRevoked(ctx context.Context, _ *kgo.Client, revoked map[string][]int32) {
+func (m *groupMember) onRevoked(ctx context.Context, _ *kgo.Client, revoked map[string][]int32) {
+	s := m.session
 	if len(revoked) == 0 {
 		return
 	}
 	s.mu.Lock()
-	for _, p := range s.partitions {
+	for _, p := range s.assigned.partitions {
 		p.revoking = slices.Contains(revoked[p.topic], p.index)
 	}
 	s.mu.Unlock()
@@ -149,8 +172,8 @@ func (s *session) onRevoked(ctx context.Context, _ *kgo.Client, revoked map[stri
 	limited, cancel := context.WithTimeout(ctx, s.broker.conf.RevokeTimeout)
 	defer cancel()
 	running := 0
-	if s.await(limited, func() bool { running = s.recallRevoked(); return running == 0 }) != nil && s.ctx.Err() == nil {
-		s.warn("%d records were still running %v after their partitions were revoked, and run again at the next owner; "+
+	if s.await(limited, func() bool { running = m.recallRevoked(); return running == 0 }) != nil && s.ctx.Err() == nil {
+		s.notices.warn("%d records were still running %v after their partitions were revoked, and run again at the next owner; "+
 			"raise revoke_timeout above the time of the slowest handler", running, s.broker.conf.RevokeTimeout)
 	}
 
@@ -163,7 +186,7 @@ func (s *session) onRevoked(ctx context.Context, _ *kgo.Client, revoked map[stri
 		if s.commits.confirmed < wanted {
 			return false
 		}
-		s.setPartitions(slices.DeleteFunc(s.partitions, func(p *partition) bool {
+		s.assigned.set(slices.DeleteFunc(s.assigned.partitions, func(p *partition) bool {
 			s.setPaused(p, p.paused && !p.revoking)
 			return p.revoking
 		}))
@@ -175,8 +198,8 @@ func (s *session) onRevoked(ctx context.Context, _ *kgo.Client, revoked map[stri
 }
 
 // recallRevoked takes back the deliveries of revoked partitions that have not started, and counts the others. The lock is held.
-func (s *session) recallRevoked() (running int) {
-	s.recall(func(d *delivery) bool {
+func (m *groupMember) recallRevoked() (running int) {
+	m.session.recall(func(d *delivery) bool {
 		if d.partition.revoking && d.state >= stateStarted {
 			running++
 		}
@@ -186,16 +209,17 @@ func (s *session) recallRevoked() (running int) {
 }
 
 // onLost stops all work at once. The client reports the reason a moment later, if it has one.
-func (s *session) onLost(context.Context, *kgo.Client, map[string][]int32) {
+func (m *groupMember) onLost(context.Context, *kgo.Client, map[string][]int32) {
+	s := m.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lost = true
+	m.lost = true
 	s.commits.wakeBy(time.Now().Add(time.Second))
 }
 
-// groupError explains why a member cannot join or commit.
-func (s *session) groupError(err error) error {
-	what := fmt.Sprintf("group %q", s.topology.group)
+// explain explains why a member cannot join or commit.
+func (m *groupMember) explain(err error) error {
+	what := fmt.Sprintf("group %q", m.session.topology.group)
 	class, advice := broker.ErrConfig, ""
 	switch {
 	case isAny(err, kerr.InconsistentGroupProtocol, kerr.UnsupportedAssignor):
@@ -207,7 +231,7 @@ func (s *session) groupError(err error) error {
 	case isAny(err, kerr.OffsetMetadataTooLarge):
 		advice = "raise the broker's offset.metadata.max.bytes to its default, 4096"
 	case isAny(err, kerr.GroupAuthorizationFailed):
-		return &setupError{classify(what, err), []string{grantCommand("group", s.topology.group, "Read")}}
+		return &setupError{classify(what, err), []string{grantCommand("group", m.session.topology.group, "Read")}}
 	case isAny(err, kerr.UnknownMemberID, kerr.IllegalGeneration, kerr.FencedMemberEpoch, kerr.GroupIDNotFound), isUnknownTopic(err):
 		class, advice = broker.ErrDetached, "this member has lost its partitions"
 	default:

@@ -71,7 +71,7 @@ func (s *queueSurvey) known(what string, err error) bool {
 func (s *queueSurvey) examine(ctx context.Context) error {
 	q, err := s.broker.backlogOf(ctx, s.Queue)
 	if err == nil {
-		s.Ready, _, err = s.broker.countWaiting(ctx, q.logs)
+		s.Ready, _, err = s.broker.logs.countWaiting(ctx, q.logs)
 	}
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) er
 	for _, p := range logs {
 		unsettled := *p
 		unsettled.gone = offsetSet{{0, s.group.ledger(p.topic, p.partition).lowest()}}
-		head, err := s.broker.headOf(ctx, &unsettled)
+		head, err := s.broker.logs.headOf(ctx, &unsettled)
 		if err != nil {
 			return err
 		}
@@ -116,8 +116,8 @@ func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) er
 }
 
 // headOf returns the first record that is not gone, or zero.
-func (b *Broker) headOf(ctx context.Context, logs ...*partitionLog) (head partitionHead, err error) {
-	b.waitingIn(ctx, logs...)(func(r waitingRecord, failed error) bool {
+func (l logReader) headOf(ctx context.Context, logs ...*partitionLog) (head partitionHead, err error) {
+	l.waitingIn(ctx, logs...)(func(r waitingRecord, failed error) bool {
 		if err = failed; err == nil && r.Timestamp.UnixMilli() > 0 {
 			head = partitionHead{r.Partition, r.Offset, max(time.Since(r.Timestamp), 0)}
 		}
@@ -138,7 +138,7 @@ func watchLatePartitions(ctx context.Context, surveys []*queueSurvey) {
 			return
 		}
 		surveys = slices.DeleteFunc(surveys, func(s *queueSurvey) bool {
-			now, err := s.broker.describeSource(ctx, s.group.source)
+			now, err := s.broker.cluster.describeSource(ctx, s.group.source)
 			s.late = slices.DeleteFunc(s.late, func(h partitionHead) bool { return now.ledger(now.topic, h.partition).lowest() > h.offset })
 			return !s.known("stuck partitions", err) || len(s.late) == 0
 		})

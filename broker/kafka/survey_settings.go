@@ -58,7 +58,7 @@ func (r retention) bounds(topic string) (all []string) {
 
 // settingsOf returns no settings if it may not read them.
 func (s *queueSurvey) settingsOf(ctx context.Context, topic string) map[string]string {
-	settings, err := s.broker.topicSettings(ctx, topic)
+	settings, err := s.broker.cluster.topicSettings(ctx, topic)
 	s.known("retention, which needs DescribeConfigs", err)
 	return settings
 }
@@ -83,13 +83,13 @@ func (s *queueSurvey) examineRetention(ctx context.Context, logs []*partitionLog
 }
 
 func (s *queueSurvey) partitionSizes(ctx context.Context, logs []*partitionLog) map[int32]int64 {
-	ctx, cancel := s.broker.callContext(ctx)
+	ctx, cancel := s.broker.cluster.callContext(ctx)
 	defer cancel()
 	var wanted kadm.TopicsSet
 	for _, p := range logs {
 		wanted.Add(p.topic, p.partition)
 	}
-	dirs, err := s.broker.admin.DescribeAllLogDirs(ctx, wanted)
+	dirs, err := s.broker.cluster.admin.DescribeAllLogDirs(ctx, wanted)
 	s.known("the size of the backlog, which needs Describe on the cluster", err)
 	sizes := map[int32]int64{}
 	for _, node := range dirs {
@@ -110,7 +110,7 @@ func (s *queueSurvey) examineDeadLetters(ctx context.Context, topic string) {
 
 func (s *queueSurvey) examineOwnTopics(ctx context.Context) {
 	for _, kind := range ownKinds {
-		info, err := s.broker.describeTopic(ctx, s.broker.names.topic(s.group.source, kind))
+		info, err := s.broker.cluster.describeTopic(ctx, s.broker.names.topic(s.group.source, kind))
 		if errors.Is(err, broker.ErrMissing) || !s.known("the "+string(kind)+" topic", err) {
 			continue
 		}
@@ -139,10 +139,10 @@ func (s *queueSurvey) countParked(ctx context.Context, topic string) error {
 	if err != nil {
 		return err
 	}
-	if s.Parked, _, err = s.broker.countWaiting(ctx, q.logs); err != nil {
+	if s.Parked, _, err = s.broker.logs.countWaiting(ctx, q.logs); err != nil {
 		return err
 	}
-	head, err := s.broker.headOf(ctx, q.logs...)
+	head, err := s.broker.logs.headOf(ctx, q.logs...)
 	s.ParkedOldest = head.age
 	return err
 }

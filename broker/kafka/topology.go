@@ -43,18 +43,18 @@ func (s sourceInfo) ledger(topic string, partition int32) ledger {
 }
 
 // describeSource finds a queue. Unless Config.Start is set, a group that has no offset on the topic is missing.
-func (b *Broker) describeSource(ctx context.Context, src source) (sourceInfo, error) {
-	info, err := b.describeTopic(ctx, src.topic)
+func (c *cluster) describeSource(ctx context.Context, src source) (sourceInfo, error) {
+	info, err := c.describeTopic(ctx, src.topic)
 	if err != nil {
 		return sourceInfo{}, fmt.Errorf("queue %v: %w", src, err)
 	}
-	ctx, cancel := b.callContext(ctx)
+	ctx, cancel := c.callContext(ctx)
 	defer cancel()
-	commits, err := b.admin.FetchOffsets(ctx, src.group)
+	commits, err := c.admin.FetchOffsets(ctx, src.group)
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 		return sourceInfo{}, classify(fmt.Sprintf("read the offsets of group %q", src.group), err)
 	}
-	if len(commits[src.topic]) == 0 && b.conf.Start == "" {
+	if len(commits[src.topic]) == 0 && c.conf.Start == "" {
 		return sourceInfo{}, fmt.Errorf("kafka: queue %v: the group has no offsets on this topic. If it is new, or its offsets have expired, "+
 			"add start=earliest or start=latest to the URL: %w", src, broker.ErrMissing)
 	}
@@ -69,8 +69,8 @@ type topicSpec struct {
 }
 
 // ownTopics describes the topics of a queue whose backoff schedule has that many delays, in the order of ownKinds.
-func (b *Broker) ownTopics(ctx context.Context, src source, delays int) []topicSpec {
-	settings, _ := b.topicSettings(ctx, src.topic) // DescribeConfigs is optional
+func (c *cluster) ownTopics(ctx context.Context, src source, delays int) []topicSpec {
+	settings, _ := c.topicSettings(ctx, src.topic) // DescribeConfigs is optional
 	limit, err := strconv.ParseInt(settings[settingMaxBytes], 10, 64)
 	if err != nil {
 		limit = defaultMaxBytes
@@ -78,25 +78,25 @@ func (b *Broker) ownTopics(ctx context.Context, src source, delays int) []topicS
 	maxBytes := strconv.FormatInt(min(max(limit, defaultMaxBytes)+copyHeadroom, maxRecord), 10)
 	compacted := map[string]string{settingCleanup: "compact", settingMaxBytes: maxBytes}
 	return []topicSpec{
-		{b.names.topic(src, retryTopic), 1 + delays, map[string]string{
+		{c.names.topic(src, retryTopic), 1 + delays, map[string]string{
 			settingCleanup: "delete", settingRetention: "-1", settingRetentionBytes: "-1", settingMaxBytes: maxBytes,
 		}},
-		{b.names.topic(src, holdTopic), 1, compacted},
-		{b.names.topic(src, parkedTopic), 1, compacted},
+		{c.names.topic(src, holdTopic), 1, compacted},
+		{c.names.topic(src, parkedTopic), 1, compacted},
 	}
 }
 
 // ensureTopics creates the topics that are missing, and waits until a broker knows them. It looks first, because without
 // the right to create, even an existing topic gives an error.
-func (b *Broker) ensureTopics(ctx context.Context, specs ...topicSpec) ([]topicInfo, error) {
-	ctx, cancel := b.callContext(ctx)
+func (c *cluster) ensureTopics(ctx context.Context, specs ...topicSpec) ([]topicInfo, error) {
+	ctx, cancel := c.callContext(ctx)
 	defer cancel()
 	var topics []string
 	for _, spec := range specs {
 		topics = append(topics, spec.name)
 	}
 	for tries := 0; ; tries++ {
-		infos, err := b.describeTopics(ctx, topics...)
+		infos, err := c.describeTopics(ctx, topics...)
 		if err != nil {
 			return nil, err
 		}
@@ -112,7 +112,7 @@ func (b *Broker) ensureTopics(ctx context.Context, specs ...topicSpec) ([]topicI
 			return infos, nil
 		}
 		if tries%8 == 0 { // again, in case one was still being deleted
-			if err := b.createTopics(ctx, missing); err != nil {
+			if err := c.createTopics(ctx, missing); err != nil {
 				return nil, err
 			}
 		}
@@ -120,12 +120,12 @@ func (b *Broker) ensureTopics(ctx context.Context, specs ...topicSpec) ([]topicI
 	}
 }
 
-func (b *Broker) createTopics(ctx context.Context, specs []topicSpec) error {
-	if b.conf.NoCreate {
+func (c *cluster) createTopics(ctx context.Context, specs []topicSpec) error {
+	if c.conf.NoCreate {
 		return &setupError{fmt.Errorf("kafka: topic %s does not exist, and creating topics is turned off: %w", specs[0].name, broker.ErrConfig), createCommands(specs)}
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = int32(b.conf.CallTimeout / time.Millisecond)
+	req.TimeoutMillis = int32(c.conf.CallTimeout / time.Millisecond)
 	for _, spec := range specs {
 		t := kmsg.CreateTopicsRequestTopic{Topic: spec.name, NumPartitions: int32(spec.partitions), ReplicationFactor: -1}
 		for name, value := range spec.settings {
@@ -133,7 +133,7 @@ func (b *Broker) createTopics(ctx context.Context, specs []topicSpec) error {
 		}
 		req.Topics = append(req.Topics, t)
 	}
-	resp, err := req.RequestWith(ctx, b.client)
+	resp, err := req.RequestWith(ctx, c.client)
 	if err != nil {
 		return classify("create topic "+specs[0].name, err)
 	}

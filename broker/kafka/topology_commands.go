@@ -21,13 +21,13 @@ func (e *setupError) Error() string {
 	return e.cause.Error() + "\nAsk an administrator to run:\n  " + strings.Join(e.commands, "\n  ")
 }
 
-func (b *Broker) setupCommands(src source, specs []topicSpec) []string {
+func (n names) setupCommands(src source, specs []topicSpec) []string {
 	return append(createCommands(specs),
 		grantCommand("group", src.group, "Read"),
 		grantCommand("topic", src.topic, "Read", "DescribeConfigs"),
-		grantCommand("topic", b.names.topic(src, retryTopic), "Read", "Write", "DescribeConfigs", "Delete"),
-		grantCommand("topic", b.names.topic(src, holdTopic), "Read", "Write", "DescribeConfigs"),
-		grantCommand("topic", b.names.topic(src, parkedTopic), "Write", "DescribeConfigs"),
+		grantCommand("topic", n.topic(src, retryTopic), "Read", "Write", "DescribeConfigs", "Delete"),
+		grantCommand("topic", n.topic(src, holdTopic), "Read", "Write", "DescribeConfigs"),
+		grantCommand("topic", n.topic(src, parkedTopic), "Write", "DescribeConfigs"),
 	)
 }
 

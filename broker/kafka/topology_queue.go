@@ -41,18 +41,18 @@ func (t queueTopology) kindOf(name string, id [16]byte) (topicKind, bool) {
 // missing, the error lists all that the queue needs, so that nobody has to ask an administrator twice.
 func (b *Broker) prepareQueue(ctx context.Context, src source, delays int) (queueTopology, error) {
 	t := queueTopology{source: src}
-	found, err := b.describeSource(ctx, src)
+	found, err := b.cluster.describeSource(ctx, src)
 	if err != nil && !isDenied(err) {
 		return t, err
 	}
-	specs := b.ownTopics(ctx, src, delays)
+	specs := b.cluster.ownTopics(ctx, src, delays)
 	if err == nil {
-		t.topics, err = b.grantedTopics(ctx, found.info, specs)
+		t.topics, err = b.cluster.grantedTopics(ctx, found.info, specs)
 	}
 	if setup, ok := errors.AsType[*setupError](err); ok {
-		return t, &setupError{setup.cause, b.setupCommands(src, specs)}
+		return t, &setupError{setup.cause, b.names.setupCommands(src, specs)}
 	} else if isDenied(err) {
-		return t, &setupError{err, b.setupCommands(src, specs)}
+		return t, &setupError{err, b.names.setupCommands(src, specs)}
 	}
 	for i, kind := range ownKinds {
 		if err == nil {
@@ -67,9 +67,9 @@ func (b *Broker) prepareQueue(ctx context.Context, src source, delays int) (queu
 	return t, err
 }
 
-func (b *Broker) grantedTopics(ctx context.Context, src topicInfo, specs []topicSpec) (map[topicKind]topicInfo, error) {
+func (c *cluster) grantedTopics(ctx context.Context, src topicInfo, specs []topicSpec) (map[topicKind]topicInfo, error) {
 	const read, write = kmsg.ACLOperationRead, kmsg.ACLOperationWrite
-	infos, err := b.ensureTopics(ctx, specs...)
+	infos, err := c.ensureTopics(ctx, specs...)
 	if err != nil {
 		return nil, err
 	}
@@ -87,8 +87,8 @@ func (t *queueTopology) warn(format string, args ...any) {
 // checkSettings refuses a topic that would delete parked or held records, and warns of smaller risks.
 func (t *queueTopology) checkSettings(ctx context.Context, b *Broker, kind topicKind, spec topicSpec) error {
 	var settings map[string]string
-	err := b.duringElections(ctx, "topic "+spec.name, func(ctx context.Context, _ bool) (err error) {
-		if settings, err = b.topicSettings(ctx, spec.name); isUnknownTopic(err) {
+	err := b.cluster.duringElections(ctx, "topic "+spec.name, func(ctx context.Context, _ bool) (err error) {
+		if settings, err = b.cluster.topicSettings(ctx, spec.name); isUnknownTopic(err) {
 			return kerr.UnknownTopicOrPartition // a new topic has not reached every broker yet
 		}
 		return err
@@ -110,7 +110,7 @@ func (t *queueTopology) checkSettings(ctx context.Context, b *Broker, kind topic
 		t.warn("%s; run: %s", fault, alterCommand(spec.name, limit, "-1"))
 	}
 	has, _ := strconv.Atoi(settings[settingMaxBytes])
-	if wanted, _ := strconv.Atoi(spec.settings[settingMaxBytes]); has < wanted && b.raiseMaxBytes(ctx, spec.name, wanted) != nil {
+	if wanted, _ := strconv.Atoi(spec.settings[settingMaxBytes]); has < wanted && b.cluster.raiseMaxBytes(ctx, spec.name, wanted) != nil {
 		t.warn("topic %s has no room for a copy of the largest record; run: %s", spec.name, maxBytesCommand(spec.name, wanted))
 	}
 	return nil
@@ -126,9 +126,9 @@ func (t *queueTopology) checkRetryTopic(ctx context.Context, b *Broker, partitio
 		return
 	}
 	if !b.conf.NoCreate {
-		ctx, cancel := b.callContext(ctx)
+		ctx, cancel := b.cluster.callContext(ctx)
 		defer cancel()
-		results, err := b.admin.UpdatePartitions(ctx, partitions, info.name)
+		results, err := b.cluster.admin.UpdatePartitions(ctx, partitions, info.name)
 		if err = cmp.Or(err, results.Error()); err == nil || errors.Is(err, kerr.InvalidPartitions) { // another member was faster
 			b.producer.batched.ForceMetadataRefresh()
 			return
@@ -138,17 +138,17 @@ func (t *queueTopology) checkRetryTopic(ctx context.Context, b *Broker, partitio
 }
 
 // raiseMaxBytes makes one of the driver's topics take records of that size.
-func (b *Broker) raiseMaxBytes(ctx context.Context, topic string, size int) error {
-	if b.conf.NoCreate || size > maxRecord {
+func (c *cluster) raiseMaxBytes(ctx context.Context, topic string, size int) error {
+	if c.conf.NoCreate || size > maxRecord {
 		return unsupported("a higher limit for topic %s", topic)
 	}
-	settings, err := b.topicSettings(ctx, topic)
+	settings, err := c.topicSettings(ctx, topic)
 	if has, _ := strconv.Atoi(settings[settingMaxBytes]); err != nil || has >= size {
 		return err
 	}
-	ctx, cancel := b.callContext(ctx)
+	ctx, cancel := c.callContext(ctx)
 	defer cancel()
-	results, err := b.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: settingMaxBytes, Value: new(strconv.Itoa(size))}}, topic)
+	results, err := c.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: settingMaxBytes, Value: new(strconv.Itoa(size))}}, topic)
 	for _, r := range results {
 		err = cmp.Or(err, r.Err)
 	}
@@ -166,7 +166,7 @@ func (b *Broker) startOffsets(ctx context.Context, src sourceInfo) (map[int32]in
 		return nil, nil
 	}
 	hasRun := len(src.commits[src.topic]) > 0 && len(src.commits[b.names.topic(src.source, retryTopic)]) > 0
-	logs, err := b.listLogs(ctx, src.topic)
+	logs, err := b.logs.list(ctx, src.topic)
 	start := map[int32]int64{}
 	for _, p := range logs {
 		if start[p.partition] = p.from; b.conf.Start == StartLatest && !hasRun {

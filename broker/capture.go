@@ -219,6 +219,15 @@ func (c *Capture) WaitLeft() time.Duration { return max(c.Wait, c.untilNotBefore
 // every copy. [ReadCapture] knows what a missing field means. Values are string or
 // int64. Times are RFC 3339 in UTC, with nanoseconds.
 func (c *Capture) Each(set func(name string, value any)) {
+	c.each(func(name, v string) { set(name, v) }, func(name string, n int64) { set(name, n) })
+}
+
+// EachText is [Capture.Each] for brokers whose headers are text. Numbers are decimal. It saves an allocation for each field.
+func (c *Capture) EachText(set func(name, value string)) {
+	c.each(set, func(name string, n int64) { set(name, strconv.FormatInt(n, 10)) })
+}
+
+func (c *Capture) each(set func(name, value string), setNumber func(name string, value int64)) {
 	text := func(name, v string, most int) {
 		if v != "" {
 			set(name, CutText(v, most))
@@ -231,10 +240,10 @@ func (c *Capture) Each(set func(name string, value any)) {
 	}
 	count := func(name string, n, missing int64) {
 		if n != missing {
-			set(name, n)
+			setNumber(name, n)
 		}
 	}
-	set(HeaderVersion, int64(CaptureVersion))
+	setNumber(HeaderVersion, CaptureVersion)
 	text(HeaderID, c.ID, maxID)
 	count(HeaderAttempt, int64(c.Attempt), 1)
 	count(HeaderLap, int64(c.Lap), 0)

@@ -41,6 +41,11 @@ func FuzzReadCapture(f *testing.F) {
 		if err != nil {
 			t.Fatalf("a copy's capture is not believed: %v\n%+v", err, c)
 		}
+		clear(headers)
+		c.EachText(func(name, v string) { headers[name] = v })
+		if fromText, err := ReadCapture(get, "orders"); err != nil || !reflect.DeepEqual(fromText, again) {
+			t.Errorf("as text it reads %+v (%v), not %+v", fromText, err, again)
+		}
 		for _, read := range []*Capture{c, again} { // an instant has more than one form
 			read.FirstFailedAt, read.FailedAt = read.FirstFailedAt.UTC().Truncate(time.Second), read.FailedAt.UTC().Truncate(time.Second)
 		}

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"strings"
+	"sync/atomic"
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
@@ -24,5 +26,15 @@ func Fingerprint(text string) string {
 	if text = CutText(text, maxErrorText); !utf8.ValidString(text) {
 		text = string([]rune(text)) // as in a capture
 	}
-	return fingerprint.ID(text)
+	last := lastFingerprint.Load()
+	if last == nil || last.text != text {
+		last = &fingerprinted{strings.Clone(text), fingerprint.ID(text)} // the uncut text may be huge
+		lastFingerprint.Store(last)
+	}
+	return last.id
 }
+
+// lastFingerprint saves the work in an outage, when one error repeats for every message.
+var lastFingerprint atomic.Pointer[fingerprinted]
+
+type fingerprinted struct{ text, id string }

@@ -38,7 +38,7 @@ func jetCopyScenario(name string, messages int, end func() error, copies string,
 			{name: "a bare pipelined loop", run: jetCopyPipelined(copyPrefetch, to), copyQueue: jetPeerStream},
 			{name: "a pipelined loop with a capture", run: jetCopyPipelined(copyPrefetch, jetWithFailureHeaders{to}), copyQueue: jetPeerStream},
 		},
-		targets: []float64{0.8, 0},
+		targets: []float64{0.85, 0},
 	}
 }
 

@@ -66,11 +66,11 @@ func (a *acker) add(d *delivery, done func(error)) {
 	}
 }
 
-// noMoreAcksExpected reports whether every unacknowledged delivery is already being settled and no pull is pending.
+// noMoreAcksExpected reports whether waiting would add nothing to a batch.
 func (s *session) noMoreAcksExpected() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.unsettled.n <= s.settling && s.requested == 0
+	return s.idle()
 }
 
 func (a *acker) flush() {

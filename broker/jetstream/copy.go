@@ -37,13 +37,12 @@ func writeCapture(h nats.Header, c *broker.Capture) {
 	if c == nil {
 		return
 	}
-	values := make([]string, 0, 24) // one allocation for all
-	c.Each(func(name string, v any) {
-		if key, _ := v.(string); name == broker.HeaderKey {
-			values = append(values, escape(key)) // a subject that is cut is another subject
-		} else {
-			values = append(values, formatValue(v))
+	values := make([]string, 0, 16) // one allocation for the usual fields
+	c.EachText(func(name, v string) {
+		if name != broker.HeaderKey { // a subject that is cut is another subject
+			v = broker.CutText(v, maxText)
 		}
+		values = append(values, escape(v))
 		h[name] = values[len(values)-1 : len(values) : len(values)]
 	})
 }
@@ -62,9 +61,14 @@ func formatValue(v any) string {
 func headersSize(h nats.Header) int {
 	size := headerLine
 	for name, values := range h {
-		for _, v := range values {
-			size += len(name) + len(v) + headerExtra
-		}
+		size += headerSize(name, values)
+	}
+	return size
+}
+
+func headerSize(name string, values []string) (size int) {
+	for _, v := range values {
+		size += len(name) + len(v) + headerExtra
 	}
 	return size
 }

@@ -31,12 +31,13 @@ const sizeMargin = 1 << 10
 
 // fitsOneMessage reports whether a server takes m as one message, and finds its own headers there.
 func fitsOneMessage(m outgoing, limit int64) bool {
+	size := headerLine + sizeMargin
 	for name, values := range m.Header {
+		size += headerSize(name, values)
 		if !strings.HasPrefix(name, serverPrefix) && (mentionsServerHeader(name) || slices.ContainsFunc(values, mentionsServerHeader)) {
 			return false
 		}
 	}
-	size := headersSize(m.Header) + sizeMargin
 	return size <= maxHeaders && size+len(m.Data) <= int(limit)
 }
 

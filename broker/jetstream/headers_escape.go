@@ -9,7 +9,7 @@ import (
 // so the values of failure headers are percent-encoded where necessary and read back unchanged.
 
 func escape(s string) string {
-	if !strings.ContainsFunc(s, needsEscape) && strings.TrimSpace(s) == s {
+	if isPlain(s) {
 		return s
 	}
 	var b strings.Builder
@@ -23,6 +23,15 @@ func escape(s string) string {
 		b.WriteByte(c)
 	}
 	return b.String()
+}
+
+func isPlain(s string) bool {
+	for i := range len(s) {
+		if needsEscape(rune(s[i])) {
+			return false
+		}
+	}
+	return s == "" || s[0] != ' ' && s[len(s)-1] != ' '
 }
 
 func needsEscape(r rune) bool { return r < ' ' || r == '%' || r == 0x7f }

@@ -236,8 +236,13 @@ func (s *session) freeSlotsLocked() int {
 // worthPulling reports whether n free slots justify a pull. They must be a quarter of the prefetch and no fewer than are
 // already requested, unless the session is idle. The lock is held.
 func (s *session) worthPulling(n int) bool {
-	idle := s.requested == 0 && s.unsettled.n <= s.settling
-	return n > 0 && (idle || n >= max((s.prefetch+3)/4, s.requested))
+	return n > 0 && (s.idle() || n >= max((s.prefetch+3)/4, s.requested))
+}
+
+// idle reports whether no pull is pending, every delivery is being settled, and too few copies are under way to fill a batch
+// of acks. Behind more copies, each PubAck would otherwise cause a confirmed ack and a pull of its own. The lock is held.
+func (s *session) idle() bool {
+	return s.requested == 0 && s.unsettled.n <= s.settling && s.copying.Load() < ackBatch
 }
 
 // freeSlot frees a delivery's prefetch slot: the server was told of its fate. The lock is held.

@@ -48,3 +48,14 @@ func TestUnsettledList(t *testing.T) {
 		t.Errorf("left are %d, then %d", left, h.n)
 	}
 }
+
+func TestSession_batches_acks_and_pulls_behind_many_copies(t *testing.T) {
+	t.Parallel()
+	for copies, atOnce := range map[int64]bool{0: true, 1: true, 500: false} {
+		s := &session{prefetchWindow: prefetchWindow{prefetch: 1000}, unsettled: unsettledList{n: 999}, settling: 999}
+		s.copying.Store(copies)
+		if ack, pull := s.noMoreAcksExpected(), s.worthPulling(1); ack != atOnce || pull != atOnce {
+			t.Errorf("behind %d copies, it sends a single ack: %v, and pulls a single message: %v", copies, ack, pull)
+		}
+	}
+}

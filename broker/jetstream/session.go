@@ -35,6 +35,7 @@ type session struct {
 	prefetchWindow
 	unsettled unsettledList
 	settling  int           // settlements in flight
+	copying   atomic.Int64  // those of them that wait for a PubAck; needs no lock
 	changed   chan struct{} // created by a waiter, closed by the next change
 }
 

@@ -161,7 +161,9 @@ func (d *delivery) copyThenAck(m outgoing, stream string, done func(error)) {
 	if d.feed == feedSource {
 		percent = newCopyPercent
 	}
+	s.copying.Add(1)
 	s.conn.sendIfRoom(list, stream, percent, func(err error) {
+		s.copying.Add(-1)
 		switch {
 		case err == nil:
 			s.acks[d.feed].add(d, done)

@@ -17,7 +17,7 @@ func (d *delivery) storeCopy(set broker.Settlement, done func(error)) {
 	if set.Capture != nil {
 		set.Capture = new(*set.Capture)
 	}
-	d.session.broker.producer.send(d.buildCopy(set), func(err error) {
+	d.session.copies.add(d.buildCopy(set), d.session.copyBatchSize(), func(err error) {
 		if isTooLarge(err) {
 			go func() { done(d.storeLargeCopy(set)) }()
 			return

@@ -37,6 +37,23 @@ type delivery struct {
 	// The session's lock guards these.
 	state  deliveryState
 	slowAt time.Time // zero until a record waits behind it
+	index  int       // in the session's deliverySet
+}
+
+// deliverySet is cheaper than a map. A backward loop over it may remove the current delivery.
+type deliverySet []*delivery
+
+func (set *deliverySet) add(d *delivery) {
+	d.index = len(*set)
+	*set = append(*set, d)
+}
+
+// remove takes out a delivery that is in the set.
+func (set *deliverySet) remove(d *delivery) {
+	all, last := *set, len(*set)-1
+	all[last].index = d.index
+	all[d.index] = all[last]
+	all[last], *set = nil, all[:last]
 }
 
 func (d *delivery) decode() {
@@ -183,7 +200,7 @@ func (d *delivery) acknowledge(w commitWaiter) {
 func (d *delivery) finish(as deliveryState) {
 	s := d.session
 	d.state = as
-	delete(s.deliveries, d)
+	s.deliveries.remove(d)
 	if d.flow == s.flow {
 		s.prefetchUsed--
 	}

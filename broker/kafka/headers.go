@@ -73,8 +73,12 @@ func (r record) message(from broker.Origin) broker.Message {
 // record without them; if its Queue is empty, they may be of any queue. The error is that of invalid failure headers.
 func readMessage(raw *kgo.Record, kind topicKind, from broker.Origin) (broker.Message, *broker.Capture, error) {
 	m := readRecord(raw, kind).message(from)
+	if _, failed := lastHeader(raw.Headers, broker.HeaderVersion); !failed {
+		return m, nil, nil
+	}
+	headers := m.Headers // or the closure would move all of m to the heap
 	c, err := broker.ReadCapture(func(name string) (any, bool) {
-		v, ok := m.Headers[name]
+		v, ok := headers[name]
 		return v, ok
 	}, from.Queue)
 	if c == nil || kind == foreignTopic {

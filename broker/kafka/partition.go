@@ -149,6 +149,7 @@ func (p *partition) claim(n, room int, choose func(*entry) choice) (claimed []*e
 		return nil
 	}
 	used, previous := p.ledgerSize()
+	claimed = make([]*entry, 0, min(n, len(p.waiting)))
 	var skipped []*entry
 	passed := 0
 	for i, e := range p.waiting {

@@ -111,7 +111,9 @@ func (r record) withCapture(c *broker.Capture) record {
 	r = r.without(broker.CaptureField)
 	if c != nil {
 		r.headers = slices.Grow(slices.Clip(r.headers), 16)
-		c.Each(func(name string, value any) { r.headers = appendHeader(r.headers, name, value) })
+		c.EachText(func(name, value string) {
+			r.headers = append(r.headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
+		})
 	}
 	return r
 }

@@ -44,6 +44,7 @@ type session struct {
 	cancel     context.CancelFunc
 	goroutines sync.WaitGroup
 	finished   chan struct{} // closed when they have ended
+	fetchNow   signal
 
 	client  *kgo.Client // set by the first Consume, before any goroutine starts
 	member  *groupMember
@@ -51,6 +52,7 @@ type session struct {
 	watcher *topicWatcher
 	holds   *holdReader
 	notices *notifier
+	copies  *copyBatcher
 
 	mu      sync.Mutex
 	changed chan struct{} // made by a waiter, closed by the next change
@@ -58,15 +60,16 @@ type session struct {
 
 	assigned assignment
 
-	prefetch     int // 0 while paused
-	flow         int // counts the calls of Consume
-	prefetchUsed int // by the deliveries of this flow
+	prefetch     int  // 0 while paused
+	flow         int  // counts the calls of Consume
+	prefetchUsed int  // by the deliveries of this flow
+	backlogged   bool // the last claim filled the prefetch, and left records for many more
 
-	deliveries map[*delivery]struct{} // from their claim until they are acknowledged or given back
-	claimed    []*delivery            // wait for their commit
-	unread     []*delivery            // wait for Receive
-	keys       map[string]*delivery   // the received delivery of each key
-	settling   int                    // settlements whose done was not called yet
+	deliveries deliverySet          // from their claim until they are acknowledged or given back
+	claimed    []*delivery          // wait for their commit
+	unread     []*delivery          // wait for Receive
+	keys       map[string]*delivery // the received delivery of each key
+	settling   int                  // settlements whose done was not called yet
 }
 
 var (
@@ -88,7 +91,7 @@ func (s signal) raise() {
 func newSession(b *Broker, sub broker.Subscription, topology queueTopology) *session {
 	s := &session{
 		Receipts: lease.NewReceipts(), broker: b, sub: sub, topology: topology, notices: &notifier{listener: sub.Notify},
-		finished: make(chan struct{}), deliveries: map[*delivery]struct{}{}, keys: map[string]*delivery{},
+		finished: make(chan struct{}), fetchNow: make(signal, 1), copies: newCopyBatcher(b.producer.send), keys: map[string]*delivery{},
 	}
 	s.member, s.commits = &groupMember{session: s}, newCommitter(s)
 	s.watcher, s.holds = &topicWatcher{s, make(signal, 1)}, &holdReader{s, make(signal, 1)}

@@ -30,10 +30,16 @@ func (s *session) claim(now time.Time) {
 		choose := func(e *entry) choice { return s.choose(p, e, now) }
 		for _, e := range p.claim(min(share, s.prefetch-s.prefetchUsed), ledgerRoom(s.commits.metadataLimit), choose) {
 			d := &delivery{session: s, partition: p, entry: e, raw: e.raw, counted: e.openRecord, flow: s.flow}
-			s.deliveries[d], s.claimed = struct{}{}, append(s.claimed, d)
+			s.deliveries.add(d)
+			s.claimed = append(s.claimed, d)
 			s.prefetchUsed++
 			idle = -1
 		}
+	}
+	was := s.backlogged
+	if s.backlogged = s.prefetch > 0 && s.prefetchUsed >= s.prefetch && s.hasReadAhead(); was && !s.backlogged {
+		s.fetchNow.raise()
+		s.copies.hurry()
 	}
 }
 
@@ -84,7 +90,7 @@ func (s *session) passSlowKeys(now time.Time) {
 // recall returns deliveries to their partitions, and takes them off the ledger's count. With a delivery, which must select
 // all later ones of its key that are not received.
 func (s *session) recall(which func(*delivery) bool) {
-	for d := range s.deliveries {
+	for _, d := range slices.Backward(s.deliveries) {
 		if !which(d) {
 			continue
 		}

@@ -96,6 +96,9 @@ func (c *committer) schedule() {
 // scheduleForBlocked asks for records of other keys, because all unread ones wait for theirs. The lock is held.
 func (c *committer) scheduleForBlocked() {
 	s := c.session
+	if len(s.unread) > s.prefetch/slotsPerWaitingCopy {
+		s.copies.hurry() // a key is taken until its copy is stored
+	}
 	switch {
 	case 2*len(c.waiters) >= s.prefetch:
 		c.within(0)
@@ -221,10 +224,17 @@ func (c *committer) commit(ctx context.Context) error {
 		c.undo(round, err)
 		return err
 	}
-	for _, w := range round.waiters { // first, or the caller would count more open deliveries than its prefetch
+	// The caller gets a delivery only for a settlement that it has heard of, or it would count more than its prefetch.
+	// The handlers start on the first quarter while it hears of the rest.
+	early := len(round.waiters) / 4
+	for _, w := range round.waiters[:early] {
 		w.done(nil)
 	}
-	c.confirm(round)
+	c.confirm(round, early)
+	for _, w := range round.waiters[early:] {
+		w.done(nil)
+	}
+	c.finish(round)
 	return nil
 }
 
@@ -239,12 +249,15 @@ func (c *committer) begin() (commitRound, error) {
 		return commitRound{}, kerr.UnknownMemberID
 	}
 	now := time.Now()
-	c.linger, c.wakeAt = noCommitDue, time.Time{}
+	c.linger = noCommitDue
+	if !c.wakeAt.After(now) { // a pending timer stays, because making it earlier again costs a system call
+		c.wakeAt = time.Time{}
+	}
 	c.wakeBy(now.Add(s.broker.conf.SessionTimeout / 4))
 	c.begun++
 	s.claim(now)
 	round := commitRound{now, req, map[*partition]int64{}, slices.Clone(s.claimed), c.waiters}
-	c.waiters = nil
+	c.waiters = make([]commitWaiter, 0, len(round.claimed))
 	renew := s.member.validUntil.Sub(now) < s.broker.conf.SessionTimeout*2/3 // an accepted commit proves the membership
 	for i, p := range s.assigned.partitions {
 		s.throttle(p)
@@ -302,14 +315,28 @@ func (c *committer) undo(round commitRound, err error) {
 	c.waiters = append(round.waiters, c.waiters...)
 }
 
-func (c *committer) confirm(round commitRound) {
+// confirm notes an accepted commit, and hands out up to n of its deliveries.
+func (c *committer) confirm(round commitRound, n int) {
 	s := c.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for p, offset := range round.offsets {
 		p.commit, s.member.validUntil = offset, round.began.Add(s.broker.conf.SessionTimeout)
 	}
-	s.unread, s.claimed = append(s.unread, s.claimed...), nil
+	if n = min(n, len(s.claimed)); n > 0 {
+		s.unread = append(s.unread, s.claimed[:n]...)
+		s.claimed = slices.Delete(s.claimed, 0, n)
+		s.broadcast()
+	}
+}
+
+// finish hands out the other deliveries of an accepted commit.
+func (c *committer) finish(round commitRound) {
+	s := c.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unread = append(s.unread, s.claimed...)
+	s.claimed = slices.Delete(s.claimed, 0, len(s.claimed))
 	c.restUntil = time.Now().Add(min(max(time.Since(round.began), shortLinger), longLinger))
 	c.confirmed = c.begun
 	s.settling -= len(round.waiters)

@@ -19,6 +19,10 @@ const (
 	copyBuffer   = 4 << 20
 
 	maxFetchBytes = 8 << 20
+
+	// While the handlers are busy and readAhead prefetches are buffered, a session fetches only once in fetchInterval.
+	readAhead     = 16
+	fetchInterval = 50 * time.Millisecond
 )
 
 // fetchLoop fills the buffers. Rebalances wait for each round, so no record of an earlier assignment reaches a new ledger.
@@ -34,7 +38,34 @@ func (s *session) fetchLoop() {
 			}
 		})
 		s.client.AllowRebalance()
+		s.awaitDemand()
 	}
+}
+
+// awaitDemand keeps the buffers of fast handlers below their limit: they could run dry before a paused partition is fetched
+// again. It also saves a fetch for each new copy.
+func (s *session) awaitDemand() {
+	s.mu.Lock()
+	backlogged := s.backlogged
+	s.mu.Unlock()
+	if backlogged {
+		select {
+		case <-s.fetchNow:
+		case <-time.After(fetchInterval):
+		case <-s.Done():
+		}
+	}
+}
+
+// hasReadAhead reports whether enough records of the source are buffered. The lock is held.
+func (s *session) hasReadAhead() bool {
+	buffered := 0
+	for _, p := range s.assigned.partitions {
+		if p.kind == foreignTopic {
+			buffered += len(p.waiting)
+		}
+	}
+	return buffered/readAhead >= s.prefetch
 }
 
 func (s *session) onFetchError(f kgo.FetchTopicPartition) {

@@ -2,6 +2,7 @@ package testenv
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -62,9 +63,21 @@ func Kafkas(t *testing.T) []Kafka {
 // EachKafka runs test on all of [Kafkas] at once, after the caller has returned.
 func EachKafka(t *testing.T, test func(t *testing.T, k Kafka)) {
 	t.Helper()
+	eachKafka(t, false, test)
+}
+
+// EachKafkaAlone is [EachKafka] for a test that stops the broker. No other test uses it meanwhile, even in another package.
+func EachKafkaAlone(t *testing.T, test func(t *testing.T, k Kafka)) {
+	t.Helper()
+	eachKafka(t, true, test)
+}
+
+func eachKafka(t *testing.T, alone bool, test func(t *testing.T, k Kafka)) {
+	t.Helper()
 	for _, k := range Kafkas(t) {
 		t.Run(k.Name, func(t *testing.T) {
 			t.Parallel()
+			t.Cleanup(k.lock(t, alone))
 			test(t, k)
 		})
 	}
@@ -80,7 +93,26 @@ func NeedKafka(t testing.TB, name string) Kafka {
 	if reason != "" {
 		Skip(t, name, reason)
 	}
+	t.Cleanup(k.lock(t, false))
 	return k
+}
+
+// lock locks a file of the broker, because go test runs packages side by side, each in its own process.
+func (k Kafka) lock(t testing.TB, exclusive bool) (unlock func()) {
+	t.Helper()
+	if k.services == "" { // somebody else runs it, so no test can stop it
+		return func() {}
+	}
+	f, err := os.Open(k.CAFile)
+	if errors.Is(err, os.ErrNotExist) { // it was removed
+		return func() {}
+	} else if err == nil {
+		err = lockFile(f, exclusive)
+	}
+	if err != nil {
+		t.Fatalf("testenv: lock %s: %v", k.Name, err)
+	}
+	return func() { _ = f.Close() }
 }
 
 func findKafka(t testing.TB, name string) (k Kafka, reason string) {
@@ -100,6 +132,7 @@ func findKafka(t testing.TB, name string) (k Kafka, reason string) {
 	if k.Address == "" {
 		return Kafka{}, "not running (make services)"
 	}
+	defer k.lock(t, false)() // a broker that restarts is not missing
 	if err := accepts(k.URL); err != nil {
 		return Kafka{}, err.Error()
 	}

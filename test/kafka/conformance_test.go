@@ -19,7 +19,7 @@ import (
 var versions = map[string]string{"kafka3": "Kafka 3.9", "kafka4": "Kafka 4.4"}
 
 func TestSuite(t *testing.T) {
-	testenv.EachKafka(t, func(t *testing.T, k testenv.Kafka) {
+	testenv.EachKafkaAlone(t, func(t *testing.T, k testenv.Kafka) {
 		e := &suiteEnv{cluster: newCluster(t, k)}
 		found.Add(brokertest.Run(t, e.env()))
 	})

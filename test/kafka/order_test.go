@@ -30,7 +30,7 @@ func TestOrder_by_another_key_than_the_records(t *testing.T) {
 		for i, body := range numbered("customer-", 30) {
 			s.produce(&kgo.Record{Key: fmt.Append(nil, i/3), Value: []byte(body)})
 		}
-		s.start(holdfast.ConsumerConfig{Concurrency: 8, OrderBy: func(*holdfast.Message) string { return "customer" }, Handler: newKeyOrder(s).around(work)})
+		s.start(holdfast.ConsumerConfig{Concurrency: 8, OrderBy: func(*holdfast.Message) string { return "customer" }, Handler: newKeyOrder(s).around(s.forwarder())})
 		s.await(holdfast.EventDone, 30)
 	})
 }
@@ -63,13 +63,14 @@ func TestStrictOrder_survives_rebalances_while_records_fail(t *testing.T) {
 	for _, assignor := range []string{kafka.AssignorCooperative, kafka.AssignorRange} {
 		t.Run(assignor, func(t *testing.T) {
 			onEachKafka(t, 6, func(s *scene) {
+				forward := s.forwarder()
 				s.deploy(3, assignor, holdfast.ConsumerConfig{
 					StrictOrder: true, Concurrency: 4, Policy: ladder(400 * time.Millisecond),
 					Handler: newKeyOrder(s).around(func(ctx context.Context, m *holdfast.Message) error {
 						if m.Attempt == 1 && strings.HasSuffix(string(m.Body), "3") {
 							return errFail
 						}
-						return work(ctx, m)
+						return forward(ctx, m)
 					}),
 				})
 			})
@@ -85,7 +86,7 @@ func TestStrictOrder_hands_over_a_record_that_waits_for_its_retry(t *testing.T) 
 		patient := s.cluster.open(s, func(c *kafka.Config) { c.RevokeTimeout = 20 * time.Minute })
 		stop := s.consume(patient, holdfast.ConsumerConfig{StrictOrder: true, Policy: ladder(time.Hour), Handler: order.around(failing("", errFail))})
 		s.await(holdfast.EventDelayed, 2)
-		s.start(holdfast.ConsumerConfig{StrictOrder: true, Concurrency: 4, Handler: order.around(work)})
+		s.start(holdfast.ConsumerConfig{StrictOrder: true, Concurrency: 4, Handler: order.around(s.forwarder())})
 		s.await(holdfast.EventDone, 3)
 		stop()
 		s.await(holdfast.EventDone, 6)

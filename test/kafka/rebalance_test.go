@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,16 +48,27 @@ func (o *keyOrder) around(work holdfast.Handler) holdfast.Handler {
 	}
 }
 
-func work(context.Context, *holdfast.Message) error {
-	time.Sleep(20 * time.Millisecond) // the work, during which a partition can move
-	return nil
+// forwarder returns a handler that writes each body to another topic, and waits for the confirm. A partition can move meanwhile.
+func (s *scene) forwarder() holdfast.Handler {
+	topic, _ := split(s.cluster.newQueue(s.T, 1))
+	client := s.cluster.plainClient(s, kgo.ProducerLinger(10*time.Millisecond)) // the default, so that handlers share a request
+	return func(_ context.Context, m *holdfast.Message) error {
+		var confirm kgo.FirstErrPromise
+		client.Produce(s.Context(), &kgo.Record{Topic: topic, Value: m.Body}, confirm.Promise())
+		return confirm.Err()
+	}
 }
 
 // deploy replaces the older of two consumers, again and again, while records of 24 keys arrive in 6 partitions.
 func (s *scene) deploy(times int, assignor string, conf holdfast.ConsumerConfig) {
 	const keys = 24
-	start := func() func() {
-		return s.consume(s.cluster.open(s, func(c *kafka.Config) { c.Assignor = assignor }), conf)
+	start := func() (stop func(), working *atomic.Bool) {
+		own, working := conf, new(atomic.Bool)
+		own.Handler = func(ctx context.Context, m *holdfast.Message) error {
+			working.Store(true)
+			return conf.Handler(ctx, m)
+		}
+		return s.consume(s.cluster.open(s, func(c *kafka.Config) { c.Assignor = assignor }), own), working
 	}
 	published := 0
 	traffic := func() { // keeps a backlog until some more are done
@@ -69,11 +81,14 @@ func (s *scene) deploy(times int, assignor string, conf holdfast.ConsumerConfig)
 		s.produce(records...)
 		s.await(holdfast.EventDone, done+200)
 	}
-	stopOld := start()
+	stopOld, _ := start()
 	for range times {
 		traffic()
-		stopNew := start()
-		traffic()
+		stopNew, working := start()
+		s.eventually("a partition has moved to the new consumer", func() bool {
+			traffic()
+			return working.Load()
+		})
 		stopOld()
 		stopOld = stopNew
 	}
@@ -89,7 +104,7 @@ func TestRebalances_under_traffic_lose_repeat_and_reorder_nothing(t *testing.T) 
 	for assignor, deploys := range map[string]int{kafka.AssignorCooperative: 10, kafka.AssignorRange: 3, kafka.AssignorRoundRobin: 1, kafka.AssignorServer: 2} {
 		t.Run(assignor, func(t *testing.T) {
 			onEachKafka(t, 6, func(s *scene) {
-				s.deploy(deploys, assignor, holdfast.ConsumerConfig{Concurrency: 4, Handler: newKeyOrder(s).around(work)})
+				s.deploy(deploys, assignor, holdfast.ConsumerConfig{Concurrency: 4, Handler: newKeyOrder(s).around(s.forwarder())})
 			})
 		})
 	}

@@ -61,13 +61,12 @@ type acker struct {
 	stopped   chan struct{} // closed when run has returned
 
 	// Owned by the run goroutine.
-	writeErr      error        // nothing can be written any more
-	deferred      []pendingAck // settled beyond an unsettled delivery, and not written yet
-	deferredSince time.Time    // when the first of them was deferred
-	due           []pendingAck // due and deferredBuf are buffers for flush
-	deferredBuf   []pendingAck
-	burstFrames   int       // written in the current burst
-	lastWrite     time.Time // when the last of them was written
+	writeErr    error        // nothing can be written any more
+	deferred    []pendingAck // settled beyond an unsettled delivery, and not written yet
+	due         []pendingAck // due and deferredBuf are buffers for flush
+	deferredBuf []pendingAck
+	burstFrames int       // written in the current burst
+	lastWrite   time.Time // when the last of them was written
 
 	mu             sync.Mutex
 	batchSize      int      // how many are written together, where that is possible
@@ -82,11 +81,12 @@ type acker struct {
 
 // pendingAck is a settled delivery that the broker does not know about yet.
 type pendingAck struct {
-	tag      uint64
-	requeue  bool
-	sent     bool // its frame was written
-	observer settleObserver
-	done     func(error)
+	tag       uint64
+	settledAt time.Time
+	requeue   bool
+	sent      bool // its frame was written
+	observer  settleObserver
+	done      func(error)
 }
 
 // settleObserver receives a settlement's outcome before the caller does.
@@ -113,6 +113,7 @@ func (a *acker) setPrefetch(n int) {
 // settle takes over a delivery that is settled. With requeue it goes back to
 // the broker, otherwise it is acknowledged.
 func (a *acker) settle(m pendingAck) {
+	m.settledAt = time.Now()
 	a.mu.Lock()
 	if closed := a.closeErr; closed != nil {
 		a.mu.Unlock()
@@ -172,7 +173,7 @@ func (a *acker) run() {
 			return
 		}
 		if hold.Stop(); len(a.deferred) > 0 {
-			hold.Reset(ackReorderWait - time.Since(a.deferredSince))
+			hold.Reset(ackReorderWait - oldestAge(a.deferred))
 		}
 	}
 }
@@ -181,15 +182,35 @@ func (a *acker) run() {
 func (a *acker) awaitBatch(quiet *time.Timer) {
 	quiet.Reset(ackBatchWait)
 	defer quiet.Stop()
-	for !a.batchFull() {
+	for seen := 1; !a.batchFull(); {
 		select {
 		case <-a.wake:
 		case <-quiet.C:
-			return
+			pending, mayWait := a.batchProgress()
+			if pending <= seen || !mayWait {
+				return
+			}
+			seen = pending
+			quiet.Reset(ackBatchWait)
 		case <-a.quit:
 			return
 		}
 	}
+}
+
+// batchProgress counts the pending acknowledgements, and reports whether they may wait for more. Each frame costs a quorum
+// queue an entry in its log, however few deliveries it covers. But a small prefetch needs its room back soon.
+func (a *acker) batchProgress() (pending int, mayWait bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.pending), a.batchSize == ackBatch && max(oldestAge(a.pending), oldestAge(a.deferred)) < ackReorderWait
+}
+
+func oldestAge(marks []pendingAck) time.Duration {
+	if len(marks) == 0 {
+		return 0
+	}
+	return time.Since(marks[0].settledAt)
 }
 
 func (a *acker) batchFull() bool {
@@ -212,7 +233,7 @@ func (a *acker) flush(all bool) {
 	a.mu.Unlock()
 	a.partition(marks, low)
 	clear(marks)
-	if all || a.writeErr != nil || len(a.deferred) >= most || len(a.deferred) > 0 && time.Since(a.deferredSince) >= ackReorderWait {
+	if all || a.writeErr != nil || len(a.deferred) >= most || oldestAge(a.deferred) >= ackReorderWait {
 		a.due = append(a.due, a.deferred...)
 		clear(a.deferred)
 		a.deferred = a.deferred[:0]
@@ -231,9 +252,6 @@ func (a *acker) partition(marks []pendingAck, low uint64) {
 	before := a.deferred
 	a.deferred = a.deferredBuf[:0]
 	a.appendDueOrDeferred(before, low)
-	if len(a.deferred) == 0 {
-		a.deferredSince = time.Now()
-	}
 	a.appendDueOrDeferred(marks, low)
 	clear(before)
 	a.deferredBuf = before

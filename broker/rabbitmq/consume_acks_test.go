@@ -137,6 +137,27 @@ func TestAcker(t *testing.T) {
 	}
 }
 
+func TestAcker_joins_a_steady_stream(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const n = 300
+		ch := newFakeChannel()
+		ch.late = ackReorderWait + ackBatchWait
+		a := startAcker(t, ch, func(err error) { t.Errorf("failed: %v", err) })
+		a.setPrefetch(100)
+		for tag := uint64(1); tag <= n; tag++ {
+			ch.deliver(tag)
+			ch.settle(tag)
+			a.settle(pendingAck{tag: tag, observer: passThroughObserver{}, done: func(error) {}})
+			time.Sleep(ackBatchWait / 3)
+		}
+		a.stop()
+		if len(ch.acked) != n || ch.frames > n/10 || len(ch.faults) > 0 {
+			t.Errorf("%d acknowledged in %d frames; %q", len(ch.acked), ch.frames, ch.faults)
+		}
+	})
+}
+
 func settleAll(t *testing.T, random *rand.Rand, ch *fakeChannel, a *acker, prefetch int, n uint64) *int {
 	t.Helper()
 	var mu sync.Mutex

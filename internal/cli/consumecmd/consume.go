@@ -118,6 +118,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	if f.checkOnly {
 		return daemon.ReportCheck(r, errors.Join(checkQueuesExist(ctx, r, b, c.queues), checkRemovals(ctx, r, c.parkedAndHoldQueues(b))))
 	}
+	defer tuneRuntime(c.queues, r.Getenv)()
 	defer logRemovals(ctx, r, c.parkedAndHoldQueues(b), logger)()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()

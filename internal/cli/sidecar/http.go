@@ -121,6 +121,9 @@ func (e *endpoint) handle(ctx context.Context, m *holdfast.Message) (*holdfast.R
 // drainAndClose reads the rest of a response, so that its connection can be used again, and gives up on one that
 // does not end.
 func drainAndClose(resp *http.Response, cancel context.CancelFunc) {
+	if resp.Body == http.NoBody {
+		return
+	}
 	defer time.AfterFunc(drainTime, cancel).Stop()
 	_, _ = io.CopyN(io.Discard, resp.Body, maxDrain)
 	_ = resp.Body.Close()

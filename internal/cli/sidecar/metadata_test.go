@@ -47,7 +47,7 @@ func TestATombstoneDiffersFromAnEmptyBody(t *testing.T) {
 		if got := metadataOf(m); slices.Contains(got, metadataField{"Tombstone", "true"}) != want {
 			t.Errorf("%v gives %v", headers, got)
 		}
-		if line := encodeLine([]workerRequest{newWorkerRequest("1", m)}, false); strings.Contains(string(line), `"tombstone":true`) != want {
+		if line := newWorkerRequest("1", m).encode(); strings.Contains(string(line), `"tombstone":true`) != want {
 			t.Errorf("%v gives %s", headers, line)
 		}
 	}

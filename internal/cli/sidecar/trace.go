@@ -24,6 +24,8 @@ type traceKey struct{}
 func (t Tracer) Start(ctx context.Context, m *holdfast.Message, earlier string) (_ context.Context, span holdfast.Span) {
 	if t.Spans != nil {
 		ctx, span = t.Spans.Start(ctx, m, earlier)
+	} else if len(m.Headers) == 0 {
+		return ctx, nil
 	}
 	fields := t.Fields(ctx, m)
 	for name, value := range fields {

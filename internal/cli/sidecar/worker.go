@@ -3,6 +3,7 @@ package sidecar
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -77,6 +78,21 @@ type call struct {
 	repeated bool            // a worker has read it, and died
 	unwatch  func() bool     // after this, the end of ctx kills no worker
 	result   chan callResult // buffered
+
+	id      string
+	request []byte // for the next line; set by encode, with id
+}
+
+// encode prepares the request, unless that is done. Its id is random: a worker may print a body, and with a counter
+// that body could be the verdict for another message.
+func (c *call) encode() {
+	if c.request != nil {
+		return
+	}
+	req := newWorkerRequest(rand.Text(), c.message)
+	req.Redelivered = req.Redelivered || c.repeated
+	req.Trace = traceOf(c.ctx)
+	c.id, c.request = req.ID, req.encode()
 }
 
 func (c *call) Bytes() int            { return len(c.message.Body) }
@@ -164,6 +180,7 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 			}
 			down, late = nil, time.After(left)
 		}
+		c.encode() // while the worker is still busy with the batch before
 		calls := w.calls.Fresh
 		if c.repeated {
 			calls = w.calls.Repeated
@@ -181,7 +198,21 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 		case <-ctx.Done():
 		}
 	}
-	return nil, hold.outcome(errWorkerWaitEnded, 0)
+	held := hold.outcome(errWorkerWaitEnded, 0)
+	if !c.repeated && errors.Is(cancelReason(ctx), errTimeout) && w.probeStart(ctx) != nil {
+		return nil, holdfast.Await(held, w.probeStart) // the next message would wait in vain, too
+	}
+	return nil, held
+}
+
+// probeStart fails until a worker is ready.
+func (w *Workers) probeStart(context.Context) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.ready == 0 {
+		return errors.New("no worker is ready yet")
+	}
+	return nil
 }
 
 // remainingOutageWait returns how much longer c stays while no worker can start. Only we know that the rest of a batch

@@ -3,15 +3,12 @@ package sidecar
 import (
 	"bufio"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"os"
 	"os/exec"
-	"slices"
 	"sync"
 	"time"
 
@@ -45,6 +42,7 @@ type process struct {
 	// stdin is our end of its stdin. We keep the other end open, too: the bytes left in the pipe after its
 	// death show whether it has read a message.
 	stdin, stdinReadEnd *os.File
+	lines               io.Writer // writes to stdin
 
 	ready         chan struct{} // closed when it has said so
 	exited        chan struct{} // closed when it is dead or left behind, and its output has been read
@@ -80,7 +78,7 @@ func startProcess(command string, env []string, log *slog.Logger) (*process, err
 		return nil, err
 	}
 	p := &process{
-		log: log.With("pid", cmd.Process.Pid), kill: kill, stdin: ours[0], stdinReadEnd: theirs[0],
+		log: log.With("pid", cmd.Process.Pid), kill: kill, stdin: ours[0], stdinReadEnd: theirs[0], lines: fastPipe(ours[0]),
 		ready: make(chan struct{}), exited: make(chan struct{}), pending: map[string]*call{},
 	}
 	go p.watch(alive, cmd, ours[1], ours[2])
@@ -97,7 +95,7 @@ func closeAll(files ...*os.File) {
 func (p *process) watch(alive context.Context, cmd *exec.Cmd, stdout, stderr *os.File) {
 	defer close(p.exited)
 	var readers sync.WaitGroup
-	readers.Go(func() { p.readStdout(stdout) })
+	readers.Go(func() { p.readStdout(fastPipe(stdout)) })
 	readers.Go(func() { p.readStderr(stderr) })
 	p.awaitExit(alive, cmd)
 	_ = cmd.Cancel() // its children
@@ -216,9 +214,9 @@ func (p *process) awaitReady(ctx context.Context, within time.Duration) error {
 // roundTrip sends the calls in one line, and waits for their verdicts. If some have none, the worker is dead.
 // Then roundTrip returns those, and whether the worker has read any of the line.
 func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (unanswered []*call, seen bool) {
-	line := encodeLine(p.registerCalls(calls), batch)
+	line := joinLine(p.registerCalls(calls), batch)
 	late := time.AfterFunc(timeout, func() { p.kill(errTimeout) })
-	written, _ := p.stdin.Write(line) // fails only if it is dead
+	written, _ := p.lines.Write(line) // fails only if it is dead
 	select {
 	case <-p.answered:
 	case <-p.exited:
@@ -227,7 +225,9 @@ func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (u
 		<-p.exited // or the next line could go to a worker that is being killed
 	}
 	p.mu.Lock()
-	unanswered = slices.Collect(maps.Values(p.pending))
+	for _, c := range p.pending {
+		unanswered = append(unanswered, c)
+	}
 	p.mu.Unlock()
 	if len(unanswered) == 0 {
 		return nil, true
@@ -236,19 +236,17 @@ func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (u
 	return unanswered, left < int64(written)
 }
 
-// registerCalls makes the calls pending and returns their requests. Their ids are random: a worker may print a
-// body, and with a counter that body could be the verdict for another message.
-func (p *process) registerCalls(calls []*call) (requests []workerRequest) {
+// registerCalls makes the calls pending and returns their requests.
+func (p *process) registerCalls(calls []*call) (requests [][]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.answered, p.output = make(chan struct{}), excerpt{}
 	for _, c := range calls {
-		req := newWorkerRequest(rand.Text(), c.message)
-		req.Redelivered = req.Redelivered || c.repeated
-		req.Trace = traceOf(c.ctx)
+		c.encode()
 		// The worker must not work on after the message has gone back to the broker.
 		c.unwatch = context.AfterFunc(c.ctx, func() { p.kill(cancelReason(c.ctx)) })
-		p.pending[req.ID], requests = c, append(requests, req)
+		p.pending[c.id], requests = c, append(requests, c.request)
+		c.request = nil // another line gets another id
 	}
 	return requests
 }

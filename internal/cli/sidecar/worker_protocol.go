@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
@@ -58,14 +59,17 @@ func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
 	return req
 }
 
-// encodeLine writes one request, or a batch as an array.
-func encodeLine(requests []workerRequest, batch bool) []byte {
-	var v any = requests
+func (req workerRequest) encode() []byte {
+	text, _ := json.Marshal(&req) // strings, numbers and bytes cannot fail
+	return text
+}
+
+// joinLine makes a line of one request, or of a batch as an array.
+func joinLine(requests [][]byte, batch bool) []byte {
 	if !batch {
-		v = requests[0]
+		return append(requests[0], '\n')
 	}
-	line, _ := json.Marshal(v) // strings, numbers and bytes cannot fail
-	return append(line, '\n')
+	return slices.Concat([]byte("["), bytes.Join(requests, []byte(",")), []byte("]\n"))
 }
 
 // workerResponse is a line from a worker. A line outside the protocol parses as a response without a verdict.
@@ -84,7 +88,28 @@ type workerResponse struct {
 	parseErr error // if a field has the wrong type, the others are still set
 }
 
-func parseResponse(line []byte) (resp workerResponse) {
+func parseResponse(line []byte) workerResponse {
+	if id, ok := cutPlainDone(line); ok {
+		return workerResponse{ID: string(id), Verdict: string(done)}
+	}
+	return decodeResponse(line)
+}
+
+// cutPlainDone returns the id of {"id":"ID","verdict":"done"}, with or without spaces. Nearly every line is that.
+func cutPlainDone(line []byte) (id []byte, ok bool) {
+	skip := func(token string) (found bool) {
+		line, found = bytes.CutPrefix(bytes.TrimLeft(line, " "), []byte(token))
+		return found
+	}
+	if !skip(`{"id":`) || !skip(`"`) {
+		return nil, false
+	}
+	id, line, _ = bytes.Cut(line, []byte(`"`))
+	plain := !slices.ContainsFunc(id, func(b byte) bool { return b < '0' || b > 'Z' })
+	return id, plain && skip(",") && skip(`"verdict":`) && skip(`"done"}`) && len(line) == 0
+}
+
+func decodeResponse(line []byte) (resp workerResponse) {
 	resp.parseErr = json.Unmarshal(bytes.TrimPrefix(line, []byte("\ufeff")), &resp) // a StreamWriter of .NET may begin with this mark
 	return resp
 }

@@ -14,10 +14,10 @@ func TestLine_describes_the_message(t *testing.T) {
 	const want = `{"id":"A","body":"dGhlIGJvZHk=","attempt":2,"try":1,"lap":3,"redelivered":true,"queue":"orders",` +
 		`"headers":{"b ad":"x","bad":"a\nb","n":"7","tenant":"acme","umlaut":"ä"},"exchange":"shop","key":"orders.created",` +
 		`"message_id":"m-1","correlation_id":"c-1","content_type":"application/json"}` + "\n"
-	if got := string(encodeLine([]workerRequest{newWorkerRequest("A", message())}, false)); got != want {
+	if got := string(joinLine([][]byte{newWorkerRequest("A", message()).encode()}, false)); got != want {
 		t.Errorf("got  %swant %s", got, want)
 	}
-	if got := string(encodeLine([]workerRequest{newWorkerRequest("A", &holdfast.Message{})}, true)); !strings.HasPrefix(got, `[{"id":"A","body":"",`) {
+	if got := string(joinLine([][]byte{newWorkerRequest("A", &holdfast.Message{}).encode()}, true)); !strings.HasPrefix(got, `[{"id":"A","body":"",`) {
 		t.Errorf("an empty message in a batch: %s", got)
 	}
 }
@@ -68,6 +68,25 @@ func TestAnswer_maps_to_a_verdict(t *testing.T) {
 		a := parseResponse([]byte(line))
 		if _, err := a.result(message(), true); verdictOf(err) != want {
 			t.Errorf("%s: %s (%v), want %s", line, verdictOf(err), err, want)
+		}
+	}
+}
+
+// Each byte of a plain verdict is replaced by every other, and has every other put before it.
+func TestAnswer_that_skips_the_decoder_means_the_same(t *testing.T) {
+	for _, plain := range []string{`{"id":"A7","verdict":"done"}`, `{"id": "A7", "verdict": "done"}`} {
+		if id, ok := cutPlainDone([]byte(plain)); !ok || string(id) != "A7" {
+			t.Errorf("%s: %q, %v", plain, id, ok)
+		}
+		for i := range len(plain) + 1 {
+			for b := range 256 {
+				for _, rest := range []string{plain[i:], plain[min(i+1, len(plain)):], ""} {
+					line := append(append([]byte(plain[:i]), byte(b)), rest...)
+					if got, want := parseResponse(line), decodeResponse(line); !reflect.DeepEqual(got, want) {
+						t.Fatalf("%q: %+v, want %+v", line, got, want)
+					}
+				}
+			}
 		}
 	}
 }

@@ -531,3 +531,20 @@ func TestWorker_that_ends_after_each_ready_is_one_outage(t *testing.T) {
 		t.Errorf("the outage was over in between (%v)", err)
 	}
 }
+
+// The limit that a consumer has learned from the broker can be shorter than a worker's start. A hold would set one message
+// after another aside for ten minutes.
+func TestWorker_that_starts_slower_than_a_message_may_wait_is_an_outage(t *testing.T) {
+	t.Parallel()
+	c := newWorkerFixture(t, `until [ -e go ]; do sleep 0.01; done; ready; next`, nil)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	_, err := c.Handle(ctx, message())
+	if verdictOf(err) != "away" {
+		t.Errorf("%s (%v)", verdictOf(err), err)
+	}
+	if err := os.WriteFile(filepath.Join(c.dir, "go"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	testenv.Eventually(t, waitTimeout, "the outage ends", func() bool { return verdictOf(err) != "away" })
+}

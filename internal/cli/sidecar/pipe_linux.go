@@ -1,0 +1,56 @@
+package sidecar
+
+import (
+	"io"
+	"os"
+	"syscall"
+	"time"
+	"unsafe"
+)
+
+// rawPipe uses a non-blocking pipe without announcing its system calls to Go's scheduler. The first announced call after
+// an idle moment wakes the runtime's monitor thread, and the sidecar is idle once for each line.
+type rawPipe struct{ conn syscall.RawConn }
+
+// fastPipe wraps our end of an [os.Pipe]. Closing f still ends a read or a write.
+func fastPipe(f *os.File) io.ReadWriter {
+	conn, err := f.SyscallConn()
+	if err != nil || f.SetDeadline(time.Time{}) != nil { // a file without deadlines may block
+		return f
+	}
+	return rawPipe{conn}
+}
+
+func (p rawPipe) Read(b []byte) (int, error) {
+	n, err := transfer(p.conn.Read, syscall.SYS_READ, b)
+	if n == 0 && err == nil && len(b) > 0 {
+		return 0, io.EOF
+	}
+	return n, err
+}
+
+func (p rawPipe) Write(b []byte) (written int, err error) {
+	for n := 0; written < len(b) && err == nil; written += n {
+		n, err = transfer(p.conn.Write, syscall.SYS_WRITE, b[written:])
+	}
+	return written, err
+}
+
+// transfer makes one read or write, as soon as the pipe is ready for it.
+func transfer(whenReady func(func(fd uintptr) bool) error, trap uintptr, b []byte) (int, error) {
+	var n uintptr
+	var errno syscall.Errno
+	err := whenReady(func(fd uintptr) bool {
+		for errno = syscall.EINTR; errno == syscall.EINTR; {
+			n, _, errno = syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
+		}
+		return errno != syscall.EAGAIN
+	})
+	switch {
+	case err != nil:
+		return 0, err
+	case errno != 0:
+		return 0, errno
+	}
+	return int(n), nil
+}

@@ -186,7 +186,8 @@ func loadMessages(t *tx, seqs []int64) []storedMessage {
 	all := make([]storedMessage, 0, len(seqs))
 	var m storedMessage
 	var head, body []byte
-	t.Each(`SELECT seq, place, weight, arrived_at, twice, envelope, body FROM {messages} WHERE seq = ANY($1) ORDER BY seq`, sqlArgs{seqs},
+	where, args := t.seqIn(seqs)
+	t.Each(`SELECT seq, place, weight, arrived_at, twice, envelope, body FROM {messages} WHERE `+where+` ORDER BY seq`, args,
 		sqlArgs{&m.seq, &m.queueID, &m.storedBytes, (*micros)(&m.arrivedAt), &m.maybeDuplicate, &head, &body}, func() {
 			m.Stored = decodeEnvelope(head, body)
 			all = append(all, m)
@@ -209,7 +210,8 @@ func loadBatch(t *tx, seqs []int64) (some []storedMessage, rest []int64) {
 	sizes := make(map[int64]int, n)
 	var seq int64
 	var size int
-	t.Each(`SELECT seq, weight FROM {messages} WHERE seq = ANY($1)`, sqlArgs{seqs[:n]}, sqlArgs{&seq, &size}, func() { sizes[seq] = size })
+	where, args := t.seqIn(seqs[:n])
+	t.Each(`SELECT seq, weight FROM {messages} WHERE `+where, args, sqlArgs{&seq, &size}, func() { sizes[seq] = size })
 	n = countFittingBatch(seqs[:n], func(seq int64) int { return sizes[seq] })
 	return loadMessages(t, seqs[:n]), seqs[n:]
 }

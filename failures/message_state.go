@@ -66,7 +66,9 @@ type messageState struct {
 // loadStates leaves out messages that were removed, or have no group yet.
 func loadStates(t *tx, seqs []int64) (all []messageState) {
 	var s messageState
-	t.Each(`SELECT seq, bin, state, plan_id, changed_at FROM {states} WHERE seq = ANY($1) ORDER BY seq`, sqlArgs{seqs},
+	all = slices.Grow(all, len(seqs))
+	where, args := t.seqIn(seqs)
+	t.Each(`SELECT seq, bin, state, plan_id, changed_at FROM {states} WHERE `+where+` ORDER BY seq`, args,
 		sqlArgs{&s.seq, &s.bin, (*string)(&s.state), &s.plan, (*micros)(&s.changedAt)}, func() { all = append(all, s) })
 	return all
 }
@@ -84,7 +86,8 @@ func changeState(t *tx, messages []messageState, to State, by *planRecord) {
 		change[stateBucket{m.bin, to}]++
 		by.countTransition(m, to, t.now)
 	}
-	t.Exec(`UPDATE {states} SET state = $1, plan_id = $2, changed_at = $3 WHERE seq = ANY($4)`, string(to), by.ID, microsOf(t.now), seqs)
+	where, args := t.seqIn(seqs, string(to), by.ID, microsOf(t.now))
+	t.Exec(`UPDATE {states} SET state = $1, plan_id = $2, changed_at = $3 WHERE `+where, args...)
 	change.apply(t)
 }
 

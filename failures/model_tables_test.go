@@ -83,7 +83,7 @@ func (b *fakeTables) Insert(_ string, columns []string, rows [][]any) {
 func (b *fakeTables) Exec(statement string, args ...any) {
 	switch has := within(statement); {
 	case has("UPDATE {states}"):
-		for _, seq := range args[3].([]int64) {
+		for _, seq := range selectedSeqs(args[3:]) {
 			b.messages[seq-1].state, b.messages[seq-1].plan = State(args[0].(string)), args[1].(int64)
 		}
 	case has("UPDATE {items}"):
@@ -122,8 +122,8 @@ func (b *fakeTables) Each(statement string, args, into []any, row func()) {
 		found(b.record)
 	case has("SELECT digest"):
 		b.eachDigest(found)
-	case has("FROM {states} WHERE seq = ANY($1)", "FROM {messages} WHERE seq = ANY($1)"):
-		b.eachMessage(has("{states}"), args[0].([]int64), found)
+	case has("FROM {states} WHERE seq = ANY($1)", "FROM {messages} WHERE seq = ANY($1)", "WHERE seq BETWEEN $1 AND $2 ORDER BY seq"):
+		b.eachMessage(has("{states}"), selectedSeqs(args), found)
 	case has("FROM {items}"):
 		for _, it := range b.items {
 			if selects(statement, args, it.seq) {
@@ -158,6 +158,14 @@ func (b *fakeTables) eachMessage(states bool, seqs []int64, found func(...any)) 
 			found(seq, 1, 0, nil, false, r.envelope)
 		}
 	}
+}
+
+// selectedSeqs reads the arguments of [tx.seqIn].
+func selectedSeqs(args []any) []int64 {
+	if seqs, listed := args[0].([]int64); listed {
+		return seqs
+	}
+	return seqRange(args[0].(int64)-1, args[1].(int64))
 }
 
 // selects is the condition of a query for items. Their numbers have no gaps.

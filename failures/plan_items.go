@@ -129,6 +129,7 @@ func withStates(t *tx, items []planItem) (all []itemWithState) {
 	if len(items) == 0 {
 		return nil
 	}
+	all = make([]itemWithState, 0, len(items))
 	bySeq := make(map[int64]planItem, len(items))
 	seqs := make([]int64, len(items))
 	for i, it := range items {

@@ -72,7 +72,11 @@ type rescuer struct {
 
 // tryRead reads, and does not take damage for an error. An error without a class is a value that does not fit its column.
 func (r *rescuer) tryRead(ctx context.Context, read func(*tx)) (damaged bool, err error) {
-	err = r.db.read(ctx, "rescuing messages", func(t *tx) error { read(t); return nil })
+	err = r.db.read(ctx, "rescuing messages", func(t *tx) error {
+		t.rescuing = true
+		read(t)
+		return nil
+	})
 	if errors.Is(err, store.ErrDamaged) || err != nil && ctx.Err() == nil && !sqldb.HasClass(err) {
 		return true, nil
 	}

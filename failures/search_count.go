@@ -52,7 +52,10 @@ func (s *messageSearch) countFromIndex(t *tx, deadline time.Time) bucketCounts {
 		return counts
 	}
 	for left := MaxCounted; left >= smallestStep && !s.ended() && time.Now().Before(deadline); {
-		seqs := s.candidates(t, left)
+		var seqs []int64
+		for len(seqs) < left && !s.ended() {
+			seqs = append(seqs, s.candidates(t, left-len(seqs))...)
+		}
 		for len(seqs) > 0 && seqs[len(seqs)-1] <= s.after {
 			seqs = seqs[:len(seqs)-1]
 		}

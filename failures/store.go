@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"time"
 
@@ -165,6 +166,7 @@ type tx struct {
 	counters  map[string]int64
 	now       time.Time
 	recordErr error // a record could not be read or written
+	rescuing  bool  // in a damaged file, one wrong key could end a range early, without an error
 }
 
 // sqlArgs is the arguments of a statement, or the pointers for its columns.
@@ -178,6 +180,19 @@ func (t *tx) setCounter(counter string, n int64) {
 func (t *tx) nextID(table string) int64 {
 	t.setCounter(table, t.counters[table]+1)
 	return t.counters[table]
+}
+
+// seqIn returns the condition that seq is one of seqs, and appends its arguments. A batch mostly has consecutive
+// numbers, and a range spares the database a lookup for each.
+func (t *tx) seqIn(seqs []int64, args ...any) (string, sqlArgs) {
+	consecutive := !t.rescuing && len(seqs) > 1 && oneOf(seqs[1]-seqs[0], 1, -1)
+	for i := 2; i < len(seqs) && consecutive; i++ {
+		consecutive = seqs[i]-seqs[i-1] == seqs[1]-seqs[0]
+	}
+	if consecutive {
+		return fmt.Sprintf("seq BETWEEN $%d AND $%d", len(args)+1, len(args)+2), append(args, slices.Min(seqs), slices.Max(seqs))
+	}
+	return fmt.Sprintf("seq = ANY($%d)", len(args)+1), append(args, seqs)
 }
 
 // queryColumn returns the only column of a query.

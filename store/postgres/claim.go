@@ -28,9 +28,9 @@ const isClaimable = `destination = $1 AND lane = lease.lane AND refusals = 0 AND
 		OR seq < (SELECT max(bound) FROM held) AND seq < ((SELECT jsonb_object_agg(key, bound) FROM (
 			SELECT lane || ' ' || ordering_key AS key, min(bound) AS bound FROM held GROUP BY 1) firsts) -> (lane || ' ' || ordering_key))::bigint)`
 
-// claimSQL takes the next rows of each lane. A row counts as locked if it was skipped before the last row taken, and no
-// later row of its key is claimed. If that leaves nothing in a lane, it takes the first row of each key instead, because
-// the unlocked keys may begin far behind.
+// claimSQL takes the next rows of each lane. A row counts as locked if it was skipped before the last row taken
+// that has a key, and no later row of its key is claimed. If that leaves nothing in a lane, it takes the first row of
+// each key instead, because the unlocked keys may begin far behind.
 const claimSQL = `
 WITH ` + leaseCTE + `, held AS MATERIALIZED (
 	SELECT lane, ordering_key, seq, CASE WHEN refusals > 0 AND state <> 'failed' THEN 0 ELSE seq END AS bound
@@ -43,7 +43,8 @@ WITH ` + leaseCTE + `, held AS MATERIALIZED (
 ), locked AS MATERIALIZED (
 	SELECT t.* FROM lease CROSS JOIN LATERAL (
 		SELECT lane, ordering_key, min(seq) AS seq FROM {Outbox} WHERE ` + isClaimable + `
-			AND seq < (SELECT max(t.seq) FROM taken t WHERE t.lane = lease.lane) AND seq NOT IN (SELECT t.seq FROM taken t) AND ordering_key <> ''
+			AND seq < (SELECT max(t.seq) FROM taken t WHERE t.lane = lease.lane AND t.ordering_key <> '')
+			AND seq NOT IN (SELECT t.seq FROM taken t) AND ordering_key <> ''
 		GROUP BY lane, ordering_key) t
 ), free AS MATERIALIZED (
 	SELECT * FROM taken t WHERE NOT EXISTS (SELECT FROM locked l WHERE l.lane = t.lane AND l.ordering_key = t.ordering_key AND l.seq < t.seq)
@@ -136,6 +137,22 @@ UPDATE {Outbox} o SET state = x.state, confirmed = x.confirmed, refusals = o.ref
 FROM mine x WHERE o.seq = x.seq
 RETURNING o.id::text, o.destination, o.lane, x.held AND o.state <> 'pending' OR o.refusals = 0 AND o.` + isOpen
 
+// recordPublishedSQL is recordSQL for the usual batch, in which all rows were published alike. It needs no join: it looks
+// each row up once, and then locks and updates that version by its address, page by page. A row that somebody changes in
+// between has another address, so it is skipped like a locked one. IS TRUE makes the planner hash the leases.
+const recordPublishedSQL = `
+WITH found AS MATERIALIZED (
+	SELECT ctid AS address, seq, lane, token, ordering_key <> '' AND (holds OR refusals > 0) AS held FROM {Outbox}
+	WHERE id = ANY($2::text[]::uuid[]) AND state || '' = 'publishing' AND relay = $1
+), lease AS MATERIALIZED (
+	SELECT lane, token FROM {Leases} WHERE relay = $1 AND lane = ANY(ARRAY(SELECT DISTINCT lane FROM found)) ORDER BY lane FOR SHARE
+)
+UPDATE {Outbox} SET state = 'published', confirmed = $3, class = '', error = '', error_at = NULL, published_at = clock_timestamp(), due_at = NULL, holds = false
+WHERE ctid = ANY(ARRAY(
+	SELECT ctid FROM {Outbox} WHERE ctid = ANY(ARRAY(SELECT address FROM found WHERE ((lane, token) IN (SELECT lane, token FROM lease)) IS TRUE))
+	FOR UPDATE SKIP LOCKED))
+RETURNING id::text, destination, lane, seq IN (SELECT seq FROM found WHERE held)`
+
 // busySQL finds the unrecorded rows that still belong to this relay: somebody has locked them.
 const busySQL = `
 SELECT o.id::text FROM {Outbox} o JOIN {Leases} l ON l.lane = o.lane AND l.token = o.token AND l.relay = o.relay
@@ -146,38 +163,51 @@ func (s *Store) Record(ctx context.Context, relay string, outcomes []store.Outco
 	if len(outcomes) == 0 {
 		return nil, nil, ctx.Err()
 	}
-	x := transpose(outcomes)
+	statement, ids, args := recordStatement(relay, outcomes)
 	var back []store.Place
 	err = s.runBatch(ctx, "recording outcomes", grantClaim, func(b *pgx.Batch) {
 		b.Queue(indexScanSettings)
-		b.Queue(s.sql(recordSQL), relay, x.ids, x.states, x.confirmed, x.refused, x.unknown, x.classes, x.errors, x.waits, x.holds).
-			Query(func(rows pgx.Rows) error {
-				var id string
-				var at store.Place
-				var more bool // this row, or one behind it, may be claimed now
-				_, err := pgx.ForEachRow(rows, []any{&id, &at.Destination, &at.Lane, &more}, func() error {
-					written = append(written, id)
-					if more {
-						back = append(back, at)
-					}
-					return nil
-				})
-				return err
+		b.Queue(s.sql(statement), args...).Query(func(rows pgx.Rows) error {
+			var id string
+			var at store.Place
+			var more bool // this row, or one behind it, may be claimed now
+			_, err := pgx.ForEachRow(rows, []any{&id, &at.Destination, &at.Lane, &more}, func() error {
+				written = append(written, id)
+				if more {
+					back = append(back, at)
+				}
+				return nil
 			})
+			return err
+		})
 	})
 	if err != nil {
 		return nil, nil, err
 	}
 	s.pollStateOf(relay).resetFloors(back)
-	if len(written) < len(x.ids) {
+	if len(written) < len(ids) {
 		err = s.runBatch(ctx, "recording outcomes", grantClaim, func(b *pgx.Batch) {
-			b.Queue(s.sql(busySQL), relay, x.ids).Query(func(rows pgx.Rows) (err error) {
+			b.Queue(s.sql(busySQL), relay, ids).Query(func(rows pgx.Rows) (err error) {
 				busy, err = pgx.CollectRows(rows, pgx.RowTo[string])
 				return err
 			})
 		})
 	}
 	return written, busy, err
+}
+
+// recordStatement returns the statement that writes outcomes, the ids of its rows, and its arguments.
+func recordStatement(relay string, outcomes []store.Outcome) (statement string, ids []string, args []any) {
+	confirmed := outcomes[0].Confirmed
+	ids = make([]string, len(outcomes))
+	for i, o := range outcomes {
+		if !store.IsID(o.ID) || o != (store.Outcome{ID: o.ID, State: store.Published, Confirmed: confirmed}) {
+			x := transpose(outcomes)
+			return recordSQL, x.ids, []any{relay, x.ids, x.states, x.confirmed, x.refused, x.unknown, x.classes, x.errors, x.waits, x.holds}
+		}
+		ids[i] = o.ID
+	}
+	return recordPublishedSQL, ids, []any{relay, ids, int32(confirmed)}
 }
 
 // outcomeColumns are outcomes as one array for each column.

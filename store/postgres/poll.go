@@ -91,14 +91,20 @@ SELECT DISTINCT destination, lane, refusals > 0 FROM (SELECT destination, lane, 
 WHERE ` + isOpen + ` AND lane = ANY($1::smallint[])`
 
 	// fullScanSQL also returns the floor of each partition. One statement reads all parts of a floor, so
-	// that they agree about which rows are skipped.
+	// that they agree about which rows are skipped. OFFSET 0 hides the grouping, or the planner would read the rows in
+	// the order of the index, and each page many times.
 	fullScanSQL = `
-WITH ` + skippedKeysCTE + `lane = ANY($1::smallint[]))
+WITH ` + skippedKeysCTE + inPolledLanes + `)
 SELECT destination, lane, refused, min(lowest), max(holder), sum(holder)::bigint FROM (
-	SELECT destination, lane, refusals > 0 AS refused, min(seq) AS lowest, 0 AS holder FROM {Outbox}
-	WHERE ` + isOpen + ` AND lane = ANY($1::smallint[]) AND ` + keyNotSkipped + ` GROUP BY 1, 2, 3
+	SELECT destination, lane, refusals > 0 AS refused, min(seq) AS lowest, 0 AS holder FROM (
+		SELECT destination, lane, refusals, seq FROM {Outbox} WHERE ` + isOpen + ` AND ` + inPolledLanes + ` AND ` + keyNotSkipped + ` OFFSET 0
+	) open GROUP BY 1, 2, 3
 	UNION ALL SELECT destination, lane, false, NULL, seq FROM held
 ) parts GROUP BY 1, 2, 3`
+
+	// inPolledLanes is a hashed filter. As a condition on an index that begins with the destination, it would have the server
+	// read the whole index once for each lane.
+	inPolledLanes = `(lane IN (SELECT unnest($1::smallint[]))) IS TRUE`
 
 	// skippedKeysCTE selects the ordering keys whose rows wait behind one that was refused: there may be a million
 	// such rows. This relay knows when that is over. Rows behind a failed row are not skipped, because anybody

@@ -17,27 +17,25 @@ const (
 	o.holds, o.class, o.error, o.error_at`
 )
 
-// collectOutboxRows reads rows of rowColumns or rowColumnsNullPayload.
+// collectOutboxRows reads rows of rowColumns or rowColumnsNullPayload. It reads even a hand-edited row as well as it can: a
+// row that cannot be read would hold up its lane.
 func collectOutboxRows(into *[]store.Row) func(pgx.Rows) error {
 	return func(rows pgx.Rows) (err error) {
-		*into, err = pgx.CollectRows(rows, scanRow)
+		var r store.Row
+		var headers []byte
+		var keys pgtype.FlatArray[pgtype.Text]
+		var confirmed int32
+		fields := storesql.OutboxFields(&r, &keys, &headers, &confirmed)
+		*into, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (store.Row, error) {
+			r = store.Row{}
+			err := row.Scan(fields[:len(row.FieldDescriptions())]...) // only a claim has the last column
+			r.Keys = make([]string, max(len(keys), 1))
+			for i, key := range keys {
+				r.Keys[i] = key.String
+			}
+			r.Headers, r.Confirmed = storesql.Headers(headers, ""), uint32(confirmed)
+			return r, err
+		})
 		return err
 	}
-}
-
-// scanRow reads even a hand-edited row as well as it can: a row that cannot be read would hold up its lane.
-func scanRow(row pgx.CollectableRow) (r store.Row, err error) {
-	var headers []byte
-	var keys pgtype.FlatArray[pgtype.Text]
-	var confirmed int32
-	into := storesql.OutboxFields(&r, &keys, &headers, &confirmed)
-	err = row.Scan(into[:len(row.FieldDescriptions())]...) // only a claim has the last column
-	for _, key := range keys {
-		r.Keys = append(r.Keys, key.String)
-	}
-	if len(r.Keys) == 0 {
-		r.Keys = []string{""}
-	}
-	r.Headers, r.Confirmed = storesql.Headers(headers, ""), uint32(confirmed)
-	return r, err
 }

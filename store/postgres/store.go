@@ -154,7 +154,7 @@ const txTimeout = 35 * time.Second
 // statement, which is slower. work_mem is high because the planner hashes the waiting ordering keys only
 // if it expects them to fit. Otherwise it would compare each row with each key.
 const indexScanSettings = `SELECT set_config('jit', 'off', true), set_config('work_mem', '256MB', true),
-	set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+	set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true), set_config('enable_tidscan', 'on', true),
 	set_config('enable_sort', 'off', true), set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true)`
 
 // withConn gives fn a connection. It discards a connection that refuses writes: after a failover the same address leads to

@@ -156,8 +156,8 @@ func (s *consumerSession) newJob(delivery broker.Delivery) *job {
 		name: "skip-lease-token", part: outbox,
 		harm: "PostgreSQL records the outcome of a row without checking the token of its lease.",
 		file: "store/postgres/claim.go",
-		from: "WHERE l.lane = o.lane AND l.token = o.token) FOR UPDATE",
-		to:   "WHERE l.lane = o.lane) FOR UPDATE",
+		from: "(lane, token) IN (SELECT lane, token FROM lease)",
+		to:   "lane IN (SELECT lane FROM lease)",
 		pkg:  "test/postgres", test: "TestSuite/lease/a_new_lease_records_nothing_that_the_old_one_claimed",
 	},
 	{

@@ -115,3 +115,47 @@ func TestPruningReadsOnlyWhatItRemoves(t *testing.T) {
 		}
 	}
 }
+
+// TestARowIsLookedUpOnceForItsOutcome: each descent of an index costs about as much as writing the row.
+func TestARowIsLookedUpOnceForItsOutcome(t *testing.T) {
+	p, _ := migrated(t)
+	var lookups atomic.Int64
+	s, _, _ := openWithExplain(t, p, nil, func(plan string) {
+		if strings.Contains(plan, "published_at = ") {
+			lookups.Add(int64(strings.Count(plan, "Scan using "+p.layout.Prefix+"outbox")))
+		}
+	})
+	publish(t, p, s, 100)
+	if n := lookups.Load(); n != 1 {
+		t.Errorf("the plan has %d index scans of the outbox", n)
+	}
+}
+
+func TestAFullScanReadsTheBacklogOnceForAllLanes(t *testing.T) {
+	p, _ := migrated(t)
+	p.exec(t, "INSERT INTO "+p.table("outbox")+` (id, lane, destination, keys, payload)
+		SELECT gen_random_uuid(), n % 64, 'orders', ARRAY['placed'], '' FROM generate_series(1, 5000) n`)
+	p.exec(t, "ANALYZE "+p.table("outbox"))
+	var pages atomic.Int64
+	s, _, _ := openWithExplain(t, p, nil, func(plan string) {
+		if found := pagesRead.FindStringSubmatch(plan); found != nil && strings.Contains(plan, "min(lowest)") {
+			n, _ := strconv.ParseInt(found[1], 10, 64) // digits
+			pages.Store(n)
+		}
+	})
+	lanes := make([]int, store.Lanes-1)
+	for i := range lanes {
+		lanes[i] = i
+	}
+	var held []store.Lease
+	for _, claim := range takeLanes(t, s, lanes...) {
+		held = append(held, claim.Leases...)
+	}
+	found, err := s.Look(testContext(t), held[0].Relay, held)
+	must(t, err)
+	var all int64
+	must(t, p.pool.QueryRow(testContext(t), "SELECT pg_total_relation_size($1::text) / 8192", p.table("outbox")).Scan(&all))
+	if n := pages.Load(); n == 0 || n > all || len(found.Places) != len(lanes) {
+		t.Errorf("it read %d pages of %d, and found rows in %d of %d lanes", n, all, len(found.Places), len(lanes))
+	}
+}

@@ -45,8 +45,7 @@ func (r *Relay) monitorLogin(ctx context.Context) {
 const waitingCountInterval = 10 * time.Second
 
 // monitorWaitingRows lets [Relay.Status] say how many rows wait where. It asks the database only while a destination is closed
-// or rows are refused. It asks a slow database less often, until counting takes 1/300 of the time. The wait grows in
-// steps, because one slow answer may be due to a lock or an outage.
+// or rows are refused.
 func (r *Relay) monitorWaitingRows(ctx context.Context) {
 	refusals := int64(0)
 	for delay := waitingCountInterval; wait.Sleep(ctx, delay); {
@@ -61,7 +60,7 @@ func (r *Relay) monitorWaitingRows(ctx context.Context) {
 		}
 		start := r.now()
 		status, err := r.cfg.Outbox.Status(ctx)
-		delay = max(waitingCountInterval, min(300*(r.now()-start), 4*delay))
+		delay = nextCountDelay(delay, r.now()-start, status.Groups)
 		if err != nil {
 			continue // the heartbeat reports what is wrong with the database
 		}
@@ -75,6 +74,19 @@ func (r *Relay) monitorWaitingRows(ctx context.Context) {
 		r.waiting, r.closedAndEmpty = waiting, unneeded
 		r.mu.Unlock()
 	}
+}
+
+// nextCountDelay asks a slow database less often, so that counting takes 1/300 of the time. Unless the backlog explains a
+// slow answer, the wait grows in steps: the cause may be a lock or an outage.
+func nextCountDelay(last, took time.Duration, groups []store.Group) time.Duration {
+	const share, countOneRow = 300, time.Microsecond
+	var explained time.Duration
+	for _, g := range groups {
+		if g.State == store.Pending {
+			explained += time.Duration(g.Count) * countOneRow
+		}
+	}
+	return max(waitingCountInterval, min(share*took, max(4*last, share*explained)))
 }
 
 // closedWithoutRows returns the closed destinations for which nothing is left to publish. Nobody will ever declare an

@@ -77,10 +77,23 @@ var parts = []part{
 		commands: []string{consumer + "readers"},
 	},
 	{
-		Name: "outbox", Title: "The outbox",
-		About:    "Rows of 256 bytes, from PostgreSQL to a classic queue on RabbitMQ, with confirms.",
+		Name: "relay", Title: "The relay",
+		About:    "A backlog of rows of 256 bytes, from PostgreSQL to a classic queue on RabbitMQ, with confirms.",
 		needs:    []string{"rabbitmq4", "postgres"},
-		commands: []string{"run -C bench/outbox . -rows 100000 -published 5000000 -waiting 1600000"},
+		commands: []string{"run -C bench/outbox . -parts relay -rows 100000 -only bare,small,large"},
+	},
+	{
+		Name: "stuck", Title: "The relay beside stuck rows",
+		About:    "Single rows, 20 a second, while a backlog waits in the same table.",
+		needs:    []string{"rabbitmq4", "postgres"},
+		commands: []string{"run -C bench/outbox . -parts waiting -beside missing -waiting 1600000 -singles 1200 -rounds 2"},
+	},
+	{
+		Name: "outbox", Title: "The outbox",
+		About: "Rows of 256 bytes, from PostgreSQL to a classic queue on RabbitMQ, with confirms.",
+		needs: []string{"rabbitmq4", "postgres"},
+		commands: []string{"run -C bench/outbox . -rows 100000 -published 5000000 -beside unrouted,held,snapshot,writer " +
+			"-only watermill,published,keys-all,keys-1000,key-1,key-1-100,sqlite"},
 	},
 	{
 		Name: "store", Title: "The failure store",

@@ -4,11 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -22,6 +18,7 @@ import (
 const (
 	warmRows    = 1_000 // so that each lane was claimed from once
 	warmUp      = 50    // single rows that are not counted
+	firstRows   = 150   // counted rows whose cost is also reported alone
 	rowInterval = 20 * time.Millisecond
 )
 
@@ -102,110 +99,126 @@ func (s *schema) publishDuringTx(ctx context.Context, begin string, n int) (end 
 	return end, err
 }
 
+// singleRowResult has the milliseconds that a single row took.
+type singleRowResult struct {
+	latency  float64
+	firstCPU float64 // of the database's connections, during firstRows
+	wholeCPU float64 // of its connections and workers, during all rows
+}
+
 // measureWaiting measures a single row's latency and database CPU in each scenario, against the first.
 func measureWaiting(ctx context.Context, g *testbed) ([]figure.Row, error) {
 	all := backlogScenarios(g.options)
 	if len(g.beside) > 0 {
 		all = slices.DeleteFunc(all, func(sc backlogScenario) bool { return sc.name != emptyTable && !slices.Contains(g.beside, sc.name) })
 	}
-	latencies, costs := make([][]float64, len(all)), make([][]float64, len(all))
+	results := make([][]singleRowResult, len(all))
 	for i, sc := range all {
 		logf("a single row beside %s", sc.title)
 		for range g.rounds {
-			latency, cost, err := measureBacklog(ctx, g, sc)
+			r, err := measureBacklog(ctx, g, sc)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", sc.title, err)
 			}
-			logf("  %6.1f ms, %6.2f ms of the database", latency, cost)
-			latencies[i], costs[i] = append(latencies[i], latency), append(costs[i], cost)
+			logf("  %6.1f ms, %6.2f ms of the database at first, %6.2f ms in all", r.latency, r.firstCPU, r.wholeCPU)
+			results[i] = append(results[i], r)
 		}
 	}
 	var rows []figure.Row
 	for i, sc := range all[1:] {
-		rows = append(rows, figure.Compare("latency of a row beside "+sc.title+" / an empty table", "ms", latencies[i+1], latencies[0]).Most(2))
-		if costs[0][0] > 0 {
-			rows = append(rows, figure.Compare("database CPU for a row beside "+sc.title+" / an empty table", "ms/row", costs[i+1], costs[0]).Most(1.3))
+		line := func(what, unit string, most float64, by func(singleRowResult) float64) {
+			if by(results[0][0]) > 0 {
+				rows = append(rows, figure.CompareBy(what+" beside "+sc.title+" / an empty table", unit, results[i+1], results[0], by).Most(most))
+			}
+		}
+		line("latency of a row", "ms", 2, func(r singleRowResult) float64 { return r.latency })
+		line("database CPU for a row", "ms/row", 1.3, func(r singleRowResult) float64 { return r.firstCPU })
+		if g.singles > firstRows {
+			line(fmt.Sprintf("database CPU over %d rows", g.singles), "ms/row", 1.3, func(r singleRowResult) float64 { return r.wholeCPU })
 		}
 	}
 	return rows, nil
 }
 
-func measureBacklog(ctx context.Context, g *testbed, sc backlogScenario) (latency, cost float64, err error) {
+func measureBacklog(ctx context.Context, g *testbed, sc backlogScenario) (singleRowResult, error) {
 	s, err := g.newSchema(ctx)
 	if err != nil {
-		return 0, 0, err
+		return singleRowResult{}, err
 	}
 	defer s.drop()
 	end, err := sc.prepare(ctx, s)
 	if err != nil {
-		return 0, 0, err
+		return singleRowResult{}, err
 	}
 	defer end()
 	if _, err := g.pool.Exec(ctx, "CHECKPOINT"); err != nil { // otherwise the measurement would pay for writing the backlog
-		return 0, 0, err
+		return singleRowResult{}, err
 	}
 	queue, remove, err := g.declareQueue()
 	if err != nil {
-		return 0, 0, err
+		return singleRowResult{}, err
 	}
 	defer remove()
 	b, err := rabbitmq.Open(ctx, rabbitmq.Config{URL: g.amqp})
 	if err != nil {
-		return 0, 0, err
+		return singleRowResult{}, err
 	}
 	defer b.Close()
 	r, err := outbox.NewRelay(outbox.RelayConfig{Outbox: s.store, Broker: b})
 	if err != nil {
-		return 0, 0, err
+		return singleRowResult{}, err
 	}
 	running, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(running) }()
-	latency, cost, err = g.timeSingleRows(ctx, s, queue)
+	timed, err := g.timeSingleRows(ctx, s, queue)
 	stop()
-	return latency, cost, errors.Join(err, <-ended)
+	return timed, errors.Join(err, <-ended)
 }
 
 // timeSingleRows adds rows one by one, each when the last one has arrived, after some that are not counted.
-func (g *testbed) timeSingleRows(ctx context.Context, s *schema, queue string) (latency, cost float64, err error) {
+func (g *testbed) timeSingleRows(ctx context.Context, s *schema, queue string) (singleRowResult, error) {
 	arrivals, err := g.ch.ConsumeWithContext(ctx, queue, "", true, false, false, false, nil)
 	if err != nil {
-		return 0, 0, err
+		return singleRowResult{}, err
 	}
 	if err := s.fill(ctx, queue, warmRows, 0); err != nil {
-		return 0, 0, err
+		return singleRowResult{}, err
 	}
 	for range warmRows {
 		if err := awaitDelivery(ctx, arrivals); err != nil {
-			return 0, 0, err
+			return singleRowResult{}, err
 		}
 	}
 	var waits []float64
-	var before map[int]time.Duration
+	var before, first databaseCPU
 	for n := range warmUp + g.singles {
 		if n == warmUp {
 			before = g.backendCPU(ctx)
 		}
 		err := pgx.BeginFunc(ctx, g.pool, func(tx pgx.Tx) error { return outbox.Add(ctx, s.store.Tx(tx), messages(queue, 0, 1, 0)...) })
 		if err != nil {
-			return 0, 0, err
+			return singleRowResult{}, err
 		}
 		start := time.Now()
 		if err := awaitDelivery(ctx, arrivals); err != nil {
-			return 0, 0, err
+			return singleRowResult{}, err
 		}
-		if before != nil {
+		if n >= warmUp {
 			waits = append(waits, float64(time.Since(start).Microseconds())/1000)
 		}
 		time.Sleep(rowInterval)
-	}
-	var used time.Duration
-	for pid, now := range g.backendCPU(ctx) {
-		if was, ok := before[pid]; ok {
-			used += now - was
+		if len(waits) == min(firstRows, g.singles) {
+			first = g.backendCPU(ctx)
 		}
 	}
-	return figure.Median(waits), float64(used.Microseconds()) / 1000 / float64(len(waits)), nil
+	last := g.backendCPU(ctx)
+	perRow := func(used time.Duration, rows int) float64 { return used.Seconds() * 1000 / float64(rows) }
+	return singleRowResult{
+		latency:  figure.Median(waits),
+		firstCPU: perRow(first.connectionsSince(before), min(firstRows, g.singles)),
+		wholeCPU: perRow(last.connectionsSince(before)+last.ended-before.ended, g.singles),
+	}, nil
 }
 
 func awaitDelivery(ctx context.Context, arrivals <-chan amqp.Delivery) error {
@@ -217,26 +230,4 @@ func awaitDelivery(ctx context.Context, arrivals <-chan amqp.Delivery) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-}
-
-// backendCPU returns the CPU time of each database connection, if the database runs on this machine and
-// lists them.
-func (g *testbed) backendCPU(ctx context.Context) map[int]time.Duration {
-	const tick = 10 * time.Millisecond
-	used := map[int]time.Duration{}
-	rows, err := g.pool.Query(ctx, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend'")
-	if err != nil {
-		return used
-	}
-	pids, _ := pgx.CollectRows(rows, pgx.RowTo[int]) // what is missing is not counted
-	for _, pid := range pids {
-		content, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "stat"))
-		if _, after, ok := strings.Cut(string(content), ") "); err == nil && ok {
-			fields := strings.Fields(after)
-			user, _ := strconv.Atoi(fields[11])
-			system, _ := strconv.Atoi(fields[12])
-			used[pid] = time.Duration(user+system) * tick
-		}
-	}
-	return used
 }

@@ -40,7 +40,7 @@ func readOptions(args []string) (options, error) {
 	f.IntVar(&o.published, "published", 1_000_000, "published rows in the table that has some")
 	f.IntVar(&o.passed, "passed", 1_000_000, "rows that are published while an old transaction is open")
 	f.IntVar(&o.waiting, "waiting", 200_000, "rows that wait for a missing exchange")
-	f.IntVar(&o.singles, "singles", 150, "rows that are added one by one, 20 a second. A relay counts a large backlog only every minute or two, so its true share takes 2000")
+	f.IntVar(&o.singles, "singles", firstRows, "rows that are added one by one, 20 a second. A relay counts a large backlog only every few minutes, so a short run overstates that cost")
 	f.StringVar(&o.queue, "queue", "classic", "the `kind` of the queue that is published to: classic or quorum")
 	if err := f.Parse(args); err != nil {
 		return o, err

@@ -44,6 +44,12 @@ var parts = []part{
 		commands: []string{"test ./test/rabbitmq -run ^$ -benchtime 1x -timeout 0 -bench Order"},
 	},
 	{
+		Name: "sidecar", Title: "The sidecar",
+		About:    "One Python process that parses JSON of 250 bytes, from a quorum queue. HTTP goes to uvicorn with httptools and uvloop, unless the row says otherwise.",
+		needs:    []string{"rabbitmq4"},
+		commands: []string{"run ./bench/sidecar"},
+	},
+	{
 		Name: "producer", Title: "The producer",
 		About:    "Messages of 256 bytes to a quorum queue on RabbitMQ, with about 1,000 unconfirmed at a time.",
 		needs:    []string{"rabbitmq4"},

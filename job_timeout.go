@@ -15,7 +15,7 @@ import (
 func (c *Consumer) enforceTimeouts(ctx context.Context) {
 	for {
 		limit := c.handlerTimeout()
-		if !wait.Sleep(ctx, min(max(limit/20, 10*time.Millisecond), 10*time.Second)) {
+		if !wait.Sleep(ctx, min(max(limit/20, 10*time.Millisecond), time.Second)) { // a limit that is learned meanwhile must apply soon
 			return
 		}
 		now := time.Now()

@@ -247,6 +247,7 @@ type settlement struct {
 	stamp    failureCounts
 	receipt  broker.Fate // that it sends once the settlement has succeeded
 	counters holdfast.Books
+	inPlace  int64 // retries that waited in the consumer, which counters leaves out
 
 	what, wrong string
 }
@@ -265,11 +266,22 @@ func (m *model) settlement(j deliveryFacts) *settlement {
 	if !b.Balanced() || b.Received != 1 || counted != 1 {
 		s.wrong = fmt.Sprintf("the consumer's books are wrong after the settlement: %+v", b)
 	}
-	if doubt.counters != (holdfast.Books{Received: 1, Released: 1}) || doubt.receipt != 0 {
+	if doubt.counters != (holdfast.Books{Received: 1, Released: 1}) || doubt.receipt != 0 && (doubt.inPlace == 0 || doubt.receipt != broker.FateDelay) {
 		s.wrong = fmt.Sprintf("without a confirm, the consumer has the books %+v and sends the receipt %q", doubt.counters, doubt.receipt)
+	}
+	if s.inPlace > m.retriesInPlace(j) {
+		s.wrong = fmt.Sprintf("the consumer has counted %d retries only in memory", s.inPlace)
 	}
 	m.settlements[j] = s
 	return s
+}
+
+// retriesInPlace is how many retries may go without a copy: the remaining ones, in the first delivery of a message that is too large.
+func (m *model) retriesInPlace(j deliveryFacts) int64 {
+	if j.returns > 0 || !errors.Is(objections[j.objection], broker.ErrUnsupported) {
+		return 0
+	}
+	return int64(len(m.policy.Ladder)+1) - int64(max(j.attempt, 1))
 }
 
 // consume gives one delivery to a real consumer, on a clock that costs no time. outcome is the broker's last answer.
@@ -302,7 +314,7 @@ func (m *model) consume(j deliveryFacts, outcome error) *settlement {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if p.counters = p.consumer.Books(); len(p.answers) > 0 { // it has left the delivery to the end of the session
+		if p.counters = p.books(); len(p.answers) > 0 { // it has left the delivery to the end of the session
 			p.fate, p.stamp = broker.FateRelease, failureCounts{}
 		}
 	})
@@ -326,6 +338,14 @@ type fakeDelivery struct {
 func (p *fakeDelivery) Message() *broker.Message { return p.message }
 func (p *fakeDelivery) Lapsed() bool             { return false }
 
+// books leaves out retries in place. Each must count as a delivery that was delayed.
+func (p *fakeDelivery) books() holdfast.Books {
+	b := p.consumer.Books()
+	p.inPlace = b.Received - 1
+	b.Received, b.Delayed = 1, b.Delayed-p.inPlace
+	return b
+}
+
 func (p *fakeDelivery) Facts() broker.Facts {
 	f := broker.Facts{Redelivered: p.job.returns > 0, Unstamped: p.job.returns > 0 && !p.model.broker.Counts}
 	if s := p.job.failureCounts; s != (failureCounts{}) {
@@ -336,7 +356,7 @@ func (p *fakeDelivery) Facts() broker.Facts {
 }
 
 func (p *fakeDelivery) Settle(s broker.Settlement, done func(error)) {
-	if b := p.consumer.Books(); b != (holdfast.Books{Received: 1, InFlight: 1}) {
+	if b := p.books(); b != (holdfast.Books{Received: 1, InFlight: 1}) {
 		p.wrong = fmt.Sprintf("the consumer's books are wrong before the settlement: %+v", b)
 	}
 	p.fate, p.stamp = s.Fate, failureCounts{}

@@ -39,8 +39,6 @@ const (
 		"and Holdfast starts ten at once after a restart, so they also end together. Consumers whose calls drift apart have more of them interrupted instead."
 	letsFinish = "Holdfast lets running handlers finish when the connection is lost, and their messages come again, marked as redelivered. " +
 		"Celery is set to terminate them, and the ledger gives a terminated call no effect."
-	bindsFirst = "Holdfast binds the way back from its retry queues each time it attaches, and that needs the write permission. " +
-		"It takes no messages until it has done so, because a retry without a way back could be lost. It tries again within 3 s."
 )
 
 var faults = []fault{
@@ -101,8 +99,8 @@ var faults = []fault{
 	{
 		name: "timeout", title: "Consumer timeout exceeded",
 		text: "A policy sets the consumer timeout to 10 s. The first call of three messages takes 25 s. No library is told of the limit.",
-		explanations: explain("Holdfast gives up its channel and takes a new one, so that work goes on at once. "+
-			"The messages that other handlers had at that moment come again, marked as redelivered.", "twice"),
+		explanations: explain("The three slow calls ignore their context, and Go cannot end them. So each still succeeds, as does its repeat. "+
+			"Celery and Holdfast's sidecar end the process that runs such a call.", "twice"),
 		specialKind: slow, prepare: setPolicy(object{"consumer-timeout": consumerTimeout.Milliseconds()}),
 	},
 	{
@@ -110,16 +108,12 @@ var faults = []fault{
 		text: "A policy sets the delivery limit to 2, and three messages kill the process. No library is told of the limit.",
 		explanations: map[string]string{
 			"twice": sameMoment, "exits": sharedProcess, "pause": sharedProcess,
-			"innocents": "Holdfast cannot see a limit that a policy sets. The library may run two suspects together in its process, " +
-				"and after that third crash the broker dead-letters both. Celery and the sidecar run each in a process of its own.",
 		},
 		specialKind: crash, restarts: true, prepare: setPolicy(object{"delivery-limit": 2}),
 	},
 	{
 		name: "size", title: "Message above the size limit",
-		text: "Three flaky and three bad messages have 128 KiB. While they wait, the broker's limit is lowered to 64 KiB.",
-		explanations: explain("A retry waits in the broker as a copy, and the broker refuses a copy of this size. So Holdfast dead-letters the message at its first failure. "+
-			"A consumer that retries in memory, or leaves retries to RabbitMQ 4.3, needs no copy. dramatiq loses these messages instead.", "innocents"),
+		text:          "Three flaky and three bad messages have 128 KiB. While they wait, the broker's limit is lowered to 64 KiB.",
 		dirtiesBroker: true, prepare: pickLargeOrders, inject: lowerSizeLimit,
 	},
 	{
@@ -129,7 +123,7 @@ var faults = []fault{
 	{
 		name: "permission", title: "Permission revoked",
 		text:         "For 20 s, the consumer's user may not write. Its connections are closed first, because a channel remembers permissions.",
-		explanations: map[string]string{"pause": bindsFirst, "back": bindsFirst, "twice": letsFinish},
+		explanations: explain(letsFinish, "twice"),
 		inject:       during(each(revoke), each(func(ctx context.Context, s *libraryRun) error { return s.permit(ctx, s.vhost, ".*") })),
 	},
 }

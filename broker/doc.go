@@ -32,6 +32,7 @@
 //	Surveyor   queue inspector            the doctor, queue metrics
 //	Keyless    has no routing keys        checking rules for secrets
 //	QueueNamer                            one identity for a name, URL or ARN
+//	QueueDescriber                        faster commands where counting is slow
 //	FailureQueueFinder                    commands without a queue's name
 //	Provisioner                           holdfast provision
 //	GrantChecker                          --check

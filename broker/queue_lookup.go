@@ -16,6 +16,20 @@ func QueueName(ctx context.Context, driver any, queue string) string {
 	return queue
 }
 
+// QueueDescriber is a driver whose Depth is slow, because it counts messages by receiving them.
+type QueueDescriber interface {
+	// DescribeQueue is Depth without the count. Its result is Approximate.
+	DescribeQueue(ctx context.Context, queue string) (Depth, error)
+}
+
+// DescribeQueue is s.Depth for a caller that needs no count, such as one that asks whether the queue exists.
+func DescribeQueue(ctx context.Context, s Sifter, queue string) (Depth, error) {
+	if d, can := s.(QueueDescriber); can {
+		return d.DescribeQueue(ctx, queue)
+	}
+	return s.Depth(ctx, queue)
+}
+
 // FailureQueueFinder is a driver that can list the queues in which failed messages wait.
 type FailureQueueFinder interface {
 	// FailureQueues returns those of source, or all if source is empty. It receives no message. If only a part of the

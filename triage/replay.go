@@ -304,7 +304,7 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	case !o.Malformed && m.Capture != nil && m.Capture.Reason == broker.ReasonMalformed:
 		return "malformed: its consumer could not decode it, or found it invalid; once that is fixed, replay it with --malformed"
 	case !from.known && (o.Route == RouteOrigin || !o.Force):
-		return "nothing says where it came from"
+		return "nothing says where it came from: choose its queue with --to-queue"
 	case o.Route == RouteOrigin:
 		return o.originRefusal(m, from)
 	case o.Route == RouteQueue && !o.Force:

@@ -25,7 +25,7 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	if err != nil {
 		return err
 	}
-	if target.Queue != "" && !to.ours() && !isReplay(m) { // no preview has named the other subscriptions
+	if target.Queue != "" && !to.ours() && !isReplay(m) && !b.reachesOnlyTarget(ctx, c, to, m) { // no preview has named the other subscriptions
 		to, err = b.backDestination(ctx, c, to.source)
 	}
 	if err = cmp.Or(err, to.checkFilter(m)); err != nil {
@@ -45,6 +45,13 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 		out.Attributes = foldAttributes(out.Attributes, maxAttributes)
 	}
 	return to.verifier.store(ctx, []*pubsubpb.PubsubMessage{out})[0]
+}
+
+// reachesOnlyTarget reports whether a new message can go through the topic of a user's subscription: no other subscription
+// would get it, and no filter could drop it.
+func (b *Broker) reachesOnlyTarget(ctx context.Context, c *conn, to destination, m *broker.Message) bool {
+	return !to.filtered && m.Headers[broker.HeaderImported] == nil &&
+		b.fanout(ctx, c, &pubsubpb.Subscription{Name: to.source.path, Topic: to.topic}) == ""
 }
 
 func isReplay(m *broker.Message) bool {

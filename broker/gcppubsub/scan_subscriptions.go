@@ -101,17 +101,11 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	if err != nil {
 		return broker.Depth{}, err
 	}
-	sub, sum := list[0].queue, broker.Depth{Charge: browseCostOwnQueue, Approximate: true}
-	if !list[0].ours {
-		other, err := b.usesAnotherClient(ctx, c, src, sub)
-		if err != nil {
-			return broker.Depth{}, err
-		}
-		if sum.Charge, sum.Detour = browseCostSource, !other; other {
-			sum.Fanout = b.fanout(ctx, c, sub)
-		}
+	sum, err := b.describe(ctx, c, src, list[0])
+	if err != nil {
+		return broker.Depth{}, err
 	}
-	pulls := list[0].ours || b.conf.Backlog == nil && c.isDeadLetterSubscription(ctx, sub)
+	pulls := list[0].ours || b.conf.Backlog == nil && c.isDeadLetterSubscription(ctx, list[0].queue)
 	for _, at := range list {
 		var d broker.Depth
 		switch {
@@ -129,4 +123,29 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		sum.Consumers, sum.Blind = max(sum.Consumers, d.Consumers), d.Blind
 	}
 	return sum, nil
+}
+
+// DescribeQueue implements [broker.QueueDescriber].
+func (b *Broker) DescribeQueue(ctx context.Context, queue string) (broker.Depth, error) {
+	c, err := b.connection(ctx)
+	if err != nil {
+		return broker.Depth{}, err
+	}
+	src, list, err := b.scannedSubscriptions(ctx, c, queue)
+	if err != nil {
+		return broker.Depth{}, err
+	}
+	return b.describe(ctx, c, src, list[0])
+}
+
+func (b *Broker) describe(ctx context.Context, c *conn, src source, at scannedSubscription) (broker.Depth, error) {
+	if at.ours {
+		return broker.Depth{Charge: browseCostOwnQueue, Approximate: true}, nil
+	}
+	other, err := b.usesAnotherClient(ctx, c, src, at.queue)
+	d := broker.Depth{Charge: browseCostSource, Approximate: true, Detour: !other}
+	if other {
+		d.Fanout = b.fanout(ctx, c, at.queue)
+	}
+	return d, err
 }

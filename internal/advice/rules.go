@@ -183,7 +183,7 @@ func (e evidence) suggestsReplay() bool {
 }
 
 func (e evidence) advise() Advice {
-	const trial = " The plan tries one message first."
+	const trial = " The plan tries one message first, unless its preview says otherwise."
 	last := "The last one failed " + FormatDuration(e.sinceLastFailure) + " ago"
 	switch {
 	case e.idleQueue != nil:

@@ -167,7 +167,10 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 		case err == nil:
 			r.Notef("%s exists; messages there now: %d", q.name, depth.Messages)
 		case errors.Is(err, broker.ErrUnsupported):
-			r.Notef("%s was not checked: this broker cannot count its messages", q.name)
+			noteUncounted(ctx, r, b, q.name)
+		case errors.Is(err, broker.ErrMissing):
+			all = errors.Join(all, err)
+			continue // the grants would only repeat it
 		case cmdutil.IsAny(err, broker.ErrUnreachable, broker.ErrCredentials):
 			return errors.Join(all, err) // the other queues would say the same
 		default:
@@ -178,6 +181,14 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 		}
 	}
 	return all
+}
+
+func noteUncounted(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queue string) {
+	if _, err := broker.DescribeQueue(ctx, b, queue); err != nil {
+		r.Notef("%s was not checked: this broker cannot count its messages", queue)
+		return
+	}
+	r.Notef("%s exists", queue)
 }
 
 // consumers are those of one process.

@@ -112,12 +112,25 @@ func (f *publishFlags) publish(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	if err := p.Publish(ctx, f.key, &f.message); err != nil {
 		return f.explain(err)
 	}
+	f.noteDetour(ctx, r, b)
 	to := cmp.Or(f.producer.Queue, f.producer.Exchange)
 	if r.JSON() {
 		return r.EmitJSON(map[string]string{"type": "result", "verb": "published", "id": f.message.ID, "to": to})
 	}
 	_, err = fmt.Fprintf(r.Stdout, "published %s to %s\n", render.Printable(f.message.ID), render.Printable(to))
 	return err
+}
+
+// noteDetour says if the queue's usual clients may not get the message.
+func (f *publishFlags) noteDetour(ctx context.Context, r *cmdutil.Runtime, b app.Broker) {
+	if f.producer.Queue == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, f.producer.Timeout)
+	defer cancel()
+	if d, err := broker.DescribeQueue(ctx, b, f.producer.Queue); err == nil && (d.Detour || d.Fanout != "") {
+		r.Notef("on this broker, --queue is for a consumer or sidecar of Holdfast. For a service with another client, use --exchange with its topic or stream")
+	}
 }
 
 // explain replaces the usual advice for these errors, which is about replays.

@@ -144,7 +144,7 @@ func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []l
 		}
 		for _, q := range l.queues {
 			hold := b.HoldPlace(q)
-			if depth, err := l.location.broker.Broker.Depth(ctx, hold); err == nil && !depth.Empty() && l.location.from == "" {
+			if depth, err := broker.DescribeQueue(ctx, l.location.broker.Broker, hold); err == nil && !depth.Empty() && l.location.from == "" {
 				spots = append(spots, listedQueue{triage.Place{Queue: hold}, app.Waiting{Queue: hold, Role: doctor.RoleHold}})
 			}
 		}

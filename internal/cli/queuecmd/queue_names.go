@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/expiry"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // deadLetterSuffixes are tried without the management API.
@@ -64,7 +65,10 @@ func (f *locationFlags) resolveName(ctx context.Context, r *cmdutil.Runtime, nam
 	if f.from != "" || shared || f.isStored(parked) {
 		return name, "", nil
 	}
-	if _, err := f.broker.Broker.Depth(ctx, parked); !errors.Is(err, broker.ErrMissing) {
+	if _, err := broker.DescribeQueue(ctx, f.broker.Broker, parked); !errors.Is(err, broker.ErrMissing) {
+		if err == nil {
+			f.warnOfDeadLetters(ctx, r, name)
+		}
 		return name, "", nil
 	}
 	if at := strings.LastIndexAny(name, "._-"); at > 0 {
@@ -81,6 +85,15 @@ func (f *locationFlags) resolveName(ctx context.Context, r *cmdutil.Runtime, nam
 		return "", name, nil
 	}
 	return name, f.routedDeadLetterQueue(ctx, r, name), nil
+}
+
+// warnOfDeadLetters avoids a false all-clear from a parked queue: the broker may have taken messages to a queue of its own choice.
+func (f *locationFlags) warnOfDeadLetters(ctx context.Context, r *cmdutil.Runtime, source string) {
+	for _, q := range app.DeadLetterQueues(ctx, f.broker.Broker, source) {
+		if depth, err := f.broker.Broker.Depth(ctx, q); err == nil && depth.Messages > 0 {
+			r.Warnf("this leaves out %s in %s: for those of %s, add --from %s", textfmt.Count(depth.Messages, "dead letter"), q, source, textfmt.ShellWord(q))
+		}
+	}
 }
 
 // preferRouteIfEmpty avoids a false all-clear from a queue that has the right name, but no binding.
@@ -165,9 +178,9 @@ func allAreQueues(ctx context.Context, r *cmdutil.Runtime, names []string) bool 
 	}
 	return r.WithBroker(ctx, false, func(b app.Broker) error {
 		for _, name := range names {
-			_, err := b.Depth(ctx, name)
+			_, err := broker.DescribeQueue(ctx, b, name)
 			if parked, shared := b.ParkedPlace(name); errors.Is(err, broker.ErrMissing) && !shared {
-				_, err = b.Depth(ctx, parked)
+				_, err = broker.DescribeQueue(ctx, b, parked)
 			}
 			if err != nil {
 				return err

@@ -119,7 +119,7 @@ func (f *replayFlags) followUpCommand(ctx context.Context, b app.Broker, r *cmdu
 	}
 	own := locationFlags{shared: f.location.shared}
 	for _, q := range queues {
-		if _, err := b.Depth(ctx, own.queueFor(b, q).Queue); err == nil {
+		if _, err := broker.DescribeQueue(ctx, b, own.queueFor(b, q).Queue); err == nil {
 			continue
 		}
 		if f.toQueue != "" {

@@ -146,7 +146,7 @@ func (p *replayWatcher) locate(ctx context.Context, b app.Broker, f triage.Fate)
 		return &locationFlags{from: f.Found, acceptCharge: p.acceptCharge}
 	}
 	shared := topology.Namespace(p.Namespace).Parked(f.Queue, true)
-	if _, err := b.Depth(ctx, parked); broker.Permanent(err) { // a consumer does not report where it parks
+	if _, err := broker.DescribeQueue(ctx, b, parked); broker.Permanent(err) { // a consumer does not report where it parks
 		_, err = b.Depth(ctx, shared)
 		return &locationFlags{shared: err == nil}
 	}

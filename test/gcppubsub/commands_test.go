@@ -1,0 +1,61 @@
+package gcppubsub
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/cli"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+)
+
+// command runs a command line, and returns all that it printed.
+func (s *testEnv) command(t *testing.T, line string, want ...string) string {
+	t.Helper()
+	var stdout, stderr bytes.Buffer
+	env := cmdutil.SystemEnv()
+	env.Args = append(strings.Fields(line), "--broker", "gcppubsub:"+project+"?emulator="+s.front.addr)
+	env.Stdout, env.Stderr, env.Getenv = &stdout, &stderr, func(string) string { return "" }
+	cli.Run(t.Context(), env)
+	got := stdout.String() + stderr.String()
+	for _, text := range want {
+		if !strings.Contains(got, text) {
+			t.Errorf("holdfast %s does not say %q:\n%s", line, text, got)
+		}
+	}
+	return got
+}
+
+func TestCommands_mention_dead_letters_beside_a_parked_subscription(t *testing.T) {
+	t.Parallel()
+	s, _ := newOrders(t, counting)
+	s.openSession(t, "orders", nil)
+	s.fill(t, "orders-dead", 2, deadOfOrders)
+	s.command(t, "replay orders --yes", "2 dead letters", "--from orders-dead")
+}
+
+func TestCommands_say_how_to_replay_a_dead_letter_without_an_origin(t *testing.T) {
+	t.Parallel()
+	s, _ := newOrders(t, counting)
+	s.fill(t, "orders-dead", 1, map[string]string{"tenant": "7"})
+	s.command(t, "replay orders --yes --accept-charge", "nothing says where it came from", "--to-queue")
+}
+
+func TestCommands_publish_reaches_a_plain_subscriber_or_says_that_it_does_not(t *testing.T) {
+	t.Parallel()
+	s, _ := newOrders(t, counting)
+	if s.command(t, "publish --queue orders --body a", "published"); s.stored("orders") != 1 {
+		t.Error("the topic's only subscriber did not get the message")
+	}
+	s.make(t, "mail", nil)
+	s.command(t, "publish --queue mail --body a", "published", "--exchange")
+}
+
+func TestCommands_check_says_once_whether_the_subscription_exists(t *testing.T) {
+	t.Parallel()
+	s, _ := newOrders(t, counting)
+	s.command(t, "consume --queue orders --exec true --check", "orders exists")
+	if got := s.command(t, "consume --queue oders --exec true --check"); strings.Count(got, "gcppubsub:") != 1 {
+		t.Errorf("want one error:\n%s", got)
+	}
+}

@@ -155,6 +155,7 @@ func TestGroups_are_joined_parted_and_split(t *testing.T) {
 	bank, file := o.storeUsualFailures()
 	r := o.runLine("groups join "+file+" "+bank, cmdutil.ExitOK)
 	o.runLine("groups", cmdutil.ExitOK, "4 messages in 1 group")
+	o.runLine("messages group:"+file, cmdutil.ExitOK, file+" is only a part of group "+bank+", which has 4 matching messages", "messages group:"+bank)
 	o.runLine(o.suggestedCommand(o.runLine("groups group:"+file, cmdutil.ExitOK), "plan new"), cmdutil.ExitOK, "replay of 1 message")
 	o.runLine(o.suggestedCommand(r, "groups part"), cmdutil.ExitOK)
 	o.runLine("groups split "+bank+" 7", cmdutil.ExitUsage)

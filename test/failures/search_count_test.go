@@ -26,7 +26,7 @@ func TestCount_is_exact_for_common_and_rare_words_up_to_its_limit(t *testing.T) 
 			"boom upto:10100":           {N: failures.MaxCounted},
 			"boom after:400":            {N: failures.MaxCounted},
 			"common":                    {N: 9360},
-			"common since:1h":           {N: 9360},
+			"common since:1h upto:500":  {N: 450},
 			"common queue:orders0":      {N: 4160},
 			"common state:discarded":    {N: 90},
 			"common after:10 upto:1010": {N: 900},

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
 func TestThePageShowsTheCommittedRows(t *testing.T) {
@@ -33,6 +35,23 @@ func TestThePageWarnsOfABusyMachine(t *testing.T) {
 		if strings.Contains(string(got), "The machine was busy") != warns {
 			t.Errorf("%s cores were busy, and the page says:\n%s", cores, got)
 		}
+	}
+}
+
+func TestTheHeadlinePicksRowsOfOtherParts(t *testing.T) {
+	var rows []figure.Row
+	for _, p := range parts[1:] {
+		s, err := readSection(os.DirFS("../.."), p)
+		if err != nil {
+			t.Fatal(err)
+		}
+		rows = append(rows, s.Rows...)
+	}
+	if picked, err := pickRows(rows, headline.picks); len(picked) != 10 {
+		t.Errorf("%d rows: %v", len(picked), err)
+	}
+	if _, err := pickRows(rows[:1], headline.picks); err == nil {
+		t.Error("a missing row went unnoticed")
 	}
 }
 

@@ -82,7 +82,7 @@ func selectParts(names string) ([]part, error) {
 }
 
 // measure fills in the rows, and the conditions under which they were measured.
-func (p part) measure(r *record, extra []string) error {
+func (p part) measure(r *record, extra []string) (err error) {
 	before, loadErr := awaitQuiet()
 	began := time.Now()
 	during := watchLoad()
@@ -102,7 +102,8 @@ func (p part) measure(r *record, extra []string) error {
 		}
 		r.Commands, r.Rows = append(r.Commands, line), append(r.Rows, rows...)
 	}
-	return nil
+	r.Rows, err = pickRows(r.Rows, p.picks)
+	return err
 }
 
 // runBenchmark runs the go tool, and returns the rows that the benchmark has reported.

@@ -6,6 +6,7 @@ type part struct {
 	About       string
 	needs       []string // keys of tools
 	commands    []string // for the go tool; each reports its rows once
+	picks       []pick
 }
 
 const (
@@ -14,6 +15,7 @@ const (
 )
 
 var parts = []part{
+	headline,
 	{
 		Name: "rabbitmq", Title: "Consuming from RabbitMQ",
 		About:    "A handler that does nothing, on a quorum queue. The peers are loops written by hand with the same client, or Holdfast without telemetry.",

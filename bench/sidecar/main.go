@@ -24,7 +24,7 @@ type options struct {
 
 func main() {
 	var o options
-	flag.IntVar(&o.rounds, "rounds", 3, "how often each variant runs")
+	flag.IntVar(&o.rounds, "rounds", 5, "how often each variant runs")
 	flag.IntVar(&o.messages, "messages", 8000, "messages in a run; slow variants get a part of them")
 	flag.BoolVar(&o.targets, "targets", false, "measure only the rows that have a target")
 	flag.StringVar(&o.only, "only", "", "run only these `variants`, with commas")

@@ -90,6 +90,11 @@ UPDATE {Outbox} o SET state = 'publishing', relay = $2, token = light.token, pub
 FROM light WHERE o.seq = light.seq
 RETURNING ` + rowColumns
 
+// genericPlanSetting is for claims of recent rows. Beside another destination's backlog the server would plan each of them
+// anew, which costs several times more than running it. Other claims need the best plan: a generic one may walk the
+// primary key from the floor on.
+const genericPlanSetting = `SELECT set_config('plan_cache_mode', 'force_generic_plan', true)`
+
 // Claim implements [store.Outbox].
 func (s *Store) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
 	if len(c.Leases) == 0 {
@@ -108,6 +113,9 @@ func (s *Store) Claim(ctx context.Context, c store.Claim) ([]store.Row, error) {
 	var claimed []store.Row
 	err := s.runBatch(ctx, "claiming", grantClaim, func(b *pgx.Batch) {
 		b.Queue(indexScanSettings)
+		if !c.Refused && ps.caughtUp(floors) {
+			b.Queue(genericPlanSetting)
+		}
 		b.Queue(s.sql(statement), c.Destination, relay, lanes, late.from, late.xids, max(c.Limit, 0), c.Strict, tokens, floors.seqs, late.hasLockedOrphans,
 			cmp.Or(c.Bytes, math.MaxInt), orNullTime(c.Started), floors.lasts, floors.sums, c.LeaveAll).Query(collectOutboxRows(&claimed))
 	})

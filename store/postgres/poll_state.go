@@ -130,6 +130,15 @@ func (ps *pollState) claimFloors(destination string, lanes []int16, tokens []int
 	return floors, ps.longWriters()
 }
 
+// caughtUp reports whether so few rows lie above these floors that reading them all costs no more than planning a claim.
+func (ps *pollState) caughtUp(floors floorColumns) bool {
+	const fewRows = 5000
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	lowest := slices.Min(floors.seqs)
+	return lowest > 0 && (ps.highest-lowest)*int64(len(floors.seqs)) < fewRows
+}
+
 // registerClaim records a running claim until end is called. Call it before claimFloors.
 func (ps *pollState) registerClaim(destination string, lanes []int16) (end func()) {
 	done := make(chan struct{})

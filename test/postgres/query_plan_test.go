@@ -159,3 +159,31 @@ func TestAFullScanReadsTheBacklogOnceForAllLanes(t *testing.T) {
 		t.Errorf("it read %d pages of %d, and found rows in %d of %d lanes", n, all, len(found.Places), len(lanes))
 	}
 }
+
+func TestOnlyClaimsOfRecentRowsForceAGenericPlan(t *testing.T) {
+	p, _ := migrated(t)
+	p.exec(t, "INSERT INTO "+p.table("outbox")+` (id, lane, destination, keys, payload)
+		SELECT gen_random_uuid(), 1, 'stuck', ARRAY['placed'], '' FROM generate_series(1, 6000)`)
+	p.exec(t, "ANALYZE "+p.table("outbox"))
+	var generic atomic.Bool
+	s, _, most := openWithExplain(t, p, nil, func(plan string) {
+		if strings.Contains(plan, "CTE taken") {
+			generic.Store(strings.Contains(plan, "(destination = $1)"))
+		}
+	})
+	claim := takeLanes(t, s, 1)[0]
+	for range 2 { // the second poll sets the floors
+		_, err := s.Look(testContext(t), claim.Leases[0].Relay, claim.Leases)
+		must(t, err)
+	}
+	p.add(t, newEntry(1))
+	for destination, want := range map[string]bool{"orders": true, "stuck": false} {
+		claim.Destination = destination
+		most.Store(0)
+		rows, err := s.Claim(testContext(t), claim)
+		must(t, err)
+		if len(rows) == 0 || generic.Load() != want || most.Load() > 1000 {
+			t.Errorf("%s: claimed %d rows and passed over %d; generic plan: %v", destination, len(rows), most.Load(), generic.Load())
+		}
+	}
+}

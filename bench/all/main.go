@@ -74,7 +74,7 @@ func selectParts(names string) ([]part, error) {
 	for name := range strings.SplitSeq(names, ",") {
 		i := slices.IndexFunc(parts, func(p part) bool { return p.Name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("there is no part %q; bench/README.md lists them", name)
+			return nil, fmt.Errorf("there is no part %q; each has a file in bench/results", name)
 		}
 		chosen = append(chosen, parts[i])
 	}

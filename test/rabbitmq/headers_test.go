@@ -17,6 +17,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
+func (p *fixture) wantOversizeAtAttempt(attempt int, parked []holdfast.Event) {
+	p.Helper()
+	for _, e := range parked {
+		if e.Reason != holdfast.ReasonOversize || e.Attempt != attempt {
+			p.Errorf("%s is parked as %s at attempt %d", e.MessageID, e.Reason, e.Attempt)
+		}
+	}
+}
+
 // TestLargeHeaders fails messages once whose own headers leave little or no room for failure headers.
 // A copy that is too large is confirmed and can then be read by nobody, or costs the connection: each
 // must be retried, or parked and still readable.
@@ -55,11 +64,7 @@ func TestLargeHeaders(t *testing.T) {
 		}
 		w.wantEvents(holdfast.EventDone, 2)
 		w.wantEvents(holdfast.EventParked, 2)
-		for _, e := range w.of(holdfast.EventParked) {
-			if e.Reason != holdfast.ReasonOversize || e.Attempt != 2 {
-				p.Errorf("%s is parked as %s at attempt %d", e.MessageID, e.Reason, e.Attempt)
-			}
-		}
+		p.wantOversizeAtAttempt(2, w.of(holdfast.EventParked))
 		p.wantDepth("orders.parked", 2)
 		parked := map[string][]byte{}
 		for range 2 {

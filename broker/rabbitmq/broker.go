@@ -131,7 +131,7 @@ func (b *Broker) openSession(ctx context.Context, sub broker.Subscription) (*ses
 	if refusal != nil && !mayOpenReadOnly(sub, refusal) {
 		return nil, refusal
 	}
-	if err := b.repairIfNeeded(ctx, l, &found); err != nil {
+	if err := b.repairIfNeeded(ctx, l, sub.Notify); err != nil {
 		return nil, err
 	}
 	over := b.pool.acquire(sub.Queue) // the queue may have moved to spare connections by now

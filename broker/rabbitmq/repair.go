@@ -39,7 +39,7 @@ func (b *Broker) recordConversionFailure(queue string, more conversionFailure) {
 // repairIfNeeded repairs a source and its hold queue after a [conversionFailure], before they are
 // consumed again. Consuming must wait until the copies can be made: each delivery brings the original
 // closer to its limit.
-func (b *Broker) repairIfNeeded(ctx context.Context, l layout, found *declareResult) error {
+func (b *Broker) repairIfNeeded(ctx context.Context, l layout, notify func(broker.Notice)) error {
 	b.mu.Lock()
 	known := b.conversionFailures[l.queue]
 	if known.maxUnacked > 0 {
@@ -54,13 +54,18 @@ func (b *Broker) repairIfNeeded(ctx context.Context, l layout, found *declareRes
 		known = conversionFailure{scanFoundNothing: known.scanFoundNothing || n == 0}
 	}
 	b.recordConversionFailure(l.queue, known)
+	warn := func(text string) { // at once, because the session may still fail to open
+		if notify != nil {
+			notify(broker.Notice{Kind: broker.NoticeWarning, Text: text})
+		}
+	}
 	if n > 0 {
 		b.pool.isolate(l.queue) // where such messages come from there may be more
-		found.warnings = append(found.warnings, fmt.Sprintf("RabbitMQ closed the connection since it cannot convert %d of the messages in queue %q, "+
+		warn(fmt.Sprintf("RabbitMQ closed the connection since it cannot convert %d of the messages in queue %q, "+
 			"which came over AMQP 1.0. Holdfast replaced each by a copy, which is parked as malformed if it lost something", n, l.queue))
 	}
 	if errors.Is(err, errAMQP10Failed) {
-		found.warnings = append(found.warnings, err.Error())
+		warn(err.Error())
 		return nil
 	}
 	return err

@@ -49,7 +49,8 @@ var parts = []part{
 	{name: "doctor", in: makeTestAll, needs: rabbitMQs, steps: []step{
 		{packages: "./test/doctor", skip: "^TestSystems$"},
 	}},
-	{name: "sqs", in: makeTestAll, cores: 0.5, needs: []string{"elasticmq", "moto"}, steps: []step{
+	// Beside other parts, the emulators answer so slowly that leases end.
+	{name: "sqs", in: makeTestAll, cores: 2, needs: []string{"elasticmq", "moto"}, steps: []step{
 		{dir: "test/awssqs", packages: "./...", env: []string{"HOLDFAST_WHOLE=elasticmq"}},
 	}},
 	{name: "kafka-operations", in: makeTestAll, needs: []string{"kafka3", "kafka4"}, steps: []step{

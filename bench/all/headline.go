@@ -11,7 +11,9 @@ import (
 // headline opens the page. It takes a few rows from shorter runs of the other parts' benchmarks.
 var headline = part{
 	Name: "headline", Title: "In short",
-	About: "Ten ratios of Holdfast's rate to that of a peer: above 1, Holdfast is faster. `make bench PARTS=headline` measures just these, within ten minutes.",
+	About: "Ten ratios of Holdfast's rate to that of a peer, which is [other code for the same job](../bench/README.md). Above 1, Holdfast is faster. " +
+		"The range spans the single rounds. The targets are our own goals, so a row can beat its peer and still miss. " +
+		"`make bench PARTS=headline` measures just these, within ten minutes.",
 	needs: []string{"rabbitmq4", "postgres", "kafka4"},
 	commands: []string{
 		consumer + "rabbitmq -brokers rabbitmq4 -only happy,retry -rounds 3",

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/batching"
+	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
 )
 
 // batchRunner joins the concurrent calls of an ordinary handler into calls of a BatchHandler. So the rest of the consumer
@@ -132,7 +133,8 @@ func (r *batchRunner) call(ctx context.Context, calls []*batchCall) (timedOut bo
 		batch[i] = new(c.message)
 		c.message.Redelivered = true
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	timeout := brokertimeout.ForBatchCall(ctx, r.timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	defer context.AfterFunc(calls[0].ctx, cancel)() // the oldest message may have less time left
 	returned := make(chan error, 1)
@@ -149,7 +151,7 @@ func (r *batchRunner) call(ctx context.Context, calls []*batchCall) (timedOut bo
 	}()
 	select {
 	case err = <-returned:
-	case <-time.After(r.timeout + abandonAfter):
+	case <-time.After(timeout + abandonAfter):
 		err = errHandlerAbandoned
 	}
 	return ctx.Err() != nil, err

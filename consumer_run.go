@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
@@ -42,7 +43,7 @@ func (c *Consumer) Run(ctx context.Context) error {
 		return errors.New("holdfast: Run was called before; make a new consumer")
 	}
 	var cancelHandlers, cancelShutdown context.CancelFunc
-	c.handlerCtx, cancelHandlers = context.WithCancel(context.WithoutCancel(ctx))
+	c.handlerCtx, cancelHandlers = context.WithCancel(brokertimeout.With(context.WithoutCancel(ctx), c.timeouts.attemptLimit))
 	c.shutdownCtx, cancelShutdown = context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelHandlers()
 	defer cancelShutdown()

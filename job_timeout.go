@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
 	"github.com/holdfast-mq/holdfast/internal/memo"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 )
@@ -20,7 +21,7 @@ func (c *Consumer) enforceTimeouts(ctx context.Context) {
 		}
 		now := time.Now()
 		for _, s := range c.slots.list() {
-			if j := s.checkTimeout(now, limit, c.timeouts.attemptLimit()); j != nil {
+			if j := s.checkTimeout(now, c.cfg.Policy.Timeout, c.timeouts.attemptLimit()); j != nil {
 				c.slots.replace(s)
 				j.abandonHandler(now.Sub(s.began))
 			}
@@ -128,14 +129,19 @@ func (s *handlerSlot) abandon() *job {
 func (s *handlerSlot) checkTimeout(now time.Time, limit, attemptLimit time.Duration) *job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if attemptLimit > 0 {
-		limit = min(limit, max(attemptLimit-s.spent, 0))
+	lowered := attemptLimit > 0 && attemptLimit-s.spent < limit
+	if lowered {
+		limit = max(attemptLimit-s.spent, 0)
 	}
 	took := now.Sub(s.began)
 	switch {
 	case s.state == callRunning && took >= limit:
 		s.state = callTimedOut
-		s.cancel(fmt.Errorf("holdfast: the handler took longer than Policy.Timeout (%v)", limit))
+		cause := fmt.Errorf("holdfast: the handler took longer than Policy.Timeout (%v)", limit)
+		if lowered {
+			cause = fmt.Errorf("%w, %w", cause, brokertimeout.ErrLowered)
+		}
+		s.cancel(cause)
 	case s.state == callTimedOut && took >= limit+abandonAfter:
 		s.state = callAbandoned
 		return s.job

@@ -2,10 +2,15 @@ package holdfast
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
 )
 
 // The broker takes a message away, and its handler ends before anybody can look at it. What
@@ -50,4 +55,51 @@ func TestAnImplausibleTimeoutIsIgnoredOnce(t *testing.T) {
 			t.Errorf("after %d timeouts a handler gets %v", before+1, c.handlerTimeout())
 		}
 	}
+}
+
+func TestALoweredTimeoutSaysWhy(t *testing.T) {
+	t.Parallel()
+	for learned, lowered := range map[time.Duration]bool{0: false, time.Second: true, time.Hour: false} {
+		var slot handlerSlot
+		ctx := slot.context(t.Context())
+		slot.begin(&job{})
+		slot.checkTimeout(time.Now().Add(time.Minute), time.Minute, learned)
+		if cause := context.Cause(ctx); cause == nil || errors.Is(cause, brokertimeout.ErrLowered) != lowered {
+			t.Errorf("with a limit of %v: %v", learned, cause)
+		}
+	}
+}
+
+func TestABatchEndsInTimeForItsHealthyMessages(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := membroker.New()
+		defer b.Close()
+		b.DeclareQueue("orders")
+		for _, id := range []string{"a", "slow", "b", "c"} {
+			if err := b.Publish(t.Context(), broker.Target{Queue: "orders"}, &Message{ID: id}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c, err := NewConsumer(b, ConsumerConfig{Queue: "orders", Policy: Policy{Ladder: NoRetry}, Batch: BatchConfig{
+			Handler: func(ctx context.Context, batch []*Message) error {
+				if slices.ContainsFunc(batch, func(m *Message) bool { return m.ID == "slow" }) {
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			},
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.timeouts.maxAttempt.Store(int64(30 * time.Second))
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		if err := c.Run(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Books(); got.Done != 3 || got.Parked != 1 || got.Held != 0 {
+			t.Errorf("%+v", got)
+		}
+	})
 }

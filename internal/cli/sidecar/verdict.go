@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
 )
 
 // Handler is the handler type of every kind of sidecar. It is a responder's handler; a consumer ignores
@@ -155,16 +156,21 @@ func verdictForExitCode(code int) verdict {
 }
 
 var (
-	errTimeout    = errors.New("it took longer than --timeout allows")
-	errLargeReply = fmt.Errorf("the reply is larger than %d bytes", maxReply)
+	errTimeout        = errors.New("it took longer than --timeout allows")
+	errLoweredTimeout = fmt.Errorf("%w (%w)", errTimeout, brokertimeout.ErrLowered)
+	errLargeReply     = fmt.Errorf("the reply is larger than %d bytes", maxReply)
 )
 
 // cancelReason says why we cancelled a call: it timed out, or the sidecar is stopping.
 func cancelReason(ctx context.Context) error {
-	if cause := context.Cause(ctx); errors.Is(cause, context.Canceled) {
+	switch cause := context.Cause(ctx); {
+	case errors.Is(cause, context.Canceled):
 		return cause
+	case errors.Is(cause, brokertimeout.ErrLowered):
+		return errLoweredTimeout
+	default:
+		return errTimeout
 	}
-	return errTimeout
 }
 
 // typedError names its own type for the failure headers, because its Go type would say nothing.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
 )
 
 const (
@@ -215,7 +216,11 @@ func (p *process) awaitReady(ctx context.Context, within time.Duration) error {
 // Then roundTrip returns those, and whether the worker has read any of the line.
 func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (unanswered []*call, seen bool) {
 	line := joinLine(p.registerCalls(calls), batch)
-	late := time.AfterFunc(timeout, func() { p.kill(errTimeout) })
+	reason := errTimeout
+	if lower := brokertimeout.ForBatchCall(calls[0].ctx, timeout); batch && lower < timeout {
+		timeout, reason = lower, errLoweredTimeout
+	}
+	late := time.AfterFunc(timeout, func() { p.kill(reason) })
 	written, _ := p.lines.Write(line) // fails only if it is dead
 	select {
 	case <-p.answered:

@@ -75,8 +75,8 @@ func (l *dirLock) readOwner() (h lockOwner) {
 	return h
 }
 
-// release lets go by closing the file. The file is not removed: another
+// release gives up the lock. The file is not removed: another
 // process may have opened it and would then lock a file that nobody finds.
 func (l *dirLock) release() error {
-	return errors.Join(l.file.Truncate(0), l.file.Close())
+	return errors.Join(l.file.Truncate(0), unlock(l.file), l.file.Close())
 }

@@ -12,3 +12,5 @@ import (
 func tryLock(*os.File) (bool, error) {
 	return false, errors.ErrUnsupported
 }
+
+func unlock(*os.File) error { return nil }

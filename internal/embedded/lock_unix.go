@@ -23,3 +23,6 @@ func tryLock(f *os.File) (bool, error) {
 		}
 	}
 }
+
+// unlock is needed besides the close, because a child process shares the open file between its fork and its exec.
+func unlock(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }

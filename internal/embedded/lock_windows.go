@@ -21,3 +21,6 @@ func tryLock(f *os.File) (bool, error) {
 	}
 	return err == nil, err
 }
+
+// unlock leaves it to the close, because no child process inherits the file.
+func unlock(*os.File) error { return nil }

@@ -36,3 +36,16 @@ func TestAnOptionalListDoesNotFailASnapshot(t *testing.T) {
 		}
 	}
 }
+
+func TestAPolicyCountsBeforeTheStatisticsShowIt(t *testing.T) {
+	answers := map[string]string{
+		"queues/v/q": `{"name": "q", "vhost": "v", "effective_policy_definition": {}}`,
+		"policies":   `[{"name": "p", "vhost": "v", "pattern": "^q", "definition": {"max-length": 5}}]`,
+	}
+	for want, a := range []*fakeAPI{{answers: answers, codes: map[string]int{"policies": http.StatusForbidden}}, {answers: answers}} {
+		q := Queue{VHost: "v", Name: "q"}
+		if err := a.client(t, "").Queue(t.Context(), &q); err != nil || len(q.Effective) != want {
+			t.Errorf("%v (%v), want %d limits", q.Effective, err, want)
+		}
+	}
+}

@@ -83,10 +83,17 @@ func (c *Client) loadStatistics(ctx context.Context, q *Queue) error {
 // Queue fills in the queue that has the VHost and the Name of q.
 func (c *Client) Queue(ctx context.Context, q *Queue) error {
 	hasPolicies, err := c.readQueue(ctx, q)
-	if err != nil || hasPolicies {
+	if err != nil || len(q.Effective) > 0 {
 		return err
 	}
-	return c.loadPolicies(ctx, q)
+	if !hasPolicies {
+		return c.loadPolicies(ctx, q)
+	}
+	// The statistics may be older than a policy. They stand if the policies cannot be listed or evaluated.
+	if all, err := c.Policies(ctx); err == nil {
+		_ = q.ApplyPolicies(all)
+	}
+	return nil
 }
 
 func (c *Client) readQueue(ctx context.Context, q *Queue) (hasPolicies bool, err error) {

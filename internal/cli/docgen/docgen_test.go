@@ -43,7 +43,7 @@ func TestManPages(t *testing.T) {
 	for name, wants := range map[string][]string{
 		"holdfast-plan-new.1": {`"Jan 2020" "Holdfast 1.2.0"`, `holdfast\-plan\-new \- Make a plan`, `\-\-why \(aqthe bank is back\(aq`},
 		"holdfast-replay.1":   {"<namespace>.replay.<queue>", "* matches any"},
-		"holdfast-serve.1":    {".EX\n  /metrics  "},
+		"holdfast-serve.1":    {".EX\n  /metrics  ", "\n.ad l\n.SH NAME"},
 	} {
 		page := readFile(t, filepath.Join(dir, name))
 		for _, want := range wants {

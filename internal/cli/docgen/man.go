@@ -15,6 +15,9 @@ import (
 var roffEscapes = strings.NewReplacer(`\\`, `\\`, `\-`, `\-`,
 	"-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`, "^", `\(ha`, "…", `\&...`)
 
+// alignLeft keeps man from stretching the spaces in a line, also those of a command. Newer groff resets .ad from AD.
+const alignLeft = ".ds AD l\n.ad l\n"
+
 // writeManPages writes one page for each command into dir.
 func writeManPages(dir, version string, date time.Time) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -28,7 +31,8 @@ func writeManPages(dir, version string, date time.Time) error {
 		if err := doc.GenMan(cmd, header, &page); err != nil {
 			return err
 		}
-		if err := os.WriteFile(filepath.Join(dir, name+".1"), []byte(roffEscapes.Replace(page.String())), 0o644); err != nil {
+		roff := strings.Replace(roffEscapes.Replace(page.String()), ".SH ", alignLeft+".SH ", 1)
+		if err := os.WriteFile(filepath.Join(dir, name+".1"), []byte(roff), 0o644); err != nil {
 			return err
 		}
 	}

@@ -36,7 +36,7 @@ test: ## the tests for every change, in ten minutes; installs and starts what th
 	@go build -o bin/test-runner ./test/runner
 	@exec bin/test-runner $(PARTS)
 
-test-all: ## every test but those of the chart and of a release, in an hour; PARTS chooses
+test-all: ## every test but those of the chart and of a release, in one or two hours; PARTS chooses
 	@go build -o bin/test-runner ./test/runner
 	@exec bin/test-runner -all $(PARTS)
 

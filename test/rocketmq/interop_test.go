@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // TestInterop proves the driver's protocol on RocketMQ's own tools: what they
@@ -14,7 +15,12 @@ import (
 func TestInterop(t *testing.T) {
 	s := newTestEnv(t, Start(t))
 	queue := s.newQueue(t)
-	s.server.admin(t, "sendMessage", "-t", "T1", "-p", "naïve – 漢字", "-k", "order-1", "-c", "placed")
+	// The command gives up after 3 s, which a cold JVM can need, and exits with 0 all the same.
+	testenv.Eventually(t, startTakes, "RocketMQ's command has sent the message", func() bool {
+		out := s.server.admin(t, "sendMessage", "-t", "T1", "-p", "naïve – 漢字", "-k", "order-1", "-c", "placed")
+		t.Log(out[max(0, len(out)-logTail):])
+		return strings.Contains(out, "SEND_OK")
+	})
 	b := s.open(t)
 	defer closeBroker(t, b)
 	d := receive(t, consume(t, b, queue, 1))

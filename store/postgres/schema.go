@@ -54,7 +54,7 @@ func (s *Store) Migrate(ctx context.Context) error {
 	return s.withDB("migrating", s.sql(grantMigrate), func(db *sql.DB) error {
 		err := s.migrationSet().Up(ctx, db)
 		if sqlState(err) == codePermission && s.migrationSet().Verify(ctx, db, schema.Parse(expectedSchema), s.describe) == nil {
-			slog.WarnContext(ctx, "holdfast: skipped a migration that only older producers need: run holdfast migrate as the tables' owner", "error", err)
+			slog.WarnContext(ctx, "holdfast: skipped a migration that only older producers and other languages need: run holdfast migrate as the tables' owner", "error", err)
 			return nil
 		}
 		return err

@@ -1,0 +1,62 @@
+package queues
+
+// Role says why messages wait in a failure queue.
+type Role string
+
+// The roles. JSON output has these words.
+const (
+	RoleParked Role = "parked" // a Holdfast consumer gave up on them
+	RoleDead   Role = "dead"   // the broker or another library did
+	RoleStrays Role = "strays" // they are copies whose queue is gone
+	RoleHold   Role = "hold"   // they go back when the hold ends
+	RoleRetry  Role = "retry"  // they go back when their delay ends
+)
+
+// Returns reports whether such messages go back to their queue by themselves.
+func (r Role) Returns() bool { return r == RoleHold || r == RoleRetry }
+
+// Evidence is the reason to believe that a queue has failed messages. A greater value outranks a smaller one.
+type Evidence uint8
+
+// The kinds of evidence.
+const (
+	EvidenceNone   Evidence = iota // somebody has asked for the queue, and nothing else is known
+	EvidenceName                   // it is named like a dead-letter queue, as a queue of payment.failed events also is
+	EvidenceStated                 // a person has said so, with --from or unchecked_dead_letters
+	EvidenceRoute                  // the broker sends dead letters there
+	EvidenceOurs                   // Holdfast has declared it
+)
+
+// NeedsRecord reports whether a message counts as failed only if it has a record of a failure.
+func (e Evidence) NeedsRecord() bool { return e <= EvidenceName }
+
+// FailureQueue is a queue in which failed messages wait, or may wait.
+type FailureQueue struct {
+	// Broker and Name identify it. Broker is the name in serve's configuration, and empty for a command's only broker.
+	Broker string
+	Name   string
+
+	Role     Role
+	Evidence Evidence
+
+	// Sources are the queues whose failures go there, as far as they are known.
+	Sources []string
+
+	// Shared is true if it is known to take the failures of several queues.
+	Shared bool
+
+	// Live tells people why it seems to be a work queue, or is empty.
+	Live string
+
+	// Messages is how many the broker listed some seconds ago, and Unacked how many of those a client held. Both mean
+	// nothing unless Counted is true.
+	Messages int
+	Unacked  int
+	Counted  bool
+
+	// FreeToBrowse is true if browsing is known not to count towards a delivery limit.
+	FreeToBrowse bool
+
+	// Removals says when the broker removes messages from it, and is empty for never.
+	Removals string
+}

@@ -37,9 +37,17 @@ type FailureQueueFinder interface {
 	FailureQueues(ctx context.Context, source string) ([]FailureQueue, error)
 }
 
-// FailureQueue is a parked queue or a dead-letter queue.
+// FailureQueue is a queue in which failed messages wait.
 type FailureQueue struct {
 	Queue   string
 	Parked  bool     // it is Holdfast's own
 	Sources []string // the queues whose failures go there, as far as they are known
+
+	// ByName is true if only its name suggests that it has failed messages.
+	ByName bool
+
+	// Held is true for a hold, and Retries for a queue of waiting retries. Their messages go back by themselves. Parked is
+	// false for both.
+	Held    bool
+	Retries bool
 }

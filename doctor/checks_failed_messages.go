@@ -3,11 +3,13 @@ package doctor
 import (
 	"cmp"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -63,7 +65,7 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 			found = append(found, Finding{
 				Severity: severity, Subject: v.subject("queue", q.Name), Summary: summary + removalNote(q), Evidence: evidence,
 				Notice: "these messages have not been processed",
-				Remedy: []string{browseCommand(q.Name, role, from)},
+				Remedy: v.inThisVHost(browseCommand(q.Name, role, from)),
 				Limits: "the doctor cannot see a tool that polls the queue without subscribing",
 			})
 		}
@@ -81,7 +83,7 @@ func (f *Facts) failureStreams() (blind []string) {
 				continue
 			}
 			name := strings.TrimRight(strings.TrimSuffix(strings.ToLower(q.Name), "stream"), "._:-")
-			if namedForFailures(name) || len(v.origins(q.Name)) > 0 {
+			if queuename.ForFailures(name) || len(v.origins(q.Name)) > 0 {
 				blind = append(blind, "failed messages in "+v.subject("stream", q.Name)+": Holdfast does not read streams; use a stream client")
 			}
 		}
@@ -103,13 +105,14 @@ func (v *vhost) hasWaitingFailures(q *managementQueue) bool {
 
 // origins are the queues whose failed messages a queue keeps, as far as
 // dead-letter exchanges tell.
-func (v *vhost) origins(queue string) (from []string) {
-	for _, p := range v.paths {
-		if p.Queue != queue && slices.Contains(v.deadLetterTargets[p.Queue], queue) {
-			from = append(from, p.Queue)
-		}
+func (v *vhost) origins(queue string) []string { return slices.Clone(v.deadLetterSources[queue]) }
+
+// inThisVHost returns a remedy with a command that reads only the virtual host of the broker's URL.
+func (v *vhost) inThisVHost(command string) []string {
+	if !v.oneOfSeveral {
+		return []string{command}
 	}
-	return from
+	return []string{fmt.Sprintf("With a broker URL that ends in /%s, for this virtual host:", url.PathEscape(v.name)), command}
 }
 
 // browseCommand is the command that lists the messages of a queue.

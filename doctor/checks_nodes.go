@@ -225,7 +225,7 @@ func findSharedConnections(f *Facts) []Finding {
 	consumes, publishes := map[string]bool{}, map[string]bool{}
 	for _, c := range f.RabbitMQ.Channels {
 		consumes[c.Connection] = consumes[c.Connection] || c.Consumers > 0
-		publishes[c.Connection] = publishes[c.Connection] || c.Confirm || c.Published > 0
+		publishes[c.Connection] = publishes[c.Connection] || c.Published > 0
 	}
 	var both []string
 	for _, c := range f.RabbitMQ.Connections {

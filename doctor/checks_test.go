@@ -42,7 +42,7 @@ func healthyFacts() *Facts {
 		},
 		Channels: []management.Channel{
 			{Name: "c1 (1)", Connection: "c1", VHost: "/", User: "billing", Prefetch: 10, Consumers: 1, Unacked: 1, Delivered: 100, Acked: 99},
-			{Name: "c2 (1)", Connection: "c2", VHost: "/", User: "billing", Confirm: true},
+			{Name: "c2 (1)", Connection: "c2", VHost: "/", User: "billing", Confirm: true, Published: 1},
 		},
 		Consumers: []management.Consumer{{VHost: "/", Queue: "orders", Tag: "t", Channel: "c1 (1)", Prefetch: 10, Ack: true, Active: true}},
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -110,7 +111,7 @@ func (v *vhost) initialRole(q *managementQueue) Role {
 		return RoleWaiting
 	case v.isReplyQueue(q):
 		return RoleReply
-	case !v.hasService(q.Name) && (namedForFailures(q.Name) || v.getsOnlyUnroutable(q.Name)):
+	case !v.hasService(q.Name) && (v.deadByName(q.Name) || v.getsOnlyUnroutable(q.Name)):
 		return RoleDead
 	case v.keepsOnlyLatest(q):
 		return RoleLatest
@@ -210,14 +211,8 @@ func (v *vhost) isReplyQueue(q *managementQueue) bool {
 	_, expires := in.Number(topology.ArgExpires)
 	_, goesOn := in.DeadLetter()
 	shared := slices.ContainsFunc(v.index.To(q.Name), func(b *topology.Binding) bool { return b.Source != "" })
-	return expires && !goesOn && !namedForFailures(q.Name) && (!shared || uuidPattern.MatchString(q.Name))
+	return expires && !goesOn && !queuename.ForFailures(q.Name) && (!shared || uuidPattern.MatchString(q.Name))
 }
-
-var failureNames = regexp.MustCompile(`(?i)(dead.?letter|dlq|dlx|poison|parking.?lot|undeliverable)|(^|[._:-])(errors?|skipped|failed|failures?|parked|xq|rejected|dead|dlt)([._:-]q(ueue)?)?$`)
-
-// namedForFailures reports whether a queue is named like a dead-letter queue. MassTransit,
-// NServiceBus, Spring and Watermill publish them there, so that no dead-letter exchange tells.
-func namedForFailures(queue string) bool { return failureNames.MatchString(queue) }
 
 // Names recognises the queues and exchanges that broker/rabbitmq declares.
 type Names struct {

@@ -25,6 +25,7 @@ type vhost struct {
 	byName            map[string]*management.Queue
 	before            map[string]*management.Queue // of the first snapshot; nil without one
 	deadLetterTargets map[string][]string          // the queues that get a queue's dead letters
+	deadLetterSources map[string][]string          // the reverse
 	possibleTargets   map[string][]string          // deadLetterTargets, and those that an unknown key could lead to
 	certainTargets    map[string][]string          // those of deadLetterTargets that depend on no unknown key
 	boundToReturn     map[string]bool              // queues that are bound to a return exchange: sources of Holdfast

@@ -4,10 +4,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// findRoutes fills in v.possibleTargets, v.certainTargets and v.deadLetterTargets.
+// findRoutes fills in v.possibleTargets, v.certainTargets, v.deadLetterTargets and v.deadLetterSources.
 //
 // Behind a fanout or a wildcard, the keys of a queue's messages are unknown. For a work queue,
 // whatever is bound to its dead-letter exchange is there for dead letters. That does not hold for the
@@ -15,6 +16,7 @@ import (
 // returns messages.
 func (v *vhost) findRoutes() {
 	v.possibleTargets, v.certainTargets = map[string][]string{}, map[string][]string{}
+	v.deadLetterSources = map[string][]string{}
 	for _, p := range v.paths {
 		if len(p.Hops) == 0 {
 			continue
@@ -30,14 +32,19 @@ func (v *vhost) findRoutes() {
 		if h.Exchange == "" || v.isDelayQueue(v.byName[p.Queue]) {
 			v.deadLetterTargets[p.Queue] = v.certainTargets[p.Queue]
 		}
+		for _, target := range v.deadLetterTargets[p.Queue] {
+			if target != p.Queue {
+				v.deadLetterSources[target] = append(v.deadLetterSources[target], p.Queue)
+			}
+		}
 	}
 }
 
 // leadsToFailures reports whether the dead letters of a queue must reach one that is named for failures.
 func (v *vhost) leadsToFailures(queue string) bool {
 	possible := v.possibleTargets[queue]
-	return slices.ContainsFunc(v.certainTargets[queue], namedForFailures) ||
-		len(possible) > 0 && !slices.ContainsFunc(possible, func(next string) bool { return !namedForFailures(next) })
+	return slices.ContainsFunc(v.certainTargets[queue], queuename.ForFailures) ||
+		len(possible) > 0 && !slices.ContainsFunc(possible, func(next string) bool { return !queuename.ForFailures(next) })
 }
 
 // retryTarget returns a work queue to which the messages of queue may go when they expire, or "".
@@ -47,7 +54,7 @@ func (v *vhost) retryTarget(queue string) string {
 		return "" // a dead letter has lost its own expiration
 	}
 	works := func(next string) bool {
-		if role := v.roles[next]; namedForFailures(next) || role == RoleWaiting || v.drained(next) {
+		if role := v.roles[next]; queuename.ForFailures(next) || role == RoleWaiting || v.drained(next) {
 			return false
 		}
 		return v.isOrWasConsumed(next) || slices.Contains(from, next) || strings.HasPrefix(queue, next)

@@ -45,3 +45,15 @@ func TestLiveOrDead_believes_the_route_before_the_name(t *testing.T) {
 		}
 	}
 }
+
+func TestRoles_a_failure_path_outranks_a_name(t *testing.T) {
+	for name, want := range map[string]Role{"payment.failed.queue": RoleSource, "stock.rejected": RoleSource, "orders_error": RoleDead, "mail.dlq": RoleDead} {
+		f := healthyFacts()
+		queue(f.RabbitMQ, "saga.dlq", nil)
+		q := queue(f.RabbitMQ, name, management.Arguments{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "saga.dlq"})
+		why, dead := f.LiveOrDead(q.VHost, name)
+		if got := f.RoleOf(q); got != want || dead != (want == RoleDead) || dead != (why == "") {
+			t.Errorf("%s is %q (%q, dead: %v), want %q", name, got, why, dead, want)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/expiry"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 )
 
 // originOf returns where m comes from. All operations and the failure store use it.
@@ -46,7 +47,7 @@ func originAfterExpiry(m *broker.Stored, p provenance) provenance {
 		return p // the origin comes from the failure headers
 	}
 	for _, d := range slices.Backward(deaths) {
-		if expiry.NamedAfter(m.Queue, d.Queue) || sentByHoldfast(m, d) {
+		if queuename.NamedAfter(m.Queue, d.Queue) || sentByHoldfast(m, d) {
 			return p.expiredIn(d)
 		}
 	}
@@ -76,7 +77,7 @@ func endedADelay(queue string, route []string) bool {
 	if len(route) == 0 {
 		return expiry.IsDelay(queue)
 	}
-	return !slices.ContainsFunc(route, expiry.KeepsFailures)
+	return !slices.ContainsFunc(route, queuename.HasAffix)
 }
 
 func (d Death) key() string {

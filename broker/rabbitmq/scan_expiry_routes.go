@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/expiry"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 )
 
 // DeadLetterRoutes returns the queues to which queue dead-letters a message with this key, or none if it
@@ -29,7 +30,7 @@ func (b *Broker) withExpiryRoute(ctx context.Context, m *broker.Stored) *broker.
 	if keys, _ := latest[deathRoutingKeys].([]any); len(keys) > 0 {
 		key = headerText(keys[0])
 	}
-	if !expiry.NamedAfter(m.Queue, queue) {
+	if !queuename.NamedAfter(m.Queue, queue) {
 		m.Native = expiry.WithRoute(m.Native, (*routes)(ctx, queue, key))
 	}
 	return m

@@ -6,10 +6,6 @@ import (
 	"time"
 )
 
-// comqParked begins the name of a parked queue of one source. The latest versions of comq
-// have a single queue for all, "comq.parked".
-const comqParked = "comq.parked."
-
 // comq 0.12 counts its retries in x-attempt, and then rejects the message. Later versions
 // park it themselves, with the headers of their docs/headers.md.
 var comq = library{

@@ -2,7 +2,8 @@ package dlqformat
 
 import (
 	"cmp"
-	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 )
 
 // Claim is the claimed origin of a message, according to the headers of a library.
@@ -61,19 +62,5 @@ func Origin(l DeadLetter) (found Claim) {
 	return found
 }
 
-// Owner returns the queue after which the dead-letter queue place is named, such as "orders" for
-// "orders_error", or "" if place has no such name.
-func Owner(place string) string {
-	for _, prefix := range []string{comqParked, springErrors} {
-		if queue, ok := strings.CutPrefix(place, prefix); ok {
-			return queue
-		}
-	}
-	if at := strings.LastIndexAny(place, "._-"); at > 0 {
-		switch place[at+1:] {
-		case "error", "errors", "skipped", "dlq", "dlt", "DLT", "poison":
-			return place[:at]
-		}
-	}
-	return ""
-}
+// Owner is [queuename.Owner].
+func Owner(place string) string { return queuename.Owner(place) }

@@ -5,9 +5,6 @@ import (
 	"strings"
 )
 
-// springErrors is Spring's default prefix for the key of a failed message.
-const springErrors = "error."
-
 // spring is Spring AMQP's RepublishMessageRecoverer. Spring Cloud Stream writes the same
 // headers. Both count attempts in memory, and neither records the queue.
 var spring = library{

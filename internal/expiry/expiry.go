@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 )
 
 // routeKey is a key of a stored message's Native map. Failure stores keep it.
@@ -31,33 +33,17 @@ var (
 	wordPattern = regexp.MustCompile(`\p{Lu}*[\p{Ll}\p{Lo}\d]+|\p{Lu}+`)
 	delayWord   = regexp.MustCompile(`(?i)^(retry|retries|delay|delays|delayed|wait|waiting|backoff|ttl)(\d+[a-z]*)?$`)
 	fillerWord  = regexp.MustCompile(`(?i)^(\d+(ms|s|sec|m|min|h)?|q|queue)$`)
-	failureName = regexp.MustCompile(`(?i)^` + failureWord + `[._:-]|(^|[._:-])` + failureWord + `([._:-]q(ueue)?)?$`)
 )
-
-const failureWord = `(dl[qxt]|dead(.?letters?)?|errors?|failed|failures?|parked|parking.?lot|poison|expired|xq)`
 
 // IsDelay reports whether a queue is named as delay queues are.
 func IsDelay(queue string) bool {
 	return slices.ContainsFunc(wordPattern.FindAllString(queue, -1), delayWord.MatchString)
 }
 
-// KeepsFailures reports whether a queue is named as dead-letter queues are.
-func KeepsFailures(queue string) bool { return failureName.MatchString(queue) }
-
-// NamedAfter reports whether place is named as the dead-letter queue of queue.
-func NamedAfter(place, queue string) bool { return queue != "" && sourceByName(place) == queue }
-
-func sourceByName(place string) string {
-	if !KeepsFailures(place) {
-		return ""
-	}
-	return failureName.ReplaceAllString(place, "")
-}
-
 // WorkQueue returns the queue to which delay has returned a message that is now in place, or "" if
 // that is unclear. Without a route, place and delay must both be named after it.
 func WorkQueue(place, delay string, route []string) string {
-	switch named := sourceByName(place); {
+	switch named := queuename.Source(place); {
 	case slices.Contains(route, named), len(route) == 0 && isDelayNameFor(delay, named):
 		return named
 	case len(route) == 1 && route[0] != delay && !IsDelay(route[0]):

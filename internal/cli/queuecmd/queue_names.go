@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/expiry"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
@@ -128,7 +128,7 @@ func (f *locationFlags) deadLetterQueuesOf(ctx context.Context, r *cmdutil.Runti
 		return found
 	}
 	f.apiInfo(ctx, r, source)
-	names := slices.DeleteFunc(slices.Collect(maps.Keys(f.apiQueues)), func(q string) bool { return !expiry.NamedAfter(q, source) })
+	names := slices.DeleteFunc(slices.Collect(maps.Keys(f.apiQueues)), func(q string) bool { return !queuename.NamedAfter(q, source) })
 	for _, suffix := range deadLetterSuffixes {
 		names = append(names, source+suffix)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/expiry"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -103,7 +103,7 @@ func (c *duplicateQueues) add(m *broker.Stored) {
 		return
 	}
 	for _, place := range []string{first, m.Queue} {
-		if c.queues[place] = true; c.preferred == "" || expiry.NamedAfter(place, triage.Source(m)) {
+		if c.queues[place] = true; c.preferred == "" || queuename.NamedAfter(place, triage.Source(m)) {
 			c.preferred = place
 		}
 	}

@@ -32,7 +32,7 @@ type ConsumerConfig struct {
 	Queue string
 
 	// Declare creates the queue, its exchanges and its bindings if they are missing, each
-	// time the consumer attaches. It works on RabbitMQ and JetStream. On other brokers,
+	// time the consumer attaches. It works on RabbitMQ, Kafka and JetStream. On other brokers,
 	// Run fails at once. Do not change it after [NewConsumer].
 	Declare *Declaration
 

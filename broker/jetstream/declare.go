@@ -43,7 +43,11 @@ func (c *conn) declare(ctx context.Context, queue string, d broker.Declaration, 
 	if err != nil {
 		return fmt.Errorf("%w: jetstream: %w", broker.ErrConfig, err)
 	}
-	if err := c.declareStream(ctx, src.stream, subjects, replicas); err != nil {
+	added := subjects
+	if slices.Contains(subjects, ">") { // all that the stream has; no stream may take every subject
+		added = nil
+	}
+	if err := c.declareStream(ctx, src.stream, added, replicas); err != nil {
 		return err
 	}
 	maxPending := -1 // the prefetch limits it
@@ -59,6 +63,9 @@ func boundSubjects(src source, d broker.Declaration) (subjects []string, err err
 	}
 	for _, b := range d.Bindings {
 		tokens := strings.Split(b.Key, ".")
+		if last := len(tokens) - 1; tokens[last] == "#" { // RabbitMQ's wildcard
+			tokens[last] = ">"
+		}
 		switch {
 		case b.Exchange != "" && b.Exchange != src.stream:
 			return nil, fmt.Errorf("queue %v can only be bound to its own stream, not to %.100q", src, b.Exchange)
@@ -67,7 +74,7 @@ func boundSubjects(src source, d broker.Declaration) (subjects []string, err err
 		case slices.Contains(tokens, ""), slices.Contains(tokens, "#"), strings.ContainsAny(b.Key, " \t\r\n\f"):
 			return nil, fmt.Errorf("a binding's key must be a subject, such as orders.* or orders.>, not %.100q", b.Key)
 		}
-		subjects = append(subjects, b.Key)
+		subjects = append(subjects, strings.Join(tokens, "."))
 	}
 	return widestSubjects(subjects), nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -27,6 +28,8 @@ type cluster struct {
 
 	client *kgo.Client // each session has another one
 	admin  *kadm.Client
+
+	declared sync.Map // the new sources for which Declare could not commit
 }
 
 func newCluster(ctx context.Context, conf *Config) (c *cluster, err error) {

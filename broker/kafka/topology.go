@@ -42,23 +42,32 @@ func (s sourceInfo) ledger(topic string, partition int32) ledger {
 	return decodeLedger(commit.At, commit.Metadata)
 }
 
-// describeSource finds a queue. Unless Config.Start is set, a group that has no offset on the topic is missing.
+// describeSource finds a queue. A group that has no offset on the topic is missing, unless it is declared or Config.Start is set.
 func (c *cluster) describeSource(ctx context.Context, src source) (sourceInfo, error) {
 	info, err := c.describeTopic(ctx, src.topic)
 	if err != nil {
 		return sourceInfo{}, fmt.Errorf("queue %v: %w", src, err)
 	}
-	ctx, cancel := c.callContext(ctx)
-	defer cancel()
-	commits, err := c.admin.FetchOffsets(ctx, src.group)
-	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-		return sourceInfo{}, classify(fmt.Sprintf("read the offsets of group %q", src.group), err)
+	commits, err := c.groupOffsets(ctx, src.group)
+	if err != nil {
+		return sourceInfo{}, err
 	}
-	if len(commits[src.topic]) == 0 && c.conf.Start == "" {
+	_, declared := c.declared.Load(src)
+	if len(commits[src.topic]) == 0 && c.conf.Start == "" && !declared {
 		return sourceInfo{}, fmt.Errorf("kafka: queue %v: the group has no offsets on this topic. If it is new, or its offsets have expired, "+
 			"add start=earliest or start=latest to the URL: %w", src, broker.ErrMissing)
 	}
 	return sourceInfo{src, info, commits}, nil
+}
+
+func (c *cluster) groupOffsets(ctx context.Context, group string) (kadm.OffsetResponses, error) {
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	commits, err := c.admin.FetchOffsets(ctx, group)
+	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		return nil, classify(fmt.Sprintf("read the offsets of group %q", group), err)
+	}
+	return commits, nil
 }
 
 // topicSpec describes a topic that the driver needs. It has the cluster's default replication.

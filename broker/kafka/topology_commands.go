@@ -33,7 +33,10 @@ func (n names) setupCommands(src source, specs []topicSpec) []string {
 
 func createCommands(specs []topicSpec) (commands []string) {
 	for _, spec := range specs {
-		command := fmt.Sprintf(`kafka-topics.sh --bootstrap-server "$BOOTSTRAP" --create --if-not-exists --topic %s --partitions %d`, spec.name, spec.partitions)
+		command := `kafka-topics.sh --bootstrap-server "$BOOTSTRAP" --create --if-not-exists --topic ` + spec.name
+		if spec.partitions != defaultPartitions {
+			command += fmt.Sprintf(" --partitions %d", spec.partitions)
+		}
 		for _, name := range slices.Sorted(maps.Keys(spec.settings)) {
 			command += " --config " + name + "=" + spec.settings[name]
 		}

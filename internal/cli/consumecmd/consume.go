@@ -161,7 +161,7 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 	for _, q := range queues {
 		switch depth, err := b.Depth(ctx, q.name); {
 		case q.declare.enabled && !declares:
-			return cmdutil.Usagef("--declare works only on RabbitMQ and JetStream: create %s with the broker's own tools", q.name)
+			return cmdutil.Usagef("--declare works only on RabbitMQ, Kafka and JetStream: create %s with the broker's own tools", q.name)
 		case q.declare.enabled && errors.Is(err, broker.ErrMissing):
 			r.Notef("%s does not exist, and will be created at the start", q.name)
 		case err == nil:

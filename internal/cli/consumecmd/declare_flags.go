@@ -20,8 +20,8 @@ type declareFlags struct {
 }
 
 func (f *declareFlags) add(flags *pflag.FlagSet) {
-	flags.BoolVar(&f.enabled, "declare", false, "create the queue and what --bind names, if they are missing (RabbitMQ and JetStream)")
-	flags.StringArrayVar(&f.bindings, "bind", nil, "with --declare, bind the queue to `EXCHANGE=KEY`; on JetStream, STREAM=SUBJECT (repeatable)")
+	flags.BoolVar(&f.enabled, "declare", false, "create the queue and what --bind names, if they are missing (RabbitMQ, Kafka and JetStream)")
+	flags.StringArrayVar(&f.bindings, "bind", nil, "with --declare, bind the queue to `EXCHANGE=KEY`; on JetStream, STREAM=SUBJECT; on Kafka, only TOPIC=# (repeatable)")
 	flags.StringVar(&f.exchangeType, "exchange-type", "", "the `TYPE` of the RabbitMQ exchanges that --bind creates: topic (the default), direct or fanout")
 	flags.StringVar(&f.queueType, "queue-type", "", "the `TYPE` of the RabbitMQ queue that --declare creates: quorum (the default) or classic")
 }

@@ -46,6 +46,7 @@ func (s *consumerSession) newJob(delivery broker.Delivery) *job {
 	s.consumer.counts.addReceived()
 	j := &job{session: s, delivery: delivery, driverFacts: delivery.Facts()}
 	m := delivery.Message()
+	m.OrderingKey = ByOrderingKey(m)
 	// A message with our failure headers was delivered before, whatever the broker says.
 	m.Redelivered = m.Redelivered || j.driverFacts.Redelivered || j.driverFacts.Crashes > 0 || j.driverFacts.Capture != nil
 	if err := j.driverFacts.CaptureErr; err != nil {

@@ -15,7 +15,7 @@ import (
 // retried and parked copies are made from them. Its main fields are:
 //
 //   - Body ([]byte) and Headers (map[string]any), as they were published.
-//   - ID, Type, ContentType and Timestamp, if the producer has set them.
+//   - ID, Type, OrderingKey, ContentType and Timestamp, if the producer has set them.
 //   - CorrelationID and ReplyTo, for requests.
 //   - Origin: where it was first published.
 //   - Attempt and Try, counted from 1, and Lap, the number of holds so far.

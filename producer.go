@@ -24,7 +24,7 @@ type ProducerConfig struct {
 	// Queue is the only queue that gets the message, named as in [ConsumerConfig].
 	Queue string
 
-	// Declare creates the Exchange or the Queue if it is missing, on RabbitMQ and JetStream.
+	// Declare creates the Exchange or the Queue if it is missing, on RabbitMQ, Kafka and JetStream.
 	Declare bool
 
 	// ExchangeType is the type of an exchange that Declare creates. Empty means topic.
@@ -85,8 +85,11 @@ func NewProducer(b broker.Publisher, cfg ProducerConfig) (*Producer, error) {
 }
 
 // Publish sends a copy of m, and returns nil once the broker has stored it. key is the
-// routing key, subject, ordering key, message group or tag. The copy gets a random UUID if
-// m has no ID, and none of Holdfast's failure headers.
+// routing key, subject or tag. The copy gets a random UUID if m has no ID, and none of
+// Holdfast's failure headers.
+//
+// Kafka, SQS and Pub/Sub do not route by key. Their own key is the OrderingKey that you have
+// set, or else key, or else the OrderingKey with which a handler has received m.
 //
 // If the connection is lost, Publish reconnects and sends the copy again with the same id,
 // until ctx or the Timeout ends. After an error of class [broker.ErrUnknown] or

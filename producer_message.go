@@ -9,12 +9,17 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
 )
 
 // tombstoneHeader is kafka.HeaderTombstone. It describes the body, so it stays on a message.
 const tombstoneHeader = broker.HeaderPrefix + "record-tombstone"
+
+// maxOrderingKey is the longest ordering key in bytes, as in the outbox.
+const maxOrderingKey = 255
 
 // outgoingMessage is a message that a producer sends, and the state of its tries. The
 // driver may read message; only the caller's goroutine uses the rest.
@@ -29,8 +34,8 @@ type outgoingMessage struct {
 
 // newOutgoingMessage copies m, because the driver can still hold it after a call has timed out.
 func newOutgoingMessage(m *Message) *outgoingMessage {
-	if m == nil {
-		return &outgoingMessage{err: fmt.Errorf("%w: the message is nil", broker.ErrConfig), final: true}
+	if err := checkOutgoing(m); err != nil {
+		return &outgoingMessage{err: fmt.Errorf("%w: %w", broker.ErrConfig, err), final: true}
 	}
 	out := &outgoingMessage{message: *m}
 	out.message.Body, out.message.Headers = bytes.Clone(m.Body), maps.Clone(m.Headers)
@@ -42,6 +47,20 @@ func newOutgoingMessage(m *Message) *outgoingMessage {
 		out.message.ID = NewMessageID()
 	}
 	return out
+}
+
+func checkOutgoing(m *Message) error {
+	switch {
+	case m == nil:
+		return errors.New("the message is nil")
+	case !orderingkey.IsExplicit(m): // a broker's own key may be longer
+		return nil
+	case len(m.OrderingKey) > maxOrderingKey:
+		return fmt.Errorf("the ordering key has %d bytes: at most %d", len(m.OrderingKey), maxOrderingKey)
+	case !utf8.ValidString(m.OrderingKey), strings.ContainsRune(m.OrderingKey, 0):
+		return errors.New("the ordering key must be UTF-8 without a zero byte")
+	}
+	return nil
 }
 
 // result is the error for the caller, once the message is final or ctx has ended.

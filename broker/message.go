@@ -2,6 +2,9 @@ package broker
 
 import "time"
 
+// HeaderOrderingKey carries [Message].OrderingKey. A producer with another client may set it too.
+const HeaderOrderingKey = "x-ordering-key"
+
 // Message is a message as a consumer sees it.
 type Message struct {
 	// Body is the payload, byte for byte. Do not change it: retried and parked copies
@@ -57,6 +60,12 @@ type Message struct {
 
 	// Outbox is set on a message that the outbox relay publishes. Consumers see nil.
 	Outbox *OutboxRow `json:"-"`
+
+	// OrderingKey is shared by the messages that must stay in order, such as those of one account. It is text
+	// of up to 255 bytes. A driver publishes it in [HeaderOrderingKey], and as the broker's own key if there is
+	// one: the record key, message group, ordering key or sharding key. A handler sees the header's value, or
+	// else the broker's own key. A [Stored] message has only the header.
+	OrderingKey string `json:",omitempty"`
 }
 
 // OutboxRow describes the row behind a message of the outbox relay. The target's Exchange is then the row's destination.

@@ -307,12 +307,15 @@ var (
 func messageFromRow(row *store.Row) *broker.Message {
 	m := &broker.Message{
 		Body: row.Payload, ID: row.ID, Type: row.Type, ContentType: row.ContentType, Timestamp: row.CreatedAt,
-		CorrelationID: row.CorrelationID, ReplyTo: row.ReplyTo, Expires: row.Expires,
+		CorrelationID: row.CorrelationID, ReplyTo: row.ReplyTo, Expires: row.Expires, OrderingKey: row.OrderingKey,
 		Headers: make(map[string]any, len(row.Headers)+1),
 		Outbox:  &broker.OutboxRow{ID: row.ID, OrderingKey: row.OrderingKey},
 	}
 	for name, value := range row.Headers {
 		m.Headers[name] = value
+	}
+	if row.OrderingKey != "" {
+		m.Headers[broker.HeaderOrderingKey] = row.OrderingKey
 	}
 	if row.Unknowns > 0 {
 		m.Headers[broker.HeaderOutboxRepeat] = strconv.Itoa(row.Unknowns)

@@ -42,7 +42,7 @@ type Message struct {
 
 	// OrderingKey keeps messages to the same destination in the order in which they
 	// were committed. It has up to 255 bytes, and is empty for messages that need no
-	// order.
+	// order. A handler gets it as the message's OrderingKey.
 	OrderingKey string
 
 	// Type and ContentType are the message's properties with these names, up to

@@ -75,6 +75,9 @@ func (o *outgoing) pack(p *packedAttribute) error {
 	if p.empty() && len(a) == len(o.attributes) {
 		return nil
 	}
+	if len(a) == maxAttributes { // other clients can still read the rest if only this one is folded
+		delete(a, broker.HeaderOrderingKey)
+	}
 	if len(a) >= maxAttributes {
 		clear(a)
 	}

@@ -9,10 +9,11 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
 )
 
 // Publish implements [broker.Publisher]. The target's Queue, or else its Exchange, is a queue, or the ARN of an SNS topic,
-// a Lambda function or an event bus. Its key is the message group on a FIFO queue. If attributes,
+// a Lambda function or an event bus. Its key is the message group on a FIFO queue, unless m has an ordering key. If attributes,
 // properties and Holdfast's fields add up to more than ten, they are packed into one attribute, which only Holdfast reads.
 func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Message) error {
 	if err := b.checkOpen(); err != nil {
@@ -25,6 +26,11 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	if err != nil {
 		return err
 	}
+	return b.publishTo(ctx, url, target.Key, m)
+}
+
+func (b *Broker) publishTo(ctx context.Context, url, key string, m *broker.Message) error {
+	m, keys := orderingkey.Split(m, key)
 	a, fields := encodeAttributes(m)
 	o := &outgoing{body: encodeBody(m.Body, a), attributes: a}
 	p := &packedAttribute{Fields: fields}
@@ -34,16 +40,41 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 			p.Sent = attributeText(a, dlqformat.SQSSentAt)
 		}
 		deleteAddedHeaders(a)
+		if own := orderingkey.Of(m); own != "" { // its target has the key of its origin, which is a routing key
+			keys = orderingkey.Keys{Native: own, Routing: key}
+		}
 	}
-	if row := m.Outbox; row != nil && isFIFO(url) {
-		p.Key, o.group, o.dedup = target.Key, asIdentifier(cmp.Or(row.OrderingKey, row.ID)), asIdentifier(row.ID+"/"+target.Key)
+	if isFIFO(url) && keys.Native == orderingkey.Of(m) {
+		p.Key = keys.Routing
+		o.group = messageGroup(m)
+		o.dedup = deduplicationID(m, key)
 	} else {
-		b.setKey(o, p, url, target.Key)
+		b.setKey(o, p, url, key)
 	}
 	if isFIFO(url) && b.names.isCompanion(url, b.names.parked) { // as when it is parked: a scan sees only ten of a group
 		p.Group, o.group = o.group, o.dedup
 	}
 	return b.publish(ctx, url, o, p)
+}
+
+func messageGroup(m *broker.Message) string {
+	withoutKey := defaultGroup
+	if m.Outbox != nil {
+		withoutKey = m.Outbox.ID
+	}
+	return asIdentifier(cmp.Or(orderingkey.Of(m), withoutKey))
+}
+
+// deduplicationID names one publication of m. A FIFO queue confirms and drops a message with an id that it has seen lately.
+func deduplicationID(m *broker.Message, key string) string {
+	if m.Outbox == nil {
+		return newID()
+	}
+	id := m.Outbox.ID + "/" + key
+	if n := m.Headers[broker.HeaderOutboxRepublished]; n != nil {
+		id = fmt.Sprint(n, "/", id)
+	}
+	return asIdentifier(id)
 }
 
 func (b *Broker) publish(ctx context.Context, url string, o *outgoing, p *packedAttribute) error {

@@ -255,7 +255,7 @@ func (b *Broker) bareCopy(l *rawMessage, own attributes, a broker.Action, url st
 		b.setKey(o, p, url, a.Target.Key)
 	} else if isFIFO(url) && o.group == "" {
 		o.group = defaultGroup
-	} else if a.Target.Key != "" { // a row of the outbox has a key beside its group
+	} else if a.Target.Key != "" { // it has a routing key beside its group
 		p.Key = a.Target.Key
 	}
 	return o, p

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/lease"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
 )
 
 const (
@@ -91,6 +92,9 @@ func (t *transport) newDelivery(m *rawMessage, began time.Time) *delivery {
 	}
 	c, err := m.readCapture(t.sub.Queue)
 	d.Msg.Origin = m.origin(t.sub.Queue)
+	if d.Key != defaultGroup && d.Key != d.Msg.ID { // those are the groups of messages without a key
+		orderingkey.Receive(&d.Msg, d.Key)
+	}
 	c = c.Spent(d.Msg.Origin) // copies come back by the route that any producer can use
 	d.Metadata = broker.Facts{Redelivered: m.receiveCount > 1, Capture: c, CaptureErr: err, Oversize: m.oversize(t.maxHeldSize)}
 	d.Msg.Attempt, d.Metadata.Crashes = broker.Count(c, m.receiveCount, true)

@@ -24,7 +24,8 @@ const (
 	attrTimestamp       = "Timestamp"
 )
 
-// attrRoutingKey has the routing key of a row of the outbox, if that differs from its type. Subscriptions can filter by it.
+// attrRoutingKey has the routing key of an outbox row or of a message with an ordering key,
+// if that differs from its type. Subscriptions can filter by it.
 const attrRoutingKey = "Routing-Key"
 
 // The attributes of ours on copies. They are hidden from everyone who reads a

@@ -12,10 +12,11 @@ import (
 	"google.golang.org/api/iterator"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
 )
 
 // Publish implements [broker.Publisher]. A target is a subscription, or a
-// topic (Exchange) with an ordering key (Key). A row of the outbox has its own ordering key.
+// topic (Exchange) with an ordering key (Key). A message's own ordering key comes first.
 func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Message) error {
 	c, err := b.connection(ctx)
 	if err != nil {
@@ -59,13 +60,12 @@ func isReplay(m *broker.Message) bool {
 }
 
 func (w destination) encode(m *broker.Message, target broker.Target) *pubsubpb.PubsubMessage {
+	m, keys := orderingkey.Split(m, target.Key)
 	out := encodeMessage(m)
-	if m.Outbox != nil {
-		if target.Key != "" && target.Key != m.Type {
-			out.Attributes[attrRoutingKey] = target.Key
-		}
-		target.Key = m.Outbox.OrderingKey
+	if keys.Routing != "" && keys.Routing != m.Type {
+		out.Attributes[attrRoutingKey] = keys.Routing
 	}
+	target.Key = keys.Native
 	if target.Queue != "" { // as on every other copy
 		out.OrderingKey, out.Attributes = target.Key, copyHeaders(out.Attributes, allHeaders)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/hold"
 	"github.com/holdfast-mq/holdfast/internal/lease"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
 )
 
 // feed says which of a session's two subscriptions a message came from.
@@ -153,6 +154,7 @@ func (t *transport) newDelivery(r *pubsubpb.ReceivedMessage, from feed, began ti
 	}
 	c, err := readCapture(raw.GetAttributes(), t.source.queue)
 	d.Msg.Origin = origin(raw, c, ours, t.names().shortTopic(t.source.topic), t.source.queue)
+	orderingkey.Receive(&d.Msg, raw.GetOrderingKey())
 	if !ours { // any publisher to the topic can forge them
 		c = c.History(d.Msg.Origin)
 	}

@@ -18,8 +18,7 @@ import (
 var _ broker.Outlets = (*Broker)(nil)
 
 // OpenOutlet opens a publisher for the outbox, and implements [broker.Outlets]. The destination is a stream, and the
-// keys are subjects of it; there is no default one. m.ID is the message's id as a producer gives it, by which the
-// stream drops duplicates.
+// keys are subjects of it; there is no default one. The stream drops a repeat of the same m.ID under the same subject.
 //
 // A stream with interest retention confirms and then drops messages that no consumer wants, so OpenOutlet refuses it
 // ([broker.ErrUnsupported]). Use [Broker.Publish] there, which checks each message.
@@ -115,7 +114,7 @@ func (o *outlet) watchConnection() {
 
 // Publish implements [broker.Outlet].
 func (o *outlet) Publish(key string, m *broker.Message, done func(error)) {
-	out, err := o.encode(key, m)
+	out, err := encodeForSubject(o.stream, key, m)
 	if err != nil {
 		done(err)
 		return
@@ -130,27 +129,6 @@ func (o *outlet) Publish(key string, m *broker.Message, done func(error)) {
 		return
 	}
 	o.conn.requests.send(out, o.conn.callTimeout, func(answer *nats.Msg, err error) { o.onResponse(p, answer, err) })
-}
-
-// encode builds the NATS message for m, or refuses one that NATS cannot carry.
-func (o *outlet) encode(key string, m *broker.Message) (outgoing, error) {
-	if key == "" || strings.ContainsAny(key, " \t\r\n\f*>") {
-		return nil, fmt.Errorf("%w: jetstream: %.100q is not a valid subject to publish to", broker.ErrConfig, key)
-	}
-	out := &nats.Msg{Subject: key, Header: encodeHeaders(m), Data: m.Body}
-	out.Header[headerExpectStream] = []string{o.stream}
-	if m.ID != "" {
-		// One message may be published under several subjects of a stream, which drops messages with duplicate ids.
-		unique := m.ID + "@" + key
-		if n := out.Header.Get(broker.HeaderOutboxRepublished); n != "" {
-			unique += " " + n // no subject has a space
-		}
-		out.Header[headerMessageID], out.Header[headerNatsID] = []string{m.ID}, []string{unique}
-	}
-	if size := headersSize(out.Header); size > maxHeaders {
-		return nil, fmt.Errorf("%w: jetstream: the headers have %d bytes and JetStream takes %d", broker.ErrConfig, size, maxHeaders)
-	}
-	return out, nil
 }
 
 // onResponse handles the outcome of one message.

@@ -11,28 +11,21 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Publish implements [broker.Publisher]. It first checks that the target exists. If the target is a stream, m.ID is the
-// producer's message id, which the stream uses to drop duplicates. If it is a queue, duplicates are not dropped, because
+// Publish implements [broker.Publisher]. It first checks that the target exists. If the target is a stream, it drops a
+// repeat of the same m.ID under the same subject. If it is a queue, duplicates are not dropped, because
 // other queues share the stream behind it.
 func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Message) error {
 	c, err := b.connection(ctx)
 	if err != nil {
 		return err
 	}
-	out := &nats.Msg{Header: encodeHeaders(m), Data: m.Body}
-	if target.Queue != "" { // as on every other copy
-		out.Header = copyHeaders(out.Header, allHeaders)
+	out, err := encodeForTarget(target, m)
+	if err != nil {
+		return err
 	}
 	stream, err := b.resolveTarget(ctx, c, out, target)
 	if err != nil {
 		return err
-	}
-	switch {
-	case m.ID == "":
-	case target.Queue == "":
-		out.Header[headerNatsID] = []string{m.ID}
-	default:
-		out.Header[headerMessageID] = []string{m.ID}
 	}
 	if p, ok := parseQueueRef(target.Queue); ok {
 		// Our own stream is trusted, but the failure headers on m may be forged.

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
 )
 
 type deliveryState uint8
@@ -62,6 +63,7 @@ func (d *delivery) decode() {
 	d.facts = broker.Facts{Redelivered: d.counted.delivered, Capture: c, CaptureErr: err}
 	m.Attempt, d.facts.Crashes = broker.Count(c, broker.Deliveries(int64(d.counted.deliveries)), false)
 	m.Redelivered = d.counted.delivered || c != nil
+	orderingkey.Receive(&m, m.Origin.Key)
 	d.message = &m
 }
 

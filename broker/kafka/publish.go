@@ -11,9 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
 )
 
-// Publish implements [broker.Publisher]. A target's Exchange is a topic, and its Key is the record's key.
+// Publish implements [broker.Publisher]. A target's Exchange is a topic, and its Key is the record's key, unless m has an
+// ordering key of its own.
 //
 // A record for the queue TOPIC/GROUP goes to the group's retry topic. If Holdfast has never consumed that queue, it goes
 // to TOPIC, where all groups get it.
@@ -35,16 +37,14 @@ func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func())
 	}, func() {}
 }
 
-// headerRoutingKey has the routing key of an outbox row, whose ordering key is the record's key.
+// headerRoutingKey has the routing key of a message whose ordering key is the record's key.
 const headerRoutingKey = "routing-key"
 
 func publishedRecord(m *broker.Message, key string) record {
-	if m.Outbox == nil {
-		return recordOf(m, key)
-	}
-	r := recordOf(m, m.Outbox.OrderingKey)
-	if key != "" {
-		r = r.with(headerRoutingKey, key)
+	m, keys := orderingkey.Split(m, key)
+	r := recordOf(m, keys.Native)
+	if keys.Routing != "" {
+		r = r.with(headerRoutingKey, keys.Routing)
 	}
 	return r
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
 )
 
 // entry is a message in a queue.
@@ -30,7 +31,9 @@ type entry struct {
 
 // newEntry copies what a publisher may go on using.
 func newEntry(m *broker.Message, t broker.Target) *entry {
-	e := &entry{message: *m, exchange: t.Exchange, key: t.Key, trusted: t.Exchange == Exchange}
+	e := &entry{message: *orderingkey.InHeader(m), exchange: t.Exchange, key: t.Key, trusted: t.Exchange == Exchange}
+	e.message.OrderingKey = "" // as on a real broker, only the header travels
+	e.message.Outbox = nil
 	if t.Queue != "" {
 		e.exchange, e.key = "", cmp.Or(t.Key, t.Queue)
 	}

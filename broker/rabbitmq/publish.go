@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
 )
 
 // Publish implements [broker.Publisher]. It waits for the confirm. Each call
@@ -141,7 +142,7 @@ func encodeForTarget(target broker.Target, m *broker.Message) (amqp.Publishing, 
 // encode converts a message for publishing, without the headers that a broker added. It does not check short strings: see
 // [checkShortStrings].
 func encode(m *broker.Message) (amqp.Publishing, error) {
-	headers, err := wire.ToTable(m.Headers)
+	headers, err := wire.ToTable(orderingkey.InHeader(m).Headers)
 	if err != nil {
 		return amqp.Publishing{}, err
 	}

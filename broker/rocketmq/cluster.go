@@ -86,9 +86,10 @@ func (c *cluster) close() {
 
 // brokerNode is a broker that has a topic.
 type brokerNode struct {
-	name   string
-	conn   *conn
-	queues int // to read
+	name        string
+	conn        *conn
+	queues      int // to read
+	writeQueues int
 }
 
 // topicRoute is a name server's answer.
@@ -98,8 +99,9 @@ type topicRoute struct {
 		BrokerAddrs map[string]string `json:"brokerAddrs"`
 	} `json:"brokerDatas"`
 	QueueDatas []struct {
-		BrokerName    string `json:"brokerName"`
-		ReadQueueNums int    `json:"readQueueNums"`
+		BrokerName     string `json:"brokerName"`
+		ReadQueueNums  int    `json:"readQueueNums"`
+		WriteQueueNums int    `json:"writeQueueNums"`
 	} `json:"queueDatas"`
 }
 
@@ -125,7 +127,7 @@ func (c *cluster) nodes(ctx context.Context, topic string) (found []*brokerNode,
 			faults, last = append(faults, fmt.Sprintf("broker %s does not answer: %v", q.BrokerName, err)), err
 			continue
 		}
-		found = append(found, &brokerNode{name: q.BrokerName, conn: conn, queues: q.ReadQueueNums})
+		found = append(found, &brokerNode{name: q.BrokerName, conn: conn, queues: q.ReadQueueNums, writeQueues: q.WriteQueueNums})
 	}
 	if len(found) == 0 {
 		if last == nil {

@@ -4,19 +4,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
 	"github.com/holdfast-mq/holdfast/internal/sift"
 )
 
 // Publish implements [broker.Publisher].
 func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Message) error {
-	to, err := b.resolveTarget(ctx, "", target)
+	key := orderingkey.Of(m)
+	to, err := b.resolveOrdered(ctx, target, key)
 	if err != nil {
 		return err
 	}
-	out := outgoing{properties: encodeProperties(m), body: m.Body, born: m.Timestamp.UnixMilli()}
+	out := outgoing{properties: encodeProperties(orderingkey.InHeader(m)), body: m.Body, born: m.Timestamp.UnixMilli()}
+	if key != "" {
+		out.properties.set(propertySharding, key)
+	}
 	if m.Timestamp.IsZero() {
 		out.born = time.Now().UnixMilli()
 	}
@@ -66,6 +72,19 @@ func (b *Broker) resolveTarget(ctx context.Context, prefer string, t broker.Targ
 		return destination{at.conn, p.topic, 0}, nil
 	}
 	return b.sourceTarget(ctx, prefer, p.source)
+}
+
+// resolveOrdered is resolveTarget, except that the messages of an ordering key go to one queue of a topic.
+func (b *Broker) resolveOrdered(ctx context.Context, t broker.Target, key string) (destination, error) {
+	if key == "" || t.Queue != "" || t.Exchange == "" {
+		return b.resolveTarget(ctx, "", t)
+	}
+	at, err := b.nodeFor(ctx, "", t.Exchange)
+	if err != nil {
+		return destination{}, err
+	}
+	queue := crc32.ChecksumIEEE([]byte(key)) % uint32(max(at.writeQueues, 1))
+	return destination{at.conn, t.Exchange, int(queue)}, nil
 }
 
 // nodeFor is a broker that has a topic.

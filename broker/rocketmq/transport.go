@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/lease"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
 )
 
 const (
@@ -110,6 +111,7 @@ func (t *transport) newDelivery(at *brokerNode, raw *record, h receiptHandle, be
 	d := &delivery{Raw: &receivedMessage{record: raw, node: at, handle: h, renewedAt: began}, Msg: raw.decode(), FetchedAt: began}
 	c, err := raw.properties.readCapture(t.source.String())
 	d.Msg.Origin = raw.origin(t.source.source)
+	orderingkey.Receive(&d.Msg, raw.properties[propertySharding])
 	c = c.Spent(d.Msg.Origin)
 	attempt, crashes := broker.Count(c, broker.Deliveries(int64(raw.reconsumed)+1), true)
 	d.Metadata = broker.Facts{

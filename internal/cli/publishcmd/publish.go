@@ -47,8 +47,9 @@ func NewPublish(r *cmdutil.Runtime) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.producer.Queue, "queue", "", "send the message only to this `QUEUE`")
 	flags.StringVar(&f.producer.Exchange, "exchange", "", "send the message to the exchange, stream or topic with this `NAME`")
-	flags.StringVar(&f.key, "key", "", "the routing `KEY`, subject, ordering key, message group or tag")
-	flags.BoolVar(&f.producer.Declare, "declare", false, "create the queue of --queue if it is missing (RabbitMQ and JetStream)")
+	flags.StringVar(&f.key, "key", "", "the routing `KEY`, subject or tag; on Kafka, SQS and Pub/Sub, also the default ordering key")
+	flags.StringVar(&f.message.OrderingKey, "ordering-key", "", "the `KEY` that messages share if they must stay in order")
+	flags.BoolVar(&f.producer.Declare, "declare", false, "create the queue of --queue if it is missing (RabbitMQ, Kafka and JetStream)")
 	flags.DurationVar(&f.producer.Timeout, "timeout", 10*time.Second, "how long to wait for the broker")
 	flags.StringArrayVar(&f.headers, "header", nil, "add the text header `NAME=VALUE` (repeatable)")
 	flags.StringVar(&f.message.ID, "id", "", "the message `ID`; default a random UUID")
@@ -140,7 +141,7 @@ func (f *publishFlags) explain(err error) error {
 	case cmdutil.IsAny(err, broker.ErrUnknown, broker.ErrPartly):
 		advice = "the message may have arrived: to send it again, give --id with its id, " + f.message.ID
 	case errors.Is(err, broker.ErrUnrouted) && f.producer.Queue != "":
-		advice = "check the queue's name, or create it: --declare does that on RabbitMQ and JetStream"
+		advice = "check the queue's name, or create it: --declare does that on RabbitMQ, Kafka and JetStream"
 	case errors.Is(err, broker.ErrUnrouted):
 		advice = "check --exchange and --key, and that a queue subscribes to them"
 	case errors.Is(err, broker.ErrRefused) && !errors.Is(err, broker.ErrPermission):

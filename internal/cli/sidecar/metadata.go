@@ -34,6 +34,7 @@ func metadataOf(m *holdfast.Message) []metadataField {
 		{"Queue", m.Origin.Queue},
 		{"Type", m.Type},
 		{"App-Id", m.AppID},
+		{"Ordering-Key", m.OrderingKey},
 	}
 	if isTombstone(m) {
 		all = append(all, metadataField{"Tombstone", "true"})

@@ -18,6 +18,8 @@ func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string
 	switch source, path, _ := strings.Cut(field, "."); {
 	case field == "":
 		return nil, nil
+	case field == "ordering_key":
+		read = holdfast.ByOrderingKey
 	case field == "key":
 		read = func(m *holdfast.Message) string { return m.Origin.Key }
 	case field == "correlation_id":
@@ -27,7 +29,7 @@ func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string
 	case source == "body" && path != "":
 		read = func(m *holdfast.Message) string { return textAt(content.Decode(m).Tree(), path) }
 	default:
-		return nil, errors.New("--order-by must be body.FIELD, header.NAME, key or correlation_id")
+		return nil, errors.New("--order-by must be ordering_key, body.FIELD, header.NAME, key or correlation_id")
 	}
 	var warn sync.Once
 	return func(m *holdfast.Message) string {

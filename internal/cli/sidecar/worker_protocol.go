@@ -28,6 +28,7 @@ type workerRequest struct {
 	Headers         map[string]string `json:"headers"`
 	Exchange        string            `json:"exchange,omitempty"`
 	Key             string            `json:"key,omitempty"`
+	OrderingKey     string            `json:"ordering_key,omitempty"`
 	MessageID       string            `json:"message_id,omitempty"`
 	CorrelationID   string            `json:"correlation_id,omitempty"`
 	ReplyTo         string            `json:"reply_to,omitempty"`
@@ -42,7 +43,7 @@ type workerRequest struct {
 
 func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
 	req := workerRequest{
-		ID: id, Body: m.Body, Attempt: m.Attempt, Try: m.Try, Lap: m.Lap, Redelivered: m.Redelivered || m.Try > 1,
+		ID: id, Body: m.Body, Attempt: m.Attempt, Try: m.Try, Lap: m.Lap, Redelivered: m.Redelivered || m.Try > 1, OrderingKey: m.OrderingKey,
 		Queue: m.Origin.Queue, Headers: map[string]string{}, Exchange: m.Origin.Exchange, Key: m.Origin.Key,
 		MessageID: m.ID, CorrelationID: m.CorrelationID, ReplyTo: m.ReplyTo,
 		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Type: m.Type, AppID: m.AppID, Tombstone: isTombstone(m),

@@ -1,0 +1,76 @@
+package jetstream
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/orderingkey"
+)
+
+func encodeForTarget(target broker.Target, m *broker.Message) (outgoing, error) {
+	if target.Queue == "" {
+		return encodeForSubject(target.Exchange, target.Key, m)
+	}
+	out := encodeMessage(m)
+	out.Header = copyHeaders(out.Header, allHeaders) // as on every other copy
+	return out, nil
+}
+
+// encodeForSubject builds the NATS message that publishes m to a stream, or refuses one that NATS cannot carry.
+func encodeForSubject(stream, subject string, m *broker.Message) (outgoing, error) {
+	if subject == "" || strings.ContainsAny(subject, " \t\r\n\f*>") {
+		return nil, fmt.Errorf("%w: jetstream: %.100q is not a valid subject to publish to", broker.ErrConfig, subject)
+	}
+	out := encodeMessage(m)
+	out.Subject = subject
+	out.Header[headerExpectStream] = []string{stream}
+	if id := deduplicationID(subject, m); id != "" {
+		out.Header[headerNatsID] = []string{id}
+	}
+	if size := headersSize(out.Header); size > maxHeaders {
+		return nil, fmt.Errorf("%w: jetstream: the headers have %d bytes and JetStream takes %d", broker.ErrConfig, size, maxHeaders)
+	}
+	return out, nil
+}
+
+// encodeMessage builds a NATS message that has no route yet.
+func encodeMessage(m *broker.Message) outgoing {
+	h := encodeHeaders(orderingkey.InHeader(m))
+	if m.ID != "" {
+		h[headerMessageID] = []string{m.ID}
+	}
+	if key := h[broker.HeaderOrderingKey]; len(key) == 1 && (!writable(broker.HeaderOrderingKey, key) || strings.ContainsAny(key[0], "\r\n")) {
+		h[headerPacked] = append(h[headerPacked], pack(broker.HeaderOrderingKey, key)...)
+		delete(h, broker.HeaderOrderingKey)
+	}
+	return &nats.Msg{Header: h, Data: m.Body}
+}
+
+// deduplicationID names one publication of m, or is empty if the stream must never drop it. A stream confirms and drops
+// a message with an id that it has seen lately, under any subject. So only a repeat of the same publication may share it.
+func deduplicationID(subject string, m *broker.Message) string {
+	forwarded := m.Origin.Queue != ""
+	if m.ID == "" || forwarded && m.Origin.Key == subject { // it may go round several times, unchanged
+		return ""
+	}
+	id := m.ID + "@" + subject // no subject has a space
+	if n := m.Headers[broker.HeaderOutboxRepublished]; n != nil {
+		id += fmt.Sprint(" ", n)
+	}
+	if forwarded || m.Headers[broker.HeaderReplayID] != nil {
+		id += " " + contentHash(m)
+	}
+	return id
+}
+
+// contentHash tells apart the messages that handlers and operators make from one message, which all have its id.
+func contentHash(m *broker.Message) string {
+	sum := sha256.New()
+	sum.Write(fmt.Appendf(nil, "%q %q %q", m.Origin, m.OrderingKey, encodeHeaders(m))) // fmt sorts a map
+	sum.Write(m.Body)
+	return fmt.Sprintf("%.12x", sum.Sum(nil))
+}

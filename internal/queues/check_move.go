@@ -1,0 +1,114 @@
+package queues
+
+import (
+	"slices"
+	"strings"
+)
+
+// Kind is what a move does with its messages.
+type Kind uint8
+
+// The kinds.
+const (
+	Replay   Kind = iota + 1 // sends fresh copies to work: also edited ones, and those that were set aside
+	Resume                   // ends a hold
+	Import                   // puts exported messages into a failure queue. Into any other queue, that is a Replay
+	GiveBack                 // returns stored messages to their failure queue
+	Discard                  // removes them
+	Ingest                   // takes them into a failure store, or into its temporary copy
+)
+
+// toWork reports whether a service should process the copies.
+func (k Kind) toWork() bool { return k == Replay || k == Resume }
+
+// Move is what somebody wants to do with the messages for one target.
+type Move struct {
+	Kind Kind
+
+	// Count is how many messages it has. Size is their mean size in bytes, or 0 if that is not known yet.
+	Count, Size int64
+
+	Paced   bool // it has a rate
+	Expires bool // its copies keep an expiration
+	Ours    bool // a consumer of Holdfast has had these messages from the target
+
+	// Origins is only filled if a person has chosen the target.
+	Origins Origins
+
+	// Of the copies that were Sent so far, about FailedAgain have failed.
+	Sent, FailedAgain int64
+
+	// Message is the one whose turn it is. It is zero in a check of the whole move.
+	Message Message
+
+	// Accepted are the risks that a person has accepted by their codes.
+	Accepted []Code
+}
+
+// Message has the facts about one message. The zero value has no risk.
+type Message struct {
+	// Unrecorded says that it has no record of a failure.
+	Unrecorded bool
+
+	// Secret says that it matches sensitive_keys.
+	Secret bool
+
+	// Origins are the queues in which it may have failed: one, or all to which its recorded route leads.
+	Origins []string
+
+	// StuckCounter names a library whose count of retries a copy would keep.
+	StuckCounter string
+
+	// Dropped names the properties that a copy would lack.
+	Dropped []string
+
+	// Superseded says that the target is compacted, and has a newer value or a tombstone for its key.
+	Superseded bool
+
+	// Unreachable says why no copy of it would reach the target, and what to do instead.
+	Unreachable string
+
+	// RedrivenBy names another consumer group that has read past it in its dead-letter topic.
+	RedrivenBy string
+
+	// AlsoIn are the other queues that got a copy of the same original. That copy was sent from SentFrom, or has left
+	// GoneFrom.
+	AlsoIn             []string
+	SentFrom, GoneFrom string
+
+	// Republisher is a library that would publish its retries to an exchange of Holdfast.
+	Republisher string
+
+	LargeHeaders   bool
+	OtherNamespace string
+}
+
+// Origins sums up where the messages of a move have failed. Plans keep it as JSON.
+type Origins struct {
+	// Seen has some of the queues, sorted. Common has those from which every message may have come.
+	Seen, Common []string `json:",omitempty"`
+}
+
+// maxOrigins bounds [Origins].Seen, because producers can make origins up.
+const maxOrigins = 10
+
+// Add adds a message that failed in one of these queues, and whose copy goes to target.
+func (o *Origins) Add(queues []string, target string) {
+	if len(queues) == 0 {
+		return
+	}
+	if topic, _, _ := strings.Cut(queues[0], "/"); topic == target { // a topic leads to each of its groups
+		queues = []string{target}
+	}
+	if len(o.Seen) == 0 {
+		o.Common = slices.Clone(queues)
+	}
+	o.Common = slices.DeleteFunc(o.Common, func(q string) bool { return !slices.Contains(queues, q) })
+	for _, q := range queues {
+		if i, there := slices.BinarySearch(o.Seen, q); !there && len(o.Seen) < maxOrigins {
+			o.Seen = slices.Insert(o.Seen, i, q)
+		}
+	}
+}
+
+func (o *Origins) mixed() bool { return len(o.Seen) > 0 && len(o.Common) == 0 }

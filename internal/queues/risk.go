@@ -1,0 +1,99 @@
+package queues
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Level says what a risk means for a move.
+type Level uint8
+
+// The levels.
+const (
+	Info   Level = iota // routine, so only a plan's preview lists it
+	Note                // a warning
+	Ask                 // it needs a yes
+	Refuse              // a yes is not enough
+)
+
+// Code names a kind of risk. People type these words, and plans store them.
+type Code string
+
+// The risks of a whole move.
+const (
+	Overflow      Code = "overflow"
+	Expiry        Code = "expiry"
+	Unread        Code = "unread"
+	MixedOrigins  Code = "mixed-origins"
+	FailingAgain  Code = "failing-again"
+	UnknownLimits Code = "unknown-limits"
+	NoConsumer    Code = "no-consumer"
+	Detour        Code = "detour"
+	OtherReaders  Code = "other-readers"
+	Compacted     Code = "compacted"
+	OtherRule     Code = "other-rule"
+	Limit         Code = "limit"
+)
+
+// The risks of one message.
+const (
+	LiveWork        Code = "live-work"
+	Secret          Code = "secret"
+	Unreachable     Code = "unreachable"
+	Superseded      Code = "superseded"
+	Redriven        Code = "redriven"
+	Duplicate       Code = "duplicate"
+	DroppedProperty Code = "dropped-property"
+	StuckCounter    Code = "stuck-counter"
+	OtherCopies     Code = "other-copies"
+	RetryPermission Code = "retry-permission"
+	LargeHeaders    Code = "large-headers"
+	OtherNamespace  Code = "other-namespace"
+)
+
+// Acceptable lists the risks that a person can accept.
+func Acceptable() []Code {
+	return []Code{Overflow, Expiry, MixedOrigins, FailingAgain, UnknownLimits, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
+}
+
+// Acceptable reports whether a person can accept the risk.
+func (c Code) Acceptable() bool { return slices.Contains(Acceptable(), c) }
+
+// ParseCodes reads the codes of risks that a person accepts.
+func ParseCodes(words []string) (codes []Code, err error) {
+	for _, word := range words {
+		if !Code(word).Acceptable() {
+			return nil, fmt.Errorf("the risks that you can accept are %s, not %.60q", Acceptable(), word)
+		}
+		codes = append(codes, Code(word))
+	}
+	return codes, nil
+}
+
+// Risk is one way in which a move may go wrong. Its code says which of the other fields it has.
+type Risk struct {
+	Code  Code
+	Level Level
+
+	// OfMessage says that a refusal keeps only this message where it is.
+	OfMessage bool
+
+	Queue  string
+	Names  []string // of queues, groups, libraries or properties
+	Detail string   // for people
+
+	// N of Total messages do not fit, or have failed again.
+	N, Total int64
+	TTL      time.Duration
+}
+
+// Refusal returns the first of the risks that refuses a move.
+func Refusal(risks []Risk) (Risk, bool) {
+	for _, r := range risks {
+		if r.Level == Refuse {
+			return r, true
+		}
+	}
+	return Risk{}, false
+}

@@ -1,0 +1,119 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// Target has the facts about a queue that is about to get copies. The zero value means that there is no such queue, as
+// in a discard.
+type Target struct {
+	Name string
+
+	// Ready messages wait for the Consumers. Each is -1 if the broker does not say.
+	Ready, Consumers int
+
+	// Detour and Redelivers are as in [broker.Depth].
+	Detour     bool
+	Redelivers time.Duration
+
+	Rules
+}
+
+// Rules say what a broker does with the messages of a queue. A nil limit is no limit. Failure stores keep them as JSON.
+type Rules struct {
+	// At MaxLength messages or MaxBytes, the queue deletes its oldest messages, unless it RefusesWhenFull. Guarded says
+	// that the driver sends nothing beyond MaxLength.
+	MaxLength       *int64 `json:"max_length,omitempty"`
+	MaxBytes        *int64 `json:"max_bytes,omitempty"`
+	RefusesWhenFull bool   `json:"refuses_when_full,omitempty"`
+	Guarded         bool   `json:"guarded,omitempty"`
+
+	// TTL is how long a message may wait. Retention says that the broker has such a limit for every queue.
+	TTL       *time.Duration `json:"ttl_ns,omitempty"`
+	Retention bool           `json:"retention,omitempty"`
+
+	DeliveryLimit *int64 `json:"delivery_limit,omitempty"`
+
+	// DeadLetters are the queues that each get a message which is rejected or expires. DeadLettersByKey returns them for
+	// one routing key, and may be nil.
+	DeadLetters      []string                  `json:"dead_letters,omitempty"`
+	DeadLettersByKey func(key string) []string `json:"-"`
+
+	// Compacted says that a copy replaces the earlier values of its key.
+	Compacted bool `json:"compacted,omitempty"`
+
+	// Unread and Fanout are as in [broker.Depth]. Unread includes what to do instead.
+	Unread string `json:"unread,omitempty"`
+	Fanout string `json:"fanout,omitempty"`
+
+	// Others tells people of further rules.
+	Others []string `json:"others,omitempty"`
+
+	// Unknown says why limits may be missing here. Required says that a person relies on them.
+	Unknown  string `json:"unknown,omitempty"`
+	Required bool   `json:"required,omitempty"`
+}
+
+// DropsOldest reports whether a copy may push another message out.
+func (r *Rules) DropsOldest() bool {
+	return !r.RefusesWhenFull && (r.MaxLength != nil && !r.Guarded || r.MaxBytes != nil)
+}
+
+// RulesFunc looks up the rules that a driver cannot see, such as RabbitMQ's policies.
+type RulesFunc func(ctx context.Context, queue string) Rules
+
+// Counter is the part of a driver that [Gather] needs.
+type Counter interface {
+	Depth(ctx context.Context, queue string) (broker.Depth, error)
+}
+
+// TargetDescriber is a driver that knows more about a target than [broker.Depth] can say.
+type TargetDescriber interface {
+	// DescribeTarget adds to the facts of t.
+	DescribeTarget(ctx context.Context, t *Target) error
+}
+
+// MessageInspector is a driver that can look up facts about single messages.
+type MessageInspector interface {
+	// InspectMessages is called once for each move, so its result may cache. That must hold no connection of its own.
+	InspectMessages() InspectFunc
+}
+
+// InspectFunc adds to the facts of m, whose copy would go to to. One goroutine calls it, before each copy and perhaps
+// during a scan. m may come from a failure store or a file. An error ends the move.
+type InspectFunc func(ctx context.Context, m *broker.Stored, to broker.Target, facts *Message) error
+
+// Gather collects the facts about a queue. rules may be nil. After an error, the target has only its name.
+func Gather(ctx context.Context, driver Counter, rules RulesFunc, queue string) (Target, error) {
+	t := Target{Name: queue, Ready: -1, Consumers: -1}
+	depth, err := driver.Depth(ctx, queue)
+	if err != nil && !errors.Is(err, broker.ErrUnsupported) {
+		return t, err
+	}
+	if err == nil && !depth.Retained {
+		t.Ready = depth.Messages
+		if !depth.Blind {
+			t.Consumers = depth.Consumers
+		}
+	}
+	if rules != nil {
+		t.Rules = rules(ctx, queue)
+	}
+	t.Detour = depth.Detour
+	t.Redelivers = depth.Redelivers
+	t.Unread = depth.Unread
+	t.Fanout = depth.Fanout
+	if t.TTL == nil && depth.Keeps > 0 {
+		t.TTL = &depth.Keeps
+	}
+	if d, can := driver.(TargetDescriber); can {
+		if err := d.DescribeTarget(ctx, &t); err != nil {
+			t.Unknown = err.Error()
+		}
+	}
+	return t, nil
+}

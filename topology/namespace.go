@@ -19,6 +19,8 @@ const (
 	retryInfix     = ".retry."
 	replayInfix    = ".replay."
 	receiptsInfix  = ".receipts."
+	crashesInfix   = ".crashes."
+	lockInfix      = ".lock."
 	drainedSuffix  = ".drained"
 	holdSuffix     = ".hold"
 
@@ -62,6 +64,14 @@ func (n Namespace) Parked(source string, shared bool) string {
 
 // Replay is the exchange that leads to a source alone, for replays.
 func (n Namespace) Replay(source string) string { return nameOrHash(string(n)+replayInfix, source) }
+
+// CrashRecord names the queue in which a consumer with a strict order records the runs of suspects.
+func (n Namespace) CrashRecord(source string) string {
+	return nameOrHash(string(n)+crashesInfix, source)
+}
+
+// Lock names the queue that a consumer with a strict order owns while it subscribes.
+func (n Namespace) Lock(source string) string { return nameOrHash(string(n)+lockInfix, source) }
 
 // Box names the receipt queue of a failure store.
 func (n Namespace) Box(name string) string { return string(n) + receiptsInfix + name }
@@ -129,6 +139,7 @@ const (
 	PlaceBox      Place = "receipts"
 	PlaceParked   Place = "parked"
 	PlaceHold     Place = "hold"
+	PlaceOrder    Place = "order" // a lock or a crash record
 )
 
 // Place returns the role of a name, or nothing if Holdfast has no such name. Another application may
@@ -146,6 +157,8 @@ func (n Namespace) Place(name string) Place {
 		return PlaceRung
 	case strings.HasPrefix(rest, replayInfix):
 		return PlaceReplay
+	case strings.HasPrefix(rest, crashesInfix), strings.HasPrefix(rest, lockInfix):
+		return PlaceOrder
 	case strings.HasPrefix(rest, receiptsInfix) && strings.Count(rest, ".") == 2: // the name of a receipt queue is one word
 		if _, kept := KeptFor(name); !kept {
 			return PlaceBox

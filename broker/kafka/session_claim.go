@@ -106,3 +106,10 @@ func (s *session) recall(which func(*delivery) bool) {
 	recalled := func(d *delivery) bool { return d.state == stateRecalled }
 	s.claimed, s.unread = slices.DeleteFunc(s.claimed, recalled), slices.DeleteFunc(s.unread, recalled)
 }
+
+// HoldsBack implements the KeyOrderer of internal/ordered.
+func (s *session) HoldsBack() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.unread, func(d *delivery) bool { return s.keys[d.entry.key] != nil })
+}

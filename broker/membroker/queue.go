@@ -56,6 +56,8 @@ type queue struct {
 	nativeLimit     int           // 0 for none
 	consumerTimeout time.Duration // 0 for none
 
+	crashRecord []byte
+
 	ready      []*entry
 	unacked    map[*entry]struct{}
 	consumers  []*session
@@ -126,7 +128,8 @@ func (q *queue) dispatch() {
 }
 
 func (q *queue) nextConsumer() *session {
-	if q.singleActive && len(q.consumers) > 0 {
+	strict := slices.ContainsFunc(q.consumers, func(s *session) bool { return s.sub.StrictOrder })
+	if strict || q.singleActive && len(q.consumers) > 0 {
 		if s := q.consumers[0]; s.sent < s.prefetch {
 			return s
 		}

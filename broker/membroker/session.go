@@ -154,6 +154,16 @@ func (s *session) Probe(context.Context) error {
 	return nil
 }
 
+// UpdateCrashRecord implements the CrashRecorder of internal/ordered.
+func (s *session) UpdateCrashRecord(_ context.Context, change func([]byte) []byte) error {
+	s.server.lock()
+	defer s.server.unlock()
+	if s.err == nil {
+		s.queue.crashRecord = change(s.queue.crashRecord)
+	}
+	return s.err
+}
+
 func (s *session) Done() <-chan struct{} { return s.done }
 
 func (s *session) Err() error {

@@ -42,6 +42,7 @@ type session struct {
 	stopped chan struct{} // closed when nothing of the session runs any more
 
 	rpc        chan struct{} // has room for one request at a time on ch
+	standby    *standby      // while the session waits for its turn; guarded by rpc
 	latestTag  atomic.Uint64 // the tag of the last delivery
 	awaitedTag atomic.Uint64 // the tag that Receive waits for
 

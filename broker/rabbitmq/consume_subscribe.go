@@ -25,6 +25,13 @@ func (s *session) consume(ctx context.Context, prefetch int) error {
 	if err := s.checkCanConsume(); err != nil {
 		return err
 	}
+	if s.sub.StrictOrder && !s.capabilities.SingleActive {
+		return (&standby{session: s, prefetch: prefetch}).begin(ctx)
+	}
+	return s.subscribe(ctx, prefetch)
+}
+
+func (s *session) subscribe(ctx context.Context, prefetch int) error {
 	s.acks.setPrefetch(prefetch)
 	tag := s.nextTag(prefetch)
 	var feed <-chan amqp.Delivery
@@ -63,7 +70,7 @@ func (s *session) checkCanConsume() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.tag != "" {
+	if s.tag != "" || s.standby != nil {
 		return errors.New("rabbitmq: the session is already consuming: pause it first")
 	}
 	return nil
@@ -97,7 +104,18 @@ func (s *session) stopConsumer(ctx context.Context) error {
 	return s.withChannelLock(ctx, func() error { return s.cancelConsumer(ctx) })
 }
 
+func (s *session) setPaused(paused bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.paused = paused
+	s.wakeReceivers()
+}
+
 func (s *session) cancelConsumer(ctx context.Context) error {
+	if s.standby != nil {
+		s.standby = nil
+		s.setPaused(true)
+	}
 	s.mu.Lock()
 	tag := s.tag
 	s.confirmedTag = ""

@@ -473,3 +473,10 @@ func (s *Session[T]) await(ctx context.Context, ok func() bool) error {
 		}
 	}
 }
+
+// HoldsBack implements the KeyOrderer of internal/ordered.
+func (s *Session[T]) HoldsBack() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.unread, func(d *Delivery[T]) bool { return s.activeByKey[d.Key] != nil })
+}

@@ -1,0 +1,56 @@
+package jetstream
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/internal/ordered"
+)
+
+var (
+	_ ordered.CrashRecorder = (*session)(nil)
+	_ ordered.Limiter       = (*session)(nil)
+)
+
+// MaxUnsettled implements [ordered.Limiter].
+func (s *session) MaxUnsettled() int { return max(s.current.Load().maxAckPending, 0) }
+
+// UpdateCrashRecord implements [ordered.CrashRecorder]. The record is a message without a schedule among the waiting retries,
+// where every consumer may already publish.
+func (s *session) UpdateCrashRecord(ctx context.Context, change func([]byte) []byte) error {
+	if err := s.Err(); err != nil {
+		return err
+	}
+	subject := s.targets.retry + "crashes"
+	record, err := s.conn.takeAll(ctx, s.targets.workStream, subject)
+	if err != nil {
+		return err
+	}
+	record = change(record)
+	if len(record) == 0 {
+		return nil
+	}
+	return s.conn.publish(ctx, []outgoing{{Subject: subject, Header: nats.Header{}, Data: record}}, s.targets.workStream)
+}
+
+// takeAll removes the messages of a subject, and returns the body of the last.
+func (c *conn) takeAll(ctx context.Context, stream, subject string) (last []byte, err error) {
+	for from := uint64(1); ; {
+		m, err := c.getMessage(ctx, stream, getRequest{Sequence: from, Filter: subject})
+		if isCode(err, jetstream.JSErrCodeMessageNotFound) {
+			return last, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		remove := deleteRequest(stream, fmt.Sprint(m.Sequence))
+		if _, err := c.apiRequest(ctx, "delete from stream "+stream, "STREAM.MSG.DELETE."+stream, remove.Data); err != nil {
+			return nil, err
+		}
+		last = m.Data
+		from = m.Sequence + 1
+	}
+}

@@ -1,0 +1,83 @@
+package rabbitmq
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/internal/ordered"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+var _ ordered.CrashRecorder = (*session)(nil)
+
+// crashQueueExpiry removes the queue of the crash record once nobody needs it.
+const crashQueueExpiry = 24 * time.Hour
+
+// UpdateCrashRecord implements [ordered.CrashRecorder]. The record is the only message of a queue.
+func (s *session) UpdateCrashRecord(ctx context.Context, change func([]byte) []byte) error {
+	if err := s.Err(); err != nil {
+		return err
+	}
+	if err := s.readOnly.Load(); err != nil {
+		return *err
+	}
+	queue := s.names.CrashRecord(s.sub.Queue)
+	record, err := s.takeCrashRecord(ctx, queue)
+	if err != nil {
+		return classifyRefusal(fmt.Sprintf("queue %q", queue), allRightsOn(queue), err)
+	}
+	record = change(record)
+	if len(record) == 0 {
+		return nil
+	}
+	confirmed := make(chan error, 1)
+	s.copies.publish(&publishRequest{
+		exchange: s.names.Exchange(), key: queue, size: len(record),
+		msg:  amqp.Publishing{Headers: amqp.Table{}, Body: record, DeliveryMode: amqp.Persistent},
+		done: func(err error) { confirmed <- err },
+	})
+	select {
+	case err := <-confirmed:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func allRightsOn(queue string) []grant {
+	return []grant{
+		{Right: "configure", Kind: "queue", Name: queue},
+		{Right: "write", Kind: "queue", Name: queue},
+		{Right: "read", Kind: "queue", Name: queue},
+	}
+}
+
+// takeCrashRecord has a channel of its own, because a refusal closes it.
+func (s *session) takeCrashRecord(ctx context.Context, queue string) ([]byte, error) {
+	ch, err := openChannel(ctx, s.conn)
+	if err != nil {
+		return nil, err
+	}
+	return call(ctx, s.conn, func() (record []byte, err error) {
+		defer ch.Close()
+		args := amqp.Table{topology.ArgQueueType: amqp.QueueTypeQuorum, topology.ArgExpires: crashQueueExpiry.Milliseconds()}
+		if _, err := ch.QueueDeclare(queue, true, false, false, false, args); err != nil {
+			return nil, err
+		}
+		if err := ch.QueueBind(queue, queue, s.names.Exchange(), false, nil); err != nil {
+			return nil, err
+		}
+		for { // a publish that was confirmed too late leaves a second message
+			m, found, err := ch.Get(queue, true)
+			if found {
+				record = m.Body
+			}
+			if err != nil || m.MessageCount == 0 {
+				return record, err
+			}
+		}
+	})
+}

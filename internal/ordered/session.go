@@ -1,0 +1,24 @@
+// Package ordered has the optional methods of a driver's session that an ordered consumer uses.
+package ordered
+
+import "context"
+
+// CrashRecorder is a session on a broker that counts a graceful stop like a crash. It keeps one small record for its source,
+// with which a strict consumer tells the two apart.
+type CrashRecorder interface {
+	// UpdateCrashRecord replaces the record with the result of change. An empty record is none. After an error, the record
+	// may be lost. Calls do not overlap.
+	UpdateCrashRecord(ctx context.Context, change func(record []byte) []byte) error
+}
+
+// KeyOrderer is a session that delivers a message only after the previous one of its key is settled.
+type KeyOrderer interface {
+	// HoldsBack reports whether a message waits for that.
+	HoldsBack() bool
+}
+
+// Limiter is a session whose source limits the unsettled messages, whatever the prefetch.
+type Limiter interface {
+	// MaxUnsettled returns that limit, or 0 for none.
+	MaxUnsettled() int
+}

@@ -25,10 +25,14 @@ const (
 //   - any other error, if it cannot tell which message is at fault. Then it is called again with each half of the batch, until
 //     the error belongs to one message. The others spend no attempt. The same follows a panic.
 //
-// After [Policy.Timeout], it is called again with each message alone. So it must be idempotent, or do all or nothing.
+// After [Policy.Timeout], it is called again with each message alone. A message also runs alone before it is parked, and when
+// its whole batch fails a second time. So the handler must be idempotent, or do all or nothing.
+//
+// For a batch in a database transaction, use Batch of package inbox.
 type BatchHandler func(ctx context.Context, batch []*Message) error
 
 // BatchErrors has the errors of a batch, by index. They mean the same as those of a [Handler]. A message without one is done.
+// If the call has used the inbox, that message first runs again, in case the transaction was rolled back.
 type BatchErrors map[int]error
 
 // Error lists the errors, one on each line.

@@ -1,15 +1,20 @@
 package holdfast
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"runtime/debug"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/batching"
 	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/memo"
 )
 
 // batchRunner joins the concurrent calls of an ordinary handler into calls of a BatchHandler. So the rest of the consumer
@@ -20,6 +25,9 @@ type batchRunner struct {
 	timeout     time.Duration // of one call
 	concurrency int
 	queue       *batching.Queue[*batchCall]
+
+	// commitsProven: the handler was seen to commit before it returns empty BatchErrors.
+	commitsProven atomic.Bool
 }
 
 // batchCall is a message that waits for its verdict.
@@ -29,12 +37,13 @@ type batchCall struct {
 	result  chan error // buffered
 }
 
-func (c *batchCall) Bytes() int            { return len(c.message.Body) }
-func (c *batchCall) Done() <-chan struct{} { return c.ctx.Done() }
+func (c *batchCall) Bytes() int               { return len(c.message.Body) }
+func (c *batchCall) Context() context.Context { return c.ctx }
 
 var (
 	errRunAlone       = errors.New("the batch has timed out")
 	errBatchWaitEnded = errors.New("the message has waited too long for its batch, or the consumer stops")
+	errRolledBack     = errors.New("the batch handler has rolled back its transaction, probably by returning BatchErrors from inside it: use inbox.Batch")
 )
 
 // newBatchRunner returns nil without a batch handler. Otherwise it rewrites cfg in terms of single messages.
@@ -64,7 +73,12 @@ func (r *batchRunner) start(ctx context.Context) {
 
 func (r *batchRunner) handle(ctx context.Context, m *Message) error {
 	c := &batchCall{ctx: ctx, message: *m, result: make(chan error, 1)}
-	for calls := r.queue.Fresh; ; calls = r.queue.Repeated {
+	calls := r.queue.Fresh
+	if batching.IsAlone(ctx) {
+		calls = r.queue.Repeated
+		c.message.Redelivered = true
+	}
+	for ; ; calls = r.queue.Repeated {
 		select {
 		case calls <- c:
 		case <-ctx.Done():
@@ -76,38 +90,118 @@ func (r *batchRunner) handle(ctx context.Context, m *Message) error {
 	}
 }
 
+// batchResult is the end of one call of the handler.
+type batchResult struct {
+	err      error
+	timedOut bool
+	inbox    *batching.InboxLog
+}
+
+// listed returns the handler's BatchErrors, without those that are nil.
+func (r batchResult) listed() (failed BatchErrors, ok bool) {
+	failed, ok = r.err.(BatchErrors) //nolint:errorlint // an error around it may say that nothing was committed
+	failed = maps.Clone(failed)
+	maps.DeleteFunc(failed, func(_ int, err error) bool { return err == nil })
+	return failed, ok
+}
+
 // run gives each call a result.
 func (r *batchRunner) run(ctx context.Context, calls []*batchCall) {
-	if calls = dropEnded(calls); len(calls) == 0 {
+	calls = dropEnded(calls)
+	if len(calls) == 0 {
 		return
 	}
-	timedOut, err := r.call(ctx, calls)
-	each, listed := err.(BatchErrors) //nolint:errorlint // an error around it may say that nothing was committed
+	result := r.checkCommit(ctx, calls, r.call(ctx, calls))
+	failed, listed := result.listed()
 	switch {
+	case result.inbox.MustSplit.Load():
+		r.runSplit(ctx, calls, len(calls)/2)
+	case result.err == nil, listed && len(failed) == 0:
+		finishAll(calls, nil)
+	case len(calls) == 1:
+		finishAll(calls, result.ofSingleMessage())
 	case listed:
-		for i, c := range calls {
-			if timedOut && each[i] != nil && len(calls) > 1 {
-				c.result <- errRunAlone
-			} else {
-				c.result <- each[i]
-			}
-		}
-		return
-	case err == nil:
-	case timedOut && len(calls) > 1: // halving would wait for the timeout again and again
-		err = errRunAlone
-	case timedOut:
-		if classifyError(err, nil).kind == kindNone {
-			err = Retry(err) // our deadline says nothing about a dependency
-		}
-	case len(calls) > 1 && !r.concernsAll(ctx, err):
-		r.run(ctx, calls[:len(calls)/2])
-		r.run(ctx, calls[len(calls)/2:])
-		return
+		r.finishListed(ctx, calls, failed, result)
+	case result.timedOut: // halving would wait for the timeout again and again
+		finishAll(calls, errRunAlone)
+	case r.concernsAll(ctx, result.err):
+		finishAll(calls, &batching.SharedError{Err: result.err})
+	default:
+		r.runSplit(ctx, calls, len(calls)/2)
 	}
+}
+
+func (r *batchRunner) runSplit(ctx context.Context, calls []*batchCall, at int) {
+	r.run(ctx, calls[:at])
+	r.run(ctx, calls[at:])
+}
+
+func finishAll(calls []*batchCall, err error) {
 	for _, c := range calls {
 		c.result <- err
 	}
+}
+
+func (r batchResult) ofSingleMessage() error {
+	err := r.err
+	if failed, listed := r.listed(); listed {
+		err = failed[0]
+	}
+	if r.timedOut && classifyError(err, nil).kind == kindNone {
+		return Retry(err) // our deadline says nothing about a dependency
+	}
+	return err
+}
+
+// checkCommit doubts empty BatchErrors after a use of the inbox: returned from inside a transaction, they roll it back. A second
+// call shows that, and finds only duplicates otherwise. One proof is enough, because it is about the handler's code.
+func (r *batchRunner) checkCommit(ctx context.Context, calls []*batchCall, first batchResult) batchResult {
+	if failed, listed := first.listed(); !listed || len(failed) > 0 || !first.inbox.Used() || r.commitsProven.Load() {
+		return first
+	}
+	second := r.call(ctx, calls)
+	if failed, listed := second.listed(); !listed || len(failed) > 0 {
+		return second
+	}
+	switch committed, rolledBack := first.inbox.Compare(second.inbox); {
+	case committed:
+		r.commitsProven.Store(true)
+	case rolledBack:
+		second.err = Hold(errRolledBack)
+	}
+	return second
+}
+
+// finishListed gives the failed messages their verdicts. If the handler has used the inbox, the others run again, since it may
+// have rolled back. Those before the first failure run apart, so that later failures do not repeat them again.
+func (r *batchRunner) finishListed(ctx context.Context, calls []*batchCall, failed BatchErrors, result batchResult) {
+	var again []*batchCall
+	split := 0
+	verdicts := maps.Clone(failed)
+	maps.DeleteFunc(verdicts, func(_ int, err error) bool { return err == batching.ErrRunAgain }) //nolint:errorlint // as in handle
+	for i, c := range calls {
+		switch {
+		case failed[i] == nil && !result.inbox.Used():
+			c.result <- nil
+		case result.timedOut, len(verdicts) == 0:
+			c.result <- errRunAlone
+		case verdicts[i] == nil:
+			again = append(again, c)
+		default:
+			split = cmp.Or(split, len(again))
+			c.result <- result.sharedError(verdicts[i], len(verdicts) < len(calls))
+		}
+	}
+	r.runSplit(ctx, again, split)
+}
+
+// sharedError marks a listed error as one of a batch. The exception is a park after a guard: the handler may have committed the
+// message's mark, and would then drop it as stale when it runs alone.
+func (r batchResult) sharedError(err error, singledOut bool) error {
+	if singledOut && r.inbox.MovedMark.Load() && classifyError(err, nil).kind == kindPark {
+		return err
+	}
+	return &batching.SharedError{Err: err, SingledOut: singledOut}
 }
 
 func dropEnded(calls []*batchCall) []*batchCall {
@@ -123,11 +217,13 @@ func dropEnded(calls []*batchCall) []*batchCall {
 // concernsAll reports whether an error is about a dependency, and not about a message.
 func (r *batchRunner) concernsAll(ctx context.Context, err error) bool {
 	verdict := classifyError(err, r.classify)
-	return verdict.kind == kindHold || verdict.after > 0 || verdict.kind == kindAwait && !dependencyIsUp(ctx, verdict.ready)
+	return verdict.kind == kindHold && verdict.hint != holdhint.OneMessage || verdict.after > 0 || verdict.kind == kindAwait && !dependencyIsUp(ctx, verdict.ready)
 }
 
 // call calls the handler on a goroutine of its own, which it leaves behind if the handler ignores its timeout.
-func (r *batchRunner) call(ctx context.Context, calls []*batchCall) (timedOut bool, err error) {
+func (r *batchRunner) call(ctx context.Context, calls []*batchCall) batchResult {
+	result := batchResult{inbox: &batching.InboxLog{Shared: len(calls) > 1}}
+	ctx = memo.With(batching.WithInboxLog(ctx, result.inbox), new(memo.Memo))
 	batch := make([]*Message, len(calls))
 	for i, c := range calls {
 		batch[i] = new(c.message)
@@ -150,17 +246,18 @@ func (r *batchRunner) call(ctx context.Context, calls []*batchCall) (timedOut bo
 		err = checkBatchErrors(r.handler(ctx, given), given, batch)
 	}()
 	select {
-	case err = <-returned:
+	case result.err = <-returned:
 	case <-time.After(timeout + abandonAfter):
-		err = errHandlerAbandoned
+		result.err = errHandlerAbandoned
 	}
-	return ctx.Err() != nil, err
+	result.timedOut = ctx.Err() != nil
+	return result
 }
 
 // checkBatchErrors turns BatchErrors whose indexes cannot be trusted into a failure of the whole batch. Otherwise a message
 // that has failed would count as done.
 func checkBatchErrors(err error, after, before []*Message) error {
-	each, _ := err.(BatchErrors) //nolint:errorlint // as in run
+	each, _ := err.(BatchErrors) //nolint:errorlint // as in listed
 	for i, failure := range each {
 		if failure != nil && (i < 0 || i >= len(before) || !slices.Equal(after, before)) {
 			return fmt.Errorf("the handler has changed its batch, or named an index outside of it: %w", failure)

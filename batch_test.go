@@ -29,7 +29,7 @@ func TestBatch_parks_only_the_bad_message(t *testing.T) {
 		fail     func(ctx context.Context, b batch, i int) error
 		maxCalls int32
 	}{
-		"its own verdict": {func(_ context.Context, _ batch, i int) error { return holdfast.BatchErrors{i: bad} }, 1},
+		"its own verdict": {func(_ context.Context, _ batch, i int) error { return holdfast.BatchErrors{i: bad} }, 2},
 		"an error":        {func(context.Context, batch, int) error { return bad }, 11},
 		"park":            {func(context.Context, batch, int) error { return holdfast.Park(bad) }, 11},
 		"a panic":         {func(context.Context, batch, int) error { panic(bad) }, 11},
@@ -102,14 +102,16 @@ func TestBatch_has_one_message_of_each_key(t *testing.T) {
 
 func TestBatch_goes_back_after_the_grace_period(t *testing.T) {
 	t.Parallel()
-	cfg := holdfast.ConsumerConfig{Policy: holdfast.Policy{Ladder: holdfast.NoRetry}}
-	cfg.Batch.Handler = func(ctx context.Context, _ []*holdfast.Message) error { <-ctx.Done(); return ctx.Err() }
-	withConsumerAfter(t, cfg, publishTwenty, func(tr *fixture) {
-		tr.cancel()
-		tr.advance(time.Minute)
-		if n := len(tr.broker.Messages(queue)); n != 20 {
-			tr.Errorf("%d of 20 are back: %+v", n, tr.consumer.Books())
-		}
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		cfg := holdfast.ConsumerConfig{Policy: holdfast.Policy{Ladder: holdfast.NoRetry}}
+		cfg.Batch.Handler = func(ctx context.Context, _ []*holdfast.Message) error { <-ctx.Done(); return ctx.Err() }
+		withConsumerAfter(t, with(cfg), publishTwenty, func(tr *fixture) {
+			tr.cancel()
+			tr.advance(time.Minute)
+			if n := len(tr.broker.Messages(queue)); n != 20 {
+				tr.Errorf("%d of 20 are back: %+v", n, tr.consumer.Books())
+			}
+		})
 	})
 }
 

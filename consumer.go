@@ -192,6 +192,7 @@ type Consumer struct {
 	pause            pauseState
 	brake            *brakeState // nil without a brake
 	outage           outageState
+	shortOutage      shortOutageState
 	counts           deliveryCounts
 	status           healthState
 	slots            *slotPool
@@ -201,9 +202,13 @@ type Consumer struct {
 	retries          retryMemory
 	badCaptureEvents eventLimiter
 	orderWarnings    eventLimiter
+	limitWarnings    eventLimiter
 	started          atomic.Bool    // Run was called
 	warnOnce         sync.Once      // for warnUnsupported
 	wg               sync.WaitGroup // dispatchers, handlers and settlement retries; Run waits for them
+
+	// Stored by Run's goroutine: the current or last session.
+	session atomic.Pointer[consumerSession]
 
 	// Stored by the dispatcher, and called from any goroutine by wakeDispatcher.
 	cancelReceive atomic.Pointer[context.CancelFunc]
@@ -253,6 +258,10 @@ func (c *Consumer) Health() Health {
 	h.PausedSince = c.pause.state()
 	h.Braked, h.BrakedSince = c.brake.state()
 	h.Outage, h.OutageSince = c.outage.state()
+	h.Holding, h.HoldingSince = c.shortOutage.state()
+	if s := c.session.Load(); s != nil && s.strict != nil {
+		h.Holding, h.HoldingSince, h.Stalled = s.strict.holdState()
+	}
 	return h
 }
 

@@ -18,43 +18,45 @@ import (
 // TestAHandlerThatNeverReturnsStopsNobody: it ignores its context, too.
 func TestAHandlerThatNeverReturnsStopsNobody(t *testing.T) {
 	t.Parallel()
-	for _, concurrency := range []int{1, 4} {
-		t.Run(fmt.Sprint(concurrency, " at once"), func(t *testing.T) {
-			t.Parallel()
-			var released chan struct{}
-			cfg := holdfast.ConsumerConfig{
-				Concurrency: concurrency, Policy: shortPolicy(func(p *holdfast.Policy) { p.Timeout = time.Minute }),
-				Handler: func(_ context.Context, m *holdfast.Message) error {
-					if m.ID == "hangs" {
-						<-released
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		for _, concurrency := range []int{1, 4} {
+			t.Run(fmt.Sprint(concurrency, " at once"), func(t *testing.T) {
+				t.Parallel()
+				var released chan struct{}
+				cfg := holdfast.ConsumerConfig{
+					Concurrency: concurrency, Policy: shortPolicy(func(p *holdfast.Policy) { p.Timeout = time.Minute }),
+					Handler: func(_ context.Context, m *holdfast.Message) error {
+						if m.ID == "hangs" {
+							<-released
+						}
+						return nil
+					},
+				}
+				withConsumer(t, with(cfg), func(tr *fixture) {
+					released = make(chan struct{})
+					tr.publish("hangs", "hangs", "hangs", "hangs")
+					tr.publish(bodies(10)...)
+					tr.advance(time.Hour)
+					if b := tr.consumer.Books(); b.Done != 10 || b.Parked != 4 {
+						tr.Errorf("books: %+v", b)
 					}
-					return nil
-				},
-			}
-			withConsumer(t, cfg, func(tr *fixture) {
-				released = make(chan struct{})
-				tr.publish("hangs", "hangs", "hangs", "hangs")
-				tr.publish(bodies(10)...)
-				tr.advance(time.Hour)
-				if b := tr.consumer.Books(); b.Done != 10 || b.Parked != 4 {
-					tr.Errorf("books: %+v", b)
-				}
-				for _, m := range tr.parked() {
-					if m.Capture.Reason != holdfast.ReasonExhausted || !strings.Contains(m.Capture.Error, "did not return") {
-						tr.Errorf("parked as %+v", m.Capture)
+					for _, m := range tr.parked() {
+						if m.Capture.Reason != holdfast.ReasonExhausted || !strings.Contains(m.Capture.Error, "did not return") {
+							tr.Errorf("parked as %+v", m.Capture)
+						}
 					}
-				}
-				if n := tr.count(holdfast.EventSlowHandler); n != 8 {
-					tr.Errorf("%d handlers were left behind, want 8", n)
-				}
-				close(released)
-				synctest.Wait()
-				if b := tr.consumer.Books(); b.Done != 10 || b.Parked != 4 {
-					tr.Errorf("books once they returned after all: %+v", b)
-				}
+					if n := tr.count(holdfast.EventSlowHandler); n != 8 {
+						tr.Errorf("%d handlers were left behind, want 8", n)
+					}
+					close(released)
+					synctest.Wait()
+					if b := tr.consumer.Books(); b.Done != 10 || b.Parked != 4 {
+						tr.Errorf("books once they returned after all: %+v", b)
+					}
+				})
 			})
-		})
-	}
+		}
+	})
 }
 
 // TestAHandlerThatNeverReturnsKeepsNoOtherMessage: the dispatcher has received others, which wait behind it.
@@ -258,35 +260,37 @@ func TestSuspectsHoldNobodyUpInAnAlarm(t *testing.T) {
 // not return, and the stop ends all the same.
 func TestAStopHasOneDeadline(t *testing.T) {
 	t.Parallel()
-	for _, hangs := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			tr := &fixture{T: t, broker: membroker.New()}
-			tr.broker.DeclareQueue(queue)
-			tr.publish("hangs", "a", "b", "c")
-			tr.broker.Block("memory")
-			released := make(chan struct{})
-			stop, ended := startConsumer(t, tr.broker, holdfast.ConsumerConfig{
-				Concurrency: 2, Grace: 5 * time.Second,
-				Handler: func(_ context.Context, m *holdfast.Message) error {
-					if hangs && m.ID == "hangs" {
-						<-released
-					}
-					return holdfast.Park(errors.New("bad"))
-				},
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		for _, hangs := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				tr := &fixture{T: t, broker: membroker.New()}
+				tr.broker.DeclareQueue(queue)
+				tr.publish("hangs", "a", "b", "c")
+				tr.broker.Block("memory")
+				released := make(chan struct{})
+				stop, ended := startConsumer(t, tr.broker, with(holdfast.ConsumerConfig{
+					Concurrency: 2, Grace: 5 * time.Second,
+					Handler: func(_ context.Context, m *holdfast.Message) error {
+						if hangs && m.ID == "hangs" {
+							<-released
+						}
+						return holdfast.Park(errors.New("bad"))
+					},
+				}))
+				began := time.Now()
+				stop()
+				if err := <-ended; (err != nil) != hangs {
+					t.Errorf("Run: %v", err)
+				}
+				if took := time.Since(began); took > 6*time.Second {
+					t.Errorf("the stop took %v", took)
+				}
+				close(released)
+				synctest.Wait()
+				_ = tr.broker.Close()
 			})
-			began := time.Now()
-			stop()
-			if err := <-ended; (err != nil) != hangs {
-				t.Errorf("Run: %v", err)
-			}
-			if took := time.Since(began); took > 6*time.Second {
-				t.Errorf("the stop took %v", took)
-			}
-			close(released)
-			synctest.Wait()
-			_ = tr.broker.Close()
-		})
-	}
+		}
+	})
 }
 
 // hangingPauseBroker is a broker that does not answer when a session stops its flow.
@@ -734,32 +738,34 @@ func TestASingleActiveConsumerGoesOnWhileCopiesWait(t *testing.T) {
 // their messages go back.
 func TestAStopWaitsForHandlersAndNotForAnAlarm(t *testing.T) {
 	t.Parallel()
-	cfg := holdfast.ConsumerConfig{Grace: time.Hour, Handler: func(_ context.Context, m *holdfast.Message) error {
-		if m.ID == "slow" {
-			<-time.After(time.Minute)
-			return nil
-		}
-		return holdfast.Park(errors.New("bad"))
-	}}
-	withConsumerAfter(t, cfg, func(tr *fixture) {
-		tr.publish("one", "two", "slow")
-		tr.broker.Block("memory")
-	}, func(tr *fixture) {
-		tr.cancel()
-		tr.advance(50 * time.Second)
-		if h := tr.consumer.Health(); h.State != holdfast.StateStopping {
-			tr.Errorf("state %v while a handler runs", h.State)
-		}
-		tr.advance(20 * time.Second)
-		if h := tr.consumer.Health(); h.State != holdfast.StateStopped {
-			tr.Errorf("state %v once none does", h.State)
-		}
-		if b := tr.consumer.Books(); b.Done != 1 || !b.Balanced() || len(tr.broker.Messages(queue)) != 2 {
-			tr.Errorf("books %+v, in the queue: %d", b, len(tr.broker.Messages(queue)))
-		}
-		if n := tr.count(holdfast.EventGraceExpired); n != 0 {
-			tr.Error("the grace period is said to be over")
-		}
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		cfg := holdfast.ConsumerConfig{Grace: time.Hour, Handler: func(_ context.Context, m *holdfast.Message) error {
+			if m.ID == "slow" {
+				<-time.After(time.Minute)
+				return nil
+			}
+			return holdfast.Park(errors.New("bad"))
+		}}
+		withConsumerAfter(t, with(cfg), func(tr *fixture) {
+			tr.publish("one", "two", "slow")
+			tr.broker.Block("memory")
+		}, func(tr *fixture) {
+			tr.cancel()
+			tr.advance(50 * time.Second)
+			if h := tr.consumer.Health(); h.State != holdfast.StateStopping {
+				tr.Errorf("state %v while a handler runs", h.State)
+			}
+			tr.advance(20 * time.Second)
+			if h := tr.consumer.Health(); h.State != holdfast.StateStopped {
+				tr.Errorf("state %v once none does", h.State)
+			}
+			if b := tr.consumer.Books(); b.Done != 1 || !b.Balanced() || len(tr.broker.Messages(queue)) != 2 {
+				tr.Errorf("books %+v, in the queue: %d", b, len(tr.broker.Messages(queue)))
+			}
+			if n := tr.count(holdfast.EventGraceExpired); n != 0 {
+				tr.Error("the grace period is said to be over")
+			}
+		})
 	})
 }
 
@@ -905,44 +911,48 @@ func TestLapsedDeliveriesAreNotRun(t *testing.T) {
 // broker does not take.
 func TestSuspectsFlowDuringAnAlarm(t *testing.T) {
 	t.Parallel()
-	var crowd overlapRecorder
-	cfg := holdfast.ConsumerConfig{Concurrency: 4, Prefetch: 50, Handler: crowd.handle}
-	withConsumerAfter(t, cfg, func(tr *fixture) {
-		tr.publish(bodies(100)...)
-		tr.crashAll(2)
-		tr.broker.Block("memory")
-	}, func(tr *fixture) {
-		tr.advance(time.Minute)
-		if b := tr.consumer.Books(); b.Done != 100 {
-			tr.Errorf("books: %+v", b)
-		}
-	}, crashCountingBrokers["counts"]...)
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		var crowd overlapRecorder
+		cfg := holdfast.ConsumerConfig{Concurrency: 4, Prefetch: 50, Handler: crowd.handle}
+		withConsumerAfter(t, with(cfg), func(tr *fixture) {
+			tr.publish(bodies(100)...)
+			tr.crashAll(2)
+			tr.broker.Block("memory")
+		}, func(tr *fixture) {
+			tr.advance(time.Minute)
+			if b := tr.consumer.Books(); b.Done != 100 {
+				tr.Errorf("books: %+v", b)
+			}
+		}, crashCountingBrokers["counts"]...)
+	})
 }
 
 // TestSuspectsNearParkingRunStrictlyAlone: what two more crashes would park runs with nobody, not even
 // with others that are suspected.
 func TestSuspectsNearParkingRunStrictlyAlone(t *testing.T) {
 	t.Parallel()
-	var crowd overlapRecorder
-	cfg := holdfast.ConsumerConfig{Concurrency: 4, Handler: crowd.handle}
-	withConsumerAfter(t, cfg, func(tr *fixture) {
-		tr.publish(bodies(8)...)
-		for range 3 { // clients that take everything and die
-			b := tr.broker.Peer()
-			s, err := b.Open(tr.Context(), broker.Subscription{Queue: queue})
-			if err != nil {
-				tr.Fatal(err)
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		var crowd overlapRecorder
+		cfg := holdfast.ConsumerConfig{Concurrency: 4, Handler: crowd.handle}
+		withConsumerAfter(t, with(cfg), func(tr *fixture) {
+			tr.publish(bodies(8)...)
+			for range 3 { // clients that take everything and die
+				b := tr.broker.Peer()
+				s, err := b.Open(tr.Context(), broker.Subscription{Queue: queue})
+				if err != nil {
+					tr.Fatal(err)
+				}
+				if err := s.Consume(tr.Context(), 8); err != nil {
+					tr.Fatal(err)
+				}
+				b.Cut()
 			}
-			if err := s.Consume(tr.Context(), 8); err != nil {
-				tr.Fatal(err)
+		}, func(tr *fixture) {
+			tr.advance(time.Minute)
+			if b, most := tr.consumer.Books(), crowd.most.Load(); b.Done != 8 || most != 1 {
+				tr.Errorf("%d ran at once, books: %+v", most, b)
 			}
-			b.Cut()
-		}
-	}, func(tr *fixture) {
-		tr.advance(time.Minute)
-		if b, most := tr.consumer.Books(), crowd.most.Load(); b.Done != 8 || most != 1 {
-			tr.Errorf("%d ran at once, books: %+v", most, b)
-		}
+		})
 	})
 }
 
@@ -950,28 +960,26 @@ func TestSuspectsNearParkingRunStrictlyAlone(t *testing.T) {
 // both hear of its end.
 func TestAStopInAnIsolation(t *testing.T) {
 	t.Parallel()
-	for name, opts := range crashCountingBrokers {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			crowd := overlapRecorder{takes: time.Second}
-			cfg := holdfast.ConsumerConfig{Concurrency: 4, Grace: time.Minute, Handler: crowd.handle}
-			withConsumerAfter(t, cfg, func(tr *fixture) {
-				tr.publish(bodies(10)...)
-				tr.crashAll(2)
-			}, func(tr *fixture) {
-				tr.advance(100 * time.Millisecond)
-				if n := crowd.running.Load(); !tr.consumer.Health().OneAtATime || n != 1 {
-					tr.Errorf("%d run, and no message is isolated: nothing is proven", n)
-				}
-				began := time.Now()
-				tr.cancel()
-				tr.ended <- <-tr.ended
-				if took := time.Since(began); took > 2*time.Second {
-					tr.Errorf("the stop took %v", took)
-				}
-			}, opts...)
-		})
-	}
+	eachCrashCounter(t, func(t *testing.T, with dispatcherOption, opts []membroker.Option) {
+		t.Parallel()
+		crowd := overlapRecorder{takes: time.Second}
+		cfg := holdfast.ConsumerConfig{Concurrency: 4, Grace: time.Minute, Handler: crowd.handle}
+		withConsumerAfter(t, with(cfg), func(tr *fixture) {
+			tr.publish(bodies(10)...)
+			tr.crashAll(2)
+		}, func(tr *fixture) {
+			tr.advance(100 * time.Millisecond)
+			if n := crowd.running.Load(); !tr.consumer.Health().OneAtATime || n != 1 {
+				tr.Errorf("%d run, and no message is isolated: nothing is proven", n)
+			}
+			began := time.Now()
+			tr.cancel()
+			tr.ended <- <-tr.ended
+			if took := time.Since(began); took > 2*time.Second {
+				tr.Errorf("the stop took %v", took)
+			}
+		}, opts...)
+	})
 }
 
 // eachStrict runs f for queues on which one crash parks a message.

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/batching"
 	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 )
@@ -44,6 +45,7 @@ func (c *Consumer) Run(ctx context.Context) error {
 	}
 	var cancelHandlers, cancelShutdown context.CancelFunc
 	c.handlerCtx, cancelHandlers = context.WithCancel(brokertimeout.With(context.WithoutCancel(ctx), c.timeouts.attemptLimit))
+	c.handlerCtx = batching.WithHurry(c.handlerCtx, c.batchMustHurry)
 	c.shutdownCtx, cancelShutdown = context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelHandlers()
 	defer cancelShutdown()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/ordered"
 )
 
 const (
@@ -30,7 +31,8 @@ type consumerSession struct {
 	// failed carries the consumer's first reason to give up the session. Any goroutine may send, and monitor receives.
 	failed chan error
 
-	due dueRetries
+	due    dueRetries
+	strict *strictQueue // nil without StrictOrder
 }
 
 // serve dispatches deliveries until the session ends, a settlement cannot be
@@ -39,6 +41,10 @@ func (s *consumerSession) serve(ctx context.Context, cancelHandlers context.Canc
 	s.due.jobs = make(chan *job)
 	var stop context.CancelFunc
 	s.stopCtx, stop = context.WithCancel(ctx)
+	if s.consumer.cfg.StrictOrder {
+		s.strict = newStrictQueue(s)
+	}
+	s.consumer.session.Store(s)
 	d, dispatched := newDispatcher(s), make(chan struct{})
 	s.consumer.wg.Go(func() { defer close(dispatched); d.run(s.stopCtx) })
 	err := s.monitor(ctx)
@@ -141,6 +147,15 @@ func (s *consumerSession) pauseFlow() {
 func (s *consumerSession) mayPause() bool {
 	cfg := &s.consumer.cfg
 	return s.caps.Order != broker.OrderQueue || s.singleActive.pauseHandsOver() || !cfg.StrictOrder && cfg.OrderBy == nil
+}
+
+// maxUnsettled is the most deliveries that the session can have at once.
+func (s *consumerSession) maxUnsettled() int {
+	prefetch := s.consumer.cfg.Prefetch
+	if limiter, ok := s.driver.(ordered.Limiter); ok {
+		return min(cmp.Or(limiter.MaxUnsettled(), prefetch), prefetch)
+	}
+	return prefetch
 }
 
 // awaitInFlight waits until at most n deliveries are in flight, or until limit has passed. It ignores deliveries

@@ -106,7 +106,9 @@ func (d *dispatcher) requeueOnStop() {
 	if d.session.singleActive.receivesDuringStop() {
 		d.requeueOrAbandonPending()
 	}
-	if !d.session.requeueNeedsCopy() || d.session.singleActive.pauseHandsOver() {
+	// With OrderBy the session ends without a pause, which the broker counts. That must not add up for suspects.
+	endCounts := d.session.requeueNeedsCopy() || !d.session.mayPause() && d.crashes.sawSuspect
+	if !endCounts || d.session.singleActive.pauseHandsOver() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(d.consumer.shutdownCtx, requestTimeout)

@@ -117,24 +117,26 @@ func shortPolicy(change ...func(*holdfast.Policy)) holdfast.Policy {
 
 func TestConsumerSurvivesGoexitInAHandler(t *testing.T) {
 	t.Parallel()
-	for _, concurrency := range []int{1, 4} {
-		cfg := holdfast.ConsumerConfig{Policy: shortPolicy(), Concurrency: concurrency, Handler: func(_ context.Context, m *holdfast.Message) error {
-			if string(m.Body) == "exit" {
-				runtime.Goexit()
-			}
-			return nil
-		}}
-		withConsumer(t, cfg, func(tr *fixture) {
-			tr.publish("exit", "good", "better", "exit", "a", "b", "c")
-			tr.advance(time.Minute)
-			if b := tr.consumer.Books(); b.Done != 5 || b.Delayed != 2 || b.Parked != 2 {
-				tr.Errorf("books %+v, want 5 done, 2 delayed, 2 parked", b)
-			}
-			if !tr.consumer.Health().Ready() {
-				tr.Errorf("not attached: %+v", tr.consumer.Health())
-			}
-		})
-	}
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		for _, concurrency := range []int{1, 4} {
+			cfg := holdfast.ConsumerConfig{Policy: shortPolicy(), Concurrency: concurrency, Handler: func(_ context.Context, m *holdfast.Message) error {
+				if string(m.Body) == "exit" {
+					runtime.Goexit()
+				}
+				return nil
+			}}
+			withConsumer(t, with(cfg), func(tr *fixture) {
+				tr.publish("exit", "good", "better", "exit", "a", "b", "c")
+				tr.advance(time.Minute)
+				if b := tr.consumer.Books(); b.Done != 5 || b.Delayed != 2 || b.Parked != 2 {
+					tr.Errorf("books %+v, want 5 done, 2 delayed, 2 parked", b)
+				}
+				if !tr.consumer.Health().Ready() {
+					tr.Errorf("not attached: %+v", tr.consumer.Health())
+				}
+			})
+		}
+	})
 }
 
 // typedNil is an error whose methods panic.
@@ -233,21 +235,23 @@ func TestAMissingParkedQueueIsRedeclared(t *testing.T) {
 
 func TestAStuckMessageDoesNotHoldUpTheStop(t *testing.T) {
 	t.Parallel()
-	cfg := holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error {
-		return holdfast.Park(errors.New("bad"))
-	}}
-	withConsumer(t, cfg, func(tr *fixture) {
-		tr.broker.RefuseCopies(1000)
-		tr.publish("bad")
-		began := time.Now()
-		tr.cancel()
-		tr.ended <- <-tr.ended
-		if took := time.Since(began); took > time.Second {
-			tr.Errorf("the stop took %v", took)
-		}
-		if n := len(tr.broker.Messages(queue)); n != 1 {
-			tr.Errorf("%d messages in the queue, want the one that could not be parked", n)
-		}
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		cfg := holdfast.ConsumerConfig{Handler: func(context.Context, *holdfast.Message) error {
+			return holdfast.Park(errors.New("bad"))
+		}}
+		withConsumer(t, with(cfg), func(tr *fixture) {
+			tr.broker.RefuseCopies(1000)
+			tr.publish("bad")
+			began := time.Now()
+			tr.cancel()
+			tr.ended <- <-tr.ended
+			if took := time.Since(began); took > time.Second {
+				tr.Errorf("the stop took %v", took)
+			}
+			if n := len(tr.broker.Messages(queue)); n != 1 {
+				tr.Errorf("%d messages in the queue, want the one that could not be parked", n)
+			}
+		})
 	})
 }
 
@@ -285,58 +289,54 @@ var crashCountingBrokers = map[string][]membroker.Option{
 
 func TestSuspectsRunAlone(t *testing.T) {
 	t.Parallel()
-	for name, opts := range crashCountingBrokers {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			var crowd overlapRecorder
-			cfg := holdfast.ConsumerConfig{Concurrency: 8, Prefetch: 50, Handler: crowd.handle}
-			suspects := bodies(10)
-			withConsumerAfter(t, cfg, func(tr *fixture) {
-				crowd.suspects = suspects
-				tr.publish(suspects...)
-				tr.crashAll(2)
-				for i := range 40 {
-					tr.publish(fmt.Sprint("innocent ", i))
-				}
-			}, func(tr *fixture) {
-				tr.advance(time.Minute)
-				if b := tr.consumer.Books(); b.Done != 50 {
-					tr.Errorf("books: %+v", b)
-				}
-				if n := tr.count(holdfast.EventIsolated); n < 4 {
-					tr.Errorf("%d times were suspects isolated: ten of them go as 1, 2, 4 and 3", n)
-				}
-				if n := crowd.beside.Load(); n > 0 {
-					tr.Errorf("%d suspects ran beside innocents", n)
-				}
-				if crowd.most.Load() < 8 || tr.consumer.Health().OneAtATime {
-					tr.Errorf("%d ran at once in the end", crowd.most.Load())
-				}
-			}, opts...)
-		})
-	}
+	eachCrashCounter(t, func(t *testing.T, with dispatcherOption, opts []membroker.Option) {
+		t.Parallel()
+		var crowd overlapRecorder
+		cfg := holdfast.ConsumerConfig{Concurrency: 8, Prefetch: 50, Handler: crowd.handle}
+		suspects := bodies(10)
+		withConsumerAfter(t, with(cfg), func(tr *fixture) {
+			crowd.suspects = suspects
+			tr.publish(suspects...)
+			tr.crashAll(2)
+			for i := range 40 {
+				tr.publish(fmt.Sprint("innocent ", i))
+			}
+		}, func(tr *fixture) {
+			tr.advance(time.Minute)
+			if b := tr.consumer.Books(); b.Done != 50 {
+				tr.Errorf("books: %+v", b)
+			}
+			if n := tr.count(holdfast.EventIsolated); n < 4 {
+				tr.Errorf("%d times were suspects isolated: ten of them go as 1, 2, 4 and 3", n)
+			}
+			if n := crowd.beside.Load(); n > 0 {
+				tr.Errorf("%d suspects ran beside innocents", n)
+			}
+			if crowd.most.Load() < 8 || tr.consumer.Health().OneAtATime {
+				tr.Errorf("%d ran at once in the end", crowd.most.Load())
+			}
+		}, opts...)
+	})
 }
 
 // TestOneCrashSlowsNobodyDown: a full prefetch has one crash, as after a lost
 // connection, and all of it runs at full concurrency from the first moment on.
 func TestOneCrashSlowsNobodyDown(t *testing.T) {
 	t.Parallel()
-	for name, opts := range crashCountingBrokers {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			crowd := overlapRecorder{takes: time.Second}
-			cfg := holdfast.ConsumerConfig{Concurrency: 20, Handler: crowd.handle}
-			withConsumerAfter(t, cfg, func(tr *fixture) {
-				tr.publish(bodies(100)...)
-				tr.crashAll(1)
-			}, func(tr *fixture) {
-				tr.advance(5*time.Second + 100*time.Millisecond)
-				if b := tr.consumer.Books(); b.Done != 100 {
-					tr.Errorf("books after the time that 20 at once take: %+v", b)
-				}
-			}, opts...)
-		})
-	}
+	eachCrashCounter(t, func(t *testing.T, with dispatcherOption, opts []membroker.Option) {
+		t.Parallel()
+		crowd := overlapRecorder{takes: time.Second}
+		cfg := holdfast.ConsumerConfig{Concurrency: 20, Handler: crowd.handle}
+		withConsumerAfter(t, with(cfg), func(tr *fixture) {
+			tr.publish(bodies(100)...)
+			tr.crashAll(1)
+		}, func(tr *fixture) {
+			tr.advance(5*time.Second + 100*time.Millisecond)
+			if b := tr.consumer.Books(); b.Done != 100 {
+				tr.Errorf("books after the time that 20 at once take: %+v", b)
+			}
+		}, opts...)
+	})
 }
 
 // TestDeploysMakeNoSuspects: each new consumer takes a full prefetch, runs little
@@ -436,72 +436,76 @@ func (tr *fixture) crashAll(times int) {
 
 func TestStopFinishesWhatRunsAndSpendsNothing(t *testing.T) {
 	t.Parallel()
-	var release chan struct{}
-	cfg := holdfast.ConsumerConfig{
-		Grace: 5 * time.Second, Concurrency: 2, Policy: shortPolicy(),
-		Handler: func(ctx context.Context, m *holdfast.Message) error {
-			if string(m.Body) == "warm" {
-				return nil
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		var release chan struct{}
+		cfg := holdfast.ConsumerConfig{
+			Grace: 5 * time.Second, Concurrency: 2, Policy: shortPolicy(),
+			Handler: func(ctx context.Context, m *holdfast.Message) error {
+				if string(m.Body) == "warm" {
+					return nil
+				}
+				if string(m.Body) == "slow" {
+					<-release
+					return nil
+				}
+				<-ctx.Done() // cut off at the end of the grace period
+				return ctx.Err()
+			},
+		}
+		withConsumer(t, with(cfg), func(tr *fixture) {
+			release = make(chan struct{})
+			tr.publish("warm", "slow", "stubborn", "untouched")
+			tr.cancel()
+			synctest.Wait()
+			if h := tr.consumer.Health(); h.State != holdfast.StateStopping {
+				tr.Errorf("state %v, want stopping", h.State)
 			}
-			if string(m.Body) == "slow" {
-				<-release
-				return nil
+			close(release)
+			tr.advance(10 * time.Second)
+			b := tr.consumer.Books()
+			if b.Done != 2 || b.Delayed != 0 || b.Parked != 0 {
+				tr.Errorf("books: %+v", b)
 			}
-			<-ctx.Done() // cut off at the end of the grace period
-			return ctx.Err()
-		},
-	}
-	withConsumer(t, cfg, func(tr *fixture) {
-		release = make(chan struct{})
-		tr.publish("warm", "slow", "stubborn", "untouched")
-		tr.cancel()
-		synctest.Wait()
-		if h := tr.consumer.Health(); h.State != holdfast.StateStopping {
-			tr.Errorf("state %v, want stopping", h.State)
-		}
-		close(release)
-		tr.advance(10 * time.Second)
-		b := tr.consumer.Books()
-		if b.Done != 2 || b.Delayed != 0 || b.Parked != 0 {
-			tr.Errorf("books: %+v", b)
-		}
-		left := tr.broker.Messages(queue)
-		if len(left) != 2 {
-			tr.Fatalf("%d messages left, want 2", len(left))
-		}
-		for _, m := range left {
-			if m.Capture != nil {
-				tr.Errorf("%s was charged: %+v", m.Message.ID, m.Capture)
+			left := tr.broker.Messages(queue)
+			if len(left) != 2 {
+				tr.Fatalf("%d messages left, want 2", len(left))
 			}
-		}
-		if tr.count(holdfast.EventGraceExpired) != 1 {
-			tr.Error("nobody was told that the grace period was over")
-		}
+			for _, m := range left {
+				if m.Capture != nil {
+					tr.Errorf("%s was charged: %+v", m.Message.ID, m.Capture)
+				}
+			}
+			if tr.count(holdfast.EventGraceExpired) != 1 {
+				tr.Error("nobody was told that the grace period was over")
+			}
+		})
 	})
 }
 
 func TestNothingIsBegunAfterTheCallToStop(t *testing.T) {
 	t.Parallel()
-	var release chan struct{}
-	cfg := holdfast.ConsumerConfig{Handler: func(_ context.Context, m *holdfast.Message) error {
-		if m.ID == "slow" {
-			<-release
-		}
-		return nil
-	}}
-	withConsumer(t, cfg, func(tr *fixture) {
-		release = make(chan struct{})
-		tr.publish("warm", "up", "slow", "a", "b", "c", "d")
-		tr.cancel()
-		synctest.Wait()
-		close(release)
-		tr.advance(time.Second)
-		if b := tr.consumer.Books(); b.Done != 3 {
-			tr.Errorf("books: %+v", b)
-		}
-		if n := len(tr.broker.Messages(queue)); n != 4 {
-			tr.Errorf("%d messages left, want 4", n)
-		}
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		var release chan struct{}
+		cfg := holdfast.ConsumerConfig{Handler: func(_ context.Context, m *holdfast.Message) error {
+			if m.ID == "slow" {
+				<-release
+			}
+			return nil
+		}}
+		withConsumer(t, with(cfg), func(tr *fixture) {
+			release = make(chan struct{})
+			tr.publish("warm", "up", "slow", "a", "b", "c", "d")
+			tr.cancel()
+			synctest.Wait()
+			close(release)
+			tr.advance(time.Second)
+			if b := tr.consumer.Books(); b.Done != 3 {
+				tr.Errorf("books: %+v", b)
+			}
+			if n := len(tr.broker.Messages(queue)); n != 4 {
+				tr.Errorf("%d messages left, want 4", n)
+			}
+		})
 	})
 }
 
@@ -570,28 +574,30 @@ func TestWaitsForABrokerThatIsDownAtTheStart(t *testing.T) {
 
 func TestAMessageThatEndsEverySessionIsNoHotLoop(t *testing.T) {
 	t.Parallel()
-	var tr *fixture
-	var times []time.Time
-	cfg := holdfast.ConsumerConfig{
-		Policy: shortPolicy(func(p *holdfast.Policy) { p.Crashes = 100 }),
-		Handler: func(context.Context, *holdfast.Message) error {
-			times = append(times, time.Now())
-			tr.broker.Cut()
-			return nil
-		},
-	}
-	withConsumer(t, cfg, func(inside *fixture) {
-		tr = inside
-		tr.publish("poison")
-		tr.advance(2 * time.Minute)
-		for i := range len(times) - 3 {
-			if span := times[i+3].Sub(times[i]); span < time.Second {
-				tr.Errorf("three redeliveries within %v", span)
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		var tr *fixture
+		var times []time.Time
+		cfg := holdfast.ConsumerConfig{
+			Policy: shortPolicy(func(p *holdfast.Policy) { p.Crashes = 100 }),
+			Handler: func(context.Context, *holdfast.Message) error {
+				times = append(times, time.Now())
+				tr.broker.Cut()
+				return nil
+			},
+		}
+		withConsumer(t, with(cfg), func(inside *fixture) {
+			tr = inside
+			tr.publish("poison")
+			tr.advance(2 * time.Minute)
+			for i := range len(times) - 3 {
+				if span := times[i+3].Sub(times[i]); span < time.Second {
+					tr.Errorf("three redeliveries within %v", span)
+				}
 			}
-		}
-		if len(times) < 5 || len(times) > 60 {
-			tr.Errorf("%d deliveries in two minutes", len(times))
-		}
+			if len(times) < 5 || len(times) > 60 {
+				tr.Errorf("%d deliveries in two minutes", len(times))
+			}
+		})
 	})
 }
 
@@ -646,44 +652,48 @@ func TestConcurrencyHoldsOverSessions(t *testing.T) {
 
 func TestTriesHappenInsideTheAttempt(t *testing.T) {
 	t.Parallel()
-	var tries []string
-	cfg := holdfast.ConsumerConfig{
-		Policy: shortPolicy(func(p *holdfast.Policy) { p.Tries = 3 }),
-		Handler: func(_ context.Context, m *holdfast.Message) error {
-			tries = append(tries, fmt.Sprintf("%d.%d", m.Attempt, m.Try))
-			return errors.New("no")
-		},
-	}
-	withConsumer(t, cfg, func(tr *fixture) {
-		tr.publish("x")
-		tr.advance(time.Minute)
-		if got, want := strings.Join(tries, " "), "1.1 1.2 1.3 2.1 2.2 2.3"; got != want {
-			tr.Errorf("tries %q, want %q", got, want)
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		var tries []string
+		cfg := holdfast.ConsumerConfig{
+			Policy: shortPolicy(func(p *holdfast.Policy) { p.Tries = 3 }),
+			Handler: func(_ context.Context, m *holdfast.Message) error {
+				tries = append(tries, fmt.Sprintf("%d.%d", m.Attempt, m.Try))
+				return errors.New("no")
+			},
 		}
+		withConsumer(t, with(cfg), func(tr *fixture) {
+			tr.publish("x")
+			tr.advance(time.Minute)
+			if got, want := strings.Join(tries, " "), "1.1 1.2 1.3 2.1 2.2 2.3"; got != want {
+				tr.Errorf("tries %q, want %q", got, want)
+			}
+		})
 	})
 }
 
 func TestAHandlerTimeoutIsAPlainError(t *testing.T) {
 	t.Parallel()
-	cfg := holdfast.ConsumerConfig{
-		Policy: shortPolicy(func(p *holdfast.Policy) {
-			p.Timeout = time.Second
-			p.Classify = func(err error) error { return holdfast.Park(err) }
-		}),
-		Handler: func(ctx context.Context, m *holdfast.Message) error {
-			if m.Attempt == 2 {
-				return nil
-			}
-			<-ctx.Done()
-			return context.Cause(ctx)
-		},
-	}
-	withConsumer(t, cfg, func(tr *fixture) {
-		tr.publish("x")
-		tr.advance(time.Minute)
-		if b := tr.consumer.Books(); b.Delayed != 1 || b.Done != 1 {
-			tr.Errorf("books: %+v", b)
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		cfg := holdfast.ConsumerConfig{
+			Policy: shortPolicy(func(p *holdfast.Policy) {
+				p.Timeout = time.Second
+				p.Classify = func(err error) error { return holdfast.Park(err) }
+			}),
+			Handler: func(ctx context.Context, m *holdfast.Message) error {
+				if m.Attempt == 2 {
+					return nil
+				}
+				<-ctx.Done()
+				return context.Cause(ctx)
+			},
 		}
+		withConsumer(t, with(cfg), func(tr *fixture) {
+			tr.publish("x")
+			tr.advance(time.Minute)
+			if b := tr.consumer.Books(); b.Delayed != 1 || b.Done != 1 {
+				tr.Errorf("books: %+v", b)
+			}
+		})
 	})
 }
 
@@ -700,32 +710,34 @@ func (markingTracer) Start(ctx context.Context, _ *holdfast.Message, _ string) (
 // in its trace.
 func TestATryAfterATimeoutGetsAFreshContext(t *testing.T) {
 	t.Parallel()
-	for name, tracer := range map[string]holdfast.Tracer{"traced": markingTracer{}, "not traced": nil} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			var took []time.Duration
-			cfg := holdfast.ConsumerConfig{
-				Tracer: tracer,
-				Policy: shortPolicy(func(p *holdfast.Policy) { p.Timeout, p.Tries = time.Minute, 3 }),
-				Handler: func(ctx context.Context, _ *holdfast.Message) error {
-					if traced, _ := ctx.Value(markKey{}).(bool); traced != (tracer != nil) {
-						t.Errorf("a try is traced: %v", traced)
-					}
-					began := time.Now()
-					<-ctx.Done()
-					took = append(took, time.Since(began))
-					return context.Cause(ctx)
-				},
-			}
-			withConsumer(t, cfg, func(tr *fixture) {
-				tr.publish("x")
-				tr.advance(time.Hour)
-				if len(took) != 6 || slices.Min(took) < time.Minute {
-					tr.Errorf("the tries had %v", took)
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		for name, tracer := range map[string]holdfast.Tracer{"traced": markingTracer{}, "not traced": nil} {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				var took []time.Duration
+				cfg := holdfast.ConsumerConfig{
+					Tracer: tracer,
+					Policy: shortPolicy(func(p *holdfast.Policy) { p.Timeout, p.Tries = time.Minute, 3 }),
+					Handler: func(ctx context.Context, _ *holdfast.Message) error {
+						if traced, _ := ctx.Value(markKey{}).(bool); traced != (tracer != nil) {
+							t.Errorf("a try is traced: %v", traced)
+						}
+						began := time.Now()
+						<-ctx.Done()
+						took = append(took, time.Since(began))
+						return context.Cause(ctx)
+					},
 				}
+				withConsumer(t, with(cfg), func(tr *fixture) {
+					tr.publish("x")
+					tr.advance(time.Hour)
+					if len(took) != 6 || slices.Min(took) < time.Minute {
+						tr.Errorf("the tries had %v", took)
+					}
+				})
 			})
-		})
-	}
+		}
+	})
 }
 
 func TestConfigurationIsCheckedWhole(t *testing.T) {

@@ -104,6 +104,7 @@ type crashTracker struct {
 	nativeLimit int // the broker's own limit on deliveries, or 0
 
 	cleanStreak      int           // how many messages in a row had no crash
+	sawSuspect       bool          // since enough messages in a row had no crash
 	batchLimit       int           // how many suspects may run together
 	isolationTime    time.Duration // on isolations, since enough messages in a row had no crash
 	requeuedLastTime bool          // prefetched messages went to the end of the queue for their crashes: see requeueCrashed
@@ -113,11 +114,13 @@ type crashTracker struct {
 // row had none.
 func (t *crashTracker) observe(j *job, prefetch int) (crashed, enough bool) {
 	crashed = t.hasCrashed(j)
+	t.sawSuspect = t.sawSuspect || t.isSuspect(j)
 	if t.cleanStreak++; crashed {
 		t.cleanStreak = 0
 	}
 	if enough = t.cleanStreak >= min(cleanStreakForPrefetch, prefetch); enough {
 		t.isolationTime = 0
+		t.sawSuspect = false
 	}
 	return crashed, enough
 }

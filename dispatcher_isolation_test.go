@@ -18,50 +18,48 @@ import (
 // TestAKillerParksNothingOfOtherQueues: their consumers are in the process that it ends each time, and have slow messages.
 func TestAKillerParksNothingOfOtherQueues(t *testing.T) {
 	t.Parallel()
-	for name, opts := range crashCountingBrokers {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				home := membroker.New(opts...)
-				defer home.Close()
-				queues := []string{"killer"}
-				for i := range 5 {
-					queues = append(queues, fmt.Sprint("innocent ", i))
+	eachCrashCounter(t, func(t *testing.T, with dispatcherOption, opts []membroker.Option) {
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) {
+			home := membroker.New(opts...)
+			defer home.Close()
+			queues := []string{"killer"}
+			for i := range 5 {
+				queues = append(queues, fmt.Sprint("innocent ", i))
+			}
+			for _, q := range queues {
+				home.DeclareQueue(q)
+				if err := home.Publish(t.Context(), broker.Target{Queue: q}, &broker.Message{ID: q}); err != nil {
+					t.Fatal(err)
 				}
-				for _, q := range queues {
-					home.DeclareQueue(q)
-					if err := home.Publish(t.Context(), broker.Target{Queue: q}, &broker.Message{ID: q}); err != nil {
-						t.Fatal(err)
-					}
+			}
+			for range 8 {
+				runProcess(t, home.Peer(), queues, with)
+			}
+			for _, q := range queues {
+				want := 0
+				if q == "killer" {
+					want = 1
 				}
-				for range 8 {
-					runProcess(t, home.Peer(), queues)
+				if n := len(home.Messages(q + ".parked")); n != want {
+					t.Errorf("%s: %d are parked", q, n)
 				}
-				for _, q := range queues {
-					want := 0
-					if q == "killer" {
-						want = 1
-					}
-					if n := len(home.Messages(q + ".parked")); n != want {
-						t.Errorf("%s: %d are parked", q, n)
-					}
-					if n := len(home.Messages(q)); n != 0 {
-						t.Errorf("%s: %d wait", q, n)
-					}
+				if n := len(home.Messages(q)); n != 0 {
+					t.Errorf("%s: %d wait", q, n)
 				}
-			})
+			}
 		})
-	}
+	})
 }
 
 // runProcess consumes queues for a minute, unless the message "killer" ends the process.
-func runProcess(t *testing.T, b *membroker.Broker, queues []string) {
+func runProcess(t *testing.T, b *membroker.Broker, queues []string, with dispatcherOption) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	dead := make(chan struct{})
 	var all sync.WaitGroup
 	for _, q := range queues {
-		c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{Queue: q, Handler: func(_ context.Context, m *holdfast.Message) error {
+		c, err := holdfast.NewConsumer(b, with(holdfast.ConsumerConfig{Queue: q, Handler: func(_ context.Context, m *holdfast.Message) error {
 			if m.ID == "killer" {
 				b.Cut()
 				b.Close()
@@ -73,7 +71,7 @@ func runProcess(t *testing.T, b *membroker.Broker, queues []string) {
 			case <-time.After(300 * time.Millisecond):
 			}
 			return nil
-		}})
+		}}))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -71,6 +71,12 @@ type Health struct {
 	Outage      string    `json:"outage,omitempty"`
 	OutageSince time.Time `json:"outage_since,omitzero"`
 
+	// Holding is how many messages wait inside the consumer for a dependency, and HoldingSince is since when some do: during a
+	// short outage, or in a hold with StrictOrder. Stalled is true if such holds keep all other messages from running.
+	Holding      int       `json:"holding,omitempty"`
+	HoldingSince time.Time `json:"holding_since,omitzero"`
+	Stalled      bool      `json:"stalled,omitempty"`
+
 	// TurnAt is a heartbeat. It is when the consumer's own loop last ran: about every 15 s while it is
 	// attached, and less often while it cannot connect.
 	TurnAt time.Time `json:"turn_at,omitzero"`
@@ -80,7 +86,7 @@ type Health struct {
 
 // Ready reports whether messages can arrive.
 func (h Health) Ready() bool {
-	return h.State == StateAttached && h.PausedSince.IsZero() && h.Braked == "" && h.OutageSince.IsZero() && !h.Full
+	return h.State == StateAttached && h.PausedSince.IsZero() && h.Braked == "" && h.OutageSince.IsZero() && !h.Full && !h.Stalled
 }
 
 const (
@@ -101,6 +107,8 @@ func (h Health) check(now time.Time) health.Check {
 		c.Since = h.PausedSince
 	case health.Braked:
 		c.Since = h.BrakedSince
+	case health.Stalled, health.Holding:
+		c.Since = h.HoldingSince
 	}
 	return c
 }
@@ -120,8 +128,10 @@ func (h Health) symptom(now time.Time) health.Symptom {
 		{!h.PausedSince.IsZero(), health.Paused},
 		{h.Braked != "", health.Braked},
 		{h.Full, health.Full},
+		{h.Stalled, health.Stalled},
 		{h.Blocked != "", health.Blocked},
 		{h.Stuck > 0, health.Stuck},
+		{h.Holding > 0, health.Holding},
 		{h.OneAtATime, health.OneAtATime},
 	} {
 		if s.is {

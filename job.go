@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/batching"
+	"github.com/holdfast-mq/holdfast/internal/holdhint"
 )
 
 // job is one delivery, from its receipt until it is settled.
@@ -25,6 +27,7 @@ type job struct {
 	input        decisionInput
 	decision     decision
 	cause        error
+	verdict      verdictKind   // of cause
 	retryAfter   time.Duration // the delay from RetryAfter, or what is left of it
 	reply        *Reply
 	took         time.Duration // duration of the last handler call
@@ -34,6 +37,10 @@ type job struct {
 	captureID    string
 	refusals     int  // how often the broker has refused the settlement
 	brakeCounted bool // the brake counts a job only once
+
+	shared         *batching.SharedError // set if the last call failed in a batch with others
+	alone          bool                  // further calls get a batch of their own
+	waitsForOutage bool                  // it counts in Health.Holding
 
 	// Set by the dispatcher before the handler starts.
 	keepPending bool          // do not requeue it for its crashes: see [crashTracker.requeueCrashed]
@@ -101,13 +108,18 @@ func (j *job) run(slot *handlerSlot) {
 func (j *job) try(ctx context.Context, slot *handlerSlot) (timedOut, abandoned bool) {
 	m := j.delivery.Message()
 	m.Try = j.input.try
+	if j.alone {
+		ctx = batching.Alone(ctx)
+	}
 	slot.begin(j)
 	reply, err := callHandler(ctx, j.session.consumer.handler, m)
 	state, took := slot.end()
 	if state == callAbandoned {
 		return false, true
 	}
-	j.reply, j.cause, j.took = reply, err, took
+	j.reply = reply
+	j.took = took
+	j.setCause(err)
 	return state == callTimedOut && j.session.consumer.handlerCtx.Err() == nil, false
 }
 
@@ -136,8 +148,30 @@ func (j *job) decide(timedOut bool) decision {
 		r = j.classify(r.failure, timedOut)
 		r.dependencyUp = true
 	}
+	if j.retriesThroughFailover(r) {
+		return decision{run: true, wait: backoffCeiling(j.input.try-1, initialBackoff, outageProbeWait)}
+	}
+	return j.decideFailure(r)
+}
+
+// decideFailure asks [decide], with what only the running consumer knows.
+func (j *job) decideFailure(r handlerResult) decision {
+	s := j.session
+	if r.kind == kindAwait && j.input.lap > 0 && s.consumer.startedInOutage() {
+		j.input.lapJustSpent = true
+	}
 	j.retryAfter = r.after
-	return decide(s.policy, j.input, r)
+	j.verdict = r.kind
+	input := j.input
+	if r.kind == kindHold && j.isEarlyRun() {
+		input.lap-- // it is still in the last lap
+	}
+	d := decide(s.policy, input, r)
+	if j.mustRunAlone(r, d) {
+		j.alone = true
+		return decision{run: true}
+	}
+	return d
 }
 
 // classify reads the verdict of a failure. A handler that timed out is not classified: its error comes from our
@@ -173,6 +207,9 @@ func classifyError(err error, classify func(error) error) (r handlerResult) {
 	}
 	if r.kind == kindAwait {
 		r.ready, r.failure = unwrapAwait(err)
+	}
+	if r.kind == kindHold {
+		r.hint = holdhint.Of(err)
 	}
 	reason, ok := errors.AsType[interface {
 		error

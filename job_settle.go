@@ -11,8 +11,10 @@ import (
 
 // settle hands the job's fate to the driver.
 func (j *job) settle() {
+	j.endOutageWait()
 	j.applyBrake()
 	j.applySecretRule()
+	j.endRecordedRun()
 	if j.retryInPlace() {
 		return
 	}
@@ -114,7 +116,7 @@ func (j *job) requeue() {
 
 func crashLoopCause(f decisionInput) error {
 	if f.brokerCounts && f.crashes == 0 {
-		return fmt.Errorf("this would be attempt %d, more than the policy has: deliveries ended without a settlement, and the message may be crashing the process", f.attempt)
+		return fmt.Errorf("this would be attempt %d, more than the policy has: deliveries ended without a settlement; this broker counts deploys too, or the message may be crashing the process", f.attempt)
 	}
 	return fmt.Errorf("%d deliveries ended without a settlement: the message may be crashing the process", f.crashes)
 }

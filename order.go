@@ -2,14 +2,10 @@ package holdfast
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
-
-	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 // orderKey asks OrderBy for the job's key. If that panics, the message counts as unreadable.
@@ -125,6 +121,21 @@ func (k *keyQueues) takeWaiting(s *consumerSession) (jobs []*job) {
 	return jobs
 }
 
+// hasWaiting reports whether a job waits for its key.
+func (k *keyQueues) hasWaiting() bool {
+	if k == nil {
+		return false
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, q := range k.byKey {
+		if len(q.waiting) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 func (k *keyQueues) hasStalled() bool { return k != nil && k.stalled.Load() }
 
 // reclaimWaiting makes the jobs that wait for their key pending again.
@@ -160,30 +171,4 @@ func (c *Consumer) releaseKey(j *job) {
 		case <-c.shutdownCtx.Done():
 		}
 	})
-}
-
-// shortOutage is how long a message with OrderBy waits for a dependency before it gives up its position. That covers a service
-// that starts later than its sidecar.
-const shortOutage = time.Minute
-
-// outlastsOutage reports whether the dependency was down, and has come back while the job kept its key.
-func (j *job) outlastsOutage(ready func(context.Context) error) bool {
-	c := j.session.consumer
-	if c.cfg.OrderBy == nil || c.cfg.StrictOrder || j.input.try >= freeTries {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(j.session.stopCtx, shortOutage)
-	defer cancel()
-	for probes := 0; !c.halted(); probes++ {
-		if dependencyIsUp(ctx, ready) {
-			return probes > 0
-		}
-		if ok, _ := c.orderWarnings.allow(time.Now()); ok {
-			c.emit(Event{Kind: EventWarning, Err: j.redactError(j.cause), Text: "a dependency is down: messages wait here for up to a minute, to keep their order"})
-		}
-		if !wait.Sleep(ctx, outageProbeWait) {
-			break
-		}
-	}
-	return false
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 // spareDeliveries is how many deliveries before the broker's own limit a message is parked, even out of turn.
@@ -38,15 +39,15 @@ type strictDispatcher struct {
 	consumer *Consumer
 	session  *consumerSession
 	queue    *strictQueue
+	crashes  *crashJudge
 
 	received  chan struct{} // closed when the flow has ended; nil while there is none
 	nextProbe time.Time     // of the brake; zero while that is off
-	blamed    bool          // a message was parked for its crashes
 }
 
 // runStrict is [dispatcher.run] for StrictOrder.
 func (d *dispatcher) runStrict(ctx context.Context) {
-	s := &strictDispatcher{base: d, consumer: d.consumer, session: d.session, queue: newStrictQueue(d.session)}
+	s := &strictDispatcher{base: d, consumer: d.consumer, session: d.session, queue: d.session.strict, crashes: newCrashJudge(d.session)}
 	defer s.queue.close()
 	d.resetReceiveCtx(ctx)
 	err := s.awaitEarlierHandlers(ctx)
@@ -105,17 +106,19 @@ func (s *strictDispatcher) ensureFlow(ctx context.Context) error {
 
 // accept queues a new delivery, unless the broker would soon drop it.
 func (s *strictDispatcher) accept(j *job) {
-	caps := &s.session.caps
-	if !caps.Attempts && caps.NativeLimit > 0 && j.input.crashes >= caps.NativeLimit-spareDeliveries {
-		j.decision, j.brakeCounted = decision{attempt: j.input.attempt, lap: j.input.lap}.park(j.input, ReasonCrashLoop), true
-		j.settleWithoutHandler()
+	if j.parkAtDeliveryLimit() {
 		return
 	}
 	key := j.orderKey()
-	if s.consumer.cfg.OrderBy == nil && caps.Order == broker.OrderQueue {
+	if s.session.ordersWholeQueue() {
 		key = s.consumer.cfg.Queue
 	}
 	s.queue.add(j, key)
+}
+
+// ordersWholeQueue reports whether all messages of a strict session have one key.
+func (s *consumerSession) ordersWholeQueue() bool {
+	return s.consumer.cfg.OrderBy == nil && s.caps.Order == broker.OrderQueue
 }
 
 // step starts one message, or waits for something to change. A halted consumer keeps the messages that it has.
@@ -169,17 +172,18 @@ func (s *strictDispatcher) awaitProbe(ctx context.Context, released <-chan struc
 
 // start runs a message whose turn it is, or settles it without the handler.
 func (s *strictDispatcher) start(ctx context.Context, m *keptMessage, probe bool) error {
-	j := m.newAttempt()
+	j, attempt := m.newAttempt()
 	if err := s.session.driver.Err(); err != nil {
 		return err
 	}
-	alone := j.input.crashes >= suspectThreshold(s.session.policy)
+	alone := j.input.crashes >= suspectThreshold(s.session.policy) || s.crashes.nearParking(m)
 	if alone {
 		s.base.setMode(flowIsolated)
 		defer s.base.setMode(flowPrefetch)
 		if err := s.isolate(ctx, m, j); err != nil {
 			return err
 		}
+		defer s.lockIsolation(ctx, m)()
 	}
 	slot, err := s.base.acquireSlot(ctx)
 	if err != nil {
@@ -194,33 +198,43 @@ func (s *strictDispatcher) start(ctx context.Context, m *keptMessage, probe bool
 		s.consumer.brake.setProbe(j.delivery.Message())
 		s.nextProbe = time.Time{}
 	}
-	switch j.decision = s.admit(m, j); {
-	case j.delivery.Lapsed():
-		s.consumer.slots.free <- slot
-		j.recordFate(broker.FateRelease)
-	case !j.decision.run:
-		s.consumer.slots.free <- slot
-		j.settleWithoutHandler()
-	default:
-		s.consumer.runAsync(j, slot)
-	}
+	s.admitAndRun(ctx, j, attempt, slot)
 	if alone {
 		return s.awaitRunning(ctx)
 	}
 	return nil
 }
 
-// admit blames only the first message of a session that has reached the crash limit. Suspects run alone and oldest first, so the
-// others have only waited behind it. If one of them kills the process too, it is the first of the next session.
-func (s *strictDispatcher) admit(m *keptMessage, j *job) decision {
-	input := j.input
-	if input.crashes >= s.session.policy.Crashes && m.retry == nil {
-		if s.blamed {
-			input.crashes = 0
-		}
-		s.blamed = true
+func (s *strictDispatcher) admitAndRun(ctx context.Context, j *job, attempt *attemptDelivery, slot *handlerSlot) {
+	if j.delivery.Lapsed() {
+		s.consumer.slots.free <- slot
+		j.recordFate(broker.FateRelease)
+		return
 	}
-	return admit(s.session.policy, input)
+	j.decision = s.crashes.admit(j, attempt)
+	if !j.decision.run {
+		s.consumer.slots.free <- slot
+		j.settleWithoutHandler()
+		return
+	}
+	if j.input.crashes > 0 && s.crashes.nearParking(attempt.kept) && s.consumer.isolation.shared() {
+		wait.Sleep(ctx, peerRequeueWait)
+	}
+	s.consumer.runAsync(j, slot)
+}
+
+// lockIsolation takes turns with the process's other consumers, if m is close to being parked. It waits no longer than one
+// of their suspects may take.
+func (s *strictDispatcher) lockIsolation(ctx context.Context, m *keptMessage) (unlock func()) {
+	if s.crashes.nearParking(m) {
+		select {
+		case s.consumer.isolation.held <- struct{}{}:
+			return func() { <-s.consumer.isolation.held }
+		case <-time.After(2*isolationTimeout + peerRequeueWait):
+		case <-ctx.Done():
+		}
+	}
+	return func() {}
 }
 
 // isolate prepares to run a suspect alone. Where only keys are ordered, another message may be the first of the next session, and

@@ -21,6 +21,7 @@ type strictQueue struct {
 	active   int                       // how many run or are being settled
 	arrivals int
 	closed   bool
+	held     heldMessages
 }
 
 // keptMessage is a delivery that stays in the consumer through all its attempts.
@@ -31,13 +32,16 @@ type keptMessage struct {
 	arrival  int
 
 	retry *retryState // nil before the first failure
-	timer *time.Timer // makes it ready
+	timer *time.Timer // makes it ready; nil unless it waits for its next attempt
+	early earlyRun    // of the attempt that is ready or active
 }
 
 func byArrival(a, b *keptMessage) int { return cmp.Compare(a.arrival, b.arrival) }
 
 func newStrictQueue(s *consumerSession) *strictQueue {
-	return &strictQueue{session: s, changed: make(chan struct{}, 1), byKey: map[string][]*keptMessage{}, idle: map[*keptMessage]struct{}{}}
+	q := &strictQueue{session: s, changed: make(chan struct{}, 1), byKey: map[string][]*keptMessage{}, idle: map[*keptMessage]struct{}{}}
+	q.held = heldMessages{queue: q, probes: map[*keptMessage]int{}}
+	return q
 }
 
 func (q *strictQueue) unlockAndSignal() {
@@ -77,18 +81,35 @@ const lapsePollInterval = time.Second
 
 // schedule makes m ready when its next attempt is due, or its delivery has lapsed. The lock is held.
 func (q *strictQueue) schedule(m *keptMessage) {
+	q.held.track(m)
 	if m.retry == nil || !m.retry.due.After(time.Now()) || m.received.delivery.Lapsed() {
-		i, _ := slices.BinarySearchFunc(q.ready, m, byArrival)
-		q.ready = slices.Insert(q.ready, i, m)
+		q.makeReady(m, notEarly)
 		return
 	}
-	m.timer = time.AfterFunc(min(time.Until(m.retry.due), lapsePollInterval), func() {
+	var timer *time.Timer
+	timer = time.AfterFunc(min(time.Until(m.retry.due), lapsePollInterval), func() {
 		q.mu.Lock()
 		defer q.unlockAndSignal()
-		if _, still := q.idle[m]; still {
+		if m.timer == timer {
 			q.schedule(m)
 		}
 	})
+	m.timer = timer
+}
+
+// makeReady ends the wait of m. The lock is held.
+func (q *strictQueue) makeReady(m *keptMessage, early earlyRun) {
+	m.stopTimer()
+	m.early = early
+	i, _ := slices.BinarySearchFunc(q.ready, m, byArrival)
+	q.ready = slices.Insert(q.ready, i, m)
+}
+
+func (m *keptMessage) stopTimer() {
+	if m.timer != nil {
+		m.timer.Stop()
+		m.timer = nil
+	}
 }
 
 // peek returns the oldest message that may start, or nil. It stays ready until the dispatcher calls begin.
@@ -127,10 +148,11 @@ func (q *strictQueue) retryLater(m *keptMessage, retry *retryState) {
 }
 
 // finish removes an active message, and gives the next of its key the turn.
-func (q *strictQueue) finish(m *keptMessage) {
+func (q *strictQueue) finish(m *keptMessage, succeeded bool) {
 	q.mu.Lock()
 	defer q.unlockAndSignal()
 	q.active--
+	q.held.finish(m, succeeded)
 	if waiting := q.byKey[m.key]; len(waiting) > 1 {
 		waiting[0] = nil
 		q.byKey[m.key] = waiting[1:]
@@ -138,6 +160,21 @@ func (q *strictQueue) finish(m *keptMessage) {
 	} else {
 		delete(q.byKey, m.key)
 	}
+}
+
+// hasWaiting reports whether a message waits for an active one of its key.
+func (q *strictQueue) hasWaiting() bool {
+	if q == nil {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, messages := range q.byKey {
+		if _, idle := q.idle[messages[0]]; !idle && len(messages) > 1 {
+			return true
+		}
+	}
+	return false
 }
 
 func (q *strictQueue) count() (all, active int) {
@@ -164,9 +201,8 @@ func (q *strictQueue) takeIdle(except *keptMessage) (jobs []*job) {
 		if !taken(m) {
 			continue
 		}
-		if m.timer != nil {
-			m.timer.Stop()
-		}
+		m.stopTimer()
+		delete(q.held.probes, m)
 		delete(q.idle, m)
 		q.session.consumer.retries.save(m)
 		jobs = append(jobs, m.received)
@@ -178,6 +214,8 @@ func (q *strictQueue) takeIdle(except *keptMessage) (jobs []*job) {
 func (q *strictQueue) close() {
 	q.mu.Lock()
 	q.closed = true
+	q.held.stop()
+	clear(q.held.probes)
 	q.mu.Unlock()
 	q.session.abandon(len(q.takeIdle(nil)))
 }

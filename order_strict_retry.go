@@ -14,6 +14,7 @@ import (
 type retryState struct {
 	capture *broker.Capture
 	due     time.Time
+	held    bool
 }
 
 // attemptDelivery is a keptMessage as one attempt sees it. It has its own Message, because the abandoned handler of an earlier
@@ -22,12 +23,13 @@ type attemptDelivery struct {
 	broker.Delivery
 	kept    *keptMessage
 	message Message
+	endRun  func() // nil unless the run is in the crash record
 }
 
 func (d *attemptDelivery) Message() *Message { return &d.message }
 
 // newAttempt returns the job for the message's next attempt.
-func (m *keptMessage) newAttempt() *job {
+func (m *keptMessage) newAttempt() (*job, *attemptDelivery) {
 	j := *m.received
 	d := &attemptDelivery{Delivery: j.delivery, kept: m, message: *j.delivery.Message()}
 	if m.retry != nil {
@@ -39,7 +41,18 @@ func (m *keptMessage) newAttempt() *job {
 	j.input.canDelay, j.input.canHold, j.input.canStamp = true, true, true // waiting here needs no copy
 	j.input.oversize, j.input.unstamped = false, false
 	j.delivery, j.wake = d, func() {} // it never runs on the dispatcher's goroutine
-	return &j
+	return &j, d
+}
+
+func (j *job) endRecordedRun() {
+	if d, strict := j.delivery.(*attemptDelivery); strict && d.endRun != nil {
+		d.endRun()
+	}
+}
+
+// comesBack reports whether a message with this fate runs again.
+func comesBack(fate broker.Fate) bool {
+	return fate == broker.FateDelay || fate == broker.FateHold || fate == broker.FateRelease
 }
 
 // retryInPlace carries out a fate that would move the message in its queue. It reports whether j has such a fate, under StrictOrder.
@@ -47,14 +60,21 @@ func (m *keptMessage) newAttempt() *job {
 func (j *job) retryInPlace() bool {
 	d, strict := j.delivery.(*attemptDelivery)
 	fate := j.decision.fate
-	if !strict || fate != broker.FateDelay && fate != broker.FateHold && fate != broker.FateRelease {
+	if !strict || !comesBack(fate) {
 		return false
+	}
+	if fate == broker.FateHold && j.isEarlyRun() && j.decision.lap == j.input.lap { // the same hold goes on
+		j.endSpan(j.newEvent(EventHeld, time.Until(d.kept.retry.due), j.cause))
+		d.kept.queue.retryLater(d.kept, d.kept.retry)
+		return true
 	}
 	if fate == broker.FateDelay {
 		j.decision.wait = max(j.decision.wait, j.retryAfter)
 	}
 	j.settleStart = time.Now()
 	retry := &retryState{capture: newCapture(j, j.settleStart), due: j.settleStart.Add(j.decision.wait)}
+	// A hold of HoldExhausted is a long retry, and says nothing about a dependency.
+	retry.held = fate == broker.FateHold && j.verdict == kindHold
 	j.reportReplayOutcome()
 	j.session.consumer.counts.addReceived()
 	j.session.consumer.counts.addSettled(fate)
@@ -76,7 +96,7 @@ func (j *job) endTurn(fate broker.Fate) {
 			return
 		}
 	}
-	d.kept.queue.finish(d.kept)
+	d.kept.queue.finish(d.kept, fate == broker.FateDone)
 }
 
 // retryMemory keeps the counts of messages that went back to the broker between two attempts. Without it, a broker's consumer

@@ -22,6 +22,7 @@ type outageState struct {
 	ready func(context.Context) error // nil while there is no outage
 	text  string
 	since time.Time
+	ended bool // an outage has ended
 }
 
 // begin records an outage and reports whether it is a new one.
@@ -44,6 +45,7 @@ func (o *outageState) end() (lasted time.Duration) {
 		lasted = time.Since(o.since)
 	}
 	o.ready, o.text, o.since = nil, "", time.Time{}
+	o.ended = true
 	return lasted
 }
 
@@ -58,6 +60,13 @@ func (o *outageState) state() (text string, since time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.text, o.since
+}
+
+// startedInOutage reports whether this process has never seen the dependency work. Its outage is then that of the process before.
+func (c *Consumer) startedInOutage() bool {
+	c.outage.mu.Lock()
+	defer c.outage.mu.Unlock()
+	return !c.outage.ended && c.counts.snapshot().Done == 0
 }
 
 // confirmOutage probes a dependency that the handler reports as down, and begins an outage if it is. If the

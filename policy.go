@@ -193,10 +193,6 @@ func (c *Consumer) warnUnsupported(caps broker.Capabilities) {
 		for _, text := range c.cfg.Policy.capabilityWarnings(c.cfg.Queue, caps) {
 			c.emit(Event{Kind: EventWarning, Text: text})
 		}
-		if c.cfg.StrictOrder && caps.Order == broker.OrderQueue && !caps.SingleActive {
-			c.emit(Event{Kind: EventWarning, Text: "the order holds only while this is the queue's only consumer, also during a deploy; " +
-				"to run several, declare the queue with x-single-active-consumer"})
-		}
 		newSingleActiveRules(c, caps).warnIfConcurrent()
 	})
 }

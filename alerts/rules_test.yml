@@ -230,6 +230,19 @@ tests:
               summary: "The consumer of orders takes no messages, because a dependency is down"
               description: "What users see: everything from this queue is late. It continues by itself once the dependency answers."
               runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection"
+  - name: 'HoldfastOutage fires: for a stalled strict order'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_stalled{queue="orders"}', values: '0 1x10'}
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: HoldfastOutage
+        exp_alerts:
+          - exp_labels: {queue: 'orders', severity: 'critical'}
+            exp_annotations:
+              summary: "The consumer of orders takes no messages, because a dependency is down"
+              description: "What users see: everything from this queue is late. It continues by itself once the dependency answers."
+              runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection"
   - name: 'HoldfastOutage does not fire: of a dependency that is restarted'
     interval: 1m
     input_series:

@@ -117,7 +117,7 @@ groups:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/poison-message.md#detection
       - alert: HoldfastOutage
         expr: |-
-          holdfast_outage == 1
+          holdfast_outage == 1 or holdfast_stalled == 1
         for: 5m
         labels:
           severity: critical

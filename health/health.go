@@ -51,17 +51,19 @@ const (
 	Paused      Symptom = "paused"              // attached, and paused by its owner
 	Braked      Symptom = "braked"              // attached, and stopped by the brake
 	Full        Symptom = "full"                // the prefetch is full of messages whose copies the broker refuses
+	Stalled     Symptom = "stalled"             // with a strict order, all messages are held or wait behind a held one
 
 	// Work goes on.
 	Blocked    Symptom = "blocked"       // the broker accepts no publishes: failing messages wait
 	Stuck      Symptom = "stuck"         // copies are refused: their messages wait
+	Holding    Symptom = "holding"       // some messages wait inside the consumer for a dependency
 	OneAtATime Symptom = "one_at_a_time" // a message may have killed a process
 )
 
 // Ready reports whether the part can work in spite of the symptom.
 func (s Symptom) Ready() bool {
 	switch s {
-	case "", Blocked, Stuck, OneAtATime:
+	case "", Blocked, Stuck, Holding, OneAtATime:
 		return true
 	default:
 		return false

@@ -80,16 +80,19 @@ func healthOf(c Consumer) (h holdfast.Health) {
 
 // queueHealth is the combined health of the consumers of one queue.
 type queueHealth struct {
-	counts holdfast.Books
-	stuck  int
-	proven time.Time // the earliest; zero while one was never attached
+	counts  holdfast.Books
+	stuck   int
+	holding int
+	proven  time.Time // the earliest; zero while one was never attached
 
-	attached, blocked, oneAtATime, refused, paused, braked, outage bool
+	attached, blocked, oneAtATime, refused, paused, braked, outage, stalled bool
 }
 
 func (s queueHealth) merge(h holdfast.Health) queueHealth {
 	addCounts(&s.counts, h.Books)
 	s.stuck += h.Stuck
+	s.holding += h.Holding
+	s.stalled = s.stalled || h.Stalled
 	s.attached = s.attached && h.State == holdfast.StateAttached
 	s.blocked = s.blocked || h.Blocked != ""
 	s.oneAtATime = s.oneAtATime || h.OneAtATime
@@ -138,6 +141,8 @@ func (t *Telemetry) observeConsumers(m *instrumentBuilder) {
 	settled := m.observableCounter("holdfast.settled", "{delivery}", "Deliveries settled, by their fate.")
 	inFlight := m.gauge("holdfast.in_flight", "{delivery}", "Deliveries not settled yet.")
 	stuck := m.gauge("holdfast.stuck", "{delivery}", "Deliveries whose copy the broker refuses.")
+	holding := m.gauge("holdfast.holding", "{delivery}", "Deliveries that wait inside the consumer for a dependency.")
+	stalled := m.gauge("holdfast.stalled", "", "1 while held messages keep all others of a strict order from running.")
 	attached := m.gauge("holdfast.attached", "", "1 while the consumer is attached to its queue.")
 	proven := m.secondsGauge("holdfast.proven_timestamp", "When the broker last confirmed the attachment.")
 	blocked := m.gauge("holdfast.blocked", "", "1 while the broker accepts no publishes.")
@@ -155,6 +160,8 @@ func (t *Telemetry) observeConsumers(m *instrumentBuilder) {
 			}
 			o.ObserveInt64(inFlight, s.counts.InFlight, q.labels)
 			o.ObserveInt64(stuck, int64(s.stuck), q.labels)
+			o.ObserveInt64(holding, int64(s.holding), q.labels)
+			o.ObserveInt64(stalled, boolGauge(s.stalled), q.labels)
 			o.ObserveInt64(attached, boolGauge(s.attached), q.labels)
 			if !s.proven.IsZero() {
 				o.ObserveFloat64(proven, unixSeconds(s.proven), q.labels)
@@ -167,7 +174,7 @@ func (t *Telemetry) observeConsumers(m *instrumentBuilder) {
 			o.ObserveInt64(outage, boolGauge(s.outage), q.labels)
 		}
 		return nil
-	}, received, consumed, settled, inFlight, stuck, attached, proven, blocked, alone, refused, paused, braked, outage)
+	}, received, consumed, settled, inFlight, stuck, attached, proven, blocked, alone, refused, paused, braked, outage, holding, stalled)
 }
 
 func settledByFate(b holdfast.Books) map[string]int64 {

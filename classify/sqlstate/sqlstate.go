@@ -15,9 +15,11 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/url"
 	"os"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/holdhint"
 )
 
 // Classify returns err with a verdict, or nil when it is not a database error:
@@ -25,7 +27,8 @@ import (
 //   - class 22 (data) and 23 (constraint): park. The message itself is wrong.
 //   - class 40 (rollback, deadlock): retry.
 //   - classes 08, 57, 53 (connection, intervention, resources), and connection,
-//     pool, TLS and I/O errors: hold. The database is not there for now.
+//     pool, TLS and I/O errors: hold. The database is not there for now. If the connection is lost
+//     or refused, the consumer first tries again for up to 30 s, which outlasts most failovers.
 //   - class 42 (syntax, access, schema) and every class it does not know:
 //     hold. A schema that drifted must never park a whole backlog.
 //
@@ -38,7 +41,7 @@ func Classify(err error) error {
 	case errors.As(err, &state):
 		return byState(err, state.SQLState())
 	case isOutage(err):
-		return holdfast.Hold(err)
+		return hold(err, hintOfConnection(err))
 	default:
 		return nil
 	}
@@ -54,8 +57,36 @@ func byState(err error, state string) error {
 	case "40":
 		return holdfast.Retry(err)
 	default:
-		return holdfast.Hold(err)
+		return hold(err, hintOfState(state))
 	}
+}
+
+func hold(err error, hint holdhint.Hint) error { return holdhint.With(holdfast.Hold(err), hint) }
+
+func hintOfState(state string) holdhint.Hint {
+	const (
+		queryCanceled      = "57014"
+		tooManyConnections = "53300"
+		readOnly           = "25006" // the old primary, after a failover
+	)
+	switch class := state[:2]; {
+	case state == queryCanceled:
+		return holdhint.OneMessage
+	case class == "08", class == "57", state == tooManyConnections, state == readOnly:
+		return holdhint.Outage
+	default:
+		return holdhint.OneMessage
+	}
+}
+
+// hintOfConnection leaves out HTTP requests and plain deadlines, which often concern only some messages.
+func hintOfConnection(err error) holdhint.Hint {
+	_, request := errors.AsType[*url.Error](err)
+	_, network := errors.AsType[*net.OpError](err)
+	if request || errors.Is(err, context.DeadlineExceeded) && !network {
+		return holdhint.None
+	}
+	return holdhint.Outage
 }
 
 func isOutage(err error) bool {

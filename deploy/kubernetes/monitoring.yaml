@@ -157,7 +157,7 @@ spec:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
           summary: The consumer of {{ $labels.queue }} takes no messages, because a dependency
             is down
-        expr: holdfast_outage == 1
+        expr: holdfast_outage == 1 or holdfast_stalled == 1
         for: 5m
         labels:
           severity: critical

@@ -14,17 +14,20 @@ const (
 
 	// MaxBytes limits the bodies of a batch. The last message may exceed it.
 	MaxBytes = 16 << 20
+
+	// quietTime without a new call ends a batch that must hurry.
+	quietTime = 4 * time.Millisecond
 )
 
 // Call is a message that waits for a batch.
 type Call interface {
 	Bytes() int
-	Done() <-chan struct{} // closed when nobody waits for it any more
+	Context() context.Context // ends when nobody waits for it any more
 }
 
 // Queue hands calls to whoever is free to work on a batch.
 type Queue[C Call] struct {
-	// Fresh takes new calls. Repeated takes those whose batch crashed or hung, and each of them gets a batch of its own.
+	// Fresh takes new calls. Repeated takes those whose batch has failed, and each of them gets a batch of its own.
 	Fresh, Repeated chan C
 
 	size int
@@ -69,13 +72,21 @@ func (q *Queue[C]) fill(first C) []C {
 	if q.size <= 1 {
 		return calls
 	}
+	quiet := time.NewTicker(quietTime)
+	defer quiet.Stop()
+	atLastTick := len(calls)
 	for over := time.After(q.wait); len(calls) < q.size && bytes < MaxBytes; {
 		select {
 		case c := <-q.Fresh:
 			calls, bytes = append(calls, c), bytes+c.Bytes()
 		case <-over:
 			return calls
-		case <-first.Done():
+		case <-quiet.C:
+			if len(calls) == atLastTick && mustHurry(first.Context()) {
+				return calls
+			}
+			atLastTick = len(calls)
+		case <-first.Context().Done():
 			return calls
 		}
 	}

@@ -77,7 +77,7 @@ func (p *fixture) startOrdered(url string, cfg holdfast.ConsumerConfig) (stop fu
 	ctx, cancel := context.WithCancel(p.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- c.Run(ctx) }()
-	testenv.Eventually(p, waitTimeout, "the consumer", func() bool { return c.Health().Ready() })
+	testenv.Eventually(p, waitTimeout, "the consumer", func() bool { return c.Health().State == holdfast.StateAttached })
 	return func() {
 		cancel()
 		if err := <-ended; err != nil {
@@ -111,7 +111,7 @@ func TestOrder_is_strict_through_failures_cuts_and_deploys(t *testing.T) {
 					switch c.await(200 * fault); {
 					case fault%3 == 0:
 						proxy.Cut()
-					case singleActive:
+					case singleActive || fault%3 == 1:
 						old := stop
 						stop = p.startOrdered(url, c.config())
 						old()

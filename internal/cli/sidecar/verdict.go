@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/holdhint"
 )
 
 // Handler is the handler type of every kind of sidecar. It is a responder's handler; a consumer ignores
@@ -25,6 +26,7 @@ const (
 	done      verdict = "done"
 	retry     verdict = "retry"
 	hold      verdict = "hold"
+	outage    verdict = "outage"
 	park      verdict = "park"
 	malformed verdict = "malformed"
 	discard   verdict = "discard"
@@ -38,6 +40,8 @@ func (v verdict) outcome(err error, wait time.Duration) error {
 		return nil
 	case v == hold:
 		return holdfast.Hold(err)
+	case v == outage:
+		return holdhint.With(holdfast.Hold(err), holdhint.Outage)
 	case v == park:
 		return holdfast.Park(err)
 	case v == malformed:
@@ -53,12 +57,12 @@ func (v verdict) outcome(err error, wait time.Duration) error {
 	}
 }
 
-var errUnknownVerdict = errors.New("a verdict is done, retry, hold, park, malformed or discard")
+var errUnknownVerdict = errors.New("a verdict is done, retry, hold, outage, park, malformed or discard")
 
 // parseVerdict reads a Holdfast-Verdict header, or a worker's word.
 func parseVerdict(s string) (verdict, error) {
 	switch v := verdict(strings.ToLower(strings.TrimSpace(s))); v {
-	case done, retry, hold, park, malformed, discard:
+	case done, retry, hold, outage, park, malformed, discard:
 		return v, nil
 	default:
 		return "", fmt.Errorf("%w, not %.40q", errUnknownVerdict, s)
@@ -73,7 +77,7 @@ const Help = `HTTP statuses:
   429, 503                          hold; with Retry-After, retry after that time
   other 5xx, 408, 425, a timeout    retry
   anything else                     hold
-The header Holdfast-Verdict (done, retry, hold, park, malformed, discard) overrides the status.
+The header Holdfast-Verdict (done, retry, hold, outage, park, malformed, discard) overrides the status.
 
 Exit codes:
   0                                 done

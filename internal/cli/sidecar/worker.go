@@ -76,6 +76,8 @@ type call struct {
 	arrived  time.Time
 	message  *holdfast.Message
 	repeated bool            // a worker has read it, and died
+	shared   bool            // its last line had other messages too
+	outages  int             // how many workers have answered it with an outage
 	unwatch  func() bool     // after this, the end of ctx kills no worker
 	result   chan callResult // buffered
 
@@ -90,13 +92,13 @@ func (c *call) encode() {
 		return
 	}
 	req := newWorkerRequest(rand.Text(), c.message)
-	req.Redelivered = req.Redelivered || c.repeated
+	req.Redelivered = req.Redelivered || c.repeated || c.outages > 0
 	req.Trace = traceOf(c.ctx)
 	c.id, c.request = req.ID, req.encode()
 }
 
-func (c *call) Bytes() int            { return len(c.message.Body) }
-func (c *call) Done() <-chan struct{} { return c.ctx.Done() }
+func (c *call) Bytes() int               { return len(c.message.Body) }
+func (c *call) Context() context.Context { return c.ctx }
 
 // callResult holds a response or an error. It has neither if the call must go to another worker.
 type callResult struct {
@@ -181,15 +183,13 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 			down, late = nil, time.After(left)
 		}
 		c.encode() // while the worker is still busy with the batch before
-		calls := w.calls.Fresh
-		if c.repeated {
-			calls = w.calls.Repeated
-		}
 		select {
-		case calls <- c:
+		case w.queueFor(c) <- c:
 			switch e := <-c.result; {
+			case e.response != nil && e.response.reportsOutage() && c.outages < w.cfg.Processes:
+				c.outages++ // each worker may have a dead connection, and is replaced when it says so
 			case e.response != nil:
-				return e.response.result(m, w.cfg.Reply)
+				return c.outcome(e.response, w.cfg.Reply)
 			case e.err != nil:
 				return nil, retry.outcome(e.err, 0)
 			}
@@ -198,11 +198,31 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 		case <-ctx.Done():
 		}
 	}
+	return nil, w.waitEnded(ctx, c)
+}
+
+func (w *Workers) queueFor(c *call) chan<- *call {
+	if c.repeated || batching.IsAlone(c.ctx) {
+		return w.calls.Repeated
+	}
+	return w.calls.Fresh
+}
+
+func (c *call) outcome(resp *workerResponse, replies bool) (*holdfast.Reply, error) {
+	reply, err := resp.result(c.message, replies)
+	if err != nil && c.shared {
+		return nil, &batching.SharedError{Err: err}
+	}
+	return reply, err
+}
+
+// waitEnded is the error of a call that no worker has answered in time.
+func (w *Workers) waitEnded(ctx context.Context, c *call) error {
 	held := hold.outcome(errWorkerWaitEnded, 0)
 	if !c.repeated && errors.Is(cancelReason(ctx), errTimeout) && w.probeStart(ctx) != nil {
-		return nil, holdfast.Await(held, w.probeStart) // the next message would wait in vain, too
+		return holdfast.Await(held, w.probeStart) // the next message would wait in vain, too
 	}
-	return nil, held
+	return held
 }
 
 // probeStart fails until a worker is ready.
@@ -314,6 +334,9 @@ func (w *Workers) run(ctx context.Context, slot *workerSlot) error {
 	switch {
 	case ctx.Err() != nil:
 		return nil
+	case p.reportedOutage.Load():
+		p.log.Warn("holdfast: a worker has reported an outage; another takes its place once it is ready")
+		return nil
 	case errors.Is(p.err, context.Canceled): // see cancelReason
 		p.log.Warn("holdfast: a busy worker was killed, because the grace period is over")
 		return nil
@@ -351,7 +374,7 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 			}
 		}
 		worked = worked || seen
-		if len(unanswered) > 0 {
+		if len(unanswered) > 0 || p.reportedOutage.Load() {
 			return worked
 		}
 	}

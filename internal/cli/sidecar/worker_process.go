@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -37,6 +38,8 @@ var (
 
 // process is one worker, from its start to its end. Only one goroutine may call its methods.
 type process struct {
+	reportedOutage atomic.Bool
+
 	log  *slog.Logger
 	kill context.CancelCauseFunc // kills its whole process group
 
@@ -192,6 +195,9 @@ func (p *process) deliver(resp *workerResponse) bool {
 	if c == nil || resp.Verdict == "" {
 		return false
 	}
+	if resp.reportsOutage() {
+		p.reportedOutage.Store(true)
+	}
 	c.finish(callResult{response: resp})
 	if delete(p.pending, resp.ID); len(p.pending) == 0 {
 		close(p.answered)
@@ -248,6 +254,7 @@ func (p *process) registerCalls(calls []*call) (requests [][]byte) {
 	p.answered, p.output = make(chan struct{}), excerpt{}
 	for _, c := range calls {
 		c.encode()
+		c.shared = len(calls) > 1
 		// The worker must not work on after the message has gone back to the broker.
 		c.unwatch = context.AfterFunc(c.ctx, func() { p.kill(cancelReason(c.ctx)) })
 		p.pending[c.id], requests = c, append(requests, c.request)

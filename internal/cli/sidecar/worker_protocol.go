@@ -115,6 +115,11 @@ func decodeResponse(line []byte) (resp workerResponse) {
 	return resp
 }
 
+func (resp *workerResponse) reportsOutage() bool {
+	v, _ := parseVerdict(resp.Verdict)
+	return v == outage
+}
+
 // result converts the response to the handler's result for m. A response that is partly unreadable is
 // never a success.
 func (resp *workerResponse) result(m *holdfast.Message, replies bool) (*holdfast.Reply, error) {

@@ -1,0 +1,61 @@
+package batching
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+)
+
+// InboxLog is what the inbox has done during one call of a batch handler. It is safe for concurrent use.
+type InboxLog struct {
+	// Shared is true if the call has more than one message.
+	Shared bool
+
+	// MovedMark is set once a guard has moved a mark.
+	MovedMark atomic.Bool
+
+	// MustSplit is set if the inbox could not tell which message a mark belongs to.
+	MustSplit atomic.Bool
+
+	used   atomic.Bool
+	writes sync.Map
+}
+
+type inboxLogKey struct{}
+
+// WithInboxLog returns a context that carries l.
+func WithInboxLog(ctx context.Context, l *InboxLog) context.Context {
+	return context.WithValue(ctx, inboxLogKey{}, l)
+}
+
+// InboxLogOf returns the log of a batch handler's context. For any other context it returns a log that nobody reads.
+func InboxLogOf(ctx context.Context) *InboxLog {
+	if l, ok := ctx.Value(inboxLogKey{}).(*InboxLog); ok {
+		return l
+	}
+	return &InboxLog{}
+}
+
+// AddWrite notes a write in the handler's transaction. id is comparable, and identifies a write that is never repeated after
+// its commit. It is nil for other writes.
+func (l *InboxLog) AddWrite(id any) {
+	l.used.Store(true)
+	if id != nil {
+		l.writes.Store(id, nil)
+	}
+}
+
+// Used reports whether there was any write.
+func (l *InboxLog) Used() bool { return l.used.Load() }
+
+// Compare says what a second call with the same messages shows about the transaction of the first. Both results are false
+// if it shows nothing.
+func (l *InboxLog) Compare(second *InboxLog) (committed, rolledBack bool) {
+	for id := range l.writes.Range {
+		if _, repeated := second.writes.Load(id); !repeated {
+			return true, false
+		}
+		rolledBack = true
+	}
+	return false, rolledBack
+}

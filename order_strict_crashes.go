@@ -1,0 +1,156 @@
+package holdfast
+
+// With StrictOrder no copy can reset the broker's delivery count, which also rises with each deploy and with the crashes of
+// other messages. So the count only makes a suspect. The proof is in the crash record: a suspect's run is written there
+// before it starts, and taken out when it has ended.
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/ordered"
+)
+
+const (
+	// provenCrashes is how often the process must have died while a message ran alone. Once may be chance.
+	provenCrashes = 2
+
+	// crashEntryLifetime ends the entries of messages that somebody has removed.
+	crashEntryLifetime = 24 * time.Hour
+)
+
+// crashEntry is the stored form of one message in the crash record.
+type crashEntry struct {
+	Unfinished int       `json:"unfinished"`
+	At         time.Time `json:"at"`
+}
+
+// crashJudge decides which messages of a strict session are parked for their crashes. The dispatcher owns it, but any
+// goroutine may call update.
+type crashJudge struct {
+	session  *consumerSession
+	recorder ordered.CrashRecorder // nil if the driver has none
+	refused  bool                  // the broker does not let us keep the record
+	blamed   bool                  // a message was parked by its count alone
+	updating sync.Mutex
+}
+
+func newCrashJudge(s *consumerSession) *crashJudge {
+	recorder, _ := s.driver.(ordered.CrashRecorder)
+	return &crashJudge{session: s, recorder: recorder}
+}
+
+// nearParking reports whether the message's runs count as proof.
+func (c *crashJudge) nearParking(m *keptMessage) bool {
+	return m.received.input.crashes >= max(c.session.policy.Crashes-provenCrashes, 1)
+}
+
+// admit decides whether the attempt runs. If it does, it keeps only the crashes that may be its own.
+func (c *crashJudge) admit(j *job, d *attemptDelivery) decision {
+	if c.recorder != nil && !c.refused && c.nearParking(d.kept) {
+		c.judgeByRecord(j, d)
+	}
+	if c.recorder == nil || c.refused {
+		c.judgeByCount(j, d.kept)
+	}
+	return admit(c.session.policy, j.input)
+}
+
+func (c *crashJudge) judgeByRecord(j *job, d *attemptDelivery) {
+	unfinished := 0
+	err := c.update(d.kept, func(n int) int {
+		unfinished = n
+		return n + 1
+	})
+	if broker.Permanent(err) {
+		c.refused = true
+		c.session.consumer.emit(Event{Kind: EventWarning, Err: err, Text: "crashes cannot be recorded, so each deploy counts as a crash of the oldest waiting message"})
+		return
+	}
+	if err == nil {
+		d.endRun = sync.OnceFunc(func() { c.endRun(j, d.kept) })
+	}
+	limit := c.session.policy.Crashes
+	guilty := j.input.crashes >= limit && unfinished >= min(provenCrashes, max(limit-1, 1))
+	if d.kept.retry == nil && !guilty {
+		j.input.crashes = min(unfinished, limit-1)
+	}
+}
+
+// endRun takes a run out of the record. If that fails, the connection is probably lost, which always counts as a crash.
+func (c *crashJudge) endRun(j *job, m *keptMessage) {
+	_ = c.update(m, func(n int) int {
+		if comesBack(j.decision.fate) {
+			return n - 1
+		}
+		return 0
+	})
+}
+
+// judgeByCount blames only the first message of a session that has reached the limit. Suspects run alone and oldest first, so the
+// others have only waited behind it. If one of them kills the process too, it is the first of the next session.
+func (c *crashJudge) judgeByCount(j *job, m *keptMessage) {
+	if j.input.crashes < c.session.policy.Crashes || m.retry != nil {
+		return
+	}
+	if c.blamed {
+		j.input.crashes = 0
+	}
+	c.blamed = true
+}
+
+// update changes the number of a message's unfinished runs.
+func (c *crashJudge) update(m *keptMessage, change func(unfinished int) int) error {
+	consumer := c.session.consumer
+	if consumer.status.snapshot().Blocked != "" {
+		return broker.ErrRefused // each suspect would wait for its timeout
+	}
+	c.updating.Lock()
+	defer c.updating.Unlock()
+	ctx, cancel := context.WithTimeout(consumer.shutdownCtx, requestTimeout)
+	defer cancel()
+	digest := m.digest()
+	id := fmt.Sprintf("%x", sha256.Sum256(append(digest.body[:], digest.id...)))
+	return c.recorder.UpdateCrashRecord(ctx, func(record []byte) []byte {
+		var entries map[string]crashEntry
+		if json.Unmarshal(record, &entries) != nil || entries == nil {
+			entries = map[string]crashEntry{}
+		}
+		entries[id] = crashEntry{Unfinished: change(entries[id].Unfinished), At: time.Now()}
+		maps.DeleteFunc(entries, func(_ string, e crashEntry) bool { return e.Unfinished <= 0 || time.Since(e.At) > crashEntryLifetime })
+		if len(entries) == 0 {
+			return nil
+		}
+		record, _ = json.Marshal(entries) // numbers and times cannot fail
+		return record
+	})
+}
+
+// parkAtDeliveryLimit parks a new delivery that the broker would soon drop, and reports whether it did. It warns long before.
+// The reason is an old one, because released versions cannot read a message with a new one.
+func (j *job) parkAtDeliveryLimit() bool {
+	caps := &j.session.caps
+	if caps.Attempts || caps.NativeLimit == 0 || j.input.crashes < suspectThreshold(j.session.policy) {
+		return false
+	}
+	const remedy = "with a strict order, each deploy and each lost connection counts a delivery, so use a queue without a delivery limit"
+	if left := caps.NativeLimit - spareDeliveries - j.input.crashes; left > 0 {
+		c := j.session.consumer
+		if ok, _ := c.limitWarnings.allow(time.Now()); ok {
+			c.emit(Event{Kind: EventWarning, Text: fmt.Sprintf(
+				"waiting messages will be parked after %d more deliveries, or the broker would drop them: %s", left, remedy)})
+		}
+		return false
+	}
+	j.cause = fmt.Errorf("the queue's delivery limit is nearly reached, and the broker would drop the message: %s", remedy)
+	j.decision = decision{attempt: j.input.attempt, lap: j.input.lap}.park(j.input, ReasonExhausted)
+	j.brakeCounted = true
+	j.settle()
+	return true
+}

@@ -1,0 +1,125 @@
+package holdfast
+
+// With StrictOrder a held message stops its key, and another run needs no copy. So one held message at a time runs early, as
+// a probe. If that succeeds, all do. An early run that is held again spends no lap.
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	minProbeWait = 500 * time.Millisecond
+	maxProbeWait = 10 * time.Second
+)
+
+// earlyRun says why a held message runs before its time.
+type earlyRun uint8
+
+const (
+	notEarly earlyRun = iota
+	earlyProbe
+	earlyAfterProbe
+)
+
+// heldMessages are the messages of a strictQueue whose last attempt ended in a hold. The queue's lock guards them.
+type heldMessages struct {
+	queue  *strictQueue
+	probes map[*keptMessage]int // how often each was the probe
+	since  time.Time            // when there was none
+	latest time.Time            // when the last one was added
+	timer  *time.Timer          // starts the next probe
+	due    time.Time            // of timer; zero while it is not set
+}
+
+// track adds or removes m, as its last attempt says.
+func (h *heldMessages) track(m *keptMessage) {
+	if m.retry == nil || !m.retry.held {
+		delete(h.probes, m)
+		return
+	}
+	if _, known := h.probes[m]; known {
+		return
+	}
+	h.latest = time.Now()
+	if len(h.probes) == 0 {
+		h.since = h.latest
+	}
+	h.probes[m] = 0
+	h.scheduleProbe()
+}
+
+// scheduleProbe waits for longer, the longer the outage has lasted.
+func (h *heldMessages) scheduleProbe() {
+	wait := min(max(time.Since(h.latest)/2, minProbeWait), maxProbeWait)
+	if !h.due.IsZero() && time.Until(h.due) <= wait {
+		return
+	}
+	h.stop()
+	h.due = time.Now().Add(wait)
+	h.timer = time.AfterFunc(wait, h.probe)
+}
+
+func (h *heldMessages) stop() {
+	if h.timer != nil {
+		h.timer.Stop()
+	}
+}
+
+// probe lets the messages take turns, because some may be held for a reason of their own.
+func (h *heldMessages) probe() {
+	h.queue.mu.Lock()
+	defer h.queue.unlockAndSignal()
+	h.due = time.Time{}
+	if len(h.probes) == 0 || h.queue.closed {
+		return
+	}
+	h.scheduleProbe()
+	waiting := slices.DeleteFunc(slices.Collect(maps.Keys(h.probes)), func(m *keptMessage) bool { return m.timer == nil })
+	if len(waiting) == 0 || h.queue.session.consumer.halted() {
+		return
+	}
+	next := slices.MinFunc(waiting, func(a, b *keptMessage) int {
+		return cmp.Or(cmp.Compare(h.probes[a], h.probes[b]), byArrival(a, b))
+	})
+	h.probes[next]++
+	h.queue.makeReady(next, earlyProbe)
+}
+
+// finish removes m. Its success ends the other holds, unless it ran because of such a success.
+func (h *heldMessages) finish(m *keptMessage, succeeded bool) {
+	_, held := h.probes[m]
+	delete(h.probes, m)
+	if !held || !succeeded || m.early == earlyAfterProbe {
+		return
+	}
+	h.latest = time.Now() // a pool may still have dead connections, so some can fail once more
+	h.scheduleProbe()
+	for other := range h.probes {
+		if other.timer != nil {
+			h.queue.makeReady(other, earlyAfterProbe)
+		}
+	}
+}
+
+// holdState returns how many messages are held, since when, and whether they keep all others from running.
+func (q *strictQueue) holdState() (held int, since time.Time, stalled bool) {
+	limit := q.session.maxUnsettled()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.held.probes) == 0 {
+		return 0, time.Time{}, false
+	}
+	blocked := 0
+	for m := range q.held.probes {
+		blocked += max(len(q.byKey[m.key]), 1)
+	}
+	return len(q.held.probes), q.held.since, blocked >= limit || q.session.ordersWholeQueue()
+}
+
+func (j *job) isEarlyRun() bool {
+	d, strict := j.delivery.(*attemptDelivery)
+	return strict && d.kept.early != notEarly
+}

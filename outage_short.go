@@ -1,0 +1,121 @@
+package holdfast
+
+// During a short outage, messages wait in their handler's slot. So they keep their order, and go on as soon as it is over.
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/wait"
+)
+
+const (
+	// shortOutage is how long a message with OrderBy waits for a dependency before it gives up its position. That covers a service
+	// that starts later than its sidecar.
+	shortOutage = time.Minute
+
+	// failoverTime is how long messages are tried again in place, if an error looks like an outage and has no probe.
+	failoverTime = 30 * time.Second
+)
+
+// shortOutageState is shared by the messages that wait in place.
+type shortOutageState struct {
+	mu      sync.Mutex
+	waiting int
+	since   time.Time // of waiting
+	began   time.Time // of the last outage without a probe; zero if a message has outlasted it
+}
+
+// mayRetry reports whether an outage without a probe is still short. After one that was not, nothing waits in place for the
+// length of a hold: the errors may be those of a few messages, which must not stop the others again and again.
+func (o *shortOutageState) mayRetry(hold time.Duration) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	limit := min(failoverTime, hold)
+	if time.Since(o.began) > limit+max(hold, defaultHold) {
+		o.began = time.Now()
+	}
+	return time.Since(o.began) < limit
+}
+
+func (o *shortOutageState) enter() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.waiting == 0 {
+		o.since = time.Now()
+	}
+	o.waiting++
+}
+
+func (o *shortOutageState) leave(succeeded bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.waiting--
+	if succeeded {
+		o.began = time.Time{}
+	}
+}
+
+func (o *shortOutageState) state() (waiting int, since time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.waiting == 0 {
+		return 0, time.Time{}
+	}
+	return o.waiting, o.since
+}
+
+// beginOutageWait shows in the health and in the log that j waits, until it is settled.
+func (j *job) beginOutageWait(text string) {
+	if j.waitsForOutage {
+		return
+	}
+	c := j.session.consumer
+	j.waitsForOutage = true
+	c.shortOutage.enter()
+	if ok, _ := c.orderWarnings.allow(time.Now()); ok {
+		c.emit(Event{Kind: EventWarning, Err: j.redactError(j.cause), Text: text})
+	}
+}
+
+func (j *job) endOutageWait() {
+	if j.waitsForOutage {
+		j.waitsForOutage = false
+		j.session.consumer.shortOutage.leave(j.cause == nil)
+	}
+}
+
+// retriesThroughFailover reports whether the handler should be called again instead of a hold. A strict order has early runs for that.
+func (j *job) retriesThroughFailover(r handlerResult) bool {
+	c := j.session.consumer
+	if r.hint != holdhint.Outage || c.cfg.StrictOrder || j.input.stopping || j.input.outOfTime || c.halted() {
+		return false
+	}
+	if !c.shortOutage.mayRetry(c.cfg.Policy.Hold) {
+		return false
+	}
+	j.beginOutageWait("a dependency seems to be down: messages are tried again for up to 30 s, and then held")
+	return true
+}
+
+// outlastsOutage reports whether the dependency was down, and has come back while the job kept its key.
+func (j *job) outlastsOutage(ready func(context.Context) error) bool {
+	c := j.session.consumer
+	if c.cfg.OrderBy == nil || c.cfg.StrictOrder || j.input.try >= freeTries {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(j.session.stopCtx, shortOutage)
+	defer cancel()
+	for probes := 0; !c.halted(); probes++ {
+		if dependencyIsUp(ctx, ready) {
+			return probes > 0
+		}
+		j.beginOutageWait("a dependency is down: messages wait here for up to a minute, to keep their order")
+		if !wait.Sleep(ctx, outageProbeWait) {
+			break
+		}
+	}
+	return false
+}

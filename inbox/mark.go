@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/batching"
 	"github.com/holdfast-mq/holdfast/internal/memo"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -69,6 +70,11 @@ type markUndoLog struct {
 }
 
 func recordMarkChange(ctx context.Context, s markChange) {
+	if !samePosition(s.from, s.to) {
+		log := batching.InboxLogOf(ctx)
+		log.MovedMark.Store(true)
+		log.AddWrite(fmt.Sprintf("%q %q %d %d", s.consumer, s.aggregate, s.to.Sequence, s.to.Time.UnixNano()))
+	}
 	next := markUndoLog{markChange: s}
 	if t, ok := memo.Of(ctx).Get().(markUndoLog); ok && !t.handled {
 		next.previous = &t
@@ -85,15 +91,30 @@ func endEvent(ctx context.Context) {
 	}
 }
 
-// undoMarkChanges undoes the mark changes of the handler's last event. Otherwise a message
-// that is set aside would be stale when it is given back, and never be applied.
-func undoMarkChanges(ctx context.Context, aside store.SetAsideTx, consumer string) (err error) {
-	last, _ := memo.Of(ctx).Get().(markUndoLog)
-	tx, ok := aside.(store.InboxTx)
-	for t := &last; ok && t != nil && err == nil; t = t.previous {
-		err = t.undo(ctx, tx, consumer)
+// lastEvent returns the mark changes of the handler's last event, or nil.
+func lastEvent(ctx context.Context) *markUndoLog {
+	if last, ok := memo.Of(ctx).Get().(markUndoLog); ok {
+		return &last
 	}
-	return err
+	return nil
+}
+
+// openEvent is lastEvent, unless that has ended.
+func openEvent(ctx context.Context) *markUndoLog {
+	if last := lastEvent(ctx); last != nil && !last.handled {
+		return last
+	}
+	return nil
+}
+
+// undoAll moves the marks back. Otherwise a message that was not applied would be stale when it comes again.
+func (l *markUndoLog) undoAll(ctx context.Context, tx store.InboxTx, consumer string) error {
+	for ; l != nil; l = l.previous {
+		if err := l.undo(ctx, tx, consumer); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s markChange) undo(ctx context.Context, tx store.InboxTx, consumer string) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/holdfast-mq/holdfast/internal/batching"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -21,7 +22,7 @@ var (
 // The caller must commit if the error is nil, and roll back otherwise. A rollback
 // removes the record together with the effect, so the next delivery runs and is not
 // taken for a duplicate of itself. If fn returns an error, Once returns it unchanged,
-// with its verdict.
+// with its verdict. It also removes the record and moves the event's marks back, in case the caller commits.
 //
 // If another transaction is handling the same message, in this process or in another,
 // Once waits until it ends. Then it runs fn, or finds the record. Only what fn does in
@@ -37,25 +38,48 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 		return Result{}, err
 	}
 	defer endEvent(ctx)
-	first, was, err := tx.RecordInbox(ctx, store.Handled{Consumer: consumer, ID: id.Message, Replay: id.Replay})
-	if err != nil {
-		return Result{}, fmt.Errorf("inbox: %s: recording %s: %w", consumer, id.Message, err)
+	key := reservation{consumer, id.Message}
+	if !takeBatchRecord(ctx, key) {
+		first, was, err := tx.RecordInbox(ctx, store.Handled{Consumer: consumer, ID: id.Message, Replay: id.Replay})
+		if err != nil {
+			return Result{}, fmt.Errorf("inbox: %s: recording %s: %w", consumer, id.Message, err)
+		}
+		if !first {
+			return Result{Outcome: Duplicate, Earlier: was}, nil
+		}
 	}
-	if !first {
-		return Result{Outcome: Duplicate, Earlier: was}, nil
-	}
-	ctx, run, end := beginCall(ctx, reservation{consumer, id.Message})
+	ctx, run, end := beginCall(ctx, key)
 	defer end()
-	if err := fn(ctx); err != nil {
+	if err := applyOrUndo(ctx, tx, key, fn); err != nil {
 		return Result{}, err
 	}
 	if !run.aside.Load() {
+		batching.InboxLogOf(ctx).AddWrite(key)
 		return Result{Outcome: Applied}, nil
 	}
 	if err := tx.ForgetInbox(ctx, consumer, id.Message); err != nil {
 		return Result{}, fmt.Errorf("inbox: %s: setting %s aside: %w", consumer, id.Message, err)
 	}
 	return Result{Outcome: Aside}, nil
+}
+
+// applyOrUndo runs fn. If that fails or panics, it removes all that would make the next delivery look handled. It ignores the errors
+// of that: they mean that the transaction cannot commit anyway.
+func applyOrUndo(ctx context.Context, tx store.InboxTx, key reservation, fn func(context.Context) error) error {
+	applied := false
+	defer func() {
+		if applied {
+			return
+		}
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+		defer cancel()
+		if tx.ForgetInbox(ctx, key.consumer, key.id) == nil {
+			_ = openEvent(ctx).undoAll(ctx, tx, key.consumer)
+		}
+	}()
+	err := fn(ctx)
+	applied = err == nil
+	return err
 }
 
 func require(ok bool, err error) error {

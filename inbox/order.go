@@ -119,6 +119,7 @@ func checkOrder(
 	}
 	recordMarkChange(ctx, markChange{consumer, aggregate, was, m})
 	if order != InOrder {
+		noteOutOfOrder(ctx)
 		slog.InfoContext(ctx, "holdfast: event out of order",
 			append([]any{"consumer", consumer, "aggregate", aggregate, "order", string(order)}, details...)...)
 	}

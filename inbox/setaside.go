@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/batching"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -54,6 +55,9 @@ const (
 // events, apply each in its own Once, or it is applied again. All calls need the context of a
 // [holdfast.Consumer]'s handler, or one derived from it. Without one, call [Rewind].
 //
+// In a batch, call it from [Batch].Each. In any other call that has several messages and has moved a
+// mark, it fails: return that error, and the consumer splits the batch at no cost to its messages.
+//
 // If the same consumer sets the same message aside again for the same reason, there is
 // still one row. A different message with the same id gets a row each time. The row of a
 // replayed message has the time when it was first set aside or failed.
@@ -65,6 +69,11 @@ func SetAside(ctx context.Context, tx store.SetAsideTx, consumer string, m *hold
 	if err = errors.Join(parkAsInvalid(err), require(tx != nil, errNoTx)); err != nil {
 		return err
 	}
+	log := batching.InboxLogOf(ctx)
+	if log.Shared && log.MovedMark.Load() {
+		return splitBatch(ctx, tx, consumer)
+	}
+	log.AddWrite(nil)
 	a := asideOf(consumer, m, reason, note)
 	if err = tx.PutAside(ctx, a); errors.Is(err, store.ErrOtherMessage) {
 		headers := headersOf(m)
@@ -76,7 +85,22 @@ func SetAside(ctx context.Context, tx store.SetAsideTx, consumer string, m *hold
 		return fmt.Errorf("inbox: %s: setting %s aside: %w", consumer, m.ID, err)
 	}
 	flagSetAside(ctx, reservation{consumer, m.ID})
-	return undoMarkChanges(ctx, tx, consumer)
+	noteSetAside(ctx)
+	if marks, ok := tx.(store.InboxTx); ok {
+		return lastEvent(ctx).undoAll(ctx, marks, consumer)
+	}
+	return nil
+}
+
+// splitBatch fails a call with several messages, in which nothing says whose marks must go back. The consumer then calls the
+// handler with fewer. In case the handler commits in spite of the error, the last mark goes back.
+func splitBatch(ctx context.Context, tx store.SetAsideTx, consumer string) error {
+	batching.InboxLogOf(ctx).MustSplit.Store(true)
+	marks, ok := tx.(store.InboxTx)
+	if last := openEvent(ctx); ok && last != nil {
+		return errors.Join(batching.ErrRunAgain, last.undo(ctx, marks, consumer))
+	}
+	return batching.ErrRunAgain
 }
 
 func asideOf(consumer string, m *holdfast.Message, reason, note string) store.Aside {

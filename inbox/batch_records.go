@@ -1,0 +1,121 @@
+package inbox
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/holdfast-mq/holdfast/internal/batching"
+	"github.com/holdfast-mq/holdfast/internal/memo"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// batchRecorder is a transaction that records many messages in one round trip.
+type batchRecorder interface {
+	RecordInboxBatch(ctx context.Context, records []store.Handled) (first []bool, err error)
+}
+
+// splitRepeatedIDs puts off each message whose id an earlier one has. It is a duplicate only if that one is applied.
+func splitRepeatedIDs(items []batchItem) (distinct, repeated []batchItem) {
+	seen := make(map[string]bool, len(items))
+	for _, item := range items {
+		if seen[item.record.ID] {
+			repeated = append(repeated, item)
+		} else {
+			distinct = append(distinct, item)
+		}
+		seen[item.record.ID] = true
+	}
+	return distinct, repeated
+}
+
+// recordBatch records messages with distinct ids, and returns those that are not duplicates.
+func recordBatch(ctx context.Context, tx store.InboxTx, items []batchItem) (fresh []batchItem, err error) {
+	records := make([]store.Handled, len(items))
+	for i, item := range items {
+		records[i] = item.record
+	}
+	first, err := recordAll(ctx, tx, records)
+	for i := range first {
+		if first[i] {
+			fresh = append(fresh, items[i])
+		}
+	}
+	return fresh, err
+}
+
+func recordAll(ctx context.Context, tx store.InboxTx, records []store.Handled) (first []bool, err error) {
+	if recorder, ok := tx.(batchRecorder); ok {
+		return recorder.RecordInboxBatch(ctx, records)
+	}
+	first = make([]bool, len(records))
+	for i, record := range records {
+		first[i], _, err = tx.RecordInbox(ctx, record)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return first, nil
+}
+
+// batchScope is one call of a Batch's Each or All. Its context carries it.
+type batchScope struct {
+	recorded   sync.Map // the reservation of each message for which Once was not called yet
+	usedOnce   atomic.Bool
+	aside      atomic.Bool
+	outOfOrder atomic.Bool
+}
+
+type batchScopeKey struct{}
+
+// inBatchScope runs fn on recorded messages, and removes the record of one that fn has not applied. Among several it cannot
+// tell which that is, so it fails, and the consumer splits the batch.
+func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn func(context.Context) error) error {
+	scope := &batchScope{}
+	for _, item := range items {
+		scope.recorded.Store(reservation{item.record.Consumer, item.record.ID}, nil)
+	}
+	log := &batching.InboxLog{Shared: len(items) > 1}
+	ctx = context.WithValue(ctx, batchScopeKey{}, scope)
+	ctx = memo.With(batching.WithInboxLog(ctx, log), new(memo.Memo))
+	err := fn(ctx)
+	aside := scope.aside.Load()
+	outOfOrder := scope.outOfOrder.Load()
+	switch record := items[0].record; {
+	case log.MustSplit.Load():
+		return batching.ErrRunAgain
+	case err != nil, record.ID == "", !aside && !outOfOrder:
+		return err
+	case log.Shared:
+		return batching.ErrRunAgain
+	case aside, !log.MovedMark.Load() && !scope.usedOnce.Load():
+		return tx.ForgetInbox(ctx, record.Consumer, record.ID)
+	default:
+		return nil
+	}
+}
+
+// takeBatchRecord reports whether a Batch has just recorded the message. A Once inside it must not take that for a duplicate.
+func takeBatchRecord(ctx context.Context, key reservation) bool {
+	scope, ok := ctx.Value(batchScopeKey{}).(*batchScope)
+	if !ok {
+		return false
+	}
+	_, recorded := scope.recorded.LoadAndDelete(key)
+	if recorded {
+		scope.usedOnce.Store(true)
+	}
+	return recorded
+}
+
+func noteSetAside(ctx context.Context) {
+	if scope, ok := ctx.Value(batchScopeKey{}).(*batchScope); ok {
+		scope.aside.Store(true)
+	}
+}
+
+func noteOutOfOrder(ctx context.Context) {
+	if scope, ok := ctx.Value(batchScopeKey{}).(*batchScope); ok {
+		scope.outOfOrder.Store(true)
+	}
+}

@@ -1,0 +1,19 @@
+package sqltx
+
+import (
+	"context"
+	"database/sql"
+)
+
+// Run calls fn in a transaction, and commits it if fn returns nil.
+func Run(ctx context.Context, db *sql.DB, fn func(*sql.Tx) error) error {
+	tx, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }() // does nothing after a commit
+	if err := fn(tx); err != nil {
+		return err
+	}
+	return tx.Commit()
+}

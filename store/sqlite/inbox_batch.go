@@ -1,0 +1,16 @@
+package sqlite
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/holdfast-mq/holdfast/internal/sqltx"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// InTx returns the Transaction of an inbox.Batch.
+func (l Layout) InTx(db *sql.DB) func(context.Context, func(*sql.Tx, store.InboxTx) error) error {
+	return func(ctx context.Context, fn func(*sql.Tx, store.InboxTx) error) error {
+		return sqltx.Run(ctx, db, func(tx *sql.Tx) error { return fn(tx, l.Tx(tx)) })
+	}
+}

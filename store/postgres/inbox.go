@@ -3,7 +3,6 @@ package postgres
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"time"
@@ -38,13 +37,10 @@ func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (bool, store.Hand
 	return was.Duplicates == 0, was, nil
 }
 
-// namesFor returns the names of the tables, for a statement with this key. It refuses a key that is not valid text,
-// because replacing bytes could make two keys equal.
+// namesFor returns the names of the tables, for a statement with this key. It refuses a key that is not valid text.
 func (t *Tx) namesFor(key ...string) (tableNames, error) {
-	for _, text := range key {
-		if !store.IsText(text) {
-			return tableNames{}, fmt.Errorf("%w: the key %q: want UTF-8 without a zero byte", store.ErrConfig, text)
-		}
+	if err := storesql.CheckKey(key...); err != nil {
+		return tableNames{}, err
 	}
 	return t.layout.names()
 }
@@ -86,9 +82,9 @@ func (t *Tx) SetMark(ctx context.Context, consumer, aggregate string, m store.Ma
 	if err != nil {
 		return err
 	}
-	nanos := sql.NullInt64{Int64: m.Time.UnixNano(), Valid: !m.Time.IsZero()}
-	if nanos.Valid && !time.Unix(0, nanos.Int64).Equal(m.Time) {
-		return fmt.Errorf("%w: a mark of the time %v: want a year from 1678 to 2262", store.ErrConfig, m.Time)
+	nanos, err := storesql.MarkNanos(m)
+	if err != nil {
+		return err
 	}
 	err = t.conn.exec(ctx, n.sql(setMarkSQL), consumer, aggregate, nanos, m.Sequence, int64(m.Stale), int64(m.Gaps))
 	return classify("setting a mark", n.grants(grantMarks), err)

@@ -3,7 +3,6 @@ package postgres
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -28,19 +27,16 @@ RETURNING (a.queue, a.key, a.type, a.payload) = ($3, $9, $10, $13)`
 // valid text, as in a binary key, are stored as U+FFFD. The payload is stored unchanged.
 func (t *Tx) PutAside(ctx context.Context, a store.Aside) error {
 	n, err := t.layout.names()
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case !store.IsID(a.ID):
-		return fmt.Errorf("%w: setting aside: ID %q: want a UUID in lower-case letters", store.ErrConfig, a.ID)
-	case len(a.Headers) > 0 && !json.Valid(a.Headers):
-		return fmt.Errorf("%w: setting aside %s: Headers are not JSON", store.ErrConfig, a.ID)
 	}
+	values, err := storesql.AsideValues(a)
+	if err != nil {
+		return err
+	}
+	values = append(values, orNullTime(a.ReplayedAt), int64(a.Replays), timeText(a.At))
 	var same bool
-	err = t.conn.queryRow(ctx, n.sql(putAsideSQL), a.ID, store.Text(a.Consumer), store.Text(a.Queue), store.Text(a.Reason), store.Text(a.Note),
-		store.Text(a.MessageID), store.Text(a.CorrelationID), store.Text(a.Exchange), store.Text(a.Key), store.Text(a.Type), store.Text(a.ContentType),
-		store.Text(string(a.Headers)), append([]byte{}, a.Payload...), orNullTime(a.ReplayedAt), int64(a.Replays), timeText(a.At)).
-		Scan(&same)
+	err = t.conn.queryRow(ctx, n.sql(putAsideSQL), values...).Scan(&same)
 	if err == nil && !same {
 		return store.ErrOtherMessage
 	}

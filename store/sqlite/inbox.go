@@ -2,7 +2,6 @@ package sqlite
 
 import (
 	"context"
-	"database/sql"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/sqltx"
@@ -49,7 +48,7 @@ func (t *Tx) LockMark(ctx context.Context, consumer, aggregate string) (store.Ma
 	return marks[0], true, nil
 }
 
-// SetMark implements [store.InboxTx].
+// SetMark implements [store.InboxTx]. m.Time must be in the years 1678 to 2262.
 func (t *Tx) SetMark(ctx context.Context, consumer, aggregate string, m store.Mark) error {
 	if err := t.check(ctx); err != nil {
 		return err
@@ -58,8 +57,14 @@ func (t *Tx) SetMark(ctx context.Context, consumer, aggregate string, m store.Ma
 INSERT INTO {marks} (consumer, aggregate, time, sequence, stale, gaps) VALUES (?, ?, ?, ?, ?, ?)
 ON CONFLICT (consumer, aggregate) DO UPDATE SET
 	time = excluded.time, sequence = excluded.sequence, stale = excluded.stale, gaps = excluded.gaps`
-	nanos := sql.NullInt64{Int64: m.Time.UnixNano(), Valid: !m.Time.IsZero()}
-	_, err := t.conn.ExecContext(ctx, t.sql(statement), consumer, aggregate, nanos, m.Sequence, m.Stale, m.Gaps)
+	if err := storesql.CheckKey(consumer, aggregate); err != nil {
+		return err
+	}
+	nanos, err := storesql.MarkNanos(m)
+	if err != nil {
+		return err
+	}
+	_, err = t.conn.ExecContext(ctx, t.sql(statement), consumer, aggregate, nanos, m.Sequence, m.Stale, m.Gaps)
 	return classify("setting a mark", err)
 }
 

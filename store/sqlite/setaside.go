@@ -2,7 +2,6 @@ package sqlite
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"time"
 
@@ -19,17 +18,18 @@ func (t *Tx) PutAside(ctx context.Context, a store.Aside) error {
 	if err := t.check(ctx); err != nil {
 		return err
 	}
-	if !store.IsID(a.ID) {
-		return fmt.Errorf("%w: setting aside: ID %q: want a UUID in lower-case letters", store.ErrConfig, a.ID)
+	values, err := storesql.AsideValues(a)
+	if err != nil {
+		return err
 	}
 	const statement = `
-INSERT INTO {set_aside} (id, consumer, queue, reason, note, message_id, correlation_id, exchange, key, type, content_type, headers, payload, at)
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, min(coalesce(?, {now}), {now}))
+INSERT INTO {set_aside} (id, consumer, queue, reason, note, message_id, correlation_id, exchange, key, type, content_type, headers, payload,
+	redriven_at, redrives, at)
+VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, nullif(?, ''), ?, ?, ?, min(coalesce(?, {now}), {now}))
 ON CONFLICT (consumer, reason, message_id) WHERE message_id <> '' DO UPDATE SET redriven_at = redriven_at + 1 -- see sentSQL
 WHERE (queue, key, type, payload) = (excluded.queue, excluded.key, excluded.type, excluded.payload)`
-	headers := sql.NullString{String: string(a.Headers), Valid: a.Headers != nil}
-	result, err := t.conn.ExecContext(ctx, t.sql(statement), a.ID, a.Consumer, a.Queue, a.Reason, a.Note, a.MessageID, a.CorrelationID,
-		a.Exchange, a.Key, a.Type, a.ContentType, headers, append([]byte{}, a.Payload...), microsOf(a.At))
+	values = append(values, microsOf(a.ReplayedAt), a.Replays, microsOf(a.At))
+	result, err := t.conn.ExecContext(ctx, t.sql(statement), values...)
 	if isDuplicate(err) {
 		return fmt.Errorf("%w: setting aside %s: %w", store.ErrDuplicate, a.ID, err)
 	}

@@ -15,6 +15,7 @@ var markCases = []testCase{
 	{name: "a_mark_that_is_not_there_yet_is_waited_for_too", run: func(fx *fixture) { markWaits(fx, false) }},
 	{name: "many_who_add_one_lose_none", run: markAtOnce},
 	{name: "a_lock_alone_makes_no_mark", run: markLockAlone},
+	{name: "a_mark_that_cannot_be_stored_is_refused", run: markRefused},
 }
 
 func markReturns(fx *fixture, kind string) {
@@ -132,5 +133,21 @@ func markLockAlone(fx *fixture) {
 		return err
 	})
 	_, err := fx.s.Mark(fx.ctx(), "billing", "order-1")
+	fx.wantError(err, store.ErrNotFound)
+}
+
+func markRefused(fx *fixture) {
+	fx.commit(func(tx Tx) error {
+		for _, year := range []int{1600, 9999} {
+			mark := store.Mark{Time: time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)}
+			fx.wantError(tx.SetMark(fx.ctx(), "billing", "deal", mark), store.ErrConfig)
+		}
+		for _, key := range []string{"a\x00", "a\xff"} {
+			fx.wantError(tx.SetMark(fx.ctx(), "billing", key, store.Mark{}), store.ErrConfig)
+			fx.wantError(tx.SetMark(fx.ctx(), key, "deal", store.Mark{}), store.ErrConfig)
+		}
+		return nil
+	})
+	_, err := fx.s.Mark(fx.ctx(), "billing", "deal")
 	fx.wantError(err, store.ErrNotFound)
 }

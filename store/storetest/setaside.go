@@ -28,6 +28,9 @@ var asideCases = []testCase{
 	{name: "after_a_replay_it_may_be_set_aside_again", run: replayThenAside},
 	{name: "an_earlier_time_is_kept", run: eachTxKind(asideEarlier)},
 	{name: "drop_removes_one_row", run: asideDrop},
+	{name: "earlier_replays_are_kept", run: asideReplayedBefore},
+	{name: "headers_are_json_or_empty", run: asideHeaders},
+	{name: "a_note_becomes_valid_text", run: asideBinaryNote},
 }
 
 func newAside(messageID, reason string) store.Aside {
@@ -273,4 +276,38 @@ func replayCancelled(fx *fixture) {
 	ctx, cancel := context.WithCancel(fx.ctx())
 	fx.must(fx.s.ReplayAsides(ctx, []string{id}, func(rows []store.Aside) []string { cancel(); return allSent(rows) }))
 	equal(fx, "rows", len(fx.asides(store.AsideFilter{})), 0)
+}
+
+// storedAside commits a row and reads it back.
+func (fx *fixture) storedAside(a store.Aside) store.Aside {
+	fx.Helper()
+	got, err := fx.s.Aside(fx.ctx(), fx.aside(a)[0])
+	fx.must(err)
+	return got
+}
+
+func asideReplayedBefore(fx *fixture) {
+	a := newAside(newID(), "invalid_state")
+	a.Replays = 3
+	a.ReplayedAt = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	got := fx.storedAside(a)
+	equal(fx, "replays", got.Replays, a.Replays)
+	equal(fx, "time of the last replay", got.ReplayedAt, a.ReplayedAt)
+}
+
+func asideHeaders(fx *fixture) {
+	a := newAside(newID(), "invalid_state")
+	a.Headers = []byte("{")
+	fx.commit(func(tx Tx) error {
+		fx.wantError(tx.PutAside(fx.ctx(), a), store.ErrConfig)
+		return nil
+	})
+	a.Headers = []byte{}
+	equal(fx, "length of the headers", len(fx.storedAside(a).Headers), 0)
+}
+
+func asideBinaryNote(fx *fixture) {
+	a := newAside(newID(), "invalid_state")
+	a.Note = "a\xffb\x00"
+	equal(fx, "note", fx.storedAside(a).Note, "a\uFFFDb\uFFFD")
 }

@@ -1,14 +1,11 @@
 package dlqformat
 
-import (
-	"cmp"
-	"strconv"
-)
+import "cmp"
 
 // MessageID returns the id that a library keeps outside of the message id property, or "".
 func MessageID(headers map[string]any, body []byte) string {
 	h := table(headers)
-	if id := cmp.Or(h.text(watermillID), h.text("NServiceBus.MessageId"), h.text("rbs2-msg-id"), cloudEventID(h)); id != "" {
+	if id := cmp.Or(h.text(watermillID), h.text("NServiceBus.MessageId"), h.text("rbs2-msg-id"), binaryCloudEventID(h)); id != "" {
 		return id
 	}
 	for _, l := range []*library{&celery, &dramatiq, &laravel} { // their tasks look the same before they fail
@@ -16,15 +13,5 @@ func MessageID(headers map[string]any, body []byte) string {
 			return r.ID
 		}
 	}
-	return ""
-}
-
-// cloudEventID includes the source, because an event's id is unique only within it.
-func cloudEventID(h table) string {
-	for _, prefix := range []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"} {
-		if id, source := h.text(prefix+"id"), h.text(prefix+"source"); id != "" && source != "" {
-			return strconv.Quote(source) + " " + id
-		}
-	}
-	return ""
+	return structuredCloudEventID(body)
 }

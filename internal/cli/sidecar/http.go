@@ -236,6 +236,9 @@ func setHeaders(h http.Header, m *holdfast.Message) {
 	for _, f := range metadataOf(m) {
 		set("Holdfast-"+f.name, f.value)
 	}
+	for _, f := range cloudEventHeaders(m) {
+		set(f.name, f.value)
+	}
 	for _, f := range headersOf(m) {
 		set("Holdfast-Header-"+f.name, f.value)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/inbox"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
@@ -26,7 +27,7 @@ func metadataOf(m *holdfast.Message) []metadataField {
 		{"Try", strconv.Itoa(m.Try)},
 		{"Lap", strconv.Itoa(m.Lap)},
 		{"Redelivered", strconv.FormatBool(m.Redelivered)},
-		{"Message-Id", m.ID},
+		{"Message-Id", inbox.Of(m).Message},
 		{"Correlation-Id", m.CorrelationID},
 		{"Reply-To", m.ReplyTo},
 		{"Exchange", m.Origin.Exchange},
@@ -43,6 +44,14 @@ func metadataOf(m *holdfast.Message) []metadataField {
 		all = append(all, metadataField{"Timestamp", m.Timestamp.UTC().Format(time.RFC3339)})
 	}
 	return slices.DeleteFunc(all, func(f metadataField) bool { return f.value == "" })
+}
+
+// textMessageID leaves out a binary id. JSON would replace its bytes, so two messages could get the same id.
+func textMessageID(m *holdfast.Message) string {
+	if id := inbox.Of(m).Message; utf8.ValidString(id) {
+		return id
+	}
+	return ""
 }
 
 // isTombstone is kafka.IsTombstone, without the import of a driver.

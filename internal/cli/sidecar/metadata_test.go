@@ -52,3 +52,46 @@ func TestATombstoneDiffersFromAnEmptyBody(t *testing.T) {
 		}
 	}
 }
+
+func TestEachHandlerGetsTheIDOfTheInbox(t *testing.T) {
+	for want, m := range map[string]*holdfast.Message{
+		"own":       {ID: "own"},
+		"watermill": {Headers: map[string]any{"_watermill_message_uuid": "watermill"}},
+		`"/shop" 1`: {ID: "p", Headers: map[string]any{"x-holdfast-record-position": "p", "ce_id": "1", "ce_source": "/shop"}},
+		`"/shop" 2`: {Body: []byte(`{"specversion":"1.0","id":"2","source":"/shop","type":"paid"}`)},
+	} {
+		h := http.Header{}
+		setHeaders(h, m)
+		if got := h.Get("Holdfast-Message-Id"); got != want {
+			t.Errorf("HTTP gets %q, want %q", got, want)
+		}
+		if got := messageEnv(m); !slices.Contains(got, "HOLDFAST_MESSAGE_ID="+want) {
+			t.Errorf("a command gets %q, want %q", got, want)
+		}
+		if got := newWorkerRequest("1", m).MessageID; got != want {
+			t.Errorf("a worker gets %q, want %q", got, want)
+		}
+	}
+}
+
+func TestAWorkerGetsNoBinaryID(t *testing.T) {
+	if line := newWorkerRequest("1", &holdfast.Message{ID: "\xff"}).encode(); strings.Contains(string(line), "message_id") {
+		t.Errorf("got %s", line)
+	}
+}
+
+func TestABinaryCloudEventGetsTheHeadersOfHTTP(t *testing.T) {
+	for _, prefix := range []string{"ce_", "ce-", "cloudEvents:", "cloudEvents_"} {
+		h := http.Header{}
+		setHeaders(h, &holdfast.Message{Headers: map[string]any{
+			prefix + "id": []byte("1"), prefix + "source": "/shop", prefix + "subject": "5% \"€\"\n", prefix + "datacontenttype": "text/xml",
+		}})
+		for name, want := range map[string]string{
+			"ce-id": "1", "ce-source": "/shop", "ce-subject": "5%25%20%22%E2%82%AC%22%0A", "Content-Type": "text/xml", "ce-datacontenttype": "",
+		} {
+			if got := h.Get(name); got != want {
+				t.Errorf("%s: %s is %q, want %q", prefix, name, got, want)
+			}
+		}
+	}
+}

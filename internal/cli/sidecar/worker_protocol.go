@@ -45,7 +45,7 @@ func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
 	req := workerRequest{
 		ID: id, Body: m.Body, Attempt: m.Attempt, Try: m.Try, Lap: m.Lap, Redelivered: m.Redelivered || m.Try > 1, OrderingKey: m.OrderingKey,
 		Queue: m.Origin.Queue, Headers: map[string]string{}, Exchange: m.Origin.Exchange, Key: m.Origin.Key,
-		MessageID: m.ID, CorrelationID: m.CorrelationID, ReplyTo: m.ReplyTo,
+		MessageID: textMessageID(m), CorrelationID: m.CorrelationID, ReplyTo: m.ReplyTo,
 		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Type: m.Type, AppID: m.AppID, Tombstone: isTombstone(m),
 	}
 	if req.Body == nil {

@@ -1,0 +1,44 @@
+package dlqformat
+
+import (
+	"bytes"
+	"encoding/json"
+	"strconv"
+)
+
+// CloudEventPrefix returns how the headers of a CloudEvent in binary mode begin, or "" for another message.
+func CloudEventPrefix(headers map[string]any) string {
+	h := table(headers)
+	for _, prefix := range []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"} {
+		if h.text(prefix+"id") != "" && h.text(prefix+"source") != "" {
+			return prefix
+		}
+	}
+	return ""
+}
+
+func binaryCloudEventID(h table) string {
+	prefix := CloudEventPrefix(h)
+	if prefix == "" {
+		return ""
+	}
+	return cloudEventID(h.text(prefix+"source"), h.text(prefix+"id"))
+}
+
+// structuredCloudEventID goes by the four required attributes, because many producers set no content type.
+func structuredCloudEventID(body []byte) string {
+	var event map[string]json.RawMessage // a struct would also take "ID"
+	if !bytes.Contains(body, []byte(`"specversion"`)) || json.Unmarshal(body, &event) != nil {
+		return ""
+	}
+	var id, source string
+	for name, value := range map[string]*string{"id": &id, "source": &source, "specversion": new(string), "type": new(string)} {
+		if json.Unmarshal(event[name], value) != nil || *value == "" {
+			return ""
+		}
+	}
+	return cloudEventID(source, id)
+}
+
+// cloudEventID includes the source, because an event's id is unique only within it.
+func cloudEventID(source, id string) string { return strconv.Quote(source) + " " + id }

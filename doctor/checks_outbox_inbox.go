@@ -178,7 +178,7 @@ var storeChecks = []Check{
 					Summary:  fmt.Sprintf("it remembers %s, and a parked message is %s old: a replay can apply it twice", formatAge(i.Oldest), formatAge(oldest)),
 					Evidence: []string{fmt.Sprintf("the oldest record is from %s ago", i.Oldest.Round(time.Second)), fmt.Sprintf("the oldest parked message is in %s", where)},
 					Notice:   "after a replay, something is done twice",
-					Remedy:   []string{"Prune it with inbox.KeepPruned, which keeps what a parked message can need.", "Check older messages before you replay them."},
+					Remedy:   []string{"Prune it with inbox.KeepPruned or holdfast inbox prune, which keep what a parked message can need.", "Check older messages before you replay them."},
 					Limits:   "the doctor matches queues to an inbox by name, manifest and --queue; an inbox that is younger than the message has forgotten nothing",
 				})
 			}
@@ -218,7 +218,7 @@ var storeChecks = []Check{
 					Summary:  fmt.Sprintf("the oldest is from %s ago, and the doctor saw no message that needs it", formatAge(i.Oldest)),
 					Evidence: []string{fmt.Sprintf("the oldest message that is parked or set aside waits for %s %s", waits.Round(time.Second), where)},
 					Notice:   "nothing yet; the table grows until the disk is full",
-					Remedy:   []string{"Run inbox.KeepPruned beside the consumer. If it runs, its log says why it removes nothing."},
+					Remedy:   []string{"Run inbox.KeepPruned beside the consumer, or holdfast inbox prune every hour. If it runs, its log says why it removes nothing."},
 					Limits:   "it may keep them for longer on purpose (inbox.Retention)",
 				})
 			}

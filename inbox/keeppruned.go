@@ -40,7 +40,7 @@ func KeepPruned(ctx context.Context, in store.Inbox, consumer string, r Retentio
 		return err
 	}
 	for ctx.Err() == nil {
-		if err := pruneIfDue(ctx, in, consumer, r); err != nil && ctx.Err() == nil {
+		if _, err := PruneIfDue(ctx, in, consumer, r); err != nil && ctx.Err() == nil {
 			slog.WarnContext(ctx, "holdfast: inbox not pruned", "consumer", consumer, "error", err)
 		}
 		select {
@@ -51,22 +51,27 @@ func KeepPruned(ctx context.Context, in store.Inbox, consumer string, r Retentio
 	return nil
 }
 
-func pruneIfDue(ctx context.Context, in store.Inbox, consumer string, r Retention) error {
+// PruneIfDue is one step of [KeepPruned], for a job that runs every hour or so. It returns how many records it has removed.
+func PruneIfDue(ctx context.Context, in store.Inbox, consumer string, r Retention) (int, error) {
+	r = r.withDefaults()
+	if err := r.check(in, consumer); err != nil {
+		return 0, err
+	}
 	was, err := in.Mark(ctx, consumer, lastPrunedMark)
 	known := err == nil
 	switch {
 	case err != nil && !errors.Is(err, store.ErrNotFound):
-		return fmt.Errorf("asking when it was done last: %w", err)
+		return 0, fmt.Errorf("asking when it was done last: %w", err)
 	case known && time.Since(was.Time).Abs() < pruneInterval:
-		return nil
+		return 0, nil
 	}
 	at, found, err := r.OldestParked(ctx)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	waits, waiting, err := oldestParkedOrAside(ctx, in, consumer, at, found)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	now := store.Mark{Time: time.Now()}
 	if waiting {
@@ -74,14 +79,13 @@ func pruneIfDue(ctx context.Context, in store.Inbox, consumer string, r Retentio
 	}
 	mine, err := claimPruning(ctx, in, consumer, was, now)
 	if err != nil || !mine || !known { // on the first day, nobody knows what was parked the day before
-		return err
+		return 0, err
 	}
 	if yesterday := time.UnixMicro(was.Sequence); was.Sequence != 0 && (!waiting || yesterday.Before(waits)) {
 		at, found = yesterday, true
 	}
 	r.OldestParked = func(context.Context) (time.Time, bool, error) { return at, found, nil }
-	_, err = Prune(ctx, in, consumer, r)
-	return err
+	return Prune(ctx, in, consumer, r)
 }
 
 // oldestParkedOrAside returns when the oldest message began to wait, whether it is parked (at, if found) or set aside in the same

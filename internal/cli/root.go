@@ -83,7 +83,7 @@ func addCommands(root *cobra.Command, r *cmdutil.Runtime) {
 	group("store", "Use the failure store and the web console:",
 		servecmd.NewServe(r), storecmd.NewGroups(r), storecmd.NewMessages(r), storecmd.NewPlan(r), storecmd.NewAudit(r), storecmd.NewErase(r), storecmd.NewStore(r))
 	group("outbox", "Run an outbox or an inbox:",
-		outboxcmd.NewMigrate(r), outboxcmd.NewRelay(r), outboxcmd.NewOutbox(r), outboxcmd.NewSetAside(r))
+		outboxcmd.NewMigrate(r), outboxcmd.NewRelay(r), outboxcmd.NewOutbox(r), outboxcmd.NewInbox(r), outboxcmd.NewSetAside(r))
 	group("monitor", "Monitor and test:",
 		servecmd.NewHealth(r), doctorcmd.NewRules(r), doctorcmd.NewTopology(r), doctorcmd.NewProvision(r), publishcmd.NewPublish(r), democmd.NewChaos(r))
 	group("other", "Other commands:", newVersion(r))

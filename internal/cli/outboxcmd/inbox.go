@@ -1,0 +1,140 @@
+package outboxcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// NewInbox returns the command holdfast inbox.
+func NewInbox(r *cmdutil.Runtime) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "inbox",
+		Short: "Prune the inbox of a service in any language",
+		Args:  cmdutil.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newInboxPrune(r))
+	return cmd
+}
+
+type inboxPruneFlags struct {
+	db       cmdutil.StoreFlags
+	consumer string
+	queues   []string
+	keep     time.Duration
+	shared   bool
+}
+
+func newInboxPrune(r *cmdutil.Runtime) *cobra.Command {
+	var f inboxPruneFlags
+	cmd := &cobra.Command{
+		Use:   "prune",
+		Short: "Remove the records that no redelivery or replay can need",
+		Long: "Prune removes a consumer's old records, but keeps those that a parked, stored or set-aside message\n" +
+			"may need. Run it every hour. It prunes once in 24 hours, and the first time only notes what is parked.\n\n" +
+			"If your failure store is in another database, set HOLDFAST_CONFIG to the file of holdfast serve.",
+		Example: "  holdfast inbox prune --consumer billing --queue orders --queue refunds",
+		Args:    cmdutil.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if f.consumer == "" || len(f.queues) == 0 {
+				return cmdutil.Usagef("give --consumer, and --queue for each queue that it consumes")
+			}
+			if f.keep < inbox.MinKeep || f.keep > inbox.MaxKeep {
+				return cmdutil.Usagef("--keep must be from a second to ten years, not %v", f.keep)
+			}
+			ctx := cmd.Context()
+			return f.db.WithTables(ctx, r, func(s app.Store) error {
+				return r.WithBroker(ctx, f.shared, func(b app.Broker) error { return f.run(ctx, r, s, b) })
+			})
+		},
+	}
+	f.db.Add(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.consumer, "consumer", "", "the consumer's `NAME` in the inbox; required")
+	flags.StringArrayVar(&f.queues, "queue", nil, "a `QUEUE` that it consumes; name every one (repeatable)")
+	flags.DurationVar(&f.keep, "keep", store.Keep, "the longest `TIME` that a message can be on its way")
+	flags.BoolVar(&f.shared, "shared", false, "the service parks into the queue that all consumers share, <namespace>.parked")
+	return cmd
+}
+
+func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store, b app.Broker) error {
+	if err := f.checkQueues(ctx, b); err != nil {
+		return err
+	}
+	if err := f.warnOfUnknownConsumer(ctx, r, s); err != nil {
+		return err
+	}
+	kept, err := f.openFailureStore(ctx, r)
+	if err != nil {
+		return err
+	}
+	defer kept.Close()
+	n, err := inbox.PruneIfDue(ctx, s, f.consumer, inbox.Retention{Keep: f.keep, OldestParked: failures.New(kept).OldestParked(b, f.queues...)})
+	removed := "removed " + textfmt.Count(n, "record")
+	if err != nil {
+		return fmt.Errorf("%s: %w", removed, err)
+	}
+	if n == 0 {
+		r.Notef("records are removed once in 24 hours, from the second day on, unless a parked message may need them")
+	}
+	return r.PrintResult(rowsResult{"result", "pruned", n, 0}, removed, 0, 0)
+}
+
+// checkQueues refuses a wrong name, which would look like a queue without parked messages.
+func (f *inboxPruneFlags) checkQueues(ctx context.Context, b app.Broker) error {
+	for _, queue := range f.queues {
+		parked, _ := b.ParkedPlace(queue)
+		for _, name := range []string{queue, parked} {
+			if _, err := b.Depth(ctx, name); err != nil {
+				return fmt.Errorf("nothing was removed; --queue, --namespace and --shared must be those of a Holdfast consumer: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+func (f *inboxPruneFlags) warnOfUnknownConsumer(ctx context.Context, r *cmdutil.Runtime, s store.Inbox) error {
+	all, err := s.Inboxes(ctx)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, in := range all {
+		if in.Consumer == f.consumer {
+			return nil
+		}
+		names = append(names, in.Consumer)
+	}
+	r.Warnf("the inbox has no records of this consumer; its consumers are %q", names)
+	return nil
+}
+
+// openFailureStore opens the store that serve's file names, or else the inbox's database.
+func (f *inboxPruneFlags) openFailureStore(ctx context.Context, r *cmdutil.Runtime) (app.Store, error) {
+	at, err := f.db.Config(r)
+	if err != nil {
+		return nil, err
+	}
+	if file := r.FlagOrEnv("", cmdutil.ConfigVariables); file != "" {
+		named, err := app.StoreIn(&settings.File{Name: file, Getenv: r.Getenv})
+		if err != nil {
+			return nil, cmdutil.Usagef("the store in HOLDFAST_CONFIG cannot be read: %w", err)
+		}
+		named.URL = cmp.Or(r.FlagOrEnv(named.URL, cmdutil.StoreVariables), at.URL)
+		at = named
+	}
+	at.Existing = true
+	return r.OpenStore(ctx, at)
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/columns"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -35,7 +36,11 @@ func NewMessages(r *cmdutil.Runtime) *cobra.Command {
 				return cmdutil.Usagef("--columns: %v", err)
 			}
 			defer d.WarnIfIncomplete()
-			return d.listMessages(ctx, filterFromArgs(args), page, names...)
+			f, err := d.resolvePasted(ctx, filterFromArgs(args))
+			if err != nil {
+				return err
+			}
+			return d.listMessages(ctx, f, page, names...)
 		}),
 	}
 	db.Add(cmd)
@@ -141,6 +146,10 @@ func (d *Session) explainEmpty(ctx context.Context, f failures.Filter) error {
 		d.printf("Nothing matches.")
 	}
 	wider, how := []failures.Filter{f.Without("state").And("state", "all")}, []string{"In other states"}
+	if text := failures.Filter(filter.AsText(string(f))); text != f {
+		wider = append(wider, text)
+		how = append(how, "As text")
+	}
 	if parts := f.Parts(); len(parts) > 1 && len(parts) <= render.ShortList {
 		for i, part := range slices.Backward(parts) {
 			wider, how = append(wider, filterFromArgs(slices.Concat(parts[:i], parts[i+1:]))), append(how, "Without "+part)

@@ -1,0 +1,37 @@
+package filter
+
+import (
+	"slices"
+	"strconv"
+	"time"
+)
+
+// AsText reads each part such as code=51 as words instead of a comparison.
+// It leaves other operators alone: as words, qty!=1 would find a qty of 1.
+func AsText(text string) string {
+	return rewritePasted(text, func(c *Node, part string) string {
+		if c.operator != "=" {
+			return part
+		}
+		return strconv.Quote(part)
+	})
+}
+
+// AsErrorText reads each comparison as a text that the error must have. Words ignore punctuation, and error: alone would take code=512.
+func AsErrorText(text string) string {
+	return rewritePasted(text, func(_ *Node, part string) string { return strconv.Quote(part) + " error:" + strconv.Quote(part) })
+}
+
+// rewritePasted leaves alone what is clearly meant as a comparison: one with body. or header., or under NOT or OR.
+func rewritePasted(text string, with func(c *Node, part string) string) string {
+	root, err := Parse(text, time.Now())
+	if err != nil {
+		return text
+	}
+	for _, c := range slices.Backward(root.Children) {
+		if c.Kind == Comparison && c.source == "" && !c.Wild() && isLiteral("", c.Name) {
+			text = text[:c.start] + with(c, text[c.start:c.end]) + text[c.end:]
+		}
+	}
+	return text
+}

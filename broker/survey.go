@@ -20,6 +20,9 @@ type Survey struct {
 	Product string
 	Sources []SourceSurvey
 
+	// DeadLetters has the number of messages in each dead-letter queue that has any. The doctor fills it in.
+	DeadLetters map[string]int
+
 	// Trouble lists problems of the whole broker, for people. Each begins with the
 	// thing that it concerns, as in "stream ORDERS: it has no leader". Unknown lists
 	// what could not be found out about the broker, and why.
@@ -54,8 +57,15 @@ type SourceSurvey struct {
 	Detour          bool
 	DetourRetention time.Duration
 
-	// Unread is as in [Depth].
+	// Unread is as in [Depth]. Copies is how many retries and holds wait beside the queue, if the driver counts them.
 	Unread string
+	Copies int
+
+	// OtherClient is true if the driver knows that Holdfast does not consume the queue.
+	OtherClient bool
+
+	// Looping describes messages that the broker delivers again and again, or is empty.
+	Looping string
 
 	// Risks lists rules of the broker that delete messages before anybody has received
 	// them, or refuse new ones, soon or already.
@@ -75,8 +85,9 @@ type SourceSurvey struct {
 	DeadBounds  []string
 
 	// Stranded lists messages that no consumer will ever get, by their number on the
-	// broker.
-	Stranded []string
+	// broker. MoreStranded counts those whose numbers are not known.
+	Stranded     []string
+	MoreStranded int
 
 	// Parked is how many messages are parked, and ParkedOldest is the age of the
 	// oldest; 0 if the broker does not say. ParkedBounds lists rules of the broker that

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,25 +47,25 @@ var brokerChecks = []Check{
 	{
 		ID: "HF121", Title: "messages that no consumer will ever get", Needs: SourceBroker, Runbook: crashPage,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
-			if len(s.Stranded) == 0 {
+			total := len(s.Stranded) + s.MoreStranded
+			if total == 0 {
 				return nil
 			}
-			evidence := []string{"sequence numbers: " + strings.Join(truncateList(s.Stranded), ", ")}
+			evidence := []string{"sequence numbers: " + cmp.Or(strings.Join(truncateList(s.Stranded), ", "), "not known")}
 			if s.NativeLimit > 0 {
 				evidence = append(evidence, fmt.Sprintf("the broker stops after %d deliveries", s.NativeLimit))
 			}
-			remedy := []string{"Raise or remove the limit, so that no more follow. It does not bring these back."}
-			if stream, consumer, ok := strings.Cut(s.Queue, "/"); ok {
+			remedy := []string{"See those that can be found, and then replay or discard them:", listParkedCommand(f, s)}
+			if stream, consumer, ok := strings.Cut(s.Queue, "/"); ok && !s.OtherClient {
 				remedy = append(remedy,
+					"Remove the limit, so that no more follow. It does not bring these back.",
 					"nats consumer edit --max-deliver=-1 "+textfmt.ShellOperands(stream, consumer),
-					"nats stream get "+textfmt.ShellOperands(stream, s.Stranded[0]),
 				)
 			}
-			remedy = append(remedy, "Publish each of them again, and only then delete the old one.")
 			return &Finding{
-				Severity: Error, Summary: fmt.Sprintf("the broker will never deliver at least %s of this queue", count(int64(len(s.Stranded)), "message")),
+				Severity: Error, Summary: fmt.Sprintf("the broker will never deliver at least %s of this queue", count(int64(total), "message")),
 				Evidence: evidence,
-				Notice:   "these messages are never processed; they are in no dead-letter queue, and nobody parked them",
+				Notice:   "these messages are never processed, unless somebody replays them",
 				Remedy:   remedy,
 				Limits:   "the doctor cannot tell how far their handlers got",
 			}
@@ -106,7 +108,7 @@ var brokerChecks = []Check{
 			if f.Service != nil && len(f.Service.Rungs) > 0 {
 				attempts, whose = len(f.Service.Rungs)+1, "the service's backoff schedule"
 			}
-			if s.NativeLimit == 0 || s.NativeLimit > attempts {
+			if s.OtherClient || s.NativeLimit == 0 || s.NativeLimit > attempts {
 				return nil
 			}
 			return &Finding{
@@ -195,18 +197,21 @@ var brokerChecks = []Check{
 				Severity: Error, Summary: "it is " + s.Stopped,
 				Evidence: []string{backlogText(s)},
 				Notice:   "work from this queue has stopped, although its consumers look healthy",
-				Remedy:   []string{"If somebody has paused it, ask them to resume it. If a limit is reached, restart the consumers that hold the messages."},
+				Remedy: []string{
+					"If somebody has paused it, ask them to resume it.",
+					"If a limit is reached, see the service's log. Restart a consumer that hangs. If messages fail each time, park them with holdfast consume, or set a delivery limit.",
+				},
 			}
 		}),
 	},
 	{
 		ID: "HF130", Title: "queue with messages and no consumer", Needs: SourceBroker, Runbook: crashPage,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
-			if s.Consumers != 0 || s.Ready == 0 || s.Stopped != "" {
+			if s.Consumers != 0 || s.Ready+s.Copies == 0 || s.Stopped != "" {
 				return nil
 			}
 			return &Finding{
-				Severity: Error, Summary: countWaiting(int64(s.Ready), "message") + ", and there is no consumer",
+				Severity: Error, Summary: countWaiting(int64(s.Ready+s.Copies), "message") + ", and there is no consumer",
 				Evidence: []string{backlogText(s)},
 				Notice:   "work from this queue has stopped, and no service reports an error",
 				Remedy:   []string{"Start the service that consumes it. If it is already running, restart it."},
@@ -298,14 +303,45 @@ var brokerChecks = []Check{
 			}
 			return &Finding{
 				Severity: Warning, Summary: "its consumers do not read Holdfast's retries, holds and replays",
-				Evidence: []string{s.Unread},
+				Evidence: []string{s.Unread, backlogText(s)},
 				Notice:   "copies that wait are never processed, and replays to this queue are refused",
 				Remedy: []string{
 					"Run a consumer or sidecar of Holdfast until it has finished the copies that wait.",
-					"If the service stays with its client, then delete the retry, hold and parked topics once they are empty.",
+					"If the service stays with its client, then delete the retry, hold and parked topics once they are empty; on JetStream, its consumer of the work stream.",
 				},
 			}
 		}),
+	},
+	{
+		ID: "HF137", Title: "messages that are delivered again and again", Needs: SourceBroker, Runbook: "poison-message.md",
+		Find: perSource(func(_ *Facts, s *broker.SourceSurvey) *Finding {
+			if s.Looping == "" {
+				return nil
+			}
+			return &Finding{
+				Severity: Warning, Summary: "its consumers get the same messages again and again, without a limit",
+				Evidence: []string{s.Looping, backlogText(s)},
+				Notice:   "these messages are not processed; when they fill the limit of unacknowledged messages, all work stops",
+				Remedy:   []string{"See the service's log. If they fail each time, park them with holdfast consume, or set a delivery limit."},
+				Limits:   "a service that postpones messages on purpose looks the same",
+			}
+		}),
+	},
+	{
+		ID: "HF138", Title: "dead letters of other clients that wait for a person", Needs: SourceBroker, Runbook: deadLetterPage,
+		Find: func(f *Facts) (found []Finding) {
+			for _, queue := range slices.Sorted(maps.Keys(f.Broker.Survey.DeadLetters)) {
+				n := int64(f.Broker.Survey.DeadLetters[queue])
+				found = append(found, Finding{
+					Severity: Info, Subject: fmt.Sprintf("queue %q", queue), Summary: countWaiting(n, "failed message") + " for a person",
+					Evidence: []string{count(n, "dead letter")},
+					Notice:   "these messages have not been processed",
+					Remedy:   []string{"holdfast parked --from " + textfmt.ShellWord(queue), "Then replay, discard or export them."},
+					Limits:   "letters that your own job has sent again are counted while the broker keeps them",
+				})
+			}
+			return found
+		},
 	},
 }
 
@@ -380,6 +416,9 @@ func parkedExpiresSoon(s *broker.SourceSurvey) bool {
 // backlogText describes a queue's backlog.
 func backlogText(s *broker.SourceSurvey) string {
 	text := fmt.Sprintf("%d waiting, %d with consumers", s.Ready, s.Unsettled)
+	if s.Copies > 0 {
+		text += fmt.Sprintf(", %d held or waiting for a retry", s.Copies)
+	}
 	if s.Oldest > 0 {
 		text += "; the oldest has waited for " + formatAge(s.Oldest)
 	}

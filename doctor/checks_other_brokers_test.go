@@ -50,6 +50,8 @@ var otherBrokerFaults = map[string]func(*broker.Survey, *broker.SourceSurvey){
 	"HF133": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Expires = time.Hour },
 	"HF135": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Stuck = []string{"partition 2 stays at offset 7"} },
 	"HF136": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Unread = "no member reads its copies" },
+	"HF137": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Looping = "1 message unacknowledged" },
+	"HF138": func(v *broker.Survey, _ *broker.SourceSurvey) { v.DeadLetters = map[string]int{"DLQ": 3} },
 	"HF134": func(v *broker.Survey, _ *broker.SourceSurvey) {
 		v.Trouble = []string{"stream ORDERS: it has no leader"}
 	},

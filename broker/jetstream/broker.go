@@ -28,6 +28,7 @@ type Broker struct {
 	conn     *conn
 	sessions map[*session]bool
 	lost     map[source][]lostDelivery
+	clients  map[source]clientSighting
 }
 
 var (
@@ -56,7 +57,7 @@ func Open(_ context.Context, conf Config) (*Broker, error) {
 	conf.params, _ = readParams(conf.URL) // checked above
 	return &Broker{
 		conf: &conf, names: names{conf.Namespace}, dialing: make(chan struct{}, 1),
-		sessions: map[*session]bool{}, lost: map[source][]lostDelivery{},
+		sessions: map[*session]bool{}, lost: map[source][]lostDelivery{}, clients: map[source]clientSighting{},
 	}, nil
 }
 
@@ -69,6 +70,9 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	c, err := b.connection(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if err := checkVersion(c.nc.ConnectedServerVersion()); err != nil {
+		return nil, classify("consume", err)
 	}
 	f, err := c.describeSource(ctx, src)
 	if err != nil {

@@ -60,9 +60,6 @@ func dial(conf Config) (*conn, error) {
 	if c.js, err = jetstream.NewWithAPIPrefix(nc, inDomain(c.params.domain, apiPrefix)); err == nil {
 		c.requests, err = newRequestMux(nc, c.params.domain)
 	}
-	if err == nil {
-		err = checkVersion(nc.ConnectedServerVersion())
-	}
 	if err != nil {
 		nc.Close()
 		if c.requests != nil {
@@ -98,7 +95,7 @@ func (c *conn) onAsyncError(err error) {
 	c.watchers.onDenied(text)
 	c.receipts.onDenied(text)
 	switch {
-	case strings.Contains(text, `Subscription to "`+advisoryPrefix), strings.Contains(text, watchInfix):
+	case strings.Contains(text, `Subscription to "`+advisoryPrefix), strings.Contains(text, `Subscription to "`+apiPrefix), strings.Contains(text, watchInfix):
 		return // the subscriber checks for this itself
 	case strings.Contains(text, `for Subscription to "`):
 		// No answer can ever reach us.

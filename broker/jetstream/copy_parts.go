@@ -77,6 +77,11 @@ func (n names) splitIntoParts(m outgoing, s source, stream string, limit int64) 
 	return append(list, last)
 }
 
+// isPart reports whether a message in a stream of ours is a part of a copy.
+func isPart(m *jetstream.RawStreamMsg) bool {
+	return strings.HasPrefix(firstValue(m.Header, headerNatsID), copyIDPrefix+"part-")
+}
+
 // partsID stays the same for a repeated copy only if its parts are the same. The server keeps the first part of each
 // id, and what is left of a copy with other failure headers would shift the body.
 func partsID(m outgoing, whole []byte, size int) string {

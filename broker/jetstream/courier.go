@@ -38,11 +38,11 @@ func (p copyBuilder) Copy(ctx context.Context, m *broker.Stored, a broker.Action
 		return sift.PreparedCopy{}, fmt.Errorf("%w: %w", errPartsGone, broker.ErrRefused)
 	}
 	out := copyForAction(m, restoreRaw(m), a)
-	stream, err := p.resolveTarget(ctx, out, a.Target, m.Message.Origin)
+	to, stream, err := p.address(ctx, out, a.Target, m)
 	if err != nil {
 		return sift.PreparedCopy{}, err
 	}
-	return p.send(ctx, out, a.Target.Queue, stream), nil
+	return p.send(ctx, out, to.Queue, stream), nil
 }
 
 func (copyBuilder) Reply(context.Context, *broker.Stored, *broker.Reply) (sift.PreparedCopy, error) {
@@ -62,13 +62,13 @@ func (p copyBuilder) Return(ctx context.Context, m *broker.Stored, mark string) 
 	}
 	stream, err := p.broker.route(out, to)
 	if at.kind != kindParked { // only a parked queue outlives its source
-		stream, err = p.resolveTarget(ctx, out, to, m.Message.Origin)
+		to, stream, err = p.address(ctx, out, to, m)
 	}
 	if err != nil {
 		return sift.PreparedCopy{}, err
 	}
 	setOriginHeaders(out.Header, m.Message.Origin.Exchange, m.Message.Origin.Key)
-	return p.send(ctx, out, m.Queue, stream), nil
+	return p.send(ctx, out, to.Queue, stream), nil
 }
 
 func (p copyBuilder) send(ctx context.Context, m outgoing, queue, stream string) sift.PreparedCopy {

@@ -1,4 +1,4 @@
-// Package jetstream is the NATS JetStream driver of Holdfast, for NATS 2.12
+// Package jetstream is the NATS JetStream driver of Holdfast, which consumes on NATS 2.12
 // and later.
 //
 // A queue is named STREAM/CONSUMER: a durable pull consumer that its owner made. Neither the stream nor the consumer is ever

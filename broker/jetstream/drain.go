@@ -34,6 +34,9 @@ func drainConfig(at source, filter, description string) jetstream.ConsumerConfig
 // Drain implements [broker.Drainer]. It reads a parked queue through a durable consumer, which also marks the queue as
 // drained. It consumes a source as any client does.
 func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
+	if isDeadLetterQueue(queue) {
+		return b.drainDeadLetters(ctx, queue, most, keep)
+	}
 	p, ok := parseQueueRef(queue)
 	if !ok {
 		return missingQueueError(queue)
@@ -63,8 +66,8 @@ func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, kee
 
 // prepareDrain refuses a queue that cannot be drained, and makes the streams that it needs.
 func (b *Broker) prepareDrain(ctx context.Context, c *conn, p queueRef) error {
-	if p.kind == kindHold {
-		return unsupported("to drain a hold: its messages come back by themselves")
+	if p.scheduled() {
+		return unsupported("to drain a hold or a delay: its messages come back by themselves")
 	}
 	if p.kind == kindParked { // parked messages may outlive their source
 		if ranges, err := p.ranges(ctx, b.names, c); err != nil || len(ranges) > 0 {

@@ -169,7 +169,7 @@ func (t *drainReader) Read(ctx context.Context, m *drainedMessage) (s *broker.St
 		return nil, err
 	}
 	s = t.ref.toStored(t.queue, &m.RawStreamMsg, own)
-	s.Ref = m.stream + "-" + strconv.FormatUint(m.Sequence, 10) + "-" + strconv.FormatInt(m.Time.UnixNano(), 36)
+	s.Ref = messageRef(m.stream, &m.RawStreamMsg)
 	s.Redelivered, s.Native = m.redelivered, nativeFields(m.Header, s.Message)
 	return s, nil
 }

@@ -30,7 +30,7 @@ const advisoryPrefix = "$JS.EVENT.ADVISORY."
 
 // subscribe listens for as long as the session lasts.
 func (a *maxDeliverWatcher) subscribe(ctx context.Context) error {
-	subject := advisoryPrefix + "CONSUMER.MAX_DELIVERIES." + a.source.stream + "." + a.source.consumer
+	subject := a.source.advisorySubject(maxDeliveriesPrefix)
 	advice, err := a.conn.nc.Subscribe(subject, a.onAdvisory)
 	if err != nil {
 		return classify("subscribe to advisories", err)

@@ -37,9 +37,20 @@ func validName(name string) bool {
 
 // The suffixes of a source's companion queues. A consumer's name has no dot.
 const (
-	parkedSuffix = ".parked"
-	holdSuffix   = ".hold"
+	parkedSuffix    = ".parked"
+	holdSuffix      = ".hold"
+	retrySuffix     = ".retry"
+	exhaustedSuffix = ".exhausted"
 )
+
+// deadSubjectsSuffix follows a stream's name, and selects its dead-letter subjects.
+const deadSubjectsSuffix = ".dlq"
+
+// streamOf returns the stream in any queue's name.
+func streamOf(queue string) string {
+	stream, _, _ := strings.Cut(queue, "/")
+	return strings.TrimSuffix(stream, deadSubjectsSuffix)
+}
 
 // The kinds of wait, as tokens of a subject.
 const (

@@ -23,7 +23,7 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	if err != nil {
 		return err
 	}
-	stream, err := b.resolveTarget(ctx, c, out, target)
+	target, stream, err := b.addressPublished(ctx, c, out, target, m)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -12,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// queueRef names a source, its parked queue or its hold queue.
+// queueRef names a source, its parked queue, its hold queue or its waiting retries.
 type queueRef struct {
 	source
 	kind queueKind
@@ -24,16 +25,20 @@ const (
 	kindSource queueKind = iota
 	kindParked
 	kindHold
+	kindRetry
 )
 
-// parseQueueRef parses the name of a source, a parked queue or a hold queue.
+var kindSuffixes = [...]string{kindParked: parkedSuffix, kindHold: holdSuffix, kindRetry: retrySuffix}
+
+// parseQueueRef parses the name of a source, or of one of Holdfast's queues for it.
 func parseQueueRef(name string) (queueRef, bool) {
 	p := queueRef{kind: kindSource}
-	if queue, ok := strings.CutSuffix(name, parkedSuffix); ok {
-		name, p.kind = queue, kindParked
-	} else if queue, ok := strings.CutSuffix(name, holdSuffix); ok {
-		name, p.kind = queue, kindHold
+	for kind, suffix := range kindSuffixes {
+		if strings.HasSuffix(name, suffix) {
+			p.kind = queueKind(kind)
+		}
 	}
+	name = strings.TrimSuffix(name, kindSuffixes[p.kind])
 	s, err := parseSource(name)
 	p.source = s
 	return p, err == nil
@@ -55,22 +60,39 @@ func (p queueRef) subject(n names) (subject, stream string) {
 
 // prepareTarget creates the streams that a copy for p needs, and refuses a queue that nobody would read.
 func (p queueRef) prepareTarget(ctx context.Context, b *Broker, c *conn) error {
-	if p.kind == kindHold {
-		return unsupported("a copy into a hold: send it to the source queue instead")
+	if p.scheduled() {
+		return unsupported("a copy into a hold or a delay: send it to the source queue instead")
 	}
-	f, err := c.describeSource(ctx, p.source)
+	info, err := c.consumerInfo(ctx, p.source)
 	if errors.Is(err, broker.ErrMissing) {
 		return fmt.Errorf("jetstream: there is no consumer %v: %w", p.source, broker.ErrUnrouted)
 	}
 	if err != nil {
 		return err
 	}
+	f := newSourceInfo(p.source, info, now())
 	if p.kind == kindParked { // an import may come before the first consumer
 		if _, err := c.stream(ctx, b.names.parkedStream()); !errors.Is(err, broker.ErrMissing) {
 			return nil // the copy itself shows any other fault
 		}
+		return c.ensureStream(ctx, &f, parkedStream(b.names, cmp.Or(b.conf.Replicas, f.replicas)))
+	}
+	if err := checkConsumable(p.source, info.Config); err != nil {
+		return err
 	}
 	return c.ensureTopology(ctx, b.names, &f, b.conf.Replicas)
+}
+
+// scheduled reports whether the server moves the messages of p when they are due.
+func (p queueRef) scheduled() bool { return p.kind == kindHold || p.kind == kindRetry }
+
+// ensureParkedStream creates the parked stream, by default with as many replicas as the stream like.
+func (b *Broker) ensureParkedStream(ctx context.Context, c *conn, like string) error {
+	cfg, err := c.streamConfig(ctx, like)
+	if err != nil {
+		return err
+	}
+	return c.ensureStream(ctx, &sourceInfo{}, parkedStream(b.names, cmp.Or(b.conf.Replicas, cfg.Replicas)))
 }
 
 // checkSubjectRetained refuses a copy for a stream that would not keep it. A stream
@@ -85,13 +107,8 @@ func (c *conn) checkSubjectRetained(ctx context.Context, name, subject string) e
 	case stream.CachedInfo().Config.Retention != jetstream.InterestPolicy:
 		return nil
 	}
-	wanted, err := request(ctx, c, "consumers of "+name, "CONSUMER.LIST."+name, func(ctx context.Context) (wanted bool, err error) {
-		list := stream.ListConsumers(ctx)
-		for info := range list.Info() {
-			wanted = wanted || consumerMatches(info.Config, subject)
-		}
-		return wanted, list.Err()
-	})
+	all, err := c.listConsumers(ctx, stream)
+	wanted := slices.ContainsFunc(all, func(info *jetstream.ConsumerInfo) bool { return consumerMatches(info.Config, subject) })
 	if err == nil && !wanted {
 		err = fmt.Errorf("jetstream: no consumer of stream %s takes %s, and the stream keeps nothing else: %w", name, subject, broker.ErrUnrouted)
 	}
@@ -107,7 +124,7 @@ func (c *conn) checkReplayToOrigin(ctx context.Context, name string, m outgoing)
 	}
 	info := stream.CachedInfo()
 	if t := info.Config.SubjectTransform; t != nil && matches(cmp.Or(t.Source, ">"), m.Subject) {
-		return fmt.Errorf("jetstream: stream %s would transform the subject %s again: replay the message to its queue: %w", name, m.Subject, broker.ErrUnrouted)
+		return fmt.Errorf("jetstream: stream %s would transform the subject %s again: replay the message to its queue, with a consumer of Holdfast: %w", name, m.Subject, broker.ErrUnrouted)
 	}
 	full := wouldEvict(info, m)
 	if most := info.Config.MaxMsgsPerSubject; !full && most > 0 && !info.Config.DiscardNewPerSubject {
@@ -118,7 +135,7 @@ func (c *conn) checkReplayToOrigin(ctx context.Context, name string, m outgoing)
 		full = int64(n) >= most
 	}
 	if full {
-		return fmt.Errorf("jetstream: stream %s is full, and would delete an older message for the copy: replay the message to its queue: %w", name, broker.ErrRefused)
+		return fmt.Errorf("jetstream: stream %s is full, and would delete an older message for the copy: raise its limit, or replay the message to its queue, with a consumer of Holdfast: %w", name, broker.ErrRefused)
 	}
 	return nil
 }
@@ -135,10 +152,7 @@ func wouldEvict(info *jetstream.StreamInfo, m outgoing) bool {
 }
 
 func consumerMatches(cfg jetstream.ConsumerConfig, subject string) bool {
-	if cfg.FilterSubject == "" && len(cfg.FilterSubjects) == 0 {
-		return true
-	}
-	return matchesAny(append(cfg.FilterSubjects, cfg.FilterSubject), subject)
+	return matchesAny(filtersOf(cfg), subject)
 }
 
 // sequenceRange selects messages of one stream by subject and sequence.
@@ -163,6 +177,8 @@ func (p queueRef) ranges(ctx context.Context, n names, c *conn) ([]*sequenceRang
 		return p.ownStreamRanges(ctx, n, c, n.parkedStream(), n.parked(p.source))
 	case kindHold:
 		return p.ownStreamRanges(ctx, n, c, n.workStream(), n.wait(p.source, waitHold, "*"))
+	case kindRetry:
+		return p.ownStreamRanges(ctx, n, c, n.workStream(), n.wait(p.source, waitRetry, "*"))
 	}
 	fresh, err := c.undelivered(ctx, p.source)
 	if err != nil {
@@ -183,7 +199,7 @@ func (p queueRef) ranges(ctx context.Context, n names, c *conn) ([]*sequenceRang
 func (p queueRef) ownStreamRanges(ctx context.Context, n names, c *conn, stream, subject string) ([]*sequenceRange, error) {
 	s, err := c.stream(ctx, stream)
 	if errors.Is(err, broker.ErrMissing) {
-		_, err = c.describeSource(ctx, p.source)
+		_, err = c.existingConsumer(ctx, p.source)
 		return nil, err
 	}
 	if err != nil {
@@ -193,6 +209,6 @@ func (p queueRef) ownStreamRanges(ctx context.Context, n names, c *conn, stream,
 	if m, err := run.next(ctx, 0); err != nil || m != nil {
 		return []*sequenceRange{run}, err
 	}
-	_, err = c.describeSource(ctx, p.source)
+	_, err = c.existingConsumer(ctx, p.source)
 	return nil, err
 }

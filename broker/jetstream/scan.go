@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"maps"
 	"strconv"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -17,6 +17,9 @@ import (
 // Depth implements [broker.Sifter]. For a source it counts undelivered messages, and counts waiting pull requests as
 // consumers. If no pull is waiting but messages are unacknowledged, it reports one consumer: a busy consumer does not pull.
 func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+	if isDeadLetterQueue(queue) {
+		return b.deadLetterDepth(ctx, queue)
+	}
 	p, ok := parseQueueRef(queue)
 	if !ok {
 		return broker.Depth{}, missingQueueError(queue)
@@ -26,42 +29,62 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		return broker.Depth{}, err
 	}
 	if p.kind == kindSource {
-		return c.sourceDepth(ctx, b.names, p.source)
+		return b.sourceDepth(ctx, c, p.source)
 	}
 	ranges, err := p.ranges(ctx, b.names, c)
 	if err != nil || len(ranges) == 0 {
 		return broker.Depth{}, err
 	}
 	n, err := ranges[0].count(ctx)
-	return broker.Depth{Messages: n}, err
+	return broker.Depth{Messages: n, Approximate: p.kind == kindRetry}, err // parts share the subjects of retries
 }
 
-func (c *conn) sourceDepth(ctx context.Context, n names, s source) (broker.Depth, error) {
+func (b *Broker) sourceDepth(ctx context.Context, c *conn, s source) (broker.Depth, error) {
 	info, err := c.consumerInfo(ctx, s)
 	if err != nil {
 		return broker.Depth{}, err
 	}
-	d := broker.Depth{Messages: int(info.NumPending), Consumers: max(info.NumWaiting, min(info.NumAckPending, 1)), Detour: true}
-	back, err := c.consumerInfo(ctx, source{n.workStream(), s.backConsumer()})
-	if err == nil {
+	client, back, _ := b.currentClient(ctx, c, info) // the count does not depend on it, and a copy asks again
+	d := b.describeRoute(ctx, c, info, client)
+	d.Messages = int(info.NumPending)
+	d.Consumers = max(info.NumWaiting, min(info.NumAckPending, 1))
+	if info.PushBound {
+		d.Consumers = 1
+	}
+	if back != nil {
 		d.Messages += int(back.NumPending)
+	}
+	if !d.Detour {
+		d.Redelivers = redeliveryTime(info.Config)
 	}
 	return d, nil
 }
 
-// count counts the messages of a range in a stream of ours.
-func (r *sequenceRange) count(ctx context.Context) (n int, err error) {
-	name := r.streamName()
-	info, err := request(ctx, r.conn, "count in stream "+name, "STREAM.INFO."+name, func(ctx context.Context) (*jetstream.StreamInfo, error) {
-		return r.stream.Info(ctx, jetstream.WithSubjectFilter(r.filter))
-	})
-	if err != nil {
-		return 0, err
+// redeliveryTime is how long the server goes on delivering a message that is never acknowledged, or 0 for ever.
+func redeliveryTime(cfg jetstream.ConsumerConfig) (sum time.Duration) {
+	left := max(cfg.MaxDeliver, 0)
+	last := cfg.AckWait
+	for _, last = range cfg.BackOff[:min(left, len(cfg.BackOff))] {
+		sum += last
+		left--
 	}
-	for messages := range maps.Values(info.State.Subjects) {
+	const forEver = 365 * 24 * time.Hour
+	if float64(left)*float64(last) > float64(forEver) {
+		return 0
+	}
+	return sum + time.Duration(left)*last
+}
+
+// count counts the messages of the stream that match the range's filter.
+func (r *sequenceRange) count(ctx context.Context) (n int, err error) {
+	if r.filter == ">" {
+		return int(r.stream.CachedInfo().State.Msgs), nil
+	}
+	counts, err := r.conn.subjectCounts(ctx, r.stream, r.filter)
+	for _, messages := range counts {
 		n += int(messages)
 	}
-	return n, nil
+	return n, err
 }
 
 // Sift scans a queue, and implements [broker.Sifter]. Browsing changes nothing and does not count as a delivery:
@@ -71,6 +94,11 @@ func (b *Broker) Sift(
 	ctx context.Context, queue string, opts broker.SiftOptions,
 	pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
+	if isDeadLetterQueue(queue) {
+		run := sift.Run{Options: opts, Pick: pick}
+		err := b.scanDeadLetters(ctx, queue, &run)
+		return run.Sum, err
+	}
 	p, ok := parseQueueRef(queue)
 	if !ok {
 		return broker.Sifted{}, missingQueueError(queue)
@@ -115,6 +143,9 @@ func (s *scanRun) scan(ctx context.Context, run *sequenceRange) (over bool, err 
 			return false, err
 		}
 		seq = raw.Sequence
+		if s.kind == kindRetry && isPart(raw) {
+			continue
+		}
 		if over, err := s.Visit(ctx, s.toStored(run, raw), scannedMessage{s, run, raw}); over || err != nil {
 			return true, err
 		}
@@ -173,21 +204,17 @@ func (h scannedMessage) Copy(ctx context.Context, a broker.Action) error {
 	}
 	have := h.toStored(h.seqRange, h.raw)
 	m := copyForAction(have, h.raw, a)
-	stream, err := h.router.resolveTarget(ctx, m, a.Target, have.Message.Origin)
+	to, stream, err := h.router.address(ctx, m, a.Target, have)
 	if err != nil {
 		return err
 	}
 	setDedupID(m, stream, h.copyID(h.seqRange, h.raw, m.Subject))
-	if a.Target.Queue == "" {
-		if err := h.conn.checkReplayToOrigin(ctx, stream, m); err != nil {
-			return err
-		}
-	}
-	if h.kind == kindHold && stream == h.seqRange.streamName() {
+	scheduled := queueRef{kind: h.kind}.scheduled()
+	if scheduled && stream == h.seqRange.streamName() {
 		replaceScheduled(m, h.raw)
 	}
-	err = h.broker.publish(ctx, h.conn, m, a.Target, stream)
-	if h.kind == kindHold && a.Target.Queue == h.source.String() && isCode(err, jetstream.JSErrCodeStreamWrongLastSequence) {
+	err = h.broker.publish(ctx, h.conn, m, to, stream)
+	if scheduled && to.Queue == h.source.String() && isCode(err, jetstream.JSErrCodeStreamWrongLastSequence) {
 		return sift.ErrReplaced // the hold ended meanwhile, and the server moved it
 	}
 	return err
@@ -200,6 +227,9 @@ func copyForAction(have *broker.Stored, raw *jetstream.RawStreamMsg, a broker.Ac
 		want, c = exceptFailureHeaders, have.History(a.Target)
 		if a.Target.Queue != "" && a.Target.Key != "" {
 			c.Origin.Key = a.Target.Key
+		}
+		if a.Target.Queue != "" && isDeadLetterQueue(have.Queue) { // or the dead-letter stream would pass for its origin
+			c.Origin.Exchange = streamOf(a.Target.Queue)
 		}
 	}
 	m := &nats.Msg{Header: copyHeaders(raw.Header, want), Data: raw.Data}
@@ -222,26 +252,7 @@ func replaceScheduled(m outgoing, scheduled *jetstream.RawStreamMsg) {
 	m.Header[headerExpectSequenceOf] = []string{scheduled.Subject}
 }
 
-// router addresses the copies of a scan or a courier.
-type router struct {
-	broker  *Broker
-	conn    *conn
-	targets sift.TargetCache[string]
-}
-
-// resolveTarget checks that a target is there, and routes the copy of a message with that origin to it.
-func (r *router) resolveTarget(ctx context.Context, m outgoing, target broker.Target, from broker.Origin) (stream string, err error) {
-	if _, err := r.targets.Get(target, func() (string, error) { return r.broker.resolveTarget(ctx, r.conn, m, target) }); err != nil {
-		return "", err
-	}
-	stream, err = r.broker.route(m, target)
-	if target.Queue != "" && target.Key == "" {
-		setOriginHeaders(m.Header, from.Exchange, from.Key)
-	}
-	return stream, err
-}
-
 // copyID gives a copy the same id when it is repeated after a crash.
 func (s *scanRun) copyID(run *sequenceRange, raw *jetstream.RawStreamMsg, subject string) string {
-	return fmt.Sprintf("sift-%s-%d-%s-%s", run.streamName(), raw.Sequence, strconv.FormatInt(raw.Time.UnixNano(), 36), subject)
+	return "sift-" + messageRef(run.streamName(), raw) + "-" + subject
 }

@@ -3,7 +3,9 @@ package jetstream
 import (
 	"context"
 	"errors"
+	"iter"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -41,12 +43,45 @@ func (c *conn) undelivered(ctx context.Context, s source) (*sequenceRange, error
 func (c *conn) consumerInfo(ctx context.Context, s source) (*jetstream.ConsumerInfo, error) {
 	subject := "CONSUMER.INFO." + s.stream + "." + s.consumer
 	return request(ctx, c, "consumer "+s.String(), subject, retryOnTimeout(func(ctx context.Context) (*jetstream.ConsumerInfo, error) {
+		var consumer interface {
+			CachedInfo() *jetstream.ConsumerInfo
+		}
 		consumer, err := c.js.Consumer(ctx, s.stream, s.consumer)
+		if errors.Is(err, jetstream.ErrNotPullConsumer) {
+			consumer, err = c.js.PushConsumer(ctx, s.stream, s.consumer)
+		}
 		if err != nil {
 			return nil, err
 		}
-		return consumer.CachedInfo(), nil
+		info := consumer.CachedInfo()
+		info.TimeStamp = serverTime(info.TimeStamp)
+		return info, nil
 	}))
+}
+
+// serverTime falls back on our own clock: before NATS 2.10, answers have no time.
+func serverTime(reported time.Time) time.Time {
+	if reported.IsZero() {
+		return time.Now()
+	}
+	return reported
+}
+
+// all yields the messages of the range. It ends after an error.
+func (r *sequenceRange) all(ctx context.Context) iter.Seq2[*jetstream.RawStreamMsg, error] {
+	return func(yield func(*jetstream.RawStreamMsg, error) bool) {
+		for after := uint64(0); ; {
+			m, err := r.next(ctx, after)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if m == nil || !yield(m, nil) {
+				return
+			}
+			after = m.Sequence
+		}
+	}
 }
 
 // next returns the first message of the range after a sequence, or nil.

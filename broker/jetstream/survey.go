@@ -17,6 +17,7 @@ var _ broker.Surveyor = (*Broker)(nil)
 type survey struct {
 	broker      *Broker
 	conn        *conn
+	account     *accountIndex
 	streams     map[string]streamLookup // each is looked up once
 	writeTested map[string]bool         // our streams that were tested with a write
 	result      broker.Survey
@@ -35,7 +36,7 @@ func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, er
 	if err != nil {
 		return broker.Survey{}, err
 	}
-	v := &survey{broker: b, conn: c, streams: map[string]streamLookup{}, writeTested: map[string]bool{}}
+	v := &survey{broker: b, conn: c, account: b.newAccountIndex(c), streams: map[string]streamLookup{}, writeTested: map[string]bool{}}
 	v.result.Product = "NATS JetStream " + c.nc.ConnectedServerVersion()
 	v.inspectStorage(ctx)
 	for _, queue := range queues {
@@ -51,6 +52,11 @@ func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, er
 
 func (v *survey) inspectSource(ctx context.Context, s *broker.SourceSurvey) error {
 	src, err := parseSource(s.Queue)
+	if isDeadLetterQueue(s.Queue) {
+		if failed := v.inspectDeadLetters(ctx, s); !errors.Is(failed, broker.ErrMissing) {
+			return failed
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -58,21 +64,20 @@ func (v *survey) inspectSource(ctx context.Context, s *broker.SourceSurvey) erro
 	if err != nil {
 		return err
 	}
-	if err := checkConsumable(src, info.Config); err != nil {
-		return err
-	}
-	inspectConsumer(s, info)
 	stream := v.stream(ctx, src.stream)
 	if stream.err != nil {
 		s.Unknown = append(s.Unknown, "what its stream does with messages: "+stream.err.Error())
 	} else {
 		s.Retention = stream.stream.CachedInfo().Config.MaxAge
 		v.inspectBacklog(ctx, s, src, info)
-		v.findStranded(ctx, s, stream.stream, info)
 	}
-	v.inspectBackConsumer(ctx, s, src)
+	inspectConsumer(s, info)
+	if stream.err == nil {
+		v.findStranded(ctx, s, info)
+		v.findRedeliveryLoop(ctx, s, stream.stream, info)
+	}
 	v.inspectOwnQueues(ctx, s, src)
-	return nil
+	return v.inspectClient(ctx, s, info)
 }
 
 // stream looks up a stream once, and checks its replication.
@@ -145,19 +150,19 @@ func nearLimit(used uint64, limit int64) bool {
 // idleThreshold is how long inactivity must last to signal a problem: pull requests are renewed much sooner.
 const idleThreshold = time.Minute
 
-// inspectConsumer records what the consumer reports.
+// inspectConsumer records what the consumer reports. It needs s.Oldest.
 func inspectConsumer(s *broker.SourceSurvey, info *jetstream.ConsumerInfo) {
 	cfg := info.Config
 	s.Ready, s.Unsettled = int(info.NumPending), info.NumAckPending
 	s.NativeLimit, s.Expires = max(cfg.MaxDeliver, 0), cfg.InactiveThreshold
 	still := isIdle(info.Delivered.Last, info.TimeStamp) && isIdle(info.AckFloor.Last, info.TimeStamp)
-	if info.NumWaiting == 0 && info.NumAckPending == 0 && still {
+	if info.NumWaiting == 0 && info.NumAckPending == 0 && !info.PushBound && still {
 		s.Consumers = 0 // no pulls and no pending acks; the server reports no client count
 	}
 	switch {
 	case info.Paused || info.PauseRemaining > 0:
 		s.Stopped = fmt.Sprintf("paused by its owner for %s more", info.PauseRemaining.Round(time.Second))
-	case cfg.MaxAckPending > 0 && info.NumAckPending >= cfg.MaxAckPending && info.NumPending > 0 && still:
+	case blockedByUnacked(info, s.Oldest):
 		s.Stopped = fmt.Sprintf("at its limit of %d messages that are handed out and not acknowledged, and none of them moves", cfg.MaxAckPending)
 	}
 }
@@ -204,14 +209,40 @@ func fullStream(state jetstream.StreamState, cfg jetstream.StreamConfig) string 
 	return ""
 }
 
-// inspectBackConsumer adds returned copies to the counts. Their consumer may not exist yet.
-func (v *survey) inspectBackConsumer(ctx context.Context, s *broker.SourceSurvey, src source) {
-	info, err := v.conn.consumerInfo(ctx, source{v.broker.names.workStream(), src.backConsumer()})
-	switch {
-	case errors.Is(err, broker.ErrMissing):
-	case err != nil:
-		s.Unknown = append(s.Unknown, "what has come back and waits: "+err.Error())
-	default:
-		s.Ready, s.Unsettled = s.Ready+int(info.NumPending), s.Unsettled+info.NumAckPending
+// inspectClient finds out whether Holdfast reads the consumer, and adds returned copies to the counts.
+func (v *survey) inspectClient(ctx context.Context, s *broker.SourceSurvey, info *jetstream.ConsumerInfo) error {
+	client, back, err := v.broker.recordedClient(ctx, v.conn, info)
+	if back != nil && back.NumPending > 0 { // only then is it worth the time
+		client, back, err = v.broker.currentClient(ctx, v.conn, info)
 	}
+	if err != nil {
+		s.Unknown = append(s.Unknown, "what has come back and waits: "+err.Error())
+		return nil
+	}
+	s.OtherClient = client != clientHoldfast
+	if back == nil {
+		return nil
+	}
+	s.Ready += int(back.NumPending)
+	s.Unsettled += back.NumAckPending
+	if client == clientReplaced && back.NumPending > 0 {
+		s.Unread = v.broker.names.unreadCopies(sourceOf(info))
+	}
+	if info.PushBound || info.NumWaiting > 0 { // some client can use it
+		return nil
+	}
+	return checkConsumable(sourceOf(info), info.Config)
+}
+
+func (v *survey) inspectDeadLetters(ctx context.Context, s *broker.SourceSurvey) error {
+	q, err := v.account.openDeadLetters(ctx, s.Queue)
+	if err != nil {
+		return err
+	}
+	s.Ready = q.count
+	s.Retention = q.keeps
+	if q.incomplete != "" {
+		s.Unknown = append(s.Unknown, q.incomplete)
+	}
+	return nil
 }

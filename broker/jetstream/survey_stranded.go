@@ -3,54 +3,90 @@ package jetstream
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
-// maxStranded limits how many stranded messages are listed.
-const maxStranded = 20
-
-// findStranded finds messages that were delivered MaxDeliver times. JetStream has no list of them: such a message is in the
-// stream, was delivered, is not acknowledged and not in flight. Where acknowledged messages stay, only the first after
-// the floor is certain; where others are in flight, none is.
-func (v *survey) findStranded(ctx context.Context, s *broker.SourceSurvey, stream jetstream.Stream, info *jetstream.ConsumerInfo) {
-	if s.NativeLimit == 0 || info.AckFloor.Stream >= info.Delivered.Stream {
+// findStranded names the messages that were delivered MaxDeliver times.
+func (v *survey) findStranded(ctx context.Context, s *broker.SourceSurvey, info *jetstream.ConsumerInfo) {
+	const what = "which messages will never be delivered again: "
+	if !mayExhaust(info) {
 		return
 	}
-	cfg := info.Config
-	run := &sequenceRange{
-		conn: v.conn, stream: stream, filter: cfg.FilterSubject, extraFilters: cfg.FilterSubjects,
-		from: info.AckFloor.Stream + 1, to: info.Delivered.Stream,
+	e, err := v.account.findExhausted(ctx, info)
+	if err != nil {
+		s.Unknown = append(s.Unknown, what+err.Error())
+		return
 	}
-	most, removes := 1, stream.CachedInfo().Config.Retention == jetstream.WorkQueuePolicy
-	if removes {
-		most = maxStranded
-	}
-	list, err := run.firstSequences(ctx, most+info.NumAckPending)
-	switch {
-	case err != nil:
-		s.Unknown = append(s.Unknown, "which messages will never be delivered again: "+err.Error())
-	case len(list) == 0:
-	case info.NumAckPending == 0:
-		s.Stranded = list
-		if !removes {
-			s.Unknown = append(s.Unknown, fmt.Sprintf("whether more of the messages %d to %d will never be delivered again: acknowledged messages stay in the stream, too", run.from, run.to))
+	sequences := slices.AppendSeq(e.sequences, maps.Keys(e.advised))
+	slices.Sort(sequences)
+	if why := e.incomplete(info); why != "" {
+		s.Unknown = append(s.Unknown, what+why)
+		if len(sequences) == 0 && info.NumAckPending == 0 { // the floor stops at one of them, until the next ack
+			if first, _ := v.firstUnacked(ctx, e.stream, info); first != nil {
+				sequences = append(sequences, first.Sequence)
+				e.unnamed = max(e.unnamed-1, 0)
+			}
 		}
-	case removes && len(list) > info.NumAckPending:
-		s.Unknown = append(s.Unknown, fmt.Sprintf("which of the messages %s and on will never be delivered again: %d or more of them, while %d are under way", list[0], len(list)-info.NumAckPending, info.NumAckPending))
 	}
+	for _, sequence := range sequences {
+		s.Stranded = append(s.Stranded, strconv.FormatUint(sequence, 10))
+	}
+	s.MoreStranded = e.unnamed
 }
 
-// firstSequences returns the sequences of up to n messages of a range.
-func (r *sequenceRange) firstSequences(ctx context.Context, n int) (list []string, err error) {
-	for after := uint64(0); len(list) < n; {
-		m, err := r.next(ctx, after)
-		if err != nil || m == nil {
-			return list, err
-		}
-		list, after = append(list, fmt.Sprint(m.Sequence)), m.Sequence
+// firstUnacked returns the first delivered message above the ack floor, or nil.
+func (v *survey) firstUnacked(ctx context.Context, stream jetstream.Stream, info *jetstream.ConsumerInfo) (*jetstream.RawStreamMsg, error) {
+	if info.AckFloor.Stream == 0 && info.Config.DeliverPolicy != jetstream.DeliverAllPolicy { // it may have skipped the first ones
+		return nil, nil
 	}
-	return list, nil
+	run := &sequenceRange{
+		conn: v.conn, stream: stream, filter: info.Config.FilterSubject, extraFilters: info.Config.FilterSubjects,
+		from: info.AckFloor.Stream + 1, to: info.Delivered.Stream,
+	}
+	return run.next(ctx, 0)
+}
+
+// blockedByUnacked reports whether unacknowledged messages fill MaxAckPending and keep the others waiting. Deliveries
+// prove no progress, because the server repeats them after each ack wait. waited is the age of the next message.
+func blockedByUnacked(info *jetstream.ConsumerInfo, waited time.Duration) bool {
+	cfg := info.Config
+	if cfg.MaxAckPending <= 0 || info.NumAckPending < cfg.MaxAckPending || info.NumPending == 0 {
+		return false
+	}
+	if isIdle(info.Delivered.Last, info.TimeStamp) && isIdle(info.AckFloor.Last, info.TimeStamp) {
+		return true
+	}
+	lastAck := info.Created
+	if info.AckFloor.Last != nil {
+		lastAck = *info.AckFloor.Last
+	}
+	return info.NumRedelivered > 0 && min(waited, info.TimeStamp.Sub(lastAck)) >= min(idleThreshold, 2*cfg.AckWait)
+}
+
+// loopDeliveries is how many redeliveries for each message show a loop rather than a few retries.
+const loopDeliveries = 10
+
+// findRedeliveryLoop finds messages that fail for ever while others pass, as the server's defaults allow.
+func (v *survey) findRedeliveryLoop(ctx context.Context, s *broker.SourceSurvey, stream jetstream.Stream, info *jetstream.ConsumerInfo) {
+	repeats := int64(info.Delivered.Consumer-info.AckFloor.Consumer) - int64(info.Delivered.Stream-info.AckFloor.Stream)
+	looping := int64(min(info.NumRedelivered, info.NumAckPending))
+	if s.Stopped != "" || s.NativeLimit > 0 || looping == 0 || repeats < loopDeliveries*looping {
+		return
+	}
+	first, err := v.firstUnacked(ctx, stream, info)
+	switch {
+	case err != nil:
+		s.Unknown = append(s.Unknown, "which message is delivered again and again: "+err.Error())
+	case first != nil && info.TimeStamp.Sub(first.Time) >= 2*info.Config.AckWait:
+		s.Looping = fmt.Sprintf("%s unacknowledged after at least %d redeliveries in all; the first has sequence %d, and is %s old",
+			textfmt.Amount(looping, "message"), repeats, first.Sequence, textfmt.Age(info.TimeStamp.Sub(first.Time)))
+	}
 }

@@ -108,6 +108,6 @@ func (v *survey) inspectParked(ctx context.Context, s *broker.SourceSurvey, src 
 	case err != nil:
 		s.Unknown = append(s.Unknown, "how old the oldest parked message is: "+err.Error())
 	case oldest != nil:
-		s.ParkedOldest = info.TimeStamp.Sub(oldest.Time)
+		s.ParkedOldest = serverTime(info.TimeStamp).Sub(oldest.Time)
 	}
 }

@@ -40,13 +40,8 @@ func (f sourceInfo) transient() bool { return f.inactiveThreshold > 0 }
 // It changes nothing.
 func (c *conn) describeSource(ctx context.Context, s source) (sourceInfo, error) {
 	asked := now()
-	info, err := c.consumerInfo(ctx, s)
-	switch {
-	case errors.Is(err, broker.ErrMissing):
-		return sourceInfo{}, fmt.Errorf("%w; ask its owner to create it: nats consumer add %s %s --pull --ack explicit", err, s.stream, s.consumer)
-	case errors.Is(err, jetstream.ErrNotPullConsumer):
-		return sourceInfo{}, fmt.Errorf("%w; make a pull consumer", err)
-	case err != nil:
+	info, err := c.existingConsumer(ctx, s)
+	if err != nil {
 		return sourceInfo{}, err
 	}
 	if err := checkConsumable(s, info.Config); err != nil {
@@ -55,12 +50,23 @@ func (c *conn) describeSource(ctx context.Context, s source) (sourceInfo, error)
 	return newSourceInfo(s, info, answeredAt(asked, now())), nil
 }
 
+// existingConsumer is consumerInfo, with advice if the consumer is missing.
+func (c *conn) existingConsumer(ctx context.Context, s source) (*jetstream.ConsumerInfo, error) {
+	info, err := c.consumerInfo(ctx, s)
+	if errors.Is(err, broker.ErrMissing) {
+		err = fmt.Errorf("%w; ask its owner to create it: nats consumer add %s %s --pull --ack explicit", err, s.stream, s.consumer)
+	}
+	return info, err
+}
+
 // checkConsumable refuses a consumer that would lose or mangle messages.
 func checkConsumable(s source, cfg jetstream.ConsumerConfig) error {
 	refuse := func(what string) error {
 		return fmt.Errorf("jetstream: consumer %v %s: %w", s, what, broker.ErrMismatch)
 	}
 	switch {
+	case cfg.DeliverSubject != "":
+		return refuse("is a push consumer; make a pull consumer")
 	case cfg.AckPolicy != jetstream.AckExplicitPolicy:
 		return refuse("does not acknowledge each message by itself; it needs the ack policy explicit")
 	case cfg.HeadersOnly:
@@ -103,7 +109,7 @@ func newSourceInfo(s source, info *jetstream.ConsumerInfo, at clockReading) sour
 	}
 	if n := countStranded(info); f.maxDeliver > 0 && n > 0 {
 		f.warn("consumer %v: up to %d messages after stream sequence %d were delivered MaxDeliver times and will never be delivered again; "+
-			"take them out of the stream (holdfast doctor names them); raising MaxDeliver helps later ones only", s, n, info.AckFloor.Stream)
+			"see holdfast parked and holdfast doctor; raising MaxDeliver helps later ones only", s, n, info.AckFloor.Stream)
 	}
 	return f
 }
@@ -142,6 +148,9 @@ func countStranded(info *jetstream.ConsumerInfo) uint64 {
 //
 // By default our streams get as many replicas as the source, so they are as safe and as available.
 func (c *conn) ensureTopology(ctx context.Context, n names, f *sourceInfo, replicas int) error {
+	if err := checkVersion(c.nc.ConnectedServerVersion()); err != nil {
+		return err
+	}
 	if replicas == 0 {
 		replicas = f.replicas
 	}

@@ -67,7 +67,7 @@ type library struct {
 // later ones may also be those of a producer whose consumer uses another library.
 var libraries = []library{
 	eventBridge, lambda, easyNetQ, symfony, massTransit, nServiceBus, rebus, sneakers, spring, springKafka, kafkaConnect, kafkaStreams, shareGroup,
-	watermill, rascal, comq, brighter, celery, dramatiq, laravel, pubSub,
+	watermill, rascal, comq, brighter, celery, dramatiq, laravel, pubSub, jetStream,
 }
 
 // Read returns the record of the library that dead-lettered l, or the zero Record. Its cost does not grow

@@ -141,7 +141,7 @@ func TestSurveyOfStranded(t *testing.T) {
 			if !slices.Equal(s.Stranded, want) || s.NativeLimit != 2 || (len(s.Unknown) > 0) != (retention == natsjs.LimitsPolicy) {
 				t.Errorf("the survey is %+v", s)
 			}
-			p.wantFindings(v, "HF121", "HF124")
+			p.wantFindings(v, "HF121") // Holdfast's backoff schedule does not apply to this client
 			p.consumer("ORDERS", "billing")
 			if _, err := c.Next(natsjs.FetchMaxWait(quiet)); err == nil {
 				t.Error("without the limit they are delivered again, and the doctor says that they are not")

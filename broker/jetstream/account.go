@@ -1,0 +1,154 @@
+package jetstream
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// accountIndex lists an account's streams and consumers. It asks for each list once, and serves one goroutine.
+type accountIndex struct {
+	conn      *conn
+	names     names
+	streams   []*jetstream.StreamInfo // nil until they are listed
+	consumers map[string][]*jetstream.ConsumerInfo
+}
+
+func (b *Broker) newAccountIndex(c *conn) *accountIndex {
+	return &accountIndex{conn: c, names: b.names, consumers: map[string][]*jetstream.ConsumerInfo{}}
+}
+
+// isUserStream leaves out Holdfast's streams in any namespace, buckets, and the server's streams for MQTT.
+func (n names) isUserStream(cfg jetstream.StreamConfig) bool {
+	bucket := slices.ContainsFunc(cfg.Subjects, func(s string) bool { return strings.HasPrefix(s, "$KV.") || strings.HasPrefix(s, "$O.") })
+	own := cfg.Name == n.workStream() || cfg.Name == n.parkedStream() || strings.HasPrefix(cfg.Description, "Holdfast: ")
+	return !bucket && !own && !strings.HasPrefix(cfg.Name, "$MQTT")
+}
+
+func (x *accountIndex) userStreams(ctx context.Context) (_ []*jetstream.StreamInfo, err error) {
+	if x.streams != nil {
+		return x.streams, nil
+	}
+	x.streams, err = request(ctx, x.conn, "list the streams", "STREAM.LIST", func(ctx context.Context) ([]*jetstream.StreamInfo, error) {
+		found := []*jetstream.StreamInfo{}
+		list := x.conn.js.ListStreams(ctx)
+		for info := range list.Info() {
+			if x.names.isUserStream(info.Config) {
+				found = append(found, info)
+			}
+		}
+		if err := list.Err(); err != nil {
+			return nil, err
+		}
+		return found, nil
+	})
+	return x.streams, err
+}
+
+// unlistedStreams returns an error for each stream that has a name and does not answer. A cluster omits those from its list.
+func (x *accountIndex) unlistedStreams(ctx context.Context) error {
+	if x.conn.nc.ConnectedClusterName() == "" {
+		return nil
+	}
+	all, err := request(ctx, x.conn, "list the streams' names", "STREAM.NAMES", func(ctx context.Context) (all []string, err error) {
+		list := x.conn.js.StreamNames(ctx)
+		for name := range list.Name() {
+			all = append(all, name)
+		}
+		return all, list.Err()
+	})
+	for _, name := range all {
+		if !slices.ContainsFunc(x.streams, func(s *jetstream.StreamInfo) bool { return s.Config.Name == name }) {
+			_, failed := x.conn.stream(ctx, name)
+			err = errors.Join(err, failed)
+		}
+	}
+	return err
+}
+
+func (x *accountIndex) consumersOf(ctx context.Context, name string) ([]*jetstream.ConsumerInfo, error) {
+	if known, ok := x.consumers[name]; ok {
+		return known, nil
+	}
+	stream, err := x.conn.stream(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	all, err := x.conn.listConsumers(ctx, stream)
+	if err == nil {
+		x.consumers[name] = all
+	}
+	return all, err
+}
+
+func (c *conn) listConsumers(ctx context.Context, stream jetstream.Stream) ([]*jetstream.ConsumerInfo, error) {
+	name := stream.CachedInfo().Config.Name
+	return request(ctx, c, "consumers of "+name, "CONSUMER.LIST."+name, func(ctx context.Context) (all []*jetstream.ConsumerInfo, err error) {
+		list := stream.ListConsumers(ctx)
+		for info := range list.Info() {
+			all = append(all, info)
+		}
+		return all, list.Err()
+	})
+}
+
+// durableConsumers returns those of one stream, or of all if only is empty. With an error it returns what it has found.
+func (x *accountIndex) durableConsumers(ctx context.Context, only string) (found []*jetstream.ConsumerInfo, err error) {
+	streams, err := x.userStreams(ctx)
+	for _, s := range streams {
+		if s.State.Consumers == 0 || only != "" && s.Config.Name != only {
+			continue
+		}
+		all, failed := x.consumersOf(ctx, s.Config.Name)
+		err = errors.Join(err, failed)
+		for _, info := range all {
+			if info.Config.Durable != "" || info.Config.InactiveThreshold == 0 {
+				found = append(found, info)
+			}
+		}
+	}
+	return found, err
+}
+
+func sourceOf(info *jetstream.ConsumerInfo) source { return source{info.Stream, info.Name} }
+
+// filtersOf returns the subjects that a consumer reads.
+func filtersOf(cfg jetstream.ConsumerConfig) []string {
+	switch {
+	case cfg.FilterSubject != "":
+		return []string{cfg.FilterSubject}
+	case len(cfg.FilterSubjects) > 0:
+		return cfg.FilterSubjects
+	}
+	return []string{">"}
+}
+
+// subjectCounts returns how many messages a stream has under each subject that matches filter.
+func (c *conn) subjectCounts(ctx context.Context, stream jetstream.Stream, filter string) (map[string]uint64, error) {
+	name := stream.CachedInfo().Config.Name
+	info, err := request(ctx, c, "count in stream "+name, "STREAM.INFO."+name, func(ctx context.Context) (*jetstream.StreamInfo, error) {
+		return stream.Info(ctx, jetstream.WithSubjectFilter(filter))
+	})
+	if err != nil {
+		return nil, err
+	}
+	return info.State.Subjects, nil
+}
+
+// Sources lists the durable consumers of all streams, as STREAM/CONSUMER. If only a part of the search fails, it returns
+// queues and an error.
+func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
+	c, err := b.connection(ctx)
+	if err != nil {
+		return nil, err
+	}
+	x := b.newAccountIndex(c)
+	all, err := x.durableConsumers(ctx, "")
+	for _, info := range all {
+		queues = append(queues, sourceOf(info).String())
+	}
+	return queues, errors.Join(err, x.unlistedStreams(ctx))
+}

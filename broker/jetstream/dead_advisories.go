@@ -1,0 +1,162 @@
+package jetstream
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+)
+
+// The subjects of advisories about failed messages. STREAM.CONSUMER follows.
+const (
+	maxDeliveriesPrefix = advisoryPrefix + "CONSUMER.MAX_DELIVERIES."
+	terminatedPrefix    = advisoryPrefix + "CONSUMER.MSG_TERMINATED."
+)
+
+func (s source) advisorySubject(prefix string) string { return prefix + s.stream + "." + s.consumer }
+
+// advisory is the server's report that it will not deliver a message again.
+type advisory struct {
+	Type       string    `json:"type"`
+	Time       time.Time `json:"timestamp"`
+	Stream     string    `json:"stream"`
+	Consumer   string    `json:"consumer"`
+	Sequence   uint64    `json:"stream_seq"`
+	Deliveries int       `json:"deliveries"`
+	Reason     string    `json:"reason"` // that the client gave for a termination
+	Domain     string    `json:"domain"`
+}
+
+func parseAdvisory(body []byte) (a advisory, ok bool) {
+	err := json.Unmarshal(body, &a)
+	return a, err == nil && strings.HasPrefix(a.Type, "io.nats.jetstream.advisory.") && a.Sequence > 0 && validName(a.Stream) && validName(a.Consumer)
+}
+
+func (a advisory) source() source { return source{a.Stream, a.Consumer} }
+
+// reasonUnder returns "" unless the server publishes a under that subject.
+func (a advisory) reasonUnder(subject string) string {
+	switch subject {
+	case a.source().advisorySubject(maxDeliveriesPrefix):
+		return reasonMaxDeliver
+	case a.source().advisorySubject(terminatedPrefix):
+		return reasonTerminated
+	}
+	return ""
+}
+
+// advisoryFilters returns the kinds of advisories about failed messages that a stream keeps.
+func advisoryFilters(cfg jetstream.StreamConfig) []string {
+	return slices.DeleteFunc([]string{maxDeliveriesPrefix + ">", terminatedPrefix + ">"}, func(filter string) bool {
+		return !slices.ContainsFunc(cfg.Subjects, func(s string) bool { return strings.HasPrefix(s, "$JS.") && subjectsOverlap(s, filter) })
+	})
+}
+
+// advisedSequences returns the exhausted messages that stored advisories name, and whether any stream keeps those.
+func (x *accountIndex) advisedSequences(ctx context.Context, info *jetstream.ConsumerInfo) (found map[uint64]bool, captured bool, err error) {
+	subject := sourceOf(info).advisorySubject(maxDeliveriesPrefix)
+	name, err := x.streamFor(ctx, subject)
+	if name == "" {
+		return nil, false, err
+	}
+	stream, err := x.conn.stream(ctx, name)
+	if err != nil {
+		return nil, false, err
+	}
+	found = map[uint64]bool{}
+	run := &sequenceRange{conn: x.conn, stream: stream, filter: subject, to: stream.CachedInfo().State.LastSeq}
+	for raw, err := range run.all(ctx) {
+		if err != nil {
+			return nil, false, err
+		}
+		if a, ok := parseAdvisory(raw.Data); ok && !a.Time.Before(info.Created) {
+			found[a.Sequence] = true
+		}
+	}
+	return found, true, nil
+}
+
+// followAdvisory turns l into the message that a names. If that cannot be read, l stays the advisory, and says why.
+func (x *accountIndex) followAdvisory(ctx context.Context, l *deadLetter, a advisory) error {
+	reason := a.reasonUnder(l.raw.Subject)
+	if reason == "" { // whoever may publish here could otherwise have any message shown, copied and acknowledged
+		l.setHeader(dlqformat.JetStreamMissing, "it was not published under the server's subject")
+		return nil
+	}
+	stream, original, err := x.advisedMessage(ctx, a)
+	switch {
+	case isAny(err, broker.ErrMissing, jetstream.ErrMsgNotFound):
+		l.setHeader(dlqformat.JetStreamMissing, fmt.Sprintf("stream %s no longer has its message %d", a.Stream, a.Sequence))
+	case errors.Is(err, errOtherDomain):
+		l.setHeader(dlqformat.JetStreamMissing, err.Error())
+	case err != nil:
+		return err
+	default:
+		l.raw = newDeadLetter(a.Stream, original).raw
+		l.stream = a.Stream
+		removeAdvisory := l.remove
+		l.remove = func(ctx context.Context) error {
+			if err := x.settleAdvised(ctx, stream, a); err != nil {
+				return err
+			}
+			return removeAdvisory(ctx)
+		}
+	}
+	l.setServerRecord(a.source(), reason, a.Sequence, a.Deliveries)
+	l.setHeader(dlqformat.JetStreamError, a.Reason)
+	return nil
+}
+
+var errOtherDomain = errors.New("its message is in another JetStream domain")
+
+func (x *accountIndex) advisedMessage(ctx context.Context, a advisory) (jetstream.Stream, *jetstream.RawStreamMsg, error) {
+	if err := x.checkDomain(ctx, a.Domain); err != nil {
+		return nil, nil, err
+	}
+	stream, err := x.conn.stream(ctx, a.Stream)
+	if err != nil {
+		return nil, nil, err
+	}
+	if !x.names.isUserStream(stream.CachedInfo().Config) {
+		return nil, nil, jetstream.ErrMsgNotFound
+	}
+	raw, err := x.conn.getMessage(ctx, a.Stream, getRequest{Sequence: a.Sequence})
+	if err == nil && raw.Time.After(a.Time) && stream.CachedInfo().Created.After(a.Time) { // the stream was made again
+		err = jetstream.ErrMsgNotFound
+	}
+	return stream, raw, err
+}
+
+// checkDomain is needed because advisories cross leaf nodes, where another stream may have the same name.
+func (x *accountIndex) checkDomain(ctx context.Context, domain string) error {
+	if domain == x.conn.params.domain {
+		return nil
+	}
+	account, err := request(ctx, x.conn, "account", "INFO", x.conn.js.AccountInfo)
+	if err == nil && account.Domain != domain {
+		return errOtherDomain
+	}
+	return err
+}
+
+// settleAdvised leaves the message alone if its consumer is gone or was made again: a new one delivers it anew.
+func (x *accountIndex) settleAdvised(ctx context.Context, stream jetstream.Stream, a advisory) error {
+	info, err := x.conn.consumerInfo(ctx, a.source())
+	switch {
+	case errors.Is(err, broker.ErrMissing):
+		return nil
+	case err != nil:
+		return err
+	case info.Created.After(a.Time), a.Sequence > info.Delivered.Stream:
+		return nil
+	}
+	return x.conn.settleExhausted(ctx, stream, info, a.Sequence)
+}

@@ -1,0 +1,241 @@
+package jetstream
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/sift"
+	"github.com/holdfast-mq/holdfast/internal/wait"
+)
+
+// deadLetterQueue holds the failures of a service that does not use Holdfast, as they were when it was opened.
+type deadLetterQueue struct {
+	count      int
+	incomplete string // why there are failures that it cannot show
+	keeps      time.Duration
+	letters    iter.Seq2[*deadLetter, error]
+}
+
+// deadLetter is a message that has failed with another client.
+type deadLetter struct {
+	raw    *jetstream.RawStreamMsg // what a replay copies
+	stream string                  // that has raw
+	ref    string                  // tells it from every other letter
+
+	// The server's own record, if there is one.
+	failedIn source
+	reason   string
+
+	unremovable error
+	remove      func(context.Context) error
+}
+
+// newDeadLetter drops any headers that would pass for the driver's.
+func newDeadLetter(stream string, raw *jetstream.RawStreamMsg) *deadLetter {
+	if raw.Header == nil {
+		raw.Header = nats.Header{}
+	}
+	maps.DeleteFunc(raw.Header, func(name string, _ []string) bool { return strings.HasPrefix(name, dlqformat.JetStreamPrefix) })
+	return &deadLetter{raw: raw, stream: stream, ref: messageRef(stream, raw)}
+}
+
+// messageRef includes the time, because sequences start again in a recreated stream.
+func messageRef(stream string, raw *jetstream.RawStreamMsg) string {
+	return stream + "-" + strconv.FormatUint(raw.Sequence, 10) + "-" + strconv.FormatInt(raw.Time.UnixNano(), 36)
+}
+
+func (l *deadLetter) setHeader(name, value string) {
+	if value != "" {
+		l.raw.Header[name] = []string{value}
+	}
+}
+
+func (l *deadLetter) setOrigin(queue, stream, subject string) {
+	l.setHeader(dlqformat.JetStreamQueue, queue)
+	l.setHeader(dlqformat.JetStreamStream, stream)
+	l.setHeader(dlqformat.JetStreamSubject, subject)
+}
+
+// setServerRecord notes that the server has given up on a message of s.
+func (l *deadLetter) setServerRecord(s source, reason string, sequence uint64, deliveries int) {
+	l.failedIn = s
+	l.reason = reason
+	l.setOrigin(s.String(), s.stream, l.raw.Subject)
+	l.setHeader(dlqformat.JetStreamSequence, strconv.FormatUint(sequence, 10))
+	l.setHeader(dlqformat.JetStreamDeliveries, strconv.Itoa(max(deliveries, 0)))
+}
+
+func (l *deadLetter) stored(queue string) *broker.Stored {
+	m := decodeMessage(l.raw.Header, l.raw.Data)
+	m.Origin = broker.Origin{Exchange: l.stream, Key: l.raw.Subject, Queue: queue} // nothing vouches for another origin
+	if l.reason != "" {
+		m.Origin.Queue = l.failedIn.String()
+	}
+	c, err := trustedCapture(l.raw.Header, "", feedSource, m.Origin)
+	return &broker.Stored{Message: &m, Queue: queue, Capture: c, CaptureErr: err, DeadLettered: l.reason, Native: nativeFields(l.raw.Header, &m)}
+}
+
+// isDeadLetterQueue reports whether queue has the form STREAM/CONSUMER.exhausted, STREAM.dlq or STREAM.
+func isDeadLetterQueue(queue string) bool {
+	_, exhausted := parseExhausted(queue)
+	return exhausted || validName(strings.TrimSuffix(queue, deadSubjectsSuffix))
+}
+
+func (x *accountIndex) openDeadLetters(ctx context.Context, queue string) (*deadLetterQueue, error) {
+	if s, ok := parseExhausted(queue); ok {
+		return x.openExhausted(ctx, s)
+	}
+	return x.openDeadLetterStream(ctx, queue)
+}
+
+func (b *Broker) openDeadLetters(ctx context.Context, queue string) (*deadLetterQueue, *conn, error) {
+	c, err := b.connection(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	q, err := b.newAccountIndex(c).openDeadLetters(ctx, queue)
+	return q, c, err
+}
+
+func (b *Broker) deadLetterDepth(ctx context.Context, queue string) (broker.Depth, error) {
+	q, c, err := b.openDeadLetters(ctx, queue)
+	if err != nil {
+		return broker.Depth{}, err
+	}
+	d := broker.Depth{Messages: q.count, Approximate: q.incomplete != "", Keeps: q.keeps, Blind: true}
+	if validName(queue) { // a whole stream can be a target, too
+		d.Retained = true
+		d.Fanout = b.newAccountIndex(c).otherReaders(ctx, source{stream: queue}, []string{">"})
+	}
+	return d, nil
+}
+
+func (b *Broker) scanDeadLetters(ctx context.Context, queue string, run *sift.Run) error {
+	q, c, err := b.openDeadLetters(ctx, queue)
+	if err != nil {
+		return err
+	}
+	run.Sum.Incomplete = q.incomplete
+	r := &router{broker: b, conn: c}
+	for l, err := range q.letters {
+		if err != nil {
+			return err
+		}
+		m := l.stored(queue)
+		m.Position = run.Sum.Seen
+		if over, err := run.Visit(ctx, m, scannedLetter{l, queue, r}); over || run.Full() {
+			return err
+		}
+	}
+	return nil
+}
+
+// scannedLetter implements [sift.Message].
+type scannedLetter struct {
+	*deadLetter
+	queue  string
+	router *router
+}
+
+func (scannedLetter) Reply(context.Context, *broker.Reply) error { return errNoReplies }
+
+func (l scannedLetter) Remove(ctx context.Context) error {
+	if l.unremovable != nil {
+		return l.unremovable
+	}
+	return l.remove(ctx)
+}
+
+func (l scannedLetter) Copy(ctx context.Context, a broker.Action) error {
+	if l.unremovable != nil {
+		return l.unremovable
+	}
+	have := l.stored(l.queue)
+	m := copyForAction(have, l.raw, a)
+	to, stream, err := l.router.address(ctx, m, a.Target, have)
+	if err != nil {
+		return err
+	}
+	// Several advisories may name one message. Their copies share this id, so a subject gets one.
+	setDedupID(m, stream, "sift-"+messageRef(l.stream, l.raw)+"-"+m.Subject)
+	return l.router.broker.publish(ctx, l.router.conn, m, to, stream)
+}
+
+// deadLetterPollInterval is how often a drain looks into an empty queue. It polls, because a consumer of its own would
+// change the site's stream, and exhausted messages cannot be consumed.
+const deadLetterPollInterval = 2 * time.Second
+
+// deadLetterDrain implements [sift.Queue].
+type deadLetterDrain struct {
+	broker *Broker
+	queue  string
+}
+
+func (b *Broker) drainDeadLetters(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
+	_, c, err := b.openDeadLetters(ctx, queue)
+	if err != nil {
+		return err
+	}
+	if err := b.ensureParkedStream(ctx, c, streamOf(queue)); err != nil {
+		return err
+	}
+	mark := b.names.drainMarker(queue)
+	if err := c.makeConsumer(ctx, mark, drainConfig(mark, b.names.parked(mark)+".mark", "Holdfast: a failure store drains "+queue)); err != nil {
+		return err
+	}
+	most.Wait = 0 // a second fetch would find the same letters
+	return sift.Drain(ctx, deadLetterDrain{b, queue}, most, keep)
+}
+
+func (d deadLetterDrain) Fetch(ctx context.Context, room broker.Batch, _ bool) (list []*deadLetter, err error) {
+	q, _, err := d.broker.openDeadLetters(ctx, d.queue)
+	if err != nil {
+		return nil, err
+	}
+	size := 0
+	for l, err := range q.letters {
+		if err != nil {
+			return nil, err
+		}
+		if l.unremovable != nil {
+			return nil, fmt.Errorf("drain %s: %w", d.queue, l.unremovable)
+		}
+		list = append(list, l)
+		size += len(l.raw.Data)
+		if room.Full(len(list), size) {
+			break
+		}
+	}
+	if len(list) == 0 {
+		wait.Sleep(ctx, deadLetterPollInterval)
+	}
+	return list, nil
+}
+
+func (d deadLetterDrain) Read(_ context.Context, l *deadLetter) (*broker.Stored, error) {
+	m := l.stored(d.queue)
+	m.Ref = l.ref
+	m.Redelivered = true // another drain may have read it
+	return m, nil
+}
+
+func (deadLetterDrain) Remove(ctx context.Context, list []*deadLetter) error {
+	for _, l := range list {
+		if err := l.remove(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (deadLetterDrain) Close([]*deadLetter) {}

@@ -1,0 +1,177 @@
+package jetstream
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
+)
+
+// maxListedSubjects is the most subjects of a stream that are searched for dead letters.
+const maxListedSubjects = 10_000
+
+// openDeadLetterStream opens STREAM or STREAM.dlq. Either may have advisories, and copies that a service has made.
+func (x *accountIndex) openDeadLetterStream(ctx context.Context, queue string) (*deadLetterQueue, error) {
+	name, partly := strings.CutSuffix(queue, deadSubjectsSuffix)
+	stream, err := x.conn.stream(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	info := stream.CachedInfo()
+	if !x.names.isUserStream(info.Config) {
+		return nil, missingQueueError(queue)
+	}
+	filters := wholeStreamFilters(info.Config)
+	if partly {
+		filters, err = x.deadSubjects(ctx, stream)
+		if err != nil {
+			return nil, err
+		}
+	}
+	q := &deadLetterQueue{keeps: info.Config.MaxAge}
+	var ranges []*sequenceRange
+	for _, filter := range filters {
+		run := &sequenceRange{conn: x.conn, stream: stream, filter: filter, to: info.State.LastSeq, removable: true}
+		n, err := run.count(ctx)
+		if err != nil {
+			return nil, err
+		}
+		q.count += n
+		ranges = append(ranges, run)
+	}
+	q.letters = func(yield func(*deadLetter, error) bool) { x.yieldLetters(ctx, ranges, yield) }
+	return q, nil
+}
+
+// wholeStreamFilters leaves out the server's other events.
+func wholeStreamFilters(cfg jetstream.StreamConfig) []string {
+	filters := advisoryFilters(cfg)
+	if len(filters) == 0 {
+		return []string{">"}
+	}
+	return append(filters, slices.DeleteFunc(slices.Clone(cfg.Subjects), isSystemSubject)...)
+}
+
+func isSystemSubject(subject string) bool { return strings.HasPrefix(subject, "$") }
+
+// deadSubjects returns filters for the dead letters in a stream that also has other messages.
+func (x *accountIndex) deadSubjects(ctx context.Context, stream jetstream.Stream) ([]string, error) {
+	info := stream.CachedInfo()
+	subjects := slices.Clone(info.Config.Subjects)
+	if info.State.NumSubjects <= maxListedSubjects {
+		counts, err := x.conn.subjectCounts(ctx, stream, ">")
+		if err != nil {
+			return nil, err
+		}
+		subjects = slices.AppendSeq(subjects, maps.Keys(counts))
+	}
+	filters := advisoryFilters(info.Config)
+	for _, subject := range subjects {
+		if filter := deadSubjectFilter(subject); filter != "" {
+			filters = append(filters, filter)
+		}
+	}
+	return widestSubjects(filters), nil
+}
+
+// deadSubjectFilter returns *.dlq.> for orders.dlq.7, and "" for a subject without such a word.
+func deadSubjectFilter(subject string) string {
+	tokens := strings.Split(subject, ".")
+	at := slices.IndexFunc(tokens, isDeadLetterToken)
+	if at < 0 || isSystemSubject(subject) {
+		return ""
+	}
+	filter := strings.Repeat("*.", at) + tokens[at]
+	if at < len(tokens)-1 {
+		filter += ".>"
+	}
+	return filter
+}
+
+// isDeadLetterToken wants the word alone: a subject's other tokens are often ids, which may contain any letters.
+func isDeadLetterToken(token string) bool {
+	return queuename.Unmistakable(token) && queuename.HasAffix(token) && queuename.Source(token) == ""
+}
+
+func (x *accountIndex) yieldLetters(ctx context.Context, ranges []*sequenceRange, yield func(*deadLetter, error) bool) {
+	var earlier []string // filters may overlap
+	for _, run := range ranges {
+		for raw, err := range run.all(ctx) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if !matchesAny(earlier, raw.Subject) && !yield(x.readLetter(ctx, run, raw)) {
+				return
+			}
+		}
+		earlier = append(earlier, run.filter)
+	}
+}
+
+func (x *accountIndex) readLetter(ctx context.Context, run *sequenceRange, raw *jetstream.RawStreamMsg) (l *deadLetter, err error) {
+	info := run.stream.CachedInfo()
+	l = newDeadLetter(info.Config.Name, raw)
+	l.remove = func(ctx context.Context) error { return run.delete(ctx, raw.Sequence) }
+	said := dlqformat.ReadNATSCopy(raw.Header)
+	switch a, isAdvisory := parseAdvisory(raw.Data); {
+	case isAdvisory:
+		err = x.followAdvisory(ctx, l, a)
+	case said.Subject != "" && said.Subject != raw.Subject:
+		err = x.resolveCopy(ctx, l, said)
+	case info.State.Consumers > 0 && !queuename.ForFailures(info.Config.Name) && deadSubjectFilter(raw.Subject) == "":
+		l.unremovable = unsupported("to remove a message from stream %s, which has consumers, when nothing says that it has failed", info.Config.Name)
+	}
+	if info.Config.DenyDelete || info.Config.Sealed {
+		l.unremovable = unsupported("to remove a message from stream %s, which denies deletes: export it, and import it to its queue", info.Config.Name)
+	}
+	l.setHeader(dlqformat.JetStreamStoredAs, raw.Subject)
+	l.setHeader(dlqformat.JetStreamFailedAt, raw.Time.UTC().Format(time.RFC3339Nano))
+	return l, err
+}
+
+// resolveCopy finds the stream and the consumer to which the recorded subject leads.
+func (x *accountIndex) resolveCopy(ctx context.Context, l *deadLetter, said dlqformat.NATSCopy) error {
+	l.setHeader(dlqformat.JetStreamError, said.Error)
+	l.setHeader(dlqformat.JetStreamDeliveries, said.Deliveries)
+	if !isPlainSubject(said.Subject) {
+		return nil
+	}
+	stream, err := x.streamFor(ctx, said.Subject)
+	if stream == "" {
+		return err
+	}
+	readers, err := x.durableConsumers(ctx, stream)
+	readers = slices.DeleteFunc(readers, func(info *jetstream.ConsumerInfo) bool {
+		return !consumerMatches(info.Config, said.Subject) || said.Consumer != "" && said.Consumer != info.Name
+	})
+	queue := stream
+	if len(readers) == 1 && (said.Stream == "" || said.Stream == stream) {
+		queue = sourceOf(readers[0]).String()
+	}
+	l.setOrigin(queue, stream, said.Subject)
+	return err
+}
+
+// streamFor returns the stream that stores what is published under subject, or "".
+func (x *accountIndex) streamFor(ctx context.Context, subject string) (string, error) {
+	streams, err := x.userStreams(ctx)
+	for _, s := range streams {
+		if matchesAny(s.Config.Subjects, subject) {
+			return s.Config.Name, nil
+		}
+	}
+	return "", err
+}
+
+// isPlainSubject reports whether a copy may be published under subject.
+func isPlainSubject(subject string) bool {
+	return !isSystemSubject(subject) && !strings.ContainsAny(subject, " \t\r\n\f") &&
+		!slices.ContainsFunc(strings.Split(subject, "."), func(token string) bool { return token == "" || token == "*" || token == ">" })
+}

@@ -1,0 +1,190 @@
+package jetstream
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/sift"
+)
+
+// router addresses an operator's copies. Holdfast's sessions get them through the work stream, and other clients by
+// their subject.
+type router struct {
+	broker  *Broker
+	conn    *conn
+	readers sift.TargetCache[targetReader]
+	targets sift.TargetCache[string]
+}
+
+// targetReader describes who reads a target queue.
+type targetReader struct {
+	client   clientKind
+	filters  []string // that it reads
+	subjects []string // that its stream takes; only set for another client
+	unread   string
+}
+
+// unreachableError says why no copy would reach the service of a queue.
+type unreachableError struct{ why string }
+
+func (e *unreachableError) Error() string { return "jetstream: " + e.why }
+func (e *unreachableError) Unwrap() error { return broker.ErrUnrouted }
+
+// address routes m, the copy of have, and returns the target that it really has.
+func (r *router) address(ctx context.Context, m outgoing, target broker.Target, have *broker.Stored) (to broker.Target, stream string, err error) {
+	to, err = r.redirect(ctx, target, have)
+	if err != nil {
+		return to, "", err
+	}
+	if _, err := r.targets.Get(to, func() (string, error) { return r.broker.resolveTarget(ctx, r.conn, m, to) }); err != nil {
+		return to, "", err
+	}
+	stream, err = r.broker.route(m, to)
+	switch {
+	case err != nil:
+	case to.Queue == "":
+		err = r.conn.checkReplayToOrigin(ctx, stream, m)
+	case to.Key == "":
+		setOriginHeaders(m.Header, have.Message.Origin.Exchange, have.Message.Origin.Key)
+	}
+	return to, stream, err
+}
+
+// addressPublished routes a message of Publish. An import or an edit goes as a replay does, and a producer's message
+// exactly where it says.
+func (b *Broker) addressPublished(ctx context.Context, c *conn, out outgoing, target broker.Target, m *broker.Message) (broker.Target, string, error) {
+	marked := func(name string) bool { return m.Headers[name] != nil }
+	if target.Queue != "" && slices.ContainsFunc([]string{broker.HeaderImported, broker.HeaderEdited, broker.HeaderReplayID}, marked) {
+		have := *m
+		have.Origin = broker.Origin{Exchange: streamOf(target.Queue), Key: target.Key}
+		return (&router{broker: b, conn: c}).address(ctx, out, target, &broker.Stored{Message: &have})
+	}
+	stream, err := b.resolveTarget(ctx, c, out, target)
+	return target, stream, err
+}
+
+// redirect replaces a queue that does not read the work stream with a subject that leads to it. It changes nothing.
+func (r *router) redirect(ctx context.Context, t broker.Target, have *broker.Stored) (broker.Target, error) {
+	if p, ok := parseQueueRef(t.Queue); ok && p.kind != kindSource || !ok && !isDeadLetterQueue(t.Queue) {
+		return t, nil
+	}
+	reader, err := r.readers.Get(t, func() (targetReader, error) { return r.describeReader(ctx, t.Queue) })
+	switch {
+	case errors.Is(err, broker.ErrMissing):
+		return t, fmt.Errorf("jetstream: there is no consumer or stream %s: %w", t.Queue, broker.ErrUnrouted)
+	case err != nil:
+		return t, err
+	case reader.unread != "":
+		return t, fmt.Errorf("jetstream: %s: %w", reader.unread, broker.ErrUnrouted)
+	case reader.client == clientHoldfast, reader.client == clientNone && !isDeadLetterQueue(have.Queue):
+		return t, nil
+	}
+	return reader.subjectFor(t.Queue, cmp.Or(t.Key, have.Message.Origin.Key), encodeHeaders(have.Message))
+}
+
+func (r *router) describeReader(ctx context.Context, queue string) (targetReader, error) {
+	reader := targetReader{client: clientOther, filters: []string{">"}}
+	if s, err := parseSource(queue); err == nil {
+		info, err := r.conn.consumerInfo(ctx, s)
+		if err != nil {
+			return reader, err
+		}
+		reader.filters = filtersOf(info.Config)
+		reader.client, _, err = r.broker.currentClient(ctx, r.conn, info)
+		if err != nil || reader.client == clientHoldfast {
+			return reader, err
+		}
+		reader.unread = r.broker.describeRoute(ctx, r.conn, info, reader.client).Unread
+	}
+	cfg, err := r.conn.streamConfig(ctx, streamOf(queue))
+	if r.broker.names.isUserStream(cfg) {
+		reader.subjects = cfg.Subjects
+	}
+	if reader.client == clientNone && errors.Is(err, broker.ErrPermission) { // most of its copies need no subject
+		return reader, nil
+	}
+	return reader, err
+}
+
+// describeRoute returns the fields of a depth that say how copies reach a consumer. Where Holdfast has run, a replay is
+// expected to reach that consumer alone.
+func (b *Broker) describeRoute(ctx context.Context, c *conn, info *jetstream.ConsumerInfo, client clientKind) broker.Depth {
+	if client == clientHoldfast || client == clientNone {
+		return broker.Depth{Detour: true}
+	}
+	fanout := b.newAccountIndex(c).otherReaders(ctx, sourceOf(info), filtersOf(info.Config))
+	if client == clientReplaced && fanout != "" {
+		return broker.Depth{Detour: true, Unread: b.names.unreadCopies(sourceOf(info))}
+	}
+	return broker.Depth{Fanout: fanout}
+}
+
+// subjectFor returns the target by which a message with that key and those headers reaches queue.
+func (t targetReader) subjectFor(queue, key string, h nats.Header) (broker.Target, error) {
+	_, exhausted := parseExhausted(queue)
+	storedAs := firstValue(h, dlqformat.JetStreamStoredAs)
+	if failedIn := firstValue(h, dlqformat.JetStreamQueue); failedIn != "" && (exhausted || isSystemSubject(storedAs) && t.keepsAdvisory(queue, storedAs)) {
+		return broker.Target{Queue: failedIn + parkedSuffix, Key: key}, nil // only the server can put it back where it was
+	}
+	for _, subject := range t.candidates(queue, key, h) {
+		if !exhausted && isPlainSubject(subject) && matchesAny(t.subjects, subject) && matchesAny(t.filters, subject) {
+			return broker.Target{Exchange: streamOf(queue), Key: subject}, nil
+		}
+	}
+	return broker.Target{}, &unreachableError{fmt.Sprintf("%s is not read by Holdfast, and a copy under the subject %.100q would not reach it. "+
+		"Choose a queue or stream that takes this subject, or start a consumer or sidecar of Holdfast", queue, key)}
+}
+
+func (t targetReader) keepsAdvisory(queue, subject string) bool {
+	return isDeadLetterQueue(queue) && matchesAny(t.subjects, subject)
+}
+
+// candidates lists the subjects that a copy could have, best first.
+func (t targetReader) candidates(queue, key string, h nats.Header) []string {
+	storedAs := firstValue(h, dlqformat.JetStreamStoredAs)
+	if strings.HasSuffix(queue, deadSubjectsSuffix) { // any other subject of this stream is live
+		return slices.DeleteFunc([]string{storedAs, key}, func(s string) bool { return deadSubjectFilter(s) == "" })
+	}
+	list := []string{key, dlqformat.ReadNATSCopy(h).Subject}
+	if deadSubjectFilter(key) != "" { // dlq.orders.new stands for orders.new
+		list = []string{list[1], strings.Join(slices.DeleteFunc(strings.Split(key, "."), isDeadLetterToken), ".")}
+	}
+	if validName(queue) {
+		list = append(list, storedAs, key)
+	}
+	for _, only := range [][]string{t.filters, t.subjects} {
+		if len(only) == 1 {
+			list = append(list, only[0])
+		}
+	}
+	return list
+}
+
+// InspectMessages is for Holdfast's own check before a move.
+func (b *Broker) InspectMessages() queues.InspectFunc {
+	r := &router{broker: b}
+	return func(ctx context.Context, m *broker.Stored, to broker.Target, facts *queues.Message) (err error) {
+		r.conn, err = b.connection(ctx)
+		if err != nil {
+			return err
+		}
+		_, err = r.redirect(ctx, to, m)
+		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
+			facts.Unreachable = unreachable.why
+		}
+		if errors.Is(err, broker.ErrUnrouted) || broker.Permanent(err) { // the copy itself reports a wrong target
+			return nil
+		}
+		return err
+	}
+}

@@ -1,0 +1,173 @@
+package jetstream
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
+)
+
+// maxSampled is the most letters of a stream that are read to learn their sources.
+const maxSampled = 100
+
+// FailureQueues implements [broker.FailureQueueFinder]. queue is STREAM/CONSUMER, a stream for all its consumers, or empty.
+// Beside Holdfast's own queues it finds exhausted messages, stored advisories and dead-letter streams.
+func (b *Broker) FailureQueues(ctx context.Context, queue string) ([]broker.FailureQueue, error) {
+	c, err := b.connection(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f := &failureFinder{accountIndex: b.newAccountIndex(c), wanted: queue}
+	f.durable, err = f.durableConsumers(ctx, streamOf(queue))
+	err = errors.Join(err, f.unlistedStreams(ctx), f.addOwnQueues(ctx))
+	if queue != "" && !slices.ContainsFunc(f.durable, func(info *jetstream.ConsumerInfo) bool { return f.wants(sourceOf(info).String()) }) {
+		return f.found, err
+	}
+	for _, info := range f.durable {
+		if s := sourceOf(info).String(); mayExhaust(info) && f.wants(s) {
+			f.found = append(f.found, broker.FailureQueue{Queue: s + exhaustedSuffix, Sources: []string{s}})
+		}
+	}
+	for _, info := range f.streams {
+		err = errors.Join(err, f.addStream(ctx, info))
+	}
+	return f.found, err
+}
+
+// failureFinder holds the state of one search.
+type failureFinder struct {
+	*accountIndex
+	wanted  string
+	durable []*jetstream.ConsumerInfo
+	found   []broker.FailureQueue
+}
+
+// wants takes STREAM/CONSUMER, or a stream that stands for any of its consumers.
+func (f *failureFinder) wants(queue string) bool {
+	return f.wanted == "" || f.wanted == queue || f.wanted == streamOf(queue) || streamOf(f.wanted) == queue
+}
+
+// addOwnQueues goes by subjects, because copies may outlive their consumer.
+func (f *failureFinder) addOwnQueues(ctx context.Context) error {
+	queues := map[string]queueRef{}
+	backs, err := f.consumersOf(ctx, f.names.workStream())
+	if isAny(err, broker.ErrMissing, broker.ErrPermission) { // they only add empty queues
+		err = nil
+	}
+	var subjects []string
+	for _, back := range backs {
+		subjects = append(subjects, back.Config.FilterSubject)
+	}
+	for name, filter := range map[string]string{f.names.parkedStream(): f.names.parked(source{"*", "*"}), f.names.workStream(): f.names.ns + ".wait.>"} {
+		stream, failed := f.conn.stream(ctx, name)
+		if failed == nil {
+			var counts map[string]uint64
+			counts, failed = f.conn.subjectCounts(ctx, stream, filter)
+			subjects = slices.AppendSeq(subjects, maps.Keys(counts))
+		}
+		if !errors.Is(failed, broker.ErrMissing) {
+			err = errors.Join(err, failed)
+		}
+	}
+	for _, subject := range subjects {
+		name := f.names.failureQueueOf(subject)
+		if p, ok := parseQueueRef(name); ok && f.wants(p.String()) {
+			queues[name] = p
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(queues)) {
+		p := queues[name]
+		f.found = append(f.found, broker.FailureQueue{
+			Queue: name, Sources: []string{p.String()}, Parked: p.kind == kindParked, Held: p.kind == kindHold, Retries: p.kind == kindRetry,
+		})
+	}
+	return err
+}
+
+// failureQueueOf returns the queue whose existence a subject of ours shows, or "".
+func (n names) failureQueueOf(subject string) string {
+	switch t := strings.Split(strings.TrimPrefix(subject, n.ns+"."), "."); len(t) {
+	case 3:
+		return t[1] + "/" + t[2] + parkedSuffix
+	case 5:
+		return t[1] + "/" + t[2] + "." + t[3]
+	}
+	return ""
+}
+
+func (f *failureFinder) addStream(ctx context.Context, info *jetstream.StreamInfo) error {
+	name, err := f.deadLetterQueueIn(ctx, info)
+	if name == "" {
+		return err
+	}
+	sources, partial, err := f.sampleSources(ctx, name)
+	for _, consumer := range f.durable {
+		s := sourceOf(consumer)
+		if matchesAny(info.Config.Subjects, s.advisorySubject(maxDeliveriesPrefix)) || matchesAny(info.Config.Subjects, s.advisorySubject(terminatedPrefix)) {
+			sources = append(sources, s.String())
+		}
+	}
+	onlyAdvisories := name == info.Config.Name && len(advisoryFilters(info.Config)) == len(wholeStreamFilters(info.Config)) && len(advisoryFilters(info.Config)) > 0
+	if f.wanted == "" || partial || slices.ContainsFunc(sources, f.wants) || queuename.NamedAfter(name, streamOf(f.wanted)) {
+		f.found = append(f.found, broker.FailureQueue{Queue: name, Sources: slices.Compact(slices.Sorted(slices.Values(sources))), ByName: !onlyAdvisories})
+	}
+	return err
+}
+
+// deadLetterQueueIn returns STREAM if all of it is for failures, STREAM.dlq if a part is, and otherwise "".
+func (x *accountIndex) deadLetterQueueIn(ctx context.Context, info *jetstream.StreamInfo) (string, error) {
+	cfg := info.Config
+	if cfg.Mirror != nil { // its letters are those of another stream
+		return "", nil
+	}
+	live := func(filter string) bool { return !isSystemSubject(filter) && deadSubjectFilter(filter) == "" }
+	if queuename.ForFailures(cfg.Name) {
+		return cfg.Name, nil
+	}
+	stream, err := x.conn.stream(ctx, cfg.Name)
+	if err != nil {
+		return "", err
+	}
+	switch filters, err := x.deadSubjects(ctx, stream); {
+	case err != nil:
+		return "", err
+	case len(filters) > 0 && len(cfg.Sources) == 0 && !slices.ContainsFunc(cfg.Subjects, live):
+		return cfg.Name, nil
+	case len(filters) > 0:
+		return cfg.Name + deadSubjectsSuffix, nil
+	}
+	first, err := (&sequenceRange{conn: x.conn, stream: stream, to: info.State.LastSeq}).next(ctx, 0)
+	if first == nil {
+		return "", err
+	}
+	if said := dlqformat.ReadNATSCopy(first.Header); said.Error != "" && said.Subject != first.Subject {
+		return cfg.Name, nil
+	}
+	return "", nil
+}
+
+// sampleSources returns the queues in which the first letters have failed. partial says that there are more letters.
+func (x *accountIndex) sampleSources(ctx context.Context, queue string) (sources []string, partial bool, err error) {
+	q, err := x.openDeadLetterStream(ctx, queue)
+	if err != nil {
+		return nil, false, err
+	}
+	seen := 0
+	for l, err := range q.letters {
+		if err != nil || seen == maxSampled {
+			return sources, true, err
+		}
+		seen++
+		if s := firstValue(l.raw.Header, dlqformat.JetStreamQueue); s != "" {
+			sources = append(sources, s)
+		}
+	}
+	return sources, false, nil
+}

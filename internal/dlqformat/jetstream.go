@@ -1,0 +1,91 @@
+package dlqformat
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+)
+
+// JetStream writes nothing on a message that fails. Its driver shows what it has found out in these headers.
+const (
+	JetStreamPrefix     = "x-jetstream-"
+	JetStreamQueue      = JetStreamPrefix + "queue" // STREAM/CONSUMER, or STREAM if the consumer is not known
+	JetStreamStream     = JetStreamPrefix + "stream"
+	JetStreamSubject    = JetStreamPrefix + "subject"
+	JetStreamSequence   = JetStreamPrefix + "sequence" // of the original
+	JetStreamDeliveries = JetStreamPrefix + "deliveries"
+	JetStreamError      = JetStreamPrefix + "error"
+	JetStreamFailedAt   = JetStreamPrefix + "failed-at"
+	JetStreamStoredAs   = JetStreamPrefix + "stored-as" // the subject in the dead-letter stream
+	JetStreamMissing    = JetStreamPrefix + "missing"   // why an advisory is shown in place of its message
+)
+
+var jetStream = library{
+	name:     "JetStream",
+	prefixes: []string{JetStreamPrefix},
+	read: func(l DeadLetter) (Record, bool) {
+		h := table(l.Headers)
+		r := Record{Error: h.text(JetStreamError), Attempts: h.count(JetStreamDeliveries), FailedAt: h.time(JetStreamFailedAt)}
+		if h.has(JetStreamSequence) {
+			r.ID = h.text(JetStreamStream) + "@" + h.text(JetStreamSequence)
+		}
+		return r, h.has(JetStreamQueue) || h.has(JetStreamError)
+	},
+	claimOfLetter: func(l DeadLetter) Claim {
+		h := table(l.Headers)
+		if l.DeadLettered || !h.has(JetStreamQueue) { // the server's own record needs no claim
+			return Claim{}
+		}
+		stream := h.text(JetStreamStream)
+		return Claim{Queue: h.text(JetStreamQueue), Exchange: stream, Key: h.text(JetStreamSubject), Moved: true, topic: stream}
+	},
+}
+
+func jetStreamRefusal(l DeadLetter) string {
+	if why := table(l.Headers).text(JetStreamMissing); why != "" {
+		return "it is only an advisory, and " + why
+	}
+	return ""
+}
+
+// NATSCopy is what a service has written on its own copy of a failed message.
+type NATSCopy struct{ Subject, Stream, Consumer, Error, Deliveries string }
+
+// NATS has no standard for these headers. Sites agree on the last words, and put their own prefix before them.
+var (
+	natsOriginHeader     = regexp.MustCompile(`(?i)(?:^|[_-])(?:original|origin|orig|source|dlq)[_-]?(?:(subject)|(stream)|(consumer))$`)
+	natsErrorHeader      = regexp.MustCompile(`(?i)(^|[_-])((dead|letter|dlq|failure)[_-]?reason|error([_-]?(message|reason))?)$`)
+	natsDeliveriesHeader = regexp.MustCompile(`(?i)(^|[_-])(delivery[_-]?count|num[_-]?delivered|deliveries)$`)
+)
+
+// ReadNATSCopy reads the headers of a message in a dead-letter stream. Without a subject it reads nothing, because the
+// other names may be a producer's data.
+func ReadNATSCopy(headers map[string][]string) (c NATSCopy) {
+	for _, name := range slices.Sorted(maps.Keys(headers)) {
+		if field, values := c.fieldFor(name), headers[name]; field != nil && *field == "" && len(values) > 0 {
+			*field = values[len(values)-1]
+		}
+	}
+	if c.Subject == "" {
+		return NATSCopy{}
+	}
+	return c
+}
+
+func (c *NATSCopy) fieldFor(header string) *string {
+	switch origin := natsOriginHeader.FindStringSubmatch(header); {
+	case CheckName(header) != nil:
+		return nil
+	case natsErrorHeader.MatchString(header):
+		return &c.Error
+	case natsDeliveriesHeader.MatchString(header):
+		return &c.Deliveries
+	case origin == nil:
+		return nil
+	case origin[1] != "":
+		return &c.Subject
+	case origin[2] != "":
+		return &c.Stream
+	}
+	return &c.Consumer
+}

@@ -84,6 +84,7 @@ func (s *queueSurvey) examine(ctx context.Context) error {
 	}
 	s.group, s.Consumers, s.Unsettled = q.group, q.members, q.unsettled
 	s.Detour, s.Unread = q.detour, q.unread
+	s.OtherClient = !q.detour || q.unread != ""
 	logs := slices.DeleteFunc(q.logs, func(p *partitionLog) bool { return p.topic != s.group.topic })
 	s.known("the age of waiting records", s.examineHeads(ctx, logs))
 	s.examineRetention(ctx, logs)

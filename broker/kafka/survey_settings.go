@@ -127,7 +127,9 @@ func (s *queueSurvey) examineOwnTopics(ctx context.Context) {
 		if kind == retryTopic {
 			s.DetourRetention = retentionOf(settings).age
 		}
-		if kind == parkedTopic {
+		if kind != parkedTopic {
+			s.known("copies that wait", s.countCopies(ctx, info.name))
+		} else {
 			s.ParkedRetention = retentionOf(settings).age
 			s.known("parked records", s.countParked(ctx, info.name))
 		}
@@ -145,4 +147,22 @@ func (s *queueSurvey) countParked(ctx context.Context, topic string) error {
 	head, err := s.broker.logs.headOf(ctx, q.logs...)
 	s.ParkedOldest = head.age
 	return err
+}
+
+// countCopies leaves out the replays, which are ready.
+func (s *queueSurvey) countCopies(ctx context.Context, topic string) error {
+	q, err := s.broker.backlogOf(ctx, topic)
+	if err != nil {
+		return err
+	}
+	q.group = s.group
+	for _, p := range q.logs {
+		if p.kind == retryTopic {
+			q.applyLedger(p)
+		}
+		if p.kind != retryTopic || p.partition != replayPartition {
+			s.Copies += int(p.gone.missing(p.offsetRange))
+		}
+	}
+	return nil
 }

@@ -1,0 +1,59 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// allCommits returns the offsets of each group that this user may describe. With an error it returns what it has read.
+func (c *cluster) allCommits(ctx context.Context) (map[string]kadm.OffsetResponses, error) {
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	groups, err := c.admin.ListGroups(ctx)
+	err = classify("list the groups", err)
+	commits := map[string]kadm.OffsetResponses{}
+	for group, offsets := range c.admin.FetchManyOffsets(ctx, groups.Groups()...) {
+		commits[group] = offsets.Fetched
+		if !errors.Is(offsets.Err, kerr.GroupIDNotFound) && !isDenied(offsets.Err) {
+			err = cmp.Or(err, classify(fmt.Sprintf("read the offsets of group %.100q", group), offsets.Err))
+		}
+	}
+	return commits, err
+}
+
+// isConsoleGroup recognises the groups that kafka-console-consumer leaves behind.
+func isConsoleGroup(group string) bool { return strings.HasPrefix(group, "console-consumer-") }
+
+// Sources lists each TOPIC/GROUP that has offsets, except on Holdfast's own topics. Kafka hides the groups that this user
+// may not describe. If only a part of the search fails, it returns queues and an error.
+func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
+	commits, err := b.cluster.allCommits(ctx)
+	for group, topics := range commits {
+		for topic := range topics {
+			if !isConsoleGroup(group) && b.names.kindOf(topic) == foreignTopic && !hasCopiesFor(topic, group, topics) {
+				queues = append(queues, source{topic, group}.String())
+			}
+		}
+	}
+	slices.Sort(queues)
+	return queues, err
+}
+
+// hasCopiesFor reports whether topic is Holdfast's in any namespace, for one of the group's topics.
+func hasCopiesFor(topic, group string, topics kadm.OffsetResponses) bool {
+	for other := range topics {
+		for _, kind := range ownKinds {
+			if strings.HasSuffix(topic, string(kind)) && strings.HasSuffix(topic, names{}.topic(source{other, group}, kind)) {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -97,8 +97,8 @@ type Depth struct {
 	// do not read. A driver that cannot count the queue still sets it, with [ErrUnsupported].
 	Detour bool
 
-	// Unread tells people that the queue's present consumers would not get its copies, or is empty. The driver then
-	// refuses an operator's copies.
+	// Unread tells people that the queue's present consumers would not get its copies, or is empty. Commands and plans
+	// then refuse to send any.
 	Unread string
 
 	// Fanout tells people who else gets the copies for this queue, or is empty. Like Detour, it may come with

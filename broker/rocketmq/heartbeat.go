@@ -43,7 +43,7 @@ func (t *transport) heartbeatBody() any {
 	return object{
 		"clientID": t.broker.clientID,
 		"consumerDataSet": []any{object{
-			"groupName": t.source.group, "consumeType": "CONSUME_POP", "messageModel": "CLUSTERING",
+			"groupName": t.source.group, "consumeType": consumeTypePop, "messageModel": "CLUSTERING",
 			"consumeFromWhere": "CONSUME_FROM_FIRST_OFFSET", "unitMode": false,
 			"subscriptionDataSet": []any{object{
 				"topic": t.source.topic, "subString": "*", "tagsSet": []string{}, "codeSet": []int{},

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/sift"
@@ -34,42 +33,14 @@ func (b *Broker) Depth(ctx context.Context, queue string) (d broker.Depth, err e
 		}
 		d.Messages += int(max(run.to-run.from, 0)) - gone
 	}
-	if p.topic == "" {
-		d.Detour = true
-		d.Consumers, err = b.countConsumers(ctx, p.source)
+	if p.topic != "" {
+		return d, nil
 	}
+	readers, err := b.describeReaders(ctx, p.source)
+	d.Detour = true
+	d.Consumers = len(readers.clients)
+	d.Unread = readers.unread(p.source)
 	return d, err
-}
-
-// countConsumers counts the clients of a group on all brokers: each is connected to
-// every one of them.
-func (b *Broker) countConsumers(ctx context.Context, s source) (int, error) {
-	nodes, _, err := b.cluster.nodes(ctx, s.topic)
-	if err != nil {
-		return 0, err
-	}
-	clients := map[string]bool{}
-	for _, at := range nodes {
-		a, err := at.conn.invoke(ctx, command{code: reqConnections, fields: map[string]string{"consumerGroup": s.group}})
-		if codeOf(err) == codeNotOnline {
-			continue
-		}
-		if err != nil {
-			return 0, classify("count the consumers of group "+s.group, err)
-		}
-		var list struct {
-			ConnectionSet []struct {
-				ClientID string `json:"clientId"`
-			} `json:"connectionSet"`
-		}
-		if err := json.Unmarshal(a.body, &list); err != nil {
-			return 0, classify("count the consumers of group "+s.group, err)
-		}
-		for _, c := range list.ConnectionSet {
-			clients[c.ClientID] = true
-		}
-	}
-	return len(clients), nil
 }
 
 // tombstoneLogs holds a topic's tombstones, by broker. A source has none: nothing is removed from it.

@@ -31,6 +31,9 @@ type Message struct {
 	Type  string
 	AppID string
 
+	// Priority is RabbitMQ's. Other drivers ignore it.
+	Priority uint8 `json:",omitempty"`
+
 	// Timestamp is when the producer published the message, by its own clock; zero if
 	// it did not say.
 	Timestamp time.Time

@@ -16,5 +16,6 @@ func (s *Stored) Unwrapped() (m *Message, priority uint8) {
 	c := *s.Message
 	c.Body, c.Headers, c.ID, c.CorrelationID, c.ReplyTo = o.Body, o.Headers, o.ID, o.CorrelationID, o.ReplyTo
 	c.ContentType, c.ContentEncoding, c.Type, c.AppID, c.Timestamp = o.ContentType, o.ContentEncoding, o.Type, o.AppID, o.Timestamp
+	c.Priority = o.Priority
 	return &c, o.Priority
 }

@@ -9,6 +9,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -56,6 +57,9 @@ type Broker struct {
 		broker.Places
 	}
 	Queues []string // that services consume
+
+	// Rules is as in [failures.Broker].
+	Rules func(ctx context.Context, queue string) failures.QueueRules
 }
 
 // Look is the result of the doctor's last poll of one broker.

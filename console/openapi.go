@@ -48,6 +48,7 @@ var parameters = map[string][2]string{
 	"retry_permitted": {"boolean", "The user of Celery or comq may write to the exchange of the replay. If it may not, a copy that fails is lost"},
 	"accept_origin":   {"boolean", "Believe the queue that a message names, although its producer could have chosen it"},
 	"accept_overflow": {"boolean", "Do not stop if the copies may push live messages out of a queue with a length limit"},
+	"accept_risk":     {"strings", "The code of a risk to accept, as a refusal names it"},
 	"release":         {"string", "The release that is deployed"},
 	"no_trial":        {"boolean", "Send all at once, and do not stop if they fail. Only for admins"},
 	"to_queue":        {"string", "Replay to this queue instead. Only for admins"},

@@ -2,16 +2,20 @@ package console
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -119,14 +123,40 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 	case depth.Empty():
 		return actionResult{Location: "outages"}, nil
 	}
-	if err := rc.scoped.Record(rc.ctx, failures.Event{Action: "resume started", Queue: name, Count: int64(depth.Messages)}, rc.act()); err != nil {
+	var warnings []string
+	gate, err := rc.checkResume(rc.Brokers[i], name, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
+	if err != nil {
+		return actionResult{}, err
+	}
+	started := failures.Event{Action: "resume started", Queue: name, Count: int64(depth.Messages), Detail: strings.Join(warnings, "; ")}
+	if err := rc.scoped.Record(rc.ctx, started, rc.act()); err != nil {
 		return actionResult{}, err
 	}
 	defer rc.poller.invalidate()
-	outcome, err := triage.Resume(rc.ctx, driver, place, name, triage.Bounds{Window: triage.WindowOf(depth)})
+	outcome, err := gate.Resume(rc.ctx, driver, place, name, triage.Bounds{Window: triage.WindowOf(depth)})
 	if err != nil || outcome.Failed+outcome.Refused > 0 {
 		return actionResult{}, httpErrorf(http.StatusBadGateway, "resumed %d of %d messages; the others return when their hold ends. %s",
 			outcome.Moved, depth.Messages, strings.TrimPrefix(fmt.Sprint(err), "<nil>"))
 	}
-	return actionResult{Location: fmt.Sprint("outages?resumed=", outcome.Moved), Count: int64(outcome.Moved)}, nil
+	return actionResult{Location: fmt.Sprint("outages?resumed=", outcome.Moved), Count: int64(outcome.Moved), Warnings: warnings}, nil
+}
+
+// checkResume returns the gate for a resume, or its refusal. The button is a yes, which overrides no refusal.
+func (rc *requestContext) checkResume(b Broker, queue string, held broker.Depth, warn func(queues.Risk)) (*moves.Gate, error) {
+	accepted, err := queues.ParseCodes(rc.form["accept_risk"])
+	if err != nil {
+		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
+	}
+	gate := moves.New(moves.Config{Move: queues.Move{Kind: queues.Resume, Ours: true, Accepted: accepted}, Driver: b.Driver, Rules: b.Rules, Yes: true, Warn: warn})
+	err = gate.Expect(rc.ctx, queue, held.Messages)
+	refused, is := errors.AsType[*moves.RefusedError](err)
+	switch {
+	case is && refused.Code.Acceptable():
+		return nil, httpErrorf(http.StatusConflict, "nothing was resumed: %v. To accept that risk: holdfast resume --accept-risk %s %s", err, refused.Code, textfmt.ShellOperands(queue))
+	case is:
+		return nil, httpErrorf(http.StatusConflict, "nothing was resumed: %v", err)
+	case err != nil:
+		return nil, httpErrorf(http.StatusBadGateway, "nothing was resumed: %v", err)
+	}
+	return gate, nil
 }

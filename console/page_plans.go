@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
@@ -123,6 +124,7 @@ func makePlan(rc *requestContext) (actionResult, error) {
 	r.Rate, r.Limit = rc.rateParam(), int(rc.intParam("limit"))
 	r.Malformed, r.AcceptOrigin, r.NoTrial = rc.boolParam("malformed"), rc.boolParam("accept_origin"), rc.boolParam("no_trial")
 	r.RetryPermitted = rc.boolParam("retry_permitted")
+	r.AcceptRisks = rc.form["accept_risk"]
 	r.Queue = strings.TrimSpace(rc.param("to_queue"))
 	if r.Kind == failures.Discard && (r.Malformed || r.AcceptOrigin || r.NoTrial || r.RetryPermitted || r.Queue != "") {
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
@@ -152,14 +154,19 @@ func (rc *requestContext) controlPlan(do func(failures.Plans, context.Context, i
 	return actionResult{Location: fmt.Sprint("plans/", id), Plan: id}, do(rc.scoped.Plans, rc.ctx, id, rc.act())
 }
 
-// acceptAndStart first accepts the warning of a length limit, if the request says so. A page does if it shows one.
+// acceptAndStart first accepts the risks that the request names.
 func (rc *requestContext) acceptAndStart(start func(failures.Plans, context.Context, int64, failures.Act) error) (actionResult, error) {
 	if rc.boolParam("accept_overflow") {
 		if result, err := rc.controlPlan(failures.Plans.AcceptOverflow); err != nil {
 			return result, err
 		}
 	}
-	return rc.controlPlan(start)
+	return rc.controlPlan(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
+		if err := ps.AcceptRisks(ctx, id, rc.form["accept_risk"], by); err != nil {
+			return err
+		}
+		return start(ps, ctx, id, by)
+	})
 }
 
 func startPlan(rc *requestContext) (actionResult, error) {
@@ -352,8 +359,29 @@ func replayResult(p *failures.Plan) string {
 
 // Worded returns a refusal that names the form's tick box in the place of the command's flag.
 func (planPage) Worded(refusal string) string {
-	return strings.Replace(refusal, "replay it with --malformed", "plan another replay, and tick “Also replay”", 1)
+	if refusal == queues.MalformedRefusal {
+		return queues.MalformedRefusalInConsole
+	}
+	return refusal
 }
+
+// Refusals returns the codes of the risks that would stop the plan, unless a person accepts them.
+func (page planPage) Refusals() (codes []queues.Code) {
+	for _, r := range page.Plan.Risks(page.Status) {
+		if r.Level == queues.Refuse && r.Code.Acceptable() && !slices.Contains(codes, r.Code) {
+			codes = append(codes, r.Code)
+		}
+	}
+	return codes
+}
+
+// ConfirmsOverflow reports whether a start is a yes to the length limit that the page shows.
+func (page planPage) ConfirmsOverflow() bool {
+	return queues.YesAcceptsOverflow(page.Plan.Risks(page.Status))
+}
+
+// MessageRisks are those that a plan must accept before it is made.
+func (draftPage) MessageRisks() []queues.Code { return queues.AcceptableOfMessage() }
 
 // Newer selects the messages that have arrived since the plan was made.
 func (page planPage) Newer() failures.Filter { return page.Plan.Filter.Without("upto") }

@@ -111,10 +111,16 @@ func TestAStartAcceptsOnlyALengthLimitThatThePageShows(t *testing.T) {
 	for at, want := range map[time.Time]bool{now: true, now.Add(-time.Second): false} {
 		p := &failures.Plan{Stage: failures.Ready, MadeAt: now}
 		p.Kind, p.Twins = failures.Replay, 1
-		p.Targets = []failures.Target{{Seen: failures.Sighting{At: at, Limits: []string{"the queue drops its oldest messages at 9 bytes"}}}}
+		p.Targets = []failures.Target{{Count: 2, Bytes: 10, Seen: failures.Sighting{At: at, Consumers: 1, Limits: []string{"the queue drops its oldest messages at 9 bytes"}}}}
+		p.Total = 2
 		status := &failures.Status{Served: true}
+		refused := renderMain(t, "plan", planPage{Plan: p, Status: status, May: true})
+		if strings.Contains(refused, "accept_overflow") || strings.Contains(refused, `type="checkbox" name="accept_risk" value="overflow"`) != want {
+			t.Errorf("without a rate, want a box to tick: %s", refused)
+		}
+		p.Rate = 1
 		inSight, _, _ := strings.Cut(renderMain(t, "plan", planPage{Plan: p, Warnings: p.Warnings(status), Status: status, May: true}), "more-warnings")
-		if strings.Contains(inSight, "accept_overflow") != want || strings.Contains(inSight, "at 9 bytes") != want {
+		if strings.Contains(inSight, "accept_overflow") != want || strings.Contains(inSight, "above 9 bytes") != want {
 			t.Errorf("want %v: %s", want, inSight)
 		}
 	}

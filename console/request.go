@@ -41,6 +41,8 @@ type actionResult struct {
 	Location string `json:"page"` // that shows the result, relative to the console
 	Plan     int64  `json:"plan,omitempty"`
 	Count    int64  `json:"count,omitempty"`
+
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // rawResponse is a result that writes the response itself.

@@ -56,7 +56,7 @@ func (r route) noAPI() route               { r.servesAPI = false; return r }
 func (r route) onlyAPI() route             { r.servesHTML = false; return r }
 
 func routes() []route {
-	list, planned := []string{"q", "upto", "from", "columns", "whole"}, []string{"kind", "q", "number", "why", "rate", "limit", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted"}
+	list, planned := []string{"q", "upto", "from", "columns", "whole"}, []string{"kind", "q", "number", "why", "rate", "limit", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted", "accept_risk"}
 	return []route{
 		newRoute("GET /", Reader, showOverview, "What is wrong, since when, and what you can do").withPage("overview"),
 		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q").withPage("failures").stoppable(),
@@ -84,8 +84,8 @@ func routes() []route {
 		newRoute("GET /plans/new", Operator, showDraft, "The form for a plan", "kind", "q", "number", "ticked").withPage("draft").stoppable().noAPI(),
 		newRoute("POST /plans", Operator, makePlan, "Make a plan; it does nothing until it is started", planned...).stoppable(),
 		newRoute("GET /plans/{plan}", Reader, showPlan, "One plan, and what became of its messages", "all", "from").withPage("plan"),
-		newRoute("POST /plans/{plan}/start", Operator, startPlan, "Start or continue a plan; no_trial continues a stopped replay despite failures", "why", "no_trial", "accept_overflow"),
-		newRoute("POST /plans/{plan}/after-release", Operator, startAfterRelease, "Start a replay after the next release of its consumer", "why", "accept_overflow"),
+		newRoute("POST /plans/{plan}/start", Operator, startPlan, "Start or continue a plan; no_trial continues a stopped replay despite failures", "why", "no_trial", "accept_overflow", "accept_risk"),
+		newRoute("POST /plans/{plan}/after-release", Operator, startAfterRelease, "Start a replay after the next release of its consumer", "why", "accept_overflow", "accept_risk"),
 		newRoute("POST /releases", Operator, announceRelease, "Tell waiting plans that a release is deployed", "queue", "release", "why"),
 		newRoute("POST /plans/{plan}/approve", Operator, approvePlan, "Approve somebody else's plan, which starts it", "hash", "why"),
 		newRoute("POST /plans/{plan}/pause", Operator, pausePlan, "Pause a plan", "why"),
@@ -95,7 +95,7 @@ func routes() []route {
 
 		newRoute("GET /queues", Reader, showQueues, "The queues, their consumers and their failures").withPage("queues"),
 		newRoute("GET /outages", Reader, showOutages, "Held messages, and queues that nobody consumes").withPage("outages"),
-		newRoute("POST /outages/resume", Operator, resumeHold, "End a hold early", "broker", "queue", "why"),
+		newRoute("POST /outages/resume", Operator, resumeHold, "End a hold early", "broker", "queue", "why", "accept_risk"),
 		newRoute("GET /outbox", Reader, showOutbox, "The outbox, and the messages that are set aside").withPage("outbox").allQueues(),
 		newRoute("POST /outbox/rearm", Operator, rearmOutboxRows, "Publish failed rows of the outbox again", "row", "why").allQueues(),
 		newRoute("GET /doctor", Reader, showFindings, "The doctor's findings, and the map of the queues", "queue").withPage("findings").allQueues(),

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/moves"
 	"github.com/holdfast-mq/holdfast/internal/sensitive"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -39,11 +40,6 @@ func secretRule(t *tx) sensitive.Rule {
 	return rule
 }
 
-func isSecret(rule sensitive.Rule, m *broker.Stored) bool {
-	headers := m.Message.Headers
-	return rule.On() && (rule.Covers(m.Queue) || rule.Match(m.Message.Origin, headers) || rule.Match(triage.Origin(m), headers))
-}
-
 // secretReport records what the rule has done with one batch.
 type secretReport struct {
 	dropped   []*broker.Stored
@@ -57,7 +53,7 @@ func dropSecrets(t *tx, incoming []incomingMessage) (kept []incomingMessage, rep
 		return incoming, report
 	}
 	for _, a := range incoming {
-		if isSecret(rule, a.Stored) {
+		if moves.IsSecret(rule, a.Stored) {
 			report.dropped = append(report.dropped, a.Stored)
 			continue
 		}

@@ -18,9 +18,10 @@ func (t *tx) mirrored() bool { return t.counters[counterMirror] != 0 }
 
 // MirrorConfig says which queues a [Mirror] copies.
 type MirrorConfig struct {
-	// Broker is the broker's name. Limits works as in [Broker].
+	// Broker is the broker's name. Rules and Limits work as in [Broker].
 	Broker string
 	Driver broker.Sifter
+	Rules  func(ctx context.Context, queue string) QueueRules
 	Limits func(ctx context.Context, queue string) []string
 
 	// Find lists the queues. Each refresh calls it again.
@@ -90,7 +91,7 @@ func NewMirror(ctx context.Context, s *Store, c MirrorConfig) (*Mirror, error) {
 	if err := s.Check(ctx); !errors.Is(err, ErrNoStore) { // a refresh would delete the only copy of a drained message
 		return nil, errors.Join(errorf(ErrInvalid, "a mirror needs a database without a failure store"), err)
 	}
-	server, err := NewServer(s, ServerConfig{Policy: c.Policy, Logger: c.Logger, Brokers: []Broker{{Name: c.Broker, Driver: scanOnlyDriver{Sifter: c.Driver}, Limits: c.Limits}}})
+	server, err := NewServer(s, ServerConfig{Policy: c.Policy, Logger: c.Logger, Brokers: []Broker{{Name: c.Broker, Driver: scanOnlyDriver{Sifter: c.Driver}, Rules: c.Rules, Limits: c.Limits}}})
 	if err != nil {
 		return nil, err
 	}

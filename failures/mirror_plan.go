@@ -3,6 +3,7 @@ package failures
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/moves"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
@@ -73,6 +75,7 @@ func (e *mirrorExecutor) send(ctx context.Context, bp *batchPublisher, batch *re
 	for i, it := range batch.items {
 		seqs[i], indexes[it.seq] = it.seq, i
 	}
+	gate := bp.gate(e.mirror.config.Broker)
 	scans := map[int64]*planScan{}
 	err := bp.db.read(ctx, "reading messages", func(t *tx) error {
 		bp.secrets = secretRule(t)
@@ -80,7 +83,7 @@ func (e *mirrorExecutor) send(ctx context.Context, bp *batchPublisher, batch *re
 		var digest []byte
 		t.Each(`SELECT seq, place, digest FROM {messages} WHERE seq = ANY($1) ORDER BY seq`, sqlArgs{seqs}, sqlArgs{&seq, &queueID, &digest}, func() {
 			if scans[queueID] == nil {
-				scans[queueID] = &planScan{plan: bp, batch: batch, wanted: map[string][]int{}, picked: map[string][]int{}}
+				scans[queueID] = &planScan{plan: bp, gate: gate, batch: batch, wanted: map[string][]int{}, picked: map[string][]int{}}
 			}
 			wanted := scans[queueID].wanted
 			wanted[string(digest)] = append(wanted[string(digest)], indexes[seq])
@@ -98,11 +101,37 @@ func (e *mirrorExecutor) send(ctx context.Context, bp *batchPublisher, batch *re
 			q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) }) // the longest step of a trial
 		}
 	}
+	for queue := range bp.CopiesIn {
+		gate.Selected(queue, false)
+	}
+	e.removeCopies(ctx, gate)
+}
+
+// removeCopies keeps the next mirror, which knows nothing of this plan, from sending the same originals again.
+func (e *mirrorExecutor) removeCopies(ctx context.Context, gate *moves.Gate) {
+	if !gate.MayRemoveCopies() {
+		return
+	}
+	all := e.mirror.allQueues()
+	for _, q := range all {
+		q.scanMu.Lock()
+		defer q.scanMu.Unlock()
+	}
+	removed, err := gate.RemoveCopies(ctx)
+	if err != nil {
+		e.mirror.server.tasks.logger.Warn("a replay has left copies behind", "error", err)
+	}
+	for _, q := range all {
+		if removed[q.queue] > 0 {
+			q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) })
+		}
+	}
 }
 
 // planScan finds the messages of a batch in one queue. The driver removes each after its copy is confirmed.
 type planScan struct {
 	plan    *batchPublisher
+	gate    *moves.Gate
 	batch   *reservedBatch
 	wanted  map[string][]int // indexes into the batch, by digest
 	stopped bool
@@ -123,6 +152,7 @@ func (s *planScan) run(ctx context.Context, q *mirroredQueue) error {
 	if removed == s.expected {
 		s.setOutcomes(s.picked, nil)
 	} else { // the driver does not say which
+		s.gate.ForgetSent()
 		s.setOutcomes(s.picked, errorf(broker.ErrUnknown, "%d of %d have left %s; refresh to see which still wait: %v", removed, s.expected, q.queue, err))
 	}
 	switch {
@@ -156,13 +186,18 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 		delete(s.wanted, digest)
 	}
 	it := s.batch.items[indexes[0]]
-	a, why := s.plan.action(storedMessage{Stored: m, seq: it.seq})
-	if why == "" && s.plan.Kind == Replay && sanitize(a.Target.Queue, maxLine) != s.plan.Targets[it.target].Queue {
-		why = "it would now go to another queue than in the preview"
+	a, err := s.plan.checkedAction(ctx, s.plan.inPlace.mirror.config.Broker, storedMessage{Stored: m, seq: it.seq})
+	if err == nil && s.plan.Kind == Replay && sanitize(a.Target.Queue, maxLine) != s.plan.Targets[it.target].Queue {
+		s.gate.Failed(m)
+		err = refusal("it would now go to another queue than in the preview")
 	}
-	if why != "" {
-		s.batch.outcomes[indexes[0]] = refusal(why)
+	if _, refused := errors.AsType[refusal](err); refused {
+		s.batch.outcomes[indexes[0]] = err
 		return broker.Action{}, nil
+	}
+	if err != nil {
+		s.batch.outcomes[indexes[0]] = errorf(ErrConflict, "%v", err)
+		return broker.Action{}, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -171,6 +206,7 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 }
 
 func (s *planScan) recordFailure(m *broker.Stored, err error) {
+	s.gate.Failed(m)
 	digest := identify(m).digest
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/envelope"
+	"github.com/holdfast-mq/holdfast/internal/moves"
 )
 
 // mirroredQueue keeps the copy of one queue.
@@ -178,7 +179,7 @@ func (r *mirrorRead) flush(ctx context.Context) error {
 		seq, rule := t.counters[counterArrived], secretRule(t)
 		var rows []sqlArgs
 		for _, a := range r.batch {
-			if isSecret(rule, a.Stored) {
+			if moves.IsSecret(rule, a.Stored) {
 				r.secrets++
 				continue
 			}

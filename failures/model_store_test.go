@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/moves"
 )
 
 const modelQueue = "orders"
@@ -276,10 +277,18 @@ func (d *storeState) execute(i int, completed *reservedBatch) error {
 	return err
 }
 
+// consumedQueues gives the check nothing to object to.
+type consumedQueues struct{}
+
+func (consumedQueues) Depth(context.Context, string) (broker.Depth, error) {
+	return broker.Depth{Consumers: 1}, nil
+}
+
 // send lets the real publisher make the nth copy of a batch.
 func (d *storeState) send(c *planExecutor, of *reservedBatch, n int, p publishOutcome) error {
 	publisher := &recordingCourier{answer: p.answer}
 	s := batchPublisher{actionBuilder: c.publisher.actionBuilder, db: d.database(), couriers: map[string]broker.Courier{"": publisher}}
+	s.gates = map[string]*moves.Gate{"": moves.New(moves.Config{Move: s.move(), Driver: consumedQueues{}})}
 	s.send(context.Background(), &reservedBatch{items: of.items[n : n+1], outcomes: of.outcomes[n : n+1], done: make(chan struct{})})
 	if publisher.stamp == nil {
 		return fmt.Errorf("the sender has made no copy: %w", of.outcomes[n])

@@ -168,8 +168,11 @@ type Sighting struct {
 	Detour     bool          `json:"detour,omitempty"`
 	Redelivers time.Duration `json:"redelivers_ns,omitempty"`
 
-	// Limits are the broker's rules that may drop or refuse copies.
-	Limits []string `json:"limits,omitempty"`
+	// Rules are the broker's rules that may drop or refuse copies. Limits has them as sentences. Unless Typed is true,
+	// only Limits is complete.
+	Rules  QueueRules `json:"rules,omitzero"`
+	Typed  bool       `json:"typed,omitempty"`
+	Limits []string   `json:"limits,omitempty"`
 
 	// Release is the one that a consumer ran at ReleaseAt, as its receipt says.
 	Release   string    `json:"release,omitempty"`

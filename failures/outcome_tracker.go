@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -167,27 +168,11 @@ func (p *planRecord) needsQueuePoll(t *tx, target int, last time.Time) bool {
 func (b *Broker) pollQueue(ctx context.Context, queue string) Sighting {
 	ctx, cancel := context.WithTimeout(ctx, maxRetryDelay)
 	defer cancel()
-	depth, err := b.Driver.Depth(ctx, queue)
-	if errors.Is(err, broker.ErrUnsupported) || depth.Retained {
-		depth.Blind, depth.Messages = true, -1
-	} else if err != nil {
+	t, err := queues.Gather(ctx, b.unwrapped(), b.Rules, queue)
+	if err != nil {
 		return Sighting{Trouble: sanitize(err.Error(), maxLine)}
 	}
-	if depth.Unread != "" {
-		return Sighting{Trouble: sanitize(depth.Unread, maxLine)}
-	}
-	seen := Sighting{Consumers: depth.Consumers, Ready: depth.Messages, Detour: depth.Detour, Redelivers: depth.Redelivers}
-	if depth.Blind {
-		seen.Consumers = -1
-	}
-	if b.Limits != nil {
-		seen.Limits = b.Limits(ctx, queue)
-	}
-	if depth.Fanout != "" {
-		seen.Limits = append(seen.Limits, depth.Fanout)
-	}
-	if depth.Keeps > 0 && !seen.expires() {
-		seen.Limits = append(seen.Limits, expiryLimitPrefix+formatPeriod(depth.Keeps))
-	}
+	seen := Sighting{Trouble: sanitize(t.Unread, maxLine), Consumers: t.Consumers, Ready: t.Ready, Detour: t.Detour, Redelivers: t.Redelivers, Rules: t.Rules}
+	seen.addSentences(ctx, b, queue)
 	return seen
 }

@@ -60,6 +60,8 @@ type Plan struct {
 
 	// SideEffects says what it costs to browse the queues of the plan. Only the plans of a [Mirror] do that.
 	SideEffects []string `json:"side_effects,omitempty"`
+
+	blocked bool // it waits for another plan
 }
 
 // Preview describes what a plan will do.
@@ -78,6 +80,9 @@ type Preview struct {
 	// has left in doubt or without an outcome.
 	Twins int64 `json:"twins,omitempty"`
 
+	// MixedOrigins has some of the queues in which its messages have failed, if they differ and all go to one queue.
+	MixedOrigins []string `json:"mixed_origins,omitempty"`
+
 	// LargeHeaders is true if one of its messages has [triage.LargeHeaders].
 	LargeHeaders bool `json:"large_headers,omitempty"`
 
@@ -95,6 +100,9 @@ type Target struct {
 	Broker string `json:"broker"`
 	Queue  string `json:"queue"`
 	Count  int64  `json:"count"`
+
+	// Bytes is the size of these messages.
+	Bytes int64 `json:"bytes,omitempty"`
 
 	// FailedIn is the release in which the newest of these messages has failed.
 	FailedIn string `json:"failed_in,omitempty"`
@@ -181,8 +189,11 @@ type planRecord struct {
 	Releases []releaseWatch `json:",omitempty"`
 
 	// OverflowKnown is true once a person was told that its copies may push out live messages. RoomChecked is true if
-	// a server has checked that since the last start.
+	// a server has checked its targets since the last start.
 	OverflowKnown, RoomChecked bool `json:",omitempty"`
+
+	// CopiesIn are the queues in which its filter has also selected copies of its messages.
+	CopiesIn map[string]bool `json:",omitempty"`
 
 	// Doubts is how many leases in a row have ended with unknown outcomes, and without progress.
 	Doubts int

@@ -16,6 +16,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/envelope"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -35,7 +37,7 @@ func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
 	if r.Edit != nil && r.Edit.Key != "" && ps.db.scope != nil { // the broker may route a rejected copy by it
 		return Plan{}, errorf(ErrOutside, "another routing key may lead to queues that are not yours: to change it, you need all queues")
 	}
-	p := &planRecord{Plan: Plan{Request: r, Stage: Choosing, Author: by.By, Why: by.Why}, Secret: randomToken(), Operators: true, Again: r.Again(), Places: map[int64]bool{}}
+	p := &planRecord{Plan: Plan{Request: r, Stage: Choosing, Author: by.By, Why: by.Why}, Secret: randomToken(), Operators: true, Again: r.Again(), Places: map[int64]bool{}, CopiesIn: map[string]bool{}}
 	actions, err := newActionBuilder(p)
 	if err != nil {
 		return Plan{}, err
@@ -57,6 +59,7 @@ type planBuilder struct {
 	seed           maphash.Seed
 	seenIdentities map[uint64]bool
 	copies         *fanoutDetector
+	origins        queues.Origins
 	patience       time.Duration
 }
 
@@ -192,8 +195,8 @@ func (pb *planBuilder) linkGroups(t *tx, messages []messageState) map[int64]stri
 func (pb *planBuilder) newItem(t *tx, r *parsedMessage, group string, repeat bool) planItem {
 	it := planItem{seq: r.seq, storedBytes: r.storedBytes}
 	a, refusal := pb.action(r.storedMessage)
-	if refusal == "" && pb.Kind == Replay && pb.Edit == nil && !repeat {
-		refusal = pb.copies.refusal(t, r)
+	if refusal == "" && pb.Kind == Replay {
+		refusal = pb.checkMessage(t, r, a, repeat)
 	}
 	if refusal != "" {
 		it.mark, it.note = Refused, sanitize(refusal, maxLine)
@@ -214,6 +217,25 @@ func (pb *planBuilder) newItem(t *tx, r *parsedMessage, group string, repeat boo
 	}
 	pb.patience = max(pb.patience, r.timeToFailAgain(!t.mirrored()))
 	return it
+}
+
+// checkMessage finds the refusals that need no broker, so that the preview has them. A server checks again.
+func (pb *planBuilder) checkMessage(t *tx, r *parsedMessage, a broker.Action, repeat bool) (refusal string) {
+	m := pb.move()
+	m.Message = moves.FactsOf(r.Stored, a, pb.secrets)
+	if pb.Edit == nil && !repeat {
+		m.Message.SentFrom = pb.copies.sentFrom(t, r)
+	}
+	if m.Message.SentFrom != "" {
+		pb.CopiesIn[r.Queue] = true
+	}
+	if risk, refused := queues.Refusal(queues.Check(m, queues.FailureQueue{}, queues.Target{})); refused {
+		return risk.String()
+	}
+	if pb.Queue != "" {
+		pb.origins.Add(m.Message.Origins, pb.Queue)
+	}
+	return ""
 }
 
 // recordIdentity records a message, and reports whether the plan has another copy of it. It does not matter how often
@@ -253,6 +275,7 @@ func (pb *planBuilder) countTarget(brokerName string, a broker.Action, r *parsed
 		pb.targetIndexes[key], pb.Targets = i, append(pb.Targets, Target{Broker: brokerName, Queue: queue})
 	}
 	pb.Targets[i].Count++
+	pb.Targets[i].Bytes += int64(r.storedBytes)
 	pb.LargeHeaders = pb.LargeHeaders || pb.Kind != Answer && triage.LargeHeaders(r.Message, pb.Kind == Replay)
 	if r.entry.Reason != "" && r.entry.OriginQueue == queue {
 		pb.Targets[i].Ours = true
@@ -296,6 +319,9 @@ func (pb *planBuilder) followRedirect(t *tx) {
 
 func (pb *planBuilder) finish(t *tx, by Act) {
 	pb.Hash = hex.EncodeToString(pb.hash.Sum(nil)[:6])
+	if len(pb.origins.Common) == 0 {
+		pb.MixedOrigins = pb.origins.Seen
+	}
 	if t.mirrored() {
 		pb.adaptToMirror(t)
 	}

@@ -10,8 +10,6 @@ import (
 // Plans makes plans and starts, pauses or cancels them. A [Server] carries them out.
 type Plans struct{ db database }
 
-const blockedNotePrefix = "waits for plan "
-
 // Get returns a plan.
 func (ps Plans) Get(ctx context.Context, id int64) (found Plan, err error) {
 	err = ps.db.read(ctx, "reading a plan", func(t *tx) error {
@@ -23,7 +21,8 @@ func (ps Plans) Get(ctx context.Context, id int64) (found Plan, err error) {
 		found = p.public(t)
 		found.Targets = withQueueStatus(t, p.Targets)
 		if other := p.blockingPlan(t, openPlans(t)); other != nil && p.Stage.Active() {
-			found.Note = fmt.Sprint(blockedNotePrefix, other.ID, ", which sends to the same queue")
+			found.blocked = true
+			found.Note = fmt.Sprint("waits for plan ", other.ID, ", which sends to the same queue")
 		}
 		if s, err := newSearch(t, p.Filter.Without("upto")); err == nil && p.Beyond == 0 { // retention may have removed its group
 			found.Newer = p.countNewer(t, s)

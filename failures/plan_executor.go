@@ -39,7 +39,7 @@ type planExecutor struct {
 	lease     time.Duration
 	publisher *batchPublisher
 
-	uncheckedTargets []Target // for checkRoom
+	uncheckedTargets []Target // for checkTargets
 
 	// cancelPublishing closes the publishers after shutdownGrace. One whose broker is blocked would otherwise send its
 	// copies much later.
@@ -59,7 +59,19 @@ type planExecutor struct {
 }
 
 func (e *planExecutor) run(ctx context.Context) error {
-	if err := e.checkRoom(ctx); err != nil && ctx.Err() == nil { // at a shutdown, the loop releases the lease
+	err := e.carryOut(ctx)
+	if e.publisher.inPlace != nil { // it has removed them after each batch
+		return err
+	}
+	for _, gate := range e.publisher.gates {
+		_, unfinished := gate.RemoveCopies(ctx)
+		err = errors.Join(err, unfinished)
+	}
+	return err
+}
+
+func (e *planExecutor) carryOut(ctx context.Context) error {
+	if err := e.checkTargets(ctx); err != nil && ctx.Err() == nil { // at a shutdown, the loop releases the lease
 		return err
 	}
 	wanted, cancelPublishing := context.WithCancel(ctx)

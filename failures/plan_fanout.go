@@ -1,9 +1,11 @@
 package failures
 
 import (
-	"fmt"
+	"math"
 	"slices"
 
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/searchindex"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -19,16 +21,13 @@ func newFanoutDetector(brokers map[int64]string) *fanoutDetector {
 	return &fanoutDetector{brokerNames: brokers, seen: map[string]triage.Copies{}, searched: map[[2]int64]bool{}}
 }
 
-// refusal says why r stays, if this plan or another has a copy of it from another queue.
-func (f *fanoutDetector) refusal(t *tx, r *parsedMessage) string {
+// sentFrom returns the other queue from which this plan or another has a copy of r, if any.
+func (f *fanoutDetector) sentFrom(t *tx, r *parsedMessage) string {
 	if len(f.brokerNames) < 2 || r.entry.Reason != "" {
 		return ""
 	}
 	f.addReplayed(t, r)
-	if first := f.add(r.storedMessage); first != "" {
-		return fmt.Sprintf("a plan already has its copy from %s: discard this one", first)
-	}
-	return ""
+	return f.add(r.storedMessage)
 }
 
 func (f *fanoutDetector) add(m storedMessage) (first string) {
@@ -68,4 +67,36 @@ func replayedOrPlanned(t *tx, seqs []int64) (found []int64) {
 		}
 	}
 	return found
+}
+
+// sentLetter is a message that a plan has replayed to a queue.
+type sentLetter struct {
+	storedMessage
+	to Target
+}
+
+// sentForOtherGroups returns the replayed dead letters that have the id of m. On Kafka that is the original's position.
+func sentForOtherGroups(t *tx, m storedMessage) (all []sentLetter) {
+	if !moves.SharedByGroups(m.Stored) {
+		return nil
+	}
+	seqs, _ := lookUpTerms(t, []searchindex.Term{searchindex.Field("id", triage.LibraryID(m.Stored))}, math.MaxInt64, math.MaxInt32)
+	if len(seqs) < 2 {
+		return nil
+	}
+	for _, other := range loadStates(t, seqs) {
+		if other.seq == m.seq || !oneOf(other.state, Sent, Retrying, Done, FailedAgain, NoNews) {
+			continue
+		}
+		p, err := findPlan(t, other.plan)
+		if err != nil { // retention has removed it
+			continue
+		}
+		for _, it := range p.itemsAt(t, []int64{other.seq}) {
+			for _, letter := range loadMessages(t, []int64{other.seq}) {
+				all = append(all, sentLetter{letter, p.Targets[it.target]})
+			}
+		}
+	}
+	return all
 }

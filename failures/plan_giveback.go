@@ -18,11 +18,16 @@ import (
 // more waiting messages in the store lose their mark ([broker.Drainer]). If GiveBack is
 // interrupted, call it again.
 func (s *Server) GiveBack(ctx context.Context, f Filter, by Act) (plans []Plan, err error) {
+	return s.GiveBackAccepting(ctx, f, nil, by)
+}
+
+// GiveBackAccepting is [Server.GiveBack] with [Request].AcceptRisks.
+func (s *Server) GiveBackAccepting(ctx context.Context, f Filter, risks []string, by Act) (plans []Plan, err error) {
 	if err := s.store.CatchUp(ctx); err != nil {
 		return nil, err
 	}
 	for more := true; more; {
-		id, resumed, err := s.nextGiveBack(ctx, f, by)
+		id, resumed, err := s.nextGiveBack(ctx, f, risks, by)
 		if err != nil || id == 0 {
 			return plans, cmp.Or(err, s.clearDrainMarks(ctx))
 		}
@@ -37,7 +42,7 @@ func (s *Server) GiveBack(ctx context.Context, f Filter, by Act) (plans []Plan, 
 }
 
 // nextGiveBack starts a plan, or continues one that was interrupted. It returns 0 if no message matches.
-func (s *Server) nextGiveBack(ctx context.Context, f Filter, by Act) (id int64, resumed bool, err error) {
+func (s *Server) nextGiveBack(ctx context.Context, f Filter, risks []string, by Act) (id int64, resumed bool, err error) {
 	status, err := s.store.Status(ctx)
 	if err != nil {
 		return 0, false, err
@@ -59,9 +64,16 @@ func (s *Server) nextGiveBack(ctx context.Context, f Filter, by Act) (id int64, 
 		p, err = s.store.Plans.New(ctx, Request{Kind: GiveBack, Filter: f}, by)
 	}
 	if err == nil && oneOf(p.Stage, Ready, Paused, Stopped) {
-		err = s.store.Plans.Start(ctx, p.ID, by)
+		err = s.store.Plans.acceptAndStart(ctx, p.ID, risks, by)
 	}
 	return p.ID, resumed, err
+}
+
+func (ps Plans) acceptAndStart(ctx context.Context, id int64, risks []string, by Act) error {
+	if err := ps.AcceptRisks(ctx, id, risks, by); err != nil {
+		return err
+	}
+	return ps.Start(ctx, id, by)
 }
 
 // awaitUndrained reports whether messages match. It gives a server that has just left the time to count as gone.
@@ -82,8 +94,7 @@ func (s *Server) awaitUndrained(ctx context.Context, f Filter) (waiting bool, er
 	}
 }
 
-// PlacesOf returns the queues to which [Server.GiveBack] may return messages. Check their limits
-// first: a broker confirms a message even if it drops an older one to make room.
+// PlacesOf returns the queues to which [Server.GiveBack] may return messages.
 func (s *Store) PlacesOf(ctx context.Context, f Filter) (all []Place, err error) {
 	if err := s.CatchUp(ctx); err != nil {
 		return nil, err

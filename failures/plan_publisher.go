@@ -3,10 +3,12 @@ package failures
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/moves"
 )
 
 // batchPublisher publishes batches in a goroutine of its own, so that a broker that blocks does not cost the lease.
@@ -19,6 +21,7 @@ type batchPublisher struct {
 	batches  chan *reservedBatch
 	halted   atomic.Bool
 	couriers map[string]broker.Courier
+	gates    map[string]*moves.Gate
 
 	inPlace *mirrorExecutor // set if the messages are still on the broker
 }
@@ -26,6 +29,7 @@ type batchPublisher struct {
 func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	bp.batches, bp.couriers = make(chan *reservedBatch, maxBatchesInFlight), map[string]broker.Courier{}
+	bp.gates = map[string]*moves.Gate{}
 	var running sync.WaitGroup
 	running.Go(func() {
 		for ctx.Err() == nil {
@@ -62,13 +66,20 @@ func (bp *batchPublisher) send(ctx context.Context, next *reservedBatch) {
 		seqs[i] = it.seq
 	}
 	messages := make(map[int64]storedMessage, len(seqs))
+	var sent []sentLetter
 	err := bp.db.read(ctx, "reading messages", func(t *tx) error {
 		bp.secrets = secretRule(t)
 		for _, m := range loadMessages(t, seqs) {
 			messages[m.seq] = m
+			sent = append(sent, sentForOtherGroups(t, m)...)
 		}
 		return nil
 	})
+	for _, letter := range sent {
+		if err == nil && bp.brokers[letter.to.Broker] != nil {
+			err = bp.gate(letter.to.Broker).SentBefore(ctx, letter.Stored, letter.to.Queue)
+		}
+	}
 	var open atomic.Int64
 	open.Store(int64(len(seqs)) + 1)
 	known := func() {
@@ -104,9 +115,13 @@ func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMess
 		}
 		bp.couriers[name] = publisher
 	}
-	switch a, why := bp.action(m); {
-	case why != "":
-		done(refusal(why))
+	a, err := bp.checkedAction(ctx, name, m)
+	switch _, refused := errors.AsType[refusal](err); {
+	case refused:
+		done(err)
+	case err != nil:
+		done(err)
+		return err
 	case bp.Kind == GiveBack:
 		bp.couriers[name].Return(m.Stored, bp.returnMark(m), done)
 	default:
@@ -115,7 +130,13 @@ func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMess
 				a.Stamp[broker.HeaderRepeat] = "1"
 			}
 		}
-		bp.couriers[name].Send(m.Stored, a, done)
+		gate := bp.gate(name)
+		bp.couriers[name].Send(m.Stored, a, func(err error) {
+			if err != nil {
+				gate.Failed(m.Stored)
+			}
+			done(err)
+		})
 	}
 	return nil
 }

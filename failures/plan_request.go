@@ -11,6 +11,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/sensitive"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -73,6 +75,9 @@ type Request struct {
 	// RetryPermitted also works as in [triage.ReplayOptions].
 	RetryPermitted bool `json:"retry_permitted,omitempty"`
 
+	// AcceptRisks has the codes of the risks for which the plan refuses nothing: see [Plan.Risks].
+	AcceptRisks []string `json:"accept_risks,omitempty"`
+
 	// Edit changes the copy in a replay, or is the reply of an answer. Filter must then match
 	// one message. In a plan, only [Plans.Get] sets more of it than What.
 	Edit *Edit `json:"edit,omitempty"`
@@ -124,6 +129,9 @@ func (r *Request) check() error {
 		return errorf(ErrInvalid, "%.60q is not the name of a queue", r.Queue)
 	case r.Kind != Replay && (r.Edit != nil) != (r.Kind == Answer):
 		return errorf(ErrInvalid, "an answer needs a reply, and only a replay can be edited")
+	}
+	if _, err := queues.ParseCodes(r.AcceptRisks); err != nil {
+		return errorf(ErrInvalid, "%v", err)
 	}
 	return checkRate(r.Rate)
 }
@@ -177,7 +185,7 @@ func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string
 	switch {
 	case b.Kind == Discard:
 		return broker.Action{Verb: broker.VerbDrop}, ""
-	case b.Kind != Answer && isSecret(b.secrets, m.Stored):
+	case b.Kind != Answer && moves.IsSecret(b.secrets, m.Stored):
 		return a, sensitive.Refusal
 	case b.Kind == GiveBack:
 		return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: m.Queue}}, ""

@@ -79,7 +79,7 @@ func (s *planScheduler) claim(ctx context.Context, id int64) (c *planExecutor, e
 		p.loadEdit(t)
 		actions, err := newActionBuilder(p)
 		c = &planExecutor{db: s.db, id: id, token: p.Token, lease: s.lease, publisher: &batchPublisher{actionBuilder: actions, db: s.db, brokers: s.brokers, receiptQueue: receiptQueueName(t)}}
-		if p.needsRoomCheck() {
+		if p.needsCheck() {
 			c.uncheckedTargets = p.Targets
 		}
 		if s.mirror != nil {

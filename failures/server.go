@@ -38,8 +38,11 @@ type Broker struct {
 	// Inboxes show which copies were processed where receipts are missing.
 	Inboxes []Inbox
 
-	// Limits lists the broker's rules that may drop or refuse messages in a queue. It may be nil. A replay checks for
-	// room if one says "drops its oldest messages", and then "at a length of N" or "at N bytes".
+	// Rules looks up those rules of a queue that the driver cannot see. It may be nil.
+	Rules func(ctx context.Context, queue string) QueueRules
+
+	// Limits is the older form of Rules, and is only used without that. A replay that may not fit stops once if a sentence
+	// says "drops its oldest messages", and then "at a length of N" or "at N bytes".
 	Limits func(ctx context.Context, queue string) []string
 
 	// Releases returns the release of each consumer of a queue, or "" for one that names none. It may be nil.

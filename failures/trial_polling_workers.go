@@ -1,8 +1,6 @@
 package failures
 
 import (
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/triage"
@@ -10,12 +8,6 @@ import (
 
 // A worker that polls, as those of Symfony and Laravel do, is no consumer to the broker.
 // The only sign of it is that its queue becomes empty.
-
-const expiryLimitPrefix = "the broker removes a message that has waited for "
-
-func (s *Sighting) expires() bool {
-	return slices.ContainsFunc(s.Limits, func(limit string) bool { return strings.HasPrefix(limit, expiryLimitPrefix) })
-}
 
 // emptyAt returns EmptyAt for a new sighting.
 func (s *Sighting) emptyAt(previous time.Time) time.Time {
@@ -35,7 +27,7 @@ func (p *planRecord) whyUnconsumed(target *Target, grace time.Duration) string {
 		return why
 	case !seen.EmptyAt.After(p.Trial.SentAt), seen.At.Sub(seen.EmptyAt) > grace:
 		return why + ", and no worker has emptied it"
-	case seen.expires(), p.Expiration != "" && p.Expiration != triage.ExpirationDrop:
+	case seen.rules().TTL != nil, p.Expiration != "" && p.Expiration != triage.ExpirationDrop:
 		return why + ", and the copies may have expired there. If its worker polls, make a plan without a trial"
 	}
 	return ""

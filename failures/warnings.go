@@ -3,9 +3,9 @@ package failures
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -91,28 +91,32 @@ func (p *Plan) Warnings(s *Status) (all []string) {
 }
 
 func (p *Plan) replayWarnings(s *Status) (all []string) {
-	if quiet := min(s.At.Sub(p.SeenAt), s.At.Sub(p.ChangedAt)); s.Served && p.Stage.Active() && quiet > heartbeatTimeout && !strings.HasPrefix(p.Note, blockedNotePrefix) {
+	if quiet := min(s.At.Sub(p.SeenAt), s.At.Sub(p.ChangedAt)); s.Served && p.Stage.Active() && quiet > heartbeatTimeout && !p.blocked {
 		all = append(all, fmt.Sprintf("no serve has worked on this plan for %s: check that one has all its brokers, and that the database has room", textfmt.Age(quiet)))
 	}
 	if p.Twins > 0 {
 		all = append(all, fmt.Sprintf("%s of its messages may be second copies of others: their consumer gets both", textfmt.Number(p.Twins)))
 	}
 	for _, t := range p.Targets {
-		if t.Republisher != "" {
-			all = append(all, RepublishWarning(t.Republisher, t.Queue))
-		}
 		if p.Sighted(t, s) {
 			all = append(all, t.warnings(p.targetName(t), s.At)...)
 		} else if s.Served && !p.Stage.Active() && s.At.Sub(p.MadeAt) > heartbeatInterval {
 			all = append(all, fmt.Sprintf("no serve has looked at %s yet: check that one has the broker %s", t.Queue, t.Broker))
 		}
 	}
-	// On RabbitMQ 4 every quorum queue has a delivery limit, so these must not push the others out of sight.
-	routine := func(warning string) bool { return strings.Contains(warning, "at its delivery limit") }
-	grave := slices.DeleteFunc(slices.Clone(all), routine)
-	// Only two warnings are in sight, and a start accepts those about live messages.
-	loss := slices.DeleteFunc(slices.Clone(grave), func(warning string) bool { return !dropsOldest.MatchString(warning) })
-	return slices.Concat(loss, slices.DeleteFunc(grave, dropsOldest.MatchString), slices.DeleteFunc(all, func(warning string) bool { return !routine(warning) }))
+	// The console shows only the first two, so routine ones come last.
+	var grave, routine []string
+	for _, r := range p.Risks(s) {
+		switch r.Level {
+		case queues.Info:
+			routine = append(routine, r.String())
+		case queues.Note:
+			all = append(all, r.String())
+		default:
+			grave = append(grave, r.String())
+		}
+	}
+	return slices.Concat(grave, all, routine)
 }
 
 // targetName adds the broker where two have a queue of that name.
@@ -126,34 +130,12 @@ func (p *Plan) targetName(t Target) string {
 }
 
 func (t *Target) warnings(queue string, now time.Time) (all []string) {
-	if t.Seen.Trouble != "" {
+	if t.Seen.Trouble != "" && t.Seen.Rules.Unread == "" {
 		return []string{fmt.Sprintf("queue %s cannot take messages now: %s", queue, t.Seen.Trouble)}
-	}
-	if t.Seen.Consumers == 0 {
-		all = append(all, fmt.Sprintf("nobody consumes %s now, unless a worker polls it: check that its service runs", queue))
-	}
-	if t.Seen.Detour && !t.Ours {
-		all = append(all, DetourWarning(queue))
-	}
-	for _, limit := range t.Seen.Limits {
-		all = append(all, "queue "+queue+": "+limit)
 	}
 	if t.FailedIn != "" && t.FailedIn != UnknownRelease && t.FailedIn == t.Seen.Release {
 		all = append(all, fmt.Sprintf("%s ago, a consumer of %s ran release %s, the same in which these messages failed",
 			textfmt.Age(now.Sub(t.Seen.ReleaseAt)), queue, t.FailedIn))
 	}
 	return all
-}
-
-// DetourWarning explains [broker.Depth].Detour to somebody who is about to replay.
-func DetourWarning(queue string) string {
-	return "on this broker, only a consumer or sidecar of Holdfast gets copies for " + queue +
-		". If its service uses another client, do not replay to that queue: the copies would stay unread, and may expire"
-}
-
-// RepublishWarning explains a [triage.Republisher] to somebody who is about to replay. Holdfast cannot
-// check the permission: only an administrator may read those of another user.
-func RepublishWarning(library, queue string) string {
-	return "the user of " + library + " needs write on the exchange <namespace>.replay." + queue +
-		". Without it, a copy that fails is lost at its first retry, and nobody is told"
 }

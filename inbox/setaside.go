@@ -30,6 +30,7 @@ const (
 	headerContentEncoding = broker.HeaderPrefix + "content-encoding"
 	headerAppID           = broker.HeaderPrefix + "app-id"
 	headerMessageID       = broker.HeaderPrefix + "message-id" // only if another row has it
+	headerPriority        = broker.HeaderPrefix + "priority"
 	headerTimestamp       = broker.HeaderPrefix + "timestamp"
 )
 
@@ -139,6 +140,9 @@ func headersOf(m *holdfast.Message) map[string]any {
 	if m.Headers[broker.HeaderHearsay] != nil || m.Headers["x-death"] != nil {
 		headers[broker.HeaderHearsay] = true
 	}
+	if m.Priority > 0 {
+		headers[headerPriority] = int64(m.Priority)
+	}
 	if !m.Timestamp.IsZero() {
 		headers[headerTimestamp] = m.Timestamp
 	}
@@ -161,6 +165,7 @@ func Restore(a store.Aside) (*holdfast.Message, error) {
 	m.ReplyTo = popHeader[string](headers, headerReplyTo)
 	m.ContentEncoding = popHeader[string](headers, headerContentEncoding)
 	m.AppID = popHeader[string](headers, headerAppID)
+	m.Priority = uint8(popHeader[int64](headers, headerPriority))
 	m.Timestamp = popHeader[time.Time](headers, headerTimestamp)
 	return m, nil
 }

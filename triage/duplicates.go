@@ -13,13 +13,11 @@ type Copies map[contentHash]string
 
 // Add remembers m. If m is a copy, it returns the other queue, in which the failure was seen first.
 func (c Copies) Add(m *broker.Stored) (first string) {
-	if parkedByHoldfast(m) || m.DeadLettered == "" && Name(m) == "" && libraryRecord(m).Library == "" {
+	id := CopyID(m)
+	if id == "" {
 		return ""
 	}
-	from := recordedOrigin(m)
-	key := contentHash(sha256.Sum256(fmt.Appendf(nil, "%x %q %d %d %v", hashContent(m.Message),
-		[]string{Name(m), from.Queue, from.Exchange, from.Key, claimOf(m).Queue, ReplayID(m), m.Message.CorrelationID, m.Message.ReplyTo},
-		FailedAt(m).UnixNano(), m.Message.Timestamp.Unix(), Deaths(m))))
+	key := contentHash([]byte(id))
 	if c[key] == "" {
 		c[key] = m.Queue
 	}
@@ -27,4 +25,16 @@ func (c Copies) Add(m *broker.Stored) (first string) {
 		return ""
 	}
 	return c[key]
+}
+
+// CopyID returns an opaque value that the [Copies] of m share, or "" if m can have none. Do not store it.
+func CopyID(m *broker.Stored) string {
+	if parkedByHoldfast(m) || m.DeadLettered == "" && Name(m) == "" && libraryRecord(m).Library == "" {
+		return ""
+	}
+	from := recordedOrigin(m)
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x %q %d %d %v", hashContent(m.Message),
+		[]string{Name(m), from.Queue, from.Exchange, from.Key, claimOf(m).Queue, libraryRecord(m).Error, ReplayID(m), m.Message.CorrelationID, m.Message.ReplyTo},
+		FailedAt(m).UnixNano(), m.Message.Timestamp.Unix(), Deaths(m)))
+	return string(sum[:])
 }

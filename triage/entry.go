@@ -77,6 +77,7 @@ type Entry struct {
 	ContentEncoding string    `json:"content_encoding,omitempty"`
 	MessageType     string    `json:"message_type,omitempty"`
 	AppID           string    `json:"app_id,omitempty"`
+	Priority        uint8     `json:"priority,omitempty"`
 	Timestamp       time.Time `json:"timestamp,omitzero"`
 
 	// FarTimestamp replaces a Timestamp that RFC 3339 cannot write, in seconds since 1970.
@@ -130,7 +131,7 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		CorrelationID: m.Message.CorrelationID, ReplyTo: m.Message.ReplyTo,
 		ContentType: m.Message.ContentType, ContentEncoding: m.Message.ContentEncoding,
 		MessageType: m.Message.Type, AppID: m.Message.AppID, Timestamp: jsonSafeTime(m.Message.Timestamp),
-		Size: len(m.Message.Body),
+		Size: len(m.Message.Body), Priority: m.Message.Priority,
 	}
 	if !show.NoGroup {
 		e.Group = fingerprint.ID(failureText(m, f))

@@ -1,10 +1,12 @@
 package triage
 
-import "github.com/holdfast-mq/holdfast/broker"
+import (
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
 
 // LargeHeadersWarning explains [LargeHeaders] to people.
-const LargeHeadersWarning = "some messages have very large headers. On RabbitMQ, a copy keeps at most 120 KiB of them: " +
-	"the longest values are cut, and x-holdfast-cut names them. An export of the original has them whole"
+const LargeHeadersWarning = queues.LargeHeadersText
 
 // LargeHeaders reports whether a copy of m may lose a part of its headers on RabbitMQ. A fresh copy,
 // as in a replay, leaves out those that a failure has added. The sizes are estimated.

@@ -45,6 +45,9 @@ type ImportOptions struct {
 	// be nil.
 	Told func(Imported)
 	Bad  func(line int, err error)
+
+	// Veto is also asked in a dry run. A line that it refuses is a bad one. It may be nil.
+	Veto Veto
 }
 
 // Imported counts what an import has done.
@@ -171,9 +174,10 @@ func (i *importRun) importLine(ctx context.Context, line []byte) error {
 		queue = e.Queue
 	}
 	mark := i.markOf(line, e, m)
-	to := broker.Target{Queue: queue, Key: e.Key}
+	original := storedOf(e, m)
+	a := broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: queue, Key: e.Key}}
 	if queue == e.OriginQueue { // the counters in its failure headers are used up there
-		if to, err = prepareImportAsReplay(e, m); err != nil {
+		if a, err = prepareImportAsReplay(e, m); err != nil {
 			i.reportBadLine(err)
 			return nil
 		}
@@ -185,8 +189,8 @@ func (i *importRun) importLine(ctx context.Context, line []byte) error {
 	case there.has(mark, e, m):
 		i.outcome.There++
 		return nil
-	case !i.DryRun:
-		err = i.publish(to, m)
+	default:
+		err = i.send(original, a, m)
 	}
 	switch {
 	case broker.OfOne(err):
@@ -198,6 +202,24 @@ func (i *importRun) importLine(ctx context.Context, line []byte) error {
 		there.marks[mark] = true
 	}
 	return err
+}
+
+// storedOf returns the message of a line as it was in its queue.
+func storedOf(e Entry, m *broker.Message) *broker.Stored {
+	s := &broker.Stored{Message: new(*m), Queue: e.Queue, DeadLettered: e.DeadLettered, Hearsay: e.OriginHearsay}
+	s.Message.Origin = broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}
+	s.Capture, _ = broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
+	return s
+}
+
+func (i *importRun) send(original *broker.Stored, a broker.Action, m *broker.Message) error {
+	switch _, why, err := i.Veto.apply(original, a); {
+	case why != "":
+		return fmt.Errorf("%w: %s", broker.ErrRefused, why)
+	case err != nil || i.DryRun:
+		return err
+	}
+	return i.publish(a.Target, m)
 }
 
 func (i *importRun) reportBadLine(err error) {
@@ -278,7 +300,7 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	}
 	m = &broker.Message{
 		Body: e.Body, ID: e.MessageID, CorrelationID: e.CorrelationID, ReplyTo: e.ReplyTo, ContentType: e.ContentType,
-		ContentEncoding: e.ContentEncoding, Type: e.MessageType, AppID: e.AppID, Timestamp: e.Timestamp,
+		ContentEncoding: e.ContentEncoding, Type: e.MessageType, AppID: e.AppID, Timestamp: e.Timestamp, Priority: e.Priority,
 		Origin: broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue},
 	}
 	if m.Headers, err = typed.Unmarshal(headers.Headers); err != nil {

@@ -73,6 +73,20 @@ type Refusal struct {
 	Why     string
 }
 
+// Veto is asked just before a message is copied or removed. With a refusal, that message stays. An error ends the operation.
+type Veto func(m *broker.Stored, a broker.Action) (refusal string, err error)
+
+// apply returns a, unless v objects.
+func (v Veto) apply(m *broker.Stored, a broker.Action) (broker.Action, string, error) {
+	if v == nil {
+		return a, "", nil
+	}
+	if why, err := v(m, a); why != "" || err != nil {
+		return broker.Action{}, why, err
+	}
+	return a, "", nil
+}
+
 // Bounds are the settings that all moving operations share.
 type Bounds struct {
 	// Select selects the messages.
@@ -96,6 +110,9 @@ type Bounds struct {
 	Moved   func(Outcome)
 	Refused func(Refusal)
 	Failed  func(*broker.Stored, error)
+
+	// Veto may be nil.
+	Veto Veto
 }
 
 // WindowOf returns the Window of [Bounds] for a queue. If its depth is approximate, the result is negative and limits

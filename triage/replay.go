@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // Route says where replayed messages go. The set is closed.
@@ -193,10 +194,11 @@ func (r *replayRun) planCopy(m *broker.Stored) (broker.Action, string, error) {
 		return broker.Action{}, why, err
 	}
 	a, why := r.action(m, from)
-	if why == "" {
-		r.warn(m, a)
+	if why != "" {
+		return a, why, nil
 	}
-	return a, why, nil
+	r.warn(m, a)
+	return r.Veto.apply(m, a)
 }
 
 func (o *ReplayOptions) warn(m *broker.Stored, a broker.Action) {
@@ -302,7 +304,7 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	case m.Message.Headers[broker.HeaderPart] != nil:
 		return "it is only a part of a large message, which can only be replayed from a queue that has all its parts"
 	case !o.Malformed && m.Capture != nil && m.Capture.Reason == broker.ReasonMalformed:
-		return "malformed: its consumer could not decode it, or found it invalid; once that is fixed, replay it with --malformed"
+		return queues.MalformedRefusal
 	case !from.known && (o.Route == RouteOrigin || !o.Force):
 		return "nothing says where it came from: choose its queue with --to-queue"
 	case o.Route == RouteOrigin:

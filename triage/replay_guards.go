@@ -55,20 +55,20 @@ func NeedsRetryPermission(m *broker.Stored, a broker.Action) bool {
 	return a.Target.Queue != "" && !a.Target.Direct && last == nil && len(dlqformat.GuessedCounters(a.Stamp)) == 0 && Republisher(m) != ""
 }
 
-// prepareImportAsReplay makes m a fresh copy for an import to the queue in which it failed, and returns its target.
-func prepareImportAsReplay(e Entry, m *broker.Message) (broker.Target, error) {
+// prepareImportAsReplay makes m a fresh copy for an import to the queue in which it failed, and returns how to send it.
+func prepareImportAsReplay(e Entry, m *broker.Message) (broker.Action, error) {
 	stored := &broker.Stored{Message: m, Hearsay: e.OriginHearsay}
 	stored.Capture, _ = broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
-	a := broker.Action{Target: broker.Target{Queue: e.OriginQueue, Key: e.Key}, Stamp: map[string]any{}}
+	a := broker.Action{Verb: broker.VerbCopy, Fresh: true, Target: broker.Target{Queue: e.OriginQueue, Key: e.Key}, Stamp: map[string]any{}}
 	if why := new(ReplayOptions).guardAgainstLoss(stored, provenance{Origin: m.Origin, known: true}, &a); why != "" {
-		return a.Target, fmt.Errorf("triage: import it to a dead-letter queue instead: %s", why)
+		return a, fmt.Errorf("triage: import it to a dead-letter queue instead: %s", why)
 	}
 	inner, _ := stored.Unwrapped()
 	*m = *inner
 	m.Headers = freshHeaders(stored, m.Headers, a.Target)
 	m.Body = stored.FreshBody()
 	maps.Copy(m.Headers, a.Stamp)
-	return a.Target, nil
+	return a, nil
 }
 
 // replayHeader returns a header that a replay has written. A library may have wrapped the copy since.

@@ -30,9 +30,9 @@ func Resume(ctx context.Context, s broker.Sifter, p Place, queue string, b Bound
 		if m.OtherNamespace != "" { // its consumer would see neither its counts nor its original key
 			return broker.Action{}, fmt.Sprintf("it was held in the namespace %q: resume it with that namespace", m.OtherNamespace), nil
 		}
-		return broker.Action{
+		return b.Veto.apply(m, broker.Action{
 			Verb:   broker.VerbCopy,
 			Target: broker.Target{Queue: queue, Key: m.Message.Origin.Key},
-		}, "", nil
+		})
 	}).run(ctx, s)
 }

@@ -41,7 +41,7 @@ func (l *rawMessage) read(d *amqp.Delivery, queue string) {
 	l.msg = broker.Message{
 		Body: d.Body, Headers: d.Headers, ID: d.MessageId, CorrelationID: d.CorrelationId, ReplyTo: d.ReplyTo,
 		ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, Type: d.Type, AppID: d.AppId,
-		Timestamp: d.Timestamp, Redelivered: d.Redelivered, Attempt: 1,
+		Timestamp: d.Timestamp, Priority: d.Priority, Redelivered: d.Redelivered, Attempt: 1,
 		Origin: broker.Origin{Exchange: d.Exchange, Key: d.RoutingKey, Queue: queue},
 	}
 	l.priority, l.expiration, l.userID = d.Priority, d.Expiration, d.UserId

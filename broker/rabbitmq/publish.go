@@ -153,7 +153,7 @@ func encode(m *broker.Message) (amqp.Publishing, error) {
 	msg := amqp.Publishing{
 		Headers: headers, Body: m.Body, MessageId: m.ID, CorrelationId: m.CorrelationID, ReplyTo: m.ReplyTo,
 		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Type: m.Type, AppId: m.AppID,
-		Timestamp: m.Timestamp, DeliveryMode: amqp.Persistent,
+		Timestamp: m.Timestamp, Priority: m.Priority, DeliveryMode: amqp.Persistent,
 	}
 	stashReplyTo(&msg)
 	return msg, nil

@@ -36,7 +36,7 @@ func (k *StoreService) Mirror(ctx context.Context, names []string, acceptCharge 
 		return nil, err
 	}
 	m, err := failures.NewMirror(ctx, failures.New(db), failures.MirrorConfig{
-		Broker: b.Name, Driver: opened, Limits: b.limits(opened), Find: sourceFinder{b, opened, names}.find,
+		Broker: b.Name, Driver: opened, Rules: b.rules(opened), Find: sourceFinder{b, opened, names}.find,
 		AcceptCharge: acceptCharge, Policy: k.Config.Policy, Logger: logger,
 	})
 	k.Config.Console.Mirror = m

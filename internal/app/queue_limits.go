@@ -3,142 +3,127 @@ package app
 import (
 	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// limits makes [failures.Broker.Limits]. If it cannot find them out it says so, because a
-// preview without limits looks safe.
-func (b *ServedBroker) limits(opened Broker) func(context.Context, string) []string {
-	client, noClient := management.New(management.Config{URL: b.Management})
-	return func(ctx context.Context, queue string) (limits []string) {
-		var err error
-		if noClient == nil {
-			q := management.Queue{VHost: VHostOf(b.Config.URL), Name: queue}
+// ManagementAPI says where RabbitMQ's rules can be looked up.
+type ManagementAPI struct {
+	URL, VHost string
+	Timeout    time.Duration // for one queue
+
+	// Named says that a person gave the URL, and so relies on it. Otherwise it is a guess.
+	Named bool
+
+	// Optional hides that nothing answers there.
+	Optional bool
+}
+
+// rules makes [failures.Broker].Rules.
+func (b *ServedBroker) rules(opened Broker) queues.RulesFunc {
+	if b.Management == "" {
+		return SurveyRules(opened)
+	}
+	guess, _ := ManagementURL("", b.Config.URL) // the driver reports a wrong URL
+	return RabbitMQRules(opened, ManagementAPI{URL: b.Management, VHost: VHostOf(b.Config.URL), Timeout: routesTimeout, Named: b.Management != guess})
+}
+
+// RabbitMQRules asks the management API, because the driver sees neither policies nor limits in bytes.
+func RabbitMQRules(b Broker, api ManagementAPI) queues.RulesFunc {
+	client, invalid := management.New(management.Config{URL: api.URL, VHost: api.VHost})
+	routes := &deadLetterRoutes{client: client, vhost: api.VHost, index: topology.NewIndex(&topology.Topology{})}
+	return func(ctx context.Context, queue string) queues.Rules {
+		ctx, cancel := context.WithTimeout(ctx, api.Timeout)
+		defer cancel()
+		q := management.Queue{VHost: api.VHost, Name: queue}
+		err := invalid
+		if err == nil {
 			err = client.Queue(ctx, &q)
-			limits = rabbitLimits(&q)
-		} else if s, can := opened.(broker.Surveyor); can {
-			limits, err = surveyLimits(ctx, s, queue)
 		}
-		if err != nil {
-			return []string{unknownLimits + err.Error()}
+		switch {
+		case api.Optional && errors.Is(err, broker.ErrUnreachable):
+			return queues.Rules{}
+		case err != nil:
+			return queues.Rules{Unknown: err.Error(), Required: api.Named}
 		}
-		return limits
+		rules := limitsOf(q.InForce())
+		if driver, is := b.(*rabbitmq.Broker); is && rules.MaxLength != nil && *rules.MaxLength > 0 {
+			rules.Guarded = *rules.MaxLength == int64(driver.MaxLength(ctx, queue)) // it cannot always read the argument
+		}
+		if _, has := q.InForce().DeadLetter(); has {
+			routes.addDeadLetters(ctx, &rules, queue)
+		}
+		return rules
 	}
 }
 
-// losses lists the rules by which RabbitMQ may delete messages that only wait in a queue. It
-// confirms them all the same, and the driver sees neither policies nor limits in bytes.
-func (b *ServedBroker) losses(ctx context.Context, queue string) []string {
-	client, noClient := management.New(management.Config{URL: b.Management})
-	if noClient != nil {
+func limitsOf(q *topology.Queue) queues.Rules {
+	limit := func(name string) *int64 {
+		if n, has := q.Number(name); has && n >= 0 {
+			return &n
+		}
 		return nil
 	}
-	q := management.Queue{VHost: VHostOf(b.Config.URL), Name: queue}
-	if err := client.Queue(ctx, &q); err != nil {
-		return []string{unknownLimits + err.Error()}
+	rules := queues.Rules{MaxLength: limit(topology.ArgMaxLength), MaxBytes: limit(topology.ArgMaxLengthBytes), RefusesWhenFull: q.RefusesWhenFull()}
+	if ms := limit(topology.ArgMessageTTL); ms != nil {
+		rules.TTL = new(time.Duration(*ms) * time.Millisecond)
 	}
-	return slices.DeleteFunc(waitingLimits(&q), func(limit string) bool { return strings.Contains(limit, refusesWhenFull) })
+	if q.Type == "quorum" {
+		rules.DeliveryLimit = limit(topology.ArgDeliveryLimit)
+	}
+	return rules
 }
 
-const (
-	unknownLimits   = "its limits are not known: "
-	refusesWhenFull = "refuses new messages"
-	ageLimit        = "the broker removes a message that has waited for %v"
-	deliveryLimit   = "the broker removes a message at its delivery limit of %d"
-)
-
-func rabbitLimits(q *management.Queue) []string {
-	limits := waitingLimits(q)
-	if n := limitOf(q, topology.ArgDeliveryLimit); n >= 0 && q.Type == "quorum" {
-		limits = append(limits, fmt.Sprintf(deliveryLimit, n))
+// addDeadLetters tries the keys with which messages come to the queue.
+func (r *deadLetterRoutes) addDeadLetters(ctx context.Context, rules *queues.Rules, queue string) {
+	r.destinations(ctx, queue, queue) // refreshes the index
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	index := r.index
+	rules.DeadLettersByKey = func(key string) []string {
+		return slices.DeleteFunc(deadLetterDestinations(index, queue, key), func(q string) bool { return q == queue })
 	}
-	return limits
-}
-
-// waitingLimits are those that act on messages which nobody consumes.
-func waitingLimits(q *management.Queue) (limits []string) {
-	full := refusesWhenFull
-	if !q.InForce().RefusesWhenFull() {
-		full = "drops its oldest messages"
-	}
-	if n := limitOf(q, topology.ArgMaxLength); n >= 0 {
-		limits = append(limits, fmt.Sprintf("the queue %s at a length of %d", full, n))
-	}
-	if n := limitOf(q, topology.ArgMaxLengthBytes); n >= 0 {
-		limits = append(limits, fmt.Sprintf("the queue %s at %d bytes", full, n))
-	}
-	if n := limitOf(q, topology.ArgMessageTTL); n >= 0 {
-		limits = append(limits, fmt.Sprintf(ageLimit, time.Duration(n)*time.Millisecond))
-	}
-	return limits
-}
-
-// limitOf is a limit of a queue, or -1 if it has none.
-func limitOf(q *management.Queue, name string) int64 {
-	if n, has := q.InForce().Number(name); has && n >= 0 {
-		return n
-	}
-	return -1
-}
-
-// LengthLimit has the limits above which RabbitMQ deletes the oldest messages of a queue; -1 for no such limit.
-type LengthLimit struct{ Messages, Bytes int64 }
-
-// FindLengthLimit asks the management API. It returns nil if the queue deletes nothing to make room.
-func FindLengthLimit(ctx context.Context, managementURL, vhost, queue string) (*LengthLimit, error) {
-	client, err := management.New(management.Config{URL: managementURL})
-	q := management.Queue{VHost: vhost, Name: queue}
-	if err == nil {
-		err = client.Queue(ctx, &q)
-	}
-	if err != nil {
-		return nil, err
-	}
-	l := LengthLimit{limitOf(&q, topology.ArgMaxLength), limitOf(&q, topology.ArgMaxLengthBytes)}
-	if q.InForce().RefusesWhenFull() || l.Messages < 0 && l.Bytes < 0 {
-		return nil, nil //nolint:nilnil // no limit is no error
-	}
-	return &l, nil
-}
-
-// Guarded reports whether the driver stops copying at this limit by itself. The argument x-max-length does not tell
-// that, because the driver cannot always read it.
-func (l LengthLimit) Guarded(ctx context.Context, s broker.Sifter, queue string) bool {
-	driver, is := s.(*rabbitmq.Broker)
-	return is && l.Bytes < 0 && l.Messages > 0 && l.Messages == int64(driver.MaxLength(ctx, queue))
-}
-
-func (l LengthLimit) String() string {
-	switch {
-	case l.Bytes < 0:
-		return fmt.Sprintf("a length of %d", l.Messages)
-	case l.Messages < 0:
-		return fmt.Sprintf("%d bytes", l.Bytes)
-	}
-	return fmt.Sprintf("a length of %d or %d bytes", l.Messages, l.Bytes)
-}
-
-func surveyLimits(ctx context.Context, s broker.Surveyor, queue string) (limits []string, err error) {
-	survey, err := s.Survey(ctx, []string{queue})
-	for _, source := range survey.Sources {
-		limits, err = append(limits, source.Risks...), cmp.Or(err, source.Err)
-		if source.Detour {
-			source.Retention = source.DetourRetention
-		}
-		if source.Retention > 0 {
-			limits = append(limits, fmt.Sprintf(ageLimit, source.Retention))
-		}
-		if source.NativeLimit > 0 {
-			limits = append(limits, fmt.Sprintf(deliveryLimit, source.NativeLimit))
+	rules.DeadLetters = rules.DeadLettersByKey(queue)
+	for _, binding := range index.To(queue) {
+		if len(rules.DeadLetters) == 0 {
+			rules.DeadLetters = rules.DeadLettersByKey(binding.Key)
 		}
 	}
-	return limits, err
+}
+
+// SurveyRules asks the driver of any other broker.
+func SurveyRules(b Broker) queues.RulesFunc {
+	return func(ctx context.Context, queue string) (rules queues.Rules) {
+		s, can := b.(broker.Surveyor)
+		if !can {
+			return rules
+		}
+		survey, err := s.Survey(ctx, []string{queue})
+		for _, source := range survey.Sources {
+			err = cmp.Or(err, source.Err)
+			rules.Others = source.Risks
+			if source.Detour {
+				source.Retention = source.DetourRetention
+			}
+			if source.Retention > 0 {
+				rules.TTL = &source.Retention
+				rules.Retention = true
+			}
+			if source.NativeLimit > 0 {
+				rules.DeliveryLimit = new(int64(source.NativeLimit))
+			}
+		}
+		// A survey knows only sources. It finds no parked queue, and no topic without a group.
+		if err != nil && !errors.Is(err, broker.ErrMissing) && !errors.Is(err, broker.ErrConfig) {
+			rules.Unknown = err.Error()
+		}
+		return rules
+	}
 }

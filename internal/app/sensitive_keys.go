@@ -1,6 +1,8 @@
 package app
 
 import (
+	"errors"
+
 	"github.com/holdfast-mq/holdfast/internal/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
@@ -24,4 +26,17 @@ func (c *ServeConfig) checkSensitiveKeys(driver any) error {
 		return nil
 	}
 	return sensitive.Check(c.Policy.SensitiveKeys, driver)
+}
+
+// SensitiveKeysIn returns the rule in the content of serve's file. It leaves the file's other mistakes to serve.
+func SensitiveKeysIn(file *settings.File, content []byte, driver any) (sensitive.Rule, error) {
+	var patterns []string
+	err := file.Read(content, settings.Fields{"sensitive_keys": func(v settings.Value) { patterns = readTexts(v) }})
+	if errors.Is(err, settings.ErrSyntax) {
+		return sensitive.Rule{}, err
+	}
+	if err := sensitive.Check(patterns, driver); err != nil {
+		return sensitive.Rule{}, err
+	}
+	return sensitive.Parse(patterns)
 }

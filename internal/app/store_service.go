@@ -109,7 +109,7 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 	if err := k.Config.checkSensitiveKeys(opened); err != nil {
 		return out, b.errorf("sensitive_keys: %w", err)
 	}
-	shown := console.Broker{Name: b.Name, Driver: opened}
+	shown := console.Broker{Name: b.Name, Driver: opened, Rules: b.rules(opened)}
 	for _, q := range b.Queues {
 		shown.Queues = append(shown.Queues, q.Name)
 	}
@@ -121,7 +121,7 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 		return out, b.errorf("%w: the failure store cannot take messages out of this broker", broker.ErrUnsupported)
 	}
 	FollowExpiries(opened, b.Management, VHostOf(b.Config.URL))
-	out = failures.Broker{Name: b.Name, Driver: driver, Limits: b.limits(opened), Releases: b.releases()}
+	out = failures.Broker{Name: b.Name, Driver: driver, Rules: shown.Rules, Releases: b.releases()}
 	b.guard = &drainGuard{served: b, broker: opened, driver: driver}
 	out.Drain, out.MissingHint = b.guard.drain, b.deadLettersHint
 	out.Queues, all = b.queuesToDrain(opened)
@@ -141,18 +141,14 @@ func (k *StoreService) openInboxes(ctx context.Context, b *ServedBroker) (out []
 	return out, all
 }
 
-// Losses lists the ways in which a queue may lose messages that are given back to it. Call [StoreService.Server]
-// first.
-func (k *StoreService) Losses(ctx context.Context, p failures.Place) []string {
-	i := slices.IndexFunc(k.Config.Brokers, func(b *ServedBroker) bool { return b.Name == p.Broker })
-	if i < 0 {
-		return nil
+// Opened returns the broker of that name. Call [StoreService.Server] first.
+func (k *StoreService) Opened(name string) (console.Broker, bool) {
+	for _, b := range k.consoleBrokers {
+		if b.Name == name {
+			return b, true
+		}
 	}
-	losses := k.Config.Brokers[i].losses(ctx, p.Queue)
-	if depth, _ := k.brokers[i].Depth(ctx, p.Queue); depth.Detour { // the give-back itself reports an error
-		losses = append(losses, "they wait beside that queue, where only Holdfast sees them. The broker's other clients do not")
-	}
-	return losses
+	return console.Broker{}, false
 }
 
 func (k *StoreService) openInbox(ctx context.Context, c StoreConfig) (Store, error) {

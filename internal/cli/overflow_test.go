@@ -10,16 +10,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 func TestReplay_asks_about_each_queue_of_a_shared_dead_letter_queue(t *testing.T) {
 	f := newFakeWithSharedDLQ(t)
-	f.env.FindLengthLimit = func(_ context.Context, _, _, queue string) (*app.LengthLimit, error) {
-		return map[string]*app.LengthLimit{"b": {Messages: 1000, Bytes: 5000}}[queue], nil
-	}
+	f.setRules("b", queues.Rules{MaxLength: new(int64(1000)), MaxBytes: new(int64(5000))})
 	const warning = "oldest messages of b above a length of 1000 or 5000 bytes"
 	f.want(f.run("replay", "--from", "orders.dlq", "--dry-run"), cmdutil.ExitOK, warning)
 	f.want(f.run("replay", "--from", "orders.dlq"), cmdutil.ExitUsage, warning, "--yes")
@@ -33,9 +31,7 @@ func TestSetAside_asks_before_a_replay_into_a_queue_with_a_limit(t *testing.T) {
 	f.DeclareQueue("roomy")
 	putAside(t, db, "1", "paid")
 	putAside(t, db, "2", "paid")
-	f.env.FindLengthLimit = func(_ context.Context, _, _, queue string) (*app.LengthLimit, error) {
-		return map[string]*app.LengthLimit{"orders": {Messages: 10, Bytes: -1}}[queue], nil
-	}
+	f.setRules("orders", queues.Rules{MaxLength: new(int64(10))})
 	const warning = "oldest messages of orders above a length of 10"
 	f.want(f.run("setaside", "replay", "--all"), cmdutil.ExitUsage, warning, "--yes")
 	f.wantDepth("orders", 0)
@@ -52,9 +48,7 @@ func TestEveryCommandThatCopiesAsksAboutALimit(t *testing.T) {
 	if err := os.WriteFile(file, []byte(f.run("export", "orders", "--limit=1").out), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	f.env.FindLengthLimit = func(_ context.Context, _, _, queue string) (*app.LengthLimit, error) {
-		return map[string]*app.LengthLimit{"orders": {Messages: -1, Bytes: 5000}}[queue], nil
-	}
+	f.setRules("orders", queues.Rules{MaxBytes: new(int64(5000))})
 	const warning = "oldest messages of orders above 5000 bytes"
 	f.want(f.run("replay", "orders", "--key=none"), cmdutil.ExitOK, "replayed 0,")
 	f.want(f.run("resume", "orders", "--key=none"), cmdutil.ExitOK, "resumed 0,")
@@ -74,8 +68,8 @@ func TestEveryCommandThatCopiesAsksAboutALimit(t *testing.T) {
 func TestSetAside_asks_if_the_named_management_API_cannot_be_used(t *testing.T) {
 	f, db := newFakeWithDatabase(t)
 	putAside(t, db, "1", "paid")
-	f.env.FindLengthLimit = app.FindLengthLimit
-	const warning = "cannot tell whether RabbitMQ deletes messages"
+	f.env.RabbitMQRules = app.RabbitMQRules
+	const warning = "cannot tell whether the broker deletes messages"
 	urls := []string{"htp://rabbit:15672"}
 	for _, status := range []int{
 		http.StatusUnauthorized, http.StatusForbidden,
@@ -97,20 +91,31 @@ func TestSetAside_asks_if_the_named_management_API_cannot_be_used(t *testing.T) 
 func TestASilentManagementAPIStopsOnlyThoseWhoNamedIt(t *testing.T) {
 	f := newFake(t)
 	f.parkMany(1)
-	f.env.FindLengthLimit = func(context.Context, string, string, string) (*app.LengthLimit, error) {
-		return nil, fmt.Errorf("%w: %w", broker.ErrUnreachable, context.DeadlineExceeded)
+	silent := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer silent.Close()
+	f.env.RabbitMQRules = func(b app.Broker, api app.ManagementAPI) queues.RulesFunc {
+		api.URL = silent.URL
+		return app.RabbitMQRules(b, api)
 	}
-	f.want(f.run("replay", "orders", "--management", "http://localhost:15672"), cmdutil.ExitUsage, "cannot tell whether", "--yes")
+	f.want(f.run("replay", "orders", "--management", silent.URL), cmdutil.ExitUsage, "cannot tell whether", "--yes")
 	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "replayed 1,")
 }
 
 func TestSetAside_does_not_blame_the_management_API_for_a_missing_queue(t *testing.T) {
 	f, db := newFakeWithDatabase(t)
 	putAside(t, db, "1", "paid")
-	f.env.FindLengthLimit = app.FindLengthLimit
+	f.env.RabbitMQRules = app.RabbitMQRules
 	api := httptest.NewServer(http.NotFoundHandler())
 	defer api.Close()
 	if r := f.run("setaside", "replay", "--all", "--to-queue", "gone", "--management", api.URL); strings.Contains(fmt.Sprint(r), "cannot tell") {
 		t.Errorf("%+v", r)
+	}
+}
+
+func (f *fake) setRules(queue string, rules queues.Rules) {
+	f.env.RabbitMQRules = func(app.Broker, app.ManagementAPI) queues.RulesFunc {
+		return func(_ context.Context, asked string) queues.Rules {
+			return map[string]queues.Rules{queue: rules}[asked]
+		}
 	}
 }

@@ -301,7 +301,11 @@ func TestReplay_to_a_queue_that_does_not_keep_messages(t *testing.T) {
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Keeps: time.Minute}}, nil
 	}
-	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "nobody consumes orders now", "removed from there after 1m0s", "start the service first")
+	f.want(f.run("replay", "orders"), cmdutil.ExitUsage, "nobody consumes orders now", "removed from there after 1m0s", "start the service first")
+	f.want(f.run("replay", "orders", "--yes"), cmdutil.ExitUsage, "--accept-risk expiry")
+	f.want(f.run("replay", "orders", "--dry-run"), cmdutil.ExitOK, "this is refused")
+	f.want(f.run("replay", "orders", "--accept-risk=all"), cmdutil.ExitUsage, "overflow expiry")
+	f.want(f.run("replay", "orders", "--accept-risk=expiry"), cmdutil.ExitOK, "replayed 1")
 }
 
 func TestReplay_does_not_promise_that_expiring_copies_wait(t *testing.T) {

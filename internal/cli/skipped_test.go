@@ -22,7 +22,7 @@ func TestSkipping_everything_is_no_success(t *testing.T) {
 	}
 }
 
-func TestReplay_asks_which_of_a_fanouts_copies(t *testing.T) {
+func TestReplay_sends_one_of_a_fanouts_copies(t *testing.T) {
 	f := newFake(t)
 	f.DeclareQueue("mail.dlq")
 	f.waiting = append([]app.Waiting{{Queue: "mail.dlq", Role: doctor.RoleDead, SafeToBrowse: true}}, f.waiting...)
@@ -31,8 +31,8 @@ func TestReplay_asks_which_of_a_fanouts_copies(t *testing.T) {
 	}
 	group := fingerprint.ID("bank down")
 	f.want(f.run("parked"), cmdutil.ExitOK, "replay --group "+group+" --from orders.dlq")
-	f.want(f.run("replay", "--group", group, "--yes"), cmdutil.ExitIncomplete, "--from orders.dlq")
-	f.want(f.run("replay", "--group", group, "--to-queue", "orders"), cmdutil.ExitIncomplete, "--from orders.dlq")
-	f.wantDepth("orders", 0)
-	f.want(f.run("replay", "--group", group, "--from", "orders.dlq"), cmdutil.ExitOK, "replayed 1")
+	f.want(f.run("replay", "--group", group, "--dry-run"), cmdutil.ExitOK, "would replay 1 of 1", "would replay 0 of 1")
+	f.want(f.run("replay", "--group", group), cmdutil.ExitOK, "replayed 1", "removed 1 other dead letter")
+	f.want(f.run("replay", "--group", group), cmdutil.ExitOK, "no matching message")
+	f.wantDepth("orders", 1)
 }

@@ -126,8 +126,10 @@ func (c *checker) checkReaders() {
 	switch {
 	case c.to.Unread != "" && c.move.Kind.toWork():
 		c.add(Risk{Code: Unread, Level: Refuse, Detail: c.to.Unread})
+	case c.to.Detour && !c.move.Kind.toWork():
+		c.add(Risk{Code: OtherRule, Level: c.askIfGiveBack(Note), Detail: "the messages wait beside it, where only Holdfast sees them"})
 	case c.to.Detour && !c.move.Ours:
-		c.add(Risk{Code: Detour, Level: c.askIfGiveBack(Note)})
+		c.add(Risk{Code: Detour, Level: Note})
 	}
 	if c.to.Fanout != "" {
 		c.add(Risk{Code: OtherReaders, Level: Note, Detail: c.to.Fanout})

@@ -54,7 +54,12 @@ const (
 
 // Acceptable lists the risks that a person can accept.
 func Acceptable() []Code {
-	return []Code{Overflow, Expiry, MixedOrigins, FailingAgain, UnknownLimits, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
+	return append([]Code{Overflow, Expiry, MixedOrigins, FailingAgain, UnknownLimits}, AcceptableOfMessage()...)
+}
+
+// AcceptableOfMessage lists those of them that keep single messages where they are.
+func AcceptableOfMessage() []Code {
+	return []Code{Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
 }
 
 // Acceptable reports whether a person can accept the risk.
@@ -96,4 +101,10 @@ func Refusal(risks []Risk) (Risk, bool) {
 		}
 	}
 	return Risk{}, false
+}
+
+// YesAcceptsOverflow reports whether a plan has more copies than fit, but paces them for a running service.
+func YesAcceptsOverflow(risks []Risk) bool {
+	_, refused := Refusal(risks)
+	return !refused && slices.ContainsFunc(risks, func(r Risk) bool { return r.Code == Overflow && r.Level == Ask && r.N > 0 })
 }

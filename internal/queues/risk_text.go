@@ -12,13 +12,21 @@ import (
 const LargeHeadersText = "some messages have very large headers. On RabbitMQ, a copy keeps at most 120 KiB of them: " +
 	"the longest values are cut, and x-holdfast-cut names them. An export of the original has them whole"
 
+// A message that was parked as malformed needs consent. Plans store MalformedRefusal, which the console shows as
+// MalformedRefusalInConsole.
+const (
+	malformed                 = "malformed: its consumer could not decode it, or found it invalid; once that is fixed, "
+	MalformedRefusal          = malformed + "replay it with --malformed"
+	MalformedRefusalInConsole = malformed + "plan another replay, and tick “Also replay”"
+)
+
 // wordings say what may happen, and how to get past a refusal safely. They name no flag, because the console shows
 // them, too. None begins with a name, whose first letter the console would change.
 var wordings = map[Code]struct{ what, wayOn string }{
 	Overflow: {"the broker deletes the oldest messages of {queue} above {detail}", "make room, send fewer, or set a rate that a running service keeps up with"},
 	Expiry: {
 		"nobody consumes {queue} now, unless a worker polls it, and messages are removed from there after {ttl}",
-		"start its service first, or raise that limit",
+		"start the service first, or raise that limit",
 	},
 	Unread:        {"queue {queue} takes no copies now: {detail}", ""},
 	MixedOrigins:  {"these messages failed in different queues ({names}), and all would go to {queue}", "send each to its own queue, or select those of one queue"},

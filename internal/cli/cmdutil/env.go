@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // Env is everything that a command touches outside of itself.
@@ -35,16 +36,12 @@ type Env struct {
 	// real program.
 	FindWaiting func(ctx context.Context, management, vhost, namespace string) ([]app.Waiting, error)
 
-	// FindLengthLimit finds the limits at which a queue deletes messages; [app.FindLengthLimit] in the
-	// real program, and nil if nobody can be asked.
-	FindLengthLimit func(ctx context.Context, management, vhost, queue string) (*app.LengthLimit, error)
+	// RabbitMQRules is [app.RabbitMQRules] in the real program, and nil if nobody can be asked.
+	RabbitMQRules func(app.Broker, app.ManagementAPI) queues.RulesFunc
 
 	// FindRemovals finds out when RabbitMQ removes waiting messages; [app.FindRemovals] in the real
 	// program, and nil if nobody can be asked.
 	FindRemovals func(ctx context.Context, management, vhost string, queues []string) (map[string]string, error)
-
-	// DeadLetterRoutes is [app.DeadLetterRoutes] in the real program, and nil if nobody can be asked.
-	DeadLetterRoutes func(management, vhost string) app.Routes
 
 	// Signals delivers SIGINT, SIGTERM and SIGHUP; nil means none. The second ends
 	// the process through Exit.
@@ -66,8 +63,8 @@ type Env struct {
 func SystemEnv() Env {
 	e := Env{
 		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		Getenv: os.Getenv, Open: app.Open, OpenStore: app.OpenStore, FindWaiting: app.FindWaiting, FindLengthLimit: app.FindLengthLimit,
-		FindRemovals: app.FindRemovals, DeadLetterRoutes: app.DeadLetterRoutes, Signals: stopSignals(), Exit: os.Exit,
+		Getenv: os.Getenv, Open: app.Open, OpenStore: app.OpenStore, FindWaiting: app.FindWaiting, RabbitMQRules: app.RabbitMQRules,
+		FindRemovals: app.FindRemovals, Signals: stopSignals(), Exit: os.Exit,
 		StdinTerminal:  term.IsTerminal(int(os.Stdin.Fd())),
 		StdoutTerminal: term.IsTerminal(int(os.Stdout.Fd())),
 		StderrTerminal: term.IsTerminal(int(os.Stderr.Fd())),

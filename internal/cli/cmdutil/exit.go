@@ -13,6 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -67,12 +69,15 @@ func ExitCode(err error) int {
 	var usage *usageError
 	var own *commandError
 	var fate *fateError
+	var refused *moves.RefusedError
 	switch {
 	case err == nil:
 		return ExitOK
 	case errors.As(err, &fate):
 		return fate.code
-	case errors.As(err, &usage), !errors.As(err, &own):
+	case errors.As(err, &refused) && refused.Code == queues.FailingAgain:
+		return ExitIncomplete
+	case refused != nil, errors.As(err, &usage), !errors.As(err, &own):
 		return ExitUsage
 	case IsAny(err, broker.ErrUnreachable, broker.ErrCredentials, broker.ErrPermission, store.ErrUnreachable, store.ErrRefused):
 		return ExitUnreachable
@@ -119,7 +124,10 @@ func PrintError(w io.Writer, err error) {
 func ErrorAdvice(err error) string {
 	var usage *usageError
 	var missed *app.MissedError
+	var refused *moves.RefusedError
 	switch {
+	case errors.As(err, &refused):
+		return refusalAdvice(refused.Risk)
 	case errors.As(err, &usage), errors.As(err, &missed), IsAny(err, triage.ErrCallerGone, store.ErrDamaged):
 		return ""
 	case errors.Is(err, broker.ErrCredentials):

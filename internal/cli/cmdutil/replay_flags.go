@@ -29,7 +29,7 @@ func AddRetryPermitted(cmd *cobra.Command, permitted *bool) {
 
 // ReplayFlagArgs writes the options that replay and plan new share.
 func ReplayFlagArgs(r failures.Request) []string {
-	flags := slices.Concat(FlagArgs("to-queue", r.Queue), FlagArgs("refuse-keys", r.RefuseKeys...))
+	flags := slices.Concat(FlagArgs("to-queue", r.Queue), FlagArgs("refuse-keys", r.RefuseKeys...), FlagArgs("accept-risk", r.AcceptRisks...))
 	if r.Expiration != triage.ExpirationDrop {
 		flags = append(flags, FlagArgs("expiration", string(r.Expiration))...)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/moves"
 	"github.com/holdfast-mq/holdfast/internal/storecompat"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/outbox"
@@ -31,8 +32,8 @@ func newAsideRedrive(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command 
 }
 
 //nolint:staticcheck // the deprecated command has the effect of the deprecated function
-func redrive(ctx context.Context, s store.SetAsides, p broker.Publisher, rows []store.Aside, o triage.AsideOptions) (string, triage.AsideOutcome, error) {
-	id, done, err := triage.Redrive(ctx, confirmedAsides{s, rows}, p, triage.RedriveOptions{
+func redrive(ctx context.Context, s store.SetAsides, p moves.Publisher, rows []store.Aside, o triage.AsideOptions) (string, triage.AsideOutcome, error) {
+	id, done, err := moves.Redrive(ctx, confirmedAsides{s, rows}, p, triage.RedriveOptions{
 		Queue: o.Queue, Moved: func(done triage.Redriven) { o.Moved(triage.AsideOutcome{Moved: done.Moved}) },
 	})
 	outcome := triage.AsideOutcome{Total: done.Total, Moved: done.Moved, Gone: done.Gone}

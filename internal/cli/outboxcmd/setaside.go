@@ -13,10 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 	"github.com/holdfast-mq/holdfast/store"
@@ -256,18 +257,19 @@ func showAside(r *cmdutil.Runtime, a store.Aside) error {
 }
 
 type asideReplayFlags struct {
-	selector   asideFlags
-	management cmdutil.ManagementFlags
-	toQueue    string
-	all        bool
-	dryRun     bool
+	selector    asideFlags
+	management  cmdutil.ManagementFlags
+	toQueue     string
+	acceptRisks []string
+	all         bool
+	dryRun      bool
 
 	verb   string // in the JSON result
-	replay func(context.Context, store.SetAsides, broker.Publisher, []store.Aside, triage.AsideOptions) (string, triage.AsideOutcome, error)
+	replay func(context.Context, store.SetAsides, moves.Publisher, []store.Aside, triage.AsideOptions) (string, triage.AsideOutcome, error)
 }
 
 func newAsideReplay(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
-	f := asideReplayFlags{verb: "replayed", replay: triage.ReplayAsides}
+	f := asideReplayFlags{verb: "replayed", replay: moves.ReplayAsides}
 	return f.command(r, db, defaultChangeLimit, &cobra.Command{
 		Use:   "replay [ID…]",
 		Short: "Return messages to their queue, and remove each row once its copy is safe",
@@ -291,6 +293,7 @@ func (f *asideReplayFlags) command(r *cmdutil.Runtime, db *cmdutil.StoreFlags, l
 	}
 	f.selector.add(cmd, limit)
 	f.management.AddURL(cmd)
+	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
 	flags := cmd.Flags()
 	flags.StringVar(&f.toQueue, "to-queue", "", "send them to this `QUEUE`, whatever the rows say")
 	flags.BoolVar(&f.all, "all", false, "take all messages; without it, name ids or a filter")
@@ -325,11 +328,15 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 	r.Notef("giving back %s", textfmt.Count(len(rows), "message"))
 	f.printDestinations(r, rows)
 	return r.WithBroker(ctx, false, func(b app.Broker) error {
-		if err := f.confirm(ctx, r, b, rows); err != nil {
+		gate, err := r.NewCopyGate(b, &f.management, moves.Config{Move: queues.Move{Kind: queues.Replay, Ours: f.toQueue == ""}, Redirected: f.toQueue != ""}, f.acceptRisks)
+		if err != nil {
+			return err
+		}
+		if err := f.confirm(ctx, r, gate, rows); err != nil {
 			return err
 		}
 		p := r.NewProgress("gave back", len(rows))
-		id, done, err := f.replay(ctx, s, b, rows, triage.AsideOptions{
+		id, done, err := f.replay(ctx, s, gate.Publisher(b), rows, triage.AsideOptions{
 			Queue: f.toQueue,
 			Moved: func(done triage.AsideOutcome) { p.Draw(func(now time.Time) string { return p.Text(done.Moved, now) }) },
 			Failed: func(id string, err error) {
@@ -348,16 +355,19 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 }
 
 // confirm gets a yes where one is needed.
-func (f *asideReplayFlags) confirm(ctx context.Context, r *cmdutil.Runtime, b app.Broker, rows []store.Aside) error {
+func (f *asideReplayFlags) confirm(ctx context.Context, r *cmdutil.Runtime, gate *moves.Gate, rows []store.Aside) error {
 	if len(rows) == 0 {
 		return nil
 	}
-	queues := map[string]bool{}
+	counts := map[string]int{}
 	for _, a := range rows {
-		queues[cmp.Or(f.toQueue, a.Queue)] = true
+		counts[cmp.Or(f.toQueue, a.Queue)]++
+		gate.AddOrigin(ctx, f.toQueue, a.Queue)
 	}
-	if err := r.CheckOverflow(ctx, b, &f.management, false, slices.Sorted(maps.Keys(queues))...); err != nil {
-		return err
+	for _, queue := range slices.Sorted(maps.Keys(counts)) {
+		if err := gate.Expect(ctx, queue, counts[queue]); err != nil {
+			return err
+		}
 	}
 	return r.Confirm(ctx, "Replay %s?", textfmt.Count(len(rows), "message"))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/moves"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -46,7 +47,7 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 				if dryRun {
 					return v.printDryRun(steps, doing)
 				}
-				if err := v.ensureJSONResult(v.discard(cmd.Context(), b, steps, goal)); err != nil {
+				if err := v.ensureJSONResult(v.discard(cmd.Context(), b, place.removalGate(r), steps, goal)); err != nil {
 					return err
 				}
 				return place.checkComplete()
@@ -62,7 +63,7 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-func (v *moveRun) discard(ctx context.Context, b app.Broker, steps []moveStep, goal int) error {
+func (v *moveRun) discard(ctx context.Context, b app.Broker, gate *moves.Gate, steps []moveStep, goal int) error {
 	if goal > 0 && !v.Yes && !v.StdinTerminal {
 		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
 	}
@@ -72,6 +73,6 @@ func (v *moveRun) discard(ctx context.Context, b app.Broker, steps []moveStep, g
 		}
 	}
 	return v.runSteps(steps, func(p triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
-		return triage.Discard(ctx, b, p, bounds)
+		return gate.Discard(ctx, b, p, bounds)
 	})
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/filter"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -24,6 +26,7 @@ type editFlags struct {
 	changes        cmdutil.ChangeFlags
 	location       locationFlags
 	toQueue        string
+	acceptRisks    []string
 	dryRun         bool
 	wait           time.Duration
 	retryPermitted bool // --retry-permitted
@@ -52,12 +55,11 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 						return cmdutil.Usagef("which queue should get the message? Name it with --to-queue")
 					}
 				}
-				flags := slices.Concat([]string{"--edit"}, f.changes.Args(), cmdutil.ReplayFlagArgs(failures.Request{Queue: f.toQueue, RetryPermitted: f.retryPermitted}))
+				flags := slices.Concat([]string{"--edit"}, f.changes.Args(), cmdutil.ReplayFlagArgs(f.action().Request))
 				if done, err := f.location.broker.redirectToPlan(ctx, moveRequest{queues: args[:1], selector: selectFlags{ids: args[1:]}, namedQueuesOnly: f.toQueue == "", planArgs: flags, action: f.action()}); done || err != nil {
 					return err
 				}
 				o := triage.ReplayOptions{Queue: args[0], ID: triage.NewReplayID(), RetryPermitted: f.retryPermitted}
-				warnOfCopies(r, &o)
 				if f.toQueue != "" {
 					o.Queue, o.Force = f.toQueue, true
 				}
@@ -70,7 +72,7 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 					return err
 				}
 				proof.addQueues(b, p, o.Queue)
-				m, err := triage.EditAndReplay(ctx, b, p, args[1], o, func(m *broker.Stored) (triage.Edit, error) { return f.confirmEdit(ctx, r, b, m, o.Queue) })
+				m, err := f.edit(ctx, r, b, p, args[1], o)
 				f.changes.CleanUpDraft(r, err)
 				switch {
 				case errors.Is(err, errDryRun):
@@ -90,6 +92,7 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 	flags.StringVar(&f.changes.Author, "by", "", "`WHO` makes the change, as recorded in the message; default the current user")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "show the difference, and change nothing")
 	cmdutil.AddRetryPermitted(cmd, &f.retryPermitted)
+	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
 	addWait(cmd, &f.wait)
 	cmdutil.AddWhy(cmd, &f.location.why)
 	return cmd
@@ -104,7 +107,7 @@ func editOperands(cmd *cobra.Command, args []string) error {
 
 func (f *editFlags) action() storecmd.Action {
 	return storecmd.Action{
-		Request: failures.Request{Kind: failures.Replay, Queue: f.toQueue, RetryPermitted: f.retryPermitted},
+		Request: failures.Request{Kind: failures.Replay, Queue: f.toQueue, RetryPermitted: f.retryPermitted, AcceptRisks: f.acceptRisks},
 		Why:     f.location.why, DryRun: f.dryRun, Wait: f.wait, Changes: &f.changes,
 	}
 }
@@ -118,25 +121,29 @@ func (f *editFlags) editStored(ctx context.Context, d *storecmd.Session, args []
 // errDryRun ends a dry run.
 var errDryRun = errors.New("nothing was changed")
 
-// confirmEdit composes the edit, shows the difference and asks for confirmation.
-func (f *editFlags) confirmEdit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, m *broker.Stored, to string) (e triage.Edit, err error) {
-	if e, err = f.changes.Compose(ctx, r, m); err != nil {
+// edit composes the change, shows the difference, asks, and replays.
+func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, p triage.Place, ref string, o triage.ReplayOptions) (*broker.Stored, error) {
+	gate, err := r.NewCopyGate(b, &f.location.management, moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun}, f.acceptRisks)
+	if err != nil {
+		return nil, err
+	}
+	compose := func(m *broker.Stored) (triage.Edit, error) {
+		e, err := f.changes.Compose(ctx, r, m)
+		if err == nil {
+			for _, line := range f.changes.Diff {
+				r.Notef("%s", line)
+			}
+		}
 		return e, err
 	}
-	for _, line := range f.changes.Diff {
-		r.Notef("%s", line)
-	}
-	if depth, err := b.Depth(ctx, to); err == nil || depth.Fanout != "" { // else the copy tells
-		warnDetour(r, b, m.Queue, destination{Depth: depth, name: to})
-		warnUnconsumed(r, destination{Depth: depth, name: to}, triage.ExpirationDrop)
-	}
-	if err := r.CheckOverflow(ctx, b, &f.location.management, f.dryRun, to); err != nil {
-		return e, err
-	}
-	if f.dryRun {
-		return e, errDryRun
-	}
-	return e, r.Confirm(ctx, "Replay it so?")
+	m, removed, err := gate.Edit(ctx, b, p, ref, o, compose, func() error {
+		if f.dryRun {
+			return errDryRun
+		}
+		return r.Confirm(ctx, "Replay it so?")
+	})
+	noteRemovedCopies(r, removed)
+	return m, err
 }
 
 // editLine is the result of edit in --output json.

@@ -17,6 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -25,6 +27,7 @@ import (
 func NewImport(r *cmdutil.Runtime) *cobra.Command {
 	var o triage.ImportOptions
 	var place locationFlags
+	var acceptRisks []string
 	cmd := &cobra.Command{
 		Use:   "import FILE",
 		Short: "Put exported messages back into their original queues",
@@ -41,12 +44,17 @@ func NewImport(r *cmdutil.Runtime) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return r.WithBroker(cmd.Context(), false, func(b app.Broker) error {
 				o.Enter = func(queue, source string) error { return place.beforeImport(cmd.Context(), r, b, queue, source) }
-				return importFile(cmd.Context(), r, b, &place.management, args[0], o)
+				gate, err := r.NewCopyGate(b, &place.management, moves.Config{Move: queues.Move{Kind: queues.Import}, Redirected: o.Queue != "", DryRun: o.DryRun}, acceptRisks)
+				if err != nil {
+					return err
+				}
+				return importFile(cmd.Context(), r, b, gate, args[0], o)
 			})
 		},
 	}
 	cmd.Flags().StringVar(&o.Queue, "to-queue", "", "put them into this `QUEUE`, wherever they were")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "read the file and the queues, and change nothing")
+	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
 	place.addAcceptCharge(cmd)
 	place.management.AddURL(cmd)
 	return cmd
@@ -69,33 +77,32 @@ func (f *locationFlags) beforeImport(ctx context.Context, r *cmdutil.Runtime, b 
 }
 
 // importFile copies a pipe to a temporary file, because an import reads its lines twice.
-func importFile(ctx context.Context, r *cmdutil.Runtime, b app.Broker, api *cmdutil.ManagementFlags, path string, o triage.ImportOptions) error {
+func importFile(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *moves.Gate, path string, o triage.ImportOptions) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return cmdutil.AsUsage(err)
 	}
 	defer func() { _ = file.Close() }() // it was only read
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
-		return importFrom(ctx, r, b, api, file, o)
+		return importFrom(ctx, r, b, gate, file, o)
 	}
-	return inputfile.Spool(file, inputfile.Line, func(copied io.ReadSeeker) error { return importFrom(ctx, r, b, api, copied, o) })
+	return inputfile.Spool(file, inputfile.Line, func(copied io.ReadSeeker) error { return importFrom(ctx, r, b, gate, copied, o) })
 }
 
 // importFrom goes through the file once to know what it will do, and then does it.
-func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, api *cmdutil.ManagementFlags, file io.ReadSeeker, o triage.ImportOptions) error {
+func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *moves.Gate, file io.ReadSeeker, o triage.ImportOptions) error {
 	dry := o
 	dry.DryRun = true
 	o.Enter = nil // to ask once is enough
-	would, err := importLines(ctx, b, file, dry)
+	would, err := importLines(ctx, b, gate, file, dry)
 	if err != nil {
 		return err
 	}
-	queues := slices.Sorted(maps.Keys(would.Queues))
-	for _, queue := range queues {
+	for _, queue := range slices.Sorted(maps.Keys(would.Queues)) {
 		r.Notef("%s: putting back %s", queue, textfmt.Count(would.Queues[queue], "message"))
-	}
-	if err := r.CheckOverflow(ctx, b, api, o.DryRun, queues...); err != nil {
-		return err
+		if err := gate.Expect(ctx, queue, would.Queues[queue]); err != nil {
+			return err
+		}
 	}
 	if !o.DryRun && would.Moved > 0 {
 		if err := r.Confirm(ctx, "Import %s?", textfmt.Count(would.Moved, "message")); err != nil {
@@ -108,7 +115,7 @@ func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, api *cmdu
 		line.Clear()
 		r.Warnf("line %d: %v", n, err)
 	}
-	done, err := importLines(ctx, b, file, o)
+	done, err := importLines(ctx, b, gate, file, o)
 	line.Clear()
 	if printErr := printImported(r, done, o.DryRun, err); err == nil {
 		err = printErr
@@ -119,11 +126,11 @@ func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, api *cmdu
 	return err
 }
 
-func importLines(ctx context.Context, b app.Broker, file io.ReadSeeker, o triage.ImportOptions) (triage.Imported, error) {
+func importLines(ctx context.Context, b app.Broker, gate *moves.Gate, file io.ReadSeeker, o triage.ImportOptions) (triage.Imported, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return triage.Imported{}, err
 	}
-	return triage.Import(ctx, b, file, o)
+	return gate.Import(ctx, b, file, o)
 }
 
 func printImported(r *cmdutil.Runtime, i triage.Imported, dry bool, err error) error {
@@ -244,7 +251,7 @@ func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, step
 		return err
 	}
 	err = v.runSteps(steps, func(p triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
-		return triage.Export(ctx, b, p, bounds, out, f.remove)
+		return f.location.removalGate(v.Runtime).Export(ctx, b, p, bounds, out, f.remove)
 	})
 	return errors.Join(err, out.Close())
 }
@@ -253,7 +260,7 @@ func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, step
 func (f *exportFlags) writeToStdout(ctx context.Context, v *moveRun, b broker.Sifter, steps []moveStep) error {
 	var all triage.Outcome
 	for _, s := range steps {
-		outcome, err := triage.Export(ctx, b, s.Place, s.Bounds, textfmt.TerminalJSON(v.Stdout), false)
+		outcome, err := f.location.removalGate(v.Runtime).Export(ctx, b, s.Place, s.Bounds, textfmt.TerminalJSON(v.Stdout), false)
 		countMissing(&outcome, s.Bounds, s.expected, err)
 		all.Add(outcome)
 		if err != nil {

@@ -11,6 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -379,4 +381,9 @@ func (v *moveRun) runSteps(steps []moveStep, do func(triage.Place, triage.Bounds
 		return err
 	}
 	return warnOfLimit(err, limit, all.Moved)
+}
+
+// removalGate returns the check for a command that copies nothing.
+func (f *locationFlags) removalGate(r *cmdutil.Runtime) *moves.Gate {
+	return moves.New(moves.Config{Move: queues.Move{Kind: queues.Discard}, Driver: f.broker.Broker})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/moves"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -138,7 +139,7 @@ func (f *locationFlags) replayTargets(ctx context.Context, r *cmdutil.Runtime, b
 	}
 	err = f.findMatching(ctx, r, b, pick, func(queue string, sources map[string]int) {
 		if whole {
-			all = append(all, targetQueue{triage.Place{Queue: queue}, nil})
+			all = append(all, targetQueue{triage.Place{Queue: queue}, slices.Collect(maps.Keys(sources))})
 			return
 		}
 		for _, q := range slices.Sorted(maps.Keys(sources)) {
@@ -155,11 +156,9 @@ func (f *locationFlags) replayTargets(ctx context.Context, r *cmdutil.Runtime, b
 
 // forEachTarget calls do for each queue until the limit of o is reached. An error in one queue does
 // not stop the next.
-func (f *locationFlags) forEachTarget(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, o triage.ReplayOptions, do func(at targetQueue, limit int) (triage.Outcome, error)) error {
+func (f *locationFlags) forEachTarget(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *moves.Gate, queues []string, o triage.ReplayOptions, do func(at targetQueue, limit int) (triage.Outcome, error)) error {
 	stands, err := f.replayTargets(ctx, r, b, queues, o.Select, o.Force)
-	if f.duplicates.preferred != "" { // if we chose one, the same command would replay another one next time
-		return errors.Join(err, cmdutil.Incomplete("nothing was replayed, because "+f.duplicates.advice()))
-	}
+	f.announce(ctx, gate, stands, o.Queue)
 	errs := []error{err}
 	tried := 0
 	for _, at := range stands {

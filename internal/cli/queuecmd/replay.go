@@ -19,6 +19,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -31,6 +33,7 @@ type replayFlags struct {
 	rate           float64
 	refuseKeys     []string
 	removeHeaders  []string
+	acceptRisks    []string
 	acceptOrigin   bool
 	malformed      bool
 	retryPermitted bool
@@ -81,6 +84,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 	flags.BoolVar(&f.malformed, "malformed", false, cmdutil.HelpMalformed)
 	flags.StringVar(&f.expiration, "expiration", string(triage.ExpirationDrop), cmdutil.HelpExpiration)
 	cmdutil.AddRetryPermitted(cmd, &f.retryPermitted)
+	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
 	addWait(cmd, &f.wait)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "count and list the messages, and change nothing")
 	f.selector.takeFilters(r, cmd, &f.location, func(ctx context.Context, d *storecmd.Session, selected failures.Filter) error {
@@ -98,7 +102,7 @@ func (f *replayFlags) moveRequest(queues []string) moveRequest {
 	w := moveRequest{queues: queues, selector: f.selector, namedQueuesOnly: len(queues) > 0 && f.toQueue == ""}
 	w.action = storecmd.Action{Why: f.location.why, DryRun: f.dryRun, Wait: f.wait, Request: failures.Request{
 		Queue: f.toQueue, RefuseKeys: f.refuseKeys, AcceptOrigin: f.acceptOrigin, Malformed: f.malformed, Expiration: triage.Expiration(f.expiration),
-		RetryPermitted: f.retryPermitted, Kind: failures.Replay, Rate: f.rate,
+		RetryPermitted: f.retryPermitted, Kind: failures.Replay, Rate: f.rate, AcceptRisks: f.acceptRisks,
 	}}
 	w.planArgs = append(cmdutil.FlagArgs("rate", render.UnlessZero("", f.rate)), cmdutil.ReplayFlagArgs(w.action.Request)...)
 	if f.to == string(triage.RouteOrigin) {
@@ -135,17 +139,20 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 	if f.dryRun {
 		f.wait = 0
 	}
-	warnOfCopies(r, &o)
+	gate, err := f.newGate(r, b, o)
+	if err != nil {
+		return err
+	}
 	proof, err := watchReplay(ctx, r, b, &o, f.wait)
 	if err != nil {
 		return err
 	}
 	var all triage.Outcome
 	runs := 0
-	err = f.location.forEachTarget(ctx, r, b, queues, o, func(at targetQueue, limit int) (triage.Outcome, error) {
+	err = f.location.forEachTarget(ctx, r, b, gate, queues, o, func(at targetQueue, limit int) (triage.Outcome, error) {
 		o := o
 		o.Limit = limit
-		outcome, err := f.replayQueue(ctx, r, b, at, o, proof)
+		outcome, err := f.replayQueue(ctx, r, b, gate, at, o, proof)
 		all.Add(outcome)
 		runs++
 		return outcome, err
@@ -170,6 +177,13 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 	return proof.waitAndReport(ctx, b, o.ID, err)
 }
 
+func (f *replayFlags) newGate(r *cmdutil.Runtime, b app.Broker, o triage.ReplayOptions) (*moves.Gate, error) {
+	return r.NewCopyGate(b, &f.location.management, moves.Config{
+		Move:       queues.Move{Kind: queues.Replay, Paced: o.Rate > 0, Expires: o.Expiration != triage.ExpirationDrop},
+		Redirected: o.Force, ToOrigin: o.Route == triage.RouteOrigin, DryRun: f.dryRun,
+	}, f.acceptRisks)
+}
+
 // moved is how many messages have really left: a dry run counts those that would.
 func (f *replayFlags) moved(o triage.Outcome) int {
 	if f.dryRun {
@@ -178,49 +192,22 @@ func (f *replayFlags) moved(o triage.Outcome) int {
 	return o.Moved
 }
 
-func warnDetour(r *cmdutil.Runtime, b app.Broker, from string, to destination) {
-	if to.Fanout != "" {
-		r.Warnf("%s: %s", to.name, to.Fanout)
-	}
-	if parked, _ := b.ParkedPlace(to.name); to.Unread != "" {
-		r.Warnf("%s takes no copies now: %s", to.name, to.Unread)
-	} else if to.Detour && from != parked {
-		r.Warnf("%s", failures.DetourWarning(to.name))
-	}
-}
-
-// warnOfCopies has a replay give each warning about its messages once.
-func warnOfCopies(r *cmdutil.Runtime, o *triage.ReplayOptions) {
-	told := map[string]bool{}
-	once := func(warning string) {
-		if !told[warning] {
-			told[warning] = true
-			r.Warnf("%s", warning)
-		}
-	}
-	o.LargeHeaders = func() { once(triage.LargeHeadersWarning) }
-	o.OtherNamespace = func(other string) {
-		once("messages were parked in another namespace. If their service still uses it, give --namespace " + textfmt.ShellWord(other) +
-			": without that, the copies lose their original exchange, and --wait gets no news")
-	}
-	o.Republished = func(library, queue string) { once(failures.RepublishWarning(library, queue)) }
-}
-
 // replayQueue replays from one queue.
-func (f *replayFlags) replayQueue(ctx context.Context, r *cmdutil.Runtime, b app.Broker, at targetQueue, o triage.ReplayOptions, proof *replayWatcher) (triage.Outcome, error) {
-	run := &replayRun{moveRun: moveRun{Runtime: r, pastVerb: "replayed", from: at.Queue}, options: o, dryRun: f.dryRun, targets: targetCounts{}, origins: deadLetterOrigins{}}
+func (f *replayFlags) replayQueue(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *moves.Gate, at targetQueue, o triage.ReplayOptions, proof *replayWatcher) (triage.Outcome, error) {
+	run := &replayRun{moveRun: moveRun{Runtime: r, pastVerb: "replayed", from: at.Queue}, options: o, dryRun: f.dryRun, targets: targetCounts{}, gate: gate, counts: map[string]int{}}
 	run.fansOut = o.Route == triage.RouteOrigin
 	err := run.resolveDestinations(ctx, b, at)
 	for _, to := range run.destinations {
-		proof.addQueues(b, at.Place, to.name)
-		warnDetour(r, b, at.Queue, to)
+		proof.addQueues(b, at.Place, to)
+		parked, _ := b.ParkedPlace(to)
+		gate.Move.Ours = parked == at.Queue
 	}
 	proof.acceptCharge = f.location.acceptCharge
 	if len(run.destinations) > 0 {
 		err = errors.Join(err, run.run(ctx, b, &f.location))
 	}
 	warnUnmatched(r, at.Queue, o.Select, run.outcome)
-	f.warnOfFanout(ctx, b, run)
+	f.adviseOnCopies(ctx, b, run)
 	err = run.ensureJSONResult(err)
 	return run.outcome, err
 }
@@ -263,10 +250,11 @@ type replayRun struct {
 	source       triage.Place
 	options      triage.ReplayOptions
 	dryRun       bool
-	destinations []destination
+	destinations []string       // the queues that get copies
+	counts       map[string]int // by destination
+	gate         *moves.Gate
 	targets      targetCounts
 	unknown      unknownOriginCount
-	origins      deadLetterOrigins
 
 	expectedRefusals int // how many were refused when they were counted
 }
@@ -277,23 +265,19 @@ func (v *replayRun) run(ctx context.Context, s broker.Sifter, f *locationFlags) 
 		return err
 	}
 	v.options.Window = triage.WindowOf(depth)
-	if depth.Empty() {
+	if depth.Empty() && !v.dryRun {
 		v.replayID = v.options.ID
 		return v.finish(triage.Outcome{}, nil)
 	}
-	var queues []string
-	for _, q := range v.destinations {
-		queues = append(queues, q.name)
-	}
 	if v.dryRun {
 		(&preview{r: v.Runtime, selection: v.options.Select}).describe()
-		return errors.Join(v.CheckOverflow(ctx, s, &f.management, true, queues...), v.runDry(ctx, s, f))
+		return v.runDry(ctx, s, f)
 	}
 	found, err := v.countExpected(ctx, s, depth)
 	f.warnIfDoubtful(v.Runtime, v.source.Queue, found)
 	goal := found.Moved
-	if err == nil && goal > 0 {
-		err = v.CheckOverflow(ctx, s, &f.management, false, queues...)
+	if err == nil {
+		err = v.checkDestinations(ctx, goal)
 	}
 	if err != nil {
 		return err
@@ -302,17 +286,25 @@ func (v *replayRun) run(ctx context.Context, s broker.Sifter, f *locationFlags) 
 		return err
 	}
 	v.options.Bounds = v.withProgress(v.options.Bounds, goal)
-	id, outcome, err := triage.Replay(ctx, s, v.source, v.options)
+	outcome, removed, err := v.gate.Replay(ctx, s, v.source, v.options)
+	v.progress.Clear()
+	noteRemovedCopies(v.Runtime, removed)
 	expired := max(outcome.Refused-v.expectedRefusals, 0) // since they were counted: they are not gone
 	countMissing(&outcome, v.options.Bounds, goal-expired, err)
-	v.replayID = id
+	v.replayID = v.options.ID
 	return v.finish(outcome, err)
 }
 
-// destination is a queue that gets copies.
-type destination struct {
-	broker.Depth
-	name string
+func (v *replayRun) checkDestinations(ctx context.Context, total int) error {
+	if len(v.destinations) == 1 {
+		return v.gate.Expect(ctx, v.destinations[0], total)
+	}
+	for _, queue := range v.destinations {
+		if err := v.gate.Expect(ctx, queue, v.counts[queue]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // resolveDestinations finds the queues that get copies. It leaves out those of which it returns an error.
@@ -323,11 +315,13 @@ func (v *replayRun) resolveDestinations(ctx context.Context, s broker.Sifter, at
 	}
 	var there []string
 	for _, q := range wanted {
-		depth, failed := v.checkTarget(ctx, s, q)
-		if err = errors.Join(err, failed); failed == nil {
-			there, v.destinations = append(there, q), append(v.destinations, destination{Depth: depth, name: q})
+		failed := v.checkTarget(ctx, s, q)
+		err = errors.Join(err, failed)
+		if failed == nil {
+			there = append(there, q)
 		}
 	}
+	v.destinations = there
 	if len(there) == 1 && len(v.options.Named) > 0 { // a queue that we have found confirms nothing
 		v.options.Queue = there[0]
 	}
@@ -339,27 +333,23 @@ func (v *replayRun) resolveDestinations(ctx context.Context, s broker.Sifter, at
 }
 
 // checkTarget fails before anything moved when the target is not there.
-func (v *replayRun) checkTarget(ctx context.Context, s broker.Sifter, queue string) (depth broker.Depth, err error) {
-	if v.options.Route == triage.RouteOrigin {
-		depth, err = s.Depth(ctx, queue) // only for warnings: another queue may have taken its place
-		return broker.Depth{Messages: depth.Messages, Consumers: depth.Consumers, Keeps: depth.Keeps, Blind: depth.Blind || err != nil}, nil
+func (v *replayRun) checkTarget(ctx context.Context, s broker.Sifter, queue string) error {
+	if v.options.Route == triage.RouteOrigin { // another queue may have taken its place
+		return nil
 	}
 	if v.from == queue {
-		return depth, cmdutil.Usagef("%s is where the messages wait: name another queue to replay them to", queue)
+		return cmdutil.Usagef("%s is where the messages wait: name another queue to replay them to", queue)
 	}
-	depth, err = s.Depth(ctx, queue)
-	if errors.Is(err, broker.ErrUnsupported) { // some brokers cannot count; the first copy tells then
-		depth.Blind = true
-	} else if err != nil {
-		return depth, fmt.Errorf("the target %s: %w", queue, err)
+	if _, err := broker.DescribeQueue(ctx, s, queue); err != nil && !errors.Is(err, broker.ErrUnsupported) { // some brokers cannot count; the first copy tells then
+		return fmt.Errorf("the target %s: %w", queue, err)
 	}
-	return depth, nil
+	return nil
 }
 
 // countTarget counts where m goes, unless all go to one queue.
 func (v *replayRun) countTarget(m *broker.Stored) {
 	v.unknown.add(m)
-	v.origins.add(m)
+	v.counts[triage.Source(m)]++
 	switch {
 	case v.options.Route == triage.RouteOrigin:
 		v.targets.add(m)
@@ -378,13 +368,16 @@ func (v *replayRun) countExpected(ctx context.Context, s broker.Sifter, depth br
 	if depth.Approximate { // each scan is paid for, so only a question is worth one
 		skip = (v.Yes || !v.StdinTerminal || unfiltered && depth.Messages > 0) && (!o.Force || v.source.Of == "")
 	}
+	if o.Force && depth.Charge == "" && !v.gate.Move.Ours { // their origins may differ
+		skip = false
+	}
 	if o.Route == triage.RouteQueue && skip {
 		return triage.Outcome{Moved: capAtLimit(depth.Messages, o.Limit)}, nil
 	}
 	v.options.Counted = triage.Counted{}
 	shown := preview{r: v.Runtime, selection: o.Select}
 	o.Refused = func(f triage.Refusal) { v.options.Counted.Add(f.Message) }
-	outcome, err := triage.Rehearse(ctx, s, v.source, o, func(m *broker.Stored) {
+	outcome, err := v.gate.Rehearse(ctx, s, v.source, o, func(m *broker.Stored) {
 		v.countTarget(m)
 		v.options.Counted.Add(m)
 		shown.add(m)
@@ -395,7 +388,7 @@ func (v *replayRun) countExpected(ctx context.Context, s broker.Sifter, depth br
 }
 
 func (v *replayRun) confirmReplay(ctx context.Context, found triage.Outcome, depth broker.Depth) error {
-	to := "to queue " + v.destinations[0].name
+	to := "to queue " + v.destinations[0]
 	if len(v.destinations) > 1 {
 		to = "to their queues"
 	}
@@ -408,9 +401,6 @@ func (v *replayRun) confirmReplay(ctx context.Context, found triage.Outcome, dep
 	for _, line := range v.targets.lines() {
 		v.Notef("%s", line)
 	}
-	for _, q := range v.destinations {
-		warnUnconsumed(v.Runtime, q, v.options.Expiration)
-	}
 	switch {
 	case depth.Approximate && v.options.Counted == nil:
 		return v.Confirm(ctx, "Replay them?")
@@ -420,27 +410,10 @@ func (v *replayRun) confirmReplay(ctx context.Context, found triage.Outcome, dep
 	return v.Confirm(ctx, "Replay %s?", textfmt.Count(found.Moved, "message"))
 }
 
-func warnUnconsumed(r *cmdutil.Runtime, q destination, expiration triage.Expiration) {
-	if q.Consumers > 0 || q.Blind {
-		return
-	}
-	wait := "the messages will wait there"
-	if expiration != triage.ExpirationDrop {
-		wait = "the broker deletes each copy whose expiration ends there: start the service first, or use --expiration drop"
-	}
-	if q.Keeps > 0 {
-		wait = fmt.Sprintf("the messages are removed from there after %v, which is that queue's own limit: start the service first", q.Keeps)
-	}
-	r.Warnf("nobody consumes %s now, unless a worker polls it. If its service is down, braked or waits for a dependency, %s", q.name, wait)
-}
-
 func (v *replayRun) runDry(ctx context.Context, s broker.Sifter, f *locationFlags) error {
-	for _, q := range v.destinations {
-		warnUnconsumed(v.Runtime, q, v.options.Expiration)
-	}
 	v.options.Refused = v.onRefused
 	listed := 0
-	outcome, err := triage.Rehearse(ctx, s, v.source, v.options, func(m *broker.Stored) {
+	outcome, err := v.gate.Rehearse(ctx, s, v.source, v.options, func(m *broker.Stored) {
 		listed++
 		v.countTarget(m)
 		e := triage.NewEntry(m, triage.Detail{})
@@ -456,6 +429,9 @@ func (v *replayRun) runDry(ctx context.Context, s broker.Sifter, f *locationFlag
 	v.unknown.warn(v.Runtime, v.source)
 	v.outcome = outcome
 	f.warnIfDoubtful(v.Runtime, v.source.Queue, outcome)
+	if err == nil {
+		err = v.checkDestinations(ctx, outcome.Moved)
+	}
 	if err != nil {
 		return err
 	}

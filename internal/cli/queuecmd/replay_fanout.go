@@ -11,70 +11,36 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/moves"
 	"github.com/holdfast-mq/holdfast/internal/queuename"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// deadLetterOrigins are the queues and keys under which the broker has dead-lettered the messages of a replay.
-type deadLetterOrigins map[broker.Origin]bool
-
-func (d deadLetterOrigins) add(m *broker.Stored) {
-	if m.DeadLettered != "" {
-		d[triage.Origin(m)] = true
+func noteRemovedCopies(r *cmdutil.Runtime, removed map[string]int) {
+	for _, queue := range slices.Sorted(maps.Keys(removed)) {
+		r.Notef("%s: removed %s of the same originals, so that each is sent once", queue, textfmt.Count(removed[queue], "other dead letter"))
 	}
 }
 
-// otherDeadLetterQueues returns the other queues that got the dead letters of a replay, each with the queues that they came from.
-func (v *replayRun) otherDeadLetterQueues(ctx context.Context, f *cmdutil.ManagementFlags) map[string][]string {
-	at := v.FlagOrEnv(v.BrokerURL, cmdutil.BrokerVariables)
-	url, vhost, err := f.Address(v.Runtime, at)
-	if err != nil || vhost == "" || v.DeadLetterRoutes == nil {
-		return nil
-	}
-	wait := cmdutil.GuessedAPITimeout
-	if v.FlagOrEnv(f.URL, cmdutil.ManagementVariables) != "" {
-		wait = cmdutil.ConfiguredAPITimeout
-	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	routes, others := v.DeadLetterRoutes(url, vhost), map[string][]string{}
-	for origin := range v.origins {
-		reached := routes(ctx, origin.Queue, origin.Key)
-		if !slices.Contains(reached, v.from) {
-			continue
-		}
-		for _, q := range reached {
-			if q != v.from && q != origin.Queue && !slices.Contains(others[q], origin.Queue) {
-				others[q] = append(others[q], origin.Queue)
-			}
-		}
-	}
-	return others
-}
-
-// warnOfFanout names the queues from which a later replay would send the same messages again.
-func (f *replayFlags) warnOfFanout(ctx context.Context, b app.Broker, v *replayRun) {
+// adviseOnCopies suggests commands for the queues that still have copies of the replayed messages.
+func (f *replayFlags) adviseOnCopies(ctx context.Context, b app.Broker, v *replayRun) {
+	others := v.gate.TakeOtherQueues()
 	if v.outcome.Moved == 0 {
 		return
 	}
-	if len(v.origins) == 0 && f.toQueue != "" && f.location.from != "" { // such a replay may not have read its messages first
-		v.origins[broker.Origin{Queue: f.toQueue, Key: f.toQueue}] = true
-	}
-	others := v.otherDeadLetterQueues(ctx, &f.location.management)
 	for _, q := range slices.Sorted(maps.Keys(others)) {
 		if depth, err := b.Depth(ctx, q); err != nil || depth.Messages > 0 {
-			f.adviseOnCopies(v, q, slices.Sorted(slices.Values(others[q])))
+			f.adviseOnQueue(v, q, slices.Sorted(slices.Values(others[q])))
 		}
 	}
 }
 
-func (f *replayFlags) adviseOnCopies(v *replayRun, queue string, sources []string) {
+func (f *replayFlags) adviseOnQueue(v *replayRun, queue string, sources []string) {
 	command := func(verb string, sources ...string) string {
 		words := append([]string{verb}, f.selector.args()...)
 		return render.Printable(suggestedCommand(v.Runtime, strings.Join(words, " "), &locationFlags{from: queue}, sources...))
 	}
-	v.Warnf("dead letters of %s also go to %s: a replay from there, or with --group, would send these messages again", strings.Join(sources, ", "), queue)
 	for _, source := range sources {
 		v.Notef("  look at the copies:   %s", command("peek", source))
 	}
@@ -112,4 +78,16 @@ func (c *duplicateQueues) add(m *broker.Stored) {
 func (c *duplicateQueues) advice() string {
 	return fmt.Sprintf("the same messages wait in %s: replay them from one queue, such as --from %s, and then discard the copies in the others",
 		render.Printable(strings.Join(slices.Sorted(maps.Keys(c.queues)), ", ")), textfmt.ShellWord(c.preferred))
+}
+
+// announce tells the gate what the search for queues has seen, before the first of them is replayed.
+func (f *locationFlags) announce(ctx context.Context, gate *moves.Gate, from []targetQueue, toQueue string) {
+	for queue := range f.duplicates.queues {
+		gate.Selected(queue, true)
+	}
+	for _, at := range from {
+		for _, source := range at.sources {
+			gate.AddOrigin(ctx, toQueue, source)
+		}
+	}
 }

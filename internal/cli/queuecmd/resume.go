@@ -3,8 +3,11 @@ package queuecmd
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -14,6 +17,7 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 	var place locationFlags
 	var pick selectFlags
 	var rate float64
+	var acceptRisks []string
 	cmd := &cobra.Command{
 		Use:   "resume Q",
 		Short: "End a hold early: move held messages back to Q, with their counts",
@@ -29,6 +33,10 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 			}
 			defer cmdutil.CatchSIGPIPE()()
 			return r.WithBroker(ctx, false, func(b app.Broker) error {
+				gate, err := r.NewCopyGate(b, &place.management, moves.Config{Move: queues.Move{Kind: queues.Resume, Paced: rate > 0, Ours: true}}, acceptRisks)
+				if err != nil {
+					return err
+				}
 				p := triage.Place{Queue: b.HoldPlace(q)}
 				depth, err := place.depthWithConsent(ctx, r, b, p)
 				if err != nil {
@@ -48,18 +56,19 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 					return v.ensureJSONResult(noSuchMessage(selection))
 				}
 				r.Notef("%s: moving %s held messages back to %s", p.Queue, share(found, depth, bounds), q)
-				if err := r.CheckOverflow(ctx, b, &place.management, goal == 0, q); err != nil {
+				if err := gate.Expect(ctx, broker.QueueName(ctx, b, q), goal); err != nil {
 					return v.ensureJSONResult(err)
 				}
 				if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(goal, "message")); err != nil {
 					return err
 				}
-				outcome, err := triage.Resume(ctx, b, p, q, v.withProgress(bounds, goal))
+				outcome, err := gate.Resume(ctx, b, p, q, v.withProgress(bounds, goal))
 				return warnOfLimit(v.finish(outcome, err), pick.limit, outcome.Moved)
 			})
 		},
 	}
 	place.management.AddURL(cmd)
+	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
 	pick.add(cmd, 0, "resume at most `N` messages")
 	cmd.Flags().Float64Var(&rate, "rate", 0, "resume at most `N` messages a second; 0 is no limit")
 	cmd.Flags().BoolVar(&place.acceptCharge, "accept-charge", false, "continue even if browsing has side effects, such as counting as a delivery")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
@@ -117,6 +118,7 @@ func (v *planCommands) show() *cobra.Command {
 
 func (v *planCommands) start() *cobra.Command {
 	var despite, afterRelease bool
+	var acceptRisks []string
 	cmd := v.withWhyFlag(v.withWatchFlag(v.commandOnPlan("start PLAN", "Start a plan, or continue one that is paused or has stopped", func(ctx context.Context, p *PlanView, _ []string) error {
 		start, how := p.Plans.Start, ""
 		if afterRelease {
@@ -133,6 +135,9 @@ func (v *planCommands) start() *cobra.Command {
 		if err := p.Confirm(ctx, "Start %s (%s: %q)%s?", p.name(), p.Plan.Author, p.Plan.Why, how); err != nil {
 			return err
 		}
+		if err := p.Plans.AcceptRisks(ctx, p.Plan.ID, acceptRisks, p.AuditAction(v.why)); err != nil {
+			return err
+		}
 		if err := p.acceptOverflow(ctx); err != nil {
 			return err
 		}
@@ -141,6 +146,7 @@ func (v *planCommands) start() *cobra.Command {
 		}
 		return p.afterStart(ctx, v.watch)
 	})))
+	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
 	cmd.Flags().BoolVar(&despite, "despite-failures", false, "let a stopped replay send the rest, however many fail again")
 	cmd.Flags().BoolVar(&afterRelease, "after-release", false, "let a replay wait for the next release of its consumer")
 	cmd.MarkFlagsMutuallyExclusive("after-release", "despite-failures")
@@ -150,7 +156,7 @@ func (v *planCommands) start() *cobra.Command {
 
 // acceptOverflow follows a question. A script that was asked none accepts nothing, unless it has given --yes.
 func (p *PlanView) acceptOverflow(ctx context.Context) error {
-	if p.Plan.WarnsOfOverflow(&p.Snapshot) && (p.Yes || p.StdinTerminal) {
+	if queues.YesAcceptsOverflow(p.Plan.Risks(&p.Snapshot)) && (p.Yes || p.StdinTerminal) {
 		return p.Plans.AcceptOverflow(ctx, p.Plan.ID, p.AuditAction(""))
 	}
 	return nil

@@ -44,6 +44,7 @@ func newPlanNew(r *cmdutil.Runtime, db *Flags) *cobra.Command {
 	flags.StringVar(&f.inDoubt, "in-doubt", "again", "if nobody knows whether a copy has arrived: send it again, or ask, which leaves the message waiting")
 	flags.StringVar(&q.Queue, "to-queue", "", cmdutil.HelpToQueue)
 	flags.StringArrayVar(&q.RefuseKeys, "refuse-keys", nil, cmdutil.HelpRefuseKeys)
+	cmdutil.AddAcceptRisk(cmd, &q.AcceptRisks)
 	cmdutil.AddRetryPermitted(cmd, &q.RetryPermitted)
 	flags.BoolVar(&q.AcceptOrigin, "accept-origin", false, cmdutil.HelpAcceptOrigin)
 	flags.BoolVar(&q.Malformed, "malformed", false, cmdutil.HelpMalformed)

@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -24,6 +26,8 @@ type giveBackFlags struct {
 	config daemon.ConfigFlags
 	store  cmdutil.StoreFlags
 	why    string
+
+	acceptRisks []string
 }
 
 func newGiveBack(r *cmdutil.Runtime) *cobra.Command {
@@ -42,6 +46,7 @@ func newGiveBack(r *cmdutil.Runtime) *cobra.Command {
 	}
 	f.config.AddFile(cmd)
 	f.store.Add(cmd)
+	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
 	cmd.Flags().StringVar(&f.why, "why", "holdfast store give-back", "the reason, for the audit log")
 	return cmd
 }
@@ -66,10 +71,10 @@ func (f *giveBackFlags) run(ctx context.Context, r *cmdutil.Runtime, filter fail
 	if err != nil {
 		return err
 	}
-	if err := confirmGiveBack(ctx, r, k, s, filter); err != nil {
+	if err := f.confirm(ctx, r, k, s, filter); err != nil {
 		return err
 	}
-	plans, err := server.GiveBack(ctx, filter, r.AuditAction(f.why))
+	plans, err := server.GiveBackAccepting(ctx, filter, f.acceptRisks, r.AuditAction(f.why))
 	if err != nil && len(plans) == 0 {
 		return err
 	}
@@ -78,22 +83,28 @@ func (f *giveBackFlags) run(ctx context.Context, r *cmdutil.Runtime, filter fail
 	return errors.Join(err, reportGiveBack(last, r, s, filter, plans))
 }
 
-// confirmGiveBack needs a yes, as a discard does, if a queue may delete what it gets back. Over
-// time, the store collects more than a queue with a limit can hold.
-func confirmGiveBack(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, s *failures.Store, filter failures.Filter) error {
+// confirm checks each queue before any gets a message. Over time, the store collects more than a queue with a limit can hold.
+func (f *giveBackFlags) confirm(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, s *failures.Store, filter failures.Filter) error {
 	places, err := s.PlacesOf(ctx, filter)
 	if err != nil {
 		return err
 	}
-	risky := false
 	for _, p := range places {
-		for _, loss := range k.Losses(ctx, p) {
-			r.Warnf("%s on %s may lose messages that you give back: %s", p.Queue, p.Broker, loss)
-			risky = true
+		b, known := k.Opened(p.Broker)
+		if !known { // the give-back reports that
+			continue
 		}
-	}
-	if risky && !r.Yes && !r.StdinTerminal {
-		return cmdutil.Usagef("nothing was returned: remove the cause, choose other queues with place:QUEUE, or accept the risk with --yes")
+		gate, err := r.NewGate(moves.Config{Move: queues.Move{Kind: queues.GiveBack}, Driver: b.Driver, Rules: b.Rules}, f.acceptRisks)
+		if err != nil {
+			return err
+		}
+		waiting, err := s.Messages.Count(ctx, filter.Without("broker").Without("place").And("broker", p.Broker).And("place", p.Queue))
+		if err != nil {
+			return err
+		}
+		if err := gate.Expect(ctx, p.Queue, int(waiting.N)); err != nil {
+			return fmt.Errorf("nothing was returned: %w\nto return only the messages of other queues, give place:QUEUE", err)
+		}
 	}
 	return r.Confirm(ctx, "Return the waiting messages to the queues from which the store took them?")
 }

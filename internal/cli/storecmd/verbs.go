@@ -11,6 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
@@ -73,6 +75,9 @@ func (p *PlanView) confirmAndStart(ctx context.Context, a *Action) error {
 	err := p.awaitTargetCheck(ctx)
 	if err == nil {
 		err = p.show(ctx)
+	}
+	if risk, refused := queues.Refusal(p.Plan.Risks(&p.Snapshot)); refused && err == nil {
+		err = &moves.RefusedError{Risk: risk}
 	}
 	if err == nil {
 		err = p.Confirm(ctx, "Start %s?", p.name())

@@ -1,0 +1,132 @@
+package failures
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// WarnsOfOverflow reports whether [Plan.Warnings] knows all of the plan's queues, and names one that drops its oldest
+// messages when it is full. [Plan.Risks] says more.
+func (p *Plan) WarnsOfOverflow(s *Status) (warns bool) {
+	for _, t := range p.Targets {
+		if !p.Sighted(t, s) || t.Seen.Trouble != "" {
+			return false
+		}
+		rules := t.Seen.rules()
+		warns = warns || rules.DropsOldest()
+	}
+	return warns && p.Kind == Replay
+}
+
+// AcceptOverflow records that a person knows that a replay may push live messages out of a full queue.
+// [Plans.AcceptRisks] does that for any risk.
+func (ps Plans) AcceptOverflow(ctx context.Context, id int64, by Act) error {
+	return ps.change(ctx, id, by, "start", []Stage{Ready, Asked, Paused, Stopped}, func(t *tx, p *planRecord) error {
+		if !p.OverflowKnown {
+			p.OverflowKnown = true
+			by.audit(t, Event{Action: "length limit accepted", Plan: id})
+		}
+		return nil
+	})
+}
+
+// DetourWarning explains [broker.Depth].Detour to somebody who is about to replay.
+func DetourWarning(queue string) string { return Risk{Code: queues.Detour, Queue: queue}.Text() }
+
+// RepublishWarning explains a [triage.Republisher] to somebody who is about to replay.
+func RepublishWarning(library, queue string) string {
+	return Risk{Code: queues.RetryPermission, Queue: queue, Names: []string{library}}.Text()
+}
+
+// The sentences of [Broker].Limits and [Sighting].Limits. Earlier releases write and read only these.
+const (
+	unknownSentence  = "its limits are not known: "
+	ageSentence      = "the broker removes a message that has waited for "
+	deliverySentence = "the broker removes a message at its delivery limit of "
+)
+
+var dropsOldestSentence = regexp.MustCompile(`drops its oldest messages at (?:a length of (\d+)|(\d+) bytes)`)
+
+// rules also understands a sighting that has only sentences.
+func (s *Sighting) rules() QueueRules {
+	if s.Typed {
+		return s.Rules
+	}
+	rules := QueueRules{Unread: s.Rules.Unread, Compacted: s.Rules.Compacted}
+	for _, sentence := range s.Limits {
+		readSentence(&rules, sentence)
+	}
+	return rules
+}
+
+// stopsOnce reports whether a second start accepts an overflow, as [Broker].Limits promises.
+func (s *Sighting) stopsOnce() bool { return !s.Typed }
+
+func readSentence(rules *QueueRules, sentence string) {
+	number := func(text string) *int64 {
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+			return &n
+		}
+		return nil
+	}
+	if found := dropsOldestSentence.FindStringSubmatch(sentence); found != nil {
+		rules.MaxLength = cmp.Or(number(found[1]), rules.MaxLength)
+		rules.MaxBytes = cmp.Or(number(found[2]), rules.MaxBytes)
+	} else if ttl, is := readAge(sentence); is {
+		rules.TTL = &ttl
+	} else if limit, is := strings.CutPrefix(sentence, deliverySentence); is && number(limit) != nil {
+		rules.DeliveryLimit = number(limit)
+	} else {
+		rules.Others = append(rules.Others, sentence)
+	}
+}
+
+func readAge(sentence string) (time.Duration, bool) {
+	age, is := strings.CutPrefix(sentence, ageSentence)
+	var days time.Duration
+	if _, err := fmt.Sscanf(age, "%d day", &days); err == nil {
+		return days * day, is
+	}
+	ttl, err := time.ParseDuration(age)
+	return ttl, is && err == nil
+}
+
+// addSentences fills Limits.
+func (s *Sighting) addSentences(ctx context.Context, b *Broker, queue string) {
+	s.Typed = b.Limits == nil || b.Rules != nil
+	if !s.Typed {
+		s.Limits = slices.Clone(b.Limits(ctx, queue))
+	}
+	r := &s.Rules
+	s.Limits = append(s.Limits, r.Others...)
+	full := "drops its oldest messages"
+	if r.RefusesWhenFull {
+		full = "refuses new messages"
+	}
+	if r.MaxLength != nil {
+		s.Limits = append(s.Limits, fmt.Sprintf("the queue %s at a length of %d", full, *r.MaxLength))
+	}
+	if r.MaxBytes != nil {
+		s.Limits = append(s.Limits, fmt.Sprintf("the queue %s at %d bytes", full, *r.MaxBytes))
+	}
+	if r.TTL != nil && (s.Typed || s.rules().TTL == nil) {
+		s.Limits = append(s.Limits, ageSentence+r.TTL.String())
+	}
+	if r.DeliveryLimit != nil {
+		s.Limits = append(s.Limits, fmt.Sprint(deliverySentence, *r.DeliveryLimit))
+	}
+	if r.Unknown != "" {
+		s.Limits = append(s.Limits, unknownSentence+r.Unknown)
+	}
+	if r.Fanout != "" {
+		s.Limits = append(s.Limits, r.Fanout)
+	}
+}

@@ -1,0 +1,168 @@
+package failures
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// QueueRules say what a broker does with the messages of a queue, such as its limits.
+type QueueRules = queues.Rules
+
+// Risk is one way in which a plan may go wrong.
+type Risk = queues.Risk
+
+// moveKinds has the kinds of plans that the check knows. An answer copies no message.
+var moveKinds = map[Kind]queues.Kind{Replay: queues.Replay, GiveBack: queues.GiveBack, Discard: queues.Discard, Answer: queues.Discard}
+
+func (r *Request) move() queues.Move {
+	m := queues.Move{Kind: moveKinds[r.Kind], Paced: r.Rate > 0, Expires: r.Expiration != "" && r.Expiration != triage.ExpirationDrop}
+	for _, code := range r.AcceptRisks {
+		m.Accepted = append(m.Accepted, queues.Code(code))
+	}
+	return m
+}
+
+// risksAt checks what is left to send to a target.
+func (p *Plan) risksAt(t Target, left int64) []Risk {
+	m := p.move()
+	m.Count = left
+	m.Size = t.Bytes / max(t.Count, 1)
+	m.Ours = t.Ours
+	m.Origins = queues.Origins{Seen: p.MixedOrigins}
+	m.Message.Republisher = t.Republisher
+	to := t.Seen.target(p.targetName(t))
+	if len(to.DeadLetters) > 1 && !t.Ours {
+		m.Message.AlsoIn = to.DeadLetters
+	}
+	return queues.Check(m, queues.FailureQueue{}, to)
+}
+
+func (s *Sighting) target(name string) queues.Target {
+	if s.At.IsZero() || s.Trouble != "" && s.Rules.Unread == "" {
+		return queues.Target{Name: name, Ready: -1, Consumers: -1}
+	}
+	return queues.Target{Name: name, Ready: s.Ready, Consumers: s.Consumers, Detour: s.Detour, Rules: s.rules()}
+}
+
+// Risks returns those of a replay, as far as a server has seen its queues, the gravest first. The plan must come from
+// [Plans.Get]. At each start a server looks again, and stops the plan at a refusal.
+func (p *Plan) Risks(s *Status) (all []Risk) {
+	if p.Kind != Replay || p.Stage.Final() {
+		return nil
+	}
+	for _, t := range p.Targets {
+		if !p.Sighted(t, s) {
+			t.Seen = Sighting{}
+		}
+		all = append(all, p.risksAt(t, min(t.Count, p.ToGo()))...)
+	}
+	slices.SortStableFunc(all, func(a, b Risk) int { return cmp.Compare(b.Level, a.Level) })
+	return all
+}
+
+// AcceptRisks adds to [Request].AcceptRisks of a plan that does not run.
+func (ps Plans) AcceptRisks(ctx context.Context, id int64, codes []string, by Act) error {
+	if _, err := queues.ParseCodes(codes); err != nil {
+		return errorf(ErrInvalid, "%v", err)
+	}
+	if len(codes) == 0 {
+		return nil
+	}
+	return ps.change(ctx, id, by, "start", []Stage{Ready, Paused, Stopped}, func(t *tx, p *planRecord) error {
+		for _, code := range codes {
+			if !slices.Contains(p.AcceptRisks, code) {
+				p.AcceptRisks = append(p.AcceptRisks, code)
+				p.Approver = "" // who has approved a plan without this risk
+				by.audit(t, Event{Action: "risk accepted", Plan: id, Detail: code})
+			}
+		}
+		return nil
+	})
+}
+
+func (p *planRecord) needsCheck() bool {
+	return oneOf(p.Kind, Replay, GiveBack) && p.Stage.Active() && !p.RoomChecked
+}
+
+// checkTargets stops a plan that the check refuses. It polls the queues itself, because a plan may start before the
+// first poll for its preview, or days after it.
+func (e *planExecutor) checkTargets(ctx context.Context) error {
+	if len(e.uncheckedTargets) == 0 {
+		return nil
+	}
+	targets := slices.Clone(e.uncheckedTargets)
+	for i, target := range targets {
+		targets[i].Seen = e.publisher.brokers[target.Broker].pollQueue(ctx, target.Queue)
+	}
+	return e.db.write(ctx, "checking the queues of a plan", func(t *tx) error {
+		p, err := findPlan(t, e.id)
+		if err == nil && p.needsCheck() {
+			p.stopIfRefused(t, targets)
+			p.save(t)
+		}
+		return err
+	})
+}
+
+func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
+	var reasons []string
+	accepted := p.OverflowKnown
+	p.RoomChecked = true
+	for i, target := range targets {
+		p.RoomChecked = p.RoomChecked && target.Seen.Trouble == "" // or the next lease asks again
+		target.Seen.At = t.now
+		if rules := target.Seen.rules(); rules.DropsOldest() {
+			t.Each(`SELECT count(*), coalesce(sum(weight), 0) FROM {items} WHERE plan_id = $1 AND seq > $2 AND target = $3 AND mark <> $4`,
+				sqlArgs{p.ID, p.Cursor, i, string(Refused)}, sqlArgs{&target.Count, &target.Bytes}, func() {})
+		}
+		for _, r := range p.risksAt(target, target.Count) {
+			// A server cannot ask, so copies that do not fit stop it even if they are paced.
+			overflows := r.Code == queues.Overflow && r.N > 0 && r.Level >= queues.Ask
+			if overflows && accepted || !overflows && r.Level != queues.Refuse {
+				continue
+			}
+			reasons = append(reasons, r.String())
+			p.OverflowKnown = p.OverflowKnown || overflows && (r.Level == queues.Ask || target.Seen.stopsOnce())
+		}
+	}
+	if len(reasons) > 0 {
+		p.enterStage(t, Stopped, systemActf("%s", strings.Join(reasons, "; ")), "stopped")
+	}
+}
+
+// gate returns the check for the messages of one broker.
+func (bp *batchPublisher) gate(brokerName string) *moves.Gate {
+	if bp.gates[brokerName] == nil {
+		b := bp.brokers[brokerName]
+		bp.gates[brokerName] = moves.New(moves.Config{Move: bp.move(), Driver: b.unwrapped(), Rules: b.Rules, Stored: bp.inPlace == nil})
+	}
+	return bp.gates[brokerName]
+}
+
+// checkedAction returns what to do with m. Its error is a [refusal] if only m has to stay.
+func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, m storedMessage) (broker.Action, error) {
+	a, why := bp.action(m)
+	var err error
+	if why == "" && bp.Kind != Answer {
+		why, err = bp.gate(brokerName).AdmitMessage(ctx, m.Stored, a)
+	}
+	if why != "" {
+		err = refusal(why)
+	}
+	return a, err
+}
+
+// unwrapped returns the driver with all its optional interfaces.
+func (b *Broker) unwrapped() queues.Counter {
+	if d, is := b.Driver.(scanOnlyDriver); is {
+		return d.Sifter
+	}
+	return b.Driver
+}

@@ -101,7 +101,7 @@ type Target struct {
 	Queue  string `json:"queue"`
 	Count  int64  `json:"count"`
 
-	// Bytes is the size of these messages.
+	// Bytes is the size of their bodies.
 	Bytes int64 `json:"bytes,omitempty"`
 
 	// FailedIn is the release in which the newest of these messages has failed.

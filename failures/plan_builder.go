@@ -275,7 +275,7 @@ func (pb *planBuilder) countTarget(brokerName string, a broker.Action, r *parsed
 		pb.targetIndexes[key], pb.Targets = i, append(pb.Targets, Target{Broker: brokerName, Queue: queue})
 	}
 	pb.Targets[i].Count++
-	pb.Targets[i].Bytes += int64(r.storedBytes)
+	pb.Targets[i].Bytes += int64(len(r.Message.Body))
 	pb.LargeHeaders = pb.LargeHeaders || pb.Kind != Answer && triage.LargeHeaders(r.Message, pb.Kind == Replay)
 	if r.entry.Reason != "" && r.entry.OriginQueue == queue {
 		pb.Targets[i].Ours = true

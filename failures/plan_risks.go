@@ -118,11 +118,14 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 	for i, target := range targets {
 		p.RoomChecked = p.RoomChecked && target.Seen.Trouble == "" // or the next lease asks again
 		target.Seen.At = t.now
+		left := target.Count
 		if rules := target.Seen.rules(); rules.DropsOldest() {
+			var stored int64
 			t.Each(`SELECT count(*), coalesce(sum(weight), 0) FROM {items} WHERE plan_id = $1 AND seq > $2 AND target = $3 AND mark <> $4`,
-				sqlArgs{p.ID, p.Cursor, i, string(Refused)}, sqlArgs{&target.Count, &target.Bytes}, func() {})
+				sqlArgs{p.ID, p.Cursor, i, string(Refused)}, sqlArgs{&left, &stored}, func() {})
+			target.Bytes = cmp.Or(target.Bytes, stored/max(left, 1)*target.Count) // plans of earlier releases have none
 		}
-		for _, r := range p.risksAt(target, target.Count) {
+		for _, r := range p.risksAt(target, left) {
 			// A server cannot ask, so copies that do not fit stop it even if they are paced.
 			overflows := r.Code == queues.Overflow && r.N > 0 && r.Level >= queues.Ask
 			if overflows && accepted || !overflows && r.Level != queues.Refuse {

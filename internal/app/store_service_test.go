@@ -3,13 +3,13 @@ package app
 import (
 	"os"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/settings"
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
@@ -29,11 +29,11 @@ func TestTheDocumentedConfigIsValid(t *testing.T) {
 }
 
 func TestRabbitLimits_takes_the_lower_of_argument_and_policy(t *testing.T) {
-	got := rabbitLimits(&management.Queue{
+	q := management.Queue{
 		Type: "quorum", DeliveryLimit: 20,
 		Arguments: management.Arguments{"x-max-length": 100.0}, Effective: management.Arguments{"max-length": 10.0, "overflow": "reject-publish"},
-	})
-	if !slices.Equal(got, []string{"the queue refuses new messages at a length of 10", "the broker removes a message at its delivery limit of 20"}) {
+	}
+	if got := limitsOf(q.InForce()); !reflect.DeepEqual(got, queues.Rules{MaxLength: new(int64(10)), RefusesWhenFull: true, DeliveryLimit: new(int64(20))}) {
 		t.Error(got)
 	}
 }

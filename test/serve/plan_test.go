@@ -34,8 +34,8 @@ func TestAPlanStartedAtOncePushesOutNoLiveMessage(t *testing.T) {
 	if first, _, err := s.channel.Get("small", true); err != nil || string(first.Body) != "live order" {
 		t.Fatalf("the queue begins with %q: %v", first.Body, err)
 	}
-	s.run(0, "plan show 1", "stopped by itself", "drops its oldest messages at 30 bytes")
-	s.run(0, "plan start 1")
+	s.run(0, "plan show 1", "stopped by itself", "oldest messages of small above 30 bytes")
+	s.run(0, "plan start 1 --accept-risk overflow")
 	s.await(failures.Sent)
 }
 

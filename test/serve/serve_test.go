@@ -102,7 +102,7 @@ func TestGiveBackAsksBeforeAQueueMayDeleteMessages(t *testing.T) {
 		must(t, err)
 		must(t, in.Keep(t.Context(), []*broker.Stored{{Queue: queue, Message: &broker.Message{Body: []byte("x")}}}))
 	}
-	s.run(2, "store give-back", "drops its oldest messages at 10 bytes", "nothing was returned")
+	s.run(2, "store give-back", "oldest messages of drops above 10 bytes", "nothing was returned")
 	s.run(0, "store give-back place:refuses", "returned 1 message")
-	s.run(0, "store give-back --yes", "at 10 bytes", "returned 1 message")
+	s.run(0, "store give-back --yes", "above 10 bytes", "returned 1 message")
 }

@@ -31,13 +31,28 @@ func (c *cluster) allCommits(ctx context.Context) (map[string]kadm.OffsetRespons
 // isConsoleGroup recognises the groups that kafka-console-consumer leaves behind.
 func isConsoleGroup(group string) bool { return strings.HasPrefix(group, "console-consumer-") }
 
-// Sources lists each TOPIC/GROUP that has offsets, except on Holdfast's own topics. Kafka hides the groups that this user
-// may not describe. If only a part of the search fails, it returns queues and an error.
+// onlyCommits reports whether nobody has ever joined a group. Flink, for one, assigns partitions itself and only commits.
+func (c *cluster) onlyCommits(ctx context.Context, group string) bool {
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	described, err := c.admin.DescribeGroups(ctx, group)
+	return err == nil && described[group].State == "Empty" && described[group].ProtocolType == ""
+}
+
+// Sources lists each TOPIC/GROUP that has offsets. It leaves out Holdfast's own topics, and those to which another
+// client's running group no longer subscribes. Kafka hides the groups that this user may not describe. If only a part of
+// the search fails, it returns queues and an error.
 func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
 	commits, err := b.cluster.allCommits(ctx)
 	for group, topics := range commits {
+		if isConsoleGroup(group) {
+			continue
+		}
+		members, _ := b.cluster.describeMembers(ctx, group) // a survey reports the error
+		subscribed := slices.Concat(members...)
 		for topic := range topics {
-			if !isConsoleGroup(group) && b.names.kindOf(topic) == foreignTopic && !hasCopiesFor(topic, group, topics) {
+			left := len(subscribed) > 0 && !slices.Contains(subscribed, topic) && topics[b.names.topic(source{topic, group}, retryTopic)] == nil
+			if !left && b.names.kindOf(topic) == foreignTopic && !hasCopiesFor(topic, group, topics) {
 				queues = append(queues, source{topic, group}.String())
 			}
 		}

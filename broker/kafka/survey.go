@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -19,6 +20,9 @@ const (
 
 	// stuckWatch is a little more than the default of auto.commit.interval.ms.
 	stuckWatch = 6 * time.Second
+
+	// surveyConcurrency is how many queues are examined at once. A cluster may have hundreds.
+	surveyConcurrency = 8
 )
 
 // Survey implements [broker.Surveyor]. A queue is TOPIC/GROUP or a dead-letter topic. If a group is more than five minutes
@@ -28,12 +32,27 @@ func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, er
 		return broker.Survey{}, err
 	}
 	all := broker.Survey{Product: "Kafka", Sources: make([]broker.SourceSurvey, len(queues))}
-	var late []*queueSurvey
+	surveys := make([]*queueSurvey, len(queues))
+	slots := make(chan struct{}, surveyConcurrency)
+	var running sync.WaitGroup
 	for i, queue := range queues {
 		s := &queueSurvey{SourceSurvey: &all.Sources[i], broker: b}
 		s.Queue = queue
-		s.Err = s.examine(ctx)
-		if all.Trouble = append(all.Trouble, s.trouble...); len(s.late) > 0 {
+		surveys[i] = s
+		slots <- struct{}{}
+		running.Go(func() {
+			s.Err = s.examine(ctx)
+			<-slots
+		})
+	}
+	running.Wait()
+	if err := ctx.Err(); err != nil { // that is no fault of the queues that came last
+		return broker.Survey{}, err
+	}
+	var late []*queueSurvey
+	for _, s := range surveys {
+		all.Trouble = append(all.Trouble, s.trouble...)
+		if len(s.late) > 0 {
 			late = append(late, s)
 		}
 	}
@@ -87,13 +106,16 @@ func (s *queueSurvey) examine(ctx context.Context) error {
 	s.OtherClient = !q.detour || q.unread != ""
 	logs := slices.DeleteFunc(q.logs, func(p *partitionLog) bool { return p.topic != s.group.topic })
 	s.known("the age of waiting records", s.examineHeads(ctx, logs))
+	if s.OtherClient && s.Consumers == 0 && s.Oldest < stuckAge && s.broker.cluster.onlyCommits(ctx, s.group.group) {
+		s.Consumers = -1
+	}
 	s.examineRetention(ctx, logs)
 	s.examineReplicas(s.group.info)
 	s.examineOwnTopics(ctx)
 	found, err := s.broker.FailureQueues(ctx, s.Queue)
 	s.known("dead-letter topics", err)
 	for _, f := range found {
-		if !f.Parked {
+		if !f.Parked && !f.Held && !f.Retries {
 			s.Dead = cmp.Or(s.Dead, f.Queue)
 			s.examineDeadLetters(ctx, f.Queue)
 		}

@@ -26,6 +26,9 @@ func TestReleasedSurface(t *testing.T) {
 	tree.addAliasMembers(now)
 	tree.addVariables(t, now)
 	tree.addSettings(t, now)
+	tree.addDefaults(now)
+	tree.addURLOptions(now)
+	tree.addMetrics(now)
 	tree.addServers(t, now)
 
 	if *record != "" {

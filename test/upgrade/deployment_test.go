@@ -59,9 +59,10 @@ func read(t *testing.T, path ...string) string {
 
 // deployment is a broker with one queue, a database, and a folder in which commands run.
 type deployment struct {
-	t   *testing.T
-	dir string
-	env []string
+	t     *testing.T
+	dir   string
+	env   []string
+	flags string // for each command
 
 	broker app.Broker
 	queue  string
@@ -103,14 +104,14 @@ func (s *deployment) onJetStream() *deployment {
 	}
 	must(t, err)
 	s.js = js
-	return s.onBroker(server.Login(), "ORDERS/billing", broker.Target{Exchange: "ORDERS", Key: "orders.placed"})
+	return s.onBroker(app.Config{URL: server.Login()}, "ORDERS/billing", broker.Target{Exchange: "ORDERS", Key: "orders.placed"})
 }
 
-func (s *deployment) onBroker(url, queue string, target broker.Target) *deployment {
-	b, err := app.Open(s.t.Context(), app.Config{URL: url})
+func (s *deployment) onBroker(at app.Config, queue string, target broker.Target) *deployment {
+	b, err := app.Open(s.t.Context(), at)
 	must(s.t, err)
 	s.t.Cleanup(func() { must(s.t, b.Close()) })
-	s.broker, s.queue, s.target, s.env = b, queue, target, append(s.env, "HOLDFAST_BROKER="+url)
+	s.broker, s.queue, s.target, s.env = b, queue, target, append(s.env, "HOLDFAST_BROKER="+at.URL)
 	return s
 }
 
@@ -147,6 +148,11 @@ func (s *deployment) onDatabase(at app.StoreConfig, driver, source string) *depl
 	s.t.Cleanup(func() { must(s.t, s.db.Close()) })
 	s.dbURL, s.env = at.URL, append(s.env, "HOLDFAST_STORE="+at.URL)
 	return s
+}
+
+func (s *deployment) write(name, text string) {
+	s.t.Helper()
+	must(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600))
 }
 
 func (s *deployment) exec(statements string) {
@@ -197,7 +203,7 @@ func (s *deployment) consume(ctx context.Context, concurrency int, handler holdf
 }
 
 func (s *deployment) command(ctx context.Context, program, line string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, program, strings.Fields(line)...)
+	cmd := exec.CommandContext(ctx, program, strings.Fields(line+" "+s.flags)...)
 	cmd.Dir, cmd.Env = s.dir, s.env
 	return cmd
 }

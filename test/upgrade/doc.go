@@ -2,4 +2,5 @@
 //
 // Each folder in testdata, except config, has what one version has written. Never change one after its release.
 // site.zip has an embedded broker and SQLite. servers.zip has the same work on RabbitMQ and PostgreSQL.
+// kafka.zip has topics, marks and a group's ledger. incident-*.zip have a failure store in the middle of an incident.
 package upgrade

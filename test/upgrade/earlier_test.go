@@ -199,8 +199,10 @@ func TestPostgresOfEachReleaseMigrates(t *testing.T) {
 			"by_the_command": func(s *deployment) { s.run(0, "migrate") },
 			"by_the_rest_of_the_script": func(s *deployment) {
 				script := s.run(0, printScript)
-				// f5b250d's version table had another name, and needs the block that renames it.
-				rest, found := strings.CutPrefix(script, strings.ReplaceAll(earlier, "holdfast.migrations", "holdfast.holdfast_migrations"))
+				rest, found := strings.CutPrefix(script, earlier)
+				if !found { // f5b250d's version table had another name, and needs the block that renames it
+					rest, found = strings.CutPrefix(script, strings.ReplaceAll(earlier, "holdfast.migrations", "holdfast.holdfast_migrations"))
+				}
 				if !found { // that block does nothing on later tables whose own script lacks it
 					rename := regexp.MustCompile(`(?s)\n-- Rename the version table.*?END \$rename\$;\n`)
 					rest, found = strings.CutPrefix(rename.ReplaceAllString(script, ""), earlier)

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -48,7 +49,7 @@ func (s *deployment) onRabbitMQ() *deployment {
 	must(s.t, ch.QueueBind("orders", "orders.placed", "amq.topic", false, nil))
 	s.vhost = vhost{rabbit, "/api/definitions/" + url.PathEscape(conn.Config.Vhost), ch}
 	s.env = append(s.env, "HOLDFAST_MANAGEMENT="+rabbit.ManagementURL)
-	return s.onBroker(address, "orders", broker.Target{Exchange: "amq.topic", Key: "orders.placed"})
+	return s.onBroker(app.Config{URL: address}, "orders", broker.Target{Exchange: "amq.topic", Key: "orders.placed"})
 }
 
 // saveRabbitMQ writes the declarations and the messages into the deployment's folder.

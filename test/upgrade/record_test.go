@@ -42,6 +42,12 @@ func TestThisVersion(t *testing.T) {
 	if *release != "" { // only then: it needs pg_dump, and must read a delay queue before the delay ends
 		recordDeployment(t, filepath.Join(to, "servers.zip"), (*deployment).leaveWorkOnServers)
 		finishWork(restoreServers(t, to))
+		recordDeployment(t, filepath.Join(to, "kafka.zip"), func(s *deployment) { s.onSQLite().onKafka().leaveWork() })
+		recordDeployment(t, filepath.Join(to, "incident-sqlite.zip"), func(s *deployment) { s.onJetStream().onSQLite().leaveIncident() })
+		recordDeployment(t, filepath.Join(to, "incident-postgres.zip"), func(s *deployment) {
+			s.onJetStream().onPostgres().leaveIncident()
+			s.savePostgres()
+		})
 	}
 }
 
@@ -78,13 +84,13 @@ func (s *deployment) leaveWorkOnServers() {
 	s.onRabbitMQ().onPostgres().leaveWork()
 	s.saveRabbitMQ()
 	s.run(0, "doctor --write-baseline written-baseline.json --fail-on never")
+	s.savePostgres()
+	s.write("written-manifest.json", s.run(0, "topology export --service billing --owner payments"))
+}
+
+func (s *deployment) savePostgres() {
 	dump := s.runAs("pg_dump", 0, "--column-inserts --no-owner --no-privileges "+s.dbURL)
-	for name, text := range map[string]string{
-		"dump.sql":              "SET LOCAL check_function_bodies = false;\n" + sessionLines.ReplaceAllString(dump, ""),
-		"written-manifest.json": s.run(0, "topology export --service billing --owner payments"),
-	} {
-		must(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600))
-	}
+	s.write("dump.sql", "SET LOCAL check_function_bodies = false;\n"+sessionLines.ReplaceAllString(dump, ""))
 }
 
 var declined = holdfast.Park(errors.New("card 4711 was declined"))

@@ -19,3 +19,8 @@ queues:
     brake_probe: 2m
     prefetch: 50
     concurrency: 2
+    order_by: header.tenant
+    strict_order: true
+    sensitive_keys: [auth.*]
+    declare: true
+    bind: [ORDERS=orders.>]

@@ -24,3 +24,13 @@ console:
   ask: the operations team
   tokens:
     - {name: deploy, secret: {env: DEPLOY_TOKEN}, role: operator}
+sensitive_keys: [auth.*]
+headers:
+  error: [x-why]
+  origin: [x-from]
+  counter: [x-tries]
+  remove: [x-failed-on]
+receipt_queue: production
+webhook:
+  url: https://hooks.example.com/holdfast
+  secret: {env: DEPLOY_TOKEN}

@@ -1,0 +1,140 @@
+package upgrade
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+)
+
+var outOfStock = holdfast.Park(errors.New("the article is out of stock"))
+
+func TestIncidentOnSQLiteIsFinished(t *testing.T) {
+	eachWith(t, "incident-sqlite.zip", func(t *testing.T, from string) {
+		unpack(t, from, "incident-sqlite.zip").onJetStream().onSQLite().finishIncident("holdfast_failure_")
+	})
+}
+
+func TestIncidentOnPostgresIsFinished(t *testing.T) {
+	eachWith(t, "incident-postgres.zip", func(t *testing.T, from string) {
+		s := unpack(t, from, "incident-postgres.zip").onJetStream().onPostgres()
+		s.exec(read(t, s.dir, "dump.sql"))
+		s.finishIncident("holdfast.failure_")
+	})
+}
+
+func payment(currency string, n int) string {
+	return fmt.Sprintf(`{"currency":%q,"n":%d}`, currency, n)
+}
+
+// leaveIncident leaves sent notifications, a group that is split by a field, and a plan that waits for a release.
+func (s *deployment) leaveIncident() {
+	s.run(0, "migrate")
+	s.fail(map[string]error{payment("SEK", 1): declined, payment("EUR", 2): declined, "notified": outOfStock})
+	stop := s.serve(current)
+	s.awaitStored(failures.Waiting, 3)
+	stop()
+	if sent := s.nextNotifications(); len(sent) != 2 {
+		s.t.Fatalf("want a notification for each group: %v", sent)
+	}
+	defer s.serve(current)()
+	s.run(0, "groups split "+broker.Fingerprint(declined.Error())+" body.currency --yes")
+	s.run(0, "groups set "+s.groupOf("body.n=2")+" --owner europe")
+	s.run(0, "plan new body.currency=SEK --why fixed")
+	s.run(0, "plan start 1 --after-release")
+}
+
+// finishIncident takes the start of the names of the failure store's tables.
+func (s *deployment) finishIncident(tables string) {
+	t := s.t
+	s.makeNotificationsRecent(tables)
+	s.run(0, "migrate")
+	s.fail(map[string]error{payment("EUR", 3): declined})
+	stop := s.serve(current)
+	s.awaitStored(failures.Waiting, 4)
+	if group := s.groupOf("body.n=3"); group != s.groupOf("body.n=2") || group == s.groupOf("body.n=1") {
+		t.Errorf("the split does not apply to a new failure, which is in group %s", group)
+	}
+	s.run(0, "groups show "+s.groupOf("body.n=3"), "europe", "EUR")
+
+	plan, err := failures.New(s.tables).Plans.Get(t.Context(), 1)
+	if err != nil || !plan.PausedForRelease() {
+		t.Fatalf("the plan does not wait for a release: %+v, %v", plan, err)
+	}
+	var handled []string
+	ctx, stopConsumer := context.WithCancel(t.Context())
+	wait := s.consume(ctx, 1, func(_ context.Context, m *holdfast.Message) error {
+		handled = append(handled, string(m.Body))
+		return nil
+	})
+	s.run(0, "plan deployed "+s.queue+" 2.0.0")
+	s.awaitStored(failures.Done, 1)
+	s.run(0, "plan show 1 --watch")
+	stopConsumer()
+	wait()
+	stop()
+	if !slices.Equal(handled, []string{payment("SEK", 1)}) {
+		t.Errorf("the plan has replayed %v", handled)
+	}
+	if sent := s.nextNotifications(); !slices.Equal(sent, []string{"plan_finished/1"}) {
+		t.Errorf("want the plan's result, and nothing repeated: %v", sent)
+	}
+	s.run(0, "store status --recount")
+}
+
+var jsonTime = regexp.MustCompile(`\d{4}-\d\d-\d\dT[^"]+`)
+
+// makeNotificationsRecent dates the groups and their notifications an hour back, because both expire after a day.
+func (s *deployment) makeNotificationsRecent(tables string) {
+	const where = " WHERE name = 'notified webhook'"
+	at := time.Now().Add(-time.Hour)
+	var sent string
+	must(s.t, s.db.QueryRowContext(s.t.Context(), "SELECT value FROM "+tables+"settings"+where).Scan(&sent))
+	_, err := s.db.ExecContext(s.t.Context(), "UPDATE "+tables+"settings SET value = $1"+where, jsonTime.ReplaceAllString(sent, at.Format(time.RFC3339)))
+	must(s.t, err)
+	_, err = s.db.ExecContext(s.t.Context(), "UPDATE "+tables+"bins SET made_at = $1, first_at = $1, last_at = $1 WHERE group_id = $2",
+		at.UnixMicro(), broker.Fingerprint(outOfStock.Error()))
+	must(s.t, err)
+}
+
+func (s *deployment) groupOf(message failures.Filter) string {
+	found, err := failures.New(s.tables).Messages.List(s.t.Context(), message, failures.Paging{})
+	if err != nil || len(found.Items) != 1 {
+		s.t.Fatalf("%s finds %d messages: %v", message, len(found.Items), err)
+	}
+	return found.Items[0].Group
+}
+
+// nextNotifications runs serve until it has called its webhook, and returns the ids of the events.
+func (s *deployment) nextNotifications() (ids []string) {
+	digests := make(chan failures.Digest, 1)
+	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var digest failures.Digest
+		if err := json.NewDecoder(r.Body).Decode(&digest); err != nil {
+			s.t.Error(err)
+		}
+		digests <- digest
+	}))
+	defer hook.Close()
+	s.write("webhook.yaml", "webhook:\n  url: "+hook.URL+"\n")
+	defer s.start(current, "serve --config webhook.yaml --ingest "+s.queue, "--listen", "/health/ready")()
+	select {
+	case digest := <-digests:
+		for _, event := range digest.Events {
+			ids = append(ids, event.ID)
+		}
+	case <-time.After(waitTimeout):
+		s.t.Error("serve has not called its webhook")
+	}
+	return ids
+}

@@ -48,7 +48,7 @@ func everyByte() []byte {
 func beyondASCII() *broker.Message {
 	return &broker.Message{
 		Body: []byte("naïve – Ω – 漢字 – 🎈"), ID: "id-漢", CorrelationID: "Ω", ContentType: "text/plain; charset=utf-8",
-		Type: "größe", AppID: "ünï", Headers: map[string]any{"text": "naïve – Ω – 漢字 – 🎈"},
+		Type: "größe", AppID: "ünï", Headers: map[string]any{"text": "naïve – Ω – 漢字 – 🎈", broker.HeaderOrderingKey: "konto-ü"},
 	}
 }
 
@@ -88,6 +88,9 @@ func contentCase(m *broker.Message) func(*fixture) {
 		parked := s.awaitOneParked()
 		s.wantSame("in the handler", &r.handlerCalls()[0].m, m)
 		s.wantSame("parked", parked.Message, m)
+		if want, keyed := m.Headers[broker.HeaderOrderingKey]; keyed && r.handlerCalls()[0].m.OrderingKey != want {
+			s.Errorf("the handler's ordering key is %q, not %q", r.handlerCalls()[0].m.OrderingKey, want)
+		}
 		if len(m.Headers) == 0 {
 			s.wantOnlyAdded(parked.Message)
 		}

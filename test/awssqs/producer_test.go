@@ -12,3 +12,10 @@ func TestProducer(t *testing.T) {
 		t.Run(name, func(t *testing.T) { producertest.Run(t, env(name, newTestEnv(t, kumoURL(t), fifo))) })
 	}
 }
+
+func TestProgram(t *testing.T) {
+	t.Parallel()
+	for name, fifo := range map[string]bool{"standard": false, "fifo": true} {
+		t.Run(name, func(t *testing.T) { producertest.RunProgram(t, env(name, newTestEnv(t, kumoURL(t), fifo)), fifo) })
+	}
+}

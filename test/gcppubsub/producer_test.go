@@ -10,3 +10,10 @@ func TestProducer(t *testing.T) {
 	t.Parallel()
 	producertest.Run(t, env(newTestEnv(t, kinds()[0])))
 }
+
+func TestProgram(t *testing.T) {
+	t.Parallel()
+	ordered := kinds()[0]
+	ordered.ordering = true
+	producertest.RunProgram(t, env(newTestEnv(t, ordered)), true)
+}

@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
@@ -10,5 +12,15 @@ import (
 func TestProducer(t *testing.T) {
 	testenv.EachKafka(t, func(t *testing.T, k testenv.Kafka) {
 		producertest.Run(t, (&suiteEnv{cluster: newCluster(t, k)}).env())
+	})
+}
+
+func TestProgram(t *testing.T) {
+	testenv.EachKafka(t, func(t *testing.T, k testenv.Kafka) {
+		c := newCluster(t, k)
+		producertest.RunProgram(t, (&suiteEnv{cluster: c}).env(), true)
+		topics, err := c.admin.ListTopics(t.Context())
+		must(t, err)
+		c.deleteTopics(slices.DeleteFunc(topics.Names(), func(name string) bool { return !strings.Contains(name, producertest.TopicPrefix) })...)
 	})
 }

@@ -59,6 +59,26 @@ func TestADeclaredQueueAllowsAStrictOrder(t *testing.T) {
 	})
 }
 
+func TestTheSidecarPassesOnTheOrderingKey(t *testing.T) {
+	for mode, script := range map[string]string{
+		"--exec":   `echo "got $HOLDFAST_ORDERING_KEY" >&2; exit 65`,
+		"--worker": `sed -uE 's/^.("id":"[^"]*").*"ordering_key":"([^"]*)".*/{\1,"verdict":"park","error":"got \2"}/'`,
+	} {
+		t.Run(mode, func(t *testing.T) {
+			eachBroker(t, func(f *fixture) {
+				f.start(testenv.Command(f.T), "consume", "--queue", f.queue, "--declare", "--bind", "shop=shop.#",
+					"--strict-order", "--order-by", "ordering_key", mode, script)
+				f.awaitDepth(f.queue+".parked", 0)
+				publish := []string{"publish", "--exchange", "shop", "--key", "shop.paid", "--id", "o-1", "--body", "{}", "--timeout", "2m", "--ordering-key"}
+				f.wantText(f.holdfast(2, append(publish, strings.Repeat("a", 256))...), "at most 255")
+				f.holdfast(0, append(publish, "account-7")...)
+				f.awaitDepth(f.queue+".parked", 1)
+				f.wantText(f.holdfast(0, "show", f.queue, "o-1"), "got account-7")
+			})
+		})
+	}
+}
+
 func TestReplicasDeclareAtTheSameTime(t *testing.T) {
 	eachBroker(t, func(f *fixture) {
 		errs := make(chan error, 4)

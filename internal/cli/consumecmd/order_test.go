@@ -12,11 +12,11 @@ func TestOrderBy_reads_the_field(t *testing.T) {
 	m := &holdfast.Message{
 		Body:    []byte(`{"Customer": {"id": 9007199254740993}, "none": null}`),
 		Headers: map[string]any{"Tenant": int32(7), "ce.subject": []byte("s")},
-		Origin:  holdfast.Origin{Key: "k"}, CorrelationID: "c",
+		Origin:  holdfast.Origin{Key: "k"}, CorrelationID: "c", OrderingKey: "o",
 	}
 	for field, want := range map[string]string{
 		"body.customer.id": "9007199254740993", "header.tenant": "7", "header.ce.subject": "s", "key": "k", "correlation_id": "c",
-		"body.none": "", "body.customer.id.more": "",
+		"ordering_key": "o", "body.none": "", "body.customer.id.more": "",
 	} {
 		q, log := newQueueFlags("orders"), new(strings.Builder)
 		if err := q.flags.Parse([]string{"--exec", "x", "--strict-order", "--order-by", field}); err != nil {

@@ -3,6 +3,7 @@ package awssqs
 import (
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/test/producertest"
 )
 
@@ -16,6 +17,13 @@ func TestProducer(t *testing.T) {
 func TestProgram(t *testing.T) {
 	t.Parallel()
 	for name, fifo := range map[string]bool{"standard": false, "fifo": true} {
-		t.Run(name, func(t *testing.T) { producertest.RunProgram(t, env(name, newTestEnv(t, kumoURL(t), fifo)), fifo) })
+		t.Run(name, func(t *testing.T) {
+			s := newTestEnv(t, kumoURL(t), fifo)
+			e := env(name, s)
+			if fifo {
+				e.PublishKeyed = func(t *testing.T, queue, key string, m *broker.Message) { s.publishTo(t, queue, key, string(m.Body)) }
+			}
+			producertest.RunProgram(t, e, fifo)
+		})
 	}
 }

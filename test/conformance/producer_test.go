@@ -17,5 +17,7 @@ func TestProgramOnJetStream(t *testing.T) {
 }
 
 func TestProgramInMemory(t *testing.T) {
-	producertest.RunProgram(t, memory.Env("membroker", membroker.New(), memory.Capabilities()), true)
+	env := memory.Env("membroker", membroker.New(), memory.Capabilities())
+	env.PublishKeyed = nil // it has no key of its own
+	producertest.RunProgram(t, env, true)
 }

@@ -15,5 +15,8 @@ func TestProgram(t *testing.T) {
 	t.Parallel()
 	ordered := kinds()[0]
 	ordered.ordering = true
-	producertest.RunProgram(t, env(newTestEnv(t, ordered)), true)
+	s := newTestEnv(t, ordered)
+	e := env(s)
+	e.PublishKeyed = s.send
+	producertest.RunProgram(t, e, true)
 }

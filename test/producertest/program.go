@@ -41,11 +41,11 @@ func RunProgram(t *testing.T, env brokertest.Env, ordered bool) {
 		p := newProgram(t, env, false)
 		p.keepKey(awkwardKey, p.addToOutbox)
 	})
-	if env.PublishKeyed != nil && env.Capabilities.Order == broker.OrderKey {
+	if env.PublishKeyed != nil {
 		t.Run("keeps_another_clients_key", func(t *testing.T) {
 			p := newProgram(t, env, false)
-			p.keepKey("account-7", func(kind, key, body string) {
-				env.PublishKeyed(t, p.queue, key, &broker.Message{Type: kind, Body: []byte(body)})
+			p.keepKey("account-7", func(_, key, body string) {
+				env.PublishKeyed(t, p.queue, key, &broker.Message{Body: []byte(body)})
 			})
 		})
 	}
@@ -208,10 +208,11 @@ func (p *program) keepKey(key string, send func(kind, key, body string)) {
 	verdicts <- holdfast.Park(failure)
 	close(verdicts)
 	calls := make(chan holdfast.Message, 100)
-	p.consume(false, map[string]holdfast.Handler{"paid": func(_ context.Context, m *holdfast.Message) error {
+	handle := func(_ context.Context, m *holdfast.Message) error {
 		calls <- *m
 		return <-verdicts
-	}})
+	}
+	p.consume(false, map[string]holdfast.Handler{"paid": handle, "": handle})
 	arrives := func(after, want string) *holdfast.Message {
 		p.await("the message after "+after, func() bool { return len(calls) > 0 })
 		m := <-calls
@@ -277,8 +278,11 @@ func (p *program) exportImportAndReplay() {
 	_, err = triage.Import(p.ctx, p.broker, file, triage.ImportOptions{Bad: func(_ int, err error) { p.Error(err) }})
 	p.must(err)
 	p.await("the replay", func() bool {
-		_, outcome, err := triage.Replay(p.ctx, p.broker, parked, triage.ReplayOptions{Queue: p.queue})
+		_, outcome, err := triage.Replay(p.ctx, p.broker, parked, triage.ReplayOptions{Queue: p.queue, Force: true}) // membroker trusts no imported origin
 		p.must(err)
+		if outcome.Refused > 0 {
+			p.Fatalf("the replay has refused the message: %+v", outcome)
+		}
 		return outcome.Moved > 0
 	})
 }

@@ -62,7 +62,7 @@ func TestADeclaredQueueAllowsAStrictOrder(t *testing.T) {
 func TestTheSidecarPassesOnTheOrderingKey(t *testing.T) {
 	for mode, script := range map[string]string{
 		"--exec":   `echo "got $HOLDFAST_ORDERING_KEY" >&2; exit 65`,
-		"--worker": `sed -uE 's/^.("id":"[^"]*").*"ordering_key":"([^"]*)".*/{\1,"verdict":"park","error":"got \2"}/'`,
+		"--worker": `echo '{"ready":true}'; sed -uE 's/^.("id":"[^"]*").*"ordering_key":"([^"]*)".*/{\1,"verdict":"park","error":"got \2"}/'`,
 	} {
 		t.Run(mode, func(t *testing.T) {
 			eachBroker(t, func(f *fixture) {

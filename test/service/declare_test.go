@@ -61,13 +61,13 @@ func TestADeclaredQueueAllowsAStrictOrder(t *testing.T) {
 
 func TestTheSidecarPassesOnTheOrderingKey(t *testing.T) {
 	for mode, script := range map[string]string{
-		"--exec":   `echo "got $HOLDFAST_ORDERING_KEY" >&2; exit 65`,
-		"--worker": `echo '{"ready":true}'; sed -uE 's/^.("id":"[^"]*").*"ordering_key":"([^"]*)".*/{\1,"verdict":"park","error":"got \2"}/'`,
+		"--worker=false": `echo "got $HOLDFAST_ORDERING_KEY" >&2; exit 65`,
+		"--worker":       `echo '{"ready":true}'; sed -uE 's/^.("id":"[^"]*").*"ordering_key":"([^"]*)".*/{\1,"verdict":"park","error":"got \2"}/'`,
 	} {
 		t.Run(mode, func(t *testing.T) {
 			eachBroker(t, func(f *fixture) {
 				f.start(testenv.Command(f.T), "consume", "--queue", f.queue, "--declare", "--bind", "shop=shop.#",
-					"--strict-order", "--order-by", "ordering_key", mode, script)
+					"--strict-order", "--order-by", "ordering_key", mode, "--exec", script)
 				f.awaitDepth(f.queue+".parked", 0)
 				publish := []string{"publish", "--exchange", "shop", "--key", "shop.paid", "--id", "o-1", "--body", "{}", "--timeout", "2m", "--ordering-key"}
 				f.wantText(f.holdfast(2, append(publish, strings.Repeat("a", 256))...), "at most 255")

@@ -12,8 +12,12 @@ import (
 )
 
 func encodeForTarget(target broker.Target, m *broker.Message) (outgoing, error) {
-	if target.Queue == "" {
-		return encodeForSubject(target.Exchange, target.Key, m)
+	if target.Queue == "" && target.Key != "" { // route refuses a target with neither
+		out, err := encodeForSubject(target.Exchange, target.Key, m)
+		if err != nil { // Publish reports a message that the server would not take as refused
+			return nil, fmt.Errorf("%w: %w", broker.ErrRefused, err)
+		}
+		return out, nil
 	}
 	out := encodeMessage(m)
 	out.Header = copyHeaders(out.Header, allHeaders) // as on every other copy

@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/test/conformance/memory"
 	"github.com/holdfast-mq/holdfast/test/producertest"
+	"github.com/holdfast-mq/holdfast/test/producertest/program"
 )
 
 func TestProducerOnJetStream(t *testing.T) {
@@ -13,11 +14,11 @@ func TestProducerOnJetStream(t *testing.T) {
 }
 
 func TestProgramOnJetStream(t *testing.T) {
-	producertest.RunProgram(t, jetEnv("JetStream embedded", newJetFixture(t, startEmbedded(t))), true)
+	program.Run(t, jetEnv("JetStream embedded", newJetFixture(t, startEmbedded(t))), true)
 }
 
 func TestProgramInMemory(t *testing.T) {
 	env := memory.Env("membroker", membroker.New(), memory.Capabilities())
 	env.PublishKeyed = nil // it has no key of its own
-	producertest.RunProgram(t, env, true)
+	program.Run(t, env, true)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/brokertest"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
-	"github.com/holdfast-mq/holdfast/test/producertest"
+	"github.com/holdfast-mq/holdfast/test/producertest/program"
 )
 
 // TestRabbitMQ runs the suite on each version, with classic and with quorum
@@ -33,7 +33,7 @@ func TestRabbitMQ(t *testing.T) {
 				runSuite(t, rabbitEnv(newRabbitFixture(t, server, "quorum"), caps))
 			})
 			t.Run("program", func(t *testing.T) {
-				producertest.RunProgram(t, rabbitEnv(newRabbitFixture(t, server, "quorum"), rabbitCapabilities()), true)
+				program.Run(t, rabbitEnv(newRabbitFixture(t, server, "quorum"), rabbitCapabilities()), true)
 			})
 			t.Run("classic", func(t *testing.T) {
 				runSuite(t, rabbitEnv(newRabbitFixture(t, server, "classic"), rabbitCapabilities()))

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/test/producertest"
+	"github.com/holdfast-mq/holdfast/test/producertest/program"
 )
 
 func TestProducer(t *testing.T) {
@@ -18,5 +19,5 @@ func TestProgram(t *testing.T) {
 	s := newTestEnv(t, ordered)
 	e := env(s)
 	e.PublishKeyed = s.send
-	producertest.RunProgram(t, e, true)
+	program.Run(t, e, true)
 }

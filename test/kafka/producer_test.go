@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/test/producertest"
+	"github.com/holdfast-mq/holdfast/test/producertest/program"
 )
 
 func TestProducer(t *testing.T) {
@@ -18,9 +19,9 @@ func TestProducer(t *testing.T) {
 func TestProgram(t *testing.T) {
 	testenv.EachKafka(t, func(t *testing.T, k testenv.Kafka) {
 		c := newCluster(t, k)
-		producertest.RunProgram(t, (&suiteEnv{cluster: c}).env(), true)
+		program.Run(t, (&suiteEnv{cluster: c}).env(), true)
 		topics, err := c.admin.ListTopics(t.Context())
 		must(t, err)
-		c.deleteTopics(slices.DeleteFunc(topics.Names(), func(name string) bool { return !strings.Contains(name, producertest.TopicPrefix) })...)
+		c.deleteTopics(slices.DeleteFunc(topics.Names(), func(name string) bool { return !strings.Contains(name, program.TopicPrefix) })...)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/brokertest"
 	"github.com/holdfast-mq/holdfast/test/conformance/ledger"
 	"github.com/holdfast-mq/holdfast/test/producertest"
+	"github.com/holdfast-mq/holdfast/test/producertest/program"
 )
 
 var found ledger.Run
@@ -28,7 +29,7 @@ func TestMain(m *testing.M) {
 func TestSuite(t *testing.T) {
 	server := Start(t)
 	t.Run("drain_of_a_new_topic", func(t *testing.T) { drainOfANewTopic(t, newTestEnv(t, server)) })
-	t.Run("program", func(t *testing.T) { producertest.RunProgram(t, Env(t, "RocketMQ", server, 1), false) })
+	t.Run("program", func(t *testing.T) { program.Run(t, Env(t, "RocketMQ", server, 1), false) })
 	t.Run("producer", func(t *testing.T) { producertest.Run(t, Env(t, "RocketMQ", server, 1)) })
 	found.Add(brokertest.Run(t, Env(t, "RocketMQ", server, 1)))
 }

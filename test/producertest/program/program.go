@@ -1,4 +1,5 @@
-package producertest
+// Package program runs one service on any broker of the shared suite. It is apart from producertest because it needs SQLite.
+package program
 
 import (
 	"context"
@@ -27,11 +28,13 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// TopicPrefix begins the names of the topics that RunProgram declares in this process.
+const patience = 2 * time.Minute
+
+// TopicPrefix begins the names of the topics that Run declares in this process.
 var TopicPrefix = fmt.Sprintf("shop%d-", os.Getpid())
 
-// RunProgram runs one service, which does not know its broker. ordered says whether the queues can keep a strict order.
-func RunProgram(t *testing.T, env brokertest.Env, ordered bool) {
+// Run runs one service, which does not know its broker. ordered says whether the queues can keep a strict order.
+func Run(t *testing.T, env brokertest.Env, ordered bool) {
 	t.Run("routes_by_type_and_orders_by_key", func(t *testing.T) { newProgram(t, env, ordered).routeAndOrder(ordered) })
 	t.Run("keeps_the_producers_key", func(t *testing.T) {
 		p := newProgram(t, env, false)

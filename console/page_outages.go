@@ -135,8 +135,7 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 	defer rc.poller.invalidate()
 	outcome, err := gate.Resume(rc.ctx, driver, place, name, triage.Bounds{Window: triage.WindowOf(depth)})
 	if err != nil || outcome.Failed+outcome.Refused > 0 {
-		return actionResult{}, httpErrorf(http.StatusBadGateway, "resumed %d of %d messages; the others return when their hold ends. %s",
-			outcome.Moved, depth.Messages, strings.TrimPrefix(fmt.Sprint(err), "<nil>"))
+		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, depth.Messages), name, err)
 	}
 	return actionResult{Location: fmt.Sprint("outages?resumed=", outcome.Moved), Count: int64(outcome.Moved), Warnings: warnings}, nil
 }
@@ -148,15 +147,20 @@ func (rc *requestContext) checkResume(b Broker, queue string, held broker.Depth,
 		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
 	gate := moves.New(moves.Config{Move: queues.Move{Kind: queues.Resume, Ours: true, Accepted: accepted}, Driver: b.Driver, Rules: b.Rules, Yes: true, Warn: warn})
-	err = gate.Expect(rc.ctx, queue, held.Messages)
-	refused, is := errors.AsType[*moves.RefusedError](err)
-	switch {
-	case is && refused.Code.Acceptable():
-		return nil, httpErrorf(http.StatusConflict, "nothing was resumed: %v. To accept that risk: holdfast resume --accept-risk %s %s", err, refused.Code, textfmt.ShellOperands(queue))
-	case is:
-		return nil, httpErrorf(http.StatusConflict, "nothing was resumed: %v", err)
-	case err != nil:
-		return nil, httpErrorf(http.StatusBadGateway, "nothing was resumed: %v", err)
+	if err := gate.Expect(rc.ctx, queue, held.Messages); err != nil {
+		return nil, resumeError("nothing was resumed", queue, err)
 	}
 	return gate, nil
+}
+
+func resumeError(result, queue string, err error) error {
+	switch refused, is := errors.AsType[*moves.RefusedError](err); {
+	case is && refused.Code.Acceptable():
+		return httpErrorf(http.StatusConflict, "%s: %v. To accept that risk: holdfast resume --accept-risk %s %s", result, err, refused.Code, textfmt.ShellOperands(queue))
+	case is:
+		return httpErrorf(http.StatusConflict, "%s: %v", result, err)
+	case err != nil:
+		return httpErrorf(http.StatusBadGateway, "%s: %v", result, err)
+	}
+	return httpErrorf(http.StatusBadGateway, "%s", result)
 }

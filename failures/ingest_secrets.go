@@ -31,6 +31,13 @@ func (p *Policy) checkSensitiveKeys(brokers []Broker) error {
 	return nil
 }
 
+func (p *Policy) secrets() (rule sensitive.Rule) {
+	if p != nil {
+		rule, _ = sensitive.Parse(p.SensitiveKeys) // checkSensitiveKeys reports the error
+	}
+	return rule
+}
+
 // secretRule fails the transaction if the stored rule cannot be read.
 func secretRule(t *tx) sensitive.Rule {
 	rule, err := sensitive.Parse(loadPolicy(t).SensitiveKeys)

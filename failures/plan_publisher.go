@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/sensitive"
 )
 
 // batchPublisher publishes batches in a goroutine of its own, so that a broker that blocks does not cost the lease.
@@ -17,6 +18,7 @@ type batchPublisher struct {
 	db           database
 	brokers      map[string]*Broker
 	receiptQueue string
+	ownSecrets   sensitive.Rule // beside those of the store's policy
 
 	batches  chan *reservedBatch
 	halted   atomic.Bool

@@ -123,7 +123,9 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 			var stored int64
 			t.Each(`SELECT count(*), coalesce(sum(weight), 0) FROM {items} WHERE plan_id = $1 AND seq > $2 AND target = $3 AND mark <> $4`,
 				sqlArgs{p.ID, p.Cursor, i, string(Refused)}, sqlArgs{&left, &stored}, func() {})
-			target.Bytes = cmp.Or(target.Bytes, stored/max(left, 1)*target.Count) // plans of earlier releases have none
+			if rules.CountsHeaders || target.Bytes == 0 { // plans of earlier releases have none
+				target.Bytes = stored / max(left, 1) * target.Count
+			}
 		}
 		for _, r := range p.risksAt(target, left) {
 			// A server cannot ask, so copies that do not fit stop it even if they are paced.
@@ -144,7 +146,7 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 func (bp *batchPublisher) gate(brokerName string) *moves.Gate {
 	if bp.gates[brokerName] == nil {
 		b := bp.brokers[brokerName]
-		bp.gates[brokerName] = moves.New(moves.Config{Move: bp.move(), Driver: b.unwrapped(), Rules: b.Rules, Stored: bp.inPlace == nil})
+		bp.gates[brokerName] = moves.New(moves.Config{Move: bp.move(), Driver: b.unwrapped(), Rules: b.Rules, Secrets: bp.ownSecrets, Stored: bp.inPlace == nil})
 	}
 	return bp.gates[brokerName]
 }

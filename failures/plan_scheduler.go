@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
@@ -16,6 +17,8 @@ type planScheduler struct {
 	lease      time.Duration
 	brokers    map[string]*Broker
 	executing  sync.Map // the ids of the plans that have an executor here
+
+	secrets sensitive.Rule // of the server's own policy, which a give-back does not store
 
 	mirror *Mirror // nil in a store that drains its queues
 }
@@ -81,6 +84,9 @@ func (s *planScheduler) claim(ctx context.Context, id int64) (c *planExecutor, e
 		c = &planExecutor{db: s.db, id: id, token: p.Token, lease: s.lease, publisher: &batchPublisher{actionBuilder: actions, db: s.db, brokers: s.brokers, receiptQueue: receiptQueueName(t)}}
 		if p.needsCheck() {
 			c.uncheckedTargets = p.Targets
+		}
+		if p.Kind == GiveBack {
+			c.publisher.ownSecrets = s.secrets
 		}
 		if s.mirror != nil {
 			c.publisher.inPlace = &mirrorExecutor{mirror: s.mirror}

@@ -119,7 +119,7 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 	return &Server{
 		store: s, policy: c.Policy, receipts: c.ReceiptQueue, brokers: brokers,
 		senders:   newNotificationSenders(s.db, c, cmp.Or(c.Logger, slog.Default())),
-		scheduler: &planScheduler{db: s.db, brokers: brokers, lease: c.Lease, serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6]},
+		scheduler: &planScheduler{db: s.db, brokers: brokers, lease: c.Lease, secrets: c.Policy.secrets(), serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6]},
 		tasks:     &periodicTasks{logger: cmp.Or(c.Logger, slog.Default()), failing: map[string]error{taskOpenStore: errStarting}},
 	}, nil
 }

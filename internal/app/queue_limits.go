@@ -58,7 +58,7 @@ func RabbitMQRules(b Broker, api ManagementAPI) queues.RulesFunc {
 			rules.Guarded = *rules.MaxLength == int64(driver.MaxLength(ctx, queue)) // it cannot always read the argument
 		}
 		if _, has := q.InForce().DeadLetter(); has {
-			routes.addDeadLetters(ctx, &rules, queue)
+			routes.addDeadLetters(ctx, &rules, q.InForce())
 		}
 		return rules
 	}
@@ -76,19 +76,22 @@ func limitsOf(q *topology.Queue) queues.Rules {
 		rules.TTL = new(time.Duration(*ms) * time.Millisecond)
 	}
 	if q.Type == "quorum" {
+		rules.CountsHeaders = rules.MaxBytes != nil
 		rules.DeliveryLimit = limit(topology.ArgDeliveryLimit)
 	}
 	return rules
 }
 
 // addDeadLetters tries the keys with which messages come to the queue.
-func (r *deadLetterRoutes) addDeadLetters(ctx context.Context, rules *queues.Rules, queue string) {
+func (r *deadLetterRoutes) addDeadLetters(ctx context.Context, rules *queues.Rules, q *topology.Queue) {
+	queue := q.Name
+	exchange, _ := q.DeadLetter()     // the index may not show a new policy yet
 	r.destinations(ctx, queue, queue) // refreshes the index
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	index := r.index
 	rules.DeadLettersByKey = func(key string) []string {
-		return slices.DeleteFunc(deadLetterDestinations(index, queue, key), func(q string) bool { return q == queue })
+		return slices.DeleteFunc(index.Route(exchange, cmp.Or(q.Text(topology.ArgDeadLetterKey), key)), func(to string) bool { return to == queue })
 	}
 	rules.DeadLetters = rules.DeadLettersByKey(queue)
 	for _, binding := range index.To(queue) {

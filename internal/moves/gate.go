@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/envelope"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/sensitive"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -192,6 +193,9 @@ func (g *Gate) check(ctx context.Context, m *broker.Stored, a broker.Action, t *
 	t.ours = t.ours || m.Capture != nil && m.Capture.Reason != "" && slices.Contains(facts.Origins, t.Name)
 	t.seen++
 	t.seenBytes += int64(len(m.Message.Body))
+	if t.CountsHeaders {
+		t.seenBytes += int64(len(envelope.Append(nil, m)))
+	}
 	move := g.moveTo(t)
 	move.Message = facts
 	return queues.Check(move, from, t.Target), nil

@@ -32,6 +32,9 @@ type Rules struct {
 	RefusesWhenFull bool   `json:"refuses_when_full,omitempty"`
 	Guarded         bool   `json:"guarded,omitempty"`
 
+	// CountsHeaders says that MaxBytes may include headers, as in a quorum queue.
+	CountsHeaders bool `json:"counts_headers,omitempty"`
+
 	// TTL is how long a message may wait. Retention says that the broker has such a limit for every queue.
 	TTL       *time.Duration `json:"ttl_ns,omitempty"`
 	Retention bool           `json:"retention,omitempty"`

@@ -333,11 +333,11 @@ func TestReplay_asks_before_it_overflows_a_queue(t *testing.T) {
 			s.wait(r)
 			return r
 		}
-		for to, why := range map[string]string{"short": "short above a length of 3", "small": " bytes, and Holdfast"} {
+		for to, why := range map[string]string{"short": "short above a length of 3", "small": " bytes, and 9 of 12 copies"} {
 			s.eventually(func() bool { // the statistics are some seconds late
 				return strings.Contains(replay(to, "--dry-run").errOut.buf.String(), why)
 			})
-			s.want(replay(to), 2, why, "--yes")
+			s.want(replay(to, "--yes"), 2, why, "--accept-risk overflow")
 			s.wantDepth(to, 0)
 		}
 		s.want(replay("short", "--limit=3", "--yes"), 0, "replayed 3,")

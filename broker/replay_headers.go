@@ -37,14 +37,12 @@ func FailureField(name string) bool {
 // is for brokers whose headers are tables. It copies a table before it changes it.
 func Renew(headers map[string]any) { dlqformat.Renew(headers) }
 
-// FreshBody returns the body for a fresh copy of s. That is the body itself, unless dramatiq, Lambda
-// or Symfony Messenger gave the message up: they record the failure there.
+// FreshBody returns the body for a fresh copy of s. That is the body itself, unless the failure is recorded there, as
+// by dramatiq, Symfony Messenger, Lambda or a site's own JSON wrapper.
 func (s *Stored) FreshBody() []byte {
 	if s.Capture != nil && s.Capture.Reason != "" {
 		return s.Message.Body
 	}
-	if event := dlqformat.LambdaEvent(dlqformat.DeadLetter{Headers: s.Message.Headers, Body: s.Message.Body, DeadLettered: s.DeadLettered != ""}); event != nil {
-		return event
-	}
-	return dlqformat.RenewBody(s.Message.Body)
+	m := s.Message
+	return dlqformat.PayloadOf(dlqformat.DeadLetter{Queue: s.Queue, Type: m.Type, Headers: m.Headers, Body: m.Body, DeadLettered: s.DeadLettered != ""}).Body
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/envelope"
 	"github.com/holdfast-mq/holdfast/internal/expiry"
 	"github.com/holdfast-mq/holdfast/store"
@@ -158,11 +159,11 @@ func (a incomingMessage) row(t *tx, seq, queueID int64, twice bool) sqlArgs {
 
 // withoutRoute is the part of an envelope that every delivery has: the management API may answer for only one.
 func withoutRoute(m *broker.Stored, whole []byte) []byte {
-	if len(expiry.Route(m.Native)) == 0 {
+	if len(expiry.Route(m.Native))+len(dlqformat.BoundQueues(m.Native)) == 0 {
 		return whole
 	}
 	bare := *m
-	bare.Native = expiry.WithRoute(m.Native, nil)
+	bare.Native = dlqformat.WithBoundQueues(expiry.WithRoute(m.Native, nil), nil)
 	return envelope.Append(nil, &bare)
 }
 

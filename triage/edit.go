@@ -87,9 +87,16 @@ func editedCopy(m *broker.Stored, a broker.Action, e Edit) *broker.Message {
 	c.Headers, c.Body = e.Headers, e.Body
 	inner, _ := s.Unwrapped()
 	c = *inner
+	restored := wrappedHeaders(&s)
+	body := s.FreshBody() // while the headers still show its format
 	c.Headers = freshHeaders(&s, c.Headers, a.Target)
-	c.Body = s.FreshBody()
-	maps.Copy(c.Headers, a.Stamp)
+	c.Body = body
+	stamp := maps.Clone(a.Stamp)
+	for name := range wrappedHeaders(m) { // the edit may have changed them
+		delete(stamp, name)
+	}
+	maps.Copy(c.Headers, restored)
+	maps.Copy(c.Headers, stamp)
 	what := []string{e.What}
 	if before := textOf(m.Message.Headers[broker.HeaderEdited]); before != "" {
 		what = []string{before, e.What}

@@ -45,6 +45,9 @@ type Entry struct {
 	Exchange      string `json:"exchange"`
 	Key           string `json:"key"`
 
+	// PossibleQueues replaces OriginQueue if Exchange and Key lead to several queues.
+	PossibleQueues []string `json:"possible_queues,omitempty"`
+
 	FirstFailedAt time.Time `json:"first_failed_at,omitzero"`
 	FailedAt      time.Time `json:"failed_at,omitzero"`
 	FirstError    string    `json:"first_error,omitempty"`
@@ -132,6 +135,9 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		ContentType: m.Message.ContentType, ContentEncoding: m.Message.ContentEncoding,
 		MessageType: m.Message.Type, AppID: m.Message.AppID, Timestamp: jsonSafeTime(m.Message.Timestamp),
 		Size: len(m.Message.Body), Priority: m.Message.Priority,
+	}
+	if from.Queue == "" && len(boundQueues(m)) > 0 {
+		e.PossibleQueues = boundQueues(m)
 	}
 	if !show.NoGroup {
 		e.Group = fingerprint.ID(failureText(m, f))

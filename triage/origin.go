@@ -2,6 +2,7 @@ package triage
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -123,10 +124,33 @@ func claimOf(m *broker.Stored) dlqformat.Claim {
 	if queue := replayedTo(m, c); queue != "" {
 		c.Queue, c.Exchange = cmp.Or(c.Queue, queue), broker.CutText(textOf(m.Message.Headers[broker.HeaderExchange]), dlqformat.MaxRoute)
 	}
+	if bound := boundQueues(m); c.Queue == "" && len(bound) == 1 {
+		c.Queue = bound[0]
+	}
 	if c.Queue == m.Queue {
 		c.Queue = "" // a replay would go round in a circle
 	}
 	return c
+}
+
+// boundQueues returns the queues to which the recorded route of m leads. Of several, it picks the one after which
+// the dead-letter queue is named.
+func boundQueues(m *broker.Stored) []string {
+	bound := slices.DeleteFunc(dlqformat.BoundQueues(m.Native), func(queue string) bool { return queue == m.Queue })
+	for _, queue := range bound {
+		if (dlqformat.Claim{Queue: queue}).Owns(m.Queue) {
+			return []string{queue}
+		}
+	}
+	return bound
+}
+
+// PossibleSources returns the queues in which m may have failed: its [Source], or all to which its recorded route leads.
+func PossibleSources(m *broker.Stored) []string {
+	if source := Source(m); source != "" {
+		return []string{source}
+	}
+	return boundQueues(m)
 }
 
 // replayedTo returns the queue that the headers of m name, if c is about the exchange of a replay to it, or else "".

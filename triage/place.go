@@ -30,11 +30,12 @@ func (p Place) has(m *broker.Stored) (meant, unknown bool) {
 	if p.Of == "" {
 		return true, false
 	}
-	source := Source(m)
-	if source == "" {
+	sources := PossibleSources(m)
+	named := slices.ContainsFunc(sources, func(q string) bool { return q == p.Of || slices.Contains(p.Also, q) })
+	if len(sources) == 0 || len(sources) > 1 && named {
 		return !p.Strict, p.Strict
 	}
-	return source == p.Of || slices.Contains(p.Also, source), false
+	return named, false
 }
 
 // queueNames spells queues as the origins of messages do.

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -239,6 +240,7 @@ func (o *ReplayOptions) action(m *broker.Stored, from provenance) (broker.Action
 			broker.HeaderReplays:  Replays(m) + 1,
 		},
 	}
+	maps.Copy(a.Stamp, wrappedHeaders(m))
 	if from.fromLibrary {
 		a.Claimed = from.Origin
 	} else if o.Route == RouteQueue {
@@ -310,7 +312,7 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	case o.Route == RouteOrigin:
 		return o.originRefusal(m, from)
 	case o.Route == RouteQueue && !o.Force:
-		return o.queueRefusal(from)
+		return o.queueRefusal(m, from)
 	}
 	return ""
 }
@@ -320,7 +322,7 @@ func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string 
 	switch {
 	case from.routeUnknown:
 		return "its consumer has published it again, so its first exchange is not known: replay it to its queue"
-	case from.mayBeDelay && o.queueRefusal(from) != "":
+	case from.mayBeDelay && o.queueRefusal(m, from) != "":
 		return from.unconfirmedReason()
 	case len(extraRoutingKeys(m, from.Queue)) > 0:
 		return "it had several routing keys (CC), and a copy with only the first may miss its queue: replay it to its queue"
@@ -331,8 +333,10 @@ func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string 
 }
 
 // queueRefusal says why a message must not go to the queue that it shows.
-func (o *ReplayOptions) queueRefusal(from provenance) string {
+func (o *ReplayOptions) queueRefusal(m *broker.Stored, from provenance) string {
 	switch {
+	case from.Queue == "" && len(boundQueues(m)) > 0:
+		return fmt.Sprintf("its route leads to the queues %q: choose the one in which it failed with --to-queue", boundQueues(m))
 	case from.Queue == "":
 		return "nothing says in which queue it failed: choose one with --to-queue"
 	case from.Queue != o.queueOf(from.Origin):

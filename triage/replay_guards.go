@@ -42,7 +42,7 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 	case from.isDirect():
 		a.Target.Direct = true
 	default:
-		return fmt.Sprintf("%s would lose the copy at its first retry, unless its user may write to the exchange <namespace>.replay.%s: "+
+		return fmt.Sprintf("%s would lose the copy at its first retry, unless its user may write to the exchange holdfast.replay.%s (or that of your namespace): "+
 			"grant that, and replay with --retry-permitted", library, a.Target.Queue)
 	}
 	return ""
@@ -65,10 +65,21 @@ func prepareImportAsReplay(e Entry, m *broker.Message) (broker.Action, error) {
 	}
 	inner, _ := stored.Unwrapped()
 	*m = *inner
+	stored.DeadLettered = e.DeadLettered
+	body := stored.FreshBody()
+	maps.Copy(a.Stamp, wrappedHeaders(stored))
 	m.Headers = freshHeaders(stored, m.Headers, a.Target)
-	m.Body = stored.FreshBody()
+	m.Body = body
 	maps.Copy(m.Headers, a.Stamp)
 	return a, nil
+}
+
+// wrappedHeaders returns the headers that a wrapper has saved in the body of m.
+func wrappedHeaders(m *broker.Stored) map[string]any {
+	if parkedByHoldfast(m) {
+		return nil
+	}
+	return dlqformat.PayloadOf(letterOf(m)).Headers
 }
 
 // replayHeader returns a header that a replay has written. A library may have wrapped the copy since.
@@ -84,7 +95,7 @@ func safeEdit(m *broker.Stored, change func(*broker.Stored) (Edit, error)) (Edit
 		return e, err
 	}
 	changed := &broker.Message{Type: m.Message.Type, Headers: e.Headers, Body: e.Body}
-	if why := Unreplayable(&broker.Stored{Message: changed, Capture: m.Capture}); why != "" {
+	if why := Unreplayable(&broker.Stored{Message: changed, Capture: m.Capture, DeadLettered: m.DeadLettered}); why != "" {
 		return e, fmt.Errorf("triage: the edit is refused: %s", why)
 	}
 	return e, nil

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -72,7 +73,7 @@ func (c *copyBuilder) build(ctx context.Context, r record, m *broker.Stored, a b
 			r.timestamp = time.Time{}
 			history.Origin.Exchange, _, _ = strings.Cut(cmp.Or(a.Target.Queue, a.Target.Exchange), "/")
 		}
-		r = r.without(broker.FailureField).withCapture(history)
+		r = freshRecord(r, m).withCapture(history)
 	} else if foreign { // moving a record does not make its failure headers trusted
 		r = r.withCapture(m.Capture)
 	}
@@ -81,7 +82,9 @@ func (c *copyBuilder) build(ctx context.Context, r record, m *broker.Stored, a b
 	}
 	if key := a.Target.Key; key != "" && key != m.Message.Origin.Key {
 		r.key = keyBytes(key)
-		return to.address(r), nil
+		if key != a.Claimed.Key {
+			return to.address(r), nil
+		}
 	}
 	out := to.address(r)
 	if to.kind == foreignTopic {
@@ -90,13 +93,25 @@ func (c *copyBuilder) build(ctx context.Context, r record, m *broker.Stored, a b
 	return out, nil
 }
 
+// freshRecord returns r as it was before it failed.
+func freshRecord(r record, m *broker.Stored) record {
+	if body := m.FreshBody(); !bytes.Equal(body, m.Message.Body) {
+		r.value = append([]byte{}, body...) // never null
+	}
+	var added []string
+	if m.Capture == nil || m.Capture.Reason == "" {
+		added = dlqformat.AddedFields(m.Message.Headers)
+	}
+	return r.without(func(name string) bool { return broker.FailureField(name) || slices.Contains(added, name) })
+}
+
 // firstPartition returns the partition that a record had in this topic. Its producer may not hash keys as we do.
 func firstPartition(m *broker.Message, r record, to destination) int32 {
 	partition := int64(partitionByKey)
 	if rest, ok := strings.CutPrefix(r.position, to.name+"/"); ok {
 		number, _, _ := strings.Cut(rest, "/")
 		partition, _ = strconv.ParseInt(number, 10, 32) // the driver wrote it
-	} else if from := dlqformat.KafkaSourceOf(m.Headers); from.Topic == to.name {
+	} else if from := (dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body}).KafkaSource(); from.Topic == to.name {
 		partition = from.Partition
 	}
 	if partition < 0 || partition >= int64(len(to.partitions)) {

@@ -33,6 +33,7 @@ type Broker struct {
 	declareSlots       semaphore
 	clock              *brokerClock
 	routes             atomic.Pointer[DeadLetterRoutes]
+	bindings           atomic.Pointer[Bindings]
 	connUsers          sync.WaitGroup // the users of the connections
 }
 

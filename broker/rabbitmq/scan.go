@@ -124,7 +124,7 @@ func (b *Broker) Sift(
 				return broker.Action{}, nil
 			}
 			m.Position += gone
-			a, err := pick(ctx, b.withExpiryRoute(ctx, m))
+			a, err := pick(ctx, b.withRoutes(ctx, m))
 			if a.Verb != broker.VerbKeep {
 				moreParts += m.MoreParts
 			}

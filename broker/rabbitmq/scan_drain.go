@@ -228,7 +228,7 @@ func (t *drainChannel) start() (*drainBuffer, error) {
 	t.tag = tag
 	in := &drainBuffer{ready: make(chan bufferedMessage, prefetch), maxBytes: int64(t.memoryLimit())}
 	go in.fill(feed, func(d *amqp.Delivery) *broker.Stored {
-		return t.broker.withExpiryRoute(t.cleanupCtx, storedFromDelivery(d, namesOf(t.broker.conf.Namespace), t.conn.server, t.queue))
+		return t.broker.withRoutes(t.cleanupCtx, storedFromDelivery(d, namesOf(t.broker.conf.Namespace), t.conn.server, t.queue))
 	})
 	return in, nil
 }

@@ -15,12 +15,14 @@ import (
 // How long one reading of the routes may take, and how long it is used.
 const routesTimeout, routesCacheTTL = 10 * time.Second, time.Minute
 
-// FollowExpiries has a RabbitMQ driver look up dead-letter routes in the management API. The API
-// is only asked once an expired message turns up.
+// FollowExpiries has a RabbitMQ driver look up routes in the management API. The API
+// is only asked once a message turns up that has expired, or records only its exchange and key.
 func FollowExpiries(b Broker, managementURL, vhost string) {
 	driver, is := b.(*rabbitmq.Broker)
 	if client, err := management.New(management.Config{URL: managementURL, VHost: vhost}); is && err == nil {
-		driver.SetDeadLetterRoutes((&deadLetterRoutes{client: client, vhost: vhost, index: topology.NewIndex(&topology.Topology{})}).destinations)
+		routes := &deadLetterRoutes{client: client, vhost: vhost, index: topology.NewIndex(&topology.Topology{})}
+		driver.SetDeadLetterRoutes(routes.destinations)
+		driver.SetBindings(routes.boundQueues)
 	}
 }
 
@@ -46,13 +48,21 @@ type deadLetterRoutes struct {
 }
 
 func (r *deadLetterRoutes) destinations(ctx context.Context, queue, key string) []string {
+	return deadLetterDestinations(r.current(ctx), queue, key)
+}
+
+func (r *deadLetterRoutes) boundQueues(ctx context.Context, exchange, key string) []string {
+	return r.current(ctx).Route(exchange, key)
+}
+
+func (r *deadLetterRoutes) current(ctx context.Context) *topology.Index {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.readAt) > routesCacheTTL {
 		r.refresh(ctx)
 		r.readAt = time.Now()
 	}
-	return deadLetterDestinations(r.index, queue, key)
+	return r.index
 }
 
 func deadLetterDestinations(index *topology.Index, queue, key string) []string {

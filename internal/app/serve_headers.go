@@ -10,11 +10,11 @@ import (
 )
 
 func (c *ServeConfig) readHeaders(v settings.Value) {
-	into := func(names *[]string) func(settings.Value) {
+	into := func(names *[]string, check func(string) error) func(settings.Value) {
 		return func(v settings.Value) {
 			for _, entry := range v.List() {
 				name := entry.Text()
-				if err := dlqformat.CheckName(name); err != nil {
+				if err := check(name); err != nil {
 					entry.Fail("cannot be used: %v", err)
 					continue
 				}
@@ -23,7 +23,11 @@ func (c *ServeConfig) readHeaders(v settings.Value) {
 		}
 	}
 	h := &c.Headers
-	v.Fields(settings.Fields{"error": into(&h.Error), "origin": into(&h.Origin), "counter": into(&h.Counter), "remove": into(&h.Remove)})
+	v.Fields(settings.Fields{
+		"error": into(&h.Error, dlqformat.CheckName), "origin": into(&h.Origin, dlqformat.CheckName),
+		"counter": into(&h.Counter, dlqformat.CheckName), "remove": into(&h.Remove, dlqformat.CheckName),
+		"payload": into(&h.Payload, dlqformat.CheckPayload),
+	})
 }
 
 // HeadersIn returns the headers that the file of serve names. Serve reports its mistakes.
@@ -41,7 +45,7 @@ func HeadersIn(file *settings.File) dlqformat.Custom {
 // formatHeaders returns h as a section of serve's file, or nothing if h is empty.
 func formatHeaders(h dlqformat.Custom) string {
 	text := formatHeaderList("error", h.Error) + formatHeaderList("origin", h.Origin) +
-		formatHeaderList("counter", h.Counter) + formatHeaderList("remove", h.Remove)
+		formatHeaderList("counter", h.Counter) + formatHeaderList("remove", h.Remove) + formatHeaderList("payload", h.Payload)
 	if text == "" {
 		return ""
 	}

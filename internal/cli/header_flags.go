@@ -13,12 +13,26 @@ import (
 
 // headerFlags name the headers of a site's own retry code.
 var headerFlags = []struct {
-	name, variable, holds string
+	name, variable, usage string
+	check                 func(string) error
 	list                  func(*dlqformat.Custom) *[]string
 }{
-	{"error-header", "HOLDFAST_ERROR_HEADER", "the error", func(c *dlqformat.Custom) *[]string { return &c.Error }},
-	{"origin-header", "HOLDFAST_ORIGIN_HEADER", "the queue in which a message failed", func(c *dlqformat.Custom) *[]string { return &c.Origin }},
-	{"counter-header", "HOLDFAST_COUNTER_HEADER", "its count of retries", func(c *dlqformat.Custom) *[]string { return &c.Counter }},
+	{
+		"error-header", "HOLDFAST_ERROR_HEADER", "`NAME` of the header, or body.FIELD, in which your own code records the error",
+		dlqformat.CheckName, func(c *dlqformat.Custom) *[]string { return &c.Error },
+	},
+	{
+		"origin-header", "HOLDFAST_ORIGIN_HEADER", "`NAME` of the header, or body.FIELD, in which your own code records the queue in which a message failed",
+		dlqformat.CheckName, func(c *dlqformat.Custom) *[]string { return &c.Origin },
+	},
+	{
+		"counter-header", "HOLDFAST_COUNTER_HEADER", "`NAME` of the header in which your own code records its count of retries",
+		dlqformat.CheckName, func(c *dlqformat.Custom) *[]string { return &c.Counter },
+	},
+	{
+		"payload-field", "HOLDFAST_PAYLOAD_FIELD", "the `body.FIELD` of your own JSON wrapper that a replay sends, or body for all of it",
+		dlqformat.CheckPayload, func(c *dlqformat.Custom) *[]string { return &c.Payload },
+	},
 }
 
 // addHeaderFlags gives these flags to the commands that read or replay dead letters.
@@ -27,7 +41,7 @@ func addHeaderFlags(root *cobra.Command) {
 		switch cmd.Name() {
 		case "console", "parked", "replay", "peek", "show", "edit", "answer", "resume", "discard", "export", "import", "serve", "messages", "plan":
 			for _, f := range headerFlags {
-				cmd.PersistentFlags().StringArray(f.name, nil, "`NAME` of the header in which your own code records "+f.holds+" (repeatable); default $"+f.variable)
+				cmd.PersistentFlags().StringArray(f.name, nil, f.usage+" (repeatable); default $"+f.variable)
 			}
 		}
 	}
@@ -44,7 +58,7 @@ func useHeaderFlags(cmd *cobra.Command, env Env) error {
 		}
 		for name := range strings.SplitSeq(names, ",") {
 			name = strings.TrimSpace(name)
-			if err := dlqformat.CheckName(name); err != nil {
+			if err := f.check(name); err != nil {
 				return cmdutil.Usagef("--%s or %s: %w", f.name, f.variable, err)
 			}
 			*f.list(&custom) = append(*f.list(&custom), name)

@@ -17,13 +17,17 @@ const (
 var (
 	lambdaFields      = []string{"RequestID", "ErrorCode", "ErrorMessage"}
 	eventBridgeFields = []string{"RULE_ARN", "TARGET_ARN", "ERROR_CODE", "ERROR_MESSAGE", "EXHAUSTED_RETRY_CONDITION", "RETRY_ATTEMPTS"}
+	schedulerFields   = []string{
+		"SCHEDULE_ARN", "TARGET_ARN", "ERROR_CODE", "ERROR_MESSAGE", "EXHAUSTED_RETRY_CONDITION", "RETRY_ATTEMPTS",
+		"EXECUTION_ID", "IS_PAYLOAD_TRUNCATED", "SCHEDULED_TIME",
+	}
 )
 
 // AWSFields returns the attributes that Lambda or EventBridge has added to a dead letter. Their names are so common that
 // they count only together, and only on SQS.
 func AWSFields(headers map[string]any) []string {
 	h := table(headers)
-	for _, fields := range [][]string{eventBridgeFields, lambdaFields} {
+	for _, fields := range [][]string{eventBridgeFields, schedulerFields, lambdaFields} {
 		if h.has(sqsID) && h.has(fields[0]) && h.has(fields[1]) && h.has(fields[2]) {
 			return fields
 		}
@@ -36,17 +40,22 @@ func hasAWSFields(l DeadLetter, fields []string) bool {
 	return !l.DeadLettered && cmp.Or(AWSFields(l.Headers)...) == fields[0]
 }
 
-// eventBridge is the dead-letter queue of a rule's target.
-var eventBridge = library{
-	name: "EventBridge",
-	read: func(l DeadLetter) (Record, bool) {
-		if !hasAWSFields(l, eventBridgeFields) {
+// readDelivery reads why a rule or a schedule could not reach its target.
+func readDelivery(fields []string) func(DeadLetter) (Record, bool) {
+	return func(l DeadLetter) (Record, bool) {
+		if !hasAWSFields(l, fields) {
 			return Record{}, false
 		}
 		h := table(l.Headers)
 		code := h.text("ERROR_CODE")
-		return Record{Task: h.text("RULE_ARN"), ErrorType: code, Error: strings.Trim(code+": "+h.text("ERROR_MESSAGE"), ": "), Attempts: 1 + h.count("RETRY_ATTEMPTS")}, true
-	},
+		return Record{Task: h.text(fields[0]), ErrorType: code, Error: strings.Trim(code+": "+h.text("ERROR_MESSAGE"), ": "), Attempts: 1 + h.count("RETRY_ATTEMPTS")}, true
+	}
+}
+
+// eventBridge is the dead-letter queue of a rule's target.
+var eventBridge = library{
+	name: "EventBridge",
+	read: readDelivery(eventBridgeFields),
 	claimOfLetter: func(l DeadLetter) Claim {
 		if !hasAWSFields(l, eventBridgeFields) {
 			return Claim{}
@@ -81,11 +90,8 @@ var lambda = library{
 		}
 		return Claim{Queue: strings.TrimSuffix(v.RequestContext.text("functionArn"), ":$LATEST"), KeyOnly: true, Moved: true}
 	},
-	renew: func(h table) {
-		for _, name := range AWSFields(h) {
-			delete(h, name)
-		}
-	},
+	payload: lambdaPayload,
+	added:   func(h table) []string { return AWSFields(h) },
 }
 
 // invocation is the record that Lambda sends to a destination.
@@ -96,7 +102,7 @@ type invocation struct {
 }
 
 func readInvocation(l DeadLetter) *invocation {
-	if l.DeadLettered || !table(l.Headers).has(sqsID) || !bytes.Contains(l.Body, []byte(`"requestContext"`)) {
+	if l.DeadLettered || hasAWSFields(l, lambdaFields) || !table(l.Headers).has(sqsID) || !bytes.Contains(l.Body, []byte(`"requestContext"`)) {
 		return nil
 	}
 	v := &invocation{}
@@ -106,19 +112,16 @@ func readInvocation(l DeadLetter) *invocation {
 	return v
 }
 
-// LambdaEvent returns the event inside the record of a failed invocation, or nil.
-func LambdaEvent(l DeadLetter) []byte {
-	if v := readInvocation(l); v != nil {
-		return v.RequestPayload
+// lambdaPayload returns the event inside the record of a failed invocation.
+func lambdaPayload(l DeadLetter) Payload {
+	switch v := readInvocation(l); {
+	case v == nil:
+		return Payload{Body: l.Body}
+	case v.RequestPayload == nil:
+		return Payload{refusal: "it only points to the records of a stream: Lambda has not copied them"}
+	default:
+		return Payload{Body: v.RequestPayload}
 	}
-	return nil
-}
-
-func lambdaRefusal(l DeadLetter) string {
-	if v := readInvocation(l); v != nil && v.RequestPayload == nil {
-		return "it only points to the records of a stream: Lambda has not copied them"
-	}
-	return ""
 }
 
 // withSQS gives a dead letter the only time that SQS has.

@@ -10,11 +10,13 @@ import (
 )
 
 // Custom names the headers of a site's own retry code. In each list, the first that a message has counts.
+// Error and Origin may also name a field of a JSON wrapper, as body.FIELD.
 type Custom struct {
 	Error   []string // the text of the error; a replay removes it
 	Origin  []string // the queue in which the message failed
 	Counter []string // the number of retries so far; a replay removes it
 	Remove  []string // anything else that a replay removes
+	Payload []string // the field of a wrapper that a replay sends: see [CheckPayload]
 }
 
 // usual needs no setting. It leaves out names such as "error" and "x-retries", which may be a producer's
@@ -24,6 +26,9 @@ var usual = Custom{
 	Origin:  []string{"x-original-queue", "x-origin-queue", "x-source-queue"},
 	Counter: []string{"x-retry-count", "x-retries-count", "x-retry-attempt", "x-redelivered-count"},
 }
+
+// usualTopics are the usual origins on Kafka.
+var usualTopics = []string{"x-original-topic", "x-origin-topic", "x-source-topic", "original-topic", "original_topic", "dlq-original-topic", "dlq.original.topic"}
 
 // CheckName says why a header cannot be part of a [Custom].
 func CheckName(name string) error {
@@ -62,6 +67,7 @@ func changeInUse(change func([]*Custom) []*Custom) {
 	for _, c := range inUse.all {
 		m.Error, m.Origin = append(m.Error, c.Error...), append(m.Origin, c.Origin...)
 		m.Counter, m.Remove = append(m.Counter, c.Counter...), append(m.Remove, c.Remove...)
+		m.Payload = append(m.Payload, c.Payload...)
 	}
 	inUse.merged = m
 }
@@ -76,7 +82,7 @@ func InUse() Custom {
 // firstText returns the first of these headers that is not empty.
 func (t table) firstText(names []string) string {
 	for _, name := range names {
-		if text := t.text(name); text != "" {
+		if text := t.last(name); text != "" {
 			return text
 		}
 	}
@@ -104,7 +110,7 @@ func customClaim(c Claim, l DeadLetter) Claim {
 	h := table(l.Headers)
 	queue := h.firstText(InUse().Origin)
 	if queue == "" && !l.DeadLettered && !h.has("x-death") { // a guess must not cast doubt on the broker's record
-		queue = h.firstText(usual.Origin)
+		queue = cmp.Or(h.firstText(usual.Origin), customSource(h).Topic)
 	}
 	if c.Queue == "" && queue != "" {
 		c.Queue, c.Moved = queue, true
@@ -143,6 +149,14 @@ func ErrorHeaderHint(headers map[string]any) string {
 		return ""
 	}
 	return fmt.Sprintf("if the header %s says why, give --error-header %[1]s", slices.Min(names))
+}
+
+// lastDeath returns the latest entry of RabbitMQ's record, or nil.
+func lastDeath(h table) table {
+	if deaths, _ := h["x-death"].([]any); len(deaths) > 0 {
+		return table{"": deaths[0]}.table("")
+	}
+	return nil
 }
 
 // WasDelayed reports whether a message has expired in a queue, as it does in a loop with a delay queue.

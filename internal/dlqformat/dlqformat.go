@@ -57,6 +57,12 @@ type library struct {
 	// claimOfLetter replaces claim where the headers are not enough.
 	claimOfLetter func(DeadLetter) Claim
 
+	// payload is for a library whose letters do not have the body of the message.
+	payload func(DeadLetter) Payload
+
+	// added returns the headers that a replay removes, if their names count only together.
+	added func(table) []string
+
 	// A replay removes the headers in fields, and those that begin with one of prefixes.
 	// renew removes what cannot be told by its name alone.
 	fields, prefixes []string
@@ -66,25 +72,41 @@ type library struct {
 // libraries begins with those that only mark a message when it fails. The marks of the
 // later ones may also be those of a producer whose consumer uses another library.
 var libraries = []library{
-	eventBridge, lambda, easyNetQ, symfony, massTransit, nServiceBus, rebus, sneakers, spring, springKafka, kafkaConnect, kafkaStreams, shareGroup,
-	watermill, rascal, comq, brighter, celery, dramatiq, laravel, pubSub, jetStream,
+	eventBridge, scheduler, lambda, springCloudStream, quarkus, karafka,
+	easyNetQ, symfony, massTransit, nServiceBus, rebus, sneakers, spring, springKafka, kafkaConnect, kafkaStreams, shareGroup,
+	watermill, rascal, comq, brighter, celery, dramatiq, laravel, pubSub, jetStream, amqp10,
 }
 
 // Read returns the record of the library that dead-lettered l, or the zero Record. Its cost does not grow
-// with the size of the payload, except in a report of EasyNetQ, Lambda or old Sneakers.
+// with the size of the payload, except in a report of EasyNetQ, Lambda, old Sneakers or a site's own code.
 func Read(l DeadLetter) Record { return withSQS(withCustom(readLibrary(l), l.Headers), l.Headers) }
 
 func readLibrary(l DeadLetter) Record {
+	lib, r := libraryOf(l)
+	r.Library = lib.name
+	for _, name := range []*string{&r.ID, &r.Task, &r.ErrorType, &r.Host, &r.Release} {
+		*name = strings.ToValidUTF8((*name)[:min(len(*name), maxName)], "")
+	}
+	return r
+}
+
+// libraryOf returns the format of l, or the zero library. In a library's letter, a wrapper is the message that failed.
+func libraryOf(l DeadLetter) (library, Record) {
 	for _, lib := range libraries {
 		if r, ok := lib.read(l); ok {
-			r.Library = lib.name
-			for _, name := range []*string{&r.ID, &r.Task, &r.ErrorType, &r.Host, &r.Release} {
-				*name = strings.ToValidUTF8((*name)[:min(len(*name), maxName)], "")
-			}
-			return r
+			return lib, r
 		}
 	}
-	return Record{}
+	if r, ok := jsonWrapper.read(l); ok {
+		return jsonWrapper, r
+	}
+	return library{}, Record{}
+}
+
+// isWrapper reports whether l is a site's own report of a failure.
+func isWrapper(l DeadLetter) bool {
+	lib, _ := libraryOf(l)
+	return lib.name == jsonWrapper.name
 }
 
 // maxName is the most bytes of a name in a Record, as in the failure headers.
@@ -101,9 +123,22 @@ func FailureField(name string) bool {
 // Renew removes what failures have added and [FailureField] cannot tell by its name. It
 // copies a nested table before it changes it.
 func Renew(headers map[string]any) {
+	for _, name := range AddedFields(headers) {
+		delete(headers, name)
+	}
 	for _, lib := range libraries {
 		if lib.renew != nil {
 			lib.renew(headers)
 		}
 	}
+}
+
+// AddedFields returns those headers of a failure whose names are so common that they count only together.
+func AddedFields(headers map[string]any) (names []string) {
+	for _, lib := range libraries {
+		if lib.added != nil {
+			names = append(names, lib.added(headers)...)
+		}
+	}
+	return names
 }

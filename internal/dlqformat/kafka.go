@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -16,7 +17,7 @@ type KafkaSource struct {
 
 // KafkaSourceOf returns the zero KafkaSource unless headers are those of a dead letter of Kafka.
 func KafkaSourceOf(headers map[string]any) KafkaSource {
-	for _, read := range []func(table) KafkaSource{springKafkaSource, connectSource, streamsSource} {
+	for _, read := range []func(table) KafkaSource{springKafkaSource, connectSource, streamsSource, cloudStreamSource, quarkusSource, karafkaSource, customSource} {
 		if s := read(headers); s.Topic != "" {
 			return s
 		}
@@ -24,16 +25,56 @@ func KafkaSourceOf(headers map[string]any) KafkaSource {
 	return KafkaSource{}
 }
 
+// KafkaSource is [KafkaSourceOf], and also reads a wrapper.
+func (l DeadLetter) KafkaSource() KafkaSource {
+	s := KafkaSourceOf(l.Headers)
+	if s.Topic == "" && IsKafkaRecord(l.Headers) && isWrapper(l) {
+		return readWrapper(l).kafkaSource()
+	}
+	return s
+}
+
+// customSource reads a site's own headers.
+func customSource(h table) KafkaSource {
+	names := slices.Concat(InUse().Origin, usualTopics)
+	if i := slices.IndexFunc(names, h.has); i >= 0 && IsKafkaRecord(h) {
+		return ownSource(h, names[i])
+	}
+	return KafkaSource{}
+}
+
+// ownSource expects the partition and the offset under names like that of the topic.
+func ownSource(h table, topic string) KafkaSource {
+	s := KafkaSource{Topic: h.last(topic), Partition: -1, Offset: -1}
+	if prefix, ok := strings.CutSuffix(topic, "topic"); ok {
+		s.Partition = kafkaNumber(h.last(prefix + "partition"))
+		s.Offset = kafkaNumber(h.last(prefix + "offset"))
+	}
+	return s
+}
+
+// kafkaNumber reads a partition or an offset in digits or in binary, or returns -1.
+func kafkaNumber(text string) int64 {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return n
+	}
+	if strings.HasPrefix(text, "\x00") {
+		return bigEndian(text)
+	}
+	return -1
+}
+
 // IsKafkaRecord reports whether headers have kafka.HeaderPosition, which the driver adds to each record.
 func IsKafkaRecord(headers map[string]any) bool {
 	return table(headers).has("x-holdfast-record-position")
 }
 
-// OnKafka gives c the route of a record, if l is one. A record's key is its own, whatever its headers say.
+// OnKafka gives c the route of a record, if l is one. A record's key is its own, unless its format keeps the key elsewhere.
 func (c Claim) OnKafka(l DeadLetter) Claim {
 	if c != (Claim{}) && IsKafkaRecord(l.Headers) {
 		c.topic, _, _ = strings.Cut(c.Queue, "/")
-		c.Exchange, c.Key = cmp.Or(c.topic, c.Exchange), l.Key
+		c.Exchange = cmp.Or(c.topic, c.Exchange)
+		c.Key = cmp.Or(c.recordKey, l.Key)
 	}
 	return c
 }
@@ -46,19 +87,20 @@ func (s KafkaSource) id() string {
 	return s.Topic + "-" + strconv.FormatInt(s.Partition, 10) + "@" + strconv.FormatInt(s.Offset, 10)
 }
 
-// kafkaClaim claims the queue TOPIC/GROUP, or the whole topic if the group is not known.
 func kafkaClaim(source func(table) KafkaSource) func(DeadLetter) Claim {
-	return func(l DeadLetter) Claim {
-		s := source(l.Headers)
-		if s.Topic == "" || strings.Contains(s.Topic, "/") {
-			return Claim{}
-		}
-		c := Claim{Queue: s.Topic, Exchange: s.Topic, Key: l.Key, Moved: true, topic: s.Topic}
-		if s.Group != "" && s.Topic != l.Queue {
-			c.Queue += "/" + s.Group
-		}
-		return c
+	return func(l DeadLetter) Claim { return source(l.Headers).claim(l) }
+}
+
+// claim claims the queue TOPIC/GROUP, or the whole topic if the group is not known.
+func (s KafkaSource) claim(l DeadLetter) Claim {
+	if s.Topic == "" || strings.Contains(s.Topic, "/") {
+		return Claim{}
 	}
+	c := Claim{Queue: s.Topic, Exchange: s.Topic, Key: l.Key, Moved: true, topic: s.Topic}
+	if s.Group != "" && s.Topic != l.Queue {
+		c.Queue += "/" + s.Group
+	}
+	return c
 }
 
 // springKafka is Spring's DeadLetterPublishingRecoverer. With @RetryableTopic, most names lack the "dlt-".
@@ -164,18 +206,10 @@ func shareGroupRefusal(l DeadLetter) string {
 }
 
 func decimalSource(h table, prefix string) KafkaSource {
-	topic := h.last(prefix + "topic")
-	if topic == "" {
+	if !h.has(prefix + "topic") {
 		return KafkaSource{}
 	}
-	number := func(name string) int64 {
-		n, err := strconv.ParseInt(h.last(prefix+name), 10, 64)
-		if err != nil {
-			return -1
-		}
-		return n
-	}
-	return KafkaSource{Topic: topic, Partition: number("partition"), Offset: number("offset")}
+	return ownSource(h, prefix+"topic")
 }
 
 func javaFailure(class, message, trace string) Record {

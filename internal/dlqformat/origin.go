@@ -28,12 +28,14 @@ type Claim struct {
 	// Delays is the name prefix of the queues in which the library lets retries wait.
 	Delays string
 
-	topic string // of Queue, on Kafka
+	topic     string // of Queue, on Kafka
+	recordKey string // on Kafka, if the letter has another key than the record that failed
+	named     bool   // the dead-letter queue has the name that this library gives it for Queue
 }
 
 // Owns reports whether the dead-letter queue place is named after the claimed queue, or on Kafka after its topic.
 func (c Claim) Owns(place string) bool {
-	return c.Queue != "" && cmp.Or(c.topic, c.Queue) == Owner(place)
+	return c.Queue != "" && (c.named || cmp.Or(c.topic, c.Queue) == Owner(place))
 }
 
 // MaxRoute is the most bytes that AMQP allows in a name or a key.
@@ -54,6 +56,9 @@ func Origin(l DeadLetter) (found Claim) {
 		case c.Moved, found == Claim{}:
 			found = c
 		}
+	}
+	if found == (Claim{}) && isWrapper(l) {
+		found = readWrapper(l).claim()
 	}
 	found = customClaim(found, l).OnKafka(l)
 	if max(len(found.Queue), len(found.Exchange)) > MaxRoute || len(found.Key) > MaxRoute && found.Key != l.Key {

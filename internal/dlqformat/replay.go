@@ -26,7 +26,7 @@ func Refusal(l DeadLetter) string {
 	if _, err := Unwrap(l); err != nil {
 		return "its library has wrapped it, and the original cannot be restored: " + err.Error()
 	}
-	return cmp.Or(symfonyRefusal(l), lambdaRefusal(l), shareGroupRefusal(l), jetStreamRefusal(l))
+	return cmp.Or(symfonyRefusal(l), PayloadOf(l).refusal, wrapperRefusal(l), shareGroupRefusal(l), jetStreamRefusal(l))
 }
 
 // Original is a message as it was before a library wrapped it in a report of its failure.

@@ -6,6 +6,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/expiry"
 	"github.com/holdfast-mq/holdfast/internal/queuename"
 )
@@ -18,6 +19,27 @@ type DeadLetterRoutes func(ctx context.Context, queue, key string) []string
 // not show. A replay uses that to tell a delay queue from the queue of a service. routes must not be
 // nil.
 func (b *Broker) SetDeadLetterRoutes(routes DeadLetterRoutes) { b.routes.Store(&routes) }
+
+// Bindings returns the queues to which an exchange routes a key, or none if it cannot tell. It may be called concurrently.
+type Bindings func(ctx context.Context, exchange, key string) []string
+
+// SetBindings lets scans and drains find the queue of a dead letter that only records its exchange and key, as
+// Spring's do. bindings must not be nil.
+func (b *Broker) SetBindings(bindings Bindings) { b.bindings.Store(&bindings) }
+
+// withRoutes records where the routes lead that m names.
+func (b *Broker) withRoutes(ctx context.Context, m *broker.Stored) *broker.Stored {
+	if bindings := b.bindings.Load(); bindings != nil && (m.Capture == nil || m.Capture.Reason == "") {
+		if c := dlqformat.Origin(letterOf(m)); c.Queue == "" && c.Exchange != "" {
+			m.Native = dlqformat.WithBoundQueues(m.Native, (*bindings)(ctx, c.Exchange, c.Key))
+		}
+	}
+	return b.withExpiryRoute(ctx, m)
+}
+
+func letterOf(m *broker.Stored) dlqformat.DeadLetter {
+	return dlqformat.DeadLetter{Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body, DeadLettered: m.DeadLettered != ""}
+}
 
 func (b *Broker) withExpiryRoute(ctx context.Context, m *broker.Stored) *broker.Stored {
 	routes := b.routes.Load()

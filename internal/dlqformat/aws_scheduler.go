@@ -1,0 +1,110 @@
+package dlqformat
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// scheduler is the dead-letter queue of a schedule. Its body is the request with which Scheduler called the target's API.
+var scheduler = library{
+	name:          "EventBridge Scheduler",
+	read:          readDelivery(schedulerFields),
+	claimOfLetter: schedulerClaim,
+	payload:       func(l DeadLetter) Payload { return readScheduledCall(l).Payload },
+}
+
+// scheduledCall is what a schedule wanted to send, and where to.
+type scheduledCall struct {
+	Payload
+	target, group string
+}
+
+func schedulerClaim(l DeadLetter) Claim {
+	if !hasAWSFields(l, schedulerFields) {
+		return Claim{}
+	}
+	call := readScheduledCall(l)
+	return Claim{Queue: cmp.Or(table(l.Headers).text(SQSTarget), call.target), Key: call.group, KeyOnly: true, Moved: true}
+}
+
+// AWSTarget returns the ARN or URL to which EventBridge could not deliver l, or "".
+func AWSTarget(l DeadLetter) string {
+	if hasAWSFields(l, schedulerFields) {
+		return readScheduledCall(l).target
+	}
+	return table(l.Headers).text("TARGET_ARN")
+}
+
+func readScheduledCall(l DeadLetter) scheduledCall {
+	h := table(l.Headers)
+	call := scheduledCall{Payload: Payload{Body: l.Body}, target: h.text("TARGET_ARN")}
+	if _, action, isRequest := strings.Cut(call.target, ":::aws-sdk:"); isRequest {
+		var request table
+		_ = json.Unmarshal(l.Body, &request) // without a target, it is refused
+		call = callOfRequest(action, request, h.text("SCHEDULE_ARN"))
+	}
+	switch {
+	case h.text("IS_PAYLOAD_TRUNCATED") == "true":
+		call.refusal = "Scheduler has cut its payload: take the whole one from the schedule"
+	case call.target == "":
+		call.refusal = "it is a request to an API that Holdfast does not call: repeat it with the AWS CLI"
+	}
+	return call
+}
+
+// callOfRequest removes from request what it uses, and reports the rest as dropped.
+func callOfRequest(action string, request table, schedule string) (call scheduledCall) {
+	switch action {
+	case "sqs:sendMessage":
+		call.target = request.take("QueueUrl")
+		call.Body = []byte(request.take("MessageBody"))
+	case "sns:publish":
+		call.target = cmp.Or(request.take("TopicArn"), request.take("TargetArn"))
+		call.Body = []byte(request.take("Message"))
+	case "lambda:invoke":
+		call.target = arnBeside(schedule, "lambda", "function:", request.take("FunctionName"))
+		if version := request.take("Qualifier"); version != "" {
+			call.target += ":" + version
+		}
+		call.Body = []byte(cmp.Or(request.take("Payload"), "{}"))
+	case "eventbridge:putEvents":
+		entries, _ := request["Entries"].([]any)
+		if len(entries) != 1 {
+			return call
+		}
+		request = table{"": entries[0]}.table("")
+		call.target = arnBeside(schedule, "events", "event-bus/", cmp.Or(request.take("EventBusName"), "default"))
+		call.Body, _ = json.Marshal(table{ // the driver refuses an empty event
+			"source": request.take("Source"), "detail-type": request.take("DetailType"),
+			"detail": json.RawMessage(cmp.Or(request.take("Detail"), "{}")), "resources": request["Resources"],
+		})
+	}
+	call.group = request.take("MessageGroupId")
+	call.Dropped = slices.DeleteFunc(slices.Sorted(maps.Keys(request)), func(name string) bool {
+		return slices.Contains([]string{"InvocationType", "DelaySeconds", "MessageDeduplicationId", "Resources"}, name)
+	})
+	return call
+}
+
+// take removes a text from t, and returns it.
+func (t table) take(name string) string {
+	text, isText := t[name].(string)
+	if isText {
+		delete(t, name)
+	}
+	return text
+}
+
+// arnBeside returns the ARN of a resource in the region and account of another, unless name is an ARN.
+func arnBeside(other, service, kind, name string) string {
+	parts := strings.SplitN(other, ":", 6)
+	if name == "" || strings.HasPrefix(name, "arn:") || len(parts) < 6 {
+		return name
+	}
+	parts[2] = service
+	parts[5] = kind + name
+	return strings.Join(parts, ":")
+}

@@ -1,0 +1,62 @@
+package dlqformat
+
+import (
+	"cmp"
+	"strings"
+)
+
+const (
+	quarkusDeadLetter = "dead-letter-"
+	quarkusRetry      = "delayed-retry-"
+	quarkusUndecoded  = "deserialization-failure-"
+)
+
+// quarkus is SmallRye Reactive Messaging on Kafka, with or without retry topics. It puts new headers before the old
+// ones, and does not record its group.
+var quarkus = library{
+	name:     "Quarkus",
+	prefixes: []string{quarkusRetry, quarkusUndecoded},
+	fields: []string{
+		"dead-letter-reason", "dead-letter-cause", "dead-letter-exception-class-name", "dead-letter-cause-class-name",
+		"dead-letter-topic", "dead-letter-partition", "dead-letter-offset",
+	},
+	read: func(l DeadLetter) (Record, bool) {
+		h := table(l.Headers)
+		for _, p := range []string{quarkusDeadLetter, quarkusRetry, quarkusUndecoded} {
+			if h.has(p+"topic") && h.has(p+"reason") {
+				r := javaFailure(h.first(p+"exception-class-name"), h.first(p+"reason"), "")
+				r.Cause = strings.Trim(h.first(p+"cause-class-name")+": "+h.first(p+"cause"), ": ")
+				r.ID = quarkusSource(h).id()
+				return r, true
+			}
+		}
+		return Record{}, false
+	},
+	claimOfLetter: func(l DeadLetter) Claim {
+		s := quarkusSource(l.Headers)
+		c := s.claim(l)
+		c.named = c.Moved && l.Queue == "dead-letter-topic-"+s.Topic
+		return c
+	},
+	payload: quarkusPayload,
+}
+
+func quarkusSource(h table) KafkaSource {
+	return cmp.Or(decimalSource(h, quarkusRetry), decimalSource(h, quarkusDeadLetter), decimalSource(h, quarkusUndecoded))
+}
+
+// quarkusPayload takes bytes that could not be deserialized from their header. The letter may have a null in their place.
+func quarkusPayload(l DeadLetter) Payload {
+	h := table(l.Headers)
+	p := Payload{Body: l.Body}
+	value := h.last(quarkusUndecoded + "value-data")
+	if !h.has(quarkusUndecoded + "key") {
+		value = cmp.Or(value, h.last(quarkusUndecoded+"data"))
+	} else if l.Key == "" {
+		p.Dropped = []string{"its key"}
+	}
+	if value != "" && (len(l.Body) == 0 || string(l.Body) == "null") {
+		p.Body = []byte(value)
+	}
+	return p
+}

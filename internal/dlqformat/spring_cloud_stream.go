@@ -1,0 +1,42 @@
+package dlqformat
+
+import "strings"
+
+// springCloudStream is the Kafka binder with enableDlq. On RabbitMQ it writes the headers of [spring].
+var springCloudStream = library{
+	name: "Spring Cloud Stream",
+	read: func(l DeadLetter) (Record, bool) {
+		h := table(l.Headers)
+		s := cloudStreamSource(h)
+		if s.Topic == "" {
+			return Record{}, false
+		}
+		r := javaFailure(h.last("x-exception-fqcn"), h.last("x-exception-message"), h.last("x-exception-stacktrace"))
+		r.ID = s.id()
+		r.Task = h.last("__TypeId__")
+		return r, true
+	},
+	claimOfLetter: func(l DeadLetter) Claim {
+		s := cloudStreamSource(l.Headers)
+		group, named := strings.CutPrefix(l.Queue, "error."+s.Topic+".") // only the default name has the group
+		if named {
+			s.Group = group
+		}
+		c := s.claim(l)
+		c.named = c.Moved && named
+		return c
+	},
+	added: func(h table) []string {
+		if cloudStreamSource(h).Topic == "" {
+			return nil
+		}
+		return []string{"x-exception-fqcn", "x-original-topic", "x-original-partition", "x-original-offset", "x-original-timestamp", "x-original-timestamp-type"}
+	},
+}
+
+func cloudStreamSource(h table) KafkaSource {
+	if !h.has("x-exception-fqcn") {
+		return KafkaSource{}
+	}
+	return ownSource(h, "x-original-topic")
+}

@@ -1,0 +1,189 @@
+package dlqformat
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// How a string holds a payload. Without either, that is guessed where it is safe.
+const (
+	asText   = "text"
+	asBase64 = "base64"
+)
+
+const namePayload = ": name the message with --payload-field body.FIELD (headers.payload for serve), or send it whole with --payload-field body"
+
+var payloadSetting = regexp.MustCompile(`^body((\.[^.:]+)+(:text|:base64)?)?$`)
+
+// CheckPayload says why a setting cannot be one of [Custom].Payload.
+func CheckPayload(setting string) error {
+	if !payloadSetting.MatchString(setting) {
+		return fmt.Errorf("write body.FIELD, body.FIELD:text, body.FIELD:base64 or body, not %q", setting)
+	}
+	return nil
+}
+
+// wrapped is the message inside a wrapper.
+type wrapped struct {
+	Payload
+	key string // of its Kafka record, if the letter does not have it
+}
+
+// payloadField is a value that may be the message.
+type payloadField struct {
+	value    json.RawMessage
+	encoding string
+	named    bool
+}
+
+func (w wrapper) unwrap() (m wrapped) {
+	candidates := w.payloadCandidates()
+	switch {
+	case slices.Contains(InUse().Payload, wholeBody) && namedField(w.letter.Body, InUse().Payload) == nil:
+		m.Body = w.letter.Body
+		return m
+	case len(candidates) != 1:
+		m.refusal = "it is a wrapper, and the field with the message is missing, null or unclear" + namePayload
+		return m
+	}
+	field := candidates[0]
+	around := w.fields
+	if inner := parseObject(field.value); !field.named && isClientMessage(inner) {
+		around = inner
+		field.value = inner.first("value", "content")
+	}
+	m.Body, m.refusal = field.decode()
+	m.restoreHeaders(around.first("originalheaders", "headers"))
+	if around["properties"] != nil {
+		m.Dropped = append(m.Dropped, "the properties in its wrapper")
+	}
+	if key := around.first("originalkey", "key"); key != nil && IsKafkaRecord(w.letter.Headers) {
+		encoded := base64.StdEncoding.EncodeToString(m.Body) == jsonText(field.value)
+		m.restoreKey(key, w.letter.Key, encoded)
+	}
+	return m
+}
+
+func (w wrapper) payloadCandidates() (found []payloadField) {
+	for _, setting := range InUse().Payload {
+		if value := namedField(w.letter.Body, []string{setting}); value != nil {
+			_, encoding, _ := strings.Cut(setting, ":")
+			return []payloadField{{value, encoding, true}}
+		}
+	}
+	for _, names := range [][]string{originalFields, payloadFields} {
+		for _, name := range names {
+			field := payloadField{value: w.fields[name]}
+			if strings.HasSuffix(name, asBase64) {
+				field.encoding = asBase64
+			}
+			if field.value != nil && (name == "payload" || slices.Contains(originalFields, name) || field.isDocument()) {
+				found = append(found, field)
+			}
+		}
+		if len(found) > 0 {
+			break
+		}
+	}
+	return found
+}
+
+// isDocument tells a message from a sentence, an amount or the name of an event.
+func (f payloadField) isDocument() bool {
+	body, _ := f.decode()
+	return isJSONContainer(f.value) || isJSONContainer(body)
+}
+
+// isClientMessage reports whether o is a whole message as a client of Kafka or amqplib hands it over.
+func isClientMessage(o object) bool {
+	if o["content"] != nil && o["fields"] != nil && o["properties"] != nil {
+		return true
+	}
+	recordFields := []string{"key", "value", "headers", "topic", "partition", "offset", "timestamp", "attributes", "size", "magicbyte", "batchcontext", "iscontrolrecord", "leaderepoch"}
+	for name := range o {
+		if !slices.Contains(recordFields, name) {
+			return false
+		}
+	}
+	return o.first("key", "value") != nil && o.first("offset", "headers") != nil
+}
+
+// decode returns the bytes that the field stands for, or why they are not known.
+func (f payloadField) decode() (body []byte, refusal string) {
+	if len(f.value) == 0 {
+		return nil, "the message in its wrapper has no value"
+	}
+	if f.value[0] != '"' {
+		return unlessBuffer(f.value), ""
+	}
+	text := []byte(jsonText(f.value))
+	decoded, err := base64.StdEncoding.AppendDecode(nil, text)
+	isBase64 := err == nil && len(text) > 0
+	switch {
+	case f.encoding == asText:
+	case isBase64 && (f.encoding == asBase64 || isJSONContainer(decoded)):
+		return decoded, ""
+	case f.encoding == asBase64:
+		return nil, "the message in its wrapper is not base64"
+	case isBase64:
+		return nil, "the message in its wrapper may be text or base64: say which with --payload-field body.FIELD:text or body.FIELD:base64"
+	case bytes.ContainsRune(text, utf8.RuneError):
+		return nil, "the message was binary, and its wrapper has saved it as text: to send that text, give --payload-field body.FIELD:text"
+	}
+	return text, ""
+}
+
+// unlessBuffer returns value, or the bytes of a Buffer as Node.js writes it.
+func unlessBuffer(value json.RawMessage) []byte {
+	var data []byte
+	if o := members(value); len(o) == 2 && jsonText(o["type"]) == "Buffer" && json.Unmarshal(o["data"], &data) == nil {
+		return data
+	}
+	return value
+}
+
+// restorable leaves out names in capitals, with which RabbitMQ and RocketMQ route a message.
+var restorable = regexp.MustCompile(`^[\w.-]{0,100}[a-z][\w.-]{0,100}$`)
+
+func (m *wrapped) restoreHeaders(saved json.RawMessage) {
+	all := members(saved)
+	lost := all == nil && saved != nil && string(saved) != "[]"
+	m.Headers = map[string]any{}
+	for name, value := range all {
+		text := cmp.Or(jsonText(value), string(unlessBuffer(value)))
+		switch {
+		case CheckName(name) != nil, FailureField(name), strings.HasPrefix(strings.ToLower(name), "nats-"):
+		case !restorable.MatchString(name), strings.ContainsAny(text, "\r\n\x01\x02"), text == string(value) && isJSONContainer(value):
+			lost = true
+		case value[0] == '{':
+			m.Headers[name] = text
+		default:
+			var scalar any
+			decodeJSON(value, &scalar)
+			m.Headers[name] = headerValue(scalar)
+		}
+	}
+	if lost {
+		m.Dropped = append(m.Dropped, "some headers in its wrapper")
+	}
+}
+
+// restoreKey is told whether the payload was in base64, because then the key may be, too.
+func (m *wrapped) restoreKey(saved json.RawMessage, own string, encoded bool) {
+	key, _ := payloadField{value: saved, encoding: asText}.decode()
+	decoded, err := base64.StdEncoding.AppendDecode(nil, key)
+	switch {
+	case len(key) == 0, string(key) == own, err == nil && string(decoded) == own, strings.HasPrefix(own, "base64:"):
+	case encoded && err == nil, bytes.ContainsRune(key, utf8.RuneError), len(key) > MaxRoute:
+		m.Dropped = append(m.Dropped, "the key in its wrapper")
+	default:
+		m.key = string(key)
+	}
+}

@@ -27,6 +27,8 @@ import (
 // a class. There is no connection to lose: a session ends when a receive fails.
 type client struct {
 	api         *sqs.Client
+	base        aws.Config // for the other services
+	attempts    int
 	callTimeout time.Duration
 	clock       serverClock
 
@@ -70,7 +72,7 @@ func newClient(ctx context.Context, c Config) (*client, error) {
 	if _, err := url.Parse(aws.ToString(api.Options().BaseEndpoint)); err != nil { // the SDK's own error would quote it
 		return nil, fmt.Errorf("%w: awssqs: AWS_ENDPOINT_URL, or the endpoint in the AWS settings, is not a URL (it is not shown, since it may hold a password)", broker.ErrConfig)
 	}
-	return &client{api: api, callTimeout: c.CallTimeout}, nil
+	return &client{api: api, base: base.Copy(), attempts: c.Attempts, callTimeout: c.CallTimeout}, nil
 }
 
 // classifiedCredentials adds an error class to a failure to get credentials, which the SDK identifies only by its text.

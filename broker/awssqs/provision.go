@@ -3,10 +3,13 @@ package awssqs
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/service/sns"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/hcl"
@@ -30,6 +33,14 @@ func (b *Broker) Provision(ctx context.Context, needs []broker.Needs) (broker.Sc
 	}
 	return broker.Script{Format: "terraform", Text: text}, nil
 }
+
+// oldProviderMaxSize is the largest max_message_size before version 6.8 of the provider.
+const oldProviderMaxSize = 256 << 10
+
+// providerNote is a comment, because a module can have only one required_providers.
+const providerNote = `# This needs version 6.8 or later of the provider hashicorp/aws, for a max_message_size above 262144.
+# With an older one, write 262144, unless the source queue takes larger messages.
+`
 
 type terraformFile struct {
 	broker   *Broker
@@ -75,8 +86,8 @@ func (f *terraformFile) add(ctx context.Context, n broker.Needs) error {
 			}
 			p.actions[on] = append(p.actions[on], cmp.Or(serviceOf(g.queue), "sqs")+":"+action)
 		}
-		if key != "" && key != "alias/aws/sqs" { // the whole account may use that one
-			name := hcl.Name(nameOf(g.queue))
+		if key != "" && !strings.HasPrefix(key, "alias/aws/") { // the whole account may use those
+			name := hcl.Name(strings.TrimPrefix(serviceOf(g.queue)+"-", "-") + nameOf(g.queue))
 			f.blocks["data."+name] = fmt.Sprintf("data \"aws_kms_key\" %q {\n  key_id = %s\n}\n", name, hcl.Quote(key))
 			p.actions["data.aws_kms_key."+name+".arn"] = []string{"kms:Decrypt", "kms:GenerateDataKey"}
 		}
@@ -105,7 +116,12 @@ func (f *terraformFile) readSource(ctx context.Context, n *broker.Needs) (map[st
 // resourceOf returns an expression for the ARN of a queue, and its key. It declares our own queues, like their source.
 func (f *terraformFile) resourceOf(ctx context.Context, g grant, source map[string]string) (resource, key string, err error) {
 	if serviceOf(g.queue) != "" {
-		return hcl.Quote(g.queue), "", nil
+		key, err = f.broker.client.topicKey(ctx, g.queue)
+		if errors.Is(err, broker.ErrPermission) || errors.Is(err, broker.ErrUnrouted) {
+			f.blocks["#"+g.queue] = "# The attributes of " + hcl.Quote(g.queue) + " could not be read. If it is encrypted, allow kms:Decrypt and kms:GenerateDataKey on its key.\n"
+			err = nil
+		}
+		return hcl.Quote(g.queue), key, err
 	}
 	a, url, err := f.broker.queueAttributes(ctx, g.queue)
 	if isURL(f.broker.QueueName(ctx, g.queue)) {
@@ -122,8 +138,11 @@ func (f *terraformFile) resourceOf(ctx context.Context, g grant, source map[stri
 	set := func(argument string, v any) { text += fmt.Sprintf("  %-25s = %v\n", argument, v) }
 	set("name", hcl.Quote(g.queue))
 	set("message_retention_seconds", maxRetentionSeconds)
-	if size := max(sizeLimitOf(a), sizeLimitOf(source)); size > 0 { // old providers refuse what SQS allows now
+	if size := max(sizeLimitOf(a), sizeLimitOf(source)); size > 0 {
 		set("max_message_size", size)
+		if size > oldProviderMaxSize {
+			f.blocks["#provider"] = providerNote
+		}
 	}
 	if isFIFO(g.queue) {
 		set("fifo_queue", true)
@@ -137,6 +156,15 @@ func (f *terraformFile) resourceOf(ctx context.Context, g grant, source map[stri
 	}
 	f.blocks["aws_sqs_queue."+name] = text
 	return "aws_sqs_queue." + name + ".arn", key, nil
+}
+
+// topicKey returns the key of an encrypted topic, and "" for any other target.
+func (c *client) topicKey(ctx context.Context, target string) (string, error) {
+	if serviceOf(target) != serviceSNS {
+		return "", nil
+	}
+	out, err := callService(ctx, c, serviceSNS, "GetTopicAttributes", c.sns(c.attempts).GetTopicAttributes, &sns.GetTopicAttributesInput{TopicArn: &target})
+	return out.Attributes[attrKey], err
 }
 
 // terraform writes one statement for each set of actions, since IAM limits the size of a policy.

@@ -162,7 +162,7 @@ func (s *storedReader) addDeadLetterHeaders(ctx context.Context, l *rawMessage, 
 	if l.packed.Sent != "" && headers != nil {
 		headers[dlqformat.SQSSentAt] = l.packed.Sent
 	}
-	if target := attributeText(l.attributes, "TARGET_ARN"); target != "" {
+	if target := dlqformat.AWSTarget(dlqformat.DeadLetter{Headers: headers, Body: []byte(l.body)}); target != "" {
 		headers[dlqformat.SQSTarget] = s.broker.QueueName(ctx, target)
 	}
 }
@@ -205,18 +205,40 @@ func (b *Broker) copiesForAction(l *rawMessage, stored *broker.Stored, a broker.
 
 // freshMessage returns the message and its attributes as they were before it failed.
 func freshMessage(l *rawMessage, stored *broker.Stored) (*rawMessage, attributes) {
+	if stored.Capture != nil && stored.Capture.Reason != "" {
+		return l, withoutFailure(l.attributes)
+	}
+	fresh := *l
+	fresh.sns = parseSNSEnvelope(l.body)
+	m := fresh.decode()
+	letter := dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body, DeadLettered: stored.DeadLettered != ""}
+	payload := dlqformat.PayloadOf(letter)
+	rewritten := !bytes.Equal(payload.Body, m.Body)
+	var added []string
+	if !letter.DeadLettered {
+		added = dlqformat.AddedFields(m.Headers)
+	}
 	own := withoutFailure(l.attributes)
-	if stored.DeadLettered == "" && (stored.Capture == nil || stored.Capture.Reason == "") {
-		for _, name := range dlqformat.AWSFields(stored.Message.Headers) {
-			delete(own, name)
+	if fresh.sns != nil {
+		if letter.DeadLettered || !rewritten && added == nil {
+			return l, own
 		}
+		// The record of the failure is inside the envelope, so the message got that only afterwards.
+		own = withoutFailure(fresh.sns.attributes())
+		delete(own, packedName)
+		fresh.body = *fresh.sns.Message
 	}
-	if body := stored.FreshBody(); l.sns == nil && !bytes.Equal(body, stored.Message.Body) {
+	for _, name := range added {
+		delete(own, name)
+	}
+	for name, v := range payload.Headers {
+		own[name] = encodeValue(v)
+	}
+	if rewritten {
 		delete(own, attrTransfer)
-		l = new(*l)
-		l.body = encodeBody(body, own)
+		fresh.body = encodeBody(payload.Body, own)
 	}
-	return l, own
+	return &fresh, own
 }
 
 // mayFold reports whether a replay keeps its stamp although that folds its attributes. A plan needs

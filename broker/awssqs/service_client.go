@@ -1,60 +1,83 @@
 package awssqs
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/json"
-	"encoding/xml"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"os"
 	"regexp"
-	"strings"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
-	"github.com/aws/aws-sdk-go-v2/service/sqs"
+	"github.com/aws/aws-sdk-go-v2/aws/ratelimit"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	"github.com/aws/aws-sdk-go-v2/service/eventbridge"
+	"github.com/aws/aws-sdk-go-v2/service/lambda"
+	"github.com/aws/aws-sdk-go-v2/service/scheduler"
+	"github.com/aws/aws-sdk-go-v2/service/sns"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// The other services that put dead letters into queues, as ARNs name them. We make a few calls to each with the SDK's
-// signer: their clients have seven times the code of that for SQS.
+// The other services that put dead letters into queues, as ARNs name them.
 const (
-	serviceLambda = "lambda"
-	serviceSNS    = "sns"
-	serviceEvents = "events"
+	serviceLambda    = "lambda"
+	serviceSNS       = "sns"
+	serviceEvents    = "events"
+	serviceScheduler = "scheduler"
 )
 
 var (
-	endpointVariables = map[string]string{serviceLambda: "AWS_ENDPOINT_URL_LAMBDA", serviceSNS: "AWS_ENDPOINT_URL_SNS", serviceEvents: "AWS_ENDPOINT_URL_EVENTBRIDGE"}
-	awsEndpoint       = regexp.MustCompile(`^https://[^/]+\.(amazonaws\.com(\.cn)?|api\.aws)(:443)?(/|$)`)
+	endpointVariables = map[string]string{
+		serviceLambda: "AWS_ENDPOINT_URL_LAMBDA", serviceSNS: "AWS_ENDPOINT_URL_SNS",
+		serviceEvents: "AWS_ENDPOINT_URL_EVENTBRIDGE", serviceScheduler: "AWS_ENDPOINT_URL_SCHEDULER",
+	}
+	awsEndpoint = regexp.MustCompile(`^https://[^/]+\.(amazonaws\.com(\.cn)?|api\.aws)(:443)?(/|$)`)
 )
 
-const maxServiceResponse = 16 << 20
+// quotaPeriod is the time for which these services count calls.
+const quotaPeriod = time.Second
 
-// serviceCall is one request.
-type serviceCall struct {
-	service, action string // as in a policy
-	path            string
-	header          http.Header
-	body            []byte // nil for a GET
+// serviceConfig shares the region, the credentials and the connections of the client for SQS.
+func (c *client) serviceConfig(attempts int) aws.Config {
+	o := c.api.Options()
+	conf := c.base.Copy()
+	conf.Region = o.Region
+	conf.Credentials = o.Credentials
+	conf.HTTPClient = sharedHTTPClient{o.HTTPClient}
+	conf.Retryer = func() aws.Retryer {
+		return retry.NewStandard(func(o *retry.StandardOptions) {
+			o.MaxAttempts = attempts
+			o.Backoff = retry.BackoffDelayerFunc(func(int, error) (time.Duration, error) { return quotaPeriod, nil })
+			o.RateLimiter = ratelimit.None // the search of a large account is throttled again and again
+		})
+	}
+	return conf
 }
 
-func snsCall(action string, form url.Values) serviceCall {
-	form.Set("Action", action)
-	form.Set("Version", "2010-03-31")
-	return serviceCall{serviceSNS, action, "/", http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}, []byte(form.Encode())}
+// sharedHTTPClient keeps the SDK from giving each client connections of its own.
+type sharedHTTPClient struct{ aws.HTTPClient }
+
+// The clients are cheap, and made when they are needed. As fields of client, they would link all their operations into
+// any program that uses templates.
+
+func (c *client) lambda(attempts int) *lambda.Client {
+	return lambda.NewFromConfig(c.serviceConfig(attempts), func(o *lambda.Options) { o.BaseEndpoint = c.endpointOf(serviceLambda, o.BaseEndpoint) })
 }
 
-func eventsCall(action string, input map[string]any) serviceCall {
-	body, _ := json.Marshal(input) // it has only strings and numbers
-	return serviceCall{serviceEvents, action, "/", http.Header{"Content-Type": {"application/x-amz-json-1.1"}, "X-Amz-Target": {"AWSEvents." + action}}, body}
+func (c *client) sns(attempts int) *sns.Client {
+	return sns.NewFromConfig(c.serviceConfig(attempts), func(o *sns.Options) { o.BaseEndpoint = c.endpointOf(serviceSNS, o.BaseEndpoint) })
+}
+
+func (c *client) events(attempts int) *eventbridge.Client {
+	return eventbridge.NewFromConfig(c.serviceConfig(attempts), func(o *eventbridge.Options) { o.BaseEndpoint = c.endpointOf(serviceEvents, o.BaseEndpoint) })
+}
+
+func (c *client) scheduler(attempts int) *scheduler.Client {
+	return scheduler.NewFromConfig(c.serviceConfig(attempts), func(o *scheduler.Options) { o.BaseEndpoint = c.endpointOf(serviceScheduler, o.BaseEndpoint) })
 }
 
 // emulator returns the endpoint, unless it is one of AWS.
@@ -65,99 +88,52 @@ func (c *client) emulator() string {
 	return ""
 }
 
-// endpointOf never leads to AWS from an emulator, and never to a VPC endpoint of SQS.
-func (c *client) endpointOf(ctx context.Context, service string) (string, error) {
-	o := c.api.Options()
-	if own := os.Getenv(endpointVariables[service]); own != "" {
-		return own, nil
+// endpointOf never leads to AWS from an emulator, and never to a VPC endpoint of SQS. configured comes from the AWS
+// settings. nil lets the SDK choose.
+func (c *client) endpointOf(service string, configured *string) *string {
+	if own := cmp.Or(os.Getenv(endpointVariables[service]), c.emulator()); own != "" {
+		return &own
 	}
-	if base := c.emulator(); base != "" {
-		return base, nil
+	if aws.ToString(configured) == aws.ToString(c.base.BaseEndpoint) {
+		return nil
 	}
-	e, err := o.EndpointResolverV2.ResolveEndpoint(ctx, sqs.EndpointParameters{Region: &o.Region, UseFIPS: new(o.EndpointOptions.UseFIPSEndpoint == aws.FIPSEndpointStateEnabled)})
-	return strings.Replace(e.URI.String(), "//sqs", "//"+service, 1), err
+	return configured
 }
 
-func (c *client) signedRequest(ctx context.Context, call serviceCall) (*http.Request, error) {
-	method, o := http.MethodPost, c.api.Options()
-	if call.body == nil {
-		method = http.MethodGet
+// callService makes one bounded call. Its errors have the classes of a send, and come with an empty result.
+func callService[In, Out, Options any](
+	ctx context.Context, c *client, service, action string, call func(context.Context, *In, ...func(*Options)) (*Out, error), in *In, options ...func(*Options),
+) (*Out, error) {
+	endpoint, err := url.Parse(aws.ToString(c.endpointOf(service, nil)))
+	if err != nil || endpoint.User != nil { // the SDK's error would quote a password
+		return new(Out), fmt.Errorf("%w: awssqs: set %s to https://HOST", broker.ErrConfig, endpointVariables[service])
 	}
-	base, unresolved := c.endpointOf(ctx, call.service)
-	r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(base, "/")+call.path, bytes.NewReader(call.body))
-	if err != nil || unresolved != nil || r.URL.User != nil { // the error would quote a password
-		return nil, fmt.Errorf("%w: set %s to https://HOST", broker.ErrConfig, endpointVariables[call.service])
-	}
-	if call.header != nil {
-		r.Header = call.header
-	}
-	if o.Credentials == nil {
-		return r, nil
-	}
-	keys, err := o.Credentials.Retrieve(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return r, v4.NewSigner().SignHTTP(ctx, keys, r, fmt.Sprintf("%x", sha256.Sum256(call.body)), call.service, o.Region, c.clock.now())
-}
-
-// callService decodes the answer into out, which may be nil. Its errors have the classes of a send.
-func (c *client) callService(ctx context.Context, call serviceCall, out any) (err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("awssqs: %s:%s: %w", call.service, call.action, err)
-		}
-	}()
 	ctx, cancel := context.WithTimeout(ctx, c.callTimeout)
 	defer cancel()
-	r, err := c.signedRequest(ctx, call)
+	out, err := call(ctx, in, options...)
 	if err != nil {
-		return err
+		return new(Out), fmt.Errorf("awssqs: %s:%s: %w", service, action, classifyServiceError(err))
 	}
-	response, err := c.api.Options().HTTPClient.Do(r)
-	if notSent(err) {
-		return fmt.Errorf("%w: %w", broker.ErrUnreachable, err)
-	} else if err != nil {
-		return fmt.Errorf("%w: %w", broker.ErrUnknown, err)
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxServiceResponse))
-	decode := json.Unmarshal
-	if call.service == serviceSNS {
-		decode = xml.Unmarshal
-	}
-	switch {
-	case out == nil && response.StatusCode == http.StatusAccepted:
-		return nil
-	case out == nil, response.StatusCode != http.StatusOK:
-		var e serviceError
-		_ = decode(body, &e) // the status must do
-		return e.classify(response)
-	case err != nil || decode(body, out) != nil:
-		return fmt.Errorf("%w: its answer cannot be read", broker.ErrUnknown)
-	}
-	return nil
+	return out, nil
 }
 
-type serviceError struct {
-	Code    string `json:"__type" xml:"Error>Code"`
-	Message string `json:"message" xml:"Error>Message"`
-}
-
-func (e serviceError) classify(r *http.Response) error {
-	code, _, _ := strings.Cut(cmp.Or(r.Header.Get("X-Amzn-Errortype"), e.Code, r.Status), ":")
-	code = code[strings.LastIndexByte(code, '#')+1:]
+func classifyServiceError(err error) error {
+	code := codeOf(err)
 	class := errorClasses[code]
-	switch {
+	switch status := statusOf(err); {
+	case broker.HasClass(err):
+		return err
 	case errors.Is(class, broker.ErrPermission):
-	case errors.Is(class, broker.ErrCredentials), r.StatusCode == http.StatusForbidden: // the text may quote a token
+	case errors.Is(class, broker.ErrCredentials), status == http.StatusForbidden: // the text may quote a token
 		return fmt.Errorf("%w: %s", broker.ErrCredentials, code)
-	case r.StatusCode == http.StatusNotFound, code == "ResourceNotFoundException":
+	case status == http.StatusNotFound, code == "ResourceNotFoundException":
 		class = broker.ErrUnrouted
-	case r.StatusCode/100 == 4:
+	case status/100 == 4:
 		class = broker.ErrRefused
+	case notSent(err):
+		class = broker.ErrUnreachable
 	default:
 		class = broker.ErrUnknown
 	}
-	return fmt.Errorf("%w: %s: %.500s", class, code, e.Message)
+	return fmt.Errorf("%w: %w", class, err)
 }

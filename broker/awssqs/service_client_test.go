@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/lambda"
 )
 
 // It only computes addresses, and calls none.
@@ -19,7 +20,9 @@ func TestOtherServicesFollowTheEndpointOnlyToAnEmulator(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := b.client.endpointOf(t.Context(), serviceLambda); got != c.want {
+		o := b.client.lambda(1).Options()
+		resolved, err := o.EndpointResolverV2.ResolveEndpoint(t.Context(), lambda.EndpointParameters{Region: &o.Region, Endpoint: o.BaseEndpoint})
+		if got := resolved.URI.String(); got != c.want {
 			t.Errorf("%+v: got %s, %v", c, got, err)
 		}
 	}

@@ -3,18 +3,25 @@ package awssqs
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/eventbridge"
+	eventtypes "github.com/aws/aws-sdk-go-v2/service/eventbridge/types"
+	"github.com/aws/aws-sdk-go-v2/service/lambda"
+	lambdatypes "github.com/aws/aws-sdk-go-v2/service/lambda/types"
+	"github.com/aws/aws-sdk-go-v2/service/sns"
+	snstypes "github.com/aws/aws-sdk-go-v2/service/sns/types"
+	"github.com/aws/smithy-go/middleware"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
@@ -28,7 +35,7 @@ var fanouts = map[string]string{
 func (c *client) checkServiceTarget(target string) error {
 	a, _ := arn.Parse(target)
 	switch {
-	case endpointVariables[a.Service] == "", a.Service == serviceEvents && !strings.HasPrefix(a.Resource, "event-bus/"):
+	case serviceActions[a.Service] == nil, a.Service == serviceEvents && !strings.HasPrefix(a.Resource, "event-bus/"):
 		return fmt.Errorf("%w: awssqs: %.300q is no queue, Lambda function, SNS topic or event bus", broker.ErrConfig, target)
 	case c.otherRegion(a):
 		return errOtherRegion(target)
@@ -71,15 +78,14 @@ func (c *client) checkRouted(ctx context.Context, target string) error {
 	defer c.routedMu.Unlock()
 	routed, err := c.routed.Get(broker.Target{Queue: target}, func() (bool, error) {
 		if serviceOf(target) == serviceEvents {
-			var out struct{ Rules []struct{} }
-			err := c.callService(ctx, eventsCall("ListRules", map[string]any{"EventBusName": target, "Limit": 1}), &out)
+			in := &eventbridge.ListRulesInput{EventBusName: &target, Limit: new(int32(1))}
+			out, err := callService(ctx, c, serviceEvents, "ListRules", c.events(c.attempts).ListRules, in)
 			return len(out.Rules) > 0, err
 		}
-		var out struct {
-			ARNs []string `xml:"ListSubscriptionsByTopicResult>Subscriptions>member>SubscriptionArn"`
-		}
-		err := c.callService(ctx, snsCall("ListSubscriptionsByTopic", url.Values{"TopicArn": {target}}), &out)
-		return strings.Contains(strings.Join(out.ARNs, " "), "arn:"), err // a pending one has none
+		in := &sns.ListSubscriptionsByTopicInput{TopicArn: &target}
+		out, err := callService(ctx, c, serviceSNS, "ListSubscriptionsByTopic", c.sns(c.attempts).ListSubscriptionsByTopic, in)
+		confirmed := func(s snstypes.Subscription) bool { return arn.IsARN(aws.ToString(s.SubscriptionArn)) }
+		return slices.ContainsFunc(out.Subscriptions, confirmed), err
 	})
 	switch {
 	case errors.Is(err, broker.ErrUnknown): // nothing was sent
@@ -99,8 +105,12 @@ func (c *client) invoke(ctx context.Context, function string, o *outgoing) error
 	if !json.Valid(event) {
 		return fmt.Errorf("awssqs: %w: Lambda takes only JSON", broker.ErrRefused)
 	}
-	header := o.traced(http.Header{"X-Amz-Invocation-Type": {"Event"}, "Content-Type": {"application/octet-stream"}})
-	return c.callService(ctx, serviceCall{serviceLambda, "InvokeFunction", "/2015-03-31/functions/" + url.QueryEscape(function) + "/invocations", header, event}, nil)
+	in := &lambda.InvokeInput{FunctionName: &function, InvocationType: lambdatypes.InvocationTypeEvent, Payload: event}
+	out, err := callService(ctx, c, serviceLambda, "InvokeFunction", c.lambda(c.attempts).Invoke, in, lambda.WithAPIOptions(o.addTrace))
+	if err == nil && out.StatusCode != http.StatusAccepted {
+		return errNoResult
+	}
+	return err
 }
 
 // lambdaEventOf gives an envelope the form in which SNS invokes a function.
@@ -115,48 +125,36 @@ func lambdaEventOf(envelope []byte) []byte {
 	return event
 }
 
-func (o *outgoing) traced(h http.Header) http.Header {
-	if o.trace != "" {
-		h.Set("X-Amzn-Trace-Id", o.trace)
+func (o *outgoing) addTrace(stack *middleware.Stack) error {
+	if o.trace == "" {
+		return nil
 	}
-	return h
+	return smithyhttp.SetHeaderValue("X-Amzn-Trace-Id", o.trace)(stack)
 }
 
 func (c *client) publishToTopic(ctx context.Context, topic string, o *outgoing) error {
-	form, a := url.Values{"TopicArn": {topic}, "Message": {o.body}}, withoutEmpty(o.attributes)
+	in := &sns.PublishInput{TopicArn: &topic, Message: &o.body, MessageAttributes: map[string]snstypes.MessageAttributeValue{}}
+	a := withoutEmpty(o.attributes)
 	if e := parseSNSEnvelope(o.body); e != nil { // SNS wraps it again
-		form.Set("Message", *e.Message)
-		if a = e.attributes(); e.Subject != "" {
-			form.Set("Subject", e.Subject)
-		}
+		in.Message = e.Message
+		in.Subject = optional(e.Subject)
+		a = e.attributes()
 		if stamp, has := o.attributes[packedName]; has && len(a) < maxAttributes {
 			a[packedName] = stamp
 		}
 	}
-	n := 0
 	for name, v := range a {
-		n++
-		entry := fmt.Sprintf("MessageAttributes.entry.%d.", n)
-		form.Set(entry+"Name", name)
-		if form.Set(entry+"Value.DataType", aws.ToString(v.DataType)); v.StringValue != nil {
-			form.Set(entry+"Value.StringValue", *v.StringValue)
-		} else {
-			form.Set(entry+"Value.BinaryValue", base64.StdEncoding.EncodeToString(v.BinaryValue))
-		}
+		in.MessageAttributes[name] = snstypes.MessageAttributeValue{DataType: v.DataType, StringValue: v.StringValue, BinaryValue: v.BinaryValue}
 	}
 	if isFIFO(topic) {
-		form.Set("MessageGroupId", o.group)
-		form.Set("MessageDeduplicationId", o.dedup)
+		in.MessageGroupId = &o.group
+		in.MessageDeduplicationId = &o.dedup
 	}
-	var out struct {
-		ID string `xml:"PublishResult>MessageId"`
+	out, err := callService(ctx, c, serviceSNS, "Publish", c.sns(c.attempts).Publish, in, sns.WithAPIOptions(o.addTrace))
+	if err == nil && aws.ToString(out.MessageId) == "" {
+		return errNoResult
 	}
-	call := snsCall("Publish", form)
-	o.traced(call.header)
-	if err := c.callService(ctx, call, &out); err != nil || out.ID != "" {
-		return err
-	}
-	return errNoResult
+	return err
 }
 
 func (c *client) putEvent(ctx context.Context, bus string, o *outgoing) error {
@@ -170,20 +168,19 @@ func (c *client) putEvent(ctx context.Context, bus string, o *outgoing) error {
 	if json.Unmarshal([]byte(o.body), &e) != nil || e.Source == "" || e.Type == "" || e.Detail == nil {
 		return fmt.Errorf("awssqs: %w: a bus takes only events with source, detail-type and detail", broker.ErrRefused)
 	}
-	call := eventsCall("PutEvents", map[string]any{"Entries": []any{map[string]any{
-		"EventBusName": bus, "Source": e.Source, "DetailType": e.Type, "Detail": string(e.Detail),
-		"Resources": append([]string{}, e.Resources...), "Time": cmp.Or(e.Time, time.Now()).Unix(),
-	}}})
-	o.traced(call.header)
-	var out struct {
-		Entries [1]struct{ EventID, ErrorCode, ErrorMessage string }
+	in := &eventbridge.PutEventsInput{Entries: []eventtypes.PutEventsRequestEntry{{
+		EventBusName: &bus, Source: &e.Source, DetailType: &e.Type, Detail: new(string(e.Detail)),
+		Resources: e.Resources, Time: new(cmp.Or(e.Time, time.Now())), TraceHeader: optional(o.trace),
+	}}}
+	out, err := callService(ctx, c, serviceEvents, "PutEvents", c.events(c.attempts).PutEvents, in)
+	if len(out.Entries) == 0 {
+		return cmp.Or(err, errNoResult)
 	}
-	err := c.callService(ctx, call, &out)
 	switch result := out.Entries[0]; {
-	case result.ErrorCode != "":
-		return fmt.Errorf("awssqs: events:PutEvents: %w: %s: %s", broker.ErrRefused, result.ErrorCode, result.ErrorMessage)
-	case err == nil && result.EventID == "":
+	case aws.ToString(result.ErrorCode) != "":
+		return fmt.Errorf("awssqs: events:PutEvents: %w: %s: %s", broker.ErrRefused, *result.ErrorCode, aws.ToString(result.ErrorMessage))
+	case aws.ToString(result.EventId) == "":
 		return errNoResult
 	}
-	return err
+	return nil
 }

@@ -3,6 +3,7 @@ package gcppubsub
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -67,7 +68,7 @@ func (b *Broker) addDeadLetterQueues(ctx context.Context, n *broker.Needs) error
 type terraformFile struct {
 	project string
 	blocks  []string
-	written map[string]bool // the headers of the blocks
+	written map[string]bool // the headers of the blocks, and the names of imports
 }
 
 // add writes a block once.
@@ -117,7 +118,35 @@ func (f *terraformFile) addQueues(ctx context.Context, r *requirements) error {
 		_, _, id := splitName(q.GetName())
 		f.addTopic(id, model)
 		f.addSubscription(id, q.Subscription)
+		if err := f.addImports(ctx, r.conn, q.Subscription); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// addImports adopts what a consumer has created already. Terraform would fail to create it again.
+func (f *terraformFile) addImports(ctx context.Context, c *conn, sub *pubsubpb.Subscription) error {
+	topic, topicErr := c.sourceTopic(ctx, sub.GetTopic())
+	if topic == nil && topicErr == nil {
+		topicErr = broker.ErrMissing
+	}
+	_, subErr := c.subscription(ctx, sub.GetName())
+	return errors.Join(f.addImport(sub.GetTopic(), topicErr), f.addImport(sub.GetName(), subErr))
+}
+
+func (f *terraformFile) addImport(name string, lookupErr error) error {
+	_, kind, id := splitName(name)
+	switch {
+	case f.written[name], errors.Is(lookupErr, broker.ErrMissing):
+	case errors.Is(lookupErr, broker.ErrPermission):
+		f.blocks = append(f.blocks, "# "+hcl.Quote(name)+" could not be read. If it exists, import it.\n")
+	case lookupErr != nil:
+		return lookupErr
+	default:
+		f.blocks = append(f.blocks, block("import", arguments("to", "google_pubsub_"+kind+"."+hcl.Name(id), "id", hcl.Quote(name)))+"\n")
+	}
+	f.written[name] = true
 	return nil
 }
 
@@ -135,6 +164,7 @@ func (f *terraformFile) addTopic(id string, model *pubsubpb.Topic) {
 		lines = append(lines, block("message_storage_policy", arguments(
 			"allowed_persistence_regions", "["+strings.Join(regions, ", ")+"]", "enforce_in_transit", fmt.Sprint(storage.GetEnforceInTransit()))))
 	}
+	lines = append(lines, block("lifecycle", "prevent_destroy = true"))
 	f.add(resourceHeader("google_pubsub_topic", id), lines...)
 }
 
@@ -153,6 +183,7 @@ func (f *terraformFile) addSubscription(id string, sub *pubsubpb.Subscription) {
 		lines = append(lines, block("dead_letter_policy", arguments(
 			"dead_letter_topic", hcl.Quote(p.GetDeadLetterTopic()), "max_delivery_attempts", fmt.Sprint(p.GetMaxDeliveryAttempts()))))
 	}
+	lines = append(lines, block("lifecycle", "prevent_destroy = true"))
 	f.add(resourceHeader("google_pubsub_subscription", id), lines...)
 	f.addServiceAgent(sub.GetName(), sub.GetDeadLetterPolicy())
 }

@@ -38,6 +38,12 @@ func AWSTarget(l DeadLetter) string {
 	return table(l.Headers).text("TARGET_ARN")
 }
 
+// ScheduleTarget returns where a schedule with this target and input sends its messages.
+func ScheduleTarget(schedule, target, input string) string {
+	l := DeadLetter{Headers: table{"SCHEDULE_ARN": schedule, "TARGET_ARN": target}, Body: []byte(input)}
+	return cmp.Or(readScheduledCall(l).target, target)
+}
+
 func readScheduledCall(l DeadLetter) scheduledCall {
 	h := table(l.Headers)
 	call := scheduledCall{Payload: Payload{Body: l.Body}, target: h.text("TARGET_ARN")}

@@ -7,8 +7,11 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/service/scheduler"
+	"github.com/aws/aws-sdk-go-v2/service/scheduler/types"
 	"github.com/aws/aws-sdk-go-v2/service/sns"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -35,6 +38,14 @@ func invocationRecord() *broker.Message {
 		`"requestPayload":{"n":1},"responsePayload":{"errorType":"KeyError","errorMessage":"customer"}}`)}
 }
 
+// scheduled is a dead letter as the guide of EventBridge Scheduler shows it.
+func scheduled(action, request string) *broker.Message {
+	return &broker.Message{Body: []byte(request), Headers: map[string]any{
+		"SCHEDULE_ARN": "arn:aws:scheduler:eu-west-1:123456789012:schedule/default/nightly", "TARGET_ARN": "arn:aws:scheduler:::aws-sdk:" + action,
+		"ERROR_CODE": "AccessDenied", "ERROR_MESSAGE": "denied", "IS_PAYLOAD_TRUNCATED": "false", "RETRY_ATTEMPTS": "0", "EXECUTION_ID": "e",
+	}}
+}
+
 func TestServiceNativeDeadLettersShowTheirCauseAndReplayClean(t *testing.T) {
 	t.Parallel()
 	s := kumoEnv(t)
@@ -48,6 +59,8 @@ func TestServiceNativeDeadLettersShowTheirCauseAndReplayClean(t *testing.T) {
 		"EventBridge": {&broker.Message{Body: event, Headers: map[string]any{
 			"RULE_ARN": "r", "TARGET_ARN": s.arn(t, target), "ERROR_CODE": "NO_PERMISSIONS", "ERROR_MESSAGE": "denied",
 		}}, "NO_PERMISSIONS: denied", target},
+		"Scheduler to a queue":    {scheduled("sqs:sendMessage", fmt.Sprintf(`{"MessageBody":%q,"QueueUrl":%q}`, event, s.mustURL(t, target))), "AccessDenied: denied", target},
+		"Scheduler to a function": {scheduled("lambda:invoke", fmt.Sprintf(`{"FunctionName":"ship","InvocationType":"Event","Payload":%q}`, event)), "AccessDenied: denied", function},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -152,5 +165,66 @@ func TestDeadLettersOfOtherServicesAreFoundAndReplayed(t *testing.T) {
 		if len(got) != 1 || !strings.Contains(*got[0].Body, `"o-17"`) || dead == ofTopic && got[0].MessageAttributes["tenant"].StringValue == nil {
 			t.Errorf("through %s came %s", target, encoded(got, nil))
 		}
+	}
+}
+
+// Lambda turns every other call away, as it does at its quota.
+func TestAFunctionGetsItsEventBackThroughSNSDespiteThrottling(t *testing.T) {
+	t.Parallel()
+	s := newTestEnv(t, moto(t).url, false)
+	dead := s.newQueue(t)
+	tp := newTopic(t, s)
+	_, err := tp.client.Subscribe(t.Context(), &sns.SubscribeInput{TopicArn: &tp.arn, Protocol: new("sqs"), Endpoint: new(s.arn(t, dead))})
+	noError(t, err)
+	var calls atomic.Int64
+	events := make(chan string, 2)
+	b := openWith(t, s.url, patientWith(httpClientFunc(func(r *http.Request) (*http.Response, error) {
+		switch {
+		case !strings.Contains(r.Header.Get("Authorization"), "/lambda/"):
+			return http.DefaultClient.Do(r)
+		case calls.Add(1)%2 == 1:
+			return httpResponse(r, http.StatusTooManyRequests, `{"__type":"TooManyRequestsException"}`), nil
+		case r.Method == http.MethodPost:
+			events <- string(must(io.ReadAll(r.Body)))
+			return httpResponse(r, http.StatusAccepted, ""), nil
+		}
+		return httpResponse(r, http.StatusOK, fmt.Sprintf(`{"Functions":[{"FunctionName":"ship","FunctionArn":%q,"DeadLetterConfig":{"TargetArn":%q}}]}`, function, tp.arn)), nil
+	}))).(*awssqs.Broker)
+	found, err := b.FailureQueues(t.Context(), function)
+	if err != nil || len(found) != 1 || found[0].Queue != dead {
+		t.Errorf("found %v, %v", found, err)
+	}
+	for _, m := range []*broker.Message{
+		invocationRecord(),
+		{Body: []byte(`{"n":1}`), Headers: map[string]any{"RequestID": "r", "ErrorCode": 200, "ErrorMessage": "timed out"}},
+	} {
+		noError(t, b.Publish(t.Context(), broker.Target{Queue: tp.arn}, m))
+		replayAll(t, b, dead, function, 1)
+		if got := <-events; got != `{"n":1}` {
+			t.Errorf("the function got %s", got)
+		}
+	}
+}
+
+func TestTheDeadLetterQueueOfAScheduleIsFound(t *testing.T) {
+	t.Parallel()
+	s := newTestEnv(t, moto(t).url, false)
+	dead := s.newQueue(t)
+	target := function + "-nightly"
+	api := scheduler.New(scheduler.Options{Region: "eu-west-1", BaseEndpoint: &s.url, Credentials: s.plain.Options().Credentials})
+	_, err := api.CreateSchedule(t.Context(), &scheduler.CreateScheduleInput{
+		Name: &dead, ScheduleExpression: new("rate(1 day)"), FlexibleTimeWindow: &types.FlexibleTimeWindow{Mode: types.FlexibleTimeWindowModeOff},
+		Target: &types.Target{Arn: &target, RoleArn: new("arn:aws:iam::123456789012:role/r"), DeadLetterConfig: &types.DeadLetterConfig{Arn: new(s.arn(t, dead))}},
+	})
+	noError(t, err)
+	b := openWith(t, s.url, patientWith(httpClientFunc(func(r *http.Request) (*http.Response, error) {
+		if strings.Contains(r.Header.Get("Authorization"), "/lambda/") {
+			return httpResponse(r, http.StatusOK, "{}"), nil
+		}
+		return http.DefaultClient.Do(r)
+	}))).(*awssqs.Broker)
+	found, err := b.FailureQueues(t.Context(), target)
+	if err != nil || len(found) != 1 || found[0].Queue != dead {
+		t.Errorf("found %v, %v", found, err)
 	}
 }

@@ -54,6 +54,12 @@ func TestContract_provisioned_grants_suffice_and_each_is_checked(t *testing.T) {
 	script, err := b.Provision(ctx(t), needs)
 	must(t, err)
 	granted := s.apply(t, script.Text)
+	again, err := b.Provision(ctx(t), needs)
+	must(t, err)
+	resources := 2 * len(terraformQueue.FindAllString(script.Text, -1)) // each has a topic
+	if strings.Contains(script.Text, "import {") || strings.Count(again.Text, "import {") != resources || strings.Count(again.Text, "prevent_destroy") != resources {
+		t.Errorf("it must protect all queues, and import those that exist:\n%s", again.Text)
+	}
 	if !granted["agent pubsub.subscriptions.consume on "+subName("orders-back")] || !granted["agent pubsub.topics.publish on "+topicName("orders-dead")] {
 		t.Errorf("the service agent lacks a grant:\n%s", script.Text)
 	}

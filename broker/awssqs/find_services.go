@@ -1,0 +1,159 @@
+package awssqs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/eventbridge"
+	"github.com/aws/aws-sdk-go-v2/service/lambda"
+	"github.com/aws/aws-sdk-go-v2/service/scheduler"
+	"github.com/aws/aws-sdk-go-v2/service/sns"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+)
+
+const (
+	// searchAttempts lets a search wait for a quota that it shares with the rest of the account.
+	searchAttempts = 6
+
+	// maxSchedules bounds a search: each takes a call, and an account may have millions.
+	maxSchedules = 500
+)
+
+// eachPage calls get until it returns no further token. One error does not hide the other pages.
+func eachPage(get func(token *string) (next *string, err error)) (first error) {
+	for token := ""; ; {
+		next, err := get(optional(token))
+		first = cmp.Or(first, err)
+		if aws.ToString(next) == "" || *next == token {
+			return first
+		}
+		token = *next
+	}
+}
+
+func (s *queueSearch) functions(ctx context.Context) error {
+	api := s.client.lambda(searchAttempts)
+	return eachPage(func(token *string) (*string, error) {
+		page, err := callService(ctx, s.client, serviceLambda, "ListFunctions", api.ListFunctions, &lambda.ListFunctionsInput{Marker: token})
+		for _, f := range page.Functions {
+			if f.DeadLetterConfig != nil {
+				s.add(ctx, aws.ToString(f.DeadLetterConfig.TargetArn), aws.ToString(f.FunctionArn))
+			}
+			err = cmp.Or(err, s.destinations(ctx, api, f.FunctionName, f.FunctionArn))
+		}
+		return page.NextMarker, err
+	})
+}
+
+func (s *queueSearch) destinations(ctx context.Context, api *lambda.Client, name, function *string) error {
+	return eachPage(func(token *string) (*string, error) {
+		in := &lambda.ListFunctionEventInvokeConfigsInput{FunctionName: name, Marker: token}
+		page, err := callService(ctx, s.client, serviceLambda, "ListFunctionEventInvokeConfigs", api.ListFunctionEventInvokeConfigs, in)
+		for _, c := range page.FunctionEventInvokeConfigs {
+			if to := c.DestinationConfig; to != nil && to.OnFailure != nil {
+				s.add(ctx, aws.ToString(to.OnFailure.Destination), aws.ToString(cmp.Or(c.FunctionArn, function)))
+			}
+		}
+		return page.NextMarker, err
+	})
+}
+
+func (s *queueSearch) subscriptions(ctx context.Context) error {
+	api := s.client.sns(searchAttempts)
+	return eachPage(func(token *string) (*string, error) {
+		page, err := callService(ctx, s.client, serviceSNS, "ListSubscriptions", api.ListSubscriptions, &sns.ListSubscriptionsInput{NextToken: token})
+		for _, sub := range page.Subscriptions {
+			if !arn.IsARN(aws.ToString(sub.SubscriptionArn)) { // it is not confirmed
+				continue
+			}
+			topic := aws.ToString(sub.TopicArn)
+			endpoint := aws.ToString(sub.Endpoint)
+			if !arn.IsARN(endpoint) { // a URL may have a password
+				endpoint = topic
+			}
+			if serviceOf(endpoint) == "" {
+				s.subscribed[topic] = append(s.subscribed[topic], endpoint)
+			}
+			in := &sns.GetSubscriptionAttributesInput{SubscriptionArn: sub.SubscriptionArn}
+			out, failed := callService(ctx, s.client, serviceSNS, "GetSubscriptionAttributes", api.GetSubscriptionAttributes, in)
+			s.add(ctx, redriveTarget(out.Attributes[attrRedrive]), endpoint)
+			err = cmp.Or(err, failed)
+		}
+		return page.NextToken, err
+	})
+}
+
+// followTopics adds the queues that keep what functions dead-letter to a topic. Call it after the searches.
+func (s *queueSearch) followTopics(ctx context.Context) {
+	for topic, queues := range s.subscribed {
+		for _, queue := range queues {
+			for _, function := range s.found[topic] {
+				s.add(ctx, queue, function)
+			}
+		}
+	}
+}
+
+func (s *queueSearch) buses(ctx context.Context) error {
+	api := s.client.events(searchAttempts)
+	return eachPage(func(token *string) (*string, error) {
+		page, err := callService(ctx, s.client, serviceEvents, "ListEventBuses", api.ListEventBuses, &eventbridge.ListEventBusesInput{NextToken: token})
+		for _, bus := range page.EventBuses {
+			err = cmp.Or(err, s.rules(ctx, api, bus.Name))
+		}
+		return page.NextToken, err
+	})
+}
+
+func (s *queueSearch) rules(ctx context.Context, api *eventbridge.Client, bus *string) error {
+	return eachPage(func(token *string) (*string, error) {
+		page, err := callService(ctx, s.client, serviceEvents, "ListRules", api.ListRules, &eventbridge.ListRulesInput{EventBusName: bus, NextToken: token})
+		for _, rule := range page.Rules {
+			err = cmp.Or(err, s.ruleTargets(ctx, api, bus, rule.Name))
+		}
+		return page.NextToken, err
+	})
+}
+
+func (s *queueSearch) ruleTargets(ctx context.Context, api *eventbridge.Client, bus, rule *string) error {
+	return eachPage(func(token *string) (*string, error) {
+		in := &eventbridge.ListTargetsByRuleInput{EventBusName: bus, Rule: rule, NextToken: token}
+		page, err := callService(ctx, s.client, serviceEvents, "ListTargetsByRule", api.ListTargetsByRule, in)
+		for _, target := range page.Targets {
+			if target.DeadLetterConfig != nil {
+				s.add(ctx, aws.ToString(target.DeadLetterConfig.Arn), aws.ToString(target.Arn))
+			}
+		}
+		return page.NextToken, err
+	})
+}
+
+func (s *queueSearch) schedules(ctx context.Context) error {
+	api := s.client.scheduler(searchAttempts)
+	read := 0
+	return eachPage(func(token *string) (*string, error) {
+		if read >= maxSchedules {
+			return nil, fmt.Errorf("awssqs: only the first %d schedules were searched for dead-letter queues", read)
+		}
+		page, err := callService(ctx, s.client, serviceScheduler, "ListSchedules", api.ListSchedules, &scheduler.ListSchedulesInput{NextToken: token})
+		read += len(page.Schedules)
+		for _, listed := range page.Schedules {
+			in := &scheduler.GetScheduleInput{Name: listed.Name, GroupName: listed.GroupName}
+			schedule, failed := callService(ctx, s.client, serviceScheduler, "GetSchedule", api.GetSchedule, in)
+			if t := schedule.Target; t != nil && t.DeadLetterConfig != nil {
+				target := dlqformat.ScheduleTarget(aws.ToString(schedule.Arn), aws.ToString(t.Arn), aws.ToString(t.Input))
+				s.add(ctx, aws.ToString(t.DeadLetterConfig.Arn), target)
+			}
+			if !errors.Is(failed, broker.ErrUnrouted) { // a schedule may delete itself when it has run
+				err = cmp.Or(err, failed)
+			}
+		}
+		return page.NextToken, err
+	})
+}

@@ -49,7 +49,7 @@ func identify(m *broker.Stored) incomingMessage {
 	stable, message := *m, *m.Message
 	message.Headers = maps.Clone(message.Headers)
 	maps.DeleteFunc(message.Headers, func(name string, _ any) bool {
-		return oneOf(name, "x-delivery-count", "x-acquired-count", "googclient_deliveryattempt")
+		return oneOf(name, "x-delivery-count", "x-acquired-count", "googclient_deliveryattempt", "x-amqp-1.0-properties")
 	})
 	stable.Message, stable.Native, stable.Ref, message.Attempt = &message, nil, "", 0
 	in := newIncomingMessage(&stable, envelope.Append(nil, &stable))

@@ -33,8 +33,10 @@ type Broker struct {
 	declareSlots       semaphore
 	clock              *brokerClock
 	routes             atomic.Pointer[DeadLetterRoutes]
-	bindings           atomic.Pointer[Bindings]
-	connUsers          sync.WaitGroup // the users of the connections
+	lookups            atomic.Pointer[Lookups]
+
+	amqp10Queues sync.Map       // the names of those that were read over AMQP 1.0
+	connUsers    sync.WaitGroup // the users of the connections
 }
 
 var (

@@ -112,16 +112,18 @@ func (b *Broker) Sift(
 		opts.Limit = depth.Messages
 	}
 	var unknowns error
+	properties := &propertyReader{broker: b, queue: queue}
 	for moreParts := 0; ; { // of the removed messages
 		before, known, gone := sum, keptCount(sum), removedCount(sum)+moreParts
-		next := broker.SiftOptions{Limit: max(opts.Limit-gone, 1), Paced: opts.Paced, Failed: opts.Failed, Settled: func(s broker.Sifted) {
-			if opts.Settled != nil {
-				opts.Settled(mergeTotals(before, s))
-			}
-		}}
+		next := broker.SiftOptions{Limit: max(opts.Limit-gone, 1), Paced: opts.Paced, Failed: opts.Failed, Settled: progressAfter(before, opts.Settled)}
+		lacksProperties := false
 		s, err := b.scanOnce(ctx, b.consume, queue, next, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 			if known--; known >= 0 {
 				return broker.Action{}, nil
+			}
+			lacksProperties = !properties.restore(ctx, m) && properties.found == nil
+			if lacksProperties {
+				return broker.Action{Verb: broker.VerbStop}, nil
 			}
 			m.Position += gone
 			a, err := pick(ctx, b.withRoutes(ctx, m))
@@ -131,12 +133,26 @@ func (b *Broker) Sift(
 			return a, err
 		})
 		sum = mergeTotals(before, s)
+		if lacksProperties && err == nil {
+			sum.Seen-- // pick has not seen that one
+			properties.read(ctx)
+			continue
+		}
 		again, end := b.recoverScan(ctx, queue, removedCount(sum)+moreParts >= opts.Limit, sum.Seen+maxScanWindow, err)
 		if !again {
 			return sum, errors.Join(unknowns, end)
 		}
 		if errors.Is(err, broker.ErrUnknown) {
 			unknowns = errors.Join(unknowns, err) // it goes on, and copies again what may be there already
+		}
+	}
+}
+
+// progressAfter adds the totals of earlier scans for report, which may be nil.
+func progressAfter(before broker.Sifted, report func(broker.Sifted)) func(broker.Sifted) {
+	return func(s broker.Sifted) {
+		if report != nil {
+			report(mergeTotals(before, s))
 		}
 	}
 }

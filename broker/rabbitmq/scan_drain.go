@@ -111,6 +111,8 @@ type queueDrain struct {
 	batchLimits broker.Batch
 	store       func(context.Context, []*broker.Stored) error
 
+	properties propertyReader
+
 	largestRecent int // the size of the largest recent message; 0 before the first
 	slowStartLeft int // how many more messages to take with the least prefetch
 }
@@ -124,8 +126,13 @@ func (v *queueDrain) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(b.ctx, func() { cancel(broker.ErrClosed) })()
+	v.properties = propertyReader{broker: b, queue: v.queue}
 	for {
 		err := v.runChannel(ctx)
+		if errors.Is(err, errHiddenProperties) {
+			v.properties.read(ctx)
+			continue
+		}
 		if errors.Is(err, errBufferOverflow) {
 			continue
 		}
@@ -208,8 +215,14 @@ func (t *drainChannel) consume(ctx context.Context) error {
 		case len(batch) == 0:
 			return t.endReason(ctx, in)
 		}
-		if err := t.storeAndAck(ctx, in, batch); err != nil {
-			return err
+		whole := t.properties.restoreAll(ctx, batch)
+		if len(whole) > 0 {
+			if err := t.storeAndAck(ctx, in, whole); err != nil {
+				return err
+			}
+		}
+		if len(whole) < len(batch) {
+			return errHiddenProperties
 		}
 	}
 }

@@ -20,18 +20,24 @@ type DeadLetterRoutes func(ctx context.Context, queue, key string) []string
 // nil.
 func (b *Broker) SetDeadLetterRoutes(routes DeadLetterRoutes) { b.routes.Store(&routes) }
 
-// Bindings returns the queues to which an exchange routes a key, or none if it cannot tell. It may be called concurrently.
-type Bindings func(ctx context.Context, exchange, key string) []string
+// Lookups answer what AMQP 0.9.1 does not show. Each may be nil. They are called for many messages, perhaps concurrently.
+type Lookups struct {
+	// BoundQueues returns the queues to which an exchange routes a key, or none if it cannot tell. That finds the queue of
+	// a dead letter which only records its route, as Spring's do.
+	BoundQueues func(ctx context.Context, exchange, key string) []string
 
-// SetBindings lets scans and drains find the queue of a dead letter that only records its exchange and key, as
-// Spring's do. bindings must not be nil.
-func (b *Broker) SetBindings(bindings Bindings) { b.bindings.Store(&bindings) }
+	// HasAMQP10Clients says that any dead letter may have properties of AMQP 1.0, which a copy should keep.
+	HasAMQP10Clients func(context.Context) bool
+}
+
+// SetLookups gives them to scans and drains.
+func (b *Broker) SetLookups(lookups Lookups) { b.lookups.Store(&lookups) }
 
 // withRoutes records where the routes lead that m names.
 func (b *Broker) withRoutes(ctx context.Context, m *broker.Stored) *broker.Stored {
-	if bindings := b.bindings.Load(); bindings != nil && (m.Capture == nil || m.Capture.Reason == "") {
+	if lookups := b.lookups.Load(); lookups != nil && lookups.BoundQueues != nil && (m.Capture == nil || m.Capture.Reason == "") {
 		if c := dlqformat.Origin(letterOf(m)); c.Queue == "" && c.Exchange != "" {
-			m.Native = dlqformat.WithBoundQueues(m.Native, (*bindings)(ctx, c.Exchange, c.Key))
+			m.Native = dlqformat.WithBoundQueues(m.Native, lookups.BoundQueues(ctx, c.Exchange, c.Key))
 		}
 	}
 	return b.withExpiryRoute(ctx, m)

@@ -15,14 +15,15 @@ import (
 // How long one reading of the routes may take, and how long it is used.
 const routesTimeout, routesCacheTTL = 10 * time.Second, time.Minute
 
-// FollowExpiries has a RabbitMQ driver look up routes in the management API. The API
-// is only asked once a message turns up that has expired, or records only its exchange and key.
+// FollowExpiries has a RabbitMQ driver look up routes and clients in the management API. The API
+// is only asked once a message turns up that needs the answer.
 func FollowExpiries(b Broker, managementURL, vhost string) {
 	driver, is := b.(*rabbitmq.Broker)
 	if client, err := management.New(management.Config{URL: managementURL, VHost: vhost}); is && err == nil {
 		routes := &deadLetterRoutes{client: client, vhost: vhost, index: topology.NewIndex(&topology.Topology{})}
 		driver.SetDeadLetterRoutes(routes.destinations)
-		driver.SetBindings(routes.boundQueues)
+		clients := &amqp10Clients{client: client, vhost: vhost}
+		driver.SetLookups(rabbitmq.Lookups{BoundQueues: routes.boundQueues, HasAMQP10Clients: clients.seen})
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/text/encoding/htmlindex"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 )
 
 const (
@@ -66,6 +67,11 @@ func (b *Body) add(name string, text []byte, encode encoder) {
 }
 
 func (b *Body) decodeFormat(m *broker.Message, l declaredFormat) error {
+	if m.Type == dlqformat.AMQP10Type && b.Text[0] == 0 {
+		if err := b.readAMQPValue(); err != nil || len(b.Text) == 0 {
+			return err
+		}
+	}
 	if payload := prefixedJSON(b.Text); payload != nil {
 		b.skipPrefix(payload)
 		return nil

@@ -1,6 +1,9 @@
 package dlqformat
 
-import "strings"
+import (
+	"maps"
+	"strings"
+)
 
 const (
 	// AMQP10Properties has the encoded properties of an AMQP 1.0 message. RabbitMQ restores them from this header.
@@ -10,6 +13,9 @@ const (
 	AMQP10Type = "amqp-1.0"
 
 	amqp10Reason = "x-opt-reason"
+
+	// hiddenKey is a key of a stored message's Native map. Failure stores keep it.
+	hiddenKey = "hidden-properties"
 )
 
 // amqp10 is a consumer that annotates the message which it discards.
@@ -22,11 +28,11 @@ var amqp10 = library{
 	},
 }
 
-// HidesProperties reports whether l shows that it was sent over AMQP 1.0, and lacks [AMQP10Properties]. Read over
-// AMQP 0.9.1, it has no subject. A copy that Holdfast has made has nothing more to lose.
-func HidesProperties(l DeadLetter, replyTo string) bool {
+// HidesProperties reports whether RabbitMQ's dead letter l shows that it was sent over AMQP 1.0, and lacks
+// [AMQP10Properties]. Read over AMQP 0.9.1, it has no subject. A copy that Holdfast has made has nothing more to lose.
+func HidesProperties(l DeadLetter, replyTo string, native map[string]string) bool {
 	h := table(l.Headers)
-	if h.has(AMQP10Properties) || h.has("x-holdfast-id") {
+	if !h.has("x-death") || h.has(AMQP10Properties) || h.has("x-holdfast-id") {
 		return false
 	}
 	for name := range h {
@@ -34,5 +40,12 @@ func HidesProperties(l DeadLetter, replyTo string) bool {
 			return true
 		}
 	}
-	return l.Type == AMQP10Type || strings.HasPrefix(replyTo, "/queues/") || strings.HasPrefix(replyTo, "/exchanges/")
+	return native[hiddenKey] != "" || l.Type == AMQP10Type || strings.HasPrefix(replyTo, "/queues/") || strings.HasPrefix(replyTo, "/exchanges/")
+}
+
+// WithHiddenProperties returns a copy of native for a message that is known to have such properties, but not which.
+func WithHiddenProperties(native map[string]string) map[string]string {
+	with := map[string]string{hiddenKey: "true"}
+	maps.Copy(with, native)
+	return with
 }

@@ -16,6 +16,10 @@ type Message struct {
 	Faults        []string // what RabbitMQ fails at
 	FirstDelivery bool     // never delivered before
 	DeliveryID    uint32   // set by the caller, from [Receiver.LastID]
+
+	// Properties is that section as it came. HidesProperties says that Delivery lacks some of it.
+	Properties      []byte
+	HidesProperties bool
 }
 
 // The sections of a message.
@@ -42,7 +46,7 @@ const headerDeath = "x-death"
 // Decode converts the sections of a message. It accepts any bytes, and lists in Faults the values that
 // RabbitMQ cannot convert.
 func Decode(b []byte) *Message {
-	m := &Message{Delivery: amqp.Delivery{Headers: amqp.Table{}}}
+	m := &Message{Delivery: amqp.Delivery{Headers: amqp.Table{}}, Properties: encodeList(sectionProperties)}
 	for len(b) > 0 {
 		code, v, rest, ok := readDescribed(b)
 		switch {
@@ -55,6 +59,9 @@ func Decode(b []byte) *Message {
 			return m
 		case code == sectionData:
 			m.Body = append(m.Body, v.data...)
+		case code == sectionProperties:
+			m.Properties = b[:len(b)-len(rest)]
+			m.readSection(code, v)
 		default:
 			m.readSection(code, v)
 		}
@@ -149,6 +156,8 @@ func (m *Message) readProperty(place int, v value) {
 		m.readID(&m.MessageId, "message-id", v)
 	case 1:
 		m.readShortString(&m.UserId, "user-id", v)
+	case 2, 3, 8, 11, 12: // to, subject, absolute-expiry-time, group-sequence, reply-to-group-id
+		m.HidesProperties = true
 	case 4:
 		m.readShortString(&m.ReplyTo, "reply-to", v)
 	case 5:
@@ -159,6 +168,7 @@ func (m *Message) readProperty(place int, v value) {
 		m.addFault("content-encoding", m.readShortString(&m.ContentEncoding, "content-encoding", v))
 	case 9:
 		m.Timestamp = time.UnixMilli(v.integer())
+		m.HidesProperties = m.HidesProperties || m.Timestamp.Nanosecond() != 0
 		if v.kind != kindTime {
 			m.addFault("creation-time", "something other than a time")
 		}
@@ -180,6 +190,7 @@ func (m *Message) readShortString(to *string, name string, v value) (why string)
 }
 
 func (m *Message) readID(to *string, name string, v value) {
+	m.HidesProperties = m.HidesProperties || !v.isText() && v.kind != kindUUID
 	switch {
 	case v.kind == kindUUID:
 		*to = v.urn()

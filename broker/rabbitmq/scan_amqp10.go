@@ -1,0 +1,154 @@
+package rabbitmq
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/amqp10"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+)
+
+// AMQP 0.9.1 does not show the subject and some other properties of a message that was sent over AMQP 1.0. When a scan
+// or a drain meets a dead letter that may be one, it reads the queue over AMQP 1.0 first. It puts those properties into
+// a header, from which RabbitMQ restores them for the consumer of a copy.
+
+// errHiddenProperties ends the channel of a drain, so that its messages can be read over AMQP 1.0.
+var errHiddenProperties = errors.New("rabbitmq: a message may have properties of AMQP 1.0")
+
+// propertyReadPause is how long a drain goes without AMQP 1.0 after that has not helped.
+const propertyReadPause = time.Minute
+
+// messageIdentity is the same over both protocols.
+type messageIdentity struct {
+	body              [sha256.Size]byte
+	id, correlationID string
+}
+
+func identityOf(m *broker.Message) messageIdentity {
+	return messageIdentity{sha256.Sum256(m.Body), m.ID, m.CorrelationID}
+}
+
+// hiddenProperties are those of the messages with one identity.
+type hiddenProperties struct {
+	section   string
+	matter    bool // a copy without the section would differ
+	ambiguous bool // the messages have different sections
+	left      int
+}
+
+// propertyReader serves one scan or drain.
+type propertyReader struct {
+	broker *Broker
+	queue  string
+
+	found       map[messageIdentity]hiddenProperties // nil before the first read
+	justRead    bool
+	pausedUntil time.Time
+}
+
+// restore gives m its properties. It reports false if the queue should be read for them first.
+func (p *propertyReader) restore(ctx context.Context, m *broker.Stored) bool {
+	if m.DeadLettered == "" || m.Capture != nil || m.Message.Headers[dlqformat.AMQP10Properties] != nil {
+		return true
+	}
+	shows := dlqformat.HidesProperties(letterOf(m), m.Message.ReplyTo, nil)
+	if !shows && !p.broker.expectsAMQP10(ctx, p.queue) {
+		return true
+	}
+	id := identityOf(m.Message)
+	found := p.found[id]
+	if found.left == 0 && p.justRead {
+		p.pausedUntil = time.Now().Add(propertyReadPause)
+	}
+	p.justRead = false
+	switch {
+	case found.left == 0:
+		return time.Now().Before(p.pausedUntil) || !p.mayRead(ctx)
+	case found.ambiguous && found.matter:
+		m.Native = dlqformat.WithHiddenProperties(m.Native)
+	case found.matter, shows && !found.ambiguous:
+		m.Message.Headers[dlqformat.AMQP10Properties] = found.section
+	}
+	found.left--
+	p.found[id] = found
+	return true
+}
+
+// restoreAll returns the first messages of a batch, as far as [propertyReader.restore] accepts them.
+func (p *propertyReader) restoreAll(ctx context.Context, batch []bufferedMessage) []bufferedMessage {
+	for i, m := range batch {
+		if !p.restore(ctx, m.Stored) {
+			return batch[:i]
+		}
+	}
+	return batch
+}
+
+func (b *Broker) expectsAMQP10(ctx context.Context, queue string) bool {
+	_, before := b.amqp10Queues.Load(queue)
+	lookups := b.lookups.Load()
+	return before || lookups != nil && lookups.HasAMQP10Clients != nil && lookups.HasAMQP10Clients(ctx)
+}
+
+// mayRead is false where another reading would count as a delivery, or could delete the queue.
+func (p *propertyReader) mayRead(ctx context.Context) bool {
+	c, err := p.broker.consume.get(ctx)
+	if err != nil || !c.server.convertsOnDelivery() {
+		return false
+	}
+	info, err := p.broker.queueInfos.get(ctx, c, p.queue)
+	return err == nil && !info.mayAutoDelete(p.queue) && (c.server.nackIsFree() || info.queueType == queueClassic)
+}
+
+// read reads the whole queue, which keeps the order of a quorum queue. After an error the remaining messages go
+// without their properties, and a replay refuses those that show it.
+func (p *propertyReader) read(ctx context.Context) {
+	p.found = map[messageIdentity]hiddenProperties{}
+	p.justRead = true
+	p.broker.amqp10Queues.Store(p.queue, true)
+	before, err := p.broker.Depth(ctx, p.queue)
+	if err != nil {
+		return
+	}
+	p.receive(ctx, before.Messages+scanWindow)
+	for end := time.Now().Add(recountTimeout); time.Now().Before(end); time.Sleep(recountPoll) {
+		if now, err := p.broker.Depth(ctx, p.queue); err != nil || now.Messages >= before.Messages {
+			return
+		}
+	}
+}
+
+// receive closes its connection in order even if ctx ends: a lost one counts as a delivery.
+func (p *propertyReader) receive(ctx context.Context, most int) {
+	connected, disconnect := context.WithCancel(p.broker.ctx)
+	defer disconnect()
+	stalled := time.AfterFunc(scanStallTimeout, disconnect)
+	defer stalled.Stop()
+	r, err := p.broker.consume.openAMQP10Receiver(connected, p.queue)
+	if err != nil {
+		return
+	}
+	defer r.Close()
+	for r.Received() < most && ctx.Err() == nil {
+		encoded, err := r.Next()
+		if err != nil || encoded == nil {
+			return
+		}
+		stalled.Reset(scanStallTimeout)
+		p.add(amqp10.Decode(encoded))
+	}
+}
+
+func (p *propertyReader) add(m *amqp10.Message) {
+	id := identityOf(&broker.Message{Body: m.Body, ID: m.MessageId, CorrelationID: m.CorrelationId})
+	known := p.found[id]
+	p.found[id] = hiddenProperties{
+		section:   string(m.Properties),
+		matter:    known.matter || m.HidesProperties,
+		ambiguous: known.ambiguous || known.left > 0 && known.section != string(m.Properties),
+		left:      known.left + 1,
+	}
+}

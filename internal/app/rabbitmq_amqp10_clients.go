@@ -1,0 +1,38 @@
+package app
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/doctor/management"
+)
+
+// protocolsTimeout is short, because every scan of dead letters waits for the answer.
+const protocolsTimeout = 2 * time.Second
+
+// amqp10Clients asks the management API whether anybody uses AMQP 1.0.
+type amqp10Clients struct {
+	client *management.Client
+	vhost  string
+
+	mu     sync.Mutex
+	found  bool
+	readAt time.Time
+}
+
+// seen stays true, because dead letters outlast their clients.
+func (c *amqp10Clients) seen(ctx context.Context) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.found && time.Since(c.readAt) > routesCacheTTL {
+		ctx, cancel := context.WithTimeout(ctx, protocolsTimeout)
+		defer cancel()
+		protocols, _ := c.client.Protocols(ctx, c.vhost) // without it, the driver goes by the messages
+		c.found = slices.ContainsFunc(protocols, func(p string) bool { return strings.Contains(p, "AMQP 1") })
+		c.readAt = time.Now()
+	}
+	return c.found
+}

@@ -1,0 +1,42 @@
+package content
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"slices"
+)
+
+// amqpValueSection begins the body of an AMQP 1.0 message that has a value instead of data.
+var amqpValueSection = []byte{0x00, 0x53, 0x77}
+
+// The types of AMQP 1.0 with a length of one byte. With amqpLong, it has four.
+const (
+	amqpBinary = 0xa0
+	amqpString = 0xa1
+	amqpLong   = 0x10
+)
+
+var errAMQPValue = errors.New("it is a value of AMQP 1.0 other than a string or bytes")
+
+// readAMQPValue reads a string or bytes in the encoding of AMQP 1.0.
+func (b *Body) readAMQPValue() error {
+	value, isValue := bytes.CutPrefix(b.Text, amqpValueSection)
+	if !isValue || len(value) < 2 {
+		return errAMQPValue
+	}
+	kind := value[0] &^ amqpLong
+	size := int(value[1])
+	data := value[2:]
+	if value[0]&amqpLong != 0 && len(value) >= 5 {
+		size = int(binary.BigEndian.Uint32(value[1:]))
+		data = value[5:]
+	}
+	if kind != amqpString && kind != amqpBinary || size != len(data) {
+		return errAMQPValue
+	}
+	b.add("AMQP 1.0", data, func(text []byte) ([]byte, error) {
+		return slices.Concat(amqpValueSection, binary.BigEndian.AppendUint32([]byte{kind | amqpLong}, uint32(len(text))), text), nil
+	})
+	return nil
+}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/content"
 )
 
 // Edit says what to change in a message. Its headers replace the message's headers,
@@ -62,7 +63,9 @@ func EditAndReplay(
 		if !sameMessage(now, m) {
 			return broker.Action{}, "", nil
 		}
-		o.Follow.add(now, o.queueOf(Origin(now)), a.Stamp)
+		edited := *now
+		edited.Message = content.Edited(now.Message, edit.Body, edit.Headers)
+		o.Follow.add(&edited, o.queueOf(Origin(now)), a)
 		if err := b.Publish(ctx, a.Target, editedCopy(now, a, edit)); err != nil {
 			o.Follow.forget(now)
 			return broker.Action{}, "", err

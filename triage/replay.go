@@ -114,10 +114,11 @@ func Replay(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions) (str
 	outcome, err := newQueueScan(p, o.Bounds, func(m *broker.Stored) (broker.Action, string, error) {
 		a, why, err := r.planCopy(m)
 		if a.Verb == broker.VerbCopy {
-			o.Follow.add(m, r.queueOf(Origin(m)), a.Stamp)
+			o.Follow.add(m, r.queueOf(Origin(m)), a)
 		}
 		return a, why, err
 	}).run(ctx, s)
+	o.Follow.endScan(p.Queue, outcome)
 	return o.ID, outcome, err
 }
 

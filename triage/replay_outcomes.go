@@ -1,15 +1,18 @@
 package triage
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/outcome"
 )
 
 // End is the outcome of a replayed message. The set is closed.
@@ -26,6 +29,10 @@ const (
 	// means that the reason is the same as before.
 	EndSame  End = "failed_again"
 	EndOther End = "failed_otherwise"
+
+	// EndTaken: a consumer that does not report has taken the message, and it has not failed again in the time that its
+	// first failure took.
+	EndTaken End = "taken"
 
 	// EndWaiting: the message failed again and will be retried.
 	EndWaiting End = "waiting"
@@ -53,7 +60,7 @@ type Fate struct {
 	Error  string `json:"error,omitempty"`
 	Before string `json:"error_before,omitempty"`
 
-	reason string // why it had failed
+	returnsTo string // the queue in which it would turn up after a failure, if only that can tell
 }
 
 func (f *Fate) isFinal() bool { return f.End != EndWaiting && f.End != EndUnknown }
@@ -71,12 +78,21 @@ type Following struct {
 	elsewhere  map[string]int // copies that failed with other subscribers, by their queue
 	hasReports bool           // a consumer has reported
 	updated    chan struct{}  // signals a changed outcome
+
+	// For consumers that do not report. The replay fills these before Wait reads them.
+	byIdentity map[string][]string // the names of the copies
+	kept       map[string]int      // how many messages the replay has left in each place
+	targets    map[string]*outcome.Target
+	timeToFail time.Duration
 }
 
 // Follow starts to follow a replay. Pass the result to [ReplayOptions], and call Stop
 // at the end.
 func Follow(ctx context.Context, s broker.Sifter, replay string) (*Following, error) {
-	f := &Following{replayID: replay, stop: func() {}, fates: map[string]*Fate{}, elsewhere: map[string]int{}, updated: make(chan struct{}, 1)}
+	f := &Following{
+		replayID: replay, stop: func() {}, fates: map[string]*Fate{}, elsewhere: map[string]int{}, updated: make(chan struct{}, 1),
+		byIdentity: map[string][]string{}, kept: map[string]int{}, targets: map[string]*outcome.Target{},
+	}
 	if watcher, can := s.(broker.Watcher); can {
 		stop, err := watcher.Watch(ctx, replay, f.handleReport)
 		if err != nil {
@@ -105,21 +121,50 @@ func (f *Following) copyID(m *broker.Stored) string {
 	return fmt.Sprintf("%d:%s#%d", f.scanNumber, m.Queue, m.Position+1)
 }
 
-// add follows a copy of m, and marks the copy in stamp.
-func (f *Following) add(m *broker.Stored, queue string, stamp map[string]any) {
+// add follows a copy of m, and marks the copy in the stamp of a.
+func (f *Following) add(m *broker.Stored, queue string, a broker.Action) {
 	if f == nil {
 		return
 	}
 	fate := &Fate{Type: "fate", MessageID: m.Message.ID, Position: m.Position + 1, Queue: queue, End: EndUnknown}
 	if m.Capture != nil {
 		fate.ID = m.Capture.ID
+	} else if m.Message.ID == "" {
+		fate.ID = LibraryID(m)
 	}
-	fate.reason, fate.Before = failureReason(m)
+	fate.Before = latestError(m)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	name := f.copyID(m)
-	stamp[broker.HeaderWatched] = name
+	a.Stamp[broker.HeaderWatched] = name
 	f.fates[name], f.order = fate, append(f.order, name)
+	if id := outcome.Identity(m, LibraryID(m)); id != "" {
+		f.byIdentity[id] = append(f.byIdentity[id], name)
+	}
+	if !parkedByHoldfast(m) && slices.Contains(PossibleSources(m), a.Target.Queue) {
+		fate.returnsTo = m.Queue
+		f.expectSilence(m, a)
+	}
+}
+
+// expectSilence prepares for a copy whose success nobody reports. The lock is held.
+func (f *Following) expectSilence(m *broker.Stored, a broker.Action) {
+	target := cmp.Or(f.targets[a.Target.Queue], &outcome.Target{Queue: a.Target.Queue})
+	target.Expires = target.Expires || a.Expiration > 0
+	f.targets[target.Queue] = target
+	e := NewEntry(m, Detail{NoGroup: true})
+	failure := outcome.Failure{Began: cmp.Or(e.FirstFailedAt, e.Timestamp), Ended: e.FailedAt, Attempts: e.Attempt, Replayed: e.Replays > 0}
+	f.timeToFail = max(f.timeToFail, failure.TimeToRepeat())
+}
+
+// endScan records what a scan has left in its queue.
+func (f *Following) endScan(queue string, result Outcome) {
+	if f == nil {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.kept[queue] = result.Kept()
 }
 
 // forget stops following m, because its copy did not arrive.
@@ -132,28 +177,15 @@ func (f *Following) forget(m *broker.Stored) {
 	delete(f.fates, f.copyID(m))
 }
 
-// failureReason returns why m is in its queue. A dead letter may still carry the error of an earlier failure.
-func failureReason(m *broker.Stored) (reason, text string) {
+// latestError returns "" if the last failure of m has recorded none. A dead letter may still carry an earlier one.
+func latestError(m *broker.Stored) string {
 	switch f := libraryRecord(m); {
 	case f.Error != "":
-		return m.DeadLettered, f.Error
-	case m.DeadLettered != "":
-		return m.DeadLettered, ""
-	case m.Capture != nil && m.Capture.Reason == "" && strings.HasPrefix(m.Capture.Error, fingerprint.NoError): // see preserveGroup
-		reason, _, _ = strings.Cut(strings.TrimPrefix(m.Capture.Error, fingerprint.NoError), ",")
-		return reason, ""
-	case m.Capture != nil:
-		return string(m.Capture.Reason), m.Capture.Error
+		return f.Error
+	case m.DeadLettered != "", m.Capture == nil, strings.HasPrefix(m.Capture.Error, fingerprint.NoError): // see preserveGroup
+		return ""
 	}
-	return "", ""
-}
-
-// groupOf is the group of a failure. Its reason counts where there is no text.
-func groupOf(reason, text string) string {
-	if text == "" {
-		return reason
-	}
-	return broker.Fingerprint(text)
+	return m.Capture.Error
 }
 
 // handleReport handles a report from a consumer.
@@ -176,16 +208,16 @@ func (f *Following) handleReport(n broker.News) {
 	case broker.FateDiscard.String():
 		f.recordEnd(n.Copy, EndDiscarded, n.Error)
 	case broker.FatePark.String():
-		f.recordFailure(n.Copy, string(n.Reason), n.Error)
+		f.recordFailure(n.Copy, n.Error)
 	default:
 		f.recordEnd(n.Copy, EndWaiting, n.Error)
 	}
 }
 
 // recordFailure records that a message is kept for a human again. The lock is held.
-func (f *Following) recordFailure(name, reason, text string) {
+func (f *Following) recordFailure(name, text string) {
 	end := EndOther
-	if fate := f.fates[name]; fate != nil && groupOf(fate.reason, fate.Before) == groupOf(reason, text) {
+	if fate := f.fates[name]; fate != nil && outcome.SameCause(fate.Before, text) {
 		end = EndSame
 	}
 	f.recordEnd(name, end, text)
@@ -236,45 +268,12 @@ func (f *Following) Fates() []Fate {
 	return all
 }
 
-const (
-	// depthPollInterval is how often Wait checks the depth of the queues while no consumer reports.
-	depthPollInterval = 2 * time.Second
-
-	// maxInterimScans limits how often Wait reads their messages meanwhile, because reading can have a cost.
-	maxInterimScans = 2
-)
-
-// Wait waits until something has happened to every message, for at most patience. places are the queues in
-// which messages end up when they fail again. told is called when an outcome changes, and may be nil.
-func (f *Following) Wait(ctx context.Context, s broker.Sifter, places []string, patience time.Duration, told func()) error {
-	scanner := &failedCopyScanner{Following: f, sifter: s, queues: places, depths: map[string]int{}}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	tick := time.NewTicker(depthPollInterval)
-	defer tick.Stop()
-	for f.hasPending() {
-		select {
-		case <-f.updated:
-			if told != nil {
-				told()
-			}
-		case <-tick.C:
-			if f.noReports() && scanner.scans < maxInterimScans {
-				if err := scanner.scanChanged(ctx); err != nil && ctx.Err() == nil {
-					return err
-				}
-			}
-		case <-ctx.Done():
-			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalScanTimeout)
-			defer cancel()
-			return scanner.scanChanged(last)
-		}
-	}
-	return nil
+// Silence is how long the copies must go without a failure for [EndTaken]. It is 0 if none can end that way.
+func (f *Following) Silence() time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.timeToFail
 }
-
-// finalScanTimeout limits the scan at the end of Wait.
-const finalScanTimeout = 30 * time.Second
 
 func (f *Following) hasPending() bool {
 	ends := f.Ends()
@@ -285,60 +284,4 @@ func (f *Following) noReports() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return !f.hasReports
-}
-
-// failedCopyScanner searches queues whose depth has changed for replayed messages that failed again.
-type failedCopyScanner struct {
-	*Following
-	sifter broker.Sifter
-	queues []string
-	depths map[string]int // at their last scan
-	scans  int
-}
-
-func (sc *failedCopyScanner) scanChanged(ctx context.Context) error {
-	for _, queueName := range sc.queues {
-		depth, err := sc.sifter.Depth(ctx, queueName)
-		switch {
-		case broker.Permanent(err): // the queue does not exist yet, or we may not read it
-			continue
-		case err != nil:
-			return err
-		case depth.Messages == sc.depths[queueName] && (!depth.Approximate || depth.Charge != ""):
-			continue
-		}
-		sc.scans++
-		sc.depths[queueName] = depth.Messages
-		if _, err := List(ctx, sc.sifter, Place{Queue: queueName}, ListOptions{}, sc.visit); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (sc *failedCopyScanner) visit(m *broker.Stored) error {
-	if ReplayID(m) != sc.replayID {
-		return nil
-	}
-	reason, text := failureReason(m)
-	name := textOf(replayHeader(m, broker.HeaderWatched))
-	sc.mu.Lock()
-	defer sc.mu.Unlock()
-	fate := sc.fates[name]
-	if fate == nil || failedElsewhere(m, fate.Queue) {
-		return nil
-	}
-	fate.Found = m.Queue
-	if isDeadLettered(m) && text == "" && reason == fate.reason {
-		sc.recordEnd(name, EndSame, "") // there is no new error to compare
-		return nil
-	}
-	sc.recordFailure(name, reason, text)
-	return nil
-}
-
-// failedElsewhere reports whether m has certainly failed in another queue.
-func failedElsewhere(m *broker.Stored, queue string) bool {
-	from := originOf(m)
-	return from.Queue != "" && from.Queue != queue && !from.queueUnconfirmed
 }

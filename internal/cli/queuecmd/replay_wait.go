@@ -24,7 +24,7 @@ import (
 )
 
 func addWait(cmd *cobra.Command, wait *time.Duration) {
-	cmd.Flags().DurationVar(wait, "wait", 0, "wait for this `TIME` at most, and report each message's result in the output and the exit code; --wait alone means 5m")
+	cmd.Flags().DurationVar(wait, "wait", 0, "wait for this `TIME` at most, and report each message's result in the output and the exit code; --wait alone means 5m, or as long as another library takes to fail")
 	cmd.Flags().Lookup("wait").NoOptDefVal = cmdutil.DefaultWait.String()
 }
 
@@ -85,6 +85,12 @@ func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id stri
 	defer p.Stop()
 	if ctx.Err() != nil || len(p.Fates()) == 0 {
 		return done
+	}
+	if silence := p.Silence(); silence > 0 {
+		p.Notef("their consumer may report nothing, so a copy counts as taken if it leaves its queue and does not fail within %v", silence)
+		if slices.Contains(p.Args, "--wait") { // without a time of its own
+			p.wait = max(p.wait, silence+time.Minute)
+		}
 	}
 	p.Notef("waiting up to %v for their results; Ctrl-C only stops the waiting", p.wait)
 	line := p.NewProgress("", 0)
@@ -157,7 +163,7 @@ func (p *replayWatcher) locate(ctx context.Context, b app.Broker, f triage.Fate)
 func (p *replayWatcher) printFailures() {
 	listed := 0
 	for _, f := range p.Fates() {
-		if f.End == triage.EndProcessed || f.End == triage.EndUnknown {
+		if f.End == triage.EndProcessed || f.End == triage.EndTaken || f.End == triage.EndUnknown {
 			continue
 		}
 		if listed++; listed > maxListedMessages {
@@ -188,6 +194,7 @@ func messageName(f triage.Fate) string { return cmp.Or(f.ID, f.MessageID) }
 
 var resultNames = map[triage.End]string{
 	triage.EndProcessed: "processed",
+	triage.EndTaken:     "taken without a new failure",
 	triage.EndDiscarded: "discarded by its handler",
 	triage.EndSame:      "failed again for the same reason",
 	triage.EndOther:     "failed for another reason",
@@ -198,8 +205,8 @@ var resultNames = map[triage.End]string{
 // resultsText counts the results. The four main ones are listed even if they are zero.
 func resultsText(ends map[triage.End]int) string {
 	var parts []string
-	for _, end := range []triage.End{triage.EndProcessed, triage.EndDiscarded, triage.EndSame, triage.EndOther, triage.EndWaiting, triage.EndUnknown} {
-		always := end != triage.EndDiscarded && end != triage.EndWaiting
+	for _, end := range []triage.End{triage.EndProcessed, triage.EndTaken, triage.EndDiscarded, triage.EndSame, triage.EndOther, triage.EndWaiting, triage.EndUnknown} {
+		always := end != triage.EndTaken && end != triage.EndDiscarded && end != triage.EndWaiting
 		if n := ends[end]; n > 0 || always {
 			parts = append(parts, fmt.Sprintf("%s %d", resultNames[end], n))
 		}

@@ -1,0 +1,193 @@
+package triage
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/outcome"
+)
+
+const (
+	// depthPollInterval is how often Wait checks the depth of the queues while no consumer reports.
+	depthPollInterval = 2 * time.Second
+
+	// maxInterimScans limits how often Wait reads their messages meanwhile, where reading has a cost.
+	maxInterimScans = 2
+
+	// finalScanTimeout limits the scan at the end of Wait.
+	finalScanTimeout = 30 * time.Second
+)
+
+// Wait waits until something has happened to every message, for at most patience. places are the queues in
+// which messages end up when they fail again. told is called when an outcome changes, and may be nil.
+func (f *Following) Wait(ctx context.Context, s broker.Sifter, places []string, patience time.Duration, told func()) error {
+	w := &replayWait{
+		Following: f, sifter: s, places: places, depths: map[string]int{}, watched: map[string]bool{},
+		silence: outcome.Silence{SentAt: time.Now(), Patience: f.Silence()},
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	tick := time.NewTicker(depthPollInterval)
+	defer tick.Stop()
+	for f.hasPending() {
+		select {
+		case <-f.updated:
+			if told != nil {
+				told()
+			}
+		case <-tick.C:
+			if err := w.poll(ctx); err != nil && ctx.Err() == nil {
+				return err
+			}
+		case <-ctx.Done():
+			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalScanTimeout)
+			defer cancel()
+			return w.scanPlaces(last, w.hasChanged)
+		}
+	}
+	return nil
+}
+
+// replayWait finds out what consumers do not report. It searches the places for copies that failed again, and watches
+// the targets.
+type replayWait struct {
+	*Following
+	sifter broker.Sifter
+
+	places   []string
+	depths   map[string]int  // at their last scan
+	watched  map[string]bool // their last scan was complete, and nobody else has been seen to take messages from them
+	consumed []string
+	scans    int
+	scanAt   time.Time
+
+	silence   outcome.Silence
+	concluded bool
+}
+
+func (w *replayWait) poll(ctx context.Context) error {
+	if !w.noReports() || w.concluded {
+		return nil
+	}
+	if !w.silencePassed(ctx) {
+		return w.scanPlaces(ctx, w.isDue)
+	}
+	if err := w.scanPlaces(ctx, func(string, broker.Depth) bool { return true }); err != nil {
+		return err
+	}
+	w.concluded = true
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for name, fate := range w.fates {
+		if fate.End == EndUnknown && !w.hasReports && w.watched[fate.returnsTo] {
+			w.recordEnd(name, EndTaken, "")
+		}
+	}
+	return nil
+}
+
+func (w *replayWait) silencePassed(ctx context.Context) bool {
+	var seen []outcome.Target
+	var redelivers time.Duration
+	for _, t := range w.targets {
+		depth, err := w.sifter.Depth(ctx, t.Queue)
+		t.At = time.Now()
+		t.Trouble = depth.Unread
+		t.Detour = depth.Detour
+		t.Expires = t.Expires || depth.Keeps > 0
+		t.Ready = depth.Messages
+		t.Consumers = depth.Consumers
+		switch {
+		case err != nil, depth.Retained:
+			t.Trouble = "its backlog is not known"
+		case depth.Blind:
+			t.Consumers = -1
+		case t.Ready == 0 && t.Consumers == 0:
+			t.EmptyAt = t.At
+		}
+		redelivers = max(redelivers, depth.Redelivers)
+		seen = append(seen, *t)
+	}
+	return len(seen) > 0 && w.silence.Observe(time.Now(), w.silence.Patience+min(redelivers, outcome.Timeout), seen)
+}
+
+func (w *replayWait) hasChanged(place string, d broker.Depth) bool {
+	return d.Messages != w.depths[place] || d.Approximate && d.Charge == ""
+}
+
+// isDue lets free scans go on, with ever longer pauses.
+func (w *replayWait) isDue(place string, d broker.Depth) bool {
+	free := d.Charge == "" && !d.Approximate && time.Since(w.scanAt) > time.Duration(w.scans)*depthPollInterval
+	return w.hasChanged(place, d) && (w.scans < maxInterimScans || free)
+}
+
+func (w *replayWait) scanPlaces(ctx context.Context, due func(string, broker.Depth) bool) error {
+	for _, place := range w.places {
+		w.watched[place] = false
+		depth, err := w.sifter.Depth(ctx, place)
+		switch {
+		case broker.Permanent(err): // the queue does not exist yet, or we may not read it
+			continue
+		case err != nil:
+			return err
+		case depth.Consumers > 0 && !depth.Retained && !slices.Contains(w.consumed, place):
+			w.consumed = append(w.consumed, place)
+		}
+		if !due(place, depth) {
+			continue
+		}
+		if err := w.scan(ctx, place); err != nil {
+			return err
+		}
+		w.depths[place] = depth.Messages
+	}
+	return nil
+}
+
+// sighting is a dead letter that may be the copy with this name.
+type sighting struct{ name, text string }
+
+func (w *replayWait) scan(ctx context.Context, place string) error {
+	w.scans++
+	var marked, alike []sighting
+	matches := map[string]int{}
+	total := 0
+	result, err := List(ctx, w.sifter, Place{Queue: place}, ListOptions{}, func(m *broker.Stored) error {
+		total++
+		s := sighting{text: latestError(m)}
+		if ReplayID(m) == w.replayID {
+			s.name = textOf(replayHeader(m, broker.HeaderWatched))
+			marked = w.appendIfOwn(marked, m, s)
+		} else if id := outcome.Identity(m, LibraryID(m)); matches[id] < len(w.byIdentity[id]) {
+			s.name = w.byIdentity[id][matches[id]]
+			before := len(alike)
+			alike = w.appendIfOwn(alike, m, s)
+			matches[id] += len(alike) - before
+		}
+		return nil
+	})
+	w.scanAt = time.Now()
+	w.watched[place] = result.Incomplete == "" && result.Gone == 0 && !slices.Contains(w.consumed, place)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	arrived := max(total-len(marked)-w.kept[place], 0) // an equal letter may have been there all along
+	for _, s := range append(marked, alike[:min(arrived, len(alike))]...) {
+		w.fates[s.name].Found = place
+		w.recordFailure(s.name, s.text)
+	}
+	return err
+}
+
+// appendIfOwn leaves out a message that has certainly failed in another queue than the copy went to.
+func (w *replayWait) appendIfOwn(all []sighting, m *broker.Stored, s sighting) []sighting {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	from := originOf(m)
+	fate := w.fates[s.name]
+	if fate == nil || from.Queue != "" && from.Queue != fate.Queue && !from.queueUnconfirmed {
+		return all
+	}
+	return append(all, s)
+}

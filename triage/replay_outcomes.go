@@ -174,7 +174,11 @@ func (f *Following) forget(m *broker.Stored) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.fates, f.copyID(m))
+	name := f.copyID(m)
+	delete(f.fates, name)
+	if id := outcome.Identity(m, LibraryID(m)); id != "" {
+		f.byIdentity[id] = slices.DeleteFunc(f.byIdentity[id], func(other string) bool { return other == name })
+	}
 }
 
 // latestError returns "" if the last failure of m has recorded none. A dead letter may still carry an earlier one.

@@ -146,48 +146,53 @@ func (w *replayWait) scanPlaces(ctx context.Context, due func(string, broker.Dep
 	return nil
 }
 
-// sighting is a dead letter that may be the copy with this name.
-type sighting struct{ name, text string }
+// sighting is a dead letter that may be a copy.
+type sighting struct {
+	key   string // the name of the copy, or else its identity
+	error string
+	from  provenance
+}
 
 func (w *replayWait) scan(ctx context.Context, place string) error {
 	w.scans++
 	var marked, alike []sighting
-	matches := map[string]int{}
-	total := 0
+	arrived := -w.kept[place] // without the headers of this replay
 	result, err := List(ctx, w.sifter, Place{Queue: place}, ListOptions{}, func(m *broker.Stored) error {
-		total++
-		s := sighting{text: latestError(m)}
 		if ReplayID(m) == w.replayID {
-			s.name = textOf(replayHeader(m, broker.HeaderWatched))
-			marked = w.appendIfOwn(marked, m, s)
-		} else if id := outcome.Identity(m, LibraryID(m)); matches[id] < len(w.byIdentity[id]) {
-			s.name = w.byIdentity[id][matches[id]]
-			before := len(alike)
-			alike = w.appendIfOwn(alike, m, s)
-			matches[id] += len(alike) - before
+			marked = append(marked, sighting{textOf(replayHeader(m, broker.HeaderWatched)), latestError(m), originOf(m)})
+			return nil
+		}
+		arrived++
+		if id := outcome.Identity(m, LibraryID(m)); w.byIdentity[id] != nil {
+			alike = append(alike, sighting{id, latestError(m), originOf(m)})
 		}
 		return nil
 	})
 	w.scanAt = time.Now()
-	w.watched[place] = result.Incomplete == "" && result.Gone == 0 && !slices.Contains(w.consumed, place)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	arrived := max(total-len(marked)-w.kept[place], 0) // an equal letter may have been there all along
-	for _, s := range append(marked, alike[:min(arrived, len(alike))]...) {
-		w.fates[s.name].Found = place
-		w.recordFailure(s.name, s.text)
+	w.watched[place] = result.Incomplete == "" && result.Gone == 0 && arrived >= 0 && !slices.Contains(w.consumed, place)
+	for _, s := range marked {
+		w.recordSighting(s.key, place, s)
+	}
+	matched := map[string]int{}
+	for _, s := range slices.Backward(alike) { // an earlier one may have been there all along
+		names := w.byIdentity[s.key][matched[s.key]:]
+		if arrived > 0 && len(names) > 0 && w.recordSighting(names[0], place, s) {
+			matched[s.key]++
+			arrived--
+		}
 	}
 	return err
 }
 
-// appendIfOwn leaves out a message that has certainly failed in another queue than the copy went to.
-func (w *replayWait) appendIfOwn(all []sighting, m *broker.Stored, s sighting) []sighting {
+// recordSighting reports false for a message that has certainly failed in another queue than the copy went to.
+func (w *replayWait) recordSighting(name, place string, s sighting) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	from := originOf(m)
-	fate := w.fates[s.name]
-	if fate == nil || from.Queue != "" && from.Queue != fate.Queue && !from.queueUnconfirmed {
-		return all
+	fate := w.fates[name]
+	if fate == nil || s.from.Queue != "" && s.from.Queue != fate.Queue && !s.from.queueUnconfirmed {
+		return false
 	}
-	return append(all, s)
+	fate.Found = place
+	w.recordFailure(name, s.error)
+	return true
 }

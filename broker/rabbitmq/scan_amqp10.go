@@ -54,7 +54,7 @@ func (p *propertyReader) restore(ctx context.Context, m *broker.Stored) bool {
 	if m.DeadLettered == "" || m.Capture != nil || m.Message.Headers[dlqformat.AMQP10Properties] != nil {
 		return true
 	}
-	shows := dlqformat.HidesProperties(letterOf(m), m.Message.ReplyTo, nil)
+	shows := dlqformat.HidesProperties(letterOf(m), nil)
 	if !shows && !p.broker.expectsAMQP10(ctx, p.queue) {
 		return true
 	}

@@ -30,7 +30,7 @@ var amqp10 = library{
 
 // HidesProperties reports whether RabbitMQ's dead letter l shows that it was sent over AMQP 1.0, and lacks
 // [AMQP10Properties]. Read over AMQP 0.9.1, it has no subject. A copy that Holdfast has made has nothing more to lose.
-func HidesProperties(l DeadLetter, replyTo string, native map[string]string) bool {
+func HidesProperties(l DeadLetter, native map[string]string) bool {
 	h := table(l.Headers)
 	if !h.has("x-death") || h.has(AMQP10Properties) || h.has("x-holdfast-id") {
 		return false
@@ -40,7 +40,7 @@ func HidesProperties(l DeadLetter, replyTo string, native map[string]string) boo
 			return true
 		}
 	}
-	return native[hiddenKey] != "" || l.Type == AMQP10Type || strings.HasPrefix(replyTo, "/queues/") || strings.HasPrefix(replyTo, "/exchanges/")
+	return native[hiddenKey] != "" || l.Type == AMQP10Type
 }
 
 // WithHiddenProperties returns a copy of native for a message that is known to have such properties, but not which.

@@ -61,7 +61,7 @@ func wantSubjects(t *testing.T, messages []*broker.Stored, want string) {
 	got := ""
 	for _, m := range messages {
 		_, subject, _ := strings.Cut(fmt.Sprint(m.Message.Headers[dlqformat.AMQP10Properties]), "subject-")
-		if dlqformat.HidesProperties(dlqformat.DeadLetter{Headers: m.Message.Headers}, "", m.Native) {
+		if dlqformat.HidesProperties(dlqformat.DeadLetter{Headers: m.Message.Headers}, m.Native) {
 			subject += "hidden"
 		}
 		got += subject + "|"

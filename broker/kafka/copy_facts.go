@@ -120,7 +120,7 @@ func (i *copyInspector) superseded(ctx context.Context, m *broker.Stored, target
 	}
 	original := recordPosition(m.Message)
 	if original.Topic != to.name {
-		original = dlqformat.KafkaSourceOf(m.Message.Headers)
+		original = dlqformat.DeadLetter{Headers: m.Message.Headers, Body: m.Message.Body}.KafkaSource()
 	}
 	return topic.hasNewer(ctx, key, m.FreshBody(), original)
 }

@@ -125,7 +125,13 @@ func wrapperRefusal(l DeadLetter) string {
 	if lib, _ := libraryOf(l); lib.name != "" || l.DeadLettered || slices.Contains(InUse().Payload, wholeBody) {
 		return ""
 	}
-	if w := readWrapper(l); w.error != nil && len(w.payloadCandidates()) > 0 {
+	h := table(l.Headers)
+	if h.has("x-holdfast-id") || withCustom(Record{}, h).Error != "" { // the headers tell of its failure
+		return ""
+	}
+	w := readWrapper(l)
+	delete(w.fields, "reason") // many events have one
+	if w.fields.first(errorFields...) != nil && len(w.payloadCandidates()) > 0 {
 		return "its body has an error beside a payload, so it may be a wrapper" + namePayload
 	}
 	return ""

@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -53,19 +52,19 @@ func originalOf(m *broker.Stored) (id, topic string) {
 	if m.Capture != nil && m.Capture.Reason != "" {
 		return "", ""
 	}
-	at := dlqformat.KafkaSourceOf(m.Message.Headers)
+	at := letterOf(m).KafkaSource()
 	if at.Topic == "" || at.Partition < 0 || at.Offset < 0 {
 		return triage.CopyID(m), ""
 	}
 	h := sha256.New() // with the content, because a topic that is made anew uses its offsets again
 	fmt.Fprintf(h, "%q %d %d %q", at.Topic, at.Partition, at.Offset, m.Message.Origin.Key)
-	h.Write(m.Message.Body)
+	h.Write(m.FreshBody())
 	return string(h.Sum(nil)), at.Topic
 }
 
 // SharedByGroups reports whether other groups of Kafka may have a dead letter of the same record as m.
 func SharedByGroups(m *broker.Stored) bool {
-	return dlqformat.KafkaSourceOf(m.Message.Headers).Topic != ""
+	return letterOf(m).KafkaSource().Topic != ""
 }
 
 func (c *copyTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, facts *queues.Message) error {

@@ -347,6 +347,8 @@ func replayResult(p *failures.Plan) string {
 		add(silent, "without news")
 	case done > 0:
 		add(done, "done, none failed again")
+	case p.Quiet:
+		add(silent, "taken without a new failure")
 	case p.Awaited() > 0:
 		add(silent, "sent, no news yet")
 	default:

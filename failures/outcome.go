@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/outcome"
 	"github.com/holdfast-mq/holdfast/internal/searchindex"
 )
 
@@ -36,7 +37,7 @@ func outcomesFromArrivals(t *tx, parsed []*parsedMessage) (all []replayOutcome) 
 	for _, r := range parsed {
 		e := &r.entry
 		id := e.ReplayID
-		if id == "" && e.Library != "" && e.ID != "" && oneOf(e.OriginQueue, awaited()...) {
+		if id == "" && e.Reason == "" && oneOf(e.OriginQueue, awaited()...) {
 			id = recoverReplayID(t, r)
 		}
 		if id != "" {
@@ -46,11 +47,14 @@ func outcomesFromArrivals(t *tx, parsed []*parsedMessage) (all []replayOutcome) 
 	return all
 }
 
-// recoverReplayID finds a replay by the id that a library has given the message. dramatiq drops all
-// headers when it retries, and a trial would take its failures for silence.
+// recoverReplayID finds a replay whose headers the consumer has dropped. A trial would take such failures for silence.
 func recoverReplayID(t *tx, r *parsedMessage) string {
-	seqs, _ := lookUpTerms(t, []searchindex.Term{searchindex.Field("id", r.entry.ID)}, r.seq, math.MaxInt32)
-	for _, m := range loadStates(t, seqs[:min(len(seqs), 10)]) {
+	term, ok := r.identityTerm()
+	if !ok {
+		return ""
+	}
+	seqs, _ := lookUpTerms(t, []searchindex.Term{term}, r.seq, math.MaxInt32)
+	for _, m := range loadStates(t, seqs[:min(len(seqs), maxEqualLetters)]) {
 		if !oneOf(m.state, Sent, NoNews) {
 			continue
 		}
@@ -59,6 +63,18 @@ func recoverReplayID(t *tx, r *parsedMessage) string {
 		}
 	}
 	return ""
+}
+
+// maxEqualLetters bounds the search for the original of a copy.
+const maxEqualLetters = 1000
+
+// identityTerm finds the messages with the same [outcome.Identity]. Every release has indexed a library's id.
+func (r *parsedMessage) identityTerm() (searchindex.Term, bool) {
+	id := outcome.Identity(r.Stored)
+	if id == r.libraryID {
+		return searchindex.Field("id", id), id != ""
+	}
+	return searchindex.Field("identity", id), id != ""
 }
 
 func (p *planRecord) sentTo(t *tx, seq int64) (queue string) {

@@ -19,6 +19,8 @@ type outcomeTracker struct {
 
 	receiptQueue string
 	signalReady  func() // called once the receipt queue exists, or cannot be made now
+
+	silences map[int64]*silenceWatch // by plan; only watchSilence uses it
 }
 
 func (o *outcomeTracker) collectTaskName() string { return "collecting receipts on " + o.Name }

@@ -134,6 +134,9 @@ type Progress struct {
 	// their outcome yet. Their copies may have arrived.
 	Unconfirmed int64 `json:"unconfirmed,omitempty"`
 
+	// Quiet says that the copies without news have ended as [triage.EndTaken]. A later failure still counts.
+	Quiet bool `json:"quiet,omitempty"`
+
 	Trial Trial `json:"trial,omitzero"`
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/envelope"
 	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/outcome"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -289,16 +290,10 @@ func (pb *planBuilder) countTarget(brokerName string, a broker.Action, r *parsed
 
 // timeToFailAgain is how long the message may take to fail again: see [Request].
 func (r *parsedMessage) timeToFailAgain(receipts bool) time.Duration {
-	began := cmp.Or(r.entry.FirstFailedAt, r.entry.Timestamp)
-	untimed := began.IsZero() || r.entry.Replays > 0 // its first failure was before a replay
-	least := 30 * time.Second
-	if receipts && r.entry.Reason != "" || untimed && r.entry.Attempt > 1 { // by default, Celery retries for nine minutes
-		least = 5 * time.Minute
-	}
-	if untimed {
-		return least
-	}
-	return min(max(r.failedAt.Sub(began).Round(time.Second), least), outcomeTimeout)
+	e := &r.entry
+	return outcome.Failure{
+		Began: cmp.Or(e.FirstFailedAt, e.Timestamp), Ended: r.failedAt, Attempts: e.Attempt, Replayed: e.Replays > 0, Reports: receipts && e.Reason != "",
+	}.TimeToRepeat()
 }
 
 // followRedirect makes a trial listen where the failures of the chosen queue have last arrived,

@@ -90,6 +90,9 @@ func (r *parsedMessage) index(lists *searchindex.Postings, rules redact.Rules) {
 			}
 		}
 	}
+	if term, ok := r.identityTerm(); ok {
+		lists.Add(term, r.seq)
+	}
 	if body.Problem != nil {
 		lists.Add(unreadableBodyTerm, r.seq)
 	}

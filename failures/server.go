@@ -157,6 +157,7 @@ func (s *Server) Run(ctx context.Context) error {
 	for _, b := range s.brokers {
 		w := &outcomeTracker{Broker: b, store: s.store, tasks: s.tasks, receiptQueue: receiptQueue}
 		every(pollInterval, "looking at the queues of "+b.Name, w.pollTargetQueues)
+		every(silenceInterval, "watching finished plans on "+b.Name, w.watchSilence)
 		if len(b.Inboxes) > 0 {
 			every(time.Second, "reading the inboxes of "+b.Name, w.inboxReader(w.perInboxFilters()...))
 			// This finds late copies and those in another queue. It is slower, because some stay without an outcome

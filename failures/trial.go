@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/outcome"
 )
 
 // Trial is the state of a replay's gradual start, since it was last started. It sends one message, then five, then a
@@ -40,8 +42,7 @@ const (
 	trialSteps              = 3
 	sentPerToleratedFailure = 20
 
-	// outcomeTimeout is how long the outcome of a copy may take.
-	outcomeTimeout = 30 * time.Minute
+	outcomeTimeout = outcome.Timeout
 )
 
 func (r *Trial) recordSent(now time.Time) { r.Sent, r.SentAt, r.QuietAt = r.Sent+1, now, time.Time{} }
@@ -151,33 +152,16 @@ func maxRedeliveryTime(targets []Target) (longest time.Duration) {
 // whySilenceIsInconclusive says why silence proves nothing now.
 func (p *planRecord) whySilenceIsInconclusive(t *tx) string {
 	r := &p.Trial
+	silence := outcome.Silence{SentAt: r.SentAt, QuietAt: r.QuietAt, Patience: p.Patience, Heard: r.Heard > 0}
 	for i, target := range withQueueStatus(t, p.Targets) {
-		unconsumed := p.whyUnconsumed(&target, p.Patience/2)
-		switch seen := target.Seen; {
-		case !r.Targets[i]:
-		case !seen.At.After(r.SentAt):
-			return "the messages were just sent"
-		case seen.Trouble != "":
-			return seen.Trouble
-		case unconsumed != "":
-			return unconsumed
-		case r.copiesMayBeUnread(seen):
-			return fmt.Sprintf("only a consumer or sidecar of Holdfast gets copies for %s, and none has reported yet", target.Queue)
-		case r.QuietAt.IsZero() && seen.Ready > 0 && (seen.Consumers < 0 || t.now.Sub(r.SentAt) < outcomeTimeout):
-			return fmt.Sprintf("queue %s has a backlog of %d", target.Queue, seen.Ready)
+		if why := silence.WhyInconclusive(p.observed(target)); r.Targets[i] && why != "" {
+			return why
 		}
 	}
-	for _, place := range loadDrainedQueues(t) {
-		if p.Places[place.id] && (!place.Drained || place.Trouble != "") {
-			return fmt.Sprintf("nobody takes failures out of %s now, so a new one would go unnoticed", place.Queue)
-		}
+	if place := p.undrainedPlace(t); place != "" {
+		return fmt.Sprintf("nobody takes failures out of %s now, so a new one would go unnoticed", place)
 	}
 	return ""
-}
-
-// copiesMayBeUnread reports whether nothing shows that anybody reads where the copies wait.
-func (r *Trial) copiesMayBeUnread(seen Sighting) bool {
-	return seen.Detour && r.Heard == 0 && r.QuietAt.IsZero() && seen.Ready != 0
 }
 
 func (r *Trial) addTarget(target int) {

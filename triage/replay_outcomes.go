@@ -138,7 +138,7 @@ func (f *Following) add(m *broker.Stored, queue string, a broker.Action) {
 	name := f.copyID(m)
 	a.Stamp[broker.HeaderWatched] = name
 	f.fates[name], f.order = fate, append(f.order, name)
-	if id := outcome.Identity(m, LibraryID(m)); id != "" {
+	if id := outcome.Identity(m); id != "" {
 		f.byIdentity[id] = append(f.byIdentity[id], name)
 	}
 	if !parkedByHoldfast(m) && slices.Contains(PossibleSources(m), a.Target.Queue) {
@@ -176,7 +176,7 @@ func (f *Following) forget(m *broker.Stored) {
 	defer f.mu.Unlock()
 	name := f.copyID(m)
 	delete(f.fates, name)
-	if id := outcome.Identity(m, LibraryID(m)); id != "" {
+	if id := outcome.Identity(m); id != "" {
 		f.byIdentity[id] = slices.DeleteFunc(f.byIdentity[id], func(other string) bool { return other == name })
 	}
 }

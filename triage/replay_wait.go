@@ -163,7 +163,7 @@ func (w *replayWait) scan(ctx context.Context, place string) error {
 			return nil
 		}
 		arrived++
-		if id := outcome.Identity(m, LibraryID(m)); w.byIdentity[id] != nil {
+		if id := outcome.Identity(m); w.byIdentity[id] != nil {
 			alike = append(alike, sighting{id, latestError(m), originOf(m)})
 		}
 		return nil

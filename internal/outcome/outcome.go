@@ -8,16 +8,20 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // Identity is the same for a dead letter and for its copy when that has failed again. It is for consumers that drop the
-// headers of a replay, as dramatiq and most sites' own code do. It is "" where the headers always stay.
-func Identity(m *broker.Stored, libraryID string) string {
-	switch {
-	case libraryID != "":
-		return libraryID
-	case m.DeadLettered != "", m.Capture != nil && m.Capture.Reason != "":
+// headers of a replay, as dramatiq and most sites' own code do. It is "" where only Holdfast or the broker has moved it.
+func Identity(m *broker.Stored) string {
+	if m.Capture != nil && m.Capture.Reason != "" {
+		return ""
+	}
+	if id := dlqformat.MessageID(m.Message.Headers, m.Message.Body); id != "" {
+		return id
+	}
+	if m.DeadLettered != "" && !dlqformat.WasDelayed(m.Message.Headers) {
 		return ""
 	}
 	sum := sha256.Sum256(m.FreshBody())

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/filter"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -221,7 +222,7 @@ func (p *preview) add(m *broker.Stored) {
 	}
 	if p.shown <= failures.Samples && !p.r.JSON() {
 		e := triage.NewEntry(m, triage.Detail{})
-		failure, _, _ := strings.Cut(e.Error, "\n")
+		failure := fingerprint.Line(e.Error)
 		p.r.Notef("  such as #%d %s key %q%s", e.Position, render.Printable(render.OrDash(triage.Name(m))), e.Key, render.UnlessZero(": ", render.Printable(broker.CutText(failure, 80))))
 	}
 }

@@ -185,7 +185,11 @@ var planStateNames = map[failures.State]string{failures.Waiting: "undone", failu
 func progressText(p *failures.Plan) string {
 	var parts []string
 	for _, s := range failures.States() {
-		parts = appendCount(parts, cmp.Or(planStateNames[s], displayName(s)), p.Fates[s])
+		name := cmp.Or(planStateNames[s], displayName(s))
+		if p.Quiet && (s == failures.Sent || s == failures.NoNews) {
+			name = "taken without a new failure"
+		}
+		parts = appendCount(parts, name, p.Fates[s])
 	}
 	var skipped int64
 	for _, n := range p.Skipped {

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/outcome"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -82,7 +82,7 @@ func (p *PlanView) Report(ctx context.Context, watch time.Duration) error {
 
 // inProgress reports whether the plan will change without a person.
 func (p *PlanView) inProgress() bool {
-	return p.Plan.Stage.Active() || p.Plan.Stage == failures.Finished && p.Plan.Awaited() > 0 || p.Plan.Unconfirmed > 0 && p.Snapshot.Served
+	return p.Plan.Stage.Active() || p.Plan.Stage == failures.Finished && p.Plan.Awaited() > 0 && !p.Plan.Quiet || p.Plan.Unconfirmed > 0 && p.Snapshot.Served
 }
 
 func (p *PlanView) watch(ctx context.Context, patience time.Duration) error {
@@ -96,6 +96,9 @@ func (p *PlanView) watch(ctx context.Context, patience time.Duration) error {
 		counting := p.Snapshot.Served && p.Plan.Stage == failures.Trying && !p.Plan.Trial.QuietAt.IsZero()
 		if text := progressText(&p.Plan); text != counts || counting {
 			counts, moved = text, time.Now()
+		}
+		if patience == cmdutil.DefaultWait && p.Plan.Stage == failures.Finished {
+			patience = max(patience, p.Plan.Silence()+time.Minute)
 		}
 		if time.Since(moved) > patience {
 			break
@@ -120,6 +123,9 @@ func (p *PlanView) watch(ctx context.Context, patience time.Duration) error {
 func (p *PlanView) resultError(ctx context.Context) error {
 	plan := &p.Plan
 	ends := map[triage.End]int{triage.EndUnknown: int(plan.Awaited() + plan.Fates[failures.NoNews])}
+	if plan.Quiet {
+		ends[triage.EndUnknown] = int(plan.Fates[failures.Retrying])
+	}
 	other, err := p.countOtherFailures(ctx)
 	if err != nil {
 		return err
@@ -157,11 +163,12 @@ func (p *PlanView) countOtherFailures(ctx context.Context) (n int, err error) {
 		numbers, causes := []int64{0}, map[int64]string{} // without any number, a filter selects all
 		for _, i := range items.Items {
 			if i.ChangedBy == i.Plan && p.countsAsFailed(i.State) && i.Note != "" {
-				numbers, causes[i.Number] = append(numbers, i.Number), broker.Fingerprint(i.Note)
+				numbers = append(numbers, i.Number)
+				causes[i.Number] = i.Note
 			}
 		}
 		err = p.eachSummary(ctx, NumberFilter(numbers...).And("state", "all"), func(m failures.Summary) {
-			if broker.Fingerprint(m.Error) != causes[m.Number] {
+			if !outcome.SameCause(m.Error, causes[m.Number]) {
 				n++
 			}
 		})

@@ -3,11 +3,13 @@ package failures
 import (
 	"testing"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/outcome"
 )
 
 func TestATrialToleratesOnlyAShortBacklogBetweenPolls(t *testing.T) {
 	var p planRecord
-	p.Trial.SentAt = time.Unix(0, 0)
+	silence := outcome.Silence{SentAt: time.Unix(0, 0), QuietAt: time.Unix(1, 0), Patience: 2 * time.Second}
 	var target Target
 	for i, look := range []struct {
 		ready int
@@ -16,7 +18,7 @@ func TestATrialToleratesOnlyAShortBacklogBetweenPolls(t *testing.T) {
 		seen := Sighting{At: time.Unix(int64(i+1), 0), Ready: look.ready}
 		seen.EmptyAt = seen.emptyAt(target.Seen.EmptyAt)
 		target.Seen = seen
-		if why := p.whyUnconsumed(&target, time.Second); (why != "") != look.waits {
+		if why := silence.WhyInconclusive(p.observed(target)); (why != "") != look.waits {
 			t.Errorf("look %d, %+v: %q", i, look, why)
 		}
 	}

@@ -51,11 +51,19 @@ func (c *client) serviceConfig(attempts int) aws.Config {
 	conf.Retryer = func() aws.Retryer {
 		return retry.NewStandard(func(o *retry.StandardOptions) {
 			o.MaxAttempts = attempts
-			o.Backoff = retry.BackoffDelayerFunc(func(int, error) (time.Duration, error) { return quotaPeriod, nil })
+			o.Backoff = retry.BackoffDelayerFunc(serviceBackoff)
 			o.RateLimiter = ratelimit.None // the search of a large account is throttled again and again
 		})
 	}
 	return conf
+}
+
+// serviceBackoff waits for a new quota. Without an answer it waits less, so that a wrong address is reported soon.
+func serviceBackoff(_ int, err error) (time.Duration, error) {
+	if statusOf(err) == 0 {
+		return quotaPeriod / 10, nil
+	}
+	return quotaPeriod, nil
 }
 
 // sharedHTTPClient keeps the SDK from giving each client connections of its own.

@@ -207,6 +207,7 @@ func (i *importRun) importLine(ctx context.Context, line []byte) error {
 // storedOf returns the message of a line as it was in its queue.
 func storedOf(e Entry, m *broker.Message) *broker.Stored {
 	s := &broker.Stored{Message: new(*m), Queue: e.Queue, DeadLettered: e.DeadLettered, Hearsay: e.OriginHearsay}
+	s.Native = dlqformat.WithBoundQueues(nil, append([]string{e.OriginQueue}, e.PossibleQueues...))
 	s.Message.Origin = broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}
 	s.Capture, _ = broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
 	return s

@@ -19,7 +19,7 @@ func FactsOf(m *broker.Stored, a broker.Action, secrets sensitive.Rule) queues.M
 		OtherNamespace: m.OtherNamespace,
 	}
 	facts.Origins = originsOf(m, a.Target.Queue)
-	if a.Fresh && (m.Capture == nil || m.Capture.Reason == "") {
+	if m.Capture == nil || m.Capture.Reason == "" {
 		letter := letterOf(m)
 		facts.StuckCounter = dlqformat.StuckCounter(letter)
 		facts.Dropped = dlqformat.PayloadOf(letter).Dropped

@@ -59,6 +59,9 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 			if v.drained(q.Name) {
 				evidence = append(evidence, "the failure store has not taken them yet: holdfast serve is behind, or does not run")
 			}
+			if role == RoleDead && v.onlyNamedForFailures(q.Name) {
+				evidence = append(evidence, "only its name says that they have failed: if they are events for a service, that service is down")
+			}
 			if len(evidence) == 0 {
 				evidence = []string{"the doctor sees no consumer"}
 			}

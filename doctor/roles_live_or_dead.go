@@ -60,11 +60,13 @@ func (v *vhost) onwardTargets(queue string) []string {
 // deadByName reports whether a queue is named for failures, and its routes do not contradict that. MassTransit,
 // NServiceBus, Spring and Watermill publish failures there, so that no dead-letter exchange tells.
 func (v *vhost) deadByName(queue string) bool {
-	if !queuename.ForFailures(queue) {
-		return false
-	}
+	return queuename.ForFailures(queue) && (!v.onlyNamedForFailures(queue) || !v.hasOwnFailurePath(queue))
+}
+
+// onlyNamedForFailures reports whether a queue has a name that work queues also have, and gets no dead letters.
+func (v *vhost) onlyNamedForFailures(queue string) bool {
 	exists := func(name string) bool { return v.byName[name] != nil }
-	return queuename.Conventional(queue, exists) || len(v.origins(queue)) > 0 || !v.hasOwnFailurePath(queue)
+	return queuename.ForFailures(queue) && !queuename.Conventional(queue, exists) && len(v.origins(queue)) == 0
 }
 
 // hasOwnFailurePath reports whether somebody expects a consumer of queue to fail. A dead-letter route alone does not

@@ -27,6 +27,9 @@ type MirrorConfig struct {
 	// Find lists the queues. Each refresh calls it again.
 	Find func(context.Context) ([]MirrorSource, error)
 
+	// Unread tells people what the last Find has left out. It must not block, and may be nil.
+	Unread func() []string
+
 	// AcceptCharge allows side effects in the first read, and in no later one.
 	AcceptCharge bool
 
@@ -70,6 +73,9 @@ type MirrorStatus struct {
 	Incomplete int           `json:"incomplete"`        // queues
 	Problem    string        `json:"problem,omitempty"` // why the last refresh could not list the queues
 	Queues     []MirrorQueue `json:"queues"`
+
+	// Unread tells people what is missing from Queues. Each entry counts towards Incomplete.
+	Unread []string `json:"not_read,omitempty"`
 }
 
 // Mirror fills a temporary store with copies of messages that stay in their queues. Its plans find the originals on the
@@ -159,6 +165,10 @@ func (m *Mirror) Status() MirrorStatus {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := MirrorStatus{Reading: m.pending > 0, Problem: m.problem}
+	if m.config.Unread != nil {
+		s.Unread = m.config.Unread()
+		s.Incomplete = len(s.Unread)
+	}
 	for _, queue := range m.queues {
 		q := queue.snapshot().MirrorQueue
 		s.Queues, s.Messages, s.Read = append(s.Queues, q), s.Messages+q.Messages, s.Read+q.Read

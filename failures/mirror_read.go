@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/envelope"
 	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // mirroredQueue keeps the copy of one queue.
@@ -136,7 +137,7 @@ type mirrorRead struct {
 	unseen map[string][]int64 // the waiting copies that the scan has not met yet, by digest
 	batch  []incomingMessage
 
-	batchBytes, seen, secrets int
+	batchBytes, seen, secrets, unrecorded int
 }
 
 func (r *mirrorRead) begin(ctx context.Context, cost string) error {
@@ -156,7 +157,11 @@ func (r *mirrorRead) begin(ctx context.Context, cost string) error {
 
 func (r *mirrorRead) add(ctx context.Context, m *broker.Stored) (keep broker.Action, err error) {
 	if r.check != nil {
-		if err := r.check(m); err != nil {
+		err := r.check(m)
+		if _, live := errors.AsType[*queues.LiveWorkError](err); live {
+			return r.skipUnrecorded(), nil
+		}
+		if err != nil {
 			return keep, err
 		}
 	}
@@ -172,6 +177,15 @@ func (r *mirrorRead) add(ctx context.Context, m *broker.Stored) (keep broker.Act
 		err = r.flush(ctx)
 	}
 	return keep, err
+}
+
+// skipUnrecorded leaves out a message that may be live work. It does not read a long backlog of those to its end.
+func (r *mirrorRead) skipUnrecorded() broker.Action {
+	r.unrecorded++
+	if r.unrecorded > r.seen+batchLimits.Messages {
+		return broker.Action{Verb: broker.VerbStop}
+	}
+	return broker.Action{}
 }
 
 func (r *mirrorRead) flush(ctx context.Context) error {
@@ -200,9 +214,12 @@ func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
 		return err
 	}
 	r.update(func(s *mirrorState) {
-		if r.seen < depth.Messages || depth.Consumers > 0 {
+		switch {
+		case r.unrecorded > 0:
+			s.Problem = "it seems to have live work: messages with no record of a failure are left out. If they have failed, list the queue under unchecked_dead_letters"
+		case r.seen < depth.Messages || depth.Consumers > 0:
 			s.Problem = "another client, such as a replay or holdfast serve, may have messages of this queue"
-		} else if r.secrets > 0 {
+		case r.secrets > 0:
 			s.Problem = "messages that match sensitive_keys are left out"
 		}
 	})

@@ -29,6 +29,9 @@ type Broker struct {
 	Name   string
 	Driver Driver
 
+	// ID lets a command find out whether its URL leads to this broker. It is stored, and may be empty.
+	ID string
+
 	// Queues are the parked and dead-letter queues whose messages the server takes.
 	Queues []string
 
@@ -230,10 +233,21 @@ func (s *Server) prepare(ctx context.Context) (drainers []*queueDrainer, receipt
 		if s.receipts != "" {
 			t.Exec(`INSERT INTO {settings} (name, value) VALUES ('box', $1) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, s.receipts)
 		}
+		s.saveBrokerIDs(t)
 		receiptQueue = receiptQueueName(t)
 		return nil
 	})
 	return drainers, receiptQueue, err
+}
+
+func brokerIDKey(name string) string { return "broker_id_" + name }
+
+func (s *Server) saveBrokerIDs(t *tx) {
+	for name, b := range s.brokers {
+		if b.ID != "" {
+			t.Exec(`INSERT INTO {settings} (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, brokerIDKey(name), b.ID)
+		}
+	}
 }
 
 // Box returns the name of this store's receipt queue: see [broker.Collector]. You need it to remove a store's traces
@@ -262,7 +276,7 @@ func (s *Server) heartbeat(ctx context.Context, drainers []*queueDrainer, stayin
 		t.setCounter(counterServedAt, microsOf(at))
 		byTrouble := map[string][]int64{}
 		for _, d := range drainers {
-			trouble := s.tasks.errorText(d.taskName())
+			trouble := storedTrouble(s.tasks.errorOf(d.taskName()))
 			byTrouble[trouble] = append(byTrouble[trouble], d.queueID)
 		}
 		for trouble, ids := range byTrouble {

@@ -30,7 +30,7 @@ func (pt *periodicTasks) repeat(ctx context.Context, name string, every time.Dur
 		if ctx.Err() != nil {
 			return
 		}
-		if pt.errorText(name) == "" {
+		if pt.errorOf(name) == nil {
 			pause = pollInterval
 		}
 		delay := every
@@ -72,13 +72,10 @@ func (pt *periodicTasks) recordResult(name string, err error) {
 	}
 }
 
-func (pt *periodicTasks) errorText(name string) string {
+func (pt *periodicTasks) errorOf(name string) error {
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
-	if err := pt.failing[name]; err != nil {
-		return err.Error()
-	}
-	return ""
+	return pt.failing[name]
 }
 
 func (pt *periodicTasks) currentErrors() (all error) {

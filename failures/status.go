@@ -3,10 +3,14 @@ package failures
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // Books holds the counters that account for every message that has ever arrived.
@@ -58,7 +62,27 @@ type Place struct {
 	Drained bool   `json:"drained"`
 	Trouble string `json:"trouble,omitempty"`
 
+	// BrokerID is the last [Broker].ID with which a server has started.
+	BrokerID string `json:"-"`
+
+	// Refused is true if the server leaves the queue alone, because it seems to have live work.
+	Refused bool `json:"refused,omitempty"`
+
 	id int64
+}
+
+// refusedCode begins the stored trouble of a refused queue.
+const refusedCode = string(queues.LiveWork) + ": "
+
+// storedTrouble returns the text that the store keeps for the error of a drain.
+func storedTrouble(err error) string {
+	if err == nil {
+		return ""
+	}
+	if _, refused := errors.AsType[*queues.LiveWorkError](err); refused {
+		return refusedCode + err.Error()
+	}
+	return err.Error()
 }
 
 // Backlog is the waiting messages of one source queue that came through one drained queue.
@@ -83,7 +107,7 @@ func (s *Store) Status(ctx context.Context) (status Status, err error) {
 	err = s.db.read(ctx, "reading the status", func(t *tx) error {
 		status = Status{
 			At: t.now, Books: loadCounts(t), Policy: loadPolicy(t), UnreadSince: oldestUnread(t), ServedAt: timeOf(t.counters[counterServedAt]),
-			mirrored: t.mirrored(), Expiring: t.counters[counterExpiring], Places: loadDrainedQueues(t), Backlogs: loadBacklogs(t),
+			mirrored: t.mirrored(), Expiring: t.counters[counterExpiring], Places: withBrokerIDs(t, loadDrainedQueues(t)), Backlogs: loadBacklogs(t),
 		}
 		status.Expiring = min(status.Expiring, status.Books.States[Waiting])
 		status.Served = t.now.Sub(status.ServedAt) < heartbeatTimeout
@@ -134,6 +158,7 @@ func loadDrainedQueues(t *tx) (all []Place) {
 	var p Place
 	var seen time.Time
 	t.Each(`SELECT id, broker, queue, seen_at, trouble FROM {places} ORDER BY id`, nil, sqlArgs{&p.id, &p.Broker, &p.Queue, (*micros)(&seen), &p.Trouble}, func() {
+		p.Trouble, p.Refused = strings.CutPrefix(p.Trouble, refusedCode)
 		p.Drained = t.now.Sub(seen) < heartbeatTimeout
 		all = append(all, p)
 	})
@@ -172,4 +197,15 @@ func (s *Store) Recount(ctx context.Context) (differences []string, err error) {
 		return nil
 	})
 	return differences, err
+}
+
+func withBrokerIDs(t *tx, places []Place) []Place {
+	ids := map[string]string{}
+	for i, p := range places {
+		if _, asked := ids[p.Broker]; !asked {
+			ids[p.Broker] = queryValue[string](t, `SELECT value FROM {settings} WHERE name = $1`, brokerIDKey(p.Broker))
+		}
+		places[i].BrokerID = ids[p.Broker]
+	}
+	return places
 }

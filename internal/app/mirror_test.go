@@ -6,7 +6,6 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
@@ -15,7 +14,7 @@ func TestPrintedConfigKeepsTheHeaderSettings(t *testing.T) {
 	want := dlqformat.Custom{Error: []string{"why", "a: #b"}, Origin: []string{"came-from"}, Counter: []string{"tries"}, Remove: []string{"stale"}}
 	defer dlqformat.Use(want)()
 	defer dlqformat.Use(want)() // a flag and a file may name the same header
-	text := new(ServedBroker).serveConfig([]failures.MirrorQueue{{Queue: "orders.dlq"}})
+	text := new(ServedBroker).serveConfig(&mirrorListing{drainable: []string{"orders.dlq"}})
 	name := filepath.Join(t.TempDir(), "serve.yaml")
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 		t.Fatal(err)

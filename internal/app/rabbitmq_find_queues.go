@@ -1,83 +1,121 @@
 package app
 
 import (
-	"cmp"
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/policies"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// Waiting is a queue in which messages wait for a person, or for the end of a hold.
-type Waiting struct {
-	Queue string
-	Role  doctor.Role // parked, hold, strays or dead
-
-	// Messages is how many there were some seconds ago.
-	Messages int
-
-	// Unacked is how many of them were unacknowledged.
-	Unacked int
-
-	// SafeToBrowse is true if browsing is known not to count towards a delivery limit.
-	SafeToBrowse bool
-
-	// Removals says when the broker removes messages from it, and is empty for never.
-	Removals string
-
-	// Sources are the queues whose dead letters go there, if they were published under the name of their queue.
-	Sources []string
-}
-
-// FindWaiting lists these queues of one virtual host, also the empty ones, through the
-// management API of a RabbitMQ ([ManagementURL]).
-func FindWaiting(ctx context.Context, management, vhost, namespace string) ([]Waiting, error) {
-	f, err := Gather(ctx, GatherConfig{Management: management, VHost: vhost, Broker: Config{Namespace: namespace}})
+// ListRabbitMQ describes the queues of one virtual host for a [queues.Catalog]. It reads the lists of the management
+// API ([ManagementURL]), and none of the history that the doctor asks of single queues.
+func ListRabbitMQ(ctx context.Context, managementURL, vhost, namespace string) ([]queues.FailureQueue, error) {
+	cfg := GatherConfig{Management: managementURL, VHost: vhost, Broker: Config{Namespace: namespace}}.withDefaults()
+	f := &doctor.Facts{}
+	probe := cfg.rabbitMQProbe()
+	fill, err := probe.run(ctx)
 	if err != nil {
-		return nil, err
+		return nil, &MissedError{probe, err}
 	}
-	byQueue, ofAny := unackedByQueue(f.RabbitMQ)
-	browsable, removals := map[string]bool{}, map[string]string{}
+	fill(f)
+	f.Names.Namespaces = discoverNamespaces(f.RabbitMQ, cfg.Broker.Namespace)
+	list := rabbitMQList{facts: f, consumed: f.ConsumedDeadLetters(vhost), exists: map[string]bool{}}
+	list.unacked, list.unackedOfAny = unackedByQueue(f.RabbitMQ)
+	for i := range f.RabbitMQ.Queues {
+		list.exists[f.RabbitMQ.Queues[i].Name] = true
+	}
+	var found []queues.FailureQueue
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
-		browsable[q.Name], removals[q.Name] = safeToBrowse(q), policies.Removals(q)
-	}
-	sources := deadLetterSources(f.RabbitMQ, vhost)
-	consumed := f.ConsumedDeadLetters(vhost)
-	var found []Waiting
-	for _, q := range queueMetrics(f) {
-		role := doctor.Role(q.Role)
-		if consumed[q.Queue] && q.Ready > 0 { // while its consumer keeps up, nothing waits there
-			role = doctor.RoleDead
-		}
-		switch role {
-		case doctor.RoleParked, doctor.RoleHold, doctor.RoleStrays, doctor.RoleDead:
-			taken := min(q.Unacked, byQueue[q.Queue]+ofAny)
-			if !f.RabbitMQ.ListsClients() {
-				taken = q.Unacked
-			}
-			found = append(found, Waiting{
-				Queue: q.Queue, Role: role, Messages: int(q.Messages), Unacked: int(taken),
-				SafeToBrowse: browsable[q.Queue], Removals: removals[q.Queue], Sources: sources[q.Queue],
-			})
+		if hasMeaningfulMetrics(q) {
+			found = append(found, list.describe(q))
+		} else if q.Type == "stream" && (queuename.Unmistakable(q.Name) || len(f.DeadLetterSources(q.VHost, q.Name)) > 0) {
+			err = errors.Join(err, fmt.Errorf("%s is a stream, which Holdfast does not read", q.Name))
 		}
 	}
-	return found, nil
+	return found, err
 }
 
-func deadLetterSources(s *management.Snapshot, vhost string) map[string][]string {
-	t, sources := cmp.Or(doctor.Topologies(s)[vhost], &topology.Topology{}), map[string][]string{}
-	index := topology.NewIndex(t)
-	for _, q := range t.Queues {
-		for _, to := range deadLetterDestinations(index, q.Name, q.Name) {
-			if to != q.Name {
-				sources[to] = append(sources[to], q.Name)
-			}
-		}
+// rabbitMQList turns the doctor's reading of a topology into the catalog's terms, so that the two agree.
+type rabbitMQList struct {
+	facts        *doctor.Facts
+	exists       map[string]bool
+	consumed     map[string]bool // dead-letter queues that have a consumer
+	unacked      map[string]int64
+	unackedOfAny int64
+}
+
+var ownRoles = map[doctor.Role]queues.Role{
+	doctor.RoleParked: queues.RoleParked, doctor.RoleStrays: queues.RoleStrays, doctor.RoleHold: queues.RoleHold, doctor.RoleRung: queues.RoleRetry,
+}
+
+func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
+	out := queues.FailureQueue{
+		Name: q.Name, Role: ownRoles[l.facts.RoleOf(q)], Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true, FreeToBrowse: safeToBrowse(q),
 	}
-	return sources
+	if l.facts.RabbitMQ.ListsClients() {
+		out.Unacked = int(min(q.Unacked, l.unacked[q.Name]+l.unackedOfAny))
+	}
+	if out.Role == "" {
+		l.describeForeign(q, &out)
+	} else {
+		out.Evidence = queues.EvidenceOurs
+		out.Sources = l.sourceOfOwn(q, out.Role)
+	}
+	if out.Role != queues.RoleRetry {
+		out.Removals = policies.Removals(q)
+	}
+	return out
+}
+
+func (l *rabbitMQList) sourceOfOwn(q *management.Queue, role queues.Role) []string {
+	source, known := topology.KeptFor(q.Name)
+	if role == queues.RoleRetry {
+		source, known = q.Arguments.Text(topology.ArgDeadLetterKey)
+	}
+	if !known {
+		return nil
+	}
+	return []string{source}
+}
+
+func (l *rabbitMQList) describeForeign(q *management.Queue, out *queues.FailureQueue) {
+	whyLive, dead := l.facts.LiveOrDead(q.VHost, q.Name)
+	named := queuename.ForFailures(q.Name)
+	out.Sources = l.facts.DeadLetterSources(q.VHost, q.Name)
+	out.Conventional = queuename.Conventional(q.Name, func(owner string) bool { return l.exists[owner] })
+	switch {
+	case named && len(out.Sources) == 0:
+		out.Evidence = queues.EvidenceName
+	case named, dead, l.consumed[q.Name]:
+		out.Evidence = queues.EvidenceRoute
+	}
+	out.Role = l.foreignRole(q, out)
+	if out.Role == "" {
+		out.Live = whyLive
+	} else {
+		out.InUse = whyLive
+	}
+}
+
+func (l *rabbitMQList) foreignRole(q *management.Queue, known *queues.FailureQueue) queues.Role {
+	switch role := l.facts.RoleOf(q); {
+	case role == doctor.RoleDead:
+		return queues.RoleDead
+	case role == doctor.RoleWaiting && known.Conventional:
+		return queues.RoleDead
+	case role == doctor.RoleWaiting && len(known.Sources) > 0:
+		return queues.RoleRetry
+	case (l.consumed[q.Name] || known.Conventional) && q.Ready > 0: // while its consumer keeps up, nothing waits there
+		return queues.RoleDead
+	}
+	return ""
 }
 
 // unackedByQueue bounds the unacknowledged messages of each queue by the counts of the channels. A queue's own count

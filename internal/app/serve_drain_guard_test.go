@@ -28,7 +28,7 @@ func TestDrainGuard_refuses_only_a_consumer_that_stays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for looks, refused := range map[int]bool{2: false, 1000: true} {
 			g := &drainGuard{served: &ServedBroker{}, driver: &consumedDriver{looks: looks}}
-			if _, err := g.classifyQueue(t.Context(), "shop.parked"); (err != nil) != refused {
+			if _, err := g.admit(t.Context(), g.watchConsumers("shop.parked")); (err != nil) != refused {
 				t.Errorf("a consumer for %d looks: %v", looks, err)
 			}
 		}

@@ -88,6 +88,9 @@ func (k *StoreService) Server(ctx context.Context, logger *slog.Logger) (*failur
 	if all != nil {
 		return nil, all
 	}
+	for _, b := range k.Config.Brokers {
+		b.guard.logger = logger
+	}
 	server, err := failures.NewServer(failures.New(db), c)
 	if err != nil {
 		return nil, err
@@ -124,6 +127,7 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 	out = failures.Broker{Name: b.Name, Driver: driver, Rules: shown.Rules, Releases: b.releases()}
 	b.guard = &drainGuard{served: b, broker: opened, driver: driver}
 	out.Drain, out.MissingHint = b.guard.drain, b.deadLettersHint
+	out.ID = string(BrokerIDOf(b.Config.URL))
 	out.Queues, all = b.queuesToDrain(opened)
 	out.Inboxes, err = k.openInboxes(ctx, b)
 	return out, errors.Join(all, err)

@@ -82,7 +82,9 @@ func (k *StoreService) checkBroker(ctx context.Context, b *ServedBroker, say fun
 	if err := CheckReachable(ctx, probe); err != nil {
 		all = errors.Join(all, b.errorf("%w", err))
 	}
-	return errors.Join(all, b.checkDrains(ctx, opened, say), k.checkGrants(ctx, b, opened))
+	all = errors.Join(all, b.checkDrains(ctx, opened, say), k.checkGrants(ctx, b, opened))
+	b.guard.reportLeftOut(ctx, opened.Queues, say)
+	return all
 }
 
 func (k *StoreService) checkGrants(ctx context.Context, b *ServedBroker, opened failures.Broker) error {

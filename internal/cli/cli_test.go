@@ -12,9 +12,9 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // fake runs commands on a broker in memory.
@@ -22,7 +22,7 @@ type fake struct {
 	*membroker.Broker
 	t       *testing.T
 	env     Env
-	waiting []app.Waiting // what a management API tells
+	waiting []queues.FailureQueue // what a management API tells
 }
 
 var now = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
@@ -34,11 +34,11 @@ func newFake(t *testing.T) *fake {
 	for _, q := range []string{"orders", "orders.parked", "orders.hold", "holdfast.parked", "orders.dlq"} {
 		b.DeclareQueue(q)
 	}
-	f := &fake{Broker: b, t: t, waiting: []app.Waiting{
-		{Queue: "holdfast.parked", Role: doctor.RoleParked},
-		{Queue: "orders.dlq", Role: doctor.RoleDead, SafeToBrowse: true},
-		{Queue: "orders.hold", Role: doctor.RoleHold},
-		{Queue: "orders.parked", Role: doctor.RoleParked},
+	f := &fake{Broker: b, t: t, waiting: []queues.FailureQueue{
+		{Name: "holdfast.parked", Role: queues.RoleParked, Evidence: queues.EvidenceOurs, Counted: true},
+		{Name: "orders.dlq", Role: queues.RoleDead, Evidence: queues.EvidenceName, Counted: true, FreeToBrowse: true},
+		{Name: "orders.hold", Role: queues.RoleHold, Evidence: queues.EvidenceOurs, Counted: true},
+		{Name: "orders.parked", Role: queues.RoleParked, Evidence: queues.EvidenceOurs, Counted: true},
 	}}
 	f.env = Env{
 		Getenv: func(name string) string { return map[string]string{"HOLDFAST_BROKER": "amqp://u:secret@h/"}[name] },
@@ -48,8 +48,8 @@ func newFake(t *testing.T) *fake {
 			}
 			return b.Peer(), nil
 		},
-		FindWaiting: func(_ context.Context, management, vhost, namespace string) ([]app.Waiting, error) {
-			if want := "http://u:secret@h:15672"; management != want || vhost != "/" || namespace != "holdfast" {
+		ListRabbitMQ: func(_ context.Context, management, vhost, namespace string) ([]queues.FailureQueue, error) {
+			if vhost != "/" || namespace != "holdfast" {
 				t.Errorf("asked %s for %q in %q", management, namespace, vhost)
 			}
 			return f.waiting, nil

@@ -20,7 +20,7 @@ func (f *fake) sendPlain(queue string) {
 
 func TestServe_leaves_live_work_of_a_service_that_is_down(t *testing.T) {
 	t.Parallel()
-	for queue, why := range map[string]string{"orders": "parks messages in orders.parked", "mail": "no record of a failure"} {
+	for queue, why := range map[string]string{"orders": "parks messages in orders.parked", "mail": "no record of a failure", "payment.failed": "no record of a failure"} {
 		f, _ := newFakeWithConfig(t, "brokers: {default: {dead_letters: ["+queue+"]}}")
 		f.sendPlain(queue)
 		if f.want(f.run("serve", "--check"), cmdutil.ExitUsage, why); t.Failed() {
@@ -36,11 +36,11 @@ func TestServe_leaves_live_work_of_a_service_that_is_down(t *testing.T) {
 
 func TestServe_takes_dead_letters_without_a_record(t *testing.T) {
 	t.Parallel()
-	f, _ := newFakeWithConfig(t, "brokers: {default: {unchecked_dead_letters: [attic], dead_letters: [mail.failed]}}")
+	f, _ := newFakeWithConfig(t, "brokers: {default: {unchecked_dead_letters: [attic], dead_letters: [mail.dlq]}}")
 	f.sendPlain("attic")
-	f.sendPlain("mail.failed")
+	f.sendPlain("mail.dlq")
 	f.startServe()
-	testenv.Eventually(t, time.Minute, "both are taken", func() bool { return len(f.Messages("attic"))+len(f.Messages("mail.failed")) == 0 })
+	testenv.Eventually(t, time.Minute, "both are taken", func() bool { return len(f.Messages("attic"))+len(f.Messages("mail.dlq")) == 0 })
 }
 
 func TestResume_leaves_the_messages_of_a_neighbour(t *testing.T) {

@@ -7,9 +7,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 func TestAQueueThatIsNamedLikeAFilterStaysAQueue(t *testing.T) {
@@ -29,7 +28,7 @@ func TestTheRouteWinsOverAnEmptyQueueWithTheUsualName(t *testing.T) {
 	for _, queue := range []string{"pay", "pay.dlq", "graveyard"} {
 		f.DeclareQueue(queue)
 	}
-	f.waiting = append(f.waiting, app.Waiting{Queue: "graveyard", Role: doctor.RoleDead, SafeToBrowse: true, Sources: []string{"pay"}})
+	f.waiting = append(f.waiting, queues.FailureQueue{Name: "graveyard", Role: queues.RoleDead, Evidence: queues.EvidenceRoute, FreeToBrowse: true, Sources: []string{"pay"}})
 	f.park("graveyard", "rejected", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "pay" })
 	f.want(f.run("parked", "pay"), cmdutil.ExitOK, "are in graveyard", "1 message")
 }

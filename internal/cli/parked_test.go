@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // parkIncident parks messages of two groups in three queues, and holds one more.
@@ -23,7 +24,7 @@ func (f *fake) parkIncident() (vat, refused string) {
 	for _, q := range []string{"bills", "bills.parked"} {
 		f.DeclareQueue(q)
 	}
-	f.waiting = append(f.waiting, app.Waiting{Queue: "bills.parked", Role: "parked"})
+	f.waiting = append(f.waiting, queues.FailureQueue{Name: "bills.parked", Role: "parked", Evidence: queues.EvidenceOurs, Counted: true})
 	failed := func(at, id, source, text string, ago time.Duration) {
 		f.park(at, id, func(c *broker.Capture, m *broker.Message) {
 			c.Origin.Queue, c.Error, c.FailedAt = source, text, now.Add(-ago)
@@ -143,7 +144,7 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 	} {
 		f := newFake(t)
 		vat, refused := f.parkIncident()
-		f.waiting[1].SafeToBrowse = false
+		f.waiting[1].FreeToBrowse = false
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 			return sideEffectBroker{Broker: f.Peer(), depth: depth, only: "orders.dlq"}, nil
 		}
@@ -161,7 +162,7 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 // TestParked_names_the_queue_where_browsing_counts_as_a_delivery, so that those of others are left alone.
 func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T) {
 	f := newFake(t)
-	f.waiting[1].SafeToBrowse = false
+	f.waiting[1].FreeToBrowse = false
 	f.park("orders.dlq", "dead-1", nil)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Charge: "a look is counted"}}, nil
@@ -175,7 +176,7 @@ func TestParked_while_somebody_replays(t *testing.T) {
 	f.waiting[3].Messages, f.waiting[3].Unacked = 43, 40
 	all := []string{"none of these messages was looked at", "(not looked at)        40  -                 -  orders.parked", "was holding them"}
 	f.want(f.run("parked"), cmdutil.ExitOK, all...)
-	f.want(f.run("parked", "orders"), cmdutil.ExitOK, "nothing waits in orders.parked")
+	f.want(f.run("parked", "orders"), cmdutil.ExitOK, all...)
 	f.env.Getenv = func(name string) string {
 		return map[string]string{"HOLDFAST_BROKER": "amqp://u:secret@h/", "HOLDFAST_MANAGEMENT": "http://u:secret@h:15672"}[name]
 	}
@@ -226,7 +227,7 @@ func TestParked_does_not_call_empty_what_it_may_not_see(t *testing.T) {
 
 func TestParked_without_a_management_API(t *testing.T) {
 	f := newFake(t)
-	f.env.FindWaiting = func(context.Context, string, string, string) ([]app.Waiting, error) {
+	f.env.ListRabbitMQ = func(context.Context, string, string, string) ([]queues.FailureQueue, error) {
 		return nil, fmt.Errorf("%w: no answer", broker.ErrUnreachable)
 	}
 	f.want(f.run("parked"), cmdutil.ExitUnreachable, "no answer", "or name the queues, as in: holdfast parked orders billing")

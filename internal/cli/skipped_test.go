@@ -5,10 +5,9 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 func TestSkipping_everything_is_no_success(t *testing.T) {
@@ -25,7 +24,7 @@ func TestSkipping_everything_is_no_success(t *testing.T) {
 func TestReplay_sends_one_of_a_fanouts_copies(t *testing.T) {
 	f := newFake(t)
 	f.DeclareQueue("mail.dlq")
-	f.waiting = append([]app.Waiting{{Queue: "mail.dlq", Role: doctor.RoleDead, SafeToBrowse: true}}, f.waiting...)
+	f.waiting = append([]queues.FailureQueue{{Name: "mail.dlq", Role: queues.RoleDead, FreeToBrowse: true}}, f.waiting...)
 	for _, place := range []string{"mail.dlq", "orders.dlq"} {
 		f.park(place, "payment", func(c *broker.Capture, _ *broker.Message) { c.Reason = "" })
 	}

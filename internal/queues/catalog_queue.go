@@ -42,11 +42,17 @@ type FailureQueue struct {
 	// Sources are the queues whose failures go there, as far as they are known.
 	Sources []string
 
-	// Shared is true if it is known to take the failures of several queues.
+	// Shared is true if only its messages say whose they are. One that does not say may be another team's.
 	Shared bool
+
+	// Conventional is true if nobody would give its name to a work queue, as with orders.dlq.
+	Conventional bool
 
 	// Live tells people why it seems to be a work queue, or is empty.
 	Live string
+
+	// InUse tells people why nothing may empty it for good, although its messages have failed, or is empty.
+	InUse string
 
 	// Messages is how many the broker listed some seconds ago, and Unacked how many of those a client held. Both mean
 	// nothing unless Counted is true.
@@ -59,4 +65,32 @@ type FailureQueue struct {
 
 	// Removals says when the broker removes messages from it, and is empty for never.
 	Removals string
+}
+
+// Doubtful reports whether it may just as well have live work.
+func (q FailureQueue) Doubtful() bool { return q.Evidence.NeedsRecord() && !q.Conventional }
+
+// Chosen returns q as a queue that a person has picked. That confirms a conventional name, but no doubtful one.
+func (q FailureQueue) Chosen() FailureQueue {
+	if q.Conventional && q.Live == "" {
+		q.Evidence = max(q.Evidence, EvidenceStated)
+	}
+	return q
+}
+
+// LiveWorkError says that a queue, or one of its messages, was left alone because of a [LiveWork] risk.
+type LiveWorkError struct{ Risk Risk }
+
+// Error implements error.
+func (e *LiveWorkError) Error() string {
+	return e.Risk.Queue + ", which seems to have live work: " + e.Risk.Detail
+}
+
+// CheckTaking asks [Check] whether a message of from counts as failed, and returns a [*LiveWorkError] if not.
+func CheckTaking(from FailureQueue, recorded bool) error {
+	move := Move{Kind: Ingest, Message: Message{Unrecorded: !recorded}}
+	if risk, refused := Refusal(Check(move, from, Target{})); refused {
+		return &LiveWorkError{risk}
+	}
+	return nil
 }

@@ -152,7 +152,7 @@ func (s *symfonyFixture) holdfast(line string) string {
 	code := cli.Run(s.Context(), cli.Env{
 		Args: strings.Fields(line), Stdin: strings.NewReader(""), Stdout: &out, Stderr: &remarks, Now: time.Now,
 		Getenv: func(name string) string { return s.env[name] },
-		Open:   app.Open, OpenStore: app.OpenStore, FindWaiting: app.FindWaiting, RabbitMQRules: app.RabbitMQRules,
+		Open:   app.Open, OpenStore: app.OpenStore, ListRabbitMQ: app.ListRabbitMQ, RabbitMQRules: app.RabbitMQRules,
 	})
 	if code != 0 {
 		s.Fatalf("holdfast %s: exit %d\n%s%s", line, code, &out, &remarks)

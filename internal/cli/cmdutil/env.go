@@ -32,9 +32,9 @@ type Env struct {
 	// OpenStore opens the database; [app.OpenStore] in the real program.
 	OpenStore func(context.Context, app.StoreConfig) (app.Store, error)
 
-	// FindWaiting lists the queues in which messages wait; [app.FindWaiting] in the
-	// real program.
-	FindWaiting func(ctx context.Context, management, vhost, namespace string) ([]app.Waiting, error)
+	// ListRabbitMQ describes the queues of a virtual host; [app.ListRabbitMQ] in the
+	// real program, and nil if nobody can be asked.
+	ListRabbitMQ func(ctx context.Context, management, vhost, namespace string) ([]queues.FailureQueue, error)
 
 	// RabbitMQRules is [app.RabbitMQRules] in the real program, and nil if nobody can be asked.
 	RabbitMQRules func(app.Broker, app.ManagementAPI) queues.RulesFunc
@@ -63,7 +63,7 @@ type Env struct {
 func SystemEnv() Env {
 	e := Env{
 		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		Getenv: os.Getenv, Open: app.Open, OpenStore: app.OpenStore, FindWaiting: app.FindWaiting, RabbitMQRules: app.RabbitMQRules,
+		Getenv: os.Getenv, Open: app.Open, OpenStore: app.OpenStore, ListRabbitMQ: app.ListRabbitMQ, RabbitMQRules: app.RabbitMQRules,
 		FindRemovals: app.FindRemovals, Signals: stopSignals(), Exit: os.Exit,
 		StdinTerminal:  term.IsTerminal(int(os.Stdin.Fd())),
 		StdoutTerminal: term.IsTerminal(int(os.Stdout.Fd())),

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -52,7 +52,7 @@ func (f *locationFlags) namedTargets(b broker.Places, queues []string) (all []ta
 }
 
 // findMatching scans all queues, or that of --from, and counts the selected messages by source: a
-// group may span queues. It skips held messages, which come back by themselves.
+// group may span queues. It skips holds and retries, which come back by themselves.
 func (f *locationFlags) findMatching(ctx context.Context, r *cmdutil.Runtime, b app.Broker, pick triage.Selection, each func(queue string, sources map[string]int)) error {
 	waiting, err := f.discoverQueues(ctx, r)
 	if err != nil {
@@ -60,7 +60,7 @@ func (f *locationFlags) findMatching(ctx context.Context, r *cmdutil.Runtime, b 
 	}
 	found, closed := false, false
 	for _, w := range waiting {
-		if w.Role == doctor.RoleHold {
+		if w.Role.Returns() {
 			continue
 		}
 		sources, why, err := f.countBySource(ctx, r, b, w, pick)
@@ -68,12 +68,12 @@ func (f *locationFlags) findMatching(ctx context.Context, r *cmdutil.Runtime, b 
 			return err
 		}
 		if why != "" {
-			r.Warnf("%s was not looked at: %s", w.Queue, why)
+			r.Warnf("%s was not looked at: %s", w.Name, why)
 			closed = true
 		}
 		if len(sources) > 0 {
 			found = true
-			each(w.Queue, sources)
+			each(w.Name, sources)
 		}
 	}
 	switch {
@@ -87,8 +87,8 @@ func (f *locationFlags) findMatching(ctx context.Context, r *cmdutil.Runtime, b 
 }
 
 // countBySource counts the selected messages of a queue by source, or says why it was not browsed.
-func (f *locationFlags) countBySource(ctx context.Context, r *cmdutil.Runtime, b app.Broker, w app.Waiting, pick triage.Selection) (sources map[string]int, why string, err error) {
-	if _, reading := b.(*storeBackedBroker); !reading && f.broker.storedQueues[w.Queue] != nil { // redirectToPlan has found none there
+func (f *locationFlags) countBySource(ctx context.Context, r *cmdutil.Runtime, b app.Broker, w queues.FailureQueue, pick triage.Selection) (sources map[string]int, why string, err error) {
+	if _, reading := b.(*storeBackedBroker); !reading && f.broker.storedQueues[w.Name] != nil { // redirectToPlan has found none there
 		return nil, "", nil
 	}
 	depth, why, err := f.depthOfDiscovered(ctx, r, b, w)
@@ -103,7 +103,7 @@ func (f *locationFlags) countBySource(ctx context.Context, r *cmdutil.Runtime, b
 	var outcome triage.Outcome
 	doubtful := 0
 	if !depth.Empty() {
-		outcome, err = triage.List(ctx, b, triage.Place{Queue: w.Queue}, triage.ListOptions{Select: pick, Window: triage.WindowOf(depth)}, func(m *broker.Stored) error {
+		outcome, err = triage.List(ctx, b, triage.Place{Queue: w.Name}, triage.ListOptions{Select: pick, Window: triage.WindowOf(depth)}, func(m *broker.Stored) error {
 			sources[triage.Source(m)]++
 			if lacksFailureRecord(m) {
 				doubtful++
@@ -114,9 +114,9 @@ func (f *locationFlags) countBySource(ctx context.Context, r *cmdutil.Runtime, b
 		})
 	}
 	if len(sources) == 0 { // otherwise the command's own scan tells
-		f.warnIfDoubtful(r, w.Queue, outcome)
+		f.warnIfDoubtful(r, w.Name, outcome)
 	}
-	f.warnOfOtherReaders(r, w.Queue, f.countOtherReaders(ctx, r, w.Queue, depth)+outcome.Gone)
+	f.warnOfOtherReaders(r, w.Name, f.countOtherReaders(ctx, r, w.Name, depth)+outcome.Gone)
 	if browseForbidden(w, err) {
 		return nil, noPermission, nil
 	}
@@ -204,12 +204,16 @@ func lacksFailureRecord(m *broker.Stored) bool {
 }
 
 // skipsUnrecorded reports whether a command must leave a queue alone in which it has picked n unrecorded messages.
-func (f *locationFlags) skipsUnrecorded(r *cmdutil.Runtime, w app.Waiting, n int) bool {
-	if named := w.Role == ""; named || n == 0 || f.readOnly {
+func (f *locationFlags) skipsUnrecorded(r *cmdutil.Runtime, w queues.FailureQueue, n int) bool {
+	from := f.describe(w.Name)
+	if w.Role != "" { // a group of such messages spans services, so nobody has vouched for this queue
+		from.Evidence = queues.EvidenceNone
+	}
+	if f.readOnly || queues.CheckTaking(from, n == 0) == nil {
 		return false
 	}
 	r.Warnf("%s was left alone: it has %s with no record of a failure, which may be live work. If they have failed, name the queue with --from %s",
-		w.Queue, textfmt.Count(n, "matching message"), textfmt.ShellWord(w.Queue))
+		w.Name, textfmt.Count(n, "matching message"), textfmt.ShellWord(w.Name))
 	f.incomplete = true
 	return true
 }

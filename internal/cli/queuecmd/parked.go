@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -47,16 +47,17 @@ type parkedListing struct {
 	caveats        map[string]replayCaveats   // of each group
 	messages       messageTable
 	notes          []string
-	skipped        []skippedQueue // messages that were not browsed
-	unmatched      int            // do not match
-	doubtful       bool           // a scan may have missed messages
-	beyondLimit    int            // were not browsed
+	skipped        []skippedQueue        // messages that were not browsed
+	returning      []queues.FailureQueue // retries and holds that were only counted
+	gaps           []queues.Gap          // that are still to be reported
+	unmatched      int                   // do not match
+	beyondLimit    int                   // were not browsed
 }
 
 // listedQueue is a queue to browse. It has a role only if it was discovered, not named.
 type listedQueue struct {
 	triage.Place
-	found app.Waiting
+	found queues.FailureQueue
 }
 
 // skippedQueue is a queue with messages that were not browsed.
@@ -78,6 +79,7 @@ type sourceSummary struct {
 // NewParked returns the command holdfast parked.
 func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	l := &parkedListing{Runtime: r, groups: triage.Groups{}, reasons: map[string]map[string]int{}, examples: map[string]string{}, groupQueues: map[string]map[string]bool{}}
+	l.location.readsAll = true
 	l.unprovenOrigin = map[string]bool{}
 	cmd := &cobra.Command{
 		Use:        "parked [Q…]",
@@ -85,7 +87,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 		Short:      "Show which messages failed and why, in all queues or in some",
 		Long: "Parked shows which queues have parked, held or dead-lettered messages. It groups messages that\n" +
 			"failed for the same reason, across all queues. Browsing changes nothing.\n\n" +
-			"Without a name it finds the queues itself on SQS and Pub/Sub, and through RabbitMQ's management API.",
+			"Without a name it finds the queues itself, except on RocketMQ. On RabbitMQ it asks the management API.",
 		Example: "  holdfast parked\n  holdfast parked orders billing --messages\n  holdfast parked --field customer.id=42",
 		RunE: func(cmd *cobra.Command, queues []string) error {
 			var err error
@@ -121,42 +123,93 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 	for _, s := range spots {
 		if err := l.browse(ctx, b, s); err != nil {
 			errs = append(errs, err)
+			l.location.gaps = append(l.location.gaps, queues.Gap{Queue: s.Queue, Why: render.FirstLine(err.Error())})
 			continue
 		}
 		looked = append(looked, s)
 	}
-	if l.seen == 0 && (len(looked) == 0 && len(errs) > 0 || slices.ContainsFunc(errs, isInStoreError) && len(l.skipped) == 0) {
-		return errors.Join(errs...) // an empty listing would wrongly say that nothing waits
+	if l.seen == 0 && len(errs) > 0 && len(l.skipped) == 0 {
+		return errors.Join(append(errs, l.emitGaps())...) // an empty listing would wrongly say that nothing waits
 	}
 	l.warnOfRemovals(ctx, looked)
 	if l.seen == 0 {
+		l.noteUnacknowledged(ctx)
 		defer l.location.broker.warnIfGroupInStore(ctx, l.selection.Groups)
 	}
 	return errors.Join(append(errs, l.print(looked))...)
 }
 
-// findQueues returns the queues of the named sources, or discovers all.
+// findQueues returns the queues of the named sources, or discovers all. It counts waiting retries, which a browse could delay.
 func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []listedQueue, err error) {
+	at := &l.location
+	var all queues.Listing
 	switch {
 	case len(l.queues) > 0:
-		for _, at := range l.location.namedTargets(b, l.queues) {
-			spots = append(spots, listedQueue{Place: at.Place})
+		for _, target := range at.namedTargets(b, l.queues) {
+			spots = append(spots, listedQueue{Place: target.Place})
 		}
-		for _, q := range l.queues {
-			hold := b.HoldPlace(q)
-			if depth, err := broker.DescribeQueue(ctx, l.location.broker.Broker, hold); err == nil && !depth.Empty() && l.location.from == "" {
-				spots = append(spots, listedQueue{triage.Place{Queue: hold}, app.Waiting{Queue: hold, Role: doctor.RoleHold}})
+		for _, other := range at.named.others {
+			if at.mayHaveMessages(ctx, other.found) {
+				spots = addListed(spots, other)
 			}
 		}
-		return spots, nil
-	case l.location.from != "":
-		return []listedQueue{{Place: triage.Place{Queue: l.location.from}}}, nil
+		for _, listing := range at.named.listings {
+			all.Merge(listing)
+		}
+	case at.from != "":
+		return []listedQueue{{Place: triage.Place{Queue: at.from}}}, nil
+	default:
+		all.Queues, err = at.discoverQueues(ctx, l.Runtime)
 	}
-	waiting, err := l.location.discoverQueues(ctx, l.Runtime)
-	for _, w := range waiting {
-		spots = append(spots, listedQueue{triage.Place{Queue: w.Queue}, w})
+	for _, q := range all.Queues {
+		discovered := len(l.queues) == 0 && q.Role != queues.RoleRetry
+		if discovered || q.Role == queues.RoleHold && at.mayHaveMessages(ctx, q) {
+			spots = append(spots, listedQueue{triage.Place{Queue: q.Name}, q})
+		}
 	}
+	l.returning = at.catalog.Returning(ctx, &all, queues.RoleRetry)
+	l.gaps = all.Gaps
 	return spots, err
+}
+
+// addListed reads a queue once, however many sources share it.
+func addListed(spots []listedQueue, s listedQueue) []listedQueue {
+	i := slices.IndexFunc(spots, func(other listedQueue) bool { return other.Queue == s.Queue })
+	if i < 0 {
+		return append(spots, s)
+	}
+	if spots[i].Of != "" && spots[i].Of != s.Of {
+		spots[i].Also = append(spots[i].Also, s.Of)
+	}
+	return spots
+}
+
+// mayBeLive reports whether only a doubtful name suggests that m has failed. Whoever names that very queue sees all.
+func (l *parkedListing) mayBeLive(s listedQueue, m *broker.Stored) bool {
+	if l.location.broker.storedQueues[s.Queue] != nil || s.found.Role == "" && s.Of == "" {
+		return false
+	}
+	q := s.found
+	if q.Role == "" {
+		q = l.location.describe(s.Queue)
+	}
+	return q.Role == queues.RoleDead && q.Doubtful() && lacksFailureRecord(m)
+}
+
+// scan adds the messages of a queue to the listing, and returns how many it has left out because they may be live work.
+func (l *parkedListing) scan(ctx context.Context, b app.Broker, s listedQueue, depth broker.Depth, add func(*broker.Stored) error) (o triage.Outcome, live int, err error) {
+	if depth.Empty() {
+		return o, 0, nil
+	}
+	options := triage.ListOptions{Select: l.selection, Look: l.selector.limit, Window: triage.WindowOf(depth), Ambiguous: true}
+	o, err = triage.List(ctx, b, s.Place, options, func(m *broker.Stored) error {
+		if l.mayBeLive(s, m) {
+			live++
+			return nil
+		}
+		return add(m)
+	})
+	return o, live, err
 }
 
 func (l *parkedListing) browse(ctx context.Context, b app.Broker, s listedQueue) error {
@@ -165,14 +218,14 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s listedQueue)
 		return err
 	}
 	shares := map[string]*sourceSummary{}
-	var outcome triage.Outcome
 	var total triage.Summary
-	if !depth.Empty() {
-		outcome, err = triage.List(ctx, b, s.Place, triage.ListOptions{Select: l.selection, Look: l.selector.limit, Window: triage.WindowOf(depth), Ambiguous: true},
-			func(m *broker.Stored) error {
-				total.Add(m)
-				return l.add(shares, s, m)
-			})
+	outcome, live, err := l.scan(ctx, b, s, depth, func(m *broker.Stored) error {
+		total.Add(m)
+		return l.add(shares, s, m)
+	})
+	if live > 0 {
+		l.gaps = append(l.gaps, queues.Gap{Queue: s.Queue, Why: fmt.Sprintf("%s with no record of a failure, which may be live work: %s",
+			textfmt.Count(live, "message"), l.command("parked --from "+textfmt.ShellWord(s.Queue), nil))})
 	}
 	if browseForbidden(s.found, err) {
 		shut, outcome, err = skippedQueue{s, depth.Messages + shut.messages, noPermission}, triage.Outcome{}, nil
@@ -187,7 +240,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s listedQueue)
 	l.location.warnIfDoubtful(l.Runtime, s.Queue, outcome)
 	if shut.why != "" {
 		l.skipped = append(l.skipped, shut)
-	} else if s.found.Role == "" || s.found.Role == doctor.RoleParked { // others have consumers of their own
+	} else if s.found.Role == "" || s.found.Role == queues.RoleParked { // others have consumers of their own
 		l.location.warnOfOtherReaders(l.Runtime, s.Queue, depth.Consumers+outcome.Gone)
 	}
 	own := make([]*sourceSummary, 0, len(shares))
@@ -198,7 +251,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s listedQueue)
 	l.summaries = append(l.summaries, own...)
 	l.noteLeftOut(s, depth, outcome)
 	if l.JSON() {
-		return l.EmitJSON(queueSummaryLine{Type: "summary", Queue: s.Queue, Role: s.found.Role, Of: s.Of, Also: s.Also, Waiting: depth.Messages, Closed: shut.messages, Why: shut.why, Consumers: depth.Consumers, Outcome: outcome, Sources: own, Summary: total})
+		return l.EmitJSON(queueSummaryLine{Type: "summary", Queue: s.Queue, Role: s.found.Role, Of: s.Of, Also: s.Also, Waiting: depth.Messages - live, Closed: shut.messages, Why: shut.why, Consumers: depth.Consumers, Outcome: outcome, Sources: own, Summary: total})
 	}
 	return nil
 }
@@ -225,6 +278,9 @@ func (l *parkedListing) countBrowsable(ctx context.Context, b app.Broker, s list
 	}
 	depth, why, err := l.location.depthOfDiscovered(ctx, l.Runtime, b, s.found)
 	shut = unackedByOthers(s, s.found, depth)
+	if held := s.found; held.Role == queues.RoleHold && held.TakenBeside(depth) > 0 {
+		shut = skippedQueue{s, held.TakenBeside(depth), "their consumer keeps them until the hold ends"}
+	}
 	if why != "" {
 		shut = skippedQueue{s, depth.Messages + shut.messages, why}
 		depth.Messages, depth.Approximate = 0, false
@@ -234,9 +290,9 @@ func (l *parkedListing) countBrowsable(ctx context.Context, b app.Broker, s list
 
 // unackedByOthers counts the messages that another client has not acknowledged, which a queue's depth
 // leaves out. In a hold queue they are normal: its consumer keeps them.
-func unackedByOthers(s listedQueue, told app.Waiting, now broker.Depth) skippedQueue {
-	n := min(told.Unacked, told.Messages-now.Messages)
-	if told.Role == doctor.RoleHold || n <= 0 {
+func unackedByOthers(s listedQueue, told queues.FailureQueue, now broker.Depth) skippedQueue {
+	n := told.TakenBeside(now)
+	if told.Role == queues.RoleHold || n <= 0 {
 		return skippedQueue{}
 	}
 	return skippedQueue{s, n, "another client, such as a replay, was holding them a few seconds ago; look again"}
@@ -246,7 +302,7 @@ func unackedByOthers(s listedQueue, told app.Waiting, now broker.Depth) skippedQ
 type queueSummaryLine struct {
 	Type      string           `json:"type"`
 	Queue     string           `json:"queue"`
-	Role      doctor.Role      `json:"role,omitempty"`
+	Role      queues.Role      `json:"role,omitempty"`
 	Of        string           `json:"of,omitempty"`
 	Also      []string         `json:"also_of,omitempty"`
 	Waiting   int              `json:"waiting"`
@@ -304,7 +360,12 @@ func (l *parkedListing) add(shares map[string]*sourceSummary, at listedQueue, m 
 
 // noteLeftOut records the messages of a queue that the listing leaves out.
 func (l *parkedListing) noteLeftOut(s listedQueue, depth broker.Depth, o triage.Outcome) {
-	l.doubtful = l.doubtful || o.Incomplete != ""
+	if o.Incomplete != "" {
+		l.location.gaps = append(l.location.gaps, queues.Gap{Queue: s.Queue, Why: o.Incomplete})
+	}
+	if n := depth.Messages - o.Total - o.MoreParts; n > 0 {
+		l.location.gaps = append(l.location.gaps, queues.Gap{Queue: s.Queue, Why: textfmt.Count(n, "message") + " beyond --limit"})
+	}
 	l.unmatched += o.Unmatched
 	l.beyondLimit += depth.Messages - o.Total - o.MoreParts
 	add := func(n int, text string) {
@@ -328,5 +389,14 @@ func (l *parkedListing) warnOfRemovals(ctx context.Context, spots []listedQueue)
 	found, _ := l.RemovalWarnings(ctx, &l.location.management, others) // named queues can be listed without the API
 	for _, sentence := range append(cmdutil.DescribeRemovals(known), found...) {
 		l.Warnf("%s", sentence)
+	}
+}
+
+// noteUnacknowledged is for a strict order, whose retries and holds wait in the consumer.
+func (l *parkedListing) noteUnacknowledged(ctx context.Context) {
+	for _, source := range l.queues {
+		if n := l.location.apiInfo(ctx, l.Runtime, source).Unacked; n > 0 {
+			l.notes = append(l.notes, fmt.Sprintf("the consumers of %s have %s: with a strict order, retries and holds are among those", source, textfmt.Count(n, "unacknowledged message")))
+		}
 	}
 }

@@ -47,6 +47,11 @@ func (l *parkedListing) advise(g *triage.Group) {
 
 // locationArgs are the flags with which the next command finds the messages of g.
 func (l *parkedListing) locationArgs(g *triage.Group, queues []string) string {
+	for _, other := range l.location.named.others {
+		if places := l.groupQueues[g.ID]; places[other.Queue] && len(places) == 1 {
+			return " --from " + textfmt.ShellWord(other.Queue)
+		}
+	}
 	switch {
 	case l.location.from != "":
 		return " --from " + textfmt.ShellWord(l.location.from)

@@ -2,17 +2,18 @@ package queuecmd
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -23,6 +24,9 @@ const maxNames = 3
 func (l *parkedListing) print(looked []listedQueue) error {
 	groups := l.sortedGroups()
 	if l.JSON() {
+		if err := errors.Join(l.emitRetries(), l.emitGaps()); err != nil {
+			return err
+		}
 		for _, g := range groups {
 			if err := l.EmitJSON(parkedGroupLine{"group", g}); err != nil {
 				return err
@@ -31,17 +35,10 @@ func (l *parkedListing) print(looked []listedQueue) error {
 		return nil
 	}
 	defer l.printLeftOut()
-	if l.seen == 0 && len(l.skipped) == 0 {
+	if l.seen+len(l.skipped)+len(l.returning) == 0 {
 		return l.printNothing(looked)
 	}
-	heading := fmt.Sprintf("%s, %s, %s", textfmt.Count(l.seen, "message"), textfmt.Count(len(groups), "group"), textfmt.Count(len(l.sources()), "queue"))
-	switch {
-	case l.seen == 0:
-		heading = "none of these messages was looked at"
-	case len(l.skipped) > 0:
-		heading += "; others were not looked at"
-	}
-	fmt.Fprintln(l.Stdout, l.Heading(heading))
+	fmt.Fprintln(l.Stdout, l.Heading(l.heading(len(groups))))
 	fmt.Fprintln(l.Stdout)
 	if err := l.printQueueTable(); err != nil {
 		return err
@@ -62,8 +59,65 @@ func (l *parkedListing) print(looked []listedQueue) error {
 	return nil
 }
 
+func (l *parkedListing) heading(groups int) string {
+	var parts []string
+	if l.seen > 0 {
+		parts = append(parts, fmt.Sprintf("%s, %s, %s", textfmt.Count(l.seen, "message"), textfmt.Count(groups, "group"), textfmt.Count(len(l.sources()), "queue")))
+	}
+	retries := 0
+	for _, q := range l.returning {
+		retries += q.Messages
+	}
+	if retries > 0 {
+		parts = append(parts, textfmt.Count(retries, "message")+" waiting for a retry")
+	}
+	switch {
+	case len(parts) == 0:
+		return "none of these messages was looked at"
+	case len(l.skipped) > 0:
+		parts = append(parts, "others were not looked at")
+	}
+	return strings.Join(parts, "; ")
+}
+
+// gapLine says in --output json what was not read.
+type gapLine struct {
+	Type string `json:"type"` // always "not_read"
+	queues.Gap
+}
+
+func (l *parkedListing) emitGaps() (err error) {
+	if !l.JSON() {
+		return nil
+	}
+	gaps := slices.Concat(l.location.gaps, l.gaps)
+	for _, s := range l.skipped {
+		gaps = append(gaps, queues.Gap{Queue: s.Queue, Why: s.why})
+	}
+	for _, gap := range gaps {
+		err = errors.Join(err, l.EmitJSON(gapLine{"not_read", gap}))
+	}
+	return err
+}
+
+func (l *parkedListing) emitRetries() (err error) {
+	for _, q := range l.returning {
+		err = errors.Join(err, l.EmitJSON(queueSummaryLine{Type: "summary", Queue: q.Name, Role: q.Role, Of: onlySource(q), Waiting: q.Messages, Sources: []*sourceSummary{}}))
+	}
+	return err
+}
+
+func onlySource(q queues.FailureQueue) string {
+	if len(q.Sources) != 1 {
+		return ""
+	}
+	return q.Sources[0]
+}
+
 func (l *parkedListing) printNothing(looked []listedQueue) error {
-	if app.VHostOf(l.FlagOrEnv(l.BrokerURL, cmdutil.BrokerVariables)) == "" { // only on RabbitMQ do all namespaces park in the same queue
+	if vhost := app.VHostOf(l.FlagOrEnv(l.BrokerURL, cmdutil.BrokerVariables)); vhost != "" {
+		l.notes = append(l.notes, fmt.Sprintf("this covers only the virtual host %q: holdfast doctor --all-vhosts looks at all", vhost))
+	} else { // only on RabbitMQ do all namespaces park in the same queue
 		l.notes = append(l.notes, "this covers only the namespace "+l.Namespace+": if the service uses another, give --namespace")
 	}
 	if onKafka(l.Runtime) && len(l.queues) == 0 && l.location.from == "" {
@@ -90,6 +144,9 @@ func (l *parkedListing) printLeftOut() {
 	for _, why := range slices.Sorted(maps.Keys(places)) {
 		l.notes = append(l.notes, fmt.Sprintf("not looked at: %s: %s", strings.Join(places[why], ", "), why))
 	}
+	for _, gap := range l.gaps {
+		l.notes = append(l.notes, "not read: "+gap.String())
+	}
 	for _, note := range l.notes {
 		l.Notef("%s", note)
 	}
@@ -100,7 +157,8 @@ func (l *parkedListing) emptyText(looked []listedQueue) string {
 	if !l.selection.Empty() {
 		what = "that fits waits"
 	}
-	if l.doubtful {
+	doubtful := len(l.gaps)+len(l.location.gaps) > 0
+	if doubtful {
 		what = strings.Replace(what, "waits", "was found", 1)
 	}
 	if len(l.location.broker.announced) > 0 {
@@ -112,6 +170,9 @@ func (l *parkedListing) emptyText(looked []listedQueue) string {
 	var names []string
 	for _, s := range looked {
 		names = append(names, render.Printable(s.Queue))
+	}
+	if len(names) == 0 && doubtful {
+		return "nothing was found, but not everything was read"
 	}
 	if len(names) == 0 {
 		return "nothing waits: no queue here takes parked, held or dead-lettered messages"
@@ -128,16 +189,23 @@ func (l *parkedListing) sources() map[string]bool {
 }
 
 // roleLabels explain queues whose role is not clear from their name.
-var roleLabels = map[doctor.Role]string{
-	doctor.RoleHold: " (held: they come back by themselves)", doctor.RoleDead: " (dead letters)", doctor.RoleStrays: " (their queue is gone)",
+var roleLabels = map[queues.Role]string{
+	queues.RoleHold: " (held: they come back by themselves)", queues.RoleDead: " (dead letters)", queues.RoleStrays: " (their queue is gone)",
 }
 
 func (l *parkedListing) printQueueTable() error {
 	t := render.Table{Headers: []string{"QUEUE", "MESSAGES", "OLDEST", "LAST 10 MIN", "WHERE"}, Shrinkable: []int{0}}
 	slices.SortStableFunc(l.summaries, func(a, b *sourceSummary) int { return b.Count - a.Count })
 	for _, s := range l.summaries {
-		t.AddRow(render.Printable(cmp.Or(s.Source, "(unknown)")), fmt.Sprintf("%8d", s.Count), render.Age(s.Oldest, l.Now()), fmt.Sprintf("%+11d", s.Growth),
+		growth := fmt.Sprintf("%+11d", s.Growth)
+		if s.Oldest.IsZero() {
+			growth = fmt.Sprintf("%11s", "-")
+		}
+		t.AddRow(render.Printable(cmp.Or(s.Source, "(unknown)")), fmt.Sprintf("%8d", s.Count), render.Age(s.Oldest, l.Now()), growth,
 			render.Printable(s.queue.Queue)+roleLabels[s.queue.found.Role])
+	}
+	for _, q := range l.returning {
+		t.AddRow(render.Printable(cmp.Or(onlySource(q), "(unknown)")), fmt.Sprintf("%8d", q.Messages), "-", fmt.Sprintf("%11s", "-"), render.Printable(q.Name)+" (waiting for a retry)")
 	}
 	for _, c := range l.skipped {
 		t.AddRow("(not looked at)", fmt.Sprintf("%8d", c.messages), "-", fmt.Sprintf("%11s", "-"), render.Printable(c.Queue)+roleLabels[c.found.Role])

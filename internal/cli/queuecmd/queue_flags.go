@@ -11,12 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -34,11 +34,13 @@ type locationFlags struct {
 	noStore      bool
 
 	broker     *storeBackedBroker // set by WithBroker
-	discovered []app.Waiting      // the queues that were found without a name
+	catalog    *queues.Catalog
+	named      operands
+	discovered []queues.FailureQueue // the queues that were found without a name
+	gaps       []queues.Gap          // that a warning or an error has reported
 
-	askedAPI     bool                   // the management API
-	apiQueues    map[string]app.Waiting // what it says
-	freeToBrowse map[string]bool        // queues that can be browsed without side effects
+	askedAPI bool // the management API
+	readsAll bool // the command shows all failure queues of a source, not only one
 
 	duplicates duplicateQueues // among the messages that were found without a name
 
@@ -70,6 +72,7 @@ func (f *locationFlags) warnOfOtherReaders(r *cmdutil.Runtime, queue string, sig
 	f.readersChecked[queue] = true
 	if signs > 0 {
 		r.Warnf("somebody else has unacknowledged messages of %s, as a browse or a replay does, and they are left out: run the same command again", queue)
+		f.gaps = append(f.gaps, queues.Gap{Queue: queue, Why: "somebody else has unacknowledged messages"})
 		f.incomplete = true
 	}
 }
@@ -86,10 +89,11 @@ func (f *locationFlags) countOtherReaders(ctx context.Context, r *cmdutil.Runtim
 // prepareBrowse is depthWithConsent, with a warning if another client is reading the queue.
 func (f *locationFlags) prepareBrowse(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, p triage.Place) (broker.Depth, error) {
 	depth, err := f.depthWithConsent(ctx, r, s, p)
-	if err == nil {
-		f.warnOfOtherReaders(r, p.Queue, f.countOtherReaders(ctx, r, p.Queue, depth))
+	if err != nil {
+		return depth, err
 	}
-	return depth, err
+	f.warnOfOtherReaders(r, p.Queue, f.countOtherReaders(ctx, r, p.Queue, depth))
+	return depth, f.refuseLiveWork(ctx, s, p, depth)
 }
 
 // prepareBrowseByID is prepareBrowse for a command that selects by id. It refuses a position such as
@@ -113,11 +117,38 @@ func isPosition(id string) bool {
 
 // apiInfo returns the management API's facts about a queue, if the API is configured or was asked
 // before.
-func (f *locationFlags) apiInfo(ctx context.Context, r *cmdutil.Runtime, queue string) app.Waiting {
-	if !f.askedAPI && r.FlagOrEnv(f.management.URL, cmdutil.ManagementVariables) != "" {
-		_, _ = f.listFromAPI(ctx, r) // on an error, the broker's own counts must do
+func (f *locationFlags) apiInfo(ctx context.Context, r *cmdutil.Runtime, queue string) (q queues.FailureQueue) {
+	if f.catalog != nil && f.catalog.Topology != nil && (f.askedAPI || f.hasAPI(r)) {
+		q, _ = f.catalog.Listed(ctx, queue) // without it, the broker's own counts must do
 	}
-	return f.apiQueues[queue]
+	return q
+}
+
+func (f *locationFlags) hasAPI(r *cmdutil.Runtime) bool {
+	return r.FlagOrEnv(f.management.URL, cmdutil.ManagementVariables) != ""
+}
+
+func (f *locationFlags) newCatalog(r *cmdutil.Runtime, b app.Broker) *queues.Catalog {
+	at := r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)
+	c := app.NewCatalog(b, at, func(ctx context.Context) ([]queues.FailureQueue, error) {
+		address, vhost, err := f.management.Address(r, at)
+		if err != nil {
+			return nil, err
+		}
+		timeout := app.DefaultTimeout
+		if !f.hasAPI(r) && f.discovered == nil { // a named queue works without it
+			timeout = cmdutil.GuessedAPITimeout
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		f.askedAPI = true
+		return r.ListRabbitMQ(ctx, address, vhost, r.Namespace)
+	})
+	if r.ListRabbitMQ == nil {
+		c.Topology = nil
+	}
+	c.Stored = f.broker.isStored
+	return c
 }
 
 func (f *locationFlags) add(cmd *cobra.Command) {
@@ -142,6 +173,9 @@ func (f *locationFlags) addWithDiscovery(cmd *cobra.Command) {
 
 // queueFor is the queue where the messages of q wait.
 func (f *locationFlags) queueFor(b broker.Places, q string) triage.Place {
+	if p, found := f.named.places[q]; found {
+		return p
+	}
 	if f.from != "" {
 		return triage.Place{Queue: f.from, Of: q}
 	}
@@ -159,6 +193,9 @@ func (f *locationFlags) depthWithConsent(ctx context.Context, r *cmdutil.Runtime
 	if isInStoreError(err) {
 		return depth, err
 	}
+	if errors.Is(err, broker.ErrMissing) && len(f.named.listings) > 0 && f.catalog.Topology != nil {
+		err = fmt.Errorf("%w, and no dead-letter queue was found", broker.ErrMissing) // the driver would say to declare it
+	}
 	if err != nil {
 		return depth, fmt.Errorf("%s: %w%s", p.Queue, err, f.missingHint(ctx, r, p.Queue, err))
 	}
@@ -167,7 +204,7 @@ func (f *locationFlags) depthWithConsent(ctx context.Context, r *cmdutil.Runtime
 	}
 	r.Warnf("browsing %s has a side effect: %s", p.Queue, depth.Charge)
 	switch {
-	case f.from == "":
+	case f.from == "" && f.named.chosen[p.Queue].Name == "":
 		// Holdfast's own queues have no delivery limit, unless a policy gives
 		// them one.
 		return depth, nil
@@ -185,10 +222,8 @@ func (f *locationFlags) depthWithConsent(ctx context.Context, r *cmdutil.Runtime
 // isFreeToBrowse reports whether the management API shows that browsing has no side effects. The
 // driver may not know the queue's type.
 func (f *locationFlags) isFreeToBrowse(ctx context.Context, r *cmdutil.Runtime, queue string) bool {
-	if f.from != "" {
-		f.apiInfo(ctx, r, queue)
-	}
-	return f.freeToBrowse[queue]
+	q := f.apiInfo(ctx, r, queue)
+	return q.FreeToBrowse || q.Evidence == queues.EvidenceOurs && len(f.named.listings) == 0 // ours have no delivery limit
 }
 
 // noPermission is the reason for skipping a queue that the user may not read.
@@ -196,34 +231,34 @@ const noPermission = "your user has no permission for it"
 
 // browseForbidden reports whether browsing a discovered queue failed for lack of permission. RabbitMQ
 // 3 tells every user the depth, and refuses only to deliver.
-func browseForbidden(w app.Waiting, err error) bool {
+func browseForbidden(w queues.FailureQueue, err error) bool {
 	return w.Role != "" && cmdutil.IsAny(err, broker.ErrPermission)
 }
 
 // depthOfDiscovered counts the messages of a discovered queue, or of the one in --from. why is set if
 // the queue cannot be browsed, or needs consent. With --accept-charge it warns and continues.
-func (f *locationFlags) depthOfDiscovered(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, w app.Waiting) (depth broker.Depth, why string, err error) {
+func (f *locationFlags) depthOfDiscovered(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, w queues.FailureQueue) (depth broker.Depth, why string, err error) {
 	if w.Role == "" {
-		depth, err = f.depthWithConsent(ctx, r, s, triage.Place{Queue: w.Queue})
+		depth, err = f.depthWithConsent(ctx, r, s, triage.Place{Queue: w.Name})
 		return depth, "", err
 	}
-	depth, err = s.Depth(ctx, w.Queue)
+	depth, err = s.Depth(ctx, w.Name)
 	price := ""
-	switch foreign := w.Role == doctor.RoleDead && !depth.Empty(); {
+	switch foreign := w.Role == queues.RoleDead && !depth.Empty(); {
 	case cmdutil.IsAny(err, broker.ErrMissing): // gone since
-		err = nil
-	case cmdutil.IsAny(err, broker.ErrPermission) && w.Messages > 0:
+		return broker.Depth{}, "", nil
+	case cmdutil.IsAny(err, broker.ErrPermission) && (w.Messages > 0 || !w.Counted):
 		depth.Messages, err, why = w.Messages, nil, noPermission
 	case cmdutil.IsAny(err, broker.ErrPermission):
 		err = nil
 	case err != nil:
 	case foreign && depth.Consumers > 0:
 		price = "somebody consumes it, and browsing takes its messages away for a moment"
-	case foreign && depth.Charge != "" && !f.freeToBrowse[w.Queue]:
+	case foreign && depth.Charge != "" && !w.FreeToBrowse:
 		price = f.sideEffectOf(depth)
 	}
 	if price != "" {
-		why = f.acceptSideEffect(r, w.Queue, price)
+		why = f.acceptSideEffect(r, w.Name, price)
 	}
 	return depth, why, err
 }
@@ -251,21 +286,20 @@ func onKafka(r *cmdutil.Runtime) bool {
 }
 
 // queuesOfTopic returns the queues that somebody may have meant, if place is where a bare topic would park.
-func (f *locationFlags) queuesOfTopic(ctx context.Context, place string) (queues []string) {
-	finder, can := f.broker.Broker.(broker.FailureQueueFinder)
-	if !can {
+func (f *locationFlags) queuesOfTopic(ctx context.Context, place string) (meant []string) {
+	if f.catalog == nil {
 		return nil
 	}
-	found, _ := finder.FailureQueues(ctx, "") // it is only for a hint
-	for _, q := range found {
+	all, _ := f.catalog.All(ctx) // it is only for a hint
+	for _, q := range all.Queues {
 		for _, queue := range q.Sources {
 			topic, _, _ := strings.Cut(queue, "/")
-			if name, _ := f.broker.ParkedPlace(topic); name == place {
-				queues = append(queues, queue)
+			if name, _ := f.broker.ParkedPlace(topic); name == place && q.Role == queues.RoleParked {
+				meant = append(meant, queue)
 			}
 		}
 	}
-	return queues
+	return meant
 }
 
 func (f *locationFlags) missingHint(ctx context.Context, r *cmdutil.Runtime, place string, err error) string {
@@ -283,74 +317,37 @@ func (f *locationFlags) missingHint(ctx context.Context, r *cmdutil.Runtime, pla
 
 // discoverQueues returns the queues of a command that names no source: that of --from or --shared, or
 // all that the broker and the failure store know.
-func (f *locationFlags) discoverQueues(ctx context.Context, r *cmdutil.Runtime) ([]app.Waiting, error) {
+func (f *locationFlags) discoverQueues(ctx context.Context, r *cmdutil.Runtime) ([]queues.FailureQueue, error) {
 	if f.from != "" {
-		return []app.Waiting{{Queue: f.from}}, nil
+		return []queues.FailureQueue{{Name: f.from}}, nil
 	}
 	if name, shared := f.broker.ParkedPlace(""); f.shared && shared {
-		return []app.Waiting{{Queue: name}}, nil
+		return []queues.FailureQueue{{Name: name}}, nil
 	}
-	if f.discovered == nil {
-		listed, err := f.listQueues(ctx, r)
-		if f.discovered = f.broker.addStoreQueues(listed); len(f.discovered) == 0 {
-			return nil, err
-		}
-		if err != nil {
-			r.Warnf("this covers only the queues of the failure store: %s", render.FirstLine(err.Error()))
-			f.incomplete = true
-		}
+	if f.discovered != nil {
+		return f.discovered, nil
+	}
+	f.discovered = []queues.FailureQueue{}
+	all, err := f.catalog.All(ctx)
+	f.discovered = append(f.discovered, f.broker.addStoreQueues(all.Queues)...)
+	f.gaps = all.Gaps
+	switch {
+	case err == nil:
+	case len(f.discovered) > 0:
+		f.gaps = []queues.Gap{{Why: "this covers only the queues of the failure store: " + render.FirstLine(err.Error())}}
+	case errors.Is(err, queues.ErrNoList):
+		return nil, cmdutil.Usagef("%v: %s", err, nameQueuesHint)
+	default:
+		return nil, fmt.Errorf("%w\nor %s", err, nameQueuesHint)
+	}
+	for _, gap := range f.gaps {
+		r.Warnf("%s", gap)
+		f.incomplete = true
 	}
 	return f.discovered, nil
 }
 
-// listQueues asks the driver if that can list queues, or else the management API.
-func (f *locationFlags) listQueues(ctx context.Context, r *cmdutil.Runtime) (all []app.Waiting, err error) {
-	finder, can := f.broker.Broker.(broker.FailureQueueFinder)
-	if !can {
-		return f.listFromAPI(ctx, r)
-	}
-	found, err := finder.FailureQueues(ctx, "")
-	if err != nil && len(found) == 0 {
-		return nil, fmt.Errorf("%w\nor %s", err, nameQueuesHint)
-	} else if err != nil {
-		r.Warnf("queues may be missing: %v", err)
-		f.incomplete = true
-	}
-	f.sideEffectAccepted = map[string]bool{}
-	for _, q := range found {
-		w := app.Waiting{Queue: q.Queue, Role: doctor.RoleDead, Sources: q.Sources}
-		if q.Parked {
-			w.Role = doctor.RoleParked
-		}
-		all = append(all, w)
-	}
-	return all, nil
-}
-
 const nameQueuesHint = "name the queues, as in: holdfast parked orders billing"
-
-// listFromAPI lists all queues for failed messages, including empty ones.
-func (f *locationFlags) listFromAPI(ctx context.Context, r *cmdutil.Runtime) ([]app.Waiting, error) {
-	at := r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)
-	if at != "" && app.VHostOf(at) == "" { // a management API would be that of another broker
-		return nil, cmdutil.Usagef("this broker cannot list its queues: %s", nameQueuesHint)
-	}
-	url, vhost, err := f.management.Address(r, at)
-	if err != nil {
-		return nil, err
-	}
-	f.askedAPI = true
-	all, err := r.FindWaiting(ctx, url, vhost, r.Namespace)
-	if err != nil {
-		return nil, fmt.Errorf("%w\nor %s", err, nameQueuesHint)
-	}
-	f.freeToBrowse, f.apiQueues, f.sideEffectAccepted = map[string]bool{}, map[string]app.Waiting{}, map[string]bool{}
-	for _, w := range all {
-		f.apiQueues[w.Queue] = w
-		f.freeToBrowse[w.Queue] = w.SafeToBrowse || w.Role != doctor.RoleDead // ours have no delivery limit
-	}
-	return all, nil
-}
 
 func oneQueue(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {

@@ -4,45 +4,40 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
+	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/moves"
 	"github.com/holdfast-mq/holdfast/internal/queuename"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// deadLetterSuffixes are tried without the management API.
-var deadLetterSuffixes = []string{".dlq", "-dlq", "_dlq", ".DLQ", ".dead", ".error", "-error", "_error", ".failed", ".XQ"}
-
-const routeLookupTimeout = 5 * time.Second
+// operands is what the catalog says of the names that a command was given.
+type operands struct {
+	listings []queues.Listing
+	places   map[string]triage.Place        // where the command works, by name
+	chosen   map[string]queues.FailureQueue // the dead-letter queues among those, by queue
+	others   []listedQueue                  // the remaining failure queues
+}
 
 // withQueues is withBroker for a command whose operands name queues, or their dead-letter queues. A
-// dead-letter queue is taken out of names, and works like --from.
+// dead-letter queue that stands alone is taken out of names, and works like --from.
 func (f *locationFlags) withQueues(ctx context.Context, r *cmdutil.Runtime, names *[]string, do func(app.Broker) error) error {
 	return f.withBroker(ctx, r, func(b app.Broker) error {
 		f.from = broker.QueueName(ctx, b, f.from)
+		f.named = operands{places: map[string]triage.Place{}, chosen: map[string]queues.FailureQueue{}}
 		for i, name := range *names {
-			name = broker.QueueName(ctx, b, name)
-			(*names)[i] = name
-			source, from, err := f.resolveName(ctx, r, name)
-			switch {
-			case err != nil:
+			(*names)[i] = broker.QueueName(ctx, b, name)
+		}
+		if f.from == "" {
+			if err := f.lookUpOperands(ctx, r, names); err != nil {
 				return err
-			case from == "":
-				(*names)[i] = source
-			case len(*names) > 1:
-				r.Notef("%s is a dead-letter queue: name it alone, in a command of its own", from)
-			case source == "":
-				f.from, *names = from, nil
-			default:
-				r.Notef("the dead letters of %s are in %s", source, from)
-				f.from = from
 			}
 		}
 		return do(b)
@@ -58,114 +53,169 @@ func (f *locationFlags) withQueue(ctx context.Context, r *cmdutil.Runtime, name 
 	})
 }
 
-// resolveName returns the source and the dead-letter queue that name stands for. A queue that has a
-// parked queue always stands for that.
-func (f *locationFlags) resolveName(ctx context.Context, r *cmdutil.Runtime, name string) (source, from string, err error) {
-	parked, shared := f.broker.ParkedPlace(name)
-	if f.from != "" || shared || f.isStored(parked) {
-		return name, "", nil
-	}
-	if _, err := broker.DescribeQueue(ctx, f.broker.Broker, parked); !errors.Is(err, broker.ErrMissing) {
-		if err == nil {
-			f.warnOfDeadLetters(ctx, r, name)
+func (f *locationFlags) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, names *[]string) error {
+	alone := len(*names) == 1
+	for i, name := range *names {
+		l := f.catalog.Of(ctx, name)
+		q, err := f.choose(ctx, r, &l)
+		if err != nil {
+			return err
 		}
-		return name, "", nil
-	}
-	if at := strings.LastIndexAny(name, "._-"); at > 0 {
-		if own, _ := f.broker.ParkedPlace(name[:at]); own == name {
-			return name[:at], "", nil
+		f.named.add(l, q)
+		(*names)[i] = cmp.Or(l.Source, name)
+		if !f.readsAll {
+			f.warnOfOthers(ctx, r, l, q)
 		}
-	}
-	switch found := f.deadLetterQueuesOf(ctx, r, name); {
-	case len(found) == 1:
-		return name, f.preferRouteIfEmpty(ctx, r, name, found[0]), nil
-	case len(found) > 1:
-		return "", "", cmdutil.Usagef("%s has several dead-letter queues: choose one of %s with --from", name, strings.Join(found, ", "))
-	case f.isDeadLetterQueue(ctx, r, name):
-		return "", name, nil
-	}
-	return name, f.routedDeadLetterQueue(ctx, r, name), nil
-}
-
-// warnOfDeadLetters avoids a false all-clear from a parked queue: the broker may have taken messages to a queue of its own choice.
-func (f *locationFlags) warnOfDeadLetters(ctx context.Context, r *cmdutil.Runtime, source string) {
-	for _, q := range app.DeadLetterQueues(ctx, f.broker.Broker, source) {
-		if depth, err := f.broker.Broker.Depth(ctx, q); err == nil && depth.Messages > 0 {
-			r.Warnf("this leaves out %s in %s: for those of %s, add --from %s", textfmt.Count(depth.Messages, "dead letter"), q, source, textfmt.ShellWord(q))
+		if parked, _ := f.broker.ParkedPlace(l.Source); q.Name == "" || q.Name == parked && l.Source != "" {
+			continue
+		}
+		switch {
+		case l.Source != "":
+			r.Notef("the dead letters of %s are in %s", l.Source, q.Name)
+		case alone:
+			*names = nil
+		case !f.readsAll:
+			return cmdutil.Usagef("%s is a dead-letter queue: name it alone, in a command of its own", name)
+		}
+		f.named.chosen[q.Name] = q
+		f.named.places[name] = placeOf(q, l.Source, f.readsAll)
+		if alone {
+			f.from = q.Name
 		}
 	}
+	return nil
 }
 
-// preferRouteIfEmpty avoids a false all-clear from a queue that has the right name, but no binding.
-func (f *locationFlags) preferRouteIfEmpty(ctx context.Context, r *cmdutil.Runtime, source, named string) string {
-	if depth, err := f.broker.Broker.Depth(ctx, named); err != nil || depth.Messages > 0 || f.isStored(named) {
-		return named
-	}
-	return cmp.Or(f.routedDeadLetterQueue(ctx, r, source), named)
-}
-
-// routedDeadLetterQueue returns the only dead-letter queue of source, whatever its name, or "".
-func (f *locationFlags) routedDeadLetterQueue(ctx context.Context, r *cmdutil.Runtime, source string) string {
-	if _, err := f.broker.Broker.Depth(ctx, source); err == nil && !f.askedAPI {
-		soon, cancel := context.WithTimeout(ctx, routeLookupTimeout)
-		defer cancel()
-		_, _ = f.listFromAPI(soon, r) // on an error, the command reports the missing parked queue
-	}
-	var found []string
-	for q, w := range f.apiQueues {
-		if slices.Contains(w.Sources, source) && f.isDeadLetterQueue(ctx, r, q) {
-			found = append(found, q)
+func (o *operands) add(l queues.Listing, chosen queues.FailureQueue) {
+	o.listings = append(o.listings, l)
+	for _, q := range l.Kept() {
+		if q.Name != chosen.Name {
+			o.others = append(o.others, listedQueue{placeOf(q, l.Source, true), q})
 		}
 	}
-	if len(found) != 1 {
-		return ""
-	}
-	return found[0]
 }
 
-func (f *locationFlags) deadLetterQueuesOf(ctx context.Context, r *cmdutil.Runtime, source string) []string {
-	if found := app.DeadLetterQueues(ctx, f.broker.Broker, source); len(found) > 0 {
-		return found
+// placeOf selects the messages of source in q.
+func placeOf(q queues.FailureQueue, source string, reading bool) triage.Place {
+	if q.Name == source || q.Role != queues.RoleDead && !q.Shared {
+		return triage.Place{Queue: q.Name}
 	}
-	f.apiInfo(ctx, r, source)
-	names := slices.DeleteFunc(slices.Collect(maps.Keys(f.apiQueues)), func(q string) bool { return !queuename.NamedAfter(q, source) })
-	for _, suffix := range deadLetterSuffixes {
-		names = append(names, source+suffix)
+	p := triage.Place{Queue: q.Name, Of: source, Strict: q.Shared}
+	if !reading {
+		return p
 	}
-	slices.Sort(names)
-	return slices.DeleteFunc(slices.Compact(names), func(q string) bool { return !f.isDeadLetterQueue(ctx, r, q) })
+	for _, consumer := range q.Sources {
+		if strings.HasPrefix(consumer, source+"/") { // a stream stands for its consumers
+			p.Also = append(p.Also, consumer)
+		}
+	}
+	if topic, _, hasGroup := strings.Cut(source, "/"); hasGroup { // many dead letters on Kafka name no group
+		p.Also = []string{topic}
+	}
+	return p
 }
 
-// isDeadLetterQueue is cautious, because a name such as payment.failed may be that of a work queue.
-func (f *locationFlags) isDeadLetterQueue(ctx context.Context, r *cmdutil.Runtime, queue string) bool {
-	if f.isStored(queue) {
-		return true
+// choose returns the queue of l on which a command works. It is zero if there is none, and then the command reports that.
+func (f *locationFlags) choose(ctx context.Context, r *cmdutil.Runtime, l *queues.Listing) (none queues.FailureQueue, err error) {
+	if f.readsAll || !slices.ContainsFunc(l.Kept(), func(q queues.FailureQueue) bool { return f.catalog.HasMessages(ctx, q.Name) }) {
+		f.catalog.Search(ctx, l)
 	}
-	if depth, err := f.broker.Broker.Depth(ctx, queue); err != nil || depth.Consumers > 0 {
-		return false
+	kept := l.Kept()
+	best := f.catalog.Choose(ctx, *l)
+	switch {
+	case len(kept) == 0:
+		for _, gap := range l.Gaps {
+			r.Warnf("not read: %s", gap)
+		}
+		return none, nil
+	case len(best) == 1, len(best) > 1 && f.readsAll:
+		return best[0], nil
+	case len(best) == 0:
+		return none, cmdutil.Usagef("somebody consumes the dead letters in %s: to work there all the same, give --from %s", kept[0].Name, textfmt.ShellWord(kept[0].Name))
 	}
-	return f.apiInfo(ctx, r, queue).Role == doctor.RoleDead || f.sourceByName(ctx, queue) != "" || app.ListedAsDead(ctx, f.broker.Broker, queue)
+	var names []string
+	for _, q := range best {
+		names = append(names, q.Name)
+	}
+	return none, cmdutil.Usagef("%s has several dead-letter queues: choose one of %s with --from", l.Source, strings.Join(names, ", "))
+}
+
+// warnOfOthers names what a command leaves out when it works on one queue. If that queue is empty, the result is
+// incomplete, so that no script takes it for an all-clear.
+func (f *locationFlags) warnOfOthers(ctx context.Context, r *cmdutil.Runtime, l queues.Listing, chosen queues.FailureQueue) {
+	empty := chosen.Name != "" && !f.catalog.HasMessages(ctx, chosen.Name)
+	for _, q := range l.Kept() {
+		if q.Name == chosen.Name || f.isUnconfirmed(ctx, q) {
+			continue
+		}
+		if n := f.broker.countAnywhere(ctx, q.Name); n > 0 {
+			r.Warnf("this leaves out %s in %s: for those of %s, add --from %s", textfmt.Count(n, "dead letter"), q.Name, l.Source, textfmt.ShellWord(q.Name))
+			f.incomplete = f.incomplete || empty && len(q.Sources) < 2 // in a shared queue they may be another service's
+		}
+	}
+	if empty {
+		for _, gap := range f.catalog.NotKept(ctx, l) {
+			r.Notef("not read: %s", gap)
+		}
+	}
+}
+
+// mayHaveMessages is also true if a store has taken them, or if the broker may have deleted them.
+func (f *locationFlags) mayHaveMessages(ctx context.Context, q queues.FailureQueue) bool {
+	return q.Unacked > 0 || f.catalog.HasMessages(ctx, q.Name) || q.Role == queues.RoleDead && (q.Removals != "" || f.broker.isMarkedDrained(ctx, q.Name))
+}
+
+// isUnconfirmed reports whether only a doubtful name speaks for q.
+func (f *locationFlags) isUnconfirmed(ctx context.Context, q queues.FailureQueue) bool {
+	return q.Doubtful() && !q.Shared && !f.broker.isStored(q.Name) && !f.catalog.HasOnlyFailures(ctx, q)
+}
+
+// describe returns what is known of a queue on which the command works.
+func (f *locationFlags) describe(queue string) queues.FailureQueue {
+	if q, found := f.named.chosen[queue]; found {
+		return q.Chosen()
+	}
+	if queue == f.from {
+		return queues.FailureQueue{Name: queue, Role: queues.RoleDead, Evidence: queues.EvidenceStated}
+	}
+	if i := slices.IndexFunc(f.discovered, func(q queues.FailureQueue) bool { return q.Name == queue }); i >= 0 {
+		return f.discovered[i]
+	}
+	return queues.FailureQueue{Name: queue, Role: queues.RoleParked, Evidence: queues.EvidenceOurs}
+}
+
+// withSources lets a gate refuse each message that may be live work, also one that has only just arrived.
+func (f *locationFlags) withSources(c moves.Config) moves.Config {
+	if !f.readOnly {
+		c.Describe = func(_ context.Context, queue string) queues.FailureQueue { return f.describe(queue) }
+		c.Unrecorded = lacksFailureRecord
+	}
+	return c
+}
+
+// refuseLiveWork reads a queue that only a doubtful name has led to, before anything is removed from it.
+func (f *locationFlags) refuseLiveWork(ctx context.Context, s broker.Sifter, p triage.Place, depth broker.Depth) error {
+	q, found := f.named.chosen[p.Queue]
+	if !found || !q.Doubtful() || f.readOnly || f.readsAll || depth.Empty() {
+		return nil
+	}
+	_, err := triage.List(ctx, s, p, triage.ListOptions{Window: triage.WindowOf(depth)}, func(m *broker.Stored) error {
+		return queues.CheckTaking(q, !lacksFailureRecord(m))
+	})
+	if live, is := errors.AsType[*queues.LiveWorkError](err); is {
+		return cmdutil.Incomplete(fmt.Sprintf("nothing was done in %v. If they have failed, name the queue with --from %s", live, textfmt.ShellWord(p.Queue)))
+	}
+	return err
 }
 
 // sourceByName returns the existing queue after which a dead-letter queue is named, or "".
 func (f *locationFlags) sourceByName(ctx context.Context, queue string) string {
-	for _, suffix := range deadLetterSuffixes {
-		if source, ok := strings.CutSuffix(queue, suffix); ok && source != "" {
-			if _, err := f.broker.Broker.Depth(ctx, source); err == nil {
-				return source
-			}
+	if source := queuename.Source(queue); source != "" {
+		if _, err := broker.DescribeQueue(ctx, f.broker.Broker, source); err == nil {
+			return source
 		}
 	}
 	return ""
-}
-
-func (f *locationFlags) isStored(queue string) bool {
-	for _, p := range f.broker.storeQueues(false) {
-		if p.Queue == queue {
-			return true
-		}
-	}
-	return false
 }
 
 // allAreQueues reports whether the broker has each of these queues, or its parked queue. Such a name wins over a

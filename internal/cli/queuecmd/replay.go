@@ -178,10 +178,10 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 }
 
 func (f *replayFlags) newGate(r *cmdutil.Runtime, b app.Broker, o triage.ReplayOptions) (*moves.Gate, error) {
-	return r.NewCopyGate(b, &f.location.management, moves.Config{
+	return r.NewCopyGate(b, &f.location.management, f.location.withSources(moves.Config{
 		Move:       queues.Move{Kind: queues.Replay, Paced: o.Rate > 0, Expires: o.Expiration != triage.ExpirationDrop},
 		Redirected: o.Force, ToOrigin: o.Route == triage.RouteOrigin, DryRun: f.dryRun,
-	}, f.acceptRisks)
+	}), f.acceptRisks)
 }
 
 // moved is how many messages have really left: a dry run counts those that would.

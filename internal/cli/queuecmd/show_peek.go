@@ -1,6 +1,7 @@
 package queuecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,19 +9,22 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/columns"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // NewShow returns the command holdfast show.
 func NewShow(r *cmdutil.Runtime) *cobra.Command {
-	var place locationFlags
+	place := locationFlags{readsAll: true}
 	var body bool
 	cmd := &cobra.Command{
 		Use:   "show NUMBER | ID | Q ID",
@@ -51,22 +55,7 @@ func NewShow(r *cmdutil.Runtime) *cobra.Command {
 				return err
 			}
 			return place.withQueue(cmd.Context(), r, &args[0], func(app.Broker) error {
-				b := place.broker
-				p := place.queueFor(b, args[0])
-				if _, err := place.prepareBrowse(cmd.Context(), r, b, p); err != nil {
-					return err
-				}
-				if stored := b.storedQueues[p.Queue]; stored != nil {
-					return b.store.ShowFrom(cmd.Context(), stored, p, args[1], body)
-				}
-				m, err := triage.Find(cmd.Context(), b, p, args[1])
-				if err != nil {
-					return err
-				}
-				if body {
-					return r.WriteBody(m.Message.Body)
-				}
-				return printMessage(r, m, 0, triage.Detail{Headers: true, Body: true, Text: true}, false)
+				return showFirst(cmd.Context(), r, &place, args[0], args[1], body)
 			})
 		},
 	}
@@ -105,7 +94,7 @@ func printMessage(r *cmdutil.Runtime, m *broker.Stored, traceLines int, show tri
 
 // NewPeek returns the command holdfast peek.
 func NewPeek(r *cmdutil.Runtime) *cobra.Command {
-	var place locationFlags
+	place := locationFlags{readsAll: true}
 	var pick selectFlags
 	var bytes int
 	var chosen []string
@@ -134,24 +123,7 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 				return cmdutil.Usagef("--columns: %v", err)
 			}
 			return place.withQueue(cmd.Context(), r, &args[0], func(app.Broker) error {
-				b := place.broker
-				p := place.queueFor(b, args[0])
-				depth, err := place.prepareBrowse(cmd.Context(), r, b, p)
-				if err != nil || depth.Empty() {
-					return reportEmptyQueue(r, p, err)
-				}
-				outcome, err := triage.List(cmd.Context(), b, p,
-					triage.ListOptions{Select: selection, Limit: pick.limit, Window: triage.WindowOf(depth), Ambiguous: true}, out.add)
-				if err = errors.Join(err, out.printTable()); err != nil {
-					return fmt.Errorf("%s: %w", p.Queue, err)
-				}
-				place.warnIfDoubtful(r, p.Queue, outcome)
-				if depth.Approximate && outcome.Left() > 0 && !r.JSON() {
-					r.Notef("%d of an estimated %d shown", outcome.Moved, outcome.Total)
-				} else if !r.JSON() {
-					r.Notef("%d of %d shown", outcome.Moved, outcome.Total+outcome.MoreParts)
-				}
-				return nil
+				return out.peekAll(cmd.Context(), &place, args[0], triage.ListOptions{Select: selection, Limit: pick.limit, Ambiguous: true})
 			})
 		},
 	}
@@ -220,9 +192,111 @@ func (p *peekPrinter) printTable() error {
 	return p.PrintTable(&t)
 }
 
-func reportEmptyQueue(r *cmdutil.Runtime, p triage.Place, err error) error {
-	if err == nil && !r.JSON() {
-		r.Notef("nothing waits in %s", p.Queue)
+// browseEach calls read for each failure queue of source that has messages, until it returns true.
+func (f *locationFlags) browseEach(ctx context.Context, r *cmdutil.Runtime, source string, read func(triage.Place, broker.Depth) (done bool, err error)) error {
+	first := f.queueFor(f.broker, source)
+	depth, err := f.prepareBrowse(ctx, r, f.broker, first)
+	done := false
+	if err == nil && !depth.Empty() {
+		done, err = read(first, depth)
+	}
+	for _, s := range f.named.others {
+		if done || err != nil {
+			break
+		}
+		depth, err = f.depthOfOther(ctx, r, s.found)
+		if err == nil && !depth.Empty() {
+			r.Notef("in %s, where other commands need --from %s:", s.Queue, textfmt.ShellWord(s.Queue))
+			done, err = read(s.Place, depth)
+		}
 	}
 	return err
+}
+
+// depthOfOther warns of a queue that should not be browsed, and calls it empty.
+func (f *locationFlags) depthOfOther(ctx context.Context, r *cmdutil.Runtime, q queues.FailureQueue) (broker.Depth, error) {
+	depth, why, err := f.depthOfDiscovered(ctx, r, f.broker, q)
+	if why == "" && !depth.Empty() && f.isUnconfirmed(ctx, q) {
+		why = "it may have live work; --from reads it"
+	}
+	if why != "" {
+		r.Warnf("%s was not looked at: %s", q.Name, why)
+		f.incomplete = true
+		return broker.Depth{}, err
+	}
+	return depth, err
+}
+
+// showFirst shows the message with this id from the first failure queue that has one.
+func showFirst(ctx context.Context, r *cmdutil.Runtime, f *locationFlags, source, id string, body bool) error {
+	show := func(p triage.Place) error {
+		if stored := f.broker.storedQueues[p.Queue]; stored != nil {
+			return f.broker.store.ShowFrom(ctx, stored, p, id, body)
+		}
+		m, err := triage.Find(ctx, f.broker, p, id)
+		if err != nil {
+			return err
+		}
+		if body {
+			return r.WriteBody(m.Message.Body)
+		}
+		return printMessage(r, m, 0, triage.Detail{Headers: true, Body: true, Text: true}, false)
+	}
+	var last error
+	tried := false
+	err := f.browseEach(ctx, r, source, func(p triage.Place, _ broker.Depth) (bool, error) {
+		tried = true
+		last = show(p)
+		return !cmdutil.IsAny(last, triage.ErrNotFound, failures.ErrNotFound), nil
+	})
+	if err == nil && !tried { // a store also has messages that no longer wait
+		return show(f.queueFor(f.broker, source))
+	}
+	return cmp.Or(err, last)
+}
+
+func (p *peekPrinter) peekAll(ctx context.Context, f *locationFlags, source string, o triage.ListOptions) error {
+	var sum triage.Outcome
+	about := ""
+	limit := o.Limit
+	err := f.browseEach(ctx, p.Runtime, source, func(at triage.Place, depth broker.Depth) (bool, error) {
+		o.Window = triage.WindowOf(depth)
+		o.Limit = max(limit-sum.Moved, 0)
+		if limit > 0 && o.Limit == 0 {
+			p.Notef("%s beyond --limit", textfmt.Count(depth.Messages, "message"))
+			return false, nil
+		}
+		outcome, err := triage.List(ctx, f.broker, at, o, p.add)
+		if err != nil {
+			return true, fmt.Errorf("%s: %w", at.Queue, err)
+		}
+		f.warnIfDoubtful(p.Runtime, at.Queue, outcome)
+		if depth.Approximate && outcome.Left() > 0 {
+			about = "an estimated "
+		}
+		sum.Moved += outcome.Moved
+		sum.Total += outcome.Total + outcome.MoreParts
+		return false, nil
+	})
+	err = errors.Join(err, p.printTable())
+	if err == nil && sum.Total == 0 {
+		p.reportNothing(ctx, f, source)
+	} else if err == nil && !p.JSON() {
+		p.Notef("%d of %s%d shown", sum.Moved, about, sum.Total)
+	}
+	return err
+}
+
+func (p *peekPrinter) reportNothing(ctx context.Context, f *locationFlags, source string) {
+	for _, l := range f.named.listings {
+		for _, gap := range f.catalog.NotKept(ctx, l) {
+			p.Notef("not read: %s", gap)
+			f.incomplete = true
+		}
+	}
+	if queue := f.queueFor(f.broker, source).Queue; f.incomplete {
+		p.Notef("nothing was found in %s", queue)
+	} else if !p.JSON() {
+		p.Notef("nothing waits in %s", queue)
+	}
 }

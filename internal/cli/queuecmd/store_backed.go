@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -30,6 +30,7 @@ type storeBackedBroker struct {
 	storedQueues map[string]*failures.Place // by queue; nil if its messages are on the broker
 	announced    map[string]bool            // queues that announceStored has reported
 	oldSpellings map[string]string          // of stored origins, with the driver's name for each
+	unproven     bool                       // only a name connects a stored queue with this broker
 	retriedOpen  bool                       // without optionalStoreTimeout
 }
 
@@ -54,6 +55,8 @@ func (f *locationFlags) withBroker(ctx context.Context, r *cmdutil.Runtime, do f
 	}
 	err := r.WithBroker(ctx, f.shared, func(b app.Broker) error {
 		v.Broker = b
+		f.catalog = f.newCatalog(r, b)
+		f.sideEffectAccepted = map[string]bool{}
 		if url, vhost, err := f.management.Address(r, r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)); err == nil { // whoever needs the API reports it
 			app.FollowExpiries(b, url, vhost)
 		}
@@ -102,6 +105,9 @@ func (v *storeBackedBroker) locate(ctx context.Context, queue string) (*failures
 	found := slices.DeleteFunc(v.storeQueues(marked), func(p failures.Place) bool {
 		return broker.QueueName(ctx, v.Broker, p.Queue) != queue && p.Queue != queue
 	})
+	if !marked {
+		found = slices.DeleteFunc(found, v.isElsewhere)
+	}
 	switch {
 	case len(found) == 1:
 		v.storedQueues[queue] = &found[0]
@@ -120,8 +126,24 @@ func (v *storeBackedBroker) locate(ctx context.Context, queue string) (*failures
 	return v.storedQueues[queue], nil
 }
 
+// isElsewhere is for a queue without a store's mark. It reports whether p is another broker's queue of that name.
+func (v *storeBackedBroker) isElsewhere(p failures.Place) bool {
+	if v.r.BrokerURL == "" && v.store.MatchBroker(p) != queues.OtherHost {
+		return false
+	}
+	if n := v.store.Snapshot.WaitingIn(p); n > 0 {
+		v.r.Warnf("this leaves out %s from %s on %q, which seems to be another broker: %s",
+			textfmt.Amount(n, "stored message"), p.Queue, p.Broker, v.store.Command("messages", storecmd.QueueFilter(&p)))
+	}
+	return true
+}
+
 // warnIfUnmarked warns if only the name of a queue connects it with the store. Staging has the same names as production.
 func (v *storeBackedBroker) warnIfUnmarked(p failures.Place, marked bool) {
+	v.unproven = v.unproven || !marked && v.store.Snapshot.WaitingIn(p) > 0
+	if marked {
+		v.store.MarkedBroker = p.Broker
+	}
 	if !marked && v.store.Snapshot.WaitingIn(p) > 0 {
 		v.r.Warnf("this broker does not show that a store drains %s. The stored messages are from %q, which may be another broker or virtual host; "+
 			"--no-store works on this one", p.Queue, p.Broker)
@@ -134,17 +156,32 @@ func (v *storeBackedBroker) storeQueues(all bool) []failures.Place {
 	if v.store == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(v.store.Snapshot.Places), func(p failures.Place) bool {
-		return !all && (!p.Drained || app.Refused(p)) && v.store.Snapshot.WaitingIn(p) == 0 && (v.store.Snapshot.Served || v.store.Snapshot.Books.Unread == 0)
+	return slices.DeleteFunc(v.store.PlacesOfBroker(), func(p failures.Place) bool {
+		return !all && (!p.Drained || p.Refused) && v.store.Snapshot.WaitingIn(p) == 0 && (v.store.Snapshot.Served || v.store.Snapshot.Books.Unread == 0)
 	})
+}
+
+func (v *storeBackedBroker) isStored(queue string) bool {
+	return slices.ContainsFunc(v.storeQueues(false), func(p failures.Place) bool { return p.Queue == queue })
+}
+
+// countAnywhere counts the messages of a queue on the broker and in the store, and announces nothing.
+func (v *storeBackedBroker) countAnywhere(ctx context.Context, queue string) int {
+	depth, _ := v.Broker.Depth(ctx, queue) // it is only for a warning
+	for _, p := range v.storeQueues(false) {
+		if p.Queue == queue {
+			depth.Messages += int(v.store.Snapshot.WaitingIn(p))
+		}
+	}
+	return depth.Messages
 }
 
 // addStoreQueues adds the queues of the store to the queues that a broker lists. There, a dead-letter
 // queue that is drained looks like any queue with a consumer.
-func (v *storeBackedBroker) addStoreQueues(all []app.Waiting) []app.Waiting {
+func (v *storeBackedBroker) addStoreQueues(all []queues.FailureQueue) []queues.FailureQueue {
 	for _, p := range v.storeQueues(false) {
-		if !slices.ContainsFunc(all, func(w app.Waiting) bool { return w.Queue == p.Queue }) {
-			all = append(all, app.Waiting{Queue: p.Queue, Role: doctor.RoleParked})
+		if !slices.ContainsFunc(all, func(w queues.FailureQueue) bool { return w.Name == p.Queue }) {
+			all = append(all, queues.FailureQueue{Name: p.Queue, Role: queues.RoleParked, Evidence: queues.EvidenceOurs})
 		}
 	}
 	return all
@@ -196,6 +233,7 @@ func (v *storeBackedBroker) announceStored(p *failures.Place, waiting int64, lef
 	}
 	if left > 0 {
 		v.r.Warnf("%s: this leaves out %s that the store has not taken yet; --no-store works on those", p.Queue, textfmt.Count(left, "message"))
+		v.flags.gaps = append(v.flags.gaps, queues.Gap{Queue: p.Queue, Why: textfmt.Count(left, "message") + " that the store has not taken yet"})
 		v.flags.incomplete = true
 	}
 }
@@ -203,7 +241,7 @@ func (v *storeBackedBroker) announceStored(p *failures.Place, waiting int64, lef
 // checkIngestPending returns an error if a count of zero would hide messages that the store has not
 // read.
 func (v *storeBackedBroker) checkIngestPending(p *failures.Place, waiting int64, left int) error {
-	if waiting == 0 && left > 0 && app.Refused(*p) {
+	if waiting == 0 && left > 0 && p.Refused {
 		return &takenError{cmdutil.Incomplete("serve refuses " + p.Queue + ", which seems to have live work: --no-store works on its messages")}
 	}
 	books := v.store.Snapshot.Books // they do not say where unread messages came from
@@ -300,7 +338,9 @@ func (v *storeBackedBroker) redirectToPlan(ctx context.Context, w moveRequest) (
 	}
 	const elsewhere = "for messages that are still in a queue, run your command with --no-store"
 	f, text := v.equivalentPlan(ctx, places, numbers, selection, w)
-	if f != "" && w.canRun(v.r) {
+	if f != "" && v.unproven {
+		text = "the stored messages may be another broker's. If you mean them: " + v.store.PlanCommand(f, w.planArgs...)
+	} else if f != "" && w.canRun(v.r) {
 		if err = w.runOnStore(ctx, v.store, f); err == nil && others {
 			err = cmdutil.Incomplete(elsewhere)
 		}
@@ -326,7 +366,9 @@ func (v *storeBackedBroker) queuesInStore(ctx context.Context, queues []string, 
 			return nil, false, err
 		}
 		for _, w := range waiting {
-			stands = append(stands, targetQueue{Place: triage.Place{Queue: w.Queue}})
+			if !w.Role.Returns() {
+				stands = append(stands, targetQueue{Place: triage.Place{Queue: w.Name}})
+			}
 		}
 	}
 	for _, at := range stands {
@@ -374,6 +416,9 @@ func (v *storeBackedBroker) equivalentPlan(ctx context.Context, places []triage.
 	d, within := v.store, failures.Filter("")
 	for _, p := range places {
 		within = within.And("place", v.storedQueues[p.Queue].Queue)
+	}
+	if name := v.storedQueues[places[0].Queue].Broker; slices.ContainsFunc(d.Snapshot.Places, func(p failures.Place) bool { return p.Broker != name }) {
+		within = within.And("broker", name)
 	}
 	switch {
 	case w.noPlanReason != "":

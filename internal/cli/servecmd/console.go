@@ -41,8 +41,8 @@ func NewConsole(r *cmdutil.Runtime) *cobra.Command {
 		Long: "Console finds the dead-letter and parked queues, and shows their messages in the web console. It\n" +
 			"works on a temporary copy, which it deletes when it ends. A message leaves its queue only if you\n" +
 			"replay or discard it, after a preview.\n\n" +
-			"Without a name it finds the queues on SQS and Pub/Sub, and through RabbitMQ's management API.\n" +
-			"Otherwise name each queue, or its dead-letter queue.\n\n" +
+			"Without a name it finds the queues itself. On RabbitMQ it asks the management API.\n" +
+			"On RocketMQ, name each queue, or its dead-letter queue.\n\n" +
 			"On any address but localhost, it needs a way to sign in, as serve does: see docs/console.md.",
 		Example: "  holdfast console\n  holdfast console orders invoices.dlq\n  holdfast console --print-config > serve.yaml",
 		Args: func(_ *cobra.Command, names []string) error {

@@ -109,6 +109,11 @@ func (d *Session) MakePlan(ctx context.Context, r failures.Request, why string) 
 	if why == "REASON" {
 		return nil, cmdutil.Usagef("replace REASON with your reason, for the audit log, such as --why 'the bank is back'")
 	}
+	scoped, err := d.scopeToBroker(r.Filter)
+	if err != nil {
+		return nil, err
+	}
+	r.Filter = scoped
 	ctx, clearProgress := d.ShowSearch(ctx)
 	plan, err := d.Plans.New(ctx, r, d.AuditAction(why))
 	clearProgress()

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
@@ -37,6 +38,10 @@ type Session struct {
 	flags    cmdutil.StoreFlags
 	Snapshot failures.Status
 	Close    func()
+
+	// MarkedBroker is the name of a stored broker whose mark the command has seen on its own.
+	MarkedBroker string
+	brokerID     queues.BrokerID
 }
 
 // Resolve finds the store's address. DATABASE_URL comes last, because it is often a service's own

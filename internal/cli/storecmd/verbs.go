@@ -33,6 +33,10 @@ func (d *Session) Run(ctx context.Context, a Action) (err error) {
 	if err := d.checkAction(&a); err != nil {
 		return err
 	}
+	a.Filter, err = d.scopeToBroker(a.Filter)
+	if err != nil {
+		return err
+	}
 	f := planFlags{request: a.Request}
 	if a.Changes != nil {
 		f.changes = *a.Changes

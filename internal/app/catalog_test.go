@@ -1,0 +1,26 @@
+package app
+
+import (
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+func TestBrokerIDOf(t *testing.T) {
+	for _, c := range []struct {
+		a, b string
+		want queues.Match
+	}{
+		{"amqp://serve:x@mq/shop", "amqp://anna:y@mq:5672/shop?heartbeat=5", queues.SameBroker},
+		{"amqp://mq/shop", "amqp://mq/hr", queues.OtherBroker},
+		{"amqp://mq/shop", "amqp://staging/shop", queues.OtherHost},
+		{"kafka://a:9092,b:9092", "kafka://b:9092?start=latest", queues.SameBroker},
+		{"kafka://a:9092", "nats://a:9092", queues.OtherBroker},
+		{"sqs:eu-west-1", "sqs:us-east-1", queues.OtherHost},
+		{"", "nats://a", queues.UnknownBroker},
+	} {
+		if got := BrokerIDOf(c.a).Match(BrokerIDOf(c.b)); got != c.want {
+			t.Errorf("%s and %s: %d, want %d", c.a, c.b, got, c.want)
+		}
+	}
+}

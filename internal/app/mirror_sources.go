@@ -1,0 +1,109 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+// mirrorSources gives a mirror the queues of the catalog.
+type mirrorSources struct {
+	served *ServedBroker
+	broker Broker
+	names  []string
+	latest atomic.Pointer[mirrorListing]
+}
+
+// mirrorListing is what the last search has found beside the queues to copy.
+type mirrorListing struct {
+	drainable, doubtful []string // for serve
+	gaps                []queues.Gap
+}
+
+func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSource, err error) {
+	catalog := s.served.catalog(s.broker, DefaultTimeout)
+	l, err := s.list(ctx, catalog)
+	if err != nil {
+		return nil, err
+	}
+	found := &mirrorListing{gaps: catalog.NotKept(ctx, l)}
+	for _, q := range l.Kept() {
+		sources = append(sources, mirrorSource(q))
+		if q.InUse != "" || q.Doubtful() && !catalog.HasOnlyFailures(ctx, q) {
+			found.doubtful = append(found.doubtful, q.Name)
+		} else {
+			found.drainable = append(found.drainable, q.Name)
+		}
+	}
+	s.latest.Store(found)
+	return sources, nil
+}
+
+func mirrorSource(q queues.FailureQueue) failures.MirrorSource {
+	source := failures.MirrorSource{Queue: q.Name, Messages: q.Messages, Parked: q.Evidence == queues.EvidenceOurs, Free: q.FreeToBrowse}
+	if q.Doubtful() {
+		source.Check = func(m *broker.Stored) error { return queues.CheckTaking(q, HasFailureRecord(m)) }
+	}
+	return source
+}
+
+func (s *mirrorSources) unread() (all []string) {
+	found := s.latest.Load()
+	for _, gap := range found.gaps {
+		all = append(all, gap.String())
+	}
+	return all
+}
+
+func (s *mirrorSources) list(ctx context.Context, catalog *queues.Catalog) (all queues.Listing, err error) {
+	if len(s.names) == 0 {
+		all, err = catalog.All(ctx)
+		if errors.Is(err, queues.ErrNoList) {
+			err = fmt.Errorf("%w: %w", broker.ErrConfig, err)
+		}
+		if err != nil {
+			return all, fmt.Errorf("%w\nname the queues instead, as in: holdfast console orders invoices.dlq", err)
+		}
+	}
+	for _, name := range s.names {
+		l, err := s.lookUp(ctx, catalog, broker.QueueName(ctx, s.broker, name))
+		if err != nil {
+			return all, fmt.Errorf("%s: %w", name, err)
+		}
+		all.Merge(l)
+	}
+	return all, nil
+}
+
+func (s *mirrorSources) lookUp(ctx context.Context, catalog *queues.Catalog, name string) (l queues.Listing, err error) {
+	place := topology.Namespace(s.served.Config.Namespace).Place(name)
+	if slices.Contains([]topology.Place{topology.PlaceRung, topology.PlaceHold, topology.PlaceBox, topology.PlaceOrder}, place) {
+		return l, fmt.Errorf("%w: its messages are still on their way: name the queue that the service consumes", broker.ErrConfig)
+	}
+	if containsQueue(s.served.Unchecked, name) {
+		q := catalog.Describe(ctx, name)
+		q.Evidence = queues.EvidenceStated
+		return queues.Listing{Queues: []queues.FailureQueue{q}}, nil
+	}
+	l = catalog.Of(ctx, name)
+	catalog.Search(ctx, &l)
+	if len(l.Kept()) == 0 {
+		l.Gaps = append(l.Gaps, queues.Gap{Queue: name, Why: "no parked or dead-letter queue of it was found"})
+		q := catalog.Describe(ctx, name)
+		if q.Live != "" {
+			return l, nil
+		}
+		l.Queues = append(l.Queues, q) // it may be one itself, which its messages will show
+	}
+	if kept := l.Kept(); len(kept) > 0 {
+		_, err = broker.DescribeQueue(ctx, s.broker, kept[0].Name)
+	}
+	return l, err
+}

@@ -28,6 +28,7 @@ type queueStatus struct {
 	// Waiting is how many of its failed messages are in the store.
 	Waiting int64     `json:"waiting"`
 	Oldest  time.Time `json:"oldest,omitzero"`
+	Undated bool      `json:"undated,omitempty"`
 
 	// Consumers and Ready are -1 if they are not known. Releases are those of the consumers, if all of them name one.
 	Consumers int64    `json:"consumers"`
@@ -272,7 +273,9 @@ func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.B
 		if !there {
 			q = unknownQueue(at)
 		}
-		if q.Waiting += b.Waiting; q.Oldest.IsZero() || b.Oldest.Before(q.Oldest) {
+		q.Waiting += b.Waiting
+		if q.Oldest.IsZero() || b.Oldest.Before(q.Oldest) {
+			q.Undated = b.Undated
 			q.Oldest = b.Oldest
 		}
 		all[at] = q

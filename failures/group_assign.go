@@ -160,6 +160,9 @@ func (mg *messageGrouper) add(b *bin, r *parsedMessage) {
 		b.lastAt, b.lastRelease = r.failedAt, r.entry.Release
 	}
 	mg.addToHistograms(b.id, r, 1)
+	if r.undated() {
+		mg.groups[b.group].Undated = true
+	}
 	if g := mg.groups[b.group]; !g.Mixed && g.ID == r.group.ID {
 		g.countValues(r.group.Values)
 		if g.Masked {
@@ -173,6 +176,9 @@ func hourOf(t time.Time) int64 { return t.Unix() / 3600 }
 func minuteOf(t time.Time) int64 { return t.Unix() / 60 }
 
 func (mg *messageGrouper) addToHistograms(bin int64, r *parsedMessage, n int64) {
+	if r.undated() && mg.t.mirrored() { // it would show when the console started
+		return
+	}
 	if hour := hourOf(r.failedAt); hour > hourOf(mg.t.now)-hoursShown {
 		mg.hours[[2]int64{bin, hour}] += n
 	}

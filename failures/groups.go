@@ -45,6 +45,10 @@ type Group struct {
 	Hours        [hoursShown]int64   `json:"hours"`
 	Minutes      [minutesShown]int64 `json:"-"`
 
+	// Undated is true if some of its messages do not say when they failed. For those, the times above say when the
+	// store got them.
+	Undated bool `json:"undated,omitempty"`
+
 	// Spans has these times and releases for each queue in which messages match. Each may have a service of its own.
 	Spans map[Source]Span `json:"-"`
 
@@ -140,6 +144,8 @@ type groupRecord struct {
 	Earlier  []string `json:",omitempty"` // the patterns that it was joined to before Root
 
 	Masked bool `json:",omitempty"` // Title has lost words of deleted messages, until the failure is back
+
+	Undated bool `json:",omitempty"`
 
 	ByField *fieldSplit `json:",omitempty"`
 	PartBy  string      `json:",omitempty"`
@@ -332,10 +338,24 @@ func describeGroups(t *tx, groups []Group) {
 			g.SplitBy = record.ByField.Field
 		}
 		g.New, g.Muted = t.now.Sub(g.FirstAt) < day, t.now.Before(g.MutedUntil)
+		g.Undated = record.Undated || anyUndated(t, g.Joined)
 		g.Back = !g.ResolvedAt.IsZero() && g.LastAt.After(g.ResolvedAt)
 		last := g.Hours[hoursShown-4:]
 		g.Growing = last[2]+last[3] >= max(10, 2*(last[0]+last[1]))
 	}
+}
+
+// anyUndated judges by a sample, because a group may have thousands of parts.
+func anyUndated(t *tx, ids []string) bool {
+	if len(ids) == 0 {
+		return false
+	}
+	for _, g := range groupsByID(t, ids[:min(len(ids), Samples)]) {
+		if g.Undated {
+			return true
+		}
+	}
+	return false
 }
 
 func (g *Group) addBin(b *namedBin) {

@@ -3,6 +3,7 @@ package failures
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -133,7 +134,7 @@ type parsedMessage struct {
 	entry     triage.Entry
 	errorText string
 	group     fingerprint.Group
-	failedAt  time.Time // never after its arrival
+	failedAt  time.Time // before its arrival, or equal to that if the message does not say
 
 	libraryID string
 }
@@ -144,8 +145,8 @@ func parseMessages(messages []storedMessage) []*parsedMessage {
 		r := &parsedMessage{storedMessage: m, entry: triage.NewEntry(m.Stored, triage.Detail{NoGroup: true}), errorText: triage.Failure(m.Stored), failedAt: m.arrivedAt}
 		r.group = fingerprint.Of(r.errorText)
 		r.entry.Group = r.group.ID
-		if at := r.entry.FailedAt; at.Unix() > 0 && at.Before(m.arrivedAt) {
-			r.failedAt = at
+		if at := r.entry.FailedAt; at.Unix() > 0 {
+			r.failedAt = slices.MinFunc([]time.Time{at, m.arrivedAt.Add(-time.Microsecond)}, time.Time.Compare)
 		}
 		if r.entry.Library != "" {
 			r.libraryID = triage.LibraryID(m.Stored)
@@ -169,6 +170,8 @@ func (r *parsedMessage) id() string { return cmp.Or(r.libraryID, r.entry.ID, r.e
 func (r *parsedMessage) messageType() string { return cmp.Or(r.entry.Task, r.entry.MessageType) }
 
 func (r *parsedMessage) reason() string { return filter.ReasonOf(r.Stored, r.entry.Reason) }
+
+func (r *parsedMessage) undated() bool { return r.failedAt.Equal(r.arrivedAt) }
 
 // firstFailedAt is zero if the message does not say.
 func (r *parsedMessage) firstFailedAt() time.Time {

@@ -46,6 +46,9 @@ type Summary struct {
 	FailedAt    time.Time `json:"failed_at"`
 	ArrivedAt   time.Time `json:"arrived_at"`
 
+	// Undated is true if the message does not say when it failed. FailedAt is then ArrivedAt.
+	Undated bool `json:"undated,omitempty"`
+
 	// MaybeTwice means that the broker redelivered the message, and that the store had an equal
 	// one. Nobody knows whether they are one message or two.
 	MaybeTwice bool `json:"maybe_twice,omitempty"`

@@ -201,6 +201,7 @@ func (s *messageSearch) summaries(t *tx, seqs []int64) (all []Summary) {
 		}, func() {
 			if b := s.bins[bin]; b != nil && oneOf(m.State, s.states...) {
 				m.Group, m.Queue, m.Reason, m.Broker, m.Place = b.root, b.queue, b.reason, b.broker, b.drainedQueue
+				m.Undated = m.FailedAt.Equal(m.ArrivedAt)
 				all = append(all, m)
 			}
 		})

@@ -94,6 +94,9 @@ type Backlog struct {
 
 	// Oldest is when the oldest has failed. It looks at the first arrival of each group.
 	Oldest time.Time `json:"oldest"`
+
+	// Undated is true if that message does not say when it failed. Oldest is then when the store got it.
+	Undated bool `json:"undated,omitempty"`
 }
 
 // A server sends a heartbeat every heartbeatInterval, and counts as gone after heartbeatTimeout.
@@ -167,10 +170,14 @@ func loadDrainedQueues(t *tx) (all []Place) {
 
 func loadBacklogs(t *tx) (all []Backlog) {
 	var b Backlog
-	t.Each(`SELECT p.broker, p.queue, b.queue, CAST(sum(n) AS bigint), min((SELECT failed_at FROM {facts} WHERE seq = (
-			SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq DESC LIMIT 1)))
+	var arrived time.Time
+	const ofFirst = ` FROM {facts} WHERE seq = (SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq DESC LIMIT 1)`
+	t.Each(`SELECT p.broker, p.queue, b.queue, CAST(sum(n) AS bigint), min((SELECT failed_at`+ofFirst+`)), min((SELECT arrived_at`+ofFirst+`))
 		FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {places} p ON p.id = b.place WHERE state = 'waiting' AND n > 0 GROUP BY 1, 2, 3`,
-		nil, sqlArgs{&b.Broker, &b.Place, &b.Queue, &b.Waiting, (*micros)(&b.Oldest)}, func() { all = append(all, b) })
+		nil, sqlArgs{&b.Broker, &b.Place, &b.Queue, &b.Waiting, (*micros)(&b.Oldest), (*micros)(&arrived)}, func() {
+			b.Undated = b.Oldest.Equal(arrived)
+			all = append(all, b)
+		})
 	slices.SortFunc(all, func(a, b Backlog) int {
 		return cmp.Or(cmp.Compare(b.Waiting, a.Waiting), cmp.Compare(a.Broker+a.Place+a.Queue, b.Broker+b.Place+b.Queue))
 	})

@@ -35,6 +35,9 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 	if e.suggestsReplay() && a.replayIsFailing(g) {
 		return Advice{Do: "Check the fix: a replay has failed again", Because: "Its consumer is still retrying the copy. If you have fixed it since, replay."}
 	}
+	if g.Undated && e.idleQueue == nil {
+		return Advice{Do: "Replay once it is fixed", Because: "The messages do not say when they failed, so the fault may be old or new."}
+	}
 	return e.advise()
 }
 
@@ -81,6 +84,7 @@ var stagePhrases = map[failures.Stage]string{
 // evidence summarises the state of the queues in which a group's messages have failed.
 type evidence struct {
 	sinceLastFailure time.Duration // since the last failure
+	undated          bool          // so that means nothing
 
 	idleQueue *Queue // has no consumer
 
@@ -111,7 +115,7 @@ func (a *Advisor) gatherEvidence(g *failures.Group) evidence {
 			last = span.LastAt
 		}
 	}
-	e := evidence{sinceLastFailure: a.Now.Sub(last), outage: 2*g.Reasons[string(broker.ReasonLapsExhausted)] > g.Count}
+	e := evidence{sinceLastFailure: a.Now.Sub(last), undated: g.Undated, outage: 2*g.Reasons[string(broker.ReasonLapsExhausted)] > g.Count}
 	var most int64
 	for _, n := range g.Queues {
 		most = max(most, n)
@@ -179,7 +183,7 @@ func haveMostMessages(g *failures.Group, queues []string) bool {
 
 // suggestsReplay reports whether the advice suggests a replay, even if only a try or only of some messages.
 func (e evidence) suggestsReplay() bool {
-	return e.idleQueue == nil && (len(e.newReleases) > 0 || e.sinceLastFailure > ongoingWindow)
+	return e.idleQueue == nil && (e.undated || len(e.newReleases) > 0 || e.sinceLastFailure > ongoingWindow)
 }
 
 func (e evidence) advise() Advice {
@@ -230,7 +234,7 @@ func (e evidence) adviseIdle() Advice {
 	if e.idleQueue.Ready > 0 {
 		a.Because += " Its backlog is " + textfmt.Number(e.idleQueue.Ready) + "."
 	}
-	if e.sinceLastFailure <= ongoingWindow {
+	if e.sinceLastFailure <= ongoingWindow && !e.undated {
 		fix := "Fix it"
 		if e.failingRelease != "" && e.canRollBack {
 			fix = "Fix or roll back " + e.failingRelease

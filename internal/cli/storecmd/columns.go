@@ -40,7 +40,7 @@ func (d *Session) listWithColumns(ctx context.Context, all []failures.Summary, s
 		if m.MaybeTwice {
 			m.Error = "(may be here twice) " + m.Error
 		}
-		fixed := []string{fmt.Sprint(m.Number), m.ID, displayName(m.State), render.Age(m.FailedAt, d.Snapshot.At), cmp.Or(m.Queue, "(unknown)"), m.Reason}
+		fixed := []string{fmt.Sprint(m.Number), m.ID, displayName(m.State), d.ageUnless(m.Undated, m.FailedAt), cmp.Or(m.Queue, "(unknown)"), m.Reason}
 		t.AddRow(slices.Concat(fixed, cells, []string{m.Error})...)
 	}
 	if d.StdoutTerminal && !d.JSON() && len(all) > 1 {

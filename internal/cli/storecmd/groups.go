@@ -111,9 +111,31 @@ func (o overview) headline(l failures.GroupList) string {
 	}
 	text := fmt.Sprintf("%s: %s in %s. ", head, formatCount(l.Messages, "message"), textfmt.Count(l.Total, "group"))
 	if l.Total == 1 {
-		return text + "It began " + o.ago(g.FirstAt) + releaseSuffix(g.FirstRelease) + "."
+		return text + "It began " + o.failedAgo(g, g.FirstAt) + releaseSuffix(g.FirstRelease) + "."
 	}
-	return text + fmt.Sprintf("The first has %s and began %s%s.", textfmt.Number(g.Count), o.ago(g.FirstAt), releaseSuffix(g.FirstRelease))
+	return text + fmt.Sprintf("The first has %s and began %s%s.", textfmt.Number(g.Count), o.failedAgo(g, g.FirstAt), releaseSuffix(g.FirstRelease))
+}
+
+func (o overview) failedAgo(g failures.Group, at time.Time) string {
+	if g.Undated {
+		return "at an unknown time"
+	}
+	return o.ago(at)
+}
+
+func (o overview) failedAt(g failures.Group, at time.Time) string {
+	text := fmt.Sprintf("%s (%s)", localTime(at), o.ago(at))
+	if g.Undated {
+		return "unknown; stored " + text
+	}
+	return text
+}
+
+func (d *Session) ageUnless(undated bool, at time.Time) string {
+	if undated {
+		return "-"
+	}
+	return render.Age(at, d.Snapshot.At)
 }
 
 func releaseSuffix(release string) string {
@@ -130,7 +152,7 @@ func (o overview) printGroups(l failures.GroupList) {
 		if len(g.Queues) == 1 {
 			where = cmp.Or(textfmt.LargestFirst(g.Queues)[0], "unknown queue")
 		}
-		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.ago(g.FirstAt), render.UnlessZero(" in release ", advice.KnownRelease(g.FirstRelease)), o.ago(g.LastAt))
+		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.failedAgo(g, g.FirstAt), render.UnlessZero(" in release ", advice.KnownRelease(g.FirstRelease)), o.failedAgo(g, g.LastAt))
 		o.printf("")
 		o.printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", textfmt.Number(g.Count), groupBadges(g), g.Headline)), o.TextWidth()))
 		for _, line := range []string{about, o.notes(g)} {
@@ -177,7 +199,7 @@ func (o overview) printQueues() {
 		if several {
 			b.Place += " on " + b.Broker
 		}
-		t.AddRow(cmp.Or(b.Queue, "(unknown)"), fmt.Sprintf("%7s", textfmt.Number(b.Waiting)), render.Age(b.Oldest, o.Snapshot.At), b.Place)
+		t.AddRow(cmp.Or(b.Queue, "(unknown)"), fmt.Sprintf("%7s", textfmt.Number(b.Waiting)), o.ageUnless(b.Undated, b.Oldest), b.Place)
 	}
 	o.printf("")
 	o.printRows(t, "QUEUE")
@@ -266,8 +288,8 @@ func (o overview) printDetails(g failures.Group) {
 	v.Field("messages", cmp.Or(strings.Join(stateCounts(g.States), ", "), "none"))
 	v.Field("queues", formatLargestCounts(g.Queues))
 	v.Field("reasons", formatLargestCounts(g.Reasons))
-	v.Field("first", fmt.Sprintf("%s (%s)%s", localTime(g.FirstAt), o.ago(g.FirstAt), releaseSuffix(g.FirstRelease)))
-	v.Field("last", fmt.Sprintf("%s (%s)%s", localTime(g.LastAt), o.ago(g.LastAt), releaseSuffix(g.LastRelease)))
+	v.Field("first", o.failedAt(g, g.FirstAt)+releaseSuffix(g.FirstRelease))
+	v.Field("last", o.failedAt(g, g.LastAt)+releaseSuffix(g.LastRelease))
 	v.Field("24 hours", hourlySparkline(g.Hours[:]))
 	for i, b := range g.Blanks {
 		values := formatLargestCounts(b.Values)

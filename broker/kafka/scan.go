@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 )
 
 const (
@@ -35,7 +36,9 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 			d.Fanout = b.readers.otherReaders(ctx, q.group.source)
 		}
 	case b.names.kindOf(queue) == foreignTopic:
-		if d.Blind, d.Retained = true, true; !deadLetterName.MatchString(queue) {
+		d.Blind = true
+		d.Retained = true
+		if !queuename.Unmistakable(queue) {
 			d.Fanout = b.readers.otherReaders(ctx, source{topic: queue})
 		}
 	}
@@ -62,6 +65,9 @@ func (b *Broker) Sift(
 	err = s.scan(ctx, pick)
 	close(s.moves)
 	remover.Wait()
+	if q.abandoned && s.sum.Copied+s.sum.Dropped > 0 {
+		b.trimRetries(context.WithoutCancel(ctx), queue)
+	}
 	return s.sum, cmp.Or(err, s.err)
 }
 

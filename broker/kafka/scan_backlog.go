@@ -18,6 +18,8 @@ type backlog struct {
 	queue string
 	logs  []*partitionLog
 
+	abandoned bool // it is a retry topic that no member of its group reads
+
 	// For TOPIC/GROUP only:
 	group     *sourceInfo
 	members   int
@@ -33,6 +35,9 @@ func (b *Broker) backlogOf(ctx context.Context, queue string) (*backlog, error) 
 	logs, err := b.logs.list(ctx, queue)
 	if err != nil {
 		return nil, err
+	}
+	if b.names.kindOf(queue) == retryTopic {
+		return b.retryBacklog(ctx, queue, logs)
 	}
 	return &backlog{queue: queue, logs: logs}, b.removals.load(ctx, logs)
 }

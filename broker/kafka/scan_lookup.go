@@ -1,54 +1,109 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 )
 
-// deadLetterName matches the word that marks a dead-letter topic. Kafka itself knows no such topics.
-var deadLetterName = regexp.MustCompile(`(?i)(^|[._-])(dlt|dlq|dead[._-]?letters?)$|^dlq[._-]`)
-
-// FailureQueues implements [broker.FailureQueueFinder]. It knows dead-letter topics by their names, such as orders-dlt.
+// FailureQueues implements [broker.FailureQueueFinder]. Kafka itself knows no dead-letter topics, so it goes by their
+// names, such as orders-dlt. A name such as payment.failed counts only if the topic's first record tells of a failure.
 func (b *Broker) FailureQueues(ctx context.Context, queue string) (found []broker.FailureQueue, err error) {
-	ctx, cancel := b.cluster.callContext(ctx)
+	listing, cancel := b.cluster.callContext(ctx)
 	defer cancel()
-	topics, err := b.cluster.admin.ListTopics(ctx)
+	topics, err := b.cluster.admin.ListTopics(listing)
 	if err != nil {
 		return nil, classify("ask "+b.String()+" for its topics", err)
 	}
-	topic, _, _ := strings.Cut(queue, "/")
-	parked, _ := b.ParkedPlace(queue)
 	for _, name := range topics.Names() {
-		q := broker.FailureQueue{Queue: name, Parked: b.names.kindOf(name) == parkedTopic}
-		switch {
-		case !q.Parked && !deadLetterName.MatchString(name):
+		kind := b.names.kindOf(name)
+		if kind == foreignTopic && !queuename.ForFailures(name) || queue != "" && !b.names.keepsFailuresOf(name, queue) {
 			continue
-		case queue == "":
-			q.Sources = b.names.sourcesOfParked(name)
-		case name == parked || !q.Parked && deadLetterName.ReplaceAllString(name, "") == topic:
-			q.Sources = []string{queue}
-		default:
-			continue
+		}
+		if kind == foreignTopic && !queuename.Conventional(name, topics.Has) {
+			dead, unread := b.beginsWithDeadLetter(ctx, name)
+			err = errors.Join(err, unread)
+			if !dead {
+				continue
+			}
+		}
+		q := broker.FailureQueue{Queue: name, Parked: kind == parkedTopic, Held: kind == holdTopic, Retries: kind == retryTopic, ByName: kind == foreignTopic}
+		if from := cmp.Or(queue, b.names.sourceByName(name, topics.Has)); from != "" {
+			q.Sources = []string{from}
 		}
 		found = append(found, q)
 	}
-	return found, nil
+	return found, err
 }
 
-// sourcesOfParked reads the queue from the name of a parked topic, unless that has a hash.
-func (n names) sourcesOfParked(topic string) []string {
-	parts := strings.Split(strings.TrimPrefix(topic, n.ns+"."), ".")
-	if len(parts) == 3 && n.topic(source{parts[0], parts[1]}, parkedTopic) == topic {
-		return []string{parts[0] + "/" + parts[1]}
+func (n names) keepsFailuresOf(name, queue string) bool {
+	if kind := n.kindOf(name); kind != foreignTopic {
+		return name == n.place(queue, kind)
 	}
-	return nil
+	topic, group, _ := strings.Cut(queue, "/")
+	return queuename.NamedAfter(name, topic) || queuename.NamedAfter(name, topic+"."+group) // the second is Spring Cloud Stream's
+}
+
+func (n names) sourceByName(name string, exists func(topic string) bool) string {
+	if src, known := n.sourceOfOwn(name); known {
+		return src.topic + "/" + src.group
+	}
+	if topic := queuename.Source(name); exists(topic) {
+		return topic
+	}
+	return ""
+}
+
+// sourceOfOwn reads the queue from the name of one of its topics, unless that has a hash.
+func (n names) sourceOfOwn(topic string) (src source, known bool) {
+	parts := strings.Split(strings.TrimPrefix(topic, n.ns+"."), ".")
+	if len(parts) != 3 {
+		return src, false
+	}
+	src = source{parts[0], parts[1]}
+	return src, n.topic(src, n.kindOf(topic)) == topic
+}
+
+func (b *Broker) beginsWithDeadLetter(ctx context.Context, topic string) (bool, error) {
+	logs, err := b.logs.list(ctx, topic)
+	if err != nil {
+		return false, ignoreMissing(err)
+	}
+	m, err := b.logs.firstMessage(ctx, logs)
+	if m == nil {
+		return false, ignoreMissing(err)
+	}
+	letter := dlqformat.DeadLetter{Queue: topic, Headers: m.Message.Headers, Body: m.Message.Body}
+	return dlqformat.Read(letter).Error != "" || dlqformat.KafkaSourceOf(letter.Headers).Topic != "", nil
+}
+
+// ignoreMissing drops the error about a topic that is gone, or is another namespace's.
+func ignoreMissing(err error) error {
+	if isAny(err, broker.ErrMissing, broker.ErrConfig) {
+		return nil
+	}
+	return err
+}
+
+// firstMessage returns nil if no record waits.
+func (l logReader) firstMessage(ctx context.Context, logs []*partitionLog) (m *broker.Stored, err error) {
+	l.waitingIn(ctx, logs...)(func(r waitingRecord, failed error) bool {
+		err = failed
+		if err == nil {
+			m = r.stored(r.Topic)
+		}
+		return false
+	})
+	return m, err
 }
 
 // readerIndex says which groups have offsets on each topic. Kafka can only be asked the other way round.

@@ -86,9 +86,11 @@ func (s *removalStore) load(ctx context.Context, logs []*partitionLog) (err erro
 // prepare fails before the first copy if its original could not be removed.
 func (s *removalStore) prepare(ctx context.Context, q *backlog) error {
 	switch kind := s.cluster.names.kindOf(q.queue); {
-	case q.group != nil, kind == retryTopic:
+	case q.group != nil:
 		return unsupported("only its consumers can take records out of %s", q.queue)
-	case kind == foreignTopic:
+	case kind == retryTopic && !q.abandoned:
+		return unsupported("only its consumers can take records out of %s while they may be running", q.queue)
+	case kind == foreignTopic, kind == retryTopic:
 		return s.marks.prepare(ctx)
 	}
 	info, err := s.cluster.describeTopic(ctx, q.queue)
@@ -113,7 +115,7 @@ var operationNames = map[kmsg.ACLOperation]string{kmsg.ACLOperationRead: "Read",
 
 // remove removes records of one topic.
 func (s *removalStore) remove(records []waitingRecord) error {
-	if len(records) > 0 && records[0].log.kind == foreignTopic {
+	if len(records) > 0 && (records[0].log.kind == foreignTopic || records[0].log.kind == retryTopic) {
 		return s.marks.markRemoved(records)
 	}
 	tombstones := make([]*kgo.Record, len(records))

@@ -3,6 +3,8 @@ package app
 import (
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -22,5 +24,12 @@ func TestBrokerIDOf(t *testing.T) {
 		if got := BrokerIDOf(c.a).Match(BrokerIDOf(c.b)); got != c.want {
 			t.Errorf("%s and %s: %d, want %d", c.a, c.b, got, c.want)
 		}
+	}
+}
+
+func TestSurveyMetrics_count_retries_and_holds(t *testing.T) {
+	all := surveyMetrics(&doctor.BrokerFacts{Survey: broker.Survey{Sources: []broker.SourceSurvey{{Queue: "orders/billing", Copies: 20}}}})
+	if last := all[len(all)-1]; last.Role != "waiting" || last.Messages != 20 {
+		t.Errorf("%+v", all)
 	}
 }

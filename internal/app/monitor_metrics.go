@@ -72,6 +72,9 @@ func surveyMetrics(b *doctor.BrokerFacts) []telemetry.QueueLook {
 				Ready: int64(s.Ready), Unacked: int64(s.Unsettled), Consumers: int64(max(s.Consumers, 0)),
 			},
 			telemetry.QueueLook{Queue: s.Queue, Role: string(doctor.RoleParked), Messages: int64(s.Parked), Ready: int64(s.Parked)})
+		if s.Copies > 0 {
+			metrics = append(metrics, telemetry.QueueLook{Queue: s.Queue, Role: string(doctor.RoleWaiting), Messages: int64(s.Copies), Ready: int64(s.Copies)})
+		}
 	}
 	return metrics
 }

@@ -37,6 +37,6 @@ with connection.cursor() as cursor:
 
 scope = {"json": json, "connection": connection, "transaction": transaction, "HttpResponse": HttpResponse, "csrf_exempt": csrf_exempt, "Payment": Payment}
 scope["__name__"] = "views"  # Django reads the module of a view
-exec(sys.argv[2], scope)
+exec(sys.argv[2], scope)  # noqa: S102 - the manual's text is what we test
 urlpatterns = [path("", scope["order_placed"])]
 make_server("127.0.0.1", int(sys.argv[1]), application).serve_forever()

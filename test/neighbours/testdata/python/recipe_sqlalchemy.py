@@ -25,5 +25,5 @@ with Session.begin() as session:
     session.execute(select(func.holdfast.add("shop", "bytes", b"\x00\x96\x01")))
 
 app = FastAPI()
-exec(sys.argv[2], {"app": app, "Header": Header, "Session": Session, "Payment": Payment, "cast": cast, "func": func, "select": select, "JSONB": JSONB})
+exec(sys.argv[2], {"app": app, "Header": Header, "Session": Session, "Payment": Payment, "cast": cast, "func": func, "select": select, "JSONB": JSONB})  # noqa: S102 - the manual's text is what we test
 uvicorn.run(app, host="127.0.0.1", port=int(sys.argv[1]))

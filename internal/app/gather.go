@@ -52,6 +52,9 @@ type GatherConfig struct {
 	// counts as a delivery.
 	OldestAges bool
 
+	// Discover also looks for dead letters on JetStream and Kafka, and examines all queues there if Service names none.
+	Discover bool
+
 	// Recount also counts the rows of a failure store, which takes a second for a million.
 	Recount bool
 
@@ -312,15 +315,17 @@ func (c GatherConfig) brokerProbe() sourceProbe {
 		}
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
-		survey, err := s.Survey(ctx, c.Service.Queues)
+		names, gap := c.surveyedQueues(ctx, b)
+		survey, err := s.Survey(ctx, names)
 		if err != nil {
 			return nil, classifyTimeout(ctx, err)
 		}
 		drained := drainedParkedQueues(ctx, b, &survey)
+		c.countDeadLetters(ctx, b, &survey)
 		return func(f *doctor.Facts) {
 			f.Broker = &doctor.BrokerFacts{Product: survey.Product, Survey: survey, Drained: drained}
-			if len(c.Service.Queues) == 0 {
-				f.Blind = append(f.Blind, "the queues of "+survey.Product+": name them with --queue")
+			if gap != "" {
+				f.Blind = append(f.Blind, "the queues of "+survey.Product+": "+gap)
 			}
 		}, nil
 	}}

@@ -38,7 +38,7 @@ func (f *sourceFlags) add(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.manifests, "manifest", nil, "also check the manifest of a service in `FILE` (repeatable); see holdfast topology")
 	flags.DurationVar(&f.observe, "observe", app.DefaultObserve, "time between the two polls of RabbitMQ, to see which queues are stuck or growing; 0 polls once")
 	cmdutil.AddTimeout(cmd, &f.timeout)
-	flags.StringArrayVar(&f.queues, "queue", nil, "a queue that your service consumes (repeatable). On RabbitMQ this also checks the login and permissions in the broker's URL; on other brokers it names the queue to check")
+	flags.StringArrayVar(&f.queues, "queue", nil, "a queue that your service consumes (repeatable). On RabbitMQ this also checks the login and permissions in the broker's URL; on other brokers it names the queue to check; default on JetStream and Kafka: all")
 	flags.StringVar(&f.backoff, "ladder", "", "with --queue: the service's backoff schedule, or none; default "+cmdutil.FormatBackoff(holdfast.EventPolicy()))
 	flags.BoolVar(&f.shared, "shared", false, "with --queue: the service parks into the queue that all consumers share, <namespace>.parked")
 	flags.StringVar(&f.passwordFile, "password-file", "", "`FILE` with a second copy of the service's password, alone or in an AMQP URL; the doctor compares it with the one in the broker's URL, and prints neither")
@@ -48,7 +48,7 @@ func (f *sourceFlags) add(cmd *cobra.Command) {
 
 func (f *sourceFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	c := app.GatherConfig{
-		Manifests: f.manifests, Observe: f.observe, Timeout: f.timeout, OldestAges: true, Open: r.Open, OpenStore: r.OpenStore,
+		Manifests: f.manifests, Observe: f.observe, Timeout: f.timeout, OldestAges: true, Discover: true, Open: r.Open, OpenStore: r.OpenStore,
 		Prometheus: r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables),
 	}
 	if f.observe < 0 {

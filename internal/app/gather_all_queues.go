@@ -1,0 +1,88 @@
+package app
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// sourceLister is a driver that can list the queues that have consumers, and count any queue without side effects.
+type sourceLister interface {
+	Sources(ctx context.Context) ([]string, error)
+}
+
+// surveyedQueues returns the named queues, or else all that the driver can list. gap says why some may be missing.
+func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []string, gap string) {
+	const advice = "name them with --queue"
+	if len(c.Service.Queues) > 0 {
+		return c.Service.Queues, ""
+	}
+	lister, can := b.(sourceLister)
+	if !can || !c.Discover {
+		return nil, advice
+	}
+	names, err := lister.Sources(ctx)
+	names = slices.DeleteFunc(names, func(queue string) bool { // a redrive job is no service that has stopped
+		topic, _, _ := strings.Cut(queue, "/")
+		return queuename.Unmistakable(topic)
+	})
+	switch {
+	case err != nil:
+		return names, err.Error() + "; " + advice
+	case len(names) == 0:
+		return nil, "this user sees no consumer; " + advice
+	}
+	return names, ""
+}
+
+// countDeadLetters adds the dead letters of the named queues, or all, to a survey.
+func (c GatherConfig) countDeadLetters(ctx context.Context, b Broker, survey *broker.Survey) {
+	if _, can := b.(sourceLister); !can || !c.Discover {
+		return
+	}
+	catalog := NewCatalog(b, c.Broker.URL, nil)
+	listing := c.failureQueues(ctx, catalog)
+	for _, gap := range listing.Gaps {
+		survey.Unknown = append(survey.Unknown, "dead letters: "+gap.String())
+	}
+	survey.DeadLetters = map[string]int{}
+	for _, q := range listing.Queues {
+		if q.Role != queues.RoleDead || q.Doubtful() && !catalog.HasOnlyFailures(ctx, q) {
+			continue
+		}
+		switch depth, err := b.Depth(ctx, q.Name); {
+		case err != nil:
+			survey.Unknown = append(survey.Unknown, "the dead letters in "+q.Name+": "+err.Error())
+		case depth.Messages > strandedIn(survey, q):
+			survey.DeadLetters[q.Name] = depth.Messages
+		}
+	}
+}
+
+func (c GatherConfig) failureQueues(ctx context.Context, catalog *queues.Catalog) (listing queues.Listing) {
+	if len(c.Service.Queues) == 0 {
+		all, err := catalog.All(ctx)
+		if err != nil {
+			all.Gaps = append(all.Gaps, queues.Gap{Why: err.Error()})
+		}
+		return all
+	}
+	for _, name := range c.Service.Queues {
+		listing.Merge(catalog.Of(ctx, name))
+	}
+	return listing
+}
+
+// strandedIn counts the messages of q that the survey already reports with their source.
+func strandedIn(survey *broker.Survey, q queues.FailureQueue) (n int) {
+	for _, s := range survey.Sources {
+		if q.Evidence == queues.EvidenceRoute && slices.Contains(q.Sources, s.Queue) {
+			n += len(s.Stranded)
+		}
+	}
+	return n
+}

@@ -124,9 +124,9 @@ func (x *readerIndex) otherReaders(ctx context.Context, src source) string {
 	defer x.mu.Unlock()
 	if time.Since(x.readAt) > time.Minute {
 		x.readAt, x.byTopic = time.Now(), map[string][]string{}
-		groups, _ := x.cluster.admin.ListGroups(ctx) // the text never claims to know all
-		for group, offsets := range x.cluster.admin.FetchManyOffsets(ctx, groups.Groups()...) {
-			for topic := range offsets.Fetched {
+		commits, _ := x.cluster.allCommits(ctx) // the text never claims to know all
+		for group, offsets := range commits {
+			for topic := range offsets {
 				x.byTopic[topic] = append(x.byTopic[topic], group)
 			}
 		}

@@ -1,6 +1,7 @@
 package natsserver
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"os/exec"
@@ -30,6 +31,7 @@ type Server struct {
 	dir  string
 	port string // of the first start, kept by the later ones
 	more []string
+	path string // of another version's program
 
 	process *exec.Cmd
 	ended   <-chan struct{} // closed when process has ended
@@ -40,6 +42,20 @@ type Server struct {
 func Start(t testing.TB) *Server {
 	t.Helper()
 	s := &Server{dir: t.TempDir(), port: "-1"}
+	t.Cleanup(func() { s.finish(t) })
+	s.start(t)
+	return s
+}
+
+// StartOld is [Start] for a version that scripts/setup has built, such as nats2.9. Without it, the test is skipped.
+func StartOld(t testing.TB, name string) *Server {
+	t.Helper()
+	home, _ := os.UserHomeDir() // without one, nothing is found
+	cache := cmp.Or(os.Getenv("HOLDFAST_CACHE"), filepath.Join(cmp.Or(os.Getenv("XDG_CACHE_HOME"), filepath.Join(home, ".cache")), "holdfast"))
+	s := &Server{dir: t.TempDir(), port: "-1", path: filepath.Join(cache, name, "nats-server")}
+	if _, err := os.Stat(s.path); err != nil {
+		testenv.Skip(t, name, "run scripts/setup "+name)
+	}
 	t.Cleanup(func() { s.finish(t) })
 	s.start(t)
 	return s
@@ -66,6 +82,13 @@ func (s *Server) Restart(t testing.TB) {
 // program builds the server once for all tests of this process.
 var program = sync.OnceValues(func() (string, error) { return testenv.BuildTool(tool) })
 
+func (s *Server) program() (string, error) {
+	if s.path != "" {
+		return s.path, nil
+	}
+	return program()
+}
+
 func (s *Server) start(t testing.TB) {
 	t.Helper()
 	s.launch(t)
@@ -74,7 +97,7 @@ func (s *Server) start(t testing.TB) {
 
 func (s *Server) launch(t testing.TB) {
 	t.Helper()
-	path, err := program()
+	path, err := s.program()
 	if err != nil {
 		t.Fatal(err)
 	}

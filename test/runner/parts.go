@@ -69,6 +69,9 @@ var parts = []part{
 		{packages: "./test/jetstream ./test/natsserver", race: true},
 		{packages: "./test/conformance", skip: "^TestRabbitMQ$", race: true},
 	}},
+	{name: "jetstream-operations", in: makeTestAll, cores: 0.5, needs: []string{"nats2.9", "nats2.10"}, steps: []step{
+		{packages: "./test/jetstreamops"},
+	}},
 	{name: "chaos", in: makeTestAll, needs: rabbitMQs, steps: []step{
 		{packages: "./test/chaos", race: true},
 		{packages: "./test/chaoscli"},
@@ -113,7 +116,7 @@ var parts = []part{
 			race:   true,
 		},
 	}},
-	{name: "compatibility", in: bothTargets, needs: rabbitMQAndPostgres, steps: []step{
+	{name: "compatibility", in: bothTargets, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
 		{packages: "./test/upgrade"},
 	}},

@@ -1,0 +1,2 @@
+// Package jetstreamops runs the command on JetStream sites whose services use the plain client, on old and new servers.
+package jetstreamops

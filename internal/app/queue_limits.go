@@ -85,11 +85,8 @@ func limitsOf(q *topology.Queue) queues.Rules {
 // addDeadLetters tries the keys with which messages come to the queue.
 func (r *deadLetterRoutes) addDeadLetters(ctx context.Context, rules *queues.Rules, q *topology.Queue) {
 	queue := q.Name
-	exchange, _ := q.DeadLetter()     // the index may not show a new policy yet
-	r.destinations(ctx, queue, queue) // refreshes the index
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	index := r.index
+	exchange, _ := q.DeadLetter() // the index may not show a new policy yet
+	index := r.current(ctx)
 	rules.DeadLettersByKey = func(key string) []string {
 		return slices.DeleteFunc(index.Route(exchange, cmp.Or(q.Text(topology.ArgDeadLetterKey), key)), func(to string) bool { return to == queue })
 	}

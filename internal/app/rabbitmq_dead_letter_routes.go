@@ -27,18 +27,6 @@ func FollowExpiries(b Broker, managementURL, vhost string) {
 	}
 }
 
-// Routes returns the queues to which a queue dead-letters a message with that key, or none if that is not known.
-type Routes func(ctx context.Context, queue, key string) []string
-
-// DeadLetterRoutes returns the [Routes] that the management API shows. It asks at their first use.
-func DeadLetterRoutes(managementURL, vhost string) Routes {
-	client, err := management.New(management.Config{URL: managementURL, VHost: vhost})
-	if err != nil {
-		return func(context.Context, string, string) []string { return nil }
-	}
-	return (&deadLetterRoutes{client: client, vhost: vhost, index: topology.NewIndex(&topology.Topology{})}).destinations
-}
-
 type deadLetterRoutes struct {
 	client *management.Client
 	vhost  string

@@ -107,19 +107,19 @@ func (g *Gate) Expect(ctx context.Context, queue string, n int) error {
 	return g.judgeMove(queues.Check(g.moveTo(t), queues.FailureQueue{}, t.Target))
 }
 
-// AddOrigin tells the gate that a message of one of the sources will go to queue. A source that is gone, as after a
-// renaming, does not count.
-func (g *Gate) AddOrigin(ctx context.Context, queue string, sources ...string) {
+// AddOrigin tells the gate that a message of source will go to queue. A source that is gone, as after a renaming, does
+// not count.
+func (g *Gate) AddOrigin(ctx context.Context, queue, source string) {
 	if !g.Redirected {
 		return
 	}
-	g.origins.Add(slices.DeleteFunc(slices.Clone(sources), func(source string) bool {
-		if _, known := g.gone[source]; !known {
-			_, err := g.Driver.Depth(ctx, source)
-			g.gone[source] = errors.Is(err, broker.ErrMissing)
-		}
-		return g.gone[source]
-	}), queue)
+	if _, known := g.gone[source]; !known {
+		_, err := g.Driver.Depth(ctx, source)
+		g.gone[source] = errors.Is(err, broker.ErrMissing)
+	}
+	if !g.gone[source] {
+		g.origins.Add([]string{source}, queue)
+	}
 }
 
 // target returns the facts about a queue, and gathers them at its first use.
@@ -189,7 +189,13 @@ func (g *Gate) check(ctx context.Context, m *broker.Stored, a broker.Action, t *
 			return nil, err
 		}
 	}
-	g.AddOrigin(ctx, t.Name, facts.Origins...)
+	if g.Redirected {
+		if source := triage.Source(m); source != "" {
+			g.AddOrigin(ctx, t.Name, source)
+		} else { // only its route is known
+			g.origins.Add(facts.Origins, t.Name)
+		}
+	}
 	t.ours = t.ours || m.Capture != nil && m.Capture.Reason != "" && slices.Contains(facts.Origins, t.Name)
 	t.seen++
 	t.seenBytes += int64(len(m.Message.Body))

@@ -47,7 +47,7 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 				if dryRun {
 					return v.printDryRun(steps, doing)
 				}
-				if err := v.ensureJSONResult(v.discard(cmd.Context(), b, place.removalGate(r), steps, goal)); err != nil {
+				if err := v.ensureJSONResult(v.discard(cmd.Context(), b, place.removalGate(), steps, goal)); err != nil {
 					return err
 				}
 				return place.checkComplete()

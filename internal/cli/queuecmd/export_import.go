@@ -251,7 +251,7 @@ func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, step
 		return err
 	}
 	err = v.runSteps(steps, func(p triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
-		return f.location.removalGate(v.Runtime).Export(ctx, b, p, bounds, out, f.remove)
+		return f.location.removalGate().Export(ctx, b, p, bounds, out, f.remove)
 	})
 	return errors.Join(err, out.Close())
 }
@@ -260,7 +260,7 @@ func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, step
 func (f *exportFlags) writeToStdout(ctx context.Context, v *moveRun, b broker.Sifter, steps []moveStep) error {
 	var all triage.Outcome
 	for _, s := range steps {
-		outcome, err := f.location.removalGate(v.Runtime).Export(ctx, b, s.Place, s.Bounds, textfmt.TerminalJSON(v.Stdout), false)
+		outcome, err := f.location.removalGate().Export(ctx, b, s.Place, s.Bounds, textfmt.TerminalJSON(v.Stdout), false)
 		countMissing(&outcome, s.Bounds, s.expected, err)
 		all.Add(outcome)
 		if err != nil {

@@ -384,6 +384,6 @@ func (v *moveRun) runSteps(steps []moveStep, do func(triage.Place, triage.Bounds
 }
 
 // removalGate returns the check for a command that copies nothing.
-func (f *locationFlags) removalGate(r *cmdutil.Runtime) *moves.Gate {
+func (f *locationFlags) removalGate() *moves.Gate {
 	return moves.New(f.withSources(moves.Config{Move: queues.Move{Kind: queues.Discard}, Driver: f.broker.Broker}))
 }

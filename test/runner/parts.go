@@ -120,6 +120,9 @@ var parts = []part{
 		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
 		{packages: "./test/upgrade"},
 	}},
+	{name: "moves", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
+		{packages: "./test/moves"},
+	}},
 	{name: "libraries", in: makeTestAll, needs: append([]string{"libraries", "symfony"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/foreign"},
 		{dir: "test/neighbours", packages: "./..."},

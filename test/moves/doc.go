@@ -1,0 +1,2 @@
+// Package moves crosses every entry point that moves messages with every hazard, on real brokers.
+package moves

@@ -1,0 +1,77 @@
+package moves
+
+import (
+	"encoding/base64"
+	"fmt"
+	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// letterReasons are those of a hazard in another library's dead letter on RabbitMQ.
+var letterReasons = map[string]string{
+	discards: noCopy, resumes + "setaside": onlyOurs, "give-back": notToWork, "jetstream kafka": "the fact comes from the message alone, whatever the broker",
+}
+
+// putLetters fills a dead-letter queue for the new work queue invoices.
+func (r *rabbitMQ) putLetters(into string, letters ...amqp.Publishing) {
+	r.queue = r.createQueue("invoices")
+	r.from = r.createQueue(into)
+	r.failed = len(letters)
+	for _, l := range letters {
+		r.send(into, l)
+	}
+}
+
+// springLetter is what Spring's RepublishMessageRecoverer makes of a message that came by amq.topic.
+func springLetter(key string) amqp.Publishing {
+	return amqp.Publishing{Body: []byte(failedBody + key), Headers: amqp.Table{
+		"x-exception-message": "no rate", "x-original-exchange": "amq.topic", "x-original-routingKey": key,
+	}}
+}
+
+// routeHazard sends the letters of two keys to invoices, given the queues to which the second key leads.
+func routeHazard(name, bound string, want func(*site)) hazard {
+	return hazard{
+		name: name, code: queues.MixedOrigins, cases: "rabbitmq replay import" + plans,
+		reasons: map[string]string{
+			discards: noCopy, resumes + "setaside": onlyOurs, "give-back": notToWork, "edit": "it moves one message", "jetstream kafka": "they have no bindings",
+		},
+		test: func(s *site) {
+			r := s.rabbitMQ()
+			r.putLetters("error.queue", springLetter("placed"), springLetter("cancelled"))
+			r.must(r.ch.QueueBind(s.queue, "placed", "amq.topic", false, nil))
+			for queue := range strings.FieldsSeq(bound) {
+				r.must(r.ch.QueueBind(r.createQueue(queue), "cancelled", "amq.topic", false, nil))
+			}
+			s.toQueue = s.queue
+			want(s)
+		},
+	}
+}
+
+var _ = addHazards(
+	routeHazard("routes_to_two_queues", "refunds", func(s *site) { s.wantRefusal(2, "refunds") }),
+	routeHazard("route_to_nowhere", "", func(s *site) { s.wantRefusal(2, "cancelled") }),
+	routeHazard("routes_that_share_a_queue", "invoices mail", func(s *site) { s.wantMove(2) }),
+	hazard{
+		name: "stuck_counter", code: queues.StuckCounter, cases: "rabbitmq replay edit import" + plans, reasons: letterReasons,
+		test: func(s *site) {
+			s.rabbitMQ().putLetters("invoices.dlq", amqp.Publishing{Body: []byte(failedBody), Headers: amqp.Table{
+				"x-original-queue": "invoices",
+				"stamps":           base64.StdEncoding.EncodeToString([]byte(`a:1:{i:0;O:61:"Symfony\Component\Messenger\Stamp\SentToFailureTransportStamp":0:{}}`)),
+			}})
+			s.wantRefusal(1, "Symfony")
+		},
+	},
+	hazard{
+		name: "dropped_property", code: queues.DroppedProperty, cases: "rabbitmq replay edit import" + plans, reasons: letterReasons,
+		test: func(s *site) {
+			wrapper := fmt.Appendf(nil, `{"originalQueue":"invoices","error":"no rate","payload":"%s!","properties":{"type":"placed"}}`, failedBody)
+			s.rabbitMQ().putLetters("invoices.dlq", amqp.Publishing{Body: wrapper})
+			s.wantRefusal(1, "the properties in its wrapper")
+		},
+	},
+)

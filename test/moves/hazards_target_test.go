@@ -1,0 +1,156 @@
+package moves
+
+import (
+	"sync/atomic"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// Reasons that several rows share.
+const (
+	noCopy    = "a discard sends no copy"
+	noChoice  = "they return messages to a queue of Holdfast's consumer, and nobody can choose another"
+	noLimit   = "a log has no length limit that a copy for one queue could reach"
+	onlyOurs  = "they move only what a consumer of Holdfast has kept"
+	notToWork = "it sends nothing to work"
+)
+
+var _ = addHazards(
+	hazard{
+		name: "stopped_service", cases: allBrokers + copies, reasons: map[string]string{discards: noCopy},
+		test: func(s *site) {
+			s.fail(s.queue, 2)
+			s.noYes = true
+			s.wantMove(2)
+		},
+	},
+	hazard{
+		name: "length_limit_of_a_policy", code: queues.Overflow,
+		cases: "rabbitmq" + copies, reasons: map[string]string{discards: noCopy, "jetstream kafka": noLimit},
+		test: func(s *site) {
+			s.fail(s.queue, 2)
+			s.server.publish(s.target(), liveBody, 3)
+			s.rabbitMQ().setPolicy(s.target(), fields{"max-length": 3})
+			s.wantRefusal(2, "above a length of 3")
+		},
+	},
+	hazard{
+		name: "limit_in_bytes", code: queues.Overflow,
+		cases: "rabbitmq" + copies, reasons: map[string]string{discards: noCopy, "jetstream kafka": noLimit},
+		test: func(s *site) {
+			s.fail(s.queue, 2)
+			s.server.publish(s.target(), liveBody, 8)
+			s.rabbitMQ().setPolicy(s.target(), fields{"max-length-bytes": 110})
+			if s.entry == "give-back" { // a quorum queue also counts headers, so it would keep none
+				s.wantMove(0, "above 110 bytes", "returned 0 messages")
+				return
+			}
+			s.wantRefusal(2, "above 110 bytes")
+		},
+	},
+	hazard{
+		name:  "limit_with_room",
+		cases: "rabbitmq" + copies, reasons: map[string]string{discards: noCopy, "jetstream kafka": noLimit},
+		test: func(s *site) {
+			s.fail(s.queue, 2)
+			s.rabbitMQ().setPolicy(s.target(), fields{"max-length": 2})
+			s.wantMove(2, "above a length of 2")
+		},
+	},
+	hazard{
+		name:    "declared_length_limit",
+		cases:   "rabbitmq" + replays + resumes,
+		reasons: map[string]string{discards: noCopy, "jetstream kafka": noLimit, "give-back": "Holdfast declares a parked queue without limits"},
+		test: func(s *site) {
+			s.queue = s.rabbitMQ().declare("small", amqp.Table{"x-max-length": 3})
+			s.fail(s.queue, 2)
+			s.server.publish(s.queue, liveBody, 3)
+			s.wantMove(0)
+		},
+	},
+	hazard{
+		name: "ttl_without_a_consumer", code: queues.Expiry,
+		cases: "rabbitmq" + copies, reasons: map[string]string{discards: noCopy, "jetstream kafka": "see short_retention"},
+		test: func(s *site) {
+			s.fail(s.queue, 2)
+			s.server.setTTL(s.target(), 20*time.Minute)
+			s.wantRefusal(2, "after 20m")
+		},
+	},
+	hazard{
+		name:  "ttl_with_a_dead_letter_queue",
+		cases: "rabbitmq" + copies, reasons: map[string]string{discards: noCopy, "jetstream kafka": "retention moves nothing elsewhere"},
+		test: func(s *site) {
+			s.fail(s.queue, 2)
+			s.rabbitMQ().setPolicy(s.target(), fields{"message-ttl": 1200000, "dead-letter-exchange": "", "dead-letter-routing-key": s.server.createQueue("late")})
+			s.wantMove(2, "They go to late")
+		},
+	},
+	hazard{
+		name: "short_retention", code: queues.Expiry,
+		cases:   "jetstream kafka" + replays,
+		reasons: map[string]string{discards: noCopy, resumes + "give-back": noChoice, "rabbitmq": "see ttl_without_a_consumer"},
+		test: func(s *site) {
+			s.toQueue = s.server.createQueue("other")
+			s.fail(s.queue, 2)
+			s.server.setTTL(s.toQueue, 20*time.Minute)
+			s.wantRefusal(2, "after 20m")
+		},
+	},
+	hazard{
+		name: "other_readers", code: queues.OtherReaders,
+		cases:   "jetstream kafka" + replays,
+		reasons: map[string]string{discards: noCopy, resumes + "give-back": noChoice, "rabbitmq": "a copy for a queue reaches no other"},
+		test: func(s *site) {
+			s.toQueue = s.server.createQueue("other")
+			if _, is := s.server.(*jetStream); is { // another stream would not take their subject
+				s.toQueue = logOf(s.queue)
+			}
+			s.server.(logServer).addReader(s.toQueue, "shipping")
+			s.fail(s.queue, 2)
+			s.wantMove(2, "shipping")
+		},
+	},
+	hazard{
+		name: "mixed_origins", code: queues.MixedOrigins,
+		cases:   allBrokers + "replay import setaside" + plans,
+		reasons: map[string]string{discards: noCopy, resumes + "give-back": noChoice, "edit": "it moves one message"},
+		test: func(s *site) {
+			s.fail(s.queue, 1)
+			s.fail(s.server.createQueue("refunds"), 1)
+			s.toQueue = s.queue
+			s.wantRefusal(2, "different queues")
+		},
+	},
+	hazard{
+		name: "copies_fail_again", code: queues.FailingAgain,
+		cases: "rabbitmq replay" + plans,
+		reasons: map[string]string{
+			discards: noCopy, "give-back": notToWork, "edit": "it moves one message", resumes: "a message that fails again is held again",
+			"import setaside": "they have no rate, so internal/moves tests them with a slow broker and a fake clock",
+			"jetstream kafka": "internal/moves tests a depth like theirs, which includes what a scan holds",
+		},
+		test: func(s *site) {
+			const letters = 200
+			r := s.rabbitMQ()
+			r.deadLetter(letters, "invoices.dlq")
+			deliveries, err := r.ch.Consume(s.queue, "", false, false, false, false, nil)
+			s.must(err)
+			var rejected atomic.Int64
+			go func() {
+				for d := range deliveries {
+					rejected.Add(1)
+					_ = d.Reject(false) // it fails at the end of the test
+				}
+			}()
+			s.rate = 10
+			said := entryPoints[s.entry](s)
+			if n := rejected.Load(); n == 0 || n > letters/2 {
+				s.Errorf("the service got %d of %d:\n%s", n, letters, said)
+			}
+		},
+	},
+)

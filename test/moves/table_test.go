@@ -1,0 +1,100 @@
+package moves
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// hazard is a row of the table. Files add theirs with addHazards.
+type hazard struct {
+	name string
+	code queues.Code
+
+	// Each broker and each entry point must be named once: in cases, or in a key of reasons. Spaces separate the names.
+	cases   string
+	reasons map[string]string
+
+	// test gets a site with an empty work queue.
+	test func(s *site)
+}
+
+var hazards []hazard
+
+func addHazards(rows ...hazard) bool {
+	hazards = append(hazards, rows...)
+	return true
+}
+
+func (h hazard) has(name string) bool { return slices.Contains(strings.Fields(h.cases), name) }
+
+func TestEachCellHasACaseOrAReason(t *testing.T) {
+	want := slices.Concat(slices.Collect(maps.Keys(brokers)), slices.Collect(maps.Keys(entryPoints)))
+	slices.Sort(want)
+	for _, h := range hazards {
+		named := strings.Fields(h.cases)
+		for names, reason := range h.reasons {
+			if reason != "" {
+				named = append(named, strings.Fields(names)...)
+			}
+		}
+		slices.Sort(named)
+		if !slices.Equal(named, want) {
+			t.Errorf("%s names\n%v, not\n%v", h.name, named, want)
+		}
+	}
+}
+
+func TestHazards(t *testing.T) {
+	for _, name := range slices.Sorted(maps.Keys(brokers)) {
+		t.Run(name, func(t *testing.T) {
+			brokers[name](t, func(t *testing.T, connect func(*site) server) {
+				for _, h := range hazards {
+					for _, entry := range slices.Sorted(maps.Keys(entryPoints)) {
+						if h.has(name) && h.has(entry) {
+							t.Run(h.name+"/"+entry, func(t *testing.T) {
+								t.Parallel()
+								h.test(newSite(t, connect, entry, h.code))
+							})
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+// target is the queue that gets the copies.
+func (s *site) target() string {
+	if s.entry == "give-back" {
+		return s.from
+	}
+	return cmp.Or(s.toQueue, s.queue)
+}
+
+// wantMove moves with a yes. Afterwards the target must have n of the failed messages, and a person must have been told the texts.
+func (s *site) wantMove(n int, texts ...string) {
+	s.Helper()
+	said := entryPoints[s.entry](s)
+	s.Log(said)
+	for _, text := range texts {
+		if !strings.Contains(said, text) {
+			s.Errorf("it does not say %q", text)
+		}
+	}
+	if got := s.server.count(s.target(), failedBody); got != n {
+		s.Fatalf("%s has %d of the failed messages, not %d", s.target(), got, n)
+	}
+}
+
+// wantRefusal wants a yes to move nothing, and the code in the refusal to move n messages.
+func (s *site) wantRefusal(n int, text string) {
+	s.Helper()
+	s.wantMove(0, text, string(s.code))
+	s.accepted = []string{string(s.code)}
+	s.wantMove(n)
+}

@@ -178,7 +178,7 @@ func TestAFunctionGetsItsEventBackThroughSNSDespiteThrottling(t *testing.T) {
 	noError(t, err)
 	var calls atomic.Int64
 	events := make(chan string, 2)
-	b := openWith(t, s.url, patientWith(httpClientFunc(func(r *http.Request) (*http.Response, error) {
+	throttled := patientWith(httpClientFunc(func(r *http.Request) (*http.Response, error) {
 		switch {
 		case !strings.Contains(r.Header.Get("Authorization"), "/lambda/"):
 			return http.DefaultClient.Do(r)
@@ -189,7 +189,11 @@ func TestAFunctionGetsItsEventBackThroughSNSDespiteThrottling(t *testing.T) {
 			return httpResponse(r, http.StatusAccepted, ""), nil
 		}
 		return httpResponse(r, http.StatusOK, fmt.Sprintf(`{"Functions":[{"FunctionName":"ship","FunctionArn":%q,"DeadLetterConfig":{"TargetArn":%q}}]}`, function, tp.arn)), nil
-	}))).(*awssqs.Broker)
+	}))
+	b := openWith(t, s.url, func(c *awssqs.Config) {
+		throttled(c)
+		c.Attempts = awssqs.DefaultAttempts
+	}).(*awssqs.Broker)
 	found, err := b.FailureQueues(t.Context(), function)
 	if err != nil || len(found) != 1 || found[0].Queue != dead {
 		t.Errorf("found %v, %v", found, err)
@@ -200,6 +204,9 @@ func TestAFunctionGetsItsEventBackThroughSNSDespiteThrottling(t *testing.T) {
 	} {
 		noError(t, b.Publish(t.Context(), broker.Target{Queue: tp.arn}, m))
 		replayAll(t, b, dead, function, 1)
+		if len(events) == 0 {
+			t.Fatal("the function was not invoked")
+		}
 		if got := <-events; got != `{"n":1}` {
 			t.Errorf("the function got %s", got)
 		}

@@ -25,6 +25,9 @@ type Entry struct {
 	Library string `json:"library,omitempty"`
 	Task    string `json:"task,omitempty"`
 
+	// LibraryID is the id that Library knows, if a replay has given the message another ID.
+	LibraryID string `json:"library_id,omitempty"`
+
 	// DeletedBy tells people what will remove the message from Queue, if its library
 	// arranges for that.
 	DeletedBy string `json:"deleted_by,omitempty"`
@@ -202,6 +205,9 @@ func (e *Entry) setCapture(c *broker.Capture) {
 
 func (e *Entry) setLibraryRecord(f dlqformat.Record) {
 	e.Library, e.Task, e.DeletedBy, e.ID = f.Library, f.Task, f.DeletedBy, cmp.Or(e.ID, f.ID)
+	if f.ID != e.ID {
+		e.LibraryID = f.ID
+	}
 	if n := cmp.Or(f.Attempts, countRejections(e.Deaths, e.OriginQueue)); n > 0 || f.Library != "" {
 		e.Attempt = n
 	}

@@ -145,7 +145,8 @@ func (f *locationFlags) replayTargets(ctx context.Context, r *cmdutil.Runtime, b
 		for _, q := range slices.Sorted(maps.Keys(sources)) {
 			if q == "" {
 				f.incomplete = true
-				r.Warnf("%s: %s left out, since nothing says where they came from: --to-queue says where to send them", queue, textfmt.Count(sources[q], "message"))
+				r.Warnf("%s: %s left out, since their queue is not known: --to-queue says where to send them, and --to origin needs a queue's name",
+					queue, textfmt.Count(sources[q], "message"))
 				continue
 			}
 			all = addSource(all, triage.Place{Queue: queue, Of: q, Strict: true}, q)

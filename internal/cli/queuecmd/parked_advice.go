@@ -84,7 +84,7 @@ func (l *parkedListing) adviseReplay(g *triage.Group, where string, queues []str
 	_, unknown := g.Queues[""]
 	switch {
 	case l.reasons[g.ID]["(held)"] == g.Count: // they come back by themselves
-	case l.adviseUnrecorded(g), l.adviseAmbiguous(g):
+	case l.adviseUnrecorded(g), l.adviseAmbiguous(g), l.advisePossibleQueues(g, where):
 	case !unknown && len(queues) == 0 && l.unprovenOrigin[g.ID] && len(l.groupQueues[g.ID]) == 1: // replay refuses them unless their queue is named
 		if where == "" {
 			where = " --from " + textfmt.ShellWord(slices.Collect(maps.Keys(l.groupQueues[g.ID]))[0])
@@ -138,6 +138,7 @@ type replayCaveats struct {
 	copies     duplicateQueues
 	mayBeDelay bool
 	unrecorded bool
+	possible   []string // the queues to which ambiguous routes lead
 }
 
 func (l *parkedListing) noteCaveats(m *broker.Stored, e triage.Entry) {
@@ -148,7 +149,18 @@ func (l *parkedListing) noteCaveats(m *broker.Stored, e triage.Entry) {
 	d.copies.add(m)
 	d.unrecorded = d.unrecorded || lacksFailureRecord(m)
 	d.mayBeDelay = d.mayBeDelay || e.QueueHearsay && triage.MayBeDelayed(m)
+	d.possible = slices.Compact(slices.Sorted(slices.Values(append(d.possible, e.PossibleQueues...))))
 	l.caveats[e.Group] = d
+}
+
+// advisePossibleQueues offers each queue in which the messages of g may have failed, and reports whether there are any.
+func (l *parkedListing) advisePossibleQueues(g *triage.Group, where string) bool {
+	possible := l.caveats[g.ID].possible
+	for _, queue := range possible {
+		replay := "replay --group " + g.ID + where + " --to-queue " + textfmt.ShellWord(queue) + " --dry-run"
+		l.Notef("if they failed in %s:   %s", render.Printable(queue), l.command(replay, nil))
+	}
+	return len(possible) > 0
 }
 
 // adviseAmbiguous suggests the replay of a group that needs a decision, and reports whether g is one.

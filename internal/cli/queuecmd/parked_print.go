@@ -298,6 +298,8 @@ func (t *messageTable) write(r *cmdutil.Runtime, severalQueues bool) error {
 func shortID(r *cmdutil.Runtime, e triage.Entry) string {
 	const short = 12
 	switch {
+	case e.LibraryID != "":
+		return render.Printable(e.LibraryID)
 	case e.ID == "" && e.MessageID == "":
 		return fmt.Sprintf("#%d", e.Position)
 	case e.ID == "":

@@ -407,7 +407,11 @@ func suggestedCommand(r *cmdutil.Runtime, verb string, where *locationFlags, ope
 // ownHeaderArgs repeats the names of a site's own headers for a suggested command.
 func ownHeaderArgs() (text string) {
 	custom := dlqformat.InUse() // the groups and queues that were shown depend on them
-	for _, arg := range slices.Concat(cmdutil.FlagArgs("error-header", custom.Error...), cmdutil.FlagArgs("origin-header", custom.Origin...), cmdutil.FlagArgs("counter-header", custom.Counter...)) {
+	args := slices.Concat(
+		cmdutil.FlagArgs("error-header", custom.Error...), cmdutil.FlagArgs("origin-header", custom.Origin...),
+		cmdutil.FlagArgs("counter-header", custom.Counter...), cmdutil.FlagArgs("payload-field", custom.Payload...),
+	)
+	for _, arg := range args {
 		text += " " + arg
 	}
 	return text

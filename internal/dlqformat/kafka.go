@@ -91,6 +91,14 @@ func kafkaClaim(source func(table) KafkaSource) func(DeadLetter) Claim {
 	return func(l DeadLetter) Claim { return source(l.Headers).claim(l) }
 }
 
+// unlessNamed drops the group if a setting names the topic as the origin. Scripts that have it name that topic, too.
+func (s KafkaSource) unlessNamed(h table) KafkaSource {
+	if h.firstText(InUse().Origin) == s.Topic {
+		s.Group = ""
+	}
+	return s
+}
+
 // claim claims the queue TOPIC/GROUP, or the whole topic if the group is not known.
 func (s KafkaSource) claim(l DeadLetter) Claim {
 	if s.Topic == "" || strings.Contains(s.Topic, "/") {

@@ -12,7 +12,7 @@ var karafka = library{
 		return Record{ID: s.id(), Task: s.Topic, Attempts: h.count(karafkaPrefix(h) + "attempts")}, true
 	},
 	claimOfLetter: func(l DeadLetter) Claim {
-		c := karafkaSource(l.Headers).claim(l)
+		c := karafkaSource(l.Headers).unlessNamed(l.Headers).claim(l)
 		if c.Moved {
 			c.recordKey = table(l.Headers).last("original_key") // before 2.5, the letter's own key was its partition
 		}

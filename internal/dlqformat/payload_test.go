@@ -81,6 +81,20 @@ func TestWrapper_with_named_fields(t *testing.T) {
 	}
 }
 
+func TestOrigin_stays_the_topic_that_a_setting_names(t *testing.T) {
+	for header, l := range map[string]DeadLetter{
+		"source_topic":     {Headers: table{"source_topic": "t", "source_consumer_group": "g", "source_attempts": "3"}},
+		"x-original-topic": {Queue: "error.t.g", Headers: table{"x-original-topic": "t", "x-exception-fqcn": "E"}},
+	} {
+		without := Origin(l).Queue
+		undo := Use(Custom{Origin: []string{header}})
+		if with := Origin(l).Queue; with != "t" || without != "t/g" {
+			t.Errorf("%q with %s, and %q without", with, header, without)
+		}
+		undo()
+	}
+}
+
 func TestPayload_of_other_formats(t *testing.T) {
 	t.Parallel()
 	scheduled := func(action, truncated, body string) DeadLetter {

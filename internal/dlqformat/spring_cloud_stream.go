@@ -22,7 +22,7 @@ var springCloudStream = library{
 		if named {
 			s.Group = group
 		}
-		c := s.claim(l)
+		c := s.unlessNamed(l.Headers).claim(l)
 		c.named = c.Moved && named
 		return c
 	},

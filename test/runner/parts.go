@@ -56,6 +56,9 @@ var parts = []part{
 	{name: "kafka-operations", in: makeTestAll, needs: []string{"kafka3", "kafka4"}, steps: []step{
 		{packages: "./test/kafkaops"},
 	}},
+	{name: "layouts", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
+		{packages: "./test/layouts"},
+	}},
 	{name: "fuzz", in: makeTestAll, steps: []step{
 		{script: "scripts/fuzz", env: []string{"GOMAXPROCS=1"}},
 	}},

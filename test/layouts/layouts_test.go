@@ -1,0 +1,211 @@
+package layouts
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+var layoutNames = []string{
+	"parked", "held", "waiting retries", "dead-letter route", "after adoption", "route by key", "shared route",
+	"own error queue", "shared error queue", "events named failed", "saga with a route", "no list",
+}
+
+// layout builds one layout on a broker of type B, or says why that broker has no such thing.
+type layout[B any] struct {
+	build func(B)
+	never string
+}
+
+// entryPoints run in this order on one site, so those that remove a message come last.
+var entryPoints = []struct {
+	name      string
+	needsList bool
+	check     func(*site)
+}{
+	{"parked", true, func(s *site) { s.wantListed("parked") }},
+	{"parked Q", false, func(s *site) { s.wantListed("parked", s.source) }},
+	{"parked DLQ", false, (*site).wantListedByOwnName},
+	{"peek Q", false, (*site).wantPeeked},
+	{"show Q", false, (*site).wantShown},
+	{"doctor", true, (*site).wantDiagnosed},
+	{"console", true, func(s *site) { s.wantCopied() }},
+	{"console Q", false, func(s *site) { s.wantCopied(s.source) }},
+	{"serve --check", false, (*site).wantChecked},
+	{"export Q", false, func(s *site) { s.wantTaken("exported 3", "export", s.source) }},
+	{"replay Q", false, func(s *site) { s.wantTaken("would replay 3", "replay", s.source, "--dry-run") }},
+	{"discard Q", false, (*site).wantDiscarded},
+	{"serve and its console", false, (*site).wantServed},
+}
+
+func wantWholeTable[B any](t *testing.T, name string, layouts map[string]layout[B]) {
+	for _, row := range layoutNames {
+		if l := layouts[row]; (l.build == nil) == (l.never == "") {
+			t.Errorf("%s, %s: needs either a case or a reason", name, row)
+		}
+	}
+	if len(layouts) != len(layoutNames) {
+		t.Errorf("%s has a layout that the others lack", name)
+	}
+}
+
+func TestEveryCellHasACaseOrAReason(t *testing.T) {
+	wantWholeTable(t, "RabbitMQ", rabbitMQLayouts)
+	wantWholeTable(t, "Kafka", kafkaLayouts)
+	wantWholeTable(t, "JetStream", jetStreamLayouts)
+}
+
+func cross[B any](t *testing.T, layouts map[string]layout[B], open func(*testing.T) (B, *site)) {
+	for _, name := range layoutNames {
+		if layouts[name].never != "" {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			b, built := open(t)
+			layouts[name].build(b)
+			for _, e := range entryPoints {
+				t.Run(e.name, func(t *testing.T) {
+					s := *built
+					s.T = t
+					if name == "no list" && e.needsList {
+						s.wantRefused(e.name)
+						return
+					}
+					e.check(&s)
+					s.eventually("live work stays", func() bool { return s.live == "" || s.count(s.live) == letters })
+				})
+			}
+		})
+	}
+}
+
+func (s *site) wantRefused(command string) {
+	if out, code := s.run(command); code == 0 || strings.Contains(out, "nothing waits") {
+		s.Errorf("%s gives an all-clear without a list of the queues", command)
+	}
+}
+
+func (s *site) wantListed(args ...string) {
+	all := s.lines(args...)
+	if !slices.Contains(all, line{"summary", cmp.Or(s.dead, s.returning), letters}) {
+		s.Errorf("no count of %d in %v", letters, all)
+	}
+	if s.dead != "" && messagesIn(all, s.dead) != letters || messagesIn(all, s.live) > 0 {
+		s.Errorf("it lists %v", all)
+	}
+	s.says(args, "3 messages")
+}
+
+func (s *site) wantListedByOwnName() {
+	if s.dead == "" {
+		s.wantListed("parked", "--from", s.returning)
+		return
+	}
+	s.wantListed("parked", s.dead)
+}
+
+func (s *site) wantPeeked() {
+	if s.dead == "" {
+		s.says([]string{"peek", s.source}, "not read: "+s.returning+": 3 messages")
+	} else if all := s.lines("peek", s.source); messagesIn(all, s.dead) != letters || messagesIn(all, s.live) > 0 {
+		s.Errorf("it shows %v", all)
+	}
+}
+
+func (s *site) wantShown() {
+	args := []string{"show", s.source, "#3"}
+	if s.dead == "" {
+		args = append(args, "--from", s.returning)
+	}
+	s.says(args, "ORD-")
+}
+
+func (s *site) wantDiagnosed() {
+	args := []string{"doctor", "--observe", "0s"}
+	if s.dead == "" { // they wait for no person
+		if out, code := s.run(args...); code > 1 || strings.Contains(out, "for a person") {
+			s.Errorf("exit code %d, or a false finding", code)
+		}
+		return
+	}
+	out, _ := s.run(args...)
+	browse := regexp.MustCompile(`holdfast parked (--namespace \S+ )?` + regexp.QuoteMeta(s.source))
+	if !strings.Contains(out, s.dead) && !browse.MatchString(out) {
+		s.Errorf("it does not lead to %s", s.dead)
+	}
+	if s.routedLive && strings.Contains(out, "--from "+s.live) {
+		s.Errorf("it takes %s for a dead-letter queue", s.live)
+	}
+}
+
+func (s *site) wantCopied(names ...string) {
+	address := testenv.FreeAddress(s)
+	defer s.start(append([]string{"console", "--listen", address}, names...)...)()
+	var status failures.MirrorStatus
+	s.eventually("the queues are read", func() bool {
+		return json.Unmarshal([]byte(get(address, "/api/v1/copy")), &status) == nil && !status.Reading
+	})
+	read := map[string]int{}
+	for _, q := range status.Queues {
+		read[q.Queue] = q.Read
+	}
+	if _, work := read[s.source]; work || read[s.live] > 0 || s.dead != "" && read[s.dead] != letters {
+		s.Errorf("it has read %+v", status)
+	}
+	if !strings.Contains(fmt.Sprint(status.Unread), s.returning) || strings.Contains(get(address, "/"), "No failed messages") {
+		s.Errorf("a false all-clear: %+v", status)
+	}
+}
+
+func (s *site) wantChecked() {
+	s.says([]string{"serve", "--ingest", s.source, "--check", "--store", "sqlite:check.db"}, cmp.Or(s.dead, "serve will empty"))
+}
+
+// wantTaken is for a command that works on one queue. It must find the messages, or name the queue that it leaves out.
+func (s *site) wantTaken(done string, args ...string) {
+	if s.dead == "" {
+		s.says(args, s.returning)
+		return
+	}
+	if s.adopted {
+		s.says(args, "leaves out 3 dead letters in "+s.dead)
+		args = append(args, "--from", s.dead)
+	}
+	s.says(args, done)
+}
+
+func (s *site) wantDiscarded() {
+	s.wantTaken("discarded 1", "discard", s.source, "--limit", "1", "--yes")
+	if s.live != "" {
+		s.run("discard", s.live, "--yes", "--filter", "body.live=true")
+		s.run("discard", "--yes", "--filter", "body.live=true")
+	}
+}
+
+func (s *site) wantServed() {
+	config, _ := s.run("console", s.source, "--print-config")
+	for _, queue := range []string{s.source, s.live, s.returning} {
+		if strings.Contains(config, fmt.Sprintf("- %q", queue)) {
+			s.Fatalf("serve would empty %s", queue)
+		}
+	}
+	if s.dead == "" {
+		return
+	}
+	if s.live != "" { // as somebody may list it by mistake
+		config = strings.Replace(config, "dead_letters:\n", fmt.Sprintf("dead_letters:\n      - %q\n", s.live), 1)
+	}
+	address := s.serve(config)
+	s.eventually("the store has the rest", func() bool { return strings.Contains(get(address, "/"), "2 messages wait") })
+	s.eventually("serve refuses live work", func() bool { return s.live == "" || strings.Contains(get(address, "/health/ready"), "live work") })
+	s.says([]string{"parked", s.source, "--store", "sqlite:failures.db"}, "2 messages")
+}
+
+func body(i int, live bool) []byte { return fmt.Appendf(nil, `{"order":"ORD-%d","live":%t}`, i, live) }

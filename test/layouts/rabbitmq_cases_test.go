@@ -1,0 +1,122 @@
+package layouts
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+func onRabbitMQ(t *testing.T, test func(*rabbitMQSite)) {
+	t.Parallel()
+	testenv.EachRabbitMQ(t, func(t *testing.T, r testenv.RabbitMQ) { test(newRabbitMQSite(t, r)) })
+}
+
+func (s *rabbitMQSite) serveLetsGo() {
+	address := s.serve("store: {url: 'sqlite:failures.db'}\nbrokers: {default: {dead_letters: [orders.dlq]}}")
+	s.eventually("serve has the backlog", func() bool { return strings.Contains(get(address, "/"), "3 messages wait") })
+	deliveries, err := s.ch.Consume(s.dead, "service", true, false, false, false, nil)
+	s.must(err)
+	const rounds = 10
+	for range rounds {
+		s.publish("", s.dead, springHeaders(s.source))
+	}
+	for got := range rounds * letters {
+		select {
+		case <-deliveries:
+		case <-time.After(patience):
+			s.Fatalf("the service got %d of %d", got, rounds*letters)
+		}
+	}
+	s.must(s.ch.Cancel("service", false))
+	s.publish("", s.dead, springHeaders(s.source))
+	s.eventually("serve is back", func() bool { return strings.Contains(get(address, "/"), "6 messages wait") })
+}
+
+func TestServe_lets_go_when_the_consumer_returns(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.routeTo("orders.dlq")
+		s.serveLetsGo()
+	})
+}
+
+func TestServe_lets_go_without_the_management_API(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.routeTo("orders.dlq")
+		s.withoutTags()
+		s.serveLetsGo()
+	})
+}
+
+func TestBrokerFlag_changes_only_that_brokers_messages(t *testing.T) {
+	onRabbitMQ(t, func(shop *rabbitMQSite) {
+		hr := newRabbitMQSite(shop.T, shop.server)
+		staging := newRabbitMQSite(shop.T, shop.server)
+		config := "store: {url: 'sqlite:failures.db'}\nbrokers:\n"
+		for name, s := range map[string]*rabbitMQSite{"default": shop, "hr": hr} {
+			s.routeTo("orders.dlq")
+			config += fmt.Sprintf("  %s: {url: %q, management: %q, dead_letters: [orders.dlq]}\n", name, s.url, s.server.ManagementURL)
+		}
+		staging.routeTo("orders.dlq")
+		address := shop.serve(config)
+		shop.eventually("both are stored", func() bool { return strings.Contains(get(address, "/"), "6 messages wait") })
+		discard := func(s *rabbitMQSite, what string) []string {
+			return []string{"discard", what, "--broker", s.url, "--store", "sqlite:failures.db", "--why", "test", "--yes"}
+		}
+		shop.says(discard(staging, "queue:orders"), "nothing was done")
+		shop.says(discard(staging, "orders"), "discarded 3")
+		shop.run(append(discard(hr, "orders"), "--limit", "1")...)
+		shop.says([]string{"parked", "orders", "--broker", hr.url, "--store", "sqlite:failures.db"}, "2 messages")
+		shop.run(discard(hr, "queue:orders")...)
+		shop.eventually("those of hr are gone", func() bool { return strings.Contains(get(address, "/"), "3 messages wait") })
+		shop.says([]string{"parked", "orders", "--store", "sqlite:failures.db"}, "3 messages")
+		if n := staging.count(staging.dead); n != 0 {
+			shop.Errorf("staging still has %d", n)
+		}
+	})
+}
+
+func TestReplay_takes_the_dead_letters_of_several_queues(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.routeTo("orders.XQ")
+		s.source = "runs"
+		s.routeTo("runs.XQ")
+		s.says([]string{"replay", "orders", "runs", "--yes"}, "replayed 3")
+		if s.count("orders") != letters || s.count("runs") != letters {
+			s.Error("some did not arrive")
+		}
+	})
+}
+
+func TestParked_says_what_a_user_without_tags_cannot_see(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.routeTo("wolverine-dead-letter-queue")
+		s.withoutTags()
+		s.wantListed("parked", s.dead)
+		s.says([]string{"parked", "orders"}, "no dead-letter queue was found", "not read")
+		s.consume(s.url, broker.FateDone, 0)
+		s.says([]string{"parked", "orders"}, "nothing was found", "not read", app.VHostOf(s.url))
+		if all := s.lines("parked", "orders"); !slices.Contains(all, line{Type: "not_read"}) {
+			s.Errorf("a false all-clear: %v", all)
+		}
+	})
+}
+
+func TestConsole_invents_no_time_of_failure(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.republish("error.queue")
+		address := testenv.FreeAddress(s)
+		s.start("console", "--listen", address)
+		s.eventually("they are read", func() bool { return strings.Contains(get(address, "/"), "3 messages wait") })
+		for _, path := range []string{"/", "/messages/1"} {
+			if page := get(address, path); !strings.Contains(page, "at an unknown time") || strings.Contains(page, "Fix it first") {
+				s.Errorf("%s: %s", path, page)
+			}
+		}
+	})
+}

@@ -58,6 +58,7 @@ func originalOf(m *broker.Stored) (id, topic string) {
 	}
 	h := sha256.New() // with the content, because a topic that is made anew uses its offsets again
 	fmt.Fprintf(h, "%q %d %d %q", at.Topic, at.Partition, at.Offset, m.Message.Origin.Key)
+	fmt.Fprintf(h, "%q", triage.ReplayID(m)) // a copy that fails again may still name the first position
 	h.Write(m.FreshBody())
 	return string(h.Sum(nil)), at.Topic
 }

@@ -125,3 +125,16 @@ func TestGate(t *testing.T) {
 		}
 	}
 }
+
+func TestALetterThatFailedAgainIsNoCopyOfTheFirst(t *testing.T) {
+	letter := func(connector, replay string) string {
+		id, _ := originalOf(&broker.Stored{Message: &broker.Message{Headers: map[string]any{
+			"__connect.errors.topic": "orders", "__connect.errors.partition": "0", "__connect.errors.offset": "7",
+			"__connect.errors.connector.name": connector, broker.HeaderReplayID: replay,
+		}}})
+		return id
+	}
+	if first := letter("billing", ""); first != letter("mail", "") || first == letter("billing", "again") {
+		t.Error("only the letters of one delivery must share an original")
+	}
+}

@@ -15,7 +15,7 @@ func TestTrial_starts_its_timer_once_a_worker_has_fetched_the_copy(t *testing.T)
 				s.broker.DeclareQueue("polled")
 				s.config.Brokers[0].Driver = fixedDepthDriver{Driver: s.broker, depth: depth}
 				s.serve()
-				id := s.start(failures.Request{Kind: failures.Replay, Queue: "polled", Patience: time.Millisecond})
+				id := s.start(failures.Request{Kind: failures.Replay, Queue: "polled", Patience: time.Millisecond, AcceptRisks: []string{"expiry"}})
 				if note == "" {
 					equal(s, "it says so", s.awaitStage(id, failures.Finished).Trial.Assumed, true)
 					return

@@ -86,6 +86,9 @@ func TestDeadLetters_are_grouped_and_replayed(t *testing.T) {
 				s.commit(s.name+"-mail", 0)
 				s.run(0, "parked --from $T-dlt --newer-than 1h", causes...)
 				s.run(0, "replay --from $T-dlt --yes", "every group that reads", s.name+"-mail")
+				if file == "spring-retryable-topic" { // its first and last letter are of one record
+					letters = letters[:4]
+				}
 				s.wantReplayed(letters)
 				s.awaitDepth(s.topic+"-dlt", 0)
 			})
@@ -159,8 +162,8 @@ func TestDeadLetters_are_searched_and_replayed_from_the_store(t *testing.T) {
 		s.run(0, "messages body.city:Tromso", "JsonConverter")
 		s.run(0, "plan new queue:$T --why fixed --patience 1s")
 		s.run(0, "plan start 1 --yes")
-		s.wantReplayed(letters[:4]) // the trial does not wait for the topic to become empty
-		s.run(0, "plan new queue:$Q --why fixed --no-trial")
+		s.wantReplayed(letters[:4])                                                  // the trial does not wait for the topic to become empty
+		s.run(0, "plan new queue:$Q --why fixed --no-trial --accept-risk duplicate") // both files are of the same records
 		s.run(0, "plan start 2 --yes")
 		s.wantReplayed(append(letters, encoded))
 	})

@@ -2,6 +2,7 @@ package triage
 
 import (
 	"cmp"
+	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -137,7 +138,7 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		CorrelationID: m.Message.CorrelationID, ReplyTo: m.Message.ReplyTo,
 		ContentType: m.Message.ContentType, ContentEncoding: m.Message.ContentEncoding,
 		MessageType: m.Message.Type, AppID: m.Message.AppID, Timestamp: jsonSafeTime(m.Message.Timestamp),
-		Size: len(m.Message.Body), Priority: m.Message.Priority,
+		Size: len(m.Message.Body), Priority: priorityOf(m),
 	}
 	if from.Queue == "" && len(boundQueues(m)) > 0 {
 		e.PossibleQueues = boundQueues(m)
@@ -166,6 +167,12 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		}
 	}
 	return e
+}
+
+// priorityOf also works for a message from a failure store, which keeps the priority among the driver's fields.
+func priorityOf(m *broker.Stored) uint8 {
+	stored, _ := strconv.ParseUint(cmp.Or(m.Native["priority"], "0"), 10, 8)
+	return cmp.Or(m.Message.Priority, uint8(stored))
 }
 
 // properties returns the string fields in which a producer may put any bytes.

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -111,8 +110,6 @@ func Read(envelope, body []byte) (*broker.Stored, error) {
 			name := r.text()
 			m.Native[name] = r.text()
 		}
-		priority, _ := strconv.ParseUint(m.Native["priority"], 10, 8) // RabbitMQ's driver stores it there
-		m.Message.Priority = uint8(priority)
 	}
 	switch {
 	case flags&flagCaptureInHeaders != 0:

@@ -52,6 +52,8 @@ func TestSample_has_every_field_that_outlives_a_delivery(t *testing.T) {
 	apart := map[string]bool{
 		"Position": true, "MoreParts": true, "Ref": true, "Redelivered": true, "Try": true, "CaptureErr": true, "Expires": true, "Outbox": true,
 		"OtherNamespace": true, // compared with the namespace of whoever read it
+		"Priority":       true, // kept in Native
+		"OrderingKey":    true, // kept in its header
 	}
 	for _, v := range []any{*sample(), *sample().Message} {
 		for field, value := range reflect.ValueOf(v).Fields() {

@@ -12,14 +12,12 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/supervise"
 )
 
 const (
 	// childConfigEnv holds a child's configuration. Other users of the machine could see an argument.
 	childConfigEnv = "HOLDFAST_CHAOS_ORDER"
-
-	// crashCode is the exit code of a consumer that has met a killer.
-	crashCode = 70
 
 	// handlerTime is how long a call takes. It bounds the load on the broker: 200 calls in a second.
 	handlerTime = 40 * time.Millisecond
@@ -97,7 +95,7 @@ func (h *handler) handle(_ context.Context, m *holdfast.Message) error {
 	h.mu.Unlock()
 	switch {
 	case err != nil, b.Kind == killer:
-		os.Exit(crashCode)
+		os.Exit(supervise.CrashCode)
 	case b.Kind == hanging && verdict != nil:
 		time.Sleep(policy.Timeout + 3*time.Second) // so long that the consumer leaves it behind
 	}

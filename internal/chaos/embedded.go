@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/embedded"
+	"github.com/holdfast-mq/holdfast/internal/supervise"
 )
 
 // Embed is the embedded broker of a run, until ctx ends. It works in the current folder, and
@@ -52,11 +53,11 @@ func (r *run) startEmbedded(ctx context.Context) error {
 		return err
 	}
 	r.embeddedURLs = make(chan string, 1)
-	r.embeddedBroker = (&supervisor{name: "the embedded broker", fail: r.fail, onLine: func(line []byte) { r.embeddedURLs <- string(line) }, command: func() *exec.Cmd {
+	r.embeddedBroker = (&supervise.Supervisor{Name: "the embedded broker", Fail: r.fail, OnLine: func(line []byte) { r.embeddedURLs <- string(line) }, Command: func() *exec.Cmd {
 		cmd := r.command([]string{childConfig{URL: r.URL}.envEntry()}, "broker")
 		cmd.Dir = dir
 		return cmd
-	}}).start()
+	}}).Start()
 	r.killOnCleanup(r.embeddedBroker)
 	return r.awaitEmbedded(ctx)
 }
@@ -73,15 +74,15 @@ func (r *run) awaitEmbedded(ctx context.Context) error {
 
 // restartEmbedded also restarts the broker's clients, as docs/serve.md asks for.
 func (r *run) restartEmbedded(ctx context.Context, gracefully bool) error {
-	r.embeddedBroker.terminate(gracefully, true)
+	r.embeddedBroker.Terminate(gracefully, true)
 	if err := r.awaitEmbedded(ctx); err != nil {
 		return err
 	}
 	for _, c := range r.consumers {
-		c.stopAndStart()
+		c.StopAndStart()
 	}
 	if r.storeServer != nil {
-		r.storeServer.stopAndStart()
+		r.storeServer.StopAndStart()
 	}
 	return nil
 }

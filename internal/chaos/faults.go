@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/netfault"
+	"github.com/holdfast-mq/holdfast/internal/supervise"
 )
 
 // fault is one way to break things. A fault without inject affects other users of the broker, so only a
@@ -122,7 +123,7 @@ func (r *run) runUserCommand(ctx context.Context, name string) error {
 		}
 		cmd.Env = append(cmd.Env, fmt.Sprint("HOLDFAST_CHAOS_NODE=", node))
 	}
-	setProcessGroup(cmd)
+	supervise.SetProcessGroup(cmd)
 	defer context.AfterFunc(ctx, func() { r.Logf("waiting for the end of the command for %s", name) })()
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("its command has failed, so check that the broker is in order: %w", err)
@@ -144,14 +145,14 @@ func randomDuration(rng *rand.Rand, least, most time.Duration) time.Duration {
 
 func (r *run) kill(_ context.Context, rng *rand.Rand) error {
 	for _, c := range r.victims(rng) {
-		c.killAndStart()
+		c.KillAndStart()
 	}
 	return nil
 }
 
 func (r *run) deploy(context.Context, *rand.Rand) error {
 	for _, c := range r.consumers {
-		c.stopAndStart()
+		c.StopAndStart()
 	}
 	return nil
 }
@@ -222,7 +223,7 @@ func (r *run) fillParked(ctx context.Context, rng *rand.Rand) error {
 }
 
 func (r *run) killServe(context.Context, *rand.Rand) error {
-	r.storeServer.killAndStart()
+	r.storeServer.KillAndStart()
 	return nil
 }
 

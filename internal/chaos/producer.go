@@ -49,7 +49,7 @@ func (r *run) produce(ctx context.Context) {
 // highestID is the highest id that any consumer has reported.
 func (r *run) highestID() (id int) {
 	for _, c := range r.consumers {
-		id = max(id, r.ledger.highestID(c.name))
+		id = max(id, r.ledger.highestID(c.Name))
 	}
 	return id
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/netfault"
+	"github.com/holdfast-mq/holdfast/internal/supervise"
 )
 
 const (
@@ -55,8 +56,8 @@ type run struct {
 
 	consumers      []consumer
 	stopProducer   func()
-	storeServer    *storeServer // with Serve
-	embeddedBroker *supervisor  // with the embedded broker
+	storeServer    *storeServer          // with Serve
+	embeddedBroker *supervise.Supervisor // with the embedded broker
 	embeddedURLs   chan string
 }
 
@@ -67,7 +68,7 @@ type brokerEndpoint struct {
 }
 
 type consumer struct {
-	*supervisor
+	*supervise.Supervisor
 	proxy *netfault.Proxy // its own, so that a network fault hits nobody else
 }
 
@@ -190,14 +191,14 @@ func (r *run) startChildren(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		c := &supervisor{name: name, fail: r.fail, onLine: func(line []byte) { r.ledger.recordCall(name, line) }, command: func() *exec.Cmd {
+		c := &supervise.Supervisor{Name: name, Fail: r.fail, OnLine: func(line []byte) { r.ledger.recordCall(name, line) }, Command: func() *exec.Cmd {
 			return r.command([]string{childConfig{r.endpoint.Load().url, r.report.Name, proxy}.envEntry()}, "consumer")
 		}}
-		r.killOnCleanup(c.start())
+		r.killOnCleanup(c.Start())
 		r.consumers = append(r.consumers, consumer{c, p})
 	}
 	if r.storeServer != nil {
-		r.killOnCleanup(r.storeServer.start())
+		r.killOnCleanup(r.storeServer.Start())
 		stop := background(ctx, r.storeServer.runPlans)
 		r.onCleanup(func() error {
 			stop()
@@ -287,8 +288,8 @@ func (r *run) awaitRecovery(ctx context.Context) error {
 	sent := r.ledger.sent()
 	return r.retry(ctx, "see every consumer at work", func() error {
 		for _, c := range r.consumers {
-			if r.ledger.highestID(c.name) <= sent {
-				return fmt.Errorf("%s has had no new message", c.name)
+			if r.ledger.highestID(c.Name) <= sent {
+				return fmt.Errorf("%s has had no new message", c.Name)
 			}
 		}
 		return nil
@@ -390,9 +391,9 @@ func (r *run) tempDir(parent string) (string, error) {
 }
 
 // killOnCleanup ends a child with the run.
-func (r *run) killOnCleanup(c *supervisor) {
+func (r *run) killOnCleanup(c *supervise.Supervisor) {
 	r.onCleanup(func() error {
-		c.kill()
+		c.Kill()
 		return nil
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/supervise"
 )
 
 // unreachableManagement is an address where nobody can listen. With a real management API, serve would
@@ -23,7 +24,7 @@ var operator = failures.Act{By: "holdfast chaos", Why: "a replay succeeds"}
 
 // storeServer runs holdfast serve on its own store, and makes replay plans as an operator would.
 type storeServer struct {
-	*supervisor
+	*supervise.Supervisor
 	store        *failures.Store
 	receiptQueue string
 	plans        int   // that were started
@@ -46,7 +47,7 @@ func (r *run) openStoreServer(ctx context.Context) error {
 		return nil
 	})
 	k := &storeServer{store: failures.New(db)}
-	k.supervisor = &supervisor{name: "serve", fail: r.fail, onLine: func([]byte) {}, command: func() *exec.Cmd {
+	k.Supervisor = &supervise.Supervisor{Name: "serve", Fail: r.fail, OnLine: func([]byte) {}, Command: func() *exec.Cmd {
 		return r.command([]string{"HOLDFAST_BROKER=" + r.endpoint.Load().url, "HOLDFAST_STORE=" + url, "HOLDFAST_MANAGEMENT=" + unreachableManagement},
 			"serve", "--config", file, "--namespace", r.report.Name, "--listen", "127.0.0.1:0", "--console", "off", "--log-level", "error")
 	}}

@@ -4,6 +4,4 @@ package chaos
 
 import "os/exec"
 
-func setProcessGroup(*exec.Cmd) {}
-
 func shell(line string) *exec.Cmd { return exec.Command("cmd", "/C", line) }

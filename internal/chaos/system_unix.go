@@ -2,12 +2,6 @@
 
 package chaos
 
-import (
-	"os/exec"
-	"syscall"
-)
-
-// setProcessGroup keeps Ctrl-C away from cmd. A user's command that it cut off would leave a broker down.
-func setProcessGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
+import "os/exec"
 
 func shell(line string) *exec.Cmd { return exec.Command("/bin/sh", "-c", line) }

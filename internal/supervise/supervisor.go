@@ -1,4 +1,5 @@
-package chaos
+// Package supervise keeps child processes running, and stops or kills them. holdfast chaos and the scenario tests share it.
+package supervise
 
 import (
 	"bufio"
@@ -10,22 +11,26 @@ import (
 	"time"
 )
 
+// CrashCode is the exit code of a process that crashes on purpose. It is started again.
+const CrashCode = 70
+
 // stopTimeout is how long a child may take to stop gracefully.
 const stopTimeout = time.Minute
 
-// supervisor keeps one process running, as an orchestrator would. The process stops when its stdin
+// Supervisor keeps one process running, as an orchestrator would. The process stops when its stdin
 // ends, so it does not outlive a run that is killed. Call its methods from one goroutine.
-type supervisor struct {
-	name    string
-	command func() *exec.Cmd
-	onLine  func(line []byte) // of its stdout
-	fail    func(error)       // it has ended without a reason, and is not started again
+type Supervisor struct {
+	Name    string
+	Command func() *exec.Cmd
+	OnLine  func(line []byte) // of its stdout
+	Fail    func(error)       // it has ended without a reason, and is not started again
 
 	requests chan func(*process) (again bool)
 	done     chan struct{}
 }
 
-func (c *supervisor) start() *supervisor {
+// Start starts the first process, and returns c.
+func (c *Supervisor) Start() *Supervisor {
 	c.requests, c.done = make(chan func(*process) bool), make(chan struct{})
 	go func() {
 		defer close(c.done)
@@ -36,10 +41,10 @@ func (c *supervisor) start() *supervisor {
 }
 
 // runOnce runs one process, and reports whether another should follow.
-func (c *supervisor) runOnce() (again bool) {
-	p, err := startProcess(c.command(), c.onLine)
+func (c *Supervisor) runOnce() (again bool) {
+	p, err := startProcess(c.Command(), c.OnLine)
 	if err != nil {
-		c.fail(fmt.Errorf("%s cannot start: %w", c.name, err))
+		c.Fail(fmt.Errorf("%s cannot start: %w", c.Name, err))
 		return false
 	}
 	select {
@@ -47,22 +52,22 @@ func (c *supervisor) runOnce() (again bool) {
 		return request(p)
 	case <-p.ended:
 	}
-	if p.cmd.ProcessState.ExitCode() != crashCode {
-		c.fail(fmt.Errorf("%s has ended by itself: %v", c.name, p))
+	if p.cmd.ProcessState.ExitCode() != CrashCode {
+		c.Fail(fmt.Errorf("%s has ended by itself: %v", c.Name, p))
 		return false
 	}
 	return true
 }
 
-// terminate returns when the process has ended and all its output has been read.
-func (c *supervisor) terminate(gracefully, again bool) {
+// Terminate returns when the process has ended and all its output has been read.
+func (c *Supervisor) Terminate(gracefully, again bool) {
 	done := make(chan struct{})
 	request := func(p *process) bool {
 		defer close(done)
 		if !gracefully {
 			p.kill()
 		} else if err := p.stop(); err != nil {
-			c.fail(fmt.Errorf("%s: %w", c.name, err))
+			c.Fail(fmt.Errorf("%s: %w", c.Name, err))
 		}
 		return again
 	}
@@ -73,9 +78,14 @@ func (c *supervisor) terminate(gracefully, again bool) {
 	}
 }
 
-func (c *supervisor) killAndStart() { c.terminate(false, true) }
-func (c *supervisor) stopAndStart() { c.terminate(true, true) }
-func (c *supervisor) kill()         { c.terminate(false, false) }
+// KillAndStart replaces the process, as after a crash.
+func (c *Supervisor) KillAndStart() { c.Terminate(false, true) }
+
+// StopAndStart replaces the process, as in a deploy.
+func (c *Supervisor) StopAndStart() { c.Terminate(true, true) }
+
+// Kill ends the process for good.
+func (c *Supervisor) Kill() { c.Terminate(false, false) }
 
 type process struct {
 	cmd    *exec.Cmd
@@ -87,7 +97,7 @@ type process struct {
 func startProcess(cmd *exec.Cmd, onLine func([]byte)) (*process, error) {
 	p := &process{cmd: cmd, ended: make(chan struct{})}
 	cmd.Stderr = &p.stderr
-	setProcessGroup(cmd)
+	SetProcessGroup(cmd)
 	stdin, inErr := cmd.StdinPipe()
 	stdout, outErr := cmd.StdoutPipe()
 	if err := errors.Join(inErr, outErr); err != nil {
@@ -108,7 +118,7 @@ func startProcess(cmd *exec.Cmd, onLine func([]byte)) (*process, error) {
 }
 
 func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // it may have ended
+	_ = killProcessGroup(p.cmd) // it may have ended
 	<-p.ended
 }
 

@@ -1,0 +1,3 @@
+// Package scenario runs one service in many combinations of features and faults, on real brokers. The service's own
+// database judges each run. table_test.go has the dimensions, and docs/dev/testing.md says how to run and extend them.
+package scenario

@@ -1,0 +1,94 @@
+package scenario
+
+import (
+	"flag"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+var (
+	chosen   = flag.String("scenario", "", "scenarios for TestChosen in place of its own, separated by spaces")
+	seed     = flag.Uint64("seed", 1, "chooses the scenarios of TestPairs and TestRandom")
+	draws    = flag.Int("random", 40, "how many scenarios TestRandom runs")
+	atOnce   = flag.Int("at-once", 4, "how many scenarios run at once")
+	patience = flag.Duration("patience", time.Minute, "the time without progress that counts as a stall")
+)
+
+// regressions have each failed once. make test runs them.
+var regressions = []string{
+	"order=strict,inbox=once,replicas=2,fault=deploys-in-outage",
+	"broker=jetstream,order=strict,fault=deploys-in-outage",
+	"batch=whole,order=key,inbox=sequence,verdict=aside",
+	"broker=kafka,batch=whole,inbox=latest,verdict=aside",
+	"batch=rollback,inbox=once,verdict=malformed",
+	"broker=jetstream,batch=listed,inbox=once,verdict=retry",
+	"broker=jetstream,batch=upsert,errors=classify",
+	"batch=whole,errors=classify,verdict=trigger",
+	"broker=jetstream,batch=whole,verdict=retry-after",
+	"broker=kafka,order=strict,inbox=once,errors=classify,fault=outage",
+	"runtime=worker,batch=separate,order=strict,errors=hold,fault=outage",
+	"queue=existing,order=strict,verdict=retry,replicas=2",
+}
+
+func TestChosen(t *testing.T) {
+	names := regressions
+	if *chosen != "" {
+		names = strings.Fields(*chosen)
+	}
+	var all []combination
+	for _, name := range names {
+		c, err := scenarios.parse(name)
+		must(t, err)
+		must(t, scenarios.check(c))
+		all = append(all, c)
+	}
+	playAll(t, all)
+}
+
+func TestPairs(t *testing.T) {
+	t.Logf("seed %d", *seed)
+	playAll(t, scenarios.pairwise(*seed))
+}
+
+func TestRandom(t *testing.T) {
+	t.Logf("seed %d", *seed)
+	playAll(t, scenarios.random(*seed, *draws))
+}
+
+// playAll does not use t.Parallel: scenarios mostly wait, so the limit is PostgreSQL's connections and not the cores.
+func playAll(t *testing.T, all []combination) {
+	var running sync.WaitGroup
+	slots := make(chan struct{}, *atOnce)
+	for _, c := range all {
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			name := scenarios.format(c)
+			t.Run(name, func(t *testing.T) { newRun(t, name).play() })
+		})
+	}
+	running.Wait()
+}
+
+func TestRefusedAtTheStart(t *testing.T) {
+	for _, refusal := range refused {
+		name := strings.ReplaceAll(string(refusal.when), " ", ",")
+		t.Run(name, func(t *testing.T) {
+			r := newRun(t, name)
+			r.send = r.source(r)
+			r.sendRound()
+			r.startReplicas()
+			testenv.Eventually(t, *patience, "the replica gives up", func() bool { return r.log.failure() != nil })
+			if r.log.count("", refusal.reason) == 0 {
+				t.Errorf("its error does not say %q", refusal.reason)
+			}
+			if calls := r.db.number("SELECT count(*) FROM calls"); calls > 0 {
+				t.Errorf("it has handled %d messages", calls)
+			}
+		})
+	}
+}

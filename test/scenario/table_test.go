@@ -1,0 +1,165 @@
+package scenario
+
+import (
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/brake"
+)
+
+var scenarios = table{dimensions, slices.Concat(impossible, refused)}
+
+// dimensions are applied from top to bottom.
+var dimensions = []dimension{
+	{"broker", []value{
+		{"rabbitmq", func(p *plan) { p.broker = rabbitMQ }},
+		{"kafka", func(p *plan) { p.broker = apacheKafka }},
+		{"jetstream", func(p *plan) { p.broker = jetStream }},
+	}},
+	{"queue", []value{
+		{"declared", nil},
+		// These were made with the broker's defaults, before anybody wanted an order.
+		{"existing", func(p *plan) { p.existingQueue = "quorum" }},
+		{"classic", func(p *plan) { p.existingQueue = "classic" }},
+	}},
+	{"source", []value{
+		{"producer", func(p *plan) { p.source = startProducer }},
+		{"outbox", func(p *plan) { p.source = startRelay }},
+	}},
+	{"runtime", []value{
+		{"go", func(p *plan) { p.runtime = (*service).runConsumer }},
+		{"worker", func(p *plan) { p.runtime = (*service).runWorkerSidecar }},
+		{"http", func(p *plan) { p.runtime = (*service).runHTTPSidecar }},
+	}},
+	{"batch", []value{
+		{"off", nil},
+		{"safe-each", func(p *plan) { p.batch = (*service).withInboxBatchEach }},
+		{"safe-all", func(p *plan) { p.batch = (*service).withInboxBatchAll }},
+		{"separate", func(p *plan) { p.batch = (*service).inSeparateTransactions }},
+		{"whole", func(p *plan) { p.batch = (*service).allOrNothing }},
+		{"upsert", func(p *plan) { p.batch = (*service).withOneUpsert }},
+		{"rollback", func(p *plan) { p.batch = (*service).listErrorsAndRollBack }},
+		{"listed", func(p *plan) { p.batch = (*service).listErrorsAndCommit }},
+		{"savepoints", func(p *plan) { p.batch = (*service).withSavepoints }},
+	}},
+	{"order", []value{
+		{"none", nil},
+		{"key", func(p *plan) { p.ordered = true }},
+		{"strict", func(p *plan) { p.strict = true }},
+	}},
+	{"key", []value{
+		{"ordering-key", orderKey{holdfast.ByOrderingKey, "ordering_key"}.set},
+		{"body", orderKey{func(m *holdfast.Message) string { return eventOf(m).key() }, "body.Account"}.set},
+		{"unnamed", nil}, // Kafka's record key, or else the whole queue
+	}},
+	{"inbox", []value{
+		{"off", nil},
+		{"once", func(p *plan) { p.inbox = inboxUse{once: true} }},
+		{"sql", func(p *plan) { p.inbox = inboxUse{guard: onceInSQL} }},
+		{"sequence", func(p *plan) { p.inbox = inboxUse{guard: inSequence, once: true} }},
+		{"latest", func(p *plan) { p.inbox = inboxUse{guard: ifLatest, once: true} }},
+	}},
+	// How the service reports that its database is down.
+	{"errors", []value{
+		{"await", func(p *plan) { p.outageAnswer = "outage" }},
+		{"classify", func(p *plan) { p.classify = true }},
+		{"hold", func(p *plan) { p.outageAnswer = "hold" }},
+	}},
+	// What happens to the few flawed events.
+	{"verdict", []value{
+		{"done", nil},
+		{"retry", flaw{while: firstAttempt, act: returns(errFlaw), answer: "retry"}.set},
+		{"retry-written", flaw{while: firstAttempt, act: writeAndFail, answer: "retry"}.set},
+		{"hold", flaw{while: firstCall, act: returns(holdfast.Hold(errFlaw)), answer: "hold"}.set},
+		{"park", flaw{while: unfixed, act: returns(holdfast.Park(errFlaw)), answer: "park", parks: true}.set},
+		{"malformed", flaw{while: unfixed, act: returns(holdfast.Malformed(errFlaw)), answer: "malformed", parks: true, beforeInbox: true}.set},
+		{"retry-after", flaw{while: unfixed, act: returns(holdfast.RetryAfter(errFlaw, retryDelay)), answer: "retry", parks: true}.set},
+		{"trigger", flaw{while: unfixed, act: raiseInDatabase, parks: true}.set},
+		{"discard", flaw{while: always, act: returns(holdfast.Discard(errFlaw)), answer: "discard"}.set},
+		{"aside", flaw{while: unfixed, act: setAside}.set},
+		{"panic", flaw{while: unfixed, act: panics, parks: true}.set},
+		{"crash", flaw{while: unfixed, act: exits, parks: true, crashes: true}.set},
+	}},
+	{"brake", []value{
+		{"off", nil},
+		{"on", func(p *plan) { p.brake = brake.Config{Share: 0.01, Min: 2, Probe: time.Second} }}, // the second park trips it
+	}},
+	{"replicas", []value{
+		{"1", func(p *plan) { p.replicas = 1 }},
+		{"2", func(p *plan) { p.replicas = 2 }},
+	}},
+	{"fault", []value{
+		{"none", nil},
+		{"outage", func(p *plan) { p.faults = []fault{outage} }},
+		{"deploy", func(p *plan) { p.faults = []fault{deploy} }},
+		{"kill", func(p *plan) { p.faults = []fault{kill} }},
+		{"cut", func(p *plan) { p.faults = []fault{cut} }},
+		{"outage-then-deploy", func(p *plan) { p.faults = []fault{outage, deploy} }},
+		{"deploys-in-outage", func(p *plan) { p.faults = []fault{deploysInOutage} }},
+	}},
+}
+
+// holds shorten Policy.Hold where the manual says that a message waits for all of it. The first match counts.
+// All other scenarios keep the default of ten minutes, so a needless hold is a stall.
+var holds = []struct {
+	when selector
+	hold time.Duration
+	laps int
+}{
+	{"verdict=trigger errors=classify", retryDelay, 0}, // it is parked only after its last lap
+	{"errors=hold order!=strict", time.Second, 100},
+	{"verdict=hold order!=strict", time.Second, 0},
+}
+
+// impossible combinations cannot be written, or are a bug of the service that Holdfast cannot see.
+var impossible = []rule{
+	{"queue=classic broker!=rabbitmq", "only RabbitMQ has classic queues"},
+	{"queue=existing broker=kafka", "every topic keeps the order of its keys"},
+	{"order=key key=unnamed", "that is no order"},
+	{"runtime!=go batch!=off|separate", "a worker gives a verdict for each message"},
+	{"runtime!=go inbox=once|sequence|latest", "these are Go functions"},
+	{"runtime!=go verdict=aside|panic", "these exist only in Go"},
+	{"runtime!=go errors=classify", "Classify is a Go function"},
+	{"batch=rollback inbox=off|sql", "only package inbox can tell Holdfast of the rollback"},
+	{"batch=listed inbox=sql", "the service itself commits the record of a failed message"},
+	{"batch=listed verdict=retry-written", "the service itself commits the effect of a failed message"},
+	{"inbox=sql verdict=aside", "the service itself commits the record of a message that it has not applied"},
+	{"inbox=sequence verdict=discard", "a discarded event leaves a gap for ever"},
+}
+
+// refused combinations make Holdfast fail at the start. The reason is a part of its error.
+var refused = []rule{
+	{"order=strict queue=classic", "cannot keep a strict order"},
+	{"order=strict queue=existing broker=jetstream", "MaxAckPending 1"},
+	{"runtime=http batch=separate", "--worker"},
+}
+
+// limits are the only findings that pass. Each is a limit that the manual states.
+var limits = []limit{
+	{lost, "verdict=discard", wasDiscarded, "guarantees.md: a discard drops the message"},
+	{lost, "inbox=latest", isSuperseded, "inbox.md: Latest drops an event if a newer one was applied"},
+
+	{appliedTwice, "inbox=off fault=kill|cut", anyEvent, "guarantees.md: the acknowledgement was lost"},
+	{appliedTwice, "inbox=off verdict=crash", anyEvent, "guarantees.md: the acknowledgement was lost"},
+	{appliedTwice, "inbox=off", metOutage, "guarantees.md: the answer to the commit was lost, so the handler failed"},
+	{appliedTwice, "inbox=off batch=separate verdict=panic", sharedCallWithFlaw, "batches.md: a batch that panics runs again in halves"},
+
+	{outOfOrder, unguarded + "order=none broker!=kafka", anyEvent, "order.md: nobody asked for an order"},
+	{outOfOrder, unguarded, wasReplayed, "order.md: a replay runs after later messages"},
+	{outOfOrder, unguarded + "order!=strict", isFlawed, "order.md: later messages pass one that is retried or held"},
+	{outOfOrder, unguarded + "order!=strict errors=hold", metOutage, "order.md: later messages pass one that is held"},
+	{outOfOrder, unguarded + "order=key broker!=kafka replicas=2", anyEvent, "order.md: each consumer orders only what it gets"},
+	{outOfOrder, unguarded + "order=key broker!=kafka fault!=none|outage", anyEvent, "order.md: prefetched messages come back late"},
+	{outOfOrder, unguarded + "order=key broker!=kafka verdict=crash", anyEvent, "order.md: prefetched messages come back late"},
+	{outOfOrder, unguarded + "order=key broker!=kafka brake=on", anythingParked, "order.md: prefetched messages come back late"},
+
+	{concurrent, "order=none broker!=kafka", anyEvent, "order.md: nobody asked for an order"},
+	{concurrent, "order=key broker!=kafka replicas=2", onOtherReplica, "order.md: each consumer orders only what it gets"},
+
+	// A known defect, not a promise. Delete the row when copies run on the member that owns their key.
+	{concurrent, "broker=kafka replicas=2", copyOnOtherReplica, "one member gets the retries, holds and replays of all keys"},
+}
+
+// unguarded services apply an event whenever it arrives.
+const unguarded = "inbox!=sequence|latest "

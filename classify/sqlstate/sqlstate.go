@@ -1,6 +1,5 @@
 // Package sqlstate classifies PostgreSQL errors by their SQLSTATE, for use as
-// a [holdfast.Policy]'s Classify. It sees typed errors only and never reads a
-// text.
+// a [holdfast.Policy]'s Classify. It sees typed errors only.
 //
 // The classes are those of the PostgreSQL manual, appendix "PostgreSQL Error
 // Codes".
@@ -40,7 +39,7 @@ func Classify(err error) error {
 		return nil
 	case errors.As(err, &state):
 		return byState(err, state.SQLState())
-	case isOutage(err):
+	case isOutage(err), isClosedByPgx(err):
 		return hold(err, hintOfConnection(err))
 	default:
 		return nil
@@ -87,6 +86,24 @@ func hintOfConnection(err error) holdhint.Hint {
 		return holdhint.None
 	}
 	return holdhint.Outage
+}
+
+// isClosedByPgx recognises pgconn.ErrConnClosed, which often takes the place of the network's error. Comparing with it would
+// compile pgx into the users of other drivers.
+func isClosedByPgx(err error) bool {
+	wrapper, ok := errors.AsType[interface {
+		error
+		SafeToRetry() bool
+	}](err)
+	if !ok {
+		return false
+	}
+	for cause := errors.Unwrap(wrapper); cause != nil; cause = errors.Unwrap(cause) {
+		if cause.Error() == "conn closed" {
+			return true
+		}
+	}
+	return false
 }
 
 func isOutage(err error) bool {

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/holdfast-mq/holdfast/classify/sqlstate"
 )
 
@@ -20,6 +22,22 @@ type pgError string
 
 func (e pgError) Error() string    { return "ERROR (SQLSTATE " + string(e) + ")" }
 func (e pgError) SQLState() string { return string(e) }
+
+// useClosedConn returns the error that pgx gives for a connection that it has closed.
+func useClosedConn(t *testing.T) error {
+	client, server := net.Pipe()
+	_ = server.Close()
+	config, err := pgconn.ParseConfig("host=127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn, err := pgconn.Construct(&pgconn.HijackedConn{Conn: client, Config: config})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = conn.Close(t.Context())
+	return conn.Exec(t.Context(), "COMMIT").Close()
+}
 
 func TestClassify(t *testing.T) {
 	t.Parallel()
@@ -48,6 +66,8 @@ func TestClassify(t *testing.T) {
 		{tls.AlertError(40), "hold"},
 		{&tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}, "hold"},
 		{x509.UnknownAuthorityError{}, "hold"},
+		{fmt.Errorf("commit: %w", useClosedConn(t)), "hold"},
+		{errors.New("conn closed"), ""},
 		{errors.New("no such order"), ""},
 		{nil, ""},
 	}

@@ -76,6 +76,29 @@ func TestBatch_holds_only_the_row_that_a_trigger_refuses(t *testing.T) {
 	})
 }
 
+func TestBatch_does_not_hold_the_rows_behind_one_that_aborts_the_transaction(t *testing.T) {
+	t.Parallel()
+	cfg := holdfast.ConsumerConfig{Policy: holdfast.Policy{Classify: sqlstate.Classify}}
+	cfg.Batch.Handler = func(_ context.Context, batch []*holdfast.Message) error {
+		failed := holdfast.BatchErrors{}
+		for i, m := range batch {
+			switch {
+			case m.ID == "row7":
+				failed[i] = sqlError("P0001")
+			case len(failed) > 0:
+				failed[i] = sqlError("25P02")
+			}
+		}
+		return failed
+	}
+	withConsumerAfter(t, cfg, publishTwenty, func(tr *fixture) {
+		tr.advance(time.Second)
+		if b := tr.consumer.Books(); b.Done != 19 || b.Held != 1 {
+			tr.Errorf("%+v", b)
+		}
+	})
+}
+
 func TestBatch_does_not_wait_while_its_keys_have_a_backlog(t *testing.T) {
 	t.Parallel()
 	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {

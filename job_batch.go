@@ -24,6 +24,8 @@ func (j *job) mustRunAlone(r handlerResult, d decision) bool {
 		return false
 	case d.fate == broker.FatePark:
 		return true
+	case r.hint == holdhint.OneMessage: // after one failed statement, the rest of a transaction fails too
+		return true
 	case j.shared.SingledOut, r.kind == kindAwait, r.hint == holdhint.Outage:
 		return false
 	}

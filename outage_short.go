@@ -7,12 +7,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/holdhint"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 const (
-	// shortOutage is how long a message with OrderBy waits for a dependency before it gives up its position. That covers a service
+	// shortOutage is how long an ordered message waits for a dependency before it gives up its position. That covers a service
 	// that starts later than its sidecar.
 	shortOutage = time.Minute
 
@@ -100,10 +101,16 @@ func (j *job) retriesThroughFailover(r handlerResult) bool {
 	return true
 }
 
+// isOrdered reports whether OrderBy or the broker's own key gives the message a position.
+func (j *job) isOrdered() bool {
+	byBroker := j.session.caps.Order == broker.OrderKey && j.delivery.Message().OrderingKey != ""
+	return byBroker || j.session.consumer.cfg.OrderBy != nil
+}
+
 // outlastsOutage reports whether the dependency was down, and has come back while the job kept its key.
 func (j *job) outlastsOutage(ready func(context.Context) error) bool {
 	c := j.session.consumer
-	if c.cfg.OrderBy == nil || c.cfg.StrictOrder || j.input.try >= freeTries {
+	if !j.isOrdered() || c.cfg.StrictOrder || j.input.try >= freeTries {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(j.session.stopCtx, shortOutage)

@@ -20,15 +20,12 @@ func outage(r *run) { duringOutage(r, func() {}) }
 func deploysInOutage(r *run) {
 	duringOutage(r, func() {
 		for range holdfast.EventPolicy().Crashes + 1 {
-			var noticed func() bool
 			for _, replica := range r.running {
 				attached := r.expectAttached(replica.Name)
-				replica.Terminate(true, false)
-				noticed = r.log.expect("", databaseDown, "holdfast: "+string(holdfast.EventParked))
-				replica.Start()
+				replica.StopAndStart()
 				r.await(replica.Name+" is back", attached)
 			}
-			r.await("a new replica meets the outage", noticed)
+			r.await("a new replica meets the outage", r.log.expect("", databaseDown))
 		}
 	})
 }

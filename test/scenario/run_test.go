@@ -172,10 +172,12 @@ func (r *run) fixAndReplay() {
 		switch {
 		case r.timedOut:
 			return
+		case len(parked) > 0 && r.is("inbox=sequence"):
+			r.operate("replay", r.config.Queue, "--malformed", "--wait")
 		case len(parked) > 0:
 			r.operate("replay", r.config.Queue, "--malformed")
 		case len(aside) > 0:
-			r.operate("setaside", "replay", "--all")
+			r.operate("setaside", "replay", "--consumer", consumerName)
 		default:
 			return
 		}

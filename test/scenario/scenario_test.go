@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"flag"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -32,10 +33,20 @@ var regressions = []string{
 	"broker=kafka,order=strict,inbox=once,errors=classify,fault=outage",
 	"runtime=worker,batch=separate,order=strict,errors=hold,fault=outage",
 	"queue=existing,order=strict,verdict=retry,replicas=2",
+	"broker=kafka,fault=outage",
+	"batch=rollback,order=key,inbox=once,errors=classify,verdict=trigger",
+}
+
+// samples add the features and faults that the regressions lack.
+var samples = []string{
+	"order=strict,inbox=once,verdict=crash",
+	"runtime=http,order=strict,inbox=sql,verdict=park,brake=on,fault=kill",
+	"broker=jetstream,source=outbox,runtime=worker,batch=whole,order=key,inbox=sql,verdict=retry-after,fault=outage",
+	"broker=kafka,batch=safe-all,order=strict,inbox=once,verdict=retry-written,replicas=2,fault=cut",
 }
 
 func TestChosen(t *testing.T) {
-	names := regressions
+	names := slices.Concat(regressions, samples)
 	if *chosen != "" {
 		names = strings.Fields(*chosen)
 	}

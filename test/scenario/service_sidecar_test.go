@@ -93,7 +93,7 @@ func (s *service) runWorkerSidecar(ctx context.Context) error {
 // runWorker returns as soon as stdin ends, even in a call. So it dies with its sidecar, as it would in a container.
 func (s *service) runWorker(ctx context.Context) error {
 	if s.outageAnswer == "outage" { // the next worker's start ends the outage
-		if err := s.reportOutage(s.pool.Ping(ctx)); err != nil {
+		if err := s.ping(ctx); err != nil {
 			return err
 		}
 	}
@@ -111,7 +111,9 @@ func (s *service) runWorker(ctx context.Context) error {
 }
 
 func (s *service) answerLine(ctx context.Context, line string) error {
-	if s.batch == nil {
+	handle := s.batch
+	if handle == nil {
+		handle = (*service).allOrNothing
 		line = "[" + line + "]"
 	}
 	var requests []struct {
@@ -128,10 +130,14 @@ func (s *service) answerLine(ctx context.Context, line string) error {
 		batch = append(batch, &holdfast.Message{ID: r.MessageID, Body: r.Body, Attempt: r.Attempt, Lap: r.Lap})
 	}
 	all, end := s.beginCall(batch...)
-	failed := listErrors(all, func(d *delivery) error { return s.allOrNothing(ctx, []*delivery{d}) })
+	err := handle(s, ctx, all)
 	end()
+	failed, listed := errors.AsType[holdfast.BatchErrors](err)
 	for i, r := range requests {
-		fmt.Printf("{\"id\":%q,\"verdict\":%q}\n", r.ID, s.answer(failed[i]))
+		if listed {
+			err = failed[i]
+		}
+		fmt.Printf("{\"id\":%q,\"verdict\":%q}\n", r.ID, s.answer(err))
 	}
 	return nil
 }

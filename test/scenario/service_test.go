@@ -129,7 +129,7 @@ func (s *service) reportOutage(err error, affected ...*delivery) error {
 	}
 	switch s.outageAnswer {
 	case "outage":
-		return holdfast.Await(err, s.pool.Ping)
+		return holdfast.Await(err, s.ping)
 	case "hold":
 		return holdfast.Hold(err)
 	default:
@@ -137,11 +137,19 @@ func (s *service) reportOutage(err error, affected ...*delivery) error {
 	}
 }
 
+func (s *service) ping(ctx context.Context) error {
+	err := s.pool.Ping(ctx)
+	if err != nil {
+		log.Print(databaseDown)
+	}
+	return err
+}
+
 func isOutage(err error) bool {
 	if errors.As(err, new(holdfast.BatchErrors)) {
 		return false
 	}
-	return errors.As(err, new(net.Error)) || errors.As(err, new(*pgconn.ConnectError)) || pgconn.SafeToRetry(err) ||
+	return errors.As(err, new(net.Error)) || errors.As(err, new(*pgconn.ConnectError)) || errors.Is(err, pgconn.ErrConnClosed) ||
 		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 

@@ -109,7 +109,7 @@ var holds = []struct {
 }{
 	{"verdict=trigger errors=classify", retryDelay, 0}, // it is parked only after its last lap
 	{"errors=hold order!=strict", time.Second, 100},
-	{"verdict=hold order!=strict", time.Second, 0},
+	{"verdict=hold order!=strict", time.Second, 100},
 }
 
 // impossible combinations cannot be written, or are a bug of the service that Holdfast cannot see.
@@ -117,7 +117,8 @@ var impossible = []rule{
 	{"queue=classic broker!=rabbitmq", "only RabbitMQ has classic queues"},
 	{"queue=existing broker=kafka", "every topic keeps the order of its keys"},
 	{"order=key key=unnamed", "that is no order"},
-	{"runtime!=go batch!=off|separate", "a worker gives a verdict for each message"},
+	{"runtime!=go batch!=off|separate|whole", "these are forms of a Go handler"},
+	{"runtime=worker batch=whole verdict=discard", "the worker itself discards its whole line"},
 	{"runtime!=go inbox=once|sequence|latest", "these are Go functions"},
 	{"runtime!=go verdict=aside|panic", "these exist only in Go"},
 	{"runtime!=go errors=classify", "Classify is a Go function"},
@@ -125,6 +126,7 @@ var impossible = []rule{
 	{"batch=listed inbox=sql", "the service itself commits the record of a failed message"},
 	{"batch=listed verdict=retry-written", "the service itself commits the effect of a failed message"},
 	{"inbox=sql verdict=aside", "the service itself commits the record of a message that it has not applied"},
+	{"errors=classify verdict=trigger fault!=none|deploy|kill|cut", "laps that a test can wait for are over before the outage is"},
 	{"inbox=sequence verdict=discard", "a discarded event leaves a gap for ever"},
 }
 
@@ -133,6 +135,7 @@ var refused = []rule{
 	{"order=strict queue=classic", "cannot keep a strict order"},
 	{"order=strict queue=existing broker=jetstream", "MaxAckPending 1"},
 	{"runtime=http batch=separate", "--worker"},
+	{"runtime=http batch=whole", "--worker"},
 }
 
 // limits are the only findings that pass. Each is a limit that the manual states.
@@ -149,6 +152,12 @@ var limits = []limit{
 	{outOfOrder, unguarded, wasReplayed, "order.md: a replay runs after later messages"},
 	{outOfOrder, unguarded + "order!=strict", isFlawed, "order.md: later messages pass one that is retried or held"},
 	{outOfOrder, unguarded + "order!=strict errors=hold", metOutage, "order.md: later messages pass one that is held"},
+	{outOfOrder, unguarded + "order!=strict errors=classify verdict=hold", metOutage, "guarantees.md: no wait in place outlasts Policy.Hold"},
+	{outOfOrder, unguarded + "order!=strict runtime!=go verdict=hold", metOutage, "guarantees.md: no wait in place outlasts Policy.Hold"},
+	{outOfOrder, unguarded + "order!=strict fault=deploys-in-outage", metOutage, "guarantees.md: the message that hit the outage comes back late"},
+	{outOfOrder, unguarded + "order!=strict batch=whole|upsert|safe-all verdict=hold|retry-after", sharedCallWithFlaw, "batches.md: these apply to all"},
+	{outOfOrder, unguarded + "order!=strict batch=whole runtime=worker", sharedCallWithFlaw, "order.md: the worker has failed its whole line"},
+	{outOfOrder, unguarded + "order!=strict batch=rollback verdict=trigger errors!=classify", sharedCallWithFlaw, "batches.md: the handler has listed them"},
 	{outOfOrder, unguarded + "order=key broker!=kafka replicas=2", anyEvent, "order.md: each consumer orders only what it gets"},
 	{outOfOrder, unguarded + "order=key broker!=kafka fault!=none|outage", anyEvent, "order.md: prefetched messages come back late"},
 	{outOfOrder, unguarded + "order=key broker!=kafka verdict=crash", anyEvent, "order.md: prefetched messages come back late"},

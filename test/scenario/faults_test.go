@@ -67,8 +67,11 @@ func kill(r *run) {
 	r.sendRound()
 }
 
+// cut takes the broker from a replica that is in a call. Another one may take over.
 func cut(r *run) {
-	r.brokerProxy.CutFor(faultLength)
+	busy := r.db.number("SELECT replica FROM calls WHERE ended = 0 ORDER BY began DESC LIMIT 1")
+	r.evidence.cutReplica = busy
+	r.brokerProxies[busy-1].CutFor(faultLength)
 	r.db.unblockHandlers()
 	r.sendRound()
 }

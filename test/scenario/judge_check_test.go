@@ -27,6 +27,8 @@ func TestJudge(t *testing.T) {
 		died      = func(ev *evidence) { ev.calls[0].Ended = 0 }
 		sameBatch = func(ev *evidence) { ev.calls[1].Began = ev.calls[0].Began }
 		elsewhere = func(ev *evidence) { ev.calls[1].Replica = 2 }
+		cutOff    = func(ev *evidence) { ev.cutReplica = 1 }
+		takenOver = func(ev *evidence) { ev.calls = append(ev.calls, call{event: first, Replica: 2, Began: 2, Ended: 3}) }
 		copied    = func(ev *evidence) { ev.calls[1].Copy = true }
 	)
 	for _, c := range []struct {
@@ -54,6 +56,8 @@ func TestJudge(t *testing.T) {
 		{"one key twice in a batch", "order=key", []change{sameBatch}, concurrent, []event{second, first}},
 		{"a call of a dead process", "order=strict", []change{died}, "", nil},
 		{"two strict replicas", "order=strict,replicas=2", []change{overlap, elsewhere, copied}, concurrent, []event{second}},
+		{"beside a call that has lost its message", "order=strict,fault=cut", []change{overlap, elsewhere, cutOff, takenOver}, "", nil},
+		{"beside a call that still has it", "order=strict,fault=cut", []change{overlap, elsewhere, cutOff}, concurrent, []event{second}},
 		{"a copy on another Kafka member", "broker=kafka,replicas=2", []change{overlap, elsewhere, copied}, "", nil},
 		{"a copy on the same Kafka member", "broker=kafka,replicas=2", []change{overlap, copied}, concurrent, []event{second}},
 		{"originals on two Kafka members", "broker=kafka,replicas=2", []change{overlap, elsewhere}, concurrent, []event{second}},

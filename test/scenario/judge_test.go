@@ -30,6 +30,8 @@ type evidence struct {
 	stale   []event // the service has dropped them, because Latest said so
 	calls   []call
 
+	cutReplica int // the one that lost the broker, or 0
+
 	parked  map[event]holdfast.Reason // at any time
 	aside   []event                   // at any time
 	waiting []event                   // still in the broker or set aside when the run ended
@@ -158,6 +160,13 @@ func sharedCallWithFlaw(ev *evidence, f finding) bool {
 }
 
 func onOtherReplica(_ *evidence, f finding) bool { return f.calls[0].Replica != f.calls[1].Replica }
+
+// wasTakenOver reports whether one of the calls is on the replica that was cut off, and its event went to the other replica too.
+func wasTakenOver(ev *evidence, f finding) bool {
+	return onOtherReplica(ev, f) && slices.ContainsFunc(f.calls[:], func(old call) bool {
+		return old.Replica == ev.cutReplica && slices.ContainsFunc(ev.calls, func(c call) bool { return c.event == old.event && c.Replica != old.Replica })
+	})
+}
 
 func copyOnOtherReplica(ev *evidence, f finding) bool {
 	return onOtherReplica(ev, f) && slices.ContainsFunc(f.calls[:], func(c call) bool { return c.Copy || wasReplayed(ev, finding{event: c.event}) })

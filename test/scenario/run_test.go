@@ -36,8 +36,9 @@ type run struct {
 	driver driver
 	log    runLog
 
-	brokerProxy, databaseProxy *netfault.Proxy
-	running                    []*supervise.Supervisor // the replicas
+	databaseProxy *netfault.Proxy
+	brokerProxies []*netfault.Proxy       // one for each replica
+	running       []*supervise.Supervisor // the replicas
 
 	send     func([]event)
 	rounds   int
@@ -87,9 +88,10 @@ func (r *run) play() {
 
 func (r *run) startReplicas() {
 	config := r.config
-	r.brokerProxy, config.BrokerURL = startProxy(r.t, config.BrokerURL, r.broker.rewrite)
+	r.brokerProxies = make([]*netfault.Proxy, r.replicas)
 	r.databaseProxy, config.DatabaseURL = startProxy(r.t, config.DatabaseURL, nil)
 	for i := range r.replicas {
+		r.brokerProxies[i], config.BrokerURL = startProxy(r.t, r.config.BrokerURL, r.broker.rewrite)
 		config.Replica = i + 1
 		r.running = append(r.running, r.startProcess(fmt.Sprint("replica ", config.Replica), replicaRole, config))
 	}

@@ -165,6 +165,7 @@ var limits = []limit{
 
 	{concurrent, "order=none broker!=kafka", anyEvent, "order.md: nobody asked for an order"},
 	{concurrent, "order=key broker!=kafka replicas=2", onOtherReplica, "order.md: each consumer orders only what it gets"},
+	{concurrent, "fault=cut", wasTakenOver, "order.md: a handler whose connection was lost can still be running"},
 
 	// A known defect, not a promise. Delete the row when copies run on the member that owns their key.
 	{concurrent, "broker=kafka replicas=2", copyOnOtherReplica, "one member gets the retries, holds and replays of all keys"},

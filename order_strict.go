@@ -116,9 +116,10 @@ func (s *strictDispatcher) accept(j *job) {
 	s.queue.add(j, key)
 }
 
-// ordersWholeQueue reports whether all messages of a strict session have one key.
+// ordersWholeQueue reports whether all messages of a strict session have one key. A source that hands out one
+// message at a time has only one, although replays reach the session by another way.
 func (s *consumerSession) ordersWholeQueue() bool {
-	return s.consumer.cfg.OrderBy == nil && s.caps.Order == broker.OrderQueue
+	return s.consumer.cfg.OrderBy == nil && (s.caps.Order == broker.OrderQueue || s.maxUnsettled() == 1)
 }
 
 // step starts one message, or waits for something to change. A halted consumer keeps the messages that it has.

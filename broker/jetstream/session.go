@@ -173,7 +173,7 @@ func (s *session) applyChanges(ctx context.Context, f sourceInfo) error {
 	if f.paused != "" && old.paused == "" {
 		s.notify(broker.NoticeWarning, f.paused)
 	}
-	if f.ackWait != old.ackWait {
+	if !matchesBackConfig(backConfig(s.names(), *old), backConfig(s.names(), f)) {
 		careful := f
 		careful.ackWait = min(f.ackWait, old.ackWait) // until both of our consumers have the new one
 		s.current.Store(&careful)

@@ -281,10 +281,14 @@ func checkLossless(have, want jetstream.StreamConfig) error {
 
 // backConfig is the consumer for returned copies. It has the source's ack wait, so the owner needs to set only one.
 func backConfig(n names, f sourceInfo) jetstream.ConsumerConfig {
+	maxAckPending := -1
+	if f.maxAckPending == 1 { // the source keeps an order, so its replays must too
+		maxAckPending = 1
+	}
 	return jetstream.ConsumerConfig{
 		Durable: f.backConsumer(), Description: "Holdfast: messages that have come back for " + f.String(),
 		FilterSubject: n.back(f.source), AckPolicy: jetstream.AckExplicitPolicy, AckWait: f.ackWait,
-		MaxDeliver: -1, MaxAckPending: -1,
+		MaxDeliver: -1, MaxAckPending: maxAckPending,
 	}
 }
 

@@ -35,6 +35,7 @@ var regressions = []string{
 	"queue=existing,order=strict,verdict=retry,replicas=2",
 	"broker=kafka,fault=outage",
 	"batch=rollback,order=key,inbox=once,errors=classify,verdict=trigger",
+	"broker=jetstream,batch=whole,order=strict,key=unnamed,inbox=sequence,verdict=park,replicas=2",
 }
 
 // samples add the features and faults that the regressions lack.

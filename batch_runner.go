@@ -156,7 +156,7 @@ func (r batchResult) ofSingleMessage() error {
 // checkCommit doubts empty BatchErrors after a use of the inbox: returned from inside a transaction, they roll it back. A second
 // call shows that, and finds only duplicates otherwise. One proof is enough, because it is about the handler's code.
 func (r *batchRunner) checkCommit(ctx context.Context, calls []*batchCall, first batchResult) batchResult {
-	if failed, listed := first.listed(); !listed || len(failed) > 0 || !first.inbox.Used() || r.commitsProven.Load() {
+	if failed, listed := first.listed(); !listed || len(failed) > 0 || !first.inbox.CanCompare() || r.commitsProven.Load() {
 		return first
 	}
 	second := r.call(ctx, calls)

@@ -48,6 +48,14 @@ func (l *InboxLog) AddWrite(id any) {
 // Used reports whether there was any write.
 func (l *InboxLog) Used() bool { return l.used.Load() }
 
+// CanCompare reports whether a second call can show anything. If not, it would only repeat the handler's effects.
+func (l *InboxLog) CanCompare() bool {
+	for range l.writes.Range {
+		return true
+	}
+	return false
+}
+
 // Compare says what a second call with the same messages shows about the transaction of the first. Both results are false
 // if it shows nothing.
 func (l *InboxLog) Compare(second *InboxLog) (committed, rolledBack bool) {

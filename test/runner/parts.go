@@ -19,6 +19,9 @@ var parts = []part{
 	{name: "kafka", in: makeTestAll, needs: []string{"kafka3", "kafka4"}, steps: []step{
 		{packages: "./test/kafka", race: true},
 	}},
+	{name: "scenarios", in: makeTestAll, cores: 2, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/scenario"},
+	}},
 	{name: "rocketmq", in: makeTestAll, cores: 0.5, needs: []string{"rocketmq"}, steps: []step{
 		{packages: "./test/rocketmq"},
 	}},
@@ -106,6 +109,9 @@ var parts = []part{
 	{name: "kafka-contract", in: makeTest, cores: 0.5, needs: []string{"kafka4"}, steps: []step{
 		{packages: "./test/kafka", run: "^TestSuite$/./^contract$"},
 		{packages: "./test/kafka", run: "^TestKiller_|^TestOrder_|^TestStrictOrder_hands_over|^TestRecords_"},
+	}},
+	{name: "scenario-sample", in: makeTest, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/scenario", skip: "^TestPairs$|^TestRandom$"},
 	}},
 	{name: "race", in: bothTargets, steps: []step{
 		{packages: concurrent, race: true},

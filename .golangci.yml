@@ -64,7 +64,7 @@ linters:
             - {pkg: github.com/holdfast-mq/holdfast/broker/jetstream, desc: "only internal/app, chaos, the demo and what runs servers import a driver"}
             - {pkg: github.com/nats-io, desc: only the driver imports its SDK}
         kafka:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/chaos/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/kafka/**"]
+          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/chaos/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/kafka/**", "!${base-path}/internal/schemaregistry/**"]
           deny:
             - {pkg: github.com/holdfast-mq/holdfast/broker/kafka, desc: "only internal/app, chaos and what runs servers import a driver"}
             - {pkg: github.com/twmb/franz-go, desc: only the driver imports its SDK}

@@ -51,7 +51,7 @@ func NewRoot(env Env) *cobra.Command {
 	flags.BoolVar(&r.Yes, "yes", false, "answer yes to every question")
 	cmd.SetFlagErrorFunc(redactFlagError)
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		if err := errors.Join(content.LoadSchemas(r.Getenv("HOLDFAST_SCHEMAS")), content.UseRegistry(r.Getenv("HOLDFAST_SCHEMA_REGISTRY"))); err != nil {
+		if err := errors.Join(content.LoadSchemas(r.Getenv("HOLDFAST_SCHEMAS")), r.UseSchemaRegistry()); err != nil {
 			return cmdutil.AsUsage(err)
 		}
 		return errors.Join(r.CheckOutputFlag(), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args), rejectGoTestFlags(cmd, env.Args), r.ReadURLFiles(), useHeaderFlags(cmd, env))

@@ -62,7 +62,7 @@ func Check(original, edited *broker.Message) error {
 		return nil
 	}
 	body, readable, err := decodeBody(l.encodings, edited.Body, original.Body)
-	if !readable || prefixedJSON(body) != nil {
+	if !readable || isPrefixedJSON(body) {
 		return err
 	}
 	was, _, _ := decodeBody(before.encodings, original.Body, original.Body) // it may be broken

@@ -72,12 +72,8 @@ func (b *Body) decodeFormat(m *broker.Message, l declaredFormat) error {
 			return err
 		}
 	}
-	if payload := prefixedJSON(b.Text); payload != nil {
-		b.skipPrefix(payload)
-		return nil
-	}
-	read, lookupErr := b.readRegistered(m)
-	if read || b.readPrefixedProtobuf(m) {
+	read, lookupErr := b.readFramed(m)
+	if read {
 		return nil
 	}
 	if err := b.decodeUnprefixed(m, l); err != nil {

@@ -30,16 +30,14 @@ func loadDescriptors(path string) (all []schema, err error) {
 	types := dynamicpb.NewTypes(files)
 	for file := range files.RangeFiles {
 		for i := 0; i < file.Messages().Len() && file.Package() != "google.protobuf"; i++ {
-			s := protobufSchema(file.Messages().Get(i), types)
-			s.indexes = []int{i}
-			all = append(all, s)
+			all = append(all, protobufSchema(file.Messages().Get(i), types))
 		}
 	}
 	return all, nil
 }
 
 func protobufSchema(d protoreflect.MessageDescriptor, types *dynamicpb.Types) schema {
-	return schema{format: "protobuf", name: string(d.FullName()), read: func(body []byte) ([]byte, encoder) { return readProtobuf(d, types, body) }}
+	return schema{format: "protobuf", name: string(d.FullName()), descriptor: d, read: func(body []byte) ([]byte, encoder) { return readProtobuf(d, types, body) }}
 }
 
 func readProtobuf(d protoreflect.MessageDescriptor, types *dynamicpb.Types, body []byte) ([]byte, encoder) {

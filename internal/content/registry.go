@@ -2,150 +2,90 @@ package content
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/holdfast-mq/holdfast/internal/address"
 )
 
 const (
 	registryTimeout  = 5 * time.Second // for a schema with all its references
 	registryPause    = 30 * time.Second
 	maxCachedSchemas = 1000
-	maxReferences    = 100
 
 	// maxFailedLookups bounds the requests in one registryPause for binary bodies that only look as if they had an id.
 	maxFailedLookups = 100
 )
 
-var registry atomic.Pointer[schemaRegistry]
-
-// UseRegistry makes this process ask a Schema Registry for the schemas that bodies name. The URL may have a login.
-// An empty one changes nothing.
-func UseRegistry(rawURL string) error {
-	if rawURL == "" {
-		return nil
-	}
-	u, err := address.Parse(rawURL)
-	if err == nil && (u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "") {
-		err = errors.New("it must be a URL such as https://KEY:SECRET@HOST:8081, without parameters")
-	}
-	if err != nil {
-		return fmt.Errorf("HOLDFAST_SCHEMA_REGISTRY: %w", err)
-	}
-	registry.Store(&schemaRegistry{base: u, cached: map[string]schemaChooser{}})
-	return nil
+// Registry is a schema registry. It gets one call at a time.
+type Registry interface {
+	// Schema returns a schema, and those that it refers to by name. kind is id, long id, GUID, globalId or contentId.
+	// format is AVRO, JSON or PROTOBUF, whose schemas are file descriptors in base64. An error with the method
+	// Unreachable pauses all lookups.
+	Schema(ctx context.Context, kind, id string) (format, text string, references map[string]string, err error)
 }
 
-// schemaChooser takes the bytes behind a schema id, and returns the payload in them and its schema.
-type schemaChooser func(rest []byte) (schema, []byte)
+var registry atomic.Pointer[schemaCache]
 
-// schemaRegistry is a client that remembers schemas, which never change, and for a while also failures.
-type schemaRegistry struct {
-	base *url.URL
+// UseRegistry makes this process ask a registry for the schemas that messages name.
+func UseRegistry(r Registry) {
+	registry.Store(&schemaCache{registry: r, cached: map[schemaID][]schema{}})
+}
+
+// schemaCache remembers schemas, which never change, and for a while also failures.
+type schemaCache struct {
+	registry Registry
 
 	mu          sync.Mutex
-	cached      map[string]schemaChooser
-	failed      map[string]error
+	cached      map[schemaID][]schema
+	failed      map[schemaID]error
 	paused      error // why nothing more is asked
 	forgetAfter time.Time
 }
 
-var errNoAnswer = errors.New("no answer")
+// lookUp returns an Avro schema, or all messages of a protobuf file.
+func (c *schemaCache) lookUp(id schemaID) ([]schema, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Now().After(c.forgetAfter) {
+		c.failed = map[schemaID]error{}
+		c.paused = nil
+		c.forgetAfter = time.Now().Add(registryPause)
+	}
+	if found, ok := c.cached[id]; ok || c.failed[id] != nil {
+		return found, c.failed[id]
+	}
+	if c.paused != nil {
+		return nil, c.paused
+	}
+	found, err := c.fetch(id)
+	if err != nil {
+		c.failed[id] = err
+		if errors.As(err, new(interface{ Unreachable() })) || len(c.failed) >= maxFailedLookups {
+			c.paused = fmt.Errorf("not asked, because earlier requests failed: %w", err)
+		}
+		return nil, err
+	}
+	if len(c.cached) >= maxCachedSchemas {
+		clear(c.cached)
+	}
+	for i := range found {
+		found[i].chosen = true
+	}
+	c.cached[id] = found
+	return found, nil
+}
 
-func (r *schemaRegistry) lookUp(id string) (schemaChooser, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if time.Now().After(r.forgetAfter) {
-		r.failed, r.paused, r.forgetAfter = map[string]error{}, nil, time.Now().Add(registryPause)
-	}
-	if choose, err := r.cached[id], r.failed[id]; choose != nil || err != nil {
-		return choose, err
-	}
-	if r.paused != nil {
-		return nil, r.paused
-	}
+func (c *schemaCache) fetch(id schemaID) ([]schema, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), registryTimeout)
 	defer cancel()
-	choose, err := r.fetch(ctx, "schemas/"+id)
-	if err != nil {
-		if r.failed[id] = err; errors.Is(err, errNoAnswer) || len(r.failed) >= maxFailedLookups {
-			r.paused = fmt.Errorf("not asked, because earlier requests failed: %w", err)
-		}
+	format, text, references, err := c.registry.Schema(ctx, id.kind, id.value)
+	switch {
+	case err != nil, format == "JSON": // valid JSON needs no schema
 		return nil, err
+	case format == "PROTOBUF":
+		return compileProtobuf(text, references)
 	}
-	if len(r.cached) >= maxCachedSchemas {
-		clear(r.cached)
-	}
-	r.cached[id] = choose
-	return choose, nil
-}
-
-// registeredSchema is the registry's answer.
-type registeredSchema struct {
-	Schema     string
-	SchemaType string // empty for Avro
-	References []struct {
-		Name, Subject string
-		Version       int
-	}
-}
-
-func (r *schemaRegistry) fetch(ctx context.Context, path string) (schemaChooser, error) {
-	root, err := r.get(ctx, path, "")
-	query, compile := "", compileAvro
-	switch root.SchemaType {
-	case "JSON":
-		return func([]byte) (schema, []byte) { return schema{}, nil }, nil // valid JSON never gets here
-	case "PROTOBUF":
-		query, compile = "format=serialized", compileProtobuf
-		root, err = r.get(ctx, path, query)
-	}
-	if err != nil {
-		return nil, err
-	}
-	references := map[string]string{}
-	for pending := root.References; len(pending) > 0; pending = pending[1:] {
-		ref := pending[0]
-		if _, known := references[ref.Name]; known {
-			continue
-		}
-		if len(references) == maxReferences {
-			return nil, fmt.Errorf("it refers to more than %d schemas", maxReferences)
-		}
-		other, err := r.get(ctx, fmt.Sprint("subjects/", url.PathEscape(ref.Subject), "/versions/", ref.Version), query)
-		if err != nil {
-			return nil, fmt.Errorf("its reference %.100q: %w", ref.Name, err)
-		}
-		references[ref.Name], pending = other.Schema, append(pending, other.References...)
-	}
-	return compile(root.Schema, references)
-}
-
-func (r *schemaRegistry) get(ctx context.Context, path, query string) (s registeredSchema, err error) {
-	u := r.base.JoinPath(path)
-	u.RawQuery = query
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
-	if err != nil {
-		return s, address.ErrUnreadable
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return s, fmt.Errorf("%w: %w", errNoAnswer, errors.Unwrap(err)) // the outer error shows the user
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return s, fmt.Errorf("status %d %s", response.StatusCode, http.StatusText(response.StatusCode))
-	}
-	if json.NewDecoder(io.LimitReader(response.Body, maxBinaryBytes)).Decode(&s) != nil {
-		return s, errors.New("the answer is no schema, or is larger than 1 MiB")
-	}
-	return s, nil
+	return compileAvro(text, references)
 }

@@ -8,20 +8,19 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
-	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
 // compileAvro compiles a registry's Avro schema. references has the schemas of the types that it names.
-func compileAvro(text string, references map[string]string) (schemaChooser, error) {
+func compileAvro(text string, references map[string]string) ([]schema, error) {
 	whole := []byte(text)
 	if len(references) > 0 {
 		whole, _ = json.Marshal(inlineAvro(jsonTree(whole), "", references)) // it has come from JSON
 	}
 	s, err := parseAvro(whole)
-	return func(rest []byte) (schema, []byte) { return s, rest }, err
+	return []schema{s}, err
 }
 
 // inlineAvro defines each referenced type at its first use, and deletes it from references.
@@ -54,7 +53,7 @@ func inlineAvro(node any, namespace string, references map[string]string) any {
 }
 
 // compileProtobuf compiles a registry's file descriptor. references has its imports. All are in base64.
-func compileProtobuf(text string, references map[string]string) (schemaChooser, error) {
+func compileProtobuf(text string, references map[string]string) ([]schema, error) {
 	const rootPath = "(root)"
 	references[rootPath] = text
 	files := new(protoregistry.Files)
@@ -62,21 +61,15 @@ func compileProtobuf(text string, references map[string]string) (schemaChooser, 
 		return nil, fmt.Errorf("it is no usable protobuf descriptor: %w", err)
 	}
 	root, err := files.FindFileByPath(rootPath)
+	if err != nil {
+		return nil, err
+	}
 	types := dynamicpb.NewTypes(files)
-	return func(rest []byte) (s schema, payload []byte) {
-		indexes, payload := cutMessageIndexes(rest)
-		var parent interface {
-			Messages() protoreflect.MessageDescriptors
-		} = root
-		for _, i := range indexes {
-			if i >= parent.Messages().Len() {
-				return schema{}, nil
-			}
-			d := parent.Messages().Get(i)
-			s, parent = protobufSchema(d, types), d
-		}
-		return s, payload
-	}, err
+	var all []schema
+	for _, d := range withNestedMessages(root.Messages()) {
+		all = append(all, protobufSchema(d, types))
+	}
+	return all, nil
 }
 
 // linkFile adds a file to files, after its imports. A registry leaves out the imports that every serializer knows.

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
@@ -19,8 +21,8 @@ type schema struct {
 	read func(body []byte) ([]byte, encoder)
 	// chosen is true if the message or the user has named it.
 	chosen bool
-	// indexes is the path to a protobuf message within its file.
-	indexes []int
+	// descriptor is nil for Avro.
+	descriptor protoreflect.MessageDescriptor
 }
 
 // ErrGuessed says why fields cannot be hidden by name in a body whose schema was guessed.

@@ -2,6 +2,7 @@ package content
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -11,37 +12,67 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// schemaIDHeader has the prefix, if a serializer keeps it out of the body.
-const schemaIDHeader = "__value_schema_id"
+const (
+	// schemaIDHeader has the prefix, if Confluent's serializer keeps it out of the body.
+	schemaIDHeader       = "__value_schema_id"
+	apicurioHeaderPrefix = "apicurio.value."
 
-// cutSchemaID splits off the prefix of the Schema Registry's wire format: 0 and a 32-bit id, or 1 and a GUID. id is a
-// path below the registry's /schemas, or "" if there is no prefix.
-func cutSchemaID(data []byte) (id string, rest []byte) {
-	switch {
-	case len(data) >= 5 && data[0] == 0:
-		return fmt.Sprint("ids/", binary.BigEndian.Uint32(data[1:])), data[5:]
-	case len(data) >= 17 && data[0] == 1:
-		return fmt.Sprintf("guids/%x-%x-%x-%x-%x", data[1:5], data[5:7], data[7:9], data[9:11], data[11:17]), data[17:]
-	}
-	return "", data
+	glueVersion = "Glue schema version"
+	glueZlib    = 5
+)
+
+// schemaID names a schema. [Registry] lists the kinds.
+type schemaID struct{ kind, value string }
+
+// frame is one way to read a message as a schema id and what follows it.
+type frame struct {
+	id         schemaID
+	rest       []byte
+	compressed bool
+	typeName   string // of a protobuf message, if a header has it
 }
 
-// cutMessageIndexes splits off the path to a protobuf message within its file. indexes is nil if data has none.
-func cutMessageIndexes(data []byte) (indexes []int, rest []byte) {
-	r := bytes.NewReader(data)
-	count, err := binary.ReadVarint(r)
-	if err != nil || count < 0 || count > maxDepth {
-		return nil, data
-	}
-	indexes = make([]int, max(count, 1)) // an empty path stands for the first message
-	for i := range count {
-		index, err := binary.ReadVarint(r)
-		if err != nil || index < 0 || index > maxBinaryBytes {
-			return nil, data
+// prefixFrames reads the prefixes of serializers: 0 and an id of 32 bits or Apicurio's 64, 1 and a GUID, or Glue's 3,
+// a compression and a UUID. The likelier frame comes first.
+func prefixFrames(data []byte) []frame {
+	switch {
+	case len(data) >= 5 && data[0] == 0:
+		short := frame{id: schemaID{"id", fmt.Sprint(binary.BigEndian.Uint32(data[1:]))}, rest: data[5:]}
+		if short.id.value != "0" || len(data) < 9 {
+			return []frame{short}
 		}
-		indexes[i] = int(index)
+		return []frame{{id: schemaID{"long id", fmt.Sprint(binary.BigEndian.Uint64(data[1:]))}, rest: data[9:]}, short}
+	case len(data) >= 17 && data[0] == 1:
+		return []frame{{id: schemaID{"GUID", uuidText(data[1:])}, rest: data[17:]}}
+	case len(data) >= 18 && data[0] == 3 && (data[1] == 0 || data[1] == glueZlib):
+		return []frame{{id: schemaID{glueVersion, uuidText(data[2:])}, rest: data[18:], compressed: data[1] == glueZlib}}
 	}
-	return indexes, data[len(data)-r.Len():]
+	return nil
+}
+
+func uuidText(id []byte) string {
+	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
+}
+
+func framesOf(m *broker.Message, body []byte) []frame {
+	if prefix := headerBytes(m, schemaIDHeader); len(prefix) > 0 {
+		return prefixFrames(slices.Concat(prefix, body))
+	}
+	for _, kind := range []string{"globalId", "contentId"} {
+		if id := headerBytes(m, apicurioHeaderPrefix+kind); len(id) == 8 {
+			typeName := string(headerBytes(m, apicurioHeaderPrefix+"msgType"))
+			return append([]frame{{id: schemaID{kind, fmt.Sprint(binary.BigEndian.Uint64(id))}, rest: body, typeName: typeName}}, prefixFrames(body)...)
+		}
+	}
+	return prefixFrames(body)
+}
+
+func headerBytes(m *broker.Message, name string) []byte {
+	if text, ok := m.Headers[name].(string); ok {
+		return []byte(text)
+	}
+	data, _ := m.Headers[name].([]byte)
+	return data
 }
 
 // skipPrefix goes on with payload, which is the end of the text. An edit keeps the prefix.
@@ -51,55 +82,101 @@ func (b *Body) skipPrefix(payload []byte) {
 	}
 }
 
-// prefixedJSON returns the JSON behind a schema id, or nil.
-func prefixedJSON(body []byte) []byte {
-	if id, rest := cutSchemaID(body); id != "" && len(rest) > 0 && (rest[0] == '{' || rest[0] == '[') && json.Valid(rest) {
-		return rest
+// unpackFrame removes Glue's compression, which lies behind its prefix.
+func (b *Body) unpackFrame(f *frame) error {
+	if !f.compressed || len(f.rest) > len(b.Text) {
+		return nil
 	}
-	return nil
+	b.skipPrefix(f.rest)
+	err := b.decompress("")
+	f.rest = b.Text
+	return err
 }
 
-// readRegistered decodes the text with the schema that its id names. It returns false and no error if there is no
-// registry or no id.
-func (b *Body) readRegistered(m *broker.Message) (bool, error) {
-	from := registry.Load()
-	if from == nil || len(b.Text) > maxBinaryBytes {
-		return false, nil
-	}
-	header, _ := m.Headers[schemaIDHeader].([]byte)
-	if text, ok := m.Headers[schemaIDHeader].(string); ok {
-		header = []byte(text)
-	}
-	id, rest := cutSchemaID(slices.Concat(header, b.Text))
-	if id == "" {
-		return false, nil
-	}
-	choose, err := from.lookUp(id)
-	if err != nil {
-		return false, fmt.Errorf("the schema registry, /schemas/%s: %w", id, err)
-	}
-	if s, payload := choose(rest); s.read != nil && len(payload) <= len(b.Text) {
-		if text, encode := s.read(payload); text != nil {
-			text, _ = marshal(jsonTree(text)) // the libraries vary their order and spacing
-			b.skipPrefix(payload)
-			b.add(s.format+" "+s.name, text, encode)
-			return true, nil
+// readPrefixedJSON goes on with the JSON behind a schema id, if there is any.
+func (b *Body) readPrefixedJSON() bool {
+	for _, f := range prefixFrames(b.Text) {
+		inner := *b
+		if inner.unpackFrame(&f) == nil && bytes.IndexAny(f.rest, "{[") == 0 && json.Valid(f.rest) {
+			inner.skipPrefix(f.rest)
+			*b = inner
+			return true
 		}
 	}
-	return false, errors.New("it does not fit the schema that its id names")
+	return false
 }
 
-// readPrefixedProtobuf decodes protobuf behind a schema id with the schemas from files.
-func (b *Body) readPrefixedProtobuf(m *broker.Message) bool {
-	id, rest := cutSchemaID(b.Text)
-	indexes, payload := cutMessageIndexes(rest)
-	if id == "" || indexes == nil || len(payload) == 0 || len(payload) > maxBinaryBytes {
+func isPrefixedJSON(body []byte) bool { return (&Body{Text: body}).readPrefixedJSON() }
+
+// readFramed decodes a body that names its schema by an id. Its error matters only if nothing else reads the body,
+// since any binary body may look as if it had an id.
+func (b *Body) readFramed(m *broker.Message) (read bool, problem error) {
+	if b.readPrefixedJSON() {
+		return true, nil
+	}
+	if len(b.Text) > maxBinaryBytes {
+		return false, nil
+	}
+	for _, f := range framesOf(m, b.Text) {
+		inner := *b
+		if err := inner.unpackFrame(&f); err != nil {
+			return false, err
+		}
+		read, err := inner.readRegistered(f)
+		if read || inner.readFrameWithFiles(m, f) {
+			*b = inner
+			return true, nil
+		}
+		problem = cmp.Or(problem, err)
+	}
+	return false, problem
+}
+
+// readRegistered returns false and no error if there is no registry.
+func (b *Body) readRegistered(f frame) (bool, error) {
+	if f.id.kind == glueVersion {
+		return false, fmt.Errorf("it needs the %s %s: add that schema's file to HOLDFAST_SCHEMAS", f.id.kind, f.id.value)
+	}
+	from := registry.Load()
+	if from == nil {
+		return false, nil
+	}
+	found, err := from.lookUp(f.id)
+	if err != nil {
+		return false, fmt.Errorf("the schema registry, %s %s: %w", f.id.kind, f.id.value, err)
+	}
+	payload := f.rest
+	if len(found) > 0 && found[0].descriptor != nil {
+		var isType messageMatcher
+		isType, payload = f.cutMessageType()
+		found = slices.DeleteFunc(slices.Clone(found), func(s schema) bool { return isType == nil || !isType(s.descriptor) })
+	}
+	if !b.readPayload(payload, found) {
+		return false, errors.New("it does not fit the schema that its id names")
+	}
+	return true, nil
+}
+
+func (b *Body) readFrameWithFiles(m *broker.Message, f frame) bool {
+	if isType, payload := f.cutMessageType(); isType != nil && len(payload) > 0 {
+		candidates := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool { return s.descriptor == nil || !s.chosen && !isType(s.descriptor) })
+		if b.readPayload(payload, candidates) {
+			return true
+		}
+	}
+	// Avro without a prefix may begin with any bytes.
+	candidates := schemasFor(m, "Avro")
+	return len(f.rest) > 0 && (b.readPayload(b.Text, candidates) || b.readPayload(f.rest, candidates))
+}
+
+// readPayload decodes the end of the text, or changes nothing.
+func (b *Body) readPayload(payload []byte, candidates []schema) bool {
+	if len(payload) > min(len(b.Text), maxBinaryBytes) {
 		return false
 	}
 	inner := *b
 	inner.skipPrefix(payload)
-	candidates := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool { return !s.chosen && !slices.Equal(s.indexes, indexes) })
-	if inner.readWithOneOf(candidates, "protobuf") != nil {
+	if inner.readWithOneOf(candidates, "") != nil {
 		return false
 	}
 	*b = inner

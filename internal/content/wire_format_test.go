@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/schemaregistry"
 )
 
 // shopProto has three messages with the same layout, so that only their indexes tell them apart.
@@ -53,9 +54,11 @@ func serveRegistry(t testing.TB) (*httptest.Server, *atomic.Int32) {
 	}))
 	t.Cleanup(server.Close)
 	t.Cleanup(func() { registry.Store(nil) })
-	if err := UseRegistry(strings.Replace(server.URL, "//", "//s3cret:s3cret@", 1)); err != nil {
+	client, err := schemaregistry.New(strings.Replace(server.URL, "//", "//s3cret:s3cret@", 1))
+	if err != nil {
 		t.Fatal(err)
 	}
+	UseRegistry(client)
 	return server, &requests
 }
 
@@ -89,6 +92,33 @@ func TestWireFormat_without_a_registry(t *testing.T) {
 	}
 	wantEditable(t, &broker.Message{Body: []byte("\x00\x00\x00\x00\x02\x00\n\x04Oslo")}, `{"order":"Oslo"}`)
 	wantEditable(t, &broker.Message{Body: []byte("\x00\x00\x00\x00\x02\x02\x02\n\x04Oslo")}, `{"refund":"Oslo"}`)
+	wantEditable(t, &broker.Message{Body: []byte(gluePrefix + "\x01\n\x04Oslo")}, `{"refund":"Oslo"}`)
+	wantEditable(t, &broker.Message{Body: []byte(apicurioPrefix + "\x08\n\x06Refund\n\x04Oslo")}, `{"refund":"Oslo"}`)
+}
+
+const (
+	gluePrefix     = "\x03\x000123456789abcdef"
+	apicurioPrefix = "\x00\x00\x00\x00\x00\x00\x00\x00\x07"
+)
+
+func TestWireFormat_of_Glue_and_Apicurio(t *testing.T) {
+	place, err := compileAvro(`{"type":"record","name":"Place","fields":[{"name":"city","type":"string"}]}`, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer schemas.Store(schemas.Swap(&place))
+	compressed := func(payload string) string {
+		packed, _ := pack("zlib", []byte(payload))
+		return "\x03\x05" + gluePrefix[2:] + string(packed)
+	}
+	for _, payload := range []string{`{"city":"Oslo"}`, "\x08Oslo"} {
+		wantEditable(t, &broker.Message{Body: []byte(gluePrefix + payload)}, `{"city":"Oslo"}`)
+		wantEditable(t, &broker.Message{Body: []byte(apicurioPrefix + payload)}, `{"city":"Oslo"}`)
+		edited, err := Encode(&broker.Message{Body: []byte(compressed(payload))}, []byte(`{"city":"Rome"}`), nil)
+		if string(edited) != compressed(strings.Replace(payload, "Oslo", "Rome", 1)) {
+			t.Errorf("%q, compressed, is edited to %q (%v)", payload, edited, err)
+		}
+	}
 }
 
 func TestWireFormat_takes_each_schema_from_the_registry_once(t *testing.T) {
@@ -117,24 +147,23 @@ func TestWireFormat_says_why_it_cannot_decode(t *testing.T) {
 			t.Errorf("%q reads as %q: %v", body, got.Text, got.Problem)
 		}
 	}
-	want("\x00\x00\x00\x00\x09\xff", "/schemas/ids/9: status 404")
+	want("\x00\x00\x00\x00\x09\xff", "id 9: status 404")
 	want("\x00\x00\x00\x00\x01\xff", "does not fit")
 	want("\x00\x00\x00\x00\x02\x02\x7e\xff", "does not fit")
 	server.Close()
 	want("\x00\x00\x00\x00\x0a\xff", "no answer")
 	want("\x00\x00\x00\x00\x0b\xff", "not asked")
-	if err := UseRegistry("key:s3cret@host"); err == nil || strings.Contains(err.Error(), "s3cret") {
-		t.Errorf("a URL without a scheme: %v", err)
-	}
+	want(gluePrefix+"\xff", "Glue schema version 30313233-3435-3637-3839-616263646566")
 }
 
 func FuzzWireFormat(f *testing.F) {
 	serveRegistry(f)
 	f.Add([]byte{}, []byte("\x00\x00\x00\x00\x01\x08Oslo\x00"))
 	f.Add([]byte("\x00\x00\x00\x00\x02\x00\n"), []byte("\x04Oslo"))
+	f.Add([]byte{}, []byte(gluePrefix+"{}"))
 	f.Fuzz(func(t *testing.T, header, body []byte) {
 		b := Body{Text: body}
-		read, _ := b.readRegistered(&broker.Message{Headers: map[string]any{schemaIDHeader: header}})
+		read, _ := b.readFramed(&broker.Message{Headers: map[string]any{schemaIDHeader: header}})
 		if read && !json.Valid(b.Text) || !read && string(b.Text) != string(body) {
 			t.Errorf("read %v, as %q", read, b.Text)
 		}

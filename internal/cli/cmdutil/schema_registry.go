@@ -1,0 +1,24 @@
+package cmdutil
+
+import (
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/schemaregistry"
+)
+
+// UseSchemaRegistry makes this process decode bodies with the registry that the environment names, if any.
+func (e Env) UseSchemaRegistry() error {
+	const variable = "HOLDFAST_SCHEMA_REGISTRY"
+	inFile, err := e.urlInFile(variable)
+	url := e.FlagOrEnv(inFile, Variables{variable})
+	if err != nil || url == "" {
+		return err
+	}
+	client, err := schemaregistry.New(url)
+	if err != nil {
+		return fmt.Errorf("%s: %w", variable, err)
+	}
+	content.UseRegistry(client)
+	return nil
+}

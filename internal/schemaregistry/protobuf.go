@@ -1,0 +1,94 @@
+package schemaregistry
+
+import (
+	"encoding/base64"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/bufbuild/protocompile/options"
+	"github.com/bufbuild/protocompile/parser"
+	"github.com/bufbuild/protocompile/reporter"
+	"github.com/bufbuild/protocompile/walk"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/descriptorpb"
+)
+
+const rootName = "(root)"
+
+// describeProtobuf turns a schema and its imports into file descriptors in base64. It does not link them, because a
+// registry leaves out the imports that serializers have built in.
+func describeProtobuf(root string, imports map[string]string) (string, map[string]string, error) {
+	texts := maps.Clone(imports)
+	texts[rootName] = root
+	files := map[string]*descriptorpb.FileDescriptorProto{}
+	for name, text := range texts {
+		file, err := parseProtobuf(name, text)
+		if err != nil {
+			return "", nil, fmt.Errorf("it is no protobuf schema: %w", err)
+		}
+		files[name] = file
+	}
+	markMessageFields(files)
+	for name, file := range files {
+		data, err := proto.Marshal(file)
+		if err != nil {
+			return "", nil, err
+		}
+		texts[name] = base64.StdEncoding.EncodeToString(data)
+	}
+	root = texts[rootName]
+	delete(texts, rootName)
+	return root, texts, nil
+}
+
+// parseProtobuf takes source or a descriptor in base64. Some registries return whichever was registered.
+func parseProtobuf(name, text string) (*descriptorpb.FileDescriptorProto, error) {
+	if data, err := base64.StdEncoding.DecodeString(text); err == nil {
+		file := new(descriptorpb.FileDescriptorProto)
+		return file, proto.Unmarshal(data, file)
+	}
+	problems := reporter.NewHandler(nil)
+	tree, err := parser.Parse(name, strings.NewReader(text), problems)
+	if err != nil {
+		return nil, err
+	}
+	parsed, err := parser.ResultFromAST(tree, true, problems)
+	if err != nil {
+		return nil, err
+	}
+	_, err = options.InterpretUnlinkedOptions(parsed)
+	return parsed.FileDescriptorProto(), err
+}
+
+// definesTypes is false for source that the parser cannot use, such as that of a newer edition.
+func definesTypes(text string) bool {
+	file, err := parseProtobuf(rootName, text)
+	return err == nil && len(file.GetMessageType())+len(file.GetEnumType()) > 0
+}
+
+// markMessageFields takes each named type for a message unless it may be an enum. Source does not tell them apart, and
+// linking cannot either if the import is missing.
+func markMessageFields(files map[string]*descriptorpb.FileDescriptorProto) {
+	enums := map[protoreflect.Name]bool{}
+	var fields []*descriptorpb.FieldDescriptorProto
+	for _, file := range files {
+		_ = walk.DescriptorProtos(file, func(name protoreflect.FullName, d proto.Message) error { // it returns only our errors
+			switch d := d.(type) {
+			case *descriptorpb.EnumDescriptorProto:
+				enums[name.Name()] = true
+			case *descriptorpb.FieldDescriptorProto:
+				fields = append(fields, d)
+			}
+			return nil
+		})
+	}
+	for _, field := range fields {
+		name := protoreflect.FullName(strings.TrimPrefix(field.GetTypeName(), "."))
+		if _, err := protoregistry.GlobalTypes.FindEnumByName(name); err != nil && field.Type == nil && !enums[name.Name()] {
+			field.Type = descriptorpb.FieldDescriptorProto_TYPE_MESSAGE.Enum()
+		}
+	}
+}

@@ -90,6 +90,18 @@ func TestFunctionOnceRefusesWhatWouldLoseMessages(t *testing.T) {
 			t.Errorf("once(%s): %v, want %q", arguments, err, want)
 		}
 	}
+	// With bound parameters, as from node-postgres's pool.query.
+	_, err := p.pool.Exec(testContext(t), "SELECT "+p.table("once")+"('billing', $1) AS fresh", "2")
+	if err == nil || !strings.Contains(err.Error(), "needs a transaction") {
+		t.Errorf("once with a parameter: %v", err)
+	}
+	tx := p.begin(t)
+	var first bool
+	must(t, tx.QueryRow(testContext(t), "SELECT "+p.table("once")+"('billing', $1)", "2").Scan(&first))
+	must(t, tx.Commit(testContext(t)))
+	if !first {
+		t.Error("the refused call has left a record")
+	}
 	// One statement with its effect is a transaction.
 	p.exec(t, "SELECT "+p.table("add")+"('orders', 'paid', '{}') WHERE "+p.table("once")+"('billing', '1')")
 }

@@ -15,7 +15,7 @@ BEGIN
             HINT = 'Let the producer set a message id, or take one from the body.';
     END IF;
     -- The two times are equal without BEGIN, but only in the simple query protocol.
-    IF statement_timestamp() = transaction_timestamp() AND current_query() ~* '^\s*select\s+[\w."]*once"?\s*\([^();]*\)[\s;]*$' THEN
+    IF statement_timestamp() = transaction_timestamp() AND current_query() ~* '^\s*select\s+[\w."]*once"?\s*\([^();]*\)(\s+(as\s+)?[\w"]+)?[\s;]*$' THEN
         RAISE EXCEPTION 'once needs a transaction: otherwise a message whose effect fails is lost' USING ERRCODE = 'no_active_sql_transaction',
             HINT = 'Call it after BEGIN, and commit it together with the effect.';
     END IF;
@@ -25,6 +25,25 @@ BEGIN
     RETURN is_first;
 END
 $$;
+-- +goose StatementEnd
+
+-- In the extended query protocol, a missing BEGIN shows only at the commit: no COMMIT statement is running then.
+-- +goose StatementBegin
+CREATE FUNCTION {{.Schema}}.{{.Prefix}}check_once() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF current_query() IS NULL THEN
+        RAISE EXCEPTION 'once needs a transaction: otherwise a message whose effect fails is lost' USING ERRCODE = 'no_active_sql_transaction',
+            HINT = 'Call it after BEGIN, and commit it together with the effect.';
+    END IF;
+    RETURN NULL;
+END
+$$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE CONSTRAINT TRIGGER {{.Prefix}}check_once AFTER INSERT ON {{.Inbox}} INITIALLY DEFERRED FOR EACH ROW
+WHEN (current_query() ~* '^\s*select\s+[\w."]*once"?\s*\([^();]*\)(\s+(as\s+)?[\w"]+)?[\s;]*$')
+EXECUTE FUNCTION {{.Schema}}.{{.Prefix}}check_once();
 -- +goose StatementEnd
 
 -- The function for text does not call this one, so that its callers need no new grant.
@@ -89,6 +108,7 @@ CREATE FUNCTION {{.Schema}}.{{.Prefix}}once(consumer text, id bigint) RETURNS bo
 CREATE FUNCTION {{.Schema}}.{{.Prefix}}once(consumer text, id uuid) RETURNS boolean LANGUAGE sql AS 'SELECT {{.Schema}}.{{.Prefix}}once($1, $2::text)';
 
 -- +goose Down
+DROP FUNCTION IF EXISTS {{.Schema}}.{{.Prefix}}check_once() CASCADE;
 DROP FUNCTION IF EXISTS {{.Schema}}.{{.Prefix}}once(text, text), {{.Schema}}.{{.Prefix}}once(text, bigint), {{.Schema}}.{{.Prefix}}once(text, uuid);
 
 -- +goose StatementBegin

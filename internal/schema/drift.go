@@ -72,6 +72,9 @@ func (s Set) Verify(
 	case version < needed:
 		return s.tooOldError(version, needed)
 	}
+	if report, wanted := ctx.Value(pendingKey{}).(func(version, latest int64)); wanted && version < latest {
+		report(version, latest)
+	}
 	there, err := have(ctx)
 	if err != nil {
 		return err
@@ -86,6 +89,13 @@ func (s Set) Verify(
 	}
 	return fmt.Errorf("%w: in the tables beside %s, %s: undo by hand what was changed there; "+
 		"holdfast migrate --print shows how each was made", store.ErrSchema, s.Versions, differences)
+}
+
+type pendingKey struct{}
+
+// ReportPending makes [Set.Verify] call report if optional migrations are missing. A store's Check has no result for that.
+func ReportPending(ctx context.Context, report func(version, latest int64)) context.Context {
+	return context.WithValue(ctx, pendingKey{}, report)
 }
 
 func (s Set) tooOldError(version, needed int64) error {

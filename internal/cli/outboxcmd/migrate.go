@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/schema"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -69,6 +70,9 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 			return err
 		}
 	}
+	ctx = schema.ReportPending(ctx, func(version, latest int64) {
+		r.Warnf("migration %d of %d is the last that has run. SQL functions and older producers may need the others: run holdfast migrate as the tables' owner", version, latest)
+	})
 	if err := s.Check(ctx); err != nil {
 		return err
 	}

@@ -77,11 +77,15 @@ const (
 	delays
 	suspects
 	awaits
-	brakes // this and the next one spend nothing and could happen for ever, so they count as faults
+	brakes // this and those below may spend nothing and could happen for ever, so they count as faults
 	stops
+	restarts
 )
 
-var errHandler = errors.New("the handler has failed")
+var (
+	errHandler = errors.New("the handler has failed")
+	errOutage  = holdfast.Await(errHandler, func(context.Context) error { return errHandler })
+)
 
 var verdicts = [...]struct {
 	what string
@@ -94,9 +98,10 @@ var verdicts = [...]struct {
 	discards: {"discards it", holdfast.Discard(errHandler)},
 	delays:   {"asks for a wait of two rungs", holdfast.RetryAfter(errHandler, 2*time.Second)},
 	suspects: {"suspects it of a crash", holdfast.Suspect(errHandler)},
-	awaits:   {"meets an outage", holdfast.Await(errHandler, func(context.Context) error { return errHandler })},
+	awaits:   {"meets an outage", errOutage},
 	brakes:   {"asks to park it, which trips the brake", holdfast.Park(errHandler)},
 	stops:    {"is cut off by a stop", context.Canceled},
+	restarts: {"meets an outage that is older than its process", errOutage},
 }
 
 var objections = []error{nil, broker.ErrRefused, broker.ErrUnrouted, broker.ErrUnsupported}
@@ -294,7 +299,10 @@ func (m *model) consume(j deliveryFacts, outcome error) *settlement {
 		ctx, stop := context.WithTimeout(t.Context(), 5*time.Second) // enough to try a refused copy again
 		defer stop()
 		cfg := holdfast.ConsumerConfig{Queue: modelQueue, Policy: m.policy, Grace: time.Millisecond, Observer: noopObserver{}}
-		cfg.Handler = func(ctx context.Context, _ *holdfast.Message) error {
+		cfg.Handler = func(ctx context.Context, got *holdfast.Message) error {
+			if got.ID == earlierID {
+				return nil
+			}
 			if p.ran = true; j.verdict == stops {
 				stop()
 				<-ctx.Done()
@@ -307,6 +315,12 @@ func (m *model) consume(j deliveryFacts, outcome error) *settlement {
 		empty := membroker.New()
 		defer empty.Close()
 		empty.DeclareQueue(modelQueue)
+		if j.verdict == awaits {
+			p.earlier = 1
+			if err := empty.Publish(ctx, broker.Target{Queue: modelQueue}, &broker.Message{ID: earlierID}); err != nil {
+				t.Fatal(err)
+			}
+		}
 		var err error
 		if p.consumer, err = holdfast.NewConsumer(fakeBroker{empty, p}, cfg); err == nil {
 			err = p.consumer.Run(ctx)
@@ -321,6 +335,9 @@ func (m *model) consume(j deliveryFacts, outcome error) *settlement {
 	return &p.settlement
 }
 
+// earlierID is a message whose success shows a consumer that the next outage is a new one.
+const earlierID = "earlier"
+
 type noopObserver struct{}
 
 func (noopObserver) Observe(holdfast.Event) {}
@@ -333,6 +350,7 @@ type fakeDelivery struct {
 	answers  []error
 	consumer *holdfast.Consumer
 	message  *broker.Message
+	earlier  int64 // messages that succeed before this one
 }
 
 func (p *fakeDelivery) Message() *broker.Message { return p.message }
@@ -341,6 +359,8 @@ func (p *fakeDelivery) Lapsed() bool             { return false }
 // books leaves out retries in place. Each must count as a delivery that was delayed.
 func (p *fakeDelivery) books() holdfast.Books {
 	b := p.consumer.Books()
+	b.Received -= p.earlier
+	b.Done -= p.earlier
 	p.inPlace = b.Received - 1
 	b.Received, b.Delayed = 1, b.Delayed-p.inPlace
 	return b
@@ -388,6 +408,10 @@ func (s fakeSession) Capabilities() broker.Capabilities { return s.model.broker 
 
 func (s fakeSession) Receive(ctx context.Context) (broker.Delivery, error) {
 	if s.message != nil {
+		return s.Session.Receive(ctx)
+	}
+	synctest.Wait()
+	if s.consumer.Books().Done < s.earlier {
 		return s.Session.Receive(ctx)
 	}
 	s.message = &broker.Message{ID: "1", Lap: int(s.job.lap), Headers: replayHeaders(s.job.replay)}

@@ -37,7 +37,7 @@ var (
 	thenHold  = holdfast.Policy{Ladder: []time.Duration{time.Second}, Laps: 1, Crashes: 2, HoldExhausted: true}
 	oneCrash  = holdfast.Policy{Ladder: []time.Duration{time.Second}, Laps: 1, Crashes: 1}
 
-	everyVerdict = []verdict{succeeds, fails, holds, parks, discards, delays, suspects, awaits, brakes, stops}
+	everyVerdict = []verdict{succeeds, fails, holds, parks, discards, delays, suspects, awaits, brakes, stops, restarts}
 
 	withTrial  = &Request{Kind: Replay}
 	oneByOne   = &Request{Kind: Replay, NoTrial: true, Rate: 1} // each message is a batch

@@ -98,7 +98,7 @@ func (o *outcomeTracker) silencePassed(ctx context.Context, p *planRecord, w *si
 	var observed []outcome.Target
 	for i := range p.Targets {
 		target := &p.Targets[i]
-		target.Seen = o.pollQueue(ctx, target.Queue)
+		target.Seen, _ = o.pollQueue(ctx, target.Queue) // Trouble has the error
 		target.Seen.At = time.Now()
 		target.Seen.EmptyAt = target.Seen.emptyAt(w.emptyAt[target.Queue])
 		w.emptyAt[target.Queue] = target.Seen.EmptyAt

@@ -141,7 +141,7 @@ func (o *outcomeTracker) pollTargetQueues(ctx context.Context) error {
 		return nil
 	})
 	for _, target := range due {
-		seen := o.pollQueue(ctx, target.Queue)
+		seen, _ := o.pollQueue(ctx, target.Queue) // Trouble has the error
 		err = o.store.db.write(ctx, "recording a look at a queue", func(t *tx) error {
 			updateQueueStatus(t, target, func(s *Sighting) {
 				seen.At, seen.Release, seen.ReleaseAt = began, s.Release, s.ReleaseAt
@@ -167,14 +167,14 @@ func (p *planRecord) needsQueuePoll(t *tx, target int, last time.Time) bool {
 	return oneOf(p.Stage, Ready, Asked, Paused, Stopped) && (last.Before(p.ChangedAt) || t.now.Sub(last) > time.Minute)
 }
 
-func (b *Broker) pollQueue(ctx context.Context, queue string) Sighting {
+func (b *Broker) pollQueue(ctx context.Context, queue string) (Sighting, error) {
 	ctx, cancel := context.WithTimeout(ctx, maxRetryDelay)
 	defer cancel()
 	t, err := queues.Gather(ctx, b.unwrapped(), b.Rules, queue)
 	if err != nil {
-		return Sighting{Trouble: sanitize(err.Error(), maxLine)}
+		return Sighting{Trouble: sanitize(err.Error(), maxLine)}, err
 	}
 	seen := Sighting{Trouble: sanitize(t.Unread, maxLine), Consumers: t.Consumers, Ready: t.Ready, Detour: t.Detour, Redelivers: t.Redelivers, Rules: t.Rules}
 	seen.addSentences(ctx, b, queue)
-	return seen
+	return seen, nil
 }

@@ -99,7 +99,12 @@ func (e *planExecutor) checkTargets(ctx context.Context) error {
 	}
 	targets := slices.Clone(e.uncheckedTargets)
 	for i, target := range targets {
-		targets[i].Seen = e.publisher.brokers[target.Broker].pollQueue(ctx, target.Queue)
+		seen, err := e.publisher.brokers[target.Broker].pollQueue(ctx, target.Queue)
+		if err != nil && !broker.Permanent(err) { // a copy might get through a moment later, unchecked
+			e.stopErr = err
+			return nil
+		}
+		targets[i].Seen = seen
 	}
 	return e.db.write(ctx, "checking the queues of a plan", func(t *tx) error {
 		p, err := findPlan(t, e.id)
@@ -118,15 +123,7 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 	for i, target := range targets {
 		p.RoomChecked = p.RoomChecked && target.Seen.Trouble == "" // or the next lease asks again
 		target.Seen.At = t.now
-		left := target.Count
-		if rules := target.Seen.rules(); rules.DropsOldest() {
-			var stored int64
-			t.Each(`SELECT count(*), coalesce(sum(weight), 0) FROM {items} WHERE plan_id = $1 AND seq > $2 AND target = $3 AND mark <> $4`,
-				sqlArgs{p.ID, p.Cursor, i, string(Refused)}, sqlArgs{&left, &stored}, func() {})
-			if rules.CountsHeaders || target.Bytes == 0 { // plans of earlier releases have none
-				target.Bytes = stored / max(left, 1) * target.Count
-			}
-		}
+		left := p.leftToSend(t, i, &target)
 		for _, r := range p.risksAt(target, left) {
 			// A server cannot ask, so copies that do not fit stop it even if they are paced.
 			overflows := r.Code == queues.Overflow && r.N > 0 && r.Level >= queues.Ask
@@ -140,6 +137,21 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 	if len(reasons) > 0 {
 		p.enterStage(t, Stopped, systemActf("%s", strings.Join(reasons, "; ")), "stopped")
 	}
+}
+
+// leftToSend counts the unsent messages of the ith target, and corrects its size, if it has a limit.
+func (p *planRecord) leftToSend(t *tx, i int, target *Target) (left int64) {
+	rules := target.Seen.rules()
+	if !rules.DropsOldest() {
+		return target.Count
+	}
+	var stored int64
+	t.Each(`SELECT count(*), coalesce(sum(weight), 0) FROM {items} WHERE plan_id = $1 AND seq > $2 AND target = $3 AND mark <> $4`,
+		sqlArgs{p.ID, p.Cursor, i, string(Refused)}, sqlArgs{&left, &stored}, func() {})
+	if rules.CountsHeaders || target.Bytes == 0 { // plans of earlier releases have none
+		target.Bytes = stored / max(left, 1) * target.Count
+	}
+	return left
 }
 
 // gate returns the check for the messages of one broker.

@@ -2,8 +2,11 @@ package failures
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
@@ -26,5 +29,30 @@ func TestPlan_stops_once_if_its_copies_may_not_fit(t *testing.T) {
 		must(s, s.Plans.AcceptOverflow(s.ctx, warned.ID, anna))
 		must(s, s.Plans.Start(s.ctx, warned.ID, anna))
 		s.awaitStage(warned.ID, failures.Finished)
+	})
+}
+
+// uncountable cannot count the queue orders at first, although it takes copies.
+type uncountable struct {
+	*membroker.Broker
+	asked atomic.Int32
+}
+
+func (b *uncountable) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+	if _, polling := ctx.Deadline(); polling && queue == "orders" && b.asked.Add(1) <= 3 {
+		return broker.Depth{}, broker.ErrUnreachable
+	}
+	return b.Broker.Depth(ctx, queue)
+}
+
+func TestPlan_sends_nothing_before_it_has_seen_its_target(t *testing.T) {
+	withBrokerEnv(t, 8, func(s *brokerEnv) {
+		s.config.Brokers[0].Driver = &uncountable{Broker: s.broker}
+		s.config.Brokers[0].Rules = func(context.Context, string) failures.QueueRules {
+			return failures.QueueRules{MaxLength: new(int64(4))}
+		}
+		s.serve()
+		s.awaitStage(s.start(failures.Request{Kind: failures.Replay, NoTrial: true}), failures.Stopped)
+		equal(s, "the queue's length", len(s.broker.Messages("orders")), 0)
 	})
 }

@@ -54,3 +54,6 @@ func rewordForCopy(outcomes []planOutcome) {
 		}
 	}
 }
+
+// Partial reports whether the copy may lack messages.
+func (b *copyBanner) Partial() bool { return b.Reading || b.Incomplete > 0 || b.Problem != "" }

@@ -162,6 +162,11 @@ func (s *site) wantCopied(names ...string) {
 	if !strings.Contains(fmt.Sprint(status.Unread), s.returning) || strings.Contains(get(address, "/"), "No failed messages") {
 		s.Errorf("a false all-clear: %+v", status)
 	}
+	for _, path := range []string{"/failures", "/messages"} {
+		if page := get(address, path); strings.Contains(page, "Nothing waits") || !strings.Contains(page, "Temporary copy") {
+			s.Errorf("a false all-clear at %s: %s", path, page)
+		}
+	}
 }
 
 func (s *site) wantChecked() {

@@ -21,9 +21,6 @@ type ManagementAPI struct {
 
 	// Named says that a person gave the URL, and so relies on it. Otherwise it is a guess.
 	Named bool
-
-	// Optional hides that nothing answers there.
-	Optional bool
 }
 
 // rules makes [failures.Broker].Rules.
@@ -48,8 +45,8 @@ func RabbitMQRules(b Broker, api ManagementAPI) queues.RulesFunc {
 			err = client.Queue(ctx, &q)
 		}
 		switch {
-		case api.Optional && errors.Is(err, broker.ErrUnreachable):
-			return queues.Rules{}
+		case !api.Named && errors.Is(err, broker.ErrUnreachable):
+			return queues.Rules{Unknown: "its policies show only in the management API, which was not found: give its URL"}
 		case err != nil:
 			return queues.Rules{Unknown: err.Error(), Required: api.Named}
 		}

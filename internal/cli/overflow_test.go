@@ -98,7 +98,7 @@ func TestASilentManagementAPIStopsOnlyThoseWhoNamedIt(t *testing.T) {
 		return app.RabbitMQRules(b, api)
 	}
 	f.want(f.run("replay", "orders", "--management", silent.URL), cmdutil.ExitUsage, "cannot tell whether", "--yes")
-	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "replayed 1,")
+	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "cannot tell whether", "replayed 1,")
 }
 
 func TestSetAside_does_not_blame_the_management_API_for_a_missing_queue(t *testing.T) {

@@ -56,7 +56,7 @@ func (r *Runtime) rules(b app.Broker, f *ManagementFlags) queues.RulesFunc {
 	if r.RabbitMQRules == nil {
 		return nil
 	}
-	api := app.ManagementAPI{Timeout: GuessedAPITimeout, Optional: true}
+	api := app.ManagementAPI{Timeout: GuessedAPITimeout}
 	if r.FlagOrEnv(f.URL, ManagementVariables) != "" {
 		api = app.ManagementAPI{Timeout: ConfiguredAPITimeout, Named: true}
 	}

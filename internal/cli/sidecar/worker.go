@@ -362,8 +362,7 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 		sent := time.Now()
 		unanswered, seen := p.roundTrip(calls, w.cfg.Batch > 0, w.cfg.Timeout)
 		for _, c := range unanswered {
-			toBlame := seen && len(calls) == 1 && c.isToBlame(sent)
-			c.repeated = c.repeated || seen
+			toBlame := seen && c.noteUnanswered(sent, len(calls))
 			switch {
 			case !toBlame:
 				c.finish(callResult{})
@@ -378,4 +377,11 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 			return worked
 		}
 	}
+}
+
+// noteUnanswered records that a worker has read c and given no verdict. It reports whether c is to blame.
+func (c *call) noteUnanswered(sent time.Time, batchSize int) bool {
+	toBlame := batchSize == 1 && c.isToBlame(sent)
+	c.repeated = true
+	return toBlame
 }

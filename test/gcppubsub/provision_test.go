@@ -44,6 +44,15 @@ func (s *testEnv) apply(t *testing.T, script string) map[string]bool {
 	return granted
 }
 
+// wantImports compares the scripts from before and after the queues were made.
+func wantImports(t *testing.T, before, after string) {
+	t.Helper()
+	resources := 2 * len(terraformQueue.FindAllString(before, -1)) // each has a topic
+	if strings.Contains(before, "import {") || strings.Count(after, "import {") != resources || strings.Count(after, "prevent_destroy") != resources {
+		t.Errorf("it must protect all queues, and import those that exist:\n%s", after)
+	}
+}
+
 func TestContract_provisioned_grants_suffice_and_each_is_checked(t *testing.T) {
 	t.Parallel()
 	s, b := newOrders(t, counting)
@@ -56,10 +65,7 @@ func TestContract_provisioned_grants_suffice_and_each_is_checked(t *testing.T) {
 	granted := s.apply(t, script.Text)
 	again, err := b.Provision(ctx(t), needs)
 	must(t, err)
-	resources := 2 * len(terraformQueue.FindAllString(script.Text, -1)) // each has a topic
-	if strings.Contains(script.Text, "import {") || strings.Count(again.Text, "import {") != resources || strings.Count(again.Text, "prevent_destroy") != resources {
-		t.Errorf("it must protect all queues, and import those that exist:\n%s", again.Text)
-	}
+	wantImports(t, script.Text, again.Text)
 	if !granted["agent pubsub.subscriptions.consume on "+subName("orders-back")] || !granted["agent pubsub.topics.publish on "+topicName("orders-dead")] {
 		t.Errorf("the service agent lacks a grant:\n%s", script.Text)
 	}

@@ -93,7 +93,7 @@ var parts = []part{
 		{packages: "./test ./test/runner ./test/mutations ./test/conformance/ledger ./test/readme ./test/embedded ./test/sqlite"},
 	}},
 	{name: "main-job", in: makeTest, cores: 0.5, needs: append([]string{"chromium"}, rabbitMQAndPostgres...), steps: []step{
-		{packages: "./test/conformance", run: "^TestRabbitMQ$/./^quorum$/^contract$"},
+		{packages: "./test/conformance", run: "^TestRabbitMQ$/./^quorum$/^contract$|^TestProgram"},
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
 		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$"},
 		{packages: "./test/failures"},
@@ -108,7 +108,7 @@ var parts = []part{
 	}},
 	{name: "kafka-contract", in: makeTest, cores: 0.5, needs: []string{"kafka4"}, steps: []step{
 		{packages: "./test/kafka", run: "^TestSuite$/./^contract$"},
-		{packages: "./test/kafka", run: "^TestKiller_|^TestOrder_|^TestStrictOrder_hands_over|^TestRecords_"},
+		{packages: "./test/kafka", run: "^TestKiller_|^TestOrder_|^TestStrictOrder_hands_over|^TestRecords_|^TestProgram"},
 	}},
 	{name: "scenario-sample", in: makeTest, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", skip: "^TestPairs$|^TestRandom$"},

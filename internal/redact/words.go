@@ -51,9 +51,11 @@ func (w Words) Mask(text string) string {
 	return out.String() + text[done:]
 }
 
-// wordSpans yields the bounds of each word of two bytes or more. In scripts that set no spaces around a name, each
-// character is a word.
-func wordSpans(text string) iter.Seq2[int, int] {
+// wordSpans yields the bounds of each word of two bytes or more.
+func wordSpans(text string) iter.Seq2[int, int] { return wordSpansFrom(text, 2) }
+
+// wordSpansFrom takes each character for a word in scripts that set no spaces around a name.
+func wordSpansFrom(text string, minBytes int) iter.Seq2[int, int] {
 	return func(yield func(int, int) bool) {
 		start := 0
 		for at := 0; at <= len(text); {
@@ -61,7 +63,7 @@ func wordSpans(text string) iter.Seq2[int, int] {
 			next := at + max(size, 1)
 			alone := c >= utf8.RuneSelf && unicode.In(c, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul, unicode.Thai)
 			if alone || !unicode.In(c, unicode.L, unicode.N, unicode.M) {
-				if at-start > 1 && !yield(start, at) || alone && !yield(at, next) {
+				if at-start >= minBytes && !yield(start, at) || alone && !yield(at, next) {
 					return
 				}
 				start = next

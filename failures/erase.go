@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -21,13 +22,16 @@ type Erasure struct {
 	Unreadable int64    `json:"unreadable"` // bodies that stay and could not be decoded
 	Remains    []string `json:"remains"`    // where the value may still be
 	Hash       string   `json:"hash"`       // of Messages and Cancelled, for [Store.EraseAsPreviewed]
+
+	// UnreadableCause says why the Unreadable bodies could not be checked.
+	UnreadableCause string `json:"unreadable_cause,omitempty"`
 }
 
 type sqliteFile interface{ Vacuum(context.Context) error }
 
 type eraser struct {
 	Erasure
-	inMessage func(*broker.Stored) (found, unreadable bool)
+	inMessage func(*broker.Stored) (found bool, unreadable error)
 
 	// inRelated finds the value in the related rows, and elsewhere in all others. They differ only for a field.
 	inRelated, elsewhere valueMatcher
@@ -150,8 +154,9 @@ func (e *eraser) scanBatch(t *tx, after int64) int64 {
 			if id := triage.NewEntry(m.Stored, triage.Detail{}).Group; !oneOf(id, e.related.groups...) { // it keeps its values after a split
 				e.related.groups = append(e.related.groups, id)
 			}
-		} else if unreadable {
+		} else if unreadable != nil {
 			e.Unreadable++
+			e.UnreadableCause = unchecked.JoinCauses(e.UnreadableCause, unreadable.Error())
 		}
 		after = m.seq
 	}

@@ -1,6 +1,8 @@
 package failures
 
 import (
+	"cmp"
+	"errors"
 	"regexp"
 	"slices"
 	"strings"
@@ -21,20 +23,33 @@ func (f fieldMatcher) check() error {
 	return nil
 }
 
-func (f fieldMatcher) inMessage(m *broker.Stored) (found, unreadable bool) {
-	var values []string
+func (f fieldMatcher) is(text string) bool {
+	return strings.EqualFold(strings.TrimSpace(text), f.value)
+}
+
+func (f fieldMatcher) inMessage(m *broker.Stored) (found bool, unreadable error) {
 	if wanted, is := strings.CutPrefix(f.field, "header."); is {
 		for name, header := range m.Message.Headers {
-			if strings.EqualFold(name, wanted) {
-				values = append(values, headerText(header))
-			}
+			found = found || strings.EqualFold(name, wanted) && f.is(headerText(header))
 		}
-	} else {
-		body := content.Decode(m.Message)
-		tree := body.Tree()
-		values, unreadable = columns.Items(tree, f.field), body.Problem != nil || tree == nil && len(body.Text) > 0
+		return found, nil
 	}
-	return slices.ContainsFunc(values, func(v string) bool { return strings.EqualFold(strings.TrimSpace(v), f.value) }), unreadable
+	body := content.Decode(m.Message)
+	tree, unreadable := body.Tree()
+	if tree == nil && len(body.Text) > 0 {
+		return false, cmp.Or(unreadable, errors.New("its body is a text without fields"))
+	}
+	tree.At(strings.ReplaceAll(strings.TrimPrefix(f.field, "body."), `"`, ""), func(v *content.Value) {
+		switch scalar := v.Scalar(); {
+		case v.Kind == content.Unreadable:
+			unreadable = cmp.Or(unreadable, content.ErrField)
+		case scalar == nil:
+			unreadable = cmp.Or(unreadable, content.ErrObject)
+		default:
+			found = found || slices.ContainsFunc(scalar.Forms(), f.is)
+		}
+	})
+	return found, unreadable
 }
 
 func headerText(header any) string {

@@ -62,12 +62,19 @@ func unescapeJSON(text string) string {
 
 func (v valueMatcher) in(text string) bool { return v.scrub(text) != text }
 
-func (v valueMatcher) inMessage(m *broker.Stored) (found, unreadable bool) {
+func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error) {
 	body := content.Decode(m.Message)
 	e := triage.NewEntry(m, triage.Detail{})
 	texts := []string{string(body.Text), triage.Failure(m), e.FirstError, e.ID, e.Key, m.Message.ID, m.Message.CorrelationID, m.Message.Type, m.Message.ReplyTo}
+	body.BinaryTree().Walk(func(field *content.Value) { // the text has these in another form
+		if field.Own != nil {
+			texts = append(texts, field.Own.Text)
+		} else if field.Encoded != "" {
+			texts = append(texts, field.Encoded)
+		}
+	})
 	for _, header := range m.Message.Headers {
 		texts = append(texts, headerText(header))
 	}
-	return slices.ContainsFunc(texts, v.in), body.Problem != nil
+	return slices.ContainsFunc(texts, v.in), body.Unread()
 }

@@ -30,12 +30,7 @@ func readQuotes(t *tx, seqs []int64, erased bool) (quotes []groupQuote) {
 			q, text := bySeq[r.seq], strings.ToLower(r.errorText)
 			q.own, q.words = r.group, hiddenWords(rules, r.storedMessage)
 			if erased {
-				body := content.Decode(r.Message)
-				tree := body.Tree()
-				if tree == nil {
-					tree = string(body.Text)
-				}
-				addValueWords(rules, q.words, tree)
+				addValueWords(rules, q.words, content.Decode(r.Message))
 			}
 			maps.DeleteFunc(q.words, func(word string, _ bool) bool { return !strings.Contains(text, word) })
 			quotes = append(quotes, q)
@@ -44,19 +39,13 @@ func readQuotes(t *tx, seqs []int64, erased bool) (quotes []groupQuote) {
 	return quotes
 }
 
-func addValueWords(rules redact.Rules, to redact.Words, node any) {
-	switch node := node.(type) {
-	case nil:
-	case map[string]any:
-		for _, child := range node {
-			addValueWords(rules, to, child)
-		}
-	case []any:
-		for _, child := range node {
-			addValueWords(rules, to, child)
-		}
-	default:
-		rules.AddWords(to, headerText(node))
+func addValueWords(rules redact.Rules, to redact.Words, body content.Body) {
+	tree, _ := body.Tree()
+	if tree == nil {
+		rules.AddWords(to, string(body.Text))
+	}
+	for _, text := range tree.Texts() {
+		rules.AddWords(to, text)
 	}
 }
 

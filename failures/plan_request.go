@@ -146,6 +146,9 @@ func (e *Edit) check(m *broker.Message, kind Kind) error {
 		edited.ContentEncoding = m.ContentEncoding
 	}
 	err := content.Check(m, edited)
+	if err == nil && kind != Answer && edited.ContentType == m.ContentType {
+		err = content.CheckEncoded(m, e.Body, e.Headers)
+	}
 	if err == nil && edited.ContentType == "" && json.Valid(m.Body) {
 		err = content.CheckJSON(e.Body)
 	}

@@ -175,12 +175,7 @@ func (s *messageSearch) visiblePart(r *parsedMessage, b *namedBin, rules redact.
 		FailedAt: r.failedAt, Format: triage.Text,
 		Headers: func() any { return masked().Message.Headers },
 		Texts:   sync.OnceValue(func() []string { return masked().searchableTexts(body().Text, rules) }),
-		Body: sync.OnceValue(func() any {
-			if tree := body().Tree(); tree != nil || body().Problem == nil && string(body().Text) != redact.Mask {
-				return tree
-			}
-			return redact.Mask
-		}),
+		Body:    body, Searched: Searched,
 		Field: func(c *filter.Node) bool {
 			switch {
 			case c.Is(binFields...):

@@ -1,20 +1,45 @@
 package triage
 
 import (
+	"cmp"
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 )
 
 // matchBody also tries the body as it was sent, in which the payload of an envelope is a text.
-func matchBody(fields []Condition, m *broker.Message) bool {
+func matchBody(fields []Condition, m *broker.Message) (filter.Result, error) {
 	body := content.Decode(m)
-	return matchAll(fields, body.Tree()) || body.Form() != "" && matchAll(fields, decodeJSONBody(m.Body))
+	tree, doubt := body.Tree()
+	if matchAll(fields, tree) {
+		return filter.Yes, nil
+	}
+	for _, c := range fields {
+		tree.At(c.Path, func(v *content.Value) {
+			if v.Kind == content.Unreadable {
+				doubt = cmp.Or(doubt, content.ErrField)
+			}
+		})
+	}
+	if body.Form() != "" {
+		if sent, _ := (content.Body{Text: content.WithoutBOM(m.Body)}).Tree(); matchAll(fields, sent) {
+			return filter.Yes, nil
+		}
+	}
+	if doubt != nil {
+		return filter.Unknown, doubt
+	}
+	return filter.No, nil
 }
 
 func (e *Entry) setDecoded(m *broker.Message, show Detail) {
-	if body := content.Decode(m); body.Form() != "" && utf8.Valid(body.Text) {
+	body := content.Decode(m)
+	if err := body.Unread(); err != nil {
+		e.NotDecoded = err.Error()
+	}
+	if body.Form() != "" && utf8.Valid(body.Text) {
 		e.DecodedFrom, e.Decoded = body.Form(), string(body.Text)
 		if show.Bytes > 0 && len(e.Decoded) > show.Bytes {
 			e.Decoded, e.DecodedCut = broker.CutText(e.Decoded, show.Bytes), true

@@ -1,8 +1,6 @@
 package triage
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"regexp"
@@ -10,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
@@ -48,7 +47,21 @@ func ParseCondition(s string) (Condition, error) {
 }
 
 func (c Condition) match(in any) bool {
-	return anyAt(in, c.Path, func(v any) bool { return c.Value.Match(textOf(v)) })
+	return anyAt(in, c.Path, c.matchValue)
+}
+
+// matchValue takes the value of a header, or one in a body.
+func (c Condition) matchValue(in any) bool {
+	switch v, inBody := in.(*content.Value); {
+	case !inBody:
+		return c.Value.Match(textOf(in))
+	case v.Kind == content.Unreadable:
+		return false
+	case v.Kind == content.Null:
+		return c.Value.String() == ""
+	default:
+		return c.Value.Match(v.String()) || v.Encoded != "" && v.Encoded == c.Value.String()
+	}
 }
 
 // matchAll reports whether all conditions hold.
@@ -59,16 +72,6 @@ func matchAll(all []Condition, in any) bool {
 		}
 	}
 	return true
-}
-
-// decodeJSONBody decodes a JSON body and keeps its numbers as written. It returns nil for invalid JSON.
-func decodeJSONBody(body []byte) (v any) {
-	d := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(body, []byte("\ufeff"))))
-	d.UseNumber()
-	if d.Decode(&v) != nil {
-		return nil
-	}
-	return v
 }
 
 // anyAt reports whether any value at path satisfies match.
@@ -91,6 +94,8 @@ func anyAt(in any, path string, match func(any) bool) bool {
 // members returns the values of a table by name, or those of a list by index.
 func members(in any) map[string]any {
 	switch in := typed.Plain(in).(type) {
+	case *content.Value:
+		return bodyMembers(in)
 	case map[string]any:
 		return in
 	case []any:
@@ -102,6 +107,26 @@ func members(in any) map[string]any {
 	default:
 		return nil
 	}
+}
+
+func bodyMembers(v *content.Value) map[string]any {
+	if v == nil {
+		return nil
+	}
+	within := map[string]any{}
+	if name := v.UnionType(); name != "" {
+		inner := *v
+		inner.Branch = ""
+		within[name] = &inner
+	}
+	for i, child := range v.Children {
+		if v.Kind == content.List {
+			within[strconv.Itoa(i)] = child
+		} else {
+			within[child.Name] = child
+		}
+	}
+	return within
 }
 
 func membersNamed(within map[string]any, name string) []any {

@@ -55,6 +55,9 @@ func EditAndReplay(
 		return m, fmt.Errorf("triage: it is refused: %s", why)
 	}
 	edit, err := safeEdit(m, change)
+	if err == nil {
+		err = content.CheckEncoded(m.Message, edit.Body, edit.Headers)
+	}
 	if err != nil {
 		return m, err
 	}

@@ -109,6 +109,9 @@ type Entry struct {
 	Decoded     string `json:"decoded,omitempty"`
 	DecodedFrom string `json:"decoded_from,omitempty"`
 	DecodedCut  bool   `json:"decoded_cut,omitempty"`
+
+	// NotDecoded says why the body, or a part of it, could not be read.
+	NotDecoded string `json:"not_decoded,omitempty"`
 }
 
 // Detail says how much of a message an [Entry] shows.

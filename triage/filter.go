@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/redact"
 )
 
 // Filter selects messages in the language of docs/filters.md. The zero value selects every message.
@@ -45,9 +44,10 @@ func isGroupPrefix(id string) bool {
 // String returns the text of the filter.
 func (f Filter) String() string { return f.text }
 
-func (f Filter) match(m *broker.Stored) bool {
+// match may also return the cause of [filter.Unknown].
+func (f Filter) match(m *broker.Stored) (filter.Result, error) {
 	if f.root == nil {
-		return true
+		return filter.Yes, nil
 	}
 	e, body := NewEntry(m, Detail{}), sync.OnceValue(func() content.Body { return content.Decode(m.Message) })
 	seen := filter.Message{
@@ -55,14 +55,10 @@ func (f Filter) match(m *broker.Stored) bool {
 		Field:   func(c *filter.Node) bool { return matchField(c, m, &e) },
 		Texts:   sync.OnceValue(func() []string { return searchedTexts(m, &e, body().Text) }),
 		Headers: func() any { return m.Message.Headers },
-		Body: sync.OnceValue(func() any {
-			if tree := body().Tree(); tree != nil || body().Problem == nil {
-				return tree
-			}
-			return redact.Mask
-		}),
+		Body:    body,
 	}
-	return f.root.Eval(seen.Test) == filter.Yes
+	result := f.root.Eval(seen.Test)
+	return result, seen.Doubt
 }
 
 func searchedTexts(m *broker.Stored, e *Entry, body []byte) []string {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
 )
 
 // Outcome counts what an operation has done. The counts are right even if the operation returned an error:
@@ -33,6 +34,9 @@ type Outcome struct {
 	Elsewhere int `json:"elsewhere"`
 	Unknown   int `json:"unknown"`
 
+	// Unchecked counts those of Unmatched that might have matched, if their values could be read.
+	Unchecked Unchecked `json:"unchecked,omitzero"`
+
 	// Gone is how many of Total were no longer there. Somebody else took them after they were counted, or the
 	// broker had not yet returned messages that somebody was browsing.
 	Gone int `json:"gone"`
@@ -52,6 +56,7 @@ func (o *Outcome) Add(in Outcome) {
 	o.Refused += in.Refused
 	o.Failed += in.Failed
 	o.Unmatched += in.Unmatched
+	o.Unchecked.add(in.Unchecked)
 	o.Elsewhere += in.Elsewhere
 	o.Unknown += in.Unknown
 	o.Gone += in.Gone
@@ -178,6 +183,9 @@ func (p *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
 		p.outcome.Total = max(p.outcome.Total, min(cmp.Or(p.scanLimit, estimate), estimate))
 	}
 	p.outcome.Incomplete = done.Incomplete
+	if p.outcome.Unchecked.Count > 0 {
+		unchecked.Warn(ctx, p.place.Queue+": "+p.outcome.Unchecked.String())
+	}
 	return p.outcome, err
 }
 
@@ -257,10 +265,15 @@ func (p *queueScan) selects(m *broker.Stored) bool {
 		p.outcome.Unknown++
 	case !meant:
 		p.outcome.Elsewhere++
-	case !p.Select.Match(m, p.now):
-		p.outcome.Unmatched++
 	default:
-		return true
+		selected, doubt := p.Select.match(m, p.now)
+		if selected {
+			return true
+		}
+		p.outcome.Unmatched++
+		if doubt != nil {
+			p.outcome.Unchecked.add(Unchecked{1, doubt.Error()})
+		}
 	}
 	return false
 }

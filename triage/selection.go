@@ -1,6 +1,7 @@
 package triage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
@@ -90,10 +92,31 @@ func (s Selection) Validate() error {
 
 // Match reports whether m is selected at the time now.
 func (s Selection) Match(m *broker.Stored, now time.Time) bool {
+	selected, _ := s.match(m, now)
+	return selected
+}
+
+// match returns an error if m is left out only because a value could not be read.
+func (s Selection) match(m *broker.Stored, now time.Time) (bool, error) {
+	if !s.matchWithoutBody(m, now) {
+		return false, nil
+	}
+	result, doubt := s.Filter.match(m)
+	if result != filter.No && len(s.Fields) > 0 {
+		inFields, cause := matchBody(s.Fields, m.Message)
+		result = min(result, inFields)
+		doubt = cmp.Or(doubt, cause)
+	}
+	if result == filter.Unknown {
+		return false, doubt
+	}
+	return result == filter.Yes, nil
+}
+
+func (s Selection) matchWithoutBody(m *broker.Stored, now time.Time) bool {
 	return s.matchReason(m) && s.matchKey(m) && s.matchError(m) && s.matchGroup(m) && s.matchID(m) && s.matchAge(m, now) &&
 		(len(s.ReplayIDs) == 0 || slices.Contains(s.ReplayIDs, ReplayID(m))) &&
-		matchAll(s.Headers, m.Message.Headers) && s.Filter.match(m) &&
-		(len(s.Fields) == 0 || matchBody(s.Fields, m.Message))
+		matchAll(s.Headers, m.Message.Headers)
 }
 
 func (s Selection) matchGroup(m *broker.Stored) bool {

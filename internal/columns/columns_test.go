@@ -1,17 +1,18 @@
 package columns
 
 import (
-	"encoding/json"
 	"fmt"
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/redact"
 )
 
 func TestRowsAreComparedWithoutHiddenValues(t *testing.T) {
 	rows := map[int64]Row{}
 	for i := range int64(6) {
-		rows[i] = Flatten(map[string]any{"amount": i, "order_id": i, "currency": "SEK", "card": redact.Mask, "items": []any{map[string]any{"qty": i / 4}}})
+		tree, _ := content.Body{Text: fmt.Appendf(nil, `{"amount":%d,"order_id":%d,"currency":"SEK","card":%q,"items":[{"qty":%d}]}`, i, i, redact.Mask, i/4)}.Tree()
+		rows[i] = Flatten(tree)
 	}
 	if got := fmt.Sprint(Differing(rows, 2)); got != "[body.order_id body.items.qty]" {
 		t.Error(got)
@@ -39,8 +40,7 @@ func TestFieldsAreNamedAsInAFilter(t *testing.T) {
 func FuzzColumns(f *testing.F) {
 	f.Add(`{"a":[{"b":null},[]]}`, "body.a.b, header.X")
 	f.Fuzz(func(t *testing.T, body, list string) {
-		var tree any
-		_ = json.Unmarshal([]byte(body), &tree) // nil is a tree, too
+		tree, _ := content.Body{Text: []byte(body)}.Tree() // nil is a tree, too
 		if differing := Differing(map[int64]Row{1: Flatten(tree), 2: Flatten(tree)}, 4); len(differing) > 0 {
 			t.Errorf("equal bodies differ in %q", differing)
 		}

@@ -39,6 +39,9 @@ func tallies(rows map[int64]Row) (all []*tally, read int64) {
 			read++
 		}
 		for name, value := range row {
+			if strings.HasPrefix(name, aliasPrefix) {
+				continue
+			}
 			if byName[name] == nil {
 				byName[name] = &tally{name: name, values: map[string]int64{}}
 			}

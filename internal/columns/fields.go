@@ -5,12 +5,12 @@ package columns
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/redact"
 )
 
@@ -53,48 +53,43 @@ func Parse(lists ...string) (names []string, err error) {
 	return names, nil
 }
 
+// aliasPrefix marks a second name of a field, such as body.tenant.string. It can be chosen, but is never offered.
+const aliasPrefix = "alias:"
+
 // Flatten returns the fields of a decoded body. The items of a list share one name, and their values are joined.
-func Flatten(tree any) Row {
+func Flatten(tree *content.Value) Row {
 	values, row := map[string][]string{}, Row{}
-	collect(values, "body", tree)
+	if tree != nil {
+		collect(values, "body", "body", tree)
+	}
 	for name, all := range values {
 		row[name] = strings.Join(all, ", ")
 	}
 	return row
 }
 
-// Items returns the values of a field in a decoded body: several, if its path leads through a list.
-func Items(tree any, name string) (items []string) {
-	values := map[string][]string{}
-	collect(values, "body", tree)
-	for key, some := range values {
-		if strings.EqualFold(key, strings.ReplaceAll(name, `"`, "")) {
-			items = append(items, some...)
-		}
-	}
-	return items
-}
-
-func collect(values map[string][]string, name string, node any) {
+func collect(values map[string][]string, name, alias string, v *content.Value) {
 	if len(name) > maxNameBytes {
 		return
 	}
-	switch node := node.(type) {
-	case map[string]any:
-		for _, key := range slices.Sorted(maps.Keys(node)) {
-			collect(values, name+"."+key, node[key])
+	if v.UnionType() != "" {
+		alias += "." + v.UnionType()
+	}
+	if v.Scalar() != nil || v.Kind == content.List && len(v.Children) == 0 {
+		values[name] = append(values[name], v.String())
+		if alias != name {
+			values[aliasPrefix+alias] = append(values[aliasPrefix+alias], v.String())
 		}
-	case []any:
-		if len(node) == 0 {
-			values[name] = append(values[name], "[]")
+	}
+	for _, child := range v.Children {
+		switch step := "." + child.Name; {
+		case v.Kind == content.List:
+			collect(values, name, alias, child)
+		case child == v.Own:
+			values[aliasPrefix+name+step] = append(values[aliasPrefix+name+step], child.Text)
+		default:
+			collect(values, name+step, alias+step, child)
 		}
-		for _, item := range node {
-			collect(values, name, item)
-		}
-	case nil:
-		values[name] = append(values[name], "null")
-	default:
-		values[name] = append(values[name], fmt.Sprint(node))
 	}
 }
 
@@ -104,8 +99,10 @@ func Value(row Row, name string) (value string, found bool) {
 		return value, true
 	}
 	name = strings.ReplaceAll(name, `"`, "")
-	if key, found := findKey(row, name); found {
-		return row[key], true
+	for _, name := range []string{name, aliasPrefix + name} {
+		if key, found := findKey(row, name); found {
+			return row[key], true
+		}
 	}
 	for i := range len(name) {
 		if outer := row[name[:i]]; name[i] == '.' && !Visible(outer) {

@@ -20,7 +20,8 @@ func Read(m *broker.Message, e *triage.Entry, rules redact.Rules) (Row, int) {
 	body, _, hidden := rules.Message(m)
 	row, size := Row{"body": Unread}, len(body.Text)
 	if size <= MaxBody && utf8.Valid(body.Text) {
-		row = Flatten(body.Tree())
+		tree, _ := body.Tree() // a list shows what there is
+		row = Flatten(tree)
 		row["body"] = string(body.Text)
 	}
 	for _, value := range hidden {

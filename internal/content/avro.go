@@ -3,99 +3,176 @@ package content
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
-	"fmt"
-	"slices"
-	"sync"
-
-	"github.com/linkedin/goavro/v2"
-
-	"github.com/holdfast-mq/holdfast/internal/inputfile"
+	"encoding/binary"
+	"math"
+	"unicode/utf8"
 )
 
-func loadAvro(path string) ([]schema, error) {
-	text, err := inputfile.Text(path, inputfile.Small)
-	if err != nil {
-		return nil, err
+// readPrefixed reads a body that may begin with the id of its schema.
+func (t *avroType) readPrefixed(body []byte) (document, error) {
+	d, err := t.read(nil, body)
+	switch {
+	case err == nil:
+	case len(body) > 5 && body[0] == 0: // a schema registry's id
+		return t.read(body[:5], body[5:])
+	case len(body) > 10 && bytes.HasPrefix(body, []byte("\xc3\x01")): // single-object encoding
+		return t.read(body[:10], body[10:])
 	}
-	s, err := parseAvro(text)
-	return []schema{s}, err
+	return d, err
 }
 
-// limitAvroBlocks is needed because the library allocates as many items as a body claims.
-var limitAvroBlocks = sync.OnceFunc(func() { goavro.MaxBlockCount = 1 << 16 })
-
-func parseAvro(text []byte) (schema, error) {
-	codec, err := goavro.NewCodec(string(text))
-	if err != nil {
-		return schema{}, fmt.Errorf("it is not an Avro schema: %w", err)
+func (t *avroType) read(prefix, body []byte) (document, error) {
+	r := avroReader{rest: string(body)}
+	tree := r.value(t, 0)
+	if r.err != nil || r.rest != "" {
+		return document{}, cmp.Or(r.err, errMisfit)
 	}
-	limitAvroBlocks()
-	name, _, _ := member([]byte(codec.CanonicalSchema()), "name")
-	var tree any
-	_ = json.Unmarshal(text, &tree) // the library has parsed it
-	root := avroNames{}.parse(tree, "")
-	read := func(prefix, body []byte) ([]byte, encoder) {
-		if !root.withinLimits(body) {
-			return nil, nil
-		}
-		return readAvro(codec, prefix, body)
+	write := func(edited *Value) ([]byte, error) {
+		w := avroWriter{out: bytes.Clone(prefix)}
+		err := w.value(t, tree, edited, 0)
+		return w.out, err
 	}
-	return schema{format: "Avro", name: name, read: func(body []byte) ([]byte, encoder) {
-		text, encode := read(nil, body)
-		switch {
-		case text != nil:
-		case len(body) > 5 && body[0] == 0: // a schema registry's id
-			return read(body[:5], body[5:])
-		case len(body) > 10 && bytes.HasPrefix(body, []byte("\xc3\x01")): // single-object encoding
-			return read(body[:10], body[10:])
-		}
-		return text, encode
-	}}, nil
+	return document{tree: tree, write: write, unreadable: r.unreadable}, nil
 }
 
-func readAvro(codec *goavro.Codec, prefix, body []byte) ([]byte, encoder) {
-	value, rest, err := codec.NativeFromBinary(body)
-	if err != nil || len(rest) > 0 {
-		return nil, nil
-	}
-	text, err := codec.TextualFromNative(nil, value)
-	if err != nil || !json.Valid(text) {
-		return nil, nil
-	}
-	encode := func(text []byte) ([]byte, error) {
-		value, _, err := codec.NativeFromTextual(escapeLatin1(text))
-		if err = cmp.Or(CheckJSON(text), err); err != nil {
-			return nil, err
-		}
-		return codec.BinaryFromNative(bytes.Clone(prefix), value)
-	}
-	shown, _ := marshal(jsonTree(text))
-	if again, _ := encode(shown); !sameBytes(again, slices.Concat(prefix, body)) {
-		return text, nil
-	}
-	return text, encode
+// avroReader keeps its first error. After that, its results mean nothing.
+type avroReader struct {
+	valueCounter
+	rest       string
+	err        error
+	unreadable bool
+	textBytes  int // one byte may be a decimal with a thousand places
 }
 
-// escapeLatin1 writes the characters that stand for bytes as escapes, or the library would take their UTF-8.
-func escapeLatin1(text []byte) (out []byte) {
-	for _, c := range string(text) {
-		if c >= 0x80 && c <= 0xff {
-			out = fmt.Appendf(out, `\u%04x`, c)
-		} else {
-			out = append(out, string(c)...)
-		}
+func (r *avroReader) require(ok bool) bool {
+	if !ok {
+		r.err = cmp.Or(r.err, errMisfit)
 	}
-	return out
+	return r.err == nil
 }
 
-// sameBytes ignores the order, because fields and the entries of maps have none.
-func sameBytes(a, b []byte) bool {
-	count := func(data []byte) (n [256]int) {
-		for _, c := range data {
-			n[c]++
-		}
-		return n
+func (r *avroReader) take(n int64) string {
+	if !r.require(n >= 0 && n <= int64(len(r.rest))) {
+		return ""
 	}
-	return count(a) == count(b)
+	data := r.rest[:n]
+	r.rest = r.rest[n:]
+	return data
+}
+
+func (r *avroReader) long() int64 {
+	n, size := binary.Varint([]byte(r.rest[:min(len(r.rest), binary.MaxVarintLen64)]))
+	r.require(size > 0)
+	r.take(int64(size))
+	return n
+}
+
+func (r *avroReader) littleEndian(size int64) uint64 {
+	var data [8]byte
+	copy(data[:], r.take(size))
+	return binary.LittleEndian.Uint64(data[:])
+}
+
+func (r *avroReader) index(count int) (int64, bool) {
+	i := r.long()
+	return i, r.require(i >= 0 && i < int64(count))
+}
+
+func (r *avroReader) value(t *avroType, depth int) *Value {
+	r.err = cmp.Or(r.err, r.count(depth))
+	if r.textBytes > maxDecodedBytes {
+		r.err = errTooLong
+	}
+	var branch string
+	if t.kind == "union" {
+		if i, ok := r.index(len(t.branches)); ok {
+			t = t.branches[i]
+			branch = t.name
+		}
+	}
+	if r.err != nil {
+		return nullValue()
+	}
+	start := r.rest
+	v := r.plain(t, depth)
+	v.raw = start[:len(start)-len(r.rest)]
+	if v.Kind != Null {
+		v.Branch = branch
+	}
+	r.textBytes += len(v.Text)
+	r.unreadable = r.unreadable || v.Kind == Unreadable
+	return v
+}
+
+// plain reads anything but a union.
+func (r *avroReader) plain(t *avroType, depth int) *Value {
+	switch t.kind {
+	case "record":
+		v := &Value{Kind: Object}
+		for _, field := range t.fields {
+			v.addMember(field.name, r.value(field.of, depth+1))
+		}
+		return v
+	case "array":
+		return r.blocks(List, t.items, depth)
+	case "map":
+		v := r.blocks(Object, t.items, depth)
+		v.keepLastMembers()
+		return v
+	}
+	return r.scalar(t)
+}
+
+func (r *avroReader) scalar(t *avroType) *Value {
+	switch t.kind {
+	case "boolean":
+		b := r.littleEndian(1)
+		r.require(b <= 1)
+		return boolValue(b == 1)
+	case "int", "long":
+		return t.integerValue(r.long())
+	case "float":
+		return floatValue(float64(math.Float32frombits(uint32(r.littleEndian(4)))), 32)
+	case "double":
+		return floatValue(math.Float64frombits(r.littleEndian(8)), 64)
+	case "string":
+		return stringValue(validText(r.take(r.long())))
+	case "bytes":
+		return t.bytesValue(r.take(r.long()))
+	case "fixed":
+		return t.bytesValue(r.take(int64(t.size)))
+	case "enum":
+		if i, ok := r.index(len(t.symbols)); ok {
+			return stringValue(t.symbols[i])
+		}
+	}
+	r.require(t.kind == "null")
+	return nullValue()
+}
+
+// validText replaces what is not UTF-8, as Java does when it reads a string.
+func validText(text string) string {
+	if utf8.ValidString(text) {
+		return text
+	}
+	return string([]rune(text))
+}
+
+func (r *avroReader) blocks(kind Kind, items *avroType, depth int) *Value {
+	v := &Value{Kind: kind}
+	for n := r.long(); n != 0 && r.err == nil; n = r.long() {
+		if n < 0 { // the size in bytes follows
+			n = -n
+			r.long()
+		}
+		for ; n > 0 && r.err == nil; n-- {
+			var name string
+			if kind == Object {
+				name = r.take(r.long())
+				r.require(utf8.ValidString(name))
+			}
+			v.addMember(name, r.value(items, depth+1))
+		}
+	}
+	return v
 }

@@ -30,10 +30,16 @@ type Body struct {
 	Text []byte
 	// Problem says why the body, or a part of it, could not be read.
 	Problem error
+	// FieldProblem is set if single fields could not be read. The others can be filtered, hidden and edited.
+	FieldProblem error
 	// Guessed is true if the names of fields come from a schema that merely fits.
 	Guessed bool
 
-	layers []layer // from the outside in
+	layers       []layer // from the outside in
+	labelledJSON bool
+
+	tree     *Value // of a binary format
+	treeText []byte // the Text that it stands for
 }
 
 type encoder func([]byte) ([]byte, error)
@@ -50,7 +56,11 @@ func decode(m *broker.Message, room int) Body {
 	b := Body{Text: m.Body}
 	if !startsAsJSON(b.Text) || !utf8.Valid(b.Text) {
 		l := declaredFormatOf(m)
-		if b.Problem = b.decompress(l.encodings); b.Problem == nil && len(b.Text) > 0 {
+		b.labelledJSON = strings.Contains(l.mediaType, "json")
+		b.Problem = b.decompress(l.encodings)
+		if len(b.Text) == 0 {
+			b.readEmptyProtobuf(m)
+		} else if b.Problem == nil {
 			b.Problem = b.decodeFormat(m, l)
 		}
 	}
@@ -59,6 +69,9 @@ func decode(m *broker.Message, room int) Body {
 	}
 	return b
 }
+
+// Unread says why Text may lack something that the body has, or is nil.
+func (b Body) Unread() error { return cmp.Or(b.Problem, b.FieldProblem) }
 
 func startsAsJSON(text []byte) bool { return bytes.HasPrefix(text, []byte(`{"`)) }
 
@@ -175,23 +188,4 @@ func (b Body) encode(text []byte) (_ []byte, err error) {
 		}
 	}
 	return text, nil
-}
-
-// Edited returns a copy of m with another body and other headers.
-func Edited(m *broker.Message, body []byte, headers map[string]any) *broker.Message {
-	edited := *m
-	edited.Body, edited.Headers = body, headers
-	return &edited
-}
-
-// Encode encodes an edited text as the body of m is. It returns it unchanged if it is encoded already, or if the new headers declare another format.
-func Encode(m *broker.Message, text []byte, headers map[string]any) ([]byte, error) {
-	was, edited := Decode(m), Edited(m, text, headers)
-	if len(was.layers) == 0 || len(text) == 0 || !isPlainText(text) || declaredFormatOf(m) != declaredFormatOf(edited) || Decode(edited).Form() == was.Form() {
-		return text, nil
-	}
-	if bytes.Equal(text, was.Text) {
-		return m.Body, nil
-	}
-	return was.encode(text)
 }

@@ -76,15 +76,35 @@ func (e envelope) open(b *Body, room int) (opened bool, err error) {
 		}
 	}
 	inner := decode(m, room-1)
-	if _, isText := jsonTree(inner.Text).(string); isText || !json.Valid(inner.Text) {
+	if bytes.HasPrefix(bytes.TrimSpace(inner.Text), []byte(`"`)) || !json.Valid(inner.Text) {
 		if e.base64 {
 			err = cmp.Or(inner.Problem, errors.New("the payload of its envelope is not JSON"))
 		}
 		return false, err
 	}
+	outer := *b
 	b.add(e.name, slices.Concat(b.Text[:start], inner.Text, b.Text[end:]), func(text []byte) ([]byte, error) { return e.wrap(text, inner) })
 	b.Guessed = b.Guessed || inner.Guessed
-	return true, inner.Problem
+	b.FieldProblem = cmp.Or(b.FieldProblem, inner.FieldProblem)
+	return true, cmp.Or(inner.Problem, e.joinTrees(b, outer, inner))
+}
+
+// joinTrees keeps the types of a binary envelope or payload, which the joined text lacks.
+func (e envelope) joinTrees(b *Body, outer, inner Body) error {
+	if outer.tree == nil && inner.tree == nil {
+		return nil
+	}
+	tree, badEnvelope := outer.Tree()
+	payload, badPayload := inner.Tree()
+	if badEnvelope != nil || payload == nil {
+		return cmp.Or(badEnvelope, badPayload)
+	}
+	joined := &Value{Kind: Object, Children: slices.Clone(tree.Children)} // an edit compares with the original
+	payload.Name = e.member
+	joined.Children[slices.Index(tree.Children, tree.Member(e.member))] = payload
+	b.tree = joined
+	b.treeText = b.Text
+	return nil
 }
 
 func (e envelope) wrap(text []byte, inner Body) ([]byte, error) {

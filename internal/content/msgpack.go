@@ -3,11 +3,13 @@ package content
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
+	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/vmihailenco/msgpack/v5"
@@ -16,8 +18,12 @@ import (
 
 // msgpackReader walks the containers itself, since the library limits neither their depth nor their stated size.
 type msgpackReader struct {
+	valueCounter
 	*msgpack.Decoder
-	lossy bool // it has met a value that JSON has no type for
+	data       string
+	in         *strings.Reader
+	keys       map[*Value]string // the bytes of each key that is not a text
+	unreadable bool
 }
 
 func isMsgpackMap(c byte) bool {
@@ -25,109 +31,212 @@ func isMsgpackMap(c byte) bool {
 }
 
 func (b *Body) readMsgpack() error {
-	in := bytes.NewReader(b.Text)
-	r := msgpackReader{Decoder: msgpack.NewDecoder(in)}
+	r := msgpackReader{data: string(b.Text), keys: map[*Value]string{}}
+	r.in = strings.NewReader(r.data)
+	r.Decoder = msgpack.NewDecoder(r.in)
 	tree, err := r.value(0)
-	text, invalid := marshal(tree)
 	switch {
-	case errors.Is(err, errTooDeep):
+	case overLimit(err):
 		return err
-	case err != nil || invalid != nil || in.Len() > 0:
+	case err != nil || r.in.Len() > 0:
 		return errors.New("it cannot be read as MessagePack")
-	case r.lossy:
-		b.add("MessagePack", text, nil)
+	}
+	write := func(edited *Value) ([]byte, error) {
+		w := &msgpackWriter{keys: r.keys}
+		w.Encoder = msgpack.NewEncoder(&w.out)
+		err := w.value(tree, edited)
+		return w.out.Bytes(), err
+	}
+	return b.addDocument("MessagePack", document{tree: tree, write: write, unreadable: r.unreadable})
+}
+
+func (r *msgpackReader) offset() int { return len(r.data) - r.in.Len() }
+
+func (r *msgpackReader) value(depth int) (v *Value, err error) {
+	start := r.offset()
+	c, err := r.PeekCode()
+	err = cmp.Or(err, r.count(depth))
+	switch {
+	case err != nil:
+	case isMsgpackMap(c):
+		v, err = r.object(depth)
+	case msgpcode.IsFixedArray(c), c == msgpcode.Array16, c == msgpcode.Array32:
+		v, err = r.list(depth)
+	case msgpcode.IsExt(c):
+		v, err = r.extension()
 	default:
-		b.add("MessagePack", text, writeMsgpack)
+		v, err = r.scalar(c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	v.raw = r.data[start:r.offset()]
+	return v, nil
+}
+
+func (r *msgpackReader) scalar(code byte) (*Value, error) {
+	value, err := r.DecodeInterfaceLoose()
+	switch v := value.(type) {
+	case bool:
+		return boolValue(v), err
+	case int64:
+		return intValue(v), err
+	case uint64:
+		return uintValue(v), err
+	case float64:
+		return msgpackFloat(v, code), err
+	case string:
+		if !utf8.ValidString(v) {
+			v = base64.StdEncoding.EncodeToString([]byte(v))
+		}
+		return stringValue(v), err
+	}
+	return nullValue(), err
+}
+
+func msgpackFloat(f float64, code byte) *Value {
+	v := floatValue(f, 64)
+	if code == msgpcode.Float {
+		widened := v.Text
+		v = floatValue(f, 32)
+		v.Encoded = widened
+	}
+	if v.Kind == Number && !strings.ContainsAny(v.Text, ".e") { // it stays a float in an edit
+		v.Text += ".0"
+	}
+	return v
+}
+
+// extension reads a timestamp. Only its application knows any other type.
+func (r *msgpackReader) extension() (*Value, error) {
+	const timestamp = -1
+	start := r.offset()
+	kind, size, err := r.DecodeExtHeader()
+	if err != nil || size < 0 || size > r.in.Len() {
+		return nil, errMisfit
+	}
+	data := r.data[r.offset():][:size]
+	_, _ = r.in.Seek(int64(size), io.SeekCurrent) // it is within the data
+	var at time.Time
+	if kind == timestamp && msgpack.Unmarshal([]byte(r.data[start:r.offset()]), &at) == nil {
+		return stringValue(at.UTC().Format(time.RFC3339Nano)), nil
+	}
+	r.unreadable = true
+	return unreadableValue(data), nil
+}
+
+func (r *msgpackReader) list(depth int) (*Value, error) {
+	v := &Value{Kind: List}
+	n, err := r.DecodeArrayLen()
+	for range n {
+		item, err := r.value(depth + 1)
+		if err != nil {
+			return nil, err
+		}
+		v.Children = append(v.Children, item)
+	}
+	return v, err
+}
+
+func (r *msgpackReader) object(depth int) (*Value, error) {
+	v := &Value{Kind: Object}
+	n, err := r.DecodeMapLen()
+	for range n {
+		key, err := r.value(max(depth+1, maxDepth-1)) // the text of a key within keys would double at each level
+		if err != nil {
+			return nil, err
+		}
+		member, err := r.value(depth + 1)
+		if err != nil {
+			return nil, err
+		}
+		if !msgpcode.IsString(key.raw[0]) || isShownInBase64(key) {
+			r.keys[member] = key.raw
+		}
+		v.addMember(key.String(), member)
+	}
+	return v, err
+}
+
+func isShownInBase64(v *Value) bool { return !strings.HasSuffix(v.raw, v.Text) }
+
+// msgpackWriter encodes an edit. A changed value keeps its type, where JSON cannot say which it is.
+type msgpackWriter struct {
+	*msgpack.Encoder
+	out  bytes.Buffer
+	keys map[*Value]string
+}
+
+func (w *msgpackWriter) value(was, now *Value) error {
+	if unchanged(was, now) {
+		w.out.WriteString(was.raw)
+		return nil
+	}
+	was = cmp.Or(was, &Value{raw: string([]byte{msgpcode.Nil})})
+	switch now.Kind {
+	case Object:
+		return cmp.Or(w.EncodeMapLen(len(now.Children)), w.children(was, now))
+	case List:
+		return cmp.Or(w.EncodeArrayLen(len(now.Children)), w.children(was, now))
+	case Bool:
+		return w.EncodeBool(now.Text == "true")
+	case Number:
+		return w.number(was, now)
+	case String:
+		return w.text(was, now.Text)
+	}
+	return w.EncodeNil()
+}
+
+func (w *msgpackWriter) children(was, now *Value) error {
+	for i, former := range formerChildren(was, now) {
+		child := now.Children[i]
+		if key, ok := w.keys[former]; ok {
+			w.out.WriteString(key)
+		} else if now.Kind == Object {
+			_ = w.EncodeString(child.Name) // to memory
+		}
+		if err := w.value(former, child); err != nil {
+			return inField(cmp.Or(child.Name, strconv.Itoa(i)), err)
+		}
 	}
 	return nil
 }
 
-func (r *msgpackReader) value(depth int) (any, error) {
-	switch c, err := r.PeekCode(); {
-	case err != nil:
-		return nil, err
-	case depth > maxDepth:
-		return nil, errTooDeep
-	case isMsgpackMap(c):
-		return r.object(depth)
-	case msgpcode.IsFixedArray(c), c == msgpcode.Array16, c == msgpcode.Array32:
-		list := []any{}
-		n, err := r.DecodeArrayLen()
-		for ; n > 0 && err == nil; n-- {
-			var item any
-			item, err = r.value(depth + 1)
-			list = append(list, item)
-		}
-		return list, err
-	case msgpcode.IsBin(c), msgpcode.IsExt(c):
-		r.lossy = true
+func (w *msgpackWriter) number(was, now *Value) error {
+	switch code := was.raw[0]; {
+	case code == msgpcode.Float:
+		f, err := now.asFloat(32)
+		return cmp.Or(err, w.EncodeFloat32(float32(f)))
+	case strings.ContainsAny(now.Text, ".eE"):
+		f, err := now.asFloat(64)
+		return cmp.Or(err, w.EncodeFloat64(f))
+	case now.Text[0] == '-':
+		n, err := now.asInt(64)
+		return cmp.Or(err, w.EncodeInt(n))
 	}
-	return r.scalar()
+	n, err := now.asUint(64)
+	return cmp.Or(err, w.EncodeUint(n))
 }
 
-func (r *msgpackReader) scalar() (any, error) {
-	value, err := r.DecodeInterfaceLoose()
-	switch v := value.(type) {
-	case string:
-		if !utf8.ValidString(v) {
-			r.lossy, value = true, []byte(v)
+func (w *msgpackWriter) text(was *Value, text string) error {
+	switch code := was.raw[0]; {
+	case was.Kind == Unreadable:
+		return errUnreadableEdit
+	case msgpcode.IsExt(code):
+		at, err := time.Parse(time.RFC3339Nano, text)
+		if err != nil {
+			return errors.New("it must be written like 2026-12-17T08:30:00Z")
 		}
-	case float64:
-		text := strconv.FormatFloat(v, 'f', -1, 64)
-		if !strings.Contains(text, ".") { // it stays a float in an edit
-			text += ".0"
+		return w.EncodeTime(at)
+	case msgpcode.IsBin(code) && isShownInBase64(was):
+		data, err := base64.StdEncoding.DecodeString(text)
+		if err != nil {
+			return fmt.Errorf("it must be Base64: %w", err)
 		}
-		value = json.Number(text)
+		return w.EncodeBytes(data)
+	case msgpcode.IsBin(code):
+		return w.EncodeBytes([]byte(text))
 	}
-	return value, err
-}
-
-func (r *msgpackReader) object(depth int) (any, error) {
-	members := map[string]any{}
-	n, err := r.DecodeMapLen()
-	for ; n > 0 && err == nil; n-- {
-		var key any
-		if key, err = r.value(depth + 1); err == nil {
-			_, isText := key.(string)
-			r.lossy = r.lossy || !isText
-			members[fmt.Sprint(key)], err = r.value(depth + 1)
-		}
-	}
-	return members, err
-}
-
-func writeMsgpack(text []byte) ([]byte, error) {
-	tree, err := nativeNumbers(jsonTree(text))
-	if err = cmp.Or(CheckJSON(text), err); err != nil {
-		return nil, err
-	}
-	var out bytes.Buffer
-	e := msgpack.NewEncoder(&out)
-	e.UseCompactInts(true)
-	err = e.SetSortMapKeys(true).Encode(tree)
-	return out.Bytes(), err
-}
-
-func nativeNumbers(tree any) (_ any, err error) {
-	switch v := tree.(type) {
-	case json.Number:
-		if strings.ContainsAny(string(v), ".eE") {
-			return v.Float64()
-		}
-		if v[0] == '-' {
-			return v.Int64()
-		}
-		return strconv.ParseUint(string(v), 10, 64)
-	case []any:
-		for i := 0; i < len(v) && err == nil; i++ {
-			v[i], err = nativeNumbers(v[i])
-		}
-	case map[string]any:
-		for name := range v {
-			if v[name], err = nativeNumbers(v[name]); err != nil {
-				break
-			}
-		}
-	}
-	return tree, err
+	return w.EncodeString(text)
 }

@@ -2,99 +2,216 @@ package content
 
 import (
 	"cmp"
-	"fmt"
+	"maps"
+	"slices"
 	"strconv"
+	"strings"
 
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/dynamicpb"
-
-	"github.com/holdfast-mq/holdfast/internal/inputfile"
 )
 
-func loadDescriptors(path string) (all []schema, err error) {
-	data, err := inputfile.Bytes(path, maxDecodedBytes)
-	if err != nil {
-		return nil, err
-	}
-	var set descriptorpb.FileDescriptorSet
-	invalid := proto.Unmarshal(data, &set)
-	files, err := protodesc.NewFiles(&set)
-	if err = cmp.Or(invalid, err); err != nil {
-		return nil, fmt.Errorf("give an .avsc file, or the output of protoc --include_imports --descriptor_set_out: %w", err)
-	}
-	types := dynamicpb.NewTypes(files)
-	for file := range files.RangeFiles {
-		for i := 0; i < file.Messages().Len() && file.Package() != "google.protobuf"; i++ {
-			all = append(all, protobufSchema(file.Messages().Get(i), types))
-		}
-	}
-	return all, nil
+// protobufReader reads field by field, because the library gives up the whole message for one bad field.
+type protobufReader struct {
+	valueCounter
+	document
+	types *dynamicpb.Types
+	err   error // a limit was passed
 }
 
-func protobufSchema(d protoreflect.MessageDescriptor, types *dynamicpb.Types) schema {
-	return schema{format: "protobuf", name: string(d.FullName()), descriptor: d, read: func(body []byte) ([]byte, encoder) { return readProtobuf(d, types, body) }}
+func (r *protobufReader) withinLimits(depth int) bool {
+	r.err = cmp.Or(r.err, r.count(depth))
+	return r.err == nil
 }
 
-func readProtobuf(d protoreflect.MessageDescriptor, types *dynamicpb.Types, body []byte) ([]byte, encoder) {
-	m := dynamicpb.NewMessage(d)
-	if (proto.UnmarshalOptions{RecursionLimit: maxDepth, Resolver: types}).Unmarshal(body, m) != nil {
-		return nil, nil
+func (r *protobufReader) damagedValue(data string) *Value {
+	r.damaged = true
+	r.unreadable = true
+	return unreadableValue(data)
+}
+
+func (r *protobufReader) message(d protoreflect.MessageDescriptor, data string, depth int) (v *Value) {
+	switch {
+	case d.IsPlaceholder():
+		r.unreadable = true
+		v = unreadableValue(data)
+	case d.FullName() == anyName:
+		v = r.anyMessage(d, data, depth)
+	case hasOwnJSON(d):
+		v = r.wellKnown(d, data, depth)
+	default:
+		v = r.fields(d, data, depth)
+		v.Own = ownValue(d, v)
 	}
-	encode := func(text []byte) ([]byte, error) {
-		edited := dynamicpb.NewMessage(d)
-		if err := (protojson.UnmarshalOptions{Resolver: types}).Unmarshal(text, edited); err != nil {
-			return nil, err
+	v.raw = data
+	return v
+}
+
+func (r *protobufReader) fields(d protoreflect.MessageDescriptor, data string, depth int) *Value {
+	records, ok := splitRecords(data)
+	if !ok {
+		return r.damagedValue(data)
+	}
+	byNumber := recordsByNumber(d, records)
+	v := &Value{Kind: Object}
+	for i := range d.Fields().Len() {
+		f := d.Fields().Get(i)
+		if own := byNumber[f.Number()]; len(own) > 0 || realOneof(f) == nil {
+			member := r.field(f, own, depth+1)
+			member.number = int32(f.Number())
+			v.addMember(f.TextName(), member)
 		}
-		return proto.MarshalOptions{Deterministic: true}.Marshal(edited)
+		delete(byNumber, f.Number())
 	}
-	text, _ := protojson.MarshalOptions{UseProtoNames: true, Resolver: types}.Marshal(m)
-	if again, err := encode(text); err != nil || len(again) != proto.Size(m) { // the text lacks unknown fields
-		return nil, nil
+	for _, number := range slices.Sorted(maps.Keys(byNumber)) {
+		if extension, err := r.types.FindExtensionByNumber(d.FullName(), number); err == nil {
+			f := extension.TypeDescriptor()
+			v.addMember(f.TextName(), r.field(f, byNumber[number], depth+1))
+			continue
+		}
+		r.unnamed = true
+		v.Children = append(v.Children, r.unnamedFields(byNumber[number], depth).Children...)
 	}
-	return text, encode
+	return v
+}
+
+// realOneof leaves out the oneof that stands for an optional field.
+func realOneof(f protoreflect.FieldDescriptor) protoreflect.OneofDescriptor {
+	if f == nil || f.ContainingOneof() == nil || f.ContainingOneof().IsSynthetic() {
+		return nil
+	}
+	return f.ContainingOneof()
+}
+
+// recordsByNumber keeps only the last field of each oneof.
+func recordsByNumber(d protoreflect.MessageDescriptor, records []*wireRecord) map[protowire.Number][]*wireRecord {
+	byNumber := map[protowire.Number][]*wireRecord{}
+	chosen := map[int]protowire.Number{}
+	for _, record := range records {
+		if oneof := realOneof(d.Fields().ByNumber(record.number)); oneof != nil && chosen[oneof.Index()] != record.number {
+			delete(byNumber, chosen[oneof.Index()])
+			chosen[oneof.Index()] = record.number
+		}
+		byNumber[record.number] = append(byNumber[record.number], record)
+	}
+	return byNumber
+}
+
+func (r *protobufReader) field(f protoreflect.FieldDescriptor, records []*wireRecord, depth int) *Value {
+	if !r.withinLimits(depth) {
+		return nullValue()
+	}
+	if i := slices.IndexFunc(records, func(record *wireRecord) bool { return !record.fits(f) }); i >= 0 {
+		return r.damagedValue(records[i].whole)
+	}
+	switch {
+	case f.IsMap():
+		return r.entries(f, records, depth)
+	case f.IsList():
+		return r.list(f, records, depth)
+	case len(records) == 0:
+		r.damaged = r.damaged || f.Cardinality() == protoreflect.Required
+		return defaultValue(f)
+	case f.Message() != nil && len(records) > 1: // the parts of a message are merged
+		var merged strings.Builder
+		for _, record := range records {
+			merged.WriteString(record.payload)
+		}
+		return r.message(f.Message(), merged.String(), depth)
+	}
+	return r.single(f, records[len(records)-1], depth)
+}
+
+func (r *wireRecord) fits(f protoreflect.FieldDescriptor) bool {
+	return r.kind == wireType(f) || r.kind == protowire.BytesType && f.IsList() && isNumeric(f)
+}
+
+func (r *protobufReader) single(f protoreflect.FieldDescriptor, record *wireRecord, depth int) *Value {
+	if f.Message() != nil {
+		return r.message(f.Message(), record.payload, depth)
+	}
+	v := record.scalar(f)
+	if v.Kind == Unreadable {
+		v = r.damagedValue(record.payload)
+	}
+	v.raw = record.payload
+	return v
+}
+
+func (r *protobufReader) list(f protoreflect.FieldDescriptor, records []*wireRecord, depth int) *Value {
+	v := &Value{Kind: List}
+	for _, record := range records {
+		if record.kind == wireType(f) && r.withinLimits(depth) {
+			v.Children = append(v.Children, r.single(f, record, depth))
+			continue
+		}
+		for packed := []byte(record.payload); len(packed) > 0 && r.withinLimits(depth); {
+			bits, size := consumeBits(wireType(f), packed)
+			if size < 0 {
+				return r.damagedValue(record.whole)
+			}
+			v.Children = append(v.Children, (&wireRecord{bits: bits}).scalar(f))
+			packed = packed[size:]
+		}
+	}
+	return v
+}
+
+func (r *protobufReader) entries(f protoreflect.FieldDescriptor, records []*wireRecord, depth int) *Value {
+	v := &Value{Kind: Object}
+	for _, record := range records {
+		parts, ok := splitRecords(record.payload)
+		key := r.entryPart(f.MapKey(), parts, depth+1)
+		if !ok || key.Kind == Unreadable || r.err != nil {
+			return r.damagedValue(record.whole)
+		}
+		v.addMember(key.Text, r.entryPart(f.MapValue(), parts, depth+1))
+	}
+	v.keepLastMembers()
+	return v
+}
+
+// entryPart reads the key or the value of an entry. Neither is ever null.
+func (r *protobufReader) entryPart(f protoreflect.FieldDescriptor, parts []*wireRecord, depth int) *Value {
+	own := slices.DeleteFunc(slices.Clone(parts), func(part *wireRecord) bool { return part.number != f.Number() })
+	if len(own) == 0 {
+		own = append(own, &wireRecord{kind: wireType(f)})
+	}
+	return r.field(f, own, depth)
 }
 
 func (b *Body) readRawProtobuf() {
-	if fields := rawFields(b.Text, 0); fields != nil {
-		text, _ := marshal(fields) // it has only texts and integers
-		b.add("protobuf without a schema", text, nil)
+	var r protobufReader
+	records, ok := splitRecords(string(b.Text))
+	if tree := r.unnamedFields(records, 0); ok && r.err == nil {
+		_ = b.addDocument("protobuf without a schema", document{tree: tree}) // the body has its problem already
 	}
 }
 
-// rawFields returns the fields of a message by number, or nil if data is no message.
-func rawFields(data []byte, depth int) map[string]any {
-	fields := map[string]any{}
-	for len(data) > 0 {
-		number, kind, size := protowire.ConsumeField(data)
-		if size < 0 || depth > maxDepth {
-			return nil
+// unnamedFields returns fields by number, and guesses their types.
+func (r *protobufReader) unnamedFields(records []*wireRecord, depth int) *Value {
+	v := &Value{Kind: Object}
+	for _, record := range records {
+		if r.withinLimits(depth) {
+			member := r.unnamedValue(record, depth+1)
+			member.Unnamed = true
+			v.addMember(strconv.Itoa(int(record.number)), member)
 		}
-		_, _, tag := protowire.ConsumeTag(data)
-		var value any
-		switch kind {
-		case protowire.VarintType:
-			value, _ = protowire.ConsumeVarint(data[tag:])
-		case protowire.Fixed32Type:
-			value, _ = protowire.ConsumeFixed32(data[tag:])
-		case protowire.Fixed64Type:
-			value, _ = protowire.ConsumeFixed64(data[tag:])
-		case protowire.BytesType:
-			inner, _ := protowire.ConsumeBytes(data[tag:])
-			if value = inner; isPlainText(inner) {
-				value = string(inner)
-			} else if nested := rawFields(inner, depth+1); nested != nil {
-				value = nested
-			}
-		default:
-			return nil
-		}
-		addMember(fields, strconv.Itoa(int(number)), value)
-		data = data[size:]
 	}
-	return fields
+	v.groupRepeated()
+	return v
+}
+
+func (r *protobufReader) unnamedValue(record *wireRecord, depth int) *Value {
+	switch {
+	case record.kind != protowire.BytesType && record.kind != protowire.StartGroupType:
+		return uintValue(record.bits)
+	case isPlainText([]byte(record.payload)):
+		return stringValue(record.payload)
+	}
+	if nested, ok := splitRecords(record.payload); ok && depth < maxDepth {
+		return r.unnamedFields(nested, depth)
+	}
+	return base64Value([]byte(record.payload))
 }

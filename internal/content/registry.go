@@ -72,6 +72,7 @@ func (c *schemaCache) lookUp(id schemaID) ([]schema, error) {
 	}
 	for i := range found {
 		found[i].chosen = true
+		found[i].certain = true
 	}
 	c.cached[id] = found
 	return found, nil

@@ -5,9 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync"
 
+	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/dynamicpb"
@@ -76,6 +79,9 @@ func compileProtobuf(text string, references map[string]string) ([]schema, error
 func linkFile(files *protoregistry.Files, path string, pending map[string]string) error {
 	text, ok := pending[path]
 	if !ok {
+		if path == confluentDecimal().Path() {
+			_ = files.RegisterFile(confluentDecimal()) // it may be there already
+		}
 		if known, err := protoregistry.GlobalFiles.FindFileByPath(path); err == nil {
 			_ = files.RegisterFile(known) // it may be there already
 		}
@@ -102,3 +108,13 @@ func linkFile(files *protoregistry.Files, path string, pending map[string]string
 	}
 	return files.RegisterFile(linked)
 }
+
+// confluentDecimal is built into Confluent's serializers.
+var confluentDecimal = sync.OnceValue(func() protoreflect.FileDescriptor {
+	var file descriptorpb.FileDescriptorProto
+	_ = prototext.Unmarshal([]byte(`name: "confluent/type/decimal.proto" package: "confluent.type" syntax: "proto3"
+		message_type {name: "Decimal" field {name: "value" number: 1 type: TYPE_BYTES}
+		field {name: "precision" number: 2 type: TYPE_UINT32} field {name: "scale" number: 3 type: TYPE_INT32}}`), &file)
+	linked, _ := protodesc.NewFile(&file, nil) // the text is constant
+	return linked
+})

@@ -1,7 +1,6 @@
 package content
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -11,17 +10,20 @@ import (
 	"sync/atomic"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
 type schema struct {
 	format, name string
-	// read returns a body as JSON, or nil unless the schema accounts for all of it.
-	read func(body []byte) ([]byte, encoder)
+	read         func(body []byte) (document, error)
 	// chosen is true if the message or the user has named it.
 	chosen bool
-	// descriptor is nil for Avro.
+	// certain is true if the message has named it. Such a schema need not cover every field.
+	certain bool
+	// descriptor and types are nil for Avro.
+	types      *dynamicpb.Types
 	descriptor protoreflect.MessageDescriptor
 }
 
@@ -65,6 +67,7 @@ func schemasFor(m *broker.Message, format string) []schema {
 	for _, s := range *cmp.Or(schemas.Load(), new([]schema)) {
 		if slices.Contains(names, s.name) {
 			s.chosen = true
+			s.certain = true
 			named = append(named, s)
 		} else if format == "" || s.format == format {
 			others = append(others, s)
@@ -81,25 +84,42 @@ func (b *Body) readWithSchema(m *broker.Message, format string) error {
 }
 
 func (b *Body) readWithOneOf(candidates []schema, format string) error {
-	var text []byte
-	var found layer
+	var found document
+	var name string
 	var chosen bool
+	var limit error
 	for _, s := range candidates {
-		read, encode := s.read(b.Text)
-		if read == nil {
+		d, err := s.read(b.Text)
+		if overLimit(err) {
+			limit = err
+		}
+		if err != nil || !s.fits(d, len(candidates) == 1 && format != "") {
 			continue
 		}
-		read, _ = marshal(jsonTree(read)) // the libraries vary their order and spacing
-		if text != nil && !bytes.Equal(text, read) {
+		if found.tree != nil && !unchanged(found.tree, d.tree) {
 			return errors.New("several schemas fit it: choose one in HOLDFAST_SCHEMAS, as FILE#NAME")
 		}
-		text, found = read, layer{s.format + " " + s.name, encode}
-		chosen = chosen || s.chosen
+		found = d
+		name = s.format + " " + s.name
+		chosen = chosen || s.certain || s.chosen && !d.unnamed
 	}
-	if text == nil {
-		return fmt.Errorf("HOLDFAST_SCHEMAS has no %s schema that fits it", format)
+	if found.tree == nil {
+		return cmp.Or(limit, fmt.Errorf("HOLDFAST_SCHEMAS has no %s schema that fits it", format))
 	}
 	b.Guessed = !chosen
-	b.add(found.name, text, found.encode)
-	return nil
+	return b.addDocument(name, found)
+}
+
+// fits reports whether d is what s describes. Nearly any protobuf would fit if unknown fields were allowed, so they
+// are only for the type that the message names, or for the only one that the user has chosen.
+func (s schema) fits(d document, only bool) bool {
+	return s.certain || !d.damaged && (!d.unnamed || s.chosen && only)
+}
+
+// readEmptyProtobuf reads a message in which every field has its default. Without the name of its type, it may be a tombstone.
+func (b *Body) readEmptyProtobuf(m *broker.Message) {
+	named := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool { return !s.certain || s.descriptor == nil })
+	if len(named) > 0 {
+		b.Problem = b.readWithOneOf(named, "protobuf")
+	}
 }

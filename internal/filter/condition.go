@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/searchindex"
 	"github.com/holdfast-mq/holdfast/internal/timetext"
 )
@@ -25,7 +26,7 @@ type Condition struct {
 	source, operator string // of a comparison: body, header, or empty for either
 	number           *big.Rat
 	pattern          *regexp.Regexp
-	quoted           bool
+	quoted, isDate   bool
 	start, end       int // in the filter
 }
 
@@ -144,10 +145,10 @@ func (p *parser) readValue(n *Node) string {
 }
 
 func (n *Node) dateIn(text string) (time.Time, bool) {
-	if n.Kind != Comparison || parseNumber(text) != nil {
+	if n.Kind != Comparison || content.ParseNumber(text) != nil {
 		return time.Time{}, false
 	}
-	return timetext.Date(text)
+	return timetext.AnyDate(text)
 }
 
 func (n *Node) setValue(raw string) error {
@@ -230,7 +231,7 @@ func (n *Node) hasForeignOperator() bool {
 	case n.Is("id"): // as in auth0|5f7c and -NxQ3
 		return foreignInValue.MatchString(strings.ReplaceAll(strings.TrimLeft(value, "-"), "|", ""))
 	default:
-		return foreignInValue.MatchString(value) && (n.Kind == Field || parseNumber(value) == nil)
+		return foreignInValue.MatchString(value) && (n.Kind == Field || content.ParseNumber(value) == nil)
 	}
 }
 
@@ -290,23 +291,12 @@ func (n *Node) checkComparison() error {
 	if n.Name == "" || strings.Count(n.Name, ".") >= maxDepth {
 		return fmt.Errorf("%.60s needs a path of 1 to %d names, as in body.customer.id=42", n.Text, maxDepth)
 	}
-	n.number = parseNumber(n.Value)
-	var date bool
-	if n.Time, date = n.dateIn(n.Value); n.orders() && n.number == nil && !date {
+	n.number = content.ParseNumber(n.Value)
+	n.Time, n.isDate = n.dateIn(n.Value)
+	if n.orders() && n.number == nil && !n.isDate {
 		return fmt.Errorf("%.60s: %s needs a number or a date. %s", n.Text, n.operator, quoteHint)
 	}
 	return nil
 }
 
 func (n *Node) orders() bool { return strings.ContainsAny(n.operator, "<>") }
-
-var decimal = regexp.MustCompile(`^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d{1,3})?$`)
-
-// parseNumber is exact, because a float cannot tell 64-bit ids apart. It returns nil for other text.
-func parseNumber(text string) *big.Rat {
-	if len(text) > 100 || !decimal.MatchString(text) {
-		return nil
-	}
-	number, _ := new(big.Rat).SetString(text)
-	return number
-}

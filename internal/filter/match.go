@@ -1,17 +1,17 @@
 package filter
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
+	"iter"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/searchindex"
-	"github.com/holdfast-mq/holdfast/internal/timetext"
-	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
 // Result says whether a message matches. The opposite of Unknown is Unknown, so that a negation does not select a
@@ -59,11 +59,22 @@ type Message struct {
 	FailedAt time.Time
 	Texts    func() []string // in which words are found
 
-	// In Headers and Body, [redact.Mask] stands for anything hidden or unreadable.
-	Headers, Body func() any
-	Format        func(any) string // writes one of their values
+	// In Headers and Body, [content.Mask] stands for anything hidden.
+	Headers  func() any
+	Body     func() content.Body
+	Format   func(any) string // writes the value of a header
+	Searched int              // how many bytes of the body are in Texts; 0 means all
+
+	// Doubt is set by the first condition that could not read or compare a value.
+	Doubt error
 
 	words [][]searchindex.Term
+	tree  func() (*content.Value, error)
+}
+
+func (m *Message) unknown(cause error) Result {
+	m.Doubt = cmp.Or(m.Doubt, cause)
+	return Unknown
 }
 
 // Test is the argument for [Node.Eval].
@@ -71,10 +82,8 @@ func (m *Message) Test(c *Node) Result {
 	switch {
 	case c.Kind == Comparison:
 		return m.compare(c)
-	case c.Kind == Words && c.Wild():
-		return If(slices.ContainsFunc(m.Texts(), func(text string) bool { return c.pattern.MatchString(unescaped(text)) }))
 	case c.Kind == Words:
-		return If(m.hasPhrase(c.Phrase))
+		return m.hasWords(c)
 	case !c.Is("since", "before"):
 		return If(m.Field(c))
 	case m.FailedAt.IsZero():
@@ -108,129 +117,47 @@ func unescaped(text string) string {
 	})
 }
 
-func (m *Message) hasPhrase(phrase []searchindex.Term) bool {
-	if m.words == nil {
-		for _, text := range m.Texts() {
-			m.words = append(m.words, searchindex.Phrase(text))
+// hasWords cannot say No of a body that was not read in full.
+func (m *Message) hasWords(c *Node) Result {
+	for i, text := range m.Texts() {
+		if c.Wild() && c.pattern.MatchString(unescaped(text)) || !c.Wild() && hasPhrase(m.wordsOf(i, text), c.Phrase) {
+			return Yes
 		}
 	}
-	for _, words := range m.words {
-		for ; len(words) >= len(phrase); words = words[1:] {
-			if slices.Equal(words[:len(phrase)], phrase) {
-				return true
-			}
+	switch body := m.Body(); {
+	case body.Unread() != nil:
+		return m.unknown(body.Unread())
+	case m.Searched > 0 && len(body.Text) > m.Searched:
+		return m.unknown(fmt.Errorf("only the first %d KiB of its body are searched for words", m.Searched>>10))
+	}
+	return No
+}
+
+// wordsOf remembers the words of a short text, since a filter may have many alternatives.
+func (m *Message) wordsOf(i int, text string) iter.Seq[searchindex.Term] {
+	const short = 1 << 20
+	if len(text) > short {
+		return func(yield func(searchindex.Term) bool) {
+			searchindex.Tokenize(text)(func(word searchindex.Term, _ int) bool { return yield(word) })
+		}
+	}
+	if m.words == nil {
+		m.words = make([][]searchindex.Term, len(m.Texts()))
+	}
+	if m.words[i] == nil {
+		m.words[i] = searchindex.Phrase(text)
+	}
+	return slices.Values(m.words[i])
+}
+
+func hasPhrase(words iter.Seq[searchindex.Term], phrase []searchindex.Term) bool {
+	last := make([]searchindex.Term, len(phrase))
+	for word := range words {
+		last = append(last[:0], last[1:]...)
+		last = append(last, word)
+		if slices.Equal(last, phrase) {
+			return true
 		}
 	}
 	return false
-}
-
-func (m *Message) compare(c *Node) Result {
-	r, found := No, false
-	visit := func(v any) {
-		if found = true; v == redact.Mask {
-			r = max(r, Unknown)
-		} else if r != Yes {
-			r = max(r, If(c.holds(v, m.Format)))
-		}
-	}
-	if c.source != "body" {
-		valuesAt(m.Headers(), "."+c.Name, visit)
-	}
-	if c.source != "header" && (!found || m.Body() != redact.Mask) { // a header answers for a body that cannot be read
-		valuesAt(m.Body(), "."+c.Name, visit)
-	}
-	if c.source == "" && !found {
-		eachTable(m.Body(), func(table any) { valuesAt(table, "."+c.Name, visit) })
-	}
-	if c.operator == "!=" && found {
-		return Yes - r
-	}
-	return r
-}
-
-// valuesAt visits the values at a path, in which each name follows a dot. A list stands for its items.
-func valuesAt(in any, path string, visit func(any)) {
-	switch in := typed.Plain(in).(type) {
-	case []any:
-		for i, item := range in {
-			rest, _ := cutName(path, strconv.Itoa(i))
-			if _, nested := item.([]any); !nested || rest != path || !startsWithIndex.MatchString(path) {
-				valuesAt(item, rest, visit)
-			}
-		}
-	case map[string]any:
-		if path == "" {
-			visit(in)
-		}
-		for name, member := range in {
-			if rest, ok := cutName(path, name); ok {
-				valuesAt(member, rest, visit)
-			}
-		}
-	default:
-		if path == "" || in == redact.Mask {
-			visit(in)
-		}
-	}
-}
-
-var startsWithIndex = regexp.MustCompile(`^\.\d+(\.|$)`)
-
-// cutName removes the first name from a path, if it is this one or *. A name may contain dots.
-func cutName(path, name string) (rest string, ok bool) {
-	for _, name := range []string{name, "*"} {
-		if end := len(name) + 1; end <= len(path) && strings.EqualFold(path[1:end], name) && (end == len(path) || path[end] == '.') {
-			return path[end:], true
-		}
-	}
-	return path, false
-}
-
-func eachTable(in any, visit func(any)) {
-	switch in := in.(type) {
-	case []any:
-		for _, item := range in {
-			eachTable(item, visit)
-		}
-	case map[string]any:
-		visit(in)
-		for _, member := range in {
-			eachTable(member, visit)
-		}
-	}
-}
-
-// holds compares one value. It reads != as =.
-func (n *Node) holds(v any, format func(any) string) bool {
-	text, isText := "null", false
-	switch v.(type) {
-	case nil:
-	case map[string]any:
-		return n.Wild() && n.Value == "*"
-	case string, []byte:
-		text, isText = format(v), true
-	default:
-		text = format(v)
-	}
-	switch {
-	case n.Wild():
-		return n.pattern.MatchString(text)
-	case !n.orders() && text == n.Value:
-		return true
-	case !n.orders() && isText: // the postcode 01234 is not 1234
-		return false
-	}
-	order, ok := n.orderOf(text)
-	return ok && strings.IndexByte(n.operator, "<=>"[order+1]) >= 0
-}
-
-func (n *Node) orderOf(text string) (order int, ok bool) {
-	if !n.Time.IsZero() {
-		at, ok := timetext.Date(text)
-		return at.Compare(n.Time), ok
-	}
-	if number := parseNumber(text); number != nil && n.number != nil {
-		return number.Cmp(n.number), true
-	}
-	return 0, false
 }

@@ -24,12 +24,39 @@ func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []s
 		body.Text = []byte(Mask)
 		return body, []string{WholeBody}, []string{string(text)}
 	}
+	if tree := body.BinaryTree(); tree != nil && (len(r.fields) > 0 || repeatsHeaders(text)) {
+		w := r.redactTree(tree)
+		for _, v := range w.values {
+			values = append(values, string(v.JSON()))
+		}
+		body.SetTree(tree)
+		return body, w.hidden, values
+	}
 	if body.Text, hidden, values = r.redactBody(text); slices.Contains(hidden, WholeBody) {
 		if shown, names, elements := r.redactXML(text); len(names) > 0 {
 			body.Text, hidden, values = shown, names, elements
 		}
 	}
 	return body, hidden, values
+}
+
+// HiddenTexts returns each single value that [Rules.Message] hides in the body, in all forms in which a program may print it.
+func (r Rules) HiddenTexts(m *broker.Message) (texts []string) {
+	body, hidden, values := r.Message(m)
+	if body.BinaryTree() != nil && len(hidden) > 0 {
+		for _, v := range r.redactTree(content.Decode(m).BinaryTree()).values {
+			texts = append(texts, v.Texts()...)
+		}
+		return texts
+	}
+	for _, value := range values {
+		tree, err := content.Body{Text: []byte(value)}.Tree()
+		if tree == nil || err != nil {
+			texts = append(texts, value)
+		}
+		texts = append(texts, tree.Texts()...)
+	}
+	return texts
 }
 
 // redactXML masks elements. It returns nothing if a field's name also occurs elsewhere, such as in an attribute.

@@ -38,7 +38,8 @@ func TestEveryFormatIsReadHiddenAndEdited(t *testing.T) {
 	for _, m := range sampleBodies(t) {
 		body := content.Decode(m)
 		shown, hidden, values := New(nil, []string{"order"}).Message(m)
-		if body.Problem != nil || !slices.Equal(hidden, []string{"order"}) || shown.Tree() == nil || bytes.Contains(shown.Text, []byte(values[0])) {
+		tree, _ := shown.Tree()
+		if body.Problem != nil || !slices.Equal(hidden, []string{"order"}) || tree == nil || bytes.Contains(shown.Text, []byte(values[0])) {
 			t.Errorf("%s: shown as %q, without %v: %v", m.ID, shown.Text, hidden, body.Problem)
 			continue
 		}
@@ -71,7 +72,7 @@ func FuzzMessage(f *testing.F) {
 	f.Fuzz(func(t *testing.T, kind string, body []byte) {
 		m := &broker.Message{ContentType: kind, Body: body}
 		shown, _, _ := New(nil, []string{"card"}).Message(m)
-		shown.Tree()
+		_, _ = shown.Tree()
 		if same, err := content.Encode(m, body, nil); err != nil || !bytes.Equal(same, body) {
 			t.Errorf("an unchanged body became %q: %v", same, err)
 		}

@@ -10,10 +10,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/content"
 )
 
 // Mask stands for a hidden value.
-const Mask = "(hidden)"
+const Mask = content.Mask
 
 // WholeBody names a body that is hidden entirely, because its fields cannot be told apart.
 const WholeBody = "the whole body"
@@ -189,8 +190,8 @@ func (w *jsonRedactor) value(path []string) {
 	start := int(w.tokens.InputOffset())
 	switch token, _ := w.tokens.Token(); token := token.(type) {
 	case string:
-		if w.mayQuoteField(token) || repeatsHeaders([]byte(token)) && w.hiddenInJSON(token) {
-			w.mask(start, "a text that contains a hidden field")
+		if w.quotesHidden(token) {
+			w.mask(start, quotingText)
 		}
 	case json.Delim:
 		for w.tokens.More() {
@@ -207,18 +208,31 @@ func (w *jsonRedactor) value(path []string) {
 func (w *jsonRedactor) member(path []string) {
 	key, _ := w.tokens.Token()
 	name, _ := key.(string)
-	if w.isHiddenHeader(name) && slices.ContainsFunc(path, func(outer string) bool { return strings.HasSuffix(outer, headersMember) }) {
-		w.maskNextValue("a header in the body")
-		return
+	if inner, rule := w.enter(path, name); rule != "" {
+		w.maskNextValue(rule)
+	} else {
+		w.value(inner)
+	}
+}
+
+// enter returns the path of a member, or the rule that hides it.
+func (r Rules) enter(path []string, name string) (inner []string, rule string) {
+	if r.isHiddenHeader(name) && slices.ContainsFunc(path, func(outer string) bool { return strings.HasSuffix(outer, headersMember) }) {
+		return nil, "a header in the body"
 	}
 	for name := range strings.SplitSeq(strings.ToLower(name), ".") {
 		path = append(path, name)
-		if rule := w.matchingRule(path); rule != "" {
-			w.maskNextValue(rule)
-			return
+		if rule := r.matchingRule(path); rule != "" {
+			return nil, rule
 		}
 	}
-	w.value(path)
+	return path, ""
+}
+
+const quotingText = "a text that contains a hidden field"
+
+func (r Rules) quotesHidden(text string) bool {
+	return r.mayQuoteField(text) || repeatsHeaders([]byte(text)) && r.hiddenInJSON(text)
 }
 
 // headersMember ends the name of a member whose own members count as headers.

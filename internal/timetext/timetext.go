@@ -79,6 +79,12 @@ var unixTime = regexp.MustCompile(`^[12]\d{9}(\d{3})?$`)
 
 // Date reads a date with or without a time, or Unix seconds or milliseconds. The default zone is UTC.
 func Date(text string) (time.Time, bool) {
+	at, ok := AnyDate(text)
+	return at, ok && at.Unix() > 0
+}
+
+// AnyDate is [Date] for a value in a message, which may lie before 1970.
+func AnyDate(text string) (time.Time, bool) {
 	if unixTime.MatchString(text) {
 		millis, err := strconv.ParseInt((text + "000")[:13], 10, 64)
 		return time.UnixMilli(millis).UTC(), err == nil
@@ -90,7 +96,7 @@ func Date(text string) (time.Time, bool) {
 					break
 				}
 				if at, err := time.Parse(date+clock+zone, text); err == nil {
-					return at, at.Unix() > 0
+					return at, true
 				}
 			}
 		}

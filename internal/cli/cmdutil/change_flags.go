@@ -86,6 +86,7 @@ func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored)
 		}
 	}
 	if e.Body, err = content.Encode(m.Message, e.Body, e.Headers); err != nil {
+		f.bodyRejected = true
 		return e, AsUsage(err)
 	}
 	if e.What = msgdiff.Summary(m, e); e.What == "" {

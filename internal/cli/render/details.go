@@ -142,6 +142,7 @@ func (v *Details) Body(e triage.Entry, show triage.Detail) {
 	if e.BodyCut {
 		about = append(about, fmt.Sprintf("the first %d here", len(e.Body)))
 	}
+	v.Field("not decoded", e.NotDecoded)
 	v.Field("body", strings.Join(about, ", "))
 	fmt.Fprint(v.W, PrintableBody(bodyOf(e), "    "))
 }

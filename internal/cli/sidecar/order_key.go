@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -27,7 +28,7 @@ func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string
 	case source == "header" && path != "":
 		read = func(m *holdfast.Message) string { return textAt(m.Headers, path) }
 	case source == "body" && path != "":
-		read = func(m *holdfast.Message) string { return textAt(content.Decode(m).Tree(), path) }
+		read = func(m *holdfast.Message) string { return keyInBody(m, path) }
 	default:
 		return nil, errors.New("--order-by must be ordering_key, body.FIELD, header.NAME, key or correlation_id")
 	}
@@ -41,6 +42,27 @@ func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string
 		}
 		return key
 	}, nil
+}
+
+// keyInBody prefers the field with exactly this path. Among others it takes the largest, which is the same each time.
+func keyInBody(m *holdfast.Message, path string) (key string) {
+	take := func(v *content.Value) {
+		if kind := cmp.Or(v.Own, v).Kind; kind != content.Null && kind != content.Unreadable {
+			key = max(key, v.String())
+		}
+	}
+	tree, _ := content.Decode(m).Tree() // an unreadable body has no key
+	exact := tree
+	for name := range strings.SplitSeq(path, ".") {
+		exact = exact.Member(name)
+	}
+	exact = cmp.Or(tree.Member(path), exact)
+	if exact != nil {
+		take(exact)
+	} else {
+		tree.At(path, take)
+	}
+	return key
 }
 
 // textAt follows a path of names with dots between them. As in a filter, a name may contain dots, and its case does not matter.

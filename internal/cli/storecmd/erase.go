@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
@@ -105,6 +106,6 @@ func (d *Session) printErasure(e failures.Erasure) {
 	if len(e.Cancelled) > 0 {
 		d.printf("Plans that this cancels: %v", e.Cancelled)
 	}
-	d.printf("Bodies that could not be read: %d", e.Unreadable)
+	d.printf("Bodies that could not be read: %d%s", e.Unreadable, render.UnlessZero(". They stay, and may have the value. Cause: ", render.Printable(e.UnreadableCause)))
 	d.printf("The value may remain in %s.", strings.Join(e.Remains, "; "))
 }

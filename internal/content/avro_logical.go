@@ -1,0 +1,156 @@
+package content
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math/big"
+	"strings"
+	"time"
+
+	"golang.org/x/text/encoding/charmap"
+)
+
+// avroTime is a logical type that counts units since 1970, or since midnight.
+type avroTime struct {
+	unit   time.Duration
+	layout string
+}
+
+const (
+	clockLayout = "15:04:05.999999999"
+	localLayout = time.DateOnly + "T" + clockLayout
+)
+
+var avroTimes = map[[2]string]avroTime{
+	{"int", "date"}:                    {24 * time.Hour, time.DateOnly},
+	{"int", "time-millis"}:             {time.Millisecond, clockLayout},
+	{"long", "time-micros"}:            {time.Microsecond, clockLayout},
+	{"long", "timestamp-millis"}:       {time.Millisecond, time.RFC3339Nano},
+	{"long", "timestamp-micros"}:       {time.Microsecond, time.RFC3339Nano},
+	{"long", "timestamp-nanos"}:        {time.Nanosecond, time.RFC3339Nano},
+	{"long", "local-timestamp-millis"}: {time.Millisecond, localLayout},
+	{"long", "local-timestamp-micros"}: {time.Microsecond, localLayout},
+	{"long", "local-timestamp-nanos"}:  {time.Nanosecond, localLayout},
+}
+
+func (a avroTime) timeOf(n int64) time.Time {
+	if a.unit > time.Second {
+		return time.Unix(n*int64(a.unit/time.Second), 0).UTC()
+	}
+	perSecond := int64(time.Second / a.unit)
+	return time.Unix(n/perSecond, n%perSecond*int64(a.unit)).UTC()
+}
+
+func (a avroTime) parse(text string) (int64, error) {
+	at, err := time.Parse(a.layout, text)
+	if err != nil {
+		return 0, fmt.Errorf("it must be written like %s", time.Date(2026, 12, 17, 8, 30, 0, 0, time.UTC).Format(a.layout))
+	}
+	if a.layout == clockLayout {
+		at = at.AddDate(1970, 0, 0)
+	}
+	n := at.Unix()*int64(time.Second/a.unit) + int64(at.Nanosecond())/int64(a.unit)
+	if a.unit > time.Second {
+		n = at.Unix() / int64(a.unit/time.Second)
+	}
+	if !a.timeOf(n).Equal(at) {
+		return 0, fmt.Errorf("it cannot be stored in steps of %v", a.unit)
+	}
+	return n, nil
+}
+
+// integerValue leaves a time as a number if it has no text, as in the year 50000.
+func (t *avroType) integerValue(n int64) *Value {
+	v := intValue(n)
+	if a, isTime := avroTimes[[2]string{t.kind, t.logical}]; isTime {
+		text := a.timeOf(n).Format(a.layout)
+		if again, err := a.parse(text); err == nil && again == n {
+			*v = Value{Kind: String, Text: text, Encoded: v.Text}
+		}
+	}
+	return v
+}
+
+func (t *avroType) integerOf(v *Value) (int64, error) {
+	if a, isTime := avroTimes[[2]string{t.kind, t.logical}]; isTime && v.Kind != Number {
+		return a.parse(v.Text)
+	}
+	if err := v.mustBe(Number); err != nil {
+		return 0, err
+	}
+	if t.kind == "int" {
+		return v.asInt(32)
+	}
+	return v.asInt(64)
+}
+
+func unreadableValue(data string) *Value {
+	return &Value{Kind: Unreadable, Text: base64.StdEncoding.EncodeToString([]byte(data))}
+}
+
+func (t *avroType) isUUID() bool { return t.logical == "uuid" && t.size == 16 }
+
+// bytesValue shows plain bytes with one character for each, as Avro's specification does.
+func (t *avroType) bytesValue(data string) *Value {
+	switch {
+	case t.logical == "decimal":
+		if v := decimalValue(data, t.scale); v != nil {
+			return v
+		}
+		return unreadableValue(data)
+	case t.logical == "big-decimal":
+		return unreadableValue(data)
+	case t.isUUID() && len(data) == t.size:
+		return stringValue(fmt.Sprintf("%x-%x-%x-%x-%x", data[:4], data[4:6], data[6:8], data[8:10], data[10:]))
+	}
+	text, _ := charmap.ISO8859_1.NewDecoder().String(data) // every byte has a character
+	v := stringValue(text)
+	if text != data && isPlainText([]byte(data)) {
+		v.Encoded = data
+	}
+	return v
+}
+
+func (t *avroType) bytesOf(v *Value) ([]byte, error) {
+	switch {
+	case t.logical == "decimal":
+		return t.decimalOf(v)
+	case t.logical == "big-decimal":
+		return nil, errUnreadableEdit
+	case t.isUUID():
+		data, err := hex.DecodeString(strings.ReplaceAll(v.Text, "-", ""))
+		if err != nil {
+			return nil, errors.New("it must be a UUID")
+		}
+		return data, nil
+	}
+	data, err := charmap.ISO8859_1.NewEncoder().Bytes([]byte(v.Text))
+	if err != nil {
+		return nil, errors.New(`it has bytes: write each as a character up to \u00ff`)
+	}
+	return data, v.mustBe(String)
+}
+
+// decimalOf never rounds.
+func (t *avroType) decimalOf(v *Value) ([]byte, error) {
+	number := ParseNumber(v.Text)
+	if number == nil || decimalValue("", t.scale) == nil {
+		return nil, errors.New("it must be a decimal number")
+	}
+	number.Mul(number, new(big.Rat).SetInt(powerOfTen(t.scale)))
+	n := number.Num()
+	if !number.IsInt() || len(new(big.Int).Abs(n).String()) > t.precision {
+		return nil, fmt.Errorf("it has at most %d digits before the point, and %d after it", t.precision-t.scale, t.scale)
+	}
+	if n.Sign() >= 0 {
+		return n.FillBytes(make([]byte, max(t.size, n.BitLen()/8+1))), nil
+	}
+	n.Not(n)
+	data := n.FillBytes(make([]byte, max(t.size, n.BitLen()/8+1)))
+	for i := range data {
+		data[i] = ^data[i]
+	}
+	return data, nil
+}

@@ -1,0 +1,201 @@
+package content
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"golang.org/x/text/encoding/charmap"
+)
+
+// avroWriter encodes an edit. In its methods, was is the value before the edit, or nil.
+type avroWriter struct {
+	valueCounter // also bounds the attempts at nested unions
+	out          []byte
+	inDefault    bool // a schema writes the default of a decimal as its bytes
+}
+
+func (w *avroWriter) long(n int) { w.out = binary.AppendVarint(w.out, int64(n)) }
+
+func (w *avroWriter) text(text string) {
+	w.long(len(text))
+	w.out = append(w.out, text...)
+}
+
+func (w *avroWriter) value(t *avroType, was, now *Value, depth int) error {
+	if t.kind == "union" {
+		return w.union(t, was, now, depth)
+	}
+	if err := w.count(depth); err != nil {
+		return err
+	}
+	if unchanged(was, now) {
+		w.out = append(w.out, was.raw...)
+		return nil
+	}
+	switch t.kind {
+	case "record":
+		return w.record(t, was, now, depth)
+	case "array":
+		return w.block(List, t.items, was, now, depth)
+	case "map":
+		return w.block(Object, t.items, was, now, depth)
+	}
+	return w.scalar(t, now)
+}
+
+// union keeps the former type if the value fits it. {"string":"x"} chooses a type by its name.
+func (w *avroWriter) union(t *avroType, was, now *Value, depth int) error {
+	start := len(w.out)
+	var first error
+	for _, attempt := range t.attempts(was, now) {
+		w.out = w.out[:start]
+		w.long(attempt.index)
+		branch := t.branches[attempt.index]
+		former := was
+		if was != nil && was.Branch != branch.name {
+			former = nil
+		}
+		err := w.value(branch, former, attempt.value, depth)
+		if err == nil {
+			return nil
+		}
+		if branch.kind != "null" {
+			first = cmp.Or(first, err)
+		}
+	}
+	return cmp.Or(first, errors.New("it must be null"))
+}
+
+type unionAttempt struct {
+	index int
+	value *Value
+}
+
+func (t *avroType) attempts(was, now *Value) []unionAttempt {
+	var former, named, others []unionAttempt
+	for i, branch := range t.branches {
+		if inner := now.Member(branch.name); inner != nil && len(now.Children) == 1 {
+			named = append(named, unionAttempt{i, inner})
+		}
+		if was != nil && was.Branch == branch.name {
+			former = append(former, unionAttempt{i, now})
+		} else {
+			others = append(others, unionAttempt{i, now})
+		}
+	}
+	return slices.Concat(former, named, others)
+}
+
+func (w *avroWriter) record(t *avroType, was, now *Value, depth int) error {
+	if err := now.mustBe(Object); err != nil {
+		return err
+	}
+	for _, member := range now.Children {
+		if !slices.ContainsFunc(t.fields, func(f avroField) bool { return f.name == member.Name }) {
+			return inField(member.Name, errNoSuchField)
+		}
+	}
+	for _, field := range t.fields {
+		if err := w.field(field, was.Member(field.name), now.Member(field.name), depth+1); err != nil {
+			return inField(field.name, err)
+		}
+	}
+	return nil
+}
+
+func (w *avroWriter) field(f avroField, was, now *Value, depth int) error {
+	if now != nil {
+		return w.value(f.of, was, now, depth)
+	}
+	outer := w.inDefault
+	w.inDefault = true
+	err := w.value(f.of, nil, cmp.Or(f.defaultValue, nullValue()), depth)
+	w.inDefault = outer
+	if err != nil {
+		return errors.New("it is missing, and has no default")
+	}
+	return nil
+}
+
+func (w *avroWriter) block(kind Kind, items *avroType, was, now *Value, depth int) error {
+	if err := now.mustBe(kind); err != nil {
+		return err
+	}
+	if len(now.Children) > 0 {
+		w.long(len(now.Children))
+	}
+	for i, former := range formerChildren(was, now) {
+		item := now.Children[i]
+		if kind == Object {
+			w.text(item.Name)
+		}
+		if err := w.value(items, former, item, depth+1); err != nil {
+			return inField(cmp.Or(item.Name, fmt.Sprint(i)), err)
+		}
+	}
+	w.long(0)
+	return nil
+}
+
+func (w *avroWriter) scalar(t *avroType, v *Value) error {
+	switch t.kind {
+	case "boolean":
+		w.out, _ = binary.Append(w.out, binary.LittleEndian, v.Text == "true") // a bool has a fixed size
+		return v.mustBe(Bool)
+	case "int", "long":
+		n, err := t.integerOf(v)
+		w.out = binary.AppendVarint(w.out, n)
+		return err
+	case "float", "double":
+		return w.float(t, v)
+	case "string":
+		w.text(v.Text)
+		return v.mustBe(String)
+	case "bytes", "fixed":
+		return w.bytes(t, v)
+	case "enum":
+		i := slices.Index(t.symbols, v.Text)
+		if i < 0 {
+			return fmt.Errorf("it must be one of %.200s", strings.Join(t.symbols, ", "))
+		}
+		w.long(i)
+		return v.mustBe(String)
+	}
+	return v.mustBe(Null)
+}
+
+func (w *avroWriter) float(t *avroType, v *Value) error {
+	if err := v.mustBe(Number); err != nil && !v.isNotFinite() {
+		return err
+	}
+	if t.kind == "float" {
+		f, err := v.asFloat(32)
+		w.out = binary.LittleEndian.AppendUint32(w.out, math.Float32bits(float32(f)))
+		return err
+	}
+	f, err := v.asFloat(64)
+	w.out = binary.LittleEndian.AppendUint64(w.out, math.Float64bits(f))
+	return err
+}
+
+func (w *avroWriter) bytes(t *avroType, v *Value) error {
+	data, err := t.bytesOf(v)
+	if w.inDefault && v.Kind == String {
+		data, err = charmap.ISO8859_1.NewEncoder().Bytes([]byte(v.Text))
+	}
+	switch {
+	case err != nil:
+		return err
+	case t.kind == "bytes":
+		w.long(len(data))
+	case len(data) != t.size:
+		return fmt.Errorf("it must have %d bytes", t.size)
+	}
+	w.out = append(w.out, data...)
+	return nil
+}

@@ -1,0 +1,194 @@
+package content
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"math/big"
+	"slices"
+
+	// A registry leaves out these imports, since every serializer has them.
+	_ "google.golang.org/genproto/googleapis/type/calendarperiod"
+	_ "google.golang.org/genproto/googleapis/type/color"
+	_ "google.golang.org/genproto/googleapis/type/date"
+	_ "google.golang.org/genproto/googleapis/type/datetime"
+	_ "google.golang.org/genproto/googleapis/type/dayofweek"
+	_ "google.golang.org/genproto/googleapis/type/decimal"
+	_ "google.golang.org/genproto/googleapis/type/expr"
+	_ "google.golang.org/genproto/googleapis/type/fraction"
+	_ "google.golang.org/genproto/googleapis/type/interval"
+	_ "google.golang.org/genproto/googleapis/type/latlng"
+	_ "google.golang.org/genproto/googleapis/type/localized_text"
+	_ "google.golang.org/genproto/googleapis/type/money"
+	_ "google.golang.org/genproto/googleapis/type/month"
+	_ "google.golang.org/genproto/googleapis/type/phone_number"
+	_ "google.golang.org/genproto/googleapis/type/postaladdress"
+	_ "google.golang.org/genproto/googleapis/type/quaternion"
+	_ "google.golang.org/genproto/googleapis/type/timeofday"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	_ "google.golang.org/protobuf/types/known/anypb"
+	_ "google.golang.org/protobuf/types/known/durationpb"
+	_ "google.golang.org/protobuf/types/known/emptypb"
+	_ "google.golang.org/protobuf/types/known/fieldmaskpb"
+	_ "google.golang.org/protobuf/types/known/structpb"
+	_ "google.golang.org/protobuf/types/known/timestamppb"
+	_ "google.golang.org/protobuf/types/known/wrapperspb"
+)
+
+const (
+	anyName = "google.protobuf.Any"
+	// The members of an Any for its type, and for a content that is no object.
+	anyType  = "@type"
+	anyValue = "value"
+)
+
+// hasOwnJSON reports whether protobuf's JSON writes a message as a plain value.
+func hasOwnJSON(d protoreflect.MessageDescriptor) bool {
+	return d.FullName().Parent() == "google.protobuf" && slices.Contains([]protoreflect.Name{
+		"Any", "Timestamp", "Duration", "FieldMask", "Struct", "Value", "ListValue", "BoolValue", "StringValue", "BytesValue",
+		"Int32Value", "Int64Value", "UInt32Value", "UInt64Value", "FloatValue", "DoubleValue",
+	}, d.Name())
+}
+
+func newWellKnown(d protoreflect.MessageDescriptor) proto.Message {
+	known, _ := protoregistry.GlobalTypes.FindMessageByName(d.FullName()) // this file imports them all
+	return known.New().Interface()
+}
+
+func (r *protobufReader) wellKnown(d protoreflect.MessageDescriptor, data string, depth int) *Value {
+	m := newWellKnown(d)
+	err := proto.UnmarshalOptions{RecursionLimit: maxDepth - depth + 1}.Unmarshal([]byte(data), m)
+	if err != nil || len(m.ProtoReflect().GetUnknown()) > 0 {
+		return r.damagedValue(data)
+	}
+	text, err := protojson.Marshal(m)
+	if err != nil { // such as a time in the year 50000
+		r.unreadable = true
+		return unreadableValue(data)
+	}
+	parser := jsonReader{r.valueCounter, string(text)}
+	v, err := parser.value()
+	r.valueCounter = parser.valueCounter
+	if err != nil {
+		r.err = err
+		return nullValue()
+	}
+	if d.Name() == "Int64Value" || d.Name() == "UInt64Value" {
+		v.Kind = Number
+	}
+	return v
+}
+
+func writeWellKnown(d protoreflect.MessageDescriptor, v *Value) ([]byte, error) {
+	m := newWellKnown(d)
+	if protojson.Unmarshal(v.JSON(), m) != nil {
+		return nil, fmt.Errorf("it must be a %s, as protobuf writes it in JSON", d.FullName())
+	}
+	return proto.MarshalOptions{Deterministic: true}.Marshal(m)
+}
+
+func (r *protobufReader) anyMessage(d protoreflect.MessageDescriptor, data string, depth int) *Value {
+	outer := r.fields(d, data, depth)
+	url, packed := outer.Member("type_url"), outer.Member("value")
+	v := &Value{Kind: Object}
+	switch {
+	case data == "":
+		return v
+	case url == nil || packed == nil || url.Kind != String || packed.Kind != String:
+		return r.damagedValue(data)
+	}
+	v.addMember(anyType, url)
+	inner := findMessage(r.types, url.Text)
+	if inner == nil {
+		r.unreadable = true
+		return v.withUnreadable(packed.raw)
+	}
+	switch content := r.message(inner, packed.raw, depth+1); {
+	case content.Kind == Unreadable:
+		return v.withUnreadable(packed.raw)
+	case hasOwnJSON(inner):
+		v.addMember(anyValue, content)
+	default:
+		v.Children = append(v.Children, content.Children...)
+	}
+	return v
+}
+
+// withUnreadable adds the content of an Any, whose fields may have any names.
+func (v *Value) withUnreadable(data string) *Value {
+	content := unreadableValue(data)
+	content.Unnamed = true
+	v.addMember(anyValue, content)
+	return v
+}
+
+func (w protobufWriter) anyMessage(was, now *Value) ([]byte, error) {
+	if len(now.Children) == 0 {
+		return nil, now.mustBe(Object)
+	}
+	url := now.memberText(anyType)
+	if was.memberText(anyType) != url {
+		was = nil
+	}
+	var packed []byte
+	var err error
+	switch d := findMessage(w.types, url); {
+	case d == nil:
+		return nil, errUnreadableEdit
+	case !hasOwnJSON(d):
+		packed, err = w.message(d, anyContent(was), anyContent(now))
+	case now.Member(anyValue) == nil || len(now.Children) != 2:
+		return nil, errors.New("it must have the members @type and value")
+	default:
+		packed, err = w.message(d, nil, now.Member(anyValue))
+	}
+	return appendRecord(appendRecord(nil, 1, protowire.BytesType, []byte(url)), 2, protowire.BytesType, packed), err
+}
+
+// anyContent returns the message within an Any.
+func anyContent(v *Value) *Value {
+	if v == nil {
+		return nil
+	}
+	content := &Value{Kind: Object, Children: slices.DeleteFunc(slices.Clone(v.Children), func(member *Value) bool { return member.Name == anyType })}
+	records, _ := splitRecords(v.raw) // it was read before
+	for _, record := range records {
+		if record.number == 2 {
+			content.raw = record.payload
+		}
+	}
+	return content
+}
+
+// ownValue returns the amount, date or time that a message of a common type stands for, or nil.
+func ownValue(d protoreflect.MessageDescriptor, v *Value) *Value {
+	if v.Kind != Object || slices.ContainsFunc(v.Children, func(member *Value) bool { return member.Kind == Unreadable }) {
+		return nil
+	}
+	switch d.FullName() {
+	case "google.type.Money":
+		if units := ParseNumber(v.memberText("units")); units != nil {
+			units.Add(units, big.NewRat(int64(v.memberInt("nanos")), 1e9))
+			return &Value{Kind: Number, Text: trimFraction(units.FloatString(9))}
+		}
+	case "google.type.Decimal":
+		if text := v.memberText("value"); ParseNumber(text) != nil {
+			return &Value{Kind: Number, Text: text}
+		}
+	case "confluent.type.Decimal":
+		const mostPlaces = 100                                            // each body states its own scale
+		data, _ := base64.StdEncoding.DecodeString(v.memberText("value")) // the reader wrote it
+		if scale := v.memberInt("scale"); scale <= mostPlaces {
+			return decimalValue(string(data), scale)
+		}
+	case "google.type.Date":
+		return stringValue(fmt.Sprintf("%04d-%02d-%02d", v.memberInt("year"), v.memberInt("month"), v.memberInt("day")))
+	case "google.type.TimeOfDay":
+		return stringValue(trimFraction(fmt.Sprintf("%02d:%02d:%02d.%09d", v.memberInt("hours"), v.memberInt("minutes"), v.memberInt("seconds"), v.memberInt("nanos"))))
+	}
+	return nil
+}

@@ -1,0 +1,214 @@
+package content
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"math"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// wireRecord is one occurrence of a field in a message.
+type wireRecord struct {
+	number  protowire.Number
+	kind    protowire.Type
+	whole   string // with its tag
+	payload string // of bytes or a group
+	bits    uint64 // of a number
+}
+
+// splitRecords reports false if message is not protobuf.
+func splitRecords(message string) (records []*wireRecord, ok bool) {
+	for data := []byte(message); len(data) > 0; {
+		number, kind, size := protowire.ConsumeField(data)
+		if size < 0 {
+			return nil, false
+		}
+		_, _, tag := protowire.ConsumeTag(data)
+		r := &wireRecord{number: number, kind: kind, whole: message[len(message)-len(data):][:size]}
+		switch kind {
+		case protowire.BytesType:
+			inner, _ := protowire.ConsumeBytes(data[tag:])
+			r.payload = r.whole[size-len(inner):]
+		case protowire.StartGroupType:
+			inner, _ := protowire.ConsumeGroup(number, data[tag:])
+			r.payload = r.whole[tag:][:len(inner)]
+		default:
+			r.bits, _ = consumeBits(kind, data[tag:])
+		}
+		records = append(records, r)
+		data = data[size:]
+	}
+	return records, true
+}
+
+func consumeBits(kind protowire.Type, data []byte) (bits uint64, size int) {
+	switch kind {
+	case protowire.Fixed32Type:
+		n, size := protowire.ConsumeFixed32(data)
+		return uint64(n), size
+	case protowire.Fixed64Type:
+		return protowire.ConsumeFixed64(data)
+	}
+	return protowire.ConsumeVarint(data)
+}
+
+func appendBits(out []byte, kind protowire.Type, bits uint64) []byte {
+	switch kind {
+	case protowire.Fixed32Type:
+		return protowire.AppendFixed32(out, uint32(bits))
+	case protowire.Fixed64Type:
+		return protowire.AppendFixed64(out, bits)
+	}
+	return protowire.AppendVarint(out, bits)
+}
+
+// appendRecord puts the tag, and a length or an end, around an encoded value.
+func appendRecord(out []byte, number protowire.Number, kind protowire.Type, value []byte) []byte {
+	out = protowire.AppendTag(out, number, kind)
+	switch kind {
+	case protowire.BytesType:
+		return protowire.AppendBytes(out, value)
+	case protowire.StartGroupType:
+		return protowire.AppendGroup(out, number, value)
+	}
+	return append(out, value...)
+}
+
+func wireType(f protoreflect.FieldDescriptor) protowire.Type {
+	switch f.Kind() {
+	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.MessageKind:
+		return protowire.BytesType
+	case protoreflect.GroupKind:
+		return protowire.StartGroupType
+	case protoreflect.Fixed32Kind, protoreflect.Sfixed32Kind, protoreflect.FloatKind:
+		return protowire.Fixed32Type
+	case protoreflect.Fixed64Kind, protoreflect.Sfixed64Kind, protoreflect.DoubleKind:
+		return protowire.Fixed64Type
+	}
+	return protowire.VarintType
+}
+
+func isNumeric(f protoreflect.FieldDescriptor) bool {
+	return wireType(f) != protowire.BytesType && wireType(f) != protowire.StartGroupType
+}
+
+// scalar returns the value of anything but a message.
+func (r *wireRecord) scalar(f protoreflect.FieldDescriptor) *Value {
+	switch f.Kind() {
+	case protoreflect.StringKind:
+		if !utf8.ValidString(r.payload) {
+			return unreadableValue(r.payload)
+		}
+		return stringValue(r.payload)
+	case protoreflect.BytesKind:
+		return base64Value([]byte(r.payload))
+	case protoreflect.BoolKind:
+		return boolValue(r.bits != 0)
+	case protoreflect.EnumKind:
+		return enumValue(f, protoreflect.EnumNumber(r.bits))
+	case protoreflect.FloatKind:
+		return floatValue(float64(math.Float32frombits(uint32(r.bits))), 32)
+	case protoreflect.DoubleKind:
+		return floatValue(math.Float64frombits(r.bits), 64)
+	case protoreflect.Int32Kind, protoreflect.Sfixed32Kind:
+		return intValue(int64(int32(r.bits)))
+	case protoreflect.Int64Kind, protoreflect.Sfixed64Kind:
+		return intValue(int64(r.bits))
+	case protoreflect.Sint32Kind:
+		return intValue(protowire.DecodeZigZag(r.bits & math.MaxUint32))
+	case protoreflect.Sint64Kind:
+		return intValue(protowire.DecodeZigZag(r.bits))
+	case protoreflect.Uint32Kind:
+		return uintValue(r.bits & math.MaxUint32)
+	}
+	return uintValue(r.bits)
+}
+
+func base64Value(data []byte) *Value {
+	v := stringValue(base64.StdEncoding.EncodeToString(data))
+	if isPlainText(data) {
+		v.Encoded = string(data)
+	}
+	return v
+}
+
+func enumValue(f protoreflect.FieldDescriptor, n protoreflect.EnumNumber) *Value {
+	if known := f.Enum().Values().ByNumber(n); known != nil {
+		return &Value{Kind: String, Text: string(known.Name()), Encoded: strconv.Itoa(int(n))}
+	}
+	return intValue(int64(n))
+}
+
+// defaultValue is what a consumer reads from a field that is not set. It is null if the consumer can tell.
+func defaultValue(f protoreflect.FieldDescriptor) *Value {
+	if f.HasPresence() && !f.HasDefault() {
+		return nullValue()
+	}
+	switch v := f.Default().Interface().(type) {
+	case bool:
+		return boolValue(v)
+	case string:
+		return stringValue(v)
+	case []byte:
+		return base64Value(v)
+	case protoreflect.EnumNumber:
+		return enumValue(f, v)
+	case float32:
+		return floatValue(float64(v), 32)
+	case float64:
+		return floatValue(v, 64)
+	}
+	return &Value{Kind: Number, Text: f.Default().String()}
+}
+
+var toStandardBase64 = strings.NewReplacer("-", "+", "_", "/", "=", "")
+
+// encodeScalar takes what protobuf's own JSON allows, such as a number in quotes.
+func encodeScalar(f protoreflect.FieldDescriptor, v *Value) ([]byte, error) {
+	switch f.Kind() {
+	case protoreflect.StringKind:
+		return []byte(v.Text), v.mustBe(String)
+	case protoreflect.BytesKind:
+		data, err := base64.RawStdEncoding.DecodeString(toStandardBase64.Replace(v.Text))
+		return data, cmp.Or(v.mustBe(String), err)
+	}
+	bits, err := bitsOf(f, v)
+	return appendBits(nil, wireType(f), bits), err
+}
+
+func bitsOf(f protoreflect.FieldDescriptor, v *Value) (uint64, error) {
+	size := 32
+	if strings.HasSuffix(f.Kind().String(), "64") {
+		size = 64
+	}
+	switch f.Kind() {
+	case protoreflect.BoolKind:
+		return protowire.EncodeBool(v.Text == "true"), v.mustBe(Bool)
+	case protoreflect.FloatKind:
+		n, err := v.asFloat(32)
+		return uint64(math.Float32bits(float32(n))), err
+	case protoreflect.DoubleKind:
+		n, err := v.asFloat(64)
+		return math.Float64bits(n), err
+	case protoreflect.Uint32Kind, protoreflect.Uint64Kind, protoreflect.Fixed32Kind, protoreflect.Fixed64Kind:
+		return v.asUint(size)
+	case protoreflect.Sint32Kind, protoreflect.Sint64Kind:
+		n, err := v.asInt(size)
+		return protowire.EncodeZigZag(n), err
+	case protoreflect.EnumKind:
+		if known := f.Enum().Values().ByName(protoreflect.Name(v.Text)); known != nil {
+			return uint64(known.Number()), nil
+		}
+		if v.Kind != Number {
+			return 0, errors.New("it must be a value of " + string(f.Enum().FullName()))
+		}
+	}
+	n, err := v.asInt(size)
+	return uint64(n), err
+}

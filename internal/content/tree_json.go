@@ -1,0 +1,167 @@
+package content
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+var (
+	errNotJSON   = errors.New("it is not valid JSON")
+	errAfterJSON = errors.New("only its first JSON value is read")
+)
+
+// parseFirstJSON also reads a value that something else follows, and then returns an error with it.
+func parseFirstJSON(text []byte) (*Value, error) {
+	if json.Valid(text) {
+		return parseValidJSON(text)
+	}
+	var first json.RawMessage
+	if json.NewDecoder(bytes.NewReader(text)).Decode(&first) != nil {
+		return nil, errNotJSON
+	}
+	tree, err := parseValidJSON(first)
+	return tree, cmp.Or(err, errAfterJSON)
+}
+
+func parseValidJSON(text []byte) (*Value, error) { return (&jsonReader{rest: string(text)}).value() }
+
+// jsonReader splits a valid text. Maps from encoding/json would lose the order, and take fifty times its size.
+type jsonReader struct {
+	valueCounter
+	rest string
+}
+
+// peek returns the first byte of the next token.
+func (r *jsonReader) peek() byte {
+	for r.rest[0] <= ' ' || r.rest[0] == ',' || r.rest[0] == ':' {
+		r.rest = r.rest[1:]
+	}
+	return r.rest[0]
+}
+
+func (r *jsonReader) take(n int) string {
+	token := r.rest[:n]
+	r.rest = r.rest[n:]
+	return token
+}
+
+func (r *jsonReader) value() (*Value, error) {
+	if err := r.count(0); err != nil { // json.Valid has limited the depth
+		return nil, err
+	}
+	kind := Number
+	switch r.peek() {
+	case '{':
+		return r.container(Object, '}')
+	case '[':
+		return r.container(List, ']')
+	case '"':
+		return stringValue(r.text()), nil
+	case 't', 'f':
+		kind = Bool
+	case 'n':
+		kind = Null
+	}
+	end := strings.IndexAny(r.rest, ",]} \t\r\n")
+	if end < 0 {
+		end = len(r.rest)
+	}
+	return &Value{Kind: kind, Text: r.take(end)}, nil
+}
+
+func (r *jsonReader) container(kind Kind, closing byte) (*Value, error) {
+	v := &Value{Kind: kind}
+	r.take(1)
+	for r.peek() != closing {
+		var name string
+		if kind == Object {
+			name = r.text()
+		}
+		child, err := r.value()
+		if err != nil {
+			return nil, err
+		}
+		v.addMember(name, child)
+	}
+	r.take(1)
+	if kind == Object {
+		v.keepLastMembers()
+	}
+	return v, nil
+}
+
+func (r *jsonReader) text() string {
+	end := 1
+	for ; r.rest[end] != '"'; end++ {
+		if r.rest[end] == '\\' {
+			end++
+		}
+	}
+	quoted := r.take(end + 1)
+	if !strings.Contains(quoted, `\`) && utf8.ValidString(quoted) {
+		return quoted[1:end]
+	}
+	var text string
+	_ = json.Unmarshal([]byte(quoted), &text) // it is valid
+	return text
+}
+
+// JSON returns the text of v, which [Encode] takes back for every format but XML.
+func (v *Value) JSON() []byte { return v.appendJSON(nil, false) }
+
+func (v *Value) appendJSON(out []byte, sorted bool) []byte {
+	brackets := "{}"
+	switch v.Kind {
+	case Null, Bool, Number:
+		return append(out, v.Text...)
+	case String, Untyped, Unreadable:
+		return appendQuoted(out, v.Text)
+	case List:
+		brackets = "[]"
+	}
+	out = append(out, brackets[0])
+	children := v.Children
+	if sorted && v.Kind == Object {
+		children = slices.SortedFunc(slices.Values(children), func(a, b *Value) int { return cmp.Compare(a.Name, b.Name) })
+	}
+	for i, child := range children {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		if v.Kind == Object {
+			out = append(appendQuoted(out, child.Name), ':')
+		}
+		out = child.appendJSON(out, sorted)
+	}
+	return append(out, brackets[1])
+}
+
+func appendQuoted(out []byte, text string) []byte {
+	if strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' }) {
+		quoted, _ := marshal(text) // any text has a form
+		return append(out, quoted...)
+	}
+	return append(append(append(out, '"'), text...), '"')
+}
+
+func jsonTree(text []byte) (tree any) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	if d.Decode(&tree) != nil {
+		return nil
+	}
+	return tree
+}
+
+func marshal(tree any) ([]byte, error) {
+	var out bytes.Buffer
+	e := json.NewEncoder(&out)
+	e.SetEscapeHTML(false)
+	err := e.Encode(tree)
+	return bytes.TrimSpace(out.Bytes()), err
+}

@@ -1,0 +1,94 @@
+package content
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"math/big"
+	"regexp"
+	"slices"
+	"strconv"
+)
+
+var decimalNumber = regexp.MustCompile(`^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d{1,3})?$`)
+
+// ParseNumber is exact, because a float cannot tell 64-bit ids apart. It returns nil for other text.
+func ParseNumber(text string) *big.Rat {
+	const longest = 1100
+	if len(text) > longest || !decimalNumber.MatchString(text) {
+		return nil
+	}
+	number, _ := new(big.Rat).SetString(text)
+	return number
+}
+
+func intValue(n int64) *Value   { return &Value{Kind: Number, Text: strconv.FormatInt(n, 10)} }
+func uintValue(n uint64) *Value { return &Value{Kind: Number, Text: strconv.FormatUint(n, 10)} }
+
+// floatValue has the shortest text that gives the same float. JSON has no number for the three that are not finite.
+func floatValue(f float64, bits int) *Value {
+	var number any = f
+	switch {
+	case math.IsNaN(f):
+		return stringValue("NaN")
+	case math.IsInf(f, 1):
+		return stringValue("Infinity")
+	case math.IsInf(f, -1):
+		return stringValue("-Infinity")
+	case bits == 32:
+		number = float32(f)
+	}
+	text, _ := json.Marshal(number) // it is finite
+	return &Value{Kind: Number, Text: string(text)}
+}
+
+func powerOfTen(n int) *big.Int { return new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(n)), nil) }
+
+// decimalValue reads a number in two's complement. It is nil for one that would take too long to print.
+func decimalValue(data string, scale int) *Value {
+	const mostBytes, mostPlaces = 420, 1000
+	if len(data) > mostBytes || scale < 0 || scale > mostPlaces {
+		return nil
+	}
+	n := new(big.Int).SetBytes([]byte(data))
+	if data != "" && data[0] >= 0x80 {
+		n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(data))))
+	}
+	return &Value{Kind: Number, Text: new(big.Rat).SetFrac(n, powerOfTen(scale)).FloatString(scale)}
+}
+
+// wholeText turns 1e3 and 1000.0 into 1000. It is empty for anything but a whole number.
+func (v *Value) wholeText() string {
+	if n := ParseNumber(v.Text); n != nil && n.IsInt() {
+		return n.Num().String()
+	}
+	return ""
+}
+
+func (v *Value) asInt(bits int) (int64, error) {
+	n, err := strconv.ParseInt(v.wholeText(), 10, bits)
+	if err != nil {
+		return 0, fmt.Errorf("it must be a whole number of %d bits", bits)
+	}
+	return n, nil
+}
+
+func (v *Value) asUint(bits int) (uint64, error) {
+	n, err := strconv.ParseUint(v.wholeText(), 10, bits)
+	if err != nil {
+		return 0, fmt.Errorf("it must be a whole number of %d bits, and not negative", bits)
+	}
+	return n, nil
+}
+
+func (v *Value) isNotFinite() bool {
+	return slices.Contains([]string{"NaN", "Infinity", "-Infinity"}, v.Text)
+}
+
+func (v *Value) asFloat(bits int) (float64, error) {
+	f, err := strconv.ParseFloat(v.Text, bits)
+	if err != nil {
+		return 0, fmt.Errorf("it must be a number that fits a float of %d bits", bits)
+	}
+	return f, nil
+}

@@ -108,13 +108,13 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 	return &c
 }
 
-// cutText cuts s to the given number of bytes, at a character boundary. If it cuts, it also returns the SHA-256 of the
+// cutText shortens s to the given number of bytes, library frames first. If it cuts, it also returns the SHA-256 of the
 // whole text. It replaces invalid UTF-8.
 func cutText(s string, most int) (cut, sum string) {
 	if len(s) > most {
 		whole := sha256.Sum256([]byte(s))
 		sum = hex.EncodeToString(whole[:])
-		s = broker.CutText(s, most)
+		s = fingerprint.Shorten(s, most)
 	}
 	return toValidUTF8(s), sum
 }

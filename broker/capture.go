@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // Reason is why a message is parked. The set is closed.
@@ -233,6 +235,7 @@ func (c *Capture) each(set func(name, value string), setNumber func(name string,
 			set(name, CutText(v, most))
 		}
 	}
+	errorText := func(name, v string) { text(name, fingerprint.Shorten(v, maxText), maxText) }
 	at := func(name string, t time.Time) {
 		if !t.IsZero() {
 			set(name, t.UTC().Format(time.RFC3339Nano))
@@ -249,12 +252,12 @@ func (c *Capture) each(set func(name, value string), setNumber func(name string,
 	count(HeaderLap, int64(c.Lap), 0)
 	count(HeaderCrashes, int64(c.Crashes), 0)
 	text(HeaderReason, string(c.Reason), maxID)
-	text(HeaderError, c.Error, maxText)
+	errorText(HeaderError, c.Error)
 	if c.Failures != 1 || c.FirstError != c.Error {
-		text(HeaderFirstError, c.FirstError, maxText)
+		errorText(HeaderFirstError, c.FirstError)
 	}
 	text(HeaderErrorSHA256, c.ErrorSHA256, maxID)
-	text(HeaderCause, c.Cause, maxText)
+	errorText(HeaderCause, c.Cause)
 	set(HeaderQueue, c.Origin.Queue)
 	text(HeaderExchange, c.Origin.Exchange, maxRoute)
 	text(HeaderKey, c.Origin.Key, maxRoute)
@@ -310,15 +313,15 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 		Lap:         r.count(HeaderLap, 0, 0),
 		Crashes:     r.count(HeaderCrashes, 0, 0),
 		Reason:      Reason(r.text(HeaderReason, maxID)),
-		Error:       CutText(r.text(HeaderError, math.MaxInt), maxText),
+		Error:       fingerprint.Shorten(r.text(HeaderError, math.MaxInt), maxText),
 		ErrorSHA256: CutText(r.text(HeaderErrorSHA256, math.MaxInt), maxID),
-		Cause:       CutText(r.text(HeaderCause, math.MaxInt), maxText),
+		Cause:       fingerprint.Shorten(r.text(HeaderCause, math.MaxInt), maxText),
 		Origin: Origin{
 			Exchange: r.text(HeaderExchange, maxRoute), Key: r.text(HeaderKey, maxRoute), Queue: r.text(HeaderQueue, maxRoute),
 		},
 		FirstFailedAt: r.time(HeaderFirstFailedAt),
 		FailedAt:      r.time(HeaderFailedAt),
-		FirstError:    CutText(r.text(HeaderFirstError, math.MaxInt), maxText),
+		FirstError:    fingerprint.Shorten(r.text(HeaderFirstError, math.MaxInt), maxText),
 		Failures:      r.count(HeaderFailures, 0, 1),
 		Wait:          time.Duration(r.count(HeaderWait, 0, 0)) * time.Millisecond,
 		NotBefore:     readNotBefore(get),

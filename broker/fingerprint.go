@@ -18,12 +18,13 @@ const maxErrorText = 2 << 10
 //
 // It looks for the line that names the cause, which is in a different place in each
 // language's stack traces. There it replaces the parts that vary between messages, such
-// as ids, numbers, addresses and quoted values, and adds the application's function
+// as ids, numbers, addresses and quoted values, and adds the application's functions
 // if there is a stack trace. Of a long text it reads only as much as
 // a parked message keeps. So a failure has the same id in the log, in a brake and on
 // the command line (holdfast parked, --group).
 func Fingerprint(text string) string {
-	if text = CutText(text, maxErrorText); !utf8.ValidString(text) {
+	text = fingerprint.Shorten(text, maxErrorText)
+	if !utf8.ValidString(text) {
 		text = string([]rune(text)) // as in a capture
 	}
 	last := lastFingerprint.Load()

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // News is a replay outcome: it reports what a Holdfast consumer did with a replayed message.
@@ -91,7 +93,7 @@ func ReadNews(body []byte) (n News, ok bool) {
 	if json.Unmarshal(body, &n) != nil || !validCopyID(n.Copy) || n.Fate == "" || len(n.Fate) > maxID || len(n.Reason) > maxID {
 		return News{}, false
 	}
-	n.Queue, n.Error = CutText(n.Queue, maxRoute), CutText(n.Error, maxText)
+	n.Queue, n.Error = CutText(n.Queue, maxRoute), fingerprint.Shorten(n.Error, maxText)
 	n.Host, n.Release = CutText(n.Host, maxName), CutText(n.Release, maxName)
 	return n, true
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/msgdiff"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -275,7 +276,7 @@ func (rc *requestContext) buildMessagePage(prepare func(*loadedMessage) error) (
 	if err != nil {
 		return page, err
 	}
-	page = messagePage{Message: m.Message, Record: triage.NewEntry(m.Stored, triage.Detail{}), Failure: broker.CutText(triage.Failure(m.Stored), maxShownBytes)}
+	page = messagePage{Message: m.Message, Record: triage.NewEntry(m.Stored, triage.Detail{}), Failure: fingerprint.Shorten(triage.Failure(m.Stored), maxShownBytes)}
 	if page.Record.DeletedBy = ""; rc.canOperate(m.Queue) {
 		page.Payload = payloadOf(&m, rc.boolParam("raw"))
 	}

@@ -91,16 +91,26 @@ func (mg *messageGrouper) binFor(r *parsedMessage) *bin {
 }
 
 func (mg *messageGrouper) groupFor(r *parsedMessage, queue string) *groupRecord {
-	if g := mg.group(r.entry.Group); g != nil {
-		return mg.partFor(g, r.group, queue)
+	own := mg.group(r.entry.Group)
+	if own != nil {
+		if other, former := mg.otherFormerGroup(r, own); other != nil {
+			return mg.partFor(other, former, queue)
+		}
+		return mg.partFor(own, r.group, queue)
 	}
 	g := &groupRecord{ID: r.entry.Group, Title: r.group.Title}
 	parent, former := mg.formerGroup(r) // its id, owner and mute go on
 	switch {
 	case parent == nil:
-		parent, g.Joinable = mg.parentFor(r), !r.group.Exact
-	case parent.Split > 0:
+		parent = mg.formerPattern(r)
+	case parent.Split > 0, parent.ByField != nil && parent.Root != parent.ID:
 		return mg.partFor(parent, former, queue)
+	default:
+		g.Former = parent.ID
+	}
+	if parent == nil {
+		parent = mg.parentFor(r)
+		g.Joinable = !r.group.Exact
 	}
 	return mg.create(g, parent, queue)
 }

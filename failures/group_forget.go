@@ -28,12 +28,15 @@ func readQuotes(t *tx, seqs []int64, erased bool) (quotes []groupQuote) {
 	for one := range slices.Chunk(seqs, 1) { // each may be large
 		for _, r := range parseMessages(loadMessages(t, one)) {
 			q, text := bySeq[r.seq], strings.ToLower(r.errorText)
-			q.own, q.words = r.group, hiddenWords(rules, r.storedMessage)
+			q.words = hiddenWords(rules, r.storedMessage)
 			if erased {
 				addValueWords(rules, q.words, content.Decode(r.Message))
 			}
 			maps.DeleteFunc(q.words, func(word string, _ bool) bool { return !strings.Contains(text, word) })
-			quotes = append(quotes, q)
+			for _, own := range r.countedGroups(q.group) {
+				q.own = own
+				quotes = append(quotes, q)
+			}
 		}
 	}
 	return quotes

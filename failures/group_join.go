@@ -73,14 +73,8 @@ func (mg *messageGrouper) parentFor(r *parsedMessage) *groupRecord {
 	if known := mg.groups[p.ID()]; p != "" && known != nil {
 		return known
 	}
-	var ids []string
-	for _, p := range fingerprint.Patterns(r.group.Title) {
-		ids = append(ids, p.ID())
-	}
-	if len(ids) > 0 {
-		if known := queryColumn[string](mg.t, `SELECT id FROM {groups} WHERE id = ANY($1) ORDER BY id`, ids); len(known) > 0 {
-			return mg.group(known[0])
-		}
+	if known := mg.storedPattern(r.group.Title); known != nil {
+		return known
 	}
 	if p == "" {
 		return nil
@@ -88,30 +82,18 @@ func (mg *messageGrouper) parentFor(r *parsedMessage) *groupRecord {
 	return mg.patternGroup(p)
 }
 
-// formerGroup returns the group that release e3ab7eb has stored for this error under another id, or nil.
-func (mg *messageGrouper) formerGroup(r *parsedMessage) (*groupRecord, fingerprint.Group) {
-	former := fingerprint.Former(r.errorText)
-	if g := mg.group(former.ID); g != nil && g.Rules < currentRules && former.ID != r.entry.Group {
-		return g, former
+// storedPattern returns the group of a pattern that the title fits, or nil.
+func (mg *messageGrouper) storedPattern(title string) *groupRecord {
+	var ids []string
+	for _, p := range fingerprint.Patterns(title) {
+		ids = append(ids, p.ID())
 	}
-	return nil, former
-}
-
-// keepFormerGroups keeps messages that are read again in the groups that release e3ab7eb gave them.
-func (mg *messageGrouper) keepFormerGroups(bySeq map[int64]*parsedMessage, states []messageState) {
-	groupOfBin := map[int64]string{}
-	for _, b := range mg.bins {
-		groupOfBin[b.id] = b.group
-	}
-	for _, m := range states {
-		r := bySeq[m.seq]
-		if own := mg.groups[r.entry.Group]; groupOfBin[m.bin] == r.entry.Group || own != nil && own.Split > 0 {
-			continue
-		}
-		if g, former := mg.formerGroup(r); g != nil {
-			r.entry.Group, r.group = former.ID, former
+	if len(ids) > 0 {
+		if known := queryColumn[string](mg.t, `SELECT id FROM {groups} WHERE id = ANY($1) ORDER BY id`, ids); len(known) > 0 {
+			return mg.group(known[0])
 		}
 	}
+	return nil
 }
 
 // formerMembers returns the groups that belonged to g before it was joined to a wider pattern. Its id still selects them.

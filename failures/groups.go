@@ -140,6 +140,7 @@ type groupRecord struct {
 	Notes     Notes
 
 	Rules    int      `json:",omitempty"` // the version of the rules that made it; 0 is release e3ab7eb
+	Former   string   `json:",omitempty"` // the group of former rules that it was joined to when it was made
 	Joinable bool     `json:",omitempty"` // it may be joined with similar groups, because no person has changed it
 	Earlier  []string `json:",omitempty"` // the patterns that it was joined to before Root
 
@@ -155,7 +156,7 @@ type groupRecord struct {
 	SplitAt    time.Time `json:",omitzero"`
 }
 
-const currentRules = 1
+const currentRules = fingerprint.CurrentRules
 
 func (g *groupRecord) unsplitTitle() string { return cmp.Or(g.WholeTitle, g.Title) }
 

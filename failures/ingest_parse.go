@@ -137,6 +137,8 @@ type parsedMessage struct {
 	failedAt  time.Time // before its arrival, or equal to that if the message does not say
 
 	libraryID string
+
+	keptInFormerGroup bool // group is that of former rules
 }
 
 func parseMessages(messages []storedMessage) []*parsedMessage {

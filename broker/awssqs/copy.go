@@ -8,6 +8,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 const (
@@ -125,7 +126,7 @@ func shrinkingCaptures(c *broker.Capture) []broker.Capture {
 	var list []broker.Capture
 	for _, most := range []int{maxText, maxText / 4, 0} {
 		short := *c
-		short.Error, short.Cause = broker.CutText(c.Error, most), broker.CutText(c.Cause, most)
+		short.Error, short.Cause = fingerprint.Shorten(c.Error, most), fingerprint.Shorten(c.Cause, most)
 		list = append(list, short)
 	}
 	return append(list, minimalCapture(c))

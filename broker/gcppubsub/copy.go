@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // Pub/Sub's limits on one message. Neither the client nor the emulators check them.
@@ -129,9 +130,9 @@ func copyForParking(topic string, p *pubsubpb.PubsubMessage, c *broker.Capture) 
 // shrinkingCaptures encodes c as attributes, in progressively smaller forms, each with those that the copy needs beside it.
 func shrinkingCaptures(c *broker.Capture, extra map[string]string) (all []map[string]string) {
 	full := *c
-	full.Cause = broker.CutText(c.Cause, maxText) // the error stays whole: its group may depend on its last line
+	full.Cause = fingerprint.Shorten(c.Cause, maxText) // the error stays whole: its group may depend on its last line
 	short := full
-	short.Error = broker.CutText(c.Error, maxText)
+	short.Error = fingerprint.Shorten(c.Error, maxText)
 	lean := full
 	lean.Error, lean.Cause, lean.FirstError = "", "", ""
 	least := broker.Capture{

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 const (
@@ -40,7 +41,7 @@ func writeCapture(h nats.Header, c *broker.Capture) {
 	values := make([]string, 0, 16) // one allocation for the usual fields
 	c.EachText(func(name, v string) {
 		if name != broker.HeaderKey { // a subject that is cut is another subject
-			v = broker.CutText(v, maxText)
+			v = fingerprint.Shorten(v, maxText)
 		}
 		values = append(values, escape(v))
 		h[name] = values[len(values)-1 : len(values) : len(values)]
@@ -52,7 +53,7 @@ func formatValue(v any) string {
 	case int64:
 		return strconv.FormatInt(v, 10)
 	case string:
-		return escape(broker.CutText(v, maxText))
+		return escape(fingerprint.Shorten(v, maxText))
 	default:
 		return escape(fmt.Sprint(v))
 	}

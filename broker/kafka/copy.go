@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 // leanText is how much of an error's text a copy keeps if its topic has no room for more.
@@ -47,7 +48,7 @@ func (d *delivery) storeLargeCopy(set broker.Settlement) error {
 	needed := recordSize(out) + copyHeadroom
 	raised := b.cluster.raiseMaxBytes(b.ctx, out.Topic, needed) == nil
 	if c := set.Capture; !raised && c != nil {
-		c.Error, c.FirstError, c.Cause = broker.CutText(c.Error, leanText), broker.CutText(c.FirstError, leanText), ""
+		c.Error, c.FirstError, c.Cause = fingerprint.Shorten(c.Error, leanText), fingerprint.Shorten(c.FirstError, leanText), ""
 		out = d.buildCopy(set)
 	}
 	err := b.producer.sendAndWait(b.ctx, out)

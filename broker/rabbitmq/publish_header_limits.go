@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 const (
@@ -98,7 +99,7 @@ func setErrorTexts(table amqp.Table, reports []errorText, room int) (size int) {
 		if free <= 0 {
 			continue
 		}
-		table[r.name] = broker.CutText(r.text, min(r.maxSize, free))
+		table[r.name] = fingerprint.Shorten(r.text, min(r.maxSize, free))
 		size += wire.EntrySize(r.name, table[r.name])
 	}
 	return size

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
 
 const (
@@ -84,7 +85,7 @@ func (m outgoing) setText(name, s string, free *int) {
 	if s == "" || room <= 0 {
 		return
 	}
-	m.properties.set(name, broker.CutText(s, min(room, maxText)))
+	m.properties.set(name, fingerprint.Shorten(s, min(room, maxText)))
 	for len(m.properties[name]) > room { // replaced bytes take more room
 		m.properties[name] = broker.CutText(m.properties[name], room)
 	}

@@ -17,25 +17,33 @@ const (
 type cause struct {
 	line  string // what went wrong
 	outer string // the error that wraps it, if line alone says too little
-	place string // the application's innermost function
+	place string // where in the application
 }
 
 // Line finds the line that names the cause, with its values.
 func Line(text string) string {
+	text, _ = cutRecordedTitles(text)
 	name, text := cutName(text)
-	return cmp.Or(readCause(text).line, name)
+	return cmp.Or(currentRules.read(text).line, name)
 }
 
 // RaisedLine is like [Line], but for Python it is the exception that was raised last, not its cause.
 func RaisedLine(text string) string { return basicLine(text) }
 
-// Summary is one line with all that decides the group of a text. The sidecar keeps it when it shortens the text.
-func Summary(text string, mostPerError int) string {
-	c := readCause(text)
+// summary is the cause in one line.
+func (c cause) summary(mostPerError int) string {
 	return cut(c.line, mostPerError) + labelled(outerMark, cut(c.outer, mostPerError)) + labelled(placeMark, c.place)
 }
 
-func readCause(text string) cause {
+// rules are the steps of reading an error that differ between releases.
+type rules struct {
+	readLine  func(line, text string) string
+	readTrace func(text, line string) cause
+}
+
+var currentRules = rules{readLine: withViolations, readTrace: readTrace}
+
+func (r rules) read(text string) cause {
 	if strings.HasPrefix(text, "the worker said ") {
 		text = cmp.Or(after(text, ": "), text)
 	}
@@ -43,27 +51,29 @@ func readCause(text string) cause {
 	if slices.Contains(killedPrefixes, line) {
 		return cause{line: line}
 	}
-	if !containsAny(text, "\n", `\n`) {
-		return cause{line: withField(withoutInput(line), text)}
+	if isOneLine(text) {
+		return cause{line: r.readLine(withoutInput(line), text)}
 	}
-	if strings.Contains(text, truncationMarker) && strings.Contains(text, truncationMarker+"\n"+line+"\n"+truncationMarker) {
+	if strings.Contains(text, truncationMarker) && strings.Contains(text, truncationMarker+"\n"+line+"\n"+truncationMarker) { // a summary
 		rest, place, _ := strings.Cut(line, placeMark)
 		return cause{before(rest, outerMark), after(rest, outerMark), oneLine(place, maxPlace)}
 	}
-	c, own := readTrace(plainTrace(text), line)
-	c.line = withField(withoutInput(c.line), own)
-	switch lower := strings.ToLower(cut(c.line, maxJoined)); {
-	case isOutage(lower) && address.MatchString(after(lower, ": ")), namesSchema(lower): // one cause, whoever meets it
-		return cause{line: c.line}
-	case isOutage(lower) && c.outer != "": // only the outer error can say what is down
-		return cause{line: c.line, outer: c.outer}
-	}
-	return cause{line: c.line, place: oneLine(c.place, maxPlace)}
+	text, _ = stripSidecarPrefix(strings.TrimSpace(text))
+	return r.readTrace(plainTrace(text), line)
+}
+
+func isOneLine(text string) bool { return !containsAny(text, "\n", `\n`) }
+
+// isShared reports whether an error is one cause, whoever meets it.
+func isShared(line string) bool {
+	lower := strings.ToLower(cut(line, maxJoined))
+	return isOutage(line) && address.MatchString(after(lower, ": ")) || namesSchema(lower)
 }
 
 var address = regexp.MustCompile(`[\w\]]:\d{2,5}\b|://|port[ =]\d|', \d+\)|enotfound \w`)
 
-func isOutage(lower string) bool {
+func isOutage(line string) bool {
+	lower := strings.ToLower(cut(line, maxJoined))
 	return containsAny(lower, "refused", "timed out", "timeout", "timedout", "unavailable", "connection reset", "econnreset", "unreachable", "enotfound", "max retries")
 }
 
@@ -72,43 +82,12 @@ func namesSchema(lower string) bool {
 		"no space left", "outofmemory", "too many connections", "database is locked")
 }
 
-// plainTrace takes a stack trace out of the sidecar's text, JSON or a web page.
+// plainTrace takes a stack trace out of JSON or a web page.
 func plainTrace(text string) string {
-	text, _ = stripSidecarPrefix(strings.TrimSpace(text))
 	if containsAny(text, `\n `, `\n\t`) && !hasStack(text) {
 		text = jsonUnescaper.Replace(compactJSON(text))
 	}
 	return strings.ReplaceAll(htmlText(text), "\r\n", "\n")
-}
-
-// readTrace returns the cause, and the part of the text that describes it.
-func readTrace(text, line string) (c cause, own string) {
-	switch {
-	case strings.Contains(text, `  File "`):
-		return readPython(text, line)
-	case strings.Contains(text, "\ngoroutine "):
-		return cause{line: line, place: goPlace(text)}, text
-	case strings.Contains(text, "\nStack trace:\n#"):
-		return readPHP(text, line), text
-	case strings.Contains(text, ".rb:") && strings.Contains(text, ":in "):
-		return readRuby(text, line), text
-	}
-	c.line = line
-	if strings.HasPrefix(line, `Exception in thread "`) {
-		c.line = after(line, `" `)
-	}
-	chain := strings.Split(strings.ReplaceAll(text, "  [cause]: ", "\nCaused by: "), "\nCaused by: ")
-	for i, part := range slices.Backward(chain) {
-		if c.place == "" {
-			c.place = atPlace(part)
-		}
-		if i < len(chain)-1 && !address.MatchString(c.outer) {
-			if outer := causeAboveFrames(part, false); !strings.HasSuffix(outer, line) && !strings.Contains(outer, "\n") {
-				c.outer = outer
-			}
-		}
-	}
-	return c, text
 }
 
 // withoutInput drops the piece of input that a runtime prints without clear bounds.

@@ -16,7 +16,7 @@ var titles = map[string]string{
 	"商品「緑茶」がありません":                             "商品#がありません",
 	Named("api v2\nis down", "order 7"):        "api v2 is down",
 	pythonFrame + "KeyError: 'SEK'":            "KeyError: no entry for # — in pay (shop.py): rates[code]",
-	pythonFrame + "ValueError: no\n\nThe above exception was the direct cause of the following exception:\n\n" + pythonFrame + "Failed: 7": "ValueError: no — in pay (shop.py)",
+	pythonFrame + "ValueError: no\n\nThe above exception was the direct cause of the following exception:\n\n" + pythonFrame + "Failed: 7": "ValueError: no — in pay (shop.py): rates[code]",
 	"ValidationError: 2 validation errors for Order\nlines.3.due\n  Field required [type=missing, input_value={}]":                         "ValidationError: field Order.lines.due: missing",
 	`HTTP 422 Unprocessable Entity: {"detail":[{"type":"int_parsing","loc":["body","age"]}]}`:                                              "HTTP 422 Unprocessable Entity: field body.age: int_parsing",
 	"panic: boom\n\ngoroutine 1 [running]:\nstrings.Repeat()\n\t/go/strings.go:1\nshop/pay.(*Bank).Charge.func2(0x1)\n\t/app/pay.go:9":     "panic: boom — in pay.(*Bank).Charge",
@@ -33,10 +33,10 @@ func TestTitle_says_what_and_where(t *testing.T) {
 		if got := Title(text); got != want {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
-		if !Selects([]string{Former(text).ID}, text) {
+		if !Selects([]string{ByRules(firstRules, text).ID}, text) {
 			t.Errorf("%q: its former id does not select it", text)
 		}
-		if short := "a\n[…]\n" + Summary(text, 512) + "\n[…]\nb"; !Of(text).Exact && Title(short) != want {
+		if short := "a\n[…]\n" + currentRules.read(text).summary(512) + "\n[…]\nb"; !Of(text).Exact && Title(short) != want {
 			t.Errorf("%q: shortened, it has the title %q", text, Title(short))
 		}
 	}
@@ -106,7 +106,7 @@ func FuzzJoin(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		for title, p := range Join([]string{Title(text), Title("x " + text), Title("Y " + text), Former(text).Title}) {
+		for title, p := range Join([]string{Title(text), Title("x " + text), Title("Y " + text), ByRules(firstRules, text).Title}) {
 			if !slices.Contains(Patterns(title), p) {
 				t.Errorf("%q does not fit %q", title, p)
 			}

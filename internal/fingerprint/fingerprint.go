@@ -1,5 +1,5 @@
-// Package fingerprint computes the group of a failed message from its error text. It finds the line that names the cause,
-// and replaces the parts that differ between messages.
+// Package fingerprint computes the group of a failed message from its error text. It finds the exception and the
+// application's frames, and replaces the parts that differ between messages. It also shortens texts so that they keep their group.
 //
 // The result depends only on the text. So the consumer that logs a failure, and a tool that reads the parked message a
 // day later, get the same group.
@@ -48,47 +48,62 @@ func ID(text string) string { return groupOf(text, nil).ID }
 // messages. It may hold whatever else was in the text: escape it before a terminal sees it.
 func Title(text string) string { return groupOf(text, nil).Title }
 
-// Former returns the group that release e3ab7eb gave to this text. Stores and scripts still have its ids.
-func Former(text string) Group {
-	if name, _ := cutName(text); name != "" {
-		return Of(text)
-	}
-	text, _ = cutMessageType(text)
-	s := scanner{in: basicLine(text), values: []Value{}, former: true}
-	return s.group("")
+func groupOf(text string, values []Value) Group {
+	text, recorded := cutRecordedTitles(text)
+	return groupBy(CurrentRules, text, values).withTitle(recorded[CurrentRules])
 }
 
-func groupOf(text string, values []Value) Group {
+// groupBy applies one version of the rules.
+func groupBy(version int, text string, values []Value) Group {
 	if name, _ := cutName(text); name != "" {
 		return Group{ID: hash(nameDomain + name), Title: name, Exact: true}
+	}
+	if version == firstRules {
+		text, _ = cutMessageType(text)
+		s := scanner{in: basicLine(text), values: values, former: true}
+		return s.group("", maxTitle)
 	}
 	if isErrorless(text) {
 		text, kind := cutMessageType(text)
 		s := scanner{in: basicLine(text), values: values, former: true}
-		g := s.group(labelled(typeMark, oneLine(kind, maxName)))
+		g := s.group(labelled(typeMark, oneLine(kind, maxName)), maxTitle)
 		g.Exact = true
 		return g
 	}
-	c := readCause(text)
+	if version == secondRules {
+		return formerRules.read(text).group(values, maxTitle)
+	}
+	return currentRules.read(text).group(values, maxTracedTitle)
+}
+
+func (c cause) group(values []Value, most int) Group {
 	s := scanner{in: c.line + labelled(outerMark, c.outer), values: values}
-	return s.group(labelled(placeMark, c.place))
+	return s.group(labelled(placeMark, c.place), most)
 }
 
 // group scans the line, and ends its title with suffix, in which nothing is replaced.
-func (s *scanner) group(suffix string) Group {
-	title := cmp.Or(cut(s.scan(), maxTitle-len(suffix)), "(an error without a text)")
+func (s *scanner) group(suffix string, most int) Group {
+	title := cmp.Or(cut(s.scan(), most-len(suffix)), "(an error without a text)")
 	values := slices.DeleteFunc(s.values, func(v Value) bool { return v.At >= len(title) || title[v.At] != '#' })
 	return Group{ID: hash(titleDomain + title + suffix), Title: title + suffix, Values: values}
 }
 
-// Selects reports whether one of the ids names a group of this text: its own, its former one, or a [Pattern].
+// Selects reports whether one of the ids names a group of this text: its own, a former one, or a [Pattern] of those.
 func Selects(ids []string, text string) bool {
-	g := groupOf(text, nil)
-	if slices.Contains(ids, g.ID) || slices.Contains(ids, Former(text).ID) {
-		return true
+	named := func(p Pattern) bool { return slices.Contains(ids, p.ID()) }
+	var tried string
+	for version := CurrentRules; version >= firstRules; version-- {
+		g := ByRules(version, text)
+		if slices.Contains(ids, g.ID) {
+			return true
+		}
+		joins := version != firstRules && !g.Exact && g.ID != tried
+		if joins && slices.ContainsFunc(ids, isPatternID) && slices.ContainsFunc(Patterns(g.Title), named) {
+			return true
+		}
+		tried = g.ID
 	}
-	return !g.Exact && slices.ContainsFunc(ids, isPatternID) &&
-		slices.ContainsFunc(Patterns(g.Title), func(p Pattern) bool { return slices.Contains(ids, p.ID()) })
+	return false
 }
 
 // Fill puts values back into a title, in the order of [Group.Values]. It skips those that are empty or long.

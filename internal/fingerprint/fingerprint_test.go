@@ -60,7 +60,7 @@ func FuzzTitle(f *testing.F) {
 		f.Add(s.text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if title := Title(text); title == "" || len(title) > maxTitle || strings.Contains(title, "\n") {
+		if title := Title(text); title == "" || len(title) > maxTracedTitle || strings.Contains(title, "\n") {
 			t.Errorf("%q has the title %q", text, title)
 		}
 	})

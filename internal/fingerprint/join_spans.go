@@ -17,6 +17,9 @@ func eachPattern(title string, yield func(Pattern, ...span)) {
 	line := before(title, placeMark)
 	words := splitWords(line, line != title)
 	assignmentPattern(title, words, yield)
+	if line != title {
+		tailPattern(title, line, yield)
+	}
 	spans, total := valueSpans(line, words), span(words).size()
 	for i, a := range spans {
 		if total-a.size() < a.context() && !namesMissingThing(line[:a.from()]) {
@@ -136,4 +139,18 @@ func valueEnd(title string, words []word) int {
 		}
 	}
 	return words[0].to
+}
+
+// tailPattern yields the pattern in which all after the message's first colon is a #. With the same exception, frames
+// and opening words, an end that keeps changing is input, however it is spelled.
+func tailPattern(title, line string, yield func(Pattern, ...span)) {
+	opening, tail, _ := strings.Cut(after(line, ": "), ": ")
+	if tail == "" || !strings.Contains(opening, " ") || strings.HasPrefix(opening, "field ") || strings.Contains(tail, ": ") || containsAny(tail, afterNames...) {
+		return
+	}
+	if beforeNames[strings.ToLower(afterLast(opening, " "))] {
+		return
+	}
+	from := len(line) - len(tail)
+	yield(Pattern(title[:from]+"#"+title[len(line):]), span{{text: "=" + strings.ReplaceAll(tail, "#", ""), to: len(title), doubtful: true}})
 }

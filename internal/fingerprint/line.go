@@ -19,7 +19,7 @@ var killedPrefixes = []string{
 	"the command ended by a signal (signal: killed)",
 }
 
-// basicLine finds the line that names the cause. [Former] depends on it, so its results must not change.
+// basicLine finds the line that names the cause. The former rules depend on it, so its results must not change.
 // A text without a stack has it first. Stacks
 // differ: Python ends with it, Java has the innermost last, Go and Node have it before
 // the first frame.

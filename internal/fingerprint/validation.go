@@ -5,40 +5,95 @@ import (
 	"strings"
 )
 
-// fieldMark stands before the field that a validator has refused.
-const fieldMark = ": field "
+// maxViolations is how many entries of a validator's report are read.
+const maxViolations = 200
 
-// validators find the first field and rule in a report. The mark spares other texts the search.
-var validators = []struct {
+// textReport finds fields and rules in a report that is written as prose. The mark spares other texts the search.
+type textReport struct {
 	mark        string
 	field, rule *regexp.Regexp
-}{
+}
+
+var textReports = []textReport{
 	{"validation error", regexp.MustCompile(`validation errors? for (\S+\n\S.*)\n  `), regexp.MustCompile(`\n  (?:Value error, (.*) \[type=|.*[\[(]type=([\w.]+))`)}, // pydantic
 	{"validation error", regexp.MustCompile(`validation errors? for (\S+)\n  `), regexp.MustCompile(`\n  (.*) \[type=`)},                                             // pydantic, about a whole model
-	{`"loc"`, regexp.MustCompile(`"loc": ?\[([^\]]*)`), regexp.MustCompile(`"type": ?"([\w.]+)"`)},                                                                   // FastAPI
-	{`"path"`, regexp.MustCompile(`"path": ?\[([^\]]*)`), regexp.MustCompile(`"(?:code|type)": ?"([\w.]+)"`)},                                                        // zod, Joi
-	{"instancePath", regexp.MustCompile(`instancePath"?: ?["']([^"']*)`), regexp.MustCompile(`(?s)instancePath.*?message"?: ?(?:"([^"]*)|'([^']*))`)},                // Ajv
 	{"\nFailed validating", regexp.MustCompile(`\nOn instance(.*):`), regexp.MustCompile(`: ('.*' is a required property)|\nFailed validating '(\w+)`)},              // jsonschema
-	{"propertyPath=", regexp.MustCompile(`propertyPath=([^,]*)`), regexp.MustCompile(`interpolatedMessage='([^']*)`)},                                                // Bean Validation
 	{"Field error in", regexp.MustCompile(`on field '([^']*)`), regexp.MustCompile(`codes \[(\w+)`)},                                                                 // Spring
 	{"reference chain: ", regexp.MustCompile(`reference chain: .*?(\w+\["[^"]*)"\][^"\n]*\)`), regexp.MustCompile(`jackson\S*Exception: ([^:(\n]*)`)},                // Jackson
 }
 
-// withField replaces the line of a validator's report with its first field and rule.
-func withField(line, text string) string {
-	for _, v := range validators {
-		if !strings.Contains(text, v.mark) {
+// first returns the first violation, or "".
+func (r textReport) first(text string) string {
+	if !strings.Contains(text, r.mark) {
+		return ""
+	}
+	field := r.field.FindStringSubmatch(text)
+	rule := r.rule.FindStringSubmatch(text)
+	if field == nil || rule == nil {
+		return ""
+	}
+	return violation(field[1], strings.Join(rule[1:], ""))
+}
+
+func violation(field, rule string) string {
+	return "field " + fieldPath(field) + ": " + oneLine(rule, maxTitle)
+}
+
+// withViolations replaces the line of a validator's report with the set of its fields and rules.
+func withViolations(line, text string) string {
+	found := proseViolations(text)
+	if len(found) == 0 {
+		found = listedViolations(text)
+	}
+	if len(found) == 0 {
+		return withSets(withBullets(withNextLine(line, text), text))
+	}
+	return reportClass(line) + ": " + strings.Join(sortedSet(found), "; ")
+}
+
+func proseViolations(text string) (found []string) {
+	for _, r := range textReports {
+		if !strings.Contains(text, r.mark) {
 			continue
 		}
-		if field, rule := v.field.FindStringSubmatch(text), v.rule.FindStringSubmatch(text); field != nil && rule != nil {
-			class := before(line, ": ")
-			if class == line || strings.ContainsAny(class, "[{") {
-				class = "invalid"
+		for _, entry := range reportEntries(text) {
+			if v := r.first(entry); v != "" {
+				found = append(found, v)
 			}
-			return class + fieldMark + fieldPath(field[1]) + ": " + oneLine(strings.Join(rule[1:], ""), maxTitle)
+		}
+		if len(found) > 0 {
+			break
 		}
 	}
-	return withNextLine(line, text)
+	return found
+}
+
+var (
+	reportHeading = regexp.MustCompile(`validation errors for \S+\n`)
+	indentedEntry = regexp.MustCompile(`(?m)^\S.*\n  .*`)
+)
+
+// reportEntries makes a report of each entry.
+func reportEntries(text string) (entries []string) {
+	if heading := reportHeading.FindString(text); heading != "" {
+		for _, entry := range indentedEntry.FindAllString(after(text, heading), maxViolations) {
+			entries = append(entries, heading+entry)
+		}
+		return append(entries, text)
+	}
+	const mark = "Field error in"
+	for _, entry := range strings.SplitN(text, mark, maxViolations)[1:] {
+		entries = append(entries, mark+entry)
+	}
+	return append(entries, text)
+}
+
+func reportClass(line string) string {
+	class := before(line, ": ")
+	if class == line || strings.ContainsAny(class, "[{") {
+		return "invalid"
+	}
+	return class
 }
 
 // withNextLine completes a line that only announces what follows.

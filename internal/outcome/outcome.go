@@ -30,7 +30,7 @@ func Identity(m *broker.Stored) string {
 
 // SameCause reports whether two errors belong to one group. A failure without an error shows no other cause.
 func SameCause(before, after string) bool {
-	return isUnexplained(after) || fingerprint.ID(before) == fingerprint.ID(after)
+	return isUnexplained(after) || fingerprint.SameGroup(before, after)
 }
 
 func isUnexplained(text string) bool {

@@ -43,7 +43,7 @@ func TestGroups_show_a_value_while_it_is_the_only_one(t *testing.T) {
 func TestGroups_of_former_rules_keep_their_ids_and_notes(t *testing.T) {
 	onBothDatabases(t, func(s *testStore) {
 		const text = "Error: no\n    at pay (/app/shop.js:2:2)"
-		id := fingerprint.Former(text).ID
+		id := fingerprint.ByRules(0, text).ID
 		s.ingestAndGroup(parked("orders", text, ""))
 		must(s, s.execSQL(`UPDATE {groups} SET id = $1, root = $1, record = $2`, id, fmt.Sprintf(`{"ID":%q,"Root":%[1]q,"Title":"Error: no"}`, id)))
 		must(s, s.execSQL(`UPDATE {bins} SET group_id = $1`, id))
@@ -53,5 +53,19 @@ func TestGroups_of_former_rules_keep_their_ids_and_notes(t *testing.T) {
 		g := s.groups(failures.Filter("group:" + id))[0]
 		equal(s, "the group", []any{g.ID, g.Count, g.Owner, g.Muted}, []any{id, int64(2), "sales", true})
 		equal(s, "by the id in the log", s.count(failures.Filter("group:"+broker.Fingerprint(text))), 1)
+	})
+}
+
+func TestErase_takes_a_value_out_of_a_group_of_former_rules(t *testing.T) {
+	onBothDatabases(t, func(s *testStore) {
+		const format = "Error: customer %d is blocked\n    at pay (/app/shop.js:2:2)\n    at book (/app/shop.js:9:2)"
+		s.ingestAndGroup(parked("orders", fmt.Sprintf(format, 471108), `{"customer":471108}`), parked("orders", fmt.Sprintf(format, 12), `{"customer":12}`))
+		id := fingerprint.ByRules(1, fmt.Sprintf(format, 12)).ID
+		record := fmt.Sprintf(`{"ID":%q,"Root":%[1]q,"Title":"Error: customer # is blocked","Rules":1,"Blanks":[{"values":{"471108":1,"12":1}}]}`, id)
+		must(s, s.execSQL(`UPDATE {groups} SET id = $1, root = $1, record = $2`, id, record))
+		must(s, s.execSQL(`UPDATE {bins} SET group_id = $1`, id))
+		_, err := s.Erase(s.ctx, "471108", anna)
+		must(s, err)
+		equal(s, "the erased value's count", s.groups("")[0].Blanks[0].Values["471108"], int64(0))
 	})
 }

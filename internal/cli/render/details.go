@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -22,19 +23,23 @@ func (v *Details) Field(name, value string) {
 	}
 }
 
+const maxValueBytes = 16 << 10
+
 // truncateLongValue keeps one huge text from pushing all else off the screen.
 func truncateLongValue(text string) string {
-	const most = 16 << 10
-	if len(text) <= most {
+	if len(text) <= maxValueBytes {
 		return text
 	}
-	return fmt.Sprintf("%s… (%d bytes; --output json has all)", strings.ToValidUTF8(text[:most], ""), len(text))
+	return fmt.Sprintf("%s… (%d bytes; --output json has all)", strings.ToValidUTF8(text[:maxValueBytes], ""), len(text))
 }
 
 // Lines writes a field whose text may have several lines.
 func (v *Details) Lines(name, text string) {
 	if text == "" {
 		return
+	}
+	if short := fingerprint.Shorten(text, maxValueBytes); !strings.HasPrefix(text, short) { // a folded trace
+		text = short
 	}
 	first, rest, many := strings.Cut(text, "\n")
 	v.Field(name, strings.TrimRight(first, "\r"))

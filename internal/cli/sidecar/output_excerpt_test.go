@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -8,6 +9,12 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 )
+
+// keptText is what an error keeps of the output.
+func keptText(e *excerpt) string {
+	_, text, _ := strings.Cut(withText(errors.New("the worker said park"), e.text()).Error(), ": ")
+	return text
+}
 
 func TestExcerpt(t *testing.T) {
 	t.Parallel()
@@ -33,8 +40,8 @@ func TestExcerpt(t *testing.T) {
 				n, _ := e.Write([]byte(rest[:min(size, len(rest))]))
 				rest = rest[n:]
 			}
-			got := e.text()
-			cut := strings.HasPrefix(got, first) && strings.Contains(got, cutMark) && strings.HasSuffix(got, last)
+			got := keptText(&e)
+			cut := strings.HasPrefix(got, first) && strings.Contains(got, "\n[…]\n") && strings.HasSuffix(got, last)
 			if len(got) > maxText || !utf8.ValidString(got) || got != c.want && (c.want != "" || !cut) {
 				t.Errorf("%s, by %d: %d bytes: %.60q … %q", name, size, len(got), got, got[max(len(got)-30, 0):])
 			}
@@ -61,7 +68,7 @@ func TestExcerpt_keeps_the_line_that_names_the_cause(t *testing.T) {
 		} {
 			var e excerpt
 			_, _ = e.Write([]byte(said))
-			if got := e.text(); fingerprint.Line(got) != want || len(got) > maxText {
+			if got := keptText(&e); fingerprint.Line(got) != want || len(got) > maxText {
 				t.Fatalf("%.40q, padded by %d: %d bytes with the cause %q, want %q", said, pad, len(got), fingerprint.Line(got), want)
 			}
 		}

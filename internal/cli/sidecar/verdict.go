@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/holdhint"
 )
 
@@ -191,5 +192,5 @@ func withText(err error, text string) error {
 	if text == "" {
 		return err
 	}
-	return fmt.Errorf("%w: %s", err, text)
+	return fmt.Errorf("%w: %s", err, fingerprint.ShortenOutput(err.Error()+": ", text, maxText))
 }

@@ -1,0 +1,166 @@
+package fingerprint
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// formerRules are those of release be28898d. They only find the groups that it has stored, so their results must not change.
+var formerRules = rules{readLine: withFirstField, readTrace: readFormerTrace}
+
+func readFormerTrace(text, line string) cause {
+	c, own := cause{line: line}, text
+	switch {
+	case isPython(text):
+		c, own = readFormerPython(text, line)
+	case strings.Contains(text, "\ngoroutine "):
+		c.place = goPlace(text)
+	case isPHP(text):
+		c = readPHP(text, line)
+	case isRuby(text):
+		c = readRuby(text, line)
+	default:
+		chain := splitChain(text)
+		c = cause{line: withoutThread(line), outer: outerError(chain, line)}
+		for _, part := range chain {
+			c.place = cmp.Or(atPlace(part), c.place)
+		}
+	}
+	c.line = withFirstField(withoutInput(c.line), own)
+	switch {
+	case isShared(c.line):
+		return cause{line: c.line}
+	case isOutage(c.line) && c.outer != "":
+		return cause{line: c.line, outer: c.outer}
+	}
+	return cause{line: c.line, place: oneLine(c.place, maxPlace)}
+}
+
+// traceback is one exception of a chain.
+type traceback struct {
+	text, line    string
+	place, source string // of the application's innermost frame
+	inApplication bool   // that frame is the last one
+}
+
+// atPlace reads the frames of Java, .NET and Node, which begin with "at".
+func atPlace(text string) string {
+	for l := range strings.Lines(text) {
+		frame, ok := strings.CutPrefix(strings.TrimSpace(l), "at ")
+		if !ok || !indented(l) || strings.HasPrefix(frame, "[") {
+			continue
+		}
+		read := nodePlace
+		if name, _, call := strings.Cut(frame, "("); call && !strings.Contains(name, " ") {
+			read = methodPlace
+		}
+		if place := read(frame); place != "" {
+			return place
+		}
+	}
+	return ""
+}
+
+// goPlace reads the first goroutine, below the code that has recovered.
+func goPlace(text string) string {
+	text = before(after(text, "\ngoroutine "), "\n\n")
+	text = text[max(strings.LastIndex(text, "\npanic("), 0):]
+	var call string
+	for l := range strings.Lines(text) {
+		if end := strings.LastIndex(call, "("); indented(l) && end > 0 && !isGoLibrary(call[:end], strings.TrimSpace(l)) {
+			return before(afterLast(call[:end], "/"), ".func")
+		}
+		call = l
+	}
+	return ""
+}
+
+func parseTraceback(text string) traceback {
+	t := traceback{text: text, line: pythonCause("\n" + text)}
+	for rest, last := text, true; ; last = false {
+		at := strings.LastIndex(rest, `  File "`)
+		if at < 0 {
+			return t
+		}
+		frame, below, _ := strings.Cut(rest[at+len(`  File "`):], "\n")
+		file, function := before(frame, `"`), after(frame, ", in ")
+		if rest = rest[:at]; function == "" || isLibraryFile(file) || strings.HasSuffix(file, ".pyx") {
+			continue
+		}
+		t.place, t.inApplication = placeOf(function, file), last
+		if strings.HasPrefix(below, "    ") {
+			t.source = strings.TrimSpace(before(below, "\n"))
+		}
+		return t
+	}
+}
+
+// readFormerPython follows a chain inwards while an exception only wraps another one. It stops at a library's own chain, whose
+// outer exception says most.
+func readFormerPython(text, line string) (cause, string) {
+	parts := strings.Split(firstOfGroup(text), "Traceback (most recent call last):")
+	t, outer := parseTraceback(parts[len(parts)-1]), ""
+	for i := len(parts) - 2; i >= 0; i-- {
+		wraps := strings.Contains(parts[i], "\nThe above exception was the direct cause") ||
+			strings.Contains(parts[i], "\nDuring handling of the above") && t.inApplication && strings.HasPrefix(t.source, "raise ")
+		inner := parseTraceback(parts[i])
+		if !wraps || inner.line == "" || inner.place == "" {
+			break
+		}
+		t, outer = inner, t.line
+	}
+	c := cause{cmp.Or(t.line, line), outer, t.place}
+	if t.inApplication && t.source != "" && !strings.Contains(t.source, "raise ") {
+		c = c.withSource(t.source)
+	}
+	return c, t.text
+}
+
+// withSource uses the statement that failed.
+func (c cause) withSource(source string) cause {
+	key, isKey := strings.CutPrefix(c.line, "KeyError: ")
+	switch name := strings.Trim(key, `'"`); {
+	case isKey && strings.Contains(source, "[") && !containsAny(source, "'"+name+"'", `"`+name+`"`, "{"+name): // the key comes from the data
+		c.line = missingKey + key
+		c.place += ": " + source
+	case containsAny(c.line, "'NoneType' object is not", "index out of range"), c.line == "AssertionError":
+		c.place += ": " + source
+	}
+	return c
+}
+
+// firstOfGroup returns the first exception of an ExceptionGroup, without its margin. Any other text stays as it is.
+func firstOfGroup(text string) string {
+	at := strings.LastIndex(text, "+-+---------------- 1 ")
+	if at < 0 {
+		return text
+	}
+	var first strings.Builder
+	for l := range strings.Lines(after(text[at:], "\n")) {
+		l, ok := strings.CutPrefix(strings.TrimLeft(l, " "), "|")
+		if !ok {
+			break
+		}
+		first.WriteString(strings.TrimPrefix(l, " "))
+	}
+	return first.String()
+}
+
+var formerValidators = slices.Concat(textReports[:2], []textReport{
+	{`"loc"`, regexp.MustCompile(`"loc": ?\[([^\]]*)`), regexp.MustCompile(`"type": ?"([\w.]+)"`)},                                                    // FastAPI
+	{`"path"`, regexp.MustCompile(`"path": ?\[([^\]]*)`), regexp.MustCompile(`"(?:code|type)": ?"([\w.]+)"`)},                                         // zod, Joi
+	{"instancePath", regexp.MustCompile(`instancePath"?: ?["']([^"']*)`), regexp.MustCompile(`(?s)instancePath.*?message"?: ?(?:"([^"]*)|'([^']*))`)}, // Ajv
+	textReports[2],
+	{"propertyPath=", regexp.MustCompile(`propertyPath=([^,]*)`), regexp.MustCompile(`interpolatedMessage='([^']*)`)}, // Bean Validation
+}, textReports[3:])
+
+func withFirstField(line, text string) string {
+	for _, v := range formerValidators {
+		if found := v.first(text); found != "" {
+			return reportClass(line) + ": " + found
+		}
+	}
+	return withNextLine(line, text)
+}

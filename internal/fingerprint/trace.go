@@ -1,0 +1,194 @@
+package fingerprint
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const (
+	// maxFunctions is how many of the application's functions tell groups apart. Those further out are mostly
+	// middleware, and a change there must not start every group anew.
+	maxFunctions = 3
+
+	maxStatement   = 80
+	maxTracedTitle = 500
+	callerMark     = " ← "
+	wrapperMark    = ", raised as "
+)
+
+// frames are the frames of an exception, the innermost first.
+type frames []entry
+
+func (f frames) beginInApplication() bool { return len(f) > 0 && f[0].kind == applicationFrame }
+
+// ofApplication returns the innermost functions as a set, so the depth of a recursion does not count. If they all have one
+// vendor, that may be a library that we do not know, so the next vendor's first function counts too.
+func (f frames) ofApplication() (own frames) {
+	for _, e := range f {
+		switch {
+		case e.kind != applicationFrame, slices.ContainsFunc(own, func(o entry) bool { return o.place == e.place }):
+		case len(own) < maxFunctions:
+			own = append(own, e)
+		case own[0].vendor != own[len(own)-1].vendor:
+			return own
+		case e.vendor != own[0].vendor:
+			return append(own, e)
+		}
+	}
+	return own
+}
+
+// exception is the innermost error of a trace.
+type exception struct {
+	line     string // its type and message
+	report   string // the text that may list a validator's findings
+	outer    string // the line of an error that wraps it
+	frames   frames
+	wrappers []string // the types in which the application has wrapped it
+}
+
+// codeFaults are the errors with which a language refuses a statement.
+var codeFaults = wordSet(`TypeError AttributeError NameError UnboundLocalError KeyError IndexError ZeroDivisionError ReferenceError
+	NullPointerException ClassCastException ArithmeticException ArrayIndexOutOfBoundsException
+	NullReferenceException InvalidCastException DivideByZeroException IndexOutOfRangeException`)
+
+// isCodeFault reports whether the application's own statement is wrong. That is one bug, whoever calls the function.
+func (e exception) isCodeFault() bool {
+	return e.frames.beginInApplication() && (codeFaults[typeName(e.line)] || containsAny(e.line, "runtime error: ", "entry in nil map", "interface conversion: "))
+}
+
+// needsStatement reports whether other statements of the function could well give the same message.
+func (e exception) needsStatement(source string) bool {
+	return !strings.Contains(source, "raise ") && (!e.isCodeFault() || hasAnyPrefix(e.line, "TypeError", "IndexError", missingKey))
+}
+
+// place describes the structure of the trace, without line numbers.
+func (e exception) place() string {
+	var names []string
+	own := e.frames.ofApplication()
+	if e.isCodeFault() {
+		own = own[:1]
+	}
+	for i, f := range own {
+		name := f.place
+		switch {
+		case i == 0 && e.needsStatement(f.source):
+			name += labelled(": ", cut(f.source, maxStatement))
+		case i > 0 && after(name, " (") == after(own[i-1].place, " ("):
+			name = before(name, " (")
+		}
+		names = append(names, name)
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	wrappers := slices.DeleteFunc(sortedSet(e.wrappers), func(name string) bool { return name == "" || name == typeName(e.line) })
+	return oneLine(strings.Join(names, callerMark)+labelled(wrapperMark, strings.Join(wrappers, ", ")), maxTracedTitle-maxTitle)
+}
+
+// cappedCount matches a count that its author has stopped at a limit.
+var cappedCount = regexp.MustCompile(`(ed|found|got) (?:more than|over|at least) (\d)`)
+
+func (e exception) cause() cause {
+	line := withViolations(withoutInput(e.line), e.report)
+	if containsAny(line, " more than ", " over ", " at least ") && !strings.Contains(line, "xpected") {
+		line = cappedCount.ReplaceAllString(line, "$1 $2")
+	}
+	switch {
+	case isShared(line):
+		return cause{line: line}
+	case !isOutage(line):
+		return cause{line: line, place: e.place()}
+	case address.MatchString(e.outer): // only the outer error says what is down
+		return cause{line: line, outer: e.outer}
+	}
+	return cause{line: line, outer: e.outer, place: e.place()}
+}
+
+func readTrace(text, line string) cause {
+	if members := splitAggregate(text); len(members) > 0 {
+		return readAggregate(members)
+	}
+	return readException(text, line).cause()
+}
+
+func readException(text, line string) exception {
+	var c cause
+	switch {
+	case isPython(text):
+		return readPython(text, line)
+	case isPHP(text):
+		c = readPHP(text, line)
+	case isRuby(text):
+		c = readRuby(text, line)
+	default:
+		return readChain(text, line)
+	}
+	return exception{line: c.line, report: text, frames: frames{newFrame("", c.place)}}
+}
+
+// readChain reads the runtimes that print the innermost frame first.
+func readChain(text, line string) exception {
+	chain := splitChain(text)
+	e := exception{line: withoutThread(line), report: text, outer: outerError(chain, line)}
+	for i, part := range slices.Backward(chain) {
+		stack := firstStack(part)
+		e.frames = append(e.frames, stack...)
+		if i < len(chain)-1 && stack.beginInApplication() {
+			e.wrappers = append(e.wrappers, typeName(causeAboveFrames(part, false)))
+		}
+	}
+	const innerEnd = "--- End of inner exception stack trace ---" // .NET prints all messages first, and the outermost stack last
+	if at := strings.LastIndex(text, innerEnd); at >= 0 && firstStack(text[at:]).beginInApplication() {
+		e.wrappers = append(e.wrappers, typeName(causeAboveFrames(before(text, " ---> "), false)))
+	}
+	return e
+}
+
+// firstStack leaves out suppressed exceptions, errors in properties, and other goroutines.
+func firstStack(text string) (stack frames) {
+	for _, e := range parseTrace(text) {
+		if e.isFrame() {
+			stack = append(stack, e)
+		}
+		if e.kind == textLine && len(stack) > 0 && (len(stack.ofApplication()) > 0 || strings.HasPrefix(e.text, "goroutine ")) {
+			break
+		}
+	}
+	return stack
+}
+
+// splitChain returns an exception and its causes, the outermost first.
+func splitChain(text string) []string {
+	return strings.Split(strings.ReplaceAll(text, "  [cause]: ", "\nCaused by: "), "\nCaused by: ")
+}
+
+// outerError returns the nearest wrapper that has an address, or else the outermost that adds to line.
+func outerError(chain []string, line string) (found string) {
+	for _, part := range slices.Backward(chain[:len(chain)-1]) {
+		if address.MatchString(found) {
+			break
+		}
+		if outer := causeAboveFrames(part, false); !strings.HasSuffix(outer, line) && !strings.Contains(outer, "\n") {
+			found = outer
+		}
+	}
+	return found
+}
+
+func withoutThread(line string) string {
+	if strings.HasPrefix(line, `Exception in thread "`) {
+		return after(line, `" `)
+	}
+	return line
+}
+
+// typeName returns the type in an exception's line, without its package. It is empty if the line begins otherwise.
+func typeName(line string) string {
+	name := strings.TrimSpace(afterLast(before(withoutThread(line), ":"), ".$+"))
+	if name == "" || !isUpper(name[0]) || wordLength(name) < len(name) {
+		return ""
+	}
+	return name
+}

@@ -1,0 +1,55 @@
+package fingerprint
+
+import (
+	"cmp"
+	"strings"
+)
+
+func isPHP(text string) bool { return strings.Contains(text, "\nStack trace:\n#") }
+
+func isRuby(text string) bool {
+	return strings.Contains(text, ".rb:") && strings.Contains(text, ":in ")
+}
+
+// readPHP reads the first trace, which is the innermost. Each frame names a function and the file of its caller.
+func readPHP(text, line string) cause {
+	head, frames, _ := strings.Cut(text, "\nStack trace:\n")
+	c, file := cause{line: cmp.Or(after(line, "Uncaught "), line)}, ""
+	if at := strings.LastIndex(head, " in "); at >= 0 {
+		file = head[at+len(" in "):]
+		c.line = before(strings.TrimSuffix(c.line, head[at:]), ", called in ")
+	}
+	for l := range strings.Lines(before(frames, "\n\n")) {
+		caller, call, _ := strings.Cut(after(l, " "), ": ")
+		builtIn := strings.Replace(strings.TrimSuffix(caller, ")"), "(", ":", 1) == file
+		if file != "" && !isLibraryFile(file) && !builtIn {
+			c.place = placeOf(afterLast(before(call, "("), `\`), before(file, "("))
+			break
+		}
+		file = caller
+	}
+	return c
+}
+
+// readRuby reads the last exception, which is the innermost. Its line begins with a frame.
+func readRuby(text, line string) cause {
+	c := cause{line: line}
+	for l := range strings.Lines(text) {
+		file, rest, ok := strings.Cut(strings.TrimPrefix(strings.TrimSpace(l), "from "), ":in ")
+		if !ok {
+			continue
+		}
+		function, message, _ := strings.Cut(rest, "': ")
+		if message != "" && !indented(l) {
+			c = cause{line: message}
+		}
+		function = afterLast(strings.Trim(function, "`'"), " #.")
+		if c.place == "" && !isLibraryFile(file) && !rubyBuiltIns[function] {
+			c.place = placeOf(function, file)
+		}
+	}
+	return c
+}
+
+// rubyBuiltIns appear in a trace with the file of their caller.
+var rubyBuiltIns = wordSet("fetch Integer Float BigDecimal + - * / % < > [] sum each map new initialize open read parse iso8601 strptime")

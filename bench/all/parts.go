@@ -34,6 +34,12 @@ var parts = []part{
 		commands: []string{"run -C bench/kafka . -parts loops,slow", "run -C bench/kafka . -parts memory"},
 	},
 	{
+		Name: "kafka-cost", Title: "Commits and latency on Kafka",
+		About:    "Six partitions and a prefetch of 100, with 2 ms added to each round trip. The sidecar's memory is measured without that delay.",
+		needs:    []string{"kafka4"},
+		commands: []string{"run -C bench/kafka . -parts steady,keys,backlog -rounds 3"},
+	},
+	{
 		Name: "kafka-peers", Title: "Other libraries on Kafka",
 		About:    "Each library keeps the order of keys. The peers run one handler for each partition; Holdfast runs 32 slow handlers, or one empty one.",
 		needs:    []string{"kafka4"},

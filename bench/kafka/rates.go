@@ -79,7 +79,12 @@ func holdfastConsumer(prefetch, concurrency int) func(context.Context, *run) err
 }
 
 func runHoldfast(ctx context.Context, address string, conf holdfast.ConsumerConfig) error {
-	b, err := kafka.Open(ctx, kafka.Config{URL: "kafka://" + address, Start: kafka.StartEarliest})
+	return runDriver(ctx, kafka.Config{URL: "kafka://" + address}, conf)
+}
+
+func runDriver(ctx context.Context, driver kafka.Config, conf holdfast.ConsumerConfig) error {
+	driver.Start = kafka.StartEarliest
+	b, err := kafka.Open(ctx, driver)
 	if err != nil {
 		return err
 	}

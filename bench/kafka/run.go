@@ -55,6 +55,10 @@ func (b *testbed) rates(ctx context.Context, partitions int, variants ...variant
 	if err != nil {
 		return nil, err
 	}
+	return b.ratesOn(ctx, topic, variants...)
+}
+
+func (b *testbed) ratesOn(ctx context.Context, topic string, variants ...variant) ([][]float64, error) {
 	return figure.Rounds(*rounds, variants, func(_ int, v variant) (float64, error) {
 		ctx, stop := context.WithTimeout(ctx, 10*time.Minute)
 		defer stop()

@@ -31,11 +31,18 @@ func newTestbed() (*testbed, error) {
 	if address == "" {
 		return nil, errors.New("no Kafka runs: scripts/services start kafka4")
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(50), kgo.ProducerBatchMaxBytes(16<<10))
+	b := &testbed{address: address, prefix: fmt.Sprintf("bench-%016x-", rand.Uint64())}
+	client, err := b.newProducer(kgo.ProducerBatchMaxBytes(16 << 10))
 	if err != nil {
 		return nil, err
 	}
-	return &testbed{address: address, prefix: fmt.Sprintf("bench-%016x-", rand.Uint64()), client: client, admin: kadm.NewClient(client)}, nil
+	b.client = client
+	b.admin = kadm.NewClient(client)
+	return b, nil
+}
+
+func (b *testbed) newProducer(options ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(append(options, kgo.SeedBrokers(b.address), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(50))...)
 }
 
 func (b *testbed) newName() string {

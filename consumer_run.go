@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/batching"
 	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/partitioned"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
@@ -128,6 +129,9 @@ func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.Cancel
 		return wait.afterFailedOpen(err), errors.Join(err, session.Close(closeCtx))
 	}
 	s.policy = c.cfg.Policy.fitToBroker(s.caps)
+	if r, ok := session.(partitioned.Reserver); ok && suspectThreshold(s.policy) > 1 { // one undeserved crash is harmless
+		r.AllowReservations()
+	}
 	s.singleActive = newSingleActiveRules(c, s.caps)
 	began := time.Now()
 	err = s.serve(ctx, cancelHandlers)

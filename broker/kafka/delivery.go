@@ -149,7 +149,7 @@ func (d *delivery) beginSettlement(set broker.Settlement, done func(error)) (pub
 	case d.partition.kind == holdTopic:
 		return true, nil
 	default:
-		d.acknowledge(commitWaiter{done: done})
+		d.acknowledge(commitWaiter{done: done, lingers: d.mayLinger()})
 	}
 	return false, nil
 }

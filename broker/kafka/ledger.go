@@ -19,12 +19,15 @@ import (
 //	for each run of open records with consecutive offsets and the same state:
 //	    the settled offsets before it;  state*2, plus 1 if a length follows;  the length
 //	the settled offsets after the last run
+//	if offsets are reserved: their number*2 + 1;  0;  0. Older releases read that as an empty run
 //	CRC-32 of the committed offset and all of the above
 //
 // The checksum covers the offset because some tools move an offset and keep its metadata.
 type ledger struct {
 	next int64
 	open []openRecord // by offset
+
+	reserved int // that many offsets from next on count one delivery, and need not exist yet
 }
 
 // openRecord is a record that is not settled, although later ones may be.
@@ -42,6 +45,9 @@ const (
 
 	// maxOpenRecords is more than maxMetadata can list one by one. It bounds what a run's length can allocate.
 	maxOpenRecords = 4096
+
+	// maxLedgerEnd is the most bytes after the last run: nine for the settled offsets, and four for a reservation.
+	maxLedgerEnd = 13
 )
 
 func (o openRecord) state() uint64 {
@@ -61,7 +67,7 @@ func varintSize(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
 
 // ledgerRoom is how many bytes the open records may take in metadata of that length.
 func ledgerRoom(metadataLimit int) int {
-	return base64.RawStdEncoding.DecodedLen(metadataLimit-len(ledgerPrefix)) - binary.MaxVarintLen64 - crc32.Size
+	return base64.RawStdEncoding.DecodedLen(metadataLimit-len(ledgerPrefix)) - maxLedgerEnd - crc32.Size
 }
 
 // find returns the open record at offset.
@@ -106,14 +112,19 @@ func (l ledger) encode(limit int) (offset int64, metadata string) {
 		}
 		if len(longer) > ledgerRoom(limit) {
 			next = first.offset
+			l.reserved = 0
 			break
 		}
 		data, at, rest = longer, first.offset+int64(n), rest[n:]
 	}
-	if len(data) == 0 {
+	if len(data) == 0 && l.reserved == 0 {
 		return offset, ""
 	}
-	return offset, sealLedger(offset, binary.AppendUvarint(data, uint64(next-at)))
+	data = binary.AppendUvarint(data, uint64(next-at))
+	if l.reserved > 0 {
+		data = append(binary.AppendUvarint(data, uint64(2*l.reserved+1)), 0, 0)
+	}
+	return offset, sealLedger(offset, data)
 }
 
 func sealLedger(offset int64, data []byte) string {
@@ -154,6 +165,9 @@ func parseLedger(offset int64, data []byte) (l ledger, ok bool) {
 		}
 		if length > min(int64(maxOpenRecords-len(l.open)), math.MaxInt64-l.next) {
 			return l, false
+		}
+		if length == 0 {
+			l.reserved = int(min(tag/2, maxOpenRecords))
 		}
 		for range length {
 			l.open = append(l.open, openRecord{offset: l.next, deliveries: int(max(tag/2-1, 0)), delivered: tag/2 > 0})

@@ -30,11 +30,29 @@ func TestLedger_keeps_its_stored_form(t *testing.T) {
 	}
 }
 
+func TestReservation_counts_one_delivery_however_many_members_die(t *testing.T) {
+	p := newPartition(partitionID{}, foreignTopic, ledger{next: 10})
+	p.reserve(2)
+	if _, metadata := p.snapshot().encode(maxMetadata); metadata != sealLedger(10, []byte{0, 5, 0, 0}) {
+		t.Errorf("stored as %q, which is not an empty run", metadata)
+	}
+	for range 3 {
+		p = readPartition(decodeLedger(p.snapshot().encode(maxMetadata)), []*kgo.Record{{Offset: 10}, {Offset: 11}, {Offset: 12}})
+		p.reserve(0)
+	}
+	for i, want := range []int{1, 1, 0} {
+		if e := p.waiting[i]; e.deliveries != want || p.hasReserved(e) {
+			t.Errorf("offset %d has %d deliveries, want %d; it may start without a commit: %v", e.offset, e.deliveries, want, p.hasReserved(e))
+		}
+	}
+}
+
 func FuzzLedger(f *testing.F) {
 	f.Add(int64(100), []byte{0, 5, 2, 1, 0, 7}, uint16(4000))
 	f.Add(int64(math.MaxInt64-1), []byte{0, 5, 100, 0}, uint16(0))
 	f.Add(int64(0), []byte{0, 1, 0xff, 0xff, 0xff, 0x7f, 0}, uint16(0))
 	f.Add(int64(7), append([]byte{0, 4}, slices.Repeat([]byte{2}, 101)...), uint16(0))
+	f.Add(int64(100), []byte{0, 4, 3, 33, 0, 0}, uint16(0))
 	f.Add(int64(-1), []byte("kgo-member"), uint16(0))
 	f.Fuzz(func(t *testing.T, offset int64, data []byte, extra uint16) {
 		for _, metadata := range []string{string(data), sealLedger(offset, data)} { // no fuzzer guesses a checksum

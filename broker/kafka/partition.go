@@ -52,6 +52,8 @@ type partition struct {
 	bytes    int      // of waiting
 	minDelay time.Duration
 
+	reservation reservation
+
 	paused   bool // its buffer is full
 	revoking bool
 	removals holdRemovals
@@ -63,6 +65,7 @@ func newPartition(id partitionID, kind topicKind, l ledger) *partition {
 		p.open = append(p.open, &entry{openRecord: o})
 	}
 	p.expected = slices.Clone(p.open)
+	p.reservation.inherited = l.next + int64(l.reserved)
 	return p
 }
 
@@ -85,6 +88,8 @@ func (p *partition) add(raw *kgo.Record, key string, now time.Time) {
 		e, p.expected = p.expected[0], p.expected[1:]
 	case raw.Offset < p.next:
 		return
+	case raw.Offset < p.reservation.inherited:
+		e = &entry{openRecord: openRecord{offset: raw.Offset, deliveries: 1, delivered: true}}
 	default:
 		e = &entry{openRecord: openRecord{offset: raw.Offset}}
 	}
@@ -153,12 +158,15 @@ func (p *partition) claim(n, room int, choose func(*entry) choice) (claimed []*e
 	var skipped []*entry
 	passed := 0
 	for i, e := range p.waiting {
+		if len(claimed) == n {
+			break
+		}
 		if e.offset >= p.next {
 			if used, previous = used+e.maxSize(previous), e.offset; used > room {
 				break
 			}
 		}
-		if c := choose(e); c == stop || len(claimed) == n {
+		if c := choose(e); c == stop {
 			break
 		} else if c == take {
 			skipped, claimed, passed = append(skipped, p.waiting[passed:i]...), append(claimed, e), i+1
@@ -206,6 +214,7 @@ func (p *partition) snapshot() ledger {
 	for i, e := range p.open {
 		l.open[i] = e.openRecord
 	}
+	l.reserved = int(max(p.reservation.inherited, p.reservation.wanted, p.next) - p.next)
 	return l
 }
 
@@ -217,4 +226,5 @@ func (p *partition) rewind(offset int64) {
 	p.open, p.expected = slices.DeleteFunc(p.open, later), nil
 	p.next, p.read, p.changed = min(p.next, offset), offset, true
 	p.commit, p.removals = min(p.commit, offset), holdRemovals{}
+	p.reservation = reservation{}
 }

@@ -5,6 +5,7 @@ package kafka
 //	read      session_fetch.go    into its partition's buffer
 //	claim     session_claim.go    its ledger counts a delivery
 //	commit    session_commit.go   one commit at a time carries all claims and settlements
+//	          session_reserve.go  under steady traffic, a delivery is committed before its record arrives
 //	receive   this file           once no other record of its key is open
 //	settle    delivery.go         a copy first (copy.go), and then the next commit
 //
@@ -45,6 +46,7 @@ type session struct {
 	goroutines sync.WaitGroup
 	finished   chan struct{} // closed when they have ended
 	fetchNow   signal
+	fetchSizer fetchSizer
 
 	client  *kgo.Client // set by the first Consume, before any goroutine starts
 	member  *groupMember
@@ -59,11 +61,14 @@ type session struct {
 	err     error
 
 	assigned assignment
+	reserver reserver
 
 	prefetch     int  // 0 while paused
 	flow         int  // counts the calls of Consume
 	prefetchUsed int  // by the deliveries of this flow
 	backlogged   bool // the last claim filled the prefetch, and left records for many more
+	starved      bool // the last claim could not fill the prefetch
+	spreadKeys   bool // records of few keys would fill the prefetch, and leave handlers idle
 
 	deliveries deliverySet          // from their claim until they are acknowledged or given back
 	claimed    []*delivery          // wait for their commit
@@ -142,6 +147,9 @@ func (s *session) Pause(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.prefetch = 0
+	if s.reserver.active {
+		s.commits.within(0)
+	}
 	s.broadcast()
 	return s.err
 }
@@ -175,6 +183,7 @@ func (s *session) nextRunnable() *delivery {
 	}
 	if i < 0 {
 		if len(s.unread) > 0 {
+			s.spreadKeys = s.spreadKeys || s.keys[s.unread[0].entry.key].state == stateStarted
 			s.commits.scheduleForBlocked()
 		}
 		return nil

@@ -15,32 +15,73 @@ const (
 	slowKeyAfter = 250 * time.Millisecond
 )
 
-// claim fills the prefetch from the partitions, in turn.
+// claim fills the prefetch.
 func (s *session) claim(now time.Time) {
 	s.passSlowKeys(now)
+	choose := func(p *partition, e *entry) choice { return s.choose(p, e, now) }
+	if s.spreadKeys && s.prefetchUsed < s.prefetch {
+		s.spreadKeys = s.claimAcrossKeys(choose)
+	}
+	s.claimInTurn(choose)
+	s.starved = s.prefetchUsed < s.prefetch
+	was := s.backlogged
+	s.backlogged = s.prefetch > 0 && !s.starved && s.hasReadAhead()
+	if was && !s.backlogged {
+		s.fetchNow.raise()
+		s.copies.hurry()
+	}
+}
+
+// claimAcrossKeys claims only a few records of each key, and reports whether it has passed any.
+func (s *session) claimAcrossKeys(choose func(*partition, *entry) choice) (passed bool) {
+	open := make(map[string]int, len(s.deliveries))
+	for _, d := range s.deliveries {
+		open[d.entry.key]++
+	}
+	for _, perKey := range []int{2, 8} { // one runs, and the next is ready; more if the keys are few
+		s.claimInTurn(func(p *partition, e *entry) choice {
+			if c := choose(p, e); c != take || e.key == "" {
+				return c
+			}
+			if open[e.key] >= perKey {
+				passed = true
+				return skip
+			}
+			open[e.key]++
+			return take
+		})
+	}
+	return passed
+}
+
+// claimInTurn takes a share from each partition, until the prefetch is full or choose takes no more.
+func (s *session) claimInTurn(choose func(*partition, *entry) choice) {
 	ready := 0
 	for _, p := range s.assigned.partitions {
 		ready += min(len(p.waiting), 1)
 	}
 	share := max(minShare, s.prefetch/max(ready, 1))
+	room := ledgerRoom(s.commits.metadataLimit)
 	for idle := 0; idle < len(s.assigned.partitions) && s.prefetchUsed < s.prefetch; idle++ {
 		s.assigned.turn %= len(s.assigned.partitions)
 		p := s.assigned.partitions[s.assigned.turn]
 		s.assigned.turn++
-		choose := func(e *entry) choice { return s.choose(p, e, now) }
-		for _, e := range p.claim(min(share, s.prefetch-s.prefetchUsed), ledgerRoom(s.commits.metadataLimit), choose) {
-			d := &delivery{session: s, partition: p, entry: e, raw: e.raw, counted: e.openRecord, flow: s.flow}
-			s.deliveries.add(d)
-			s.claimed = append(s.claimed, d)
-			s.prefetchUsed++
+		entries := p.claim(min(share, s.prefetch-s.prefetchUsed), room, func(e *entry) choice { return choose(p, e) })
+		for _, e := range entries {
+			s.claimed = append(s.claimed, s.newDelivery(p, e))
+		}
+		if len(entries) == share { // it may have more
 			idle = -1
 		}
 	}
-	was := s.backlogged
-	if s.backlogged = s.prefetch > 0 && s.prefetchUsed >= s.prefetch && s.hasReadAhead(); was && !s.backlogged {
-		s.fetchNow.raise()
-		s.copies.hurry()
-	}
+}
+
+// newDelivery gives a claimed record its slot of the prefetch.
+func (s *session) newDelivery(p *partition, e *entry) *delivery {
+	d := &delivery{session: s, partition: p, entry: e, raw: e.raw, counted: e.openRecord, flow: s.flow}
+	s.deliveries.add(d)
+	s.prefetchUsed++
+	return d
 }
 
 func (s *session) choose(p *partition, e *entry, now time.Time) choice {

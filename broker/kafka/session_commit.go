@@ -52,6 +52,7 @@ type committer struct {
 type commitWaiter struct {
 	done       func(error)
 	copied     bool
+	lingers    bool // nothing waits for it
 	unanswered bool // a commit that carried it may have arrived
 }
 
@@ -100,6 +101,8 @@ func (c *committer) scheduleForBlocked() {
 		s.copies.hurry() // a key is taken until its copy is stored
 	}
 	switch {
+	case s.reserver.active: // there are none
+		c.within(reserveLinger)
 	case 2*len(c.waiters) >= s.prefetch:
 		c.within(0)
 	case len(c.waiters) > 0, s.keys[s.unread[0].entry.key].slowAt.IsZero():
@@ -110,7 +113,11 @@ func (c *committer) scheduleForBlocked() {
 // afterCommit calls w.done when the ledgers, as they are now, are committed. The lock is held, and the session has not ended.
 func (c *committer) afterCommit(w commitWaiter) {
 	c.waiters = append(c.waiters, w)
-	c.schedule()
+	if w.lingers {
+		c.within(reserveLinger)
+	} else {
+		c.schedule()
+	}
 }
 
 // run commits until the session ends, and once more for the records that this gives back. ctx lasts a little longer
@@ -256,12 +263,16 @@ func (c *committer) begin() (commitRound, error) {
 	c.wakeBy(now.Add(s.broker.conf.SessionTimeout / 4))
 	c.begun++
 	s.claim(now)
+	for _, p := range s.assigned.partitions {
+		p.advance()
+	}
+	s.reserve(now)
+	s.throttle()
 	round := commitRound{now, req, map[*partition]int64{}, slices.Clone(s.claimed), c.waiters}
 	c.waiters = make([]commitWaiter, 0, len(round.claimed))
 	renew := s.member.validUntil.Sub(now) < s.broker.conf.SessionTimeout*2/3 // an accepted commit proves the membership
 	for i, p := range s.assigned.partitions {
-		s.throttle(p)
-		if p.advance(); p.changed || renew && i == 0 {
+		if p.changed || renew && i == 0 {
 			offset, metadata := p.snapshot().encode(c.metadataLimit)
 			round.offsets[p], p.changed = offset, false
 			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.topic {
@@ -322,6 +333,7 @@ func (c *committer) confirm(round commitRound, n int) {
 	defer s.mu.Unlock()
 	for p, offset := range round.offsets {
 		p.commit, s.member.validUntil = offset, round.began.Add(s.broker.conf.SessionTimeout)
+		p.reservation.usable = p.reservation.wanted
 	}
 	if n = min(n, len(s.claimed)); n > 0 {
 		s.unread = append(s.unread, s.claimed[:n]...)
@@ -340,6 +352,10 @@ func (c *committer) finish(round commitRound) {
 	c.restUntil = time.Now().Add(min(max(time.Since(round.began), shortLinger), longLinger))
 	c.confirmed = c.begun
 	s.settling -= len(round.waiters)
+	now := time.Now()
+	for _, p := range s.assigned.partitions {
+		s.claimReserved(p, now)
+	}
 	s.broadcast()
 }
 

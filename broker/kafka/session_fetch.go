@@ -18,7 +18,8 @@ const (
 	sourceBuffer = 32 << 20
 	copyBuffer   = 4 << 20
 
-	maxFetchBytes = 8 << 20
+	// One batch can be larger than a partition's share. Above this sum, the source is fetched only if the handlers lack work.
+	maxSourceBuffer = sourceBuffer * 3 / 2
 
 	// While the handlers are busy and readAhead prefetches are buffered, a session fetches only once in fetchInterval.
 	readAhead     = 16
@@ -37,9 +38,17 @@ func (s *session) fetchLoop() {
 				s.onFetchError(f)
 			}
 		})
+		s.limitFetches()
 		s.client.AllowRebalance()
 		s.awaitDemand()
 	}
+}
+
+func (s *session) limitFetches() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.client.UpdateFetchMaxBytes(s.fetchSizer.limits(s.sourceShare()))
+	s.throttle()
 }
 
 // awaitDemand keeps the buffers of fast handlers below their limit: they could run dry before a paused partition is fetched
@@ -110,8 +119,15 @@ func (s *session) buffer(f kgo.FetchTopicPartition) (problem string) {
 	if p.kind == holdTopic {
 		p.applyRemovals(f.Records)
 	}
-	s.throttle(p)
-	s.commits.schedule()
+	if p.kind == foreignTopic {
+		s.noteArrival(p, len(f.Records), f.HighWatermark, now)
+		s.claimReserved(p, now)
+	}
+	if s.reserver.active && len(p.waiting) == 0 {
+		s.commits.within(reserveLinger)
+	} else {
+		s.commits.schedule()
+	}
 	return problem
 }
 
@@ -129,13 +145,25 @@ func (s *session) orderKey(r *kgo.Record, kind topicKind) string {
 }
 
 // throttle keeps memory flat, however many records wait. The lock is held.
-func (s *session) throttle(p *partition) {
-	limit := copyBuffer
-	if p.kind == foreignTopic {
-		limit = sourceBuffer / s.assigned.sourcePartitions
+func (s *session) throttle() {
+	buffered := 0
+	for _, p := range s.assigned.partitions {
+		if p.kind == foreignTopic {
+			buffered += p.bytes
+		}
 	}
-	s.setPaused(p, p.bytes > limit || p.paused && p.bytes > limit/2)
+	full := buffered > maxSourceBuffer && !s.starved
+	for _, p := range s.assigned.partitions {
+		limit := copyBuffer
+		if p.kind == foreignTopic {
+			limit = s.sourceShare()
+		}
+		s.setPaused(p, p.bytes > limit || p.paused && p.bytes > limit/2 || full && p.kind == foreignTopic)
+	}
 }
+
+// sourceShare is the buffer of one source partition. The lock is held.
+func (s *session) sourceShare() int { return sourceBuffer / max(s.assigned.sourcePartitions, 1) }
 
 func (s *session) setPaused(p *partition, paused bool) {
 	if p.paused == paused {

@@ -22,8 +22,8 @@ func (s *session) join() error {
 	ctx, cancel := wait.GracePeriod(s.ctx, leaveTimeout)
 	options := append(balancerOptions(conf.Assignor),
 		kgo.WithContext(ctx), kgo.ConsumerGroup(s.topology.group), kgo.ConsumeTopics(s.topology.consumed()...),
-		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.KeepControlRecords(), kgo.WithHooks(&s.commits.lostAnswer),
-		kgo.FetchMaxWait(fetchWait), kgo.FetchMaxBytes(maxFetchBytes),
+		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.KeepControlRecords(), kgo.WithHooks(&s.commits.lostAnswer, &s.fetchSizer),
+		kgo.FetchMaxWait(fetchWait), kgo.FetchMaxBytes(firstFetchBytes), kgo.FetchMaxPartitionBytes(firstFetchPartitionBytes),
 		kgo.SessionTimeout(conf.SessionTimeout), kgo.RebalanceTimeout(conf.RevokeTimeout+conf.CallTimeout),
 		kgo.HeartbeatInterval(min(conf.SessionTimeout/10, 500*time.Millisecond)), // a member hears of a rebalance by its heartbeat
 		kgo.OnPartitionsAssigned(s.member.onAssigned), kgo.OnOffsetsFetched(s.member.onOffsetsFetched), kgo.AdjustFetchOffsetsFn(s.member.fetchOffsets),

@@ -19,7 +19,7 @@ const (
 	copyBuffer   = 4 << 20
 
 	// One batch can be larger than a partition's share. Above this sum, the source is fetched only if the handlers lack work.
-	maxSourceBuffer = sourceBuffer * 3 / 2
+	maxSourceBuffer = sourceBuffer * 3 / 4
 
 	// While the handlers are busy and readAhead prefetches are buffered, a session fetches only once in fetchInterval.
 	readAhead     = 16
@@ -162,8 +162,14 @@ func (s *session) throttle() {
 	}
 }
 
-// sourceShare is the buffer of one source partition. The lock is held.
-func (s *session) sourceShare() int { return sourceBuffer / max(s.assigned.sourcePartitions, 1) }
+// sourceShare is the buffer of one source partition. Its second half is only for passing a slow key. The lock is held.
+func (s *session) sourceShare() int {
+	share := sourceBuffer / max(s.assigned.sourcePartitions, 1)
+	if s.starved {
+		return share
+	}
+	return share / 2
+}
 
 func (s *session) setPaused(p *partition, paused bool) {
 	if p.paused == paused {

@@ -203,7 +203,10 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 		return nil, err
 	}
 	edited := content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)
-	after, _ := status.Policy.Hide.Apply(&broker.Stored{Message: edited})
+	changed := *m.Stored
+	changed.Message = edited
+	before := withoutHidden(status, m.Stored, edited).Stored()
+	after := withoutHidden(status, &changed, m.Stored.Message).Stored()
 	if p.Kind == failures.Answer {
 		return msgdiff.All(&broker.Stored{Message: &broker.Message{}}, triage.Edit{Body: after.Message.Body}), nil
 	}
@@ -211,7 +214,7 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 	if p.Edit.Key != "" {
 		lines = []string{"- key: " + triage.Origin(m.Stored).Key, "+ key: " + p.Edit.Key}
 	}
-	for _, line := range msgdiff.All(m.redacted, triage.Edit{Body: after.Message.Body, Headers: after.Message.Headers}) {
+	for _, line := range msgdiff.All(before, triage.Edit{Body: after.Message.Body, Headers: after.Message.Headers}) {
 		lines = append(lines, strings.ReplaceAll(line, "\n", `\n`)) // a line break in a header must not pass for another change
 	}
 	if !status.Policy.Hide.Same(m.Stored.Message, edited) {

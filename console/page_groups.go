@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/columns"
 	"github.com/holdfast-mq/holdfast/internal/timetext"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // advisedGroup is a group with what to do about it.
@@ -81,7 +80,7 @@ func showGroup(rc *requestContext) (page groupPage, err error) {
 	if page.Group, err = rc.scoped.Groups.Get(rc.ctx, rc.r.PathValue("group")); err != nil {
 		return page, err
 	}
-	s, _, err := rc.loadSnapshot()
+	s, status, err := rc.loadSnapshot()
 	if err != nil {
 		return page, err
 	}
@@ -105,7 +104,7 @@ func showGroup(rc *requestContext) (page groupPage, err error) {
 	if page.List, err = rc.listMessages(own); err != nil {
 		return page, err
 	}
-	page.Example = rc.exampleError(page.List.Messages)
+	page.Example = rc.exampleError(page.List.Messages, &status)
 	if page.May && page.List.May && len(page.List.Messages) > 0 {
 		page.Common, err = rc.commonValues(&page.List)
 	}
@@ -113,14 +112,14 @@ func showGroup(rc *requestContext) (page groupPage, err error) {
 }
 
 // exampleError skips large messages, because the page is fetched again and again.
-func (rc *requestContext) exampleError(among []failures.Summary) string {
+func (rc *requestContext) exampleError(among []failures.Summary, status *failures.Status) string {
 	for _, small := range among {
 		if small.Size <= failures.MaxEdit {
-			m, err := rc.scoped.Messages.Get(rc.ctx, small.Number)
+			m, err := rc.loadMessage(small.Number, status)
 			if err != nil {
 				break
 			}
-			return triage.Failure(m.Stored)
+			return m.failure
 		}
 	}
 	return ""

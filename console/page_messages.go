@@ -18,7 +18,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/masked"
 	"github.com/holdfast-mq/holdfast/internal/msgdiff"
+	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -213,6 +215,14 @@ type loadedMessage struct {
 	failures.Message
 	redacted *broker.Stored
 	hidden   []string
+
+	entry   triage.Entry // of redacted
+	failure string
+}
+
+// withoutHidden applies the store's rules.
+func withoutHidden(status *failures.Status, m *broker.Stored, versions ...*broker.Message) *masked.Message {
+	return masked.Of(redact.New(status.Policy.Hide.Headers, status.Policy.Hide.Fields), m, versions...)
 }
 
 // bodyRedacted reports whether the body is shown without some of its values.
@@ -222,7 +232,11 @@ func (m *loadedMessage) bodyRedacted() bool {
 
 func (rc *requestContext) loadMessage(number int64, status *failures.Status) (m loadedMessage, err error) {
 	if m.Message, err = rc.scoped.Messages.Get(rc.ctx, number); err == nil {
-		m.redacted, m.hidden = status.Policy.Hide.Apply(m.Stored)
+		shown := withoutHidden(status, m.Stored)
+		m.redacted = shown.Stored()
+		m.hidden = shown.Hidden
+		m.entry = shown.Entry(triage.NewEntry(m.Stored, triage.Detail{}))
+		m.failure = shown.Failure()
 	}
 	return m, err
 }
@@ -253,6 +267,8 @@ func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error 
 		return err
 	}
 	m.redacted = m.Stored
+	m.entry = triage.NewEntry(m.Stored, triage.Detail{})
+	m.failure = triage.Failure(m.Stored)
 	return nil
 }
 
@@ -276,7 +292,7 @@ func (rc *requestContext) buildMessagePage(prepare func(*loadedMessage) error) (
 	if err != nil {
 		return page, err
 	}
-	page = messagePage{Message: m.Message, Record: triage.NewEntry(m.Stored, triage.Detail{}), Failure: fingerprint.Shorten(triage.Failure(m.Stored), maxShownBytes)}
+	page = messagePage{Message: m.Message, Record: m.entry, Failure: fingerprint.Shorten(m.failure, maxShownBytes)}
 	if page.Record.DeletedBy = ""; rc.canOperate(m.Queue) {
 		page.Payload = payloadOf(&m, rc.boolParam("raw"))
 	}
@@ -346,9 +362,12 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 	status, err := rc.scoped.Status(rc.ctx)
 	return rc.streamJSONLines("messages.jsonl", func(write func(any) error) error {
 		return rc.scoped.Messages.Export(rc.ctx, rc.filter(), rc.act(), func(m *broker.Stored) error {
-			shown, hidden := status.Policy.Hide.Apply(m)
-			line, payload := triage.NewEntry(m, triage.Detail{}), triage.NewEntry(shown, triage.Detail{Headers: true, Body: true})
-			if line.Headers, line.Body = payload.Headers, payload.Body; len(hidden) > 0 {
+			shown := withoutHidden(&status, m)
+			line := shown.Entry(triage.NewEntry(m, triage.Detail{}))
+			payload := triage.NewEntry(shown.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})
+			line.Headers = payload.Headers
+			line.Body = payload.Body
+			if len(shown.Hidden) > 0 {
 				line.Type = "message_without_hidden_values" // so that holdfast import does not publish the masks
 			}
 			return write(line)

@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
-	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/topology"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -153,6 +152,7 @@ func (p *queuePoller) poll(failing map[queueKey]bool) {
 	if mayBrowse {
 		defer p.holdQueueMu.Unlock()
 	}
+	errorLine := p.errorLines(ctx)
 	var polls sync.WaitGroup
 	var mu sync.Mutex
 	seen := map[queueKey]queueStatus{}
@@ -163,7 +163,7 @@ func (p *queuePoller) poll(failing map[queueKey]bool) {
 				semaphore <- struct{}{}
 				q := b.pollQueue(ctx, name)
 				if i < len(b.Queues) && q.Trouble == "" {
-					q.Hold = b.pollHoldQueue(ctx, b.Driver.HoldPlace(name), mayBrowse)
+					q.Hold = b.pollHoldQueue(ctx, b.Driver.HoldPlace(name), mayBrowse, errorLine)
 				}
 				q.AnsweredAt = time.Now()
 				<-semaphore
@@ -181,6 +181,18 @@ func (p *queuePoller) poll(failing map[queueKey]bool) {
 		p.staleRefreshes++
 	}
 	p.latest, p.running = seen, nil
+}
+
+// errorLines asks for the store's rules only if a message is held. Without them it gives no error.
+func (p *queuePoller) errorLines(ctx context.Context) func(*broker.Stored) string {
+	loadStatus := sync.OnceValues(func() (failures.Status, error) { return p.store.Status(ctx) })
+	return func(m *broker.Stored) string {
+		status, err := loadStatus()
+		if err != nil {
+			return ""
+		}
+		return withoutHidden(&status, m).Line(triage.Failure(m))
+	}
 }
 
 // queuesToPoll returns the configured queues, and then others that have failures.
@@ -213,7 +225,7 @@ func (b *Broker) pollQueue(ctx context.Context, name string) queueStatus {
 }
 
 // pollHoldQueue browses one message, if that has no side effects.
-func (b *Broker) pollHoldQueue(ctx context.Context, queue string, mayBrowse bool) holdStatus {
+func (b *Broker) pollHoldQueue(ctx context.Context, queue string, mayBrowse bool, errorLine func(*broker.Stored) string) holdStatus {
 	depth, err := b.Driver.Depth(ctx, queue)
 	if err != nil || depth.Messages == 0 {
 		return holdStatus{}
@@ -222,7 +234,7 @@ func (b *Broker) pollHoldQueue(ctx context.Context, queue string, mayBrowse bool
 	if mayBrowse && h.Charge == "" {
 		_, _ = triage.List(ctx, b.Driver, triage.Place{Queue: queue}, triage.ListOptions{Look: 1}, func(m *broker.Stored) error { // the number has to do
 			if c := m.Capture; c != nil {
-				h.Error, h.Since, h.Lap, h.lapStartedAt = short(512, fingerprint.Line(triage.Failure(m))), heldSince(m), c.Lap, c.FailedAt
+				h.Error, h.Since, h.Lap, h.lapStartedAt = short(512, errorLine(m)), heldSince(m), c.Lap, c.FailedAt
 			}
 			return nil
 		})

@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/filter"
-	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -45,8 +44,7 @@ func (rc *requestContext) hasPastedText(number int64) (bool, error) {
 		return false, err
 	}
 	shown := m.redacted.Message
-	failure := triage.Failure(m.redacted)
-	texts := []string{failure, fingerprint.Line(failure), shown.ID, shown.CorrelationID, string(content.Decode(shown).Text)}
+	texts := []string{m.failure, m.Error, shown.ID, shown.CorrelationID, string(content.Decode(shown).Text)}
 	for _, value := range shown.Headers {
 		texts = append(texts, triage.Text(value))
 	}

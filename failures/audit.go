@@ -102,5 +102,10 @@ func queryEvents(t *tx, where string, args ...any) (all []Event) {
 			}
 			all = append(all, e)
 		})
+	for i, e := range all {
+		if e.Actor == systemAct.By {
+			all[i].Why = maskStopReason(t, e.Plan, e.Why)
+		}
+	}
 	return all
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/masked"
 	"github.com/holdfast-mq/holdfast/internal/redact"
 )
 
@@ -28,7 +29,7 @@ func readQuotes(t *tx, seqs []int64, erased bool) (quotes []groupQuote) {
 	for one := range slices.Chunk(seqs, 1) { // each may be large
 		for _, r := range parseMessages(loadMessages(t, one)) {
 			q, text := bySeq[r.seq], strings.ToLower(r.errorText)
-			q.words = hiddenWords(rules, r.storedMessage)
+			q.words = masked.Of(rules, r.Stored).Quoted(r.errorText)
 			if erased {
 				addValueWords(rules, q.words, content.Decode(r.Message))
 			}
@@ -94,9 +95,12 @@ func (g *groupRecord) uncountValues(values []fingerprint.Value) {
 }
 
 func (g *groupRecord) mask(words redact.Words) {
-	labels, text := (&Group{PartBy: g.PartBy}).cutPartLabels(g.Title)
-	masked := words.Mask(text)
-	g.Title, g.WholeTitle, g.Masked = labels+masked, words.Mask(g.WholeTitle), g.Masked || masked != text
+	labels, text := (&Group{PartBy: g.PartBy}).cutPartLabels(g.shownTitle())
+	title := labels + words.Mask(text)
+	g.Masked = g.Masked || title != g.Title
+	g.Title = title
+	g.WholeTitle = words.Mask(g.WholeTitle)
+	g.Shown = maskedTitle{}
 	for _, b := range g.Blanks {
 		maps.DeleteFunc(b.Values, func(value string, _ int64) bool { return words.Mask(value) != value })
 	}

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/masked"
 	"github.com/holdfast-mq/holdfast/internal/redact"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // headline fills each # of the title for which several failures have had one and the same value.
@@ -29,14 +29,19 @@ func (g *Group) headline() string {
 	return fingerprint.Fill(g.Title, values)
 }
 
-// maskTitles masks the hidden values that titles quote. It does so on reading, so a new rule acts at once and changes
-// no id. Pages are fetched again and again, so it reads one small message of each group.
+// maskTitles adds to [maskGroups], so that a new rule acts at once. Pages are fetched again and again, so it reads one
+// small message of each group.
 func maskTitles(t *tx, groups []Group) {
 	if len(groups) == 0 {
 		return
 	}
 	hide := loadPolicy(t).Hide
-	if len(hide.Headers)+len(hide.Fields) == 0 {
+	if t.mayBeUnmasked() {
+		for i := range groups {
+			groups[i].maskUnread(t, hide)
+		}
+	}
+	if !hide.hasRules() {
 		return
 	}
 	for i := range groups {
@@ -49,27 +54,13 @@ func maskTitles(t *tx, groups []Group) {
 	}
 }
 
-func hiddenWords(rules redact.Rules, sample ...storedMessage) redact.Words {
-	words := redact.Words{}
-	for _, m := range sample {
-		_, _, values := rules.Message(m.Message)
-		for name, value := range m.Message.Headers {
-			if text := triage.Text(value); rules.Header(name, value, text) {
-				values = append(values, text)
-			}
-		}
-		for _, value := range values {
-			rules.AddWords(words, value)
-		}
-	}
-	return words
-}
-
 func (g *Group) maskTitle(rules redact.Rules, sample []storedMessage) {
-	words := hiddenWords(rules, sample...)
-	for _, title := range []*string{&g.Title, &g.Headline} {
-		labels, text := g.cutPartLabels(*title)
-		*title = labels + words.Mask(text)
+	for _, m := range sample {
+		shown := masked.Of(rules, m.Stored)
+		for _, title := range []*string{&g.Title, &g.Headline} {
+			labels, text := g.cutPartLabels(*title)
+			*title = labels + shown.Mask(text)
+		}
 	}
 }
 
@@ -91,6 +82,7 @@ func notifiedTitle(t *tx, id string) string {
 	const compared = 20
 	found := []Group{{ID: id}}
 	describeGroups(t, found)
+	maskTitles(t, found)
 	g, rules := &found[0], loadPolicy(t).Hide.rules()
 	own := newestOfGroup(t, id, compared)
 	seqs := slices.Clone(own)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/redact"
 )
 
 // Groups lists groups, and keeps what people say about them.
@@ -145,6 +146,8 @@ type groupRecord struct {
 	Earlier  []string `json:",omitempty"` // the patterns that it was joined to before Root
 
 	Masked bool `json:",omitempty"` // Title has lost words of deleted messages, until the failure is back
+
+	Shown maskedTitle `json:",omitzero"`
 
 	Undated bool `json:",omitempty"`
 
@@ -331,7 +334,7 @@ func describeGroups(t *tx, groups []Group) {
 		sqlArgs{&bin, &at, &n}, func() { byBin[bin].Minutes[minutesShown-1-(minute-at)] += n })
 	for id, record := range groupsByID(t, ids) {
 		g := byID[id]
-		if g.Title, g.Notes, g.Split = record.Title, record.Notes, record.Split; !shared[id] { // the values may come from any queue
+		if g.Title, g.Notes, g.Split = record.shownTitle(), record.Notes, record.Split; !shared[id] { // the values may come from any queue
 			g.Blanks = record.Blanks
 		}
 		g.Headline, g.Hint = g.headline(), fingerprint.StockPageHint(record.unsplitTitle())
@@ -477,6 +480,8 @@ func (gs Groups) Split(ctx context.Context, id string, blank int, by Act) error 
 			return "", errorf(ErrInvalid, "group %s can be split at %d places, so not at number %d", g.ID, len(g.Blanks), blank)
 		case g.Split != 0 && g.Split != blank:
 			return "", errorf(ErrConflict, "group %s is already split at # number %d", g.ID, g.Split)
+		case g.Split == 0 && g.Blanks[blank-1].Values[redact.Mask] > 0:
+			return "", errorf(ErrConflict, "this # stands for hidden values: split the group at another one, or by a field")
 		case g.Blanks[blank-1].Many:
 			return "", errorf(ErrConflict, "this # stands for more than %d values, which are probably ids: search for one of them instead", maxValues)
 		}
@@ -494,10 +499,15 @@ func (gs Groups) regroup(ctx context.Context, id string) error {
 		return forEachBatch(ctx, gs.db, seqs, func(some []storedMessage) error {
 			parsed := parseMessages(some)
 			return gs.db.write(ctx, "splitting a group", func(t *tx) error {
+				rules := loadPolicy(t).Hide.rules()
+				for _, r := range parsed {
+					r.mask(rules)
+				}
 				for _, part := range groupsByID(t, regroupMessages(t, parsed)) {
 					part.SplitAt = t.now
 					part.save(t)
 				}
+				maskGroups(t, parsed, false)
 				return nil
 			})
 		})

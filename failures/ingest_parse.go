@@ -39,8 +39,8 @@ func (s *Store) Reread(ctx context.Context, by Act) error {
 }
 
 func startReread(t *tx, by Act) {
-	t.setCounter(counterReread, 0)
-	t.setCounter(counterRereadTo, t.counters[counterGrouped])
+	startReindex(t)
+	t.setCounter(counterKeepsGroups, 0)
 	by.audit(t, Event{Action: "reread started", Count: t.counters[counterGrouped] - t.counters[counterRemoved]})
 }
 
@@ -85,7 +85,9 @@ var postingsPool = sync.Pool{New: func() any { return new(searchindex.Postings) 
 func parseBatch(ctx context.Context, db database, cursor, end string, after int64) (b *parsedBatch, err error) {
 	var messages []storedMessage
 	var rules redact.Rules
+	var upgraded bool
 	err = db.read(ctx, "reading messages", func(t *tx) error {
+		upgraded = t.indexedByOlderRelease()
 		after = max(after, t.counters[cursor])
 		if seqs := seqRange(after, t.counters[end]); len(seqs) > 0 {
 			var rest []int64
@@ -96,6 +98,9 @@ func parseBatch(ctx context.Context, db database, cursor, end string, after int6
 		}
 		return nil
 	})
+	if err == nil && upgraded {
+		err = reindexAfterUpgrade(ctx, db)
+	}
 	if err != nil || b == nil {
 		return nil, err
 	}
@@ -116,11 +121,18 @@ func (b *parsedBatch) save(ctx context.Context, db database, cursor string) (sav
 		if saved = t.counters[cursor] == b.after && t.counters[counterHideChanges] == b.hideChanges; !saved {
 			return nil
 		}
-		if cursor == counterGrouped {
+		switch {
+		case cursor == counterGrouped:
 			groupMessages(t, b.messages)
-		} else {
+			if t.counters[counterIndexed] == b.after {
+				t.setCounter(counterIndexed, b.upTo)
+			}
+		case t.counters[counterKeepsGroups] == 1:
+			renewFacts(t, b.messages)
+		default:
 			regroupMessages(t, b.messages)
 		}
+		maskGroups(t, b.messages, cursor == counterReread)
 		saveSegment(t, indexSegment{first: b.after + 1, last: b.upTo, messages: int64(len(b.messages))}, b.pages)
 		t.setCounter(cursor, b.upTo)
 		return nil
@@ -137,6 +149,7 @@ type parsedMessage struct {
 	failedAt  time.Time // before its arrival, or equal to that if the message does not say
 
 	libraryID string
+	masked    maskedError // set by mask
 
 	keptInFormerGroup bool // group is that of former rules
 }
@@ -186,7 +199,7 @@ func insertFacts(t *tx, parsed []*parsedMessage) {
 		e := &r.entry
 		rows[i] = sqlArgs{
 			r.seq, microsOf(r.arrivedAt), microsOf(r.failedAt), microsOf(r.firstFailedAt()), e.Attempt, e.Size, r.maybeDuplicate,
-			sanitize(r.id(), maxLine), sanitize(r.messageType(), maxName), sanitize(e.Host, maxName), sanitize(e.Release, maxName), sanitize(fingerprint.Line(r.errorText), maxLine),
+			sanitize(r.id(), maxLine), sanitize(r.messageType(), maxName), sanitize(e.Host, maxName), sanitize(e.Release, maxName), r.masked.line,
 		}
 	}
 	t.Insert("facts", []string{"seq", "arrived_at", "failed_at", "first_failed_at", "attempts", "size", "twice", "id", "type", "host", "version", "error"}, rows)
@@ -214,13 +227,11 @@ func groupMessages(t *tx, parsed []*parsedMessage) {
 func regroupMessages(t *tx, parsed []*parsedMessage) (groups []string) {
 	bySeq, seqs := indexBySeq(parsed)
 	grouper, change, moved := newMessageGrouper(t, parsed), bucketCounts{}, map[int64][]int64{}
-	var there []*parsedMessage
 	states := loadStates(t, seqs)
 	grouper.keepFormerGroups(bySeq, states)
 	grouper.findPatterns(parsed)
 	for _, m := range states {
 		r := bySeq[m.seq]
-		there = append(there, r)
 		if b := grouper.binFor(r); b.id != m.bin {
 			grouper.add(b, r)
 			grouper.addToHistograms(m.bin, r, -1)
@@ -232,8 +243,7 @@ func regroupMessages(t *tx, parsed []*parsedMessage) (groups []string) {
 	for bin, seqs := range moved {
 		t.Exec(`UPDATE {states} SET bin = $1 WHERE seq = ANY($2)`, bin, seqs)
 	}
-	t.Exec(`DELETE FROM {facts} WHERE seq = ANY($1)`, seqs)
-	insertFacts(t, there)
+	renewFacts(t, parsed)
 	grouper.save()
 	change.apply(t)
 	for b := range grouper.dirtyBins {

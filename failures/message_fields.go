@@ -67,5 +67,5 @@ func (ms Messages) Sample(ctx context.Context, f Filter) (rows map[int64]map[str
 
 // fieldValues also returns the size of the decoded body.
 func (r *parsedMessage) fieldValues(rules redact.Rules) (columns.Row, int) {
-	return columns.Read(r.Message, &r.entry, rules)
+	return columns.Read(r.Stored, &r.entry, rules)
 }

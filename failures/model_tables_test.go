@@ -120,6 +120,7 @@ func (b *fakeTables) Each(statement string, args, into []any, row func()) {
 		found(1)
 	case has("FROM {plans}"):
 		found(b.record)
+	case has("SELECT seq, weight"): // without weights, all messages fit into a batch
 	case has("SELECT digest"):
 		b.eachDigest(found)
 	case has("FROM {states} WHERE seq = ANY($1)", "FROM {messages} WHERE seq = ANY($1)", "WHERE seq BETWEEN $1 AND $2 ORDER BY seq"):
@@ -130,7 +131,7 @@ func (b *fakeTables) Each(statement string, args, into []any, row func()) {
 				found(it.seq, it.failedAgainSeq, it.target, it.storedBytes, it.mark, it.note)
 			}
 		}
-	case has("FROM {settings}", "FROM {queues}", "FROM {places}", "SELECT arrived_at"):
+	case has("FROM {settings}", "FROM {edits}", "FROM {queues}", "FROM {places}", "SELECT arrived_at"):
 	default:
 		panic("the model does not know this query: " + statement)
 	}

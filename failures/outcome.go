@@ -110,7 +110,9 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 		seqs = append(seqs, seq)
 	}
 	moves, releases := map[State][]messageState{}, map[int]string{}
-	for _, it := range withStates(t, p.itemsAt(t, seqs)) {
+	items := withStates(t, p.itemsAt(t, seqs))
+	lines := p.errorLines(t, items, bySeq)
+	for _, it := range items {
 		if !p.mayHaveSent(it) {
 			continue
 		}
@@ -119,7 +121,7 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 		if to == "" || outcomePriority[to] < outcomePriority[it.message.state] {
 			continue
 		}
-		now := it.withOutcome(n)
+		now := it.withOutcome(n, lines[it.seq])
 		if p.updateItem(t, it.planItem, now); to != Done {
 			p.Trial.Error = now.note
 		}
@@ -135,6 +137,18 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 	for target, release := range releases {
 		updateQueueStatus(t, p.Targets[target], func(s *Sighting) { s.Release, s.ReleaseAt = release, t.now })
 	}
+}
+
+// errorLines returns the cause of each failed copy, without hidden values.
+func (p *planRecord) errorLines(t *tx, items []itemWithState, bySeq map[int64][]replayOutcome) map[int64]string {
+	lines := map[int64]string{}
+	for _, it := range items {
+		if n := highestPriorityOutcome(bySeq[it.seq], p.Targets[it.target].Queue); n.Error != "" {
+			lines[it.seq] = fingerprint.Line(n.Error)
+		}
+	}
+	maskNotes(t, p.ID, lines)
+	return lines
 }
 
 // mayHaveSent reports whether the plan has sent the message last, or may have. An outcome can arrive before the
@@ -157,14 +171,14 @@ func highestPriorityOutcome(all []replayOutcome, queue string) (best replayOutco
 // hasOutcome reports whether the note is certainly a consumer's error. With a mark, it may explain that instead.
 func (i planItem) hasOutcome() bool { return i.mark == "" && !oneOf(i.note, "", sentBeforeNote) }
 
-func (i planItem) withOutcome(n replayOutcome) planItem {
+func (i planItem) withOutcome(n replayOutcome, errorLine string) planItem {
 	if i.failedAgainSeq = cmp.Or(n.failedAgainSeq, i.failedAgainSeq); i.mark == InDoubt {
 		i.mark = ""
 	}
 	if n.Fate == broker.FateDiscard.String() {
-		return i.withMark(i.mark, "its consumer has dropped it: "+fingerprint.Line(n.Error))
+		return i.withMark(i.mark, "its consumer has dropped it: "+errorLine)
 	}
-	return i.withMark(i.mark, fingerprint.Line(n.Error))
+	return i.withMark(i.mark, errorLine)
 }
 
 // Sighting is the last polled status of a queue. A server polls it while a replay to it is ready or on trial.

@@ -227,6 +227,8 @@ func (p *planRecord) hasUnsettledItems() bool { return p.Reserved > p.Cursor }
 // public returns the plan as callers see it.
 func (p *planRecord) public(t *tx) Plan {
 	shown := p.Plan
+	shown.Trial.Error = maskTrialError(t, p.ID, p.Trial.Error)
+	shown.Note = maskStopReason(t, p.ID, p.Note)
 	if !t.bodies.hasPlan(p) {
 		shown.Filter = Filter(filter.MaskValues(string(p.Filter)))
 	}

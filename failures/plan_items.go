@@ -53,6 +53,7 @@ func describeItems(t *tx, where string, args ...any) (all []Item) {
 	t.Each(`SELECT i.plan_id, i.seq, coalesce(f.id, ''), coalesce(s.state, ''), coalesce(s.plan_id, 0), mark, note, again
 		FROM {items} i LEFT JOIN {states} s ON s.seq = i.seq LEFT JOIN {facts} f ON f.seq = i.seq WHERE `+where, args,
 		sqlArgs{&i.Plan, &i.Number, &i.ID, (*string)(&i.State), &i.ChangedBy, (*string)(&i.Mark), &i.Note, &i.Again}, func() { all = append(all, i) })
+	maskItems(t, all)
 	return all
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/masked"
 	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -21,24 +22,17 @@ type Hiding struct {
 
 func (h Hiding) rules() redact.Rules { return redact.New(h.Headers, h.Fields) }
 
+func (h Hiding) hasRules() bool { return len(h.Headers)+len(h.Fields) > 0 }
+
 func (h Hiding) equal(other Hiding) bool {
 	return slices.Equal(h.Headers, other.Headers) && slices.Equal(h.Fields, other.Fields)
 }
 
-// Apply returns a copy of m without its sensitive values, and the names of those. A body that had some is returned decoded.
+// Apply returns a copy of m without its sensitive values, and the names of those. Its errors lose them too.
+// A body that had some is returned decoded.
 func (h Hiding) Apply(m *broker.Stored) (shown *broker.Stored, hidden []string) {
-	rules, stored, message := h.rules(), *m, *m.Message
-	stored.Message, message.Headers = &message, maps.Clone(message.Headers)
-	body, hidden, _ := rules.Message(m.Message)
-	if len(hidden) > 0 {
-		message.Body = body.Text
-	}
-	for _, name := range slices.Sorted(maps.Keys(message.Headers)) {
-		if value := message.Headers[name]; rules.Header(name, value, triage.Text(value)) {
-			message.Headers[name], hidden = redact.Mask, append(hidden, "header "+name)
-		}
-	}
-	return &stored, hidden
+	view := masked.Of(h.rules(), m)
+	return view.Stored(), view.Hidden
 }
 
 // Same reports whether two messages have the same hidden values.

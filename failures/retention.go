@@ -93,7 +93,8 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 			t.setCounter(counterSparedTo, microsOf(t.now.Add(min(Warning, p.KeepWaiting))))
 		}
 		if !was.Hide.equal(p.Hide) {
-			if t.nextID(counterHideChanges); t.counters[counterGrouped] > 0 {
+			t.setCounter(counterIndexedHidings, t.nextID(counterHideChanges))
+			if t.counters[counterGrouped] > 0 {
 				startReread(t, by)
 			}
 		}

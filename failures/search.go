@@ -42,6 +42,9 @@ func newSearch(t *tx, f Filter) (*messageSearch, error) {
 	if err != nil {
 		return nil, err
 	}
+	if t.mayBeUnmasked() {
+		q.distrustIndex()
+	}
 	groups := map[string][]string{}
 	for c := range q.root.Conditions() {
 		if c.Is("group") {
@@ -177,7 +180,7 @@ func (s *messageSearch) candidates(t *tx, n int) []int64 {
 }
 
 func (s *messageSearch) filterByFacts(t *tx, seqs []int64) (matching []int64) {
-	for _, m := range s.summaries(t, seqs) {
+	for _, m := range s.storedSummaries(t, seqs) {
 		if m.ArrivedAt.Before(s.since) { // older messages have failed even earlier
 			s.cursor = 0
 		}
@@ -189,8 +192,8 @@ func (s *messageSearch) filterByFacts(t *tx, seqs []int64) (matching []int64) {
 	return matching
 }
 
-// summaries returns those of the messages that are in a matching bucket, newest first.
-func (s *messageSearch) summaries(t *tx, seqs []int64) (all []Summary) {
+// storedSummaries may have hidden values in their errors: see [messageSearch.summaries].
+func (s *messageSearch) storedSummaries(t *tx, seqs []int64) (all []Summary) {
 	var m Summary
 	var bin int64
 	t.Each(`SELECT s.seq, bin, state, plan_id, changed_at, arrived_at, failed_at, attempts, size, twice, id, type, host, version, error

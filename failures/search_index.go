@@ -29,8 +29,8 @@ var truncatedBodyTerm = searchindex.Field("body", "too long")
 // unreadableBodyTerm is the term of the messages whose bodies could not be decoded.
 var unreadableBodyTerm = searchindex.Field("body", "unreadable")
 
-// searchableTexts returns everything of a message that a search sees.
-func (r *parsedMessage) searchableTexts(body []byte, rules redact.Rules) []string {
+// searchableTexts returns everything of a message that a search sees. r is [parsedMessage.asShown].
+func (r *parsedMessage) searchableTexts(body []byte) []string {
 	m, e := r.Message, &r.entry
 	texts := []string{
 		broker.CutText(string(body[:min(len(body), Searched+utf8.UTFMax)]), Searched),
@@ -44,7 +44,7 @@ func (r *parsedMessage) searchableTexts(body []byte, rules redact.Rules) []strin
 		if r.Capture != nil && broker.CaptureField(name) {
 			continue
 		}
-		if text := triage.Text(v); !rules.Header(name, v, text) {
+		if text := triage.Text(v); text != redact.Mask {
 			texts = append(texts, text)
 		}
 	}
@@ -74,8 +74,9 @@ var indexedFields = map[string]func(*parsedMessage) []string{
 }
 
 func (r *parsedMessage) index(lists *searchindex.Postings, rules redact.Rules) {
-	body, _, _ := rules.Message(r.Message)
-	for _, text := range r.searchableTexts(body.Text, rules) {
+	shown := r.mask(rules)
+	body := shown.Body
+	for _, text := range r.asShown(shown).searchableTexts(body.Text) {
 		binary := !utf8.ValidString(text) && !mostlyText(text)
 		for term, length := range searchindex.Tokenize(text) {
 			if !binary || length >= minBinaryWordLength {

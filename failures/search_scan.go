@@ -3,7 +3,6 @@ package failures
 import (
 	"cmp"
 	"context"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/masked"
 	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/internal/searchindex"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -166,15 +166,13 @@ func (s *messageSearch) filterByContent(t *tx, seqs []int64) (matching []int64) 
 
 // visiblePart is all that a filter gets of a message, so no result depends on a hidden value.
 func (s *messageSearch) visiblePart(r *parsedMessage, b *namedBin, rules redact.Rules) *filter.Message {
-	body := sync.OnceValue(func() content.Body {
-		decoded, _, _ := rules.Message(r.Message)
-		return decoded
-	})
-	masked := sync.OnceValue(func() *parsedMessage { return r.withMaskedHeaders(rules) })
+	shown := sync.OnceValue(func() *masked.Message { return masked.Of(rules, r.Stored) })
+	body := func() content.Body { return shown().Body }
+	seen := sync.OnceValue(func() *parsedMessage { return r.asShown(shown()) })
 	return &filter.Message{
 		FailedAt: r.failedAt, Format: triage.Text,
-		Headers: func() any { return masked().Message.Headers },
-		Texts:   sync.OnceValue(func() []string { return masked().searchableTexts(body().Text, rules) }),
+		Headers: func() any { return shown().Headers },
+		Texts:   sync.OnceValue(func() []string { return seen().searchableTexts(body().Text) }),
 		Body:    body, Searched: Searched,
 		Field: func(c *filter.Node) bool {
 			switch {
@@ -183,28 +181,13 @@ func (s *messageSearch) visiblePart(r *parsedMessage, b *namedBin, rules redact.
 			case c.Is("number"):
 				return c.Value == strconv.FormatInt(r.seq, 10)
 			case c.Is("error"):
-				return c.Matches(masked().entry.Error, masked().entry.Cause, fingerprint.RewordedLine(masked().entry.Error))
+				return c.Matches(seen().entry.Error, seen().entry.Cause, fingerprint.RewordedLine(seen().entry.Error))
 			case c.Is("replay"):
-				return c.Matches(masked().entry.ReplayID)
+				return c.Matches(seen().entry.ReplayID)
 			case c.Is("id") && c.Wild(): // not their first characters, which would match *42
-				return c.Matches(masked().libraryID, masked().entry.ID, r.entry.MessageID)
+				return c.Matches(seen().libraryID, seen().entry.ID, r.entry.MessageID)
 			}
-			return c.Matches(indexedFields[c.Name](masked())...)
+			return c.Matches(indexedFields[c.Name](seen())...)
 		},
 	}
-}
-
-// withMaskedHeaders reads the message again if it has hidden headers, because its error may come from one of them.
-func (r *parsedMessage) withMaskedHeaders(rules redact.Rules) *parsedMessage {
-	m, stored, message, hidden := r.storedMessage, *r.Stored, *r.Message, false
-	m.Stored, stored.Message, message.Headers = &stored, &message, maps.Clone(message.Headers)
-	for name, v := range message.Headers {
-		if rules.Header(name, v, triage.Text(v)) {
-			message.Headers[name], hidden = redact.Mask, true
-		}
-	}
-	if !hidden {
-		return r
-	}
-	return parseMessages([]storedMessage{m})[0]
 }

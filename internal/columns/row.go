@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/masked"
 	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -16,23 +17,19 @@ import (
 const MaxBody = 256 << 10
 
 // Read returns the fields of a message, with hidden values masked, and the size of its decoded body.
-func Read(m *broker.Message, e *triage.Entry, rules redact.Rules) (Row, int) {
-	body, _, hidden := rules.Message(m)
+func Read(stored *broker.Stored, e *triage.Entry, rules redact.Rules) (Row, int) {
+	m := stored.Message
+	shown := masked.Of(rules, stored)
+	body := shown.Body
 	row, size := Row{"body": Unread}, len(body.Text)
 	if size <= MaxBody && utf8.Valid(body.Text) {
 		tree, _ := body.Tree() // a list shows what there is
 		row = Flatten(tree)
 		row["body"] = string(body.Text)
 	}
-	for _, value := range hidden {
-		size += len(value)
-	}
-	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
-		text := triage.Text(m.Headers[name])
-		if rules.Header(name, m.Headers[name], text) {
-			text = redact.Mask
-		}
-		row["header."+strings.ToLower(name)] = text
+	size += shown.HiddenBytes
+	for _, name := range slices.Sorted(maps.Keys(shown.Headers)) {
+		row["header."+strings.ToLower(name)] = triage.Text(shown.Headers[name])
 	}
 	for name, value := range map[string]string{
 		"type": cmp.Or(e.Task, e.MessageType), "key": m.Origin.Key, "message_id": m.ID, "correlation_id": m.CorrelationID,

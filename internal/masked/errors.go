@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/internal/typed"
@@ -83,10 +84,31 @@ func (f errorFinder) maskJSON(text []byte, named bool) (shown []byte, changed bo
 
 // maskErrorsInBody is for wrappers, which have the error beside the payload.
 func (m *Message) maskErrorsInBody() {
-	if shown, changed := m.errorFinder().maskJSON(m.Body.Text, false); changed {
-		m.Body.Text = shown
+	var changed bool
+	if tree := m.Body.BinaryTree(); tree != nil {
+		changed = m.errorFinder().maskTree(tree, false)
+		m.Body.SetTree(tree)
+	} else {
+		m.Body.Text, changed = m.errorFinder().maskJSON(m.Body.Text, false)
+	}
+	if changed {
 		m.Hidden = append(m.Hidden, "values in an error")
 	}
+}
+
+func (f errorFinder) maskTree(v *content.Value, named bool) (changed bool) {
+	if v.Kind == content.String {
+		masked := f.maskText(v.Text, named)
+		if masked == v.Text && f.maskText(v.Encoded, named) == v.Encoded {
+			return false
+		}
+		v.Hide()
+		return true
+	}
+	for _, child := range v.Children {
+		changed = f.maskTree(child, named || isErrorName(child.Name)) || changed
+	}
+	return changed
 }
 
 func (m *Message) maskErrorsInHeaders(changed map[string]any) {

@@ -71,3 +71,25 @@ func TestOf_hides_what_could_tell_of_a_former_value(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestOf_hides_an_error_in_a_binary_wrapper(t *testing.T) {
+	if got := everything(stored("\x83\xa4name\xa8Lindgren\xa5error\xabno Lindgren\xa2to\xa4Oslo", nil)); strings.Contains(got, "Lindgren") || !strings.Contains(got, "Oslo") {
+		t.Error(got)
+	}
+}
+
+func BenchmarkOf(b *testing.B) {
+	trace := failure + strings.Repeat("\n\tat com.shop.orders.PaymentService.charge(PaymentService.java:117)", 30)
+	for name, body := range map[string]string{"nothing hidden": `{"order":7712}`, "hidden": `{"order":7712,"name":["Eva Lindgren","DE89370400440532013000",99.5]}`} {
+		m := stored(body, map[string]any{})
+		m.Capture = &broker.Capture{Reason: broker.ReasonExhausted, Error: trace, FirstError: failure}
+		m.Capture.Each(func(name string, value any) { m.Message.Headers[name] = value })
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				shown := Of(rules, m)
+				shown.Quoted(trace)
+				shown.Failure()
+			}
+		})
+	}
+}

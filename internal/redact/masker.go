@@ -10,6 +10,7 @@ import (
 
 // Masker masks the hidden values of messages in texts that may quote them, such as errors. Programs reformat, escape
 // and shorten what they print, so it goes by the words of each value. [Rules.Masker] makes one.
+// Add all values first, and use it from one goroutine.
 type Masker struct {
 	rules Rules
 
@@ -22,6 +23,8 @@ type Masker struct {
 	guessing   bool   // some hidden values are not known
 	unreadable string // the bytes that have them, in lower case
 	overflowed bool   // there are too many to keep
+
+	found map[string][]span // by text, since a message has its error in several places
 }
 
 // span is a range of bytes.
@@ -71,6 +74,9 @@ func (m *Masker) find(text string) []span {
 	case m.overflowed:
 		return []span{{0, len(text)}}
 	}
+	if spans, known := m.found[text]; known {
+		return spans
+	}
 	spans := m.findPlain(text)
 	if plain, offsets := unescape(text); offsets != nil {
 		for _, s := range m.findPlain(plain) {
@@ -83,6 +89,10 @@ func (m *Masker) find(text string) []span {
 		}
 	}
 	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.start, b.start) })
+	if m.found == nil {
+		m.found = map[string][]span{}
+	}
+	m.found[text] = spans
 	return spans
 }
 
@@ -124,7 +134,7 @@ func (m *Masker) isValue(text string, w word) bool {
 }
 
 func isShortened(text string, s span) bool {
-	before := text[:s.start]
+	before := strings.TrimSuffix(text[:s.start], " ")
 	after := strings.TrimLeft(text[s.end:], " [\n")
 	return after == "" || slices.ContainsFunc([]string{"...", "…", "**"}, func(mark string) bool {
 		return strings.HasSuffix(before, mark) || strings.HasPrefix(after, mark)

@@ -42,6 +42,7 @@ func TestMasker_finds_values_as_errors_print_them(t *testing.T) {
 		`GET /find?to=«eva.lind%40example.com»&n=«J%C3%B6rg+O%27M%C3%BCller»`,
 		`"«J\u00f6rg O'M\u00fcller»" and \"«J\\u00F6rg O\\u0027M\\u00FCller»\"`,
 		`b'«J\xc3\xb6rg O\'M\xc3\xbcller»', '«J\xf6rg»', "«J\303\266rg»", <p>«J&ouml;rg O&#39;M&#252;ller»</p>`,
+		`cut «DE893» … «13000» here`,
 		`bad:\n«Müller»\nend`,
 		`«4.111111111111111e+15» or «4.111111111111111E15» or «4111-1111-1111-1111»`,
 		`«85000.5» or Decimal('«85000.500»') or «85,000.50» or «85.000,50» or «8.50005e+04»`,
@@ -63,6 +64,7 @@ func TestMasker_reads_each_kind_of_body(t *testing.T) {
 	for _, body := range []string{
 		`<o><person name="Lindgren"/></o>`, `<o><person><name>Lindgren</name></person></o>`, `person=Eva+Lindgren`, `{"person":"Lindgren"`,
 		"\x81\xa6person\xa8Lindgren", `{"inner":"{\"person\":\"Lindgren\",\"state\":\"unknown\"}"}`, `{"error":"unknown: {'person': 'Lindgren'}"}`,
+		`{"person":"Lindgren has an email: ask","error":"unknown email: none"}`, "\x81\xa6person\xc4\x08Lindgren",
 		"\x00\x00\x00\x00\x07BLindgren\xff",
 	} {
 		wantMasked(t, maskerOf(body), "name «Lindgren» is unknown")

@@ -25,19 +25,56 @@ const (
 // AddBody adds the hidden values of a body, and returns what [Rules.Message] does.
 func (m *Masker) AddBody(message *broker.Message) (body content.Body, hidden, values []string) {
 	body, hidden, values = m.rules.Message(message)
-	unreadable := body.Problem != nil && !errors.Is(body.Problem, content.ErrGuessed)
-	for _, value := range values {
-		if unreadable && slices.Contains(hidden, WholeBody) {
-			m.guessing = true
-			if !json.Valid([]byte(value)) {
-				m.unreadable += lowerBytes(value[:min(len(value), maxUnreadableBytes)])
-				continue
-			}
-			m.unreadable += lowerBytes(string(message.Body[:min(len(message.Body), maxUnreadableBytes)]))
+	named := values
+	switch {
+	case len(values) == 0:
+		return body, hidden, values
+	case slices.Contains(hidden, WholeBody) && body.Problem != nil && !errors.Is(body.Problem, content.ErrGuessed):
+		m.addUnreadable(values[0])
+		if !json.Valid([]byte(values[0])) { // else it is protobuf without a schema
+			named = nil
 		}
-		m.addEncoded(value, 0)
+	case slices.Contains(hidden, quotingText):
+		for _, value := range values {
+			m.addEncoded(value, 0)
+		}
+		onlyNamed := m.rules
+		onlyNamed.onlyNamed = true
+		_, _, named = onlyNamed.Message(message)
+	}
+	for _, value := range named {
+		m.addEncoded(value, maxQuoteDepth)
+	}
+	if body.BinaryTree() != nil {
+		m.addBinaryForms(message)
 	}
 	return body, hidden, values
+}
+
+func (m *Masker) addUnreadable(data string) {
+	m.guessing = true
+	m.unreadable += lowerBytes(data[:min(len(data), max(0, maxUnreadableBytes-len(m.unreadable)))])
+}
+
+// addBinaryForms adds what the text of a binary format lacks, such as the number behind a date.
+func (m *Masker) addBinaryForms(message *broker.Message) {
+	tree := content.Decode(message).BinaryTree()
+	if tree == nil { // its registry has failed meanwhile
+		return
+	}
+	raw := string(message.Body)
+	for _, hidden := range m.rules.redactTree(tree).values {
+		hidden.Walk(func(v *content.Value) {
+			switch {
+			case v.Kind == content.Unreadable:
+				m.addUnreadable(raw)
+			case v.Own != nil:
+				m.add(v.Own.Text)
+			case v.Encoded != "":
+				m.add(v.Encoded)
+			}
+		})
+	}
 }
 
 // AddHeader adds a header that [Rules.Header] hides. Of one that only contains hidden values, it adds those.
@@ -49,7 +86,7 @@ func (m *Masker) AddHeader(name, text string) {
 	}
 }
 
-// addEncoded adds all values in JSON, XML or other text.
+// addEncoded adds all values in JSON, XML or other text. Below maxQuoteDepth, a text in it may be a document.
 func (m *Masker) addEncoded(value string, depth int) {
 	switch {
 	case json.Valid([]byte(value)):

@@ -40,25 +40,6 @@ func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []s
 	return body, hidden, values
 }
 
-// HiddenTexts returns each single value that [Rules.Message] hides in the body, in all forms in which a program may print it.
-func (r Rules) HiddenTexts(m *broker.Message) (texts []string) {
-	body, hidden, values := r.Message(m)
-	if body.BinaryTree() != nil && len(hidden) > 0 {
-		for _, v := range r.redactTree(content.Decode(m).BinaryTree()).values {
-			texts = append(texts, v.Texts()...)
-		}
-		return texts
-	}
-	for _, value := range values {
-		tree, err := content.Body{Text: []byte(value)}.Tree()
-		if tree == nil || err != nil {
-			texts = append(texts, value)
-		}
-		texts = append(texts, tree.Texts()...)
-	}
-	return texts
-}
-
 // redactXML masks elements. It returns nothing if a field's name also occurs elsewhere, such as in an attribute.
 func (r Rules) redactXML(text []byte) (shown []byte, hidden, values []string) {
 	var path []string

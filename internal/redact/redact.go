@@ -27,6 +27,7 @@ type Rules struct {
 	headers    []string
 	fields     [][]string // the names along each path
 	quoteDepth int        // how many texts are around the document that is being read
+	onlyNamed  bool       // leave the texts that contain hidden fields
 }
 
 // New returns the rules for some headers, and for some fields of JSON bodies, such as card or customer.email.
@@ -91,7 +92,7 @@ func (r Rules) hasNestedHeader(v reflect.Value) bool {
 
 // mayQuoteField reports whether a text may be a document with one of the fields.
 func (r Rules) mayQuoteField(text string) bool {
-	if len(r.fields) == 0 {
+	if len(r.fields) == 0 || r.onlyNamed {
 		return false
 	}
 	text = strings.ToLower(text)

@@ -150,7 +150,7 @@ func (p *peekPrinter) add(m *broker.Stored) error {
 		}
 	}
 	e := triage.NewEntry(m, p.detail)
-	row, _ := columns.Read(m.Message, &e, redact.Rules{})
+	row, _ := columns.Read(m, &e, redact.Rules{})
 	if len(p.chosen) > 0 {
 		_, row = columns.Select(row, p.chosen)
 	} else {

@@ -69,7 +69,7 @@ func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error)
 	body.BinaryTree().Walk(func(field *content.Value) { // the text has these in another form
 		if field.Own != nil {
 			texts = append(texts, field.Own.Text)
-		} else if field.Encoded != "" {
+		} else if field.Encoded != "" && content.ParseNumber(field.Encoded) == nil { // day 20800 is not customer 20800
 			texts = append(texts, field.Encoded)
 		}
 	})

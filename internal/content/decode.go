@@ -59,7 +59,7 @@ func decode(m *broker.Message, room int) Body {
 		b.labelledJSON = strings.Contains(l.mediaType, "json")
 		b.Problem = b.decompress(l.encodings)
 		if len(b.Text) == 0 {
-			b.readEmptyProtobuf(m)
+			b.readNamedProtobuf(m)
 		} else if b.Problem == nil {
 			b.Problem = b.decodeFormat(m, l)
 		}
@@ -99,6 +99,7 @@ func (b *Body) decodeUnprefixed(m *broker.Message, l declaredFormat) error {
 	read := b.binaryReader(m, l.mediaType)
 	if read == nil || json.Valid(b.Text) {
 		if b.decodeCharset(l.charset); isPlainText(b.Text) {
+			b.readNamedProtobuf(m)
 			return nil
 		}
 	}

@@ -65,7 +65,7 @@ func unchanged(was, now *Value) bool {
 		return false
 	}
 	if was.Kind == Unreadable {
-		return now.Kind == String || now.Kind == Unreadable
+		return now.Kind == String
 	}
 	return was.Kind == now.Kind && slices.EqualFunc(was.Children, now.Children, func(a, b *Value) bool {
 		return (was.Kind == List || a.Name == b.Name) && unchanged(a, b)

@@ -22,7 +22,7 @@ func Encode(m *broker.Message, text []byte, headers map[string]any) ([]byte, err
 	was, edited := Decode(m), Edited(m, text, headers)
 	switch {
 	case len(text) == 0, !isPlainText(text), bytes.Equal(text, m.Body), declaredFormatOf(m) != declaredFormatOf(edited):
-		return text, nil
+		return text, CheckEncoded(m, text, headers)
 	case bytes.Equal(text, was.Text):
 		return m.Body, nil
 	case was.lacksSchema(m) && isDocument(text):
@@ -41,14 +41,16 @@ func CheckEncoded(m *broker.Message, body []byte, headers map[string]any) error 
 	switch was := Decode(m); {
 	case was.lacksSchema(m):
 		return was.encodingError()
-	case was.tree != nil && !isDocument(m.Body):
-		return fmt.Errorf("the edited body is text, but the original is %s: encode it first", was.Form())
+	case was.tree != nil && !isDocument(m.Body) && Decode(Edited(m, body, headers)).tree == nil:
+		return fmt.Errorf("the edited body is text, but the original is %s: give it as UTF-8, or encode it first", was.Form())
 	}
 	return nil
 }
 
-func isDocument(text []byte) bool {
-	return isPlainText(text) && (json.Valid(text) || bytes.IndexAny(text, "{[<") == 0)
+// isDocument reports whether a body looks like JSON or XML, in any charset that an editor may have chosen.
+func isDocument(body []byte) bool {
+	text := WithoutBOM(body)
+	return !hasControls(text) && (json.Valid(text) || bytes.IndexAny(text, "{[<") == 0)
 }
 
 // lacksSchema tells a binary format that could not be read from a broken text, which an edit may replace.

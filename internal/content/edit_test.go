@@ -44,3 +44,11 @@ func FuzzJSONTree(f *testing.F) {
 		}
 	})
 }
+
+func TestEdit_in_another_charset_is_not_sent_as_it_is(t *testing.T) {
+	for _, text := range []string{"{\"a\":\"K\xf6ln\"}", "\xff\xfe{\x00}\x00"} {
+		if got, err := Encode(&broker.Message{Body: []byte("\x81\xa1a\x01")}, []byte(text), nil); err == nil {
+			t.Errorf("MessagePack is replaced with %q", got)
+		}
+	}
+}

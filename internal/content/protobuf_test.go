@@ -4,11 +4,15 @@ import (
 	"bytes"
 	"encoding/base64"
 	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/holdfast-mq/holdfast/broker"
 )
 
 // invoiceSchema is as a registry gives it: without the files that it imports.
@@ -101,4 +105,32 @@ func FuzzProtobuf(f *testing.F) {
 			mustRead(t, s, string(edited))
 		}
 	})
+}
+
+func TestProtobuf_from_files_takes_unknown_fields_only_for_a_named_type(t *testing.T) {
+	var set descriptorpb.FileDescriptorSet
+	err := prototext.Unmarshal([]byte(`file {name: "f" syntax: "proto3"
+		message_type {name: "Paid" field {name: "id" number: 1 type: TYPE_STRING} field {name: "sum" number: 2 type: TYPE_INT32}}
+		message_type {name: "Sent" field {name: "id" number: 1 type: TYPE_STRING} field {name: "by" number: 2 type: TYPE_STRING}}}`), &set)
+	data, _ := proto.Marshal(&set)
+	path := filepath.Join(t.TempDir(), "f.pb")
+	defer schemas.Store(schemas.Load())
+	if err := errors.Join(err, os.WriteFile(path, data, 0o600), LoadSchemas(path)); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ kind, body, want string }{
+		{"", "\x0a\x01a", `{"id":"a"}`},
+		{"", "\x10\x01", `{"id":"","sum":1}`},
+		{"", "\x18\x01", "\x18\x01"},
+		{"", "", ""},
+		{"", "\x00\x00\x00\x00\x01\x00", `{"id":"","sum":0}`},
+		{"Paid", "\x18\x01", `{"id":"","sum":0,"3":1}`},
+		{"Paid", "", `{"id":"","sum":0}`},
+		{"Paid", "\n\tORD-10023", `{"id":"ORD-10023","sum":0}`},
+		{"Paid", "hi", "hi"},
+	} {
+		if got := Decode(&broker.Message{Type: c.kind, Body: []byte(c.body)}); string(got.Text) != c.want {
+			t.Errorf("%q of the type %q reads as %q: %v", c.body, c.kind, got.Text, got.Problem)
+		}
+	}
 }

@@ -96,7 +96,7 @@ func (b *Body) readWithOneOf(candidates []schema, format string) error {
 		if err != nil || !s.fits(d, len(candidates) == 1 && format != "") {
 			continue
 		}
-		if found.tree != nil && !unchanged(found.tree, d.tree) {
+		if found.tree != nil && !keepAgreed(d.tree, found.tree) {
 			return errors.New("several schemas fit it: choose one in HOLDFAST_SCHEMAS, as FILE#NAME")
 		}
 		found = d
@@ -110,16 +110,42 @@ func (b *Body) readWithOneOf(candidates []schema, format string) error {
 	return b.addDocument(name, found)
 }
 
+// keepAgreed reports whether two schemas read the same values from a body. It drops the defaults that they do not share.
+func keepAgreed(a, b *Value) bool {
+	if a.Kind != b.Kind || a.Text != b.Text {
+		return false
+	}
+	if a.Kind != Object {
+		return slices.EqualFunc(a.Children, b.Children, keepAgreed)
+	}
+	others := b.membersByName()
+	a.Children = slices.DeleteFunc(a.Children, func(member *Value) bool { return member.unset && !unchanged(member, others[member.Name]) })
+	for _, member := range a.Children {
+		if other := others[member.Name]; other == nil || !keepAgreed(member, other) {
+			return false
+		}
+		delete(others, member.Name)
+	}
+	for _, other := range others {
+		if !other.unset {
+			return false
+		}
+	}
+	return true
+}
+
 // fits reports whether d is what s describes. Nearly any protobuf would fit if unknown fields were allowed, so they
 // are only for the type that the message names, or for the only one that the user has chosen.
 func (s schema) fits(d document, only bool) bool {
 	return s.certain || !d.damaged && (!d.unnamed || s.chosen && only)
 }
 
-// readEmptyProtobuf reads a message in which every field has its default. Without the name of its type, it may be a tombstone.
-func (b *Body) readEmptyProtobuf(m *broker.Message) {
+// readNamedProtobuf reads what does not look binary, if the message names its type: protobuf may be all letters, and
+// is empty if every field has its default.
+func (b *Body) readNamedProtobuf(m *broker.Message) bool {
 	named := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool { return !s.certain || s.descriptor == nil })
-	if len(named) > 0 {
-		b.Problem = b.readWithOneOf(named, "protobuf")
+	for i := range named {
+		named[i].certain = false // it may still be a text, so the schema must cover all of it
 	}
+	return len(named) > 0 && !b.labelledJSON && !isDocument(b.Text) && b.readPayload(b.Text, named)
 }

@@ -29,6 +29,8 @@ type Value struct {
 	Kind Kind
 	// Unnamed is true for a protobuf field that no schema describes. Its Name is its number.
 	Unnamed bool
+	// unset is true for a protobuf field that only the schema has.
+	unset bool
 	// number is that of a protobuf field, if a path may use it in place of the Name.
 	number int32
 
@@ -78,8 +80,8 @@ func (b Body) Tree() (*Value, error) {
 	if tree := b.BinaryTree(); tree != nil {
 		return tree, b.Problem
 	}
-	if d := XMLDecoder(b.Text); d != nil {
-		tree, err := parseXML(d, b.Text)
+	if startsAsXML(b.Text) {
+		tree, err := parseXML(b.Text)
 		return tree, cmp.Or(b.Problem, err)
 	}
 	text := bytes.TrimSpace(b.Text)

@@ -34,10 +34,8 @@ func (v *Value) At(path string, visit func(*Value)) {
 
 // at takes a path in which each name follows a dot.
 func (v *Value) at(path string, visit func(*Value)) {
-	if rest, ok := v.cutBranch(path); ok {
-		if rest == "" && v.Member(path[1:]) != nil { // address.address is a field, also in a record of the type Address
-			rest = path
-		}
+	rest, ok := v.cutBranch(path)
+	if ok && (rest != "" || v.Member(path[1:]) == nil) { // address.address is a field, also in a record of the type Address
 		v.within(rest, visit)
 		if strings.HasPrefix(path, ".*.*") { // both readings of each * would take exponential time
 			return

@@ -13,9 +13,11 @@ const onlyElement = "0"
 
 var errNotXML = errors.New("it is not valid XML")
 
-// XMLDecoder reads the Text of a [Body]. It is nil if that does not begin like XML.
+func startsAsXML(text []byte) bool { return bytes.HasPrefix(bytes.TrimSpace(text), []byte("<")) }
+
+// XMLDecoder reads the Text of a [Body]. It is nil if that does not begin like XML, or would take too much memory.
 func XMLDecoder(text []byte) *xml.Decoder {
-	if !bytes.HasPrefix(bytes.TrimSpace(text), []byte("<")) {
+	if !startsAsXML(text) || hasHugeTag(text) {
 		return nil
 	}
 	d := xml.NewDecoder(bytes.NewReader(text))
@@ -29,11 +31,23 @@ type xmlReader struct {
 	tokens *xml.Decoder
 }
 
-func parseXML(d *xml.Decoder, text []byte) (*Value, error) {
-	if bytes.Count(text, []byte("=")) > maxValues { // the decoder reads all attributes of an element at once
-		return nil, errTooManyValues
+func parseXML(text []byte) (*Value, error) {
+	d := XMLDecoder(text)
+	if d == nil {
+		return nil, errors.New("one of its elements has more than 65,536 attributes")
 	}
 	return (&xmlReader{tokens: d}).element(nil, 0)
+}
+
+// hasHugeTag is needed because the decoder reads all attributes of an element at once. No attribute contains a <.
+func hasHugeTag(text []byte) bool {
+	const mostAttributes = 1 << 16
+	for part := range bytes.SplitSeq(text, []byte("<")) {
+		if len(part) > mostAttributes && bytes.Count(part, []byte("=")) > mostAttributes {
+			return true
+		}
+	}
+	return false
 }
 
 func (r *xmlReader) element(attributes []xml.Attr, depth int) (*Value, error) {

@@ -158,15 +158,19 @@ func (b *Body) readRegistered(f frame) (bool, error) {
 }
 
 func (b *Body) readFrameWithFiles(m *broker.Message, f frame) bool {
-	if isType, payload := f.cutMessageType(); isType != nil && len(payload) > 0 {
-		candidates := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool { return s.descriptor == nil || !s.chosen && !isType(s.descriptor) })
-		if b.readPayload(payload, candidates) {
-			return true
-		}
+	isType, payload := f.cutMessageType()
+	protobuf := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool {
+		return isType == nil || s.descriptor == nil || !s.chosen && !isType(s.descriptor)
+	})
+	if len(payload) > 0 && b.readPayload(payload, protobuf) {
+		return true
 	}
 	// Avro without a prefix may begin with any bytes.
-	candidates := schemasFor(m, "Avro")
-	return len(f.rest) > 0 && (b.readPayload(b.Text, candidates) || b.readPayload(f.rest, candidates))
+	avro := slices.DeleteFunc(schemasFor(m, "Avro"), func(s schema) bool { return s.descriptor != nil })
+	if len(f.rest) > 0 && (b.readPayload(b.Text, avro) || b.readPayload(f.rest, avro)) {
+		return true
+	}
+	return len(payload) == 0 && b.readPayload(payload, protobuf) // any protobuf schema fits that, so it comes last
 }
 
 // readPayload decodes the end of the text, or changes nothing.

@@ -49,10 +49,10 @@ type Value struct {
 }
 
 // maxValues bounds the memory of a tree. The size of a body does not, because a value may take no bytes.
-const maxValues = 1 << 20
+const maxValues = 1 << 19
 
 var (
-	errTooManyValues = errors.New("it has more than 1,048,576 values")
+	errTooManyValues = errors.New("it has more than 524,288 values")
 	errTooLong       = errors.New("it decodes to more than 16 MiB")
 )
 

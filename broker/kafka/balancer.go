@@ -11,18 +11,20 @@ import (
 
 // balancerOptions offers one assignor only. A group that falls back from a cooperative one to another gives partitions away
 // while their owners still work on them.
-func balancerOptions(assignor string) []kgo.Opt {
+func balancerOptions(assignor string, n names, delays int) []kgo.Opt {
+	b := groupBalancer{GroupBalancer: kgo.CooperativeStickyBalancer(), names: n, delays: delays}
 	switch assignor {
 	case AssignorRange:
-		return []kgo.Opt{kgo.Balancers(kgo.RangeBalancer())}
-	case AssignorRoundRobin:
-		return []kgo.Opt{kgo.Balancers(kgo.RoundRobinBalancer())}
-	case AssignorKafkaJS:
-		return []kgo.Opt{kgo.Balancers(kafkaJSBalancer{kgo.RoundRobinBalancer()})}
+		b.GroupBalancer = kgo.RangeBalancer()
+	case AssignorRoundRobin, AssignorKafkaJS:
+		b.GroupBalancer = kgo.RoundRobinBalancer()
 	case AssignorServer:
 		return []kgo.Opt{kgo.Balancers(kgo.RangeBalancer()), kgo.ServerSideBalancer()}
 	}
-	return []kgo.Opt{kgo.Balancers(topicBalancer{kgo.CooperativeStickyBalancer()})}
+	if assignor == AssignorKafkaJS {
+		return []kgo.Opt{kgo.Balancers(kafkaJSBalancer{b})}
+	}
+	return []kgo.Opt{kgo.Balancers(b)}
 }
 
 // kafkaJSBalancer only changes the name: KafkaJS has the usual formats for subscriptions and assignments.
@@ -31,12 +33,16 @@ type kafkaJSBalancer struct{ kgo.GroupBalancer }
 // ProtocolName implements [kgo.GroupBalancer].
 func (kafkaJSBalancer) ProtocolName() string { return "RoundRobinAssigner" }
 
-// topicBalancer speaks the cooperative-sticky protocol, and balances each topic by itself. The usual assignor evens out the
-// sum, which can leave a member with idle retry partitions and none of the source.
-type topicBalancer struct{ kgo.GroupBalancer }
+// groupBalancer speaks a standard protocol. As the group's leader it assigns the sources first, and then the driver's own
+// topics to match. The usual assignors even out the sum, which can leave a member with idle retry partitions only.
+type groupBalancer struct {
+	kgo.GroupBalancer
+	names  names
+	delays int
+}
 
 // MemberBalancer implements [kgo.GroupBalancer].
-func (t topicBalancer) MemberBalancer(members []kmsg.JoinGroupResponseMember) (kgo.GroupMemberBalancer, map[string]struct{}, error) {
+func (t groupBalancer) MemberBalancer(members []kmsg.JoinGroupResponseMember) (kgo.GroupMemberBalancer, map[string]struct{}, error) {
 	b, err := kgo.NewConsumerBalancer(t, members)
 	if err != nil {
 		return nil, nil, err
@@ -45,32 +51,101 @@ func (t topicBalancer) MemberBalancer(members []kmsg.JoinGroupResponseMember) (k
 }
 
 // Balance implements [kgo.ConsumerBalancerBalance].
-func (topicBalancer) Balance(b *kgo.ConsumerBalancer, topics map[string]int32) kgo.IntoSyncAssignment {
-	plan := b.NewPlan()
-	for _, topic := range slices.Sorted(maps.Keys(topics)) {
-		var members []*kmsg.JoinGroupResponseMember
-		owners, generations := map[int32]int{}, map[int32]int32{}
-		b.EachMember(func(member *kmsg.JoinGroupResponseMember, meta *kmsg.ConsumerMemberMetadata) {
-			if !slices.Contains(meta.Topics, topic) {
-				return
+func (t groupBalancer) Balance(b *kgo.ConsumerBalancer, topics map[string]int32) kgo.IntoSyncAssignment {
+	plan := t.eagerPlan(b, topics)
+	eager := plan != nil
+	if !eager {
+		plan = b.NewPlan()
+	}
+	g := &groupPlan{groupBalancer: t, topics: topics, plan: plan.AsMemberIDMap(), members: map[string]*kmsg.ConsumerMemberMetadata{}}
+	b.EachMember(func(m *kmsg.JoinGroupResponseMember, meta *kmsg.ConsumerMemberMetadata) { g.members[m.MemberID] = meta })
+	if !eager {
+		g.placeSources()
+	}
+	for topic := range b.MemberTopics() {
+		if g.isOwn(topic) {
+			g.placeCopies(topic)
+		}
+	}
+	if t.IsCooperative() {
+		plan.AdjustCooperative(b)
+	}
+	return plan
+}
+
+// eagerPlan returns what range or round robin would do, and otherwise nil.
+func (t groupBalancer) eagerPlan(b *kgo.ConsumerBalancer, topics map[string]int32) (plan *kgo.BalancePlan) {
+	if standard, ok := t.GroupBalancer.(kgo.ConsumerBalancerBalance); ok && !t.IsCooperative() {
+		plan, _ = standard.Balance(b, topics).(*kgo.BalancePlan)
+	}
+	return plan
+}
+
+// groupPlan is an assignment in the making.
+type groupPlan struct {
+	groupBalancer
+	topics  map[string]int32 // with their numbers of partitions
+	members map[string]*kmsg.ConsumerMemberMetadata
+	plan    map[string]map[string][]int32 // by member and topic
+}
+
+func (g *groupPlan) isOwn(topic string) bool { return g.names.kindOf(topic) != foreignTopic }
+
+func (g *groupPlan) assign(member, topic string, partition int32) {
+	g.plan[member][topic] = append(g.plan[member][topic], partition)
+}
+
+func (g *groupPlan) subscribers(topic string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(g.members)), func(id string) bool { return !slices.Contains(g.members[id].Topics, topic) })
+}
+
+// compareWidth puts the topic with the most partitions first.
+func (g *groupPlan) compareWidth(a, b string) int {
+	return cmp.Or(cmp.Compare(g.topics[b], g.topics[a]), cmp.Compare(a, b))
+}
+
+// placeSources balances each topic by itself. Those of one queue that have the same number of partitions go together.
+func (g *groupPlan) placeSources() {
+	sources := slices.DeleteFunc(slices.SortedFunc(maps.Keys(g.topics), g.compareWidth), g.isOwn)
+	for len(sources) > 0 {
+		first := sources[0]
+		members := g.subscribers(first)
+		together := []string{first}
+		if len(members) > 0 && slices.ContainsFunc(g.members[members[0]].Topics, g.isOwn) {
+			together = slices.DeleteFunc(slices.Clone(sources), func(topic string) bool {
+				return g.topics[topic] != g.topics[first] || !slices.Equal(g.subscribers(topic), members)
+			})
+			if working := g.preferWorking(members); len(working) >= int(g.topics[first]) {
+				members = working // only they are sure to get a retry partition
 			}
-			for _, owned := range meta.OwnedPartitions {
-				for _, p := range owned.Partitions {
-					if latest, claimed := generations[p]; owned.Topic == topic && (!claimed || meta.Generation > latest) {
-						owners[p], generations[p] = len(members), meta.Generation
-					}
+		}
+		g.shareTogether(together, members)
+		sources = slices.DeleteFunc(sources, func(topic string) bool { return slices.Contains(together, topic) })
+	}
+}
+
+// shareTogether gives a member the same partitions of each topic.
+func (g *groupPlan) shareTogether(topics, members []string) {
+	owners := map[int32]int{}
+	for i, id := range members {
+		for _, owned := range g.members[id].OwnedPartitions {
+			if !slices.Contains(topics, owned.Topic) {
+				continue
+			}
+			for _, p := range owned.Partitions {
+				if other, claimed := owners[p]; !claimed || g.members[id].Generation > g.members[members[other]].Generation {
+					owners[p] = i
 				}
-			}
-			members = append(members, member)
-		})
-		for i, share := range shareEvenly(topics[topic], len(members), owners) {
-			if len(share) > 0 {
-				plan.AddPartitions(members[i], topic, share)
 			}
 		}
 	}
-	plan.AdjustCooperative(b)
-	return plan
+	for i, share := range shareEvenly(g.topics[topics[0]], len(members), owners) {
+		for _, p := range share {
+			for _, topic := range topics {
+				g.assign(members[i], topic, p)
+			}
+		}
+	}
 }
 
 // shareEvenly returns the partitions of each member, and moves as few as possible from their owners.

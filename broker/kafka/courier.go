@@ -6,9 +6,9 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -80,15 +80,19 @@ func (c *copyBuilder) build(ctx context.Context, r record, m *broker.Stored, a b
 	for _, name := range slices.Sorted(maps.Keys(a.Stamp)) {
 		r = r.with(name, a.Stamp[name])
 	}
+	home := firstPartition(m.Message, r, cmp.Or(a.Target.Queue, a.Target.Exchange))
 	if key := a.Target.Key; key != "" && key != m.Message.Origin.Key {
 		r.key = keyBytes(key)
 		if key != a.Claimed.Key {
-			return to.address(r), nil
+			home.index = partitionByKey
 		}
 	}
+	if home != parsePartition(r.position) {
+		r.home = home.String()
+	}
 	out := to.address(r)
-	if to.kind == foreignTopic {
-		out.Partition = firstPartition(m.Message, r, to)
+	if to.kind == foreignTopic && home.topic == to.name && home.index >= 0 && int(home.index) < len(to.partitions) {
+		out.Partition = home.index
 	}
 	return out, nil
 }
@@ -105,19 +109,16 @@ func freshRecord(r record, m *broker.Stored) record {
 	return r.without(func(name string) bool { return broker.FailureField(name) || slices.Contains(added, name) })
 }
 
-// firstPartition returns the partition that a record had in this topic. Its producer may not hash keys as we do.
-func firstPartition(m *broker.Message, r record, to destination) int32 {
-	partition := int64(partitionByKey)
-	if rest, ok := strings.CutPrefix(r.position, to.name+"/"); ok {
-		number, _, _ := strings.Cut(rest, "/")
-		partition, _ = strconv.ParseInt(number, 10, 32) // the driver wrote it
-	} else if from := (dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body}).KafkaSource(); from.Topic == to.name {
-		partition = from.Partition
+// firstPartition returns the partition that a record had in its source. Its producer may not hash keys as we do.
+func firstPartition(m *broker.Message, r record, target string) partitionID {
+	first := parsePartition(cmp.Or(r.home, r.position))
+	if topic, _, _ := strings.Cut(target, "/"); first.topic == topic {
+		return first
 	}
-	if partition < 0 || partition >= int64(len(to.partitions)) {
-		return partitionByKey
+	if from := (dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body}).KafkaSource(); from.Topic != "" && from.Partition <= math.MaxInt32 {
+		return partitionID{from.Topic, int32(max(from.Partition, partitionByKey))}
 	}
-	return int32(partition)
+	return first
 }
 
 func (c *copyBuilder) Copy(ctx context.Context, m *broker.Stored, a broker.Action) (sift.PreparedCopy, error) {
@@ -153,6 +154,7 @@ func (c *copyBuilder) Return(ctx context.Context, m *broker.Stored, mark string)
 // The keys of [broker.Stored].Native.
 const (
 	nativeEmptyKey    = "empty-key"    // the key is not null
+	nativeHome        = "home"         // see headerHome
 	nativeHeaderOrder = "header-order" // the names of the producer's headers, escaped and separated by spaces
 )
 
@@ -160,6 +162,9 @@ func nativeFields(r record) map[string]string {
 	native := map[string]string{}
 	if r.key != nil && len(r.key) == 0 {
 		native[nativeEmptyKey] = "true"
+	}
+	if r.home != "" {
+		native[nativeHome] = r.home
 	}
 	var order []string
 	for _, h := range r.headers {
@@ -176,6 +181,7 @@ func nativeFields(r record) map[string]string {
 // restoreRecord rebuilds a drained record, with an operator's edits.
 func restoreRecord(m *broker.Stored) record {
 	r := recordOf(m.Message, m.Message.Origin.Key)
+	r.home = m.Native[nativeHome]
 	if r.key == nil && m.Native[nativeEmptyKey] != "" {
 		r.key = []byte{}
 	}

@@ -79,7 +79,7 @@ func (d *delivery) Lapsed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if d.state <= stateStarted {
-		if !d.partition.revoking && !s.member.lost && time.Until(s.member.validUntil) > 0 {
+		if !d.revoked() && !s.member.lost && time.Until(s.member.validUntil) > 0 {
 			d.state = stateStarted
 			return false
 		}
@@ -214,6 +214,15 @@ func (d *delivery) freeKey() {
 		delete(s.keys, d.entry.key)
 		s.broadcast()
 	}
+}
+
+// revoked reports whether its partition or its home is going to another member.
+func (d *delivery) revoked() bool {
+	if d.partition.kind == foreignTopic {
+		return d.partition.revoking
+	}
+	home := d.session.assigned.partition(d.entry.home)
+	return d.partition.revoking || home != nil && home.revoking
 }
 
 func (d *delivery) unreceived() bool { return d.state == stateBuffered }

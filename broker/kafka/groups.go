@@ -49,9 +49,9 @@ func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
 			continue
 		}
 		members, _ := b.cluster.describeMembers(ctx, group) // a survey reports the error
-		subscribed := slices.Concat(members...)
+		subscribed := slices.ContainsFunc(members, func(m memberInfo) bool { return len(m.topics) > 0 })
 		for topic := range topics {
-			left := len(subscribed) > 0 && !slices.Contains(subscribed, topic) && topics[b.names.topic(source{topic, group}, retryTopic)] == nil
+			left := subscribed && !members.include(topic) && topics[b.names.topic(source{topic, group}, retryTopic)] == nil
 			if !left && b.names.kindOf(topic) == foreignTopic && !hasCopiesFor(topic, group, topics) {
 				queues = append(queues, source{topic, group}.String())
 			}

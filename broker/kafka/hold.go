@@ -47,20 +47,38 @@ func (p *partition) applyRemovals(reached []*kgo.Record) {
 
 // endHold removes a held copy whose delivery is over, and then acknowledges it.
 func (d *delivery) endHold(w commitWaiter) {
-	tombstone := removal(d.raw)
-	tombstone.Headers = appendHeader(nil, headerReturned, d.raw.Offset)
-	d.session.broker.producer.send(tombstone, func(err error) {
-		if err != nil {
-			d.session.notices.warn("a record has left its hold, but is still listed there: %v", err)
-		}
+	d.session.broker.producer.send(holdTombstone(d.raw), func(err error) {
+		d.session.holds.warnIfListed(err)
 		d.endSettlement(w, nil)
 	})
+}
+
+func holdTombstone(raw *kgo.Record) *kgo.Record {
+	tombstone := removal(raw)
+	tombstone.Headers = appendHeader(nil, headerReturned, raw.Offset)
+	return tombstone
 }
 
 // holdReader is the second reader.
 type holdReader struct {
 	session  *session
 	checkNow signal
+}
+
+// warnIfListed reports the error of a tombstone.
+func (h *holdReader) warnIfListed(err error) {
+	if err != nil {
+		h.session.notices.warn("a record has left its hold, but is still listed there: %v", err)
+	}
+}
+
+// mustCheck reports whether the copies of p wait for a look ahead, and asks for one. The lock is held.
+func (h *holdReader) mustCheck(p *partition, now time.Time) bool {
+	if p.kind != holdTopic || p.removals.fresh(now) {
+		return false
+	}
+	h.checkNow.raise()
+	return true
 }
 
 // run also runs while nothing is due, because Kafka deletes tombstones after a day.
@@ -117,5 +135,6 @@ func (h *holdReader) readRemovals(p *partition) error {
 		p.removals.keys = nil
 	}
 	s.commits.within(0)
+	s.forwarder.wake.raise()
 	return nil
 }

@@ -27,6 +27,7 @@ type entry struct {
 	openRecord
 	raw     *kgo.Record // nil until it is read, if the ledger came from another session
 	key     string      // empty if nothing has to wait for it
+	home    partitionID // of a copy: see copy_home.go
 	delay   time.Duration
 	due     time.Time // zero without a delay
 	settled bool
@@ -54,9 +55,10 @@ type partition struct {
 
 	reservation reservation
 
-	paused   bool // its buffer is full
-	revoking bool
-	removals holdRemovals
+	paused     bool // its buffer is full
+	revoking   bool
+	forwarding int // copies on their way to another partition
+	removals   holdRemovals
 }
 
 func newPartition(id partitionID, kind topicKind, l ledger) *partition {
@@ -78,8 +80,8 @@ func (p *partition) skipTo(offset int64) {
 	p.read = max(p.read, offset)
 }
 
-// add buffers the next record, unless the ledger has it as settled.
-func (p *partition) add(raw *kgo.Record, key string, now time.Time) {
+// add buffers the next record, unless the ledger has it as settled. It returns nil then.
+func (p *partition) add(raw *kgo.Record, key string, now time.Time) *entry {
 	p.skipTo(raw.Offset)
 	p.read = raw.Offset + 1
 	var e *entry
@@ -87,9 +89,11 @@ func (p *partition) add(raw *kgo.Record, key string, now time.Time) {
 	case len(p.expected) > 0 && p.expected[0].offset == raw.Offset:
 		e, p.expected = p.expected[0], p.expected[1:]
 	case raw.Offset < p.next:
-		return
+		return nil
 	case raw.Offset < p.reservation.inherited:
 		e = &entry{openRecord: openRecord{offset: raw.Offset, deliveries: 1, delivered: true}}
+	case p.kind == retryTopic:
+		e = &entry{openRecord: carriedCount(raw)}
 	default:
 		e = &entry{openRecord: openRecord{offset: raw.Offset}}
 	}
@@ -98,6 +102,7 @@ func (p *partition) add(raw *kgo.Record, key string, now time.Time) {
 		e.delay, e.due = dueTime(raw, now)
 	}
 	p.putBack(e)
+	return e
 }
 
 // dueTime reads when a copy may run. A writer's clock that is ahead adds no more than the copy's delay.
@@ -146,6 +151,19 @@ const (
 	skip        // it stays, and later ones may pass it
 	stop
 )
+
+// whenDue takes a record whose time has come.
+func (p *partition) whenDue(e *entry, now time.Time) choice {
+	switch {
+	case p.revoking:
+		return stop
+	case !e.due.After(now):
+		return take
+	case e.delay > p.minDelay: // the backoff schedule has changed, or a due copy was forwarded here
+		return skip
+	}
+	return stop
+}
 
 // claim counts a delivery for up to n waiting records, and returns them. It stops before the open records could need more
 // than room bytes, in whichever order they are settled.

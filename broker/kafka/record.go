@@ -38,6 +38,7 @@ type record struct {
 	headers    []kgo.RecordHeader // in order, with the failure headers and without the envelope
 	timestamp  time.Time          // zero if there is none
 	position   string             // see HeaderPosition; empty if it was never in a topic
+	home       string             // see headerHome; mostly empty
 }
 
 // readRecord reads a record from a topic of this kind. Only the driver's own topics have envelopes that can be trusted.
@@ -45,6 +46,8 @@ func readRecord(raw *kgo.Record, kind topicKind) record {
 	r := record{key: originalKey(raw, kind), value: raw.Value, headers: raw.Headers}
 	if position, ok := lastHeader(raw.Headers, HeaderPosition); ok && kind != foreignTopic {
 		r.position = string(position)
+		home, _ := lastHeader(raw.Headers, headerHome)
+		r.home = string(home)
 		if _, null := lastHeader(raw.Headers, HeaderTombstone); null && len(r.value) == 0 {
 			r.value = nil
 		}
@@ -122,6 +125,9 @@ func (r record) withCapture(c *broker.Capture) record {
 func (r record) wrapped(topic string, partition int32, delay time.Duration) *kgo.Record {
 	out := &kgo.Record{Topic: topic, Partition: partition, Key: []byte(rand.Text()), Value: r.value}
 	out.Headers = appendHeader(r.headersWithTimestamp(), HeaderPosition, r.position)
+	if r.home != "" {
+		out.Headers = appendHeader(out.Headers, headerHome, r.home)
+	}
 	if r.key != nil {
 		out.Headers = appendHeader(out.Headers, headerKey, r.key)
 	}

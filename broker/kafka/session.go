@@ -3,6 +3,7 @@ package kafka
 // A record's path through a session:
 //
 //	read      session_fetch.go    into its partition's buffer
+//	forward   session_forward.go  a due copy moves to the owner of its source partition
 //	claim     session_claim.go    its ledger counts a delivery
 //	commit    session_commit.go   one commit at a time carries all claims and settlements
 //	          session_reserve.go  under steady traffic, a delivery is committed before its record arrives
@@ -56,12 +57,15 @@ type session struct {
 	notices *notifier
 	copies  *copyBatcher
 
+	forwarder *forwarder
+
 	mu      sync.Mutex
 	changed chan struct{} // made by a waiter, closed by the next change
 	err     error
 
 	assigned assignment
 	reserver reserver
+	counts   partitionCounts
 
 	prefetch     int  // 0 while paused
 	flow         int  // counts the calls of Consume
@@ -100,6 +104,11 @@ func newSession(b *Broker, sub broker.Subscription, topology queueTopology) *ses
 	}
 	s.member, s.commits = &groupMember{session: s}, newCommitter(s)
 	s.watcher, s.holds = &topicWatcher{s, make(signal, 1)}, &holdReader{s, make(signal, 1)}
+	s.forwarder = &forwarder{session: s, wake: make(signal, 1)}
+	s.counts = partitionCounts{}
+	for _, info := range topology.topics {
+		s.counts[info.name] = len(info.partitions)
+	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -214,6 +223,7 @@ func (s *session) Err() error {
 // Close implements [broker.Session]. Unsettled records go back uncounted.
 func (s *session) Close(ctx context.Context) error {
 	var err error
+	s.forwarder.stop()
 	if s.Pause(ctx) == nil {
 		err = s.await(ctx, func() bool { return s.settling == 0 })
 	}

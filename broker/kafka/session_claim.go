@@ -90,13 +90,11 @@ func (s *session) choose(p *partition, e *entry, now time.Time) choice {
 		return stop
 	case e.due.After(now):
 		s.commits.wakeBy(e.due)
-		if e.delay > p.minDelay { // the backoff schedule has changed
-			return skip
-		}
+		return p.whenDue(e, now)
+	case s.holds.mustCheck(p, now):
 		return stop
-	case p.kind == holdTopic && !p.removals.fresh(now):
-		s.holds.checkNow.raise()
-		return stop
+	case !s.runsHere(p, e, now):
+		return skip
 	case holder != nil && holder.slow(now):
 		return skip
 	}

@@ -113,7 +113,7 @@ func (s *session) buffer(f kgo.FetchTopicPartition) (problem string) {
 		if r.Attrs.IsControl() || p.kind == holdTopic && r.Value == nil {
 			p.skipTo(r.Offset + 1)
 		} else {
-			p.add(r, s.orderKey(r, p.kind), now)
+			s.addRecord(p, r, now)
 		}
 	}
 	if p.kind == holdTopic {
@@ -157,6 +157,8 @@ func (s *session) throttle() {
 		limit := copyBuffer
 		if p.kind == foreignTopic {
 			limit = s.sourceShare()
+		} else if s.retryLayout().isDue(p.index) { // there are as many as of the source
+			limit = min(limit, s.sourceShare()/2)
 		}
 		s.setPaused(p, p.bytes > limit || p.paused && p.bytes > limit/2 || full && p.kind == foreignTopic)
 	}

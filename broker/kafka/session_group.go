@@ -20,7 +20,7 @@ import (
 func (s *session) join() error {
 	conf := s.broker.conf
 	ctx, cancel := wait.GracePeriod(s.ctx, leaveTimeout)
-	options := append(balancerOptions(conf.Assignor),
+	options := append(balancerOptions(conf.Assignor, s.broker.names, len(s.sub.Rungs)),
 		kgo.WithContext(ctx), kgo.ConsumerGroup(s.topology.group), kgo.ConsumeTopics(s.topology.consumed()...),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.KeepControlRecords(), kgo.WithHooks(&s.commits.lostAnswer, &s.fetchSizer),
 		kgo.FetchMaxWait(fetchWait), kgo.FetchMaxBytes(firstFetchBytes), kgo.FetchMaxPartitionBytes(firstFetchPartitionBytes),
@@ -41,6 +41,7 @@ func (s *session) join() error {
 	s.goroutines.Go(s.fetchLoop)
 	s.goroutines.Go(s.watcher.run)
 	s.goroutines.Go(s.holds.run)
+	s.goroutines.Go(s.forwarder.run)
 	s.goroutines.Go(func() { s.SendUntil(s.Done(), s.broker.sendReceipts) })
 	s.goroutines.Go(func() {
 		defer cancel()
@@ -59,20 +60,21 @@ type assignment struct {
 	partitions       []*partition // the driver's own topics first
 	sourcePartitions int          // how many of them are of the source
 	turn             int          // the index of the partition that claims next
+
+	byID map[partitionID]*partition
 }
 
 // partition returns an assigned partition, or nil.
 func (a *assignment) partition(id partitionID) *partition {
-	if i := slices.IndexFunc(a.partitions, func(p *partition) bool { return p.partitionID == id }); i >= 0 {
-		return a.partitions[i]
-	}
-	return nil
+	return a.byID[id]
 }
 
 func (a *assignment) set(list []*partition) {
 	slices.SortFunc(list, func(p, q *partition) int { return cmp.Or(cmp.Compare(q.kind, p.kind), cmp.Compare(p.index, q.index)) })
 	a.partitions, a.sourcePartitions = list, 0
+	a.byID = make(map[partitionID]*partition, len(list))
 	for _, p := range list {
+		a.byID[p.partitionID] = p
 		if p.kind == foreignTopic {
 			a.sourcePartitions++
 		}
@@ -97,6 +99,8 @@ func (m *groupMember) onAssigned(_ context.Context, client *kgo.Client, _ map[st
 	s.mu.Lock()
 	m.id = cmp.Or(m.id, id)
 	replaced := m.id != id
+	s.forwarder.routes = routes{}
+	s.watcher.checkNow.raise() // the cause may be new partitions
 	s.broadcast()
 	s.mu.Unlock()
 	if replaced {
@@ -136,6 +140,7 @@ func (m *groupMember) addPartition(kind topicKind, commit kmsg.OffsetFetchRespon
 	if commit.Offset < 0 && kind == foreignTopic {
 		l.next = s.topology.start[id.index] // 0 for a partition that was added since
 	}
+	s.counts[id.topic] = max(s.counts[id.topic], int(id.index)+1)
 	s.assigned.set(append(s.assigned.partitions, newPartition(id, kind, l)))
 	return nil
 }
@@ -178,7 +183,7 @@ func (m *groupMember) onRevoked(ctx context.Context, _ *kgo.Client, revoked map[
 	}
 
 	s.mu.Lock()
-	s.recall(func(d *delivery) bool { return d.partition.revoking })
+	s.recall((*delivery).revoked)
 	wanted := s.commits.begun + 1
 	s.commits.within(0)
 	s.mu.Unlock()
@@ -200,11 +205,16 @@ func (m *groupMember) onRevoked(ctx context.Context, _ *kgo.Client, revoked map[
 // recallRevoked takes back the deliveries of revoked partitions that have not started, and counts the others. The lock is held.
 func (m *groupMember) recallRevoked() (running int) {
 	m.session.recall(func(d *delivery) bool {
-		if d.partition.revoking && d.state >= stateStarted {
+		if d.revoked() && d.state >= stateStarted {
 			running++
 		}
-		return d.partition.revoking && d.state < stateStarted
+		return d.revoked() && d.state < stateStarted
 	})
+	for _, p := range m.session.assigned.partitions {
+		if p.revoking {
+			running += p.forwarding
+		}
+	}
 	return running
 }
 

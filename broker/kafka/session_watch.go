@@ -68,6 +68,7 @@ func (w *topicWatcher) noticeNewPartitions(info topicInfo) {
 	s := w.session
 	s.mu.Lock()
 	client := s.client
+	s.counts[info.name] = max(s.counts[info.name], len(info.partitions))
 	s.mu.Unlock()
 	if client != nil && len(info.partitions) > 0 {
 		if leader, _, _ := client.PartitionLeader(info.name, int32(len(info.partitions)-1)); leader < 0 {

@@ -86,8 +86,9 @@ func (c *cluster) ownTopics(ctx context.Context, src source, delays int) []topic
 	}
 	maxBytes := strconv.FormatInt(min(max(limit, defaultMaxBytes)+copyHeadroom, maxRecord), 10)
 	compacted := map[string]string{settingCleanup: "compact", settingMaxBytes: maxBytes}
+	info, _ := c.describeTopic(ctx, src.topic)
 	return []topicSpec{
-		{c.names.topic(src, retryTopic), 1 + delays, map[string]string{
+		{c.names.topic(src, retryTopic), retryPartitions(delays, len(info.partitions)), map[string]string{
 			settingCleanup: "delete", settingRetention: "-1", settingRetentionBytes: "-1", settingMaxBytes: maxBytes,
 		}},
 		{c.names.topic(src, holdTopic), 1, compacted},

@@ -62,7 +62,7 @@ func (b *Broker) prepareQueue(ctx context.Context, src source, delays int) (queu
 	if err != nil {
 		return t, err
 	}
-	t.checkRetryTopic(ctx, b, 1+delays)
+	t.checkRetryTopic(ctx, b, specs[0].partitions)
 	t.start, err = b.startOffsets(ctx, found)
 	return t, err
 }

@@ -42,7 +42,7 @@ func (b *Broker) backlogOf(ctx context.Context, queue string) (*backlog, error) 
 	return &backlog{queue: queue, logs: logs}, b.removals.load(ctx, logs)
 }
 
-// groupBacklog covers the source and the group's replays, but no copy that waits for its time.
+// groupBacklog covers the source and the group's replays and forwarded copies, but no copy that waits for its time.
 func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, error) {
 	src, err := parseSource(queue)
 	if err != nil {
@@ -70,11 +70,36 @@ func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, erro
 	if q.detour = len(retries) > 0; q.detour {
 		q.unread = b.names.unreadRetries(src, members)
 	}
-	q.logs = append(q.logs, retries[:min(len(retries), replayPartition+1)]...)
-	for _, p := range q.logs {
+	for _, p := range slices.Concat(q.logs, retries) {
 		q.applyLedger(p)
 	}
+	for _, p := range retries {
+		due, err := b.logs.hasDueCopies(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		if due {
+			q.logs = append(q.logs, p)
+		}
+	}
 	return q, nil
+}
+
+// hasDueCopies judges a retry partition by its first waiting copy: only the consumers know their backoff schedule.
+func (l logReader) hasDueCopies(ctx context.Context, p *partitionLog) (due bool, err error) {
+	if p.partition == replayPartition {
+		return true, nil
+	}
+	l.waitingIn(ctx, p)(func(r waitingRecord, failed error) bool {
+		if failed == nil {
+			_, waits := lastHeader(r.Headers, headerDelay)
+			due = !waits
+		} else if !isDenied(failed) { // Read on the retry topic is optional
+			err = failed
+		}
+		return false
+	})
+	return due, err
 }
 
 // isAbsent reports whether a topic is missing for this user. Without a grant, Kafka does not say whether it exists.

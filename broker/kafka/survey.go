@@ -66,6 +66,7 @@ type queueSurvey struct {
 	*broker.SourceSurvey
 	broker  *Broker
 	group   *sourceInfo
+	ready   []*partitionLog // those that Ready counts
 	late    []partitionHead // older than stuckAge, although the group has members
 	trouble []string
 
@@ -104,6 +105,7 @@ func (s *queueSurvey) examine(ctx context.Context) error {
 	s.group, s.Consumers, s.Unsettled = q.group, q.members, q.unsettled
 	s.Detour, s.Unread = q.detour, q.unread
 	s.OtherClient = !q.detour || q.unread != ""
+	s.ready = slices.Clone(q.logs)
 	logs := slices.DeleteFunc(q.logs, func(p *partitionLog) bool { return p.topic != s.group.topic })
 	s.known("the age of waiting records", s.examineHeads(ctx, logs))
 	if s.OtherClient && s.Consumers == 0 && s.Oldest < stuckAge && s.broker.cluster.onlyCommits(ctx, s.group.group) {

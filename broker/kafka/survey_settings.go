@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -149,7 +150,7 @@ func (s *queueSurvey) countParked(ctx context.Context, topic string) error {
 	return err
 }
 
-// countCopies leaves out the replays, which are ready.
+// countCopies leaves out the copies that are ready.
 func (s *queueSurvey) countCopies(ctx context.Context, topic string) error {
 	q, err := s.broker.backlogOf(ctx, topic)
 	if err != nil {
@@ -160,7 +161,7 @@ func (s *queueSurvey) countCopies(ctx context.Context, topic string) error {
 		if p.kind == retryTopic {
 			q.applyLedger(p)
 		}
-		if p.kind != retryTopic || p.partition != replayPartition {
+		if !slices.ContainsFunc(s.ready, func(ready *partitionLog) bool { return ready.logID == p.logID }) {
 			s.Copies += int(p.gone.missing(p.offsetRange))
 		}
 	}

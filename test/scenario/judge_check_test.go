@@ -58,7 +58,7 @@ func TestJudge(t *testing.T) {
 		{"two strict replicas", "order=strict,replicas=2", []change{overlap, elsewhere, copied}, concurrent, []event{second}},
 		{"beside a call that has lost its message", "order=strict,fault=cut", []change{overlap, elsewhere, cutOff, takenOver}, "", nil},
 		{"beside a call that still has it", "order=strict,fault=cut", []change{overlap, elsewhere, cutOff}, concurrent, []event{second}},
-		{"a copy on another Kafka member", "broker=kafka,replicas=2", []change{overlap, elsewhere, copied}, "", nil},
+		{"a copy on another Kafka member", "broker=kafka,replicas=2", []change{overlap, elsewhere, copied}, concurrent, []event{second}},
 		{"a copy on the same Kafka member", "broker=kafka,replicas=2", []change{overlap, copied}, concurrent, []event{second}},
 		{"originals on two Kafka members", "broker=kafka,replicas=2", []change{overlap, elsewhere}, concurrent, []event{second}},
 		{"the culprit is parked", "verdict=park", []change{park(flawed, holdfast.ReasonVerdict)}, "", nil},

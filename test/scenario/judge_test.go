@@ -167,7 +167,3 @@ func wasTakenOver(ev *evidence, f finding) bool {
 		return old.Replica == ev.cutReplica && slices.ContainsFunc(ev.calls, func(c call) bool { return c.event == old.event && c.Replica != old.Replica })
 	})
 }
-
-func copyOnOtherReplica(ev *evidence, f finding) bool {
-	return onOtherReplica(ev, f) && slices.ContainsFunc(f.calls[:], func(c call) bool { return c.Copy || wasReplayed(ev, finding{event: c.event}) })
-}

@@ -34,6 +34,7 @@ var regressions = []string{
 	"runtime=worker,batch=separate,order=strict,errors=hold,fault=outage",
 	"queue=existing,order=strict,verdict=retry,replicas=2",
 	"broker=kafka,fault=outage",
+	"broker=kafka,verdict=retry,replicas=3",
 	"broker=jetstream,batch=separate,verdict=aside",
 	"batch=rollback,order=key,inbox=once,errors=classify,verdict=trigger",
 	"broker=jetstream,batch=whole,order=strict,key=unnamed,inbox=sequence,verdict=park,replicas=2",

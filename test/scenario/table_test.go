@@ -88,6 +88,7 @@ var dimensions = []dimension{
 	{"replicas", []value{
 		{"1", func(p *plan) { p.replicas = 1 }},
 		{"2", func(p *plan) { p.replicas = 2 }},
+		{"3", func(p *plan) { p.replicas = 3 }},
 	}},
 	{"fault", []value{
 		{"none", nil},
@@ -116,6 +117,7 @@ var holds = []struct {
 var impossible = []rule{
 	{"queue=classic broker!=rabbitmq", "only RabbitMQ has classic queues"},
 	{"queue=existing broker=kafka", "every topic keeps the order of its keys"},
+	{"replicas=3 broker!=kafka", "only on Kafka can a copy wait at a third replica while its key moves"},
 	{"order=key key=unnamed", "that is no order"},
 	{"runtime!=go batch!=off|separate|whole", "these are forms of a Go handler"},
 	{"runtime=worker batch=whole verdict=discard", "the worker itself discards its whole line"},
@@ -166,9 +168,6 @@ var limits = []limit{
 	{concurrent, "order=none broker!=kafka", anyEvent, "order.md: nobody asked for an order"},
 	{concurrent, "order=key broker!=kafka replicas=2", onOtherReplica, "order.md: each consumer orders only what it gets"},
 	{concurrent, "fault=cut", wasTakenOver, "order.md: a handler whose connection was lost can still be running"},
-
-	// A known defect, not a promise. Delete the row when copies run on the member that owns their key.
-	{concurrent, "broker=kafka replicas=2", copyOnOtherReplica, "one member gets the retries, holds and replays of all keys"},
 }
 
 // unguarded services apply an event whenever it arrives.

@@ -31,13 +31,19 @@ func TestSideBySide(t *testing.T) {
 	})
 	t.Run("rabbitmq_and_postgres", func(t *testing.T) {
 		t.Parallel()
-		defer func() {
-			if t.Skipped() {
-				t.Error("a release needs this test: run make services")
-			}
-		}()
+		defer failIfSkipped(t)
 		newDeployment(t, t.TempDir()).onRabbitMQ().onPostgres().deploy(previous)
 	})
+	t.Run("kafka", func(t *testing.T) { // not parallel: its names are fixed
+		defer failIfSkipped(t)
+		newDeployment(t, t.TempDir()).onSQLite().onKafka().rollUnderLoad(previous)
+	})
+}
+
+func failIfSkipped(t *testing.T) {
+	if t.Skipped() {
+		t.Error("a release needs this test: run make services")
+	}
 }
 
 // deploy runs a sidecar, a relay and a serve of each version. At each step an order goes from the outbox into

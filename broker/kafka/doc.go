@@ -3,7 +3,7 @@
 // A queue is named TOPIC/GROUP. The driver never changes that topic, and writes no retry to it. For each queue it
 // creates three topics, unless they exist:
 //
-//	<ns>.TOPIC.GROUP.retry     partition 0 for replays, and one partition for each delay
+//	<ns>.TOPIC.GROUP.retry     partition 0 for replays, one for each delay, and one for each of the source
 //	<ns>.TOPIC.GROUP.hold      held records; compacted
 //	<ns>.TOPIC.GROUP.parked    parked records; compacted
 //
@@ -13,6 +13,7 @@
 // offset, and keeps a ledger in the commit's metadata: which later records are unsettled, and how often each was
 // delivered. It commits a delivery before a handler sees it, so a record that kills the process is counted.
 //
+// A copy runs at the member that owns its source partition.
 // Records with one key run one after the other. A retry lets later records of its key go first, unless the consumer
 // has StrictOrder. See docs/brokers/kafka.md.
 package kafka

@@ -116,7 +116,7 @@ func (t *queueTopology) checkSettings(ctx context.Context, b *Broker, kind topic
 	return nil
 }
 
-// checkRetryTopic adds partitions for a backoff schedule that has grown.
+// checkRetryTopic adds partitions for a backoff schedule or a source that has grown.
 func (t *queueTopology) checkRetryTopic(ctx context.Context, b *Broker, partitions int) {
 	info := t.topics[retryTopic]
 	if !info.allows(kmsg.ACLOperationDelete) {
@@ -134,7 +134,8 @@ func (t *queueTopology) checkRetryTopic(ctx context.Context, b *Broker, partitio
 			return
 		}
 	}
-	t.warn("topic %s needs %d partitions and has %d, so some retries can be late", info.name, partitions, len(info.partitions))
+	t.warn("topic %s needs %d partitions and has %d, so some retries can be late; run: "+
+		`kafka-topics.sh --bootstrap-server "$BOOTSTRAP" --alter --topic %[1]s --partitions %[2]d`, info.name, partitions, len(info.partitions))
 }
 
 // raiseMaxBytes makes one of the driver's topics take records of that size.

@@ -118,6 +118,7 @@ var impossible = []rule{
 	{"queue=classic broker!=rabbitmq", "only RabbitMQ has classic queues"},
 	{"queue=existing broker=kafka", "every topic keeps the order of its keys"},
 	{"replicas=3 broker!=kafka", "only on Kafka can a copy wait at a third replica while its key moves"},
+	{"replicas=3 queue=classic|existing", "Kafka has no such queues"},
 	{"order=key key=unnamed", "that is no order"},
 	{"runtime!=go batch!=off|separate|whole", "these are forms of a Go handler"},
 	{"runtime=worker batch=whole verdict=discard", "the worker itself discards its whole line"},

@@ -142,7 +142,7 @@ func inheritedEnv(environ []string, without func(name string) bool) []string {
 func messageEnv(m *holdfast.Message) []string {
 	var out []string
 	set := func(name, value string) {
-		if !strings.ContainsRune(value, 0) && len(value) <= maxVariable {
+		if validVariable(value) {
 			out = append(out, name+"="+value)
 		}
 	}
@@ -151,10 +151,14 @@ func messageEnv(m *holdfast.Message) []string {
 	}
 	set("HOLDFAST_CONTENT_TYPE", m.ContentType)
 	set("HOLDFAST_CONTENT_ENCODING", m.ContentEncoding)
-	for _, f := range headersOf(m) {
+	for _, f := range headersOf(m, validVariable) {
 		set("HOLDFAST_HEADER_"+envName(f.name), f.value)
 	}
 	return out
+}
+
+func validVariable(value string) bool {
+	return !strings.ContainsRune(value, 0) && len(value) <= maxVariable
 }
 
 // envName turns a header's name into one that a shell can use.

@@ -239,7 +239,7 @@ func setHeaders(h http.Header, m *holdfast.Message) {
 	for _, f := range cloudEventHeaders(m) {
 		set(f.name, f.value)
 	}
-	for _, f := range headersOf(m) {
+	for _, f := range headersOf(m, validValue) {
 		set("Holdfast-Header-"+f.name, f.value)
 	}
 }

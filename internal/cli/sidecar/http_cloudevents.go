@@ -14,7 +14,7 @@ func cloudEventHeaders(m *holdfast.Message) (headers []metadataField) {
 	if prefix == "" {
 		return nil
 	}
-	for _, f := range headersOf(m) {
+	for _, f := range headersOf(m, anyText) {
 		attribute, found := strings.CutPrefix(f.name, prefix)
 		switch {
 		case !found:

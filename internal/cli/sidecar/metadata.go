@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -59,32 +60,45 @@ func isTombstone(m *holdfast.Message) bool {
 	return len(m.Body) == 0 && m.Headers[broker.HeaderPrefix+"record-tombstone"] == "true"
 }
 
-// maxStructuredHeaders is the room for all lists and tables of a message. Some libraries keep stack traces
-// there, and many servers refuse a request with 8 KB of headers.
-const maxStructuredHeaders = 1 << 10
+// maxEncodedHeaders is the room for all lists and tables of a message, and again for its binary headers. Some libraries keep
+// stack traces there, and many servers refuse a request with 8 KB of headers.
+const maxEncodedHeaders = 1 << 10
 
-// headersOf returns the headers of m as text, sorted by name, with lists and tables in JSON. It leaves out
-// binary values, and the records of Holdfast and RabbitMQ, which metadataOf covers.
-func headersOf(m *holdfast.Message) []metadataField {
+// headersOf returns the headers of m as text, sorted by name. Lists and tables are JSON. Values that are binary, or that the
+// transport does not carry, are base64. It leaves out the records of Holdfast and RabbitMQ, which metadataOf covers.
+func headersOf(m *holdfast.Message, carries func(value string) bool) []metadataField {
 	var out []metadataField
-	room := maxStructuredHeaders
+	addWithin := func(room *int, name, value string) {
+		if size := len(name) + len(value); size <= *room {
+			out = append(out, metadataField{name, value})
+			*room -= size
+		}
+	}
+	jsonRoom := maxEncodedHeaders
+	binaryRoom := maxEncodedHeaders
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		if strings.HasPrefix(strings.ToLower(name), broker.HeaderPrefix) {
 			continue
 		}
-		if value, ok := headerText(m.Headers[name]); ok {
+		value, isText := headerText(m.Headers[name])
+		switch {
+		case isText && carries(value):
 			out = append(out, metadataField{name, value})
-		} else if value, ok := headerJSON(m.Headers[name]); ok && name != "x-death" && len(name)+len(value) <= room {
-			out = append(out, metadataField{name, value})
-			room -= len(name) + len(value)
+		case value != "":
+			addWithin(&binaryRoom, name, "base64:"+base64.StdEncoding.EncodeToString([]byte(value)))
+		case name != "x-death":
+			if text, ok := headerJSON(m.Headers[name]); ok {
+				addWithin(&jsonRoom, name, text)
+			}
 		}
 	}
 	return out
 }
 
+func anyText(string) bool { return true }
+
 func headerJSON(v any) (string, bool) {
-	_, binary := v.([]byte)
-	if kind := reflect.ValueOf(v).Kind(); binary || kind != reflect.Map && kind != reflect.Slice {
+	if kind := reflect.ValueOf(v).Kind(); kind != reflect.Map && kind != reflect.Slice {
 		return "", false
 	}
 	text, err := json.Marshal(v)
@@ -93,6 +107,7 @@ func headerJSON(v any) (string, bool) {
 
 var decimalType = reflect.TypeFor[typed.Decimal]()
 
+// headerText returns false for a value that is not text, with its bytes if it is binary.
 func headerText(v any) (string, bool) {
 	switch v := v.(type) {
 	case string:

@@ -19,10 +19,25 @@ func TestTypedHeadersReachTheService(t *testing.T) {
 	got := headersOf(&holdfast.Message{Headers: map[string]any{
 		"tenant": json.Number("42"), "price": decimal{2, 150}, "tags": []string{"a", "b"}, "user": map[string]any{"id": 7},
 		"binary": []byte{0xff}, "stack": []any{strings.Repeat("x", 9000)}, "x-death": []any{1}, "void": nil,
-	}})
-	want := []metadataField{{"price", "1.50"}, {"tags", `["a","b"]`}, {"tenant", "42"}, {"user", `{"id":7}`}}
+	}}, anyText)
+	want := []metadataField{{"binary", "base64:/w=="}, {"price", "1.50"}, {"tags", `["a","b"]`}, {"tenant", "42"}, {"user", `{"id":7}`}}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %.40q, want %q", got, want)
+	}
+}
+
+func TestBinaryHeadersReachEachKindOfHandler(t *testing.T) {
+	m := &holdfast.Message{Headers: map[string]any{"schema": []byte{0, 0, 0, 7}, "uuid": []byte{0xff}, "dump": make([]byte, 9000)}}
+	h := http.Header{}
+	setHeaders(h, m)
+	if h.Get("Holdfast-Header-Schema") != "base64:AAAABw==" || h.Get("Holdfast-Header-Uuid") != "base64:/w==" || h.Get("Holdfast-Header-Dump") != "" {
+		t.Errorf("HTTP gets %.40q", h)
+	}
+	if got := messageEnv(m); !slices.Contains(got, "HOLDFAST_HEADER_SCHEMA=base64:AAAABw==") {
+		t.Errorf("a command gets %.60q", got)
+	}
+	if got := newWorkerRequest("1", m).Headers; got["uuid"] != "base64:/w==" || got["schema"] != "\x00\x00\x00\x07" {
+		t.Errorf("a worker gets %.40q", got)
 	}
 }
 

@@ -54,7 +54,7 @@ func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
 	if !m.Timestamp.IsZero() {
 		req.Timestamp = m.Timestamp.UTC().Format(time.RFC3339)
 	}
-	for _, h := range headersOf(m) {
+	for _, h := range headersOf(m, anyText) {
 		req.Headers[h.name] = h.value
 	}
 	return req

@@ -48,10 +48,10 @@ func Start(ctx context.Context, getenv func(string) string, logger *slog.Logger)
 		}
 		return r
 	})
-	for signal, start := range map[string]func(context.Context, string, *resource.Resource) error{"TRACES": e.startTraces, "METRICS": e.startMetrics} {
-		protocol, err := protocolFor(signal, getenv)
-		if protocol != "" {
-			err = start(ctx, protocol, describe())
+	for signal, start := range map[string]func(context.Context, target, *resource.Resource) error{"TRACES": e.startTraces, "METRICS": e.startMetrics} {
+		to, err := targetFor(signal, getenv)
+		if to.protocol != "" {
+			err = start(ctx, to, describe())
 		}
 		if err != nil {
 			logger.Warn(strings.ToLower(signal)+" are not exported", "error", err)
@@ -60,9 +60,15 @@ func Start(ctx context.Context, getenv func(string) string, logger *slog.Logger)
 	return e
 }
 
-// protocolFor returns how to export TRACES or METRICS, or "" for not at all. Unlike an SDK, it
+// target says how to export a signal.
+type target struct {
+	protocol string // empty for not at all
+	address  string // host:port, which the gRPC exporters do not read from their variable; or empty
+}
+
+// targetFor returns how to export TRACES or METRICS. Unlike an SDK, it
 // exports nothing unless a variable asks for it.
-func protocolFor(signal string, getenv func(string) string) (string, error) {
+func targetFor(signal string, getenv func(string) string) (target, error) {
 	get := func(name string) string { return strings.ToLower(strings.TrimSpace(getenv(name))) }
 	setting := func(suffix string) (name, value string) {
 		if name = "OTEL_EXPORTER_OTLP_" + signal + suffix; get(name) == "" {
@@ -75,15 +81,22 @@ func protocolFor(signal string, getenv func(string) string) (string, error) {
 	protocolName, protocol := setting("_PROTOCOL")
 	switch {
 	case get("OTEL_SDK_DISABLED") == "true", exporters == "none", exporters == "" && endpoint == "":
-		return "", nil
+		return target{}, nil
 	case exporters != "" && !slices.Contains(strings.Fields(strings.ReplaceAll(exporters, ",", " ")), "otlp"):
-		return "", fmt.Errorf("OTEL_%s_EXPORTER must be otlp or none", signal)
+		return target{}, fmt.Errorf("OTEL_%s_EXPORTER must be otlp or none", signal)
 	case !slices.Contains([]string{"", protocolHTTP, protocolGRPC}, protocol):
-		return "", fmt.Errorf("%s must be %s or %s", protocolName, protocolHTTP, protocolGRPC)
+		return target{}, fmt.Errorf("%s must be %s or %s", protocolName, protocolHTTP, protocolGRPC)
+	case protocol == protocolGRPC && isHostPort(endpoint):
+		return target{protocol, endpoint}, nil
 	case endpoint != "" && !isHTTPURL(endpoint): // the exporter would fall back to localhost
-		return "", fmt.Errorf("%s must be a URL that begins with http:// or https://", endpointName)
+		return target{}, fmt.Errorf("%s must be a URL that begins with http:// or https://, or host:port with the protocol grpc", endpointName)
 	}
-	return cmp.Or(protocol, protocolHTTP), nil
+	return target{protocol: cmp.Or(protocol, protocolHTTP)}, nil
+}
+
+func isHostPort(text string) bool {
+	u, err := url.Parse("//" + text)
+	return err == nil && u.Host == text && u.Hostname() != "" && u.Port() != ""
 }
 
 func isHTTPURL(text string) bool {
@@ -91,10 +104,14 @@ func isHTTPURL(text string) bool {
 	return err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
 }
 
-func (e *Exporters) startTraces(ctx context.Context, protocol string, r *resource.Resource) (err error) {
+func (e *Exporters) startTraces(ctx context.Context, to target, r *resource.Resource) (err error) {
 	var exporter sdktrace.SpanExporter
-	if protocol == protocolGRPC {
-		exporter, err = otlptracegrpc.New(ctx)
+	if to.protocol == protocolGRPC {
+		var options []otlptracegrpc.Option
+		if to.address != "" {
+			options = append(options, otlptracegrpc.WithEndpoint(to.address))
+		}
+		exporter, err = otlptracegrpc.New(ctx, options...)
 	} else {
 		exporter, err = otlptracehttp.New(ctx)
 	}
@@ -106,10 +123,14 @@ func (e *Exporters) startTraces(ctx context.Context, protocol string, r *resourc
 	return nil
 }
 
-func (e *Exporters) startMetrics(ctx context.Context, protocol string, r *resource.Resource) (err error) {
+func (e *Exporters) startMetrics(ctx context.Context, to target, r *resource.Resource) (err error) {
 	var exporter metric.Exporter
-	if protocol == protocolGRPC {
-		exporter, err = otlpmetricgrpc.New(ctx)
+	if to.protocol == protocolGRPC {
+		var options []otlpmetricgrpc.Option
+		if to.address != "" {
+			options = append(options, otlpmetricgrpc.WithEndpoint(to.address))
+		}
+		exporter, err = otlpmetricgrpc.New(ctx, options...)
 	} else {
 		exporter, err = otlpmetrichttp.New(ctx)
 	}

@@ -77,7 +77,8 @@ func newQueueSeries(name, system string) *queueSeries {
 	q.add = []metric.AddOption{q.labels}
 	q.record = []metric.RecordOption{q.labels}
 	q.success = []metric.RecordOption{labels(q.semconvAttributes()...)}
-	q.spanName = processOperation + " " + name
+	destination, _ := splitQueue(name, system)
+	q.spanName = processOperation + " " + destination
 	q.spanOptions = []trace.SpanStartOption{
 		trace.WithSpanKind(trace.SpanKindConsumer),
 		trace.WithAttributes(q.semconvAttributes(semconv.MessagingOperationTypeProcess)...),
@@ -91,7 +92,11 @@ func labels(kv ...attribute.KeyValue) metric.MeasurementOption {
 
 // semconvAttributes returns the attributes that the conventions require on metrics.
 func (q *queueSeries) semconvAttributes(more ...attribute.KeyValue) []attribute.KeyValue {
-	kv := append([]attribute.KeyValue{semconv.MessagingDestinationName(q.name), semconv.MessagingOperationName(processOperation)}, more...)
+	destination, group := splitQueue(q.name, q.system.Value.AsString())
+	kv := append([]attribute.KeyValue{semconv.MessagingDestinationName(destination), semconv.MessagingOperationName(processOperation)}, more...)
+	if group != "" {
+		kv = append(kv, semconv.MessagingConsumerGroupName(group), keyQueue.String(q.name)) // dashboards select by the queue
+	}
 	if q.system.Valid() {
 		kv = append(kv, q.system)
 	}

@@ -138,7 +138,12 @@ func (a *attemptSpan) End(e holdfast.Event) {
 		a.span.SetName(q.spanName)
 	}
 	if e.Queue != a.message.Origin.Queue || e.Queue != q.name { // a span may say what a label may not
-		text(semconv.MessagingDestinationNameKey, e.Queue)
+		destination, group := splitQueue(e.Queue, q.system.Value.AsString())
+		text(semconv.MessagingDestinationNameKey, destination)
+		text(semconv.MessagingConsumerGroupNameKey, group)
+	}
+	if q.system.Value.AsString() == systemKafka {
+		kv = append(kv, recordAttributes(a.message)...)
 	}
 	text(semconv.MessagingMessageIDKey, a.message.ID)
 	text(semconv.MessagingMessageConversationIDKey, a.message.CorrelationID)

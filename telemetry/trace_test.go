@@ -211,3 +211,24 @@ func BenchmarkSpan(b *testing.B) {
 		span.End(holdfast.Event{Kind: holdfast.EventDone, Queue: "q"})
 	}
 }
+
+func TestSpan_of_a_Kafka_record_names_topic_group_partition_and_offset(t *testing.T) {
+	t.Parallel()
+	for _, origin := range []string{"orders/billing", "orders/replayed-from"} {
+		tel, spans := newTracer(t)
+		tel.Observe(holdfast.Event{Kind: holdfast.EventAttached, Queue: "orders/billing", Text: "Kafka"})
+		m := &holdfast.Message{Origin: broker.Origin{Queue: origin}, Headers: map[string]any{"x-holdfast-record-position": "orders/3/1207@5"}}
+		_, span := tel.Start(t.Context(), m, "")
+		span.End(holdfast.Event{Kind: holdfast.EventDone, Queue: "orders/billing"})
+		ended := spans.Ended()[0]
+		got := attribute.NewSet(ended.Attributes()...)
+		for key, want := range map[attribute.Key]any{
+			"messaging.destination.name": "orders", "messaging.consumer.group.name": "billing",
+			"messaging.destination.partition.id": "3", "messaging.kafka.offset": int64(1207),
+		} {
+			if v, _ := got.Value(key); v.AsInterface() != want || ended.Name() != "process orders" {
+				t.Errorf("from %s: %q has %s = %v", origin, ended.Name(), key, v.AsInterface())
+			}
+		}
+	}
+}

@@ -1,0 +1,42 @@
+package telemetry
+
+import (
+	"strconv"
+	"strings"
+
+	"go.opentelemetry.io/otel/attribute"
+	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+const systemKafka = "kafka"
+
+// splitQueue returns what the conventions call the destination and the consumer group. Only Kafka's queues name a group.
+func splitQueue(queue, system string) (destination, group string) {
+	if system != systemKafka {
+		return queue, ""
+	}
+	destination, group, _ = strings.Cut(queue, "/")
+	return destination, group
+}
+
+// recordAttributes says where a Kafka record was first read, also if m is a retry. The key is left out, because it is message data.
+func recordAttributes(m *holdfast.Message) []attribute.KeyValue {
+	position, _ := m.Headers[broker.HeaderPrefix+"record-position"].(string) // TOPIC/PARTITION/OFFSET@TIME
+	position, _, _ = strings.Cut(position, "@")
+	parts := strings.Split(position, "/")
+	if len(parts) != 3 {
+		return nil
+	}
+	offset, err := strconv.ParseInt(parts[2], 10, 64)
+	if err != nil {
+		return nil
+	}
+	kv := []attribute.KeyValue{semconv.MessagingDestinationName(parts[0]), semconv.MessagingDestinationPartitionID(parts[1]), semconv.MessagingKafkaOffsetKey.Int64(offset)}
+	if len(m.Body) == 0 && m.Headers[broker.HeaderPrefix+"record-tombstone"] == "true" {
+		kv = append(kv, semconv.MessagingKafkaMessageTombstone(true))
+	}
+	return kv
+}

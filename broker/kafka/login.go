@@ -40,6 +40,7 @@ type login struct {
 	tokenURL, scope, extensions string
 
 	mechanisms []sasl.Mechanism // the result, best first
+	scram      *scramChoice     // the first of them, if the URL names none
 }
 
 func (c *Config) hasUser() bool { return c.login.user != nil || c.Credentials != nil }
@@ -100,6 +101,10 @@ func (c *Config) passwordMechanisms() []sasl.Mechanism {
 		a.User, a.Pass, err = c.currentLogin(ctx)
 		return a, err
 	})}
+	if c.login.mechanism == "" {
+		c.login.scram = &scramChoice{sha512: all[0], sha256: all[1]}
+		all[0] = c.login.scram
+	}
 	return slices.DeleteFunc(all, func(m sasl.Mechanism) bool {
 		if c.login.mechanism != "" {
 			return !strings.EqualFold(m.Name(), c.login.mechanism)
@@ -120,23 +125,28 @@ func (c *Config) currentLogin(ctx context.Context) (user, password string, err e
 func (b *Broker) ClientOptions() []kgo.Opt { return b.conf.connectOptions() }
 
 func (c *Config) connectOptions() []kgo.Opt {
-	return []kgo.Opt{kgo.SeedBrokers(c.seeds...), kgo.Dialer(c.dial), kgo.SASL(c.login.mechanisms...)}
+	return []kgo.Opt{kgo.SeedBrokers(c.seeds...), kgo.Dialer(c.dialForLogin), kgo.SASL(c.login.mechanisms...)}
 }
 
 var errNoHandshake = errors.New("the broker ended the TLS handshake; if this port has no TLS, add tls=false to the URL")
 
-// dial reads the TLS files each time, so that they can be renewed.
-func (c *Config) dial(ctx context.Context, network, address string) (_ net.Conn, err error) {
+// loadTLS reads the files each time, so that they can be renewed.
+func (c *Config) loadTLS() (*tls.Config, error) {
+	if c.TLS != nil {
+		return c.TLS.Clone(), nil
+	}
+	return c.login.files.Load()
+}
+
+func (c *Config) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
 	defer cancel()
 	if !c.usesTLS() {
 		return c.Dial(ctx, network, address)
 	}
-	conf := c.TLS.Clone()
-	if conf == nil {
-		if conf, err = c.login.files.Load(); err != nil {
-			return nil, err
-		}
+	conf, err := c.loadTLS()
+	if err != nil {
+		return nil, err
 	}
 	host, _, _ := net.SplitHostPort(address) // the client has joined it
 	conf.ServerName = cmp.Or(conf.ServerName, host)

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
@@ -63,13 +64,28 @@ func (t *tokenCache) get(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.conf.DialTimeout)
 	defer cancel()
 	grant := clientcredentials.Config{ClientID: id, ClientSecret: secret, TokenURL: t.conf.login.tokenURL, Scopes: strings.Fields(t.conf.login.scope)}
-	if token, err := grant.Token(ctx); err == nil {
+	if token, err := t.request(ctx, grant); err == nil {
 		t.token = token
 	} else if !t.token.Valid() {
 		return "", tokenError(err)
 	}
 	t.renewAt = time.Now().Add(max(time.Until(t.token.Expiry)/2, time.Second))
 	return t.token.AccessToken, nil
+}
+
+// request trusts the system's authorities and those of the brokers: a private cluster may have a public issuer.
+func (t *tokenCache) request(ctx context.Context, grant clientcredentials.Config) (*oauth2.Token, error) {
+	token, err := grant.Token(ctx)
+	if !errors.As(err, new(*tls.CertificateVerificationError)) {
+		return token, err
+	}
+	brokers, err := t.conf.loadTLS()
+	if err != nil {
+		return nil, err
+	}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: brokers.RootCAs, MinVersion: tls.VersionTLS12}}
+	defer transport.CloseIdleConnections()
+	return grant.Token(context.WithValue(ctx, oauth2.HTTPClient, &http.Client{Transport: transport}))
 }
 
 // tokenError leaves out the answer's body, which may repeat the secret.

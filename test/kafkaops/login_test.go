@@ -2,11 +2,14 @@ package kafkaops
 
 import (
 	"encoding/base64"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -25,17 +28,25 @@ func token(user string, life time.Duration) string {
 
 // loginURLs returns a function that fills in the site's addresses and files.
 func (s *site) loginURLs() func(string) string {
-	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	issue := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if id, secret, _ := r.BasicAuth(); secret == testenv.KafkaPassword && r.FormValue("scope") == "kafka" {
 			w.Header().Set("Content-Type", "application/json")
 			fmt.Fprintf(w, `{"access_token":%q,"expires_in":3600}`, token(id, time.Hour))
 		} else {
 			http.Error(w, "wrong: "+secret+r.FormValue("client_secret"), http.StatusUnauthorized)
 		}
-	}))
+	})
+	issuer := httptest.NewServer(issue)
 	s.Cleanup(issuer.Close)
+	private := httptest.NewTLSServer(issue)
+	s.Cleanup(private.Close)
 	k := s.server
+	authorities, err := os.ReadFile(k.CAFile)
+	s.must(err)
+	bundle := filepath.Join(s.TempDir(), "ca.pem")
+	s.must(os.WriteFile(bundle, append(authorities, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: private.Certificate().Raw})...), 0o600))
 	return strings.NewReplacer(
+		"$BUNDLE", "cacertfile="+bundle, "$PRIVATE", "sasl=oauthbearer&oauth_scope=kafka&oauth_token_url="+private.URL,
 		"$USER", testenv.KafkaUser+":"+testenv.KafkaPassword, "$PLAIN", k.Address, "$TLS", k.TLSAddress, "$MUTUAL", k.MutualTLSAddress,
 		"$SASL", k.SASLAddress, "$BOTH", k.SASLTLSAddress, "$CA", "cacertfile="+k.CAFile, "$CERT", "certfile="+k.CertFile+"&keyfile="+k.KeyFile,
 		"$ISSUER", "sasl=oauthbearer&oauth_scope=kafka&oauth_token_url="+issuer.URL,
@@ -57,13 +68,27 @@ func TestLogin_works(t *testing.T) {
 			"$TLS?$CA", "$MUTUAL?$CA&$CERT", "$USER@$BOTH?$CA", "$USER@$SASL?tls=false",
 			"$USER@$BOTH?$CA&sasl=SCRAM-SHA-256", "$USER@$BOTH?$CA&sasl=scram-sha-512", "$USER@$BOTH?$CA&sasl=plain",
 			":$TOKEN@$BOTH?$CA&sasl=oauthbearer", "$USER@$BOTH?$CA&$ISSUER&oauth_extensions=logicalCluster=a,identityPoolId=b",
-			testenv.FreeAddress(s) + ",$PLAIN",
+			testenv.FreeAddress(s) + ",$PLAIN", "$USER@$BOTH?$BUNDLE&$PRIVATE",
 		} {
 			b := s.open("kafka://" + fill(url))
 			sent := b.Publish(s.Context(), broker.Target{Exchange: s.topic}, &broker.Message{})
 			if depth, err := b.Depth(s.Context(), s.topic); sent != nil || err != nil || depth.Messages != i+2 {
 				s.Errorf("%s: %v, then %d records (%v)", url, sent, depth.Messages, err)
 			}
+		}
+	})
+}
+
+func TestLogin_finds_the_users_only_SCRAM_mechanism(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		_, err := s.admin.AlterUserSCRAMs(s.Context(), nil, []kadm.UpsertSCRAM{{User: s.name, Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "test-only"}})
+		s.must(err)
+		url := s.loginURLs()("kafka://" + s.name + ":test-only@$BOTH?$CA")
+		named := s.open(url + "&sasl=scram-sha-256")
+		s.eventually("the user exists", func() bool { return named.Login(s.Context()) == nil })
+		s.must(s.open(url).Login(s.Context()))
+		if err := s.open(url + "&sasl=scram-sha-512").Login(s.Context()); !errors.Is(err, broker.ErrCredentials) {
+			s.Errorf("with another mechanism in the URL: %v", err)
 		}
 	})
 }
@@ -90,6 +115,7 @@ func TestLogin_says_what_is_wrong(t *testing.T) {
 			{"app:s3cret@$BOTH?$CA", "check the login", broker.ErrCredentials},
 			{"app:s3cret@$BOTH?$CA&sasl=plain", "check the login", broker.ErrCredentials},
 			{"app:s3cret@$BOTH?$CA&$ISSUER", "401", broker.ErrCredentials},
+			{"$USER@$BOTH?$CA&$PRIVATE", "unknown authority", nil},
 			{":$EXPIRED@$BOTH?$CA&sasl=oauthbearer", "invalid_token", broker.ErrCredentials},
 			{"app:s3cret@$PLAIN?tls=false", "takes no user", broker.ErrCredentials},
 			{"$TLS?tls=true", "cacertfile", broker.ErrCredentials},

@@ -198,6 +198,10 @@ func (p *destinationPublisher) recordOutletFailure(err error, lasted time.Durati
 
 // handleNotice is called from the driver's goroutines.
 func (p *destinationPublisher) handleNotice(n broker.Notice) {
+	if n.Kind == broker.NoticeWarning {
+		p.relay.emit(RelayEvent{Kind: RelayWarning, Destination: p.name, Text: n.Text})
+		return
+	}
 	p.mu.Lock()
 	switch n.Kind {
 	case broker.NoticeBlocked:

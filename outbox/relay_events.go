@@ -32,6 +32,7 @@ const (
 	RelayMended       RelayEventKind = "mended"        // the destination accepts such rows again, or none is left
 	RelayBlocked      RelayEventKind = "blocked"       // the broker accepts no publishes; Text is its reason
 	RelayUnblocked    RelayEventKind = "unblocked"     // it accepts them again
+	RelayWarning      RelayEventKind = "warning"       // the driver sees a risk with a destination, and Text says which; rows are still published
 	RelayUnpruned     RelayEventKind = "unpruned"      // the relay may not remove published rows: grant DELETE, or prune them in another way
 	RelayDatabaseLost RelayEventKind = "database_lost" // the database does not answer as it should
 	RelayDatabaseBack RelayEventKind = "database_back" // it answers again
@@ -62,7 +63,7 @@ var relayLevels = map[RelayEventKind]slog.Level{
 	RelayFailed: slog.LevelError, RelayMissing: slog.LevelError, RelayForbidden: slog.LevelError,
 	RelayTripped: slog.LevelError, RelayDatabaseLost: slog.LevelError, RelayClosed: slog.LevelError, RelayLeft: slog.LevelError,
 	RelayLapsed: slog.LevelWarn, RelayUnpruned: slog.LevelWarn, RelayLost: slog.LevelWarn, RelayFenced: slog.LevelWarn, RelayUnknown: slog.LevelWarn,
-	RelayBlocked: slog.LevelWarn, RelayRefused: slog.LevelWarn, RelayTookOver: slog.LevelWarn,
+	RelayBlocked: slog.LevelWarn, RelayRefused: slog.LevelWarn, RelayTookOver: slog.LevelWarn, RelayWarning: slog.LevelWarn,
 }
 
 func (e RelayEvent) log(logger *slog.Logger) {

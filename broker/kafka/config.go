@@ -45,6 +45,7 @@ const (
 const (
 	PartitionerMurmur2 = "murmur2" // the default of Java and KafkaJS 2
 	PartitionerCRC32   = "crc32"   // the default of librdkafka
+	PartitionerSarama  = "sarama"  // FNV-1a, the default of Sarama
 )
 
 const (
@@ -152,7 +153,7 @@ func (c *Config) resolve() error {
 		checkName("InstanceID", c.InstanceID, maxInstanceID),
 		checkChoice("Start", c.Start, StartEarliest, StartLatest),
 		checkChoice("Assignor", c.Assignor, AssignorCooperative, AssignorRange, AssignorRoundRobin, AssignorServer, AssignorKafkaJS),
-		checkChoice("Partitioner", c.Partitioner, PartitionerMurmur2, PartitionerCRC32),
+		checkChoice("Partitioner", c.Partitioner, partitionerNames...),
 		checkTime("SessionTimeout", c.SessionTimeout, time.Second),
 		checkTime("RevokeTimeout", c.RevokeTimeout, time.Millisecond),
 		checkTime("DialTimeout", c.DialTimeout, time.Millisecond),

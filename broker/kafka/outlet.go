@@ -21,11 +21,13 @@ func (b *Broker) Login(ctx context.Context) error {
 }
 
 // OpenOutlet implements [broker.Outlets]. The destination is a topic, and there is no default one.
-func (b *Broker) OpenOutlet(ctx context.Context, topic string, _ func(broker.Notice)) (broker.Outlet, error) {
+// notify gets a [broker.NoticeWarning] if the topic's other producers seem to use another partitioner.
+func (b *Broker) OpenOutlet(ctx context.Context, topic string, notify func(broker.Notice)) (broker.Outlet, error) {
 	to, err := b.cluster.findDestination(ctx, topic)
 	if err = cmp.Or(ctx.Err(), err); err != nil {
 		return nil, err
 	}
+	b.checkPartitioner(ctx, to, notify)
 	o := &outlet{producer: b.producer, to: to, pending: map[uint64]func(error){}, done: make(chan struct{})}
 	o.refusing, o.refuse = context.WithCancelCause(context.Background())
 	go func() {

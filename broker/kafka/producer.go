@@ -5,8 +5,6 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
-	"hash/crc32"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -38,6 +36,8 @@ type producer struct {
 
 	purgeMu sync.Mutex
 	purges  map[string]purge // the last one of each topic
+
+	sampled sync.Map // when checkPartitioner last read each topic
 }
 
 // newProducer prefers gzip, the only codec that KafkaJS reads without a plug-in. A record may fit its topic only with zstd.
@@ -63,25 +63,6 @@ func newProducerClient(c *cluster, batchBytes int32, codec kgo.CompressionCodec)
 		kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(batchBytes), kgo.AllowIdempotentProduceCancellation(),
 		kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(partitioner(c.conf.Partitioner)),
 	)
-}
-
-func partitioner(name string) kgo.Partitioner {
-	var hasher kgo.PartitionerHasher // nil is murmur2
-	if name == PartitionerCRC32 {
-		hasher = func(key []byte, partitions int) int { return int(int64(crc32.ChecksumIEEE(key)) % int64(partitions)) }
-	}
-	return kgo.BasicConsistentPartitioner(func(topic string) func(*kgo.Record, int) int {
-		byKey := kgo.StickyKeyPartitioner(hasher).ForTopic(topic)
-		return func(r *kgo.Record, partitions int) int {
-			switch {
-			case r.Partition != partitionByKey:
-				return min(int(r.Partition), partitions-1)
-			case r.Key == nil:
-				return rand.IntN(partitions)
-			}
-			return byKey.Partition(r, partitions)
-		}
-	})
 }
 
 // send publishes r, and calls done once with its [publishResult]. done must not block or call send. It takes no context,

@@ -1,0 +1,128 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"hash/fnv"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+const (
+	// A sample has the last records of some partitions.
+	samplePartitions  = 8
+	sampleRecords     = 100
+	sampleInterval    = time.Hour
+	sampleListTimeout = 2 * time.Second
+
+	// minMisplacedKeys ignores a few records that somebody has put into a partition by hand.
+	minMisplacedKeys = 5
+)
+
+var partitionerNames = []string{PartitionerMurmur2, PartitionerCRC32, PartitionerSarama}
+
+func partitioner(name string) kgo.Partitioner {
+	return kgo.BasicConsistentPartitioner(func(string) func(*kgo.Record, int) int {
+		byKey := keyPartitioner(name)
+		return func(r *kgo.Record, partitions int) int {
+			switch {
+			case r.Partition != partitionByKey:
+				return min(int(r.Partition), partitions-1)
+			case r.Key == nil:
+				return rand.IntN(partitions)
+			}
+			return byKey.Partition(r, partitions)
+		}
+	})
+}
+
+func keyPartitioner(name string) kgo.TopicPartitioner {
+	var hasher kgo.PartitionerHasher // nil is murmur2
+	switch name {
+	case PartitionerCRC32:
+		hasher = func(key []byte, partitions int) int { return int(int64(crc32.ChecksumIEEE(key)) % int64(partitions)) }
+	case PartitionerSarama:
+		hasher = kgo.SaramaCompatHasher(func(key []byte) uint32 {
+			hash := fnv.New32a()
+			hash.Write(key)
+			return hash.Sum32()
+		})
+	}
+	return kgo.StickyKeyPartitioner(hasher).ForTopic("")
+}
+
+// checkPartitioner warns if a topic's keys are not where we would put them. It notes where the topic ends before it returns,
+// so that the caller's own records do not fill the sample. It reads in the background.
+func (b *Broker) checkPartitioner(ctx context.Context, to destination, notify func(broker.Notice)) {
+	if notify == nil || to.kind != foreignTopic || len(to.partitions) < 2 || !to.allows(kmsg.ACLOperationRead) {
+		return
+	}
+	last, _ := b.producer.sampled.Load(to.name)
+	if at, _ := last.(time.Time); time.Since(at) < sampleInterval {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, sampleListTimeout)
+	defer cancel()
+	logs, err := b.logs.list(ctx, to.name)
+	if err != nil {
+		return // the next outlet tries again
+	}
+	b.producer.sampled.Store(to.name, time.Now())
+	go func() {
+		sample, err := b.logs.sampleKeys(b.ctx, logs)
+		if err != nil {
+			b.producer.sampled.Delete(to.name)
+		}
+		if text := partitionerWarning(cmp.Or(b.conf.Partitioner, PartitionerMurmur2), sample, len(logs)); text != "" {
+			notify(broker.Notice{Kind: broker.NoticeWarning, Text: "topic " + to.name + ": " + text})
+		}
+	}()
+}
+
+// sampleKeys returns a record without a value for each recent key of a partition.
+func (l logReader) sampleKeys(ctx context.Context, logs []*partitionLog) (sample []*kgo.Record, err error) {
+	logs = slices.DeleteFunc(slices.Clone(logs), func(p *partitionLog) bool { return p.from >= p.to })
+	for _, p := range logs[:min(len(logs), samplePartitions)] {
+		page, err := l.fetchPage(ctx, p, max(p.from, p.to-sampleRecords))
+		if err != nil {
+			return sample, err
+		}
+		seen := map[string]bool{}
+		for _, r := range page.records {
+			if len(r.Key) > 0 && r.Offset < p.to && !seen[string(r.Key)] {
+				seen[string(r.Key)] = true
+				sample = append(sample, &kgo.Record{Key: slices.Clone(r.Key), Partition: p.partition})
+			}
+		}
+	}
+	return sample, nil
+}
+
+// partitionerWarning returns "" if our partitioner fits the sample.
+func partitionerWarning(ours string, sample []*kgo.Record, partitions int) string {
+	misplaced := misplacedBy(ours, sample, partitions)
+	if len(misplaced) < minMisplacedKeys {
+		return ""
+	}
+	advice := "Its producers have a partitioner of their own, or it has got more partitions since"
+	for _, other := range partitionerNames {
+		if len(misplacedBy(other, misplaced, partitions)) <= len(misplaced)/10 {
+			advice = "Set partitioner=" + other + " in the URL, to match its other producers"
+		}
+	}
+	return fmt.Sprintf("%d of %d recent keys are in another partition than partitioner=%s picks, so the records of a key can lose their order. %s",
+		len(misplaced), len(sample), ours, advice)
+}
+
+func misplacedBy(name string, sample []*kgo.Record, partitions int) []*kgo.Record {
+	byKey := keyPartitioner(name)
+	return slices.DeleteFunc(slices.Clone(sample), func(r *kgo.Record) bool { return byKey.Partition(r, partitions) == int(r.Partition) })
+}

@@ -57,13 +57,13 @@ func TestExec_hands_the_message_over(t *testing.T) {
 	for _, want := range []string{
 		"HOLDFAST_ATTEMPT=2", "HOLDFAST_LAP=3", "HOLDFAST_MESSAGE_ID=m-1", "HOLDFAST_CORRELATION_ID=c-1",
 		"HOLDFAST_KEY=orders.created", "HOLDFAST_EXCHANGE=shop", "HOLDFAST_QUEUE=orders", "HOLDFAST_REDELIVERED=true",
-		"HOLDFAST_CONTENT_TYPE=application/json", "HOLDFAST_HEADER_TENANT=acme", "HOLDFAST_HEADER_X_TENANT_ID=7",
+		"HOLDFAST_CONTENT_TYPE=application/json", "HOLDFAST_HEADER_TENANT=acme", "HOLDFAST_HEADER_X_TENANT_ID=7", "HOLDFAST_HEADER_NUL=base64:YQBi",
 	} {
 		if !strings.Contains(env, want+"\n") {
 			t.Errorf("no %s in\n%s", want, env)
 		}
 	}
-	if strings.Contains(env, "secret") || strings.Contains(env, "NUL") {
+	if strings.Contains(env, "secret") {
 		t.Errorf("too much in\n%s", env)
 	}
 }

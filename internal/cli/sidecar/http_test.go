@@ -189,7 +189,7 @@ func TestHTTP_posts_the_message(t *testing.T) {
 		"Holdfast-Message-Id": "m-1", "Holdfast-Correlation-Id": "c-1", "Holdfast-Key": "orders.created",
 		"Holdfast-Exchange": "shop", "Holdfast-Queue": "orders", "Holdfast-Redelivered": "true",
 		"Holdfast-Header-tenant": "acme", "Holdfast-Header-n": "7", "Holdfast-Header-umlaut": "ä",
-		"Holdfast-Header-bad": "", "Holdfast-Header-x-holdfast-attempt": "", "Holdfast-Header-x-death": "",
+		"Holdfast-Header-bad": "base64:YQpi", "Holdfast-Header-x-holdfast-attempt": "", "Holdfast-Header-x-death": "",
 	} {
 		if v := got.Header.Get(name); v != want {
 			t.Errorf("%s: %q, want %q", name, v, want)

@@ -117,7 +117,7 @@ func libraryRank(depth int, hasOwn bool) int {
 }
 
 // tellingProperties are worth keeping among the hundreds that Node prints for the error of an HTTP client.
-var tellingProperties = wordSet("code status statusCode data body detail details message errors issues url")
+var tellingProperties = wordSet("code status statusCode data body detail details message errors issues")
 
 func (t *rankedTrace) rankText(start, end int) {
 	var above string
@@ -153,26 +153,36 @@ func isHeading(line string) bool {
 func (t *rankedTrace) rankProperties(start, end int) {
 	top := margin(t.entries[start].text)
 	telling := -1 // the index of the telling property that is open
+	inRequest := false // what the client has sent may hold credentials
 	for i := start; i < end; i++ {
 		text := t.entries[i].text
+		name := before(withoutMargin(text), ":")
+		if margin(text) <= top {
+			inRequest = hasAnyPrefix(name, "config", "options", "req")
+		}
 		if telling >= 0 && margin(text) <= margin(t.entries[telling].text) {
 			telling = -1
 		}
-		if telling < 0 && margin(text) <= top+2 && tellingProperties[before(withoutMargin(text), ":")] {
+		if telling < 0 && !inRequest && margin(text) <= top+2 && tellingProperties[name] {
 			telling = i
 		}
-		switch {
-		case margin(text) <= top && isHeading(text), i == end-1:
-			t.ranks[i] = rankHeading
-		case telling >= 0:
-			t.ranks[i] = rankDetail
+		t.ranks[i] = propertyRank(text, top)
+		if telling >= 0 {
+			t.ranks[i] = min(t.ranks[i], rankDetail)
 			t.depths[i] = i - telling
-		case margin(text) <= top:
-			t.ranks[i] = rankText
-		default:
-			t.ranks[i] = rankNever
 		}
 	}
+	t.ranks[end-1] = min(t.ranks[end-1], rankHeading)
+}
+
+func propertyRank(line string, top int) int {
+	switch {
+	case margin(line) > top:
+		return rankNever
+	case isHeading(line):
+		return rankHeading
+	}
+	return rankText
 }
 
 // budget is the room for a trace, in bytes or in lines.
@@ -241,12 +251,15 @@ func (t *rankedTrace) print(kept map[int]string) string {
 }
 
 // maxGapLine is the most bytes of a [gapLine] with its line break.
-const maxGapLine = 32
+const maxGapLine = 36
 
 func gapLine(gap []entry) string {
 	indent := "  "
-	if first := gap[0].text; margin(first) > 0 && !isPython(first) {
-		indent = strings.ReplaceAll(first[:min(margin(first), 4)], "|", " ")
+	if first := gap[0].text; margin(first) > 0 {
+		indent = first[:min(margin(first), 8)]
+	}
+	if strings.Contains(indent, "|") { // within an exception group
+		indent = before(indent, "|") + "|   "
 	}
 	n := 0
 	for _, e := range gap {

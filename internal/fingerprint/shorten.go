@@ -41,7 +41,7 @@ func Shorten(text string, n int) string {
 	if recorded != (recordedTitles{}) || strings.Contains(body, foldedFrames) { // it was shortened before
 		formerly = whole
 	}
-	return prefix + keepingGroups(prefix, titlesOf(whole, formerly), n-len(prefix), trace.foldBytes)
+	return prefix + keepingGroups(prefix, titlesOf(formerly, formerly, whole), n-len(prefix), trace.foldBytes)
 }
 
 // ShortenOutput is [Shorten] for a service's output, which the caller will put after prefix. A text without frames keeps
@@ -51,16 +51,16 @@ func ShortenOutput(prefix, text string, n int) string {
 		return text
 	}
 	shorten := func(n int) string { return keepEndsAndCause(text, n) }
-	titles := titlesOf(prefix+text, prefix+shorten(n))
+	titles := titlesOf(prefix+text, prefix+shorten(n), prefix+text)
 	if trace := rankTrace(text); trace != nil {
 		shorten = trace.foldBytes
 	}
 	return keepingGroups(prefix, titles, n, shorten)
 }
 
-// titlesOf returns the title of a whole text, and those that former releases gave to the part that they kept.
-func titlesOf(whole, formerly string) recordedTitles {
-	return recordedTitles{ByRules(firstRules, formerly).Title, ByRules(secondRules, formerly).Title, Title(whole)}
+// titlesOf takes the part of a text from which each version of the rules gets the group.
+func titlesOf(first, second, current string) recordedTitles {
+	return recordedTitles{ByRules(firstRules, first).Title, ByRules(secondRules, second).Title, Title(current)}
 }
 
 // keepingGroups shortens a text, and records each title that it has lost by that, as far as there is room.

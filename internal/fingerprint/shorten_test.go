@@ -46,10 +46,10 @@ func TestShorten_keeps_the_frames_of_the_application_and_the_groups(t *testing.T
 	const prefix = "HTTP 502 Bad Gateway: "
 	for _, message := range []string{"too long", `too long "` + strings.Repeat("é", 900) + `" for phone "` + strings.Repeat("x", 900) + `"`} {
 		for name, text := range deepTraces(message) {
-			for _, c := range []struct{ whole, short, formerly string }{
-				{text, Shorten(text, 2048), cut(text, 2048)},
-				{text, Shorten(Shorten(text, 2048), 1500), cut(text, 2048)},
-				{prefix + text, prefix + ShortenOutput(prefix, text, 1900), prefix + keepEndsAndCause(text, 1900)},
+			for _, c := range []struct{ whole, short, first, second string }{
+				{text, Shorten(text, 2048), cut(text, 2048), cut(text, 2048)},
+				{text, Shorten(Shorten(text, 2048), 1500), cut(text, 2048), cut(text, 2048)},
+				{prefix + text, prefix + ShortenOutput(prefix, text, 1900), prefix + text, prefix + keepEndsAndCause(text, 1900)},
 			} {
 				body, _ := cutRecordedTitles(c.short)
 				for _, want := range []string{"too long", "save", "41", "book", "42", foldedFrames} {
@@ -57,7 +57,7 @@ func TestShorten_keeps_the_frames_of_the_application_and_the_groups(t *testing.T
 						t.Fatalf("%s lacks %q, or is too long:\n%s", name, want, c.short)
 					}
 				}
-				if got, want := titlesOf(c.short, c.short), titlesOf(c.whole, c.formerly); got != want {
+				if got, want := titlesOf(c.short, c.short, c.short), titlesOf(c.first, c.second, c.whole); got != want {
 					t.Errorf("%s has the titles %s\nwant %s", name, got, want)
 				}
 			}
@@ -66,9 +66,9 @@ func TestShorten_keeps_the_frames_of_the_application_and_the_groups(t *testing.T
 }
 
 func TestShorten_keeps_the_answer_in_the_error_of_an_HTTP_client(t *testing.T) {
-	text := "AxiosError: failed\n    at ship (/app/ship.js:1:1) {\n  config: {\n" + strings.Repeat("    silentJSONParsing: true,\n", 200) +
+	text := "AxiosError: failed\n    at ship (/app/ship.js:1:1) {\n  config: {\n    data: 'client_secret=x',\n" + strings.Repeat("    silentJSONParsing: true,\n", 200) +
 		"  },\n  response: {\n    data: {\n      reason: 'no such postcode'\n    }\n  }\n}"
-	if got := Excerpt(Shorten(text, 2048), 18); !strings.Contains(got, "no such postcode") || strings.Contains(got, "silent") {
+	if got := Excerpt(Shorten(text, 2048), 18); !strings.Contains(got, "no such postcode") || containsAny(got, "silent", "secret") {
 		t.Errorf("got %s", got)
 	}
 }

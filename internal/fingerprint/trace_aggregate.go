@@ -32,8 +32,8 @@ func pythonMembers(text string) (members []string) {
 			member.WriteString(strings.TrimPrefix(content, " "))
 			continue
 		}
-		if member.Len() > 0 {
-			members = append(members, member.String())
+		if text := member.String(); pythonCause("\n"+text) != "" || isErrorLine(before(text, "\n")) { // a shortened text may lack the error
+			members = append(members, text)
 		}
 		member.Reset()
 		if !strings.HasPrefix(line, "+---------------- ") || strings.Contains(line, "...") {

@@ -52,6 +52,8 @@ func TestJoin(t *testing.T) {
 		{"booking * is closed", "#|ABCDEF", true},
 		{"客户*的余额不足", "张三|李四|王小明|马超|华联超市", true},
 		{"订单处理请求*请稍后再试", "超时|超限|繁忙|冲突", false},
+		{"Error: Invalid argument: * — in pay", "see note|n/a|ask us|none", true},
+		{"Error: Invalid argument: * — in pay", "vat|zip|iban|note|sku", false},
 		{"tenant * is suspended", "acme|globex", false},
 		{"the bank answered *", "404|500|503", false},
 		{`column "*" does not exist`, "vat|zip|iban|note|sku", false},

@@ -152,7 +152,7 @@ func isHeading(line string) bool {
 
 func (t *rankedTrace) rankProperties(start, end int) {
 	top := margin(t.entries[start].text)
-	telling := -1 // the index of the telling property that is open
+	telling := -1      // the index of the telling property that is open
 	inRequest := false // what the client has sent may hold credentials
 	for i := start; i < end; i++ {
 		text := t.entries[i].text

@@ -148,9 +148,10 @@ func tailPattern(title, line string, yield func(Pattern, ...span)) {
 	if tail == "" || !strings.Contains(opening, " ") || strings.HasPrefix(opening, "field ") || strings.Contains(tail, ": ") || containsAny(tail, afterNames...) {
 		return
 	}
-	if beforeNames[strings.ToLower(afterLast(opening, " "))] {
-		return
+	value := word{text: "=" + strings.ReplaceAll(tail, "#", ""), to: len(title), doubtful: true}
+	if beforeNames[strings.ToLower(afterLast(opening, " "))] { // only text that cannot be a name of the program proves a value
+		value.weak = !strings.ContainsAny(tail, " /?!%&") || strings.ContainsAny(tail, `"'.(`)
+		value.doubtful = false
 	}
-	from := len(line) - len(tail)
-	yield(Pattern(title[:from]+"#"+title[len(line):]), span{{text: "=" + strings.ReplaceAll(tail, "#", ""), to: len(title), doubtful: true}})
+	yield(Pattern(title[:len(line)-len(tail)]+"#"+title[len(line):]), span{value})
 }

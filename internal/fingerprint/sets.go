@@ -48,6 +48,32 @@ func withBullets(line, text string) string {
 	return strings.TrimSuffix(line, items[0]) + strings.Join(sortedSet(items), " ")
 }
 
+// withSentencesOnce leaves out the sentences that repeat an earlier one with other values.
+func withSentencesOnce(line string) string {
+	if !strings.Contains(line, ". ") || len(line) > maxListBytes {
+		return line
+	}
+	body, closed := strings.CutSuffix(line, ".")
+	sentences := strings.Split(body, ". ")
+	if len(sentences) < 2 {
+		return line
+	}
+	heading, first := cutHeading(sentences[0], sentences[1])
+	sentences[0] = first
+	seen := map[string]bool{}
+	var kept []string
+	for _, sentence := range sentences {
+		if key := masked(sentence); !seen[key] || !strings.Contains(sentence, " ") {
+			seen[key] = true
+			kept = append(kept, sentence)
+		}
+	}
+	if closed {
+		return heading + strings.Join(kept, ". ") + "."
+	}
+	return heading + strings.Join(kept, ". ")
+}
+
 // withSets rewrites each list in a line as a set, so that neither the order nor the number of its items counts.
 func withSets(line string) string {
 	if !strings.ContainsAny(line, ",;") || len(line) > maxListBytes {

@@ -44,6 +44,7 @@ type exception struct {
 	line     string // its type and message
 	report   string // the text that may list a validator's findings
 	outer    string // the line of an error that wraps it
+	context  string // what a library has added to line
 	frames   frames
 	wrappers []string // the types in which the application has wrapped it
 }
@@ -91,7 +92,7 @@ func (e exception) place() string {
 var cappedCount = regexp.MustCompile(`(ed|found|got) (?:more than|over|at least) (\d)`)
 
 func (e exception) cause() cause {
-	line := withViolations(withoutInput(e.line), e.report)
+	line := withViolations(withoutInput(withoutProperties(e.line)), e.report)
 	if containsAny(line, " more than ", " over ", " at least ") && !strings.Contains(line, "xpected") {
 		line = cappedCount.ReplaceAllString(line, "$1 $2")
 	}
@@ -99,7 +100,7 @@ func (e exception) cause() cause {
 	case isShared(line):
 		return cause{line: line}
 	case !isOutage(line):
-		return cause{line: line, place: e.place()}
+		return cause{line: line, outer: e.context, place: e.place()}
 	case address.MatchString(e.outer): // only the outer error says what is down
 		return cause{line: line, outer: e.outer}
 	}
@@ -139,11 +140,29 @@ func readChain(text, line string) exception {
 			e.wrappers = append(e.wrappers, typeName(causeAboveFrames(part, false)))
 		}
 	}
-	const innerEnd = "--- End of inner exception stack trace ---" // .NET prints all messages first, and the outermost stack last
+	e.context = libraryContext(text, line)
 	if at := strings.LastIndex(text, innerEnd); at >= 0 && firstStack(text[at:]).beginInApplication() {
 		e.wrappers = append(e.wrappers, typeName(causeAboveFrames(before(text, " ---> "), false)))
 	}
 	return e
+}
+
+// innerEnd ends a stack of .NET, which prints all messages first, and the outermost stack last.
+const innerEnd = "--- End of inner exception stack trace ---"
+
+var angleQuoted = regexp.MustCompile(` <([^<>"]*)>`)
+
+// libraryContext returns what a .NET library has added to an error that it caught itself, such as the field that it was reading.
+func libraryContext(text, line string) string {
+	inner, outer, wrapped := strings.Cut(text, innerEnd)
+	if !wrapped || len(firstStack(inner).ofApplication()) > 0 || firstStack(outer).beginInApplication() || isOutage(line) {
+		return ""
+	}
+	wrapper := causeAboveFrames(inner[:max(strings.LastIndex(inner, " ---> "), 0)], false)
+	if strings.Contains(wrapper, "AggregateException") { // it only repeats its members
+		return ""
+	}
+	return angleQuoted.ReplaceAllString(strings.Replace(after(wrapper, ": "), after(line, ": "), "", 1), ` "$1"`)
 }
 
 // firstStack leaves out suppressed exceptions, errors in properties, and other goroutines.
@@ -175,6 +194,14 @@ func outerError(chain []string, line string) (found string) {
 		}
 	}
 	return found
+}
+
+// withoutProperties unwraps an error without a stack, which Node prints in brackets before its properties.
+func withoutProperties(line string) string {
+	if head, _, ok := strings.Cut(line, "] {"); ok && strings.HasPrefix(head, "[") && isErrorLine(head) {
+		return head[1:]
+	}
+	return line
 }
 
 func withoutThread(line string) string {

@@ -46,7 +46,7 @@ func withViolations(line, text string) string {
 		found = listedViolations(text)
 	}
 	if len(found) == 0 {
-		return withSets(withBullets(withNextLine(line, text), text))
+		return withSets(withSentencesOnce(withBullets(withNextLine(line, text), text)))
 	}
 	return reportClass(line) + ": " + strings.Join(sortedSet(found), "; ")
 }

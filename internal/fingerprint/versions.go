@@ -19,7 +19,9 @@ func ByRules(version int, text string) Group {
 }
 
 // MayHaveMoved is false for a text that surely has the same group as in release be28898d. It is much faster than [ByRules].
-func MayHaveMoved(text string) bool { return strings.ContainsAny(text, "\n\\,;[") }
+func MayHaveMoved(text string) bool {
+	return strings.ContainsAny(text, "\n\\,;[") || strings.Contains(text, ". ")
+}
 
 // SameGroup reports whether a later error has the group of an earlier one, which a former release may have cut.
 func SameGroup(earlier, later string) bool {

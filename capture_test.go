@@ -69,3 +69,12 @@ func TestErrorTexts(t *testing.T) {
 		}
 	}
 }
+
+func TestCutText_keeps_the_frames_of_the_application(t *testing.T) {
+	library := strings.Repeat("gorm.io/gorm.(*DB).Run(0x1)\n\t/go/pkg/mod/gorm.io/gorm@v1.0.0/run.go:1 +0x1\n", 60)
+	err := &PanicError{Value: "boom", Stack: []byte("goroutine 7 [running]:\n" + library + "shop.save()\n\t/app/repo.go:41\n" + library)}
+	cut, sum := cutText(err.Error(), maxErrorText)
+	if len(cut) > maxErrorText || sum == "" || !strings.Contains(cut, "repo.go:41") || broker.Fingerprint(cut) != fingerprintOf(err) {
+		t.Errorf("got %s", cut)
+	}
+}

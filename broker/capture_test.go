@@ -127,3 +127,13 @@ func TestATimeBeyondTheYearsOfRFC3339IsRefused(t *testing.T) {
 		}
 	}
 }
+
+// An import puts another library's whole trace into a capture.
+func TestCapture_keeps_the_frames_of_the_application(t *testing.T) {
+	trace := "a.DataException: no\n" + strings.Repeat("\tat org.hibernate.Session.flush(Session.java:1)\n", 200) + "\tat shop.Repo.save(Repo.java:41)"
+	headers := map[string]string{}
+	(&Capture{Error: trace}).EachText(func(name, value string) { headers[name] = value })
+	if got := headers[HeaderError]; len(got) > maxText || !strings.Contains(got, "Repo.java:41") {
+		t.Errorf("got %s", got)
+	}
+}

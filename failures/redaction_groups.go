@@ -72,24 +72,25 @@ func quotingGroups(t *tx, parsed []*parsedMessage) map[int64][]string {
 	return ids
 }
 
-// maskTitle goes by the first message whose error has hidden values. The values of all would wear the title away.
+// maskTitle goes by the first message whose error has hidden values, since the values of all would wear the title away.
+// A pattern or a part has no message of its own, and loses what any of its members quotes.
 func (g *groupRecord) maskTitle(r *parsedMessage, rules redact.Rules, hideChanges int64, reread bool) {
-	own := g.ID == r.group.ID && !g.Mixed
-	if g.Shown.Of == g.Title && g.Shown.HideChanges == hideChanges {
-		return
-	}
-	title := g.Title
-	if own && (reread || g.Shown.Of != "") { // the message that gave the title may be gone
-		title = sanitize(r.group.Title, maxLine)
-	}
-	switch {
-	case len(r.masked.quoted) > 0:
+	mask := func(title string) {
 		labels, text := (&Group{PartBy: g.PartBy}).cutPartLabels(title)
-		title = labels + masked.Of(rules, r.Stored).Mask(text)
-		if own || title != g.Title {
-			g.Shown = maskedTitle{Of: g.Title, Text: title, HideChanges: hideChanges}
+		g.Shown.Of = g.Title
+		g.Shown.Text = labels + masked.Of(rules, r.Stored).Mask(text)
+	}
+	ownTitle := sanitize(r.group.Title, maxLine)
+	switch {
+	case g.ID != r.group.ID || g.Mixed:
+		if len(r.masked.quoted) > 0 && r.masked.quoted.Mask(g.shownTitle()) != g.shownTitle() {
+			mask(g.shownTitle())
 		}
-	case own && title == g.Title:
+	case g.Shown.Of == g.Title && g.Shown.HideChanges == hideChanges:
+	case len(r.masked.quoted) > 0:
+		mask(ownTitle) // the message that gave the title may be gone
+		g.Shown.HideChanges = hideChanges
+	case reread && ownTitle == g.Title:
 		g.Shown = maskedTitle{}
 	}
 }

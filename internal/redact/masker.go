@@ -71,7 +71,7 @@ func (m *Masker) find(text string) []span {
 	switch {
 	case m.Empty() || text == "":
 		return nil
-	case m.overflowed:
+	case m.overflowed, len(text) > maxTextBytes:
 		return []span{{0, len(text)}}
 	}
 	if spans, known := m.found[text]; known {
@@ -154,18 +154,22 @@ func (m *Masker) findFragments(words []word) (spans []span) {
 	return slices.Compact(spans)
 }
 
-var formattedNumber = regexp.MustCompile(`\d+(?:[.,_' \x{a0}\x{202f}]\d{3}\b)*(?:[.,]\d+)?(?:[eE][-+]?\d+)?`)
+var formattedNumber = regexp.MustCompile(`^\d+(?:[.,_' \x{a0}\x{202f}]\d{3}\b)*(?:[.,]\d+)?(?:[eE][-+]?\d+)?`)
 
 // findNumbers finds 85000.5 as 85,000.50, as 85.000,50 and as 8.50005e+04.
 func (m *Masker) findNumbers(text string) (spans []span) {
 	if len(m.numbers) == 0 {
 		return nil
 	}
-	for _, at := range formattedNumber.FindAllStringIndex(text, -1) {
-		printed := text[at[0]:at[1]]
-		if !isDigits(printed) && (m.isNumber(printed, '.') || m.isNumber(printed, ',')) {
-			spans = append(spans, span{at[0], at[1]})
+	for start := 0; start < len(text); start++ {
+		if text[start] < '0' || text[start] > '9' {
+			continue
 		}
+		printed := formattedNumber.FindString(text[start:min(len(text), start+maxNumberBytes)])
+		if !isDigits(printed) && (m.isNumber(printed, '.') || m.isNumber(printed, ',')) {
+			spans = append(spans, span{start, start + len(printed)})
+		}
+		start += len(printed) - 1
 	}
 	return spans
 }

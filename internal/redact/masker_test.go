@@ -79,6 +79,9 @@ func TestMasker_guesses_if_the_body_is_unreadable(t *testing.T) {
 
 func TestMasker_masks_everything_if_there_are_too_many_values(t *testing.T) {
 	wantMasked(t, maskerOf(`{"person":"`+strings.Repeat("ab ", maxWords+2)+`Lind"}`), "«no Lind»")
+	if got := maskerOf(customerJSON).Mask(strings.Repeat("a ", maxTextBytes)); got != Mask {
+		t.Errorf("%d bytes of a long text are left", len(got))
+	}
 }
 
 func FuzzMasker(f *testing.F) {

@@ -18,6 +18,8 @@ import (
 // These bound the memory and the time that one message takes.
 const (
 	maxWords           = 100_000 // with more, a whole text is masked
+	maxTextBytes       = 1 << 20 // and so is a longer text
+	maxNumberBytes     = 64
 	maxFragments       = 1 << 16
 	maxUnreadableBytes = 64 << 10
 )
@@ -145,6 +147,10 @@ func (m *Masker) addDocument(text string, depth int, path ...string) {
 		for _, value := range m.rules.redactJSON([]byte(text), path...).values {
 			m.addEncoded(value, depth)
 		}
+		return
+	}
+	if len(text) > maxTextBytes {
+		m.add(text)
 		return
 	}
 	plain, _ := unescape(text)

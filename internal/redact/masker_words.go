@@ -35,7 +35,9 @@ func (w word) touches(next word) bool { return next.start-w.end <= maxGap }
 
 func pairOf(a, b word) [2]string { return [2]string{min(a.key(), b.key()), max(a.key(), b.key())} }
 
-func isDigits(text string) bool { return strings.Trim(text, digits) == "" }
+func isDigits(text string) bool {
+	return !strings.ContainsFunc(text, func(c rune) bool { return c < '0' || c > '9' })
+}
 
 func isQuote(c byte) bool { return c == '"' || c == '\'' || c == '`' }
 

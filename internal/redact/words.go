@@ -51,6 +51,10 @@ func (w Words) Mask(text string) string {
 	return out.String() + text[done:]
 }
 
+func isWordPart(c rune) bool {
+	return unicode.IsLetter(c) || unicode.IsNumber(c) || c >= utf8.RuneSelf && unicode.IsMark(c)
+}
+
 // wordSpans yields the bounds of each word of two bytes or more.
 func wordSpans(text string) iter.Seq2[int, int] { return wordSpansFrom(text, 2) }
 
@@ -62,7 +66,7 @@ func wordSpansFrom(text string, minBytes int) iter.Seq2[int, int] {
 			c, size := utf8.DecodeRuneInString(text[at:])
 			next := at + max(size, 1)
 			alone := c >= utf8.RuneSelf && unicode.In(c, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul, unicode.Thai)
-			if alone || !unicode.In(c, unicode.L, unicode.N, unicode.M) {
+			if alone || !isWordPart(c) {
 				if at-start >= minBytes && !yield(start, at) || alone && !yield(at, next) {
 					return
 				}

@@ -29,6 +29,7 @@ var wrappers = [][2]string{
 	{failedInT + `"payload":{"n": 2272963852315277554}}`, `no|t||{"n": 2272963852315277554}|map[]|[]`},
 	{failedInT + `"payload":"{broken","key":"k"}`, `no|t|k|{broken|`},
 	{failedInT + `"payload":{"error":"own","payload":{},"originalTopic":"u"}}`, `|{"error":"own","payload":{},"originalTopic":"u"}|`},
+	{failedInT + `"id":"e1","type":"paid","data":{"n":1}}`, `refused: its body has other fields`},
 	{failedInT + `"message":"it failed","data":[1]}`, `no|t||[1]|`},
 	{failedInT + `"value":"eyJuIjoxfQ==","key":"a2V5"}`, `|{"n":1}|map[]|[the key in its wrapper]`},
 	{failedInT + `"payloadBase64":"AAE="}`, "|\x00\x01|"},

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -52,6 +53,9 @@ func (w wrapper) unwrap() (m wrapped) {
 	case len(candidates) != 1:
 		m.refusal = "it is a wrapper, and the field with the message is missing, null or unclear" + namePayload
 		return m
+	case !candidates[0].named && w.mayBeTheMessage():
+		m.refusal = "its body has other fields beside the error and the payload, so they may be part of the message" + namePayload
+		return m
 	}
 	field := candidates[0]
 	around := w.fields
@@ -69,6 +73,27 @@ func (w wrapper) unwrap() (m wrapped) {
 		m.restoreKey(key, w.letter.Key, encoded)
 	}
 	return m
+}
+
+// reportField matches the fields that describe a failure, or where it happened.
+var reportField = regexp.MustCompile(`error|exception|fail|reason|stack|trace|retr(y|ies)|attempt|dlq|deadletter|consumer|` +
+	`^origin.|^(source)?(topic|queue|partition|offset|exchange|routingkey|key|headers|properties|timestamp|group|groupid|service|host|hostname)$`)
+
+// mayBeTheMessage reports whether the error may have been added to an event, as in {...event, error}.
+func (w wrapper) mayBeTheMessage() bool {
+	if w.fields.first(originalFields...) != nil {
+		return false
+	}
+	others := maps.Clone(w.fields)
+	if !(payloadField{value: others["message"]}).isDocument() { // a sentence about the error
+		delete(others, "message")
+	}
+	for _, setting := range slices.Concat(InUse().Error, InUse().Origin) {
+		name, _, _ := strings.Cut(strings.TrimPrefix(setting, bodyPrefix), ".")
+		delete(others, withoutSeparators.Replace(strings.ToLower(name)))
+	}
+	maps.DeleteFunc(others, func(name string, _ json.RawMessage) bool { return reportField.MatchString(name) })
+	return len(others) > 1 // one is the payload
 }
 
 func (w wrapper) payloadCandidates() (found []payloadField) {

@@ -4,7 +4,9 @@ package orderingkey
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
+	"strconv"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
@@ -26,6 +28,10 @@ func fromHeader(m *broker.Message) string {
 		return v
 	case []byte:
 		return string(v)
+	case int, int8, int16, int32, int64, uint8, uint16, uint32, uint64:
+		return fmt.Sprint(v)
+	case float64: // amqplib sends large integers so
+		return strconv.FormatFloat(v, 'f', -1, 64)
 	}
 	return ""
 }

@@ -26,7 +26,7 @@ func (b *Broker) FailureQueues(ctx context.Context, queue string) (found []broke
 	}
 	for _, name := range topics.Names() {
 		kind := b.names.kindOf(name)
-		if kind == foreignTopic && !queuename.ForFailures(name) || queue != "" && !b.names.keepsFailuresOf(name, queue) {
+		if kind == foreignTopic && !queuename.ForFailures(name) || queue != "" && !b.names.keepsFailuresOf(name, queue) && !namedAfterGroupOf(name, queue, topics.Has) {
 			continue
 		}
 		if kind == foreignTopic && !queuename.Conventional(name, topics.Has) {
@@ -51,6 +51,16 @@ func (n names) keepsFailuresOf(name, queue string) bool {
 	}
 	topic, group, _ := strings.Cut(queue, "/")
 	return queuename.NamedAfter(name, topic) || queuename.NamedAfter(name, topic+"."+group) // the second is Spring Cloud Stream's
+}
+
+// namedAfterGroupOf reports whether a dead-letter topic is that of one group of topic, as orders.billing.dlt is.
+func namedAfterGroupOf(name, topic string, exists func(topic string) bool) bool {
+	for source := queuename.Source(name); source != ""; source = source[:max(strings.LastIndexAny(source, "._-"), 0)] {
+		if exists(source) {
+			return source == topic
+		}
+	}
+	return false
 }
 
 func (n names) sourceByName(name string, exists func(topic string) bool) string {

@@ -5,10 +5,12 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -37,7 +39,7 @@ type sentOriginal struct {
 	from    string
 	count   int            // a producer may have sent equal messages
 	removed map[string]int // by queue
-	topic   string         // only of a record of Kafka
+	topic   string         // or stream; only in a log
 }
 
 func newCopyTracker(g *Gate) *copyTracker {
@@ -47,12 +49,16 @@ func newCopyTracker(g *Gate) *copyTracker {
 	}
 }
 
-// originalOf returns an id that only copies of one original share, or "". topic is set for a record of Kafka.
+// originalOf returns an id that only copies of one original share, or "". topic is set for a record of Kafka or JetStream.
 func originalOf(m *broker.Stored) (id, topic string) {
 	if m.Capture != nil && m.Capture.Reason != "" {
 		return "", ""
 	}
 	at := letterOf(m).KafkaSource()
+	if sequence, has := m.Message.Headers[dlqformat.JetStreamSequence].(string); has && m.DeadLettered != "" {
+		at = dlqformat.KafkaSource{Topic: m.Message.Origin.Exchange}
+		at.Offset, _ = strconv.ParseInt(sequence, 10, 64) // the driver has written it
+	}
 	if at.Topic == "" || at.Partition < 0 || at.Offset < 0 {
 		return triage.CopyID(m), ""
 	}

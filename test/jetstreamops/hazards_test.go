@@ -76,7 +76,7 @@ func TestReplay_sends_one_copy_for_two_consumers(t *testing.T) {
 	s.awaitStored("KEPT", 6)
 	mail.fixed.Store(true)
 	s.run(0, "replay ORDERS/billing --yes", "replayed 3", `including "mail"`)
-	s.awaitStored("KEPT", 3)
+	s.awaitStored("KEPT", 0) // or a replay after the duplicate window would repeat them
 	s.Log(s.try("replay ORDERS/mail --yes"))
 	billing.wantDone(allOrders)
 	mail.wantDone(allOrders)

@@ -30,6 +30,7 @@ func (p *planRecord) observed(target Target) outcome.Target {
 	return outcome.Target{
 		Queue: target.Queue, At: seen.At, Trouble: seen.Trouble, Consumers: seen.Consumers, Ready: seen.Ready, EmptyAt: seen.EmptyAt,
 		Ours: target.Ours, Detour: seen.Detour, Expires: seen.rules().TTL != nil || p.Expiration != "" && p.Expiration != triage.ExpirationDrop,
+		Unsettled: seen.Rules.Unsettled,
 	}
 }
 

@@ -99,6 +99,9 @@ func (w *replayWait) silencePassed(ctx context.Context) bool {
 		t.Expires = t.Expires || depth.Keeps > 0
 		t.Ready = depth.Messages
 		t.Consumers = depth.Consumers
+		if reporter, can := w.sifter.(outcome.UnsettledReporter); can && time.Since(w.silence.SentAt) > w.silence.Patience/2 {
+			t.Unsettled = reporter.Unsettled(ctx, t.Queue)
+		}
 		switch {
 		case err != nil, depth.Retained:
 			t.Trouble = "its backlog is not known"

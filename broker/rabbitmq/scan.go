@@ -43,7 +43,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		return depth, nil
 	}
 	if found, err := b.queueInfos.get(ctx, c, queue); err == nil {
-		depth.Keeps = found.ttl
+		depth.Keeps = cmp.Or(found.ttl, found.expires)
 		if found.queueType == queueClassic {
 			depth.Charge = "" // nothing counts there
 		}

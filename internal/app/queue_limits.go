@@ -46,11 +46,12 @@ func RabbitMQRules(b Broker, api ManagementAPI) queues.RulesFunc {
 		}
 		switch {
 		case !api.Named && errors.Is(err, broker.ErrUnreachable):
-			return queues.Rules{Unknown: "its policies show only in the management API, which was not found: give its URL"}
+			return queues.Rules{Unknown: "its policies show only in the management API, which was not found: give its URL", Unsettled: true}
 		case err != nil:
-			return queues.Rules{Unknown: err.Error(), Required: api.Named}
+			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true}
 		}
 		rules := limitsOf(q.InForce())
+		rules.Unsettled = q.Messages > 0
 		if driver, is := b.(*rabbitmq.Broker); is && rules.MaxLength != nil && *rules.MaxLength > 0 {
 			rules.Guarded = *rules.MaxLength == int64(driver.MaxLength(ctx, queue)) // it cannot always read the argument
 		}
@@ -71,6 +72,9 @@ func limitsOf(q *topology.Queue) queues.Rules {
 	rules := queues.Rules{MaxLength: limit(topology.ArgMaxLength), MaxBytes: limit(topology.ArgMaxLengthBytes), RefusesWhenFull: q.RefusesWhenFull()}
 	if ms := limit(topology.ArgMessageTTL); ms != nil {
 		rules.TTL = new(time.Duration(*ms) * time.Millisecond)
+	}
+	if ms := limit(topology.ArgExpires); ms != nil {
+		rules.Expires = new(time.Duration(*ms) * time.Millisecond)
 	}
 	if q.Type == "quorum" {
 		rules.CountsHeaders = rules.MaxBytes != nil

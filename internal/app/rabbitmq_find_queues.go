@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
@@ -99,9 +101,15 @@ func (l *rabbitMQList) describeForeign(q *management.Queue, out *queues.FailureQ
 	out.Role = l.foreignRole(q, out)
 	if out.Role == "" {
 		out.Live = whyLive
+		_, routed := q.InForce().DeadLetter()
+		out.Unexplained = q.Ready > 0 && q.Consumers == 0 && !routed && !l.exists[q.Name+".parked"] && !l.isOurs(q.Name)
 	} else {
 		out.InUse = whyLive
 	}
+}
+
+func (l *rabbitMQList) isOurs(queue string) bool {
+	return slices.ContainsFunc(l.facts.Names.Namespaces, func(namespace string) bool { return strings.HasPrefix(queue, namespace+".") })
 }
 
 func (l *rabbitMQList) foreignRole(q *management.Queue, known *queues.FailureQueue) queues.Role {
@@ -112,7 +120,7 @@ func (l *rabbitMQList) foreignRole(q *management.Queue, known *queues.FailureQue
 		return queues.RoleDead
 	case role == doctor.RoleWaiting && len(known.Sources) > 0:
 		return queues.RoleRetry
-	case (l.consumed[q.Name] || known.Conventional) && q.Ready > 0: // while its consumer keeps up, nothing waits there
+	case (l.consumed[q.Name] || known.Conventional) && q.Ready+int64(known.Unacked) > 0: // while its consumer keeps up, nothing waits there
 		return queues.RoleDead
 	}
 	return ""

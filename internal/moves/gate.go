@@ -209,6 +209,13 @@ func (g *Gate) check(ctx context.Context, m *broker.Stored, a broker.Action, t *
 
 // lookUp adds the facts that only the broker has.
 func (g *Gate) lookUp(ctx context.Context, m *broker.Stored, a broker.Action, t *target, facts *queues.Message) error {
+	if t.TTL != nil && t.DeadLettersByKey != nil {
+		key := cmp.Or(a.Target.Key, t.Name)
+		if a.Target.Direct {
+			key = t.Name
+		}
+		facts.NoDeadLetterRoute = len(t.DeadLettersByKey(key)) == 0
+	}
 	if g.inspect != nil {
 		if err := g.inspect(ctx, m, a.Target, facts); err != nil {
 			return fmt.Errorf("cannot tell whether a copy for %s is safe: %w", t.Name, err)

@@ -1,6 +1,7 @@
 package outcome
 
 import (
+	"context"
 	"fmt"
 	"time"
 )
@@ -44,6 +45,14 @@ type Target struct {
 	Ours    bool // a consumer of Holdfast had failed there
 	Detour  bool // only Holdfast reads where the copies wait
 	Expires bool // the copies can expire there
+
+	// Unsettled says that a consumer may still have a copy, or requeue it again and again.
+	Unsettled bool
+}
+
+// UnsettledReporter knows [Target].Unsettled.
+type UnsettledReporter interface {
+	Unsettled(ctx context.Context, queue string) bool
 }
 
 // Silence is the time in which no copy has failed.
@@ -98,7 +107,7 @@ func (s *Silence) Observe(now time.Time, period time.Duration, targets []Target)
 			s.QuietAt = time.Time{}
 			return false
 		}
-		mayBeBack = mayBeBack || t.Consumers <= 0 && t.Ready != 0
+		mayBeBack = mayBeBack || t.Unsettled || t.Consumers <= 0 && t.Ready != 0
 	}
 	if s.QuietAt.IsZero() {
 		s.QuietAt = now

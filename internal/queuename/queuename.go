@@ -33,7 +33,8 @@ var words = []struct {
 	{`error`, first | last, []string{"error"}, []string{".error", "-error", "_error"}},
 	{`errors|skipped`, last, []string{"errors", "skipped"}, nil},
 	{`dead|xq|parked`, last, nil, []string{".dead", ".XQ"}},
-	{`failed|failures?|rejected`, last, nil, []string{".failed"}},
+	{`failed`, first | last, nil, []string{".failed"}},
+	{`failures?|rejected|quarantined?`, last, nil, nil},
 	{`expired`, 0, nil, nil},
 }
 
@@ -52,7 +53,8 @@ const (
 
 var (
 	unmistakable = regexp.MustCompile(`(?i)` + wordsWith(inside) + `|` + wordStart + wordsWith(anywhere) + wordEnd)
-	suggestive   = regexp.MustCompile(`(?i)^` + wordsWith(first) + `\.|` + wordStart + wordsWith(last) + noun + `$`)
+	suggestive   = regexp.MustCompile(`(?i)^` + wordsWith(first) + `[._]|` + wordStart + wordsWith(last) + noun + `$`)
+	camelCase    = regexp.MustCompile(`([a-z])([A-Z])`)
 	suffix       = regexp.MustCompile(`(?i)` + wordStart + wordsWith(0) + noun + `$`)
 	prefix       = regexp.MustCompile(`(?i)^` + wordsWith(0) + noun + separator)
 	infix        = regexp.MustCompile(`(?i)` + separator + `(?:` + wordsWith(inside) + `|` + wordsWith(anywhere) + `)` + separator + `.*`)
@@ -70,7 +72,8 @@ func wordsWith(t trait) string {
 
 // ForFailures reports whether a queue is named like a dead-letter queue. So is a queue of payment.failed events.
 func ForFailures(name string) bool {
-	return Unmistakable(name) || suggestive.MatchString(strings.TrimSuffix(name, ".fifo"))
+	dotted := camelCase.ReplaceAllString(strings.TrimSuffix(name, ".fifo"), "$1.$2")
+	return Unmistakable(name) || suggestive.MatchString(dotted)
 }
 
 // Unmistakable reports whether a name has a word that nobody uses for work, such as dlq.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -84,6 +85,19 @@ func (l *Listing) addGap(queue string, err error) {
 	}
 }
 
+// addUnexplained names queues instead of browsing them, which would mark a stopped service's work as redelivered.
+func (l *Listing) addUnexplained(names []string) {
+	const maxNames = 10
+	if len(names) == 0 {
+		return
+	}
+	list := strings.Join(names[:min(len(names), maxNames)], ", ")
+	if len(names) > maxNames {
+		list += fmt.Sprintf(" and %d more", len(names)-maxNames)
+	}
+	l.addGap("", fmt.Errorf("nobody consumes the messages in %s. If they have failed, run holdfast parked --from QUEUE", list))
+}
+
 // Merge adds the queues and gaps of other that l lacks.
 func (l *Listing) Merge(other Listing) {
 	for _, q := range other.Queues {
@@ -106,14 +120,18 @@ func (c *Catalog) All(ctx context.Context) (l Listing, err error) {
 		return l, err
 	}
 	l.addGap("", err)
+	var unexplained []string
 	for _, q := range listed {
 		if q.Role == "" && q.Evidence == EvidenceName && q.Messages > 0 {
 			q = c.judgeByRecords(ctx, q)
 		}
 		if q.Role != "" {
 			l.Queues = append(l.Queues, q)
+		} else if q.Unexplained {
+			unexplained = append(unexplained, q.Name)
 		}
 	}
+	l.addUnexplained(unexplained)
 	if c.CostlyList { // such drivers list no holds
 		for _, q := range listed {
 			if q.Role == RoleParked && len(q.Sources) > 0 {

@@ -51,6 +51,9 @@ type FailureQueue struct {
 	// Live tells people why it seems to be a work queue, or is empty.
 	Live string
 
+	// Unexplained says that it has messages, and neither a role nor any sign of a service.
+	Unexplained bool
+
 	// InUse tells people why nothing may empty it for good, although its messages have failed, or is empty.
 	InUse string
 

@@ -102,14 +102,9 @@ func (c *checker) checkExpiry() {
 	to := &c.to
 	idle := to.Consumers == 0 && to.Name != ""
 	switch {
-	case to.TTL != nil && idle:
-		r := Risk{Code: Expiry, Level: Note, TTL: *to.TTL, Names: to.DeadLetters}
-		if *to.TTL < safeTTL && len(to.DeadLetters) == 0 {
-			r.Level = Refuse
-		} else if !to.Retention {
-			r.Level = c.askIfGiveBack(Note)
-		}
-		c.add(r)
+	case idle:
+		c.checkIdleLimit(to.TTL, to.DeadLetters)
+		c.checkIdleLimit(to.Expires, nil)
 	case to.TTL != nil:
 		c.add(Risk{Code: Limit, Detail: to.ageLimit()})
 	}
@@ -117,9 +112,26 @@ func (c *checker) checkExpiry() {
 	case !idle || !c.move.Kind.toWork():
 	case c.move.Expires:
 		c.add(Risk{Code: NoConsumer, Level: Note, Detail: "the broker deletes each copy whose expiration ends there: start the service first, or drop the expiration"})
-	case to.TTL == nil:
+	case to.TTL == nil && to.Expires == nil:
 		c.add(Risk{Code: NoConsumer, Level: Note, Detail: "the messages will wait there"})
 	}
+}
+
+// checkIdleLimit judges a time after which the messages of a queue without consumers go to deadLetters, or nowhere.
+func (c *checker) checkIdleLimit(limit *time.Duration, deadLetters []string) {
+	if limit == nil {
+		return
+	}
+	r := Risk{Code: Expiry, Level: Note, TTL: *limit, Names: deadLetters}
+	switch {
+	case *limit < safeTTL && len(deadLetters) == 0:
+		r.Level = Refuse
+	case *limit < safeTTL && c.move.Message.NoDeadLetterRoute:
+		r = Risk{Code: Expiry, Level: Refuse, TTL: *limit, OfMessage: true}
+	case !c.to.Retention:
+		r.Level = c.askIfGiveBack(Note)
+	}
+	c.add(r)
 }
 
 func (c *checker) checkReaders() {

@@ -68,6 +68,9 @@ type Message struct {
 	// Unreachable says why no copy of it would reach the target, and what to do instead.
 	Unreachable string
 
+	// NoDeadLetterRoute says that the target's dead-letter exchange routes the key of its copy nowhere.
+	NoDeadLetterRoute bool
+
 	// RedrivenBy names another consumer group that has read past it in its dead-letter topic.
 	RedrivenBy string
 

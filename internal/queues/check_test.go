@@ -32,6 +32,7 @@ func TestCheck(t *testing.T) {
 		"broker_refuses":          {three, busy(Rules{MaxLength: ten, RefusesWhenFull: true}), Limit, Info},
 		"short_ttl":               {three, idle(Rules{TTL: new(time.Hour)}), Expiry, Refuse},
 		"short_ttl_consumed":      {three, busy(Rules{TTL: new(time.Hour)}), Limit, Info},
+		"unrouted_key":            {replay(Message{NoDeadLetterRoute: true}), idle(Rules{TTL: new(time.Hour), DeadLetters: []string{"dlq"}}), Expiry, Refuse},
 		"long_ttl":                {three, idle(Rules{TTL: week}), Expiry, Note},
 		"long_ttl_give_back":      {Move{Kind: GiveBack}, idle(Rules{TTL: week}), Expiry, Ask},
 		"named_api_is_silent":     {three, busy(Rules{Unknown: "timeout", Required: true}), UnknownLimits, Ask},

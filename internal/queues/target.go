@@ -39,6 +39,12 @@ type Rules struct {
 	TTL       *time.Duration `json:"ttl_ns,omitempty"`
 	Retention bool           `json:"retention,omitempty"`
 
+	// Expires is how long the queue may be unused. Then the broker deletes it, and dead-letters nothing.
+	Expires *time.Duration `json:"expires_ns,omitempty"`
+
+	// Unsettled says that consumers may have messages that [broker.Depth] leaves out.
+	Unsettled bool `json:"-"`
+
 	DeliveryLimit *int64 `json:"delivery_limit,omitempty"`
 
 	// DeadLetters are the queues that each get a message which is rejected or expires. DeadLettersByKey returns them for
@@ -110,7 +116,7 @@ func Gather(ctx context.Context, driver Counter, rules RulesFunc, queue string) 
 	t.Redelivers = depth.Redelivers
 	t.Unread = depth.Unread
 	t.Fanout = depth.Fanout
-	if t.TTL == nil && depth.Keeps > 0 {
+	if t.TTL == nil && t.Expires == nil && depth.Keeps > 0 {
 		t.TTL = &depth.Keeps
 	}
 	if d, can := driver.(TargetDescriber); can {

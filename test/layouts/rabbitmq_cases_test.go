@@ -120,3 +120,44 @@ func TestConsole_invents_no_time_of_failure(t *testing.T) {
 		}
 	})
 }
+
+func TestParked_names_a_queue_that_nothing_explains(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.republish("attic")
+		s.awaitOutput("attic", "parked")
+		s.says([]string{"parked"}, "not everything was read", "--from")
+	})
+}
+
+func TestParked_counts_dead_letters_that_a_consumer_holds(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.routeTo("orders.dlq")
+		_, err := s.ch.Consume(s.dead, "stuck", false, false, false, false, nil)
+		s.must(err)
+		s.awaitOutput("acknowledged", "parked")
+	})
+}
+
+func TestParked_gives_no_all_clear_for_a_queue_that_it_may_not_read(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.routeTo("orders.dlq")
+		s.says([]string{"parked", "--broker", s.server.User(s, s.url, "narrow", "^orders$", "^orders$", "^orders$")}, "no permission")
+	})
+}
+
+func TestReplayWait_does_not_count_an_unacknowledged_copy_as_taken(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.routeTo("orders.dlq")
+		_, err := s.ch.Consume(s.source, "stuck", false, false, false, false, nil)
+		s.must(err)
+		s.says([]string{"replay", "orders", "--wait=40s"}, "no news 3")
+	})
+}
+
+// awaitOutput is for what depends on the management API's statistics.
+func (s *site) awaitOutput(text string, args ...string) {
+	s.eventually("the output has "+text, func() bool {
+		out, _ := s.run(args...)
+		return strings.Contains(out, text)
+	})
+}

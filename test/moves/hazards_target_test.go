@@ -90,6 +90,15 @@ var _ = addHazards(
 		},
 	},
 	hazard{
+		name: "queue_that_expires", code: queues.Expiry,
+		cases: "rabbitmq" + copies, reasons: map[string]string{discards: noCopy, "jetstream kafka": "a log does not expire"},
+		test: func(s *site) {
+			s.fail(s.queue, 2)
+			s.rabbitMQ().setPolicy(s.target(), fields{"expires": 1200000, "dead-letter-exchange": "", "dead-letter-routing-key": s.server.createQueue("late")})
+			s.wantRefusal(2, "after 20m")
+		},
+	},
+	hazard{
 		name: "short_retention", code: queues.Expiry,
 		cases:   "jetstream kafka" + replays,
 		reasons: map[string]string{discards: noCopy, resumes + "give-back": noChoice, "rabbitmq": "see ttl_without_a_consumer"},

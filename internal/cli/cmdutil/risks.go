@@ -42,6 +42,23 @@ func (r *Runtime) NewCopyGate(b app.Broker, api *ManagementFlags, c moves.Config
 	return r.NewGate(c, accepted)
 }
 
+// WithUnsettled adds to b what RabbitMQ's management API says of unacknowledged messages.
+func (r *Runtime) WithUnsettled(b app.Broker, api *ManagementFlags) broker.Sifter {
+	if app.VHostOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) == "" || r.RabbitMQRules == nil {
+		return b
+	}
+	return unsettledReporter{b, r.rules(b, api)}
+}
+
+type unsettledReporter struct {
+	app.Broker
+	rules queues.RulesFunc
+}
+
+func (u unsettledReporter) Unsettled(ctx context.Context, queue string) bool {
+	return u.rules(ctx, queue).Unsettled
+}
+
 func (r *Runtime) rules(b app.Broker, f *ManagementFlags) queues.RulesFunc {
 	at := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if app.VHostOf(at) == "" {
@@ -63,7 +80,7 @@ func (r *Runtime) rules(b app.Broker, f *ManagementFlags) queues.RulesFunc {
 	var err error
 	if api.URL, api.VHost, err = f.Address(r, at); err != nil {
 		return func(context.Context, string) queues.Rules {
-			return queues.Rules{Unknown: err.Error(), Required: api.Named}
+			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true}
 		}
 	}
 	return r.RabbitMQRules(b, api)

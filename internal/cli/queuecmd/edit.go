@@ -67,7 +67,7 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 				if _, err := f.location.prepareBrowseByID(ctx, r, b, p, args[1]); err != nil {
 					return err
 				}
-				proof, err := watchReplay(ctx, r, b, &o, f.wait)
+				proof, err := watchReplay(ctx, r, b, &f.location.management, &o, f.wait)
 				if err != nil {
 					return err
 				}

@@ -121,7 +121,11 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 	var errs []error
 	var looked []listedQueue
 	for _, s := range spots {
-		if err := l.browse(ctx, b, s); err != nil {
+		err := l.browse(ctx, b, s)
+		if errors.Is(err, broker.ErrMissing) && len(l.queues) == 1 && len(l.returning) > 0 { // it has only a delay queue
+			continue
+		}
+		if err != nil {
 			errs = append(errs, err)
 			l.location.gaps = append(l.location.gaps, queues.Gap{Queue: s.Queue, Why: render.FirstLine(err.Error())})
 			continue

@@ -250,6 +250,7 @@ func (f *locationFlags) depthOfDiscovered(ctx context.Context, r *cmdutil.Runtim
 	case cmdutil.IsAny(err, broker.ErrPermission) && (w.Messages > 0 || !w.Counted):
 		depth.Messages, err, why = w.Messages, nil, noPermission
 	case cmdutil.IsAny(err, broker.ErrPermission):
+		f.gaps = append(f.gaps, queues.Gap{Queue: w.Name, Why: noPermission + ". Some seconds ago it was empty"})
 		err = nil
 	case err != nil:
 	case foreign && depth.Consumers > 0:

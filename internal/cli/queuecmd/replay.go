@@ -143,7 +143,7 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 	if err != nil {
 		return err
 	}
-	proof, err := watchReplay(ctx, r, b, &o, f.wait)
+	proof, err := watchReplay(ctx, r, b, &f.location.management, &o, f.wait)
 	if err != nil {
 		return err
 	}

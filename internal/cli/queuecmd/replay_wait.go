@@ -43,14 +43,15 @@ func rejectDetachedWaitValue(cmd *cobra.Command, args []string) error {
 type replayWatcher struct {
 	*cmdutil.Runtime
 	*triage.Following
+	api          *cmdutil.ManagementFlags
 	wait         time.Duration
 	queues       []string // where copies may end up if they fail again
 	acceptCharge bool     // the user has accepted the side effects of browsing them
 }
 
 // watchReplay begins to follow the replay with the id of o, if somebody wants to wait.
-func watchReplay(ctx context.Context, r *cmdutil.Runtime, b app.Broker, o *triage.ReplayOptions, wait time.Duration) (*replayWatcher, error) {
-	p := &replayWatcher{Runtime: r, wait: wait}
+func watchReplay(ctx context.Context, r *cmdutil.Runtime, b app.Broker, api *cmdutil.ManagementFlags, o *triage.ReplayOptions, wait time.Duration) (*replayWatcher, error) {
+	p := &replayWatcher{Runtime: r, wait: wait, api: api}
 	if wait <= 0 {
 		return p, nil
 	}
@@ -94,7 +95,7 @@ func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id stri
 	}
 	p.Notef("waiting up to %v for their results; Ctrl-C only stops the waiting", p.wait)
 	line := p.NewProgress("", 0)
-	err := p.Wait(ctx, b, p.queues, p.wait, func() { line.Draw(func(time.Time) string { return resultsText(p.Ends()) }) })
+	err := p.Wait(ctx, p.WithUnsettled(b, p.api), p.queues, p.wait, func() { line.Draw(func(time.Time) string { return resultsText(p.Ends()) }) })
 	line.Clear()
 	if err != nil {
 		return errors.Join(done, err)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/columns"
 	"github.com/holdfast-mq/holdfast/internal/timetext"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // advisedGroup is a group with what to do about it.
@@ -28,17 +30,19 @@ type groupList struct {
 	Failures []advisedGroup  `json:"failures"`
 	Total    int             `json:"total"`
 	Messages failures.Count  `json:"messages"`
+
+	Unchecked triage.Unchecked `json:"unchecked,omitzero"`
 }
 
-func (rc *requestContext) listGroups(s *snapshot, f failures.Filter, limit int) (groupList, error) {
-	groups, err := rc.scoped.Groups.List(rc.ctx, f, limit)
+func (rc *requestContext) listGroups(ctx context.Context, s *snapshot, f failures.Filter, limit int) (groupList, error) {
+	groups, err := rc.scoped.Groups.List(ctx, f, limit)
 	l := newGroupList(s.advisor.WithFilter(f), f, groups)
 	rc.showSplitValues(l.Failures)
 	return l, err
 }
 
 func newGroupList(advisor *advice.Advisor, f failures.Filter, groups failures.GroupList) groupList {
-	l := groupList{Filter: f, Failures: []advisedGroup{}, Total: groups.Total, Messages: groups.Messages}
+	l := groupList{Filter: f, Failures: []advisedGroup{}, Total: groups.Total, Messages: groups.Messages, Unchecked: groups.Unchecked}
 	for _, g := range groups.Groups {
 		one := advisedGroup{Group: g, Advice: advisor.ForGroup(&g)}
 		one.Blanks = nil
@@ -63,7 +67,7 @@ func showGroups(rc *requestContext) (groupList, error) {
 	if err != nil {
 		return groupList{}, err
 	}
-	return rc.listGroups(s, rc.filter(), 200)
+	return rc.listGroups(rc.ctx, s, rc.filter(), 200)
 }
 
 type groupPage struct {
@@ -85,7 +89,7 @@ func showGroup(rc *requestContext) (page groupPage, err error) {
 		return page, err
 	}
 	own := failures.Filter("").And("group", page.ID)
-	waiting, err := rc.listGroups(s, own, 1)
+	waiting, err := rc.listGroups(rc.ctx, s, own, 1)
 	if err != nil {
 		return page, err
 	}

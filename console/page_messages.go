@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/hex"
 	"fmt"
 	"maps"
@@ -17,10 +18,13 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/masked"
 	"github.com/holdfast-mq/holdfast/internal/msgdiff"
+	"github.com/holdfast-mq/holdfast/internal/pasted"
 	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -41,7 +45,11 @@ type messageList struct {
 	Unread     int64     `json:"unread,omitempty"`
 	LongBodies bool      `json:"long_bodies,omitempty"`
 
-	UnreadableBodies int64 `json:"unreadable_bodies,omitempty"`
+	UnreadableBodies int64            `json:"unreadable_bodies,omitempty"`
+	Unchecked        triage.Unchecked `json:"unchecked,omitzero"`
+
+	// ErrorText is set if the comparisons of Filter are also the text of some errors.
+	ErrorText pasted.Reading `json:"error_text,omitzero"`
 
 	// Wider lists broader filters that find something, if this one does not.
 	Wider []filterSuggestion `json:"wider,omitempty"`
@@ -78,20 +86,39 @@ func (rc *requestContext) listMessages(own failures.Filter) (l messageList, err 
 	if own != "" {
 		l.Filter = l.Filter.Without("group") // a second one would add its messages
 	}
-	f, all := combineFilters(own, l.Filter), rc.scoped.Messages
+	f := combineFilters(own, l.Filter)
+	l.ErrorText, err = pasted.Resolve(rc.ctx, rc.scoped.Messages, f, rc.findMessages)
+	if err != nil {
+		return l, err
+	}
+	if !l.ErrorText.Listed {
+		return rc.fillList(l, own, f)
+	}
+	l, err = rc.fillList(l, own, l.ErrorText.Filter)
+	l.Unchecked = l.ErrorText.Unchecked
+	if rc.api { // a script may pass it on to a discard, without seeing that it is a guess
+		l.Pinned = ""
+	}
+	return l, err
+}
+
+func (rc *requestContext) fillList(l messageList, own, f failures.Filter) (_ messageList, err error) {
+	all := rc.scoped.Messages
 	if l.UpTo != 0 {
 		if l.Newer, err = all.Count(rc.ctx, withNumber(f, "after", l.UpTo)); err != nil {
 			return l, err
 		}
 		f = withNumber(f, "upto", l.UpTo)
 	}
-	found, err := rc.findMessages(f)
+	searching, left := unchecked.Collect(rc.ctx)
+	found, err := rc.findMessages(searching, f, rc.paging())
 	if err != nil {
 		return l, err
 	}
 	l.Messages, l.Next = append(l.Messages, found.Items...), found.Next
 	l.SearchedTo, l.Unread, l.LongBodies = found.SearchedTo, found.Unread, found.LongBodies
 	l.UnreadableBodies = found.UnreadableBodies
+	l.Unchecked = found.Unchecked
 	if l.listColumns, err = rc.loadColumns(l.Messages); err != nil {
 		return l, err
 	}
@@ -108,18 +135,19 @@ func (rc *requestContext) listMessages(own failures.Filter) (l messageList, err 
 		l.Pinned = f.Pinned(time.Now(), l.UpTo)
 	}
 	if l.Count.N = int64(len(found.Items)); l.Next != 0 || l.Later {
-		l.Count, err = all.Count(rc.ctx, l.Pinned)
+		l.Count, err = all.Count(searching, l.Pinned)
+		l.Unchecked = triage.Unchecked(left.Count())
 		l.Count.N = max(l.Count.N, int64(len(found.Items))) // counting has a time limit
 	}
 	return l, err
 }
 
-func (rc *requestContext) findMessages(f failures.Filter) (failures.Found, error) {
+func (rc *requestContext) findMessages(ctx context.Context, f failures.Filter, p failures.Paging) (failures.Found, error) {
 	if !rc.boolParam("whole") {
-		return rc.scoped.Messages.List(rc.ctx, f, rc.paging())
+		return rc.scoped.Messages.List(ctx, f, p)
 	}
 	rc.changeToken = "" // each update would scan the store again
-	return rc.scoped.Messages.Search(rc.ctx, f, rc.paging())
+	return rc.scoped.Messages.Search(ctx, f, p)
 }
 
 func (rc *requestContext) suggestFilters(own, f failures.Filter) (all []filterSuggestion) {
@@ -150,7 +178,7 @@ const groupIDLength = 12
 // quickSearch takes whatever somebody has pasted. If that is not a filter, it is a text to search for.
 func quickSearch(rc *requestContext) (actionResult, error) {
 	f, found, err := rc.searchPasted()
-	if err == nil && len(found.Items) == 1 && found.Next == 0 {
+	if err == nil && len(found.Items) == 1 && found.Next == 0 && !comparisonLeftOut(f, found) {
 		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number)}, nil
 	}
 	// Only a whole id counts: its first four characters may be an order number.
@@ -160,6 +188,11 @@ func quickSearch(rc *requestContext) (actionResult, error) {
 		}
 	}
 	return actionResult{Location: "messages?q=" + url.QueryEscape(string(f))}, err
+}
+
+// comparisonLeftOut reports whether the only match may not be the only one. The list says why.
+func comparisonLeftOut(f failures.Filter, found failures.Found) bool {
+	return found.Unchecked.Count > 0 && filter.HasOperators(string(f))
 }
 
 // maxShownBytes is how many bytes of a body or of a header a page has.
@@ -302,7 +335,7 @@ func (rc *requestContext) buildMessagePage(prepare func(*loadedMessage) error) (
 		})
 	})
 	group := failures.Filter("").And("group", m.Group)
-	siblings, err := rc.listGroups(s, group.And("state", string(m.State)).And("broker", m.Broker).And("queue", m.Queue), 1)
+	siblings, err := rc.listGroups(rc.ctx, s, group.And("state", string(m.State)).And("broker", m.Broker).And("queue", m.Queue), 1)
 	for _, f := range siblings.Failures {
 		page.Title, page.Advice = f.Label(), f.Advice
 	}
@@ -324,8 +357,8 @@ func payloadOf(m *loadedMessage, raw bool) *payload {
 	}
 	if !raw {
 		stored := content.Decode(m.Stored.Message)
-		if p.DecodedFrom = stored.Form(); stored.Problem != nil {
-			p.Unreadable = stored.Problem.Error()
+		if p.DecodedFrom = stored.Form(); stored.Unread() != nil {
+			p.Unreadable = stored.Unread().Error()
 		} else if stored.Guessed && m.bodyRedacted() {
 			p.Unreadable = content.ErrGuessed.Error()
 		}

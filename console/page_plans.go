@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
 )
 
 type planList struct {
@@ -56,6 +57,7 @@ type draftPage struct {
 	groupList
 	Selects   string
 	Sample    []failures.Summary
+	Compared  map[int64]string
 	Kind      failures.Kind
 	Malformed int64
 	Again     bool // it sends messages that were sent before
@@ -97,7 +99,8 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	newest, err := rc.scoped.Messages.Search(rc.ctx, r.Filter, failures.Paging{Size: failures.Samples})
+	searching, _ := unchecked.Collect(rc.ctx)
+	newest, err := rc.scoped.Messages.Search(searching, r.Filter, failures.Paging{Size: failures.Samples})
 	if err != nil {
 		return page, err
 	}
@@ -106,7 +109,11 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	}
 	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, Once: randomID(), Again: len(r.Again()) > 0}
 	page.Selects, page.Sample = r.Filter.Describe(status.At), newest.Items
-	page.groupList, err = rc.listGroups(s, r.Filter, 10)
+	page.Compared, err = rc.comparedValues(r.Filter, page.Sample)
+	if err != nil {
+		return page, err
+	}
+	page.groupList, err = rc.listGroups(searching, s, r.Filter, 10)
 	for _, f := range page.Failures {
 		page.Malformed += f.Reasons[string(broker.ReasonMalformed)]
 		for reason := range f.Reasons {
@@ -114,6 +121,13 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 		}
 	}
 	return page, err
+}
+
+func (rc *requestContext) comparedValues(f failures.Filter, sample []failures.Summary) (map[int64]string, error) {
+	if rc.user.Role() < Operator {
+		return nil, nil
+	}
+	return rc.storeFor(Operator).Messages.Compared(rc.ctx, f, sample)
 }
 
 func makePlan(rc *requestContext) (actionResult, error) {
@@ -228,6 +242,7 @@ type planPage struct {
 	Titles   map[string]string  `json:"titles"`            // of its groups
 	Selects  string             `json:"selects"`           // its filter in words
 	Sample   []failures.Summary `json:"sample,omitempty"`
+	Compared map[int64]string   `json:"compared,omitempty"` // the sample's values, by number; only for operators
 	History  []failures.Event   `json:"history"`
 	Items    []failures.Item    `json:"items"`
 	Next     int64              `json:"next,omitempty"`
@@ -276,6 +291,10 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	}
 	page.Selects = p.Filter.Describe(p.MadeAt)
 	if page.Sample, err = rc.scoped.Plans.Sample(rc.ctx, p.ID); err != nil {
+		return page, err
+	}
+	page.Compared, err = rc.comparedValues(p.Filter, page.Sample)
+	if err != nil {
 		return page, err
 	}
 	page.Changes, err = rc.editDiff(&p, &status)

@@ -11,6 +11,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // Groups lists groups, and keeps what people say about them.
@@ -209,6 +211,9 @@ type GroupList struct {
 	// Total is the number of all groups that match, and Messages that of their messages.
 	Total    int
 	Messages Count
+
+	// Unchecked counts the messages that the filter could not judge.
+	Unchecked triage.Unchecked
 }
 
 // List returns up to limit groups of the messages that match, largest first and muted ones last.
@@ -235,10 +240,12 @@ func (g *Group) anySpan(is func(Span) bool) bool {
 const maxMutedSkipped = 1000
 
 func (gs Groups) list(ctx context.Context, f Filter, limit int, order func([]Group, time.Time) []Group) (l GroupList, err error) {
+	ctx, left := unchecked.Collect(ctx)
 	err = gs.db.read(ctx, "listing groups", func(t *tx) error {
 		if l, err = countGroups(t, f); err != nil {
 			return err
 		}
+		l.Unchecked = triage.Unchecked(left.Count())
 		var unmuted, muted []Group
 		for rest := order(l.Groups, t.now); len(rest) > 0 && len(unmuted) < limit && len(muted) < maxMutedSkipped; {
 			n := min(len(rest), max(limit-len(unmuted), len(muted)))

@@ -12,6 +12,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/searchindex"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // Messages finds stored messages.
@@ -93,12 +95,16 @@ type Found struct {
 	// queues, groups and states that were searched, among the newest [MaxCounted] such bodies of the store.
 	UnreadableBodies int64
 
+	// Unchecked counts the messages that the filter could not judge, as far as the search got.
+	Unchecked triage.Unchecked
+
 	// LongBodies is true if words were not found, and some bodies are longer than [Searched].
 	LongBodies bool
 }
 
 // List returns the messages that match, newest first.
 func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, err error) {
+	ctx, left := unchecked.Collect(ctx)
 	err = ms.db.read(ctx, "listing messages", func(t *tx) error {
 		s, err := newSearch(t, f)
 		if err != nil {
@@ -119,6 +125,7 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 			found.LongBodies = len(long) > 0 && len(found.Items) == 0
 		}
 		found.UnreadableBodies = s.countUnreadable(t)
+		found.Unchecked = triage.Unchecked(left.Count())
 		return nil
 	})
 	return found, err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/filter"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // Stage is how far a plan has come. The set is closed.
@@ -93,6 +94,9 @@ type Preview struct {
 	Taken   map[int64]int64  `json:"taken,omitempty"`
 	Beyond  int64            `json:"beyond,omitempty"`
 	Newer   Count            `json:"newer,omitzero"`
+
+	// Unchecked counts the messages that are left out because the filter could not judge them.
+	Unchecked triage.Unchecked `json:"unchecked,omitzero"`
 }
 
 // Target is a queue to which a plan sends messages.

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/moves"
 	"github.com/holdfast-mq/holdfast/internal/outcome"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -65,10 +66,14 @@ type planBuilder struct {
 }
 
 func (pb *planBuilder) build(ctx context.Context, by Act) error {
-	seqs, beyond, err := oldestMatches(ctx, pb.db, pb.Filter, MaxPlan)
+	selecting, left := unchecked.Collect(ctx)
+	seqs, beyond, err := oldestMatches(selecting, pb.db, pb.Filter, MaxPlan)
+	pb.Unchecked = triage.Unchecked(left.Count())
 	switch {
 	case err != nil:
 		return err
+	case len(seqs) == 0 && pb.Unchecked.Count > 0:
+		return errorf(ErrNotFound, "no message matches, but %s", pb.Unchecked)
 	case len(seqs) == 0:
 		return errorf(ErrNotFound, "no message matches, so there is nothing to %s", strings.ReplaceAll(string(pb.Kind), "-", " "))
 	case pb.Edit != nil && len(seqs) > 1:

@@ -62,7 +62,11 @@ func newSearch(t *tx, f Filter) (*messageSearch, error) {
 		s.pending = slices.Compact(descending(slices.Clone(q.numbers)))
 	}
 	s.findBuckets(t)
-	return s, s.checkBodyAccess(t)
+	if err := s.checkBodyAccess(t); err != nil {
+		return nil, err
+	}
+	s.noteMissedByIndex(t)
+	return s, nil
 }
 
 func descending(seqs []int64) []int64 {

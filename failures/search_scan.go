@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/masked"
 	"github.com/holdfast-mq/holdfast/internal/redact"
 	"github.com/holdfast-mq/holdfast/internal/searchindex"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -71,6 +72,7 @@ func (s *messageSearch) reportProgress(ctx context.Context, t *tx) {
 
 // Search is [Messages.List] without its time limit. It goes on until the page is full, or ctx ends.
 func (ms Messages) Search(ctx context.Context, f Filter, p Paging) (Found, error) {
+	ctx, _ = unchecked.Collect(ctx)
 	found, err := ms.List(ctx, f, p)
 	for err == nil && !found.SearchedTo.IsZero() && len(found.Items) < p.size() {
 		earlier := found.Items
@@ -147,21 +149,33 @@ func (s *messageSearch) filterByContent(t *tx, seqs []int64) (matching []int64) 
 	if len(s.scanned) == 0 || len(seqs) == 0 {
 		return seqs
 	}
-	some, rest := loadBatch(t, seqs)
+	rest := s.eachVisible(t, seqs, func(seq int64, _ *namedBin, seen *filter.Message) {
+		switch filter.EvalAll(s.scanned, seen.Test) {
+		case filter.Yes:
+			matching = append(matching, seq)
+		case filter.Unknown:
+			t.unchecked.Add(seq, seen.Doubt)
+		}
+	})
 	if len(rest) > 0 {
 		s.cursor = rest[0] + 1
 	}
+	return matching
+}
+
+// eachVisible reads one batch of the messages that are in a matching bin, and returns the numbers that it has not reached.
+func (s *messageSearch) eachVisible(t *tx, seqs []int64, visit func(int64, *namedBin, *filter.Message)) (rest []int64) {
+	some, rest := loadBatch(t, seqs)
 	rules, bins := loadPolicy(t).Hide.rules(), map[int64]*namedBin{}
 	for _, m := range loadStates(t, seqs[:len(seqs)-len(rest)]) {
 		bins[m.seq] = s.bins[m.bin]
 	}
 	for _, r := range slices.Backward(parseMessages(some)) {
-		seen := s.visiblePart(r, bins[r.seq], rules)
-		if bins[r.seq] != nil && !slices.ContainsFunc(s.scanned, func(part *filter.Node) bool { return part.Eval(seen.Test) != filter.Yes }) {
-			matching = append(matching, r.seq)
+		if b := bins[r.seq]; b != nil {
+			visit(r.seq, b, s.visiblePart(r, b, rules))
 		}
 	}
-	return matching
+	return rest
 }
 
 // visiblePart is all that a filter gets of a message, so no result depends on a hidden value.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -110,7 +111,11 @@ const (
 )
 
 func (d database) read(ctx context.Context, operation string, fn func(*tx) error) error {
-	return d.transact(fn, func(run func(sqldb.Tx) error) error { return d.Read(ctx, operation, run) })
+	collecting := func(t *tx) error {
+		t.unchecked = unchecked.In(ctx)
+		return fn(t)
+	}
+	return d.transact(collecting, func(run func(sqldb.Tx) error) error { return d.Read(ctx, operation, run) })
 }
 
 func (d database) write(ctx context.Context, operation string, fn func(*tx) error) error {
@@ -163,6 +168,7 @@ type tx struct {
 	sqldb.Tx
 	scope     *queueScope
 	bodies    *queueScope
+	unchecked *unchecked.Set // gets what a search cannot judge; may be nil
 	counters  map[string]int64
 	now       time.Time
 	recordErr error // a record could not be read or written

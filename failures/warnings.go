@@ -70,6 +70,14 @@ func (p *Plan) Sighted(t Target, s *Status) bool {
 
 // Warnings says what may keep a plan from working. The plan must come from [Plans.Get].
 func (p *Plan) Warnings(s *Status) (all []string) {
+	all = p.executionWarnings(s)
+	if p.Unchecked.Count > 0 {
+		all = slices.Insert(all, 0, p.Unchecked.String())
+	}
+	return all
+}
+
+func (p *Plan) executionWarnings(s *Status) (all []string) {
 	switch {
 	case p.Kind == Discard && !p.Stage.Active(), p.Stage.Final() && p.Awaited() == 0:
 		return nil

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/servecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
 )
 
 // Env is the environment in which [Run] runs a command.
@@ -51,6 +52,7 @@ func NewRoot(env Env) *cobra.Command {
 	flags.BoolVar(&r.Yes, "yes", false, "answer yes to every question")
 	cmd.SetFlagErrorFunc(redactFlagError)
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		cmd.SetContext(unchecked.WithWarnings(cmd.Context(), func(text string) { r.Warnf("%s", text) }))
 		if err := errors.Join(content.LoadSchemas(r.Getenv("HOLDFAST_SCHEMAS")), r.UseSchemaRegistry()); err != nil {
 			return cmdutil.AsUsage(err)
 		}

@@ -39,16 +39,22 @@ func (n *Node) Eval(test func(*Node) Result) (r Result) {
 	case Not:
 		return Yes - n.Children[0].Eval(test)
 	case All:
-		r = Yes
-		for i := 0; i < len(n.merged) && r != No; i++ {
-			r = min(r, n.merged[i].Eval(test))
-		}
+		return EvalAll(n.merged, test)
 	case Any:
 		for i := 0; i < len(n.Children) && r != Yes; i++ {
 			r = max(r, n.Children[i].Eval(test))
 		}
 	default:
 		return test(n)
+	}
+	return r
+}
+
+// EvalAll combines parts that must all match.
+func EvalAll(parts []*Node, test func(*Node) Result) Result {
+	r := Yes
+	for i := 0; i < len(parts) && r != No; i++ {
+		r = min(r, parts[i].Eval(test))
 	}
 	return r
 }

@@ -201,7 +201,8 @@ func keptReasons(o triage.Outcome) string {
 		}
 	}
 	add(o.Refused, "refused")
-	add(o.Unmatched, "not matching")
+	add(o.Unmatched-o.Unchecked.Count, "not matching")
+	add(o.Unchecked.Count, "not checked")
 	add(o.Elsewhere, "of other queues")
 	add(o.Unknown, "of unknown queues")
 	add(o.Left(), "not reached")

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/content"
 	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
@@ -142,8 +144,8 @@ func parseConditions(all []string) ([]triage.Condition, error) {
 
 // warnUnmatched warns if a filter has left out every message. That is no error, because scripts repeat filtered commands.
 func warnUnmatched(r *cmdutil.Runtime, queue string, s triage.Selection, o triage.Outcome) {
-	if !s.Empty() && o.Unmatched > 0 && o.Moved+o.Refused+o.Failed+o.Gone+o.Left() == 0 {
-		r.Warnf("%s: the filter matches none of %s%s", queue, textfmt.Count(o.Unmatched, "waiting message"), commaHint(s))
+	if !s.Empty() && o.Unmatched > o.Unchecked.Count && o.Moved+o.Refused+o.Failed+o.Gone+o.Left() == 0 {
+		r.Warnf("%s: the filter matches none of %s%s", queue, textfmt.Count(o.Unmatched-o.Unchecked.Count, "waiting message"), commaHint(s))
 	}
 }
 
@@ -223,8 +225,22 @@ func (p *preview) add(m *broker.Stored) {
 	if p.shown <= failures.Samples && !p.r.JSON() {
 		e := triage.NewEntry(m, triage.Detail{})
 		failure := fingerprint.Line(e.Error)
-		p.r.Notef("  such as #%d %s key %q%s", e.Position, render.Printable(render.OrDash(triage.Name(m))), e.Key, render.UnlessZero(": ", render.Printable(broker.CutText(failure, 80))))
+		p.r.Notef("  such as #%d %s key %q%s%s", e.Position, render.Printable(render.OrDash(triage.Name(m))), e.Key, comparedValues(p.selection, m), render.UnlessZero(": ", render.Printable(broker.CutText(failure, 80))))
 	}
+}
+
+// comparedValues returns the fields of m that s compares, for a line of a preview.
+func comparedValues(s triage.Selection, m *broker.Stored) string {
+	root, err := filter.Parse(string(filterOf(s)), time.Now())
+	if err != nil { // the flags allow more wildcards than a filter does
+		return ""
+	}
+	seen := filter.Message{
+		Format:  triage.Text,
+		Headers: func() any { return m.Message.Headers },
+		Body:    sync.OnceValue(func() content.Body { return content.Decode(m.Message) }),
+	}
+	return render.UnlessZero(", where ", render.Printable(seen.Compared(root)))
 }
 
 const filterOperandHelp = "Instead of queues, or beside them, give a filter such as group:5b0c or 'body.qty>1', or numbers of stored\n" +

@@ -13,26 +13,38 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // Export writes the messages that r selects to a new file, or to stdout if file is empty.
 func (d *Session) Export(ctx context.Context, r failures.Request, file, why string) error {
 	d.Notef("selects %s", render.Printable(r.Filter.Describe(d.Snapshot.At)))
-	numbers, err := d.selectNumbers(ctx, r)
+	numbers, left, err := d.selectNumbers(ctx, r)
 	if err == nil {
 		err = d.export(ctx, r.Filter, numbers, file, why)
 	}
 	if err == nil && file != "" {
-		d.emitIfJSON(map[string]any{"type": "result", "verb": "exported", "moved": len(numbers)})
+		d.emitIfJSON(withUnchecked(map[string]any{"type": "result", "verb": "exported", "moved": len(numbers)}, left))
 	}
 	return err
 }
 
-func (d *Session) selectNumbers(ctx context.Context, r failures.Request) ([]int64, error) {
+func (d *Session) selectNumbers(ctx context.Context, r failures.Request) ([]int64, triage.Unchecked, error) {
+	ctx, set := unchecked.Collect(ctx)
 	ctx, clearProgress := d.ShowSearch(ctx)
-	defer clearProgress()
-	return d.Messages.Numbers(ctx, r.Filter, r.Limit)
+	numbers, err := d.Messages.Numbers(ctx, r.Filter, r.Limit)
+	clearProgress()
+	left := triage.Unchecked(set.Count())
+	warnUnchecked(d.Runtime, left)
+	return numbers, left, err
+}
+
+func withUnchecked(result map[string]any, u triage.Unchecked) map[string]any {
+	if u.Count > 0 {
+		result["unchecked"] = u
+	}
+	return result
 }
 
 // ExportItems writes exactly the messages of the plan to a new file.

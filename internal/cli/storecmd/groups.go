@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/columns"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 const filterHelp = "A FILTER is words and fields, and a message must match all of them. Words are found in the error,\n" +
@@ -75,6 +76,9 @@ func (o overview) show(ctx context.Context, limit int) error {
 		}
 	}
 	defer o.WarnIfIncomplete()
+	if o.JSON() || l.Total > 0 { // else the empty list of messages says it
+		defer warnUnchecked(o.Runtime, l.Unchecked)
+	}
 	switch {
 	case o.JSON():
 		for _, g := range l.Groups {
@@ -82,9 +86,10 @@ func (o overview) show(ctx context.Context, limit int) error {
 		}
 		o.emitIfJSON(struct {
 			storeStatusLine
-			Groups   int            `json:"groups"`
-			Messages failures.Count `json:"messages"`
-		}{o.statusLine(o.problems()), l.Total, l.Messages})
+			Groups    int              `json:"groups"`
+			Messages  failures.Count   `json:"messages"`
+			Unchecked triage.Unchecked `json:"unchecked,omitzero"`
+		}{o.statusLine(o.problems()), l.Total, l.Messages, l.Unchecked})
 		return nil
 	case l.Total == 0:
 		err = o.listMessages(ctx, o.filter, pageFlags{failures.Paging{Size: render.ShortList}}) // it says which kind of empty

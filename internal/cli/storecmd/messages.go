@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/columns"
 	"github.com/holdfast-mq/holdfast/internal/filter"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -52,12 +53,13 @@ func NewMessages(r *cmdutil.Runtime) *cobra.Command {
 // searchLine says in --output json what a search has seen.
 type searchLine struct {
 	lineType
-	Matching   failures.Count  `json:"matching"`
-	Filter     failures.Filter `json:"filter"` // selects the same messages later
-	Unread     int64           `json:"unread"`
-	SearchedTo time.Time       `json:"searched_to,omitzero"`
-	LongBodies bool            `json:"long_bodies,omitempty"`
-	Unreadable int64           `json:"unreadable_bodies,omitempty"`
+	Matching   failures.Count   `json:"matching"`
+	Filter     failures.Filter  `json:"filter"` // selects the same messages later
+	Unread     int64            `json:"unread"`
+	SearchedTo time.Time        `json:"searched_to,omitzero"`
+	LongBodies bool             `json:"long_bodies,omitempty"`
+	Unreadable int64            `json:"unreadable_bodies,omitempty"`
+	Unchecked  triage.Unchecked `json:"unchecked,omitzero"`
 }
 
 func (d *Session) listMessages(ctx context.Context, f failures.Filter, page pageFlags, chosen ...string) error {
@@ -66,22 +68,24 @@ func (d *Session) listMessages(ctx context.Context, f failures.Filter, page page
 	}
 	seen := f.Pinned(d.Snapshot.At, d.Snapshot.Books.Arrived-d.Snapshot.Books.Unread)
 	ctx, clearProgress := d.ShowSearch(ctx)
-	found, err := d.Messages.Search(ctx, seen, page.Paging)
+	searching, left := unchecked.Collect(ctx)
+	found, err := d.Messages.Search(searching, seen, page.Paging)
 	clearProgress()
 	if err != nil {
 		return err
 	}
 	total := failures.Count{N: int64(len(found.Items))}
 	if found.Next != 0 || page.From != 0 {
-		if total, err = d.Messages.Count(ctx, f); err != nil {
+		if total, err = d.Messages.Count(searching, f); err != nil {
 			return err
 		}
 	}
+	found.Unchecked = triage.Unchecked(left.Count())
 	total.N = max(total.N, int64(len(found.Items))) // a count may run out of time
 	if err := d.listWithColumns(ctx, found.Items, f.Has("state"), chosen); err != nil {
 		return err
 	}
-	d.emitIfJSON(searchLine{lineType{"summary"}, total, seen, d.Snapshot.Books.Unread, found.SearchedTo, found.LongBodies, found.UnreadableBodies})
+	d.emitIfJSON(searchLine{lineType{"summary"}, total, seen, d.Snapshot.Books.Unread, found.SearchedTo, found.LongBodies, found.UnreadableBodies, found.Unchecked})
 	switch {
 	case d.JSON():
 	case total == failures.Count{} && found.Next == 0:
@@ -109,8 +113,15 @@ func (d *Session) reportJoinedGroups(ctx context.Context, f failures.Filter) {
 	}
 }
 
+func warnUnchecked(r *cmdutil.Runtime, u triage.Unchecked) {
+	if u.Count > 0 {
+		r.Warnf("%s", u)
+	}
+}
+
 // reportSearchLimits says which bodies a search did not cover.
 func (d *Session) reportSearchLimits(found failures.Found) {
+	warnUnchecked(d.Runtime, found.Unchecked)
 	if found.UnreadableBodies > 0 {
 		d.Warnf("bodies that could not be decoded: %d. If they need a schema, set HOLDFAST_SCHEMAS to FILE#NAME and run holdfast store reread", found.UnreadableBodies)
 	}

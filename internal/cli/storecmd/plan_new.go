@@ -136,6 +136,9 @@ func (f *planFlags) composeEdit(ctx context.Context, d *Session) error {
 	if err != nil {
 		return err
 	}
+	if len(found.Items) == 0 { // else the preview says it
+		warnUnchecked(d.Runtime, found.Unchecked)
+	}
 	if len(found.Items) != 1 || found.Next != 0 {
 		return cmdutil.Usagef("an edit is for exactly one message, such as number:17. To find it: %s", d.Command("messages", f.request.Filter))
 	}

@@ -75,7 +75,11 @@ func (p *PlanView) show(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		printSelection(&v, plan.Filter.Describe(plan.MadeAt), sample)
+		compared, err := p.Messages.Compared(ctx, plan.Filter, sample)
+		if err != nil {
+			return err
+		}
+		printSelection(&v, plan.Filter.Describe(plan.MadeAt), sample, compared)
 	}
 	v.Field("options", strings.Join(cmdutil.ReplayFlagArgs(plan.Request), " "))
 	v.Field("hash", plan.Hash)

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -125,9 +126,11 @@ func reportGiveBack(ctx context.Context, r *cmdutil.Runtime, s *failures.Store, 
 		return err
 	}
 	g := giveBackResult{Type: "give-back", Plans: plans, Stored: status.Books.States}
+	ctx, left := unchecked.Collect(ctx)
 	if g.Waiting, err = s.Messages.Count(ctx, filter); err != nil {
 		return err
 	}
+	warnUnchecked(r, triage.Unchecked(left.Count()))
 	for i := range plans {
 		g.Returned += plans[i].Fates[failures.Returned]
 		warnNotReturned(r, &plans[i])

@@ -100,7 +100,7 @@ func (p *PlanView) confirmAndStart(ctx context.Context, a *Action) error {
 
 // dryRun makes no plan, so it does not know which messages one would refuse.
 func (d *Session) dryRun(ctx context.Context, r failures.Request, changes []string) error {
-	numbers, err := d.selectNumbers(ctx, r)
+	numbers, left, err := d.selectNumbers(ctx, r)
 	n, oldest := int64(len(numbers)), []failures.Summary{}
 	if err == nil && n > 0 {
 		err = d.eachSummary(ctx, NumberFilter(numbers[:min(n, failures.Samples)]...).And("state", "all"), func(m failures.Summary) { oldest = append(oldest, m) })
@@ -108,23 +108,29 @@ func (d *Session) dryRun(ctx context.Context, r failures.Request, changes []stri
 	if err != nil {
 		return err
 	}
+	compared, err := d.Messages.Compared(ctx, r.Filter, oldest)
+	if err != nil {
+		return err
+	}
 	selects := r.Filter.Describe(d.Snapshot.At)
 	if d.JSON() {
-		return d.EmitJSON(map[string]any{
+		return d.EmitJSON(withUnchecked(map[string]any{
 			"type": "result", "verb": string(r.Kind) + "ed", "dry_run": true, "moved": n, "selects": selects, "sample": oldest, "difference": changes,
-		})
+			"compared": compared,
+		}, left))
 	}
 	v := render.Details{W: d.Stdout}
-	printSelection(&v, selects, oldest)
+	printSelection(&v, selects, oldest, compared)
 	v.Lines("changes", strings.Join(changes, "\n"))
 	d.printf("dry run: would %s up to %s; nothing was changed", r.Kind, textfmt.Amount(n, "stored message"))
 	return nil
 }
 
-func printSelection(v *render.Details, selects string, sample []failures.Summary) {
+func printSelection(v *render.Details, selects string, sample []failures.Summary, compared map[int64]string) {
 	v.Field("selects", selects)
 	for _, m := range sample {
-		v.Field("such as", fmt.Sprintf("number %d%s%s%s", m.Number, render.UnlessZero(", id ", m.ID), render.UnlessZero(", of ", m.Queue), render.UnlessZero(": ", m.Error)))
+		v.Field("such as", fmt.Sprintf("number %d%s%s%s%s", m.Number, render.UnlessZero(", id ", m.ID), render.UnlessZero(", of ", m.Queue),
+			render.UnlessZero(", where ", compared[m.Number]), render.UnlessZero(": ", m.Error)))
 	}
 }
 

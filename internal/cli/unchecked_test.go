@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+func (f *fake) parkTenants() {
+	for i, body := range []string{`{"tenant":"north"}`, `{"tenant":"south"}`, `{"tenant":"nor`, "\x00\x00\x00\x00\x07\x0anorth"} {
+		f.park("orders.parked", fmt.Sprint("capture", i), func(_ *broker.Capture, m *broker.Message) {
+			m.Body = []byte(body)
+			m.ContentType = ""
+		})
+	}
+}
+
+var uncheckedWarning = []string{"leaves out 2 messages that it could not check", "not valid JSON", "HOLDFAST_SCHEMA_REGISTRY"}
+
+const comparedTenant = `where body.tenant is "south"`
+
+func TestUnchecked_messages_are_counted_and_stay_on_the_broker(t *testing.T) {
+	f := newFake(t)
+	f.parkTenants()
+	for _, command := range []string{"parked", "peek orders", "export orders", "replay orders --dry-run", "discard orders --yes"} {
+		r := f.run(append(strings.Fields(command), "--filter", "NOT body.tenant=north")...)
+		f.want(r, 0, uncheckedWarning...)
+		if strings.Count(r.errOut, uncheckedWarning[0]) != 1 {
+			t.Errorf("%s: %s", command, r.errOut)
+		}
+		if strings.Contains(command, "--") {
+			f.want(r, 0, comparedTenant, "not matching 1, not checked 2")
+		}
+	}
+	f.want(f.run("parked", "--field", "tenant=east"), 0, uncheckedWarning[0], "1 more do not match")
+	f.want(f.run("show", "orders", "capture3"), 0, "not decoded", "HOLDFAST_SCHEMA_REGISTRY")
+	f.env.Stdin = strings.NewReader(`{"tenant":"east"}`)
+	f.want(f.run("edit", "orders", "capture3", "--body", "-", "--yes"), 2, "cannot be encoded")
+	f.wantDepth("orders.parked", 3)
+}
+
+func TestUnchecked_messages_are_counted_and_stay_in_the_store(t *testing.T) {
+	o := newStoreFixture(t)
+	o.parkTenants()
+	o.drainOnce("orders.parked")
+	o.must(o.store.CatchUp(t.Context()))
+	const selects = " NOT body.tenant=north"
+	for _, command := range []string{"messages", "groups", "replay --dry-run"} {
+		o.runLine(command+selects, 0, uncheckedWarning...)
+		o.runLine(command+selects+" --output json", 0, `"unchecked":{"count":2`)
+	}
+	o.runLine("export --why test"+selects, 0, uncheckedWarning...)
+	o.runLine("discard --dry-run"+selects, 0, comparedTenant)
+	o.runLine("discard --why test --yes"+selects, 0, uncheckedWarning[0], comparedTenant)
+	o.runLine("discard --why test --yes"+selects, 1, uncheckedWarning...)
+	o.runLine("messages", 0, "3 of 3 messages")
+}

@@ -1,0 +1,2 @@
+// Package bodies tests that all formats give the same values: against their libraries, and under a limit on memory.
+package bodies

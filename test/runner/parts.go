@@ -97,6 +97,7 @@ var parts = []part{
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
 		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$"},
 		{packages: "./test/failures"},
+		{packages: "./test/bodies", run: "^TestFormats_"},
 		{packages: "./test/postgres", run: "^TestSuite$"},
 		{packages: "./test/outbox ./test/inbox", run: "^TestRelayPublishesWhatIsCommitted$|^TestRelayWithBrokenDestinations$|^TestOnce_"},
 		{dir: "test/console", packages: "./...", run: "^TestAnIncident$"},
@@ -134,6 +135,7 @@ var parts = []part{
 	}},
 	{name: "libraries", in: makeTestAll, needs: append([]string{"libraries", "symfony"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/foreign"},
+		{packages: "./test/bodies"},
 		{dir: "test/neighbours", packages: "./..."},
 	}},
 }

@@ -51,6 +51,7 @@ type parkedListing struct {
 	returning      []queues.FailureQueue // retries and holds that were only counted
 	gaps           []queues.Gap          // that are still to be reported
 	unmatched      int                   // do not match
+	unchecked      int                   // the filter could not judge them
 	beyondLimit    int                   // were not browsed
 }
 
@@ -370,7 +371,8 @@ func (l *parkedListing) noteLeftOut(s listedQueue, depth broker.Depth, o triage.
 	if n := depth.Messages - o.Total - o.MoreParts; n > 0 {
 		l.location.gaps = append(l.location.gaps, queues.Gap{Queue: s.Queue, Why: textfmt.Count(n, "message") + " beyond --limit"})
 	}
-	l.unmatched += o.Unmatched
+	l.unmatched += o.Unmatched - o.Unchecked.Count
+	l.unchecked += o.Unchecked.Count
 	l.beyondLimit += depth.Messages - o.Total - o.MoreParts
 	add := func(n int, text string) {
 		if n > 0 {

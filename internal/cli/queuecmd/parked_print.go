@@ -157,7 +157,7 @@ func (l *parkedListing) emptyText(looked []listedQueue) string {
 	if !l.selection.Empty() {
 		what = "that fits waits"
 	}
-	doubtful := len(l.gaps)+len(l.location.gaps) > 0
+	doubtful := len(l.gaps)+len(l.location.gaps)+l.unchecked > 0
 	if doubtful {
 		what = strings.Replace(what, "waits", "was found", 1)
 	}

@@ -421,7 +421,7 @@ func (v *replayRun) runDry(ctx context.Context, s broker.Sifter, f *locationFlag
 		case v.JSON():
 			_ = v.EmitJSON(e) // the result line comes whatever becomes of this one
 		case listed <= maxListedMessages:
-			fmt.Fprintf(v.Stdout, "#%d %s %s key %q\n", e.Position, render.Printable(render.OrDash(triage.Name(m))), render.Printable(reasonLabel(e)), e.Key)
+			fmt.Fprintf(v.Stdout, "#%d %s %s key %q%s\n", e.Position, render.Printable(render.OrDash(triage.Name(m))), render.Printable(reasonLabel(e)), e.Key, comparedValues(v.options.Select, m))
 		case listed == maxListedMessages+1:
 			fmt.Fprintln(v.Stdout, "… (--output json lists all)")
 		}

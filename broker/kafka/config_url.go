@@ -68,7 +68,7 @@ func (c *Config) parameters() map[string]func(string) error {
 	return map[string]func(string) error{
 		"start":            textParameter(&c.Start, StartEarliest, StartLatest),
 		"assignor":         textParameter(&c.Assignor, AssignorCooperative, AssignorRange, AssignorRoundRobin, AssignorServer, AssignorKafkaJS),
-		"partitioner":      textParameter(&c.Partitioner, partitionerNames...),
+		"partitioner":      textParameter(&c.Partitioner, PartitionerMurmur2, PartitionerCRC32, PartitionerSarama),
 		"instance_id":      textParameter(&c.InstanceID),
 		"session_timeout":  durationParameter(&c.SessionTimeout),
 		"revoke_timeout":   durationParameter(&c.RevokeTimeout),

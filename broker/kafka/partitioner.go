@@ -81,7 +81,7 @@ func (b *Broker) checkPartitioner(ctx context.Context, to destination, notify fu
 		if err != nil {
 			b.producer.sampled.Delete(to.name)
 		}
-		if text := partitionerWarning(cmp.Or(b.conf.Partitioner, PartitionerMurmur2), sample, len(logs)); text != "" {
+		if text := partitionerWarning(b.conf.Partitioner, sample, len(logs)); text != "" {
 			notify(broker.Notice{Kind: broker.NoticeWarning, Text: "topic " + to.name + ": " + text})
 		}
 	}()
@@ -108,6 +108,7 @@ func (l logReader) sampleKeys(ctx context.Context, logs []*partitionLog) (sample
 
 // partitionerWarning returns "" if our partitioner fits the sample.
 func partitionerWarning(ours string, sample []*kgo.Record, partitions int) string {
+	ours = cmp.Or(ours, PartitionerMurmur2)
 	misplaced := misplacedBy(ours, sample, partitions)
 	if len(misplaced) < minMisplacedKeys {
 		return ""

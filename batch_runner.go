@@ -229,6 +229,7 @@ func (r *batchRunner) call(ctx context.Context, calls []*batchCall) batchResult 
 		batch[i] = new(c.message)
 		c.message.Redelivered = true
 	}
+	defer result.inbox.Watch(batch)()
 	timeout := brokertimeout.ForBatchCall(ctx, r.timeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -62,7 +62,6 @@ func recordAll(ctx context.Context, tx store.InboxTx, records []store.Handled) (
 type batchScope struct {
 	recorded   sync.Map // the reservation of each message for which Once was not called yet
 	usedOnce   atomic.Bool
-	aside      atomic.Bool
 	outOfOrder atomic.Bool
 }
 
@@ -72,14 +71,18 @@ type batchScopeKey struct{}
 // tell which that is, so it fails, and the consumer splits the batch.
 func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn func(context.Context) error) error {
 	scope := &batchScope{}
-	for _, item := range items {
-		scope.recorded.Store(reservation{item.record.Consumer, item.record.ID}, nil)
+	keys := make([]reservation, len(items))
+	for i, item := range items {
+		keys[i] = reservation{item.record.Consumer, item.record.ID}
+		scope.recorded.Store(keys[i], nil)
 	}
+	ctx, call, end := beginCall(ctx, keys...)
+	defer end()
 	log := &batching.InboxLog{Shared: len(items) > 1}
 	ctx = context.WithValue(ctx, batchScopeKey{}, scope)
 	ctx = memo.With(batching.WithInboxLog(ctx, log), new(memo.Memo))
 	err := fn(ctx)
-	aside := scope.aside.Load()
+	aside := call.aside.Load()
 	outOfOrder := scope.outOfOrder.Load()
 	switch record := items[0].record; {
 	case log.MustSplit.Load():
@@ -106,12 +109,6 @@ func takeBatchRecord(ctx context.Context, key reservation) bool {
 		scope.usedOnce.Store(true)
 	}
 	return recorded
-}
-
-func noteSetAside(ctx context.Context) {
-	if scope, ok := ctx.Value(batchScopeKey{}).(*batchScope); ok {
-		scope.aside.Store(true)
-	}
 }
 
 func noteOutOfOrder(ctx context.Context) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/batching"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -42,6 +43,7 @@ type ID struct {
 //	id := inbox.Of(m)
 //	id.Message = order.ID
 func Of(m *holdfast.Message) ID {
+	batching.NoteIdentified(m)
 	return ID{Message: messageID(m), Replay: replayOf(m)}
 }
 

@@ -37,7 +37,7 @@ type Result struct {
 	Earlier store.Handled
 }
 
-// activeCall is one run of fn. fn's context carries it.
+// activeCall is one run of fn, or of a Batch's Each or All. Its context carries it.
 type activeCall struct {
 	aside atomic.Bool
 	outer *activeCall // the run in which this one is nested
@@ -49,11 +49,17 @@ type callKey struct{}
 var activeCalls sync.Map // of reservation to *call
 
 // beginCall is called before fn runs, and end after it.
-func beginCall(ctx context.Context, r reservation) (inner context.Context, c *activeCall, end func()) {
+func beginCall(ctx context.Context, messages ...reservation) (inner context.Context, c *activeCall, end func()) {
 	c = &activeCall{}
 	c.outer, _ = ctx.Value(callKey{}).(*activeCall)
-	activeCalls.Store(r, c)
-	return context.WithValue(ctx, callKey{}, c), c, func() { activeCalls.CompareAndDelete(r, c) }
+	for _, r := range messages {
+		activeCalls.Store(r, c)
+	}
+	return context.WithValue(ctx, callKey{}, c), c, func() {
+		for _, r := range messages {
+			activeCalls.CompareAndDelete(r, c)
+		}
+	}
 }
 
 // flagSetAside flags the run of fn that sets a message aside, and all runs around it: any record would stop the replay.

@@ -86,7 +86,6 @@ func SetAside(ctx context.Context, tx store.SetAsideTx, consumer string, m *hold
 		return fmt.Errorf("inbox: %s: setting %s aside: %w", consumer, m.ID, err)
 	}
 	flagSetAside(ctx, reservation{consumer, m.ID})
-	noteSetAside(ctx)
 	if marks, ok := tx.(store.InboxTx); ok {
 		return lastEvent(ctx).undoAll(ctx, marks, consumer)
 	}

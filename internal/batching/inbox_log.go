@@ -4,6 +4,9 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/memo"
 )
 
 // InboxLog is what the inbox has done during one call of a batch handler. It is safe for concurrent use.
@@ -17,8 +20,41 @@ type InboxLog struct {
 	// MustSplit is set if the inbox could not tell which message a mark belongs to.
 	MustSplit atomic.Bool
 
-	used   atomic.Bool
-	writes sync.Map
+	used       atomic.Bool
+	writes     sync.Map
+	identified atomic.Bool // the inbox was asked for the id of one of the call's messages
+	stray      bool        // it belongs to no handler's context
+}
+
+// A handler may give the inbox a context of its own, such as context.Background(). Then only its messages lead to its log.
+var (
+	logsByMessage sync.Map // of *broker.Message to *InboxLog
+	strayWrites   atomic.Uint64
+)
+
+// Watch is called before the handler, and end after it. A write with an unknown context in between counts as the handler's if
+// that has taken an id from the inbox. Counting it for every handler would repeat the effects of those without an inbox.
+func (l *InboxLog) Watch(batch []*broker.Message) (end func()) {
+	before := strayWrites.Load()
+	for _, m := range batch {
+		logsByMessage.Store(m, l)
+	}
+	return func() {
+		for _, m := range batch {
+			logsByMessage.Delete(m)
+		}
+		if l.identified.Load() && strayWrites.Load() != before {
+			l.used.Store(true)
+		}
+	}
+}
+
+// NoteIdentified notes that the inbox was asked for the id of m.
+func NoteIdentified(m *broker.Message) {
+	log, _ := logsByMessage.Load(m)
+	if l, watched := log.(*InboxLog); watched {
+		l.identified.Store(true)
+	}
 }
 
 type inboxLogKey struct{}
@@ -33,13 +69,16 @@ func InboxLogOf(ctx context.Context) *InboxLog {
 	if l, ok := ctx.Value(inboxLogKey{}).(*InboxLog); ok {
 		return l
 	}
-	return &InboxLog{}
+	return &InboxLog{stray: memo.Of(ctx) == nil}
 }
 
 // AddWrite notes a write in the handler's transaction. id is comparable, and identifies a write that is never repeated after
 // its commit. It is nil for other writes.
 func (l *InboxLog) AddWrite(id any) {
 	l.used.Store(true)
+	if l.stray {
+		strayWrites.Add(1)
+	}
 	if id != nil {
 		l.writes.Store(id, nil)
 	}

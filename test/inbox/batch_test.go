@@ -182,6 +182,48 @@ func TestBatch_that_always_rolls_back_acknowledges_nothing(t *testing.T) {
 	})
 }
 
+// withOwnContext is a service that keeps a stop from cancelling its statements.
+func withOwnContext(apply applyFunc) applyFunc {
+	return func(_ context.Context, tx transaction, m *holdfast.Message) error {
+		return apply(context.Background(), tx, m)
+	}
+}
+
+func TestBatch_that_rolls_back_with_another_context_loses_nothing(t *testing.T) {
+	apply := func(ctx context.Context, tx transaction, m *holdfast.Message) error {
+		if m.ID == "bad" {
+			return holdfast.Malformed(errors.New("no amount"))
+		}
+		return tx.apply(ctx, m.ID)
+	}
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
+		consumeInBatches(t, batchForms(s, withOwnContext, apply)["rolls back with errors"], "a", "bad", "b")
+		s.wantEffects(t, "a", "b")
+	})
+}
+
+func TestBatch_applies_a_message_that_was_set_aside_with_another_context(t *testing.T) {
+	var fixed atomic.Bool
+	apply := func(ctx context.Context, tx transaction, m *holdfast.Message) error {
+		if strings.HasSuffix(m.ID, "early") && !fixed.Load() {
+			return inbox.SetAside(ctx, tx, "books", m, "not_final", "")
+		}
+		return tx.apply(ctx, m.ID)
+	}
+	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
+		var all []string
+		for _, form := range []string{"Each", "All"} {
+			handler := batchForms(s, withOwnContext, apply)[form]
+			all = append(all, form+"/a", form+"/early", form+"/b")
+			fixed.Store(false)
+			consumeInBatches(t, handler, all...)
+			fixed.Store(true)
+			consumeInBatches(t, handler, form+"/early")
+			s.wantEffects(t, all...)
+		}
+	})
+}
+
 func TestBatch_applies_a_stale_event_after_a_rewind(t *testing.T) {
 	eachDatabase(t, func(t *testing.T, _ dbAddress, s *service) {
 		handler := inbox.Batch[transaction]{Consumer: "books", Transaction: s.batchTransaction, Each: inSequence(applyPlainly)}.Handle

@@ -55,6 +55,11 @@ func TestTheManualsRecipesApplyEachOrderOnce(t *testing.T) {
 			if events := s.paidEvents(); len(events) != orders || !slices.Equal(events, slices.Sorted(slices.Values(paid()))) {
 				t.Errorf("the payments are %v, and the events %v", paid(), events)
 			}
+			var likeGo int
+			must(t, db.Raw("SELECT count(*) FROM holdfast.inbox WHERE id LIKE 'köln/%'").Scan(&likeGo).Error)
+			if likeGo != orders {
+				t.Errorf("%d of %d records have the id that Go would write", likeGo, orders)
+			}
 			s.holdfast("inbox", "prune", "--consumer", "billing", "--queue", queue, "--store", at.String())
 		})
 	}
@@ -140,7 +145,7 @@ func libpqVariables(at *url.URL) []string {
 func (s *scene) publishPricedOrders() {
 	for id := 1; id <= orders; id++ {
 		body := fmt.Appendf(nil, `{"id":%d,"amount":%d}`, id, min(id%5, 1))
-		must(s.T, s.channel.Publish("", queue, false, false, amqp.Publishing{MessageId: fmt.Sprint(id), ContentType: "application/json", Body: body}))
+		must(s.T, s.channel.Publish("", queue, false, false, amqp.Publishing{MessageId: fmt.Sprint("köln/", id), ContentType: "application/json", Body: body}))
 	}
 }
 

@@ -6,5 +6,5 @@ const { Pool } = require("pg");
 const [port, recipe] = process.argv.slice(2);
 const app = express();
 const pool = new Pool();
-runInNewContext(recipe, { app, express, pool });
+runInNewContext(recipe, { app, express, pool, Buffer });
 pool.query("SELECT holdfast.add('shop', 'bytes', $1::bytea)", [Buffer.from([0, 0x96, 1])]).then(() => app.listen(port, "127.0.0.1"));

@@ -247,6 +247,17 @@ func TestConsume_check(t *testing.T) {
 	f.want(f.run("consume", "--config", file, "--check"), cmdutil.ExitUnreachable)
 }
 
+func TestConsume_check_names_what_only_a_start_can_refuse(t *testing.T) {
+	f := newFake(t)
+	for flag, want := range map[string]string{"--strict-order": "can keep a strict order", "--request": "carries replies"} {
+		got := f.run("consume", "--queue", "orders", "--exec", "exit 0", "--check", flag)
+		f.want(got, cmdutil.ExitOK, "not checked", want)
+		if strings.Contains(got.errOut, "the configuration works") {
+			t.Errorf("%s gets an all-clear: %s", flag, got.errOut)
+		}
+	}
+}
+
 func TestConsume_accepts_the_documented_config(t *testing.T) {
 	text, err := os.ReadFile("../../docs/sidecar.md")
 	if err != nil {

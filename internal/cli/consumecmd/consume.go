@@ -116,7 +116,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 		})
 	}
 	if f.checkOnly {
-		return daemon.ReportCheck(r, errors.Join(checkQueuesExist(ctx, r, b, c.queues), checkRemovals(ctx, r, c.parkedAndHoldQueues(b))))
+		return c.check(ctx, r, b)
 	}
 	defer tuneRuntime(c.queues, r.Getenv)()
 	defer logRemovals(ctx, r, c.parkedAndHoldQueues(b), logger)()
@@ -152,6 +152,27 @@ func (f *consumeFlags) graceOrNone() time.Duration {
 		return -1
 	}
 	return f.grace
+}
+
+// check is consume --check. It gives no all-clear for what only a session can find out, because opening one declares queues.
+func (c *consumeConfig) check(ctx context.Context, r *cmdutil.Runtime, b app.Broker) error {
+	err := errors.Join(checkQueuesExist(ctx, r, b, c.queues), checkRemovals(ctx, r, c.parkedAndHoldQueues(b)))
+	complete := true
+	for _, q := range c.queues {
+		if q.strictOrder {
+			r.Warnf("not checked: whether %s can keep a strict order. If not, the start fails: see docs/order.md", q.name)
+			complete = false
+		}
+		if q.request {
+			r.Warnf("not checked: whether the broker of %s carries replies. Only RabbitMQ and Pub/Sub do", q.name)
+			complete = false
+		}
+	}
+	if complete || err != nil {
+		return daemon.ReportCheck(r, err)
+	}
+	r.Notef("the other checks have passed; nothing was changed")
+	return nil
 }
 
 func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []*queueFlags) (all error) {

@@ -180,6 +180,11 @@ func (s *consumerSession) requeueNeedsCopy() bool {
 	return !s.caps.FreeRelease && s.caps.Stamp && !s.caps.Attempts
 }
 
+// requeueKeepsOrder reports whether the consumer orders messages itself, and a requeued one keeps its position in the source.
+func (s *consumerSession) requeueKeepsOrder() bool {
+	return s.consumer.cfg.OrderBy != nil && s.caps.Order == broker.OrderKey && s.caps.FreeRelease
+}
+
 // canRequeue reports whether messages can be requeued without counting a crash. If that needs a copy and the
 // broker takes none, they would wait for it instead of running.
 func (s *consumerSession) canRequeue() bool {

@@ -391,12 +391,14 @@ func (p *pendingJobs) pop() *job {
 
 func (p *pendingJobs) pushFront(j *job) { *p = slices.Insert(*p, 0, j) }
 
-// requeueMatching gives back the matching messages, starting at index i.
+// requeueMatching gives back the matching messages, starting at index i. If that can keep their order, later ones go with them.
 func (p *pendingJobs) requeueMatching(i int, match func(*job) bool) {
 	rest := (*p)[i:]
 	*p = slices.Clone((*p)[:i])
+	wouldOvertake := false
 	for _, j := range rest {
-		if match(j) {
+		if wouldOvertake || match(j) {
+			wouldOvertake = j.session.requeueKeepsOrder()
 			j.requeue()
 		} else {
 			*p = append(*p, j)

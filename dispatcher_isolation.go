@@ -47,6 +47,10 @@ func (d *dispatcher) runIsolated(ctx context.Context) error {
 		return err
 	}
 	batchSize := d.crashes.batchSize(d.pending[0])
+	if d.session.requeueKeepsOrder() { // nothing may pass a suspect, so only those at the front stay
+		d.pending.requeueMatching(min(batchSize, len(d.pending)), func(*job) bool { return true })
+		d.pending.requeueMatching(1, func(j *job) bool { return !d.crashes.isSuspect(j) || d.crashes.nearParking(j) })
+	}
 	var innocents, batch, rest []*job
 	for i, j := range d.pending {
 		switch {

@@ -21,6 +21,7 @@ var (
 
 // regressions have each failed once. make test runs them.
 var regressions = []string{
+	"broker=kafka,batch=savepoints,order=key,verdict=crash",
 	"order=strict,inbox=once,replicas=2,fault=deploys-in-outage",
 	"broker=jetstream,order=strict,fault=deploys-in-outage",
 	"batch=whole,order=key,inbox=sequence,verdict=aside",

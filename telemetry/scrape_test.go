@@ -162,6 +162,8 @@ var contract = map[string]string{
 	`holdfast_paused{queue="billing"}`:                                      "1",
 	`holdfast_braked{queue="billing"}`:                                      "1",
 	`holdfast_outage{queue="billing"}`:                                      "1",
+	`holdfast_holding{queue="billing"}`:                                     "3",
+	`holdfast_stalled{queue="billing"}`:                                     "1",
 	`holdfast_detached_total{queue="billing"}`:                              "1",
 	`holdfast_slow_handlers_total{queue="billing"}`:                         "1",
 	`holdfast_returned_total{queue="billing"}`:                              "1",
@@ -230,7 +232,7 @@ func TestScrape_has_the_names_that_the_alert_rules_use(t *testing.T) {
 		s.Observe(e)
 	}
 	s.Watch(fakeConsumer{holdfast.Health{
-		Queue: "billing", State: holdfast.StateAttached, ProvenAt: time.Unix(1700000000, 0), Stuck: 2, Blocked: "disk", OneAtATime: true, Braked: "f", OutageSince: time.Unix(1700000000, 0), PausedSince: time.Unix(1700000000, 0),
+		Queue: "billing", State: holdfast.StateAttached, ProvenAt: time.Unix(1700000000, 0), Stuck: 2, Blocked: "disk", OneAtATime: true, Braked: "f", Holding: 3, Stalled: true, OutageSince: time.Unix(1700000000, 0), PausedSince: time.Unix(1700000000, 0),
 		Books: holdfast.Books{Received: 27, Done: 1, Delayed: 2, Held: 3, Parked: 4, Discarded: 5, Released: 6, InFlight: 6},
 	}})
 	s.WatchRelay(relay{outbox.RelayStatus{

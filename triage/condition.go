@@ -47,6 +47,9 @@ func ParseCondition(s string) (Condition, error) {
 }
 
 func (c Condition) match(in any) bool {
+	if body, ok := in.(*content.Value); ok {
+		in = body.StartOf(c.Path)
+	}
 	return anyAt(in, c.Path, c.matchValue)
 }
 
@@ -124,6 +127,9 @@ func bodyMembers(v *content.Value) map[string]any {
 			within[strconv.Itoa(i)] = child
 		} else {
 			within[child.Name] = child
+		}
+		if name := child.JSONName(); name != "" && within[name] == nil {
+			within[name] = child
 		}
 	}
 	return within

@@ -3,6 +3,7 @@
 package columns
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -87,8 +88,10 @@ func collect(values map[string][]string, name, alias string, v *content.Value) {
 			collect(values, name, alias, child)
 		case child == v.Own:
 			values[aliasPrefix+name+step] = append(values[aliasPrefix+name+step], child.Text)
+		case child == v.XMLRoot():
+			collect(values, name+step, alias, child)
 		default:
-			collect(values, name+step, alias+step, child)
+			collect(values, name+step, alias+"."+cmp.Or(child.JSONName(), child.Name), child)
 		}
 	}
 }

@@ -31,6 +31,10 @@ type Value struct {
 	Unnamed bool
 	// unset is true for a protobuf field that only the schema has.
 	unset bool
+	// inProtobuf is true for a field of a protobuf message, unlike a key in a map.
+	inProtobuf bool
+	// xmlDocument is true for the object around the root element.
+	xmlDocument bool
 	// number is that of a protobuf field, if a path may use it in place of the Name.
 	number int32
 

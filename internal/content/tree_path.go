@@ -1,6 +1,7 @@
 package content
 
 import (
+	"cmp"
 	"errors"
 	"regexp"
 	"strconv"
@@ -21,15 +22,50 @@ func (v *Value) Hidden() bool { return v.Text == Mask }
 
 // Hide replaces v with [Mask].
 func (v *Value) Hide() {
-	*v = Value{Kind: String, Name: v.Name, Unnamed: v.Unnamed, number: v.number, Text: Mask}
+	*v = Value{Kind: String, Name: v.Name, Unnamed: v.Unnamed, inProtobuf: v.inProtobuf, number: v.number, Text: Mask}
 }
 
 // At visits the values at a path such as lines.0.sku. Case does not matter, a name may contain dots, and * is any name.
 // A list stands for its items. Where the path leads into something hidden or unreadable, At visits that. v may be nil.
 func (v *Value) At(path string, visit func(*Value)) {
 	if v != nil {
-		v.at("."+path, visit)
+		v.StartOf(path).at("."+path, visit)
 	}
+}
+
+// StartOf returns the value in which a path begins. That is v, unless the path leaves out the root element of XML, as services do.
+func (v *Value) StartOf(path string) *Value {
+	root := v.XMLRoot()
+	if root == nil {
+		return v
+	}
+	if _, named := cutName("."+path, root.Name); named {
+		return v
+	}
+	return root
+}
+
+// XMLRoot returns the root element if v is a whole XML document, and otherwise nil. v may be nil.
+func (v *Value) XMLRoot() *Value {
+	if v == nil || !v.xmlDocument || len(v.Children) != 1 {
+		return nil
+	}
+	return v.Children[0]
+}
+
+// JSONName returns the name of a protobuf field in JSON and in most generated code, such as taxNumber.
+// It is empty if the member has no second name.
+func (v *Value) JSONName() string {
+	if !v.inProtobuf || !strings.Contains(v.Name, "_") {
+		return ""
+	}
+	words := strings.Split(v.Name, "_")
+	for i, word := range words {
+		if i > 0 && word != "" {
+			words[i] = strings.ToUpper(word[:1]) + word[1:]
+		}
+	}
+	return strings.Join(words, "")
 }
 
 // at takes a path in which each name follows a dot.
@@ -81,11 +117,7 @@ func (v *Value) within(path string, visit func(*Value)) {
 func (v *Value) withinMembers(path string, visit func(*Value)) {
 	var found, unnamed bool
 	for _, member := range v.Children {
-		rest, ok := cutName(path, member.Name)
-		if !ok && member.number != 0 {
-			rest, ok = cutName(path, strconv.Itoa(int(member.number)))
-		}
-		if ok {
+		if rest, ok := member.cutAnyName(path); ok {
 			found = true
 			member.at(rest, visit)
 		}
@@ -94,6 +126,18 @@ func (v *Value) withinMembers(path string, visit func(*Value)) {
 	if !found && unnamed && !startsWithIndex.MatchString(path) { // it may be the name of one of those
 		visit(&Value{Kind: Unreadable})
 	}
+}
+
+// cutAnyName also knows a protobuf field by its number and its JSON name.
+func (v *Value) cutAnyName(path string) (rest string, ok bool) {
+	rest, ok = cutName(path, v.Name)
+	if !ok && v.inProtobuf {
+		rest, ok = cutName(path, cmp.Or(v.JSONName(), v.Name))
+	}
+	if !ok && v.number != 0 {
+		rest, ok = cutName(path, strconv.Itoa(int(v.number)))
+	}
+	return rest, ok
 }
 
 var startsWithIndex = regexp.MustCompile(`^\.\d+(\.|$)`)

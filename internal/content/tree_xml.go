@@ -36,7 +36,12 @@ func parseXML(text []byte) (*Value, error) {
 	if d == nil {
 		return nil, errors.New("one of its elements has more than 65,536 attributes")
 	}
-	return (&xmlReader{tokens: d}).element(nil, 0)
+	document, err := (&xmlReader{tokens: d}).element(nil, 0)
+	if err != nil {
+		return nil, err
+	}
+	document.xmlDocument = true
+	return document, nil
 }
 
 // hasHugeTag is needed because the decoder reads all attributes of an element at once. No attribute contains a <.

@@ -72,11 +72,16 @@ func (m *Message) eachCompared(c *Node, visit func(*content.Value)) error {
 		return nil
 	}
 	tree, err := m.bodyTree()
-	tree.At(c.Name, each)
+	lookIn := func(v *content.Value) {
+		if c.source == "body" || v.StartOf(c.Name) == v { // a bare name reaches the root element of XML with the other depths
+			v.At(c.Name, each)
+		}
+	}
+	lookIn(tree)
 	if c.source == "" && !found {
 		tree.Walk(func(v *content.Value) {
 			if v.Kind == content.Object || v.Kind == content.Unreadable || v.Branch != "" {
-				v.At(c.Name, each)
+				lookIn(v)
 			}
 		})
 	}

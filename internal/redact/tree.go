@@ -42,7 +42,7 @@ func (w *treeRedactor) children(v *content.Value, path []string) {
 	for _, child := range v.Children {
 		if v.Kind == content.List {
 			w.value(child, path)
-		} else if inner, rule := w.enter(path, child.Name); rule != "" {
+		} else if inner, rule := w.enterMember(path, child); rule != "" {
 			w.mask(child, rule)
 		} else {
 			w.value(child, inner)
@@ -51,6 +51,15 @@ func (w *treeRedactor) children(v *content.Value, path []string) {
 			v.Own.Hide()
 		}
 	}
+}
+
+// enterMember lets a rule have either name of a protobuf field.
+func (w *treeRedactor) enterMember(path []string, member *content.Value) (inner []string, rule string) {
+	inner, rule = w.enter(path, member.Name)
+	if name := member.JSONName(); name != "" && rule == "" {
+		return w.enter(inner, name)
+	}
+	return inner, rule
 }
 
 func (w *treeRedactor) mask(v *content.Value, rule string) {

@@ -391,10 +391,17 @@ func downloadBody(rc *requestContext) (rawResponse, error) {
 	}, err
 }
 
+// exportSummary ends an export whose filter could not check some messages.
+type exportSummary struct {
+	Type      string           `json:"type"`
+	Unchecked triage.Unchecked `json:"unchecked"`
+}
+
 func exportMessages(rc *requestContext) (rawResponse, error) {
 	status, err := rc.scoped.Status(rc.ctx)
 	return rc.streamJSONLines("messages.jsonl", func(write func(any) error) error {
-		return rc.scoped.Messages.Export(rc.ctx, rc.filter(), rc.act(), func(m *broker.Stored) error {
+		searching, left := unchecked.Collect(rc.ctx)
+		err := rc.scoped.Messages.Export(searching, rc.filter(), rc.act(), func(m *broker.Stored) error {
 			shown := withoutHidden(&status, m)
 			line := shown.Entry(triage.NewEntry(m, triage.Detail{}))
 			payload := triage.NewEntry(shown.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})
@@ -405,5 +412,9 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 			}
 			return write(line)
 		})
+		if err != nil || left.Count().Count == 0 {
+			return err
+		}
+		return write(exportSummary{"summary", triage.Unchecked(left.Count())})
 	}), err
 }

@@ -22,7 +22,7 @@ type tenantSite struct {
 	http.Handler
 }
 
-func newTenantSite(t *testing.T) tenantSite {
+func newTenantSite(t *testing.T, more ...string) tenantSite {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -37,7 +37,7 @@ func newTenantSite(t *testing.T) tenantSite {
 	must(store.SetPolicy(t.Context(), hidePolicy, tester))
 	intake, err := store.Intake(t.Context(), "main", "dead")
 	must(err)
-	for _, body := range []string{`{"tenant":"north"}`, `{"tenant":"south","iban":"` + iban + `"}`, `{"tenant":"nor`} {
+	for _, body := range append([]string{`{"tenant":"north"}`, `{"tenant":"south","iban":"` + iban + `"}`, `{"tenant":"nor`}, more...) {
 		m := &broker.Message{Body: []byte(body), Headers: map[string]any{"x-exception-message": "declined: code=51"}}
 		must(intake.Keep(t.Context(), []*broker.Stored{{Queue: "dead", Message: m}}))
 	}
@@ -91,11 +91,23 @@ func TestUnchecked_messages_are_counted_on_pages_and_in_the_API(t *testing.T) {
 		s.want("admin", "GET /"+path, selects, warning)
 		s.want("admin", "GET /api/v1/"+path, selects, counted)
 	}
+	s.want("admin", "POST /api/v1/export", selects, `{"type":"summary",`+counted)
+	if text := s.want("admin", "POST /api/v1/export", ""); strings.Contains(text, "unchecked") {
+		t.Errorf("a complete export has a warning: %s", text)
+	}
+	s.want("admin", "GET /plans/new", "body.tenant=* -body.note=*", "tenant is set and the body field note is missing or null")
 	s.want("admin", "GET /plans/new", selects, warning, compared)
 	s.want("admin", "POST /api/v1/plans", selects)
 	s.want("admin", "GET /plans/1", "", warning, compared)
 	if text := s.want("reader", "GET /api/v1/plans/1", "", counted, `"total":1`); strings.Contains(text, "south") {
 		t.Errorf("a reader sees a value: %s", text)
+	}
+}
+
+func TestUnchecked_bodies_get_one_warning(t *testing.T) {
+	s := newTenantSite(t, "\x1f\x8b\x08")
+	if text := s.want("admin", "GET /messages", "body.tenant=north", "leaves out 2 messages"); strings.Contains(text, "could not be decoded") {
+		t.Errorf("a second warning has another count: %s", text)
 	}
 }
 

@@ -48,7 +48,9 @@ func TestUnchecked_messages_are_counted_and_stay_in_the_store(t *testing.T) {
 	o.must(o.store.CatchUp(t.Context()))
 	const selects = " NOT body.tenant=north"
 	for _, command := range []string{"messages", "groups", "replay --dry-run"} {
-		o.runLine(command+selects, 0, uncheckedWarning...)
+		if r := o.runLine(command+selects, 0, uncheckedWarning...); strings.Contains(r.errOut, "could not be decoded") {
+			t.Errorf("%s has a second warning: %s", command, r.errOut)
+		}
 		o.runLine(command+selects+" --output json", 0, `"unchecked":{"count":2`)
 	}
 	o.runLine("export --why test"+selects, 0, uncheckedWarning...)

@@ -58,6 +58,11 @@ func (n *Node) describeCondition(negated bool) string {
 		return "the text" + contains + value
 	case n.Is("error"):
 		return "the error" + contains + value
+	case n.Kind == Comparison && n.operator == "=" && n.Wild() && n.Value == "*":
+		if negated {
+			return "the " + sources[n.source] + n.Name + " is missing or null"
+		}
+		return "the " + sources[n.source] + n.Name + " is set"
 	case n.Kind == Comparison && negated && n.operator == "!=":
 		return "the " + sources[n.source] + n.Name + " is missing or " + value
 	case n.Kind == Comparison && negated:

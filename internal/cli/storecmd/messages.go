@@ -122,8 +122,8 @@ func warnUnchecked(r *cmdutil.Runtime, u triage.Unchecked) {
 // reportSearchLimits says which bodies a search did not cover.
 func (d *Session) reportSearchLimits(found failures.Found) {
 	warnUnchecked(d.Runtime, found.Unchecked)
-	if found.UnreadableBodies > 0 {
-		d.Warnf("bodies that could not be decoded: %d. If they need a schema, set HOLDFAST_SCHEMAS to FILE#NAME and run holdfast store reread", found.UnreadableBodies)
+	if found.UnreadableBodies > 0 && found.Unchecked.Count == 0 { // otherwise that warning has them, with the cause
+		d.Warnf("bodies that could not be decoded when they were stored: %d. Once they can be, run holdfast store reread", found.UnreadableBodies)
 	}
 	if found.LongBodies {
 		d.Warnf("some bodies are long, and only their first %d KiB are searched", failures.Searched>>10)
